@@ -16,36 +16,19 @@ func (h *Handler) check(w http.ResponseWriter, r *http.Request, below string, fo
 		refuse(w, http.StatusNotFound, "There are no rules: start the server with --rules FILE.")
 		return
 	}
-	q := describe(r, below, h.Proxies)
+	matches := AppendMatches(make([]Match, 0, 4), h.Rules.Rules(), r, below, h.Proxies)
 	limits, names := make([]ask.Limit, 0, 4), make([]string, 0, 4)
-	all := h.Rules.Rules()
-	for i := range all {
-		rule := &all[i]
-		if !q.matches(rule) {
-			continue
-		}
-		key, missing := q.key(rule.Key)
-		switch {
-		case missing == nil:
-		case rule.Pass, rule.Refuse && rule.Shadow:
-			continue
-		case rule.Refuse:
+	for i := range matches {
+		switch m := &matches[i]; {
+		case m.Refuses():
 			if forbid {
 				w.Header().Set("X-Error-Status", "403")
 			}
-			refuse(w, http.StatusForbidden, "This request has no "+missing.String()+", which its limit is counted by.")
+			refuse(w, http.StatusForbidden, "This request has no "+m.Missing.String()+", which its limit is counted by.")
 			return
-		default:
-			key, _ = q.key(rule.NoKey)
+		case m.Limit.Policy != nil:
+			limits, names = append(limits, m.Limit), append(names, m.Rule.Name)
 		}
-		if rule.Scope != "" {
-			key = append([]byte(rule.Scope+" "), key...)
-		}
-		l := ask.Limit{Policy: []byte(rule.Policy), Key: key, Cost: q.cost(rule), Fail: rule.Fail}
-		if rule.Shadow {
-			l.Apart = ask.Shadow
-		}
-		limits, names = append(limits, l), append(names, rule.Name)
 	}
 	if len(limits) == 0 {
 		return // 200

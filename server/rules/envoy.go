@@ -145,24 +145,29 @@ func (l *EnvoyLimit) FixedWindow(requests uint32, period time.Duration) {
 // ReadEnvoy reads the file at path, or all files in a folder whose names end in .yaml or .yml. An error has
 // one to ten lines, like that of ReadPolicies.
 func ReadEnvoy(path string) (*Envoy, error) {
+	e, _, err := loadEnvoy(path)
+	return e, err
+}
+
+func loadEnvoy(path string) (*Envoy, *file, error) {
 	paths := []string{path}
 	if info, err := os.Stat(path); err == nil && info.IsDir() {
 		if paths, err = yamlFiles(path); err != nil {
-			return nil, err
+			return nil, nil, err
 		}
 	}
 	f := envoyFile{rules: Envoy{domains: make(map[string]*descriptors, len(paths))}}
 	for _, path := range paths {
 		data, err := read(path)
 		if err != nil {
-			return nil, err
+			return nil, nil, err
 		}
 		f.parse(path, data)
 	}
 	if err := f.err(); err != nil {
-		return nil, err
+		return nil, nil, err
 	}
-	return &f.rules, nil
+	return &f.rules, &f.file, nil
 }
 
 // yamlFiles returns the files of a folder, except hidden ones.

@@ -60,6 +60,8 @@ func readRegular(path string) ([]byte, error) {
 type file struct {
 	name string
 	errs []string // each begins with name:line:column, counted from 1
+
+	warnings []Warning
 }
 
 // fail adds an error at the position of n.

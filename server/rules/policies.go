@@ -37,6 +37,8 @@ type Policies struct {
 	// Hash is the same for files that mean the same: comments, order, quotes and options with their default
 	// value do not matter. It is hexadecimal.
 	Hash string
+
+	Warnings []Warning
 }
 
 // ReadPolicies reads the file at path, of at most 4 MiB. An error has one to ten lines. Each is a sentence
@@ -63,7 +65,7 @@ func parsePolicies(path string, data []byte) (*Policies, error) {
 	for i := range f.all {
 		fmt.Fprintf(hash, "%s %s\n", f.all[i].Name, strings.Join(f.all[i].Words(), " "))
 	}
-	return &Policies{f.all, f.lines, hex.EncodeToString(hash.Sum(nil))}, nil
+	return &Policies{f.all, f.lines, hex.EncodeToString(hash.Sum(nil)), f.warnings}, nil
 }
 
 // Keys of a policy. Each is a word of POLICY SET in lower case. Its values are the words that follow it

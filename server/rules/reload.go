@@ -10,7 +10,7 @@ import (
 type Live[T any] struct {
 	path string
 	log  *slog.Logger
-	from func(path string) (T, error)
+	from func(path string) (T, *file, error)
 
 	last    atomic.Pointer[reading[T]] // the last one without a mistake
 	failing atomic.Bool                // the last reading had a mistake
@@ -18,30 +18,32 @@ type Live[T any] struct {
 
 type reading[T any] struct {
 	rules T
+	file  *file
 	at    time.Time
 }
 
 // OpenRequests reads the file of --rules for the first time.
 func OpenRequests(path string, log *slog.Logger) (*Live[[]Request], error) {
-	return live(path, log, ReadRequests)
+	return live(path, log, loadRequests)
 }
 
 // OpenEnvoy reads the files of --envoy-rules for the first time.
 func OpenEnvoy(path string, log *slog.Logger) (*Live[*Envoy], error) {
-	return live(path, log, ReadEnvoy)
+	return live(path, log, loadEnvoy)
 }
 
-func live[T any](path string, log *slog.Logger, from func(string) (T, error)) (*Live[T], error) {
+func live[T any](path string, log *slog.Logger, from func(string) (T, *file, error)) (*Live[T], error) {
 	l := &Live[T]{path: path, log: log, from: from}
 	return l, l.read()
 }
 
 func (l *Live[T]) read() error {
-	rules, err := l.from(l.path)
+	rules, f, err := l.from(l.path)
 	if l.failing.Store(err != nil); err != nil {
 		return err
 	}
-	l.last.Store(&reading[T]{rules, time.Now()})
+	l.last.Store(&reading[T]{rules, f, time.Now()})
+	logWarnings(l.log, f.warnings)
 	return nil
 }
 

@@ -64,22 +64,27 @@ func (p Part) String() string {
 
 // ReadRequests reads the file at path, of at most 4 MiB. Errors are like those of ReadPolicies.
 func ReadRequests(path string) ([]Request, error) {
-	data, err := read(path)
-	if err != nil {
-		return nil, err
-	}
-	return parseRequests(path, data)
+	all, _, err := loadRequests(path)
+	return all, err
 }
 
-func parseRequests(path string, data []byte) ([]Request, error) {
+func loadRequests(path string) ([]Request, *file, error) {
+	data, err := read(path)
+	if err != nil {
+		return nil, nil, err
+	}
+	return decodeRequests(path, data)
+}
+
+func decodeRequests(path string, data []byte) ([]Request, *file, error) {
 	f := requestsFile{file: file{name: path}}
 	if n := f.document(data); n != nil {
 		f.root(n)
 	}
 	if err := f.err(); err != nil {
-		return nil, err
+		return nil, nil, err
 	}
-	return f.all, nil
+	return f.all, &f.file, nil
 }
 
 // Parts of errors.

@@ -27,6 +27,11 @@ rules:
 - {policy: day, no-key: pass}
 `
 
+func parseRequests(path string, data []byte) ([]Request, error) {
+	all, _, err := decodeRequests(path, data)
+	return all, err
+}
+
 func TestParseRequests(t *testing.T) {
 	got, err := parseRequests("f", []byte(requestsExample))
 	if err != nil {

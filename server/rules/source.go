@@ -51,6 +51,7 @@ func (s *Source) read() error {
 		r.byName[p.Name] = &named
 	}
 	s.file.Store(r)
+	logWarnings(s.log, f.Warnings)
 	return nil
 }
 
