@@ -186,7 +186,7 @@ func (o *Overlay) commit(keep bool) bool {
 		return true
 	}
 	ks := o.ks
-	if most := ks.budget.Max(); most > 0 && o.grow > 0 && ks.budget.Used()+o.grow > most {
+	if !ks.budget.Fits(o.grow, o.above) {
 		return false // others have taken the memory
 	}
 	if o.edited != nil {

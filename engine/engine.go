@@ -56,7 +56,8 @@ type Options struct {
 	// DefaultShards.
 	Shards int
 	// MaxMemory limits the memory of all tables, in bytes. When it is used up, full buckets are removed, and
-	// requests that still need more get ErrOOM. A bucket that is not full is never removed. 0 means no limit.
+	// new keys that still need more get ErrOOM. A bucket that is not full is never removed. Existing keys that
+	// grow, bans and overrides may exceed it by a quarter in all, or by 2 MiB if that is more. 0 means no limit.
 	MaxMemory int64
 	// Track records which keys change, for Cut. Without it, Cut must not be called.
 	Track bool
@@ -230,6 +231,9 @@ func (ks *Keyspace) Reset() {
 // MaxMemory is the memory limit in bytes, or 0.
 func (ks *Keyspace) MaxMemory() int64 { return ks.budget.Max() }
 
+// UsedMemory is Stats.Memory, without taking a lock.
+func (ks *Keyspace) UsedMemory() int64 { return ks.budget.Used() }
+
 // SetMaxMemory changes Options.MaxMemory. Existing keys stay.
 func (ks *Keyspace) SetMaxMemory(bytes int64) { ks.budget.SetMax(bytes) }
 
@@ -237,6 +241,7 @@ func (ks *Keyspace) SetMaxMemory(bytes int64) { ks.budget.SetMax(bytes) }
 // one page of a table. It reports whether it found some, so that the caller continues sooner. No command can
 // see whether a full bucket was swept.
 func (ks *Keyspace) Sweep(steps int) (more bool) {
+	ks.budget.Settle()
 	now := ks.Latest()
 	for range steps {
 		i := int(ks.sweepAt.Add(1)) & (len(ks.shards) - 1)

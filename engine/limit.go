@@ -148,7 +148,7 @@ func (tx *Tx) Ban(p *Policy, key []byte, length int64) error {
 		*v = limit.Value{Kind: p.Kind, Limit: p.At(tx.now)}
 	}
 	v.Ban = tx.now + length
-	return tx.b.put(tx, key)
+	return tx.withReserve(func() error { return tx.b.put(tx, key) })
 }
 
 // countBan counts a ban of the policy.

@@ -16,6 +16,7 @@ type lockedKeys struct {
 // lockKeys locks the shards in ascending order, like everybody who needs several.
 func (d *direct) lockKeys(tx *Tx, all []Request) {
 	d.release()
+	d.forNew = 0
 	l := &tx.locked
 	l.direct = d
 	l.shards = l.shards[:0]
@@ -67,6 +68,9 @@ func (d *direct) memoryFor(tx *Tx, r *Request, of int) int64 {
 			need += int64(recordBytes + len(r.Key))
 		}
 	}
+	if !d.exists {
+		d.forNew += need
+	}
 	return need
 }
 
@@ -82,7 +86,8 @@ func (tx *Tx) objectNeed(r *Request) int64 {
 }
 
 func (d *direct) reserve(need int64) error {
-	if b := d.ks.budget; need > 0 && b.Max() > 0 && need > b.Max()-b.Used() {
+	b, forNew := d.ks.budget, d.forNew
+	if d.forNew = 0; !b.Fits(forNew, 0) || !b.Fits(need, b.Above(stepsToGrow)) {
 		return ErrOOM
 	}
 	d.reserved = true

@@ -167,6 +167,7 @@ func TestAPolicyOfAnotherKindAtTheMemoryLimit(t *testing.T) {
 				t.Fatal(err)
 			}
 			ks.SetMaxMemory(1)
+			ks.budget.Force(ks.budget.Above(stepsToGrow)) // uses up the headroom of existing keys
 			want := inspect(tx, "k")
 			d, err := tx.Limit(next, []byte("k"), 1, limit.Consume, []byte("id"))
 			if got := inspect(tx, "k"); err == ErrOOM && got != want {

@@ -13,6 +13,7 @@ import (
 //
 // Errors wrap ErrDamaged or ErrVersion. The changes before the error are then applied.
 func (ks *Keyspace) Load(chunk []byte) error {
+	defer ks.budget.Rebase()
 	latest := ks.Latest()
 	var changed *policy.Set // nil: unchanged
 	defer func() {

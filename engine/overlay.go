@@ -40,11 +40,14 @@ type Overlay struct {
 	hash  uint64
 	found bool
 
+	exists bool // it has a value, or had one before the overlay deleted it
+
 	limits map[limit.Params]uint64 // used by Append; reused memory
 	copies copies.Copies           // of objects; reused memory
 	spare  [][]byte                // for held.done; reused memory
 
-	reserved bool // memory for everything that follows was checked: see reserve
+	reserved bool  // memory for everything that follows was checked: see reserve
+	forNew   int64 // bytes for new keys: see reserve
 }
 
 // state is what an overlay keeps, and what a Savepoint restores.
@@ -57,6 +60,7 @@ type state struct {
 	writes uint64
 	size   int   // the most bytes that Append can write
 	grow   int64 // bytes that Apply will need, roughly
+	above  int64 // by how many bytes that may exceed the memory limit
 
 	after []func() // see Tx.After
 }
@@ -66,6 +70,7 @@ type held struct {
 	v       limit.Value // kind None: deleted. Its object is a copy of the committed one
 	anew    bool        // only for objects: the committed value does not count
 	written bool        // and not flushed since, so it has an effect
+	existed bool        // it had a value before it was deleted or emptied
 	saved   uint8       // depth of the innermost Savepoint that has saved it; 0: none
 
 	done    []byte // the changes to the object, encoded; a copy of a log knows its own
@@ -202,6 +207,7 @@ func (o *Overlay) find(tx *Tx, key []byte, decide bool) {
 	}
 	tx.dropExpired()
 	o.found = tx.v.Kind != limit.None
+	o.exists = o.found || o.at >= 0 && o.held[o.at].existed
 }
 
 // read reads the committed value.
@@ -240,6 +246,7 @@ func (o *Overlay) changeObject(tx *Tx, key []byte, k limit.Kind, p limit.Params,
 		return err
 	}
 	h := o.hold(tx, key)
+	h.existed = o.exists // the change may leave it empty
 	if !o.found || h.v.Kind != k {
 		// The first change to it, or to something that has expired meanwhile.
 		h.anew = !o.found
@@ -285,31 +292,40 @@ func (o *Overlay) afford(tx *Tx, key []byte, k limit.Kind, object, effect int) e
 	if o.reserved {
 		return nil
 	}
-	return o.take(int64(object) + o.recordNeed(tx, key))
+	return o.take(int64(object)+o.recordNeed(tx, key), tx.allowance(o.exists))
 }
 
-// take counts memory that Apply will need.
-func (o *Overlay) take(need int64) error {
+// take counts memory that Apply will need, up to above bytes beyond the limit.
+func (o *Overlay) take(need, above int64) error {
 	if need == 0 {
 		return nil
 	}
-	if most := o.ks.budget.Max(); most > 0 && o.ks.budget.Used()+o.grow+need > most {
+	if !o.ks.budget.Fits(o.grow+need, above) {
 		return ErrOOM
 	}
 	o.grow += need
+	o.above = max(o.above, above)
 	return nil
 }
 
-func (o *Overlay) lockKeys(*Tx, []Request) {}
+func (o *Overlay) lockKeys(*Tx, []Request) { o.forNew = 0 }
 
 func (o *Overlay) unlockKeys(*Tx) { o.reserved = false }
 
 func (o *Overlay) memoryFor(tx *Tx, r *Request, _ int) int64 {
-	return tx.objectNeed(r) + o.recordNeed(tx, r.Key)
+	need := tx.objectNeed(r) + o.recordNeed(tx, r.Key)
+	if !o.exists {
+		o.forNew += need
+	}
+	return need
 }
 
 func (o *Overlay) reserve(need int64) error {
-	if err := o.take(need); err != nil {
+	b, forNew := o.ks.budget, o.forNew
+	if o.forNew = 0; forNew > 0 && !b.Fits(o.grow+forNew, 0) {
+		return ErrOOM
+	}
+	if err := o.take(need, b.Above(stepsToGrow)); err != nil {
 		return err
 	}
 	o.reserved = true
@@ -331,7 +347,8 @@ func (o *Overlay) recordNeed(tx *Tx, key []byte) int64 {
 }
 
 func (o *Overlay) remove(tx *Tx, key []byte) {
-	o.hold(tx, key).v = limit.Value{}
+	h := o.hold(tx, key)
+	h.v, h.existed = limit.Value{}, o.exists
 }
 
 func (o *Overlay) policies() *policy.Set {

@@ -29,6 +29,7 @@ type Tx struct {
 	direct direct
 	locked lockedKeys
 	redis  *scratch // nil until it is needed
+	grant  grant
 }
 
 // backing is what a transaction reads from and writes to.
@@ -70,7 +71,8 @@ type locks interface {
 	unlockKeys(tx *Tx)
 	// memoryFor returns how many bytes a request needs that was found and allowed; of is the number of
 	// requests. reserve takes the memory of all of them, so that none fails halfway. After ErrOOM it has
-	// taken nothing.
+	// taken nothing. What memoryFor has returned for new keys since the last reserve must fit within the memory
+	// limit; existing keys may exceed it: see stepsToGrow.
 	memoryFor(tx *Tx, r *Request, of int) int64
 	reserve(need int64) error
 }
@@ -143,7 +145,9 @@ type direct struct {
 	ref   table.Ref
 	ahead ahead
 
-	reserved bool // memory was reserved, so the limit does not apply: see reserve
+	reserved bool  // memory was reserved, so the limit does not apply: see reserve
+	exists   bool  // the last key that was read has a value
+	forNew   int64 // bytes for new keys: see reserve
 }
 
 // locate locks the shard of the key, updates the time of the transaction, and finds the record of the key. It
@@ -184,11 +188,12 @@ func (d *direct) find(tx *Tx, key []byte, decide bool) {
 // read reads the record that locate has found into tx.v.
 func (d *direct) read(tx *Tx, t *table.Table) {
 	if d.ref == table.NoRef {
-		tx.v = limit.Value{}
+		tx.v, d.exists = limit.Value{}, false
 		return
 	}
 	t.Read(d.ref, &tx.v)
 	tx.dropExpired()
+	d.exists = tx.v.Kind != limit.None
 }
 
 // dropExpired removes from tx.v what has expired at the time of the transaction.
@@ -207,12 +212,14 @@ func (d *direct) write(tx *Tx, f func(*table.Table) error) error {
 	t := d.sh.tables[tx.db]
 	if t != nil {
 		t.SetNow(tx.now) // the table may remove what is full by now
+		t.Allow(tx.allowance(d.exists))
 		t.Force(d.reserved)
 		err := f(t)
 		t.Force(false)
 		return refusal(err)
 	}
 	t = d.ks.newTable()
+	t.Allow(tx.allowance(false))
 	t.Force(d.reserved)
 	err := f(t)
 	t.Force(false)

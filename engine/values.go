@@ -253,16 +253,17 @@ func (tx *Tx) Rename(from, to []byte) (err error) {
 		return err
 	}
 	until := tx.v.Expiry()
-	if tx.v.Kind == limit.KindNumber {
-		n := tx.v.W[1]
-		tx.b.find(tx, to, true)
-		err = tx.storeNumber(to, n, until)
-	} else {
+	err = tx.withGrant(stepsToGrow, func() error {
+		if tx.v.Kind == limit.KindNumber {
+			n := tx.v.W[1]
+			tx.b.find(tx, to, true)
+			return tx.storeNumber(to, n, until)
+		}
 		s := tx.redis
 		s.change = data.AppendWhole(s.change[:0], v, until)
 		tx.b.find(tx, to, true)
-		err = tx.storeData(to)
-	}
+		return tx.storeData(to)
+	})
 	if err == nil {
 		tx.b.find(tx, from, true)
 		tx.b.remove(tx, from)

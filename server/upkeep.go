@@ -23,6 +23,7 @@ func (s *Server) upkeep() {
 	ticker := time.NewTicker(upkeepEvery)
 	defer ticker.Stop()
 	warned := false
+	var memory memoryWatch
 	ended := time.Now()
 	for round := 0; ; round++ {
 		select {
@@ -38,6 +39,7 @@ func (s *Server) upkeep() {
 			s.info.Sample()
 		}
 		warned = s.watchClock(warned)
+		memory.observe(s.cfg.Log, begun, s.cfg.Keyspace.UsedMemory(), s.cfg.Keyspace.MaxMemory())
 		ended = time.Now()
 	}
 }

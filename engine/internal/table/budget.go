@@ -6,6 +6,7 @@ import "sync/atomic"
 type Budget struct {
 	used atomic.Int64
 	max  atomic.Int64
+	base atomic.Int64 // the least that was in use since Rebase
 }
 
 // NewBudget makes a budget of max bytes; 0 means no limit.
@@ -16,7 +17,37 @@ func NewBudget(max int64) *Budget {
 }
 
 // SetMax changes the limit. Memory that is reserved stays reserved, even above it.
-func (b *Budget) SetMax(max int64) { b.max.Store(max) }
+func (b *Budget) SetMax(max int64) {
+	if b.max.Swap(max) != max {
+		b.Rebase()
+	}
+}
+
+// Rebase makes the steps of Above begin at what is in use, if that is more than the limit. Otherwise a lower
+// limit would leave none of them.
+func (b *Budget) Rebase() { b.base.Store(b.used.Load()) }
+
+// Settle takes back what Rebase has granted, as far as memory was freed since.
+func (b *Budget) Settle() {
+	if base, used := b.base.Load(), b.used.Load(); used < base {
+		b.base.CompareAndSwap(base, used)
+	}
+}
+
+// minStep is enough for a new table and its first pages in each of 64 shards, bytes.
+const minStep = 512 << 10
+
+// Above returns by how many bytes so many steps exceed the limit. A step is a sixteenth of it.
+func (b *Budget) Above(steps int64) int64 {
+	most := b.max.Load()
+	return max(0, b.base.Load()-most) + steps*max(most/16, minStep)
+}
+
+// Fits reports whether n more bytes would exceed the limit by at most above. 0 bytes always fit.
+func (b *Budget) Fits(n, above int64) bool {
+	most := b.max.Load()
+	return n == 0 || most == 0 || n-above <= most-b.used.Load()
+}
 
 // Max is the limit in bytes, or 0.
 func (b *Budget) Max() int64 { return b.max.Load() }
@@ -26,14 +57,16 @@ func (b *Budget) Used() int64 { return b.used.Load() }
 
 // Reserve takes n bytes. If that would exceed the limit, it takes none and returns false. Taking 0 always
 // succeeds.
-func (b *Budget) Reserve(n int64) bool {
+func (b *Budget) Reserve(n int64) bool { return b.reserve(n, 0) }
+
+func (b *Budget) reserve(n, above int64) bool {
 	if n == 0 {
 		return true
 	}
 	// Check before adding, so that a large request that fails does not get in the way of a smaller one.
 	for {
 		used, max := b.used.Load(), b.max.Load()
-		if max > 0 && n > max-used {
+		if max > 0 && n-above > max-used {
 			return false
 		}
 		if b.used.CompareAndSwap(used, used+n) {
@@ -54,6 +87,7 @@ type account struct {
 	budget *Budget
 	bytes  int64
 	short  int64 // how many bytes the budget lacked at its last refusal
+	above  int64 // how many bytes above the limit it may take
 	force  bool  // the limit does not apply
 	closed bool  // everything was returned, and nothing counts any more
 }
@@ -64,9 +98,9 @@ func (a *account) take(n int) bool {
 		a.must(n)
 		return true
 	}
-	if !a.budget.Reserve(int64(n)) {
+	if !a.budget.reserve(int64(n), a.above) {
 		// Others may have returned something since.
-		a.short = max(1, int64(n)-(a.budget.Max()-a.budget.Used()))
+		a.short = max(1, int64(n)-a.above-(a.budget.Max()-a.budget.Used()))
 		return false
 	}
 	a.bytes += int64(n)

@@ -104,6 +104,9 @@ func (t *Table) SetNow(now int64) { t.now = now }
 // Somebody else has decided to use it.
 func (t *Table) Force(on bool) { t.acct.force = on }
 
+// Allow lets the following calls exceed the budget by so many bytes.
+func (t *Table) Allow(above int64) { t.acct.above = above }
+
 // Find returns where the record of a key is, or NoRef. The Ref is valid until the next write.
 func (t *Table) Find(hash uint64, key []byte) Ref {
 	f := uint32(hash)
