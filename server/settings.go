@@ -10,6 +10,7 @@ import (
 	"strings"
 	"sync/atomic"
 	"time"
+	"unicode"
 
 	"github.com/stint-dev/stint/engine"
 	"github.com/stint-dev/stint/server/introspect"
@@ -80,6 +81,20 @@ func (s *Server) params() []introspect.Param {
 			},
 		}
 	}
+	// timed lets a number that counts units of time, as in Redis, also be a duration, as in its flag.
+	timed := func(unit time.Duration, p introspect.Param) introspect.Param {
+		set := p.Set
+		p.Set = func(v string) (func(), error) {
+			if d, err := ParseDuration(v); err == nil && strings.ContainsFunc(v, unicode.IsLetter) {
+				if d%unit != 0 {
+					return nil, fmt.Errorf("argument must be a multiple of %v", unit)
+				}
+				v = strconv.FormatInt(int64(d/unit), 10)
+			}
+			return set(v)
+		}
+		return p
+	}
 	return []introspect.Param{
 		fixed("bind", "addr", func() string { return strings.Join(s.cfg.Addrs, " ") }),
 		fixed("port", "addr", func() string { return strconv.Itoa(s.info.Port) }),
@@ -139,8 +154,8 @@ func (s *Server) params() []introspect.Param {
 			Name: "protected-mode", Flag: "protected-mode",
 			Get: func() string { return yesNo(!s.info.Unprotected.Load()) },
 			Set: func(v string) (func(), error) {
-				on := strings.EqualFold(v, "yes")
-				if !on && !strings.EqualFold(v, "no") {
+				on, err := ParseBool(v)
+				if err != nil {
 					return nil, errors.New("argument must be 'yes' or 'no'")
 				}
 				return func() { s.info.Unprotected.Store(!on) }, nil
@@ -166,9 +181,9 @@ func (s *Server) params() []introspect.Param {
 			Get: s.logLevel,
 			Set: s.setLogLevel,
 		},
-		number("slowlog-log-slower-than", "slowlog-slower-than", -1, math.MaxInt64, func(i *introspect.Server) *atomic.Int64 { return &i.Slowlog.From }),
+		timed(time.Microsecond, number("slowlog-log-slower-than", "slowlog-slower-than", -1, math.MaxInt64, func(i *introspect.Server) *atomic.Int64 { return &i.Slowlog.From })),
 		number("slowlog-max-len", "slowlog-max-len", 0, introspect.MaxSlowLog, func(i *introspect.Server) *atomic.Int64 { return &i.Slowlog.MaxLen }),
-		number("latency-monitor-threshold", "latency-threshold", 0, math.MaxInt64, func(i *introspect.Server) *atomic.Int64 { return &i.Latency.From }),
+		timed(time.Millisecond, number("latency-monitor-threshold", "latency-threshold", 0, math.MaxInt64, func(i *introspect.Server) *atomic.Int64 { return &i.Latency.From })),
 		fixed("enable-debug-command", "enable-debug-command", func() string { return yesNo(s.cfg.Debug) }),
 		fixed("dbfilename", "", func() string { return s.cfg.File }),
 		always("databases", strconv.Itoa(engine.Databases)),

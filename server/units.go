@@ -6,6 +6,9 @@ import (
 	"strconv"
 	"strings"
 	"time"
+
+	"github.com/stint-dev/stint/engine/limit"
+	"github.com/stint-dev/stint/server/internal/input"
 )
 
 // unit is a unit of sizes with its number of bytes.
@@ -17,6 +20,7 @@ type unit struct {
 // sizeUnits are the units of the options: with an i they are powers of 1,024, without it powers of 1,000.
 var sizeUnits = []unit{
 	{"tib", 1 << 40}, {"gib", 1 << 30}, {"mib", 1 << 20}, {"kib", 1 << 10},
+	{"ti", 1 << 40}, {"gi", 1 << 30}, {"mi", 1 << 20}, {"ki", 1 << 10},
 	{"tb", 1e12}, {"gb", 1e9}, {"mb", 1e6}, {"kb", 1e3},
 	{"t", 1e12}, {"g", 1e9}, {"m", 1e6}, {"k", 1e3},
 	{"b", 1}, {"", 1},
@@ -30,7 +34,7 @@ var redisUnits = []unit{{"gb", 1 << 30}, {"mb", 1 << 20}, {"kb", 1 << 10}}
 // TiB is below 2^60.
 const maxDecimals = 6
 
-// ParseSize reads a number of bytes as in the options: 1048576, 512MiB, 1.5GiB, 1GB, 2g, in any case. A part
+// ParseSize reads a number of bytes as in the options: 1048576, 512MiB, 512Mi, 1.5GiB, 1GB, 2g, in any case. A part
 // of a byte is dropped. The error is a sentence that says what is allowed.
 func ParseSize(text string) (int64, error) { return parseSize(text, nil) }
 
@@ -72,19 +76,35 @@ func parseSize(text string, more []unit) (int64, error) {
 	return size + rest, nil
 }
 
-// ParseDuration reads a duration as in the options: 250ms, 30s, 5m, 1h30m, or plain seconds as in Redis's
+// ParseDuration reads a duration as in the options: 250ms, 30s, 5m, 1h30m, 1d, or plain seconds as in Redis's
 // configuration. The error is a sentence that says what is allowed.
 func ParseDuration(text string) (time.Duration, error) {
 	written := strings.TrimSpace(text)
 	if n, err := strconv.ParseUint(written, 10, 32); err == nil {
 		return time.Duration(n) * time.Second, nil
 	}
-	d, err := time.ParseDuration(written)
-	if err != nil || d < 0 || written[0] == '+' {
-		return 0, fmt.Errorf("%q is not a duration: want a number with a unit (250ms, 30s, 5m, 1h) or plain seconds (30)", written)
+	// Go's notation has a few forms of its own, such as .5s and 30m1h, which existing configurations may use.
+	if d, err := time.ParseDuration(written); err == nil && d >= 0 && written[0] != '+' {
+		return d, nil
 	}
-	return d, nil
+	if ns, ok := limit.ParseDuration([]byte(written)); ok {
+		return time.Duration(ns), nil
+	}
+	return 0, fmt.Errorf("%q is not a duration: want a number with a unit (250ms, 30s, 5m, 1h30m, 1d) or plain seconds (30)", written)
 }
+
+// ParseBool reads a boolean as in the options: true, yes, y, on or 1, and false, no, n, off or 0, in any case.
+func ParseBool(text string) (bool, error) {
+	value, ok := input.Bool(text)
+	if !ok {
+		return false, fmt.Errorf("%q is neither true nor false", text)
+	}
+	return value, nil
+}
+
+// DecodeText returns the content of a text file, in UTF-8 or UTF-16, as UTF-8 without a byte order mark. It returns
+// other data unchanged.
+func DecodeText(data []byte) []byte { return input.Text(data) }
 
 // formatSeconds writes a duration that ParseDuration can read: if possible in plain seconds, for tools that
 // expect a number.

@@ -8,6 +8,7 @@ import (
 func TestParseSize(t *testing.T) {
 	for text, want := range map[string]int64{
 		"0": 0, "7": 7, "7b": 7, " 64 KiB ": 64 << 10, "512MiB": 512 << 20, "2gib": 2 << 30, "1TiB": 1 << 40,
+		"512Mi": 512 << 20, "1.5Gi": 3 << 29, "4ki": 4096, "1Ti": 1 << 40,
 		"1kb": 1000, "1MB": 1e6, "1GB": 1e9, "2tb": 2e12, "1k": 1000, "3M": 3e6, "2G": 2e9, "1t": 1e12,
 		"1.5GiB": 3 << 29, "0.5k": 500, "1.0MiB": 1 << 20, "0.000001TiB": 1099511, "1.999999TB": 1999999000000, "0.0001k": 0,
 		"9223372036854775807": 1<<63 - 1, "8388607.5TiB": 1<<63 - 1<<39,
@@ -32,7 +33,7 @@ func TestParseSize(t *testing.T) {
 }
 
 func TestParseDuration(t *testing.T) {
-	for text, want := range map[string]time.Duration{"0": 0, "30": 30 * time.Second, " 250ms ": 250 * time.Millisecond, "1h30m": 90 * time.Minute, "4294967295": 4294967295 * time.Second} {
+	for text, want := range map[string]time.Duration{"1d": 24 * time.Hour, "0d": 0, "2 Minutes": 2 * time.Minute, ".5s": time.Second / 2, "1.000s": time.Second, "0": 0, "30": 30 * time.Second, " 250ms ": 250 * time.Millisecond, "1h30m": 90 * time.Minute, "4294967295": 4294967295 * time.Second} {
 		got, err := ParseDuration(text)
 		if err != nil || got != want {
 			t.Errorf("%q is %v, %v; want %v", text, got, err, want)
@@ -41,9 +42,31 @@ func TestParseDuration(t *testing.T) {
 			t.Errorf("%v is written %q, which reads as %v, %v", got, formatSeconds(got), again, err)
 		}
 	}
-	for _, text := range []string{"", "-1", "-1s", "+1s", "1x", "1d", "s", "4294967296"} {
+	for _, text := range []string{"", "-1", "-1s", "+1s", "1x", "1M", "1.000d", "s", "4294967296"} {
 		if got, err := ParseDuration(text); err == nil {
 			t.Errorf("%q is taken as %v", text, got)
 		}
 	}
+}
+
+// FuzzParseUnits checks that durations in Go's notation keep their meaning, and that sizes do not overflow.
+func FuzzParseUnits(f *testing.F) {
+	for _, text := range []string{"1h30m", "30m1h", "1.5d", "1µs", "512Mi", "8388607.5Ti"} {
+		f.Add(text)
+	}
+	f.Fuzz(func(t *testing.T, text string) {
+		got, err := ParseDuration(text)
+		if want, wrong := time.ParseDuration(text); got < 0 || wrong == nil && want >= 0 && text[0] != '+' && (err != nil || got != want) {
+			t.Errorf("%q is %v, %v; Go reads %v", text, got, err, want)
+		}
+		size, err := ParseSize(text)
+		if size < 0 {
+			t.Errorf("%q is %d bytes", text, size)
+		}
+		if err == nil && text[len(text)-1] == 'i' {
+			if want, _ := ParseSize(text + "B"); size != want {
+				t.Errorf("%q is %d bytes, want %d", text, size, want)
+			}
+		}
+	})
 }

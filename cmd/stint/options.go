@@ -2,9 +2,10 @@ package main
 
 import (
 	"encoding"
-	"fmt"
 	"reflect"
 	"strings"
+
+	"github.com/stint-dev/stint/server"
 )
 
 // An option is a field of a struct. It is set by --name, by the variable STINT_NAME, or by the key name in the config
@@ -107,14 +108,9 @@ func (o *option) decode() error {
 		v.SetString(text)
 		return nil
 	}
-	switch strings.ToLower(text) {
-	case "true", "yes", "1":
-		v.SetBool(true)
-	case "false", "no", "0":
-	default:
-		return fmt.Errorf("%q is neither true nor false", text)
-	}
-	return nil
+	on, err := server.ParseBool(text)
+	v.SetBool(on)
+	return err
 }
 
 // optionError says that the value of an option is wrong.

@@ -22,6 +22,8 @@ type Rate struct{ Count, Period int64 }
 // ParseRate reads a rate: `N`, units per second, or `N/P`, units per period,
 // like 100/m, 100/minute, 100/60s or 7/250ms. N may have up to nine decimals; each makes
 // the period ten times longer, so 0.1 is 1 per 10 s and nothing is rounded.
+// It also reads "100 per minute", 10r/s, 50rps, 1k/s, 2M/d, and as P whatever
+// ParsePeriod reads with a unit.
 // It does not allocate. It is false for anything else, and for a pair out of
 // bounds.
 func ParseRate(b []byte) (Rate, bool) {
@@ -29,7 +31,7 @@ func ParseRate(b []byte) (Rate, bool) {
 	if n <= 0 {
 		return Rate{}, false
 	}
-	b = b[n:]
+	text, b := b, b[n:]
 	scale := uint64(1)
 	if len(b) > 0 && b[0] == '.' {
 		b = b[1:]
@@ -53,11 +55,11 @@ func ParseRate(b []byte) (Rate, bool) {
 	period := uint64(second)
 	if len(b) > 0 {
 		if b[0] != '/' {
-			return Rate{}, false
+			return spelledRate(text)
 		}
 		var ok bool
 		if period, ok = span(b[1:], 0); !ok {
-			return Rate{}, false
+			return spelledRate(text)
 		}
 	}
 	hi, period := bits.Mul64(period, scale)
@@ -68,11 +70,15 @@ func ParseRate(b []byte) (Rate, bool) {
 }
 
 // ParsePeriod reads a period or time to live: `60` is seconds, otherwise with
-// a unit, 250ms, 30s, 1h, 1d, 1w; a unit alone is one of it. It returns ns
+// a unit, 250ms, 30s, 1h, 1d, 1w; a unit alone is one of it. It also reads what
+// ParseDuration does, if that is whole milliseconds. It returns ns
 // from MinPeriod to MaxPeriod, and false for anything else. It does not
 // allocate.
 func ParsePeriod(b []byte) (int64, bool) {
 	ns, ok := span(b, second)
+	if !ok {
+		ns, ok = spelledPeriod(b)
+	}
 	if !ok || ns < MinPeriod || ns > MaxPeriod {
 		return 0, false
 	}

@@ -48,8 +48,8 @@ func TestParseRate(t *testing.T) {
 		{"0.000000001/20000ms", Rate{}}, // a little above 2^64, so that its low word is in bounds
 		{"", Rate{}}, {"0", Rate{}}, {"0.0", Rate{}}, {"0/s", Rate{}},
 		{"1/", Rate{}}, {"1/0s", Rate{}}, {"/m", Rate{}}, {"1/60", Rate{}},
-		{"1/1.5s", Rate{}}, {"1/-1s", Rate{}}, {"1/S", Rate{}}, {"1/us", Rate{}},
-		{"1/sm", Rate{}}, {"1/minutes", Rate{}}, {"1/Minute", Rate{}}, {"1/mi", Rate{}}, {"1/mss", Rate{}}, {"1/ s", Rate{}}, {"1//s", Rate{}},
+		{"1/1.5s", Rate{1, 1500 * millisecond}}, {"1/-1s", Rate{}}, {"1/S", Rate{1, second}}, {"1/us", Rate{}},
+		{"1/sm", Rate{}}, {"1/minutes", Rate{1, minute}}, {"1/Minute", Rate{1, minute}}, {"1/mi", Rate{}}, {"1/mss", Rate{}}, {"1/ s", Rate{1, second}}, {"1//s", Rate{}},
 		{"1.", Rate{}}, {".1", Rate{}}, {"1./s", Rate{}}, {"1.0000000000", Rate{}}, {"1.0000000000/ms", Rate{}},
 		{"1.2.3", Rate{}}, {"-1", Rate{}}, {"+1", Rate{}}, {" 1", Rate{}}, {"1 ", Rate{}},
 		{"NaN", Rate{}}, {"inf", Rate{}}, {"1e3", Rate{}}, {"0x10", Rate{}}, {"1_000", Rate{}},
@@ -76,8 +76,8 @@ func TestParsePeriod(t *testing.T) {
 		{"2305843009213ms", 2305843009213 * millisecond},
 		{"2305843009214ms", 0},
 		{"9223372036854775807", 0}, {"18446744073710", 0}, {"99999999999999999999", 0},
-		{"", 0}, {"0", 0}, {"0s", 0}, {"0ms", 0}, {"-1s", 0}, {"+1s", 0}, {"1.5s", 0}, {"1 s", 0},
-		{" 1s", 0}, {"1S", 0}, {"1us", 0}, {"1ns", 0}, {"1y", 0}, {"s1", 0}, {"1sm", 0}, {"0x1s", 0},
+		{"", 0}, {"0", 0}, {"0s", 0}, {"0ms", 0}, {"-1s", 0}, {"+1s", 0}, {"1.5s", 1500 * millisecond}, {"1 s", second},
+		{" 1s", 0}, {"1S", second}, {"1us", 0}, {"1ns", 0}, {"1y", 0}, {"s1", 0}, {"1sm", 0}, {"0x1s", 0},
 	} {
 		got, ok := ParsePeriod([]byte(c.in))
 		if got != c.want || ok != (c.want != 0) {
@@ -124,28 +124,32 @@ var rateGrammar = regexp.MustCompile(`\A([0-9]+)(?:\.([0-9]{1,9}))?(?:/([0-9]*)(
 // FuzzParseRate compares with the grammar as a regular expression and big
 // numbers.
 func FuzzParseRate(f *testing.F) {
-	for _, s := range []string{"5", "100/m", "7/250ms", "0.000000001/9s", "1/0s", "9007199254740991/w", "1.0000000000", "1/9223372036855ms", "100/minute", "5/2week"} {
+	for _, s := range []string{"5", "100/m", "7/250ms", "0.000000001/9s", "1/0s", "9007199254740991/w", "1.0000000000", "1/9223372036855ms", "100/minute", "5/2week", "1.5k req per 1h 30 Mins", "5rps"} {
 		f.Add([]byte(s))
 	}
-	f.Fuzz(func(t *testing.T, b []byte) {
-		var want Rate
-		ok := false
-		if m := rateGrammar.FindSubmatch(b); m != nil {
-			count, _ := new(big.Int).SetString(string(m[1])+string(m[2]), 10)
-			unit := string(m[4])
-			if unit == "" {
-				unit = "s"
-			}
-			period := spanOf(string(m[3]), unit)
-			period.Mul(period, new(big.Int).Exp(big.NewInt(10), big.NewInt(int64(len(m[2]))), nil))
-			if count.Sign() > 0 && count.BitLen() <= 53 && period.Sign() > 0 && period.BitLen() <= 63 {
-				want, ok = Rate{count.Int64(), period.Int64()}, true
-			}
+	f.Fuzz(checkParseRate)
+}
+
+func checkParseRate(t *testing.T, b []byte) {
+	var want Rate
+	ok := false
+	if m := rateGrammar.FindSubmatch(b); m != nil {
+		count, _ := new(big.Int).SetString(string(m[1])+string(m[2]), 10)
+		unit := string(m[4])
+		if unit == "" {
+			unit = "s"
 		}
-		if got, gotOK := ParseRate(b); got != want || gotOK != ok {
-			t.Fatalf("ParseRate(%q) = %v, %v, want %v, %v", b, got, gotOK, want, ok)
+		period := spanOf(string(m[3]), unit)
+		period.Mul(period, new(big.Int).Exp(big.NewInt(10), big.NewInt(int64(len(m[2]))), nil))
+		if count.Sign() > 0 && count.BitLen() <= 53 && period.Sign() > 0 && period.BitLen() <= 63 {
+			want, ok = Rate{count.Int64(), period.Int64()}, true
 		}
-	})
+	} else {
+		want, ok = spelledRateOracle(string(b))
+	}
+	if got, gotOK := ParseRate(b); got != want || gotOK != ok {
+		t.Fatalf("ParseRate(%q) = %v, %v, want %v, %v", b, got, gotOK, want, ok)
+	}
 }
 
 var periodGrammar = regexp.MustCompile(`\A(?:([0-9]+)|([0-9]*)(ms|s|m|h|d|w|sec|second|min|minute|hour|day|week))\z`)
@@ -153,32 +157,36 @@ var periodGrammar = regexp.MustCompile(`\A(?:([0-9]+)|([0-9]*)(ms|s|m|h|d|w|sec|
 // FuzzParsePeriod compares with the grammar as a regular expression and big
 // numbers, and reads units by the way.
 func FuzzParsePeriod(f *testing.F) {
-	for _, s := range []string{"60", "m", "250ms", "2305843010", "0s", "1w", "9007199254740992"} {
+	for _, s := range []string{"60", "m", "250ms", "2305843010", "0s", "1w", "9007199254740992", "1.5 days 2h"} {
 		f.Add([]byte(s))
 	}
-	f.Fuzz(func(t *testing.T, b []byte) {
-		want, ok := int64(0), false
-		if m := periodGrammar.FindSubmatch(b); m != nil {
-			unit := string(m[3])
-			if unit == "" {
-				unit = "s"
-			}
-			ns := spanOf(string(m[1])+string(m[2]), unit)
-			if ns.Cmp(big.NewInt(MinPeriod)) >= 0 && ns.Cmp(big.NewInt(MaxPeriod)) <= 0 {
-				want, ok = ns.Int64(), true
-			}
+	f.Fuzz(checkParsePeriod)
+}
+
+func checkParsePeriod(t *testing.T, b []byte) {
+	want, ok := int64(0), false
+	if m := periodGrammar.FindSubmatch(b); m != nil {
+		unit := string(m[3])
+		if unit == "" {
+			unit = "s"
 		}
-		if got, gotOK := ParsePeriod(b); got != want || gotOK != ok {
-			t.Fatalf("ParsePeriod(%q) = %v, %v, want %v, %v", b, got, gotOK, want, ok)
+		ns := spanOf(string(m[1])+string(m[2]), unit)
+		if ns.Cmp(big.NewInt(MinPeriod)) >= 0 && ns.Cmp(big.NewInt(MaxPeriod)) <= 0 {
+			want, ok = ns.Int64(), true
 		}
-		want, ok = 0, false
-		if len(b) > 0 && strings.Trim(string(b), "0123456789") == "" {
-			if v, _ := new(big.Int).SetString(string(b), 10); v.BitLen() <= 53 {
-				want, ok = v.Int64(), true
-			}
+	} else if ns := spelledPeriodOracle(string(b), false); ns > 0 && ns <= MaxPeriod {
+		want, ok = ns, true
+	}
+	if got, gotOK := ParsePeriod(b); got != want || gotOK != ok {
+		t.Fatalf("ParsePeriod(%q) = %v, %v, want %v, %v", b, got, gotOK, want, ok)
+	}
+	want, ok = 0, false
+	if len(b) > 0 && strings.Trim(string(b), "0123456789") == "" {
+		if v, _ := new(big.Int).SetString(string(b), 10); v.BitLen() <= 53 {
+			want, ok = v.Int64(), true
 		}
-		if got, gotOK := ParseUnits(b); got != want || gotOK != ok {
-			t.Fatalf("ParseUnits(%q) = %v, %v, want %v, %v", b, got, gotOK, want, ok)
-		}
-	})
+	}
+	if got, gotOK := ParseUnits(b); got != want || gotOK != ok {
+		t.Fatalf("ParseUnits(%q) = %v, %v, want %v, %v", b, got, gotOK, want, ok)
+	}
 }

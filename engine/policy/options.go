@@ -161,11 +161,11 @@ func parseBan(p *Policy, args [][]byte) *Error {
 	}
 	within, ok := limit.ParsePeriod(args[1])
 	if !ok {
-		return invalid(1, "ban period", args[1], wantPeriod)
+		return invalid(1, "ban period", args[1], WantPeriod(args[1]))
 	}
 	length, ok := limit.ParsePeriod(args[2])
 	if !ok {
-		return invalid(2, "ban duration", args[2], wantPeriod)
+		return invalid(2, "ban duration", args[2], WantPeriod(args[2]))
 	}
 	p.Ban = Ban{After: after, Within: within, For: length}
 	return nil

@@ -65,6 +65,8 @@ var colon = []byte{':'}
 // Parse reads the arguments of POLICY SET: the name, and in args an algorithm,
 // its two parameters and options. Without an algorithm's word the parameters are
 // a token bucket's. Words are taken in any case, options in any order, each once.
+// A rate or period may be several words (20 100 per minute), and a window may be
+// written as a rate (fixed-window 100/m).
 func Parse(name []byte, args [][]byte) (Policy, *Error) {
 	if err := CheckName(name); err != nil {
 		return Policy{}, err
@@ -80,16 +82,16 @@ func Parse(name []byte, args [][]byte) (Policy, *Error) {
 	default:
 		return Policy{}, invalid(0, "algorithm", args[0], wantAlgorithm)
 	}
-	if len(args) < at+2 {
+	l, n, err := a.parsePhrase(args[at:])
+	switch {
+	case err != nil:
+		err.Index += at
+		return Policy{}, err
+	case n == 0:
 		return Policy{}, tooFew(0, a.word, a.params[:])
 	}
-	l, err := a.parse(args[at], args[at+1])
-	if err != nil {
-		err.Index += at - 1
-		return Policy{}, err
-	}
 	p := Policy{Name: string(name), Kind: a.kind, Limit: l, Scale: 100}
-	if err := p.parseOptions(args, at+2); err != nil {
+	if err := p.parseOptions(args, at+n); err != nil {
 		return Policy{}, err
 	}
 	return p, nil
@@ -129,7 +131,7 @@ func (a *algorithm) parse(first, second []byte) (limit.Params, *Error) {
 	if a.kind == limit.KindBucket || a.kind == limit.KindLeak {
 		rate, ok := limit.ParseRate(second)
 		if !ok {
-			return limit.Params{}, invalid(2, a.params[1], second, wantRate)
+			return limit.Params{}, invalid(2, a.params[1], second, WantRate(second))
 		}
 		l := limit.BucketLimit{Capacity: units, Rate: rate}
 		if l.Check() != nil {
@@ -151,7 +153,7 @@ func (a *algorithm) parse(first, second []byte) (limit.Params, *Error) {
 	}
 	period, ok := limit.ParsePeriod(second)
 	if !ok {
-		return limit.Params{}, invalid(2, a.params[1], second, wantPeriod)
+		return limit.Params{}, invalid(2, a.params[1], second, WantPeriod(second))
 	}
 	return limit.Params{A: units, C: period}, nil
 }

@@ -87,7 +87,7 @@ func TestParseErrors(t *testing.T) {
 		{"p", "token-bucket 9007199254740991 1/w", 2, "capacity '9007199254740991' at rate '1/w' takes more than 146 years to fill: want a lower capacity or a higher rate"},
 		{"p", "fixed-window -1 1", 1, "invalid limit '-1': " + units},
 		{"p", "sliding-log 1000001 1", 1, "invalid limit '1000001': want a whole number from 1 to 1000000 for sliding-log"},
-		{"p", "sliding-window 1 1y", 2, "invalid period '1y': " + period},
+		{"p", "sliding-window 1 1y", 2, "invalid period '1y': " + period + "; months and years vary in length: write days (30d), or for a quota use calendar-window, like calendar-window 100 month"},
 		{"p", "concurrency 0 1", 1, "invalid limit '0': " + units},
 		{"p", "concurrency 1 0", 2, "invalid ttl '0': " + period},
 		{"p", "concurrency 1 1 ttl", 3, "invalid option 'ttl': want UNIT, FAIL, SHADOW, JITTER, BAN, SCALE or TZ"},

@@ -4,6 +4,7 @@ import (
 	"strconv"
 
 	"github.com/stint-dev/stint/engine/limit"
+	"github.com/stint-dev/stint/engine/policy"
 )
 
 // This file reads the arguments of commands on limits, and replies what is wrong with them.
@@ -41,7 +42,7 @@ func wantNumber(least, most int64) string {
 func (c *Ctx) period(what string, arg []byte) int64 {
 	ns, ok := limit.ParsePeriod(arg)
 	if !ok {
-		c.refuse(what, arg, "a time like 30s, 15m, 1h or 1d (a plain number is seconds), from 1ms to 73 years")
+		c.refuse(what, arg, policy.WantPeriod(arg))
 	}
 	return ns
 }

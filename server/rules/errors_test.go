@@ -76,8 +76,8 @@ func TestErrors(t *testing.T) {
 		{"policies:\n  a:\n    token-bucket: {capacity: , rate: 1}", "f:3:30: capacity has no value"},
 		{"policies:\n  a:\n    token-bucket: {capacity: [1], rate: 1}", "f:3:30: capacity must be a single value"},
 		{"policies:\n  a:\n    jitter: 101\n    " + tb, "f:3:13: invalid jitter '101': want a percentage from 0 to 100, without %"},
-		{"policies:\n  a:\n    shadow: yes\n    " + tb, "f:3:13: invalid shadow 'yes': want true or false"},
-		{"policies:\n  a:\n    ban: {for: 1y, after: 1, within: 1}\n    " + tb, "f:3:16: invalid ban duration '1y': want a time like 30s, 15m, 1h or 1d (a plain number is seconds), from 1ms to 73 years"},
+		{"policies:\n  a:\n    shadow: maybe\n    " + tb, "f:3:13: invalid shadow 'maybe': want true or false"},
+		{"policies:\n  a:\n    ban: {for: 1y, after: 1, within: 1}\n    " + tb, "f:3:16: invalid ban duration '1y': want a time like 30s, 15m, 1h or 1d (a plain number is seconds), from 1ms to 73 years; months and years vary in length: write days (30d), or for a quota use calendar-window, like calendar-window 100 month"},
 	} {
 		f, err := parsePolicies("f", []byte(c.text))
 		if f != nil || err == nil {

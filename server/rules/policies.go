@@ -10,6 +10,7 @@ import (
 	"go.yaml.in/yaml/v3"
 
 	"github.com/stint-dev/stint/engine/policy"
+	"github.com/stint-dev/stint/server/internal/input"
 )
 
 // maxPolicies is the largest number of policies in a file.
@@ -203,13 +204,13 @@ func (f *policiesFile) words(p pair) []*yaml.Node {
 	case params == nil && !f.single(p):
 		return words
 	case key == "shadow": // a word without a value
-		switch p.value.Value {
-		case "true":
-			return words
-		case "false":
+		on, ok := input.Bool(p.value.Value)
+		if !ok {
+			f.fail(p.value, "invalid shadow %s: want true or false", quote(p.value.Value))
+		}
+		if !on {
 			return nil
 		}
-		f.fail(p.value, "invalid shadow %s: want true or false", quote(p.value.Value))
 		return words
 	case params == nil:
 		return append(words, p.value)

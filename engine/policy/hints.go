@@ -1,0 +1,31 @@
+package policy
+
+import "regexp"
+
+// Spellings that are refused for a reason which the general form does not explain.
+var (
+	calendarUnit = regexp.MustCompile(`(?i)(^|[0-9/ ])(mo|mon|months?|monthly|y|yrs?|years?|yearly)$`)
+	capitalM     = regexp.MustCompile(`(^|[0-9/ ])M$`)
+	separator    = regexp.MustCompile(`[0-9][,_' ][0-9]|(^|[^0-9])[1-9][0-9]{0,2}\.[0-9]{3}($|[^0-9])`)
+)
+
+// WantRate says what to write instead of arg, which limit.ParseRate has refused. It follows "want" in an error.
+func WantRate(arg []byte) string { return wantRate + hint(arg) }
+
+// WantPeriod is WantRate for limit.ParsePeriod.
+func WantPeriod(arg []byte) string { return wantPeriod + hint(arg) }
+
+func hint(arg []byte) string {
+	if len(arg) > maxShown {
+		return ""
+	}
+	switch text := string(arg); { // a copy, so that callers' arguments do not escape to the heap
+	case calendarUnit.MatchString(text):
+		return "; months and years vary in length: write days (30d), or for a quota use calendar-window, like calendar-window 100 month"
+	case capitalM.MatchString(text):
+		return "; M is ambiguous: write m for minutes, or use calendar-window for months"
+	case separator.MatchString(text):
+		return "; a separator can mean thousands or decimals: write numbers like 1500 or 1.5"
+	}
+	return ""
+}

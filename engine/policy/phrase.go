@@ -1,0 +1,92 @@
+package policy
+
+import (
+	"bytes"
+	"regexp"
+	"slices"
+	"strconv"
+
+	"github.com/stint-dev/stint/engine/limit"
+)
+
+// maxPhrase is the most words of a limit: 20 100 requests per 1 hour 30 minutes.
+const maxPhrase = 8
+
+// maxPhraseWord is the longest word that is joined with others, bytes.
+const maxPhraseWord = 64
+
+// parsePhrase reads the limit that args begin with, and returns how many words it has. That is two in the canonical
+// form, but a rate or period may be several (20 100 per minute), and a window may be written as a rate (100/m). An
+// error's Index is a place in args. With too few words, n is 0 and there is no error.
+func (a *algorithm) parsePhrase(args [][]byte) (l limit.Params, n int, err *Error) {
+	end := 0
+	for end < min(len(args), maxPhrase) && len(args[end]) <= maxPhraseWord && !isOptionWord(args[end]) {
+		end++
+	}
+	// The longest reading wins, because "20 100" is a limit too.
+	for n = end; n > 0; n-- {
+		if l, err = a.parseWords(args[:n]); err == nil {
+			break
+		}
+	}
+	switch {
+	case n > 0 && (n == end || !continues(args[n])):
+		return l, n, nil
+	case slices.ContainsFunc(args[:end], continues):
+		n = end
+	case len(args) < 2:
+		return l, 0, nil
+	default:
+		n = 2
+	}
+	if l, err = a.parseWords(args[:n]); err != nil {
+		err.Index = min(err.Index, n) - 1
+	}
+	return l, n, err
+}
+
+// isOptionWord reports whether word begins an option of POLICY SET or OVERRIDE SET.
+func isOptionWord(word []byte) bool {
+	return findOption(word) >= 0 || isWord(word, "for") || isWord(word, "note")
+}
+
+// continues reports whether word was meant as a part of a rate or period, and not as an option.
+func continues(word []byte) bool { return perWord.Match(word) || calendarUnit.Match(word) }
+
+var (
+	perWord = regexp.MustCompile(`(?i)/|\bper\b|[rq]p[sm]$`)
+	// asRate splits a rate into its count and period. Two numbers before the period are a capacity and a rate.
+	asRate = regexp.MustCompile(`(?i)^([0-9][0-9.,]*[a-z ]*?) *(?:(?:/|\bper\b) *(.*)|[rq]p([sm]))$`)
+)
+
+// parseWords reads all the words, at least one, as a limit. An error's Index is that of parse.
+func (a *algorithm) parseWords(words [][]byte) (limit.Params, *Error) {
+	if len(words) == 2 {
+		if l, err := a.parse(words[0], words[1]); err == nil || max(len(words[0]), len(words[1])) > maxPhraseWord {
+			return l, err
+		}
+	}
+	text := bytes.Join(words, []byte(" "))
+	m := asRate.FindSubmatch(text)
+	if m == nil || a.kind == limit.KindLeases {
+		return a.parse(words[0], text[min(len(words[0])+1, len(text)):])
+	}
+	if a.kind == limit.KindBucket || a.kind == limit.KindLeak {
+		if r, ok := limit.ParseRate(text); ok {
+			// Tools disagree on the burst of a plain rate: 1 in some, the whole count in others.
+			return limit.Params{}, &Error{Text: "rate " + Quote(text) + " needs a capacity (the burst) before it, like 20 " + r.String(), Index: 1}
+		}
+		if calendarUnit.Match(text) {
+			return limit.Params{}, invalid(1, a.params[1], text, WantRate(text))
+		}
+		return a.parse(words[0], text[min(len(words[0])+1, len(text)):])
+	}
+	count, period := m[1], slices.Concat(m[2], bytes.ToLower(m[3]))
+	if r, ok := limit.ParseRate(slices.Concat(count, []byte("/s"))); ok && r.Period == 1e9 { // a whole number, perhaps 10k
+		count = strconv.AppendInt(nil, r.Count, 10)
+	}
+	if _, bare := limit.ParseUnits(period); bare {
+		return limit.Params{}, invalid(2, a.params[1], period, "a unit after the number, like 60s")
+	}
+	return a.parse(count, period)
+}

@@ -1,0 +1,35 @@
+// Package input reads booleans and text files as people write them, and finds numbers that they may not have meant.
+// Commands, flags and every kind of file share it. Rates and durations are in engine/limit.
+package input
+
+import (
+	"regexp"
+	"strings"
+)
+
+// Bool reads true, yes, y, on or 1, and false, no, n, off or 0, in any case.
+func Bool(text string) (value, ok bool) {
+	switch strings.ToLower(strings.TrimSpace(text)) {
+	case "true", "yes", "y", "on", "1":
+		return true, true
+	case "false", "no", "n", "off", "0":
+		return false, true
+	}
+	return false, false
+}
+
+var groupedRate = regexp.MustCompile(`^([1-9][0-9]{0,2})\.([0-9]{3})(/[0-9a-z]{0,32})?$`)
+
+// RateWarning returns a warning for a rate like 1.000/h, which is one an hour but reads as a thousand in many
+// countries. It returns "" for any other word of a valid limit.
+func RateWarning(word string) string {
+	m := groupedRate.FindStringSubmatch(word)
+	if m == nil {
+		return ""
+	}
+	decimal := strings.TrimSuffix(m[1]+"."+strings.TrimRight(m[2], "0"), ".")
+	if decimal+m[3] == word {
+		decimal += "0" // four decimals are unambiguous
+	}
+	return "rate '" + word + "' means " + decimal + m[3] + ", not " + m[1] + m[2] + m[3] + ": write one of these"
+}
