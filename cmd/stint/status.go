@@ -66,6 +66,7 @@ func (c *statusCommand) run(p *process) (code int, err error) {
 
 // ask makes the report: by one INFO, or by two --for apart. An error is an *optionError.
 func (c *statusCommand) ask() (*render.Status, error) {
+	begun := time.Now()
 	q, err := c.connect()
 	if wrong := (*optionError)(nil); errors.As(err, &wrong) {
 		return nil, err
@@ -75,7 +76,7 @@ func (c *statusCommand) ask() (*render.Status, error) {
 	}
 	defer q.nc.Close()
 	first, err := q.do("INFO")
-	last := first
+	last, took := first, time.Since(begun)
 	if err == nil && c.For > 0 {
 		<-time.After(time.Duration(c.For))
 		_ = q.nc.SetDeadline(time.Now().Add(time.Duration(c.Timeout)))
@@ -85,6 +86,7 @@ func (c *statusCommand) ask() (*render.Status, error) {
 		return failed(c.Addr[0], err), nil
 	}
 	r := render.NewStatus(c.Addr[0], health.Parse(last))
+	r.AnswerSeconds = took.Seconds()
 	if c.For > 0 {
 		r.Measure(health.Parse(first), r.Info)
 	}

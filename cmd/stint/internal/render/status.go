@@ -3,22 +3,43 @@ package render
 import (
 	"cmp"
 	"fmt"
-	"slices"
 	"strconv"
 	"strings"
 	"time"
 
+	"github.com/stint-dev/stint/engine"
 	"github.com/stint-dev/stint/server/health"
 )
 
 // Status is what `stint status` tells. Its JSON form is a contract with those who
 // read it by program: fields are added, none changes its meaning.
 type Status struct {
-	Addr     string      `json:"addr"`
-	State    string      `json:"state"` // healthy, problem or unreachable
-	Problems []Note      `json:"problems"`
-	Rate     *Rate       `json:"rate,omitempty"` // with --for
-	Info     health.Info `json:"info,omitempty"` // every field of INFO
+	Addr     string `json:"addr"`
+	State    string `json:"state"` // healthy, problem or unreachable
+	Problems []Note `json:"problems"`
+
+	Version       string           `json:"version,omitempty"`
+	UptimeSeconds int64            `json:"uptime_seconds"`
+	AnswerSeconds float64          `json:"answer_seconds"` // to connect, authenticate and get INFO
+	Clients       int64            `json:"clients"`
+	MaxClients    int64            `json:"max_clients"`
+	Keys          int64            `json:"keys"`
+	KeysByDB      map[string]int64 `json:"keys_by_db,omitempty"`
+	MemoryBytes   int64            `json:"memory_bytes"`
+	MaxMemory     int64            `json:"max_memory_bytes"` // 0: no limit
+	ResidentBytes int64            `json:"resident_bytes"`
+
+	Durability   string  `json:"durability,omitempty"`
+	LastFlush    int64   `json:"last_flush_time"`        // unix seconds, of the start before the first
+	LastFlushAge float64 `json:"last_flush_age_seconds"` // by the server's clock
+	Unflushed    int64   `json:"unflushed_changes"`      // approximate
+	Failing      int64   `json:"flush_failing"`          // consecutive failures
+
+	Allowed int64 `json:"decisions_allowed"` // since the start
+	Refused int64 `json:"decisions_refused"`
+
+	Rate *Rate       `json:"rate,omitempty"` // with --for
+	Info health.Info `json:"info,omitempty"` // every field of INFO
 }
 
 // Note is a problem: a word for programs and a sentence for people.
@@ -43,7 +64,25 @@ func (r *Status) Problem(name, format string, args ...any) {
 
 // NewStatus judges what a server says of itself: the problems, the worst first.
 func NewStatus(addr string, i health.Info) *Status {
-	r := &Status{Addr: addr, State: "healthy", Problems: []Note{}, Info: i}
+	r := &Status{
+		Addr: addr, State: "healthy", Problems: []Note{}, Info: i,
+		Version: i["stint_version"], UptimeSeconds: i.Number("uptime_in_seconds"),
+		Clients: i.Number("connected_clients"), MaxClients: i.Number("maxclients"), KeysByDB: map[string]int64{},
+		MemoryBytes: i.Number("used_memory"), MaxMemory: i.Number("maxmemory"), ResidentBytes: i.Number("used_memory_rss"),
+		Durability: i["durability"], LastFlush: i.Number("rdb_last_save_time"),
+		Unflushed: i.Number("rdb_changes_since_last_save"), Failing: i.Number("flush_failing"),
+		Allowed: i.Number("decisions_allowed"), Refused: i.Number("decisions_refused"),
+	}
+	for db := range engine.Databases {
+		name, n := fmt.Sprint("db", db), int64(0)
+		if _, err := fmt.Sscanf(i[name], "keys=%d", &n); err == nil {
+			r.KeysByDB[name] = n
+			r.Keys += n
+		}
+	}
+	if r.LastFlush > 0 {
+		r.LastFlushAge = max(0, i.Now().Sub(time.Unix(r.LastFlush, 0)).Seconds())
+	}
 	for _, p := range health.Judge(i) {
 		r.Problem(p.Name, "%s", p)
 	}
@@ -76,7 +115,7 @@ func (r *Status) Text() string {
 	}
 	row("up", "%s, process %s", i.Span("uptime_in_seconds", time.Second), i["process_id"])
 	row("clients", "%d of at most %d", i.Number("connected_clients"), i.Number("maxclients"))
-	row("keys", "%s", keysOf(i))
+	row("keys", "%s", r.keysText())
 	limit := "no limit"
 	if most := i.Number("maxmemory"); most > 0 {
 		limit = fmt.Sprintf("of at most %s, %d %%", health.MiB(most), 100*i.Number("used_memory")/most)
@@ -99,21 +138,18 @@ func (r *Status) Text() string {
 	return b.String()
 }
 
-// keysOf counts the keys in all databases, and in each if there are several.
-func keysOf(i health.Info) string {
-	total, each := int64(0), []string{}
-	for db := range 16 {
-		if _, text, ok := strings.Cut(i[fmt.Sprint("db", db)], "keys="); ok {
-			text, _, _ = strings.Cut(text, ",")
-			n, _ := strconv.ParseInt(text, 10, 64)
-			total += n
+// keysText counts the keys in all databases, and in each unless all are in the first.
+func (r *Status) keysText() string {
+	if r.Keys == r.KeysByDB["db0"] {
+		return strconv.FormatInt(r.Keys, 10)
+	}
+	var each []string
+	for db := range engine.Databases {
+		if n, ok := r.KeysByDB[fmt.Sprint("db", db)]; ok {
 			each = append(each, fmt.Sprintf("db%d %d", db, n))
 		}
 	}
-	if slices.Equal(each, []string{fmt.Sprintf("db0 %d", total)}) || total == 0 {
-		return strconv.FormatInt(total, 10)
-	}
-	return fmt.Sprintf("%d: %s", total, strings.Join(each, ", "))
+	return fmt.Sprintf("%d: %s", r.Keys, strings.Join(each, ", "))
 }
 
 // durabilityOf says what a crash would cost.

@@ -1,6 +1,7 @@
 package render
 
 import (
+	"encoding/json"
 	"maps"
 	"strings"
 	"testing"
@@ -61,5 +62,18 @@ func TestAReportCannotMisleadATerminal(t *testing.T) {
 		if strings.ContainsAny(text, "\x1b\a\u202e") || !strings.Contains(text, "?[31m") {
 			t.Errorf("the report is %q", text)
 		}
+	}
+}
+
+func TestReportForPrograms(t *testing.T) {
+	r := NewStatus("a:1", reported(map[string]string{"maxmemory": "10485760", "flush_failing": "4"}))
+	r.Info, r.Problems, r.AnswerSeconds = nil, nil, 0.25
+	const want = `{"addr":"a:1","state":"problem","problems":null,"version":"1.2.3","uptime_seconds":90061,"answer_seconds":0.25,` +
+		`"clients":3,"max_clients":100,"keys":10,"keys_by_db":{"db0":7,"db10":2,"db9":1},` +
+		`"memory_bytes":1048576,"max_memory_bytes":10485760,"resident_bytes":20971520,"durability":"interval",` +
+		`"last_flush_time":1893499140,"last_flush_age_seconds":60,"unflushed_changes":5,"flush_failing":4,` +
+		`"decisions_allowed":10,"decisions_refused":20}`
+	if got, err := json.Marshal(r); string(got) != want {
+		t.Errorf("got %s, %v\nwant %s", got, err, want)
 	}
 }
