@@ -21,8 +21,8 @@ import (
 	"github.com/stint-dev/stint/server/resp"
 )
 
-// Command is one row of the table. Exactly one of Run, Conn and Sub is set, except that a container which can
-// also be called by itself has Conn too.
+// Command is one row of the table. Exactly one of Run, Conn and Sub is set, except that a container may have
+// Conn too: for a call by itself or, if its arity rules that out, for unknown subcommands.
 type Command struct {
 	Name    string // lower case; for a subcommand only its own part, "setname"
 	Group   string // one of Groups
@@ -42,6 +42,10 @@ type Command struct {
 	// The keys are at FirstKey, FirstKey+Step … LastKey, counted from the name. A negative LastKey counts
 	// from the end (-1 is the last argument). If the command has no keys, FirstKey and Step are 0.
 	FirstKey, LastKey, Step int
+
+	// Keys finds the keys of a command whose other arguments move them, or returns nil if those are invalid.
+	// args has all words and suits the arity. nil: the three positions above are exact.
+	Keys func(args [][]byte) [][]byte
 
 	// Secret reports whether word i of args, above 0, may be a password, which SLOWLOG must not show; nil:
 	// none is. A typing error in the words before must not reveal one.

@@ -24,6 +24,12 @@ type Conn struct {
 	LibName string // CLIENT SETINFO LIB-NAME
 	LibVer  string // CLIENT SETINFO LIB-VER
 
+	// These change only what CLIENT reports.
+	Tracking bool // CLIENT TRACKING ON OPTIN
+	NoLoop   bool // its option NOLOOP
+	NoEvict  bool // CLIENT NO-EVICT ON
+	NoTouch  bool // CLIENT NO-TOUCH ON
+
 	// Inbox receives messages from other clients; nil: there are none.
 	Inbox Inbox
 }

@@ -22,6 +22,14 @@ var namedCommands = []Command{
 	{
 		Name: "limitall", Group: "limits", Since: "0.1.0", Arity: -4,
 		Flags: Write | DenyOOM | Fast, FirstKey: 2, LastKey: -2, Step: 3, // if there is no ID
+		Keys: func(args [][]byte) (keys [][]byte) {
+			for args = args[1:]; len(args) >= 3; {
+				var l limitArgs
+				l, args = nextLimit(args)
+				keys = append(keys, l.key)
+			}
+			return keys
+		},
 		Policies: func(args [][]byte) (names [][]byte) {
 			for args = args[1:]; len(args) >= 3; {
 				var l limitArgs

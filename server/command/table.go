@@ -82,7 +82,9 @@ func (t *Table) Called(args [][]byte) *Command {
 	case c != nil && c.outer != nil:
 		return nil // client|id is not how to call it
 	case c != nil && c.Sub != nil && len(args) > 1:
-		return t.Named(args[0], args[1])
+		if sub := t.Named(args[0], args[1]); sub != nil || c.Conn == nil || c.Takes(1) {
+			return sub
+		}
 	}
 	return c
 }

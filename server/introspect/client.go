@@ -2,7 +2,6 @@ package introspect
 
 import (
 	"bytes"
-	"math"
 	"strconv"
 	"strings"
 
@@ -29,14 +28,12 @@ func (s *Server) clientCommands() []command.Command {
 				},
 			},
 			{
-				Name: "list", Summary: "Replies a line about each connection, the oldest first", Arity: 2, Flags: command.Admin,
-				Conn: func(c *command.ConnCtx) {
-					c.W.Verbatim("txt", s.describe(c, func(*Client) bool { return true }))
-				},
+				Name: "list", Syntax: "[TYPE <NORMAL | MASTER | REPLICA | PUBSUB> | ID client-id [client-id ...]]",
+				Summary: "Replies a line about each connection, the oldest first", Arity: -2, Flags: command.Admin, Conn: s.clientList,
 			},
 			{
-				Name: "kill", Syntax: "[ID | TYPE] <ip:port | client-id | NORMAL>",
-				Summary: "Closes the connection with an address or a number, or all but this one",
+				Name: "kill", Syntax: "<ip:port | filter value [filter value ...]>",
+				Summary: "Closes the connection with an address, or those that match all filters: ID, ADDR, LADDR, TYPE, USER, MAXAGE, SKIPME",
 				Arity:   -3, Flags: command.Admin, Conn: s.clientKill,
 			},
 			{
@@ -60,16 +57,23 @@ func (s *Server) clientCommands() []command.Command {
 			{
 				Name: "no-evict", Syntax: "<ON | OFF>",
 				Summary: "Accepted for compatibility: no client is ever evicted", Arity: 3, Flags: command.Fast,
-				Conn: onOff,
+				Conn: func(c *command.ConnCtx) { onOff(c, &c.Conn.NoEvict) },
 			},
 			{
 				Name: "no-touch", Syntax: "<ON | OFF>",
 				Summary: "Accepted for compatibility: reading a key changes nothing", Arity: 3, Flags: command.Fast,
-				Conn: onOff,
+				Conn: func(c *command.ConnCtx) { onOff(c, &c.Conn.NoTouch) },
 			},
 			{
 				Name: "tracking", Syntax: "<ON | OFF> [OPTIN] [NOLOOP]",
 				Summary: "Accepted with OPTIN: keys are never announced as changed, so nothing may be cached", Arity: -3, Flags: command.Fast, Conn: clientTracking,
+			},
+			{
+				Name: "trackinginfo", Summary: "Shows the tracking options of the connection", Arity: 2, Flags: command.Fast, Conn: clientTrackingInfo,
+			},
+			{
+				Name: "getredir", Summary: "Replies 0 while tracking is on, otherwise -1: nothing is redirected", Arity: 2, Flags: command.Fast,
+				Conn: func(c *command.ConnCtx) { c.W.Int(redirect(c.Conn.Tracking)) },
 			},
 			{
 				Name: "caching", Syntax: "<YES | NO>",
@@ -124,31 +128,37 @@ func clientSetInfo(c *command.ConnCtx) {
 	c.W.OK()
 }
 
+func (s *Server) clientList(c *command.ConnCtx) {
+	f, line := listFilter(c.Args[2:])
+	if line != "" {
+		c.W.Error(line)
+		return
+	}
+	c.W.Verbatim("txt", s.describe(c, f.matcher(c.Conn, s.Now())))
+}
+
 // clientKill closes connections at once, even in the middle of a pipeline. What was decided stays decided.
-// Only the form with an address closes the client's own connection, after the reply.
+// The caller's own connection is closed after the reply, and only by its bare address or with SKIPME no.
 func (s *Server) clientKill(c *command.ConnCtx) {
 	words := c.Args[2:]
-	others := func(client *Client) bool { return client.id != c.Conn.ID }
-	switch {
-	case len(words) == 1:
+	if len(words) == 1 {
 		if s.kill(c, func(client *Client) bool { return client.shown.Load().Addr == string(words[0]) }) == 0 {
 			c.W.Error("ERR No such client")
 			return
 		}
 		c.W.OK()
-	case len(words) == 2 && command.EqualFold(words[0], "ID"):
-		id, ok := command.ParseNumber(words[1], math.MaxInt64)
-		if !ok || id == 0 {
-			c.W.Error("ERR client-id should be greater than 0")
-			return
-		}
-		c.W.Int(s.kill(c, func(client *Client) bool { return client.id == id && others(client) }))
-	case len(words) == 2 && command.EqualFold(words[0], "TYPE") && command.EqualFold(words[1], "NORMAL"):
-		c.W.Int(s.kill(c, others))
-	default:
-		c.W.Error("ERR CLIENT KILL takes ip:port, ID client-id or TYPE NORMAL")
+		return
 	}
+	f, line := killFilter(words)
+	if line != "" {
+		c.W.Error(line)
+		return
+	}
+	c.W.Int(s.kill(c, f.matcher(c.Conn, s.Now())))
 }
+
+// killedWords bounds the arguments of CLIENT KILL that are logged: enough for each filter once.
+const killedWords = 14
 
 // kill closes the matching connections and returns their number. It does not count those that an earlier call
 // is still closing.
@@ -164,18 +174,24 @@ func (s *Server) kill(c *command.ConnCtx, match func(*Client) bool) (n int64) {
 		}
 	}
 	if n > 0 && s.Killed != nil {
-		s.Killed(n, policy.Quote(bytes.Join(c.Args[2:], []byte{' '})), c.Conn.Addr)
+		s.Killed(n, policy.Quote(bytes.Join(c.Args[2:min(len(c.Args), 2+killedWords)], []byte{' '})), c.Conn.Addr)
 	}
 	return n
 }
 
-// onOff accepts ON and OFF for a setting that has no effect here.
-func onOff(c *command.ConnCtx) {
-	if !command.EqualFold(c.Args[2], "ON") && !command.EqualFold(c.Args[2], "OFF") {
+// onOff sets the field from ON or OFF, replies, and reports whether the argument was valid.
+func onOff(c *command.ConnCtx, field *bool) bool {
+	switch {
+	case command.EqualFold(c.Args[2], "ON"):
+		*field = true
+	case command.EqualFold(c.Args[2], "OFF"):
+		*field = false
+	default:
 		c.W.Error(command.ErrSyntax)
-		return
+		return false
 	}
 	c.W.OK()
+	return true
 }
 
 // We can promise only opt-in tracking: nothing is cached without CLIENT CACHING YES, and that is refused. So
@@ -186,11 +202,13 @@ const (
 )
 
 func clientTracking(c *command.ConnCtx) {
-	optIn := false
+	optIn, noLoop := false, false
 	for _, arg := range c.Args[3:] {
 		if command.EqualFold(arg, "OPTIN") {
 			optIn = true
-		} else if !command.EqualFold(arg, "NOLOOP") {
+		} else if command.EqualFold(arg, "NOLOOP") {
+			noLoop = true
+		} else {
 			c.W.Error(errTracking)
 			return
 		}
@@ -199,7 +217,37 @@ func clientTracking(c *command.ConnCtx) {
 		c.W.Error(errTracking)
 		return
 	}
-	onOff(c)
+	if onOff(c, &c.Conn.Tracking) {
+		c.Conn.NoLoop = c.Conn.Tracking && noLoop
+	}
+}
+
+func clientTrackingInfo(c *command.ConnCtx) {
+	flags := []string{"off"}
+	if c.Conn.Tracking {
+		flags = []string{"on", "optin"}
+		if c.Conn.NoLoop {
+			flags = append(flags, "noloop")
+		}
+	}
+	c.W.Map(3)
+	c.W.BulkString("flags")
+	c.W.Set(len(flags))
+	for _, flag := range flags {
+		c.W.BulkString(flag)
+	}
+	c.W.BulkString("redirect")
+	c.W.Int(redirect(c.Conn.Tracking))
+	c.W.BulkString("prefixes")
+	c.W.Array(0)
+}
+
+// redirect is the client ID that invalidations would go to: 0 for this connection, -1 without tracking.
+func redirect(tracking bool) int64 {
+	if tracking {
+		return 0
+	}
+	return -1
 }
 
 func clientCaching(c *command.ConnCtx) {

@@ -11,15 +11,47 @@ import (
 	"time"
 
 	"github.com/stint-dev/stint/server/command"
+	"github.com/stint-dev/stint/server/pubsub"
 )
 
 // Client is what other connections may know of one. Only the goroutine of a connection may read its state, so
 // a copy is published whenever it has changed. What changes with each batch fits into one word.
 type Client struct {
 	id     uint64
-	shown  atomic.Pointer[command.Conn] // the copy
-	last   atomic.Uint64                // ms of Ticks when its last command began, and the index of that command plus 1; 0: none yet
-	killed atomic.Bool                  // by CLIENT KILL, and about to end
+	shown  atomic.Pointer[connState] // the copy
+	last   atomic.Uint64             // ms of Ticks when its last command began, and the index of that command plus 1; 0: none yet
+	killed atomic.Bool               // by CLIENT KILL, and about to end
+}
+
+// connState is a copy of a connection's state that any goroutine may read.
+type connState struct {
+	command.Conn
+	channels, patterns int // subscriptions
+}
+
+// stateOf copies the state of conn, on its own goroutine.
+func stateOf(conn *command.Conn) connState {
+	state := connState{Conn: *conn}
+	if sub, ok := conn.Inbox.(*pubsub.Subscriber); ok {
+		state.channels, state.patterns = sub.Counts()
+	}
+	return state
+}
+
+func (c *connState) subscribed() bool { return c.channels+c.patterns > 0 }
+
+// flags returns Redis's letters for the connection.
+func (c *connState) flags() string {
+	flags := ""
+	for _, f := range []struct {
+		set    bool
+		letter string
+	}{{c.subscribed(), "P"}, {c.Tracking, "t"}, {c.NoEvict, "e"}, {c.NoTouch, "T"}, {c.Unix, "U"}} {
+		if f.set {
+			flags += f.letter
+		}
+	}
+	return cmp.Or(flags, "N")
 }
 
 // lastBits is how many bits of Client.last the index of a command takes.
@@ -66,8 +98,8 @@ func (l *clients) list() []*Client {
 
 // publish shows the state of the connection to others, if it has changed.
 func (c *Client) publish(conn *command.Conn) {
-	if shown := c.shown.Load(); shown == nil || *shown != *conn {
-		now := *conn
+	if shown, state := c.shown.Load(), stateOf(conn); shown == nil || *shown != state {
+		now := state // escapes, so only a change allocates
 		c.shown.Store(&now)
 	}
 }
@@ -93,9 +125,9 @@ func (s *Server) describe(c *command.ConnCtx, match func(*Client) bool) string {
 // connection that asks, which sees its own latest changes. Times are in whole seconds. Fields of Redis that
 // have no value here are left out.
 func (s *Server) line(c *Client, me *command.Conn) string {
-	conn := c.shown.Load()
+	conn := *c.shown.Load()
 	if c.id == me.ID {
-		conn = me
+		conn = stateOf(me)
 	}
 	now := s.Now()
 	age := max(0, now.Sub(conn.Created))
@@ -113,11 +145,7 @@ func (s *Server) line(c *Client, me *command.Conn) string {
 		held = fmt.Sprintf(" omem=%d", t.Held)
 		moved = fmt.Sprintf(" tot-net-in=%d tot-net-out=%d tot-cmds=%d", t.BytesIn, t.BytesOut, t.Commands)
 	}
-	flags := "N"
-	if conn.Unix {
-		flags = "U"
-	}
-	return fmt.Sprintf("id=%d addr=%s laddr=%s name=%s age=%d idle=%d flags=%s db=%d sub=0 psub=0 ssub=0 multi=-1%s cmd=%s user=%s redir=-1 resp=%d lib-name=%s lib-ver=%s%s\n",
-		c.id, conn.Addr, conn.LocalAddr, conn.Name, int64(age.Seconds()), int64(idle.Seconds()), flags, conn.DB,
-		held, last, defaultUser, conn.Proto, conn.LibName, conn.LibVer, moved)
+	return fmt.Sprintf("id=%d addr=%s laddr=%s name=%s age=%d idle=%d flags=%s db=%d sub=%d psub=%d ssub=0 multi=-1%s cmd=%s user=%s redir=%d resp=%d lib-name=%s lib-ver=%s%s\n",
+		c.id, conn.Addr, conn.LocalAddr, conn.Name, int64(age.Seconds()), int64(idle.Seconds()), conn.flags(), conn.DB,
+		conn.channels, conn.patterns, held, last, defaultUser, redirect(conn.Tracking), conn.Proto, conn.LibName, conn.LibVer, moved)
 }

@@ -72,6 +72,28 @@ func TestClientListShowsWhatOthersHavePublished(t *testing.T) {
 	}
 }
 
+func TestClientListFilters(t *testing.T) {
+	for _, c := range []struct{ args, want string }{
+		{"", "3 12 40"}, {"TYPE normal", "3 12 40"}, {"type NORMAL", "3 12 40"}, {"TYPE master", ""}, {"TYPE replica", ""}, {"TYPE slave", ""}, {"TYPE pubsub", ""},
+		{"ID 12", "12"}, {"id 40 7 3 3", "3 40"}, {"ID 99", ""}, {"ID 0", ""},
+		{"TYPE", "ERR syntax error"}, {"ID", "ERR syntax error"}, {"x", "ERR syntax error"}, {"TYPE normal ID 3", "ERR syntax error"}, {"TYPE normal x", "ERR syntax error"},
+		{"TYPE x", "ERR Unknown client type 'x'"}, {"ID x", "ERR Invalid client ID"}, {"ID 3 -1", "ERR Invalid client ID"}, {"ID 03", "ERR Invalid client ID"},
+	} {
+		s, me, _ := crowd(t)
+		got := callFlat(t, s, me, append([]string{"CLIENT", "LIST"}, strings.Fields(c.args)...)...)
+		if !strings.HasPrefix(got, "-") {
+			var ids []string
+			for line := range strings.Lines(strings.TrimPrefix(got, "txt:")) {
+				ids = append(ids, strings.TrimPrefix(strings.Fields(line)[0], "id="))
+			}
+			got = strings.Join(ids, " ")
+		}
+		if strings.TrimPrefix(got, "-") != c.want {
+			t.Errorf("CLIENT LIST %s: %q, want %q", c.args, got, c.want)
+		}
+	}
+}
+
 func TestClientKill(t *testing.T) {
 	for _, c := range []struct {
 		args  string
@@ -87,18 +109,37 @@ func TestClientKill(t *testing.T) {
 		{"ID 3", ":1", "[3]", false},
 		{"id 99", ":0", "[]", false},
 		{"ID 12", ":0", "[]", false},
+		{"ID 12 SKIPME no", ":1", "[]", true},
+		{"SKIPME yes", ":2", "[3 40]", false},
+		{"SKIPME NO", ":3", "[3 40]", true},
 		{"TYPE normal", ":2", "[3 40]", false},
-		{"TYPE pubsub", "-ERR CLIENT KILL takes ip:port, ID client-id or TYPE NORMAL", "[]", false},
-		{"ADDR 1.1.1.1:9", "-ERR CLIENT KILL takes ip:port, ID client-id or TYPE NORMAL", "[]", false},
-		{"ADDR 1.1.1.1:9 ID 40", "-ERR CLIENT KILL takes ip:port, ID client-id or TYPE NORMAL", "[]", false},
+		{"TYPE pubsub", ":0", "[]", false},
+		{"TYPE pubsub TYPE normal", ":0", "[]", false},
+		{"USER default", ":2", "[3 40]", false},
+		{"ADDR 1.1.1.1:9", ":1", "[3]", false},
+		{"ADDR 1.1.1.1:9 ID 40", ":0", "[]", false},
+		{"LADDR 6.7.8.9:6390", ":2", "[3 40]", false},
+		{"LADDR 6.7.8.9:1", ":0", "[]", false},
+		{"MAXAGE 100", ":1", "[3]", false},
+		{"MAXAGE 101", ":0", "[]", false},
+		{"MAXAGE 5 SKIPME no", ":3", "[3 40]", true},
+		{"MAXAGE 6 SKIPME no", ":2", "[3]", true},
+		{"MAXAGE 9223372036854775807", ":0", "[]", false},
+		{"ID 3 ID 40", ":1", "[40]", false},
 		{"ID 0", "-ERR client-id should be greater than 0", "[]", false},
 		{"ID x", "-ERR client-id should be greater than 0", "[]", false},
 		{"ID -1", "-ERR client-id should be greater than 0", "[]", false},
 		{"ID 99999999999999999999", "-ERR client-id should be greater than 0", "[]", false},
-		{"ID 3 x", "-ERR CLIENT KILL takes ip:port, ID client-id or TYPE NORMAL", "[]", false},
-		{"x y", "-ERR CLIENT KILL takes ip:port, ID client-id or TYPE NORMAL", "[]", false},
-		{"SKIPME no", "-ERR CLIENT KILL takes ip:port, ID client-id or TYPE NORMAL", "[]", false},
-		{"TYPE x", "-ERR CLIENT KILL takes ip:port, ID client-id or TYPE NORMAL", "[]", false},
+		{"ID 3 x", "-ERR syntax error", "[]", false},
+		{"ID 3 ADDR", "-ERR syntax error", "[]", false},
+		{"x y", "-ERR syntax error", "[]", false},
+		{"SKIPME maybe", "-ERR syntax error", "[]", false},
+		{"ID 3 SKIPME maybe", "-ERR syntax error", "[]", false},
+		{"TYPE x", "-ERR Unknown client type 'x'", "[]", false},
+		{"USER root", "-ERR No such user 'root'", "[]", false},
+		{"MAXAGE x", "-ERR maxage is not an integer or out of range", "[]", false},
+		{"MAXAGE 0", "-ERR maxage should be greater than 0", "[]", false},
+		{"MAXAGE -1", "-ERR maxage is not an integer or out of range", "[]", false},
 		{"", "-ERR wrong number of arguments for 'client|kill' command", "[]", false},
 	} {
 		s, me, killed := crowd(t)
@@ -128,8 +169,10 @@ func TestClientKillCountsWhatItClosed(t *testing.T) {
 			t.Errorf("%q, want %s", got, want)
 		}
 	}
-	if got := callFlat(t, s, me, "CLIENT", "KILL", ""); got != "-ERR No such client" {
-		t.Errorf("an empty address: %q", got)
+	for _, args := range [][]string{{""}, {"ADDR", ""}, {"LADDR", ""}} {
+		if got := callFlat(t, s, me, append([]string{"CLIENT", "KILL"}, args...)...); got != ":0" && got != "-ERR No such client" {
+			t.Errorf("CLIENT KILL %q: %q", args, got)
+		}
 	}
 	s.Kill = nil
 	if got := callFlat(t, s, me, "CLIENT", "KILL", "TYPE", "normal"); got != ":0" {
@@ -137,20 +180,66 @@ func TestClientKillCountsWhatItClosed(t *testing.T) {
 	}
 }
 
-// FuzzClientKill holds it to: no panic, one reply that can be read,
+// FuzzClientFilters holds the filters to: no panic, one reply that can be read,
 // and nobody is killed by a command that is refused.
-func FuzzClientKill(f *testing.F) {
+func FuzzClientFilters(f *testing.F) {
 	for _, line := range []string{
-		"ID 3", "ADDR 1.1.1.1:9", "TYPE normal", "TYPE pubsub", "1.1.1.1:9", "ID 3 12 40", "ID", "ID \r\n",
+		"ID 3", "ADDR 1.1.1.1:9 SKIPME no", "LADDR x TYPE normal USER default MAXAGE 5", "TYPE pubsub", "1.1.1.1:9", "ID 3 12 40", "ID", "SKIPME yes MAXAGE 9223372036854775807", "ID \r\n",
 	} {
-		f.Add(line)
+		f.Add("KILL", line)
+		f.Add("LIST", line)
 	}
-	f.Fuzz(func(t *testing.T, line string) {
+	f.Fuzz(func(t *testing.T, sub, line string) {
+		if !strings.EqualFold(sub, "KILL") && !strings.EqualFold(sub, "LIST") {
+			return
+		}
 		s, me, killed := crowd(t)
-		args := append([]string{"CLIENT", "KILL"}, strings.Split(line, " ")...)
+		args := append([]string{"CLIENT", sub}, strings.Split(line, " ")...)
 		got := callFlat(t, s, me, args...)
 		if strings.HasPrefix(got, "-") && (len(*killed) > 0 || me.Closing) {
 			t.Errorf("%q: %q, and killed %v, closing %v", args, got, *killed, me.Closing)
 		}
+		if strings.EqualFold(sub, "LIST") && len(*killed) > 0 {
+			t.Errorf("%q killed %v", args, *killed)
+		}
 	})
+}
+
+func TestSubscribersAreListedAndKilled(t *testing.T) {
+	s, me, killed := crowd(t)
+	other := s.NewConn(5, "9.9.9.9:1", "6.7.8.9:6390")
+	client := s.Join(&other)
+	observeConn(t, s, client, &other, 0, "SUBSCRIBE", "a", "b")
+	observeConn(t, s, client, &other, 0, "PSUBSCRIBE", "c*")
+	if got := callFlat(t, s, me, "CLIENT", "LIST", "TYPE", "pubsub"); strings.Count(got, "\n") != 1 || !strings.Contains(got, " flags=P db=0 sub=2 psub=1 ") {
+		t.Errorf("the subscribers are %q", got)
+	}
+	if got := s.Info(split("stats")); !strings.Contains(got, "pubsub_channels:2\r\npubsub_patterns:1\r\n") {
+		t.Errorf("INFO is %s", got)
+	}
+	if got := callFlat(t, s, me, "CLIENT", "LIST", "TYPE", "normal"); !strings.Contains(got, "id=5 ") {
+		t.Errorf("TYPE normal must match everybody: %q", got)
+	}
+	if call(t, s, me, "CLIENT", "KILL", "TYPE", "pubsub"); fmt.Sprint(*killed) != "[5]" {
+		t.Errorf("killed %v, want 5", *killed)
+	}
+}
+
+func TestTrackingIsReported(t *testing.T) {
+	s := newServer()
+	conn := newConn(s)
+	for _, c := range []struct{ line, flags, redirect string }{
+		{"PING", "off", ":-1"},
+		{"CLIENT TRACKING ON OPTIN NOLOOP", "on optin noloop", ":0"},
+		{"CLIENT TRACKING MAYBE", "on optin noloop", ":0"},
+		{"CLIENT TRACKING OFF", "off", ":-1"},
+		{"CLIENT TRACKING ON OPTIN", "on optin", ":0"},
+		{"RESET", "off", ":-1"},
+	} {
+		call(t, s, conn, strings.Fields(c.line)...)
+		got := callFlat(t, s, conn, "CLIENT", "TRACKINGINFO") + callFlat(t, s, conn, "CLIENT", "GETREDIR")
+		if want := "[flags [" + c.flags + "] redirect " + c.redirect + " prefixes []]" + c.redirect; got != want {
+			t.Errorf("after %s: %s, want %s", c.line, got, want)
+		}
+	}
 }

@@ -146,7 +146,7 @@ func TestClientInfoLine(t *testing.T) {
 	}
 	info, _ := commands.Find(split("CLIENT INFO"))
 	client.Begin(info.Index(), Ticks())
-	const want = "id=7 addr=1.2.3.4:5 laddr=6.7.8.9:6390 name=me age=90 idle=0 flags=U db=4 sub=0 psub=0 ssub=0 multi=-1 cmd=client|info user=default redir=-1 resp=2 lib-name=lib lib-ver=9.1\n"
+	const want = "id=7 addr=1.2.3.4:5 laddr=6.7.8.9:6390 name=me age=90 idle=0 flags=teTU db=4 sub=0 psub=0 ssub=0 multi=-1 cmd=client|info user=default redir=0 resp=2 lib-name=lib lib-ver=9.1\n"
 	if got := callFlat(t, s, conn, "CLIENT", "INFO"); got != want {
 		t.Errorf("got  %q\nwant %q", got, want)
 	}

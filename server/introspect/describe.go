@@ -29,6 +29,14 @@ func (s *Server) describeCommands() []command.Command {
 				Name: "docs", Syntax: "[command-name ...]",
 				Summary: "Explains commands and their arguments", Arity: -2, Conn: s.commandDocs,
 			},
+			{
+				Name: "list", Syntax: "[FILTERBY <MODULE module-name | ACLCAT category | PATTERN pattern>]",
+				Summary: "Lists the names of commands", Arity: -2, Conn: s.commandList,
+			},
+			{
+				Name: "getkeys", Syntax: "command [argument ...]",
+				Summary: "Shows which arguments of a command are keys", Arity: -3, Conn: s.commandGetKeys,
+			},
 		},
 	}}
 }
@@ -41,16 +49,18 @@ func describeAll(commands []*command.Command) []any {
 	return all
 }
 
-// describe returns the ten fields of a command: name, arity, flags, first key, last key, step, categories of
-// access lists, tips, key specifications, subcommands. Clients read the flags, the keys and the subcommands.
-// The lists between these are empty.
+// describe returns the ten fields of a command: name, arity, flags, first key, last key, step, ACL categories,
+// tips (none), key specifications, subcommands.
 func describe(c *command.Command) []any {
 	subs := make([]any, len(c.Sub))
 	for i := range c.Sub {
 		subs[i] = describe(&c.Sub[i])
 	}
-	none := []any{}
-	return []any{c.FullName(), c.Arity, resp.Words(c.Flags.Names()), c.FirstKey, c.LastKey, c.Step, none, none, none, subs}
+	flags := resp.Words(c.Flags.Names())
+	if c.Keys != nil {
+		flags = append(flags, "movablekeys")
+	}
+	return []any{c.FullName(), c.Arity, flags, c.FirstKey, c.LastKey, c.Step, categories(c), []any{}, keySpecs(c), subs}
 }
 
 // maxNames limits how many commands one call may ask about, because a few bytes ask for kilobytes.
@@ -109,11 +119,7 @@ func (s *Server) commandDocs(c *command.ConnCtx) {
 func document(c *command.Command) resp.Map {
 	doc := resp.Map{"summary", c.Summary, "since", c.Since, "group", c.Group}
 	if c.Syntax != "" && c.Sub == nil {
-		args := []any{}
-		for _, part := range syntaxParts(c.Syntax) {
-			args = append(args, argument(part))
-		}
-		doc = append(doc, "arguments", args)
+		doc = append(doc, "arguments", documentArguments(parseSyntax(c.Syntax), hasKeys(c)))
 	}
 	if len(c.Sub) > 0 {
 		subs := resp.Map{}
@@ -125,34 +131,62 @@ func document(c *command.Command) resp.Map {
 	return doc
 }
 
-// syntaxParts splits the syntax of a row at blanks that are not in brackets.
-func syntaxParts(syntax string) (parts []string) {
-	depth, start := 0, 0
-	for i, r := range syntax {
-		switch r {
-		case '[', '<':
-			depth++
-		case ']', '>':
-			depth--
-		case ' ':
-			if depth == 0 {
-				parts = append(parts, syntax[start:i])
-				start = i + 1
-			}
+// commandList lists subcommands only with a filter, so that the plain list has COMMAND COUNT names.
+func (s *Server) commandList(c *command.ConnCtx) {
+	args := c.Args[2:]
+	keep := func(*command.Command) bool { return true }
+	switch {
+	case len(args) == 0:
+	case len(args) != 3 || !command.EqualFold(args[0], "FILTERBY"):
+		c.W.Error(command.ErrSyntax)
+		return
+	case command.EqualFold(args[1], "MODULE"):
+		keep = func(*command.Command) bool { return false }
+	case command.EqualFold(args[1], "ACLCAT"):
+		keep = func(c *command.Command) bool {
+			return slices.ContainsFunc(categories(c), func(name string) bool { return command.EqualFold(args[2], name[1:]) })
+		}
+	case command.EqualFold(args[1], "PATTERN"):
+		if len(args[2]) > command.MaxPattern {
+			c.W.Error(command.ErrPattern(args[2]))
+			return
+		}
+		keep = func(c *command.Command) bool { return command.MatchFold(args[2], c.FullName()) }
+	default:
+		c.W.Error(command.ErrSyntax)
+		return
+	}
+	var found []*command.Command
+	for _, cmd := range s.Commands.All {
+		if keep(cmd) && (len(args) > 0 || cmd.FullName() == cmd.Name) {
+			found = append(found, cmd)
 		}
 	}
-	return append(parts, syntax[start:])
+	c.W.Array(len(found))
+	for _, cmd := range found {
+		c.W.BulkString(cmd.FullName())
+	}
 }
 
-// argument returns a part of a syntax as COMMAND DOCS shows it. redis-cli makes its hints from it, so a
-// choice or something repeatable is a single argument, whose name shows it.
-func argument(part string) resp.Map {
-	kind, flags := "string", resp.Words{}
-	if part == "key" {
-		kind = part
+// groupCategories are the ACL categories that correspond to a group of commands.
+var groupCategories = map[string]string{
+	"limits": "@limiter", "keys": "@keyspace", "connection": "@connection",
+	"strings": "@string", "hashes": "@hash", "lists": "@list", "sets": "@set", "sorted sets": "@sortedset",
+	"scripts": "@scripting", "transactions": "@transaction", "messages": "@pubsub",
+}
+
+// categories returns the ACL categories of a command.
+func categories(c *command.Command) (all resp.Words) {
+	add := func(when bool, names ...string) {
+		if when {
+			all = append(all, names...)
+		}
 	}
-	if part[0] == '[' {
-		part, flags = part[1:len(part)-1], resp.Words{"optional"}
-	}
-	return resp.Map{"name", part, "type", kind, "display_text", part, "flags", flags}
+	add(groupCategories[c.Group] != "", groupCategories[c.Group])
+	add(c.Flags&command.Write != 0, "@write")
+	add(c.Flags&command.ReadOnly != 0, "@read")
+	add(c.Flags&command.Admin != 0, "@admin", "@dangerous")
+	add(c.Flags&command.Fast != 0, "@fast")
+	add(c.Flags&command.Fast == 0, "@slow")
+	return all
 }

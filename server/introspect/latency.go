@@ -1,11 +1,13 @@
 package introspect
 
 import (
-	"slices"
-	"sync"
-	"sync/atomic"
+	"fmt"
+	"strings"
+	"time"
 
+	"github.com/stint-dev/stint/engine/policy"
 	"github.com/stint-dev/stint/server/command"
+	"github.com/stint-dev/stint/server/resp"
 )
 
 // latencyCommands is LATENCY: what was slow. docs/info.md explains each event.
@@ -24,62 +26,106 @@ func (s *Server) latencyCommands() []command.Command {
 				Conn: func(c *command.ConnCtx) {
 					rows := []any{}
 					for _, e := range s.Latency.list() {
-						rows = append(rows, []any{e.name, e.unix, e.ms, e.worst})
+						rows = append(rows, []any{e.name, e.latest().unix, e.latest().ms, e.worst})
 					}
 					c.W.Value(rows)
 				},
 			},
 			{
-				Name: "reset", Summary: "Forgets these events", Arity: 2, Flags: command.Admin,
-				Conn: func(c *command.ConnCtx) { c.W.Int(int64(s.Latency.reset())) },
+				Name: "history", Syntax: "event", Summary: "Shows the latest 160 samples of an event, at most one a second",
+				Rows: "time ms", Arity: 3, Flags: command.Admin, Conn: s.latencyHistory,
+			},
+			{
+				Name: "graph", Syntax: "event", Summary: "Draws the history of an event", Arity: 3, Flags: command.Admin, Conn: s.latencyGraph,
+			},
+			{
+				Name: "doctor", Summary: "Explains the events and what to do about them", Arity: 2, Flags: command.Admin,
+				Conn: func(c *command.ConnCtx) { c.W.Verbatim("txt", s.doctor()) },
+			},
+			{
+				Name: "histogram", Syntax: "[command-name ...]",
+				Summary: "Counts the calls of commands that took at most 1, 2, 4 ... microseconds",
+				Arity:   -2, Flags: command.Admin, Conn: s.latencyHistogram,
+			},
+			{
+				Name: "reset", Syntax: "[event ...]", Summary: "Forgets these events, or all", Arity: -2, Flags: command.Admin,
+				Conn: func(c *command.ConnCtx) { c.W.Int(int64(s.Latency.reset(c.Args[2:]))) },
 			},
 		},
 	}}
 }
 
-// SlowEvents has the events that LATENCY shows. Any number of goroutines may use one.
-type SlowEvents struct {
-	From atomic.Int64 // ms from which an event is recorded; 0: none is
-
-	mu     sync.Mutex
-	events []slowEvent // at most one for each kind of event
-}
-
-// slowEvent is one kind of event.
-type slowEvent struct {
-	name     string
-	unix, ms int64 // of the latest event: when it was, and how long it took
-	worst    int64 // ms, since the last reset
-}
-
-// takes reports whether an event that took so many ns is recorded.
-func (s *SlowEvents) takes(ns int64) bool {
-	from := s.From.Load()
-	return from > 0 && ns/1e6 >= from
-}
-
-// add records that the event took ms at that unix time.
-func (s *SlowEvents) add(name string, unix, ms int64) {
-	s.mu.Lock()
-	defer s.mu.Unlock()
-	i := slices.IndexFunc(s.events, func(e slowEvent) bool { return e.name == name })
-	if i < 0 {
-		i = len(s.events)
-		s.events = append(s.events, slowEvent{name: name})
+func (s *Server) latencyHistory(c *command.ConnCtx) {
+	rows := []any{}
+	for _, at := range s.Latency.find(c.Args[2]).samples {
+		rows = append(rows, []any{at.unix, at.ms})
 	}
-	s.events[i] = slowEvent{name, unix, ms, max(ms, s.events[i].worst)}
+	c.W.Value(rows)
 }
 
-func (s *SlowEvents) list() []slowEvent {
-	s.mu.Lock()
-	defer s.mu.Unlock()
-	return slices.Clone(s.events)
+// graphWidth is the longest bar of a graph, in characters.
+const graphWidth = 50
+
+// latencyGraph draws a bar for each sample, the latest first: lines are easier
+// to read, and to read out, than Redis's columns of a character.
+func (s *Server) latencyGraph(c *command.ConnCtx) {
+	e := s.Latency.find(c.Args[2])
+	if len(e.samples) == 0 {
+		c.W.Error("ERR No samples available for event " + policy.Quote(c.Args[2]))
+		return
+	}
+	low, high := e.samples[0].ms, e.samples[0].ms
+	for _, at := range e.samples {
+		low, high = min(low, at.ms), max(high, at.ms)
+	}
+	var b strings.Builder
+	fmt.Fprintf(&b, "%s - high %d ms, low %d ms (all time high %d ms)\n", e.name, high, low, e.worst)
+	b.WriteString(strings.Repeat("-", 80) + "\n")
+	now := s.Now().Unix()
+	for i := len(e.samples) - 1; i >= 0; i-- {
+		at := e.samples[i]
+		bar := 1 + at.ms*(graphWidth-1)/max(high, 1)
+		fmt.Fprintf(&b, "%10s ago %8d ms %s\n", time.Duration(max(now-at.unix, 0))*time.Second, at.ms, strings.Repeat("#", int(bar)))
+	}
+	c.W.Verbatim("txt", b.String())
 }
 
-func (s *SlowEvents) reset() int {
-	s.mu.Lock()
-	defer s.mu.Unlock()
-	n := len(s.events)
-	s.events = nil
-	return n
+// latencyHistogram omits unknown commands and those without calls, as Redis does. A container stands for its
+// subcommands too.
+func (s *Server) latencyHistogram(c *command.ConnCtx) {
+	names := c.Args[2:]
+	if tooMany(c, names) {
+		return
+	}
+	wanted := map[string]bool{}
+	for _, name := range names {
+		if found := s.Commands.Named(name); found != nil {
+			wanted[found.FullName()] = true
+		}
+	}
+	rows := resp.Map{}
+	for name, u := range s.Usage() {
+		if container, _, _ := strings.Cut(name, "|"); len(names) > 0 && !wanted[name] && !wanted[container] {
+			continue
+		}
+		if calls, buckets := u.histogram(); calls > 0 {
+			rows = append(rows, name, resp.Map{"calls", calls, "histogram_usec", buckets})
+		}
+	}
+	c.W.Value(rows)
+}
+
+// histogram returns the cumulative calls up to 1, 2, 4 … µs, of 1,024 ns each as in Redis. It omits buckets
+// that add no call.
+func (u *Usage) histogram() (calls int64, buckets resp.Map) {
+	for b, us := 0, int64(1); b < timeBuckets; us *= 2 {
+		before := calls
+		for ; b < timeBuckets && bucketEnd(b) < us<<10; b++ {
+			calls += u.times[b].Load()
+		}
+		if calls > before {
+			buckets = append(buckets, us, calls)
+		}
+	}
+	return calls, buckets
 }

@@ -15,11 +15,11 @@ func TestLatencyReplies(t *testing.T) {
 	s.Now = func() time.Time { return clock }
 	conn := newConn(s)
 	runSteps(t, s, []step{
-		{"LATENCY LATEST", "*0\r\n", ""}, {"LATENCY RESET", ":0\r\n", ""},
-		{"LATENCY DOCTOR", "-ERR unknown subcommand 'DOCTOR'. Try LATENCY HELP.\r\n", ""},
-		{"LATENCY HISTORY command", "-ERR unknown subcommand 'HISTORY'. Try LATENCY HELP.\r\n", ""}, {"LATENCY x", "-ERR unknown subcommand 'x'. Try LATENCY HELP.\r\n", ""},
+		{"LATENCY LATEST", "*0\r\n", ""}, {"LATENCY HISTORY command", "*0\r\n", ""}, {"LATENCY RESET", ":0\r\n", ""}, {"LATENCY RESET x y", ":0\r\n", ""},
+		{"LATENCY GRAPH nope", "-ERR No samples available for event 'nope'\r\n", ""}, {"LATENCY HISTOGRAM", "*0\r\n", "%0\r\n"}, {"LATENCY HISTOGRAM nope ping", "*0\r\n", "%0\r\n"},
+		{"LATENCY HISTORY", "-ERR wrong number of arguments for 'latency|history' command\r\n", ""}, {"LATENCY x", "-ERR unknown subcommand 'x'. Try LATENCY HELP.\r\n", ""},
 	})
-	for _, ms := range []int64{20, 50, 30} {
+	for _, ms := range []int64{20, 50, 30} { // within one second: the longest counts
 		s.Observe(conn, requests(t, "EXISTS k"), 0, ms*1e6)
 	}
 	clock = clock.Add(2 * time.Second)
@@ -30,11 +30,66 @@ func TestLatencyReplies(t *testing.T) {
 	unix := now.Unix()
 	for _, c := range []struct{ line, want string }{
 		{"LATENCY LATEST", fmt.Sprintf("[[command :%d :10 :50] [sweep :%d :11 :11]]", unix+2, unix+2)},
-		{"LATENCY RESET", ":2"}, {"LATENCY LATEST", "[]"},
+		{"LATENCY HISTORY Command", fmt.Sprintf("[[:%d :50] [:%d :10]]", unix, unix+2)},
+		{"LATENCY GRAPH command", "command - high 50 ms, low 10 ms (all time high 50 ms)\n" + strings.Repeat("-", 80) + "\n" +
+			"        0s ago       10 ms ##########\n        2s ago       50 ms " + strings.Repeat("#", 50) + "\n"},
+		{"LATENCY RESET sweep nope", ":1"}, {"LATENCY HISTORY sweep", "[]"}, {"LATENCY RESET", ":1"}, {"LATENCY LATEST", "[]"},
 	} {
 		if got := callFlat(t, s, conn, strings.Fields(c.line)...); got != c.want && got != "txt:"+c.want {
 			t.Errorf("%s: %q, want %q", c.line, got, c.want)
 		}
+	}
+}
+
+func TestLatencyKeepsTheLatestSamples(t *testing.T) {
+	var s SlowEvents
+	for i := range int64(maxSamples + 5) {
+		s.add("command", i, 1000-i)
+	}
+	e := s.find([]byte("command"))
+	if len(e.samples) != maxSamples || e.samples[0].unix != 5 || e.samples[maxSamples-1].unix != maxSamples+4 || e.worst != 1000 {
+		t.Errorf("%d samples from %v on, worst %d", len(e.samples), e.samples[0], e.worst)
+	}
+}
+
+func TestLatencyHistogram(t *testing.T) {
+	s := newServer()
+	conn := newConn(s)
+	s.Observe(conn, requests(t, "EXISTS k", "EXISTS k"), 0, 1000)
+	observeConn(t, s, s.Join(conn), conn, 3*time.Microsecond, "CLIENT", "ID")
+	observeConn(t, s, s.Join(conn), conn, 9*time.Microsecond, "CLIENT", "GETNAME")
+	exists, id, name := "exists {calls :2 histogram_usec {:1 :2}}", "client|id {calls :1 histogram_usec {:4 :1}}", "client|getname {calls :1 histogram_usec {:16 :1}}"
+	for _, c := range []struct{ args, want string }{
+		{"exists", exists}, {"EXISTS exists nope ping", exists}, {"client|id", id}, {"client", id + " " + name}, {"", exists + " " + id + " " + name}, {"nope", ""},
+	} {
+		conn.Proto = 3
+		if got := callFlat(t, s, conn, append([]string{"LATENCY", "HISTOGRAM"}, strings.Fields(c.args)...)...); got != "{"+c.want+"}" {
+			t.Errorf("%s: %s, want {%s}", c.args, got, c.want)
+		}
+	}
+}
+
+func TestDoctorSaysWhatToDo(t *testing.T) {
+	s := newServer()
+	if got := s.doctor(); !strings.Contains(got, "CONFIG SET latency-monitor-threshold 100") {
+		t.Errorf("off: %q", got)
+	}
+	s.Latency.From.Store(100)
+	if got := s.doctor(); !strings.Contains(got, "All is well: nothing took 100 ms or longer") {
+		t.Errorf("well: %q", got)
+	}
+	for event := range advice {
+		s.NoteEvent(event, 100*time.Millisecond)
+		s.NoteEvent(event, 300*time.Millisecond)
+	}
+	got := s.doctor()
+	for event, a := range advice {
+		if !strings.Contains(got, ". "+event+": 300 ms on average, 300 ms at worst, last seen 0s ago (samples: 1).\n   "+a+"\n") {
+			t.Errorf("%s is not told of:\n%s", event, got)
+		}
+	}
+	if strings.Contains(got, "All is well") {
+		t.Error("all is said to be well")
 	}
 }
 

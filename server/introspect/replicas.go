@@ -9,6 +9,10 @@ import (
 // replicaCommands ask for things that this server does not have: replicas and slots.
 func replicaCommands() []command.Command {
 	ok := func(c *command.ConnCtx) { c.W.OK() }
+	refuse := func(c *command.ConnCtx) { c.W.Error(command.ErrNoCluster) }
+	refused := func(name, syntax string, arity int) command.Command {
+		return command.Command{Name: name, Syntax: syntax, Summary: "Replies an error: there are no slots", Arity: arity, Flags: command.Fast, Conn: refuse}
+	}
 	return []command.Command{
 		{
 			Name: "readonly", Group: "connection", Since: "0.1.0",
@@ -47,7 +51,11 @@ func replicaCommands() []command.Command {
 			Syntax:  "subcommand [argument ...]",
 			Summary: "Replies an error, because a cluster of stint has no slots",
 			Arity:   -2, Flags: command.Fast,
-			Conn: func(c *command.ConnCtx) { c.W.Error(command.ErrNoCluster) },
+			Conn: refuse,
+			Sub: []command.Command{
+				refused("info", "", 2), refused("slots", "", 2), refused("shards", "", 2),
+				refused("nodes", "", 2), refused("myid", "", 2), refused("keyslot", "key", 3),
+			},
 		},
 	}
 }

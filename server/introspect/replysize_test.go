@@ -24,6 +24,7 @@ var largest = map[string]string{
 	"del": "DEL a b", "unlink": "UNLINK a b", "exists": "EXISTS a b", "type": "TYPE log", "ttl": "TTL log", "pttl": "PTTL log",
 	"hello": "HELLO 3", "auth": "AUTH x", "select": "SELECT 99", "ping": "PING", "echo": "ECHO x",
 	"client|setname": "CLIENT SETNAME x", "client|setinfo": "CLIENT SETINFO LIB-NAME x", "client|no-evict": "CLIENT NO-EVICT x",
+	"cluster|keyslot": "CLUSTER KEYSLOT x",
 	"client|no-touch": "CLIENT NO-TOUCH x", "client|tracking": "CLIENT TRACKING x", "client|caching": "CLIENT CACHING YES", "cluster": "CLUSTER INFO",
 }
 

@@ -29,6 +29,7 @@ func TestWhatThereIsNot(t *testing.T) {
 		{line: "CLUSTER SLOTS", two: refused},
 		{line: "CLUSTER SHARDS", two: refused},
 		{line: "CLUSTER NODES", two: refused},
+		{line: "CLUSTER LINKS", two: refused},
 		{line: "CLUSTER MYID", two: refused},
 		{line: "CLUSTER KEYSLOT x", two: refused},
 	})

@@ -163,3 +163,22 @@ func mixedCase(name []byte) []byte {
 	}
 	return out
 }
+
+// syntaxParts splits the syntax of a row at blanks that are not in brackets.
+func syntaxParts(syntax string) (parts []string) {
+	depth, start := 0, 0
+	for i, r := range syntax {
+		switch r {
+		case '[', '<':
+			depth++
+		case ']', '>':
+			depth--
+		case ' ':
+			if depth == 0 {
+				parts = append(parts, syntax[start:i])
+				start = i + 1
+			}
+		}
+	}
+	return append(parts, syntax[start:])
+}

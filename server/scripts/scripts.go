@@ -78,7 +78,7 @@ func (l *Library) Commands() []command.Command {
 	const flags = command.Write | command.Atomic
 	row := func(name, syntax, summary string, run func(*command.Ctx), flags command.Flags) command.Command {
 		return command.Command{
-			Name: name, Group: "scripts", Since: "0.1.0", Arity: -3, Flags: flags,
+			Name: name, Group: "scripts", Since: "0.1.0", Arity: -3, Flags: flags, Keys: declaredKeys,
 			Syntax: syntax + " numkeys [key [key ...]] [arg [arg ...]]", Summary: summary, Run: run, GivesUp: true,
 		}
 	}

@@ -1,0 +1,125 @@
+package introspect
+
+import (
+	"math"
+	"time"
+
+	"github.com/stint-dev/stint/engine/policy"
+	"github.com/stint-dev/stint/server/command"
+)
+
+// clientFilter selects connections for CLIENT LIST and CLIENT KILL. All conditions must hold.
+type clientFilter struct {
+	ids         map[uint64]bool // nil: any
+	addr, laddr string          // "": any
+	minAge      time.Duration   // MAXAGE selects the connections that have reached it; 0: any
+	subscribed  bool
+	skipMe      bool
+	nobody      bool // a condition that no connection can meet
+}
+
+// matcher returns the filter as a predicate. me is the calling connection.
+func (f *clientFilter) matcher(me *command.Conn, now time.Time) func(*Client) bool {
+	return func(client *Client) bool {
+		switch conn := client.shown.Load(); {
+		case f.nobody,
+			f.ids != nil && !f.ids[conn.ID],
+			f.addr != "" && f.addr != conn.Addr,
+			f.laddr != "" && f.laddr != conn.LocalAddr,
+			f.minAge > 0 && now.Sub(conn.Created) < f.minAge,
+			f.subscribed && !conn.subscribed(),
+			f.skipMe && conn.ID == me.ID:
+			return false
+		}
+		return true
+	}
+}
+
+// setType parses the value of TYPE and returns an error line, or "".
+func (f *clientFilter) setType(arg []byte) string {
+	switch {
+	case command.EqualFold(arg, "normal"):
+	// Unlike in Redis this includes subscribers: operators rely on it to disconnect everybody after
+	// rotating the password.
+	case command.EqualFold(arg, "pubsub"):
+		f.subscribed = true
+	case command.EqualFold(arg, "master"), command.EqualFold(arg, "replica"), command.EqualFold(arg, "slave"):
+		f.nobody = true
+	default:
+		return "ERR Unknown client type " + policy.Quote(arg)
+	}
+	return ""
+}
+
+// listFilter reads the arguments of CLIENT LIST.
+func listFilter(args [][]byte) (f clientFilter, line string) {
+	switch {
+	case len(args) == 0:
+	case len(args) == 2 && command.EqualFold(args[0], "TYPE"):
+		line = f.setType(args[1])
+	case len(args) >= 2 && command.EqualFold(args[0], "ID"):
+		f.ids = make(map[uint64]bool, len(args)-1)
+		for _, arg := range args[1:] {
+			id, ok := command.ParseNumber(arg, math.MaxInt64)
+			if !ok {
+				return f, "ERR Invalid client ID"
+			}
+			f.ids[id] = true
+		}
+	default:
+		line = command.ErrSyntax
+	}
+	return f, line
+}
+
+// killFilter reads the arguments of CLIENT KILL, in the form with filters.
+func killFilter(args [][]byte) (f clientFilter, line string) {
+	f.skipMe = true
+	if len(args)%2 != 0 {
+		return f, command.ErrSyntax
+	}
+	for ; len(args) > 0; args = args[2:] {
+		name, arg := args[0], args[1]
+		switch {
+		case command.EqualFold(name, "ID"):
+			id, ok := command.ParseNumber(arg, math.MaxInt64)
+			if !ok || id == 0 {
+				return f, "ERR client-id should be greater than 0"
+			}
+			f.ids = map[uint64]bool{id: true}
+		case command.EqualFold(name, "TYPE"):
+			if line := f.setType(arg); line != "" {
+				return f, line
+			}
+		case command.EqualFold(name, "ADDR"):
+			f.addr, f.nobody = string(arg), f.nobody || len(arg) == 0
+		case command.EqualFold(name, "LADDR"):
+			f.laddr, f.nobody = string(arg), f.nobody || len(arg) == 0
+		case command.EqualFold(name, "USER"):
+			if string(arg) != defaultUser {
+				return f, "ERR No such user " + policy.Quote(arg)
+			}
+		case command.EqualFold(name, "SKIPME"):
+			switch {
+			case command.EqualFold(arg, "yes"):
+				f.skipMe = true
+			case command.EqualFold(arg, "no"):
+				f.skipMe = false
+			default:
+				return f, command.ErrSyntax
+			}
+		case command.EqualFold(name, "MAXAGE"):
+			seconds, ok := command.ParseNumber(arg, math.MaxInt64)
+			switch {
+			case !ok:
+				return f, "ERR maxage is not an integer or out of range"
+			case seconds == 0:
+				return f, "ERR maxage should be greater than 0"
+			}
+			f.minAge = time.Duration(min(seconds, uint64(math.MaxInt64/time.Second))) * time.Second
+		default:
+			return f, command.ErrSyntax
+		}
+	}
+	return f, ""
+}

@@ -1,0 +1,137 @@
+package introspect
+
+import (
+	"slices"
+	"strings"
+
+	"github.com/stint-dev/stint/server/resp"
+)
+
+// argument is a node of a command's syntax, as COMMAND DOCS replies it. redis-cli builds its hints from it.
+type argument struct {
+	name     string
+	kind     string // string, key, pattern, pure-token, oneof or block
+	token    string // the keyword before the value, or the whole of a pure-token
+	optional bool
+	multiple bool
+	inner    []argument // of oneof and block
+}
+
+// parseSyntax parses Command.Syntax. Upper-case words are tokens and others are values. [a] is optional;
+// <a | b>, [a | b] and A|B are choices; "a b [a b ...]" and [a ...] repeat.
+func parseSyntax(syntax string) []argument {
+	p := syntaxParser{strings.Fields(spaceBrackets.Replace(syntax))}
+	return p.list("")
+}
+
+var spaceBrackets = strings.NewReplacer("[", " [ ", "]", " ] ", "<", " < ", ">", " > ")
+
+// syntaxParser holds the words that are left.
+type syntaxParser struct{ words []string }
+
+// next consumes a word, or returns "" after the last.
+func (p *syntaxParser) next() (word string) {
+	if len(p.words) > 0 {
+		word, p.words = p.words[0], p.words[1:]
+	}
+	return word
+}
+
+// list parses arguments up to and including the closing bracket end.
+func (p *syntaxParser) list(end string) []argument {
+	var args, choices []argument
+	for word := p.next(); word != "" && word != end; word = p.next() {
+		switch word {
+		case "|":
+			choices, args = append(choices, group("block", args)), nil
+		case "[":
+			args = appendOptional(args, p.list("]"))
+		case "<":
+			args = append(args, group("block", p.list(">")))
+		default:
+			args = append(args, p.argument(word))
+		}
+	}
+	if choices == nil {
+		return args
+	}
+	return []argument{group("oneof", append(choices, group("block", args)))}
+}
+
+// appendOptional appends what stood in square brackets. If that repeats the end of args, the two are merged.
+func appendOptional(args, inner []argument) []argument {
+	repeats := len(inner) > 1 && inner[len(inner)-1].name == "..."
+	if repeats {
+		inner = inner[:len(inner)-1]
+		from := len(args) - len(inner)
+		if from >= 0 && slices.EqualFunc(args[from:], inner, func(a, b argument) bool { return a.name == b.name }) {
+			a := group("block", slices.Clone(args[from:]))
+			a.multiple = true
+			return append(args[:from], a)
+		}
+	}
+	a := group("block", inner)
+	a.optional, a.multiple = true, a.multiple || repeats
+	return append(args, a)
+}
+
+// argument parses a word, and the value after it if the word is a token.
+func (p *syntaxParser) argument(word string) argument {
+	isValue := func(word string) bool { return word != strings.ToUpper(word) }
+	switch {
+	case strings.Contains(word, "|"):
+		return group("block", parseSyntax(strings.ReplaceAll(word, "|", " | ")))
+	case isValue(word):
+		return valueArgument("", word)
+	case len(p.words) > 0 && isValue(p.words[0]):
+		return valueArgument(word, p.next())
+	}
+	return argument{name: strings.ToLower(word), kind: "pure-token", token: word}
+}
+
+func valueArgument(token, name string) argument {
+	kind := "string"
+	switch name {
+	case "key", "newkey":
+		kind = "key"
+	case "pattern":
+		kind = name
+	}
+	return argument{name: name, kind: kind, token: token}
+}
+
+// group wraps several arguments in one. A single one needs no wrapper.
+func group(kind string, inner []argument) argument {
+	if len(inner) == 1 {
+		return inner[0]
+	}
+	return argument{name: kind, kind: kind, inner: inner}
+}
+
+// documentArguments returns args as COMMAND DOCS replies them. keySpec says whether the command has a key
+// specification that its keys can refer to.
+func documentArguments(args []argument, keySpec bool) []any {
+	docs := make([]any, len(args))
+	for i, a := range args {
+		doc := resp.Map{"name", a.name, "type", a.kind, "display_text", a.name}
+		if a.kind == "key" && keySpec {
+			doc = append(doc, "key_spec_index", 0)
+		}
+		if a.token != "" {
+			doc = append(doc, "token", a.token)
+		}
+		var flags resp.Words
+		if a.optional {
+			flags = append(flags, "optional")
+		}
+		if a.multiple {
+			flags = append(flags, "multiple")
+		}
+		doc = append(doc, "flags", flags)
+		if a.inner != nil {
+			doc = append(doc, "arguments", documentArguments(a.inner, keySpec))
+		}
+		docs[i] = doc
+	}
+	return docs
+}
