@@ -8,7 +8,6 @@ import (
 	"net/netip"
 	"path"
 	"regexp"
-	"slices"
 	"strconv"
 	"strings"
 
@@ -21,13 +20,14 @@ type request struct {
 	*http.Request
 	proxies            []netip.Prefix
 	method, host, path string
+	slashed            string // path with a trailing slash
 }
 
 // describe returns the request that a gateway asks about. If the path is exactly /check, its description is
 // in header fields. Below /check/, the request itself is meant, and such fields would come from the caller,
 // so they are ignored.
 func describe(r *http.Request, below string, proxies []netip.Prefix) request {
-	q := request{r, proxies, r.Method, r.Host, below}
+	q := request{r, proxies, r.Method, r.Host, below, ""}
 	if below == "" {
 		if v := r.Header.Get("X-Forwarded-Method"); v != "" {
 			q.method = v
@@ -38,6 +38,7 @@ func describe(r *http.Request, below string, proxies []netip.Prefix) request {
 		q.path = r.Header.Get("X-Forwarded-Uri")
 	}
 	q.host, q.path = cleanHost(q.host), cleanPath(q.path)
+	q.slashed = strings.TrimSuffix(q.path, "/") + "/"
 	return q
 }
 
@@ -82,26 +83,9 @@ func cleanPath(uri string) string {
 	return path.Clean("/" + strings.ToLower(uri))
 }
 
-// matches reports whether a rule applies to the request. /v1/* also matches /v1.
+// matches reports whether a rule applies to the request.
 func (q *request) matches(r *rules.Request) bool {
-	return (r.Methods == nil || slices.Contains(r.Methods, q.method)) &&
-		(r.Host == "" || like(r.Host, q.host)) &&
-		(r.Path == "" || like(r.Path, q.path) || strings.HasSuffix(r.Path, "/*") && like(r.Path[:len(r.Path)-2], q.path)) &&
-		(r.Header == "" || len(q.Header[r.Header]) > 0)
-}
-
-// like reports whether s matches a pattern, in which * means any characters.
-func like(pattern, s string) bool {
-	begin, rest, found := strings.Cut(pattern, "*")
-	s, ok := strings.CutPrefix(s, begin)
-	for found && ok {
-		var part string
-		if part, rest, found = strings.Cut(rest, "*"); !found {
-			return strings.HasSuffix(s, part)
-		}
-		_, s, ok = strings.Cut(s, part)
-	}
-	return ok && s == ""
+	return r.Matches(q.method, q.host, q.slashed, q.Header)
 }
 
 // maxPart is the longest part of a key that is kept unchanged, bytes. Longer ones, like tokens, are hashed.

@@ -61,3 +61,6 @@ func (l *Live[T]) Reload() {
 	}
 	l.log.Info("SIGHUP: the rules are read again and count", "path", l.path)
 }
+
+// Warnings returns the warnings about the rules in use.
+func (l *Live[T]) Warnings() []Warning { return l.last.Load().file.warnings }

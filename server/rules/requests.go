@@ -2,7 +2,7 @@ package rules
 
 import (
 	"net/http"
-	"path"
+	"regexp"
 	"slices"
 	"strings"
 
@@ -34,6 +34,8 @@ type Request struct {
 	Host, Path string
 	Methods    []string
 	Header     string // the request must have a field with this name
+
+	hostPattern, pathPattern *regexp.Regexp // if Host or Path is a template or a regular expression
 
 	Key    []Part // at least one part
 	NoKey  []Part // used if a request lacks a part of Key; every request has these
@@ -132,11 +134,11 @@ func (f *requestsFile) root(n *yaml.Node) {
 // rule reads one rule.
 func (f *requestsFile) rule(n *yaml.Node) {
 	r := Request{Key: []Part{{From: "ip"}}, NoKey: []Part{{From: "ip"}}, Cost: 1}
-	before, limited := len(f.errs), false
+	before, limited, scope := len(f.errs), false, ""
 	for _, p := range f.pairs(n, "a rule, like \"{key: header:X-Api-Key, policy: api}\"") {
 		switch p.key.Value {
 		case "match":
-			f.match(&r, p.value)
+			scope = f.match(&r, p.value)
 			continue
 		case "key":
 			r.Key = f.parts(p, wantPart)
@@ -166,6 +168,7 @@ func (f *requestsFile) rule(n *yaml.Node) {
 			f.limit(&r, p)
 		case "cost":
 			if r.CostFrom, ok = strings.CutPrefix(text, "header:"); ok && isToken(r.CostFrom) {
+				f.checkName(p.value, Part{"header", r.CostFrom})
 				continue
 			}
 			if r.Cost, ok = limit.ParseUnits([]byte(text)); !ok || r.Cost == 0 {
@@ -192,7 +195,7 @@ func (f *requestsFile) rule(n *yaml.Node) {
 		r.Name = kind
 	}
 	if written {
-		r.Scope = strings.Join(strings.Fields(strings.Join(append(slices.Clone(r.Methods), r.Host+r.Path, r.Header), " ")), " ")
+		r.Scope = scope
 	}
 	f.all = append(f.all, r)
 }
@@ -212,51 +215,6 @@ func (f *requestsFile) limit(r *Request, p pair) {
 	case written.Kind == limit.KindLeases:
 		f.fail(p.value, "a rule cannot limit concurrency, because nothing tells when a request has ended")
 	}
-}
-
-// match reads which requests the rule is for.
-func (f *requestsFile) match(r *Request, n *yaml.Node) {
-	for _, p := range f.pairs(n, "what requests must have: "+wantMatch) {
-		if p.key.Value == "method" {
-			for _, v := range f.values(p) {
-				if v.Value != strings.ToUpper(v.Value) || !isToken(v.Value) {
-					f.fail(v, "invalid method %s: want one like GET", quote(v.Value))
-				}
-				r.Methods = append(r.Methods, v.Value)
-			}
-			continue
-		}
-		if !f.single(p) {
-			continue
-		}
-		switch text := p.value.Value; p.key.Value {
-		case "host":
-			if r.Host = strings.ToLower(text); strings.ContainsAny(text, ":/ ") || text == "" {
-				f.fail(p.value, "invalid host %s: want a name without a port, like api.example.com or *.example.com", quote(text))
-			}
-		case "path":
-			if r.Path = strings.ToLower(strings.TrimSuffix(text, "/")); text == "/" {
-				r.Path = text
-			}
-			if !isClean(text) {
-				f.fail(p.value, "no path is like %s: want one as it is when it is decoded, without . or .. or // or ;, like /v1/users or /v1/*", quote(text))
-			}
-		case "header":
-			if r.Header = http.CanonicalHeaderKey(text); !isToken(text) {
-				f.fail(p.value, "invalid header %s: want the name of a field, like X-Beta", quote(text))
-			}
-		default:
-			f.fail(p.key, "unknown key %s in match: want %s", quote(p.key.Value), wantMatch)
-		}
-	}
-}
-
-// isClean reports whether a pattern can match a cleaned path.
-func isClean(pattern string) bool {
-	if strings.ContainsAny(pattern, "?#%;") || pattern == "" || pattern[0] != '/' && pattern[0] != '*' {
-		return false
-	}
-	return pattern == "/" || path.Clean(pattern) == strings.TrimSuffix(pattern, "/")
 }
 
 // noKey reads what happens to requests without a key.
@@ -289,6 +247,7 @@ func (f *requestsFile) parts(p pair, want string) (all []Part) {
 		if !named {
 			f.fail(v, "unknown %s %s: want %s", p.key.Value, quote(v.Value), want)
 		}
+		f.checkName(v, Part{from, name})
 		if from == "header" {
 			name = http.CanonicalHeaderKey(name)
 		}

@@ -88,7 +88,7 @@ func TestRequestErrors(t *testing.T) {
 		{"rules:\n- {policy: a, match: {path: a}}", "f:2:29: no path is like 'a': want one as it is when it is decoded, without . or .. or // or ;, like /v1/users or /v1/*"},
 		{"rules:\n- {policy: a, match: {path: '/a?b'}}", "f:2:29: no path is like '/a?b': want one as it is when it is decoded, without . or .. or // or ;, like /v1/users or /v1/*"},
 		{"rules:\n- {policy: a, match: {host: 'a:80'}}", "f:2:29: invalid host 'a:80': want a name without a port, like api.example.com or *.example.com"},
-		{"rules:\n- {policy: a, match: {method: get}}", "f:2:31: invalid method 'get': want one like GET"},
+		{"rules:\n- {policy: a, match: {method: GET/PUT}}", "f:2:31: invalid method 'GET/PUT': want one like GET, or a list like [GET, POST]"},
 		{"rules:\n- {policy: a, match: {header: 'X: y'}}", "f:2:31: invalid header 'X: y': want the name of a field, like X-Beta"},
 		{"rules:\n- {policy: a, match: {query: x}}", "f:2:23: unknown key 'query' in match: want host, method, path or header"},
 		{"rules:" + strings.Repeat("\n- policy: a", maxRules+1), "f:1002:3: the file has 1001 rules: want at most 1000"},

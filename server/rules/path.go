@@ -1,0 +1,123 @@
+package rules
+
+import (
+	"errors"
+	"fmt"
+	"path"
+	"regexp"
+	"regexp/syntax"
+	"strings"
+
+	"go.yaml.in/yaml/v3"
+)
+
+// maxPattern is the longest route template or regular expression, in bytes.
+const maxPattern = 4096
+
+var (
+	// unmarked finds syntax of regular expressions and templates in what would be compared literally.
+	unmarked = regexp.MustCompile(`[|\\\[\]{}<>^]|\.[*+]|\$$|\([./]`)
+	// namedStar is the rest of the path in Gin, Rails and Express, but a suffix here.
+	namedStar = regexp.MustCompile(`/\*([A-Za-z]\w*)$`)
+	// severalPaths finds the place where a second path begins, and white space at the end.
+	severalPaths = regexp.MustCompile(`[,\s]/|\s$`)
+	// neverPath finds a regular expression that wants no leading slash, a query or percent-encoding.
+	neverPath = regexp.MustCompile(`^\^\w|^[^(\[|]*(\\\?[^?*]|%[[:xdigit:]]{2})`)
+)
+
+// path reads a path with wildcards, a route template or a regular expression.
+func (f *requestsFile) path(r *Request, n *yaml.Node) {
+	text := n.Value
+	if r.Path = strings.ToLower(strings.TrimSuffix(text, "/")); text == "/" {
+		r.Path = text
+	}
+	report := f.fail
+	if isClean(text) {
+		report = f.warn // earlier releases loaded it
+	}
+	if len(text) > maxPattern {
+		report(n, "the path is too long for a pattern: want at most %d bytes", maxPattern)
+		return
+	}
+	expr, marked := cutRegexp(text)
+	if !marked {
+		var sample string
+		if expr, sample = templateExpr(text); !isClean(sample) {
+			report(n, "no path is like %s: want one as it is when it is decoded, without . or .. or // or ;, like /v1/users or /v1/*", quote(text))
+			return
+		}
+		f.checkPath(n, sample)
+		if sample == text {
+			return // it has no parameters
+		}
+	} else if neverPath.MatchString(expr) {
+		f.warn(n, "%s is compared with a decoded path that begins with / and has no query: write one like ^/users/[0-9]+$", quote(text))
+	}
+	var err error
+	if r.pathPattern, err = compile(expr); err != nil {
+		report(n, "invalid path %s: %v", quote(text), err)
+	}
+}
+
+// checkPath warns about what means something else here than in routers. sample is the path without parameters.
+func (f *requestsFile) checkPath(n *yaml.Node, sample string) {
+	switch text := n.Value; {
+	case strings.Contains(text, "${"):
+		f.warn(n, "variables in %s are not expanded: write the value, or {name} for any segment", quote(text))
+	case unmarked.MatchString(sample):
+		f.warn(n, "%s in a path is not read as a pattern: write {name} for a segment, * for any text, or a regular expression that begins with ^, like %s",
+			quote(unmarked.FindString(sample)), quote(asRegexp(text)))
+	case namedStar.MatchString(text):
+		f.warn(n, "%s matches only paths that end in that word: write %s for the rest of the path, or %s for the suffix",
+			quote(text), quote(namedStar.ReplaceAllString(text, "/*")), quote(namedStar.ReplaceAllString(text, "/**$1")))
+	case severalPaths.MatchString(sample):
+		f.warn(n, "%s is read as one path, with its commas and spaces: write one rule for each path, or ^/(a|b)$", quote(text))
+	case text == "/":
+		f.warn(n, "'/' is not a prefix: write '/*' for every path, or '/{$}' for the root alone")
+	case sample == text && strings.HasSuffix(text, "/") && !strings.HasSuffix(text, "*/"):
+		f.warn(n, "%s is not a prefix: write %s for all paths below it, or %s for this one alone", quote(text), quote(text+"*"), quote(text[:len(text)-1]))
+	}
+}
+
+// asRegexp returns text marked as a regular expression, or an example if it is none.
+func asRegexp(text string) string {
+	expr := strings.TrimSuffix(text, "$")
+	if _, err := compile(expr); err != nil || strings.ContainsAny(text, ":<{") {
+		expr = "/users/[0-9]+"
+	} else if strings.Contains(expr, "|/") {
+		expr = "(" + expr + ")"
+	}
+	return "^" + expr + "$"
+}
+
+// isClean reports whether a pattern can match a cleaned path.
+func isClean(pattern string) bool {
+	if strings.ContainsAny(pattern, "?#%;") || pattern == "" || pattern[0] != '/' && pattern[0] != '*' {
+		return false
+	}
+	return pattern == "/" || path.Clean(pattern) == strings.TrimSuffix(pattern, "/")
+}
+
+// cutRegexp returns the regular expression in a text that begins with ^, or with ~ as in nginx and Kong.
+func cutRegexp(text string) (expr string, ok bool) {
+	if prefix, ok := strings.CutPrefix(text, "^~"); ok { // nginx: a prefix, despite its looks
+		return "^" + regexp.QuoteMeta(strings.TrimSpace(prefix)), true
+	}
+	if expr, ok = strings.CutPrefix(text, "~"); ok {
+		return strings.TrimSpace(strings.TrimPrefix(expr, "*")), true
+	}
+	return strings.TrimSpace(text), strings.HasPrefix(text, "^")
+}
+
+// compile compiles a regular expression for text that is normalized to lower case.
+func compile(expr string) (*regexp.Regexp, error) {
+	if len(expr) > maxPattern {
+		return nil, errors.New("the pattern is too long: split the rule")
+	}
+	compiled, err := regexp.Compile("(?is)" + expr)
+	var wrong *syntax.Error
+	if errors.As(err, &wrong) {
+		return nil, fmt.Errorf("%s: want a regular expression in RE2 syntax", wrong.Code)
+	}
+	return compiled, err
+}
