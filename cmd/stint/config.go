@@ -113,6 +113,11 @@ func (c *Config) Validate() error {
 			c.Durability = "strict"
 		}
 	}
+	if on, err := server.ParseBool(c.ProtectedMode); on {
+		c.ProtectedMode = "yes"
+	} else if err == nil {
+		c.ProtectedMode = "no"
+	}
 	for _, choice := range []struct {
 		flag    string
 		value   *string

@@ -118,12 +118,13 @@ func ParseOverride(p *Policy, args [][]byte) (o Override, length int64, err *Err
 		o.Rule = Block
 	case findAlgorithm(args[0]) != nil || len(args[0]) > 0 && args[0][0] >= 'A':
 		return o, 0, invalid(0, "override", args[0], fmt.Sprintf("OPEN, BLOCK, or %s and %s as for %s", a.params[0], a.params[1], a.word))
-	case len(args) < 2:
-		return o, 0, tooFew(0, a.params[0], a.params[1:])
 	default:
-		o.Rule, at = OtherLimit, 2
-		if o.Limit, err = a.parse(args[0], args[1]); err != nil {
+		o.Rule = OtherLimit
+		if o.Limit, at, err = a.parsePhrase(args); err != nil {
 			return o, 0, err
+		}
+		if at == 0 {
+			return o, 0, tooFew(0, a.params[0], a.params[1:])
 		}
 	}
 	options, want := [][]string{{"FOR", "period"}, {"NOTE", "text"}, {"TZ", "zone"}}, "FOR, NOTE or TZ"
@@ -145,7 +146,7 @@ func ParseOverride(p *Policy, args [][]byte) (o Override, length int64, err *Err
 		case "FOR":
 			var ok bool
 			if length, ok = limit.ParsePeriod(value); !ok {
-				return o, 0, invalid(at+1, "time after FOR", value, wantPeriod)
+				return o, 0, invalid(at+1, "time after FOR", value, WantPeriod(value))
 			}
 		case "NOTE":
 			if len(value) > MaxNote {

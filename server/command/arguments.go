@@ -5,6 +5,7 @@ import (
 
 	"github.com/stint-dev/stint/engine/limit"
 	"github.com/stint-dev/stint/engine/policy"
+	"github.com/stint-dev/stint/server/internal/input"
 )
 
 // This file reads the arguments of commands on limits, and replies what is wrong with them.
@@ -211,4 +212,13 @@ func (c *Ctx) leaseID(id []byte) bool {
 		return false
 	}
 	return true
+}
+
+// warnRate logs a warning if one of the words of a limit that was just stored is a rate like 1.000/h.
+func (c *Ctx) warnRate(name string, words [][]byte) {
+	for _, word := range words {
+		if text := input.RateWarning(string(word)); text != "" && c.Log != nil {
+			c.Log.Warn("a limit may be lower than was meant", "policy", name, "warning", text)
+		}
+	}
 }

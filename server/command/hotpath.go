@@ -212,7 +212,7 @@ func (c *Ctx) bucketLimit(capacity, rate []byte) (l limit.BucketLimit, ok bool) 
 		return l, false
 	}
 	if l.Rate, ok = limit.ParseRate(rate); !ok {
-		c.W.Error(ErrInvalid("rate", rate, "N or N/P with P like 30s, m, 1h"))
+		c.W.Error(ErrInvalid("rate", rate, policy.WantRate(rate)))
 		return l, false
 	}
 	if l.Check() != nil {

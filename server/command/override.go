@@ -83,6 +83,7 @@ func overrideSet(c *Ctx) {
 		return
 	}
 	c.names().forget()
+	c.warnRate(p.Name, c.Args[4:min(len(c.Args), 6)]) // not the note
 	c.W.OK()
 }
 

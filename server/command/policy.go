@@ -60,6 +60,7 @@ func policySet(c *Ctx) {
 		return
 	}
 	c.names().forget()
+	c.warnRate(p.Name, c.Args[3:])
 	c.W.OK()
 }
 

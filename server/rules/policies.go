@@ -191,6 +191,9 @@ func (f *policiesFile) policy(name, n *yaml.Node) {
 		f.fail(words[max(err.Index, 0)], "%v", err)
 		return
 	}
+	for _, w := range algorithm {
+		f.warnRate(w, w.Value)
+	}
 	made.File = true
 	f.all, f.lines[made.Name] = append(f.all, made), name.Line
 }

@@ -10,6 +10,7 @@ import (
 
 	"github.com/stint-dev/stint/engine/limit"
 	"github.com/stint-dev/stint/engine/policy"
+	"github.com/stint-dev/stint/server/internal/input"
 )
 
 // maxRules is the largest number of rules in a file.
@@ -163,7 +164,9 @@ func (f *requestsFile) rule(n *yaml.Node) {
 			}
 			limited = true
 			if r.Policy = text; p.key.Value == "limit" {
-				r.Policy = strings.Join(strings.Fields(text), ":")
+				if r.Policy = f.inlineLimit(p.value); r.Policy == "" {
+					continue
+				}
 			}
 			f.limit(&r, p)
 		case "cost":
@@ -180,7 +183,7 @@ func (f *requestsFile) rule(n *yaml.Node) {
 				f.fail(p.value, "invalid fail %s: want error, open, closed or local", quote(text))
 			}
 		case "shadow":
-			if r.Shadow = text == "true"; !r.Shadow && text != "false" {
+			if r.Shadow, ok = input.Bool(text); !ok {
 				f.fail(p.value, "invalid shadow %s: want true or false", quote(text))
 			}
 		default:

@@ -83,7 +83,7 @@ func TestRequestErrors(t *testing.T) {
 		{"rules:\n- {policy: a, cost: 0}", "f:2:21: invalid cost '0': want a whole number from 1 on, or header:NAME"},
 		{"rules:\n- {policy: a, cost: 'header:'}", "f:2:21: invalid cost 'header:': want a whole number from 1 on, or header:NAME"},
 		{"rules:\n- {policy: a, fail: closd}", "f:2:21: invalid fail 'closd': want error, open, closed or local"},
-		{"rules:\n- {policy: a, shadow: yes}", "f:2:23: invalid shadow 'yes': want true or false"},
+		{"rules:\n- {policy: a, shadow: maybe}", "f:2:23: invalid shadow 'maybe': want true or false"},
 		{"rules:\n- {policy: a, match: {path: /a//b}}", "f:2:29: no path is like '/a//b': want one as it is when it is decoded, without . or .. or // or ;, like /v1/users or /v1/*"},
 		{"rules:\n- {policy: a, match: {path: a}}", "f:2:29: no path is like 'a': want one as it is when it is decoded, without . or .. or // or ;, like /v1/users or /v1/*"},
 		{"rules:\n- {policy: a, match: {path: '/a?b'}}", "f:2:29: no path is like '/a?b': want one as it is when it is decoded, without . or .. or // or ;, like /v1/users or /v1/*"},

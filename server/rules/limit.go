@@ -1,0 +1,51 @@
+package rules
+
+import (
+	"bytes"
+	"regexp"
+	"strings"
+
+	"go.yaml.in/yaml/v3"
+
+	"github.com/stint-dev/stint/engine/policy"
+	"github.com/stint-dev/stint/server/internal/input"
+)
+
+// inlineLimit reads the limit of a rule, written as in POLICY SET, and returns it as an inline policy. After an error
+// it returns "".
+func (f *file) inlineLimit(n *yaml.Node) string {
+	written := strings.Join(strings.Fields(n.Value), ":")
+	words := bytes.Split([]byte(written), []byte(":"))
+	p, err := policy.Parse([]byte("limit"), words)
+	if err != nil {
+		f.fail(n, "%v", err)
+		return ""
+	}
+	canonical := p.Words()
+	if len(canonical) > 3 {
+		f.fail(n, "a rule's limit takes no option such as %s: use the rule's own keys, or a policy", canonical[3])
+		return ""
+	}
+	for _, word := range words {
+		f.warnRate(n, string(word))
+	}
+	if verbatim.MatchString(written) {
+		return written
+	}
+	return strings.Join(canonical, ":")
+}
+
+// verbatim matches the valid limits that every release reads. They are not rewritten, because stored keys contain
+// their text. All others are, so that an older leader can read them.
+var verbatim = regexp.MustCompile(`^(?:(?i:calendar-window:[0-9]+:(?:day|week|month|year))|` +
+	`(?i:[a-z]+-bucket):[0-9]+:[0-9.]+(?:/` + verbatimPeriod + `)?|` +
+	`[A-Za-z-]+:[0-9]+:(?:[0-9]+|` + verbatimPeriod + `))$`)
+
+const verbatimPeriod = `[0-9]*(?:ms|s|sec|second|m|min|minute|h|hour|d|day|w|week)`
+
+// warnRate warns if a word of a valid limit is a rate like 1.000/h.
+func (f *file) warnRate(n *yaml.Node, word string) {
+	if text := input.RateWarning(word); text != "" {
+		f.warn(n, "%s", text)
+	}
+}
