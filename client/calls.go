@@ -2,6 +2,7 @@ package client
 
 import (
 	"context"
+	"errors"
 	"time"
 )
 
@@ -109,6 +110,21 @@ func (c *Client) yes(ctx context.Context, args ...any) (bool, error) {
 func (c *Client) Limit(ctx context.Context, policy, key string, options ...Option) (Result, error) {
 	q := question{policy: policy, key: key}
 	return c.ask(ctx, &q, options, "LIMIT", policy, key)
+}
+
+// NextUnit returns how long it is until a request of cost 1 can pass under a policy: 0 if it can now, or
+// Never. It takes nothing, and is no decision in Stats. Of the modes, only Local answers without the server.
+func (c *Client) NextUnit(ctx context.Context, policy, key string) (time.Duration, error) {
+	q := question{policy: policy, key: key}
+	q.apply([]Option{Peek()})
+	var r Result
+	reply, err := c.do(ctx, q.words("LIMIT", policy, key)...)
+	if err == nil {
+		r, err = q.read(reply, 0)
+	} else if c.local != nil && errors.Is(err, ErrUnavailable) {
+		r, err = c.local.decide(&q)
+	}
+	return r.RetryAfter, err
 }
 
 // Request is one of those that LimitAll decides together. For makes it.

@@ -30,6 +30,15 @@
 //
 // [Fields] chooses other header fields, and [Refuse] writes another response.
 //
+// # What an allowed caller gets
+//
+// In RateLimit, t is the seconds until the next unit is available. For a named policy, a sliding window or a
+// sliding log, the middleware looks that up in a second round trip when no unit is left; before that, t is the
+// time until the whole limit is back. Only a policy that is written out has w in RateLimit-Policy.
+//
+// Under a leaky bucket, a request waits for its turn. If its context ends first, it gets status 503 and the
+// handler does not run.
+//
 // # Without a decision
 //
 // While the server is down or too slow, the client's mode says what happens:

@@ -6,7 +6,6 @@ import (
 	"errors"
 	"log/slog"
 	"net/http"
-	"strings"
 	"time"
 
 	"github.com/felixge/httpsnoop"
@@ -46,7 +45,8 @@ func Refund(refund func(status int) bool) Option { return func(m *middleware) { 
 // The header fields that tell callers about their limits, besides Retry-After.
 const (
 	RateLimit       = answer.RateLimit       // RateLimit and RateLimit-Policy, as draft 11 of the IETF has them
-	RateLimitDraft7 = answer.RateLimitDraft7 // RateLimit-Limit, -Remaining and -Reset, of draft 7 and before
+	RateLimitDraft6 = answer.RateLimitDraft6 // RateLimit-Limit, -Remaining and -Reset, of draft 6 and before
+	RateLimitDraft7 = answer.RateLimitDraft7 // the former name of RateLimitDraft6
 	XRateLimit      = answer.XRateLimit      // X-RateLimit-Limit, -Remaining and -Reset, which is in seconds
 	XRateLimitEpoch = answer.XRateLimitEpoch // the same, but -Reset is a Unix time
 	RetryAfterMs    = answer.RetryAfterMs    // retry-after-ms beside Retry-After, which some SDKs prefer
@@ -71,7 +71,8 @@ func Observe(observe func(r *http.Request, d *Decision, err error)) Option {
 type limit struct {
 	policy  string
 	key     Key
-	running bool // it needs the id of a lease
+	running bool           // it needs the id of a lease
+	inline  *policy.Policy // nil for a named policy
 }
 
 type middleware struct {
@@ -96,6 +97,9 @@ func New(limits *client.Client, policy string, key Key, options ...Option) func(
 	m := &middleware{client: limits, limits: []limit{{policy: policy, key: key}}, fields: RateLimit, refuse: refuse, observe: logErrors}
 	for _, o := range options {
 		o(m)
+	}
+	for i := range m.limits {
+		m.limits[i].inline = parseInline(m.limits[i].policy)
 	}
 	return func(next http.Handler) http.Handler {
 		return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) { m.serve(w, r, next) })
@@ -132,7 +136,7 @@ func (m *middleware) serve(w http.ResponseWriter, r *http.Request, next http.Han
 	}
 	parts := m.parts(r)
 	all, err := m.ask(r.Context(), parts)
-	d := decision(&all, parts)
+	d := m.decision(r.Context(), &all, parts)
 	if err != nil {
 		d = Decision{Wait: time.Second, Allowed: m.passes(err)}
 	}
@@ -143,7 +147,10 @@ func (m *middleware) serve(w http.ResponseWriter, r *http.Request, next http.Han
 		return
 	}
 	m.hold(r.Context(), parts, func() {
-		delay(r.Context(), all.Delay)
+		if !delay(r.Context(), all.Delay) { // running the handler now would let callers skip the queue by hanging up
+			http.Error(w, "The request ended while it waited for its turn.", http.StatusServiceUnavailable)
+			return
+		}
 		m.run(w, r, next, parts)
 	})
 }
@@ -191,22 +198,6 @@ func (m *middleware) ask(ctx context.Context, parts []part) (all client.Result, 
 	return all, err
 }
 
-func decision(all *client.Result, parts []part) Decision {
-	d := Decision{Allowed: all.Allowed, Wait: all.RetryAfter, Limits: make([]answer.Limit, len(parts))}
-	for i := range parts {
-		result := &parts[i].result
-		name, _, _ := strings.Cut(parts[i].policy, ":") // of a policy that is written out: the algorithm
-		d.Limits[i] = answer.Limit{
-			Name: name, Quota: result.Limit, Allowed: result.Allowed, Remaining: result.Remaining,
-			Wait: result.RetryAfter, Reset: result.ResetAfter, Reason: result.Reason, Shadow: result.Reason == "shadow",
-		}
-		if parts[i].running {
-			d.Limits[i].Unit = policy.ConcurrentRequests
-		}
-	}
-	return d
-}
-
 // hold keeps the leases of the parts until work returns or panics.
 func (m *middleware) hold(ctx context.Context, parts []part, work func()) {
 	for i := range parts {
@@ -227,16 +218,18 @@ func (m *middleware) hold(ctx context.Context, parts []part, work func()) {
 	work()
 }
 
-// delay holds a request back for a leaky bucket. If the caller gives up, the handler learns it from ctx.
-func delay(ctx context.Context, d time.Duration) {
+// delay holds a request back for a leaky bucket. It returns false if ctx ends first.
+func delay(ctx context.Context, d time.Duration) bool {
 	if d <= 0 {
-		return
+		return true
 	}
 	timer := time.NewTimer(d)
 	defer timer.Stop()
 	select {
 	case <-timer.C:
+		return true
 	case <-ctx.Done():
+		return false
 	}
 }
 

@@ -13,6 +13,7 @@ import (
 	"slices"
 	"time"
 
+	"github.com/stint-dev/stint/engine/limit"
 	"github.com/stint-dev/stint/engine/policy"
 )
 
@@ -27,10 +28,14 @@ type Limit struct {
 	Unit      policy.Unit   // what Quota counts
 	Allowed   bool
 	Remaining int64
-	Wait      time.Duration // until the same request can pass, or Never; 0 if it is allowed
+	Wait      time.Duration // until the same request can pass, or Never; if it is allowed, the delay of a leaky bucket
 	Reset     time.Duration // until the whole quota is there again
 	Reason    string        // as in the reply of LIMIT: ok, quota, banned, open …
 	Shadow    bool          // it refuses nobody, and callers do not hear of it
+
+	Rate  limit.Rate    // sustained rate; zero: unknown, or the limit has none
+	Next  time.Duration // until more than Remaining is available to an allowed caller; 0: at Reset
+	Leaky bool          // a leaky bucket: an allowed request is to be held for Wait
 }
 
 // Decision is the decision on one request, under all its limits.
@@ -38,6 +43,20 @@ type Decision struct {
 	Allowed bool
 	Wait    time.Duration // until the same request can pass, or Never; 0 if it is allowed
 	Limits  []Limit       // none: no limit applies to this request
+}
+
+// DelayField is the header that has Delay, in milliseconds.
+const DelayField = "X-Ratelimit-Delay-Ms"
+
+// Delay returns how long to hold an allowed request: the longest delay of its leaky buckets. ok is false if it
+// has none, or is refused.
+func (d *Decision) Delay() (delay time.Duration, ok bool) {
+	for i := range d.Limits {
+		if l := &d.Limits[i]; d.Allowed && l.Allowed && l.Leaky && !l.Shadow {
+			delay, ok = max(delay, l.Wait), true
+		}
+	}
+	return delay, ok
 }
 
 // refusal is a kind of refusal, a problem type of draft-ietf-httpapi-ratelimit-headers.
@@ -80,7 +99,7 @@ func (d *Decision) refusal() refusal {
 
 // told returns the limits that callers may hear of, the most urgent first.
 func (d *Decision) told() []Limit {
-	limits := slices.DeleteFunc(slices.Clone(d.Limits), func(l Limit) bool { return l.Shadow })
+	limits := d.named()
 	slices.SortStableFunc(limits, byUrgency)
 	return limits
 }
@@ -138,8 +157,8 @@ func (d *Decision) Problem(status int) []byte {
 		Status: status,
 		Detail: why.detail + " " + when(d.Wait),
 	}
-	for i := range d.Limits {
-		if l := &d.Limits[i]; !l.Allowed && !l.Shadow && len(p.Violated) < most {
+	for _, l := range d.named() {
+		if !l.Allowed && len(p.Violated) < most {
 			p.Violated = append(p.Violated, l.Name)
 		}
 	}

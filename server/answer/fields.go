@@ -1,6 +1,7 @@
 package answer
 
 import (
+	"cmp"
 	"fmt"
 	"net/http"
 	"slices"
@@ -17,13 +18,16 @@ type Fields uint8
 // Each of these is a set of fields. They can be combined.
 const (
 	RateLimit       Fields = 1 << iota // RateLimit and RateLimit-Policy, as in draft 11 of the IETF
-	RateLimitDraft7                    // RateLimit-Limit, -Remaining and -Reset, as in draft 7 and earlier
+	RateLimitDraft6                    // RateLimit-Limit, -Remaining and -Reset, as in draft 6 and earlier
 	XRateLimit                         // X-RateLimit-Limit, -Remaining and -Reset in seconds
 	XRateLimitEpoch                    // the same, but -Reset is a Unix time
 	RetryAfterMs                       // retry-after-ms in addition to Retry-After, which some SDKs prefer
 )
 
-var fieldNames = []string{"ratelimit", "ratelimit-draft-7", "x-ratelimit", "x-ratelimit-epoch", "retry-after-ms"}
+// RateLimitDraft7 is the former name of RateLimitDraft6. Draft 7 itself merged the three fields into one.
+const RateLimitDraft7 = RateLimitDraft6
+
+var fieldNames = []string{"ratelimit", "ratelimit-draft-6", "x-ratelimit", "x-ratelimit-epoch", "retry-after-ms"}
 
 // ParseFields reads names like "ratelimit" and "x-ratelimit"; "none" alone means no fields.
 func ParseFields(names []string) (f Fields, err error) {
@@ -31,6 +35,9 @@ func ParseFields(names []string) (f Fields, err error) {
 		return 0, nil
 	}
 	for _, name := range names {
+		if name == "ratelimit-draft-7" { // see RateLimitDraft7
+			name = "ratelimit-draft-6"
+		}
 		i := slices.Index(fieldNames, name)
 		if i < 0 {
 			return 0, fmt.Errorf("unknown header fields %q: want %s or none", name, strings.Join(fieldNames, ", "))
@@ -85,7 +92,7 @@ func (f Fields) Each(d *Decision, now time.Time, set func(name, value string)) {
 			set(prefix+"Reset", decimal(reset))
 		}
 	}
-	if f&RateLimitDraft7 != 0 {
+	if f&RateLimitDraft6 != 0 {
 		three("RateLimit-", first.seconds())
 	}
 	if f&XRateLimit != 0 {
@@ -101,13 +108,14 @@ const maxInteger = 999_999_999_999_999
 
 // appendPolicy appends "name";q=20;w=12 to a list.
 func (l *Limit) appendPolicy(b []byte) []byte {
-	b = appendParameter(l.appendName(b), 'q', l.Quota)
+	quota, window := l.Advertised()
+	b = appendParameter(l.appendName(b), 'q', quota)
 	switch l.Unit {
 	case policy.ContentBytes, policy.ConcurrentRequests:
 		b = append(append(append(b, `;qu="`...), l.Unit.String()...), '"')
 	}
-	if l.Window > 0 {
-		b = appendParameter(b, 'w', Seconds(l.Window))
+	if window > 0 {
+		b = appendParameter(b, 'w', window)
 	}
 	return b
 }
@@ -121,20 +129,12 @@ func (l *Limit) appendState(b []byte) []byte {
 	return b
 }
 
-// appendName appends the name of the limit as a string. Characters that header fields cannot have are
-// replaced. Names of policies have none of them.
+// appendName appends the name of the limit, which named has made printable, as a string.
 func (l *Limit) appendName(b []byte) []byte {
 	if len(b) > 0 {
 		b = append(b, ", "...)
 	}
-	b = append(b, '"')
-	for _, c := range []byte(l.Name) {
-		if c < ' ' || c > '~' || c == '"' || c == '\\' {
-			c = '_'
-		}
-		b = append(b, c)
-	}
-	return append(b, '"')
+	return append(append(append(b, '"'), l.Name...), '"')
 }
 
 func appendParameter(b []byte, name byte, value int64) []byte {
@@ -147,7 +147,9 @@ func (l *Limit) seconds() int64 {
 	switch {
 	case l.Allowed && l.Reset <= 0:
 		return 0
-	case l.Allowed, l.Wait == Never:
+	case l.Allowed:
+		return Seconds(cmp.Or(l.Next, l.Reset))
+	case l.Wait == Never:
 		return Seconds(l.Reset)
 	}
 	return Seconds(l.Wait)

@@ -38,10 +38,25 @@ func (a *Asker) describe(l *answer.Limit, tx *engine.Tx, arg, key []byte) {
 		l.Name = string(arg)
 		return
 	}
-	l.Name, l.Window, l.Unit, l.Shadow = p.Title(), time.Duration(p.Window(tx.Now())), p.Unit, p.Shadow
-	if p.Kind == limit.KindLeases {
-		l.Unit = policy.ConcurrentRequests
+	by := p.Policy
+	if l.Reason == "local" && (by.Kind == limit.KindBucket || by.Kind == limit.KindLeak) { // at this node's share of the rate
+		by.Limit = limit.BucketLimitOf(by.Limit).Share(int64(a.Nodes())).Params()
 	}
+	l.Describe(&by, tx.Now())
+	if l.Reason == "ok" && (by.Kind == limit.KindSliding || by.Kind == limit.KindLog) {
+		l.Next = nextInWindow(l, tx, &by, engine.NamedKey(nil, arg, key))
+	}
+}
+
+// nextInWindow returns the time until a sliding window or log has one more unit. The reply does not tell, so it
+// peeks at this node's state. It returns 0 if that differs from the reply, as on a follower that lags.
+func nextInWindow(l *answer.Limit, tx *engine.Tx, p *policy.Policy, key []byte) time.Duration {
+	bare := engine.NewPolicy(policy.Policy{Kind: p.Kind, Limit: p.Limit, Scale: p.Scale})
+	d, err := tx.Limit(&bare, key, max(0, l.Remaining)+1, limit.Peek, nil)
+	if err != nil || d.Remaining != l.Remaining || d.WaitMs < 0 {
+		return 0
+	}
+	return min(wait(d.WaitMs), l.Reset)
 }
 
 // wait converts a time of a reply, in which −1 means never.

@@ -7,6 +7,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/stint-dev/stint/engine/limit"
 	"github.com/stint-dev/stint/engine/policy"
 	"github.com/stint-dev/stint/server/answer"
 )
@@ -27,6 +28,8 @@ func TestLimits(t *testing.T) {
 		{Name: "day", Quota: 3, Window: 24 * time.Hour, Unit: policy.ContentBytes, Allowed: true, Remaining: 2, Reason: "ok"},
 	}}
 	got := ask(20)
+	want.Limits[0].Rate, want.Limits[0].Next = limit.Rate{Count: 100, Period: int64(time.Minute)}, 600*time.Millisecond
+	want.Limits[1].Rate = limit.Rate{Count: 3, Period: int64(24 * time.Hour)}
 	want.Limits[1].Reset = got.Limits[1].Reset // until midnight
 	if !equal(got, want) {
 		t.Errorf("allowed:\n got %+v\nwant %+v", got, want)

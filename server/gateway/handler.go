@@ -59,6 +59,7 @@ func (h *Handler) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 	}()
 	if h.Token.Required() && !h.Token.Check([]byte(r.Header.Get(tokenField))) {
 		w.Header().Set("Connection", "close") // without the token, a client may not keep its connection
+		w.Header().Set("WWW-Authenticate", tokenField+` realm="stint"`)
 		refuse(w, http.StatusUnauthorized, "The request needs the server's token in the header field "+tokenField+".")
 		return
 	}
@@ -124,6 +125,9 @@ func (h *Handler) answer(w http.ResponseWriter, d *answer.Decision, forbid bool)
 	h.Fields.Set(header, d, time.Now())
 	if mode := d.Mode(); mode != "" {
 		header.Set("X-Ratelimit-Mode", mode)
+	}
+	if delay, ok := d.Delay(); ok {
+		header.Set(answer.DelayField, strconv.FormatInt(delay.Milliseconds(), 10))
 	}
 	if d.Allowed {
 		return // 200

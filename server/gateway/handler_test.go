@@ -90,13 +90,13 @@ func TestLimit(t *testing.T) {
 		says    string // RateLimit of an answer that allows, or a part of the problem
 	}{
 		{"GET /limit/api/alice", 200, `"api";r=2;t=1`},
-		{"POST /limit/api/alice?cost=2", 200, `"api";r=0;t=3`},
+		{"POST /limit/api/alice?cost=2", 200, `"api";r=0;t=1`},
 		{"GET /limit/api/alice", 429, "Try again in 1 second"},
 		{"HEAD /limit/api/alice", 429, "Try again in 1 second"},
 		{"GET /limit/api/alice/x", 200, `"api";r=2;t=1`},
-		{"GET /limit/api/alice%2Fx", 200, `"api";r=1;t=2`},
+		{"GET /limit/api/alice%2Fx", 200, `"api";r=1;t=1`},
 		{"GET /limit/api/../x//", 200, `"api";r=2;t=1`},
-		{"GET /limit/api/alice?cost=0", 200, `"api";r=0;t=3`},
+		{"GET /limit/api/alice?cost=0", 200, `"api";r=0;t=1`},
 		{"GET /limit/api/bob?cost=4", 429, ""},
 		{"GET /limit/fixed-window:5:1%2Fm/bob", 400, "invalid period"},
 		{"GET /limit/token-bucket:5:1%2Fm/bob", 200, `"token-bucket";r=4;t=60`},

@@ -71,8 +71,13 @@ func (h *Handler) several(w http.ResponseWriter, r *http.Request) {
 	}
 	allowed := struct {
 		Allowed bool    `json:"allowed"`
+		DelayMs *int64  `json:"delay_ms,omitempty"` // only with a leaky bucket
 		Limits  []state `json:"limits"`
-	}{true, make([]state, len(d.Limits))}
+	}{Allowed: true, Limits: make([]state, len(d.Limits))}
+	if delay, ok := d.Delay(); ok {
+		ms := delay.Milliseconds()
+		allowed.DelayMs = &ms
+	}
 	for i, l := range d.Limits {
 		allowed.Limits[i] = state{l.Name, l.Quota, l.Remaining, l.Reset.Milliseconds()}
 	}

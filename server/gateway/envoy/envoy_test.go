@@ -193,7 +193,7 @@ descriptors:
 	s.ask(t, "shop", both...)
 	resp, _ := s.ask(t, "shop", both...)
 	if got := headers(resp); len(resp.RawBody) > 0 || got != `ratelimit-policy: "burst";q=3;w=6, "day";q=100;w=86400
-ratelimit: "burst";r=0;t=6, "day";r=97;t=41400
+ratelimit: "burst";r=0;t=2, "day";r=97;t=41400
 ` {
 		t.Errorf("allowed:\n%s%s", got, resp.RawBody)
 	}

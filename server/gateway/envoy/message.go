@@ -1,11 +1,13 @@
 package envoy
 
 import (
+	"cmp"
 	"encoding/binary"
 	"errors"
 	"math"
 	"net/http"
 	"slices"
+	"strconv"
 	"strings"
 	"time"
 
@@ -176,13 +178,25 @@ func (r *request) response(b []byte, d *answer.Decision, tell answer.Fields) []b
 	for i := range r.descriptors {
 		b = appendMessage(b, 2, r.descriptors[i].status)
 	}
-	tell.Each(d, time.Now(), func(name, value string) {
-		b = appendMessage(b, 3, func(b []byte) []byte { return appendText(appendText(b, 1, strings.ToLower(name)), 2, value) })
-	})
+	tell.Each(d, time.Now(), func(name, value string) { b = appendHeader(b, toResponse, name, value) })
+	if delay, ok := d.Delay(); ok { // Envoy does not wait, but a later filter or the backend can
+		ms := strconv.FormatInt(delay.Milliseconds(), 10)
+		b = appendHeader(appendHeader(b, toResponse, answer.DelayField, ms), toRequest, answer.DelayField, ms)
+	}
 	if !d.Allowed {
 		b = appendText(b, 5, d.Problem(http.StatusTooManyRequests))
 	}
 	return b
+}
+
+// The fields response_headers_to_add and request_headers_to_add.
+const (
+	toResponse = 3
+	toRequest  = 4
+)
+
+func appendHeader(b []byte, to protowire.Number, name, value string) []byte {
+	return appendMessage(b, to, func(b []byte) []byte { return appendText(appendText(b, 1, strings.ToLower(name)), 2, value) })
 }
 
 // status appends a DescriptorStatus. Envoy makes header fields of its limit if it is configured to.
@@ -198,25 +212,28 @@ func (x *descriptor) status(b []byte) []byte {
 	}
 	b = appendNumber(b, 1, code(l.Allowed))
 	b = appendMessage(b, 2, func(b []byte) []byte {
-		b = appendNumber(b, 1, uint64(min(l.Quota, math.MaxUint32)))
-		return appendText(appendNumber(b, 2, unitOf(l.Window)), 3, l.Name)
+		quota, unit := perUnit(l)
+		b = appendNumber(b, 1, uint64(min(quota, math.MaxUint32)))
+		return appendText(appendNumber(b, 2, unit), 3, l.Name)
 	})
 	b = appendNumber(b, 3, uint64(min(max(0, l.Remaining), math.MaxUint32)))
-	reset := l.Reset
+	reset := cmp.Or(l.Next, l.Reset)
 	if !l.Allowed && l.Wait != answer.Never {
 		reset = l.Wait
 	}
 	return appendMessage(b, 4, func(b []byte) []byte { return appendNumber(b, 1, uint64(answer.Seconds(reset))) })
 }
 
-// unitOf returns Envoy's number of a window, or 0 if it has no name for it.
-func unitOf(window time.Duration) uint64 {
+// perUnit returns the rate of a limit with Envoy's number of its window. If Envoy has no name for the window,
+// it returns the size of the limit and 0.
+func perUnit(l *answer.Limit) (quota int64, unit uint64) {
+	quota, seconds := l.Advertised()
 	for i := range rules.EnvoyUnits {
-		if rules.EnvoyUnits[i].Length == window {
-			return uint64(i) + 1
+		if answer.Seconds(rules.EnvoyUnits[i].Length) == seconds {
+			return quota, uint64(i) + 1
 		}
 	}
-	return 0
+	return l.Quota, 0
 }
 
 func code(allowed bool) uint64 {

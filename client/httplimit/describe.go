@@ -1,0 +1,63 @@
+package httplimit
+
+import (
+	"context"
+	"strings"
+	"time"
+
+	"github.com/stint-dev/stint/client"
+	algorithm "github.com/stint-dev/stint/engine/limit"
+	"github.com/stint-dev/stint/engine/policy"
+	"github.com/stint-dev/stint/server/answer"
+)
+
+// parseInline returns a policy that is written out, or nil for a name. An invalid one is reported when it is
+// used.
+func parseInline(text string) *policy.Policy {
+	p := new(policy.Policy)
+	if !policy.IsInline([]byte(text)) || policy.ParseInline([]byte(text), p) != nil {
+		return nil
+	}
+	return p
+}
+
+// decision turns the client's results into what the headers are written from.
+func (m *middleware) decision(ctx context.Context, all *client.Result, parts []part) Decision {
+	d := Decision{Allowed: all.Allowed, Wait: all.RetryAfter, Limits: make([]answer.Limit, len(parts))}
+	for i := range parts {
+		p, l := &parts[i], &d.Limits[i]
+		*l = p.describe()
+		if d.Allowed && m.fields&^RetryAfterMs != 0 && p.needsNext(l) {
+			if next, err := m.client.NextUnit(ctx, p.policy, p.id); err == nil { // otherwise Reset is a safe bound
+				l.Next = min(max(next, time.Millisecond), l.Reset)
+			}
+		}
+	}
+	return d
+}
+
+func (p *part) describe() answer.Limit {
+	r := &p.result
+	name, _, _ := strings.Cut(p.policy, ":") // of a policy that is written out: the algorithm
+	l := answer.Limit{
+		Name: name, Quota: r.Limit, Allowed: r.Allowed, Remaining: r.Remaining,
+		Wait: r.RetryAfter, Reset: r.ResetAfter, Reason: r.Reason, Shadow: r.Reason == "shadow",
+	}
+	if p.inline != nil && p.inline.Limit.A == r.Limit { // otherwise a share or an override decided, at another rate
+		l.Describe(p.inline, time.Now().UnixNano())
+		l.Leaky = false // the middleware waits, so its user has no delay to apply
+	}
+	if p.running {
+		l.Unit = policy.ConcurrentRequests
+	}
+	return l
+}
+
+// needsNext reports whether the time until the next unit is worth a second round trip. The reply has only the
+// time until the whole limit is back, and a caller who is told r=0 sends nothing for that long.
+func (p *part) needsNext(l *answer.Limit) bool {
+	if p.inline != nil && (p.inline.Kind == algorithm.KindFixed || p.inline.Kind == algorithm.KindCalendar) {
+		return false
+	}
+	return l.Remaining <= 0 && l.Next == 0 && l.Quota > 1 && l.Reset > time.Second && !l.Shadow && p.result.Lease == ""
+}

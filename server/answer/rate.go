@@ -1,0 +1,78 @@
+package answer
+
+import (
+	"math"
+	"math/bits"
+	"time"
+
+	"github.com/stint-dev/stint/engine/limit"
+	"github.com/stint-dev/stint/engine/policy"
+)
+
+// Describe fills in what follows from the policy that decided at now, unix ns. Quota, Remaining and Reset must
+// be set.
+func (l *Limit) Describe(p *policy.Policy, now int64) {
+	l.Name, l.Window, l.Unit, l.Shadow = p.Title(), time.Duration(p.Window(now)), p.Unit, p.Shadow
+	switch p.Kind {
+	case limit.KindLeases:
+		l.Unit = policy.ConcurrentRequests
+	case limit.KindBucket, limit.KindLeak:
+		l.Rate, l.Leaky = limit.BucketLimitOf(p.Limit).Rate, p.Kind == limit.KindLeak
+		l.Next = l.nextInBucket(p.Jitter > 0)
+	default:
+		l.Rate = limit.Rate{Count: l.Quota, Period: int64(l.Window)}
+	}
+}
+
+// nextInBucket returns the time until a bucket has one more unit to spend: Reset, less the refill time of the
+// units after that one.
+func (l *Limit) nextInBucket(jitter bool) time.Duration {
+	missing := l.Quota - max(0, l.Remaining)
+	if !l.Allowed || missing <= 0 {
+		return 0
+	}
+	next := l.Reset - l.refill(missing-1)
+	if jitter { // it is a share of the whole Reset, which can be many times the wait for one unit
+		next = min(next, l.refill(1-min(0, l.Remaining)))
+	}
+	return max(next, time.Millisecond)
+}
+
+func (l *Limit) refill(units int64) time.Duration {
+	return time.Duration(mulDiv(units, l.Rate.Period, l.Rate.Count))
+}
+
+// Advertised returns q and w of RateLimit-Policy. The window is whole seconds, 0 if there is none, and q/w is
+// exactly the rate. Of all such pairs it is the smallest with q ≥ Quota, so that r never exceeds q.
+func (l *Limit) Advertised() (quota, seconds int64) {
+	if l.Rate.Count <= 0 || l.Rate.Period <= 0 {
+		if l.Window > 0 {
+			seconds = Seconds(l.Window)
+		}
+		return l.Quota, seconds
+	}
+	const second = int64(time.Second)
+	common := gcd(l.Rate.Count, l.Rate.Period)
+	count, period := l.Rate.Count/common, l.Rate.Period/common
+	common = gcd(second, period)
+	quota, seconds = mulDiv(count, second, common), period/common // the rate in lowest terms
+	times := max(0, l.Quota-1)/quota + 1
+	return mulDiv(quota, times, 1), mulDiv(seconds, times, 1)
+}
+
+// mulDiv returns ⌊a·b/c⌋, at most MaxInt64, for a, b ≥ 0 and c > 0.
+func mulDiv(a, b, c int64) int64 {
+	hi, lo := bits.Mul64(uint64(a), uint64(b))
+	if hi >= uint64(c) {
+		return math.MaxInt64
+	}
+	q, _ := bits.Div64(hi, lo, uint64(c))
+	return int64(min(q, math.MaxInt64))
+}
+
+func gcd(a, b int64) int64 {
+	for b != 0 {
+		a, b = b, a%b
+	}
+	return a
+}
