@@ -70,6 +70,8 @@ func (s *service) warn() {
 		s.log.Warn("everyone who can reach this address may "+may, "addr", s.AdminAddr)
 	}
 	warnReadable("the password file", s.RequirepassFile, s.log)
+	warnInvisible("the password", s.password, s.log)
+	warnInvisible("the HTTP token", s.httpToken, s.log)
 	warnReadable("the TLS key", s.TLSKey, s.log)
 }
 

@@ -5,7 +5,6 @@ import (
 	"crypto/x509"
 	"fmt"
 	"net"
-	"os"
 	"regexp"
 	"slices"
 	"strings"
@@ -122,11 +121,11 @@ func (c *Config) raftTLS() (server, client *tls.Config, err error) {
 	if c.RaftTLSCert == "" {
 		return nil, nil, nil
 	}
-	cert, err := tls.LoadX509KeyPair(c.RaftTLSCert, c.RaftTLSKey)
+	cert, err := readKeyPair(c.RaftTLSCert, c.RaftTLSKey)
 	if err != nil {
 		return nil, nil, &optionError{"raft-tls-cert", fmt.Sprintf("the certificate cannot be used: %s", strings.TrimPrefix(err.Error(), "tls: "))}
 	}
-	pem, err := os.ReadFile(c.RaftTLSCa)
+	pem, err := readPEM(c.RaftTLSCa)
 	if err != nil {
 		return nil, nil, &optionError{"raft-tls-ca", err.Error()}
 	}

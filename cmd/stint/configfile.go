@@ -9,6 +9,8 @@ import (
 	"strings"
 
 	"go.yaml.in/yaml/v3"
+
+	"github.com/stint-dev/stint/server"
 )
 
 // fileValue is one key of the file of --config.
@@ -35,7 +37,7 @@ func readConfigFile(path string, known map[string]bool) (map[string]fileValue, e
 // scalars. Errors name the line.
 func parseConfig(data []byte, known map[string]bool) (map[string]fileValue, error) {
 	var doc yaml.Node
-	dec := yaml.NewDecoder(bytes.NewReader(data))
+	dec := yaml.NewDecoder(bytes.NewReader(server.DecodeText(data)))
 	if err := dec.Decode(&doc); errors.Is(err, io.EOF) {
 		return nil, nil // empty, or comments only
 	} else if err != nil {

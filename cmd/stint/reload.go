@@ -107,6 +107,7 @@ func (r *reloader) reloadPassword(srv *server.Server) {
 	case err != nil:
 		r.log.Error("SIGHUP: the password is not taken over, the one from before stays in use", "error", err)
 	case srv.SetPassword(password):
+		warnInvisible("the password", password, r.log)
 		warnReadable("the password file", r.RequirepassFile, r.log)
 		r.log.Info("SIGHUP: the password is another one now; clients that have given the former stay", "file", r.RequirepassFile)
 	default:
@@ -120,6 +121,7 @@ func (r *reloader) reloadToken() {
 		r.log.Error("SIGHUP: the HTTP token is not taken over, the one from before stays in use", "error", err)
 		return
 	}
+	warnInvisible("the HTTP token", token, r.log)
 	warnReadable("the HTTP token", r.HTTPTokenFile, r.log)
 	r.http.Token.Set([]byte(token))
 	r.log.Info("SIGHUP: the HTTP token is read again", "file", r.HTTPTokenFile)

@@ -8,7 +8,6 @@ import (
 	"fmt"
 	"io/fs"
 	"net"
-	"os"
 	"strings"
 	"syscall"
 	"time"
@@ -57,7 +56,7 @@ func (r *Remote) Validate() error {
 // connect connects to the first address and sends the password. Together with the next command, this may take as long
 // as --timeout. The error is an *optionError, a replyError, or says why nobody answers.
 func (r *Remote) connect() (*asker, error) {
-	password, err := (&Config{Requirepass: r.Requirepass, RequirepassFile: r.RequirepassFile}).Password()
+	password, raw, err := (&Config{Requirepass: r.Requirepass, RequirepassFile: r.RequirepassFile}).passwordForms()
 	if err != nil {
 		return nil, err
 	}
@@ -80,7 +79,7 @@ func (r *Remote) connect() (*asker, error) {
 	_ = nc.SetDeadline(deadline)
 	q := newAsker(nc)
 	if password != "" {
-		if _, err := q.ask("AUTH", password); err != nil {
+		if err := authenticate(q, password, raw); err != nil {
 			_ = nc.Close()
 			return nil, err
 		}
@@ -88,11 +87,24 @@ func (r *Remote) connect() (*asker, error) {
 	return q, nil
 }
 
+// authenticate sends the password, and if that is refused its raw form, for an older server with the same UTF-16 file.
+func authenticate(q *asker, password, raw string) error {
+	wrong := func(err error) bool { return err != nil && strings.HasPrefix(err.Error(), "WRONGPASS") }
+	_, err := q.ask("AUTH", password)
+	if wrong(err) && raw != password {
+		_, err = q.ask("AUTH", raw)
+	}
+	if cause := invisible(password); wrong(err) && cause != "" {
+		return replyError(err.Error() + " The password that was sent " + cause + ".")
+	}
+	return err
+}
+
 // tlsConfig returns the configuration for an address that begins with tls:.
 func (r *Remote) tlsConfig() (*tls.Config, error) {
 	config := &tls.Config{MinVersion: tls.VersionTLS12, ServerName: r.Sni, InsecureSkipVerify: r.Insecure}
 	if r.Cacert != "" {
-		data, err := os.ReadFile(r.Cacert)
+		data, err := readPEM(r.Cacert)
 		if err != nil {
 			return nil, &optionError{"cacert", fmt.Sprintf("the file cannot be read: %v", err)}
 		}
@@ -102,7 +114,7 @@ func (r *Remote) tlsConfig() (*tls.Config, error) {
 		}
 	}
 	if r.Cert != "" {
-		pair, err := tls.LoadX509KeyPair(r.Cert, r.Key)
+		pair, err := readKeyPair(r.Cert, r.Key)
 		if err != nil {
 			return nil, &optionError{"cert", fmt.Sprintf("certificate and key cannot be used: %v", err)}
 		}

@@ -6,6 +6,7 @@ import (
 	"log/slog"
 	"net/http"
 	"net/netip"
+	"net/textproto"
 	"runtime/debug"
 	"strconv"
 	"strings"
@@ -57,7 +58,8 @@ func (h *Handler) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 			panic(http.ErrAbortHandler) // net/http does not log this one again
 		}
 	}()
-	if h.Token.Required() && !h.Token.Check([]byte(r.Header.Get(tokenField))) {
+	// HTTP/2, unlike HTTP/1.1, keeps the spaces that a client has read from the token file.
+	if h.Token.Required() && !h.Token.Check([]byte(textproto.TrimString(r.Header.Get(tokenField)))) {
 		w.Header().Set("Connection", "close") // without the token, a client may not keep its connection
 		w.Header().Set("WWW-Authenticate", tokenField+` realm="stint"`)
 		refuse(w, http.StatusUnauthorized, "The request needs the server's token in the header field "+tokenField+".")

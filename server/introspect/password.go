@@ -4,6 +4,8 @@ import (
 	"crypto/sha256"
 	"crypto/subtle"
 	"sync/atomic"
+
+	"github.com/stint-dev/stint/server/internal/input"
 )
 
 // Password is the password of a server, or none, which is the zero value. Any number of goroutines may use
@@ -30,12 +32,18 @@ func (p *Password) Set(plain []byte) {
 // Required reports whether there is a password.
 func (p *Password) Required() bool { return p.digest.Load() != nil }
 
-// Check reports whether plain is the password. Without a password, everything is.
+// Check reports whether plain is the password. Without a password, everything is. The password may also be
+// the undecoded first line of a UTF-16 file, as earlier releases of the CLI send it.
 func (p *Password) Check(plain []byte) bool {
 	want := p.digest.Load()
 	if want == nil {
 		return true
 	}
 	got := sha256.Sum256(plain)
-	return subtle.ConstantTimeCompare(got[:], want[:]) == 1
+	if subtle.ConstantTimeCompare(got[:], want[:]) == 1 {
+		return true
+	}
+	line, ok := input.UTF16Line(plain)
+	got = sha256.Sum256(line)
+	return ok && subtle.ConstantTimeCompare(got[:], want[:]) == 1
 }

@@ -10,6 +10,8 @@ import (
 	"os"
 	"sync/atomic"
 	"time"
+
+	"github.com/stint-dev/stint/server/internal/input"
 )
 
 // CertificateFiles are the PEM files of TLS listeners.
@@ -91,7 +93,7 @@ func (f CertificateFiles) load() (*certificates, error) {
 	if f.CA == "" {
 		return next, nil
 	}
-	data, err := os.ReadFile(f.CA)
+	data, err := readPEM(f.CA)
 	if err != nil {
 		return nil, &CertificateError{"ca", fmt.Errorf("the authorities of clients' certificates cannot be read: %w", err)}
 	}
@@ -110,14 +112,14 @@ func (f CertificateFiles) load() (*certificates, error) {
 
 // pair reads the server's certificate and its key.
 func (f CertificateFiles) pair() (none tls.Certificate, err error) {
-	certs, err := os.ReadFile(f.Cert)
+	certs, err := readPEM(f.Cert)
 	if err != nil {
 		return none, &CertificateError{"cert", fmt.Errorf("the certificate cannot be read: %w", err)}
 	}
 	if _, err := parseCertificates(f.Cert, certs); err != nil {
 		return none, &CertificateError{"cert", err}
 	}
-	key, err := os.ReadFile(f.Key)
+	key, err := readPEM(f.Key)
 	if err != nil {
 		return none, &CertificateError{"key", fmt.Errorf("the key cannot be read: %w", err)}
 	}
@@ -130,6 +132,12 @@ func (f CertificateFiles) pair() (none tls.Certificate, err error) {
 		return none, &CertificateError{"key", fmt.Errorf("the key in %s cannot be used with the certificate in %s: %w", f.Key, f.Cert, err)}
 	}
 	return pair, nil
+}
+
+// readPEM reads a file as UTF-8. Package pem does not find a block after a byte order mark.
+func readPEM(path string) ([]byte, error) {
+	data, err := os.ReadFile(path)
+	return input.Text(data), err
 }
 
 // parseCertificates returns all certificates of a file, at least one. Unlike x509.CertPool it does not skip a

@@ -10,13 +10,33 @@ import (
 // PowerShell writes, if there is a mark or the text begins with two ASCII characters. Anything else is returned as it
 // is, also damaged UTF-16.
 func Text(data []byte) []byte {
-	for _, order := range []binary.ByteOrder{binary.LittleEndian, binary.BigEndian} {
-		if text, ok := fromUTF16(data, order); ok {
-			data = text
-			break
-		}
+	if text, ok := decodeUTF16(data); ok {
+		data = text
 	}
 	return bytes.TrimPrefix(data, []byte("\ufeff"))
+}
+
+// maxLine is the longest line that UTF16Line decodes, bytes.
+const maxLine = 4096
+
+// UTF16Line decodes the bytes of a UTF-16 file before its first byte '\n', without the line ending.
+func UTF16Line(raw []byte) (line []byte, ok bool) {
+	if len(raw) > maxLine {
+		return nil, false
+	}
+	data := append(make([]byte, 0, len(raw)+1), raw...) // a copy, so that raw does not escape to the heap
+	if len(data)%2 != 0 {
+		data = append(data, '\n') // big endian: the cut went through the newline
+	}
+	line, ok = decodeUTF16(data)
+	return bytes.TrimRight(bytes.TrimPrefix(line, []byte("\ufeff")), "\r\n"), ok
+}
+
+func decodeUTF16(data []byte) ([]byte, bool) {
+	if text, ok := fromUTF16(data, binary.LittleEndian); ok {
+		return text, true
+	}
+	return fromUTF16(data, binary.BigEndian)
 }
 
 func fromUTF16(data []byte, order binary.ByteOrder) ([]byte, bool) {
