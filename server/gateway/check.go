@@ -17,6 +17,9 @@ func (h *Handler) check(w http.ResponseWriter, r *http.Request, below string, fo
 		return
 	}
 	matches := AppendMatches(make([]Match, 0, 4), h.Rules.Rules(), r, below, h.Proxies)
+	for i := range matches {
+		matches[i].Rule.Origin.Count()
+	}
 	limits, names := make([]ask.Limit, 0, 4), make([]string, 0, 4)
 	for i := range matches {
 		switch m := &matches[i]; {

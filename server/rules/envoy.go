@@ -2,9 +2,7 @@ package rules
 
 import (
 	"bytes"
-	"fmt"
 	"os"
-	"path/filepath"
 	"slices"
 	"strconv"
 	"strings"
@@ -46,23 +44,31 @@ type EnvoyLimit struct {
 	Shadow bool // it refuses nothing
 	Quota  bool // it refuses only if all others with Quota do
 	Force  bool // hits that Envoy names are charged even if not enough is left
+
+	Origin *Origin // nil: the request has brought the limit
 }
 
 // descriptors are the ones below a domain or another descriptor.
 type descriptors struct {
 	exact    map[entry]*descriptor
-	patterns []*descriptor // in the order of the file
+	patterns []*descriptor          // in the order of the file
+	all      []*descriptor          // likewise
+	joined   map[string]*descriptor // by key_value
+	longest  int                    // key of joined
 }
 
 type entry struct{ key, value string } // without a value: any
 
 type descriptor struct {
 	entry
-	line   int
+	origin *Origin
 	parts  []string // of value, between its stars; nil: it has no stars
 	shared bool     // all matching values share one limit
 	limit  *EnvoyLimit
 	below  *descriptors
+
+	wildKey       bool // the key has stars, and parts are of key_value
+	shadow, quota bool // as written, even without a limit
 }
 
 // EnvoyEntry is a part of a request's descriptor.
@@ -94,19 +100,53 @@ func (e *Envoy) Find(domain []byte, entries []EnvoyEntry) *EnvoyLimit {
 	return nil
 }
 
+func (list *descriptors) add(d *descriptor) {
+	if list.exact == nil {
+		list.exact, list.joined = map[entry]*descriptor{}, map[string]*descriptor{}
+	}
+	list.all, list.exact[d.entry], list.joined[d.join()] = append(list.all, d), d, d
+	list.longest = max(list.longest, len(d.join()))
+	if d.parts != nil {
+		list.patterns = append(list.patterns, d)
+	}
+}
+
 // find prefers a descriptor with this value to one with a pattern, and that to one for any value.
-func (d *descriptors) find(e *EnvoyEntry) *descriptor {
+func (list *descriptors) find(e *EnvoyEntry) *descriptor {
 	if len(e.Value) > 0 {
-		if found := d.exact[entry{string(e.Key), string(e.Value)}]; found != nil {
+		if found := list.exact[entry{string(e.Key), string(e.Value)}]; found != nil {
 			return found
 		}
 	}
-	for _, p := range d.patterns {
-		if p.key == string(e.Key) && matches(p.parts, e.Value) {
+	for _, p := range list.patterns {
+		if p.matches(e) {
 			return p
 		}
 	}
-	return d.exact[entry{key: string(e.Key)}]
+	if found := list.exact[entry{key: string(e.Key)}]; found != nil || len(e.Key)+len(e.Value) >= list.longest {
+		return found
+	}
+	return list.joined[string(e.join(make([]byte, 0, 256)))]
+}
+
+// join returns key_value, which envoyproxy/ratelimit compares. So "key: plan_gold" matches plan=gold.
+func (e entry) join() string {
+	if e.value == "" {
+		return e.key
+	}
+	return e.key + "_" + e.value
+}
+
+func (e *EnvoyEntry) join(b []byte) []byte {
+	return append(append(append(b, e.Key...), '_'), e.Value...)
+}
+
+// matches reports whether the pattern of d matches.
+func (d *descriptor) matches(e *EnvoyEntry) bool {
+	if d.wildKey {
+		return matches(d.parts, e.join(make([]byte, 0, 256)))
+	}
+	return d.key == string(e.Key) && matches(d.parts, e.Value)
 }
 
 // matches reports whether value has the parts in their order, with anything in between.
@@ -150,13 +190,13 @@ func ReadEnvoy(path string) (*Envoy, error) {
 }
 
 func loadEnvoy(path string) (*Envoy, *file, error) {
+	f := envoyFile{rules: Envoy{domains: map[string]*descriptors{}}}
 	paths := []string{path}
 	if info, err := os.Stat(path); err == nil && info.IsDir() {
-		if paths, err = yamlFiles(path); err != nil {
+		if paths, err = f.files(path); err != nil {
 			return nil, nil, err
 		}
 	}
-	f := envoyFile{rules: Envoy{domains: make(map[string]*descriptors, len(paths))}}
 	for _, path := range paths {
 		data, err := read(path)
 		if err != nil {
@@ -167,24 +207,8 @@ func loadEnvoy(path string) (*Envoy, *file, error) {
 	if err := f.err(); err != nil {
 		return nil, nil, err
 	}
+	f.lint()
 	return &f.rules, &f.file, nil
-}
-
-// yamlFiles returns the files of a folder, except hidden ones.
-func yamlFiles(dir string) (paths []string, err error) {
-	files, err := os.ReadDir(dir)
-	if err != nil {
-		return nil, fmt.Errorf("%s: the folder cannot be read: %w", dir, err)
-	}
-	for _, f := range files {
-		if ext := filepath.Ext(f.Name()); (ext == ".yaml" || ext == ".yml") && f.Name()[0] != '.' {
-			paths = append(paths, filepath.Join(dir, f.Name()))
-		}
-	}
-	if len(paths) == 0 {
-		return nil, fmt.Errorf("%s: the folder has no files whose names end in .yaml", dir)
-	}
-	return paths, nil
 }
 
 // envoyFile collects the rules of one file after another.
@@ -193,72 +217,73 @@ type envoyFile struct {
 	rules Envoy
 }
 
+// parse reads every document of a file. envoyproxy/ratelimit drops all but the first without a word.
 func (f *envoyFile) parse(path string, data []byte) {
 	f.name = path
-	if n := f.document(data); n != nil {
+	all, ok := f.documents(data)
+	all = slices.DeleteFunc(all, func(n *yaml.Node) bool { return isNull(n.Content[0]) })
+	if ok && len(all) == 0 {
+		f.fail(&yaml.Node{Line: 1, Column: 1}, "the file is empty: want a domain and descriptors")
+	}
+	r := resolver{file: &f.file, sizes: map[*yaml.Node]int{}}
+	for _, document := range all {
+		n, _ := r.resolve(document.Content[0])
+		if n == nil {
+			return
+		}
 		f.root(n)
 	}
 }
 
 func (f *envoyFile) root(n *yaml.Node) {
-	if n.Kind == 0 || isNull(n) {
-		f.fail(n, "the file is empty: want a domain and descriptors")
-		return
-	}
 	var domain string
-	var list *descriptors
-	for _, p := range f.pairs(n, "a domain and descriptors") {
+	var items *yaml.Node
+	for _, p := range f.fields(n, "a domain and descriptors") {
 		switch p.key.Value {
 		case "domain":
-			if domain = f.text(p); domain != "" && f.rules.domains[domain] != nil {
-				f.fail(p.value, "another file has the domain %s too: put all its descriptors into one", quote(domain))
-			}
+			domain = f.text(p)
 		case "descriptors":
-			list = f.descriptors(p.value, "")
+			items = p.value
 		default:
-			f.fail(p.key, "unknown key %s: want domain or descriptors", quote(p.key.Value))
+			f.stray(p.key, "domain or descriptors")
 		}
 	}
 	if domain == "" && len(f.errs) == 0 {
 		f.fail(n, "the file has no domain: write the one that Envoy sends, like \"domain: shop\"")
 	}
-	if list == nil {
-		list = new(descriptors)
+	if f.rules.domains[domain] == nil {
+		f.rules.domains[domain] = new(descriptors)
 	}
-	f.rules.domains[domain] = list
+	if items == nil {
+		f.warn(n, "the file has no descriptors, so it limits nothing: write \"descriptors: []\" if that is meant")
+		return
+	}
+	f.descriptors(f.rules.domains[domain], items, "")
 }
 
-// descriptors reads a list. parent is the title of the descriptor above it.
-func (f *envoyFile) descriptors(n *yaml.Node, parent string) *descriptors {
-	if isNull(n) || !f.plain(n) {
-		return nil
-	}
+// descriptors adds the items of n to a list. parent is the title of the descriptor above it.
+func (f *envoyFile) descriptors(list *descriptors, n *yaml.Node, parent string) {
 	if n.Kind != yaml.SequenceNode {
 		f.fail(n, "want a list of descriptors, like \"- key: remote_address\"")
-		return nil
+		return
 	}
-	list := &descriptors{exact: make(map[entry]*descriptor, len(n.Content))}
 	for _, item := range n.Content {
 		d := f.descriptor(item, parent)
 		if d == nil {
 			continue
 		}
 		if first := list.exact[d.entry]; first != nil {
-			f.fail(item, "there is a descriptor with the same key and value on line %d", first.line)
+			f.fail(item, "there is a descriptor with the same key and value on %s", first.origin.from(d.origin))
 		}
-		list.exact[d.entry] = d
-		if d.parts != nil {
-			list.patterns = append(list.patterns, d)
-		}
+		list.add(d)
 	}
-	return list
 }
 
 const wantDescriptor = "key, value, rate_limit, policy, force, replaces, shadow_mode, share_threshold, quota_mode, detailed_metric, value_to_metric, metadata or descriptors"
 
 func (f *envoyFile) descriptor(n *yaml.Node, parent string) *descriptor {
-	d := &descriptor{line: n.Line}
-	pairs := f.pairs(n, "a descriptor, like \"key: remote_address\"")
+	d := &descriptor{origin: f.origin(n)}
+	pairs := f.fields(n, "a descriptor, like \"key: remote_address\"")
 	for _, p := range pairs { // errors and titles of the others need it
 		if p.key.Value == "key" {
 			d.key = f.text(p)
@@ -271,23 +296,21 @@ func (f *envoyFile) descriptor(n *yaml.Node, parent string) *descriptor {
 		f.fail(n, "the descriptor has no key")
 	}
 	title := strings.TrimPrefix(parent+"."+d.key, ".")
-	l := &EnvoyLimit{Title: title}
+	l := &EnvoyLimit{Title: title, Origin: d.origin}
 	var limited, named *yaml.Node // the keys rate_limit and policy
 	var apart *yaml.Node          // a key that only a policy may have beside it
 	for _, p := range pairs {
 		switch p.key.Value {
-		case "key", "metadata", "detailed_metric", "value_to_metric": // the last three change no decision
+		case "key":
 		case "value":
-			if !isNull(p.value) {
-				d.value = f.text(p)
-			}
+			d.value = f.text(p)
 		case "rate_limit":
 			limited = p.key
 			f.rateLimit(p.value, l)
 		case "policy":
 			named = p.key
 			if f.single(p) {
-				l.Name = p.value.Value
+				l.Name, d.origin.policy = p.value.Value, p.value.Value
 				l.Policy, l.Title = []byte(l.Name), l.Name
 				if err := policy.CheckName(l.Policy); err != nil {
 					f.fail(p.value, "%v", err)
@@ -296,7 +319,11 @@ func (f *envoyFile) descriptor(n *yaml.Node, parent string) *descriptor {
 		case "force":
 			apart, l.Force = p.key, f.yes(p)
 		case "replaces":
-			apart, l.Replaces = p.key, f.names(p.value)
+			if slices.ContainsFunc(pairs, func(p pair) bool { return p.key.Value == "policy" }) {
+				l.Replaces = f.names(p.value)
+			} else {
+				f.stray(p.key, wantDescriptor)
+			}
 		case "shadow_mode":
 			l.Shadow = f.yes(p)
 		case "quota_mode":
@@ -304,12 +331,16 @@ func (f *envoyFile) descriptor(n *yaml.Node, parent string) *descriptor {
 		case "share_threshold":
 			d.shared = f.yes(p)
 		case "descriptors":
-			d.below = f.descriptors(p.value, title)
+			d.below = new(descriptors)
+			f.descriptors(d.below, p.value, title)
 		default:
-			f.fail(p.key, "unknown key %s: want %s", quote(p.key.Value), wantDescriptor)
+			f.stray(p.key, wantDescriptor)
 		}
 	}
-	if parts := strings.Split(d.value, "*"); len(parts) > 1 {
+	d.shadow, d.quota = l.Shadow, l.Quota
+	if d.wildKey = strings.Contains(d.key, "*"); d.wildKey {
+		d.parts = strings.Split(d.join(), "*")
+	} else if parts := strings.Split(d.value, "*"); len(parts) > 1 {
 		d.parts = parts
 	}
 	switch {
@@ -334,7 +365,9 @@ func (f *envoyFile) rateLimit(n *yaml.Node, l *EnvoyLimit) {
 	before := len(f.errs)
 	period := time.Duration(0)
 	requests := int64(-1)
-	for _, p := range f.pairs(n, "unit and requests_per_unit, or \"unlimited: true\"") {
+	pairs := f.fields(n, "unit and requests_per_unit, or \"unlimited: true\"")
+	l.Unlimited = slices.ContainsFunc(pairs, func(p pair) bool { return p.key.Value == "unlimited" && f.yes(p) })
+	for _, p := range pairs {
 		switch p.key.Value {
 		case "unit":
 			for _, u := range EnvoyUnits {
@@ -342,17 +375,12 @@ func (f *envoyFile) rateLimit(n *yaml.Node, l *EnvoyLimit) {
 					period = u.Length
 				}
 			}
-			if period == 0 {
+			if period == 0 && !l.Unlimited { // generators write UNKNOWN for an unlimited one
 				f.fail(p.value, "invalid unit %s: want second, minute, hour, day, week, month or year", quote(p.value.Value))
 			}
 		case "requests_per_unit":
-			v, err := strconv.ParseUint(p.value.Value, 10, 32)
-			if err != nil {
-				f.fail(p.value, "invalid requests_per_unit %s: want a whole number from 0 to 4294967295", quote(p.value.Value))
-			}
-			requests = int64(v)
+			requests = f.requests(p.value)
 		case "unlimited":
-			l.Unlimited = f.yes(p)
 		case "name":
 			if l.Name = f.text(p); l.Name != "" {
 				l.Title = l.Name
@@ -360,16 +388,21 @@ func (f *envoyFile) rateLimit(n *yaml.Node, l *EnvoyLimit) {
 		case "replaces":
 			l.Replaces = f.names(p.value)
 		default:
-			f.fail(p.key, "unknown key %s: want unit, requests_per_unit, unlimited, name or replaces", quote(p.key.Value))
+			f.stray(p.key, "unit, requests_per_unit, unlimited, name or replaces")
 		}
 	}
 	switch {
 	case len(f.errs) > before:
 	case l.Unlimited && period > 0:
 		f.fail(n, "the limit has a unit, and is unlimited: want one of them")
+	case l.Unlimited && requests > 0:
+		f.warn(n, "requests_per_unit is ignored, because the limit is unlimited: remove one of them")
 	case l.Unlimited:
-	case period == 0 || requests < 0:
-		f.fail(n, "rate_limit lacks unit or requests_per_unit")
+	case period == 0:
+		f.fail(n, "rate_limit has no unit: want second, minute, hour, day, week, month or year")
+	case requests < 0:
+		f.warn(n, "without requests_per_unit every request is refused: write \"requests_per_unit: 0\" if that is meant")
+		l.FixedWindow(0, period)
 	default:
 		l.FixedWindow(uint32(requests), period)
 	}
@@ -377,18 +410,15 @@ func (f *envoyFile) rateLimit(n *yaml.Node, l *EnvoyLimit) {
 
 // names reads a list of replaces: "- name: search".
 func (f *envoyFile) names(n *yaml.Node) (names []string) {
-	if !f.plain(n) {
-		return nil
-	}
 	if n.Kind != yaml.SequenceNode {
 		f.fail(n, "want a list of limits, like \"- name: search\"")
 		return nil
 	}
 	for _, item := range n.Content {
 		name := ""
-		for _, p := range f.pairs(item, "the name of a limit, like \"name: search\"") {
+		for _, p := range f.fields(item, "the name of a limit, like \"name: search\"") {
 			if p.key.Value != "name" {
-				f.fail(p.key, "unknown key %s: want name", quote(p.key.Value))
+				f.stray(p.key, "name")
 			} else {
 				name = f.text(p)
 			}

@@ -10,6 +10,7 @@ import (
 func parseEnvoy(text string) (*Envoy, error) {
 	f := envoyFile{rules: Envoy{domains: map[string]*descriptors{}}}
 	f.parse("f", []byte(text))
+	f.lint()
 	return &f.rules, f.err()
 }
 
@@ -34,7 +35,7 @@ func TestEnvoyErrors(t *testing.T) {
 		{shop + "- key: a\n  value: b\n  share_threshold: true", "f:3:3: share_threshold needs a value with a *, like \"value: /files/*\""},
 
 		{shop + "- key: a\n  rate_limit: 5", "f:4:15: want unit and requests_per_unit, or \"unlimited: true\""},
-		{shop + "- key: a\n  rate_limit: {unit: minute}", "f:4:15: rate_limit lacks unit or requests_per_unit"},
+		{shop + "- key: a\n  rate_limit: {requests_per_unit: 1}", "f:4:15: rate_limit has no unit: want second, minute, hour, day, week, month or year"},
 		{shop + "- key: a\n  rate_limit: {unit: minutes, requests_per_unit: -1}", "f:4:22: invalid unit 'minutes': want second, minute, hour, day, week, month or year\n" +
 			"f:4:50: invalid requests_per_unit '-1': want a whole number from 0 to 4294967295"},
 		{shop + "- key: a\n  rate_limit: {unit: day, unlimited: true}", "f:4:15: the limit has a unit, and is unlimited: want one of them"},
@@ -74,9 +75,9 @@ func TestEnvoyFolder(t *testing.T) {
 	if l := e.Find([]byte("b"), []EnvoyEntry{{[]byte("user"), []byte("ann")}}); l == nil || string(l.Policy) != "api" {
 		t.Errorf("the limit of a user: %+v", l)
 	}
-	write("d.yaml", "domain: a\n")
-	if _, err := ReadEnvoy(dir); err == nil || err.Error() != filepath.Join(dir, "d.yaml")+":1:9: another file has the domain 'a' too: put all its descriptors into one" {
-		t.Errorf("a domain in two files: %v", err)
+	write("d.yaml", "domain: b\ndescriptors:\n- key: user\n")
+	if _, err := ReadEnvoy(dir); err == nil || err.Error() != filepath.Join(dir, "d.yaml")+":3:3: there is a descriptor with the same key and value on line 4 of "+filepath.Join(dir, "b.yml") {
+		t.Errorf("a descriptor in two files: %v", err)
 	}
 	if _, err := ReadEnvoy(filepath.Join(dir, "none")); err == nil || !strings.Contains(err.Error(), "no such file") {
 		t.Errorf("no file: %v", err)
@@ -86,6 +87,7 @@ func TestEnvoyFolder(t *testing.T) {
 func FuzzEnvoy(f *testing.F) {
 	f.Add("domain: shop\ndescriptors:\n- key: a\n  value: b*\n  share_threshold: true\n  rate_limit: {unit: day, requests_per_unit: 0, replaces: [{name: c}]}\n", "b")
 	f.Add("domain: d\ndescriptors:\n- {key: a, value: '*x*y*', descriptors: [{key: a, policy: p, force: true}]}", "xy")
+	f.Add("domain: d\nmetadata: &m {a: &l {unit: day}}\ndescriptors: &d\n- &a {key: a*, rate_limit: *l}\n- {<<: [*a], key: !!str b, rate_limit: {name: ~}}\n---\n", "")
 	f.Fuzz(func(t *testing.T, text, value string) {
 		e, err := parseEnvoy(text)
 		if err != nil {

@@ -10,7 +10,6 @@ func TestErrors(t *testing.T) {
 	const (
 		hint       = `which would delete all its policies: write "policies: {}" if that is meant`
 		algorithms = "token-bucket, leaky-bucket, fixed-window, sliding-window, sliding-log, concurrency or calendar-window"
-		mark       = "f:1:1: the file begins with a byte order mark: save it as UTF-8 without one"
 		wantPolicy = `want an algorithm and options, like "{token-bucket: {capacity: 20, rate: 100/m}}"`
 		tb         = "token-bucket: {capacity: 1, rate: 1}"
 	)
@@ -23,8 +22,6 @@ func TestErrors(t *testing.T) {
 		{"{}", "f:1:1: the file has no policies, " + hint},
 
 		// No text.
-		{"\xef\xbb\xbfpolicies: {}", mark},
-		{"\xff\xfep\x00", mark},
 		{"policies: {}\n# \xff", "f:2:3: not UTF-8"},
 		{"policies: {}\n#é\x00", "f:2:3: a character that text does not have: U+0000"},
 		{"policies:\n  a:\n \tx: 1", "f:3:2: a tab in front of the line: want blanks"},

@@ -21,6 +21,7 @@ import (
 	"go.yaml.in/yaml/v3"
 
 	"github.com/stint-dev/stint/engine/policy"
+	"github.com/stint-dev/stint/server/internal/input"
 )
 
 const (
@@ -62,10 +63,16 @@ type file struct {
 	errs []string // each begins with name:line:column, counted from 1
 
 	warnings []Warning
+	warned   map[Warning]bool
+	origins  []*Origin
 }
 
 // fail adds an error at the position of n.
 func (f *file) fail(n *yaml.Node, format string, args ...any) {
+	if len(f.errs) >= maxErrors {
+		f.errs = append(f.errs, "") // only counted: aliases can repeat an error very often
+		return
+	}
 	f.errs = append(f.errs, fmt.Sprintf("%s:%d:%d: ", f.name, n.Line, n.Column)+fmt.Sprintf(format, args...))
 }
 
@@ -80,30 +87,40 @@ func (f *file) err() error {
 // document returns the content of the only YAML document in the file. If there is none, it is a node without
 // a Kind; after an error it is nil.
 func (f *file) document(data []byte) *yaml.Node {
-	if at, problem := checkText(data); problem != "" {
-		f.fail(at, "%s", problem)
+	all, ok := f.documents(data)
+	switch {
+	case !ok:
+		return nil
+	case len(all) == 0:
+		return &yaml.Node{Line: 1, Column: 1}
+	case len(all) > 1:
+		f.fail(all[1], "a second document begins here: want one")
 		return nil
 	}
-	text := lines{data: data}
+	return all[0].Content[0]
+}
+
+// documents returns the YAML documents of a file in UTF-8 or UTF-16.
+func (f *file) documents(data []byte) (all []*yaml.Node, ok bool) {
+	text := lines{data: input.Text(data)}
 	decoder := yaml.NewDecoder(&text)
-	var first, second yaml.Node
-	err := decoder.Decode(&first)
-	if errors.Is(err, io.EOF) {
-		return &yaml.Node{Line: 1, Column: 1}
+	for {
+		n := new(yaml.Node)
+		err := decoder.Decode(n)
+		if errors.Is(err, io.EOF) {
+			return all, true
+		}
+		if err != nil {
+			at, problem := text.mistake(err)
+			if place, cause := checkText(text.data, at.Line); cause != "" {
+				f.fail(place, "%s", cause)
+			} else {
+				f.fail(at, "not YAML: %s", problem)
+			}
+			return nil, false
+		}
+		all = append(all, n)
 	}
-	if err == nil {
-		err = decoder.Decode(&second)
-	}
-	switch {
-	case errors.Is(err, io.EOF):
-		return first.Content[0]
-	case err == nil:
-		f.fail(&second, "a second document begins here: want one")
-	default:
-		at, problem := text.mistake(err)
-		f.fail(at, "not YAML: %s", problem)
-	}
-	return nil
 }
 
 // lines passes one line at a time to the YAML parser, so that the parser has read hardly more than the line
@@ -143,14 +160,9 @@ func (l *lines) mistake(err error) (at *yaml.Node, problem string) {
 }
 
 // checkText finds what YAML does not allow in a text, because the YAML parser does not say where that is.
-// Tabs at the beginning of a line are refused everywhere, although YAML allows some of them.
-func checkText(data []byte) (at *yaml.Node, problem string) {
+// YAML allows some tabs at the beginning of a line, so they count only from the line of the error on.
+func checkText(data []byte, line int) (at *yaml.Node, problem string) {
 	at = &yaml.Node{Line: 1, Column: 1}
-	for _, mark := range []string{"\xef\xbb\xbf", "\xff\xfe", "\xfe\xff"} {
-		if bytes.HasPrefix(data, []byte(mark)) {
-			return at, "the file begins with a byte order mark: save it as UTF-8 without one"
-		}
-	}
 	indent := true
 	for len(data) > 0 {
 		c, size := utf8.DecodeRune(data)
@@ -161,7 +173,7 @@ func checkText(data []byte) (at *yaml.Node, problem string) {
 		case c == '\n':
 			at.Line, at.Column, indent = at.Line+1, 1, true
 			continue
-		case c == '\t' && indent:
+		case c == '\t' && indent && at.Line >= line:
 			return at, "a tab in front of the line: want blanks"
 		case unicode.IsControl(c) && !strings.ContainsRune("\t\r\u0085", c):
 			return at, fmt.Sprintf("a character that text does not have: %U", c)

@@ -20,6 +20,9 @@ type reading[T any] struct {
 	rules T
 	file  *file
 	at    time.Time
+
+	counters counters
+	logged   atomic.Pointer[[]Warning] // by LogPolicyWarnings
 }
 
 // OpenRequests reads the file of --rules for the first time.
@@ -42,7 +45,11 @@ func (l *Live[T]) read() error {
 	if l.failing.Store(err != nil); err != nil {
 		return err
 	}
-	l.last.Store(&reading[T]{rules, f, time.Now()})
+	var old counters
+	if last := l.last.Load(); last != nil {
+		old = last.counters
+	}
+	l.last.Store(&reading[T]{rules: rules, file: f, at: time.Now(), counters: old.carry(f.origins)})
 	logWarnings(l.log, f.warnings)
 	return nil
 }
@@ -64,3 +71,6 @@ func (l *Live[T]) Reload() {
 
 // Warnings returns the warnings about the rules in use.
 func (l *Live[T]) Warnings() []Warning { return l.last.Load().file.warnings }
+
+// Origins lists the rules in use.
+func (l *Live[T]) Origins() []*Origin { return l.last.Load().file.origins }

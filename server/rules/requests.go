@@ -28,7 +28,8 @@ const maxRules = 1000
 //	  fail: open
 //	- limit: token-bucket 3 3/m
 type Request struct {
-	Name string // for callers
+	Name   string // for callers
+	Origin *Origin
 
 	// Which requests the rule is for; empty fields allow any. In Host and Path, a * means any characters.
 	// Both are in lower case, and Path is cleaned and decoded.
@@ -86,6 +87,9 @@ func decodeRequests(path string, data []byte) ([]Request, *file, error) {
 	}
 	if err := f.err(); err != nil {
 		return nil, nil, err
+	}
+	for _, r := range f.all {
+		f.register(r.Origin, r.Name)
 	}
 	return f.all, &f.file, nil
 }
@@ -199,6 +203,10 @@ func (f *requestsFile) rule(n *yaml.Node) {
 	}
 	if written {
 		r.Scope = scope
+	}
+	r.Origin = f.origin(n)
+	if r.Origin.Match = shorten(scope); !written {
+		r.Origin.policy = r.Policy
 	}
 	f.all = append(f.all, r)
 }

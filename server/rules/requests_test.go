@@ -48,6 +48,11 @@ func TestParseRequests(t *testing.T) {
 		{Name: "day", Path: "/a", Methods: []string{"GET"}, Key: []Part{{"cookie", "sid"}}, NoKey: ip, Refuse: true, Policy: "day", Cost: 1},
 		{Name: "day", Key: ip, NoKey: ip, Pass: true, Policy: "day", Cost: 1},
 	}
+	for i, line := range []int{3, 10, 13, 14} {
+		if want[i].Origin = got[i].Origin; got[i].Origin.Line != line {
+			t.Errorf("rule %d: %+v, want line %d", i, got[i].Origin, line)
+		}
+	}
 	if !reflect.DeepEqual(got, want) {
 		t.Errorf("got\n%+v\nwant\n%+v", got, want)
 	}

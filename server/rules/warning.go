@@ -24,7 +24,17 @@ func (w Warning) String() string {
 
 // warn adds a warning at the position of n. The file still loads.
 func (f *file) warn(n *yaml.Node, format string, args ...any) {
-	f.warnings = append(f.warnings, Warning{f.name, n.Line, n.Column, fmt.Sprintf(format, args...)})
+	f.add(Warning{f.name, n.Line, n.Column, fmt.Sprintf(format, args...)})
+}
+
+// add adds a warning once, however many aliases lead to its place.
+func (f *file) add(w Warning) {
+	if f.warned == nil {
+		f.warned = map[Warning]bool{}
+	}
+	if !f.warned[w] {
+		f.warnings, f.warned[w] = append(f.warnings, w), true
+	}
 }
 
 func logWarnings(log *slog.Logger, all []Warning) {

@@ -1,0 +1,108 @@
+package rules
+
+import (
+	"encoding/base64"
+
+	"go.yaml.in/yaml/v3"
+)
+
+// maxExpansion bounds what the aliases of a file stand for, in nodes; 64 bytes of text count as one more.
+// envoyproxy/ratelimit stops at about as many.
+const maxExpansion = 1_250_000
+
+// resolver replaces aliases, merge keys and tags in place. Nodes are shared, not copied.
+type resolver struct {
+	*file
+	sizes    map[*yaml.Node]int // of the nodes that had an anchor, when expanded; 0: it is being resolved
+	expanded int
+}
+
+// resolve returns what n stands for and its size, or nil after an error.
+func (r *resolver) resolve(n *yaml.Node) (_ *yaml.Node, size int) {
+	if n.Kind == yaml.AliasNode {
+		target, size := r.resolve(n.Alias)
+		if target == nil || !r.expand(n, size) {
+			return nil, 0
+		}
+		return target, size
+	}
+	if size, seen := r.sizes[n]; size > 0 {
+		return n, size
+	} else if seen {
+		r.fail(n, "an alias is inside its own anchor")
+		return nil, 0
+	}
+	if n.Anchor != "" {
+		n.Anchor, r.sizes[n] = "", 0
+		defer func() { r.sizes[n] = size }()
+	}
+	n.Style &^= yaml.TaggedStyle
+	if n.Tag == "!!binary" {
+		text, err := base64.StdEncoding.DecodeString(n.Value)
+		if err != nil {
+			r.fail(n, "invalid !!binary value: want base64")
+			return nil, 0
+		}
+		n.Tag, n.Value = "!!str", string(text)
+	}
+	size = 1 + len(n.Value)/64
+	for i, child := range n.Content {
+		if n.Kind == yaml.MappingNode && i%2 == 1 && n.Content[i-1].Value == "metadata" {
+			continue // never read, except through an alias
+		}
+		more := 0
+		if n.Content[i], more = r.resolve(child); more == 0 {
+			return nil, 0
+		}
+		size += more
+	}
+	if written := len(n.Content); n.Kind == yaml.MappingNode {
+		if r.merge(n); !r.expand(n, max(len(n.Content)-written, 0)) {
+			return nil, 0
+		}
+	}
+	return n, size
+}
+
+// expand counts the nodes that n adds, and reports whether the file is still within its bound.
+func (r *resolver) expand(n *yaml.Node, nodes int) bool {
+	if r.expanded += nodes; r.expanded > maxExpansion {
+		r.fail(n, "aliases expand to more than %d nodes: nest fewer of them", maxExpansion)
+	}
+	return r.expanded <= maxExpansion
+}
+
+// merge replaces each << with the pairs that it names, in an order in which the last of equal keys wins. Unlike the
+// YAML specification, the parser of envoyproxy/ratelimit lets a << override the keys above it.
+func (r *resolver) merge(n *yaml.Node) {
+	content := make([]*yaml.Node, 0, len(n.Content))
+	own := map[string]int{} // lines of the keys that are written here
+	for i := 0; i+1 < len(n.Content); i += 2 {
+		key, value := n.Content[i], n.Content[i+1]
+		if key.Tag != "!!merge" {
+			if line := own[key.Value]; line > 0 {
+				r.warn(key, "%s overrides the same key on line %d: remove one, or begin a new list item with -", quote(key.Value), line)
+			}
+			content, own[key.Value] = append(content, key, value), key.Line
+			continue
+		}
+		sources := []*yaml.Node{value}
+		if value.Kind == yaml.SequenceNode {
+			sources = value.Content
+		}
+		for j := len(sources) - 1; j >= 0; j-- {
+			from := sources[j]
+			if from.Kind != yaml.MappingNode {
+				r.fail(key, "<< needs a mapping or a list of mappings, like \"<<: *defaults\"")
+				break
+			}
+			for k := 0; k < len(from.Content); k += 2 {
+				if name := from.Content[k].Value; own[name] > 0 {
+					r.warn(key, "<< overrides %s on line %d, as in envoyproxy/ratelimit: put << first", quote(name), own[name])
+				}
+			}
+			content = append(content, from.Content...)
+		}
+	}
+	n.Content = content
+}

@@ -1,0 +1,48 @@
+package rules
+
+import (
+	"strconv"
+	"sync/atomic"
+)
+
+// maxSeries is the number of rules that have their own counter. The rest share one.
+const maxSeries = maxRules
+
+// labels identify a counter. They contain neither the line nor the limit, so that it survives edits.
+type labels struct{ name, match string }
+
+type counters map[labels]*atomic.Int64
+
+// Count counts a request that matches the rule. o may be nil.
+func (o *Origin) Count() {
+	if o != nil && o.matches != nil {
+		o.matches.Add(1)
+	}
+}
+
+// carry gives each rule its counter from before the reload, or a new one.
+func (old counters) carry(all []*Origin) counters {
+	now, seen := counters{}, map[labels]int{}
+	for i, o := range all {
+		l := labels{o.Name, o.Match}
+		if i >= maxSeries {
+			l = labels{name: "(other)"}
+		} else if seen[l]++; seen[l] > 1 {
+			l.name += "#" + strconv.Itoa(seen[l])
+		}
+		if now[l] == nil {
+			if now[l] = old[l]; now[l] == nil {
+				now[l] = new(atomic.Int64)
+			}
+		}
+		o.matches = now[l]
+	}
+	return now
+}
+
+// Matches calls each with the number of requests that each rule in use has matched on this node.
+func (l *Live[T]) Matches(each func(name, match string, n int64)) {
+	for labels, n := range l.last.Load().counters {
+		each(labels.name, labels.match, n.Load())
+	}
+}

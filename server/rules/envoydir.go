@@ -1,0 +1,69 @@
+package rules
+
+import (
+	"fmt"
+	"io/fs"
+	"os"
+	"path/filepath"
+	"regexp"
+)
+
+// maxWalked is the number of entries that are searched for Envoy files with unusual names.
+const maxWalked = 10_000
+
+var domainKey = regexp.MustCompile(`(?m)(^\x{FEFF}? *|[{,]\s*)["']?domain["']? *:`)
+
+// files returns the .yaml and .yml files of a directory, except hidden ones.
+//
+// envoyproxy/ratelimit also reads subdirectories, and files with any name. Those count only if there are no others:
+// beside .yaml files they are often backups, which earlier releases ignored.
+func (f *envoyFile) files(dir string) ([]string, error) {
+	entries, err := os.ReadDir(dir)
+	if err != nil {
+		return nil, fmt.Errorf("%s: the folder cannot be read: %w", dir, err)
+	}
+	var paths, others []string
+	walked := 0
+	search := func(path string, e fs.DirEntry, err error) error {
+		switch walked++; {
+		case walked > maxWalked:
+			return fmt.Errorf("it has more than %d entries", maxWalked)
+		case err != nil:
+			return err
+		case e.Name()[0] == '.' && e.IsDir():
+			return fs.SkipDir
+		case e.Name()[0] == '.' || e.IsDir():
+		case isYAML(path) || hasDomain(path):
+			others = append(others, path)
+		}
+		return nil
+	}
+	for _, e := range entries {
+		if path := filepath.Join(dir, e.Name()); isYAML(path) && e.Name()[0] != '.' {
+			paths = append(paths, path)
+		} else if failed := filepath.WalkDir(path, search); failed != nil {
+			err = failed
+		}
+	}
+	switch {
+	case len(paths) > 0:
+		for _, path := range others {
+			if hasDomain(path) {
+				f.add(Warning{path, 1, 1, "the file has a domain, but is not loaded: move it to " + filepath.Join(dir, "NAME.yaml") + ", or remove it"})
+			}
+		}
+		return paths, nil
+	case err != nil:
+		return nil, fmt.Errorf("%s: the folder cannot be read: %w", dir, err)
+	case len(others) == 0:
+		return nil, fmt.Errorf("%s: the folder has no files whose names end in .yaml", dir)
+	}
+	return others, nil
+}
+
+func isYAML(path string) bool { return filepath.Ext(path) == ".yaml" || filepath.Ext(path) == ".yml" }
+
+func hasDomain(path string) bool {
+	data, err := read(path)
+	return err == nil && domainKey.Match(data)
+}

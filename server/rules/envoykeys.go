@@ -1,0 +1,83 @@
+package rules
+
+import (
+	"math"
+	"slices"
+	"strconv"
+
+	"go.yaml.in/yaml/v3"
+)
+
+// fields returns the pairs of a mapping as envoyproxy/ratelimit reads them: the last of equal keys wins, except that
+// the fields of several rate_limit are merged, and a null is like an absent key.
+func (f *envoyFile) fields(n *yaml.Node, what string) (pairs []pair) {
+	if n.Kind != yaml.MappingNode {
+		f.fail(n, "want %s", what)
+		return nil
+	}
+	index := map[string]int{}
+	for i := 0; i+1 < len(n.Content); i += 2 {
+		p := pair{n.Content[i], n.Content[i+1]}
+		merges := p.key.Value == "rate_limit" && p.value.Kind == yaml.MappingNode
+		if merges { // aliases share the node
+			own := *p.value
+			own.Content, p.value = slices.Clip(own.Content), &own
+		}
+		switch at, seen := index[p.key.Value]; {
+		case !seen:
+			index[p.key.Value], pairs = len(pairs), append(pairs, p)
+		case merges && pairs[at].value.Kind == yaml.MappingNode:
+			pairs[at].value.Content = append(pairs[at].value.Content, p.value.Content...)
+		default:
+			pairs[at] = p
+		}
+	}
+	return slices.DeleteFunc(pairs, func(p pair) bool {
+		_, known := keyPlaces[p.key.Value]
+		return known && isNull(p.value)
+	})
+}
+
+const (
+	inDescriptor = "in a descriptor, beside key"
+	inRateLimit  = "inside rate_limit"
+)
+
+// keyPlaces says where the keys of envoyproxy/ratelimit belong. It accepts each of them anywhere, and ignores it in the
+// wrong place. "": that changes no decision.
+var keyPlaces = map[string]string{
+	"domain": "at the top of a file",
+	"key":    "in an item of descriptors",
+
+	"value": inDescriptor, "descriptors": inDescriptor, "rate_limit": inDescriptor,
+	"shadow_mode": inDescriptor, "quota_mode": inDescriptor, "share_threshold": inDescriptor,
+
+	"unit": inRateLimit, "requests_per_unit": inRateLimit, "unlimited": inRateLimit, "replaces": inRateLimit,
+
+	"name": "", "metadata": "", "detailed_metric": "", "value_to_metric": "",
+}
+
+// stray reports a key that has no meaning where it is.
+func (f *envoyFile) stray(key *yaml.Node, want string) {
+	if place, known := keyPlaces[key.Value]; !known {
+		f.fail(key, "unknown key %s: want %s", quote(key.Value), want)
+	} else if place != "" {
+		f.warn(key, "%s is ignored here: put it %s", key.Value, place)
+	}
+}
+
+// requests reads requests_per_unit, which may be any integer of YAML, like 1_000.
+func (f *envoyFile) requests(n *yaml.Node) int64 {
+	var value int64
+	isInt := n.ShortTag() == "!!int" && n.Decode(&value) == nil
+	if decimal, err := strconv.ParseUint(n.Value, 10, 32); err == nil {
+		if isInt && value != int64(decimal) {
+			f.warn(n, "%s is %d here, but octal %d in envoyproxy/ratelimit: remove the leading zero", n.Value, decimal, value)
+		}
+		return int64(decimal)
+	}
+	if !isInt || value < 0 || value > math.MaxUint32 {
+		f.fail(n, "invalid requests_per_unit %s: want a whole number from 0 to 4294967295", quote(n.Value))
+	}
+	return value
+}

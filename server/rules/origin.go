@@ -1,0 +1,50 @@
+package rules
+
+import (
+	"fmt"
+	"strconv"
+	"strings"
+	"sync/atomic"
+
+	"go.yaml.in/yaml/v3"
+)
+
+// Origin identifies a rule for --rules or a limit for --envoy-rules in warnings, metrics and stint check.
+type Origin struct {
+	File  string
+	Line  int
+	Name  string
+	Match string // what it matches, like "POST /login" or "shop,plan=gold,user"
+
+	column  int
+	policy  string        // the policy that it names, if any
+	matches *atomic.Int64 // nil: the file is not Live
+}
+
+// maxLabel is the longest Name and Match, in bytes.
+const maxLabel = 256
+
+func shorten(s string) string {
+	return strings.Clone(strings.ToValidUTF8(s[:min(len(s), maxLabel)], ""))
+}
+
+func (f *file) origin(n *yaml.Node) *Origin {
+	return &Origin{File: f.name, Line: n.Line, column: n.Column}
+}
+
+// register adds a rule to those of the file.
+func (f *file) register(o *Origin, name string) {
+	o.Name, f.origins = shorten(name), append(f.origins, o)
+}
+
+func (o *Origin) warning(format string, args ...any) Warning {
+	return Warning{o.File, o.Line, o.column, fmt.Sprintf(format, args...)}
+}
+
+// from returns the place of o for a message about other.
+func (o *Origin) from(other *Origin) string {
+	if o.File == other.File {
+		return "line " + strconv.Itoa(o.Line)
+	}
+	return "line " + strconv.Itoa(o.Line) + " of " + o.File
+}

@@ -1,0 +1,32 @@
+package rules
+
+import (
+	"slices"
+
+	"github.com/stint-dev/stint/engine/limit"
+	"github.com/stint-dev/stint/engine/policy"
+)
+
+// PolicyWarnings returns a warning for each rule in use whose policy cannot limit it. find returns a policy, or nil.
+func (l *Live[T]) PolicyWarnings(find func(name string) *policy.Policy) (all []Warning) {
+	for _, o := range l.Origins() {
+		if o.policy == "" {
+			continue
+		}
+		switch p := find(o.policy); {
+		case p == nil:
+			all = append(all, o.warning("there is no policy %s, so the rule cannot be enforced: add it to the policies file, or create it with POLICY SET", quote(o.policy)))
+		case p.Kind == limit.KindLeases:
+			all = append(all, o.warning("the policy %s limits concurrency, but nothing tells a rule when a request has ended: name a policy with another algorithm", quote(o.policy)))
+		}
+	}
+	return all
+}
+
+// LogPolicyWarnings logs the PolicyWarnings, unless they are the same as at the last call and there was no reload.
+func (l *Live[T]) LogPolicyWarnings(find func(name string) *policy.Policy) {
+	all := l.PolicyWarnings(find)
+	if logged := l.last.Load().logged.Swap(&all); logged == nil || !slices.Equal(*logged, all) {
+		logWarnings(l.log, all)
+	}
+}
