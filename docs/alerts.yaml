@@ -53,6 +53,22 @@ groups:
           summary: "{{ $labels.instance }} does not take a file of rules for HTTP"
           description: "The file has a mistake, which the log names with line and column. The rules from before stay in use. Mend it and send SIGHUP."
 
+      - alert: StintGatewayMisconfigured
+        expr: rate(stint_gateway_errors_total{cause!="delay"}[2m]) > 0
+        for: 5m
+        labels: {severity: page}
+        annotations:
+          summary: "a gateway of {{ $labels.instance }} is misconfigured: {{ $labels.cause }}"
+          description: "Its requests are not limited as intended, and a gateway that fails open lets them all pass. The warning with cause={{ $labels.cause }} in the log names the fix."
+
+      - alert: StintWrongPort
+        expr: rate(stint_connections_closed_total{reason=~"http|tls_on_plain_port"}[2m]) > 0
+        for: 5m
+        labels: {severity: ticket}
+        annotations:
+          summary: "HTTP, gRPC or TLS keeps arriving at a plain Redis port of {{ $labels.instance }}"
+          description: "If the client is a gateway that fails open, nothing is limited. The log has its address. Point gateways at --http-addr and probes at --admin-addr."
+
       - alert: StintNoDecisions
         expr: sum by (job) (rate(stint_decisions_total[5m])) == 0 and sum by (job) (rate(stint_decisions_total[1h] offset 5m)) > 0
         for: 5m

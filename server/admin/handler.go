@@ -12,6 +12,7 @@ import (
 	"github.com/prometheus/client_golang/prometheus/collectors"
 	"github.com/prometheus/client_golang/prometheus/promhttp"
 
+	"github.com/stint-dev/stint/server/internal/wiring"
 	"github.com/stint-dev/stint/server/introspect"
 	"github.com/stint-dev/stint/server/page"
 )
@@ -30,10 +31,11 @@ type handler struct {
 	page     *page.Page
 	stopping *atomic.Bool
 	metrics  http.Handler
+	log      *slog.Logger
 }
 
 func newHandler(node *introspect.Server, p *page.Page, stopping *atomic.Bool, log *slog.Logger) *handler {
-	h := &handler{node: node, page: p, stopping: stopping}
+	h := &handler{node: node, page: p, stopping: stopping, log: log}
 	reg := prometheus.NewRegistry()
 	reg.MustRegister(&collector{node, h.notReady}, collectors.NewGoCollector(), collectors.NewProcessCollector(collectors.ProcessCollectorOpts{}))
 	h.metrics = promhttp.HandlerFor(reg, promhttp.HandlerOpts{
@@ -52,6 +54,9 @@ func (h *handler) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 	header := w.Header()
 	header.Set("Cache-Control", "no-store")
 	header.Set("X-Content-Type-Options", "nosniff")
+	if isCheck(r) {
+		h.node.Asker.Wiring.Report(h.log, wiring.AdminPort, "client", r.RemoteAddr)
+	}
 	if page.Has(r) {
 		h.page.ServeHTTP(w, r)
 		return
@@ -78,6 +83,13 @@ func (h *handler) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 	default:
 		answer(w, http.StatusNotFound, "there is no such path: want /metrics, /readyz or /healthz\n")
 	}
+}
+
+// isCheck reports whether a request is meant for --http-addr. PRI begins HTTP/2, which gRPC uses.
+func isCheck(r *http.Request) bool {
+	first, _, _ := strings.Cut(strings.TrimPrefix(r.URL.Path, "/"), "/")
+	return r.Method == "PRI" || strings.HasPrefix(first, "envoy.service.") ||
+		first == "check" || first == "check403" || first == "limit" || r.URL.Path == "/v1/check"
 }
 
 // notReady says in one line why this node is not ready. It is empty if the node is.

@@ -139,6 +139,9 @@ func TestEveryFigureIsShown(t *testing.T) {
 		`promhttp_metric_handler_errors_total{cause="gathering"}`:             0,
 		`stint_command_duration_seconds_bucket{command="throttle",le="+Inf"}`: 10,
 	}
+	for cause := range empty().Asker.Wiring.All() { // an alert needs the series before the first error
+		want[`stint_gateway_errors_total{cause="`+cause+`"}`] = 0
+	}
 	for name, v := range want {
 		if g, ok := got[name]; !ok || g != v {
 			t.Errorf("%s is %v (there: %t), want %v", name, g, ok, v)

@@ -59,6 +59,9 @@ func (m metrics) policies(s *introspect.Server) {
 		m.gauge("rules_failing", "1 if the rules file has a mistake, so the old rules are in use.", failing, "option", option)
 	}
 	m.failed(s.Asker.Counts())
+	for cause, n := range s.Asker.Wiring.All() {
+		m.counter("gateway_errors_total", "Requests that show a misconfigured gateway, by cause. The log names the fix.", n, "cause", cause)
+	}
 }
 
 // failed sends what the failure modes have answered. Without a policy each mode is always there, because an alert

@@ -11,6 +11,7 @@ import (
 	"github.com/stint-dev/stint/engine/policy"
 	"github.com/stint-dev/stint/engine/store"
 	"github.com/stint-dev/stint/server/command"
+	"github.com/stint-dev/stint/server/internal/wiring"
 	"github.com/stint-dev/stint/server/resp"
 )
 
@@ -49,6 +50,9 @@ type Asker struct {
 	// that may have been applied.
 	Answered [policy.FailLocal + 1]atomic.Int64
 	Unknown  atomic.Int64
+
+	// Wiring counts requests of misconfigured gateways, on all ports of the node.
+	Wiring wiring.Errors
 
 	outage outage
 }

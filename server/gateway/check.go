@@ -37,6 +37,7 @@ func (h *Handler) check(w http.ResponseWriter, r *http.Request, below string, fo
 		return // 200
 	}
 	d, err := h.Asker.Limits(limits)
+	h.Asker.Audit(h.Log, limits, &d)
 	for i := range d.Limits {
 		d.Limits[i].Name = names[i]
 	}

@@ -59,13 +59,15 @@ func (h *Handler) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 		}
 	}()
 	// HTTP/2, unlike HTTP/1.1, keeps the spaces that a client has read from the token file.
-	if h.Token.Required() && !h.Token.Check([]byte(textproto.TrimString(r.Header.Get(tokenField)))) {
+	path := r.URL.EscapedPath()
+	authorized := !h.Token.Required() || h.Token.Check([]byte(textproto.TrimString(r.Header.Get(tokenField))))
+	h.audit(r, path, authorized)
+	if !authorized {
 		w.Header().Set("Connection", "close") // without the token, a client may not keep its connection
 		w.Header().Set("WWW-Authenticate", tokenField+` realm="stint"`)
 		refuse(w, http.StatusUnauthorized, "The request needs the server's token in the header field "+tokenField+".")
 		return
 	}
-	path := r.URL.EscapedPath()
 	switch {
 	case path == "/check":
 		h.check(w, r, "", false)
@@ -79,6 +81,8 @@ func (h *Handler) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 		h.limit(w, r, path)
 	case strings.HasPrefix(path, EnvoyPath) && h.Envoy != nil:
 		h.Envoy.ServeHTTP(w, r)
+	case strings.HasPrefix(path, EnvoyPath):
+		refuse(w, http.StatusNotFound, "There are no rules for Envoy: start the server with --envoy-rules FILE.")
 	case path == "/":
 		w.Header().Set("Content-Type", "text/plain; charset=utf-8")
 		_, _ = w.Write([]byte(index))

@@ -79,7 +79,7 @@ func serve(l net.Listener, h *Handler, log *slog.Logger) *Server {
 	}
 	go func() {
 		defer close(s.ended)
-		if err := s.http.Serve(transport.LimitListener(l, MaxConns, closeIdle)); !errors.Is(err, http.ErrServerClosed) {
+		if err := s.http.Serve(transport.LimitListener(auditListener{l, h}, MaxConns, closeIdle)); !errors.Is(err, http.ErrServerClosed) {
 			log.Error("decisions are no longer served over HTTP", "error", err)
 		}
 	}()

@@ -11,6 +11,7 @@ import (
 	"github.com/stint-dev/stint/engine/limit"
 	"github.com/stint-dev/stint/server/answer"
 	"github.com/stint-dev/stint/server/ask"
+	"github.com/stint-dev/stint/server/internal/wiring"
 	"github.com/stint-dev/stint/server/rules"
 )
 
@@ -34,8 +35,13 @@ func (h *Handler) decide(r *request) (d answer.Decision, err error) {
 			limits = append(limits, ask.Limit{Policy: x.limit.Policy, Key: appendKey(nil, r.domain, x.entries), Cost: x.cost, Apart: x.apart})
 		}
 	}
+	if len(limits) > maxLimits {
+		return d, errManyLimits
+	}
 	if len(limits) > 0 {
-		if d, err = h.Asker.Limits(limits); err != nil {
+		d, err = h.Asker.Limits(limits)
+		h.Asker.Audit(h.Log, limits, &d)
+		if err != nil {
 			return d, h.failed(err)
 		}
 	}
@@ -57,7 +63,7 @@ func (h *Handler) failed(err error) error {
 func (h *Handler) find(r *request) (err error) {
 	all := h.Rules.Rules()
 	if !all.Has(r.domain) {
-		h.warn("Envoy asks for a domain that --envoy-rules has no file for; such requests pass", "domain", string(r.domain[:min(len(r.domain), 100)]))
+		h.Asker.Wiring.Report(h.Log, wiring.EnvoyUnknownDomain, "domain", wiring.Clip(r.domain))
 		return nil
 	}
 	var replaced []string

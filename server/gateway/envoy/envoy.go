@@ -17,6 +17,7 @@ import (
 
 	"github.com/stint-dev/stint/server/answer"
 	"github.com/stint-dev/stint/server/ask"
+	"github.com/stint-dev/stint/server/internal/wiring"
 	"github.com/stint-dev/stint/server/rules"
 )
 
@@ -60,9 +61,28 @@ func fail(code int, format string, args ...any) error {
 	return &grpcError{code, fmt.Sprintf(format, args...)}
 }
 
+var (
+	errMethod = fail(unimplemented, "the only method is ShouldRateLimit")
+	errCutOff = fail(invalidArgument, "the message does not arrive")
+	errLarge  = fail(resourceExhausted, "the message is larger than 256 KiB")
+)
+
+// report counts and logs a call that failed because of what was sent.
+func (h *Handler) report(r *http.Request, e *grpcError) {
+	switch {
+	case e == errMethod: // package gateway reports all unknown paths
+	case e == errCutOff: // Envoy cancels a call when its caller hangs up
+	case e == errLarge, e == errMany, e == errManyLimits:
+		h.Asker.Wiring.Report(h.Log, wiring.EnvoyTooLarge, "error", e, "client", r.RemoteAddr)
+	case e.code == invalidArgument, e.code == unimplemented:
+		h.Asker.Wiring.Report(h.Log, wiring.EnvoyMalformed, "error", e, "client", r.RemoteAddr)
+	}
+}
+
 // ServeHTTP answers a call.
 func (h *Handler) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 	if r.Method != http.MethodPost || !strings.HasPrefix(r.Header.Get("Content-Type"), "application/grpc") {
+		h.Asker.Wiring.Report(h.Log, wiring.EnvoyMalformed, "error", "the request is not gRPC", "client", r.RemoteAddr)
 		http.Error(w, "This path is for Envoy, which calls it by gRPC.", http.StatusUnsupportedMediaType)
 		return
 	}
@@ -73,6 +93,7 @@ func (h *Handler) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 	if err != nil {
 		status := &grpcError{unavailable, err.Error()}
 		errors.As(err, &status)
+		h.report(r, status)
 		header.Set("Grpc-Status", strconv.Itoa(status.code))
 		header.Set("Grpc-Message", strings.ReplaceAll(status.text, "%", "%25")) // the rest is ASCII
 		return
@@ -101,16 +122,16 @@ const maxMessage = 256 << 10
 // call returns the answer to a call, with its frame.
 func (h *Handler) call(r *http.Request) ([]byte, error) {
 	if !strings.HasSuffix(r.URL.Path, "/ShouldRateLimit") {
-		return nil, fail(unimplemented, "the only method is ShouldRateLimit")
+		return nil, errMethod
 	}
 	var in bytes.Buffer
 	if _, err := in.ReadFrom(io.LimitReader(r.Body, frame+maxMessage+1)); err != nil {
-		return nil, fail(invalidArgument, "the message does not arrive")
+		return nil, errCutOff
 	}
 	b := in.Bytes()
 	switch {
 	case len(b) > frame+maxMessage:
-		return nil, fail(resourceExhausted, "the message is larger than 256 KiB")
+		return nil, errLarge
 	case len(b) < frame || int(binary.BigEndian.Uint32(b[1:])) != len(b)-frame:
 		return nil, fail(invalidArgument, "want one message, of the length that stands before it")
 	case b[0] != 0:
@@ -118,7 +139,7 @@ func (h *Handler) call(r *http.Request) ([]byte, error) {
 	}
 	var q request
 	if err := q.read(b[frame:]); err != nil {
-		return nil, fail(invalidArgument, "%v", err)
+		return nil, err
 	}
 	d, err := h.decide(&q)
 	if err != nil {

@@ -54,7 +54,8 @@ func TestErrors(t *testing.T) {
 			t.Errorf("%.40q: %v, want %v: … %s …", c.descriptors, err, c.code, c.says)
 		}
 	}
-	if n := strings.Count(s.log.String(), "\n"); n != 1 || !strings.Contains(s.log.String(), "unknown policy 'gold'") {
+	// Malformed, too large, the unknown policy, and the failure that it causes.
+	if n := strings.Count(s.log.String(), "\n"); n != 4 || !strings.Contains(s.log.String(), "unknown policy 'gold'") {
 		t.Errorf("the log has %d lines:\n%s", n, s.log)
 	}
 	s.Asker.Store, s.Asker.Mode, s.Asker.Clock = down{}, policy.FailError, func() int64 { return s.now }

@@ -3,7 +3,6 @@ package envoy
 import (
 	"cmp"
 	"encoding/binary"
-	"errors"
 	"math"
 	"net/http"
 	"slices"
@@ -47,12 +46,15 @@ type override struct {
 	multiplier uint64 // of units; 0: one
 }
 
-// maxDescriptors is how many limits can be decided on together.
-const maxDescriptors = 64
+const (
+	maxLimits      = 64   // that can be decided together
+	maxDescriptors = 1024 // with or without a limit; it bounds the memory of a request
+)
 
 var (
-	errMessage = errors.New("the message is no RateLimitRequest")
-	errMany    = errors.New("the request has more than 64 descriptors")
+	errMessage    = fail(invalidArgument, "the message is no RateLimitRequest")
+	errMany       = fail(invalidArgument, "the request has more than %d descriptors", maxDescriptors)
+	errManyLimits = fail(invalidArgument, "the request has more than %d descriptors with a limit", maxLimits)
 )
 
 // Wire types of fields, which are the last three bits of a tag.

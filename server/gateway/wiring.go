@@ -1,0 +1,92 @@
+package gateway
+
+import (
+	"net/http"
+	"slices"
+	"strings"
+
+	"github.com/stint-dev/stint/server/internal/wiring"
+	"github.com/stint-dev/stint/server/rules"
+)
+
+// audit reports every sign of a misconfigured gateway in a request, and not just the one that decides the
+// response, so that one look at the log shows all there is to fix.
+func (h *Handler) audit(r *http.Request, path string, authorized bool) {
+	noToken, wrongToken := wiring.NoToken, wiring.WrongToken
+	switch {
+	case path == "/check", path == "/check403":
+		h.auditCheck(r, forwarded[:])
+	case strings.HasPrefix(path, "/check/"):
+		h.auditCheck(r, forwarded[:1]) // the request line has the rest
+	case path == "/v1/check", strings.HasPrefix(path, "/limit/"):
+	case strings.HasPrefix(path, "/grpc."): // health checks and reflection
+		return
+	case strings.HasPrefix(path, EnvoyPath), strings.HasPrefix(r.Header.Get("Content-Type"), "application/grpc"):
+		noToken, wrongToken = wiring.EnvoyNoToken, wiring.EnvoyWrongToken
+		h.auditEnvoy(r, path)
+	default: // a browser or a probe
+		return
+	}
+	switch {
+	case authorized:
+	case r.Header.Get(tokenField) == "":
+		h.report(r, noToken)
+	default:
+		h.report(r, wrongToken)
+	}
+}
+
+func (h *Handler) report(r *http.Request, c wiring.Cause, args ...any) {
+	h.Asker.Wiring.Report(h.Log, c, append(args, "client", r.RemoteAddr)...)
+}
+
+func (h *Handler) auditEnvoy(r *http.Request, path string) {
+	if r.ProtoMajor < 2 {
+		h.report(r, wiring.EnvoyHTTP1)
+	}
+	if path != EnvoyPath+"ShouldRateLimit" {
+		h.report(r, wiring.EnvoyUnknownService, "path", wiring.Clip(path))
+	}
+	if h.Envoy == nil {
+		h.report(r, wiring.EnvoyNoRules)
+	}
+}
+
+// forwardedHeader is a header in which a gateway passes on a part of its caller's request.
+type forwardedHeader struct {
+	name, part string
+	missing    wiring.Cause
+}
+
+var forwarded = [...]forwardedHeader{
+	{"X-Forwarded-For", "ip", wiring.NoForwardedFor},
+	{"X-Forwarded-Uri", "path", wiring.NoForwardedURI},
+	{"X-Forwarded-Method", "method", wiring.NoForwardedMethod},
+	{"X-Forwarded-Host", "host", wiring.NoForwardedHost},
+}
+
+// auditCheck reports a missing header only if a rule needs it.
+func (h *Handler) auditCheck(r *http.Request, headers []forwardedHeader) {
+	if h.Rules == nil {
+		h.report(r, wiring.NoRules)
+		return
+	}
+	all := h.Rules.Rules()
+	for _, header := range headers {
+		if r.Header.Get(header.name) != "" {
+			continue
+		}
+		for i := range all {
+			if needs(&all[i], header.part) {
+				h.report(r, header.missing, "rule", all[i].Name)
+				break
+			}
+		}
+	}
+}
+
+// needs reports whether a rule matches or counts by a part of the request.
+func needs(r *rules.Request, part string) bool {
+	return part == "path" && r.Path != "" || part == "method" && r.Methods != nil || part == "host" && r.Host != "" ||
+		slices.Contains(r.Key, rules.Part{From: part})
+}

@@ -1,0 +1,105 @@
+// Package wiring counts and logs requests that show a misconfigured gateway. Most gateways fail open, so without
+// this a wrong address or token would turn all limits off unnoticed.
+package wiring
+
+import (
+	"iter"
+	"log/slog"
+	"sync/atomic"
+	"time"
+)
+
+// Cause is a kind of misconfiguration.
+type Cause uint8
+
+// The causes.
+const (
+	EnvoyHTTP1 Cause = iota
+	EnvoyNoToken
+	EnvoyWrongToken
+	EnvoyNoRules
+	EnvoyUnknownDomain
+	EnvoyUnknownService
+	EnvoyMalformed
+	EnvoyTooLarge
+	NoToken
+	WrongToken
+	NoRules
+	NoForwardedURI
+	NoForwardedMethod
+	NoForwardedHost
+	NoForwardedFor
+	UnknownPolicy
+	Delay
+	Malformed
+	TooLarge
+	TLS
+	AdminPort
+	numCauses
+)
+
+const failsOpen = "; unless failure_mode_deny is set, requests pass unlimited"
+
+// causes has the label of each cause in metrics, and a warning that names the fix.
+var causes = [numCauses]struct{ label, warning string }{
+	EnvoyHTTP1:          {"envoy_http1", "Envoy calls over HTTP/1.1, where it drops the gRPC status: set http2_protocol_options on its cluster for stint" + failsOpen},
+	EnvoyNoToken:        {"envoy_no_token", "Envoy sends no token: add x-stint-token to initial_metadata of its grpc_service" + failsOpen},
+	EnvoyWrongToken:     {"envoy_wrong_token", "Envoy sends a wrong token: x-stint-token in initial_metadata must match --http-token-file" + failsOpen},
+	EnvoyNoRules:        {"envoy_no_rules", "Envoy calls, but there are no rules for it: start stint with --envoy-rules" + failsOpen},
+	EnvoyUnknownDomain:  {"envoy_unknown_domain", "Envoy names an unknown domain: the filter's domain must match one in --envoy-rules; requests pass unlimited"},
+	EnvoyUnknownService: {"envoy_unknown_service", "a gRPC call is for a service or method that stint lacks: use Envoy's ratelimit filter with transport_api_version: V3" + failsOpen},
+	EnvoyMalformed:      {"envoy_malformed", "a call of the rate limit service is invalid: send one uncompressed gRPC message with a domain and descriptors" + failsOpen},
+	EnvoyTooLarge:       {"envoy_too_large", "a call of the rate limit service is too large: give the route fewer rate_limits, or shorter values" + failsOpen},
+	NoToken:             {"no_token", "an HTTP check has no token and gets 401: send the token of --http-token-file in X-Stint-Token"},
+	WrongToken:          {"wrong_token", "an HTTP check has a wrong token and gets 401: X-Stint-Token must match --http-token-file"},
+	NoRules:             {"no_rules", "a gateway calls /check, but there are no rules, and it gets 404: start stint with --rules"},
+	NoForwardedURI:      {"no_forwarded_uri", "a rule needs the path, but every request looks like /: make the gateway set X-Forwarded-Uri"},
+	NoForwardedMethod:   {"no_forwarded_method", "a rule needs the method, but sees that of the check: make the gateway set X-Forwarded-Method"},
+	NoForwardedHost:     {"no_forwarded_host", "a rule needs the host, but sees that of the check: make the gateway set X-Forwarded-Host"},
+	NoForwardedFor:      {"no_forwarded_for", "a rule counts by address, but all callers share the gateway's: make the gateway set X-Forwarded-For"},
+	UnknownPolicy:       {"unknown_policy", "a rule names a policy that does not exist, so it limits nothing: create it with POLICY SET or --policies, or correct the rule"},
+	Delay:               {"delay", "a leaky bucket delays a request, but gateways forward it at once: use token-bucket, or make the gateway or backend wait for X-RateLimit-Delay-Ms"},
+	Malformed:           {"malformed", "a request to --http-addr is not valid HTTP: Redis clients belong on --addr, Envoy needs http2_protocol_options, and the PROXY protocol must be off"},
+	TooLarge:            {"too_large", "a request to --http-addr has more than 32 KiB of headers and gets 431: make the gateway forward only those that rules need"},
+	TLS:                 {"tls", "a client starts TLS on --http-addr, which has none: use http://, or remove transport_socket from Envoy's cluster for stint"},
+	AdminPort:           {"admin_port", "a check or gRPC call arrives at --admin-addr, which decides nothing: point the gateway at --http-addr"},
+}
+
+// warnEvery is the least time between two warnings for one cause.
+const warnEvery = time.Minute
+
+// Errors counts by cause. The zero value is ready, and safe for concurrent use.
+type Errors struct {
+	of [numCauses]struct {
+		count  atomic.Int64
+		warned atomic.Pointer[time.Time]
+	}
+}
+
+// Report counts a request, and warns with args as attributes. Each cause has its own rate limit, so that a
+// frequent one hides no other.
+func (e *Errors) Report(log *slog.Logger, c Cause, args ...any) {
+	of := &e.of[c]
+	n := of.count.Add(1)
+	last := of.warned.Load()
+	if last != nil && time.Since(*last) < warnEvery {
+		return
+	}
+	if now := time.Now(); of.warned.CompareAndSwap(last, &now) {
+		log.With("cause", causes[c].label, "count", n).Warn(causes[c].warning, args...)
+	}
+}
+
+// All yields the label and the count of every cause, also if that is 0.
+func (e *Errors) All() iter.Seq2[string, int64] {
+	return func(yield func(string, int64) bool) {
+		for c := range causes {
+			if !yield(causes[c].label, e.of[c].count.Load()) {
+				return
+			}
+		}
+	}
+}
+
+// Clip bounds a client's text for the log.
+func Clip[T string | []byte](text T) string { return string(text[:min(len(text), 100)]) }

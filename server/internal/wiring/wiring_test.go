@@ -1,0 +1,41 @@
+package wiring
+
+import (
+	"log/slog"
+	"os"
+	"strings"
+	"testing"
+	"testing/synctest"
+	"time"
+)
+
+func TestEachCauseWarnsOnceAMinute(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		var e Errors
+		var out strings.Builder
+		log := slog.New(slog.NewTextHandler(&out, nil))
+		for range 121 {
+			for c := range numCauses {
+				e.Report(log, c)
+			}
+			<-time.After(time.Second)
+		}
+		for label, n := range e.All() {
+			if lines := strings.Count(out.String(), " cause="+label+" "); n != 121 || lines != 3 {
+				t.Errorf("%q: counted %d times and logged %d times, want 121 and 3", label, n, lines)
+			}
+		}
+	})
+}
+
+func TestDocumentListsEveryCause(t *testing.T) {
+	doc, err := os.ReadFile("../../../docs/gateways/README.md")
+	if err != nil {
+		t.Fatal(err)
+	}
+	for label := range new(Errors).All() {
+		if !strings.Contains(string(doc), "`"+label+"`") {
+			t.Errorf("docs/gateways/README.md does not explain %s", label)
+		}
+	}
+}
