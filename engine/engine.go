@@ -335,6 +335,8 @@ type Stats struct {
 	Ended     int64            // leases that expired without being released
 	Policies  int              // number of policies
 	Overrides int64            // number of exceptions for single keys
+
+	Persistent [Databases]int64 // those of Keys without a TTL
 }
 
 // Stats counts at time now, unix ns, and does not change the latest time. If now is below 0, it leaves out
@@ -371,6 +373,7 @@ func (ks *Keyspace) Stats(now int64) Stats {
 					s.Overrides += live
 				} else {
 					s.Keys[db] += live
+					s.Persistent[db] += int64(t.Persistent())
 				}
 				s.Changed += int64(t.Dirty())
 				s.Expired += t.Swept()

@@ -298,11 +298,11 @@ func infoCluster(w *infoWriter, s *Server) {
 	w.cluster("raft_", s.Cluster.Status())
 }
 
-// infoKeyspace counts the keys that are not full. All of them expire.
+// infoKeyspace counts the keys that are not full. Limits always expire, Redis values only with a TTL.
 func infoKeyspace(w *infoWriter, s *Server) {
 	for db, n := range w.keyspace(s).Keys {
 		if n > 0 {
-			w.line(fmt.Sprintf("db%d", db), fmt.Sprintf("keys=%d,expires=%d,avg_ttl=0", n, n))
+			w.line(fmt.Sprintf("db%d", db), fmt.Sprintf("keys=%d,expires=%d,avg_ttl=0", n, n-w.keyspace(s).Persistent[db]))
 		}
 	}
 }

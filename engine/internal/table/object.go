@@ -80,7 +80,9 @@ func (t *Table) ChangeObject(hash uint64, key []byte, ref Ref, kind limit.Kind, 
 	before := v.Object.Bytes()
 	t.touch(ref, rec)
 	t.relimit(rec, p)
+	t.countPersistent(rec, -1)
 	t.ended += int64(v.Object.Change(c))
+	t.countPersistent(rec, +1)
 	t.acct.give(before + grow - v.Object.Bytes())
 	t.slab.lower(ref, v.Expiry())
 	return nil

@@ -72,6 +72,8 @@ type Table struct {
 	freeObjects []uint32
 	ended       int64 // expired leases that were removed
 
+	persistent int // records without a TTL
+
 	value limit.Value // passed to callbacks; on a stack it would be allocated
 }
 
@@ -246,7 +248,9 @@ func (t *Table) Put(hash uint64, key []byte, ref Ref, v *limit.Value) error {
 	}
 	t.touch(ref, rec)
 	t.relimit(rec, v.Limit)
+	t.countPersistent(rec, -1)
 	write(rec, v)
+	t.countPersistent(rec, +1)
 	t.slab.lower(ref, v.Expiry())
 	return nil
 }
@@ -307,6 +311,7 @@ func (t *Table) change(hash uint64, key []byte, ref Ref, v *limit.Value, c *limi
 	t.touch(ref, rec)
 	t.relimit(rec, v.Limit)
 	number := t.addObject(v, c)
+	t.countPersistent(rec, -1)
 	t.dropObject(rec)
 	t.fill(rec, limitOf(rec), number, key, v)
 	t.slab.lower(ref, v.Expiry())
@@ -361,6 +366,7 @@ func (t *Table) fill(rec []byte, lim, number uint32, key []byte, v *limit.Value)
 		write(rec, v)
 	}
 	copy(rec[shapeOf(v).keyAt():], key)
+	t.countPersistent(rec, +1)
 }
 
 // Delete removes a record. With tombstone, a drain reports the deletion if an earlier drain, or Load, has
@@ -384,6 +390,7 @@ func (t *Table) LastDelete() int64 { return t.deleted }
 // free frees the memory of a record that is no longer in the index.
 func (t *Table) free(ref Ref) {
 	rec := t.slab.slot(ref)
+	t.countPersistent(rec, -1)
 	t.dropObject(rec)
 	t.limits.release(limitOf(rec))
 	t.slab.release(ref)

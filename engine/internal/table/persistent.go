@@ -1,0 +1,29 @@
+package table
+
+import (
+	"math"
+
+	"github.com/stint-dev/stint/engine/limit"
+)
+
+// Persistent returns how many Redis values have no TTL. Writes maintain the count, because a scan for INFO
+// would hold the shard's lock against decisions.
+func (t *Table) Persistent() int { return t.persistent }
+
+// countPersistent is called with -1 before a record's expiry changes or it is freed, and with +1 after it is
+// written. It is small enough to be inlined, so limits pay only for the test of their kind.
+func (t *Table) countPersistent(rec []byte, delta int) {
+	if k := limit.Kind(rec[offKind]); k == limit.KindNumber || k == limit.KindData {
+		t.countValue(rec, delta)
+	}
+}
+
+func (t *Table) countValue(rec []byte, delta int) {
+	until := word(rec, 0)
+	if kindOf(rec) == limit.KindData {
+		until = t.objects[word(rec, 0)].Until(limit.Params{})
+	}
+	if until == math.MaxInt64 {
+		t.persistent += delta
+	}
+}
