@@ -61,8 +61,8 @@ func (c *callCommand) run(p *process) (code int, err error) {
 	for i, arg := range c.Command {
 		args[i] = []byte(arg)
 	}
-	fields, rows := replyNames(args)
-	_, err = fmt.Fprintln(p.stdout, strings.Join(render.Reply(r, fields, rows), "\n"))
+	fields, _ := replyNames(args)
+	_, err = fmt.Fprintln(p.stdout, strings.Join(replyLines(args, r), "\n"))
 	if err != nil {
 		return exitFailure, err
 	}
@@ -74,6 +74,18 @@ func (c *callCommand) run(p *process) (code int, err error) {
 		return exitRefused, nil
 	}
 	return exitOK, nil
+}
+
+// reports are the commands whose reply is a text of several lines. In any other reply a line break is data.
+var reports = []string{"info", "raft|info", "client|info", "client|list", "latency|doctor", "latency|graph"}
+
+// replyLines renders the reply to a command.
+func replyLines(args [][]byte, r resp.Reply) []string {
+	if c := commands.Called(args); c != nil && slices.Contains(reports, c.FullName()) {
+		return render.Report(r)
+	}
+	fields, rows := replyNames(args)
+	return render.Reply(r, fields, rows)
 }
 
 // replyNames are the names of the elements in the reply to a command, and of those in the

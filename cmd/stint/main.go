@@ -12,6 +12,8 @@ import (
 	"slices"
 	"strings"
 	_ "time/tzdata" // for calendar windows, on machines without time zones
+
+	"github.com/stint-dev/stint/cmd/stint/internal/render"
 )
 
 // Exit codes.
@@ -95,7 +97,7 @@ func (p *process) lookup(name string) (string, bool) {
 
 // fail writes err to stderr as one line and returns code.
 func (p *process) fail(code int, err error) int {
-	fmt.Fprintf(p.stderr, "stint: %s\n", strings.ReplaceAll(err.Error(), "\n", " "))
+	fmt.Fprintf(p.stderr, "stint: %s\n", render.Printable(strings.ReplaceAll(err.Error(), "\n", " ")))
 	return code
 }
 

@@ -5,7 +5,6 @@ import (
 	"strings"
 	"testing"
 
-	"github.com/stint-dev/stint/cmd/stint/internal/render"
 	"github.com/stint-dev/stint/server/resp"
 )
 
@@ -41,7 +40,10 @@ func TestRepliesForPeople(t *testing.T) {
 		{"nope", "=5 txt:a ", "a"},
 		{"nope", "$3 \x00\x1b\xff ", `"\x00\x1b\xff"`},
 		{"nope", "$3 é\u00ad ", ""}, // not as long as it says
-		{"nope", "$6 a\r\n\x1bb\n ", "a\n" + `"\x1bb"`},
+		{"keys *", "*2 $3 a\nb $2 c\n ", `"a\nb"` + "\n" + `"c\n"`},
+		{"randomkey", "$3 a\nb ", `"a\nb"`},
+		{"raft info", "$4 a\nb\n ", "a\nb"},
+		{"info", "$6 a\r\n\x1bb\n ", "a\n" + `"\x1bb"`},
 	} {
 		if x.want == "" {
 			if r, err := resp.Read(bufio.NewReader(strings.NewReader(strings.ReplaceAll(x.reply, " ", "\r\n")))); err == nil {
@@ -53,8 +55,7 @@ func TestRepliesForPeople(t *testing.T) {
 		for _, word := range strings.Fields(x.command) {
 			args = append(args, []byte(word))
 		}
-		fields, rows := replyNames(args)
-		if got := strings.Join(render.Reply(replyOf(t, x.reply), fields, rows), "\n"); got != x.want {
+		if got := strings.Join(replyLines(args, replyOf(t, x.reply)), "\n"); got != x.want {
 			t.Errorf("%s: got\n%s\nwant\n%s", x.command, got, x.want)
 		}
 	}

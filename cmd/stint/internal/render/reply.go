@@ -16,7 +16,7 @@ func Reply(r resp.Reply, fields, rows []string) []string {
 	noRow := func(item resp.Reply) bool { return item.Kind != '*' }
 	switch {
 	case r.Items == nil:
-		return words(r)
+		return []string{word(r)}
 	case r.Kind == '%':
 		var names []string
 		var values []resp.Reply
@@ -90,10 +90,11 @@ func table(names []string, rows []resp.Reply) []string {
 	return strings.Split(strings.TrimSuffix(b.String(), "\n"), "\n")
 }
 
-// words are the lines of a value that is no array: text may have several.
-func words(r resp.Reply) []string {
+// Report returns the lines of a text that the server has laid out, such as INFO. Users' text goes through Reply,
+// which keeps each value on one line.
+func Report(r resp.Reply) []string {
 	if r.Kind != '$' || !strings.Contains(r.Text, "\n") {
-		return []string{word(r)}
+		return Reply(r, nil, nil)
 	}
 	all := strings.Split(strings.TrimSuffix(strings.ReplaceAll(r.Text, "\r\n", "\n"), "\n"), "\n")
 	for i, line := range all {
