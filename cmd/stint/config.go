@@ -48,7 +48,7 @@ type Config struct {
 
 	HTTPAddr      string   `name:"http-addr" help:"Answer over HTTP whether a request may pass, at this host:port. Addresses other than loopback need --http-token-file or --protected-mode no. At most 4096 connections. Default: off." placeholder:"ADDR" group:"HTTP"`
 	HTTPTokenFile string   `name:"http-token-file" help:"File whose first line HTTP requests must send in the header X-Stint-Token. SIGHUP reads it again." placeholder:"FILE" group:"HTTP"`
-	HTTPHeaders   []string `name:"http-headers" help:"Headers that tell callers about their limits: ratelimit (the IETF draft), ratelimit-draft-7, x-ratelimit, x-ratelimit-epoch, retry-after-ms; or none." default:"ratelimit" placeholder:"NAME,…" group:"HTTP"`
+	HTTPHeaders   []string `name:"http-headers" help:"Headers that tell callers about their limits: ratelimit (the IETF draft), ratelimit-draft-6 (formerly ratelimit-draft-7), x-ratelimit, x-ratelimit-epoch, retry-after-ms; or none." default:"ratelimit" placeholder:"NAME,…" group:"HTTP"`
 	EnvoyRules    string   `help:"Answer Envoy's rate limit service at --http-addr, by this YAML file of envoyproxy/ratelimit or a folder of them. SIGHUP reads them again; if one has a mistake, the old limits stay in use." placeholder:"FILE|DIR" group:"HTTP"`
 
 	Rules          string   `help:"YAML file that says which limits apply to requests that gateways ask about. SIGHUP reads it again; if it has a mistake, the old rules stay in use. Give every node of a cluster the same file." placeholder:"FILE" group:"HTTP"`

@@ -58,8 +58,8 @@ func (h *Handler) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 			panic(http.ErrAbortHandler) // net/http does not log this one again
 		}
 	}()
-	// HTTP/2, unlike HTTP/1.1, keeps the spaces that a client has read from the token file.
 	path := r.URL.EscapedPath()
+	// HTTP/2, unlike HTTP/1.1, keeps the spaces that a client has read from the token file.
 	authorized := !h.Token.Required() || h.Token.Check([]byte(textproto.TrimString(r.Header.Get(tokenField))))
 	h.audit(r, path, authorized)
 	if !authorized {

@@ -155,6 +155,9 @@ func answer(w http.ResponseWriter, v any) {
 
 // fail writes a sentence that the page shows.
 func fail(w http.ResponseWriter, status int, sentence string) {
+	if status == http.StatusUnauthorized { // RFC 9110 requires a challenge; Bearer opens no dialog in browsers
+		w.Header().Set("WWW-Authenticate", `Bearer realm="stint"`)
+	}
 	body, _ := json.Marshal(map[string]string{"error": sentence})
 	write(w, status, body)
 }

@@ -223,6 +223,8 @@ func (f *requestsFile) limit(r *Request, p pair) {
 	switch {
 	case err != nil:
 		f.fail(p.value, "%v", err)
+	case written.Kind == limit.KindLeak:
+		f.warn(p.value, "gateways do not wait for the delay of a leaky-bucket, so a burst passes at once: write token-bucket, or name a policy if yours waits for X-RateLimit-Delay-Ms")
 	case written.Kind == limit.KindLeases:
 		f.fail(p.value, "a rule cannot limit concurrency, because nothing tells when a request has ended")
 	}

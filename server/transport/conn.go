@@ -223,7 +223,10 @@ func (c *conn) faulty(fault error) {
 		c.s.logRarely(&c.s.tlsClosedLogged, "a client speaks TLS, which this address does not: it has to connect without, or to an address that was given as tls:host:port; the connection is closed",
 			"id", c.info.ID, "client", c.info.Remote, "closed_so_far", n)
 	case errors.Is(fault, resp.ErrHTTP):
-		c.s.httpClosed.Add(1)
+		if n := c.s.httpClosed.Add(1); logDue(&c.s.httpLogged) {
+			c.s.o.Log.Warn("a client speaks HTTP or gRPC to the Redis port: point gateways at --http-addr and probes at --admin-addr; a gateway that fails open limits nothing",
+				"id", c.info.ID, "client", c.info.Remote, "closed_so_far", n)
+		}
 		c.out = resp.AppendHTTP(c.out)
 		return
 	}

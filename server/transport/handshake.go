@@ -58,11 +58,16 @@ func (c *conn) secure() bool {
 // minute, otherwise only for debugging.
 func (s *Server) logRarely(logged *atomic.Int64, text string, args ...any) {
 	log := s.o.Log.Debug
-	now, last := time.Now().UnixNano(), logged.Load()
-	if now-last >= int64(logEvery) && logged.CompareAndSwap(last, now) {
+	if logDue(logged) {
 		log = s.o.Log.Info
 	}
 	log(text, args...)
+}
+
+// logDue reports whether logEvery has passed since logged, and if so sets it to now.
+func logDue(logged *atomic.Int64) bool {
+	now, last := time.Now().UnixNano(), logged.Load()
+	return now-last >= int64(logEvery) && logged.CompareAndSwap(last, now)
 }
 
 const logEvery = time.Minute

@@ -44,7 +44,7 @@ type Server struct {
 	rejected, acceptErrors, protocolErrors, panics atomic.Uint64
 	idleClosed, slowClosed                         atomic.Uint64
 	tlsClosed, httpClosed, tlsFailed               atomic.Uint64
-	tlsClosedLogged, tlsFailedLogged               atomic.Int64 // when it was last logged, Unix time in ns
+	tlsClosedLogged, tlsFailedLogged, httpLogged   atomic.Int64 // when it was last logged, Unix time in ns
 
 	mu        sync.Mutex // protects the fields below; never held while anything waits
 	lastID    uint64
