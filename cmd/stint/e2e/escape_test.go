@@ -36,7 +36,7 @@ func TestToolsEscapeUsersText(t *testing.T) {
 	for _, args := range [][]string{
 		{"call", "KEYS", "*"}, {"call", "SCAN", "0", "COUNT", "100000"}, {"call", "GET", "value"}, {"call", "HGETALL", "hash"},
 		{"call", "TOP", "DENIED"}, {"call", "SLOWLOG", "GET", "-1"}, {"call", "ECHO", text}, {"call", text},
-		{"why", "forged"}, {"why", "leases"}, {"why", "absent" + text}, {"top"},
+		{"why", "one"}, {"why", "api:" + text}, {"why", "leases"}, {"why", "absent" + text}, {"top"},
 		{"block", "api:" + text}, {"unblock", "api:" + text}, {"unblock", "absent" + text},
 	} {
 		check(append([]string{args[0], "--addr", s.Addr}, args[1:]...)...)
