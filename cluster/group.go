@@ -138,9 +138,15 @@ type Group struct {
 	hash     stateHash
 }
 
+// ErrConfig is wrapped by the error of Open for a Config that lacks a required field.
+var ErrConfig = errors.New("cluster: invalid configuration")
+
 // Open starts a node with the content of its log and snapshots. If they are empty, it founds a cluster or
 // looks for one. It returns before there is a leader.
 func Open(cfg Config) (g *Group, err error) {
+	if cfg.Keyspace == nil || cfg.Executor == nil || cfg.Log == nil || cfg.Snapshots == nil {
+		return nil, fmt.Errorf("%w: Keyspace, Executor, Log and Snapshots are required", ErrConfig)
+	}
 	if cfg.DecisionTimeout <= 0 {
 		cfg.DecisionTimeout = 500 * time.Millisecond
 	}

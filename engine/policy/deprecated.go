@@ -1,0 +1,6 @@
+package policy
+
+// Fail is the former name of [FailMode].
+//
+// Deprecated: Use FailMode.
+type Fail = FailMode

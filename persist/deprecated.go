@@ -1,0 +1,54 @@
+package persist
+
+import (
+	"errors"
+	"io/fs"
+	"os"
+	"path/filepath"
+	"time"
+
+	"github.com/stint-dev/stint/engine/store"
+)
+
+// Info is the former name of [store.SaveStatus].
+//
+// Deprecated: Use store.SaveStatus.
+type Info = store.SaveStatus
+
+// LastSave returns when everything was last known to be on disk.
+//
+// Deprecated: Use LastSave of [Flusher.Info].
+func (f *Flusher) LastSave() time.Time { return f.Info().LastSave }
+
+// Latest returns the time of the latest decision in the file, unix ns. Call it before the flusher starts.
+//
+// Deprecated: Use Latest of the loaded keyspace, or [StateReader.Latest].
+func (st *State) Latest() int64 { return st.hdr.latest }
+
+// Holds reports whether dir has a state file and a Raft log.
+//
+// Deprecated: Look for [FileName] and [LogFileName] with os.Lstat.
+func Holds(dir string) (state, log bool, err error) {
+	for name, there := range map[string]*bool{FileName: &state, LogFileName: &log} {
+		_, err := os.Lstat(filepath.Join(dir, name))
+		if *there = err == nil; err != nil && !errors.Is(err, fs.ErrNotExist) {
+			return false, false, err
+		}
+	}
+	return state, log, nil
+}
+
+// ReadState calls head with the latest time of a state file, then changes with each chunk.
+//
+// Deprecated: Use [OpenState].
+func ReadState(source string, head func(latest int64) error, changes func(chunk []byte) error) error {
+	r, err := OpenState(source)
+	if err != nil {
+		return err
+	}
+	defer r.Close()
+	if err := head(r.Latest()); err != nil {
+		return err
+	}
+	return r.Each(changes)
+}

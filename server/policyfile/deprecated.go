@@ -1,0 +1,34 @@
+// Package policyfile reads the file of --policies.
+//
+// Deprecated: Use package rules.
+package policyfile
+
+import (
+	"github.com/stint-dev/stint/engine/policy"
+	"github.com/stint-dev/stint/server/rules"
+)
+
+// File is the content of a policies file.
+//
+// Deprecated: Use [rules.Policies].
+type File struct {
+	Policies []policy.Policy // sorted by name
+	Hash     string          // equal for files that mean the same
+}
+
+// Read reads the file at path.
+//
+// Deprecated: Use [rules.ReadPolicies].
+func Read(path string) (*File, error) { return convert(rules.ReadPolicies(path)) }
+
+// Parse parses the content of a file that errors call name.
+//
+// Deprecated: Use [rules.ParsePolicies].
+func Parse(name string, data []byte) (*File, error) { return convert(rules.ParsePolicies(name, data)) }
+
+func convert(p *rules.Policies, err error) (*File, error) {
+	if err != nil {
+		return nil, err
+	}
+	return &File{Policies: p.All, Hash: p.Hash}, nil
+}
