@@ -37,11 +37,12 @@ func readConfigFile(path string, known map[string]bool) (map[string]fileValue, e
 // scalars. Errors name the line.
 func parseConfig(data []byte, known map[string]bool) (map[string]fileValue, error) {
 	var doc yaml.Node
-	dec := yaml.NewDecoder(bytes.NewReader(server.DecodeText(data)))
+	data = server.DecodeText(data)
+	dec := yaml.NewDecoder(bytes.NewReader(data))
 	if err := dec.Decode(&doc); errors.Is(err, io.EOF) {
 		return nil, nil // empty, or comments only
 	} else if err != nil {
-		return nil, notYAML(err)
+		return nil, notYAML(err, data)
 	}
 	if err := dec.Decode(new(yaml.Node)); !errors.Is(err, io.EOF) {
 		return nil, errors.New("want one YAML document, the file has more after it")
@@ -76,10 +77,13 @@ func parseConfig(data []byte, known map[string]bool) (map[string]fileValue, erro
 
 // notYAML words an error of the YAML parser. None shows a value, but one: a
 // value that begins with * refers to another, and a password may begin so too.
-func notYAML(err error) error {
+func notYAML(err error, data []byte) error {
 	text := strings.TrimPrefix(err.Error(), "yaml: ")
 	if strings.HasPrefix(text, "unknown anchor ") {
 		text = "a value begins with *, which refers to an anchor that is not there: put the value into quotes"
+	}
+	if before, _, found := bytes.Cut(data, []byte("\u00a0")); found { // pasted from a web page
+		text += fmt.Sprintf("; line %d has a no-break space (U+00A0): want a plain space", 1+bytes.Count(before, []byte("\n")))
 	}
 	return errors.New("not YAML: " + text)
 }

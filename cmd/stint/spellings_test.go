@@ -17,6 +17,7 @@ import (
 	"unicode/utf16"
 
 	"github.com/stint-dev/stint/server/introspect"
+	"github.com/stint-dev/stint/server/rules"
 )
 
 // encodings returns text as editors and shells save it.
@@ -125,5 +126,16 @@ func TestInvisibleCharactersAreNamed(t *testing.T) {
 	}
 	if got := invisible("two wörds"); got != "" {
 		t.Errorf("an ordinary password %s", got)
+	}
+}
+
+func TestNoBreakSpaceIsNamed(t *testing.T) {
+	path := file(t, "f.yaml", "dir: a\ninterval:\u00a01s\nfail: open\n")
+	_, config := parse(t, nil, "--config", path)
+	_, policies := rules.ReadPolicies(path)
+	for _, err := range []error{config, policies} {
+		if !strings.Contains(fmt.Sprint(err), "no-break space") {
+			t.Errorf("the cause is missing: %v", err)
+		}
 	}
 }
