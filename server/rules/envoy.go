@@ -12,6 +12,7 @@ import (
 
 	"github.com/stint-dev/stint/engine/limit"
 	"github.com/stint-dev/stint/engine/policy"
+	"github.com/stint-dev/stint/server/internal/input"
 )
 
 // Envoy has the content of the files of --envoy-rules. They are in the format of envoyproxy/ratelimit:
@@ -441,8 +442,9 @@ func (f *envoyFile) text(p pair) string {
 }
 
 // yes returns a value that is true or false.
-func (f *envoyFile) yes(p pair) (yes bool) {
-	if f.single(p) && p.value.Decode(&yes) != nil {
+func (f *envoyFile) yes(p pair) bool {
+	yes, ok := input.Bool(p.value.Value)
+	if f.single(p) && !ok {
 		f.fail(p.value, "invalid %s %s: want true or false", p.key.Value, quote(p.value.Value))
 	}
 	return yes

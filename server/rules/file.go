@@ -115,10 +115,10 @@ func (f *file) documents(data []byte) (all []*yaml.Node, ok bool) {
 			if place, cause := checkText(text.data, at.Line); cause != "" {
 				f.fail(place, "%s", cause)
 			} else {
-				if before, _, found := bytes.Cut(data, []byte("\u00a0")); found { // pasted from a web page
-			problem += fmt.Sprintf("; line %d has a no-break space (U+00A0): want a plain space", 1+bytes.Count(before, []byte("\n")))
-		}
-		f.fail(at, "not YAML: %s", problem)
+				if before, _, found := bytes.Cut(text.data, []byte("\u00a0")); found { // pasted from a web page
+					problem += fmt.Sprintf("; line %d has a no-break space (U+00A0): want a plain space", 1+bytes.Count(before, []byte("\n")))
+				}
+				f.fail(at, "not YAML: %s", problem)
 			}
 			return nil, false
 		}

@@ -63,7 +63,7 @@ func TestBadArgumentsGetAClearError(t *testing.T) {
 		{[]string{"LEAK", "k", "10", "1", "FORCE"}, "ERR invalid option 'FORCE'"},
 		{window("k", "0", "1m"), "ERR invalid limit '0'"},
 		{window("k", "10", "0"), "ERR invalid period '0'"},
-		{window("k", "10", "1.5s"), "ERR invalid period '1.5s'"},
+		{window("k", "10", "1.5ms"), "ERR invalid period '1.5ms'"},
 		{window("k", "10", "-1s"), "ERR invalid period '-1s'"},
 		{window("k", "10", "3000w000"), "ERR invalid period"},
 		{window("k", "10", "9999999999w"), "ERR invalid period"},
