@@ -4,6 +4,7 @@ import (
 	"github.com/stint-dev/stint/engine/internal/codec"
 	"github.com/stint-dev/stint/engine/internal/strikes"
 	"github.com/stint-dev/stint/engine/internal/tally"
+	"github.com/stint-dev/stint/engine/policy"
 )
 
 func (o *Overlay) count(tx *Tx, key []byte, allowed bool) {
@@ -109,3 +110,20 @@ func (sh *shard) count(now int64, db uint8, hash uint64, key []byte, allowed, el
 		sh.watch.Observe(now, db, hash, key, !allowed)
 	}
 }
+
+// CountUndecided counts a limit that a failure mode has answered after an error such as ErrOOM. Refusals knows
+// of it too if the mode is closed.
+func (tx *Tx) CountUndecided(key []byte, mode policy.FailMode, waitMs int64) {
+	n := &tx.ks.undecided[mode]
+	tx.After(func() { n.Add(1) })
+	if mode == policy.FailClosed && len(key) <= MaxKey {
+		tx.b.find(tx, key, false)
+		tx.byPolicy = true
+		tx.b.count(tx, key, false)
+		tx.b.refused(tx, key, policy.ReasonClosed, waitMs)
+		tx.byPolicy = false
+	}
+}
+
+// Undecided returns how often CountUndecided has counted a mode.
+func (ks *Keyspace) Undecided(mode policy.FailMode) int64 { return ks.undecided[mode].Load() }

@@ -79,9 +79,10 @@ type Keyspace struct {
 	editing  sync.Mutex                 // held while the policies are replaced
 	drained  *policy.Set                // the policies at the last cut; under all shard locks
 
-	latest    atomic.Int64 // latest time of any decision, unix ns
-	forgotten atomic.Int64 // units that FORCE requested beyond the limit of a key
-	begun     atomic.Int64 // see BeginRefusals
+	latest    atomic.Int64                       // latest time of any decision, unix ns
+	forgotten atomic.Int64                       // units that FORCE requested beyond the limit of a key
+	undecided [policy.FailLocal + 1]atomic.Int64 // see CountUndecided
+	begun     atomic.Int64                       // see BeginRefusals
 	bans      *Notes
 	tooCostly *Notes
 	sweepAt   atomic.Uint32

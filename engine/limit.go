@@ -191,8 +191,8 @@ type Request struct {
 // It is one decision at one time: nobody else decides on these keys in between, and no Cut or Frozen contains
 // only some of them.
 //
-// Errors are those of Limit. After an error nothing has changed, and at is the request that has caused it, or
-// −1.
+// Errors are those of Limit. After an error nothing has changed, and at is the request that has caused it. If
+// memory is lacking, that is the last one with a new key, or else the first one that grows.
 func (tx *Tx) LimitAll(all []Request) (at int, err error) {
 	tx.byPolicy = !tx.ks.unwatched
 	at, err = tx.limitAll(all)
@@ -204,9 +204,10 @@ func (tx *Tx) LimitAll(all []Request) (at int, err error) {
 }
 
 func (tx *Tx) limitAll(all []Request) (at int, err error) {
+	tx.overrideAll(all)
 	tx.b.lockKeys(tx, all)
 	defer func() { tx.b.unlockKeys(tx) }() // lockKeys may have changed tx.b
-	first, need := -1, int64(0)
+	first, needy, need := -1, -1, int64(0)
 	for i := range all {
 		r := &all[i]
 		if err = tx.peek(r); err != nil {
@@ -216,7 +217,10 @@ func (tx *Tx) limitAll(all []Request) (at int, err error) {
 			first = i
 		}
 		if r.Reason == ReasonOK && r.Cost > 0 {
-			need += tx.b.memoryFor(tx, r, len(all))
+			bytes := tx.b.memoryFor(tx, r, len(all))
+			if need += bytes; bytes > 0 && (needy < 0 || tx.v.Kind == limit.None) {
+				needy = i
+			}
 		}
 	}
 	if first >= 0 {
@@ -230,7 +234,7 @@ func (tx *Tx) limitAll(all []Request) (at int, err error) {
 		return first, nil
 	}
 	if err := tx.b.reserve(need); err != nil {
-		return -1, err
+		return max(needy, 0), err
 	}
 	for i := range all {
 		r := &all[i]
@@ -256,21 +260,30 @@ func (tx *Tx) limitAll(all []Request) (at int, err error) {
 	return -1, nil
 }
 
+// overrideAll answers the requests that an override decides, and gives the others a policy without overrides.
+// It runs before the keys are locked, because overrides of networks are in other shards.
+func (tx *Tx) overrideAll(all []Request) {
+	for i := range all {
+		r := &all[i]
+		if r.Policy.Usual == nil {
+			continue
+		}
+		by, decided := tx.override(&r.Decision, r.Policy, r.Key, r.Cost, limit.Peek)
+		if !decided && by != r.Policy.Usual {
+			own := *by
+			by = &own
+		}
+		r.Policy = by
+	}
+}
+
 // peek decides on a request without taking units. Errors are those of taking them, except ErrOOM.
 func (tx *Tx) peek(r *Request) (err error) {
 	if len(r.Key) < 1 || len(r.Key) > MaxKey {
 		return ErrKey
 	}
 	if r.Policy.Usual != nil {
-		by, decided := tx.override(&r.Decision, r.Policy, r.Key, r.Cost, limit.Peek)
-		if decided {
-			return nil
-		}
-		if by != r.Policy.Usual {
-			own := *by
-			by = &own
-		}
-		r.Policy = by
+		return nil // its override has decided
 	}
 	tx.b.find(tx, r.Key, true)
 	q := tx.requestUnder(r.Policy, min(r.Cost, limit.MaxUnits), limit.Peek, r.ID)

@@ -67,8 +67,8 @@ func TestALimitAllAtTheMemoryLimitIsAllOrNothing(t *testing.T) {
 				if err == nil && at < 0 {
 					continue
 				}
-				if refused++; !errors.Is(err, ErrOOM) || at != -1 {
-					t.Fatalf("%d, %v, want ErrOOM, which is about none in particular", at, err)
+				if refused++; !errors.Is(err, ErrOOM) || at < 0 || at >= len(policies) {
+					t.Fatalf("%d, %v, want ErrOOM and a request that needs memory", at, err)
 				}
 			}
 			if n < 1000 || refused < 100 {

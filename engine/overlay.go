@@ -87,7 +87,7 @@ const (
 	entryBytes  = 20
 
 	// The size of the effect of a policy, and of the one that names the policies file.
-	policyEffectBytes = 170 + calendar.MaxName
+	policyEffectBytes = 200 + calendar.MaxName
 )
 
 // NewOverlay makes an empty overlay.

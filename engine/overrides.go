@@ -102,7 +102,7 @@ func (tx *Tx) findOverride(p *Policy, key []byte, decide bool) (o Override, note
 
 // Holding returns the policy that applies to a key of p: with the limit of its override, if there is one.
 func (tx *Tx) Holding(p *Policy, key []byte) *Policy {
-	if o, _, ok := tx.findOverride(p, key, false); ok && o.Rule == policy.OtherLimit {
+	if o, under := tx.applying(p, key, false); under != nil && o.Rule == policy.OtherLimit {
 		by := *p.Usual
 		o.Apply(&by.Policy)
 		return &by
@@ -113,9 +113,9 @@ func (tx *Tx) Holding(p *Policy, key []byte) *Policy {
 // override answers a request if the override of its key decides it; then decided is true. Otherwise it
 // returns the policy to use, which is valid until the next call.
 func (tx *Tx) override(d *Decision, p *Policy, key []byte, cost int64, m limit.Mode) (by *Policy, decided bool) {
-	o, _, ok := tx.findOverride(p, key, true)
+	o, under := tx.applying(p, key, true)
 	switch {
-	case !ok, o.Rule == policy.Block && m == limit.Force: // the cost has already occurred
+	case under == nil, o.Rule == policy.Block && m == limit.Force: // the cost has already occurred
 		return p.Usual, false
 	case o.Rule == policy.OtherLimit:
 		by = &tx.scratch().policy
@@ -162,7 +162,7 @@ func (ks *Keyspace) dropOverrides(old, next *policy.Set) {
 }
 
 func (ks *Keyspace) dropOverridesOf(t *table.Table) {
-	set, v, o := ks.policies.Load(), new(data.Value), Override{}
+	set, v := ks.policies.Load(), new(data.Value)
 	var gone [][]byte
 	for at, done := uint64(0), false; !done; {
 		at, done = t.Scan(at, scanStep, func(key []byte, is *limit.Value) {
@@ -170,7 +170,7 @@ func (ks *Keyspace) dropOverridesOf(t *table.Table) {
 			if d, ok := is.Object.(*data.Object); ok && d.Type() == data.String {
 				d.Open(v)
 				if p := set.Get(name); p != nil {
-					if _, counts := o.Decode(v.Text(), &p.Policy); counts {
+					if p.Owns(v.Text()) {
 						return
 					}
 				}

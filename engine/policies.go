@@ -62,7 +62,9 @@ func (ks *Keyspace) replacePolicies(next *policy.Set) {
 func (tx *Tx) Policy(name []byte) *Policy { return tx.b.policies().Get(name) }
 
 // Policies returns all policies, sorted by name.
-func (tx *Tx) Policies() []*Policy { return tx.b.policies().List() }
+func (tx *Tx) Policies() []*Policy {
+	return slices.DeleteFunc(tx.b.policies().List(), func(p *Policy) bool { return policy.IsRule(p.Name) })
+}
 
 // PolicyFile returns the file that was applied last.
 func (tx *Tx) PolicyFile() PolicyFile { return tx.b.policies().File() }
@@ -70,16 +72,24 @@ func (tx *Tx) PolicyFile() PolicyFile { return tx.b.policies().File() }
 // SetPolicy stores a policy, which must have a name and have passed Check, and replaces the one with that
 // name. It takes effect at once. Keys are converted at their next decision. Errors: ErrPolicies, ErrLevel.
 func (tx *Tx) SetPolicy(p policy.Policy) (err error) {
-	if err = tx.canRead(p.Kind); err != nil {
-		return err
+	if p.Level() > tx.Level() {
+		return ErrLevel
 	}
 	tx.editPolicies(func(s *policy.Set) bool { err = s.Put(p); return err == nil })
 	return err
 }
 
+// Level is the highest FormatLevel that the transaction may write: see Overlay.Level.
+func (tx *Tx) Level() int {
+	if o, ok := tx.b.(*Overlay); ok {
+		return o.Level
+	}
+	return FormatLevel
+}
+
 // canRead returns ErrLevel if some nodes of the cluster cannot read values of this kind.
 func (tx *Tx) canRead(k limit.Kind) error {
-	if o, ok := tx.b.(*Overlay); ok && k.Level() > o.Level {
+	if k.Level() > tx.Level() {
 		return ErrLevel
 	}
 	return nil

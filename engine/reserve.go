@@ -17,9 +17,8 @@ type grant struct {
 	moved int64 // bytes that count twice until the original of a copy is freed
 }
 
-// withReserve runs write, which may exceed the memory limit by a bounded reserve: for bans, and to move a
-// counter to another key. It may also store the last value that was found again, however large that is, and
-// the original must then be removed. When the reserve is used up, writes get ErrOOM.
+// withReserve runs write, which may exceed the memory limit by a bounded reserve: for bans.
+// When the reserve is used up, writes get ErrOOM.
 func (tx *Tx) withReserve(write func() error) error { return tx.withGrant(stepsOfReserve, write) }
 
 func (tx *Tx) withGrant(steps int64, write func() error) error {

@@ -29,7 +29,8 @@ type scratch struct {
 	digits []byte
 	change []byte
 
-	policy Policy // a policy changed by an override
+	policy  Policy // a policy changed by an override
+	network []byte // the key of a network's override
 }
 
 func (tx *Tx) scratch() *scratch {

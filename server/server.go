@@ -66,7 +66,8 @@ type Config struct {
 	// CONFIG SET maxclients.
 	CheckClients func(n int) error
 
-	Policies *rules.Source // nil: there is no file
+	Policies *rules.Source  // nil: there is no file
+	Rules    *rules.Catalog // of the gateways; nil: there are none
 
 	// Debug allows the DEBUG command. If DebugClock is not nil, the clock of decisions stands at this unix
 	// time in ns from the start.
@@ -108,7 +109,7 @@ type Server struct {
 	listeners []net.Listener
 	tlsPort   int // of the first TLS listener, or 0; set by Listen
 	stop      chan struct{}
-	running   sync.WaitGroup // the goroutines upkeep and logNotes
+	running   sync.WaitGroup // the goroutines upkeep, logNotes and syncRules
 
 	mu      sync.Mutex
 	stopped bool // Shutdown was called; stop is closed
@@ -169,7 +170,7 @@ func New(cfg Config) (*Server, error) {
 	s.info.Slowlog.MaxLen.Store(int64(cfg.SlowLog))
 	s.info.Slowlog.From.Store(cfg.SlowerThan.Microseconds())
 	s.info.Latency.From.Store(cfg.LatencyThreshold.Milliseconds())
-	decides := local.New(cfg.Keyspace, s.clock, &command.Executor{Table: s.info.Commands, Failed: s.info.Failed, Debug: cfg.Debug, Log: cfg.Log, MaxOutput: cfg.MaxOutput})
+	decides := local.New(cfg.Keyspace, s.clock, &command.Executor{Table: s.info.Commands, Rules: cfg.Rules, Failed: s.info.Failed, Debug: cfg.Debug, Log: cfg.Log, MaxOutput: cfg.MaxOutput})
 	asker := &s.info.Asker
 	asker.Store, asker.State, asker.Mode = decides, cfg.Keyspace, cmp.Or(cfg.Fail, policy.FailError)
 	if cfg.Cluster != nil {
@@ -204,6 +205,9 @@ func New(cfg Config) (*Server, error) {
 		}
 	}
 	s.settings()
+	if cfg.Rules != nil && cfg.Cluster == nil {
+		s.syncRulesOnce(context.Background()) // before the first request
+	}
 
 	limits := resp.DefaultLimits()
 	if cfg.MaxArgument > 0 {
@@ -395,6 +399,9 @@ func (s *Server) begin() bool {
 	if !s.stopped {
 		s.running.Go(s.upkeep)
 		s.running.Go(s.logNotes)
+		if s.cfg.Rules != nil {
+			s.running.Go(s.syncRules)
+		}
 	}
 	return !s.stopped
 }

@@ -10,6 +10,8 @@ import (
 	"slices"
 	"strconv"
 	"strings"
+
+	"github.com/stint-dev/stint/engine/policy"
 )
 
 // Key says whose a request is. Requests with equal keys share a limit. A request whose key is "" counts for
@@ -42,7 +44,7 @@ func Cookie(name string) Key {
 func notAddress(value string) string {
 	value = strings.TrimSpace(value)
 	host, _, _ := strings.Cut(value, "/")
-	if _, err := netip.ParseAddr(host); err == nil {
+	if _, ok := policy.ParseNetwork([]byte(host)); ok {
 		return ""
 	}
 	return value

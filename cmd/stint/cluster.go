@@ -51,7 +51,7 @@ func (s *service) openNode() (err error) {
 	}
 	conf := cluster.Config{
 		NodeID: s.NodeID, Dir: dir, Keyspace: s.ks,
-		Executor:        &command.Executor{Table: commands, Debug: s.EnableDebugCommand, Log: s.log, MaxOutput: int(s.MaxOutput)},
+		Executor:        &command.Executor{Table: commands, Rules: s.catalog(), Debug: s.EnableDebugCommand, Log: s.log, MaxOutput: int(s.MaxOutput)},
 		Begin:           func(tx *engine.Tx) { _ = s.policies.Begin(tx) }, // before the first decision as the leader
 		Lookup:          lookup,
 		Heard:           messages.Heard,

@@ -166,6 +166,14 @@ func stopHTTP(s *admin.Server) {
 	_ = s.Shutdown(ctx)
 }
 
+// catalog returns the rules as commands see them, or nil if there are none.
+func (s *service) catalog() *rules.Catalog {
+	if s.rules == nil && s.envoyRules == nil {
+		return nil
+	}
+	return &rules.Catalog{Requests: s.rules, Envoy: s.envoyRules}
+}
+
 // load locks the folder and makes the keyspace of what is in it.
 func (s *service) load() (err error) {
 	if s.ks, err = engine.New(engine.Options{MaxMemory: int64(s.MaxMemory), Track: s.Durability == "interval"}); err != nil {
@@ -237,6 +245,7 @@ func (s *service) listen(ctx context.Context) (*server.Server, error) {
 	conf := server.Config{
 		Keyspace:      s.ks,
 		Addrs:         s.Addr,
+		Rules:         s.catalog(),
 		MaxClients:    int(s.MaxClients),
 		EventLoops:    loops,
 		IdleTimeout:   time.Duration(s.IdleTimeout),

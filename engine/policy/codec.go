@@ -17,11 +17,17 @@ import (
 //	of the time zone's name and that, name to the end
 const Format = 1
 
+// format2 takes the place of Format in policies of RulesLevel. It adds flag 16 (migrated), names of rules, and
+// after Overrides three numbers with a bit for each prefix length.
+const format2 = 2
+
 const (
 	flagShadow = 1
 	flagFile   = 2
 	flagMarked = 4
 	flagZone   = 8
+
+	flagMigrated = 16
 )
 
 // Append appends the policy, which must pass Check, in a form that Decode
@@ -40,12 +46,24 @@ func (p *Policy) Append(dst []byte) []byte {
 	if p.Zone != nil {
 		flags |= flagZone
 	}
-	dst = append(dst, Format, byte(p.Kind), byte(p.Unit), byte(p.Fail), flags, p.Jitter, p.Scale)
+	if p.Migrated {
+		flags |= flagMigrated
+	}
+	format := byte(Format)
+	if p.Level() >= RulesLevel {
+		format = format2
+	}
+	dst = append(dst, format, byte(p.Kind), byte(p.Unit), byte(p.Fail), flags, p.Jitter, p.Scale)
 	for _, x := range [...]int64{p.Limit.A, p.Limit.B, p.Limit.C, p.Ban.After, p.Ban.Within, p.Ban.For} {
 		dst = binary.AppendUvarint(dst, uint64(x))
 	}
 	if p.Overrides > 0 {
 		dst = binary.AppendUvarint(dst, uint64(p.Overrides))
+	}
+	if format == format2 {
+		for _, x := range p.lengths {
+			dst = binary.AppendUvarint(dst, x)
+		}
 	}
 	if p.Zone != nil {
 		dst = appendZone(dst, p.Zone)
@@ -59,12 +77,12 @@ func Decode(b []byte) (Policy, error) {
 	if len(b) < 7 {
 		return Policy{}, fmt.Errorf("%w: it is cut short", ErrDamaged)
 	}
-	if b[0] != Format {
-		return Policy{}, fmt.Errorf("%w: unknown format %d, known is %d", ErrDamaged, b[0], Format)
+	if b[0] != Format && b[0] != format2 {
+		return Policy{}, fmt.Errorf("%w: unknown format %d, known are up to %d", ErrDamaged, b[0], format2)
 	}
 	p := Policy{
 		Kind: limit.Kind(b[1]), Unit: Unit(b[2]), Fail: FailMode(b[3]),
-		Shadow: b[4]&flagShadow != 0, File: b[4]&flagFile != 0, Jitter: b[5], Scale: b[6],
+		Shadow: b[4]&flagShadow != 0, File: b[4]&flagFile != 0, Migrated: b[4]&flagMigrated != 0, Jitter: b[5], Scale: b[6],
 	}
 	rest := b[7:]
 	numbers := []*int64{&p.Limit.A, &p.Limit.B, &p.Limit.C, &p.Ban.After, &p.Ban.Within, &p.Ban.For, &p.Overrides}
@@ -77,6 +95,13 @@ func Decode(b []byte) (Policy, error) {
 			return Policy{}, fmt.Errorf("%w: it is cut short, or a number is too large", ErrDamaged)
 		}
 		*x, rest = int64(v), rest[n:]
+	}
+	for i := 0; b[0] == format2 && i < len(p.lengths); i++ {
+		v, n := binary.Uvarint(rest)
+		if n <= 0 {
+			return Policy{}, fmt.Errorf("%w: the prefix lengths of its overrides", ErrDamaged)
+		}
+		p.lengths[i], rest = v, rest[n:]
 	}
 	if b[4]&flagZone != 0 {
 		if p.Zone, rest = storedZone(rest); p.Zone == nil {

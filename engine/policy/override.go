@@ -90,6 +90,15 @@ func (o *Override) Decode(b []byte, p *Policy) (note []byte, ok bool) {
 	return nil, false
 }
 
+// Owns reports whether b, which Override.Append wrote, has the mark of the policy.
+func (p *Policy) Owns(b []byte) bool {
+	if len(b) < 2 {
+		return false
+	}
+	mark, rest := number(b[2:])
+	return rest != nil && mark == p.Overrides
+}
+
 // number reads a number and returns the bytes after it, or nil if b does not begin with one.
 func number(b []byte) (int64, []byte) {
 	x, n := binary.Uvarint(b)

@@ -11,6 +11,7 @@ package policy
 import (
 	"errors"
 	"fmt"
+	"strings"
 
 	"github.com/stint-dev/stint/engine/calendar"
 	"github.com/stint-dev/stint/engine/limit"
@@ -37,6 +38,10 @@ type Policy struct {
 	// Overrides is the mark of the overrides that count for its keys; 0: it never had one.
 	// Those with another mark belong to a policy that was here before. A Set gives it.
 	Overrides int64
+	lengths   prefixLengths // of the networks among them
+
+	// Migrated, in the record of a rule, says that none of its counters is left under a former key.
+	Migrated bool
 }
 
 // Ban refuses a key for some time after it was refused too often. The zero Ban
@@ -82,6 +87,19 @@ var failWords = [...]string{"default", "error", "open", "closed", "local"}
 // String is the word of POLICY SET, and "default" for FailDefault, which is
 // said by leaving the option out.
 func (m FailMode) String() string { return wordOf(failWords[:], int(m)) }
+
+// Result is the answer of mode open or closed to a request under a limit of most units, 0 if that is unknown.
+func (m FailMode) Result(most, cost int64, how limit.Mode) limit.Result {
+	switch {
+	case m == FailClosed:
+		return limit.Result{Limit: most, WaitMs: 1000}
+	case how != limit.AtMost:
+		return limit.Result{Limit: most, Allowed: 1}
+	case most > 0:
+		cost = min(cost, most)
+	}
+	return limit.Result{Limit: most, Allowed: cost}
+}
 
 // ParseFailMode reads the word of a mode that can be chosen, in any case.
 func ParseFailMode(word []byte) (m FailMode, ok bool) {
@@ -133,7 +151,7 @@ func (p *Policy) Algorithm() string {
 // else: so all times are whole milliseconds, as commands can give no others.
 func (p *Policy) Check() error {
 	if p.Name != "" {
-		if err := CheckName([]byte(p.Name)); err != nil {
+		if err := CheckName([]byte(strings.TrimPrefix(p.Name, "@"))); err != nil {
 			return err
 		}
 	}
@@ -151,6 +169,10 @@ func (p *Policy) Check() error {
 		return fmt.Errorf("scale must be 1 to 100 percent, not %d", p.Scale)
 	case p.Overrides < 0:
 		return fmt.Errorf("the mark of overrides must not be below 0, as %d is", p.Overrides)
+	case p.lengths != prefixLengths{} && p.Overrides == 0, p.lengths[2]>>32 != 0:
+		return errors.New("the prefix lengths of overrides are none that it can have")
+	case p.Migrated && !IsRule(p.Name):
+		return errors.New("only a rule has counters to migrate")
 	case p.Zone != nil && p.Kind != limit.KindCalendar:
 		return fmt.Errorf("%s has no time zone", p.Algorithm())
 	}

@@ -6,6 +6,7 @@ import (
 	"errors"
 	"fmt"
 	"maps"
+	"net/netip"
 	"slices"
 
 	"github.com/stint-dev/stint/engine/limit"
@@ -26,6 +27,9 @@ type Named struct {
 
 	// Usual is the policy for keys without an override; nil: no key has one, and this is it.
 	Usual *Named
+
+	// From is the caller's address, in a copy for one request. Overrides of networks that contain it apply.
+	From netip.Prefix
 }
 
 // Inline makes a policy for decisions that no name stands for. All of an algorithm have
@@ -35,7 +39,7 @@ func Inline(p Policy) Named { return named(p, uint32(p.Kind)) }
 func named(p Policy, slot uint32) Named {
 	if p.Overrides > 0 {
 		usual := p
-		usual.Overrides = 0
+		usual.Overrides, usual.lengths = 0, prefixLengths{}
 		u := named(usual, slot)
 		return Named{Policy: p, Slot: slot, Usual: &u}
 	}
@@ -102,12 +106,12 @@ func (s *Set) Finish() (fresh []uint32) {
 func (s *Set) Get(name []byte) *Named { return s.byName[string(name)] }
 
 // Len is how many policies there are.
-func (s *Set) Len() int { return len(s.byName) }
+func (s *Set) Len() int { return s.count(false) }
 
 // Level is the format level (see engine.FormatLevel) that a program must know to read the policies.
 func (s *Set) Level() (level int) {
 	for _, p := range s.byName {
-		level = max(level, p.Kind.Level())
+		level = max(level, p.Level())
 	}
 	return level
 }
@@ -122,18 +126,29 @@ func (s *Set) List() []*Named {
 
 // Put adds a policy or replaces the one of its name. The only error is ErrPolicies.
 func (s *Set) Put(p Policy) error {
-	if s.byName[p.Name] == nil && len(s.byName) >= MaxPolicies {
+	if s.byName[p.Name] == nil && len(s.byName) >= MaxPolicies && s.count(IsRule(p.Name)) >= MaxPolicies {
 		return ErrPolicies
 	}
 	s.replace(p)
 	return nil
 }
 
-// replace is put, but that the overrides stay if the algorithm does.
+// count returns the number of records of rules, or of policies. Neither takes room from the other.
+func (s *Set) count(rules bool) (n int) {
+	for name := range s.byName {
+		if IsRule(name) == rules {
+			n++
+		}
+	}
+	return n
+}
+
+// replace is put, but that the overrides stay if the algorithm does. Those of a rule always stay, because
+// nodes may disagree about its algorithm.
 func (s *Set) replace(p Policy) {
-	p.Overrides = 0
-	if old := s.byName[p.Name]; old != nil && old.Kind == p.Kind {
-		p.Overrides = old.Overrides
+	p.Overrides, p.lengths = 0, prefixLengths{}
+	if old := s.byName[p.Name]; old != nil && (old.Kind == p.Kind || IsRule(p.Name)) {
+		p.Overrides, p.lengths, p.Migrated = old.Overrides, old.lengths, p.Migrated || old.Migrated
 	}
 	s.put(p)
 }
@@ -227,7 +242,7 @@ func (s *Set) Apply(all []Policy, from File) (applied bool, err error) {
 	}
 	left := len(all)
 	for name, p := range s.byName {
-		if !p.File && !names[name] {
+		if !p.File && !names[name] && !IsRule(name) {
 			left++
 		}
 	}

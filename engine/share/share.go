@@ -151,10 +151,11 @@ func (tx *Tx) holding(p *engine.Policy, key []byte) *engine.Policy {
 		return p
 	}
 	defer tx.agreed.End()
-	if o, ok := tx.agreed.Override(p, key); ok && o.Rule != policy.OtherLimit {
+	if o, under := tx.agreed.Applying(p, key); under != nil && o.Rule != policy.OtherLimit {
 		_ = tx.SetOverride(p, key, o) // without memory for it, the limit decides
 		return p
 	}
+	tx.DeleteOverride(p, key) // an earlier request with this key may have come from another address
 	return tx.agreed.Holding(p, key)
 }
 

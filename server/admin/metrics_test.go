@@ -236,7 +236,7 @@ func TestFailModesAreShown(t *testing.T) {
 		m.failed([]ask.ModeCount{
 			{Mode: policy.FailClosed, Answered: 403, Active: true}, {Mode: policy.FailLocal, Answered: 404},
 			{Policy: "api", Mode: policy.FailOpen, Answered: 405, Active: true},
-		})
+		}, nil)
 	}))
 	want := map[string]float64{
 		`stint_failed_decisions_total{mode="error",policy=""}`: 0, `stint_fail_mode_active{mode="error",policy=""}`: 0,

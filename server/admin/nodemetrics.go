@@ -7,6 +7,7 @@ import (
 
 	"github.com/prometheus/client_golang/prometheus"
 
+	"github.com/stint-dev/stint/engine"
 	"github.com/stint-dev/stint/engine/policy"
 	"github.com/stint-dev/stint/engine/store"
 	"github.com/stint-dev/stint/server/ask"
@@ -58,15 +59,15 @@ func (m metrics) policies(s *introspect.Server) {
 		m.gauge("rules_reload_success_timestamp_seconds", "Unix time when the rules file was last read without a mistake.", read, "option", option)
 		m.gauge("rules_failing", "1 if the rules file has a mistake, so the old rules are in use.", failing, "option", option)
 	}
-	m.failed(s.Asker.Counts())
+	m.failed(s.Asker.Counts(), s.Asker.State)
 	for cause, n := range s.Asker.Wiring.All() {
 		m.counter("gateway_errors_total", "Requests that show a misconfigured gateway, by cause. The log names the fix.", n, "cause", cause)
 	}
 }
 
 // failed sends what the failure modes have answered. Without a policy each mode is always there, because an alert
-// needs a metric that exists before the first failure.
-func (m metrics) failed(all []ask.ModeCount) {
+// needs a metric that exists before the first failure. Answers for lack of memory or of a policy count there.
+func (m metrics) failed(all []ask.ModeCount, state *engine.Keyspace) {
 	for _, mode := range policy.FailModes {
 		none := ask.ModeCount{Mode: mode}
 		if !slices.ContainsFunc(all, func(a ask.ModeCount) bool { return a.Policy == "" && a.Mode == none.Mode }) {
@@ -74,6 +75,9 @@ func (m metrics) failed(all []ask.ModeCount) {
 		}
 	}
 	for _, a := range all {
+		if a.Policy == "" && state != nil {
+			a.Answered += state.Undecided(a.Mode)
+		}
 		m.counter("failed_decisions_total", "Requests that a failure mode answered, because no decision could be made.", a.Answered, "policy", a.Policy, "mode", a.Mode.String())
 		m.gauge("fail_mode_active", "1 while this failure mode answers, because no decision can be made.", a.Active, "policy", a.Policy, "mode", a.Mode.String())
 	}

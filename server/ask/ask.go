@@ -86,10 +86,20 @@ func NewBatch() *Batch {
 //   - NotApplied: some replies are the error CLUSTERDOWN. Nothing was applied, so all may be sent again.
 //   - Unknown: some replies are the error INDETERMINATE. Nothing may be sent again.
 func (a *Asker) Ask(b *Batch) store.Outcome {
+	a.run(b)
+	return a.settle(b)
+}
+
+// run passes the batch to the store and waits for it.
+func (a *Asker) run(b *Batch) {
 	b.Outcome = store.Decided
 	if !a.Store.Run(&b.Batch) {
 		<-b.done
 	}
+}
+
+// settle answers what the store has not decided.
+func (a *Asker) settle(b *Batch) store.Outcome {
 	switch b.Outcome {
 	case store.Decided:
 		b.Applied = true

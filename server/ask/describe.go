@@ -1,6 +1,7 @@
 package ask
 
 import (
+	"bytes"
 	"time"
 
 	"github.com/tidwall/redcon"
@@ -21,22 +22,25 @@ func (a *Asker) read(l *answer.Limit, tx *engine.Tx, of *Limit, f []redcon.RESP)
 		Reset:     wait(f[4].Int()),
 		Reason:    string(f[5].Data),
 	}
-	a.describe(l, tx, of.Policy, of.Key)
+	a.describe(l, tx, of)
 }
 
-// describe adds what is known of the policy, which arg names or spells out.
-func (a *Asker) describe(l *answer.Limit, tx *engine.Tx, arg, key []byte) {
-	p := tx.Policy(arg)
-	if p != nil && p.Usual != nil {
-		p = tx.Holding(p, engine.NamedKey(nil, arg, key))
-	}
-	if p == nil && policy.IsInline(arg) {
-		p = new(engine.Policy)
-		_ = policy.ParseInline(arg, &p.Policy) // otherwise there would be no decision
+// describe adds what is known of the limit's policy.
+func (a *Asker) describe(l *answer.Limit, tx *engine.Tx, of *Limit) {
+	p := tx.Policy(of.Policy)
+	var inline policy.Policy
+	if p == nil && policy.IsInline(of.Policy) && policy.ParseInline(of.Policy, &inline) == nil {
+		rule, _, _ := bytes.Cut(of.Counter, []byte(":"))
+		p = new(policy.ForRule(inline, tx.Policy(rule)))
 	}
 	if p == nil { // deleted meanwhile, or only in the policies file
-		l.Name = string(arg)
+		l.Name = string(of.Policy)
 		return
+	}
+	if p.Usual != nil {
+		own := *p
+		own.From = of.From
+		p = tx.Holding(&own, of.Stored())
 	}
 	by := p.Policy
 	if l.Reason == "local" && (by.Kind == limit.KindBucket || by.Kind == limit.KindLeak) { // at this node's share of the rate
@@ -44,7 +48,7 @@ func (a *Asker) describe(l *answer.Limit, tx *engine.Tx, arg, key []byte) {
 	}
 	l.Describe(&by, tx.Now())
 	if l.Reason == "ok" && (by.Kind == limit.KindSliding || by.Kind == limit.KindLog) {
-		l.Next = nextInWindow(l, tx, &by, engine.NamedKey(nil, arg, key))
+		l.Next = nextInWindow(l, tx, &by, of.Stored())
 	}
 }
 

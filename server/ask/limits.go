@@ -2,6 +2,7 @@ package ask
 
 import (
 	"errors"
+	"net/netip"
 	"strconv"
 	"strings"
 	"sync"
@@ -23,6 +24,18 @@ type Limit struct {
 	Lease  []byte // ID of the lease, for policies that limit concurrency
 	Apart  Apart
 	Fail   policy.FailMode // replaces the mode of the policy; FailDefault: it does not
+
+	// Only Enforce reads these two.
+	Counter []byte       // the stored key of a rule's inline limit, such as @login:ip=192.0.2.7; nil: Policy:Key
+	From    netip.Prefix // the caller's address, for overrides of addresses and networks
+}
+
+// Stored returns the key under which Enforce counts.
+func (l *Limit) Stored() []byte {
+	if l.Counter != nil {
+		return l.Counter
+	}
+	return engine.NamedKey(nil, l.Policy, l.Key)
 }
 
 // Apart says that a limit is decided separately. It neither changes the decision on the others nor depends on
@@ -31,15 +44,16 @@ type Apart uint8
 
 // What can be done with a limit.
 const (
-	Together Apart = iota // not separate: all or nothing with the others
-	Alone                 // like LIMIT; the caller decides what a refusal means
-	Shadow                // like LIMIT with SHADOW: it refuses nothing, and counts what it would refuse
-	Force                 // take Cost even if the limit has less, because it was already used
-	Refund                // give Cost back
+	Together    Apart = iota // not separate: all or nothing with the others
+	Alone                    // like LIMIT; the caller decides what a refusal means
+	Shadow                   // like LIMIT with SHADOW: it refuses nothing, and counts what it would refuse
+	Force                    // take Cost even if the limit has less, because it was already used
+	Refund                   // give Cost back
+	ShadowForce              // both Shadow and Force
 )
 
 // watches says whether the limit refuses nothing by itself.
-func (a Apart) watches() bool { return a == Alone || a == Shadow }
+func (a Apart) watches() bool { return a == Alone || a == Shadow || a == ShadowForce }
 
 // Error is the reason why nothing was decided, as a command would reply it.
 type Error struct {
@@ -49,6 +63,13 @@ type Error struct {
 }
 
 func (e *Error) Error() string { return e.Text }
+
+// errorOf reads the line of an error reply.
+func errorOf(line []byte) *Error {
+	text := string(line)
+	code, _, _ := strings.Cut(text, " ")
+	return &Error{Text: strings.TrimPrefix(text, "ERR "), Down: code != "ERR" && code != "WRONGTYPE"}
+}
 
 // question is a LIMITALL that is being built or decided, with the commands for separate limits.
 type question struct {
@@ -68,10 +89,8 @@ var questions = sync.Pool{New: func() any { return &question{batch: NewBatch()} 
 func (a *Asker) Limits(limits []Limit) (answer.Decision, error) {
 	q := questions.Get().(*question)
 	defer questions.Put(q)
-	q.args, q.text, q.modes = append(q.args[:0], []byte("LIMITALL")), q.text[:0], q.modes[:0]
-	b := q.batch
-	b.Requests, b.Modes, b.Out, b.Applied, b.Why = b.Requests[:0], b.Modes[:0], q.reply[:0], false, ""
-	defer func() { clear(q.args); clear(b.Requests) }()
+	b := q.begin([]byte("LIMITALL"))
+	defer q.end()
 	for i := range limits {
 		if l := &limits[i]; l.Apart == Together {
 			q.args = append(q.args, l.Policy, l.Key, q.decimal(l.Cost))
@@ -89,7 +108,7 @@ func (a *Asker) Limits(limits []Limit) (answer.Decision, error) {
 	}
 	for i := range limits {
 		l, begin, mode := &limits[i], len(q.args), len(q.modes)
-		q.modes = append(q.modes, l.Fail)
+		q.modes = append(q.modes, a.ownMode(l))
 		switch l.Apart {
 		case Together:
 			continue
@@ -97,14 +116,13 @@ func (a *Asker) Limits(limits []Limit) (answer.Decision, error) {
 			key := len(q.text)
 			q.text = engine.NamedKey(q.text, l.Policy, l.Key)
 			q.args = append(q.args, []byte("REFUND"), q.text[key:len(q.text):len(q.text)], q.decimal(l.Cost))
-		case Force:
+		case Force, ShadowForce:
 			q.args = append(q.args, []byte("LIMIT"), l.Policy, l.Key, q.decimal(l.Cost), []byte("FORCE"))
 		default:
 			q.args = append(q.args, []byte("LIMIT"), l.Policy, l.Key, q.decimal(l.Cost))
 			if l.Apart == Shadow {
 				q.args = append(q.args, []byte("SHADOW"))
 			}
-			q.modes[mode] = policy.FailOpen // a limit that only watches must not refuse
 		}
 		if err := a.request(q, begin, mode); err != nil {
 			return answer.Decision{}, err
@@ -117,6 +135,26 @@ func (a *Asker) Limits(limits []Limit) (answer.Decision, error) {
 	}
 	q.reply = b.Out
 	return a.decision(limits, together, b.Out)
+}
+
+// begin starts a batch with the name of its first command.
+func (q *question) begin(name []byte) *Batch {
+	q.args, q.text, q.modes = append(q.args[:0], name), q.text[:0], q.modes[:0]
+	b := q.batch
+	b.Requests, b.Modes, b.Out, b.Applied, b.Why = b.Requests[:0], b.Modes[:0], q.reply[:0], false, ""
+	return b
+}
+
+// end lets go of the caller's memory.
+func (q *question) end() {
+	clear(q.args)
+	clear(q.batch.Requests)
+}
+
+// word writes an argument.
+func (q *question) word(s string) []byte {
+	q.text = append(q.text, s...)
+	return q.text[len(q.text)-len(s) : len(q.text) : len(q.text)]
 }
 
 // decimal writes a number as an argument.
@@ -186,9 +224,7 @@ func next(replies *[]byte, into []redcon.RESP) error {
 	n, r := redcon.ReadNextRESP(*replies)
 	*replies = (*replies)[n:]
 	if r.Type == redcon.Error {
-		text := string(r.Data)
-		code, _, _ := strings.Cut(text, " ")
-		return &Error{Text: strings.TrimPrefix(text, "ERR "), Down: code != "ERR" && code != "WRONGTYPE"}
+		return errorOf(r.Data)
 	}
 	if r.Type != redcon.Array {
 		return errReply

@@ -8,6 +8,7 @@ import (
 	"github.com/stint-dev/stint/engine/policy"
 	"github.com/stint-dev/stint/engine/share"
 	"github.com/stint-dev/stint/engine/store"
+	"github.com/stint-dev/stint/server/command"
 )
 
 // answering says how to answer a command that was not decided.
@@ -29,6 +30,8 @@ func (a *Asker) how(r *store.Request, modes []policy.FailMode) answering {
 		own := policy.FailDefault
 		if i < len(modes) {
 			own = modes[i]
+		} else if inShadow(r.Args) {
+			own = policy.FailOpen
 		}
 		if h := a.under(name, own); i == 0 || strictness[h.mode] > strictness[how.mode] {
 			how = h
@@ -44,13 +47,38 @@ var strictness = [...]int{policy.FailError: 3, policy.FailClosed: 2, policy.Fail
 func (a *Asker) FailMode(limits []Limit) policy.FailMode {
 	mode := policy.FailOpen
 	for i := range limits {
-		if l := &limits[i]; l.Apart == Together {
-			if h := a.under(l.Policy, l.Fail); strictness[h.mode] > strictness[mode] {
-				mode = h.mode
-			}
+		l := &limits[i]
+		if h := a.under(l.Policy, a.ownMode(l)); strictness[h.mode] > strictness[mode] {
+			mode = h.mode
 		}
 	}
 	return mode
+}
+
+// ownMode returns the failure mode that replaces that of a limit's policy, or FailDefault. A limit that refuses
+// nothing by itself does not when it fails either, unless its policy has a FAIL and it is no shadow.
+func (a *Asker) ownMode(l *Limit) policy.FailMode {
+	switch l.Apart {
+	case Together, Force:
+		return l.Fail
+	case Alone:
+		if p := a.policy(l.Policy); p != nil && p.Fail != policy.FailDefault {
+			return l.Fail
+		}
+	}
+	return policy.FailOpen
+}
+
+// inShadow reports whether a request is a LIMIT with the option SHADOW.
+func inShadow(args [][]byte) bool {
+	for i := 3; i < len(args) && command.EqualFold(args[0], "LIMIT"); i++ {
+		if command.EqualFold(args[i], "ID") {
+			i++
+		} else if command.EqualFold(args[i], "SHADOW") {
+			return true
+		}
+	}
+	return false
 }
 
 // under returns how to answer a decision under a policy, which arg names as in LIMIT. own is the mode that
@@ -131,26 +159,26 @@ type outright struct {
 func (o outright) Policy(name []byte) *engine.Policy { return o.asker.policyOrUnknown(name) }
 
 func (o outright) Throttle(_ []byte, l limit.BucketLimit, cost int64, m limit.Mode) (limit.Result, error) {
-	return o.result(l.Capacity, cost, m), nil
+	return o.mode.Result(l.Capacity, cost, m), nil
 }
 
 func (o outright) Leak(_ []byte, l limit.BucketLimit, cost int64, m limit.Mode) (limit.Result, error) {
-	return o.result(l.Capacity, cost, m), nil
+	return o.mode.Result(l.Capacity, cost, m), nil
 }
 
 func (o outright) Window(_ limit.Kind, _ []byte, l limit.WindowLimit, cost int64, m limit.Mode) (limit.Result, error) {
-	return o.result(l.Limit, cost, m), nil
+	return o.mode.Result(l.Limit, cost, m), nil
 }
 
 func (o outright) Acquire(_ []byte, l limit.LeaseLimit, cost int64, m limit.Mode, _ []byte) (limit.Result, error) {
-	return o.result(l.Limit, cost, m), nil
+	return o.mode.Result(l.Limit, cost, m), nil
 }
 
 func (o outright) Limit(p *engine.Policy, _ []byte, cost int64, m limit.Mode, _ []byte) (engine.Decision, error) {
 	if p.Shadow {
 		o.mode = policy.FailOpen
 	}
-	return engine.Decision{Result: o.result(p.Limit.A, cost, m)}, nil
+	return engine.Decision{Result: o.mode.Result(p.Limit.A, cost, m)}, nil
 }
 
 func (o outright) LimitAll(all []engine.Request) (refused int, err error) {
@@ -163,17 +191,4 @@ func (o outright) LimitAll(all []engine.Request) (refused int, err error) {
 		}
 	}
 	return refused, nil
-}
-
-// result is the answer under a limit of most units, or 0 if that is unknown.
-func (o outright) result(most, cost int64, m limit.Mode) limit.Result {
-	switch {
-	case o.mode == policy.FailClosed:
-		return limit.Result{Limit: most, WaitMs: 1000}
-	case m != limit.AtMost:
-		return limit.Result{Limit: most, Allowed: 1}
-	case most > 0:
-		cost = min(cost, most)
-	}
-	return limit.Result{Limit: most, Allowed: cost}
 }

@@ -15,7 +15,7 @@ func (c *Ctx) Call(cmd *Command, args [][]byte, db uint8, w resp.Writer) []byte 
 		c.inner = new(Ctx)
 	}
 	i := c.inner
-	*i = Ctx{Tx: c.Tx, by: c.by, Debug: c.Debug, ScriptTime: c.ScriptTime, Log: c.Log, cmd: cmd, Args: args, DB: db, W: w, named: i.named, inner: i.inner, table: c.table}
+	*i = Ctx{Tx: c.Tx, by: c.by, Debug: c.Debug, ScriptTime: c.ScriptTime, Log: c.Log, cmd: cmd, Args: args, DB: db, W: w, named: i.named, inner: i.inner, table: c.table, rules: c.rules}
 	if i.named != nil {
 		i.named.forget()
 	}

@@ -179,6 +179,7 @@ type Ctx struct {
 	fail policy.FailMode // the failure mode with which by answers, or FailDefault
 
 	table *Table // of all commands
+	rules Rules  // nil: there are none
 	inner *Ctx   // used by Call
 	cmd   *Command
 	wrong bool   // an argument was refused: see refused

@@ -76,6 +76,9 @@ type Executor struct {
 	// Log, if not nil, receives what scripts log.
 	Log *slog.Logger
 
+	// Rules, if not nil, lets commands name the inline limits of rules.
+	Rules Rules
+
 	// Debug allows DEBUG STAMP.
 	Debug bool
 
@@ -95,6 +98,7 @@ func (e *Executor) Execute(tx *engine.Tx, requests []store.Request, out []byte) 
 		c = new(Ctx)
 	}
 	c.Tx, c.by, c.W.B, c.Debug, c.ScriptTime, c.Log, c.table = tx, tx, out, e.Debug, e.ScriptTime, e.Log, e.Table
+	c.rules = e.Rules
 	commands := e.Table.All
 	ahead := 0 // requests before this one were announced, if that is useful
 	enough := len(out) + store.ReplyBytes

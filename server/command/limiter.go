@@ -1,8 +1,6 @@
 package command
 
 import (
-	"bytes"
-
 	"github.com/stint-dev/stint/engine"
 	"github.com/stint-dev/stint/engine/limit"
 	"github.com/stint-dev/stint/engine/policy"
@@ -269,18 +267,4 @@ func inspect(c *Ctx) {
 	for _, x := range exception {
 		c.W.Value(x)
 	}
-}
-
-// inspectOverride describes the override of a key that belongs to a policy, or returns nil.
-func (c *Ctx) inspectOverride() resp.Map {
-	name, _, ok := bytes.Cut(c.Args[1], []byte(":"))
-	if !ok {
-		return nil
-	}
-	if p := c.Tx.Policy(name); p != nil {
-		if o, ok := c.Tx.Override(p, c.Args[1]); ok {
-			return c.describeOverride(p, &o)
-		}
-	}
-	return nil
 }

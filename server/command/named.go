@@ -13,7 +13,7 @@ var namedCommands = []Command{
 	{
 		Name: "limit", Group: "limits", Since: "0.1.0", Arity: -3,
 		Flags: Write | DenyOOM | Fast, FirstKey: 2, LastKey: 2, Step: 1,
-		Syntax:   "policy key [cost] [PEEK | FORCE | ATMOST] [SHADOW] [ID id]",
+		Syntax:   "policy key [cost] [PEEK | FORCE | ATMOST] [SHADOW] [ID id] [FROM address]",
 		Summary:  "Asks whether a request may pass a policy",
 		Reply:    decisionReply + " reason lease",
 		Policies: func(args [][]byte) [][]byte { return args[1:2] },
@@ -62,9 +62,13 @@ type named struct {
 
 	key []byte // the current key, if it was not announced
 
+	from engine.Policy // with the address of FROM
+
 	// Of LIMITALL.
 	all     []engine.Request
 	inlines []engine.Policy // those that were spelled out
+
+	enforced []enforced // of ENFORCE
 }
 
 // names returns what the Ctx remembers of policies.
@@ -87,25 +91,42 @@ func (n *named) forget() {
 
 // policy finds a policy by its name, or reads one that is spelled out. It replies errors itself. A pipeline
 // usually repeats the word, so the last one is compared first.
-func (c *Ctx) policy(arg []byte) (*engine.Policy, bool) {
+func (c *Ctx) policy(arg, key []byte) (*engine.Policy, bool) {
 	n := c.names()
 	if n.arg != nil && string(n.arg) == string(arg) {
 		return n.policy, true
 	}
-	p := &n.inline
-	if policy.IsInline(arg) {
-		var q policy.Policy
-		if err := policy.ParseInline(arg, &q); err != nil {
-			c.W.Error(ErrPolicy(err))
-			return nil, false
+	if policy.IsRule(arg) { // its limit may depend on the key
+		p := c.storedPolicy(arg, key)
+		if p == nil {
+			c.W.Error(errNoRule(arg))
 		}
-		n.inline = engine.NewPolicy(q)
-	} else if p = c.by.Policy(arg); p == nil {
-		c.W.Error("ERR unknown policy " + policy.Quote(arg) + ": create it with POLICY SET, or give a limit in its place, like token-bucket:20:100/m")
+		return p, p != nil
+	}
+	p, wrong := c.findPolicy(arg, &n.inline)
+	if p == nil {
+		c.W.Error(wrong)
 		return nil, false
 	}
 	n.arg, n.policy = arg, p
 	return p, true
+}
+
+// findPolicy finds a policy by its name, or reads one that is spelled out into inline. Otherwise it returns the
+// error to reply.
+func (c *Ctx) findPolicy(arg []byte, inline *engine.Policy) (p *engine.Policy, wrong string) {
+	if policy.IsInline(arg) {
+		var q policy.Policy
+		if err := policy.ParseInline(arg, &q); err != nil {
+			return nil, ErrPolicy(err)
+		}
+		*inline = engine.NewPolicy(q)
+		return inline, ""
+	}
+	if p = c.by.Policy(arg); p == nil {
+		return nil, "ERR unknown policy " + policy.Quote(arg) + ": create it with POLICY SET, or give a limit in its place, like token-bucket:20:100/m"
+	}
+	return p, ""
 }
 
 // maxNamedKey is the longest key for a policy, bytes.
@@ -163,7 +184,7 @@ func without(k limit.Kind) option {
 func newID() []byte { return []byte(rand.Text()) }
 
 func limitOne(c *Ctx) {
-	p, ok := c.policy(c.Args[1])
+	p, ok := c.policy(c.Args[1], c.Args[2])
 	if !ok {
 		return
 	}
@@ -175,6 +196,9 @@ func limitOne(c *Ctx) {
 	if len(c.Args) > 3 {
 		args := c.Args[3:]
 		if args, id, ok = c.withID(args); !ok {
+			return
+		}
+		if args, p, ok = c.withFrom(args, p); !ok {
 			return
 		}
 		if cost, opts, ok = c.tail(args, optModes|optShadow|optID); !ok {
@@ -196,26 +220,39 @@ func limitOne(c *Ctx) {
 		id = newID()
 	}
 	d, err := c.by.Limit(p, key, cost, opts.mode(), id)
+	by := policy.FailDefault
 	if err != nil {
-		c.W.Error(ErrEngine(err))
-		return
+		if by = explicitMode(p, err); by == policy.FailDefault {
+			c.W.Error(ErrEngine(err))
+			return
+		}
+		d = c.answerBy(by, p, key, cost, opts.mode())
 	}
 	if id == nil {
 		c.W.Ints5And(1, d.Allowed, d.Limit, d.Remaining, d.WaitMs, d.ResetMs)
-		c.W.Simple(c.why(d.Reason))
+		c.W.Simple(c.why(d.Reason, by))
 		return
 	}
 	c.W.Ints5And(2, d.Allowed, d.Limit, d.Remaining, d.WaitMs, d.ResetMs)
-	c.W.Simple(c.why(d.Reason))
+	c.W.Simple(c.why(d.Reason, by))
 	c.lease(id, d.Reason == engine.ReasonOK && opts.mode() != limit.Peek && holds(&d.Result, cost))
 }
 
-// why returns the word that explains an answer: the failure mode that gave it, or else the reason.
-func (c *Ctx) why(r engine.Reason) string {
-	if c.fail != policy.FailDefault {
-		return c.fail.String()
+// withFrom takes FROM and the caller's address out of the options, and returns the policy for that address. It
+// replies errors itself.
+func (c *Ctx) withFrom(args [][]byte, p *engine.Policy) (rest [][]byte, _ *engine.Policy, ok bool) {
+	for i := range len(args) - 1 {
+		if !EqualFold(args[i], "FROM") {
+			continue
+		}
+		own := &c.names().from
+		*own = *p
+		if own.From, ok = policy.ParseNetwork(args[i+1]); !ok {
+			c.W.Error(ErrInvalid("address", args[i+1], "one like 203.0.113.9 or 2001:db8::1"))
+		}
+		return append(args[:i:i], args[i+2:]...), own, ok
 	}
-	return r.String()
+	return args, p, true
 }
 
 // holds reports whether a lease is held after a decision on cost units. If a failure mode let it pass without
@@ -272,7 +309,7 @@ func (c *Ctx) entries() (all []engine.Request, of [MaxLimits]uint8, n int, ok bo
 		l, args = nextLimit(args)
 		r := engine.Request{ID: l.id}
 		names.arg = nil // each policy that is spelled out is kept separately
-		p, found := c.policy(l.policy)
+		p, found := c.policy(l.policy, l.key)
 		if !found {
 			return all, of, n, false
 		}
@@ -332,6 +369,10 @@ func limitAll(c *Ctx) {
 		return
 	}
 	first, err := c.by.LimitAll(all)
+	var failed []failure
+	if err != nil {
+		first, failed, err = c.decideRest(all, first, err, func(i int, err error) policy.FailMode { return explicitMode(all[i].Policy, err) })
+	}
 	if err != nil {
 		c.W.Error(ErrEngine(err))
 		return
@@ -373,7 +414,11 @@ func limitAll(c *Ctx) {
 		for _, x := range [...]int64{r.Allowed, r.Limit, r.Remaining, r.WaitMs, r.ResetMs} {
 			c.W.Int(x)
 		}
-		c.W.Simple(c.why(r.Reason))
+		by := policy.FailDefault
+		if failed != nil {
+			by = failed[of[i]].mode
+		}
+		c.W.Simple(c.why(r.Reason, by))
 		if r.ID != nil {
 			c.lease(r.ID, allowed > 0 && r.Reason == engine.ReasonOK && holds(&r.Result, r.Cost))
 		}

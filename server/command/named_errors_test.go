@@ -154,7 +154,7 @@ var namedErrors = map[string][]errorCase{
 		{"LIMITALL" + strings.Repeat(" api k 1", 65), "ERR too many limits: LIMITALL takes at most 64"},
 		{"LIMITALL api k", "ERR wrong number of arguments for 'limitall' command: LIMITALL policy key cost [ID id] [policy key cost [ID id] ...]"},
 		{"LIMITALL api k 1 api k", "ERR wrong number of arguments for 'limitall' command: LIMITALL policy key cost [ID id] [policy key cost [ID id] ...]"},
-		{"LIMIT api", "ERR wrong number of arguments for 'limit' command: LIMIT policy key [cost] [PEEK | FORCE | ATMOST] [SHADOW] [ID id]"},
+		{"LIMIT api", "ERR wrong number of arguments for 'limit' command: LIMIT policy key [cost] [PEEK | FORCE | ATMOST] [SHADOW] [ID id] [FROM address]"},
 	},
 	"the name of a policy": {
 		{"POLICY SET a:b token-bucket 1 1", "ERR invalid policy name 'a:b': want " + anyName},

@@ -3,6 +3,7 @@ package command
 import (
 	"bytes"
 	"math"
+	"net/netip"
 	"strings"
 
 	"github.com/stint-dev/stint/engine"
@@ -21,7 +22,7 @@ var overrideCommands = []Command{
 			{
 				Name: "set", Arity: -5, Flags: Write | DenyOOM,
 				Syntax:  "policy key <limit | OPEN | BLOCK> [FOR period] [NOTE text] [TZ zone]",
-				Summary: "Gives a key another limit, or always allows or blocks it",
+				Summary: "Gives a key, an address or a network another limit, or always allows or blocks it",
 				Run:     overrideSet,
 			},
 			{
@@ -52,24 +53,82 @@ var overrideCommands = []Command{
 	},
 }
 
-// overridden reads the policy that a subcommand names, and the key if there is one. It replies errors itself.
-func (c *Ctx) overridden() (p *engine.Policy, key []byte, ok bool) {
-	name := c.Args[2]
-	if policy.IsInline(name) {
-		c.W.Error("ERR a limit that is written out has no overrides: make a policy of it with POLICY SET")
-		return nil, nil, false
+// overridden is what a subcommand of OVERRIDE is about.
+type overridden struct {
+	name    []byte
+	policy  *engine.Policy
+	key     []byte       // as it was typed, after the name
+	network netip.Prefix // valid if the key is an address or a network
+}
+
+// overridden reads the policy or rule that a subcommand names, and the key if there is one. It replies errors
+// itself.
+func (c *Ctx) overridden() (t overridden, ok bool) {
+	if t.name = c.Args[2]; policy.IsInline(t.name) {
+		c.W.Error("ERR a limit that is written out has no overrides: make a policy of it with POLICY SET, or name its rule as RULES LIST does")
+		return t, false
 	}
-	if p, ok = c.policy(name); ok && len(c.Args) > 3 && c.cmd.Name != "list" {
-		key, ok = c.namedKey(name, c.Args[3])
+	var key []byte
+	if c.cmd.Name != "list" {
+		key = c.Args[3]
 	}
-	return p, key, ok
+	if rule := append([]byte{'@'}, t.name...); c.Tx.Policy(t.name) == nil && c.storedPolicy(rule, key) != nil {
+		t.name = rule
+	}
+	if t.policy, ok = c.policy(t.name, key); !ok || c.cmd.Name == "list" {
+		return t, ok
+	}
+	// What a rule counts by, ip= with an IPv4 address or an IPv6 /64, stays the override of that key.
+	n, _ := policy.ParseNetwork(key)
+	if counted := n.Addr().Is4() && n.IsSingleIP() || n.Bits() == 64; !counted || string(key) != "ip="+string(policy.AppendNetwork(nil, n)) {
+		t.network = n
+	}
+	t.key, ok = c.namedKey(t.name, key)
+	return t, ok
+}
+
+// stored returns the key under which OVERRIDE SET stores the override. Before format level 4 that was always t.key.
+func (t *overridden) stored() []byte {
+	if !t.network.IsValid() {
+		return t.key
+	}
+	return policy.AppendNetwork(engine.NamedKey(nil, t.name, nil), t.network)
+}
+
+// setOverride stores an override, and before that the record of its rule.
+func (c *Ctx) setOverride(t *overridden, o engine.Override) error {
+	p := c.Tx.Policy(t.name)
+	if p == nil && policy.IsRule(t.name) {
+		record := t.policy.Policy
+		record.Name = string(t.name)
+		if err := c.Tx.SetPolicy(record); err != nil {
+			return err
+		}
+		p = c.Tx.Policy(t.name)
+	}
+	if p == nil || !policy.IsRule(t.name) {
+		p = t.policy
+	}
+	if !t.network.IsValid() {
+		return c.Tx.SetOverride(p, t.key, o)
+	}
+	err := c.Tx.SetNetworkOverride(p, t.network, o)
+	if err == nil && !bytes.Equal(t.key, t.stored()) {
+		c.Tx.DeleteOverride(p, t.key)
+	}
+	return err
 }
 
 func overrideSet(c *Ctx) {
-	p, key, ok := c.overridden()
+	t, ok := c.overridden()
 	if !ok {
 		return
 	}
+	if _, ok := c.ruleLimit(t.name, c.Args[3]); !ok && policy.IsRule(t.name) {
+		c.W.Error(errNoRule(t.name))
+		return
+	}
+	p := t.policy
 	o, length, err := policy.ParseOverride(&p.Policy, c.Args[4:])
 	if err != nil {
 		c.W.Error(ErrPolicy(err))
@@ -78,7 +137,7 @@ func overrideSet(c *Ctx) {
 	if o.Until = engine.Forever; length > 0 {
 		o.Until = c.Tx.Now() + length
 	}
-	if err := c.Tx.SetOverride(p, key, o); err != nil {
+	if err := c.setOverride(&t, o); err != nil {
 		c.W.Error(ErrEngine(err))
 		return
 	}
@@ -88,11 +147,15 @@ func overrideSet(c *Ctx) {
 }
 
 func overrideGet(c *Ctx) {
-	p, key, ok := c.overridden()
+	t, ok := c.overridden()
 	if !ok {
 		return
 	}
-	o, ok := c.Tx.Override(p, key)
+	p := t.policy
+	o, ok := c.Tx.Override(p, t.key)
+	if !ok {
+		o, ok = c.Tx.Override(p, t.stored())
+	}
 	if !ok {
 		c.W.Null()
 		return
@@ -101,8 +164,9 @@ func overrideGet(c *Ctx) {
 }
 
 func overrideDel(c *Ctx) {
-	if p, key, ok := c.overridden(); ok {
-		c.found(c.Tx.DeleteOverride(p, key), nil)
+	if t, ok := c.overridden(); ok {
+		typed := c.Tx.DeleteOverride(t.policy, t.key)
+		c.found(c.Tx.DeleteOverride(t.policy, t.stored()) || typed, nil)
 	}
 }
 
@@ -116,8 +180,8 @@ func overrideList(c *Ctx) {
 	default:
 		pattern = c.Args[4]
 	}
-	if p, _, ok := c.overridden(); ok {
-		c.showOverrides(engine.NamedKey(nil, []byte(p.Name), nil), pattern, math.MaxInt64)
+	if t, ok := c.overridden(); ok {
+		c.showOverrides(engine.NamedKey(nil, t.name, nil), pattern, math.MaxInt64)
 	}
 }
 
@@ -150,8 +214,7 @@ func (c *Ctx) showOverrides(prefix, pattern []byte, most int64) {
 				continue
 			}
 		}
-		name, _, _ := bytes.Cut(key, []byte(":"))
-		p := c.Tx.Policy(name)
+		p := c.policyOfKey(key)
 		if p == nil {
 			continue // it was deleted, and its exceptions soon will be
 		}
@@ -179,4 +242,21 @@ func (c *Ctx) describeOverride(p *engine.Policy, o *engine.Override) resp.Map {
 		left = (o.Until - c.Tx.Now() + 999_999) / 1_000_000
 	}
 	return resp.Map{"override", strings.Join(o.Words(&p.Policy), " "), "override_ms", left, "note", o.Note}
+}
+
+// inspectOverride describes the override that applies to the key of INSPECT, or returns nil. override_key is
+// there if it is that of an address or a network.
+func (c *Ctx) inspectOverride() resp.Map {
+	p := c.policyOfKey(c.Args[1])
+	if p == nil {
+		return nil
+	}
+	o, under := c.Tx.Applying(p, c.Args[1])
+	switch {
+	case under == nil:
+		return nil
+	case bytes.Equal(under, c.Args[1]):
+		return c.describeOverride(p, &o)
+	}
+	return append(c.describeOverride(p, &o), "override_key", string(under))
 }

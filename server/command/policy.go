@@ -74,7 +74,7 @@ func (c *Ctx) ownPolicy(name []byte) bool {
 }
 
 func policyDel(c *Ctx) {
-	if err := policy.CheckName(c.Args[2]); err != nil {
+	if err := policy.CheckName(c.Args[2]); err != nil && c.Tx.Policy(c.Args[2]) == nil { // or the record of a rule
 		c.W.Error(ErrPolicy(err))
 		return
 	}

@@ -56,13 +56,3 @@ func parseAddress(text string) (netip.Addr, bool) {
 	}
 	return a.Unmap().WithZone(""), err == nil
 }
-
-// addressKey returns the part of an address that one caller cannot change. For IPv6 that is the network,
-// because everybody has 2^64 addresses.
-func addressKey(a netip.Addr) string {
-	if a.Is6() {
-		network, _ := a.Prefix(64) // it always has 64 bits
-		return network.String()
-	}
-	return a.String()
-}

@@ -36,13 +36,11 @@ func (h *Handler) check(w http.ResponseWriter, r *http.Request, below string, fo
 	if len(limits) == 0 {
 		return // 200
 	}
-	d, err := h.Asker.Limits(limits)
+	d, ok, cause := h.Asker.Enforce(limits)
 	h.Asker.Audit(h.Log, limits, &d)
 	for i := range d.Limits {
 		d.Limits[i].Name = names[i]
 	}
-	if err != nil {
-		d = h.undecided(limits, err)
-	}
-	h.answer(w, &d, forbid && err == nil && d.Mode() != "closed") // an outage is nobody's fault, so it stays 503
+	h.logUndecided(cause)
+	h.answer(w, &d, forbid && ok && d.Mode() != "closed") // an outage is nobody's fault, so it stays 503
 }

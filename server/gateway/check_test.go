@@ -15,6 +15,7 @@ import (
 
 	"github.com/stint-dev/stint/engine/policy"
 	"github.com/stint-dev/stint/engine/store"
+	"github.com/stint-dev/stint/server/internal/rulekey"
 	"github.com/stint-dev/stint/server/rules"
 )
 
@@ -192,7 +193,7 @@ func TestClientAddress(t *testing.T) {
 	} {
 		r := httptest.NewRequest("GET", "/", nil)
 		r.RemoteAddr, r.Header["X-Forwarded-For"] = "[::ffff:127.0.0.1]:5", c.forwarded
-		if got := addressKey(clientAddress(r, proxies)); got != c.want {
+		if got := rulekey.Address(clientAddress(r, proxies)); got != c.want {
 			t.Errorf("%q: %s, want %s", c.forwarded, got, c.want)
 		}
 	}

@@ -100,29 +100,26 @@ func (h *Handler) decide(w http.ResponseWriter, limits ...ask.Limit) (d answer.D
 	case errors.As(err, &wrong) && !wrong.Down:
 		refuse(w, http.StatusBadRequest, wrong.Text)
 		return d, false
+	case ask.IsFull(err) && h.Asker.FailMode(limits) != policy.FailError: // LIMITALL knows nothing of --fail
+		d, _, err = h.Asker.Enforce(limits)
 	case err != nil:
-		d = h.undecided(limits, err)
+		d, _, _ = h.Asker.Undecided(limits, err)
 	}
+	h.logUndecided(err)
 	h.answer(w, &d, false)
 	return d, d.Allowed
 }
 
-// undecided answers if an error has prevented a decision, such as a full memory or a rule whose policy does
-// not exist. It logs at most once a minute. If the failure mode of the limits is open, the request passes,
-// even if it may have been counted.
-func (h *Handler) undecided(limits []ask.Limit, err error) answer.Decision {
+// logUndecided logs, at most once a minute, an error that has prevented a decision, such as full memory or a
+// rule whose policy does not exist.
+func (h *Handler) logUndecided(err error) {
+	if err == nil {
+		return
+	}
 	now := time.Now().Unix()
 	if last := h.logged.Load(); now-last >= 60 && h.logged.CompareAndSwap(last, now) {
 		h.Log.Error("requests over HTTP are not decided; this is told once a minute at most", "error", err)
 	}
-	if h.Asker.FailMode(limits) != policy.FailOpen {
-		return answer.Decision{Wait: time.Second}
-	}
-	d := answer.Decision{Allowed: true}
-	for i := range limits {
-		d.Limits = append(d.Limits, answer.Limit{Name: string(limits[i].Policy), Allowed: true, Reason: "open"})
-	}
-	return d
 }
 
 // answer writes the decision. With forbid, a refusal has status 403.

@@ -40,10 +40,13 @@ func (q *request) match(rule *rules.Request) Match {
 		}
 		key, _ = q.key(rule.NoKey)
 	}
-	if rule.Scope != "" {
-		key = append([]byte(rule.Scope+" "), key...)
+	m.Limit = ask.Limit{Policy: []byte(rule.Policy), Key: key, Cost: q.cost(rule), Fail: rule.Fail, From: q.from(rule)}
+	if rule.Counter != "" {
+		m.Limit.Counter = append([]byte(rule.Counter+":"), key...)
 	}
-	m.Limit = ask.Limit{Policy: []byte(rule.Policy), Key: key, Cost: q.cost(rule), Fail: rule.Fail}
+	if rule.Scope != "" {
+		m.Limit.Key = append([]byte(rule.Scope+" "), key...)
+	}
 	if rule.Shadow {
 		m.Limit.Apart = ask.Shadow
 	}

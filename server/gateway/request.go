@@ -1,7 +1,6 @@
 package gateway
 
 import (
-	"crypto/sha256"
 	"encoding/hex"
 	"errors"
 	"net/http"
@@ -12,13 +11,15 @@ import (
 	"strings"
 
 	"github.com/stint-dev/stint/engine/limit"
+	"github.com/stint-dev/stint/engine/policy"
+	"github.com/stint-dev/stint/server/internal/rulekey"
 	"github.com/stint-dev/stint/server/rules"
 )
 
 // request is the request that a gateway asks about.
 type request struct {
 	*http.Request
-	proxies            []netip.Prefix
+	client             netip.Addr
 	method, host, path string
 	slashed            string // path with a trailing slash
 }
@@ -27,7 +28,7 @@ type request struct {
 // in header fields. Below /check/, the request itself is meant, and such fields would come from the caller,
 // so they are ignored.
 func describe(r *http.Request, below string, proxies []netip.Prefix) request {
-	q := request{r, proxies, r.Method, r.Host, below, ""}
+	q := request{r, clientAddress(r, proxies), r.Method, r.Host, below, ""}
 	if below == "" {
 		if v := r.Header.Get("X-Forwarded-Method"); v != "" {
 			q.method = v
@@ -88,11 +89,7 @@ func (q *request) matches(r *rules.Request) bool {
 	return r.Matches(q.method, q.host, q.slashed, q.Header)
 }
 
-// maxPart is the longest part of a key that is kept unchanged, bytes. Longer ones, like tokens, are hashed.
-const maxPart = 64
-
-// key makes the key that a rule counts by. Requests that differ in a part have different keys, because each
-// part has its name, and all but the last have their length. missing is the part that the request lacks.
+// key makes the key that a rule counts by. missing is the part that the request lacks.
 func (q *request) key(parts []rules.Part) (key []byte, missing *rules.Part) {
 	for i := range parts {
 		p := &parts[i]
@@ -100,22 +97,23 @@ func (q *request) key(parts []rules.Part) (key []byte, missing *rules.Part) {
 		if !ok {
 			return nil, p
 		}
-		if i > 0 {
-			key = append(key, ' ')
-		}
-		key = append(key, p.From...)
-		if p.Name != "" {
-			key = append(append(key, ':'), p.Name...)
-		}
-		if len(value) > maxPart {
-			sum := sha256.Sum256([]byte(value))
-			key, value = append(key, "(sha256)"...), hex.EncodeToString(sum[:])
-		} else if i < len(parts)-1 {
-			key = append(strconv.AppendInt(append(key, '('), int64(len(value)), 10), ')')
-		}
-		key = append(append(key, '='), value...)
+		key = rulekey.AppendPart(key, p.String(), value, i == len(parts)-1)
 	}
 	return key, nil
+}
+
+// from returns the caller's address for overrides: that in a header which the rule counts by, such as
+// X-Real-Ip, or else the client's.
+func (q *request) from(r *rules.Request) netip.Prefix {
+	for i := range r.Key {
+		if p := &r.Key[i]; p.From == "header" && rulekey.NamesAddress(p.Name) {
+			value, _ := q.part(p)
+			if n, ok := policy.ParseNetwork([]byte(value)); ok && n.IsSingleIP() {
+				return n
+			}
+		}
+	}
+	return netip.PrefixFrom(q.client, q.client.BitLen())
 }
 
 // part returns a part of the request. A header field or cookie that occurs twice counts as missing, because
@@ -123,7 +121,7 @@ func (q *request) key(parts []rules.Part) (key []byte, missing *rules.Part) {
 func (q *request) part(p *rules.Part) (value string, ok bool) {
 	switch p.From {
 	case "ip":
-		return addressKey(clientAddress(q.Request, q.proxies)), true
+		return rulekey.Address(q.client), true
 	case "host":
 		return q.host, true
 	case "method":

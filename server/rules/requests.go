@@ -45,7 +45,8 @@ type Request struct {
 	Refuse bool   // without Key, the request is refused
 
 	Policy   string // as in LIMIT: a name, or a limit spelled out
-	Scope    string // first part of the keys of a limit that is spelled out, so that each rule has its own
+	Scope    string // first part of the keys of an inline limit before format level 4
+	Counter  string // the name under which an inline limit is stored, such as @login; "" with a policy
 	Cost     int64
 	CostFrom string // the field that has the cost; "": Cost counts
 	Fail     policy.FailMode
@@ -131,6 +132,9 @@ func (f *requestsFile) root(n *yaml.Node) {
 		default:
 			for _, rule := range p.value.Content {
 				f.rule(rule)
+			}
+			if len(f.errs) == 0 {
+				f.identify(p.value.Content)
 			}
 		}
 	}

@@ -44,7 +44,7 @@ func TestParseRequests(t *testing.T) {
 			Key: []Part{{"header", "X-Api-Key"}, {"path", ""}}, NoKey: []Part{{"ip", ""}, {"host", ""}},
 			Policy: "api", Cost: 1, CostFrom: "X-Cost", Fail: policy.FailOpen,
 		},
-		{Name: "token-bucket", Key: ip, NoKey: ip, Policy: "token-bucket:3:3/m", Cost: 2, Shadow: true},
+		{Name: "token-bucket", Key: ip, NoKey: ip, Policy: "token-bucket:3:3/m", Counter: "@token-bucket-75868861", Cost: 2, Shadow: true},
 		{Name: "day", Path: "/a", Methods: []string{"GET"}, Key: []Part{{"cookie", "sid"}}, NoKey: ip, Refuse: true, Policy: "day", Cost: 1},
 		{Name: "day", Key: ip, NoKey: ip, Pass: true, Policy: "day", Cost: 1},
 	}

@@ -30,7 +30,8 @@ const MaxKey = 4096
 //	1  values up to limit.KindLeases
 //	2  values up to limit.KindData
 //	3  values of any kind, policies with calendar windows, runs in lists (data.RunsLevel)
-const FormatLevel = 3
+//	4  records of rules and overrides of networks (policy.RulesLevel)
+const FormatLevel = 4
 
 // Errors of reading encoded bytes.
 var (

@@ -1,16 +1,17 @@
 package envoy
 
 import (
-	"crypto/sha256"
-	"encoding/hex"
 	"errors"
+	"net/netip"
 	"slices"
 	"strings"
 	"time"
 
 	"github.com/stint-dev/stint/engine/limit"
+	"github.com/stint-dev/stint/engine/policy"
 	"github.com/stint-dev/stint/server/answer"
 	"github.com/stint-dev/stint/server/ask"
+	"github.com/stint-dev/stint/server/internal/rulekey"
 	"github.com/stint-dev/stint/server/internal/wiring"
 	"github.com/stint-dev/stint/server/rules"
 )
@@ -19,7 +20,7 @@ import (
 //
 // Limits are decided together: if one refuses, nothing is taken from the others. Limits in shadow or quota
 // mode are decided separately, because they refuse nothing by themselves. So are descriptors for which Envoy
-// names hits, unless the rule says otherwise. Envoy may send those after the response, when it is too late to
+// names hits, in the descriptor or for the whole request, unless the rule says otherwise. Envoy may send those after the response, when it is too late to
 // refuse, and such a request looks like any other.
 func (h *Handler) decide(r *request) (d answer.Decision, err error) {
 	if len(r.domain) == 0 || len(r.descriptors) == 0 {
@@ -28,21 +29,25 @@ func (h *Handler) decide(r *request) (d answer.Decision, err error) {
 	if err := h.find(r); err != nil {
 		return d, err
 	}
-	limits := make([]ask.Limit, 0, len(r.descriptors))
+	limits, client := make([]ask.Limit, 0, len(r.descriptors)), r.client()
 	for i := range r.descriptors {
 		if x := &r.descriptors[i]; x.limited() {
 			x.setCost(r.hits)
-			limits = append(limits, ask.Limit{Policy: x.limit.Policy, Key: appendKey(nil, r.domain, x.entries), Cost: x.cost, Apart: x.apart})
+			limits = append(limits, x.asked(r.domain, client))
 		}
 	}
 	if len(limits) > maxLimits {
 		return d, errManyLimits
 	}
 	if len(limits) > 0 {
-		d, err = h.Asker.Limits(limits)
+		var ok bool
+		d, ok, err = h.Asker.Enforce(limits)
 		h.Asker.Audit(h.Log, limits, &d)
 		if err != nil {
-			return d, h.failed(err)
+			h.warn("Envoy asks for a limit that cannot be decided on; its failure mode answers, and after an error Envoy lets the request pass unless failure_mode_deny is set", "error", err)
+		}
+		if !ok {
+			return d, failed(err)
 		}
 	}
 	r.settle(&d)
@@ -50,12 +55,11 @@ func (h *Handler) decide(r *request) (d answer.Decision, err error) {
 }
 
 // failed turns an error of the server into one of gRPC. Envoy then does what its failure_mode_deny says.
-func (h *Handler) failed(err error) error {
+func failed(err error) error {
 	var wrong *ask.Error
 	if !errors.As(err, &wrong) || wrong.Down {
 		return fail(unavailable, "%v", err)
 	}
-	h.warn("Envoy asks for a limit that cannot be decided on; it lets such requests pass, unless failure_mode_deny is set", "error", err)
 	return fail(failedPrecondition, "%v", err)
 }
 
@@ -73,6 +77,8 @@ func (h *Handler) find(r *request) (err error) {
 			x.limit = all.Find(r.domain, x.entries)
 		} else if x.limit, err = x.override.limit(x.entries); err != nil {
 			return err
+		} else if l := all.Find(r.domain, slices.Clone(x.entries)); l != nil {
+			x.inFile = l.Policy
 		}
 		if x.limit != nil {
 			replaced = append(replaced, x.limit.Replaces...)
@@ -109,6 +115,36 @@ func (o *override) limit(entries []rules.EnvoyEntry) (*rules.EnvoyLimit, error) 
 // limited reports whether there is anything to decide.
 func (x *descriptor) limited() bool { return x.limit != nil && !x.limit.Unlimited }
 
+// asked returns the limit to decide on. client is the caller's address, unless the descriptor has its own.
+func (x *descriptor) asked(domain []byte, client netip.Prefix) ask.Limit {
+	l := ask.Limit{Policy: x.limit.Policy, Key: rulekey.Descriptor(domain, x.entries), Cost: x.cost, Apart: x.apart, From: client}
+	if x.override == nil {
+		x.inFile = l.Policy
+	}
+	if policy.IsInline(l.Policy) {
+		l.Counter = rulekey.EnvoyCounter(domain, l.Key, l.Policy, x.inFile)
+	}
+	for _, e := range x.entries {
+		if n, ok := policy.ParseNetwork(e.Value); ok && (n.IsSingleIP() || !l.From.IsValid()) && rulekey.NamesAddress(string(e.Key)) {
+			l.From = n
+		}
+	}
+	return l
+}
+
+// client returns the address that Envoy itself has determined, if any descriptor has it.
+func (r *request) client() (n netip.Prefix) {
+	for i := range r.descriptors {
+		for _, e := range r.descriptors[i].entries {
+			if string(e.Key) == "remote_address" {
+				n, _ = policy.ParseNetwork(e.Value)
+				return n
+			}
+		}
+	}
+	return n
+}
+
 // setCost sets what the descriptor takes, and whether it is decided with the others. hits are those of the
 // request.
 func (x *descriptor) setCost(hits uint32) {
@@ -119,8 +155,10 @@ func (x *descriptor) setCost(hits uint32) {
 	switch {
 	case x.refund:
 		x.apart = ask.Refund
-	case x.own && x.cost > 0 && x.limit.Force:
-		x.apart = ask.Force
+	case x.limit.Force && (x.cost > 1 || x.own && x.cost > 0): // every request has one hit
+		if x.apart = ask.Force; x.limit.Shadow {
+			x.apart = ask.ShadowForce
+		}
 	case x.limit.Shadow:
 		x.apart = ask.Shadow
 	case x.limit.Quota:
@@ -146,12 +184,6 @@ func (r *request) settle(d *answer.Decision) {
 		if x.limit.Blocked {
 			l.Quota, l.Remaining = 0, 0
 		}
-		if x.apart == ask.Force && l.Remaining < 0 {
-			l.Allowed, l.Wait, l.Reason = false, l.Reset, "quota"
-			if x.cost > l.Quota {
-				l.Wait = answer.Never
-			}
-		}
 		switch {
 		case x.limit.Shadow:
 			l.Allowed, l.Shadow = true, true
@@ -174,35 +206,4 @@ func (r *request) settle(d *answer.Decision) {
 			d.Wait = time.Duration(max(uint64(d.Wait), uint64(l.Wait))) // Never, which is −1, is the longest
 		}
 	}
-}
-
-// maxKey is the longest part of a descriptor that a key shows, bytes.
-const maxKey = 256
-
-// appendKey writes a descriptor as a key: shop,plan=gold,user=7. Of a long one it keeps the beginning and
-// adds a hash. Such a key is longer than any other, so each descriptor has its own key.
-func appendKey(b, domain []byte, entries []rules.EnvoyEntry) []byte {
-	b = appendPart(b, domain)
-	for i := range entries {
-		b = appendPart(append(b, ','), entries[i].Key)
-		b = appendPart(append(b, '='), entries[i].Value)
-	}
-	if len(b) > maxKey {
-		hash := sha256.Sum256(b)
-		b = hex.AppendEncode(append(b[:maxKey], '#'), hash[:])
-	}
-	return b
-}
-
-// appendPart escapes the characters that separate parts.
-func appendPart(b, part []byte) []byte {
-	for _, c := range part {
-		switch c {
-		case ',', '=', '%':
-			b = append(b, '%', "0123456789ABCDEF"[c>>4], "0123456789ABCDEF"[c&15])
-		default:
-			b = append(b, c)
-		}
-	}
-	return b
 }

@@ -307,7 +307,7 @@ descriptors:
 		hits []int64 // −1: the descriptor names none
 		want string
 	}{
-		{"bytes=a", []int64{0, 150, 0, 0}, "shop,bytes=a refused 2 quota"},
+		{"bytes=a", []int64{0, 150, 0, 0}, "shop,bytes=a refused 3 quota"},
 		{"trial=a", []int64{-1, -1, -1}, "shop,trial=a refused 2 shadow"},
 	} {
 		for _, n := range c.hits {
@@ -319,7 +319,7 @@ descriptors:
 		}
 		tx, got := s.Asker.State.Begin(s.now), ""
 		if found, _ := tx.FindRefused([]byte(c.key), 2); len(found) == 1 {
-			_, key, _ := strings.Cut(string(found[0].Key), "m:")
+			_, key, _ := strings.Cut(string(found[0].Key), "@shop:")
 			got = fmt.Sprintf("%s refused %d %v", key, found[0].Refused, found[0].Reason)
 		}
 		tx.End()

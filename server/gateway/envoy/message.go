@@ -34,6 +34,7 @@ type descriptor struct {
 
 	// What is found and decided for it:
 	limit  *rules.EnvoyLimit // nil: none
+	inFile []byte            // the limit that the rules have, which an override replaces
 	cost   int64
 	apart  ask.Apart
 	answer *answer.Limit // nil: there is nothing to decide

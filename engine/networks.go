@@ -1,0 +1,76 @@
+package engine
+
+import (
+	"bytes"
+	"net/netip"
+
+	"github.com/stint-dev/stint/engine/policy"
+)
+
+// The override of an address or a network is stored like that of a key named 198.51.100.0/24. The policy knows
+// which prefix lengths are in use, so a decision makes one lookup for each of them, however many networks
+// there are.
+
+// SetNetworkOverride sets the override for all requests under p that come from a network or an address.
+// Errors are those of SetOverride.
+func (tx *Tx) SetNetworkOverride(p *Policy, n netip.Prefix, o Override) error {
+	known := p.HasNetworks(n)
+	if !known && tx.Level() < policy.RulesLevel {
+		return ErrLevel
+	}
+	if err := tx.SetOverride(p, policy.AppendNetwork([]byte(p.Name+":"), n), o); err != nil {
+		return err
+	}
+	if !known {
+		tx.editPolicies(func(s *policy.Set) bool { return s.MarkNetwork(p.Name, n) })
+	}
+	return nil
+}
+
+// Applying returns the override that decides for a key of p, and the key under which that is stored: the key
+// itself, or that of an address or a network. under is nil if there is none.
+func (tx *Tx) Applying(p *Policy, key []byte) (o Override, under []byte) {
+	if _, under = tx.applying(p, key, false); under == nil {
+		return o, nil
+	}
+	o, ok := tx.Override(p, under)
+	if !ok {
+		return o, nil
+	}
+	return o, bytes.Clone(under)
+}
+
+// applying is Applying without the note. under is valid until the next call. The key is the last one that was
+// found, but others may have been locked before it.
+//
+// The caller's address is p.From, or else the key if that is one. The key's own override comes before that of
+// the address, but does not lift a block, unless it exempts one address of a blocked network.
+func (tx *Tx) applying(p *Policy, key []byte, decide bool) (o Override, under []byte) {
+	if p.Overrides == 0 {
+		return o, nil
+	}
+	name := key[:bytes.IndexByte(key, ':')+1]
+	from, isAddress := policy.ParseNetwork(key[len(name):])
+	if p.From.IsValid() {
+		from = p.From
+	}
+	final := false
+	if from.IsValid() {
+		s := tx.scratch()
+		for n := range p.Networks(from) {
+			s.network = policy.AppendNetwork(append(s.network[:0], name...), n)
+			if found, _, ok := tx.findOverride(p, s.network, decide); ok {
+				o, under = found, s.network
+				final = o.Rule == policy.Block && (!isAddress || n == from)
+				break
+			}
+		}
+	}
+	if own, _, ok := tx.findOverride(p, key, decide); ok && !final {
+		return own, key
+	}
+	if o.Until <= tx.now { // the last lookup may have advanced the time
+		return Override{}, nil
+	}
+	return o, under
+}

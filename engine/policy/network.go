@@ -1,0 +1,139 @@
+package policy
+
+import (
+	"bytes"
+	"iter"
+	"math/bits"
+	"net/netip"
+	"unsafe"
+)
+
+// ParseNetwork reads an IP address or a network in CIDR notation, also in brackets or after "ip=" as in the
+// keys of rules. An address is the network of its full length. Host bits and zones are dropped, and IPv4
+// mapped into IPv6 is IPv4.
+func ParseNetwork(text []byte) (n netip.Prefix, ok bool) {
+	text, length, isNetwork := bytes.Cut(bytes.TrimPrefix(text, []byte("ip=")), []byte("/"))
+	if len(text) > 2 && text[0] == '[' && text[len(text)-1] == ']' {
+		text = text[1 : len(text)-1]
+	}
+	if before, _, _ := bytes.Cut(text, []byte("%")); IsInline(before) {
+		text = before
+	}
+	if !likeAddress(text) {
+		return n, false
+	}
+	a, err := netip.ParseAddr(unsafe.String(&text[0], len(text))) // without a zone, a keeps nothing of the text
+	size := a.BitLen()
+	if isNetwork {
+		size = prefixLength(length)
+	}
+	if err != nil || size < 0 {
+		return n, false
+	}
+	if a.Is4In6() {
+		a, size = a.Unmap(), size-96
+	}
+	n = netip.PrefixFrom(a, size).Masked()
+	return n, n.IsValid()
+}
+
+// likeAddress spares ordinary keys the error of netip.ParseAddr, which allocates.
+func likeAddress(text []byte) bool {
+	dots, colons := 0, 0
+	for _, c := range text {
+		switch {
+		case c == '.':
+			dots++
+		case c == ':':
+			colons++
+		case c-'0' > 9 && c|0x20-'a' > 5:
+			return false
+		}
+	}
+	return dots == 3 && (colons == 0 || colons == 6) || colons == 7 || colons > 1 && bytes.Contains(text, []byte("::"))
+}
+
+// prefixLength reads one to three digits, or returns −1.
+func prefixLength(text []byte) (n int) {
+	if len(text) < 1 || len(text) > 3 {
+		return -1
+	}
+	for _, c := range text {
+		if c-'0' > 9 {
+			return -1
+		}
+		n = 10*n + int(c-'0')
+	}
+	return n
+}
+
+// AppendNetwork appends the spelling under which the override of a network or an address is stored.
+func AppendNetwork(dst []byte, n netip.Prefix) []byte {
+	if n.IsSingleIP() {
+		return n.Addr().AppendTo(dst)
+	}
+	return n.AppendTo(dst)
+}
+
+// prefixLengths is a set with a bit for each length that a network of several addresses can have: two words
+// for IPv6, then one for IPv4.
+type prefixLengths [3]uint64
+
+// firstBit is the bit for length 0 in the address family of n.
+func firstBit(n netip.Prefix) int {
+	if n.Addr().Is4() {
+		return 128
+	}
+	return 0
+}
+
+func (l *prefixLengths) add(n netip.Prefix) {
+	i := firstBit(n) + n.Bits()
+	l[i/64] |= 1 << (i % 64)
+}
+
+// below returns the highest bit under i that is set, or −1.
+func (l *prefixLengths) below(i int) int {
+	for w, mask := i/64, uint64(1)<<(i%64)-1; w >= 0; w, mask = w-1, ^uint64(0) {
+		if set := l[w] & mask; set != 0 {
+			return 64*w + bits.Len64(set) - 1
+		}
+	}
+	return -1
+}
+
+// Networks yields n and the networks around it that may have an override under the policy, longest prefix
+// first.
+func (p *Policy) Networks(n netip.Prefix) iter.Seq[netip.Prefix] {
+	return func(yield func(netip.Prefix) bool) {
+		for first, i := firstBit(n), firstBit(n)+n.Bits(); i >= first; i = p.lengths.below(i) {
+			if !yield(netip.PrefixFrom(n.Addr(), i-first).Masked()) {
+				return
+			}
+		}
+	}
+}
+
+// MarkNetwork records that a policy, which Mark has marked, may have overrides for networks of the size of n.
+// It reports whether that is new.
+func (s *Set) MarkNetwork(name string, n netip.Prefix) bool {
+	old := s.byName[name]
+	if old.mark() == 0 || n.IsSingleIP() {
+		return false
+	}
+	p := old.Policy
+	if p.lengths.add(n); p == old.Policy {
+		return false
+	}
+	s.put(p)
+	return true
+}
+
+// HasNetworks reports whether MarkNetwork has nothing to add for n.
+func (p *Policy) HasNetworks(n netip.Prefix) bool {
+	with := p.lengths
+	if !n.IsSingleIP() {
+		with.add(n)
+	}
+	return with == p.lengths
+}

@@ -1,0 +1,93 @@
+package engine
+
+import (
+	"slices"
+
+	"github.com/stint-dev/stint/engine/limit"
+	"github.com/stint-dev/stint/engine/policy"
+)
+
+// Rules returns the records of rules with an inline limit, sorted by name: see policy.IsRule. Policy, SetPolicy
+// and DeletePolicy work on them too.
+func (tx *Tx) Rules() []*Policy {
+	return slices.DeleteFunc(tx.b.policies().List(), func(p *Policy) bool { return !policy.IsRule(p.Name) })
+}
+
+// MoveCounter moves a bucket, window or log to each of the keys to that holds nothing, in one step. If none
+// takes it, it stays. The memory limit does not apply, because the old key is freed. MoveCounter returns how
+// many keys and log entries it has written.
+func (tx *Tx) MoveCounter(from []byte, to ...[]byte) (written int, err error) {
+	if !tx.Exists(from) {
+		return 0, nil
+	}
+	keys := []Request{{Key: from}}
+	for _, key := range to {
+		keys = append(keys, Request{Key: key})
+	}
+	tx.b.lockKeys(tx, keys)
+	defer func() { tx.b.unlockKeys(tx) }() // lockKeys may have changed tx.b
+	tx.b.find(tx, from, true)
+	v := tx.v
+	if v.Kind == limit.None || v.Kind > limit.KindLog && v.Kind != limit.KindCalendar {
+		return 0, nil
+	}
+	if err := tx.b.reserve(0); err != nil {
+		return 0, err
+	}
+	for _, key := range to {
+		if tx.b.find(tx, key, true); tx.v.Kind != limit.None {
+			continue
+		}
+		if err := tx.putCopy(key, &v); err != nil {
+			return written, err
+		}
+		written += 1 + v.Log().Len()
+	}
+	if written > 0 {
+		tx.b.find(tx, from, true)
+		tx.b.remove(tx, from)
+	}
+	return written, nil
+}
+
+// putCopy stores a counter under the key that was found last, which holds nothing.
+func (tx *Tx) putCopy(key []byte, v *limit.Value) error {
+	if v.Kind != limit.KindLog {
+		tx.v = *v
+		return tx.b.put(tx, key)
+	}
+	for i := range v.Log().Len() {
+		at, cost := v.Log().At(i)
+		if at+v.Limit.C <= tx.now {
+			continue
+		}
+		tx.change = limit.Change{Log: limit.LogChange{At: at, Cost: cost}}
+		if err := tx.changeObject(key, v.Kind, v.Limit); err != nil {
+			return err
+		}
+		tx.b.find(tx, key, true)
+	}
+	return nil
+}
+
+// Owe charges a cost that Limit has just refused although it was already incurred. Unlike limit.Force it is no
+// decision, so the request stays counted as refused. p must not be a leaky bucket or limit concurrency. Errors
+// are those of Limit.
+func (tx *Tx) Owe(p *Policy, key []byte, cost int64) error {
+	p = tx.Holding(p, key)
+	tx.b.find(tx, key, true)
+	switch tx.v.Kind {
+	case limit.KindNumber, limit.KindData:
+		return ErrWrongType
+	case limit.None, p.Kind:
+	default:
+		tx.v = limit.Value{}
+		tx.b.startEmpty()
+	}
+	q := tx.requestUnder(p, cost, limit.Force, nil)
+	_, store, err := q.Decide(&tx.v, &tx.change, tx.now)
+	if err != nil || !store {
+		return err
+	}
+	return tx.store(key, q.Kind, q.Limit)
+}

@@ -1,0 +1,108 @@
+package command
+
+import (
+	"bytes"
+
+	"github.com/stint-dev/stint/engine"
+	"github.com/stint-dev/stint/engine/policy"
+)
+
+// Rules tells commands about the rules files of the node that runs them, which in a cluster is the leader.
+// rules.Catalog is the implementation.
+type Rules interface {
+	// Names returns the names of the rules with an inline limit: see policy.IsRule.
+	Names() []string
+	// Limit returns the inline limit of a key under such a name.
+	Limit(name, key []byte) (p policy.Policy, ok bool)
+	// Keys returns the stored keys under a policy or rule at which the rules count a caller, such as an API key
+	// or an address.
+	Keys(name, caller []byte) []string
+}
+
+var rulesCommands = []Command{{
+	Name: "rules", Group: "policies", Since: "0.1.0", Arity: -2,
+	Syntax:  "<LIST | GET | KEYS> [argument ...]",
+	Summary: "Shows the limits and keys of --rules and --envoy-rules",
+	Sub: []Command{
+		{
+			Name: "list", Arity: 2, Flags: ReadOnly | Slow,
+			Summary: "Lists the names of inline limits, such as @login, which LIMIT and OVERRIDE take like a policy",
+			Run:     func(c *Ctx) { c.replyOfRules(Rules.Names) },
+		},
+		{
+			Name: "get", Arity: 4, Flags: ReadOnly,
+			Syntax:  "name key",
+			Summary: "Shows the inline limit of a key, as POLICY GET shows a policy",
+			Run:     rulesGet,
+		},
+		{
+			Name: "keys", Arity: 4, Flags: ReadOnly | Slow,
+			Syntax:  "policy caller",
+			Summary: "Lists the keys under which the rules count an address or a header's value",
+			Run:     func(c *Ctx) { c.replyOfRules(func(r Rules) []string { return r.Keys(c.Args[2], c.Args[3]) }) },
+		},
+	},
+}}
+
+// replyOfRules replies a list, which is empty without rules.
+func (c *Ctx) replyOfRules(list func(Rules) []string) {
+	var all []string
+	if c.rules != nil {
+		all = list(c.rules)
+	}
+	c.W.Array(len(all))
+	for _, s := range all {
+		c.W.BulkString(s)
+	}
+}
+
+func rulesGet(c *Ctx) {
+	p := c.storedPolicy(c.Args[2], c.Args[3])
+	if p == nil || !policy.IsRule(c.Args[2]) {
+		c.W.Null()
+		return
+	}
+	shown := *p
+	shown.Name, shown.File = string(c.Args[2]), true
+	c.W.Value(describePolicy(&shown))
+}
+
+// ruleLimit returns the inline limit that the rules have for a key.
+func (c *Ctx) ruleLimit(name, key []byte) (p policy.Policy, ok bool) {
+	if c.rules == nil || !policy.IsRule(name) {
+		return p, false
+	}
+	return c.rules.Limit(name, key)
+}
+
+// storedPolicy returns the policy or the rule's limit under whose name a key is stored, or nil. A rule that
+// this node lacks has the limit of its record, so that its overrides can be seen and deleted.
+func (c *Ctx) storedPolicy(name, key []byte) *engine.Policy {
+	record := c.by.Policy(name)
+	if !policy.IsRule(name) {
+		return record
+	}
+	own, ok := c.ruleLimit(name, key)
+	if !ok && record == nil {
+		return nil
+	} else if !ok {
+		own = record.Policy
+		own.Name = ""
+	}
+	p := policy.ForRule(own, record)
+	return &p
+}
+
+// policyOfKey is storedPolicy for a whole key, such as api:alice.
+func (c *Ctx) policyOfKey(stored []byte) *engine.Policy {
+	name, key, ok := bytes.Cut(stored, []byte(":"))
+	if !ok {
+		return nil
+	}
+	return c.storedPolicy(name, key)
+}
+
+// errNoRule is the error for the name of a rule that this node does not have.
+func errNoRule(name []byte) string {
+	return "ERR unknown rule " + policy.Quote(name) + ": RULES LIST shows those with an inline limit; in a cluster, give every node the same rules"
+}

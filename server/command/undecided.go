@@ -1,0 +1,110 @@
+package command
+
+import (
+	"errors"
+	"slices"
+
+	"github.com/stint-dev/stint/engine"
+	"github.com/stint-dev/stint/engine/limit"
+	"github.com/stint-dev/stint/engine/policy"
+)
+
+// The store can be available and still unable to decide one limit, usually for lack of memory for a new key.
+// That limit alone follows its failure mode. Otherwise a caller could turn off the limit of its address by
+// making up an API key for each request.
+
+// failure is why a limit was not decided, and the mode that has answered instead. The zero value: it was.
+type failure struct {
+	mode policy.FailMode
+	text string
+}
+
+// modeInStore returns how a limit with this failure mode is answered while the store is available. A share of
+// the limit needs the memory that is lacking, so local is closed.
+func modeInStore(mode policy.FailMode, shadow bool) policy.FailMode {
+	switch {
+	case shadow:
+		return policy.FailOpen
+	case mode == policy.FailLocal:
+		return policy.FailClosed
+	}
+	return mode
+}
+
+// explicitMode returns the mode with which LIMIT and LIMITALL answer after an error of the engine, or
+// FailDefault if they reply the error.
+func explicitMode(p *engine.Policy, err error) policy.FailMode {
+	mode := modeInStore(p.Fail, p.Shadow)
+	if mode != policy.FailError && (errors.Is(err, engine.ErrOOM) || errors.Is(err, limit.ErrLogFull) || errors.Is(err, limit.ErrLeasesFull)) {
+		return mode
+	}
+	return policy.FailDefault
+}
+
+// answerBy returns the answer of a failure mode, and counts it. p is nil if there is no such policy.
+func (c *Ctx) answerBy(mode policy.FailMode, p *engine.Policy, key []byte, cost int64, m limit.Mode) engine.Decision {
+	most := int64(0)
+	if p != nil {
+		most = p.Limit.A
+	}
+	d := engine.Decision{Result: mode.Result(most, cost, m)}
+	if c.Tx != nil {
+		c.Tx.CountUndecided(key, mode, d.WaitMs)
+	}
+	return d
+}
+
+// decideRest goes on after LimitAll has failed with err for request at. Requests that fail are answered by the
+// mode that modeOf returns; FailDefault makes the error that of the whole call. The others are decided
+// together, and charged unless a limit or a mode refuses. first is the first request that refuses, or −1.
+func (c *Ctx) decideRest(all []engine.Request, at int, err error, modeOf func(i int, err error) policy.FailMode) (first int, failed []failure, _ error) {
+	rest, index := slices.Clone(all), make([]int, len(all))
+	for i := range index {
+		index[i] = i
+	}
+	failed = make([]failure, len(all))
+	for err != nil {
+		i := index[at]
+		if failed[i] = (failure{modeOf(i, err), ErrEngine(err)}); failed[i].mode == policy.FailDefault {
+			return -1, nil, err
+		}
+		rest, index, err = slices.Delete(rest, at, at+1), slices.Delete(index, at, at+1), nil
+		if failed[i].mode == policy.FailClosed {
+			c.peekAll(rest)
+		} else if len(rest) > 0 {
+			at, err = c.by.LimitAll(rest)
+		}
+	}
+	for j, i := range index {
+		all[i] = rest[j]
+	}
+	for i, f := range failed {
+		if r := &all[i]; f.mode != policy.FailDefault {
+			r.Decision = c.answerBy(f.mode, r.Policy, r.Key, r.Cost, limit.Consume)
+		}
+	}
+	return slices.IndexFunc(all, func(r engine.Request) bool { return r.Refused() }), failed, nil
+}
+
+// peekAll answers limits without charging them, because a failure mode has refused their request.
+func (c *Ctx) peekAll(all []engine.Request) {
+	for i := range all {
+		r := &all[i]
+		var err error
+		if r.Decision, err = c.by.Limit(r.Policy, r.Key, min(r.Cost, limit.MaxUnits), limit.Peek, r.ID); err != nil {
+			r.Decision = engine.Decision{Result: policy.FailOpen.Result(r.Policy.Limit.A, r.Cost, limit.Peek)}
+		}
+	}
+}
+
+// why returns the word that explains an answer: the failure mode that gave it, or else the reason. by is the
+// mode that has answered this limit alone, or FailDefault.
+func (c *Ctx) why(r engine.Reason, by policy.FailMode) string {
+	switch {
+	case by != policy.FailDefault:
+		return by.String()
+	case c.fail != policy.FailDefault:
+		return c.fail.String()
+	}
+	return r.String()
+}

@@ -1,0 +1,183 @@
+package rules
+
+import (
+	"bytes"
+	"cmp"
+	"maps"
+	"slices"
+
+	"github.com/stint-dev/stint/engine/policy"
+	"github.com/stint-dev/stint/server/internal/rulekey"
+)
+
+// Catalog tells commands which limits and keys the rules of a running server have, so that operators can name
+// them, and keeps the store in step with the rules. It is a command.Rules. Set the fields before the first use.
+// A nil Catalog has no rules.
+type Catalog struct {
+	Requests *Live[[]Request] // nil: there are none
+	Envoy    *Live[*Envoy]    // nil: there are none
+
+	orphans map[string]bool // records without a rule that Sync has warned of
+}
+
+// ruleSet is the rules in use at one time.
+type ruleSet struct {
+	requests []Request
+	envoy    *Envoy
+}
+
+func (c *Catalog) current() ruleSet {
+	s := ruleSet{envoy: new(Envoy)}
+	if c != nil && c.Requests != nil {
+		s.requests = c.Requests.Rules()
+	}
+	if c != nil && c.Envoy != nil {
+		s.envoy = c.Envoy.Rules()
+	}
+	return s
+}
+
+// Names returns the names of all inline limits, sorted: one for each such rule and each domain of Envoy.
+func (c *Catalog) Names() []string { return c.current().names() }
+
+func (s ruleSet) names() (names []string) {
+	for i := range s.requests {
+		if name := s.requests[i].Counter; name != "" {
+			names = append(names, name)
+		}
+	}
+	for domain := range s.envoy.domains {
+		names = append(names, string(rulekey.AppendDomain(nil, []byte(domain))))
+	}
+	slices.Sort(names)
+	return slices.Compact(names)
+}
+
+// Limit returns the inline limit of a key under a name. The limits of a domain differ, so for a key that no
+// descriptor matches, such as a network, it is the domain's limit for addresses, or else its first.
+func (c *Catalog) Limit(name, key []byte) (policy.Policy, bool) { return c.current().limit(name, key) }
+
+func (s ruleSet) limit(name, key []byte) (policy.Policy, bool) {
+	if domain, entries, _ := rulekey.ParseDescriptor[EnvoyEntry](key); bytes.Equal(rulekey.AppendDomain(nil, domain), name) {
+		if l := s.envoy.Find(domain, entries); l != nil && policy.IsInline(l.Policy) {
+			p, ok := inlinePolicy(l.Policy)
+			p.Shadow = l.Shadow
+			return p, ok
+		}
+	}
+	for i := range s.requests {
+		if r := &s.requests[i]; r.Counter == string(name) {
+			p, ok := inlinePolicy([]byte(r.Policy))
+			p.Shadow, p.Fail = r.Shadow, r.Fail
+			return p, ok
+		}
+	}
+	for _, domain := range slices.Sorted(maps.Keys(s.envoy.domains)) {
+		if bytes.Equal(rulekey.AppendDomain(nil, []byte(domain)), name) {
+			return inlinePolicy(s.envoy.domains[domain].typical())
+		}
+	}
+	return policy.Policy{}, false
+}
+
+// typical returns the inline limit that stands for a domain. Without any, requests can still bring theirs.
+func (d *descriptors) typical() []byte {
+	var best *descriptor
+	forAddresses := func(d *descriptor) bool { return d.value == "" && rulekey.NamesAddress(d.key) }
+	d.eachLimit(nil, func(path []*descriptor) {
+		if d := path[len(path)-1]; policy.IsInline(d.limit.Policy) && (best == nil || forAddresses(d) && !forAddresses(best)) {
+			best = d
+		}
+	})
+	if best == nil {
+		return []byte("fixed-window:1:1s")
+	}
+	return best.limit.Policy
+}
+
+// eachLimit calls f with the path to each descriptor that limits, in the order of the files.
+func (d *descriptors) eachLimit(path []*descriptor, f func(path []*descriptor)) {
+	if d == nil {
+		return
+	}
+	for _, below := range d.all {
+		path := append(path, below)
+		if below.limit != nil && below.limit.Policy != nil {
+			f(path)
+		}
+		below.below.eachLimit(path, f)
+	}
+}
+
+// maxKeys bounds the result of Keys.
+const maxKeys = 1000
+
+// Keys returns the stored keys at which the rules with a policy or an inline limit of that name count a caller:
+// an address, or the value of a header, cookie or descriptor. Keys with several open parts are not among them.
+func (c *Catalog) Keys(name, caller []byte) (keys []string) {
+	s := c.current()
+	from, isAddress := policy.ParseNetwork(caller)
+	if isAddress {
+		caller = policy.AppendNetwork(nil, from)
+	}
+	add := func(key []byte) { keys = append(keys, string(name)+":"+string(key)) }
+	for i := range s.requests {
+		r := &s.requests[i]
+		if cmp.Or(r.Counter, r.Policy) != string(name) {
+			continue
+		}
+		for _, parts := range r.keyForms() {
+			switch p := parts[0]; {
+			case len(parts) > 1:
+			case p.From == "ip":
+				if from.IsSingleIP() || from.Bits() >= 64 {
+					add(rulekey.AppendPart(nil, "ip", rulekey.Address(from.Addr()), true))
+				}
+			case isAddress == rulekey.NamesAddress(p.Name) && isAddress == from.IsSingleIP():
+				add(rulekey.AppendPart(nil, p.String(), string(caller), true))
+			}
+		}
+	}
+	for domain, all := range s.envoy.domains {
+		inline := bytes.Equal(rulekey.AppendDomain(nil, []byte(domain)), name)
+		all.eachLimit(nil, func(path []*descriptor) {
+			if l := path[len(path)-1].limit; bytes.Equal(l.Policy, name) || inline && policy.IsInline(l.Policy) {
+				if entries := entriesFor(path, caller, from.IsSingleIP()); entries != nil && isAddress == from.IsSingleIP() {
+					add(rulekey.Descriptor([]byte(domain), entries))
+				}
+			}
+		})
+	}
+	slices.Sort(keys)
+	keys = slices.Compact(keys)
+	return keys[:min(len(keys), maxKeys)]
+}
+
+// keyForms returns the parts of each kind of key that the rule counts by.
+func (r *Request) keyForms() [][]Part {
+	if r.Pass || r.Refuse || !slices.ContainsFunc(r.Key, func(p Part) bool { return p.Name != "" }) {
+		return [][]Part{r.Key}
+	}
+	return [][]Part{r.Key, r.NoKey}
+}
+
+// entriesFor returns the descriptor along a path in which the caller is the value of exactly one entry and the
+// file has the others, or nil.
+func entriesFor(path []*descriptor, caller []byte, isAddress bool) (entries []EnvoyEntry) {
+	uses := 0
+	for _, d := range path {
+		value := []byte(d.value)
+		switch open := d.value == "" || d.parts != nil && !d.shared; {
+		case open && (isAddress != rulekey.NamesAddress(d.key) || d.parts != nil && !matches(d.parts, caller)):
+			return nil
+		case open, d.value == string(caller):
+			value = caller
+			uses++
+		}
+		entries = append(entries, EnvoyEntry{[]byte(d.key), value})
+	}
+	if uses != 1 {
+		return nil
+	}
+	return entries
+}

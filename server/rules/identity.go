@@ -1,0 +1,75 @@
+package rules
+
+import (
+	"cmp"
+	"crypto/sha256"
+	"fmt"
+	"slices"
+	"strconv"
+
+	"go.yaml.in/yaml/v3"
+
+	"github.com/stint-dev/stint/engine/policy"
+)
+
+// identify sets the Counter of each rule with an inline limit. nodes are the rules in the file.
+//
+// A name is the identity, so everything else of a named rule can be edited. A rule without one is identified by
+// what it matches and counts. Rules that this does not tell apart, such as a burst limit and a quota, are
+// numbered by falling period, which survives new numbers and a new order, but not every new rule.
+//
+// The results are part of stored keys: they must not change for a file that a release has loaded.
+func (f *requestsFile) identify(nodes []*yaml.Node) {
+	first := map[string]string{} // the shape of the first rule with each name
+	alike := map[string][]int{}
+	var names []string
+	for i := range f.all {
+		r := &f.all[i]
+		p, inline := inlinePolicy([]byte(r.Policy))
+		if !inline {
+			continue
+		}
+		shape := fmt.Sprintf("%.4x", sha256.Sum256(fmt.Appendf(nil, "%s %q %q %q", p.Algorithm(), r.Scope, r.Key, r.CostFrom)))
+		name := r.Name
+		if policy.CheckName([]byte(name)) != nil { // the default, an algorithm
+			name = p.Algorithm() + "-" + shape
+		} else if first[name] = cmp.Or(first[name], shape); first[name] != shape {
+			f.warn(nodes[i], "an earlier rule with an inline limit is named %s too, so reordering them resets their counters: give each its own name", quote(name))
+			name = suffixed(name, shape)
+		}
+		if alike[name] = append(alike[name], i); len(alike[name]) == 1 {
+			names = append(names, name)
+		}
+	}
+	taken := map[string]bool{}
+	for _, name := range names {
+		slices.SortStableFunc(alike[name], func(a, b int) int { return byPeriod(&f.all[b], &f.all[a]) })
+		for rank, i := range alike[name] {
+			own := name
+			for n := rank + 1; rank > 0 && (alike[own] != nil || taken[own]); n++ {
+				own = suffixed(name, strconv.Itoa(n))
+			}
+			if f.all[i].Counter, taken[own] = "@"+own, true; rank > 0 {
+				f.warn(nodes[i], "only its numbers tell this rule from the one on line %d, so adding or removing such a rule can reset counters: add \"name: %s\" here and \"name: %s\" there, which keeps them", nodes[alike[name][0]].Line, own, name)
+			}
+		}
+	}
+}
+
+// byPeriod orders two inline limits of one algorithm.
+func byPeriod(a, b *Request) int {
+	p, _ := inlinePolicy([]byte(a.Policy))
+	q, _ := inlinePolicy([]byte(b.Policy))
+	return cmp.Compare(p.Window(0), q.Window(0))
+}
+
+// suffixed appends to a name, which it shortens if necessary.
+func suffixed(name, suffix string) string {
+	return name[:min(len(name), policy.MaxName-1-len(suffix))] + "-" + suffix
+}
+
+// inlinePolicy reads a limit as in LIMIT. ok is false for the name of a policy.
+func inlinePolicy(spec []byte) (p policy.Policy, ok bool) {
+	ok = policy.IsInline(spec) && policy.ParseInline(spec, &p) == nil
+	return p, ok
+}

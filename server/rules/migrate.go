@@ -1,0 +1,272 @@
+package rules
+
+import (
+	"bytes"
+	"context"
+	"errors"
+	"log/slog"
+	"slices"
+
+	"github.com/stint-dev/stint/engine"
+	"github.com/stint-dev/stint/engine/policy"
+	"github.com/stint-dev/stint/engine/store"
+	"github.com/stint-dev/stint/server/internal/rulekey"
+)
+
+// Before format level 4, the key of an inline limit began with the limit itself, so every edit reset it. Sync
+// moves those counters once. Until it has, each request moves its own.
+
+// Sync brings the store in step with the rules: it migrates the counters of rules that are new to it, and
+// warns of those that are gone. It does nothing on a follower, or while the cluster has an older node, so call it
+// from time to time, from one goroutine. state is this node's copy of the store.
+func (c *Catalog) Sync(ctx context.Context, to store.Store, state *engine.Keyspace, log *slog.Logger) error {
+	s := c.current()
+	if fresh, gone := c.differences(s, state.Begin(0)); len(fresh)+len(gone) == 0 {
+		return nil
+	}
+	m := migration{ruleSet: s, ctx: ctx, to: to, state: state}
+	var gone []*engine.Policy
+	err := m.update(func(tx *engine.Tx) error {
+		if tx.Level() < policy.RulesLevel {
+			return engine.ErrLevel
+		}
+		m.fresh, gone = c.differences(s, tx)
+		m.upgrade = !slices.ContainsFunc(tx.Rules(), func(p *engine.Policy) bool { return p.Migrated })
+		return nil
+	})
+	if err == nil {
+		err = m.run()
+	}
+	if err == nil {
+		err = m.update(func(tx *engine.Tx) error { return m.record(tx, gone) })
+	}
+	switch {
+	case errors.Is(err, store.ErrNotLeader), errors.Is(err, engine.ErrLevel):
+		return nil
+	case err != nil:
+		return err
+	case m.moved > 0:
+		log.Info("counters of inline limits are migrated to keys that survive an edit", "keys", m.moved)
+	}
+	for _, p := range gone {
+		if c.orphans[p.Name] = p.Overrides > 0; c.orphans[p.Name] {
+			log.Warn("a rule was removed or renamed, so its overrides and blocks apply to nothing: restore its name, or end them with POLICY DEL", "rule", p.Name)
+		} else if len(m.fresh) > 0 {
+			log.Warn("a rule is gone and another is new: if it was renamed, or has no name and another match or key, its counters start from zero", "gone", p.Name, "new", m.fresh[0])
+		}
+	}
+	return nil
+}
+
+// differences returns the rules that are not migrated, sorted, and the records without a rule that Sync has not
+// warned of.
+func (c *Catalog) differences(s ruleSet, tx *engine.Tx) (fresh []string, gone []*engine.Policy) {
+	if c.orphans == nil {
+		c.orphans = map[string]bool{}
+	}
+	names := s.names()
+	for _, name := range names {
+		delete(c.orphans, name)
+		if p := tx.Policy([]byte(name)); p == nil || !p.Migrated {
+			fresh = append(fresh, name)
+		}
+	}
+	for _, p := range tx.Rules() {
+		if _, has := slices.BinarySearch(names, p.Name); !has && !c.orphans[p.Name] {
+			gone = append(gone, p)
+		}
+	}
+	return fresh, gone
+}
+
+// migration is one run of Sync.
+type migration struct {
+	ruleSet
+	ctx   context.Context
+	to    store.Store
+	state *engine.Keyspace
+
+	fresh   []string        // the names to migrate, sorted
+	upgrade bool            // none was migrated before
+	found   map[string]bool // names with counters under their present numbers
+	others  bool            // there are keys of inline limits that no rule has
+	moved   int
+}
+
+// update runs f where the store decides.
+func (m *migration) update(f func(*engine.Tx) error) error {
+	if err := m.ctx.Err(); err != nil {
+		return err
+	}
+	ctx, cancel := context.WithTimeout(m.ctx, updateTimeout)
+	defer cancel()
+	var failure error // of the last run, because only that one counts
+	if err := m.to.Update(ctx, func(tx *engine.Tx) { tx.Select(0); failure = f(tx) }); err != nil {
+		return err
+	}
+	return failure
+}
+
+// record stores that the migration is done, and drops the records of former rules that have no overrides.
+func (m *migration) record(tx *engine.Tx, gone []*engine.Policy) error {
+	for _, p := range gone {
+		if p = tx.Policy([]byte(p.Name)); p != nil && p.Overrides == 0 {
+			tx.DeletePolicy([]byte(p.Name))
+		}
+	}
+	for _, name := range m.fresh {
+		p, _ := m.limit([]byte(name), nil)
+		p.Name, p.Migrated = name, true
+		if err := tx.SetPolicy(p); err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+// run moves the counters under the numbers that the rules have, and then those under other numbers: of a file
+// that was edited along with the upgrade, and of limits that Envoy's requests bring.
+func (m *migration) run() error {
+	if len(m.fresh) == 0 {
+		return nil
+	}
+	m.found = map[string]bool{}
+	if err := m.pass(true); err != nil || !m.others {
+		return err
+	}
+	return m.pass(false)
+}
+
+// Bounds of one update, during which the leader decides nothing else.
+const (
+	keysPerStep   = 200
+	writesPerStep = 20_000 // keys and log entries
+)
+
+// pass walks over all keys.
+func (m *migration) pass(exact bool) error {
+	var moves [][][]byte // each a former key and its new ones
+	for cursor, done := uint64(0), false; !done && m.ctx.Err() == nil; {
+		cursor = m.state.Begin(0).Scan(cursor, keysPerStep, func(key []byte, _ string) {
+			if to := m.targets(key, exact); to != nil {
+				moves = append(moves, append([][]byte{bytes.Clone(key)}, to...))
+			}
+		})
+		for done = cursor == 0; len(moves) >= keysPerStep || done && len(moves) > 0; {
+			n, err := m.move(moves[:min(len(moves), keysPerStep)])
+			if err != nil {
+				return err
+			}
+			moves = moves[n:]
+		}
+	}
+	return m.ctx.Err()
+}
+
+// move makes the first n moves.
+func (m *migration) move(moves [][][]byte) (n int, err error) {
+	var tried, moved int
+	err = m.update(func(tx *engine.Tx) error {
+		tried, moved = 0, 0
+		for writes := 0; tried < len(moves) && writes < writesPerStep; tried++ {
+			written, err := tx.MoveCounter(moves[tried][0], moves[tried][1:]...)
+			if err != nil && !errors.Is(err, engine.ErrKey) { // no request can have a key that is too long
+				return err
+			}
+			writes, moved = writes+written, moved+min(written, 1)
+		}
+		return nil
+	})
+	if err != nil {
+		return 0, err
+	}
+	m.moved += moved
+	return tried, nil
+}
+
+// targets returns the keys that take over a former key, or nil if it is none.
+func (m *migration) targets(former []byte, exact bool) (to [][]byte) {
+	word, _, _ := bytes.Cut(former, []byte(":"))
+	if bytes.IndexByte(word, '-') < 0 || policy.IsRule(word) { // no algorithm that a rule can have
+		return nil
+	}
+	parts := bytes.SplitN(former, []byte(":"), 4)
+	if len(parts) < 4 {
+		return nil
+	}
+	spec, key := former[:len(former)-len(parts[3])-1], parts[3]
+	p, ok := inlinePolicy(spec)
+	if !ok {
+		return nil
+	}
+	if to = m.envoyTargets(spec, key, exact); to == nil {
+		to = m.requestTargets(&p, spec, key, exact)
+	}
+	m.others = m.others || to == nil
+	return to
+}
+
+func (m *migration) migrates(name string) bool {
+	_, ok := slices.BinarySearch(m.fresh, name)
+	return ok
+}
+
+func (m *migration) envoyTargets(spec, key []byte, exact bool) [][]byte {
+	domain, entries, whole := rulekey.ParseDescriptor[EnvoyEntry](key)
+	if len(entries) == 0 || !bytes.HasPrefix(spec, []byte("fixed-window:")) || !m.envoy.Has(domain) || !m.migrates(string(rulekey.AppendDomain(nil, domain))) {
+		return nil
+	}
+	var inFile []byte
+	if l := m.envoy.Find(domain, entries); l != nil {
+		inFile = l.Policy
+	}
+	if exact && !bytes.Equal(spec, inFile) {
+		return nil
+	}
+	to := [][]byte{rulekey.EnvoyCounter(domain, key, spec, inFile)}
+	if plain := rulekey.EnvoyCounter(domain, key, spec, spec); !bytes.Equal(plain, to[0]) && (!whole || m.upgrade && policy.IsInline(inFile)) {
+		to = append(to, plain) // the period may have been the file's
+	}
+	return to
+}
+
+// requestTargets takes a key under other numbers only for a rule without any under its own, and only in the first
+// migration: otherwise it is from an earlier edit, or an application's. Of several rules, the period tells which.
+func (m *migration) requestTargets(p *policy.Policy, spec, key []byte, exact bool) (to [][]byte) {
+	var otherPeriod [][]byte
+	for i := range m.requests {
+		r := &m.requests[i]
+		if exact != (r.Policy == string(spec)) || !exact && (!m.upgrade || m.found[r.Counter]) || !m.migrates(r.Counter) {
+			continue
+		}
+		rest, ok := r.cutScope(key)
+		if own, _ := inlinePolicy([]byte(r.Policy)); !ok || own.Kind != p.Kind {
+			continue
+		} else if counter := engine.NamedKey(nil, []byte(r.Counter), rest); own.Limit.C == p.Limit.C {
+			to = append(to, counter)
+		} else {
+			otherPeriod = append(otherPeriod, counter)
+		}
+		m.found[r.Counter] = exact
+	}
+	if to == nil && len(otherPeriod) == 1 {
+		return otherPeriod
+	}
+	return to
+}
+
+// cutScope returns a former key without the rule's Scope. ok is false if the rule cannot have made it.
+func (r *Request) cutScope(key []byte) (rest []byte, ok bool) {
+	if r.Scope != "" {
+		if key, ok = bytes.CutPrefix(key, []byte(r.Scope+" ")); !ok {
+			return nil, false
+		}
+	}
+	return key, slices.ContainsFunc(r.keyForms(), func(parts []Part) bool {
+		rest, ok := key, true
+		for i := 0; ok && i < len(parts); i++ {
+			rest, ok = rulekey.CutPart(rest, parts[i].String(), i == len(parts)-1)
+		}
+		return ok
+	})
+}
