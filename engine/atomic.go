@@ -158,11 +158,19 @@ func (o *Overlay) keepLock(tx *Tx) {
 	}
 }
 
+// maxSeen bounds the memory for keys that are only read. With more, f runs again under locks, where nothing
+// has to be remembered.
+const maxSeen = 1 << 17
+
 // remember keeps a value that was read, so that commit can compare it and the key is read only once.
 func (o *Overlay) remember(tx *Tx, key []byte) {
 	if tx.v.Object != nil {
 		// The table will change this Object itself, so comparing it later is impossible.
 		tx.v, o.again = limit.Value{}, true
+		return
+	}
+	if len(o.seen)-o.written >= maxSeen {
+		o.again = true
 		return
 	}
 	tx.dropExpired()

@@ -115,6 +115,26 @@ func (tx *Tx) Count() int64 {
 	return n
 }
 
+// RandomKey returns one of the keys that Count counts, each as likely as the others, or nil if there is none.
+// intN returns a random number from 0 to n-1.
+func (tx *Tx) RandomKey(intN func(n int) int) (key []byte) {
+	total := 0
+	tx.eachShard(func(sh *shard) {
+		t := sh.tables[tx.db]
+		if t == nil {
+			return
+		}
+		// Reservoir sampling, a shard at a time.
+		if live := t.CountLive(tx.now); live > 0 {
+			total += live
+			if n := intN(total); n < live {
+				key = append(key[:0], t.NthLive(tx.now, n)...)
+			}
+		}
+	})
+	return key
+}
+
 // A cursor of Scan has the shard above these bits, and the position in its table below.
 const cursorBits = 40
 

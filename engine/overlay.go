@@ -57,12 +57,14 @@ type state struct {
 	edited  *policy.Set // nil: unchanged
 	counted tally.Tally
 
-	writes uint64
-	size   int   // the most bytes that Append can write
-	grow   int64 // bytes that Apply will need, roughly
-	above  int64 // by how many bytes that may exceed the memory limit
+	writes  uint64
+	written int   // keys
+	size    int   // the most bytes that Append can write
+	grow    int64 // bytes that Apply will need, roughly
+	above   int64 // by how many bytes that may exceed the memory limit
 
-	after []func() // see Tx.After
+	after    []func() // see Tx.After
+	retained int      // see Tx.Retain
 }
 
 // held is one key that was written, or in Atomic read.
@@ -180,6 +182,7 @@ func (o *Overlay) hold(tx *Tx, key []byte) *held {
 	h := &o.held[o.at]
 	if !h.written {
 		h.written = true
+		o.written++
 		o.size += effectBytes + len(key)
 	}
 	return h
@@ -271,7 +274,7 @@ func (o *Overlay) changeObject(tx *Tx, key []byte, k limit.Kind, p limit.Params,
 			o.size += len(h.done) - was
 		}
 	}
-	h.v.Object.Change(c)
+	o.copies.Change(k, h.v.Object, c)
 	return nil
 }
 
@@ -322,7 +325,7 @@ func (o *Overlay) memoryFor(tx *Tx, r *Request, _ int) int64 {
 
 func (o *Overlay) reserve(need int64) error {
 	b, forNew := o.ks.budget, o.forNew
-	if o.forNew = 0; forNew > 0 && !b.Fits(o.grow+forNew, 0) {
+	if o.forNew = 0; forNew > 0 && !b.Fits(o.grow+forNew, o.tx.allowance(false)) {
 		return ErrOOM
 	}
 	if err := o.take(need, b.Above(stepsToGrow)); err != nil {

@@ -1,11 +1,15 @@
 package engine
 
-import "github.com/stint-dev/stint/engine/internal/codec"
+import (
+	"github.com/stint-dev/stint/engine/data"
+	"github.com/stint-dev/stint/engine/internal/codec"
+)
 
 // A flood of new keys must not turn off the limits of existing ones, or keep an operator from blocking it. So
 // some writes may exceed the memory limit, by this many steps of table.Budget.Above. Each class has a step that
 // the ones before it cannot use up.
 const (
+	stepsToAllowOOM = 1 // see AllowOOM
 	stepsToGrow     = 2 // writes to a key that exists
 	stepsOfReserve  = 3 // see withReserve
 	stepsToOverride = 4
@@ -42,4 +46,48 @@ func (tx *Tx) allowance(exists bool) int64 {
 		return 0
 	}
 	return tx.ks.budget.Above(steps) + tx.grant.moved
+}
+
+// AllowOOM runs f, in which new keys may exceed the memory limit by half as much as existing ones. It is for
+// transactions of Atomic and of an Overlay.
+func (tx *Tx) AllowOOM(f func()) {
+	defer func(was grant) { tx.grant = was }(tx.grant)
+	tx.grant = grant{steps: stepsToAllowOOM}
+	f()
+}
+
+// CanHold returns ErrOOM if there is no memory for key to hold a value of size bytes, so that a command can
+// refuse before it builds the value. For a string, which is replicated whole, the error may be ErrTooLarge.
+// Storing the value can still fail.
+func (tx *Tx) CanHold(key []byte, t data.Type, size int) error {
+	o, held := tx.b.(*Overlay)
+	if held && t == data.String && o.MaxSize > 0 && size > o.MaxSize {
+		return ErrTooLarge
+	}
+	tx.b.find(tx, key, true)
+	return tx.storing(key, func() error {
+		need, exists := int64(size), tx.direct.exists
+		if tx.v.Object != nil {
+			need -= int64(tx.v.Object.Bytes())
+		}
+		if need <= 0 {
+			return nil
+		}
+		if held {
+			need, exists = need+o.grow, o.exists
+		}
+		if !tx.ks.budget.Fits(need, tx.allowance(exists)) {
+			return ErrOOM
+		}
+		return nil
+	})
+}
+
+// Retain counts bytes that the caller keeps for a function of After, and returns the sum for the transaction.
+func (tx *Tx) Retain(bytes int) (sum int) {
+	if o, held := tx.b.(*Overlay); held {
+		o.retained += bytes
+		return o.retained
+	}
+	return bytes
 }

@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"testing"
 
+	"github.com/stint-dev/stint/engine/data"
 	"github.com/stint-dev/stint/engine/limit"
 	"github.com/stint-dev/stint/engine/policy"
 )
@@ -158,6 +159,45 @@ func TestAKeyThatATransactionEmptiesStillExists(t *testing.T) {
 		})
 		if (err == nil) != (k.way != "direct") {
 			t.Errorf("error %v", err)
+		}
+	})
+}
+
+func TestAtomicRemembersABoundedNumberOfReads(t *testing.T) {
+	ks := newKeyspace(t, Options{})
+	o := ks.NewOverlay()
+	ks.Atomic(o, t0, func(tx *Tx) bool {
+		for i := range maxSeen + 100 {
+			_ = tx.Set(filler(i), nil, t0) // expired at once, so this only reads
+		}
+		if len(o.held) > maxSeen {
+			t.Errorf("%d keys are held", len(o.held))
+		}
+		_, err := tx.Add([]byte("n"), 1)
+		return err == nil
+	})
+	at(ks, t0, func(tx *Tx) {
+		if n, err := tx.Add([]byte("n"), 0); n != 1 {
+			t.Errorf("the write after them: %d, %v", n, err)
+		}
+	})
+}
+
+func TestCanHoldAgreesWithSet(t *testing.T) {
+	eachWayToWrite(t, func(t *testing.T, k *fullKeyspace) {
+		k.fill()
+		if k.way == "replicated" {
+			k.o.MaxSize = 2 << 20
+		}
+		for _, key := range [][]byte{filler(0), []byte("new")} {
+			for _, size := range []int{900 << 10, 950 << 10, 1100 << 10, 3 << 20} {
+				k.must(string(key), func(tx *Tx) error {
+					if can, did := tx.CanHold(key, data.String, size), tx.Set(key, make([]byte, size), Forever); can != did {
+						return fmt.Errorf("%d bytes: CanHold says %v, Set %v", size, can, did)
+					}
+					return nil
+				})
+			}
 		}
 	})
 }

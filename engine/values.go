@@ -54,6 +54,15 @@ func (s *scratch) again() *scratch {
 	return s
 }
 
+// maxScratch is the largest change, in bytes, whose memory a Tx keeps. It may be reused for ever.
+const maxScratch = 2 << 20
+
+func (tx *Tx) trimScratch() {
+	if cap(tx.redis.change) > maxScratch {
+		tx.redis = nil
+	}
+}
+
 // Exists reports whether key holds anything.
 func (tx *Tx) Exists(key []byte) bool { return tx.Kind(key) != limit.None }
 
@@ -135,7 +144,9 @@ func (tx *Tx) Set(key, text []byte, until int64) error {
 
 func (tx *Tx) storeText(key, text []byte, until int64) error {
 	if until <= tx.now {
-		tx.b.remove(tx, key)
+		if tx.v.Kind != limit.None {
+			tx.b.remove(tx, key)
+		}
 		return nil
 	}
 	if n, ok := data.ParseInt(text); ok {
@@ -156,6 +167,7 @@ func (tx *Tx) storeNumber(key []byte, n, until int64) error {
 
 // storeData applies the change in scratch to the last key that was found.
 func (tx *Tx) storeData(key []byte) error {
+	defer tx.trimScratch()
 	return tx.storing(key, func() error {
 		if tx.v.Kind != limit.KindData && tx.v.Kind != limit.None {
 			tx.v = limit.Value{}
@@ -279,6 +291,7 @@ func (tx *Tx) Mark(key []byte) uint64 {
 		return 0
 	}
 	s := tx.scratch()
+	defer tx.trimScratch()
 	s.change = limit.AppendValue(s.change[:0], &tx.v)
 	return statehash.Of(tx.db, nil, s.change)
 }

@@ -32,13 +32,37 @@ func (c *Copies) Copy(k limit.Kind, from limit.Object) limit.Object {
 		*c = append(*c, OfKind{kind: k})
 	}
 	o := &(*c)[i]
+	if o.used == kept {
+		to := k.NewObject()
+		from.CopyTo(to)
+		return to
+	}
 	if o.used == len(o.All) {
 		o.All = append(o.All, k.NewObject())
 	}
 	to := o.All[o.used]
-	o.used++
+	if o.used++; large(k, from) {
+		to = k.NewObject()
+	}
 	from.CopyTo(to)
 	return to
+}
+
+// large reports whether a copy is left to the garbage collector. Savepoints copy an object again and again, and
+// those copies must not pile up until Reset. A copy of a log shares its entries, so it is never large.
+func large(k limit.Kind, o limit.Object) bool { return k != limit.KindLog && o.Bytes() > keptBytes }
+
+// Change changes a copy, and lets go of it if it becomes large.
+func (c Copies) Change(k limit.Kind, copied limit.Object, change *limit.Change) {
+	was := large(k, copied)
+	if copied.Change(change); was || !large(k, copied) {
+		return
+	}
+	for _, o := range c {
+		if i := slices.Index(o.All[:o.used], copied); i >= 0 {
+			o.All[i] = k.NewObject()
+		}
+	}
 }
 
 // Reset takes all copies back, and reports whether there were any. They must not be used after it.
@@ -46,9 +70,6 @@ func (c Copies) Reset() (any bool) {
 	for i := range c {
 		o := &c[i]
 		any = any || o.used > 0
-		if len(o.All) > kept {
-			o.All, o.used = nil, 0
-		}
 		for ; o.used > 0; o.used-- {
 			// A copy must not keep a committed object in memory by sharing parts with it.
 			old := o.All[o.used-1]
