@@ -180,5 +180,8 @@ func exec(c *Ctx) {
 		} else {
 			c.W.B = c.Call(cmd, args, head[1], resp.Writer{B: c.W.B, Proto: head[2], Max: c.W.Max})
 		}
+		if c.W.Max > 0 && len(c.W.B) > c.W.Max {
+			c.W.B = c.W.B[:c.W.Max+1] // it will not be sent, so it need not grow
+		}
 	}
 }

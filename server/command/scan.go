@@ -106,7 +106,7 @@ func allKeys(c *Ctx) {
 		c.W.Error(ErrPattern(c.Args[1]))
 		return
 	}
-	found := scanFound{pattern: c.Args[1], w: resp.Writer{Proto: c.W.Proto}}
+	found := scanFound{pattern: c.Args[1], w: resp.Writer{Proto: c.W.Proto, Max: c.W.Max}}
 	for cursor := found.step(c.Tx, 0, scanStep); ; cursor = found.step(c.Tx, cursor, scanStep) {
 		if found.match(); cursor == 0 {
 			break
@@ -116,23 +116,12 @@ func allKeys(c *Ctx) {
 	c.W.B = append(c.W.B, found.w.B...)
 }
 
-// randomKey starts a walk anywhere and takes the first key.
 func randomKey(c *Ctx) {
-	var found scanFound
-	cursor := found.step(c.Tx, rand.Uint64()>>1, 1)
-	for len(found.ends) == 0 && cursor != 0 {
-		cursor = found.step(c.Tx, cursor, 1)
-	}
-	for cursor = 0; len(found.ends) == 0; {
-		if cursor = found.step(c.Tx, cursor, 1); cursor == 0 {
-			break
-		}
-	}
-	if len(found.ends) == 0 {
+	if key := c.Tx.RandomKey(rand.IntN); key != nil {
+		c.W.Bulk(key)
+	} else {
 		c.W.Null()
-		return
 	}
-	c.W.Bulk(found.keys[:found.ends[0]])
 }
 
 // scanFound collects the keys of one step after another. During a step the lock of a shard is held and others

@@ -49,8 +49,11 @@ func (w *Writer) Ints5And(more int, a, b, c, d, e int64) {
 
 // Bulk writes a string of any bytes. A nil slice is the empty string; Null writes a missing value.
 func (w *Writer) Bulk(s []byte) {
-	if w.Max > 0 && len(w.B) > w.Max {
-		return
+	if w.Max > 0 {
+		if len(w.B) > w.Max {
+			return
+		}
+		s = s[:min(len(s), w.Max)] // B then exceeds Max all the same
 	}
 	w.B = redcon.AppendBulk(w.B, s)
 }

@@ -33,7 +33,7 @@ func hset(c *command.Ctx) {
 		c.WrongArity()
 		return
 	}
-	v, _, ok := open(c, c.Args[1], data.Hash)
+	v, _, ok := openToAdd(c, data.Hash)
 	if !ok {
 		return
 	}
@@ -251,25 +251,49 @@ func random(c *command.Ctx, t data.Type, with string) {
 		c.W.Array(0)
 		return
 	}
-	var ranks []int
-	if count < 0 { // the same row may come twice
-		for range -count {
-			ranks = append(ranks, rand.IntN(v.Len()))
-		}
-		slices.Sort(ranks)
-	} else {
-		ranks = distinct(int(min(count, int64(v.Len()))), v.Len())
+	if count < 0 {
+		rowsOf(c, t, int(-count), both)
+		drawRows(v, int(-count), func(row *data.Row) { element(c, t, row, both) })
+		return
 	}
+	ranks := distinct(int(min(count, int64(v.Len()))), v.Len())
 	rowsOf(c, t, len(ranks), both)
 	v.Pick(ranks, func(row *data.Row) { element(c, t, row, both) })
+}
+
+// drawRows calls f with n rows, each drawn independently. Pick wants them sorted, so they are fetched in
+// batches and shuffled.
+func drawRows(v *data.Value, n int, f func(*data.Row)) {
+	const batch = 4096
+	ranks, rows := make([]int, min(n, batch)), make([]data.Row, 0, min(n, batch))
+	for ; n > 0; n -= batch {
+		ranks, rows = ranks[:min(n, batch)], rows[:0]
+		for i := range ranks {
+			ranks[i] = rand.IntN(v.Len())
+		}
+		slices.Sort(ranks)
+		v.Pick(ranks, func(row *data.Row) { rows = append(rows, *row) })
+		for _, i := range rand.Perm(len(rows)) {
+			f(&rows[i])
+		}
+	}
 }
 
 // maxRepeated limits how many rows a negative count can ask for.
 const maxRepeated = 1 << 20
 
-// distinct chooses n of the numbers below size at random, and returns them in ascending order. It is Floyd's
-// algorithm, which takes n steps, however large size is.
+// distinct chooses n of the numbers below size at random, and returns them in ascending order. For few it is
+// Floyd's algorithm, which takes n steps, however large size is.
 func distinct(n, size int) []int {
+	if n > size/8 { // selection sampling, because the map would be far larger than the value
+		ranks := make([]int, 0, n)
+		for i := 0; len(ranks) < n; i++ {
+			if rand.IntN(size-i) < n-len(ranks) {
+				ranks = append(ranks, i)
+			}
+		}
+		return ranks
+	}
 	chosen := make(map[int]bool, n)
 	for i := size - n; i < size; i++ {
 		if r := rand.IntN(i + 1); chosen[r] {

@@ -6,6 +6,7 @@ import (
 
 	"github.com/stint-dev/stint/engine/data"
 	"github.com/stint-dev/stint/server/command"
+	"github.com/stint-dev/stint/server/resp"
 )
 
 var listRows = []row{
@@ -29,7 +30,7 @@ var listRows = []row{
 
 func push(left, only bool) func(*command.Ctx) {
 	return func(c *command.Ctx) {
-		v, found, ok := open(c, c.Args[1], data.List)
+		v, found, ok := openToAdd(c, data.List)
 		if !ok {
 			return
 		}
@@ -276,26 +277,23 @@ func lpos(c *command.Ctx) {
 		most = int64(v.Len())
 	}
 	skip := max(rank, -rank) - 1
-	var places []int
+	var places resp.Writer
+	n := 0
 	find(v, c.Args[2], rank < 0, int(most), func(at int) bool {
 		if skip > 0 {
 			skip--
 			return true
 		}
-		places = append(places, at)
-		return count == 0 || int64(len(places)) < count
+		places.Int(int64(at))
+		n++
+		return (count == 0 || int64(n) < count) && (c.W.Max == 0 || len(places.B) <= c.W.Max)
 	})
-	switch {
-	case count >= 0:
-		c.W.Array(len(places))
-		for _, at := range places {
-			c.W.Int(int64(at))
-		}
-	case len(places) > 0:
-		c.W.Int(int64(places[0]))
-	default:
+	if count >= 0 {
+		c.W.Array(n)
+	} else if n == 0 {
 		c.W.Null()
 	}
+	c.W.B = append(c.W.B, places.B...)
 }
 
 func lmove(c *command.Ctx) {

@@ -18,7 +18,7 @@ var setRows = []row{
 }
 
 func sadd(c *command.Ctx) {
-	v, _, ok := open(c, c.Args[1], data.Set)
+	v, _, ok := openToAdd(c, data.Set)
 	if !ok {
 		return
 	}

@@ -83,7 +83,7 @@ options:
 			return
 		}
 	}
-	v, _, ok := open(c, c.Args[1], data.SortedSet)
+	v, _, ok := openToAdd(c, data.SortedSet)
 	if !ok {
 		return
 	}

@@ -4,6 +4,7 @@ import (
 	"bytes"
 	"math"
 	"math/big"
+	"slices"
 
 	"github.com/stint-dev/stint/engine"
 	"github.com/stint-dev/stint/engine/data"
@@ -284,7 +285,7 @@ func setPairs(c *command.Ctx, keys [][]byte) bool {
 }
 
 func appendTo(c *command.Ctx) {
-	v, _, ok := open(c, c.Args[1], data.String)
+	v, _, ok := openToAdd(c, data.String)
 	if !ok {
 		return
 	}
@@ -292,7 +293,7 @@ func appendTo(c *command.Ctx) {
 		c.W.Error(errTooLong)
 		return
 	}
-	v.SetText(append(bytes.Clone(v.Text()), c.Args[2]...))
+	v.SetText(slices.Concat(v.Text(), c.Args[2]))
 	n := v.Len()
 	if save(c, c.Args[1], v) {
 		c.W.Int(int64(n))
@@ -347,6 +348,11 @@ func setrange(c *command.Ctx) {
 	if offset > maxText-int64(len(part)) {
 		c.W.Error(errTooLong)
 		return
+	}
+	if size := int(offset) + len(part); size >= checkedBytes {
+		if v, _, ok = makeRoom(c, v, size); !ok {
+			return
+		}
 	}
 	whole := make([]byte, max(v.Len(), int(offset)+len(part)))
 	copy(whole, v.Text())

@@ -110,6 +110,37 @@ func open(c *command.Ctx, key []byte, t data.Type) (v *data.Value, found, ok boo
 	return v, found, err == nil
 }
 
+// checkedBytes is the size from which a command asks for memory before it builds a value.
+const checkedBytes = 64 << 10
+
+// makeRoom checks that the value that was opened last may grow to size bytes, and returns it again. It replies
+// errors itself.
+func makeRoom(c *command.Ctx, v *data.Value, size int) (_ *data.Value, found, ok bool) {
+	if err := c.Tx.CanHold(c.Args[1], v.Type, size); err != nil {
+		fail(c, err)
+		return nil, false, false
+	}
+	return open(c, c.Args[1], v.Type) // others may have changed it meanwhile
+}
+
+// openToAdd is open for a command that adds its arguments to the value under its first key.
+func openToAdd(c *command.Ctx, t data.Type) (v *data.Value, found, ok bool) {
+	if v, found, ok = open(c, c.Args[1], t); !ok {
+		return nil, false, false
+	}
+	size := 0
+	if t == data.String { // it is copied whole
+		size = v.Len()
+	}
+	for _, arg := range c.Args[2:] {
+		size += len(arg)
+	}
+	if size < checkedBytes {
+		return v, found, true
+	}
+	return makeRoom(c, v, size)
+}
+
 // save stores the value that was opened last, or removes the key if the value is now empty. It replies errors
 // itself.
 func save(c *command.Ctx, key []byte, v *data.Value) (ok bool) {

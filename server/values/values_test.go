@@ -130,6 +130,8 @@ func TestAReplyThatNobodyIsSentTakesNoMemory(t *testing.T) {
 	run(words("SET", "k", large))
 	run(words("HSET", "h", "f", large))
 	run(words("SADD", "s", large))
+	run(words(append([]string{"RPUSH", "l"}, make([]string, 400_000)...)...))
+	run(words("SETRANGE", "long", "5000000", "x"))
 	var again command.Transaction
 	for range 1000 {
 		again.Queued(0, 2, words("GET", "k"), 0)
@@ -137,6 +139,7 @@ func TestAReplyThatNobodyIsSentTakesNoMemory(t *testing.T) {
 	for _, args := range [][][]byte{
 		many("k", "MGET"), many("f", "HMGET", "h"),
 		words("SRANDMEMBER", "s", "-1000"), again.Args(),
+		words("LPOS", "l", "", "COUNT", "0"), words("GET", "long"),
 	} {
 		if n := len(run(args)); n <= maxOutput || n > maxOutput+store.ReplyBytes+2*len(large) {
 			t.Errorf("%s: %d bytes", args[0], n)
