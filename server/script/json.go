@@ -9,36 +9,26 @@ import (
 	"github.com/stint-dev/stint/server/script/internal/syntax"
 )
 
-const maxJSONDepth = 1000
+// maxJSONDepth bounds the recursion, whatever a script sets.
+const maxJSONDepth = lua.MaxStack
 
 // jsonLibrary is JSON as lua-cjson has it.
 func jsonLibrary() lua.Library {
-	// fixed is a setting that scripts may ask for, but not change: what one script changed
-	// would change others.
-	fixed := func(name string, is ...lua.Value) lua.Builtin {
-		return lua.Builtin{Name: name, Run: func(m *lua.Machine, from int) {
-			for i, v := range is {
-				if to := m.Result(from, i); to.Kind != lua.KindNil && !m.Equal(to, v) {
-					m.Fail(m.At, "cjson.%s cannot be changed here", name)
-				}
-			}
-			m.Give(from, is...)
-		}}
-	}
-	off, on := lua.Value{Kind: lua.KindFalse}, lua.Value{Kind: lua.KindTrue}
 	return lua.Library{
 		Name: "cjson",
 		Functions: []lua.Builtin{
 			{Name: "encode", Run: func(m *lua.Machine, from int) {
+				s := jsonSettingsOf(m)
 				if len(m.Stack)-from != 1 {
 					m.FailArg(0, "expected 1 argument")
 				}
-				out := encode(m, m.Borrow(), m.Stack[from], 0)
+				out := s.encode(m, m.Borrow(), m.Stack[from], 0)
 				result := m.NewString(out)
 				m.GiveBack(out)
 				m.Give(from, result)
 			}},
 			{Name: "decode", Run: func(m *lua.Machine, from int) {
+				s := jsonSettingsOf(m)
 				if len(m.Stack)-from != 1 {
 					m.FailArg(0, "expected 1 argument")
 				}
@@ -46,7 +36,7 @@ func jsonLibrary() lua.Library {
 				if len(text) >= 2 && (text[0] == 0 || text[1] == 0) {
 					m.Fail(m.At, "JSON parser does not support UTF-16 or UTF-32")
 				}
-				d := decoder{m: m, text: text}
+				d := decoder{m: m, settings: s, text: text}
 				d.next()
 				v := d.value()
 				if d.next(); d.token != jsonEnd {
@@ -54,10 +44,14 @@ func jsonLibrary() lua.Library {
 				}
 				m.Give(from, v)
 			}},
-			fixed("encode_sparse_array", off, lua.Number(2), lua.Number(10)),
-			fixed("encode_max_depth", lua.Number(maxJSONDepth)), fixed("decode_max_depth", lua.Number(maxJSONDepth)),
-			fixed("encode_number_precision", lua.Number(14)), fixed("encode_keep_buffer", on),
-			fixed("encode_invalid_numbers", off), fixed("decode_invalid_numbers", on),
+			jsonSetter("encode_sparse_array", sparseConvert, sparseRatio, sparseSafe),
+			jsonSetter("encode_max_depth", encodeDepth), jsonSetter("decode_max_depth", decodeDepth),
+			jsonSetter("encode_number_precision", numberPrecision), jsonSetter("encode_keep_buffer", keepBuffer),
+			jsonSetter("encode_invalid_numbers", encodeInvalid), jsonSetter("decode_invalid_numbers", decodeInvalid),
+			{Name: "new", Run: func(m *lua.Machine, from int) {
+				lua.Settings(m) // a new instance does not inherit them
+				m.Give(from, lua.NewInstance(m, "cjson"))
+			}},
 		},
 		Constants: []lua.Constant{{Name: "null", Is: lua.Value{Kind: lua.KindPointer}}, {Name: "_NAME", Is: "cjson"}, {Name: "_VERSION", Is: "2.1.0"}},
 	}
@@ -68,7 +62,7 @@ func cannotEncode(m *lua.Machine, v lua.Value, why string) {
 }
 
 // encode appends a value.
-func encode(m *lua.Machine, out []byte, v lua.Value, depth int) []byte {
+func (s *jsonSettings) encode(m *lua.Machine, out []byte, v lua.Value, depth int) []byte {
 	m.Work(1)
 	if len(out) > m.Room {
 		lua.OutOfMemory()
@@ -81,35 +75,43 @@ func encode(m *lua.Machine, out []byte, v lua.Value, depth int) []byte {
 	case lua.KindTrue:
 		return append(out, "true"...)
 	case lua.KindNumber:
-		return encodeNumber(m, out, v)
+		return s.encodeNumber(m, out, v)
 	case lua.KindString:
-		return appendJSONString(out, m.Bytes(v))
+		return appendJSONString(m, out, m.Bytes(v))
 	case lua.KindTable:
-		if depth++; depth > maxJSONDepth {
+		if depth++; depth > min(s[encodeDepth], maxJSONDepth) {
 			m.Fail(m.At, "Cannot serialise, excessive nesting (%d)", depth)
 		}
-		return encodeTable(m, out, v, depth)
+		return s.encodeTable(m, out, v, depth)
 	}
 	cannotEncode(m, v, "type not supported")
 	return nil
 }
 
-func encodeNumber(m *lua.Machine, out []byte, v lua.Value) []byte {
-	if f := v.Float(); math.IsInf(f, 0) || math.IsNaN(f) {
+func (s *jsonSettings) encodeNumber(m *lua.Machine, out []byte, v lua.Value) []byte {
+	f := v.Float()
+	switch invalid := math.IsInf(f, 0) || math.IsNaN(f); {
+	case invalid && s[encodeInvalid] == jsonOff:
 		cannotEncode(m, v, "must not be NaN or Inf")
+	case invalid && s[encodeInvalid] == jsonAsNull:
+		return append(out, "null"...)
+	case math.IsNaN(f):
+		return append(out, "nan"...)
+	case s[numberPrecision] != jsonDefaults[numberPrecision]:
+		return syntax.AppendFloat(out, f, 'g', s[numberPrecision])
 	}
 	return syntax.AppendNumber(out, v.Float())
 }
 
-func encodeTable(m *lua.Machine, out []byte, v lua.Value, depth int) []byte {
+func (s *jsonSettings) encodeTable(m *lua.Machine, out []byte, v lua.Value, depth int) []byte {
 	t := &m.Tables[v.Bits]
-	if n := jsonLength(m, t, v); n > 0 {
+	if n := s.jsonLength(m, t, v); n > 0 {
 		out = append(out, '[')
 		for i := 1; i <= n; i++ {
 			if i > 1 {
 				out = append(out, ',')
 			}
-			out = encode(m, out, m.Item(t, i), depth)
+			out = s.encode(m, out, m.Item(t, i), depth)
 		}
 		return append(out, ']')
 	}
@@ -124,18 +126,18 @@ func encodeTable(m *lua.Machine, out []byte, v lua.Value, depth int) []byte {
 		}
 		switch k.Kind {
 		case lua.KindNumber:
-			out = append(encodeNumber(m, append(out, '"'), k), '"')
+			out = append(s.encodeNumber(m, append(out, '"'), k), '"')
 		case lua.KindString:
-			out = appendJSONString(out, m.Bytes(k))
+			out = appendJSONString(m, out, m.Bytes(k))
 		default:
 			cannotEncode(m, k, "table key must be a number or string")
 		}
-		out = encode(m, append(out, ':'), val, depth)
+		out = s.encode(m, append(out, ':'), val, depth)
 	}
 }
 
 // jsonLength is how long a list a table is; 0 for what is none.
-func jsonLength(m *lua.Machine, t *lua.Table, v lua.Value) int {
+func (s *jsonSettings) jsonLength(m *lua.Machine, t *lua.Table, v lua.Value) int {
 	most, n := 0.0, 0
 	for place := 0; ; n++ {
 		var k lua.Value
@@ -148,16 +150,25 @@ func jsonLength(m *lua.Machine, t *lua.Table, v lua.Value) int {
 		}
 		most = max(most, f)
 	}
-	if most > 10 && most > float64(2*n) {
+	if s[sparseRatio] > 0 && most > float64(s[sparseSafe]) && most > float64(s[sparseRatio])*float64(n) {
+		if s[sparseConvert] == jsonOn {
+			return 0
+		}
 		cannotEncode(m, v, "excessively sparse array")
+	}
+	if most > float64(m.Room) {
+		lua.OutOfMemory()
 	}
 	return int(most)
 }
 
-func appendJSONString(out, s []byte) []byte {
+func appendJSONString(m *lua.Machine, out, s []byte) []byte {
 	const hex = "0123456789abcdef"
 	out = append(out, '"')
 	for _, c := range s {
+		if len(out) > m.Room {
+			lua.OutOfMemory()
+		}
 		i := bytes.IndexByte([]byte("\b\t\n\f\r\"\\/"), c)
 		switch {
 		case i >= 0:
@@ -195,10 +206,11 @@ const (
 
 // decoder reads JSON.
 type decoder struct {
-	m     *lua.Machine
-	text  []byte
-	at    int // what comes next
-	depth int
+	m        *lua.Machine
+	settings *jsonSettings
+	text     []byte
+	at       int // what comes next
+	depth    int
 
 	token jsonToken
 	from  int       // where the token begins
@@ -246,6 +258,12 @@ func (d *decoder) word(c byte) {
 		}
 	}
 	d.token = jsonInvalid
+	if d.settings[decodeInvalid] == jsonOff && !beginsStrictNumber(rest) {
+		if c == '-' || syntax.IsDigit(c) {
+			d.token = jsonBadNumber
+		}
+		return
+	}
 	if syntax.IsDigit(c) || c == '-' || c == '+' || c|0x20 == 'i' || c|0x20 == 'n' {
 		n := syntax.NumberLength(string(rest[:min(len(rest), 400)]))
 		if n == 0 {
@@ -258,6 +276,15 @@ func (d *decoder) word(c byte) {
 		d.token, d.is = jsonNumber, lua.Number(f)
 		d.at += n
 	}
+}
+
+// beginsStrictNumber rules out what C reads as a number and JSON does not: +1, 01, 0x1, inf and nan.
+func beginsStrictNumber(b []byte) bool {
+	b = bytes.TrimPrefix(b, []byte("-"))
+	if len(b) > 1 && b[0] == '0' {
+		return !syntax.IsDigit(b[1]) && b[1]|0x20 != 'x'
+	}
+	return len(b) > 0 && (syntax.IsDigit(b[0]) || b[0] == '.')
 }
 
 // string reads a string.
@@ -353,7 +380,7 @@ func (d *decoder) value() lua.Value {
 		d.expected("value")
 	}
 	list := d.token == jsonArray
-	if d.depth++; d.depth > maxJSONDepth {
+	if d.depth++; d.depth > min(d.settings[decodeDepth], maxJSONDepth) {
 		d.m.Fail(d.m.At, "Found too many nested data structures (%d) at character %d", d.depth, d.at)
 	}
 	o := d.m.NewTable(0, 0)

@@ -2,6 +2,7 @@ package script
 
 import (
 	"bytes"
+	"slices"
 	"strconv"
 	"strings"
 
@@ -65,6 +66,7 @@ func stringLibrary() lua.Library {
 				begin := len(m.Text)
 				if n > 0 && len(s) > 0 {
 					m.Take(len(s) * min(n, m.Room/len(s)+1))
+					m.Text = slices.Grow(m.Text, n*len(s))
 					for range n {
 						m.Text = append(m.Text, s...)
 					}
@@ -263,14 +265,17 @@ func (p *matcher) replacement(out []byte, by lua.Value, s, end int) []byte {
 		}
 		return out
 	case lua.KindTable:
+		m.Take(len(out)) // the script may call gsub again meanwhile
 		v = m.Index(by, p.value(0, s, end), m.At)
 	default:
 		from := len(m.Stack)
 		p.push(s, end, true)
 		args := append([]lua.Value(nil), m.Stack[from:]...)
 		m.Stack = m.Stack[:from]
+		m.Take(len(out))
 		v = m.CallBack(by, args...)
 	}
+	m.Take(-len(out))
 	switch {
 	case !v.Truth():
 		return append(out, p.text[s:end]...)
@@ -324,7 +329,7 @@ func format(m *lua.Machine, from int) {
 		case 'e', 'E', 'f', 'g', 'G':
 			out = l.float(out, m.FloatArgument(from, arg), c)
 		case 'q':
-			out = appendQuoted(out, m.StringArgument(from, arg))
+			out = appendQuoted(m, out, m.StringArgument(from, arg))
 		case 's':
 			s := m.StringArgument(from, arg)
 			if l.precision >= 0 || len(s) < 100 {
@@ -500,9 +505,12 @@ func alternate(s string, form byte, precision int) string {
 }
 
 // appendQuoted appends a string so that Lua can read it back.
-func appendQuoted(out, s []byte) []byte {
+func appendQuoted(m *lua.Machine, out, s []byte) []byte {
 	out = append(out, '"')
 	for _, c := range s {
+		if len(out) > m.Room {
+			lua.OutOfMemory()
+		}
 		switch c {
 		case '"', '\\', '\n':
 			out = append(out, '\\', c)

@@ -11,6 +11,7 @@ import (
 	"log/slog"
 	"maps"
 	"runtime"
+	"slices"
 	"strings"
 	"sync"
 	"sync/atomic"
@@ -33,7 +34,10 @@ type Library struct {
 	bySHA  map[string]*known
 	byText map[uint64]*known // by its hash, so that EVAL needs no SHA-1
 	seed   maphash.Seed
-	bytes  int // of the texts that only EVAL was given
+	bytes  int // of the scripts that may be evicted
+	pinned int // bytes of the others
+
+	compiling sync.Mutex // held for a large script
 
 	began    atomic.Uint64 // number of scripts that have begun
 	killed   atomic.Uint64 // scripts up to this number must stop
@@ -43,16 +47,30 @@ type Library struct {
 
 type known struct {
 	text   []byte
-	loaded bool // by SCRIPT LOAD, so only SCRIPT FLUSH removes it
+	loaded bool // pinned by SCRIPT LOAD, so only SCRIPT FLUSH removes it
 	*script.Script
 }
 
-// Some clients write values into their scripts, so each EVAL has a new one. When such scripts have more bytes
-// than this, all of them are forgotten. A short one counts as minBytes.
+// size is the memory of the text, the compiled form and the entries in the maps, in bytes.
+func (k *known) size() int { return len(k.text) + k.Bytes + 256 }
+
+// Some clients write values into their scripts, so each call has a new one. SCRIPT LOAD pins scripts up to
+// maxPinned bytes. All others are evicted together when they exceed maxBytes, and clients load them again after
+// NOSCRIPT. Refusing instead would let one client keep the limiters of all others from loading theirs.
 const (
-	maxBytes = 8 << 20
-	minBytes = 1 << 10
+	maxPinned = 32 << 20
+	maxBytes  = 16 << 20
 )
+
+// largeText is the length from which scripts are compiled one at a time: that takes up to 200 times their size.
+const largeText = 32 << 10
+
+// Usage returns how many scripts are cached, and an upper bound of their bytes.
+func (l *Library) Usage() (scripts, bytes int) {
+	l.mu.RLock()
+	defer l.mu.RUnlock()
+	return len(l.bySHA), l.bytes + l.pinned
+}
 
 // New makes an empty library.
 func New() *Library {
@@ -62,10 +80,10 @@ func New() *Library {
 }
 
 func (l *Library) forget() {
-	l.bySHA, l.byText, l.bytes = map[string]*known{}, map[uint64]*known{}, 0
+	l.bySHA, l.byText, l.bytes, l.pinned = map[string]*known{}, map[uint64]*known{}, 0, 0
 }
 
-// forgetEvals forgets scripts that only EVAL was given.
+// forgetEvals forgets the scripts that are not pinned.
 func (l *Library) forgetEvals() {
 	only := func(k *known) bool { return !k.loaded }
 	maps.DeleteFunc(l.bySHA, func(_ string, k *known) bool { return only(k) })
@@ -111,10 +129,14 @@ func (l *Library) known(text []byte) (k *known, hash uint64) {
 }
 
 // add returns the script with that text, and compiles it if it is new. line is the error. With load, the
-// script stays until SCRIPT FLUSH.
+// script is pinned if there is room.
 func (l *Library) add(text []byte, load bool) (k *known, line string) {
 	k, hash := l.known(text)
 	if k == nil {
+		if len(text) >= largeText {
+			l.compiling.Lock()
+			defer l.compiling.Unlock()
+		}
 		s, err := script.Compile(text, l.resolve)
 		if err != nil {
 			return nil, "ERR " + err.Error()
@@ -123,10 +145,19 @@ func (l *Library) add(text []byte, load bool) (k *known, line string) {
 	}
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	if load {
-		k.loaded = true
-	} else if l.bytes += max(len(text), minBytes); l.bytes > maxBytes {
-		l.forgetEvals()
+	if cached := l.bySHA[k.SHA()]; cached != nil {
+		if k = cached; k.loaded {
+			return k, ""
+		}
+		l.bytes -= k.size() // it is counted again below
+	}
+	if k.loaded = load && l.pinned+k.size() <= maxPinned; k.loaded {
+		l.pinned += k.size()
+	} else {
+		if l.bytes+k.size() > maxBytes {
+			l.forgetEvals()
+		}
+		l.bytes += k.size()
 	}
 	l.byText[hash], l.bySHA[k.SHA()] = k, k
 	return k, ""
@@ -167,7 +198,7 @@ func (l *Library) eval(c *command.Ctx, reads bool) {
 			return
 		}
 	}
-	l.run(c, k.Script, reads)
+	l.run(c, k, reads)
 }
 
 func (l *Library) evalSHA(c *command.Ctx, reads bool) {
@@ -176,10 +207,11 @@ func (l *Library) evalSHA(c *command.Ctx, reads bool) {
 		c.W.Error("NOSCRIPT No matching script. Please use EVAL.")
 		return
 	}
-	l.run(c, k.Script, reads)
+	l.run(c, k, reads)
 }
 
-func (l *Library) run(c *command.Ctx, s *script.Script, reads bool) {
+func (l *Library) run(c *command.Ctx, k *known, reads bool) {
+	noWrites := slices.Contains(k.Flags, "no-writes")
 	n, ok := command.ParseNumber(c.Args[2], 1<<31)
 	switch {
 	case !ok && len(c.Args[2]) > 0 && c.Args[2][0] == '-':
@@ -191,16 +223,25 @@ func (l *Library) run(c *command.Ctx, s *script.Script, reads bool) {
 	case n > uint64(len(c.Args)-3):
 		c.W.Error("ERR Number of keys can't be greater than number of args")
 		return
+	case reads && !noWrites && bytes.HasPrefix(k.text, []byte("#!")):
+		c.W.Error("ERR Can not execute a script with write flag using *_ro command.")
+		return
 	}
 	r, _ := l.machines.Get().(*runner)
 	if r == nil {
 		r = new(runner)
 	}
-	r.Library, r.ctx, r.db, r.reads, r.number, r.begun = l, c, c.DB, reads, l.began.Add(1), time.Time{}
+	r.Library, r.ctx, r.db, r.reads, r.number, r.begun = l, c, c.DB, reads || noWrites, l.began.Add(1), time.Time{}
 	var err error
 	c.Tx.Savepoint(func() bool {
 		defer r.end()
-		if err = r.machine.Run(s, c.Args[3:3+n], c.Args[3+n:], r, &c.W); err != nil {
+		run := func() { err = r.machine.Run(k.Script, c.Args[3:3+n], c.Args[3+n:], r, &c.W) }
+		if slices.Contains(k.Flags, "allow-oom") {
+			c.Tx.AllowOOM(run)
+		} else {
+			run()
+		}
+		if err != nil {
 			c.Tx.ForgetReads()
 		}
 		return err == nil
@@ -240,6 +281,11 @@ type runner struct {
 
 func (r *runner) Resolve(name []byte) int32 { return r.resolve(name) }
 
+const errReadOnly = "ERR Write commands are not allowed from read-only scripts."
+
+// messageBytes is the memory of an empty message that waits for the end of the transaction.
+const messageBytes = 128
+
 func (r *runner) Call(cmd int32, args [][]byte, proto uint8, out []byte) []byte {
 	c := r.Table.All[cmd]
 	if c.Sub != nil {
@@ -260,7 +306,13 @@ func (r *runner) Call(cmd int32, args [][]byte, proto uint8, out []byte) []byte 
 		w.Simple("PONG")
 	case name == "ping":
 		w.Bulk(args[1])
+	case name == "publish" && r.reads:
+		w.Error(errReadOnly)
 	case name == "publish":
+		if r.ctx.Tx.Retain(len(args[1])+len(args[2])+messageBytes) > script.DefaultMemory {
+			r.why = "it published more than 64 MiB"
+			script.Stop()
+		}
 		channel, message := bytes.Clone(args[1]), bytes.Clone(args[2])
 		hub := r.Messages
 		r.ctx.Tx.After(func() { hub.Publish(channel, message) })
@@ -276,7 +328,7 @@ func (r *runner) Call(cmd int32, args [][]byte, proto uint8, out []byte) []byte 
 	case !c.Store(), c.Group == "scripts", c.Group == "transactions":
 		w.Error("ERR This Redis command is not allowed from script")
 	case r.reads && c.Flags&command.Write != 0:
-		w.Error("ERR Write commands are not allowed from read-only scripts.")
+		w.Error(errReadOnly)
 	case r.ctx.Brief && c.Flags&command.Slow != 0:
 		r.ctx.GaveUp = true
 		script.Stop()

@@ -274,7 +274,7 @@ func unpack(m *Machine, from int) {
 // load compiles a text that the script gives, and returns its function, or nil and why not.
 func (m *Machine) load(from int, text, name string) {
 	m.Work(len(text))
-	m.Take(loadFactor * len(text))
+	m.Take(loadBytes + len(name) + syntax.CompiledSize(text))
 	c := compiler{resolve: m.host.Resolve, strings: map[string]Value{}, base: len(m.Text)}
 	f, err := c.chunk(text, chunkName(name))
 	if err != nil {
@@ -286,8 +286,8 @@ func (m *Machine) load(from int, text, name string) {
 	m.Give(from, Value{KindFunction, uint64(len(Libraries.Functions) + len(m.Closures) - 1)})
 }
 
-// loadFactor is about how many bytes a compiled function takes for each of its text.
-const loadFactor = 50
+// loadBytes is the memory of an empty text when it is compiled.
+const loadBytes = 256
 
 // chunkName is how errors name a text: by its first line, or as it was told to.
 func chunkName(name string) string {

@@ -49,6 +49,11 @@ type Machine struct {
 	output []byte     // of redis.call
 	proto  uint8      // version of RESP that redis.call reads
 	random *rand.Rand // after math.randomseed
+
+	settings any  // see Settings
+	instance *any // the settings for the next library function; nil: the global ones
+
+	grown int // bytes allocated for tables in all runs: the next run reuses them
 }
 
 type Closure struct {
@@ -199,6 +204,9 @@ func (m *Machine) enter(c *Closure, from int) {
 	f := c.Function
 	if m.depth += f.weight; m.depth > maxCalls {
 		m.Fail(m.At, "stack overflow")
+	}
+	if len(m.Stack)*valueBytes > m.Room { // each call in progress may have many arguments there
+		OutOfMemory()
 	}
 	frame, up, dots, locals, chunk := m.frame, m.Up, m.dots, m.locals, m.chunk
 

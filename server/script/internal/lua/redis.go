@@ -77,6 +77,9 @@ func redisLibrary() Library {
 	}
 }
 
+// maxLog is the most bytes of a line in the log.
+const maxLog = 16 << 10
+
 func logText(m *Machine, from int) {
 	if len(m.Stack)-from < 2 {
 		m.raise("ERR redis.log() requires two arguments or more.")
@@ -95,10 +98,15 @@ func logText(m *Machine, from int) {
 			out = append(out, ' ')
 		}
 		if textual(v) {
-			out = append(out, m.Bytes(m.ToText(v))...)
+			text := m.Bytes(m.ToText(v))
+			if len(out)+len(text) > m.Room {
+				OutOfMemory()
+			}
+			out = append(out, text...)
 		}
 	}
-	m.host.Log(int(level), out)
+	m.Work(len(out) >> 4)
+	m.host.Log(int(level), out[:min(len(out), maxLog)])
 	m.GiveBack(out)
 	m.Give(from)
 }
@@ -162,6 +170,9 @@ func (m *Machine) command(cmd int32, from int, raise bool) {
 	bytes := 0
 	for _, a := range m.args {
 		bytes += len(a)
+	}
+	if bytes/2 > m.MaxMemory { // one string may be passed many times
+		OutOfMemory()
 	}
 	m.Work(8 + len(m.args) + bytes>>4)
 	m.output = m.host.Call(cmd, m.args, m.proto, m.output[:0])

@@ -24,7 +24,7 @@ func (m *Machine) Run(s *Script, keys, args [][]byte, host Host, w *resp.Writer)
 		default:
 			panic(r)
 		}
-		if m.taken() > keptBytes {
+		if max(m.taken(), m.grown, cap(m.Stack)*valueBytes, cap(m.buffer), cap(m.output)) > keptBytes {
 			*m = Machine{MaxMemory: m.MaxMemory}
 		}
 		m.host = nil
@@ -49,9 +49,11 @@ func (m *Machine) reset(s *Script, host Host) {
 	}
 	m.host, m.steps, m.calls, m.Room = host, 0, 0, m.MaxMemory
 	m.Text, m.used = append(m.Text[:len(Libraries.text)], s.consts...), len(Libraries.tables)
+	clear(m.Closures) // they keep the code of other scripts alive
 	m.Closures, m.Cells, m.Stack = m.Closures[:0], m.Cells[:0], m.Stack[:0]
 	m.frame, m.Up, m.dots, m.locals, m.chunk = nil, nil, nil, m.chunks[0], 0
 	m.depth, m.nested, m.At, m.proto, m.random = 0, 0, nil, resp.RESP2, nil
+	m.settings, m.instance = nil, nil
 }
 
 // taken is how many bytes the run has taken.

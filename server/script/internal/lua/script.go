@@ -6,7 +6,10 @@ import (
 	"crypto/sha1"
 	"encoding/hex"
 	"errors"
+	"slices"
 	"strings"
+
+	"github.com/stint-dev/stint/server/script/internal/syntax"
 )
 
 // A Host runs the commands of a script.
@@ -39,6 +42,9 @@ type Script struct {
 
 	// Flags are the words of its first line: #!lua flags=no-writes,…
 	Flags []string
+
+	// Bytes is an upper bound of its memory.
+	Bytes int
 }
 
 // SHA is the script's name for EVALSHA: 40 hexadecimal digits.
@@ -63,6 +69,9 @@ func Compile(source []byte, resolve func(name []byte) int32) (*Script, error) {
 	if err != nil {
 		return nil, err
 	}
+	if s.Bytes = loadBytes + len(source) - len(text) + syntax.CompiledSize(text); s.Bytes > DefaultMemory {
+		return nil, sentence("Error compiling script (new function): it would take more than 64 MiB of memory")
+	}
 	c := compiler{resolve: resolve, strings: map[string]Value{}, base: len(Libraries.text)}
 	s.main, err = c.chunk(text, "user_script")
 	if err != nil {
@@ -81,11 +90,14 @@ func (s *Script) shebang(text string) (rest string, err error) {
 	if !found {
 		return "", sentence("Invalid script shebang")
 	}
-	words := strings.Split(line, " ")
+	words := strings.Fields(line)
 	if words[0] != "#!lua" {
-		return "", sentence("Unexpected engine in script shebang: " + words[0][len("#!"):])
+		return "", sentence("Unexpected engine in script shebang: " + words[0])
 	}
 	for _, word := range words[1:] {
+		if strings.HasPrefix(word, "script_name=") {
+			continue // Upstash's label for its metrics
+		}
 		flags, ok := strings.CutPrefix(word, "flags=")
 		if !ok {
 			return "", sentence("Unknown lua shebang option: " + word)
@@ -93,8 +105,10 @@ func (s *Script) shebang(text string) (rest string, err error) {
 		for _, flag := range strings.Split(flags, ",") {
 			switch flag {
 			case "":
-			case "no-writes", "allow-oom", "allow-stale", "no-cluster", "allow-cross-slot-keys":
-				s.Flags = append(s.Flags, flag)
+			case "no-writes", "allow-oom", "allow-stale", "no-cluster", "allow-cross-slot-keys", "allow-key-locking":
+				if !slices.Contains(s.Flags, flag) {
+					s.Flags = append(s.Flags, flag)
+				}
 			default:
 				return "", sentence("Unexpected flag in script shebang: " + flag)
 			}

@@ -53,6 +53,7 @@ func (m *Machine) NewTable(list, others int) Value {
 func (m *Machine) resizeList(t *Table, n int) {
 	m.Take((n - len(t.list)) * valueBytes)
 	if n > cap(t.list) {
+		m.grown += (n - cap(t.list)) * valueBytes
 		grown := make([]Value, n)
 		copy(grown, t.list)
 		t.list = grown
@@ -72,6 +73,7 @@ func (m *Machine) resizeNodes(t *Table, n int) {
 	}
 	m.Take((n - len(t.nodes)) * nodeBytes)
 	if n > cap(t.nodes) {
+		m.grown += (n - cap(t.nodes)) * nodeBytes
 		t.nodes = make([]node, n)
 	} else {
 		t.nodes = t.nodes[:n]

@@ -1,0 +1,33 @@
+package lua
+
+// Settings returns where the running library function keeps its settings until the run ends: those of its
+// instance, or the global ones. Only cjson has any. Each of its functions must call this first, and once.
+func Settings(m *Machine) *any {
+	s := m.instance
+	if m.instance = nil; s == nil {
+		return &m.settings
+	}
+	return s
+}
+
+// boundBytes is the memory of one function of an instance.
+const boundBytes = 256
+
+// NewInstance returns a copy of a library with its own Settings.
+func NewInstance(m *Machine, library string) Value {
+	settings, t := new(any), m.NewTable(0, 0)
+	m.each(Libraries.globals[library], func(name, member Value) {
+		if f := member; f.Kind == KindFunction {
+			m.Take(boundBytes)
+			m.Closures = append(m.Closures, Closure{Function: &Function{dots: true, Body: []Statement{func(m *Machine) Signal {
+				from := len(m.Stack)
+				m.Stack, m.instance = append(m.Stack, m.dots...), settings
+				m.call(f, from)
+				return Returns
+			}}}})
+			member.Bits = uint64(len(Libraries.Functions) + len(m.Closures) - 1)
+		}
+		m.Set(&m.Tables[t.Bits], name, member)
+	})
+	return t
+}

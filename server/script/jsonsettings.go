@@ -1,0 +1,119 @@
+package script
+
+import (
+	"fmt"
+	"math"
+	"slices"
+
+	"github.com/stint-dev/stint/server/script/internal/lua"
+)
+
+// jsonSettings has a value for each jsonOption. Redis keeps them until SCRIPT FLUSH. Here they end with the run,
+// or one client could change the results of another, and nodes would differ.
+type jsonSettings [len(jsonOptions)]int
+
+type jsonOption int
+
+const (
+	sparseConvert jsonOption = iota
+	sparseRatio
+	sparseSafe
+	encodeDepth
+	decodeDepth
+	numberPrecision
+	keepBuffer
+	encodeInvalid
+	decodeInvalid
+)
+
+// The values of an option that is a choice, and their names.
+const (
+	jsonOff = iota
+	jsonOn
+	jsonAsNull
+)
+
+var jsonChoices = []string{"off", "on", "null"}
+
+var jsonOptions = [...]struct {
+	min, max int
+	choice   bool
+}{
+	sparseConvert:   {max: jsonOn, choice: true},
+	sparseRatio:     {max: math.MaxInt32},
+	sparseSafe:      {max: math.MaxInt32},
+	encodeDepth:     {min: 1, max: math.MaxInt32},
+	decodeDepth:     {min: 1, max: math.MaxInt32},
+	numberPrecision: {min: 1, max: 14},
+	keepBuffer:      {max: jsonOn, choice: true},
+	encodeInvalid:   {max: jsonAsNull, choice: true},
+	decodeInvalid:   {max: jsonOn, choice: true},
+}
+
+var jsonDefaults = jsonSettings{
+	sparseRatio: 2, sparseSafe: 10, encodeDepth: 1000, decodeDepth: 1000, numberPrecision: 14, keepBuffer: jsonOn, decodeInvalid: jsonOn,
+}
+
+// jsonSettingsOf returns the settings of the running function, to be read only.
+func jsonSettingsOf(m *lua.Machine) *jsonSettings {
+	if s, ok := (*lua.Settings(m)).(*jsonSettings); ok {
+		return s
+	}
+	return &jsonDefaults
+}
+
+// jsonSetter makes a function that sets an option for each argument that is not nil, and returns them all.
+func jsonSetter(name string, options ...jsonOption) lua.Builtin {
+	return lua.Builtin{Name: name, Run: func(m *lua.Machine, from int) {
+		kept := lua.Settings(m)
+		if *kept == nil {
+			own := jsonDefaults
+			*kept = &own
+		}
+		s := (*kept).(*jsonSettings)
+		if len(m.Stack)-from > len(options) {
+			m.FailArg(len(options), "found too many arguments")
+		}
+		for i, o := range options {
+			if m.Result(from, i).Kind != lua.KindNil {
+				s[o] = o.argument(m, from, i)
+			}
+		}
+		m.Give(from)
+		for _, o := range options {
+			m.Stack = append(m.Stack, o.value(m, s[o]))
+		}
+	}}
+}
+
+func (o jsonOption) argument(m *lua.Machine, from, i int) int {
+	switch valid, kind := jsonOptions[o], m.Result(from, i).Kind; {
+	case !valid.choice:
+		n := m.IntArgument(from, i)
+		if n < valid.min || n > valid.max {
+			m.FailArg(0, fmt.Sprintf("expected integer between %d and %d", valid.min, valid.max)) // Redis always blames the first
+		}
+		return n
+	case kind == lua.KindFalse:
+		return jsonOff
+	case kind == lua.KindTrue:
+		return jsonOn
+	default:
+		word := string(m.StringArgument(from, i))
+		n := slices.Index(jsonChoices[:valid.max+1], word)
+		if n < 0 {
+			m.FailArg(i, "invalid option '"+word+"'")
+		}
+		return n
+	}
+}
+
+func (o jsonOption) value(m *lua.Machine, n int) lua.Value {
+	switch {
+	case !jsonOptions[o].choice:
+		return lua.Number(float64(n))
+	case n == jsonAsNull:
+		return m.NewString([]byte(jsonChoices[n]))
+	}
+	return lua.Boolean(n == jsonOn)
+}
