@@ -7,6 +7,7 @@ import (
 	"maps"
 	"slices"
 	"sync"
+	"sync/atomic"
 
 	"github.com/stint-dev/stint/server/command"
 	"github.com/stint-dev/stint/server/resp"
@@ -24,6 +25,9 @@ type Hub struct {
 	mu       sync.RWMutex
 	channels subscriptions
 	patterns subscriptions
+	bytes    int // of all subscriptions
+
+	pending atomic.Int64 // bytes of the messages that wait for all clients
 }
 
 type subscriptions map[string]map[*Subscriber]struct{}
@@ -51,15 +55,30 @@ type Subscriber struct {
 
 	// What it has subscribed to. Only the connection's own goroutine changes it.
 	channels, patterns map[string]struct{}
+	bytes              int // of these
 
 	mu      sync.Mutex
 	proto   uint8
 	pending []byte // messages as they will be sent
+	killed  bool   // it has missed a message, so it gets no more
 }
 
 // maxPending is how many bytes of messages may wait for a client. A client that reads more slowly is
 // disconnected, because the others must not wait for it.
 const maxPending = 32 << 20
+
+// Bounds for all clients together, in bytes. A client that needs less than smallClient is exempt, so that
+// others cannot cut it off.
+const (
+	maxAllPending    = 64 << 20
+	maxSubscriptions = 128 << 20
+	smallClient      = 16 << 10
+)
+
+const errSubscriptions = "OOM all subscriptions together take 128 MiB: unsubscribe from some first"
+
+// subscriptionBytes is about the memory of a subscription, which is in three maps.
+func subscriptionBytes(name []byte) int { return len(name) + 384 }
 
 // of returns the subscriber of a connection, and makes it for the first subscription.
 func (h *Hub) of(c *command.Conn) *Subscriber {
@@ -123,7 +142,16 @@ func (h *Hub) deliver(channel, message []byte) (receivers int) {
 func (s *Subscriber) send(kind string, parts ...[]byte) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	if len(s.pending) > maxPending {
+	if s.killed {
+		return
+	}
+	size := 0
+	for _, p := range parts {
+		size += len(p)
+	}
+	if len(s.pending) > maxPending || len(s.pending)+size > smallClient && s.hub.pending.Load() > maxAllPending {
+		s.killed = true
+		s.dropPending()
 		s.hub.Kill(s.id)
 		return
 	}
@@ -136,6 +164,7 @@ func (s *Subscriber) send(kind string, parts ...[]byte) {
 	if len(s.pending) == 0 {
 		s.hub.Wake(s.id)
 	}
+	s.hub.pending.Add(int64(len(w.B) - len(s.pending)))
 	s.pending = w.B
 }
 
@@ -144,10 +173,16 @@ func (s *Subscriber) Take(out []byte) []byte {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	out = append(out, s.pending...)
+	s.dropPending()
+	return out
+}
+
+// dropPending forgets the messages that wait. The caller holds s.mu.
+func (s *Subscriber) dropPending() {
+	s.hub.pending.Add(-int64(len(s.pending)))
 	if s.pending = s.pending[:0]; cap(s.pending) > 64<<10 {
 		s.pending = nil
 	}
-	return out
 }
 
 // Count returns the number of subscriptions.
@@ -165,6 +200,22 @@ func (s *Subscriber) Leave() {
 	}
 	clear(s.channels)
 	clear(s.patterns)
+	s.hub.bytes -= s.bytes
+	s.bytes = 0
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	s.dropPending()
+}
+
+// hasRoom reports whether the names may be added to own. The caller holds the hub's lock.
+func (s *Subscriber) hasRoom(own map[string]struct{}, names [][]byte) bool {
+	need := 0
+	for _, name := range names {
+		if _, has := own[string(name)]; !has {
+			need += subscriptionBytes(name)
+		}
+	}
+	return need == 0 || s.bytes+need <= smallClient || s.hub.bytes+need <= maxSubscriptions
 }
 
 // change subscribes to channels or patterns, or unsubscribes, and replies for each of them. Without names it
@@ -175,6 +226,10 @@ func (s *Subscriber) change(w *resp.Writer, kind string, names [][]byte, add, pa
 	own, all := s.channels, &s.hub.channels
 	if patterns {
 		own, all = s.patterns, &s.hub.patterns
+	}
+	if add && !s.hasRoom(own, names) {
+		w.Error(errSubscriptions)
+		return
 	}
 	s.mu.Lock()
 	s.proto = w.Proto
@@ -188,13 +243,18 @@ func (s *Subscriber) change(w *resp.Writer, kind string, names [][]byte, add, pa
 		}
 	}
 	for _, name := range names {
-		if add {
-			own[string(name)] = struct{}{}
-			all.add(string(name), s)
-		} else {
-			delete(own, string(name))
-			all.remove(string(name), s)
+		key, bytes := string(name), 0
+		if _, has := own[key]; add && !has {
+			own[key] = struct{}{}
+			all.add(key, s)
+			bytes = subscriptionBytes(name)
+		} else if !add && has {
+			delete(own, key)
+			all.remove(key, s)
+			bytes = -subscriptionBytes(name)
 		}
+		s.bytes += bytes
+		s.hub.bytes += bytes
 		w.Push(3)
 		w.BulkString(kind)
 		if name == nil {

@@ -144,6 +144,7 @@ func (s *Session) Closed() {
 		s.conn.Inbox.Leave()
 	}
 	s.server.Leave(s.client)
+	s.endTransaction()
 	if s.work != nil {
 		s.work.free()
 		s.work = nil

@@ -30,7 +30,10 @@ var spare = sync.Pool{New: func() any { return new(transaction) }}
 func (s *Session) endTransaction() {
 	t := s.tx
 	s.tx = nil
-	if t == nil || cap(t.text) > maxSpare || cap(t.words) > maxSpare/16 {
+	if t == nil {
+		return
+	}
+	if t.release(); cap(t.queue) > maxSpare/16 || len(t.watched) > maxSpare/16 || cap(t.text) > maxSpare || cap(t.words) > maxSpare/16 {
 		return
 	}
 	clear(t.queue)
@@ -52,11 +55,6 @@ type watched struct {
 func (t *transaction) brief(s *Session) bool {
 	return len(t.queue) <= 32 && !slices.ContainsFunc(t.queue, func(r store.Request) bool { return !s.command(r.Cmd).Immediate() })
 }
-
-// maxHeld limits the keys and commands of a transaction, in bytes.
-const maxHeld = 64 << 20
-
-const errHeld = "ERR the transaction has more than 64 MiB of keys and commands"
 
 // transact handles MULTI, EXEC and the like, and queues all other commands while a transaction is open. It
 // returns false for a command that runs normally.
@@ -99,31 +97,41 @@ func (s *Session) transact(w *work, item *store.Request, out []byte) ([]byte, bo
 	case cmd.FullName() == "reset", cmd.FullName() == "quit":
 		return out, false
 	default:
-		first := len(t.words)
-		for _, a := range item.Args { // the memory of the words belongs to the pipeline
-			from := len(t.text)
-			t.text = append(t.text, a...)
-			t.words = append(t.words, t.text[from:len(t.text):len(t.text)])
-			t.bytes += len(a) + 64
-		}
-		args := t.words[first:len(t.words):len(t.words)]
-		if t.bytes > maxHeld {
+		if refusal := t.hold(sizeOf(item.Args, 64)); refusal != "" {
 			t.broken = true
-			r.Error(errHeld)
+			r.Error(refusal)
 			break
 		}
-		t.queue = append(t.queue, store.Request{Args: args, Cmd: item.Cmd})
+		t.queue = append(t.queue, store.Request{Args: t.copyWords(item.Args), Cmd: item.Cmd})
 		r.Simple("QUEUED")
 	}
 	return r.B, true
+}
+
+// copyWords copies the words of a command, whose memory belongs to the pipeline. Large buffers are replaced and
+// not grown, because earlier commands would keep each of their old copies alive.
+func (t *transaction) copyWords(args [][]byte) [][]byte {
+	if n := sizeOf(args, 0); len(t.text)+n > maxSpare {
+		t.text = make([]byte, 0, n)
+	}
+	if len(t.words)+len(args) > maxSpare/16 {
+		t.words = make([][]byte, 0, len(args))
+	}
+	first := len(t.words)
+	for _, a := range args {
+		from := len(t.text)
+		t.text = append(t.text, a...)
+		t.words = append(t.words, t.text[from:len(t.text):len(t.text)])
+	}
+	return t.words[first:len(t.words):len(t.words)]
 }
 
 // watch asks the store what the keys contain, and keeps that for EXEC.
 func (s *Session) watch(w *work, item *store.Request, out []byte) []byte {
 	before := len(out)
 	r := resp.Writer{B: out}
-	if s.tx.bytes > maxHeld {
-		r.Error(errHeld)
+	if refusal := s.tx.hold(sizeOf(item.Args[1:], 128)); refusal != "" {
+		r.Error(refusal)
 		return r.B
 	}
 	item.DB, item.Proto = s.conn.DB, s.conn.Proto
@@ -138,7 +146,6 @@ func (s *Session) watch(w *work, item *store.Request, out []byte) []byte {
 		var mark []byte
 		mark, rest, _ = bytes.Cut(rest, []byte("\r\n"))
 		s.tx.watched = append(s.tx.watched, watched{s.conn.DB, bytes.Clone(key), bytes.Clone(mark)})
-		s.tx.bytes += len(key) + 128
 	}
 	r.B = out[:before]
 	r.OK()
@@ -158,11 +165,13 @@ func (s *Session) exec(w *work, item *store.Request, out []byte) []byte {
 		x.Watched(k.db, k.key, k.mark)
 	}
 	for i := range t.queue {
-		q := &t.queue[i]
+		q, more := &t.queue[i], 0
 		switch cmd := s.command(q.Cmd); {
 		case cmd.Store():
 			if cmd.Group == "scripts" && s.server.Cluster != nil {
+				sent := len(q.Args[1])
 				s.server.Scripts.WithText(q)
+				more = max(0, len(q.Args[1])-sent)
 			}
 			x.Queued(s.conn.DB, s.conn.Proto, q.Args, q.Cmd)
 		case cmd.Name == "publish":
@@ -171,7 +180,13 @@ func (s *Session) exec(w *work, item *store.Request, out []byte) []byte {
 			x.Reply(r.B)
 			messages = append(messages, q)
 		default:
-			x.Reply(s.runConn(w, cmd, q.Args, nil))
+			reply := s.runConn(w, cmd, q.Args, nil)
+			x.Reply(reply)
+			more = len(reply)
+		}
+		if refusal := t.hold(more); refusal != "" {
+			s.conn.DB = db
+			return appendError(out, "EXECABORT Transaction discarded because of: "+refusal)
 		}
 	}
 	t.request[0] = store.Request{Args: x.Args(), Cmd: item.Cmd, DB: s.conn.DB, Proto: s.conn.Proto}

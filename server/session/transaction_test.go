@@ -88,8 +88,9 @@ func TestMessagesOfTransactions(t *testing.T) {
 // TestWatchedKeysAreBounded watches keys until there are too many, and then none.
 func TestWatchedKeysAreBounded(t *testing.T) {
 	s := newNode(t)
+	defer s.Closed()
 	line := "WATCH" + strings.Repeat(" "+strings.Repeat("k", 4000), 1000)
-	for i := range 17 {
+	for i := range 16 {
 		if got, _ := send(s, line); got != "+OK\r\n" {
 			t.Fatalf("after %d times: %q", i, got)
 		}

@@ -1,0 +1,31 @@
+package session
+
+import (
+	"strings"
+	"testing"
+)
+
+func TestTransactionsShareABoundThatSparesSmallOnes(t *testing.T) {
+	const others = maxAllHeld - 150_000
+	allHeld.Add(others)
+	defer allHeld.Add(-others)
+	a := newNode(t)
+	b := New(a.server, Info{ID: 2})
+	large := "SET k " + strings.Repeat("x", 100_000)
+	want := func(line, want string) {
+		t.Helper()
+		if got, _ := send(b, "MULTI", line, "EXEC"); !strings.Contains(got, want) {
+			t.Errorf("%.10s: %q, want %q", line, got, want)
+		}
+	}
+	send(a, "MULTI", large)
+	want(large, errAllHeld+"\r\n-EXECABORT")
+	allHeld.Add(others)
+	want("INCR n", "*1\r\n:1")
+	allHeld.Add(-others)
+	a.Closed()
+	want(large, "*1\r\n+OK")
+	if left := allHeld.Load() - others; left != 0 {
+		t.Errorf("%d bytes are still counted", left)
+	}
+}
