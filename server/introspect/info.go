@@ -163,6 +163,9 @@ func infoMemory(w *infoWriter, s *Server) {
 		w.line("mem_fragmentation_ratio", fmt.Sprintf("%.2f", float64(rss)/float64(stats.Memory)))
 	}
 	w.line("used_memory_heap", bytes(2))
+	scripts, scriptBytes := s.Scripts.Usage()
+	w.line("used_memory_scripts", scriptBytes)
+	w.line("number_of_cached_scripts", scripts)
 	w.line("maxmemory", stats.MaxMemory)
 	w.line("maxmemory_human", humanBytes(stats.MaxMemory))
 	w.line("maxmemory_policy", "noeviction")

@@ -4,6 +4,7 @@ import (
 	"fmt"
 	"os"
 	"slices"
+	"strconv"
 	"strings"
 	"testing"
 	"time"
@@ -45,6 +46,9 @@ func TestOversizedRequestsStayUnderAMemoryCap(t *testing.T) {
 			for i := range int64(250) {
 				sha := c.Do("SCRIPT", "LOAD", fmt.Sprintf("return tonumber(%d) --%s", i, megabyte))
 				expect(t, c.Do("EVALSHA", fmt.Sprintf("%s", sha), "0"), i)
+			}
+			if n, _ := strconv.Atoi(infoField(c.Do("INFO", "memory"), "used_memory_scripts")); n < 30<<20 || n > 48<<20 {
+				t.Errorf("INFO counts %d bytes of scripts", n)
 			}
 		},
 		"compiling": func(t *testing.T, c *Conn) {
