@@ -61,12 +61,13 @@ func (s *service) serveHTTP(ctx context.Context, srv *server.Server) (err error)
 	s.http.Proxies, _ = gateway.ParseProxies(s.TrustedProxies)
 	s.http.Token.Set([]byte(s.httpToken))
 	files := map[string]func() (time.Time, bool){}
-	srv.Info().RuleFiles = files
+	matches := map[string]func(func(name, match string, n int64)){}
+	srv.Info().RuleFiles, srv.Info().RuleMatches = files, matches
 	if s.rules != nil {
-		files["rules"] = s.rules.State
+		files["rules"], matches["rules"] = s.rules.State, s.rules.Matches
 	}
 	if s.envoyRules != nil {
-		files["envoy-rules"] = s.envoyRules.State
+		files["envoy-rules"], matches["envoy-rules"] = s.envoyRules.State, s.envoyRules.Matches
 		s.http.Envoy = &envoy.Handler{Asker: s.http.Asker, Fields: s.http.Fields, Rules: s.envoyRules, Log: s.log}
 	}
 	s.gateway, err = gateway.Serve(ctx, s.HTTPAddr, s.http, s.log)

@@ -37,6 +37,7 @@ func subcommands() []*subcommand {
 		backup   backupCommand
 		restore  restoreCommand
 		inspect  inspectCommand
+		check    checkCommand
 		policies policiesCommand
 		help     helpCommand
 	)
@@ -60,6 +61,7 @@ func subcommands() []*subcommand {
 		newSubcommand("backup", "Copy the state of a server to FILE and verify the copy.", &backup, tool(backup.run)),
 		newSubcommand("restore", "Turn a backup FILE into the state folder of a new server.", &restore, tool(restore.run)),
 		newSubcommand("inspect", "Show what is in a state file or a backup.", &inspect, tool(inspect.run)),
+		newSubcommand("check", "Validate files, and show the rules and keys that a request would hit.", &check, check.run),
 		newSubcommand("policies", "Check a policies FILE, and show its policies.", &policies, func(p *process) (int, error) { return policies.run(p), nil }),
 		newSubcommand("version", "Show the version.", &struct{}{}, func(p *process) (int, error) {
 			_, err := fmt.Fprint(p.stdout, versionLine())

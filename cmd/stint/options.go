@@ -17,6 +17,9 @@ import (
 //	arg                                 it is an argument, which has no name on the command line
 //	optional                            the argument may be missing
 //	example                             an argument for the error message if it is missing
+//	mixed                               options may follow this list of arguments
+//	whole                               commas do not separate the elements of this list
+//	unread                              this --config does not set the command's other options
 type option struct {
 	name  string
 	tag   reflect.StructTag
@@ -80,7 +83,7 @@ func (o *option) set(text, from string) {
 		o.texts = nil
 	}
 	if o.isList() {
-		o.texts = append(o.texts, strings.FieldsFunc(text, func(r rune) bool { return r == ',' })...)
+		o.texts = append(o.texts, strings.FieldsFunc(text, func(r rune) bool { return r == ',' && !o.has("whole") })...)
 	} else {
 		o.texts = []string{text}
 	}

@@ -6,12 +6,17 @@ import (
 	"syscall"
 	"time"
 
+	"github.com/stint-dev/stint/engine/policy"
 	"github.com/stint-dev/stint/server"
 )
 
 // lookAtCertificate is how often a running server checks whether its certificate is about
 // to expire: a warning a day is seen, and does not fill the log.
 const lookAtCertificate = 24 * time.Hour
+
+// lookAtPolicies is how often the policies that rules name are looked up. POLICY SET and DEL change them at any time,
+// and a node of a cluster does not know them at its start.
+const lookAtPolicies = 10 * time.Second
 
 // reloader reads the files of TLS and of the password again when a SIGHUP asks
 // for it, and warns of a certificate that expires. Systems without that signal
@@ -38,7 +43,10 @@ func (r *reloader) run(srv *server.Server) {
 	go func() {
 		defer close(r.ended)
 		defer ticker.Stop()
+		policies := time.NewTicker(lookAtPolicies)
+		defer policies.Stop()
 		for {
+			r.warnPolicies()
 			select {
 			case <-r.hup:
 				r.told.Reload(func() { r.reload(srv) })
@@ -46,11 +54,39 @@ func (r *reloader) run(srv *server.Server) {
 				if r.certs != nil {
 					warnCertificate(r.certs.Info(), now, r.log)
 				}
+			case <-policies.C:
 			case <-r.done:
 				return
 			}
 		}
 	}()
+}
+
+// warnPolicies logs the rules whose policy cannot limit them, whenever that changes.
+func (r *reloader) warnPolicies() {
+	if r.rules == nil && r.envoyRules == nil {
+		return
+	}
+	if r.node != nil {
+		status := r.node.group.Status()
+		if ready, _ := status.Ready(); !ready {
+			return
+		}
+	}
+	find := func(name string) *policy.Policy {
+		tx := r.ks.Begin(0)
+		defer tx.End()
+		if p := tx.Policy([]byte(name)); p != nil {
+			return &p.Policy
+		}
+		return nil
+	}
+	if r.rules != nil {
+		r.rules.LogPolicyWarnings(find)
+	}
+	if r.envoyRules != nil {
+		r.envoyRules.LogPolicyWarnings(find)
+	}
 }
 
 // stop ends the goroutine and waits for it, but no longer than within: a file on

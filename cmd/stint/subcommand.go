@@ -51,7 +51,7 @@ func (c *subcommand) read(line []string) error {
 		case flag == "--":
 			return c.take(append(words, line[i+1:]...), line)
 		case !strings.HasPrefix(flag, "-"):
-			if len(c.args) > 0 && c.args[0].isList() { // the rest belongs to the argument, even if it looks like an option
+			if len(c.args) > 0 && c.args[0].isList() && !c.args[0].has("mixed") { // the rest belongs to the argument, even if it looks like an option
 				return c.take(line[i:], line)
 			}
 			words = append(words, line[i])
@@ -195,7 +195,7 @@ func (c *subcommand) fill(p *process) error {
 func (c *subcommand) fillFromFile() error {
 	config, keys := c.option("config"), serverOptions()
 	wanted := func(o *option) bool { return !o.given && o != config && keys[o.name] }
-	if config == nil || !config.given || config.texts[0] == "" || !slices.ContainsFunc(c.options, wanted) {
+	if config == nil || config.has("unread") || !config.given || config.texts[0] == "" || !slices.ContainsFunc(c.options, wanted) {
 		return nil
 	}
 	path := config.texts[0]

@@ -76,9 +76,10 @@ func full() *introspect.Server {
 				Allowed: 311, Refused: 312, Reduced: 313, Banned: 314, Shadowed: 315, Units: 316, Near: 317, Bans: 318,
 			}}}
 		},
-		PolicyFile: func() (time.Time, bool) { return time.Unix(1600000000, 0), true },
-		RuleFiles:  map[string]func() (time.Time, bool){"rules": func() (time.Time, bool) { return time.Unix(1650000000, 0), true }},
-		ClockAhead: func() time.Duration { return 1500 * time.Millisecond },
+		PolicyFile:  func() (time.Time, bool) { return time.Unix(1600000000, 0), true },
+		RuleMatches: map[string]func(func(string, string, int64)){"rules": func(each func(string, string, int64)) { each("login", "/login", 17) }},
+		RuleFiles:   map[string]func() (time.Time, bool){"rules": func() (time.Time, bool) { return time.Unix(1650000000, 0), true }},
+		ClockAhead:  func() time.Duration { return 1500 * time.Millisecond },
 		Persist: &fakePersist{
 			info: store.SaveStatus{
 				LastSave: time.Unix(1700000000, 250e6), Interval: time.Second, LastDuration: 20 * time.Millisecond, LastKeys: 501,

@@ -59,6 +59,11 @@ func (m metrics) policies(s *introspect.Server) {
 		m.gauge("rules_reload_success_timestamp_seconds", "Unix time when the rules file was last read without a mistake.", read, "option", option)
 		m.gauge("rules_failing", "1 if the rules file has a mistake, so the old rules are in use.", failing, "option", option)
 	}
+	for option, matches := range s.RuleMatches {
+		matches(func(name, match string, n int64) {
+			m.counter("rule_matches_total", "Requests or Envoy descriptors that each rule has matched on this node.", n, "option", option, "rule", name, "match", match)
+		})
+	}
 	m.failed(s.Asker.Counts(), s.Asker.State)
 	for cause, n := range s.Asker.Wiring.All() {
 		m.counter("gateway_errors_total", "Requests that show a misconfigured gateway, by cause. The log names the fix.", n, "cause", cause)

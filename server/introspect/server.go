@@ -69,6 +69,9 @@ type Server struct {
 	Debug      Debugger                                         // nil: DEBUG is refused
 	Cluster    Cluster                                          // nil: there is no cluster
 
+	// RuleMatches lists how often each rule has matched, by the same options as RuleFiles.
+	RuleMatches map[string]func(each func(name, match string, n int64))
+
 	// Backup copies the whole state as it is at one instant; nil: there are no backups.
 	Backup func() (io.ReadCloser, error)
 

@@ -14,6 +14,7 @@ import (
 	"io"
 	"io/fs"
 	"os"
+	"regexp"
 	"strings"
 	"unicode"
 	"unicode/utf8"
@@ -143,6 +144,9 @@ func (l *lines) Read(p []byte) (int, error) {
 	return n, nil
 }
 
+// unquoted finds a pattern that YAML takes for an alias or a collection.
+var unquoted = regexp.MustCompile(`(host|method|path|value): +(\[?\*|\{\w+\}|[/^][^\s,]*[{\[])`)
+
 // mistake returns the position of an error of the YAML parser, and its text without that.
 func (l *lines) mistake(err error) (at *yaml.Node, problem string) {
 	problem = strings.TrimPrefix(err.Error(), "yaml: ")
@@ -159,6 +163,9 @@ func (l *lines) mistake(err error) (at *yaml.Node, problem string) {
 		}
 	}
 	text := bytes.SplitAfterN(l.data, []byte("\n"), line+1)[line-1]
+	if unquoted.Match(text) {
+		problem += "; put a value with *, { or [ into quotes"
+	}
 	return &yaml.Node{Line: line, Column: len(text) - len(bytes.TrimLeft(text, " ")) + 1}, problem
 }
 

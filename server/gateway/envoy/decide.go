@@ -29,13 +29,7 @@ func (h *Handler) decide(r *request) (d answer.Decision, err error) {
 	if err := h.find(r); err != nil {
 		return d, err
 	}
-	limits, client := make([]ask.Limit, 0, len(r.descriptors)), r.client()
-	for i := range r.descriptors {
-		if x := &r.descriptors[i]; x.limited() {
-			x.setCost(r.hits)
-			limits = append(limits, x.asked(r.domain, client))
-		}
-	}
+	limits := r.limits()
 	if len(limits) > maxLimits {
 		return d, errManyLimits
 	}
@@ -54,6 +48,18 @@ func (h *Handler) decide(r *request) (d answer.Decision, err error) {
 	return d, nil
 }
 
+// limits returns what is checked for the descriptors that are limited.
+func (r *request) limits() []ask.Limit {
+	limits, client := make([]ask.Limit, 0, len(r.descriptors)), r.client()
+	for i := range r.descriptors {
+		if x := &r.descriptors[i]; x.limited() {
+			x.setCost(r.hits)
+			limits = append(limits, x.asked(r.domain, client))
+		}
+	}
+	return limits
+}
+
 // failed turns an error of the server into one of gRPC. Envoy then does what its failure_mode_deny says.
 func failed(err error) error {
 	var wrong *ask.Error
@@ -64,12 +70,16 @@ func failed(err error) error {
 }
 
 // find sets the limit of each descriptor that has one.
-func (h *Handler) find(r *request) (err error) {
+func (h *Handler) find(r *request) error {
 	all := h.Rules.Rules()
 	if !all.Has(r.domain) {
 		h.Asker.Wiring.Report(h.Log, wiring.EnvoyUnknownDomain, "domain", wiring.Clip(r.domain))
 		return nil
 	}
+	return r.find(all)
+}
+
+func (r *request) find(all *rules.Envoy) (err error) {
 	var replaced []string
 	for i := range r.descriptors {
 		x := &r.descriptors[i]
@@ -81,6 +91,7 @@ func (h *Handler) find(r *request) (err error) {
 			x.inFile = l.Policy
 		}
 		if x.limit != nil {
+			x.limit.Origin.Count()
 			replaced = append(replaced, x.limit.Replaces...)
 		}
 	}

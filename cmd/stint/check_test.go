@@ -1,0 +1,105 @@
+package main
+
+import (
+	"encoding/json"
+	"os"
+	"strings"
+	"testing"
+)
+
+func TestCheck(t *testing.T) {
+	t.Chdir(t.TempDir())
+	if err := os.Mkdir("envoy", 0o700); err != nil {
+		t.Fatal(err)
+	}
+	for name, text := range map[string]string{
+		"config":   "http-addr: 127.0.0.1:0\nrules: rules\npolicies: policies\nenvoy-rules: envoy\ntrusted-proxies: 10.0.0.0/8",
+		"policies": "policies: {api: {capacity: 1, rate: 1/s}, trial: {capacity: 1, rate: 1/s, shadow: true}, jobs: {concurrency: {limit: 1, ttl: 1m}}}",
+		"rules": `rules:
+- {policy: api, match: {method: post, path: "/u/{id}"}, key: header:K, cost: 3}
+- {policy: api, match: {host: a.example}, key: cookie:s, no-key: refuse}
+- {policy: trial, match: {path: /trial}}`,
+		"envoy/a.yaml": `domain: d
+descriptors:
+- {key: a, policy: api}
+- {key: b, rate_limit: {unlimited: true, replaces: [{name: api}]}}
+- {key: c, rate_limit: {unit: day, requests_per_unit: 0}}`,
+		"names":      "rules:\n- policy: apo\n- policy: jobs",
+		"never":      "rules:\n- {policy: api, match: {method: PSOT}}",
+		"star":       "rules:\n- match:\n    method: *\n",
+		"braces":     "rules:\n- match: {path: /u/{id}}\n",
+		"thousand":   "policies: {a: {capacity: 1, rate: 1.000/h}}",
+		"bad-option": "interval: soon",
+		"no-secret":  "requirepass-file: none",
+		"space":      "requirepass: 'a '",
+		"empty":      "",
+	} {
+		if err := os.WriteFile(name, []byte(text), 0o600); err != nil {
+			t.Fatal(err)
+		}
+	}
+	for _, c := range []struct {
+		args string // separated by |
+		code int
+		want string
+	}{
+		{"config|./rules", 0, "ok: config (config) ok: ./rules (rules: 3) ok: policies (policies: 3) ok: envoy (envoy-rules: 3)"},
+		{"--config|config|--rules|never", 1, "warning: never:2:33: 'PSOT'"},
+		{"names", 0, "that these exist: apo, jobs"},
+		{"names|policies", 1, "names:2:3: there is no policy 'apo'"},
+		{"names|policies", 1, "names:3:3: the policy 'jobs' limits concurrency"},
+		{"envoy|thousand", 1, "a.yaml:3:3: there is no policy 'api'"},
+		{"thousand", 1, "warning: thousand:1:"},
+		{"star|--request|/", 1, "into quotes"},
+		{"braces", 1, "into quotes"},
+		{"--config|bad-option", 1, "bad-option, line 1"},
+		{"--config|none", 1, "cannot be read"},
+		{"no-secret", 1, "the password cannot be read"},
+		{"space", 1, "trailing whitespace"},
+		{"empty", 1, "unknown kind of file"},
+		{"none", 1, "error: none: the file cannot be read"},
+
+		{"rules|--request|post /u/7?x HTTP/1.1|--header|k: a,b", 0, "(rules:2) action limit limit api key api:header:K=a,b cost 3"},
+		{"rules|--request|POST /u/7|--client-ip|2001:db8::1", 0, "missing header:K limit api key api:ip=2001:db8::/64"},
+		{"config|--request|/trial|--header|X-Forwarded-For: 192.0.2.9, 10.0.0.1", 0, "action shadow limit trial key trial:ip=192.0.2.9"},
+		{"rules|--request|https://A.example:8443", 0, "(rules:3) action refuse missing cookie:s"},
+		{"rules|--request|/u/7", 1, "/u/7 matches no rule"},
+		{"envoy|--descriptor|d,a=x%2C\x1b", 0, `key "api:d,a=x%2C\x1b"`},
+		{"envoy/a.yaml|--descriptor|d,a=1|--descriptor|d,b=1", 0, "action replaced d,b=1 matches b (envoy/a.yaml:4) action pass"},
+		{"envoy|--descriptor|d,c=1", 0, "action refuse"},
+		{"envoy|--descriptor|e,a=1", 1, "e,a=1 matches no rule"},
+
+		{"--json", 2, "wants a FILE"},
+		{"rules|--request|POST", 2, "is not a request"},
+		{"rules|--request|/|--header|a=b", 2, "want a name, a colon"},
+		{"envoy|--request|/", 2, "needs a rules file"},
+		{"envoy|--descriptor|a=1", 2, "is not a descriptor"},
+	} {
+		var text, data strings.Builder
+		args := strings.Split("check|"+c.args, "|")
+		code := run(&process{args: args, stdout: &text, stderr: &text})
+		if code != c.code || !strings.Contains(strings.Join(strings.Fields(text.String()), " "), c.want) {
+			t.Errorf("%s: exit code %d, want %d and %q:\n%s", c.args, code, c.code, c.want, &text)
+		}
+		var r checkReport
+		code = run(&process{args: append(args, "--json"), stdout: &data, stderr: &data})
+		if err := json.Unmarshal([]byte(data.String()), &r); code != c.code || code != exitUsage && (err != nil || r.OK != (code == exitOK)) {
+			t.Errorf("%s --json: exit code %d, %v:\n%s", c.args, code, err, &data)
+		}
+	}
+}
+
+func FuzzCheckInput(f *testing.F) {
+	for _, text := range []string{"GET https://a.example/b?c", "d,a=b%2C", "A: b", " "} {
+		f.Add(text)
+	}
+	f.Fuzz(func(t *testing.T, text string) {
+		c := checkCommand{Request: text, ClientIP: "::1"}
+		if r, _ := c.request(); r != nil && !strings.HasPrefix(r.Header.Get("X-Forwarded-Uri"), "/") {
+			t.Errorf("%q: %+v", text, r)
+		}
+		if domain, all, err := parseDescriptors([]string{text}); err == nil && (domain == "" || len(all[0]) == 0) {
+			t.Errorf("%q: %q, %v", text, domain, all)
+		}
+	})
+}
