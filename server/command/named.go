@@ -97,6 +97,10 @@ func (c *Ctx) policy(arg, key []byte) (*engine.Policy, bool) {
 		return n.policy, true
 	}
 	if policy.IsRule(arg) { // its limit may depend on the key
+		if c.Tx != nil && c.Tx.Level() < policy.RulesLevel {
+			c.W.Error(ErrEngine(engine.ErrLevel))
+			return nil, false
+		}
 		p := c.storedPolicy(arg, key)
 		if p == nil {
 			c.W.Error(errNoRule(arg))

@@ -5,6 +5,7 @@ import (
 	"cmp"
 	"maps"
 	"slices"
+	"strings"
 
 	"github.com/stint-dev/stint/engine/policy"
 	"github.com/stint-dev/stint/server/internal/rulekey"
@@ -17,7 +18,7 @@ type Catalog struct {
 	Requests *Live[[]Request] // nil: there are none
 	Envoy    *Live[*Envoy]    // nil: there are none
 
-	orphans map[string]bool // records without a rule that Sync has warned of
+	orphans []string // records without a rule that Sync has warned of
 }
 
 // ruleSet is the rules in use at one time.
@@ -72,7 +73,10 @@ func (s ruleSet) limit(name, key []byte) (policy.Policy, bool) {
 			return p, ok
 		}
 	}
-	for _, domain := range slices.Sorted(maps.Keys(s.envoy.domains)) {
+	if d := s.envoy.domains[strings.TrimPrefix(string(name), "@")]; d != nil && bytes.Equal(rulekey.AppendDomain(nil, name[1:]), name) {
+		return inlinePolicy(d.typical())
+	}
+	for _, domain := range slices.Sorted(maps.Keys(s.envoy.domains)) { // one whose name had to be changed
 		if bytes.Equal(rulekey.AppendDomain(nil, []byte(domain)), name) {
 			return inlinePolicy(s.envoy.domains[domain].typical())
 		}

@@ -34,7 +34,7 @@ func (f *requestsFile) identify(nodes []*yaml.Node) {
 		if policy.CheckName([]byte(name)) != nil { // the default, an algorithm
 			name = p.Algorithm() + "-" + shape
 		} else if first[name] = cmp.Or(first[name], shape); first[name] != shape {
-			f.warn(nodes[i], "an earlier rule with an inline limit is named %s too, so reordering them resets their counters: give each its own name", quote(name))
+			f.warn(nodes[i], "an earlier rule with an inline limit is named %s too, so reordering them resets their counters: write \"name: %s\" here, which keeps them", quote(name), suffixed(name, shape))
 			name = suffixed(name, shape)
 		}
 		if alike[name] = append(alike[name], i); len(alike[name]) == 1 {

@@ -4,7 +4,6 @@ import (
 	"bytes"
 	"context"
 	"errors"
-	"log/slog"
 	"slices"
 
 	"github.com/stint-dev/stint/engine"
@@ -15,69 +14,6 @@ import (
 
 // Before format level 4, the key of an inline limit began with the limit itself, so every edit reset it. Sync
 // moves those counters once. Until it has, each request moves its own.
-
-// Sync brings the store in step with the rules: it migrates the counters of rules that are new to it, and
-// warns of those that are gone. It does nothing on a follower, or while the cluster has an older node, so call it
-// from time to time, from one goroutine. state is this node's copy of the store.
-func (c *Catalog) Sync(ctx context.Context, to store.Store, state *engine.Keyspace, log *slog.Logger) error {
-	s := c.current()
-	if fresh, gone := c.differences(s, state.Begin(0)); len(fresh)+len(gone) == 0 {
-		return nil
-	}
-	m := migration{ruleSet: s, ctx: ctx, to: to, state: state}
-	var gone []*engine.Policy
-	err := m.update(func(tx *engine.Tx) error {
-		if tx.Level() < policy.RulesLevel {
-			return engine.ErrLevel
-		}
-		m.fresh, gone = c.differences(s, tx)
-		m.upgrade = !slices.ContainsFunc(tx.Rules(), func(p *engine.Policy) bool { return p.Migrated })
-		return nil
-	})
-	if err == nil {
-		err = m.run()
-	}
-	if err == nil {
-		err = m.update(func(tx *engine.Tx) error { return m.record(tx, gone) })
-	}
-	switch {
-	case errors.Is(err, store.ErrNotLeader), errors.Is(err, engine.ErrLevel):
-		return nil
-	case err != nil:
-		return err
-	case m.moved > 0:
-		log.Info("counters of inline limits are migrated to keys that survive an edit", "keys", m.moved)
-	}
-	for _, p := range gone {
-		if c.orphans[p.Name] = p.Overrides > 0; c.orphans[p.Name] {
-			log.Warn("a rule was removed or renamed, so its overrides and blocks apply to nothing: restore its name, or end them with POLICY DEL", "rule", p.Name)
-		} else if len(m.fresh) > 0 {
-			log.Warn("a rule is gone and another is new: if it was renamed, or has no name and another match or key, its counters start from zero", "gone", p.Name, "new", m.fresh[0])
-		}
-	}
-	return nil
-}
-
-// differences returns the rules that are not migrated, sorted, and the records without a rule that Sync has not
-// warned of.
-func (c *Catalog) differences(s ruleSet, tx *engine.Tx) (fresh []string, gone []*engine.Policy) {
-	if c.orphans == nil {
-		c.orphans = map[string]bool{}
-	}
-	names := s.names()
-	for _, name := range names {
-		delete(c.orphans, name)
-		if p := tx.Policy([]byte(name)); p == nil || !p.Migrated {
-			fresh = append(fresh, name)
-		}
-	}
-	for _, p := range tx.Rules() {
-		if _, has := slices.BinarySearch(names, p.Name); !has && !c.orphans[p.Name] {
-			gone = append(gone, p)
-		}
-	}
-	return fresh, gone
-}
 
 // migration is one run of Sync.
 type migration struct {
@@ -105,23 +41,6 @@ func (m *migration) update(f func(*engine.Tx) error) error {
 		return err
 	}
 	return failure
-}
-
-// record stores that the migration is done, and drops the records of former rules that have no overrides.
-func (m *migration) record(tx *engine.Tx, gone []*engine.Policy) error {
-	for _, p := range gone {
-		if p = tx.Policy([]byte(p.Name)); p != nil && p.Overrides == 0 {
-			tx.DeletePolicy([]byte(p.Name))
-		}
-	}
-	for _, name := range m.fresh {
-		p, _ := m.limit([]byte(name), nil)
-		p.Name, p.Migrated = name, true
-		if err := tx.SetPolicy(p); err != nil {
-			return err
-		}
-	}
-	return nil
 }
 
 // run moves the counters under the numbers that the rules have, and then those under other numbers: of a file

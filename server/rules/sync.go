@@ -1,0 +1,119 @@
+package rules
+
+import (
+	"context"
+	"errors"
+	"log/slog"
+	"slices"
+
+	"github.com/stint-dev/stint/engine"
+	"github.com/stint-dev/stint/engine/policy"
+	"github.com/stint-dev/stint/engine/store"
+)
+
+// Sync brings the store's records of rules in step with the rules. It migrates the counters of rules that are new
+// to the store, and warns of edits that reset counters or leave overrides behind. It does nothing on a follower,
+// or while the cluster has an older node, so call it from time to time, from one goroutine. state is this node's
+// copy of the store.
+func (c *Catalog) Sync(ctx context.Context, to store.Store, state *engine.Keyspace, log *slog.Logger) error {
+	m := migration{ruleSet: c.current(), ctx: ctx, to: to, state: state}
+	want := m.records()
+	if d := compare(want, state.Begin(0)); len(d.put)+len(d.gone) == 0 && slices.Equal(d.orphans, c.orphans) {
+		return nil
+	}
+	var d difference
+	err := m.update(func(tx *engine.Tx) error {
+		if tx.Level() < policy.RulesLevel {
+			return engine.ErrLevel
+		}
+		m.fresh = compare(want, tx).fresh
+		m.upgrade = !slices.ContainsFunc(tx.Rules(), func(p *engine.Policy) bool { return p.Migrated })
+		return nil
+	})
+	if err == nil {
+		err = m.run()
+	}
+	if err == nil {
+		err = m.update(func(tx *engine.Tx) error { d = compare(want, tx); return d.apply(tx) })
+	}
+	switch {
+	case errors.Is(err, store.ErrNotLeader), errors.Is(err, engine.ErrLevel):
+		return nil
+	case err != nil:
+		return err
+	case m.moved > 0:
+		log.Info("counters of inline limits are migrated to keys that survive an edit", "keys", m.moved)
+	}
+	d.warn(log)
+	c.orphans = d.orphans
+	return nil
+}
+
+// records returns what the store should have of the rules, sorted by name.
+func (s ruleSet) records() (all []policy.Policy) {
+	for _, name := range s.names() {
+		p, _ := s.limit([]byte(name), nil)
+		p.Name, p.Migrated = name, true
+		all = append(all, p)
+	}
+	return all
+}
+
+// difference is how the rules differ from the store's records. The lists are sorted by name.
+type difference struct {
+	put     []policy.Policy
+	fresh   []string // of put, those that are not migrated
+	reset   []string // of put, those with another algorithm
+	gone    []string // records without a rule
+	orphans []string // likewise, but they stay because they have had overrides
+}
+
+func compare(want []policy.Policy, tx *engine.Tx) (d difference) {
+	wanted := make(map[string]bool, len(want))
+	for _, p := range want {
+		wanted[p.Name] = true
+		switch is := tx.Policy([]byte(p.Name)); {
+		case is == nil || !is.Migrated:
+			d.fresh = append(d.fresh, p.Name)
+		case is.Kind != p.Kind:
+			d.reset = append(d.reset, p.Name)
+		case is.Limit == p.Limit && is.Fail == p.Fail && is.Shadow == p.Shadow:
+			continue
+		}
+		d.put = append(d.put, p)
+	}
+	for _, p := range tx.Rules() {
+		switch {
+		case wanted[p.Name]:
+		case p.Overrides > 0:
+			d.orphans = append(d.orphans, p.Name)
+		default:
+			d.gone = append(d.gone, p.Name)
+		}
+	}
+	return d
+}
+
+func (d *difference) apply(tx *engine.Tx) error {
+	for _, name := range d.gone {
+		tx.DeletePolicy([]byte(name))
+	}
+	for _, p := range d.put {
+		if err := tx.SetPolicy(p); err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+func (d *difference) warn(log *slog.Logger) {
+	if len(d.reset) > 0 {
+		log.Warn("a rule has another algorithm, so its counters start from zero", "rules", d.reset)
+	}
+	if len(d.gone) > 0 && len(d.fresh) > 0 {
+		log.Warn("a rule is gone and another is new: if it was renamed, or has no name and another match, key or algorithm, its counters start from zero", "gone", d.gone, "new", d.fresh)
+	}
+	if len(d.orphans) > 0 {
+		log.Warn("a rule was removed or renamed, so its counters, overrides and blocks apply to nothing: restore its name, or end them with POLICY DEL", "rules", d.orphans)
+	}
+}
