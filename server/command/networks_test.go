@@ -1,6 +1,7 @@
 package command
 
 import (
+	"log/slog"
 	"strings"
 	"testing"
 )
@@ -42,5 +43,15 @@ func TestOverridesOfAddresses(t *testing.T) {
 		if alone := single.pipe(t, lines[i])[0]; !strings.Contains(got, steps[i][1]) || alone != got {
 			t.Errorf("%s: %s in a pipeline, %s alone, want %s", lines[i], got, alone, steps[i][1])
 		}
+	}
+}
+
+func TestAnEditThatEndsOverridesIsLogged(t *testing.T) {
+	var log strings.Builder
+	r := newRoom(t)
+	r.exec.Log = slog.New(slog.NewTextHandler(&log, nil))
+	r.pipe(t, "POLICY SET api 1 1/s", "POLICY SET api 2 2/s", "POLICY SET api fixed-window 2 1s")
+	if strings.Count(log.String(), "blocks have ended") != 1 {
+		t.Errorf("want one warning:\n%s", &log)
 	}
 }

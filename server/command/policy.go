@@ -55,11 +55,17 @@ func policySet(c *Ctx) {
 	if !c.ownPolicy(c.Args[2]) {
 		return
 	}
+	old := c.Tx.Policy(c.Args[2])
 	if err := c.Tx.SetPolicy(p); err != nil {
 		c.W.Error(ErrEngine(err))
 		return
 	}
 	c.names().forget()
+	if log := c.Log; log != nil && old != nil && old.Kind != p.Kind {
+		c.Tx.After(func() {
+			log.Warn("a policy has another algorithm, so its counters start from zero and its overrides and blocks have ended", "policy", old.Name)
+		})
+	}
 	c.warnRate(p.Name, c.Args[3:])
 	c.W.OK()
 }

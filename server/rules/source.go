@@ -92,7 +92,13 @@ func (s *Source) apply(tx *engine.Tx, now bool) error {
 	if now {
 		from.Read = max(from.Read, used.Read+1)
 	}
+	before := tx.Policies()
 	applied, err := tx.ApplyPolicies(f.All, from)
+	for _, old := range before {
+		if p := tx.Policy([]byte(old.Name)); p != nil && p.Kind != old.Kind {
+			s.log.Warn("a policy has another algorithm, so its counters start from zero and its overrides and blocks have ended", "policy", old.Name)
+		}
+	}
 	switch {
 	case errors.Is(err, engine.ErrLevel):
 		s.log.Warn("the policies file is applied as soon as all nodes run this version of stint; until then the policies stay as they were", "file", s.path)

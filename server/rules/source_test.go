@@ -94,3 +94,22 @@ func TestTheFileThatWasReadLastCounts(t *testing.T) {
 		t.Errorf("failing %t, the limit is %d, the log\n%s", failing, limit(), &log)
 	}
 }
+
+func TestAnotherAlgorithmInTheFileIsLogged(t *testing.T) {
+	s, path := newSynced(t), filepath.Join(t.TempDir(), "policies.yaml")
+	writePolicies(t, path, "1")
+	source, err := Open(path, true, slog.New(slog.NewTextHandler(&s.log, nil)))
+	if err != nil {
+		t.Fatal(err)
+	}
+	p, _ := inlinePolicy([]byte("sliding-log:1:1h"))
+	p.Name = "api"
+	_ = s.ks.Begin(0).SetPolicy(p)
+	for _, limit := range []string{"2", "3"} {
+		writePolicies(t, path, limit)
+		source.Reload(local.New(s.ks, local.NewClock(0), nil))
+	}
+	if strings.Count(s.log.String(), "another algorithm") != 1 {
+		t.Errorf("want one warning:\n%s", &s.log)
+	}
+}
