@@ -51,6 +51,7 @@ func (g *Group) openPort() {
 		ClientTLS: g.cfg.Port.ClientTLS,
 		Self:      func() port.Identity { return port.Identity{Cluster: g.cluster(), ID: string(g.id)} },
 		Serve:     g.serveCall,
+		Version1:  port.Version1{Probe: callProbe, Check: g.checkVersion1, Locate: g.locate, Ambiguous: callForward},
 		MaxFrame:  mostForwarded,
 		Log:       g.log,
 	})

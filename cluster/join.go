@@ -158,6 +158,8 @@ func (g *Group) tryToJoin() (joined bool, why string, err error) {
 			return false, "the leader has not taken it in: " + err.Error(), nil
 		}
 		return false, "the leader is taking it in", nil
+	case versionConflict(missing) != "":
+		return false, versionConflict(missing), nil
 	case g.cfg.Port.Expect == 0:
 		return false, "no node of --join is part of a cluster; --bootstrap-expect founds a new one", nil
 	case len(missing) > 0:

@@ -1,6 +1,7 @@
 package cluster
 
 import (
+	"cmp"
 	"context"
 	"encoding/json"
 	"errors"
@@ -151,7 +152,7 @@ func (g *Group) findOthers() {
 	}
 	leader, addr := leaderAmong(found)
 	if leader == "" || leader == string(g.id) {
-		g.noteTrouble(g.noMajority(all, missing))
+		g.noteTrouble(cmp.Or(versionConflict(missing), g.noMajority(all, missing)))
 		return
 	}
 	ctx, cancel := context.WithTimeout(g.ctx, adminTimeout)

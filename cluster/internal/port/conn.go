@@ -12,6 +12,8 @@ type conn struct {
 	p      *Port
 	socket net.Conn
 
+	verified bool // of an incoming connection: the peer is known to be compatible, see Version1
+
 	// Limits of a connection for calls; 0: none. Raft sets deadlines itself.
 	silence time.Duration // how long the other side may send nothing
 	stall   time.Duration // how long it may read nothing

@@ -12,29 +12,45 @@ import (
 	"time"
 )
 
-// connect dials a node and does the handshake, by the deadline of ctx.
+// connect opens a connection to a compatible node, by the deadline of ctx.
 func (p *Port) connect(ctx context.Context, addr string, h hello) (*conn, error) {
-	socket, err := p.o.dial(ctx, addr)
-	if err != nil {
-		return nil, fmt.Errorf("connect to %s: %w", addr, err)
-	}
-	c, err := p.track(socket)
+	c, version, err := p.negotiate(ctx, addr, h)
 	if err != nil {
 		return nil, err
 	}
-	if err := p.greet(ctx, c, addr, h); err != nil {
+	if err := p.verify(ctx, version, addr, h.To); err != nil {
 		_ = c.Close()
 		if refused := new(RefusedError); errors.As(err, &refused) {
-			p.logRarely(slog.LevelWarn, "refused by "+addr+refused.Text, "another node refuses this one on its Raft port",
-				"addr", addr, "meant", h.To, "why", refused.Text)
+			p.logRarely(slog.LevelWarn, "incompatible "+addr, "another node runs an incompatible release", "addr", addr, "why", refused.Text)
 		}
 		return nil, err
 	}
 	return c, nil
 }
 
+// negotiate dials a node and does the handshake, by the deadline of ctx.
+func (p *Port) negotiate(ctx context.Context, addr string, h hello) (c *conn, version uint8, err error) {
+	socket, err := p.o.dial(ctx, addr)
+	if err != nil {
+		return nil, 0, fmt.Errorf("connect to %s: %w", addr, err)
+	}
+	c, err = p.track(socket)
+	if err != nil {
+		return nil, 0, err
+	}
+	if version, err = p.greet(ctx, c, addr, h); err != nil {
+		_ = c.Close()
+		if refused := new(RefusedError); errors.As(err, &refused) {
+			p.logRarely(slog.LevelWarn, "refused by "+addr+refused.Text, "another node refuses this one on its Raft port",
+				"addr", addr, "meant", h.To, "why", refused.Text)
+		}
+		return nil, 0, err
+	}
+	return c, version, nil
+}
+
 // greet does the handshake as the node that has dialed.
-func (p *Port) greet(ctx context.Context, c *conn, addr string, h hello) error {
+func (p *Port) greet(ctx context.Context, c *conn, addr string, h hello) (version uint8, err error) {
 	if deadline, ok := ctx.Deadline(); ok {
 		_ = c.SetDeadline(deadline)
 	}
@@ -43,14 +59,14 @@ func (p *Port) greet(ctx context.Context, c *conn, addr string, h hello) error {
 		if config.ServerName == "" {
 			host, _, err := net.SplitHostPort(addr)
 			if err != nil {
-				return fmt.Errorf("TLS with %s: %w", addr, err)
+				return 0, fmt.Errorf("TLS with %s: %w", addr, err)
 			}
 			config = config.Clone()
 			config.ServerName = host
 		}
 		t := tls.Client(c.socket, config)
 		if err := t.HandshakeContext(ctx); err != nil {
-			return fmt.Errorf("TLS with %s: %w", addr, err)
+			return 0, fmt.Errorf("TLS with %s: %w", addr, err)
 		}
 		c.Conn = t
 	}
@@ -61,12 +77,12 @@ func (p *Port) greet(ctx context.Context, c *conn, addr string, h hello) error {
 		_, err = c.Write(b)
 	}
 	if err == nil {
-		_, err = readAnswer(c)
+		version, err = readAnswer(c)
 	}
 	if err != nil {
-		return fmt.Errorf("handshake with %s: %w", addr, err)
+		return 0, fmt.Errorf("handshake with %s: %w", addr, err)
 	}
-	return c.SetDeadline(time.Time{})
+	return version, c.SetDeadline(time.Time{})
 }
 
 // welcome does the handshake with a node that has dialed this one.
@@ -86,6 +102,12 @@ func (p *Port) welcome(c *conn) (h hello, err error) {
 	h, err = readHello(c)
 	if err == nil {
 		err = p.check(h)
+	}
+	if err == nil {
+		// Without a verdict the peer is let in, unverified.
+		if verdict := p.verifyCaller(c, h); errors.As(verdict, new(*RefusedError)) {
+			err = verdict
+		}
 	}
 	if err != nil {
 		if refused := new(RefusedError); errors.As(err, &refused) {

@@ -21,13 +21,16 @@ import (
 //	and text of a sentence that says why it is refused
 //
 // Later versions may add fields at the end, which are skipped.
+//
+// The version covers the frames and the payloads of all calls. Any change that an older node would misread needs
+// a new one, and a line in docs/compatibility.md. See Version1 for what happened without.
 const (
 	classRaft  = 'R'
 	classCalls = 'C'
 
 	magic        = "stint"
 	leastVersion = 1
-	mostVersion  = 1
+	mostVersion  = 2
 
 	helloHead = 1 + len(magic) + 2 + 2
 	helloMost = 1024 // bytes behind the head

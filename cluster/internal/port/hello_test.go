@@ -12,9 +12,9 @@ import (
 
 func TestAHelloThatIsSentIsReadAndNotAByteMore(t *testing.T) {
 	for _, h := range []hello{
-		{Version: 1, Cluster: "0123", From: "n1.00", To: "n2.00"},
-		{Version: 1, Raft: true, From: "x"},
-		{Version: 1, Cluster: strings.Repeat("c", nameMost), From: strings.Repeat("f", nameMost), To: strings.Repeat("t", nameMost)},
+		{Version: mostVersion, Cluster: "0123", From: "n1.00", To: "n2.00"},
+		{Version: mostVersion, Raft: true, From: "x"},
+		{Version: mostVersion, Cluster: strings.Repeat("c", nameMost), From: strings.Repeat("f", nameMost), To: strings.Repeat("t", nameMost)},
 	} {
 		b, err := appendHello(nil, h)
 		if err != nil {
@@ -48,10 +48,10 @@ func versions(least, most byte, extra string) []byte {
 
 func TestAVersionThatBothSpeakIsChosen(t *testing.T) {
 	h, err := readHello(bytes.NewReader(versions(1, 7, "fields of a later version")))
-	if err != nil || h.Version != 1 || h.From != "new.1" || h.To != "a.1" {
+	if err != nil || h.Version != mostVersion || h.From != "new.1" || h.To != "a.1" {
 		t.Errorf("a later version that speaks ours too must be let in: %+v, %v", h, err)
 	}
-	h, err = readHello(bytes.NewReader(versions(2, 7, "")))
+	h, err = readHello(bytes.NewReader(versions(mostVersion+1, 7, "")))
 	refused := new(RefusedError)
 	if !errors.As(err, &refused) || refused.Code != WrongVersion || h.From != "new.1" {
 		t.Errorf("a version without ours must be refused by its name: %+v, %v", h, err)
@@ -104,15 +104,16 @@ func FuzzHello(f *testing.F) {
 		if err != nil {
 			return
 		}
+		if h.From == "" || h.Version < leastVersion || h.Version > mostVersion {
+			t.Fatalf("let in: %+v", h)
+		}
+		h.Version = mostVersion // appendHello offers every version
 		again, err := appendHello(nil, h)
 		if err != nil {
 			t.Fatal(err)
 		}
 		if same, err := readHello(bytes.NewReader(again)); err != nil || same != h {
 			t.Fatalf("%+v became %+v, %v", h, same, err)
-		}
-		if h.From == "" || h.Version != 1 {
-			t.Fatalf("let in: %+v", h)
 		}
 	})
 }

@@ -47,6 +47,8 @@ type Options struct {
 	// calls reply once, at any time and from any goroutine; reply copies its argument.
 	Serve func(kind uint8, payload []byte, reply func(payload []byte))
 
+	Version1 Version1
+
 	MaxFrame int // bytes of a call or a reply; the same on all nodes
 	Log      *slog.Logger
 

@@ -3,6 +3,7 @@ package port
 import (
 	"bufio"
 	"errors"
+	"log/slog"
 	"net"
 )
 
@@ -30,6 +31,12 @@ func (p *Port) serve(h hello, c *conn) {
 		}
 		if f.kind == 0 || f.kind >= reservedKinds {
 			continue
+		}
+		if !c.verified && f.kind == p.o.Version1.Ambiguous {
+			if err := p.verifyCaller(c, h); err != nil {
+				p.logRarely(slog.LevelWarn, "unverified "+h.From, "dropping a call from a node that may run an incompatible release", "node", h.From, "error", err)
+				return
+			}
 		}
 		p.o.Serve(f.kind, f.payload, func(reply []byte) {
 			kind := uint8(kindReply)

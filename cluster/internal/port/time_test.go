@@ -32,7 +32,7 @@ func welcomed(t *testing.T, at *place) net.Conn {
 	if _, err := readHello(c); err != nil {
 		t.Fatal(err)
 	}
-	if _, err := c.Write(appendAnswer(nil, 1, nil)); err != nil {
+	if _, err := c.Write(appendAnswer(nil, mostVersion, nil)); err != nil {
 		t.Fatal(err)
 	}
 	return c

@@ -1,0 +1,49 @@
+package cluster
+
+import (
+	"encoding/json"
+	"errors"
+	"fmt"
+	"maps"
+	"slices"
+
+	"github.com/stint-dev/stint/cluster/internal/port"
+)
+
+// checkVersion1 judges a peer that speaks version 1 of the node protocol, by its reply to callProbe. The reply
+// to callForward got its count of requests shortly before format level 2, so the level tells the releases apart.
+func (g *Group) checkVersion1(reply []byte) error {
+	var n nodeInfo
+	if err := json.Unmarshal(reply, &n); err != nil {
+		return fmt.Errorf("read the reply to a probe: %w", err)
+	}
+	if n.Level >= 2 {
+		return nil
+	}
+	// A handshake carries 255 bytes of text, and a name may have 64.
+	return &port.RefusedError{Code: port.WrongVersion, Text: fmt.Sprintf(
+		"node %s runs a release without rolling upgrades (2191c07): stop all nodes, replace the binary on each, then start them; their data is kept", n.Node)}
+}
+
+// locate returns the address of a member, or "".
+func (g *Group) locate(id string) (string, error) {
+	switch {
+	case g.isReady():
+		if s, err := g.member(id); err == nil {
+			return g.addressOf(s), nil
+		}
+	case g.cluster() != "": // the members are known once Raft has loaded its state
+		return "", &port.RefusedError{Code: port.NotServing, Text: g.cfg.NodeID + " is starting"}
+	}
+	return "", nil
+}
+
+// versionConflict returns the upgrade step if a probe has failed on the protocol version, or "".
+func versionConflict(failed map[string]error) string {
+	for _, addr := range slices.Sorted(maps.Keys(failed)) {
+		if refused := new(port.RefusedError); errors.As(failed[addr], &refused) && refused.Code == port.WrongVersion {
+			return refused.Text
+		}
+	}
+	return ""
+}
