@@ -16,6 +16,9 @@ func (g *Group) forward(t *ticket, leader route) {
 	if !t.claim() {
 		return
 	}
+	if t.alone {
+		t.batch.Requests = t.batch.Requests[:1]
+	}
 	payload := appendBatch(nil, t.batch)
 	t.effects = true // we cannot know yet
 	t.state.Store(pending)
@@ -51,11 +54,22 @@ func (g *Group) forwarded(t *ticket, reply []byte, err error) {
 			g.answer(t, running, store.Decided, "")
 		}
 	case len(reply) > 0 && store.Outcome(reply[0]) == store.NotApplied:
-		g.answer(t, pending, store.NotApplied, string(reply[1:]))
+		g.notApplied(t, string(reply[1:]))
 	case len(reply) > 0 && store.Outcome(reply[0]) == store.Unknown:
 		g.giveUp(t, string(reply[1:]))
 	default:
 		g.giveUp(t, whyLost)
+	}
+}
+
+// notApplied handles a batch that the leader has refused. An older leader refuses all of it for one command
+// that it does not know. The failure mode would then answer the checks before that command, so they go one by one.
+func (g *Group) notApplied(t *ticket, why string) {
+	if t.alone || t.atomic || !strings.HasPrefix(why, whyUnknown) {
+		g.answer(t, pending, store.NotApplied, why)
+	} else if t.undo() {
+		t.alone = true
+		g.enter(t)
 	}
 }
 
@@ -134,7 +148,7 @@ func (g *Group) parseBatch(payload []byte) (*store.Batch, error) {
 		}
 		var ok bool
 		if r.Cmd, ok = g.cfg.Lookup(r.Args); !ok {
-			return nil, fmt.Errorf("the leader does not know the command %.64q: do all nodes run the same version?", r.Args[0])
+			return nil, fmt.Errorf("%s %.64q: do all nodes run the same version?", whyUnknown, r.Args[0])
 		}
 		b.Requests = append(b.Requests, r)
 	}

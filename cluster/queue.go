@@ -25,6 +25,7 @@ type ticket struct {
 	slow    bool // a read that may take long, so it runs beside the proposer
 	atomic  bool // a script or transaction, which runs to its end however long it takes
 	relayed bool // another node has sent it, so it is not forwarded again
+	alone   bool // forward only the first request
 	effects bool // it may have changed something; set before the state is pending
 
 	state atomic.Int32
@@ -65,6 +66,7 @@ const (
 	whyBusy      = "too much waits for a decision"
 	whyTooLarge  = "it is too large to be sent to the leader: ask the leader itself"
 	whyLongReply = "it was run, but the reply has more than 64 MiB: ask for less at a time"
+	whyUnknown   = "the leader does not know the command" // part of the node protocol: followers look for it
 	whyPanic     = "the command has failed: this is a fault of the program"
 )
 
