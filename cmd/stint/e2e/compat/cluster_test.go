@@ -1,0 +1,114 @@
+//go:build compat && unix
+
+package compat
+
+import (
+	"fmt"
+	"path/filepath"
+	"strings"
+	"testing"
+
+	"github.com/stint-dev/stint/engine"
+)
+
+// TestUpgrade replaces the nodes of a release's cluster one by one.
+func TestUpgrade(t *testing.T) {
+	eachRelease(t, func(t *testing.T, old *build) {
+		if old.fullStop {
+			testRefused(t, old)
+			return
+		}
+		parallel(t, "rolling", func(t *testing.T) { testRolling(t, old) })
+		parallel(t, "joining", func(t *testing.T) { testJoining(t, old) })
+	})
+}
+
+func testRolling(t *testing.T, old *build) {
+	d := newCluster(t).start(old)
+	d.lead(d[0])
+	verify, traffic := d.fill(), recordTraffic(d[0])
+	under := func(leaders ...*node) {
+		for _, leader := range leaders {
+			t.Logf("%v, led by %s", d, leader.name)
+			d.lead(leader)
+			verify(d)
+			traffic.run(d)
+			if t.Failed() {
+				t.FailNow()
+			}
+		}
+	}
+	d.replace(d[2], current)
+	under(d[0], d[2])
+	d.replace(d[1], current)
+	under(d[0], d[1])
+
+	// A rollback: the release opens a log and a snapshot that the current build has written.
+	d[1].do("RAFT SNAPSHOT")
+	d.replace(d[1], old)
+	under(d[1])
+
+	d.replace(d[1], current)
+	d.replace(d[0], current)
+	verify(d)
+	d.awaitFormatLevel()
+	under(d...)
+}
+
+// testJoining adds empty nodes to a release. Its state comes from a backup, so they need its snapshot.
+func testJoining(t *testing.T, old *build) {
+	source, backup := newStrict(t).start(old), filepath.Join(t.TempDir(), "backup")
+	verify := source.fill()
+	old.run(t, "backup", backup, "--from", source[0].addr)
+	d := newCluster(t)
+	old.run(t, "restore", backup, "--dir", d[0].dir)
+	d[0].start(old)
+	d[1:].start(current)
+	d.lead(d[1])
+	verify(d)
+
+	// The other direction: a node that has lost its directory comes back with the release.
+	eventually(t, "all nodes vote", func() bool { return d[1].info()["raft_voters"] == "3" })
+	d[2].dir = filepath.Join(t.TempDir(), "data")
+	d.replace(d[2], old)
+	d.lead(d[2])
+	verify(d)
+}
+
+// testRefused mixes in nodes that must refuse the release. The minority gives errors, never a wrong reply,
+// and both sides name the upgrade step.
+func testRefused(t *testing.T, old *build) {
+	const step = "stop all nodes, replace the binary on each, then start them"
+	d := newCluster(t).start(old)
+	d.lead(d[0])
+	verify := d.fill()
+	refused := func(minority *node, majority deployment) {
+		majority.settle()
+		if got, err := minority.try("THROTTLE a 100 1/d"); !strings.Contains(fmt.Sprint(err), "CLUSTERDOWN") {
+			t.Fatalf("%s beside %v replies %v, %v; want CLUSTERDOWN", minority, majority, got, err)
+		}
+		verify(majority)
+	}
+	d[2].stop()
+	refused(d[2].start(current), d[:2])
+	eventually(t, "both logs and the error name the step", func() bool {
+		_, err := d[2].try("EXISTS a")
+		return strings.Contains(d[0].log(), step) && strings.Contains(d[2].log(), step) && strings.Contains(fmt.Sprint(err), step)
+	})
+
+	d[0].stop()
+	logged := len(d[1].log())
+	refused(d[1], deployment{d[0].start(current), d[2]})
+	eventually(t, "the last old node logs the step", func() bool { return strings.Contains(d[1].log()[logged:], step) })
+
+	d.replace(d[1], current)
+	d.awaitFormatLevel()
+	verify(d)
+}
+
+// awaitFormatLevel waits until the upgrade is final.
+func (d deployment) awaitFormatLevel() {
+	for _, n := range d {
+		eventually(n.t, "the format level rises", func() bool { return n.info()["raft_format_level"] == fmt.Sprint(engine.FormatLevel) })
+	}
+}

@@ -1,0 +1,202 @@
+//go:build compat && unix
+
+package compat
+
+import (
+	"encoding/json"
+	"fmt"
+	"net/http"
+	"regexp"
+	"slices"
+	"strings"
+	"testing"
+)
+
+// TestNames runs a release and the current build with the same state, and compares the names that they expose.
+func TestNames(t *testing.T) {
+	eachRelease(t, func(t *testing.T, old *build) {
+		for _, mode := range []string{"single", "cluster"} {
+			parallel(t, mode, func(t *testing.T) {
+				was, is := modes[mode](t).start(old), modes[mode](t).start(current)
+				for _, d := range []deployment{was, is} {
+					if len(d) > 1 {
+						d.lead(d[0])
+					}
+					d.fill()
+					if len(d) == 1 {
+						d[0].do("SAVE") // for the fields about the last flush
+					}
+				}
+				compare := func(what string, names func(*node) []string) {
+					for i := range min(2, len(was)) { // the leader and a follower
+						noneLost(t, what+" of "+was[i].name, names(was[i]), names(is[i]))
+					}
+				}
+				compare("commands", commandNames)
+				compare("CONFIG parameters", configNames)
+				compare("INFO fields", infoNames)
+				compare("metrics", metricNames)
+				compare("--json fields", func(n *node) []string { return cliJSONNames(n, old) })
+				if mode == "single" {
+					compare("routes", func(n *node) []string { return routeNames(n, old) })
+				}
+			})
+		}
+	})
+}
+
+// noneLost fails if one of a release's names is missing now.
+func noneLost(t *testing.T, what string, was, is []string) {
+	t.Helper()
+	if len(was) == 0 {
+		t.Errorf("found no %s in the release", what)
+	}
+	if lost := without(was, is); len(lost) > 0 {
+		t.Errorf("lost %s: %s", what, strings.Join(lost, ", "))
+	}
+}
+
+// matches returns the first group of each match.
+func matches(pattern, text string) (all []string) {
+	for _, m := range regexp.MustCompile(pattern).FindAllStringSubmatch(text, -1) {
+		all = append(all, m[1])
+	}
+	return all
+}
+
+// commandNames returns commands and subcommands, and the keywords that COMMAND DOCS gives for each.
+func commandNames(n *node) (names []string) {
+	for _, c := range n.do("COMMAND").([]any) {
+		for _, c := range append(c.([]any)[9].([]any), c) {
+			name := c.([]any)[0].(string)
+			names = append(names, name)
+			for _, token := range matches(` token ([A-Z-]+)`, fmt.Sprint(n.do("COMMAND DOCS "+name))) {
+				names = append(names, name+" "+token)
+			}
+		}
+	}
+	return names
+}
+
+func configNames(n *node) (names []string) {
+	for pair := range slices.Chunk(n.do("CONFIG GET *").([]any), 2) {
+		names = append(names, pair[0].(string))
+	}
+	return names
+}
+
+// infoNames returns the fields of INFO, and the parts of those such as db0:keys=1,expires=0.
+func infoNames(n *node) (names []string) {
+	_, _ = n.try("NOSUCHCOMMAND") // for an errorstat line
+	// Which commands and errors have occurred depends on timing.
+	perEvent := regexp.MustCompile(`^(cmdstat|errorstat|latency_percentiles_usec)_.*`)
+	for name, value := range n.info() {
+		name = perEvent.ReplaceAllString(name, "$1")
+		names = append(names, name)
+		for _, part := range matches(`(?:^|,)([\w.]+)=`, value) {
+			names = append(names, name+":"+part)
+		}
+	}
+	return names
+}
+
+// metricNames returns each metric with its type, and with each of its labels.
+func metricNames(n *node) []string {
+	_, text := n.request(n.admin+"/metrics", "")
+	names := matches(`(?m)^# TYPE (.+)`, text)
+	for _, series := range matches(`(?m)^(\w+\{.*)\}`, text) {
+		name, labels, _ := strings.Cut(series, "{")
+		for _, label := range matches(`(\w+)="[^"]*"`, labels) {
+			names = append(names, name+"{"+label+"}")
+		}
+	}
+	return names
+}
+
+// jsonArguments has calls of the subcommands that need arguments, or print more with them.
+var jsonArguments = map[string][]string{
+	"status":   {"", "--for 10ms"},
+	"why":      {"three:acme", "login:eve", "ann"},
+	"block":    {"three:scraper --for 1h --note abuse"},
+	"unblock":  {"three:scraper"},
+	"override": {"", "three:ann 9 9/h --for 1h --note trial", "three:ann --end"},
+}
+
+// cliJSONNames returns the fields of every subcommand that has --json in the release.
+func cliJSONNames(n *node, old *build) (names []string) {
+	for _, sub := range old.subcommands(n.t) {
+		if !strings.Contains(old.run(n.t, "help", sub), "\n  --json") {
+			continue
+		}
+		calls := jsonArguments[sub]
+		if calls == nil {
+			calls = []string{""}
+		}
+		for _, args := range calls {
+			// The exit code may say that a key is refused.
+			out, err := n.build.try(append([]string{sub, "--json", "--addr", n.addr}, strings.Fields(args)...)...)
+			var v map[string]any
+			if json.Unmarshal([]byte(out), &v) != nil {
+				n.t.Fatalf("%s: %s --json %s prints %q: %v", n, sub, args, out, err)
+			}
+			if _, ok := v["info"].(map[string]any); ok {
+				v["info"] = map[string]any{} // see infoNames
+			}
+			names = append(names, jsonNames(sub+" ", v)...)
+		}
+	}
+	return names
+}
+
+// jsonNames returns the path of each field in a decoded value, and its type unless it is null.
+func jsonNames(path string, v any) []string {
+	names := []string{path}
+	switch v := v.(type) {
+	case nil:
+	case map[string]any:
+		for name, field := range v {
+			names = append(names, jsonNames(path+"."+name, field)...)
+		}
+	case []any:
+		for _, element := range v {
+			names = append(names, jsonNames(path+"[]", element)...)
+		}
+	default:
+		names = append(names, fmt.Sprintf("%s (%T)", path, v))
+	}
+	return names
+}
+
+// routeNames returns the routes that answer on each port, with their status, headers and JSON fields. A server
+// cannot list its routes, so the candidates are the paths in those files of the release that use net/http.
+func routeNames(n *node, old *build) (names []string) {
+	source, err := tool(root, "git", "grep", "-h", "--all-match", "-e", `"net/http"`, "-e", `"/`, old.name, "--", "server/*.go", "cmd/stint/*.go", ":!*_test.go")
+	must(n.t, err)
+	ports := map[string]string{"admin": n.admin, "pprof": n.pprof}
+	if old.hasFlag(n.t, "--http-addr") {
+		ports["http"] = n.http
+	}
+	// Routes that need more than their path.
+	suffix := map[string]string{"/limit/": "three/route", "/check/": "key", "/api/key": "?key=three:acme", "/api/keys": "?part=acme", "/debug/pprof/profile": "?seconds=1"}
+	bodies := map[string]string{"/v1/check": `{"checks":[{"policy":"three","key":"route","cost":3}]}`}
+	for port, addr := range ports {
+		for _, path := range without(matches(`"(/[\w./]*)"`, source), nil) {
+			resp, body := n.request(addr+path+suffix[path], bodies[path], "X-Forwarded-Method", "GET", "X-Forwarded-Host", "example.com", "X-Forwarded-Uri", "/policy", "X-Api-Key", "used")
+			if resp.StatusCode == http.StatusNotFound {
+				continue
+			}
+			route := port + " " + path + " "
+			names = append(names, route+resp.Status)
+			if port != "http" { // the JSON under /api/ is private to the admin UI
+				continue
+			}
+			for header := range resp.Header {
+				names = append(names, route+header)
+			}
+			if v := any(nil); json.Unmarshal([]byte(body), &v) == nil {
+				names = append(names, jsonNames(route, v)...)
+			}
+		}
+	}
+	return names
+}

@@ -1,0 +1,47 @@
+//go:build compat && slow && unix
+
+package compat
+
+import (
+	"encoding/json"
+	"os"
+	"path/filepath"
+	"strings"
+	"testing"
+)
+
+// TestSeededBreaks shows that the other tests fail when they should. Each break is compiled in through an
+// overlay, so the working tree is not touched.
+func TestSeededBreaks(t *testing.T) {
+	for _, b := range []struct{ name, file, from, to, test, want string }{
+		{"flag", "cmd/stint/config.go", `name:"http-headers"`, `name:"headers"`, "CLI/f81e6cd", "lost flags of serve: --http-headers"},
+		{"config key", "cmd/stint/config.go", `name:"http-headers"`, `name:"headers"`, "ConfigKeys/f81e6cd", "lost config keys: http-headers"},
+		{"forwarded reply", "cluster/forward.go", "DB: payload[0], Proto: payload[1]", "DB: payload[0], Proto: 2", "Upgrade/f81e6cd/rolling", "wrong reply from n1 (f81e6cd) in RESP3"},
+		// Nodes of one build still understand each other, so no other test notices.
+		{"forwarded reply header", "cluster/forward.go", "const replyHead = 5", "const replyHead = 6", "Upgrade/f81e6cd/rolling", "n3 (current): EXISTS settled: redigo: unexpected response"},
+		{"handshake", "cluster/version.go", "n.Level >= 2", "n.Level >= 1", "Upgrade/2191c07", "want CLUSTERDOWN"},
+		{"stored value", "engine/limit/codec.go", "valueBanned = 0x08", "valueBanned = 0x20", "Data/2191c07/single", "single (current) has exited"},
+		{"metric", "server/admin/clustermetrics.go", `"raft_format_level"`, `"raft_level"`, "Names/f81e6cd/cluster", "lost metrics of n1: stint_raft_format_level"},
+		{"route", "server/gateway/handler.go", `"/check403"`, `"/forbid"`, "Names/f81e6cd/single", "lost routes of single: http /check403"},
+	} {
+		t.Run(b.name, func(t *testing.T) {
+			path, dir := filepath.Join(root, b.file), t.TempDir()
+			source, err := os.ReadFile(path)
+			must(t, err)
+			if !strings.Contains(string(source), b.from) {
+				t.Fatalf("%s no longer contains %s: update this break", b.file, b.from)
+			}
+			broken, overlayFile := filepath.Join(dir, "broken.go"), filepath.Join(dir, "overlay.json")
+			must(t, os.WriteFile(broken, []byte(strings.ReplaceAll(string(source), b.from, b.to)), 0o600))
+			replace, err := json.Marshal(map[string]any{"Replace": map[string]string{path: broken}})
+			must(t, err)
+			must(t, os.WriteFile(overlayFile, replace, 0o600))
+
+			gate := command(os.Args[0], "-test.run=^Test"+b.test)
+			gate.Env = append(gate.Env, "GOFLAGS="+os.Getenv("GOFLAGS")+" -overlay="+overlayFile)
+			if out, err := gate.CombinedOutput(); err == nil || !strings.Contains(string(out), b.want) {
+				t.Errorf("Test%s must fail with %q; got %v:\n%s", b.test, b.want, err, out)
+			}
+		})
+	}
+}

@@ -1,0 +1,144 @@
+//go:build compat && unix
+
+package compat
+
+import (
+	"fmt"
+	"net/http"
+	"slices"
+	"strings"
+)
+
+// A stateCase is state that a release writes. It is verified on every node after each kind of upgrade: from a
+// data directory, from a backup, and at each step of a rolling upgrade.
+type stateCase struct {
+	needs string // a command or --flag; releases without it do not get the case
+
+	// write runs once on the release. verify runs many times, so it must consume nothing.
+	write func(old *node) (verify func(*node))
+}
+
+var stateCases = []stateCase{
+	{"", kept("THROTTLE bucket 10 1/h 4", "THROTTLE bucket 10 1/h PEEK", "PTTL bucket")},
+	{"", kept("LEAK leak 10 1/h 4", "LEAK leak 10 1/h PEEK")},
+	{"", kept("CL.THROTTLE cell 9 1 3600 4", "CL.THROTTLE cell 9 1 3600 0")},
+	{"", kept("WINDOW fixed 10 1d 4 FIXED", "WINDOW fixed 10 1d FIXED PEEK")},
+	{"", kept("WINDOW sliding 10 1d 4 SLIDING", "WINDOW sliding 10 1d SLIDING PEEK")},
+	{"", kept("WINDOW log 10 1d 4 LOG; WINDOW log 10 1d LOG", "WINDOW log 10 1d LOG PEEK")},
+	{"", kept("ACQUIRE leases 2 1h ID a; ACQUIRE leases 2 2h ID b", "RENEW leases a 1h", "RENEW leases b 2h", "PTTL leases")},
+	{"", kept("SELECT 7; THROTTLE bucket 10 1/h 7", "SELECT 7; THROTTLE bucket 10 1/h PEEK")},
+	{"", kept("SELECT 8"+repeat(100, "; THROTTLE k# 10 1/h"), "SELECT 8; DBSIZE")},
+	{"", kept("LIMIT token-bucket:20:100/m inline 5", "LIMIT token-bucket:20:100/m inline PEEK")},
+
+	{"", keptPolicy("three", "token-bucket 3 1/d")},
+	{"", keptPolicy("leaky", "leaky-bucket 5 1/h FAIL closed")},
+	{"", keptPolicy("daily", "fixed-window 5 1d SHADOW")},
+	{"", keptPolicy("smooth", "sliding-window 5 1d FAIL open")},
+	{"", keptPolicy("exact", "sliding-log 5 1d")},
+	{"OVERRIDE", keptPolicy("monthly", "calendar-window 50 month TZ Europe/Berlin")}, // released together
+	{"", kept("POLICY SET jobs concurrency 1 1h; LIMIT jobs ann ID a", "RENEW jobs:ann a 1h")},
+	{"", kept("POLICY SET login token-bucket 1 1/m BAN 2 1m 1d"+repeat(4, "; LIMIT login eve"), "LIMIT login eve PEEK")},
+
+	{"OVERRIDE", kept("OVERRIDE SET three acme 200 10/h FOR 12h NOTE launch; LIMIT three acme 50", "OVERRIDE GET three acme", "LIMIT three acme PEEK")},
+	{"OVERRIDE", kept("OVERRIDE SET three monitor OPEN", "LIMIT three monitor 99 PEEK")},
+	{"OVERRIDE", kept("OVERRIDE SET three scraper BLOCK FOR 1d", "LIMIT three scraper PEEK")},
+
+	{"INCRBY", kept("INCRBY number 41; EXPIRE number 500", "GET number", "PTTL number")},
+	{"SET", kept("SET string text EX 900; SET long "+repeat(2000, "#,"), "GET string", "PTTL string", "GET long")},
+	{"HSET", kept("HSET hash a 1 b two", "HMGET hash a b")},
+	{"ZADD", kept("ZADD zset 1.5 x"+repeat(300, " # m#"), "ZRANGE zset 0 -1 WITHSCORES")},
+	{"RPUSH", kept("RPUSH list a"+repeat(300, " run")+"; LPUSH list b b b", "LRANGE list 0 -1")},
+	{"SADD", kept("SADD set a b", "SCARD set", "SISMEMBER set b")},
+
+	{"--rules", usedUp("/check, inline limit by address", func(n *node) int { return n.check("/address", "203.0.113.9") })},
+	{"--rules", usedUp("/check, inline limit by header", func(n *node) int { return n.check("/key", "used") })},
+	{"--rules", usedUp("/check, policy", func(n *node) int { return n.check("/policy", "used") })},
+	{"--envoy-rules", usedUp("Envoy", func(n *node) int { return n.envoy("user", "used") })},
+}
+
+// kept is a case in which each of reads keeps the reply that the release gave after writes.
+func kept(writes string, reads ...string) func(*node) func(*node) {
+	return func(old *node) func(*node) {
+		var before, want []string
+		for _, read := range reads {
+			reply, _ := old.try(read)
+			before = append(before, fmt.Sprint(reply))
+		}
+		old.do(writes)
+		for i, read := range reads {
+			if want = append(want, fmt.Sprint(old.do(read))); want[i] == before[i] {
+				old.t.Fatalf("%s cannot detect a loss: it replies %s without the state too", read, want[i])
+			}
+		}
+		return func(n *node) {
+			for i, read := range reads {
+				if got := fmt.Sprint(n.do(read)); got != want[i] {
+					n.t.Errorf("%s: %s = %.300s, want %.300s", n, read, got, want[i])
+				}
+			}
+		}
+	}
+}
+
+// keptPolicy is a case with a policy and a counter under it. POLICY GET may gain fields.
+func keptPolicy(name, spec string) func(*node) func(*node) {
+	fields := func(n *node) (all []string) {
+		for pair := range slices.Chunk(n.do("POLICY GET "+name).([]any), 2) {
+			all = append(all, fmt.Sprint(pair))
+		}
+		return all
+	}
+	return func(old *node) func(*node) {
+		old.do("POLICY SET " + name + " " + spec)
+		want, counter := fields(old), kept("LIMIT "+name+" ann 2", "LIMIT "+name+" ann PEEK")(old)
+		return func(n *node) {
+			noneLost(n.t, fmt.Sprint(n, ": fields of policy ", name), want, fields(n))
+			counter(n)
+		}
+	}
+}
+
+// usedUp is a case in which a limit of 3 is used up and stays so. request returns an HTTP status.
+func usedUp(what string, request func(*node) int) func(*node) func(*node) {
+	return func(old *node) func(*node) {
+		for range 3 {
+			if got := request(old); got != http.StatusOK {
+				old.t.Errorf("%s: %s: %d within the limit", old, what, got)
+			}
+		}
+		return func(n *node) {
+			if got := request(n); got != http.StatusTooManyRequests {
+				n.t.Errorf("%s: %s: %d for a limit that was used up", n, what, got)
+			}
+		}
+	}
+}
+
+// repeat repeats text, with # replaced by a counter.
+func repeat(n int, text string) string {
+	var b strings.Builder
+	for i := range n {
+		b.WriteString(strings.ReplaceAll(text, "#", fmt.Sprint(i)))
+	}
+	return b.String()
+}
+
+// fill writes the cases that the running build supports. verify checks all of them through every node.
+func (d deployment) fill() (verify func(deployment)) {
+	var checks []func(*node)
+	for _, c := range stateCases {
+		if d[0].has(c.needs) {
+			checks = append(checks, c.write(d[0]))
+		}
+	}
+	d.settle()
+	verify = func(d deployment) {
+		for _, n := range d {
+			for _, check := range checks {
+				check(n)
+			}
+		}
+	}
+	verify(d)
+	return verify
+}

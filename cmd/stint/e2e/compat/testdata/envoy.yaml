@@ -1,0 +1,5 @@
+# Every release with --envoy-rules must load this file.
+domain: shop
+descriptors:
+- key: user
+  rate_limit: {unit: day, requests_per_unit: 3}

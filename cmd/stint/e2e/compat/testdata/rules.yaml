@@ -1,0 +1,5 @@
+# Every release with --rules must load this file. Each limit allows 3 requests.
+rules:
+- {name: by-address, match: {path: /address}, limit: fixed-window 3 1d}
+- {name: by-key, match: {path: /key}, key: "header:X-Api-Key", limit: token-bucket 3 1/d}
+- {name: by-policy, match: {path: /policy}, key: "header:X-Api-Key", policy: three}

@@ -1,0 +1,160 @@
+//go:build compat && unix
+
+package compat
+
+import (
+	"crypto/sha1"
+	"fmt"
+	"net/http"
+	"strings"
+
+	"github.com/gomodule/redigo/redis"
+)
+
+const script = "return {redis.call('INCR',KEYS[1]),redis.call('THROTTLE',KEYS[2],5,'1/h'),ARGV[1]}"
+
+// pipelines must get the same bytes through every node of a mixed cluster as from the release's leader.
+// @ stands for a new key prefix.
+var pipelines = []string{
+	"THROTTLE @a 100 1/d",
+	"THROTTLE @a 2 1/d 2; THROTTLE @a 2 1/d; REFUND @a 1; PTTL @a; DEL @a; EXISTS @a",
+	"LEAK @a 5 1/m; LEAK @a 5 1/m; WINDOW @b 1 1h LOG; WINDOW @b 1 1h LOG; CL.THROTTLE @c 5 1 60",
+	"ACQUIRE @a 1 1m ID x; ACQUIRE @a 1 1m ID y; RENEW @a x 2m; RELEASE @a x",
+	"LIMIT three @a 3; LIMIT three @a; LIMITALL three @b 1 fixed-window:2:1h @b 2; LIMITALL three @a 1 three @b 1",
+	"POLICY SET @p 1 1/h; OVERRIDE SET @p k BLOCK; LIMIT @p k; OVERRIDE DEL @p k; LIMIT @p k; POLICY DEL @p",
+	"HSET @h f 1; HGETALL @h; ZADD @z 1.5 m; ZSCORE @z m; GET @none; GET @h",
+	"SELECT 3; INCR @n; SELECT 0; GET @n",
+	"SETRANGE @long 40000 x; GET @long; GET @long; GET @long; INCR @n; DEL @long", // the leader ends this batch early
+	"MULTI; INCR @n; PING; HSET @h f 1; HGETALL @h; LIMIT three @a; OVERRIDE GET three @a; ZADD @z 1 m; SELECT 2; INCR @n; EXEC",
+	"WATCH @n; MULTI; INCR @n; EXEC; WATCH @n; INCR @n; MULTI; INCR @n; EXEC",
+	fmt.Sprintf("EVAL %[1]q 2 @n @a x; SCRIPT LOAD %[1]q; EVALSHA %[2]x 2 @n @a y; MULTI; EVALSHA %[2]x 2 @n @a z; EXEC", script, sha1.Sum([]byte(script))),
+}
+
+// frontEnds check a key against a limit of 3 and return an HTTP status.
+var frontEnds = map[string]func(n *node, key string) int{
+	"/check, inline limit": func(n *node, key string) int { return n.check("/key", key) },
+	"/check, policy":       func(n *node, key string) int { return n.check("/policy", key) },
+	"Envoy":                func(n *node, key string) int { return n.envoy("user", key) },
+	"/limit, policy": func(n *node, key string) int {
+		resp, _ := n.request(n.http+"/limit/three/"+key, "")
+		return resp.StatusCode
+	},
+	"/limit, inline limit": func(n *node, key string) int {
+		resp, _ := n.request(n.http+"/limit/fixed-window:3:1d/"+key, "")
+		return resp.StatusCode
+	},
+	"/v1/check": func(n *node, key string) int {
+		resp, body := n.request(n.http+"/v1/check", fmt.Sprintf(`{"checks":[{"policy":"three","key":%[1]q},{"policy":"exact","key":%[1]q}]}`, key))
+		if strings.HasPrefix(body, `{"allowed":false`) {
+			return http.StatusTooManyRequests
+		}
+		return resp.StatusCode
+	},
+}
+
+// traffic is what clients send at each step of a rolling upgrade.
+type traffic struct {
+	keys   int
+	want   map[pipelineIn]string
+	usedUp []func(*node) // verify the limits that this and earlier steps have used up
+}
+
+type pipelineIn struct {
+	proto    int
+	commands string
+}
+
+func (tr *traffic) newKey() string {
+	tr.keys++
+	return fmt.Sprintf("t%05d", tr.keys)
+}
+
+func (tr *traffic) send(n *node, p pipelineIn) string {
+	key := tr.newKey()
+	return strings.ReplaceAll(n.pipeline(p.proto, strings.ReplaceAll(p.commands, "@", key)), key, "@")
+}
+
+// recordTraffic takes the expected replies from a leader, which forwards nothing.
+func recordTraffic(leader *node) *traffic {
+	tr := &traffic{want: map[pipelineIn]string{}}
+	for _, commands := range pipelines {
+		for _, p := range []pipelineIn{{2, commands}, {3, commands}} {
+			if tr.want[p] = tr.send(leader, p); tr.want[p] == "" || strings.Contains(tr.want[p], "-ERR") {
+				leader.t.Fatalf("%s: %s: %.300q", leader, commands, tr.want[p])
+			}
+		}
+	}
+	return tr
+}
+
+func (tr *traffic) run(d deployment) {
+	for _, n := range d {
+		for p, want := range tr.want {
+			if got := tr.send(n, p); got != want {
+				n.t.Fatalf("wrong reply from %s in RESP%d to %s\n got %.400q\nwant %.400q", n, p.proto, p.commands, got, want)
+			}
+		}
+	}
+	tr.shareLimits(d)
+	tr.shareCounts(d)
+	tr.shareMessages(d)
+}
+
+// shareLimits uses a limit up with one request through each node, so all builds must derive the same key.
+func (tr *traffic) shareLimits(d deployment) {
+	for name, request := range frontEnds {
+		key := tr.newKey()
+		expect := func(n *node, want int) {
+			if got := request(n, key); got != want {
+				n.t.Errorf("%s: %s, key %s: %d, want %d", n, name, key, got, want)
+			}
+		}
+		for _, n := range d {
+			expect(n, http.StatusOK)
+		}
+		tr.usedUp = append(tr.usedUp, func(n *node) { expect(n, http.StatusTooManyRequests) })
+	}
+	for _, n := range d {
+		for _, verify := range tr.usedUp {
+			verify(n)
+		}
+	}
+}
+
+// shareCounts checks that every node reports what the leader has counted.
+func (tr *traffic) shareCounts(d deployment) {
+	p := tr.newKey()
+	d[0].do("SELECT 9; POLICY SET " + p + " 2 1/d" + repeat(7, "; LIMIT "+p+" k"))
+	d.settle()
+	for query, want := range map[string]string{
+		"STATS " + p:           "allowed 2 refused 5",
+		"TOP DENIED 100":       p + ":k 5",
+		"REFUSALS " + p + ":k": "refused 5",
+		"REFUSALS FIND " + p:   p + ":k",
+	} {
+		for _, n := range d {
+			// A node that answers late is left out for some seconds.
+			eventually(n.t, fmt.Sprintf("%s: %s has %q", n, query, want), func() bool {
+				return strings.Contains(fmt.Sprint(n.do("SELECT 9; "+query)), want)
+			})
+		}
+	}
+}
+
+// shareMessages publishes from every node to every node.
+func (tr *traffic) shareMessages(d deployment) {
+	for _, to := range d {
+		channel := tr.newKey()
+		c, err := redis.Dial("tcp", to.addr, redis.DialReadTimeout(patience))
+		must(to.t, err)
+		defer c.Close()
+		_, err = c.Do("SUBSCRIBE", channel)
+		must(to.t, err)
+		for _, from := range d {
+			from.do("PUBLISH " + channel + " " + from.name)
+			if got, err := redis.Strings(c.Receive()); err != nil || got[2] != from.name {
+				to.t.Errorf("a message from %s to %s: %q, %v", from, to, got, err)
+			}
+		}
+	}
+}
