@@ -17,11 +17,13 @@ type Rules interface {
 	// Keys returns the stored keys under a policy or rule at which the rules count a caller, such as an API key
 	// or an address.
 	Keys(name, caller []byte) []string
+	// Forms returns the forms of the keys under a policy or rule, with * for what the request fills in.
+	Forms(name []byte) []string
 }
 
 var rulesCommands = []Command{{
 	Name: "rules", Group: "policies", Since: "0.1.0", Arity: -2,
-	Syntax:  "<LIST | GET | KEYS> [argument ...]",
+	Syntax:  "<LIST | GET | KEYS | FORMS> [argument ...]",
 	Summary: "Shows the limits and keys of --rules and --envoy-rules",
 	Sub: []Command{
 		{
@@ -40,6 +42,12 @@ var rulesCommands = []Command{{
 			Syntax:  "policy caller",
 			Summary: "Lists the keys under which the rules count an address or a header's value",
 			Run:     func(c *Ctx) { c.replyOfRules(func(r Rules) []string { return r.Keys(c.Args[2], c.Args[3]) }) },
+		},
+		{
+			Name: "forms", Arity: 3, Flags: ReadOnly | Slow,
+			Syntax:  "policy",
+			Summary: "Lists what the rules count by under a policy or an inline limit, such as ip=*",
+			Run:     func(c *Ctx) { c.replyOfRules(func(r Rules) []string { return r.Forms(c.Args[2]) }) },
 		},
 	},
 }}

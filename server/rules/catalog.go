@@ -6,6 +6,7 @@ import (
 	"maps"
 	"slices"
 	"strings"
+	"strings"
 
 	"github.com/stint-dev/stint/engine/policy"
 	"github.com/stint-dev/stint/server/internal/rulekey"
@@ -133,6 +134,8 @@ func (c *Catalog) Keys(name, caller []byte) (keys []string) {
 		for _, parts := range r.keyForms() {
 			switch p := parts[0]; {
 			case len(parts) > 1:
+			case p.From == "path" && !bytes.HasPrefix(caller, []byte("/")):
+			case p.From == "method" && !bytes.Equal(caller, bytes.ToUpper(caller)):
 			case p.From == "ip":
 				if from.IsSingleIP() || from.Bits() >= 64 {
 					add(rulekey.AppendPart(nil, "ip", rulekey.Address(from.Addr()), true))
@@ -142,19 +145,52 @@ func (c *Catalog) Keys(name, caller []byte) (keys []string) {
 			}
 		}
 	}
+	s.eachDescriptor(name, func(domain []byte, path []*descriptor) {
+		if entries := entriesFor(path, caller, from.IsSingleIP()); entries != nil && isAddress == from.IsSingleIP() {
+			add(rulekey.Descriptor(domain, entries))
+		}
+	})
+	slices.Sort(keys)
+	keys = slices.Compact(keys)
+	return keys[:min(len(keys), maxKeys)]
+}
+
+// Forms returns what the rules with a policy or an inline limit of that name count by: "ip=* path=*" for
+// /check, "shop,plan=gold,user=*" for Envoy.
+func (c *Catalog) Forms(name []byte) (forms []string) {
+	s := c.current()
+	for i := range s.requests {
+		if r := &s.requests[i]; cmp.Or(r.Counter, r.Policy) == string(name) {
+			for _, parts := range r.keyForms() {
+				var words []string
+				for _, p := range parts {
+					words = append(words, p.String()+"=*")
+				}
+				forms = append(forms, strings.Join(words, " "))
+			}
+		}
+	}
+	s.eachDescriptor(name, func(domain []byte, path []*descriptor) {
+		entries := make([]EnvoyEntry, len(path))
+		for i, d := range path {
+			entries[i] = EnvoyEntry{[]byte(d.key), []byte(cmp.Or(d.value, "*"))}
+		}
+		forms = append(forms, string(rulekey.Descriptor(domain, entries)))
+	})
+	slices.Sort(forms)
+	return slices.Compact(forms)
+}
+
+// eachDescriptor calls f with the path to each descriptor that is counted under a name.
+func (s ruleSet) eachDescriptor(name []byte, f func(domain []byte, path []*descriptor)) {
 	for domain, all := range s.envoy.domains {
 		inline := bytes.Equal(rulekey.AppendDomain(nil, []byte(domain)), name)
 		all.eachLimit(nil, func(path []*descriptor) {
 			if l := path[len(path)-1].limit; bytes.Equal(l.Policy, name) || inline && policy.IsInline(l.Policy) {
-				if entries := entriesFor(path, caller, from.IsSingleIP()); entries != nil && isAddress == from.IsSingleIP() {
-					add(rulekey.Descriptor([]byte(domain), entries))
-				}
+				f([]byte(domain), path)
 			}
 		})
 	}
-	slices.Sort(keys)
-	keys = slices.Compact(keys)
-	return keys[:min(len(keys), maxKeys)]
 }
 
 // keyForms returns the parts of each kind of key that the rule counts by.
