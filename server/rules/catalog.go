@@ -6,7 +6,6 @@ import (
 	"maps"
 	"slices"
 	"strings"
-	"strings"
 
 	"github.com/stint-dev/stint/engine/policy"
 	"github.com/stint-dev/stint/server/internal/rulekey"

@@ -438,6 +438,7 @@ func (f *envoyFile) text(p pair) string {
 	if !f.single(p) {
 		return ""
 	}
+	f.checkLookalike(p.value)
 	return p.value.Value
 }
 

@@ -26,6 +26,7 @@ func TestRuleWarnings(t *testing.T) {
 		`match: {path: /}`:                   "write '/*'",
 		`match: {path: ^users/$}`:            "begins with /",
 		`match: {path: '^/find\?q='}`:        "has no query",
+		"match: {path: /login\u200b}":        "U+200B",
 		`match: {host: _}`:                   `"*" for every host`,
 		`match: {host: bücher.example}`:      "Punycode",
 		`match: {host: '.*\.example'}`:       "begins with ^",

@@ -47,6 +47,7 @@ func (f *requestsFile) path(r *Request, n *yaml.Node) {
 			return
 		}
 		f.checkPath(n, sample)
+		f.checkLookalike(n)
 		if sample == text {
 			return // it has no parameters
 		}

@@ -3,6 +3,7 @@ package rules
 import (
 	"fmt"
 	"log/slog"
+	"regexp"
 
 	"go.yaml.in/yaml/v3"
 )
@@ -43,5 +44,16 @@ func logWarnings(log *slog.Logger, all []Warning) {
 	}
 	if len(all) > maxLogged {
 		log.Warn("more warnings are not logged: stint check lists them all", "count", len(all)-maxLogged)
+	}
+}
+
+// lookalike finds what pasted text has and requests hardly do: invisible characters, other spaces than the plain one,
+// full-width ASCII, and accents as separate characters.
+var lookalike = regexp.MustCompile(`[\p{Cc}\p{Cf}\x{A0}\x{2000}-\x{200A}\x{202F}\x{FF01}-\x{FF5E}\x{300}-\x{36F}]`)
+
+// checkLookalike warns about a value that is compared byte for byte, and differs from what it looks like.
+func (f *file) checkLookalike(n *yaml.Node) {
+	if found := lookalike.FindString(n.Value); found != "" && n.Style&yaml.DoubleQuotedStyle == 0 {
+		f.warn(n, "%s matches only with its character %U: type it again, or put it into double quotes if that is meant", quote(n.Value), []rune(found)[0])
 	}
 }
