@@ -13,16 +13,20 @@ import (
 // changeCodes ends the help of commands that change something.
 const changeCodes = "\nExit code 0: done. 1: not done, and the error says why. 2: the options are wrong.\n"
 
+// keyHelp is part of the help of commands that take a KEY.
+const keyHelp = "KEY is the name of a policy, a rule with an inline limit or an Envoy domain, a colon, and then a key, an address, a network, " +
+	"or a value that rules count by, such as an API key. Write @login for a rule if a policy is named login too.\n"
+
 // unblockCommand is `stint unblock KEY`.
 type unblockCommand struct {
-	Name string `arg:"" name:"key" example:"api:acme" help:"The whole key: api:acme, or acme if only one policy knows it."`
+	Name string `arg:"" name:"key" example:"api:acme" help:"A key, address or network: api:acme, api:198.51.100.0/24, or acme if only one policy knows it."`
 
 	Operator
 }
 
 // Help stands in --help below the first line.
 func (*unblockCommand) Help() string {
-	return "It ends a block or a ban and forgets what the key has used. The limit stays.\n" + changeCodes
+	return "It ends a block or a ban and forgets what the key has used. The limit stays. It fails for an address whose network stays blocked.\n" + keyHelp + changeCodes
 }
 
 func (c *unblockCommand) run(o *operation) (int, error) {
@@ -30,18 +34,10 @@ func (c *unblockCommand) run(o *operation) (int, error) {
 	if err != nil {
 		return 0, err
 	}
-	ctx := context.Background()
-	k, err := operate.Look(ctx, o, key)
-	if err != nil {
+	if err := operate.Unblock(context.Background(), o, key); err != nil {
 		return 0, err
 	}
-	if !k.Known() {
-		return 0, fmt.Errorf("%s is not refused, and has used nothing: is it the right key? stint why searches for a part of one", key)
-	}
-	if err := k.Act(ctx, o, "reset"); err != nil {
-		return 0, err
-	}
-	return o.changed(key, "")
+	return o.changed(key, "", "")
 }
 
 // blockCommand is `stint block KEY`.
@@ -49,16 +45,18 @@ type blockCommand struct {
 	For  string `help:"End the block by itself after this time: 1h, 7d. Default: unblock ends it." placeholder:"PERIOD"`
 	Note string `help:"Why, for whoever looks at the key next." placeholder:"TEXT"`
 
-	Name string `arg:"" name:"key" example:"api:acme" help:"The whole key: api:acme, or acme if only one policy knows it."`
+	Name string `arg:"" name:"key" example:"api:acme" help:"A key, address or network: api:acme, api:198.51.100.0/24, or acme if only one policy knows it."`
 
 	Operator
 }
 
 // Help stands in --help below the first line.
 func (*blockCommand) Help() string {
-	return "It refuses every request of the key.\n" + changeCodes + `
-Example:
+	return "It refuses every request of the key.\n" + keyHelp + changeCodes + `
+Examples:
   stint block api:scraper --for 1d --note "reads the whole catalogue"
+  stint block login:203.0.113.9
+  stint block api:198.51.100.0/24
 `
 }
 
@@ -72,7 +70,7 @@ type overrideCommand struct {
 	Note string `help:"Why, for whoever looks at the key next." placeholder:"TEXT"`
 	End  bool   `help:"End the exception of the key: the limit of its policy holds again."`
 
-	Name  string   `arg:"" optional:"" name:"key" help:"The whole key: api:acme, or acme if only one policy knows it."`
+	Name  string   `arg:"" optional:"" name:"key" help:"A key, address or network: api:acme, api:198.51.100.0/24, or acme if only one policy knows it."`
 	Limit []string `arg:"" optional:"" name:"limit…" help:"A limit as in the policy: 200 1000/m. x10 is ten times the policy's, open lets every request pass."`
 
 	Operator
@@ -80,10 +78,11 @@ type overrideCommand struct {
 
 // Help stands in --help below the first line.
 func (*overrideCommand) Help() string {
-	return "It gives one key of a policy another limit. Without a LIMIT it lists the exceptions, all or those of keys that contain KEY.\n" + changeCodes + `
+	return "It gives one key of a policy another limit. Without a LIMIT it lists the exceptions, all or those of keys that contain KEY.\n" + keyHelp + changeCodes + `
 Examples:
   stint override acme 200 1000/m --for 12h --note "launch day"
   stint override acme x10 --for 12h
+  stint override api:10.0.0.0/8 open
   stint override acme --end
   stint override
 `
@@ -122,12 +121,16 @@ func (c *overrideCommand) end(o *operation) (int, error) {
 	if err := operate.End(context.Background(), o, key); err != nil {
 		return 0, err
 	}
-	return o.changed(key, "")
+	return o.changed(key, "", "")
 }
 
 // except makes an exception and says how the key is then.
 func (o *operation) except(name string, r operate.Rule) (int, error) {
 	key, err := o.whole(name)
+	if err != nil {
+		return 0, err
+	}
+	warning, err := operate.Elsewhere(context.Background(), o, name, key)
 	if err != nil {
 		return 0, err
 	}
@@ -138,7 +141,7 @@ func (o *operation) except(name string, r operate.Rule) (int, error) {
 	if r.Words[0] == "BLOCK" {
 		end = "stint unblock " + operate.Word(key)
 	}
-	return o.changed(key, end)
+	return o.changed(key, end, warning)
 }
 
 // whole is the key that is to be changed. Doubt is an error, because a key that is only like the name may belong to
@@ -151,7 +154,7 @@ func (o *operation) whole(name string) (string, error) {
 		return "", err
 	case len(keys) == 0:
 		return "", fmt.Errorf("there is no key %s, and no policy: stint why searches for a part of a key", operate.Escape(operate.Unescape(name)))
-	case len(keys) == 1 && operate.Unescape(keys[0]) == operate.Unescape(name):
+	case len(keys) == 1 && !strings.HasSuffix(operate.Unescape(keys[0]), ":"+operate.Unescape(name)): // it has its name, or is an address
 		return keys[0], nil
 	case len(keys) == 1:
 		if k, err := operate.Look(ctx, o, keys[0]); err != nil || k.Known() {
@@ -173,10 +176,13 @@ func (o *operation) whole(name string) (string, error) {
 }
 
 // changed shows a key after a change. end is the command that takes it back, if there is one.
-func (o *operation) changed(key, end string) (int, error) {
+func (o *operation) changed(key, end, warning string) (int, error) {
 	k, err := operate.Look(context.Background(), o, key)
 	if err != nil {
 		return 0, fmt.Errorf("it is done, but how the key is now is not known: %w", err)
+	}
+	if warning != "" {
+		k.Warnings = append(k.Warnings, warning)
 	}
 	return exitOK, o.write(map[string]any{"keys": []*operate.Key{k}}, func() { o.Changed(k, end) })
 }

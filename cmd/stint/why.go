@@ -22,7 +22,7 @@ const (
 type whyCommand struct {
 	At string `help:"Only say whether the key was refused at this time of this machine's clock: 01:40, or '2026-12-24 01:40'." placeholder:"TIME"`
 
-	Name string `arg:"" name:"key" example:"acme" help:"A key, or a part of one in upper or lower case."`
+	Name string `arg:"" name:"key" example:"acme" help:"A key, an address or a network, or a part of a key in upper or lower case."`
 
 	Operator
 }
@@ -31,10 +31,11 @@ type whyCommand struct {
 func (*whyCommand) Help() string {
 	return "It says whether a key is refused now, why and until when, in which minutes it was refused, and by which commands you can " +
 		"change that. If several keys contain KEY, it lists them. Exit code 0: the key passes now. 1: it is refused, or one of several is. " +
-		"2: there is no answer or no such key, or the options are wrong.\n" + `
+		"2: there is no answer or no such key, or the options are wrong.\n" + keyHelp + `
 Examples:
   stint why acme                 a customer says that he is blocked
   stint why acme --at 01:40      was he refused last night?
+  stint why api:203.0.113.9      the counters of an address, and the override of its network
 `
 }
 
@@ -134,7 +135,10 @@ const listed = 20
 func (w *whyCommand) find(o *operation) (keys []*operate.Key, all bool, err error) {
 	ctx := context.Background()
 	whole, err := operate.Look(ctx, o, w.Name)
-	if err != nil || whole.Known() {
+	var malformed error
+	if errors.Is(err, operate.ErrAddress) { // it can still be a part of keys
+		malformed = err
+	} else if err != nil || whole.Known() {
 		return []*operate.Key{whole}, true, err
 	}
 	names, found, err := w.search(o)
@@ -161,6 +165,8 @@ func (w *whyCommand) find(o *operation) (keys []*operate.Key, all bool, err erro
 	switch {
 	case len(keys) > 0:
 		return keys, all, nil
+	case malformed != nil:
+		return nil, false, malformed
 	case whole.Policy != "":
 		return []*operate.Key{whole}, true, nil // nobody has asked for it
 	case !all:
@@ -193,7 +199,7 @@ func (w *whyCommand) search(o *operation) (names []string, found *operate.Found,
 		refused := 0 // those that are go first, because only some are shown
 		for _, k := range found.Keys {
 			switch {
-			case slices.Contains(names, k.Key):
+			case k.Unused, slices.Contains(names, k.Key):
 			case k.Refused:
 				names = slices.Insert(names, refused, k.Key)
 				refused++

@@ -60,11 +60,17 @@ func (r refusals) text() string {
 func (k *look) explain() {
 	var why []string
 	say := func(format string, args ...any) { why = append(why, fmt.Sprintf(format, args...)) }
+	who, whom := "this key", "it"
+	if k.inherited() {
+		who, whom = Escape(k.under), Escape(k.under)
+	} else if k.wide() {
+		who = "this network"
+	}
 	switch k.Reason {
 	case "exempt":
-		say("An operator lets every request of this key pass.")
+		say("An operator lets every request of %s pass.", who)
 	case "blocked":
-		say("An operator has blocked this key.")
+		say("An operator has blocked %s.", who)
 	case "banned":
 		k.explainBan(say)
 	case "shadow":
@@ -82,6 +88,8 @@ func (k *look) explain() {
 				are = "is"
 			}
 			say("%s of %s %s left.", number(k.Remaining), number(k.Limit), are)
+		case k.wide() && !k.used():
+			say("The network is not blocked; its callers are counted separately.")
 		case k.seen:
 			say("All %s are left: its earlier requests no longer count.", number(k.Limit))
 		default:
@@ -98,7 +106,7 @@ func (k *look) explain() {
 	}
 	if x := k.Exception; x != nil {
 		if k.Reason != "exempt" && k.Reason != "blocked" {
-			say("An operator has given it a limit of its own.")
+			say("An operator has given %s a limit of its own.", whom)
 			if !k.Allowed && k.UntilMs == x.UntilMs && x.UntilMs > 0 {
 				say("That ends first; then the policy's limit holds again: %s.", k.own.text())
 			}

@@ -157,6 +157,7 @@ type FoundKey struct {
 	Remaining      int64  `json:"remaining"`
 	Refused        bool   `json:"refused,omitempty"` // now
 	Value          bool   `json:"value,omitempty"`   // it holds no limit but a value of Redis
+	Unused         bool   `json:"unused,omitempty"`  // nothing is known of it: it is listed so that it can be given an override
 	BlockedUntilMs int64  `json:"blocked_until_ms,omitempty"`
 }
 
@@ -241,6 +242,13 @@ func Search(ctx context.Context, s Server, part, from string) (*Found, error) {
 		k.Refused = exception == "BLOCK" || k.Remaining == 0 && k.Limit > 0 && exception != "OPEN"
 		found.Keys = append(found.Keys, k)
 	}
+	if err = found.markBlocked(ctx, s); err == nil && from == "" {
+		err = found.addTargets(ctx, s, part)
+	}
+	// What is malformed as an address can still be a part of keys.
+	if err != nil && (!errors.Is(err, ErrAddress) || len(found.Keys) == 0 && found.Next == "") {
+		return nil, err
+	}
 	return found, nil
 }
 
@@ -271,14 +279,14 @@ func likely(ctx context.Context, s Server, part string) (names []string, sinceMs
 	return append(names, refused...), sinceMs, err
 }
 
-// busy says whether a key is among those that are asked for most.
-func busy(ctx context.Context, s Server, key string) (bool, error) {
+// busy says whether any of the keys is among those that are asked for most.
+func busy(ctx context.Context, s Server, keys ...string) (bool, error) {
 	replies, err := run(ctx, s, []string{"TOP", "BUSY", "1000"})
 	if err != nil {
 		return false, err
 	}
 	return slices.ContainsFunc(replies[0].Items, func(row resp.Reply) bool {
-		return at(row, 0).Text == key[:min(len(key), topName)] && integer(at(row, 1)) > 0
+		return integer(at(row, 1)) > 0 && slices.ContainsFunc(keys, func(key string) bool { return at(row, 0).Text == key[:min(len(key), topName)] })
 	}), nil
 }
 
@@ -311,40 +319,4 @@ func refusedWith(ctx context.Context, s Server, part string) (names []string, si
 		names = append(names, fieldsOf(item).text("key"))
 	}
 	return names, integer(at(replies[0], 0)) * 1000, nil
-}
-
-// Named are the keys that an operator can mean by a name. Where one is to be changed, a part is not enough. That is
-// the key itself if it holds anything or begins with the name of a policy. Else it is the key under each policy that
-// knows it, and if none does, under each policy.
-func Named(ctx context.Context, s Server, name string) ([]string, error) {
-	key := Unescape(name)
-	replies, err := run(ctx, s, []string{"TYPE", key}, []string{"POLICY", "LIST"})
-	if err != nil {
-		return nil, err
-	}
-	policy, _ := split(key)
-	if replies[0].Text != "none" || policy != "" && slices.Contains(underEach(replies[1], ""), policy+":") {
-		return []string{Escape(key)}, nil
-	}
-	under := underEach(replies[1], key)
-	known, err := held(ctx, s, under)
-	if err != nil {
-		return nil, err
-	}
-	refused, _, err := refusedWith(ctx, s, key)
-	if err != nil {
-		return nil, err
-	}
-	for _, k := range refused {
-		if slices.Contains(under, k) && !slices.Contains(known, k) {
-			known = append(known, k)
-		}
-	}
-	if len(known) > 0 {
-		under = known
-	}
-	for i := range under {
-		under[i] = Escape(under[i])
-	}
-	return under, nil
 }

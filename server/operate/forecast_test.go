@@ -106,7 +106,7 @@ func (n *node) agrees(now int64, key string) {
 	if k.Exception == nil && (last.Left != k.Limit || k.Remaining < k.Limit && last.Label == "") {
 		n.t.Fatalf("at %d ms the forecast does not end with the whole limit: %+v", now, k)
 	}
-	name, rest := split(key)
+	name, rest, _ := strings.Cut(key, ":")
 	before := int64(0) // what was left before the first moment that something is
 	for i, p := range k.Forecast {
 		in := p.InMs

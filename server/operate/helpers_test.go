@@ -24,7 +24,9 @@ type node struct {
 	clock *local.Clock
 }
 
-func newNode(t *testing.T) *node {
+func newNode(t *testing.T) *node { return newNodeWith(t, nil) }
+
+func newNodeWith(t *testing.T, rules command.Rules) *node {
 	t.Helper()
 	ks, err := engine.New(engine.Options{})
 	if err != nil {
@@ -37,7 +39,7 @@ func newNode(t *testing.T) *node {
 		return []store.NodeCounts{q.Answer(ks, n.clock.Now())}
 	}
 	info.Init()
-	info.Asker.Store = local.New(ks, n.clock, &command.Executor{Table: info.Commands, Failed: info.Failed, Log: slog.New(slog.DiscardHandler)})
+	info.Asker.Store = local.New(ks, n.clock, &command.Executor{Table: info.Commands, Rules: rules, Failed: info.Failed, Log: slog.New(slog.DiscardHandler)})
 	info.Asker.State = ks
 	n.Node = Node{Server: info, Addr: "test"}
 	return n

@@ -1,9 +1,6 @@
 package operate
 
-import (
-	"context"
-	"strconv"
-)
+import "context"
 
 // Period is a time in which a key was refused again and again, for one reason.
 type Period struct {
@@ -39,11 +36,7 @@ const (
 
 // Recall looks further back: then Events has the refusals of a week.
 func (k *Key) Recall(ctx context.Context, s Server) error {
-	r, err := run(ctx, s, []string{"REFUSALS", k.look.key, "COUNT", strconv.Itoa(recallCount)})
-	if err == nil {
-		k.look.remember(r[0], recallCount)
-	}
-	return err
+	return k.look.remember(ctx, s, recallCount)
 }
 
 // RefusedAt says what happened to the key in the minute of a moment. known is false for a time that the server does

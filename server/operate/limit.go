@@ -5,7 +5,6 @@ import (
 	"strings"
 
 	"github.com/stint-dev/stint/engine/limit"
-	"github.com/stint-dev/stint/engine/policy"
 	"github.com/stint-dev/stint/server/resp"
 )
 
@@ -38,6 +37,14 @@ func at(r resp.Reply, i int) resp.Reply {
 		return r.Items[i]
 	}
 	return resp.Reply{Kind: '_'}
+}
+
+// texts are the elements of an array.
+func texts(r resp.Reply) (all []string) {
+	for _, item := range r.Items {
+		all = append(all, item.Text)
+	}
+	return all
 }
 
 // spec is a limit as commands have it: an algorithm and its two words.
@@ -131,13 +138,4 @@ func (s spec) peek(key string, cost int64) []string {
 		return []string{"WINDOW", key, s.first, s.second, n, "LOG", "PEEK"}
 	}
 	return nil
-}
-
-// split takes the policy's name off a key; empty if none can have it.
-func split(key string) (name, rest string) {
-	name, rest, found := strings.Cut(key, ":")
-	if !found || rest == "" || policy.CheckName([]byte(name)) != nil {
-		return "", ""
-	}
-	return name, rest
 }

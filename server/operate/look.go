@@ -3,6 +3,7 @@ package operate
 import (
 	"cmp"
 	"context"
+	"slices"
 	"strconv"
 	"strings"
 
@@ -13,9 +14,14 @@ import (
 // look gathers what is said about one key.
 type look struct {
 	*Key
-	question
+	target
+	question // of the counter that is described
 
-	rest   string // the key without its policy's name
+	counters []string // whose refusals are the target's
+	partial  bool     // the scan for counters was cut short
+	under    string   // the key of the override that applies, empty if none does
+	blocked  bool     // that override is a block, also in shadow mode
+
 	policy fields // the reply of POLICY GET, empty if there is no such policy
 	own    spec   // the policy's limit
 	debt   int64  // units that were charged beyond the limit
@@ -32,7 +38,8 @@ type refusals struct {
 }
 
 // Look says all there is to say of a key, written as Escape does. Of a key that holds nothing under no policy, and
-// was not asked for lately, only Key is set.
+// was not asked for lately, only Key is set. After the name of a policy or rule, an address, a network or a value that
+// rules count by can stand for the key: see Key.Counters.
 func Look(ctx context.Context, s Server, key string) (*Key, error) { return lookAt(ctx, s, key, true) }
 
 // Glance is Look without Events, for which every node of a cluster has to be asked.
@@ -41,16 +48,21 @@ func Glance(ctx context.Context, s Server, key string) (*Key, error) {
 }
 
 func lookAt(ctx context.Context, s Server, key string, events bool) (*Key, error) {
-	name := Unescape(key)
-	k := &look{Key: &Key{Key: Escape(name), Events: []Event{}, Actions: []Action{}}, question: question{key: name}}
-	k.look = k
-	commands := [][]string{{"TIME"}, {"TYPE", name}, {"PTTL", name}}
-	policy, rest := split(name)
-	if policy != "" {
-		commands = append(commands, []string{"POLICY", "GET", policy})
+	t, err := resolve(ctx, s, Unescape(key))
+	if err != nil {
+		return nil, err
 	}
-	if events {
-		commands = append(commands, []string{"REFUSALS", name})
+	k := &look{Key: &Key{Key: Escape(t.id), Events: []Event{}, Actions: []Action{}}, target: t}
+	k.look = k
+	if err := k.choose(ctx, s, events); err != nil {
+		return nil, err
+	}
+	if name, rest, _ := strings.Cut(t.id, ":"); t.twin != "" {
+		k.warn("A rule or Envoy domain is named %s too, and has its own counters and overrides: for that one, write %s", Escape(name), shell(t.twin+":"+rest))
+	}
+	commands := [][]string{{"TIME"}, {"TYPE", k.key}, {"PTTL", k.key}}
+	if t.name != "" {
+		commands = append(commands, t.describe(k.key))
 	}
 	first, err := ask(ctx, s, commands...)
 	if err != nil {
@@ -64,15 +76,17 @@ func lookAt(ctx context.Context, s Server, key string, events bool) (*Key, error
 		k.Type = ""
 	}
 	if events {
-		k.remember(first[len(first)-1], lookCount)
+		if err := k.remember(ctx, s, lookCount); err != nil {
+			return nil, err
+		}
 		if k.Type == "" && len(k.Events) == 0 {
-			if k.seen, err = busy(ctx, s, name); err != nil {
+			if k.seen, err = busy(ctx, s, k.counters...); err != nil {
 				return nil, err
 			}
 		}
 	}
-	if policy != "" && len(first[3].Items) > 0 {
-		k.Policy, k.rest, k.policy = policy, rest, fieldsOf(first[3])
+	if t.name != "" && len(first[3].Items) > 0 {
+		k.Policy, k.policy = t.name, fieldsOf(first[3])
 	}
 	if k.Type != "" && kinds[k.Type] == "" {
 		return k.Key, k.value(ctx, s, integer(first[2]))
@@ -88,22 +102,43 @@ func lookAt(ctx context.Context, s Server, key string, events bool) (*Key, error
 	}
 	k.explain()
 	k.actions()
+	if k.Policy != "" {
+		k.warnOfReach()
+	}
 	return k.Key, nil
 }
 
-// remember reads the reply of REFUSALS, which was asked for so many minutes.
-func (k *look) remember(r resp.Reply, asked int) {
-	k.Since, k.asked = integer(at(r, 0))*1000, asked
-	k.Events, k.runs, k.Missing = []Event{}, nil, nil
-	for _, node := range at(r, 2).Items {
-		k.Missing = append(k.Missing, Escape(node.Text))
+// remember reads the refusals of all counters, for at most so many minutes.
+func (k *look) remember(ctx context.Context, s Server, asked int) error {
+	var commands [][]string
+	for _, key := range k.counters {
+		commands = append(commands, []string{"REFUSALS", key, "COUNT", strconv.Itoa(asked)})
 	}
-	for _, item := range at(r, 1).Items {
-		f := fieldsOf(item)
-		run := refusals{f.number("minute"), f.number("refused"), f.text("reason"), f.number("wait_ms")}
-		k.runs = append(k.runs, run)
+	send := run
+	if asked == lookCount {
+		send = ask // the rest of a look is of use without them
+	}
+	replies, err := send(ctx, s, commands...)
+	if err != nil {
+		return err
+	}
+	k.Since, k.asked, k.Events, k.runs, k.Missing = 0, asked, []Event{}, nil, nil
+	for _, r := range replies {
+		k.Since = max(k.Since, integer(at(r, 0))*1000)
+		for _, node := range at(r, 2).Items {
+			k.Missing = append(k.Missing, Escape(node.Text))
+		}
+		for _, item := range at(r, 1).Items {
+			f := fieldsOf(item)
+			k.runs = append(k.runs, refusals{f.number("minute"), f.number("refused"), f.text("reason"), f.number("wait_ms")})
+		}
+	}
+	slices.SortStableFunc(k.runs, func(a, b refusals) int { return cmp.Compare(b.minute, a.minute) })
+	k.runs, k.Missing = k.runs[:min(len(k.runs), asked)], distinct(k.Missing)
+	for _, run := range k.runs {
 		k.Events = append(k.Events, Event{TimeMs: run.minute * 1000, Text: run.text(), Bad: run.reason != "quota" && run.reason != "shadow", Refused: run.count, Reason: run.reason})
 	}
+	return nil
 }
 
 // value describes a key that holds a value of Redis: a limiter library has its own idea of a limit.
@@ -136,7 +171,7 @@ func (k *look) value(ctx context.Context, s Server, ttl int64) error {
 	}
 	k.Actions = []Action{{
 		ID: "reset", Label: "Delete", Effect: "Deletes the value, so that the program begins to count anew.",
-		Command: "stint unblock " + shell(k.key), do: [][]string{{"DEL", k.key}},
+		Command: "stint unblock " + shell(k.key), do: k.resetStep,
 	}}
 	return nil
 }
@@ -145,13 +180,17 @@ func (k *look) value(ctx context.Context, s Server, ttl int64) error {
 func (k *look) decide(ctx context.Context, s Server) error {
 	commands := [][]string{{"INSPECT", k.key}}
 	if k.Policy != "" {
-		commands = append(commands, []string{"LIMIT", k.Policy, k.rest, "1", "PEEK"})
+		commands = append(commands, k.peek(k.key))
 	}
 	replies, err := run(ctx, s, commands...)
 	if err != nil {
 		return err
 	}
 	k.held = fieldsOf(replies[0])
+	if err := k.inherit(ctx, s, at(replies[len(replies)-1], 5).Text); err != nil {
+		return err
+	}
+	inspected := k.held
 	exception := strings.Fields(k.held.text("override"))
 	if k.Type == "" {
 		k.held = fields{}
@@ -195,9 +234,33 @@ func (k *look) decide(ctx context.Context, s Server) error {
 	} else if !k.Allowed {
 		k.Reason = "quota"
 	}
-	k.hold(points, fieldsOf(replies[0]), exception)
+	k.hold(points, inspected, exception)
 	for _, h := range k.held["holders"].Items {
 		k.Holders = append(k.Holders, Holder{Escape(at(h, 0).Text), integer(at(h, 1)), k.TimeMs + integer(at(h, 2))})
+	}
+	return nil
+}
+
+// inherit puts the override that applies into k.held. INSPECT of a counter does not know the caller's address,
+// whose override applies if the counter has none, or if it is the block that has decided. reason is that of LIMIT.
+func (k *look) inherit(ctx context.Context, s Server, reason string) error {
+	key := k.key
+	if address := k.name + ":" + spell(k.from); k.from.IsValid() && !k.legacy && address != key {
+		states, err := inspect(ctx, s, []string{address})
+		if err != nil {
+			return err
+		}
+		f := states[0]
+		overruled := reason == "blocked" && k.held.text("override") != "BLOCK"
+		if f.text("override") != "" && (!hasOwnOverride(k.held) || overruled) {
+			key = address
+			for _, name := range []string{"override", "override_ms", "override_key", "note"} {
+				k.held[name] = f[name]
+			}
+		}
+	}
+	if override := k.held.text("override"); override != "" {
+		k.under, k.blocked = cmp.Or(k.held.text("override_key"), key), override == "BLOCK"
 	}
 	return nil
 }
@@ -209,7 +272,8 @@ func (k *look) hold(points []Point, inspected fields, exception []string) {
 		banned = 0 // the policy does not ban any more
 	}
 	if len(exception) > 0 {
-		k.Exception = &Exception{Key: k.Key.Key, Text: exceptionText(k.spec, exception), Note: Escape(inspected.text("note"))}
+		k.Inherited = k.inherited()
+		k.Exception = &Exception{Key: Escape(k.under), Text: exceptionText(k.spec, exception), Note: Escape(inspected.text("note"))}
 		if ends > 0 {
 			k.Exception.UntilMs = k.TimeMs + ends
 		}

@@ -41,10 +41,16 @@ type Key struct {
 	Forecast  []Point    `json:"forecast,omitempty"`
 	Holders   []Holder   `json:"holders,omitempty"`
 	Exception *Exception `json:"exception,omitempty"`
+	Inherited bool       `json:"inherited,omitempty"` // Exception was set for another key, such as the network of an address
 	Events    []Event    `json:"events"`
 	Since     int64      `json:"events_since_ms,omitempty"` // every refusal after this moment is in Events, if there are fewer than the most it has
 	Missing   []string   `json:"missing,omitempty"`         // nodes of a cluster that have not said what they know of Events
 	Actions   []Action   `json:"actions"`
+
+	// Counters are the keys at which rules count the caller that Key names. The fields above describe the first,
+	// which is the closest to refusing. Empty: Key itself is the only one.
+	Counters []Counter `json:"counters,omitempty"`
+	Warnings []string  `json:"warnings,omitempty"` // which requests an override of Key misses, or may miss
 
 	look *look
 }
@@ -82,14 +88,17 @@ type Event struct {
 
 // Action is something that an operator can do about a key. Key.Act does it.
 type Action struct {
-	ID      string `json:"id"` // reset, raise, exempt, block or end
+	ID      string `json:"id"` // reset, raise, exempt, block, end, or unblock:KEY for an inherited block
 	Label   string `json:"label"`
 	Effect  string `json:"effect"`
 	Command string `json:"command"` // that does the same in a shell
 	Danger  bool   `json:"danger,omitempty"`
 
-	do [][]string
+	do step
 }
+
+// step carries out an action.
+type step func(context.Context, Server) error
 
 // ErrAction says that an action does not exist for a key.
 var ErrAction = errors.New("there is no such action for this key now: look at it again")
@@ -97,8 +106,8 @@ var ErrAction = errors.New("there is no such action for this key now: look at it
 // Act runs the action that has this ID.
 func (k *Key) Act(ctx context.Context, s Server, id string) error {
 	for _, a := range k.Actions {
-		if a.ID == id {
-			return inTurn(ctx, s, a.do)
+		if a.ID == id && a.do != nil {
+			return a.do(ctx, s)
 		}
 	}
 	return ErrAction

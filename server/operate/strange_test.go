@@ -65,6 +65,7 @@ func TestStrangeReplies(t *testing.T) {
 			_, _ = k.RefusedAt(k.TimeMs)
 			_ = k.LimitText()
 		}
+		_ = Unblock(t.Context(), s, "api:203.0.113.9")
 		_, _ = Top(t.Context(), s)
 		_, _ = Named(t.Context(), s, "x")
 		_, _, _ = Exceptions(t.Context(), s, "x")

@@ -97,9 +97,12 @@ const most = 8
 // Key writes all there is to say of one key.
 func (p *Printer) Key(k *operate.Key) {
 	p.sentence(k)
+	p.scope(k)
 	if limit := k.LimitText(); limit != "" {
 		from := "that the callers send"
-		if k.Policy != "" {
+		if strings.HasPrefix(k.Policy, "@") {
+			from = "of rule " + k.Policy
+		} else if k.Policy != "" {
 			from = "of policy " + k.Policy
 		}
 		if x := k.Exception; x != nil && x.Text == limit {
@@ -126,6 +129,25 @@ func (p *Printer) Key(k *operate.Key) {
 		if useful := k.Known() || a.ID != "reset"; useful && (k.Allowed || !a.Danger) {
 			p.line("  %s\n      %s", p.command(a.Command), a.Effect)
 		}
+	}
+}
+
+// scope writes the counters that a key stands for, and which requests an override of it misses.
+func (p *Printer) scope(k *operate.Key) {
+	var names, texts []string
+	for _, c := range k.Counters {
+		text := "refused"
+		if c.Allowed {
+			text = fmt.Sprintf("%d of %d left", c.Remaining, c.Limit)
+		}
+		names, texts = append(names, c.Key), append(texts, text)
+	}
+	if len(names) > 0 {
+		p.line("Counted at:")
+		p.columns(names, texts)
+	}
+	for _, warning := range k.Warnings {
+		p.line("Warning: %s", warning)
 	}
 }
 
@@ -316,7 +338,7 @@ func (p *Printer) Exceptions(all []operate.Exception, nowMs int64) {
 
 // Changed says how a key is after a change. end is the command that takes it back, if there is one.
 func (p *Printer) Changed(k *operate.Key, end string) {
-	if x := k.Exception; x != nil && k.Allowed && end != "" {
+	if x := k.Exception; x != nil && !k.Inherited && k.Allowed && end != "" {
 		until, note := "", ""
 		if x.UntilMs > 0 {
 			until = ", " + p.until(x.UntilMs, k.TimeMs)
@@ -328,9 +350,12 @@ func (p *Printer) Changed(k *operate.Key, end string) {
 	} else {
 		p.sentence(k)
 	}
+	p.scope(k)
 	switch {
 	case end != "":
 		p.line("To end it: %s", p.command(end))
+	case k.Inherited:
+		p.line("The override of %s stays. To end it: %s", k.Exception.Key, p.command("stint override "+operate.Word(k.Exception.Key)+" --end"))
 	case k.Exception != nil:
 		p.line("Its exception stays. To end it: %s", p.command("stint override "+operate.Word(k.Key)+" --end"))
 	}

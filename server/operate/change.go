@@ -1,0 +1,190 @@
+package operate
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"slices"
+	"strings"
+)
+
+// ErrNoPolicy says that a key can have no exception.
+var ErrNoPolicy = errors.New("the key belongs to no policy, and only those of policies can have exceptions: its limit is in the callers' requests")
+
+// Except sets the override of a key, a caller, an address or a network, in place of the one there is. It is an
+// error if that can change no decision.
+func Except(ctx context.Context, s Server, key string, r Rule) error {
+	k, err := Look(ctx, s, key)
+	switch {
+	case err != nil:
+		return err
+	case k.Policy == "":
+		return ErrNoPolicy
+	}
+	return k.look.except(ctx, s, r)
+}
+
+func (k *look) except(ctx context.Context, s Server, r Rule) error {
+	if err := k.futile(); err != nil {
+		return err
+	}
+	word := strings.ToUpper(strings.Join(k.own.expand(r.Words), " "))
+	if word != "BLOCK" && !k.liftable() {
+		return k.errInherited()
+	}
+	commands, err := k.setOverrides(ctx, s, r)
+	if err != nil {
+		return err
+	}
+	if word != "OPEN" && word != "BLOCK" { // else a ban would go on, and the used share would stay used
+		refused, err := k.stored(ctx, s, func(f fields) bool {
+			return f.number("banned_ms") > 0 || f.number("remaining") <= 0 && kinds[f.text("kind")] != "concurrency"
+		})
+		if err != nil {
+			return err
+		}
+		if k.spent() {
+			refused = append(refused, k.key)
+		}
+		commands = append(commands, deleteKeys(refused)...)
+	}
+	return inTurn(ctx, s, commands)
+}
+
+// spent reports whether a new limit only helps at once if the counter is reset.
+func (k *look) spent() bool {
+	return k.Reason == "banned" || !k.Allowed && k.Algorithm != "concurrency"
+}
+
+// setOverrides returns the commands that replace the target's overrides.
+func (k *look) setOverrides(ctx context.Context, s Server, r Rule) (commands [][]string, err error) {
+	written := k.written()
+	for _, key := range written {
+		own := k.own
+		if len(written) > 1 { // each descriptor has its own limit
+			described, err := run(ctx, s, k.describe(key))
+			if err != nil {
+				return nil, err
+			}
+			f := fieldsOf(described[0])
+			own = specOf(f.text("algorithm"), f)
+		}
+		set := append([]string{"OVERRIDE", "SET", k.name, k.rest(key)}, own.expand(r.Words)...)
+		if r.For != "" {
+			set = append(set, "FOR", r.For)
+		}
+		if r.Note != "" {
+			set = append(set, "NOTE", r.Note)
+		}
+		commands = append(commands, set)
+	}
+	if !k.network.IsValid() || k.legacy {
+		return commands, nil
+	}
+	// Under another of the address's keys, an older override could come first.
+	address := k.name + ":" + spell(k.network)
+	stale, err := k.deleteOverrides(ctx, s, func(key, override string) bool {
+		if key == address {
+			return k.caller == countedAs(k.network) && override == "BLOCK" && !strings.EqualFold(strings.Join(r.Words, " "), "BLOCK")
+		}
+		return key != k.id && (!network(k.rest(key)).IsValid() || k.rest(key) == countedAs(k.network))
+	})
+	return append(commands, stale...), err
+}
+
+// deleteOverrides returns the commands that delete those of the target's own overrides that pick accepts.
+func (t *target) deleteOverrides(ctx context.Context, s Server, pick func(key, override string) bool) (commands [][]string, err error) {
+	keys := t.owned()
+	for _, key := range keys {
+		commands = append(commands, []string{"OVERRIDE", "GET", t.name, t.rest(key)})
+	}
+	replies, err := run(ctx, s, commands...)
+	commands = nil
+	for i, r := range replies {
+		if override := fieldsOf(r).text("override"); override != "" && pick(keys[i], override) {
+			commands = append(commands, []string{"OVERRIDE", "DEL", t.name, t.rest(keys[i])})
+		}
+	}
+	return commands, err
+}
+
+func deleteKeys(keys []string) (commands [][]string) {
+	for keys := range slices.Chunk(keys, scanCount) {
+		commands = append(commands, append([]string{"DEL"}, keys...))
+	}
+	return commands
+}
+
+// Unblock ends the block of a key, a caller, an address or a network, and resets its counters and bans. It is an
+// error if nothing is known of it, or if the block of another, such as its network, still applies.
+func Unblock(ctx context.Context, s Server, key string) error {
+	k, err := Look(ctx, s, key)
+	if err != nil {
+		return err
+	}
+	changed, err := k.look.reset(ctx, s)
+	if err == nil && !changed && !k.Known() {
+		return fmt.Errorf("%s is not refused, and has used nothing: is it the right key? stint why searches for a part of one", k.Key)
+	}
+	return err
+}
+
+func (k *look) reset(ctx context.Context, s Server) (changed bool, err error) {
+	if k.Policy == "" || k.Algorithm == "" {
+		return false, inTurn(ctx, s, deleteKeys([]string{k.key}))
+	}
+	blocks, err := k.deleteOverrides(ctx, s, func(_, override string) bool { return override == "BLOCK" })
+	if err != nil {
+		return false, err
+	}
+	if len(blocks) == 0 && k.blocked && k.inherited() {
+		return false, k.errInherited()
+	}
+	keys, err := k.stored(ctx, s, func(fields) bool { return true })
+	if err == nil {
+		err = inTurn(ctx, s, append(deleteKeys(append(keys, k.key)), blocks...))
+	}
+	if err != nil {
+		return false, err
+	}
+	return len(keys)+len(blocks) > 0, k.stillBlocked(ctx, s)
+}
+
+// stillBlocked returns an error if ending the target's own block has uncovered another.
+func (k *look) stillBlocked(ctx context.Context, s Server) error {
+	if !k.blocked {
+		return nil
+	}
+	now, err := Look(ctx, s, k.Key.Key)
+	if err == nil && now.look.blocked && now.look.inherited() {
+		return fmt.Errorf("its own override has ended, but %w", now.look.errInherited())
+	}
+	return err
+}
+
+// End ends the override of a key, a caller, an address or a network. It is an error if that has only an
+// inherited one, or was blocked and still is.
+func End(ctx context.Context, s Server, key string) error {
+	k, err := Look(ctx, s, key)
+	switch {
+	case err != nil:
+		return err
+	case k.Policy == "":
+		return ErrNoPolicy
+	}
+	return k.look.end(ctx, s)
+}
+
+func (k *look) end(ctx context.Context, s Server) error {
+	commands, err := k.deleteOverrides(ctx, s, func(_, _ string) bool { return true })
+	if err != nil {
+		return err
+	}
+	if len(commands) == 0 && k.inherited() {
+		return k.errInherited()
+	}
+	if err := inTurn(ctx, s, commands); err != nil {
+		return err
+	}
+	return k.stillBlocked(ctx, s)
+}

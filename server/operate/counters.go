@@ -1,0 +1,168 @@
+package operate
+
+import (
+	"cmp"
+	"context"
+	"math"
+	"slices"
+	"strconv"
+	"strings"
+
+	"github.com/stint-dev/stint/server/internal/rulekey"
+)
+
+// Counter is one of the stored keys at which a caller is counted.
+type Counter struct {
+	Key       string `json:"key"`
+	Allowed   bool   `json:"allowed"`
+	Limit     int64  `json:"limit"`
+	Remaining int64  `json:"remaining"`
+}
+
+const (
+	counterCount = 20 // how many counters a Key shows
+	scanStep     = 10_000
+	lookSteps    = 5 // of a scan that only looks, which the admin UI repeats every second
+)
+
+// scattered reports whether the target can have counters that only a scan finds.
+func (t *target) scattered() bool {
+	if t.network.IsValid() && !t.network.IsSingleIP() {
+		return !t.whole && !t.legacy
+	}
+	return !t.whole && slices.ContainsFunc(t.forms, func(f form) bool {
+		return f.composite() && (!t.network.IsValid() || slices.ContainsFunc(f.parts, part.isAddress))
+	})
+}
+
+// needle is a text that all counters of the target contain.
+func (t *target) needle() string {
+	switch a := t.network.Addr(); {
+	case !t.network.IsValid() && len(t.caller) <= 64 && !strings.ContainsAny(t.caller, ",=%"): // else hashed or escaped
+		return t.caller
+	case t.network.IsSingleIP():
+		return strings.TrimSuffix(rulekey.Address(a), "::/64")
+	}
+	return t.name + ":"
+}
+
+// counts reports whether a stored key counts the target's requests.
+func (t *target) counts(key string) bool {
+	rest, ok := strings.CutPrefix(key, t.name+":")
+	if !ok {
+		return false
+	}
+	if t.network.IsValid() {
+		a := t.forms.address(rest)
+		return within(a, t.network) || a.Bits() == 64 && within(t.network, a)
+	}
+	_, stored, _ := strings.Cut(string(rulekey.AppendPart(nil, "", t.caller, true)), "=")
+	f, parts := t.forms.match(rest)
+	for i, p := range parts {
+		if f.parts[i].open() && (string(p.Value) == t.caller || string(p.Value) == stored) {
+			return true
+		}
+	}
+	return false
+}
+
+// scan finds scattered counters in at most so many steps.
+func (t *target) scan(ctx context.Context, s Server, steps int) (keys []string, complete bool, err error) {
+	complete = !t.scattered()
+	for cursor := "0"; !complete && steps > 0; steps-- {
+		r, err := run(ctx, s, []string{"SCAN", cursor, "MATCH", containing(t.needle()), "COUNT", strconv.Itoa(scanStep)})
+		if err != nil {
+			return nil, false, err
+		}
+		keys = append(keys, t.among(texts(at(r[0], 1)))...)
+		cursor = at(r[0], 0).Text
+		complete = cursor == "0"
+	}
+	return keys, complete, nil
+}
+
+func (t *target) among(keys []string) []string {
+	return slices.DeleteFunc(keys, func(key string) bool { return !t.counts(key) })
+}
+
+// stored returns those of all the target's counters that have state which pick accepts.
+func (t *target) stored(ctx context.Context, s Server, pick func(inspected fields) bool) (picked []string, err error) {
+	keys, _, err := t.scan(ctx, s, math.MaxInt)
+	if err != nil {
+		return nil, err
+	}
+	for keys := range slices.Chunk(distinct(append(keys, t.listed()...)), scanCount) {
+		states, err := inspect(ctx, s, keys)
+		if err != nil {
+			return nil, err
+		}
+		for i, f := range states {
+			if f.text("limit") != "" && pick(f) {
+				picked = append(picked, keys[i])
+			}
+		}
+	}
+	return picked, nil
+}
+
+// candidates returns the counters that a look considers.
+func (k *look) candidates(ctx context.Context, s Server, events bool) ([]string, error) {
+	if k.wide() || !k.scattered() {
+		return k.listed(), nil
+	}
+	found, complete, err := k.scan(ctx, s, lookSteps)
+	if k.partial = !complete; err == nil && events {
+		var refused []string
+		refused, _, err = refusedWith(ctx, s, k.needle())
+		found = append(k.among(refused), found...)
+	}
+	found = found[:min(len(found), scanCount)]
+	slices.Sort(found)
+	return distinct(append(found, k.listed()...)), err
+}
+
+// choose finds the target's counters, and makes the one that is closest to refusing the key to be described.
+func (k *look) choose(ctx context.Context, s Server, events bool) error {
+	keys, err := k.candidates(ctx, s, events)
+	if k.key, k.counters = k.id, []string{k.id}; err != nil || slices.Equal(keys, k.counters) {
+		return err
+	}
+	var commands [][]string
+	for _, key := range keys {
+		commands = append(commands, k.peek(key), []string{"INSPECT", key})
+	}
+	r, err := ask(ctx, s, commands...)
+	if err != nil {
+		return err
+	}
+	idle := map[string]int{}
+	for i, key := range keys {
+		d, state := r[2*i], fieldsOf(r[2*i+1])
+		if key == k.id && r[2*i+1].Kind == '-' { // a value of Redis
+			k.Counters = nil
+			return nil
+		}
+		c := Counter{Escape(key), integer(at(d, 0)) > 0, integer(at(d, 1)), max(0, integer(at(d, 2)))}
+		if state.text("limit") == "" {
+			idle[c.Key] = 1
+		}
+		// A key that only might be counted is left out until it has something to show.
+		maybe := (key == k.id) != k.legacy
+		if d.Kind != '-' && (!maybe || idle[c.Key] == 0 || hasOwnOverride(state) && (k.legacy || !k.network.IsValid())) {
+			k.Counters = append(k.Counters, c)
+		}
+	}
+	refusedFirst := map[bool]int{true: 1}
+	slices.SortStableFunc(k.Counters, func(a, b Counter) int {
+		return cmp.Or(refusedFirst[a.Allowed]-refusedFirst[b.Allowed], idle[a.Key]-idle[b.Key], cmp.Compare(a.Remaining, b.Remaining))
+	})
+	k.Counters = k.Counters[:min(len(k.Counters), counterCount)]
+	for _, c := range slices.Backward(k.Counters) {
+		k.key = Unescape(c.Key)
+		k.counters = append(k.counters, k.key)
+	}
+	if k.counters = distinct(k.counters); len(k.counters) == 1 {
+		k.Counters = nil
+	}
+	return nil
+}

@@ -1,0 +1,193 @@
+package operate
+
+import (
+	"context"
+	"fmt"
+	"slices"
+	"strings"
+
+	"github.com/stint-dev/stint/engine/policy"
+)
+
+// Named are the keys that an operator can mean by a name. Where one is to be changed, a part is not enough. That is
+// the key itself if it holds anything or begins with the name of a policy or rule. Else it is the key under each
+// policy and rule that knows it, and if none does, under each that could. Addresses get their canonical spelling.
+func Named(ctx context.Context, s Server, name string) ([]string, error) {
+	key := Unescape(name)
+	t, err := resolve(ctx, s, key)
+	if err != nil {
+		return nil, err
+	}
+	replies, err := run(ctx, s, []string{"TYPE", key})
+	if err != nil {
+		return nil, err
+	}
+	if t.name != "" || replies[0].Text != "none" {
+		return []string{Escape(t.id)}, nil
+	}
+	all, known, err := choices(ctx, s, key)
+	if err == nil && len(known) == 0 {
+		all, known, err = respelled(ctx, s, key, all)
+	}
+	if err != nil {
+		return nil, err
+	}
+	for i := range known {
+		if t, err = resolve(ctx, s, known[i]); err != nil {
+			return nil, err
+		}
+		known[i] = t.id
+	}
+	if len(known) > 0 {
+		all = known
+	}
+	for i := range all {
+		all[i] = Escape(all[i])
+	}
+	return all, nil
+}
+
+// respelled is choices for a key that nobody knows as it was typed. literal are the choices for that spelling.
+func respelled(ctx context.Context, s Server, key string, literal []string) (all, known []string, err error) {
+	name, rest, _ := strings.Cut(key, ":")
+	n, wrong := parseAddress(key)
+	after, wrongAfter := parseAddress(rest)
+	switch {
+	case bareAddress(key):
+		return choices(ctx, s, spell(n))
+	case wrong != nil:
+		return nil, nil, wrong
+	case len(literal) > 0 && (after.IsValid() || wrongAfter != nil || policy.IsRule(name) && rest != ""):
+		// More likely a mistyped name than a key of the only policy.
+		if all, _, err = choices(ctx, s, rest); err != nil {
+			return nil, nil, err
+		}
+		return nil, nil, fmt.Errorf("no policy, inline limit or Envoy domain is named %s; nothing was changed. It can be %s", Escape(name), list(append(all, literal...)))
+	}
+	return literal, nil, nil
+}
+
+// choices returns a caller under each policy and each rule that can count it, and those of them where it has
+// state, an override or refusals.
+func choices(ctx context.Context, s Server, caller string) (all, known []string, err error) {
+	replies, err := ask(ctx, s, []string{"POLICY", "LIST"}, []string{"RULES", "LIST"})
+	if err != nil {
+		return nil, nil, err
+	}
+	if replies[0].Kind == '-' {
+		return nil, nil, Error(replies[0].Text)
+	}
+	var names []string
+	for _, p := range replies[0].Items {
+		names = append(names, fieldsOf(p).text("name"))
+	}
+	if names = append(names, texts(replies[1])...); len(names) == 0 {
+		return nil, nil, nil
+	}
+	var commands [][]string
+	for _, name := range names {
+		commands = append(commands, []string{"RULES", "KEYS", name, caller})
+	}
+	if replies, err = ask(ctx, s, commands...); err != nil {
+		return nil, nil, err
+	}
+	var keys []string
+	for i, name := range names {
+		keys = append(append(keys, name+":"+caller), texts(replies[i])...)
+		if !policy.IsRule(name) || len(replies[i].Items) > 0 || network(caller).IsValid() {
+			all = append(all, name+":"+caller)
+		}
+	}
+	used, err := held(ctx, s, keys)
+	if err != nil {
+		return nil, nil, err
+	}
+	refused, _, err := refusedWith(ctx, s, caller)
+	for _, key := range append(used, refused...) {
+		if name, _, _ := strings.Cut(key, ":"); slices.Contains(keys, key) {
+			known = append(known, name+":"+caller)
+		}
+	}
+	return all, distinct(known), err
+}
+
+// Elsewhere returns a warning if an address was given without a name, so that Named chose one of several, or "".
+func Elsewhere(ctx context.Context, s Server, name, chosen string) (string, error) {
+	if name = Unescape(name); !bareAddress(name) {
+		return "", nil
+	}
+	n, _ := parseAddress(name)
+	all, _, err := choices(ctx, s, spell(n))
+	prefix, _, _ := strings.Cut(chosen, ":")
+	if all = slices.DeleteFunc(all, func(key string) bool { return strings.HasPrefix(key, prefix+":") }); len(all) == 0 {
+		return "", err
+	}
+	return fmt.Sprintf("This applies only under %s. Unchanged: %s.", prefix, list(all)), err
+}
+
+// addTargets adds what a search text names, if a search for its letters has missed that: an address in another
+// spelling or inside a network, a caller under a rule's key, or one that has sent no request yet.
+func (f *Found) addTargets(ctx context.Context, s Server, text string) error {
+	t, err := resolve(ctx, s, text)
+	if err != nil {
+		return err
+	}
+	var keys []string
+	switch n, wrong := parseAddress(text); {
+	case t.network.IsValid() || len(t.direct) > 0:
+		keys = []string{t.id}
+	case wrong != nil:
+		return wrong
+	case n.IsValid():
+		all, known, err := choices(ctx, s, spell(n))
+		if err != nil {
+			return err
+		}
+		keys = distinct(append(known, all...))
+	}
+	for _, key := range keys[:min(len(keys), counterCount)] {
+		k, err := Glance(ctx, s, Escape(key))
+		if err != nil {
+			return err
+		}
+		same := func(found FoundKey) bool {
+			return found.Key == k.Key || found.Key == Escape(k.look.key) && found.Refused != k.Allowed
+		}
+		if !slices.ContainsFunc(f.Keys, same) {
+			found := FoundKey{Key: k.Key, Refused: !k.Allowed, Unused: !k.Known()}
+			if k.Type != "" && !k.look.blocked {
+				found.Limit, found.Remaining = k.Limit, k.Remaining
+			}
+			f.Keys = append(f.Keys, found)
+		}
+	}
+	return nil
+}
+
+// markBlocked marks the found keys of rules that contain a blocked address, of which INSPECT does not tell.
+func (f *Found) markBlocked(ctx context.Context, s Server) error {
+	byName := map[string]forms{}
+	var rows []*FoundKey
+	var addresses []string
+	for i := range f.Keys {
+		name, rest, _ := strings.Cut(Unescape(f.Keys[i].Key), ":")
+		if !strings.Contains(rest, "=") || network(rest).IsValid() {
+			continue
+		}
+		if _, ok := byName[name]; !ok {
+			r, err := ask(ctx, s, []string{"RULES", "FORMS", name})
+			if err != nil {
+				return err
+			}
+			byName[name] = formsOf(r[0])
+		}
+		if a := byName[name].address(rest); a.IsValid() {
+			rows, addresses = append(rows, &f.Keys[i]), append(addresses, name+":"+spell(a))
+		}
+	}
+	states, err := inspect(ctx, s, addresses)
+	for i, state := range states {
+		rows[i].Refused = rows[i].Refused || state.text("override") == "BLOCK"
+	}
+	return err
+}

@@ -1,0 +1,191 @@
+package operate
+
+import (
+	"context"
+	"net/netip"
+	"slices"
+	"strings"
+
+	"github.com/stint-dev/stint/engine/policy"
+	"github.com/stint-dev/stint/server/internal/rulekey"
+)
+
+// target is what an operator means by NAME:CALLER. The caller is a key, an address, a network, or a value such as
+// an API key that rules count under keys of their own.
+type target struct {
+	id     string // NAME:CALLER in its canonical spelling
+	name   string // of the policy or rule; empty if there is none
+	caller string
+
+	network netip.Prefix // valid if the caller is an address or a network
+	from    netip.Prefix // the same, or the address within a rule's key
+	whole   bool         // the caller is written as a rule's key, so it stands for no others
+	forms   forms
+	direct  []string // the keys at which rules count this caller alone
+	legacy  bool     // the server has no RULES, FROM or networks
+	twin    string   // a rule that has the name too, and was not chosen
+}
+
+// resolve finds the target of a key as it was typed. A key that is in use always stands for itself.
+func resolve(ctx context.Context, s Server, typed string) (target, error) {
+	literal := target{id: typed}
+	name, caller, _ := strings.Cut(typed, ":")
+	if name == "" || caller == "" {
+		return literal, nil
+	}
+	rule := name
+	if !policy.IsRule(name) {
+		rule = string(rulekey.AppendDomain(nil, []byte(name)))
+	}
+	r, err := ask(ctx, s, []string{"POLICY", "GET", name}, []string{"RULES", "GET", rule, caller}, []string{"RULES", "FORMS", name}, []string{"RULES", "FORMS", rule})
+	if err != nil {
+		return literal, err
+	}
+	isPolicy, isRule := len(r[0].Items) > 0, len(r[1].Items) > 0
+	if !isPolicy && !isRule {
+		return literal, nil
+	}
+	t, listed := target{id: typed, name: name, caller: caller, legacy: r[1].Kind == '-'}, r[2]
+	if !isPolicy {
+		t.name, listed = rule, r[3]
+	}
+	t.forms = formsOf(listed)
+	if t.name == name {
+		literal = t
+	}
+	if isRule && rule != name {
+		if literal.twin = rule; isPolicy {
+			t.twin = rule
+		}
+	}
+	wrong := t.normalize()
+	if bare := bareAddress(typed); t.id != typed || wrong != nil || bare {
+		switch used, err := inUse(ctx, s, typed); {
+		case err != nil:
+			return t, err
+		case used:
+			t = literal
+		case bare:
+			return target{id: typed}, nil
+		case wrong != nil:
+			return t, wrong
+		}
+	}
+	err = t.expand(ctx, s)
+	return t, err
+}
+
+// normalize gives an address its canonical spelling.
+func (t *target) normalize() error {
+	n, err := parseAddress(t.caller)
+	if _, parts := t.forms.match(t.caller); n.IsValid() && parts == nil && !(t.legacy && t.caller == countedAs(n)) {
+		t.caller = spell(n)
+	}
+	t.id = t.name + ":" + t.caller
+	return err
+}
+
+// countedAs is the key of an address under a rule that counts by ip.
+func countedAs(n netip.Prefix) string { return "ip=" + rulekey.Address(n.Addr()) }
+
+// expand finds the caller's address and the keys that rules have for it.
+func (t *target) expand(ctx context.Context, s Server) error {
+	t.network, t.from = network(t.caller), t.forms.address(t.caller)
+	t.whole = t.forms.resemble(t.caller)
+	switch {
+	case t.legacy:
+		if t.network.IsValid() && "ip="+t.caller == countedAs(t.network) {
+			t.direct = []string{t.name + ":ip=" + t.caller}
+		}
+	case len(t.forms) > 0 && !t.whole:
+		r, err := run(ctx, s, []string{"RULES", "KEYS", t.name, t.caller})
+		if err != nil {
+			return err
+		}
+		t.direct = texts(r[0])
+	}
+	return nil
+}
+
+// inUse reports whether exactly this key has state or an override, or has had requests lately.
+func inUse(ctx context.Context, s Server, key string) (bool, error) {
+	r, err := ask(ctx, s, []string{"EXISTS", key}, []string{"INSPECT", key}, []string{"REFUSALS", key})
+	if err != nil {
+		return false, err
+	}
+	if integer(r[0]) > 0 || hasOwnOverride(fieldsOf(r[1])) || len(at(r[2], 1).Items) > 0 {
+		return true, nil
+	}
+	return busy(ctx, s, key)
+}
+
+func hasOwnOverride(inspected fields) bool {
+	return inspected.text("override") != "" && inspected.text("override_key") == ""
+}
+
+// rest is a key of the target's policy without the name.
+func (t *target) rest(key string) string { return strings.TrimPrefix(key, t.name+":") }
+
+// wide reports whether the target is a network whose addresses are counted separately.
+func (t *target) wide() bool {
+	return t.network.IsValid() && !t.network.IsSingleIP() && !t.whole && len(t.direct) == 0 && !t.legacy
+}
+
+// owned returns the keys whose overrides are the target's own. That excludes the /64 in which an IPv6
+// address is counted.
+func (t *target) owned() []string {
+	keys := []string{t.id}
+	if t.network.IsValid() && !t.legacy {
+		keys = append(keys, t.name+":"+spell(t.network), t.name+":ip="+spell(t.network))
+	}
+	for _, key := range t.direct {
+		if !t.network.IsValid() || t.forms.address(t.rest(key)) == t.network {
+			keys = append(keys, key)
+		}
+	}
+	return distinct(keys)
+}
+
+// written returns the keys on which an override is set so that it applies to the target's requests.
+func (t *target) written() []string {
+	if t.network.IsValid() && !t.legacy {
+		return []string{t.id} // the server matches addresses itself
+	}
+	return t.listed()
+}
+
+// listed returns the target's counters that are known without a scan. Those of a policy include the key as it
+// is, for callers of LIMIT.
+func (t *target) listed() []string {
+	if policy.IsRule(t.name) && len(t.direct) > 0 {
+		return slices.Clone(t.direct)
+	}
+	return append(slices.Clone(t.direct), t.id)
+}
+
+// peek is the command that decides a request of the target at one of its counters, without charging it.
+func (t *target) peek(key string) []string {
+	c := []string{"LIMIT", t.name, t.rest(key), "1", "PEEK"}
+	if t.from.IsValid() && !t.legacy {
+		c = append(c, "FROM", spell(t.from))
+	}
+	return c
+}
+
+// describe is the command that shows the limit of a key before any override.
+func (t *target) describe(key string) []string {
+	if policy.IsRule(t.name) {
+		return []string{"RULES", "GET", t.name, t.rest(key)}
+	}
+	return []string{"POLICY", "GET", t.name}
+}
+
+// distinct drops repetitions and keeps the order.
+func distinct(keys []string) []string {
+	seen := map[string]bool{}
+	return slices.DeleteFunc(keys, func(key string) bool {
+		again := seen[key]
+		seen[key] = true
+		return again
+	})
+}

@@ -1,0 +1,284 @@
+package operate
+
+import (
+	"context"
+	"fmt"
+	"log/slog"
+	"os"
+	"path/filepath"
+	"slices"
+	"strings"
+	"testing"
+
+	"github.com/stint-dev/stint/server/resp"
+	"github.com/stint-dev/stint/server/rules"
+)
+
+const (
+	webRules = `rules:
+- {key: ip, policy: api}
+- {key: header:X-Api-Key, policy: api}
+- {name: login, key: ip, limit: fixed-window 1 1h}
+- {name: pages, key: [ip, path], limit: fixed-window 1 1h}
+- {name: files, key: [header:X-Api-Key, path], no-key: pass, limit: fixed-window 1 1h}
+`
+	shopRules = `domain: shop
+descriptors:
+- {key: remote_address, rate_limit: {unit: hour, requests_per_unit: 1}}
+- {key: api_key, policy: api}
+- {key: user, rate_limit: {unit: hour, requests_per_unit: 1}}
+- {key: team, rate_limit: {unit: day, requests_per_unit: 7}}
+`
+)
+
+var (
+	block  = Rule{Words: []string{"BLOCK"}}
+	exempt = Rule{Words: []string{"open"}}
+	raise  = Rule{Words: []string{"x10"}}
+)
+
+func newRulesNode(t *testing.T) *node {
+	t.Helper()
+	write := func(text string) string {
+		path := filepath.Join(t.TempDir(), "rules.yaml")
+		if err := os.WriteFile(path, []byte(text), 0o600); err != nil {
+			t.Fatal(err)
+		}
+		return path
+	}
+	web, err := rules.OpenRequests(write(webRules), slog.New(slog.DiscardHandler))
+	if err != nil {
+		t.Fatal(err)
+	}
+	shop, err := rules.OpenEnvoy(write(shopRules), slog.New(slog.DiscardHandler))
+	if err != nil {
+		t.Fatal(err)
+	}
+	n := newNodeWith(t, &rules.Catalog{Requests: web, Envoy: shop})
+	n.do("POLICY SET api fixed-window 1 1h BAN 1 1m 10m")
+	return n
+}
+
+// request charges a stored key as a gateway does, and returns the reason.
+func (n *node) request(key, from string) string {
+	n.t.Helper()
+	name, rest, _ := strings.Cut(key, ":")
+	return at(n.do("LIMIT", name, rest, "FROM", from), 5).Text
+}
+
+func (n *node) ok(err error) {
+	n.t.Helper()
+	if err != nil {
+		n.t.Fatal(err)
+	}
+}
+
+func (n *node) has(got any, wants ...string) {
+	n.t.Helper()
+	for _, want := range wants {
+		if !strings.Contains(fmt.Sprint(got), want) {
+			n.t.Errorf("%v: want %q in it", got, want)
+		}
+	}
+}
+
+func TestChangesReachTheCounter(t *testing.T) {
+	const v4, v6 = "203.0.113.9", "2001:db8::1"
+	for _, c := range []struct{ typed, counter, from string }{
+		{"api:" + v4, "api:ip=" + v4, v4},
+		{"api:" + v4, "api:" + v4, v4},
+		{"api:ip=" + v4, "api:ip=" + v4, v4},
+		{"api:203.0.113.77/24", "api:ip=" + v4, v4},
+		{"api:[2001:DB8:0::1]:443", "api:ip=2001:db8::/64", v6},
+		{"api:ip=" + v6, "api:ip=2001:db8::/64", v6},
+		{"api:2001:db8::/64", "api:ip=2001:db8::/64", v6},
+		{"login:" + v4 + ":80", "@login:ip=" + v4, v4},
+		{"@login:::ffff:" + v4, "@login:ip=" + v4, v4},
+		{"pages:" + v4, "@pages:ip(11)=" + v4 + " path=/a", v4},
+		{"pages:" + v6, "@pages:ip(13)=2001:db8::/64 path=/a", v6},
+		{"shop:ip=" + v4, "@shop:shop,remote_address=" + v4, v4},
+		{"shop:2001:db8::/32", "@shop:shop,remote_address=" + v6, v6},
+		{"shop:ann", "@shop:shop,user=ann", v4},
+		{"shop:shop,user=ann", "@shop:shop,user=ann", v4},
+		{"api:alice", "api:alice", v4},
+		{"api:alice", "api:header:X-Api-Key=alice", v4},
+		{"api:YQ==", "api:shop,api_key=YQ%3D%3D", v4},
+	} {
+		t.Run(c.typed, func(t *testing.T) {
+			n, ctx := newRulesNode(t), t.Context()
+			next := func() string { return n.request(c.counter, c.from) }
+			n.ok(Except(ctx, n, c.typed, block))
+			n.has(next(), "blocked")
+			n.has(n.look(c.typed).Reason, "blocked")
+			shown := c.counter
+			if strings.Contains(c.counter, "/64") && !strings.Contains(c.typed, "/") {
+				n.has(n.look(c.counter).Reason, "ok") // for the other addresses of the /64
+				shown = c.typed
+			}
+			n.has(n.look(shown).Reason, "blocked")
+			for range 2 { // the block, then the counter and its ban
+				n.ok(Unblock(ctx, n, c.typed))
+				n.has(next(), "ok")
+				next()
+				next()
+			}
+			if k := n.look(c.typed); !k.look.wide() && (k.Allowed || k.look.key != c.counter || len(k.Events) == 0) {
+				t.Errorf("it describes %s: %s", k.look.key, k.Why)
+			}
+			n.ok(n.look(c.typed).Act(ctx, n, "raise"))
+			n.has(next(), "ok")
+			n.has(n.look(shown).Why, "9 of 10")
+			n.ok(Except(ctx, n, c.typed, exempt))
+			n.has(next(), "exempt")
+			n.ok(End(ctx, n, c.typed))
+			if left := n.do("OVERRIDE FIND *"); len(left.Items) > 0 {
+				t.Errorf("overrides are left: %v", left)
+			}
+		})
+	}
+}
+
+func TestUnblockSparesOthers(t *testing.T) {
+	n := newRulesNode(t)
+	others := []string{"@pages:ip(9)=10.0.0.11 path=/", "@pages:ip(8)=10.0.1.1 path=/ ip=10.0.0.1", "@login:ip=10.0.0.1", "@files:header:X-Api-Key(4)=anne path=/ann"}
+	for _, key := range append(others, "@pages:ip(8)=10.0.0.1 path=/", "@pages:ip(8)=10.0.0.2 path=/", "@files:header:X-Api-Key(3)=ann path=/") {
+		n.request(key, "::1")
+	}
+	for _, key := range []string{"pages:10.0.0.1", "pages:10.0.0.0/29", "files:ann"} {
+		n.ok(Unblock(t.Context(), n, key))
+	}
+	if left := texts(n.do("KEYS *")); !slices.Equal(slices.Sorted(slices.Values(left)), slices.Sorted(slices.Values(others))) {
+		t.Errorf("%q are left", left)
+	}
+}
+
+func TestInheritedBlock(t *testing.T) {
+	n, ctx := newRulesNode(t), t.Context()
+	const net, address, counter = "@shop:198.51.100.0/24", "@shop:198.51.100.7", "@shop:shop,remote_address=198.51.100.7"
+	advice := []string{"stint unblock " + net, "stint override " + address + " open"}
+	n.request(counter, "198.51.100.7")
+	n.ok(Except(ctx, n, counter, raise))
+	n.ok(Except(ctx, n, net, block))
+	n.has(Except(ctx, n, counter, exempt), advice...)
+	for _, key := range []string{address, counter} {
+		if k := n.look(key); !k.Inherited || k.Exception.Key != net || !strings.Contains(k.Why, net) || k.Act(ctx, n, "reset") == nil {
+			t.Errorf("%s: %+v", key, k)
+		}
+		n.has(Unblock(ctx, n, key), advice...)
+		n.has(End(ctx, n, key), advice...)
+	}
+	n.ok(Except(ctx, n, address, block))
+	n.has(Unblock(ctx, n, address), "its own override has ended", net)
+	n.ok(Except(ctx, n, address, exempt))
+	n.has(n.request(counter, "198.51.100.7"), "exempt")
+	n.ok(End(ctx, n, address))
+	n.ok(n.look(address).Act(ctx, n, "unblock:"+net))
+	n.has(n.request(counter, "198.51.100.7"), "ok")
+	n.ok(Except(ctx, n, net, exempt))
+	n.has(End(ctx, n, address), "stint override "+net+" --end")
+}
+
+func TestSpellingsShareOneOverride(t *testing.T) {
+	for _, keys := range [][2]string{{"api:10.0.0.1", "api:ip=10.0.0.1"}, {"api:ip=10.0.0.1", "api:10.0.0.1"}} {
+		n := newRulesNode(t)
+		n.ok(Except(t.Context(), n, keys[0], block))
+		n.ok(Unblock(t.Context(), n, keys[1]))
+		n.has(n.request("api:ip=10.0.0.1", "10.0.0.1"), "ok")
+		n.ok(Except(t.Context(), n, keys[0], block))
+		n.ok(Except(t.Context(), n, keys[1], exempt))
+		n.has(n.request("api:ip=10.0.0.1", "10.0.0.1"), "exempt")
+	}
+}
+
+func TestOverridesThatMiss(t *testing.T) {
+	n, ctx := newRulesNode(t), t.Context()
+	n.request("@files:header:X-Api-Key(3)=ann path=/", "::1")
+	for key, want := range map[string]string{
+		"login:alice": "counts by ip=*", "shop:user=7": "shop,user=*", "files:bob": "path=*", "files:ann": "'@files:header:X-Api-Key(3)=ann path=/'",
+		"api:198.51.100.*": "write 198.51.100.0/24",
+	} {
+		n.has(Except(ctx, n, key, block), want)
+	}
+	if left := n.do("OVERRIDE FIND *"); len(left.Items) > 0 {
+		t.Errorf("overrides were set: %v", left)
+	}
+	n.do("POLICY SET pages 1 1/h SHADOW")
+	for key, want := range map[string]string{
+		"shop:10.0.0.1": "shop,user=* carry no address", "api:header:x-api-key=a": "header:X-Api-Key=*", "login:2001:db8::1": "block @login:2001:db8::/64",
+		"pages:10.0.0.1": "write @pages:10.0.0.1", "pages:10.0.0.2": "No rule uses", "pages:x": "shadow mode", "login:10.0.0.1": "[]", "api:alice": "[]",
+	} {
+		n.ok(Except(ctx, n, key, block))
+		n.has(n.look(key).Warnings, want)
+	}
+	n.ok(Except(ctx, n, "shop:7", raise))
+	n.has(n.look("shop:shop,team=7").LimitText(), "70 a day")
+	n.has(n.look("shop:shop,user=7").LimitText(), "10 an hour")
+}
+
+func TestNamedAddresses(t *testing.T) {
+	n := newRulesNode(t)
+	for _, line := range []string{
+		"POLICY SET 2001 1 1/h", "POLICY SET db 1 1/h", "LIMIT api 10.0.0.1:80", "LIMIT api 010.0.0.1", "THROTTLE login:10.0.0.2 1 1/h",
+		"LIMIT @login ip=2001:db8::/64", "LIMIT api header:X-Api-Key=alice",
+	} {
+		n.do(line)
+	}
+	for typed, want := range map[string]string{
+		"api:10.0.0.1:80": "[api:10.0.0.1:80]", "10.0.0.1:80": "[api:10.0.0.1:80]", "api:10.0.0.1:81": "[api:10.0.0.1]", "api:010.0.0.1": "[api:010.0.0.1]",
+		"login:10.0.0.2": "[login:10.0.0.2]", "login:10.0.0.3": "[@login:10.0.0.3]", "alice": "[api:alice]",
+		"2001:db8::1": "[@login:2001:db8::1]", "2001:DB8::1": "[@login:2001:db8::1]", "db:2001:db8::1": "[db:2001:db8::1]",
+		"10.0.0.4": "db:10.0.0.4 @files:10.0.0.4", "logn:10.0.0.1": "is named logn", "10.0.*": "write 10.0.0.0/16",
+	} {
+		n.has(fmt.Sprint(Named(t.Context(), n, typed)), want)
+	}
+	n.has(fmt.Sprint(Elsewhere(t.Context(), n, "2001:db8::1", "@login:2001:db8::1")), "api:2001:db8::1")
+}
+
+func TestSearchAddresses(t *testing.T) {
+	n := newRulesNode(t)
+	n.do("LIMIT @login ip=2001:db8::/64")
+	n.ok(Except(t.Context(), n, "shop:10.0.0.0/8", raise))
+	n.request("@shop:shop,remote_address=10.0.0.1", "10.0.0.1")
+	n.ok(Except(t.Context(), n, "shop:10.0.0.0/8", block))
+	for text, want := range map[string]string{
+		"[2001:DB8::7]:80": "@login:2001:db8::7", "10.9.9.9": "@shop:10.9.9.9", "shop:10.1.1.1/8": "@shop:10.0.0.0/8",
+		"10.0.0.1": "@shop:shop,remote_address=10.0.0.1", "10.0.0.": "@shop:10.0.0.0/8 @shop:shop,remote_address=10.0.0.1",
+	} {
+		found, err := Search(t.Context(), n, text, "")
+		n.ok(err)
+		var refused []string
+		for _, k := range found.Keys {
+			if k.Refused {
+				refused = append(refused, k.Key)
+			}
+		}
+		n.has(refused, "["+want+"]")
+	}
+	n.has(fmt.Sprint(Search(t.Context(), n, "api:10.0.0.0/33", "")), "0 to 32")
+}
+
+// withoutRules rejects what a server before format level 4 does not know.
+type withoutRules struct{ Server }
+
+func (s withoutRules) Do(ctx context.Context, commands ...[]string) ([]resp.Reply, error) {
+	commands = slices.Clone(commands)
+	for i, c := range commands {
+		if c[0] == "RULES" || slices.Contains(c, "FROM") {
+			commands[i] = []string{"UNKNOWN"}
+		}
+	}
+	return s.Server.Do(ctx, commands...)
+}
+
+func TestServerWithoutRules(t *testing.T) {
+	n, ctx := newNode(t), t.Context()
+	old := withoutRules{n}
+	n.do("POLICY SET api 1 1/h")
+	n.do("LIMIT api ip=10.0.0.1")
+	n.has(fmt.Sprint(Named(ctx, old, "alice")), "[api:alice]")
+	n.ok(Except(ctx, old, "api:10.0.0.1", block))
+	n.has(n.do("OVERRIDE LIST api"), "ip=10.0.0.1")
+	n.ok(Unblock(ctx, old, "api:10.0.0.1"))
+	n.has(n.request("api:ip=10.0.0.1", "10.0.0.1"), "ok")
+	n.has(Except(ctx, old, "api:10.0.0.0/8", block), "upgrade")
+}
