@@ -16,7 +16,7 @@ func (g *Group) forward(t *ticket, leader route) {
 	if !t.claim() {
 		return
 	}
-	if t.alone {
+	if t.alone = t.alone || len(t.batch.Requests) == 1; t.alone {
 		t.batch.Requests = t.batch.Requests[:1]
 	}
 	payload := appendBatch(nil, t.batch)

@@ -4,6 +4,7 @@
 package ask
 
 import (
+	"strings"
 	"sync/atomic"
 	"time"
 
@@ -106,6 +107,11 @@ func (a *Asker) settle(b *Batch) store.Outcome {
 		a.decided()
 		return store.Decided
 	case store.NotApplied:
+		if len(b.Requests) == 1 && strings.HasPrefix(b.Why, unknownToLeader) {
+			// No outage: the cluster is being upgraded, and decides the rest of the pipeline.
+			a.fail(b, 0, "ERR "+b.Why)
+			return store.Decided
+		}
 		return a.notApplied(b)
 	}
 	b.Applied = true
