@@ -14,8 +14,11 @@ import (
 const changeCodes = "\nExit code 0: done. 1: not done, and the error says why. 2: the options are wrong.\n"
 
 // keyHelp is part of the help of commands that take a KEY.
-const keyHelp = "KEY is the name of a policy, a rule with an inline limit or an Envoy domain, a colon, and then a key, an address, a network, " +
-	"or a value that rules count by, such as an API key. Write @login for a rule if a policy is named login too.\n"
+const keyHelp = `
+KEY can be NAME:CALLER. NAME is a policy, a rule with an inline limit or an
+Envoy domain; write @login for a rule if a policy is named login too. CALLER is
+a key, an address, a network, or a value that rules count by, like an API key.
+`
 
 // unblockCommand is `stint unblock KEY`.
 type unblockCommand struct {

@@ -35,7 +35,7 @@ func (*whyCommand) Help() string {
 Examples:
   stint why acme                 a customer says that he is blocked
   stint why acme --at 01:40      was he refused last night?
-  stint why api:203.0.113.9      the counters of an address, and the override of its network
+  stint why api:203.0.113.9      the counters and override of an address
 `
 }
 

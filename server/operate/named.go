@@ -2,6 +2,7 @@ package operate
 
 import (
 	"context"
+	"errors"
 	"fmt"
 	"slices"
 	"strings"
@@ -70,25 +71,26 @@ func respelled(ctx context.Context, s Server, key string, literal []string) (all
 // choices returns a caller under each policy and each rule that can count it, and those of them where it has
 // state, an override or refusals.
 func choices(ctx context.Context, s Server, caller string) (all, known []string, err error) {
-	replies, err := ask(ctx, s, []string{"POLICY", "LIST"}, []string{"RULES", "LIST"})
+	replies, err := run(ctx, s, []string{"POLICY", "LIST"})
 	if err != nil {
 		return nil, nil, err
 	}
-	if replies[0].Kind == '-' {
-		return nil, nil, Error(replies[0].Text)
+	rules, _, err := askRules(ctx, s, []string{"RULES", "LIST"})
+	if err != nil {
+		return nil, nil, err
 	}
 	var names []string
 	for _, p := range replies[0].Items {
 		names = append(names, fieldsOf(p).text("name"))
 	}
-	if names = append(names, texts(replies[1])...); len(names) == 0 {
+	if names = append(names, texts(rules[0])...); len(names) == 0 {
 		return nil, nil, nil
 	}
 	var commands [][]string
 	for _, name := range names {
 		commands = append(commands, []string{"RULES", "KEYS", name, caller})
 	}
-	if replies, err = ask(ctx, s, commands...); err != nil {
+	if replies, _, err = askRules(ctx, s, commands...); err != nil {
 		return nil, nil, err
 	}
 	var keys []string
@@ -147,7 +149,9 @@ func (f *Found) addTargets(ctx context.Context, s Server, text string) error {
 	}
 	for _, key := range keys[:min(len(keys), counterCount)] {
 		k, err := Glance(ctx, s, Escape(key))
-		if err != nil {
+		if refused := Error(""); errors.As(err, &refused) && policy.IsRule(key) && t.name == "" {
+			continue // during an upgrade, rules cannot be named yet
+		} else if err != nil {
 			return err
 		}
 		same := func(found FoundKey) bool {
@@ -175,7 +179,7 @@ func (f *Found) markBlocked(ctx context.Context, s Server) error {
 			continue
 		}
 		if _, ok := byName[name]; !ok {
-			r, err := ask(ctx, s, []string{"RULES", "FORMS", name})
+			r, _, err := askRules(ctx, s, []string{"RULES", "FORMS", name})
 			if err != nil {
 				return err
 			}

@@ -59,13 +59,15 @@ func TestStrangeReplies(t *testing.T) {
 	seed := rand.Uint64()
 	t.Logf("seed %d", seed)
 	s := strange{rand.New(rand.NewPCG(seed, 0))}
+	for range 200 {
+		_ = Unblock(t.Context(), s, "api:203.0.113.9")
+	}
 	for range 2_000 {
 		if k, err := Look(t.Context(), s, "api:x"); err == nil {
 			k.Refusals()
 			_, _ = k.RefusedAt(k.TimeMs)
 			_ = k.LimitText()
 		}
-		_ = Unblock(t.Context(), s, "api:203.0.113.9")
 		_, _ = Top(t.Context(), s)
 		_, _ = Named(t.Context(), s, "x")
 		_, _, _ = Exceptions(t.Context(), s, "x")

@@ -37,17 +37,21 @@ func resolve(ctx context.Context, s Server, typed string) (target, error) {
 	if !policy.IsRule(name) {
 		rule = string(rulekey.AppendDomain(nil, []byte(name)))
 	}
-	r, err := ask(ctx, s, []string{"POLICY", "GET", name}, []string{"RULES", "GET", rule, caller}, []string{"RULES", "FORMS", name}, []string{"RULES", "FORMS", rule})
+	described, err := ask(ctx, s, []string{"POLICY", "GET", name})
 	if err != nil {
 		return literal, err
 	}
-	isPolicy, isRule := len(r[0].Items) > 0, len(r[1].Items) > 0
+	r, legacy, err := askRules(ctx, s, []string{"RULES", "GET", rule, caller}, []string{"RULES", "FORMS", name}, []string{"RULES", "FORMS", rule})
+	if err != nil {
+		return literal, err
+	}
+	isPolicy, isRule := len(described[0].Items) > 0, len(r[0].Items) > 0
 	if !isPolicy && !isRule {
 		return literal, nil
 	}
-	t, listed := target{id: typed, name: name, caller: caller, legacy: r[1].Kind == '-'}, r[2]
+	t, listed := target{id: typed, name: name, caller: caller, legacy: legacy}, r[1]
 	if !isPolicy {
-		t.name, listed = rule, r[3]
+		t.name, listed = rule, r[2]
 	}
 	t.forms = formsOf(listed)
 	if t.name == name {

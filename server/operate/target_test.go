@@ -257,14 +257,14 @@ func TestSearchAddresses(t *testing.T) {
 	n.has(fmt.Sprint(Search(t.Context(), n, "api:10.0.0.0/33", "")), "0 to 32")
 }
 
-// withoutRules rejects what a server before format level 4 does not know.
+// withoutRules is a follower whose leader is from before format level 4, and refuses a whole batch for RULES.
 type withoutRules struct{ Server }
 
 func (s withoutRules) Do(ctx context.Context, commands ...[]string) ([]resp.Reply, error) {
-	commands = slices.Clone(commands)
-	for i, c := range commands {
+	for _, c := range commands {
 		if c[0] == "RULES" || slices.Contains(c, "FROM") {
-			commands[i] = []string{"UNKNOWN"}
+			refusal := resp.Reply{Kind: '-', Text: `CLUSTERDOWN no decision can be made: the leader does not know the command "RULES"`}
+			return slices.Repeat([]resp.Reply{refusal}, len(commands)), nil
 		}
 	}
 	return s.Server.Do(ctx, commands...)
@@ -275,6 +275,8 @@ func TestServerWithoutRules(t *testing.T) {
 	old := withoutRules{n}
 	n.do("POLICY SET api 1 1/h")
 	n.do("LIMIT api ip=10.0.0.1")
+	n.do("LIMIT api shop,remote_address=10.0.0.1")
+	n.has(fmt.Sprint(Search(ctx, old, "10.0.0.1", "")), "api:ip=10.0.0.1")
 	n.has(fmt.Sprint(Named(ctx, old, "alice")), "[api:alice]")
 	n.ok(Except(ctx, old, "api:10.0.0.1", block))
 	n.has(n.do("OVERRIDE LIST api"), "ip=10.0.0.1")

@@ -1,0 +1,27 @@
+package operate
+
+import (
+	"context"
+	"errors"
+	"strings"
+
+	"github.com/stint-dev/stint/server/resp"
+)
+
+// askRules sends subcommands of RULES. If the server or its leader is too old for them, legacy is true and the
+// replies are empty.
+//
+// An old leader refuses the whole batch that has an unknown command, with other clients' checks in it. So the
+// probe is RULES LIST, which is always a batch of its own.
+func askRules(ctx context.Context, s Server, commands ...[]string) (replies []resp.Reply, legacy bool, err error) {
+	probe, err := ask(ctx, s, []string{"RULES", "LIST"})
+	var refused Error
+	switch {
+	case err == nil && probe[0].Kind == '-', errors.As(err, &refused) && strings.Contains(string(refused), "the leader does not know the command"):
+		return make([]resp.Reply, len(commands)), true, nil
+	case err != nil:
+		return nil, false, err
+	}
+	replies, err = ask(ctx, s, commands...)
+	return replies, false, err
+}
