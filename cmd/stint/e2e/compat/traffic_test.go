@@ -54,9 +54,10 @@ var frontEnds = map[string]func(n *node, key string) int{
 
 // traffic is what clients send at each step of a rolling upgrade.
 type traffic struct {
-	keys   int
-	want   map[pipelineIn]string
-	usedUp []func(*node) // verify the limits that this and earlier steps have used up
+	release *build
+	keys    int
+	want    map[pipelineIn]string
+	usedUp  []func(*node) // verify the limits that this and earlier steps have used up
 }
 
 type pipelineIn struct {
@@ -76,7 +77,7 @@ func (tr *traffic) send(n *node, p pipelineIn) string {
 
 // recordTraffic takes the expected replies from a leader, which forwards nothing.
 func recordTraffic(leader *node) *traffic {
-	tr := &traffic{want: map[pipelineIn]string{}}
+	tr := &traffic{release: leader.build, want: map[pipelineIn]string{}}
 	for _, commands := range pipelines {
 		for _, p := range []pipelineIn{{2, commands}, {3, commands}} {
 			if tr.want[p] = tr.send(leader, p); tr.want[p] == "" || strings.Contains(tr.want[p], "-ERR") {
@@ -98,6 +99,26 @@ func (tr *traffic) run(d deployment) {
 	tr.shareLimits(d)
 	tr.shareCounts(d)
 	tr.shareMessages(d)
+	tr.operate(d)
+}
+
+// operate blocks and unblocks a key through every node, with the CLI of the release and the current one.
+func (tr *traffic) operate(d deployment) {
+	for _, n := range d {
+		for _, cli := range []*build{tr.release, current} {
+			key := tr.newKey()
+			stored := "three:header:X-Api-Key=" + key
+			cli.run(n.t, "block", stored, "--for", "1h", "--addr", n.addr)
+			blocked := n.check("/policy", key)
+			if out, err := cli.try("why", stored, "--addr", n.addr); !strings.Contains(strings.ToLower(out), "blocked") {
+				n.t.Errorf("%s: why of %s prints %q: %v", n, cli.name, out, err)
+			}
+			cli.run(n.t, "unblock", stored, "--addr", n.addr)
+			if unblocked := n.check("/policy", key); blocked == http.StatusOK || unblocked != http.StatusOK {
+				n.t.Errorf("%s, CLI of %s: %d after block, %d after unblock", n, cli.name, blocked, unblocked)
+			}
+		}
+	}
 }
 
 // shareLimits uses a limit up with one request through each node, so all builds must derive the same key.
