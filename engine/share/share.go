@@ -38,7 +38,7 @@ func New(parts, maxMemory int64, agreed *engine.Keyspace) *Share {
 type Tx struct {
 	*engine.Tx
 	parts  int64
-	agreed *engine.Tx // nil: the state from before is unknown
+	agreed *engine.Tx // nil: the state from before is unknown. Its locks come second: End it before using Tx
 }
 
 // Begin starts a transaction on a database at now, unix ns. End releases its locks.
@@ -151,7 +151,9 @@ func (tx *Tx) holding(p *engine.Policy, key []byte) *engine.Policy {
 		return p
 	}
 	defer tx.agreed.End()
-	if o, under := tx.agreed.Applying(p, key); under != nil && o.Rule != policy.OtherLimit {
+	o, under := tx.agreed.Applying(p, key)
+	tx.agreed.End()
+	if under != nil && o.Rule != policy.OtherLimit {
 		_ = tx.SetOverride(p, key, o) // without memory for it, the limit decides
 		return p
 	}
@@ -184,8 +186,9 @@ func (tx *Tx) carryOver(key []byte, part policy.Policy, id []byte) {
 		}
 	}
 	if part.Kind == limit.KindLeases && len(id) > 0 {
-		defer tx.agreed.End()
-		if l, held := tx.agreed.Lease(key, id); held {
+		l, held := tx.agreed.Lease(key, id)
+		tx.agreed.End()
+		if held {
 			_, _ = tx.Tx.Acquire(key, limit.LeaseLimit{Limit: limit.MaxUnits, TTL: part.Limit.C}, l.Cost, limit.Consume, id)
 		}
 	}

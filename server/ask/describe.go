@@ -23,6 +23,7 @@ func (a *Asker) read(l *answer.Limit, tx *engine.Tx, of *Limit, f []redcon.RESP)
 		Reason:    string(f[5].Data),
 	}
 	a.describe(l, tx, of)
+	l.Shadow = l.Shadow && l.Allowed || l.Reason == "shadow" // a follower may not know of an edit yet
 }
 
 // describe adds what is known of the limit's policy.
