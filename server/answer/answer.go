@@ -132,7 +132,9 @@ func (d *Decision) Mode() string {
 	for i := range d.Limits {
 		switch r := d.Limits[i].Reason; r {
 		case "open", "closed", "local":
-			return r
+			if d.Allowed || !d.Limits[i].Allowed { // a limit that fails open does not explain a refusal
+				return r
+			}
 		}
 	}
 	return ""

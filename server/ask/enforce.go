@@ -12,6 +12,7 @@ import (
 	"github.com/stint-dev/stint/engine/policy"
 	"github.com/stint-dev/stint/engine/store"
 	"github.com/stint-dev/stint/server/answer"
+	"github.com/stint-dev/stint/server/command"
 )
 
 // Words of ENFORCE.
@@ -28,12 +29,30 @@ const unknownToLeader = "the leader does not know the command"
 // others are still enforced and charged.
 //
 // cause is an *Error that says why a limit was not decided, or nil. ok is false if the failure mode is error and
-// no other limit refuses; there is no decision then.
+// no other limit refuses; there is no decision then, but d.Limits has what is known of each limit, or is empty.
 func (a *Asker) Enforce(limits []Limit) (d answer.Decision, ok bool, cause error) {
 	q := questions.Get().(*question)
 	defer questions.Put(q)
-	b := q.begin(enforceName)
 	defer q.end()
+	if err := a.encode(q, limits); err != nil {
+		return a.Undecided(limits, err)
+	}
+	b, begun := q.batch, time.Now()
+	if a.run(b); b.Outcome == store.NotApplied && strings.HasPrefix(b.Why, unknownToLeader) {
+		return a.enforceByLimits(limits)
+	}
+	if a.Took != nil {
+		a.Took(time.Since(begun))
+	}
+	if b.Outcome != store.Decided {
+		return a.enforceInOutage(q, limits)
+	}
+	return a.conclude(q, limits)
+}
+
+// encode makes ENFORCE the batch's only command.
+func (a *Asker) encode(q *question, limits []Limit) error {
+	q.begin(enforceName)
 	q.args = append(q.args, q.word(cmp.Or(a.Mode, policy.FailError).String()))
 	for i := range limits {
 		l := &limits[i]
@@ -46,23 +65,61 @@ func (a *Asker) Enforce(limits []Limit) (d answer.Decision, ok bool, cause error
 		q.modes = append(q.modes, a.ownMode(l))
 		q.args = append(q.args, q.word(apartWords[l.Apart]), l.Policy, l.Key, q.decimal(l.Cost), q.word(q.modes[i].String()), l.Counter, from, l.Lease)
 	}
-	if err := a.request(q, 0, 0); err != nil {
-		return a.Undecided(limits, err)
-	}
-	begun := time.Now()
-	if a.run(b); b.Outcome == store.NotApplied && strings.HasPrefix(b.Why, unknownToLeader) {
-		return a.enforceByLimits(limits)
-	}
-	a.settle(b)
-	if a.Took != nil {
-		a.Took(time.Since(begun))
-	}
-	q.reply = b.Out
-	_, reply := redcon.ReadNextRESP(b.Out)
+	return a.request(q, 0, 0)
+}
+
+// conclude returns the store's decision on a batch that has run, or that of the strictest failure mode.
+func (a *Asker) conclude(q *question, limits []Limit) (answer.Decision, bool, error) {
+	a.settle(q.batch)
+	q.reply = q.batch.Out
+	_, reply := redcon.ReadNextRESP(q.reply)
 	if reply.Type != redcon.Array || reply.Count != len(limits) {
 		return a.Undecided(limits, errorOf(reply.Data))
 	}
 	return a.enforced(limits, reply)
+}
+
+// enforceInOutage sets the limits in mode error aside. That mode is the strictest for an application, but a
+// gateway may pass the request after it, which would turn off the limits in modes closed and local.
+func (a *Asker) enforceInOutage(q *question, limits []Limit) (answer.Decision, bool, error) {
+	var rest []Limit
+	var aside []int
+	for i := range limits {
+		if a.FailMode(limits[i:i+1]) == policy.FailError {
+			aside = append(aside, i)
+		} else {
+			rest = append(rest, limits[i])
+		}
+	}
+	if len(aside) == 0 || a.FailMode(rest) == policy.FailOpen {
+		return a.conclude(q, limits)
+	}
+	why := q.batch.Why
+	q.end()
+	if err := a.encode(q, rest); err != nil {
+		return a.Undecided(limits, err)
+	}
+	q.batch.Why = why
+	d, _, cause := a.conclude(q, rest)
+	if len(d.Limits) != len(rest) { // a policy has changed meanwhile
+		return d, false, cause
+	}
+	for _, i := range aside {
+		d.Limits = slices.Insert(d.Limits, i, answer.Limit{Name: string(limits[i].Policy), Allowed: true, Shadow: true, Reason: "error"})
+	}
+	if cause == nil {
+		cause = errorOf([]byte(command.ErrDown(why)))
+	}
+	return despiteError(d, cause)
+}
+
+// despiteError is the result of Enforce when a limit has failed in mode error: only a refusal stands.
+func despiteError(d answer.Decision, cause error) (answer.Decision, bool, error) {
+	refused := slices.ContainsFunc(d.Limits, func(l answer.Limit) bool { return !l.Allowed && !l.Shadow })
+	if !refused {
+		d.Allowed, d.Wait = false, time.Second
+	}
+	return d, refused, cause
 }
 
 // enforced reads the reply of ENFORCE.
@@ -70,7 +127,7 @@ func (a *Asker) enforced(limits []Limit, reply redcon.RESP) (d answer.Decision, 
 	d = answer.Decision{Allowed: true, Limits: make([]answer.Limit, len(limits))}
 	tx := a.State.Begin(0)
 	defer tx.End()
-	i, failed, refused := 0, false, false
+	i, failed := 0, false
 	reply.ForEach(func(row redcon.RESP) bool {
 		var f [7]redcon.RESP
 		elements(row, f[:])
@@ -81,15 +138,15 @@ func (a *Asker) enforced(limits []Limit, reply redcon.RESP) (d answer.Decision, 
 		}
 		undecided := l.Reason == "error"
 		l.Shadow = l.Shadow || of.Apart.watches() || undecided
-		failed, refused = failed || undecided, refused || !l.Allowed && !l.Shadow
+		failed = failed || undecided
 		if !l.Allowed && of.Apart == Together {
 			d.Allowed, d.Wait = false, time.Duration(max(uint64(d.Wait), uint64(l.Wait))) // Never, which is −1, is the longest
 		}
 		i++
 		return true
 	})
-	if failed && !refused {
-		return answer.Decision{Wait: time.Second}, false, cause
+	if failed {
+		return despiteError(d, cause)
 	}
 	return d, true, cause
 }

@@ -63,8 +63,16 @@ func (c *Ctx) decideRest(all []engine.Request, at int, err error, modeOf func(i 
 		index[i] = i
 	}
 	failed = make([]failure, len(all))
-	for err != nil {
+	for sorted := false; err != nil; {
 		i := index[at]
+		if !sorted && errors.Is(err, engine.ErrOOM) && modeOf(i, err) == policy.FailDefault {
+			// A refusal outranks an error in any order of the limits, and LimitAll blames the last new key.
+			sorted = true
+			if moveLast(rest, index, func(i int) bool { return modeOf(i, err) == policy.FailClosed }) {
+				at, err = c.by.LimitAll(rest)
+				continue
+			}
+		}
 		if failed[i] = (failure{modeOf(i, err), ErrEngine(err)}); failed[i].mode == policy.FailDefault {
 			return -1, nil, err
 		}
@@ -84,6 +92,18 @@ func (c *Ctx) decideRest(all []engine.Request, at int, err error, modeOf func(i 
 		}
 	}
 	return slices.IndexFunc(all, func(r engine.Request) bool { return r.Refused() }), failed, nil
+}
+
+// moveLast moves the requests whose index is chosen to the end, and reports whether there are any.
+func moveLast(rest []engine.Request, index []int, chosen func(i int) bool) bool {
+	end := len(rest)
+	for j := end - 1; j >= 0; j-- {
+		if chosen(index[j]) {
+			end--
+			rest[j], rest[end], index[j], index[end] = rest[end], rest[j], index[end], index[j]
+		}
+	}
+	return end < len(rest)
 }
 
 // peekAll answers limits without charging them, because a failure mode has refused their request.

@@ -40,11 +40,14 @@ func (h *Handler) decide(r *request) (d answer.Decision, err error) {
 		if err != nil {
 			h.warn("Envoy asks for a limit that cannot be decided on; its failure mode answers, and after an error Envoy lets the request pass unless failure_mode_deny is set", "error", err)
 		}
-		if !ok {
+		if !ok && len(d.Limits) == 0 {
 			return d, failed(err)
 		}
 	}
-	r.settle(&d)
+	// A refusal outranks an error, and only settle knows whether the limits in quota mode refuse.
+	if r.settle(&d); d.Allowed && slices.ContainsFunc(d.Limits, func(l answer.Limit) bool { return l.Reason == "error" }) {
+		return d, failed(err)
+	}
 	return d, nil
 }
 
