@@ -1,0 +1,150 @@
+//go:build unix
+
+package conformance
+
+import (
+	"cmp"
+	"fmt"
+	"slices"
+	"sync"
+	"testing"
+)
+
+// section is the rows that share a deployment.
+type section struct {
+	name string
+	fail string // --fail
+	rows []row
+}
+
+type row struct {
+	name  string
+	limit limit
+	steps steps
+	stats *stats // at the end; nil in all rows of a section, or in none
+}
+
+type steps []*step
+
+// workers is how many cells run at once, so that they share a cluster's fsyncs.
+const workers = 64
+
+// load lets one deployment at a time work while the others wait for elections, so that no leader starves.
+var load sync.Mutex
+
+// onTopologies starts a subtest for each. They mostly wait, so they are not bound by -parallel.
+func onTopologies(t *testing.T, needsCluster bool, test func(t *testing.T, size int)) {
+	var all sync.WaitGroup
+	for name, size := range topologies {
+		if size > 1 || !needsCluster {
+			all.Go(func() { t.Run(name, func(t *testing.T) { test(t, size) }) })
+		}
+	}
+	all.Wait()
+}
+
+func TestConformance(t *testing.T) {
+	t.Parallel()
+	var all sync.WaitGroup
+	for _, s := range table {
+		all.Go(func() { t.Run(s.name, func(t *testing.T) { onTopologies(t, s.has(loseQuorum), s.run) }) })
+	}
+	all.Wait()
+}
+
+func (s section) has(event *step) bool {
+	return slices.ContainsFunc(s.rows, func(r row) bool { return slices.Contains(r.steps, event) })
+}
+
+func (s section) cells() (all []*cell) {
+	for i, r := range s.rows {
+		for _, algorithm := range algorithms {
+			for _, f := range frontEnds {
+				if f.source.hasSyntax(algorithm, r.limit) {
+					all = append(all, &cell{frontEnd: f, id: fmt.Sprint("c", len(all)), algorithm: algorithm, limit: r.limit, serverFail: s.fail, row: &s.rows[i]})
+				}
+			}
+		}
+	}
+	return all
+}
+
+func (s section) run(t *testing.T, size int) {
+	s.fail = cmp.Or(s.fail, "error")
+	cells := s.cells()
+	d := deploy(t, size, filesOf(cells), "--fail", s.fail)
+	each(cells, func(c *cell) { c.d = d; c.err = edit(c.limit).action(c) })
+	d.awaitReplication()
+	each(cells, func(c *cell) { c.advance(nil) })
+	for _, e := range timeline {
+		if s.has(e) {
+			e.event(d, filesOf(cells))
+			each(cells, func(c *cell) { c.advance(e) })
+		}
+	}
+	for i := range s.rows {
+		t.Run(s.rows[i].name, func(t *testing.T) {
+			for _, c := range cells {
+				if c.row == &s.rows[i] && (c.err != nil || c.next < len(c.row.steps)) {
+					t.Errorf("%s through %s (%s) ends at step %d: %v", c.algorithm, c.name, c.id, c.next, c.err)
+				}
+			}
+		})
+	}
+	if s.rows[0].stats != nil {
+		t.Run("STATS", func(t *testing.T) { checkStats(t, cells, d.stats(t)) })
+	}
+}
+
+func filesOf(cells []*cell) files {
+	f := files{domains: map[string]string{}}
+	for _, c := range cells {
+		c.configure(&f)
+	}
+	return f
+}
+
+func each(cells []*cell, f func(*cell)) {
+	load.Lock()
+	defer load.Unlock()
+	var all sync.WaitGroup
+	for w := range workers {
+		all.Go(func() {
+			for i := w; i < len(cells); i += workers {
+				f(cells[i])
+			}
+		})
+	}
+	all.Wait()
+}
+
+// advance runs steps until one fails or waits for another event than the one that has just happened.
+func (c *cell) advance(happened *step) {
+	for ; c.err == nil && c.next < len(c.row.steps); c.next++ {
+		if s := c.row.steps[c.next]; s.action != nil {
+			c.err = s.action(c)
+		} else if s != happened {
+			return
+		}
+	}
+}
+
+func checkStats(t *testing.T, cells []*cell, got map[string]stats) {
+	inline := map[string]stats{}
+	for _, c := range cells {
+		want := *c.row.stats
+		if c.undecidable() {
+			want = stats{}
+		}
+		if c.source != inPolicy {
+			inline[c.algorithm] = inline[c.algorithm].plus(want)
+		} else if got[c.id] != want {
+			t.Errorf("%s through %s, %s: %+v, want %+v", c.algorithm, c.name, c.row.name, got[c.id], want)
+		}
+	}
+	for algorithm, want := range inline {
+		if got[algorithm] != want {
+			t.Errorf("all inline limits of %s: %+v, want %+v", algorithm, got[algorithm], want)
+		}
+	}
+}
