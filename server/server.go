@@ -26,6 +26,7 @@ import (
 	"github.com/stint-dev/stint/server/pubsub"
 	"github.com/stint-dev/stint/server/resp"
 	"github.com/stint-dev/stint/server/rules"
+	"github.com/stint-dev/stint/server/scripts"
 	"github.com/stint-dev/stint/server/session"
 	"github.com/stint-dev/stint/server/transport"
 )
@@ -46,6 +47,9 @@ type Config struct {
 	// Messages sends what clients publish. With a Cluster, scripts publish to it too, and it receives the
 	// messages of other nodes. Without one, it is nil.
 	Messages *pubsub.Hub
+	// Scripts is the library with which the Cluster runs scripts, so that SCRIPT and INFO reach it. Without a
+	// Cluster, it is nil.
+	Scripts *scripts.Library
 
 	Addrs         []string                // host:port, tls:host:port or unix:/path, at least one
 	TLS           *transport.Certificates // for addresses with tls:; nil: there are none
@@ -163,7 +167,7 @@ func New(cfg Config) (*Server, error) {
 		s.info.Clock, s.info.ClockAhead, s.info.AskNodes = nil, nil, cfg.Cluster.AskNodes
 		s.info.Keyspace = func() engine.Stats { return cfg.Keyspace.Stats(cfg.Keyspace.Latest()) }
 	}
-	s.info.Messages = cfg.Messages
+	s.info.Messages, s.info.Scripts = cfg.Messages, cfg.Scripts
 	s.info.Init()
 	s.info.Messages.Wake = func(id uint64) bool { return s.transport.Wake(id) }
 	s.info.Messages.Kill = s.info.Kill

@@ -171,7 +171,10 @@ func writeImport(source, dest string) (err error) {
 
 // commands describes all commands. It belongs to no server, so it runs none of those about
 // one.
-var commands = introspect.NewTable(&introspect.Server{Messages: messages})
+var commands = introspect.NewTable(shared)
+
+// shared has what the commands that Raft runs share with the server: the scripts and the messages.
+var shared = &introspect.Server{Messages: messages}
 
 // messages passes on what clients of a cluster publish.
 var messages = new(pubsub.Hub)

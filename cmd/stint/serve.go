@@ -284,7 +284,7 @@ func (s *service) listen(ctx context.Context) (*server.Server, error) {
 	}
 	conf.Backup = func() (io.ReadCloser, error) { return persist.BackupRunning(s.ks, backups, buildVersion()) }
 	if s.node != nil {
-		conf.Messages = messages
+		conf.Messages, conf.Scripts = messages, shared.Scripts
 		conf.Cluster, conf.File, conf.Backup = s.node.group, persist.LogFileName, s.node.group.Backup
 	}
 	srv, err := server.New(conf)

@@ -41,7 +41,7 @@ type Server struct {
 	Counters Counters
 	Slowlog  SlowLog
 	Latency  SlowEvents
-	Scripts  *scripts.Library // made by Init
+	Scripts  *scripts.Library // made by Init, unless it is that of another Server
 	Messages *pubsub.Hub      // made by Init if it is nil
 
 	// Asker decides commands, and counts those that were not decided.
@@ -108,8 +108,12 @@ func NewTable(s *Server) (t *command.Table) {
 	if s != nil && s.Messages != nil {
 		messages = s.Messages
 	}
-	library.Messages = messages
-	defer func() { library.Table = t }()
+	if s != nil && s.Scripts != nil {
+		library = s.Scripts // it may be running scripts already, with an equal table
+	} else {
+		library.Messages = messages
+		defer func() { library.Table = t }()
+	}
 	if s != nil {
 		s.Scripts, s.Messages = library, messages
 	}

@@ -108,3 +108,16 @@ func TestTheAdminAddressTellsHowItIs(t *testing.T) {
 		t.Errorf("the metrics do not tell who leads: %.2000s", text)
 	}
 }
+
+func TestAStrictNodeHasOneScriptCache(t *testing.T) {
+	const sha = "e0e1f9fabfc9d4800c877a703b823ac0578ff8db"
+	c := strict(t, t.TempDir()).Dial()
+	c.Do("EVAL", "return 1", "0")
+	if got := fmt.Sprint(c.Do("SCRIPT", "EXISTS", sha)); got != "[1]" {
+		t.Errorf("SCRIPT EXISTS after EVAL: %s", got)
+	}
+	c.Do("SCRIPT", "FLUSH")
+	if got := fmt.Sprint(c.Do("EVALSHA", sha, "0")); !strings.Contains(got, "NOSCRIPT") {
+		t.Errorf("EVALSHA after SCRIPT FLUSH: %s", got)
+	}
+}
