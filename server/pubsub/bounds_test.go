@@ -49,3 +49,17 @@ func TestMessagesForAllClientsAreBounded(t *testing.T) {
 		t.Errorf("%d bytes are still counted", n)
 	}
 }
+
+func TestStalledSubscribersAreDisconnectedFirst(t *testing.T) {
+	var killed []uint64
+	h := &Hub{Wake: func(uint64) bool { return true }, Kill: func(id uint64) bool { killed = append(killed, id); return true }}
+	stalled, healthy := &command.Conn{ID: 1}, &command.Conn{ID: 2}
+	run(h, stalled, "SUBSCRIBE x")
+	run(h, healthy, "SUBSCRIBE y")
+	h.pending.Add(maxAllPending - 1000)
+	h.Publish([]byte("x"), make([]byte, 1<<20))
+	h.Publish([]byte("y"), make([]byte, 2*smallClient))
+	if got := len(healthy.Inbox.Take(nil)); got < 2*smallClient || len(killed) != 1 || killed[0] != stalled.ID {
+		t.Errorf("disconnected %v, and the subscriber that reads has got %d bytes", killed, got)
+	}
+}

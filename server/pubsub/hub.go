@@ -123,8 +123,17 @@ func (h *Hub) Receivers(channel []byte) (n int) {
 func (h *Hub) deliver(channel, message []byte) (receivers int) {
 	h.mu.RLock()
 	defer h.mu.RUnlock()
+	mayShed := true // until it finds nobody, because it visits all subscribers
+	send := func(s *Subscriber, kind string, parts ...[]byte) {
+		if mayShed && h.pending.Load() > maxAllPending {
+			if need := s.backlog() + sizeOf(parts); need > smallClient {
+				mayShed = h.shed(2 * need)
+			}
+		}
+		s.send(kind, parts...)
+	}
 	for s := range h.channels[string(channel)] {
-		s.send("message", channel, message)
+		send(s, "message", channel, message)
 		receivers++
 	}
 	for pattern, all := range h.patterns {
@@ -132,11 +141,52 @@ func (h *Hub) deliver(channel, message []byte) (receivers int) {
 			continue
 		}
 		for s := range all {
-			s.send("pmessage", []byte(pattern), channel, message)
+			send(s, "pmessage", []byte(pattern), channel, message)
 			receivers++
 		}
 	}
 	return receivers
+}
+
+// shed disconnects the subscriber with the largest backlog, if that is above least bytes. Otherwise a few that
+// have stalled would use up maxAllPending, and those that read would pay for it. The caller holds h.mu.
+func (h *Hub) shed(least int) (found bool) {
+	var slowest *Subscriber
+	for _, kind := range [...]subscriptions{h.channels, h.patterns} {
+		for _, all := range kind {
+			for s := range all {
+				if n := s.backlog(); n > least {
+					slowest, least = s, n
+				}
+			}
+		}
+	}
+	if slowest != nil {
+		slowest.mu.Lock()
+		defer slowest.mu.Unlock()
+		slowest.kill()
+	}
+	return slowest != nil
+}
+
+func (s *Subscriber) backlog() int {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	return len(s.pending)
+}
+
+// kill disconnects the client. The caller holds s.mu.
+func (s *Subscriber) kill() {
+	s.killed = true
+	s.dropPending()
+	s.hub.Kill(s.id)
+}
+
+func sizeOf(parts [][]byte) (bytes int) {
+	for _, p := range parts {
+		bytes += len(p)
+	}
+	return bytes
 }
 
 func (s *Subscriber) send(kind string, parts ...[]byte) {
@@ -145,14 +195,8 @@ func (s *Subscriber) send(kind string, parts ...[]byte) {
 	if s.killed {
 		return
 	}
-	size := 0
-	for _, p := range parts {
-		size += len(p)
-	}
-	if len(s.pending) > maxPending || len(s.pending)+size > smallClient && s.hub.pending.Load() > maxAllPending {
-		s.killed = true
-		s.dropPending()
-		s.hub.Kill(s.id)
+	if len(s.pending) > maxPending || len(s.pending)+sizeOf(parts) > smallClient && s.hub.pending.Load() > maxAllPending {
+		s.kill()
 		return
 	}
 	w := resp.Writer{B: s.pending, Proto: s.proto}
