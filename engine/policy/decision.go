@@ -64,7 +64,7 @@ func (p *Policy) Admits() int64 {
 func (p *Policy) Bans(m limit.Mode) bool { return p.Ban.After > 0 && m != limit.Force }
 
 // Finish makes of a decision the answer that the policy wants: in its shadow nobody is
-// refused, and nobody gets less than was asked for.
+// refused or delayed, and nobody gets less than was asked for.
 func (p *Policy) Finish(d *Decision, cost int64, m limit.Mode) {
 	switch {
 	case !p.Shadow:
@@ -72,6 +72,8 @@ func (p *Policy) Finish(d *Decision, cost int64, m limit.Mode) {
 		d.Allowed, d.WaitMs, d.Reason = cost, 0, ReasonShadow
 	case d.Reason.Refuses():
 		d.Allowed, d.WaitMs, d.Reason = 1, 0, ReasonShadow
+	case p.Kind == limit.KindLeak:
+		d.WaitMs = 0
 	}
 	if p.Jitter > 0 {
 		// One share for both: whoever takes the later for the earlier is not early.
