@@ -47,9 +47,7 @@ func (s ruleSet) names() (names []string) {
 			names = append(names, name)
 		}
 	}
-	for domain := range s.envoy.domains {
-		names = append(names, string(rulekey.AppendDomain(nil, []byte(domain))))
-	}
+	names = slices.AppendSeq(names, maps.Keys(s.envoy.typical))
 	slices.Sort(names)
 	return slices.Compact(names)
 }
@@ -73,15 +71,17 @@ func (s ruleSet) limit(name, key []byte) (policy.Policy, bool) {
 			return p, ok
 		}
 	}
-	if d := s.envoy.domains[strings.TrimPrefix(string(name), "@")]; d != nil && bytes.Equal(rulekey.AppendDomain(nil, name[1:]), name) {
-		return inlinePolicy(d.typical())
-	}
-	for _, domain := range slices.Sorted(maps.Keys(s.envoy.domains)) { // one whose name had to be changed
-		if bytes.Equal(rulekey.AppendDomain(nil, []byte(domain)), name) {
-			return inlinePolicy(s.envoy.domains[domain].typical())
+	return inlinePolicy(s.envoy.typical[string(name)])
+}
+
+// index fills typical. Of several domains with one name, the one that is spelled like it counts, or else the first.
+func (e *Envoy) index() {
+	e.typical = make(map[string][]byte, len(e.domains))
+	for _, domain := range slices.Sorted(maps.Keys(e.domains)) {
+		if name := string(rulekey.AppendDomain(nil, []byte(domain))); e.typical[name] == nil || name[1:] == domain {
+			e.typical[name] = e.domains[domain].typical()
 		}
 	}
-	return policy.Policy{}, false
 }
 
 // typical returns the inline limit that stands for a domain. Without any, requests can still bring theirs.

@@ -30,6 +30,7 @@ import (
 // A descriptor may have a policy of POLICY SET in place of rate_limit, and with it replaces and force.
 type Envoy struct {
 	domains map[string]*descriptors
+	typical map[string][]byte // the inline limit that stands for each domain, by a name like @shop
 }
 
 // EnvoyLimit is the limit of a descriptor.
@@ -209,6 +210,7 @@ func loadEnvoy(path string) (*Envoy, *file, error) {
 		return nil, nil, err
 	}
 	f.lint()
+	f.rules.index()
 	return &f.rules, &f.file, nil
 }
 
