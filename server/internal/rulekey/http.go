@@ -66,8 +66,21 @@ func Address(a netip.Addr) string {
 func NamesAddress(name string) bool {
 	for _, end := range [...]string{"-ip", "_ip", "clientip", "remote_address", "remote_addr", "forwarded-for", "forwarded_for", "external-address"} {
 		if len(name) >= len(end) && strings.EqualFold(name[len(name)-len(end):], end) {
-			return true
+			return !namesDestination(name)
 		}
 	}
 	return strings.EqualFold(name, "ip")
+}
+
+// namesDestination reports whether a name is like dest_ip. If that counted as the caller's address, exempting the
+// internal network would exempt every request to it.
+func namesDestination(name string) bool {
+	for word := range strings.FieldsFuncSeq(name, func(c rune) bool { return c == '-' || c == '_' || c == '.' }) {
+		for _, other := range [...]string{"destination", "dest", "dst", "target", "server", "upstream", "backend", "local"} {
+			if strings.EqualFold(word, other) {
+				return true
+			}
+		}
+	}
+	return false
 }

@@ -35,6 +35,7 @@ func TestNamesAddress(t *testing.T) {
 	for name, want := range map[string]bool{
 		"remote_address": true, "masked_remote_address": true, "X-Real-Ip": true, "Cf-Connecting-Ip": true, "IP": true, "X-Forwarded-For": true,
 		"": false, "zip": false, "membership": false, "email_address": false, "X-Api-Key": false,
+		"dest_ip": false, "X-Server-Ip": false, "original_dst_ip": false, "upstream_remote_address": false, "observer_ip": true,
 	} {
 		if NamesAddress(name) != want {
 			t.Errorf("%q: want %v", name, want)
