@@ -53,7 +53,7 @@ func (t *Table) Find(args [][]byte) (*Command, string) {
 	case c == nil:
 		return nil, ErrUnknown(args)
 	case !c.Takes(len(args)), c.Sub != nil && c.Conn == nil:
-		return nil, ErrArity(c)
+		return nil, ErrArity(c) + policyHint(c, args)
 	}
 	return c, ""
 }

@@ -1,6 +1,7 @@
 package command
 
 import (
+	"bytes"
 	"fmt"
 	"strings"
 
@@ -68,6 +69,16 @@ func policySet(c *Ctx) {
 	}
 	c.warnRate(p.Name, c.Args[3:])
 	c.W.OK()
+}
+
+// policyHint continues the arity error of a POLICY SET that has only a rate, like 100/month.
+func policyHint(c *Command, args [][]byte) string {
+	if c.full == "policy|set" && len(args) == 4 && bytes.Contains(args[3], []byte("/")) {
+		if _, err := policy.Parse(args[2], args[3:]); err != nil {
+			return "; " + err.Error()
+		}
+	}
+	return ""
 }
 
 // ownPolicy refuses to change a policy that comes from the policies file.
