@@ -167,7 +167,7 @@ func (c *Ctx) enforceTogether(limits []enforced) {
 		}
 		r := &all[l.at]
 		if r.Cost += l.Cost; l.Policy.Limit.A < r.Policy.Limit.A {
-			r.Policy = l.Policy
+			r.Policy, r.ID = l.Policy, l.ID
 		}
 	}
 	c.names().all = all[:0]
