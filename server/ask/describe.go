@@ -45,6 +45,7 @@ func (a *Asker) describe(l *answer.Limit, tx *engine.Tx, of *Limit) {
 	}
 	by := p.Policy
 	if l.Reason == "local" && (by.Kind == limit.KindBucket || by.Kind == limit.KindLeak) { // at this node's share of the rate
+		tx.End() // Nodes waits for the log entry that is being applied, which may need this shard
 		by.Limit = limit.BucketLimitOf(by.Limit).Share(int64(a.Nodes())).Params()
 	}
 	l.Describe(&by, tx.Now())
