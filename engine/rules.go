@@ -71,8 +71,8 @@ func (tx *Tx) putCopy(key []byte, v *limit.Value) error {
 }
 
 // Owe charges a cost that Limit has just refused although it was already incurred. Unlike limit.Force it is no
-// decision, so the request stays counted as refused. p must not be a leaky bucket or limit concurrency. Errors
-// are those of Limit.
+// decision, so the request stays counted as refused. A leaky bucket has no debt: it is charged only if the cost
+// fits. p must not limit concurrency. Errors are those of Limit.
 func (tx *Tx) Owe(p *Policy, key []byte, cost int64) error {
 	p = tx.Holding(p, key)
 	tx.b.find(tx, key, true)
@@ -85,6 +85,9 @@ func (tx *Tx) Owe(p *Policy, key []byte, cost int64) error {
 		tx.b.startEmpty()
 	}
 	q := tx.requestUnder(p, cost, limit.Force, nil)
+	if p.Kind == limit.KindLeak {
+		q.Mode = limit.Consume
+	}
 	_, store, err := q.Decide(&tx.v, &tx.change, tx.now)
 	if err != nil || !store {
 		return err

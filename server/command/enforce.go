@@ -204,7 +204,7 @@ func (c *Ctx) enforceApart(l *enforced) {
 		l.Result, err = c.Tx.Refund(l.Key, l.Cost, limit.Taken{})
 	default:
 		l.Decision, err = c.by.Limit(l.Policy, l.Key, l.Cost, limit.Consume, l.ID)
-		if err == nil && l.owed && l.Reason.Refuses() && without(l.Policy.Kind)&optForce == 0 {
+		if err == nil && l.owed && l.Reason.Refuses() && l.Policy.Kind != limit.KindLeases {
 			c.owe(l)
 		}
 	}
@@ -215,10 +215,16 @@ func (c *Ctx) enforceApart(l *enforced) {
 
 // owe charges a limit that has refused, and corrects the answer. If that fails, the refusal stands.
 func (c *Ctx) owe(l *enforced) {
+	cost, mode := l.Cost, limit.Force
+	if l.Policy.Kind == limit.KindLeak { // it has no debt, so it is filled
+		if cost, mode = min(cost, l.Remaining), limit.Consume; cost <= 0 {
+			return
+		}
+	}
 	if c.Tx == nil {
-		_, _ = c.by.Limit(l.Policy, l.Key, l.Cost, limit.Force, nil)
+		_, _ = c.by.Limit(l.Policy, l.Key, cost, mode, nil)
 	} else {
-		_ = c.Tx.Owe(l.Policy, l.Key, l.Cost)
+		_ = c.Tx.Owe(l.Policy, l.Key, cost)
 	}
 	if after, err := c.by.Limit(l.Policy, l.Key, l.Cost, limit.Peek, nil); err == nil && after.Reason.Refuses() {
 		l.Result = after.Result

@@ -20,6 +20,7 @@ func scenarioFiles(daily int) files {
 			"address: {fixed-window: {limit: 50, period: 1h}, fail: open}",
 			"api-key: {fixed-window: {limit: 1000, period: 1h}, fail: open}",
 			"tokens: {fixed-window: {limit: 1000, period: 1h}, ban: {after: 2, within: 1m, for: 1h}}",
+			"leaky: {leaky-bucket: {capacity: 1000, rate: 1000/h}}",
 			"two: {fixed-window: {limit: 2, period: 1h}, fail: local}",
 			"open: {fixed-window: {limit: 9, period: 1h}, fail: open}",
 			"closed: {fixed-window: {limit: 9, period: 1h}, fail: closed}",
@@ -37,6 +38,7 @@ func scenarioFiles(daily int) files {
 			"d": fmt.Sprintf("{key: user, rate_limit: {unit: day, requests_per_unit: %d}}", daily),
 			"hits": `{key: user, rate_limit: {unit: hour, requests_per_unit: 1000}},
   {key: shadow, rate_limit: {unit: hour, requests_per_unit: 1000}, shadow_mode: true},
+  {key: leaky, policy: leaky, force: true},
   {key: policy, policy: tokens, force: true}`,
 			"flood": "{key: remote_address, policy: address}, {key: user, policy: api-key}",
 			"flood-inline": `{key: remote_address, rate_limit: {unit: hour, requests_per_unit: 50}},
@@ -123,6 +125,7 @@ func hitsAfterTheResponse(t *testing.T, d *deployment) {
 		{"hits of the request", "user", "ann", charge("user", "ann"), "2*ok 48*quota", "fixed-window", stats{allowed: 3, refused: 49}},
 		{"hits of the descriptor", "user", "bob", func() string { return d.envoy("hits", 0, inDescriptor) }, "2*ok 48*quota", "fixed-window", stats{allowed: 3, refused: 49}},
 		{"hits in shadow_mode", "shadow", "ann", charge("shadow", "ann"), "50*ok", "fixed-window", stats{allowed: 3, shadow: 97}},
+		{"hits with force fill a leaky bucket", "leaky", "ann", charge("leaky", "ann"), "2*ok 48*quota", "leaky", stats{allowed: 3, refused: 49}},
 		{"hits with force and a ban", "policy", "ann", charge("policy", "ann"), "2*ok 48*banned", "tokens", stats{allowed: 3, refused: 1, banned: 48}},
 	} {
 		want := d.stats(t)[c.policy].plus(c.stats)

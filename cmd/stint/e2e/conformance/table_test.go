@@ -174,7 +174,7 @@ var table = []section{
 			loseQuorum, gets("ann", "closed"),
 		}, nil},
 		{"local has a third of what is left", limit{n: 6, fail: "local"}, steps{
-			gets("old", "ok ok ok"), loseQuorum, gets("old", "local local-refused"), gets(fresh, "local local local-refused"),
+			gets("old", "ok ok ok"), loseQuorum, gets("old", "local local-refused"), gets("bob", "local local local-refused"),
 		}, nil},
 		{"local keeps bans", limit{n: 1, fail: "local", ban: true}, steps{
 			gets("ann", "ok quota banned"), override("ann", 30), loseQuorum, gets("ann", "local-refused"),
@@ -189,7 +189,7 @@ var table = []section{
 
 	{name: "no quorum, --fail local", fail: "local", rows: []row{
 		{"no FAIL", limit{n: 6}, steps{
-			gets("old", "ok ok ok"), loseQuorum, gets("old", "local local-refused"), gets(fresh, "local local local-refused"),
+			gets("old", "ok ok ok"), loseQuorum, gets("old", "local local-refused"), gets("bob", "local local local-refused"),
 		}, nil},
 		{"overrides", limit{n: 3}, steps{
 			override("ann", 6), override("vip", "OPEN"), override("198.51.100.0/24", "BLOCK"), loseQuorum,
