@@ -133,6 +133,9 @@ func shadow(p *policy.Policy, d *Decision, cost int64, m limit.Mode) {
 			d.Allowed = cost
 		}
 	}
+	if p.Shadow && p.Kind == limit.KindLeak {
+		d.WaitMs = 0
+	}
 }
 
 // override is the answer that an override of the key has, nil if it has none, and else the policy
