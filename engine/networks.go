@@ -3,6 +3,7 @@ package engine
 import (
 	"bytes"
 	"net/netip"
+	"slices"
 
 	"github.com/stint-dev/stint/engine/policy"
 )
@@ -38,6 +39,30 @@ func (tx *Tx) Applying(p *Policy, key []byte) (o Override, under []byte) {
 		return o, nil
 	}
 	return o, bytes.Clone(under)
+}
+
+// CounterFor returns the key to decide on for a request from p.From. That is key, unless a network's limit with
+// another period applies and the key is not of that address alone. Callers elsewhere may share such a key, and
+// the faster limit would refill it for them. So the network gets a counter of its own: api:(10.0.0.0/8)alice.
+func (tx *Tx) CounterFor(p *Policy, key []byte) []byte {
+	if !p.From.IsValid() {
+		return key
+	}
+	o, under := tx.applying(p, key, false)
+	if o.Rule != policy.OtherLimit || bytes.Equal(under, key) {
+		return key
+	}
+	by := p.Policy
+	if o.Apply(&by); by.Window(tx.now) == p.Window(tx.now) && by.Zone == p.Zone {
+		return key
+	}
+	name := bytes.IndexByte(key, ':') + 1
+	for word := range bytes.FieldsFuncSeq(key[name:], func(r rune) bool { return r == '=' || r == ',' || r == ' ' }) {
+		if n, ok := policy.ParseNetwork(word); ok && (n.IsSingleIP() || n.Bits() == 64) && n.Contains(p.From.Addr()) {
+			return key
+		}
+	}
+	return slices.Concat(key[:name], []byte("("), under[name:], []byte(")"), key[name:])
 }
 
 // applying is Applying without the note. under is valid until the next call. The key is the last one that was

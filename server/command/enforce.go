@@ -112,7 +112,9 @@ func (c *Ctx) readEnforced(l *enforced, words [][]byte, fallback policy.FailMode
 		}
 		if p.Usual != nil {
 			l.own, p = *p, &l.own
-			p.From, _ = policy.ParseNetwork(words[6])
+			if p.From, _ = policy.ParseNetwork(words[6]); c.Tx != nil {
+				l.Key = c.Tx.CounterFor(p, l.Key)
+			}
 		}
 		if l.shadow {
 			p = p.InShadow()

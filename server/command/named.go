@@ -205,6 +205,9 @@ func limitOne(c *Ctx) {
 		if args, p, ok = c.withFrom(args, p); !ok {
 			return
 		}
+		if c.Tx != nil {
+			key = c.Tx.CounterFor(p, key)
+		}
 		if cost, opts, ok = c.tail(args, optModes|optShadow|optID); !ok {
 			return
 		}

@@ -1,6 +1,7 @@
 package command
 
 import (
+	"fmt"
 	"log/slog"
 	"strings"
 	"testing"
@@ -53,5 +54,28 @@ func TestAnEditThatEndsOverridesIsLogged(t *testing.T) {
 	r.pipe(t, "POLICY SET api 1 1/s", "POLICY SET api 2 2/s", "POLICY SET api fixed-window 2 1s")
 	if strings.Count(log.String(), "blocks have ended") != 1 {
 		t.Errorf("want one warning:\n%s", &log)
+	}
+}
+
+// A key that callers inside and outside a network share must not refill at the network's pace.
+func TestANetworksLimitDoesNotRefillASharedKey(t *testing.T) {
+	for own, faster := range map[string]string{"fixed-window 3 1d": "100 1s", "sliding-log 3 1d": "100 1s", "token-bucket 3 3/d": "100 100/s"} {
+		for _, line := range []string{"LIMIT api alice FROM %s", "ENFORCE error together api alice 1 - - %s -"} {
+			r := newRoom(t)
+			r.pipe(t, "POLICY SET api "+own, "OVERRIDE SET api 10.0.0.0/8 "+faster, "LIMIT api ip=10.0.0.1 FROM 10.0.0.1")
+			if got := r.do("EXISTS", "api:ip=10.0.0.1"); got != ":1\r\n" {
+				t.Errorf("%s: the key of an address has moved", own)
+			}
+			passed := map[string]int{}
+			for range 8 {
+				for _, from := range []string{"192.0.2.1", "10.0.0.1"} {
+					passed[from] += strings.Count(r.pipe(t, fmt.Sprintf(line, from))[0], "ok")
+				}
+				r.now += 2e9
+			}
+			if passed["192.0.2.1"] != 3 || passed["10.0.0.1"] != 8 {
+				t.Errorf("%s, %s: %v passed, want 3 from outside and 8 from inside", own, line, passed)
+			}
+		}
 	}
 }
