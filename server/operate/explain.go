@@ -151,7 +151,7 @@ func (k *look) explainQuota(say func(string, ...any)) {
 	}
 	n := number(k.Limit)
 	if k.debt > 0 {
-		say("It has used %s more than its limit of %s because the cost of some requests was known only afterwards.", number(k.debt), n)
+		say("It has used %s more than its limit of %s because the limit was lowered, or a cost was charged after its request.", number(k.debt), n)
 		return
 	}
 	all, are, places := "All "+n, "are", "All "+n+" places are"

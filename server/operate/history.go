@@ -47,7 +47,7 @@ func (k *Key) RefusedAt(ms int64) (event *Event, known bool) {
 			return e, true
 		}
 	}
-	return nil, ms >= k.RememberedMs()
+	return nil, k.Since != 0 && ms >= k.RememberedMs()
 }
 
 // RememberedMs is the moment after which every refusal is in Events.

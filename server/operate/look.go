@@ -133,6 +133,9 @@ func (k *look) remember(ctx context.Context, s Server, asked int) error {
 			k.runs = append(k.runs, refusals{f.number("minute"), f.number("refused"), f.text("reason"), f.number("wait_ms")})
 		}
 	}
+	if k.wide() && len(k.runs) == 0 {
+		k.Since = 0 // refusals are kept by key, so the network's callers may have some
+	}
 	slices.SortStableFunc(k.runs, func(a, b refusals) int { return cmp.Compare(b.minute, a.minute) })
 	k.runs, k.Missing = k.runs[:min(len(k.runs), asked)], distinct(k.Missing)
 	for _, run := range k.runs {

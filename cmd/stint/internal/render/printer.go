@@ -210,7 +210,7 @@ func (p *Printer) At(k *operate.Key, ms int64) {
 	case known:
 		p.line("%s at %s: not refused.", k.Key, when)
 	case k.Since == 0:
-		p.line("%s at %s: not known, because this server does not remember refusals.", k.Key, when)
+		p.line("%s at %s: not known, because this server does not remember its refusals.", k.Key, when)
 	default:
 		p.line("%s at %s: not known. The server remembers the refusals since %s.", k.Key, when, p.Moment(k.RememberedMs(), k.TimeMs))
 	}
