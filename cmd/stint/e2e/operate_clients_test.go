@@ -176,7 +176,7 @@ func TestOperatorUsesRedisCLI(t *testing.T) {
 		{"-3 CLIENT INFO", " resp=3 "},
 		{"CLIENT KILL TYPE normal", "0\n"},
 		{"CLIENT KILL ID x", "ERR client-id should be greater than 0"},
-		{"CLIENT HELP", "KILL [ID | TYPE] <ip:port"},
+		{"CLIENT HELP", "KILL <ip:port | filter value"},
 		{"SLOWLOG GET 3", "CLIENT\nHELP\n"},
 		{"-3 SLOWLOG LEN", "\n"},
 		{"SLOWLOG RESET", "OK\n"},
