@@ -6,49 +6,25 @@ import (
 	"os"
 	"os/exec"
 	"path/filepath"
+	"strconv"
 	"strings"
 	"testing"
 	"time"
+
+	"github.com/stint-dev/stint/engine"
 )
 
-// released is the program that STINT_TEST_BEFORE names, or the newest release before
-// this source, built from its tag. Where there is none yet, this source stands in for it.
-func released(t *testing.T) string {
-	t.Helper()
-	if program := os.Getenv("STINT_TEST_BEFORE"); program != "" {
-		return program
-	}
-	tag, err := exec.Command("git", "describe", "--tags", "--abbrev=0", "--match", "v*", "HEAD").Output()
-	if err != nil {
-		t.Log("there is no release yet: this source stands in for the one before")
-		return mustProgram(t)
-	}
-	name := strings.TrimSpace(string(tag))
-	tree, path := filepath.Join(t.TempDir(), "source"), filepath.Join(builds, "released")
-	if out, err := exec.Command("git", "worktree", "add", "--detach", tree, name).CombinedOutput(); err != nil {
-		t.Fatalf("the source of %s: %v\n%s", name, err, out)
-	}
-	t.Cleanup(func() { _ = exec.Command("git", "worktree", "remove", "--force", tree).Run() })
-	cmd := exec.Command("go", "build", "-pgo=off", "-o", path, "./cmd/stint")
-	cmd.Dir = tree
-	if out, err := cmd.CombinedOutput(); err != nil {
-		t.Fatalf("release %s cannot be built: %v\n%s", name, err, out)
-	}
-	t.Logf("the release before is %s", name)
-	return path
-}
-
-// TestAClusterIsUpgradedNodeByNode rolls from the release before to this source, and
-// on to a program that knows a format level more, while units are taken. What is
+// TestAClusterIsUpgradedNodeByNode rolls from this source (make compat starts from the
+// releases) to a program that knows a format level more, while units are taken. What is
 // written is raised when the last node knows it, and not before; from then on the
 // older program can neither join nor start.
 func TestAClusterIsUpgradedNodeByNode(t *testing.T) {
-	before, now := released(t), mustProgram(t)
+	now := mustProgram(t)
 	next, err := build("next", "-tags", "stintbugs")
 	if err != nil {
 		t.Fatal(err)
 	}
-	c := startCluster(t, before, nil)
+	c := startCluster(t, now, nil)
 	take := []string{"THROTTLE", "upgraded", "1000", "1/h"}
 	units := int64(0)
 	spend := func() {
@@ -65,40 +41,35 @@ func TestAClusterIsUpgradedNodeByNode(t *testing.T) {
 	}
 	level := func(n *node) string { return n.info()["format_level"] }
 	spend()
-	for _, step := range []struct{ program, level string }{{now, "3"}, {next, "4"}} {
-		known := level(c.nodes[0]) == step.level // to the release before
-		for i, n := range c.nodes {
-			n.stop()
-			n.program = step.program
-			if step.program == next {
-				n.env = append(n.env, "STINT_TEST_LEVEL="+step.level)
-			}
-			n.start()
-			c.ready()
-			spend()
-			if known || i == len(c.nodes)-1 {
-				continue
-			}
-			// The newest leads, and is the one to raise the level; but not yet.
-			c.must("RAFT", "TRANSFER", n.name)
-			until(time.Second, func() {
-				for _, other := range c.nodes {
-					if level(other) == step.level {
-						t.Fatalf("node %s writes at level %s before all nodes know it", other.name, step.level)
-					}
-				}
-				during(electionTimeout / 20)
-			})
+	higher := strconv.Itoa(engine.FormatLevel + 1)
+	for i, n := range c.nodes {
+		n.stop()
+		n.program, n.env = next, append(n.env, "STINT_TEST_LEVEL="+higher)
+		n.start()
+		c.ready()
+		spend()
+		if i == len(c.nodes)-1 {
+			continue
 		}
-		eventually(t, patience, "all nodes write at the new level", func() bool {
-			for _, n := range c.nodes {
-				if level(n) != step.level {
-					return false
+		// The newest leads, and is the one to raise the level; but not yet.
+		c.must("RAFT", "TRANSFER", n.name)
+		until(time.Second, func() {
+			for _, other := range c.nodes {
+				if level(other) == higher {
+					t.Fatalf("node %s writes at level %s before all nodes know it", other.name, higher)
 				}
 			}
-			return true
+			during(electionTimeout / 20)
 		})
 	}
+	eventually(t, patience, "all nodes write at the new level", func() bool {
+		for _, n := range c.nodes {
+			if level(n) != higher {
+				return false
+			}
+		}
+		return true
+	})
 	for _, n := range c.nodes {
 		if left := n.remaining(take); left != 1000-units {
 			t.Errorf("node %s: %d units are left, want %d", n.name, left, 1000-units)
