@@ -62,7 +62,7 @@ cluster: build ## Build and run a cluster of three nodes on this machine, client
 	echo "Logs are in $(CLUSTER_DIR)/*.log. Ctrl-C stops the nodes started here; rm -r $(CLUSTER_DIR) forgets everything."; \
 	wait 2>/dev/null
 
-test test-slow compat compat-seeded lint race fuzz: export GOFLAGS = $(shell go env GOFLAGS) -pgo=off
+test test-slow compat compat-seeded lint race fuzz diff: export GOFLAGS = $(shell go env GOFLAGS) -pgo=off
 
 test: ## Run all tests; Go alone, less than 5 minutes on 2 cores
 	go test -timeout 300s $(TESTFLAGS) ./...
