@@ -42,7 +42,7 @@ type Config struct {
 	Dir        string   `help:"Folder for the state. It is created if it does not exist." default:"./stint-data" placeholder:"DIR" group:"State"`
 	Durability string   `help:"What a crash loses. strict: nothing, because each answer waits for the disk. interval: the last --interval and the time that one flush takes. none: everything, because there is no state file. Default: interval, or strict with --raft-addr." placeholder:"none|interval|strict" group:"State"`
 	Interval   Duration `help:"How often changes are written to disk, 10ms to 1h." default:"1s" placeholder:"DURATION" group:"State"`
-	MaxMemory  Size     `help:"Most memory for keys, at least 1MiB. When it is full, new keys are refused with the error OOM, and existing ones are kept. 0: no limit." default:"0" placeholder:"SIZE" group:"State"`
+	MaxMemory  Size     `help:"Most memory for keys, at least 1MiB. When it is full, new keys get the error OOM or their failure mode; existing keys, bans and overrides may use a quarter more. 0: no limit." default:"0" placeholder:"SIZE" group:"State"`
 
 	Policies string `help:"YAML file of policies, which POLICY SET cannot change. SIGHUP reads it again; if it has a mistake, the old policies stay in use. Give every node of a cluster the same file." placeholder:"FILE" group:"Policies"`
 

@@ -118,7 +118,7 @@ func (h *Handler) logUndecided(err error) {
 	}
 	now := time.Now().Unix()
 	if last := h.logged.Load(); now-last >= 60 && h.logged.CompareAndSwap(last, now) {
-		h.Log.Error("requests over HTTP are not decided; this is told once a minute at most", "error", err)
+		h.Log.Error("a limit of an HTTP request is not decided, so its failure mode answers; this is logged once a minute at most", "error", err)
 	}
 }
 
