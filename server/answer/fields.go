@@ -77,7 +77,7 @@ func (f Fields) Each(d *Decision, now time.Time, set func(name, value string)) {
 	}
 	limits = limits[:min(len(limits), most)]
 	if f&RateLimit != 0 {
-		var policies, states []byte
+		policies, states := make([]byte, 0, 128), make([]byte, 0, 128) // on the stack
 		for i := range limits {
 			policies, states = limits[i].appendPolicy(policies), limits[i].appendState(states)
 		}

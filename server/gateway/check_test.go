@@ -396,7 +396,7 @@ func BenchmarkCheck(b *testing.B) {
 			h.ServeHTTP(nobody{http.Header{}}, r)
 		}
 	})
-	h = withRules(b, h, "rules:\n- {limit: token-bucket 9007199254740991 9007199254740991/m, key: header:X-Api-Key}")
+	h = withRules(b, newHandler(b), "rules:\n- {limit: token-bucket 9007199254740991 9007199254740991/m, key: header:X-Api-Key}")
 	b.Run("allowed", func(b *testing.B) {
 		b.ReportAllocs()
 		for b.Loop() {

@@ -42,7 +42,7 @@ func (q *request) match(rule *rules.Request) Match {
 	}
 	m.Limit = ask.Limit{Policy: []byte(rule.Policy), Key: key, Cost: q.cost(rule), Fail: rule.Fail, From: q.from(rule)}
 	if rule.Counter != "" {
-		m.Limit.Counter = append([]byte(rule.Counter+":"), key...)
+		m.Limit.Counter = append(append(append(make([]byte, 0, len(rule.Counter)+1+len(key)), rule.Counter...), ':'), key...)
 	}
 	if rule.Scope != "" {
 		m.Limit.Key = append([]byte(rule.Scope+" "), key...)

@@ -91,6 +91,7 @@ func (q *request) matches(r *rules.Request) bool {
 
 // key makes the key that a rule counts by. missing is the part that the request lacks.
 func (q *request) key(parts []rules.Part) (key []byte, missing *rules.Part) {
+	key = make([]byte, 0, 64)
 	for i := range parts {
 		p := &parts[i]
 		value, ok := q.part(p)
