@@ -93,12 +93,17 @@ func finishBackup(f *os.File, dest string, disk durable) (info BackupInfo, err e
 // BackupRunning copies everything in a keyspace as it is at this instant, while decisions go on. The copy is
 // a temporary state file in dir, which Close removes.
 func BackupRunning(ks *engine.Keyspace, dir, version string) (io.ReadCloser, error) {
+	return BackupRunningWith(ks, dir, Options{Version: version})
+}
+
+// BackupRunningWith is BackupRunning with the Version and ForceGC of o.
+func BackupRunningWith(ks *engine.Keyspace, dir string, o Options) (io.ReadCloser, error) {
 	view, err := ks.Freeze()
 	if err != nil {
 		return nil, fmt.Errorf("another backup is being written, try again when it is done: %w", err)
 	}
 	defer view.Close()
-	o := Options{Version: version, disk: &durable{relaxed: true}}.defaults()
+	o = Options{Version: o.Version, ForceGC: o.ForceGC, disk: &durable{relaxed: true}}.defaults()
 	path := filepath.Join(dir, fmt.Sprintf("backup-%016x%s", rand.Uint64(), newSuffix))
 	st, err := writeFile(path, o, view, view.Latest(), pause)
 	if err != nil {

@@ -98,7 +98,9 @@ type drain struct {
 	taken atomic.Int64
 }
 
-func newDrain(st *State, ks keyspace) *drain { return &drain{st: st, ks: ks, era: *st.hdr.era()} }
+func newDrain(st *State, ks keyspace) *drain {
+	return &drain{st: st, ks: ks, era: *st.hdr.era(), garbage: garbage{force: st.o.ForceGC}}
+}
 
 // dumping says whether dumpStep has work.
 func (d *drain) dumping() bool { return d.dump != nil && (d.dumpMore || d.dumpWork.n > 0) }

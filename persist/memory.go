@@ -15,6 +15,7 @@ const leastGarbage = 4 << 20
 // written. The tables have few pointers, so this takes some milliseconds, and only the goroutine that writes
 // waits for it.
 type garbage struct {
+	force bool  // Options.ForceGC; without it, bytes are only counted
 	young int64 // bytes since the last collection
 	all   int64 // bytes since memory was last returned to the system
 
@@ -36,19 +37,21 @@ func (g *garbage) most() int64 {
 func (g *garbage) add(n int64) {
 	g.young += n
 	g.all += n
-	if g.young >= leastGarbage && g.young >= g.most() {
+	if g.force && g.young >= leastGarbage && g.young >= g.most() {
 		g.young = 0
 		runtime.GC()
 	}
 }
 
-// giveBack returns unused memory to the system if much was written since the last time, and reports whether
-// it did.
+// giveBack reports whether much was written since the last time. If so, and with force, it returns unused
+// memory to the system.
 func (g *garbage) giveBack() bool {
 	if g.all < leastGarbage || g.all < g.most() {
 		return false
 	}
 	g.young, g.all = 0, 0
-	debug.FreeOSMemory()
+	if g.force {
+		debug.FreeOSMemory()
+	}
 	return true
 }

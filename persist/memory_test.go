@@ -33,7 +33,7 @@ func fill(t testing.TB, ks *engine.Keyspace, n int) {
 // collector, which would come when the heap has doubled.
 func TestALargeFlushLeavesNoGarbage(t *testing.T) {
 	const keys = 400_000
-	f, ks := begin(t, t.TempDir(), Options{tick: still().tick, compact: 1 << 20})
+	f, ks := begin(t, t.TempDir(), Options{tick: still().tick, compact: 1 << 20, ForceGC: true})
 	fill(t, ks, keys)
 	var m runtime.MemStats
 	for round := range 3 { // the second round's flush comes after a base was written
@@ -73,7 +73,7 @@ func TestGarbageIsCollectedByHowMuchIsWritten(t *testing.T) {
 		runtime.ReadMemStats(&m)
 		return m.NumGC
 	}
-	var g garbage
+	g := garbage{force: true}
 	most := g.most()
 	if most < leastGarbage {
 		t.Fatalf("a limit of %d bytes", most)

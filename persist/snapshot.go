@@ -25,6 +25,8 @@ type SnapshotOptions struct {
 	Retain int          // how many are kept; 0: 2
 	Logger *slog.Logger // for snapshots that cannot be used; nil: none
 
+	ForceGC bool // as in Options
+
 	// For tests.
 	commit func(func() error) error // around every transaction
 	disk   *durable                 // instead of the system's

@@ -127,7 +127,7 @@ func (k *snapshotSink) Cancel() error {
 // head.
 func (k *snapshotSink) write(from io.Reader) error {
 	var bufs [snapshotBatch / snapshotChunk][]byte
-	var litter garbage
+	litter := garbage{force: k.s.o.ForceGC}
 	since := 0 // bytes since the last sync
 	for more := true; more; {
 		first, size, n := k.head.chunks, 0, 0

@@ -51,6 +51,10 @@ type Options struct {
 	Logger   *slog.Logger  // for failures, recoveries and compactions; nil: none
 	Version  string        // of the program, stored in the file; up to 255 bytes
 
+	// ForceGC runs the garbage collector during large writes and returns memory to the system after them, which
+	// keeps the heap from doubling. It affects the whole process, so it suits a program that runs nothing else.
+	ForceGC bool
+
 	// For tests.
 	now     func() time.Time         // wall clock
 	tick    <-chan time.Time         // instead of a ticker
@@ -214,7 +218,7 @@ func (st *State) fill(from dump, pace func(worked time.Duration)) error {
 	}
 	base := group{id: 1}
 	var work batch
-	var litter garbage
+	litter := garbage{force: st.o.ForceGC}
 	for more := true; more; work.reset() {
 		place := chunkPlace{baseChunk, base.id, base.chunks}
 		more = work.fill(from, place, 0, &st.o, pace)
