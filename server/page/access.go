@@ -27,7 +27,7 @@ const (
 )
 
 // allow says whether the request may see keys, and change one if it is a POST. If not, it has sent the answer.
-func (a *access) allow(w http.ResponseWriter, r *http.Request) bool {
+func (a *access) allow(w http.ResponseWriter, r *http.Request, mounted bool) bool {
 	if r.Method == http.MethodPost {
 		// A page of another site can send neither this type nor our origin.
 		if kind, _, _ := strings.Cut(r.Header.Get("Content-Type"), ";"); strings.TrimSpace(kind) != "application/json" {
@@ -40,8 +40,12 @@ func (a *access) allow(w http.ResponseWriter, r *http.Request) bool {
 		}
 	}
 	if !a.node.Password.Required() {
-		if fromThisMachine(r) || a.node.Unprotected.Load() && calledAs(r).IsValid() {
+		if !mounted && fromThisMachine(r) || a.node.Unprotected.Load() && calledAs(r).IsValid() {
 			return true
+		}
+		if mounted {
+			fail(w, http.StatusForbidden, "Inside another application, keys are shown only with a password, because a request through a local proxy looks like a local one. Set one in the embedded server's configuration.")
+			return false
 		}
 		fail(w, http.StatusForbidden, "Without a password, keys are shown only to a browser on the server's own machine, and a container is another machine. Set one with --requirepass-file or STINT_REQUIREPASS.")
 		return false

@@ -41,6 +41,10 @@ var headers = map[string]string{
 
 // Page answers browsers. Make one with New.
 type Page struct {
+	// Mounted says that the page shares another program's HTTP server. A sidecar or TCP proxy in front of that
+	// connects from loopback and adds no header, so no request counts as local. Set it before serving.
+	Mounted bool
+
 	node   *introspect.Server
 	log    *slog.Logger
 	access access
@@ -135,7 +139,7 @@ func (p *Page) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 			write(w, http.StatusOK, body)
 		}
 	case "/api/top", "/api/keys", "/api/key":
-		if p.access.allow(w, r) {
+		if p.access.allow(w, r, p.Mounted) {
 			p.serveKeys(w, r)
 		}
 	default:

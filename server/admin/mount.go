@@ -1,0 +1,64 @@
+package admin
+
+import (
+	"log/slog"
+	"net/http"
+	"path"
+	"strings"
+	"sync"
+	"sync/atomic"
+
+	"github.com/stint-dev/stint/server/introspect"
+	"github.com/stint-dev/stint/server/page"
+)
+
+// Handler serves the routes of Serve on the caller's HTTP server, at its root or below [http.StripPrefix].
+//
+// It cannot know which proxies are in front of that server, so it trusts no request for being local: keys need
+// the password, unless there is none and protected mode is off.
+type Handler struct {
+	routes   *handler
+	stopping atomic.Bool
+	stop     chan struct{}
+	sampling sync.WaitGroup
+}
+
+// NewHandler returns the handler of a node, and starts the goroutine that samples the admin UI's history. Call
+// Stopping to end it. A nil log discards.
+func NewHandler(node *introspect.Server, log *slog.Logger) *Handler {
+	if log == nil {
+		log = slog.New(slog.DiscardHandler)
+	}
+	h, p := &Handler{stop: make(chan struct{})}, page.New(node, log)
+	p.Mounted = true
+	h.routes = newHandler(node, p, &h.stopping, log)
+	h.sampling.Go(func() { p.Run(h.stop) })
+	return h
+}
+
+// ServeHTTP accepts a prefix that was stripped with or without its trailing slash.
+func (h *Handler) ServeHTTP(w http.ResponseWriter, r *http.Request) {
+	if !strings.HasPrefix(r.URL.Path, "/") {
+		if sent, _, _ := strings.Cut(r.RequestURI, "?"); r.URL.Path == "" && sent != "" && !strings.HasSuffix(sent, "/") {
+			// The UI's relative URLs need the slash. http.Redirect would resolve against the stripped path.
+			w.Header().Set("Location", "./"+path.Base(sent)+"/")
+			w.WriteHeader(http.StatusTemporaryRedirect)
+			return
+		}
+		r = r.Clone(r.Context())
+		r.URL.Path, r.URL.RawPath = "/"+r.URL.Path, ""
+	}
+	h.routes.ServeHTTP(w, r)
+}
+
+// Stopping makes /readyz say that the server is stopping, ends the sampling and waits for it. Requests are
+// still served. It may be called again, and on a nil Handler.
+func (h *Handler) Stopping() {
+	if h == nil {
+		return
+	}
+	if !h.stopping.Swap(true) {
+		close(h.stop)
+	}
+	h.sampling.Wait()
+}
