@@ -48,8 +48,9 @@ type loop struct {
 	wake  int // an eventfd that ends a wait
 	load  atomic.Int64
 
-	mu    sync.Mutex
-	inbox []func() // to be run on the loop, in order
+	mu     sync.Mutex
+	inbox  []func()      // to be run on the loop, in order
+	posted chan struct{} // replaces wake after the loop has failed; nil before
 
 	ended bool
 	conns []*conn   // by file descriptor; nil: not on this loop
@@ -141,7 +142,12 @@ func (l *loop) post(f func()) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	l.inbox = append(l.inbox, f)
-	if len(l.inbox) == 1 {
+	if l.posted != nil {
+		select {
+		case l.posted <- struct{}{}:
+		default:
+		}
+	} else if len(l.inbox) == 1 {
 		var one [8]byte
 		binary.NativeEndian.PutUint64(one[:], 1)
 		_, _ = unix.Write(l.wake, one[:])
@@ -172,8 +178,8 @@ func (l *loop) run() {
 	for !l.ended {
 		n, err := unix.EpollWait(l.epoll, events, -1)
 		if err != nil && !errors.Is(err, unix.EINTR) {
-			// Only a bug can cause this: the descriptor is not an epoll's.
-			panic(fmt.Sprintf("transport: epoll_wait: %v", err))
+			l.fail(err)
+			return
 		}
 		woken := false
 		for i := range max(n, 0) {
@@ -188,9 +194,33 @@ func (l *loop) run() {
 		}
 		l.pay()
 		if woken {
+			var count [8]byte
+			_, _ = unix.Read(l.wake, count[:])
 			l.empty()
 		}
 	}
+}
+
+// fail reports an error of epoll_wait to Serve, and hands the loop's connections to goroutines, including
+// those that are still on their way to it. It returns when the loop is stopped.
+func (l *loop) fail(err error) {
+	l.epoll = -1 // most likely other code has closed it, and the number may be another file's by now
+	l.mu.Lock()
+	l.posted = make(chan struct{}, 1)
+	l.mu.Unlock()
+	l.s.fail(fmt.Errorf("event loop: %w", os.NewSyscallError("epoll_wait", err)))
+	l.releaseAll()
+	for l.empty(); !l.ended; l.empty() {
+		<-l.posted
+	}
+}
+
+// fail makes every Serve return err.
+func (s *Server) fail(err error) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	s.failure.CompareAndSwap(nil, &err)
+	s.closeListeners()
 }
 
 // readNow and writeNow are read and write for sockets that never block. They do not tell Go's scheduler,
@@ -209,8 +239,6 @@ func now(call uintptr, fd int, b []byte) (int, error) {
 
 // empty runs what was posted.
 func (l *loop) empty() {
-	var count [8]byte
-	_, _ = unix.Read(l.wake, count[:])
 	l.mu.Lock()
 	inbox := l.inbox
 	l.inbox = nil

@@ -38,7 +38,7 @@ func (c *conn) mayMove() bool {
 		return false // TLS would need its own handling
 	}
 	_, ok := sock.Conn.(syscall.Conn)
-	return ok && c.s.loops.start()
+	return ok && c.s.failure.Load() == nil && c.s.loops.start()
 }
 
 // adopt moves a connection from its goroutine, which calls it, to a loop. If that fails, the connection has
@@ -95,10 +95,10 @@ func (l *loop) take(c *conn, fd int) {
 	c.at.Unlock()
 	if dead {
 		l.end(c, nil)
+	} else if l.s.draining.Load() || l.s.failure.Load() != nil {
+		l.release(c, nil, nil, false)
 	} else if err := l.watch(fd); err != nil {
 		l.end(c, err)
-	} else if l.s.draining.Load() {
-		l.release(c, nil, nil, false)
 	}
 }
 
@@ -122,14 +122,14 @@ func (l *loop) remove(c *conn) (fd int) {
 }
 
 // drain gives every connection a goroutine, which notices that the server stops.
-func (ls *loops) drain() {
-	ls.each(func(l *loop) {
-		for _, c := range l.conns {
-			if c != nil {
-				l.release(c, nil, nil, false)
-			}
+func (ls *loops) drain() { ls.each((*loop).releaseAll) }
+
+func (l *loop) releaseAll() {
+	for _, c := range l.conns {
+		if c != nil {
+			l.release(c, nil, nil, false)
 		}
-	})
+	}
 }
 
 // ready reads and serves what a client has sent. A panic ends its connection.

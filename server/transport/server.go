@@ -36,10 +36,11 @@ type Server struct {
 	maxClients  atomic.Int64
 	idleTimeout atomic.Int64 // ns
 
-	draining    atomic.Bool  // set with mu held, before done is closed
-	held        atomic.Int64 // bytes of large input buffers
-	heldReplies atomic.Int64 // bytes of large output buffers
-	turning     atomic.Int64 // refused connections that are being closed carefully
+	draining    atomic.Bool           // set with mu held, before done is closed
+	failure     atomic.Pointer[error] // of the first event loop that failed; set with mu held
+	held        atomic.Int64          // bytes of large input buffers
+	heldReplies atomic.Int64          // bytes of large output buffers
+	turning     atomic.Int64          // refused connections that are being closed carefully
 
 	rejected, acceptErrors, protocolErrors, panics atomic.Uint64
 	idleClosed, slowClosed                         atomic.Uint64
@@ -89,12 +90,20 @@ const (
 
 // Serve accepts connections until Shutdown, and then returns nil; the listener is closed by then. If an
 // accept fails, it tries again after a pause, because file descriptors become free when clients leave.
+//
+// If an event loop fails, every Serve closes its listener and returns that error. Goroutines serve the loop's
+// connections until Shutdown.
 func (s *Server) Serve(l net.Listener) error {
 	s.mu.Lock()
 	if s.draining.Load() {
 		s.mu.Unlock()
 		_ = l.Close()
 		return ErrStopped
+	}
+	if failure := s.failure.Load(); failure != nil {
+		s.mu.Unlock()
+		_ = l.Close()
+		return *failure
 	}
 	s.listeners[l] = struct{}{}
 	s.wg.Add(1)
@@ -108,6 +117,8 @@ func (s *Server) Serve(l net.Listener) error {
 			pause = 0
 			s.welcome(nc)
 			continue
+		case s.failure.Load() != nil:
+			return *s.failure.Load()
 		case s.draining.Load():
 			return nil
 		case errors.Is(err, net.ErrClosed):
@@ -125,6 +136,14 @@ func (s *Server) Serve(l net.Listener) error {
 			return nil
 		}
 	}
+}
+
+// closeListeners ends every Serve. The caller holds mu.
+func (s *Server) closeListeners() {
+	for l := range s.listeners {
+		_ = l.Close()
+	}
+	clear(s.listeners)
 }
 
 // welcome gives a new connection its goroutine, or refuses it. It does not wait, because others may be in the
@@ -244,10 +263,7 @@ func (s *Server) Shutdown(ctx context.Context) error {
 		s.draining.Store(true)
 		close(s.done)
 	}
-	for l := range s.listeners {
-		_ = l.Close()
-	}
-	clear(s.listeners)
+	s.closeListeners()
 	s.mu.Unlock()
 	for _, c := range s.all() {
 		c.wake()
