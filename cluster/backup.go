@@ -11,8 +11,6 @@ import (
 	"path/filepath"
 	"time"
 
-	"github.com/hashicorp/raft"
-
 	"github.com/stint-dev/stint/cluster/internal/state"
 )
 
@@ -113,7 +111,7 @@ func (g *Group) importState(p *proposer) error {
 	if err != nil {
 		return g.badImport(path, err)
 	}
-	if err := g.raft.Restore(&raft.SnapshotMeta{Version: raft.SnapshotVersionMax, Size: size}, snapshot, time.Minute); err != nil {
+	if err := g.restore(snapshot, size); err != nil {
 		return fmt.Errorf("begin with the state of %s: %w", path, err)
 	}
 	p.logged = g.cfg.Keyspace.Latest()

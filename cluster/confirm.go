@@ -116,6 +116,9 @@ func (a *acks) majority(voters []raft.ServerID, self raft.ServerID, term uint64,
 func (g *Group) confirm(ctx context.Context, term uint64, since time.Time) bool {
 	asked := false
 	for {
+		if g.failure() != nil {
+			return false
+		}
 		if g.bug == bugVerifyLeader {
 			return g.raft.VerifyLeader().Error() == nil
 		}

@@ -10,12 +10,12 @@ import (
 	"github.com/hashicorp/raft"
 )
 
-// exitAfter is how long a write to the log may hang before the process ends.
+// exitAfter is how long a write to the log may hang before the node fails.
 const exitAfter = 20 * time.Second
 
 // watchedLog watches the disk under Raft's log. A write that hangs does not cause an election, because the
 // leader's heartbeats go on, although it can decide nothing. So after hangAfter this node sends nothing to
-// the others, and they elect another leader. After exitAfter the process ends. If a write fails, it ends at
+// the others, and they elect another leader. After exitAfter the node fails. After an error it fails at
 // once, because nobody knows what is on disk.
 type watchedLog struct {
 	LogStore
@@ -28,6 +28,9 @@ func (w *watchedLog) hangAfter() time.Duration {
 }
 
 func (w *watchedLog) write(what string, f func() error) error {
+	if err := w.g.failure(); err != nil {
+		return err
+	}
 	begun, muted := time.Now(), make(chan struct{})
 	hangs := time.AfterFunc(w.hangAfter(), func() {
 		w.g.trans.muted.Store(true)
@@ -68,8 +71,31 @@ func (w *watchedLog) Set(key, val []byte) error {
 	return w.write("write a vote", func() error { return w.LogStore.Set(key, val) })
 }
 
+// SetUint64 hides its error; see failstop.go. A vote also needs Set, which then fails.
 func (w *watchedLog) SetUint64(key []byte, val uint64) error {
-	return w.write("write the term", func() error { return w.LogStore.SetUint64(key, val) })
+	_ = w.write("write the term", func() error { return w.LogStore.SetUint64(key, val) })
+	return nil
+}
+
+// Get keeps a failed node from repeating a vote that may not be on disk.
+func (w *watchedLog) Get(key []byte) ([]byte, error) {
+	if err := w.g.failure(); err != nil {
+		return nil, err
+	}
+	return w.LogStore.Get(key)
+}
+
+// GetLog hides its error behind an entry that matches no term and does nothing; see failstop.go.
+func (w *watchedLog) GetLog(index uint64, e *raft.Log) error {
+	if w.g.failure() == nil {
+		err := w.LogStore.GetLog(index, e)
+		if err == nil || errors.Is(err, raft.ErrLogNotFound) {
+			return err
+		}
+		w.g.fatal(fmt.Errorf("read the log: %w", err))
+	}
+	*e = raft.Log{Index: index, Type: raft.LogNoop}
+	return nil
 }
 
 func (w *watchedLog) DeleteRange(lo, hi uint64) error {

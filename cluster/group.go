@@ -68,8 +68,9 @@ type Config struct {
 	Frozen *int64           // the test clock stands at this time from the start, unix ns
 	Logger *slog.Logger     // nil: nothing is logged
 
-	// Fatal is called with a sentence when the node must stop, from any goroutine and at most once. It should
-	// end the process.
+	// Fatal is told why the node has failed, for example by a full disk. The node has then stopped deciding and
+	// voting for good, and Status says why; Close must still be called. Fatal runs at most once, in a goroutine
+	// that nothing waits for, and never if Open returns an error. Nil: the failure is logged.
 	Fatal func(error)
 
 	// For tests.
@@ -99,14 +100,21 @@ type Group struct {
 	foundingLevel int                    // format level that all founders of a new cluster know; 0: another node founded it
 
 	// Goroutines, in the order in which Close waits for them.
-	ctx     context.Context // ends with Close
+	ctx     context.Context // ends with Close or a failure
 	cancel  context.CancelFunc
 	joining sync.WaitGroup // the goroutine that looks for a cluster
 	leads   sync.WaitGroup // watchLeader, the goroutine that leads, and its successors that wait
 	halted  chan struct{}  // closed when Raft has stopped
 	wg      sync.WaitGroup // goroutines that run as long as Raft does
 	readers sync.WaitGroup // slow reads, answers to other nodes, and the leader's work on the members
-	failed  sync.Once
+	stopped chan struct{}  // closed when all have ended and the log is closed
+	stopErr error          // set before that
+
+	// See failstop.go.
+	healthy   context.Context // ends when the node fails
+	fatal     func(error)     // fails the node and never blocks; the first error counts
+	restoring chan struct{}   // holds a value while Raft restores an import or is told to shut down
+	importing atomic.Bool     // Raft restores an import
 
 	// Where batches are decided, and which ones wait.
 	term       atomic.Uint64 // the term in which this node decides; 0: it does not
@@ -142,10 +150,13 @@ type Group struct {
 var ErrConfig = errors.New("cluster: invalid configuration")
 
 // Open starts a node with the content of its log and snapshots. If they are empty, it founds a cluster or
-// looks for one. It returns before there is a leader.
+// looks for one. It returns before there is a leader. After an error the caller closes Log and the Listener.
 func Open(cfg Config) (g *Group, err error) {
 	if cfg.Keyspace == nil || cfg.Executor == nil || cfg.Log == nil || cfg.Snapshots == nil {
 		return nil, fmt.Errorf("%w: Keyspace, Executor, Log and Snapshots are required", ErrConfig)
+	}
+	if cfg.Port != nil && cfg.Port.Listener == nil && cfg.transport == nil {
+		return nil, fmt.Errorf("%w: Port needs a Listener", ErrConfig)
 	}
 	if cfg.DecisionTimeout <= 0 {
 		cfg.DecisionTimeout = 500 * time.Millisecond
@@ -162,13 +173,14 @@ func Open(cfg Config) (g *Group, err error) {
 	if cfg.Logger == nil {
 		cfg.Logger = slog.New(slog.DiscardHandler)
 	}
-	if cfg.Fatal == nil {
-		cfg.Fatal = func(err error) { panic(err) }
+	if cfg.Lookup == nil {
+		cfg.Lookup = func([][]byte) (int32, bool) { return 0, false }
 	}
 	g = &Group{
 		cfg: cfg, log: cfg.Logger, bug: cfg.bug, acks: newAcks(), leaderless: time.Now(),
 		ready: make(chan struct{}), halted: make(chan struct{}), proposals: make(chan proposal),
 		work: make(chan struct{}, 1), slowRead: make(chan struct{}, 1),
+		stopped: make(chan struct{}), restoring: make(chan struct{}, 1),
 	}
 	if g.bug == noBug {
 		g.bug = seededBug()
@@ -177,7 +189,8 @@ func Open(cfg Config) (g *Group, err error) {
 	if cfg.Frozen != nil {
 		g.frozen.Store(*cfg.Frozen)
 	}
-	g.ctx, g.cancel = context.WithCancel(context.Background())
+	g.healthy, g.fatal = context.WithCancelCause(context.Background())
+	g.ctx, g.cancel = context.WithCancel(g.healthy)
 	if err := g.identify(); err != nil {
 		return nil, err
 	}
@@ -187,6 +200,7 @@ func Open(cfg Config) (g *Group, err error) {
 		g.cancel()
 		return nil, errors.Join(err, g.cfg.transport.Close())
 	}
+	context.AfterFunc(g.healthy, g.afterFailure)
 	return g, nil
 }
 
@@ -195,11 +209,6 @@ func (g *Group) stateOptions() state.Options {
 		Keyspace: g.cfg.Keyspace, Level: formatLevel(), Now: g.cfg.Now, Fatal: g.fatal, Changed: g.stateChanged,
 		Fenced: func() { g.count.add(&g.count.Fenced, 1) }, NoFence: g.bug == bugNoFence,
 	}
-}
-
-// fatal ends the node, once.
-func (g *Group) fatal(err error) {
-	g.failed.Do(func() { g.cfg.Fatal(err) })
 }
 
 // isReady reports whether this node takes part in Raft.
@@ -216,7 +225,7 @@ func (g *Group) isReady() bool {
 func (g *Group) Serving() bool {
 	g.mu.Lock()
 	defer g.mu.Unlock()
-	return !g.closing && (g.route.self || g.route.peer != "")
+	return !g.closing && g.failure() == nil && (g.route.self || g.route.peer != "")
 }
 
 // start takes part in Raft.
@@ -225,10 +234,16 @@ func (g *Group) start() error {
 		g.acceptRaft()
 	}
 	g.disk = &watchedLog{LogStore: g.cfg.Log, g: g}
-	g.trans = &transport{inner: g.cfg.transport, acks: g.acks}
+	g.trans = &transport{inner: g.cfg.transport, acks: g.acks, failure: g.failure}
 	notify := make(chan bool, 16)
 	conf := g.raftConfig(notify)
-	r, err := raft.NewRaft(conf, g.state, g.disk, g.disk, g.cfg.Snapshots, g.trans)
+	r, err := raft.NewRaft(conf, guardedState{g.state, g}, g.disk, g.disk, guardedSnapshots{g.cfg.Snapshots, g}, g.trans)
+	if failure := g.failure(); failure != nil {
+		if err == nil {
+			_ = r.Shutdown().Error() // always nil
+		}
+		err = failure
+	}
 	if err != nil {
 		return fmt.Errorf("start Raft: %w", err)
 	}
@@ -289,57 +304,10 @@ func (g *Group) electSolo() {
 // HandOver passes the leadership to another voter, if this node leads and there is one, so that the others
 // need no election when this node stops. It waits until ctx ends at most.
 func (g *Group) HandOver(ctx context.Context) {
-	if !g.isReady() || g.raft.State() != raft.Leader || len(voters(g.config())) < 2 {
+	if ctx.Err() != nil || g.failure() != nil || !g.isReady() || g.raft.State() != raft.Leader || len(voters(g.config())) < 2 {
 		return
 	}
 	if err := g.transfer(ctx, ""); err != nil {
 		g.log.Warn("the leadership could not be handed over: the others elect a leader when they miss this one", "error", err)
-	}
-}
-
-// Close stops the node. It accepts no new batches, hands the leadership over, and waits until ctx ends for
-// batches that were run. The log is closed last.
-func (g *Group) Close(ctx context.Context) error {
-	g.mu.Lock()
-	if g.closing {
-		g.mu.Unlock()
-		return nil
-	}
-	g.closing = true
-	g.mu.Unlock()
-	var errs []error
-	g.HandOver(ctx)
-	g.cancel()
-	g.joining.Wait()
-	if g.isReady() {
-		// Batches under way are answered before Raft stops, because it forgets some.
-		waitUntil(ctx, &g.leads)
-		if err := g.raft.Shutdown().Error(); err != nil {
-			errs = append(errs, fmt.Errorf("stop Raft: %w", err))
-		}
-	} else {
-		errs = append(errs, g.cfg.transport.Close())
-	}
-	close(g.halted)
-	g.leads.Wait()
-	g.wg.Wait()
-	g.readers.Wait()
-	for _, t := range g.takeWaiting(nil) {
-		g.answer(t, queued, store.NotApplied, whyStopped)
-	}
-	errs = append(errs, g.cfg.Log.Close())
-	return errors.Join(errs...)
-}
-
-// waitUntil waits for a group until ctx ends.
-func waitUntil(ctx context.Context, wg *sync.WaitGroup) {
-	done := make(chan struct{})
-	go func() {
-		wg.Wait()
-		close(done)
-	}()
-	select {
-	case <-done:
-	case <-ctx.Done():
 	}
 }

@@ -65,7 +65,7 @@ func (g *Group) change(config raft.Configuration, to raft.ConfigurationChangeCom
 	case raft.RemoveServer:
 		f = g.raft.RemoveServer(id, 0, adminTimeout)
 	}
-	return outcome(f.Error())
+	return outcome(g.await(f))
 }
 
 // hold records whether a member stays without a vote.

@@ -289,6 +289,9 @@ func (g *Group) await(f raft.Future) error {
 	go func() { done <- f.Error() }()
 	select {
 	case err := <-done:
+		if err == nil && g.failure() != nil {
+			return raft.ErrRaftShutdown // committed, but perhaps not applied here
+		}
 		return err
 	case <-g.halted:
 		return raft.ErrRaftShutdown

@@ -62,6 +62,7 @@ const (
 	whyLost      = "the leader was lost before it had answered"
 	whyDeposed   = "this node has lost its leadership"
 	whyStopped   = "this node is stopping"
+	whyFailed    = "this node has failed and must be restarted"
 	whyForwarded = "the node it was sent to is no longer the leader"
 	whyBusy      = "too much waits for a decision"
 	whyTooLarge  = "it is too large to be sent to the leader: ask the leader itself"
@@ -133,6 +134,8 @@ func (g *Group) enter(t *ticket) {
 	g.mu.Lock()
 	r, refused := g.route, ""
 	switch {
+	case g.failure() != nil:
+		refused = whyFailed
 	case g.closing:
 		refused = whyStopped
 	case len(g.waiting) >= maxWaiting:

@@ -3,6 +3,7 @@ package cluster
 import (
 	"maps"
 	"slices"
+	"strings"
 	"sync"
 	"time"
 
@@ -33,6 +34,14 @@ func (c *counts) read() store.ClusterCounts {
 
 // Status describes this node and its cluster. It holds no lock for long.
 func (g *Group) Status() store.ClusterStatus {
+	s := g.status()
+	if err := g.failure(); err != nil {
+		s.State, s.Serving, s.Why = "stopped", false, whyFailed+": "+strings.Join(strings.Fields(err.Error()), " ")
+	}
+	return s
+}
+
+func (g *Group) status() store.ClusterStatus {
 	v := g.state.View()
 	config := v.Config
 	s := store.ClusterStatus{

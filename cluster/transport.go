@@ -23,20 +23,30 @@ type inner interface {
 //     term and state from another goroutine, which is not safe.
 //   - Answers to AppendEntries are noted with the time at which the request was sent.
 //   - While this node's disk hangs, nothing is sent: heartbeats would keep the others from
-//     electing a leader that can decide.
+//     electing a leader that can decide. Nor is anything sent after a failure.
 type transport struct {
 	inner
-	acks  *acks
-	muted atomic.Bool
+	acks    *acks
+	muted   atomic.Bool
+	failure func() error
 }
 
-var errMuted = errors.New("nothing is sent while the disk of this node hangs")
+func (t *transport) silent() bool { return t.muted.Load() || t.failure() != nil }
+
+var errMuted = errors.New("nothing is sent while the disk of this node hangs or has failed")
 
 // SetHeartbeatHandler ignores the handler: heartbeats go the way of all requests.
 func (t *transport) SetHeartbeatHandler(func(raft.RPC)) {}
 
+func (t *transport) RequestVote(id raft.ServerID, target raft.ServerAddress, args *raft.RequestVoteRequest, resp *raft.RequestVoteResponse) error {
+	if t.failure() != nil {
+		return errMuted // the term may not be on disk
+	}
+	return t.inner.RequestVote(id, target, args, resp)
+}
+
 func (t *transport) AppendEntries(id raft.ServerID, target raft.ServerAddress, args *raft.AppendEntriesRequest, resp *raft.AppendEntriesResponse) error {
-	if t.muted.Load() {
+	if t.silent() {
 		return errMuted
 	}
 	sent := time.Now()
@@ -51,7 +61,7 @@ func (t *transport) AppendEntries(id raft.ServerID, target raft.ServerAddress, a
 }
 
 func (t *transport) AppendEntriesPipeline(id raft.ServerID, target raft.ServerAddress) (raft.AppendPipeline, error) {
-	if t.muted.Load() {
+	if t.silent() {
 		return nil, errMuted
 	}
 	in, err := t.inner.AppendEntriesPipeline(id, target)
@@ -75,7 +85,7 @@ type pipeline struct {
 }
 
 func (p *pipeline) AppendEntries(args *raft.AppendEntriesRequest, resp *raft.AppendEntriesResponse) (raft.AppendFuture, error) {
-	if p.t.muted.Load() {
+	if p.t.silent() {
 		return nil, errMuted
 	}
 	// The time that the future reports is taken before the request is sent.
@@ -110,7 +120,7 @@ func (p *pipeline) pass() {
 }
 
 func (t *transport) InstallSnapshot(id raft.ServerID, target raft.ServerAddress, args *raft.InstallSnapshotRequest, resp *raft.InstallSnapshotResponse, data io.Reader) error {
-	if t.muted.Load() {
+	if t.silent() {
 		return errMuted
 	}
 	return t.inner.InstallSnapshot(id, target, args, resp, data)

@@ -1,0 +1,93 @@
+package cluster
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"io"
+	"strings"
+	"time"
+
+	"github.com/hashicorp/raft"
+
+	"github.com/stint-dev/stint/cluster/internal/state"
+)
+
+// hashicorp/raft panics in its own goroutines if it cannot save a term, read a committed entry or restore an
+// import. So these errors fail the node and are then hidden from Raft. That is safe because, from the moment
+// fatal returns, the node writes nothing to its log, grants no vote, sends no entry, applies none, begins no
+// snapshot and decides nothing. To the others it has crashed.
+
+// failure is why the node has failed, or nil.
+func (g *Group) failure() error {
+	if g.healthy.Err() == nil { // takes no lock
+		return nil
+	}
+	return context.Cause(g.healthy)
+}
+
+// afterFailure stops a failed node and reports it. It has a goroutine of its own, because Fatal may block.
+func (g *Group) afterFailure() {
+	g.stop(g.healthy)
+	if g.cfg.Fatal != nil {
+		g.cfg.Fatal(g.failure())
+		return
+	}
+	g.log.Error(whyFailed, "error", g.failure())
+}
+
+// restore replaces the state of the cluster. Raft panics if it is shut down meanwhile.
+func (g *Group) restore(snapshot io.Reader, size int64) error {
+	g.restoring <- struct{}{}
+	defer func() { <-g.restoring }()
+	if err := g.ctx.Err(); err != nil {
+		return err
+	}
+	g.importing.Store(true)
+	defer g.importing.Store(false)
+	err := g.raft.Restore(&raft.SnapshotMeta{Version: raft.SnapshotVersionMax, Size: size}, snapshot, time.Minute)
+	return errors.Join(err, g.failure())
+}
+
+// guardedState is the state as Raft sees it.
+type guardedState struct {
+	*state.State
+	g *Group
+}
+
+func (s guardedState) Apply(e *raft.Log) any {
+	if s.g.failure() != nil {
+		return nil // await reports the failure
+	}
+	return s.State.Apply(e)
+}
+
+func (s guardedState) Restore(r io.ReadCloser) error {
+	err := s.State.Restore(r) // an error has failed the node
+	if s.g.importing.Load() {
+		return nil
+	}
+	return err
+}
+
+// guardedSnapshots is the snapshot store as Raft sees it.
+type guardedSnapshots struct {
+	raft.SnapshotStore
+	g *Group
+}
+
+func (s guardedSnapshots) Create(v raft.SnapshotVersion, index, term uint64, c raft.Configuration, cIndex uint64, t raft.Transport) (raft.SnapshotSink, error) {
+	if err := s.g.failure(); err != nil {
+		return nil, err // the state may lack entries
+	}
+	return s.SnapshotStore.Create(v, index, term, c, cIndex, t)
+}
+
+func (s guardedSnapshots) Open(id string) (*raft.SnapshotMeta, io.ReadCloser, error) {
+	meta, r, err := s.SnapshotStore.Open(id)
+	if err != nil && s.g.importing.Load() {
+		s.g.fatal(fmt.Errorf("read the imported state: %w", err))
+		return &raft.SnapshotMeta{ID: id}, io.NopCloser(strings.NewReader("")), nil
+	}
+	return meta, r, err
+}
