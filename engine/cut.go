@@ -45,6 +45,9 @@ type Cut struct {
 	written
 }
 
+// Tracks reports whether the keyspace was made with Options.Track.
+func (ks *Keyspace) Tracks() bool { return ks.track }
+
 // Cut begins a drain. It locks all shards for some microseconds. The keyspace must have Options.Track, and
 // the last cut must be completely drained. Otherwise Cut panics.
 func (ks *Keyspace) Cut() *Cut {

@@ -60,6 +60,9 @@ func (st *State) Start() (*Flusher, error) {
 	if st.ks == nil {
 		return nil, errors.New("persist: Start before a successful Load")
 	}
+	if ks, ok := st.ks.(engineKeyspace); ok && !ks.Tracks() {
+		return nil, errors.New("persist: the keyspace does not track changes: make it with engine.Options.Track")
+	}
 	// It is better to notice a read-only or full disk now than with the first decisions.
 	if err := st.write(st.hdr, change{drop: true}); err != nil {
 		return nil, fmt.Errorf("write to the state file: %w", refuse(st.path, err))
@@ -70,14 +73,13 @@ func (st *State) Start() (*Flusher, error) {
 		info: store.SaveStatus{Interval: st.o.Interval, LastSave: time.Unix(0, st.hdr.saved)},
 	}
 	f.figures()
-	go f.run()
+	go background(f.run)
 	return f, nil
 }
 
 func (f *Flusher) run() {
 	defer close(f.done)
 	defer f.end()
-	background()
 	tick := f.st.o.tick
 	if tick == nil {
 		t := time.NewTicker(f.st.o.Interval)

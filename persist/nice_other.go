@@ -2,5 +2,5 @@
 
 package persist
 
-// background is for Linux, where a thread has a priority of its own.
-func background() {}
+// background calls f. Only on Linux does a thread have a priority of its own.
+func background(f func()) { f() }

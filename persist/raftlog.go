@@ -45,6 +45,8 @@ type Log struct {
 
 	commit func(func() error) error // around every transaction
 
+	deleting sync.Mutex // held while entries may list some that have left the file
+
 	mu      sync.Mutex // guards what follows
 	entries []logEntry // those in the file, in order
 	bytes   int64      // of them
@@ -125,10 +127,26 @@ func (l *Log) IsMonotonic() bool { return false }
 // GetLog reads an entry into e, or returns raft.ErrLogNotFound.
 func (l *Log) GetLog(index uint64, e *raft.Log) error {
 	err := l.entry(index, e)
+	if err == raft.ErrLogNotFound && l.holds(index, index) {
+		err = l.recheck(index, e)
+	}
 	if err == nil || err == raft.ErrLogNotFound { // raft compares this one with ==
 		return err
 	}
 	return fmt.Errorf("read entry %d of the log %s: %w", index, l.path, err)
+}
+
+// recheck tells an entry that was just being stored or deleted from one that the file has lost.
+func (l *Log) recheck(index uint64, e *raft.Log) error {
+	l.deleting.Lock()
+	defer l.deleting.Unlock()
+	if !l.holds(index, index) {
+		return raft.ErrLogNotFound
+	}
+	if err := l.entry(index, e); err != raft.ErrLogNotFound {
+		return err
+	}
+	return damaged("it was stored and is missing")
 }
 
 // entry reads an entry and checks it.
@@ -185,11 +203,21 @@ func (l *Log) DeleteRange(lo, hi uint64) error {
 		if !some {
 			return nil
 		}
-		if err := l.change(func() error { return l.store.DeleteRange(from, to) }); err != nil {
+		if err := l.remove(from, to); err != nil {
 			return fmt.Errorf("delete entries %d to %d of the log %s: %w", from, to, l.path, err)
 		}
+	}
+}
+
+// remove deletes entries in one transaction.
+func (l *Log) remove(from, to uint64) error {
+	l.deleting.Lock()
+	defer l.deleting.Unlock()
+	err := l.change(func() error { return l.store.DeleteRange(from, to) })
+	if err == nil {
 		l.forget(from, to)
 	}
+	return err
 }
 
 // next returns the part of lo to hi that the next transaction deletes.
@@ -309,7 +337,10 @@ func (l *Log) look(f func() error) (err error) {
 	}
 	defer debug.SetPanicOnFault(debug.SetPanicOnFault(true))
 	defer func() {
-		if p := recover(); p != nil {
+		p := recover()
+		if commit, ok := p.(failedCommit); ok {
+			err = commit.err
+		} else if p != nil {
 			err = fmt.Errorf("bbolt broke down: %v", p)
 			l.mu.Lock()
 			defer l.mu.Unlock()

@@ -10,6 +10,7 @@ import (
 	"log/slog"
 	"os"
 	"path/filepath"
+	"strings"
 
 	"github.com/hashicorp/raft"
 	raftboltdb "github.com/hashicorp/raft-boltdb/v2"
@@ -32,7 +33,7 @@ const (
 
 // OpenLog opens the log at path and creates it if it is missing. An existing log is read and checked
 // completely, which is as much as was written since the last snapshots. The caller has locked the folder of
-// the node.
+// the node. No log is created beside a state file.
 //
 // Errors are sentences that wrap ErrLocked, ErrForeign, ErrDamaged or ErrFormat, or come from the system.
 func OpenLog(path string, o LogOptions) (*Log, error) {
@@ -43,6 +44,9 @@ func OpenLog(path string, o LogOptions) (*Log, error) {
 		return nil, fmt.Errorf("remove an incomplete log: %w", err)
 	}
 	if _, err := os.Lstat(path); errors.Is(err, fs.ErrNotExist) {
+		if err := refuseStateFile(filepath.Dir(path)); err != nil {
+			return nil, err
+		}
 		if err := createLog(path, o); err != nil {
 			return nil, fmt.Errorf("create the log %s: %w", path, err)
 		}
@@ -89,9 +93,9 @@ func createLog(path string, o LogOptions) error {
 }
 
 func (l *Log) open(readOnly bool, flags int, o LogOptions) error {
-	var lg bolt.Logger
-	if o.Logger != nil {
-		lg = boltLogger{&bolt.DefaultLogger{Logger: log.New(io.Discard, "", 0)}, o.Logger, l.path}
+	lg := &boltLogger{Logger: &bolt.DefaultLogger{Logger: log.New(io.Discard, "", 0)}, log: o.Logger, path: l.path}
+	if lg.log == nil {
+		lg.log = slog.New(slog.DiscardHandler)
 	}
 	err := l.look(func() (err error) {
 		l.store, err = raftboltdb.New(raftboltdb.Options{
@@ -117,6 +121,7 @@ func (l *Log) open(readOnly bool, flags int, o LogOptions) error {
 		})
 		return err
 	})
+	lg.opened = true
 	if err != nil && l.file != nil {
 		letGo(l.file) // already closed, unless bbolt panicked
 	}
@@ -180,15 +185,30 @@ func (l *Log) verify(keys [][]byte) error {
 }
 
 // boltLogger logs a failed write at once. After one, bbolt searches for free pages in the whole file, in its
-// own goroutine. A broken disk may end the process there, before anybody gets the error.
+// own goroutine. A broken disk would end the process there. A Log writes nothing after a failure and needs
+// no free pages, so the logger, which is bbolt's only hook before that search, leaves the commit by a panic.
+// raft-boltdb then rolls back in memory, and Log.look returns the error.
 type boltLogger struct {
 	bolt.Logger // everything else
 	log         *slog.Logger
 	path        string
+	opened      bool // before that, a panic would leave the file mapped
 }
+
+// failedCommit is the value of that panic.
+type failedCommit struct{ err error }
 
 func (l boltLogger) Error(v ...any) {
 	l.log.Error("the log of Raft could not be written", "error", fmt.Sprint(v...), "file", l.path)
 }
 
-func (l boltLogger) Errorf(format string, v ...any) { l.Error(fmt.Errorf(format, v...)) }
+func (l boltLogger) Errorf(format string, v ...any) {
+	l.Error(fmt.Errorf(format, v...))
+	for _, step := range []string{"spilling data", "growing db size", "writing data", "writeMeta"} {
+		if l.opened && strings.HasPrefix(format, step) && len(v) > 0 {
+			if err, ok := v[len(v)-1].(error); ok {
+				panic(failedCommit{err})
+			}
+		}
+	}
+}

@@ -54,16 +54,15 @@ func newSnapshotSink(s *Snapshots, head snapshotHead) (*snapshotSink, error) {
 		_ = os.Remove(k.tmp)
 		return nil, err
 	}
-	go func() {
+	go background(func() {
 		defer close(k.done)
-		background()
 		if k.err = k.write(r); k.err != nil {
 			k.abandon()
 			_ = os.Remove(k.tmp) // if this fails, the next start tries again
 			k.err = fmt.Errorf("write the snapshot %s: %w", k.path, k.err)
 		}
 		_ = r.CloseWithError(k.err)
-	}()
+	})
 	return k, nil
 }
 

@@ -116,11 +116,15 @@ type State struct {
 }
 
 // Open locks the folder, creates it and its state file if they are missing, and checks the structure of the
-// file. Load checks the content. Until Start, an existing file is only read.
+// file. Load checks the content. Until Start, an existing file is only read. The directory of a Raft node
+// is refused.
 //
 // Errors wrap ErrLocked, ErrForeign, ErrDamaged or ErrFormat, or come from the system.
 func Open(dir string, o Options) (_ *State, err error) {
 	st := &State{dir: dir, path: filepath.Join(dir, FileName), o: o.defaults()}
+	if err := refuseRaftState(dir); err != nil {
+		return nil, err
+	}
 	if err := makeFolder(dir, st.o.disk); err != nil {
 		return nil, err
 	}
