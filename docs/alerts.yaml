@@ -1,8 +1,5 @@
-# Alert rules for Prometheus. Every metric is described in metrics.md, which also
-# says how to load this file. It takes it that all nodes of one cluster, and no
-# others, are scraped under one job name that begins with "stint".
-#
-# severity page is worth waking somebody, severity ticket is for the day.
+# Prometheus alert rules; see metrics.md. They assume one scrape job per cluster,
+# with a name that begins with "stint". Severity is page (urgent) or ticket.
 groups:
   - name: stint
     rules:
@@ -11,8 +8,8 @@ groups:
         for: 1m
         labels: {severity: page}
         annotations:
-          summary: "{{ $labels.instance }} does not answer"
-          description: "Prometheus cannot read /metrics of {{ $labels.instance }}. Is the process running, and does its log end with a sentence that says why?"
+          summary: "{{ $labels.instance }} is down"
+          description: "Prometheus cannot scrape {{ $labels.instance }}. Check the process and the last line of its log."
 
       - alert: StintNotReady
         expr: stint_ready == 0
@@ -20,38 +17,38 @@ groups:
         labels: {severity: page}
         annotations:
           summary: "{{ $labels.instance }} is not ready"
-          description: "No decision can be made through this node, or it has no vote yet: do not stop another node before it has one. /readyz says why in a sentence: curl http://{{ $labels.instance }}/readyz"
+          description: "The node cannot decide, or is not yet a voter: do not stop another node until it is. For the reason: curl http://{{ $labels.instance }}/readyz"
 
       - alert: StintFailModeActive
         expr: stint_fail_mode_active == 1
         for: 1m
         labels: {severity: page}
         annotations:
-          summary: "{{ $labels.instance }} answers by failure mode {{ $labels.mode }}"
-          description: "Decisions are not made but answered by {{ $labels.mode }}, which --fail says, or the policy {{ $labels.policy }}. open: all callers pass, no limit holds. closed: all are refused. local: each node gives its share of the limit. error: callers get CLUSTERDOWN and do what they do without a limiter."
+          summary: "{{ $labels.instance }} is in failure mode {{ $labels.mode }}"
+          description: "The mode comes from --fail or the policy {{ $labels.policy }}. open: nothing is limited. closed: everything is denied. local: each node enforces its share. error: callers get CLUSTERDOWN."
 
       - alert: StintDecisionsFailed
         expr: increase(stint_failed_decisions_total[10m]) > 0
         labels: {severity: ticket}
         annotations:
-          summary: "{{ $labels.instance }} has answered decisions by failure mode {{ $labels.mode }}"
-          description: "{{ $value | humanize }} decisions in 10 minutes were not made. A change of the leader costs some; if there was none, look in the log for why."
+          summary: "{{ $labels.instance }} has used failure mode {{ $labels.mode }}"
+          description: "{{ $value | humanize }} decisions in 10 minutes fell back to it. A failover causes some; otherwise check the log."
 
       - alert: StintPoliciesFailing
         expr: stint_policies_failing == 1
         for: 1m
         labels: {severity: ticket}
         annotations:
-          summary: "{{ $labels.instance }} does not take the policies file"
-          description: "The file has a fault, which the log names with line and column. The policies from before stay in use. Mend it and send SIGHUP."
+          summary: "{{ $labels.instance }} failed to reload the policies file"
+          description: "The old policies stay in use. Fix the error that the log names and send SIGHUP."
 
       - alert: StintRulesFailing
         expr: stint_rules_failing == 1
         for: 1m
         labels: {severity: ticket}
         annotations:
-          summary: "{{ $labels.instance }} does not take a file of rules for HTTP"
-          description: "The file has a mistake, which the log names with line and column. The rules from before stay in use. Mend it and send SIGHUP."
+          summary: "{{ $labels.instance }} failed to reload a rules file"
+          description: "The old rules stay in use. Fix the error that the log names and send SIGHUP."
 
       - alert: StintGatewayMisconfigured
         expr: rate(stint_gateway_errors_total{cause!="delay"}[2m]) > 0
@@ -75,7 +72,7 @@ groups:
         labels: {severity: page}
         annotations:
           summary: "{{ $labels.job }} has made no decision for 5 minutes"
-          description: "Within the hour before, there were decisions. Do the callers reach it, or have they been told to go on without it?"
+          description: "There was traffic in the previous hour. Check whether callers reach stint or are failing open."
 
       - alert: StintRefusalsJumped
         expr: >-
@@ -85,8 +82,8 @@ groups:
         for: 5m
         labels: {severity: ticket}
         annotations:
-          summary: "{{ $labels.job }} refuses far more than a day ago"
-          description: "An attack, a client that does not wait before it asks again, or a limit that is too low. TOP DENIED names the keys that are refused, INSPECT shows one."
+          summary: "{{ $labels.job }} denies far more than a day ago"
+          description: "An attack, a client that retries without backoff, or a limit that is too low. TOP DENIED names the keys, INSPECT shows one."
 
       - alert: StintFlushFailing
         expr: stint_flush_failing > 0
@@ -94,7 +91,7 @@ groups:
         labels: {severity: page}
         annotations:
           summary: "{{ $labels.instance }} cannot write its state"
-          description: "A crash now loses all decisions since the last flush that succeeded. Do not restart: make room, or mend the disk; the next flush writes all. flush_last_error in INFO says what is wrong."
+          description: "A crash now loses all decisions since the last flush that succeeded. Do not restart: free space or repair the disk, and the next flush catches up. flush_last_error in INFO says what is wrong."
 
       - alert: StintFlushLate
         expr: >-
@@ -104,8 +101,8 @@ groups:
         for: 1m
         labels: {severity: page}
         annotations:
-          summary: "{{ $labels.instance }} has not written its state for {{ $value | humanize }} changes"
-          description: "No flush failed, but none succeeds either: the disk hangs or is far too slow. A crash loses all since the last one."
+          summary: "{{ $labels.instance }} has {{ $value | humanize }} unflushed changes"
+          description: "A flush is stalled: the disk hangs or is too slow. A crash loses everything since the last one."
 
       - alert: StintMemoryNearlyFull
         expr: stint_memory_bytes > 0.9 * stint_memory_limit_bytes and stint_memory_limit_bytes > 0
@@ -113,7 +110,7 @@ groups:
         labels: {severity: page}
         annotations:
           summary: "{{ $labels.instance }} is near --max-memory"
-          description: "When it is full, new keys are refused with OOM. CONFIG SET maxmemory raises it at once; redis-cli --scan shows who makes the keys."
+          description: "At the limit, new keys get OOM. CONFIG SET maxmemory raises it; redis-cli --scan lists the keys."
 
       - alert: StintConnectionsNearlyFull
         expr: stint_connections > 0.9 * stint_connections_limit and stint_connections_limit > 0
@@ -121,37 +118,37 @@ groups:
         labels: {severity: page}
         annotations:
           summary: "{{ $labels.instance }} is near --max-clients"
-          description: "When it is full, clients are turned away. CLIENT LIST shows who has so many; CONFIG SET maxclients raises it."
+          description: "At the limit, connections are rejected. CLIENT LIST shows their sources; CONFIG SET maxclients raises it."
 
       - alert: StintClockAhead
         expr: stint_clock_ahead_seconds > 5
         for: 1m
         labels: {severity: ticket}
         annotations:
-          summary: "the clock of {{ $labels.instance }} was set back by {{ $value | humanizeDuration }}"
-          description: "Decisions go on from the latest time seen and waits are right, but windows end later by the wall clock. Mend the time service."
+          summary: "the clock of {{ $labels.instance }} stepped back by {{ $value | humanizeDuration }}"
+          description: "Limits and wait times are unaffected, but windows end later by the wall clock. Check NTP."
 
       - alert: StintPanic
         expr: increase(stint_connections_closed_total{reason="panic"}[15m]) > 0
         labels: {severity: ticket}
         annotations:
-          summary: "a fault of stint has closed a connection of {{ $labels.instance }}"
-          description: "Please report it, with the lines of the log."
+          summary: "a panic closed a connection of {{ $labels.instance }}"
+          description: "This is a bug: report it with the log."
 
       - alert: StintRestarts
         expr: changes(process_start_time_seconds{job=~"stint.*"}[1h]) >= 2
         labels: {severity: page}
         annotations:
           summary: "{{ $labels.instance }} has restarted twice within an hour"
-          description: "The last line of its log before each start says why it ended."
+          description: "The last line of its log before each start says why it exited."
 
       - alert: StintCertificateEnds
         expr: stint_tls_certificate_expiry_timestamp_seconds - time() < 14 * 86400
         for: 1h
         labels: {severity: ticket}
         annotations:
-          summary: "the certificate of {{ $labels.instance }} ends in {{ $value | humanizeDuration }}"
-          description: "Clients will refuse it then. Replace the files and send SIGHUP."
+          summary: "the certificate of {{ $labels.instance }} expires in {{ $value | humanizeDuration }}"
+          description: "Clients will reject it then. Replace the files and send SIGHUP."
 
   - name: stint cluster
     rules:
@@ -161,7 +158,7 @@ groups:
         labels: {severity: page}
         annotations:
           summary: "{{ $labels.job }} has no leader"
-          description: "No node can decide. A majority of the voters must run and reach each other: stint status on each node shows what it sees."
+          description: "No node can decide. A quorum must run and reach each other: stint status on each node shows what it sees."
 
       - alert: StintLeaderUnknown
         expr: stint_raft_leader_known == 0
@@ -169,29 +166,29 @@ groups:
         labels: {severity: page}
         annotations:
           summary: "{{ $labels.instance }} knows no leader"
-          description: "Clients of this node get no decisions. If other nodes have a leader, this one is cut off from them: the network, or its Raft address."
+          description: "Clients of this node get no decisions. If other nodes have a leader, this one is partitioned: check the network and its Raft address."
 
       - alert: StintVoterUnreachable
         expr: stint_raft_voters_unreachable > 0
         for: 5m
         labels: {severity: page}
         annotations:
-          summary: "{{ $value }} of the voters of {{ $labels.job }} do not answer"
-          description: "Decisions go on while a majority of the voters answers. RAFT SERVER LIST names those that do not; bring them back, or remove them and add others."
+          summary: "{{ $value }} of the voters of {{ $labels.job }} are unreachable"
+          description: "Decisions continue while there is a quorum. RAFT SERVER LIST names the unreachable voters: restart or replace them."
 
       - alert: StintIndeterminate
         expr: increase(stint_raft_indeterminate_batches_total[10m]) > 0
         labels: {severity: ticket}
         annotations:
-          summary: "callers of {{ $labels.instance }} were answered INDETERMINATE"
-          description: "Nobody knows whether their decisions took effect. A leader that ended while it decided causes some; without that, look for slow disks and a bad network."
+          summary: "callers of {{ $labels.instance }} got INDETERMINATE"
+          description: "Their commands may or may not have been applied. A leader crash causes some; otherwise check disk and network latency."
 
       - alert: StintElections
         expr: max by (job) (changes(stint_raft_term[15m])) > 3
         labels: {severity: ticket}
         annotations:
-          summary: "{{ $labels.job }} elects leaders again and again"
-          description: "Decisions pause with each election. The causes are mostly a slow disk, processors with too much to do, or a bad network."
+          summary: "{{ $labels.job }} has frequent elections"
+          description: "Decisions pause with each election. Check for slow fsyncs, CPU saturation and packet loss."
 
       - alert: StintFollowerBehind
         expr: max by (job) (stint_raft_commit_index) - on (job) group_right () stint_raft_applied_index > 10000
@@ -199,7 +196,7 @@ groups:
         labels: {severity: ticket}
         annotations:
           summary: "{{ $labels.instance }} is {{ $value | humanize }} entries behind"
-          description: "If the leader ends, this node cannot follow it at once. Is its disk or its network slower than those of the others?"
+          description: "The node cannot take over promptly. Check its disk and network."
 
       - alert: StintClockRefused
         expr: stint_raft_clock_ahead_seconds > 0
@@ -207,7 +204,7 @@ groups:
         labels: {severity: page}
         annotations:
           summary: "the clock of {{ $labels.instance }} is {{ $value | humanizeDuration }} ahead of its cluster"
-          description: "It was refused, so decisions go on at the cluster's time. Mend the time service of that machine."
+          description: "The cluster ignores that clock and keeps its own time. Check NTP on that host."
 
       - alert: StintSnapshotsFail
         expr: stint_raft_snapshots_failing > 0
@@ -215,11 +212,11 @@ groups:
         labels: {severity: ticket}
         annotations:
           summary: "{{ $labels.instance }} cannot take snapshots"
-          description: "Its log grows until the disk is full, which ends the node. The log of the program says what is wrong."
+          description: "The Raft log grows until the disk is full and the node exits. The server log has the cause."
 
       - alert: StintForwardsLost
         expr: increase(stint_raft_forwards_lost_total[10m]) > 0
         labels: {severity: ticket}
         annotations:
-          summary: "answers of the leader to {{ $labels.instance }} were lost"
-          description: "The connection to the leader broke, or the leader ended, while batches were on their way. Their callers got INDETERMINATE."
+          summary: "responses from the leader to {{ $labels.instance }} were lost"
+          description: "The connection to the leader broke, or the leader stopped, with batches in flight. Their callers got INDETERMINATE."

@@ -7,7 +7,7 @@ config:
   envoyGateway:
     rateLimit:
       timeout: 200ms
-      failClosed: false # Without an answer of stint, requests pass. To refuse them: true
+      failClosed: false # Fails open. To fail closed: true
       backend:
         type: Redis
         redis:

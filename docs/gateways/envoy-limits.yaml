@@ -4,7 +4,7 @@ domain: api
 descriptors:
 - key: api_key
   rate_limit: {unit: minute, requests_per_unit: 100}
-- key: remote_address # whoever makes up keys is limited by address
+- key: remote_address # also limits callers that invent API keys
   rate_limit: {unit: minute, requests_per_unit: 1000}
 - key: header_match
   value: login

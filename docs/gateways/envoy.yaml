@@ -1,4 +1,4 @@
-# Envoy asks stint about every request, by its rate limit service. The limits are in envoy-limits.yaml.
+# Envoy checks every request with stint, through its rate limit service. The limits are in envoy-limits.yaml.
 static_resources:
   clusters:
   - name: api
@@ -30,7 +30,7 @@ static_resources:
         typed_config:
           "@type": type.googleapis.com/envoy.extensions.filters.network.http_connection_manager.v3.HttpConnectionManager
           stat_prefix: api
-          use_remote_address: true # callers cannot choose their address by X-Forwarded-For
+          use_remote_address: true # callers cannot spoof their address with X-Forwarded-For
           normalize_path: true # nor escape the limit for /login by /x/../login
           merge_slashes: true # or //login
           http_filters:
@@ -39,7 +39,7 @@ static_resources:
               "@type": type.googleapis.com/envoy.extensions.filters.http.ratelimit.v3.RateLimit
               domain: api
               timeout: 0.2s
-              failure_mode_deny: false # Without an answer of stint, requests pass. To refuse them: true
+              failure_mode_deny: false # Fails open. To fail closed: true
               rate_limit_service:
                 transport_api_version: V3
                 grpc_service: {envoy_grpc: {cluster_name: stint}}
@@ -53,7 +53,7 @@ static_resources:
               routes:
               - match: {prefix: /}
                 route: {cluster: api}
-              rate_limits: # what Envoy tells stint of a request
+              rate_limits: # the descriptors of a request
               - actions:
                 - remote_address: {}
               - actions:

@@ -1,4 +1,4 @@
-# Istio's ingress gateway asks stint about every request, by Envoy's rate limit service. The limits are in envoy-limits.yaml.
+# Istio's ingress gateway checks every request with stint, through Envoy's rate limit service. The limits are in envoy-limits.yaml.
 #
 # Name the port of stint's Service grpc, so that Istio speaks HTTP/2 to it. For Envoy to see that //login is /login, set
 # meshConfig.pathNormalization.normalization to MERGE_SLASHES.
@@ -31,7 +31,7 @@ spec:
           "@type": type.googleapis.com/envoy.extensions.filters.http.ratelimit.v3.RateLimit
           domain: api
           timeout: 0.2s
-          failure_mode_deny: false # Without an answer of stint, requests pass. To refuse them: true
+          failure_mode_deny: false # Fails open. To fail closed: true
           rate_limit_service:
             transport_api_version: V3
             grpc_service:
@@ -46,7 +46,7 @@ spec:
     patch:
       operation: MERGE
       value:
-        rate_limits: # what Envoy tells stint of a request
+        rate_limits: # the descriptors of a request
         - actions:
           - remote_address: {}
         - actions:

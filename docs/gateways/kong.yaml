@@ -13,7 +13,7 @@ services:
       limit_by: header
       header_name: X-Api-Key
       policy: redis
-      fault_tolerant: true # Without an answer of stint, requests pass. To refuse them: false
+      fault_tolerant: true # Fails open. To fail closed: false
       redis:
         host: 127.0.0.1
         port: 6390

@@ -5,7 +5,7 @@ rules:
   key: header:X-Api-Key
   no-key: pass
   limit: token-bucket 20 100/m
-- name: address # whoever makes up keys is limited by address
+- name: address # also limits callers that invent API keys
   key: ip
   limit: token-bucket 200 1000/m
 - name: login

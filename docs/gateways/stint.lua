@@ -1,4 +1,4 @@
--- http-request lua.stint asks stint whether a request may pass, and answers the caller if not.
+-- http-request lua.stint checks a request with stint, and sends the response if it is denied.
 core.register_action("stint", {"http-req"}, function(txn)
   local headers = {}
   for name, values in pairs(txn.http:req_get_headers()) do
@@ -11,7 +11,7 @@ core.register_action("stint", {"http-req"}, function(txn)
     headers[name] = nil
   end
   headers["x-forwarded-for"] = headers["x-forwarded-for"] or {}
-  table.insert(headers["x-forwarded-for"], txn.f:src()) -- stint believes the last one only
+  table.insert(headers["x-forwarded-for"], txn.f:src()) -- stint trusts the last one only
   headers["x-forwarded-host"] = headers["host"]
   headers["x-forwarded-method"] = {txn.f:method()}
   headers["x-forwarded-uri"] = {txn.f:pathq()}

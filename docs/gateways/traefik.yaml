@@ -1,4 +1,4 @@
-# Traefik asks stint about every request. This is a file for its file provider.
+# Traefik checks every request with stint. This is a file for its file provider.
 http:
   routers:
     api:
@@ -9,7 +9,7 @@ http:
     stint:
       forwardAuth:
         address: http://127.0.0.1:6380/check
-        trustForwardHeader: false # callers cannot choose their address by X-Forwarded-For
+        trustForwardHeader: false # callers cannot spoof their address with X-Forwarded-For
   services:
     api:
       loadBalancer:

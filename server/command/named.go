@@ -14,7 +14,7 @@ var namedCommands = []Command{
 		Name: "limit", Group: "limits", Since: "0.1.0", Arity: -3,
 		Flags: Write | DenyOOM | Fast, FirstKey: 2, LastKey: 2, Step: 1,
 		Syntax:   "policy key [cost] [PEEK | FORCE | ATMOST] [SHADOW] [ID id] [FROM address]",
-		Summary:  "Asks whether a request may pass a policy",
+		Summary:  "Checks a request against a policy",
 		Reply:    decisionReply + " reason lease",
 		Policies: func(args [][]byte) [][]byte { return args[1:2] },
 		Run:      limitOne,
@@ -39,7 +39,7 @@ var namedCommands = []Command{
 			return names
 		},
 		Syntax:  "policy key cost [ID id] [policy key cost [ID id] ...]",
-		Summary: "Asks about up to 64 limits at once; if one refuses, nothing is taken from the others",
+		Summary: "Checks up to 64 limits atomically; if one denies, none is charged",
 		Reply:   "allowed refused_by wait_ms limits", Rows: "policy " + decisionReply + " reason lease",
 		Run: limitAll,
 	},

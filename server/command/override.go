@@ -17,7 +17,7 @@ var overrideCommands = []Command{
 	{
 		Name: "override", Group: "policies", Since: "0.1.0", Arity: -2,
 		Syntax:  "<SET | GET | DEL | LIST | FIND> [argument ...]",
-		Summary: "Manages exceptions for single keys of a policy",
+		Summary: "Manages overrides for single keys of a policy",
 		Sub: []Command{
 			{
 				Name: "set", Arity: -5, Flags: Write | DenyOOM,
@@ -28,25 +28,25 @@ var overrideCommands = []Command{
 			{
 				Name: "get", Arity: 4, Flags: ReadOnly,
 				Syntax:  "policy key",
-				Summary: "Shows the exception for a key",
+				Summary: "Shows the override for a key",
 				Run:     overrideGet,
 			},
 			{
 				Name: "del", Arity: 4, Flags: Write,
 				Syntax:  "policy key",
-				Summary: "Ends the exception for a key",
+				Summary: "Deletes the override for a key",
 				Run:     overrideDel,
 			},
 			{
 				Name: "list", Arity: -3, Flags: ReadOnly | Slow,
 				Syntax:  "policy [MATCH pattern]",
-				Summary: "Shows the exceptions of a policy",
+				Summary: "Shows the overrides of a policy",
 				Run:     overrideList,
 			},
 			{
 				Name: "find", Arity: -3, Flags: ReadOnly | Slow,
 				Syntax:  "pattern [COUNT count]",
-				Summary: "Shows the exceptions of all policies for keys such as api:alice that match",
+				Summary: "Shows the overrides of all policies for keys such as api:alice that match",
 				Run:     overrideFind,
 			},
 		},

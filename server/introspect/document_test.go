@@ -18,8 +18,8 @@ var ofRedis = []string{"strings", "hashes", "lists", "sets", "sorted sets", "key
 func documentation(t *command.Table) string {
 	var b strings.Builder
 	b.WriteString("# Commands\n\n" +
-		"Send them with any Redis client, or from a shell: `stint call LIMIT api alice`. [limits.md](limits.md#the-reply) explains the replies.\n\n" +
-		"You can leave out what is in `[` `]`. `a | b` means one of the two.\n")
+		"Send them with any Redis client, or from a shell: `stint call LIMIT api alice`. [limits.md](limits.md#reply-fields) explains the replies.\n\n" +
+		"`[a]` is optional, and `a | b` is a choice.\n")
 	for _, group := range command.Groups {
 		if slices.Contains(ofRedis, group) {
 			continue
@@ -29,8 +29,8 @@ func documentation(t *command.Table) string {
 			fmt.Fprintf(&b, "- `%s`: %s.\n", c.Usage(), c.Summary)
 		}
 	}
-	b.WriteString("\n## Commands of Redis\n\n" +
-		"They have the same arguments and replies as in Redis, with [few differences](redis.md#what-differs). `COMMAND DOCS SET` shows the arguments of `SET`.\n\n" +
+	b.WriteString("\n## Redis commands\n\n" +
+		"They have the same arguments and replies as in Redis, with [few differences](redis.md#differences). `COMMAND DOCS SET` shows the arguments of `SET`.\n\n" +
 		"| | |\n| --- | --- |\n")
 	for _, group := range ofRedis {
 		fmt.Fprintf(&b, "| %s |", group)
