@@ -59,6 +59,9 @@ func (h *Handler) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 		}
 	}()
 	path := r.URL.EscapedPath()
+	if !strings.HasPrefix(path, "/") { // http.StripPrefix has taken the slash too
+		path = "/" + path
+	}
 	// HTTP/2, unlike HTTP/1.1, keeps the spaces that a client has read from the token file.
 	authorized := !h.Token.Required() || h.Token.Check([]byte(textproto.TrimString(r.Header.Get(tokenField))))
 	h.audit(r, path, authorized)
