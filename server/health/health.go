@@ -21,6 +21,9 @@ const (
 	CertificateNotice = 14 * 24 * time.Hour
 )
 
+// reload says how files are read again. SIGHUP would end a program that embeds the server and does not handle it.
+const reload = "send SIGHUP (embedded: call Reload instead)"
+
 // Problem is something that an operator must look at.
 type Problem struct {
 	Name  string // a word for programs
@@ -43,7 +46,7 @@ func Judge(i Info) []Problem {
 	j.disk()
 	j.room()
 	if i.Number("policies_failing") > 0 {
-		j.warn("policies", "The policies file has a mistake", "the old policies are still in use. The log has the line and column: correct the file and send SIGHUP")
+		j.warn("policies", "The policies file has a mistake", "the old policies are still in use. The log has the line and column: correct the file and "+reload)
 	}
 	j.clocks()
 	j.certificate()
@@ -111,9 +114,9 @@ func (j *judge) certificate() {
 	day := until.UTC().Format(time.RFC3339)
 	switch left := until.Sub(j.Now()); {
 	case left <= 0:
-		j.bad("certificate", "The TLS certificate has expired", "it ended on %s, and clients refuse it: replace the file and send SIGHUP", day)
+		j.bad("certificate", "The TLS certificate has expired", "it ended on %s, and clients refuse it: replace the file and "+reload, day)
 	case left < CertificateNotice:
-		j.warn("certificate", "The TLS certificate expires soon", "it ends on %s: replace the file and send SIGHUP", day)
+		j.warn("certificate", "The TLS certificate expires soon", "it ends on %s: replace the file and "+reload, day)
 	}
 }
 

@@ -27,7 +27,7 @@ const RedisVersion = "7.4.0"
 // Server is what commands about the server need. Fill it before the first connection; after that only the
 // counters change. If a field is nil, the thing does not exist. Many goroutines call the functions at once.
 type Server struct {
-	Version string    // of this program
+	Version string    // of stint; if empty, Init uses BuildVersion
 	RunID   string    // 40 hexadecimal digits, new for each run
 	Started time.Time // start of the process
 	Port    int       // of the first TCP listener, or 0
@@ -124,6 +124,9 @@ func NewTable(s *Server) (t *command.Table) {
 
 // Init makes the table of commands and their counts. Call it once, before the first connection.
 func (s *Server) Init() {
+	if s.Version == "" {
+		s.Version = BuildVersion()
+	}
 	if s.Now == nil {
 		s.Now = time.Now
 	}
