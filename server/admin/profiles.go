@@ -5,25 +5,17 @@ import (
 	"log/slog"
 	"net"
 	"net/http"
-	"net/http/pprof"
 )
 
-// ServeProfiles serves net/http/pprof at addr, which must be of this machine: who can ask
+// ServeProfiles serves /debug/pprof/ at addr, which must be of this machine: who can ask
 // for profiles can keep a processor busy, and read names and arguments of the program.
 func ServeProfiles(ctx context.Context, addr string, log *slog.Logger) (*Server, error) {
 	l, err := listen(ctx, addr)
 	if err != nil {
 		return nil, err
 	}
-	// Not http.DefaultServeMux: what a library adds to that is not served.
-	mux := http.NewServeMux()
-	mux.HandleFunc("/debug/pprof/", pprof.Index)
-	mux.HandleFunc("/debug/pprof/cmdline", pprof.Cmdline)
-	mux.HandleFunc("/debug/pprof/profile", pprof.Profile)
-	mux.HandleFunc("/debug/pprof/symbol", pprof.Symbol)
-	mux.HandleFunc("/debug/pprof/trace", pprof.Trace)
 	s := &Server{}
-	s.start(l, &http.Server{Handler: localHosts(mux)}, "profiles", log)
+	s.start(l, &http.Server{Handler: localHosts(profileRoutes())}, "profiles", log)
 	log.Info("serving profiles", "url", "http://"+s.Addr.String()+"/debug/pprof/")
 	return s, nil
 }
