@@ -1,179 +1,182 @@
 package main
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"flag"
 	"fmt"
 	"log"
 	"os"
-	"os/exec"
 	"regexp"
 	"slices"
 	"strings"
 	"time"
 )
 
-// run is what the parts of a measurement need.
+// options are the flags of a comparison.
+type options struct {
+	server, ref, newer, flags string
+	only                      *regexp.Regexp
+	rounds                    int // 0: each table's own number
+	duration                  time.Duration
+	settle                    time.Duration // before memory is read
+	fills                     []int64       // numbers of keys at which it is read
+	out                       string        // directory for the page and its charts; "": only print
+}
+
+// run is a comparison in progress.
 type run struct {
-	dir      string // of all servers
-	duration time.Duration
-	settle   time.Duration // before memory is read
-	keys     []int64       // at which the memory of one is measured
-	only     *regexp.Regexp
+	options
+	dir    string // of all servers
+	peer   peer
+	ratio  string // names what is divided by what
+	report report
 }
 
-// part is a table and how a round fills it.
-type part struct {
-	*table
-	sides   []side
-	measure func(ctx context.Context, r *run, p *part, round int)
-}
-
-// sideBySide measures the source as it is here beside Redis or another commit.
-func sideBySide(ctx context.Context, args []string) error {
+func parseOptions(args []string) (options, error) {
+	o := options{settle: 3 * time.Second, fills: []int64{1_000_000, 10_000_000}}
 	f := flag.NewFlagSet("bench", flag.ContinueOnError)
-	ref := f.String("ref", "", "measure beside this `commit` instead of Redis")
-	newer := f.String("new", "", "measure this `commit` instead of the source as it is here")
-	only := f.String("only", "", "measure only what matches this `regexp`: limiters, requests, memory, cluster, engine, or a row such as 'THROTTLE -P 16$'")
-	rounds := f.Int("rounds", 5, "rounds; each measures everything once")
-	duration := f.Duration("d", 2*time.Second, "duration of one measurement")
-	flags := f.String("flags", "", "more flags for stint, separated by spaces")
-	results := f.String("results", "bench/results", "`folder` for a result beside Redis; empty: only print it")
-	short := f.Bool("short", false, "short measurements with fewer keys, to see that everything works; not stored")
-	if err := parse(f, args); err != nil {
-		return err
+	f.StringVar(&o.server, "peer", "redis-server", "the redis-server or valkey-server `program` to compare with")
+	f.StringVar(&o.ref, "ref", "", "compare with this `commit` instead of a peer")
+	f.StringVar(&o.newer, "new", "", "measure this `commit` instead of the working tree")
+	only := f.String("only", "", "measure only where 'table: row' matches this `regexp`; tables: results, durability, commands, limiters, memory, and engine with -ref")
+	f.IntVar(&o.rounds, "rounds", 0, "rounds of every table (default: 36 for results, fewer for the others)")
+	f.DurationVar(&o.duration, "d", 400*time.Millisecond, "duration of one measurement, tripled for durability")
+	f.StringVar(&o.flags, "flags", "", "more flags for stint, separated by spaces")
+	f.StringVar(&o.out, "out", "", "write the page and charts to this `directory` (default: "+published+", if there is no flag but -peer)")
+	short := f.Bool("short", false, "one short round, to see that everything works")
+	err := parse(f, args)
+	if err != nil {
+		return o, err
 	}
-	r := &run{duration: *duration, settle: 3 * time.Second, keys: []int64{1_000_000, 10_000_000}}
+	if o.only, err = regexp.Compile(*only); err != nil {
+		return o, fmt.Errorf("-only: %w", err)
+	}
+	const shortest = 100 * time.Millisecond
 	if *short {
-		r.duration, r.settle, r.keys = 200*time.Millisecond, 200*time.Millisecond, []int64{20_000, 100_000}
+		o.rounds, o.duration, o.settle, o.fills = cmp.Or(o.rounds, 1), shortest, shortest, []int64{20_000, 100_000}
 	}
-	var err error
-	if r.only, err = regexp.Compile(*only); err != nil {
+	standard := true
+	f.Visit(func(f *flag.Flag) { standard = standard && (f.Name == "peer" || f.Name == "out") })
+	switch {
+	case o.rounds < 0:
+		return o, fmt.Errorf("-rounds %d is negative", o.rounds)
+	case o.duration < shortest:
+		return o, fmt.Errorf("-d %v is below %v: redis-benchmark times a run in whole milliseconds", o.duration, shortest)
+	case standard:
+		o.out = cmp.Or(o.out, published)
+	case o.out != "" && (*only != "" || o.ref != ""):
+		return o, errors.New("-out needs every table against a peer: leave out -only and -ref")
+	case sameFile(o.out, published):
+		return o, fmt.Errorf("only a run with no flag but -peer may write to %s: choose another -out", published)
+	}
+	return o, nil
+}
+
+func sameFile(a, b string) bool {
+	x, errA := os.Stat(a)
+	y, errB := os.Stat(b)
+	return errA == nil && errB == nil && os.SameFile(x, y)
+}
+
+// sideBySide compares stint with a peer or with another commit.
+func sideBySide(ctx context.Context, args []string) error {
+	o, err := parseOptions(args)
+	if err != nil {
 		return err
 	}
-	if _, err := exec.LookPath("redis-server"); err != nil && *ref == "" {
-		return errors.New("redis-server was not found: install it (Debian, Ubuntu: apt-get install redis-server), or measure beside another commit by -ref")
+	r := &run{options: o}
+	if r.out != "" { // find a damaged page now, not after the run
+		if _, err := r.report.page(); err != nil {
+			return err
+		}
 	}
-	if r.dir, err = os.MkdirTemp("", "stint-bench-"); err != nil {
+	// Not /tmp, which is often in memory, where fsync costs nothing.
+	if r.dir, err = os.MkdirTemp(cmp.Or(os.Getenv("TMPDIR"), "/var/tmp"), "stint-bench-"); err != nil {
 		return err
 	}
 	defer os.RemoveAll(r.dir)
-	commits := []string{*newer}
-	if *ref != "" {
-		commits = []string{*ref, *newer}
-	}
-	var programs []program
-	for _, commit := range commits {
-		p, err := build(ctx, r.dir, commit)
-		if err != nil {
-			return err
-		}
-		p.flags = strings.Fields(*flags)
-		programs = append(programs, p)
-	}
-	rec := &record{Date: time.Now().UTC(), Command: args, Machine: describeMachine(), Stint: said("git", "describe", "--always", "--dirty")}
-	parts := besideCommit(programs)
-	if *ref == "" {
-		parts = besideRedis(programs[0])
-		rec.Redis = said("redis-server", "--version")
-	}
-	for _, p := range parts {
-		for _, s := range p.sides {
-			p.Sides = append(p.Sides, s.name)
-		}
-		rec.Tables = append(rec.Tables, p.table)
-	}
-	err = measure(ctx, r, parts, *rounds)
-	fmt.Print(rec.text()) // of an interrupted run too: what there is may be enough
-	if err != nil || *short || *ref != "" || *results == "" {
+	parts, err := r.prepare(ctx)
+	if err != nil {
 		return err
 	}
-	return rec.store(*results)
+	return r.complete(ctx, parts)
 }
 
-func measure(ctx context.Context, r *run, parts []part, rounds int) error {
-	begin := time.Now()
-	for round := range rounds {
-		for _, p := range parts {
-			p.round = round
-			p.measure(ctx, r, &p, round)
-			if err := ctx.Err(); err != nil {
-				return err
+// prepare finds and builds the servers, and plans the run.
+func (r *run) prepare(ctx context.Context) ([]part, error) {
+	var old program
+	var err error
+	if r.ref != "" {
+		old, err = build(ctx, r.dir, r.ref)
+	} else if r.peer, err = findPeer(r.server); err == nil {
+		err = r.peer.identify(ctx, r)
+	}
+	if err != nil {
+		return nil, err
+	}
+	r.describe()
+	p, err := build(ctx, r.dir, r.newer)
+	if err != nil {
+		return nil, err
+	}
+	p.flags, old.flags = strings.Fields(r.flags), strings.Fields(r.flags)
+	if r.ref != "" {
+		return r.againstCommit(old, p), nil
+	}
+	return r.againstPeer(p), nil
+}
+
+// complete measures all parts, prints the report, and publishes it if nothing is missing.
+func (r *run) complete(ctx context.Context, parts []part) error {
+	parts = slices.DeleteFunc(parts, func(p part) bool { return len(p.steps) == 0 })
+	if len(parts) == 0 {
+		return fmt.Errorf("-only %q matches no row; -h lists the tables", r.only)
+	}
+	defer func() { fmt.Print(r.report.text()) }() // of an interrupted run too: what there is may be enough
+	for _, p := range parts {
+		if err := p.measure(ctx, cmp.Or(r.rounds, p.rounds)); err != nil {
+			return fmt.Errorf("%s: %w", p.name, err)
+		}
+	}
+	if r.out == "" {
+		return nil
+	}
+	log.Printf("write the page and charts to %s", r.out)
+	return r.report.publish(r.out)
+}
+
+// measure runs the steps forwards and backwards in turn, so that drift favours none.
+func (p part) measure(ctx context.Context, rounds int) error {
+	steps := slices.Clone(p.steps)
+	for p.round = range rounds {
+		log.Printf("%s: round %d of %d", p.name, p.round+1, rounds)
+		for _, s := range steps {
+			switch err := s.measure(ctx); {
+			case ctx.Err() != nil:
+				return ctx.Err()
+			case err != nil && s.optional:
+				p.note(s.name, err)
+			case err != nil:
+				return fmt.Errorf("%s: %w", s.name, err)
 			}
 		}
-		each := time.Since(begin) / time.Duration(round+1)
-		log.Printf("round %d of %d is done, %v to go", round+1, rounds, (each * time.Duration(rounds-round-1)).Round(time.Second))
+		slices.Reverse(steps)
 	}
 	return nil
 }
 
-// besideCommit are the parts of a comparison of two commits.
-func besideCommit(programs []program) []part {
-	sides := func(durability string, nodes int) (list []side) {
-		for _, p := range programs {
-			list = append(list, p.side(p.name, durability, nodes))
-		}
-		return list
-	}
-	return []part{
-		{&table{Title: "requests"}, sides("none", 0), measureRequests(nodeRequests)},
-		{&table{Title: "memory"}, sides("interval", 0), measureMemory},
-		{&table{Title: "cluster of three nodes"}, sides("strict", 3), measureRequests(clusterRequests)},
-		{&table{Title: "engine"}, sides("", 0), measureEngine(programs)},
-	}
-}
-
-// besideRedis are the parts of a comparison with Redis.
-func besideRedis(p program) []part {
-	incr, lua := redisSide("Redis INCR", incr), redisSide("Redis Lua", lua)
-	same := p.side("stint", "none", 0)
-	same.asked = common
-	return []part{
-		{&table{Title: "limiters for Redis"}, []side{redisSide("Redis", common), same}, measureRequests(commonRequests)},
-		{&table{Title: "requests"}, []side{incr, lua, p.side("stint", "none", 0)}, measureRequests(nodeRequests)},
-		{&table{Title: "memory"}, []side{incr, lua, p.side("stint", "interval", 0)}, measureMemory},
-		{&table{Title: "cluster"}, []side{lua, p.side("one strict node", "strict", 1), p.side("three nodes", "strict", 3)}, measureRequests(clusterRequests)},
-		{&table{Title: "engine"}, []side{p.side("stint", "", 0)}, measureEngine([]program{p})},
-	}
-}
-
 // wants tells whether a row is to be measured.
-func (r *run) wants(p *part, row string) bool { return r.only.MatchString(p.Title + ": " + row) }
+func (r *run) wants(table, row string) bool { return r.only.MatchString(table + ": " + row) }
 
-// wanted are the requests and the depths of them that are to be measured.
-func (r *run) wanted(p *part, list []request) (wanted []request) {
-	for _, q := range list {
-		q.depths = slices.DeleteFunc(slices.Clone(q.depths), func(depth int) bool { return !r.wants(p, q.row(depth)) })
-		if len(q.depths) > 0 {
-			wanted = append(wanted, q)
-		}
-	}
-	return wanted
-}
-
-// start starts a side's servers, and returns nil if they do not start: an old
-// commit may lack an option.
-func (r *run) start(ctx context.Context, p *part, s side) *server {
+// with runs f on new servers. So the spread of the rounds includes how much two
+// processes of one program differ, and no server's background work disturbs another.
+func (r *run) with(ctx context.Context, s side, f func(*server) error) error {
 	running, err := start(ctx, r.dir, s)
-	r.failed(ctx, p, s.name, err)
-	return running
-}
-
-// failed notes why something was not measured. The run goes on: what there is may
-// be enough.
-func (r *run) failed(ctx context.Context, p *part, what string, err error) {
-	if err != nil && ctx.Err() == nil {
-		p.note(what, err)
-		log.Printf("ERROR: %s: %v", what, err)
+	if err != nil {
+		return err
 	}
-}
-
-// turn is the order of n sides in a round: each begins with another.
-func turn(n, round int) []int {
-	var order []int
-	for i := range n {
-		order = append(order, (i+round)%n)
-	}
-	return order
+	defer running.kill()
+	return f(running)
 }

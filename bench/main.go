@@ -1,13 +1,13 @@
 // Command bench measures stint beside Redis, or beside another commit of itself.
 //
-//	go run ./bench                everything, beside Redis; stored in bench/results
-//	go run ./bench -ref main      everything, beside the commit main
-//	go run ./bench -only cluster  a part of it
-//	go run ./bench soak           full load for ten minutes: what grows?
-//	go run ./bench profile        the profile that releases are compiled by
+//	go run ./bench                   against Redis; rewrites docs/benchmarks.md and its charts
+//	go run ./bench -only durability  one table, only printed
+//	go run ./bench -ref main         against the commit main
+//	go run ./bench soak              full load for ten minutes: what grows?
+//	go run ./bench profile           the PGO profile for releases
 //
-// It starts all servers itself and ends them, also on Ctrl-C. Nothing here fails
-// because a machine is slow: the numbers are for reading.
+// It starts all servers itself and ends them, also on Ctrl-C. It fails if a load
+// did not do the intended work, but never because a machine is slow.
 package main
 
 import (

@@ -51,8 +51,11 @@ func send(ctx context.Context, addr string, mix []mixed) int64 {
 }
 
 // usual is what a server mostly does: single commands, pipelines, and a little
-// of each other kind of limiter.
+// of each other kind of limiter. The first two are what redis-benchmark sends for
+// the published results.
 var usual = []mixed{
+	{conns, 1, manyKeys, throttle.command},
+	{conns, 16, manyKeys, throttle.command},
 	{25, 1, 100_000, "THROTTLE b:# 10 20 1"},
 	{25, 16, 1_000_000, "THROTTLE b:# 100 100/m"},
 	{4, 64, 100_000, "THROTTLE b:# 10 20 1"},
@@ -84,7 +87,7 @@ func profile(ctx context.Context, args []string) error {
 		return err
 	}
 	p.flags = []string{"--pprof-addr", pprof[0]}
-	s, err := start(ctx, dir, p.side("stint", "interval", 0))
+	s, err := start(ctx, dir, p.side("interval", 1))
 	if err != nil {
 		return err
 	}

@@ -87,29 +87,8 @@ func (p *process) memory() (now, most float64, err error) {
 	return 1024 * numberOf(string(text), "VmRSS"), 1024 * numberOf(string(text), "VmHWM"), nil
 }
 
-// cpu is the user and system time that the server has used, in steps of 10 ms.
-func (p *process) cpu() (time.Duration, error) {
-	text, err := os.ReadFile(fmt.Sprintf("/proc/%d/stat", p.cmd.Process.Pid))
-	if err != nil {
-		return 0, fmt.Errorf("CPU time of a server: %w", err)
-	}
-	return parseStat(string(text))
-}
-
-// parseStat reads the CPU time of /proc/PID/stat. The second field is the
-// program's name in parentheses, which may have spaces in it.
-func parseStat(text string) (time.Duration, error) {
-	fields := strings.Fields(text[strings.LastIndex(text, ")")+1:])
-	if len(fields) < 13 {
-		return 0, fmt.Errorf("no process status: %.80q", text)
-	}
-	user, err1 := strconv.Atoi(fields[11])
-	system, err2 := strconv.Atoi(fields[12])
-	if err1 != nil || err2 != nil {
-		return 0, fmt.Errorf("no process status: %.80q", text)
-	}
-	return time.Duration(user+system) * 10 * time.Millisecond, nil
-}
+// info is the reply to INFO ALL.
+func (p *process) info() (string, error) { return redis.String(p.ask("INFO", "ALL")) }
 
 // numberOf is fieldOf as a number, 0 if it is none.
 func numberOf(text, name string) float64 {

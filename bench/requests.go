@@ -7,27 +7,22 @@ import (
 	"strings"
 )
 
-// What a server is asked by: stint's commands, a Lua script in Redis that does
-// the same, INCR, the least that Redis can do for a limit, or what limiters made
-// for Redis send, which both answer.
-const (
-	stint = iota
-	lua
-	incr
-	common
-	kinds
-)
-
-// request is a kind of request, with its command for each of these; where there
-// is none, the server is not asked.
+// request is what a load sends.
 type request struct {
-	name     string
-	depths   []int // of the pipelines that are measured
-	refused  bool  // by every key that was asked for once
-	commands [kinds]string
+	command string // as in load.Config
+	trailer string // as in load.Config
+	refused bool   // every measured request must be refused; otherwise none may be
+
+	// counter is the INFO field that rises by one for each allowed request. A request
+	// that has one is sent by redis-benchmark, which does not look into replies. The
+	// others are sent by package load, which does.
+	counter string
 }
 
-func (q request) row(depth int) string { return fmt.Sprintf("%s -P %d", q.name, depth) }
+// builtIn is the same request, sent by package load.
+func (q request) builtIn(trailer string) request {
+	return request{command: q.command, trailer: trailer}
+}
 
 //go:embed bucket.lua
 var bucketScript string
@@ -47,36 +42,50 @@ var (
 // plenty is capacity, units, period in µs and cost of a bucket that never refuses.
 const plenty = " 1000000 1 3600000000 1"
 
-// nodeRequests are measured on one server without a log.
-var nodeRequests = []request{
-	{"THROTTLE", []int{1, 16, 64}, false, [kinds]string{stint: "THROTTLE k:# 10 20 1", lua: bucket + "1 k:# 10 20 1000000 1", incr: "INCR k:#"}},
-	{"THROTTLE, refused", []int{16}, true, [kinds]string{stint: "THROTTLE r:# 1 1/h", lua: bucket + "1 r:# 1 1 3600000000 1"}},
-	{"LIMIT", []int{16}, false, [kinds]string{stint: "LIMIT p1 u:#", lua: bucket + "1 p:#" + plenty}},
-	{"LIMITALL of 3", []int{16}, false, [kinds]string{stint: "LIMITALL p1 u:# 1 p2 u:# 1 p3 u:# 1", lua: buckets + "3 p1:# p2:# p3:#" + strings.Repeat(plenty, 3)}},
-	{"WINDOW", []int{16}, false, [kinds]string{stint: "WINDOW w:# 100 10s"}},
-	{"WINDOW LOG", []int{16}, false, [kinds]string{stint: "WINDOW g:# 50 5s 1 LOG"}},
-	{"CL.THROTTLE", []int{16}, false, [kinds]string{stint: "CL.THROTTLE c:# 14 30 60"}},
+// No limit here is reached and no key expires during a run, so every request updates a key.
+var (
+	throttle  = request{command: "THROTTLE k:# 1000000 1/h 1", counter: "decisions_allowed"}
+	incr      = request{command: "INCR k:#", counter: "rdb_changes_since_last_save"}
+	increx    = request{command: "INCREX k:# BYINT 1 UBOUND 1000000 EX 3600 ENX", counter: "rdb_changes_since_last_save"}
+	luaBucket = request{command: bucket + "1 k:#" + plenty, counter: "cmdstat_hset"}
+)
+
+// refusal finds its bucket emptied by the warm-up.
+var refusal = request{command: "THROTTLE k:# 1 1/h", refused: true}
+
+// pair is a request to stint and its equivalent on Redis, if there is one.
+type pair struct {
+	name         string
+	stint, redis request
 }
 
-// clusterRequests are measured on strict nodes: what is admitted is written to
-// the log, what is refused is not.
-var clusterRequests = []request{
-	{"admitted", []int{1, 16}, false, [kinds]string{stint: "THROTTLE k:# 1000000 1/h", lua: bucket + "1 k:#" + plenty}},
-	{"refused", []int{1, 16}, true, [kinds]string{stint: "THROTTLE r:# 1 1/h", lua: bucket + "1 r:# 1 1 3600000000 1"}},
+func same(name, command string) pair {
+	return pair{name, request{command: command}, request{command: command}}
 }
 
-// commonRequests are what limiters made for Redis send: a script for each family of
+// commands are stint's own, beside THROTTLE.
+var commands = []pair{
+	{"THROTTLE refused", refusal, request{command: bucket + "1 k:# 1 1 3600000000 1", refused: true}},
+	{"LIMIT", request{command: "LIMIT p1 u:#"}, luaBucket.builtIn("")},
+	{"LIMITALL of 3", request{command: "LIMITALL p1 u:# 1 p2 u:# 1 p3 u:# 1"}, request{command: buckets + "3 p1:# p2:# p3:#" + strings.Repeat(plenty, 3)}},
+	{name: "WINDOW", stint: request{command: "WINDOW w:# 1000000 1h"}},
+	{name: "WINDOW LOG", stint: request{command: "WINDOW g:# 1000 1s 1 LOG"}},
+	// Its reply starts with "limited", so package load takes an allowed request for a refused one.
+	{name: "CL.THROTTLE", stint: request{command: "CL.THROTTLE c:# 1000000 1 3600", refused: true}},
+}
+
+// libraries are what limiter libraries for Redis send: a script for each family of
 // them, and the commands of those that need none.
-var commonRequests = []request{
-	{"script bucket", []int{1, 16}, false, [kinds]string{common: bucket + "1 bucket:#" + plenty}},
-	{"script count", []int{1, 16}, false, [kinds]string{common: runs("count") + "1 60000"}},
-	{"script express", []int{1, 16}, false, [kinds]string{common: runs("express") + "60000"}},
-	{"script fastify", []int{1, 16}, false, [kinds]string{common: runs("fastify") + "1000000 60000 false"}},
-	{"script flexible", []int{1, 16}, false, [kinds]string{common: runs("flexible") + "1 60"}},
-	{"script gcra", []int{1, 16}, false, [kinds]string{common: runs("gcra") + "1000000 1000000 60 1"}},
-	{"INCR", []int{1, 16}, false, [kinds]string{common: "INCR i:#"}},
-	{"SET EX", []int{1, 16}, false, [kinds]string{common: "SET s:# 12345678 EX 60"}},
-	{"MULTI of 4", []int{1, 16}, false, [kinds]string{common: "MULTI ; SET m:# 0 EX 60 NX ; INCRBY m:# 1 ; GET m:# ; PTTL m:# ; EXEC"}},
+var libraries = []pair{
+	same("bucket.lua", luaBucket.command),
+	same("count.lua", runs("count")+"1 60000"),
+	same("express.lua", runs("express")+"60000"),
+	same("fastify.lua", runs("fastify")+"1000000 60000 false"),
+	same("flexible.lua", runs("flexible")+"1 60"),
+	same("gcra.lua", runs("gcra")+"1000000 1000000 60 1"),
+	same("INCR", incr.command),
+	same("SET EX", "SET s:# 12345678 EX 60"),
+	same("MULTI of 4", "MULTI ; SET m:# 0 EX 60 NX ; INCRBY m:# 1 ; GET m:# ; PTTL m:# ; EXEC"),
 }
 
 // limiter is the script of that name.
@@ -93,15 +102,14 @@ func runs(name string) string {
 	return fmt.Sprintf("EVALSHA %x 1 %s:# ", sha1.Sum([]byte(limiter(name))), name)
 }
 
-// fill makes a key that lives for an hour.
-var fill = [kinds]string{stint: "THROTTLE k:# 10 1/h", lua: bucket + "1 k:# 10 1 3600000000 1", incr: "INCR k:#"}
-
-// prepare are the commands after which all of the above are understood.
-var prepare = [kinds][][]any{
-	stint: {{"POLICY", "SET", "p1", "token-bucket", 1000000, "1/h"}, {"POLICY", "SET", "p2", "token-bucket", 1000000, "1/h"}, {"POLICY", "SET", "p3", "token-bucket", 1000000, "1/h"}},
-	lua:   {{"SCRIPT", "LOAD", bucketScript}, {"SCRIPT", "LOAD", bucketsScript}},
-	common: {
-		{"SCRIPT", "LOAD", bucketScript}, {"SCRIPT", "LOAD", limiter("count")}, {"SCRIPT", "LOAD", limiter("express")},
-		{"SCRIPT", "LOAD", limiter("fastify")}, {"SCRIPT", "LOAD", limiter("flexible")}, {"SCRIPT", "LOAD", limiter("gcra")},
-	},
+// setup are the commands after which all of the above are understood.
+func setup() [][]any {
+	list := [][]any{{"SCRIPT", "LOAD", bucketScript}, {"SCRIPT", "LOAD", bucketsScript}}
+	for _, name := range []string{"count", "express", "fastify", "flexible", "gcra"} {
+		list = append(list, []any{"SCRIPT", "LOAD", limiter(name)})
+	}
+	for _, name := range []string{"p1", "p2", "p3"} {
+		list = append(list, []any{"POLICY", "SET", name, "token-bucket", 1000000, "1/h"})
+	}
+	return list
 }

@@ -17,7 +17,7 @@ import (
 
 // startRedis starts a redis-server that knows the scripts.
 func startRedis(t *testing.T) *process {
-	s, err := start(t.Context(), t.TempDir(), redisSide("Redis", lua))
+	s, err := start(t.Context(), t.TempDir(), peer{server: "redis-server"}.side("", 1))
 	if err != nil {
 		t.Fatal(err)
 	}

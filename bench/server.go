@@ -8,6 +8,7 @@ import (
 	"os"
 	"os/exec"
 	"path/filepath"
+	"slices"
 	"strconv"
 	"strings"
 	"syscall"
@@ -16,32 +17,36 @@ import (
 	"github.com/gomodule/redigo/redis"
 )
 
-// side is a column of a table: a kind of server, and what it is asked by.
+// side is a way to run stint or its peer.
 type side struct {
-	name  string
-	asked int // stint, lua, incr or common
-	nodes int // of a Raft cluster; 0: a server without a log
-	args  func(addr string) []string
+	nodes int
+	// args is the command line of node i. There are two addresses a node: first all for clients, then all for Raft.
+	args     func(i int, addrs []string) []string
+	persists bool // a stint that keeps its keys over a restart
+	raft     bool
+	optional bool // an older commit, which may lack a flag or a command
 }
 
 // program is stint, built from one commit.
 type program struct {
-	name   string
-	binary string
-	engine string // test binary of package engine, for its benchmarks; "" if there is none
-	flags  []string
+	name     string
+	binary   string
+	source   string // directory
+	flags    []string
+	optional bool // as in side
 }
 
-func (p program) side(name, durability string, nodes int) side {
-	return side{name: name, asked: stint, nodes: nodes, args: func(addr string) []string {
-		return append([]string{p.binary, "--addr", addr, "--dir", "data", "--durability", durability}, p.flags...)
-	}}
-}
-
-func redisSide(name string, asked int) side {
-	return side{name: name, asked: asked, args: func(addr string) []string {
-		host, port, _ := strings.Cut(addr, ":")
-		return []string{"redis-server", "--bind", host, "--port", port, "--save", "", "--appendonly", "no"}
+func (p program) side(durability string, nodes int) side {
+	strict := durability == "strict"
+	return side{nodes: nodes, persists: durability != "none", raft: strict, optional: p.optional, args: func(i int, addrs []string) []string {
+		args := []string{p.binary, "--addr", addrs[i], "--dir", "data", "--durability", durability}
+		if strict {
+			args = append(args, "--decision-timeout", "10s") // a slow disk is no error here
+		}
+		if raft := addrs[nodes:]; nodes > 1 {
+			args = append(args, "--node-id", "n"+strconv.Itoa(i+1), "--raft-addr", raft[i], "--join", strings.Join(raft, ","), "--bootstrap-expect", strconv.Itoa(nodes))
+		}
+		return append(args, p.flags...)
 	}}
 }
 
@@ -61,8 +66,7 @@ func build(ctx context.Context, dir, ref string) (program, error) {
 	if err != nil {
 		return program{}, err
 	}
-	p := program{name: "here", binary: filepath.Join(dir, "stint"), engine: filepath.Join(dir, "engine.test")}
-	source := "."
+	p := program{name: "here", binary: filepath.Join(dir, "stint"), source: "."}
 	if ref != "" {
 		if p.name, err = run(".", "git", "rev-parse", "--verify", "--short", ref+"^{commit}"); err != nil {
 			return program{}, err
@@ -74,15 +78,11 @@ func build(ctx context.Context, dir, ref string) (program, error) {
 		if _, err := run(dir, "tar", "xf", archive); err != nil {
 			return program{}, err
 		}
-		source = filepath.Join(dir, "source")
+		p.source = filepath.Join(dir, "source")
 	}
 	log.Printf("build %s", p.name)
-	if _, err := run(source, "go", "build", "-buildvcs=false", "-trimpath", "-pgo=auto", "-o", p.binary, "./cmd/stint"); err != nil {
+	if _, err := run(p.source, "go", "build", "-buildvcs=false", "-trimpath", "-pgo=auto", "-o", p.binary, "./cmd/stint"); err != nil {
 		return program{}, err
-	}
-	if _, err := run(source, "go", "test", "-c", "-buildvcs=false", "-trimpath", "-pgo=off", "-o", p.engine, "./engine"); err != nil {
-		log.Printf("%s: the engine is not measured alone: %v", p.name, err)
-		p.engine = ""
 	}
 	return p, ctx.Err()
 }
@@ -95,25 +95,17 @@ type server struct {
 
 // start starts the servers of a side, each in a new folder within dir.
 func start(ctx context.Context, dir string, s side) (*server, error) {
-	n := max(s.nodes, 1)
+	n := s.nodes
 	addrs, err := freeAddresses(2 * n)
 	if err != nil {
 		return nil, err
 	}
-	raft := addrs[n:]
 	r := &server{side: s}
 	for i, addr := range addrs[:n] {
-		args := s.args(addr)
-		if s.nodes > 0 {
-			args = append(args, "--decision-timeout", "10s") // a slow disk is no error here
-		}
-		if n > 1 {
-			args = append(args, "--node-id", "n"+strconv.Itoa(i+1), "--raft-addr", raft[i], "--join", strings.Join(raft, ","), "--bootstrap-expect", strconv.Itoa(n))
-		}
 		own, err := os.MkdirTemp(dir, "server-")
 		var p *process
 		if err == nil {
-			p, err = startProcess(ctx, own, addr, args)
+			p, err = startProcess(ctx, own, addr, s.args(i, addrs))
 		}
 		if err != nil {
 			r.kill()
@@ -121,14 +113,12 @@ func start(ctx context.Context, dir string, s side) (*server, error) {
 		}
 		r.nodes = append(r.nodes, p)
 	}
-	if s.nodes > 0 {
-		if err := r.awaitLeader(ctx); err != nil {
-			r.kill()
-			return nil, err
-		}
+	if err := r.awaitLeader(ctx); err != nil {
+		r.kill()
+		return nil, err
 	}
-	for _, command := range prepare[s.asked] {
-		// What an old commit does not know is told when it is asked to use it.
+	for _, command := range setup() {
+		// Redis has no policies and an old commit no scripts. A load that needs them fails.
 		_, _ = r.nodes[0].ask(command[0].(string), command[1:]...)
 	}
 	return r, nil
@@ -142,12 +132,21 @@ func (s *server) kill() {
 	}
 }
 
-// awaitLeader waits until a node leads and decides, and puts it first.
+// leads reports whether p is a serving Raft leader, or a primary with all its replicas online.
+func (s *server) leads(p *process) bool {
+	if s.raft {
+		text, _ := redis.String(p.ask("RAFT", "INFO"))
+		return fieldOf(text, "state") == "leader" && fieldOf(text, "serving") == "1"
+	}
+	text, _ := p.info()
+	return strings.Count(text, "state=online") == len(s.nodes)-1
+}
+
+// awaitLeader waits until a node leads, and puts it first.
 func (s *server) awaitLeader(ctx context.Context) error {
 	for deadline := time.Now().Add(30 * time.Second); time.Now().Before(deadline); {
 		for i, p := range s.nodes {
-			text, _ := redis.String(p.ask("RAFT", "INFO"))
-			if fieldOf(text, "state") == "leader" && fieldOf(text, "serving") == "1" {
+			if s.leads(p) {
 				s.nodes[0], s.nodes[i] = s.nodes[i], s.nodes[0]
 				return nil
 			}
@@ -159,16 +158,16 @@ func (s *server) awaitLeader(ctx context.Context) error {
 	return errors.New("no node became the leader within 30 seconds")
 }
 
-// cpu is the CPU time of all nodes together.
-func (s *server) cpu() (sum time.Duration, err error) {
-	for _, p := range s.nodes {
-		used, err := p.cpu()
-		if err != nil {
-			return 0, err
+// usage returns the leader's INFO, and the user and system CPU time of all nodes
+// in µs. INFO has it from getrusage; /proc/PID/stat counts in steps of 10 ms.
+func (s *server) usage() (info string, cpu float64, err error) {
+	for _, p := range slices.Backward(s.nodes) {
+		if info, err = p.info(); err != nil {
+			return "", 0, fmt.Errorf("INFO: %w", err)
 		}
-		sum += used
+		cpu += 1e6 * (numberOf(info, "used_cpu_user") + numberOf(info, "used_cpu_sys"))
 	}
-	return sum, nil
+	return info, cpu, nil
 }
 
 // wait waits, or returns ctx's error if that ends before.

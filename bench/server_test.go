@@ -7,7 +7,6 @@ import (
 	"path/filepath"
 	"strings"
 	"testing"
-	"time"
 )
 
 // A small repository stands in for this one: the test may run where that has no
@@ -46,9 +45,6 @@ func TestServerOfACommitIsBuilt(t *testing.T) {
 		if said, err := exec.Command(p.binary).CombinedOutput(); err != nil || string(said) != want {
 			t.Errorf("the server of %q says %q, %v", ref, said, err)
 		}
-		if p.engine != "" {
-			t.Error("there is no engine, but its benchmarks")
-		}
 	}
 	for _, ref := range []string{"--force", "no-such"} {
 		if _, err := build(t.Context(), t.TempDir(), ref); err == nil {
@@ -61,17 +57,5 @@ func TestServerThatDoesNotStartIsAnErrorWithItsWords(t *testing.T) {
 	_, err := startProcess(t.Context(), t.TempDir(), "127.0.0.1:1", []string{"sh", "-c", "echo no mood today; exit 3"})
 	if err == nil || !strings.Contains(err.Error(), "no mood today") {
 		t.Fatal(err)
-	}
-}
-
-func TestCPUTimeIsReadPastAHostileProgramName(t *testing.T) {
-	got, err := parseStat("7 (a) R 1 (b) c) S 1 7 7 0 -1 4194560 10 0 0 0 150 25 900 900 20 0 5 0 100")
-	if err != nil || got != 1750*time.Millisecond {
-		t.Errorf("%v, %v", got, err)
-	}
-	for _, text := range []string{"", "7 (x) S 1 2", "7 (x) S 1 7 7 0 -1 4194560 10 0 0 0 a 25"} {
-		if got, err := parseStat(text); err == nil {
-			t.Errorf("%q gave %v", text, got)
-		}
 	}
 }

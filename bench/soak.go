@@ -86,7 +86,7 @@ func soak(ctx context.Context, args []string) error {
 		return err
 	}
 	p.flags = strings.Fields(*flags)
-	s, err := start(ctx, dir, p.side("stint", *durability, 0))
+	s, err := start(ctx, dir, p.side(*durability, 1))
 	if err != nil {
 		return err
 	}

@@ -1,130 +1,144 @@
 package main
 
 import (
-	"encoding/json"
 	"fmt"
-	"os"
-	"os/exec"
-	"path/filepath"
-	"runtime"
+	"maps"
 	"slices"
 	"strings"
-	"time"
 	"unicode/utf8"
 )
 
-// record is a run. It is stored as JSON with every round, and as the text that
-// is printed.
-type record struct {
-	Date    time.Time `json:"date"`
-	Command []string  `json:"command"`
-	Machine string    `json:"machine"`
-	Stint   string    `json:"stint"`
-	Redis   string    `json:"redis,omitempty"`
-	Tables  []*table  `json:"tables"`
-}
-
-// table has a row for each figure and a column for each side.
+// table holds the value of each cell in each round.
 type table struct {
-	Title string   `json:"title"`
-	Sides []string `json:"sides"`
-	Rows  []*row   `json:"rows"`
-	Notes []string `json:"notes,omitempty"` // why a cell is empty
-	round int
+	name          string
+	rows, columns []string
+	values        map[cell]map[int]float64 // by round
+	ratios        []ratio
+	notes         []string // why a row is missing
+	commands      []string // that were run
+	round         int      // the current one
 }
 
-type row struct {
-	What   string               `json:"what"`
-	Values map[string][]float64 `json:"values"` // by side, one a round; 0: not measured
+type cell struct{ row, column string }
+
+// ratio is a cell that divides two others round by round: what slows the machine
+// for a while slows both, so this is steadier than the ratio of two medians.
+type ratio struct{ at, of, to cell }
+
+func appendNew[T comparable](list []T, s T) []T {
+	if slices.Contains(list, s) {
+		return list
+	}
+	return append(list, s)
 }
 
-// add notes the value of this round.
-func (t *table) add(what, side string, value float64) {
-	i := slices.IndexFunc(t.Rows, func(r *row) bool { return r.What == what })
-	if i < 0 {
-		i = len(t.Rows)
-		t.Rows = append(t.Rows, &row{what, map[string][]float64{}})
+// add records the value of this round.
+func (t *table) add(row, column string, value float64) {
+	t.rows, t.columns = appendNew(t.rows, row), appendNew(t.columns, column)
+	c := cell{row, column}
+	if t.values[c] == nil {
+		t.values[c] = map[int]float64{}
 	}
-	values := t.Rows[i].Values
-	for len(values[side]) < t.round {
-		values[side] = append(values[side], 0) // so that rounds stay paired
+	t.values[c][t.round] = value
+}
+
+// divide makes column the ratio of two others, in all rows so far.
+func (t *table) divide(column, of, to string) {
+	for _, row := range t.rows {
+		t.ratios = appendNew(t.ratios, ratio{cell{row, column}, cell{row, of}, cell{row, to}})
 	}
-	values[side] = append(values[side], value)
 }
 
 // note says, once for each, why something was not measured.
 func (t *table) note(what string, err error) {
 	what += ": "
-	if !slices.ContainsFunc(t.Notes, func(n string) bool { return strings.HasPrefix(n, what) }) {
-		t.Notes = append(t.Notes, what+err.Error())
+	if !slices.ContainsFunc(t.notes, func(n string) bool { return strings.HasPrefix(n, what) }) {
+		t.notes = append(t.notes, what+err.Error())
 	}
 }
 
-// cell shows the median of the rounds, and the least and the greatest of them.
-func cell(values []float64) string {
-	v := slices.DeleteFunc(slices.Sorted(slices.Values(values)), func(v float64) bool { return v == 0 })
-	if len(v) == 0 {
-		return "–"
-	}
-	median := (v[(len(v)-1)/2] + v[len(v)/2]) / 2
-	if len(v) == 1 {
-		return number(median)
-	}
-	return fmt.Sprintf("%s (%s–%s)", number(median), number(v[0]), number(v[len(v)-1]))
-}
+// series are the values of a cell, sorted.
+type series []float64
 
-func number(v float64) string {
-	switch {
-	case v >= 100:
-		return fmt.Sprintf("%.0f", v)
-	case v >= 10:
-		return fmt.Sprintf("%.1f", v)
-	case v >= 1:
-		return fmt.Sprintf("%.2f", v)
-	}
-	return fmt.Sprintf("%.3f", v)
-}
-
-// ratios divides round by round: what slows the machine down for a while slows
-// both sides, so this is steadier than the ratio of two medians.
-func ratios(a, b []float64) []float64 {
-	var list []float64
-	for i := range min(len(a), len(b)) {
-		if a[i] != 0 && b[i] != 0 {
-			list = append(list, a[i]/b[i])
+func (t *table) series(row, column string) series {
+	c := cell{row, column}
+	list := slices.Collect(maps.Values(t.values[c]))
+	if i := slices.IndexFunc(t.ratios, func(r ratio) bool { return r.at == c }); i >= 0 {
+		for round, a := range t.values[t.ratios[i].of] {
+			if b, ok := t.values[t.ratios[i].to][round]; ok {
+				list = append(list, a/b)
+			}
 		}
 	}
+	slices.Sort(list)
 	return list
 }
 
-// ratioCell marks a ratio that is on the same side of 1 in all rounds.
-func ratioCell(list []float64) string {
-	if len(list) > 2 && (slices.Min(list) > 1 || slices.Max(list) < 1) {
-		return cell(list) + " *"
-	}
-	return cell(list)
+func (s series) median() float64 { return (s[(len(s)-1)/2] + s[len(s)/2]) / 2 }
+
+// quartiles are rounded outwards to measured values: of up to four rounds, the extremes.
+func (s series) quartiles() (low, high float64) {
+	i := (len(s) - 1) / 4
+	return s[i], s[len(s)-1-i]
 }
 
-// text is the table in Markdown, in columns that line up in a terminal. The last
-// side is compared with each of the others.
+func (s series) String() string {
+	switch len(s) {
+	case 0:
+		return "–"
+	case 1:
+		return number(s[0])
+	}
+	low, high := s.quartiles()
+	return fmt.Sprintf("%s (%s–%s)", number(s.median()), number(low), number(high))
+}
+
+// number shows at most three significant digits.
+func number(v float64) string {
+	switch {
+	case v >= 999_500:
+		return fmt.Sprintf("%.3gM", v/1e6)
+	case v >= 999.5:
+		return fmt.Sprintf("%.3gk", v/1e3)
+	case v >= 99.95:
+		return fmt.Sprintf("%.0f", v)
+	case v >= 9.995:
+		return fmt.Sprintf("%.1f", v)
+	}
+	return fmt.Sprintf("%.2f", v)
+}
+
+// text is the table in Markdown, "" if there is nothing to show.
 func (t *table) text() string {
-	last := t.Sides[len(t.Sides)-1]
-	others := t.Sides[:len(t.Sides)-1]
-	head := append([]string{"figure"}, t.Sides...)
-	for _, side := range others {
-		head = append(head, last+" / "+side)
+	columns := slices.Clone(t.columns)
+	for _, r := range t.ratios {
+		columns = appendNew(columns, r.at.column)
 	}
-	lines := [][]string{head, make([]string, len(head))}
-	for _, r := range t.Rows {
-		line := []string{r.What}
-		for _, side := range t.Sides {
-			line = append(line, cell(r.Values[side]))
+	var lines [][]string
+	rounds := 0
+	for _, row := range t.rows {
+		line, measured := []string{row}, 0
+		for _, column := range columns {
+			s := t.series(row, column)
+			line, measured = append(line, s.String()), max(measured, len(s))
 		}
-		for _, side := range others {
-			line = append(line, ratioCell(ratios(r.Values[last], r.Values[side])))
+		if measured > 0 {
+			lines, rounds = append(lines, line), max(rounds, measured)
 		}
-		lines = append(lines, line)
 	}
+	text := ""
+	if rounds > 0 {
+		text = markdown(append([]string{fmt.Sprintf("rounds: %d", rounds)}, columns...), lines)
+	}
+	for _, n := range t.notes {
+		text += "\n" + n + "\n"
+	}
+	return text
+}
+
+// markdown is a table whose columns line up in a terminal.
+func markdown(head []string, rows [][]string) string {
+	lines := append([][]string{head, make([]string, len(head))}, rows...)
 	width := make([]int, len(head))
 	for _, line := range lines {
 		for i, c := range line {
@@ -132,62 +146,15 @@ func (t *table) text() string {
 		}
 	}
 	var b strings.Builder
-	fmt.Fprintf(&b, "## %s\n\n", t.Title)
 	for i, line := range lines {
+		fill := " "
+		if i == 1 {
+			fill = "-"
+		}
 		for j, c := range line {
-			fill := " "
-			if i == 1 {
-				fill = "-"
-			}
 			b.WriteString("| " + c + strings.Repeat(fill, width[j]-utf8.RuneCountInString(c)) + " ")
 		}
 		b.WriteString("|\n")
 	}
-	for _, n := range t.Notes {
-		b.WriteString("\n" + n + "\n")
-	}
 	return b.String()
-}
-
-func (r *record) text() string {
-	var b strings.Builder
-	fmt.Fprintf(&b, "# go run ./bench %s\n\n%s; stint: %s", strings.Join(r.Command, " "), r.Date.Format("2006-01-02 15:04 MST"), r.Stint)
-	if r.Redis != "" {
-		fmt.Fprintf(&b, "; %s", r.Redis)
-	}
-	fmt.Fprintf(&b, "\n%s\n\nCells are the median of the rounds (least–greatest). Ratios are taken round by round; * marks those above 1 in every round, or below it in every round.\n", r.Machine)
-	for _, t := range r.Tables {
-		if len(t.Rows)+len(t.Notes) > 0 {
-			b.WriteString("\n" + t.text())
-		}
-	}
-	return b.String()
-}
-
-// store writes the record into a folder, as DATE-TIME.md and .json.
-func (r *record) store(folder string) error {
-	data, err := json.MarshalIndent(r, "", " ")
-	if err != nil {
-		return err
-	}
-	stem := filepath.Join(folder, r.Date.Format("2006-01-02-1504"))
-	if err := os.WriteFile(stem+".md", []byte(r.text()), 0o644); err != nil {
-		return err
-	}
-	return os.WriteFile(stem+".json", append(data, '\n'), 0o644)
-}
-
-// describeMachine names what the numbers depend on.
-func describeMachine() string {
-	cpu, _ := os.ReadFile("/proc/cpuinfo")
-	memory, _ := os.ReadFile("/proc/meminfo")
-	kernel, _ := os.ReadFile("/proc/sys/kernel/osrelease")
-	return fmt.Sprintf("%s, %d processors, %s, kernel %s, %s", fieldOf(string(cpu), "model name"), runtime.NumCPU(),
-		fieldOf(string(memory), "MemTotal"), strings.TrimSpace(string(kernel)), runtime.Version())
-}
-
-// said is what a program prints, "" if it cannot be run.
-func said(name string, args ...string) string {
-	text, _ := exec.Command(name, args...).Output()
-	return strings.TrimSpace(string(text))
 }

@@ -25,6 +25,10 @@ type Config struct {
 	Pipeline int   // requests in flight on each connection
 	Keys     int64 // key numbers are 0 to Keys-1
 
+	// Trailer is a command, such as WAIT, that ends each pipeline. Its reply is
+	// awaited, but it does not count as a request.
+	Trailer string
+
 	// Duration is how long random keys are asked for. If it is 0, the run ends
 	// when each key was asked for once.
 	Duration time.Duration

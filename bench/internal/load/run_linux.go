@@ -15,11 +15,12 @@ import (
 // work.
 type generator struct {
 	Config
-	epoll  int
-	conns  []*conn
-	next   int64     // key, when each is asked for once
-	end    time.Time // when keys are random
-	result Result
+	trailer pipeline // empty if there is none
+	epoll   int
+	conns   []*conn
+	next    int64     // key, when each is asked for once
+	end     time.Time // when keys are random
+	result  Result
 }
 
 type conn struct {
@@ -38,6 +39,9 @@ func run(ctx context.Context, c Config) (*Result, error) {
 		return nil, fmt.Errorf("poll connections: %w", err)
 	}
 	g := &generator{Config: c, epoll: epoll}
+	if c.Trailer != "" {
+		g.trailer = *encode(c.Trailer, 1)
+	}
 	defer func() {
 		for _, c := range g.conns {
 			_ = syscall.Close(c.fd)
@@ -148,8 +152,13 @@ func (g *generator) send(c *conn, now time.Time) (bool, error) {
 		}
 		c.out.setKey(i, key)
 	}
-	c.unsent, c.sent = c.out.bytes[:c.waiting*c.out.size], now
-	return c.waiting > 0, c.flush()
+	if c.waiting == 0 {
+		return false, nil
+	}
+	// Only a connection's last pipeline can be short, so the trailer overwrites no request that is still needed.
+	c.out.bytes = append(c.out.bytes[:c.waiting*c.out.size], g.trailer.bytes...)
+	c.unsent, c.sent = c.out.bytes, now
+	return true, c.flush()
 }
 
 // flush sends what the socket takes.
@@ -198,7 +207,11 @@ func (g *generator) exchange(c *conn) (bool, error) {
 func (g *generator) count(c *conn) error {
 	from := 0
 	for c.waiting > 0 {
-		size, refused, err := nextReply(c.in[from:c.filled], c.out.commands)
+		commands := c.out.commands
+		if c.waiting == 1 {
+			commands += g.trailer.commands
+		}
+		size, refused, err := nextReply(c.in[from:c.filled], commands)
 		if err != nil {
 			return err
 		}

@@ -206,3 +206,27 @@ func TestRunEndsWhenItIsCancelled(t *testing.T) {
 		t.Errorf("nobody listens: %v", err)
 	}
 }
+
+func TestTrailerEndsEachPipelineAndIsAwaited(t *testing.T) {
+	s := serve(t, func(key string) string {
+		if key == "bad" {
+			return "-ERR no replicas\r\n"
+		}
+		return ":1\r\n"
+	})
+	c := config(s)
+	c.Trailer = "WAIT 1 0"
+	r, err := Run(t.Context(), c)
+	if err != nil {
+		t.Fatal(err)
+	}
+	s.mu.Lock()
+	if r.Requests != 1000 || len(s.keys) != 1001 || s.keys["1"] != 334 {
+		t.Errorf("%d requests, %d keys, %d trailers", r.Requests, len(s.keys)-1, s.keys["1"])
+	}
+	s.mu.Unlock()
+	c.Trailer, c.Keys = "WAIT bad 0", 1
+	if _, err := Run(t.Context(), c); !errors.As(err, new(*ServerError)) {
+		t.Errorf("a trailer that fails: %v", err)
+	}
+}

@@ -1,0 +1,125 @@
+package main
+
+import (
+	"context"
+	"encoding/csv"
+	"fmt"
+	"math"
+	"os/exec"
+	"slices"
+	"strconv"
+	"strings"
+	"time"
+
+	"github.com/stint-dev/stint/bench/internal/load"
+)
+
+const conns = 50
+
+// job is one run of a load generator.
+type job struct {
+	request
+	depth    int // of a pipeline
+	keys     int64
+	duration time.Duration
+	n        int64 // requests for redis-benchmark, which cannot run for a duration
+}
+
+// outcome is what a generator reports.
+type outcome struct {
+	requests int64
+	rate     float64 // per second
+	p50, p99 float64 // ms
+}
+
+// runBuiltIn sends the job with package load.
+func (j job) runBuiltIn(ctx context.Context, addr string) (outcome, error) {
+	m, err := load.Run(ctx, load.Config{Addr: addr, Command: j.command, Trailer: j.trailer, Conns: conns, Pipeline: j.depth, Keys: j.keys, Duration: j.duration})
+	if err != nil {
+		return outcome{}, err
+	}
+	var want int64
+	if j.refused {
+		want = m.Requests
+	}
+	if m.Refused != want {
+		return outcome{}, fmt.Errorf("%d of %d requests were refused instead of %d", m.Refused, m.Requests, want)
+	}
+	return outcome{m.Requests, m.Rate(), 1000 * m.Latency(50).Seconds(), 1000 * m.Latency(99).Seconds()}, nil
+}
+
+// args is the command line of redis-benchmark. It has no --threads: with that, a
+// run ends only at the next tick of a 250 ms timer. Without, it is timed to 1 ms.
+func (j job) args(tool, addr string) []string {
+	host, port, _ := strings.Cut(addr, ":")
+	line := fmt.Sprintf("-h %s -p %s -c %d -P %d -r %d -n %d --csv %s", host, port, conns, j.depth, j.keys, j.n, strings.ReplaceAll(j.command, "#", "__rand_int__"))
+	return append([]string{tool}, strings.Fields(line)...)
+}
+
+// runTool sends the job with redis-benchmark.
+func (j job) runTool(ctx context.Context, tool, addr string) (outcome, error) {
+	ctx, cancel := context.WithTimeout(ctx, time.Minute+10*j.duration) // it has no time-out of its own
+	defer cancel()
+	args := j.args(tool, addr)
+	cmd := exec.CommandContext(ctx, tool, args[1:]...)
+	var stderr strings.Builder
+	cmd.Stderr = &stderr
+	text, err := cmd.Output()
+	if err != nil {
+		return outcome{}, fmt.Errorf("%s: %w: %.500s", commandLine(args), err, stderr.String())
+	}
+	o, err := parseCSV(string(text))
+	o.requests = j.n
+	return o, err
+}
+
+// calibrate finds the number of requests that takes about the job's duration.
+func (j job) calibrate(ctx context.Context, tool, addr string) (int64, error) {
+	const step = 1600 // a multiple of every depth: redis-benchmark sends only whole pipelines
+	for j.n = step * int64(j.depth); ; j.n *= 4 {
+		o, err := j.runTool(ctx, tool, addr)
+		if err != nil {
+			return 0, err
+		}
+		if n := int64(o.rate * j.duration.Seconds()); n <= 8*j.n {
+			return (n/step + 1) * step, nil
+		}
+	}
+}
+
+// parseCSV reads the output of redis-benchmark --csv for one command.
+func parseCSV(text string) (outcome, error) {
+	lines, err := csv.NewReader(strings.NewReader(text)).ReadAll()
+	if err != nil || len(lines) != 2 {
+		return outcome{}, fmt.Errorf("expected a header and one result from redis-benchmark 6.2 or later, got %.300q", text)
+	}
+	var v [3]float64
+	for i, name := range []string{"rps", "p50_latency_ms", "p99_latency_ms"} {
+		if at := slices.Index(lines[0], name); at >= 0 {
+			v[i], err = strconv.ParseFloat(lines[1][at], 64)
+		}
+		if err != nil || !(v[i] > 0) || math.IsInf(v[i], 0) {
+			return outcome{}, fmt.Errorf("redis-benchmark reported no usable %s: %.300q", name, text)
+		}
+	}
+	return outcome{rate: v[0], p50: v[1], p99: v[2]}, nil
+}
+
+// verify checks by the server's INFO before and after a job that it did the work.
+func (j job) verify(before, after string) error {
+	rise := func(name string) int64 { return counterOf(after, name) - counterOf(before, name) }
+	if n := rise("total_error_replies"); n != 0 {
+		return fmt.Errorf("the server sent %d error replies", n)
+	}
+	if j.counter != "" && rise(j.counter) != j.n {
+		return fmt.Errorf("%d requests were to be allowed, but %s rose by %d", j.n, j.counter, rise(j.counter))
+	}
+	return nil
+}
+
+// counterOf reads a counter of INFO, or the calls of a cmdstat line; 0 if it is absent.
+func counterOf(info, name string) int64 {
+	text, _, _ := strings.Cut(strings.TrimPrefix(fieldOf(info, name), "calls="), ",")
+	n, _ := strconv.ParseInt(text, 10, 64)
+	return n
+}

@@ -1,0 +1,78 @@
+package main
+
+import (
+	"cmp"
+	"context"
+	"fmt"
+	"os/exec"
+	"path/filepath"
+	"strings"
+)
+
+// peer is the Redis or Valkey that stint is compared with.
+type peer struct {
+	server, benchmark string // programs
+	name, version     string
+	increx            bool
+}
+
+// findPeer locates a server, and a benchmark tool beside it or else on PATH.
+func findPeer(server string) (peer, error) {
+	path, err := exec.LookPath(server)
+	if err == nil {
+		path, err = filepath.Abs(path) // it runs in another directory
+	}
+	if err != nil {
+		return peer{}, fmt.Errorf("%w: install Redis or Valkey and name its server with -peer PATH, or compare with a commit with -ref", err)
+	}
+	own, other := "redis-benchmark", "valkey-benchmark"
+	if strings.HasPrefix(filepath.Base(path), "valkey") {
+		own, other = other, own
+	}
+	dir := filepath.Dir(path)
+	for _, name := range []string{filepath.Join(dir, own), filepath.Join(dir, other), own, other} {
+		if tool, err := exec.LookPath(name); err == nil {
+			return peer{server: path, benchmark: tool}, nil
+		}
+	}
+	return peer{}, fmt.Errorf("neither %s nor %s is in %s or on PATH: install one (Debian, Ubuntu: redis-tools)", own, other, dir)
+}
+
+// identify starts the server once to learn what it is.
+func (p *peer) identify(ctx context.Context, r *run) error {
+	return r.with(ctx, p.side("", 1), func(s *server) error {
+		info, err := s.nodes[0].info()
+		if err != nil {
+			return err
+		}
+		valkey := fieldOf(info, "valkey_version")
+		p.name, p.version = "Redis", cmp.Or(valkey, fieldOf(info, "redis_version"))
+		if valkey != "" {
+			p.name = "Valkey"
+		}
+		_, err = s.nodes[0].ask("INCREX", "k")
+		if p.increx = err == nil; p.increx || strings.Contains(err.Error(), "unknown command") {
+			return nil
+		}
+		return err
+	})
+}
+
+// side is a primary with nodes-1 replicas. Without an fsync policy it persists nothing.
+func (p peer) side(fsync string, nodes int) side {
+	return side{nodes: nodes, args: func(i int, addrs []string) []string {
+		host, port, _ := strings.Cut(addrs[i], ":")
+		args := []string{p.server, "--bind", host, "--port", port, "--save", ""}
+		if fsync != "" {
+			// A rewrite would hit some rounds only, in a child whose CPU time is not counted.
+			args = append(args, "--appendonly", "yes", "--appendfsync", fsync, "--auto-aof-rewrite-percentage", "0")
+		}
+		if i > 0 {
+			host, port, _ = strings.Cut(addrs[0], ":")
+			args = append(args, "--replicaof", host, port)
+		} else if nodes > 1 {
+			args = append(args, "--repl-diskless-sync", "no") // which would wait 5 s for more replicas
+		}
+		return args
+	}}
+}

@@ -1,0 +1,160 @@
+package main
+
+import (
+	"context"
+	"slices"
+)
+
+const (
+	manyKeys = 100_000
+	fewKeys  = 10_000 // where creating more would take longer than measuring
+)
+
+// Subjects that the charts and other tables refer to.
+const (
+	stintThrottle = "stint THROTTLE"
+	stintDefault  = "stint default"
+	stintStrict   = "stint strict"
+	stintCluster  = "stint three nodes"
+)
+
+// subject is a server under one kind of request.
+type subject struct {
+	name string
+	side
+	request
+	versus   string // the subject whose CPU time is divided by this one's
+	failover bool   // its leader is killed after the load
+}
+
+// part is a table and the steps of each of its rounds.
+type part struct {
+	*table
+	rounds int
+	steps  []step
+}
+
+type step struct {
+	name     string
+	optional bool // an error is noted, and the run goes on
+	measure  func(context.Context) error
+}
+
+// againstPeer plans the published comparison.
+func (r *run) againstPeer(p program) []part {
+	r.ratio = "stint ÷ " + r.peer.name
+	stint, redis := p.side("none", 1), r.peer.side("", 1)
+	headline := []subject{
+		{name: stintThrottle, side: stint, request: throttle},
+		{name: r.peer.name + " INCR", side: redis, request: incr, versus: stintThrottle},
+	}
+	headline = append(headline, r.peerLimiters("", redis, stintThrottle)...)
+	pairs := func(list []pair) (subjects []subject) {
+		for _, q := range list {
+			subjects = append(subjects, subject{name: q.name + ", stint", side: stint, request: q.stint})
+			if q.redis.command != "" {
+				subjects = append(subjects, subject{name: q.name + ", " + r.peer.name, side: redis, request: q.redis, versus: q.name + ", stint"})
+			}
+		}
+		return subjects
+	}
+	return []part{
+		r.requests("results", 36, manyKeys, r.duration, []int{1, 16, 64}, headline),
+		r.durability(p),
+		r.requests("commands", 3, fewKeys, r.duration, []int{16}, pairs(commands)),
+		r.requests("limiters", 3, fewKeys, r.duration, []int{1, 16}, pairs(libraries)),
+		r.memory(1,
+			subject{name: "stint, no persistence", side: stint, request: throttle},
+			subject{name: stintDefault, side: p.side("interval", 1), request: throttle},
+			subject{name: r.peer.name + " INCR", side: redis, request: incr},
+			subject{name: r.peer.name + " Lua bucket", side: redis, request: luaBucket}),
+	}
+}
+
+// peerLimiters are the peer's ways to enforce a limit.
+func (r *run) peerLimiters(label string, s side, versus string) (list []subject) {
+	if r.peer.increx {
+		list = append(list, subject{name: r.peer.name + label + " INCREX", side: s, request: increx, versus: versus})
+	}
+	return append(list, subject{name: r.peer.name + label + " Lua bucket", side: s, request: luaBucket, versus: versus})
+}
+
+// durability pairs each persistent mode of stint with the peer's closest one.
+func (r *run) durability(p program) part {
+	const builtIn = " (built-in generator)"
+	subjects := slices.Concat(
+		[]subject{{name: stintDefault, side: p.side("interval", 1), request: throttle}},
+		r.peerLimiters(" everysec,", r.peer.side("everysec", 1), stintDefault),
+		[]subject{{name: stintStrict, side: p.side("strict", 1), request: throttle}},
+		r.peerLimiters(" always,", r.peer.side("always", 1), stintStrict),
+		[]subject{
+			{name: stintCluster, side: p.side("strict", 3), request: throttle, failover: true},
+			{name: stintCluster + builtIn, side: p.side("strict", 3), request: throttle.builtIn("")},
+		})
+	for _, s := range r.peerLimiters(" WAIT 1,", r.peer.side("always", 3), stintCluster+builtIn) {
+		// Without a time-out, a reply means that a replica has the writes.
+		s.name, s.request = s.name+builtIn, s.builtIn("WAIT 1 0")
+		subjects = append(subjects, s)
+	}
+	depths := []int{1, 16}
+	// Longer runs, so that each includes the work that is done once a second.
+	part := r.requests("durability", 5, manyKeys, 3*r.duration, depths, subjects)
+	slowdown := r.report.table("slowdown")
+	slowdown.values = part.values
+	for _, depth := range depths {
+		for _, name := range []string{stintStrict, stintCluster} {
+			row, base := rowName(name, depth), rowName(stintDefault, depth)
+			slowdown.rows = append(slowdown.rows, row)
+			slowdown.ratios = append(slowdown.ratios,
+				ratio{at: cell{row, "times slower than the default node"}, of: cell{base, rateColumn}, to: cell{row, rateColumn}},
+				ratio{at: cell{row, "times its CPU"}, of: cell{row, cpuColumn}, to: cell{base, cpuColumn}})
+		}
+	}
+	return part
+}
+
+func (r *run) memory(rounds int, subjects ...subject) part {
+	p := part{table: r.report.table("memory"), rounds: rounds}
+	for _, s := range subjects {
+		if r.wants(p.name, s.name) {
+			p.steps = append(p.steps, step{s.name, s.optional, func(ctx context.Context) error { return measureMemory(ctx, r, p.table, s) }})
+		}
+	}
+	return p
+}
+
+// againstCommit plans a comparison of two commits, which needs no Redis.
+func (r *run) againstCommit(old, p program) []part {
+	old.optional = true
+	if old.name == p.name { // to see the noise
+		old.name += " again"
+	}
+	r.ratio = p.name + " ÷ " + old.name
+	both := func(durability string, nodes int, list ...pair) (subjects []subject) {
+		for _, q := range list {
+			name, failover := q.name+", "+p.name, nodes > 1 && !q.stint.refused
+			subjects = append(subjects,
+				subject{name: name, side: p.side(durability, nodes), request: q.stint, failover: failover},
+				subject{name: q.name + ", " + old.name, side: old.side(durability, nodes), request: q.stint, failover: failover, versus: name})
+		}
+		return subjects
+	}
+	engine := part{table: r.report.table("engine"), rounds: 5}
+	for _, each := range []program{p, old} {
+		if r.wants(engine.name, each.name) {
+			engine.steps = append(engine.steps, step{each.name, each.optional, func(ctx context.Context) error {
+				defer engine.divide(r.ratio, p.name, old.name)
+				return measureEngine(ctx, r, engine.table, each)
+			}})
+		}
+	}
+	allowed := throttle.builtIn("")
+	return []part{
+		r.requests("results", 36, manyKeys, r.duration, []int{1, 16, 64}, both("none", 1, pair{name: "THROTTLE", stint: allowed})),
+		r.requests("durability", 5, manyKeys, 3*r.duration, []int{1, 16}, both("strict", 3, pair{name: "three nodes", stint: allowed}, pair{name: "three nodes refused", stint: refusal})),
+		r.requests("commands", 10, fewKeys, r.duration, []int{16}, both("none", 1, commands...)),
+		r.requests("limiters", 5, fewKeys, r.duration, []int{16}, both("none", 1, libraries...)),
+		r.memory(2, both("interval", 1, pair{name: "THROTTLE", stint: throttle})...),
+		engine,
+	}
+}

@@ -1,0 +1,139 @@
+package main
+
+import (
+	"fmt"
+	"os"
+	"os/exec"
+	"path/filepath"
+	"runtime"
+	"strings"
+	"time"
+)
+
+// The published page, relative to the repository's root.
+const published, pageName = "docs", "benchmarks.md"
+
+// pageTables each have a marked part of the page, as has "setup".
+var pageTables = []string{"results", "durability", "slowdown", "failover", "commands", "limiters", "memory"}
+
+// report is the result of a run.
+type report struct {
+	setup          string // hardware and versions, in Markdown
+	title, caption string // of the chart
+	tables         []*table
+}
+
+// table returns the table of that name, which it creates if necessary.
+func (r *report) table(name string) *table {
+	for _, t := range r.tables {
+		if t.name == name {
+			return t
+		}
+	}
+	t := &table{name: name, values: map[cell]map[int]float64{}}
+	r.tables = append(r.tables, t)
+	return t
+}
+
+// text is the report for a terminal.
+func (r *report) text() string {
+	text := r.setup + "\nCells are the median of the rounds (quartiles). Ratios are taken round by round.\n"
+	for _, t := range r.tables {
+		if body := t.text(); body != "" {
+			text += "\n## " + t.name + "\n\n"
+			if len(t.commands) > 0 {
+				text += "    " + strings.Join(t.commands, "\n    ") + "\n\n"
+			}
+			text += body
+		}
+	}
+	return text
+}
+
+// page is the published page with its marked parts replaced.
+func (r *report) page() (string, error) {
+	path := filepath.Join(published, pageName)
+	old, err := os.ReadFile(path)
+	if err != nil {
+		return "", fmt.Errorf("%w: run this in the repository's root", err)
+	}
+	parts := map[string]string{"setup": r.setup}
+	for _, name := range pageTables {
+		t := r.table(name)
+		parts[name] = t.text()
+		if len(t.commands) > 0 {
+			parts[name] += "\n<details><summary>Command lines</summary>\n\n```text\n" + strings.Join(t.commands, "\n") + "\n```\n\n</details>\n"
+		}
+	}
+	page := string(old)
+	for name, text := range parts {
+		begin, end := "<!-- make bench: "+name+" -->", "<!-- end: "+name+" -->"
+		head, rest, _ := strings.Cut(page, begin)
+		_, tail, ok := strings.Cut(rest, end)
+		if !ok {
+			return "", fmt.Errorf("%s has no part from %s to %s", path, begin, end)
+		}
+		page = head + begin + "\n\n" + text + "\n" + end + tail
+	}
+	return page, nil
+}
+
+// publish writes the page and the charts of a complete run to dir.
+func (r *report) publish(dir string) error {
+	page, err := r.page()
+	if err != nil {
+		return err
+	}
+	if err := os.MkdirAll(dir, 0o755); err != nil {
+		return err
+	}
+	files := map[string]string{
+		pageName:         page,
+		"benchmarks.svg": chart(r.table("results"), r.title, r.caption),
+		"failover.svg":   failoverChart(r.table("failover").series(stintCluster, failoverColumn).median()),
+	}
+	// All are written before one is replaced, so a full disk damages none.
+	for name, text := range files {
+		path := filepath.Join(dir, name+".new")
+		defer os.Remove(path)
+		if err := os.WriteFile(path, []byte(text), 0o644); err != nil {
+			return err
+		}
+	}
+	for name := range files {
+		if err := os.Rename(filepath.Join(dir, name+".new"), filepath.Join(dir, name)); err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+// describe records what the numbers depend on.
+func (r *run) describe() {
+	cpu, _ := os.ReadFile("/proc/cpuinfo")
+	memory, _ := os.ReadFile("/proc/meminfo")
+	commit := said("git", "describe", "--always", "--dirty")
+	if r.newer != "" {
+		commit = said("git", "describe", "--always", r.newer)
+	}
+	setup := fmt.Sprintf("- Date: %s\n- Hardware: %s, %d cores, %.0f GiB, %s, data on %s\n- Versions: stint %s (%s, PGO)",
+		time.Now().UTC().Format(time.DateOnly), fieldOf(string(cpu), "model name"), runtime.NumCPU(), numberOf(string(memory), "MemTotal")/(1<<20),
+		said("uname", "-srm"), strings.TrimPrefix(said("df", "--output=fstype", r.dir), "Type\n"), commit, runtime.Version())
+	if r.ref == "" {
+		peer := r.peer.name + " " + r.peer.version
+		tool, _, _ := strings.Cut(said(r.peer.benchmark, "--version"), " (")
+		setup += ", " + peer + ", " + tool
+		if !r.peer.increx {
+			setup += "\n- " + peer + " has no `INCREX`, so those rows are left out"
+		}
+		r.report.title = "stint and " + peer + ", one node, no persistence"
+		r.report.caption = fmt.Sprintf("%s, %d connections, %s keys, %d shared cores.", filepath.Base(r.peer.benchmark), conns, number(manyKeys), runtime.NumCPU())
+	}
+	r.report.setup = setup + fmt.Sprintf("\n- Load: %d connections over loopback, about %v per measurement (%v for durability)\n", conns, r.duration, 3*r.duration)
+}
+
+// said is what a program prints, "" if it cannot be run.
+func said(name string, args ...string) string {
+	text, _ := exec.Command(name, args...).Output()
+	return strings.TrimSpace(string(text))
+}

@@ -1,0 +1,141 @@
+package main
+
+import (
+	"context"
+	"encoding/xml"
+	"errors"
+	"fmt"
+	"os"
+	"path/filepath"
+	"strings"
+	"testing"
+)
+
+func read(t *testing.T, name string) string {
+	t.Helper()
+	text, err := os.ReadFile(filepath.Join(published, name))
+	if err != nil {
+		t.Fatal(err)
+	}
+	return string(text)
+}
+
+// measured is a standard run in a directory with a copy of the real page. Its
+// figures are made up: Redis takes twice the CPU time of stint, and three nodes four times.
+func measured(t *testing.T) *run {
+	t.Chdir("..")
+	page := read(t, pageName)
+	t.Chdir(t.TempDir())
+	if err := errors.Join(os.Mkdir(published, 0o755), os.WriteFile(filepath.Join(published, pageName), []byte(page), 0o644)); err != nil {
+		t.Fatal(err)
+	}
+	o, err := parseOptions(nil)
+	if err != nil {
+		t.Fatal(err)
+	}
+	r := &run{options: o, peer: peer{name: "Redis"}, report: report{setup: "- an abacus\n", title: "a <b> & c"}}
+	for _, p := range r.againstPeer(program{}) {
+		p.commands = []string{commandLine(r.peer.side("", 1).args(0, shownAddrs))}
+		for _, row := range p.rows {
+			cpu := 1.0
+			if strings.Contains(row, "Redis") {
+				cpu = 2
+			} else if strings.HasPrefix(row, stintCluster) {
+				cpu = 4
+			}
+			p.add(row, rateColumn, 1000/cpu)
+			p.add(row, cpuColumn, cpu)
+		}
+	}
+	r.report.table("failover").add(stintCluster, failoverColumn, 7.5)
+	return r
+}
+
+func TestPublishRewritesTheMarkedPartsAndTheCharts(t *testing.T) {
+	r := measured(t)
+	old := read(t, pageName)
+	if err := r.report.publish(published); err != nil {
+		t.Fatal(err)
+	}
+	page := read(t, pageName)
+	for _, want := range []string{"- an abacus", "| Redis INCR -P 16 | 500 | 2.00 | 0.50 |", "| stint three nodes -P 1 | 4.00 | 4.00 |", "--port 7001 --save ''"} {
+		if !strings.Contains(strings.Join(strings.Fields(page), " "), want) {
+			t.Errorf("the page lacks %q", want)
+		}
+	}
+	if strings.Contains(page, "INCREX -P") {
+		t.Error("the page has rows for a command that the peer lacks")
+	}
+	if again, err := r.report.page(); err != nil || again != page || !strings.HasSuffix(page, old[strings.Index(old, "## HTTP"):]) {
+		t.Errorf("more than the marked parts changed (%v)", err)
+	}
+	var svg struct {
+		Title string `xml:"title"`
+		Bars  []struct {
+			Width float64 `xml:"width,attr"`
+		} `xml:"g>rect"`
+	}
+	if err := xml.Unmarshal([]byte(read(t, "benchmarks.svg")), &svg); err != nil || svg.Title != r.report.title {
+		t.Errorf("title %q, %v", svg.Title, err)
+	}
+	const bars = "{216} {108} {108} {108} {216} {216}"
+	if got := fmt.Sprint(svg.Bars); got != "["+bars+" "+bars+"]" {
+		t.Errorf("the bars are not in proportion: %s", got)
+	}
+	if failover := read(t, "failover.svg"); !strings.Contains(failover, "none for 7.5 s") || strings.Contains(failover, `width="-`) {
+		t.Error(failover)
+	}
+	if err := os.WriteFile(filepath.Join(published, pageName), []byte(strings.Replace(page, "<!-- end: memory -->", "", 1)), 0o644); err != nil {
+		t.Fatal(err)
+	}
+	if err := r.report.publish(published); !strings.Contains(fmt.Sprint(err), "end: memory") {
+		t.Errorf("a page without a marker: %v", err)
+	}
+}
+
+func TestOnlyACompleteStandardRunIsPublished(t *testing.T) {
+	r := measured(t)
+	for args, want := range map[string]string{
+		"": published, "-peer x": published, "-short -out x": "x",
+		"-short": "", "-only results": "", "-rounds 1": "", "-d 1s": "", "-ref main": "", "-new main": "", "-flags x": "",
+	} {
+		if o, err := parseOptions(strings.Fields(args)); err != nil || o.out != want {
+			t.Errorf("%q writes to %q, %v", args, o.out, err)
+		}
+	}
+	for _, args := range []string{"-short -out ./docs/", "-only results -out x", "-ref main -out x", "-d 5ms", "-rounds -1", "-only ("} {
+		if _, err := parseOptions(strings.Fields(args)); err == nil {
+			t.Errorf("%q was accepted", args)
+		}
+	}
+	old := read(t, pageName)
+	for _, end := range []string{"failed", "interrupted", "complete"} {
+		ctx, cancel := context.WithCancel(t.Context())
+		err := r.complete(ctx, []part{{&table{}, 1, []step{{measure: func(context.Context) error {
+			switch end {
+			case "failed":
+				return errors.New(end)
+			case "interrupted":
+				cancel()
+			}
+			return nil
+		}}}}})
+		cancel()
+		if want, written := end == "complete", read(t, pageName) != old; written != want || (err == nil) != want {
+			t.Errorf("%s run: page written: %v, error: %v", end, written, err)
+		}
+	}
+}
+
+func TestRoundsAlternate(t *testing.T) {
+	p, order := part{table: &table{}}, ""
+	for _, name := range []string{"a", "b"} {
+		p.steps = append(p.steps, step{measure: func(context.Context) error {
+			order += fmt.Sprint(name, p.round)
+			return nil
+		}})
+	}
+	if err := p.measure(t.Context(), 3); err != nil || order != "a0b0b1a1a2b2" {
+		t.Errorf("%s, %v", order, err)
+	}
+}
