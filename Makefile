@@ -118,11 +118,11 @@ browser: ## Try the operator's page in Chromium, which must be installed; needs 
 gateways: ## Run nginx, Caddy, HAProxy and Envoy with the files of docs/gateways; needs them (not Envoy) and Python
 	.ci/gateways
 
-bench: ## Measure stint beside redis-server (which must be installed), about 12 minutes
+bench: ## Compare with Redis by redis-benchmark and rewrite docs/benchmarks.md, about 12 minutes; ARGS='-peer PATH' picks the server
 	go run ./bench $(ARGS)
 
-bench-cluster: ## Measure one strict node and three beside Redis, about 5 minutes
-	go run ./bench -only cluster $(ARGS)
+bench-cluster: ## Compare default, strict and three nodes with Redis at equal durability, about 4 minutes
+	go run ./bench -only durability $(ARGS)
 
 bench-compare: ## Measure the server here beside that of another commit, about 10 minutes: REF=main
 	go run ./bench -ref $(REF) $(ARGS)
@@ -134,7 +134,7 @@ soak: ## Full load for 10 minutes, to see what grows; ARGS='-d 1h' for longer
 	go run ./bench soak $(ARGS)
 
 docs: ## Write the generated documents: docs/commands.md, docs/configuration.md, and pictures
-	go test ./cmd/stint ./server/introspect ./engine ./bench -run Document -count 1 -update
+	go test ./cmd/stint ./server/introspect ./engine -run Document -count 1 -update
 	go test ./cmd/stint/e2e -run DocumentedNight -count 1 -update
 
 # The same commit and version of Go give the same bytes.

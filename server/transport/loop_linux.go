@@ -26,7 +26,7 @@ import (
 // fast.
 //
 // A loop gives up the processor only where it blocks in epoll_wait. Yielding before that would wake another
-// thread each time, which finds nothing to do: bench/results/2026-11-30-event-loops.md has the figures.
+// thread each time, which finds nothing to do. That costs futex calls and twice the epoll waits, and is why this is not gnet.
 
 // mayMove reports whether an event loop may take the connection now.
 func (c *conn) mayMove() bool {
