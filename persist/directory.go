@@ -1,19 +1,49 @@
 package persist
 
 import (
+	"errors"
 	"fmt"
 	"io/fs"
 	"os"
 	"path/filepath"
+	"syscall"
 )
 
 // importFile is cluster.ImportFile. This package does not import that one.
 const importFile = "import.stint"
 
+// Contents says which states a data directory holds. A server can start with one of them.
+type Contents struct {
+	State     bool // state.db: of a server with durability interval
+	RaftLog   bool // raft.db: of a node with durability strict
+	Snapshots bool // they belong to the log
+	Import    bool // import.stint: the restored backup of a cluster, which no node has started with yet
+}
+
+// ScanDir looks into a data directory. One that does not exist holds nothing.
+func ScanDir(dir string) (c Contents, err error) {
+	if info, err := os.Stat(dir); err == nil && !info.IsDir() {
+		return c, &fs.PathError{Op: "open", Path: dir, Err: syscall.ENOTDIR}
+	}
+	for name, there := range map[string]*bool{FileName: &c.State, LogFileName: &c.RaftLog, importFile: &c.Import} {
+		_, err := os.Lstat(filepath.Join(dir, name))
+		if *there = err == nil; err != nil && !errors.Is(err, fs.ErrNotExist) {
+			return c, fmt.Errorf("read the data directory: %w", err)
+		}
+	}
+	snapshots, err := os.ReadDir(filepath.Join(dir, SnapshotDir))
+	if c.Snapshots = len(snapshots) > 0; err != nil && !errors.Is(err, fs.ErrNotExist) {
+		return c, fmt.Errorf("read the data directory: %w", err)
+	}
+	return c, nil
+}
+
 // refuseRaftState returns an error if dir has state of a Raft node, beside which a State would start empty.
 func refuseRaftState(dir string) error {
-	for _, name := range []string{LogFileName, SnapshotDir, importFile} {
-		if hasState(filepath.Join(dir, name)) {
+	holds, _ := ScanDir(dir) // an error comes again when the directory is used
+	there := []bool{holds.RaftLog, holds.Snapshots, holds.Import}
+	for i, name := range []string{LogFileName, SnapshotDir, importFile} {
+		if there[i] {
 			return &fileError{
 				fact:   fmt.Sprintf("the directory %s holds %s of a Raft node; it was not touched", dir, name),
 				advice: "start it with durability strict, or choose another directory",
@@ -26,7 +56,7 @@ func refuseRaftState(dir string) error {
 
 // refuseStateFile returns an error if dir has a state file, beside which a new Raft log would start empty.
 func refuseStateFile(dir string) error {
-	if !hasState(filepath.Join(dir, FileName)) {
+	if holds, _ := ScanDir(dir); !holds.State {
 		return nil
 	}
 	return &fileError{
@@ -34,13 +64,4 @@ func refuseStateFile(dir string) error {
 		advice: "convert it to " + importFile + " and move it away, or choose another directory",
 		kind:   ErrForeign, cause: fs.ErrExist,
 	}
-}
-
-// hasState reports whether path exists and is not an empty directory.
-func hasState(path string) bool {
-	if entries, err := os.ReadDir(path); err == nil {
-		return len(entries) > 0
-	}
-	_, err := os.Lstat(path)
-	return err == nil
 }

@@ -51,7 +51,8 @@ type Config struct {
 	// Cluster, it is nil.
 	Scripts *scripts.Library
 
-	Addrs         []string                // host:port, tls:host:port or unix:/path, at least one
+	Addrs         []string                // host:port, tls:host:port or unix:/path; at least one unless there is a Listener
+	Listener      net.Listener            // served beside Addrs, and closed by Shutdown; nil: none
 	TLS           *transport.Certificates // for addresses with tls:; nil: there are none
 	MaxClients    int                     // open connections, at least 1
 	EventLoops    int                     // how many serve plain connections; 0: each connection has a goroutine
@@ -124,7 +125,7 @@ func New(cfg Config) (*Server, error) {
 	if cfg.Cluster != nil && cfg.EventLoops != 0 {
 		return nil, errors.New("server: event loops need decisions at once, which a cluster cannot make")
 	}
-	if cfg.Keyspace == nil || cfg.Log == nil || len(cfg.Addrs) == 0 {
+	if cfg.Keyspace == nil || cfg.Log == nil || len(cfg.Addrs) == 0 && cfg.Listener == nil {
 		return nil, errors.New("server: Keyspace, Log and Addrs are required")
 	}
 	id := make([]byte, 20)
@@ -359,17 +360,25 @@ func (s *Server) Addrs() []net.Addr {
 	return addrs
 }
 
+func (s *Server) allListeners() []net.Listener {
+	if s.cfg.Listener == nil {
+		return s.listeners
+	}
+	return append([]net.Listener{s.cfg.Listener}, s.listeners...)
+}
+
 // Serve serves until Shutdown, and then returns nil. If a listener fails for good, it returns earlier with an
 // error, and Shutdown must still be called.
 func (s *Server) Serve() error {
 	if !s.begin() {
 		return nil
 	}
-	failed := make(chan error, len(s.listeners))
-	for _, l := range s.listeners {
+	all := s.allListeners()
+	failed := make(chan error, len(all))
+	for _, l := range all {
 		go func() { failed <- s.transport.Serve(l) }()
 	}
-	for range s.listeners {
+	for range all {
 		if err := <-failed; err != nil {
 			return err
 		}
@@ -387,7 +396,7 @@ func (s *Server) Shutdown(ctx context.Context) error {
 		s.stopped = true
 		close(s.stop)
 		// Those that Serve has not reached.
-		for _, l := range s.listeners {
+		for _, l := range s.allListeners() {
 			_ = l.Close()
 		}
 	}

@@ -13,7 +13,7 @@ import (
 
 // unit is a unit of sizes with its number of bytes.
 type unit struct {
-	name  string // lower case
+	name  string
 	bytes int64
 }
 
@@ -74,6 +74,31 @@ func parseSize(text string, more []unit) (int64, error) {
 		return 0, wrong
 	}
 	return size + rest, nil
+}
+
+// FormatSize writes a size for ParseSize, with the largest unit that divides it.
+func FormatSize(bytes int64) string {
+	for _, u := range []unit{{"TiB", 1 << 40}, {"TB", 1e12}, {"GiB", 1 << 30}, {"GB", 1e9}, {"MiB", 1 << 20}, {"MB", 1e6}, {"KiB", 1 << 10}, {"KB", 1e3}} {
+		if bytes != 0 && bytes%u.bytes == 0 {
+			return strconv.FormatInt(bytes/u.bytes, 10) + u.name
+		}
+	}
+	return strconv.FormatInt(bytes, 10)
+}
+
+// FormatDuration writes a duration for ParseDuration, without trailing zero units: 1s, 5m, 1h30m.
+func FormatDuration(d time.Duration) string {
+	if d == 0 {
+		return "0"
+	}
+	s := d.String()
+	if strings.HasSuffix(s, "m0s") {
+		s = s[:len(s)-2]
+	}
+	if strings.HasSuffix(s, "h0m") {
+		s = s[:len(s)-2]
+	}
+	return s
 }
 
 // ParseDuration reads a duration as in the options: 250ms, 30s, 5m, 1h30m, 1d, or plain seconds as in Redis's

@@ -5,6 +5,8 @@ import (
 	"os"
 	"strings"
 	"testing"
+
+	"github.com/stint-dev/stint/cmd/stint/internal/cli"
 )
 
 func TestCheck(t *testing.T) {
@@ -81,25 +83,10 @@ descriptors:
 		if code != c.code || !strings.Contains(strings.Join(strings.Fields(text.String()), " "), c.want) {
 			t.Errorf("%s: exit code %d, want %d and %q:\n%s", c.args, code, c.code, c.want, &text)
 		}
-		var r checkReport
+		var r struct{ OK bool }
 		code = run(&process{args: append(args, "--json"), stdout: &data, stderr: &data})
-		if err := json.Unmarshal([]byte(data.String()), &r); code != c.code || code != exitUsage && (err != nil || r.OK != (code == exitOK)) {
+		if err := json.Unmarshal([]byte(data.String()), &r); code != c.code || code != cli.ExitUsage && (err != nil || r.OK != (code == cli.ExitOK)) {
 			t.Errorf("%s --json: exit code %d, %v:\n%s", c.args, code, err, &data)
 		}
 	}
-}
-
-func FuzzCheckInput(f *testing.F) {
-	for _, text := range []string{"GET https://a.example/b?c", "d,a=b%2C", "A: b", " "} {
-		f.Add(text)
-	}
-	f.Fuzz(func(t *testing.T, text string) {
-		c := checkCommand{Request: text, ClientIP: "::1"}
-		if r, _ := c.request(); r != nil && !strings.HasPrefix(r.Header.Get("X-Forwarded-Uri"), "/") {
-			t.Errorf("%q: %+v", text, r)
-		}
-		if domain, all, err := parseDescriptors([]string{text}); err == nil && (domain == "" || len(all[0]) == 0) {
-			t.Errorf("%q: %q, %v", text, domain, all)
-		}
-	})
 }

@@ -2,28 +2,38 @@ package main
 
 import (
 	"bytes"
+	"fmt"
+	"io"
 	"os"
 	"path/filepath"
-	"runtime"
 	"strings"
 	"testing"
 	"time"
 
+	"github.com/stint-dev/stint/cmd/stint/internal/cli"
 	"github.com/stint-dev/stint/persist"
+	"github.com/stint-dev/stint/server"
+	"github.com/stint-dev/stint/server/embedded"
 )
 
-// parse fills a Config as run does, without starting anything.
-func parse(t *testing.T, environ []string, args ...string) (*Config, error) {
+// parse fills and validates the options as run does, without starting anything.
+func parse(t *testing.T, environ []string, args ...string) (*serveOptions, error) {
 	t.Helper()
-	c := subcommands()[0]
-	err := c.read(args)
-	if err == nil {
-		err = c.fill(&process{environ: environ})
+	c := new(serveOptions)
+	if err := program(c).Commands[0].Parse(&cli.Process{Args: args, Environ: environ}); err != nil {
+		return nil, err
 	}
-	if err != nil {
-		return nil, c.explain(err)
-	}
-	return c.fields.(*Config), nil
+	c.Standalone = new(embedded.Standalone)
+	return c, c.Config.Validate()
+}
+
+type process struct {
+	args, environ  []string
+	stdout, stderr io.Writer
+}
+
+func run(p *process) int {
+	return program(new(serveOptions)).Run(&cli.Process{Args: p.args, Environ: p.environ, Stdout: p.stdout, Stderr: p.stderr})
 }
 
 // file writes a file of the test and returns its path.
@@ -42,16 +52,15 @@ func TestDefaultsAreThoseOfTheSpecification(t *testing.T) {
 		t.Fatal(err)
 	}
 	for _, x := range []struct{ name, got, want string }{
-		{"addr", strings.Join(c.Addr, " "), "127.0.0.1:6390"},
+		{"addr", strings.Join(c.Addrs, " "), "127.0.0.1:6390"},
 		{"dir", c.Dir, "./stint-data"},
-		{"durability", c.Durability, "interval"},
 		{"interval", c.Interval.String(), "1s"},
-		{"protected-mode", c.ProtectedMode, "yes"},
-		{"max-memory", c.MaxMemory.String(), "0"},
-		{"idle-timeout", c.IdleTimeout.String(), "0"},
-		{"max-output", c.MaxOutput.String(), "64MiB"},
-		{"max-argument", c.MaxArgument.String(), "1MiB"},
-		{"requirepass", c.Requirepass, ""},
+		{"protected-mode", fmt.Sprint(!c.Unprotected), "true"},
+		{"max-memory", server.FormatSize(int64(c.MaxMemory)), "0"},
+		{"idle-timeout", server.FormatDuration(c.IdleTimeout), "0"},
+		{"max-output", server.FormatSize(int64(c.MaxOutput)), "64MiB"},
+		{"max-argument", server.FormatSize(int64(c.MaxArgument)), "1MiB"},
+		{"requirepass", c.Password, ""},
 	} {
 		if x.got != x.want {
 			t.Errorf("%s is %q, want %q", x.name, x.got, x.want)
@@ -68,15 +77,15 @@ func TestPrecedenceIsFlagEnvironmentFileDefault(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	if time.Duration(c.Interval) != 5*time.Second || c.Dir != "/from/env" || c.MaxClients != 7 || c.ProtectedMode != "no" ||
-		!c.EnableDebugCommand || c.MaxOutput != 64<<20 || strings.Join(c.Addr, " ") != "127.0.0.1:1 unix:/a,b" {
+	if c.Interval != 5*time.Second || c.Dir != "/from/env" || c.MaxClients != 7 || !c.Unprotected ||
+		!c.EnableDebugCommand || c.MaxOutput != 64<<20 || strings.Join(c.Addrs, " ") != "127.0.0.1:1 unix:/a,b" {
 		t.Errorf("got %+v", c)
 	}
 	c, err = parse(t, []string{"STINT_ADDR=127.0.0.1:1,unix:/x", "STINT_CONFIG=/not/there"}, "--config", path)
 	if err != nil {
 		t.Fatal(err)
 	}
-	if strings.Join(c.Addr, " ") != "127.0.0.1:1 unix:/x" || time.Duration(c.Interval) != 3*time.Second {
+	if strings.Join(c.Addrs, " ") != "127.0.0.1:1 unix:/x" || c.Interval != 3*time.Second {
 		t.Errorf("got %+v", c)
 	}
 }
@@ -162,7 +171,10 @@ func TestAWrongOptionIsNamedWithItsSource(t *testing.T) {
 		{name: "log level", args: "--log-level loud", want: `"loud" is not one of debug, info, warn, error`},
 		{name: "interval too short", args: "--interval 9ms", want: "9ms is out of range"},
 		{name: "interval 0", args: "--interval 0", want: "0 is out of range"},
-		{name: "clients", args: "--max-clients 0", want: "0 is out of range: want 1 to 1048576"},
+		{name: "clients", args: "--max-clients 0", want: "--max-clients: 0 is out of range"},
+		{name: "too many clients", args: "--max-clients 1048577", want: "out of range: want 1 to 1048576"},
+		{name: "no address", args: "--addr=", want: "at least one address"},
+		{name: "strict without a directory", args: "--dir= --durability strict", want: "a directory is needed"},
 		{name: "argument too small", args: "--max-argument 4095", want: "4095 is out of range"},
 		{name: "argument too large", args: "--max-argument 513MiB", want: "513MiB is out of range"},
 		{name: "output", args: "--max-output 1023KiB", want: "1023KiB is too small"},
@@ -172,7 +184,7 @@ func TestAWrongOptionIsNamedWithItsSource(t *testing.T) {
 		{name: "unix", args: "--addr unix:", want: "has no path"},
 		{name: "long unix", args: "--addr unix:/" + strings.Repeat("x", 103), want: "longer than"},
 		{name: "address twice", args: "--addr :1 --addr :1", want: "given twice"},
-		{name: "no folder", args: "--dir=", want: "a folder is needed"},
+		{name: "no folder", args: "--dir=", want: "a directory is needed"},
 		{name: "clock", args: "--debug-clock=-1", want: `"-1" is not a whole number`},
 		{name: "clock too late", args: "--debug-clock 4611686018427387904", want: "is out of range"},
 		{name: "HTTP for all", args: "--http-addr 0.0.0.0:6380", want: "give --http-token-file too, or a loopback address"},
@@ -198,8 +210,8 @@ func TestAWrongOptionIsNamedWithItsSource(t *testing.T) {
 			var stdout, stderr bytes.Buffer
 			code := run(&process{strings.Fields(x.args), environ, &stdout, &stderr})
 			want := strings.ReplaceAll(x.want, "%F", path)
-			if code != exitUsage || !strings.Contains(stderr.String(), want) {
-				t.Errorf("exit code %d, stderr %q; want %d and %q", code, stderr.String(), exitUsage, want)
+			if code != cli.ExitUsage || !strings.Contains(stderr.String(), want) {
+				t.Errorf("exit code %d, stderr %q; want %d and %q", code, stderr.String(), cli.ExitUsage, want)
 			}
 			if strings.Count(stderr.String(), "\n") != 1 || !strings.HasPrefix(stderr.String(), "stint: ") || stdout.Len() > 0 {
 				t.Errorf("want one line on stderr, got %q and on stdout %q", stderr.String(), stdout.String())
@@ -255,82 +267,13 @@ func TestWordsMayComeInAnyCase(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	if c.LogLevel != "warn" || c.LogFormat != "json" || c.ProtectedMode != "no" || c.Durability != "none" {
+	if c.LogLevel != "warn" || c.LogFormat != "json" || !c.Unprotected || !c.has(embedded.DurabilityNone) {
 		t.Errorf("got %+v", c)
 	}
 }
 
-func TestSizesAreWrittenAsTheyAreRead(t *testing.T) {
-	for size, want := range map[Size]string{0: "0", 7: "7", 1: "1", 1 << 20: "1MiB", 512 << 20: "512MiB", 3 << 29: "1536MiB", 1e9: "1GB", 2e12: "2TB", 1500: "1500", 1<<63 - 1: "9223372036854775807"} {
-		if size.String() != want {
-			t.Errorf("%d is written %q, want %q", int64(size), size, want)
-		}
-		var again Size
-		if err := again.UnmarshalText([]byte(size.String())); err != nil || again != size {
-			t.Errorf("%q is read as %d, %v", size, int64(again), err)
-		}
-	}
-	if err := new(Size).UnmarshalText([]byte("1XB")); err == nil {
-		t.Error("1XB is a size")
-	}
-}
-
-func TestDurationsAreWrittenAsTheyAreRead(t *testing.T) {
-	for d, want := range map[time.Duration]string{0: "0", time.Second: "1s", time.Hour: "1h", 90 * time.Minute: "1h30m", 10 * time.Second: "10s", 5 * time.Minute: "5m"} {
-		if got := Duration(d).String(); got != want {
-			t.Errorf("%v is written %q, want %q", d, got, want)
-		}
-		var again Duration
-		if err := again.UnmarshalText([]byte(want)); err != nil || time.Duration(again) != d {
-			t.Errorf("%q is read as %v, %v", want, again, err)
-		}
-	}
-	if err := new(Duration).UnmarshalText([]byte("1x")); err == nil {
-		t.Error("1x is a duration")
-	}
-}
-
-func TestPasswordFile(t *testing.T) {
-	for text, want := range map[string]string{"\ufeffsecret\n": "secret", "se\ufeffcret": "se\ufeffcret", "secret": "secret", "secret\n": "secret", "se cret \r\nmore\n": "se cret "} {
-		c := Config{RequirepassFile: file(t, "pass", text)}
-		if got, err := c.Password(); err != nil || got != want {
-			t.Errorf("%q gives %q, %v; want %q", text, got, err, want)
-		}
-	}
-	for text, want := range map[string]string{"\ufeff\nsecret": "is empty", "": "is empty", "\nsecret": "is empty", strings.Repeat("secret", 1000): "longer than"} {
-		c := Config{RequirepassFile: file(t, "pass", text)}
-		if got, err := c.Password(); err == nil || !strings.Contains(err.Error(), want) || strings.Contains(err.Error(), "secret") {
-			t.Errorf("%.9q gives %.9q, %v; want an error with %q and without the password", text, got, err, want)
-		}
-	}
-	if got, err := (&Config{Requirepass: "secret"}).Password(); err != nil || got != "secret" {
-		t.Errorf("--requirepass gives %q, %v", got, err)
-	}
-	if _, err := (&Config{RequirepassFile: "/not/there"}).Password(); err == nil {
-		t.Error("a missing password file is taken as no password")
-	}
-}
-
-// TestThePasswordFileIsReadAsFarAsItsPasswordGoes, whatever follows: the file
-// may be a device that has no end.
-func TestThePasswordFileIsReadAsFarAsItsPasswordGoes(t *testing.T) {
-	longest := strings.Repeat("p", maxPassword)
-	for _, text := range []string{longest, longest + "\n", byteOrderMark + longest + "\r\n" + longest} {
-		c := Config{RequirepassFile: file(t, "pass", text)}
-		if got, err := c.Password(); err != nil || got != longest {
-			t.Errorf("a file of %d bytes gives a password of %d bytes, %v", len(text), len(got), err)
-		}
-	}
-	if runtime.GOOS == "windows" {
-		return // has no such device
-	}
-	if _, err := (&Config{RequirepassFile: "/dev/zero"}).Password(); err == nil || !strings.Contains(err.Error(), "longer than") {
-		t.Errorf("/dev/zero gives %v", err)
-	}
-}
-
 func TestMisspelledVariablesAreFound(t *testing.T) {
-	got := misspelled([]string{"STINT_DIR=x", "STINT_DIRR=x", "PATH=x", "STINT_SERVICE_HOST=x", "STINT_PORT=tcp://x", "STINT_PORT_6390_TCP=x", "STINT_MAX_CLIENTS=1", "STINT_KEYS=true"})
+	got := program(new(serveOptions)).Misspelled([]string{"STINT_DIR=x", "STINT_DIRR=x", "PATH=x", "STINT_SERVICE_HOST=x", "STINT_PORT=tcp://x", "STINT_PORT_6390_TCP=x", "STINT_MAX_CLIENTS=1", "STINT_KEYS=true"})
 	if strings.Join(got, " ") != "STINT_DIRR" {
 		t.Errorf("got %q, want STINT_DIRR alone", got)
 	}
@@ -339,14 +282,14 @@ func TestMisspelledVariablesAreFound(t *testing.T) {
 func TestHelpNamesEveryOptionAndCommand(t *testing.T) {
 	help := func(args ...string) string {
 		var stdout, stderr bytes.Buffer
-		if code := run(&process{args, []string{"STINT_REQUIREPASS=hidden"}, &stdout, &stderr}); code != exitOK || stderr.Len() > 0 {
+		if code := run(&process{args, []string{"STINT_REQUIREPASS=hidden"}, &stdout, &stderr}); code != cli.ExitOK || stderr.Len() > 0 {
 			t.Fatalf("%q: exit code %d, stderr %q", args, code, stderr.String())
 		}
 		if strings.Contains(stdout.String(), "hidden") {
 			t.Errorf("%q shows the password", args)
 		}
 		for i, line := range strings.Split(stdout.String(), "\n") {
-			if len(line) > helpWidth+4 {
+			if len(line) > 100 {
 				t.Errorf("%q: line %d is %d columns wide", args, i+1, len(line))
 			}
 		}
@@ -356,17 +299,17 @@ func TestHelpNamesEveryOptionAndCommand(t *testing.T) {
 	if n := strings.Count(short, "\n"); n > 30 || help("help") != short || help("--addr", ":1", "-h") != short {
 		t.Errorf("stint --help has %d lines, or is not always the same", n)
 	}
-	for _, c := range subcommands() {
-		if !strings.Contains(short, "\n  "+c.name+" ") {
-			t.Errorf("stint --help does not show %s", c.name)
+	for _, c := range program(new(serveOptions)).Commands {
+		if !strings.Contains(short, "\n  "+c.Name+" ") {
+			t.Errorf("stint --help does not show %s", c.Name)
 		}
-		text := help("help", c.name)
-		if text != help(c.name, "--help") || text == short {
-			t.Errorf("stint help %s is not stint %s --help", c.name, c.name)
+		text := help("help", c.Name)
+		if text != help(c.Name, "--help") || text == short {
+			t.Errorf("stint help %s is not stint %s --help", c.Name, c.Name)
 		}
-		for _, o := range c.options {
-			if !strings.Contains(text, "\n  "+o.usage()+"\n") {
-				t.Errorf("stint help %s does not show %s", c.name, o.usage())
+		for _, o := range c.Options {
+			if !strings.Contains(text, "\n  "+o.Usage()+"\n") {
+				t.Errorf("stint help %s does not show %s", c.Name, o.Usage())
 			}
 		}
 	}
@@ -380,8 +323,15 @@ func TestVersionIsACommandAndAFlag(t *testing.T) {
 		var stdout, stderr bytes.Buffer
 		environ := []string{"STINT_VERSION=x", "STINT_HELP=x"} // which are no options
 		code := run(&process{args, environ, &stdout, &stderr})
-		if code != exitOK || !strings.HasPrefix(stdout.String(), "stint ") || strings.Count(stdout.String(), "\n") != 1 || stderr.Len() > 0 {
+		if code != cli.ExitOK || !strings.HasPrefix(stdout.String(), "stint ") || strings.Count(stdout.String(), "\n") != 1 || stderr.Len() > 0 {
 			t.Errorf("%q: exit code %d, stdout %q, stderr %q", args, code, stdout.String(), stderr.String())
 		}
+	}
+}
+
+func TestAnExplicitZeroIsNotTheDefault(t *testing.T) {
+	c, err := parse(t, nil, "--slowlog-max-len", "0", "--slowlog-slower-than", "0", "--latency-threshold", "0", "--http-headers=")
+	if err != nil || *c.SlowlogMaxLen != 0 || *c.SlowlogSlowerThan != 0 || *c.LatencyThreshold != 0 || c.HTTPHeaders == nil || len(c.HTTPHeaders) != 0 {
+		t.Errorf("got %+v, %v", c, err)
 	}
 }

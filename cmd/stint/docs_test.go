@@ -56,9 +56,9 @@ func TestConfigurationDocumentIsCurrent(t *testing.T) {
 	if doc != want {
 		t.Error("docs/configuration.md is not what the options are: run make docs")
 	}
-	for _, o := range subcommands()[0].options {
-		if o.tag.Get("help") == "" || o.tag.Get("group") == "" || (o.tag.Get("placeholder") == "" && !o.isBool()) {
-			t.Errorf("--%s lacks a help, a group or a placeholder", o.name)
+	for _, o := range program(new(serveOptions)).Commands[0].Options {
+		if o.Tag.Get("help") == "" || o.Tag.Get("group") == "" || (o.Tag.Get("placeholder") == "" && !o.IsSwitch()) {
+			t.Errorf("--%s lacks a help, a group or a placeholder", o.Name)
 		}
 	}
 }
@@ -68,18 +68,22 @@ func optionTables() string {
 	var b strings.Builder
 	cell := strings.NewReplacer("|", `\|`).Replace
 	group := ""
-	for _, o := range subcommands()[0].options {
-		if g := o.tag.Get("group"); g != group {
+	for _, o := range program(new(serveOptions)).Commands[0].Options {
+		if g := o.Tag.Get("group"); g != group {
 			group = g
-			fmt.Fprintf(&b, "\n### %s\n\n| option | default | meaning |\n| --- | --- | --- |\n", g)
+			fmt.Fprintf(&b, "\n### %s\n\n| option | default | meaning | Go field |\n| --- | --- | --- | --- |\n", g)
 		}
 		def := "–"
-		if text := o.tag.Get("default"); text != "" {
+		if text := o.Default; text != "" {
 			def = "`" + text + "`"
-		} else if o.isBool() {
+		} else if o.IsSwitch() {
 			def = "`false`"
 		}
-		fmt.Fprintf(&b, "| `%s` | %s | %s |\n", cell(o.usage()), def, cell(o.tag.Get("help")))
+		field := "–"
+		if name, ok := strings.CutPrefix(o.Field, "Config."); ok {
+			field = "`" + name + "`"
+		}
+		fmt.Fprintf(&b, "| `%s` | %s | %s | %s |\n", cell(o.Usage()), def, cell(o.Tag.Get("help")), field)
 	}
 	return b.String() + "\n"
 }
@@ -102,7 +106,7 @@ func settingsTable() string {
 // TestSettingsNameOptionsThatExist fails when CONFIG sends a user to a flag
 // that is not there.
 func TestSettingsNameOptionsThatExist(t *testing.T) {
-	known := serverOptions()
+	known := program(new(serveOptions)).ConfigKeys()
 	for _, s := range server.Settings() {
 		if s.Flag != "" && !known[s.Flag] {
 			t.Errorf("the setting %s is said to come from --%s", s.Name, s.Flag)
@@ -116,7 +120,7 @@ func TestExampleFileOfTheDocumentIsAccepted(t *testing.T) {
 		t.Fatal("docs/configuration.md has no example")
 	}
 	text, _, _ := strings.Cut(rest, "```")
-	if _, err := parse(t, nil, "--config", file(t, "s.yaml", text)); err != nil {
+	if _, err := parse(t, nil, "--config", file(t, "s.yaml", text), "--requirepass-file", file(t, "password", "x")); err != nil {
 		t.Error(err)
 	}
 }

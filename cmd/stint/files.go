@@ -1,6 +1,12 @@
 package main
 
-import "fmt"
+import (
+	"fmt"
+
+	"github.com/stint-dev/stint/server/admin"
+	"github.com/stint-dev/stint/server/embedded"
+	"github.com/stint-dev/stint/server/gateway"
+)
 
 // reservedFiles is how many open files the process needs besides listeners and
 // max-clients: about a dozen for the runtime, the log and the state, the rest
@@ -20,4 +26,17 @@ func enoughFiles(most uint64, clients, listeners int) error {
 	}
 	fit := most - least + 1
 	return fmt.Errorf("the system lets this process open %d files only, sure to be enough for %d clients: raise the limit (ulimit -n, LimitNOFILE= of systemd) or try with %d", most, fit, fit)
+}
+
+// sockets is how many open files the server needs besides those of --max-clients: one for each listener, and the
+// connections of HTTP.
+func sockets(c *embedded.Config) int {
+	n := len(c.Addrs)
+	if c.HTTPAddr != "" {
+		n += 1 + gateway.MaxConns
+	}
+	if c.AdminAddr != "" {
+		n += 1 + admin.MaxConns
+	}
+	return n
 }

@@ -53,7 +53,7 @@ func layerOf(path string) string {
 }
 
 // TestImportsPointOneWay holds the rule of the layout: cmd → server, cluster,
-// persist → engine, and those three never meet. The client knows the engine, and server/answer,
+// persist → engine, and those three meet in server/embedded alone. The client knows the engine, and server/answer,
 // so that an HTTP caller is told the same by a Go program as by a gateway that asks the server.
 func TestImportsPointOneWay(t *testing.T) {
 	allowed := map[string][]string{
@@ -78,6 +78,12 @@ func TestImportsPointOneWay(t *testing.T) {
 			layer := layerOf(imported)
 			if from == "client" && imported == module+"/server/answer" {
 				continue
+			}
+			if p.ImportPath == module+"/server/embedded" && (layer == "cluster" || layer == "persist") {
+				continue
+			}
+			if from != "cmd" && imported == module+"/server/embedded" {
+				t.Errorf("%s imports %s, which is above it", p.ImportPath, imported)
 			}
 			if layer != "" && !strings.Contains(" "+strings.Join(to, " ")+" ", " "+layer+" ") {
 				t.Errorf("%s imports %s: %s may import %s only", p.ImportPath, imported, from, strings.Join(to, ", "))

@@ -6,7 +6,7 @@ import (
 )
 
 // newLogger makes the logger of the process, and its level, which CONFIG SET changes.
-func newLogger(w io.Writer, cfg *Config) (*slog.Logger, *slog.LevelVar) {
+func newLogger(w io.Writer, cfg *serveOptions) (*slog.Logger, *slog.LevelVar) {
 	level := new(slog.LevelVar)
 	if err := level.UnmarshalText([]byte(cfg.LogLevel)); err != nil {
 		level.Set(slog.LevelInfo)

@@ -1,125 +1,88 @@
 package main
 
 import (
-	"encoding"
-	"reflect"
+	"fmt"
+	"log/slog"
+	"runtime"
+	"slices"
+	"strconv"
 	"strings"
 
-	"github.com/stint-dev/stint/server"
+	"github.com/stint-dev/stint/cmd/stint/internal/cli"
+	"github.com/stint-dev/stint/server/embedded"
 )
 
-// An option is a field of a struct. It is set by --name, by the variable STINT_NAME, or by the key name in the config
-// file. The field can have these tags:
-//
-//	help, default, placeholder, group   for --help
-//	name                                the name, if it differs from that of the field
-//	aliases                             another name
-//	arg                                 it is an argument, which has no name on the command line
-//	optional                            the argument may be missing
-//	example                             an argument for the error message if it is missing
-//	mixed                               options may follow this list of arguments
-//	whole                               commas do not separate the elements of this list
-//	unread                              this --config does not set the command's other options
-type option struct {
-	name  string
-	tag   reflect.StructTag
-	value reflect.Value
+// serveOptions are those of embedded.Config, and the few that only a process has.
+type serveOptions struct {
+	ConfigFile string `name:"config" help:"YAML file with the same options, such as interval: 500ms. The command line and environment variables override it." placeholder:"FILE" group:"General"`
+	LogFormat  string `help:"Format of the log on stderr: text or json." default:"text" placeholder:"text|json" group:"General"`
+	LogLevel   string `help:"Least severe messages to log: debug, info, warn or error." default:"info" placeholder:"LEVEL" group:"General"`
 
-	texts []string // the value as text; a list has several
-	given bool     // it was set, so this is not the default
-	typed string   // the name or alias on the command line
-	from  string   // the variable, or the line of the file, that has set it; empty: the command line
+	embedded.Config
+
+	EventLoops string `help:"Event loops that serve connections, 0 to 256. auto: one for every two CPUs. 0: each connection has its own goroutine, as always over TLS and on systems other than Linux." default:"auto" placeholder:"auto|N" group:"Network"`
 }
 
-// optionsOf returns the options and arguments of a struct.
-func optionsOf(fields reflect.Value) (options, args []*option) {
-	for i := range fields.NumField() {
-		f := fields.Type().Field(i)
-		if f.Anonymous {
-			more, places := optionsOf(fields.Field(i))
-			options, args = append(options, more...), append(args, places...)
-			continue
+const maxEventLoops = 256 // each has a thread and buffers of its own
+
+// Validate checks these options, and refuses a Config that only an application could use. embedded.Start checks the rest.
+func (c *serveOptions) Validate() error {
+	for _, choice := range []struct {
+		flag    string
+		value   *string
+		allowed []string
+	}{
+		{"log-format", &c.LogFormat, []string{"text", "json"}},
+		{"log-level", &c.LogLevel, []string{"debug", "info", "warn", "error"}},
+	} {
+		given := *choice.value
+		if *choice.value = strings.ToLower(given); !slices.Contains(choice.allowed, *choice.value) {
+			return cli.Invalid(choice.flag, fmt.Sprintf("%q is not one of %s", given, strings.Join(choice.allowed, ", ")))
 		}
-		o := &option{name: f.Tag.Get("name"), tag: f.Tag, value: fields.Field(i)}
-		if o.name == "" {
-			o.name = hyphened(f.Name)
+	}
+	c.EventLoops = strings.ToLower(c.EventLoops)
+	switch n, err := strconv.ParseUint(c.EventLoops, 10, 16); {
+	case c.EventLoops != "auto" && (err != nil || n > maxEventLoops):
+		return cli.Invalid("event-loops", fmt.Sprintf("%q is not auto, or a number from 0 to %d", c.EventLoops, maxEventLoops))
+	case len(c.Addrs) == 0:
+		return cli.Invalid("addr", "at least one address is needed")
+	case c.Dir == "" && c.Durability == "": // an unset shell variable must not turn persistence off
+		return cli.Invalid("dir", "a directory is needed, or --durability none")
+	case c.Fail == "":
+		return cli.Invalid("fail", `"" is not one of error, open, closed, local`)
+	}
+	for flag, value := range map[string]string{"rules": c.RulesFile, "envoy-rules": c.EnvoyRulesPath, "http-token-file": c.HTTPTokenFile} {
+		if value != "" && c.HTTPAddr == "" {
+			return cli.Invalid(flag, "it is for HTTP, which is not served: give --http-addr too")
 		}
-		if o.has("arg") {
-			args = append(args, o)
-			continue
-		}
-		if text := f.Tag.Get("default"); text != "" {
-			o.texts = []string{text}
-		}
-		options = append(options, o)
 	}
-	return options, args
+	return nil
 }
 
-// hyphened turns MaxClients into max-clients.
-func hyphened(field string) string {
-	var b strings.Builder
-	for i, r := range field {
-		if i > 0 && r >= 'A' && r <= 'Z' {
-			b.WriteByte('-')
-		}
-		b.WriteRune(r)
+// eventLoops is the number of event loops to start. With one for every two CPUs, the other half is for the kernel, for
+// flushes and for connections that have to wait: docs/server.md.
+func (c *serveOptions) eventLoops() int {
+	switch {
+	case c.Raft.Addr != "" || c.has(embedded.DurabilityStrict):
+		return 0
+	case c.EventLoops == "auto":
+		return max(1, runtime.GOMAXPROCS(0)/2)
 	}
-	return strings.ToLower(b.String())
+	n, _ := strconv.Atoi(c.EventLoops) // Validate has read it
+	return n
 }
 
-func (o *option) has(tag string) bool {
-	_, there := o.tag.Lookup(tag)
-	return there
+func (c *serveOptions) has(d embedded.Durability) bool {
+	return strings.EqualFold(string(c.Durability), string(d))
 }
 
-func (o *option) isBool() bool { return o.value.Kind() == reflect.Bool }
-func (o *option) isList() bool { return o.value.Kind() == reflect.Slice }
-
-// set sets the option to a text from the command line or the environment. The elements of a list are separated by
-// commas, or given one by one.
-func (o *option) set(text, from string) {
-	if !o.given || !o.isList() {
-		o.texts = nil
+// loadConfig is the check.Loader.
+func loadConfig(p *cli.Process, path string, log *slog.Logger) (embedded.Config, error) {
+	var c serveOptions
+	serve := program(&c).Commands[0]
+	if err := serve.Parse(&cli.Process{Args: []string{"--config=" + path}, Environ: p.Environ}); err != nil {
+		return embedded.Config{}, err
 	}
-	if o.isList() {
-		o.texts = append(o.texts, strings.FieldsFunc(text, func(r rune) bool { return r == ',' && !o.has("whole") })...)
-	} else {
-		o.texts = []string{text}
-	}
-	o.given, o.from = true, from
+	c.Logger, c.Standalone = log, new(embedded.Standalone)
+	return c.Config, serve.Explain(c.Config.Validate())
 }
-
-// decode sets the field. Its error says which values are allowed.
-func (o *option) decode() error {
-	if len(o.texts) == 0 {
-		return nil
-	}
-	if o.isList() {
-		o.value.Set(reflect.ValueOf(o.texts))
-		return nil
-	}
-	text, v := o.texts[0], o.value
-	if v.Kind() == reflect.Pointer {
-		v.Set(reflect.New(v.Type().Elem()))
-		v = v.Elem()
-	}
-	if u, ok := v.Addr().Interface().(encoding.TextUnmarshaler); ok {
-		return u.UnmarshalText([]byte(text))
-	}
-	if !o.isBool() {
-		v.SetString(text)
-		return nil
-	}
-	on, err := server.ParseBool(text)
-	v.SetBool(on)
-	return err
-}
-
-// optionError says that the value of an option is wrong.
-type optionError struct {
-	flag string // name without the dashes
-	text string // what is wrong and what is allowed
-}
-
-func (e *optionError) Error() string { return "--" + e.flag + ": " + e.text }

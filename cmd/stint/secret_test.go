@@ -4,6 +4,8 @@ import (
 	"bytes"
 	"strings"
 	"testing"
+
+	"github.com/stint-dev/stint/cmd/stint/internal/cli"
 )
 
 // TestNothingNextToAPasswordIsShown gives passwords as people do who forget
@@ -19,7 +21,7 @@ func TestNothingNextToAPasswordIsShown(t *testing.T) {
 	} {
 		var stdout, stderr bytes.Buffer
 		code := run(&process{args, []string{"STINT_ADDR=none"}, &stdout, &stderr})
-		if code != exitUsage || strings.Contains(stderr.String(), "geheim") || strings.Count(stderr.String(), "\n") != 1 || strings.Contains(stderr.String(), "none") {
+		if code != cli.ExitUsage || strings.Contains(stderr.String(), "geheim") || strings.Count(stderr.String(), "\n") != 1 || strings.Contains(stderr.String(), "none") {
 			t.Errorf("%q: exit code %d, stderr %q", args, code, stderr.String())
 		}
 	}
@@ -34,7 +36,7 @@ func TestNothingNextToAPasswordIsShown(t *testing.T) {
 		path := file(t, "s.yaml", text+"\n")
 		var stdout, stderr bytes.Buffer
 		code := run(&process{[]string{"--config", path}, []string{"STINT_ADDR=none"}, &stdout, &stderr})
-		if code != exitUsage || strings.Contains(stderr.String(), "geheim") || strings.Count(stderr.String(), "\n") != 1 || strings.Contains(stderr.String(), "none") {
+		if code != cli.ExitUsage || strings.Contains(stderr.String(), "geheim") || strings.Count(stderr.String(), "\n") != 1 || strings.Contains(stderr.String(), "none") {
 			t.Errorf("%q: exit code %d, stderr %q", text, code, stderr.String())
 		}
 	}
@@ -44,7 +46,7 @@ func TestNothingNextToAPasswordIsShown(t *testing.T) {
 func TestAStrayArgumentIsShown(t *testing.T) {
 	for _, args := range [][]string{{"--dir", "a", "word"}, {"--dir", "a", "--word"}, {"--config", file(t, "s.yaml", "word: a\n")}} {
 		var stdout, stderr bytes.Buffer
-		if code := run(&process{args, []string{"STINT_ADDR=none"}, &stdout, &stderr}); code != exitUsage || !strings.Contains(stderr.String(), "word") {
+		if code := run(&process{args, []string{"STINT_ADDR=none"}, &stdout, &stderr}); code != cli.ExitUsage || !strings.Contains(stderr.String(), "word") {
 			t.Errorf("%q: exit code %d, stderr %q", args, code, stderr.String())
 		}
 	}

@@ -3,6 +3,7 @@ package main
 import (
 	"bytes"
 	"context"
+	"io/fs"
 	"maps"
 	"os"
 	"path/filepath"
@@ -12,6 +13,7 @@ import (
 	"time"
 
 	"github.com/stint-dev/stint/cluster"
+	"github.com/stint-dev/stint/cmd/stint/internal/cli"
 	"github.com/stint-dev/stint/engine"
 	"github.com/stint-dev/stint/persist"
 )
@@ -49,7 +51,7 @@ func TestToolsIgnoreWhatIsSetForTheServer(t *testing.T) {
 	} {
 		for _, args := range [][]string{{"inspect", dir}, {"backup", "--dir", dir, backup()}, {"version"}, {"help"}} {
 			var stdout, stderr bytes.Buffer
-			if code := run(&process{args, []string{variable}, &stdout, &stderr}); code != exitOK || stdout.Len() == 0 || stderr.Len() > 0 {
+			if code := run(&process{args, []string{variable}, &stdout, &stderr}); code != cli.ExitOK || stdout.Len() == 0 || stderr.Len() > 0 {
 				t.Errorf("%s stint %q: exit code %d, stderr %q", variable, args, code, stderr.String())
 			}
 		}
@@ -59,7 +61,7 @@ func TestToolsIgnoreWhatIsSetForTheServer(t *testing.T) {
 	for _, environ := range [][]string{{"STINT_DIR=" + dir}, {"STINT_CONFIG=" + other}, {"STINT_DIR=" + dir, "STINT_CONFIG=" + other}} {
 		path := backup()
 		var stdout, stderr bytes.Buffer
-		if code := run(&process{[]string{"backup", path}, environ, &stdout, &stderr}); code != exitOK {
+		if code := run(&process{[]string{"backup", path}, environ, &stdout, &stderr}); code != cli.ExitOK {
 			t.Errorf("%q: exit code %d, stderr %q", environ, code, stderr.String())
 		}
 		if _, err := os.Stat(path); err != nil {
@@ -69,7 +71,7 @@ func TestToolsIgnoreWhatIsSetForTheServer(t *testing.T) {
 	for args, want := range map[string]string{"backup x": "--config: the file cannot be read", "inspect x": "STINT_KEYS"} {
 		var stdout, stderr bytes.Buffer
 		code := run(&process{strings.Fields(args), []string{"STINT_CONFIG=/not/there", "STINT_KEYS=perhaps"}, &stdout, &stderr})
-		if code != exitUsage || !strings.Contains(stderr.String(), want) {
+		if code != cli.ExitUsage || !strings.Contains(stderr.String(), want) {
 			t.Errorf("%s: exit code %d, stderr %q, want %q", args, code, stderr.String(), want)
 		}
 	}
@@ -106,9 +108,13 @@ func TestToolsSayWhatIsWrongAndLeaveNothing(t *testing.T) {
 	must(err)
 	must(log.Close())
 	restored := path("restored", cluster.ImportFile)
-	must(writeImport(path("single", persist.FileName), restored))
-	whole, err := os.ReadFile(restored)
+	state, err := persist.OpenState(path("single", persist.FileName))
 	must(err)
+	var backup bytes.Buffer
+	must(cluster.WriteImport(&backup, state.Latest(), state.Each))
+	state.Close()
+	whole := backup.Bytes()
+	must(os.WriteFile(restored, whole, 0o600))
 	must(os.WriteFile(path("cut"), whole[:len(whole)-1], 0o600))
 	must(os.WriteFile(path("empty"), nil, 0o600))
 	must(os.WriteFile(path("text"), []byte("notes\n"), 0o600))
@@ -151,7 +157,7 @@ func TestToolsSayWhatIsWrongAndLeaveNothing(t *testing.T) {
 		}[x.command]
 		var stdout, stderr bytes.Buffer
 		code := run(&process{args, nil, &stdout, &stderr})
-		if code != exitFailure || strings.Count(stderr.String(), "\n") != 1 || !strings.Contains(stderr.String(), x.want) || !strings.Contains(stderr.String(), top) {
+		if code != cli.ExitFailure || strings.Count(stderr.String(), "\n") != 1 || !strings.Contains(stderr.String(), x.want) || !strings.Contains(stderr.String(), top) {
 			t.Errorf("%q: exit code %d, %q, want one line with %q", args, code, stderr.String(), x.want)
 		}
 		if _, err := os.Lstat(path(fresh)); err == nil || !maps.Equal(files(t, top), before) {
@@ -161,7 +167,7 @@ func TestToolsSayWhatIsWrongAndLeaveNothing(t *testing.T) {
 
 	// An address from a variable that is not set must not mean the folder.
 	var stdout, stderr bytes.Buffer
-	if code := run(&process{[]string{"backup", path(fresh), "--dir", path("single"), "--from", ""}, nil, &stdout, &stderr}); code != exitFailure || !strings.Contains(stderr.String(), "--from") {
+	if code := run(&process{[]string{"backup", path(fresh), "--dir", path("single"), "--from", ""}, nil, &stdout, &stderr}); code != cli.ExitFailure || !strings.Contains(stderr.String(), "--from") {
 		t.Errorf("an empty --from: exit code %d, %q", code, stderr.String())
 	}
 
@@ -170,8 +176,25 @@ func TestToolsSayWhatIsWrongAndLeaveNothing(t *testing.T) {
 		{"inspect", path("restored")}, {"backup", "--dir", path("single"), path("b.db")}, {"restore", path("b.db"), "--dir", path("a", "b")}, {"restore", restored, "--dir", path("c")},
 	} {
 		var stdout, stderr bytes.Buffer
-		if code := run(&process{args, nil, &stdout, &stderr}); code != exitOK || stdout.Len() == 0 {
+		if code := run(&process{args, nil, &stdout, &stderr}); code != cli.ExitOK || stdout.Len() == 0 {
 			t.Errorf("%q: exit code %d, %q", args, code, stderr.String())
 		}
 	}
+}
+
+// files maps the paths below dir to their content, without locks.
+func files(t *testing.T, dir string) map[string]string {
+	t.Helper()
+	found := map[string]string{}
+	if err := fs.WalkDir(os.DirFS(dir), ".", func(path string, d fs.DirEntry, err error) error {
+		if err == nil && !d.IsDir() && d.Name() != "lock" {
+			var b []byte
+			b, err = os.ReadFile(filepath.Join(dir, path))
+			found[path] = string(b)
+		}
+		return err
+	}); err != nil {
+		t.Fatal(err)
+	}
+	return found
 }

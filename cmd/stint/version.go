@@ -1,9 +1,11 @@
 package main
 
 import (
+	"cmp"
 	"fmt"
 	"runtime"
-	"runtime/debug"
+
+	"github.com/stint-dev/stint/server/introspect"
 )
 
 // version is set by the linker for releases and by `make build`
@@ -12,15 +14,7 @@ var version string
 
 // buildVersion returns the version of this binary: what the linker was told,
 // else the module's version, else "dev".
-func buildVersion() string {
-	if version != "" {
-		return version
-	}
-	if info, ok := debug.ReadBuildInfo(); ok && info.Main.Version != "" && info.Main.Version != "(devel)" {
-		return info.Main.Version
-	}
-	return "dev"
-}
+func buildVersion() string { return cmp.Or(version, introspect.BuildVersion()) }
 
 // versionLine is what stint version shows.
 func versionLine() string {

@@ -61,12 +61,16 @@ func (l *Live[T]) Rules() T { return l.last.Load().rules }
 func (l *Live[T]) State() (read time.Time, failing bool) { return l.last.Load().at, l.failing.Load() }
 
 // Reload reads the rules again for a SIGHUP. If there is a mistake, the old rules stay in use.
-func (l *Live[T]) Reload() {
+func (l *Live[T]) Reload() { _ = l.TryReload() }
+
+// TryReload is Reload, and also returns the error that it logs.
+func (l *Live[T]) TryReload() error {
 	if err := l.read(); err != nil {
 		l.log.Error("SIGHUP: the rules are not taken over, the ones from before stay in use", "error", err)
-		return
+		return err
 	}
 	l.log.Info("SIGHUP: the rules are read again and count", "path", l.path)
+	return nil
 }
 
 // Warnings returns the warnings about the rules in use.

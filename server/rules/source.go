@@ -3,6 +3,7 @@ package rules
 import (
 	"context"
 	"errors"
+	"fmt"
 	"log/slog"
 	"strconv"
 	"sync/atomic"
@@ -118,12 +119,15 @@ func (s *Source) apply(tx *engine.Tx, now bool) error {
 const updateTimeout = 10 * time.Second
 
 // Reload reads the file again for a SIGHUP and applies it. If there is a mistake, nothing changes.
-func (s *Source) Reload(decides store.Store) {
+func (s *Source) Reload(decides store.Store) { _ = s.TryReload(context.Background(), decides) }
+
+// TryReload is Reload, and also returns the error that it logs.
+func (s *Source) TryReload(ctx context.Context, decides store.Store) error {
 	if err := s.read(); err != nil {
 		s.log.Error("SIGHUP: the policies file is not taken over, the policies from before stay in use", "error", err)
-		return
+		return err
 	}
-	ctx, cancel := context.WithTimeout(context.Background(), updateTimeout)
+	ctx, cancel := context.WithTimeout(ctx, updateTimeout)
 	defer cancel()
 	var failure error // of the last run, because only that one counts
 	switch err := decides.Update(ctx, func(tx *engine.Tx) { failure = s.apply(tx, true) }); {
@@ -131,7 +135,11 @@ func (s *Source) Reload(decides store.Store) {
 		s.log.Info("SIGHUP: the policies file is read again; the leader applies its own, and this node will when it leads", "file", s.path)
 	case err != nil:
 		s.log.Error("SIGHUP: the policies file is read again, but not surely applied: send the signal again", "file", s.path, "error", err)
-	case failure == nil:
+		return fmt.Errorf("%s is not surely applied: %w", s.path, err)
+	case failure != nil:
+		return fmt.Errorf("%s: %w", s.path, failure)
+	default:
 		s.log.Info("SIGHUP: the policies file is read again and counts", "file", s.path, "policies", len(s.file.Load().All))
 	}
+	return nil
 }

@@ -1,6 +1,10 @@
 package transport
 
-import "time"
+import (
+	"time"
+
+	"github.com/stint-dev/stint/server/internal/pipe"
+)
 
 // Limits of silence.
 const (
@@ -53,7 +57,9 @@ func (c *conn) silent() (tooLong bool) {
 		}
 		return !now.Before(end)
 	}
-	if idle := time.Duration(c.s.idleTimeout.Load()); idle > 0 && !c.listens && due(c.heard, idle) || c.w > bufSmall && due(c.moved, stallTimeout) {
+	// A client cannot see that an idle pipe was closed, so its next command would fail.
+	mayIdle := c.listens || c.info.Local.Network() == pipe.Network
+	if idle := time.Duration(c.s.idleTimeout.Load()); idle > 0 && !mayIdle && due(c.heard, idle) || c.w > bufSmall && due(c.moved, stallTimeout) {
 		c.idle()
 		return true
 	}

@@ -303,7 +303,7 @@ func TestAFolderThatCannotBeIsRefused(t *testing.T) {
 		t.Fatal(err)
 	}
 	refuses(t, 2, path, path)
-	refuses(t, 2, filepath.Join(path, "below"), path, "choose another folder with --dir")
+	refuses(t, 2, filepath.Join(path, "below"), path, "choose another directory with --dir")
 }
 
 func TestBackupAndInspect(t *testing.T) {

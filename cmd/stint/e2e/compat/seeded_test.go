@@ -14,8 +14,8 @@ import (
 // overlay, so the working tree is not touched.
 func TestSeededBreaks(t *testing.T) {
 	for _, b := range []struct{ name, file, from, to, test, want string }{
-		{"flag", "cmd/stint/config.go", `name:"http-headers"`, `name:"headers"`, "CLI/f81e6cd", "lost flags of serve: --http-headers"},
-		{"config key", "cmd/stint/config.go", `name:"http-headers"`, `name:"headers"`, "ConfigKeys/f81e6cd", "lost config keys: http-headers"},
+		{"flag", "server/embedded/config.go", `name:"http-headers"`, `name:"headers"`, "CLI/f81e6cd", "lost flags of serve: --http-headers"},
+		{"config key", "server/embedded/config.go", `name:"http-headers"`, `name:"headers"`, "ConfigKeys/f81e6cd", "lost config keys: http-headers"},
 		{"forwarded reply", "cluster/forward.go", "DB: payload[0], Proto: payload[1]", "DB: payload[0], Proto: 2", "Upgrade/f81e6cd/rolling", "wrong reply from n1 (f81e6cd) in RESP3"},
 		// Nodes of one build still understand each other, so no other test notices.
 		{"forwarded reply header", "cluster/forward.go", "const replyHead = 5", "const replyHead = 6", "Upgrade/f81e6cd/rolling", "n3 (current): EXISTS settled: redigo: unexpected response"},

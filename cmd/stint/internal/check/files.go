@@ -1,0 +1,208 @@
+package check
+
+import (
+	"cmp"
+	"errors"
+	"fmt"
+	"io"
+	"log/slog"
+	"os"
+	"path/filepath"
+	"regexp"
+	"slices"
+	"strings"
+
+	"go.yaml.in/yaml/v3"
+
+	"github.com/stint-dev/stint/cmd/stint/internal/cli"
+	"github.com/stint-dev/stint/engine/policy"
+	"github.com/stint-dev/stint/server"
+	"github.com/stint-dev/stint/server/embedded"
+	"github.com/stint-dev/stint/server/rules"
+)
+
+// The kinds of file are named after their options.
+const (
+	kindConfig   = "config"
+	kindPolicies = "policies"
+	kindRules    = "rules"
+	kindEnvoy    = "envoy-rules"
+	kindUnknown  = "unknown"
+)
+
+// checkedFile is what `stint check` has found in a file or directory.
+type checkedFile struct {
+	Path       string         `json:"path"`
+	Kind       string         `json:"kind"`
+	Count      int            `json:"count"` // of policies or rules
+	Errors     []string       `json:"errors"`
+	Warnings   []checkWarning `json:"warnings"`
+	Unverified []string       `json:"unverified_policies,omitempty"` // named by rules, if no policies file is given
+
+	policies *rules.Policies
+	requests *rules.Live[[]rules.Request]
+	envoy    *rules.Live[*rules.Envoy]
+}
+
+type checkWarning struct {
+	File   string `json:"file"`
+	Line   int    `json:"line,omitempty"`
+	Column int    `json:"column,omitempty"`
+	Text   string `json:"text"`
+}
+
+func (f *checkedFile) fail(err error) {
+	if err != nil {
+		f.Errors = append(f.Errors, strings.Split(err.Error(), "\n")...)
+	}
+}
+
+func (f *checkedFile) warn(all ...rules.Warning) {
+	for _, w := range all {
+		f.Warnings = append(f.Warnings, checkWarning(w))
+	}
+}
+
+// add adds a file to be read, once.
+func (r *checkReport) add(kind, path string, err error) {
+	same := func(f *checkedFile) bool { return f.Kind == kind && filepath.Clean(f.Path) == filepath.Clean(path) }
+	if (path != "" || err != nil) && !slices.ContainsFunc(r.Files, same) {
+		f := &checkedFile{Path: path, Kind: kind, Errors: []string{}, Warnings: []checkWarning{}}
+		f.fail(err)
+		r.Files = append(r.Files, f)
+	}
+}
+
+// loaded reports whether a server would start with the files.
+func (r *checkReport) loaded() bool {
+	return !slices.ContainsFunc(r.Files, func(f *checkedFile) bool { return len(f.Errors) > 0 })
+}
+
+// load reads all files as the server does.
+func (c *checkCommand) load(p *cli.Process, r *checkReport) {
+	named := func(by embedded.Config) {
+		r.add(kindPolicies, cmp.Or(c.Policies, by.PoliciesFile), nil)
+		r.add(kindRules, cmp.Or(c.Rules, by.RulesFile), nil)
+		r.add(kindEnvoy, cmp.Or(c.EnvoyRules, by.EnvoyRulesPath), nil)
+		if c.TrustedProxies == nil {
+			c.TrustedProxies = by.TrustedProxies
+		}
+	}
+	r.add(kindConfig, c.Config, nil)
+	named(embedded.Config{})
+	for _, path := range c.Files {
+		kind, err := kindOf(path, c.program.ConfigKeys())
+		r.add(kind, path, err)
+	}
+	quiet := slog.New(slog.DiscardHandler)
+	for i := 0; i < len(r.Files); i++ { // a config file adds more
+		var err error
+		switch f := r.Files[i]; f.Kind {
+		case kindConfig:
+			named(f.loadConfig(p, c.loader))
+		case kindPolicies:
+			if f.policies, err = rules.ReadPolicies(f.Path); err == nil {
+				f.Count = len(f.policies.All)
+				f.warn(f.policies.Warnings...)
+			}
+		case kindRules:
+			if f.requests, err = rules.OpenRequests(f.Path, quiet); err == nil {
+				f.Count = len(f.requests.Origins())
+				f.warn(f.requests.Warnings()...)
+			}
+		case kindEnvoy:
+			if f.envoy, err = rules.OpenEnvoy(f.Path, quiet); err == nil {
+				f.Count = len(f.envoy.Origins())
+				f.warn(f.envoy.Warnings()...)
+			}
+		}
+		r.Files[i].fail(err)
+	}
+}
+
+// loadConfig checks the options, and the secrets and certificates that they name.
+func (f *checkedFile) loadConfig(p *cli.Process, load Loader) embedded.Config {
+	log := slog.New(slog.NewTextHandler(io.Discard, &slog.HandlerOptions{ReplaceAttr: func(_ []string, a slog.Attr) slog.Attr {
+		if a.Key == slog.MessageKey {
+			f.warn(rules.Warning{File: f.Path, Text: a.Value.String()})
+		}
+		return a
+	}}))
+	c, err := load(p, f.Path, log)
+	f.fail(err)
+	return c
+}
+
+// checkPolicies checks the policies that rules name. Without a policies file they may come from POLICY SET.
+func (r *checkReport) checkPolicies() {
+	r.policies = map[string]*policy.Policy{}
+	given := false
+	for _, f := range r.Files {
+		if f.policies != nil {
+			given = true
+			for i := range f.policies.All {
+				r.policies[f.policies.All[i].Name] = &f.policies.All[i]
+			}
+		}
+	}
+	for _, f := range r.Files {
+		find := func(name string) *policy.Policy {
+			if given {
+				return r.policies[name]
+			}
+			f.Unverified = append(f.Unverified, name)
+			return &policy.Policy{}
+		}
+		if f.requests != nil {
+			f.warn(f.requests.PolicyWarnings(find)...)
+		}
+		if f.envoy != nil {
+			f.warn(f.envoy.PolicyWarnings(find)...)
+		}
+		slices.Sort(f.Unverified)
+		f.Unverified = slices.Compact(f.Unverified)
+	}
+}
+
+// maxSniffed is the size of the largest file of rules.
+const maxSniffed = 4 << 20
+
+// kindOf tells the kind of a file by its top-level keys. In a config file, rules and policies are paths.
+func kindOf(path string, configKeys map[string]bool) (string, error) {
+	info, err := os.Stat(path)
+	var data []byte
+	switch {
+	case err != nil:
+	case info.IsDir():
+		return kindEnvoy, nil
+	case !info.Mode().IsRegular() || info.Size() > maxSniffed:
+		return kindUnknown, fmt.Errorf("%s: want a regular file of at most 4 MiB, or a directory", path)
+	default:
+		data, err = os.ReadFile(path)
+	}
+	if err != nil {
+		return kindUnknown, fmt.Errorf("%s: the file cannot be read: %w", path, cmp.Or(errors.Unwrap(err), err))
+	}
+	data = server.DecodeText(data)
+	var top map[string]yaml.Node
+	if err = yaml.Unmarshal(data, &top); err != nil || len(top) == 0 { // the reader of its kind has the better message
+		top = map[string]yaml.Node{}
+		for _, m := range regexp.MustCompile(`(?m)^(?:(domain):|(rules|policies): *[#\[{\r\n])`).FindAllStringSubmatch(string(data), 1) {
+			top[m[1]+m[2]] = yaml.Node{Kind: yaml.MappingNode}
+		}
+	}
+	for _, kind := range []string{kindPolicies, kindRules} {
+		if top[kind].Kind != 0 && top[kind].Value == "" {
+			return kind, nil
+		}
+	}
+	if top["domain"].Kind != 0 || top["descriptors"].Kind != 0 {
+		return kindEnvoy, nil
+	}
+	for name := range configKeys {
+		if err != nil || top[name].Kind != 0 {
+			return kindConfig, nil
+		}
+	}
+	return kindUnknown, fmt.Errorf("%s: unknown kind of file: want the key policies, rules or domain, or options of the server", path)
+}

@@ -1,0 +1,161 @@
+package check
+
+import (
+	"cmp"
+	"errors"
+	"fmt"
+	"net/http"
+	"net/netip"
+	"net/url"
+	"slices"
+	"strings"
+
+	"github.com/stint-dev/stint/cmd/stint/internal/cli"
+	"github.com/stint-dev/stint/server/ask"
+	"github.com/stint-dev/stint/server/gateway"
+	"github.com/stint-dev/stint/server/gateway/envoy"
+	"github.com/stint-dev/stint/server/rules"
+)
+
+// checkMatch is a rule that the request or a descriptor of `stint check` matches.
+type checkMatch struct {
+	Input   string `json:"input"`
+	Rule    string `json:"rule"`
+	File    string `json:"file"`
+	Line    int    `json:"line"`
+	Action  string `json:"action"`            // limit, shadow, pass, refuse or replaced
+	Missing string `json:"missing,omitempty"` // the part of the rule's key that the request lacks
+	Limit   string `json:"limit,omitempty"`
+	Key     string `json:"key,omitempty"` // as stored
+	Cost    int64  `json:"cost,omitempty"`
+}
+
+// matched adds a match, which the caller may amend.
+func (r *checkReport) matched(input string, o *rules.Origin, l *ask.Limit) *checkMatch {
+	m := checkMatch{Input: input, Rule: o.Name, File: o.File, Line: o.Line, Action: "pass"}
+	if l.Policy != nil {
+		m.Action, m.Limit, m.Key, m.Cost = "limit", string(l.Policy), string(l.Stored()), l.Cost
+		if l.Apart == ask.Shadow || r.policies[m.Limit] != nil && r.policies[m.Limit].Shadow {
+			m.Action = "shadow"
+		}
+	}
+	r.Matches = append(r.Matches, m)
+	return &r.Matches[len(r.Matches)-1]
+}
+
+// request returns what a gateway would send to /check for --request, or nil if there is none.
+func (c *checkCommand) request() (*http.Request, error) {
+	if c.Request == "" {
+		if c.Header != nil {
+			return nil, cli.Invalid("header", "it belongs to a request: give --request too")
+		}
+		return nil, nil
+	}
+	client, err := netip.ParseAddr(c.ClientIP)
+	if err != nil {
+		return nil, cli.Invalid("client-ip", fmt.Sprintf("%q is not an IP address", c.ClientIP))
+	}
+	r := &http.Request{Method: http.MethodGet, Host: "localhost", Header: http.Header{}, RemoteAddr: netip.AddrPortFrom(client, 0).String()}
+	words := strings.Fields(c.Request)
+	if len(words) == 2 || len(words) == 3 && strings.HasPrefix(words[2], "HTTP/") { // as in an access log
+		r.Method, words = strings.ToUpper(words[0]), words[1:2]
+	}
+	target := strings.Join(words, " ")
+	if u, err := url.Parse(target); err == nil && u.Scheme != "" && u.Host != "" {
+		r.Host, target = u.Host, u.RequestURI()
+	}
+	if len(words) != 1 || target[0] != '/' {
+		return nil, cli.Invalid("request", fmt.Sprintf("%q is not a request: want one like 'POST /login' or 'GET https://api.example.com/users/7'", c.Request))
+	}
+	for _, line := range c.Header {
+		name, value, ok := strings.Cut(line, ":")
+		if !ok || name == "" || strings.ContainsAny(name, " \t=") {
+			return nil, cli.Invalid("header", "want a name, a colon and a value, like 'X-Api-Key: k1'")
+		}
+		r.Header.Add(name, strings.Trim(value, " \t"))
+	}
+	r.Host = cmp.Or(r.Header.Get("Host"), r.Host)
+	r.Header.Del("Host") // as net/http does
+	r.Header.Set("X-Forwarded-Uri", target)
+	return r, nil
+}
+
+func (r *checkReport) matchRequest(input string, request *http.Request, proxies []netip.Prefix) error {
+	if !slices.ContainsFunc(r.Files, func(f *checkedFile) bool { return f.requests != nil }) {
+		return cli.Invalid("request", "it needs a rules file; Envoy files take --descriptor")
+	}
+	var all []gateway.Match
+	for _, f := range r.Files {
+		if f.requests != nil {
+			all = gateway.AppendMatches(all, f.requests.Rules(), request, "", proxies)
+		}
+	}
+	for _, found := range all {
+		m := r.matched(input, found.Rule.Origin, &found.Limit)
+		if found.Missing != nil {
+			m.Missing = found.Missing.String()
+		}
+		if found.Refuses() {
+			m.Action = "refuse"
+		}
+	}
+	if len(all) == 0 {
+		r.Unmatched = append(r.Unmatched, input)
+	}
+	return nil
+}
+
+// parseDescriptors reads descriptors as stored keys show them: shop,plan=gold,user=7.
+func parseDescriptors(texts []string) (domain string, all [][]rules.EnvoyEntry, err error) {
+	unescape := strings.NewReplacer("%2C", ",", "%3D", "=", "%25", "%").Replace
+	for _, text := range texts {
+		first, rest, _ := strings.Cut(text, ",")
+		var entries []rules.EnvoyEntry
+		for part := range strings.SplitSeq(rest, ",") {
+			key, value, ok := strings.Cut(strings.TrimLeft(part, " "), "=")
+			if !ok || key == "" || first == "" || strings.Contains(first, "=") {
+				return "", nil, fmt.Errorf("%q is not a descriptor: want the domain and the entries, like shop,plan=gold,user=7", text)
+			}
+			entries = append(entries, rules.EnvoyEntry{Key: []byte(unescape(key)), Value: []byte(unescape(value))})
+		}
+		if all != nil && domain != unescape(first) {
+			return "", nil, errors.New("the descriptors of one request must have the same domain")
+		}
+		domain, all = unescape(first), append(all, entries)
+	}
+	return domain, all, nil
+}
+
+func (r *checkReport) matchDescriptors(inputs []string, domain string, descriptors [][]rules.EnvoyEntry) error {
+	if !slices.ContainsFunc(r.Files, func(f *checkedFile) bool { return f.envoy != nil }) {
+		return cli.Invalid("descriptor", "it needs an Envoy file; rules files take --request")
+	}
+	for _, f := range r.Files {
+		if f.envoy == nil {
+			continue
+		}
+		all, err := envoy.Matches(f.envoy.Rules(), []byte(domain), descriptors)
+		if err != nil {
+			return cli.Invalid("descriptor", err.Error())
+		}
+		for i, found := range all {
+			if found.Rule == nil {
+				continue
+			}
+			switch m := r.matched(inputs[i], found.Rule.Origin, &found.Limit); {
+			case found.Replaced:
+				m.Action = "replaced"
+			case found.Rule.Blocked: // its limit and cost are stand-ins for 0
+				if m.Limit, m.Key, m.Cost = "", "", 0; !found.Rule.Shadow {
+					m.Action = "refuse"
+				}
+			}
+		}
+	}
+	for _, input := range inputs {
+		if !slices.ContainsFunc(r.Matches, func(m checkMatch) bool { return m.Input == input }) {
+			r.Unmatched = append(r.Unmatched, input)
+		}
+	}
+	return nil
+}

@@ -1,0 +1,257 @@
+package cli
+
+import (
+	"errors"
+	"fmt"
+	"reflect"
+	"slices"
+	"strings"
+)
+
+// Command is a command such as status, which the first word of the command line selects.
+type Command struct {
+	Name    string
+	Options []*Option
+
+	help    string
+	fields  any
+	args    []*Option
+	run     func(*Process) (code int, err error)
+	program *Program
+}
+
+// New makes a command. fields points to a struct with its options: see Option. If that has a method Validate, it checks
+// them, and a method Help adds to the help.
+func New(name, help string, fields any, run func(*Process) (code int, err error)) *Command {
+	options, args := optionsOf(reflect.ValueOf(fields).Elem(), "")
+	return &Command{Name: name, Options: byGroup(options), help: help, fields: fields, args: args, run: run}
+}
+
+// Parse sets and checks the fields without running the command. p.Args are the words after its name.
+func (c *Command) Parse(p *Process) error {
+	if err := c.read(p.Args); err != nil {
+		return err
+	}
+	return c.Explain(c.fill(p))
+}
+
+// Typed returns the words that set an option as the command line did, or nil if that did not.
+func (c *Command) Typed(name string) []string {
+	switch o := c.option(name); {
+	case !o.given || o.from != "", o.IsSwitch() && !o.value.Bool():
+		return nil
+	case o.IsSwitch():
+		return []string{"--" + name}
+	default:
+		return []string{"--" + name, strings.Join(o.texts, ",")}
+	}
+}
+
+// option returns the option with a name or alias, or nil.
+func (c *Command) option(name string) *Option {
+	i := slices.IndexFunc(c.Options, func(o *Option) bool { return name != "" && (o.Name == name || o.Tag.Get("aliases") == name) })
+	if i < 0 {
+		return nil
+	}
+	return c.Options[i]
+}
+
+// These requests count, whatever else the command line contains.
+var (
+	errHelp    = errors.New("--help")
+	errVersion = errors.New("--version")
+)
+
+// read reads the words of a command line. Its error is for people.
+func (c *Command) read(line []string) error {
+	var words []string // arguments
+	for i := 0; i < len(line); i++ {
+		flag, text, with := strings.Cut(line[i], "=")
+		switch {
+		case flag == "--help" || flag == "-h":
+			return errHelp
+		case flag == "--version" || flag == "-v":
+			return errVersion
+		case flag == "--":
+			return c.take(append(words, line[i+1:]...), line)
+		case !strings.HasPrefix(flag, "-"):
+			if len(c.args) > 0 && c.args[0].isList() && !c.args[0].has("mixed") { // the rest belongs to the argument, even if it looks like an option
+				return c.take(line[i:], line)
+			}
+			words = append(words, line[i])
+			continue
+		}
+		name, long := strings.CutPrefix(flag, "--")
+		o := c.option(name)
+		switch {
+		case o == nil || !long:
+			return c.unknown(line, "unknown option "+flag+c.like(name))
+		case with:
+		case o.IsSwitch():
+			text = "true"
+		case i+1 == len(line) || looksLikeFlag(line[i+1]):
+			return &optionError{name, "a value is missing after it"}
+		default:
+			i++
+			text = line[i]
+		}
+		o.set(text, "")
+		o.typed = name
+	}
+	return c.take(words, line)
+}
+
+// looksLikeFlag reports whether a word must be an option. -5 can be a value, and decode checks whether it is allowed.
+func looksLikeFlag(word string) bool {
+	return len(word) > 1 && word[0] == '-' && (word[1] < '0' || word[1] > '9')
+}
+
+// take sets the arguments.
+func (c *Command) take(words, line []string) error {
+	for _, arg := range c.args {
+		switch {
+		case arg.isList():
+			arg.texts, words = words, nil
+		case len(words) > 0:
+			arg.texts, words = words[:1], words[1:]
+		case !arg.has("optional"):
+			return fmt.Errorf("%s wants a %s: stint %s %s", c.Name, strings.ToUpper(arg.Name), c.Name, arg.Tag.Get("example"))
+		}
+	}
+	switch {
+	case len(words) == 0:
+		return nil
+	case c.Name == "serve" && c.program.find(words[0]) != nil:
+		return c.unknown(line, "unexpected argument "+words[0]+": a command stands before its options")
+	case c.Name == "serve" && words[0] == line[0]:
+		return c.unknown(line, fmt.Sprintf("there is no command %q%s", words[0], c.program.likeCommand(words[0])))
+	}
+	return c.unknown(line, "unexpected argument "+words[0])
+}
+
+// unknown returns the error for an unknown word. If the line contains a password, the error does not show the word,
+// because it may be a part of that, and logs often keep stderr.
+func (c *Command) unknown(line []string, text string) error {
+	help := "; stint help " + c.Name + " shows what there is"
+	if c.Name == "serve" && !strings.HasPrefix(line[0], "-") {
+		help = "; stint --help shows what there is"
+	}
+	if slices.ContainsFunc(line, mentionsPassword) {
+		return errors.New("an argument is unknown, and not shown as it may belong to the password: put a password into quotes, or into a file for --requirepass-file" + help)
+	}
+	return errors.New(text + help)
+}
+
+// mentionsPassword reports whether text contains the name of an option for the password.
+func mentionsPassword(text string) bool {
+	return strings.Contains(strings.ToLower(text), "requirepass")
+}
+
+// like suggests an option with a similar name, if there is one.
+func (c *Command) like(name string) string {
+	for _, o := range c.Options {
+		if len(name) > 2 && distance(name, o.Name) <= 2 {
+			return fmt.Sprintf(", did you mean %q?", "--"+o.Name)
+		}
+	}
+	return ""
+}
+
+// likeCommand suggests a command with a similar name, or to send a command of the server, if there is one.
+func (g *Program) likeCommand(name string) string {
+	if g.Callable(name) {
+		return fmt.Sprintf(", did you mean %q?", "stint call "+name)
+	}
+	for _, c := range g.Commands {
+		if len(name) > 1 && distance(name, c.Name) <= len(c.Name)/3 {
+			return fmt.Sprintf(", did you mean %q?", c.Name)
+		}
+	}
+	return ""
+}
+
+// distance returns how many letters must be changed, added or removed to turn a into b.
+func distance(a, b string) int {
+	row := make([]int, len(b)+1) // from the beginning of a, to each beginning of b
+	for j := range row {
+		row[j] = j
+	}
+	for i := range len(a) {
+		before := row[0]
+		row[0]++
+		for j := range len(b) {
+			change := before
+			if a[i] != b[j] {
+				change++
+			}
+			before = row[j+1]
+			row[j+1] = min(change, row[j]+1, row[j+1]+1)
+		}
+	}
+	return row[len(b)]
+}
+
+// fill sets options that are not on the command line, from the environment or else from the file of --config. Then it
+// sets the fields and checks them.
+func (c *Command) fill(p *Process) error {
+	for _, o := range c.Options {
+		// An empty variable counts as unset, because container tools can often only empty a variable.
+		if text, _ := p.Lookup(envName(o.Name)); !o.given && text != "" {
+			o.set(text, "environment variable "+envName(o.Name))
+		}
+	}
+	if err := c.fillFromFile(); err != nil {
+		return err
+	}
+	for _, o := range slices.Concat(c.Options, c.args) {
+		if err := o.decode(); err != nil {
+			return &optionError{o.Name, err.Error()}
+		}
+	}
+	if v, ok := c.fields.(interface{ Validate() error }); ok {
+		return v.Validate()
+	}
+	return nil
+}
+
+// fillFromFile reads the file of --config if it may have an option that is still unset. Mistakes in other options do
+// not matter to a tool.
+func (c *Command) fillFromFile() error {
+	config, keys := c.option("config"), c.program.ConfigKeys()
+	wanted := func(o *Option) bool { return !o.given && o != config && keys[o.Name] }
+	if config == nil || config.has("unread") || !config.given || config.texts[0] == "" || !slices.ContainsFunc(c.Options, wanted) {
+		return nil
+	}
+	path := config.texts[0]
+	file, err := readConfigFile(path, keys)
+	if err != nil {
+		return err
+	}
+	for _, o := range c.Options {
+		v, there := file[o.Name]
+		if !there || !wanted(o) {
+			continue
+		}
+		o.texts, o.given, o.from = v.values, true, fmt.Sprintf("%s, line %d", path, v.line)
+		if v.list && !o.isList() {
+			return &optionError{o.Name, "a single value is wanted, not a list"}
+		}
+	}
+	return nil
+}
+
+// Explain names the option in an error as the user has typed it. If its value is not from the command line, it adds
+// where it comes from.
+func (c *Command) Explain(err error) error {
+	var wrong OptionError
+	if errors.As(err, &wrong) {
+		switch o := c.option(wrong.Option()); {
+		case o == nil:
+		case o.from != "":
+			return fmt.Errorf("%w (from %s)", err, o.from)
+		case o.typed != "" && o.typed != o.Name:
+			return errors.New(strings.Replace(err.Error(), "--"+o.Name, "--"+o.typed, 1))
+		}
+	}
+	return err
+}

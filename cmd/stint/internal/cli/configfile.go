@@ -1,0 +1,126 @@
+package cli
+
+import (
+	"bytes"
+	"errors"
+	"fmt"
+	"io"
+	"os"
+	"strings"
+
+	"go.yaml.in/yaml/v3"
+
+	"github.com/stint-dev/stint/server"
+)
+
+// fileValue is one key of the file of --config.
+type fileValue struct {
+	values []string // one for a scalar
+	list   bool     // it is written as a list, of one value perhaps
+	line   int
+}
+
+// readConfigFile reads a file whose keys are among the known ones.
+func readConfigFile(path string, known map[string]bool) (map[string]fileValue, error) {
+	data, err := os.ReadFile(path)
+	if err != nil {
+		return nil, &optionError{"config", fmt.Sprintf("the file cannot be read: %v", err)}
+	}
+	values, err := parseConfig(data, known)
+	if err != nil {
+		return nil, &optionError{"config", fmt.Sprintf("%s: %v", path, err)}
+	}
+	return values, nil
+}
+
+// parseConfig reads a YAML mapping of option names to scalars or lists of
+// scalars. Errors name the line.
+func parseConfig(data []byte, known map[string]bool) (map[string]fileValue, error) {
+	var doc yaml.Node
+	data = server.DecodeText(data)
+	dec := yaml.NewDecoder(bytes.NewReader(data))
+	if err := dec.Decode(&doc); errors.Is(err, io.EOF) {
+		return nil, nil // empty, or comments only
+	} else if err != nil {
+		return nil, notYAML(err, data)
+	}
+	if err := dec.Decode(new(yaml.Node)); !errors.Is(err, io.EOF) {
+		return nil, errors.New("want one YAML document, the file has more after it")
+	}
+	root := doc.Content[0]
+	if root.Kind != yaml.MappingNode {
+		if root.Tag == "!!null" {
+			return nil, nil
+		}
+		return nil, fmt.Errorf("line %d: want options as \"name: value\"", root.Line)
+	}
+	values := map[string]fileValue{}
+	for i := 0; i+1 < len(root.Content); i += 2 {
+		key, node := root.Content[i], root.Content[i+1]
+		switch {
+		case !known[key.Value] && mentionsPassword(key.Value):
+			return nil, fmt.Errorf("line %d: an unknown key, not shown as it may hold the password: want the line requirepass: \"…\" with a blank after the colon", key.Line)
+		case !known[key.Value] || key.Value == "config":
+			return nil, fmt.Errorf("line %d: unknown key %q; the keys are the options without the dashes, see stint help serve", key.Line, key.Value)
+		case len(values[key.Value].values) != 0:
+			return nil, fmt.Errorf("line %d: %q is set twice, first on line %d", key.Line, key.Value, values[key.Value].line)
+		}
+		v, err := scalars(node)
+		if err != nil {
+			return nil, fmt.Errorf("line %d: %s: %w", node.Line, key.Value, err)
+		}
+		v.line = key.Line
+		values[key.Value] = v
+	}
+	return values, nil
+}
+
+// notYAML words an error of the YAML parser. None shows a value, but one: a
+// value that begins with * refers to another, and a password may begin so too.
+func notYAML(err error, data []byte) error {
+	text := strings.TrimPrefix(err.Error(), "yaml: ")
+	if strings.HasPrefix(text, "unknown anchor ") {
+		text = "a value begins with *, which refers to an anchor that is not there: put the value into quotes"
+	}
+	if before, _, found := bytes.Cut(data, []byte("\u00a0")); found { // pasted from a web page
+		text += fmt.Sprintf("; line %d has a no-break space (U+00A0): want a plain space", 1+bytes.Count(before, []byte("\n")))
+	}
+	return errors.New("not YAML: " + text)
+}
+
+// scalars returns the text of a scalar or of a list of scalars. The text is
+// what the file says, not what YAML makes of it: "no" stays "no".
+func scalars(n *yaml.Node) (v fileValue, err error) {
+	if n.Kind == yaml.AliasNode {
+		n = n.Alias
+	}
+	items := []*yaml.Node{n}
+	if v.list = n.Kind == yaml.SequenceNode; v.list {
+		items = n.Content
+	}
+	for _, item := range items {
+		switch {
+		case item.Kind == yaml.ScalarNode && !strings.HasPrefix(item.ShortTag(), "!!"):
+			// The rest of what was meant as a value, and all of it where
+			// there is no blank, would silently be gone.
+			return v, errors.New("a value begins with !, which makes a tag of its first word: put the value into quotes")
+		case item.Kind == yaml.ScalarNode && item.Tag != "!!null":
+			v.values = append(v.values, item.Value)
+		case v.list:
+			return v, errors.New("a list may hold single values only")
+		}
+	}
+	if len(v.values) == 0 {
+		return v, errors.New("a value is wanted")
+	}
+	return v, nil
+}
+
+// ConfigKeys are the names that the file may have as keys.
+func (g *Program) ConfigKeys() map[string]bool {
+	names := map[string]bool{}
+	for _, o := range g.Commands[0].Options {
+		names[o.Name] = true
+	}
+	return names
+}

@@ -1,0 +1,135 @@
+package cli
+
+import (
+	"fmt"
+	"strings"
+)
+
+// helpWidth is the longest line of the help, in columns.
+const helpWidth = 96
+
+// helpCommand is `stint help [COMMAND]`.
+type helpCommand struct {
+	Command string `arg:"" optional:"" help:"Command to explain."`
+
+	program *Program
+}
+
+func (h *helpCommand) run(p *Process) (code int, err error) {
+	if h.Command == "" {
+		_, err = fmt.Fprint(p.Stdout, h.program.overview())
+		return ExitOK, err
+	}
+	c := h.program.find(h.Command)
+	if c == nil {
+		return ExitUsage, fmt.Errorf("there is no command %q%s; stint --help shows what there is", h.Command, h.program.likeCommand(h.Command))
+	}
+	_, err = fmt.Fprint(p.Stdout, helpOf(c))
+	return ExitOK, err
+}
+
+// overview returns the text of stint --help.
+func (g *Program) overview() string {
+	var b strings.Builder
+	b.WriteString(g.About)
+	for _, c := range g.Commands {
+		fmt.Fprintf(&b, "  %-9s %s\n", c.Name, c.help)
+	}
+	b.WriteString(g.Examples)
+	return b.String()
+}
+
+// helpOf returns the help of a subcommand.
+func helpOf(c *Command) string {
+	var b strings.Builder
+	if c.Name == "serve" {
+		helpServer(&b, c)
+	} else {
+		helpTool(&b, c)
+	}
+	return b.String()
+}
+
+func helpServer(b *strings.Builder, serve *Command) {
+	fmt.Fprintf(b, "%s\n\nUsage: stint [options]\n", serve.help)
+	group := ""
+	for _, o := range serve.Options {
+		if g := o.Tag.Get("group"); g != group {
+			group = g
+			fmt.Fprintf(b, "\n%s:\n", group)
+		}
+		helpOption(b, o)
+	}
+	fmt.Fprintf(b, "\n%s", serve.program.ServeNotes)
+}
+
+func helpTool(b *strings.Builder, c *Command) {
+	usage := c.usage() + " [options]"
+	if len(c.args) > 0 && c.args[0].isList() { // options must come first
+		usage = strings.Replace(c.usage(), " ", " [options] ", 1)
+	}
+	fmt.Fprintf(b, "%s\n\nUsage: stint %s\n", c.help, usage)
+	if more, ok := c.fields.(interface{ Help() string }); ok {
+		about, examples, _ := strings.Cut(more.Help(), "\n")
+		fmt.Fprintf(b, "\n%s%s", wrap(about, ""), examples)
+	}
+	if len(c.args) > 0 {
+		fmt.Fprint(b, "\nArguments:\n")
+		for _, arg := range c.args {
+			fmt.Fprintf(b, "  %s\n%s", strings.ToUpper(arg.Name), wrap(arg.Tag.Get("help"), "      "))
+		}
+	}
+	if len(c.Options) > 0 {
+		fmt.Fprint(b, "\nOptions:\n")
+		for _, o := range c.Options {
+			helpOption(b, o)
+		}
+	}
+}
+
+// usage returns the name and arguments of a subcommand, such as "backup FILE". Optional arguments are in brackets.
+func (c *Command) usage() string {
+	words := []string{c.Name}
+	for _, arg := range c.args {
+		word := strings.ToUpper(arg.Name)
+		if arg.has("optional") && !arg.isList() {
+			word = "[" + word + "]"
+		}
+		words = append(words, word)
+	}
+	return strings.Join(words, " ")
+}
+
+func helpOption(b *strings.Builder, o *Option) {
+	text := o.Tag.Get("help")
+	if def := o.Default; def != "" {
+		text += " Default: " + def + "."
+	}
+	fmt.Fprintf(b, "  %s\n%s", o.Usage(), wrap(text, "      "))
+}
+
+// Usage returns an option with a placeholder for its value, such as "--dir DIR".
+func (o *Option) Usage() string {
+	if o.IsSwitch() {
+		return "--" + o.Name
+	}
+	return "--" + o.Name + " " + o.Tag.Get("placeholder")
+}
+
+// wrap breaks text into lines of at most helpWidth columns, each indented.
+func wrap(text, indent string) string {
+	var b strings.Builder
+	line := indent
+	for _, word := range strings.Fields(text) {
+		if len(line)+1+len(word) > helpWidth && line != indent {
+			b.WriteString(line + "\n")
+			line = indent
+		}
+		if line != indent {
+			line += " "
+		}
+		line += word
+	}
+	b.WriteString(line + "\n")
+	return b.String()
+}

@@ -1,0 +1,179 @@
+package cli
+
+import (
+	"cmp"
+	"errors"
+	"fmt"
+	"reflect"
+	"slices"
+	"strconv"
+	"strings"
+	"time"
+
+	"github.com/stint-dev/stint/server"
+)
+
+// An Option is a field of a struct. It is set by --name, by the variable STINT_NAME, or by the key name in the config
+// file. Fields without help are no options, but those of a struct among them are. The tags:
+//
+//	help, default, placeholder, group   for --help
+//	name                                the name, if it differs from that of the field
+//	cmd                                 a default that only the command line has
+//	negated                             the field is true for "no"
+//	aliases                             another name
+//	arg                                 it is an argument, which has no name on the command line
+//	optional                            the argument may be missing
+//	example                             an argument for the error message if it is missing
+//	mixed                               options may follow this list of arguments
+//	whole                               commas do not separate the elements of this list
+//	unread                              this --config does not set the command's other options
+type Option struct {
+	Name    string
+	Field   string // such as Raft.NodeID
+	Default string
+	Tag     reflect.StructTag
+	value   reflect.Value
+
+	texts []string // the value as text; a list has several
+	given bool     // it was set, so this is not the default
+	typed string   // the name or alias on the command line
+	from  string   // the variable, or the line of the file, that has set it; empty: the command line
+}
+
+// optionsOf returns the options and arguments of a struct.
+func optionsOf(fields reflect.Value, prefix string) (options, args []*Option) {
+	for f, v := range fields.Fields() {
+		o := &Option{
+			Name: cmp.Or(f.Tag.Get("name"), hyphened(f.Name)), Field: prefix + f.Name,
+			Default: cmp.Or(f.Tag.Get("cmd"), f.Tag.Get("default")), Tag: f.Tag, value: v,
+		}
+		switch {
+		case v.Kind() == reflect.Struct:
+			more, places := optionsOf(v, o.Field+".")
+			options, args = append(options, more...), append(args, places...)
+		case o.has("arg"):
+			args = append(args, o)
+		case o.has("help"):
+			if o.Default != "" {
+				o.texts = []string{o.Default}
+			}
+			options = append(options, o)
+		}
+	}
+	return options, args
+}
+
+// byGroup returns the options with those of a group next to its first.
+func byGroup(options []*Option) []*Option {
+	first := func(o *Option) int {
+		return slices.IndexFunc(options, func(x *Option) bool { return x.Tag.Get("group") == o.Tag.Get("group") })
+	}
+	return slices.SortedStableFunc(slices.Values(options), func(a, b *Option) int { return first(a) - first(b) })
+}
+
+// hyphened turns MaxClients into max-clients.
+func hyphened(field string) string {
+	var b strings.Builder
+	for i, r := range field {
+		if i > 0 && r >= 'A' && r <= 'Z' {
+			b.WriteByte('-')
+		}
+		b.WriteRune(r)
+	}
+	return strings.ToLower(b.String())
+}
+
+func (o *Option) has(tag string) bool {
+	_, there := o.Tag.Lookup(tag)
+	return there
+}
+
+// IsSwitch reports whether the option needs no value.
+func (o *Option) IsSwitch() bool { return o.value.Kind() == reflect.Bool && !o.has("placeholder") }
+
+func (o *Option) isList() bool { return o.value.Kind() == reflect.Slice }
+
+// set sets the option to a text from the command line or the environment. The elements of a list are separated by
+// commas, or given one by one.
+func (o *Option) set(text, from string) {
+	if !o.given || !o.isList() {
+		o.texts = nil
+	}
+	if o.isList() {
+		o.texts = append(o.texts, strings.FieldsFunc(text, func(r rune) bool { return r == ',' && !o.has("whole") })...)
+	} else {
+		o.texts = []string{text}
+	}
+	o.given, o.from = true, from
+}
+
+// decode sets the field. Its error says which values are allowed.
+func (o *Option) decode() error {
+	if o.isList() && (o.given || len(o.texts) > 0) {
+		o.value.Set(reflect.ValueOf(append([]string{}, o.texts...))) // nil would select a default
+		return nil
+	}
+	if len(o.texts) == 0 {
+		return nil
+	}
+	text, v := o.texts[0], o.value
+	if v.Kind() == reflect.Pointer {
+		v.Set(reflect.New(v.Type().Elem()))
+		v = v.Elem()
+	}
+	switch v.Kind() {
+	case reflect.String:
+		v.SetString(text)
+		return nil
+	case reflect.Bool:
+		on, err := server.ParseBool(text)
+		if v.SetBool(on != o.has("negated")); err != nil && !o.IsSwitch() {
+			return fmt.Errorf("%q is not one of yes, no", text)
+		}
+		return err
+	}
+	n, err := o.number(text, v.Type())
+	switch {
+	case err != nil:
+		return err
+	case v.OverflowInt(n):
+		return fmt.Errorf("%q is too large a number", text)
+	case n == 0 && o.value.CanInt() && o.Default != "" && o.Default != "0": // it would silently select the default
+		return fmt.Errorf("0 is out of range: want more, such as the default %s", o.Default)
+	}
+	v.SetInt(n)
+	return nil
+}
+
+// number reads a duration, a size or a count.
+func (o *Option) number(text string, t reflect.Type) (int64, error) {
+	if t == reflect.TypeFor[time.Duration]() {
+		d, err := server.ParseDuration(text)
+		return int64(d), err
+	}
+	if o.Tag.Get("placeholder") == "SIZE" {
+		return server.ParseSize(text)
+	}
+	n, err := strconv.ParseUint(text, 10, 63) // Go's own syntax would read 010 as 8
+	if errors.Is(err, strconv.ErrRange) {
+		return 0, fmt.Errorf("%q is too large a number", text)
+	}
+	if err != nil {
+		return 0, fmt.Errorf("%q is not a whole number: want decimal digits only", text)
+	}
+	return int64(n), nil
+}
+
+// OptionError says that the value of an option is wrong. Its text begins with the flag.
+type OptionError interface {
+	error
+	Option() string // the name without dashes
+}
+
+// Invalid returns an OptionError. text says what is wrong and what is allowed.
+func Invalid(flag, text string) error { return &optionError{flag, text} }
+
+type optionError struct{ flag, text string }
+
+func (e *optionError) Error() string  { return "--" + e.flag + ": " + e.text }
+func (e *optionError) Option() string { return e.flag }

@@ -1,0 +1,116 @@
+// Package cli reads the command line, environment variables and the config file into structs, and generates the help
+// from their tags.
+package cli
+
+import (
+	"errors"
+	"fmt"
+	"io"
+	"slices"
+	"strings"
+
+	"github.com/stint-dev/stint/cmd/stint/internal/render"
+)
+
+// Exit codes.
+const (
+	ExitOK      = 0 // stopped in order, or the command did what it should
+	ExitFailure = 1 // could not start, or failed while running
+	ExitUsage   = 2 // an option, variable, file or argument is wrong, and nothing was started
+)
+
+// Process has what a run sees of the outside world. Tests replace it.
+type Process struct {
+	Args    []string
+	Environ []string
+	Stdout  io.Writer
+	Stderr  io.Writer
+}
+
+// Lookup finds an environment variable.
+func (p *Process) Lookup(name string) (string, bool) {
+	for _, kv := range p.Environ {
+		if k, v, ok := strings.Cut(kv, "="); ok && k == name {
+			return v, true
+		}
+	}
+	return "", false
+}
+
+// Fail writes err to stderr as one line and returns code.
+func (p *Process) Fail(code int, err error) int {
+	fmt.Fprintf(p.Stderr, "stint: %s\n", render.Printable(strings.ReplaceAll(err.Error(), "\n", " ")))
+	return code
+}
+
+// Program is a set of commands. It is good for one run.
+type Program struct {
+	// Commands begin with the server's, which runs if the command line names none. Its options are the keys of the
+	// config file.
+	Commands []*Command
+
+	About, Examples string // before and after the list of commands
+	ServeNotes      string // after the options of the server
+	Version         string // a whole line
+
+	Callable func(name string) bool // whether stint call takes a word that is no command here
+	Ready    func() error           // checks the process before a command with options runs
+}
+
+// Add adds commands, and after them version and help.
+func (g *Program) Add(commands ...*Command) {
+	help := &helpCommand{program: g}
+	g.Commands = append(commands,
+		New("version", "Show the version.", &struct{}{}, func(p *Process) (int, error) {
+			_, err := fmt.Fprint(p.Stdout, g.Version)
+			return ExitOK, err
+		}),
+		New("help", "Show the commands, or the options of one.", help, help.run))
+	for _, c := range g.Commands {
+		c.program = g
+	}
+}
+
+// find returns the command with a name, or nil.
+func (g *Program) find(name string) *Command {
+	if i := slices.IndexFunc(g.Commands, func(c *Command) bool { return c.Name == name }); i >= 0 {
+		return g.Commands[i]
+	}
+	return nil
+}
+
+// Run reads the command line, runs the command that it names and returns the exit code.
+func (g *Program) Run(p *Process) int {
+	c, line, named := g.Commands[0], p.Args, false
+	if len(line) > 0 {
+		if other := g.find(line[0]); other != nil {
+			c, line, named = other, line[1:], true
+		}
+	}
+	switch err := c.read(line); {
+	case errors.Is(err, errHelp) && !named:
+		fmt.Fprint(p.Stdout, g.overview())
+		return ExitOK
+	case errors.Is(err, errHelp):
+		fmt.Fprint(p.Stdout, helpOf(c))
+		return ExitOK
+	case errors.Is(err, errVersion):
+		fmt.Fprint(p.Stdout, g.Version)
+		return ExitOK
+	case err != nil:
+		return p.Fail(ExitUsage, err)
+	}
+	if len(c.Options) > 0 {
+		if err := g.Ready(); err != nil {
+			return p.Fail(ExitFailure, err)
+		}
+	}
+	if err := c.fill(p); err != nil {
+		return p.Fail(ExitUsage, c.Explain(err))
+	}
+	code, err := c.run(p)
+	if err != nil {
+		return p.Fail(code, c.Explain(err))
+	}
+	return code
+}

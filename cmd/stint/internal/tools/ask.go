@@ -1,0 +1,108 @@
+package tools
+
+import (
+	"bufio"
+	"context"
+	"errors"
+	"fmt"
+	"io"
+	"net"
+	"os"
+	"strings"
+	"syscall"
+
+	"github.com/stint-dev/stint/server/resp"
+)
+
+// asker is a small client for the tools. It handles one call at a time.
+type asker struct {
+	nc net.Conn
+	r  *bufio.Reader
+}
+
+func newAsker(nc net.Conn) *asker { return &asker{nc, bufio.NewReader(nc)} }
+
+// replyError is an error that the server replied.
+type replyError string
+
+func (e replyError) Error() string { return string(e) }
+
+// withAdvice returns the error with advice, if there is any.
+func (e replyError) withAdvice() string {
+	switch text := string(e); {
+	case strings.HasPrefix(text, "NOAUTH"):
+		return "NOAUTH the server wants a password: give it with --password-file"
+	case strings.HasPrefix(text, "WRONGPASS"):
+		return "it does not accept the password: " + text
+	case strings.HasPrefix(text, "CLUSTERDOWN"):
+		return text + "; stint status shows the nodes of the cluster"
+	default:
+		return text
+	}
+}
+
+// errLate says that no reply has come in time.
+var errLate = errors.New("no reply in time")
+
+// errNil says that the reply was null.
+var errNil = errors.New("the reply is nil")
+
+// do sends a command whose reply is a string. If the server replies an error, that is a replyError.
+func (a *asker) do(args ...string) (string, error) {
+	r, err := a.ask(args...)
+	switch {
+	case err != nil:
+		return "", err
+	case r.Kind == '_':
+		return "", errNil
+	case r.Kind != '$':
+		return "", resp.ErrNoRedis
+	}
+	return r.Text, nil
+}
+
+// ask sends a command and returns the reply. If the server replies an error, that is a replyError.
+func (a *asker) ask(args ...string) (resp.Reply, error) {
+	all, err := a.Do(context.Background(), args)
+	switch {
+	case err != nil:
+		return resp.Reply{}, err
+	case all[0].Kind == '-':
+		return all[0], replyError(all[0].Text)
+	}
+	return all[0], nil
+}
+
+// Do sends commands as one pipeline and returns a reply for each: see operate.Server.
+func (a *asker) Do(_ context.Context, commands ...[]string) ([]resp.Reply, error) {
+	var b strings.Builder
+	for _, args := range commands {
+		fmt.Fprintf(&b, "*%d\r\n", len(args))
+		for _, arg := range args {
+			fmt.Fprintf(&b, "$%d\r\n%s\r\n", len(arg), arg)
+		}
+	}
+	// A server that refuses a client says why and closes the connection. So read that even if we could not write.
+	_, sent := io.WriteString(a.nc, b.String())
+	all := make([]resp.Reply, len(commands))
+	for i := range all {
+		var err error
+		if all[i], err = resp.Read(a.r); errors.Is(err, resp.ErrNoRedis) {
+			return nil, fmt.Errorf("%w: this may be --http-addr or --admin-addr; clients use --addr, which is port 6390 by default", err)
+		} else if err != nil {
+			return nil, readReason(errors.Join(err, sent))
+		}
+	}
+	return all, nil
+}
+
+// readReason explains an error of a read.
+func readReason(err error) error {
+	switch {
+	case errors.Is(err, os.ErrDeadlineExceeded):
+		return errLate
+	case errors.Is(err, io.EOF), errors.Is(err, io.ErrUnexpectedEOF), errors.Is(err, syscall.ECONNRESET):
+		return errors.New("the connection was closed without a reply; does the address speak TLS (tls:host:port)?")
+	}
+	return err
+}

@@ -1,0 +1,155 @@
+package tools
+
+import (
+	"errors"
+	"fmt"
+	"slices"
+	"strconv"
+	"strings"
+	"time"
+
+	"github.com/stint-dev/stint/cmd/stint/internal/cli"
+	"github.com/stint-dev/stint/cmd/stint/internal/render"
+	"github.com/stint-dev/stint/server"
+	"github.com/stint-dev/stint/server/resp"
+)
+
+// exitRefused is the exit code of `stint call` when a limit refuses, so that a
+// script can say `stint call LIMIT … && work`.
+const exitRefused = 3
+
+// callCommand is `stint call COMMAND [ARGUMENT…]`.
+type callCommand struct {
+	Remote
+
+	// Flags after the command's name belong to the command.
+	Command []string `arg:"" optional:"" name:"command [argument…]" help:"A command of docs/commands.md and its arguments. Put options of stint before it."`
+}
+
+// callExamples show how to begin.
+const callExamples = `
+Examples:
+  stint call POLICY SET api 20 100/m      20 at once, and 100 a minute
+  stint call LIMIT api alice              may alice go on?
+`
+
+// Help stands in --help below the first line.
+func (*callCommand) Help() string {
+	return "It names the numbers of a reply, and says in a sentence what to do when a limit refuses. " +
+		"Exit code 0: the server replied. 1: it replied an error, or there was no reply. 2: the options are wrong. " +
+		"3: a limit refused, so that `stint call LIMIT api alice && work` works only if the limit allows it.\n" + callExamples
+}
+
+// run sends the command and shows the reply. The error is for people; code is
+// the exit code in either case.
+func (c *callCommand) run(p *cli.Process) (code int, err error) {
+	if len(c.Command) == 0 {
+		fmt.Fprint(p.Stderr, "Usage: stint call [options] COMMAND [ARGUMENT…]\n"+callExamples+
+			"\nstint call --help shows the options, docs/commands.md all commands.\n")
+		return cli.ExitUsage, nil
+	}
+	r, err := c.ask()
+	var refused replyError
+	var option cli.OptionError
+	switch {
+	case errors.As(err, &option):
+		return cli.ExitUsage, err
+	case errors.As(err, &refused):
+		return cli.ExitFailure, errors.New(render.Printable(refused.withAdvice()))
+	case err != nil:
+		return cli.ExitFailure, err
+	}
+	args := make([][]byte, len(c.Command))
+	for i, arg := range c.Command {
+		args[i] = []byte(arg)
+	}
+	fields, _ := replyNames(args)
+	_, err = fmt.Fprintln(p.Stdout, strings.Join(replyLines(args, r), "\n"))
+	if err != nil {
+		return cli.ExitFailure, err
+	}
+	sentence, passes := verdict(r, fields)
+	if sentence != "" {
+		fmt.Fprintf(p.Stdout, "\n%s\n", sentence)
+	}
+	if !passes {
+		return exitRefused, nil
+	}
+	return cli.ExitOK, nil
+}
+
+// reports are the commands whose reply is a text of several lines. In any other reply a line break is data.
+var reports = []string{"info", "raft|info", "client|info", "client|list", "latency|doctor", "latency|graph"}
+
+// replyLines renders the reply to a command.
+func replyLines(args [][]byte, r resp.Reply) []string {
+	if c := commands.Called(args); c != nil && slices.Contains(reports, c.FullName()) {
+		return render.Report(r)
+	}
+	fields, rows := replyNames(args)
+	return render.Reply(r, fields, rows)
+}
+
+// replyNames are the names of the elements in the reply to a command, and of those in the
+// arrays within it.
+func replyNames(args [][]byte) (fields, rows []string) {
+	c := commands.Called(args)
+	if c == nil {
+		return nil, nil
+	}
+	return strings.Fields(c.Reply), strings.Fields(c.Rows)
+}
+
+// ask connects and has the server run the command.
+func (c *callCommand) ask() (resp.Reply, error) {
+	q, err := c.connect()
+	if err != nil {
+		return resp.Reply{}, err
+	}
+	defer q.nc.Close()
+	// Only RESP3 tells names and values from a list.
+	r, err := q.ask("HELLO", "3")
+	if err == nil {
+		r, err = q.ask(c.Command...)
+		if errors.Is(err, errLate) {
+			err = fmt.Errorf("no reply within %v: the command may have been run or not; --timeout waits longer", server.FormatDuration(c.Timeout))
+		}
+	}
+	if refused := replyError(""); err != nil && !errors.As(err, &refused) {
+		err = fmt.Errorf("%s: %w", c.Addr[0], err)
+	}
+	return r, err
+}
+
+// verdict says what the caller has to do after a decision, nothing if it may go
+// on at once, and whether the decision lets it pass. Any other reply passes.
+func verdict(r resp.Reply, fields []string) (sentence string, passes bool) {
+	number := func(name string) int64 {
+		i := slices.Index(fields, name)
+		if i < 0 || i >= len(r.Items) {
+			return 0
+		}
+		n, _ := strconv.ParseInt(r.Items[i].Text, 10, 64)
+		return n
+	}
+	if len(fields) == 0 {
+		return "", true
+	}
+	wait, refused := time.Duration(number("wait_ms"))*time.Millisecond, false
+	switch fields[0] {
+	case "allowed":
+		// Cost 0 with ATMOST is granted 0 units, and nothing is to be waited for.
+		refused = number("allowed") == 0 && wait != 0
+	case "limited":
+		wait, refused = time.Duration(number("retry_after_s"))*time.Second, number("limited") == 1
+	}
+	switch {
+	case refused && wait < 0:
+		return "refused: waiting will not help", false
+	case refused:
+		return "refused: try again in " + server.FormatDuration(wait), false
+	case wait > 0:
+		return "allowed: hold the request back for " + server.FormatDuration(wait), true
+	}
+	return "", true
+}

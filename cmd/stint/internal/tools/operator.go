@@ -1,0 +1,98 @@
+package tools
+
+import (
+	"context"
+	"encoding/json"
+	"errors"
+	"fmt"
+	"strings"
+	"time"
+
+	"github.com/stint-dev/stint/cmd/stint/internal/cli"
+	"github.com/stint-dev/stint/cmd/stint/internal/render"
+	"github.com/stint-dev/stint/server"
+	"github.com/stint-dev/stint/server/operate"
+	"github.com/stint-dev/stint/server/resp"
+)
+
+// Operator has the options of the commands for operators: why and top, which ask, and those of override.go, which
+// change. Package operate has the answers, and package render writes them.
+type Operator struct {
+	JSON bool `name:"json" help:"Write one JSON object. Times are unix milliseconds."`
+
+	Remote
+}
+
+// operation is one run of such a command.
+type operation struct {
+	render.Printer
+	*asker
+	timeout time.Duration // of each answer
+	json    bool
+}
+
+// Do runs commands on the server: see operate.Server.
+func (o *operation) Do(ctx context.Context, commands ...[]string) ([]resp.Reply, error) {
+	if err := o.nc.SetDeadline(time.Now().Add(o.timeout)); err != nil {
+		return nil, err
+	}
+	return o.asker.Do(ctx, commands...)
+}
+
+// write writes v as JSON if that is wanted, else as text does.
+func (o *operation) write(v any, text func()) error {
+	if !o.json {
+		text()
+		return nil
+	}
+	enc := json.NewEncoder(o.W)
+	enc.SetIndent("", "  ")
+	return enc.Encode(v)
+}
+
+// operatorCommand makes a subcommand whose exit code is failed without an answer. o is within fields.
+func operatorCommand(name, help string, fields any, o *Operator, failed int, run func(*operation) (int, error)) (c *cli.Command) {
+	c = cli.New(name, help, fields, func(p *cli.Process) (int, error) {
+		q, err := o.connect()
+		if err == nil {
+			defer q.nc.Close()
+			var code int
+			printer := render.Printer{W: p.Stdout, Zone: time.Local, Reach: reach(c), Password: c.Typed("requirepass") != nil}
+			code, err = run(&operation{printer, q, o.Timeout, o.JSON})
+			if err == nil {
+				return code, nil
+			}
+		}
+		var option cli.OptionError
+		var refused replyError
+		var answer operate.Error
+		if errors.As(err, &answer) {
+			refused = replyError(answer)
+		}
+		switch {
+		case errors.As(err, &option):
+			return cli.ExitUsage, err
+		case refused != "" || errors.As(err, &refused):
+			err = errors.New(render.Printable(refused.withAdvice()))
+		case errors.Is(err, errLate):
+			err = fmt.Errorf("%s has not answered within %v: --timeout waits longer", o.Addr[0], server.FormatDuration(o.Timeout))
+		}
+		return failed, err
+	})
+	return c
+}
+
+// reach are the options of the command line that lead to the server, for commands to be shown. A password is not
+// repeated.
+func reach(c *cli.Command) string {
+	var b strings.Builder
+	for _, o := range c.Options {
+		if words := c.Typed(o.Name); words != nil && strings.Contains(o.Field, "Remote.") && o.Name != "requirepass" {
+			b.WriteString(" " + words[0])
+			if len(words) > 1 {
+				b.WriteString(" " + operate.Quote(words[1]))
+			}
+		}
+	}
+	return b.String()
+}

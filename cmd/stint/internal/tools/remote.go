@@ -1,0 +1,179 @@
+package tools
+
+import (
+	"context"
+	"crypto/tls"
+	"crypto/x509"
+	"errors"
+	"fmt"
+	"io/fs"
+	"net"
+	"os"
+	"strings"
+	"syscall"
+	"time"
+
+	"github.com/stint-dev/stint/cmd/stint/internal/cli"
+	"github.com/stint-dev/stint/server"
+	"github.com/stint-dev/stint/server/transport"
+)
+
+// tlsPrefix begins an address with TLS.
+const tlsPrefix = "tls:"
+
+// Remote has the options for reaching a running server. They have the same names as those of the server, so a command
+// finds the server through the same environment or config file.
+type Remote struct {
+	Addr            []string `help:"Address of the server: host:port, tls:host:port or unix:/path. Only the first is used." default:"127.0.0.1:6390" placeholder:"ADDR"`
+	RequirepassFile string   `aliases:"password-file" help:"File whose first line is the password. Also --password-file." placeholder:"FILE"`
+	Requirepass     string   `help:"Password. Prefer --requirepass-file, because every user of the machine can read the arguments of a process." placeholder:"PASSWORD"`
+
+	Cacert   string `help:"PEM file of the CAs that may have signed the server's certificate. Default: those of the system." placeholder:"FILE"`
+	Cert     string `help:"PEM file of a certificate to show to the server, if it has --tls-ca." placeholder:"FILE"`
+	Key      string `help:"PEM file of the key of --cert." placeholder:"FILE"`
+	Sni      string `help:"Name in the server's certificate. Default: the host of --addr." placeholder:"NAME"`
+	Insecure bool   `help:"Do not check the server's certificate. Anybody who answers gets the password."`
+
+	Timeout time.Duration `help:"How long to wait for an answer." default:"3s" placeholder:"DURATION"`
+	Config  string        `help:"YAML file of the server, to read --addr and the password from." placeholder:"FILE"`
+}
+
+// Validate checks what a type cannot.
+func (r *Remote) Validate() error {
+	bad := func(flag, format string, args ...any) error { return cli.Invalid(flag, fmt.Sprintf(format, args...)) }
+	if len(r.Addr) == 0 {
+		return bad("addr", "an address is needed")
+	}
+	if err := transport.CheckAddr(r.Addr[0]); err != nil {
+		return bad("addr", "%v", err)
+	}
+	_, port, _ := net.SplitHostPort(strings.TrimPrefix(r.Addr[0], tlsPrefix))
+	switch {
+	case port == "0":
+		return bad("addr", "%q has port 0, where nobody listens", r.Addr[0])
+	case r.Requirepass != "" && r.RequirepassFile != "":
+		return bad("requirepass-file", "a password is given by --requirepass too: give one of them")
+	case (r.Cert == "") != (r.Key == ""):
+		return bad("cert", "--cert and --key belong together")
+	case r.Timeout <= 0 || r.Timeout > time.Hour:
+		return bad("timeout", "%v is out of range: want above 0, up to 1h", server.FormatDuration(r.Timeout))
+	}
+	return nil
+}
+
+// connect connects to the first address and sends the password. Together with the next command, this may take as long
+// as --timeout. The error is a cli.OptionError, a replyError, or says why nobody answers.
+func (r *Remote) connect() (*asker, error) {
+	password, raw, err := r.password()
+	if err != nil {
+		return nil, err
+	}
+	config, err := r.tlsConfig()
+	if err != nil {
+		return nil, err
+	}
+	ctx, cancel := context.WithTimeout(context.Background(), r.Timeout)
+	defer cancel()
+	nc, err := dialServer(ctx, r.Addr[0], config)
+	switch {
+	case errors.Is(err, syscall.ECONNREFUSED), errors.Is(err, fs.ErrNotExist):
+		return nil, fmt.Errorf("no server listens at %s: start one (stint without a command does), or say where it is with --addr: %w", r.Addr[0], err)
+	case errors.Is(err, context.DeadlineExceeded):
+		return nil, fmt.Errorf("the server at %s cannot be reached in %v", r.Addr[0], server.FormatDuration(r.Timeout))
+	case err != nil:
+		return nil, fmt.Errorf("the server at %s cannot be reached: %w", r.Addr[0], err)
+	}
+	deadline, _ := ctx.Deadline()
+	_ = nc.SetDeadline(deadline)
+	q := newAsker(nc)
+	if password != "" {
+		if err := authenticate(q, password, raw); err != nil {
+			_ = nc.Close()
+			return nil, err
+		}
+	}
+	return q, nil
+}
+
+// password returns the password, and the undecoded form that server.ReadSecret describes.
+func (r *Remote) password() (password, raw string, err error) {
+	if r.RequirepassFile == "" {
+		return r.Requirepass, r.Requirepass, nil
+	}
+	if password, raw, err = server.ReadSecret(r.RequirepassFile, "password"); err != nil {
+		err = cli.Invalid("requirepass-file", err.Error())
+	}
+	return password, raw, err
+}
+
+// authenticate sends the password, and if that is refused its raw form, for an older server with the same UTF-16 file.
+func authenticate(q *asker, password, raw string) error {
+	wrong := func(err error) bool { return err != nil && strings.HasPrefix(err.Error(), "WRONGPASS") }
+	_, err := q.ask("AUTH", password)
+	if wrong(err) && raw != password {
+		_, err = q.ask("AUTH", raw)
+	}
+	if cause := server.SecretWarning(password); wrong(err) && cause != "" {
+		return replyError(err.Error() + " The password that was sent " + cause + ".")
+	}
+	return err
+}
+
+// tlsConfig returns the configuration for an address that begins with tls:.
+func (r *Remote) tlsConfig() (*tls.Config, error) {
+	config := &tls.Config{MinVersion: tls.VersionTLS12, ServerName: r.Sni, InsecureSkipVerify: r.Insecure}
+	if r.Cacert != "" {
+		data, err := os.ReadFile(r.Cacert)
+		if err != nil {
+			return nil, cli.Invalid("cacert", fmt.Sprintf("the file cannot be read: %v", err))
+		}
+		config.RootCAs = x509.NewCertPool()
+		if !config.RootCAs.AppendCertsFromPEM(server.DecodeText(data)) {
+			return nil, cli.Invalid("cacert", r.Cacert+" holds no certificate in PEM form")
+		}
+	}
+	if r.Cert != "" {
+		pair, err := server.ReadKeyPair(r.Cert, r.Key)
+		if err != nil {
+			return nil, cli.Invalid("cert", fmt.Sprintf("certificate and key cannot be used: %v", err))
+		}
+		config.Certificates = []tls.Certificate{pair}
+	}
+	return config, nil
+}
+
+// dialServer connects to an address in the form of --addr. For 0.0.0.0 and the like it connects to this machine.
+func dialServer(ctx context.Context, addr string, config *tls.Config) (net.Conn, error) {
+	var d net.Dialer
+	if path, ok := strings.CutPrefix(addr, "unix:"); ok {
+		return d.DialContext(ctx, "unix", path)
+	}
+	bare, secure := strings.CutPrefix(addr, tlsPrefix)
+	host, port, err := net.SplitHostPort(bare)
+	if err != nil {
+		return nil, err
+	}
+	switch ip := net.ParseIP(host); {
+	case host == "", ip != nil && ip.IsUnspecified() && ip.To4() != nil:
+		host = "127.0.0.1"
+	case ip != nil && ip.IsUnspecified():
+		host = "::1"
+	}
+	nc, err := d.DialContext(ctx, "tcp", net.JoinHostPort(host, port))
+	if err != nil || !secure {
+		return nc, err
+	}
+	if config.ServerName == "" {
+		config = config.Clone()
+		config.ServerName = host
+	}
+	c := tls.Client(nc, config)
+	if err := c.HandshakeContext(ctx); err != nil {
+		_ = nc.Close()
+		if plain := (tls.RecordHeaderError{}); errors.As(err, &plain) {
+			return nil, errors.New("it does not speak TLS: leave tls: out of the address")
+		}
+		return nil, fmt.Errorf("there is no agreement on TLS: %w", err)
+	}
+	return c, nil
+}

@@ -1,0 +1,106 @@
+package tools
+
+import (
+	"encoding/json"
+	"errors"
+	"fmt"
+	"io"
+	"time"
+
+	"github.com/stint-dev/stint/cmd/stint/internal/cli"
+	"github.com/stint-dev/stint/cmd/stint/internal/render"
+	"github.com/stint-dev/stint/server"
+	"github.com/stint-dev/stint/server/health"
+)
+
+// Exit codes of stint status, for monitors and containers.
+const (
+	statusHealthy     = 0
+	statusProblem     = 1 // it answers, and something is wrong
+	statusUnreachable = 2 // it does not answer; wrong flags have this code too
+)
+
+// statusCommand is `stint status`.
+type statusCommand struct {
+	Remote
+
+	Alive bool          `help:"Exit code 0 as long as the server answers, even if it has a problem. For checks that restart it, because a restart solves none."`
+	For   time.Duration `help:"Also measure decisions a second for this long, up to 1h. 0: do not." default:"0" placeholder:"DURATION"`
+	JSON  bool          `name:"json" help:"Write one JSON object, with times in unix seconds, durations in seconds and sizes in bytes."`
+}
+
+// Help stands in --help below the first line.
+func (*statusCommand) Help() string {
+	return "Exit code 0: healthy. 1: it answers and has a problem: flushes fail or are far behind, more than " +
+		"90 % of memory or clients are used, the clock was set back, the TLS certificate ends within 14 days, or it " +
+		"answers with an error. 2: it does not answer, or the options are wrong."
+}
+
+// Validate checks what a type cannot.
+func (c *statusCommand) Validate() error {
+	if c.For > time.Hour {
+		return cli.Invalid("for", fmt.Sprintf("%v is out of range: want up to 1h", server.FormatDuration(c.For)))
+	}
+	return c.Remote.Validate()
+}
+
+// run asks the server, shows what it says and returns the exit code. An error is about
+// the options, not about the server.
+func (c *statusCommand) run(p *cli.Process) (code int, err error) {
+	r, err := c.ask()
+	if err != nil {
+		return cli.ExitUsage, err
+	}
+	switch {
+	case r.State == "unreachable":
+		code = statusUnreachable
+	case r.State == "problem" && !c.Alive:
+		code = statusProblem
+	}
+	if c.JSON {
+		enc := json.NewEncoder(p.Stdout)
+		enc.SetIndent("", "  ")
+		return code, enc.Encode(r)
+	}
+	_, err = io.WriteString(p.Stdout, r.Text())
+	return code, err
+}
+
+// ask makes the report: by one INFO, or by two --for apart. An error is a cli.OptionError.
+func (c *statusCommand) ask() (*render.Status, error) {
+	begun := time.Now()
+	q, err := c.connect()
+	if wrong := cli.OptionError(nil); errors.As(err, &wrong) {
+		return nil, err
+	}
+	if err != nil {
+		return failed(c.Addr[0], err), nil
+	}
+	defer q.nc.Close()
+	first, err := q.do("INFO")
+	last, took := first, time.Since(begun)
+	if err == nil && c.For > 0 {
+		<-time.After(c.For)
+		_ = q.nc.SetDeadline(time.Now().Add(c.Timeout))
+		last, err = q.do("INFO")
+	}
+	if err != nil {
+		return failed(c.Addr[0], err), nil
+	}
+	r := render.NewStatus(c.Addr[0], health.Parse(last))
+	r.AnswerSeconds = took.Seconds()
+	if c.For > 0 {
+		r.Measure(health.Parse(first), r.Info)
+	}
+	return r, nil
+}
+
+// failed is the report when nobody answers, or a server with an error.
+func failed(addr string, err error) *render.Status {
+	if refused := replyError(""); errors.As(err, &refused) {
+		r := &render.Status{Addr: addr}
+		r.Problem("refused", "%s", refused.withAdvice())
+		return r
+	}
+	return &render.Status{Addr: addr, State: "unreachable", Problems: []render.Note{{Name: "unreachable", Text: err.Error()}}}
+}

@@ -1,0 +1,51 @@
+// Package tools has the commands for operators: those that talk to a running server, and those for its files.
+package tools
+
+import (
+	"io"
+
+	"github.com/stint-dev/stint/cmd/stint/internal/cli"
+	"github.com/stint-dev/stint/server/introspect"
+)
+
+// commands describes all commands of the server, for their names and replies.
+var commands = introspect.NewTable(nil)
+
+// Callable reports whether the server has a command of this name.
+func Callable(name string) bool { return commands.Called([][]byte{[]byte(name)}) != nil }
+
+// Commands returns the commands, in the order of the help.
+func Commands() []*cli.Command {
+	var (
+		why      whyCommand
+		top      topCommand
+		unblock  unblockCommand
+		block    blockCommand
+		override overrideCommand
+		call     callCommand
+		status   statusCommand
+		backup   backupCommand
+		restore  restoreCommand
+		inspect  inspectCommand
+	)
+	tool := func(run func(io.Writer) error) func(*cli.Process) (int, error) {
+		return func(p *cli.Process) (int, error) {
+			if err := run(p.Stdout); err != nil {
+				return cli.ExitFailure, err
+			}
+			return cli.ExitOK, nil
+		}
+	}
+	return []*cli.Command{
+		cli.New("status", "Check a running server; the exit code is for scripts.", &status, status.run),
+		operatorCommand("why", "Say whether a key is refused, why and until when.", &why, &why.Operator, whyUnanswered, why.run),
+		operatorCommand("top", "Show the keys that are refused most, and the hot keys.", &top, &top.Operator, cli.ExitFailure, top.run),
+		operatorCommand("unblock", "Let a refused key pass again.", &unblock, &unblock.Operator, cli.ExitFailure, unblock.run),
+		operatorCommand("block", "Refuse every request of a key.", &block, &block.Operator, cli.ExitFailure, block.run),
+		operatorCommand("override", "Give one key another limit, or list such overrides.", &override, &override.Operator, cli.ExitFailure, override.run),
+		cli.New("call", "Send a command and show the reply.", &call, call.run),
+		cli.New("backup", "Copy the state of a server to FILE and verify the copy.", &backup, tool(backup.run)),
+		cli.New("restore", "Turn a backup FILE into the data directory of a new server.", &restore, tool(restore.run)),
+		cli.New("inspect", "Show what is in a state file or a backup.", &inspect, tool(inspect.run)),
+	}
+}

@@ -1,0 +1,231 @@
+package tools
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"slices"
+	"strings"
+	"time"
+
+	"github.com/stint-dev/stint/cmd/stint/internal/cli"
+	"github.com/stint-dev/stint/server/operate"
+)
+
+// Exit codes of `stint why`, which are like those of `stint status`.
+const (
+	whyPasses     = 0
+	whyRefused    = 1
+	whyUnanswered = 2
+)
+
+// whyCommand is `stint why KEY`.
+type whyCommand struct {
+	At string `help:"Only say whether the key was refused at this time of this machine's clock: 01:40, or '2026-12-24 01:40'." placeholder:"TIME"`
+
+	Name string `arg:"" name:"key" example:"acme" help:"A key, an address or a network, or a part of a key in upper or lower case."`
+
+	Operator
+}
+
+// Help stands in --help below the first line.
+func (*whyCommand) Help() string {
+	return "It says whether a key is refused now, why and until when, in which minutes it was refused, and by which commands you can " +
+		"change that. If several keys contain KEY, it lists them. Exit code 0: the key passes now. 1: it is refused, or one of several is. " +
+		"2: there is no answer or no such key, or the options are wrong.\n" + keyHelp + `
+Examples:
+  stint why acme                 a customer says that he is blocked
+  stint why acme --at 01:40      was he refused last night?
+  stint why api:203.0.113.9      the counters and override of an address
+`
+}
+
+// Validate checks what a type cannot.
+func (w *whyCommand) Validate() error {
+	if _, err := momentOf(w.At, time.Now()); err != nil {
+		return err
+	}
+	return w.Remote.Validate()
+}
+
+// momentOf reads the time of --at: the latest one before now that the clock has shown.
+func momentOf(text string, now time.Time) (time.Time, error) {
+	if text == "" {
+		return now, nil
+	}
+	if t, err := time.ParseInLocation("15:04", text, now.Location()); err == nil {
+		t = time.Date(now.Year(), now.Month(), now.Day(), t.Hour(), t.Minute(), 0, 0, now.Location())
+		if t.After(now) {
+			t = t.AddDate(0, 0, -1)
+		}
+		return t, nil
+	}
+	for _, layout := range []string{"2006-01-02 15:04", "2006-01-02T15:04", time.RFC3339} {
+		if t, err := time.ParseInLocation(layout, text, now.Location()); err == nil {
+			return t, nil
+		}
+	}
+	return now, cli.Invalid("at", fmt.Sprintf("%q is no time: want 01:40, or '2026-12-24 01:40'", text))
+}
+
+func (w *whyCommand) run(o *operation) (int, error) {
+	keys, all, err := w.find(o)
+	if err != nil {
+		return 0, err
+	}
+	if w.At != "" {
+		return w.at(o, keys)
+	}
+	code := whyPasses
+	for _, k := range keys {
+		if !k.Allowed {
+			code = whyRefused
+		}
+	}
+	return code, o.write(map[string]any{"keys": keys}, func() {
+		if len(keys) == 1 {
+			o.Key(keys[0])
+			if !all {
+				fmt.Fprintln(o.W, "\nOther keys may contain it too: not all were searched, and --timeout 1m searches longer.")
+			}
+		} else {
+			o.Keys(keys, w.Name, all)
+		}
+	})
+}
+
+// at answers --at.
+func (w *whyCommand) at(o *operation, keys []*operate.Key) (code int, err error) {
+	type answer struct {
+		Key    string         `json:"key"`
+		TimeMs int64          `json:"time_ms"`
+		Known  bool           `json:"known"` // else the server does not remember that time
+		Event  *operate.Event `json:"event,omitempty"`
+	}
+	var answers []answer
+	for _, k := range keys {
+		t, _ := momentOf(w.At, time.UnixMilli(k.TimeMs).In(o.Zone))
+		if t.UnixMilli() > k.TimeMs {
+			return 0, cli.Invalid("at", w.At+" is still to come")
+		}
+		if t.UnixMilli() < k.RememberedMs() {
+			if err := k.Recall(context.Background(), o); err != nil {
+				return 0, err
+			}
+		}
+		event, known := k.RefusedAt(t.UnixMilli())
+		answers = append(answers, answer{k.Key, t.UnixMilli(), known, event})
+		switch {
+		case event != nil && event.Reason != "shadow":
+			code = whyRefused
+		case !known && code == whyPasses:
+			code = whyUnanswered
+		}
+	}
+	return code, o.write(map[string]any{"keys": answers}, func() {
+		for i, k := range keys {
+			o.At(k, answers[i].TimeMs)
+		}
+	})
+}
+
+// listed is how many keys are looked at if several match.
+const listed = 20
+
+// find returns the key of that name. If there is none, it returns keys that contain the name, and all says whether these are all.
+func (w *whyCommand) find(o *operation) (keys []*operate.Key, all bool, err error) {
+	ctx := context.Background()
+	whole, err := operate.Look(ctx, o, w.Name)
+	var malformed error
+	if errors.Is(err, operate.ErrAddress) { // it can still be a part of keys
+		malformed = err
+	} else if err != nil || whole.Known() {
+		return []*operate.Key{whole}, true, err
+	}
+	names, found, err := w.search(o)
+	if err != nil {
+		return nil, false, err
+	}
+	all = found.Next == "" && len(names) <= listed
+	look := operate.Glance
+	if len(names) == 1 || w.At != "" {
+		look = operate.Look
+	}
+	for _, name := range names[:min(len(names), listed)] {
+		k, err := look(ctx, o, name)
+		if err == nil && !k.Known() && k.Policy == "" {
+			k, err = operate.Look(ctx, o, name) // was it refused, or asked for?
+		}
+		if err != nil {
+			return nil, false, err
+		}
+		if k.Known() || k.Policy != "" { // else it was deleted a moment ago
+			keys = append(keys, k)
+		}
+	}
+	switch {
+	case len(keys) > 0:
+		return keys, all, nil
+	case malformed != nil:
+		return nil, false, malformed
+	case whole.Policy != "":
+		return []*operate.Key{whole}, true, nil // nobody has asked for it
+	case !all:
+		return nil, false, fmt.Errorf("no key with %s is among the first %d of %d: --timeout 1m searches longer", whole.Key, found.Searched, found.Total)
+	}
+	searched := "none is in use now"
+	if found.Total > 0 {
+		searched = fmt.Sprintf("all keys in use were searched (%d)", found.Total)
+	}
+	text := fmt.Sprintf("no key contains %s: %s, and refusals are known only since %s", whole.Key, searched, o.Moment(found.SinceMs, whole.TimeMs))
+	if like, err := operate.Some(ctx, o); err == nil && like != "" {
+		text += "; keys here look like " + like
+	}
+	info, err := o.Do(ctx, []string{"INFO", "keyspace"})
+	if err == nil && strings.Contains(strings.ReplaceAll(info[0].Text, "db0:", ""), "db") {
+		text += "; only database 0 was searched, and others have keys too"
+	}
+	return nil, false, errors.New(text)
+}
+
+// search returns the keys that contain the word, if there are many only some. It ends after --timeout.
+func (w *whyCommand) search(o *operation) (names []string, found *operate.Found, err error) {
+	begun, sinceMs := time.Now(), int64(0)
+	for next := ""; ; next = found.Next {
+		if found, err = operate.Search(context.Background(), o, w.Name, next); err != nil {
+			return nil, nil, err
+		}
+		sinceMs = max(sinceMs, found.SinceMs)
+		found.SinceMs = sinceMs
+		refused := 0 // those that are go first, because only some are shown
+		for _, k := range found.Keys {
+			switch {
+			case k.Unused, slices.Contains(names, k.Key):
+			case k.Refused:
+				names = slices.Insert(names, refused, k.Key)
+				refused++
+			default:
+				names = append(names, k.Key)
+			}
+		}
+		if found.Next == "" || len(names) > listed || time.Since(begun) > o.timeout {
+			return names, found, nil
+		}
+	}
+}
+
+// topCommand is `stint top`.
+type topCommand struct{ Operator }
+
+// Help stands in --help below the first line.
+func (*topCommand) Help() string {
+	return "It shows the keys that are refused most, those that are asked for most, and the exceptions that operators have made.\n" + changeCodes
+}
+
+func (*topCommand) run(o *operation) (int, error) {
+	top, err := operate.Top(context.Background(), o)
+	if err != nil {
+		return 0, err
+	}
+	return cli.ExitOK, o.write(top, func() { o.Top(top) })
+}

@@ -1,0 +1,82 @@
+package embedded
+
+import (
+	"errors"
+	"fmt"
+	"net"
+	"os"
+	"slices"
+	"syscall"
+
+	"github.com/stint-dev/stint/server/transport"
+)
+
+// tlsPrefix begins an address with TLS.
+const tlsPrefix = "tls:"
+
+func (c *Config) checkAddrs() error {
+	for i, a := range c.Addrs {
+		if err := transport.CheckAddr(a); err != nil {
+			return bad("addr", "%v", err)
+		}
+		if slices.Contains(c.Addrs[:i], a) {
+			return bad("addr", "%q is given twice", a)
+		}
+	}
+	if err := transport.CheckHostPort(c.AdminAddr); c.AdminAddr != "" && err != nil {
+		return bad("admin-addr", "%v", err)
+	}
+	if err := checkPprofAddr(c.PprofAddr); err != nil {
+		return bad("pprof-addr", "%v", err)
+	}
+	return nil
+}
+
+// checkPprofAddr accepts host:port of this machine alone. Who can ask for
+// profiles can keep a processor busy, stop all goroutines for a moment, and
+// read names and arguments of the program, and there is no password.
+func checkPprofAddr(a string) error {
+	if a == "" {
+		return nil
+	}
+	if err := transport.CheckHostPort(a); err != nil {
+		return err
+	}
+	if host, _, _ := net.SplitHostPort(a); !loopback(host) {
+		return fmt.Errorf("%q can be reached by other machines, and profiles know no password: want a loopback address like 127.0.0.1:6060; from elsewhere, ssh -L 6060:127.0.0.1:6060 leads there", a)
+	}
+	return nil
+}
+
+func loopback(host string) bool {
+	ip := net.ParseIP(host)
+	return host == "localhost" || ip != nil && ip.IsLoopback()
+}
+
+// listenError adds a way out to the error of a listener. flag is the option that chose the
+// address. Other errors stay as they are.
+func listenError(err error, flag string) error {
+	var op *net.OpError
+	if !errors.As(err, &op) || op.Op != "listen" || op.Addr == nil {
+		return err
+	}
+	addr := op.Addr.String()
+	if op.Addr.Network() == "unix" {
+		addr = "unix:" + addr
+	}
+	cause := op.Err
+	var call *os.SyscallError
+	if errors.As(cause, &call) {
+		cause = call.Err // without the name of the call
+	}
+	advice := ""
+	switch {
+	case errors.Is(err, syscall.EADDRINUSE):
+		advice = ": stop the program that listens there (ss -ltnp or lsof names it), or choose another address with --" + flag
+	case errors.Is(err, syscall.EACCES):
+		advice = ": choose a port of 1024 or above, or another address, with --" + flag
+	case errors.Is(err, syscall.EADDRNOTAVAIL):
+		advice = ": give --" + flag + " an address of this machine; 0.0.0.0 stands for all of them"
+	}
+	return fmt.Errorf("cannot listen on %s: %w%s", addr, cause, advice)
+}

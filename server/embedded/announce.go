@@ -1,0 +1,85 @@
+package embedded
+
+import (
+	"net"
+	"os"
+	"strings"
+	"time"
+
+	"github.com/stint-dev/stint/server"
+)
+
+// announce is the banner: one line for each listener, and one for the server.
+func (s *Server) announce() {
+	protected := "yes"
+	if s.cfg.Unprotected {
+		protected = "no"
+	}
+	attrs := []any{
+		"version", s.process.Version, "pid", os.Getpid(), "durability", s.cfg.Durability,
+		"keys", s.keys(), "protected_mode", protected, "password", s.secrets.password != "",
+		"max_memory", server.FormatSize(s.cfg.MaxMemory), "max_clients", s.cfg.MaxClients,
+	}
+	switch s.cfg.Durability {
+	case DurabilityInterval:
+		attrs = append(attrs, "dir", s.cfg.Dir, "interval", server.FormatDuration(s.cfg.Interval))
+	case DurabilityStrict:
+		attrs = append(attrs, "dir", s.cfg.Dir)
+		if s.cfg.clustered() {
+			attrs = append(attrs, "node", s.cfg.Raft.NodeID, "raft_addr", s.cfg.Raft.Addr)
+		}
+	}
+	s.log.Info("stint is ready", attrs...)
+	if s.secrets.certs != nil {
+		describeCertificate("the TLS certificate", s.secrets.certs.Info(), s.log)
+	}
+	for _, a := range s.redis.Addrs() {
+		text := a.String()
+		if n := a.Network(); n == "unix" || n == "tls" {
+			text = n + ":" + text
+		}
+		s.log.Info("listening", "addr", text)
+	}
+}
+
+// warn logs what is allowed but may surprise.
+func (s *Server) warn() {
+	s.secrets.warn(s.log)
+	if s.cfg.EnableDebugCommand || s.cfg.DebugClock != nil {
+		s.log.Warn("this server is for tests: DEBUG is allowed or the clock is frozen", "enable-debug-command", s.cfg.EnableDebugCommand, "frozen", s.cfg.DebugClock != nil)
+	}
+	open := s.cfg.Unprotected && s.secrets.password == ""
+	for _, a := range s.cfg.Addrs {
+		bare := strings.TrimPrefix(a, tlsPrefix)
+		if bare != a && s.cfg.TLSCA != "" {
+			continue // only clients with a certificate may
+		}
+		if host, _, err := net.SplitHostPort(bare); open && err == nil && !loopback(host) {
+			s.log.Warn("everyone who can reach this address may use the server: there is no password and protected mode is off", "addr", a)
+		}
+	}
+	if host, _, err := net.SplitHostPort(s.cfg.HTTPAddr); err == nil && !loopback(host) && s.cfg.HTTPTokenFile == "" {
+		s.log.Warn("everyone who can reach this address may use up the limits of others: there is no --http-token-file and protected mode is off", "addr", s.cfg.HTTPAddr)
+	}
+	if host, _, err := net.SplitHostPort(s.cfg.AdminAddr); err == nil && !loopback(host) {
+		may := "read the metrics and policies without a password; a password given to the admin UI is not encrypted"
+		if open {
+			may = "see and change keys: there is no password and protected mode is off"
+		}
+		s.log.Warn("everyone who can reach this address may "+may, "addr", s.cfg.AdminAddr)
+	}
+	warnReadable("the password file", s.cfg.PasswordFile, s.log)
+	warnReadable("the TLS key", s.cfg.TLSKey, s.log)
+}
+
+// keys counts the keys of all databases at the time the server begins with.
+func (s *Server) keys() (n int64) {
+	now := time.Now().UnixNano()
+	if s.cfg.DebugClock != nil {
+		now = *s.cfg.DebugClock
+	}
+	for _, k := range s.ks.Stats(now).Keys {
+		n += k
+	}
+	return n
+}

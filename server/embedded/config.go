@@ -1,0 +1,114 @@
+package embedded
+
+import (
+	"log/slog"
+	"time"
+)
+
+// Config has the options of a server. The zero Config is valid: state in memory, and no port.
+//
+// Each field is a flag of the stint command, whose help and docs/configuration.md are generated from the tags. A zero
+// or nil field selects its tag "default"; the tag "cmd" is a default of the command alone. Sizes are bytes.
+type Config struct {
+	// Network. Without Addrs there is no Redis port.
+	Addrs       []string      `name:"addr" cmd:"127.0.0.1:6390" help:"Address to listen on: host:port, tls:host:port or unix:/path. Repeat it for several." placeholder:"ADDR" group:"Network"`
+	MaxClients  int           `name:"max-clients" default:"10000" help:"Maximum number of connections. The open file limit (ulimit -n) must allow 32 more, and one for each --addr." placeholder:"N" group:"Network"`
+	IdleTimeout time.Duration `name:"idle-timeout" default:"0" help:"Close connections that are idle for this long. 0: never." placeholder:"DURATION" group:"Network"`
+	MaxArgument int           `name:"max-argument" default:"1MiB" help:"Maximum size of a command's argument." placeholder:"SIZE" group:"Network"`
+	MaxOutput   int           `name:"max-output" default:"64MiB" help:"Maximum size of a reply. A client that requests a larger one is disconnected." placeholder:"SIZE" group:"Network"`
+
+	// Security. Unprotected turns protected mode off.
+	Password     string `name:"requirepass" help:"Password for clients. Prefer --requirepass-file, because every user of the machine can read the arguments of a process." placeholder:"PASSWORD" group:"Security"`
+	PasswordFile string `name:"requirepass-file" help:"File whose first line is the password. SIGHUP reloads it." placeholder:"FILE" group:"Security"`
+	Unprotected  bool   `name:"protected-mode" negated:"" cmd:"yes" help:"yes: without a password, reject clients from other machines, unless they present a certificate that --tls-ca accepts. no: accept all." placeholder:"yes|no" group:"Security"`
+	TLSCert      string `name:"tls-cert" help:"PEM file of the certificate chain for tls: addresses. SIGHUP reloads it, with --tls-key and --tls-ca." placeholder:"FILE" group:"Security"`
+	TLSKey       string `name:"tls-key" help:"PEM file of the private key of --tls-cert." placeholder:"FILE" group:"Security"`
+	TLSCA        string `name:"tls-ca" help:"PEM file of CAs for mutual TLS: clients must present a certificate that one of them has signed. Default: they need none." placeholder:"FILE" group:"Security"`
+
+	// State. Without Dir it is in memory only, and a restart resets every limit.
+	Dir        string        `name:"dir" cmd:"./stint-data" help:"Data directory. It is created if it does not exist." placeholder:"DIR" group:"State"`
+	Durability Durability    `name:"durability" help:"What a crash loses. strict: nothing, because each reply follows an fsync. interval: the last --interval and the duration of one flush. none: everything. Default: interval, or strict with --raft-addr." placeholder:"none|interval|strict" group:"State"`
+	Interval   time.Duration `name:"interval" default:"1s" help:"How often changes are flushed to disk, 10ms to 1h." placeholder:"DURATION" group:"State"`
+	MaxMemory  int64         `name:"max-memory" default:"0" help:"Memory limit for keys, at least 1MiB. When it is reached, new keys get the error OOM or their failure mode; existing keys, bans and overrides may use a quarter more. 0: no limit." placeholder:"SIZE" group:"State"`
+
+	PoliciesFile string `name:"policies" help:"YAML file of policies, which POLICY SET cannot change. SIGHUP reloads it; after an error the old policies stay in use. Give every node of a cluster the same file." placeholder:"FILE" group:"Policies"`
+
+	// HTTP. All but HTTPAddr also apply to Server.Handler.
+	HTTPAddr       string   `name:"http-addr" help:"Serve rate limit checks over HTTP at this host:port. Addresses other than loopback need --http-token-file or --protected-mode no. At most 4096 connections. Default: off." placeholder:"ADDR" group:"HTTP"`
+	HTTPTokenFile  string   `name:"http-token-file" help:"File whose first line HTTP requests must send in the header X-Stint-Token. SIGHUP reloads it." placeholder:"FILE" group:"HTTP"`
+	HTTPHeaders    []string `name:"http-headers" default:"ratelimit" help:"Rate limit response headers: ratelimit (the IETF draft), ratelimit-draft-6 (formerly ratelimit-draft-7), x-ratelimit, x-ratelimit-epoch, retry-after-ms; or none." placeholder:"NAME,…" group:"HTTP"`
+	EnvoyRulesPath string   `name:"envoy-rules" help:"Serve Envoy's rate limit service at --http-addr, from this YAML file of envoyproxy/ratelimit or a directory of them. SIGHUP reloads them; after an error the old limits stay in use." placeholder:"FILE|DIR" group:"HTTP"`
+	RulesFile      string   `name:"rules" help:"YAML file that maps the requests of gateways to limits. SIGHUP reloads it; after an error the old rules stay in use. Give every node of a cluster the same file." placeholder:"FILE" group:"HTTP"`
+	TrustedProxies []string `name:"trusted-proxies" help:"Addresses or networks of proxies in front of the gateway, whose X-Forwarded-For entries are trusted." placeholder:"ADDR,…" group:"HTTP"`
+
+	// Replication. Raft needs Dir.
+	Raft            Raft
+	Fail            FailMode      `name:"fail" default:"error" help:"Failure mode, when no decision can be made: error (CLUSTERDOWN), open (allow), closed (deny), or local (this node decides alone, with its share of the limit)." placeholder:"error|open|closed|local" group:"Cluster"`
+	DecisionTimeout time.Duration `name:"decision-timeout" default:"500ms" help:"How long a command waits for a leader and a quorum if durability is strict, 10ms to 1m." placeholder:"DURATION" group:"Cluster"`
+
+	// Monitoring. The pointers tell 0 from the default.
+	SlowlogSlowerThan *time.Duration `name:"slowlog-slower-than" default:"10ms" help:"SLOWLOG lists commands that took at least this long. 0: every command." placeholder:"DURATION" group:"Monitoring"`
+	SlowlogMaxLen     *int           `name:"slowlog-max-len" default:"128" help:"How many commands SLOWLOG keeps. 0: none." placeholder:"N" group:"Monitoring"`
+	LatencyThreshold  *time.Duration `name:"latency-threshold" default:"100ms" help:"LATENCY lists commands, flushes and pauses that took at least this long. 0: none." placeholder:"DURATION" group:"Monitoring"`
+	AdminAddr         string         `name:"admin-addr" help:"Serve the admin UI, /metrics, /healthz and /readyz over HTTP at this host:port. Only keys in the UI need the password, or without one a browser on this machine. Default: off." placeholder:"ADDR" group:"Monitoring"`
+	PprofAddr         string         `name:"pprof-addr" help:"Serve profiles for go tool pprof at this host:port. Loopback addresses only, because there is no password. Default: off." placeholder:"ADDR" group:"Monitoring"`
+
+	// Testing.
+	EnableDebugCommand bool   `name:"enable-debug-command" help:"Allow DEBUG, which can stop the clock and delete everything. For tests only." group:"Testing"`
+	DebugClock         *int64 `name:"debug-clock" help:"Start with the clock stopped at this unix time in nanoseconds. For tests only." placeholder:"NS" group:"Testing"`
+
+	// Logger receives the log. If it is nil, warnings and errors go to slog.Default.
+	Logger *slog.Logger
+
+	// Standalone is nil in an application.
+	Standalone *Standalone
+}
+
+// Raft makes the server a node of a cluster. NodeID and Addr are required.
+type Raft struct {
+	NodeID          string        `name:"node-id" help:"Name of this node in its cluster: 1 to 64 letters, digits, - or _. It cannot change while the node keeps its data directory." placeholder:"NAME" group:"Cluster"`
+	Addr            string        `name:"raft-addr" help:"Address for the other nodes: host:port. It makes this server a node of a cluster." placeholder:"ADDR" group:"Cluster"`
+	Advertise       string        `name:"raft-advertise" help:"Address at which the other nodes reach --raft-addr. Needed if that is 0.0.0.0 or [::]. Default: --raft-addr." placeholder:"ADDR" group:"Cluster"`
+	Join            []string      `name:"join" help:"Raft addresses of the nodes. Give every node the same list. Once the node is a member, it only helps to find nodes whose address has changed." placeholder:"ADDR,…" group:"Cluster"`
+	BootstrapExpect int           `name:"bootstrap-expect" default:"0" help:"Bootstrap a new cluster when this many nodes are up: as many as --join lists. Ignored once there is a cluster. 0: only join an existing one." placeholder:"N" group:"Cluster"`
+	ClientAdvertise []string      `name:"client-advertise" help:"Addresses of this node that RAFT LEADER tells clients. Default: --addr." placeholder:"ADDR,…" group:"Cluster"`
+	TLSCert         string        `name:"raft-tls-cert" help:"PEM file of this node's certificate for the Raft port." placeholder:"FILE" group:"Cluster"`
+	TLSKey          string        `name:"raft-tls-key" help:"PEM file of the private key of --raft-tls-cert." placeholder:"FILE" group:"Cluster"`
+	TLSCA           string        `name:"raft-tls-ca" help:"PEM file of the CAs that sign the nodes' certificates." placeholder:"FILE" group:"Cluster"`
+	Insecure        bool          `name:"raft-insecure" help:"Allow a Raft port without TLS on an address other than loopback. Anybody who can reach it can change every limit." group:"Cluster"`
+	ElectionTimeout time.Duration `name:"election-timeout" default:"1s" help:"How long the leader may be silent before the others elect a new one, 100ms to 1m. Must be the same on all nodes." placeholder:"DURATION" group:"Cluster"`
+}
+
+// Durability says what a crash loses. The default is DurabilityStrict with Raft, DurabilityInterval with a Dir, and
+// else DurabilityNone.
+type Durability string
+
+// The levels of durability.
+const (
+	DurabilityNone     Durability = "none"     // everything
+	DurabilityInterval Durability = "interval" // the last Config.Interval, and the duration of one flush
+	DurabilityStrict   Durability = "strict"   // nothing: each reply follows an fsync
+)
+
+// FailMode answers when no decision can be made, for example after quorum loss.
+type FailMode string
+
+// The failure modes.
+const (
+	FailError  FailMode = "error"  // reply CLUSTERDOWN
+	FailOpen   FailMode = "open"   // allow
+	FailClosed FailMode = "closed" // deny
+	FailLocal  FailMode = "local"  // decide on this node, by its share of the limit
+)
+
+// Standalone is for a program that runs nothing but one server, as the stint command does. With it, the server forces
+// garbage collections to keep its peak memory low, and messages name flags and SIGHUP instead of fields and Reload.
+type Standalone struct {
+	Version    string         // for HELLO and INFO
+	EventLoops int            // that serve plain connections on Linux, unless durability is strict; add them to GOMAXPROCS
+	LogFormat  string         // for CONFIG GET
+	LogLevel   *slog.LevelVar // of Config.Logger, for CONFIG SET loglevel
+
+	// CheckClients, if not nil, vetoes CONFIG SET maxclients.
+	CheckClients func(n int) error
+}

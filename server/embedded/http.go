@@ -1,0 +1,107 @@
+package embedded
+
+import (
+	"context"
+	"fmt"
+	"net"
+	"net/http"
+	"time"
+
+	"github.com/stint-dev/stint/server/admin"
+	"github.com/stint-dev/stint/server/answer"
+	"github.com/stint-dev/stint/server/gateway"
+	"github.com/stint-dev/stint/server/gateway/envoy"
+	"github.com/stint-dev/stint/server/transport"
+)
+
+// checkHTTP checks the options of HTTP.
+func (c *Config) checkHTTP() error {
+	if _, err := answer.ParseFields(c.HTTPHeaders); err != nil {
+		return &optionError{"http-headers", err.Error()}
+	}
+	if _, err := gateway.ParseProxies(c.TrustedProxies); err != nil {
+		return &optionError{"trusted-proxies", err.Error()}
+	}
+	if c.HTTPAddr == "" {
+		return nil
+	}
+	if err := transport.CheckHostPort(c.HTTPAddr); err != nil {
+		return &optionError{"http-addr", err.Error()}
+	}
+	if host, _, _ := net.SplitHostPort(c.HTTPAddr); c.HTTPTokenFile == "" && !loopback(host) && !c.Unprotected {
+		return &optionError{"http-addr", fmt.Sprintf("%q can be reached by other machines, and whoever asks can use up the limits of others: give --http-token-file too, or a loopback address like 127.0.0.1:6380, or --protected-mode no to let everybody in", c.HTTPAddr)}
+	}
+	return nil
+}
+
+// serveHTTP makes the handler of checks, and opens the HTTP and admin ports if there are any.
+func (s *Server) serveHTTP(ctx context.Context) (err error) {
+	h := &gateway.Handler{Asker: &s.info.Asker, Rules: s.rules, Log: s.log}
+	h.Fields, _ = answer.ParseFields(s.cfg.HTTPHeaders) // checkHTTP has read these two
+	h.Proxies, _ = gateway.ParseProxies(s.cfg.TrustedProxies)
+	h.Token.Set([]byte(s.secrets.httpToken))
+	files := map[string]func() (time.Time, bool){}
+	matches := map[string]func(func(name, match string, n int64)){}
+	s.checks, s.info.RuleFiles, s.info.RuleMatches = h, files, matches
+	if s.rules != nil {
+		files["rules"], matches["rules"] = s.rules.State, s.rules.Matches
+	}
+	if s.envoyRules != nil {
+		files["envoy-rules"], matches["envoy-rules"] = s.envoyRules.State, s.envoyRules.Matches
+		h.Envoy = &envoy.Handler{Asker: h.Asker, Fields: h.Fields, Rules: s.envoyRules, Log: s.log}
+	}
+	if s.cfg.HTTPAddr != "" {
+		if s.http, err = gateway.Serve(ctx, s.cfg.HTTPAddr, h, s.log); err != nil {
+			return listenError(err, "http-addr")
+		}
+	}
+	if s.cfg.AdminAddr != "" {
+		s.admin, err = admin.Serve(ctx, s.cfg.AdminAddr, s.info, s.log)
+	}
+	return listenError(err, "admin-addr")
+}
+
+// Handler returns the routes of Config.HTTPAddr for the program's own HTTP server: /limit/, /check, /v1/check and
+// Envoy's service. Mount it at the root or with http.StripPrefix. After a stop it responds with status 503.
+//
+// Whoever reaches it can use up the limits of others: set Config.HTTPTokenFile, or keep it off public ports.
+func (s *Server) Handler() http.Handler { return s.whileRunning(s.checks) }
+
+// AdminHandler returns the routes of Config.AdminAddr for the program's own HTTP server: the admin UI, /metrics,
+// /healthz and /readyz. Mount it at the root or with http.StripPrefix. After a stop it responds with status 503.
+//
+// Whoever reaches it can read metrics and policies. Keys need the password; without one they are hidden, unless
+// Config.Unprotected is set.
+func (s *Server) AdminHandler() http.Handler {
+	s.mounting.Lock()
+	defer s.mounting.Unlock()
+	if closed(s.stopping) {
+		return http.HandlerFunc(stopped)
+	}
+	if s.mounted == nil {
+		s.mounted = admin.NewHandler(s.info, s.log)
+	}
+	return s.whileRunning(s.mounted)
+}
+
+// unmount stops the goroutine of AdminHandler, and makes its /readyz fail.
+func (s *Server) unmount() {
+	s.mounting.Lock()
+	defer s.mounting.Unlock()
+	s.mounted.Stopping()
+}
+
+func (s *Server) whileRunning(h http.Handler) http.Handler {
+	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+		if !s.calls.enter() {
+			stopped(w, r)
+			return
+		}
+		defer s.calls.leave()
+		h.ServeHTTP(w, r)
+	})
+}
+
+func stopped(w http.ResponseWriter, _ *http.Request) {
+	http.Error(w, ErrClosed.Error(), http.StatusServiceUnavailable)
+}

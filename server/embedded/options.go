@@ -1,0 +1,87 @@
+package embedded
+
+import (
+	"fmt"
+	"reflect"
+	"slices"
+	"time"
+
+	"github.com/stint-dev/stint/server"
+)
+
+// option is a field of Config that has a flag.
+type option struct {
+	flag  string // without dashes
+	field string // such as Config.Raft.NodeID
+	tag   reflect.StructTag
+	value reflect.Value
+}
+
+func (c *Config) options() []option { return optionsOf(reflect.ValueOf(c).Elem(), "Config.") }
+
+func optionsOf(section reflect.Value, prefix string) (all []option) {
+	for f, v := range section.Fields() {
+		if v.Kind() == reflect.Struct {
+			all = append(all, optionsOf(v, prefix+f.Name+".")...)
+		} else if flag := f.Tag.Get("name"); flag != "" {
+			all = append(all, option{flag, prefix + f.Name, f.Tag, v})
+		}
+	}
+	return all
+}
+
+// complete gives an unset option its default, and copies what the caller could change later.
+func (o option) complete() (err error) {
+	v, text := o.value, o.tag.Get("default")
+	unset := v.IsZero()
+	if unset && text == "" {
+		return nil
+	}
+	if v.Kind() == reflect.Pointer {
+		own := reflect.New(v.Type().Elem())
+		if !unset {
+			own.Elem().Set(v.Elem())
+		}
+		v.Set(own)
+		v = own.Elem()
+	}
+	switch p := v.Addr().Interface().(type) {
+	case *[]string:
+		if *p = slices.Clone(*p); unset {
+			*p = []string{text}
+		}
+	case *time.Duration:
+		if unset {
+			*p, err = server.ParseDuration(text)
+		}
+	case *int, *int64:
+		if unset {
+			var n int64
+			n, err = server.ParseSize(text)
+			v.SetInt(n)
+		}
+	default:
+		if unset {
+			v.SetString(text)
+		}
+	}
+	if v.CanInt() && v.Int() < 0 {
+		return bad(o.flag, "%v is negative", v.Interface())
+	}
+	return err
+}
+
+// optionError says that the value of an option is wrong.
+type optionError struct {
+	flag string // without dashes
+	text string // what is wrong and what is allowed
+}
+
+func bad(flag, format string, args ...any) error {
+	return &optionError{flag, fmt.Sprintf(format, args...)}
+}
+
+func (e *optionError) Error() string { return "--" + e.flag + ": " + e.text }
+
+// Option lets the stint command add the variable or line that the value came from.
+func (e *optionError) Option() string { return e.flag }

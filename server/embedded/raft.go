@@ -1,0 +1,114 @@
+package embedded
+
+import (
+	"cmp"
+	"errors"
+	"net"
+	"os"
+	"path/filepath"
+	"slices"
+	"strconv"
+	"time"
+
+	"github.com/stint-dev/stint/cluster"
+	"github.com/stint-dev/stint/engine"
+	"github.com/stint-dev/stint/persist"
+	"github.com/stint-dev/stint/server"
+	"github.com/stint-dev/stint/server/command"
+	"github.com/stint-dev/stint/server/introspect"
+	"github.com/stint-dev/stint/server/transport"
+)
+
+// openRaft locks the data directory, starts this node's part of the Raft group, and adds that to front.
+func (s *Server) openRaft(front *server.Config) (err error) {
+	c := &s.cfg
+	if s.lock, err = persist.LockDir(c.Dir); err != nil {
+		return err
+	}
+	holds, err := c.checkDirectory()
+	if err != nil {
+		return err
+	}
+	conf := s.raftConfig(front)
+	if c.clustered() {
+		var l net.Listener
+		if l, err = net.Listen("tcp", c.Raft.Addr); err != nil {
+			return listenError(err, "raft-addr")
+		}
+		defer func() {
+			if err != nil {
+				_ = l.Close()
+			}
+		}()
+		conf.Port = &cluster.PortConfig{
+			Listener: l, Advertise: c.advertised(), Join: c.Raft.Join, Expect: c.Raft.BootstrapExpect,
+			ServerTLS: s.secrets.raftServer, ClientTLS: s.secrets.raftClient,
+		}
+	}
+	if holds.State {
+		if err := bringState(c.Dir, s.log); err != nil {
+			return err
+		}
+	}
+	snapshots, err := persist.OpenSnapshots(filepath.Join(c.Dir, persist.SnapshotDir), persist.SnapshotOptions{Logger: s.log, ForceGC: c.Standalone != nil})
+	if err != nil {
+		return err
+	}
+	raftLog, err := persist.OpenLog(filepath.Join(c.Dir, persist.LogFileName), persist.LogOptions{NoSync: cluster.SeededNoSync(), Logger: s.log})
+	if err != nil {
+		return err
+	}
+	// A node whose newest snapshot is damaged must not go on from an older one that
+	// the log does not reach back to: it would have forgotten what it has promised.
+	if err := snapshots.Check(raftLog); err != nil {
+		return errors.Join(err, raftLog.Close())
+	}
+	conf.Snapshots, conf.Log = snapshots, raftLog
+	group, err := cluster.Open(conf)
+	if err != nil {
+		return errors.Join(err, raftLog.Close())
+	}
+	s.group = group
+	front.Cluster, front.File, front.Backup = group, persist.LogFileName, group.Backup
+	front.EventLoops = 0 // they cannot wait for an fsync
+	return nil
+}
+
+// raftConfig is the group's configuration without its port and files. The group runs commands before the server
+// exists, so it has a command table of its own, which shares scripts and pub/sub with front.
+func (s *Server) raftConfig(front *server.Config) cluster.Config {
+	c, shared := &s.cfg, new(introspect.Server)
+	commands := introspect.NewTable(shared)
+	front.Messages, front.Scripts = shared.Messages, shared.Scripts
+	conf := cluster.Config{
+		NodeID: cmp.Or(c.Raft.NodeID, cluster.SoloNode), Dir: c.Dir, Keyspace: s.ks,
+		Executor: &command.Executor{Table: commands, Rules: front.Rules, Debug: c.EnableDebugCommand, Log: s.log, MaxOutput: c.MaxOutput},
+		Begin:    func(tx *engine.Tx) { _ = s.policies.Begin(tx) }, // it logs its errors
+		Lookup: func(args [][]byte) (int32, bool) {
+			cmd := commands.Called(args) // the other node has checked the number of words
+			if cmd == nil || !cmd.Store() {
+				return 0, false
+			}
+			return cmd.Index(), true
+		},
+		SlowRead:        func(cmd int32) bool { return commands.All[cmd].Flags&(command.Slow|command.Write) == command.Slow },
+		Heard:           shared.Messages.Heard,
+		Clients:         c.Raft.ClientAdvertise,
+		Version:         s.process.Version,
+		DecisionTimeout: c.DecisionTimeout,
+		ElectionTimeout: c.Raft.ElectionTimeout,
+		Frozen:          c.DebugClock,
+		Logger:          s.log,
+		Fatal:           s.fail,
+	}
+	if len(conf.Clients) == 0 {
+		conf.Clients = slices.DeleteFunc(slices.Clone(c.Addrs), transport.IsUnix)
+	}
+	if c.EnableDebugCommand { // for the end-to-end tests
+		conf.SnapshotBytes, _ = strconv.ParseInt(os.Getenv("STINT_TEST_SNAPSHOT_BYTES"), 10, 64)
+		if skew, _ := time.ParseDuration(os.Getenv("STINT_TEST_CLOCK_OFFSET")); skew != 0 {
+			conf.Now = func() time.Time { return time.Now().Add(skew) }
+		}
+	}
+	return conf
+}

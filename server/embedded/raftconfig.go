@@ -1,0 +1,136 @@
+package embedded
+
+import (
+	"cmp"
+	"crypto/tls"
+	"crypto/x509"
+	"fmt"
+	"net"
+	"os"
+	"regexp"
+	"slices"
+	"strings"
+	"time"
+
+	"github.com/stint-dev/stint/persist"
+	"github.com/stint-dev/stint/server"
+	"github.com/stint-dev/stint/server/transport"
+)
+
+// Bounds of the times of a cluster.
+const (
+	minElection = 100 * time.Millisecond // below it, a pause of the machine would be an election
+	minDecision = 10 * time.Millisecond
+	maxRaftTime = time.Minute
+)
+
+var nodeName = regexp.MustCompile(`^[A-Za-z0-9_-]{1,64}$`)
+
+// clustered says whether this node can have others beside it.
+func (c *Config) clustered() bool { return c.Raft.Addr != "" }
+
+// advertised is the address at which other nodes reach this one.
+func (c *Config) advertised() string {
+	if c.Raft.Advertise != "" {
+		return c.Raft.Advertise
+	}
+	return c.Raft.Addr
+}
+
+// checkRaft accepts the options of a cluster when they are complete, and of use.
+func (c *Config) checkRaft() error {
+	if err := cmp.Or(within("election-timeout", c.Raft.ElectionTimeout, minElection, maxRaftTime), within("decision-timeout", c.DecisionTimeout, minDecision, maxRaftTime)); err != nil {
+		return err
+	}
+	if !c.clustered() {
+		for _, o := range []struct {
+			flag  string
+			given bool
+		}{
+			{"node-id", c.Raft.NodeID != ""}, {"raft-advertise", c.Raft.Advertise != ""}, {"join", len(c.Raft.Join) > 0},
+			{"bootstrap-expect", c.Raft.BootstrapExpect != 0}, {"raft-tls-cert", c.Raft.TLSCert != ""},
+			{"raft-tls-key", c.Raft.TLSKey != ""}, {"raft-tls-ca", c.Raft.TLSCA != ""},
+		} {
+			if o.given {
+				return bad(o.flag, "it is of use in a cluster only: give --raft-addr too")
+			}
+		}
+		return nil
+	}
+	if c.Durability != DurabilityStrict {
+		return bad("durability", "%q is given, and the nodes of a cluster have strict", c.Durability)
+	}
+	if !nodeName.MatchString(c.Raft.NodeID) {
+		if c.Raft.NodeID == "" {
+			return bad("node-id", "a node of a cluster needs a name, like n1")
+		}
+		return bad("node-id", "%.80q is no name: want 1 to 64 letters, digits, - or _", c.Raft.NodeID)
+	}
+	if err := transport.CheckHostPort(c.Raft.Addr); err != nil {
+		return bad("raft-addr", "%v", err)
+	}
+	if err := transport.CheckHostPort(c.advertised()); err != nil {
+		return bad("raft-advertise", "%v", err)
+	}
+	host, port, _ := net.SplitHostPort(c.advertised())
+	if ip := net.ParseIP(host); host == "" || ip != nil && ip.IsUnspecified() {
+		return bad("raft-advertise", "%s stands for all addresses of this machine, which others cannot connect to: give the one at which they reach it", c.advertised())
+	}
+	if port == "0" {
+		return bad("raft-advertise", "port 0 is none that others can connect to")
+	}
+	for _, a := range c.Raft.Join {
+		if err := transport.CheckHostPort(a); err != nil {
+			return bad("join", "%v", err)
+		}
+	}
+	// A node with a log bootstraps nothing: its address may have changed since it did.
+	if holds, _ := persist.ScanDir(c.Dir); c.Raft.BootstrapExpect != 0 && !holds.RaftLog {
+		n := c.Raft.BootstrapExpect
+		list := slices.Clone(c.Raft.Join)
+		slices.Sort(list)
+		if len(slices.Compact(list)) != n {
+			return bad("bootstrap-expect", "%d nodes are expected, and --join lists %d: want the same number, each address once", n, len(slices.Compact(list)))
+		}
+		if !slices.Contains(c.Raft.Join, c.advertised()) {
+			return bad("join", "this node's own address %s is not in the list: the nodes that bootstrap a cluster must be; to join one that is there already, leave --bootstrap-expect out", c.advertised())
+		}
+	}
+	files := 0
+	for _, f := range []string{c.Raft.TLSCert, c.Raft.TLSKey, c.Raft.TLSCA} {
+		if f != "" {
+			files++
+		}
+	}
+	if files != 0 && files != 3 {
+		return bad("raft-tls-cert", "--raft-tls-cert, --raft-tls-key and --raft-tls-ca belong together: give all or none")
+	}
+	listens, _, _ := net.SplitHostPort(c.Raft.Addr)
+	if files == 0 && !c.Raft.Insecure && !loopback(listens) {
+		return bad("raft-addr", "%s can be reached from elsewhere, and the port has no password: give --raft-tls-cert, --raft-tls-key and --raft-tls-ca, or --raft-insecure if the network is safe", c.Raft.Addr)
+	}
+	return nil
+}
+
+// raftTLS reads the certificates of the Raft port, nil if it has none. Both sides
+// show one that the CA has signed.
+func (c *Config) raftTLS() (accept, dial *tls.Config, err error) {
+	if c.Raft.TLSCert == "" {
+		return nil, nil, nil
+	}
+	cert, err := server.ReadKeyPair(c.Raft.TLSCert, c.Raft.TLSKey)
+	if err != nil {
+		return nil, nil, &optionError{"raft-tls-cert", fmt.Sprintf("the certificate cannot be used: %s", strings.TrimPrefix(err.Error(), "tls: "))}
+	}
+	pem, err := os.ReadFile(c.Raft.TLSCA)
+	if err != nil {
+		return nil, nil, &optionError{"raft-tls-ca", err.Error()}
+	}
+	pool := x509.NewCertPool()
+	if !pool.AppendCertsFromPEM(server.DecodeText(pem)) {
+		return nil, nil, &optionError{"raft-tls-ca", c.Raft.TLSCA + " holds no certificate in PEM form"}
+	}
+	accept = &tls.Config{MinVersion: tls.VersionTLS13, Certificates: []tls.Certificate{cert}, ClientCAs: pool, ClientAuth: tls.RequireAndVerifyClientCert}
+	dial = &tls.Config{MinVersion: tls.VersionTLS13, Certificates: []tls.Certificate{cert}, RootCAs: pool}
+	return accept, dial, nil
+}

@@ -1,0 +1,170 @@
+package embedded
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"io"
+	"log/slog"
+	"net"
+	"sync"
+	"time"
+
+	"github.com/stint-dev/stint/cluster"
+	"github.com/stint-dev/stint/engine"
+	"github.com/stint-dev/stint/persist"
+	"github.com/stint-dev/stint/server"
+	"github.com/stint-dev/stint/server/admin"
+	"github.com/stint-dev/stint/server/gateway"
+	"github.com/stint-dev/stint/server/internal/pipe"
+	"github.com/stint-dev/stint/server/introspect"
+	"github.com/stint-dev/stint/server/rules"
+)
+
+// ErrClosed is returned by the methods of a Server that is stopping or has stopped.
+var ErrClosed = errors.New("stint: the server has been stopped")
+
+// Server is a running server. Its methods are safe for concurrent use.
+type Server struct {
+	cfg     Config     // complete
+	process Standalone // zero in an application, but for Version
+	secrets secrets    // as they were at the start
+	log     *slog.Logger
+
+	policies   *rules.Source
+	rules      *rules.Live[[]rules.Request] // nil: there are none
+	envoyRules *rules.Live[*rules.Envoy]    // nil: there are none
+	reloading  sync.Mutex
+
+	ks      *engine.Keyspace
+	file    *persist.State   // with durability interval
+	flusher *persist.Flusher // of file
+	lock    *persist.DirLock // with durability strict
+	group   *cluster.Group   // with durability strict
+
+	// What follows is nil if the Config does not ask for it, or the start has failed before.
+	redis    *server.Server
+	info     *introspect.Server // of redis
+	pipes    *pipe.Listener
+	checks   *gateway.Handler
+	http     *gateway.Server
+	admin    *admin.Server
+	profiles *admin.Server
+
+	mounting sync.Mutex
+	mounted  *admin.Handler // by the first call of AdminHandler
+
+	calls   gate           // those of the host, which no listener knows
+	running sync.WaitGroup // goroutines
+
+	stopOnce sync.Once
+	stopping chan struct{}
+	done     chan struct{}
+	fatal    chan error // takes one: the server must not go on
+	err      error      // set before done is closed
+}
+
+// Addrs are the addresses that a server listens on, with the port that the system chose for port 0.
+type Addrs struct {
+	Redis       []net.Addr // in the order of Config.Addrs; the network of a TLS address is "tls"
+	HTTP, Admin net.Addr   // nil: not configured
+}
+
+// Addrs returns where the server listens.
+func (s *Server) Addrs() Addrs {
+	a := Addrs{Redis: s.redis.Addrs()}
+	if s.http != nil {
+		a.HTTP = s.http.Addr
+	}
+	if s.admin != nil {
+		a.Admin = s.admin.Addr
+	}
+	return a
+}
+
+// Dial opens an in-memory connection that speaks the Redis protocol. It ignores network and addr, and fits
+// client.Options.Dial and the Dialer of go-redis. The password and MaxClients apply as on a port; IdleTimeout does not.
+func (s *Server) Dial(ctx context.Context, network, addr string) (net.Conn, error) {
+	c, err := s.pipes.Dial(ctx)
+	if errors.Is(err, net.ErrClosed) {
+		err = ErrClosed
+	}
+	if err != nil {
+		return nil, &net.OpError{Op: "dial", Net: pipe.Network, Err: err} // so clients know that nothing was sent
+	}
+	return c, nil
+}
+
+// readyPoll is how often WaitReady looks at the cluster.
+const readyPoll = 10 * time.Millisecond
+
+// WaitReady waits until the server can decide, as /readyz reports it: with Raft, until there is a leader and this node
+// is a voter. If ctx ends first, the error says what is missing.
+func (s *Server) WaitReady(ctx context.Context) error {
+	for {
+		if closed(s.stopping) {
+			return ErrClosed
+		}
+		ready, why := s.ready()
+		if ready {
+			return nil
+		}
+		select {
+		case <-ctx.Done():
+			return s.cfg.reword(fmt.Errorf("not ready: %s: %w", why, ctx.Err()))
+		case <-time.After(readyPoll):
+		}
+	}
+}
+
+func (s *Server) ready() (ok bool, why string) {
+	if s.group == nil {
+		return true, ""
+	}
+	status := s.group.Status()
+	return status.Ready()
+}
+
+// Backup writes a consistent copy of the whole state to w while the server goes on deciding. `stint restore` turns it
+// into a data directory. ctx can end the writing, but not the snapshot before it.
+func (s *Server) Backup(ctx context.Context, w io.Writer) error {
+	if !s.calls.enter() {
+		return ErrClosed
+	}
+	r, err := s.info.Backup()
+	s.calls.leave()
+	if err != nil {
+		return s.cfg.reword(err)
+	}
+	defer r.Close()
+	for err == nil {
+		if err = ctx.Err(); err == nil {
+			_, err = io.CopyN(w, r, 1<<20)
+		}
+	}
+	if err == io.EOF {
+		return nil
+	}
+	return s.cfg.reword(fmt.Errorf("write the backup: %w", err))
+}
+
+// Done is closed when the server has stopped: after Shutdown, or by itself, as when its Raft log cannot be written.
+func (s *Server) Done() <-chan struct{} { return s.done }
+
+// Err returns why the server has stopped by itself, or why its final flush has failed. It is nil while the server
+// runs, and after a clean Shutdown.
+func (s *Server) Err() error {
+	if !closed(s.done) {
+		return nil
+	}
+	return s.err
+}
+
+func closed(c <-chan struct{}) bool {
+	select {
+	case <-c:
+		return true
+	default:
+		return false
+	}
+}

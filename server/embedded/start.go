@@ -1,0 +1,202 @@
+package embedded
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"io"
+	"os"
+	"time"
+
+	"github.com/stint-dev/stint/engine"
+	"github.com/stint-dev/stint/engine/policy"
+	"github.com/stint-dev/stint/persist"
+	"github.com/stint-dev/stint/server"
+	"github.com/stint-dev/stint/server/admin"
+	"github.com/stint-dev/stint/server/internal/pipe"
+	"github.com/stint-dev/stint/server/introspect"
+	"github.com/stint-dev/stint/server/rules"
+)
+
+// Start loads the state, opens the ports and returns the running server. After an error nothing is left open. ctx
+// covers the start only: the server runs until Shutdown.
+//
+// A node of a cluster does not wait for the others: see WaitReady.
+func Start(ctx context.Context, cfg Config) (*Server, error) {
+	if err := cmp.Or(ctx.Err(), cfg.complete()); err != nil {
+		return nil, cfg.reword(err)
+	}
+	s := &Server{
+		cfg: cfg, log: cfg.logger(), pipes: pipe.Listen(), calls: newGate(),
+		stopping: make(chan struct{}), done: make(chan struct{}), fatal: make(chan error, 1),
+	}
+	if cfg.Standalone != nil {
+		s.process = *cfg.Standalone
+	}
+	s.process.Version = cmp.Or(s.process.Version, introspect.BuildVersion())
+	if err := s.open(ctx); err != nil {
+		s.stop(context.Background(), err)
+		return nil, s.err
+	}
+	s.running.Go(func() { s.fail(s.redis.Serve()) })
+	s.running.Go(s.watch)
+	go s.supervise()
+	// A single strict node elects itself in a moment. The stint command leaves that wait to its clients.
+	if !cfg.clustered() && cfg.Standalone == nil {
+		if err := s.WaitReady(ctx); err != nil {
+			return nil, errors.Join(err, s.Shutdown(ctx))
+		}
+	}
+	return s, nil
+}
+
+// open starts from the inside out: files, the state, the listeners. Nobody can connect before the state is loaded.
+func (s *Server) open(ctx context.Context) (err error) {
+	if s.secrets, err = s.cfg.secrets(); err != nil {
+		return err
+	}
+	s.warn()
+	if s.cfg.PprofAddr != "" { // first, so that a slow start can be profiled
+		if s.profiles, err = admin.ServeProfiles(ctx, s.cfg.PprofAddr, s.log); err != nil {
+			return listenError(err, "pprof-addr")
+		}
+	}
+	if err := s.openRules(); err != nil {
+		return err
+	}
+	if s.ks, err = engine.New(engine.Options{MaxMemory: s.cfg.MaxMemory, Track: s.cfg.Durability == DurabilityInterval}); err != nil {
+		return err
+	}
+	conf := s.serverConfig()
+	if err := s.load(&conf); err != nil {
+		return directoryError(err)
+	}
+	if s.redis, err = server.New(conf); err != nil {
+		return err
+	}
+	s.info = s.redis.Info()
+	if err := s.redis.Listen(ctx); err != nil {
+		return listenError(err, "addr")
+	}
+	s.announce()
+	return s.serveHTTP(ctx)
+}
+
+func (s *Server) openRules() (err error) {
+	if s.policies, err = rules.Open(s.cfg.PoliciesFile, !s.cfg.clustered(), s.log); err != nil {
+		return bad("policies", "%v", err)
+	}
+	if s.cfg.RulesFile != "" {
+		if s.rules, err = rules.OpenRequests(s.cfg.RulesFile, s.log); err != nil {
+			return bad("rules", "%v", err)
+		}
+	}
+	if s.cfg.EnvoyRulesPath != "" {
+		if s.envoyRules, err = rules.OpenEnvoy(s.cfg.EnvoyRulesPath, s.log); err != nil {
+			return bad("envoy-rules", "%v", err)
+		}
+	}
+	return nil
+}
+
+// serverConfig is that of a server without persistence.
+func (s *Server) serverConfig() server.Config {
+	c := &s.cfg
+	conf := server.Config{
+		Keyspace:      s.ks,
+		Backup:        s.backupIn(os.TempDir()),
+		Addrs:         c.Addrs,
+		Listener:      s.pipes,
+		MaxClients:    c.MaxClients,
+		EventLoops:    max(s.process.EventLoops, 0),
+		IdleTimeout:   c.IdleTimeout,
+		MaxOutput:     c.MaxOutput,
+		MaxArgument:   c.MaxArgument,
+		Password:      s.secrets.password,
+		TLS:           s.secrets.certs,
+		ProtectedMode: !c.Unprotected,
+		Debug:         c.EnableDebugCommand,
+		DebugClock:    c.DebugClock,
+		Version:       s.process.Version,
+		Dir:           c.Dir,
+		File:          persist.FileName,
+		Durability:    string(c.Durability),
+		Interval:      c.Interval,
+		LogFormat:     s.process.LogFormat,
+		Log:           s.log,
+		LogLevel:      s.process.LogLevel,
+
+		SlowLog:          *c.SlowlogMaxLen,
+		SlowerThan:       *c.SlowlogSlowerThan,
+		LatencyThreshold: *c.LatencyThreshold,
+		CheckClients:     s.process.CheckClients,
+	}
+	conf.Fail, _ = policy.ParseFailMode([]byte(c.Fail)) // complete has checked it
+	if c.PoliciesFile != "" {
+		conf.Policies = s.policies
+	}
+	if s.rules != nil || s.envoyRules != nil {
+		conf.Rules = &rules.Catalog{Requests: s.rules, Envoy: s.envoyRules}
+	}
+	return conf
+}
+
+// load fills the keyspace from the data directory, and adds to conf what keeps it there.
+func (s *Server) load(conf *server.Config) (err error) {
+	switch s.cfg.Durability {
+	case DurabilityStrict:
+		return s.openRaft(conf) // it applies the policies when it begins to lead
+	case DurabilityNone:
+		s.warnIgnoredState()
+		return s.applyPolicies()
+	}
+	if err := s.openFile(); err != nil {
+		return err
+	}
+	if err := s.applyPolicies(); err != nil {
+		return err
+	}
+	if s.flusher, err = s.file.Start(); err != nil {
+		return err
+	}
+	conf.Persist, conf.Backup = s.flusher, s.backupIn(s.cfg.Dir)
+	return nil
+}
+
+func (s *Server) applyPolicies() error {
+	tx := s.ks.Begin(0)
+	defer tx.End()
+	if err := s.policies.Begin(tx); err != nil {
+		return bad("policies", "%s: %v", s.cfg.PoliciesFile, err)
+	}
+	return nil
+}
+
+func (s *Server) openFile() (err error) {
+	dir := s.cfg.Dir
+	if _, err := s.cfg.checkDirectory(); err != nil {
+		return err
+	}
+	if s.file, err = persist.Open(dir, s.fileOptions()); err != nil {
+		return err
+	}
+	i, err := s.file.Load(s.ks)
+	switch {
+	case err != nil:
+		return err
+	case i.Created:
+		s.log.Info("a new state file was made", "dir", dir)
+	default:
+		s.log.Info("the state is loaded", "dir", dir, "keys", s.keys(), "bytes", i.Bytes, "took", i.Took.Round(time.Millisecond), "last_flush", day(i.Saved))
+	}
+	return nil
+}
+
+func (s *Server) fileOptions() persist.Options {
+	return persist.Options{Interval: s.cfg.Interval, Logger: s.log, Version: s.process.Version, ForceGC: s.cfg.Standalone != nil}
+}
+
+// backupIn returns a function that copies the state through a temporary file in dir.
+func (s *Server) backupIn(dir string) func() (io.ReadCloser, error) {
+	return func() (io.ReadCloser, error) { return persist.BackupRunningWith(s.ks, dir, s.fileOptions()) }
+}

@@ -1,0 +1,58 @@
+package embedded
+
+import (
+	"time"
+
+	"github.com/stint-dev/stint/engine/policy"
+)
+
+// lookAtCertificate is how often a running server checks whether its certificate is about
+// to expire: a warning a day is seen, and does not fill the log.
+const lookAtCertificate = 24 * time.Hour
+
+// lookAtPolicies is how often the policies that rules name are looked up. POLICY SET and DEL change them at any time,
+// and a node of a cluster does not know them at its start.
+const lookAtPolicies = 10 * time.Second
+
+// watch is the goroutine that warns of what goes wrong by itself over time.
+func (s *Server) watch() {
+	certificate, policies := time.NewTicker(lookAtCertificate), time.NewTicker(lookAtPolicies)
+	defer certificate.Stop()
+	defer policies.Stop()
+	for {
+		s.warnPolicies()
+		select {
+		case now := <-certificate.C:
+			if certs := s.secrets.certs; certs != nil {
+				warnCertificate(certs.Info(), now, s.log)
+			}
+		case <-policies.C:
+		case <-s.stopping:
+			return
+		}
+	}
+}
+
+// warnPolicies logs the rules whose policy cannot limit them, whenever that changes.
+func (s *Server) warnPolicies() {
+	if s.rules == nil && s.envoyRules == nil {
+		return
+	}
+	if ready, _ := s.ready(); !ready {
+		return
+	}
+	find := func(name string) *policy.Policy {
+		tx := s.ks.Begin(0)
+		defer tx.End()
+		if p := tx.Policy([]byte(name)); p != nil {
+			return &p.Policy
+		}
+		return nil
+	}
+	if s.rules != nil {
+		s.rules.LogPolicyWarnings(find)
+	}
+	if s.envoyRules != nil {
+		s.envoyRules.LogPolicyWarnings(find)
+	}
+}

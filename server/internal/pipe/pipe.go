@@ -1,0 +1,203 @@
+// Package pipe has connections within one process. Unlike those of net.Pipe they are buffered, because a Redis client
+// writes a whole pipeline before it reads the first reply.
+package pipe
+
+import (
+	"bytes"
+	"context"
+	"io"
+	"net"
+	"os"
+	"sync"
+	"time"
+)
+
+// Network is that of the addresses of a pipe.
+const Network = "in-process"
+
+const (
+	capacity = 16 << 20 // unread bytes at which a writer waits; more than TCP buffers by default
+	kept     = 64 << 10 // the largest buffer that stays allocated while it is empty
+)
+
+// Listener is a net.Listener whose connections come from Dial.
+type Listener struct {
+	conns  chan net.Conn
+	closed chan struct{}
+	once   sync.Once
+}
+
+// Listen returns a new Listener.
+func Listen() *Listener { return &Listener{conns: make(chan net.Conn), closed: make(chan struct{})} }
+
+// Dial waits until its connection is accepted.
+func (l *Listener) Dial(ctx context.Context) (net.Conn, error) {
+	if err := ctx.Err(); err != nil {
+		return nil, err
+	}
+	up, down := newStream(), newStream()
+	select {
+	case l.conns <- &conn{in: up, out: down}:
+		return &conn{in: down, out: up}, nil
+	case <-l.closed:
+		return nil, net.ErrClosed
+	case <-ctx.Done():
+		return nil, ctx.Err()
+	}
+}
+
+// Accept implements net.Listener.
+func (l *Listener) Accept() (net.Conn, error) {
+	select {
+	case c := <-l.conns:
+		return c, nil
+	case <-l.closed:
+		return nil, net.ErrClosed
+	}
+}
+
+// Close implements net.Listener.
+func (l *Listener) Close() error {
+	l.once.Do(func() { close(l.closed) })
+	return nil
+}
+
+// Addr implements net.Listener.
+func (*Listener) Addr() net.Addr { return addr{} }
+
+type addr struct{}
+
+func (addr) Network() string { return Network }
+func (addr) String() string  { return "in-process:0" } // clients split the addresses of CLIENT LIST at the colon
+
+// stream is one direction of a connection.
+type stream struct {
+	mu             sync.Mutex
+	changed        sync.Cond
+	data           bytes.Buffer
+	reader, writer end
+}
+
+type end struct {
+	closed   bool
+	deadline time.Time
+	timer    *time.Timer // wakes waiters at the deadline
+}
+
+func newStream() *stream {
+	s := new(stream)
+	s.changed.L = &s.mu
+	return s
+}
+
+func (e *end) err() error {
+	switch {
+	case e.closed:
+		return net.ErrClosed
+	case !e.deadline.IsZero() && time.Until(e.deadline) <= 0:
+		return os.ErrDeadlineExceeded
+	}
+	return nil
+}
+
+// wait waits for a change, or for the deadline of e.
+func (s *stream) wait(e *end) {
+	switch {
+	case e.deadline.IsZero():
+	case e.timer == nil:
+		e.timer = time.AfterFunc(time.Until(e.deadline), func() { s.change(func() {}) })
+	default:
+		e.timer.Reset(time.Until(e.deadline))
+	}
+	s.changed.Wait()
+}
+
+func (s *stream) change(f func()) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	f()
+	s.changed.Broadcast()
+}
+
+func (e *end) close() {
+	if e.closed = true; e.timer != nil {
+		e.timer.Stop()
+	}
+}
+
+type conn struct {
+	in, out *stream
+	writing sync.Mutex // keeps each Write in one piece
+}
+
+func (c *conn) Read(b []byte) (int, error) {
+	s := c.in
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	for ; ; s.wait(&s.reader) {
+		switch err := s.reader.err(); {
+		case err != nil || len(b) == 0:
+			return 0, err
+		case s.data.Len() > 0:
+			n, _ := s.data.Read(b)
+			if s.data.Len() == 0 && s.data.Cap() > kept {
+				s.data = bytes.Buffer{}
+			}
+			s.changed.Broadcast()
+			return n, nil
+		case s.writer.closed:
+			return 0, io.EOF
+		}
+	}
+}
+
+func (c *conn) Write(b []byte) (n int, err error) {
+	c.writing.Lock()
+	defer c.writing.Unlock()
+	s := c.out
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	for ; ; s.wait(&s.writer) {
+		if err := s.writer.err(); err != nil {
+			return n, err
+		}
+		if s.reader.closed {
+			// As over TCP, the first write succeeds. So a client goes on to read why it was turned away, or the EOF
+			// after which it reconnects.
+			s.writer.close()
+			return len(b), nil
+		}
+		if room := min(len(b)-n, capacity-s.data.Len()); room > 0 {
+			s.data.Write(b[n : n+room])
+			s.changed.Broadcast()
+			n += room
+		}
+		if n == len(b) {
+			return n, nil
+		}
+	}
+}
+
+func (c *conn) Close() error {
+	c.in.change(c.in.reader.close)
+	c.out.change(c.out.writer.close)
+	return nil
+}
+
+func (c *conn) SetDeadline(t time.Time) error {
+	_ = c.SetReadDeadline(t)
+	return c.SetWriteDeadline(t)
+}
+
+func (c *conn) SetReadDeadline(t time.Time) error {
+	c.in.change(func() { c.in.reader.deadline = t })
+	return nil
+}
+
+func (c *conn) SetWriteDeadline(t time.Time) error {
+	c.out.change(func() { c.out.writer.deadline = t })
+	return nil
+}
+
+func (*conn) LocalAddr() net.Addr  { return addr{} }
+func (*conn) RemoteAddr() net.Addr { return addr{} }

@@ -1,0 +1,43 @@
+package transport
+
+import (
+	"fmt"
+	"net"
+	"strconv"
+	"strings"
+)
+
+// CheckAddr accepts host:port with a numeric port, the same after tls:, and
+// unix:/path.
+func CheckAddr(a string) error {
+	if path, ok := strings.CutPrefix(a, "unix:"); ok {
+		if path == "" {
+			return fmt.Errorf("%q has no path: want unix:/path", a)
+		}
+		// The kernel cuts longer names off on some systems and refuses
+		// them on others; 103 is the least of the limits.
+		if len(path) > 103 {
+			return fmt.Errorf("the path of %q is longer than a socket's name may be, 103 bytes", a)
+		}
+		return nil
+	}
+	if bare, ok := strings.CutPrefix(a, tlsPrefix); ok {
+		if _, _, err := net.SplitHostPort(bare); err != nil {
+			return fmt.Errorf("%q is not an address: want tls:host:port, like tls:127.0.0.1:6390", a)
+		}
+		return CheckHostPort(bare)
+	}
+	return CheckHostPort(a)
+}
+
+// CheckHostPort accepts host:port with a numeric port.
+func CheckHostPort(a string) error {
+	_, port, err := net.SplitHostPort(a)
+	if err != nil {
+		return fmt.Errorf("%q is not an address: want host:port, like 127.0.0.1:6390, or unix:/path", a)
+	}
+	if n, err := strconv.ParseUint(port, 10, 16); err != nil || (port != strconv.FormatUint(n, 10)) {
+		return fmt.Errorf("%q has no port from 0 to 65535", a)
+	}
+	return nil
+}
