@@ -12,7 +12,6 @@ import (
 	"time"
 
 	"github.com/stint-dev/stint/server/resp"
-	"github.com/tidwall/redcon"
 )
 
 // conn is one connection. Its own goroutine or an event loop (loop_linux.go) serves it. Nobody else uses it,
@@ -304,14 +303,12 @@ func (c *conn) parse(command []byte, wait bool) (args [][]byte, fault error) {
 		command = c.line[begin:]
 	}
 	if c.guard.Args() > 0 {
-		_, args, _, _, fault = redcon.ReadNextCommand(command, room)
+		args = room[:need]
+		split(args, command)
 	} else if words, err := resp.AppendWords(room, command); err != nil {
-		fault = err // not assigned directly: a nil pointer would be an error that is not nil
+		return nil, err
 	} else {
 		args = words
-	}
-	if fault != nil {
-		return nil, fault
 	}
 	c.args = c.args[:used+len(args)]
 	return args[:len(args):len(args)], nil
