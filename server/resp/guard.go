@@ -69,8 +69,8 @@ var ErrTLS = &ProtocolError{"this is a TLS handshake, and the port speaks the Re
 // tlsHandshake is the first byte of a TLS connection. No command begins with it.
 const tlsHandshake = 0x16
 
-// Guard finds where commands end, and checks every length in them before redcon's parser reads a byte. That
-// parser trusts lengths, so a few bytes could make it panic or loop for seconds.
+// Guard finds where commands end, and checks every length in them before the parser reads a byte. The
+// parser trusts lengths, so a few bytes could make it panic.
 //
 // It remembers where it stopped. However small the pieces of a command are, each byte of an argument or a
 // line is read once. (The digits of a length, at most 20, are read again if they were cut.)
@@ -108,6 +108,9 @@ func (g *Guard) Next(b []byte, l *Limits, authenticated bool) (n int, v Verdict,
 	if !authenticated && l.MaxArgumentBefore < maxArg {
 		maxArg, errArg = l.MaxArgumentBefore, errArgAuth
 	}
+	if g.size < 0 && maxArg >= maxShort {
+		g.skipShort(b[:min(len(b), l.MaxCommand)])
+	}
 	for g.left > 0 {
 		if g.size < 0 {
 			if g.pos == len(b) {
@@ -142,6 +145,31 @@ func (g *Guard) Next(b []byte, l *Limits, authenticated bool) (n int, v Verdict,
 		g.left--
 	}
 	return g.done(Complete), Complete, nil
+}
+
+// maxShort is the length of the longest argument that skipShort accepts.
+const maxShort = 99
+
+// skipShort is the fast path of Next. It advances over arguments that are complete and valid and whose length
+// has one or two digits, which is nearly all of them. Next judges whatever it stops at.
+func (g *Guard) skipShort(b []byte) {
+	pos, left := g.pos, g.left
+	for ; left > 0 && len(b)-pos >= len("$1\r\nx\r\n"); left-- {
+		arg := b[pos:]
+		if arg[0] != '$' || arg[1] < '1' || arg[1] > '9' {
+			break
+		}
+		size, head := int(arg[1]-'0'), len("$1\r\n")
+		if digit := arg[2] - '0'; digit <= 9 {
+			size, head = size*10+int(digit), head+1
+		}
+		end := head + size + 2
+		if end > len(arg) || string(arg[head-2:head]) != "\r\n" || string(arg[end-2:end]) != "\r\n" {
+			break
+		}
+		pos += end
+	}
+	g.pos, g.left = pos, left
 }
 
 // Args returns how many arguments the command has that Next last called Complete. It is 0 for a line, which

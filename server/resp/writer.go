@@ -1,7 +1,9 @@
 package resp
 
 import (
+	"encoding/binary"
 	"math"
+	"math/bits"
 	"strconv"
 
 	"github.com/tidwall/redcon"
@@ -38,6 +40,8 @@ func (w *Writer) Ints5And(more int, a, b, c, d, e int64) {
 			out = append(out, ':', byte('0'+n), '\r', '\n')
 		case uint64(n) < 100:
 			out = append(out, ':', byte('0'+n/10), byte('0'+n%10), '\r', '\n')
+		case uint64(n) < 1e8:
+			out = append(appendDigits(append(out, ':'), uint64(n)), '\r', '\n')
 		default:
 			out = append(out, ':')
 			out = strconv.AppendInt(out, n, 10)
@@ -45,6 +49,19 @@ func (w *Writer) Ints5And(more int, a, b, c, d, e int64) {
 		}
 	}
 	w.B = out
+}
+
+// appendDigits appends n, 1 to 99,999,999, in decimal. It divides all lanes of a word at once (SWAR), so
+// unlike strconv it neither copies nor branches on the number of digits.
+func appendDigits(dst []byte, n uint64) []byte {
+	fours := n/1e4 | n%1e4<<32
+	hundreds := fours * 10486 >> 20 & 0x0000007f_0000007f // each lane / 100
+	twos := hundreds | (fours-100*hundreds)<<16
+	tens := twos * 103 >> 10 & 0x000f_000f_000f_000f // each lane / 10
+	digits := tens | (twos-10*tens)<<8               // the first digit is the lowest byte
+	zeros := bits.TrailingZeros64(digits) / 8
+	dst = binary.LittleEndian.AppendUint64(dst, (digits|0x30303030_30303030)>>(8*zeros))
+	return dst[:len(dst)-zeros]
 }
 
 // Bulk writes a string of any bytes. A nil slice is the empty string; Null writes a missing value.
