@@ -179,7 +179,10 @@ func throttle(c *Ctx) {
 		return
 	}
 	cost, opts, ok := int64(1), option(0), true
-	if len(c.Args) > 4 {
+	if len(c.Args) == 5 {
+		cost, ok = limit.ParseUnits(c.Args[4]) // usually a cost, so the options need not be searched
+	}
+	if !ok || len(c.Args) > 5 {
 		if cost, opts, ok = c.tail(c.Args[4:], optModes); !ok {
 			return
 		}
