@@ -1,6 +1,10 @@
 package engine
 
-import "unsafe"
+import (
+	"unsafe"
+
+	"github.com/stint-dev/stint/engine/internal/table"
+)
 
 // MaxAhead is how many keys Ahead accepts. More would not be faster, because a processor waits for about ten
 // cache lines at a time.
@@ -37,6 +41,7 @@ func (tx *Tx) Ahead(keys [][]byte) int {
 	d.release()
 	a := &d.ahead
 	keys = keys[:min(len(keys), MaxAhead)]
+	var probes [MaxAhead]table.Probe
 	for i, key := range keys {
 		hash := d.ks.hash(key)
 		sh := d.ks.shardOf(hash)
@@ -50,18 +55,10 @@ func (tx *Tx) Ahead(keys [][]byte) int {
 			a.held++
 		}
 		a.keys[i], a.hashes[i], a.of[i] = key, hash, sh
+		probes[i] = table.Probe{Table: sh.tables[tx.db], Hash: hash}
 		a.n = i + 1
 	}
-	for i := range a.n {
-		if t := a.of[i].tables[tx.db]; t != nil {
-			a.sink += t.TouchLine(a.hashes[i])
-		}
-	}
-	for i := range a.n {
-		if t := a.of[i].tables[tx.db]; t != nil {
-			a.sink += t.TouchRecord(a.hashes[i])
-		}
-	}
+	a.sink += table.Prefetch(probes[:a.n])
 	return a.n
 }
 

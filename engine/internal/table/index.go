@@ -106,7 +106,12 @@ func (s *segment) home(f uint32) uint32 {
 }
 
 func (s *segment) line(l uint32) *line {
-	return &s.blocks[l/blockLines%maxBlocks][l%blockLines]
+	b := s.blocks[l/blockLines%maxBlocks]
+	if b == nil {
+		// Never true. The compiler's own nil check would read the start of the block: one more cache miss.
+		return nil
+	}
+	return &b[l%blockLines]
 }
 
 // following returns the line after l. The last one is followed by the first.

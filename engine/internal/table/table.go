@@ -132,28 +132,6 @@ func (t *Table) Find(hash uint64, key []byte) Ref {
 	return NoRef
 }
 
-// TouchLine reads the line of the index where the search for a hash begins. TouchRecord reads the first
-// record of that line with this hash. Ignore the results. Several calls in a row, for different hashes, fetch
-// their memory at the same time, and a Find then has it in the cache.
-func (t *Table) TouchLine(hash uint64) uint64 {
-	f := uint32(hash)
-	s := t.index.first(f)
-	return s.line(s.home(f))[0]
-}
-
-// TouchRecord: see TouchLine.
-func (t *Table) TouchRecord(hash uint64) uint64 {
-	f := uint32(hash)
-	s := t.index.first(f)
-	line := s.line(s.home(f))
-	if m := line.match(f); m != 0 {
-		if ref := Ref(line[bits.TrailingZeros32(m)%lineWords]); ref != NoRef {
-			return uint64(t.slab.slot(ref)[offKind])
-		}
-	}
-	return 0
-}
-
 // Read fills v with the value that Find has found, or with the zero Value for NoRef. An object in v belongs
 // to the table: do not change it. It is valid until the next write.
 func (t *Table) Read(ref Ref, v *limit.Value) {
