@@ -104,12 +104,19 @@ func TestStatusOfAServerWithAProblem(t *testing.T) {
 		expect(t, c.Do("PING"), "PONG")
 		all = append(all, c)
 	}
+	// A tool has exited before the server has seen its connection close.
+	left := func() {
+		eventually(t, ioTimeout, "the tool's place is free", func() bool { return infoField(all[0].Do("INFO", "clients"), "connected_clients") == "9" })
+	}
 	statusOf(t, 1, "--addr", s.Addr).problem(t, "clients", "10 of 10 clients")
+	left()
 	code, text, _ := tool(t, "status", "--addr", s.Addr)
 	if lines := strings.Split(text, "\n"); code != 1 || !strings.HasSuffix(lines[0], ": problem") || !strings.HasPrefix(lines[1], "PROBLEM     Nearly all connections are in use: 10 of 10 clients") {
 		t.Errorf("exit code %d,\n%s", code, text)
 	}
+	left()
 	statusOf(t, 0, "--addr", s.Addr, "--alive").problem(t, "clients", "10 of 10 clients")
+	left()
 	one := s.Dial()
 	eventually(t, ioTimeout, "all places are taken", func() bool { return infoField(all[0].Do("INFO", "clients"), "connected_clients") == "10" })
 	statusOf(t, 1, "--addr", s.Addr).problem(t, "refused", "ERR max number of clients reached")
