@@ -4,6 +4,7 @@ import (
 	"errors"
 	"fmt"
 	"sync"
+	"sync/atomic"
 	"time"
 )
 
@@ -15,6 +16,8 @@ type breaker struct {
 	pause    time.Duration
 	mode     Mode
 	onChange func(Change) // may be nil
+
+	failing atomic.Bool // row > 0; without it, calls that succeed need no lock
 
 	mu      sync.Mutex
 	row     int       // failures in a row
@@ -29,6 +32,9 @@ type breaker struct {
 // enter says whether a call may ask the server: if not, the error says why. If so, the
 // caller must call leave afterwards.
 func (b *breaker) enter() (trial bool, err error) {
+	if !b.failing.Load() {
+		return false, nil
+	}
 	b.mu.Lock()
 	defer b.mu.Unlock()
 	if b.why == nil {
@@ -44,6 +50,9 @@ func (b *breaker) enter() (trial bool, err error) {
 
 // leave notes how a call went.
 func (b *breaker) leave(trial bool, v verdict, err error) {
+	if v == fine && !b.failing.Load() {
+		return
+	}
 	b.mu.Lock()
 	defer b.mu.Unlock()
 	switch {
@@ -69,6 +78,7 @@ func (b *breaker) leave(trial bool, v verdict, err error) {
 	if b.why != nil && errors.Is(err, ErrUnavailable) {
 		b.without++
 	}
+	b.failing.Store(b.row > 0)
 	b.tell()
 }
 

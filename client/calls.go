@@ -4,36 +4,57 @@ import (
 	"context"
 	"errors"
 	"time"
+
+	"github.com/stint-dev/stint/engine/limit"
 )
 
 // Throttle takes from a token bucket that holds capacity units and refills at rate:
 // N for units per second, or N/P as in 100/m or 7/250ms. Options: Cost, and one of
 // Peek, Force and AtMost.
-func (c *Client) Throttle(ctx context.Context, key string, capacity int64, rate string, options ...Option) (Result, error) {
-	q := question{algorithm: "token-bucket", size: capacity, pace: rate, key: key}
-	return c.ask(ctx, &q, options, "THROTTLE", key, capacity, rate)
+func (c *Client) Throttle(ctx context.Context, key string, capacity int64, rate string, options ...Option) (r Result, err error) {
+	if cost, ok := c.plainCost(ctx, options); ok {
+		now := c.direct.now()
+		if d, ok := c.direct.server.Throttle(now, key, capacity, rate, cost); ok {
+			r.set(&d, cost, limit.Consume)
+			r.fromServer(now, limit.Consume, "", "")
+			c.counts.count(r.Allowed)
+			return r, nil
+		}
+	}
+	q := question{algorithm: "token-bucket", size: capacity, rate: rate, key: key}
+	return c.ask(ctx, "THROTTLE", &q, options)
 }
 
 // Leak queues in a leaky bucket, which holds up to capacity units and drains at rate,
 // written as for Throttle. If it is allowed, wait for Result.Delay before you go on.
 // Options: Cost, Peek.
 func (c *Client) Leak(ctx context.Context, key string, capacity int64, rate string, options ...Option) (Result, error) {
-	q := question{algorithm: "leaky-bucket", size: capacity, pace: rate, key: key}
-	return c.ask(ctx, &q, options, "LEAK", key, capacity, rate)
+	q := question{algorithm: "leaky-bucket", size: capacity, rate: rate, key: key}
+	return c.ask(ctx, "LEAK", &q, options)
 }
 
 // Window allows up to limit units in each period of whole milliseconds. The window
 // slides, estimated by two counters. Options: Cost, Fixed or Log, Peek or Force.
 func (c *Client) Window(ctx context.Context, key string, limit int64, per time.Duration, options ...Option) (Result, error) {
-	q := question{algorithm: "sliding-window", size: limit, pace: period(per), key: key}
-	return c.ask(ctx, &q, options, "WINDOW", key, limit, q.pace)
+	q := question{algorithm: "sliding-window", size: limit, per: per, timed: true, key: key}
+	return c.ask(ctx, "WINDOW", &q, options)
 }
 
-// ask sends a command that begins with args. Without a decision, the mode answers.
-func (c *Client) ask(ctx context.Context, q *question, options []Option, args ...any) (Result, error) {
+// ask sends the command for a question. Without a decision, the mode answers.
+func (c *Client) ask(ctx context.Context, command string, asked *question, options []Option) (Result, error) {
+	if c.direct != nil {
+		return c.askDirect(ctx, command, asked, options)
+	}
+	q := new(*asked) // options make it escape, which askDirect must not pay for
 	q.apply(options)
 	q.asked = time.Now()
-	reply, err := c.do(ctx, q.words(args...)...)
+	var args []any
+	if command == "LIMIT" {
+		args = q.words(command, q.policy, q.key)
+	} else {
+		args = q.words(command, q.key, q.size, string(q.appendPace(nil)))
+	}
+	reply, err := c.do(ctx, args...)
 	if err != nil {
 		return c.answer(q, err)
 	}
@@ -65,8 +86,8 @@ func (c *Client) Refund(ctx context.Context, key string, units int64, options ..
 //
 // If the answer is lost, the place may be taken until the lease runs out.
 func (c *Client) Acquire(ctx context.Context, key string, limit int64, ttl time.Duration, options ...Option) (Result, error) {
-	q := question{algorithm: "concurrency", size: limit, pace: period(ttl), key: key}
-	return c.ask(ctx, &q, options, "ACQUIRE", key, limit, q.pace)
+	q := question{algorithm: "concurrency", size: limit, per: ttl, timed: true, key: key}
+	return c.ask(ctx, "ACQUIRE", &q, options)
 }
 
 // Renew has a lease run out ttl from now. It returns false if the lease has run out
@@ -107,9 +128,19 @@ func (c *Client) yes(ctx context.Context, args ...any) (bool, error) {
 // Limit decides under a policy: one that the server knows by name, or one written out
 // like token-bucket:20:100/m. Options: Cost, Peek, and Force, AtMost and ID where the
 // policy's algorithm has them.
-func (c *Client) Limit(ctx context.Context, policy, key string, options ...Option) (Result, error) {
+func (c *Client) Limit(ctx context.Context, policy, key string, options ...Option) (r Result, err error) {
+	if cost, ok := c.plainCost(ctx, options); ok {
+		now := c.direct.now()
+		if d, ok := c.direct.server.Limit(now, policy, key, cost); ok {
+			r.set(&d.Result, cost, limit.Consume)
+			r.fromServer(now, limit.Consume, d.Reason.String(), "")
+			c.counts.count(r.Allowed)
+			c.local.used(policy)
+			return r, nil
+		}
+	}
 	q := question{policy: policy, key: key}
-	return c.ask(ctx, &q, options, "LIMIT", policy, key)
+	return c.ask(ctx, "LIMIT", &q, options)
 }
 
 // NextUnit returns how long it is until a request of cost 1 can pass under a policy: 0 if it can now, or

@@ -38,6 +38,7 @@ import (
 	"crypto/tls"
 	"errors"
 	"fmt"
+	"net"
 	"sync"
 	"sync/atomic"
 	"time"
@@ -45,7 +46,7 @@ import (
 	"github.com/redis/go-redis/v9"
 )
 
-// Options of a Client. Addrs or Redis must be set, or Mode be Local; everything else has a default.
+// Options of a Client. Addrs, Dial, Redis or Direct must be set, or Mode be Local; everything else has a default.
 type Options struct {
 	// Addrs are where the server listens: host:port, or unix:/path. Of a cluster
 	// name all nodes: when one fails a call, the next call goes to another.
@@ -56,9 +57,17 @@ type Options struct {
 	Password string
 	TLS      *tls.Config // nil: no TLS
 
-	// Redis takes the place of the three above, for settings that they do not have. Make it
-	// with ContextTimeoutEnabled. Decisions are not repeated, whatever its MaxRetries, but
-	// hooks and proxies must not repeat them either. Close does not close it.
+	// Dial, if not nil, makes the connections. Without Addrs there is one server, as with the
+	// Dial of an embedded.Server.
+	Dial func(ctx context.Context, network, addr string) (net.Conn, error)
+
+	// Direct is an *embedded.Server to call without a connection, in place of all other ways
+	// to reach a server. With it, a Timeout of 0 leaves the bound to the server's DecisionTimeout.
+	Direct interface{ Direct() any }
+
+	// Redis takes the place of Addrs, Password, TLS and Dial, for settings that they do not
+	// have. Make it with ContextTimeoutEnabled. Decisions are not repeated, whatever its
+	// MaxRetries, but hooks and proxies must not repeat them either. Close does not close it.
 	Redis redis.UniversalClient
 
 	// Timeout bounds each call, connecting included. 20 to 50 ms is usual; 0 is 50 ms.
@@ -108,6 +117,7 @@ type Client struct {
 	nodes   []redis.UniversalClient
 	at      atomic.Uint32 // which node is asked, modulo their number
 	own     *dialer       // nil with Options.Redis
+	direct  *direct       // nil without Options.Direct
 	timeout time.Duration
 	late    error // for a call that took longer
 	mode    Mode
@@ -120,7 +130,15 @@ type Client struct {
 }
 
 // New makes a client. It does not connect yet. Errors are about the options.
-func New(o Options) (*Client, error) { return open(o, dialNet) }
+func New(o Options) (*Client, error) {
+	if o.Dial == nil {
+		return open(o, dialNet)
+	}
+	if len(o.Addrs) == 0 {
+		o.Addrs = []string{"localhost:6390"}
+	}
+	return open(o, o.Dial)
+}
 
 // open is New with the means to connect.
 func open(o Options, dial dialFunc) (*Client, error) {
@@ -133,6 +151,14 @@ func open(o Options, dial dialFunc) (*Client, error) {
 		mode:    o.Mode,
 	}
 	c.breaker = breaker{most: o.Failures, pause: o.Pause, mode: o.Mode, onChange: o.OnChange}
+	if o.Direct != nil {
+		server, ok := o.Direct.Direct().(caller)
+		if !ok {
+			return nil, errors.New("client: Direct must be an *embedded.Server")
+		}
+		c.direct = &direct{server: server, epoch: time.Now()}
+		c.late = fmt.Errorf("%w: no reply in time", ErrUnavailable)
+	}
 	ctx, stop := context.WithCancel(context.Background())
 	c.stop = stop
 	if o.Mode == Local {
@@ -141,7 +167,7 @@ func open(o Options, dial dialFunc) (*Client, error) {
 			stop()
 			return nil, err
 		}
-		c.local.alone = o.Redis == nil && len(o.Addrs) == 0
+		c.local.alone = o.Redis == nil && o.Direct == nil && len(o.Addrs) == 0
 		c.worker.Go(func() { c.work(ctx) })
 	}
 	if o.Redis != nil {
@@ -158,10 +184,12 @@ func open(o Options, dial dialFunc) (*Client, error) {
 // complete sets defaults, and returns an error for options that cannot be.
 func (o *Options) complete() error {
 	switch {
-	case o.Redis == nil && len(o.Addrs) == 0 && o.Mode != Local:
-		return errors.New("client: Addrs or Redis must say where the server is, or Mode be Local")
+	case o.Direct != nil && (o.Redis != nil || len(o.Addrs) > 0 || o.Password != "" || o.TLS != nil):
+		return errors.New("client: Direct takes the place of Addrs, Password, TLS, Dial and Redis")
+	case o.Redis == nil && o.Direct == nil && len(o.Addrs) == 0 && o.Mode != Local:
+		return errors.New("client: Addrs, Dial, Redis or Direct must say where the server is, or Mode be Local")
 	case o.Redis != nil && (len(o.Addrs) > 0 || o.Password != "" || o.TLS != nil):
-		return errors.New("client: Redis takes the place of Addrs, Password and TLS")
+		return errors.New("client: Redis takes the place of Addrs, Password, TLS and Dial")
 	case !endsInTime(o.Redis):
 		return errors.New("client: Redis must be made with ContextTimeoutEnabled, or calls would outlast Timeout")
 	case o.Timeout < 0 || o.Pause < 0 || o.Failures < 0 || o.Instances < 0:
@@ -169,7 +197,9 @@ func (o *Options) complete() error {
 	case o.Mode > Local:
 		return fmt.Errorf("client: Mode is %d: want Error, Open, Closed or Local", o.Mode)
 	}
-	o.Timeout = cmp.Or(o.Timeout, 50*time.Millisecond)
+	if o.Direct == nil {
+		o.Timeout = cmp.Or(o.Timeout, 50*time.Millisecond)
+	}
 	o.Failures = cmp.Or(o.Failures, 5)
 	o.Pause = cmp.Or(o.Pause, time.Second)
 	return nil
@@ -191,6 +221,9 @@ func endsInTime(r redis.UniversalClient) bool {
 // Close ends all connections and all work in the background. The mode answers calls that
 // are under way or come later. Close may be called again.
 func (c *Client) Close() error {
+	if c.direct != nil {
+		c.direct.closed.Store(true)
+	}
 	c.stop()
 	c.worker.Wait()
 	if c.own == nil {
@@ -217,6 +250,9 @@ func (once) NoRetry() bool { return true }
 // do sends one command and returns its reply. An error wraps ErrUnavailable if the mode
 // may answer instead. Others are the context's or the server's.
 func (c *Client) do(ctx context.Context, args ...any) (reply any, err error) {
+	if c.direct != nil {
+		return c.doDirect(ctx, args)
+	}
 	if err := ctx.Err(); err != nil {
 		return nil, err
 	}

@@ -63,12 +63,25 @@ func (c *Client) work(ctx context.Context) {
 			for keys.Sweep(64) {
 			}
 		case name := <-c.local.learn.wanted:
-			asked, cancel := context.WithTimeout(ctx, learnTimeout)
-			cmd := redis.NewMapStringStringCmd(asked, "POLICY", "GET", name)
-			if c.nodes[int(c.at.Load())%len(c.nodes)].Process(asked, once{cmd}) == nil {
-				_ = c.local.set(name, cmd.Val()["spec"]) // after an error the policy stays as it was
-			}
-			cancel()
+			_ = c.local.set(name, c.spec(ctx, name)) // after an error the policy stays as it was
 		}
 	}
+}
+
+// spec returns a policy of the server as POLICY SET takes it, or "". It is no call for Stats or the breaker.
+func (c *Client) spec(ctx context.Context, name string) string {
+	ctx, cancel := context.WithTimeout(ctx, learnTimeout)
+	defer cancel()
+	if c.direct == nil {
+		cmd := redis.NewMapStringStringCmd(ctx, "POLICY", "GET", name)
+		_ = c.nodes[int(c.at.Load())%len(c.nodes)].Process(ctx, once{cmd})
+		return cmd.Val()["spec"]
+	}
+	reply, _ := c.direct.server.Exec(ctx, nil, []byte("POLICY"), []byte("GET"), []byte(name))
+	for fields, _ := decode(reply).([]any); len(fields) >= 2; fields = fields[2:] {
+		if spec, _ := fields[1].(string); fields[0] == "spec" {
+			return spec
+		}
+	}
+	return ""
 }

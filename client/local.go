@@ -62,7 +62,7 @@ func (l *local) limit(q *question) (*engine.Policy, error) {
 	}
 	words := q.policy
 	if words == "" {
-		words = q.algorithm + ":" + strconv.FormatInt(q.size, 10) + ":" + q.pace
+		words = q.algorithm + ":" + strconv.FormatInt(q.size, 10) + ":" + string(q.appendPace(nil))
 	}
 	p := l.begin().Policy([]byte(words))
 	if policy.IsInline([]byte(words)) {

@@ -65,7 +65,7 @@ func Of(r Result) Option {
 			age += time.Since(r.asked).Truncate(time.Millisecond)
 		}
 		q.of = limit.Taken{Age: int64(age), Units: r.taken}
-		q.options = append(q.options, "AGE", period(age), "OF", r.taken)
+		q.options = append(q.options, "AGE", period(age), "OF", strconv.FormatInt(r.taken, 10))
 	}
 }
 
@@ -74,7 +74,9 @@ type question struct {
 	// Either a limit in the words of a policy, as the command itself says it …
 	algorithm string
 	size      int64
-	pace      string // rate, period or time to live
+	rate      string
+	per       time.Duration // period or time to live
+	timed     bool          // per takes the place of rate
 	// … or a policy: its name, or algorithm:size:pace.
 	policy string
 
@@ -83,7 +85,7 @@ type question struct {
 	mode    limit.Mode
 	id      string // of a lease; empty: to be made
 	of      limit.Taken
-	options []any // the words after the cost
+	options []string // the words after the cost
 
 	asked time.Time // just before it was sent
 }
@@ -96,13 +98,29 @@ func (q *question) apply(options []Option) {
 }
 
 // words appends cost and options as they are sent.
-func (q *question) words(args ...any) []any { return append(append(args, q.cost), q.options...) }
+func (q *question) words(args ...any) []any {
+	args = append(args, q.cost)
+	for _, word := range q.options {
+		args = append(args, word)
+	}
+	return args
+}
+
+// appendPace appends the rate, period or time to live.
+func (q *question) appendPace(b []byte) []byte {
+	if q.timed {
+		return appendPeriod(b, q.per)
+	}
+	return append(b, q.rate...)
+}
 
 // period writes a duration as commands read it. They have whole milliseconds;
 // another is sent as it is, and the server says what is wrong with it.
-func period(d time.Duration) string {
+func period(d time.Duration) string { return string(appendPeriod(nil, d)) }
+
+func appendPeriod(b []byte, d time.Duration) []byte {
 	if d%time.Millisecond != 0 {
-		return d.String()
+		return append(b, d.String()...)
 	}
-	return strconv.FormatInt(d.Milliseconds(), 10) + "ms"
+	return append(strconv.AppendInt(b, d.Milliseconds(), 10), "ms"...)
 }

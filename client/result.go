@@ -68,41 +68,59 @@ func (q *question) read(reply any, at int) (Result, error) {
 	if err != nil {
 		return Result{}, err
 	}
-	r := q.result(n[0], n[1], n[2], n[3], n[4])
-	if q.mode != limit.Peek && r.ResetAfter > 0 { // 0: a failure mode of the server answered, and took nothing
-		r.taken, r.asked = r.Granted, q.asked
-	}
+	var reason, lease string
 	if q.policy != "" {
 		var ok bool
 		if len(rest) > 0 {
-			r.Reason, ok = rest[0].(string)
+			reason, ok = rest[0].(string)
 		}
 		if !ok {
 			return Result{}, errReply
 		}
-		if rest = rest[1:]; r.Reason != "ok" { // a failure mode or a shadow policy let it pass: nothing is kept of it
-			r.taken, rest = 0, nil
-		}
+		rest = rest[1:]
 	}
 	if len(rest) > 0 {
-		r.Lease, _ = rest[0].(string) // nil when there is none
+		lease, _ = rest[0].(string) // nil when there is none
 	}
-	return r, nil
+	return q.decision((*[5]int64)(n), reason, lease), nil
+}
+
+// decision is the Result for a reply of the server.
+func (q *question) decision(n *[5]int64, reason, lease string) Result {
+	r := q.result(n[0], n[1], n[2], n[3], n[4])
+	r.fromServer(q.asked, q.mode, reason, lease)
+	return r
+}
+
+// fromServer adds what only a server's decision has. reason is empty without a policy.
+func (r *Result) fromServer(asked time.Time, mode limit.Mode, reason, lease string) {
+	if reason != "" {
+		if r.Reason = reason; reason != "ok" { // a failure mode or a shadow policy let it pass: nothing is kept of it
+			return
+		}
+	}
+	if r.Lease = lease; mode != limit.Peek && r.ResetAfter > 0 { // 0: a failure mode of the server answered, and took nothing
+		r.taken, r.asked = r.Granted, asked
+	}
 }
 
 // result is the Result for the integers of a decision.
-func (q *question) result(allowed, most, remaining, waitMs, resetMs int64) Result {
-	r := Result{Limit: most, Remaining: remaining, ResetAfter: milliseconds(resetMs), Reason: "quota"}
-	if allowed <= 0 {
-		r.RetryAfter = milliseconds(waitMs)
-		return r
-	}
-	r.Allowed, r.Reason, r.Delay = true, "ok", milliseconds(waitMs)
-	r.Granted = q.cost
-	if q.mode == limit.AtMost {
-		r.Granted = allowed
-	}
+func (q *question) result(allowed, most, remaining, waitMs, resetMs int64) (r Result) {
+	r.set(&limit.Result{Allowed: allowed, Limit: most, Remaining: remaining, WaitMs: waitMs, ResetMs: resetMs}, q.cost, q.mode)
 	return r
+}
+
+// set fills a zero Result in place, because copies of it show in the time of a direct call.
+func (r *Result) set(d *limit.Result, cost int64, mode limit.Mode) {
+	r.Limit, r.Remaining, r.ResetAfter = d.Limit, d.Remaining, milliseconds(d.ResetMs)
+	if d.Allowed <= 0 {
+		r.Reason, r.RetryAfter = "quota", milliseconds(d.WaitMs)
+		return
+	}
+	r.Allowed, r.Reason, r.Delay, r.Granted = true, "ok", milliseconds(d.WaitMs), cost
+	if mode == limit.AtMost {
+		r.Granted = d.Allowed
+	}
 }
 
 // milliseconds is a time of the wire. −1 is Never; what is too long for a Duration

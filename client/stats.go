@@ -27,14 +27,18 @@ type counts struct {
 
 // decided counts a decision of the server, and passes it on.
 func (n *counts) decided(r Result, err error) (Result, error) {
-	switch {
-	case err != nil:
-	case r.Allowed:
-		n.allowed.Add(1)
-	default:
-		n.refused.Add(1)
+	if err == nil {
+		n.count(r.Allowed)
 	}
 	return r, err
+}
+
+func (n *counts) count(allowed bool) {
+	if allowed {
+		n.allowed.Add(1)
+	} else {
+		n.refused.Add(1)
+	}
 }
 
 // Stats returns the counts so far.

@@ -1,11 +1,14 @@
 package embedded
 
 import (
+	"cmp"
 	"context"
 	"fmt"
 	"log/slog"
 	"math/rand/v2"
 	"net"
+	"net/http"
+	"net/http/httptest"
 	"strings"
 	"sync"
 	"testing"
@@ -13,6 +16,8 @@ import (
 
 	"github.com/redis/go-redis/v9"
 	"go.uber.org/goleak"
+
+	"github.com/stint-dev/stint/client"
 )
 
 func TestMain(m *testing.M) { goleak.VerifyTestMain(m) }
@@ -72,4 +77,52 @@ func do(t testing.TB, r *redis.Client, args ...any) string {
 		t.Fatalf("%v: %v", args, err)
 	}
 	return fmt.Sprint(reply)
+}
+
+func start(t testing.TB, cfg Config) *Server {
+	t.Helper()
+	cfg.Logger = cmp.Or(cfg.Logger, slog.New(slog.DiscardHandler))
+	cfg.DecisionTimeout = cmp.Or(cfg.DecisionTimeout, patience)
+	s, err := Start(t.Context(), cfg)
+	if err != nil {
+		t.Fatal(err)
+	}
+	t.Cleanup(func() { s.Shutdown(context.Background()) })
+	return s
+}
+
+func clientOf(t testing.TB, o client.Options) *client.Client {
+	t.Helper()
+	if o.Direct == nil {
+		o.Timeout = patience
+	}
+	c, err := client.New(o)
+	if err != nil {
+		t.Fatal(err)
+	}
+	t.Cleanup(func() { c.Close() })
+	return c
+}
+
+// capacity is that of the buckets of take, which do not refill within a test.
+const capacity, refill = 30_000, "1/d"
+
+// take takes a token, and returns how many have been taken.
+func take(t testing.TB, c *client.Client, key string) int64 {
+	t.Helper()
+	r, err := c.Throttle(t.Context(), key, capacity, refill)
+	if err != nil || r.Reason != "ok" {
+		t.Fatalf("%+v, %v", r, err)
+	}
+	return capacity - r.Remaining
+}
+
+func policiesWith(burst int) string {
+	return fmt.Sprintf("policies:\n  api: {token-bucket: {capacity: %d, rate: 1/d}}\n", burst)
+}
+
+func get(h http.Handler, path string) *httptest.ResponseRecorder {
+	w := httptest.NewRecorder()
+	h.ServeHTTP(w, httptest.NewRequest("GET", "http://localhost"+path, nil))
+	return w
 }

@@ -93,11 +93,11 @@ func (s *Server) unmount() {
 
 func (s *Server) whileRunning(h http.Handler) http.Handler {
 	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
-		if !s.calls.enter() {
+		if !s.calls.Enter() {
 			stopped(w, r)
 			return
 		}
-		defer s.calls.leave()
+		defer s.calls.Leave()
 		h.ServeHTTP(w, r)
 	})
 }

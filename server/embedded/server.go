@@ -16,13 +16,14 @@ import (
 	"github.com/stint-dev/stint/server"
 	"github.com/stint-dev/stint/server/admin"
 	"github.com/stint-dev/stint/server/gateway"
+	"github.com/stint-dev/stint/server/internal/direct"
 	"github.com/stint-dev/stint/server/internal/pipe"
 	"github.com/stint-dev/stint/server/introspect"
 	"github.com/stint-dev/stint/server/rules"
 )
 
 // ErrClosed is returned by the methods of a Server that is stopping or has stopped.
-var ErrClosed = errors.New("stint: the server has been stopped")
+var ErrClosed = direct.ErrClosed
 
 // Server is a running server. Its methods are safe for concurrent use.
 type Server struct {
@@ -54,7 +55,7 @@ type Server struct {
 	mounting sync.Mutex
 	mounted  *admin.Handler // by the first call of AdminHandler
 
-	calls   gate           // those of the host, which no listener knows
+	calls   *direct.Caller // those of the host, which no listener knows
 	running sync.WaitGroup // goroutines
 
 	stopOnce sync.Once
@@ -95,6 +96,14 @@ func (s *Server) Dial(ctx context.Context, network, addr string) (net.Conn, erro
 	return c, nil
 }
 
+// Direct is what client.New calls for client.Options{Direct: srv}. Its result is opaque.
+func (s *Server) Direct() any {
+	if s == nil { // of a failed Start
+		return nil
+	}
+	return s.calls
+}
+
 // readyPoll is how often WaitReady looks at the cluster.
 const readyPoll = 10 * time.Millisecond
 
@@ -128,11 +137,11 @@ func (s *Server) ready() (ok bool, why string) {
 // Backup writes a consistent copy of the whole state to w while the server goes on deciding. `stint restore` turns it
 // into a data directory. ctx can end the writing, but not the snapshot before it.
 func (s *Server) Backup(ctx context.Context, w io.Writer) error {
-	if !s.calls.enter() {
+	if !s.calls.Enter() {
 		return ErrClosed
 	}
 	r, err := s.info.Backup()
-	s.calls.leave()
+	s.calls.Leave()
 	if err != nil {
 		return s.cfg.reword(err)
 	}

@@ -13,6 +13,7 @@ import (
 	"github.com/stint-dev/stint/persist"
 	"github.com/stint-dev/stint/server"
 	"github.com/stint-dev/stint/server/admin"
+	"github.com/stint-dev/stint/server/internal/direct"
 	"github.com/stint-dev/stint/server/internal/pipe"
 	"github.com/stint-dev/stint/server/introspect"
 	"github.com/stint-dev/stint/server/rules"
@@ -27,7 +28,7 @@ func Start(ctx context.Context, cfg Config) (*Server, error) {
 		return nil, cfg.reword(err)
 	}
 	s := &Server{
-		cfg: cfg, log: cfg.logger(), pipes: pipe.Listen(), calls: newGate(),
+		cfg: cfg, log: cfg.logger(), pipes: pipe.Listen(),
 		stopping: make(chan struct{}), done: make(chan struct{}), fatal: make(chan error, 1),
 	}
 	if cfg.Standalone != nil {
@@ -75,6 +76,7 @@ func (s *Server) open(ctx context.Context) (err error) {
 		return err
 	}
 	s.info = s.redis.Info()
+	s.calls = direct.New(s.info, &conf)
 	if err := s.redis.Listen(ctx); err != nil {
 		return listenError(err, "addr")
 	}

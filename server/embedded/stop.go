@@ -4,7 +4,6 @@ import (
 	"context"
 	"errors"
 	"sync"
-	"sync/atomic"
 	"time"
 )
 
@@ -86,7 +85,7 @@ func (s *Server) drain(caller context.Context) {
 	defer context.AfterFunc(caller, func() { time.AfterFunc(stopGrace, cancel) })()
 	var all sync.WaitGroup
 	for what, shutdown := range map[string]func(context.Context) error{
-		"connections": s.redis.Shutdown, "HTTP connections": s.http.Shutdown, "in-process calls": s.calls.close,
+		"connections": s.redis.Shutdown, "HTTP connections": s.http.Shutdown, "in-process calls": s.calls.Close,
 	} {
 		all.Go(func() {
 			if err := shutdown(ctx); err != nil {
@@ -113,43 +112,4 @@ func (s *Server) closeState() (err error) {
 		err = errors.Join(err, s.lock.Release())
 	}
 	return err
-}
-
-// gate counts calls in flight, so that none is decided after the final flush and then forgotten.
-type gate struct {
-	n     atomic.Int64 // plus gateClosed
-	empty chan struct{}
-}
-
-const gateClosed = 1 << 62
-
-func newGate() gate { return gate{empty: make(chan struct{})} }
-
-// enter reports whether a call may begin. If so, it must end with leave.
-func (g *gate) enter() bool {
-	for n := g.n.Load(); n < gateClosed; n = g.n.Load() {
-		if g.n.CompareAndSwap(n, n+1) {
-			return true
-		}
-	}
-	return false
-}
-
-func (g *gate) leave() {
-	if g.n.Add(-1) == gateClosed {
-		close(g.empty)
-	}
-}
-
-// close refuses new calls and waits for the others. It is called once.
-func (g *gate) close(ctx context.Context) error {
-	if g.n.Add(gateClosed) == gateClosed {
-		return nil
-	}
-	select {
-	case <-g.empty:
-		return nil
-	case <-ctx.Done():
-		return ctx.Err()
-	}
 }

@@ -45,6 +45,14 @@ func (c *Clock) Now() int64 {
 	return now
 }
 
+// at is Now for a reading of the monotonic clock.
+func (c *Clock) at(t time.Time) int64 {
+	if f := c.frozen.Load(); f != running {
+		return f
+	}
+	return min(max(c.offset.Load()+int64(t.Sub(c.start)), 0), limit.MaxTime)
+}
+
 // now reads the running clock, and how far it is ahead of the wall clock.
 func (c *Clock) now() (now, ahead int64) {
 	t := c.read()

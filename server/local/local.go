@@ -5,6 +5,7 @@ package local
 import (
 	"context"
 	"sync"
+	"time"
 
 	"github.com/stint-dev/stint/engine"
 	"github.com/stint-dev/stint/engine/store"
@@ -76,6 +77,10 @@ func (s *Store) runAtomic(b *store.Batch) {
 	b.Out, b.Requests = out, b.Requests[:ran]
 	s.overlays.Put(o)
 }
+
+// BeginAt begins tx at an instant that the caller has just read from the monotonic clock, which saves reading the
+// clocks again. A step of the wall clock shows only after the next Run or Clock.Ahead.
+func (s *Store) BeginAt(tx *engine.Tx, t time.Time) { s.ks.BeginInto(tx, s.clock.at(t)) }
 
 // Update runs f at once.
 func (s *Store) Update(_ context.Context, f func(*engine.Tx)) error {

@@ -12,8 +12,11 @@ import (
 	"time"
 )
 
-// Network is that of the addresses of a pipe.
-const Network = "in-process"
+// The address of both ends of a pipe. It has a port, because clients split those of CLIENT LIST at the colon.
+const (
+	Network = "in-process"
+	Address = Network + ":0"
+)
 
 const (
 	capacity = 16 << 20 // unread bytes at which a writer waits; more than TCP buffers by default
@@ -68,7 +71,7 @@ func (*Listener) Addr() net.Addr { return addr{} }
 type addr struct{}
 
 func (addr) Network() string { return Network }
-func (addr) String() string  { return "in-process:0" } // clients split the addresses of CLIENT LIST at the colon
+func (addr) String() string  { return Address }
 
 // stream is one direction of a connection.
 type stream struct {

@@ -1,0 +1,49 @@
+package embedded
+
+import (
+	"fmt"
+	"sync"
+	"testing"
+
+	"golang.org/x/time/rate"
+
+	"github.com/stint-dev/stint/client"
+)
+
+// BenchmarkDecision compares the ways into a server at the default durability with x/time/rate. One goroutine goes
+// round 10,000 keys, and every request is allowed.
+func BenchmarkDecision(b *testing.B) {
+	const burst = 1_000_000_000
+	keys, limiters := make([]string, 10_000), map[string]*rate.Limiter{}
+	for i := range keys {
+		keys[i] = fmt.Sprint("user:", i)
+		limiters[keys[i]] = rate.NewLimiter(1, burst)
+	}
+	var mu sync.Mutex
+	run := func(name string, allow func(key string) bool) {
+		b.Run(name, func(b *testing.B) {
+			b.ReportAllocs()
+			for i := 0; b.Loop(); i++ {
+				if !allow(keys[i%len(keys)]) {
+					b.Fatal("denied")
+				}
+			}
+		})
+	}
+	one := rate.NewLimiter(1, burst)
+	run("rate/one-limiter", func(string) bool { return one.Allow() })
+	run("rate/map", func(key string) bool {
+		mu.Lock()
+		l := limiters[key]
+		mu.Unlock()
+		return l.Allow()
+	})
+
+	ctx, s := b.Context(), start(b, Config{Dir: b.TempDir()})
+	do(b, redisOf(b, s), "POLICY", "SET", "api", burst, "1/s")
+	direct, dialed := clientOf(b, client.Options{Direct: s}), clientOf(b, client.Options{Dial: s.Dial})
+	allowed := func(r client.Result, _ error) bool { return r.Allowed }
+	run("direct/Throttle", func(key string) bool { return allowed(direct.Throttle(ctx, key, burst, "1/s")) })
+	run("direct/Limit", func(key string) bool { return allowed(direct.Limit(ctx, "api", key)) })
+	run("dial/Throttle", func(key string) bool { return allowed(dialed.Throttle(ctx, key, burst, "1/s")) })
+}

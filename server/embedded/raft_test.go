@@ -1,0 +1,108 @@
+package embedded
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"math"
+	"slices"
+	"strings"
+	"testing"
+	"time"
+
+	"go.uber.org/goleak"
+
+	"github.com/stint-dev/stint/client"
+)
+
+func threeNodes(t *testing.T) (configs [3]Config) {
+	var join []string
+	for len(join) < len(configs) {
+		if a := freeAddr(); !slices.Contains(join, a) {
+			join = append(join, a)
+		}
+	}
+	for i := range configs {
+		configs[i] = Config{Dir: t.TempDir(), Raft: Raft{
+			NodeID: fmt.Sprint("n", i), Addr: join[i], Join: join, BootstrapExpect: 3, ElectionTimeout: 300 * time.Millisecond,
+		}}
+	}
+	return configs
+}
+
+// TestThreeNodesSurviveTheLossOfOne counts leases, because a request with an id may be repeated after a failover.
+func TestThreeNodesSurviveTheLossOfOne(t *testing.T) {
+	running := goleak.IgnoreCurrent()
+	t.Cleanup(func() { goleak.VerifyNone(t, running) })
+	ctx, cancel := context.WithTimeout(t.Context(), 2*patience)
+	defer cancel()
+	configs := threeNodes(t)
+	var nodes [3]*Server
+	for i := range nodes {
+		nodes[i] = start(t, configs[i])
+	}
+	held := int64(0)
+	useAll := func() {
+		t.Helper()
+		for i, s := range nodes {
+			if closed(s.Done()) {
+				continue
+			}
+			waitReady(t, s)
+			for _, o := range []client.Options{{Direct: s}, {Dial: s.Dial}} {
+				held++
+				o.Failures = math.MaxInt
+				c, r, err := clientOf(t, o), client.Result{}, client.ErrUnavailable
+				for errors.Is(err, client.ErrUnavailable) {
+					r, err = c.Acquire(ctx, "k", 100, time.Hour, client.ID(fmt.Sprint(held)))
+				}
+				if err != nil || r.Remaining != 100-held {
+					t.Fatalf("node %d, lease %d: %+v, %v", i, held, r, err)
+				}
+			}
+		}
+	}
+	useAll()
+	for _, handOver := range []bool{false, true} {
+		leader := -1
+		for leader < 0 {
+			waitReady(t, nodes[0])
+			leader = slices.IndexFunc(nodes[:], func(s *Server) bool { return s.group.Status().State == "leader" })
+		}
+		if !handOver {
+			nodes[leader].group.Close(ctx) // to the others, a crash
+		}
+		if err := nodes[leader].Shutdown(ctx); err != nil {
+			t.Fatal(err)
+		}
+		useAll()
+		nodes[leader] = start(t, configs[leader])
+		useAll()
+	}
+}
+
+func TestANodeWithoutAQuorum(t *testing.T) {
+	configs := threeNodes(t)
+	configs[0].Fail, configs[0].DecisionTimeout = FailClosed, 10*time.Millisecond
+	var log logBuffer
+	configs[0].Logger = log.logger()
+	s := start(t, configs[0])
+	if r, err := clientOf(t, client.Options{Direct: s}).Limit(t.Context(), "token-bucket:5:1/s", "k"); err != nil || r.Allowed || r.Reason != "closed" {
+		t.Errorf("%+v, %v", r, err)
+	}
+	ended, cancel := context.WithCancel(t.Context())
+	cancel()
+	if err := s.WaitReady(ended); !errors.Is(err, context.Canceled) || get(s.AdminHandler(), "/readyz").Code != 503 {
+		t.Errorf("it is ready: %v", err)
+	}
+	if !strings.Contains(log.String(), "no decision can be made") {
+		t.Errorf("the log is silent:\n%s", &log)
+	}
+
+	s = start(t, configs[1])
+	defer s.Shutdown(ended) // without waiting for the abandoned command
+	c := clientOf(t, client.Options{Direct: s, Timeout: time.Millisecond})
+	if _, err := c.Throttle(t.Context(), "k", 5, "1/s"); !errors.Is(err, client.ErrUnavailable) || c.Stats().Late != 1 {
+		t.Errorf("the client's timeout: %v, %+v", err, c.Stats())
+	}
+}

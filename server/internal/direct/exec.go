@@ -1,0 +1,144 @@
+// Package direct decides for callers in the server's process, without a connection. Package client knows the methods
+// of Caller by an unexported interface, so they are no public API.
+package direct
+
+import (
+	"bytes"
+	"context"
+	"errors"
+	"runtime/debug"
+	"sync"
+
+	"github.com/stint-dev/stint/engine"
+	"github.com/stint-dev/stint/engine/limit"
+	"github.com/stint-dev/stint/engine/store"
+	"github.com/stint-dev/stint/server"
+	"github.com/stint-dev/stint/server/ask"
+	"github.com/stint-dev/stint/server/command"
+	"github.com/stint-dev/stint/server/internal/pipe"
+	"github.com/stint-dev/stint/server/introspect"
+	"github.com/stint-dev/stint/server/local"
+	"github.com/stint-dev/stint/server/resp"
+)
+
+// ErrClosed is the error of calls after the Gate has closed.
+var ErrClosed = errors.New("stint: the server has been stopped")
+
+// Caller calls one server. It is safe for concurrent use.
+type Caller struct {
+	Gate
+
+	info  *introspect.Server
+	cfg   *server.Config
+	local *local.Store // nil: decisions wait for Raft
+	spare sync.Pool    // of *call
+}
+
+// New returns the Caller of a server that was made from cfg.
+func New(info *introspect.Server, cfg *server.Config) *Caller {
+	s := &Caller{Gate: Gate{empty: make(chan struct{})}, info: info, cfg: cfg}
+	s.local, _ = info.Asker.Store.(*local.Store)
+	s.spare.New = func() any {
+		return &call{
+			find: command.Finder{Table: info.Commands}, batch: ask.NewBatch(),
+			throttles: newMeter(info, "THROTTLE"), limits: newMeter(info, "LIMIT"),
+		}
+	}
+	return s
+}
+
+// Exec runs one of the commands that package client sends, and appends its reply to dst in RESP2. err is ErrClosed if
+// nothing was run, or that of ctx, after which the command may still be applied.
+func (s *Caller) Exec(ctx context.Context, dst []byte, args ...[]byte) (reply []byte, err error) {
+	if !s.Enter() {
+		return dst, ErrClosed
+	}
+	if s.local != nil || ctx.Done() == nil {
+		return s.exec(dst, args), nil
+	}
+	own, done := make([][]byte, len(args)), make(chan []byte, 1)
+	for i, arg := range args {
+		own[i] = bytes.Clone(arg) // the command may outlive this call
+	}
+	go func() { done <- s.exec(nil, own) }()
+	select {
+	case reply := <-done:
+		return append(dst, reply...), nil
+	case <-ctx.Done():
+		return dst, ctx.Err()
+	}
+}
+
+// call is the reusable memory of one call.
+type call struct {
+	find    command.Finder
+	batch   *ask.Batch
+	request [1]store.Request
+
+	// For the fast path.
+	tx                engine.Tx
+	key               []byte
+	throttles, limits meter
+	rate              string // as last parsed, into bucket
+	bucket            limit.BucketLimit
+	spelled           string // as last parsed, into inline
+	inline            engine.Policy
+}
+
+// host is the client that SLOWLOG names.
+var host = command.Conn{Addr: pipe.Address}
+
+// exec runs a command that has entered the gate, as a session would: the same table, failure modes and statistics.
+func (s *Caller) exec(dst []byte, args [][]byte) (reply []byte) {
+	defer func() {
+		s.Leave()
+		if v := recover(); v != nil {
+			s.panicked(v)
+			reply = appendError(dst, command.ErrInternal)
+		}
+	}()
+	c := s.spare.Get().(*call)
+	s.info.Counters.Commands.Add(1)
+	cmd, refusal := c.find.Find(args)
+	if cmd != nil {
+		refusal = s.oversized(args)
+	}
+	if refusal != "" {
+		s.info.Refused(args, refusal)
+		return appendError(dst, refusal)
+	}
+	b := c.batch
+	c.request[0] = store.Request{Args: args, Cmd: cmd.Index(), Proto: resp.RESP2}
+	b.Requests, b.Out, b.Applied = c.request[:], dst, false
+	start := introspect.Ticks()
+	s.info.Asker.Ask(b)
+	s.info.Observe(&host, c.request[:], start, introspect.Ticks())
+	reply, b.Out, c.request[0].Args = b.Out, nil, nil
+	s.spare.Put(c)
+	return reply
+}
+
+func (s *Caller) panicked(v any) {
+	s.cfg.Log.Error("a direct call panicked", "panic", v, "stack", string(debug.Stack()))
+}
+
+// oversized returns the error for a command that no connection would take, or "". The node protocol relies on these
+// limits.
+func (s *Caller) oversized(args [][]byte) string {
+	size := 0
+	for _, arg := range args {
+		if size += len(arg); len(arg) > s.cfg.MaxArgument {
+			return "ERR an argument is larger than MaxArgument"
+		}
+	}
+	if most := resp.DefaultLimits(); len(args) > most.MaxArguments || size > max(most.MaxCommand, 2*s.cfg.MaxArgument) {
+		return "ERR the command is too large"
+	}
+	return ""
+}
+
+func appendError(dst []byte, line string) []byte {
+	w := resp.Writer{B: dst}
+	w.Error(line)
+	return w.B
+}

@@ -1,0 +1,123 @@
+package direct
+
+import (
+	"time"
+
+	"github.com/stint-dev/stint/engine"
+	"github.com/stint-dev/stint/engine/limit"
+	"github.com/stint-dev/stint/engine/policy"
+	"github.com/stint-dev/stint/engine/store"
+	"github.com/stint-dev/stint/server/introspect"
+)
+
+// This file is the fast path for the two usual calls on a single node. Writing and parsing a command and its reply
+// would take twice as long as the decision. It has no rules of its own: for anything unusual, errors included, it
+// changes nothing and returns false, and the client sends the command.
+
+// Throttle decides as THROTTLE key capacity rate cost. now needs a monotonic reading.
+func (s *Caller) Throttle(now time.Time, key string, capacity int64, rate string, cost int64) (r limit.Result, ok bool) {
+	c := s.begin(now, key, cost)
+	if c == nil {
+		return r, false
+	}
+	defer s.end(c)
+	if rate != c.rate || capacity != c.bucket.Capacity {
+		l := limit.BucketLimit{Capacity: capacity}
+		if l.Rate, ok = limit.ParseRate([]byte(rate)); !ok || l.Check() != nil {
+			return r, false
+		}
+		c.rate, c.bucket = rate, l
+	}
+	if capacity < max(cost, 1) {
+		return r, false
+	}
+	c.key = append(c.key[:0], key...)
+	r, err := c.tx.Throttle(c.key, c.bucket, cost, limit.Consume)
+	return r, err == nil && s.count(c, &c.throttles, now)
+}
+
+// Limit decides as LIMIT name key cost.
+func (s *Caller) Limit(now time.Time, name, key string, cost int64) (d policy.Decision, ok bool) {
+	c := s.begin(now, key, cost)
+	if c == nil {
+		return d, false
+	}
+	defer s.end(c)
+	if len(name)+1+len(key) > engine.MaxKey {
+		return d, false
+	}
+	c.key = engine.NamedKey(c.key[:0], []byte(name), []byte(key))
+	p := c.policy(name, c.key[:len(name)])
+	if p == nil || p.Kind == limit.KindLeases {
+		return d, false
+	}
+	d, err := c.tx.Limit(p, c.key, cost, limit.Consume, nil)
+	return d, err == nil && s.count(c, &c.limits, now)
+}
+
+// policy returns a named or inline policy, or nil. word is name as bytes.
+func (c *call) policy(name string, word []byte) *engine.Policy {
+	switch {
+	case name == "" || policy.IsRule(word):
+		return nil
+	case name == c.spelled:
+		return &c.inline
+	case !policy.IsInline(word):
+		return c.tx.Policy(word)
+	}
+	var p policy.Policy
+	if policy.ParseInline(word, &p) != nil {
+		return nil
+	}
+	c.spelled, c.inline = name, engine.NewPolicy(p)
+	return &c.inline
+}
+
+func (s *Caller) begin(now time.Time, key string, cost int64) *call {
+	if s.local == nil || key == "" || len(key) > engine.MaxKey || cost < 0 || cost > limit.MaxUnits || !s.Enter() {
+		return nil
+	}
+	c := s.spare.Get().(*call)
+	s.local.BeginAt(&c.tx, now)
+	return c
+}
+
+func (s *Caller) end(c *call) {
+	c.tx.End()
+	s.Leave()
+	if v := recover(); v != nil {
+		s.panicked(v)
+		return
+	}
+	s.spare.Put(c)
+}
+
+// meter feeds the statistics of one command. Every call is counted, but a second reading of the clock would cost a
+// tenth of it, so durations are sampled.
+type meter struct {
+	request [1]store.Request
+	calls   uint
+	took    time.Duration // the last sample
+}
+
+const (
+	sampleEvery = 16
+	outlier     = 10 * time.Microsecond // a longer sample stands for no other call
+)
+
+func newMeter(info *introspect.Server, name string) meter {
+	args := [][]byte{[]byte(name)}
+	return meter{request: [1]store.Request{{Args: args, Cmd: info.Commands.Called(args).Index()}}}
+}
+
+// count records a decision, and returns true.
+func (s *Caller) count(c *call, m *meter, begun time.Time) bool {
+	c.tx.End() // others need not wait for this
+	if m.calls%sampleEvery == 0 || m.took > outlier {
+		m.took = time.Since(begun)
+	}
+	m.calls++
+	s.info.Counters.Commands.Add(1)
+	s.info.Observe(&host, m.request[:], 0, int64(m.took))
+	return true
+}
