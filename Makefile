@@ -13,7 +13,7 @@ ARGS        ?=
 REF         ?= HEAD
 TARGETS     ?=
 
-# Of make cluster: its folder, and its ports without their last digit.
+# Of make cluster: its directory, and its ports without their last digit.
 CLUSTER_DIR  ?= stint-cluster
 CLUSTER_PORT ?= 639
 RAFT_PORT    ?= 739
@@ -31,8 +31,9 @@ build: ## Build ./bin/stint
 	@mkdir -p bin
 	go build -pgo=off -ldflags '-X main.version=$(VERSION)' -o bin/stint ./cmd/stint
 
-run: build ## Build and run the server on port 6390, 6380 for HTTP and 6381 for the operator's page; ARGS='--addr …' for more
+run: build ## Build and run the server on port 6390, 6380 for HTTP and 6381 for the admin UI; ARGS='--addr …' for more
 	@echo "To try it, in a second terminal:"
+	@echo "  ./bin/stint call THROTTLE alice 20 100/m 1"
 	@echo "  ./bin/stint call POLICY SET api 20 100/m"
 	@echo "  ./bin/stint call LIMIT api alice"
 	@echo "  curl -i localhost:6380/limit/api/alice"
@@ -55,7 +56,7 @@ cluster: build ## Build and run a cluster of three nodes on this machine, client
 	./bin/stint status --addr 127.0.0.1:$${p}1; echo; \
 	echo "To try it, on any node:  ./bin/stint call --addr 127.0.0.1:$${p}1 THROTTLE alice 20 1/m"; \
 	echo "                         ./bin/stint call --addr 127.0.0.1:$${p}3 THROTTLE alice 20 1/m"; \
-	echo "The operator's page:     http://127.0.0.1:$(ADMIN_PORT)1/"; \
+	echo "The admin UI:            http://127.0.0.1:$(ADMIN_PORT)1/"; \
 	echo "Who leads:               ./bin/stint call --addr 127.0.0.1:$${p}2 RAFT LEADER"; \
 	echo "To kill node 1:          kill -9 $$(./bin/stint status --addr 127.0.0.1:$${p}1 | sed -n 's/^up .*process //p')"; \
 	echo "To bring it back:        make cluster, in another terminal"; \
@@ -112,7 +113,7 @@ diff: ## Compare random commands with a redis-server, which must be installed: T
 interop: ## Run the tests of limiter libraries here, on a cluster and on redis-server, about 15 minutes; needs Python and Node.js too
 	.ci/interop $(ARGS)
 
-browser: ## Try the operator's page in Chromium, which must be installed; needs Node.js too. SCREENSHOTS=1 makes docs/pictures anew
+browser: ## Try the admin UI in Chromium, which must be installed; needs Node.js too. SCREENSHOTS=1 makes docs/pictures anew
 	.ci/browser
 
 gateways: ## Run nginx, Caddy, HAProxy and Envoy with the files of docs/gateways; needs them (not Envoy) and Python

@@ -2,7 +2,7 @@
 //
 //	srv, err := embedded.Start(ctx, embedded.Config{Dir: "data"})
 //	defer srv.Shutdown(ctx)
-//	c, err := client.New(client.Options{Dial: srv.Dial})
+//	c, err := client.New(client.Options{Direct: srv})
 //	r, err := c.Throttle(ctx, "alice", 20, "100/m")
 //
 // Without [Config.Dir] the state is in memory only. Without [Config.Addrs] only this process can reach the server:

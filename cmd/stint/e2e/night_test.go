@@ -200,7 +200,7 @@ func TestDocumentedNight(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	before, rest, _ := strings.Cut(string(doc), "## A customer says he is blocked\n")
+	before, rest, _ := strings.Cut(string(doc), "## Blocked customers\n")
 	section, after, found := strings.Cut(rest, "\n## ")
 	if !found {
 		t.Fatal("the section is missing")
@@ -221,7 +221,7 @@ func TestDocumentedNight(t *testing.T) {
 		t.Errorf("%d commands were run", ran)
 	}
 	if *update {
-		if err := os.WriteFile(path, []byte(before+"## A customer says he is blocked\n"+got+"\n## "+after), 0o644); err != nil {
+		if err := os.WriteFile(path, []byte(before+"## Blocked customers\n"+got+"\n## "+after), 0o644); err != nil {
 			t.Fatal(err)
 		}
 	} else if got != section {

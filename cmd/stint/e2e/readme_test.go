@@ -159,8 +159,7 @@ const getIt = "git clone https://github.com/stint-dev/stint\ncd stint\n"
 func TestReadme(t *testing.T) {
 	addr, web, api := freeAddr(), freeAddr(), freeAddr()
 	_, port, _ := net.SplitHostPort(addr)
-	// The server's clock stands still within a block, so every reply is as shown, and goes on by
-	// 10 seconds before each, as for a reader who types.
+	// The server's clock stands still, as for a reader who pastes all commands at once.
 	now := time.Unix(1_893_501_000, 0)
 	env := append(cleanEnv(), "STINT_ADDR="+addr, "STINT_DIR="+t.TempDir(), "STINT_ENABLE_DEBUG_COMMAND=true", fmt.Sprint("STINT_DEBUG_CLOCK=", now.UnixNano()), "ARGS=--admin-addr 127.0.0.1:0 --http-addr "+web)
 
@@ -178,8 +177,6 @@ func TestReadme(t *testing.T) {
 		text = strings.ReplaceAll(text, "localhost:6380", web)
 		command, first := strings.CutPrefix(text, getIt)
 		if !first {
-			now = now.Add(10 * time.Second)
-			expect(t, dial(t, "tcp", addr).Do("DEBUG", "CLOCK", fmt.Sprint(now.UnixNano())), "OK")
 			out, err := script(t, text, port, env).CombinedOutput()
 			if err != nil {
 				t.Errorf("%s: %v\n%s", text, err, out)
@@ -292,6 +289,7 @@ func TestDocumentedPrograms(t *testing.T) {
 		doc   string
 		least int
 	}{
+		{"README.md", 1},
 		{"docs/frameworks.md", 1},
 		{"docs/clients.md", 1},
 		{"docs/engine.md", 1},

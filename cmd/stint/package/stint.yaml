@@ -2,7 +2,7 @@
 #
 # A line "#name: value" shows an option with its default or an example. Remove
 # the # to set it, then run "systemctl restart stint". "stint help serve" explains
-# every option. If there is a mistake, stint does not start, and names the line.
+# every option. If there is an error, stint does not start, and names the line.
 
 # Where to listen: host:port, tls:host:port for TLS, or unix:/path. Set a
 # password before you let other machines in: docs/security.md.
@@ -36,10 +36,10 @@ addr:
 #tls-key: /etc/stint/tls.key
 #tls-ca: /etc/stint/clients.crt
 
-# The folder of the state. systemd creates it.
+# The data directory. systemd creates it.
 dir: /var/lib/stint
 
-# What a crash loses. strict: nothing, because each answer waits for the disk.
+# What a crash loses. strict: nothing, because each reply follows an fsync.
 # interval: the last interval. none: everything.
 #durability: interval
 #interval: 1s
@@ -64,13 +64,13 @@ dir: /var/lib/stint
 #election-timeout: 1s
 #decision-timeout: 500ms
 
-# The answer when no decision can be made: error, open, closed or local.
+# The failure mode, when no decision can be made: error, open, closed or local.
 #fail: error
 
 # Policies: docs/policies.md. After a change, run "systemctl reload stint".
 #policies: /etc/stint/policies.yaml
 
-# Answers over HTTP and to Envoy: docs/http.md and docs/envoy.md. If other
+# The HTTP API and Envoy: docs/http.md and docs/envoy.md. If other
 # machines can reach the address, set a token. After a change of these files,
 # run "systemctl reload stint".
 #http-addr: 127.0.0.1:6380
@@ -89,7 +89,7 @@ dir: /var/lib/stint
 #slowlog-max-len: 128
 #latency-threshold: 100ms
 
-# The operator's page at http://127.0.0.1:6381/, and /metrics, /healthz and /readyz.
+# The admin UI at http://127.0.0.1:6381/, and /metrics, /healthz and /readyz.
 #admin-addr: 127.0.0.1:6381
 
 # Profiles for go tool pprof, on a loopback address only.
