@@ -16,6 +16,9 @@ import (
 // newFormatLevel matches the constants that are defined as the newest format level, and so must follow it.
 var newFormatLevel = regexp.MustCompile(`^\./(engine|cluster)\.(FormatLevel|EncodingVersion): value changed `)
 
+// inMain matches the names of the binary's package main, which Go lets no program import.
+var inMain = regexp.MustCompile(`^\./cmd/stint\.`)
+
 // TestGoAPI allows only the breaks in testdata/api-breaks-RELEASE.txt, and none without such a file.
 func TestGoAPI(t *testing.T) {
 	export := sync.OnceValue(func() error { return current.exportAPI(root) })
@@ -29,7 +32,7 @@ func TestGoAPI(t *testing.T) {
 			must(t, err)
 		}
 		found, accepted := matches(`(?m)^- (.+)`, report), matches(`(?m)^- (.+)`, string(list))
-		found = slices.DeleteFunc(found, newFormatLevel.MatchString)
+		found = slices.DeleteFunc(slices.DeleteFunc(found, inMain.MatchString), newFormatLevel.MatchString)
 		if breaks := without(found, accepted); len(breaks) > 0 {
 			t.Errorf("breaks of the Go API:\n- %s", strings.Join(breaks, "\n- "))
 		}
