@@ -83,7 +83,10 @@ func (r *run) peerLimiters(label string, s side, versus string) (list []subject)
 func (r *run) durability(p program) part {
 	const builtIn = " (built-in generator)"
 	subjects := slices.Concat(
-		[]subject{{name: stintDefault, side: p.side("interval", 1), request: throttle}},
+		[]subject{
+			{name: stintDefault, side: p.side("interval", 1), request: throttle},
+			{name: r.peer.name + " everysec, INCR", side: r.peer.side("everysec", 1), request: incr, versus: stintDefault},
+		},
 		r.peerLimiters(" everysec,", r.peer.side("everysec", 1), stintDefault),
 		[]subject{{name: stintStrict, side: p.side("strict", 1), request: throttle}},
 		r.peerLimiters(" always,", r.peer.side("always", 1), stintStrict),
