@@ -18,6 +18,7 @@ import (
 	"github.com/stint-dev/stint/engine/policy"
 	"github.com/stint-dev/stint/server"
 	"github.com/stint-dev/stint/server/embedded"
+	"github.com/stint-dev/stint/server/gateway"
 	"github.com/stint-dev/stint/server/rules"
 )
 
@@ -84,7 +85,7 @@ func (c *checkCommand) load(p *cli.Process, r *checkReport) {
 		r.add(kindPolicies, cmp.Or(c.Policies, by.PoliciesFile), nil)
 		r.add(kindRules, cmp.Or(c.Rules, by.RulesFile), nil)
 		r.add(kindEnvoy, cmp.Or(c.EnvoyRules, by.EnvoyRulesPath), nil)
-		if c.TrustedProxies == nil {
+		if _, err := gateway.ParseProxies(by.TrustedProxies); c.TrustedProxies == nil && err == nil { // the loader reports err
 			c.TrustedProxies = by.TrustedProxies
 		}
 	}
