@@ -2,8 +2,10 @@ package embedded
 
 import (
 	"fmt"
+	"path/filepath"
 	"reflect"
 	"slices"
+	"strings"
 	"time"
 
 	"github.com/stint-dev/stint/server"
@@ -69,6 +71,15 @@ func (o option) complete() (err error) {
 		return bad(o.flag, "%v is negative", v.Interface())
 	}
 	return err
+}
+
+// anchor makes the path of a file absolute, because an application may change its working directory before a Reload.
+func (o option) anchor() {
+	if path := o.value.String(); strings.HasPrefix(o.tag.Get("placeholder"), "FILE") && path != "" && !filepath.IsAbs(path) {
+		if abs, err := filepath.Abs(path); err == nil {
+			o.value.SetString(abs)
+		}
+	}
 }
 
 // optionError says that the value of an option is wrong.

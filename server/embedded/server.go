@@ -8,6 +8,7 @@ import (
 	"log/slog"
 	"net"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	"github.com/stint-dev/stint/cluster"
@@ -58,11 +59,12 @@ type Server struct {
 	calls   *direct.Caller // those of the host, which no listener knows
 	running sync.WaitGroup // goroutines
 
-	stopOnce sync.Once
-	stopping chan struct{}
-	done     chan struct{}
-	fatal    chan error // takes one: the server must not go on
-	err      error      // set before done is closed
+	stopBegun atomic.Bool
+	stopping  chan struct{}
+	done      chan struct{}
+	failure   atomic.Pointer[error] // why the server must not go on
+	failed    chan struct{}         // closed after failure is set
+	err       error                 // set before done is closed
 }
 
 // Addrs are the addresses that a server listens on, with the port that the system chose for port 0.
@@ -146,12 +148,12 @@ func (s *Server) Backup(ctx context.Context, w io.Writer) error {
 		return s.cfg.reword(err)
 	}
 	defer r.Close()
-	for err == nil {
+	for n := int64(1); n > 0 && err == nil; {
 		if err = ctx.Err(); err == nil {
-			_, err = io.CopyN(w, r, 1<<20)
+			n, err = io.Copy(w, io.LimitReader(r, 1<<20)) // CopyN would not tell an io.EOF of w from the end
 		}
 	}
-	if err == io.EOF {
+	if err == nil {
 		return nil
 	}
 	return s.cfg.reword(fmt.Errorf("write the backup: %w", err))

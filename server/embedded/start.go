@@ -29,7 +29,7 @@ func Start(ctx context.Context, cfg Config) (*Server, error) {
 	}
 	s := &Server{
 		cfg: cfg, log: cfg.logger(), pipes: pipe.Listen(),
-		stopping: make(chan struct{}), done: make(chan struct{}), fatal: make(chan error, 1),
+		stopping: make(chan struct{}), done: make(chan struct{}), failed: make(chan struct{}),
 	}
 	if cfg.Standalone != nil {
 		s.process = *cfg.Standalone
@@ -39,7 +39,11 @@ func Start(ctx context.Context, cfg Config) (*Server, error) {
 		s.stop(context.Background(), err)
 		return nil, s.err
 	}
-	s.running.Go(func() { s.fail(s.redis.Serve()) })
+	s.running.Go(func() {
+		if err := s.redis.Serve(); err != nil && !closed(s.stopping) {
+			s.fail(err)
+		}
+	})
 	s.running.Go(s.watch)
 	go s.supervise()
 	// A single strict node elects itself in a moment. The stint command leaves that wait to its clients.

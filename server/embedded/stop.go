@@ -14,6 +14,7 @@ const (
 	stopGrace   = 100 * time.Millisecond  // the same, once the caller's context has ended
 	stopFlush   = 4500 * time.Millisecond // the final flush; it is retried if it fails
 	stopAdmin   = 500 * time.Millisecond  // profiles that are being made, and responses to operators
+	stopLimit   = 9500 * time.Millisecond // all of it
 )
 
 // Shutdown hands over the leadership, answers the requests in flight, flushes the state and releases the data
@@ -26,54 +27,69 @@ func (s *Server) Shutdown(ctx context.Context) error {
 	return s.err
 }
 
-// fail makes the server stop, unless err is nil. It does not wait.
+// fail makes the server stop, and Err report the first failure. It does not wait.
 func (s *Server) fail(err error) {
-	if err == nil || closed(s.stopping) {
-		return
-	}
+	first := s.failure.CompareAndSwap(nil, &err)
 	s.log.Error("this node must not go on", "error", err)
-	select {
-	case s.fatal <- err:
-	default:
+	if first {
+		close(s.failed)
 	}
 }
 
 // supervise stops the server after a failure.
 func (s *Server) supervise() {
 	select {
-	case err := <-s.fatal:
-		s.stop(context.Background(), err)
+	case <-s.failed:
+		s.stop(context.Background(), nil)
 	case <-s.stopping:
 	}
 }
 
-// stop ends whatever has been started, each step for the next one's sake:
+// stop runs tearDown once and waits for it, but no longer than stopLimit: the host's logger may block, or be the
+// caller. startErr is why Start has failed, or nil.
+func (s *Server) stop(ctx context.Context, startErr error) {
+	if !s.stopBegun.CompareAndSwap(false, true) {
+		<-s.done
+		return
+	}
+	defer close(s.done)
+	close(s.stopping)
+	result := make(chan error, 1)
+	go func() { result <- s.tearDown(ctx) }()
+	var err error
+	select {
+	case err = <-result:
+	case <-time.After(stopLimit):
+		err = errors.New("the shutdown is blocked by the disk or the logger, and goes on in the background: decisions since the last flush may be lost")
+	}
+	if failure := s.failure.Load(); failure != nil {
+		err = errors.Join(*failure, err)
+	}
+	s.err = s.cfg.reword(errors.Join(startErr, err))
+}
+
+// tearDown ends whatever has been started, each step for the next one's sake:
 //
 //  1. A leader hands over: the others need no election, and later requests are forwarded.
 //  2. Listeners close and requests in flight are answered: afterwards nothing changes the keyspace.
 //  3. The final flush: every reply is on disk. A Raft log is already.
 //  4. The directory is unlocked: the next server finds all of it.
-//
-// failure is why the server stops by itself, or nil.
-func (s *Server) stop(ctx context.Context, failure error) {
-	s.stopOnce.Do(func() {
-		defer close(s.done)
-		close(s.stopping)
-		s.admin.Stopping()
-		s.unmount()
-		if s.group != nil {
-			lead, cancel := context.WithTimeout(context.Background(), stopLead)
-			s.group.HandOver(lead)
-			cancel()
-		}
-		s.drain(ctx)
-		s.err = s.cfg.reword(errors.Join(failure, s.closeState()))
+func (s *Server) tearDown(ctx context.Context) error {
+	s.admin.Stopping()
+	s.unmount()
+	if s.group != nil {
+		lead, cancel := context.WithTimeout(context.Background(), stopLead)
+		s.group.HandOver(lead)
+		cancel()
+	}
+	s.drain(ctx)
+	err := s.closeState()
 
-		last, cancel := context.WithTimeout(context.Background(), stopAdmin)
-		defer cancel()
-		_, _ = s.admin.Shutdown(last), s.profiles.Shutdown(last)
-		s.running.Wait()
-	})
+	last, cancel := context.WithTimeout(context.Background(), stopAdmin)
+	defer cancel()
+	_, _ = s.admin.Shutdown(last), s.profiles.Shutdown(last)
+	s.running.Wait()
+	return err
 }
 
 func (s *Server) drain(caller context.Context) {
@@ -94,6 +110,7 @@ func (s *Server) drain(caller context.Context) {
 		})
 	}
 	all.Wait()
+	s.calls.Seal()
 }
 
 // closeState writes what is not yet on disk and unlocks the directory.

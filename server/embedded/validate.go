@@ -37,6 +37,9 @@ func (c *Config) complete() error {
 		if err := o.complete(); err != nil {
 			return err
 		}
+		if c.Standalone == nil {
+			o.anchor()
+		}
 	}
 	switch {
 	case c.Durability != "":

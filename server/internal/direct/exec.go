@@ -30,14 +30,17 @@ type Caller struct {
 
 	info  *introspect.Server
 	cfg   *server.Config
-	local *local.Store // nil: decisions wait for Raft
-	spare sync.Pool    // of *call
+	local *sealable // nil: decisions wait for Raft
+	spare sync.Pool // of *call
 }
 
-// New returns the Caller of a server that was made from cfg.
+// New returns the Caller of a server that was made from cfg and does not serve yet.
 func New(info *introspect.Server, cfg *server.Config) *Caller {
 	s := &Caller{Gate: Gate{empty: make(chan struct{})}, info: info, cfg: cfg}
-	s.local, _ = info.Asker.Store.(*local.Store)
+	if single, ok := info.Asker.Store.(*local.Store); ok {
+		s.local = &sealable{Store: single}
+		info.Asker.Store = s.local
+	}
 	s.spare.New = func() any {
 		return &call{
 			find: command.Finder{Table: info.Commands}, batch: ask.NewBatch(),

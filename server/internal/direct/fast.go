@@ -110,7 +110,7 @@ func newMeter(info *introspect.Server, name string) meter {
 	return meter{request: [1]store.Request{{Args: args, Cmd: info.Commands.Called(args).Index()}}}
 }
 
-// count records a decision, and returns true.
+// count records a decision, and reports whether it may be acknowledged.
 func (s *Caller) count(c *call, m *meter, begun time.Time) bool {
 	c.tx.End() // others need not wait for this
 	if m.calls%sampleEvery == 0 || m.took > outlier {
@@ -119,5 +119,5 @@ func (s *Caller) count(c *call, m *meter, begun time.Time) bool {
 	m.calls++
 	s.info.Counters.Commands.Add(1)
 	s.info.Observe(&host, m.request[:], 0, int64(m.took))
-	return true
+	return !s.local.sealed.Load()
 }
