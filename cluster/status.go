@@ -51,6 +51,12 @@ func (g *Group) status() store.ClusterStatus {
 		SnapshotsTaken: g.snapshot.taken.Load(), SnapshotsFailing: g.snapshot.failing.Load(),
 		ClockRefused: time.Duration(g.skew.Load()), ClusterCounts: g.count.read(),
 	}
+	if p := g.cfg.Port; p != nil {
+		s.LikelyVoters = len(p.Join)
+		if !slices.Contains(p.Join, p.Advertise) {
+			s.LikelyVoters++
+		}
+	}
 	if at := g.snapshot.at.Load(); at != 0 {
 		s.SnapshotTime = time.Unix(0, at)
 	}
@@ -84,7 +90,7 @@ func (g *Group) status() store.ClusterStatus {
 	s.Term, s.LastIndex, s.CommitIndex, s.AppliedIndex = g.raft.CurrentTerm(), g.raft.LastIndex(), g.raft.CommitIndex(), g.state.Index()
 	s.LogSlowest = time.Duration(g.disk.slowest.Load())
 	if latest := g.config(); len(latest.Servers) > 0 {
-		config = latest
+		config, s.LikelyVoters = latest, len(voters(latest))
 	}
 	s.Nodes = g.nodes(v.Members, config, s.State == "leader")
 	for i := range s.Nodes {

@@ -182,7 +182,10 @@ func New(cfg Config) (*Server, error) {
 		s.info.Cluster = cfg.Cluster
 		s.info.Messages.Tell = cfg.Cluster.Tell
 		asker.Store = cfg.Cluster
-		asker.Nodes = func() int { return cfg.Cluster.Status().Voters }
+		asker.Nodes = func() int {
+			status := cfg.Cluster.Status()
+			return max(status.Voters, status.LikelyVoters)
+		}
 		asker.Clock = func() int64 { return time.Now().UnixNano() }
 		asker.Changed = s.outage
 		asker.Refused = func(db uint8, key []byte, mode policy.FailMode, waitMs int64) {

@@ -28,10 +28,13 @@ type ClusterStatus struct {
 	LatestTime   int64         // latest time in the log that was applied here, unix ns
 	ClockRefused time.Duration // how far this node's wall clock was ahead when the cluster ignored it; 0: it was not
 
-	Voters  int // in the last committed configuration
-	Nodes   []ClusterNode
-	Leader  *ClusterNode // nil: no leader is known
-	Waiting int          // batches that wait to be run or forwarded
+	Voters int // in the last committed configuration
+	// LikelyVoters are those of the newest configuration in the log, or without one the nodes to join. Unlike Voters,
+	// they are known on a node that has started without a quorum.
+	LikelyVoters int
+	Nodes        []ClusterNode
+	Leader       *ClusterNode // nil: no leader is known
+	Waiting      int          // batches that wait to be run or forwarded
 
 	ClusterCounts
 }
