@@ -4,7 +4,6 @@ import (
 	"context"
 	"crypto/rand"
 	"errors"
-	"log/slog"
 	"net/http"
 	"time"
 
@@ -63,7 +62,7 @@ func Refuse(refuse func(w http.ResponseWriter, r *http.Request, d *Decision)) Op
 }
 
 // Observe calls a function with each decision, for logs and metrics. An error says why the client made none; it is
-// context.Canceled if the caller has gone. Without this option errors are logged by log/slog.
+// context.Canceled if the caller has gone. Without this option errors are logged by log/slog, once a second at most.
 func Observe(observe func(r *http.Request, d *Decision, err error)) Option {
 	return func(m *middleware) { m.observe = observe }
 }
@@ -94,7 +93,7 @@ type middleware struct {
 // such as 10 s: the middleware renews the place of a long request, and refused callers are told to come back
 // after that time.
 func New(limits *client.Client, policy string, key Key, options ...Option) func(http.Handler) http.Handler {
-	m := &middleware{client: limits, limits: []limit{{policy: policy, key: key}}, fields: RateLimit, refuse: refuse, observe: logErrors}
+	m := &middleware{client: limits, limits: []limit{{policy: policy, key: key}}, fields: RateLimit, refuse: refuse, observe: new(errorLog).observe}
 	for _, o := range options {
 		o(m)
 	}
@@ -110,12 +109,6 @@ func refuse(w http.ResponseWriter, _ *http.Request, d *Decision) {
 	status := d.Status()
 	w.WriteHeader(status)
 	_, _ = w.Write(d.Problem(status)) // the caller may have gone
-}
-
-func logErrors(r *http.Request, d *Decision, err error) {
-	if err != nil && !errors.Is(err, context.Canceled) {
-		slog.ErrorContext(r.Context(), "the limit of a request cannot be checked", "passes", d.Allowed, "err", err)
-	}
 }
 
 // part is what a request takes from one limit.
