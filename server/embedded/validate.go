@@ -21,7 +21,8 @@ const (
 )
 
 // Validate checks the options, and the secrets and certificates that they name, as Start does. It logs warnings about
-// those, such as a certificate that expires soon. It opens no port and writes nothing.
+// those, such as a certificate that expires soon. It opens no port, writes nothing, and leaves policies and rules
+// to Start and `stint check`.
 func (c Config) Validate() error {
 	if err := c.complete(); err != nil {
 		return c.reword(err)
@@ -83,6 +84,8 @@ func (c *Config) checkRanges() error {
 		return bad("max-memory", "%s is too small: want at least %s, or 0 for no limit", size(c.MaxMemory), size(server.MinMaxMemory))
 	case c.Password != "" && c.PasswordFile != "":
 		return bad("requirepass-file", "a password is given by --requirepass too: give one of them")
+	case c.Dir == "" && c.clustered():
+		return bad("dir", "a directory is needed for the Raft log")
 	case c.Dir == "" && c.Durability != DurabilityNone:
 		return bad("dir", "a directory is needed with --durability %s", c.Durability)
 	case *c.SlowlogMaxLen > server.MaxSlowLog:
