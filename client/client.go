@@ -57,8 +57,8 @@ type Options struct {
 	Password string
 	TLS      *tls.Config // nil: no TLS
 
-	// Dial, if not nil, makes the connections. Without Addrs there is one server, as with the
-	// Dial of an embedded.Server.
+	// Dial, if not nil, makes the connections. Without Addrs it gets localhost:6390, which the
+	// Dial of an embedded.Server ignores.
 	Dial func(ctx context.Context, network, addr string) (net.Conn, error)
 
 	// Direct is an *embedded.Server to call without a connection, in place of all other ways
