@@ -172,7 +172,11 @@ func (m *middleware) parts(r *http.Request) []part {
 // ask fills in the results of the parts, and returns that of all together.
 func (m *middleware) ask(ctx context.Context, parts []part) (all client.Result, err error) {
 	if p := &parts[0]; len(parts) == 1 && !p.running {
-		p.result, err = m.client.Limit(ctx, p.policy, p.id, client.Cost(p.cost))
+		if p.cost == 1 { // a direct call is faster without options
+			p.result, err = m.client.Limit(ctx, p.policy, p.id)
+		} else {
+			p.result, err = m.client.Limit(ctx, p.policy, p.id, client.Cost(p.cost))
+		}
 		return p.result, err
 	}
 	requests := make([]client.Request, len(parts))

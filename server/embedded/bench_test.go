@@ -44,7 +44,8 @@ func BenchmarkDecision(b *testing.B) {
 	direct, dialed := clientOf(b, client.Options{Direct: s}), clientOf(b, client.Options{Dial: s.Dial})
 	allowed := func(r client.Result, _ error) bool { return r.Allowed }
 	run("direct/Throttle", func(key string) bool { return allowed(direct.Throttle(ctx, key, burst, "1/s")) })
-	run("direct/Limit", func(key string) bool { return allowed(direct.Limit(ctx, "api", key, client.Cost(1))) }) // as httplimit calls it
+	run("direct/Limit", func(key string) bool { return allowed(direct.Limit(ctx, "api", key)) })
+	run("direct/Cost", func(key string) bool { return allowed(direct.Limit(ctx, "api", key, client.Cost(2))) })
 	run("direct/Peek", func(key string) bool { return allowed(direct.Limit(ctx, "api", key, client.Peek())) })
 	run("dial/Throttle", func(key string) bool { return allowed(dialed.Throttle(ctx, key, burst, "1/s")) })
 }
