@@ -304,7 +304,8 @@ func (g *Group) electSolo() {
 // HandOver passes the leadership to another voter, if this node leads and there is one, so that the others
 // need no election when this node stops. It waits until ctx ends at most.
 func (g *Group) HandOver(ctx context.Context) {
-	if ctx.Err() != nil || g.failure() != nil || !g.isReady() || g.raft.State() != raft.Leader || len(voters(g.config())) < 2 {
+	// A node that wins an election while Raft stops keeps the state Leader, and would never answer the request.
+	if ctx.Err() != nil || g.ctx.Err() != nil || g.failure() != nil || !g.isReady() || g.raft.State() != raft.Leader || len(voters(g.config())) < 2 {
 		return
 	}
 	if err := g.transfer(ctx, ""); err != nil {
