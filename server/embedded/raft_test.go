@@ -70,7 +70,9 @@ func TestThreeNodesSurviveTheLossOfOne(t *testing.T) {
 			leader = slices.IndexFunc(nodes[:], func(s *Server) bool { return s.group.Status().State == "leader" })
 		}
 		if !handOver {
-			nodes[leader].group.Close(ctx) // to the others, a crash
+			ended, cancel := context.WithCancel(ctx)
+			cancel()
+			nodes[leader].group.Close(ended) // no time to hand over: to the others, a crash
 		}
 		if err := nodes[leader].Shutdown(ctx); err != nil {
 			t.Fatal(err)
