@@ -188,7 +188,9 @@ func (n *node) start() {
 
 func (n *node) stop() {
 	n.t.Helper()
-	ctx, cancel := context.WithTimeout(context.Background(), 5*time.Second)
+	// Closing the real port ends its calls. raft's in-memory transport always waits out a snapshot to a stopped node.
+	const snapshotTimeout = 5 * time.Second
+	ctx, cancel := context.WithTimeout(context.Background(), 5*time.Second+snapshotTimeout)
 	defer cancel()
 	if err := n.Group.Close(ctx); err != nil {
 		n.t.Errorf("stop %s: %v", n.name, err)
