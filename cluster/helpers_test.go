@@ -3,6 +3,7 @@ package cluster
 import (
 	"bytes"
 	"context"
+	"errors"
 	"fmt"
 	"log/slog"
 	"net"
@@ -188,11 +189,16 @@ func (n *node) start() {
 
 func (n *node) stop() {
 	n.t.Helper()
-	// Closing the real port ends its calls. raft's in-memory transport always waits out a snapshot to a stopped node.
-	const snapshotTimeout = 5 * time.Second
-	ctx, cancel := context.WithTimeout(context.Background(), 5*time.Second+snapshotTimeout)
+	ctx, cancel := context.WithTimeout(context.Background(), 5*time.Second)
 	defer cancel()
-	if err := n.Group.Close(ctx); err != nil {
+	err := n.Group.Close(ctx)
+	if _, simulated := n.cfg.transport.(*raft.InmemTransport); simulated && errors.Is(err, context.DeadlineExceeded) {
+		// Closing the real port ends its calls. This transport waits them out: a snapshot for 5 s each way.
+		rest, cancel := context.WithTimeout(context.Background(), 10*time.Second)
+		defer cancel()
+		err = n.Group.Close(rest)
+	}
+	if err != nil {
 		n.t.Errorf("stop %s: %v", n.name, err)
 	}
 }
