@@ -1,0 +1,74 @@
+package cluster
+
+import (
+	"encoding/binary"
+	"errors"
+	"fmt"
+
+	"github.com/stint-dev/stint/engine/store"
+)
+
+// appendBatch encodes the requests of a batch: how many there are, then for each the database, the version of
+// the protocol, the number of words, and each word with its length. An additional byte marks it as Atomic, so
+// that a leader that does not know such batches refuses it.
+func appendBatch(dst []byte, b *store.Batch) []byte {
+	dst = binary.AppendUvarint(dst, uint64(len(b.Requests)))
+	for i := range b.Requests {
+		r := &b.Requests[i]
+		dst = append(dst, r.DB, r.Proto)
+		dst = binary.AppendUvarint(dst, uint64(len(r.Args)))
+		for _, a := range r.Args {
+			dst = binary.AppendUvarint(dst, uint64(len(a)))
+			dst = append(dst, a...)
+		}
+	}
+	if b.Atomic {
+		dst = append(dst, batchAtomic)
+	}
+	return dst
+}
+
+const batchAtomic = 1
+
+var errBatch = errors.New("a forwarded batch cannot be read")
+
+// parseBatch reads what appendBatch wrote. The words share payload's memory.
+func (g *Group) parseBatch(payload []byte) (*store.Batch, error) {
+	n, w := binary.Uvarint(payload)
+	if w <= 0 || n > uint64(len(payload)) {
+		return nil, errBatch
+	}
+	payload = payload[w:]
+	b := &store.Batch{Requests: make([]store.Request, 0, n)}
+	for range n {
+		if len(payload) < 2 {
+			return nil, errBatch
+		}
+		r := store.Request{DB: payload[0], Proto: payload[1]}
+		payload = payload[2:]
+		words, w := binary.Uvarint(payload)
+		if w <= 0 || words < 1 || words > uint64(len(payload)) {
+			return nil, errBatch
+		}
+		payload = payload[w:]
+		r.Args = make([][]byte, 0, words)
+		for range words {
+			size, w := binary.Uvarint(payload)
+			if w <= 0 || size > uint64(len(payload)-w) {
+				return nil, errBatch
+			}
+			r.Args = append(r.Args, payload[w:w+int(size):w+int(size)])
+			payload = payload[w+int(size):]
+		}
+		var ok bool
+		if r.Cmd, ok = g.cfg.Lookup(r.Args); !ok {
+			return nil, fmt.Errorf("%s %.64q: do all nodes run the same version?", whyUnknown, r.Args[0])
+		}
+		b.Requests = append(b.Requests, r)
+	}
+	b.Atomic = len(payload) == 1 && payload[0] == batchAtomic
+	if len(payload) > 0 && !b.Atomic {
+		return nil, errBatch
+	}
+	return b, nil
+}
