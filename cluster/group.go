@@ -125,6 +125,7 @@ type Group struct {
 	waiting    []*ticket
 	work       chan struct{} // something waits for the proposer
 	proposals  chan proposal // the same, for entries that do not come from a batch
+	changes    chan struct{} // see Changes
 	deadlines  deadlines
 	slowRead   chan struct{} // holds a value while a slow read runs
 
@@ -179,7 +180,7 @@ func Open(cfg Config) (g *Group, err error) {
 	g = &Group{
 		cfg: cfg, log: cfg.Logger, bug: cfg.bug, acks: newAcks(), leaderless: time.Now(),
 		ready: make(chan struct{}), halted: make(chan struct{}), proposals: make(chan proposal),
-		work: make(chan struct{}, 1), slowRead: make(chan struct{}, 1),
+		work: make(chan struct{}, 1), slowRead: make(chan struct{}, 1), changes: make(chan struct{}, 1),
 		stopped: make(chan struct{}), restoring: make(chan struct{}, 1),
 	}
 	if g.bug == noBug {

@@ -178,6 +178,7 @@ func (g *Group) leader() route {
 
 // updateRoute finds out where batches are decided now, and sends waiting ones to a new leader.
 func (g *Group) updateRoute() {
+	defer g.signalChange() // even if the route stays: the members may have changed
 	g.mu.Lock()
 	r := route{self: g.term.Load() != 0}
 	if addr, id := g.raft.LeaderWithID(); !r.self && id != g.id {

@@ -1,0 +1,12 @@
+package cluster
+
+// Changes receives a value after the leader or the members in Status may have changed. Signals coalesce, and there
+// is one channel, so only one goroutine may read it: a server.Server does, for its Sentinel events.
+func (g *Group) Changes() <-chan struct{} { return g.changes }
+
+func (g *Group) signalChange() {
+	select {
+	case g.changes <- struct{}{}:
+	default:
+	}
+}
