@@ -54,6 +54,8 @@ func (g *Group) openPort() {
 		Version1:  port.Version1{Probe: callProbe, Check: g.checkVersion1, Locate: g.locate, Ambiguous: callForward},
 		MaxFrame:  mostForwarded,
 		Log:       g.log,
+
+		GetClientTLS: g.cfg.Port.GetClientTLS,
 	})
 	g.cfg.transport = raft.NewNetworkTransportWithConfig(&raft.NetworkTransportConfig{
 		ServerAddressProvider: addresses{g},

@@ -23,6 +23,12 @@ type PortConfig struct {
 	ServerTLS *tls.Config  // both nil: without TLS
 	ClientTLS *tls.Config
 
+	// GetClientTLS, if set, replaces ClientTLS at each dial, so that certificates and CAs can be reloaded. ServerTLS
+	// has GetConfigForClient for that.
+	GetClientTLS func() *tls.Config
+	// CertificateExpiry, if set, returns when other nodes stop accepting this one's certificate. It must be quick.
+	CertificateExpiry func() time.Time
+
 	// Join has addresses of Raft ports where a cluster may be; this node's own may be among them. Expect, if
 	// above 0, is how many nodes start a new cluster: exactly those of Join, when all of them answer and are
 	// empty.

@@ -50,6 +50,7 @@ func (g *Group) status() store.ClusterStatus {
 		SnapshotIndex: g.snapshot.index.Load(), SnapshotBytes: g.snapshot.size.Load(),
 		SnapshotsTaken: g.snapshot.taken.Load(), SnapshotsFailing: g.snapshot.failing.Load(),
 		ClockRefused: time.Duration(g.skew.Load()), ClusterCounts: g.count.read(),
+		CertificateExpiry: g.certificateExpiry(),
 	}
 	if p := g.cfg.Port; p != nil {
 		s.LikelyVoters = len(p.Join)
@@ -118,11 +119,11 @@ func (g *Group) nodes(members map[string]state.Member, config raft.Configuration
 		v := store.ClusterNode{
 			NodeID: nodeOf(string(c.ID)), ServerID: string(c.ID), Addr: g.addressOf(c), Clients: slices.Clone(member.Clients),
 			Voter: c.Suffrage == raft.Voter, Held: member.Hold, Leader: c.ID == leader, Contact: -1,
-			FormatLevel: member.MaxLevel, Version: member.Version,
+			FormatLevel: member.MaxLevel, Version: member.Version, CertificateExpiry: member.CertificateExpiry,
 		}
 		switch k, ok := contacts[v.ServerID]; {
 		case c.ID == g.id:
-			v.Alive, v.Contact = true, 0
+			v.Alive, v.Contact, v.CertificateExpiry = true, 0, g.certificateExpiry()
 		case c.ID == leader && contacts != nil:
 			v.Contact = 0
 			if at := g.raft.LastContact(); !at.IsZero() {

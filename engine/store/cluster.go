@@ -28,6 +28,8 @@ type ClusterStatus struct {
 	LatestTime   int64         // latest time in the log that was applied here, unix ns
 	ClockRefused time.Duration // how far this node's wall clock was ahead when the cluster ignored it; 0: it was not
 
+	CertificateExpiry int64 // of the Raft certificate, its chain or its CA, whichever is first; Unix seconds; 0: no TLS
+
 	Voters int // in the last committed configuration
 	// LikelyVoters are those of the newest configuration in the log, or without one the nodes to join. Unlike Voters,
 	// they are known on a node that has started without a quorum.
@@ -71,6 +73,8 @@ type ClusterNode struct {
 
 	FormatLevel int // the newest one that it can read
 	Version     string
+
+	CertificateExpiry int64 // as in ClusterStatus, when it last reported; 0: no TLS, or not known
 }
 
 // RoleJoining is the role of a node that gets its vote once it has caught up.

@@ -136,12 +136,13 @@ func (w *infoWriter) cluster(prefix string, s store.ClusterStatus) {
 		"entries", s.Entries, "entry_bytes", s.EntryBytes, "confirmations", s.Confirmed,
 		"forwarded", s.Forwarded, "forwards_lost", s.ForwardsLost, "relayed", s.Relayed,
 		"not_applied", s.NotApplied, "indeterminate", s.Indeterminate, "fenced_entries", s.Fenced,
+		"tls_certificate_valid_until", s.CertificateExpiry,
 	}, 2) {
 		w.line(prefix+pair[0].(string), pair[1])
 	}
 	for i, n := range s.Nodes {
-		w.line(fmt.Sprint(prefix, "server", i), fmt.Sprintf("node=%s,raft=%s,clients=%s,role=%s,alive=%s,contact_ms=%d,behind=%d,version=%s",
-			n.NodeID, n.Addr, strings.Join(n.Clients, " "), n.Role(), nodeAlive(n), nodeContact(n), n.Behind, n.Version))
+		w.line(fmt.Sprint(prefix, "server", i), fmt.Sprintf("node=%s,raft=%s,clients=%s,role=%s,alive=%s,contact_ms=%d,behind=%d,version=%s,certificate_valid_until=%d",
+			n.NodeID, n.Addr, strings.Join(n.Clients, " "), n.Role(), nodeAlive(n), nodeContact(n), n.Behind, n.Version, n.CertificateExpiry))
 	}
 }
 

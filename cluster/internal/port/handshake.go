@@ -54,8 +54,11 @@ func (p *Port) greet(ctx context.Context, c *conn, addr string, h hello) (versio
 	if deadline, ok := ctx.Deadline(); ok {
 		_ = c.SetDeadline(deadline)
 	}
-	if p.o.ClientTLS != nil {
-		config := p.o.ClientTLS
+	config := p.o.ClientTLS
+	if p.o.GetClientTLS != nil {
+		config = p.o.GetClientTLS()
+	}
+	if config != nil {
 		if config.ServerName == "" {
 			host, _, err := net.SplitHostPort(addr)
 			if err != nil {

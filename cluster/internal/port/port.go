@@ -37,6 +37,7 @@ type Options struct {
 	// ServerTLS and ClientTLS are both set or both nil. They say which certificates are
 	// required. Without a ServerName a certificate must show the host that was dialed.
 	ServerTLS, ClientTLS *tls.Config
+	GetClientTLS         func() *tls.Config // if set, replaces ClientTLS at each dial
 
 	// Self is asked at each handshake and must be quick. The cluster may change once,
 	// from none, before AcceptRaft is called.

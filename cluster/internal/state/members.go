@@ -20,4 +20,7 @@ type Member struct {
 	// Replaced: this node has lost its folder and was removed. It stays in the list
 	// until the node that takes its place is a member.
 	Replaced bool `json:"replaced,omitempty"`
+
+	// CertificateExpiry is that of its Raft certificate, in Unix seconds; 0: none. From format level 5.
+	CertificateExpiry int64 `json:"certificate_expiry,omitempty"`
 }
