@@ -93,6 +93,7 @@ func (d *direct) announced(key []byte) bool {
 
 // drop releases all locks.
 func (d *direct) drop() {
+	d.journal()
 	a := &d.ahead
 	for _, sh := range a.locked[:a.held] {
 		sh.mu.Unlock()

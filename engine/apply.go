@@ -21,6 +21,10 @@ func (ks *Keyspace) Apply(now int64, effects []byte) error {
 		return codec.ErrApplied(now)
 	}
 	ks.Advance(now)
+	return ks.applyEffects(now, effects)
+}
+
+func (ks *Keyspace) applyEffects(now int64, effects []byte) error {
 	r := codec.EffectReader{B: effects, Now: now}
 	var e codec.RawEffect
 	var changed *policy.Set // nil: unchanged

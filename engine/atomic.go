@@ -191,6 +191,7 @@ func (o *Overlay) commit(keep bool) bool {
 		}
 	}
 	if !keep {
+		o.journal(false)
 		return true
 	}
 	ks := o.ks
@@ -205,6 +206,9 @@ func (o *Overlay) commit(keep bool) bool {
 		if ks.policies.Load() != o.base {
 			return false
 		}
+	}
+	o.journal(true)
+	if o.edited != nil {
 		old, next := o.base, o.edited
 		ks.replacePolicies(next)
 		o.edited = nil

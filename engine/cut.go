@@ -60,6 +60,9 @@ func (ks *Keyspace) Cut() *Cut {
 	c := &Cut{ks: ks, tables: make([]shardTable, 0, len(ks.shards))}
 	ks.lockAll()
 	defer ks.unlockAll()
+	if ks.journal != nil {
+		ks.journal.Checkpoint()
+	}
 	c.latest = ks.Latest()
 	c.flushed = ks.flushed
 	ks.flushed = [codec.Spaces]bool{}

@@ -71,6 +71,10 @@ func (tx *Tx) bucket(r *limit.Result, kind limit.Kind, key []byte, l limit.Bucke
 	} else if b != was {
 		// The cost was above 0, so the bucket is not full.
 		t.PutBucket(d.ref, b)
+		if d.ks.journal != nil {
+			tx.v = limit.Value{Kind: kind, Limit: p, W: [3]int64{b.FullAt, b.Rem}}
+			d.journalPut(tx, key)
+		}
 	}
 	d.count(tx, key, r.Allowed > 0)
 	if r.Allowed <= 0 && !tx.byPolicy {

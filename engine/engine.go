@@ -75,6 +75,8 @@ type Keyspace struct {
 	track     bool
 	unwatched bool // Options.Unwatched
 
+	journal Journal // nil: none; written under editing and all shard locks
+
 	policies atomic.Pointer[policy.Set] // never nil; a change replaces the whole set
 	editing  sync.Mutex                 // held while the policies are replaced
 	drained  *policy.Set                // the policies at the last cut; under all shard locks
@@ -218,6 +220,14 @@ func (ks *Keyspace) Reset() {
 	ks.editing.Unlock()
 	ks.lockAll()
 	defer ks.unlockAll()
+	ks.resetKeys()
+	if ks.journal != nil {
+		ks.emit([]byte{byte(codec.EntryReset)})
+	}
+}
+
+// resetKeys is Reset without the policies. The caller holds all locks.
+func (ks *Keyspace) resetKeys() {
 	ks.flush(0, codec.Spaces-1)
 	ks.latest.Store(0)
 	ks.forgotten.Store(0)

@@ -101,6 +101,7 @@ func (tx *Tx) flush(first, last int) {
 	tx.ks.lockAll()
 	defer tx.ks.unlockAll()
 	tx.ks.flush(first, last)
+	tx.ks.journalFlush(first, last)
 }
 
 // Count returns the number of keys in the selected database that are not full. It counts one shard after

@@ -26,6 +26,7 @@ func (d *direct) lockKeys(tx *Tx, all []Request) {
 	d.ks.lockShards(l.shards)
 	tx.now = max(tx.now, d.ks.latest.Load())
 	d.ks.Advance(tx.now)
+	d.pending.decided = tx.now
 	tx.b = l
 }
 
@@ -51,6 +52,9 @@ func (l *lockedKeys) find(tx *Tx, key []byte, _ bool) {
 }
 
 func (l *lockedKeys) release() {
+	if len(l.shards) > 0 {
+		l.journal()
+	}
 	l.ks.unlockShards(l.shards)
 	l.shards = l.shards[:0]
 	l.sh, l.reserved = nil, false

@@ -36,7 +36,11 @@ func (ks *Keyspace) editPolicies(change func(c *policy.Set) bool) {
 // setPolicies replaces the policies.
 func (ks *Keyspace) setPolicies(next *policy.Set) {
 	old := ks.policies.Load()
+	entry := ks.policyEntry(old, next)
 	ks.lockAll()
+	if entry != nil {
+		ks.emit(entry) // first, because policies are read without a lock
+	}
 	ks.replacePolicies(next)
 	ks.unlockAll()
 	ks.dropOverrides(old, next)

@@ -1,6 +1,7 @@
 package engine
 
 import (
+	"github.com/stint-dev/stint/engine/internal/codec"
 	"github.com/stint-dev/stint/engine/internal/table"
 	"github.com/stint-dev/stint/engine/internal/tally"
 	"github.com/stint-dev/stint/engine/limit"
@@ -110,6 +111,7 @@ func (ks *Keyspace) Begin(now int64) *Tx {
 func (ks *Keyspace) BeginInto(tx *Tx, now int64) {
 	tx.ks = ks
 	tx.direct.ks = ks
+	tx.direct.pending.decided, tx.direct.pending.emitted = 0, 0
 	tx.b = &tx.direct
 	tx.db = 0
 	tx.now = min(max(now, ks.latest.Load()), limit.MaxTime)
@@ -145,6 +147,8 @@ type direct struct {
 	ref   table.Ref
 	ahead ahead
 
+	pending unjournaled
+
 	reserved bool  // memory was reserved, so the limit does not apply: see reserve
 	exists   bool  // the last key that was read has a value
 	forNew   int64 // bytes for new keys: see reserve
@@ -171,7 +175,7 @@ func (d *direct) locate(tx *Tx, key []byte, decide bool) *table.Table {
 		ks.Advance(tx.now)
 	}
 	if decide {
-		sh.latest = tx.now
+		sh.latest, d.pending.decided = tx.now, tx.now
 	}
 	t := sh.tables[tx.db]
 	d.ref = table.NoRef
@@ -232,7 +236,16 @@ func (d *direct) write(tx *Tx, f func(*table.Table) error) error {
 }
 
 func (d *direct) put(tx *Tx, key []byte) error {
-	return d.write(tx, func(t *table.Table) error { return t.Put(d.hash, key, d.ref, &tx.v) })
+	ban := d.onlyBans(tx)
+	err := d.write(tx, func(t *table.Table) error { return t.Put(d.hash, key, d.ref, &tx.v) })
+	switch {
+	case err != nil || d.ks.journal == nil:
+	case ban:
+		d.pending.entries = codec.AppendBanEntry(d.pending.entries, tx.db, key, tx.v.Ban)
+	default:
+		d.journalPut(tx, key)
+	}
+	return err
 }
 
 func (d *direct) changeObject(tx *Tx, key []byte, k limit.Kind, p limit.Params, c *limit.Change) error {
@@ -240,7 +253,15 @@ func (d *direct) changeObject(tx *Tx, key []byte, k limit.Kind, p limit.Params, 
 		// The stored value has expired, so the change is to an empty one.
 		d.remove(tx, key)
 	}
-	return d.write(tx, func(t *table.Table) error { return t.ChangeObject(d.hash, key, d.ref, k, p, c) })
+	op := codec.EntryPatch
+	if c.Whole || d.ref == table.NoRef || d.sh.tables[tx.db].Kind(d.ref) != k {
+		op = codec.EntryCreate
+	}
+	err := d.write(tx, func(t *table.Table) error { return t.ChangeObject(d.hash, key, d.ref, k, p, c) })
+	if err == nil && d.ks.journal != nil {
+		d.pending.entries = codec.AppendPatchEntry(d.pending.entries, op, tx.db, key, k, p, c)
+	}
+	return err
 }
 
 func (d *direct) startEmpty() {}
@@ -256,12 +277,15 @@ func refusal(err error) error {
 	return ErrOOM
 }
 
-func (d *direct) remove(tx *Tx, _ []byte) {
+func (d *direct) remove(tx *Tx, key []byte) {
 	if d.ref != table.NoRef {
 		t := d.sh.tables[tx.db]
 		t.SetNow(tx.now) // so that expired leases are recognized
 		t.Delete(d.hash, d.ref, true)
 		d.ref = table.NoRef
+		if d.ks.journal != nil {
+			d.pending.entries = codec.AppendHead(d.pending.entries, OpDelete, tx.db, key)
+		}
 	}
 }
 
@@ -300,6 +324,7 @@ func (d *direct) release() {
 	if d.ahead.held > 0 {
 		d.drop()
 	} else if d.sh != nil {
+		d.journal()
 		d.sh.mu.Unlock()
 		d.sh = nil
 	}

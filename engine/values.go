@@ -199,6 +199,10 @@ func (tx *Tx) Add(key []byte, by int64) (sum int64, err error) {
 					return 0, ErrOverflow
 				}
 				t.PutNumber(d.ref, sum)
+				if d.ks.journal != nil {
+					tx.v = limit.Value{Kind: limit.KindNumber, W: [3]int64{until, sum}}
+					d.journalPut(tx, key)
+				}
 				return sum, nil
 			}
 		}

@@ -1,0 +1,105 @@
+package engine
+
+import (
+	"github.com/stint-dev/stint/engine/internal/codec"
+	"github.com/stint-dev/stint/engine/internal/table"
+	"github.com/stint-dev/stint/engine/limit"
+	"github.com/stint-dev/stint/engine/policy"
+)
+
+// Journal receives the changes of a keyspace as they happen. The state of a Cut, plus Replay of any prefix of the
+// records after it, is consistent. Both methods are called under shard locks: they must be quick and must not use the
+// keyspace.
+type Journal interface {
+	// Append takes the changes of a transaction before any other can see them. It is called concurrently, and must
+	// not keep record. Records are of FormatLevel.
+	Append(record []byte)
+	// Checkpoint is called at the instant of a Cut, which contains all records so far and no later one.
+	Checkpoint()
+}
+
+// SetJournal sends the changes of all later transactions to j; nil ends that. Load, Apply and Replay must not be used
+// meanwhile.
+func (ks *Keyspace) SetJournal(j Journal) {
+	ks.editing.Lock()
+	defer ks.editing.Unlock()
+	ks.lockAll()
+	defer ks.unlockAll()
+	ks.journal = j
+}
+
+// emit ends a record and appends it to the journal. It returns the memory for the next one. The caller has locked
+// the shards of all its keys, so the records of a key are in order.
+func (ks *Keyspace) emit(entries []byte) []byte {
+	record := codec.EndRecord(entries, ks.Latest())
+	ks.journal.Append(record)
+	if cap(record) > maxScratch {
+		return nil
+	}
+	return record[:0]
+}
+
+// unjournaled is what a direct transaction has done under the locks that it holds. It becomes one record, which
+// makes LimitAll atomic and shares the journal's cost among the keys of Ahead.
+type unjournaled struct {
+	entries []byte
+	decided int64 // time of the last decision. A denial changes no key, but time must not go back behind it
+	emitted int64 // decided, at the last record
+}
+
+// journal must be called before the locks are released.
+func (d *direct) journal() {
+	if u := &d.pending; d.ks.journal != nil && (len(u.entries) > 0 || u.decided != u.emitted) {
+		u.entries, u.emitted = d.ks.emit(u.entries), u.decided
+	}
+}
+
+// journalPut records that key holds tx.v.
+func (d *direct) journalPut(tx *Tx, key []byte) {
+	d.pending.entries = codec.AppendPut(d.pending.entries, tx.db, key, &tx.v)
+}
+
+// onlyBans reports whether tx.v has the stored object and limit, so that the journal needs no copy of them.
+func (d *direct) onlyBans(tx *Tx) bool {
+	if tx.v.Object == nil || d.ref == table.NoRef {
+		return false
+	}
+	var stored limit.Value
+	d.sh.tables[tx.db].Read(d.ref, &stored)
+	return stored.Object == tx.v.Object && stored.Limit == tx.v.Limit
+}
+
+// journalFlush records that the databases from first to last are empty. The caller holds all locks.
+func (ks *Keyspace) journalFlush(first, last int) {
+	if ks.journal == nil {
+		return
+	}
+	w := codec.EffectWriter{Dst: codec.BeginEffectsEntry(nil, 0)}
+	for db := first; db <= last; db++ {
+		w.Head(codec.EffectFlush, 0, uint8(db), nil)
+	}
+	ks.emit(w.Dst)
+}
+
+// policyEntry encodes a change of the policies, or returns nil without a journal. It takes long with many policies,
+// so it runs before the shards are locked.
+func (ks *Keyspace) policyEntry(old, next *policy.Set) []byte {
+	if ks.journal == nil {
+		return nil
+	}
+	w := codec.EffectWriter{Dst: codec.BeginEffectsEntry(nil, 0)}
+	next.Differences(old, func(op uint8, body []byte) { w.Head(codec.EffectPolicy, 0, 0, append([]byte{op}, body...)) })
+	return w.Dst
+}
+
+// journal records the write set of Atomic before it is applied, or only the time if keep is false.
+func (o *Overlay) journal(keep bool) {
+	if len(o.mine) == 0 || o.ks.journal == nil {
+		return
+	}
+	entries := o.bytes[:0]
+	if keep && o.writes > 0 {
+		entries = o.Append(codec.BeginEffectsEntry(entries, o.tx.now))
+	}
+	o.bytes = o.ks.emit(entries)
+}

@@ -1,0 +1,76 @@
+package engine
+
+import (
+	"fmt"
+
+	"github.com/stint-dev/stint/engine/internal/codec"
+	"github.com/stint-dev/stint/engine/internal/table"
+	"github.com/stint-dev/stint/engine/limit"
+)
+
+// Replay applies a record of a Journal, after Load and before anybody decides or sweeps. Its changes are part of the
+// next Cut, and may exceed Options.MaxMemory.
+//
+// Errors wrap ErrDamaged or ErrVersion. After an error the keyspace must not be used.
+func (ks *Keyspace) Replay(record []byte) error {
+	entries, latest, err := codec.SplitRecord(record)
+	if err != nil {
+		return err
+	}
+	for e := new(codec.Entry); len(entries) > 0; {
+		if entries, err = codec.DecodeEntry(entries, e); err != nil {
+			return err
+		}
+		switch e.Op {
+		case codec.EntryReset:
+			ks.lockAll()
+			ks.resetKeys()
+			ks.unlockAll()
+		case codec.EntryEffects:
+			err = ks.applyEffects(e.Now, e.Effects)
+		default:
+			err = ks.replayKey(e)
+		}
+		if err != nil {
+			return err
+		}
+	}
+	ks.Advance(latest)
+	ks.budget.Rebase()
+	return nil
+}
+
+// replayKey repeats a write of the direct backing. Expiry plays no part: the entry says if the old value counts.
+func (ks *Keyspace) replayKey(e *codec.Entry) error {
+	hash := ks.hash(e.Key)
+	sh := ks.shardOf(hash)
+	sh.mu.Lock()
+	defer sh.mu.Unlock()
+	if sh.tables[e.DB] == nil {
+		sh.tables[e.DB] = ks.newTable()
+	}
+	t := sh.tables[e.DB]
+	t.Force(true)
+	defer t.Force(false)
+	var old limit.Value
+	ref := t.Get(hash, e.Key, &old)
+	if ref != table.NoRef && (e.Op == OpDelete || e.Op == codec.EntryCreate) {
+		t.Delete(hash, ref, true)
+		ref, old = table.NoRef, limit.Value{}
+	}
+	switch k := e.Value.Kind; {
+	case e.Op == OpDelete:
+		return nil
+	case e.Op == OpPut:
+		return refusal(t.Put(hash, e.Key, ref, &e.Value))
+	case e.Op == codec.EntryBan && old.Object != nil:
+		old.Ban = e.Value.Ban
+		return refusal(t.Put(hash, e.Key, ref, &old))
+	case e.Op == codec.EntryCreate, e.Op == codec.EntryPatch && old.Kind == k:
+		if err := e.CanPatch(old.ObjectOf(k)); err != nil {
+			return err
+		}
+		return refusal(t.ChangeObject(hash, e.Key, ref, k, e.Value.Limit, &e.Patch))
+	}
+	return fmt.Errorf("%w: a change to an object where there is a value of kind %d", ErrDamaged, old.Kind)
+}
