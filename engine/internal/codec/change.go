@@ -31,7 +31,8 @@ const MaxKey = 4096
 //	2  values up to limit.KindData
 //	3  values of any kind, policies with calendar windows, runs in lists (data.RunsLevel)
 //	4  records of rules and overrides of networks (policy.RulesLevel)
-const FormatLevel = 4
+//	5  loaded scripts in Raft entries and snapshots, forwarded batches of several scripts
+const FormatLevel = 5
 
 // Errors of reading encoded bytes.
 var (
