@@ -15,7 +15,7 @@ const importFile = "import.stint"
 // Contents says which states a data directory holds. A server can start with one of them.
 type Contents struct {
 	State     bool // state.db: of a server with durability interval
-	RaftLog   bool // raft.db: of a node with durability strict
+	RaftLog   bool // raft.db or segments in raft.wal: of a node with durability strict
 	Snapshots bool // they belong to the log
 	Import    bool // import.stint: the restored backup of a cluster, which no node has started with yet
 }
@@ -30,6 +30,10 @@ func ScanDir(dir string) (c Contents, err error) {
 		if *there = err == nil; err != nil && !errors.Is(err, fs.ErrNotExist) {
 			return c, fmt.Errorf("read the data directory: %w", err)
 		}
+	}
+	segments, err := segmentNames(walDir(filepath.Join(dir, LogFileName)))
+	if c.RaftLog = c.RaftLog || len(segments) > 0; err != nil {
+		return c, fmt.Errorf("read the data directory: %w", err)
 	}
 	snapshots, err := os.ReadDir(filepath.Join(dir, SnapshotDir))
 	if c.Snapshots = len(snapshots) > 0; err != nil && !errors.Is(err, fs.ErrNotExist) {

@@ -21,17 +21,38 @@ import (
 // LogFileName is the name of Raft's log in the folder of a cluster's node.
 const LogFileName = "raft.db"
 
+// The stores for a Log's entries.
+const (
+	LogBolt = "bolt" // in the log's bbolt file: two syncs per append
+	LogWAL  = "wal"  // in segment files beside it: one sync per append
+)
+
 // LogOptions of a Log.
 type LogOptions struct {
+	// Store is LogBolt or LogWAL; an existing log is converted to it. "": that of the existing log, else LogBolt.
+	Store string
 	// NoSync does not wait for the disk. It exists only to prove that tests notice it.
 	NoSync bool
 	// Logger logs failed writes; nil: none. See boltLogger.
 	Logger *slog.Logger
 
-	commit func(func() error) error // for tests: around every transaction
+	// For tests.
+	commit      func(func() error) error // around every transaction
+	step        func(name string) error  // before each step that changes a WAL or converts a log
+	segmentSize uint64
 }
 
-// Log stores Raft's log and votes in one bbolt file. It is a raft.LogStore and a raft.StableStore. When a
+func (o *LogOptions) before(step string) error {
+	if o.step == nil {
+		return nil
+	}
+	return o.step(step)
+}
+
+// Log stores Raft's votes in a bbolt file, and its entries there or in a write-ahead log (WAL). A WAL does what
+// Raft needs and no more: it appends consecutive entries after the last one, and deletes a prefix or a suffix.
+//
+// Log is a raft.LogStore and a raft.StableStore. When a
 // method returns, what it has stored is on disk. After an error nobody knows what is on disk, so every later
 // write fails with the same error, and the node must end. The error of a full disk wraps syscall.ENOSPC. Any
 // goroutine may call the methods.
@@ -42,6 +63,10 @@ type Log struct {
 	path  string
 	store *raftboltdb.BoltStore
 	file  *os.File // under it
+	keys  [][]byte // of the StableStore, when it was opened
+
+	wal    *wal // nil: the entries are in store
+	walDir string
 
 	commit func(func() error) error // around every transaction
 
@@ -74,6 +99,14 @@ const (
 	deleteEntries = 256
 	deleteBytes   = 1 << 20
 )
+
+// Store returns LogBolt or LogWAL.
+func (l *Log) Store() string {
+	if l.wal != nil {
+		return LogWAL
+	}
+	return LogBolt
+}
 
 // Bytes is the size of all entries, roughly.
 func (l *Log) Bytes() int64 {
@@ -121,7 +154,8 @@ func (l *Log) LastIndex() (uint64, error) {
 }
 
 // IsMonotonic is false, because a stored entry need not follow the last one, for example after a snapshot
-// from another node.
+// from another node. Raft empties a monotonic store when it installs a snapshot, even of acknowledged entries
+// after that snapshot.
 func (l *Log) IsMonotonic() bool { return false }
 
 // GetLog reads an entry into e, or returns raft.ErrLogNotFound.
@@ -151,6 +185,9 @@ func (l *Log) recheck(index uint64, e *raft.Log) error {
 
 // entry reads an entry and checks it.
 func (l *Log) entry(index uint64, e *raft.Log) error {
+	if l.wal != nil {
+		return l.wal.get(index, e)
+	}
 	*e = raft.Log{} // fields that are not in the file would keep their old value
 	if err := l.look(func() error { return l.store.GetLog(index, e) }); err != nil {
 		return err
@@ -163,21 +200,32 @@ func (l *Log) StoreLog(e *raft.Log) error { return l.StoreLogs([]*raft.Log{e}) }
 
 // StoreLogs stores entries, all or none.
 func (l *Log) StoreLogs(es []*raft.Log) error {
+	if err := l.change(func() error { return l.append(es) }); err != nil {
+		return fmt.Errorf("write to the log %s: %w", l.path, err)
+	}
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	for _, e := range es {
+		l.noteEntry(e)
+	}
+	return nil
+}
+
+func (l *Log) append(es []*raft.Log) error {
+	if l.wal != nil {
+		return l.wal.append(es)
+	}
 	copies := make([]raft.Log, len(es)) // raft is still sending the entries
 	sealed := make([]*raft.Log, len(es))
 	for i, e := range es {
 		copies[i] = *e
 		sealed[i] = seal(&copies[i])
 	}
-	if err := l.change(func() error { return l.store.StoreLogs(sealed) }); err != nil {
-		return fmt.Errorf("write to the log %s: %w", l.path, err)
-	}
-	l.mu.Lock()
-	defer l.mu.Unlock()
-	for _, e := range es {
-		l.note(logEntry{e.Index, uint32(len(e.Data) + len(e.Extensions) + entryOverhead)})
-	}
-	return nil
+	return l.store.StoreLogs(sealed)
+}
+
+func (l *Log) noteEntry(e *raft.Log) {
+	l.note(logEntry{e.Index, uint32(len(e.Data) + len(e.Extensions) + entryOverhead)})
 }
 
 // note records an entry that is in the file. The caller holds the lock.
@@ -194,7 +242,7 @@ func (l *Log) note(e logEntry) {
 
 // DeleteRange deletes the entries from lo to hi in small steps, so that new entries do not wait long. Raft
 // deletes old entries from the low end, and entries that another leader has decided differently from the high
-// end. We keep that order, so a crash leaves no gap.
+// end. We keep that order, so a crash leaves no gap. A WAL needs only one step.
 func (l *Log) DeleteRange(lo, hi uint64) error {
 	_, last := l.bounds()
 	fromTop := hi >= last
@@ -213,7 +261,12 @@ func (l *Log) DeleteRange(lo, hi uint64) error {
 func (l *Log) remove(from, to uint64) error {
 	l.deleting.Lock()
 	defer l.deleting.Unlock()
-	err := l.change(func() error { return l.store.DeleteRange(from, to) })
+	err := l.change(func() error {
+		if l.wal != nil {
+			return l.wal.deleteRange(from, to)
+		}
+		return l.store.DeleteRange(from, to)
+	})
 	if err == nil {
 		l.forget(from, to)
 	}
@@ -227,6 +280,9 @@ func (l *Log) next(lo, hi uint64, fromTop bool) (from, to uint64, some bool) {
 	end := l.at(hi + 1)
 	part := l.entries[min(l.at(lo), end):end]
 	n, size := 0, uint32(0)
+	if l.wal != nil {
+		n = len(part)
+	}
 	for n < len(part) && n < deleteEntries && size < deleteBytes {
 		if fromTop {
 			size += part[len(part)-1-n].size
@@ -312,12 +368,22 @@ func (l *Log) GetUint64(key []byte) (uint64, error) {
 	return binary.BigEndian.Uint64(b), nil
 }
 
-// Close closes the file. No method may be called after it.
+// Close closes the files. No method may be called after it.
 func (l *Log) Close() (err error) {
+	if l.wal != nil {
+		err = l.wal.close(l.failure() == nil)
+	}
+	return errors.Join(err, l.closeStore())
+}
+
+func (l *Log) failure() error {
 	l.mu.Lock()
-	failed := l.failed
-	l.mu.Unlock()
-	if failed != nil {
+	defer l.mu.Unlock()
+	return l.failed
+}
+
+func (l *Log) closeStore() (err error) {
+	if l.failure() != nil {
 		abandon(l.store.Close, l.file)
 		return nil // the failed write has already returned the error
 	}
@@ -356,9 +422,7 @@ func (l *Log) look(f func() error) (err error) {
 // change calls f, which writes, unless an earlier write has failed. After a failure, the system may have
 // dropped the data, and the next sync would still succeed.
 func (l *Log) change(f func() error) error {
-	l.mu.Lock()
-	err := l.failed
-	l.mu.Unlock()
+	err := l.failure()
 	if err != nil {
 		return err
 	}

@@ -1,6 +1,7 @@
 package persist
 
 import (
+	"cmp"
 	"encoding/binary"
 	"errors"
 	"fmt"
@@ -19,11 +20,19 @@ import (
 	"github.com/stint-dev/stint/persist/internal/boltfile"
 )
 
-// logFormat is the version of the file that this program writes, and the newest that it reads. The number is
-// stored under logFormatKey.
-const logFormat = 1
+// The versions of the file, stored under logFormatKey. A program that knows no WAL refuses walFormat, in
+// which it would see an empty log.
+const (
+	boltFormat = 1
+	walFormat  = 2
+	logFormat  = walFormat // the newest that this program reads
+)
 
-var logFormatKey = []byte("stint/format")
+var (
+	logFormatKey  = []byte("stint/format")
+	manifestKey   = []byte("stint/wal")
+	convertingKey = []byte("stint/converting")
+)
 
 // The buckets that raft-boltdb makes.
 const (
@@ -37,6 +46,9 @@ const (
 //
 // Errors are sentences that wrap ErrLocked, ErrForeign, ErrDamaged or ErrFormat, or come from the system.
 func OpenLog(path string, o LogOptions) (*Log, error) {
+	if o.Store != "" && o.Store != LogBolt && o.Store != LogWAL {
+		return nil, fmt.Errorf("%q is no log store: want %s or %s", o.Store, LogBolt, LogWAL)
+	}
 	if o.commit == nil {
 		o.commit = func(f func() error) error { return f() }
 	}
@@ -47,29 +59,73 @@ func OpenLog(path string, o LogOptions) (*Log, error) {
 		if err := refuseStateFile(filepath.Dir(path)); err != nil {
 			return nil, err
 		}
+		if err := refuseSegments(walDir(path), "it is missing"); err != nil {
+			return nil, logKind.refuse(path, err)
+		}
 		if err := createLog(path, o); err != nil {
 			return nil, fmt.Errorf("create the log %s: %w", path, err)
 		}
 	} else if err != nil {
 		return nil, fmt.Errorf("look at the log: %w", err)
 	}
-	l := &Log{path: path, commit: o.commit}
-	keys, err := l.examine()
+	l, err := resumeLog(path, o)
+	if err != nil || o.Store == "" || o.Store == l.Store() {
+		return l, err
+	}
+	if err := l.convert(o); err != nil {
+		return nil, fmt.Errorf("convert the log %s to %s; it stays on %s: %w", path, o.Store, l.Store(), err)
+	}
+	if o.Logger != nil {
+		o.Logger.Info("the Raft log was converted", "from", l.Store(), "to", o.Store, "entries", len(l.entries))
+	}
+	return resumeLog(path, o)
+}
+
+// refuseSegments returns an error if dir has segments, which would be ignored.
+func refuseSegments(dir, why string) error {
+	names, err := segmentNames(dir)
+	if len(names) > 0 {
+		return damaged("%s, although %s holds entries", why, dir)
+	}
+	return err
+}
+
+// resumeLog opens an existing log and cleans up after a crash.
+func resumeLog(path string, o LogOptions) (*Log, error) {
+	l, err := loadLog(path, walDir(path), o)
 	if err != nil {
-		return nil, logKind.refuse(path, err)
+		return nil, err
 	}
-	// Opening it for writing changes it, so that comes last.
-	if err := l.open(true, 0, o); err != nil {
-		return nil, logKind.refuse(path, err)
-	}
-	err = l.verify(keys)
-	if shut := l.Close(); err == nil {
-		err = shut
+	// A conversion's rename must be durable before either store changes.
+	if err = onDisk.syncFolder(filepath.Dir(path)); err == nil {
+		if l.wal != nil {
+			err = l.change(l.wal.resume)
+		} else {
+			err = l.dropSegments(o)
+		}
 	}
 	if err != nil {
-		return nil, logKind.refuse(path, err)
+		return nil, errors.Join(fmt.Errorf("open the log %s: %w", path, err), l.Close())
 	}
-	if err := l.open(false, 0, o); err != nil {
+	return l, nil
+}
+
+// loadLog checks an existing log and opens it.
+func loadLog(path, walDir string, o LogOptions) (_ *Log, err error) {
+	l := &Log{path: path, walDir: walDir, commit: o.commit}
+	if l.keys, err = l.examine(); err == nil {
+		err = l.open(true, 0, o)
+	}
+	if err == nil {
+		err = cmp.Or(l.verify(o), l.closeStore())
+	}
+	if err == nil { // opening it for writing changes it, so that comes last
+		err = l.open(false, 0, o)
+	}
+	if err != nil {
+		if l.wal != nil {
+			_ = l.wal.close(false)
+		}
 		return nil, logKind.refuse(path, err)
 	}
 	return l, nil
@@ -78,12 +134,12 @@ func OpenLog(path string, o LogOptions) (*Log, error) {
 // createLog creates an empty log. It gets its name when it is complete and on disk. So an empty or missing
 // log has lost its content, and with it the votes of the node.
 func createLog(path string, o LogOptions) error {
-	n := &Log{path: path + newSuffix, commit: o.commit}
-	if err := n.open(false, os.O_CREATE|os.O_EXCL, o); err != nil {
+	defer os.Remove(path + newSuffix)
+	n, err := emptyLog(path+newSuffix, walDir(path), o)
+	if err != nil {
 		return err
 	}
-	defer os.Remove(n.path)
-	if err := errors.Join(n.SetUint64(logFormatKey, logFormat), n.Close()); err != nil {
+	if err := n.Close(); err != nil {
 		return err
 	}
 	if err := onDisk.place(n.path, path); err != nil {
@@ -91,6 +147,23 @@ func createLog(path string, o LogOptions) error {
 	}
 	return onDisk.syncFolder(filepath.Dir(path))
 }
+
+// emptyLog creates a log of o.Store under a temporary name. It is complete after Close.
+func emptyLog(path, walDir string, o LogOptions) (*Log, error) {
+	l, format := &Log{path: path, walDir: walDir, commit: o.commit}, uint64(boltFormat)
+	if o.Store == LogWAL {
+		l.wal, format = newWAL(walDir, o, l.saveManifest), walFormat
+	}
+	if err := l.open(false, os.O_CREATE|os.O_EXCL, o); err != nil {
+		return nil, err
+	}
+	if err := l.SetUint64(logFormatKey, format); err != nil {
+		return nil, errors.Join(err, l.Close())
+	}
+	return l, nil
+}
+
+func (l *Log) saveManifest(b []byte) error { return l.Set(manifestKey, b) }
 
 func (l *Log) open(readOnly bool, flags int, o LogOptions) error {
 	lg := &boltLogger{Logger: &bolt.DefaultLogger{Logger: log.New(io.Discard, "", 0)}, log: o.Logger, path: l.path}
@@ -104,8 +177,8 @@ func (l *Log) open(readOnly bool, flags int, o LogOptions) error {
 				Timeout: openTimeout, PageSize: pageSize, FreelistType: bolt.FreelistMapType, NoStatistics: true,
 				// We do not write the list of free pages with each entry, because after a snapshot most of
 				// the file is free, and the list is larger than an entry. bbolt finds the free pages when it
-				// opens the file, and after a failed write; see boltLogger.
-				NoFreelistSync: true,
+				// opens the file, and after a failed write; see boltLogger. Beside a WAL the list is tiny.
+				NoFreelistSync: l.wal == nil,
 				NoGrowSync:     onDisk.relaxed,
 				ReadOnly:       readOnly,
 				Logger:         lg,
@@ -155,8 +228,8 @@ func (l *Log) examine() (keys [][]byte, err error) {
 	return keys, err
 }
 
-// verify reads and checks everything in the file.
-func (l *Log) verify(keys [][]byte) error {
+// verify reads and checks everything in the files.
+func (l *Log) verify(o LogOptions) error {
 	b, err := l.value(logFormatKey)
 	if errors.Is(err, raftboltdb.ErrKeyNotFound) {
 		return foreign("it is the log of another program")
@@ -167,12 +240,26 @@ func (l *Log) verify(keys [][]byte) error {
 	if len(b) != 8 {
 		return damaged("its format is no number")
 	}
-	if format := binary.BigEndian.Uint64(b); format == 0 || format > logFormat {
+	format := binary.BigEndian.Uint64(b)
+	if format == 0 || format > logFormat {
 		return fmt.Errorf("%w: %w", ErrFormat, fmt.Errorf("is of format %d, and this program reads up to format %d", format, logFormat))
 	}
-	for _, key := range keys {
+	for _, key := range l.keys {
 		if _, err := l.value(key); err != nil {
 			return damaged("the value %q: %s", key, reason(err))
+		}
+	}
+	if format == walFormat {
+		manifest, err := l.value(manifestKey)
+		if err != nil || len(l.entries) > 0 {
+			return damaged("it has entries of its own, or no list of segments")
+		}
+		l.wal = newWAL(l.walDir, o, l.saveManifest)
+		return l.wal.load(manifest, l.noteEntry)
+	}
+	if !l.converting() {
+		if err := refuseSegments(l.walDir, "it names no segments"); err != nil {
+			return err
 		}
 	}
 	var e raft.Log
