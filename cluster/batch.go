@@ -4,13 +4,15 @@ import (
 	"encoding/binary"
 	"errors"
 	"fmt"
+	"slices"
 
 	"github.com/stint-dev/stint/engine/store"
 )
 
 // appendBatch encodes the requests of a batch: how many there are, then for each the database, the version of
 // the protocol, the number of words, and each word with its length. An additional byte marks it as Atomic, so
-// that a leader that does not know such batches refuses it.
+// that a leader that does not know such batches refuses it. Another such byte announces Request.Atomic, which
+// follows as one byte for each request.
 func appendBatch(dst []byte, b *store.Batch) []byte {
 	dst = binary.AppendUvarint(dst, uint64(len(b.Requests)))
 	for i := range b.Requests {
@@ -23,12 +25,33 @@ func appendBatch(dst []byte, b *store.Batch) []byte {
 		}
 	}
 	if b.Atomic {
-		dst = append(dst, batchAtomic)
+		return append(dst, batchAtomic)
+	}
+	if hasAtomic(b) {
+		dst = append(dst, batchShared)
+		for i := range b.Requests {
+			dst = appendBool(dst, b.Requests[i].Atomic)
+		}
 	}
 	return dst
 }
 
-const batchAtomic = 1
+const (
+	batchAtomic = 1
+	batchShared = 2 // from store.ScriptsLevel on
+)
+
+func appendBool(dst []byte, v bool) []byte {
+	if v {
+		return append(dst, 1)
+	}
+	return append(dst, 0)
+}
+
+// hasAtomic reports whether a batch has a script or transaction.
+func hasAtomic(b *store.Batch) bool {
+	return b.Atomic || slices.ContainsFunc(b.Requests, func(r store.Request) bool { return r.Atomic })
+}
 
 var errBatch = errors.New("a forwarded batch cannot be read")
 
@@ -61,13 +84,22 @@ func (g *Group) parseBatch(payload []byte) (*store.Batch, error) {
 			payload = payload[w+int(size):]
 		}
 		var ok bool
-		if r.Cmd, ok = g.cfg.Lookup(r.Args); !ok {
+		if n == 1 && isScriptOp(r.Args) {
+			r.Cmd = scriptCmd
+		} else if r.Cmd, ok = g.cfg.Lookup(r.Args); !ok {
 			return nil, fmt.Errorf("%s %.64q: do all nodes run the same version?", whyUnknown, r.Args[0])
 		}
 		b.Requests = append(b.Requests, r)
 	}
-	b.Atomic = len(payload) == 1 && payload[0] == batchAtomic
-	if len(payload) > 0 && !b.Atomic {
+	switch {
+	case len(payload) == 0:
+	case len(payload) == 1 && payload[0] == batchAtomic:
+		b.Atomic = true
+	case len(payload) == 1+len(b.Requests) && payload[0] == batchShared:
+		for i, flag := range payload[1:] {
+			b.Requests[i].Atomic = flag != 0
+		}
+	default:
 		return nil, errBatch
 	}
 	return b, nil

@@ -90,7 +90,7 @@ func (g *Group) runForwarded(payload []byte, reply func([]byte)) {
 		}
 		reply(append([]byte{byte(b.Outcome)}, b.Why...))
 	}
-	g.enter(&ticket{batch: b, arrived: time.Now(), before: replyHead, slow: g.isSlow(b), atomic: b.Atomic, relayed: true})
+	g.enter(&ticket{batch: b, arrived: time.Now(), before: replyHead, slow: g.isSlow(b), atomic: b.Atomic, scripted: hasAtomic(b), relayed: true})
 }
 
 // hostOf is the address without the ID that Raft's transport carries with it.

@@ -53,6 +53,9 @@ type Config struct {
 	Lookup   func(args [][]byte) (cmd int32, ok bool)
 	SlowRead func(cmd int32) bool
 
+	// Scripts, if not nil, is told of the scripts that [Group.Script] loads on any node.
+	Scripts store.ScriptCache
+
 	// Heard is called with messages that another node has sent by Tell. It must not wait. Nil: they are
 	// ignored.
 	Heard func(message []byte)
@@ -208,7 +211,7 @@ func Open(cfg Config) (g *Group, err error) {
 func (g *Group) stateOptions() state.Options {
 	return state.Options{
 		Keyspace: g.cfg.Keyspace, Level: formatLevel(), Now: g.cfg.Now, Fatal: g.fatal, Changed: g.stateChanged,
-		Fenced: func() { g.count.add(&g.count.Fenced, 1) }, NoFence: g.bug == bugNoFence,
+		Fenced: func() { g.count.add(&g.count.Fenced, 1) }, NoFence: g.bug == bugNoFence, Scripts: g.cfg.Scripts,
 	}
 }
 

@@ -24,6 +24,9 @@ type proposer struct {
 	clock   *leaderClock
 	overlay *engine.Overlay
 
+	scripts     state.ScriptEdit // committed together with the overlay
+	scriptsFull bool             // that was logged
+
 	logged int64     // latest time in the log, unix ns: the next leader does not start before it
 	taken  []*ticket // from the queue
 	ran    []*ticket // and not answered yet
@@ -88,7 +91,7 @@ func (p *proposer) order(tasks []*ticket) (first, later []*ticket) {
 	}
 	p.long = false
 	for _, t := range tasks {
-		if t.atomic {
+		if t.scripted {
 			later = append(later, t)
 		} else {
 			first = append(first, t)
@@ -159,18 +162,20 @@ func (p *proposer) run(tasks []*ticket) (data []byte, now int64, rest []*ticket)
 		again = false
 		tx := p.overlay.Begin(now)
 		now = tx.Now()
+		p.scripts = g.state.EditScripts()
 		rest = nil
 		end := g.cfg.Now().Add(runTime)
 		for i, t := range tasks {
-			if p.overlay.Size() >= entryBytes || i > 0 && !g.cfg.Now().Before(end) {
+			if p.full(tx) || i > 0 && !g.cfg.Now().Before(end) {
 				rest = tasks[i:]
 				break
 			}
 			if t == nil || t.state.Load() != running && !t.claim() {
 				continue // its time was over
 			}
-			writes := p.overlay.Writes()
-			if !g.runOne(tx, t, end, p.overlay) {
+			writes := p.writes()
+			p.overlay.MaxSize = maxEntryBytes - p.scripts.Size()
+			if !g.runOne(tx, t, end, p) {
 				// Nobody knows what a command has changed before it panicked. So the overlay is dropped, and
 				// the others run again.
 				g.answer(t, running, store.NotApplied, whyPanic)
@@ -178,8 +183,8 @@ func (p *proposer) run(tasks []*ticket) (data []byte, now int64, rest []*ticket)
 				again = true
 				break
 			}
-			t.effects = p.overlay.Writes() != writes
-			p.long = p.long || t.atomic && g.cfg.Now().After(end)
+			t.effects = p.writes() != writes
+			p.long = p.long || t.scripted && g.cfg.Now().After(end)
 		}
 	}
 	for _, t := range tasks[:len(tasks)-len(rest)] {
@@ -192,10 +197,22 @@ func (p *proposer) run(tasks []*ticket) (data []byte, now int64, rest []*ticket)
 			t.undo()
 		}
 	}
+	if p.scripts.Writes > 0 {
+		return p.overlay.Append(p.scripts.Append(p.entry(state.WithScripts, now, nil))), now, rest
+	}
 	if p.overlay.Writes() == 0 {
 		return nil, now, rest
 	}
 	return p.overlay.Append(p.entry(state.Effects, now, make([]byte, 0, p.overlay.Size()+64))), now, rest
+}
+
+// writes counts the changes of this round.
+func (p *proposer) writes() uint64 { return p.overlay.Writes() + uint64(p.scripts.Writes) }
+
+// full reports whether this round has enough for an entry. Published messages count, because their bound is
+// on the whole overlay too.
+func (p *proposer) full(tx *engine.Tx) bool {
+	return p.overlay.Size()+p.scripts.Size()+tx.Retain(0) >= entryBytes
 }
 
 // entry appends the head of the next entry.
@@ -204,9 +221,9 @@ func (p *proposer) entry(kind state.Kind, now int64, dst []byte) []byte {
 }
 
 // runOne runs the requests of a batch until the time end, or until it has enough replies or effects. If the
-// batch is Atomic, it runs all of them. overlay is nil if the batch only reads. It returns false if a command
+// batch is Atomic, it runs all of them. p is nil if the batch only reads. It returns false if a command
 // has panicked.
-func (g *Group) runOne(tx *engine.Tx, t *ticket, end time.Time, overlay *engine.Overlay) (ok bool) {
+func (g *Group) runOne(tx *engine.Tx, t *ticket, end time.Time, p *proposer) (ok bool) {
 	b := t.batch
 	b.Out, t.ran = b.Out[:t.before], 0
 	defer func() {
@@ -219,22 +236,51 @@ func (g *Group) runOne(tx *engine.Tx, t *ticket, end time.Time, overlay *engine.
 		t.run(tx)
 		return true
 	}
-	for more := true; more; {
-		out, ran := g.cfg.Executor.Execute(tx, nextStep(b.Requests[t.ran:]), b.Out)
-		b.Out = out
+	for more := len(b.Requests) > 0; more; {
+		step, ran := nextStep(b.Requests[t.ran:]), 1
+		switch {
+		case step[0].Cmd == scriptCmd:
+			b.Out = p.runScriptOp(step[0].Args, b.Out)
+		case step[0].Atomic && t.ran > 0 && !b.Atomic:
+			b.Out, ran = p.runBehind(tx, step, b.Out)
+		default:
+			b.Out, ran = g.cfg.Executor.Execute(tx, step, b.Out)
+		}
 		t.ran += ran
-		full := overlay != nil && overlay.Size() >= entryBytes
-		more = t.ran < len(b.Requests) && (b.Atomic || !full && len(out)-t.before < store.ReplyBytes && g.cfg.Now().Before(end))
+		full := ran == 0 || p != nil && p.full(tx)
+		more = t.ran < len(b.Requests) && (b.Atomic || !full && len(b.Out)-t.before < store.ReplyBytes && g.cfg.Now().Before(end))
 	}
 	g.count.add(&g.count.Commands, t.ran)
 	return true
 }
 
-// nextStep returns the first runStep requests, or fewer if they would fill an entry.
+// runBehind runs a script or transaction that is not the first request of its batch. If sharing the entry would
+// change its result, it is undone and ran is 0, so that it begins the connection's next batch: when it does not fit
+// the rest of the entry, or when it has walked the keyspace, as KEYS does, and so missed the writes before it.
+func (p *proposer) runBehind(tx *engine.Tx, request []store.Request, out []byte) (reply []byte, ran int) {
+	o := p.overlay
+	most, walks, clean := o.MaxSize, o.Walks(), o.Writes() == 0
+	o.MaxSize = o.Size() + maxEntryBytes
+	kept := tx.Savepoint(func() bool {
+		reply, ran = p.g.cfg.Executor.Execute(tx, request, out)
+		return o.Size() <= most && (clean || o.Walks() == walks)
+	})
+	o.MaxSize = most
+	if !kept {
+		return out, 0
+	}
+	return reply, ran
+}
+
+// nextStep returns the first runStep requests, or fewer if they would fill an entry. A script or transaction is a
+// step of its own, because its words do not tell how long it runs or how much it writes.
 func nextStep(requests []store.Request) []store.Request {
 	requests = requests[:min(runStep, len(requests))]
 	size := 0
 	for i := range requests {
+		if requests[i].Atomic {
+			return requests[:max(i, 1)]
+		}
 		for _, word := range requests[i].Args {
 			size += len(word)
 		}

@@ -28,6 +28,8 @@ type ticket struct {
 	alone   bool // forward only the first request
 	effects bool // it may have changed something; set before the state is pending
 
+	scripted bool // it is atomic, or some of its requests are
+
 	state atomic.Int32
 }
 
@@ -120,13 +122,13 @@ const (
 // Run accepts a batch. It returns false and calls b.Done later: when the batch is decided, when it cannot be
 // decided, or after DecisionTimeout.
 func (g *Group) Run(b *store.Batch) bool {
-	g.enter(&ticket{batch: b, arrived: time.Now(), before: len(b.Out), slow: g.isSlow(b), atomic: b.Atomic})
+	g.enter(&ticket{batch: b, arrived: time.Now(), before: len(b.Out), slow: g.isSlow(b), atomic: b.Atomic, scripted: hasAtomic(b)})
 	return false
 }
 
 // isSlow reports whether a batch is a read that may take long. Such a command is a batch of its own.
 func (g *Group) isSlow(b *store.Batch) bool {
-	return !b.Atomic && len(b.Requests) == 1 && g.cfg.SlowRead != nil && g.cfg.SlowRead(b.Requests[0].Cmd)
+	return !b.Atomic && len(b.Requests) == 1 && b.Requests[0].Cmd != scriptCmd && g.cfg.SlowRead != nil && g.cfg.SlowRead(b.Requests[0].Cmd)
 }
 
 // enter decides a ticket here, sends it to the leader, or keeps it until there is a leader.

@@ -177,6 +177,7 @@ func (tx *Tx) Scan(cursor uint64, count int, f func(key []byte, typeName string)
 
 // scanShard reads a few slots of one shard's table.
 func (tx *Tx) scanShard(i int, at uint64, steps int, visit func([]byte, *limit.Value)) (next uint64, done bool) {
+	tx.shared.walks++
 	sh := tx.b.lock(i)
 	if sh == nil {
 		return 0, true

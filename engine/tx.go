@@ -31,6 +31,7 @@ type Tx struct {
 	locked lockedKeys
 	redis  *scratch // nil until it is needed
 	grant  grant
+	shared shared
 }
 
 // backing is what a transaction reads from and writes to.
@@ -129,6 +130,7 @@ func (tx *Tx) End() { tx.b.release() }
 
 // eachShard calls f with all shards, one after the other.
 func (tx *Tx) eachShard(f func(*shard)) {
+	tx.shared.walks++
 	tx.End()
 	for i := range tx.ks.shards {
 		if sh := tx.b.lock(i); sh != nil {

@@ -21,6 +21,10 @@ type Request struct {
 	DB    uint8    // database the connection has selected, 0 to 15
 	Proto uint8    // RESP version the reply is written in, 2 or 3
 	Brief bool     // give up if it would take long; then nothing is changed, and there is no reply
+
+	// Atomic marks a script, transaction or the like among the requests of a batch that is not Atomic as a whole.
+	// Only a cluster at ScriptsLevel takes such batches.
+	Atomic bool
 }
 
 // Outcome says what became of a batch.

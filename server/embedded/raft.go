@@ -68,7 +68,7 @@ func (s *Server) openRaft(front *server.Config) (err error) {
 	if err != nil {
 		return errors.Join(err, raftLog.Close())
 	}
-	s.group = group
+	s.group, front.Scripts.Cluster = group, group
 	front.Cluster, front.File, front.Backup = group, persist.LogFileName, group.Backup
 	front.EventLoops = 0 // they cannot wait for an fsync
 	return nil
@@ -92,6 +92,7 @@ func (s *Server) raftConfig(front *server.Config) cluster.Config {
 			return cmd.Index(), true
 		},
 		SlowRead:        func(cmd int32) bool { return commands.All[cmd].Flags&(command.Slow|command.Write) == command.Slow },
+		Scripts:         shared.Scripts,
 		Heard:           shared.Messages.Heard,
 		Clients:         c.Raft.ClientAdvertise,
 		Version:         s.process.Version,

@@ -29,10 +29,12 @@ import (
 type Library struct {
 	Table    *command.Table // required before the first script
 	Messages *pubsub.Hub    // for what scripts publish
+	Cluster  Cluster        // nil: SCRIPT acts on this node alone; set before the first connection
 
 	mu     sync.RWMutex
 	bySHA  map[string]*known
 	byText map[uint64]*known // by its hash, so that EVAL needs no SHA-1
+	shared map[string]string // texts that the cluster has pinned, by SHA-1
 	seed   maphash.Seed
 	bytes  int // of the scripts that may be evicted
 	pinned int // bytes of the others
@@ -47,12 +49,15 @@ type Library struct {
 
 type known struct {
 	text   []byte
-	loaded bool // pinned by SCRIPT LOAD, so only SCRIPT FLUSH removes it
+	loaded bool        // pinned by SCRIPT LOAD, so only SCRIPT FLUSH removes it
+	local  atomic.Bool // SCRIPT LOAD could not replicate it
 	*script.Script
 }
 
 // size is the memory of the text, the compiled form and the entries in the maps, in bytes.
-func (k *known) size() int { return len(k.text) + k.Bytes + 256 }
+func (k *known) size() int { return len(k.text) + k.Bytes + entryBytes }
+
+const entryBytes = 256
 
 // Some clients write values into their scripts, so each call has a new one. SCRIPT LOAD pins scripts up to
 // maxPinned bytes. All others are evicted together when they exceed maxBytes, and clients load them again after
@@ -69,13 +74,19 @@ const largeText = 32 << 10
 func (l *Library) Usage() (scripts, bytes int) {
 	l.mu.RLock()
 	defer l.mu.RUnlock()
-	return len(l.bySHA), l.bytes + l.pinned
+	scripts, bytes = len(l.bySHA), l.bytes+l.pinned
+	for sha, text := range l.shared {
+		if bytes += len(text) + entryBytes; l.bySHA[sha] == nil {
+			scripts++
+		}
+	}
+	return scripts, bytes
 }
 
 // New makes an empty library.
 func New() *Library {
 	l := &Library{seed: maphash.MakeSeed(), turns: make(chan struct{}, max(1, runtime.GOMAXPROCS(0)/2))}
-	l.forget()
+	l.Flush()
 	return l
 }
 
@@ -173,13 +184,13 @@ func (l *Library) sha(arg []byte) *known {
 }
 
 // WithText turns the EVALSHA of a known script into an EVAL, because another node may run it that does not
-// know the script.
+// know the script. A replicated script needs no text.
 func (l *Library) WithText(r *store.Request) {
 	name := l.Table.All[r.Cmd].Name
 	if name != "evalsha" && name != "evalsha_ro" {
 		return
 	}
-	if k := l.sha(r.Args[1]); k != nil {
+	if k := l.sha(r.Args[1]); k != nil && (k.local.Load() || !l.Replicated()) {
 		name := strings.Replace(name, "sha", "", 1)
 		r.Args = append([][]byte{[]byte(name), k.text}, r.Args[2:]...)
 		r.Cmd = l.Table.Named(r.Args[0]).Index()
@@ -204,8 +215,11 @@ func (l *Library) eval(c *command.Ctx, reads bool) {
 func (l *Library) evalSHA(c *command.Ctx, reads bool) {
 	k := l.sha(c.Args[1])
 	if k == nil {
-		c.W.Error("NOSCRIPT No matching script. Please use EVAL.")
-		return
+		line := ""
+		if k, line = l.compileShared(c.Args[1]); k == nil {
+			c.W.Error(line)
+			return
+		}
 	}
 	l.run(c, k, reads)
 }
@@ -232,6 +246,7 @@ func (l *Library) run(c *command.Ctx, k *known, reads bool) {
 		r = new(runner)
 	}
 	r.Library, r.ctx, r.db, r.reads, r.number, r.begun = l, c, c.DB, reads || noWrites, l.began.Add(1), time.Time{}
+	r.now = 0
 	var err error
 	c.Tx.Savepoint(func() bool {
 		defer r.end()
@@ -272,6 +287,7 @@ type runner struct {
 	db      uint8
 	reads   bool
 	number  uint64
+	now     int64         // the reply of TIME, unix ns; 0: not asked for yet
 	begun   time.Time     // zero: the script has not taken long yet
 	before  time.Duration // how long the thread had worked by then
 	bound   bool          // to its thread, because before is a time of that thread
@@ -298,10 +314,12 @@ func (r *runner) Call(cmd int32, args [][]byte, proto uint8, out []byte) []byte 
 	case !c.Takes(len(args)), name == "ping" && len(args) > 2:
 		w.Error("ERR Wrong number of args calling Redis command from script")
 	case name == "time": // the same throughout the script
-		now := r.ctx.Tx.Now()
+		if r.now == 0 {
+			r.now = r.ctx.Tx.UniqueNow()
+		}
 		w.Array(2)
-		w.BulkInt(now / 1e9)
-		w.BulkInt(now % 1e9 / 1e3)
+		w.BulkInt(r.now / 1e9)
+		w.BulkInt(r.now % 1e9 / 1e3)
 	case name == "ping" && len(args) == 1:
 		w.Simple("PONG")
 	case name == "ping":
@@ -418,14 +436,27 @@ func (l *Library) load(c *command.ConnCtx) {
 		c.W.Error(line)
 		return
 	}
+	l.replicate(k)
 	c.W.BulkString(k.SHA())
 }
 
 func (l *Library) exists(c *command.ConnCtx) {
-	c.W.Array(len(c.Args) - 2)
-	for _, sha := range c.Args[2:] {
+	shas := c.Args[2:]
+	var onLeader []byte // without it, this node answers from its own copy
+	if l.Cluster != nil {
+		onLeader, _, _ = l.Cluster.Script(store.ScriptExists, shas...)
+	}
+	c.W.Array(len(shas))
+	for i, sha := range shas {
+		var found bool
+		if len(onLeader) == len(shas) {
+			k := l.sha(sha)
+			found = onLeader[i] == 1 || k != nil && k.local.Load()
+		} else {
+			found = l.Has(strings.ToLower(string(sha)))
+		}
 		n := int64(0)
-		if l.sha(sha) != nil {
+		if found {
 			n = 1
 		}
 		c.W.Int(n)
@@ -436,6 +467,16 @@ func (l *Library) flush(c *command.ConnCtx) {
 	if len(c.Args) > 3 || len(c.Args) == 3 && !command.EqualFold(c.Args[2], "ASYNC") && !command.EqualFold(c.Args[2], "SYNC") {
 		c.W.Error("ERR SCRIPT FLUSH only support SYNC|ASYNC option")
 		return
+	}
+	if l.Cluster != nil {
+		switch _, outcome, why := l.Cluster.Script(store.ScriptFlush); outcome {
+		case store.NotApplied:
+			c.NotApplied = why
+			return
+		case store.Unknown:
+			c.W.Error(command.ErrIndeterminate(why))
+			return
+		}
 	}
 	l.mu.Lock()
 	l.forget()

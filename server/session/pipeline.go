@@ -28,7 +28,7 @@ func (p *pipeline) begin() { *p = pipeline{applied: p.applied && p.cut} }
 func (s *Session) ranConn(c *command.ConnCtx) {
 	switch {
 	case c.NotApplied == "":
-		s.pipe.applied = s.pipe.applied || c.Cmd.Flags&command.Admin != 0
+		s.pipe.applied = s.pipe.applied || c.Cmd.Flags&command.Admin != 0 || c.Cmd.FullName() == "script|flush"
 	case s.pipe.applied:
 		c.W.Error(command.ErrIndeterminate("no decision can be made: " + c.NotApplied))
 	default:

@@ -102,6 +102,8 @@ type work struct {
 	late  bool            // the command at next has given up
 	batch *ask.Batch
 	ctx   command.ConnCtx
+
+	shared sharedBatch
 }
 
 // refused stands for a command that gets an error without being run.
@@ -250,6 +252,12 @@ func (s *Session) run(w *work, out []byte) ([]byte, error) {
 			s.server.Refused(item.Args, command.ErrNoAuth)
 		case s.conn.Inbox != nil && s.conn.Proto == resp.RESP2 && s.conn.Inbox.Count() > 0 && !whileListening(s.command(item.Cmd)):
 			out = appendError(out, "ERR Can't execute '"+s.command(item.Cmd).FullName()+"': only (P|S)SUBSCRIBE / (P|S)UNSUBSCRIBE / PING / QUIT / RESET are allowed in this context")
+		case s.server.Cluster != nil && s.planShared(w):
+			var err error
+			if out, err = s.runShared(w, out); err != nil {
+				return out, err
+			}
+			before, n = len(out), 0 // it has checked the replies and counted the commands
 		case s.tx != nil && s.tx.open, s.command(item.Cmd).Group == "transactions":
 			var done bool
 			if out, done = s.transact(w, item, out); !done {
@@ -314,7 +322,7 @@ func (s *Session) batch(items []store.Request, brief bool) int {
 func (s *Session) runBatch(w *work, requests []store.Request, out []byte) ([]byte, int) {
 	b := w.batch
 	b.Requests, b.Out, b.Applied = requests, out, s.pipe.applied
-	b.Atomic = s.command(requests[0].Cmd).Flags&command.Atomic != 0
+	b.Atomic = len(requests) == 1 && s.command(requests[0].Cmd).Flags&command.Atomic != 0
 	start := introspect.Ticks()
 	s.client.Begin(requests[len(requests)-1].Cmd, start)
 	if s.server.Asker.Ask(b) == store.NotApplied {

@@ -61,6 +61,7 @@ func (s *State) Adopt(backup io.ReadSeeker) (snapshot io.Reader, size int64, err
 	h := s.head()
 	s.Unlock()
 	h.Latest, h.Encoding = max(from.head.Latest, h.Latest), from.head.Encoding
+	h.Scripts = from.head.Scripts
 	var head bytes.Buffer
 	if err := writeHead(&head, h); err != nil {
 		return nil, 0, err

@@ -18,9 +18,10 @@ import (
 	"github.com/hashicorp/raft"
 
 	"github.com/stint-dev/stint/engine"
+	"github.com/stint-dev/stint/engine/store"
 )
 
-// Options of a State. All but Rename and NoFence are required.
+// Options of a State. All but Scripts, Rename and NoFence are required.
 type Options struct {
 	Keyspace *engine.Keyspace // empty
 	Level    int              // newest format level that can be read
@@ -29,8 +30,9 @@ type Options struct {
 	Changed  func()           // called after a snapshot was restored, or the members or settings have changed
 	Fenced   func()           // called when an entry was ignored
 
-	Rename  string // the cluster's id in snapshots from now on; empty: as it is
-	NoFence bool   // every entry counts: a deliberate fault, for tests
+	Scripts store.ScriptCache // is told of loaded scripts
+	Rename  string            // the cluster's id in snapshots from now on; empty: as it is
+	NoFence bool              // every entry counts: a deliberate fault, for tests
 }
 
 // State is Raft's state machine. Its lock is the apply lock: Raft holds it while it applies an entry. Whoever
@@ -43,7 +45,11 @@ type State struct {
 	config raft.Configuration // the last that was committed
 	clock  Clock
 
+	scripts       scriptSet
+	scriptFlushes uint64 // since the cluster began
+
 	index atomic.Uint64
+	level atomic.Int64 // of meta.Settings
 }
 
 var (
@@ -73,8 +79,8 @@ func (s *State) View() View {
 // Index is the index of the last entry that was applied or restored.
 func (s *State) Index() uint64 { return s.index.Load() }
 
-// Level is the format level at which the cluster writes. The lock must be held.
-func (s *State) Level() int { return s.meta.Settings.Level }
+// Level is the format level at which the cluster writes.
+func (s *State) Level() int { return int(s.level.Load()) }
 
 // Clock connects the latest time of the log with this node's own clocks.
 type Clock struct {
@@ -132,7 +138,7 @@ func (s *State) Apply(log *raft.Log) any {
 	if err != nil {
 		s.o.Fatal(fmt.Errorf("entry %d: %w", log.Index, err))
 	}
-	if e.kind != Effects && e.kind != ResetAll {
+	if e.kind != Effects && e.kind != WithScripts && e.kind != ResetAll {
 		s.o.Changed()
 	}
 	return nil
@@ -143,6 +149,12 @@ func (s *State) apply(e *entry) error {
 	switch e.kind {
 	case Effects:
 		return s.o.Keyspace.Apply(e.time, e.payload)
+	case WithScripts:
+		effects, err := s.applyScripts(e.payload)
+		if err != nil {
+			return err
+		}
+		return s.o.Keyspace.Apply(e.time, effects)
 	case ResetAll:
 		s.o.Keyspace.Reset()
 		s.o.Keyspace.BeginRefusals(0)
@@ -164,6 +176,7 @@ func (s *State) apply(e *entry) error {
 			return err
 		}
 		s.meta.Settings = to
+		s.level.Store(int64(to.Level))
 	default:
 		return fmt.Errorf("%w: kind %d is unknown: a newer version of stint is needed", errEntry, e.kind)
 	}
@@ -214,6 +227,7 @@ func (s *State) head() head {
 		Latest: s.o.Keyspace.Latest(), Index: s.Index(), Fence: s.fence, Servers: Servers(s.config),
 		Meta:     meta{s.meta.Settings, maps.Clone(s.meta.Members)},
 		Encoding: min(max(s.Level(), 1), engine.FormatLevel),
+		Scripts:  s.scripts.list(), ScriptFlushes: s.scriptFlushes,
 	}
 	if s.o.Rename != "" {
 		h.Meta.Settings.ClusterID = s.o.Rename
@@ -289,6 +303,8 @@ func (s *State) restore(r io.Reader) error {
 	if s.meta.Members == nil {
 		s.meta.Members = map[string]Member{}
 	}
+	s.restoreScripts(&h)
+	s.level.Store(int64(h.Meta.Settings.Level))
 	s.index.Store(h.Index)
 	s.setClock()
 	return nil

@@ -48,6 +48,10 @@ type head struct {
 	Meta     meta     `json:"meta"`
 	Servers  []Server `json:"servers"`
 	Encoding int      `json:"encoding"` // format level of the chunks
+
+	// From store.ScriptsLevel on.
+	Scripts       [][]byte `json:"scripts,omitempty"`
+	ScriptFlushes uint64   `json:"script_flushes,omitempty"`
 }
 
 type meta struct {

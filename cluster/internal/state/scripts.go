@@ -1,0 +1,162 @@
+package state
+
+import (
+	"crypto/sha1"
+	"encoding/binary"
+	"encoding/hex"
+	"fmt"
+	"maps"
+	"slices"
+)
+
+// Bounds of the replicated scripts, in bytes. The leader enforces them; Apply never refuses.
+const (
+	maxScripts     = 8 << 20
+	maxScript      = 2 << 20 // so that it fits an entry
+	scriptOverhead = 256
+)
+
+// scriptSet has the texts of loaded scripts. They are not keys, so FLUSHALL and the memory limit do not apply.
+type scriptSet struct {
+	texts map[string]string // by SHA-1
+	bytes int
+}
+
+func shaOf(text []byte) string {
+	sum := sha1.Sum(text)
+	return hex.EncodeToString(sum[:])
+}
+
+func (s *scriptSet) has(sha string) bool {
+	_, ok := s.texts[sha]
+	return ok
+}
+
+func (s *scriptSet) add(sha string, text []byte) {
+	if s.has(sha) {
+		return
+	}
+	if s.texts == nil {
+		s.texts = map[string]string{}
+	}
+	s.texts[sha] = string(text)
+	s.bytes += len(text) + scriptOverhead
+}
+
+// list returns the texts in the same order on every node.
+func (s *scriptSet) list() (texts [][]byte) {
+	for _, sha := range slices.Sorted(maps.Keys(s.texts)) {
+		texts = append(texts, []byte(s.texts[sha]))
+	}
+	return texts
+}
+
+// ScriptEdit is to scripts what an engine.Overlay is to keys: the uncommitted changes of one entry. The State's
+// lock must be held while it is used.
+type ScriptEdit struct {
+	s       *State
+	flushed bool
+	added   scriptSet // after the flush
+	Writes  int       // counts the changes
+}
+
+// EditScripts begins an empty edit.
+func (s *State) EditScripts() ScriptEdit { return ScriptEdit{s: s} }
+
+// Load adds a script unless it is there. It returns false if there is no room.
+func (e *ScriptEdit) Load(text []byte) bool {
+	if len(text) > maxScript {
+		return false
+	}
+	sha, kept := shaOf(text), e.s.scripts
+	if e.flushed {
+		kept = scriptSet{}
+	}
+	if kept.has(sha) || e.added.has(sha) {
+		return true
+	}
+	if kept.bytes+e.added.bytes+len(text)+scriptOverhead > maxScripts {
+		return false
+	}
+	e.added.add(sha, text)
+	e.Writes++
+	return true
+}
+
+// Flush removes all scripts. It is a change even if there are none, because it also empties each node's cache.
+func (e *ScriptEdit) Flush() {
+	e.flushed, e.added = true, scriptSet{}
+	e.Writes++
+}
+
+// Has reports whether this node can run a script once the edit is committed.
+func (e *ScriptEdit) Has(sha string) bool {
+	cache := e.s.o.Scripts
+	return e.added.has(sha) || !e.flushed && (e.s.scripts.has(sha) || cache != nil && cache.Has(sha))
+}
+
+// Size is roughly how many bytes Append writes.
+func (e *ScriptEdit) Size() int { return e.added.bytes }
+
+// Append encodes the edit in unsigned varints: twice the number of texts, plus one after a flush; then each
+// text with its length.
+func (e *ScriptEdit) Append(dst []byte) []byte {
+	head := uint64(len(e.added.texts)) << 1
+	if e.flushed {
+		head |= 1
+	}
+	dst = binary.AppendUvarint(dst, head)
+	for _, text := range e.added.list() {
+		dst = append(binary.AppendUvarint(dst, uint64(len(text))), text...)
+	}
+	return dst
+}
+
+var errScripts = fmt.Errorf("%w: its scripts are cut short", errEntry)
+
+// applyScripts applies the ScriptEdit at the beginning of b.
+func (s *State) applyScripts(b []byte) (rest []byte, err error) {
+	head, w := binary.Uvarint(b)
+	if w <= 0 {
+		return nil, errScripts
+	}
+	if head&1 != 0 {
+		s.flushScripts(s.scriptFlushes + 1)
+	}
+	b = b[w:]
+	for range head >> 1 {
+		size, w := binary.Uvarint(b)
+		if w <= 0 || size > uint64(len(b)-w) {
+			return nil, errScripts
+		}
+		s.pinScript(b[w : w+int(size)])
+		b = b[w+int(size):]
+	}
+	return b, nil
+}
+
+// restoreScripts takes the scripts of a snapshot. What only this node has cached stays, unless it has missed a flush.
+func (s *State) restoreScripts(h *head) {
+	if h.ScriptFlushes != s.scriptFlushes {
+		s.flushScripts(h.ScriptFlushes)
+	}
+	s.scripts = scriptSet{}
+	for _, text := range h.Scripts {
+		s.pinScript(text)
+	}
+}
+
+func (s *State) flushScripts(count uint64) {
+	s.scripts, s.scriptFlushes = scriptSet{}, count
+	if s.o.Scripts != nil {
+		s.o.Scripts.Flush()
+	}
+}
+
+func (s *State) pinScript(text []byte) {
+	sha := shaOf(text)
+	s.scripts.add(sha, text)
+	if s.o.Scripts != nil {
+		s.o.Scripts.Pin(sha, s.scripts.texts[sha])
+	}
+}

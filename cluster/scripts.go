@@ -1,0 +1,70 @@
+package cluster
+
+import (
+	"strings"
+
+	"github.com/stint-dev/stint/engine/store"
+)
+
+// A store.ScriptOp travels as a batch of one request, so it is forwarded, ordered, committed and timed out like
+// any command. The proposer runs it in place of the Executor.
+const (
+	scriptWord = "SCRIPT"
+	scriptCmd  = -1 // its Request.Cmd
+)
+
+// FormatLevel is the format level of the cluster as far as this node has applied the log; 0: not known yet. It
+// takes no lock.
+func (g *Group) FormatLevel() int { return g.state.Level() }
+
+// Script runs op on the leader and waits for the outcome. Below store.ScriptsLevel nothing is done, and the outcome
+// is Decided with an empty result.
+func (g *Group) Script(op store.ScriptOp, args ...[]byte) (result []byte, o store.Outcome, why string) {
+	if level := g.FormatLevel(); level > 0 && level < store.ScriptsLevel {
+		return nil, store.Decided, ""
+	}
+	done := make(chan struct{})
+	b := &store.Batch{
+		Requests: []store.Request{{Cmd: scriptCmd, Args: append([][]byte{[]byte(scriptWord), []byte(op)}, args...)}},
+		Done:     func(*store.Batch) { close(done) },
+	}
+	g.Run(b)
+	<-done
+	if b.Outcome == store.NotApplied && strings.HasPrefix(b.Why, whyUnknown) {
+		return nil, store.Decided, ""
+	}
+	return b.Out, b.Outcome, b.Why
+}
+
+// isScriptOp reports whether Script has made these words.
+func isScriptOp(args [][]byte) bool {
+	if len(args) < 2 || string(args[0]) != scriptWord {
+		return false
+	}
+	op := store.ScriptOp(args[1])
+	return op == store.ScriptLoad && len(args) == 3 || op == store.ScriptExists || op == store.ScriptFlush
+}
+
+// runScriptOp appends the result of a request of Script to out.
+func (p *proposer) runScriptOp(args [][]byte, out []byte) []byte {
+	if p.overlay.Level < store.ScriptsLevel {
+		return out
+	}
+	switch store.ScriptOp(args[1]) {
+	case store.ScriptLoad:
+		fits := p.scripts.Load(args[2])
+		if !fits && !p.scriptsFull {
+			p.scriptsFull = true
+			p.g.log.Warn("no room to replicate a loaded script, so only the node that received it has it; SCRIPT FLUSH makes room", "bytes", len(args[2]))
+		}
+		return appendBool(out, fits)
+	case store.ScriptFlush:
+		p.scripts.Flush()
+		p.scriptsFull = false
+		return appendBool(out, true)
+	}
+	for _, sha := range args[2:] {
+		out = appendBool(out, p.scripts.Has(strings.ToLower(string(sha))))
+	}
+	return out
+}

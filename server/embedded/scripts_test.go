@@ -1,0 +1,174 @@
+package embedded
+
+import (
+	"bufio"
+	"context"
+	"fmt"
+	"slices"
+	"strings"
+	"testing"
+	"time"
+
+	"github.com/stint-dev/stint/engine/store"
+	"github.com/stint-dev/stint/server/resp"
+	"github.com/stint-dev/stint/server/script"
+)
+
+// pipelined sends inline commands, separated by semicolons, in one write on a new connection. An error is
+// shortened to its first word.
+func pipelined(t *testing.T, s *Server, commands string) string {
+	t.Helper()
+	c, err := s.Dial(t.Context(), "", "")
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer c.Close()
+	c.SetDeadline(time.Now().Add(patience))
+	lines := strings.Split(strings.TrimSuffix(commands, ";"), ";")
+	go c.Write([]byte(strings.Join(lines, "\r\n") + "\r\n"))
+	replies, r := make([]resp.Reply, len(lines)), bufio.NewReader(c)
+	for i := range replies {
+		if replies[i], err = resp.Read(r); err != nil {
+			t.Fatalf("reply %d to %.80s: %v", i, commands, err)
+		}
+	}
+	return showReplies(replies)
+}
+
+func showReplies(replies []resp.Reply) string {
+	var all []string
+	for _, r := range replies {
+		switch r.Kind {
+		case '-':
+			r.Text, _, _ = strings.Cut(r.Text, " ")
+		case '_':
+			r.Text = "nil"
+		case '*', '%':
+			r.Text = "[" + showReplies(r.Items) + "]"
+		}
+		all = append(all, r.Text)
+	}
+	return strings.Join(all, " ")
+}
+
+func wantReplies(t *testing.T, s *Server, commands, want string) {
+	t.Helper()
+	if got := pipelined(t, s, commands); got != want {
+		t.Errorf("%.200s\n got %.300s\nwant %.300s", commands, got, want)
+	}
+}
+
+// scriptLeader waits until the nodes agree on one of them as the leader, and replicate scripts.
+func scriptLeader(t *testing.T, nodes ...*Server) *Server {
+	t.Helper()
+	for end := time.Now().Add(patience); time.Now().Before(end); time.Sleep(time.Millisecond) {
+		for _, leader := range nodes {
+			id := leader.group.Status().ServerID
+			if !slices.ContainsFunc(nodes, func(s *Server) bool {
+				st := s.group.Status()
+				return !st.Serving || st.Leader == nil || st.Leader.ServerID != id || st.FormatLevel < store.ScriptsLevel
+			}) {
+				return leader
+			}
+		}
+	}
+	t.Fatal("no leader")
+	return nil
+}
+
+const incrScript = "return redis.call('incr','n')"
+
+var incrSHA = script.SHA([]byte(incrScript))
+
+const loadIncr = `SCRIPT LOAD "` + incrScript + `"`
+
+// testSharedEntries compares replies with those of a node without Raft, and counts entries.
+func testSharedEntries(t *testing.T, leader, via *Server) {
+	model := start(t, Config{})
+	compare := func(commands string) {
+		t.Helper()
+		wantReplies(t, via, commands, pipelined(t, model, commands))
+	}
+	compare("FLUSHALL;" + loadIncr)
+	for _, unit := range []string{
+		`EVAL "` + incrScript + `" 0;`,
+		"EVALSHA " + incrSHA + " 0;",
+		"MULTI;INCR n;GET n;EXEC;",
+		"MSET a 1 b 2;RENAME a c;",
+		"INCR n;MULTI;EVALSHA " + incrSHA + " 0;LPOP n;EXEC;EVAL error() 0;MULTI;EXEC;EVALSHA f 0;",
+		`EVAL "return redis.call('zadd','z',1,table.concat(redis.call('time'),'.'))" 0;`,
+	} {
+		before, begun := leader.group.Status().Entries, time.Now()
+		compare(strings.Repeat(unit, 100))
+		// A batch also ends with the read buffer, and on a busy machine after 10 ms.
+		n := leader.group.Status().Entries - before
+		if most := min(4+uint64(time.Since(begun)/(10*time.Millisecond)), 25); n > most {
+			t.Errorf("100 times %s: %d entries, want at most %d", unit, n, most)
+		}
+	}
+	const megabytes = `EVAL "for i=1,ARGV[1] do redis.call('setrange',ARGV[1]..i,900000,'x') end" 0 `
+	for _, commands := range []string{
+		`SET new 1;EVAL "return redis.call('keys','new*')" 0;SET other 1;MULTI;INCR n;DBSIZE;EXEC`,
+		"WATCH n;INCR n;MULTI;INCR n;EXEC;MULTI;INCR n;EXEC;INCR n",
+		"INCR n;MULTI;INCR n;NOSUCH;EXEC;MULTI;INCR n;DISCARD;EXEC;MULTI;SELECT 1;INCR n;EXEC;MULTI;INCR n;EXEC;INCR n",
+		strings.Repeat(`EVAL "return string.rep('x',30000)" 0;MULTI;INCR n;EXEC;`, 10),
+		megabytes + "1;" + megabytes + "4;STRLEN 44;FLUSHALL",
+	} {
+		compare(commands)
+	}
+	wantReplies(t, via, `INCR n;EVAL "redis.call('incr','n') string.rep('x',1e8)" 0;INCR n`, "1 ERR 2")
+}
+
+func TestScriptsOnAStrictNode(t *testing.T) {
+	t.Parallel()
+	cfg := Config{Dir: t.TempDir(), Durability: DurabilityStrict}
+	s := scriptLeader(t, start(t, cfg))
+	testSharedEntries(t, s, s)
+
+	before, begun := s.group.Status().Entries, time.Now()
+	pipelined(t, s, strings.Repeat(loadIncr+";", 50))
+	if n := s.group.Status().Entries - before; n > 1+uint64(time.Since(begun)/time.Second) { // the time is logged each second
+		t.Errorf("loading a known script has written %d entries", n)
+	}
+	for _, c := range [][2]string{{"FLUSHALL", "[1] 1"}, {"RAFT SNAPSHOT", "[1] 2"}, {"SCRIPT FLUSH", "[0] NOSCRIPT"}} {
+		wantReplies(t, s, c[0], "OK")
+		s.Shutdown(context.Background())
+		s = scriptLeader(t, start(t, cfg))
+		wantReplies(t, s, fmt.Sprintf("SCRIPT EXISTS %s;EVALSHA %[1]s 0", strings.ToUpper(incrSHA)), c[1])
+	}
+}
+
+func TestScriptsInACluster(t *testing.T) {
+	t.Parallel()
+	var nodes []*Server
+	for _, cfg := range threeNodes(t) {
+		cfg.Raft.ElectionTimeout = time.Second
+		nodes = append(nodes, start(t, cfg))
+	}
+	leader := scriptLeader(t, nodes...)
+	followers := slices.DeleteFunc(slices.Clone(nodes), func(s *Server) bool { return s == leader })
+	testSharedEntries(t, leader, leader)
+	testSharedEntries(t, leader, followers[0])
+	everywhere := func(nodes []*Server, want string) {
+		t.Helper()
+		for _, s := range nodes {
+			wantReplies(t, s, fmt.Sprintf("FLUSHALL;SCRIPT EXISTS %s f;EVALSHA %[1]s 0", incrSHA), want)
+		}
+	}
+	wantReplies(t, followers[1], "SCRIPT FLUSH", "OK")
+	everywhere(nodes, "OK [0 0] NOSCRIPT")
+	wantReplies(t, followers[0], "MULTI;"+loadIncr+";EXEC", "OK QUEUED ["+incrSHA+"]")
+	everywhere(nodes, "OK [1 0] 1")
+	wantReplies(t, leader, "SCRIPT FLUSH;"+loadIncr, "OK "+incrSHA)
+	leader.Shutdown(context.Background())
+	scriptLeader(t, followers...)
+	everywhere(followers, "OK [1 0] 1")
+}
+
+func TestScriptsWithoutAQuorum(t *testing.T) {
+	cfg := threeNodes(t)[0]
+	cfg.DecisionTimeout = 10 * time.Millisecond
+	s := start(t, cfg)
+	wantReplies(t, s, loadIncr+";SCRIPT FLUSH", incrSHA+" CLUSTERDOWN")
+	wantReplies(t, s, "SCRIPT EXISTS f "+incrSHA, "[0 1]")
+}

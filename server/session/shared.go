@@ -1,0 +1,179 @@
+package session
+
+import (
+	"bytes"
+	"strconv"
+
+	"github.com/stint-dev/stint/engine/store"
+	"github.com/stint-dev/stint/server/command"
+)
+
+// With Raft every batch waits for a commit. So neighbouring scripts, transactions and plain commands of a pipeline
+// form one shared batch. Planning it changes nothing in the session, because the store may run only its beginning.
+type sharedBatch struct {
+	requests []store.Request
+	spans    []int    // commands of the pipeline for each request: more than one for MULTI … EXEC
+	words    [][]byte // of all EXECs
+	exec     command.Transaction
+	replies  []byte
+}
+
+// maxShared bounds a shared batch, in bytes. It is far below the bounds of a transaction and of a forwarded batch,
+// so a command that could exceed those runs alone.
+const maxShared = 1 << 20
+
+// reset drops what belongs to a client.
+func (b *sharedBatch) reset() {
+	clear(b.requests)
+	clear(b.words)
+	b.exec.Reset()
+	b.requests, b.spans, b.words = b.requests[:0], b.spans[:0], b.words[:0]
+	if cap(b.replies) > 4*store.ReplyBytes {
+		b.replies = nil
+	}
+}
+
+// plain reports whether an item can be a part of any batch.
+func (s *Session) plain(item *store.Request) bool {
+	return s.onKeys(item) && s.command(item.Cmd).Flags&(command.Slow|command.Atomic) == 0
+}
+
+func (s *Session) onKeys(item *store.Request) bool {
+	return item.Cmd != refused && s.command(item.Cmd).Store() && s.command(item.Cmd).Group != "transactions"
+}
+
+func (s *Session) is(item *store.Request, name string) bool {
+	return item.Cmd != refused && s.command(item.Cmd).FullName() == name
+}
+
+// span returns how many items at the beginning form one request of a shared batch, or 0. A transaction must
+// have arrived whole, and have only commands on keys.
+func (s *Session) span(items []store.Request) int {
+	if s.onKeys(&items[0]) && s.command(items[0].Cmd).Flags&command.Slow == 0 {
+		return 1
+	}
+	if !s.is(&items[0], "multi") || s.tx != nil && len(s.tx.watched) > 0 {
+		return 0
+	}
+	n := 1
+	for n < len(items) && s.onKeys(&items[n]) {
+		n++
+	}
+	if n == len(items) || !s.is(&items[n], "exec") {
+		return 0
+	}
+	return n + 1
+}
+
+// planShared fills w.shared from the next commands, and reports whether that saves a commit.
+func (s *Session) planShared(w *work) bool {
+	if !s.server.Scripts.Replicated() || s.tx != nil && s.tx.open {
+		return false
+	}
+	items, plain := w.items[w.next:], 0
+	for plain < len(items) && s.plain(&items[plain]) {
+		plain++
+	}
+	if plain == len(items) || s.span(items[plain:]) == 0 {
+		return false
+	}
+	b, room := &w.shared, maxShared
+	prepare := func(r store.Request) store.Request {
+		cmd := s.command(r.Cmd)
+		r.DB, r.Proto, r.Atomic = s.conn.DB, s.conn.Proto, cmd.Flags&command.Atomic != 0
+		if cmd.Group == "scripts" {
+			s.server.Scripts.WithText(&r)
+		}
+		room -= sizeOf(r.Args, 64)
+		return r
+	}
+	for len(items) > 0 {
+		n := s.span(items)
+		if n == 0 {
+			break
+		}
+		r := prepare(items[n-1])
+		if n > 1 {
+			// All transactions append to b.exec, whose first word is EXEC.
+			from, first := len(b.exec.Args()), len(b.words)
+			for _, q := range items[1 : n-1] {
+				if q = prepare(q); room >= 0 {
+					b.exec.Queued(q.DB, q.Proto, q.Args, q.Cmd)
+				}
+			}
+			all := b.exec.Args()
+			b.words = append(append(b.words, all[0]), all[from:]...)
+			r.Args = b.words[first:]
+		}
+		if room < 0 {
+			break
+		}
+		b.requests, b.spans, items = append(b.requests, r), append(b.spans, n), items[n:]
+	}
+	if len(b.requests) <= max(plain, 1) {
+		b.reset()
+		return false
+	}
+	return true
+}
+
+// runShared runs w.shared, advances w.next, and puts the replies to MULTI and queued commands among the store's.
+func (s *Session) runShared(w *work, out []byte) ([]byte, error) {
+	b := &w.shared
+	defer b.reset()
+	replies, ran := s.runBatch(w, b.requests, b.replies[:0])
+	b.replies = replies
+	down := false
+	for i, span := range b.spans[:ran] {
+		for j := range span - 1 {
+			switch {
+			case down:
+				out = appendError(out, s.pipe.down)
+			case j == 0:
+				out = append(out, "+OK\r\n"...)
+			default:
+				out = append(out, "+QUEUED\r\n"...)
+			}
+		}
+		w.next += span
+		size := len(replies) // the last reply is truncated if it is too large
+		if i < ran-1 {
+			size = replySize(replies)
+		}
+		if s.maxOutput > 0 && size > s.maxOutput {
+			return out, &overError{s.command(b.requests[i].Cmd).FullName(), size, s.maxOutput}
+		}
+		down = s.pipe.down != "" && bytes.HasPrefix(replies, []byte("-CLUSTERDOWN"))
+		out, replies = append(out, replies[:size]...), replies[size:]
+	}
+	return out, nil
+}
+
+// replySize returns the length of the first reply in b, in RESP2 or RESP3, or len(b) if that is incomplete.
+func replySize(b []byte) (size int) {
+	for left := 1; left > 0; left-- {
+		end := bytes.IndexByte(b[size:], '\n')
+		if end < 2 {
+			return len(b)
+		}
+		kind, text := b[size], b[size+1:size+end-1]
+		size += end + 1
+		switch kind {
+		case '$', '=', '*', '~', '%':
+		default:
+			continue
+		}
+		switch n, _ := strconv.Atoi(string(text)); {
+		case n < 0: // null
+		case n > len(b)-size:
+			return len(b)
+		case kind == '$', kind == '=':
+			size = min(size+n+2, len(b))
+		case kind == '%':
+			left += 2 * n
+		default:
+			left += n
+		}
+	}
+	return size
+}
