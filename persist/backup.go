@@ -24,7 +24,7 @@ type BackupInfo struct {
 
 // Backup copies the state file of a folder that no server is using to dest, and checks the copy as a restart
 // would: every checksum and every record. The source may be a folder or a state file. The copy gets its name
-// when it is complete and on disk, and replaces nothing.
+// when it is complete and on disk, and replaces nothing. After a crash it includes the journal.
 //
 // Errors wrap ErrLocked, ErrForeign, ErrDamaged, ErrFormat or fs.ErrExist, or come from the system.
 func Backup(source, dest string) (BackupInfo, error) {
@@ -50,6 +50,12 @@ func backup(source, dest string, disk durable) (info BackupInfo, err error) {
 		return info, err
 	}
 	defer r.Close()
+	if err := r.merge(); err != nil {
+		return info, err
+	}
+	if r.merged != nil {
+		return r.backupMerged(dest, disk)
+	}
 
 	out, err := os.CreateTemp(filepath.Dir(dest), filepath.Base(dest)+".*"+newSuffix) // of mode 0600
 	if err != nil {
@@ -104,13 +110,18 @@ func BackupRunningWith(ks *engine.Keyspace, dir string, o Options) (io.ReadClose
 	}
 	defer view.Close()
 	o = Options{Version: o.Version, ForceGC: o.ForceGC, disk: &durable{relaxed: true}}.defaults()
-	path := filepath.Join(dir, fmt.Sprintf("backup-%016x%s", rand.Uint64(), newSuffix))
+	path := backupName(dir)
 	st, err := writeFile(path, o, view, view.Latest(), pause)
 	if err != nil {
 		return nil, fmt.Errorf("write the backup: %w", err)
 	}
 	_ = os.Remove(path) // a crash then leaves nothing; on Windows, Close removes it
 	return temporary{st.pin}, nil
+}
+
+// backupName is a path for an incomplete backup in dir.
+func backupName(dir string) string {
+	return filepath.Join(dir, fmt.Sprintf("backup-%016x%s", rand.Uint64(), newSuffix))
 }
 
 // temporary is a file that is removed when it is closed.

@@ -74,6 +74,8 @@ type drain struct {
 	st *State
 	ks keyspace
 
+	journal *journaler
+
 	cut  cut   // being written; nil between flushes
 	more bool  // the cut has more
 	work batch // taken from the cut, not written
@@ -99,7 +101,8 @@ type drain struct {
 }
 
 func newDrain(st *State, ks keyspace) *drain {
-	return &drain{st: st, ks: ks, era: *st.hdr.era(), garbage: garbage{force: st.o.ForceGC}}
+	j := &journaler{st: st, wanted: st.o.Journal, due: make(chan struct{}, 1)}
+	return &drain{st: st, ks: ks, journal: j, era: *st.hdr.era(), garbage: garbage{force: st.o.ForceGC}}
 }
 
 // dumping says whether dumpStep has work.
@@ -183,11 +186,11 @@ func (d *drain) writeCut(pace func(worked time.Duration)) error {
 			hdr = before.clone()
 			*hdr.era() = era
 			hdr.sequence++
-			hdr.latest = d.cut.Latest()
+			hdr.latest, hdr.journal = d.cut.Latest(), d.journal.mark
 			hdr.saved = d.st.o.now().UnixNano()
 			d.changeBase(hdr)
 		}
-		if !last || era.chunks != before.era().chunks || hdr.latest != before.latest || hdr.base != before.base {
+		if !last || era.chunks != before.era().chunks || hdr.latest != before.latest || hdr.base != before.base || hdr.journal != before.journal {
 			if err := d.st.write(hdr, change{place: d.next(), chunks: d.work.chunks()}); err != nil {
 				return err
 			}

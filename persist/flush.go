@@ -70,8 +70,9 @@ func (st *State) Start() (*Flusher, error) {
 	f := &Flusher{
 		st: st, ks: st.ks, job: newDrain(st, st.ks),
 		wake: make(chan struct{}, 1), stop: make(chan struct{}), done: make(chan struct{}),
-		info: store.SaveStatus{Interval: st.o.Interval, LastSave: time.Unix(0, st.hdr.saved)},
+		info: store.SaveStatus{Interval: st.o.Interval, LastSave: time.Unix(0, st.hdr.saved), Journal: st.o.Journal},
 	}
+	f.startJournal()
 	f.figures()
 	go background(f.run)
 	return f, nil
@@ -85,6 +86,12 @@ func (f *Flusher) run() {
 		t := time.NewTicker(f.st.o.Interval)
 		defer t.Stop()
 		tick = t.C
+	}
+	check := f.st.o.check
+	if check == nil && f.st.o.Journal {
+		t := time.NewTicker(journalCheck)
+		defer t.Stop()
+		check = t.C
 	}
 	rest := time.NewTimer(0)
 	defer rest.Stop()
@@ -104,6 +111,13 @@ func (f *Flusher) run() {
 			_ = f.flush(pause)
 		case <-f.wake:
 			_ = f.flush(nil)
+		case <-f.job.journal.due:
+			_ = f.flush(nil)
+		case <-check:
+			// The journal is of no use without the state file, and grows until a flush succeeds.
+			if f.checkJournal() || f.writeFails || f.st.check() != nil {
+				_ = f.flush(pause)
+			}
 		case <-dump:
 			begin := time.Now()
 			f.dumpStep()
@@ -125,7 +139,7 @@ func (f *Flusher) flush(pace func(worked time.Duration)) error {
 	f.info.Saving = true
 	f.mu.Unlock()
 
-	err := f.job.flush(pace)
+	err := f.checkpoint(pace)
 	if err != nil {
 		f.failed(err)
 	} else {
@@ -213,6 +227,7 @@ func (f *Flusher) figures() {
 
 // last is the flush of a clean stop. It is repeated until it succeeds or the time of Close is over.
 func (f *Flusher) last() {
+	f.job.journal.wanted = false
 	for f.flush(nil) != nil {
 		select {
 		case <-f.ctx.Done():
@@ -224,11 +239,15 @@ func (f *Flusher) last() {
 
 // end unlocks the folder and leaves the result for Close.
 func (f *Flusher) end() {
+	kept := f.err != nil && f.job.journal.covers(f.err)
+	f.job.journal.close()
 	err := f.st.Close()
 	f.mu.Lock()
 	defer f.mu.Unlock()
 	switch {
 	case f.err == nil:
+	case kept:
+		f.err = fmt.Errorf("the changes since %s are only in the journal, which the next start replays: the state file %s could not be written: %w", f.info.LastSave.Format(time.RFC3339), f.st.path, f.err)
 	case errors.Is(f.err, errRemoved):
 		f.err = fmt.Errorf("the state is lost: the state file %s could not be written anew: %w", f.st.path, f.err)
 	default:
@@ -270,6 +289,7 @@ func (f *Flusher) Info() store.SaveStatus {
 	f.mu.Lock()
 	i := f.info
 	f.mu.Unlock() // before the engine takes locks of its own
+	f.job.journal.describe(&i)
 	// In this order, because a cut counts its changes before the keyspace forgets them.
 	i.Changed = f.ks.Changed()
 	i.Changed += f.job.taken.Load()

@@ -7,11 +7,16 @@ import (
 	"slices"
 
 	"github.com/stint-dev/stint/engine"
+	"github.com/stint-dev/stint/persist/internal/journal"
 )
 
 // FormatVersion is the version of the state file that this program writes, and
 // the newest that it reads.
 const FormatVersion = 1
+
+// journaled is added to the stored version while the header names a journal. A program that would ignore the journal
+// then refuses the file, and reads it again after a clean stop.
+const journaled = 100
 
 // The state file is a bbolt database with these buckets:
 //
@@ -73,6 +78,8 @@ type header struct {
 	eras      []group // oldest first; never empty
 	createdBy string  // versions of stint
 	writtenBy string
+
+	journal journal.Position // of the first record after this state; zero: no journal continues it
 }
 
 var headerMagic = [8]byte{'s', 't', 'i', 'n', 't', 'D', 'B', 0}
@@ -83,7 +90,11 @@ func (h *header) append(dst []byte) []byte {
 	start := len(dst)
 	dst = append(dst, headerMagic[:]...)
 	dst = order.AppendUint32(dst, 0)
-	dst = order.AppendUint32(dst, h.format)
+	format := h.format
+	if h.journal.Stream != 0 {
+		format += journaled
+	}
+	dst = order.AppendUint32(dst, format)
 	dst = appendText(dst, h.writtenBy)
 	dst = appendText(dst, h.createdBy)
 	dst = order.AppendUint64(dst, h.tx)
@@ -95,6 +106,9 @@ func (h *header) append(dst []byte) []byte {
 	dst = order.AppendUint32(dst, uint32(len(h.eras)))
 	for _, e := range h.eras {
 		dst = e.append(dst)
+	}
+	if h.journal.Stream != 0 {
+		dst = order.AppendUint64(order.AppendUint64(dst, h.journal.Stream), h.journal.Offset)
 	}
 	order.PutUint32(dst[start+8:], checksum(dst[start+12:]))
 	return dst
@@ -127,6 +141,14 @@ func parseHeader(b []byte) (*header, error) {
 		return nil, damaged("its header is cut short")
 	}
 	h.writtenBy = writer
+	if h.format > journaled && h.format <= journaled+FormatVersion {
+		n := len(b) - 16
+		if n < 0 || order.Uint64(b[n:]) == 0 {
+			return nil, damaged("its header names no journal")
+		}
+		h.format -= journaled
+		h.journal, b = journal.Position{Stream: order.Uint64(b[n:]), Offset: order.Uint64(b[n+8:])}, b[:n]
+	}
 	if h.format == 0 || h.format > FormatVersion {
 		return nil, fmt.Errorf("%w: %w", ErrFormat, fmt.Errorf("is of format %d, written by stint %q, and this program reads up to format %d", h.format, writer, FormatVersion))
 	}

@@ -31,7 +31,11 @@ func Inspect(path string, w io.Writer, o InspectOptions) error {
 }
 
 func inspect(path string, w io.Writer, o InspectOptions) error {
-	r, err := OpenState(path)
+	path, err := stateFile(path)
+	if err != nil {
+		return err
+	}
+	r, err := openReader(path, true)
 	if err != nil {
 		return err
 	}
@@ -70,6 +74,15 @@ func (r *StateReader) describe(w *bufio.Writer, o InspectOptions) error {
 	if err := r.load(engineKeyspace{ks}); err != nil {
 		line("verified", "no: it would not load")
 		return refuse(r.path, err)
+	}
+	switch done, err := r.replay(ks); {
+	case err != nil:
+		line("verified", "no: its journal would not replay")
+		return err
+	case done.missing:
+		line("journal", "missing, and the last stop was not clean")
+	case h.journal.Stream != 0:
+		line("journal", "%d records to replay, up to %s; included below", done.records, when(ks.Latest()))
 	}
 	line("verified", "yes: every checksum and every record")
 

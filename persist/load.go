@@ -50,8 +50,8 @@ type LoadInfo struct {
 	Took    time.Duration // for loading
 }
 
-// Load fills an empty keyspace, made with Options.Track, with the state of the file, and checks every byte on
-// the way. The keyspace must not be used before Load has returned, or after an error.
+// Load fills an empty keyspace, made with Options.Track, with the state of the file and its journal, and checks
+// every byte on the way. The keyspace must not be used before Load has returned, or after an error.
 //
 // Errors wrap ErrDamaged or ErrFormat, or come from the system.
 func (st *State) Load(ks *engine.Keyspace) (LoadInfo, error) {
@@ -71,11 +71,16 @@ func (st *State) load(ks keyspace) (LoadInfo, error) {
 	if err := r.load(ks); err != nil {
 		return LoadInfo{}, refuse(st.path, err)
 	}
+	if ks, ok := ks.(engineKeyspace); ok {
+		if err := st.replay(r, ks.Keyspace); err != nil {
+			return LoadInfo{}, err
+		}
+	}
 	st.ks = ks
 	return LoadInfo{
 		Created: st.created,
 		Saved:   time.Unix(0, r.hdr.saved),
-		Latest:  r.hdr.latest,
+		Latest:  ks.Latest(),
 		Bytes:   int64(r.hdr.base.bytes + r.hdr.deltaBytes()),
 		Took:    st.o.now().Sub(begin),
 	}, nil

@@ -19,16 +19,26 @@ type StateReader struct {
 	bolt *boltfile.File
 	hdr  *header
 	size int64
+
+	merged *engine.Keyspace // the file with its journal; nil: it names none
 }
 
 // OpenState opens a state file that no server is using, or the one in a folder. Errors are those of Load, or
-// ErrLocked. Close must be called.
+// ErrLocked. Close must be called. After a crash it includes the journal, and needs the memory of a server for that.
 func OpenState(source string) (*StateReader, error) {
 	path, err := stateFile(source)
 	if err != nil {
 		return nil, err
 	}
-	return openReader(path, true)
+	r, err := openReader(path, true)
+	if err != nil {
+		return nil, err
+	}
+	if err := r.merge(); err != nil {
+		r.Close()
+		return nil, err
+	}
+	return r, nil
 }
 
 // openReader opens a state file, checks its structure (not the chunks yet) and reads its header. If shared,
@@ -190,12 +200,20 @@ func (r *StateReader) verify() (changes int64, err error) {
 }
 
 // Latest is the latest time of any decision in the file, unix ns.
-func (r *StateReader) Latest() int64 { return r.hdr.latest }
+func (r *StateReader) Latest() int64 {
+	if r.merged != nil {
+		return r.merged.Latest()
+	}
+	return r.hdr.latest
+}
 
 // Each calls use with the changes in the file, in order, as package engine encodes them. A keyspace that
 // loads all of them has the state. They are checked first, and are valid during the call. After an error, the
 // changes before it must not be used either. An error of use is returned unchanged.
 func (r *StateReader) Each(use func(changes []byte) error) error {
+	if r.merged != nil {
+		return r.eachMerged(use)
+	}
 	var theirs error // an error of use, which does not blame the file
 	err := r.chunks(func(chunk []byte) error {
 		if err := engine.VisitChunk(chunk, func(*engine.Change) error { return nil }); err != nil {

@@ -6,8 +6,9 @@
 // (the base) and the cuts since then (the deltas). When the deltas outgrow the base, a new base is written
 // while flushing goes on. docs/persist.md explains why.
 //
-// A crash loses at most the last interval and the time of one flush. A clean Close loses nothing. A damaged
-// file is refused with a sentence that says what to do, and is not changed.
+// A power loss costs at most the last interval and the time of one flush, and so does a crash of the process
+// without Options.Journal. A clean Close loses nothing. A damaged file is refused with a sentence that says
+// what to do, and is not changed.
 //
 // Use it in this order:
 //
@@ -25,6 +26,7 @@
 package persist
 
 import (
+	"cmp"
 	"errors"
 	"fmt"
 	"io/fs"
@@ -55,6 +57,10 @@ type Options struct {
 	// keeps the heap from doubling. It affects the whole process, so it suits a program that runs nothing else.
 	ForceGC bool
 
+	// Journal appends each change to a second file, without fsync, so that a crash of the process loses nothing. Load
+	// replays the journal of a crash in any case.
+	Journal bool
+
 	// For tests.
 	now     func() time.Time         // wall clock
 	tick    <-chan time.Time         // instead of a ticker
@@ -64,6 +70,10 @@ type Options struct {
 	commit  func(func() error) error // around every transaction
 	disk    *durable                 // instead of onDisk
 	during  func()                   // within every transaction, before it does anything
+
+	check      <-chan time.Time // instead of a ticker of journalCheck
+	journalDue uint64           // instead of the constant
+	journalMax int64            // likewise
 }
 
 func (o Options) defaults() Options {
@@ -85,6 +95,7 @@ func (o Options) defaults() Options {
 	if o.chunk == 0 {
 		o.chunk = chunkBytes
 	}
+	o.journalDue, o.journalMax = cmp.Or(o.journalDue, journalDue), cmp.Or(o.journalMax, journalMax)
 	if o.disk == nil {
 		o.disk = &onDisk
 	}

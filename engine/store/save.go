@@ -20,4 +20,10 @@ type SaveStatus struct {
 	BaseBytes    int64         // chunks of the base
 	DeltaBytes   int64         // chunks to replay on the base
 	FileBytes    int64         // size of the state file
+
+	Journal         bool   // the journal is switched on
+	JournalFailing  bool   // it has stopped, so a crash loses the changes since LastSave
+	JournalFailures int64  // how often it has stopped
+	JournalError    string // why it stopped last
+	JournalBytes    int64  // size of its file
 }

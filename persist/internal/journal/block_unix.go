@@ -1,0 +1,26 @@
+//go:build unix
+
+package journal
+
+import (
+	"os"
+
+	"golang.org/x/sys/unix"
+)
+
+// block is a shared mapping, so a write reaches the page cache without a system call. It faults if the disk fails.
+type block []byte
+
+func openBlock(f *os.File, at int64) (block, error) {
+	b, err := unix.Mmap(int(f.Fd()), at, BlockSize, unix.PROT_READ|unix.PROT_WRITE, unix.MAP_SHARED)
+	return b, os.NewSyscallError("mmap", err)
+}
+
+func (b block) write(at int, p []byte) error {
+	copy(b[at:], p)
+	return nil
+}
+
+func (b block) copyData(from block) error { return b.write(blockHeader, from[blockHeader:]) }
+
+func (b block) close() { _ = unix.Munmap(b) }

@@ -1,0 +1,302 @@
+package journal
+
+import (
+	"errors"
+	"fmt"
+	"hash/crc32"
+	"math"
+	"math/rand/v2"
+	"os"
+	"runtime/debug"
+	"slices"
+	"sync"
+	"sync/atomic"
+)
+
+// Reasons for a Writer to stop, besides errors of the system.
+var (
+	ErrLimit = errors.New("the journal has reached its size limit, because checkpoints fail or cannot keep up")
+	ErrGrow  = errors.New("grow the journal")
+	errFault = errors.New("a write to the journal faulted: the disk is full or failing, or the file was truncated")
+	errGone  = errors.New("the journal was removed, replaced or truncated while in use")
+)
+
+// Options of a Writer.
+type Options struct {
+	Level   uint16 // of the records; see Read
+	MaxSize int64  // of the file, bytes; below 4 GiB
+
+	// Due gets a value, if it has room, when DueAfter bytes were appended since the last Mark.
+	Due      chan<- struct{}
+	DueAfter uint64
+}
+
+// Writer writes one stream. Its first failure stops it for good, because a record is of no use without the ones
+// before it. Any goroutine may call Append, Err and Size; the other methods belong to one.
+type Writer struct {
+	o    Options
+	file *os.File
+	err  atomic.Pointer[error]
+	size atomic.Int64
+
+	// mu is held while a record is copied. Without it, a crash could leave a gap before an acknowledged record.
+	mu      sync.Mutex
+	end     Position
+	current block
+	at      int    // in current; BlockSize: the next byte needs a new block
+	due     uint64 // offset at which Options.Due is signalled
+	slots   []slot // the blocks of the file
+	head    [blockHeader]byte
+}
+
+type slot struct {
+	block
+	number uint64 // in the stream, or free
+}
+
+const free = math.MaxUint64
+
+var zeros [BlockSize]byte
+
+// Create starts a new stream in a new file.
+func Create(path string, o Options) (*Writer, error) {
+	f, err := os.OpenFile(path, os.O_RDWR|os.O_CREATE|os.O_EXCL, 0o600)
+	if err != nil {
+		return nil, err
+	}
+	w := &Writer{o: o, file: f, end: Position{Stream: rand.Uint64() | 1}, at: BlockSize, due: o.DueAfter}
+	if err := w.grow(); err != nil {
+		w.Close()
+		_ = os.Remove(path)
+		return nil, err
+	}
+	return w, nil
+}
+
+// Err is why the Writer has stopped, or nil.
+func (w *Writer) Err() error {
+	if err := w.err.Load(); err != nil {
+		return *err
+	}
+	return nil
+}
+
+func (w *Writer) stop(err error) {
+	if err != nil {
+		first := err // allocated only here
+		w.err.CompareAndSwap(nil, &first)
+	}
+}
+
+// Stream is that of all its positions.
+func (w *Writer) Stream() uint64 { return w.end.Stream }
+
+// Size is that of the file, bytes.
+func (w *Writer) Size() int64 { return w.size.Load() }
+
+// lock and a deferred unlock surround every access to a block, and turn its SIGBUS into errFault.
+func (w *Writer) lock() (panicked bool) {
+	panicked = debug.SetPanicOnFault(true)
+	w.mu.Lock()
+	return panicked
+}
+
+func (w *Writer) unlock(panicked bool) {
+	p := recover()
+	if p != nil {
+		w.stop(errFault)
+	}
+	w.mu.Unlock()
+	debug.SetPanicOnFault(panicked)
+	if _, fault := p.(interface{ Addr() uintptr }); p != nil && !fault {
+		panic(p)
+	}
+}
+
+// Append adds a record, which must not be empty, unless the Writer has stopped.
+func (w *Writer) Append(record []byte) {
+	sum := crc32.Checksum(record, castagnoli)
+	defer w.unlock(w.lock())
+	if w.err.Load() != nil {
+		return
+	}
+	var head [frameHeader]byte
+	order.PutUint32(head[:], uint32(len(record)))
+	order.PutUint32(head[4:], sum^w.end.salt())
+	err := w.write(head[:])
+	if err == nil {
+		err = w.write(record)
+	}
+	w.stop(err)
+	if w.end.Offset >= w.due {
+		w.due = math.MaxUint64
+		select {
+		case w.o.Due <- struct{}{}:
+		default:
+		}
+	}
+}
+
+func (w *Writer) write(p []byte) error {
+	for len(p) > 0 {
+		if w.at == BlockSize {
+			if err := w.nextBlock(); err != nil {
+				return err
+			}
+		}
+		n := min(len(p), BlockSize-w.at)
+		if err := w.current.write(w.at, p[:n]); err != nil {
+			return err
+		}
+		p, w.at, w.end.Offset = p[n:], w.at+n, w.end.Offset+uint64(n)
+	}
+	return nil
+}
+
+func (w *Writer) firstFree() int {
+	return slices.IndexFunc(w.slots, func(s slot) bool { return s.number == free })
+}
+
+func (w *Writer) nextBlock() error {
+	i := w.firstFree()
+	if i < 0 {
+		if err := w.grow(); err != nil {
+			return err
+		}
+		i = len(w.slots) - 1
+	}
+	w.current, w.at = w.slots[i].block, blockHeader
+	return w.assign(i, w.end.Offset/blockData)
+}
+
+// assign makes a slot the stream's block of that number.
+func (w *Writer) assign(i int, number uint64) error {
+	w.slots[i].number = number
+	header{version, w.o.Level, w.end.Stream, number}.put(w.head[:])
+	return w.slots[i].write(0, w.head[:])
+}
+
+// grow adds a free slot. It writes zeros, so that a full disk is an error now and not a fault later.
+func (w *Writer) grow() error {
+	size := w.Size()
+	if size+BlockSize > w.o.MaxSize {
+		return ErrLimit
+	}
+	if _, err := w.stat(); err != nil {
+		return err
+	}
+	if _, err := w.file.WriteAt(zeros[:], size); err != nil {
+		_ = w.file.Truncate(size)
+		return fmt.Errorf("%w: %w", ErrGrow, err)
+	}
+	b, err := openBlock(w.file, size)
+	if err != nil {
+		return err
+	}
+	w.slots = append(w.slots, slot{b, free})
+	w.size.Add(BlockSize)
+	return nil
+}
+
+// stat fails if the file was truncated. It precedes every resize, which would hide that.
+func (w *Writer) stat() (os.FileInfo, error) {
+	size := w.Size()
+	info, err := w.file.Stat()
+	if err == nil && info.Size() < size {
+		err = errGone
+	}
+	return info, err
+}
+
+// Check stops the Writer if a restart would not find its file whole, and returns Err.
+func (w *Writer) Check() error {
+	ours, err := w.stat()
+	if err == nil {
+		var there os.FileInfo
+		if there, err = os.Stat(w.file.Name()); errors.Is(err, os.ErrNotExist) || err == nil && !os.SameFile(ours, there) {
+			err = errGone
+		}
+	}
+	w.stop(err)
+	return w.Err()
+}
+
+// Mark returns the end of the stream, or the zero Position if the Writer has stopped.
+func (w *Writer) Mark() Position {
+	w.mu.Lock()
+	defer w.mu.Unlock()
+	if w.Err() != nil {
+		return Position{}
+	}
+	w.due = w.end.Offset + w.o.DueAfter
+	return w.end
+}
+
+// Release frees the blocks before p for reuse, and shrinks the file if most of it was not needed since the last call.
+func (w *Writer) Release(p Position) {
+	keep := 2*w.freeBefore(p) + 2
+	for w.dropLast(keep) {
+	}
+}
+
+func (w *Writer) freeBefore(p Position) (used int) {
+	defer w.unlock(w.lock())
+	for i := range w.slots {
+		s := &w.slots[i]
+		if s.number != free {
+			used++
+		}
+		if s.number < p.Offset/blockData && p.Stream == w.end.Stream {
+			s.number = free
+			w.stop(s.write(0, zeros[:blockHeader]))
+		}
+	}
+	return used
+}
+
+// dropLast shortens a file of more than keep blocks by one, so that appends wait no longer than that takes.
+func (w *Writer) dropLast(keep int) (dropped bool) {
+	defer w.unlock(w.lock())
+	n, to := len(w.slots)-1, w.firstFree()
+	if n < keep || to < 0 {
+		return false
+	}
+	_, err := w.stat()
+	last := w.slots[n]
+	if err == nil && last.number != free {
+		// A crash from here on finds the block once or twice.
+		if err = w.slots[to].copyData(last.block); err == nil {
+			err = w.assign(to, last.number)
+		}
+		if last.number == w.end.Offset/blockData {
+			w.current = w.slots[to].block
+		}
+	}
+	if err == nil {
+		last.close()
+		w.slots = w.slots[:n]
+		err = w.file.Truncate(w.size.Add(-BlockSize))
+	}
+	w.stop(err)
+	return err == nil
+}
+
+// Discard gives the disk space of a stopped Writer back. Its records are lost.
+func (w *Writer) Discard() {
+	if w.Err() != nil && w.file.Truncate(0) == nil {
+		w.size.Store(0)
+	}
+}
+
+// Close stops the Writer and leaves the file.
+func (w *Writer) Close() {
+	w.stop(os.ErrClosed)
+	w.mu.Lock()
+	slots := w.slots
+	w.slots = nil
+	w.mu.Unlock()
+	for _, s := range slots {
+		s.close()
+	}
+	_ = w.file.Close()
+}

@@ -1,0 +1,122 @@
+package persist
+
+import (
+	"errors"
+	"fmt"
+	"io/fs"
+	"os"
+	"path/filepath"
+
+	"github.com/stint-dev/stint/engine"
+	"github.com/stint-dev/stint/persist/internal/journal"
+)
+
+var journalKind = fileKind{
+	name:    "journal",
+	newer:   "use the version of stint that wrote it",
+	damaged: "move it away to begin with the last flush",
+}
+
+// replayed says what became of a journal.
+type replayed struct {
+	records int64
+	missing bool // the state file names one that is not there
+}
+
+// replay applies the journal that the state file names, if any, to a keyspace that has loaded the file.
+func (r *StateReader) replay(ks *engine.Keyspace) (done replayed, err error) {
+	if r.hdr.journal.Stream == 0 {
+		return done, nil
+	}
+	path := r.path + JournalSuffix
+	f, err := openRegular(path)
+	if errors.Is(err, fs.ErrNotExist) || errors.Is(err, ErrForeign) {
+		return replayed{missing: true}, nil
+	}
+	if err != nil {
+		return done, journalKind.refuse(path, err)
+	}
+	defer f.Close()
+	info, err := f.Stat()
+	if err == nil {
+		err = journal.Read(f, info.Size(), r.hdr.journal, engine.FormatLevel, func(record []byte) error {
+			done.records++
+			return ks.Replay(record)
+		})
+	}
+	switch {
+	case errors.Is(err, journal.ErrVersion):
+		err = fmt.Errorf("%w: %w", ErrFormat, err)
+	case errors.Is(err, engine.ErrDamaged), errors.Is(err, engine.ErrVersion):
+		// Its checksum is right, so no crash has caused this.
+		err = damaged("record %d: %w", done.records, err)
+	}
+	return done, journalKind.refuse(path, err)
+}
+
+// replay is StateReader.replay for a server that starts.
+func (st *State) replay(r *StateReader, ks *engine.Keyspace) error {
+	done, err := r.replay(ks)
+	switch path, log := st.path+JournalSuffix, st.o.Logger; {
+	case err != nil:
+		return err
+	case done.missing:
+		log.Warn("the last stop was not clean and the journal is missing: changes after the last flush are lost", "file", path)
+	case r.hdr.journal.Stream != 0:
+		log.Info("the last stop was not clean: the journal is replayed", "file", path, "records", done.records)
+	default:
+		if _, err := os.Lstat(path); err == nil {
+			log.Warn("the journal does not continue this state file and is discarded", "file", path)
+		}
+	}
+	return nil
+}
+
+// merge loads the file and its journal into r.merged, if it names one. Records are patches, so unlike chunks they
+// cannot be passed on.
+func (r *StateReader) merge() error {
+	if r.hdr.journal.Stream == 0 {
+		return nil
+	}
+	ks, err := engine.New(engine.Options{Unwatched: true})
+	if err != nil {
+		return err
+	}
+	if err := r.load(engineKeyspace{ks}); err != nil {
+		return refuse(r.path, err)
+	}
+	r.merged = ks
+	_, err = r.replay(ks)
+	return err
+}
+
+// eachMerged is Each after merge.
+func (r *StateReader) eachMerged(use func(changes []byte) error) (err error) {
+	var chunk []byte
+	for all, more := r.merged.Dump(), true; more && err == nil; {
+		if chunk, more = all.Append(chunk[:0], chunkBytes); len(chunk) > 0 {
+			err = use(chunk)
+		}
+	}
+	return err
+}
+
+// backupMerged is Backup after merge. The copy names no journal.
+func (r *StateReader) backupMerged(dest string, disk durable) (BackupInfo, error) {
+	o := Options{Version: r.hdr.writtenBy, disk: &durable{relaxed: true}}.defaults()
+	path := backupName(filepath.Dir(dest))
+	st, err := writeFile(path, o, r.merged.Dump(), r.merged.Latest(), nil)
+	if err != nil {
+		return BackupInfo{}, fmt.Errorf("write the backup: %w", err)
+	}
+	defer os.Remove(path)
+	st.pin.Close()
+	f, err := os.OpenFile(path, os.O_RDWR, 0) // Windows cannot sync a read-only handle
+	if err != nil {
+		return BackupInfo{}, fmt.Errorf("write the backup: %w", err)
+	}
+	defer f.Close()
+	info, err := finishBackup(f, dest, disk)
+	info.Source = r.path
+	return info, err
+}
