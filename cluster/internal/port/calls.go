@@ -79,12 +79,13 @@ type link struct {
 	again bool // the link before this one has failed, and this one is not connected yet
 	out   *outbox
 
-	mu      sync.Mutex // the outbox's mutex may be locked under it
-	pending map[uint64]pendingCall
-	held    int    // bytes of pending
-	last    uint64 // number of the last call
-	err     error  // why the link has ended
-	ended   time.Time
+	mu       sync.Mutex // the outbox's mutex may be locked under it
+	pending  map[uint64]pendingCall
+	held     int    // bytes of pending
+	last     uint64 // number of the last call
+	err      error  // why the link has ended
+	ended    time.Time
+	draining bool // the peer wants no more calls
 }
 
 type pendingCall struct {
@@ -122,6 +123,8 @@ func (l *link) call(kind uint8, payload []byte, done func([]byte, error)) error 
 	switch {
 	case l.err != nil:
 		return l.err
+	case l.draining:
+		return errDraining
 	case l.held > 0 && l.held+len(payload) > maxHeld:
 		return errFull
 	}
@@ -172,13 +175,15 @@ func (l *link) read(c *conn) error {
 		if buf = f.payload; cap(buf) > keepBuffer {
 			buf = nil
 		}
-		if f.kind != kindReply && f.kind != kindTooLarge {
+		if f.kind != kindReply && f.kind != kindTooLarge && f.kind != kindDrain {
 			continue
 		}
 		l.mu.Lock()
 		call, ok := l.pending[f.id]
 		delete(l.pending, f.id)
 		l.held -= call.size
+		l.draining = l.draining || f.kind == kindDrain
+		drained := l.draining && len(l.pending) == 0
 		l.mu.Unlock()
 		switch {
 		case !ok:
@@ -186,6 +191,9 @@ func (l *link) read(c *conn) error {
 			call.done(nil, fmt.Errorf("%w: the reply is %w", ErrLost, ErrTooLarge))
 		default:
 			call.done(f.payload, nil)
+		}
+		if drained {
+			return errDraining
 		}
 	}
 }
@@ -196,6 +204,9 @@ func (l *link) end(err error) {
 	sent, pending := l.out.close(), l.pending
 	l.err, l.ended, l.pending = err, time.Now(), nil
 	l.mu.Unlock()
+	if l.p.o.Lost != nil {
+		l.p.o.Lost(l.to)
+	}
 	refused := errors.As(err, new(*RefusedError)) // it was already logged
 	if !l.again && !refused && !errors.Is(err, net.ErrClosed) && l.p.ctx.Err() == nil {
 		l.p.logRarely(slog.LevelInfo, "lost "+l.addr+"#"+l.to, "another node cannot be reached", "addr", l.addr, "node", l.to, "error", err)

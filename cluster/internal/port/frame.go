@@ -25,6 +25,7 @@ const (
 	kindReply     = 0xff
 	kindTooLarge  = 0xfe // instead of a reply that does not fit into a frame
 	kindBeat      = 0xfb // says only that its sender is alive
+	kindDrain     = 0xfa // its sender is stopping, see Drain; since version 3
 )
 
 const (

@@ -29,7 +29,7 @@ const (
 	logEvery        = 10 * time.Second // between two log lines about the same thing
 )
 
-// Options of a Port. All but TLS are required.
+// Options of a Port. All but TLS and Lost are required.
 type Options struct {
 	Listener  net.Listener // the Port closes it
 	Advertise string       // host:port at which other nodes reach this one
@@ -47,6 +47,9 @@ type Options struct {
 	// the other, in the order they were sent, so it must not wait. It may keep payload. It
 	// calls reply once, at any time and from any goroutine; reply copies its argument.
 	Serve func(kind uint8, payload []byte, reply func(payload []byte))
+
+	// Lost is told when a connection for calls to a node has ended or could not be made. It must not wait.
+	Lost func(id string)
 
 	Version1 Version1
 
@@ -70,6 +73,8 @@ type Port struct {
 
 	mu           sync.Mutex // a link's mutex may be locked under it
 	raft         bool       // connections for Raft are accepted
+	draining     bool
+	callers      map[*outbox]chan struct{} // incoming connections for calls; closed at their end
 	conns        map[*conn]struct{}
 	unidentified []*conn // of conns, those before their handshake, oldest first
 	links        map[target]*link
@@ -86,6 +91,7 @@ func Open(o Options) *Port {
 		}
 	}
 	p := &Port{o: o, streams: make(chan net.Conn), conns: map[*conn]struct{}{}, links: map[target]*link{}, logged: map[string]time.Time{}}
+	p.callers = map[*outbox]chan struct{}{}
 	p.ctx, p.cancel = context.WithCancel(context.Background())
 	p.wg.Go(p.accept)
 	return p
@@ -153,6 +159,11 @@ func (p *Port) admit(socket net.Conn) {
 		return
 	}
 	p.mu.Lock()
+	if p.draining {
+		p.mu.Unlock()
+		_ = c.Close()
+		return
+	}
 	var oldest *conn
 	if len(p.unidentified) >= maxUnidentified {
 		oldest = p.unidentified[0]
@@ -200,11 +211,46 @@ func (p *Port) Dial(address raft.ServerAddress, timeout time.Duration) (net.Conn
 	addr, id, _ := strings.Cut(string(address), "#")
 	ctx, cancel := context.WithTimeout(p.ctx, timeout)
 	defer cancel()
+	if id == p.o.Self().ID {
+		return p.dialSelf(ctx)
+	}
 	c, err := p.connect(ctx, addr, hello{Raft: true, To: id})
 	if err != nil {
-		return nil, err // not c, which would be a net.Conn that is not nil
+		return nil, dialError{err} // not c, which would be a net.Conn that is not nil
 	}
 	return c, nil
+}
+
+type dialError struct{ error }
+
+func (e dialError) Unwrap() error { return e.error }
+
+// IsStale reports whether a connection from Dial has failed because the peer had closed it.
+func IsStale(err error) bool {
+	if err == nil || errors.As(err, new(dialError)) {
+		return false
+	}
+	// Raft's codec wraps errors in the style that preceded Unwrap.
+	if wrapped, ok := err.(interface{ Cause() error }); ok {
+		err = wrapped.Cause()
+	}
+	return isDown(err)
+}
+
+// dialSelf stays within the process, because behind NAT a node may not reach the address that it advertises.
+func (p *Port) dialSelf(ctx context.Context) (net.Conn, error) {
+	near, far := net.Pipe()
+	c, err := p.track(far)
+	if err != nil {
+		return nil, err
+	}
+	select {
+	case p.streams <- c:
+		return near, nil
+	case <-ctx.Done():
+		_ = c.Close()
+		return nil, ctx.Err()
+	}
 }
 
 // Addr is the address at which other nodes reach this one.

@@ -12,6 +12,7 @@ import (
 func (p *Port) serve(h hello, c *conn) {
 	c.silence, c.stall = 3*silence, writeTimeout
 	out := newOutbox()
+	defer p.addCaller(out)()
 	p.wg.Go(func() {
 		_ = out.write(c)
 		_ = c.Close()

@@ -1,11 +1,9 @@
 package port
 
 import (
-	"bufio"
 	"context"
 	"errors"
 	"fmt"
-	"time"
 )
 
 // Version1 tells apart the two releases that send the same handshake for version 1. f81e6cd has the calls of
@@ -57,21 +55,4 @@ func (p *Port) verifyCaller(c *conn, h hello) error {
 	err = p.verify(ctx, h.Version, addr, h.From)
 	c.verified = err == nil
 	return err
-}
-
-func (p *Port) probe(ctx context.Context, addr, id string) (reply []byte, err error) {
-	c, _, err := p.negotiate(ctx, addr, hello{To: id})
-	if err != nil {
-		return nil, err
-	}
-	defer c.Close()
-	defer context.AfterFunc(ctx, func() { _ = c.SetDeadline(time.Now()) })()
-	if _, err := c.Write(appendFrame(nil, 1, p.o.Version1.Probe, nil)); err != nil {
-		return nil, err
-	}
-	for r := bufio.NewReader(c); ; {
-		if f, err := readFrame(r, p.o.MaxFrame, nil); err != nil || f.kind == kindReply {
-			return f.payload, err
-		}
-	}
 }

@@ -1,0 +1,52 @@
+package port
+
+import (
+	"bufio"
+	"context"
+	"errors"
+	"fmt"
+	"io"
+	"os"
+	"time"
+)
+
+// ErrDown means that a node is not running at its address, as opposed to being slow.
+var ErrDown = errors.New("the node is down")
+
+// Probe makes the call Version1.Probe on a new connection, so an error is never that of an earlier one.
+func (p *Port) Probe(ctx context.Context, addr, id string) ([]byte, error) {
+	reply, err := p.probe(ctx, addr, id)
+	if isDown(err) {
+		err = fmt.Errorf("%w: %w", ErrDown, err)
+	}
+	return reply, err
+}
+
+// isDown recognises a connection that was refused or reset, or closed by a proxy without a backend. Timeouts, DNS
+// and TLS errors and a lack of sockets say nothing about the peer's process.
+func isDown(err error) bool {
+	if refused, ok := errors.AsType[*RefusedError](err); ok {
+		return refused.Code == WrongReceiver
+	}
+	if system, ok := errors.AsType[*os.SyscallError](err); ok {
+		return !system.Timeout() && system.Syscall != "socket"
+	}
+	return errors.Is(err, io.EOF)
+}
+
+func (p *Port) probe(ctx context.Context, addr, id string) (reply []byte, err error) {
+	c, _, err := p.negotiate(ctx, addr, hello{To: id})
+	if err != nil {
+		return nil, err
+	}
+	defer c.Close()
+	defer context.AfterFunc(ctx, func() { _ = c.SetDeadline(time.Now()) })()
+	if _, err := c.Write(appendFrame(nil, 1, p.o.Version1.Probe, nil)); err != nil {
+		return nil, err
+	}
+	for r := bufio.NewReader(c); ; {
+		if f, err := readFrame(r, p.o.MaxFrame, nil); err != nil || f.kind == kindReply {
+			return f.payload, err
+		}
+	}
+}
