@@ -193,31 +193,3 @@ func (g *Group) addByName(ctx context.Context, node, addr string) error {
 	}
 	return g.addNode(ctx, joinRequest{n.ID, n.Node, addr, n.Level, n.Durability})
 }
-
-// transfer hands the leadership over.
-func (g *Group) transfer(ctx context.Context, node string) error {
-	transfer := g.raft.LeadershipTransfer
-	if node != "" {
-		s, err := g.member(node)
-		switch {
-		case err != nil:
-			return err
-		case s.ID == g.id:
-			return nil
-		case s.Suffrage != raft.Voter:
-			return refuse("%s does not vote and cannot lead: see RAFT SERVER PROMOTE", node)
-		}
-		transfer = func() raft.Future { return g.raft.LeadershipTransferToServer(s.ID, s.Address) }
-	}
-	done := make(chan error, 1)
-	go func() { done <- transfer().Error() }()
-	select {
-	case err := <-done:
-		if err != nil {
-			return refuse("the leadership was not handed over: %v", err)
-		}
-		return nil
-	case <-ctx.Done():
-		return &adminError{Text: "the leadership was not handed over in time", Unclear: true}
-	}
-}

@@ -15,15 +15,16 @@ import (
 
 // Kinds of calls between nodes. They are part of the protocol of the Raft port.
 const (
-	callForward = uint8(1) // a batch for the leader
-	callProbe   = uint8(2) // who are you
-	callJoin    = uint8(3) // a new node asks the leader to add it
-	callReport  = uint8(4) // a member says how it is, and asks the leader how the others are
-	callClock   = uint8(5) // what do your clocks say
-	callAdmin   = uint8(6) // an operator's command, for the leader
-	callIndex   = uint8(7) // index of the last entry that was answered, for the leader
-	callMessage = uint8(8) // a message for the clients of every node
-	callCounts  = uint8(9) // what have you counted
+	callForward = uint8(1)  // a batch for the leader
+	callProbe   = uint8(2)  // who are you
+	callJoin    = uint8(3)  // a new node asks the leader to add it
+	callReport  = uint8(4)  // a member says how it is, and asks the leader how the others are
+	callClock   = uint8(5)  // what do your clocks say
+	callAdmin   = uint8(6)  // an operator's command, for the leader
+	callIndex   = uint8(7)  // index of the last entry that was answered, for the leader
+	callMessage = uint8(8)  // a message for the clients of every node
+	callCounts  = uint8(9)  // what have you counted
+	callPoll    = uint8(10) // do you miss the leader; since version 3
 )
 
 const (
@@ -39,6 +40,9 @@ func (g *Group) openPort() {
 	switch {
 	case g.cfg.transport != nil:
 		g.calls = g.cfg.calls
+		g.failover.probe = func(ctx context.Context, addr, id string) ([]byte, error) {
+			return g.calls.Call(ctx, addr, id, callProbe, nil)
+		}
 		return
 	case g.cfg.Port == nil:
 		_, g.cfg.transport = raft.NewInmemTransport(soloAddr)
@@ -51,6 +55,7 @@ func (g *Group) openPort() {
 		ClientTLS: g.cfg.Port.ClientTLS,
 		Self:      func() port.Identity { return port.Identity{Cluster: g.cluster(), ID: string(g.id)} },
 		Serve:     g.serveCall,
+		Lost:      g.suspect,
 		Version1:  port.Version1{Probe: callProbe, Check: g.checkVersion1, Locate: g.locate, Ambiguous: callForward},
 		MaxFrame:  mostForwarded,
 		Log:       g.log,
@@ -61,10 +66,10 @@ func (g *Group) openPort() {
 		ServerAddressProvider: addresses{g},
 		Logger:                newRaftLogger(g.log),
 		Stream:                p,
-		MaxPool:               3,
+		MaxPool:               maxPool,
 		Timeout:               max(2*g.cfg.ElectionTimeout, 2*time.Second),
 	})
-	g.calls, g.acceptRaft = p, p.AcceptRaft
+	g.calls, g.acceptRaft, g.drainCalls, g.failover.probe = p, p.AcceptRaft, p.Drain, p.Probe
 }
 
 // addresses tells Raft's transport the address of a node, with the ID that the node there must have.
@@ -151,6 +156,8 @@ func (g *Group) serveCall(kind uint8, payload []byte, reply func([]byte)) {
 		g.runForwarded(payload, reply)
 	case callProbe:
 		answer(g.describe())
+	case callPoll:
+		answer(g.answerPoll(payload))
 	case callClock:
 		answer(g.reading())
 	case callJoin:

@@ -4,9 +4,4 @@ package cluster
 // is one channel, so only one goroutine may read it: a server.Server does, for its Sentinel events.
 func (g *Group) Changes() <-chan struct{} { return g.changes }
 
-func (g *Group) signalChange() {
-	select {
-	case g.changes <- struct{}{}:
-	default:
-	}
-}
+func (g *Group) signalChange() { signal(g.changes) }

@@ -143,22 +143,26 @@ func (g *Group) askClocks(ctx context.Context, config raft.Configuration, enough
 	}
 	ctx, cancel := context.WithTimeout(ctx, g.cfg.ElectionTimeout)
 	defer cancel()
-	answers := make(chan reading, len(config.Servers))
+	answers, asked := make(chan *reading, len(config.Servers)), 0
 	for _, s := range config.Servers {
 		if s.ID == g.id || s.Suffrage != raft.Voter {
 			continue
 		}
+		asked++
 		g.calls.Go(g.addressOf(s), string(s.ID), callClock, nil, func(b []byte, err error) {
-			var r reading
-			if err == nil && json.Unmarshal(b, &r) == nil {
-				answers <- r
+			var r *reading
+			if err != nil || json.Unmarshal(b, &r) != nil {
+				r = nil
 			}
+			answers <- r
 		})
 	}
-	for len(got) < enough {
+	for ; asked > 0 && len(got) < enough; asked-- {
 		select {
 		case r := <-answers:
-			got = append(got, r)
+			if r != nil {
+				got = append(got, *r)
+			}
 		case <-ctx.Done():
 			return got
 		}

@@ -51,6 +51,11 @@ func (g *Group) shutDown(ctx context.Context) error {
 	// A hung disk can block any step below, and must not keep the port open.
 	defer context.AfterFunc(ctx, func() { _ = g.cfg.transport.Close() })()
 	g.HandOver(ctx)
+	if g.drainCalls != nil {
+		calls, cancel := context.WithTimeout(ctx, g.cfg.ElectionTimeout/4)
+		g.drainCalls(calls)
+		cancel()
+	}
 	g.cancel()
 	g.joining.Wait()
 	var err error

@@ -24,6 +24,8 @@ type ack struct {
 	seen    time.Time // when the answer came
 	lastLog uint64    // the node's last index, as it said
 	lost    bool      // the last request was not answered
+
+	caughtUp time.Time // when the last request was sent that left it with all committed entries; zero after a failure
 }
 
 func newAcks() *acks {
@@ -39,6 +41,12 @@ func (a *acks) note(id raft.ServerID, sent time.Time, req *raft.AppendEntriesReq
 	if resp.Term == req.Term {
 		was.seen, was.lastLog = time.Now(), resp.LastLog
 	}
+	switch {
+	case !resp.Success:
+		was.caughtUp = time.Time{}
+	case !isHeartbeat(req) && lagAfter(req) == 0:
+		was.caughtUp = sent
+	}
 	if resp.Success && resp.Term == req.Term && (req.Term > was.term || req.Term == was.term && sent.After(was.sent)) {
 		was.term, was.sent = req.Term, sent
 		close(a.news)
@@ -52,7 +60,7 @@ func (a *acks) noteFailure(id raft.ServerID) {
 	a.mu.Lock()
 	defer a.mu.Unlock()
 	was := a.last[id]
-	was.lost = true
+	was.lost, was.caughtUp = true, time.Time{}
 	a.last[id] = was
 }
 

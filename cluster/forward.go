@@ -10,8 +10,12 @@ import (
 	"github.com/stint-dev/stint/engine/store"
 )
 
-// forward sends a batch to the leader, and only once: without an answer, nobody can say whether it was run.
+// forward sends a batch to the leader. It is sent again only if it was certainly not applied.
 func (g *Group) forward(t *ticket, leader route) {
+	if g.leaderStalls() && t.state.Load() == queued {
+		g.retry(t, leader)
+		return
+	}
 	if !t.claim() {
 		return
 	}
@@ -23,7 +27,7 @@ func (g *Group) forward(t *ticket, leader route) {
 	t.state.Store(pending)
 	g.count.add(&g.count.Forwarded, 1)
 	g.calls.Go(leader.addr, string(leader.peer), callForward, payload, func(reply []byte, err error) {
-		g.forwarded(t, reply, err)
+		g.forwarded(t, leader, reply, err)
 	})
 }
 
@@ -32,14 +36,14 @@ func (g *Group) forward(t *ticket, leader route) {
 const replyHead = 5
 
 // forwarded handles the leader's answer to a batch.
-func (g *Group) forwarded(t *ticket, reply []byte, err error) {
+func (g *Group) forwarded(t *ticket, leader route, reply []byte, err error) {
 	switch {
 	case errors.Is(err, port.ErrNotSent) && errors.Is(err, port.ErrTooLarge):
 		g.answer(t, pending, store.NotApplied, whyTooLarge)
 	case errors.Is(err, port.ErrNotSent):
 		// The leader was not reached. It may come back soon, or another one leads.
 		if t.undo() {
-			time.AfterFunc(leadPause, func() { g.enter(t) })
+			g.retry(t, leader)
 		}
 	case errors.Is(err, port.ErrTooLarge):
 		g.giveUp(t, whyLongReply)
@@ -53,7 +57,7 @@ func (g *Group) forwarded(t *ticket, reply []byte, err error) {
 			g.answer(t, running, store.Decided, "")
 		}
 	case len(reply) > 0 && store.Outcome(reply[0]) == store.NotApplied:
-		g.notApplied(t, string(reply[1:]))
+		g.notApplied(t, leader, string(reply[1:]))
 	case len(reply) > 0 && store.Outcome(reply[0]) == store.Unknown:
 		g.giveUp(t, string(reply[1:]))
 	default:
@@ -61,12 +65,19 @@ func (g *Group) forwarded(t *ticket, reply []byte, err error) {
 	}
 }
 
-// notApplied handles a batch that the leader has refused. An older leader refuses all of it for one command
-// that it does not know. The failure mode would then answer the checks before that command, so they go one by one.
-func (g *Group) notApplied(t *ticket, why string) {
-	if t.alone || t.atomic || !strings.HasPrefix(why, whyUnknown) {
+// notApplied handles a batch that the leader has refused.
+func (g *Group) notApplied(t *ticket, leader route, why string) {
+	switch {
+	case why == whyForwarded, why == whyDeposed, why == whyStopped, why == whyFailed:
+		g.suspect(string(leader.peer))
+		if t.undo() {
+			g.retry(t, leader)
+		}
+	case t.alone, t.atomic, !strings.HasPrefix(why, whyUnknown):
 		g.answer(t, pending, store.NotApplied, why)
-	} else if t.undo() {
+	case t.undo():
+		// An older leader refuses all of a batch for one command that it does not know. The failure mode would
+		// then answer the checks before that command, so they go one by one.
 		t.alone = true
 		g.enter(t)
 	}

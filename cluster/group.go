@@ -94,8 +94,9 @@ type Group struct {
 	state      *state.State // its lock is the apply lock
 	disk       *watchedLog
 	trans      *transport
-	calls      Calls  // nil: this node has no Raft port
-	acceptRaft func() // makes the port accept connections for Raft; nil: there is no port
+	calls      Calls                 // nil: this node has no Raft port
+	acceptRaft func()                // makes the port accept connections for Raft; nil: there is no port
+	drainCalls func(context.Context) // see port.Drain; nil: there is no port
 	raft       *raft.Raft
 	ready      chan struct{} // closed when raft is there
 
@@ -121,14 +122,16 @@ type Group struct {
 
 	// Where batches are decided, and which ones wait.
 	term       atomic.Uint64 // the term in which this node decides; 0: it does not
-	mu         sync.Mutex    // for the next four
+	mu         sync.Mutex    // for the next five
 	closing    bool
 	route      route
 	leaderless time.Time // since when no leader is known; unused while there is one
 	waiting    []*ticket
-	work       chan struct{} // something waits for the proposer
-	proposals  chan proposal // the same, for entries that do not come from a batch
-	changes    chan struct{} // see Changes
+	retrying   bool                   // a timer will call dispatch
+	work       chan struct{}          // something waits for the proposer
+	proposals  chan proposal          // the same, for entries that do not come from a batch
+	pauses     chan (<-chan struct{}) // see pauseProposer
+	changes    chan struct{}          // see Changes
 	deadlines  deadlines
 	slowRead   chan struct{} // holds a value while a slow read runs
 
@@ -139,6 +142,8 @@ type Group struct {
 
 	// The other nodes.
 	acks       *acks
+	failover   failover
+	caughtUp   atomic.Bool                // see noteProgress
 	changing   sync.Mutex                 // held while the leader changes the membership
 	news       atomic.Pointer[leaderNews] // nil: none yet
 	moved      sync.Map                   // raft.ServerID to string: addresses that findOthers has found, and that may be newer than the configuration
@@ -184,7 +189,8 @@ func Open(cfg Config) (g *Group, err error) {
 		cfg: cfg, log: cfg.Logger, bug: cfg.bug, acks: newAcks(), leaderless: time.Now(),
 		ready: make(chan struct{}), halted: make(chan struct{}), proposals: make(chan proposal),
 		work: make(chan struct{}, 1), slowRead: make(chan struct{}, 1), changes: make(chan struct{}, 1),
-		stopped: make(chan struct{}), restoring: make(chan struct{}, 1),
+		stopped: make(chan struct{}), restoring: make(chan struct{}, 1), pauses: make(chan (<-chan struct{})),
+		failover: failover{suspected: make(chan struct{}, 1), changed: make(chan struct{}, 1)},
 	}
 	if g.bug == noBug {
 		g.bug = seededBug()
@@ -238,7 +244,7 @@ func (g *Group) start() error {
 		g.acceptRaft()
 	}
 	g.disk = &watchedLog{LogStore: g.cfg.Log, g: g}
-	g.trans = &transport{inner: g.cfg.transport, acks: g.acks, failure: g.failure}
+	g.trans = &transport{inner: g.cfg.transport, g: g}
 	notify := make(chan bool, 16)
 	conf := g.raftConfig(notify)
 	r, err := raft.NewRaft(conf, guardedState{g.state, g}, g.disk, g.disk, guardedSnapshots{g.cfg.Snapshots, g}, g.trans)
@@ -265,6 +271,7 @@ func (g *Group) start() error {
 	g.wg.Go(g.takeSnapshots)
 	if g.calls != nil {
 		g.wg.Go(g.keepInTouch)
+		g.wg.Go(g.detectFailure)
 	}
 	close(g.ready)
 	g.updateRoute()
@@ -280,7 +287,7 @@ func (g *Group) raftConfig(notify chan<- bool) *raft.Config {
 	c.ElectionTimeout = g.cfg.ElectionTimeout
 	c.LeaderLeaseTimeout = g.cfg.ElectionTimeout / 2
 	c.CommitTimeout = min(50*time.Millisecond, g.cfg.ElectionTimeout/10)
-	c.MaxAppendEntries = 16
+	c.MaxAppendEntries = maxAppendEntries
 	c.SnapshotInterval = 365 * 24 * time.Hour
 	c.SnapshotThreshold = 1 << 62
 	c.TrailingLogs = trailingLeast
@@ -302,17 +309,5 @@ func (g *Group) electSolo() {
 	rc.HeartbeatTimeout -= time.Millisecond
 	if err := g.raft.ReloadConfig(rc); err != nil {
 		g.log.Debug("the election of a single node is not hurried", "error", err)
-	}
-}
-
-// HandOver passes the leadership to another voter, if this node leads and there is one, so that the others
-// need no election when this node stops. It waits until ctx ends at most.
-func (g *Group) HandOver(ctx context.Context) {
-	// A node that wins an election while Raft stops keeps the state Leader, and would never answer the request.
-	if ctx.Err() != nil || g.ctx.Err() != nil || g.failure() != nil || !g.isReady() || g.raft.State() != raft.Leader || len(voters(g.config())) < 2 {
-		return
-	}
-	if err := g.transfer(ctx, ""); err != nil {
-		g.log.Warn("the leadership could not be handed over: the others elect a leader when they miss this one", "error", err)
 	}
 }

@@ -21,6 +21,7 @@ func (g *Group) watchLeader(news <-chan raft.Observation, notify <-chan bool) {
 			return
 		case <-news:
 			g.updateRoute()
+			signal(g.failover.changed)
 		case leads := <-notify:
 			stop()
 			if !leads {
@@ -89,6 +90,7 @@ func (g *Group) leadOnce(ctx context.Context) error {
 			return err
 		}
 	}
+	g.caughtUp.Store(true)
 	g.term.Store(term)
 	g.updateRoute()
 	g.log.Info("this node is the leader", "term", term)

@@ -57,6 +57,11 @@ func (p *proposer) serve(ctx context.Context) error {
 		select {
 		case <-ctx.Done():
 			return ctx.Err()
+		case resume := <-g.pauses:
+			select {
+			case <-resume:
+			case <-ctx.Done():
+			}
 		case pr := <-g.proposals:
 			err := p.propose(pr.kind, pr.value)
 			pr.done <- err
@@ -133,18 +138,16 @@ func (p *proposer) round(ctx context.Context, tasks []*ticket) (rest []*ticket, 
 			g.answer(t, pending, store.Decided, "")
 		}
 		p.overlay.RunAfter()
-	case errors.Is(err, errNotApplied):
+	default:
 		again := make([]*ticket, 0, len(p.ran)+len(rest))
 		for _, t := range p.ran {
-			if t.undo() {
+			if t.effects && !errors.Is(err, errNotApplied) {
+				g.giveUp(t, whyDeposed)
+			} else if t.undo() {
 				again = append(again, t)
 			}
 		}
 		rest = append(again, rest...)
-	default:
-		for _, t := range p.ran {
-			g.giveUp(t, whyDeposed)
-		}
 	}
 	return rest, err
 }
@@ -428,15 +431,17 @@ func (g *Group) read(t *ticket) {
 	}
 	<-g.slowRead
 	t.state.Store(pending)
-	if !ok {
-		g.giveUp(t, whyDeposed)
+	if !ok && term != 0 {
+		g.giveUp(t, whyPanic)
 		return
 	}
 	ctx, cancel := context.WithTimeout(g.ctx, g.cfg.DecisionTimeout)
 	defer cancel()
-	if g.term.Load() == term && g.confirm(ctx, term, begun) {
+	if ok && g.term.Load() == term && g.confirm(ctx, term, begun) {
 		g.answer(t, pending, store.Decided, "")
 		return
 	}
-	g.giveUp(t, whyDeposed)
+	if t.undo() {
+		g.retry(t, route{self: true})
+	}
 }

@@ -56,7 +56,7 @@ func (t *ticket) undo() bool {
 	return true
 }
 
-// Reasons that a client may read.
+// Reasons that a client may read. Those that notApplied looks for are part of the node protocol.
 const (
 	whyNoLeader  = "no leader is known: the nodes that can be reached are no majority, or are about to elect one"
 	whyTime      = "the time for a decision is over"
@@ -69,7 +69,7 @@ const (
 	whyBusy      = "too much waits for a decision"
 	whyTooLarge  = "it is too large to be sent to the leader: ask the leader itself"
 	whyLongReply = "it was run, but the reply has more than 64 MiB: ask for less at a time"
-	whyUnknown   = "the leader does not know the command" // part of the node protocol: followers look for it
+	whyUnknown   = "the leader does not know the command"
 	whyPanic     = "the command has failed: this is a fault of the program"
 )
 
@@ -142,7 +142,7 @@ func (g *Group) enter(t *ticket) {
 		refused = whyStopped
 	case len(g.waiting) >= maxWaiting:
 		refused = whyBusy
-	case t.relayed && !r.self:
+	case t.relayed && !g.mayLead(r):
 		// Two nodes that both believe the other one leads would send it back and forth.
 		refused = whyForwarded
 	case r == route{} && time.Since(g.leaderless) > electionsWaited*g.cfg.ElectionTimeout:
@@ -164,11 +164,11 @@ func (g *Group) enter(t *ticket) {
 	}
 }
 
-func (g *Group) wakeProposer() {
-	select {
-	case g.work <- struct{}{}:
-	default:
-	}
+func (g *Group) wakeProposer() { signal(g.work) }
+
+// mayLead reports whether this node decides, or is elected and about to.
+func (g *Group) mayLead(r route) bool {
+	return r.self || r.peer == "" && g.isReady() && g.raft.State() == raft.Leader
 }
 
 // leader returns where batches are decided now.
@@ -180,6 +180,7 @@ func (g *Group) leader() route {
 
 // updateRoute finds out where batches are decided now, and sends waiting ones to a new leader.
 func (g *Group) updateRoute() {
+	defer g.dispatch()
 	defer g.signalChange() // even if the route stays: the members may have changed
 	g.mu.Lock()
 	r := route{self: g.term.Load() != 0}
@@ -195,19 +196,56 @@ func (g *Group) updateRoute() {
 	if r == (route{}) {
 		g.leaderless = time.Now()
 	}
-	var waiting []*ticket
 	if r.peer != "" {
-		waiting, g.waiting = g.waiting, nil
 		g.moved.Clear() // the new leader's configuration counts
 	}
 	g.mu.Unlock()
+}
+
+// dispatch passes waiting tickets to the leader, if there is one. Those of other nodes go back to them unless it is
+// this node.
+func (g *Group) dispatch() {
+	g.mu.Lock()
+	r := g.route
+	var leaving []*ticket
+	if !g.mayLead(r) {
+		g.waiting = slices.DeleteFunc(g.waiting, func(t *ticket) bool {
+			leaves := t.relayed || r.peer != ""
+			if leaves {
+				leaving = append(leaving, t)
+			}
+			return leaves
+		})
+	}
+	g.mu.Unlock()
 	g.wakeProposer()
-	for _, t := range waiting {
+	for _, t := range leaving {
 		if t.relayed {
 			g.answer(t, queued, store.NotApplied, whyForwarded)
 		} else {
 			g.forward(t, r)
 		}
+	}
+}
+
+// retry keeps a ticket that was certainly not applied by way of the route tried, until there is another route or a
+// pause is over. Its deadline still holds.
+func (g *Group) retry(t *ticket, tried route) {
+	g.mu.Lock()
+	g.waiting = append(g.waiting, t)
+	changed := g.route != tried
+	if !changed && !g.retrying && g.ctx.Err() == nil {
+		g.retrying = true
+		time.AfterFunc(leadPause, func() {
+			g.mu.Lock()
+			g.retrying = false
+			g.mu.Unlock()
+			g.dispatch()
+		})
+	}
+	g.mu.Unlock()
+	if changed {
+		g.dispatch()
 	}
 }
 

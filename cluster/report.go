@@ -31,6 +31,8 @@ type contact struct {
 	Silence time.Duration `json:"silence_ns"` // since its last answer; below 0: unknown
 	Alive   bool          `json:"alive"`
 	Behind  uint64        `json:"behind"` // entries that it does not have yet
+
+	CatchingUp *bool `json:"catching_up,omitempty"` // since version 3 of the protocol
 }
 
 // reportReply is the leader's answer to a report.
@@ -67,6 +69,9 @@ func (g *Group) keepInTouch() {
 		g.mu.Lock()
 		r, leaderless := g.route, g.leaderless
 		g.mu.Unlock()
+		if r == (route{}) && time.Since(leaderless) >= g.patience() {
+			g.caughtUp.Store(false)
+		}
 		switch {
 		case r.peer != "":
 			g.report(r)
@@ -92,6 +97,7 @@ func (g *Group) report(r route) {
 			return
 		}
 		g.news.Store(&leaderNews{r.peer, time.Now(), a.Members})
+		g.noteProgress(a.Members)
 		if why := a.trouble(); why != "" {
 			g.noteTrouble(why)
 		}
@@ -230,6 +236,7 @@ func (g *Group) contacts() map[string]contact {
 		c, a := contact{Silence: g.acks.silence(s.ID, g.patience())}, g.acks.of(s.ID)
 		// An operator who replaces nodes one by one must see at once that one is gone.
 		c.Alive = c.Silence >= 0 && c.Silence < g.patience() && !a.lost
+		c.CatchingUp = new(g.catchingUp(a))
 		if !a.seen.IsZero() {
 			c.Behind = last - min(a.lastLog, last)
 		}

@@ -2,6 +2,7 @@ package cluster
 
 import (
 	"context"
+	"errors"
 	"fmt"
 	"math/rand/v2"
 	"os"
@@ -27,6 +28,9 @@ type sim struct {
 	mu    sync.Mutex
 	cut   map[[2]int]bool
 	moves map[int]int // how often a node has moved to another address
+
+	refused sync.Map // [2]int: the calls of one node to another find its port closed
+	frozen  sync.Map // int: calls to a node get no response
 }
 
 // simCalls is the Raft port of node i.
@@ -41,6 +45,13 @@ func (c simCalls) Go(addr, to string, kind uint8, payload []byte, done func([]by
 	j %= 10
 	go func() {
 		time.Sleep(time.Millisecond)
+		if _, refused := c.s.refused.Load([2]int{c.i, j}); refused {
+			done(nil, errors.Join(port.ErrNotSent, port.ErrDown))
+			return
+		}
+		if _, frozen := c.s.frozen.Load(j); frozen {
+			return
+		}
 		n := c.s.node(j)
 		if c.s.isCut(c.i, j) || n == nil || addr != string(c.s.addr(j)) || to != "" && string(n.id) != to {
 			done(nil, port.ErrNotSent)
@@ -124,6 +135,7 @@ func newSim(t testing.TB, n, extra int, conf func(i int, c *Config)) *sim {
 		nd := newNode(t, fmt.Sprint("n", i), nil)
 		nd.conf = func(c *Config) {
 			c.Port = &PortConfig{Advertise: string(s.addr(i))}
+			s.trans[i].Connect(s.addr(i), s.trans[i])
 			c.transport, c.calls = s.trans[i], simCalls{s, i}
 			c.ElectionTimeout = time.Second
 			c.DecisionTimeout = 500 * time.Millisecond
@@ -324,13 +336,16 @@ func simulate(t *testing.T, seed uint64) {
 	for range 12 {
 		time.Sleep(time.Duration(500+rng.IntN(4000)) * time.Millisecond)
 		i := rng.IntN(3)
-		switch rng.IntN(6) {
+		switch rng.IntN(8) {
 		case 0, 1:
 			s.link(i, (i+1)%3, false)
 			if rng.IntN(2) == 0 {
 				s.link(i, (i+2)%3, false)
 			}
-		case 2, 3:
+		case 6:
+			s.crash(i)
+		case 2, 3, 7:
+			s.refused.Clear()
 			for i := range 3 {
 				s.link(i, (i+1)%3, true)
 			}
@@ -342,6 +357,7 @@ func simulate(t *testing.T, seed uint64) {
 	}
 	close(stop)
 	clients.Wait()
+	s.refused.Clear()
 	for i := range 3 {
 		s.link(i, (i+1)%3, true)
 	}
@@ -360,8 +376,6 @@ func simulate(t *testing.T, seed uint64) {
 	if acked == 0 {
 		t.Errorf("seed %d: nothing was acknowledged; %d unknown, %d refused", seed, unknown, down)
 	}
-	// A node that could not be reached for long is tried at longer and longer
-	// intervals: Raft's, up to some ten seconds.
 	var hashes []string
 	for range 120 {
 		hashes = hashes[:0]

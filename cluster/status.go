@@ -124,6 +124,7 @@ func (g *Group) nodes(members map[string]state.Member, config raft.Configuration
 		switch k, ok := contacts[v.ServerID]; {
 		case c.ID == g.id:
 			v.Alive, v.Contact, v.CertificateExpiry = true, 0, g.certificateExpiry()
+			v.CatchingUp = !leads && !g.caughtUp.Load()
 		case c.ID == leader && contacts != nil:
 			v.Contact = 0
 			if at := g.raft.LastContact(); !at.IsZero() {
@@ -132,6 +133,7 @@ func (g *Group) nodes(members map[string]state.Member, config raft.Configuration
 			v.Alive = v.Contact < g.patience()
 		case ok && k.Silence >= 0:
 			v.Alive, v.Contact, v.Behind = k.Alive, k.Silence+age, k.Behind
+			v.CatchingUp = k.Alive && k.catchingUp()
 		}
 		present[v.ServerID], present[v.NodeID] = true, true
 		all = append(all, v)

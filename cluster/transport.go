@@ -8,6 +8,8 @@ import (
 	"time"
 
 	"github.com/hashicorp/raft"
+
+	"github.com/stint-dev/stint/cluster/internal/port"
 )
 
 // inner is what a transport must be able to do for the wrapper below.
@@ -24,14 +26,14 @@ type inner interface {
 //   - Answers to AppendEntries are noted with the time at which the request was sent.
 //   - While this node's disk hangs, nothing is sent: heartbeats would keep the others from
 //     electing a leader that can decide. Nor is anything sent after a failure.
+//   - A peer that has restarted is reached at once: see redial and awaitPeer.
 type transport struct {
 	inner
-	acks    *acks
-	muted   atomic.Bool
-	failure func() error
+	g     *Group
+	muted atomic.Bool
 }
 
-func (t *transport) silent() bool { return t.muted.Load() || t.failure() != nil }
+func (t *transport) silent() bool { return t.muted.Load() || t.g.failure() != nil }
 
 var errMuted = errors.New("nothing is sent while the disk of this node hangs or has failed")
 
@@ -39,30 +41,68 @@ var errMuted = errors.New("nothing is sent while the disk of this node hangs or 
 func (t *transport) SetHeartbeatHandler(func(raft.RPC)) {}
 
 func (t *transport) RequestVote(id raft.ServerID, target raft.ServerAddress, args *raft.RequestVoteRequest, resp *raft.RequestVoteResponse) error {
-	if t.failure() != nil {
+	if t.g.failure() != nil {
 		return errMuted // the term may not be on disk
 	}
-	return t.inner.RequestVote(id, target, args, resp)
+	return redial(func() error { return t.inner.RequestVote(id, target, args, resp) })
 }
 
-func (t *transport) AppendEntries(id raft.ServerID, target raft.ServerAddress, args *raft.AppendEntriesRequest, resp *raft.AppendEntriesResponse) error {
-	if t.silent() {
-		return errMuted
-	}
-	sent := time.Now()
-	*resp = raft.AppendEntriesResponse{} // Raft reuses it, and an answer leaves out fields that are zero
-	err := t.inner.AppendEntries(id, target, args, resp)
-	if err == nil {
-		t.acks.note(id, sent, args, resp)
-	} else {
-		t.acks.noteFailure(id)
+func (t *transport) RequestPreVote(id raft.ServerID, target raft.ServerAddress, args *raft.RequestPreVoteRequest, resp *raft.RequestPreVoteResponse) error {
+	return redial(func() error { return t.inner.RequestPreVote(id, target, args, resp) })
+}
+
+func (t *transport) TimeoutNow(id raft.ServerID, target raft.ServerAddress, args *raft.TimeoutNowRequest, resp *raft.TimeoutNowResponse) error {
+	return redial(func() error { return t.inner.TimeoutNow(id, target, args, resp) })
+}
+
+// maxPool is how many idle connections Raft's transport keeps to a peer.
+const maxPool = 3
+
+// redial repeats a request whose connection was dead. Raft's pool keeps connections to a peer that has restarted, and
+// a vote that is lost in one costs an election timeout. Raft tolerates duplicates.
+func redial(send func() error) error {
+	err := send()
+	for i := 0; i < maxPool && port.IsStale(err); i++ {
+		err = send()
 	}
 	return err
 }
 
+func (t *transport) AppendEntries(id raft.ServerID, target raft.ServerAddress, args *raft.AppendEntriesRequest, resp *raft.AppendEntriesResponse) error {
+	err := t.append(id, target, args, resp)
+	if err != nil && !isHeartbeat(args) {
+		t.awaitPeer(id, &raft.AppendEntriesRequest{RPCHeader: args.RPCHeader, Term: args.Term})
+	}
+	return err
+}
+
+func (t *transport) append(id raft.ServerID, target raft.ServerAddress, args *raft.AppendEntriesRequest, resp *raft.AppendEntriesResponse) error {
+	if t.silent() {
+		return errMuted
+	}
+	sent := time.Now()
+	err := redial(func() error {
+		*resp = raft.AppendEntriesResponse{} // Raft reuses it, and an answer leaves out fields that are zero
+		return t.inner.AppendEntries(id, target, args, resp)
+	})
+	if err == nil {
+		t.g.acks.note(id, sent, args, resp)
+	} else {
+		t.g.acks.noteFailure(id)
+	}
+	return err
+}
+
+// errFarBehind ends a pipeline. There Raft sends one request for each new entry or commit timeout, which is 200
+// entries a second once the load has ended. Outside, it sends until the follower has them all.
+var errFarBehind = errors.New("the follower is far behind and catches up without a pipeline")
+
 func (t *transport) AppendEntriesPipeline(id raft.ServerID, target raft.ServerAddress) (raft.AppendPipeline, error) {
 	if t.silent() {
 		return nil, errMuted
+	}
+	if t.g.isReady() && t.g.acks.of(id).lastLog+2*maxAppendEntries < t.g.raft.LastIndex() {
+		return nil, raft.ErrPipelineReplicationNotSupported // Raft asks again after its next request
 	}
 	in, err := t.inner.AppendEntriesPipeline(id, target)
 	if err != nil {
@@ -88,6 +128,9 @@ func (p *pipeline) AppendEntries(args *raft.AppendEntriesRequest, resp *raft.App
 	if p.t.silent() {
 		return nil, errMuted
 	}
+	if lagAfter(args) > farBehind {
+		return nil, errFarBehind
+	}
 	// The time that the future reports is taken before the request is sent.
 	return p.AppendPipeline.AppendEntries(args, resp)
 }
@@ -106,7 +149,7 @@ func (p *pipeline) pass() {
 		select {
 		case f := <-in:
 			if f.Error() == nil {
-				p.t.acks.note(p.id, f.Start(), f.Request(), f.Response())
+				p.t.g.acks.note(p.id, f.Start(), f.Request(), f.Response())
 			}
 			select {
 			case p.out <- f:
@@ -123,5 +166,12 @@ func (t *transport) InstallSnapshot(id raft.ServerID, target raft.ServerAddress,
 	if t.silent() {
 		return errMuted
 	}
-	return t.inner.InstallSnapshot(id, target, args, resp, data)
+	err := t.inner.InstallSnapshot(id, target, args, resp, data)
+	if err != nil {
+		if file, ok := data.(io.Closer); ok {
+			_ = file.Close() // or its disk space would be held for the whole outage
+		}
+		t.awaitPeer(id, &raft.AppendEntriesRequest{RPCHeader: args.RPCHeader, Term: args.Term})
+	}
+	return err
 }

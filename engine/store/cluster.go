@@ -70,6 +70,8 @@ type ClusterNode struct {
 	Contact time.Duration // since it last answered the leader; below 0: not known here, and neither are Alive and Behind
 	Alive   bool
 	Behind  uint64 // entries that it does not have yet
+	// CatchingUp: it is alive, but lacks committed entries, so it does not help a quorum yet.
+	CatchingUp bool
 
 	FormatLevel int // the newest one that it can read
 	Version     string
@@ -93,8 +95,8 @@ func (n *ClusterNode) Role() string {
 	return RoleJoining
 }
 
-// Ready reports whether operators can rely on this node, and if not, why. A node without its vote is not
-// ready: if another node stopped now, there might be no majority.
+// Ready reports whether operators can rely on this node, and if not, why. A node without its vote, or one
+// that is behind, is not ready: if another node stopped now, there might be no majority.
 func (s *ClusterStatus) Ready() (ok bool, why string) {
 	if !s.Serving {
 		return false, s.Why
@@ -102,6 +104,9 @@ func (s *ClusterStatus) Ready() (ok bool, why string) {
 	for _, n := range s.Nodes {
 		if n.ServerID == s.ServerID && n.Role() == RoleJoining {
 			return false, "this node copies the state and has no vote yet: wait for it before you stop or replace another one"
+		}
+		if n.ServerID == s.ServerID && n.CatchingUp {
+			return false, "this node is catching up with the leader: wait for it before you stop or replace another one"
 		}
 	}
 	return true, ""

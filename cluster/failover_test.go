@@ -1,0 +1,282 @@
+package cluster
+
+import (
+	"fmt"
+	"strings"
+	"sync"
+	"sync/atomic"
+	"testing"
+	"testing/synctest"
+	"time"
+
+	"github.com/hashicorp/raft"
+
+	"github.com/stint-dev/stint/engine/store"
+)
+
+// inSims runs f on settled clusters of three and of five. Raft's timers are random, so it does so a few times.
+func inSims(t *testing.T, times int, f func(t *testing.T, s *sim, leader int)) {
+	for _, size := range []int{3, 5} {
+		t.Run(fmt.Sprint(size, " nodes"), func(t *testing.T) {
+			for range times {
+				synctest.Test(t, func(t *testing.T) {
+					s := newSim(t, size, 0, nil)
+					defer s.stop()
+					s.leader()
+					time.Sleep(time.Second)
+					f(t, s, s.leader())
+				})
+			}
+		})
+	}
+}
+
+func (s *sim) after(i int) int { return (i + 1) % len(s.nodes) }
+
+func (s *sim) isolate(i int) {
+	for j := range s.nodes {
+		if j != i {
+			s.link(i, j, false)
+		}
+	}
+}
+
+// refuse has the connections of one node to another break, and new ones be refused.
+func (s *sim) refuse(from, to int) {
+	s.refused.Store([2]int{from, to}, true)
+	if g := s.node(from); g != nil {
+		g.suspect(string(s.nodes[to].id))
+	}
+}
+
+// crash is what the others see of kill -9.
+func (s *sim) crash(i int) {
+	s.isolate(i)
+	for j := range s.nodes {
+		s.refuse(j, i)
+	}
+}
+
+func TestACrashedLeaderIsReplacedAtOnce(t *testing.T) {
+	inSims(t, 5, func(t *testing.T, s *sim, leader int) {
+		if len(s.nodes) == 5 {
+			s.crash(s.after(s.after(leader)))
+		}
+		g := s.node(s.after(leader))
+		term, begun := g.raft.CurrentTerm(), time.Now()
+		s.crash(leader)
+		got, _ := do(g, "take k 1")
+		if gap := time.Since(begun); got != "1 999999;" || gap > 50*time.Millisecond || g.raft.CurrentTerm() != term+1 {
+			t.Errorf("%q after %v and %d elections", got, gap, g.raft.CurrentTerm()-term)
+		}
+	})
+}
+
+func TestASilentLeaderIsReplacedWithinTheElectionTimeout(t *testing.T) {
+	inSims(t, 5, func(t *testing.T, s *sim, leader int) {
+		g := s.node(s.after(leader))
+		term := g.raft.CurrentTerm()
+		s.isolate(leader)
+		s.frozen.Store(leader, true)
+		time.Sleep(460 * time.Millisecond)
+		// Sent to the frozen leader, it would have an unknown outcome.
+		if got, _ := do(g, "take k 1"); got != "1 999999;" || g.raft.CurrentTerm() != term+1 {
+			t.Errorf("%q after %d elections", got, g.raft.CurrentTerm()-term)
+		}
+	})
+}
+
+func TestTheNewestLogStands(t *testing.T) {
+	inSim(t, func(t *testing.T, s *sim) {
+		leader := s.leader()
+		// The lower ID would win a tie.
+		stale, fresh := min((leader+1)%3, (leader+2)%3), max((leader+1)%3, (leader+2)%3)
+		s.link(leader, stale, false)
+		do(s.node(leader), "take k 1")
+		time.Sleep(time.Millisecond)
+		s.crash(leader)
+		soon(t, 50*time.Millisecond, "the node with the entry leads", func() bool { return s.node(fresh).term.Load() != 0 })
+	})
+}
+
+func TestAMinorityNeverDeposesTheLeader(t *testing.T) {
+	for name, fault := range map[string]func(s *sim, leader, follower int){
+		"cut from the leader": func(s *sim, l, f int) { s.link(l, f, false) },
+		"cut and refused":     func(s *sim, l, f int) { s.link(l, f, false); s.refuse(f, l) },
+		"refused":             func(s *sim, l, f int) { s.refuse(f, l) },
+		"not reached":         func(s *sim, l, f int) { s.trans[l].Disconnect(s.addr(f)) },
+		"crashed":             func(s *sim, _, f int) { s.crash(f) },
+		"all connections reset": func(s *sim, l, _ int) {
+			for _, n := range s.nodes {
+				n.suspect(string(s.nodes[l].id))
+			}
+		},
+	} {
+		t.Run(name, func(t *testing.T) {
+			inSims(t, 1, func(t *testing.T, s *sim, leader int) {
+				term := s.node(leader).raft.CurrentTerm()
+				for i := range len(s.nodes) / 2 {
+					fault(s, leader, s.after(leader+i))
+				}
+				time.Sleep(8 * time.Second)
+				s.refused.Clear()
+				for i := range s.nodes {
+					s.connect(i)
+				}
+				time.Sleep(3 * time.Second)
+				for _, n := range s.nodes {
+					if got, o := do(n.Group, "take k 1"); o != store.Decided || n.raft.CurrentTerm() != term {
+						t.Errorf("%s: %q after %d elections", n.name, got, n.raft.CurrentTerm()-term)
+					}
+				}
+			})
+		})
+	}
+}
+
+func TestWhoWinsAPoll(t *testing.T) {
+	voter := func(id raft.ServerID, edit func(*ballot)) ballot {
+		b := ballot{ID: id, Term: 5, LastTerm: 5, LastIndex: 10, Misses: true, Eligible: true}
+		edit(&b)
+		return b
+	}
+	for name, c := range map[string]struct {
+		late, wins bool
+		other      func(*ballot)
+	}{
+		"a tie, with the lower ID":      {false, true, func(*ballot) {}},
+		"a tie, with the higher ID":     {false, false, func(b *ballot) { b.ID = "a" }},
+		"the lower ID cannot stand":     {false, true, func(b *ballot) { b.ID, b.Eligible = "a", false }},
+		"the other hears the leader":    {false, false, func(b *ballot) { b.Misses = false }},
+		"an older release":              {false, false, func(b *ballot) { *b = ballot{} }},
+		"a longer log":                  {false, false, func(b *ballot) { b.LastIndex, b.Eligible = 11, false }},
+		"a longer log of an older term": {false, true, func(b *ballot) { b.LastTerm, b.LastIndex = 4, 99 }},
+		"a newer term":                  {false, false, func(b *ballot) { b.Term++ }},
+		"during a transfer":             {true, false, func(b *ballot) { b.Eligible = false }},
+		"its candidate can win":         {true, false, func(b *ballot) { b.Standing = true }},
+		"its candidate lacks an entry":  {true, true, func(b *ballot) { b.Standing, b.LastIndex = true, 9 }},
+	} {
+		if got := voter("b", func(b *ballot) { b.late = c.late }).wins([]ballot{voter("c", c.other)}, 2); got != c.wins {
+			t.Errorf("%s: wins is %v", name, got)
+		}
+	}
+}
+
+func isReady(g *Group) bool {
+	s := g.Status()
+	ok, _ := s.Ready()
+	return ok
+}
+
+func TestAReturningNodeCatchesUpAtOnce(t *testing.T) {
+	for name, snapshot := range map[string]bool{"from the log": false, "from a snapshot": true} {
+		t.Run(name, func(t *testing.T) {
+			synctest.Test(t, func(t *testing.T) {
+				s := newSim(t, 3, 0, func(_ int, c *Config) {
+					if snapshot {
+						c.SnapshotBytes = 4 << 10
+					}
+				})
+				defer s.stop()
+				leader := s.leader()
+				away := s.after(leader)
+				s.halt(away)
+				for range 1500 {
+					do(s.node(leader), "take k 1")
+					time.Sleep(10 * time.Millisecond)
+				}
+				want := s.node(leader).state.Index()
+				s.start(away)
+				soon(t, 300*time.Millisecond, "it is ready", func() bool { return isReady(s.node(away)) })
+				if has := s.node(away).state.Index(); has < want {
+					t.Errorf("ready at entry %d of %d", has, want)
+				}
+			})
+		})
+	}
+}
+
+type slowAppends struct{ LogStore }
+
+func (l slowAppends) StoreLogs(entries []*raft.Log) error {
+	time.Sleep(50 * time.Millisecond)
+	return l.LogStore.StoreLogs(entries)
+}
+
+func TestEveryNodeKnowsWhoIsCatchingUp(t *testing.T) {
+	inSim(t, func(t *testing.T, s *sim) {
+		leader := s.leader()
+		away := s.after(leader)
+		s.halt(away)
+		for range 1000 {
+			do(s.node(leader), "take k 1")
+		}
+		conf := s.nodes[away].conf
+		s.nodes[away].conf = func(c *Config) { conf(c); c.Log = slowAppends{c.Log} }
+		s.start(away)
+		time.Sleep(time.Second)
+		status := s.node(away).Status()
+		if ok, why := status.Ready(); ok || !status.Serving || !strings.Contains(why, "catching up") {
+			t.Errorf("at entry %d: ready %v, serving %v, %q", status.LastIndex, ok, status.Serving, why)
+		}
+		for _, want := range []bool{true, false} {
+			for by := range s.nodes {
+				if got := s.seen(by, away).CatchingUp; got != want || by != away && !isReady(s.node(by)) {
+					t.Errorf("n%d says catching up %v, want %v; ready itself %v", by, got, want, isReady(s.node(by)))
+				}
+			}
+			time.Sleep(4 * time.Second)
+		}
+	})
+}
+
+func TestATransferNeverWaitsForAnUnreachableNode(t *testing.T) {
+	inSim(t, func(t *testing.T, s *sim) {
+		leader := s.leader()
+		dead := min((leader+1)%3, (leader+2)%3) // Raft's own choice in an idle cluster
+		time.Sleep(time.Second)
+		s.halt(dead)
+		time.Sleep(time.Second)
+		if err := s.node(leader).Transfer(s.nodes[dead].name); err == nil || !strings.Contains(err.Error(), "unreachable") {
+			t.Errorf("a transfer to the dead node: %v", err)
+		}
+		if err := s.node(leader).Transfer(""); err != nil {
+			t.Error(err)
+		}
+	})
+}
+
+// On real sockets, where pooled connections go stale and a closed port loses replies.
+func TestRestartsOfTheLeaderFailNoRequest(t *testing.T) {
+	nodes := newCluster(t, 3, func(c *Config) { c.ElectionTimeout, c.DecisionTimeout = 2*time.Second, 20*time.Second })
+	var taken atomic.Int64
+	for range 4 {
+		leader := leaderOf(t, nodes)
+		var clients sync.WaitGroup
+		var stop atomic.Bool
+		for _, n := range nodes {
+			eventually(t, "all are ready", func() bool { return isReady(n.Group) })
+		}
+		for i := range 12 {
+			if n := nodes[i%3]; n != leader {
+				clients.Go(func() {
+					for cost := i % 2; !stop.Load(); taken.Add(int64(cost)) {
+						if got, o := do(n.Group, []string{"peek k", "take k 1"}[cost]); o != store.Decided {
+							t.Errorf("through %s: %s", n.name, got)
+							return
+						}
+					}
+				})
+			}
+		}
+		before := taken.Load()
+		eventually(t, "the load runs", func() bool { return taken.Load() > before+50 })
+		leader.stop()
+		stop.Store(true)
+		clients.Wait()
+		leader.start()
+	}
+	if got, _ := do(leaderOf(t, nodes).Group, "peek k"); got != fmt.Sprint(1_000_000-taken.Load(), ";") {
+		t.Errorf("%s left after %d were taken", got, taken.Load())
+	}
+}
