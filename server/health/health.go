@@ -139,6 +139,8 @@ func (j *judge) cluster() {
 			j.warn("vote", name+" has no vote yet", "do not stop or replace another node until the one at %s has its vote", n["raft"])
 		case n["alive"] == "0":
 			j.warn("node", name+" does not answer", "the leader cannot reach it at %s", n["raft"])
+		case n["catching_up"] == "1":
+			j.warn("behind", name+" is catching up", "do not stop or replace another node until the one at %s has all committed entries", n["raft"])
 		case n["alive"] == "unknown":
 			j.warn("node", name+" may not be alive", "nobody knows yet whether it answers at %s: ask again in a moment", n["raft"])
 		}

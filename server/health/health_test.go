@@ -46,6 +46,7 @@ func TestProblemsAreFoundAtTheirBounds(t *testing.T) {
 		{map[string]string{"raft_state": "follower", "raft_server0": "node=n1,role=leader,alive=1", "raft_server1": "node=n2,role=non-voter,alive=1"}, ""},
 		{map[string]string{"raft_state": "follower", "raft_server0": "node=n1,role=leader,alive=1", "raft_server1": "node=n2,role=voter,alive=unknown"}, "node"},
 		{map[string]string{"raft_state": "follower", "raft_server0": "node=n1,role=leader,alive=1", "raft_server1": "node=n2,role=joining,alive=1"}, "vote"},
+		{map[string]string{"raft_state": "leader", "raft_server0": "node=n1,role=leader,alive=1", "raft_server1": "node=n2,role=voter,alive=1,catching_up=1"}, "behind"},
 		{map[string]string{"raft_state": "follower", "raft_server0": "node=n1,role=leader,alive=1", "raft_server1": "node=n2,role=voter,alive=0"}, "node"},
 		{map[string]string{"raft_state": "follower", "raft_serving": "0", "raft_server0": "node=n1,role=voter,alive=unknown"}, "cluster"},
 	} {

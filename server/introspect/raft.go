@@ -141,8 +141,8 @@ func (w *infoWriter) cluster(prefix string, s store.ClusterStatus) {
 		w.line(prefix+pair[0].(string), pair[1])
 	}
 	for i, n := range s.Nodes {
-		w.line(fmt.Sprint(prefix, "server", i), fmt.Sprintf("node=%s,raft=%s,clients=%s,role=%s,alive=%s,contact_ms=%d,behind=%d,version=%s,certificate_valid_until=%d",
-			n.NodeID, n.Addr, strings.Join(n.Clients, " "), n.Role(), nodeAlive(n), nodeContact(n), n.Behind, n.Version, n.CertificateExpiry))
+		w.line(fmt.Sprint(prefix, "server", i), fmt.Sprintf("node=%s,raft=%s,clients=%s,role=%s,alive=%s,contact_ms=%d,behind=%d,version=%s,certificate_valid_until=%d,catching_up=%s",
+			n.NodeID, n.Addr, strings.Join(n.Clients, " "), n.Role(), nodeAlive(n), nodeContact(n), n.Behind, n.Version, n.CertificateExpiry, nodeCatchingUp(n)))
 	}
 }
 
@@ -152,6 +152,13 @@ func nodeAlive(n store.ClusterNode) string {
 		return "unknown"
 	}
 	if n.Alive {
+		return "1"
+	}
+	return "0"
+}
+
+func nodeCatchingUp(n store.ClusterNode) string {
+	if n.CatchingUp {
 		return "1"
 	}
 	return "0"

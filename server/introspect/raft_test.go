@@ -17,6 +17,7 @@ func TestANodeWithoutItsVoteIsNotReady(t *testing.T) {
 	}{
 		{store.ClusterNode{Voter: true, Leader: true, Alive: true}, "role=leader,alive=1,contact_ms=0", true},
 		{store.ClusterNode{Voter: true, Alive: true}, "role=voter,alive=1,contact_ms=0", true},
+		{store.ClusterNode{Voter: true, Alive: true, CatchingUp: true}, "catching_up=1", false},
 		{store.ClusterNode{Alive: true}, "role=joining,alive=1,contact_ms=0", false},
 		{store.ClusterNode{Held: true, Alive: true}, "role=non-voter,alive=1,contact_ms=0", true},
 		{store.ClusterNode{Voter: true, Contact: 3 * time.Second}, "role=voter,alive=0,contact_ms=3000", true},
