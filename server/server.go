@@ -180,7 +180,7 @@ func New(cfg Config) (*Server, error) {
 	asker.Store, asker.State, asker.Mode = decides, cfg.Keyspace, cmp.Or(cfg.Fail, policy.FailError)
 	if cfg.Cluster != nil {
 		s.info.Cluster = cfg.Cluster
-		s.info.Messages.Tell = cfg.Cluster.Tell
+		s.info.Messages.SetTell(cfg.Cluster.Tell)
 		asker.Store = cfg.Cluster
 		asker.Nodes = func() int {
 			status := cfg.Cluster.Status()

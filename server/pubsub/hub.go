@@ -19,7 +19,8 @@ type Hub struct {
 	// subscription.
 	Wake, Kill func(id uint64) bool
 
-	// Tell, if not nil, sends a message to the other nodes of a cluster, which pass it to Heard.
+	// Tell, if not nil, sends a message to the other nodes of a cluster, which pass it to Heard. Once the
+	// Hub is in use, only SetTell may change it.
 	Tell func(message []byte)
 
 	mu       sync.RWMutex
@@ -90,12 +91,22 @@ func (h *Hub) of(c *command.Conn) *Subscriber {
 	return s
 }
 
+// SetTell sets Tell while others may publish: a Raft group runs the scripts of other nodes from its start.
+func (h *Hub) SetTell(tell func(message []byte)) {
+	h.mu.Lock()
+	defer h.mu.Unlock()
+	h.Tell = tell
+}
+
 // Publish sends a message to everybody who has subscribed to its channel, or to a pattern that matches it. It
 // returns how many clients of this server get it.
 func (h *Hub) Publish(channel, message []byte) (receivers int) {
-	if h.Tell != nil {
+	h.mu.RLock()
+	tell := h.Tell
+	h.mu.RUnlock()
+	if tell != nil {
 		told := binary.AppendUvarint(nil, uint64(len(channel)))
-		h.Tell(append(append(told, channel...), message...))
+		tell(append(append(told, channel...), message...))
 	}
 	return h.deliver(channel, message)
 }
