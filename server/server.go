@@ -62,6 +62,9 @@ type Config struct {
 	Password      string                  // clients need it; empty: they need none
 	ProtectedMode bool                    // without a password, only this machine may connect
 
+	SentinelName string   // the master name that Sentinel clients ask for; empty: mymaster
+	Advertise    []string // addresses of this node for those clients; nil: Addrs
+
 	// SLOWLOG keeps the last SlowLog commands that took SlowerThan or longer; below 0: none. LATENCY records
 	// what takes LatencyThreshold or longer; 0: nothing.
 	SlowLog                      int
@@ -114,7 +117,7 @@ type Server struct {
 	listeners []net.Listener
 	tlsPort   int // of the first TLS listener, or 0; set by Listen
 	stop      chan struct{}
-	running   sync.WaitGroup // the goroutines upkeep, logNotes and syncRules
+	running   sync.WaitGroup // the goroutines upkeep, logNotes, announceLeaders and syncRules
 
 	mu      sync.Mutex
 	stopped bool // Shutdown was called; stop is closed
@@ -211,6 +214,9 @@ func New(cfg Config) (*Server, error) {
 		if cfg.Cluster != nil {
 			s.info.Debug = cfg.Cluster
 		}
+	}
+	if err := s.configureSentinel(); err != nil {
+		return nil, err
 	}
 	s.settings()
 	if cfg.Rules != nil && cfg.Cluster == nil {
@@ -333,6 +339,7 @@ func (s *Server) Listen(ctx context.Context) error {
 			}
 		}
 	}
+	s.info.Sentinel.Listeners = s.Addrs()
 	return nil
 }
 
@@ -415,6 +422,7 @@ func (s *Server) begin() bool {
 	if !s.stopped {
 		s.running.Go(s.upkeep)
 		s.running.Go(s.logNotes)
+		s.running.Go(s.announceLeaders)
 		if s.cfg.Rules != nil {
 			s.running.Go(s.syncRules)
 		}

@@ -99,6 +99,7 @@ func (s *Server) params() []introspect.Param {
 		fixed("bind", "addr", func() string { return strings.Join(s.cfg.Addrs, " ") }),
 		fixed("port", "addr", func() string { return strconv.Itoa(s.info.Port) }),
 		fixed("tls-port", "addr", func() string { return strconv.Itoa(s.tlsPort) }),
+		fixed("sentinel-name", "sentinel-name", func() string { return s.info.Sentinel.Name }),
 		{
 			Name: "maxclients", Flag: "max-clients",
 			Get: func() string { return strconv.FormatInt(s.transport.Stats().MaxClients, 10) },

@@ -15,6 +15,7 @@ import (
 	"github.com/stint-dev/stint/engine/store"
 	"github.com/stint-dev/stint/server/ask"
 	"github.com/stint-dev/stint/server/command"
+	"github.com/stint-dev/stint/server/internal/discovery"
 	"github.com/stint-dev/stint/server/pubsub"
 	"github.com/stint-dev/stint/server/scripts"
 	"github.com/stint-dev/stint/server/transport"
@@ -41,8 +42,9 @@ type Server struct {
 	Counters Counters
 	Slowlog  SlowLog
 	Latency  SlowEvents
-	Scripts  *scripts.Library // made by Init, unless it is that of another Server
-	Messages *pubsub.Hub      // made by Init if it is nil
+	Scripts  *scripts.Library    // made by Init, unless it is that of another Server
+	Messages *pubsub.Hub         // made by Init if it is nil
+	Sentinel *discovery.Sentinel // answers SENTINEL; made by Init
 
 	// Asker decides commands, and counts those that were not decided.
 	Asker ask.Asker
@@ -114,12 +116,14 @@ func NewTable(s *Server) (t *command.Table) {
 		library.Messages = messages
 		defer func() { library.Table = t }()
 	}
+	sentinel := &discovery.Sentinel{Name: discovery.DefaultName}
 	if s != nil {
-		s.Scripts, s.Messages = library, messages
+		s.Scripts, s.Messages, s.Sentinel = library, messages, sentinel
 	}
 	return command.NewTable(append(slices.Concat(command.StoreCommands(), values.Commands(), [][]command.Command{library.Commands(), messages.Commands()}),
 		s.connectionCommands(), s.clientCommands(), s.describeCommands(), s.infoCommands(), s.configCommands(),
-		s.slowlogCommands(), s.latencyCommands(), s.saveCommands(), s.countCommands(), s.clockCommands(), replicaCommands(), s.raftCommands())...)
+		s.slowlogCommands(), s.latencyCommands(), s.saveCommands(), s.countCommands(), s.clockCommands(), replicaCommands(), s.raftCommands(),
+		sentinel.Commands())...)
 }
 
 // Init makes the table of commands and their counts. Call it once, before the first connection.

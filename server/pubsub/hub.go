@@ -51,8 +51,9 @@ func (s subscriptions) remove(name string, who *Subscriber) {
 
 // Subscriber is a connection that has subscribed.
 type Subscriber struct {
-	hub *Hub
-	id  uint64 // of the connection
+	hub       *Hub
+	id        uint64 // of the connection
+	localAddr string // where it has connected
 
 	// What it has subscribed to. Only the connection's own goroutine changes it.
 	channels, patterns map[string]struct{}
@@ -85,7 +86,7 @@ func subscriptionBytes(name []byte) int { return len(name) + 384 }
 func (h *Hub) of(c *command.Conn) *Subscriber {
 	s, ok := c.Inbox.(*Subscriber)
 	if !ok {
-		s = &Subscriber{hub: h, id: c.ID, channels: map[string]struct{}{}, patterns: map[string]struct{}{}}
+		s = &Subscriber{hub: h, id: c.ID, localAddr: c.LocalAddr, channels: map[string]struct{}{}, patterns: map[string]struct{}{}}
 		c.Inbox = s
 	}
 	return s

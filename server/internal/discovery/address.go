@@ -1,0 +1,165 @@
+package discovery
+
+import (
+	"net"
+	"net/netip"
+	"strconv"
+	"strings"
+
+	"github.com/stint-dev/stint/engine/store"
+)
+
+// endpoint is a TCP address in Sentinel's form: an IPv6 host has no brackets.
+type endpoint struct {
+	host, port string
+	tls        bool
+}
+
+// parseEndpoint reads host:port or tls:host:port. Port 0 is no endpoint: only its own node knows what it became.
+func parseEndpoint(addr string) (e endpoint, ok bool) {
+	addr, e.tls = strings.CutPrefix(addr, "tls:")
+	host, port, err := net.SplitHostPort(addr)
+	if err != nil || strings.HasPrefix(addr, "unix:") || strings.ContainsFunc(host, func(r rune) bool { return r <= ' ' }) {
+		return e, false
+	}
+	n, err := strconv.ParseUint(port, 10, 16)
+	e.host, e.port = host, strconv.FormatUint(n, 10)
+	return e, err == nil && n != 0
+}
+
+// ip is the zero Addr for a host name.
+func (e endpoint) ip() netip.Addr {
+	ip, _ := netip.ParseAddr(e.host)
+	return ip.Unmap()
+}
+
+func (e endpoint) wildcard() bool { return e.host == "" || e.ip().IsUnspecified() }
+func (e endpoint) loopback() bool {
+	return strings.EqualFold(e.host, "localhost") || e.ip().IsLoopback()
+}
+
+// view is the cluster as one client can reach it.
+type view struct {
+	store.ClusterStatus
+	local endpoint   // where the client has reached this node
+	own   []string   // this node's addresses
+	bound []endpoint // its TCP listeners
+
+	// Members do not say whether their addresses are advertised or bound, so they are read like this node's.
+	omitsPrefix    bool // it advertises a TLS port without the prefix tls:
+	mappedLoopback bool // it advertises loopback, as containers with published ports do
+}
+
+// view is for a connection with this local address. It fails if the node has no TCP port.
+func (s *Sentinel) view(status store.ClusterStatus, localAddr string) (v view, ok bool) {
+	var bound []endpoint
+	for _, l := range s.Listeners {
+		if e, ok := parseEndpoint(l.String()); ok && l.Network() != "unix" {
+			e.tls = l.Network() == "tls"
+			bound = append(bound, e)
+		}
+	}
+	v = view{ClusterStatus: status, own: s.Addrs, bound: bound}
+	if len(s.Advertise) > 0 {
+		v.own = s.Advertise
+	}
+	for _, addr := range s.Advertise {
+		if e, ok := parseEndpoint(addr); ok {
+			v.mappedLoopback = v.mappedLoopback || e.loopback()
+			v.omitsPrefix = v.omitsPrefix || !e.tls && servesTLS(bound, e.port)
+		}
+	}
+	v.local, ok = entrance(bound, localAddr)
+	return v, ok
+}
+
+// servesTLS reports whether an advertised port leads to a TLS listener: one has that port, or all have TLS.
+func servesTLS(bound []endpoint, port string) bool {
+	all := len(bound) > 0
+	for _, l := range bound {
+		if l.tls && l.port == port {
+			return true
+		}
+		all = all && l.tls
+	}
+	return all
+}
+
+// entrance is the endpoint at which a connection has arrived. Sentinel cannot name a Unix socket or a pipe, so
+// their clients count as local clients of the first TCP listener.
+func entrance(bound []endpoint, localAddr string) (endpoint, bool) {
+	if e, ok := parseEndpoint(localAddr); ok && e.ip().IsValid() {
+		for _, l := range bound {
+			if l.port == e.port && (l.wildcard() || l.ip() == e.ip()) {
+				e.tls = l.tls
+			}
+		}
+		return e, true
+	}
+	if len(bound) == 0 {
+		return endpoint{}, false
+	}
+	e := bound[0]
+	if e.wildcard() {
+		e.host = "localhost"
+	}
+	return e, true
+}
+
+// reach returns the address of a node that suits the client best; among equals, the first.
+func (v *view) reach(n *store.ClusterNode) (best endpoint, found bool) {
+	self, addrs := n.ServerID == v.ServerID, n.Clients
+	if self {
+		addrs = v.own
+	}
+	raft, hasRaft := parseEndpoint(n.Addr)
+	bestRank := 0
+	for _, addr := range addrs {
+		e, ok := parseEndpoint(addr)
+		if e.tls = e.tls || v.omitsPrefix && servesTLS(v.bound, e.port); !ok || e.tls != v.local.tls {
+			continue
+		}
+		if e.wildcard() && hasRaft {
+			e.host = raft.host
+		}
+		sameMachine := v.local.loopback() && (self || raft.loopback())
+		if e.wildcard() || e.loopback() && !sameMachine && !v.mappedLoopback {
+			continue
+		}
+		if rank := v.rank(e); !found || rank > bestRank {
+			best, bestRank, found = e, rank, true
+		}
+	}
+	if !found && self {
+		return v.local, true
+	}
+	return best, found
+}
+
+// rank prefers the address that the client already uses, and then any that is not of the other IP version.
+func (v *view) rank(e endpoint) int {
+	switch {
+	case e == v.local:
+		return 2
+	case !e.ip().IsValid() || e.ip().Is6() == v.local.ip().Is6():
+		return 1
+	}
+	return 0
+}
+
+// master returns the node to name while leader, which may be nil, leads.
+func (v *view) master(leader *store.ClusterNode) (serverID string, e endpoint) {
+	if leader != nil {
+		if e, ok := v.reach(leader); ok {
+			return leader.ServerID, e
+		}
+	}
+	self := store.ClusterNode{ServerID: v.ServerID}
+	for _, n := range v.Nodes {
+		if n.ServerID == v.ServerID {
+			self = n
+		}
+	}
+	e, _ = v.reach(&self)
+	return v.ServerID, e
+}

@@ -1,0 +1,165 @@
+package discovery
+
+import (
+	"fmt"
+	"strconv"
+	"time"
+
+	"github.com/stint-dev/stint/engine"
+	"github.com/stint-dev/stint/engine/store"
+	"github.com/stint-dev/stint/server/command"
+	"github.com/stint-dev/stint/server/internal/wiring"
+	"github.com/stint-dev/stint/server/resp"
+)
+
+const (
+	errNoMaster = "ERR No such master with that name"
+	errNoPort   = "ERR this server has no TCP address, and Sentinel can name no other: add one to --addr"
+)
+
+// sentinelLevel is the first format level whose nodes answer SENTINEL.
+const sentinelLevel = min(5, engine.FormatLevel)
+
+// Commands has SENTINEL.
+func (s *Sentinel) Commands() []command.Command {
+	named := func(name, summary string, run func(*command.ConnCtx)) command.Command {
+		return command.Command{Name: name, Syntax: "name", Summary: summary, Arity: 3, Conn: func(c *command.ConnCtx) {
+			if s.knows(c) {
+				run(c)
+			} else {
+				c.W.Error(errNoMaster)
+			}
+		}}
+	}
+	none := func(c *command.ConnCtx) { c.W.Array(0) }
+	return []command.Command{{
+		Name: "sentinel", Group: "cluster", Since: "0.1.0", Arity: -2,
+		Syntax: "subcommand [argument ...]", Summary: "Lets Redis Sentinel clients find the leader",
+		Conn:   unsupported,
+		Secret: func(_ [][]byte, i int) bool { return i > 1 }, // SET and CONFIG SET carry passwords
+		Sub: []command.Command{
+			{
+				Name: "get-master-addr-by-name", Syntax: "name", Arity: 3, Conn: s.masterAddr,
+				Summary: "Replies the host and port of the leader, or of this node if it knows none",
+			},
+			named("master", "Describes that node", s.master),
+			{Name: "masters", Arity: 2, Summary: "Lists the one master", Conn: s.masters},
+			named("sentinels", "Lists the other nodes", s.sentinels),
+			named("replicas", "Replies an empty list: the leader also serves reads", none),
+			named("slaves", "Is the former name of SENTINEL REPLICAS", none),
+			named("ckquorum", "Replies OK if this node has a leader, and otherwise NOQUORUM", s.checkQuorum),
+			{
+				Name: "myid", Arity: 2, Summary: "Replies the ID under which other nodes list this one",
+				Conn: func(c *command.ConnCtx) { c.W.BulkString(runID(s.status().ServerID)) },
+			},
+		},
+	}}
+}
+
+// knows checks the master name. It warns once a minute, because a client that finds no master usually fails open.
+func (s *Sentinel) knows(c *command.ConnCtx) bool {
+	if string(c.Args[2]) == s.Name {
+		return true
+	}
+	s.mu.Lock()
+	warn := s.Log != nil && time.Since(s.warned) >= time.Minute
+	if warn {
+		s.warned = time.Now()
+	}
+	s.mu.Unlock()
+	if warn {
+		s.Log.Warn("a Sentinel client asks for an unknown master and cannot connect: its master name must match --sentinel-name",
+			"name", wiring.Clip(c.Args[2]), "want", s.Name, "client", c.Conn.Addr)
+	}
+	return false
+}
+
+// reply writes what describe makes of the client's view.
+func (s *Sentinel) reply(c *command.ConnCtx, describe func(*view) any) {
+	if v, ok := s.view(s.statusForReply(), c.Conn.LocalAddr); ok {
+		c.W.Value(describe(&v))
+	} else {
+		c.W.Error(errNoPort)
+	}
+}
+
+func (s *Sentinel) masterAddr(c *command.ConnCtx) {
+	if !s.knows(c) {
+		c.W.NullArray()
+		return
+	}
+	s.reply(c, func(v *view) any {
+		_, e := v.master(v.Leader)
+		return []any{e.host, e.port}
+	})
+}
+
+func (s *Sentinel) master(c *command.ConnCtx) { s.reply(c, s.describeMaster) }
+
+func (s *Sentinel) masters(c *command.ConnCtx) {
+	s.reply(c, func(v *view) any { return []any{s.describeMaster(v)} })
+}
+
+func (s *Sentinel) sentinels(c *command.ConnCtx) {
+	s.reply(c, func(v *view) any { return describeOthers(v) })
+}
+
+// describeMaster has those of Sentinel's fields that mean something here, in its order. All are strings.
+func (s *Sentinel) describeMaster(v *view) any {
+	id, e := v.master(v.Leader)
+	return resp.Map{
+		"name", s.Name, "ip", e.host, "port", e.port, "runid", runID(id), "flags", "master",
+		"role-reported", "master", "config-epoch", strconv.FormatUint(v.Term, 10), "num-slaves", "0",
+		"num-other-sentinels", strconv.Itoa(len(describeOthers(v))), "quorum", strconv.Itoa(max(v.Voters, v.LikelyVoters)/2 + 1),
+	}
+}
+
+// describeOthers lists the other nodes that the client can use as sentinels.
+func describeOthers(v *view) (others []any) {
+	for _, n := range v.Nodes {
+		e, ok := v.reach(&n)
+		if !ok || n.ServerID == v.ServerID || n.FormatLevel < sentinelLevel {
+			continue
+		}
+		id, flags := runID(n.ServerID), "sentinel"
+		if knownDown(&n) {
+			flags = "s_down,sentinel,disconnected"
+		}
+		others = append(others, resp.Map{"name", id, "ip", e.host, "port", e.port, "runid", id, "flags", flags})
+	}
+	return others
+}
+
+func knownDown(n *store.ClusterNode) bool { return n.Contact >= 0 && !n.Alive }
+
+func (s *Sentinel) checkQuorum(c *command.ConnCtx) {
+	status := s.status()
+	if !status.Serving {
+		// Only a leader knows of the others, so this node can vouch for itself alone.
+		c.W.Error("NOQUORUM 1 usable Sentinels. " + status.Why)
+		return
+	}
+	usable := 0
+	for _, n := range status.Nodes {
+		if n.Voter && !knownDown(&n) {
+			usable++
+		}
+	}
+	c.W.Simple(fmt.Sprintf("OK %d usable Sentinels. Quorum and failover authorization can be reached", usable))
+}
+
+// administrative are the subcommands that configure or coordinate real sentinels.
+var administrative = []string{
+	"config", "debug", "failover", "flushconfig", "info-cache", "is-master-down-by-addr", "monitor", "pending-scripts",
+	"remove", "reset", "set", "simulate-failure",
+}
+
+func unsupported(c *command.ConnCtx) {
+	for _, name := range administrative {
+		if command.EqualFold(c.Args[1], name) {
+			c.W.Error("ERR 'sentinel|" + name + "' is not supported: Raft elects the leader. RAFT TRANSFER changes it; see RAFT HELP")
+			return
+		}
+	}
+	c.W.Error(command.ErrUnknownSub("sentinel", c.Args[1]))
+}

@@ -1,0 +1,69 @@
+package discovery
+
+import (
+	"fmt"
+	"slices"
+
+	"github.com/stint-dev/stint/engine/store"
+)
+
+// Notify sends a message to this node's subscribers, as pubsub.Hub.Notify does.
+type Notify func(channel string, message func(localAddr string) []byte)
+
+// Watch publishes events whenever changes signals a new leader, until stop is closed.
+func (s *Sentinel) Watch(changes, stop <-chan struct{}, notify Notify) {
+	for {
+		s.announce(notify)
+		select {
+		case <-changes:
+		case <-stop:
+			return
+		}
+	}
+}
+
+// announce tells subscribers of a new master.
+func (s *Sentinel) announce(notify Notify) {
+	status, former, changed := s.advance()
+	if !changed {
+		return
+	}
+	event := func(channel string, format func(from, to endpoint) []byte) {
+		notify(channel, func(localAddr string) []byte {
+			v, ok := s.view(status, localAddr)
+			_, from := v.master(former)
+			_, to := v.master(status.Leader)
+			if !ok || from == to {
+				return nil
+			}
+			return format(from, to)
+		})
+	}
+	// Also after a handover, because node-redis does not listen for +switch-master.
+	event("+sdown", func(from, _ endpoint) []byte {
+		return fmt.Appendf(nil, "master %s %s %s", s.Name, from.host, from.port)
+	})
+	event("+switch-master", func(from, to endpoint) []byte {
+		return fmt.Appendf(nil, "%s %s %s %s %s", s.Name, from.host, from.port, to.host, to.port)
+	})
+}
+
+// advance records the current leader, and returns the master that clients should leave; nil: this node.
+//
+// Losing the leader is no change, or a partitioned node would draw clients away from a healthy cluster. Finding the
+// same leader again is one if this node has named itself meanwhile, because Jedis does not ask again.
+func (s *Sentinel) advance() (status store.ClusterStatus, former *store.ClusterNode, changed bool) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	status = s.status()
+	leader := status.Leader
+	if leader == nil {
+		return status, nil, false
+	}
+	former, changed = s.announced, true
+	if former != nil && former.ServerID == leader.ServerID && former.Addr == leader.Addr && slices.Equal(former.Clients, leader.Clients) {
+		former, changed = nil, s.namedSelf
+	}
+	s.announced, s.namedSelf = leader, false
+	return status, former, changed
+}

@@ -1,0 +1,74 @@
+// Package discovery lets Redis Sentinel clients find the leader. Every node is a sentinel on its ordinary port: it
+// names the leader as master, the other nodes as sentinels, and no replicas.
+//
+// A node that knows no leader, or no address at which the client can reach it, names itself. That is safe, as is a
+// stale reply, because followers forward; and after quorum loss it lets clients reach the failure modes.
+package discovery
+
+import (
+	"crypto/sha256"
+	"encoding/hex"
+	"fmt"
+	"log/slog"
+	"net"
+	"regexp"
+	"sync"
+	"time"
+
+	"github.com/stint-dev/stint/engine/store"
+)
+
+// DefaultName is the master name in Redis's sample configuration.
+const DefaultName = "mymaster"
+
+var validName = regexp.MustCompile(`^[A-Za-z0-9._-]+$`)
+
+// CheckName accepts the characters that Redis documents for a master name. Clients split events at spaces.
+func CheckName(name string) error {
+	if len(name) > 128 || !validName.MatchString(name) {
+		return fmt.Errorf("%q is not a master name: want 1 to 128 letters, digits, dots, - or _", name)
+	}
+	return nil
+}
+
+// Sentinel is one node's sentinel. Set its fields before the first connection; then any goroutine may use it.
+type Sentinel struct {
+	Name  string // of the master
+	RunID string // identifies a node without Raft
+
+	Addrs     []string   // as in --addr
+	Advertise []string   // as in --client-advertise; replaces Addrs in replies
+	Listeners []net.Addr // what Addrs were bound to
+
+	Status func() store.ClusterStatus // nil: there is no Raft
+	Log    *slog.Logger               // nil: nothing is logged
+
+	mu        sync.Mutex         // held while Status is read, so that an event follows every outdated reply
+	announced *store.ClusterNode // the leader that subscribers know of; nil: none yet
+	namedSelf bool               // since then, a reply has named this node for want of a leader
+	warned    time.Time          // of a wrong name
+}
+
+// status describes the cluster. A node without Raft leads a cluster of one.
+func (s *Sentinel) status() store.ClusterStatus {
+	if s.Status != nil {
+		return s.Status()
+	}
+	nodes := []store.ClusterNode{{ServerID: s.RunID, Voter: true, Leader: true, Alive: true}}
+	return store.ClusterStatus{ServerID: s.RunID, Serving: true, Voters: 1, Nodes: nodes, Leader: &nodes[0]}
+}
+
+// statusForReply is status for a reply by which a client chooses its master.
+func (s *Sentinel) statusForReply() store.ClusterStatus {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	status := s.status()
+	s.namedSelf = s.namedSelf || status.Leader == nil
+	return status
+}
+
+// runID is a node's ID in Sentinel's form, 40 hexadecimal digits. All nodes compute the same.
+func runID(serverID string) string {
+	sum := sha256.Sum256([]byte(serverID))
+	return hex.EncodeToString(sum[:20])
+}

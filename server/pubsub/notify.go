@@ -1,0 +1,31 @@
+package pubsub
+
+import "github.com/stint-dev/stint/server/command"
+
+// Notify sends an event of the server to the subscribers of this node only. message makes it from the address at
+// which a subscriber has connected, and must not use the Hub; nil: that subscriber gets none.
+func (h *Hub) Notify(channel string, message func(localAddr string) []byte) {
+	name, made := []byte(channel), map[string][]byte{}
+	send := func(s *Subscriber, kind string, parts ...[]byte) {
+		m, ok := made[s.localAddr]
+		if !ok {
+			m = message(s.localAddr)
+			made[s.localAddr] = m
+		}
+		if m != nil {
+			s.send(kind, append(parts, m)...)
+		}
+	}
+	h.mu.RLock()
+	defer h.mu.RUnlock()
+	for s := range h.channels[channel] {
+		send(s, "message", name)
+	}
+	for pattern, all := range h.patterns {
+		if command.Match([]byte(pattern), name) {
+			for s := range all {
+				send(s, "pmessage", []byte(pattern), name)
+			}
+		}
+	}
+}

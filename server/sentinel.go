@@ -1,0 +1,29 @@
+package server
+
+import (
+	"cmp"
+	"fmt"
+
+	"github.com/stint-dev/stint/server/internal/discovery"
+)
+
+// configureSentinel sets everything but the listeners, which Listen adds.
+func (s *Server) configureSentinel() error {
+	d := s.info.Sentinel
+	d.Name, d.RunID, d.Log = cmp.Or(s.cfg.SentinelName, d.Name), s.info.RunID, s.cfg.Log
+	d.Addrs, d.Advertise = s.cfg.Addrs, s.cfg.Advertise
+	if s.cfg.Cluster != nil {
+		d.Status = s.cfg.Cluster.Status
+	}
+	if err := discovery.CheckName(d.Name); err != nil {
+		return fmt.Errorf("server: SentinelName: %w", err)
+	}
+	return nil
+}
+
+// announceLeaders publishes Sentinel's events until Shutdown, if the Cluster signals changes as cluster.Group does.
+func (s *Server) announceLeaders() {
+	if c, ok := s.cfg.Cluster.(interface{ Changes() <-chan struct{} }); ok {
+		s.info.Sentinel.Watch(c.Changes(), s.stop, s.info.Messages.Notify)
+	}
+}
