@@ -45,6 +45,7 @@ type Config struct {
 	Raft            Raft
 	Fail            FailMode      `name:"fail" default:"error" help:"Failure mode, when no decision can be made: error (CLUSTERDOWN), open (allow), closed (deny), or local (this node decides alone, with its share of the limit)." placeholder:"error|open|closed|local" group:"Cluster"`
 	DecisionTimeout time.Duration `name:"decision-timeout" default:"500ms" help:"How long a command waits for a leader and a quorum if durability is strict, 10ms to 1m." placeholder:"DURATION" group:"Cluster"`
+	SentinelName    string        `name:"sentinel-name" default:"mymaster" help:"Master name under which Redis Sentinel clients find the leader. Must be the same on all nodes." placeholder:"NAME" group:"Cluster"`
 
 	// Monitoring. The pointers tell 0 from the default.
 	SlowlogSlowerThan *time.Duration `name:"slowlog-slower-than" default:"10ms" help:"SLOWLOG lists commands that took at least this long. 0: every command." placeholder:"DURATION" group:"Monitoring"`
@@ -71,7 +72,7 @@ type Raft struct {
 	Advertise       string        `name:"raft-advertise" help:"Address at which the other nodes reach --raft-addr. Needed if that is 0.0.0.0 or [::]. Default: --raft-addr." placeholder:"ADDR" group:"Cluster"`
 	Join            []string      `name:"join" help:"Raft addresses of the nodes. Give every node the same list. Once the node is a member, it only helps to find nodes whose address has changed." placeholder:"ADDR,…" group:"Cluster"`
 	BootstrapExpect int           `name:"bootstrap-expect" default:"0" help:"Bootstrap a new cluster when this many nodes are up: as many as --join lists. Ignored once there is a cluster. 0: only join an existing one." placeholder:"N" group:"Cluster"`
-	ClientAdvertise []string      `name:"client-advertise" help:"Addresses of this node that RAFT LEADER tells clients. Default: --addr." placeholder:"ADDR,…" group:"Cluster"`
+	ClientAdvertise []string      `name:"client-advertise" help:"Addresses of this node that SENTINEL and RAFT LEADER tell clients: host:port or tls:host:port. Default: --addr." placeholder:"ADDR,…" group:"Cluster"`
 	TLSCert         string        `name:"raft-tls-cert" help:"PEM file of this node's certificate for the Raft port." placeholder:"FILE" group:"Cluster"`
 	TLSKey          string        `name:"raft-tls-key" help:"PEM file of the private key of --raft-tls-cert." placeholder:"FILE" group:"Cluster"`
 	TLSCA           string        `name:"raft-tls-ca" help:"PEM file of the CAs that sign the nodes' certificates." placeholder:"FILE" group:"Cluster"`

@@ -112,6 +112,8 @@ func (s *Server) serverConfig() server.Config {
 		Keyspace:      s.ks,
 		Backup:        s.backupIn(os.TempDir()),
 		Addrs:         c.Addrs,
+		Advertise:     c.Raft.ClientAdvertise,
+		SentinelName:  c.SentinelName,
 		Listener:      s.pipes,
 		MaxClients:    c.MaxClients,
 		EventLoops:    max(s.process.EventLoops, 0),

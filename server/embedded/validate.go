@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"github.com/stint-dev/stint/server"
+	"github.com/stint-dev/stint/server/internal/discovery"
 )
 
 // Bounds of the options.
@@ -53,6 +54,9 @@ func (c *Config) complete() error {
 	}
 	if abs, err := filepath.Abs(c.Dir); c.Dir != "" && err == nil {
 		c.Dir = abs // the working directory may change
+	}
+	if err := discovery.CheckName(c.SentinelName); err != nil {
+		return bad("sentinel-name", "%v", err)
 	}
 	return cmp.Or(
 		choose("durability", &c.Durability, "none", "interval", "strict"),
