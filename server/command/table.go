@@ -59,7 +59,7 @@ func (t *Table) Named(words ...[]byte) *Command {
 	var room [maxName]byte
 	name := room[:0]
 	for i, word := range words {
-		if len(name)+len(word) >= maxName {
+		if len(name)+min(i, 1)+len(word) > maxName {
 			return nil
 		}
 		if i > 0 {
