@@ -1,6 +1,9 @@
 package engine
 
 import (
+	"bytes"
+	"slices"
+
 	"github.com/stint-dev/stint/engine/limit"
 )
 
@@ -83,6 +86,25 @@ func (tx *Tx) Delete(key []byte) bool {
 	}
 	tx.b.remove(tx, key)
 	return true
+}
+
+// DeleteAll removes keys in one step, so that no Cut or Journal has only some of the deletions. It returns how many
+// held anything.
+func (tx *Tx) DeleteAll(keys [][]byte) (n int64) {
+	if d, ok := tx.b.(*direct); ok && len(keys) > 1 {
+		if d.release(); len(keys) > scanStep {
+			// The same key a million times must not block its neighbours.
+			keys = slices.CompactFunc(slices.SortedFunc(slices.Values(keys), bytes.Compare), bytes.Equal)
+		}
+		d.lockEach(tx, len(keys), func(i int) []byte { return keys[i] })
+		defer tx.locked.unlockKeys(tx)
+	}
+	for _, key := range keys {
+		if tx.Delete(key) {
+			n++
+		}
+	}
+	return n
 }
 
 // FlushDB removes all keys of the selected database.

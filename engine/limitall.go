@@ -13,20 +13,24 @@ type lockedKeys struct {
 	shards shards.List
 }
 
-// lockKeys locks the shards in ascending order, like everybody who needs several.
 func (d *direct) lockKeys(tx *Tx, all []Request) {
+	d.lockEach(tx, len(all), func(i int) []byte { return all[i].Key })
+	d.ks.Advance(tx.now)
+	d.pending.decided = tx.now
+}
+
+// lockEach locks the shards of n keys in ascending order, like everybody who needs several.
+func (d *direct) lockEach(tx *Tx, n int, key func(i int) []byte) {
 	d.release()
 	d.forNew = 0
 	l := &tx.locked
 	l.direct = d
 	l.shards = l.shards[:0]
-	for i := range all {
-		l.shards.Add(d.ks.numberOf(d.ks.hash(all[i].Key)))
+	for i := range n {
+		l.shards.Add(d.ks.numberOf(d.ks.hash(key(i))))
 	}
 	d.ks.lockShards(l.shards)
 	tx.now = max(tx.now, d.ks.latest.Load())
-	d.ks.Advance(tx.now)
-	d.pending.decided = tx.now
 	tx.b = l
 }
 

@@ -19,13 +19,11 @@ func (tx *Tx) SetNetworkOverride(p *Policy, n netip.Prefix, o Override) error {
 	if !known && tx.Level() < policy.RulesLevel {
 		return ErrLevel
 	}
-	if err := tx.SetOverride(p, policy.AppendNetwork([]byte(p.Name+":"), n), o); err != nil {
-		return err
-	}
 	if !known {
-		tx.editPolicies(func(s *policy.Set) bool { return s.MarkNetwork(p.Name, n) })
+		// First, so that a crash in between leaves no override that is listed but never looked up.
+		tx.editPolicies(func(s *policy.Set) bool { return s.Mark(p.Name, tx.now) > 0 && s.MarkNetwork(p.Name, n) })
 	}
-	return nil
+	return tx.SetOverride(p, policy.AppendNetwork([]byte(p.Name+":"), n), o)
 }
 
 // Applying returns the override that decides for a key of p, and the key under which that is stored: the key

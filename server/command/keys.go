@@ -11,14 +11,14 @@ var keyCommands = []Command{
 		Flags: Write, FirstKey: 1, LastKey: -1, Step: 1,
 		Syntax:  "key [key ...]",
 		Summary: "Deletes keys, which resets their limits, and replies how many existed",
-		Run:     countKeys((*engine.Tx).Delete),
+		Run:     deleteKeys,
 	},
 	{
 		Name: "unlink", Group: "keys", Since: "0.1.0", Arity: -2,
 		Flags: Write | Fast, FirstKey: 1, LastKey: -1, Step: 1,
 		Syntax:  "key [key ...]",
 		Summary: "Does what DEL does",
-		Run:     countKeys((*engine.Tx).Delete),
+		Run:     deleteKeys,
 	},
 	{
 		Name: "exists", Group: "keys", Since: "0.1.0", Arity: -2,
@@ -96,6 +96,12 @@ const breatheEvery = 128
 func (c *Ctx) Breathe(i int) {
 	if i%breatheEvery == breatheEvery-1 {
 		c.Tx.End()
+	}
+}
+
+func deleteKeys(c *Ctx) {
+	if keys := c.Args[1:]; c.Keys(keys) {
+		c.W.Int(c.Tx.DeleteAll(keys))
 	}
 }
 

@@ -11,8 +11,8 @@ import (
 	"github.com/stint-dev/stint/engine/store"
 )
 
-// Store is a store.Store on one keyspace. Any number of goroutines may run batches on it. In a batch that is
-// Atomic, a command on several keys (DEL, UNLINK, EXISTS) handles them one after the other.
+// Store is a store.Store on one keyspace. Any number of goroutines may run batches on it. In a batch that is not
+// Atomic, a read of several keys (EXISTS, MGET) handles them one after the other.
 type Store struct {
 	ks       *engine.Keyspace
 	clock    *Clock
