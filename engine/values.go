@@ -48,8 +48,11 @@ const keptScratch = 64 << 10
 
 // again returns the scratch for the next transaction.
 func (s *scratch) again() *scratch {
-	if s == nil || s.value.Size() > keptScratch || cap(s.change) > keptScratch {
+	if s == nil || cap(s.value.Changes) > keptScratch || cap(s.change) > keptScratch {
 		return nil
+	}
+	if s.value.Size() > keptScratch {
+		s.value.Open(data.List, nil) // it must not keep a deleted value in memory
 	}
 	return s
 }
@@ -288,11 +291,20 @@ func (tx *Tx) Rename(from, to []byte) (err error) {
 	return err
 }
 
+// digestLevel is the FormatLevel from which the mark of a large value is its digest. Below it, an older leader may
+// have to compare the mark after a failover.
+const digestLevel = 5
+
 // Mark returns a hash of what key holds, for WATCH, or 0 if it holds nothing. It is the same on every node.
 func (tx *Tx) Mark(key []byte) uint64 {
 	tx.b.find(tx, key, false)
 	if tx.v.Kind == limit.None {
 		return 0
+	}
+	if tx.Level() >= digestLevel {
+		if digest, large := tx.v.Digest(); large {
+			return digest
+		}
 	}
 	s := tx.scratch()
 	defer tx.trimScratch()

@@ -6,11 +6,12 @@ import (
 	"math"
 	"slices"
 
+	"github.com/stint-dev/stint/engine/internal/statehash"
 	"github.com/stint-dev/stint/engine/limit"
 )
 
 // Object is a Value as a table keeps it under a key, with its time to live. One of few rows
-// is its bytes alone; one of many lies in pages.
+// is its bytes alone; one of many lies in pages. A long string is immutable, so copies share it.
 type Object struct {
 	until int64 // unix ns; Forever
 	typ   Type  // 0: it is new
@@ -60,6 +61,10 @@ func (o *Object) Type() Type { return o.typ }
 func (o *Object) Open(v *Value) {
 	if o.large == nil {
 		v.Open(o.typ, o.small)
+		return
+	}
+	if o.typ == String {
+		v.Open(String, o.large.text)
 		return
 	}
 	v.borrow(o.large)
@@ -133,7 +138,10 @@ func (o *Object) Bytes() int {
 // pagedBytes is about the memory of an Object whose n bytes of rows lie in pages: these are not
 // full, and the index of a sorted set has all rows again.
 func pagedBytes(t Type, n int) int {
-	if t == SortedSet {
+	switch t {
+	case String:
+		return objectBytes + valueBytes + n
+	case SortedSet:
 		n *= 2
 	}
 	return objectBytes + valueBytes + n + n/4
@@ -149,7 +157,7 @@ func (o *Object) GrowBy(c *limit.Change) int {
 	switch b := c.Data[1:]; c.Data[0] {
 	case changeWhole:
 		_, b, _ := uvarint(b)
-		if t, n := Type(b[0]), len(b)-1; isSmall(t, n) {
+		if t, n := Type(b[0]), len(b)-1; n <= pageBytes {
 			after = objectBytes + n
 		} else {
 			after = pagedBytes(t, n)
@@ -165,9 +173,6 @@ func (o *Object) GrowBy(c *limit.Change) int {
 	}
 	return max(0, after-o.Bytes())
 }
-
-// isSmall says whether an Object keeps n bytes of a value as they are, not in pages.
-func isSmall(t Type, n int) bool { return t == String || n <= pageBytes }
 
 // Change makes a change. Nothing of it runs out by itself.
 func (o *Object) Change(c *limit.Change) (ended int) {
@@ -189,7 +194,7 @@ func (o *Object) Change(c *limit.Change) (ended int) {
 
 func (o *Object) set(until int64, typ Type, b []byte) {
 	o.until, o.typ = until, typ
-	if isSmall(typ, len(b)) {
+	if len(b) <= pageBytes {
 		if o.large = nil; cap(o.small) < len(b) || cap(o.small) > 2*len(b)+16 {
 			o.small = make([]byte, len(b))
 		}
@@ -197,9 +202,14 @@ func (o *Object) set(until int64, typ Type, b []byte) {
 		return
 	}
 	o.small = nil
+	if typ == String {
+		o.large = &Value{Type: String, text: slices.Clip(slices.Clone(b)), textDigest: statehash.Bytes(b)}
+		return
+	}
 	var v Value
 	v.Open(typ, b)
-	o.large = v.Copy()
+	v.rows.single, v.rows.spare = nil, nil
+	o.large = &v
 }
 
 // CanChange checks a change that comes from outside.
@@ -220,7 +230,7 @@ func (o *Object) CanChange(c *limit.Change) error {
 		}
 		return nil
 	case changeRows:
-		if o.large == nil {
+		if o.large == nil || o.typ == String {
 			return fmt.Errorf("%w: a change of rows where there are none", ErrDamaged)
 		}
 		return o.large.CanApply(b)
@@ -231,8 +241,8 @@ func (o *Object) CanChange(c *limit.Change) error {
 // CopyTo makes dst a copy.
 func (o *Object) CopyTo(dst limit.Object) {
 	d := dst.(*Object)
-	d.until, d.typ, d.small, d.large = o.until, o.typ, append(d.small[:0], o.small...), nil
-	if o.large != nil {
+	d.until, d.typ, d.small, d.large = o.until, o.typ, append(d.small[:0], o.small...), o.large
+	if o.large != nil && o.typ != String {
 		d.large = new(Value)
 		d.large.borrow(o.large)
 	}
@@ -243,20 +253,17 @@ func (o *Object) Share() (limit.Object, bool) {
 	if o.large == nil {
 		return nil, false
 	}
-	return &Object{until: o.until, typ: o.typ, large: o.large.Copy()}, true
+	c := *o
+	if o.typ != String {
+		c.large = o.large.Copy()
+	}
+	return &c, true
 }
 
 // borrow makes v equal to a value of many rows that does not change meanwhile: the pages are
 // shared until v changes them.
 func (v *Value) borrow(from *Value) {
-	*v = Value{Type: from.Type, rows: from.rows, index: from.index, Record: v.Record, Runs: v.Runs, Changes: v.Changes[:0], row: v.row, borrowed: true, paged: true}
-	v.rows.spare, v.rows.era, v.index.era = nil, 0, 0
-}
-
-// keepOthers gives v the list of its pages before the first change.
-func (v *Value) keepOthers() {
-	if v.borrowed {
-		v.rows.pages, v.index.pages = slices.Clone(v.rows.pages), slices.Clone(v.index.pages)
-		v.borrowed = false
-	}
+	v.Type, v.text, v.Changes, v.later, v.borrowed, v.paged = from.Type, nil, v.Changes[:0], later{}, true, true
+	v.rows.borrow(&from.rows)
+	v.index.borrow(&from.index)
 }

@@ -2,7 +2,7 @@
 // or the protocol.
 //
 // A small value is one slice of bytes, which a table stores in its record. A large one is stored in pages: see
-// rows.go. A Value can record its changes. Replicas apply them to an equal value, so they need not run the command.
+// tree.go. A Value can record its changes. Replicas apply them to an equal value, so they need not run the command.
 package data
 
 import (
@@ -48,8 +48,10 @@ type Value struct {
 	index rows // by member; only for a sorted set with several pages
 	row   []byte
 
+	textDigest uint64 // of the long string of an Object
+
 	paged    bool // it was opened from an Object with pages
-	borrowed bool // it still uses the Object's lists of pages
+	borrowed bool // it still has the Object's rows, unchanged
 	later    later
 
 	Record  bool   // append each change to Changes
@@ -58,7 +60,7 @@ type Value struct {
 }
 
 // later describes changes of a value with pages that were recorded, but not made yet. They are made when somebody
-// reads the rows again. Most commands do not, so they need no copy of the list of pages.
+// reads the rows again. Most commands do not, so they copy no page.
 type later struct {
 	waits   bool
 	changes int // where they begin in Changes
@@ -82,28 +84,15 @@ func (v *Value) settle() {
 // Open makes v the value that Append has written as b, or an empty one if b is empty. v uses b until it is changed.
 func (v *Value) Open(t Type, b []byte) {
 	v.Type, v.Changes, v.later = t, v.Changes[:0], later{}
-	if v.paged {
-		v.rows, v.index, v.paged, v.borrowed = rows{}, rows{}, false, false
+	if v.paged || v.index.node != nil {
+		v.rows.tree, v.rows.size, v.index, v.paged, v.borrowed = tree{}, 0, rows{}, false, false
 	}
 	if t == String {
 		v.text = b
 		return
 	}
-	r := &v.rows
-	if len(r.pages) == 1 && r.pages[0].era == r.era && r.era != 0 && cap(r.pages[0].b) <= 2*pageBytes {
-		r.spare = r.pages[0].b[:0]
-	} else if r.spare == nil {
-		r.spare = make([]byte, 0, pageBytes)
-	}
-	*r = rows{shape: shapes[t], pages: r.pages[:0], era: r.era, spare: r.spare}
-	v.index = rows{}
-	if len(b) == 0 {
-		return
-	}
-	r.n, r.size = r.shape.count(b), len(b)
-	r.pages = append(r.pages, page{b: b, n: r.n})
-	if len(b) > pageBytes {
-		r.split(0, true)
+	v.text = nil
+	if v.rows.open(shapes[t], b); v.rows.branched() {
 		v.reindex()
 	}
 }
@@ -132,9 +121,7 @@ func (v *Value) Append(dst []byte) []byte {
 	if v.Type == String {
 		return append(dst, v.text...)
 	}
-	for i := range v.rows.pages {
-		dst = append(dst, v.rows.pages[i].b...)
-	}
+	v.rows.pages(func(b []byte) { dst = append(dst, b...) })
 	return dst
 }
 
@@ -150,20 +137,10 @@ func (v *Value) Size() int {
 // pages until one of them changes.
 func (v *Value) Copy() *Value {
 	v.settle()
-	c := &Value{Type: v.Type}
-	switch {
-	case v.Type == String:
-		c.text = slices.Clone(v.text)
-	case len(v.rows.pages) > 1:
-		c.rows = v.rows.share()
-		c.index = v.index.share()
-	default:
-		c.rows = rows{shape: v.rows.shape, n: v.rows.n, size: v.rows.size, pages: slices.Clone(v.rows.pages)}
-		for i := range c.rows.pages {
-			c.rows.pages[i].b, c.rows.pages[i].era = slices.Clone(c.rows.pages[i].b), 0
-		}
+	if v.Type == String {
+		return &Value{Type: String, text: slices.Clone(v.text)}
 	}
-	return c
+	return &Value{Type: v.Type, rows: v.rows.share(), index: v.index.share()}
 }
 
 // Len returns the number of rows, or of bytes in a string. When a value has no rows left, the caller must delete the
@@ -184,8 +161,12 @@ func (v *Value) SetText(s []byte) { v.text = s }
 // Each calls f with count rows, beginning at a rank. With back, it goes towards the front.
 func (v *Value) Each(rank, count int, back bool, f func(*Row)) {
 	v.settle()
-	if v.Type != String && rank >= 0 && rank < v.rows.n {
-		v.rows.each(rank, count, back, f)
+	switch {
+	case v.Type == String || rank < 0 || rank >= v.rows.n || count <= 0:
+	case back:
+		v.rows.eachBack(rank, count, f)
+	default:
+		v.rows.each(rank, count, f)
 	}
 }
 
@@ -193,24 +174,15 @@ func (v *Value) Each(rank, count int, back bool, f func(*Row)) {
 func (v *Value) At(rank int) (row Row) {
 	v.settle()
 	s := v.rows.seek(rank)
-	v.rows.shape.next(v.rows.pages[s.page].b[s.at:], &row)
+	v.rows.shape.next(s.page[s.at:], &row)
 	return row
 }
 
 // Pick calls f with the rows at some ranks, which must ascend.
 func (v *Value) Pick(ranks []int, f func(*Row)) {
 	v.settle()
-	page, before := 0, 0
 	for _, rank := range ranks {
-		for rank-before >= v.rows.pages[page].n {
-			before += v.rows.pages[page].n
-			page++
-		}
-		row := &v.rows.shown
-		for rest, i := v.rows.pages[page].b, before; i <= rank; i++ {
-			rest = v.rows.shape.next(rest, row)
-		}
-		f(row)
+		v.rows.each(rank, 1, f)
 	}
 }
 
@@ -223,7 +195,7 @@ func (v *Value) Get(text []byte) (row Row, ok bool) {
 		if !found {
 			return Row{}, false
 		}
-		r.shape.next(r.pages[s.page].b[s.at:], &row)
+		r.shape.next(s.page[s.at:], &row)
 		return row, true
 	}
 	if _, ok = v.scan(text, &row); !ok {
@@ -237,7 +209,7 @@ func (v *Value) byText() *rows {
 	if v.Type != SortedSet {
 		return &v.rows
 	}
-	if len(v.rows.pages) > 1 {
+	if v.rows.branched() {
 		return &v.index
 	}
 	return nil
@@ -248,7 +220,7 @@ func (v *Value) scan(text []byte, row *Row) (rank int, ok bool) {
 	if v.rows.n == 0 {
 		return 0, false
 	}
-	for rest := v.rows.pages[0].b; len(rest) > 0; rank++ {
+	for rest := v.rows.b; len(rest) > 0; rank++ {
 		rest = v.rows.shape.next(rest, row)
 		if string(row.Text) == string(text) {
 			return rank, true
@@ -385,14 +357,11 @@ func (v *Value) Remove(rank, n int) {
 	}
 }
 
-// fewRanks is how many rows RemoveAll removes one by one at most.
-const fewRanks = 16
-
-// RemoveAll removes the rows at some ranks, which must ascend. Removing a row searches the pages. So if there are many,
-// it writes all remaining rows again instead.
+// RemoveAll removes the rows at some ranks, which must ascend. If they are more than an eighth, it writes the
+// remaining rows again, which is faster.
 func (v *Value) RemoveAll(ranks []int) {
 	v.settle()
-	if len(ranks) <= fewRanks {
+	if len(ranks) <= v.rows.n/8 {
 		for _, rank := range slices.Backward(ranks) {
 			v.Remove(rank, 1)
 		}
@@ -424,10 +393,10 @@ func (v *Value) splice(s spot, remove, n int, b []byte) { v.spliceTimes(s, remov
 func (v *Value) spliceTimes(s spot, remove, n int, b []byte, times int) {
 	begin := len(v.Changes)
 	v.note(s.rank, remove, b, times)
-	if v.borrowed && v.Record && remove <= 1 {
+	if v.borrowed && v.Record {
 		v.later = later{true, begin, n*times - remove, len(b) * times}
 		if remove > 0 {
-			v.later.size -= v.rows.sizeAt(s)
+			v.later.size -= v.rows.sizeAt(s, remove)
 		}
 		return
 	}
@@ -435,30 +404,28 @@ func (v *Value) spliceTimes(s spot, remove, n int, b []byte, times int) {
 }
 
 func (v *Value) change(s spot, remove, n int, b []byte, times int) {
-	v.keepOthers()
-	indexed := len(v.index.pages) > 0
+	v.borrowed = false
+	indexed := v.index.node != nil
 	if remove > 0 {
-		var unindex func(*Row)
 		if indexed {
-			unindex = func(row *Row) {
-				s, _ := v.index.find(row)
-				v.index.remove(s, 1, nil)
-			}
+			v.rows.each(s.rank, remove, func(row *Row) {
+				if s, found := v.index.find(row); found {
+					v.index.remove(s, 1)
+				}
+			})
 		}
-		v.rows.remove(s, remove, unindex)
+		v.rows.remove(s, remove)
 		if n > 0 {
 			s = v.rows.seek(s.rank)
 		}
 	}
-	if times > 1 {
-		v.rows.insertRun(s, times, b)
-	} else if n > 0 {
-		v.rows.insert(s, n, b)
+	if n > 0 {
+		v.rows.insert(s, n, b, times)
 		if indexed {
 			v.addToIndex(b)
 		}
 	}
-	if v.Type == SortedSet && indexed != (len(v.rows.pages) > 1) {
+	if v.Type == SortedSet && indexed != v.rows.branched() {
 		v.reindex()
 	}
 }
@@ -466,10 +433,8 @@ func (v *Value) change(s spot, remove, n int, b []byte, times int) {
 // reindex creates the index if the value needs one, and otherwise removes it.
 func (v *Value) reindex() {
 	v.index = rows{shape: shape{score: true, order: byText}}
-	if v.Type == SortedSet && len(v.rows.pages) > 1 {
-		for i := range v.rows.pages {
-			v.addToIndex(v.rows.pages[i].b)
-		}
+	if v.Type == SortedSet && v.rows.branched() {
+		v.rows.pages(v.addToIndex)
 	}
 }
 
@@ -478,7 +443,7 @@ func (v *Value) addToIndex(b []byte) {
 	for len(b) > 0 {
 		rest := v.rows.shape.next(b, &row)
 		s, _ := v.index.find(&row)
-		v.index.insert(s, 1, b[:len(b)-len(rest)])
+		v.index.insert(s, 1, b[:len(b)-len(rest)], 1)
 		b = rest
 	}
 }

@@ -51,6 +51,9 @@ func (m *model) check(t rapid.TB, v *Value) {
 	if v.Len() != len(m.rows) {
 		t.Fatalf("%d rows, want %d", v.Len(), len(m.rows))
 	}
+	v.settle()
+	checkTree(t, &v.rows)
+	checkTree(t, &v.index)
 	i := 0
 	v.Each(0, len(m.rows), false, func(r *Row) {
 		if !same(*r, m.rows[i]) {
@@ -213,8 +216,7 @@ func TestModel(t *testing.T) {
 	})
 }
 
-// TestLargeValues changes values of several MiB. Their pages are longer, so that there are not as many
-// as rows.
+// TestLargeValues changes values of several MiB.
 func TestLargeValues(t *testing.T) {
 	for _, typ := range []Type{List, Set, SortedSet, Hash} {
 		var v Value
@@ -235,16 +237,13 @@ func TestLargeValues(t *testing.T) {
 			}
 		}
 		m.check(t, &v)
-		if n := len(v.rows.pages); n > 3000 {
-			t.Errorf("%v: %d pages for 4000 rows", typ, n)
-		}
 		v.Remove(500, 3000)
 		m.rows = slices.Delete(m.rows, 500, 3500)
 		m.check(t, &v)
 	}
 }
 
-// TestOneChangeNeedsNoPages: a command that changes one row of many must not copy the list of pages.
+// TestOneChangeNeedsNoPages: a command that changes one row of many must not copy a page.
 func TestOneChangeNeedsNoPages(t *testing.T) {
 	for _, typ := range []Type{List, Set, SortedSet, Hash} {
 		var v Value

@@ -42,6 +42,8 @@ type Leases struct {
 	room  int32 // cells
 	width int32 // bytes for the id in a cell
 	total int64 // all costs, those that have run out too; at most MaxUnits, see valid
+
+	digest uint64 // the sum of those of the cells
 }
 
 // Sizes in memory, bytes.

@@ -92,6 +92,7 @@ func (g *Leases) drop(now int64) int {
 	tags := g.tags()
 	for i := range first {
 		tags[g.slot(i)] = 0
+		g.digest -= g.at(i).digest()
 	}
 	copy(g.mem, g.mem[first*leaseOrder:int(g.n)*leaseOrder])
 	g.n -= int32(first)
@@ -119,6 +120,7 @@ func (g *Leases) link(s int) {
 	copy(g.mem[i+leaseOrder:end+leaseOrder], g.mem[i:end])
 	binary.LittleEndian.PutUint16(g.mem[i:], uint16(s))
 	g.n++
+	g.digest += c.digest()
 	g.total += c.cost()
 }
 
@@ -128,6 +130,7 @@ func (g *Leases) unlink(s int) {
 	i := g.place(c.expiry(), c.id()) * leaseOrder
 	copy(g.mem[i:], g.mem[i+leaseOrder:int(g.n)*leaseOrder])
 	g.n--
+	g.digest -= c.digest()
 	g.total -= c.cost()
 }
 
@@ -160,5 +163,6 @@ func (g *Leases) push(id []byte, cost, expiry int64) {
 	c.set(cost, expiry)
 	c.setID(id)
 	g.n++
+	g.digest += c.digest()
 	g.total += cost
 }

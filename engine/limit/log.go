@@ -33,6 +33,8 @@ type Log struct {
 	n    int        // how many there are
 	base uint64     // Sum before the oldest entry
 
+	digest uint64 // the sum of entryDigest
+
 	// A view has the ring of another log, which it does not write: its newest
 	// entries are here. See View.
 	tail []LogEntry
@@ -141,6 +143,7 @@ func (g *Log) GrowBytes(c LogChange) int {
 // takeOut removes the Pop entries of a change, and Trim units of the one before them.
 func (g *Log) takeOut(c LogChange) {
 	end := g.n - c.Keep
+	g.digest -= g.digestOf(end-c.Pop, end)
 	if c.Keep > 0 {
 		g.own(c.Keep)
 		gone := uint64(g.Between(end-c.Pop, end) + c.Trim)
@@ -159,7 +162,9 @@ func (g *Log) takeOut(c LogChange) {
 	g.n -= c.Pop
 	if c.Trim > 0 {
 		g.own(c.Keep + 1)
-		g.entry(g.n - c.Keep - 1).Sum -= uint64(c.Trim)
+		e := g.entry(g.n - c.Keep - 1)
+		e.Sum -= uint64(c.Trim)
+		g.digest -= entryDigest(e.At, c.Trim)
 	}
 }
 
@@ -167,6 +172,7 @@ func (g *Log) drop(k int) {
 	if k == 0 {
 		return
 	}
+	g.digest -= g.digestOf(0, k)
 	g.base = g.entry(k - 1).Sum
 	g.n -= k
 	if g.head += k; g.head >= len(g.ring) {
@@ -179,6 +185,7 @@ func (g *Log) append(at, cost int64) {
 	if g.n > 0 {
 		last := g.entry(g.n - 1)
 		if last.At >= at {
+			g.digest += entryDigest(last.At, cost)
 			last.Sum += uint64(cost)
 			return
 		}
@@ -188,6 +195,7 @@ func (g *Log) append(at, cost int64) {
 		g.resize(grown(len(g.ring)))
 	}
 	g.n++
+	g.digest += entryDigest(at, cost)
 	*g.entry(g.n - 1) = LogEntry{At: at, Sum: sum + uint64(cost)}
 }
 

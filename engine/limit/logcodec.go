@@ -35,6 +35,7 @@ func (g *Log) Decode(b []byte) (rest []byte, err error) {
 		}
 		at += step
 		sum += uint64(cost)
+		g.digest += entryDigest(at, cost)
 		g.ring[i] = LogEntry{At: at, Sum: sum}
 	}
 	return d.end()

@@ -18,7 +18,7 @@ func (g *Log) View(v *Log) {
 		v.tail = append(tail, g.tail...)
 		return
 	}
-	*v = Log{ring: g.ring, head: g.head, n: g.n, base: g.base, of: g, tail: tail}
+	*v = Log{ring: g.ring, head: g.head, n: g.n, base: g.base, digest: g.digest, of: g, tail: tail}
 }
 
 // CopyTo makes dst, which is a Log, a view.
@@ -34,6 +34,7 @@ var noLog Log
 func (g *Log) applyToView(c LogChange) {
 	if c.Drop > 0 {
 		shared := g.n - len(g.tail)
+		g.digest -= g.digestOf(0, c.Drop)
 		g.base = g.entry(c.Drop - 1).Sum
 		if c.Drop > shared {
 			g.tail = g.tail[c.Drop-shared:]
@@ -48,6 +49,7 @@ func (g *Log) applyToView(c LogChange) {
 		sum := g.base
 		if g.n > 0 {
 			if last := g.entry(g.n - 1); last.At >= c.At {
+				g.digest += entryDigest(last.At, c.Cost)
 				g.own(1)
 				g.entry(g.n - 1).Sum += uint64(c.Cost)
 				return
@@ -57,6 +59,7 @@ func (g *Log) applyToView(c LogChange) {
 		}
 		g.tail = append(g.tail, LogEntry{At: c.At, Sum: sum + uint64(c.Cost)})
 		g.n++
+		g.digest += entryDigest(c.At, c.Cost)
 	}
 }
 

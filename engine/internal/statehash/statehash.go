@@ -1,6 +1,6 @@
 // Package statehash hashes the state of a keyspace, to notice differences that a fault has caused. It does
 // not protect against an attacker. The hash of a state is the sum over its keys, so their order does not
-// matter.
+// matter. Files hold digests that are made of these functions, so their results must never change.
 package statehash
 
 import (
@@ -12,6 +12,17 @@ import (
 func Of(db uint8, key, value []byte) uint64 {
 	h := Mix(uint64(db)<<32 | uint64(len(key)))
 	return Mix(hashBytes(hashBytes(h, key), value))
+}
+
+// Bytes hashes b.
+func Bytes(b []byte) uint64 { return Mix(hashBytes(uint64(len(b)), b)) }
+
+// Words adds numbers to a hash.
+func Words(h uint64, words ...int64) uint64 {
+	for _, w := range words {
+		h = Mix(h) + uint64(w)
+	}
+	return Mix(h)
 }
 
 // hashBytes adds bytes to a hash, eight at a time.

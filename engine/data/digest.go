@@ -1,0 +1,75 @@
+package data
+
+import (
+	"math/bits"
+
+	"github.com/stint-dev/stint/engine/internal/statehash"
+)
+
+// The digest of rows is a polynomial modulo a prime, whose coefficients are the hashes of the rows. It depends on
+// their order but not on the shape of the tree, which differs between nodes of a cluster and after a restart.
+const (
+	prime = 1<<61 - 1
+	radix = 0x1d8e4e27c47d124f
+	known = 1 << 63 // set in a cached digest
+)
+
+// Digest is for limit.Value's. It reads only what has changed since the last call.
+func (o *Object) Digest() (digest uint64, large bool) {
+	switch {
+	case o.large == nil:
+		return 0, false
+	case o.typ == String:
+		digest = o.large.textDigest
+	case o.large.rows.node != nil:
+		digest = o.large.rows.shape.digest(o.large.rows.node)
+	}
+	return statehash.Words(digest, int64(o.typ), int64(o.large.Len()), o.until), true
+}
+
+func (s shape) digest(p *node) (sum uint64) {
+	if sum = p.digest.Load(); sum != 0 {
+		return sum &^ known
+	}
+	for b := p.b; len(b) > 0; {
+		size := s.skip(b, 1)
+		sum, b = mulAdd(sum, radix, statehash.Bytes(b[:size])>>3), b[size:]
+	}
+	for _, c := range p.children {
+		sum = mulAdd(sum, power(c.n), s.digest(c.node))
+	}
+	p.digest.Store(sum | known)
+	return sum
+}
+
+// mulAdd is (a·b + c) mod prime, for numbers up to prime.
+func mulAdd(a, b, c uint64) uint64 {
+	hi, lo := bits.Mul64(a, b)
+	x := (hi<<3 | lo>>61) + lo&prime + c
+	if x = x>>61 + x&prime; x >= prime {
+		x -= prime
+	}
+	return x
+}
+
+// powers[i][j] is radix to the power of j·256^i.
+var powers = func() (p [8][256]uint64) {
+	base := uint64(radix)
+	for i := range p {
+		x := uint64(1)
+		for j := range p[i] {
+			p[i][j], x = x, mulAdd(x, base, 0)
+		}
+		base = x
+	}
+	return p
+}()
+
+func power(n int) uint64 {
+	x := powers[0][byte(n)]
+	for i := 1; n > 255; i++ {
+		n >>= 8
+		x = mulAdd(x, powers[i][byte(n)], 0)
+	}
+	return x
+}

@@ -1,0 +1,157 @@
+package data
+
+import (
+	"bytes"
+	"fmt"
+	"math/rand/v2"
+	"runtime"
+	"slices"
+	"testing"
+
+	"github.com/stint-dev/stint/engine/limit"
+	"pgregory.net/rapid"
+)
+
+// checkTree checks counts, sizes and balance, and returns the number of levels.
+func checkTree(t rapid.TB, r *rows) (levels int) {
+	size := 0
+	var walk func(p tree, level int)
+	walk = func(p tree, level int) {
+		if p.n == 0 || p.n != total(p.children)+r.shape.count(p.b) || len(p.children) > 2*fanout || p.n > 1 && len(p.b) > pageBytes {
+			t.Fatalf("a node of %d rows has %d children and %d bytes", p.n, len(p.children), len(p.b))
+		}
+		if p.children == nil {
+			if levels != 0 && levels != level {
+				t.Fatalf("pages at levels %d and %d", levels, level)
+			}
+			levels, size = level, size+len(p.b)
+		}
+		for _, c := range p.children {
+			walk(c, level+1)
+		}
+	}
+	if r.node != nil {
+		walk(r.tree, 1)
+	}
+	if size != r.size {
+		t.Fatalf("%d bytes, counted as %d", size, r.size)
+	}
+	return levels
+}
+
+// edit changes an Object as a command does.
+func edit(o *Object, typ Type, f func(*Value)) {
+	v := Value{Record: true, Runs: true}
+	if o.typ == 0 {
+		v.Open(typ, nil)
+	} else {
+		o.Open(&v)
+	}
+	f(&v)
+	o.Change(&limit.Change{Data: AppendChange(nil, &v, Forever)})
+}
+
+// TestDeepTrees grows and shrinks values beside a model. Snapshots stay as they were, and the digest follows the
+// content, whatever shape the tree has.
+func TestDeepTrees(t *testing.T) {
+	for _, typ := range []Type{List, Set, SortedSet, Hash} {
+		random, m, o, deepest := rand.New(rand.NewPCG(1, uint64(typ))), &model{typ: typ}, new(Object), 0
+		for round := range 30 {
+			before := o.Append(nil)
+			was, _ := o.Digest()
+			shared, ok := o.Share()
+			for range 60 {
+				edit(o, typ, func(v *Value) {
+					row := Row{Text: fmt.Appendf(nil, "%-*d", 100+random.IntN(4)*200, random.IntN(2000))}
+					switch at := random.IntN(len(m.rows) + 1); {
+					case at > 0 && random.IntN(10) == 0:
+						n := min(len(m.rows)-at, 1+random.IntN(3+round/22*150))
+						v.Remove(at, n)
+						m.rows = slices.Delete(m.rows, at, at+n)
+					case typ == List:
+						v.Insert(at, row.Text)
+						m.rows = slices.Insert(m.rows, at, row)
+					default:
+						if typ == SortedSet {
+							row.Score = float64(random.IntN(50))
+						}
+						v.Put(&row)
+						m.put(row)
+					}
+				})
+			}
+			m.check(t, o.large)
+			deepest = max(deepest, checkTree(t, &o.large.rows))
+			if ok && !bytes.Equal(shared.Append(nil), before) {
+				t.Fatalf("%v: a snapshot has changed", typ)
+			}
+			var loaded Object
+			if _, err := loaded.Decode(o.Append(nil)); err != nil {
+				t.Fatal(err)
+			}
+			got, _ := o.Digest()
+			if want, _ := loaded.Digest(); got != want || got == was {
+				t.Fatalf("%v: digest %x, want %x, before %x", typ, got, want, was)
+			}
+		}
+		if deepest < 4 {
+			t.Errorf("%v: only %d levels were tested", typ, deepest)
+		}
+	}
+}
+
+func TestDigestSeesTheOrderOfAList(t *testing.T) {
+	seen := map[uint64]bool{}
+	for at := range 600 {
+		var o Object
+		edit(&o, List, func(v *Value) {
+			v.Push(true, slices.Repeat([][]byte{[]byte("same")}, 600)...)
+			v.Insert(at, []byte("other"))
+		})
+		digest, _ := o.Digest()
+		if seen[digest] {
+			t.Fatalf("moving an element to %d keeps the digest", at)
+		}
+		seen[digest] = true
+	}
+}
+
+func stale(p *node) (n int) {
+	if p.digest.Load() == 0 {
+		n++
+	}
+	for _, c := range p.children {
+		n += stale(c.node)
+	}
+	return n
+}
+
+// TestSlidingWindow turns a large sorted set over, as a limiter does.
+func TestSlidingWindow(t *testing.T) {
+	const members = 20_000
+	heap := func() int {
+		var m runtime.MemStats
+		runtime.GC()
+		runtime.GC()
+		runtime.ReadMemStats(&m)
+		return int(m.HeapAlloc)
+	}
+	var o Object
+	random := rand.New(rand.NewPCG(1, 2))
+	step := func(i int) {
+		edit(&o, SortedSet, func(v *Value) { v.Put(&Row{Score: float64(i), Text: fmt.Appendf(nil, "%020d", random.Uint64())}) })
+		edit(&o, SortedSet, func(v *Value) { v.Remove(0, v.Len()-members) })
+	}
+	before := heap()
+	for i := range 3 * members {
+		step(i)
+	}
+	if used := heap() - before; used > o.Bytes()*11/10 || used < o.Bytes()*8/10 {
+		t.Errorf("%d bytes of heap are counted as %d", used, o.Bytes())
+	}
+	o.Digest()
+	step(3 * members)
+	if n := stale(o.large.rows.node); n > 10 {
+		t.Errorf("after one step, the digest reads %d nodes", n)
+	}
+}
