@@ -220,3 +220,18 @@ groups:
         annotations:
           summary: "responses from the leader to {{ $labels.instance }} were lost"
           description: "The connection to the leader broke, or the leader stopped, with batches in flight. Their callers got INDETERMINATE."
+
+      - alert: StintRaftCertificateEnds
+        expr: stint_raft_tls_certificate_expiry_timestamp_seconds - time() < 14 * 86400
+        for: 1h
+        labels: {severity: ticket}
+        annotations:
+          summary: "the Raft certificate of {{ $labels.instance }} or its CA expires in {{ $value | humanizeDuration }}"
+          description: "Other nodes will reject it then. Replace the files and send SIGHUP."
+
+      - alert: StintRaftCertificateExpired
+        expr: stint_raft_tls_certificate_expiry_timestamp_seconds - time() < 0
+        labels: {severity: page}
+        annotations:
+          summary: "the Raft certificate of {{ $labels.instance }} or its CA has expired"
+          description: "Only open connections still work, so a restart or an election can stop the cluster. Replace the files and send SIGHUP."

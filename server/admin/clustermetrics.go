@@ -45,6 +45,9 @@ func (m metrics) cluster(c *store.ClusterStatus) {
 	m.gauge("raft_last_contact_seconds", "Time since this node last heard from the leader. 0 on the leader.", contact)
 	m.gauge("raft_format_level", "Version of the format of the log and snapshots. It rises when all nodes are upgraded.", c.FormatLevel)
 	m.gauge("raft_clock_ahead_seconds", "How far the clock of this node was ahead when the cluster ignored it. 0: it is in use.", c.ClockRefused)
+	if c.CertificateExpiry != 0 {
+		m.gauge("raft_tls_certificate_expiry_timestamp_seconds", "Unix time when the Raft certificate of this node, its chain or its CA expires.", c.CertificateExpiry)
+	}
 
 	m.gauge("raft_last_index", "Last entry in the log of this node.", c.LastIndex)
 	m.gauge("raft_commit_index", "Last entry that a majority has, as far as this node knows.", c.CommitIndex)

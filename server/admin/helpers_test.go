@@ -92,7 +92,7 @@ func full() *introspect.Server {
 			NodeID: "n1", ServerID: "n1.00ff", ClusterID: "c0", State: "leader", Serving: true, Term: 601,
 			LastIndex: 602, CommitIndex: 603, AppliedIndex: 604, SnapshotIndex: 605, SnapshotBytes: 606,
 			SnapshotTime: time.Now().Add(-time.Hour), SnapshotsTaken: 607, SnapshotsFailing: 608, LogBytes: 609,
-			LogSlowest: 30 * time.Millisecond, FormatLevel: 7, Waiting: 616, ClockRefused: 6 * time.Second,
+			LogSlowest: 30 * time.Millisecond, FormatLevel: 7, Waiting: 616, CertificateExpiry: 1900000000, ClockRefused: 6 * time.Second,
 			Leader: &store.ClusterNode{Voter: true, Leader: true, Alive: true, Contact: 40 * time.Millisecond},
 			Nodes:  []store.ClusterNode{{Voter: true}, {Voter: true, Alive: true}, {Voter: true, Contact: -1}, {}, {}},
 			ClusterCounts: store.ClusterCounts{

@@ -93,6 +93,7 @@ func TestEveryFigureIsShown(t *testing.T) {
 		`stint_compactions_total`:                                              507,
 		`stint_compacting`:                                                     1,
 		`stint_tls_certificate_expiry_timestamp_seconds`:                       1800000000,
+		`stint_raft_tls_certificate_expiry_timestamp_seconds`:                  1900000000,
 		`stint_raft_info{cluster="c0",node="n1",server="n1.00ff"}`:             1,
 		`stint_raft_state{state="leader"}`:                                     1,
 		`stint_raft_state{state="follower"}`:                                   0,

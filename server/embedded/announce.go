@@ -33,6 +33,9 @@ func (s *Server) announce() {
 	if s.secrets.certs != nil {
 		describeCertificate("the TLS certificate", s.secrets.certs.Info(), s.log)
 	}
+	if s.secrets.raft != nil {
+		s.secrets.raft.describe("the Raft certificate", s.log)
+	}
 	for _, a := range s.redis.Addrs() {
 		text := a.String()
 		if n := a.Network(); n == "unix" || n == "tls" {
@@ -70,6 +73,7 @@ func (s *Server) warn() {
 	}
 	warnReadable("the password file", s.cfg.PasswordFile, s.log)
 	warnReadable("the TLS key", s.cfg.TLSKey, s.log)
+	warnReadable("the Raft TLS key", s.cfg.Raft.TLSKey, s.log)
 }
 
 // keys counts the keys of all databases at the time the server begins with.

@@ -73,7 +73,7 @@ type Raft struct {
 	Join            []string      `name:"join" help:"Raft addresses of the nodes. Give every node the same list. Once the node is a member, it only helps to find nodes whose address has changed." placeholder:"ADDR,…" group:"Cluster"`
 	BootstrapExpect int           `name:"bootstrap-expect" default:"0" help:"Bootstrap a new cluster when this many nodes are up: as many as --join lists. Ignored once there is a cluster. 0: only join an existing one." placeholder:"N" group:"Cluster"`
 	ClientAdvertise []string      `name:"client-advertise" help:"Addresses of this node that SENTINEL and RAFT LEADER tell clients: host:port or tls:host:port. Default: --addr." placeholder:"ADDR,…" group:"Cluster"`
-	TLSCert         string        `name:"raft-tls-cert" help:"PEM file of this node's certificate for the Raft port." placeholder:"FILE" group:"Cluster"`
+	TLSCert         string        `name:"raft-tls-cert" help:"PEM file of this node's certificate for the Raft port. SIGHUP reloads it, with --raft-tls-key and --raft-tls-ca." placeholder:"FILE" group:"Cluster"`
 	TLSKey          string        `name:"raft-tls-key" help:"PEM file of the private key of --raft-tls-cert." placeholder:"FILE" group:"Cluster"`
 	TLSCA           string        `name:"raft-tls-ca" help:"PEM file of the CAs that sign the nodes' certificates." placeholder:"FILE" group:"Cluster"`
 	Insecure        bool          `name:"raft-insecure" help:"Allow a Raft port without TLS on an address other than loopback. Anybody who can reach it can change every limit." group:"Cluster"`

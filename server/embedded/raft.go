@@ -42,7 +42,9 @@ func (s *Server) openRaft(front *server.Config) (err error) {
 		}()
 		conf.Port = &cluster.PortConfig{
 			Listener: l, Advertise: c.advertised(), Join: c.Raft.Join, Expect: c.Raft.BootstrapExpect,
-			ServerTLS: s.secrets.raftServer, ClientTLS: s.secrets.raftClient,
+		}
+		if s.secrets.raft != nil {
+			s.secrets.raft.secure(conf.Port)
 		}
 	}
 	if holds.State {

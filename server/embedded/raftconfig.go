@@ -2,18 +2,12 @@ package embedded
 
 import (
 	"cmp"
-	"crypto/tls"
-	"crypto/x509"
-	"fmt"
 	"net"
-	"os"
 	"regexp"
 	"slices"
-	"strings"
 	"time"
 
 	"github.com/stint-dev/stint/persist"
-	"github.com/stint-dev/stint/server"
 	"github.com/stint-dev/stint/server/transport"
 )
 
@@ -110,27 +104,4 @@ func (c *Config) checkRaft() error {
 		return bad("raft-addr", "%s can be reached from elsewhere, and the port has no password: give --raft-tls-cert, --raft-tls-key and --raft-tls-ca, or --raft-insecure if the network is safe", c.Raft.Addr)
 	}
 	return nil
-}
-
-// raftTLS reads the certificates of the Raft port, nil if it has none. Both sides
-// show one that the CA has signed.
-func (c *Config) raftTLS() (accept, dial *tls.Config, err error) {
-	if c.Raft.TLSCert == "" {
-		return nil, nil, nil
-	}
-	cert, err := server.ReadKeyPair(c.Raft.TLSCert, c.Raft.TLSKey)
-	if err != nil {
-		return nil, nil, &optionError{"raft-tls-cert", fmt.Sprintf("the certificate cannot be used: %s", strings.TrimPrefix(err.Error(), "tls: "))}
-	}
-	pem, err := os.ReadFile(c.Raft.TLSCA)
-	if err != nil {
-		return nil, nil, &optionError{"raft-tls-ca", err.Error()}
-	}
-	pool := x509.NewCertPool()
-	if !pool.AppendCertsFromPEM(server.DecodeText(pem)) {
-		return nil, nil, &optionError{"raft-tls-ca", c.Raft.TLSCA + " holds no certificate in PEM form"}
-	}
-	accept = &tls.Config{MinVersion: tls.VersionTLS13, Certificates: []tls.Certificate{cert}, ClientCAs: pool, ClientAuth: tls.RequireAndVerifyClientCert}
-	dial = &tls.Config{MinVersion: tls.VersionTLS13, Certificates: []tls.Certificate{cert}, RootCAs: pool}
-	return accept, dial, nil
 }

@@ -7,8 +7,8 @@ import (
 )
 
 // Reload reads the files that the Config names again, as SIGHUP does for the stint command: policies, rules, the
-// password, the HTTP token, and the certificates of Addrs. Where a file has an error, its previous content stays in
-// use and the others are reloaded all the same. The errors are logged and returned.
+// password, the HTTP token, and the certificates of Addrs and Raft. Where a file has an error, its previous content
+// stays in use and the others are reloaded all the same. The errors are logged and returned.
 //
 // In a cluster, call it on every node: only the leader applies its policies file. ctx bounds the wait for a quorum.
 func (s *Server) Reload(ctx context.Context) error {
@@ -22,6 +22,7 @@ func (s *Server) Reload(ctx context.Context) error {
 		path   string
 		reload func() error
 	}{
+		{s.cfg.Raft.TLSCert, func() error { return s.reloadRaftTLS(ctx) }}, // first: policies need a quorum
 		{s.cfg.PoliciesFile, func() error { return s.policies.TryReload(ctx, s.info.Asker.Store) }},
 		{s.cfg.RulesFile, s.rules.TryReload},
 		{s.cfg.EnvoyRulesPath, s.envoyRules.TryReload},

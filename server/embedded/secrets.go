@@ -1,7 +1,6 @@
 package embedded
 
 import (
-	"crypto/tls"
 	"log/slog"
 	"os"
 	"strings"
@@ -16,8 +15,7 @@ type secrets struct {
 	password  string                  // "": none
 	httpToken string                  // "": none
 	certs     *transport.Certificates // nil: no TLS
-
-	raftServer, raftClient *tls.Config // nil: no TLS
+	raft      *raftTLS                // nil: no TLS
 }
 
 func (c *Config) secrets() (with secrets, err error) {
@@ -30,7 +28,7 @@ func (c *Config) secrets() (with secrets, err error) {
 	if with.certs, err = c.certificates(); err != nil {
 		return with, err
 	}
-	with.raftServer, with.raftClient, err = c.raftTLS()
+	with.raft, err = c.raftTLS()
 	return with, err
 }
 
@@ -38,8 +36,15 @@ func (c *Config) secrets() (with secrets, err error) {
 func (s *secrets) warn(log *slog.Logger) {
 	warnInvisible("the password", s.password, log)
 	warnInvisible("the HTTP token", s.httpToken, log)
+	s.warnCertificates(time.Now(), log)
+}
+
+func (s *secrets) warnCertificates(now time.Time, log *slog.Logger) {
 	if s.certs != nil {
-		warnCertificate(s.certs.Info(), time.Now(), log)
+		warnCertificate(s.certs.Info(), now, log)
+	}
+	if s.raft != nil {
+		s.raft.warn(now, log)
 	}
 }
 

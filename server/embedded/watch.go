@@ -23,9 +23,7 @@ func (s *Server) watch() {
 		s.warnPolicies()
 		select {
 		case now := <-certificate.C:
-			if certs := s.secrets.certs; certs != nil {
-				warnCertificate(certs.Info(), now, s.log)
-			}
+			s.secrets.warnCertificates(now, s.log)
 		case <-policies.C:
 		case <-s.stopping:
 			return

@@ -50,6 +50,7 @@ func Judge(i Info) []Problem {
 	}
 	j.clocks()
 	j.certificate()
+	j.raftCertificates()
 	slices.SortStableFunc(j.problems, func(a, b Problem) int { return cmp.Compare(grave(b), grave(a)) })
 	return j.problems
 }
@@ -117,6 +118,31 @@ func (j *judge) certificate() {
 		j.bad("certificate", "The TLS certificate has expired", "it ended on %s, and clients refuse it: replace the file and "+reload, day)
 	case left < CertificateNotice:
 		j.warn("certificate", "The TLS certificate expires soon", "it ends on %s: replace the file and "+reload, day)
+	}
+}
+
+// raftCertificates judges this node's certificate, and the last one that each other node has reported.
+func (j *judge) raftCertificates() {
+	self := j.Info["raft_node_id"]
+	j.raftCertificate(self, j.Number("raft_tls_certificate_valid_until"))
+	for _, n := range j.Nodes() {
+		if n["node"] != self {
+			j.raftCertificate(n["node"], Info(n).Number("certificate_valid_until"))
+		}
+	}
+}
+
+func (j *judge) raftCertificate(node string, expiry int64) {
+	if expiry <= 0 {
+		return
+	}
+	const fix = "replace the files on that node and " + reload
+	title, until := "The Raft certificate of node "+node, time.Unix(expiry, 0).UTC()
+	switch left := until.Sub(j.Now()); {
+	case left <= 0:
+		j.bad("raft_certificate", title+" has expired", "it or its CA ended on %s, so new connections fail, and a restart or an election can stop the cluster: "+fix, until.Format(time.RFC3339))
+	case left < CertificateNotice:
+		j.warn("raft_certificate", title+" expires soon", "it or its CA ends on %s: "+fix, until.Format(time.RFC3339))
 	}
 }
 

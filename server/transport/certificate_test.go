@@ -154,7 +154,7 @@ func TestWhatIsWrongWithAFileIsSaid(t *testing.T) {
 	}{
 		{"no certificate file", "cert", nil, "cert", "the certificate cannot be read: ", false},
 		{"no key file", "key", nil, "key", "the key cannot be read: ", false},
-		{"no authorities file", "ca", nil, "ca", "the authorities of clients' certificates cannot be read: ", false},
+		{"no authorities file", "ca", nil, "ca", "the CA certificates cannot be read: ", false},
 		{"an empty certificate file", "cert", []byte{}, "cert", "holds no certificate in PEM form", false},
 		{"an empty key file", "key", []byte{}, "key", "holds no private key in PEM form", false},
 		{"an empty authorities file", "ca", []byte{}, "ca", "holds no certificate in PEM form", false},

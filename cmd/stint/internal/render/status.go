@@ -181,6 +181,9 @@ func (r *Status) clusterRows() (rows []string) {
 			}
 			line += fmt.Sprintf(", %s, %s entries behind", state, n["behind"])
 		}
+		if until := health.Info(n).Number("certificate_valid_until"); until > 0 {
+			line += ", certificate valid until " + time.Unix(until, 0).UTC().Format(time.RFC3339)
+		}
 		rows = append(rows, line)
 	}
 	return rows

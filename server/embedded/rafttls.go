@@ -1,0 +1,155 @@
+package embedded
+
+import (
+	"cmp"
+	"context"
+	"crypto/tls"
+	"errors"
+	"io"
+	"log/slog"
+	"net"
+	"strings"
+	"sync"
+	"sync/atomic"
+	"time"
+
+	"github.com/stint-dev/stint/cluster"
+	"github.com/stint-dev/stint/server/health"
+	"github.com/stint-dev/stint/server/internal/certs"
+)
+
+// probeTimeout bounds the trial handshakes after a reload.
+const probeTimeout = 2 * time.Second
+
+// raftTLS is the mutual TLS of the Raft port. A reload affects later connections.
+type raftTLS struct {
+	files   certs.Files
+	host    string // that other nodes dial
+	current atomic.Pointer[raftCertificates]
+}
+
+// raftCertificates are one state of the files.
+type raftCertificates struct {
+	*certs.Set
+	accept, dial *tls.Config
+	expiry       time.Time
+}
+
+// raftTLS reads the certificates of the Raft port, nil if it has none. There are no others to fall back on, so what a
+// reload would reject is only a warning here.
+func (c *Config) raftTLS() (*raftTLS, error) {
+	if c.Raft.TLSCert == "" {
+		return nil, nil
+	}
+	r := &raftTLS{files: certs.Files{Cert: c.Raft.TLSCert, Key: c.Raft.TLSKey, CA: c.Raft.TLSCA}}
+	r.host, _, _ = net.SplitHostPort(c.advertised())
+	set, err := r.files.Read()
+	if err != nil {
+		return nil, raftCertificateError(err)
+	}
+	r.use(set)
+	return r, nil
+}
+
+func raftCertificateError(err error) error {
+	if file := new(certs.Error); errors.As(err, &file) {
+		return &optionError{"raft-tls-" + file.File, file.Error()}
+	}
+	return err
+}
+
+func (r *raftTLS) use(set *certs.Set) {
+	own := []tls.Certificate{set.Pair}
+	r.current.Store(&raftCertificates{
+		Set: set, expiry: set.PeerExpiry(),
+		dial: &tls.Config{MinVersion: tls.VersionTLS13, Certificates: own, RootCAs: set.Pool},
+		accept: &tls.Config{
+			MinVersion: tls.VersionTLS13, Certificates: own, ClientCAs: set.Pool, ClientAuth: tls.RequireAndVerifyClientCert,
+			SessionTicketsDisabled: true, // a ticket could outlive the CA that admitted its holder
+		},
+	})
+}
+
+// check returns what is wrong with files that could be read.
+func (r *raftTLS) check(set *certs.Set, now time.Time) error {
+	return cmp.Or(set.Damaged, set.Truncated, set.VerifyPeer(r.host, now))
+}
+
+// secure makes a port use the current certificates in each handshake.
+func (r *raftTLS) secure(p *cluster.PortConfig) {
+	p.ServerTLS = &tls.Config{GetConfigForClient: func(*tls.ClientHelloInfo) (*tls.Config, error) { return r.current.Load().accept, nil }}
+	p.GetClientTLS = func() *tls.Config { return r.current.Load().dial }
+	p.CertificateExpiry = func() time.Time { return r.current.Load().expiry }
+}
+
+func (r *raftTLS) describe(what string, log *slog.Logger) {
+	c := r.current.Load()
+	log.Info(what, "names", strings.Join(c.Names(), " "), "valid_until", day(c.expiry), "cas", len(c.CAs))
+}
+
+// warn logs what other nodes will reject, now or soon.
+func (r *raftTLS) warn(now time.Time, log *slog.Logger) {
+	c := r.current.Load()
+	if err := r.check(c.Set, now); err != nil {
+		log.Warn("connections to other nodes may fail with the Raft TLS files in use: replace them and send SIGHUP", "error", err)
+	} else if left := c.expiry.Sub(now); left < health.CertificateNotice {
+		log.Warn("the Raft certificate or its CA expires soon: renew --raft-tls-cert or --raft-tls-ca and send SIGHUP",
+			"valid_until", day(c.expiry), "days_left", int(left/(24*time.Hour)))
+	}
+}
+
+func (s *Server) reloadRaftTLS(ctx context.Context) error {
+	r, now := s.secrets.raft, time.Now()
+	set, err := r.files.Read()
+	if err == nil {
+		err = r.check(set, now)
+	}
+	if err = raftCertificateError(err); err != nil {
+		s.log.Error("SIGHUP: the Raft TLS files are rejected, the previous ones stay in use", "error", s.cfg.reword(err))
+	} else {
+		r.use(set)
+		s.probeRaftTLS(ctx)
+		r.describe("SIGHUP: the Raft TLS files are reloaded; new connections use them", s.log)
+	}
+	r.warn(now, s.log)
+	warnReadable("the Raft TLS key", r.files.Key, s.log)
+	return err
+}
+
+// probeRaftTLS tries a handshake with each other node. Open connections outlive a reload, so a CA rotation in the wrong
+// order would otherwise go unnoticed until the next election.
+func (s *Server) probeRaftTLS(ctx context.Context) {
+	ctx, cancel := context.WithTimeout(ctx, probeTimeout)
+	defer cancel()
+	var probes sync.WaitGroup
+	status := s.group.Status()
+	for _, n := range status.Nodes {
+		if n.ServerID == status.ServerID {
+			continue
+		}
+		probes.Go(func() {
+			if err := s.secrets.raft.probe(ctx, n.Addr); err != nil {
+				s.log.Warn("SIGHUP: a trial handshake with another node failed: if it is running, check that --raft-tls-ca on each node has the CA of the other",
+					"node", n.NodeID, "error", err)
+			}
+		})
+	}
+	probes.Wait()
+}
+
+// probe fails unless this node and the one at addr accept each other's certificates. ctx must have a deadline.
+func (r *raftTLS) probe(ctx context.Context, addr string) error {
+	c, err := (&tls.Dialer{Config: r.current.Load().dial}).DialContext(ctx, "tcp", addr)
+	if err != nil {
+		return err
+	}
+	defer c.Close()
+	deadline, _ := ctx.Deadline()
+	_ = c.SetDeadline(deadline)
+	// In TLS 1.3 the server's verdict follows the handshake: an alert, or else it closes when we do.
+	_ = c.(*tls.Conn).CloseWrite()
+	if _, err := c.Read(make([]byte, 1)); err != io.EOF {
+		return err
+	}
+	return nil
+}

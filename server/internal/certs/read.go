@@ -1,0 +1,141 @@
+// Package certs reads and checks the PEM files of the client port and the Raft port.
+package certs
+
+import (
+	"bytes"
+	"cmp"
+	"crypto/tls"
+	"crypto/x509"
+	"encoding/pem"
+	"errors"
+	"fmt"
+	"os"
+
+	"github.com/stint-dev/stint/server/internal/input"
+)
+
+const begin = "-----BEGIN CERTIFICATE-----"
+
+// Files are the paths of a certificate chain, its key, and optionally the CAs of the other side.
+type Files struct{ Cert, Key, CA string }
+
+// Error says which file cannot be used and why.
+type Error struct {
+	File string // "cert", "key" or "ca"
+	Err  error
+}
+
+func (e *Error) Error() string { return e.Err.Error() }
+
+// Set is the content of the files at one moment.
+type Set struct {
+	Pair tls.Certificate
+	CAs  []*x509.Certificate
+	Pool *x509.CertPool // of CAs
+
+	// These are an *Error if only part of a file could be used, which locks out peers that need the rest.
+	Damaged   error // a certificate cannot be parsed
+	Truncated error // a file ends within a BEGIN line
+
+	files Files
+	chain []*x509.Certificate // the leaf first
+}
+
+// Read reads the files. The error is an *Error.
+func (f Files) Read() (*Set, error) {
+	s := &Set{files: f}
+	chain, err := readPEM(f.Cert)
+	if err != nil {
+		return nil, &Error{"cert", fmt.Errorf("the certificate cannot be read: %w", err)}
+	}
+	if s.chain, err = s.parse("cert", f.Cert, chain); err != nil {
+		return nil, err
+	}
+	key, err := readPEM(f.Key)
+	if err != nil {
+		return nil, &Error{"key", fmt.Errorf("the key cannot be read: %w", err)}
+	}
+	if err := checkKey(f.Key, key); err != nil {
+		return nil, cmp.Or[error](s.Damaged, &Error{"key", err})
+	}
+	if s.Pair, err = tls.X509KeyPair(chain, key); err != nil {
+		return nil, cmp.Or[error](s.Damaged, &Error{"key", fmt.Errorf("the key in %s cannot be used with the certificate in %s: %w", f.Key, f.Cert, err)})
+	}
+	if f.CA != "" {
+		data, err := readPEM(f.CA)
+		if err != nil {
+			return nil, &Error{"ca", fmt.Errorf("the CA certificates cannot be read: %w", err)}
+		}
+		if s.CAs, err = s.parse("ca", f.CA, data); err != nil {
+			return nil, err
+		}
+	}
+	s.Pool = pool(s.CAs)
+	return s, nil
+}
+
+func pool(all []*x509.Certificate) *x509.CertPool {
+	p := x509.NewCertPool()
+	for _, c := range all {
+		p.AddCert(c)
+	}
+	return p
+}
+
+// readPEM reads a file as UTF-8. Package pem does not find a block after a byte order mark.
+func readPEM(path string) ([]byte, error) {
+	data, err := os.ReadFile(path)
+	return input.Text(data), err
+}
+
+// parse returns the readable certificates of a file, at least one, and records whether there are others.
+func (s *Set) parse(role, file string, data []byte) (all []*x509.Certificate, damage error) {
+	for block, rest := pem.Decode(data); block != nil; block, rest = pem.Decode(rest) {
+		if block.Type != "CERTIFICATE" {
+			continue
+		}
+		if cert, err := x509.ParseCertificate(block.Bytes); err == nil {
+			all = append(all, cert)
+		} else if damage == nil {
+			damage = &Error{role, fmt.Errorf("certificate %d of %s is damaged: %w", len(all)+1, file, err)}
+		}
+	}
+	switch n := bytes.Count(data, []byte(begin)); {
+	case damage != nil:
+	case len(all) == 0 && bytes.Contains(data, []byte("PRIVATE KEY-----")):
+		damage = &Error{role, fmt.Errorf("%s holds a key and no certificate: are two files mixed up?", file)}
+	case len(all) == 0:
+		damage = &Error{role, fmt.Errorf("%s holds no certificate in PEM form, which begins with %s, or a damaged one", file, begin)}
+	case len(all) != n:
+		damage = &Error{role, fmt.Errorf("a certificate of %s is damaged: of %d only %d can be read", file, n, len(all))}
+	}
+	if len(all) == 0 {
+		return nil, damage
+	}
+	s.Damaged = cmp.Or(s.Damaged, damage)
+	if last := data[bytes.LastIndexByte(data, '\n')+1:]; len(last) > 0 && bytes.HasPrefix([]byte(begin), last) {
+		s.Truncated = &Error{role, fmt.Errorf("%s is truncated after certificate %d", file, len(all))}
+	}
+	return all, nil
+}
+
+// checkKey explains what is wrong with a key to the person who must fix it. Whether it can be parsed and
+// matches the certificate is checked later.
+func checkKey(file string, data []byte) error {
+	for rest := data; ; {
+		var block *pem.Block
+		if block, rest = pem.Decode(rest); block == nil {
+			break
+		}
+		switch {
+		case block.Type == "ENCRYPTED PRIVATE KEY" || block.Headers["DEK-Info"] != "":
+			return fmt.Errorf("the key in %s is encrypted, and nobody is asked for the password: store it decrypted (openssl pkey), readable for the server alone", file)
+		case block.Type == "PRIVATE KEY" || bytes.HasSuffix([]byte(block.Type), []byte(" PRIVATE KEY")):
+			return nil
+		}
+	}
+	if bytes.Contains(data, []byte(begin)) {
+		return errors.New(file + " holds a certificate and no key: are two files mixed up?")
+	}
+	return errors.New(file + " holds no private key in PEM form, or a damaged one")
+}
