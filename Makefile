@@ -19,7 +19,7 @@ CLUSTER_PORT ?= 639
 RAFT_PORT    ?= 739
 ADMIN_PORT   ?= 649
 
-.PHONY: help build run cluster test test-slow compat compat-seeded check lint race fuzz bench bench-compare bench-cluster pgo soak diff interop browser gateways docs dist clean
+.PHONY: help build run cluster test test-slow overload compat compat-seeded check lint race fuzz bench bench-compare bench-cluster pgo soak diff interop browser gateways docs dist clean
 
 help: ## List the targets
 	@awk -F ':.*## ' '/^[a-z-]+:.*## / { printf "make %-13s %s\n", $$1, $$2 }' $(MAKEFILE_LIST)
@@ -73,6 +73,9 @@ test-slow: ## Run the long tests as well: crashes, load, a release; the server i
 	STINT_TEST_RACE=1 go test -timeout 900s -tags slow $(TESTFLAGS) ./cmd/stint/e2e ./cmd/stint/package/dist ./persist
 	STINT_TEST_RACE=1 STINT_TEST_SEEDS=$(SEEDS) go test -timeout 1800s -tags slow $(TESTFLAGS) ./cluster ./cmd/stint/e2e/cluster
 
+overload: ## Show that ten minutes with 20 busy processes a core cause no election
+	go test -v -count 1 -timeout 900s -tags slow,overload -run CPUOverload ./cmd/stint/e2e/cluster
+
 # Most of these tests wait for elections, so more of them than cores run at once.
 compat: ## Check data, mixed clusters, the Go API and all names against the releases; needs the git history
 	go test -tags compat -count 1 -timeout 600s -parallel 6 $(TESTFLAGS) ./cmd/stint/e2e/compat
@@ -85,8 +88,8 @@ check: lint race ## Check format, go vet, staticcheck, and run the tests with th
 lint: ## Check format, go vet and staticcheck
 	@unformatted=$$(gofmt -l $$(git ls-files -co --exclude-standard '*.go')); \
 	if [ -n "$$unformatted" ]; then echo "not formatted by gofmt: $$unformatted"; exit 1; fi
-	go vet -tags slow,compat ./...
-	go run $(STATICCHECK) -tags slow,compat ./...
+	go vet -tags slow,compat,overload ./...
+	go run $(STATICCHECK) -tags slow,compat,overload ./...
 
 # What one goroutine at a time uses has no races of its own; the tests of its callers would find them.
 race: ## Run the tests within one process with the race detector

@@ -143,12 +143,14 @@ var scenarios = []scenario{
 // each kind of fault the answers that clients got are those that one server could
 // have given, one after the other, each between its question and its answer.
 func TestEveryHistoryHasAnOrder(t *testing.T) {
-	everyHistory(t, nil, func(s scenario) bool { return s.short || long })
+	everyHistory(t, 3, nil, func(s scenario) bool { return s.short || long })
 }
 
 // everyHistory puts a cluster of nodes with an environment through scenarios.
-func everyHistory(t *testing.T, env []string, chosen func(scenario) bool) {
-	c := startCluster(t, mustProgram(t), func(_ int, n *node) { n.env = env })
+func everyHistory(t *testing.T, size int, env []string, chosen func(scenario) bool) {
+	c := newCluster(t, mustProgram(t), size, func(_ int, n *node) { n.env = env })
+	c.repair()
+	c.ready()
 	load := loadTime(t)
 	for _, s := range scenarios {
 		if !chosen(s) {

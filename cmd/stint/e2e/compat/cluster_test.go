@@ -19,6 +19,7 @@ func TestUpgrade(t *testing.T) {
 			return
 		}
 		parallel(t, "rolling", func(t *testing.T) { testRolling(t, old) })
+		parallel(t, "failover", func(t *testing.T) { testFailover(t, old) })
 		parallel(t, "joining", func(t *testing.T) { testJoining(t, old) })
 	})
 }
@@ -53,6 +54,31 @@ func testRolling(t *testing.T, old *build) {
 	verify(d)
 	d.awaitFormatLevel()
 	under(d...)
+}
+
+// testFailover kills the leader with each mix of survivors. The release abstains from polls, so Raft's timers
+// elect the next leader until a quorum is upgraded.
+func testFailover(t *testing.T, old *build) {
+	d := newCluster(t).start(old)
+	d.lead(d[0])
+	verify := d.fill()
+	crash := func(leader *node, survivors deployment) {
+		d.lead(leader)
+		must(t, leader.process.Process.Kill())
+		<-leader.exited
+		survivors.settle()
+		verify(survivors)
+		leader.start(leader.build)
+		d.settle()
+	}
+	d.replace(d[2], current)
+	crash(d[2], d[:2])
+	crash(d[0], d[1:])
+	d.replace(d[1], current)
+	crash(d[0], d[1:])
+	if !strings.Contains(d[1].log()+d[2].log(), "a quorum has lost the leader") {
+		t.Error("two upgraded nodes have waited for the election timeout")
+	}
 }
 
 // testJoining adds empty nodes to a release. Its state comes from a backup, so they need its snapshot.

@@ -1,0 +1,35 @@
+//go:build unix && slow && overload
+
+package cluster
+
+import (
+	"os/exec"
+	"runtime"
+	"strings"
+	"sync/atomic"
+	"testing"
+	"time"
+)
+
+// It takes the whole machine, so only make overload runs it.
+func TestCPUOverloadCausesNoElection(t *testing.T) {
+	c := startDirect(t, 3)
+	term := c.mustLeader().info()["term"]
+	for range 20 * runtime.NumCPU() {
+		// The loop ends with this process, however that ends.
+		spin := exec.CommandContext(t.Context(), "sh", "-c", `while kill -0 "$PPID"; do :; done`)
+		if err := spin.Start(); err != nil {
+			t.Fatal(err)
+		}
+		t.Cleanup(func() { _ = spin.Wait() })
+	}
+	var failed atomic.Int64
+	stop := count(c.nodes, func(*node, error) { failed.Add(1) })
+	during(10 * time.Minute)
+	t.Logf("%d requests were decided, %d were not", stop(), failed.Load())
+	for _, n := range c.nodes {
+		if now := n.info()["term"]; now != term {
+			t.Errorf("%s: the term has risen from %s to %s; it has won %d polls", n.name, term, now, strings.Count(n.text(), "a quorum has lost the leader"))
+		}
+	}
+}
