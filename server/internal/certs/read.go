@@ -10,6 +10,7 @@ import (
 	"errors"
 	"fmt"
 	"os"
+	"strings"
 
 	"github.com/stint-dev/stint/server/internal/input"
 )
@@ -82,10 +83,14 @@ func pool(all []*x509.Certificate) *x509.CertPool {
 	return p
 }
 
-// readPEM reads a file as UTF-8. Package pem does not find a block after a byte order mark.
+// normalize repairs what hides a block from package pem: CR line endings, and the seam of two concatenated files with
+// a byte order mark or without a newline.
+var normalize = strings.NewReplacer("\r\n", "\n", "\r", "\n", "\ufeff", "\n", "----------BEGIN", "-----\n-----BEGIN")
+
+// readPEM reads a file as UTF-8.
 func readPEM(path string) ([]byte, error) {
 	data, err := os.ReadFile(path)
-	return input.Text(data), err
+	return []byte(normalize.Replace(string(input.Text(data)))), err
 }
 
 // parse returns the readable certificates of a file, at least one, and records whether there are others.
