@@ -5,15 +5,15 @@ import (
 	"path/filepath"
 	"syscall"
 	"testing"
-
-	"github.com/hashicorp/raft"
 )
 
 // TestAFullDiskIsToldApart fills a file system of its own, which only root may
 // mount.
-func TestAFullDiskIsToldApart(t *testing.T) {
+func TestAFullDiskIsToldApart(t *testing.T) { eachStore(t, testFullDisk) }
+
+func testFullDisk(t *testing.T, store string) {
 	dir := t.TempDir()
-	if err := syscall.Mount("tmpfs", dir, "tmpfs", 0, "size=4m"); err != nil {
+	if err := syscall.Mount("tmpfs", dir, "tmpfs", 0, "size=3m"); err != nil {
 		t.Logf("a small file system cannot be mounted (%v): not tried", err)
 		return
 	}
@@ -23,7 +23,7 @@ func TestAFullDiskIsToldApart(t *testing.T) {
 		}
 	})
 	path := filepath.Join(dir, LogFileName)
-	l := newLog(t, path, LogOptions{})
+	l := newLog(t, path, LogOptions{Store: store})
 	must(t, l.StoreLog(entry(1, 1, 1000)))
 
 	s := newSnapshots(t, filepath.Join(dir, SnapshotDir), SnapshotOptions{})
@@ -35,7 +35,7 @@ func TestAFullDiskIsToldApart(t *testing.T) {
 		t.Errorf("a snapshot that did not fit has left %q", got)
 	}
 
-	want := map[uint64]*raft.Log{1: entry(1, 1, 1000)}
+	want := logModel{1: entry(1, 1, 1000)}
 	var err error
 	for i := uint64(2); err == nil; i++ {
 		e := entry(i, 1, 40<<10)
@@ -43,18 +43,25 @@ func TestAFullDiskIsToldApart(t *testing.T) {
 			want[i] = e
 		}
 		if i > 1000 {
-			t.Fatal("40 MB fit onto a disk of 4 MiB")
+			t.Fatal("40 MB fit onto a disk of 3 MiB")
 		}
 	}
 	if !errors.Is(err, syscall.ENOSPC) {
 		t.Errorf("an entry on a full disk: %v", err)
 	}
 	must(t, l.Close())
+	other := map[string]string{LogBolt: LogWAL, LogWAL: LogBolt}[store]
+	if _, err := OpenLog(path, LogOptions{Store: other}); !errors.Is(err, syscall.ENOSPC) {
+		t.Errorf("a conversion on a full disk: %v", err)
+	}
 	if err := syscall.Mount("tmpfs", dir, "tmpfs", syscall.MS_REMOUNT, "size=64m"); err != nil {
 		t.Fatal(err)
 	}
 	l = newLog(t, path, LogOptions{})
-	sameLog(t, l, want)
+	if store == LogWAL { // the failed append filled its segment, and the next one did not fit
+		want.add(entry(uint64(len(want)+1), 1, 40<<10))
+	}
+	want.check(t, l)
 	must(t, l.StoreLog(entry(uint64(len(want)+1), 1, 10)))
 	must(t, l.Close())
 	if got := listed(t, s, func(uint64) int { return 100_000 }); len(got) != 1 {

@@ -194,7 +194,6 @@ func (l *Log) open(readOnly bool, flags int, o LogOptions) error {
 		})
 		return err
 	})
-	lg.opened = true
 	if err != nil && l.file != nil {
 		letGo(l.file) // already closed, unless bbolt panicked
 	}
@@ -274,12 +273,12 @@ func (l *Log) verify(o LogOptions) error {
 // boltLogger logs a failed write at once. After one, bbolt searches for free pages in the whole file, in its
 // own goroutine. A broken disk would end the process there. A Log writes nothing after a failure and needs
 // no free pages, so the logger, which is bbolt's only hook before that search, leaves the commit by a panic.
-// raft-boltdb then rolls back in memory, and Log.look returns the error.
+// raft-boltdb then rolls back in memory, and Log.look returns the error. If the commit was that of
+// raftboltdb.New, the file is closed but stays mapped.
 type boltLogger struct {
 	bolt.Logger // everything else
 	log         *slog.Logger
 	path        string
-	opened      bool // before that, a panic would leave the file mapped
 }
 
 // failedCommit is the value of that panic.
@@ -292,7 +291,7 @@ func (l boltLogger) Error(v ...any) {
 func (l boltLogger) Errorf(format string, v ...any) {
 	l.Error(fmt.Errorf(format, v...))
 	for _, step := range []string{"spilling data", "growing db size", "writing data", "writeMeta"} {
-		if l.opened && strings.HasPrefix(format, step) && len(v) > 0 {
+		if strings.HasPrefix(format, step) && len(v) > 0 {
 			if err, ok := v[len(v)-1].(error); ok {
 				panic(failedCommit{err})
 			}

@@ -160,7 +160,9 @@ func TestALogThatWasNotCompleteIsMadeAnew(t *testing.T) {
 func TestAFailedWriteIsToldBeforeTheFileIsReadAgain(t *testing.T) {
 	var out bytes.Buffer
 	lg := boltLogger{log: slog.New(slog.NewTextHandler(&out, nil)), path: "dir/raft.db"}
-	lg.Errorf("writing data failed: %v", syscall.EIO)
+	if err := new(Log).look(func() error { lg.Errorf("writing data failed: %v", syscall.EIO); return nil }); err != syscall.EIO {
+		t.Errorf("the commit goes on: %v", err)
+	}
 	for _, want := range []string{"level=ERROR", "could not be written", "dir/raft.db", syscall.EIO.Error()} {
 		if !strings.Contains(out.String(), want) {
 			t.Errorf("%q is not in %q", want, out.String())
