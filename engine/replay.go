@@ -27,7 +27,9 @@ func (ks *Keyspace) Replay(record []byte) error {
 			ks.resetKeys()
 			ks.unlockAll()
 		case codec.EntryEffects:
+			old := ks.policies.Load()
 			err = ks.applyEffects(e.Now, e.Effects)
+			ks.dropOverrides(old, ks.policies.Load()) // after the keys, as Atomic does
 		default:
 			err = ks.replayKey(e)
 		}
