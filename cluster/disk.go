@@ -61,6 +61,20 @@ func (w *watchedLog) write(what string, f func() error) error {
 	return err
 }
 
+// IsMonotonic passes on raft.MonotonicLogStore, which embedding the interface would hide.
+func (w *watchedLog) IsMonotonic() bool {
+	m, ok := w.LogStore.(raft.MonotonicLogStore)
+	return ok && m.IsMonotonic()
+}
+
+// logStoreName returns the name of the log's store, or "" if it has none.
+func (g *Group) logStoreName() string {
+	if named, ok := g.cfg.Log.(interface{ Store() string }); ok {
+		return named.Store()
+	}
+	return ""
+}
+
 func (w *watchedLog) StoreLog(l *raft.Log) error { return w.StoreLogs([]*raft.Log{l}) }
 
 func (w *watchedLog) StoreLogs(ls []*raft.Log) error {

@@ -15,6 +15,7 @@ type ClusterStatus struct {
 
 	Term, LastIndex, CommitIndex, AppliedIndex uint64
 
+	LogStore   string // "bolt" or "wal"
 	LogBytes   int64
 	LogSlowest time.Duration // longest write of the log since the start
 

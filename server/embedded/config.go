@@ -78,6 +78,7 @@ type Raft struct {
 	TLSCA           string        `name:"raft-tls-ca" help:"PEM file of the CAs that sign the nodes' certificates." placeholder:"FILE" group:"Cluster"`
 	Insecure        bool          `name:"raft-insecure" help:"Allow a Raft port without TLS on an address other than loopback. Anybody who can reach it can change every limit." group:"Cluster"`
 	ElectionTimeout time.Duration `name:"election-timeout" default:"1s" help:"How long the leader may be silent before the others elect a new one, 100ms to 1m. Must be the same on all nodes." placeholder:"DURATION" group:"Cluster"`
+	Log             string        `name:"raft-log" help:"Store of the Raft log if durability is strict: wal (one fsync per append) or bolt (two; older versions read only this one). An existing log is converted at startup. Default: that of the data directory, or wal for a new one." placeholder:"bolt|wal" group:"Cluster"`
 }
 
 // Durability says what a crash loses. The default is DurabilityStrict with Raft, DurabilityInterval with a Dir, and

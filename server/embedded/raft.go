@@ -56,7 +56,11 @@ func (s *Server) openRaft(front *server.Config) (err error) {
 	if err != nil {
 		return err
 	}
-	raftLog, err := persist.OpenLog(filepath.Join(c.Dir, persist.LogFileName), persist.LogOptions{NoSync: cluster.SeededNoSync(), Logger: s.log})
+	logOptions := persist.LogOptions{Store: c.Raft.Log, NoSync: cluster.SeededNoSync(), Logger: s.log}
+	if !holds.RaftLog {
+		logOptions.Store = cmp.Or(c.Raft.Log, persist.LogWAL)
+	}
+	raftLog, err := persist.OpenLog(filepath.Join(c.Dir, persist.LogFileName), logOptions)
 	if err != nil {
 		return err
 	}

@@ -7,6 +7,7 @@ import (
 	"strings"
 	"time"
 
+	"github.com/stint-dev/stint/persist"
 	"github.com/stint-dev/stint/server"
 	"github.com/stint-dev/stint/server/internal/discovery"
 )
@@ -92,6 +93,10 @@ func (c *Config) checkRanges() error {
 		return bad("dir", "a directory is needed for the Raft log")
 	case c.Dir == "" && c.Durability != DurabilityNone:
 		return bad("dir", "a directory is needed with --durability %s", c.Durability)
+	case c.Raft.Log != "" && c.Raft.Log != persist.LogBolt && c.Raft.Log != persist.LogWAL:
+		return bad("raft-log", "%.80q is no log store: want bolt or wal", c.Raft.Log)
+	case c.Raft.Log != "" && c.Durability != DurabilityStrict:
+		return bad("raft-log", "there is no Raft log with --durability %s", c.Durability)
 	case *c.SlowlogMaxLen > server.MaxSlowLog:
 		return bad("slowlog-max-len", "%d is out of range: want 0 to %d", *c.SlowlogMaxLen, server.MaxSlowLog)
 	case *c.LatencyThreshold != 0 && *c.LatencyThreshold < time.Millisecond:

@@ -129,7 +129,7 @@ func (w *infoWriter) cluster(prefix string, s store.ClusterStatus) {
 		"term", s.Term, "leader_id", leader.NodeID, "leader_raft_addr", leader.Addr, "leader_client_addr", strings.Join(leader.Clients, ","),
 		"nodes", len(s.Nodes), "voters", s.Voters,
 		"last_log_index", s.LastIndex, "commit_index", s.CommitIndex, "applied_index", s.AppliedIndex,
-		"log_bytes", s.LogBytes, "log_slowest_write_ms", s.LogSlowest.Milliseconds(),
+		"log_store", s.LogStore, "log_bytes", s.LogBytes, "log_slowest_write_ms", s.LogSlowest.Milliseconds(),
 		"snapshot_index", s.SnapshotIndex, "snapshot_bytes", s.SnapshotBytes, "snapshots_taken", s.SnapshotsTaken, "snapshots_failing", s.SnapshotsFailing,
 		"format_level", s.FormatLevel, "latest_time_ns", s.LatestTime, "clock_refused_ms", s.ClockRefused.Milliseconds(),
 		"waiting_batches", s.Waiting, "batches", s.Batches, "commands", s.Commands,

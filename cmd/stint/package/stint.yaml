@@ -65,6 +65,9 @@ dir: /var/lib/stint
 #election-timeout: 1s
 #decision-timeout: 500ms
 
+# Converts the Raft log at startup: wal or bolt. New data directories use wal.
+#raft-log: wal
+
 # The failure mode, when no decision can be made: error, open, closed or local.
 #fail: error
 
