@@ -125,8 +125,8 @@ gateways: ## Run nginx, Caddy, HAProxy and Envoy with the files of docs/gateways
 bench: ## Compare with Redis by redis-benchmark and rewrite docs/benchmarks.md, about 12 minutes; ARGS='-peer PATH' picks the server
 	go run ./bench $(ARGS)
 
-bench-cluster: ## Compare default, strict and three nodes with Redis at equal durability, about 4 minutes
-	go run ./bench -only durability $(ARGS)
+bench-cluster: ## Compare three nodes with replicated Redis, measure failover, and rewrite those tables, about 2 minutes
+	go run ./bench -only cluster,failover $(ARGS)
 
 bench-compare: ## Measure the server here beside that of another commit, about 10 minutes: REF=main
 	go run ./bench -ref $(REF) $(ARGS)

@@ -18,7 +18,8 @@ import (
 type options struct {
 	server, ref, newer, flags string
 	only                      *regexp.Regexp
-	rounds                    int // 0: each table's own number
+	tables                    []string // that -only names in whole; nil: all, or a choice of rows
+	rounds                    int      // 0: each table's own number
 	duration                  time.Duration
 	settle                    time.Duration // before memory is read
 	fills                     []int64       // numbers of keys at which it is read
@@ -40,15 +41,18 @@ func parseOptions(args []string) (options, error) {
 	f.StringVar(&o.server, "peer", "redis-server", "the redis-server or valkey-server `program` to compare with")
 	f.StringVar(&o.ref, "ref", "", "compare with this `commit` instead of a peer")
 	f.StringVar(&o.newer, "new", "", "measure this `commit` instead of the working tree")
-	only := f.String("only", "", "measure only where 'table: row' matches this `regexp`; tables: results, durability, commands, limiters, memory, and engine with -ref")
-	f.IntVar(&o.rounds, "rounds", 0, "rounds of every table (default: 36 for results, fewer for the others)")
-	f.DurationVar(&o.duration, "d", 400*time.Millisecond, "duration of one measurement, tripled for durability")
+	only := f.String("only", "", "measure only these `tables`, separated by commas: "+strings.Join(partNames, ", ")+"; or the rows where 'table: row' matches a regexp. -ref has no journal, crash and cluster, but has engine")
+	f.IntVar(&o.rounds, "rounds", 0, "rounds of every table (default: each has its own)")
+	f.DurationVar(&o.duration, "d", 400*time.Millisecond, "duration of one measurement of results; the other tables scale with it")
 	f.StringVar(&o.flags, "flags", "", "more flags for stint, separated by spaces")
-	f.StringVar(&o.out, "out", "", "write the page and charts to this `directory` (default: "+published+", if there is no flag but -peer)")
+	f.StringVar(&o.out, "out", "", "write the page and charts to this `directory` (default: "+published+", if there is no flag but -peer and -only with tables)")
 	short := f.Bool("short", false, "one short round, to see that everything works")
 	err := parse(f, args)
 	if err != nil {
 		return o, err
+	}
+	if names := strings.Split(*only, ","); !slices.ContainsFunc(names, func(name string) bool { return !slices.Contains(partNames, name) }) {
+		o.tables, *only = names, "^("+strings.Join(names, "|")+"):"
 	}
 	if o.only, err = regexp.Compile(*only); err != nil {
 		return o, fmt.Errorf("-only: %w", err)
@@ -57,8 +61,9 @@ func parseOptions(args []string) (options, error) {
 	if *short {
 		o.rounds, o.duration, o.settle, o.fills = cmp.Or(o.rounds, 1), shortest, shortest, []int64{20_000, 100_000}
 	}
-	standard := true
-	f.Visit(func(f *flag.Flag) { standard = standard && (f.Name == "peer" || f.Name == "out") })
+	whole := *only == "" || o.tables != nil
+	standard := whole
+	f.Visit(func(f *flag.Flag) { standard = standard && (f.Name == "peer" || f.Name == "out" || f.Name == "only") })
 	switch {
 	case o.rounds < 0:
 		return o, fmt.Errorf("-rounds %d is negative", o.rounds)
@@ -66,13 +71,16 @@ func parseOptions(args []string) (options, error) {
 		return o, fmt.Errorf("-d %v is below %v: redis-benchmark times a run in whole milliseconds", o.duration, shortest)
 	case standard:
 		o.out = cmp.Or(o.out, published)
-	case o.out != "" && (*only != "" || o.ref != ""):
-		return o, errors.New("-out needs every table against a peer: leave out -only and -ref")
+	case o.out != "" && (!whole || o.ref != ""):
+		return o, errors.New("-out needs whole tables against a peer: leave out -ref, and give -only names of tables")
 	case sameFile(o.out, published):
-		return o, fmt.Errorf("only a run with no flag but -peer may write to %s: choose another -out", published)
+		return o, fmt.Errorf("only a run with no flag but -peer and -only may write to %s: choose another -out", published)
 	}
 	return o, nil
 }
+
+// flushCycle is one second in a standard run: stint's default --interval, and the period of appendfsync everysec.
+func (o options) flushCycle() time.Duration { return o.duration * 5 / 2 }
 
 func sameFile(a, b string) bool {
 	x, errA := os.Stat(a)
@@ -86,7 +94,7 @@ func sideBySide(ctx context.Context, args []string) error {
 	if err != nil {
 		return err
 	}
-	r := &run{options: o}
+	r := &run{options: o, report: report{only: o.tables}}
 	if r.out != "" { // find a damaged page now, not after the run
 		if _, err := r.report.page(); err != nil {
 			return err

@@ -2,42 +2,123 @@ package main
 
 import (
 	"context"
+	"errors"
 	"fmt"
+	"math"
+	"math/rand/v2"
+	"slices"
+	"sync"
 	"syscall"
 	"time"
-
-	"github.com/gomodule/redigo/redis"
 )
 
-const failoverColumn = "seconds without a decision"
+const (
+	killedColumn = "gap after kill -9, ms"
+	frozenColumn = "gap with a frozen leader, ms"
 
-// measureFailover kills the leader of a cluster, and notes how long it takes
-// until another node decides.
-func measureFailover(ctx context.Context, t *table, row string, s *server) error {
-	begin := time.Now()
-	s.nodes[0].end(syscall.SIGKILL)
-	for {
-		_, err := redis.Values(s.nodes[1].ask("THROTTLE", "f", 10, 20))
-		if err == nil {
-			t.add(row, failoverColumn, time.Since(begin).Seconds())
-			return nil
-		}
-		if time.Since(begin) > time.Minute {
-			return fmt.Errorf("no decision for a minute after the leader was killed: %w", err)
-		}
-		if err := wait(ctx, 5*time.Millisecond); err != nil {
+	// recovered is how many decisions after the signal end a measurement: more than can be in flight.
+	recovered = 100
+)
+
+// measureFailover kills the leader of one new cluster, and freezes that of another.
+func measureFailover(ctx context.Context, r *run, t *table, s subject) error {
+	for _, fault := range []struct {
+		column string
+		signal syscall.Signal
+	}{{killedColumn, syscall.SIGKILL}, {frozenColumn, syscall.SIGSTOP}} {
+		if err := r.with(ctx, s.side, func(on *server) error {
+			gap, err := failoverGap(ctx, on, fault.signal)
+			if err == nil {
+				t.add(s.name, fault.column, 1000*gap.Seconds())
+			}
+			return err
+		}); err != nil {
 			return err
 		}
 	}
+	return nil
+}
+
+// failoverGap signals the leader while each follower has two clients, and returns the longest time in which none of
+// them got a decision.
+func failoverGap(ctx context.Context, s *server, signal syscall.Signal) (time.Duration, error) {
+	var clients sync.WaitGroup
+	defer clients.Wait()
+	ctx, cancel := context.WithTimeout(ctx, time.Minute)
+	defer cancel()
+	leader, followers := s.nodes[0], s.nodes[1:]
+	decided := make(chan time.Time, 1<<14) // so that no client waits for this goroutine
+	for i, p := range slices.Repeat(followers, 2) {
+		c, err := p.dial()
+		if err != nil {
+			return 0, err
+		}
+		defer c.Close()
+		clients.Go(func() {
+			for ctx.Err() == nil {
+				if _, err := throttle.take(c.Do, i); err != nil {
+					_ = wait(ctx, time.Millisecond)
+					continue
+				}
+				select {
+				case decided <- time.Now():
+				case <-ctx.Done():
+				}
+			}
+		})
+	}
+	warmUp := 250*time.Millisecond + rand.N(250*time.Millisecond) // to any phase of the heartbeats
+	var times []time.Time
+	var signalled time.Time
+	for after := 0; after < recovered; {
+		select {
+		case <-ctx.Done():
+			return 0, fmt.Errorf("the followers make no decisions: %w", ctx.Err())
+		case at := <-decided:
+			times = append(times, at)
+			if signalled.IsZero() && at.Sub(times[0]) > warmUp {
+				if !s.leads(leader) {
+					return 0, errors.New("the leader changed before the signal")
+				}
+				if err := leader.cmd.Process.Signal(signal); err != nil {
+					return 0, err
+				}
+				signalled = time.Now()
+			} else if !signalled.IsZero() && at.After(signalled) {
+				after++
+			}
+		}
+	}
+	if !slices.ContainsFunc(followers, s.leads) {
+		return 0, errors.New("requests are allowed, but no follower has become the leader")
+	}
+	return longestGap(times, signalled), nil
+}
+
+// longestGap is the longest time between consecutive decisions that ends after a moment.
+func longestGap(times []time.Time, after time.Time) (gap time.Duration) {
+	slices.SortFunc(times, time.Time.Compare)
+	for i := 1; i < len(times); i++ {
+		if times[i].After(after) {
+			gap = max(gap, times[i].Sub(times[i-1]))
+		}
+	}
+	return gap
 }
 
 // failoverChart draws how long a cluster makes no decisions after its leader was killed.
-func failoverChart(seconds float64) string {
-	const killed, end = 250, 700     // pixels
-	span := 4 * (int(seconds/3) + 1) // seconds on the axis
-	second := 440 / span
-	elected := killed + int(seconds*float64(second))
-	svg := fmt.Sprintf(`<svg xmlns="http://www.w3.org/2000/svg" viewBox="0 0 720 230" width="720" height="230" role="img" aria-label="When the leader of three nodes is killed, the cluster decides again after %.1[1]f seconds">
+func failoverChart(ms float64) string {
+	const killed, end, tickWidth = 250, 700, 100 // pixels
+	// A round tick at which the gap spans 1.5 to 3 of them, which leaves room for the labels.
+	tick := math.Pow(10, math.Floor(math.Log10(max(ms/3, 1))))
+	for _, factor := range []float64{1, 2, 3, 5, 10} {
+		if ms <= 3*tick*factor {
+			tick *= factor
+			break
+		}
+	}
+	elected := killed + int(ms/tick*tickWidth)
+	svg := fmt.Sprintf(`<svg xmlns="http://www.w3.org/2000/svg" viewBox="0 0 720 230" width="720" height="230" role="img" aria-label="When the leader of three nodes is killed, the cluster decides again after %.0[1]f milliseconds">
 <style>
 text{font:14px system-ui,-apple-system,"Segoe UI",sans-serif;fill:#1f2328}.name{font-weight:600}.on{fill:#fff;font-weight:600}.time{text-anchor:middle}
 .back{fill:#f6f8fa}.node{fill:#d1d9e0}.leads{fill:#0969da}.answer{fill:#1a7f37}.none{fill:#cf222e}path{stroke:#818b98;stroke-dasharray:4 4}
@@ -48,11 +129,11 @@ text{font:14px system-ui,-apple-system,"Segoe UI",sans-serif;fill:#1f2328}.name{
 <text class="name" x="16" y="93">node 2</text><rect class="node" x="110" y="74" width="%[3]d" height="28"/><rect class="leads" x="%[4]d" y="74" width="%[5]d" height="28"/><text class="on" x="%[6]d" y="93">leads</text>
 <text class="name" x="16" y="129">node 3</text><rect class="node" x="110" y="110" width="%[7]d" height="28"/>
 <text class="name" x="16" y="177">your apps</text><rect class="answer" x="110" y="158" width="%[7]d" height="28"/><text class="on" x="120" y="177">decisions</text>
-<rect class="none" x="%[8]d" y="158" width="%[9]d" height="28"/><text class="on" x="%[10]d" y="177">none for %.1[1]f s</text><text class="on" x="%[6]d" y="177">decisions</text>
+<rect class="none" x="%[8]d" y="158" width="%[9]d" height="28"/><text class="on" x="%[10]d" y="177">none for %.0[1]f ms</text><text class="on" x="%[6]d" y="177">decisions</text>
 <path d="M%[8]d 30V196M%[4]d 66V196"/><text x="%[8]d" y="22">node 1 is killed</text><text x="%[4]d" y="58">node 2 is elected</text>
-`, seconds, killed-110, elected-110, elected, end-elected, elected+10, end-110, killed, elected-killed, killed+10)
-	for s := 0; s <= span; s += span / 4 {
-		svg += fmt.Sprintf(`<text class="time" x="%d" y="214">%d s</text>`, killed+s*second, s)
+`, ms, killed-110, elected-110, elected, end-elected, elected+10, end-110, killed, elected-killed, killed+10)
+	for i := range 5 {
+		svg += fmt.Sprintf(`<text class="time" x="%d" y="214">%.0f ms</text>`, killed+i*tickWidth, float64(i)*tick)
 	}
 	svg += "\n</svg>\n"
 	return svg

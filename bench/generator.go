@@ -16,10 +16,31 @@ import (
 
 const conns = 50
 
+// shape is the concurrency of a load.
+type shape struct {
+	conns int
+	depth int // of a pipeline
+}
+
+// pipelines are loads with the usual number of connections.
+func pipelines(depths ...int) (list []shape) {
+	for _, depth := range depths {
+		list = append(list, shape{conns, depth})
+	}
+	return list
+}
+
+func (s shape) row(subject string) string {
+	if s.conns != conns {
+		subject += " -c " + strconv.Itoa(s.conns)
+	}
+	return rowName(subject, s.depth)
+}
+
 // job is one run of a load generator.
 type job struct {
 	request
-	depth    int // of a pipeline
+	shape
 	keys     int64
 	duration time.Duration
 	n        int64 // requests for redis-benchmark, which cannot run for a duration
@@ -34,7 +55,7 @@ type outcome struct {
 
 // runBuiltIn sends the job with package load.
 func (j job) runBuiltIn(ctx context.Context, addr string) (outcome, error) {
-	m, err := load.Run(ctx, load.Config{Addr: addr, Command: j.command, Trailer: j.trailer, Conns: conns, Pipeline: j.depth, Keys: j.keys, Duration: j.duration})
+	m, err := load.Run(ctx, load.Config{Addr: addr, Command: j.command, Trailer: j.trailer, Conns: j.conns, Pipeline: j.depth, Keys: j.keys, Duration: j.duration})
 	if err != nil {
 		return outcome{}, err
 	}
@@ -52,7 +73,7 @@ func (j job) runBuiltIn(ctx context.Context, addr string) (outcome, error) {
 // run ends only at the next tick of a 250 ms timer. Without, it is timed to 1 ms.
 func (j job) args(tool, addr string) []string {
 	host, port, _ := strings.Cut(addr, ":")
-	line := fmt.Sprintf("-h %s -p %s -c %d -P %d -r %d -n %d --csv %s", host, port, conns, j.depth, j.keys, j.n, strings.ReplaceAll(j.command, "#", "__rand_int__"))
+	line := fmt.Sprintf("-h %s -p %s -c %d -P %d -r %d -n %d --csv %s", host, port, j.conns, j.depth, j.keys, j.n, strings.ReplaceAll(j.command, "#", "__rand_int__"))
 	return append([]string{tool}, strings.Fields(line)...)
 }
 

@@ -1,7 +1,7 @@
 // Command bench measures stint beside Redis, or beside another commit of itself.
 //
 //	go run ./bench                   against Redis; rewrites docs/benchmarks.md and its charts
-//	go run ./bench -only durability  one table, only printed
+//	go run ./bench -only durability  measures and rewrites one table
 //	go run ./bench -ref main         against the commit main
 //	go run ./bench soak              full load for ten minutes: what grows?
 //	go run ./bench profile           the PGO profile for releases

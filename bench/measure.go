@@ -27,21 +27,21 @@ var shownAddrs = []string{"127.0.0.1:7001", "127.0.0.1:7002", "127.0.0.1:7003", 
 
 func rowName(subject string, depth int) string { return fmt.Sprintf("%s -P %d", subject, depth) }
 
-// requests is a part that measures each subject at each pipeline depth.
-func (r *run) requests(name string, rounds int, keys int64, duration time.Duration, depths []int, subjects []subject) part {
+// requests is a part that measures each subject under each shape of load.
+func (r *run) requests(name string, rounds int, keys int64, duration time.Duration, shapes []shape, subjects []subject) part {
 	t := r.report.table(name)
 	p := part{table: t, rounds: rounds}
 	jobs := make([][]job, len(subjects))
-	for _, depth := range depths {
+	for _, shape := range shapes {
 		for i, s := range subjects {
-			row := rowName(s.name, depth)
+			row := shape.row(s.name)
 			if !r.wants(name, row) {
 				continue
 			}
 			t.rows = append(t.rows, row)
-			jobs[i] = append(jobs[i], job{request: s.request, depth: depth, keys: keys, duration: duration})
+			jobs[i] = append(jobs[i], job{request: s.request, shape: shape, keys: keys, duration: duration})
 			if s.versus != "" {
-				t.ratios = append(t.ratios, ratio{at: cell{row, "CPU, " + r.ratio}, of: cell{rowName(s.versus, depth), cpuColumn}, to: cell{row, cpuColumn}})
+				t.ratios = append(t.ratios, ratio{at: cell{row, "CPU, " + r.ratio}, of: cell{shape.row(s.versus), cpuColumn}, to: cell{row, cpuColumn}})
 			}
 		}
 	}
@@ -79,14 +79,9 @@ func (r *run) measureSubject(ctx context.Context, t *table, s subject, on *serve
 			}
 			t.commands = append(t.commands, commandLine(j.args(r.peer.benchmark, shownAddrs[0])))
 		}
-		if err := r.measureJob(ctx, t, rowName(s.name, j.depth), on, *j); err != nil {
-			return fmt.Errorf("-P %d: %w", j.depth, err)
+		if err := r.measureJob(ctx, t, j.row(s.name), on, *j); err != nil {
+			return fmt.Errorf("-c %d -P %d: %w", j.conns, j.depth, err)
 		}
-	}
-	if s.failover {
-		failover := r.report.table("failover")
-		failover.round = t.round
-		return measureFailover(ctx, failover, s.name, on)
 	}
 	return nil
 }

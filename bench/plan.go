@@ -12,10 +12,11 @@ const (
 
 // Subjects that the charts and other tables refer to.
 const (
-	stintThrottle = "stint THROTTLE"
-	stintDefault  = "stint default"
-	stintStrict   = "stint strict"
-	stintCluster  = "stint three nodes"
+	stintThrottle  = "stint THROTTLE"
+	stintDefault   = "stint default"
+	stintNoJournal = "stint --journal off"
+	stintStrict    = "stint strict"
+	stintCluster   = "stint three nodes"
 )
 
 // subject is a server under one kind of request.
@@ -23,8 +24,7 @@ type subject struct {
 	name string
 	side
 	request
-	versus   string // the subject whose CPU time is divided by this one's
-	failover bool   // its leader is killed after the load
+	versus string // the subject whose CPU time is divided by this one's
 }
 
 // part is a table and the steps of each of its rounds.
@@ -59,11 +59,19 @@ func (r *run) againstPeer(p program) []part {
 		return subjects
 	}
 	return []part{
-		r.requests("results", 36, manyKeys, r.duration, []int{1, 16, 64}, headline),
+		r.requests("results", 24, manyKeys, r.duration, pipelines(1, 16, 64), headline),
 		r.durability(p),
-		r.requests("commands", 3, fewKeys, r.duration, []int{16}, pairs(commands)),
-		r.requests("limiters", 3, fewKeys, r.duration, []int{1, 16}, pairs(libraries)),
-		r.memory(1,
+		r.journal(p),
+		r.faults("crash", 5, measureCrash,
+			subject{name: stintDefault, side: p.side("interval", 1), request: throttle},
+			subject{name: stintNoJournal, side: p.side("interval", 1, "--journal", "off"), request: throttle},
+			subject{name: r.peer.name + " everysec, Lua bucket", side: r.peer.side("everysec", 1), request: luaBucket}),
+		r.cluster(p),
+		r.faults("failover", 7, measureFailover, subject{name: stintCluster, side: p.side("strict", 3)}),
+		r.requests("commands", 3, fewKeys, r.duration, pipelines(16), pairs(commands)),
+		r.requests("limiters", 3, fewKeys, r.duration, pipelines(1, 16), pairs(libraries)),
+		r.zset(5, subject{name: "stint", side: stint}, subject{name: r.peer.name, side: redis}),
+		r.each("memory", 1, measureMemory,
 			subject{name: "stint, no persistence", side: stint, request: throttle},
 			subject{name: stintDefault, side: p.side("interval", 1), request: throttle},
 			subject{name: r.peer.name + " INCR", side: redis, request: incr},
@@ -81,7 +89,6 @@ func (r *run) peerLimiters(label string, s side, versus string) (list []subject)
 
 // durability pairs each persistent mode of stint with the peer's closest one.
 func (r *run) durability(p program) part {
-	const builtIn = " (built-in generator)"
 	subjects := slices.Concat(
 		[]subject{
 			{name: stintDefault, side: p.side("interval", 1), request: throttle},
@@ -90,18 +97,10 @@ func (r *run) durability(p program) part {
 		r.peerLimiters(" everysec,", r.peer.side("everysec", 1), stintDefault),
 		[]subject{{name: stintStrict, side: p.side("strict", 1), request: throttle}},
 		r.peerLimiters(" always,", r.peer.side("always", 1), stintStrict),
-		[]subject{
-			{name: stintCluster, side: p.side("strict", 3), request: throttle, failover: true},
-			{name: stintCluster + builtIn, side: p.side("strict", 3), request: throttle.builtIn("")},
-		})
-	for _, s := range r.peerLimiters(" WAIT 1,", r.peer.side("always", 3), stintCluster+builtIn) {
-		// Without a time-out, a reply means that a replica has the writes.
-		s.name, s.request = s.name+builtIn, s.builtIn("WAIT 1 0")
-		subjects = append(subjects, s)
-	}
+		[]subject{{name: stintCluster, side: p.side("strict", 3), request: throttle}})
 	depths := []int{1, 16}
 	// Longer runs, so that each includes the work that is done once a second.
-	part := r.requests("durability", 5, manyKeys, 3*r.duration, depths, subjects)
+	part := r.requests("durability", 5, manyKeys, 3*r.duration, pipelines(depths...), subjects)
 	slowdown := r.report.table("slowdown")
 	slowdown.values = part.values
 	for _, depth := range depths {
@@ -116,11 +115,66 @@ func (r *run) durability(p program) part {
 	return part
 }
 
-func (r *run) memory(rounds int, subjects ...subject) part {
-	p := part{table: r.report.table("memory"), rounds: rounds}
+// journal measures what the journal costs. That is less than the noise of one round, so there are many. Only the
+// ratios are shown: the table of durability has the default node's own figures.
+func (r *run) journal(p program) part {
+	shapes, q := pipelines(1, 16), throttle.builtIn("") // which runs for an exact time
+	part := r.requests("journal", 28, manyKeys, r.flushCycle(), shapes, []subject{
+		{name: stintDefault, side: p.side("interval", 1), request: q},
+		{name: stintNoJournal, side: p.side("interval", 1, "--journal", "off"), request: q},
+	})
+	part.onlyRatios, part.format = true, series.change
+	for _, shape := range shapes {
+		on, off := shape.row(stintDefault), shape.row(stintNoJournal)
+		part.ratios = append(part.ratios,
+			ratio{at: cell{on, "CPU per request"}, of: cell{on, cpuColumn}, to: cell{off, cpuColumn}},
+			ratio{at: cell{on, "throughput"}, of: cell{on, rateColumn}, to: cell{off, rateColumn}})
+	}
+	return part
+}
+
+// cluster compares three nodes, on each log store, with a primary that has two replicas.
+func (r *run) cluster(p program) part {
+	const wal = "stint wal"
+	subjects := []subject{
+		{name: "stint bolt", side: p.side("strict", 3, "--raft-log", "bolt"), request: throttle.builtIn("")},
+		{name: wal, side: p.side("strict", 3, "--raft-log", "wal"), request: throttle.builtIn("")},
+	}
+	// Backwards, so that the main pair, wal and Lua, runs back to back.
+	for _, s := range slices.Backward(r.peerLimiters("", r.peer.side("always", 3), "")) {
+		s.request = s.builtIn("WAIT 1 0") // without a time-out, a reply means that a replica has the writes
+		subjects = append(subjects, s)
+	}
+	shapes := append(pipelines(1, 16), shape{conns: 1, depth: 1})
+	part := r.requests("cluster", 7, fewKeys, r.duration*5/4, shapes, subjects)
+	for _, shape := range shapes {
+		for _, s := range subjects {
+			if row, base := shape.row(s.name), shape.row(wal); row != base {
+				part.ratios = append(part.ratios,
+					ratio{at: cell{row, "requests/s, wal ÷ row"}, of: cell{base, rateColumn}, to: cell{row, rateColumn}},
+					ratio{at: cell{row, "p50, wal ÷ row"}, of: cell{base, p50Column}, to: cell{row, p50Column}})
+			}
+		}
+	}
+	return part
+}
+
+// measurement adds one round of a subject to a table.
+type measurement func(context.Context, *run, *table, subject) error
+
+// faults is a part in which the worst round matters.
+func (r *run) faults(name string, rounds int, measure measurement, subjects ...subject) part {
+	p := r.each(name, rounds, measure, subjects...)
+	p.format = series.worst
+	return p
+}
+
+// each is a part with a step for each subject.
+func (r *run) each(name string, rounds int, measure measurement, subjects ...subject) part {
+	p := part{table: r.report.table(name), rounds: rounds}
 	for _, s := range subjects {
 		if r.wants(p.name, s.name) {
-			p.steps = append(p.steps, step{s.name, s.optional, func(ctx context.Context) error { return measureMemory(ctx, r, p.table, s) }})
+			p.steps = append(p.steps, step{s.name, s.optional, func(ctx context.Context) error { return measure(ctx, r, p.table, s) }})
 		}
 	}
 	return p
@@ -135,10 +189,10 @@ func (r *run) againstCommit(old, p program) []part {
 	r.ratio = p.name + " ÷ " + old.name
 	both := func(durability string, nodes int, list ...pair) (subjects []subject) {
 		for _, q := range list {
-			name, failover := q.name+", "+p.name, nodes > 1 && !q.stint.refused
+			name := q.name + ", " + p.name
 			subjects = append(subjects,
-				subject{name: name, side: p.side(durability, nodes), request: q.stint, failover: failover},
-				subject{name: q.name + ", " + old.name, side: old.side(durability, nodes), request: q.stint, failover: failover, versus: name})
+				subject{name: name, side: p.side(durability, nodes), request: q.stint},
+				subject{name: q.name + ", " + old.name, side: old.side(durability, nodes), request: q.stint, versus: name})
 		}
 		return subjects
 	}
@@ -153,11 +207,13 @@ func (r *run) againstCommit(old, p program) []part {
 	}
 	allowed := throttle.builtIn("")
 	return []part{
-		r.requests("results", 36, manyKeys, r.duration, []int{1, 16, 64}, both("none", 1, pair{name: "THROTTLE", stint: allowed})),
-		r.requests("durability", 5, manyKeys, 3*r.duration, []int{1, 16}, both("strict", 3, pair{name: "three nodes", stint: allowed}, pair{name: "three nodes refused", stint: refusal})),
-		r.requests("commands", 10, fewKeys, r.duration, []int{16}, both("none", 1, commands...)),
-		r.requests("limiters", 5, fewKeys, r.duration, []int{16}, both("none", 1, libraries...)),
-		r.memory(2, both("interval", 1, pair{name: "THROTTLE", stint: throttle})...),
+		r.requests("results", 36, manyKeys, r.duration, pipelines(1, 16, 64), both("none", 1, pair{name: "THROTTLE", stint: allowed})),
+		r.requests("durability", 5, manyKeys, 3*r.duration, pipelines(1, 16), both("strict", 3, pair{name: "three nodes", stint: allowed}, pair{name: "three nodes refused", stint: refusal})),
+		r.faults("failover", 7, measureFailover, both("strict", 3, pair{name: "three nodes"})...),
+		r.requests("commands", 10, fewKeys, r.duration, pipelines(16), both("none", 1, commands...)),
+		r.requests("limiters", 5, fewKeys, r.duration, pipelines(16), both("none", 1, libraries...)),
+		r.zset(5, subject{name: p.name, side: p.side("none", 1)}, subject{name: old.name, side: old.side("none", 1)}),
+		r.each("memory", 2, measureMemory, both("interval", 1, pair{name: "THROTTLE", stint: throttle})...),
 		engine,
 	}
 }

@@ -68,9 +68,21 @@ func (p *process) end(signal os.Signal) {
 	<-p.ended
 }
 
+func (p *process) dial() (redis.Conn, error) {
+	return redis.Dial("tcp", p.addr, redis.DialConnectTimeout(time.Second), redis.DialReadTimeout(30*time.Second))
+}
+
+// prepare loads the scripts and policies.
+func (p *process) prepare() {
+	for _, command := range setup() {
+		// Redis has no policies and an old commit no scripts. A load that needs them fails.
+		_, _ = p.ask(command[0].(string), command[1:]...)
+	}
+}
+
 // ask sends one command on a connection of its own.
 func (p *process) ask(command string, args ...any) (any, error) {
-	conn, err := redis.Dial("tcp", p.addr, redis.DialConnectTimeout(time.Second), redis.DialReadTimeout(30*time.Second))
+	conn, err := p.dial()
 	if err != nil {
 		return nil, err
 	}

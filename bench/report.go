@@ -6,6 +6,7 @@ import (
 	"os/exec"
 	"path/filepath"
 	"runtime"
+	"slices"
 	"strings"
 	"time"
 )
@@ -13,14 +14,24 @@ import (
 // The published page, relative to the repository's root.
 const published, pageName = "docs", "benchmarks.md"
 
-// pageTables each have a marked part of the page, as has "setup".
-var pageTables = []string{"results", "durability", "slowdown", "failover", "commands", "limiters", "memory"}
+// partNames each have a marked part of the page, as have "setup" and "slowdown".
+var partNames = []string{"results", "durability", "journal", "crash", "cluster", "failover", "commands", "limiters", "zset", "memory"}
 
 // report is the result of a run.
 type report struct {
 	setup          string // hardware and versions, in Markdown
 	title, caption string // of the chart
 	tables         []*table
+	only           []string // the parts that were measured; nil: all
+	origin         string   // setup in one line, for a table that was measured without the others
+}
+
+// covers reports whether the run has measured a table.
+func (r *report) covers(name string) bool {
+	if name == "slowdown" {
+		name = "durability"
+	}
+	return r.only == nil || slices.Contains(r.only, name)
 }
 
 // table returns the table of that name, which it creates if necessary.
@@ -37,7 +48,7 @@ func (r *report) table(name string) *table {
 
 // text is the report for a terminal.
 func (r *report) text() string {
-	text := r.setup + "\nCells are the median of the rounds (quartiles). Ratios are taken round by round.\n"
+	text := r.setup + "\nCells are the median of the rounds (quartiles; for the journal, the 95 % confidence interval). Ratios are taken round by round.\n"
 	for _, t := range r.tables {
 		if body := t.text(); body != "" {
 			text += "\n## " + t.name + "\n\n"
@@ -58,9 +69,12 @@ func (r *report) page() (string, error) {
 		return "", fmt.Errorf("%w: run this in the repository's root", err)
 	}
 	parts := map[string]string{"setup": r.setup}
-	for _, name := range pageTables {
+	for _, name := range append([]string{"slowdown"}, partNames...) {
 		t := r.table(name)
 		parts[name] = t.text()
+		if r.only != nil {
+			parts[name] += "\nMeasured separately: " + r.origin + ".\n"
+		}
 		if len(t.commands) > 0 {
 			parts[name] += "\n<details><summary>Command lines</summary>\n\n```text\n" + strings.Join(t.commands, "\n") + "\n```\n\n</details>\n"
 		}
@@ -73,12 +87,14 @@ func (r *report) page() (string, error) {
 		if !ok {
 			return "", fmt.Errorf("%s has no part from %s to %s", path, begin, end)
 		}
-		page = head + begin + "\n\n" + text + "\n" + end + tail
+		if r.covers(name) {
+			page = head + begin + "\n\n" + text + "\n" + end + tail
+		}
 	}
 	return page, nil
 }
 
-// publish writes the page and the charts of a complete run to dir.
+// publish writes the page and the charts of the measured tables to dir.
 func (r *report) publish(dir string) error {
 	page, err := r.page()
 	if err != nil {
@@ -87,10 +103,12 @@ func (r *report) publish(dir string) error {
 	if err := os.MkdirAll(dir, 0o755); err != nil {
 		return err
 	}
-	files := map[string]string{
-		pageName:         page,
-		"benchmarks.svg": chart(r.table("results"), r.title, r.caption),
-		"failover.svg":   failoverChart(r.table("failover").series(stintCluster, failoverColumn).median()),
+	files := map[string]string{pageName: page}
+	if r.covers("results") {
+		files["benchmarks.svg"] = chart(r.table("results"), r.title, r.caption)
+	}
+	if r.covers("failover") {
+		files["failover.svg"] = failoverChart(r.table("failover").series(stintCluster, killedColumn).median())
 	}
 	// All are written before one is replaced, so a full disk damages none.
 	for name, text := range files {
@@ -123,13 +141,14 @@ func (r *run) describe() {
 		peer := r.peer.name + " " + r.peer.version
 		tool, _, _ := strings.Cut(said(r.peer.benchmark, "--version"), " (")
 		setup += ", " + peer + ", " + tool
+		r.report.origin = fmt.Sprintf("%s, stint %s, %s, %s, %d cores", time.Now().UTC().Format(time.DateOnly), commit, peer, fieldOf(string(cpu), "model name"), runtime.NumCPU())
 		if !r.peer.increx {
 			setup += "\n- " + peer + " has no `INCREX`, so those rows are left out"
 		}
 		r.report.title = "stint and " + peer + ", one node, no persistence"
 		r.report.caption = fmt.Sprintf("%s, %d connections, %s keys, %d shared cores.", filepath.Base(r.peer.benchmark), conns, number(manyKeys), runtime.NumCPU())
 	}
-	r.report.setup = setup + fmt.Sprintf("\n- Load: %d connections over loopback, about %v per measurement (%v for durability)\n", conns, r.duration, 3*r.duration)
+	r.report.setup = setup + fmt.Sprintf("\n- Load: %d connections over loopback, about %v per measurement (%v for durability), unless a section says otherwise\n", conns, r.duration, 3*r.duration)
 }
 
 // said is what a program prints, "" if it cannot be run.

@@ -42,12 +42,14 @@ func measured(t *testing.T) *run {
 				cpu = 2
 			} else if strings.HasPrefix(row, stintCluster) {
 				cpu = 4
+			} else if strings.HasPrefix(row, stintNoJournal) {
+				cpu = 0.8
 			}
 			p.add(row, rateColumn, 1000/cpu)
 			p.add(row, cpuColumn, cpu)
 		}
 	}
-	r.report.table("failover").add(stintCluster, failoverColumn, 7.5)
+	r.report.table("failover").add(stintCluster, killedColumn, 32.4)
 	return r
 }
 
@@ -58,7 +60,8 @@ func TestPublishRewritesTheMarkedPartsAndTheCharts(t *testing.T) {
 		t.Fatal(err)
 	}
 	page := read(t, pageName)
-	for _, want := range []string{"- an abacus", "| Redis INCR -P 16 | 500 | 2.00 | 0.50 |", "| stint three nodes -P 1 | 4.00 | 4.00 |", "--port 7001 --save ''"} {
+	for _, want := range []string{"- an abacus", "| Redis INCR -P 16 | 500 | 2.00 | 0.50 |", "| stint three nodes -P 1 | 4.00 | 4.00 |",
+		"| stint default -P 16 | +25.0 % | -20.0 % |", "| Redis Lua bucket -c 1 -P 1 | 500 | 2.00 | 2.00 |", "| 32 (max 32) |", "--port 7001 --save ''"} {
 		if !strings.Contains(strings.Join(strings.Fields(page), " "), want) {
 			t.Errorf("the page lacks %q", want)
 		}
@@ -82,7 +85,7 @@ func TestPublishRewritesTheMarkedPartsAndTheCharts(t *testing.T) {
 	if got := fmt.Sprint(svg.Bars); got != "["+bars+" "+bars+"]" {
 		t.Errorf("the bars are not in proportion: %s", got)
 	}
-	if failover := read(t, "failover.svg"); !strings.Contains(failover, "none for 7.5 s") || strings.Contains(failover, `width="-`) {
+	if failover := read(t, "failover.svg"); !strings.Contains(failover, "none for 32 ms") || strings.Contains(failover, `width="-`) {
 		t.Error(failover)
 	}
 	if err := os.WriteFile(filepath.Join(published, pageName), []byte(strings.Replace(page, "<!-- end: memory -->", "", 1)), 0o644); err != nil {
@@ -96,14 +99,14 @@ func TestPublishRewritesTheMarkedPartsAndTheCharts(t *testing.T) {
 func TestOnlyACompleteStandardRunIsPublished(t *testing.T) {
 	r := measured(t)
 	for args, want := range map[string]string{
-		"": published, "-peer x": published, "-short -out x": "x",
-		"-short": "", "-only results": "", "-rounds 1": "", "-d 1s": "", "-ref main": "", "-new main": "", "-flags x": "",
+		"": published, "-peer x": published, "-short -out x": "x", "-only crash,zset": published,
+		"-short": "", "-only results:.*INCR": "", "-only crash -short": "", "-rounds 1": "", "-d 1s": "", "-ref main": "", "-new main": "", "-flags x": "",
 	} {
 		if o, err := parseOptions(strings.Fields(args)); err != nil || o.out != want {
 			t.Errorf("%q writes to %q, %v", args, o.out, err)
 		}
 	}
-	for _, args := range []string{"-short -out ./docs/", "-only results -out x", "-ref main -out x", "-d 5ms", "-rounds -1", "-only ("} {
+	for _, args := range []string{"-short -out ./docs/", "-only INCR -out x", "-ref main -out x", "-d 5ms", "-rounds -1", "-only ("} {
 		if _, err := parseOptions(strings.Fields(args)); err == nil {
 			t.Errorf("%q was accepted", args)
 		}
@@ -124,6 +127,35 @@ func TestOnlyACompleteStandardRunIsPublished(t *testing.T) {
 		if want, written := end == "complete", read(t, pageName) != old; written != want || (err == nil) != want {
 			t.Errorf("%s run: page written: %v, error: %v", end, written, err)
 		}
+	}
+}
+
+func TestAPartRewritesOnlyItself(t *testing.T) {
+	for _, name := range partNames {
+		t.Run(name, func(t *testing.T) {
+			r := measured(t)
+			r.options, _ = parseOptions([]string{"-only", name})
+			for _, p := range (&run{options: r.options}).againstPeer(program{}) {
+				if (len(p.steps) > 0) != (p.name == name) {
+					t.Errorf("%s has %d steps", p.name, len(p.steps))
+				}
+			}
+			old := strings.Split(read(t, pageName), "<!-- ")
+			r.report.only, r.report.origin = r.tables, "an abacus"
+			if err := r.report.publish(published); err != nil {
+				t.Fatal(err)
+			}
+			for i, text := range strings.Split(read(t, pageName), "<!-- ") {
+				own := strings.HasPrefix(text, "make bench: "+name) || name == "durability" && strings.HasPrefix(text, "make bench: slowdown")
+				if own != (text != old[i]) || own != strings.Contains(text, "an abacus") {
+					t.Errorf("rewritten: %v: %.100s", !own, text)
+				}
+			}
+			charts, _ := filepath.Glob(filepath.Join(published, "*.svg"))
+			if want := map[string]string{"results": "docs/benchmarks.svg", "failover": "docs/failover.svg"}[name]; strings.Join(charts, " ") != want {
+				t.Errorf("charts: %v", charts)
+			}
+		})
 	}
 }
 

@@ -105,7 +105,7 @@ func runs(name string) string {
 // setup are the commands after which all of the above are understood.
 func setup() [][]any {
 	list := [][]any{{"SCRIPT", "LOAD", bucketScript}, {"SCRIPT", "LOAD", bucketsScript}}
-	for _, name := range []string{"count", "express", "fastify", "flexible", "gcra"} {
+	for _, name := range []string{"count", "express", "fastify", "flexible", "gcra", "sliding"} {
 		list = append(list, []any{"SCRIPT", "LOAD", limiter(name)})
 	}
 	for _, name := range []string{"p1", "p2", "p3"} {

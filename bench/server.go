@@ -36,7 +36,7 @@ type program struct {
 	optional bool // as in side
 }
 
-func (p program) side(durability string, nodes int) side {
+func (p program) side(durability string, nodes int, flags ...string) side {
 	strict := durability == "strict"
 	return side{nodes: nodes, persists: durability != "none", raft: strict, optional: p.optional, args: func(i int, addrs []string) []string {
 		args := []string{p.binary, "--addr", addrs[i], "--dir", "data", "--durability", durability}
@@ -46,7 +46,7 @@ func (p program) side(durability string, nodes int) side {
 		if raft := addrs[nodes:]; nodes > 1 {
 			args = append(args, "--node-id", "n"+strconv.Itoa(i+1), "--raft-addr", raft[i], "--join", strings.Join(raft, ","), "--bootstrap-expect", strconv.Itoa(nodes))
 		}
-		return append(args, p.flags...)
+		return slices.Concat(args, p.flags, flags)
 	}}
 }
 
@@ -117,10 +117,7 @@ func start(ctx context.Context, dir string, s side) (*server, error) {
 		r.kill()
 		return nil, err
 	}
-	for _, command := range setup() {
-		// Redis has no policies and an old commit no scripts. A load that needs them fails.
-		_, _ = r.nodes[0].ask(command[0].(string), command[1:]...)
-	}
+	r.nodes[0].prepare()
 	return r, nil
 }
 

@@ -3,6 +3,7 @@ package main
 import (
 	"fmt"
 	"maps"
+	"math"
 	"slices"
 	"strings"
 	"unicode/utf8"
@@ -17,6 +18,9 @@ type table struct {
 	notes         []string // why a row is missing
 	commands      []string // that were run
 	round         int      // the current one
+
+	format     func(series) string // of a measured cell; nil: median and quartiles
+	onlyRatios bool                // the measured columns are not shown
 }
 
 type cell struct{ row, column string }
@@ -93,6 +97,25 @@ func (s series) String() string {
 	return fmt.Sprintf("%s (%s–%s)", number(s.median()), number(low), number(high))
 }
 
+// worst shows the median and the maximum as whole numbers.
+func (s series) worst() string { return fmt.Sprintf("%.0f (max %.0f)", s.median(), s[len(s)-1]) }
+
+// change shows the median of ratios in percent, with its 95 % confidence interval by the sign test, which needs six rounds.
+func (s series) change() string {
+	percent := func(ratio float64) string { return fmt.Sprintf("%+.1f", 100*(ratio-1)) }
+	n, rank := len(s), 0
+	for tail, logP := 0.0, -float64(n)*math.Ln2; ; rank++ { // P: exactly rank values are below the true median
+		if tail += math.Exp(logP); tail > 0.025 {
+			break
+		}
+		logP += math.Log(float64(n-rank) / float64(rank+1))
+	}
+	if rank == 0 {
+		return percent(s.median()) + " %"
+	}
+	return fmt.Sprintf("%s %% (%s to %s)", percent(s.median()), percent(s[rank-1]), percent(s[n-rank]))
+}
+
 // number shows at most three significant digits.
 func number(v float64) string {
 	switch {
@@ -110,7 +133,10 @@ func number(v float64) string {
 
 // text is the table in Markdown, "" if there is nothing to show.
 func (t *table) text() string {
-	columns := slices.Clone(t.columns)
+	var columns []string
+	if !t.onlyRatios {
+		columns = slices.Clone(t.columns)
+	}
 	for _, r := range t.ratios {
 		columns = appendNew(columns, r.at.column)
 	}
@@ -120,7 +146,11 @@ func (t *table) text() string {
 		line, measured := []string{row}, 0
 		for _, column := range columns {
 			s := t.series(row, column)
-			line, measured = append(line, s.String()), max(measured, len(s))
+			text := s.String()
+			if t.format != nil && len(s) > 0 {
+				text = t.format(s)
+			}
+			line, measured = append(line, text), max(measured, len(s))
 		}
 		if measured > 0 {
 			lines, rounds = append(lines, line), max(rounds, measured)

@@ -1,0 +1,110 @@
+package main
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"slices"
+	"strconv"
+	"strings"
+	"time"
+
+	"github.com/gomodule/redigo/redis"
+)
+
+const (
+	smallSet, largeSet = 100, 100_000 // members
+
+	slide = "MULTI ; ZREMRANGEBYSCORE sliding:# -inf OLD ; ZADD sliding:# NOW NOW ; ZCARD sliding:# ; PEXPIRE sliding:# 3600000 ; EXEC"
+)
+
+// slidingLogs are the ways in which libraries keep a sliding log in a sorted set. NOW rises by one with each decision
+// and OLD follows it, so each removes one member and adds one.
+var slidingLogs = []struct{ name, commands string }{
+	{"WATCH", "WATCH sliding:# ; ZCARD sliding:# ; " + slide},
+	{"MULTI", slide},
+	{"Lua", runs("sliding") + "OLD NOW"},
+}
+
+func setColumn(members int) string { return "CPU at " + number(float64(members)) + " members, µs" }
+
+// zset plans the comparison of small and large sorted sets.
+func (r *run) zset(rounds int, servers ...subject) part {
+	var subjects []subject
+	for _, way := range slidingLogs {
+		for _, s := range servers {
+			subjects = append(subjects, subject{name: way.name + ", " + s.name, side: s.side, request: request{command: way.commands}})
+		}
+	}
+	return r.each("zset", rounds, measureSets, subjects...)
+}
+
+func measureSets(ctx context.Context, r *run, t *table, s subject) error {
+	return r.with(ctx, s.side, func(on *server) error {
+		// A cold process would make the small set look costly, and so flatter the ratio.
+		if _, err := measureSet(on, s.command, smallSet-1, r.duration/4); err != nil {
+			return err
+		}
+		for _, members := range []int{smallSet, largeSet} {
+			cpu, err := measureSet(on, s.command, members, r.duration/2)
+			if err != nil {
+				return err
+			}
+			t.add(s.name, setColumn(members), cpu)
+		}
+		t.divide("large ÷ small", setColumn(largeSet), setColumn(smallSet))
+		return nil
+	})
+}
+
+// measureSet returns the server's CPU time per decision, in µs. It pipelines them, or system calls would hide the growth.
+func measureSet(on *server, commands string, members int, duration time.Duration) (float64, error) {
+	c, err := on.nodes[0].dial()
+	if err != nil {
+		return 0, err
+	}
+	defer c.Close()
+	key, now := "sliding:"+strconv.Itoa(members), 0
+	for now < members {
+		args := []any{key}
+		for range min(1000, members-now) {
+			now++
+			args = append(args, now, now)
+		}
+		if _, err := c.Do("ZADD", args...); err != nil {
+			return 0, err
+		}
+	}
+	before, cpuBefore, err := on.usage()
+	if err != nil {
+		return 0, err
+	}
+	for begin := time.Now(); now == members || time.Since(begin) < duration; {
+		for range 16 {
+			now++
+			text := strings.NewReplacer("sliding:#", key, "OLD", strconv.Itoa(now-members), "NOW", strconv.Itoa(now)).Replace(commands)
+			for command := range strings.SplitSeq(text, " ; ") {
+				name, args := words(command)
+				_ = c.Send(name, args...) // Do returns its error
+			}
+		}
+		if replies, err := redis.Values(c.Do("")); err != nil {
+			return 0, err
+		} else if slices.Contains(replies, nil) {
+			return 0, errors.New("a transaction was aborted")
+		}
+	}
+	after, cpuAfter, err := on.usage()
+	if err != nil {
+		return 0, err
+	}
+	size, errSize := redis.Int(c.Do("ZCARD", key))
+	recent, errRecent := redis.Int(c.Do("ZCOUNT", key, now-members+1, now))
+	if err := errors.Join(errSize, errRecent, job{}.verify(before, after)); err != nil {
+		return 0, err
+	}
+	if size != members || recent != members {
+		return 0, fmt.Errorf("the set has %d members, %d of them in the window, instead of %d", size, recent, members)
+	}
+	return (cpuAfter - cpuBefore) / float64(now-members), nil
+}
