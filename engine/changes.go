@@ -37,6 +37,7 @@ const (
 	OpPolicy        = codec.OpPolicy
 	OpDeletePolicy  = codec.OpDeletePolicy
 	OpPolicyFile    = codec.OpPolicyFile
+	OpPatch         = codec.OpPatch // see Keyspace.TrackPatches
 )
 
 // VisitChunk decodes the changes of a chunk that Cut or Dump has made. It calls f with them in order, until f

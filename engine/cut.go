@@ -48,6 +48,21 @@ type Cut struct {
 // Tracks reports whether the keyspace was made with Options.Track.
 func (ks *Keyspace) Tracks() bool { return ks.track }
 
+// TrackPatches lets later cuts hold the changes of a large value (OpPatch) in place of all of it. Only Load can apply
+// them. It needs every cut in order, and nobody may decide or sweep before the last one is loaded.
+func (ks *Keyspace) TrackPatches() {
+	ks.lockAll()
+	defer ks.unlockAll()
+	ks.patching = true
+	for i := range ks.shards {
+		for _, t := range ks.shards[i].tables {
+			if t != nil {
+				t.TrackPatches()
+			}
+		}
+	}
+}
+
 // Cut begins a drain. It locks all shards for some microseconds. The keyspace must have Options.Track, and
 // the last cut must be completely drained. Otherwise Cut panics.
 func (ks *Keyspace) Cut() *Cut {

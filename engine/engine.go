@@ -73,6 +73,7 @@ type Keyspace struct {
 	shards    []shard
 	budget    *table.Budget
 	track     bool
+	patching  bool // see TrackPatches; written under all shard locks
 	unwatched bool // Options.Unwatched
 
 	journal Journal // nil: none; written under editing and all shard locks
@@ -162,7 +163,11 @@ func (ks *Keyspace) numberOf(hash uint64) int { return int(hash >> ks.shift) }
 
 // newTable makes the table of one database in one shard.
 func (ks *Keyspace) newTable() *table.Table {
-	return table.New(table.Options{Budget: ks.budget, Track: ks.track, Hash: ks.hash})
+	t := table.New(table.Options{Budget: ks.budget, Track: ks.track, Hash: ks.hash})
+	if ks.patching {
+		t.TrackPatches()
+	}
+	return t
 }
 
 // lockAll locks all shards, in order.

@@ -46,10 +46,16 @@ func (ks *Keyspace) Load(chunk []byte) error {
 	})
 }
 
-// load applies a put or delete. The caller has locked the shard.
+// mayBePatched reports whether a later patch may extend the life of a value. If none does, Sweep frees it.
+func mayBePatched(v *limit.Value) bool {
+	_, large := v.Digest()
+	return large
+}
+
+// load applies a put, patch or delete. The caller has locked the shard.
 func (sh *shard) load(ks *Keyspace, hash uint64, c *Change, latest int64) error {
 	t := sh.tables[c.DB]
-	if c.Op == OpPut && c.Value.Expiry() > latest {
+	if c.Op == OpPut && (c.Value.Expiry() > latest || mayBePatched(&c.Value)) {
 		if t == nil {
 			t = ks.newTable()
 			sh.tables[c.DB] = t
@@ -58,6 +64,9 @@ func (sh *shard) load(ks *Keyspace, hash uint64, c *Change, latest int64) error 
 	}
 	if t == nil {
 		return nil
+	}
+	if c.Op == OpPatch {
+		return t.LoadPatch(hash, c.Key, c.Steps)
 	}
 	var v limit.Value
 	if ref := t.Get(hash, c.Key, &v); ref != table.NoRef {

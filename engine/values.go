@@ -139,6 +139,25 @@ func (tx *Tx) Save(key []byte) error {
 	return tx.storeData(key)
 }
 
+// writeLevel is the lowest FormatLevel with writes within long strings.
+const writeLevel = 5
+
+// SaveRange is Save for a string, after writing part at an offset, which must not be negative. A shorter string is
+// padded with zeros.
+func (tx *Tx) SaveRange(key []byte, offset int, part []byte) error {
+	s := tx.redis
+	if o, ok := tx.v.Object.(*data.Object); ok && tx.Level() >= writeLevel {
+		if s.change, ok = o.AppendWrite(s.change[:0], offset, part); ok {
+			return tx.storeData(key)
+		}
+	}
+	whole := make([]byte, max(s.value.Len(), offset+len(part)))
+	copy(whole, s.value.Text())
+	copy(whole[offset:], part)
+	s.value.SetText(whole)
+	return tx.Save(key)
+}
+
 // Set stores a string under key until a time, whatever the key held. Errors: ErrOOM, ErrKey.
 func (tx *Tx) Set(key, text []byte, until int64) error {
 	tx.b.find(tx, key, true)
@@ -171,14 +190,30 @@ func (tx *Tx) storeNumber(key []byte, n, until int64) error {
 // storeData applies the change in scratch to the last key that was found.
 func (tx *Tx) storeData(key []byte) error {
 	defer tx.trimScratch()
-	return tx.storing(key, func() error {
+	put := func() error {
 		if tx.v.Kind != limit.KindData && tx.v.Kind != limit.None {
 			tx.v = limit.Value{}
 			tx.b.startEmpty()
 		}
 		tx.change = limit.Change{Data: tx.redis.change, Whole: data.IsWhole(tx.redis.change)}
 		return tx.changeObject(key, limit.KindData, limit.Params{})
-	})
+	}
+	if data.IsWhole(tx.redis.change) {
+		return tx.storing(key, put)
+	}
+	if err := put(); err != ErrOOM {
+		return err
+	}
+	// Reclaiming releases the lock, and a partial change fits only the value that it was made for.
+	was, _ := tx.v.Digest()
+	if !tx.reclaim() {
+		return ErrOOM
+	}
+	tx.b.find(tx, key, true)
+	if is, large := tx.v.Digest(); !large || is != was {
+		return ErrOOM
+	}
+	return put()
 }
 
 // storing runs put. If that lacked memory and expired keys could be removed, it runs put again.

@@ -6,12 +6,11 @@ import (
 	"math"
 	"slices"
 
-	"github.com/stint-dev/stint/engine/internal/statehash"
 	"github.com/stint-dev/stint/engine/limit"
 )
 
 // Object is a Value as a table keeps it under a key, with its time to live. One of few rows
-// is its bytes alone; one of many lies in pages. A long string is immutable, so copies share it.
+// is its bytes alone; one of many lies in pages. For long strings, see text.go.
 type Object struct {
 	until int64 // unix ns; Forever
 	typ   Type  // 0: it is new
@@ -23,11 +22,12 @@ func init() { limit.Register(limit.KindData, "data", func() limit.Object { retur
 
 // A change begins with one of these. Whole is followed by the end of the value's life
 // (uvarint), its type (1 byte) and its bytes, life by the end only, and rows by what a Value
-// has recorded.
+// has recorded. Text is followed by an offset (uvarint) and the bytes to write there.
 const (
 	changeWhole = 1
 	changeLife  = 2
 	changeRows  = 3
+	changeText  = 4
 )
 
 // AppendWhole appends the change that makes an Object hold v.
@@ -132,6 +132,9 @@ func (o *Object) Bytes() int {
 	if o.large == nil {
 		return objectBytes + cap(o.small)
 	}
+	if o.typ == String {
+		return pagedBytes(String, cap(o.large.text))
+	}
 	return pagedBytes(o.typ, o.large.Size())
 }
 
@@ -170,6 +173,9 @@ func (o *Object) GrowBy(c *limit.Change) int {
 			b = rest
 		}
 		after = pagedBytes(o.typ, n)
+	case changeText:
+		offset, part, _ := uvarint(b)
+		after = pagedBytes(String, o.large.textRoom(int(offset)+len(part)))
 	}
 	return max(0, after-o.Bytes())
 }
@@ -188,6 +194,9 @@ func (o *Object) Change(c *limit.Change) (ended int) {
 		o.until = int64(until)
 	case changeRows:
 		o.large.Apply(b)
+	case changeText:
+		offset, part, _ := uvarint(b)
+		o.large.writeText(int(offset), part)
 	}
 	return 0
 }
@@ -203,7 +212,8 @@ func (o *Object) set(until int64, typ Type, b []byte) {
 	}
 	o.small = nil
 	if typ == String {
-		o.large = &Value{Type: String, text: slices.Clip(slices.Clone(b)), textDigest: statehash.Bytes(b)}
+		o.large = &Value{Type: String}
+		o.large.writeText(0, b)
 		return
 	}
 	var v Value
@@ -234,6 +244,11 @@ func (o *Object) CanChange(c *limit.Change) error {
 			return fmt.Errorf("%w: a change of rows where there are none", ErrDamaged)
 		}
 		return o.large.CanApply(b)
+	case changeText:
+		if offset, part, ok := uvarint(b); !ok || !o.canWrite(offset, part) {
+			return fmt.Errorf("%w: a write outside of a long string", ErrDamaged)
+		}
+		return nil
 	}
 	return fmt.Errorf("%w: an unknown change", ErrDamaged)
 }
@@ -241,8 +256,8 @@ func (o *Object) CanChange(c *limit.Change) error {
 // CopyTo makes dst a copy.
 func (o *Object) CopyTo(dst limit.Object) {
 	d := dst.(*Object)
-	d.until, d.typ, d.small, d.large = o.until, o.typ, append(d.small[:0], o.small...), o.large
-	if o.large != nil && o.typ != String {
+	d.until, d.typ, d.small, d.large = o.until, o.typ, append(d.small[:0], o.small...), nil
+	if o.large != nil {
 		d.large = new(Value)
 		d.large.borrow(o.large)
 	}
@@ -253,17 +268,20 @@ func (o *Object) Share() (limit.Object, bool) {
 	if o.large == nil {
 		return nil, false
 	}
-	c := *o
-	if o.typ != String {
-		c.large = o.large.Copy()
+	if o.typ == String {
+		c := new(Object)
+		o.CopyTo(c)
+		o.large.borrowed = true
+		return c, true
 	}
-	return &c, true
+	return &Object{until: o.until, typ: o.typ, large: o.large.Copy()}, true
 }
 
 // borrow makes v equal to a value of many rows that does not change meanwhile: the pages are
 // shared until v changes them.
 func (v *Value) borrow(from *Value) {
-	v.Type, v.text, v.Changes, v.later, v.borrowed, v.paged = from.Type, nil, v.Changes[:0], later{}, true, true
+	v.Type, v.text, v.textDigest = from.Type, from.text, from.textDigest
+	v.Changes, v.later, v.borrowed, v.paged = v.Changes[:0], later{}, true, true
 	v.rows.borrow(&from.rows)
 	v.index.borrow(&from.index)
 }

@@ -51,7 +51,7 @@ type Value struct {
 	textDigest uint64 // of the long string of an Object
 
 	paged    bool // it was opened from an Object with pages
-	borrowed bool // it still has the Object's rows, unchanged
+	borrowed bool // it still has the Object's rows, unchanged; or it shares a long string
 	later    later
 
 	Record  bool   // append each change to Changes

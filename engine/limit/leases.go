@@ -43,7 +43,8 @@ type Leases struct {
 	width int32 // bytes for the id in a cell
 	total int64 // all costs, those that have run out too; at most MaxUnits, see valid
 
-	digest uint64 // the sum of those of the cells
+	digest uint64      // the sum of those of the cells
+	view   *leasesView // nil: mem is its own
 }
 
 // Sizes in memory, bytes.
@@ -111,15 +112,21 @@ func (g *Leases) Bytes() int {
 func (g *Leases) Until(Params) int64 { return g.Expiry() }
 
 // CopyTo makes to, which are Leases, an independent copy. It uses the memory that they have,
-// if that is enough.
+// if that is enough. The copy of a View is another view.
 func (g *Leases) CopyTo(to Object) {
 	dst := to.(*Leases)
 	mem := dst.mem[:0]
+	if dst.view != nil {
+		mem = nil
+	}
 	if g == nil {
 		*dst = Leases{mem: mem}
 		return
 	}
-	*dst = *g
+	if *dst = *g; g.view != nil {
+		dst.view = g.view.clone()
+		return
+	}
 	dst.mem = append(mem, g.mem...)
 }
 
@@ -146,6 +153,9 @@ func leaseBefore(expiry int64, id []byte, expiry2 int64, id2 []byte) bool {
 }
 
 func (g *Leases) cell(s int) leaseCell {
+	if s >= MaxLeases {
+		return g.view.cells[s-MaxLeases]
+	}
 	size := leaseHead + int(g.width)
 	from := int(g.room)*(leaseOrder+leaseTag) + s*size
 	return leaseCell(g.mem[from : from+size])
@@ -153,6 +163,9 @@ func (g *Leases) cell(s int) leaseCell {
 
 // slot is the cell of lease i in the canonical order.
 func (g *Leases) slot(i int) int {
+	if g.view != nil {
+		return g.view.slot(i)
+	}
 	return int(binary.LittleEndian.Uint16(g.mem[i*leaseOrder:]))
 }
 
@@ -173,6 +186,9 @@ func leaseTagOf(id []byte) byte { return byte(1 + maphash.Bytes(leaseSeed, id)%2
 func (g *Leases) find(id []byte) int {
 	if g.Len() == 0 {
 		return -1
+	}
+	if g.view != nil {
+		return g.view.find(id)
 	}
 	tag, tags := leaseTagOf(id), g.tags()
 	for from := 0; ; from++ {

@@ -20,6 +20,9 @@ type LeaseChange struct {
 // allocates only when they need more room, or when most of their room stands empty.
 // The change must be one that was decided on equal Leases, or pass Check.
 func (g *Leases) Apply(c LeaseChange) (expired int) {
+	if g.view != nil {
+		return g.applyToView(c)
+	}
 	expired = g.drop(c.Now)
 	if len(c.ID) > 0 {
 		s := g.find(c.ID)

@@ -141,13 +141,13 @@ func (g *Leases) Check(c LeaseChange) error {
 
 // validIDs says whether each id is there once, by sorting them.
 func (g *Leases) validIDs() error {
-	var few [32]uint16 // enough for most keys without allocating
+	var few [32]int32 // enough for most keys without allocating
 	slots := few[:0]
 	for i := range g.Len() {
-		slots = append(slots, uint16(g.slot(i)))
+		slots = append(slots, int32(g.slot(i)))
 	}
-	id := func(s uint16) []byte { return g.cell(int(s)).id() }
-	slices.SortFunc(slots, func(a, b uint16) int { return bytes.Compare(id(a), id(b)) })
+	id := func(s int32) []byte { return g.cell(int(s)).id() }
+	slices.SortFunc(slots, func(a, b int32) int { return bytes.Compare(id(a), id(b)) })
 	for i := 1; i < len(slots); i++ {
 		if bytes.Equal(id(slots[i-1]), id(slots[i])) {
 			return fmt.Errorf("%w: two leases have one id", ErrDamaged)

@@ -8,6 +8,7 @@ import (
 	"testing"
 
 	"github.com/stint-dev/stint/engine"
+	"github.com/stint-dev/stint/engine/limit"
 	"github.com/stint-dev/stint/engine/store"
 	"github.com/stint-dev/stint/server/command"
 	"github.com/stint-dev/stint/server/introspect"
@@ -23,6 +24,9 @@ var workloads = []workload{
 	{"hash", "HSET k NEW ID", "HDEL k OLD; HSET k NEW ID; PEXPIRE k 3600000"},
 	{"set", "SADD k NEW", "SREM k OLD; SADD k NEW; PEXPIRE k 3600000"},
 	{"list", "LPUSH k ID", "RPOP k; LPUSH k ID; PEXPIRE k 3600000"},
+	{"string", "APPEND k ID", "STRLEN k; PEXPIRE k 3600000"},
+	{"log", "WINDOW k 1000000 1d LOG", "REFUND k 1; WINDOW k 1000000 1d LOG"},
+	{"leases", "ACQUIRE k 1000000 1d id NEW", "RELEASE k OLD; ACQUIRE k 1000000 1d id NEW"},
 }
 
 // sized runs a workload as a default node does, or as a Raft leader.
@@ -159,6 +163,9 @@ func BenchmarkBySize(b *testing.B) {
 		for _, node := range []string{"default", "raft"} {
 			for _, mode := range []string{"plain", "multi", "watch"} {
 				for _, size := range []int{100, 10_000, 100_000} {
+					if w.name == "leases" {
+						size = min(size, limit.MaxLeases)
+					}
 					b.Run(fmt.Sprintf("%s/%s/%s/%d", w.name, node, mode, size), func(b *testing.B) {
 						s := newSized(b, w, size, node == "raft")
 						b.ReportAllocs()

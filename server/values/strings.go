@@ -4,7 +4,6 @@ import (
 	"bytes"
 	"math"
 	"math/big"
-	"slices"
 
 	"github.com/stint-dev/stint/engine"
 	"github.com/stint-dev/stint/engine/data"
@@ -293,11 +292,17 @@ func appendTo(c *command.Ctx) {
 		c.W.Error(errTooLong)
 		return
 	}
-	v.SetText(slices.Concat(v.Text(), c.Args[2]))
-	n := v.Len()
-	if save(c, c.Args[1], v) {
-		c.W.Int(int64(n))
+	saveRange(c, v, v.Len(), c.Args[2])
+}
+
+// saveRange writes within the string that was opened last, and replies its new length.
+func saveRange(c *command.Ctx, v *data.Value, offset int, part []byte) {
+	n := max(v.Len(), offset+len(part))
+	if err := c.Tx.SaveRange(c.Args[1], offset, part); err != nil {
+		fail(c, err)
+		return
 	}
+	c.W.Int(int64(n))
 }
 
 func strlen(c *command.Ctx) {
@@ -354,13 +359,7 @@ func setrange(c *command.Ctx) {
 			return
 		}
 	}
-	whole := make([]byte, max(v.Len(), int(offset)+len(part)))
-	copy(whole, v.Text())
-	copy(whole[offset:], part)
-	v.SetText(whole)
-	if save(c, c.Args[1], v) {
-		c.W.Int(int64(len(whole)))
-	}
+	saveRange(c, v, int(offset), part)
 }
 
 func add(c *command.Ctx, by int64) {

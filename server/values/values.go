@@ -129,7 +129,7 @@ func openToAdd(c *command.Ctx, t data.Type) (v *data.Value, found, ok bool) {
 		return nil, false, false
 	}
 	size := 0
-	if t == data.String { // it is copied whole
+	if t == data.String { // it may be copied whole
 		size = v.Len()
 	}
 	for _, arg := range c.Args[2:] {

@@ -31,7 +31,8 @@ const MaxKey = 4096
 //	2  values up to limit.KindData
 //	3  values of any kind, policies with calendar windows, runs in lists (data.RunsLevel)
 //	4  records of rules and overrides of networks (policy.RulesLevel)
-//	5  loaded scripts in Raft entries and snapshots, forwarded batches of several scripts
+//	5  loaded scripts in Raft entries and snapshots, forwarded batches of several scripts;
+//	   patches in checkpoints, writes within long strings, digests as the marks of WATCH
 const FormatLevel = 5
 
 // Errors of reading encoded bytes.
@@ -52,18 +53,21 @@ const (
 	OpPolicy        Op = policy.PutPolicy  // Key holds a policy, as policy.Policy encodes itself
 	OpDeletePolicy  Op = policy.DropPolicy // the policy with the name Key was deleted
 	OpPolicyFile    Op = policy.SetFile    // Key identifies the policies file
+
+	OpPatch Op = 8 // Steps change the key's object; only in the cuts of a keyspace that tracks patches
 )
 
 // OfPolicies reports whether an operation is about policies, which belong to no database.
 func (op Op) OfPolicies() bool { return op >= OpClearPolicies && op <= OpPolicyFile }
 
 // Change is one change of the keyspace. It is absolute: applying it twice has the same effect as once, and
-// the last change of a key counts.
+// the last change of a key counts. For OpPatch, see ApplyPatch.
 type Change struct {
 	Op    Op
 	DB    uint8
 	Key   []byte // shares the chunk's memory
 	Value limit.Value
+	Steps []byte // of OpPatch; shares the chunk's memory
 }
 
 // A change is encoded as op (1 byte) and database (1 byte). All except flushes then have the length of the
@@ -89,7 +93,7 @@ func decodeChange(b []byte, c *Change) (rest []byte, err error) {
 		return nil, fmt.Errorf("%w: it ends within its first two bytes", ErrDamaged)
 	}
 	*c = Change{Op: Op(b[0]), DB: b[1]}
-	if c.Op < OpPut || c.Op > OpPolicyFile {
+	if c.Op < OpPut || c.Op > OpPatch {
 		return nil, fmt.Errorf("%w: unknown operation %d", ErrDamaged, b[0])
 	}
 	if c.DB >= Spaces {
@@ -110,6 +114,10 @@ func decodeChange(b []byte, c *Change) (rest []byte, err error) {
 	}
 	if c.Op == OpDelete {
 		return b, nil
+	}
+	if c.Op == OpPatch {
+		c.Steps, rest, err = decodePatch(b)
+		return rest, err
 	}
 	v, rest, err := limit.DecodeValue(b)
 	if err != nil {

@@ -44,7 +44,12 @@ func appendNumbers(dst []byte, numbers ...int64) []byte {
 
 // AppendPatchEntry appends an EntryPatch or EntryCreate.
 func AppendPatchEntry(dst []byte, op Op, db uint8, key []byte, k limit.Kind, p limit.Params, c *limit.Change) []byte {
-	dst = appendNumbers(append(AppendHead(dst, op, db, key), byte(k)), p.A, p.B, p.C)
+	return AppendObjectChange(AppendHead(dst, op, db, key), k, p, c)
+}
+
+// AppendObjectChange appends what follows the key in such an entry.
+func AppendObjectChange(dst []byte, k limit.Kind, p limit.Params, c *limit.Change) []byte {
+	dst = appendNumbers(append(dst, byte(k)), p.A, p.B, p.C)
 	switch k {
 	case limit.KindLog:
 		l := &c.Log

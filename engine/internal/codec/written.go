@@ -18,9 +18,13 @@ func (w *Written) Put(dst []byte, db uint8, key []byte, v *limit.Value) []byte {
 	return AppendPut(dst, db, key, v)
 }
 
-// Saved is Put for an encoded value.
+// Saved is Put for an encoded value, or a patch.
 func (w *Written) Saved(dst []byte, db uint8, key, value []byte) []byte {
 	w.Keys++
+	if isGuard(value) {
+		w.Level = max(w.Level, PatchLevel)
+		return append(appendNumbers(AppendHead(dst, OpPatch, db, key), int64(len(value))), value...)
+	}
 	w.Level = max(w.Level, limit.LevelOf(value))
 	return append(AppendHead(dst, OpPut, db, key), value...)
 }

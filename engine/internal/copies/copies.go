@@ -33,9 +33,7 @@ func (c *Copies) Copy(k limit.Kind, from limit.Object) limit.Object {
 	}
 	o := &(*c)[i]
 	if o.used == kept {
-		to := k.NewObject()
-		from.CopyTo(to)
-		return to
+		return copyTo(k.NewObject(), from)
 	}
 	if o.used == len(o.All) {
 		o.All = append(o.All, k.NewObject())
@@ -44,7 +42,15 @@ func (c *Copies) Copy(k limit.Kind, from limit.Object) limit.Object {
 	if o.used++; large(k, from) {
 		to = k.NewObject()
 	}
-	from.CopyTo(to)
+	return copyTo(to, from)
+}
+
+func copyTo(to, from limit.Object) limit.Object {
+	if g, ok := from.(*limit.Leases); ok {
+		g.View(to.(*limit.Leases))
+	} else {
+		from.CopyTo(to)
+	}
 	return to
 }
 

@@ -52,8 +52,13 @@ type dirt struct {
 		saved recordLog // pre-images: keys and values
 		page  uint32    // where the drain continues before it takes the next ref; 0: nowhere
 		slot  int       // … bytes
+
+		patches patches
 	}
 	buf []byte // encodes a pre-image
+
+	patching bool // see TrackPatches
+	patches  patches
 }
 
 func (d *dirt) init(a *account, track bool) {
@@ -115,9 +120,13 @@ func (t *Table) prune() {
 // save saves the current value of a pending record for the drain.
 func (t *Table) save(rec []byte) {
 	d := &t.dirt
-	var v limit.Value
-	t.read(rec, &v)
-	d.buf = d.pending.saved.pushValue(d.acct, keyOf(rec), &v, d.buf)
+	if patch := d.pending.patches.take(d.acct, rec); patch != nil {
+		d.pending.saved.push(d.acct, keyOf(rec), patch)
+	} else {
+		var v limit.Value
+		t.read(rec, &v)
+		d.buf = d.pending.saved.pushValue(d.acct, keyOf(rec), &v, d.buf)
+	}
 	rec[offFlags] = rec[offFlags]&^d.old | flagPersisted
 }
 
@@ -151,6 +160,7 @@ func (t *Table) Cut() {
 	}
 	d.pending.refs, d.refs, d.prune = d.refs, refList{}, 0
 	d.pending.dead, d.dead = d.dead, recordLog{}
+	d.pending.patches, d.patches = d.patches, nil
 	d.pending.page = 0
 	d.cur, d.old = d.old, d.cur
 }
@@ -196,6 +206,10 @@ func (t *Table) DrainSome(n int, put func(key []byte, v *limit.Value), saved fun
 				continue
 			}
 			rec[offFlags] |= flagPersisted
+			if patch := p.patches.take(d.acct, rec); patch != nil {
+				saved(keyOf(rec), patch)
+				continue
+			}
 			t.read(rec, v)
 			put(keyOf(rec), v)
 		default:

@@ -51,6 +51,7 @@ func (t *Table) dropObject(rec []byte) {
 	if !holdsObject(kindOf(rec)) {
 		return
 	}
+	t.dirt.patches.take(&t.acct, rec)
 	i := uint32(word(rec, 0))
 	t.acct.give(t.objects[i].Bytes())
 	t.objects[i] = nil
@@ -78,6 +79,9 @@ func (t *Table) ChangeObject(hash uint64, key []byte, ref Ref, kind limit.Kind, 
 		}
 	}
 	before := v.Object.Bytes()
+	if t.dirt.patching {
+		t.notePatch(rec, p, c)
+	}
 	t.touch(ref, rec)
 	t.relimit(rec, p)
 	t.countPersistent(rec, -1)

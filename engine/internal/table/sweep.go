@@ -108,10 +108,11 @@ func (t *Table) sweep(n uint32, now int64, keep Ref) (freed int) {
 func (t *Table) Swept() int64 { return t.swept }
 
 // forget removes an expired record. Whoever has the drained records removes expired ones too, so it needs no
-// tombstone. There is one exception: an older value that was shown may expire later than the last one.
+// tombstone. There are two exceptions: an older value that was shown may expire later than the last one, and
+// replay keeps an expired large value in memory, in case a patch follows.
 func (t *Table) forget(ref Ref, rec []byte) {
 	hash := t.hash(keyOf(rec))
-	t.Delete(hash, ref, rec[offFlags]&t.dirt.cur != 0)
+	t.Delete(hash, ref, rec[offFlags]&t.dirt.cur != 0 || t.patchable(rec))
 }
 
 // CountLive returns how many records expire after now (unix ns). It reads only the pages that may have
@@ -179,7 +180,9 @@ func (t *Table) walk(cursor uint64, slots int, flags uint8, f func(key []byte, v
 			}
 			slots--
 			if rec := p.data[at:]; kindOf(rec) != limit.None {
-				rec[offFlags] |= flags
+				if rec[offFlags] |= flags; flags&flagPersisted != 0 {
+					t.noteDump(rec)
+				}
 				t.read(rec, &t.value)
 				f(keyOf(rec), &t.value)
 			}

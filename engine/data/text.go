@@ -1,0 +1,54 @@
+package data
+
+import (
+	"encoding/binary"
+
+	"github.com/stint-dev/stint/engine/internal/statehash"
+)
+
+// A long string is one slice. Copies share it until one of them writes.
+
+// maxText is the longest string that a write can make, as in Redis.
+const maxText = 512 << 20
+
+// AppendWrite appends the change that writes part at an offset of a long string, which is padded with zeros if it
+// ends before that. ok is false if the Object holds anything else, or the string would be too long. The change needs
+// format level 5.
+func (o *Object) AppendWrite(dst []byte, offset int, part []byte) (change []byte, ok bool) {
+	if !o.canWrite(uint64(offset), part) {
+		return dst, false
+	}
+	return append(binary.AppendUvarint(append(dst, changeText), uint64(offset)), part...), true
+}
+
+func (o *Object) canWrite(offset uint64, part []byte) bool {
+	return o.typ == String && o.large != nil && offset <= maxText && offset+uint64(len(part)) <= maxText
+}
+
+// textRoom is the capacity of a long string after a write up to end.
+func (v *Value) textRoom(end int) int {
+	if end <= cap(v.text) {
+		return cap(v.text)
+	}
+	return max(end, cap(v.text)+cap(v.text)/16)
+}
+
+func (v *Value) writeText(offset int, part []byte) {
+	from, end := min(offset, len(v.text)), offset+len(part)
+	v.textDigest -= v.blockDigests(from, end)
+	if v.borrowed || end > cap(v.text) {
+		v.text, v.borrowed = append(make([]byte, 0, v.textRoom(end)), v.text...), false
+	}
+	v.text = v.text[:max(len(v.text), end)] // it never shrinks, so the spare bytes are zeros
+	copy(v.text[offset:], part)
+	v.textDigest += v.blockDigests(from, end)
+}
+
+// blockDigests sums the hashes of the blocks that overlap a range of a string.
+func (v *Value) blockDigests(from, to int) (sum uint64) {
+	const block = 256
+	for at := from - from%block; at < min(to, len(v.text)); at += block {
+		sum += statehash.Words(statehash.Bytes(v.text[at:min(at+block, len(v.text))]), int64(at))
+	}
+	return sum
+}

@@ -1,0 +1,98 @@
+package table
+
+import (
+	"github.com/stint-dev/stint/engine/internal/codec"
+	"github.com/stint-dev/stint/engine/limit"
+)
+
+// patches are the changes of large objects since they were drained or loaded, by the object's number: see
+// codec.ApplyPatch. A dirty record without a patch is drained whole, so dropping a patch is always safe.
+type patches map[uint32][]byte
+
+const (
+	// patchSlot is about the memory of an element of patches.
+	patchSlot = 64
+	// A patch is dropped when it exceeds this fraction of its object's memory. The whole value is then not much
+	// longer.
+	patchShare = 4
+	// No object with less memory is large.
+	leastPatched = 1 << 10
+)
+
+// TrackPatches lets DrainSome pass a patch to saved, in place of a large value.
+func (t *Table) TrackPatches() { t.dirt.patching = t.dirt.track }
+
+// patchable reports whether a drain may show patches of a record.
+func (t *Table) patchable(rec []byte) bool {
+	return t.dirt.patching && holdsObject(kindOf(rec)) && t.objects[word(rec, 0)].Bytes() > leastPatched
+}
+
+// take removes the patch of a record, and returns it or nil.
+func (p patches) take(a *account, rec []byte) []byte {
+	if len(p) == 0 || !holdsObject(kindOf(rec)) {
+		return nil
+	}
+	i := uint32(word(rec, 0))
+	patch, ok := p[i]
+	if ok {
+		delete(p, i)
+		a.give(patchSlot + cap(patch))
+	}
+	return patch
+}
+
+// keepPatch stores a patch that was taken, unless it is nil or the memory is full.
+func (t *Table) keepPatch(rec, patch []byte) {
+	if patch == nil || !t.acct.budget.Fits(int64(patchSlot+cap(patch)), 0) {
+		return
+	}
+	t.acct.must(patchSlot + cap(patch))
+	if t.dirt.patches == nil {
+		t.dirt.patches = patches{}
+	}
+	t.dirt.patches[uint32(word(rec, 0))] = patch
+}
+
+// guard appends a guard for the record's value, or returns nil if that is not large.
+func (t *Table) guard(patch, rec []byte) []byte {
+	var v limit.Value
+	t.read(rec, &v)
+	if digest, large := v.Digest(); large {
+		return codec.AppendGuard(patch, digest)
+	}
+	return nil
+}
+
+// notePatch must be called before touch and the change of an object.
+func (t *Table) notePatch(rec []byte, p limit.Params, c *limit.Change) {
+	d := &t.dirt
+	patch := d.patches.take(d.acct, rec)
+	if t.loading || c.Whole || !t.patchable(rec) || len(patch)+len(c.Data) > t.objects[word(rec, 0)].Bytes()/patchShare {
+		return
+	}
+	if rec[offFlags]&d.cur == 0 { // the value is the one that the last drain has shown, or will show
+		patch = t.guard(nil, rec)
+	}
+	if patch != nil {
+		t.keepPatch(rec, codec.AppendObjectChange(patch, kindOf(rec), p, c))
+	}
+}
+
+// noteDump lets replay begin in the middle of a record's patch, with the value that a dump is showing.
+func (t *Table) noteDump(rec []byte) {
+	if patch := t.dirt.patches.take(&t.acct, rec); patch != nil {
+		t.keepPatch(rec, t.guard(patch, rec))
+	}
+}
+
+// LoadPatch is Load for a patch. Errors wrap codec.ErrDamaged.
+func (t *Table) LoadPatch(hash uint64, key, patch []byte) error {
+	var v limit.Value
+	ref, ended := t.Get(hash, key, &v), t.ended
+	t.loading, t.acct.force = true, true
+	err := codec.ApplyPatch(patch, &v, func(p limit.Params, c *limit.Change) error {
+		return t.ChangeObject(hash, key, ref, v.Kind, p, c)
+	})
+	t.loading, t.acct.force, t.ended = false, false, ended
+	return err
+}

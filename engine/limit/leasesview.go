@@ -1,0 +1,121 @@
+package limit
+
+import (
+	"bytes"
+	"slices"
+)
+
+// leasesView is how a view differs from the Leases whose block it shares.
+type leasesView struct {
+	of      *Leases
+	runs    []leaseRun    // all leases, in canonical order
+	cells   []leaseCell   // new leases, never written again; their slots begin at MaxLeases
+	changes []LeaseChange // that have made it
+}
+
+// leaseRun is n leases that follow each other in the viewed Leases, from a position on. From MaxLeases on, it is the
+// slot of one new lease.
+type leaseRun struct{ from, n int }
+
+// A view searches its runs one by one. So it becomes a copy after one change for each leasesPerChange leases, which
+// then share the cost of copying.
+const leasesPerChange = 256
+
+// View is CopyTo at a cost that follows the changes to v, not the number of leases. g must not change while v is used.
+func (g *Leases) View(v *Leases) {
+	if g.Len() < leasesPerChange || g.view != nil {
+		g.CopyTo(v)
+		return
+	}
+	*v = *g
+	v.view = &leasesView{of: g, runs: []leaseRun{{0, g.Len()}}}
+}
+
+func (w *leasesView) clone() *leasesView {
+	return &leasesView{w.of, slices.Clone(w.runs), slices.Clip(w.cells), slices.Clip(w.changes)}
+}
+
+// run returns the run with lease i, and the position within it.
+func (w *leasesView) run(i int) (r, within int) {
+	for ; r < len(w.runs) && i >= w.runs[r].n; r++ {
+		i -= w.runs[r].n
+	}
+	return r, i
+}
+
+func (w *leasesView) slot(i int) int {
+	r, within := w.run(i)
+	from := w.runs[r].from
+	if from >= MaxLeases {
+		return from
+	}
+	return w.of.slot(from + within)
+}
+
+func (w *leasesView) find(id []byte) int {
+	s, place := w.of.find(id), -1
+	if s >= 0 {
+		place = w.of.place(w.of.cell(s).expiry(), id)
+	}
+	for _, r := range w.runs {
+		switch {
+		case r.from <= place && place < r.from+r.n:
+			return s
+		case r.from >= MaxLeases && bytes.Equal(w.cells[r.from-MaxLeases].id(), id):
+			return r.from
+		}
+	}
+	return -1
+}
+
+// split makes a run begin at lease i, and returns it.
+func (w *leasesView) split(i int) int {
+	r, within := w.run(i)
+	if within == 0 {
+		return r
+	}
+	was := w.runs[r]
+	w.runs = slices.Replace(w.runs, r, r+1, leaseRun{was.from, within}, leaseRun{was.from + within, was.n - within})
+	return r + 1
+}
+
+// applyToView is Apply for a view.
+func (g *Leases) applyToView(c LeaseChange) (expired int) {
+	w := g.view
+	if len(w.changes) > w.of.Len()/leasesPerChange || g.GrowBytes(c) > 0 {
+		w.of.CopyTo(g)
+		for _, earlier := range w.changes {
+			g.Apply(earlier)
+		}
+		return g.Apply(c)
+	}
+	cell := make(leaseCell, leaseHead+len(c.ID))
+	cell.set(c.Cost, c.Expiry)
+	cell.setID(c.ID)
+	w.changes = append(w.changes, LeaseChange{c.Now, cell.id(), c.Cost, c.Expiry})
+	expired, _ = g.live(c.Now)
+	if g.hide(0, expired); len(c.ID) == 0 {
+		return expired
+	}
+	if s := g.find(c.ID); s >= 0 {
+		g.hide(g.place(g.cell(s).expiry(), c.ID), 1)
+	}
+	if c.Cost > 0 {
+		r := w.split(g.place(c.Expiry, c.ID))
+		w.runs = slices.Insert(w.runs, r, leaseRun{MaxLeases + len(w.cells), 1})
+		w.cells = append(w.cells, cell)
+		g.n, g.total, g.digest = g.n+1, g.total+c.Cost, g.digest+cell.digest()
+	}
+	return expired
+}
+
+// hide removes n leases from a view.
+func (g *Leases) hide(first, n int) {
+	for i := range n {
+		c := g.at(first + i)
+		g.n, g.total, g.digest = g.n-1, g.total-c.cost(), g.digest-c.digest()
+	}
+	w := g.view
+	from, to := w.split(first), w.split(first+n)
+	w.runs = slices.Delete(w.runs, from, to)
+}
