@@ -218,7 +218,8 @@ func (d *drain) writeCut(pace func(worked time.Duration)) error {
 //
 // A base is a dump of all keys that runs beside the cuts, so it shows keys at different instants. That is why
 // a new era starts with it. The era has everything that changes from then on, and replaying it corrects what
-// the dump has read too early. This works because a change is the new value, not a difference.
+// the dump has read too early. This works because a change is the new value, or a patch that names the
+// value it applies to.
 func (d *drain) compact() error {
 	if d.drop {
 		if err := d.st.write(d.st.hdr, change{drop: true}); err != nil {

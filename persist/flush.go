@@ -67,6 +67,9 @@ func (st *State) Start() (*Flusher, error) {
 	if err := st.write(st.hdr, change{drop: true}); err != nil {
 		return nil, fmt.Errorf("write to the state file: %w", refuse(st.path, err))
 	}
+	if ks, ok := st.ks.(engineKeyspace); ok {
+		ks.TrackPatches()
+	}
 	f := &Flusher{
 		st: st, ks: st.ks, job: newDrain(st, st.ks),
 		wake: make(chan struct{}, 1), stop: make(chan struct{}), done: make(chan struct{}),

@@ -20,11 +20,12 @@ type StateReader struct {
 	hdr  *header
 	size int64
 
-	merged *engine.Keyspace // the file with its journal; nil: it names none
+	merged *engine.Keyspace // the file with its journal and patches applied; nil: it has neither
 }
 
 // OpenState opens a state file that no server is using, or the one in a folder. Errors are those of Load, or
-// ErrLocked. Close must be called. After a crash it includes the journal, and needs the memory of a server for that.
+// ErrLocked. Close must be called. After a crash it includes the journal, and needs the memory of a server for that,
+// as it does for a file with patches of large values.
 func OpenState(source string) (*StateReader, error) {
 	path, err := stateFile(source)
 	if err != nil {

@@ -75,7 +75,7 @@ func (st *State) replay(r *StateReader, ks *engine.Keyspace) error {
 // merge loads the file and its journal into r.merged, if it names one. Records are patches, so unlike chunks they
 // cannot be passed on.
 func (r *StateReader) merge() error {
-	if r.hdr.journal.Stream == 0 {
+	if r.hdr.journal.Stream == 0 && !r.hasPatches() {
 		return nil
 	}
 	ks, err := engine.New(engine.Options{Unwatched: true})
