@@ -26,7 +26,7 @@ func measureFailover(ctx context.Context, r *run, t *table, s subject) error {
 		column string
 		signal syscall.Signal
 	}{{killedColumn, syscall.SIGKILL}, {frozenColumn, syscall.SIGSTOP}} {
-		if err := r.with(ctx, s.side, func(on *server) error {
+		if err := r.with(ctx, s.side.impatient(), func(on *server) error {
 			gap, err := failoverGap(ctx, on, fault.signal)
 			if err == nil {
 				t.add(s.name, fault.column, 1000*gap.Seconds())

@@ -50,6 +50,17 @@ func (p program) side(durability string, nodes int, flags ...string) side {
 	}}
 }
 
+// impatient is the side with stint's default --decision-timeout, which bounds a client's wait in a failover.
+func (s side) impatient() side {
+	patient := s.args
+	s.args = func(i int, addrs []string) []string {
+		args := patient(i, addrs)
+		at := slices.Index(args, "--decision-timeout")
+		return slices.Delete(args, at, at+2)
+	}
+	return s
+}
+
 // build compiles stint as a release is: of a commit, or of the source as it is
 // here if ref is empty.
 func build(ctx context.Context, dir, ref string) (program, error) {
