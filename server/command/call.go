@@ -15,7 +15,10 @@ func (c *Ctx) Call(cmd *Command, args [][]byte, db uint8, w resp.Writer) []byte 
 		c.inner = new(Ctx)
 	}
 	i := c.inner
-	*i = Ctx{Tx: c.Tx, by: c.by, Debug: c.Debug, ScriptTime: c.ScriptTime, Log: c.Log, cmd: cmd, Args: args, DB: db, W: w, named: i.named, inner: i.inner, table: c.table, rules: c.rules}
+	named, inner := i.named, i.inner
+	*i = Ctx{} // a literal with values would be built on the stack and copied
+	i.Tx, i.by, i.Debug, i.ScriptTime, i.Log, i.table, i.rules = c.Tx, c.by, c.Debug, c.ScriptTime, c.Log, c.table, c.rules
+	i.cmd, i.Args, i.DB, i.W, i.named, i.inner = cmd, args, db, w, named, inner
 	if i.named != nil {
 		i.named.forget()
 	}

@@ -25,7 +25,13 @@ type Writer struct {
 }
 
 // Int writes an integer.
-func (w *Writer) Int(n int64) { w.B = redcon.AppendInt(w.B, n) }
+func (w *Writer) Int(n int64) {
+	if 10 <= n && n < 1e8 {
+		w.B = append(appendDigits(append(w.B, ':'), uint64(n)), '\r', '\n')
+		return
+	}
+	w.B = redcon.AppendInt(w.B, n)
+}
 
 // Ints5 writes an array of five integers, the reply to every decision. This is a hot path, and most of these
 // numbers have one or two digits.

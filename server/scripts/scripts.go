@@ -245,7 +245,7 @@ func (l *Library) run(c *command.Ctx, k *known, reads bool) {
 	if r == nil {
 		r = new(runner)
 	}
-	r.Library, r.ctx, r.db, r.reads, r.number, r.begun = l, c, c.DB, reads || noWrites, l.began.Add(1), time.Time{}
+	r.Library, r.ctx, r.db, r.reads, r.number, r.started = l, c, c.DB, reads || noWrites, l.began.Add(1), false
 	r.now = 0
 	var err error
 	c.Tx.Savepoint(func() bool {
@@ -288,7 +288,8 @@ type runner struct {
 	reads   bool
 	number  uint64
 	now     int64         // the reply of TIME, unix ns; 0: not asked for yet
-	begun   time.Time     // zero: the script has not taken long yet
+	started bool          // Continue was called
+	begun   time.Time     // when; not set if the script is Brief
 	before  time.Duration // how long the thread had worked by then
 	bound   bool          // to its thread, because before is a time of that thread
 	hasTurn bool          // see takeTurn
@@ -369,18 +370,21 @@ const steps = 50_000
 const exclusiveTime = 100 * time.Millisecond
 
 func (r *runner) Continue() int {
-	now := time.Now()
-	if r.begun.IsZero() {
-		r.begun = now
-		if r.ctx.Brief {
-			return briefSteps
+	if !r.started {
+		// Most scripts end within these steps, and need no system call for their CPU time.
+		if r.started = true; !r.ctx.Brief {
+			r.begun = time.Now()
 		}
-		runtime.LockOSThread()
-		r.bound, r.before = true, worked()
-		return steps
+		return briefSteps
 	}
 	if r.ctx.GaveUp = r.ctx.Brief; r.ctx.GaveUp {
 		return 0
+	}
+	now := time.Now()
+	if !r.bound {
+		// The first steps count by the wall clock, but never so much that a busy machine stops the script.
+		runtime.LockOSThread()
+		r.bound, r.before = true, worked()-min(now.Sub(r.begun), exclusiveTime/2)
 	}
 	most := cmp.Or(r.ctx.ScriptTime, 5*time.Second)
 	switch {

@@ -11,6 +11,7 @@ import (
 	"fmt"
 	"sync"
 
+	"github.com/stint-dev/stint/engine"
 	"github.com/stint-dev/stint/engine/store"
 	"github.com/stint-dev/stint/server/ask"
 	"github.com/stint-dev/stint/server/command"
@@ -104,6 +105,9 @@ type work struct {
 	ctx   command.ConnCtx
 
 	shared sharedBatch
+
+	fetched int       // the keys of items before this one were prefetched
+	tx      engine.Tx // for that
 }
 
 // refused stands for a command that gets an error without being run.
@@ -123,7 +127,7 @@ func (w *work) free() {
 	clear(w.items)
 	clear(w.lines)
 	w.items, w.lines = w.items[:0], w.lines[:0]
-	w.next, w.line, w.late = 0, 0, false
+	w.next, w.line, w.fetched, w.late = 0, 0, 0, false
 	w.batch.Requests, w.batch.Out = nil, nil
 	w.ctx = command.ConnCtx{}
 	works.Put(w)
@@ -264,6 +268,7 @@ func (s *Session) run(w *work, out []byte) ([]byte, error) {
 				out = s.runConn(w, s.command(item.Cmd), item.Args, out)
 			}
 		case s.command(item.Cmd).Store():
+			s.prefetch(w)
 			n = s.batch(w.items[w.next:], w.brief)
 			out, n = s.runBatch(w, w.items[w.next:w.next+n], out)
 		default:

@@ -40,6 +40,9 @@ func (c *compiler) expression(e any) expression {
 	case syntax.TableExpr:
 		return c.table(e)
 	case syntax.CallExpr:
+		if x := c.intrinsic(e); x != nil {
+			return x
+		}
 		call := c.call(e)
 		return func(m *Machine) Value {
 			at := len(m.Stack)
@@ -202,11 +205,17 @@ func several(e any) bool {
 func (c *compiler) push(e any) pusher {
 	switch e := e.(type) {
 	case syntax.CallExpr:
+		if x := c.intrinsic(e); x != nil {
+			return pushOne(x)
+		}
 		return c.call(e)
 	case syntax.DotsExpr:
 		return func(m *Machine) { m.Stack = append(m.Stack, m.dots...) }
 	}
-	x := c.expression(e)
+	return pushOne(c.expression(e))
+}
+
+func pushOne(x expression) pusher {
 	return func(m *Machine) {
 		v := x(m)
 		m.Stack = append(m.Stack, v)
@@ -378,6 +387,15 @@ func (c *compiler) binary(e syntax.BinaryExpr) expression {
 			x := a(m)
 			if y := b(m); x.Kind == KindNumber && y.Kind == KindNumber {
 				return Number(x.Float() - y.Float())
+			} else {
+				return slow(m, x, y)
+			}
+		}
+	case '/':
+		return func(m *Machine) Value {
+			x := a(m)
+			if y := b(m); x.Kind == KindNumber && y.Kind == KindNumber {
+				return Number(x.Float() / y.Float())
 			} else {
 				return slow(m, x, y)
 			}

@@ -206,17 +206,15 @@ func (r *replyReader) line() []byte {
 
 // size is the number in the rest of a line.
 func (r *replyReader) size() int64 {
-	line := r.line()
-	if len(line) == 1 {
-		return int64(line[0] - '0')
-	}
+	line, i := r.rest, 0
 	n, negative := int64(0), line[0] == '-'
 	if negative {
 		line = line[1:]
 	}
-	for _, c := range line {
-		n = n*10 + int64(c-'0')
+	for ; line[i] != '\r'; i++ {
+		n = n*10 + int64(line[i]-'0')
 	}
+	r.rest = line[i+2:]
 	if negative {
 		return -n
 	}

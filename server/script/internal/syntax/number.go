@@ -9,17 +9,8 @@ import (
 // ParseNumber reads a number as C's strtod does, with blanks around it. Decimal and
 // hexadecimal numbers, inf and nan are numbers; what follows a zero byte is not seen.
 func ParseNumber(text []byte) (f float64, ok bool) {
-	if n := len(text); n > 0 && n < 16 {
-		// Few digits are exact, and most numbers are.
-		whole := int64(0)
-		for i, c := range text {
-			if c -= '0'; c > 9 {
-				break
-			}
-			if whole = whole*10 + int64(c); i == n-1 {
-				return float64(whole), true
-			}
-		}
+	if f, ok = parseDecimal(text); ok {
+		return f, true
 	}
 	f, rest, ok := ScanNumber(string(text))
 	if !ok {
@@ -27,6 +18,32 @@ func ParseNumber(text []byte) (f float64, ok bool) {
 	}
 	rest = strings.TrimLeft(rest, Blanks)
 	return f, rest == "" || rest[0] == 0
+}
+
+// parseDecimal is the fast path for up to 19 bytes of digits, with at most one point after the first.
+func parseDecimal(text []byte) (f float64, ok bool) {
+	if len(text) == 0 || len(text) > 19 {
+		return 0, false
+	}
+	digits, point := uint64(0), 0
+	for i, c := range text {
+		switch {
+		case IsDigit(c):
+			digits = digits*10 + uint64(c-'0')
+		case c == '.' && point == 0 && i > 0:
+			point = i
+		default:
+			return 0, false
+		}
+	}
+	switch {
+	case point == 0:
+		return float64(digits), true
+	case digits < 1<<53: // both operands are exact, so the result is rounded once
+		return float64(digits) / math.Pow10(len(text)-1-point), true
+	}
+	f, err := strconv.ParseFloat(string(text), 64)
+	return f, err == nil
 }
 
 const Blanks = " \t\n\v\f\r"

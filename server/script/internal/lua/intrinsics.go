@@ -1,0 +1,74 @@
+package lua
+
+import (
+	"math"
+	"slices"
+
+	"github.com/stint-dev/stint/server/script/internal/syntax"
+)
+
+// intrinsic compiles the calls that limiters make most, so that numbers bypass the stack. It returns nil for other
+// calls. Unusual arguments go to the library's function, which has the rules and the errors.
+func (c *compiler) intrinsic(e syntax.CallExpr) expression {
+	f, ok := c.known(e.Of)
+	if !ok || e.Method != "" || len(e.Args) == 0 {
+		return nil
+	}
+	lib, one := Libraries.members["math"], len(e.Args) == 1
+	switch {
+	case !c.oneResult(e.Args[len(e.Args)-1]):
+	case one && f == Libraries.globals["tonumber"]:
+		a, at := c.expression(e.Args[0]), c.place(e.Line, e.Of)
+		return func(m *Machine) Value {
+			x, ok := m.toNumber(a(m))
+			if m.At = at; !ok {
+				return Value{}
+			}
+			return Number(x)
+		}
+	case one && (f == lib["floor"] || f == lib["ceil"]):
+		a, at, up := c.expression(e.Args[0]), c.place(e.Line, e.Of), f == lib["ceil"]
+		return func(m *Machine) Value {
+			x := a(m)
+			switch m.At = at; {
+			case x.Kind != KindNumber || math.IsNaN(x.Float()):
+				return m.callLibrary(f, x)
+			case up:
+				return Number(math.Ceil(x.Float()))
+			}
+			return Number(math.Floor(x.Float()))
+		}
+	case len(e.Args) == 2 && (f == lib["min"] || f == lib["max"]):
+		a, b, at, up := c.expression(e.Args[0]), c.expression(e.Args[1]), c.place(e.Line, e.Of), f == lib["max"]
+		return func(m *Machine) Value {
+			x, y := a(m), b(m)
+			switch m.At = at; {
+			case x.Kind != KindNumber || y.Kind != KindNumber:
+				return m.callLibrary(f, x, y)
+			case up && y.Float() > x.Float(), !up && y.Float() < x.Float():
+				return y
+			}
+			return x
+		}
+	}
+	return nil
+}
+
+// oneResult reports whether an expression is known to have exactly one value.
+func (c *compiler) oneResult(e any) bool {
+	call, ok := e.(syntax.CallExpr)
+	if !ok || call.Method != "" {
+		return !several(e)
+	}
+	f, ok := c.known(call.Of)
+	lib := Libraries.members["math"]
+	return ok && slices.Contains([]Value{Libraries.call, Libraries.globals["tonumber"], lib["floor"], lib["ceil"], lib["min"], lib["max"]}, f)
+}
+
+// callLibrary returns the first result of a function of the libraries.
+func (m *Machine) callLibrary(f Value, args ...Value) Value {
+	from := len(m.Stack)
+	m.Stack = append(m.Stack, args...)
+	m.call(f, from)
+	return m.first(from)
+}

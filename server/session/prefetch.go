@@ -1,0 +1,28 @@
+package session
+
+import "github.com/stint-dev/stint/engine"
+
+// prefetch loads the first keys of the next scripts into the processor's cache. On a single node each script is
+// a batch of its own, so the store cannot overlap their cache misses as it does for plain commands.
+func (s *Session) prefetch(w *work) {
+	ks, cmd := s.server.Asker.State, w.items[w.next].Cmd
+	if w.next < w.fetched || s.command(cmd).Group != "scripts" || s.server.Cluster != nil || ks == nil {
+		return
+	}
+	var keys [engine.MaxAhead][]byte
+	n := 0
+	for _, item := range w.items[w.next:min(w.next+len(keys), len(w.items))] {
+		if item.Cmd != cmd || len(item.Args) < 4 || string(item.Args[2]) == "0" {
+			break
+		}
+		keys[n] = item.Args[3]
+		n++
+	}
+	if n < 2 {
+		return
+	}
+	ks.BeginInto(&w.tx, 0)
+	w.tx.Select(s.conn.DB)
+	w.fetched = w.next + w.tx.Ahead(keys[:n])
+	w.tx.End()
+}
