@@ -93,6 +93,14 @@ groups:
           summary: "{{ $labels.instance }} cannot write its state"
           description: "A crash now loses all decisions since the last flush that succeeded. Do not restart: free space or repair the disk, and the next flush catches up. flush_last_error in INFO says what is wrong."
 
+      - alert: StintJournalFailing
+        expr: stint_journal_failing > 0 or increase(stint_journal_failures_total[10m]) > 1
+        for: 1m
+        labels: {severity: ticket}
+        annotations:
+          summary: "{{ $labels.instance }} cannot keep its journal"
+          description: "While it is stopped, a process crash loses the decisions since the last flush. Free space or repair the disk, and it restarts by itself. journal_last_error in INFO says what is wrong."
+
       - alert: StintFlushLate
         expr: >-
           stint_unflushed_changes > 0

@@ -84,6 +84,7 @@ func full() *introspect.Server {
 			info: store.SaveStatus{
 				LastSave: time.Unix(1700000000, 250e6), Interval: time.Second, LastDuration: 20 * time.Millisecond, LastKeys: 501,
 				LastBytes: 502, Flushes: 503, Failures: 504, Failing: 505, FileBytes: 506, Compacting: true,
+				Journal: true, JournalFailing: true, JournalFailures: 509, JournalBytes: 510,
 				Compactions: 507, Changed: 508,
 			},
 		},

@@ -22,7 +22,7 @@ func (s *Server) announce() {
 	}
 	switch s.cfg.Durability {
 	case DurabilityInterval:
-		attrs = append(attrs, "dir", s.cfg.Dir, "interval", server.FormatDuration(s.cfg.Interval))
+		attrs = append(attrs, "dir", s.cfg.Dir, "interval", server.FormatDuration(s.cfg.Interval), "journal", s.cfg.Journal)
 	case DurabilityStrict:
 		attrs = append(attrs, "dir", s.cfg.Dir)
 		if s.cfg.clustered() {

@@ -27,8 +27,9 @@ type Config struct {
 
 	// State. Without Dir it is in memory only, and a restart resets every limit.
 	Dir        string        `name:"dir" cmd:"./stint-data" help:"Data directory. It is created if it does not exist." placeholder:"DIR" group:"State"`
-	Durability Durability    `name:"durability" help:"What a crash loses. strict: nothing, because each reply follows an fsync. interval: the last --interval and the duration of one flush. none: everything. Default: interval, or strict with --raft-addr." placeholder:"none|interval|strict" group:"State"`
+	Durability Durability    `name:"durability" help:"What a crash loses. strict: nothing, because each reply follows an fsync. interval: nothing if the process crashes (see --journal); the last --interval and the duration of one flush if the host does. none: everything. Default: interval, or strict with --raft-addr." placeholder:"none|interval|strict" group:"State"`
 	Interval   time.Duration `name:"interval" default:"1s" help:"How often changes are flushed to disk, 10ms to 1h." placeholder:"DURATION" group:"State"`
+	Journal    string        `name:"journal" default:"on" help:"With --durability interval, append each change to a journal, without fsync. off: a process crash loses as much as a power loss, but a hung disk never stalls decisions." placeholder:"on|off" group:"State"`
 	MaxMemory  int64         `name:"max-memory" default:"0" help:"Memory limit for keys, at least 1MiB. When it is reached, new keys get the error OOM or their failure mode; existing keys, bans and overrides may use a quarter more. 0: no limit." placeholder:"SIZE" group:"State"`
 
 	PoliciesFile string `name:"policies" help:"YAML file of policies, which POLICY SET cannot change. SIGHUP reloads it; after an error the old policies stay in use. Give every node of a cluster the same file." placeholder:"FILE" group:"Policies"`
@@ -88,7 +89,7 @@ type Durability string
 // The levels of durability.
 const (
 	DurabilityNone     Durability = "none"     // everything
-	DurabilityInterval Durability = "interval" // the last Config.Interval, and the duration of one flush
+	DurabilityInterval Durability = "interval" // of the process: nothing; of the host: the last Config.Interval and one flush
 	DurabilityStrict   Durability = "strict"   // nothing: each reply follows an fsync
 )
 

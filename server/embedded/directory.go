@@ -70,6 +70,7 @@ func bringState(dir string, log *slog.Logger) error {
 	if err := os.Rename(file, file+".imported"); err != nil {
 		return errors.Join(fmt.Errorf("put the state file aside: %w", err), os.Remove(dest))
 	}
+	_ = os.Rename(file+persist.JournalSuffix, file+".imported"+persist.JournalSuffix) // if a crash has left one; the import has it
 	log.Info("the state of a single node becomes that of the cluster", "file", file+".imported")
 	return nil
 }

@@ -201,7 +201,7 @@ func (s *Server) openFile() (err error) {
 }
 
 func (s *Server) fileOptions() persist.Options {
-	return persist.Options{Interval: s.cfg.Interval, Logger: s.log, Version: s.process.Version, ForceGC: s.cfg.Standalone != nil}
+	return persist.Options{Interval: s.cfg.Interval, Journal: s.cfg.Journal == "on", Logger: s.log, Version: s.process.Version, ForceGC: s.cfg.Standalone != nil}
 }
 
 // backupIn returns a function that copies the state through a temporary file in dir.

@@ -61,6 +61,7 @@ func (c *Config) complete() error {
 	}
 	return cmp.Or(
 		choose("durability", &c.Durability, "none", "interval", "strict"),
+		choose("journal", &c.Journal, "on", "off"),
 		choose("fail", &c.Fail, "error", "open", "closed", "local"),
 		c.checkAddrs(), c.checkTLS(), c.checkRaft(), c.checkHTTP(), c.checkRanges(),
 	)

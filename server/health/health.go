@@ -78,11 +78,18 @@ func (j *judge) warn(name, title, format string, args ...any) {
 
 func (j *judge) disk() {
 	unsaved, changes := j.Unsaved(), j.Number("rdb_changes_since_last_save")
+	crash := "crash"
+	if j.Number("journal_enabled") > 0 && j.Number("journal_failing") == 0 {
+		crash = "crash of the host"
+	}
 	switch failing := j.Number("flush_failing"); {
 	case failing > 0:
-		j.bad("flush", "The state cannot be written", "%d attempts in a row have failed, and a crash loses all changes of the last %s. The last error: %s", failing, unsaved, j.Info["flush_last_error"])
+		j.bad("flush", "The state cannot be written", "%d attempts in a row have failed, and a %s loses all changes of the last %s. The last error: %s", failing, crash, unsaved, j.Info["flush_last_error"])
 	case j.Info["durability"] != "none" && changes > 0 && unsaved > max(staleAtLeast, staleRounds*j.Span("flush_interval_ms", time.Millisecond)):
-		j.warn("flush", "The disk cannot keep up", "%d changes are not on disk yet, and the last flush was %s ago. A crash loses them", changes, unsaved)
+		j.warn("flush", "The disk cannot keep up", "%d changes are not on disk yet, and the last flush was %s ago. A %s loses them", changes, unsaved, crash)
+	}
+	if j.Number("journal_failing") > 0 && j.Number("flush_failing") == 0 { // else that problem says it
+		j.warn("journal", "The journal has stopped", "A process crash loses the changes since the last flush, %s ago. The last error: %s", unsaved, j.Info["journal_last_error"])
 	}
 	if n := j.Number("raft_snapshots_failing"); n > 0 {
 		j.warn("snapshot", "Snapshots fail", "%d in a row have failed, so the Raft log keeps growing. The log of the server says why", n)

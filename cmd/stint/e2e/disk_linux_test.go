@@ -42,6 +42,7 @@ func TestAFullDiskIsSurvived(t *testing.T) {
 	eventually(t, 20*time.Second, "the state is written again", func() bool { return !failing() })
 	expect(t, c.Do("SAVE"), "OK")
 	eventually(t, 10*time.Second, "the log tells that it is over", func() bool { return strings.Contains(s.Log(), "written again") })
+	spend(c, "unflushed", 100, 7)
 	s.Kill()
 	s = start(t, "--dir", dir)
 	c = s.Dial()
@@ -49,6 +50,7 @@ func TestAFullDiskIsSurvived(t *testing.T) {
 		left(c, strings.Repeat("k", 100)+string(rune('a'+i)), 1000, 993)
 	}
 	left(c, "still", 100, 993)
+	left(c, "unflushed", 100, 993)
 	s.Stop()
 }
 

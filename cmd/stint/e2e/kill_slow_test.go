@@ -4,7 +4,9 @@ package e2e
 
 import "testing"
 
-func TestManyKillsLoseAtMostTheIntervalAndOneFlush(t *testing.T) {
+func TestManyKillsUnderLoadLoseNothing(t *testing.T) { killUnderLoad(t, 200) }
+
+func TestManyKillsLoseNothingOrWithoutTheJournalOneInterval(t *testing.T) {
 	dir := t.TempDir()
 	for round := range 40 {
 		killed(t, dir, round)

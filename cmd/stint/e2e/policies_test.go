@@ -82,6 +82,7 @@ func TestPoliciesLeasesAndBansOutliveARestart(t *testing.T) {
 	}{
 		"stopped": {interval, (*Server).Stop},
 		"killed":  {interval, saved},
+		"journal": {interval, (*Server).Kill},
 		"strict":  {strict, (*Server).Kill},
 	} {
 		t.Run(name, func(t *testing.T) {

@@ -79,7 +79,7 @@ func TestACleanStopLosesNothing(t *testing.T) {
 
 func TestAKillAfterSaveLosesNothing(t *testing.T) {
 	dir := t.TempDir()
-	s := start(t, "--dir", dir, "--interval", "1h")
+	s := start(t, "--dir", dir, "--interval", "1h", "--journal", "off")
 	c := s.Dial()
 	spend(c, "a", 2000, 7)
 	before := time.Now().Unix()
@@ -98,7 +98,7 @@ func TestAKillAfterSaveLosesNothing(t *testing.T) {
 
 func TestBackgroundSaveSaves(t *testing.T) {
 	dir := t.TempDir()
-	s := start(t, "--dir", dir, "--interval", "1h")
+	s := start(t, "--dir", dir, "--interval", "1h", "--journal", "off")
 	c := s.Dial()
 	spend(c, "a", 100, 7)
 	expect(t, c.Do("BGSAVE"), "Background saving started")
@@ -111,10 +111,11 @@ func TestBackgroundSaveSaves(t *testing.T) {
 }
 
 // killed writes key after key, kills the server at a moment of no design, and
-// expects that what was answered two completed flushes earlier is there: the
-// loss is at most the interval and one flush.
+// expects that all that was answered is there. Every third round is without the
+// journal, and may lose the interval and one flush.
 func killed(t *testing.T, dir string, round int) {
-	s := start(t, "--dir", dir, "--interval", "20ms")
+	journal := []string{"on", "off", "on"}[round%3]
+	s := start(t, "--dir", dir, "--interval", "20ms", "--journal", journal)
 	c, watch := s.Dial(), s.Dial()
 	name := "round" + strconv.Itoa(round)
 	flushes := func() int {
@@ -138,6 +139,9 @@ func killed(t *testing.T, dir string, round int) {
 	for flushes() < since+2 {
 		write()
 	}
+	if write(); journal == "on" {
+		safe = written
+	}
 	s.Kill()
 	again := start(t, "--dir", dir)
 	c = again.Dial()
@@ -152,7 +156,7 @@ func killed(t *testing.T, dir string, round int) {
 	again.Kill()
 }
 
-func TestAKillLosesAtMostTheIntervalAndOneFlush(t *testing.T) {
+func TestAKillLosesNothingOrWithoutTheJournalOneInterval(t *testing.T) {
 	dir := t.TempDir()
 	for round := range 3 {
 		killed(t, dir, round)

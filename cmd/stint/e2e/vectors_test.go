@@ -124,7 +124,7 @@ func TestVectorsOverTheWire(t *testing.T) {
 }
 
 // TestVectorsGoOnAfterARestart restarts the server in the middle of a sequence: for
-// each kind of limit once stopped in order, and once killed after a SAVE. That every
+// each kind of limit once stopped in order, and once killed. That every
 // sequence goes on from what was written is shown where no process is needed, by
 // TestVectorsWithRestarts of package engine.
 func TestVectorsGoOnAfterARestart(t *testing.T) {
@@ -142,7 +142,6 @@ func TestVectorsGoOnAfterARestart(t *testing.T) {
 			if i == 0 {
 				s.Stop()
 			} else {
-				expect(t, c.Do("SAVE"), "OK")
 				s.Kill()
 			}
 			c.Close()

@@ -40,9 +40,11 @@ addr:
 dir: /var/lib/stint
 
 # What a crash loses. strict: nothing, because each reply follows an fsync.
-# interval: the last interval. none: everything.
+# interval: the last interval if the host crashes or the journal is off.
+# none: everything.
 #durability: interval
 #interval: 1s
+#journal: on
 
 # Most memory for keys; 0 is no limit. docs/operations.md says how much a key
 # needs.

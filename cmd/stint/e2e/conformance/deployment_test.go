@@ -154,9 +154,13 @@ func (d *deployment) reload(f files) {
 
 func (d *deployment) restart(f files) {
 	d.close()
+	signal := syscall.SIGTERM
+	if len(d.nodes) == 1 {
+		signal = syscall.SIGKILL // the journal must have the decisions of every front end
+	}
 	var all sync.WaitGroup
 	for _, n := range d.nodes {
-		all.Go(func() { n.stop(syscall.SIGTERM) })
+		all.Go(func() { n.stop(signal) })
 	}
 	all.Wait()
 	d.write(f)
