@@ -20,30 +20,49 @@ const exitAfter = 20 * time.Second
 type watchedLog struct {
 	LogStore
 	g       *Group
-	slowest atomic.Int64 // write, ns
+	slowest atomic.Int64             // write, ns
+	idle    atomic.Pointer[watchdog] // reused, so that an append allocates no timers
+}
+
+// watchdog times one write.
+type watchdog struct {
+	hangs, exits *time.Timer
+	muted        chan struct{}
 }
 
 func (w *watchedLog) hangAfter() time.Duration {
 	return max(w.g.cfg.ElectionTimeout, 200*time.Millisecond)
 }
 
+func (w *watchedLog) arm() *watchdog {
+	if d := w.idle.Swap(nil); d != nil {
+		d.hangs.Reset(w.hangAfter())
+		d.exits.Reset(exitAfter)
+		return d
+	}
+	d := &watchdog{muted: make(chan struct{})}
+	d.hangs = time.AfterFunc(w.hangAfter(), func() {
+		w.g.trans.muted.Store(true)
+		w.g.log.Error("the disk hangs: nothing is sent to the other nodes, so that they elect another leader", "dir", w.g.cfg.Dir, "for", w.hangAfter())
+		close(d.muted)
+	})
+	d.exits = time.AfterFunc(exitAfter, func() {
+		w.g.fatal(fmt.Errorf("a write to the log in %s has not ended for %v: the disk hangs; the node ends so that nothing waits for it", w.g.cfg.Dir, exitAfter))
+	})
+	return d
+}
+
 func (w *watchedLog) write(what string, f func() error) error {
 	if err := w.g.failure(); err != nil {
 		return err
 	}
-	begun, muted := time.Now(), make(chan struct{})
-	hangs := time.AfterFunc(w.hangAfter(), func() {
-		w.g.trans.muted.Store(true)
-		w.g.log.Error("the disk hangs: nothing is sent to the other nodes, so that they elect another leader", "dir", w.g.cfg.Dir, "for", w.hangAfter())
-		close(muted)
-	})
-	exits := time.AfterFunc(exitAfter, func() {
-		w.g.fatal(fmt.Errorf("a write to the log in %s has not ended for %v: the disk hangs; the node ends so that nothing waits for it", w.g.cfg.Dir, exitAfter))
-	})
+	begun, d := time.Now(), w.arm()
 	err := f()
-	exits.Stop()
-	if !hangs.Stop() {
-		<-muted
+	d.exits.Stop()
+	if d.hangs.Stop() {
+		w.idle.Store(d)
+	} else {
+		<-d.muted
 		w.g.trans.muted.Store(false)
 		w.g.log.Warn("the disk answers again", "dir", w.g.cfg.Dir)
 	}
