@@ -15,15 +15,17 @@ import (
 // a process that is killed leaves what it wrote in the kernel's memory: no crash
 // test sees whether it was synced.
 func TestAnAnswerFollowsTheSync(t *testing.T) {
-	if wrong, ok := untimelyAnswers(t, mustProgram(t)); ok && len(wrong) > 0 {
-		t.Errorf("%d answers, the first: %s", len(wrong), wrong[0])
-	}
+	eachLogStore(t, func(t *testing.T, store string) {
+		if wrong, ok := untimelyAnswers(t, mustProgram(t), store); ok && len(wrong) > 0 {
+			t.Errorf("%d answers, the first: %s", len(wrong), wrong[0])
+		}
+	})
 }
 
 // untimelyAnswers runs a single strict node under strace and tells which answers
 // were sent without a sync behind what was last written. ok is false if there is
 // no strace.
-func untimelyAnswers(t *testing.T, program string, env ...string) (wrong []string, ok bool) {
+func untimelyAnswers(t *testing.T, program, store string, env ...string) (wrong []string, ok bool) {
 	t.Helper()
 	strace, err := exec.LookPath("strace")
 	if err != nil {
@@ -34,7 +36,7 @@ func untimelyAnswers(t *testing.T, program string, env ...string) (wrong []strin
 	n := &node{t: t, name: "n1", program: strace, dir: filepath.Join(dir, "state"), addr: freeAddr(t), env: env}
 	trace := filepath.Join(dir, "trace")
 	n.cmd = exec.Command(strace, "-f", "-qq", "-s", "32", "-o", trace, "-e", "trace=pwrite64,fdatasync,fsync,write,sendto,writev",
-		program, "--addr", n.addr, "--dir", n.dir, "--durability", "strict")
+		program, "--addr", n.addr, "--dir", n.dir, "--durability", "strict", "--raft-log", store)
 	n.cmd.Env = append(cleanEnv(), env...)
 	n.cmd.Stderr = n
 	// The tracer and the server end together.
@@ -60,7 +62,11 @@ func untimelyAnswers(t *testing.T, program string, env ...string) (wrong []strin
 		}
 	}
 	end()
-	seen, wrong := readTrace(t, trace)
+	seen, cheap, wrong := readTrace(t, trace)
+	// A few answers follow other entries as well, such as those of the start.
+	if store == "wal" && len(wrong) == 0 && cheap < answers*3/4 {
+		t.Errorf("only %d answers of %d took one write and one sync", cheap, seen)
+	}
 	if seen < answers {
 		t.Fatalf("the trace shows %d answers of %d", seen, answers)
 	}
@@ -68,8 +74,9 @@ func untimelyAnswers(t *testing.T, program string, env ...string) (wrong []strin
 }
 
 // readTrace reads a trace of system calls: each answer to a decision, whose first
-// number is the limit of 7777, needs a sync that began after the write before it.
-func readTrace(t *testing.T, path string) (answers int, wrong []string) {
+// number is the limit of 7777, needs a sync that began after the write before it. cheap
+// counts the answers that took one of each.
+func readTrace(t *testing.T, path string) (answers, cheap int, wrong []string) {
 	t.Helper()
 	f, err := os.Open(path)
 	if err != nil {
@@ -78,7 +85,7 @@ func readTrace(t *testing.T, path string) (answers int, wrong []string) {
 	defer f.Close()
 	var (
 		dirty, syncing bool // something is not synced; a sync is under way that will do that
-		syncs          int  // since the last answer
+		writes, syncs  int  // since the last answer
 	)
 	lines := bufio.NewScanner(f)
 	for lines.Scan() {
@@ -86,6 +93,7 @@ func readTrace(t *testing.T, path string) (answers int, wrong []string) {
 		switch {
 		case strings.Contains(line, " pwrite64("):
 			dirty, syncing = true, false
+			writes++
 		case strings.Contains(line, "sync(") && strings.Contains(line, "<unfinished"):
 			syncing = true
 		case strings.Contains(line, "sync("):
@@ -99,11 +107,14 @@ func readTrace(t *testing.T, path string) (answers int, wrong []string) {
 			if dirty || syncs == 0 {
 				wrong = append(wrong, line)
 			}
-			syncs = 0
+			if writes == 1 && syncs == 1 {
+				cheap++
+			}
+			writes, syncs = 0, 0
 		}
 	}
 	if err := lines.Err(); err != nil {
 		t.Fatal(err)
 	}
-	return answers, wrong
+	return answers, cheap, wrong
 }
