@@ -72,8 +72,8 @@ func (st *State) replay(r *StateReader, ks *engine.Keyspace) error {
 	return nil
 }
 
-// merge loads the file and its journal into r.merged, if it names one. Records are patches, so unlike chunks they
-// cannot be passed on.
+// merge loads the file and its journal into r.merged, if it names one or holds patches. Unlike whole values,
+// neither can be passed on.
 func (r *StateReader) merge() error {
 	if r.hdr.journal.Stream == 0 && !r.hasPatches() {
 		return nil
