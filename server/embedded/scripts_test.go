@@ -165,6 +165,14 @@ func TestScriptsInACluster(t *testing.T) {
 	everywhere(followers, "OK [1 0] 1")
 }
 
+func TestScriptLoadAtFullMemory(t *testing.T) {
+	cfg := Config{Dir: t.TempDir(), Durability: DurabilityStrict, MaxMemory: 1 << 20}
+	s := scriptLeader(t, start(t, cfg))
+	wantReplies(t, s, "SETRANGE a 500000 x;SETRANGE a 1100000 x;SET b 1;"+loadIncr, "500001 1100001 OOM "+incrSHA)
+	s.Shutdown(context.Background())
+	wantReplies(t, scriptLeader(t, start(t, cfg)), "SCRIPT EXISTS "+incrSHA, "[1]")
+}
+
 func TestScriptsWithoutAQuorum(t *testing.T) {
 	cfg := threeNodes(t)[0]
 	cfg.DecisionTimeout = 10 * time.Millisecond

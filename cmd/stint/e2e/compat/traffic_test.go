@@ -26,6 +26,8 @@ var pipelines = []string{
 	"SELECT 3; INCR @n; SELECT 0; GET @n",
 	"SETRANGE @long 40000 x; GET @long; GET @long; GET @long; INCR @n; DEL @long", // the leader ends this batch early
 	"MULTI; INCR @n; PING; HSET @h f 1; HGETALL @h; LIMIT three @a; OVERRIDE GET three @a; ZADD @z 1 m; SELECT 2; INCR @n; EXEC",
+	fmt.Sprintf("INCR @n; EVAL %[1]q 2 @n @a x; MULTI; INCR @n; EXEC; MSET @b 1 @c 2; MULTI; EVAL %[1]q 2 @n @a y; EXEC; GET @n", script),
+	fmt.Sprintf("SCRIPT FLUSH; SCRIPT EXISTS %[2]x; SCRIPT LOAD %[1]q; SCRIPT EXISTS %[2]x", script, sha1.Sum([]byte(script))),
 	"WATCH @n; MULTI; INCR @n; EXEC; WATCH @n; INCR @n; MULTI; INCR @n; EXEC",
 	"SETRANGE @s 2000 x; WATCH @s; MULTI; APPEND @s y; EXEC; WATCH @s; SETRANGE @s 5 z; MULTI; DEL @s; EXEC; GET @s; DEL @s",
 	fmt.Sprintf("EVAL %[1]q 2 @n @a x; SCRIPT LOAD %[1]q; EVALSHA %[2]x 2 @n @a y; MULTI; EVALSHA %[2]x 2 @n @a z; EXEC", script, sha1.Sum([]byte(script))),
