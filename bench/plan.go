@@ -59,7 +59,7 @@ func (r *run) againstPeer(p program) []part {
 		return subjects
 	}
 	return []part{
-		r.requests("results", 24, manyKeys, r.duration, pipelines(1, 16, 64), headline),
+		r.requests("results", 20, manyKeys, r.duration, pipelines(1, 16, 64), headline),
 		r.durability(p),
 		r.journal(p),
 		r.faults("crash", 5, measureCrash,
@@ -119,7 +119,7 @@ func (r *run) durability(p program) part {
 // ratios are shown: the table of durability has the default node's own figures.
 func (r *run) journal(p program) part {
 	shapes, q := pipelines(1, 16), throttle.builtIn("") // which runs for an exact time
-	part := r.requests("journal", 28, manyKeys, r.flushCycle(), shapes, []subject{
+	part := r.requests("journal", 26, manyKeys, r.flushCycle(), shapes, []subject{
 		{name: stintDefault, side: p.side("interval", 1), request: q},
 		{name: stintNoJournal, side: p.side("interval", 1, "--journal", "off"), request: q},
 	})
