@@ -93,9 +93,9 @@ func (j *journaled) recovered(n int) *engine.Keyspace {
 func (j *journaled) restart() {
 	j.ks = j.recovered(len(j.records))
 	j.ks.SetJournal(j)
+	j.ks.TrackPatches()
 	j.Store = local.New(j.ks, local.NewClock(0), &command.Executor{Table: j.table})
 	j.FreezeClock(epoch)
-	j.flush()
 }
 
 // hash covers the keys and policies at a time.
