@@ -242,7 +242,7 @@ func (f *Flusher) last() {
 
 // end unlocks the folder and leaves the result for Close.
 func (f *Flusher) end() {
-	kept := f.err != nil && f.job.journal.covers(f.err)
+	kept := f.job.journal.check() == nil
 	f.job.journal.close()
 	err := f.st.Close()
 	f.mu.Lock()

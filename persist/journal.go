@@ -39,6 +39,7 @@ type journaler struct {
 
 	writer atomic.Pointer[journal.Writer] // nil: none. Info reads it too
 	mark   journal.Position               // of the last cut
+	orphan bool                           // the last flush found the state file removed or replaced
 
 	logged   time.Time // when a failure was logged last
 	reported bool      // this failure was logged
@@ -59,16 +60,11 @@ func (j *journaler) path() string { return j.st.path + JournalSuffix }
 // check returns an error unless a restart would replay every change so far.
 func (j *journaler) check() error {
 	if w := j.writer.Load(); w != nil {
-		if err := w.Check(); err != nil || w.Stream() == j.st.hdr.journal.Stream {
+		if err := w.Check(); err != nil || !j.orphan && w.Stream() == j.st.hdr.journal.Stream {
 			return err
 		}
 	}
 	return errJournalWaits
-}
-
-// covers reports whether a restart would find the changes that a flush could not write.
-func (j *journaler) covers(flushErr error) bool {
-	return j.check() == nil && !errors.Is(flushErr, errRemoved) && !errors.Is(flushErr, ErrReplaced)
 }
 
 // replace removes the file, which the header must not name, and starts a new one if that is wanted.
@@ -111,7 +107,10 @@ func (j *journaler) yield(flushErr error) {
 func (f *Flusher) checkpoint(pace func(worked time.Duration)) error {
 	j, named := f.job.journal, f.st.hdr.journal.Stream != 0
 	f.checkJournal()
-	if err := f.job.flush(pace); err != nil {
+	err := f.job.flush(pace)
+	j.orphan = errors.Is(err, errRemoved) || errors.Is(err, ErrReplaced)
+	if err != nil {
+		f.checkJournal()
 		j.yield(err)
 		return err
 	}

@@ -263,3 +263,21 @@ func TestTheJournalDoesNotAllocate(t *testing.T) {
 		t.Errorf("%v allocations", n)
 	}
 }
+
+func TestAJournalWithoutItsStateFileCountsAsStopped(t *testing.T) {
+	dir := t.TempDir()
+	f, ks := begin(t, dir, journaling())
+	defer closed(t, f)
+	path := filepath.Join(dir, FileName)
+	must(t, os.Remove(path))
+	must(t, os.WriteFile(path, []byte("notes"), 0o600))
+	if f.Save() == nil || !f.Info().JournalFailing {
+		t.Errorf("beside another file: %+v", f.Info())
+	}
+	must(t, os.Remove(path))
+	if f.Save() != nil || f.Info().JournalFailing {
+		t.Errorf("beside a new state file: %+v", f.Info())
+	}
+	decide(t, ks, 20, 0)
+	restarts(t, killedCopy(t, dir), journaling(), content(ks))
+}
