@@ -5,7 +5,6 @@ import (
 	"strconv"
 	"time"
 
-	"github.com/stint-dev/stint/engine"
 	"github.com/stint-dev/stint/engine/store"
 	"github.com/stint-dev/stint/server/command"
 	"github.com/stint-dev/stint/server/internal/wiring"
@@ -18,7 +17,7 @@ const (
 )
 
 // sentinelLevel is the first format level whose nodes answer SENTINEL.
-const sentinelLevel = min(5, engine.FormatLevel)
+const sentinelLevel = 5
 
 // Commands has SENTINEL.
 func (s *Sentinel) Commands() []command.Command {
