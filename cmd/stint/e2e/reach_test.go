@@ -50,7 +50,7 @@ func TestAClientCannotReachBeyondTheLimits(t *testing.T) {
 	}
 	expect(t, c.Do("PING"), "PONG")
 	files, err := os.ReadDir(dir)
-	if err != nil || len(files) != 2 {
+	if err != nil || len(files) != 3 { // the lock, the state file and its journal
 		t.Errorf("the folder holds %v (%v)", files, err)
 	}
 }

@@ -16,7 +16,7 @@ func TestJournal(t *testing.T) {
 		<-n.exited
 		n.process = nil
 		for _, args := range [][]string{{"inspect", n.dir}, {"backup", n.dir + ".backup", "--dir", n.dir}, {"--addr", n.addr, "--dir", n.dir}} {
-			if out, err := old.try(args...); err == nil || !strings.Contains(out, "use that version") {
+			if out, err := old.try(args...); err == nil || !strings.Contains(err.Error(), "use that version") {
 				t.Fatalf("%v on a crashed directory: %v\n%s", args, err, out)
 			}
 		}
