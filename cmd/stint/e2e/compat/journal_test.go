@@ -10,7 +10,8 @@ import (
 // TestJournal wants each release to refuse a directory whose journal it would ignore, until a clean stop.
 func TestJournal(t *testing.T) {
 	eachRelease(t, func(t *testing.T, old *build) {
-		n := newNode(t, "single", "--interval", "1h").start(current)
+		// Without rules, because no release reads their records.
+		n := newNode(t, "single", "--interval", "1h", "--rules=", "--envoy-rules=").start(current)
 		n.do("THROTTLE k 10 1/h 7")
 		must(t, n.process.Process.Kill())
 		<-n.exited
@@ -21,6 +22,7 @@ func TestJournal(t *testing.T) {
 			}
 		}
 		n.start(current).stop()
+		n.flags = nil
 		if reply := n.start(old).do("THROTTLE k 10 1/h 0").([]any); reply[2] != int64(3) {
 			t.Errorf("after the downgrade: %v", reply)
 		}
