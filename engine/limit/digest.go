@@ -1,6 +1,9 @@
 package limit
 
-import "github.com/stint-dev/stint/engine/internal/statehash"
+import (
+	"encoding/binary"
+	"math/bits"
+)
 
 // A log or leases are large above this length, at which they encode to about a KiB.
 const (
@@ -27,7 +30,10 @@ func (v *Value) Digest() (digest uint64, large bool) {
 	if !large {
 		return 0, false
 	}
-	return statehash.Words(digest, int64(v.Kind), v.Limit.A, v.Limit.B, v.Limit.C, v.Ban), true
+	for _, w := range [...]int64{int64(v.Kind), v.Limit.A, v.Limit.B, v.Limit.C, v.Ban} {
+		digest = mix(digest) + uint64(w)
+	}
+	return mix(digest), true
 }
 
 // digestOf is the share of the entries from i up to j in the digest of a log.
@@ -39,6 +45,25 @@ func (g *Log) digestOf(i, j int) (sum uint64) {
 }
 
 // entryDigest is linear in the cost, so units can be added to an entry or taken off without reading it.
-func entryDigest(at, cost int64) uint64 { return (statehash.Mix(uint64(at)) | 1) * uint64(cost) }
+func entryDigest(at, cost int64) uint64 { return (mix(uint64(at)) | 1) * uint64(cost) }
 
-func (c leaseCell) digest() uint64 { return statehash.Bytes(c[:leaseHead+len(c.id())]) }
+// digest equals statehash.Bytes, which this package must not import.
+func (c leaseCell) digest() uint64 {
+	b := c[:leaseHead+len(c.id())]
+	h := uint64(len(b))
+	for n := 8; n == 8; b = b[n:] {
+		word := [8]byte{7: byte(len(b))}
+		n = copy(word[:], b)
+		x := binary.LittleEndian.Uint64(word[:])
+		hi, lo := bits.Mul64(h^0x9e3779b97f4a7c15, x^0xd6e8feb86659fd93)
+		h = hi ^ lo ^ bits.RotateLeft64(h, 29) + x
+	}
+	return mix(h)
+}
+
+// mix is the finalizer of splitmix64, by Steele, Lea and Flood. Files hold digests, so it must never change.
+func mix(x uint64) uint64 {
+	x = (x ^ x>>30) * 0xbf58476d1ce4e5b9
+	x = (x ^ x>>27) * 0x94d049bb133111eb
+	return x ^ x>>31
+}
