@@ -73,7 +73,7 @@ func TestTheServerTakesTheExample(t *testing.T) {
 	here := []string{"--addr", "127.0.0.1:0", "--dir"}
 	text := read(t, "cmd/stint/package/stint.yaml")
 	tls := filepath.Join(t.TempDir(), "tls.pem")
-	if err := os.WriteFile(tls, certificate(t), 0o600); err != nil {
+	if err := os.WriteFile(tls, certificate(t, net.IPv4(127, 0, 0, 1)), 0o600); err != nil {
 		t.Fatal(err)
 	}
 	policies := filepath.Join(t.TempDir(), "policies.yaml")
@@ -85,6 +85,18 @@ func TestTheServerTakesTheExample(t *testing.T) {
 		t.Fatal(err)
 	}
 	uncommented := option.ReplaceAllString(text, "$2: $3")
+	// The node dials its peers, and the example's addresses may be somebody's machines.
+	for _, peer := range []string{"10.0.0.1:7390", "10.0.0.2:7390", "10.0.0.3:7390"} {
+		l, err := net.Listen("tcp", "127.0.0.1:0")
+		if err != nil {
+			t.Fatal(err)
+		}
+		defer l.Close()
+		uncommented = strings.ReplaceAll(uncommented, peer, l.Addr().String())
+	}
+	if !regexp.MustCompile(`\njoin: \[(127\.0\.0\.1:\d+(, )?)+\]`).MatchString(uncommented) {
+		t.Fatal("the example joins an address that is not this test's")
+	}
 	for name, c := range map[string]struct {
 		text string
 		args []string
