@@ -300,11 +300,11 @@ func (l *Log) next(lo, hi uint64, fromTop bool) (from, to uint64, some bool) {
 	return part[0].index, part[n-1].index, true
 }
 
-// forget removes entries from memory. They must be there.
+// forget removes entries from memory. A concurrent compaction may have removed some already.
 func (l *Log) forget(from, to uint64) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	a, b := l.at(from), l.at(to)+1
+	a, b := l.at(from), l.at(to+1)
 	for _, e := range l.entries[a:b] {
 		l.bytes -= int64(e.size)
 	}
