@@ -195,8 +195,9 @@ func (p *proposer) run(tasks []*ticket) (data []byte, now int64, rest []*ticket)
 			p.ran = append(p.ran, t)
 		}
 	}
+	rest = slices.DeleteFunc(rest, func(t *ticket) bool { return t == nil })
 	for _, t := range rest {
-		if t != nil && t.state.Load() == running {
+		if t.state.Load() == running {
 			t.undo()
 		}
 	}

@@ -78,6 +78,12 @@ func (g *Group) answer(t *ticket, from int32, o store.Outcome, why string) bool 
 	if !t.state.CompareAndSwap(from, done) {
 		return false
 	}
+	g.finish(t, o, why)
+	return true
+}
+
+// finish delivers the outcome of a ticket that the caller has set to done.
+func (g *Group) finish(t *ticket, o store.Outcome, why string) {
 	b := t.batch
 	b.Outcome, b.Why = o, why
 	switch o {
@@ -93,16 +99,20 @@ func (g *Group) answer(t *ticket, from int32, o store.Outcome, why string) bool 
 	}
 	t.batch = nil
 	b.Done(b)
-	return true
 }
 
 // giveUp ends a pending ticket whose outcome is unknown. If it has changed nothing, nothing can have been
 // applied.
 func (g *Group) giveUp(t *ticket, why string) bool {
-	if t.effects {
-		return g.answer(t, pending, store.Unknown, why)
+	if !t.state.CompareAndSwap(pending, done) { // before effects is read: a retry clears it and sets it again
+		return false
 	}
-	return g.answer(t, pending, store.NotApplied, why)
+	o := store.NotApplied
+	if t.effects {
+		o = store.Unknown
+	}
+	g.finish(t, o, why)
+	return true
 }
 
 // route says where batches are decided.
