@@ -31,7 +31,15 @@ func (g *Group) transfer(ctx context.Context, node string) error {
 		return err
 	}
 	done := make(chan error, 1)
-	go func() { done <- g.raft.LeadershipTransferToServer(to.ID, to.Address).Error() }()
+	go func() {
+		err := g.raft.LeadershipTransferToServer(to.ID, to.Address).Error()
+		if err != nil && !isNotApplied(err) {
+			// Raft may have left a request in the node's replication queue. A second transfer would block behind it,
+			// with all writes refused, so the node is no successor until it responds.
+			g.acks.noteFailure(to.ID)
+		}
+		done <- err
+	}()
 	select {
 	case err := <-done:
 		if err != nil {

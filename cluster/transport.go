@@ -156,6 +156,11 @@ func (p *pipeline) pass() {
 			case <-p.done:
 				return
 			}
+			if !f.Response().Success {
+				// Raft reads no more responses, so its next requests could block forever.
+				_ = p.Close()
+				return
+			}
 		case <-p.done:
 			return
 		}
