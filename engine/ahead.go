@@ -72,7 +72,7 @@ func (a *ahead) has(sh *shard) bool {
 }
 
 // announced looks for a key among the announced ones, and sets d.sh (locked) and d.hash. If it is not there,
-// all their locks are released.
+// their locks are released, except that of the last key: a command may be between its read and its write.
 func (d *direct) announced(key []byte) bool {
 	a := &d.ahead
 	if a.held == 0 {
@@ -87,18 +87,20 @@ func (d *direct) announced(key []byte) bool {
 			return true
 		}
 	}
-	d.drop()
+	d.drop(d.sh)
 	return false
 }
 
-// drop releases all locks.
-func (d *direct) drop() {
+// drop releases all locks but that of keep, which may be nil.
+func (d *direct) drop(keep *shard) {
 	d.journal()
 	a := &d.ahead
 	for _, sh := range a.locked[:a.held] {
-		sh.mu.Unlock()
+		if sh != keep {
+			sh.mu.Unlock()
+		}
 	}
 	clear(a.keys[:a.n]) // they belong to the caller
 	a.n, a.next, a.held = 0, 0, 0
-	d.sh = nil
+	d.sh = keep
 }

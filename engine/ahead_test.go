@@ -202,3 +202,17 @@ func TestAheadKeepsNoKey(t *testing.T) {
 		t.Errorf("%v allocations, want 0", n)
 	}
 }
+
+// SET NX, INCREX and others look their key up twice, but announce it once.
+func TestAnAnnouncedKeyStaysLockedForItsSecondUse(t *testing.T) {
+	ks, keys := newKeyspace(t, Options{}), [][]byte{[]byte("a"), []byte("b")}
+	tx := ks.Begin(1)
+	tx.Ahead(keys)
+	tx.Exists(keys[0])
+	if tx.direct.announced(keys[0]); ks.shardOf(ks.hash(keys[0])).mu.TryLock() {
+		t.Fatal("others can write between the two")
+	}
+	if tx.End(); !free(ks) {
+		t.Error("a lock is held after the end")
+	}
+}

@@ -324,7 +324,7 @@ func (d *direct) editPolicies(change func(s *policy.Set) bool) { d.ks.editPolici
 
 func (d *direct) release() {
 	if d.ahead.held > 0 {
-		d.drop()
+		d.drop(nil)
 	} else if d.sh != nil {
 		d.journal()
 		d.sh.mu.Unlock()
