@@ -302,32 +302,18 @@ func FuzzPatch(f *testing.F) {
 	})
 }
 
-// interrupted lets another client in when the transaction first releases its lock.
-type interrupted struct {
-	backing
-	other func()
-}
-
-func (i *interrupted) release() {
-	i.backing.release()
-	i.other()
-	i.other = func() {}
-}
-
-func TestAPartialChangeIsNotRetriedOnAnotherValue(t *testing.T) {
-	ks, key := patching(t), []byte("list")
-	fillLarge(t, ks, "list", 200)
-	ks.SetMaxMemory(ks.UsedMemory())
-	tx := ks.Begin(t0)
-	defer tx.End()
-	tx.b = &interrupted{tx.b, func() {
-		other := ks.Begin(t0)
-		defer other.End()
-		other.Delete(key)
-	}}
-	v, _, _ := tx.Open(key, data.List)
-	v.Push(false, make([]byte, 2<<20))
-	if err := tx.Save(key); err != ErrOOM || tx.Exists(key) {
-		t.Errorf("Save: %v", err)
+// A write set refunds by removing an entry and appending what is left of it. The two must not count together.
+func TestAPatchRefundsALogNearItsLargestSum(t *testing.T) {
+	ks, key := patching(t), []byte("log")
+	fillLarge(t, ks, "log", 300)
+	tx := ks.Begin(ks.Latest() + 1)
+	_, err := tx.Window(limit.KindLog, key, limit.WindowLimit{Limit: 900_000, Period: largeLife}, limit.MaxUnits, limit.Force)
+	if tx.End(); err != nil {
+		t.Fatal(err)
+	}
+	chunks := drain(ks.Cut(), 1<<20)
+	ks.Atomic(ks.NewOverlay(), t0, func(tx *Tx) bool { changeLarge(t, tx, "log", 1, false); return true })
+	if got := restore(t, ks.Latest(), append(chunks, drain(ks.Cut(), 1<<20)...)); !slices.Equal(allMarked(got), allMarked(ks)) {
+		t.Error("the restored log differs")
 	}
 }

@@ -163,7 +163,8 @@ func (e *Entry) CanPatch(o limit.Object) error {
 	fits := end >= c.Drop && (c.Trim == 0 || end > c.Drop && c.Trim < g.Between(end-1, end))
 	if left := g.Len() - c.Drop; fits && c.Cost > 0 && left > 0 {
 		last, _ := g.At(g.Len() - 1)
-		fits = (left-c.Pop < limit.MaxLogEntries || c.At <= last) && c.Cost <= limit.MaxLogSum-g.Between(c.Drop, g.Len())
+		sum := g.Between(c.Drop, g.Len()) - g.Between(end, end+c.Pop) - c.Trim
+		fits = (left-c.Pop < limit.MaxLogEntries || c.At <= last) && c.Cost <= limit.MaxLogSum-sum
 	}
 	if !fits {
 		return fmt.Errorf("%w: the change %+v to a log of %d entries", ErrDamaged, *c, g.Len())
