@@ -276,13 +276,30 @@ func (ks *Keyspace) Sweep(steps int) (more bool) {
 // reclaim frees the memory of full keys in all tables after ErrOOM, and reports whether there were any. Then
 // the decision can be tried again. If there are none, it costs a lock and a comparison for each shard.
 func (tx *Tx) reclaim() bool {
-	budget, now := tx.ks.budget, tx.ks.Latest()
+	// Not past its own time: the write set may have changes to an object that has expired since.
+	budget, now := tx.ks.budget, min(tx.now, tx.ks.Latest())
 	before := budget.Used()
 	for more := true; more; {
 		more = false
 		tx.eachShard(func(sh *shard) { more = sh.reclaim(now) || more })
 	}
 	return budget.Used() < before
+}
+
+// reclaimLocked is one round of Tx.reclaim that keeps the transaction's locks. It skips busy shards, because waiting
+// could deadlock.
+func (d *direct) reclaimLocked(now int64) (more bool) {
+	now = min(now, d.ks.Latest())
+	for i := range d.ks.shards {
+		switch sh := &d.ks.shards[i]; {
+		case sh == d.sh || d.ahead.has(sh):
+			more = sh.reclaim(now) || more
+		case sh.mu.TryLock():
+			more = sh.reclaim(now) || more
+			sh.mu.Unlock()
+		}
+	}
+	return more
 }
 
 // reclaim frees a page or a few of each table, and reports whether it found any. The caller has locked the

@@ -190,38 +190,37 @@ func (tx *Tx) storeNumber(key []byte, n, until int64) error {
 // storeData applies the change in scratch to the last key that was found.
 func (tx *Tx) storeData(key []byte) error {
 	defer tx.trimScratch()
-	put := func() error {
+	return tx.storing(key, func() error {
 		if tx.v.Kind != limit.KindData && tx.v.Kind != limit.None {
 			tx.v = limit.Value{}
 			tx.b.startEmpty()
 		}
 		tx.change = limit.Change{Data: tx.redis.change, Whole: data.IsWhole(tx.redis.change)}
 		return tx.changeObject(key, limit.KindData, limit.Params{})
-	}
-	if data.IsWhole(tx.redis.change) {
-		return tx.storing(key, put)
-	}
-	if err := put(); err != ErrOOM {
-		return err
-	}
-	// Reclaiming releases the lock, and a partial change fits only the value that it was made for.
-	was, _ := tx.v.Digest()
-	if !tx.reclaim() {
-		return ErrOOM
-	}
-	tx.b.find(tx, key, true)
-	if is, large := tx.v.Digest(); !large || is != was {
-		return ErrOOM
-	}
-	return put()
+	})
 }
 
-// storing runs put. If that lacked memory and expired keys could be removed, it runs put again.
+// storing runs put. If that lacked memory and expired keys could be removed, it runs put again. What put stores was
+// computed from the value that was found, so neither that nor the time may change in between.
 func (tx *Tx) storing(key []byte, put func() error) error {
 	err := put()
-	if err == ErrOOM && tx.reclaim() {
-		tx.b.find(tx, key, true)
-		err = put()
+	if err != ErrOOM {
+		return err
+	}
+	if o, ok := tx.b.(*Overlay); ok {
+		if !tx.reclaim() {
+			return err
+		}
+		o.find(tx, key, true)
+		return put()
+	}
+	for d, more := &tx.direct, true; more && err == ErrOOM; err = put() {
+		more = d.reclaimLocked(tx.now)
+		t := d.sh.tables[tx.db]
+		if t != nil {
+			d.ref = t.Find(d.hash, key)
+		}
+		d.read(tx, t)
 	}
 	return err
 }
