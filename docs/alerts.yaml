@@ -17,7 +17,7 @@ groups:
         labels: {severity: page}
         annotations:
           summary: "{{ $labels.instance }} is not ready"
-          description: "The node cannot decide, or is not yet a voter: do not stop another node until it is. For the reason: curl http://{{ $labels.instance }}/readyz"
+          description: "The node cannot decide, is catching up or is not yet a voter: do not stop another node until it is ready. For the reason: curl http://{{ $labels.instance }}/readyz"
 
       - alert: StintFailModeActive
         expr: stint_fail_mode_active == 1
@@ -91,7 +91,7 @@ groups:
         labels: {severity: page}
         annotations:
           summary: "{{ $labels.instance }} cannot write its state"
-          description: "A crash now loses all decisions since the last flush that succeeded. Do not restart: free space or repair the disk, and the next flush catches up. flush_last_error in INFO says what is wrong."
+          description: "A crash can now lose all decisions since the last flush that succeeded. Do not restart: free space or repair the disk, and the next flush catches up. flush_last_error in INFO says what is wrong."
 
       - alert: StintJournalFailing
         expr: stint_journal_failing > 0 or increase(stint_journal_failures_total[10m]) > 1
@@ -110,7 +110,7 @@ groups:
         labels: {severity: page}
         annotations:
           summary: "{{ $labels.instance }} has {{ $value | humanize }} unflushed changes"
-          description: "A flush is stalled: the disk hangs or is too slow. A crash loses everything since the last one."
+          description: "A flush is stalled: the disk hangs or is too slow. A host crash loses everything since the last one."
 
       - alert: StintMemoryNearlyFull
         expr: stint_memory_bytes > 0.9 * stint_memory_limit_bytes and stint_memory_limit_bytes > 0

@@ -78,7 +78,7 @@ type Raft struct {
 	TLSKey          string        `name:"raft-tls-key" help:"PEM file of the private key of --raft-tls-cert." placeholder:"FILE" group:"Cluster"`
 	TLSCA           string        `name:"raft-tls-ca" help:"PEM file of the CAs that sign the nodes' certificates." placeholder:"FILE" group:"Cluster"`
 	Insecure        bool          `name:"raft-insecure" help:"Allow a Raft port without TLS on an address other than loopback. Anybody who can reach it can change every limit." group:"Cluster"`
-	ElectionTimeout time.Duration `name:"election-timeout" default:"1s" help:"How long the leader may be silent before the others elect a new one, 100ms to 1m. Must be the same on all nodes." placeholder:"DURATION" group:"Cluster"`
+	ElectionTimeout time.Duration `name:"election-timeout" default:"1s" help:"Raft election timeout, 100ms to 1m. A silent leader is replaced after three quarters of it, one whose process has crashed at once. Must be the same on all nodes." placeholder:"DURATION" group:"Cluster"`
 	Log             string        `name:"raft-log" help:"Store of the Raft log if durability is strict: wal (one fsync per append) or bolt (two; older versions read only this one). An existing log is converted at startup. Default: that of the data directory, or wal for a new one." placeholder:"bolt|wal" group:"Cluster"`
 }
 

@@ -110,7 +110,7 @@ func (s *Server) Direct() any {
 const readyPoll = 10 * time.Millisecond
 
 // WaitReady waits until the server can decide, as /readyz reports it: with Raft, until there is a leader and this node
-// is a voter. If ctx ends first, the error says what is missing.
+// is a voter that has caught up. If ctx ends first, the error says what is missing.
 func (s *Server) WaitReady(ctx context.Context) error {
 	for {
 		if closed(s.stopping) {
