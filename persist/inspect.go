@@ -80,7 +80,7 @@ func (r *StateReader) describe(w *bufio.Writer, o InspectOptions) error {
 		line("verified", "no: its journal would not replay")
 		return err
 	case done.missing:
-		line("journal", "missing, and the last stop was not clean")
+		line("journal", "missing or empty, and the last stop was not clean")
 	case h.journal.Stream != 0:
 		line("journal", "%d records to replay, up to %s; included below", done.records, when(ks.Latest()))
 	}

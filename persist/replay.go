@@ -20,7 +20,7 @@ var journalKind = fileKind{
 // replayed says what became of a journal.
 type replayed struct {
 	records int64
-	missing bool // the state file names one that is not there
+	missing bool // the state file names one that is not there, or was emptied
 }
 
 // replay applies the journal that the state file names, if any, to a keyspace that has loaded the file.
@@ -39,6 +39,7 @@ func (r *StateReader) replay(ks *engine.Keyspace) (done replayed, err error) {
 	defer f.Close()
 	info, err := f.Stat()
 	if err == nil {
+		done.missing = info.Size() == 0 // even a new journal has a block
 		err = journal.Read(f, info.Size(), r.hdr.journal, engine.FormatLevel, func(record []byte) error {
 			done.records++
 			return ks.Replay(record)
@@ -61,7 +62,7 @@ func (st *State) replay(r *StateReader, ks *engine.Keyspace) error {
 	case err != nil:
 		return err
 	case done.missing:
-		log.Warn("the last stop was not clean and the journal is missing: changes after the last flush are lost", "file", path)
+		log.Warn("the last stop was not clean and the journal is missing or empty: changes after the last flush are lost", "file", path)
 	case r.hdr.journal.Stream != 0:
 		log.Info("the last stop was not clean: the journal is replayed", "file", path, "records", done.records)
 	default:
