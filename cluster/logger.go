@@ -2,8 +2,10 @@ package cluster
 
 import (
 	"context"
+	"errors"
 	"fmt"
 	"log/slog"
+	"net"
 
 	"github.com/hashicorp/go-hclog"
 )
@@ -32,6 +34,9 @@ func (l raftLogger) log(level slog.Level, message string, args []any) {
 	for i, a := range args {
 		if f, ok := a.(hclog.Format); ok {
 			args[i] = fmt.Sprintf(fmt.Sprint(f[0]), f[1:]...)
+		}
+		if err, ok := a.(error); ok && errors.Is(err, net.ErrClosed) {
+			level = slog.LevelDebug // this node has closed the connection, as in every graceful stop
 		}
 	}
 	l.to.Log(context.Background(), level, "raft: "+message, args...)
