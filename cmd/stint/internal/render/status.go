@@ -160,8 +160,21 @@ func durabilityOf(i health.Info) string {
 	case "none":
 		return "none: a stop or a crash loses everything"
 	}
-	return fmt.Sprintf("%s, every %s; all up to %s ago is on disk, about %d changes since; %d flushes failed since the start",
-		i["durability"], i.Span("flush_interval_ms", time.Millisecond), i.Unsaved(), i.Number("rdb_changes_since_last_save"), i.Number("flush_failures"))
+	return fmt.Sprintf("%s, every %s; all up to %s ago is on disk, about %d changes since; %d flushes failed since the start%s",
+		i["durability"], i.Span("flush_interval_ms", time.Millisecond), i.Unsaved(), i.Number("rdb_changes_since_last_save"), i.Number("flush_failures"), journalOf(i))
+}
+
+// journalOf is empty for a server that predates the journal.
+func journalOf(i health.Info) string {
+	switch {
+	case i["journal_enabled"] == "":
+		return ""
+	case i["journal_enabled"] == "0":
+		return "; journal off"
+	case i["journal_failing"] == "1":
+		return "; journal stopped"
+	}
+	return "; journal on"
 }
 
 // clusterRows returns the lines about the cluster. A single server has none.
