@@ -151,6 +151,7 @@ func TestACrashedDirectory(t *testing.T) {
 		"with a restored backup": {func(state string) error { return os.Rename(backup, state) }, saved, "is discarded"},
 		"without the state file": {os.Remove, empty, "is discarded"},
 		"without the journal":    {func(state string) error { return os.Remove(state + JournalSuffix) }, saved, "is missing"},
+		"with a cut journal":     {func(state string) error { return os.Truncate(state+JournalSuffix, 36) }, saved, `level=WARN msg="the last stop was not clean: the journal is replayed up to`},
 		"with an empty journal":  {func(state string) error { return os.Truncate(state+JournalSuffix, 0) }, saved, "are lost"},
 	} {
 		t.Run(name, func(t *testing.T) {

@@ -6,6 +6,7 @@ import (
 	"io/fs"
 	"os"
 	"path/filepath"
+	"time"
 
 	"github.com/stint-dev/stint/engine"
 	"github.com/stint-dev/stint/persist/internal/journal"
@@ -64,7 +65,9 @@ func (st *State) replay(r *StateReader, ks *engine.Keyspace) error {
 	case done.missing:
 		log.Warn("the last stop was not clean and the journal is missing or empty: changes after the last flush are lost", "file", path)
 	case r.hdr.journal.Stream != 0:
-		log.Info("the last stop was not clean: the journal is replayed", "file", path, "records", done.records)
+		// Damage looks like the journal's end, so only the operator can tell whether this is the time of the crash.
+		log.Warn("the last stop was not clean: the journal is replayed up to its last intact record; after a power loss or disk damage, later changes are missing",
+			"file", path, "records", done.records, "latest", time.Unix(0, ks.Latest()).UTC())
 	default:
 		if _, err := os.Lstat(path); err == nil {
 			log.Warn("the journal does not continue this state file and is discarded", "file", path)
