@@ -63,7 +63,8 @@ dir: /var/lib/stint
 #raft-tls-ca: /etc/stint/raft-ca.crt
 #raft-insecure: false
 
-# How long the leader may be silent, and how long a command waits for a leader.
+# The time within which a silent leader is replaced, and how long a command
+# waits for a leader.
 #election-timeout: 1s
 #decision-timeout: 500ms
 
