@@ -42,6 +42,7 @@ type Snapshots struct {
 
 	told  sync.Map      // names of damaged ones that were logged
 	least atomic.Uint64 // index of the oldest one that may be used; see Check
+	reaps atomic.Uint64 // rises before old ones are removed
 }
 
 var _ raft.SnapshotStore = (*Snapshots)(nil)
@@ -138,6 +139,16 @@ func (s *Snapshots) head(n snapshotName) *snapshotHead {
 
 // List describes the newest snapshots that can be read, the newest first.
 func (s *Snapshots) List() (list []*raft.SnapshotMeta, err error) {
+	// Newer snapshots may replace all that were in the directory before they are opened.
+	for {
+		reaps := s.reaps.Load()
+		if list, err = s.list(); s.reaps.Load() == reaps {
+			return list, err
+		}
+	}
+}
+
+func (s *Snapshots) list() (list []*raft.SnapshotMeta, err error) {
 	names, err := s.names()
 	for _, n := range names {
 		if len(list) == s.o.Retain || n.index < s.least.Load() {
@@ -204,6 +215,7 @@ func (s *Snapshots) reap() {
 		s.o.Logger.Warn("old snapshots could not be removed", "error", err)
 		return
 	}
+	s.reaps.Add(1)
 	kept := 0
 	for _, n := range names {
 		if kept < s.o.Retain {
