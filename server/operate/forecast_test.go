@@ -28,7 +28,7 @@ func TestItPassesWhenItIsSaidTo(t *testing.T) {
 			other := words[1][:1] + " " + words[2] // less at once
 			n, now, refused := newNode(t), int64(0), 0
 			n.do("POLICY SET p " + spec)
-			for range 120 {
+			for step := 0; step < 120 || refused < 4 && step < 1200; step++ {
 				now += random.Int64N(20_000)
 				n.at(now)
 				if exception := random.IntN(12); exception < 4 {
