@@ -326,3 +326,31 @@ func TestDamagedChangesAreRefused(t *testing.T) {
 		}
 	}
 }
+
+// Otherwise INCREX would carry its count into the next window, and SET XX KEEPTTL would drop the TTL.
+func TestAValueDoesNotExpireBetweenTwoLookups(t *testing.T) {
+	key := []byte("k")
+	for _, value := range []string{"7", "text"} {
+		for _, pipelined := range []bool{false, true} {
+			ks := newKeyspace(t, Options{})
+			at(ks, t0, func(tx *Tx) {
+				if err := tx.Set(key, []byte(value), t0+second); err != nil {
+					t.Fatal(err)
+				}
+			})
+			at(ks, t0, func(tx *Tx) {
+				if pipelined {
+					tx.Ahead([][]byte{key, []byte("other")})
+				}
+				exists := tx.Exists(key)
+				ks.Advance(t0 + second) // another connection decides
+				if until, found := tx.Expiry(key); !exists || !found || until != t0+second {
+					t.Errorf("%q, pipelined %v: exists %v, then found %v until %d", value, pipelined, exists, found, until)
+				}
+				if tx.End(); tx.Exists(key) {
+					t.Errorf("%q, pipelined %v: it outlives the lock", value, pipelined)
+				}
+			})
+		}
+	}
+}

@@ -119,7 +119,7 @@ func (ks *Keyspace) BeginInto(tx *Tx, now int64) {
 }
 
 // Now is the time of the transaction. Reading or deciding on a key advances it if another transaction has
-// decided at a later time.
+// decided at a later time, except between consecutive calls on one Redis value.
 func (tx *Tx) Now() int64 { return tx.now }
 
 // Select changes the database: 0 to Databases-1.
@@ -159,7 +159,7 @@ type direct struct {
 // locate locks the shard of the key, updates the time of the transaction, and finds the record of the key. It
 // returns the table. If the shard has none for the database, that is nil, and d.ref is table.NoRef.
 func (d *direct) locate(tx *Tx, key []byte, decide bool) *table.Table {
-	ks := d.ks
+	ks, held, last := d.ks, d.sh, d.hash
 	if !d.announced(key) {
 		d.hash = ks.hash(key)
 		if sh := ks.shardOf(d.hash); d.sh != sh {
@@ -171,9 +171,12 @@ func (d *direct) locate(tx *Tx, key []byte, decide bool) *table.Table {
 	sh := d.sh
 	// The latest time may have advanced since the transaction began. It must be read while the shard is
 	// locked, because Sweep removes what is full by then.
-	if latest := ks.latest.Load(); latest >= tx.now {
-		tx.now = latest
-	} else if decide {
+	if latest := ks.latest.Load(); latest > tx.now {
+		// A command may look up a Redis value several times, and it must not expire in between.
+		if again := held == sh && last == d.hash; !again || tx.v.Kind != limit.KindNumber && tx.v.Kind != limit.KindData {
+			tx.now = latest
+		}
+	} else if decide && latest < tx.now {
 		ks.Advance(tx.now)
 	}
 	if decide {
