@@ -42,7 +42,7 @@ func (w *watchedLog) arm() *watchdog {
 	}
 	d := &watchdog{muted: make(chan struct{})}
 	d.hangs = time.AfterFunc(w.hangAfter(), func() {
-		w.g.trans.muted.Store(true)
+		w.g.trans.muted.Add(1)
 		w.g.log.Error("the disk hangs: nothing is sent to the other nodes, so that they elect another leader", "dir", w.g.cfg.Dir, "for", w.hangAfter())
 		close(d.muted)
 	})
@@ -63,8 +63,9 @@ func (w *watchedLog) write(what string, f func() error) error {
 		w.idle.Store(d)
 	} else {
 		<-d.muted
-		w.g.trans.muted.Store(false)
-		w.g.log.Warn("the disk answers again", "dir", w.g.cfg.Dir)
+		if w.g.trans.muted.Add(-1) == 0 {
+			w.g.log.Warn("the disk answers again", "dir", w.g.cfg.Dir)
+		}
 	}
 	if took := int64(time.Since(begun)); took > w.slowest.Load() {
 		w.slowest.Store(took)

@@ -64,7 +64,7 @@ func TestALeaderWhoseDiskHangsIsReplaced(t *testing.T) {
 		logs[old].hang.Store(&gate)
 		go do(s.nodes[old].Group, "take k 1") // hangs
 		time.Sleep(8 * time.Second)
-		if !s.nodes[old].trans.muted.Load() {
+		if !s.nodes[old].trans.silent() {
 			t.Error("a node whose disk hangs still sends")
 		}
 		other := s.nodes[(old+1)%3]
@@ -74,11 +74,31 @@ func TestALeaderWhoseDiskHangsIsReplaced(t *testing.T) {
 		logs[old].hang.Store(nil)
 		close(gate)
 		time.Sleep(20 * time.Second)
-		if s.nodes[old].trans.muted.Load() {
+		if s.nodes[old].trans.silent() {
 			t.Error("the node is silent though its disk answers again")
 		}
 		if got, o := do(s.nodes[old].Group, "take k 1"); o != store.Decided {
 			t.Errorf("the node does not serve again: %s", got)
+		}
+	})
+}
+
+// Raft compacts its log beside appends.
+func TestANodeIsSilentUntilItsLastHungWriteEnds(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		s := newSim(t, 3, 0, func(int, *Config) {})
+		defer s.stop()
+		time.Sleep(5 * time.Second)
+		n, gate := s.nodes[0], make(chan error)
+		for range 2 {
+			go n.disk.write("test", func() error { return <-gate })
+		}
+		time.Sleep(2 * time.Second)
+		for _, want := range []bool{true, false} {
+			gate <- nil
+			if synctest.Wait(); n.trans.silent() != want {
+				t.Errorf("silent is not %v", want)
+			}
 		}
 	})
 }

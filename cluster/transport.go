@@ -30,10 +30,10 @@ type inner interface {
 type transport struct {
 	inner
 	g     *Group
-	muted atomic.Bool
+	muted atomic.Int32 // writes that hang
 }
 
-func (t *transport) silent() bool { return t.muted.Load() || t.g.failure() != nil }
+func (t *transport) silent() bool { return t.muted.Load() > 0 || t.g.failure() != nil }
 
 var errMuted = errors.New("nothing is sent while the disk of this node hangs or has failed")
 
