@@ -238,7 +238,7 @@ func (s *Session) run(w *work, out []byte) ([]byte, error) {
 	for w.next < len(w.items) {
 		item, before, n := &w.items[w.next], len(out), 1
 		switch {
-		case s.pipe.down != "":
+		case s.pipe.down != "" && !s.is(item, "quit"):
 			// Some clients send a pipeline again after such a first reply, so nothing of it may run.
 			out = appendError(out, s.pipe.down)
 			if item.Cmd == refused {

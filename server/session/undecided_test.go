@@ -251,3 +251,12 @@ func TestDecisionsBetweenFailuresGiveNoFreshShare(t *testing.T) {
 		t.Errorf("%d units granted of a share of 3, %d changes", granted, changes)
 	}
 }
+
+func TestQuitEndsAPipelineThatWasRefused(t *testing.T) {
+	s, _, _ := fated(t, policy.FailError, store.NotApplied)
+	s.Command(words("TTL a"), true)
+	s.Command(words("QUIT"), true)
+	if out, _, end := s.Flush(nil, false); string(out) != down+"+OK\r\n" || end != errQuit {
+		t.Errorf("%q, end %v", out, end)
+	}
+}
