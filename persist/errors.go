@@ -65,6 +65,9 @@ type fileKind struct {
 	damaged string // what to do if it is damaged
 }
 
+// replaceNode is the way out when Raft's files are damaged.
+const replaceNode = "remove the node from the cluster, move its directory away and let it join again; without other nodes, restore a backup"
+
 var (
 	stateKind = fileKind{
 		name: "state file", article: "a state file of stint",
@@ -74,12 +77,12 @@ var (
 	logKind = fileKind{
 		name: "log", article: "the log of a stint",
 		newer:   "use the version of stint that wrote it",
-		damaged: "remove the node from the cluster, move its folder away and let it join again",
+		damaged: replaceNode,
 	}
 	snapshotKind = fileKind{
 		name:    "snapshot",
 		newer:   "use the version of stint that wrote it",
-		damaged: "move it away; if the node then does not start, remove it from the cluster, move its folder away and let it join again",
+		damaged: "move it away; if the node then does not start, " + replaceNode,
 	}
 )
 

@@ -184,10 +184,9 @@ func (s *Snapshots) Check(log *Log) error {
 		return err
 	}
 	first, last := log.bounds()
-	const advice = "remove the node from the cluster, move its folder away and let it join again"
 	if len(names) == 0 {
 		if !log.holds(1, last) {
-			return fmt.Errorf("the folder %s holds no snapshot, and the log begins with entry %d or has a gap: %s", s.dir, first, advice)
+			return fmt.Errorf("the folder %s holds no snapshot, and the log begins with entry %d or has a gap: %s", s.dir, first, replaceNode)
 		}
 		return nil
 	}
@@ -203,7 +202,7 @@ func (s *Snapshots) Check(log *Log) error {
 		s.least.Store(n.index)
 	}
 	if !found {
-		return fmt.Errorf("the snapshot %s cannot be used, or the log does not go on from it (it has entries %d to %d), nor does it reach back to an older one: %s", s.path(names[0]), first, last, advice)
+		return fmt.Errorf("the snapshot %s cannot be used, or the log does not go on from it (it has entries %d to %d), nor does it reach back to an older one: %s", s.path(names[0]), first, last, replaceNode)
 	}
 	return nil
 }
