@@ -165,6 +165,12 @@ func (s *Server) params() []introspect.Param {
 		fixed("dir", "dir", func() string { return s.cfg.Dir }),
 		fixed("durability", "durability", func() string { return s.cfg.Durability }),
 		fixed("interval", "interval", func() string { return s.cfg.Interval.String() }),
+		fixed("journal", "journal", func() string {
+			if s.cfg.Persist != nil && s.cfg.Persist.Info().Journal {
+				return "on"
+			}
+			return "off"
+		}),
 		{
 			Name: "maxmemory", Flag: "max-memory",
 			Get: func() string { return strconv.FormatInt(s.cfg.Keyspace.MaxMemory(), 10) },
