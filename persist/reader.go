@@ -21,6 +21,8 @@ type StateReader struct {
 	size int64
 
 	merged *engine.Keyspace // the file with its journal and patches applied; nil: it has neither
+
+	journalMissing bool
 }
 
 // OpenState opens a state file that no server is using, or the one in a folder. Errors are those of Load, or
@@ -87,6 +89,10 @@ func openReader(path string, shared bool) (r *StateReader, err error) {
 	}
 	return r, nil
 }
+
+// JournalMissing reports that the server crashed and its journal is missing or empty, so the changes after the last
+// flush are lost.
+func (r *StateReader) JournalMissing() bool { return r.journalMissing }
 
 // Close closes the file.
 func (r *StateReader) Close() error { return r.file.Close() }

@@ -90,7 +90,8 @@ func (r *StateReader) merge() error {
 		return refuse(r.path, err)
 	}
 	r.merged = ks
-	_, err = r.replay(ks)
+	done, err := r.replay(ks)
+	r.journalMissing = done.missing
 	return err
 }
 
@@ -121,6 +122,9 @@ func (r *StateReader) backupMerged(dest string, disk durable) (BackupInfo, error
 	}
 	defer f.Close()
 	info, err := finishBackup(f, dest, disk)
-	info.Source = r.path
+	info.Source, info.JournalMissing = r.path, r.journalMissing
+	if r.journalMissing {
+		info.Saved = time.Unix(0, r.hdr.saved)
+	}
 	return info, err
 }

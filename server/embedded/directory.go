@@ -64,7 +64,7 @@ func directoryError(err error) error {
 func bringState(dir string, log *slog.Logger) error {
 	dest := filepath.Join(dir, cluster.ImportFile)
 	file := filepath.Join(dir, persist.FileName)
-	if err := writeImport(file, dest); err != nil {
+	if err := writeImport(file, dest, log); err != nil {
 		return err
 	}
 	if err := os.Rename(file, file+".imported"); err != nil {
@@ -76,7 +76,7 @@ func bringState(dir string, log *slog.Logger) error {
 }
 
 // writeImport makes a state file into a file that a cluster begins with.
-func writeImport(source, dest string) (err error) {
+func writeImport(source, dest string, log *slog.Logger) (err error) {
 	tmp := dest + ".new"
 	out, err := os.OpenFile(tmp, os.O_CREATE|os.O_TRUNC|os.O_WRONLY, 0o600)
 	if err != nil {
@@ -93,6 +93,9 @@ func writeImport(source, dest string) (err error) {
 		return err
 	}
 	defer state.Close()
+	if state.JournalMissing() {
+		log.Warn("the last stop was not clean and the journal is missing or empty: changes after the last flush are lost", "file", source+persist.JournalSuffix)
+	}
 	err = cluster.WriteImport(out, state.Latest(), state.Each)
 	if err == nil {
 		err = out.Sync()

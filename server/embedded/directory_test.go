@@ -2,6 +2,7 @@ package embedded
 
 import (
 	"io/fs"
+	"log/slog"
 	"maps"
 	"os"
 	"path/filepath"
@@ -80,7 +81,7 @@ func TestAStateIsUsedOrRefusedNeverIgnored(t *testing.T) {
 		made[name] = dir
 	}
 	source := filepath.Join(made["restored"], persist.FileName)
-	if err := writeImport(source, filepath.Join(made["restored"], cluster.ImportFile)); err != nil {
+	if err := writeImport(source, filepath.Join(made["restored"], cluster.ImportFile), slog.Default()); err != nil {
 		t.Fatal(err)
 	}
 	if err := os.Remove(source); err != nil {

@@ -130,6 +130,29 @@ func TestStrictImportsTheJournal(t *testing.T) {
 	}
 }
 
+func TestAMissingJournalIsReportedByEveryReader(t *testing.T) {
+	t.Parallel()
+	const lost = "changes after the last flush are lost"
+	dir := t.TempDir()
+	state := filepath.Join(dir, "state.db")
+	start(t, "--dir", dir).Kill()
+	copies := func(warned bool) {
+		for _, args := range [][]string{{"backup", filepath.Join(t.TempDir(), "b"), "--dir", dir}, {"restore", state, "--dir", t.TempDir()}} {
+			if code, out, errs := tool(t, args...); code != 0 || strings.Contains(out, lost) != warned {
+				t.Errorf("%s, warning wanted: %v: exit code %d\n%s%s", args[0], warned, code, out, errs)
+			}
+		}
+	}
+	copies(false)
+	if err := os.Remove(state + ".journal"); err != nil {
+		t.Fatal(err)
+	}
+	copies(true)
+	if log := strict(t, dir).Log(); !strings.Contains(log, lost) {
+		t.Errorf("the import:\n%s", log)
+	}
+}
+
 func TestAStoppedJournalIsReported(t *testing.T) {
 	t.Parallel()
 	dir := t.TempDir()
@@ -152,4 +175,14 @@ func TestAStoppedJournalIsReported(t *testing.T) {
 	spend(c, "a", 10, 7)
 	s.Kill()
 	left(start(t, "--dir", dir).Dial(), "a", 10, 986)
+}
+
+func TestConfigGetShowsTheJournal(t *testing.T) {
+	t.Parallel()
+	for flag, want := range map[string]string{"--journal=on": "on", "--journal=off": "off", "--durability=none": "off"} {
+		c := start(t, "--dir", t.TempDir(), flag).Dial()
+		if got := fmt.Sprint(c.Do("CONFIG", "GET", "journal")); got != "[journal "+want+"]" {
+			t.Errorf("%s: %s", flag, got)
+		}
+	}
 }

@@ -43,6 +43,14 @@ func (c *backupCommand) run(w io.Writer) error {
 	}
 	_, err = fmt.Fprintf(w, "copied %s to %s and verified it: %d bytes, %d changes, last flush %s\n",
 		info.Source, c.File, info.Bytes, info.Changes, info.Saved.UTC().Format(time.RFC3339))
+	return errors.Join(err, warnOfJournal(w, info))
+}
+
+// warnOfJournal says so if a copy lacks the last changes before a crash.
+func warnOfJournal(w io.Writer, info persist.BackupInfo) (err error) {
+	if info.JournalMissing {
+		_, err = fmt.Fprintf(w, "warning: the last stop was not clean and %s%s is missing or empty: changes after the last flush are lost\n", info.Source, persist.JournalSuffix)
+	}
 	return err
 }
 

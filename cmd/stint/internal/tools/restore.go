@@ -57,7 +57,7 @@ func (c *restoreCommand) run(w io.Writer) error {
 		}
 		_, err = fmt.Fprintf(w, "restored %s into %s: %d changes, last flush %s; start the server with --dir %s, and with --durability strict to begin a cluster of it\n",
 			c.File, c.Dir, info.Changes, info.Saved.UTC().Format(time.RFC3339), c.Dir)
-		return err
+		return errors.Join(err, warnOfJournal(w, info))
 	}
 	dest := filepath.Join(c.Dir, cluster.ImportFile)
 	out, err := os.CreateTemp(c.Dir, cluster.ImportFile+".*.new")
