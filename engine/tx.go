@@ -122,6 +122,14 @@ func (ks *Keyspace) BeginInto(tx *Tx, now int64) {
 // decided at a later time, except between consecutive calls on one Redis value.
 func (tx *Tx) Now() int64 { return tx.now }
 
+// CatchUp advances Now as the next key would, so that a TTL counts from its command and not from the start of a
+// pipeline. On an Overlay it does nothing.
+func (tx *Tx) CatchUp() {
+	if _, ok := tx.b.(*direct); ok {
+		tx.now = max(tx.now, tx.ks.latest.Load())
+	}
+}
+
 // Select changes the database: 0 to Databases-1.
 func (tx *Tx) Select(db uint8) { tx.db = db }
 
