@@ -416,12 +416,15 @@ func incrbyfloat(c *command.Ctx) {
 // Redis adds fractions as C's long double. Its mantissa of 64 bits turns 0.1 and 0.2 into 0.3, as people
 // expect. A big.Float of the same precision does too.
 
+// minExponent is that of the smallest long double. Adding a smaller number costs time and memory without bound.
+const minExponent = -16445
+
 func longDouble(arg []byte) (*big.Float, bool) {
 	if _, ok := float(arg); !ok {
 		return nil, false
 	}
 	f, _, err := big.ParseFloat(string(arg), 10, 64, big.ToNearestEven)
-	return f, err == nil
+	return f, err == nil && f.MantExp(nil) >= minExponent
 }
 
 // sumOf returns the text for the sum of a text and a number, with at most 17 digits after the point. notFloat
@@ -443,6 +446,9 @@ func sumOf(text []byte, found bool, by *big.Float, notFloat string) (sum []byte,
 
 // textOf writes a number with at most 17 digits after the point.
 func textOf(f *big.Float) []byte {
+	if f.MantExp(nil) < -60 { // Append would compute thousands of digits first
+		return []byte("0")
+	}
 	text := f.Append(nil, 'f', 17)
 	if bytes.IndexByte(text, '.') >= 0 {
 		text = bytes.TrimRight(bytes.TrimRight(text, "0"), ".")
