@@ -187,12 +187,10 @@ func (r *Status) clusterRows() (rows []string) {
 		r.Info["raft_node_id"], r.Info["raft_state"], r.Info["raft_term"], cmp.Or(r.Info["raft_leader_id"], "not known"), r.Info["raft_last_log_index"], r.Info["raft_applied_index"]))
 	for _, n := range nodes {
 		line := fmt.Sprintf("%s: %s, Raft %s, clients %s", n["node"], n["role"], n["raft"], cmp.Or(n["clients"], "not known"))
-		if n["alive"] != "unknown" {
-			state := "alive"
-			if n["alive"] == "0" {
-				state = "NOT ALIVE"
-			}
-			line += fmt.Sprintf(", %s, %s entries behind", state, n["behind"])
+		if n["alive"] == "0" {
+			line += ", NOT ALIVE" // a new leader does not know its lag
+		} else if n["alive"] != "unknown" {
+			line += fmt.Sprintf(", alive, %s entries behind", n["behind"])
 		}
 		if until := health.Info(n).Number("certificate_valid_until"); until > 0 {
 			line += ", certificate valid until " + time.Unix(until, 0).UTC().Format(time.RFC3339)

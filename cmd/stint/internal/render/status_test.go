@@ -77,3 +77,10 @@ func TestReportForPrograms(t *testing.T) {
 		t.Errorf("got %s, %v\nwant %s", got, err, want)
 	}
 }
+
+func TestADeadNodeShowsNoLag(t *testing.T) {
+	s := Status{Info: map[string]string{"raft_state": "leader", "raft_server0": "node=a,alive=1,behind=3", "raft_server1": "node=b,alive=0,behind=0"}}
+	if rows := s.clusterRows(); len(rows) != 3 || !strings.HasSuffix(rows[1], "alive, 3 entries behind") || !strings.HasSuffix(rows[2], "NOT ALIVE") {
+		t.Errorf("%q", rows)
+	}
+}
