@@ -20,8 +20,7 @@ type BackupInfo struct {
 	Changes int64     // records in it; a key counts as often as it was written
 	Saved   time.Time // wall clock of the last flush in it
 	Latest  int64     // latest time of any decision in it, unix ns
-
-	JournalMissing bool // see StateReader.JournalMissing
+	Warning string    // see StateReader.Warning
 }
 
 // Backup copies the state file of a folder that no server is using to dest, and checks the copy as a restart

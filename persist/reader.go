@@ -20,9 +20,8 @@ type StateReader struct {
 	hdr  *header
 	size int64
 
-	merged *engine.Keyspace // the file with its journal and patches applied; nil: it has neither
-
-	journalMissing bool
+	merged  *engine.Keyspace // the file with its journal and patches applied; nil: it has neither
+	warning string
 }
 
 // OpenState opens a state file that no server is using, or the one in a folder. Errors are those of Load, or
@@ -90,9 +89,8 @@ func openReader(path string, shared bool) (r *StateReader, err error) {
 	return r, nil
 }
 
-// JournalMissing reports that the server crashed and its journal is missing or empty, so the changes after the last
-// flush are lost.
-func (r *StateReader) JournalMissing() bool { return r.journalMissing }
+// Warning says what may be lost because the server crashed. It is empty after a clean stop.
+func (r *StateReader) Warning() string { return r.warning }
 
 // Close closes the file.
 func (r *StateReader) Close() error { return r.file.Close() }

@@ -18,6 +18,11 @@ var journalKind = fileKind{
 	damaged: "move it away to begin with the last flush",
 }
 
+const (
+	warnMissing  = "the last stop was not clean and the journal is missing or empty: changes after the last flush are lost"
+	warnReplayed = "the last stop was not clean: the journal is replayed up to its last intact record; after a power loss or disk damage, later changes are missing"
+)
+
 // replayed says what became of a journal.
 type replayed struct {
 	records int64
@@ -63,11 +68,10 @@ func (st *State) replay(r *StateReader, ks *engine.Keyspace) error {
 	case err != nil:
 		return err
 	case done.missing:
-		log.Warn("the last stop was not clean and the journal is missing or empty: changes after the last flush are lost", "file", path)
+		log.Warn(warnMissing, "file", path)
 	case r.hdr.journal.Stream != 0:
 		// Damage looks like the journal's end, so only the operator can tell whether this is the time of the crash.
-		log.Warn("the last stop was not clean: the journal is replayed up to its last intact record; after a power loss or disk damage, later changes are missing",
-			"file", path, "records", done.records, "latest", time.Unix(0, ks.Latest()).UTC())
+		log.Warn(warnReplayed, "file", path, "records", done.records, "latest", time.Unix(0, ks.Latest()).UTC())
 	default:
 		if _, err := os.Lstat(path); err == nil {
 			log.Warn("the journal does not continue this state file and is discarded", "file", path)
@@ -91,7 +95,11 @@ func (r *StateReader) merge() error {
 	}
 	r.merged = ks
 	done, err := r.replay(ks)
-	r.journalMissing = done.missing
+	if done.missing {
+		r.warning = warnMissing
+	} else if r.hdr.journal.Stream != 0 {
+		r.warning = warnReplayed
+	}
 	return err
 }
 
@@ -122,9 +130,6 @@ func (r *StateReader) backupMerged(dest string, disk durable) (BackupInfo, error
 	}
 	defer f.Close()
 	info, err := finishBackup(f, dest, disk)
-	info.Source, info.JournalMissing = r.path, r.journalMissing
-	if r.journalMissing {
-		info.Saved = time.Unix(0, r.hdr.saved)
-	}
+	info.Source, info.Warning = r.path, r.warning
 	return info, err
 }

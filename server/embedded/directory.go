@@ -8,6 +8,7 @@ import (
 	"os"
 	"path/filepath"
 	"syscall"
+	"time"
 
 	"github.com/stint-dev/stint/cluster"
 	"github.com/stint-dev/stint/persist"
@@ -93,8 +94,8 @@ func writeImport(source, dest string, log *slog.Logger) (err error) {
 		return err
 	}
 	defer state.Close()
-	if state.JournalMissing() {
-		log.Warn("the last stop was not clean and the journal is missing or empty: changes after the last flush are lost", "file", source+persist.JournalSuffix)
+	if warning := state.Warning(); warning != "" {
+		log.Warn(warning, "file", source+persist.JournalSuffix, "latest", time.Unix(0, state.Latest()).UTC())
 	}
 	err = cluster.WriteImport(out, state.Latest(), state.Each)
 	if err == nil {

@@ -130,24 +130,24 @@ func TestStrictImportsTheJournal(t *testing.T) {
 	}
 }
 
-func TestAMissingJournalIsReportedByEveryReader(t *testing.T) {
+func TestACrashIsReportedByEveryReader(t *testing.T) {
 	t.Parallel()
 	const lost = "changes after the last flush are lost"
 	dir := t.TempDir()
 	state := filepath.Join(dir, "state.db")
 	start(t, "--dir", dir).Kill()
-	copies := func(warned bool) {
+	copies := func(warning string) {
 		for _, args := range [][]string{{"backup", filepath.Join(t.TempDir(), "b"), "--dir", dir}, {"restore", state, "--dir", t.TempDir()}} {
-			if code, out, errs := tool(t, args...); code != 0 || strings.Contains(out, lost) != warned {
-				t.Errorf("%s, warning wanted: %v: exit code %d\n%s%s", args[0], warned, code, out, errs)
+			if code, out, errs := tool(t, args...); code != 0 || !strings.Contains(out, warning) {
+				t.Errorf("%s, want %q: exit code %d\n%s%s", args[0], warning, code, out, errs)
 			}
 		}
 	}
-	copies(false)
+	copies("up to its last intact record")
 	if err := os.Remove(state + ".journal"); err != nil {
 		t.Fatal(err)
 	}
-	copies(true)
+	copies(lost)
 	if log := strict(t, dir).Log(); !strings.Contains(log, lost) {
 		t.Errorf("the import:\n%s", log)
 	}

@@ -46,10 +46,10 @@ func (c *backupCommand) run(w io.Writer) error {
 	return errors.Join(err, warnOfJournal(w, info))
 }
 
-// warnOfJournal says so if a copy lacks the last changes before a crash.
+// warnOfJournal says so if a copy may lack the last changes before a crash.
 func warnOfJournal(w io.Writer, info persist.BackupInfo) (err error) {
-	if info.JournalMissing {
-		_, err = fmt.Fprintf(w, "warning: the last stop was not clean and %s%s is missing or empty: changes after the last flush are lost\n", info.Source, persist.JournalSuffix)
+	if info.Warning != "" {
+		_, err = fmt.Fprintf(w, "warning: %s (latest decision %s)\n", info.Warning, time.Unix(0, info.Latest).UTC().Format(time.RFC3339))
 	}
 	return err
 }
