@@ -114,7 +114,6 @@ func (e *Executor) Execute(tx *engine.Tx, requests []store.Request, out []byte) 
 		c.Args, c.DB, c.W.Proto, c.Brief = r.Args, r.DB, r.Proto, r.Brief
 		if uint(r.Cmd) < uint(len(commands)) && commands[r.Cmd].Run != nil {
 			tx.Select(r.DB)
-			tx.CatchUp()
 			c.cmd = commands[r.Cmd]
 			c.cmd.Run(c)
 		} else {

@@ -44,7 +44,7 @@ func lifetime(c *command.Ctx, arg []byte, u unit, absolute bool, name string) (u
 }
 
 // lastMs returns the last ms of a time to live, or of a life until a unix time. ok is false if it is out of
-// range.
+// range. It may advance the time, so call it before the key is read.
 func lastMs(c *command.Ctx, n int64, u unit, absolute bool) (ms int64, ok bool) {
 	if u == seconds {
 		if n > math.MaxInt64/1000 || n < math.MinInt64/1000 {
@@ -53,6 +53,7 @@ func lastMs(c *command.Ctx, n int64, u unit, absolute bool) (ms int64, ok bool) 
 		n *= 1000
 	}
 	if !absolute {
+		c.Tx.CatchUp()
 		now := c.Tx.Now() / 1_000_000
 		if n > math.MaxInt64-now {
 			return 0, false
