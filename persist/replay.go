@@ -18,15 +18,21 @@ var journalKind = fileKind{
 	damaged: "move it away to begin with the last flush",
 }
 
-const (
-	warnMissing  = "the last stop was not clean and the journal is missing or empty: changes after the last flush are lost"
-	warnReplayed = "the last stop was not clean: the journal is replayed up to its last intact record; after a power loss or disk damage, later changes are missing"
-)
-
 // replayed says what became of a journal.
 type replayed struct {
 	records int64
 	missing bool // the state file names one that is not there, or was emptied
+}
+
+// report warns of what the crash may have cost.
+func (done replayed) report(ks *engine.Keyspace, warn func(message string, args ...any)) {
+	if done.missing {
+		warn("the last stop was not clean and the journal is missing or empty: changes after the last flush are lost")
+		return
+	}
+	// Damage looks like the journal's end, so only the operator can tell whether this is the time of the crash.
+	warn("the last stop was not clean: the journal is replayed up to its last intact record; after a power loss or disk damage, later changes are missing",
+		"records", done.records, "latest", time.Unix(0, ks.Latest()).UTC())
 }
 
 // replay applies the journal that the state file names, if any, to a keyspace that has loaded the file.
@@ -67,11 +73,8 @@ func (st *State) replay(r *StateReader, ks *engine.Keyspace) error {
 	switch path, log := st.path+JournalSuffix, st.o.Logger; {
 	case err != nil:
 		return err
-	case done.missing:
-		log.Warn(warnMissing, "file", path)
 	case r.hdr.journal.Stream != 0:
-		// Damage looks like the journal's end, so only the operator can tell whether this is the time of the crash.
-		log.Warn(warnReplayed, "file", path, "records", done.records, "latest", time.Unix(0, ks.Latest()).UTC())
+		done.report(ks, log.With("file", path).Warn)
 	default:
 		if _, err := os.Lstat(path); err == nil {
 			log.Warn("the journal does not continue this state file and is discarded", "file", path)
@@ -95,10 +98,8 @@ func (r *StateReader) merge() error {
 	}
 	r.merged = ks
 	done, err := r.replay(ks)
-	if done.missing {
-		r.warning = warnMissing
-	} else if r.hdr.journal.Stream != 0 {
-		r.warning = warnReplayed
+	if r.hdr.journal.Stream != 0 {
+		done.report(ks, func(message string, _ ...any) { r.warning = message })
 	}
 	return err
 }
