@@ -7,11 +7,44 @@ import (
 )
 
 const (
-	maxAppendEntries = 16 // in one request
+	// A follower gets one request per round trip, so it keeps up only if a request holds the entries of that time.
+	// Raft counts entries alone. The bytes must arrive within the transport's timeout, and the follower handles no
+	// heartbeat while it writes them.
+	maxAppendEntries = 256
+	maxAppendBytes   = 4 << 20
 
 	// farBehind is a lag, in entries, that is more than the noise of a loaded cluster.
-	farBehind = 16 * maxAppendEntries
+	farBehind = maxAppendEntries
 )
+
+// fitting is how many of the entries go into one request: at least one, if there is any.
+func fitting(entries []*raft.Log) int {
+	size := 0
+	for i, e := range entries {
+		if size += len(e.Data); size > maxAppendBytes && i > 0 {
+			return i
+		}
+	}
+	return len(entries)
+}
+
+// appendInParts sends a request as several if it is too large. resp is the response to the last one, or the first
+// rejection. Raft then starts over, and the follower skips the entries that it has.
+func (t *transport) appendInParts(id raft.ServerID, target raft.ServerAddress, args *raft.AppendEntriesRequest, resp *raft.AppendEntriesResponse) error {
+	for {
+		n := fitting(args.Entries)
+		if n == len(args.Entries) {
+			return t.append(id, target, args, resp)
+		}
+		part, rest, last := *args, *args, args.Entries[n-1]
+		part.Entries = args.Entries[:n]
+		if err := t.append(id, target, &part, resp); err != nil || !resp.Success {
+			return err
+		}
+		rest.Entries, rest.PrevLogEntry, rest.PrevLogTerm = args.Entries[n:], last.Index, last.Term
+		args = &rest
+	}
+}
 
 // awaitPeer delays the error of a replication request until the peer responds again, or this node need not reach it
 // any more. Raft doubles its pause after each error, up to 10 s, and cannot be woken; this way it sees one error

@@ -199,7 +199,7 @@ func TestAReturningNodeCatchesUpAtOnce(t *testing.T) {
 type slowAppends struct{ LogStore }
 
 func (l slowAppends) StoreLogs(entries []*raft.Log) error {
-	time.Sleep(50 * time.Millisecond)
+	time.Sleep(200 * time.Millisecond)
 	return l.LogStore.StoreLogs(entries)
 }
 
@@ -208,7 +208,7 @@ func TestEveryNodeKnowsWhoIsCatchingUp(t *testing.T) {
 		leader := s.leader()
 		away := s.after(leader)
 		s.halt(away)
-		for range 1000 {
+		for range 16 * maxAppendEntries {
 			do(s.node(leader), "take k 1")
 		}
 		conf := s.nodes[away].conf

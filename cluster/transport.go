@@ -69,7 +69,7 @@ func redial(send func() error) error {
 }
 
 func (t *transport) AppendEntries(id raft.ServerID, target raft.ServerAddress, args *raft.AppendEntriesRequest, resp *raft.AppendEntriesResponse) error {
-	err := t.append(id, target, args, resp)
+	err := t.appendInParts(id, target, args, resp)
 	if err != nil && !isHeartbeat(args) {
 		t.awaitPeer(id, &raft.AppendEntriesRequest{RPCHeader: args.RPCHeader, Term: args.Term})
 	}
@@ -93,15 +93,15 @@ func (t *transport) append(id raft.ServerID, target raft.ServerAddress, args *ra
 	return err
 }
 
-// errFarBehind ends a pipeline. There Raft sends one request for each new entry or commit timeout, which is 200
-// entries a second once the load has ended. Outside, it sends until the follower has them all.
+// errFarBehind ends a pipeline. There Raft sends only one request for each new entry or commit timeout, and it
+// cannot be split. Outside, it sends until the follower has them all.
 var errFarBehind = errors.New("the follower is far behind and catches up without a pipeline")
 
 func (t *transport) AppendEntriesPipeline(id raft.ServerID, target raft.ServerAddress) (raft.AppendPipeline, error) {
 	if t.silent() {
 		return nil, errMuted
 	}
-	if t.g.isReady() && t.g.acks.of(id).lastLog+2*maxAppendEntries < t.g.raft.LastIndex() {
+	if t.g.isReady() && t.g.acks.of(id).lastLog+farBehind < t.g.raft.LastIndex() {
 		return nil, raft.ErrPipelineReplicationNotSupported // Raft asks again after its next request
 	}
 	in, err := t.inner.AppendEntriesPipeline(id, target)
@@ -128,7 +128,7 @@ func (p *pipeline) AppendEntries(args *raft.AppendEntriesRequest, resp *raft.App
 	if p.t.silent() {
 		return nil, errMuted
 	}
-	if lagAfter(args) > farBehind {
+	if lagAfter(args) > farBehind || fitting(args.Entries) < len(args.Entries) {
 		return nil, errFarBehind
 	}
 	// The time that the future reports is taken before the request is sent.
