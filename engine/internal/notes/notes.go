@@ -24,14 +24,14 @@ func New(room int) *Notes { return &Notes{waiting: make(chan Note, room)} }
 
 // Take returns the notes since the last Take, and how many more did not fit.
 func (n *Notes) Take() (notes []Note, more int64) {
-	for {
+	for range len(n.waiting) { // not until it is empty: under a flood, each note taken makes room for the next
 		select {
 		case note := <-n.waiting:
 			notes = append(notes, note)
 		default:
-			return notes, n.more.Swap(0)
 		}
 	}
+	return notes, n.more.Swap(0)
 }
 
 // Add adds an event. The key is copied.
