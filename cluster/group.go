@@ -247,6 +247,12 @@ func (g *Group) start() error {
 	g.trans = &transport{inner: g.cfg.transport, g: g}
 	notify := make(chan bool, 16)
 	conf := g.raftConfig(notify)
+	if g.calls != nil { // a single voter commits its log at once
+		if err := g.replay(); err != nil {
+			return fmt.Errorf("start Raft: %w", err)
+		}
+		conf.NoSnapshotRestoreOnStart = true
+	}
 	r, err := raft.NewRaft(conf, guardedState{g.state, g}, g.disk, g.disk, guardedSnapshots{g.cfg.Snapshots, g}, g.trans)
 	if failure := g.failure(); failure != nil {
 		if err == nil {

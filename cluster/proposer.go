@@ -138,6 +138,10 @@ func (p *proposer) round(ctx context.Context, tasks []*ticket) (rest []*ticket, 
 			g.answer(t, pending, store.Decided, "")
 		}
 		p.overlay.RunAfter()
+		if g.calls != nil && p.overlay.ChangesPolicies() {
+			// A node that restarts alone knows an entry to be committed only by the next one: see replay.
+			err = p.commit(p.entry(state.Effects, now, nil), now)
+		}
 	default:
 		again := make([]*ticket, 0, len(p.ran)+len(rest))
 		for _, t := range p.ran {

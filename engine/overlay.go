@@ -115,6 +115,16 @@ func (o *Overlay) Writes() uint64 { return o.writes }
 // Size is the most bytes that Append can write.
 func (o *Overlay) Size() int { return o.size }
 
+// ChangesPolicies reports whether a policy or an override was changed since Begin.
+func (o *Overlay) ChangesPolicies() bool {
+	for i := range o.held {
+		if o.held[i].written && o.keys.DB(i) == codec.Overrides {
+			return true
+		}
+	}
+	return o.edited != nil
+}
+
 // How much an overlay keeps its memory for: keptHeld keys, and keptFew limits and changes of up to keptBytes.
 const (
 	keptHeld  = 1 << 16

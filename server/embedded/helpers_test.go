@@ -55,6 +55,15 @@ func freeAddr() string {
 	}
 }
 
+func eventually(t testing.TB, what string, f func() bool) {
+	t.Helper()
+	for tick, end := time.Tick(10*time.Millisecond), time.Now().Add(patience); !f(); <-tick {
+		if time.Now().After(end) {
+			t.Fatalf("after %v still not: %s", patience, what)
+		}
+	}
+}
+
 func waitReady(t testing.TB, s *Server) {
 	t.Helper()
 	ctx, cancel := context.WithTimeout(t.Context(), patience)

@@ -108,3 +108,48 @@ func TestANodeWithoutAQuorum(t *testing.T) {
 		t.Errorf("the client's timeout: %v, %+v", err, c.Stats())
 	}
 }
+
+// Each change is the last entry of the log once, which the log alone does not show to be committed.
+func TestFailureModesKeepPoliciesThroughARestartWithoutAQuorum(t *testing.T) {
+	for _, c := range []struct{ last, want string }{
+		{"POLICY SET api 3000 1/d FAIL closed", "[0 3000 0 1000 0 closed]"},
+		{"POLICY SET api 9 1/d", "[1 3 2 0 259200000 local]"},
+		{"OVERRIDE SET api alice BLOCK", "[0 1000 0 1000 -1 local]"},
+	} {
+		t.Run(c.last, func(t *testing.T) {
+			t.Parallel()
+			configs := threeNodes(t)
+			var nodes [3]*Server
+			for i := range nodes {
+				configs[i].Fail = FailLocal
+				nodes[i] = start(t, configs[i])
+			}
+			for _, s := range nodes {
+				waitReady(t, s)
+			}
+			alone := slices.IndexFunc(nodes[:], func(s *Server) bool { return s.group.Status().State != "leader" })
+			r := redisOf(t, nodes[alone])
+			for _, line := range []string{"POLICY SET api 3000 1/d", c.last} {
+				var args []any
+				for word := range strings.FieldsSeq(line) {
+					args = append(args, word)
+				}
+				// An election, or a format level that is still rising, fails it. It is idempotent.
+				eventually(t, line, func() bool { return r.Do(t.Context(), args...).Err() == nil })
+			}
+			eventually(t, "the leader's last round is over", func() bool { return r.Do(t.Context(), "POLICY", "LIST").Err() == nil })
+			eventually(t, "the node has the whole log", func() bool {
+				return !slices.ContainsFunc(nodes[:], func(s *Server) bool { return s.group.Status().LastIndex > nodes[alone].group.Status().LastIndex })
+			})
+			for i := range nodes { // it stops first, because a handover appends entries
+				if err := nodes[(alone+i)%len(nodes)].Shutdown(t.Context()); err != nil {
+					t.Fatal(err)
+				}
+			}
+			configs[alone].DecisionTimeout = 10 * time.Millisecond
+			if got := do(t, redisOf(t, start(t, configs[alone])), "LIMIT", "api", "alice"); got != c.want {
+				t.Errorf("got %s, want %s", got, c.want)
+			}
+		})
+	}
+}

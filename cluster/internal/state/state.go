@@ -48,6 +48,9 @@ type State struct {
 	scripts       scriptSet
 	scriptFlushes uint64 // since the cluster began
 
+	// ahead is the last entry of ApplyAhead until Raft has reached it, and then 0. It belongs to Raft's goroutine.
+	ahead uint64
+
 	index atomic.Uint64
 	level atomic.Int64 // of meta.Settings
 }
@@ -120,6 +123,9 @@ type Fenced struct{}
 
 // Apply applies one entry of the log.
 func (s *State) Apply(log *raft.Log) any {
+	if s.hasAhead(log.Index) {
+		return nil
+	}
 	e, err := parseEntry(log.Data)
 	if err != nil {
 		s.o.Fatal(fmt.Errorf("entry %d: %w", log.Index, err))
@@ -194,6 +200,9 @@ func (s *State) canRead(level int) error {
 // StoreConfiguration receives each committed change of Raft's configuration. Without this method, Raft could
 // not take a snapshot after a change that no write follows.
 func (s *State) StoreConfiguration(index uint64, c raft.Configuration) {
+	if s.hasAhead(index) {
+		return
+	}
 	s.Lock()
 	s.config = c.Clone()
 	s.Unlock()
@@ -214,6 +223,9 @@ func (s *State) Freeze() (frozen *engine.Frozen, index uint64, err error) {
 func (s *State) Snapshot() (raft.FSMSnapshot, error) {
 	s.Lock()
 	defer s.Unlock()
+	if s.ahead != 0 {
+		return nil, raft.ErrNothingNewToSnapshot
+	}
 	frozen, err := s.o.Keyspace.Freeze()
 	if err != nil {
 		return nil, fmt.Errorf("freeze the state: %w", err)
@@ -294,6 +306,7 @@ func (s *State) restore(r io.Reader) error {
 	if err := s.canRead(h.Meta.Settings.Level); err != nil {
 		return err
 	}
+	s.ahead = 0
 	s.o.Keyspace.Reset()
 	s.o.Keyspace.Advance(h.Latest)
 	if err := from.each(s.o.Keyspace.Load); err != nil {
