@@ -96,7 +96,10 @@ func (s *Source) apply(tx *engine.Tx, now bool) error {
 	before := tx.Policies()
 	applied, err := tx.ApplyPolicies(f.All, from)
 	for _, old := range before {
-		if p := tx.Policy([]byte(old.Name)); p != nil && p.Kind != old.Kind {
+		switch p := tx.Policy([]byte(old.Name)); {
+		case p == nil:
+			s.log.Warn("a policy is deleted with its overrides and blocks, because this node's policies file lacks it", "policy", old.Name, "file", s.path)
+		case p.Kind != old.Kind:
 			s.log.Warn("a policy has another algorithm, so its counters start from zero and its overrides and blocks have ended", "policy", old.Name)
 		}
 	}

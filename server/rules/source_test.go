@@ -113,3 +113,25 @@ func TestAnotherAlgorithmInTheFileIsLogged(t *testing.T) {
 		t.Errorf("want one warning:\n%s", &s.log)
 	}
 }
+
+// In a cluster, the file may be that of a new leader which has missed an edit.
+func TestAPolicyThatTheFileDeletesIsLogged(t *testing.T) {
+	s, path := newSynced(t), filepath.Join(t.TempDir(), "policies.yaml")
+	for _, name := range []string{"api", "web"} {
+		if err := os.WriteFile(path, []byte("policies:\n  "+name+": {fixed-window: {limit: 5, period: 1h}}\n"), 0o600); err != nil {
+			t.Fatal(err)
+		}
+		source, err := Open(path, true, slog.New(slog.NewTextHandler(&s.log, nil)))
+		if err != nil {
+			t.Fatal(err)
+		}
+		tx := s.ks.Begin(0)
+		if err := source.Begin(tx); err != nil {
+			t.Fatal(err)
+		}
+		tx.End()
+	}
+	if log := s.log.String(); strings.Count(log, "level=WARN") != 1 || !strings.Contains(log, `lacks it" policy=api`) {
+		t.Errorf("want one warning about api:\n%s", log)
+	}
+}
