@@ -59,7 +59,7 @@ func TestAStateFileBecomesThatOfACluster(t *testing.T) {
 	}
 	tool("backup", backup, "--from", s.Addr)
 	spend(s.Dial(), "a", 10, 1) // after the backup
-	if out := tool("inspect", backup); !strings.Contains(out, "keys              10") {
+	if out := tool("inspect", backup); !strings.Contains(out, "keys              10") || !strings.Contains(out, "verified") {
 		t.Errorf("inspect says %s", out)
 	}
 	if out, err := exec.CommandContext(t.Context(), binary, "backup", backup, "--from", s.Addr).CombinedOutput(); err == nil {

@@ -51,7 +51,8 @@ func inspectClusterBackup(path string, w io.Writer) (done bool, err error) {
 	if err != nil {
 		return true, fmt.Errorf("%s: %w", path, err)
 	}
-	_, err = fmt.Fprintf(w, "%s is the backup of a cluster, and whole\ncluster           %s\nkeys              %d\nbytes of keys     %d\nlast entry        %d\nlatest decision   %s\n",
+	_, err = fmt.Fprintf(w, "%s is the backup of a cluster, and whole\ncluster           %s\nkeys              %d\nbytes of keys     %d\nlast entry        %d\nlatest decision   %s\n"+
+		"verified          yes: every checksum and every record\n",
 		path, info.Cluster, info.Keys, info.Bytes, info.Index, time.Unix(0, info.Latest).UTC().Format(time.RFC3339Nano))
 	return true, err
 }
