@@ -3,6 +3,7 @@ package server
 import (
 	"cmp"
 	"fmt"
+	"net"
 
 	"github.com/stint-dev/stint/server/internal/discovery"
 )
@@ -11,7 +12,7 @@ import (
 func (s *Server) configureSentinel() error {
 	d := s.info.Sentinel
 	d.Name, d.RunID, d.Log = cmp.Or(s.cfg.SentinelName, d.Name), s.info.RunID, s.cfg.Log
-	d.Addrs, d.Advertise = s.cfg.Addrs, s.cfg.Advertise
+	d.Addrs, d.Advertise, d.Dial = s.cfg.Addrs, s.cfg.Advertise, new(net.Dialer).DialContext
 	if s.cfg.Cluster != nil {
 		d.Status = s.cfg.Cluster.Status
 	}

@@ -2,13 +2,15 @@ package embedded
 
 import (
 	"context"
-	"fmt"
+	"slices"
 	"strings"
 	"testing"
 	"time"
 
 	"github.com/redis/go-redis/v9"
 	"github.com/redis/rueidis"
+
+	"github.com/stint-dev/stint/engine/store"
 )
 
 // rueidis verifies the master with ROLE.
@@ -42,12 +44,56 @@ func TestSentinelNameIsChecked(t *testing.T) {
 	}
 }
 
+// named is a node's address as Sentinel's events have it.
+func named(s *Server) string { return strings.Replace(s.cfg.Addrs[0], ":", " ", 1) }
+
+// masterOf is what a node names as the master, in the same form; empty after an error.
+func masterOf(t *testing.T, r *redis.Client) string {
+	addr, _ := r.Do(t.Context(), "SENTINEL", "GET-MASTER-ADDR-BY-NAME", "mymaster").StringSlice()
+	return strings.Join(addr, " ")
+}
+
+func TestANodeWithoutALeaderNamesItselfOnlyWhenTheOthersAreGone(t *testing.T) {
+	var nodes []*Server
+	for _, c := range threeNodes(t) {
+		c.Addrs = []string{freeAddr()}
+		nodes = append(nodes, start(t, c))
+	}
+	for _, s := range nodes {
+		waitReady(t, s)
+	}
+	var cut *Server
+	eventually(t, "a follower knows all addresses", func() bool {
+		for _, cut = range nodes {
+			status := cut.group.Status()
+			if status.State == "follower" && !slices.ContainsFunc(status.Nodes, func(n store.ClusterNode) bool { return len(n.Clients) == 0 }) {
+				return true
+			}
+		}
+		return false
+	})
+	others := slices.DeleteFunc(nodes, func(s *Server) bool { return s == cut })
+	r := redisOf(t, cut)
+	do(t, redisOf(t, others[0]), "RAFT", "SERVER", "REMOVE", cut.cfg.Raft.NodeID)
+	eventually(t, "the removed node has lost the leader", func() bool { return cut.group.Status().Leader == nil })
+	for i, s := range others {
+		eventually(t, "it names a running member", func() bool {
+			master := masterOf(t, r)
+			return slices.ContainsFunc(others[i:], func(o *Server) bool { return named(o) == master })
+		})
+		if err := s.Shutdown(t.Context()); err != nil {
+			t.Fatal(err)
+		}
+	}
+	eventually(t, "it names itself", func() bool { return masterOf(t, r) == named(cut) })
+}
+
 func TestEveryNodeAnnouncesANewLeader(t *testing.T) {
 	ctx, cancel := context.WithTimeout(t.Context(), 2*patience)
 	defer cancel()
 	var nodes []*Server
 	for _, c := range threeNodes(t) {
-		c.Addrs, c.Raft.ClientAdvertise = []string{"127.0.0.1:0"}, []string{c.Raft.NodeID + ".test:6390"}
+		c.Addrs = []string{freeAddr()}
 		nodes = append(nodes, start(t, c))
 	}
 	var events []*redis.PubSub
@@ -63,8 +109,8 @@ func TestEveryNodeAnnouncesANewLeader(t *testing.T) {
 	// Whoever leads now, the second handover is a change.
 	for _, to := range nodes[:2] {
 		for _, s := range nodes {
-			r, want := redisOf(t, s), fmt.Sprintf("[%s.test 6390]", to.cfg.Raft.NodeID)
-			for tick := time.Tick(10 * time.Millisecond); do(t, r, "SENTINEL", "GET-MASTER-ADDR-BY-NAME", "mymaster") != want; <-tick {
+			r, want := redisOf(t, s), named(to)
+			for tick := time.Tick(10 * time.Millisecond); masterOf(t, r) != want; <-tick {
 				if err := to.group.Transfer(to.cfg.Raft.NodeID); ctx.Err() != nil {
 					t.Fatalf("%s does not name %s: %v", s.cfg.Raft.NodeID, want, err)
 				}
@@ -72,7 +118,7 @@ func TestEveryNodeAnnouncesANewLeader(t *testing.T) {
 		}
 	}
 	for i, sub := range events {
-		for payload := ""; !strings.HasSuffix(payload, ".test 6390 n1.test 6390"); {
+		for payload := ""; !strings.HasSuffix(payload, " "+named(nodes[1])); {
 			m, err := sub.ReceiveTimeout(ctx, patience)
 			if err != nil {
 				t.Fatalf("node %d, after %q: %v", i, payload, err)

@@ -154,12 +154,6 @@ func (v *view) master(leader *store.ClusterNode) (serverID string, e endpoint) {
 			return leader.ServerID, e
 		}
 	}
-	self := store.ClusterNode{ServerID: v.ServerID}
-	for _, n := range v.Nodes {
-		if n.ServerID == v.ServerID {
-			self = n
-		}
-	}
-	e, _ = v.reach(&self)
+	e, _ = v.reach(selfOf(&v.ClusterStatus))
 	return v.ServerID, e
 }

@@ -13,6 +13,7 @@ import (
 
 const (
 	errNoMaster = "ERR No such master with that name"
+	errNoLeader = "IDONTKNOW this node knows no leader: ask another sentinel"
 	errNoPort   = "ERR this server has no TCP address, and Sentinel can name no other: add one to --addr"
 )
 
@@ -39,7 +40,7 @@ func (s *Sentinel) Commands() []command.Command {
 		Sub: []command.Command{
 			{
 				Name: "get-master-addr-by-name", Syntax: "name", Arity: 3, Conn: s.masterAddr,
-				Summary: "Replies the host and port of the leader, or of this node if it knows none",
+				Summary: "Replies the host and port of the leader, or of a stand-in if this node knows none",
 			},
 			named("master", "Describes that node", s.master),
 			{Name: "masters", Arity: 2, Summary: "Lists the one master", Conn: s.masters},
@@ -74,11 +75,20 @@ func (s *Sentinel) knows(c *command.ConnCtx) bool {
 }
 
 // reply writes what describe makes of the client's view.
-func (s *Sentinel) reply(c *command.ConnCtx, describe func(*view) any) {
-	if v, ok := s.view(s.statusForReply(), c.Conn.LocalAddr); ok {
+func (s *Sentinel) reply(c *command.ConnCtx, status store.ClusterStatus, describe func(*view) any) {
+	if v, ok := s.view(status, c.Conn.LocalAddr); ok {
 		c.W.Value(describe(&v))
 	} else {
 		c.W.Error(errNoPort)
+	}
+}
+
+// replyMaster is reply for a description of the master. An error makes clients ask their next sentinel.
+func (s *Sentinel) replyMaster(c *command.ConnCtx, describe func(*view) any) {
+	if status := s.statusForReply(); status.Leader != nil {
+		s.reply(c, status, describe)
+	} else {
+		c.W.Error(errNoLeader)
 	}
 }
 
@@ -87,20 +97,24 @@ func (s *Sentinel) masterAddr(c *command.ConnCtx) {
 		c.W.NullArray()
 		return
 	}
-	s.reply(c, func(v *view) any {
+	s.replyMaster(c, func(v *view) any {
 		_, e := v.master(v.Leader)
 		return []any{e.host, e.port}
 	})
 }
 
-func (s *Sentinel) master(c *command.ConnCtx) { s.reply(c, s.describeMaster) }
+func (s *Sentinel) master(c *command.ConnCtx) { s.replyMaster(c, s.describeMaster) }
 
 func (s *Sentinel) masters(c *command.ConnCtx) {
-	s.reply(c, func(v *view) any { return []any{s.describeMaster(v)} })
+	if status := s.statusForReply(); status.Leader != nil {
+		s.reply(c, status, func(v *view) any { return []any{s.describeMaster(v)} })
+	} else {
+		c.W.Array(0) // after an error, redis-py would not ask its next sentinel
+	}
 }
 
 func (s *Sentinel) sentinels(c *command.ConnCtx) {
-	s.reply(c, func(v *view) any { return describeOthers(v) })
+	s.reply(c, s.status(), func(v *view) any { return describeOthers(v) })
 }
 
 // describeMaster has those of Sentinel's fields that mean something here, in its order. All are strings.

@@ -10,10 +10,17 @@ import (
 // Notify sends a message to this node's subscribers, as pubsub.Hub.Notify does.
 type Notify func(channel string, message func(localAddr string) []byte)
 
-// Watch publishes events whenever changes signals a new leader, until stop is closed.
+// Watch publishes events whenever changes signals a new leader, and keeps a stand-in while there is none, until stop
+// is closed.
 func (s *Sentinel) Watch(changes, stop <-chan struct{}, notify Notify) {
+	var search search
+	defer search.stop()
 	for {
-		s.announce(notify)
+		if s.announce(notify) {
+			search.stop()
+		} else {
+			search.start(s.keepStandIn)
+		}
 		select {
 		case <-changes:
 		case <-stop:
@@ -22,11 +29,11 @@ func (s *Sentinel) Watch(changes, stop <-chan struct{}, notify Notify) {
 	}
 }
 
-// announce tells subscribers of a new master.
-func (s *Sentinel) announce(notify Notify) {
+// announce tells subscribers of a new master, and reports whether there is a leader.
+func (s *Sentinel) announce(notify Notify) (led bool) {
 	status, former, changed := s.advance()
 	if !changed {
-		return
+		return status.Leader != nil
 	}
 	event := func(channel string, format func(from, to endpoint) []byte) {
 		notify(channel, func(localAddr string) []byte {
@@ -46,12 +53,13 @@ func (s *Sentinel) announce(notify Notify) {
 	event("+switch-master", func(from, to endpoint) []byte {
 		return fmt.Appendf(nil, "%s %s %s %s %s", s.Name, from.host, from.port, to.host, to.port)
 	})
+	return true
 }
 
 // advance records the current leader, and returns the master that clients should leave; nil: this node.
 //
 // Losing the leader is no change, or a partitioned node would draw clients away from a healthy cluster. Finding the
-// same leader again is one if this node has named itself meanwhile, because Jedis does not ask again.
+// same leader again is one if this node has named a stand-in meanwhile, because Jedis does not ask again.
 func (s *Sentinel) advance() (status store.ClusterStatus, former *store.ClusterNode, changed bool) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -62,8 +70,8 @@ func (s *Sentinel) advance() (status store.ClusterStatus, former *store.ClusterN
 	}
 	former, changed = s.announced, true
 	if former != nil && former.ServerID == leader.ServerID && former.Addr == leader.Addr && slices.Equal(former.Clients, leader.Clients) {
-		former, changed = nil, s.namedSelf
+		former, changed = s.named, s.named != nil
 	}
-	s.announced, s.namedSelf = leader, false
+	s.announced, s.standIn, s.named = leader, leader, nil
 	return status, former, changed
 }

@@ -1,11 +1,12 @@
 // Package discovery lets Redis Sentinel clients find the leader. Every node is a sentinel on its ordinary port: it
 // names the leader as master, the other nodes as sentinels, and no replicas.
 //
-// A node that knows no leader, or no address at which the client can reach it, names itself. That is safe, as is a
-// stale reply, because followers forward; and after quorum loss it lets clients reach the failure modes.
+// A node that knows no address at which the client can reach the leader names itself. That is safe, as is a stale
+// reply, because followers forward. A node without a leader names a stand-in: see standin.go.
 package discovery
 
 import (
+	"context"
 	"crypto/sha256"
 	"encoding/hex"
 	"fmt"
@@ -43,9 +44,13 @@ type Sentinel struct {
 	Status func() store.ClusterStatus // nil: there is no Raft
 	Log    *slog.Logger               // nil: nothing is logged
 
+	// Dial connects to the client port of another node. Watch needs it.
+	Dial func(ctx context.Context, network, addr string) (net.Conn, error)
+
 	mu        sync.Mutex         // held while Status is read, so that an event follows every outdated reply
 	announced *store.ClusterNode // the leader that subscribers know of; nil: none yet
-	namedSelf bool               // since then, a reply has named this node for want of a leader
+	standIn   *store.ClusterNode // the master while there is no leader; nil: none
+	named     *store.ClusterNode // the last stand-in in a reply since the announcement, other than that leader
 	warned    time.Time          // of a wrong name
 }
 
@@ -58,13 +63,33 @@ func (s *Sentinel) status() store.ClusterStatus {
 	return store.ClusterStatus{ServerID: s.RunID, Serving: true, Voters: 1, Nodes: nodes, Leader: &nodes[0]}
 }
 
-// statusForReply is status for a reply by which a client chooses its master.
+// statusForReply is status for a reply by which a client chooses its master. Its Leader may be a stand-in, or nil.
 func (s *Sentinel) statusForReply() store.ClusterStatus {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	status := s.status()
-	s.namedSelf = s.namedSelf || status.Leader == nil
+	switch {
+	case status.Leader != nil:
+		return status
+	case status.LikelyVoters <= 1 && len(status.Nodes) <= 1:
+		status.Leader = selfOf(&status) // a single node that is starting
+	default:
+		status.Leader = s.standIn
+	}
+	if n := status.Leader; n != nil && (s.announced == nil || n.ServerID != s.announced.ServerID) {
+		s.named = n
+	}
 	return status
+}
+
+// selfOf returns the node whose status it is.
+func selfOf(status *store.ClusterStatus) *store.ClusterNode {
+	for i, n := range status.Nodes {
+		if n.ServerID == status.ServerID {
+			return &status.Nodes[i]
+		}
+	}
+	return &store.ClusterNode{ServerID: status.ServerID}
 }
 
 // runID is a node's ID in Sentinel's form, 40 hexadecimal digits. All nodes compute the same.

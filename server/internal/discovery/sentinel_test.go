@@ -2,11 +2,13 @@ package discovery
 
 import (
 	"bytes"
+	"context"
 	"fmt"
 	"log/slog"
 	"net"
 	"net/netip"
 	"strings"
+	"syscall"
 	"testing"
 	"testing/synctest"
 
@@ -44,6 +46,7 @@ func firstOfThree() (*Sentinel, *store.ClusterStatus) {
 		status.Nodes = append(status.Nodes, store.ClusterNode{ServerID: id, Addr: id + ":7", Clients: s.Addrs, Voter: true, Contact: -1, FormatLevel: sentinelLevel})
 	}
 	s.Status = func() store.ClusterStatus { return *status }
+	s.Dial = func(context.Context, string, string) (net.Conn, error) { return nil, syscall.ECONNREFUSED }
 	return s, status
 }
 
@@ -128,7 +131,9 @@ func TestRepliesFollowTheCluster(t *testing.T) {
 		}
 	}
 	const master = "{name mymaster ip %s port 1 runid %s flags master role-reported master config-epoch 7 num-slaves 0 num-other-sentinels %d quorum 2}"
-	expect("MASTER mymaster", master, "n1", runID("n1"), 2)
+	expect(getAddr, "-"+errNoLeader)
+	expect("MASTER mymaster", "-"+errNoLeader)
+	expect("MASTERS", "[]")
 	expect("MYID", "%s", runID("n1"))
 	expect("CKQUORUM mymaster", "-NOQUORUM 1 usable Sentinels. no leader")
 
@@ -142,7 +147,7 @@ func TestRepliesFollowTheCluster(t *testing.T) {
 	expect("CKQUORUM mymaster", "+OK 2 usable Sentinels. Quorum and failover authorization can be reached")
 	expect("FAILOVER mymaster", "-ERR 'sentinel|failover' is not supported: Raft elects the leader. RAFT TRANSFER changes it; see RAFT HELP")
 
-	*status = store.ClusterStatus{ServerID: "n1"} // not yet a member
+	*status = store.ClusterStatus{ServerID: "n1"} // a single node that is starting
 	expect(getAddr, "[192.0.2.1 1]")
 }
 
