@@ -59,9 +59,7 @@ func TestTheLeastOfOpenFilesServes(t *testing.T) {
 	dir := t.TempDir()
 	s := launchBy(t, []string{"sh", "-c", noOthers + `ulimit -n 33 && exec "$0" "$@"`, binary}, "--dir", dir)
 	s.awaitListening()
-	if !strings.Contains(s.Log(), "fewer files than --max-clients needs") {
-		t.Errorf("no warning in\n%s", s.Log())
-	}
+	s.awaitLog("fewer files than --max-clients needs")
 	var clients []*Conn
 	for range 10 {
 		clients = append(clients, s.Dial())

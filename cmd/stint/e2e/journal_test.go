@@ -163,9 +163,10 @@ func TestAStoppedJournalIsReported(t *testing.T) {
 	s := start(t, "--dir", dir, "--interval", "20ms")
 	c := s.Dial()
 	spend(c, "a", 10, 7)
-	if _, out, _ := tool(t, "status", "--addr", s.Addr); !strings.Contains(strings.ToLower(out), "the journal has stopped") || !strings.Contains(s.Log(), "the journal has stopped") {
+	if _, out, _ := tool(t, "status", "--addr", s.Addr); !strings.Contains(strings.ToLower(out), "the journal has stopped") {
 		t.Errorf("status and log:\n%s\n%s", out, s.Log())
 	}
+	s.awaitLog("the journal has stopped")
 	if err := os.Remove(filepath.Join(path, "in the way")); err != nil {
 		t.Fatal(err)
 	}

@@ -70,6 +70,12 @@ func (s *Server) awaitListening() {
 	}
 }
 
+// awaitLog returns when the log has text. The log arrives through a pipe, so it can lag behind replies.
+func (s *Server) awaitLog(text string) {
+	s.t.Helper()
+	eventually(s.t, ioTimeout, "the log says "+text, func() bool { return strings.Contains(s.Log(), text) })
+}
+
 // launch runs the server without waiting for it to listen.
 func launch(t *testing.T, args ...string) *Server {
 	t.Helper()

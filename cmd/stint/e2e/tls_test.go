@@ -154,6 +154,7 @@ func TestClientCertificates(t *testing.T) {
 	eventually(t, ioTimeout, "failed handshakes are counted", func() bool {
 		return infoField(s.Dial().Do("INFO", "tls"), "tls_handshakes_failed") == "4"
 	})
+	s.awaitLog("a TLS handshake failed")
 	if n := strings.Count(s.Log(), "a TLS handshake failed"); n != 1 {
 		t.Errorf("the log has %d lines about handshakes, want 1 a minute:\n%s", n, s.Log())
 	}
@@ -222,9 +223,7 @@ func TestSlowHandshakesHoldNobodyUp(t *testing.T) {
 		return infoField(other.Do("INFO", "clients"), "connected_clients") == "1"
 	})
 	expect(t, dialTLS(t, addr, a.Client(nil)).Do("PING"), "PONG")
-	if !strings.Contains(s.Log(), "the client did not finish it in 10s") {
-		t.Errorf("the log says\n%s", s.Log())
-	}
+	s.awaitLog("the client did not finish it in 10s")
 }
 
 func TestPlainClientsOnATLSPortAndTheOtherWayRound(t *testing.T) {
