@@ -13,7 +13,7 @@ import (
 
 // Limits of the log that is kept after a snapshot, for nodes that come back.
 const (
-	trailingLeast = 128
+	trailingLeast = maxAppendEntries + 1 // a request that failed halfway is repeated from the entry before it
 	trailingBytes = 16 << 20
 	snapshotCheck = 200 * time.Millisecond // how often the length of the log is checked
 )
@@ -22,6 +22,7 @@ const (
 type snapshotState struct {
 	index   atomic.Uint64 // of the newest
 	size    atomic.Int64  // its bytes
+	kept    atomic.Int64  // bytes of the log that this node's last snapshot has left
 	at      atomic.Int64  // when it was taken, unix ns
 	taken   atomic.Uint64 // since the start
 	failing atomic.Uint64 // failures since the last that succeeded
@@ -51,9 +52,10 @@ func (g *Group) takeSnapshots() {
 	}
 }
 
-// snapshotFrom is the length of the log at which the next snapshot is taken.
+// snapshotFrom is the length of the log at which the next snapshot is taken. With large entries, the log that a
+// snapshot leaves can be long enough by itself.
 func (g *Group) snapshotFrom() int64 {
-	return max(g.cfg.SnapshotBytes, g.snapshot.size.Load()/2) + min(trailingBytes, g.cfg.SnapshotBytes/4)
+	return max(g.cfg.SnapshotBytes, g.snapshot.size.Load()/2) + max(min(trailingBytes, g.cfg.SnapshotBytes/4), g.snapshot.kept.Load())
 }
 
 // Snapshot takes a snapshot now and shortens the log.
@@ -84,6 +86,7 @@ func (g *Group) Snapshot() error {
 	}
 	g.snapshot.failing.Store(0)
 	g.snapshot.taken.Add(1)
+	g.snapshot.kept.Store(g.cfg.Log.Bytes())
 	g.noteNewest()
 	g.log.Info("a snapshot was taken", "index", g.snapshot.index.Load(), "bytes", g.snapshot.size.Load(), "took", time.Since(begun).Round(time.Millisecond))
 	return nil
