@@ -75,7 +75,7 @@ func (g *Group) catchUp() error {
 	}
 	ticker := time.NewTicker(leadPause)
 	defer ticker.Stop()
-	for want := binary.BigEndian.Uint64(b); g.state.Index() < want; {
+	for want := binary.BigEndian.Uint64(b); g.state.Index() < want || g.state.Ahead(); {
 		select {
 		case <-ticker.C:
 		case <-ctx.Done():

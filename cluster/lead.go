@@ -7,6 +7,7 @@ import (
 
 	"github.com/hashicorp/raft"
 
+	"github.com/stint-dev/stint/cluster/internal/state"
 	"github.com/stint-dev/stint/engine/store"
 )
 
@@ -87,6 +88,12 @@ func (g *Group) leadOnce(ctx context.Context) error {
 	if g.cfg.Begin != nil {
 		first := &ticket{batch: &store.Batch{Done: func(*store.Batch) {}}, run: g.cfg.Begin, arrived: time.Now()}
 		if _, err := p.round(ctx, []*ticket{first}); err != nil {
+			return err
+		}
+	}
+	// The last leader may have been lost before it could add the entry that follows a change of policies.
+	if g.calls != nil {
+		if err := p.propose(state.Effects, nil); err != nil {
 			return err
 		}
 	}

@@ -86,3 +86,19 @@ func TestARestartAppliesNoUncommittedEntry(t *testing.T) {
 		}
 	})
 }
+
+func TestANewLeaderProvesTheLastEntryOfItsPredecessor(t *testing.T) {
+	inSim(t, func(t *testing.T, s *sim) {
+		old := s.leader()
+		time.Sleep(time.Second)
+		do(s.node(old), "take k 1")
+		s.crash(old)
+		time.Sleep(time.Second)
+		alone := s.leader()
+		s.isolate(alone)
+		s.restart(alone)
+		if used := usedOn(t, s.nodes[alone]); used != 2 {
+			t.Errorf("%d units are known, want 2", used)
+		}
+	})
+}

@@ -23,14 +23,20 @@ func (s *State) ApplyAhead(log *raft.Log) {
 	default:
 		return // Raft does not pass it on
 	}
-	s.ahead = log.Index
+	s.ahead.Store(log.Index)
 }
+
+// Ahead reports whether the state has entries that Raft has not passed yet.
+func (s *State) Ahead() bool { return s.ahead.Load() != 0 }
 
 // hasAhead reports whether ApplyAhead has applied the entry that Raft passes.
 func (s *State) hasAhead(index uint64) bool {
-	has := s.ahead != 0 && index <= s.ahead
-	if index >= s.ahead {
-		s.ahead = 0
+	ahead := s.ahead.Load()
+	if ahead == 0 {
+		return false
 	}
-	return has
+	if index >= ahead {
+		s.ahead.Store(0)
+	}
+	return index <= ahead
 }

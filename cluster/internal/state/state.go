@@ -48,11 +48,9 @@ type State struct {
 	scripts       scriptSet
 	scriptFlushes uint64 // since the cluster began
 
-	// ahead is the last entry of ApplyAhead until Raft has reached it, and then 0. It belongs to Raft's goroutine.
-	ahead uint64
-
 	index atomic.Uint64
-	level atomic.Int64 // of meta.Settings
+	ahead atomic.Uint64 // the last entry of ApplyAhead until Raft has reached it, and then 0
+	level atomic.Int64  // of meta.Settings
 }
 
 var (
@@ -223,7 +221,7 @@ func (s *State) Freeze() (frozen *engine.Frozen, index uint64, err error) {
 func (s *State) Snapshot() (raft.FSMSnapshot, error) {
 	s.Lock()
 	defer s.Unlock()
-	if s.ahead != 0 {
+	if s.Ahead() {
 		return nil, raft.ErrNothingNewToSnapshot
 	}
 	frozen, err := s.o.Keyspace.Freeze()
@@ -306,7 +304,7 @@ func (s *State) restore(r io.Reader) error {
 	if err := s.canRead(h.Meta.Settings.Level); err != nil {
 		return err
 	}
-	s.ahead = 0
+	s.ahead.Store(0)
 	s.o.Keyspace.Reset()
 	s.o.Keyspace.Advance(h.Latest)
 	if err := from.each(s.o.Keyspace.Load); err != nil {
