@@ -74,7 +74,11 @@ func TestANodeWithoutALeaderNamesItselfOnlyWhenTheOthersAreGone(t *testing.T) {
 	})
 	others := slices.DeleteFunc(nodes, func(s *Server) bool { return s == cut })
 	r := redisOf(t, cut)
-	do(t, redisOf(t, others[0]), "RAFT", "SERVER", "REMOVE", cut.cfg.Raft.NodeID)
+	member := redisOf(t, others[0])
+	eventually(t, "it is removed", func() bool {
+		_ = member.Do(t.Context(), "RAFT", "SERVER", "REMOVE", cut.cfg.Raft.NodeID).Err() // an election can fail it
+		return others[0].group.Status().Voters == 2
+	})
 	eventually(t, "the removed node has lost the leader", func() bool { return cut.group.Status().Leader == nil })
 	for i, s := range others {
 		eventually(t, "it names a running member", func() bool {

@@ -40,7 +40,7 @@ func (s *Sentinel) keepStandIn(ctx context.Context) {
 }
 
 // findStandIn returns the last leader if it accepts clients, or else another node that does, or else this one. It
-// returns nil if this node has had no leader since its start and knows no address to try.
+// returns nil if this node is not part of a cluster yet.
 func (s *Sentinel) findStandIn(ctx context.Context, status *store.ClusterStatus, last *store.ClusterNode) *store.ClusterNode {
 	ctx, cancel := context.WithTimeout(ctx, probeTimeout)
 	defer cancel()
@@ -49,20 +49,21 @@ func (s *Sentinel) findStandIn(ctx context.Context, status *store.ClusterStatus,
 		probes sync.WaitGroup
 		mu     sync.Mutex
 		up     = make([]bool, len(status.Nodes))
-		tried  bool
 	)
 	for i, n := range status.Nodes {
 		if n.ServerID == self.ServerID {
 			continue
 		}
 		for _, addr := range clientPorts(&n) {
-			tried = true
 			probes.Go(func() {
 				if conn, err := s.Dial(ctx, "tcp", addr); err == nil {
 					_ = conn.Close()
 					mu.Lock()
 					up[i] = true
 					mu.Unlock()
+					if last == nil || n.ServerID == last.ServerID {
+						cancel() // there is no better one
+					}
 				}
 			})
 		}
@@ -77,7 +78,7 @@ func (s *Sentinel) findStandIn(ctx context.Context, status *store.ClusterStatus,
 	switch {
 	case best >= 0:
 		return &status.Nodes[best]
-	case tried || last != nil:
+	case len(status.Nodes) > 1 || last != nil:
 		return self
 	}
 	return nil

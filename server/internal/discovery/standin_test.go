@@ -19,6 +19,7 @@ func TestTheStandIn(t *testing.T) {
 	for name, c := range map[string]struct {
 		last      int    // index of the last leader; -1: none since the start
 		unknown   bool   // the client addresses of the others
+		stray     bool   // it knows no members
 		up, mute  string // ports that accept, and that never respond
 		want      string
 		wantEvent string // when the last leader is back
@@ -29,15 +30,19 @@ func TestTheStandIn(t *testing.T) {
 		"deposed":                     {last: 0, up: "n3:1", want: "[n3 1]", wantEvent: "mymaster n3 1 n1 1"},
 		"quorum loss":                 {last: 2, mute: "n2:1 n2:2", want: "[n1 1]", wantEvent: "mymaster n1 1 n3 1"},
 		"the others serve no clients": {last: 2, unknown: true, want: "[n1 1]"},
-		"restarted, cut off":          {last: -1, up: "n2:1 n3:1", want: "[n2 1]"},
+		"restarted, cut off":          {last: -1, up: "n2:1", mute: "n3:1", want: "[n2 1]"},
 		"restarted, quorum loss":      {last: -1, want: "[n1 1]"},
-		"new, and not let in":         {last: -1, unknown: true, want: none},
+		"restarted, no addresses":     {last: -1, unknown: true, want: "[n1 1]"},
+		"new, and not let in":         {last: -1, stray: true, want: none},
 	} {
 		t.Run(name, func(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
 				s, status := firstOfThree()
 				if c.unknown {
 					status.Nodes[1].Clients, status.Nodes[2].Clients = nil, nil
+				}
+				if c.stray {
+					status.Nodes, status.LikelyVoters = nil, 3
 				}
 				var leader atomic.Pointer[store.ClusterNode]
 				s.Status = func() store.ClusterStatus {
