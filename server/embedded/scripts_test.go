@@ -110,6 +110,7 @@ func testSharedEntries(t *testing.T, leader, via *Server) {
 	for _, commands := range []string{
 		`SET new 1;EVAL "return redis.call('keys','new*')" 0;SET other 1;MULTI;INCR n;DBSIZE;EXEC`,
 		"WATCH n;INCR n;MULTI;INCR n;EXEC;MULTI;INCR n;EXEC;INCR n",
+		"MULTI;" + loadIncr + ";SCRIPT LOAD (;EXEC;WATCH n;INCR n;MULTI;" + loadIncr + ";EXEC",
 		"INCR n;MULTI;INCR n;NOSUCH;EXEC;MULTI;INCR n;DISCARD;EXEC;MULTI;SELECT 1;INCR n;EXEC;MULTI;INCR n;EXEC;INCR n",
 		strings.Repeat(`EVAL "return string.rep('x',30000)" 0;MULTI;INCR n;EXEC;`, 10),
 		megabytes + "1;" + megabytes + "4;STRLEN 44;FLUSHALL",
@@ -179,4 +180,6 @@ func TestScriptsWithoutAQuorum(t *testing.T) {
 	s := start(t, cfg)
 	wantReplies(t, s, loadIncr+";SCRIPT FLUSH", incrSHA+" CLUSTERDOWN")
 	wantReplies(t, s, "SCRIPT EXISTS f "+incrSHA, "[0 1]")
+	wantReplies(t, s, "MULTI;"+loadIncr+";SCRIPT LOAD (;EXEC", "OK QUEUED QUEUED ["+incrSHA+" ERR]")
+	wantReplies(t, s, "MULTI;"+loadIncr+";INCR n;EXEC", "OK QUEUED QUEUED CLUSTERDOWN")
 }

@@ -159,6 +159,9 @@ func (s *Session) exec(w *work, item *store.Request, out []byte) []byte {
 	}
 	t, db, before := s.tx, s.conn.DB, len(out)
 	defer s.endTransaction()
+	if s.server.Cluster != nil && t.onlyLoads(s) {
+		return s.execLoads(w, item, out)
+	}
 	x := &t.exec
 	var messages []*store.Request // published after the keys have changed, and only if they do
 	for _, k := range t.watched {
@@ -197,6 +200,23 @@ func (s *Session) exec(w *work, item *store.Request, out []byte) []byte {
 	}
 	for _, q := range messages {
 		s.runConn(w, s.command(q.Cmd), q.Args, nil)
+	}
+	return out
+}
+
+// onlyLoads reports whether the transaction does nothing but load scripts, as bottleneck's do on every new connection.
+func (t *transaction) onlyLoads(s *Session) bool {
+	return len(t.queue) > 0 && len(t.watched) == 0 && !slices.ContainsFunc(t.queue, func(r store.Request) bool { return !s.is(&r, "script|load") })
+}
+
+// execLoads runs such a transaction without the store. Each load has its own round trip to the leader, and
+// succeeds without a quorum too; an EXEC of no commands would add a round trip, and fail.
+func (s *Session) execLoads(w *work, item *store.Request, out []byte) []byte {
+	exec, queue := *s.command(item.Cmd), s.tx.queue
+	exec.Conn = func(c *command.ConnCtx) { c.W.Array(len(queue)) }
+	out = s.runConn(w, &exec, item.Args, out) // so that EXEC is counted
+	for _, q := range queue {
+		out = s.runConn(w, s.command(q.Cmd), q.Args, out)
 	}
 	return out
 }
