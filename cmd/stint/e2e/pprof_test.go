@@ -46,6 +46,8 @@ func TestProfilesAreServedToThisMachine(t *testing.T) {
 	if code, body := get(t, base, ""); code != 200 || !strings.Contains(body, "goroutine") {
 		t.Errorf("the index: %d, %.200s", code, body)
 	}
+	// The log names the address once it is bound. Only a reply shows that the accept loop runs.
+	expect(t, s.Dial().Do("PING"), "PONG")
 	if code, body := get(t, base+"goroutine?debug=1", ""); code != 200 || !strings.Contains(body, "transport.(*Server)") {
 		t.Errorf("goroutines: %d, %.200s", code, body)
 	}
