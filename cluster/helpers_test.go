@@ -192,7 +192,7 @@ func (n *node) stop() {
 	ctx, cancel := context.WithTimeout(context.Background(), 5*time.Second)
 	defer cancel()
 	err := n.Group.Close(ctx)
-	if _, simulated := n.cfg.transport.(*raft.InmemTransport); simulated && errors.Is(err, context.DeadlineExceeded) {
+	if _, simulated := n.cfg.transport.(*simPort); simulated && errors.Is(err, context.DeadlineExceeded) {
 		// Closing the real port ends its calls. This transport waits them out: a snapshot for 5 s each way.
 		rest, cancel := context.WithTimeout(context.Background(), 10*time.Second)
 		defer cancel()

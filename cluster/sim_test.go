@@ -1,8 +1,6 @@
 package cluster
 
 import (
-	"context"
-	"errors"
 	"fmt"
 	"math/rand/v2"
 	"os"
@@ -15,7 +13,6 @@ import (
 
 	"github.com/hashicorp/raft"
 
-	"github.com/stint-dev/stint/cluster/internal/port"
 	"github.com/stint-dev/stint/engine/store"
 )
 
@@ -29,63 +26,9 @@ type sim struct {
 	cut   map[[2]int]bool
 	moves map[int]int // how often a node has moved to another address
 
+	ports   sync.Map // *PortConfig to *simPort: one for each start of a node
 	refused sync.Map // [2]int: the calls of one node to another find its port closed
 	frozen  sync.Map // int: calls to a node get no response
-}
-
-// simCalls is the Raft port of node i.
-type simCalls struct {
-	s *sim
-	i int
-}
-
-func (c simCalls) Go(addr, to string, kind uint8, payload []byte, done func([]byte, error)) {
-	payload = append([]byte(nil), payload...)
-	j, _ := strconv.Atoi(strings.TrimPrefix(addr, "sim"))
-	j %= 10
-	go func() {
-		time.Sleep(time.Millisecond)
-		if _, refused := c.s.refused.Load([2]int{c.i, j}); refused {
-			done(nil, errors.Join(port.ErrNotSent, port.ErrDown))
-			return
-		}
-		if _, frozen := c.s.frozen.Load(j); frozen {
-			return
-		}
-		n := c.s.node(j)
-		if c.s.isCut(c.i, j) || n == nil || addr != string(c.s.addr(j)) || to != "" && string(n.id) != to {
-			done(nil, port.ErrNotSent)
-			return
-		}
-		var once sync.Once
-		answer := func(reply []byte, err error) { once.Do(func() { done(reply, err) }) }
-		n.serveCall(kind, payload, func(reply []byte) {
-			reply = append([]byte(nil), reply...)
-			go func() {
-				time.Sleep(time.Millisecond)
-				if c.s.isCut(j, c.i) {
-					answer(nil, port.ErrLost)
-					return
-				}
-				answer(reply, nil)
-			}()
-		})
-	}()
-}
-
-func (c simCalls) Call(ctx context.Context, addr, to string, kind uint8, payload []byte) ([]byte, error) {
-	type result struct {
-		b   []byte
-		err error
-	}
-	ch := make(chan result, 1)
-	c.Go(addr, to, kind, payload, func(b []byte, err error) { ch <- result{b, err} })
-	select {
-	case r := <-ch:
-		return r.b, r.err
-	case <-ctx.Done():
-		return nil, port.ErrLost
-	}
 }
 
 // node is the Group of a node, nil before it was started.
@@ -136,7 +79,7 @@ func newSim(t testing.TB, n, extra int, conf func(i int, c *Config)) *sim {
 		nd.conf = func(c *Config) {
 			c.Port = &PortConfig{Advertise: string(s.addr(i))}
 			s.trans[i].Connect(s.addr(i), s.trans[i])
-			c.transport, c.calls = s.trans[i], simCalls{s, i}
+			s.openPort(i, c)
 			c.ElectionTimeout = time.Second
 			c.DecisionTimeout = 500 * time.Millisecond
 			c.Dir = ""
@@ -232,7 +175,7 @@ func (s *sim) copy(i int) (twin int) {
 	nd.conf = func(c *Config) {
 		s.nodes[i].conf(c)
 		c.Port.Advertise = string(s.addr(twin))
-		c.transport, c.calls = s.trans[twin], simCalls{s, twin}
+		s.openPort(twin, c)
 	}
 	for _, k := range [][]byte{keyNode, keyIncarnation, keyCluster} {
 		v, err := s.nodes[i].log.Get(k)

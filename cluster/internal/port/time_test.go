@@ -205,3 +205,28 @@ func TestADialHasTwoSeconds(t *testing.T) {
 		}
 	})
 }
+
+// The node waits for the goroutines that Serve starts, which is safe only once Serve can start no more.
+func TestCloseWaitsForServe(t *testing.T) {
+	inVirtualTime(t, func(t *testing.T, n *pipes) {
+		entered, release := make(chan struct{}), make(chan struct{})
+		b := netPort(t, n, "b", Options{Self: self("c", "b.2"), Serve: func(uint8, []byte, func([]byte)) {
+			close(entered)
+			<-release
+		}})
+		netPort(t, n, "a", Options{}).Go("b", "b.2", 1, nil, func([]byte, error) {})
+		<-entered
+		var closed atomic.Bool
+		go func() {
+			_ = b.Close()
+			closed.Store(true)
+		}()
+		if synctest.Wait(); closed.Load() {
+			t.Error("Close has returned while Serve runs")
+		}
+		close(release)
+		if synctest.Wait(); !closed.Load() {
+			t.Error("Close still waits after Serve has returned")
+		}
+	})
+}
