@@ -130,3 +130,27 @@ func TestTheLogKeptForFollowersCausesNoFurtherSnapshot(t *testing.T) {
 		}
 	})
 }
+
+// A pipeline's answers are recorded on a goroutine of their own, which can run after the next request has failed.
+func TestALateAnswerDoesNotHideAnOutage(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		a := newAcks()
+		answer := func(sent time.Time) ack {
+			a.note("n", sent, &raft.AppendEntriesRequest{Term: 1, PrevLogEntry: 5, LeaderCommitIndex: 5},
+				&raft.AppendEntriesResponse{Term: 1, LastLog: 5, Success: true})
+			return a.of("n")
+		}
+		earlier := time.Now()
+		time.Sleep(time.Millisecond)
+		a.noteFailure("n")
+		for _, sent := range []time.Time{earlier, time.Now()} { // a coarse clock may not tell them apart
+			if got := answer(sent); !got.lost || !got.caughtUp.IsZero() || !got.sent.Equal(sent) {
+				t.Errorf("after an answer to a request from before the failure: %+v", got)
+			}
+		}
+		time.Sleep(time.Millisecond)
+		if got := answer(time.Now()); got.lost || !got.caughtUp.Equal(time.Now()) {
+			t.Errorf("after an answer to a later request: %+v", got)
+		}
+	})
+}

@@ -23,7 +23,8 @@ type ack struct {
 	sent    time.Time // of the request; with a monotonic reading
 	seen    time.Time // when the answer came
 	lastLog uint64    // the node's last index, as it said
-	lost    bool      // the last request was not answered
+	failed  time.Time // when a request last went unanswered
+	lost    bool      // no request sent since then was answered
 
 	caughtUp time.Time // when the last request was sent that left it with all committed entries; zero after a failure
 }
@@ -37,14 +38,15 @@ func (a *acks) note(id raft.ServerID, sent time.Time, req *raft.AppendEntriesReq
 	a.mu.Lock()
 	defer a.mu.Unlock()
 	was := a.last[id]
-	was.lost = false
+	back := sent.After(was.failed) // a pipeline's answer can be recorded after a later request has failed
+	was.lost = was.lost && !back
 	if resp.Term == req.Term {
 		was.seen, was.lastLog = time.Now(), resp.LastLog
 	}
 	switch {
 	case !resp.Success:
 		was.caughtUp = time.Time{}
-	case !isHeartbeat(req) && lagAfter(req) == 0:
+	case back && !isHeartbeat(req) && lagAfter(req) == 0:
 		was.caughtUp = sent
 	}
 	if resp.Success && resp.Term == req.Term && (req.Term > was.term || req.Term == was.term && sent.After(was.sent)) {
@@ -60,7 +62,7 @@ func (a *acks) noteFailure(id raft.ServerID) {
 	a.mu.Lock()
 	defer a.mu.Unlock()
 	was := a.last[id]
-	was.lost, was.caughtUp = true, time.Time{}
+	was.failed, was.lost, was.caughtUp = time.Now(), true, time.Time{}
 	a.last[id] = was
 }
 
