@@ -62,3 +62,20 @@ func BenchmarkLimiters(b *testing.B) {
 		})
 	}
 }
+
+// BenchmarkHugeCost takes a million units from a moving window that has one list element for each. That is the
+// longest script that a limiter library is known to run, so it must stay well below the limit of CPU time.
+func BenchmarkHugeCost(b *testing.B) {
+	const text = `local times = {}
+		for i = 1, 1e6 do times[i] = 1798248254.25 end
+		for i = 1, #times, 5000 do redis.call('LPUSH', KEYS[1], unpack(times, i, i + 4999)) end
+		return redis.call('LLEN', KEYS[1])`
+	n := newNode(b)
+	n = n.with(&command.Executor{Table: n.table})
+	for b.Loop() {
+		n.do(2, "DEL", "k")
+		if got := n.do(2, "EVAL", text, "1", "k"); got != ":1000000\r\n" {
+			b.Fatal(got)
+		}
+	}
+}

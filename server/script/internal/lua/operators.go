@@ -75,6 +75,10 @@ func (m *Machine) setIndex(o, k, v Value, at *place) {
 			if t.readOnly {
 				m.Fail(at, errReadOnly)
 			}
+			if i := listIndex(k); i > 0 && i <= len(t.list) && t.meta.Kind == KindNil {
+				t.list[i-1] = v
+				return
+			}
 			if t.meta.Kind == KindNil || m.get(t, k).Kind != KindNil {
 				m.SetNew(o, k, v, at)
 				return
