@@ -367,7 +367,10 @@ const steps = 50_000
 // exclusiveTime is how long a script may work while others wait for it. In a cluster they always do. On a
 // single node they do if it uses hashes, lists, sets or sorted sets, or keys that others change all the time.
 // Time in which it waits for a processor does not count, so a busy machine stops no short script.
-const exclusiveTime = 100 * time.Millisecond
+//
+// It is half the default decision timeout: commands behind an endless script are still decided, and a moving
+// window can take a million units in one call on a slow machine.
+const exclusiveTime = 250 * time.Millisecond
 
 func (r *runner) Continue() int {
 	if !r.started {
@@ -384,7 +387,7 @@ func (r *runner) Continue() int {
 	if !r.bound {
 		// The first steps count by the wall clock, but never so much that a busy machine stops the script.
 		runtime.LockOSThread()
-		r.bound, r.before = true, worked()-min(now.Sub(r.begun), exclusiveTime/2)
+		r.bound, r.before = true, worked()-min(now.Sub(r.begun), exclusiveTime/5)
 	}
 	most := cmp.Or(r.ctx.ScriptTime, 5*time.Second)
 	switch {

@@ -205,7 +205,7 @@ func TestOthersWaitShortly(t *testing.T) {
 	n = n.with(&command.Executor{Table: n.table})
 	n.do(2, "HSET", "h", "a", "1")
 	got := n.do(2, "EVAL", "redis.call('HGET', 'h', 'a') while true do end", "0")
-	if want := "-ERR the script was stopped and has changed nothing: it worked for more than 100ms while others waited\r\n"; got != want {
+	if want := "-ERR the script was stopped and has changed nothing: it worked for more than 250ms while others waited\r\n"; got != want {
 		t.Errorf("%q, want %q", got, want)
 	}
 }
