@@ -2,6 +2,7 @@ package persist
 
 import (
 	"errors"
+	"io/fs"
 	"path/filepath"
 	"syscall"
 	"testing"
@@ -49,6 +50,11 @@ func testFullDisk(t *testing.T, store string) {
 	if !errors.Is(err, syscall.ENOSPC) {
 		t.Errorf("an entry on a full disk: %v", err)
 	}
+	// The append that fills a segment is stored, and fails because the next segment does not fit. But while that
+	// one is being written in the background, there is no room for the append itself.
+	if failed := new(fs.PathError); errors.As(err, &failed) && filepath.Base(failed.Path) == spareName {
+		want.add(entry(uint64(len(want)+1), 1, 40<<10))
+	}
 	must(t, l.Close())
 	other := map[string]string{LogBolt: LogWAL, LogWAL: LogBolt}[store]
 	if _, err := OpenLog(path, LogOptions{Store: other}); !errors.Is(err, syscall.ENOSPC) {
@@ -58,9 +64,6 @@ func testFullDisk(t *testing.T, store string) {
 		t.Fatal(err)
 	}
 	l = newLog(t, path, LogOptions{})
-	if store == LogWAL { // the failed append filled its segment, and the next one did not fit
-		want.add(entry(uint64(len(want)+1), 1, 40<<10))
-	}
 	want.check(t, l)
 	must(t, l.StoreLog(entry(uint64(len(want)+1), 1, 10)))
 	must(t, l.Close())
