@@ -84,12 +84,15 @@ func blocks(t *testing.T, path string) [][]string {
 	return fence.FindAllStringSubmatch(string(data), -1)
 }
 
+// documentedPort is a whole word, because the digits also turn up in random ports and temporary directories.
+var documentedPort = regexp.MustCompile(`\b6390\b`)
+
 // script is bash running text at the root of the repository, with the port of
 // the documents replaced by the server's.
 func script(t *testing.T, text, port string, env []string) *exec.Cmd {
 	ctx, cancel := context.WithTimeout(t.Context(), 2*time.Minute)
 	t.Cleanup(cancel)
-	cmd := exec.CommandContext(ctx, "bash", "-euc", tools+strings.ReplaceAll(text, "6390", port))
+	cmd := exec.CommandContext(ctx, "bash", "-euc", tools+documentedPort.ReplaceAllString(text, port))
 	cmd.Dir, cmd.Env = "../../..", append(env, "PORT="+port)
 	// In a group of its own, so that make and the server end together.
 	cmd.SysProcAttr = &syscall.SysProcAttr{Setpgid: true}
