@@ -65,8 +65,9 @@ cluster: build ## Build and run a cluster of three nodes on this machine, client
 
 test test-slow compat compat-seeded lint race fuzz diff: export GOFLAGS = $(shell go env GOFLAGS) -pgo=off
 
+# make lint runs vet.
 test: ## Run all tests; Go alone, less than 5 minutes on 2 cores
-	go test -timeout 300s $(TESTFLAGS) ./...
+	go test -vet=off -timeout 300s $(TESTFLAGS) ./...
 	@echo "All tests have passed."
 
 test-slow: ## Run the long tests as well: crashes, load, a release; the server is built with the race detector

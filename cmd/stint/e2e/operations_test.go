@@ -127,9 +127,11 @@ func TestDocumentedLogLinesAreLogged(t *testing.T) {
 		t.Errorf("%d lines are in the table, want at least 12", len(lines))
 	}
 	method := map[string]string{"ERROR": "Error", "WARN": "Warn", "INFO": "Info", "DEBUG": "Debug"}
+	function := regexp.MustCompile(`(\w+)$`)
 	for _, l := range lines {
-		call := regexp.MustCompile(`(\w+)\("` + regexp.QuoteMeta(l[2])).FindStringSubmatch(sources.String())
-		if call == nil {
+		before, _, found := strings.Cut(sources.String(), `("`+l[2])
+		call := function.FindStringSubmatch(before[strings.LastIndexByte(before, '\n')+1:])
+		if !found || call == nil {
 			t.Errorf("nothing logs %q", l[2])
 			continue
 		}
