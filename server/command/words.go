@@ -62,7 +62,9 @@ func globMatch(pattern, s []byte) (ok bool, work int) {
 		work++
 		if p < len(pattern) {
 			if pattern[p] == '*' {
-				p++
+				if p++; p == len(pattern) {
+					return true, work
+				}
 				star, from = p, i
 				continue
 			}

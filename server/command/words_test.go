@@ -21,6 +21,9 @@ func TestGlobMatch(t *testing.T) {
 			t.Errorf("globMatch(%q, %q) = %v", c.pattern, c.s, got)
 		}
 	}
+	if ok, work := globMatch([]byte("a*"), append([]byte("a"), make([]byte, 4000)...)); !ok || work != 3 {
+		t.Errorf("a star at the end: %v after %d steps, want true after 3", ok, work)
+	}
 	if !MatchFold([]byte("MAX*"), "maxmemory") || MatchFold([]byte("MAX*"), "minmemory") {
 		t.Error("MatchFold takes no regard of case")
 	}
