@@ -72,7 +72,11 @@ func TestOversizedRequestsStayUnderAMemoryCap(t *testing.T) {
 			for i := range 250 {
 				c.Do("SET", fmt.Sprintf("%04000d", i), "1")
 			}
-			queue(c, 300, "KEYS", "*")
+			megabytes := 300
+			if os.Getenv("STINT_TEST_RACE") != "" {
+				megabytes = 30 // there is no cap to reach, and copying is ten times as slow
+			}
+			queue(c, megabytes, "KEYS", "*")
 			c.Raw(command("EXEC"))
 			c.Closed()
 		},
