@@ -60,11 +60,11 @@ func (g *Group) shutDown(ctx context.Context) error {
 	g.joining.Wait()
 	var err error
 	if g.isReady() {
-		g.drain(ctx)
+		// An import ends first, because an entry follows it. No other begins after cancel.
 		g.restoring <- struct{}{}
-		shutdown := g.raft.Shutdown()
 		<-g.restoring
-		err = shutdown.Error()
+		g.drain(ctx)
+		err = g.raft.Shutdown().Error()
 	} else {
 		err = g.cfg.transport.Close()
 	}

@@ -117,7 +117,7 @@ type Group struct {
 	// See failstop.go.
 	healthy   context.Context // ends when the node fails
 	fatal     func(error)     // fails the node and never blocks; the first error counts
-	restoring chan struct{}   // holds a value while Raft restores an import or is told to shut down
+	restoring chan struct{}   // holds a value while Raft restores an import
 	importing atomic.Bool     // Raft restores an import
 
 	// Where batches are decided, and which ones wait.
