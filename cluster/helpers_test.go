@@ -152,7 +152,7 @@ type node struct {
 	name  string
 	ks    *engine.Keyspace
 	log   *memLog
-	snaps *raft.InmemSnapshotStore
+	snaps *memSnapshots
 	addr  string
 	conf  func(*Config)
 	*Group
@@ -161,7 +161,7 @@ type node struct {
 }
 
 func newNode(t testing.TB, name string, conf func(*Config)) *node {
-	return &node{t: t, name: name, log: newMemLog(), snaps: raft.NewInmemSnapshotStore(), conf: conf}
+	return &node{t: t, name: name, log: newMemLog(), snaps: newMemSnapshots(), conf: conf}
 }
 
 func (n *node) start() {

@@ -158,7 +158,7 @@ func (s *sim) move(i int) {
 // wipe has a node that is halted lose its folder, and join again when it starts.
 func (s *sim) wipe(i int) {
 	nd := s.nodes[i]
-	nd.log, nd.snaps = newMemLog(), raft.NewInmemSnapshotStore()
+	nd.log, nd.snaps = newMemLog(), newMemSnapshots()
 	conf := nd.conf
 	nd.conf = func(c *Config) {
 		conf(c)
