@@ -209,3 +209,14 @@ func TestOthersWaitShortly(t *testing.T) {
 		t.Errorf("%q, want %q", got, want)
 	}
 }
+
+func TestAHoleInAListAsksTheMetatable(t *testing.T) {
+	const text = `local asked = {}
+		local list = setmetatable({1, 2, 3}, {__newindex = function(_, i) asked[#asked + 1] = i end})
+		list[2] = nil
+		list[1], list[2] = 10, 20
+		return {list[1], list[2] == nil, #asked, asked[1]}`
+	if got, want := newNode(t).do(2, "EVAL", text, "0"), "*4\r\n:10\r\n:1\r\n:1\r\n:2\r\n"; got != want {
+		t.Errorf("%q, want %q", got, want)
+	}
+}
