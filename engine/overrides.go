@@ -61,14 +61,29 @@ func (tx *Tx) Override(p *Policy, key []byte) (Override, bool) {
 // Overrides returns the keys that have an exception and begin with prefix, sorted. It walks over the exceptions of
 // all policies.
 func (tx *Tx) Overrides(prefix []byte) (keys [][]byte) {
+	return tx.OverridesFunc(func(key []byte) bool { return bytes.HasPrefix(key, prefix) })
+}
+
+// OverridesFunc is Overrides for the keys that match, which must not keep its argument or use tx. Only those
+// keys are allocated and sorted. Outside a transaction, no shard is locked while match runs.
+func (tx *Tx) OverridesFunc(match func(key []byte) bool) (keys [][]byte) {
 	defer tx.Select(tx.db)
 	tx.Select(codec.Overrides)
+	var seen []byte // the keys of one step, end to end
+	var ends []int
 	for cursor := uint64(0); ; {
+		seen, ends = seen[:0], ends[:0]
 		cursor = tx.Scan(cursor, scanStep, func(key []byte, _ string) {
-			if bytes.HasPrefix(key, prefix) {
+			seen = append(seen, key...)
+			ends = append(ends, len(seen))
+		})
+		start := 0
+		for _, end := range ends {
+			if key := seen[start:end]; match(key) {
 				keys = append(keys, bytes.Clone(key))
 			}
-		})
+			start = end
+		}
 		if cursor == 0 {
 			break
 		}

@@ -1,8 +1,10 @@
 package engine
 
 import (
+	"bytes"
 	"fmt"
 	"math"
+	"slices"
 	"testing"
 
 	"github.com/stint-dev/stint/engine/limit"
@@ -66,5 +68,23 @@ func TestManyOverridesCostTheirChangesOnly(t *testing.T) {
 		if s := ks.Stats(t0); s.Overrides != 0 || s.Keys[0] != 2 {
 			t.Errorf("%s: without the policy there are %d overrides and %d keys", name, s.Overrides, s.Keys[0])
 		}
+	}
+}
+
+// TestASearchOfOverridesAllocatesItsMatchesOnly keeps a search short, since in a cluster decisions wait for it.
+func TestASearchOfOverridesAllocatesItsMatchesOnly(t *testing.T) {
+	const n = 3000
+	ks, key := withOverrides(t, n, Options{})
+	tx := ks.Begin(t0)
+	defer tx.End()
+	var got [][]byte
+	allocs := testing.AllocsPerRun(1, func() {
+		got = tx.OverridesFunc(func(key []byte) bool { return bytes.HasSuffix(key, []byte("999")) })
+	})
+	if want := [][]byte{key(999), key(1999), key(2999)}; !slices.EqualFunc(got, want, bytes.Equal) {
+		t.Errorf("found %q, want %q", got, want)
+	}
+	if allocs > n/10 {
+		t.Errorf("%v allocations to find 3 overrides of %d", allocs, n)
 	}
 }

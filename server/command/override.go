@@ -208,12 +208,11 @@ func (c *Ctx) showOverrides(prefix, pattern []byte, most int64) {
 		return
 	}
 	n, found := int64(0), resp.Writer{Proto: c.W.Proto, Max: c.W.Max}
-	for _, key := range c.Tx.Overrides(prefix) {
-		if pattern != nil {
-			if matches, _ := globMatch(pattern, key[len(prefix):]); !matches {
-				continue
-			}
-		}
+	wanted := func(key []byte) bool {
+		rest, ok := bytes.CutPrefix(key, prefix)
+		return ok && (pattern == nil || Match(pattern, rest))
+	}
+	for _, key := range c.Tx.OverridesFunc(wanted) {
 		p := c.policyOfKey(key)
 		if p == nil {
 			continue // it was deleted, and its exceptions soon will be
