@@ -174,7 +174,8 @@ func TestTheLeadersPoliciesFileCounts(t *testing.T) {
 // a restart from a snapshot, and on a node that gets all it has from the others.
 func TestOverridesOutliveNodes(t *testing.T) {
 	t.Parallel()
-	c := startCluster(t, mustProgram(t), nil)
+	// With the race detector, a walk over that many takes about as long as the default timeout.
+	c := startCluster(t, mustProgram(t), func(_ int, n *node) { n.args = append(n.args, "--decision-timeout", "5s") })
 	c.clock(contract.Begin)
 	c.must("POLICY", "SET", "api", "fixed-window", "5", "1h")
 	const each = "for i = ARGV[2] + 1, ARGV[2] + 250 do redis.call('OVERRIDE', 'SET', 'api', ARGV[1] .. i, 'BLOCK') end"
