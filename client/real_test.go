@@ -49,6 +49,7 @@ const (
 	timeout = 200 * time.Millisecond
 	margin  = 2 * time.Second // a busy machine may not have run the caller meanwhile
 	callers = 3
+	inARow  = 3         // failures that open the breaker
 	much    = 5_000_000 // units of the policy "all", of which one comes back in a quarter of an hour
 )
 
@@ -70,7 +71,7 @@ func newLoad(t *testing.T, stop context.Context, all *sync.WaitGroup, mode Mode,
 	t.Helper()
 	l := &load{t: t, policy: policy, began: time.Now(), by: make(map[string]int64)}
 	c, err := New(Options{
-		Addrs: addrs, Mode: mode, Instances: 3, Timeout: timeout, Failures: 3, Pause: 100 * time.Millisecond,
+		Addrs: addrs, Mode: mode, Instances: 3, Timeout: timeout, Failures: inARow, Pause: 100 * time.Millisecond,
 		OnChange: func(c Change) {
 			l.mu.Lock()
 			defer l.mu.Unlock()
@@ -147,8 +148,9 @@ func (l *load) more(n int64, byServer bool) {
 	})
 }
 
-// check compares what the client has counted with its answers, and with what was told.
-func (l *load) check() Stats {
+// check compares what the client has counted with its answers, and with what was told: at
+// least so many outages from their beginning to their end, and none without its failures.
+func (l *load) check(outages int) Stats {
 	l.t.Helper()
 	s := l.c.Stats()
 	if s.Allowed != l.by["ok"] || s.Refused != l.by["quota"] || s.Undecided != l.by[l.c.mode.String()] ||
@@ -162,7 +164,9 @@ func (l *load) check() Stats {
 		}
 		answered += c.Answered
 	}
-	if n := len(l.changes); n == 0 || n%2 != 0 || answered < s.Skipped || answered > s.Undecided {
+	begun, ended := (len(l.changes)+1)/2, len(l.changes)/2
+	if ended < outages || int64(begun)*inARow > s.Late+s.Failed || s.Active != (begun > ended) ||
+		!s.Active && answered < s.Skipped || answered > s.Undecided {
 		l.t.Errorf("%v: told %+v, counted %+v", l.c.mode, l.changes, s)
 	}
 	return s
@@ -207,10 +211,10 @@ func testOutage(t *testing.T, binary string, begin, end func(*server)) {
 	if most := 30 + int64(10*time.Since(few.began)/time.Second) + 1; few.locally < 30 || few.locally > most {
 		t.Errorf("%d units were granted locally, want 30 to %d", few.locally, most)
 	}
-	few.check()
+	few.check(1)
 	var allowed, unknown int64
 	for _, l := range loads[1:] {
-		counts := l.check()
+		counts := l.check(1)
 		left := s.do(admin, "LIMIT", "all", l.key(), 1, "PEEK").([]any)[2].(int64)
 		if used := much - left; used < counts.Allowed || used > counts.Allowed+counts.Unknown {
 			t.Errorf("%v: the server has counted %d calls, the client %+v", l.c.mode, used, counts)
@@ -260,7 +264,11 @@ func testCluster(t *testing.T, binary string) {
 	cancel()
 	all.Wait()
 
-	counts := l.check()
+	// One failure moves the client on, and a new leader may be there for the next call.
+	counts := l.check(0)
+	if counts.Late+counts.Failed == 0 {
+		t.Errorf("no call went to the node that was killed: %+v", counts)
+	}
 	other := nodes[addrs[1]]
 	left := other.do(other.admin(), "LIMIT", "all", l.key(), 1, "PEEK").([]any)[2].(int64)
 	if used := much - left; used < counts.Allowed || used > counts.Allowed+counts.Unknown {
