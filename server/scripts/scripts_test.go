@@ -32,7 +32,7 @@ func newNode(t testing.TB) *node {
 		t.Fatal(err)
 	}
 	table := introspect.NewTable(nil)
-	exec := &command.Executor{Table: table, ScriptTime: 100 * time.Millisecond, Log: slog.New(slog.DiscardHandler)}
+	exec := &command.Executor{Table: table, Log: slog.New(slog.DiscardHandler)}
 	return &node{t, ks, table, local.New(ks, local.NewClock(1e18), exec)}
 }
 
@@ -126,6 +126,8 @@ func TestNoArgumentIsAPanic(t *testing.T) {
 	if len(functions) < 100 {
 		t.Fatalf("the libraries have only %q", functions)
 	}
+	// Some of these calls never end. Their replies do not matter, so a busy machine may stop others too.
+	n = n.with(&command.Executor{Table: n.table, ScriptTime: 100 * time.Millisecond, Log: slog.New(slog.DiscardHandler)})
 	for _, f := range functions {
 		for _, a := range odd {
 			for _, b := range odd {
@@ -202,7 +204,6 @@ func TestEndlessScriptsEndOnce(t *testing.T) {
 // TestOthersWaitShortly: while a script uses a hash, others wait for its keys. So it may not take long.
 func TestOthersWaitShortly(t *testing.T) {
 	n := newNode(t)
-	n = n.with(&command.Executor{Table: n.table})
 	n.do(2, "HSET", "h", "a", "1")
 	got := n.do(2, "EVAL", "redis.call('HGET', 'h', 'a') while true do end", "0")
 	if want := "-ERR the script was stopped and has changed nothing: it worked for more than 250ms while others waited\r\n"; got != want {
