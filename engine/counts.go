@@ -13,6 +13,10 @@ func (o *Overlay) count(tx *Tx, key []byte, allowed bool) {
 
 func (o *Overlay) refused(_ *Tx, _ []byte, why Reason, waitMs int64) { o.counted.Refuse(why, waitMs) }
 
+func (o *Overlay) reported(tx *Tx, key []byte, allowed, refused int64, why Reason, waitMs int64) {
+	o.counted.Report(tally.Report{Hash: o.hash, DB: tx.db, Allowed: allowed, Refused: refused, Why: why, WaitMs: waitMs}, key)
+}
+
 func (o *Overlay) policyCounts(p *Policy) *PolicyCounts { return o.counted.Of(p) }
 
 // countRefusal counts n refusals of a key at now, and returns how many there were within period ns. The
@@ -30,8 +34,8 @@ func (sh *shard) forgetRefusals(hash uint64, db uint8) {
 	}
 }
 
-func (o *Overlay) countRefusal(tx *Tx, period int64) int64 {
-	s := o.counted.Strike(o.hash, tx.db, period)
+func (o *Overlay) countRefusal(tx *Tx, period, n int64) int64 {
+	s := o.counted.Strike(o.hash, tx.db, period, n)
 	if s.Forgotten || o.flushed[tx.db] {
 		return s.N
 	}
@@ -66,9 +70,20 @@ func (o *Overlay) AddCounts() {
 		}
 		o.unlock(sh)
 	}
+	var anyKey uint64 // its shard gets the counts of policies, which are added up over all shards
+	for i := range t.Reports {
+		r := &t.Reports[i]
+		sh := o.lock(o.ks.numberOf(r.Hash))
+		sh.report(o.tx.now, t.KeyOfReport(r), r)
+		o.unlock(sh)
+		anyKey = r.Hash
+	}
+	if len(t.Decisions) > 0 {
+		anyKey = t.Decisions[0].Hash
+	}
 	if len(t.Policies) > 0 {
 		committed := o.ks.policies.Load()
-		sh := o.lock(o.ks.numberOf(t.Decisions[0].Hash)) // any shard will do, because all are added up
+		sh := o.lock(o.ks.numberOf(anyKey))
 		for i := range t.Policies {
 			n := &t.Policies[i]
 			if n.Name == "" {
@@ -109,6 +124,12 @@ func (sh *shard) count(now int64, db uint8, hash uint64, key []byte, allowed, el
 	if sh.watch.Tick() {
 		sh.watch.Observe(now, db, hash, key, !allowed)
 	}
+}
+
+// report counts the decisions of a borrower. The caller has locked the shard.
+func (sh *shard) report(now int64, key []byte, r *tally.Report) {
+	sh.watch.Add(now, r.DB, r.Hash, key, r.Allowed+r.Refused, r.Refused)
+	sh.refusals.AddMany(tally.ID(r.Hash, r.DB), r.DB, key, now, r.Why, r.WaitMs, r.Refused)
 }
 
 // CountUndecided counts a limit that a failure mode has answered after an error such as ErrOOM. Refusals knows

@@ -107,7 +107,7 @@ func bannedUntil(until, expiry, admit, now int64) limit.Result {
 func (tx *Tx) whileBanned(q *request) limit.Result {
 	v := &tx.v
 	r := bannedUntil(v.Ban, v.Expiry(), q.Admit, tx.now)
-	if v.Kind != q.Kind || v.Expiry() == v.Ban {
+	if v.Kind.Algorithm() != q.Kind || v.Expiry() == v.Ban {
 		// When the ban is over, everything has expired.
 		if q.Cost > q.Admit && q.Mode != limit.AtMost {
 			r.WaitMs = -1
@@ -151,12 +151,12 @@ func (tx *Tx) decideFound(key []byte, q *request) (limit.Result, error) {
 }
 
 // inFull decides on any value that was found: a new one, one under another limit, or none.
-func (tx *Tx) inFull(key []byte, q *request) (limit.Result, error) {
+func (tx *Tx) inFull(key []byte, q *request) (r limit.Result, err error) {
 	v := &tx.v
 	if q.bans && v.Ban > 0 {
 		return tx.whileBanned(q), banned{}
 	}
-	if v.Kind != q.Kind && v.Kind != limit.None {
+	if v.Kind.Algorithm() != q.Kind && v.Kind != limit.None {
 		if !q.replace || v.Kind == limit.KindNumber || v.Kind == limit.KindData {
 			return limit.Result{}, ErrWrongType
 		}
@@ -164,14 +164,14 @@ func (tx *Tx) inFull(key []byte, q *request) (limit.Result, error) {
 		tx.b.startEmpty()
 	}
 	q.ByPolicy = tx.byPolicy
-	r, store, err := q.Decide(v, &tx.change, tx.now)
-	if err != nil {
-		return r, err
+	store := false
+	if v.Kind == limit.KindLoans {
+		r, err = tx.decideLent(key, &q.Request)
+	} else if r, store, err = q.Decide(v, &tx.change, tx.now); err == nil && store {
+		err = tx.store(key, q.Kind, q.Limit)
 	}
-	if store {
-		if err := tx.store(key, q.Kind, q.Limit); err != nil {
-			return limit.Result{}, err
-		}
+	if err != nil {
+		return limit.Result{}, err
 	}
 	if limit.Counts(q.Cost, q.Mode, r.Refused()) {
 		tx.b.count(tx, key, r.Allowed > 0)
@@ -221,6 +221,8 @@ func (tx *Tx) refund(key []byte, units int64, of limit.Taken) (limit.Result, err
 	switch {
 	case v.Kind == limit.None:
 		return limit.Result{Allowed: 1}, nil
+	case v.Kind == limit.KindLoans:
+		return tx.refundLent(key, units, of)
 	case v.Kind > limit.KindLog && v.Kind != limit.KindCalendar:
 		return limit.Result{}, ErrWrongType
 	}

@@ -4,6 +4,7 @@ import (
 	"bytes"
 	"slices"
 
+	"github.com/stint-dev/stint/engine/internal/loans"
 	"github.com/stint-dev/stint/engine/limit"
 )
 
@@ -13,7 +14,7 @@ import (
 // Kind returns the kind of value under key, or limit.None.
 func (tx *Tx) Kind(key []byte) limit.Kind {
 	tx.b.find(tx, key, false)
-	return tx.v.Kind
+	return tx.v.Kind.Algorithm()
 }
 
 // Expiry returns when the key will be as new if nothing else is taken, unix ns. ok is false if it already is.
@@ -32,6 +33,8 @@ type Info struct {
 	Entries   int          // of a sliding log, without expired ones
 	Leases    int          // without expired ones
 	BanMs     int64        // until the end of a ban, rounded up; 0: no ban
+	Loans     int          // of a bucket: those with tokens that have not expired
+	Lent      int64        // their tokens, which are a part of Used
 }
 
 // Inspect describes what key holds, under the limit it remembers. It returns false if the key holds nothing.
@@ -43,7 +46,7 @@ func (tx *Tx) Inspect(key []byte) (Info, bool) {
 	}
 	r := v.Look(tx.now)
 	i := Info{
-		Kind: v.Kind, Limit: v.Limit,
+		Kind: v.Kind.Algorithm(), Limit: v.Limit,
 		Used: r.Limit - r.Remaining, Remaining: r.Remaining, ResetMs: r.ResetMs,
 	}
 	switch v.Kind {
@@ -51,6 +54,12 @@ func (tx *Tx) Inspect(key []byte) (Info, bool) {
 		i.Entries = limit.WindowLimitOf(v.Limit).LiveLog(v.Log(), tx.now)
 	case limit.KindLeases:
 		i.Leases, _ = v.Leases().Live(tx.now)
+	case limit.KindLoans:
+		w := loans.Open(v, v.Limit, tx.now)
+		for _, l := range w.Loans() {
+			i.Loans += int(min(l.Tokens(), 1))
+		}
+		i.Lent = w.Lent()
 	}
 	if v.Ban > 0 {
 		i.BanMs = millis(v.Ban - tx.now)

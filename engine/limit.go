@@ -73,7 +73,7 @@ func (tx *Tx) limit(d *Decision, p *Policy, key []byte, cost int64, m limit.Mode
 		}
 		d.Reason = ReasonBanned
 	} else if d.Reason != ReasonOK && p.Ban.After > 0 && cost > 0 && m != limit.Peek {
-		tx.countTowardsBan(p, key, d)
+		tx.countTowardsBan(p, key, d, 1)
 	}
 	tx.finish(p, key, d, cost, m)
 	return nil
@@ -112,10 +112,10 @@ func (q *request) reason(r *limit.Result) policy.Reason {
 // millis converts nanoseconds to milliseconds, rounded up.
 func millis(ns int64) int64 { return ns/1_000_000 + min(ns%1_000_000, 1) }
 
-// countTowardsBan counts the refusal d for a policy that bans, and bans the key if there were enough. Without
+// countTowardsBan counts n refusals like d for a policy that bans, and bans the key if there were enough. Without
 // memory for a ban, there is none.
-func (tx *Tx) countTowardsBan(p *Policy, key []byte, d *Decision) {
-	if tx.b.countRefusal(tx, p.Ban.Within) < p.Ban.After {
+func (tx *Tx) countTowardsBan(p *Policy, key []byte, d *Decision, n int64) {
+	if tx.b.countRefusal(tx, p.Ban.Within, n) < p.Ban.After {
 		return
 	}
 	if p.Shadow {
@@ -141,7 +141,7 @@ func (tx *Tx) countTowardsBan(p *Policy, key []byte, d *Decision) {
 func (tx *Tx) Ban(p *Policy, key []byte, length int64) error {
 	tx.b.find(tx, key, false)
 	v := &tx.v
-	if v.Kind != p.Kind {
+	if v.Kind.Algorithm() != p.Kind {
 		if v.Kind != limit.None {
 			tx.b.startEmpty()
 		}
@@ -325,7 +325,7 @@ func (tx *Tx) countRefused(r *Request) {
 		tx.b.count(tx, r.Key, false)
 	}
 	if r.Cost > 0 && r.Reason < ReasonBanned && r.Policy.Ban.After > 0 {
-		tx.countTowardsBan(r.Policy, r.Key, &r.Decision)
+		tx.countTowardsBan(r.Policy, r.Key, &r.Decision, 1)
 	}
 	tx.finish(r.Policy, r.Key, &r.Decision, r.Cost, limit.Consume)
 }

@@ -76,7 +76,7 @@ func (tx *Tx) putCopy(key []byte, v *limit.Value) error {
 func (tx *Tx) Owe(p *Policy, key []byte, cost int64) error {
 	p = tx.Holding(p, key)
 	tx.b.find(tx, key, true)
-	switch tx.v.Kind {
+	switch tx.v.Kind.Algorithm() {
 	case limit.KindNumber, limit.KindData:
 		return ErrWrongType
 	case limit.None, p.Kind:
@@ -87,6 +87,10 @@ func (tx *Tx) Owe(p *Policy, key []byte, cost int64) error {
 	q := tx.requestUnder(p, cost, limit.Force, nil)
 	if p.Kind == limit.KindLeak {
 		q.Mode = limit.Consume
+	}
+	if tx.v.Kind == limit.KindLoans {
+		_, err := tx.decideLent(key, &q.Request)
+		return err
 	}
 	_, store, err := q.Decide(&tx.v, &tx.change, tx.now)
 	if err != nil || !store {

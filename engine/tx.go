@@ -84,10 +84,12 @@ type counters interface {
 	count(tx *Tx, key []byte, allowed bool)
 	// refused records that the last decision was a refusal, with its reason and the wait in the reply.
 	refused(tx *Tx, key []byte, why Reason, waitMs int64)
+	// reported counts the decisions of a borrower, for Top and Refusals.
+	reported(tx *Tx, key []byte, allowed, refused int64, why Reason, waitMs int64)
 	// policyCounts returns the counts of a policy. Add to them before the next call.
 	policyCounts(p *Policy) *PolicyCounts
-	// countRefusal counts a refusal and returns how many there were within period ns.
-	countRefusal(tx *Tx, period int64) int64
+	// countRefusal counts n refusals and returns how many there were within period ns.
+	countRefusal(tx *Tx, period, n int64) int64
 	forgetRefusals(tx *Tx)
 	// noteBan records that a ban has begun.
 	noteBan(tx *Tx, p *Policy, key []byte)
@@ -317,10 +319,14 @@ func (d *direct) refused(tx *Tx, key []byte, why Reason, waitMs int64) {
 	d.sh.refusals.Add(tally.ID(d.hash, tx.db), tx.db, key, tx.now, why, waitMs)
 }
 
+func (d *direct) reported(tx *Tx, key []byte, allowed, refused int64, why Reason, waitMs int64) {
+	d.sh.report(tx.now, key, &tally.Report{Hash: d.hash, DB: tx.db, Allowed: allowed, Refused: refused, Why: why, WaitMs: waitMs})
+}
+
 func (d *direct) policyCounts(p *Policy) *PolicyCounts { return d.sh.countsOf(p.Slot) }
 
-func (d *direct) countRefusal(tx *Tx, period int64) int64 {
-	return d.sh.countRefusal(d.hash, tx.db, tx.now, period, 1)
+func (d *direct) countRefusal(tx *Tx, period, n int64) int64 {
+	return d.sh.countRefusal(d.hash, tx.db, tx.now, period, n)
 }
 
 func (d *direct) forgetRefusals(tx *Tx) { d.sh.forgetRefusals(d.hash, tx.db) }

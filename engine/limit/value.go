@@ -17,7 +17,8 @@ const (
 	KindNumber  Kind = 7 // whole number, which INCR counts: a string of Redis
 	KindData    Kind = 8 // any other value of Redis, see engine/data
 
-	KindCalendar Kind = 9 // calendar window
+	KindCalendar Kind = 9  // calendar window
+	KindLoans    Kind = 10 // token bucket that has lent tokens (BORROW)
 
 	MaxKind = 127
 )
@@ -30,8 +31,18 @@ func (k Kind) Level() int {
 		return 1
 	case k == KindCalendar:
 		return 3
+	case k == KindLoans:
+		return 7
 	}
 	return 2
+}
+
+// Algorithm is the kind of the policies that decide on values of this kind.
+func (k Kind) Algorithm() Kind {
+	if k == KindLoans {
+		return KindBucket
+	}
+	return k
 }
 
 // known says whether this program has the kind.
@@ -157,6 +168,9 @@ func (v *Value) Look(now int64) Result {
 		return LeaseLimitOf(v.Limit).Look(v.Leases(), now)
 	case KindCalendar:
 		return v.lookCalendar(now)
+	}
+	if o, ok := v.Object.(interface{ Look(Params, int64) Result }); ok {
+		return o.Look(v.Limit, now)
 	}
 	return Result{Allowed: 1}
 }

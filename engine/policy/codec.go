@@ -25,6 +25,10 @@ const format2 = 2
 // days), and after the prefix lengths a byte with the billing day.
 const format3 = 3
 
+// format4 takes the place of format3 in policies of LoansLevel. After the billing day it adds the horizon, as a
+// signed varint.
+const format4 = 4
+
 const (
 	flagShadow = 1
 	flagFile   = 2
@@ -59,6 +63,8 @@ func (p *Policy) Append(dst []byte) []byte {
 	}
 	format := byte(Format)
 	switch level := p.Level(); {
+	case level >= LoansLevel:
+		format = format4
 	case level >= BillingLevel:
 		format = format3
 	case level >= RulesLevel:
@@ -79,6 +85,9 @@ func (p *Policy) Append(dst []byte) []byte {
 	if format >= format3 {
 		dst = append(dst, p.Day)
 	}
+	if format >= format4 {
+		dst = binary.AppendVarint(dst, p.Horizon)
+	}
 	if p.Zone != nil {
 		dst = appendZone(dst, p.Zone)
 	}
@@ -91,8 +100,8 @@ func Decode(b []byte) (Policy, error) {
 	if len(b) < 7 {
 		return Policy{}, fmt.Errorf("%w: it is cut short", ErrDamaged)
 	}
-	if b[0] < Format || b[0] > format3 {
-		return Policy{}, fmt.Errorf("%w: unknown format %d, known are up to %d", ErrDamaged, b[0], format3)
+	if b[0] < Format || b[0] > format4 {
+		return Policy{}, fmt.Errorf("%w: unknown format %d, known are up to %d", ErrDamaged, b[0], format4)
 	}
 	p := Policy{
 		Kind: limit.Kind(b[1]), Unit: Unit(b[2]), Fail: FailMode(b[3]),
@@ -123,6 +132,13 @@ func Decode(b []byte) (Policy, error) {
 			return Policy{}, fmt.Errorf("%w: it ends before its billing day", ErrDamaged)
 		}
 		p.Day, rest = rest[0], rest[1:]
+	}
+	if b[0] >= format4 {
+		v, n := binary.Varint(rest)
+		if n <= 0 {
+			return Policy{}, fmt.Errorf("%w: the horizon of its loans", ErrDamaged)
+		}
+		p.Horizon, rest = v, rest[n:]
 	}
 	if b[4]&flagZone != 0 {
 		if p.Zone, rest = storedZone(rest); p.Zone == nil {

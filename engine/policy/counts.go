@@ -13,6 +13,14 @@ type Counts struct {
 	Units    int64 // that were granted
 	Near     int64 // of Allowed, those after which less than a fifth of the limit was left
 	Bans     int64 // keys that were banned
+
+	// Of loans. Tokens that were lent and neither spent nor returned are on loan, or were when it expired.
+	Borrows  int64 `json:",omitempty"` // reports of borrowers
+	Lost     int64 `json:",omitempty"` // … for a loan that had expired or was forgotten
+	Local    int64 `json:",omitempty"` // of all decisions, those that borrowers made
+	Lent     int64 `json:",omitempty"` // tokens
+	Spent    int64 `json:",omitempty"` // … that were reported used, which are a part of Units
+	Returned int64 `json:",omitempty"` // … that were given back
 }
 
 // Add adds other counts.
@@ -25,6 +33,12 @@ func (c *Counts) Add(o *Counts) {
 	c.Units += o.Units
 	c.Near += o.Near
 	c.Bans += o.Bans
+	c.Borrows += o.Borrows
+	c.Lost += o.Lost
+	c.Local += o.Local
+	c.Lent += o.Lent
+	c.Spent += o.Spent
+	c.Returned += o.Returned
 }
 
 // Count counts a decision of p, as it was before Finish.

@@ -43,6 +43,7 @@ var options = [...]option{
 	{"day", []string{"day"}, parseDay, func(p *Policy) []string {
 		return unless(p.Day == 0, strconv.Itoa(int(p.Day)))
 	}},
+	{"borrow", []string{"horizon"}, parseBorrow, borrowWords},
 }
 
 // unless is words, which are never nil, or nil for a default.

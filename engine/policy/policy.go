@@ -9,6 +9,7 @@
 package policy
 
 import (
+	"cmp"
 	"errors"
 	"fmt"
 	"strings"
@@ -23,18 +24,19 @@ const MaxName = 64
 // Policy is a limit with all that is to be known to apply it. It can be
 // compared with ==.
 type Policy struct {
-	Name   string       // 1 to MaxName of [A-Za-z0-9_.-]; empty for an inline one
-	Kind   limit.Kind   // of the state under its keys; says the algorithm
-	Limit  limit.Params // in the form of the kind; of leases: A limit, B 0, C time to live (ns); of calendar windows: A limit, B 0, C usual length (ns)
-	Unit   Unit
-	Fail   FailMode
-	Shadow bool  // decide, count, and let everybody pass
-	Jitter uint8 // percent that waits are lengthened by at most, 0 to 100
-	Scale  uint8 // percent of the limit that is admitted, 1 to 100; 100 where nothing is said
-	Day    uint8 // billing day of a monthly calendar window, 2 to 31; 0: the 1st
-	Ban    Ban
-	Zone   *calendar.Zone // of a calendar window; nil: UTC
-	File   bool           // it comes from the policies file: POLICY SET must not change it
+	Name    string       // 1 to MaxName of [A-Za-z0-9_.-]; empty for an inline one
+	Kind    limit.Kind   // of the state under its keys; says the algorithm
+	Limit   limit.Params // in the form of the kind; of leases: A limit, B 0, C time to live (ns); of calendar windows: A limit, B 0, C usual length (ns)
+	Unit    Unit
+	Fail    FailMode
+	Shadow  bool  // decide, count, and let everybody pass
+	Jitter  uint8 // percent that waits are lengthened by at most, 0 to 100
+	Scale   uint8 // percent of the limit that is admitted, 1 to 100; 100 where nothing is said
+	Day     uint8 // billing day of a monthly calendar window, 2 to 31; 0: the 1st
+	Ban     Ban
+	Zone    *calendar.Zone // of a calendar window; nil: UTC
+	Horizon int64          // of the loans of a token bucket, ns; 0: the server chooses; NoLoans: it lends nothing
+	File    bool           // it comes from the policies file: POLICY SET must not change it
 
 	// Overrides is the mark of the overrides that count for its keys; 0: it never had one.
 	// Those with another mark belong to a policy that was here before. A Set gives it.
@@ -184,7 +186,7 @@ func (p *Policy) Check() error {
 	case p.days && p.Overrides == 0:
 		return errors.New("it has overrides with a billing day, but no mark of overrides")
 	}
-	return p.Ban.check()
+	return cmp.Or(p.checkHorizon(), p.Ban.check())
 }
 
 func checkLimit(kind limit.Kind, p limit.Params) error {

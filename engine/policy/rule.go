@@ -14,6 +14,9 @@ func IsRule[T string | []byte](name T) bool { return len(name) > 1 && name[0] ==
 
 // Level is the format level that a program must know to read the policy.
 func (p *Policy) Level() int {
+	if p.Horizon != 0 {
+		return LoansLevel
+	}
 	if p.Day != 0 || p.days {
 		return BillingLevel
 	}

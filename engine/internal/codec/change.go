@@ -34,7 +34,8 @@ const MaxKey = 4096
 //	5  loaded scripts in Raft entries and snapshots, forwarded batches of several scripts;
 //	   patches in checkpoints, writes within long strings, digests as the marks of WATCH
 //	6  billing days of policies and overrides (policy.BillingLevel)
-const FormatLevel = 6
+//	7  buckets with loans, horizons of policies (policy.LoansLevel)
+const FormatLevel = 7
 
 // Errors of reading encoded bytes.
 var (

@@ -130,6 +130,22 @@ func (w *Watch) Observe(now int64, db uint8, hash uint64, key []byte, denied boo
 	w.left = t.skipped
 }
 
+// Add counts n decisions on a key at once, of which denied were refusals. They are not sampled. See Observe.
+func (w *Watch) Add(now int64, db uint8, hash uint64, key []byte, n, denied int64) {
+	if w.keys == none || n == 0 {
+		return
+	}
+	if w.tally == nil {
+		w.tally = &tally{weight: 1, random: hash}
+	}
+	t, keys := w.tally, max(int(w.keys), minKeys)
+	t.halve(now)
+	t.busy.add(keys, db, hash, key, n*one)
+	if denied > 0 {
+		t.denied.add(keys, db, hash, key, denied*one)
+	}
+}
+
 // Top calls f with every key that is kept, in no order: the refused ones, or all. The counts are at now, as
 // the package describes them. The key is valid only during the call.
 func (w *Watch) Top(now int64, denied bool, f func(db uint8, key []byte, estimate, bound int64)) {

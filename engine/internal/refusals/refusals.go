@@ -11,6 +11,7 @@ package refusals
 
 import (
 	"bytes"
+	"math"
 	"time"
 
 	"github.com/stint-dev/stint/engine/policy"
@@ -72,7 +73,12 @@ func New(shards int) Memory {
 // Add remembers that a key of a database was refused at now. id is a hash of both that clients cannot guess,
 // and whose low bits differ within a shard. If time runs backwards, the latest time counts.
 func (m *Memory) Add(id uint64, db uint8, key []byte, now int64, why policy.Reason, waitMs int64) {
-	if m.most == 0 {
+	m.AddMany(id, db, key, now, why, waitMs, 1)
+}
+
+// AddMany is Add for n refusals.
+func (m *Memory) AddMany(id uint64, db uint8, key []byte, now int64, why policy.Reason, waitMs, n int64) {
+	if m.most == 0 || n == 0 {
 		return
 	}
 	m.now = max(m.now, now)
@@ -85,7 +91,7 @@ func (m *Memory) Add(id uint64, db uint8, key []byte, now int64, why policy.Reas
 		p = m.begin(run{id: id, db: db, minute: at, name: m.names.add(key)})
 	}
 	r := &m.runs[p]
-	r.refused++
+	r.refused = uint32(min(int64(r.refused)+n, math.MaxUint32))
 	r.reason, r.waitMs = why, waitMs
 }
 

@@ -37,6 +37,7 @@ var moreWords = [limit.MaxKind + 1]uint8{
 	limit.KindSliding: 2,
 	limit.KindNumber:  1,
 	limit.KindData:    1, // unused, but a record that becomes a number, or stops being one, need not move
+	limit.KindLoans:   1, // likewise, for a bucket whose last loan ends while the memory is full
 }
 
 // shapeOf returns the shape of a record with v.

@@ -11,6 +11,7 @@ import (
 // Tally has the counts. The zero value is empty and ready.
 type Tally struct {
 	Decisions []Decision
+	Reports   []Report
 	Policies  []Policy
 	Strikes   map[uint64]Strikes // refusals that lead to bans, by key
 	Bans      []Ban
@@ -31,6 +32,16 @@ type Decision struct {
 	Allowed  bool
 	ByPolicy bool
 	Refused  policy.Reason
+}
+
+// Report is the decisions of a borrower on one key.
+type Report struct {
+	Hash             uint64
+	key, end         int
+	Allowed, Refused int64
+	WaitMs           int64
+	DB               uint8
+	Why              policy.Reason
 }
 
 // Policy has the counts of a policy, by its name, or by its slot if it has none.
@@ -63,10 +74,10 @@ const (
 
 // Reset empties the tally.
 func (t *Tally) Reset() {
-	if cap(t.Decisions) > keptDecisions || cap(t.keys) > keptKeys {
-		t.Decisions, t.keys = nil, nil
+	if cap(t.Decisions)+cap(t.Reports) > keptDecisions || cap(t.keys) > keptKeys {
+		t.Decisions, t.Reports, t.keys = nil, nil, nil
 	}
-	t.Decisions, t.keys = t.Decisions[:0], t.keys[:0]
+	t.Decisions, t.Reports, t.keys = t.Decisions[:0], t.Reports[:0], t.keys[:0]
 	clear(t.Policies)
 	t.Policies = t.Policies[:0]
 	clear(t.Strikes)
@@ -85,6 +96,15 @@ func (t *Tally) Refuse(why policy.Reason, waitMs int64) {
 	d := &t.Decisions[len(t.Decisions)-1]
 	d.Refused, d.WaitMs = why, waitMs
 }
+
+// Report counts the decisions of a borrower.
+func (t *Tally) Report(r Report, key []byte) {
+	r.key, r.end = t.keep(key)
+	t.Reports = append(t.Reports, r)
+}
+
+// KeyOfReport returns the key of a report.
+func (t *Tally) KeyOfReport(r *Report) []byte { return t.keys[r.key:r.end] }
 
 // Ban records a new ban of a key.
 func (t *Tally) Ban(db uint8, key []byte, policy string) {
@@ -118,15 +138,15 @@ func (t *Tally) Of(p *policy.Named) *policy.Counts {
 	return &t.Policies[len(t.Policies)-1].Counts
 }
 
-// Strike counts a refusal of a key within a period, and returns what this tally has counted for it.
-func (t *Tally) Strike(hash uint64, db uint8, period int64) Strikes {
+// Strike counts n refusals of a key within a period, and returns what this tally has counted for it.
+func (t *Tally) Strike(hash uint64, db uint8, period, n int64) Strikes {
 	id := ID(hash, db)
 	s := t.Strikes[id]
 	if s.Period != period {
 		// With another period, a key starts again.
 		s = Strikes{Hash: hash, DB: db, Period: period, Forgotten: s.Forgotten || s.Period != 0}
 	}
-	s.N++
+	s.N += n
 	t.own()[id] = s
 	return s
 }

@@ -1,0 +1,220 @@
+package engine
+
+import (
+	"cmp"
+
+	"github.com/stint-dev/stint/engine/internal/loans"
+	"github.com/stint-dev/stint/engine/limit"
+	"github.com/stint-dev/stint/engine/policy"
+)
+
+// Bounds of loans.
+const (
+	MaxLoans   = loans.Max    // of one key
+	MaxLoanID  = loans.MaxID  // bytes; the shortest has one
+	MaxLoanTTL = loans.MaxTTL // ns
+)
+
+// ErrLoansFull: the key has MaxLoans loans already. Nothing was changed.
+var ErrLoansFull = loans.ErrFull
+
+type (
+	// Loan is the account of one borrower of a key.
+	Loan = loans.Loan
+	// LoanTotals are what a borrower has reported since its id began.
+	LoanTotals = loans.Totals
+)
+
+// Borrowing is a borrower's report and request. Its numbers are within 0 … limit.MaxUnits.
+type Borrowing struct {
+	ID   []byte
+	Want int64 // tokens that the loan should have
+	LoanTotals
+	TTL int64 // ns, up to MaxLoanTTL; 0: three horizons
+
+	// AnyCaller says that the tokens are for requests from several addresses. A policy that has had overrides lends
+	// none then, because that of an address would not apply to them.
+	AnyCaller bool
+}
+
+// Grant is the answer to a Borrowing. Its Decision is that of a request for one token if more were wanted and none
+// was granted, except that Allowed is the tokens that were.
+type Grant struct {
+	Decision
+	Total     int64 // tokens granted since the id began
+	Lost      bool  // the totals are not those of a loan that the key has, and Total is 0
+	HorizonMs int64 // when to report again; 0: nothing is lent, so use Limit
+}
+
+// Borrow takes a borrower's report, and lends it tokens of a token bucket. They count against the capacity in every
+// decision on the key, and refill only after they are reported used or the loan has expired. Reports are totals, so
+// it does no harm if one is lost, late or repeated.
+//
+// Nothing is lent under another algorithm, in SHADOW, or to a key that is exempt, blocked or banned.
+//
+// Errors: ErrOOM, ErrKey, ErrWrongType, ErrLevel, ErrLoansFull. After an error nothing has changed.
+func (tx *Tx) Borrow(p *Policy, key []byte, q *Borrowing) (g Grant, err error) {
+	if err := tx.canRead(limit.KindLoans); err != nil {
+		return g, err
+	}
+	if p.Kind != limit.KindBucket {
+		g.Limit, g.Lost = p.Admits(), q.Used+q.Back > 0
+		return g, nil
+	}
+	if g, err = tx.borrow(p, key, q); err == ErrOOM && tx.reclaim() {
+		g, err = tx.borrow(p, key, q)
+	}
+	return g, err
+}
+
+func (tx *Tx) borrow(p *Policy, key []byte, q *Borrowing) (g Grant, err error) {
+	lends := !p.Shadow && p.Horizon != policy.NoLoans && (!q.AnyCaller || p.Usual == nil)
+	overruled := false // g.Decision is that of an override or a ban
+	if p.Usual != nil {
+		p, overruled = tx.override(&g.Decision, p, key, 1, limit.Consume)
+	}
+	tx.b.find(tx, key, true)
+	v, one := &tx.v, tx.requestUnder(p, 1, limit.Peek, nil)
+	if v.Kind == limit.KindNumber || v.Kind == limit.KindData {
+		return Grant{}, ErrWrongType
+	}
+	if !overruled && one.bans && v.Ban > 0 {
+		g.Result, g.Reason, overruled = tx.whileBanned(&one), ReasonBanned, true
+	}
+	if v.Kind != limit.None && v.Kind.Algorithm() != limit.KindBucket {
+		*v = limit.Value{Ban: v.Ban}
+	}
+	under := p.Limit
+	if overruled && v.Kind != limit.None {
+		under = v.Limit // as in Limit, which does not look at the bucket then
+	}
+
+	w := loans.Open(v, under, tx.now)
+	more, known := w.Report(q.ID, q.LoanTotals)
+	g.Lost, g.Allowed = !known, 0
+	lends = lends && g.Reason != ReasonExempt && !w.Exhausted(q.Want, one.Admit) && (p.Horizon > 0 || w.HorizonMs(one.Admit) > 0)
+	if known && lends && !overruled {
+		g.Allowed = w.Lend(q.Want, one.Admit)
+	}
+	if lends {
+		g.HorizonMs = cmp.Or(p.Horizon/1_000_000, w.HorizonMs(one.Admit))
+	}
+	short := false
+	if known {
+		loan, err := w.Renew(cmp.Or(q.TTL, 3*g.HorizonMs*1_000_000))
+		if err != nil {
+			return Grant{}, err
+		}
+		g.Total, short = loan.Granted, lends && g.Allowed == 0 && q.Want > loan.Tokens()
+	}
+	if !overruled {
+		granted := g.Allowed
+		if g.Result = w.Look(one.Admit); short {
+			g.Result, _ = w.Decide(&one.Request)
+			g.Reason = one.reason(&g.Result)
+		}
+		g.Allowed = granted
+	}
+	if known && w.Changed() {
+		if err := tx.storeLoans(key, &w, under); err != nil {
+			return Grant{}, err
+		}
+	}
+	tx.countLoan(p, key, &g, more)
+	if !p.Shadow {
+		p.Finish(&g.Decision, 0, limit.Consume)
+	}
+	return g, nil
+}
+
+// maxReported bounds the requests that one report adds to the statistics, so that absurd totals cannot overflow them.
+const maxReported = 1 << 24
+
+// countLoan counts what a borrower has decided since its last report. Enough refusals ban the key.
+func (tx *Tx) countLoan(p *Policy, key []byte, g *Grant, more LoanTotals) {
+	allowed, refused := min(more.Allowed, maxReported), min(more.Refused, maxReported)
+	why := max(g.Reason, ReasonQuota)
+	tx.b.find(tx, key, true)
+	tx.b.reported(tx, key, allowed, refused, why, g.WaitMs)
+	if !tx.ks.unwatched {
+		c := tx.b.policyCounts(p)
+		c.Add(&PolicyCounts{
+			Allowed: allowed, Units: more.Used,
+			Borrows: 1, Local: allowed + refused, Lent: g.Allowed, Spent: more.Used, Returned: more.Back,
+		})
+		switch why {
+		case ReasonQuota:
+			c.Refused += refused
+		case ReasonReduced:
+			c.Reduced += refused
+		default:
+			c.Banned += refused
+		}
+		if g.Lost {
+			c.Lost++
+		}
+	}
+	if refused > 0 && why < ReasonBanned && p.Ban.After > 0 {
+		tx.countTowardsBan(p, key, &g.Decision, refused)
+	}
+}
+
+// decideLent is limit.Request.Decide, and the write, for the bucket with loans that was found.
+func (tx *Tx) decideLent(key []byte, q *limit.Request) (limit.Result, error) {
+	w := loans.Open(&tx.v, q.Limit, tx.now)
+	r, store := w.Decide(q)
+	if !store {
+		return r, nil
+	}
+	return r, tx.storeLoans(key, &w, q.Limit)
+}
+
+// refundLent is Refund for the bucket with loans that was found.
+func (tx *Tx) refundLent(key []byte, units int64, of limit.Taken) (limit.Result, error) {
+	w := loans.Open(&tx.v, tx.v.Limit, tx.now)
+	r, store := w.Refund(units, of)
+	if !store {
+		return r, nil
+	}
+	return r, tx.storeLoans(key, &w, tx.v.Limit)
+}
+
+// storeLoans writes the key that was found, and keeps its ban. Without loans it is a plain bucket again, which is
+// smaller and faster.
+func (tx *Tx) storeLoans(key []byte, w *loans.View, p limit.Params) error {
+	v := &tx.v
+	if b, ok := w.Plain(); ok {
+		*v = limit.Value{Kind: limit.KindBucket, Limit: p, Ban: v.Ban}
+		v.SetBucket(b)
+		return tx.store(key, v.Kind, p)
+	}
+	first, ban := v.Kind != limit.KindLoans, v.Ban
+	if first {
+		*v = limit.Value{Ban: ban}
+		tx.b.startEmpty()
+	}
+	s := tx.scratch()
+	s.change = w.AppendChange(s.change[:0])
+	tx.change = limit.Change{Data: s.change}
+	if err := tx.changeObject(key, limit.KindLoans, p); err != nil || !first || ban == 0 {
+		return err
+	}
+	// A table drops the ban of a key that gets another kind.
+	tx.b.find(tx, key, true)
+	v.Ban = ban
+	return tx.withReserve(func() error { return tx.b.put(tx, key) })
+}
+
+// Loans returns the loans of key that have tokens, at most count. The first to expire comes first.
+func (tx *Tx) Loans(key []byte, count int) (all []Loan) {
+	if tx.b.find(tx, key, false); tx.v.Kind != limit.KindLoans {
+		return nil
+	}
+	w := loans.Open(&tx.v, tx.v.Limit, tx.now)
+	for _, l := range w.Loans() {
+		if l.Tokens() > 0 && len(all) < count {
+			all = append(all, l)
+		}
+	}
+	return all
+}

@@ -1,0 +1,168 @@
+// Package loans is the state and the arithmetic of a token bucket that lends tokens.
+//
+// A lent token counts against the capacity, and begins to refill only when it is reported used or its loan expires.
+// Both are later than its use, so the bucket is never fuller than one that was charged at the instant of each use.
+package loans
+
+import (
+	"cmp"
+	"math"
+	"slices"
+	"strings"
+	"unsafe"
+
+	"github.com/stint-dev/stint/engine/limit"
+)
+
+// Bounds of the loans of one key.
+const (
+	Max    = 4096 // a change moves up to 64 bytes for each
+	MaxID  = 128  // bytes; the shortest has one
+	MaxTTL = 3600 * 1_000_000_000
+)
+
+// Totals are what a borrower has reported since its id began, each 0 … limit.MaxUnits.
+type Totals struct {
+	Used, Back       int64 // tokens
+	Allowed, Refused int64 // requests
+}
+
+// Loan is the account of one borrower.
+type Loan struct {
+	ID      string
+	Granted int64 // since the id began
+	Totals
+	Expiry int64 // unix ns
+}
+
+// Tokens is how many tokens the borrower may still have.
+func (l *Loan) Tokens() int64 { return l.Granted - l.Used - l.Back }
+
+func compare(a, b Loan) int {
+	return cmp.Or(cmp.Compare(a.Expiry, b.Expiry), strings.Compare(a.ID, b.ID))
+}
+
+// Bucket is the limit.Object of limit.KindLoans.
+type Bucket struct {
+	used    limit.Bucket
+	loans   []Loan // sorted by compare
+	lent    int64  // the sum of their Tokens
+	idBytes int
+}
+
+func init() { limit.Register(limit.KindLoans, "bucket", func() limit.Object { return new(Bucket) }) }
+
+// expired returns how many loans have expired at now. They are the first.
+func (b *Bucket) expired(now int64) (n int) {
+	for n < len(b.loans) && b.loans[n].Expiry <= now {
+		n++
+	}
+	return n
+}
+
+func find(loans []Loan, id []byte) int {
+	for i := range loans {
+		if loans[i].ID == string(id) {
+			return i
+		}
+	}
+	return -1
+}
+
+// Until is that of limit.Object.
+func (b *Bucket) Until(p limit.Params) int64 {
+	return asNew(limit.BucketLimitOf(p), b.used, b.loans, b.lent)
+}
+
+// asNew is when all loans have expired and the bucket is full, at the latest. Every decision asks, so it is the bound
+// that needs no walk: as if all tokens were used when the last loan expires.
+func asNew(l limit.BucketLimit, used limit.Bucket, loans []Loan, lent int64) int64 {
+	from := used.Expiry()
+	if len(loans) == 0 {
+		return from
+	}
+	from = max(from, loans[len(loans)-1].Expiry)
+	refill, _ := l.Decide(limit.Bucket{}, lent, limit.Force, 0)
+	return from + min(refill.Expiry(), math.MaxInt64-1-from) // the last instant means never
+}
+
+// Look is that of limit.Value.
+func (b *Bucket) Look(p limit.Params, now int64) limit.Result {
+	v := Open(&limit.Value{Kind: limit.KindLoans, Limit: p, Object: b}, p, now)
+	return v.Look(p.A)
+}
+
+const loanBytes = int(unsafe.Sizeof(Loan{}))
+
+// Bytes is that of limit.Object.
+func (b *Bucket) Bytes() int { return int(unsafe.Sizeof(*b)) + cap(b.loans)*loanBytes + b.idBytes }
+
+// grown is the room after n. It begins with one, which most keys have.
+func grown(n int) int { return min(n+n/2+1, Max) }
+
+// GrowBy is that of limit.Object.
+func (b *Bucket) GrowBy(c *limit.Change) int {
+	ch, _ := decodeChange(c.Data)
+	switch n := len(b.loans); {
+	case len(ch.id) == 0 || find(b.loans, ch.id) >= 0:
+		return 0
+	case n == cap(b.loans):
+		return len(ch.id) + max(grown(n)-n, 0)*loanBytes
+	}
+	return len(ch.id)
+}
+
+// Change is that of limit.Object. Its result is for leases alone.
+func (b *Bucket) Change(c *limit.Change) int {
+	ch, ok := decodeChange(c.Data)
+	if !ok {
+		return 0
+	}
+	b.used = ch.used
+	b.remove(0, b.expired(ch.now))
+	if len(ch.id) > 0 {
+		if i := find(b.loans, ch.id); i >= 0 {
+			ch.loan.ID = b.loans[i].ID
+			b.remove(i, i+1)
+		} else {
+			ch.loan.ID = string(ch.id)
+		}
+		b.add(ch.loan)
+	}
+	if n := len(b.loans); cap(b.loans) > 8 && n < cap(b.loans)/4 {
+		b.resize(2 * n)
+	}
+	return 0
+}
+
+func (b *Bucket) remove(from, to int) {
+	for i := from; i < to; i++ {
+		b.lent -= b.loans[i].Tokens()
+		b.idBytes -= len(b.loans[i].ID)
+	}
+	b.loans = slices.Delete(b.loans, from, to)
+}
+
+func (b *Bucket) add(l Loan) {
+	if len(b.loans) == cap(b.loans) {
+		b.resize(grown(len(b.loans)))
+	}
+	i, _ := slices.BinarySearchFunc(b.loans, l, compare)
+	b.loans = slices.Insert(b.loans, i, l)
+	b.lent += l.Tokens()
+	b.idBytes += len(l.ID)
+}
+
+// resize allocates exactly, because GrowBy must know the result.
+func (b *Bucket) resize(room int) { b.loans = append(make([]Loan, 0, room), b.loans...) }
+
+// CopyTo is that of limit.Object.
+func (b *Bucket) CopyTo(dst limit.Object) {
+	to := dst.(*Bucket)
+	room := to.loans[:0]
+	if cap(room) < cap(b.loans) {
+		room = make([]Loan, 0, cap(b.loans))
+	}
+	*to = *b
+	to.loans = append(room, b.loans...)
+}

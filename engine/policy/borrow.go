@@ -1,0 +1,61 @@
+package policy
+
+import (
+	"errors"
+	"fmt"
+
+	"github.com/stint-dev/stint/engine/limit"
+)
+
+// LoansLevel is the format level (see engine.FormatLevel) from which on buckets have loans, and policies a Horizon.
+const LoansLevel = 7
+
+// NoLoans is the Horizon of a policy that lends nothing.
+const NoLoans = -1
+
+// Bounds of any other Horizon, ns. Three of the longest fit into the longest loan.
+const (
+	minHorizon = 10 * limit.MinPeriod
+	maxHorizon = 600_000 * limit.MinPeriod
+)
+
+func validHorizon(ns int64) bool {
+	return ns >= minHorizon && ns <= maxHorizon && ns%limit.MinPeriod == 0
+}
+
+func parseBorrow(p *Policy, args [][]byte) *Error {
+	if p.Kind != limit.KindBucket {
+		return &Error{Text: "only a token bucket lends tokens: leave out BORROW for " + p.Algorithm()}
+	}
+	if isWord(args[0], "no") {
+		p.Horizon = NoLoans
+		return nil
+	}
+	ns, ok := limit.ParsePeriod(args[0])
+	if !ok || !validHorizon(ns) {
+		return invalid(0, "horizon", args[0], "no, or a period from 10ms to 10m")
+	}
+	p.Horizon = ns
+	return nil
+}
+
+func borrowWords(p *Policy) []string {
+	switch p.Horizon {
+	case 0:
+		return nil
+	case NoLoans:
+		return []string{"no"}
+	}
+	return []string{limit.PeriodString(p.Horizon)}
+}
+
+func (p *Policy) checkHorizon() error {
+	switch {
+	case p.Horizon == 0:
+	case p.Kind != limit.KindBucket:
+		return errors.New("only a token bucket has a horizon")
+	case p.Horizon != NoLoans && !validHorizon(p.Horizon):
+		return fmt.Errorf("a horizon must be whole milliseconds from 10 ms to 10 min, not %d ns", p.Horizon)
+	}
+	return nil
+}
