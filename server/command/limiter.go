@@ -191,7 +191,7 @@ func clThrottle(c *Ctx) {
 // result.
 func ceilSeconds(ms int64) int64 { return (ms + 999) / 1000 }
 
-// maxHolders is how many leases INSPECT shows.
+// maxHolders is how many leases or loans INSPECT shows.
 const maxHolders = 100
 
 func inspect(c *Ctx) {
@@ -218,6 +218,9 @@ func inspect(c *Ctx) {
 		fields++
 	case limit.KindLeases:
 		fields += 2
+	}
+	if i.Loans > 0 {
+		fields += 3
 	}
 	if i.BanMs > 0 {
 		fields++
@@ -259,6 +262,9 @@ func inspect(c *Ctx) {
 			c.W.Int(l.Cost)
 			c.W.Int((l.Expiry - c.Tx.Now() + 999_999) / 1_000_000)
 		}
+	}
+	if i.Loans > 0 {
+		c.inspectLoans(&i)
 	}
 	if i.BanMs > 0 {
 		c.W.BulkString("banned_ms")

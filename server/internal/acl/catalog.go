@@ -25,6 +25,7 @@ const (
 	setKey                     // the same; the option GET reads it
 	policyKey                  // policy key
 	policyKeys                 // those of LIMITALL
+	borrowedKey                // policy key, and that of COUNTER
 	overrideKey                // subcommand policy key, where the key may be a network
 	wholePolicy                // subcommand policy
 	refusalsKey                // the first argument, unless it is FIND
@@ -35,7 +36,7 @@ const (
 )
 
 var targets = map[string]target{
-	"set": setKey, "limit": policyKey, "limitall": policyKeys, "refusals": refusalsKey,
+	"set": setKey, "limit": policyKey, "limitall": policyKeys, "borrow": borrowedKey, "refusals": refusalsKey,
 	"override|set": overrideKey, "override|get": overrideKey, "override|del": overrideKey,
 	"policy|set": wholePolicy, "policy|del": wholePolicy,
 	"publish": oneChannel, "subscribe": allChannels, "psubscribe": channelGlobs,

@@ -89,6 +89,13 @@ func (u *User) checkKeys(cmd *command.Command, t target, args [][]byte, first, r
 	switch t {
 	case policyKey:
 		return u.checkNamed(args[1], args[2], first)
+	case borrowedKey:
+		for i := 5; i+1 < len(args); i += 2 {
+			if command.EqualFold(args[i], "COUNTER") && !u.may(args[i+1], first) {
+				return u.deny(NoKey, args[i+1])
+			}
+		}
+		return u.checkNamed(args[1], args[2], first)
 	case policyKeys:
 		for args = args[1:]; len(args) >= 3; {
 			if d := u.checkNamed(args[0], args[1], first); d != nil {

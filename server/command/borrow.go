@@ -1,0 +1,160 @@
+package command
+
+import (
+	"github.com/stint-dev/stint/engine"
+	"github.com/stint-dev/stint/engine/limit"
+	"github.com/stint-dev/stint/engine/policy"
+)
+
+// BORROW has no Policies, because no failure mode may make up tokens.
+var borrowCommands = []Command{{
+	Name: "borrow", Group: "limits", Since: "0.1.0", Arity: -5,
+	Flags: Write | DenyOOM | Fast, FirstKey: 2, LastKey: 2, Step: 1,
+	Syntax:  "policy key id want [USED n] [BACK n] [ALLOWED n] [REFUSED n] [TTL period] [FROM address] [COUNTER name]",
+	Summary: "Lends tokens of a token bucket, for a client that decides a hot key itself",
+	Reply:   "total limit free wait_ms reset_ms reason horizon_ms",
+	Run:     borrow,
+}}
+
+// The options of BORROW, each with one value.
+const (
+	borrowUsed = iota
+	borrowBack
+	borrowAllowed
+	borrowRefused
+	borrowTTL
+	borrowFrom
+	borrowCounter
+)
+
+var borrowWords = [...]string{"USED", "BACK", "ALLOWED", "REFUSED", "TTL", "FROM", "COUNTER"}
+
+// anyCaller is the FROM of tokens that are for requests from several addresses.
+const anyCaller = "*"
+
+// borrowValues has the value of each option, or nil.
+type borrowValues [len(borrowWords)][]byte
+
+func borrow(c *Ctx) {
+	p, ok := c.policy(c.Args[1], c.Args[2])
+	if !ok {
+		return
+	}
+	key, ok := c.namedKey(c.Args[1], c.Args[2])
+	if !ok {
+		return
+	}
+	var values borrowValues
+	if !c.borrowOptions(&values) {
+		return
+	}
+	q := c.borrowing(&values)
+	if p, key = c.borrowedFrom(p, key, &values); c.refused() {
+		return
+	}
+	g, err := c.Tx.Borrow(p, key, &q)
+	if err != nil {
+		c.W.Error(ErrEngine(err))
+		return
+	}
+	c.W.Ints5And(2, g.Total, g.Limit, g.Remaining, g.WaitMs, g.ResetMs)
+	if g.Lost {
+		c.W.Simple("lost")
+	} else {
+		c.W.Simple(g.Reason.String())
+	}
+	c.W.Int(g.HorizonMs)
+}
+
+// borrowOptions finds the options. It replies errors itself.
+func (c *Ctx) borrowOptions(values *borrowValues) bool {
+	for args := c.Args[5:]; len(args) > 0; args = args[2:] {
+		i := 0
+		for i < len(borrowWords) && !EqualFold(args[0], borrowWords[i]) {
+			i++
+		}
+		switch {
+		case i == len(borrowWords):
+			c.W.Error(ErrOption(args[0], "USED, BACK, ALLOWED, REFUSED, TTL, FROM or COUNTER"))
+		case len(args) == 1 || len(args[1]) == 0:
+			c.W.Error("ERR " + borrowWords[i] + " must be followed by a value")
+		case values[i] != nil:
+			c.W.Error("ERR option " + borrowWords[i] + " is given twice")
+		default:
+			values[i] = args[1]
+			continue
+		}
+		return false
+	}
+	return true
+}
+
+// borrowing reads the id and the numbers. Ask refused before using them.
+func (c *Ctx) borrowing(values *borrowValues) engine.Borrowing {
+	q := engine.Borrowing{ID: c.Args[3], Want: c.number("want", c.Args[4], 0, limit.MaxUnits)}
+	if len(q.ID) < 1 || len(q.ID) > engine.MaxLoanID {
+		c.refuse("id", q.ID, "1 to 128 bytes")
+	}
+	total := func(option int, otherwise int64) int64 {
+		if values[option] == nil {
+			return otherwise
+		}
+		return c.number(borrowWords[option], values[option], 0, limit.MaxUnits)
+	}
+	q.Used, q.Back, q.Refused = total(borrowUsed, 0), total(borrowBack, 0), total(borrowRefused, 0)
+	q.Allowed, q.AnyCaller = total(borrowAllowed, q.Used), string(values[borrowFrom]) == anyCaller
+	if ttl := values[borrowTTL]; ttl != nil {
+		if q.TTL = c.period("TTL", ttl); q.TTL > engine.MaxLoanTTL {
+			c.refuse("TTL", ttl, "at most 1h")
+		}
+	}
+	return q
+}
+
+// borrowedFrom returns the policy and the key after COUNTER and FROM, which mean what they do in ENFORCE. Ask refused
+// before using them.
+func (c *Ctx) borrowedFrom(p *engine.Policy, key []byte, values *borrowValues) (*engine.Policy, []byte) {
+	counter, from := values[borrowCounter], values[borrowFrom]
+	if c.wrong || counter == nil && from == nil {
+		return p, key
+	}
+	own := &c.names().from
+	*own = *p
+	if counter != nil {
+		if !policy.IsInline(c.Args[1]) || !policy.IsRule(counter) || len(counter) > engine.MaxKey {
+			c.refuse("COUNTER", counter, "a rule's key, such as @login:ip=203.0.113.9, for an inline limit")
+			return p, key
+		}
+		l := enforced{Request: engine.Request{Key: key}, own: *p}
+		if wrong := c.countUnderRule(&l, counter); wrong != "" {
+			c.wrong = true
+			c.W.Error(wrong)
+		}
+		*own, key = l.own, l.Key
+	}
+	if from != nil && string(from) != anyCaller {
+		var ok bool
+		if own.From, ok = policy.ParseNetwork(from); !ok {
+			c.refuse("address", from, "one like 203.0.113.9 or 2001:db8::1, or *")
+		}
+		key = c.Tx.CounterFor(own, key)
+	}
+	return own, key
+}
+
+// inspectLoans replies the three fields of INSPECT for a bucket with loans.
+func (c *Ctx) inspectLoans(i *engine.Info) {
+	c.W.BulkString("lent")
+	c.W.Int(i.Lent)
+	c.W.BulkString("loans")
+	c.W.Int(int64(i.Loans))
+	c.W.BulkString("holders")
+	all := c.Tx.Loans(c.Args[1], maxHolders)
+	c.W.Array(len(all))
+	for _, l := range all {
+		c.W.Array(3)
+		c.W.BulkString(l.ID)
+		c.W.Int(l.Tokens())
+		c.W.Int((l.Expiry - c.Tx.Now() + 999_999) / 1_000_000)
+	}
+}
