@@ -127,8 +127,11 @@ func (c *Client) yes(ctx context.Context, args ...any) (bool, error) {
 
 // Limit decides under a policy: one that the server knows by name, or one written out
 // like token-bucket:20:100/m. Options: Cost, Peek, and Force, AtMost and ID where the
-// policy's algorithm has them.
+// policy's algorithm has them. With Options.Borrow, a hot key with no option but Cost is decided in this process.
 func (c *Client) Limit(ctx context.Context, policy, key string, options ...Option) (r Result, err error) {
+	if c.loans != nil && c.limitByLoan(ctx, &r, policy, key, options) {
+		return r, nil
+	}
 	if cost, ok := c.plainCost(ctx, options); ok {
 		now := c.direct.now()
 		if d, ok := c.direct.server.Limit(now, policy, key, cost); ok {
@@ -170,13 +173,18 @@ func For(policy, key string, options ...Option) Request {
 }
 
 // LimitAll takes from all limits or, if one refuses, from none. It takes at most 64
-// requests.
+// requests. With Options.Borrow it is decided in this process if all its limits have loans.
 //
 // The first Result is about all together. If they are allowed, its Delay is the longest.
 // If not, it is the Result of the first request that was refused, with the RetryAfter
 // after which all would pass. The others are the Results of the requests, in their order.
 // Allowed is true where a request's own limit would allow it, even if nothing was taken.
 func (c *Client) LimitAll(ctx context.Context, requests ...Request) (Result, []Result, error) {
+	if c.loans != nil {
+		if all, each := c.limitAllByLoans(ctx, requests); each != nil {
+			return all, each, nil
+		}
+	}
 	args := make([]any, 1, 1+5*len(requests))
 	args[0] = "LIMITALL"
 	for i := range requests {

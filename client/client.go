@@ -44,6 +44,8 @@ import (
 	"time"
 
 	"github.com/redis/go-redis/v9"
+
+	"github.com/stint-dev/stint/client/borrow"
 )
 
 // Options of a Client. Addrs, Dial, Redis or Direct must be set, or Mode be Local; everything else has a default.
@@ -74,6 +76,12 @@ type Options struct {
 	// Timeout bounds each call, connecting included. 20 to 50 ms is usual; 0 is 50 ms.
 	// An earlier deadline of the context holds too.
 	Timeout time.Duration
+
+	// Borrow lets Limit and LimitAll decide hot keys of token buckets in this process, from tokens that the server
+	// lends, and never above the limit. The price: near the limit, a request can be refused while another process
+	// holds tokens, and overrides and policy changes take up to a second. Call Close, which returns what is left.
+	// With a server that cannot lend, nothing changes.
+	Borrow bool
 
 	// Mode answers calls when the server does not. The zero Mode is Error.
 	Mode Mode
@@ -124,7 +132,8 @@ type Client struct {
 	mode    Mode
 	breaker breaker
 	counts  counts
-	local   *local // nil but in mode Local
+	local   *local           // nil but in mode Local
+	loans   *borrow.Borrower // nil without Options.Borrow
 
 	stop   context.CancelFunc
 	worker sync.WaitGroup
@@ -173,11 +182,14 @@ func open(o Options, dial dialFunc) (*Client, error) {
 	}
 	if o.Redis != nil {
 		c.nodes = []redis.UniversalClient{o.Redis}
-		return c, nil
+	} else {
+		c.own = &dialer{dial: dial, tls: o.TLS, ctx: ctx}
 	}
-	c.own = &dialer{dial: dial, tls: o.TLS, ctx: ctx}
 	for _, addr := range o.Addrs {
 		c.nodes = append(c.nodes, c.own.client(addr, o.Username, o.Password))
+	}
+	if o.Borrow && (len(c.nodes) > 0 || c.direct != nil) {
+		c.loans = borrow.New(c.sendLoans)
 	}
 	return c, nil
 }
@@ -221,9 +233,12 @@ func endsInTime(r redis.UniversalClient) bool {
 	return true
 }
 
-// Close ends all connections and all work in the background. The mode answers calls that
+// Close returns borrowed tokens, and ends all connections and all work in the background. The mode answers calls that
 // are under way or come later. Close may be called again.
 func (c *Client) Close() error {
+	if c.loans != nil {
+		c.loans.Close()
+	}
 	if c.direct != nil {
 		c.direct.closed.Store(true)
 	}

@@ -70,14 +70,7 @@ func (c *Client) plainCost(ctx context.Context, options []Option) (cost int64, o
 	if c.direct == nil || c.direct.closed.Load() || c.breaker.failing.Load() || ctx.Err() != nil {
 		return 0, false
 	}
-	if len(options) == 0 {
-		return 1, true
-	}
-	x := exchanges.Get().(*exchange)
-	defer x.free()
-	x.q.options = x.q.options[:0]
-	x.q.apply(options)
-	return x.q.cost, len(x.q.options) == 0
+	return onlyCost(options)
 }
 
 // askDirect is ask. It allocates only for errors and leases.

@@ -5,7 +5,6 @@ import (
 	"errors"
 	"fmt"
 	"net"
-	"slices"
 	"strings"
 	"time"
 
@@ -112,7 +111,7 @@ func (c *Client) judge(ctx context.Context, err error, took time.Duration) (verd
 
 // judgeReply is judge for an error that the server replied.
 func (c *Client) judgeReply(text string, err error) (verdict, error) {
-	if slices.ContainsFunc(cannot, func(word string) bool { return strings.HasPrefix(text, word) }) {
+	if isOutage(text) {
 		c.counts.failed.Add(1)
 		if strings.HasPrefix(text, "INDETERMINATE") {
 			c.counts.unknown.Add(1)

@@ -37,6 +37,9 @@ type Result struct {
 	Reason string
 	// Lease is the id of the lease that a concurrency limit granted, else empty.
 	Lease string
+	// Local says that this process decided, from a loan: see Options.Borrow. Remaining, RetryAfter and ResetAfter
+	// are estimates then. It is false if a failure mode answered, even the mode Local.
+	Local bool
 
 	// For Of: how many units the server took, and when the request was about to be sent.
 	taken int64

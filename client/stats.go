@@ -1,10 +1,14 @@
 package client
 
-import "sync/atomic"
+import (
+	"sync/atomic"
+
+	"github.com/stint-dev/stint/client/borrow"
+)
 
 // Stats counts calls by their outcome, since the client was made.
 type Stats struct {
-	Allowed, Refused int64 // the server's decisions
+	Allowed, Refused int64 // the server's decisions, and those from loans
 	Invalid          int64 // the server's errors that are the caller's fault
 	Late             int64 // no reply in time
 	Failed           int64 // no connection, or the reply that it cannot decide
@@ -19,6 +23,9 @@ type Stats struct {
 	Undecided int64
 	// Active: the server is not asked now, and the mode answers every question.
 	Active bool
+
+	// Loans is about Options.Borrow.
+	Loans borrow.Stats
 }
 
 type counts struct {
@@ -44,8 +51,12 @@ func (n *counts) count(allowed bool) {
 // Stats returns the counts so far.
 func (c *Client) Stats() Stats {
 	n := &c.counts
+	var loans borrow.Stats
+	if c.loans != nil {
+		loans = c.loans.Stats()
+	}
 	return Stats{
-		Allowed: n.allowed.Load(), Refused: n.refused.Load(), Invalid: n.invalid.Load(),
+		Allowed: n.allowed.Load() + loans.Allowed, Refused: n.refused.Load() + loans.Refused, Loans: loans, Invalid: n.invalid.Load(),
 		Late: n.late.Load(), Failed: n.failed.Load(), Skipped: n.skipped.Load(),
 		Canceled: n.canceled.Load(), Unknown: n.unknown.Load(),
 		Undecided: n.undecided.Load(), Active: c.breaker.active(),

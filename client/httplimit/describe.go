@@ -59,5 +59,5 @@ func (p *part) needsNext(l *answer.Limit) bool {
 	if p.inline != nil && (p.inline.Kind == algorithm.KindFixed || p.inline.Kind == algorithm.KindCalendar) {
 		return false
 	}
-	return l.Remaining <= 0 && l.Next == 0 && l.Quota > 1 && l.Reset > time.Second && !l.Shadow && p.result.Lease == ""
+	return l.Remaining <= 0 && l.Next == 0 && l.Quota > 1 && l.Reset > time.Second && !l.Shadow && p.result.Lease == "" && !p.result.Local
 }

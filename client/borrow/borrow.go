@@ -1,0 +1,250 @@
+// Package borrow decides hot keys in the caller's process, from tokens that a stint server lends with BORROW. The
+// tokens count against the limit before they are used, so all borrowers together never exceed it.
+//
+// Most programs set client.Options.Borrow instead. This package is for those with their own way to the server.
+package borrow
+
+import (
+	"cmp"
+	"context"
+	"slices"
+	"sync"
+	"sync/atomic"
+	"time"
+
+	"github.com/stint-dev/stint/engine/policy"
+)
+
+// Send runs commands as one pipeline in database 0, within the deadline of ctx. Each reply is a []any of int64 and
+// string, a Refusal, or nil if the server made no decision. The commands may be sent twice.
+type Send func(ctx context.Context, commands [][]string) (replies []any)
+
+// Refusal is an error reply that is no outage, such as that of a server without BORROW.
+type Refusal string
+
+// Key names a limit in the words of BORROW.
+type Key struct {
+	Policy, Key string
+	Counter     string // the key of a rule with this inline limit; usually empty
+
+	// From is the caller's address, or empty. All addresses share one loan, unless the server says that the policy
+	// has overrides.
+	From string
+}
+
+// Request asks for tokens, and has the answer. Its Remaining and ResetMs are estimates: they lack what others have
+// used since the last report.
+type Request struct {
+	Key
+	Cost int64
+	policy.Decision
+	At time.Time // of the decision
+}
+
+// Stats describes a Borrower.
+type Stats struct {
+	Allowed, Refused int64 // its decisions
+	Commands         int64 // that it has sent
+	Keys, Tokens     int64 // loans that it holds now, and what is left of them
+}
+
+// Borrower finds the hot keys among those that it is asked for, and keeps a loan for each. It takes about 0.3 MiB, and
+// 0.5 KiB and the key for each of up to 10,000 hot keys. Any number of goroutines may use it.
+type Borrower struct {
+	send  Send
+	epoch time.Time
+	table table
+
+	wake     chan struct{}
+	stop     chan struct{}
+	closing  sync.Once
+	worker   sync.WaitGroup
+	rtt      int64 // of recent trips, ns; the worker's
+	commands atomic.Int64
+
+	mu      sync.Mutex // before that of any loan
+	loans   []*loan    // all of the table
+	serial  uint64     // of the newest
+	retired Stats      // the decisions of loans that are gone
+	closed  bool
+}
+
+// New starts a Borrower, which Close ends.
+func New(send Send) *Borrower {
+	b := &Borrower{send: send, epoch: time.Now(), wake: make(chan struct{}, 1), stop: make(chan struct{})}
+	b.table.init()
+	b.worker.Go(b.work)
+	return b
+}
+
+// instant is a time on two clocks, ns. A loan must be valid on both, because the wall clock can step back, and the
+// monotonic one stops while the machine is suspended.
+type instant struct{ mono, wall int64 }
+
+func (b *Borrower) instant(t time.Time) instant { return instant{int64(t.Sub(b.epoch)), t.UnixNano()} }
+
+func (b *Borrower) now() instant { return b.instant(time.Now()) }
+
+// Take decides a request from a loan. After false nothing was taken, and the caller asks the server. It never waits for
+// the server, allocates only when a key becomes hot, and keeps no string of r.
+func (b *Borrower) Take(r *Request) bool {
+	r.At = time.Now()
+	now := b.instant(r.At)
+	l, key, hash := b.table.find(&r.Key)
+	if l == nil {
+		if b.table.heat(hash, now.mono) {
+			b.add(&key, hash, now.mono)
+		}
+		return false
+	}
+	l.mu.Lock()
+	l.seen++
+	l.demand(r.Cost)
+	decided := l.answer(r, now)
+	if decided {
+		l.charge(r)
+		l.count(r.Allowed > 0)
+	}
+	urgent := l.urgent(r.Cost, decided)
+	l.mu.Unlock()
+	if urgent {
+		b.call()
+	}
+	return decided
+}
+
+// maxLimits is that of LIMITALL.
+const maxLimits = 64
+
+// share is what the requests of TakeAll need from one loan.
+type share struct {
+	*loan
+	Request
+}
+
+// TakeAll is Take for several requests: all are charged, or none. It decides only if each has a loan. If one refuses,
+// the others have the answers that they would have had, with nothing taken.
+func (b *Borrower) TakeAll(all []Request) bool {
+	if len(all) == 0 || len(all) > maxLimits {
+		return false
+	}
+	at := time.Now()
+	now := b.instant(at)
+	var few [4]share
+	var of [maxLimits]*loan
+	shares, hashes, whole := few[:0], uint64(0), true
+	for i := range all {
+		l, _, hash := b.table.find(&all[i].Key)
+		of[i], hashes, whole = l, hashes+hash, whole && l != nil
+		if all[i].Cost < 1 || all[i].Cost > maxTotal {
+			return false
+		}
+		if j := slices.IndexFunc(shares, func(s share) bool { return s.loan == l }); j >= 0 {
+			shares[j].Cost += all[i].Cost
+		} else {
+			shares = append(shares, share{l, Request{Cost: all[i].Cost}})
+		}
+	}
+	if !whole {
+		// It is the combination that must be hot: a loan for a global limit is of no use beside a cold key.
+		if b.table.heat(hashes, now.mono) {
+			for i := range all {
+				if l, key, hash := b.table.find(&all[i].Key); l == nil {
+					b.add(&key, hash, now.mono)
+				}
+			}
+		}
+		return false
+	}
+	decided, urgent := takeShares(shares, now)
+	if urgent {
+		b.call()
+	}
+	for i := 0; decided && i < len(all); i++ {
+		all[i].At = at
+		all[i].Decision = shares[slices.IndexFunc(shares, func(s share) bool { return s.loan == of[i] })].Decision
+	}
+	return decided
+}
+
+// takeShares decides on different loans at one instant.
+func takeShares(shares []share, now instant) (decided, urgent bool) {
+	slices.SortFunc(shares, func(a, b share) int { return cmp.Compare(a.serial, b.serial) })
+	var coldest *share // of those that are not open
+	for i := range shares {
+		s := &shares[i]
+		s.mu.Lock()
+		if s.seen++; !s.open() && (coldest == nil || s.declined.Load() || !coldest.declined.Load() && s.seen < coldest.seen) {
+			coldest = s
+		}
+	}
+	decided, allowed := true, true
+	for i := range shares {
+		s := &shares[i]
+		decided = s.answer(&s.Request, now) && decided
+		allowed = allowed && s.Allowed > 0
+	}
+	if decided {
+		shares[0].count(allowed)
+	}
+	for i := range shares {
+		s := &shares[i]
+		// The others could not use more tokens before the coldest key has its own.
+		if coldest == nil || coldest == s {
+			s.demand(s.Cost)
+			if decided && (allowed || s.Allowed == 0) {
+				s.charge(&s.Request)
+			}
+			urgent = s.urgent(s.Cost, decided) || urgent
+		}
+		s.mu.Unlock()
+	}
+	return decided, urgent
+}
+
+// add begins to watch a key, if there is room and nobody is in the way. The next request tries again.
+func (b *Borrower) add(key *Key, hash uint64, now int64) {
+	if !b.mu.TryLock() {
+		return
+	}
+	defer b.mu.Unlock()
+	if b.closed || len(b.loans) == maxKeys {
+		return
+	}
+	if place := b.table.place(key, hash); place != nil {
+		b.serial++
+		l := newLoan(key, hash, b.serial, now)
+		place.Store(l)
+		b.loans = append(b.loans, l)
+		b.call()
+	}
+}
+
+// call wakes the worker.
+func (b *Borrower) call() {
+	select {
+	case b.wake <- struct{}{}:
+	default:
+	}
+}
+
+// Stats returns the counts so far.
+func (b *Borrower) Stats() Stats {
+	b.mu.Lock()
+	defer b.mu.Unlock()
+	s := b.retired
+	s.Commands = b.commands.Load()
+	for _, l := range b.loans {
+		l.mu.Lock()
+		l.addTo(&s)
+		l.mu.Unlock()
+	}
+	return s
+}
+
+// Close reports what was used and returns the rest, within two seconds. Afterwards Take decides nothing. Close may be
+// called again.
+func (b *Borrower) Close() {
+	b.closing.Do(func() { close(b.stop) })
+	b.worker.Wait()
+}

@@ -1,0 +1,33 @@
+//go:build slow
+
+package borrow
+
+import (
+	"testing"
+	"time"
+)
+
+// TestFigures prints the table of docs/benchmarks.md: go test -tags slow -v -run Figures ./client/borrow
+func TestFigures(t *testing.T) {
+	const length = 20 * time.Second
+	skewed := steady(80, length)
+	skewed[0].skewed, skewed[1].skewed = true, true
+	for _, c := range []struct {
+		name, options string
+		borrowers     int
+		phases        []phase
+	}{
+		{"80 %", "", 100, steady(80, length)},
+		{"95 %", "", 100, steady(95, length)},
+		{"110 %", "", 100, steady(110, length)},
+		{"200 %", "", 100, steady(200, length)},
+		{"a surge from 50 % to 3000 %", "", 100, []phase{{length: 3 * time.Second, perSecond: 5000}, {length: time.Second, perSecond: 300_000}}},
+		{"80 % from the start", "", 100, steady(80, length)[1:]},
+		{"80 %, skewed", "", 100, skewed},
+		{"80 %, a horizon of 100 ms", "BORROW 100ms", 100, steady(80, length)},
+		{"80 %, 10 borrowers", "", 10, steady(80, length)},
+		{"80 %, 1000 borrowers", "", 1000, steady(80, length)},
+	} {
+		t.Run(c.name, func(t *testing.T) { simulate(t, c.borrowers, c.options, c.phases...) })
+	}
+}

@@ -1,0 +1,144 @@
+package borrow
+
+import (
+	"strings"
+	"sync"
+	"sync/atomic"
+
+	"github.com/stint-dev/stint/engine/limit"
+	"github.com/stint-dev/stint/engine/policy"
+)
+
+// maxTotal is the largest number of BORROW.
+const maxTotal = limit.MaxUnits
+
+// loan is what a Borrower knows of a hot key. This file has what requests do with it; renew.go has the worker's part.
+// Times are ns on the Borrower's monotonic clock.
+type loan struct {
+	key    Key
+	hash   uint64
+	serial uint64 // the order of locking
+
+	due      atomic.Int64 // when the worker is to look at it
+	touched  atomic.Bool  // it was asked for since the worker last looked
+	declined atomic.Bool  // the server lends nothing for it
+
+	mu sync.Mutex
+	account
+	terms
+	usage
+	seen    int64    // requests ever
+	decided [2]int64 // for Stats: refused, allowed
+	armed   bool     // a request may call the worker early
+	low     int64    // the stock below which it does
+	schedule
+}
+
+// account is the totals of one id. The server's loan is never smaller than the stock.
+type account struct {
+	id               string // empty: there is no loan
+	stock            int64  // the total that was granted, less used and back
+	used, back       int64
+	allowed, refused int64
+	until            instant // the stock and the refusal are void from then on
+
+	// refusal is the reason for requests that the stock cannot serve, until the next reply. With ReasonOK, they go to
+	// the server.
+	refusal policy.Reason
+}
+
+// terms is what the server said last.
+type terms struct {
+	limit, free int64
+	horizon     int64 // 0: not known, or it lends nothing
+	retryAt     int64 // when a refused request for one token may pass; never: it will not
+	resetAt     int64 // likewise
+	perToken    int64 // about how long one takes to refill
+}
+
+const never = -1
+
+func newLoan(k *Key, hash, serial uint64, now int64) *loan {
+	key := Key{strings.Clone(k.Policy), strings.Clone(k.Key), strings.Clone(k.Counter), strings.Clone(k.From)}
+	return &loan{key: key, hash: hash, serial: serial, usage: usage{since: now}, schedule: schedule{lastAsked: now}}
+}
+
+func (l *loan) open() bool { return l.id != "" }
+
+// suits reports whether a cost is for a loan. A large one would leave much of the capacity idle in loans.
+func (l *loan) suits(cost int64) bool { return cost == 1 || cost > 0 && cost <= l.limit/10 }
+
+// demand notes a request for the size of the next loan.
+func (l *loan) demand(cost int64) {
+	if l.suits(cost) {
+		l.usage.add(cost)
+	}
+}
+
+// answer answers r without charging it, or returns false. The clock is checked at each use, because a process that
+// was paused must not spend what the server has written off meanwhile.
+func (l *loan) answer(r *Request, now instant) bool {
+	if now.mono >= l.until.mono || now.wall >= l.until.wall || !l.suits(r.Cost) {
+		return false
+	}
+	r.Result = limit.Result{Limit: l.limit, Remaining: l.stock, ResetMs: msUntil(l.resetAt, now.mono)}
+	if r.Cost <= l.stock {
+		r.Allowed, r.Reason = 1, policy.ReasonOK
+		r.Remaining += max(l.free, 0)
+		return true
+	}
+	if r.Reason, r.WaitMs = l.refusal, msUntil(l.retryAt, now.mono); r.WaitMs > 0 && r.Reason < policy.ReasonBanned {
+		r.WaitMs += (r.Cost - l.stock - 1) * l.perToken / 1_000_000
+	}
+	return l.refusal != policy.ReasonOK
+}
+
+// msUntil rounds up, to at least 1.
+func msUntil(at, now int64) int64 {
+	if at == never {
+		return -1
+	}
+	return max(at-now-1, 0)/1_000_000 + 1
+}
+
+// charge makes the answer to r count.
+func (l *loan) charge(r *Request) {
+	if r.Allowed == 0 {
+		l.refused++
+		return
+	}
+	l.stock, l.used, l.allowed = l.stock-r.Cost, l.used+r.Cost, l.allowed+1
+	r.Remaining -= r.Cost
+}
+
+func (l *loan) count(allowed bool) {
+	if allowed {
+		l.decided[1]++
+	} else {
+		l.decided[0]++
+	}
+}
+
+// enoughToMeasure is how many requests for a key without a loan make the worker look early.
+const enoughToMeasure = 16
+
+// urgent reports whether the worker must be called after a request.
+func (l *loan) urgent(cost int64, decided bool) bool {
+	switch {
+	case !l.armed, decided && l.stock >= l.low:
+		return false
+	case !l.open() && l.requests < enoughToMeasure, !decided && (cost <= l.stock || !l.suits(cost)):
+		return false
+	}
+	l.armed, l.early = false, true
+	l.due.Store(0)
+	return true
+}
+
+func (l *loan) addTo(s *Stats) {
+	s.Refused += l.decided[0]
+	s.Allowed += l.decided[1]
+	if s.Tokens += l.stock; l.open() {
+		s.Keys++
+	}
+}

@@ -1,0 +1,242 @@
+package borrow
+
+import (
+	"crypto/rand"
+	"math"
+	random "math/rand/v2"
+	"strconv"
+	"time"
+
+	"github.com/stint-dev/stint/engine"
+	"github.com/stint-dev/stint/engine/policy"
+)
+
+const (
+	ms = int64(time.Millisecond)
+
+	lookAgain  = int64(time.Second)      // at a key without a loan
+	askAgain   = 10 * int64(time.Second) // a server that lends nothing for a key
+	forgetIdle = 10 * int64(time.Second)
+	retryAfter = 100 * ms // a command without a reply
+
+	// probeID is the id of a command that only asks for the horizon. The server keeps nothing of it.
+	probeID = "-"
+)
+
+// schedule is what only the worker needs of a loan.
+type schedule struct {
+	lastAsked int64 // about when the last request came
+	probeAt   int64
+	size      int64 // that the loan was to have last
+	renewAt   int64
+	returning bool // the next command only returns tokens, ahead of renewAt
+}
+
+// order is one BORROW under way.
+type order struct {
+	*loan
+	want    int64
+	spent   int64 // USED + BACK
+	ttl     int64
+	closing bool
+}
+
+// plan returns the command that is due, if any. gone says that the key is to be forgotten.
+func (l *loan) plan(now, rtt int64, closing bool) (o order, words []string, gone bool) {
+	if l.touched.Swap(false) {
+		l.lastAsked = now
+	}
+	o, l.armed = order{loan: l}, false
+	if !l.returning || closing {
+		l.measure(now, l.horizon, l.size)
+		if l.size = 0; !closing && l.hot(l.horizon, l.open()) {
+			l.size = l.usage.want(l.horizon, l.limit)
+		}
+		if o.want, o.closing = l.size, l.size == 0; l.stock > 2*l.size {
+			l.giveBack(l.stock - l.size)
+		}
+	}
+	switch {
+	case l.open() && o.closing:
+		l.refusal = policy.ReasonOK
+	case l.open():
+	case o.want > 0:
+		l.id = rand.Text()[:16] // 80 bits
+	case closing || now-l.lastAsked >= forgetIdle:
+		return o, nil, true
+	case l.horizon == 0 && now >= l.probeAt:
+		return o, l.command(probeID, 0), false
+	default:
+		l.watch(now)
+		return o, nil, false
+	}
+	o.spent, o.ttl = l.used+l.back, min(3*l.horizon+4*rtt+ms, engine.MaxLoanTTL)/ms*ms
+	words = append(l.command(l.id, o.want), "TTL", strconv.FormatInt(o.ttl/ms, 10)+"ms")
+	for _, total := range [...]struct {
+		word       string
+		n, without int64
+	}{{"USED", l.used, 0}, {"BACK", l.back, 0}, {"ALLOWED", l.allowed, l.used}, {"REFUSED", l.refused, 0}} {
+		if total.n != total.without {
+			words = append(words, total.word, strconv.FormatInt(total.n, 10))
+		}
+	}
+	return o, words, false
+}
+
+func (l *loan) command(id string, want int64) []string {
+	words := append(make([]string, 0, 16), "BORROW", l.key.Policy, l.key.Key, id, strconv.FormatInt(want, 10))
+	if l.key.From != "" {
+		words = append(words, "FROM", l.key.From)
+	}
+	if l.key.Counter != "" {
+		words = append(words, "COUNTER", l.key.Counter)
+	}
+	return words
+}
+
+func (l *loan) giveBack(tokens int64) { l.stock, l.back = l.stock-tokens, l.back+tokens }
+
+// watch waits for demand, without a loan.
+func (l *loan) watch(now int64) {
+	l.account, l.size, l.returning, l.armed = account{}, 0, false, l.horizon > 0
+	l.due.Store(now + lookAgain)
+}
+
+// grant is a reply of BORROW.
+type grant struct {
+	total, limit, free, waitMs, resetMs, horizonMs int64
+	reason                                         string
+}
+
+// maxMs keeps the times of a reply within an int64 of ns: 146 years.
+const maxMs = math.MaxInt64 / 2 / ms
+
+func readGrant(reply any) (g grant, ok bool) {
+	list, _ := reply.([]any)
+	if len(list) < 7 {
+		return g, false
+	}
+	for i, field := range [...]*int64{&g.total, &g.limit, &g.free, &g.waitMs, &g.resetMs, 6: &g.horizonMs} {
+		if field == nil {
+			g.reason, ok = list[i].(string)
+		} else {
+			*field, ok = list[i].(int64)
+		}
+		if !ok {
+			return g, false
+		}
+	}
+	return g, g.total >= 0 && g.total <= maxTotal && g.limit > 0 && g.limit <= maxTotal && g.horizonMs >= 0 && g.horizonMs*3 <= engine.MaxLoanTTL/ms
+}
+
+// settle takes the reply to an order that was sent at sent. Requests have gone on using the stock meanwhile.
+func (o *order) settle(reply any, sent instant, now, rtt int64) {
+	l := o.loan
+	if reply == nil {
+		l.unanswered(o.closing, now)
+		return
+	}
+	g, ok := readGrant(reply)
+	if l.horizon = 0; ok {
+		l.take(&g, now)
+	}
+	l.probeAt = now + askAgain
+	l.declined.Store(l.horizon == 0)
+	switch had := l.stock + l.used + l.back; {
+	case !ok || !l.open(): // after an error, a loan is left to expire
+		l.watch(now)
+		if l.requests >= enoughToMeasure && l.armed {
+			l.urgent(1, false)
+		}
+	case g.reason == "lost" || g.total < had: // the latter: a late copy has restarted an id that had expired
+		l.account, l.returning = account{}, false
+		l.due.Store(0)
+	case o.closing && g.total == o.spent:
+		l.watch(now)
+	default:
+		l.stock += g.total - had
+		// The server counts the TTL from a later time. The margin is for a clock that runs faster.
+		valid := o.ttl - o.ttl/100
+		l.until = instant{sent.mono + valid, sent.wall + valid}
+		l.renewed(o, &g, g.total-had, sent.mono, now, rtt)
+	}
+}
+
+// unanswered keeps the stock until it expires. Other requests go to the server, and so to the failure mode.
+func (l *loan) unanswered(closing bool, now int64) {
+	if l.refusal < policy.ReasonBanned {
+		l.refusal = policy.ReasonOK
+	}
+	if closing && now >= l.until.mono {
+		l.watch(now)
+		return
+	}
+	l.returning = false
+	l.due.Store(now + retryAfter)
+}
+
+// take notes the terms of a reply.
+func (l *loan) take(g *grant, now int64) {
+	at := func(wait int64) int64 {
+		if wait < 0 {
+			return never
+		}
+		return now + min(wait, maxMs)*ms
+	}
+	l.terms = terms{limit: g.limit, free: g.free, horizon: g.horizonMs * ms, retryAt: at(g.waitMs), resetAt: at(g.resetMs)}
+	l.perToken = min(max(g.resetMs, 0), maxMs) * ms / max(g.limit-min(g.free, g.limit), g.limit/10, 1)
+}
+
+// renewed decides how to go on after a reply that has granted got tokens.
+func (l *loan) renewed(o *order, g *grant, got, sent, now, rtt int64) {
+	reason, surplus := reasonOf(g.reason), int64(0)
+	switch {
+	case l.horizon == 0 || o.closing: // plan closes it
+		l.giveBack(l.stock)
+		l.refusal, l.returning = policy.ReasonOK, false
+		l.due.Store(0)
+		return
+	case reason >= policy.ReasonBanned:
+		l.refusal, l.renewAt, surplus = reason, sent+l.horizon, l.stock
+		if l.retryAt != never {
+			l.renewAt = min(l.renewAt, max(l.retryAt, now+l.horizon/4))
+		}
+	case l.returning: // nothing was asked for, so the reply does not say whether there is any
+		l.refusal = min(l.refusal, policy.ReasonReduced)
+	case g.free < 0 || got*4 < o.want-(g.total-got-o.spent):
+		// The bucket is dry. At random, so that all borrowers get their turn.
+		l.refusal = max(reason, policy.ReasonQuota)
+		l.renewAt = min(sent+l.horizon, max(l.retryAt, now+l.horizon/4+random.Int64N(l.horizon*3/4)))
+		surplus = min(l.stock, -g.free) // the limit was lowered, or a cost was forced
+		if l.stock < l.most {
+			surplus = l.stock // if all kept a part of a request, none could pass
+		}
+	default:
+		l.refusal, l.renewAt = policy.ReasonOK, sent+l.horizon
+	}
+	if l.retryAt != never {
+		l.retryAt = max(l.retryAt, l.renewAt)
+	}
+	l.low, l.armed = 0, l.refusal == policy.ReasonOK
+	if l.armed {
+		held := g.total - o.spent
+		l.low = max(1, min(max(held/8, l.reserve(rtt)), held/2))
+	}
+	l.due.Store(l.renewAt)
+	if l.returning = surplus > 0; l.returning {
+		l.giveBack(surplus)
+		l.due.Store(0)
+	} else if l.stock < l.low {
+		l.urgent(1, true)
+	}
+}
+
+// reasonOf returns the reason with that word, among those that refuse for a loan, or else ReasonOK.
+func reasonOf(word string) policy.Reason {
+	for r := policy.ReasonQuota; r <= policy.ReasonBlocked; r++ {
+		if r.String() == word {
+			return r
+		}
+	}
+	return policy.ReasonOK
+}

@@ -1,0 +1,104 @@
+package borrow
+
+import (
+	"hash/maphash"
+	"math/bits"
+	"sync/atomic"
+
+	"github.com/stint-dev/stint/engine"
+)
+
+const (
+	maxKeys = 10_000
+	sets    = 4096
+	ways    = 8
+
+	// A key is worth a question to the server after hotRequests within one window of 2^windowBits ns, about a second.
+	hotRequests = 8
+	windowBits  = 30
+	counters    = 8192
+)
+
+// anyCaller is the From of a loan that all addresses share.
+const anyCaller = "*"
+
+// table finds loans without a lock, and counts the requests of other keys without remembering them. Its size is fixed.
+type table struct {
+	seed   maphash.Seed
+	loans  [sets][ways]atomic.Pointer[loan]
+	recent [counters]atomic.Uint64 // 32 bits of a hash, 24 of a window's number, 8 of a count
+}
+
+func (t *table) init() { t.seed = maphash.MakeSeed() }
+
+// find returns the loan for a request. Without one, it returns the key and the hash that it would have.
+func (t *table) find(k *Key) (l *loan, key Key, hash uint64) {
+	hash = maphash.String(t.seed, k.Key) ^ bits.RotateLeft64(maphash.String(t.seed, k.Policy), 21)
+	if k.From == "" {
+		if l = t.lookUp(k, hash); l != nil {
+			return l, key, hash
+		}
+		return nil, *k, hash
+	}
+	key = *k
+	key.From = anyCaller
+	if l = t.lookUp(&key, hash); l == nil || !l.declined.Load() {
+		return l, key, hash
+	}
+	hash ^= bits.RotateLeft64(maphash.String(t.seed, k.From), 42)
+	return t.lookUp(k, hash), *k, hash
+}
+
+func (t *table) lookUp(k *Key, hash uint64) *loan {
+	set := &t.loans[hash%sets]
+	for i := range set {
+		if l := set[i].Load(); l != nil && l.hash == hash && l.key == *k {
+			if !l.touched.Load() {
+				l.touched.Store(true)
+			}
+			return l
+		}
+	}
+	return nil
+}
+
+// place returns a free place for a key, or nil if it is there already, too long, or its set is full. Calls of it and
+// of remove do not overlap.
+func (t *table) place(k *Key, hash uint64) *atomic.Pointer[loan] {
+	if len(k.Policy)+len(k.Key) >= engine.MaxKey || len(k.Counter)+len(k.From) > engine.MaxKey || t.lookUp(k, hash) != nil {
+		return nil
+	}
+	set := &t.loans[hash%sets]
+	for i := range set {
+		if set[i].Load() == nil {
+			return &set[i]
+		}
+	}
+	return nil
+}
+
+func (t *table) remove(l *loan) {
+	set := &t.loans[l.hash%sets]
+	for i := range set {
+		set[i].CompareAndSwap(l, nil)
+	}
+}
+
+// heat counts a request of a key without a loan, and reports whether that is hot. Another key with the same counter
+// lowers the count before it takes over, so a flood of cold keys does not hide a hot one. A race only loses a count.
+func (t *table) heat(hash uint64, now int64) bool {
+	counter := &t.recent[hash%counters]
+	was, window := counter.Load(), uint64(now>>windowBits)&(1<<24-1)
+	mine, count := hash>>32<<32|window<<8, was&0xff
+	switch {
+	case was-count == mine && count+1 >= hotRequests:
+		return true
+	case was-count == mine:
+		counter.Store(was + 1)
+	case uint32(was-count) == uint32(mine) && count > 1:
+		counter.Store(was - 1)
+	default:
+		counter.Store(mine + 1)
+	}
+	return false
+}

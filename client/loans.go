@@ -1,0 +1,133 @@
+package client
+
+import (
+	"context"
+	"errors"
+	"slices"
+	"strings"
+	"time"
+
+	"github.com/redis/go-redis/v9"
+
+	"github.com/stint-dev/stint/client/borrow"
+	"github.com/stint-dev/stint/engine/limit"
+)
+
+// onlyCost returns the cost of a call, and whether it has no other option.
+func onlyCost(options []Option) (cost int64, ok bool) {
+	if len(options) == 0 {
+		return 1, true
+	}
+	x := exchanges.Get().(*exchange)
+	defer x.free()
+	x.q.options = x.q.options[:0]
+	x.q.apply(options)
+	return x.q.cost, len(x.q.options) == 0
+}
+
+// limitByLoan is Limit from a loan. After false nothing has happened.
+func (c *Client) limitByLoan(ctx context.Context, r *Result, policy, key string, options []Option) (ok bool) {
+	var q borrow.Request
+	q.Policy, q.Key.Key = policy, key
+	if q.Cost, ok = onlyCost(options); !ok || ctx.Err() != nil || !c.loans.Take(&q) {
+		return false
+	}
+	r.fromLoan(&q)
+	return true
+}
+
+// fromLoan fills a zero Result.
+func (r *Result) fromLoan(q *borrow.Request) {
+	r.set(&q.Result, q.Cost, limit.Consume)
+	r.Reason, r.Local = q.Reason.String(), true
+	r.taken, r.asked = r.Granted, q.At
+}
+
+// limitAllByLoans is LimitAll from loans. Without results nothing has happened.
+func (c *Client) limitAllByLoans(ctx context.Context, requests []Request) (Result, []Result) {
+	var few [4]borrow.Request
+	all := few[:0]
+	for i := range requests {
+		q := &requests[i].q
+		if len(q.options) > 0 {
+			return Result{}, nil
+		}
+		all = append(all, borrow.Request{Key: borrow.Key{Policy: q.policy, Key: q.key}, Cost: q.cost})
+	}
+	if ctx.Err() != nil || !c.loans.TakeAll(all) {
+		return Result{}, nil
+	}
+	first := slices.IndexFunc(all, func(q borrow.Request) bool { return q.Allowed == 0 })
+	each, wait := make([]Result, len(all)), time.Duration(0)
+	for i := range each {
+		r := &each[i]
+		if r.fromLoan(&all[i]); first >= 0 {
+			r.taken = 0
+		}
+		wait = time.Duration(max(uint64(wait), uint64(r.RetryAfter))) // Never, which is −1, is the longest
+	}
+	whole := together(each, first < 0, first, wait)
+	whole.Local = true
+	return whole, each
+}
+
+// sendLoans is the borrow.Send of the client. Its commands are no calls for Stats or the breaker, and no mode answers them.
+func (c *Client) sendLoans(ctx context.Context, commands [][]string) []any {
+	replies := make([]any, len(commands))
+	if c.direct != nil {
+		for i, words := range commands {
+			replies[i] = c.borrowDirect(ctx, words)
+		}
+		return replies
+	}
+	at := c.at.Load()
+	pipe := c.nodes[int(at)%len(c.nodes)].Pipeline()
+	sent := make([]*redis.Cmd, len(commands))
+	for i, words := range commands {
+		args := make([]any, len(words))
+		for j, w := range words {
+			args[j] = w
+		}
+		sent[i] = pipe.Do(ctx, args...)
+	}
+	_, _ = pipe.Exec(ctx) // each command has its own error
+	for i, cmd := range sent {
+		var reply redis.Error
+		if replies[i] = cmd.Val(); errors.As(cmd.Err(), &reply) {
+			replies[i] = refusal(reply.Error())
+		}
+	}
+	if replies[len(replies)-1] == nil {
+		c.at.CompareAndSwap(at, at+1)
+	}
+	return replies
+}
+
+func (c *Client) borrowDirect(ctx context.Context, words []string) any {
+	x := exchanges.Get().(*exchange)
+	defer x.free()
+	for _, w := range words {
+		x.word(w)
+	}
+	reply, err := c.direct.server.Exec(ctx, nil, x.args...)
+	switch {
+	case err != nil || len(reply) == 0:
+		return nil
+	case reply[0] == '-':
+		return refusal(string(reply[1:]))
+	}
+	return decode(reply)
+}
+
+// refusal returns what an error reply is to a borrower: nothing, if it is that of an outage.
+func refusal(text string) any {
+	if isOutage(text) {
+		return nil
+	}
+	return borrow.Refusal(text)
+}
+
+// isOutage reports whether an error reply says that the server decides nothing for this client now.
+func isOutage(text string) bool {
+	return slices.ContainsFunc(cannot, func(word string) bool { return strings.HasPrefix(text, word) })
+}
