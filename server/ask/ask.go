@@ -4,6 +4,7 @@
 package ask
 
 import (
+	"bytes"
 	"strings"
 	"sync/atomic"
 	"time"
@@ -12,6 +13,7 @@ import (
 	"github.com/stint-dev/stint/engine/policy"
 	"github.com/stint-dev/stint/engine/store"
 	"github.com/stint-dev/stint/server/command"
+	"github.com/stint-dev/stint/server/internal/frame"
 	"github.com/stint-dev/stint/server/internal/wiring"
 	"github.com/stint-dev/stint/server/resp"
 )
@@ -26,7 +28,11 @@ type Asker struct {
 	// Took, if not nil, is called with the duration of each call of Limits.
 	Took func(time.Duration)
 
-	// The rest is for a cluster, which cannot always decide.
+	// The rest is for a cluster or a sidecar, which cannot always decide.
+
+	// Partial says that Store may decide a part of a batch, as a sidecar's does. Such a batch is Decided and has a
+	// Why, and the other requests have the error CLUSTERDOWN or INDETERMINATE among its replies.
+	Partial bool
 
 	Mode  policy.FailMode  // answers decisions whose policy has no mode of its own
 	Nodes func() int       // number of nodes that share each limit in mode local
@@ -70,7 +76,8 @@ type Batch struct {
 	// FailDefault leaves the choice to the policy.
 	Modes [][]policy.FailMode
 
-	done chan struct{}
+	done  chan struct{}
+	start int // of its replies in Out
 }
 
 // NewBatch makes an empty batch.
@@ -93,7 +100,7 @@ func (a *Asker) Ask(b *Batch) store.Outcome {
 
 // run passes the batch to the store and waits for it.
 func (a *Asker) run(b *Batch) {
-	b.Outcome = store.Decided
+	b.Outcome, b.Why, b.start = store.Decided, "", len(b.Out)
 	if !a.Store.Run(&b.Batch) {
 		<-b.done
 	}
@@ -103,7 +110,9 @@ func (a *Asker) run(b *Batch) {
 func (a *Asker) settle(b *Batch) store.Outcome {
 	switch b.Outcome {
 	case store.Decided:
-		b.Applied = true
+		if b.Applied = true; a.Partial && b.Why != "" {
+			return a.settlePart(b)
+		}
 		a.decided()
 		return store.Decided
 	case store.NotApplied:
@@ -128,23 +137,50 @@ func (a *Asker) notApplied(b *Batch) store.Outcome {
 	a.begin(b.Why)
 	outcome := store.Decided
 	for i := range b.Requests {
-		r := &b.Requests[i]
-		var modes []policy.FailMode
-		if i < len(b.Modes) {
-			modes = b.Modes[i]
-		}
-		how := a.how(r, modes)
-		switch {
-		case how.mode != policy.FailError && outcome != store.NotApplied:
-			b.Out = a.answer(r, how.mode, b.Out)
-		case b.Applied:
-			how.mode, outcome = policy.FailError, store.Unknown
-			a.fail(b, i, command.ErrIndeterminate(b.Why))
+		outcome = a.standIn(b, i, outcome)
+	}
+	return outcome
+}
+
+// standIn answers request i, which was not applied. It takes and returns the outcome of the batch so far.
+func (a *Asker) standIn(b *Batch, i int, outcome store.Outcome) store.Outcome {
+	r := &b.Requests[i]
+	var modes []policy.FailMode
+	if i < len(b.Modes) {
+		modes = b.Modes[i]
+	}
+	how := a.how(r, modes)
+	switch {
+	case how.mode != policy.FailError && outcome != store.NotApplied:
+		b.Out = a.answer(r, how.mode, b.Out)
+	case b.Applied:
+		how.mode, outcome = policy.FailError, store.Unknown
+		a.fail(b, i, command.ErrIndeterminate(b.Why))
+	default:
+		how.mode, outcome = policy.FailError, store.NotApplied
+		a.fail(b, i, command.ErrDown(b.Why))
+	}
+	a.count(how)
+	return outcome
+}
+
+// settlePart answers those requests of a batch that a Partial store has not decided, and keeps the other replies.
+func (a *Asker) settlePart(b *Batch) store.Outcome {
+	replies, outcome := bytes.Clone(b.Out[b.start:]), store.Decided
+	b.Out = b.Out[:b.start]
+	for i := range b.Requests {
+		reply := replies[:frame.Size(replies)]
+		switch replies = replies[len(reply):]; {
+		case bytes.HasPrefix(reply, []byte("-CLUSTERDOWN ")):
+			a.begin(b.Why)
+			outcome = a.standIn(b, i, outcome)
+		case bytes.HasPrefix(reply, []byte("-INDETERMINATE ")):
+			a.Unknown.Add(1)
+			a.fail(b, i, string(reply[1:len(reply)-2]))
+			outcome = store.Unknown
 		default:
-			how.mode, outcome = policy.FailError, store.NotApplied
-			a.fail(b, i, command.ErrDown(b.Why))
+			b.Out = append(b.Out, reply...)
 		}
-		a.count(how)
 	}
 	return outcome
 }

@@ -22,7 +22,8 @@ type answering struct {
 // server. If there are several policies, their strictest mode counts. modes are those that the caller chose.
 func (a *Asker) how(r *store.Request, modes []policy.FailMode) answering {
 	policies := a.Table.All[r.Cmd].Policies
-	if policies == nil {
+	// An ENFORCE without modes comes from a sidecar, which has the rules and applies their modes itself.
+	if policies == nil || len(modes) == 0 && a.Table.All[r.Cmd].Name == "enforce" {
 		return answering{mode: policy.FailError}
 	}
 	how := answering{mode: a.Mode, decision: true}

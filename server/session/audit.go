@@ -7,6 +7,7 @@ import (
 	"github.com/stint-dev/stint/engine/store"
 	"github.com/stint-dev/stint/server/internal/acl"
 	"github.com/stint-dev/stint/server/internal/audit"
+	"github.com/stint-dev/stint/server/internal/frame"
 )
 
 // The node that a client is connected to writes the audit line, because only it also sees the changes whose outcome is
@@ -47,7 +48,7 @@ func (s *Session) auditLines(requests []store.Request) (lines []audit.Line) {
 func (s *Session) auditBatch(lines []audit.Line, replies []byte) {
 	for i := 0; i < len(lines) && len(replies) > 0; i++ {
 		s.server.Audit.Write(lines[i], replies)
-		replies = replies[replySize(replies):]
+		replies = replies[frame.Size(replies):]
 	}
 }
 

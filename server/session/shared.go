@@ -3,10 +3,10 @@ package session
 import (
 	"bytes"
 	"cmp"
-	"strconv"
 
 	"github.com/stint-dev/stint/engine/store"
 	"github.com/stint-dev/stint/server/command"
+	"github.com/stint-dev/stint/server/internal/frame"
 )
 
 // With Raft every batch waits for a commit. So neighbouring scripts, transactions and plain commands of a pipeline
@@ -141,7 +141,7 @@ func (s *Session) runShared(w *work, out []byte) ([]byte, error) {
 		w.next += span
 		size := len(replies) // the last reply is truncated if it is too large
 		if i < ran-1 {
-			size = replySize(replies)
+			size = frame.Size(replies)
 		}
 		if s.maxOutput > 0 && size > s.maxOutput {
 			return out, &overError{s.command(b.requests[i].Cmd).FullName(), size, s.maxOutput}
@@ -150,33 +150,4 @@ func (s *Session) runShared(w *work, out []byte) ([]byte, error) {
 		out, replies = append(out, replies[:size]...), replies[size:]
 	}
 	return out, nil
-}
-
-// replySize returns the length of the first reply in b, in RESP2 or RESP3, or len(b) if that is incomplete.
-func replySize(b []byte) (size int) {
-	for left := 1; left > 0; left-- {
-		end := bytes.IndexByte(b[size:], '\n')
-		if end < 2 {
-			return len(b)
-		}
-		kind, text := b[size], b[size+1:size+end-1]
-		size += end + 1
-		switch kind {
-		case '$', '=', '*', '~', '%':
-		default:
-			continue
-		}
-		switch n, _ := strconv.Atoi(string(text)); {
-		case n < 0: // null
-		case n > len(b)-size:
-			return len(b)
-		case kind == '$', kind == '=':
-			size = min(size+n+2, len(b))
-		case kind == '%':
-			left += 2 * n
-		default:
-			left += n
-		}
-	}
-	return size
 }

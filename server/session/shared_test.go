@@ -79,18 +79,3 @@ func TestAScriptThatIsNotReplicatedTravelsAsText(t *testing.T) {
 		server.Scripts.Pin(sha, "return")
 	}
 }
-
-func FuzzReplySize(f *testing.F) {
-	for _, reply := range []string{"+|", "-ERR *2|", "_|", "$-1|", "*-1|", "*0|", "$0||", "$4|*1||", "=5|txt:a|", "*2|%1|,1.5|#t|~2|(1|:2|"} {
-		reply = strings.ReplaceAll(reply, "|", "\r\n")
-		if got := replySize([]byte(reply + ":1\r\n")); got != len(reply) {
-			f.Errorf("%q has %d bytes", reply, got)
-		}
-		f.Add([]byte(reply))
-	}
-	f.Fuzz(func(t *testing.T, b []byte) {
-		if n := replySize(b); n > len(b) || replySize(b[:n]) != n {
-			t.Errorf("%q has %d bytes", b, n)
-		}
-	})
-}

@@ -1,0 +1,91 @@
+// Package frame finds where replies of RESP2 and RESP3 end, for those who pass them on without decoding them.
+package frame
+
+import (
+	"bufio"
+	"bytes"
+	"errors"
+	"io"
+	"slices"
+	"strconv"
+
+	"github.com/stint-dev/stint/server/resp"
+)
+
+// Size returns the length of the first reply in b, in RESP2 or RESP3, or len(b) if that is incomplete.
+func Size(b []byte) (size int) {
+	for left := 1; left > 0; left-- {
+		end := bytes.IndexByte(b[size:], '\n')
+		if end < 2 {
+			return len(b)
+		}
+		kind, text := b[size], b[size+1:size+end-1]
+		size += end + 1
+		switch kind {
+		case '$', '=', '*', '~', '%':
+		default:
+			continue
+		}
+		switch n, _ := strconv.Atoi(string(text)); {
+		case n < 0: // null
+		case n > len(b)-size:
+			return len(b)
+		case kind == '$', kind == '=':
+			size = min(size+n+2, len(b))
+		case kind == '%':
+			left += 2 * n
+		default:
+			left += n
+		}
+	}
+	return size
+}
+
+// ErrTooLarge is the error of Append for a reply above its bound.
+var ErrTooLarge = errors.New("a reply is too large")
+
+// Append reads one reply of at most so many bytes, and appends it to dst. After an error dst is unchanged. Anything
+// but the types that limiter commands reply is resp.ErrNoRedis.
+func Append(dst []byte, r *bufio.Reader, most int) ([]byte, error) {
+	out, end := dst, len(dst)+most
+	for left := 1; left > 0; left-- {
+		line, err := r.ReadSlice('\n')
+		switch {
+		case errors.Is(err, bufio.ErrBufferFull), err == nil && (len(line) < 3 || line[len(line)-2] != '\r'):
+			return dst, resp.ErrNoRedis
+		case err != nil:
+			return dst, err
+		case len(out)+len(line) > end:
+			return dst, ErrTooLarge
+		}
+		out = append(out, line...)
+		kind := line[0]
+		switch kind {
+		case '+', '-', ':', '_', ',', '#':
+			continue
+		case '$', '=', '*', '~', '%':
+		default:
+			return dst, resp.ErrNoRedis
+		}
+		switch n, err := strconv.Atoi(string(line[1 : len(line)-2])); {
+		case err != nil || n < -1:
+			return dst, resp.ErrNoRedis
+		case n == -1: // null
+		case n > end-len(out)-2 && (n > 0 || kind == '$' || kind == '='):
+			return dst, ErrTooLarge
+		case kind == '$', kind == '=':
+			out = slices.Grow(out, n+2)[:len(out)+n+2]
+			if _, err := io.ReadFull(r, out[len(out)-n-2:]); err != nil {
+				return dst, err
+			}
+			if !bytes.HasSuffix(out, []byte("\r\n")) {
+				return dst, resp.ErrNoRedis
+			}
+		case kind == '%':
+			left += 2 * n
+		default:
+			left += n
+		}
+	}
+	return out, nil
+}
