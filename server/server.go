@@ -23,6 +23,7 @@ import (
 	"github.com/stint-dev/stint/server/command"
 	"github.com/stint-dev/stint/server/internal/acl"
 	"github.com/stint-dev/stint/server/internal/audit"
+	"github.com/stint-dev/stint/server/internal/upstream"
 	"github.com/stint-dev/stint/server/introspect"
 	"github.com/stint-dev/stint/server/local"
 	"github.com/stint-dev/stint/server/pubsub"
@@ -46,6 +47,9 @@ type Config struct {
 	// process. With a Cluster, EventLoops must be 0, because batches are not decided at once.
 	Cluster Cluster
 	Fail    policy.FailMode // how to answer when no decision can be made
+	// Upstream decides instead if this server is a sidecar; Keyspace then has only its policies. The caller starts it
+	// after New and closes it after Shutdown. EventLoops must be 0 here too.
+	Upstream *upstream.Store
 	// Messages sends what clients publish. With a Cluster, scripts publish to it too, and it receives the
 	// messages of other nodes. Without one, it is nil.
 	Messages *pubsub.Hub
@@ -128,8 +132,8 @@ type Server struct {
 
 // New makes a server that does not listen yet.
 func New(cfg Config) (*Server, error) {
-	if cfg.Cluster != nil && cfg.EventLoops != 0 {
-		return nil, errors.New("server: event loops need decisions at once, which a cluster cannot make")
+	if (cfg.Cluster != nil || cfg.Upstream != nil) && cfg.EventLoops != 0 {
+		return nil, errors.New("server: event loops need decisions at once, which a cluster cannot make, nor a sidecar")
 	}
 	if cfg.Keyspace == nil || cfg.Log == nil || len(cfg.Addrs) == 0 && cfg.Listener == nil {
 		return nil, errors.New("server: Keyspace, Log and Addrs are required")
@@ -196,8 +200,6 @@ func New(cfg Config) (*Server, error) {
 			status := cfg.Cluster.Status()
 			return max(status.Voters, status.LikelyVoters)
 		}
-		asker.Clock = func() int64 { return time.Now().UnixNano() }
-		asker.Changed = s.outage
 		asker.Refused = func(db uint8, key []byte, mode policy.FailMode, waitMs int64) {
 			tx := cfg.Keyspace.Begin(cfg.Cluster.Now())
 			defer tx.End()
@@ -208,6 +210,14 @@ func New(cfg Config) (*Server, error) {
 			}
 			tx.AddRefusal(key, why, waitMs)
 		}
+	}
+	if cfg.Upstream != nil {
+		s.info.Sidecar = cfg.Upstream
+		asker.Store, asker.Partial, asker.Nodes = cfg.Upstream, true, cfg.Upstream.Sidecars
+	}
+	if cfg.Cluster != nil || cfg.Upstream != nil {
+		asker.Clock = func() int64 { return time.Now().UnixNano() }
+		asker.Changed = s.outage
 		asker.Differs = func(policy string, mode policy.FailMode) {
 			cfg.Log.Error("decisions under a policy are answered by its own failure mode", "policy", policy, "answered_by", mode.String())
 		}

@@ -79,6 +79,11 @@ func TestImportsPointOneWay(t *testing.T) {
 			if from == "client" && imported == module+"/server/answer" {
 				continue
 			}
+			// A sidecar borrows with the code of the Go client, so that both keep the same promises. That package
+			// imports the engine alone.
+			if p.ImportPath == module+"/server/internal/upstream" && imported == module+"/client/borrow" {
+				continue
+			}
 			if p.ImportPath == module+"/server/embedded" && (layer == "cluster" || layer == "persist") {
 				continue
 			}

@@ -3,6 +3,7 @@ package main
 import (
 	"fmt"
 	"log/slog"
+	"reflect"
 	"runtime"
 	"slices"
 	"strconv"
@@ -25,6 +26,12 @@ type serveOptions struct {
 
 const maxEventLoops = 256 // each has a thread and buffers of its own
 
+// defaultDir is the default of --dir, which does not apply to a sidecar.
+var defaultDir = func() string {
+	dir, _ := reflect.TypeFor[embedded.Config]().FieldByName("Dir")
+	return dir.Tag.Get("cmd")
+}()
+
 // Validate checks these options, and refuses a Config that only an application could use. embedded.Start checks the rest.
 func (c *serveOptions) Validate() error {
 	for _, choice := range []struct {
@@ -41,12 +48,19 @@ func (c *serveOptions) Validate() error {
 		}
 	}
 	c.EventLoops = strings.ToLower(c.EventLoops)
+	if c.sidecar() && c.Dir == defaultDir {
+		c.Dir = ""
+	}
 	switch n, err := strconv.ParseUint(c.EventLoops, 10, 16); {
 	case c.EventLoops != "auto" && (err != nil || n > maxEventLoops):
 		return cli.Invalid("event-loops", fmt.Sprintf("%q is not auto, or a number from 0 to %d", c.EventLoops, maxEventLoops))
+	case n > 0 && c.sidecar():
+		return cli.Invalid("event-loops", "a sidecar waits for its upstream, so each connection has its own goroutine: leave the option out")
+	case c.Upstream.Addrs != nil && !c.sidecar(): // an unset shell variable must not start a server with limits of its own
+		return cli.Invalid("upstream", "at least one address is needed")
 	case len(c.Addrs) == 0:
 		return cli.Invalid("addr", "at least one address is needed")
-	case c.Dir == "" && c.Durability == "": // an unset shell variable must not turn persistence off
+	case c.Dir == "" && c.Durability == "" && !c.sidecar(): // an unset shell variable must not turn persistence off
 		return cli.Invalid("dir", "a directory is needed, or --durability none")
 	case c.Fail == "":
 		return cli.Invalid("fail", `"" is not one of error, open, closed, local`)
@@ -67,7 +81,7 @@ func (c *serveOptions) Validate() error {
 // flushes and for connections that have to wait: docs/server.md.
 func (c *serveOptions) eventLoops() int {
 	switch {
-	case c.Raft.Addr != "" || c.has(embedded.DurabilityStrict):
+	case c.Raft.Addr != "" || c.has(embedded.DurabilityStrict) || c.sidecar():
 		return 0
 	case c.EventLoops == "auto":
 		return max(1, runtime.GOMAXPROCS(0)/2)
@@ -75,6 +89,8 @@ func (c *serveOptions) eventLoops() int {
 	n, _ := strconv.Atoi(c.EventLoops) // Validate has read it
 	return n
 }
+
+func (c *serveOptions) sidecar() bool { return len(c.Upstream.Addrs) > 0 }
 
 func (c *serveOptions) has(d embedded.Durability) bool {
 	return strings.EqualFold(string(c.Durability), string(d))

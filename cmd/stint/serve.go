@@ -35,7 +35,7 @@ func (c *serveOptions) run(p *cli.Process, misspelled []string) (code int, err e
 	hup := hangups()
 	asked, hurried := signals(p, log, c.ShutdownDelay)
 
-	if !c.has(embedded.DurabilityNone) {
+	if !c.has(embedded.DurabilityNone) && !c.sidecar() {
 		manager.Tell("STATUS=loading the state; nobody is served yet")
 	}
 	// A signal lets the start finish, so that there is one way to stop.

@@ -59,6 +59,10 @@ func (h *handler) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 	if isCheck(r) {
 		h.node.Asker.Wiring.Report(h.log, wiring.AdminPort, "client", r.RemoteAddr)
 	}
+	if h.node.Sidecar != nil && (page.Has(r) || r.URL.Path == "/") {
+		h.sidecarIndex(w, r)
+		return
+	}
 	if page.Has(r) {
 		h.page.ServeHTTP(w, r)
 		return

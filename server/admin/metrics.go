@@ -22,7 +22,7 @@ func (c *collector) Describe(chan<- *prometheus.Desc) {}
 func (c *collector) Collect(ch chan<- prometheus.Metric) {
 	m := metrics(ch)
 	m.gauge("ready", "1 if /readyz says 200.", c.notReady() == "")
-	m.keys(c.node)
+	m.keysOrUpstream(c.node)
 	m.policies(c.node)
 	m.commands(c.node)
 	m.connections(c.node)

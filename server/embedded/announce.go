@@ -28,6 +28,12 @@ func (s *Server) announce() {
 			attrs = append(attrs, "node", s.cfg.Raft.NodeID, "raft_addr", s.cfg.Raft.Addr)
 		}
 	}
+	if s.cfg.sidecar() {
+		attrs = []any{
+			"version", s.process.Version, "pid", os.Getpid(), "sidecar_of", s.upstream.Name(), "fail", s.cfg.Fail,
+			"protected_mode", protected, "password", s.secrets.password != "", "max_clients", s.cfg.MaxClients,
+		}
+	}
 	s.log.Info("stint is ready", attrs...)
 	if s.secrets.certs != nil {
 		describeCertificate("the TLS certificate", s.secrets.certs.Info(), s.log)
@@ -75,6 +81,8 @@ func (s *Server) warn() {
 	warnReadable("the password file", s.cfg.PasswordFile, s.log)
 	warnReadable("the TLS key", s.cfg.TLSKey, s.log)
 	warnReadable("the Raft TLS key", s.cfg.Raft.TLSKey, s.log)
+	warnReadable("the upstream's password file", s.cfg.Upstream.PasswordFile, s.log)
+	warnReadable("the TLS key for the upstream", s.cfg.Upstream.TLSKey, s.log)
 }
 
 // keys counts the keys of all databases at the time the server begins with.

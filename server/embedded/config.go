@@ -52,8 +52,11 @@ type Config struct {
 	// Replication. Raft needs Dir.
 	Raft            Raft
 	Fail            FailMode      `name:"fail" default:"error" help:"Failure mode, when no decision can be made: error (CLUSTERDOWN), open (allow), closed (deny), or local (this node decides alone, with its share of the limit)." placeholder:"error|open|closed|local" group:"Cluster"`
-	DecisionTimeout time.Duration `name:"decision-timeout" default:"500ms" help:"How long a command waits for a leader and a quorum if durability is strict, 10ms to 1m." placeholder:"DURATION" group:"Cluster"`
+	DecisionTimeout time.Duration `name:"decision-timeout" default:"500ms" help:"How long a command waits for a leader and a quorum if durability is strict, or a sidecar for its upstream, 10ms to 1m." placeholder:"DURATION" group:"Cluster"`
 	SentinelName    string        `name:"sentinel-name" default:"mymaster" help:"Master name under which Redis Sentinel clients find the leader. Must be the same on all nodes." placeholder:"NAME" group:"Cluster"`
+
+	// Upstream excludes Dir, PoliciesFile and Raft. Fail and DecisionTimeout apply to it.
+	Upstream Upstream
 
 	// Monitoring. The pointers tell 0 from the default.
 	SlowlogSlowerThan *time.Duration `name:"slowlog-slower-than" default:"10ms" help:"SLOWLOG lists commands that took at least this long. 0: every command." placeholder:"DURATION" group:"Monitoring"`
@@ -87,6 +90,17 @@ type Raft struct {
 	Insecure        bool          `name:"raft-insecure" help:"Allow a Raft port without TLS on an address other than loopback. Anybody who can reach it can change every limit." group:"Cluster"`
 	ElectionTimeout time.Duration `name:"election-timeout" default:"1s" help:"Raft election timeout, 100ms to 1m. A silent leader is replaced after three quarters of it, one whose process has crashed at once. Must be the same on all nodes." placeholder:"DURATION" group:"Cluster"`
 	Log             string        `name:"raft-log" help:"Store of the Raft log if durability is strict: wal (one fsync per append) or bolt (two; older versions read only this one). An existing log is converted at startup. Default: that of the data directory, or wal for a new one." placeholder:"bolt|wal" group:"Cluster"`
+}
+
+// Upstream makes the server a sidecar of another one. Addrs is required.
+type Upstream struct {
+	Addrs        []string `name:"upstream" help:"Run as a sidecar of this server, or of these nodes of one cluster: host:port, tls:host:port or unix:/path. A sidecar has no data directory. It decides hot keys with borrowed tokens and forwards other limiter commands." placeholder:"ADDR,…" group:"Sidecar"`
+	User         string   `name:"upstream-user" help:"ACL user at the upstream. Default: default." placeholder:"NAME" group:"Sidecar"`
+	PasswordFile string   `name:"upstream-password-file" help:"File whose first line is the password at the upstream. SIGHUP reloads it." placeholder:"FILE" group:"Sidecar"`
+	TLSCA        string   `name:"upstream-tls-ca" help:"PEM file of the CAs that sign the upstream's certificates. SIGHUP reloads it. Default: those of the system." placeholder:"FILE" group:"Sidecar"`
+	TLSCert      string   `name:"upstream-tls-cert" help:"PEM file of the client certificate for an upstream with mutual TLS. SIGHUP reloads it, with --upstream-tls-key." placeholder:"FILE" group:"Sidecar"`
+	TLSKey       string   `name:"upstream-tls-key" help:"PEM file of the private key of --upstream-tls-cert." placeholder:"FILE" group:"Sidecar"`
+	Sidecars     int      `name:"sidecars" default:"1" help:"How many sidecars share each limit in the failure mode local: each allows this fraction of it." placeholder:"N" group:"Sidecar"`
 }
 
 // Durability says what a crash loses. The default is DurabilityStrict with Raft, DurabilityInterval with a Dir, and

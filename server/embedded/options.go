@@ -73,6 +73,17 @@ func (o option) complete() (err error) {
 	return err
 }
 
+// given reports whether a complete option differs from its default. A list or a pointer must have none.
+func (o option) given() bool {
+	if o.value.Kind() == reflect.Slice {
+		return o.value.Len() > 0
+	}
+	unset := o
+	unset.value = reflect.New(o.value.Type()).Elem()
+	_ = unset.complete() // a default is valid
+	return !o.value.Equal(unset.value)
+}
+
 // anchor makes the path of a file absolute, because an application may change its working directory before a Reload.
 func (o option) anchor() {
 	if path := o.value.String(); strings.HasPrefix(o.tag.Get("placeholder"), "FILE") && path != "" && !filepath.IsAbs(path) {

@@ -33,6 +33,9 @@ func (s *Server) sources() []watch.Source {
 		{Option: "requirepass-file", Path: c.PasswordFile, Load: s.reloadPassword},
 		{Option: "aclfile", Path: c.ACLFile, Load: s.reloadUsers},
 		{Option: "http-token-file", Path: c.HTTPTokenFile, Load: s.reloadToken},
+		{Option: "upstream-password-file", Path: c.Upstream.PasswordFile, Load: s.reloadUpstreamPassword},
+		{Option: "upstream-tls-ca", Path: c.Upstream.TLSCA, Load: s.reloadUpstreamTLS},
+		{Option: "upstream-tls-cert", Path: c.Upstream.TLSCert, Paths: together(c.Upstream.TLSCert, c.Upstream.TLSKey), Load: s.reloadUpstreamTLS},
 	}
 }
 
@@ -96,7 +99,7 @@ func (s *Server) appliedSince(err error) bool {
 }
 
 // Reload reads the files that the Config names again, as SIGHUP does for the stint command: policies, rules, users,
-// the password, the HTTP token, and the certificates of Addrs and Raft. Where a file has an error, its previous content
+// passwords, the HTTP token, and all certificates. Where a file has an error, its previous content
 // stays in use and the others are reloaded all the same. The errors are logged and returned. With Config.Watch, a
 // changed file is reloaded without a call.
 //

@@ -3,6 +3,7 @@ package embedded
 import (
 	"cmp"
 	"context"
+	"crypto/tls"
 	"log/slog"
 	"os"
 	"strings"
@@ -21,6 +22,9 @@ type secrets struct {
 	httpToken string                  // "": none
 	certs     *transport.Certificates // nil: no TLS
 	raft      *raftTLS                // nil: no TLS
+
+	upstreamPassword string      // "": none
+	upstreamTLS      *tls.Config // for its addresses with tls:
 }
 
 func (c *Config) secrets() (with secrets, err error) {
@@ -36,6 +40,12 @@ func (c *Config) secrets() (with secrets, err error) {
 	if with.certs, err = c.certificates(); err != nil {
 		return with, err
 	}
+	if with.upstreamPassword, err = c.upstreamPassword(); err != nil {
+		return with, err
+	}
+	if with.upstreamTLS, err = c.upstreamTLS(); err != nil {
+		return with, err
+	}
 	with.raft, err = c.raftTLS()
 	return with, err
 }
@@ -44,6 +54,7 @@ func (c *Config) secrets() (with secrets, err error) {
 func (s *secrets) warn(log *slog.Logger) {
 	warnInvisible("the password", s.password, log)
 	warnInvisible("the HTTP token", s.httpToken, log)
+	warnInvisible("the upstream's password", s.upstreamPassword, log)
 	s.warnCertificates(time.Now(), log)
 }
 

@@ -20,6 +20,7 @@ import (
 	"github.com/stint-dev/stint/server/internal/direct"
 	"github.com/stint-dev/stint/server/internal/pipe"
 	"github.com/stint-dev/stint/server/internal/rls"
+	"github.com/stint-dev/stint/server/internal/upstream"
 	"github.com/stint-dev/stint/server/introspect"
 	"github.com/stint-dev/stint/server/rules"
 )
@@ -44,6 +45,8 @@ type Server struct {
 	flusher *persist.Flusher // of file
 	lock    *persist.DirLock // with durability strict
 	group   *cluster.Group   // with durability strict
+
+	upstream *upstream.Store // of a sidecar
 
 	// What follows is nil if the Config does not ask for it, or the start has failed before.
 	redis    *server.Server
@@ -116,7 +119,7 @@ func (s *Server) Direct() any {
 const readyPoll = 10 * time.Millisecond
 
 // WaitReady waits until the server can decide, as /readyz reports it: with Raft, until there is a leader and this node
-// is a voter that has caught up. If ctx ends first, the error says what is missing.
+// is a voter that has caught up; in a sidecar, until the upstream answers. If ctx ends first, the error says what is missing.
 func (s *Server) WaitReady(ctx context.Context) error {
 	for {
 		if s.stopBegun.Load() {
@@ -135,6 +138,10 @@ func (s *Server) WaitReady(ctx context.Context) error {
 }
 
 func (s *Server) ready() (ok bool, why string) {
+	if s.upstream != nil {
+		why = s.upstream.Down()
+		return why == "", why
+	}
 	if s.group == nil {
 		return true, ""
 	}

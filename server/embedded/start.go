@@ -23,7 +23,7 @@ import (
 // Start loads the state, opens the ports and returns the running server. After an error nothing is left open. ctx
 // covers the start only: the server runs until Shutdown.
 //
-// A node of a cluster does not wait for the others: see WaitReady.
+// A node of a cluster does not wait for the others, nor a sidecar for its upstream: see WaitReady.
 func Start(ctx context.Context, cfg Config) (*Server, error) {
 	if err := cmp.Or(ctx.Err(), cfg.complete()); err != nil {
 		return nil, cfg.reword(err)
@@ -54,7 +54,7 @@ func Start(ctx context.Context, cfg Config) (*Server, error) {
 	}
 	go s.supervise()
 	// A single strict node elects itself in a moment. The stint command leaves that wait to its clients.
-	if !cfg.clustered() && cfg.Standalone == nil {
+	if !cfg.clustered() && !cfg.sidecar() && cfg.Standalone == nil {
 		if err := s.WaitReady(ctx); err != nil {
 			return nil, errors.Join(err, s.Shutdown(ctx))
 		}
@@ -94,6 +94,9 @@ func (s *Server) open(ctx context.Context) (err error) {
 	s.info = s.redis.Info()
 	s.publishFiles() // before any port opens: requests read s.info without a lock
 	s.publishPolicyFile()
+	if s.upstream != nil {
+		s.upstream.Start(s.info.Commands, s.info.Failed)
+	}
 	s.calls = direct.New(s.info, &conf)
 	if err := s.redis.Listen(ctx); err != nil {
 		return listenError(err, "addr")
@@ -166,6 +169,10 @@ func (s *Server) serverConfig() server.Config {
 
 // load fills the keyspace from the data directory, and adds to conf what keeps it there.
 func (s *Server) load(conf *server.Config) (err error) {
+	if s.cfg.sidecar() {
+		s.openUpstream(conf)
+		return nil
+	}
 	switch s.cfg.Durability {
 	case DurabilityStrict:
 		return s.openRaft(conf) // it applies the policies when it begins to lead

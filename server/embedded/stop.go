@@ -139,11 +139,13 @@ func (s *Server) drain(caller context.Context) {
 	s.calls.Seal()
 }
 
-// closeState writes what is not yet on disk and unlocks the directory.
+// closeState writes what is not yet on disk and unlocks the directory. A sidecar returns its loans.
 func (s *Server) closeState() (err error) {
 	ctx, cancel := context.WithTimeout(context.Background(), stopFlush)
 	defer cancel()
 	switch {
+	case s.upstream != nil:
+		s.upstream.Close(ctx)
 	case s.group != nil:
 		err = s.group.Close(ctx)
 	case s.flusher != nil:

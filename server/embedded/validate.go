@@ -45,6 +45,9 @@ func (c *Config) complete() error {
 			o.anchor()
 		}
 	}
+	if err := c.checkUpstream(); err != nil {
+		return err
+	}
 	switch {
 	case c.Durability != "":
 	case c.clustered():

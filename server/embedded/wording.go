@@ -13,7 +13,7 @@ import (
 
 var (
 	flagWord = regexp.MustCompile(`(?:^|[ (\n])--[a-z]+(?:-[a-z]+)*`)
-	phrases  = strings.NewReplacer("--protected-mode no", "Config.Unprotected", "SIGHUP: ", "Reload: ",
+	phrases  = strings.NewReplacer(", or empty it with --dir=", "", "--protected-mode no", "Config.Unprotected", "SIGHUP: ", "Reload: ",
 		"send SIGHUP to", "call Reload on", "send SIGHUP", "call Reload", "send the signal", "call Reload")
 
 	fieldOf = sync.OnceValue(func() map[string]string {

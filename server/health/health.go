@@ -43,6 +43,7 @@ func Judge(i Info) []Problem {
 		return j.problems
 	}
 	j.cluster()
+	j.upstream()
 	j.disk()
 	j.room()
 	j.files()

@@ -316,6 +316,7 @@ func infoCPU(w *infoWriter, _ *Server) {
 
 func infoCluster(w *infoWriter, s *Server) {
 	w.line("cluster_enabled", 0) // Redis Cluster: there are no slots
+	w.sidecar(s)
 	if s.Cluster == nil {
 		return
 	}
@@ -331,6 +332,7 @@ func infoCluster(w *infoWriter, s *Server) {
 
 // infoKeyspace counts the keys that are not full. Limits always expire, Redis values only with a TTL.
 func infoKeyspace(w *infoWriter, s *Server) {
+	w.keysElsewhere(s)
 	for db, n := range w.keyspace(s).Keys {
 		if n > 0 {
 			w.line(fmt.Sprintf("db%d", db), fmt.Sprintf("keys=%d,expires=%d,avg_ttl=0", n, n-w.keyspace(s).Persistent[db]))

@@ -18,6 +18,7 @@ import (
 	"github.com/stint-dev/stint/server/internal/acl"
 	"github.com/stint-dev/stint/server/internal/audit"
 	"github.com/stint-dev/stint/server/internal/discovery"
+	"github.com/stint-dev/stint/server/internal/upstream"
 	"github.com/stint-dev/stint/server/pubsub"
 	"github.com/stint-dev/stint/server/scripts"
 	"github.com/stint-dev/stint/server/transport"
@@ -74,6 +75,7 @@ type Server struct {
 	TLS        func() transport.CertificateInfo                 // nil: no address has TLS
 	Debug      Debugger                                         // nil: DEBUG is refused
 	Cluster    Cluster                                          // nil: there is no cluster
+	Sidecar    *upstream.Store                                  // nil: this is no sidecar
 
 	// PolicyMismatch reports whether this node's policies file has differed from the one in force for minutes; nil: no.
 	PolicyMismatch func() bool

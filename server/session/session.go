@@ -268,17 +268,15 @@ func (s *Session) run(w *work, out []byte) ([]byte, error) {
 				w.line++
 			}
 		case item.Cmd == refused:
-			out = appendError(out, w.lines[w.line])
-			s.server.Refused(item.Args, w.lines[w.line])
-			if s.tx != nil {
-				s.tx.broken = s.tx.open
-			}
+			out = s.refuse(item, w.lines[w.line], out)
 			w.line++
 		case !s.conn.Authenticated && s.command(item.Cmd).Flags&command.NoAuth == 0:
 			out = appendError(out, command.ErrNoAuth)
 			s.server.Refused(item.Args, command.ErrNoAuth)
 		case denial != nil:
 			out = s.deny(item, denial, out)
+		case s.server.Sidecar != nil && s.notInSidecar(item) != "":
+			out = s.refuse(item, s.notInSidecar(item), out)
 		case s.conn.Inbox != nil && s.conn.Proto == resp.RESP2 && s.conn.Inbox.Count() > 0 && !whileListening(s.command(item.Cmd)):
 			out = appendError(out, "ERR Can't execute '"+s.command(item.Cmd).FullName()+"': only (P|S)SUBSCRIBE / (P|S)UNSUBSCRIBE / PING / QUIT / RESET are allowed in this context")
 		case s.server.Cluster != nil && s.planShared(w, items):
@@ -322,6 +320,20 @@ func (s *Session) run(w *work, out []byte) ([]byte, error) {
 		}
 	}
 	return out, nil
+}
+
+// refuse replies an error to a command that is not run, which breaks a transaction.
+func (s *Session) refuse(item *store.Request, line string, out []byte) []byte {
+	s.server.Refused(item.Args, line)
+	if s.tx != nil {
+		s.tx.broken = s.tx.open
+	}
+	return appendError(out, line)
+}
+
+// notInSidecar returns the error for a command that a sidecar does not serve, or "".
+func (s *Session) notInSidecar(item *store.Request) string {
+	return s.server.Sidecar.Refusal(s.command(item.Cmd), item.Args, s.tx != nil && s.tx.open)
 }
 
 // batch prepares the store commands at the beginning of items and returns how many form one batch. The first

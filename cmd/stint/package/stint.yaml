@@ -78,6 +78,15 @@ dir: /var/lib/stint
 # Converts the Raft log at startup: wal or bolt. New data directories use wal.
 #raft-log: wal
 
+# Runs as a sidecar of these nodes, without state: see docs/sidecar.md. Set dir to "".
+#upstream: [10.0.0.1:6390, 10.0.0.2:6390, 10.0.0.3:6390]
+#upstream-user: sidecar
+#upstream-password-file: /etc/stint/upstream-password
+#upstream-tls-ca: /etc/stint/upstream-ca.crt
+#upstream-tls-cert: /etc/stint/sidecar.crt
+#upstream-tls-key: /etc/stint/sidecar.key
+#sidecars: 1
+
 # The failure mode, when no decision can be made: error, open, closed or local.
 #fail: error
 

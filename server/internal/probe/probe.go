@@ -12,6 +12,9 @@ import (
 // NotReady says in one line why a node cannot decide, or is not yet a voter that has caught up. It is empty if the
 // node is ready. Rollouts wait for that.
 func NotReady(node *introspect.Server) string {
+	if node.Sidecar != nil {
+		return node.Sidecar.Down()
+	}
 	if node.Cluster == nil {
 		return ""
 	}

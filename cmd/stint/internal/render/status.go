@@ -115,6 +115,9 @@ func (r *Status) Text() string {
 	}
 	row("up", "%s, process %s", i.Span("uptime_in_seconds", time.Second), i["process_id"])
 	row("clients", "%d of at most %d", i.Number("connected_clients"), i.Number("maxclients"))
+	if r.sidecarRows(row) {
+		return b.String()
+	}
 	row("keys", "%s", r.keysText())
 	limit := "no limit"
 	if most := i.Number("maxmemory"); most > 0 {

@@ -1,0 +1,16 @@
+package render
+
+import "cmp"
+
+// sidecarRows writes what a sidecar has in place of keys and durability, and reports whether the server is one.
+func (r *Status) sidecarRows(row func(what, format string, args ...any)) bool {
+	i := r.Info
+	if i["upstream"] == "" {
+		return false
+	}
+	row("sidecar", "of %s, which has the keys; connected to %s", i["upstream"], cmp.Or(i["upstream_node"], "no node"))
+	row("decisions", "%d allowed and %d refused here, %d forwarded, %d by a failure mode since the start",
+		i.Number("sidecar_local_allowed"), i.Number("sidecar_local_refused"), i.Number("sidecar_forwarded"), i.Number("commands_not_decided"))
+	row("loans", "%d tokens of %d keys", i.Number("sidecar_loan_tokens"), i.Number("sidecar_loan_keys"))
+	return true
+}

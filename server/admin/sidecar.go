@@ -1,0 +1,39 @@
+package admin
+
+import (
+	"net/http"
+	"strings"
+
+	"github.com/stint-dev/stint/server/introspect"
+)
+
+// sidecarIndex stands in for the admin UI, which would show an empty keyspace.
+func (h *handler) sidecarIndex(w http.ResponseWriter, r *http.Request) {
+	status := http.StatusNotFound
+	if r.URL.Path == "/" {
+		status = http.StatusOK
+	}
+	_, paths, _ := strings.Cut(index, "\n")
+	answer(w, status, "This is a sidecar. Keys, policies and the admin UI are at its upstream "+h.node.Sidecar.Name()+". Here are\n"+paths)
+}
+
+// keysOrUpstream sends what a node knows of its keys. A sidecar has none, and its upstream counts the decisions of both.
+func (m metrics) keysOrUpstream(s *introspect.Server) {
+	if s.Sidecar == nil {
+		m.keys(s)
+		return
+	}
+	u := s.Sidecar.Status()
+	m.gauge("upstream_up", "1 while a node of the upstream answers this sidecar. The label has --upstream.", u.Down == "", "upstream", s.Sidecar.Name())
+	m.counter("upstream_connects_total", "How often the sidecar has chosen a node of its upstream.", u.Connects)
+	m.counter("upstream_errors_total", "Commands that the upstream has denied, and policies that could not be read. The log has the text.", u.Errors)
+	m.gauge("upstream_policies_read_timestamp_seconds", "Unix time when the upstream's policies were last read. 0: never.", u.PoliciesRead)
+	const local = "Requests that the sidecar has decided with borrowed tokens."
+	m.counter("sidecar_local_decisions_total", local, u.Allowed, "result", "allowed")
+	m.counter("sidecar_local_decisions_total", local, u.Refused, "result", "refused")
+	m.counter("sidecar_forwarded_total", "Requests that the upstream has answered.", u.Forwarded)
+	m.counter("sidecar_indeterminate_total", "Requests that were forwarded and whose outcome is unknown.", s.Asker.Unknown.Load())
+	m.counter("sidecar_borrow_commands_total", "BORROW commands that the sidecar has sent for its own loans.", u.Borrows)
+	m.gauge("sidecar_loan_keys", "Keys that the sidecar borrows for.", u.Keys)
+	m.gauge("sidecar_loan_tokens", "Borrowed tokens that are not used yet.", u.Tokens)
+}

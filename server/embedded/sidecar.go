@@ -1,0 +1,130 @@
+package embedded
+
+import (
+	"cmp"
+	"context"
+	"crypto/tls"
+	"errors"
+	"io"
+	"slices"
+	"strings"
+
+	"github.com/stint-dev/stint/server"
+	"github.com/stint-dev/stint/server/internal/certs"
+	"github.com/stint-dev/stint/server/internal/upstream"
+	"github.com/stint-dev/stint/server/internal/watch"
+	"github.com/stint-dev/stint/server/transport"
+)
+
+// maxUpstreams bounds the addresses, all of which are dialed at once.
+const maxUpstreams = 32
+
+// notInSidecar are the options about state, which a sidecar does not have. So are Dir and every field of Raft.
+var notInSidecar = []string{"durability", "interval", "journal", "policies", "sentinel-name", "enable-debug-command", "debug-clock"}
+
+func (c *Config) sidecar() bool { return len(c.Upstream.Addrs) > 0 }
+
+// checkUpstream accepts the options of a sidecar when they are complete, and no others that it would ignore.
+func (c *Config) checkUpstream() error {
+	u := &c.Upstream
+	for _, o := range c.options() {
+		switch {
+		case !c.sidecar():
+			if strings.HasPrefix(o.field, "Config.Upstream.") && o.given() {
+				return bad(o.flag, "it is of use in a sidecar only: give --upstream too")
+			}
+		case o.flag == "dir" && o.given():
+			return bad("dir", "%q is given, but a sidecar keeps no state: leave the option out, or empty it with --dir=", c.Dir)
+		case o.flag == "durability" && strings.EqualFold(string(c.Durability), string(DurabilityNone)):
+		case (strings.HasPrefix(o.field, "Config.Raft.") || slices.Contains(notInSidecar, o.flag)) && o.given():
+			return bad(o.flag, "a sidecar keeps no state, and takes policies and time from its upstream: give this option to the upstream, or leave --upstream out")
+		}
+	}
+	for i, a := range u.Addrs {
+		if err := transport.CheckAddr(a); err != nil {
+			return bad("upstream", "%v", err)
+		}
+		if slices.Contains(u.Addrs[:i], a) {
+			return bad("upstream", "%q is given twice", a)
+		}
+	}
+	switch plain := slices.IndexFunc(u.Addrs, func(a string) bool { return !transport.IsTLS(a) && !transport.IsUnix(a) }); {
+	case len(u.Addrs) > maxUpstreams:
+		return bad("upstream", "%d addresses are too many: want at most %d", len(u.Addrs), maxUpstreams)
+	case (u.TLSCert == "") != (u.TLSKey == ""):
+		return bad("upstream-tls-cert", "--upstream-tls-cert and --upstream-tls-key belong together: give both or none")
+	case u.TLSCA+u.TLSCert != "" && plain >= 0:
+		return bad("upstream", "%q has no TLS, but files for TLS are given: want tls:%s", u.Addrs[plain], u.Addrs[plain])
+	}
+	return nil
+}
+
+// upstreamPassword returns the sidecar's password at its upstream, "" for none.
+func (c *Config) upstreamPassword() (string, error) {
+	if c.Upstream.PasswordFile == "" {
+		return "", nil
+	}
+	password, _, err := server.ReadSecret(c.Upstream.PasswordFile, "password")
+	if err != nil {
+		return "", bad("upstream-password-file", "%v", err)
+	}
+	return password, nil
+}
+
+func (c *Config) upstreamTLS() (config *tls.Config, err error) {
+	u, config := &c.Upstream, &tls.Config{MinVersion: tls.VersionTLS12}
+	if u.TLSCA != "" {
+		config.RootCAs, err = certs.ReadCAs(u.TLSCA)
+	}
+	if err == nil && u.TLSCert != "" {
+		var set *certs.Set
+		if set, err = (certs.Files{Cert: u.TLSCert, Key: u.TLSKey}).Read(); err == nil {
+			config.Certificates, err = []tls.Certificate{set.Pair}, set.Damaged
+		}
+	}
+	if file, ok := errors.AsType[*certs.Error](err); ok {
+		return nil, bad("upstream-tls-"+file.File, "%v", file)
+	}
+	return config, err
+}
+
+// openUpstream turns conf into that of a sidecar.
+func (s *Server) openUpstream(conf *server.Config) {
+	u := &s.cfg.Upstream
+	s.upstream = upstream.New(upstream.Options{
+		Addrs: u.Addrs, User: u.User, Password: s.secrets.upstreamPassword, TLS: s.secrets.upstreamTLS,
+		Timeout: s.cfg.DecisionTimeout, Sidecars: u.Sidecars, Keyspace: s.ks, Log: s.log,
+	})
+	conf.Upstream, conf.EventLoops = s.upstream, 0
+	conf.Rules = nil // their records and counters are the upstream's
+	conf.Backup = func() (io.ReadCloser, error) {
+		return nil, errors.New("this is a sidecar, which keeps no state: back up its upstream " + s.upstream.Name())
+	}
+}
+
+func (s *Server) reloadUpstreamPassword(_ context.Context, a watch.Attempt) error {
+	path := s.cfg.Upstream.PasswordFile
+	password, err := s.cfg.upstreamPassword()
+	if err == nil {
+		err = placeholder(a, "upstream-password-file", path, password)
+	}
+	if err = cmp.Or(a.Confirm(), err); err != nil {
+		a.Failed("the upstream's password is not taken over, the one from before stays in use", s.log, s.cfg.reword(err))
+		return err
+	}
+	warnInvisible("the upstream's password", password, s.log)
+	s.upstream.SetPassword(password)
+	s.log.Info(a.Say("the upstream's password is read again; new connections use it"), "file", path)
+	return nil
+}
+
+func (s *Server) reloadUpstreamTLS(_ context.Context, a watch.Attempt) error {
+	config, err := s.cfg.upstreamTLS()
+	if err = cmp.Or(a.Confirm(), err); err != nil {
+		a.Failed("the TLS files for the upstream are not taken over, the ones from before stay in use", s.log, s.cfg.reword(err))
+		return err
+	}
+	s.upstream.SetTLS(config)
+	s.log.Info(a.Say("the TLS files for the upstream are read again; new connections use them"))
+	return nil
+}

@@ -1,0 +1,23 @@
+package certs
+
+import (
+	"crypto/x509"
+	"fmt"
+)
+
+// ReadCAs reads a file of CAs for a client that has no certificate of its own. The error is an *Error.
+func ReadCAs(path string) (*x509.CertPool, error) {
+	data, err := readPEM(path)
+	if err != nil {
+		return nil, &Error{"ca", fmt.Errorf("the CA certificates cannot be read: %w", err)}
+	}
+	var s Set
+	all, err := s.parse("ca", path, data)
+	if err != nil {
+		return nil, err
+	}
+	if s.Damaged != nil {
+		return nil, s.Damaged
+	}
+	return pool(all), nil
+}

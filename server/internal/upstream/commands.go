@@ -1,0 +1,66 @@
+package upstream
+
+import (
+	"slices"
+	"strings"
+
+	"github.com/stint-dev/stint/engine"
+	"github.com/stint-dev/stint/engine/store"
+	"github.com/stint-dev/stint/server/command"
+)
+
+// alsoServed are the commands and containers that a sidecar serves beside those of limits and connections. The
+// others would show its empty keyspace as if that were the truth, so a new command is refused until it is listed.
+var alsoServed = []string{"policy|get", "multi", "exec", "discard", "unwatch", "info", "command", "config", "slowlog", "latency", "acl", "time", "cluster"}
+
+func serves(c *command.Command) bool {
+	outer, _, _ := strings.Cut(c.FullName(), "|")
+	return c.Group == "limits" || c.Group == "connection" || slices.Contains(alsoServed, c.FullName()) || slices.Contains(alsoServed, outer)
+}
+
+// Refusal returns the error for a command that a sidecar does not run, or "". inMulti says that it would be queued.
+func (s *Store) Refusal(c *command.Command, args [][]byte, inMulti bool) string {
+	switch {
+	case !s.served[c.Index()]:
+		return "ERR this is a sidecar, which serves only limiter commands: send " + nameOf(c) + " to its upstream " + s.name
+	case c.Store() && c.Group != "transactions" && c.Name != "enforce":
+		// An upstream with a lower --max-argument would close the connection that all clients share.
+		for _, arg := range args {
+			if len(arg) > engine.MaxKey {
+				return command.ErrInvalid("argument", arg, "at most 4096 bytes")
+			}
+		}
+	case c.Name == "hello" && namesSidecar(args):
+		return "ERR this is a sidecar of " + s.name + ", and cannot be an upstream: give --upstream the address of a server that keeps the limits"
+	case inMulti && !c.Store() && c.Group != "transactions" && c.Name != "quit" && c.Name != "reset":
+		return "ERR this is a sidecar, whose transactions run at its upstream " + s.name + ": send " + nameOf(c) + " outside of MULTI"
+	}
+	return ""
+}
+
+func nameOf(c *command.Command) string {
+	return strings.ToUpper(strings.ReplaceAll(c.FullName(), "|", " "))
+}
+
+// namesSidecar reports whether the words are the HELLO of Store.dial.
+func namesSidecar(args [][]byte) bool {
+	return len(args) > 3 && string(args[2]) == "SETNAME" && string(args[3]) == clientName
+}
+
+// encode adds a request to a call, or returns the error to reply. EXEC becomes the transaction that it stands for.
+func (s *Store) encode(call *call, r *store.Request) (refusal string) {
+	if s.table.All[r.Cmd].Name != "exec" {
+		add(call, r.Args...)
+		return ""
+	}
+	queue, ok := command.QueueOf(r.Args)
+	if !ok { // Refusal admits no other cause
+		return "EXECABORT Transaction discarded because of: NOPERM the ACL file has changed since MULTI"
+	}
+	add(call, "MULTI")
+	for _, args := range queue {
+		add(call, args...)
+	}
+	add(call, "EXEC")
+	return ""
+}

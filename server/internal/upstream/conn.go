@@ -1,0 +1,257 @@
+package upstream
+
+import (
+	"bufio"
+	"cmp"
+	"errors"
+	"fmt"
+	"io"
+	"net"
+	"os"
+	"sync"
+	"time"
+
+	"github.com/stint-dev/stint/engine/policy"
+	"github.com/stint-dev/stint/server/internal/frame"
+	"github.com/stint-dev/stint/server/resp"
+)
+
+// Bounds of a connection, in bytes.
+const (
+	maxQueued = 8 << 20   // commands that wait to be written; more are not applied
+	maxReply  = 16 << 20  // one reply; the largest is POLICY LIST, about 4 MiB for 10,000 policies
+	maxKept   = 256 << 10 // a buffer that is reused
+)
+
+var (
+	errBusy    = errors.New("8 MiB of requests wait to be sent")
+	errRetired = errors.New("the connection is no longer used")
+)
+
+// call is a pipeline of commands with their replies. From conn.send until done it belongs to the connection.
+type call struct {
+	commands []byte // encoded
+	count    int
+
+	replies []byte
+	ends    []int // of each reply that has arrived
+	sent    bool  // a part of commands may have been written
+	err     error // why replies are missing
+
+	deadline time.Time
+	next     *call
+	done     chan struct{}
+}
+
+func newCall() *call { return &call{done: make(chan struct{}, 1)} }
+
+// add appends a command.
+func add[W string | []byte](c *call, words ...W) {
+	w := resp.Writer{B: c.commands}
+	w.Array(len(words))
+	for _, word := range words {
+		w.Bulk([]byte(word))
+	}
+	c.commands = w.B
+	c.count++
+}
+
+// reply returns reply i, or nil if it has not arrived.
+func (c *call) reply(i int) []byte {
+	switch {
+	case i >= len(c.ends):
+		return nil
+	case i == 0:
+		return c.replies[:c.ends[0]]
+	}
+	return c.replies[c.ends[i-1]:c.ends[i]]
+}
+
+func (c *call) reset() {
+	*c = call{commands: c.commands[:0], replies: c.replies[:0], ends: c.ends[:0], done: c.done}
+}
+
+// conn carries the calls of all clients as one pipeline. So a thousand sidecars need few of the upstream's
+// connections, and a cluster commits their requests together. The goroutines read and write run until it is closed.
+// Because one always reads, a connection that the upstream has closed is known before a decision is lost in it.
+type conn struct {
+	nc      net.Conn
+	socket  net.Conn      // under TLS, whose own Close may block
+	timeout time.Duration // for the replies to a call
+	lost    func(error)   // is told if the connection ends while calls wait
+	wake    chan struct{} // there is something to write
+	closed  chan struct{}
+
+	mu          sync.Mutex
+	out         []byte // not written yet
+	first, last *call  // that wait for replies, linked by next
+	unsent      *call  // the first of those whose commands are in out
+	retired     bool   // close it when no call waits
+	err         error  // why it is closed
+}
+
+// send queues a call, whose done is then signalled once, within the timeout. After an error nothing is sent.
+func (c *conn) send(call *call) error {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	switch {
+	case c.err != nil:
+		return c.err
+	case c.retired:
+		return errRetired
+	case len(c.out) > maxQueued:
+		return errBusy
+	}
+	call.deadline, call.next = time.Now().Add(c.timeout), nil
+	if c.first == nil {
+		c.first = call
+		_ = c.nc.SetReadDeadline(call.deadline) // if it fails, so does the read
+	} else {
+		c.last.next = call
+	}
+	if c.last, c.out = call, append(c.out, call.commands...); c.unsent == nil {
+		c.unsent = call
+	}
+	select {
+	case c.wake <- struct{}{}:
+	default:
+	}
+	return nil
+}
+
+// do sends a call and waits for it.
+func (c *conn) do(call *call) error {
+	if err := c.send(call); err != nil {
+		return err
+	}
+	<-call.done
+	return call.err
+}
+
+// write sends what is queued. Once retire is closed, only calls that were queued before are finished.
+func (c *conn) write(retire <-chan struct{}) {
+	var out []byte
+	for {
+		select {
+		case <-c.closed:
+			return
+		case <-retire:
+			retire = nil
+		case <-c.wake:
+		}
+		c.mu.Lock()
+		if c.retired = retire == nil; c.retired && c.first == nil {
+			c.closeLocked(errRetired)
+		}
+		if c.err != nil {
+			c.mu.Unlock()
+			return
+		}
+		for ; c.unsent != nil; c.unsent = c.unsent.next {
+			c.unsent.sent = true
+		}
+		out, c.out = c.out, out[:0]
+		c.mu.Unlock()
+		if len(out) == 0 {
+			continue
+		}
+		// After an error the reader still gets the replies that have arrived, and then fails too. It also ends a
+		// write that blocks, at the deadline of a call.
+		if _, err := c.nc.Write(out); err != nil {
+			return
+		}
+		if cap(out) > maxKept {
+			out = nil
+		}
+	}
+}
+
+// read gives each call its replies, and at the end the error.
+func (c *conn) read() {
+	r := bufio.NewReaderSize(c.nc, 16<<10)
+	var err error
+	for err == nil {
+		err = c.readCall(r)
+	}
+	switch {
+	case errors.Is(err, os.ErrDeadlineExceeded):
+		err = fmt.Errorf("no reply within %v", c.timeout)
+	case errors.Is(err, io.EOF), errors.Is(err, io.ErrUnexpectedEOF):
+		err = errors.New("it has closed the connection")
+	}
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	if c.first != nil {
+		c.lost(cmp.Or(c.err, err)) // first, so that nobody dials the same node again
+	}
+	c.closeLocked(err)
+	for c.first != nil {
+		c.finish(c.err)
+	}
+	c.unsent, c.out = nil, nil
+}
+
+func (c *conn) readCall(r *bufio.Reader) (err error) {
+	if _, err := r.Peek(1); err != nil {
+		return err
+	}
+	c.mu.Lock()
+	call := c.first
+	asked := call != nil && call.sent
+	c.mu.Unlock()
+	if !asked { // as when the upstream has too many clients
+		text, _ := r.Peek(r.Buffered())
+		if text[0] == '-' {
+			return errorOf(text)
+		}
+		return errors.New("it sends " + policy.Quote(text) + " without being asked")
+	}
+	for len(call.ends) < call.count {
+		if call.replies, err = frame.Append(call.replies, r, maxReply); err != nil {
+			return err
+		}
+		call.ends = append(call.ends, len(call.replies))
+	}
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	if c.finish(nil); c.first != nil {
+		return c.nc.SetReadDeadline(c.first.deadline)
+	}
+	if c.retired {
+		return errRetired
+	}
+	return c.nc.SetReadDeadline(time.Time{})
+}
+
+// finish hands the first call back to its owner.
+func (c *conn) finish(err error) {
+	call := c.first
+	if c.first, call.err = call.next, err; c.first == nil {
+		c.last = nil
+	}
+	call.done <- struct{}{}
+}
+
+func (c *conn) close(why error) {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	c.closeLocked(why)
+}
+
+func (c *conn) closeLocked(why error) {
+	if c.err == nil {
+		c.err = why
+		_ = c.socket.Close()
+		close(c.closed)
+	}
+}
+
+// failure returns why the connection is closed, or nil.
+func (c *conn) failure() error {
+	select {
+	case <-c.closed:
+		return c.err
+	default:
+		return nil
+	}
+}

@@ -1,0 +1,75 @@
+package upstream
+
+import (
+	"bytes"
+	"errors"
+	"strings"
+	"time"
+)
+
+var errClosed = errors.New("the sidecar is stopping")
+
+// replyError is an error reply of the upstream.
+type replyError string
+
+func (e replyError) Error() string { return string(e) }
+
+// maxError bounds the text of the upstream that is logged and kept, in bytes.
+const maxError = 512
+
+// errorOf returns the error that a reply is, or nil.
+func errorOf(reply []byte) error {
+	if len(reply) == 0 || reply[0] != '-' {
+		return nil
+	}
+	line, _, _ := bytes.Cut(reply[1:], []byte("\r"))
+	return replyError(line[:min(len(line), maxError)])
+}
+
+// code returns the first word of an error reply, or "" for any other error.
+func code(err error) string {
+	e, _ := errors.AsType[replyError](err)
+	word, _, _ := strings.Cut(string(e), " ")
+	return word
+}
+
+// isDenial reports whether the sidecar's user lacks a right. Another node would say the same.
+func isDenial(err error) bool { return code(err) == "NOPERM" }
+
+// isDown reports whether a node has refused a command without running it, and would refuse any other too.
+func isDown(err error) bool {
+	switch code(err) {
+	case "CLUSTERDOWN", "LOADING", "NOAUTH", "WRONGPASS", "DENIED", "TRYAGAIN", "MASTERDOWN", "READONLY":
+		return true
+	}
+	return false
+}
+
+// isUnknown reports whether a node does not know if a command was applied.
+func isUnknown(err error) bool { return code(err) == "INDETERMINATE" }
+
+// leaderLacks begins the reason with which a follower refuses a command that its older leader does not have.
+// ask.Asker looks for it in Batch.Why, and then does without ENFORCE.
+const leaderLacks = "the leader does not know the command"
+
+// recently is how long an error stays in Status, and the log silent about further ones.
+const recently = time.Minute
+
+// problem is an error that does not end the use of a node.
+type problem struct {
+	text       string
+	at, logged time.Time
+}
+
+// report counts and logs such an error. A denial turns a limit off as an outage does, but no health check shows it.
+func (s *Store) report(err error) {
+	s.errors.Add(1)
+	old, p := s.problem.Load(), &problem{text: err.Error(), at: time.Now()}
+	logs := p.at.Sub(old.logged) >= recently
+	if p.logged = old.logged; logs {
+		p.logged = p.at
+	}
+	if s.problem.CompareAndSwap(old, p) && logs {
+		s.o.Log.Error("the upstream refuses a command of this sidecar: see the rights in docs/sidecar.md; this is logged once a minute at most", "upstream", s.name, "error", err)
+	}
+}

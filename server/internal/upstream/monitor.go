@@ -1,0 +1,161 @@
+package upstream
+
+import (
+	"context"
+	"errors"
+	"math/rand/v2"
+	"strings"
+	"time"
+
+	"github.com/stint-dev/stint/server/resp"
+)
+
+// Times of the search for a node.
+const (
+	firstRetry = 50 * time.Millisecond // from the start of one search to the next; it doubles
+	lastRetry  = time.Second
+	// controlTimeout is the least time for a search and for POLICY LIST, which may have megabytes.
+	controlTimeout = 3 * time.Second
+)
+
+// route says where requests go. It never changes: another one replaces it.
+type route struct {
+	node     *node         // nil: nowhere
+	why      error         // there is no node
+	patience time.Time     // until then, requests wait for the search; afterwards they fail at once
+	replaced chan struct{} // closed
+}
+
+// reroute replaces the route, unless another goroutine has replaced old before.
+func (s *Store) reroute(old *route, next route) {
+	if next.replaced = make(chan struct{}); s.route.CompareAndSwap(old, &next) {
+		close(old.replaced)
+	}
+}
+
+// await returns the current node. It waits only for the first search after a failure, so that an outage does not
+// cost every request a timeout.
+func (s *Store) await(deadline time.Time) (*node, error) {
+	for {
+		r := s.route.Load()
+		if r.node != nil {
+			return r.node, nil
+		}
+		wait := min(time.Until(r.patience), time.Until(deadline))
+		if wait <= 0 {
+			return nil, r.why
+		}
+		select {
+		case <-r.replaced:
+		case <-time.After(wait):
+		}
+	}
+}
+
+// giveUp stops sending requests to a node. Those in flight still get their replies.
+func (s *Store) giveUp(n *node, why error) {
+	if r := s.route.Load(); r.node == n {
+		s.reroute(r, route{why: n.blame(why), patience: time.Now().Add(s.o.Timeout)})
+	}
+	n.fail(why)
+}
+
+// monitor is the goroutine that finds a node, reads its policies while it works, and then finds the next.
+func (s *Store) monitor() {
+	logged := time.Time{}
+	for pause := firstRetry; ; {
+		next := time.After(pause/2 + rand.N(pause)) // so that all sidecars do not return at once
+		if n, list, err := s.search(); err == nil {
+			s.mirror(list)
+			s.connects.Add(1)
+			s.reroute(s.route.Load(), route{node: n})
+			s.o.Log.Info("connected to the upstream", "node", n.addr)
+			s.giveUp(n, s.follow(n, len(list)))
+			if pause, logged = firstRetry, (time.Time{}); s.ctx.Err() == nil {
+				s.o.Log.Warn("a node of the upstream has failed; the sidecar looks for one that answers", "node", n.addr, "error", context.Cause(n.ctx))
+			}
+		} else if s.ctx.Err() == nil {
+			s.reroute(s.route.Load(), route{why: err})
+			if pause = min(2*pause, lastRetry); time.Since(logged) >= recently {
+				s.o.Log.Error("no node of the upstream answers, so failure modes do; this is logged once a minute", "error", err)
+				logged = time.Now()
+			}
+		}
+		select {
+		case <-next:
+		case <-s.ctx.Done():
+			s.reroute(s.route.Load(), route{why: errClosed})
+			return
+		}
+	}
+}
+
+// search asks all addresses for the policies, and returns the node that replies first, with its reply. Only a node
+// that can decide does, and usually the leader is the fastest.
+func (s *Store) search() (found *node, list []byte, err error) {
+	type result struct {
+		at   int
+		list []byte
+		err  error
+	}
+	nodes, results := make([]*node, len(s.o.Addrs)), make(chan result, len(s.o.Addrs))
+	for i, addr := range s.o.Addrs {
+		n := &node{addr: addr}
+		n.ctx, n.fail = context.WithCancelCause(s.ctx)
+		nodes[i] = n
+		defer func() {
+			if n != found {
+				n.fail(errRetired)
+			}
+		}()
+		started := s.spawn(func() {
+			r := result{at: i}
+			if n.control, r.err = s.dial(n, 0, resp.RESP2, max(s.o.Timeout, controlTimeout)); r.err == nil {
+				r.list, r.err = n.listPolicies()
+			}
+			results <- r
+		})
+		if !started {
+			return nil, nil, errClosed
+		}
+	}
+	failures := make([]string, len(nodes))
+	for range nodes {
+		r := <-results
+		if r.err == nil {
+			return nodes[r.at], r.list, nil
+		}
+		failures[r.at] = nodes[r.at].blame(r.err).Error()
+	}
+	return nil, nil, errors.New(strings.Join(failures, "; "))
+}
+
+// follow keeps the policies fresh until the node fails, which it thereby notices without any request. size is that
+// of the last list.
+func (s *Store) follow(n *node, size int) error {
+	for {
+		select {
+		case <-n.ctx.Done():
+			return context.Cause(n.ctx)
+		case <-n.control.closed:
+			return n.control.failure()
+		case <-time.After(pollEvery(size)):
+		}
+		var list []byte
+		var err error
+		polled := make(chan struct{})
+		if !s.spawn(func() { defer close(polled); list, err = n.listPolicies() }) {
+			return errClosed
+		}
+		select {
+		case <-n.ctx.Done(): // a request has found it hung: the search must not wait for this reply
+			return context.Cause(n.ctx)
+		case <-polled:
+		}
+		if err != nil {
+			return err
+		}
+		s.mirror(list)
+		size = len(list)
+	}
+}

@@ -1,0 +1,151 @@
+package upstream
+
+import (
+	"cmp"
+	"context"
+	"crypto/tls"
+	"errors"
+	"fmt"
+	"net"
+	"strconv"
+	"strings"
+	"sync"
+	"sync/atomic"
+	"time"
+
+	"github.com/stint-dev/stint/engine"
+	"github.com/stint-dev/stint/server/resp"
+)
+
+// clientName is the name of a sidecar's connections in CLIENT LIST. Sidecars refuse it, so they cannot form a loop.
+const clientName = "stint-sidecar"
+
+// node is one address of the upstream, from the time it is dialed until it fails.
+type node struct {
+	addr    string
+	ctx     context.Context // ends when the node is given up, with the reason as its cause
+	fail    context.CancelCauseFunc
+	control *conn // for policies, whose large reply must not delay decisions
+
+	// A connection never changes its database or protocol, because a SELECT in a pipeline may be denied.
+	lanes [engine.Databases][2]lane
+
+	lacksEnforce atomic.Bool // it is of an older release
+}
+
+// lane has the connection for one database and protocol, which is dialed when it is needed.
+type lane struct {
+	conn atomic.Pointer[conn]
+
+	dialing  sync.Mutex
+	denied   error // of SELECT
+	deniedAt time.Time
+}
+
+// lane returns a connection to n. An error other than a denial makes the node fail.
+func (s *Store) lane(n *node, db, proto uint8) (*conn, error) {
+	l := &n.lanes[db][proto-resp.RESP2]
+	if c := l.conn.Load(); c != nil && c.failure() == nil {
+		return c, nil
+	}
+	l.dialing.Lock()
+	defer l.dialing.Unlock()
+	if c := l.conn.Load(); c != nil && c.failure() == nil {
+		return c, nil
+	}
+	if l.denied != nil && time.Since(l.deniedAt) < time.Second {
+		return nil, l.denied
+	}
+	c, err := s.dial(n, db, proto, s.o.Timeout)
+	switch {
+	case isDenial(err):
+		l.denied, l.deniedAt = err, time.Now()
+		s.report(err)
+	case err != nil:
+		s.giveUp(n, err)
+	default:
+		l.conn.Store(c)
+	}
+	return c, err
+}
+
+// dial opens a connection and logs in, each within the timeout.
+func (s *Store) dial(n *node, db, proto uint8, timeout time.Duration) (*conn, error) {
+	ctx, cancel := context.WithTimeout(n.ctx, timeout)
+	defer cancel()
+	c := &conn{timeout: timeout, wake: make(chan struct{}, 1), closed: make(chan struct{})}
+	c.lost = func(why error) { s.giveUp(n, why) }
+	var err error
+	if c.nc, c.socket, err = s.connect(ctx, n.addr); err != nil {
+		return nil, err
+	}
+	started := s.spawn(func() {
+		defer context.AfterFunc(s.ctx, func() { c.close(errClosed) })()
+		var writer sync.WaitGroup
+		writer.Go(func() { c.write(n.ctx.Done()) })
+		c.read()
+		writer.Wait()
+	})
+	if !started {
+		c.close(errClosed)
+		return nil, errClosed
+	}
+	call, hello := newCall(), []string{"HELLO", strconv.Itoa(int(proto)), "SETNAME", clientName}
+	if password := *s.password.Load(); password != "" || s.o.User != "" {
+		hello = append(hello, "AUTH", cmp.Or(s.o.User, "default"), password)
+	}
+	if add(call, hello...); db != 0 {
+		add(call, "SELECT", strconv.Itoa(int(db)))
+	}
+	err = c.do(call)
+	if refused := cmp.Or(errorOf(call.reply(0)), errorOf(call.reply(1)), err); refused != nil {
+		c.close(refused)
+		return nil, refused
+	}
+	return c, nil
+}
+
+// open returns a connection to an address, and its socket.
+func (s *Store) open(ctx context.Context, addr string) (nc, socket net.Conn, err error) {
+	var d net.Dialer
+	if path, ok := strings.CutPrefix(addr, "unix:"); ok {
+		nc, err = d.DialContext(ctx, "unix", path)
+		return nc, nc, err
+	}
+	bare, secure := strings.CutPrefix(addr, "tls:")
+	if !secure {
+		nc, err = d.DialContext(ctx, "tcp", bare)
+		return nc, nc, err
+	}
+	if nc, err = (&tls.Dialer{Config: s.tls.Load()}).DialContext(ctx, "tcp", bare); err != nil {
+		return nil, nil, err
+	}
+	return nc, nc.(*tls.Conn).NetConn(), nil
+}
+
+// exchange sends a call to the current node and waits for it. What has not been sent is tried on the next node; what
+// has is never sent again. n is nil if nothing was sent. Otherwise call.err says why replies are missing.
+func (s *Store) exchange(call *call, db, proto uint8) (n *node) {
+	deadline := time.Now().Add(s.o.Timeout)
+	for {
+		if n, call.err = s.await(deadline); n == nil {
+			return nil
+		}
+		c, err := s.lane(n, db, proto)
+		if err == nil {
+			err = c.do(call)
+		}
+		if err == nil {
+			return n
+		}
+		if call.err = n.blame(err); call.sent {
+			return n
+		}
+		if isDenial(err) || errors.Is(err, errBusy) || time.Now().After(deadline) {
+			return nil
+		}
+	}
+}
+
+// blame adds the node's address to its error.
+func (n *node) blame(err error) error { return fmt.Errorf("upstream %s: %w", n.addr, err) }

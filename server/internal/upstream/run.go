@@ -1,0 +1,158 @@
+package upstream
+
+import (
+	"errors"
+	"strings"
+
+	"github.com/stint-dev/stint/engine/store"
+	"github.com/stint-dev/stint/server/command"
+	"github.com/stint-dev/stint/server/resp"
+)
+
+// maxForwarded is how many bytes of commands are enough for one batch.
+const maxForwarded = 1 << 20
+
+// work is the memory of one batch.
+type work struct {
+	call  *call
+	gaps  []gap
+	local []byte // a copy of the replies that were made here
+}
+
+// gap is a request that is forwarded.
+type gap struct {
+	request     int // in the batch
+	at          int // where its reply belongs among those that were made here
+	first, last int // its commands in the call; several for a transaction
+}
+
+func (s *Store) newWork() *work { return &work{call: newCall()} }
+
+// Run decides what it can from loans, and forwards the rest as one pipeline. It waits for that, so it must not run on
+// an event loop.
+func (s *Store) Run(b *store.Batch) bool {
+	w := s.works.Get().(*work)
+	start, head := len(b.Out), &b.Requests[0]
+	for i := range b.Requests {
+		r := &b.Requests[i]
+		if r.DB != head.DB || r.Proto != head.Proto || len(w.call.commands) > maxForwarded || len(b.Out)-start > store.ReplyBytes {
+			b.Requests = b.Requests[:i]
+			break
+		}
+		s.place(w, b, i, start)
+	}
+	switch {
+	case len(w.gaps) == 0:
+	case s.isEnforce(b) && s.lacksEnforce():
+		b.Outcome, b.Why = store.NotApplied, errLacksEnforce.Error()
+	default:
+		s.fill(w, b, start, s.exchange(w.call, head.DB, head.Proto))
+	}
+	if cap(w.call.commands)+cap(w.call.replies)+cap(w.local) <= maxKept {
+		w.call.reset()
+		w.gaps = w.gaps[:0]
+		s.works.Put(w)
+	}
+	return true
+}
+
+// place answers request i, or adds it to the call. The batch's replies begin at start.
+func (s *Store) place(w *work, b *store.Batch, i, start int) {
+	r, first := &b.Requests[i], w.call.count
+	refusal := s.Refusal(s.table.All[r.Cmd], r.Args, false)
+	if refusal == "" {
+		refusal = s.encode(w.call, r)
+	}
+	if refusal != "" {
+		before := len(b.Out)
+		b.Out = appendError(b.Out, refusal)
+		s.failed(r.Cmd, b.Out[before:])
+		return
+	}
+	w.gaps = append(w.gaps, gap{request: i, at: len(b.Out) - start, first: first, last: w.call.count - 1})
+}
+
+// fill puts the upstream's replies among those that were made here. n is nil if nothing was sent.
+func (s *Store) fill(w *work, b *store.Batch, start int, n *node) {
+	w.local, b.Out = append(w.local[:0], b.Out[start:]...), b.Out[:start]
+	var outcomes [store.Unknown + 1]int
+	done := 0
+	for _, g := range w.gaps {
+		b.Out, done = append(b.Out, w.local[done:g.at]...), g.at
+		outcome, why := s.judge(w.call, g, b, n)
+		if outcomes[outcome]++; outcome == store.Decided {
+			reply := w.call.reply(g.last)
+			if b.Out = append(b.Out, reply...); reply[0] == '-' {
+				s.failed(b.Requests[g.request].Cmd, reply)
+			}
+		} else if b.Why = why.Error(); outcome == store.NotApplied {
+			b.Out = appendError(b.Out, command.ErrDown(b.Why))
+		} else {
+			b.Out = appendError(b.Out, command.ErrIndeterminate(b.Why))
+		}
+	}
+	b.Out = append(b.Out, w.local[done:]...)
+	s.forwarded.Add(int64(outcomes[store.Decided]))
+	for _, all := range [...]store.Outcome{store.NotApplied, store.Unknown} {
+		if outcomes[all] == len(b.Requests) {
+			b.Outcome, b.Out = all, b.Out[:start]
+		}
+	}
+}
+
+// judge says what has become of a forwarded request, and why it was not decided.
+func (s *Store) judge(call *call, g gap, b *store.Batch, n *node) (store.Outcome, error) {
+	reply := call.reply(g.last)
+	switch {
+	case n == nil:
+		return store.NotApplied, call.err
+	case reply == nil:
+		return store.Unknown, call.err
+	case reply[0] != '-':
+		return store.Decided, nil
+	}
+	err := errorOf(reply)
+	ran := false // a command of a transaction has run by itself, because MULTI was refused
+	for i := g.first; i <= g.last; i++ {
+		if inner := errorOf(call.reply(i)); isDenial(inner) {
+			s.report(inner)
+		} else if i > g.first && errorOf(call.reply(g.first)) != nil {
+			ran = ran || inner == nil || isUnknown(inner)
+		}
+	}
+	if isDown(err) {
+		s.giveUp(n, err)
+	}
+	switch text := err.Error(); {
+	case ran:
+		return store.Unknown, n.blame(errorOf(call.reply(g.first)))
+	case isUnknown(err):
+		return store.Unknown, n.blame(err)
+	case isDown(err), isDenial(err) && s.table.All[b.Requests[g.request].Cmd].Policies != nil:
+		return store.NotApplied, n.blame(err)
+	case s.isEnforce(b) && strings.HasPrefix(text, "ERR unknown command"):
+		n.lacksEnforce.Store(true)
+		return store.NotApplied, errLacksEnforce
+	case s.isEnforce(b) && strings.HasPrefix(text, "ERR "+leaderLacks):
+		return store.NotApplied, errLacksEnforce // not remembered: the leader may change while this node stays
+	}
+	return store.Decided, nil
+}
+
+var errLacksEnforce = errors.New(leaderLacks + " ENFORCE: the upstream is of an older release")
+
+// isEnforce reports whether a batch is a gateway's request.
+func (s *Store) isEnforce(b *store.Batch) bool {
+	return len(b.Requests) == 1 && s.table.All[b.Requests[0].Cmd].Name == "enforce"
+}
+
+func (s *Store) lacksEnforce() bool {
+	n := s.route.Load().node
+	return n != nil && n.lacksEnforce.Load()
+}
+
+func appendError(out []byte, line string) []byte {
+	w := resp.Writer{B: out}
+	w.Error(line)
+	return w.B
+}

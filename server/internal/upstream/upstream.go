@@ -1,0 +1,172 @@
+// Package upstream is the store of a sidecar. It decides hot keys with borrowed tokens, and forwards other limiter
+// commands to a server or a cluster. Sessions, gateways, users and failure modes are those of any server.
+//
+// A decision is sent once. If it was not sent, or the upstream says that it has not run it, its outcome is
+// store.NotApplied. If it was sent and no reply came, it is store.Unknown.
+package upstream
+
+import (
+	"context"
+	"crypto/sha256"
+	"crypto/tls"
+	"errors"
+	"log/slog"
+	"net"
+	"strings"
+	"sync"
+	"sync/atomic"
+	"time"
+
+	"github.com/stint-dev/stint/engine"
+	"github.com/stint-dev/stint/engine/store"
+	"github.com/stint-dev/stint/server/command"
+)
+
+// Options are all required, but User and Password.
+type Options struct {
+	Addrs          []string // nodes of one cluster: host:port, tls:host:port or unix:/path
+	User, Password string
+	TLS            *tls.Config   // for addresses with tls:
+	Timeout        time.Duration // for finding a node, and again for its reply
+	Sidecars       int           // that share each limit in mode local
+
+	Keyspace *engine.Keyspace // receives the upstream's policies
+	Log      *slog.Logger
+}
+
+// Store is a store.Store that may decide a part of a batch: see ask.Asker.Partial. Make it with New, then Start and
+// Close it. Its methods are safe for concurrent use.
+type Store struct {
+	o        Options
+	name     string
+	password atomic.Pointer[string]
+	tls      atomic.Pointer[tls.Config]
+	connect  func(ctx context.Context, addr string) (nc, socket net.Conn, err error) // open, but in tests
+
+	table  *command.Table
+	served []bool // by the index of a command
+	failed func(cmd int32, reply []byte)
+
+	route atomic.Pointer[route]
+	works sync.Pool // of *work
+
+	listHash     [sha256.Size]byte // of the policies that were read last
+	listErr      error             // what was wrong with them
+	policiesRead atomic.Pointer[time.Time]
+
+	problem                                       atomic.Pointer[problem]
+	allowed, refused, forwarded, connects, errors atomic.Int64
+
+	ctx     context.Context // ends with Close
+	cancel  context.CancelFunc
+	mu      sync.Mutex // orders spawn and cancel
+	running sync.WaitGroup
+}
+
+var _ store.Store = (*Store)(nil)
+
+// New makes a store that does not connect yet.
+func New(o Options) *Store {
+	s := &Store{o: o, name: strings.Join(o.Addrs, ",")}
+	s.ctx, s.cancel = context.WithCancel(context.Background())
+	s.connect = s.open
+	s.SetPassword(o.Password)
+	s.SetTLS(o.TLS)
+	s.problem.Store(new(problem))
+	s.policiesRead.Store(new(time.Time))
+	s.works.New = func() any { return s.newWork() }
+	return s
+}
+
+// Start begins to connect. Call it before any other method but Close. table is that of the requests. failed is told
+// of each error reply, as by command.Executor.
+func (s *Store) Start(table *command.Table, failed func(cmd int32, reply []byte)) {
+	s.table, s.failed = table, failed
+	for _, c := range table.All {
+		s.served = append(s.served, serves(c))
+	}
+	s.route.Store(&route{
+		why:      errors.New("upstream " + s.name + " has not answered yet"),
+		patience: time.Now().Add(s.o.Timeout), replaced: make(chan struct{}),
+	})
+	s.spawn(s.monitor)
+}
+
+// Close returns the loans, unless ctx ends first, and closes the connections.
+func (s *Store) Close(ctx context.Context) {
+	s.abort()
+	s.running.Wait()
+}
+
+func (s *Store) abort() {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	s.cancel()
+}
+
+// spawn starts a goroutine that Close waits for, or returns false after Close.
+func (s *Store) spawn(f func()) bool {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	if s.ctx.Err() != nil {
+		return false
+	}
+	s.running.Go(f)
+	return true
+}
+
+// Update changes nothing: only the upstream has state.
+func (s *Store) Update(context.Context, func(*engine.Tx)) error { return store.ErrNotLeader }
+
+// SetPassword changes the password of new connections.
+func (s *Store) SetPassword(password string) { s.password.Store(&password) }
+
+// SetTLS changes the certificates of new connections.
+func (s *Store) SetTLS(config *tls.Config) { s.tls.Store(config) }
+
+// Name returns the addresses of the upstream, for messages.
+func (s *Store) Name() string { return s.name }
+
+// Sidecars returns how many share each limit in mode local.
+func (s *Store) Sidecars() int { return s.o.Sidecars }
+
+// Down says in one line why nothing can be forwarded, or is empty.
+func (s *Store) Down() string { return s.route.Load().down() }
+
+func (r *route) down() string {
+	if r.node != nil {
+		return ""
+	}
+	return strings.Join(strings.Fields(r.why.Error()), " ")
+}
+
+// Status is what INFO and the metrics show. Counts are since the start.
+type Status struct {
+	Node         string    // the address in use; empty: none
+	Down         string    // why there is none
+	Connects     int64     // how often a node was chosen
+	Errors       int64     // denials, and policies that could not be read
+	RecentError  string    // the last of those, for a minute
+	PoliciesRead time.Time // zero: never
+
+	Allowed, Refused int64 // requests that were decided here
+	Forwarded        int64 // requests that the upstream has answered
+	Borrows          int64 // BORROW commands
+	Keys, Tokens     int64 // on loan now
+}
+
+// Status returns the state at about this time.
+func (s *Store) Status() Status {
+	r := s.route.Load()
+	status := Status{
+		Down: r.down(), Connects: s.connects.Load(), Errors: s.errors.Load(), PoliciesRead: *s.policiesRead.Load(),
+		Allowed: s.allowed.Load(), Refused: s.refused.Load(), Forwarded: s.forwarded.Load(),
+	}
+	if r.node != nil {
+		status.Node = r.node.addr
+	}
+	if p := s.problem.Load(); time.Since(p.at) < recently {
+		status.RecentError = p.text
+	}
+	return status
+}

@@ -1,0 +1,179 @@
+package upstream
+
+import (
+	"bufio"
+	"context"
+	"log/slog"
+	"net"
+	"strings"
+	"sync"
+	"sync/atomic"
+	"testing"
+	"testing/synctest"
+	"time"
+
+	"github.com/stint-dev/stint/engine"
+	"github.com/stint-dev/stint/engine/store"
+	"github.com/stint-dev/stint/server/command"
+	"github.com/stint-dev/stint/server/resp"
+)
+
+const timeout = 500 * time.Millisecond
+
+// mock is the nodes a and b of an upstream, in memory, so that tests run in virtual time.
+type mock struct {
+	*Store
+	reply atomic.Pointer[func(node string, words []string) string] // "": as usual; "hang": nothing more is read
+	sent  atomic.Int64                                             // decisions that have arrived
+}
+
+func (m *mock) replies(f func(node string, words []string) string) { m.reply.Store(&f) }
+
+func (m *mock) serve(node string, c net.Conn, end <-chan struct{}) {
+	defer c.Close()
+	for r := bufio.NewReader(c); ; {
+		command, err := resp.Read(r)
+		if err != nil {
+			return
+		}
+		var words []string
+		for _, w := range command.Items {
+			words = append(words, w.Text)
+		}
+		reply := (*m.reply.Load())(node, words)
+		if words[0] == "LIMIT" {
+			m.sent.Add(1)
+		}
+		switch {
+		case reply == "hang":
+			<-end
+			return
+		case reply == "cut":
+			return
+		case reply == "" && words[0] == "POLICY":
+			reply = "*0"
+		case reply == "":
+			reply = "+" + node
+		}
+		c.Write([]byte(reply + "\r\n"))
+	}
+}
+
+// inBubble runs a test with a store that has chosen node a.
+func inBubble(t *testing.T, test func(*testing.T, *mock)) {
+	synctest.Test(t, func(t *testing.T) {
+		ks, _ := engine.New(engine.Options{})
+		m := &mock{Store: New(Options{Addrs: []string{"a", "b"}, Timeout: timeout, Keyspace: ks, Log: slog.New(slog.DiscardHandler)})}
+		m.connect = func(_ context.Context, node string) (net.Conn, net.Conn, error) {
+			near, far := net.Pipe()
+			go m.serve(node, far, t.Context().Done())
+			return near, near, nil
+		}
+		m.replies(func(node string, _ []string) string { return map[string]string{"b": "-LOADING"}[node] })
+		m.Start(command.NewTable(command.StoreCommands()...), func(int32, []byte) {})
+		defer m.Close(context.Background())
+		m.want(t, "LIMIT p k", store.Decided, "+a|", 0)
+		m.sent.Store(0)
+		test(t, m)
+	})
+}
+
+func (m *mock) batch(commands string) *store.Batch {
+	b := new(store.Batch)
+	for line := range strings.SplitSeq(commands, ";") {
+		r := store.Request{Proto: resp.RESP2}
+		for word := range strings.SplitSeq(line, " ") {
+			r.Args = append(r.Args, []byte(word))
+		}
+		r.Cmd = m.table.Called(r.Args).Index()
+		b.Requests = append(b.Requests, r)
+	}
+	return b
+}
+
+// want runs commands, which may take so long.
+func (m *mock) want(t *testing.T, commands string, outcome store.Outcome, replies string, most time.Duration) {
+	t.Helper()
+	b, begun := m.batch(commands), time.Now()
+	m.Run(b)
+	if got := strings.ReplaceAll(string(b.Out), "\r\n", "|"); b.Outcome != outcome || got != replies || time.Since(begun) > most {
+		t.Errorf("%.80s: outcome %d (%s) with %q after %v, want %d with %q", commands, b.Outcome, b.Why, got, time.Since(begun), outcome, replies)
+	}
+}
+
+func TestAHungNodeCostsOneTimeout(t *testing.T) {
+	inBubble(t, func(t *testing.T, m *mock) {
+		m.replies(func(node string, _ []string) string { return map[string]string{"a": "hang"}[node] })
+		m.want(t, "LIMIT p k", store.Unknown, "", timeout)
+		m.want(t, "LIMIT p k", store.Decided, "+b|", 2*firstRetry)
+		if n := m.sent.Load(); n != 2 {
+			t.Errorf("2 decisions arrived %d times", n)
+		}
+	})
+}
+
+func TestAHungUpstreamIsAnsweredAtOnce(t *testing.T) {
+	inBubble(t, func(t *testing.T, m *mock) {
+		m.replies(func(string, []string) string { return "hang" })
+		time.Sleep(time.Second + controlTimeout + timeout) // the sidecar notices by itself
+		for range 100 {
+			m.want(t, "LIMIT p k", store.NotApplied, "", 0)
+			time.Sleep(100 * time.Millisecond)
+		}
+		if down := m.Down(); !strings.Contains(down, "upstream a: no reply within 3s; upstream b: ") || m.sent.Load() != 0 {
+			t.Errorf("%s; %d were sent", down, m.sent.Load())
+		}
+		m.replies(func(node string, _ []string) string { return map[string]string{"a": "cut"}[node] })
+		time.Sleep(controlTimeout + 2*lastRetry)
+		m.want(t, "LIMIT p k", store.Decided, "+b|", 0)
+	})
+}
+
+func TestWhatWasNotSentGoesToTheNextNode(t *testing.T) {
+	inBubble(t, func(t *testing.T, m *mock) {
+		m.replies(func(node string, _ []string) string { return map[string]string{"a": "hang"}[node] })
+		var requests sync.WaitGroup
+		for range 2 { // the node reads the first, and the second is being written
+			requests.Go(func() { m.want(t, "LIMIT p k", store.Unknown, "", timeout) })
+			time.Sleep(timeout / 4)
+		}
+		m.want(t, "LIMIT p k", store.Decided, "+b|", timeout)
+		requests.Wait()
+	})
+}
+
+func TestWaitingRequestsAreBounded(t *testing.T) {
+	inBubble(t, func(t *testing.T, m *mock) {
+		m.replies(func(string, []string) string { return "hang" })
+		large := strings.TrimSuffix(strings.Repeat("LIMIT p "+strings.Repeat("k", 4000)+";", 250), ";")
+		var requests sync.WaitGroup
+		for range 10 { // one is being written
+			requests.Go(func() { m.Run(m.batch(large)) })
+			synctest.Wait()
+		}
+		m.want(t, "LIMIT p k", store.NotApplied, "", 0)
+		requests.Wait()
+	})
+}
+
+func TestEachRequestOfAPipelineHasItsOutcome(t *testing.T) {
+	inBubble(t, func(t *testing.T, m *mock) {
+		m.replies(func(_ string, words []string) string { return words[len(words)-1] })
+		m.want(t, "LIMIT p :1;DBSIZE;LIMIT p -OOM;LIMIT p -INDETERMINATE;LIMIT p -LOADING;LIMIT p cut", store.Decided,
+			":1|-ERR this is a sidecar, which serves only limiter commands: send DBSIZE to its upstream a,b|-OOM|"+
+				"-INDETERMINATE outcome unknown: upstream a: INDETERMINATE|-CLUSTERDOWN no decision can be made: upstream a: LOADING|"+
+				"-INDETERMINATE outcome unknown: upstream a: it has closed the connection|", 0)
+	})
+}
+
+func TestAPolicyOfALaterReleaseDoesNotHideTheOthers(t *testing.T) {
+	inBubble(t, func(t *testing.T, m *mock) {
+		m.replies(func(string, []string) string {
+			return "*2\r\n*4\r\n+name\r\n+new\r\n+spec\r\n+1 1/s NOVEL\r\n*4\r\n+name\r\n+old\r\n+spec\r\n+1 1/s"
+		})
+		time.Sleep(2 * time.Second)
+		if s := m.Status(); !strings.Contains(s.RecentError, "new") || s.Down != "" || m.o.Keyspace.Begin(0).Policy([]byte("old")) == nil {
+			t.Errorf("%+v", s)
+		}
+	})
+}
