@@ -17,6 +17,7 @@ func TestDecisionsUnderPoliciesAllocateNothing(t *testing.T) {
 	}
 	for _, line := range []string{
 		"LIMIT api k", "LIMIT api k 3", "LIMIT api k 0", "LIMIT api k 3 FORCE", "LIMIT api k PEEK", "LIMIT queue k", "LIMIT hourly k", "LIMIT token-bucket:1000000000:1 k",
+		"BORROW api lent id 5 TTL 1s", "LIMIT api lent",
 		"LIMITALL api k 1 hourly k 1 token-bucket:1000000000:1 k 1",
 	} {
 		one, wrong := r.request(split(line))

@@ -7,6 +7,7 @@ package loans
 import (
 	"cmp"
 	"math"
+	"math/bits"
 	"slices"
 	"strings"
 	"unsafe"
@@ -16,7 +17,7 @@ import (
 
 // Bounds of the loans of one key.
 const (
-	Max    = 4096 // a change moves up to 64 bytes for each
+	Max    = 4096 // a change moves up to 72 bytes for each
 	MaxID  = 128  // bytes; the shortest has one
 	MaxTTL = 3600 * 1_000_000_000
 )
@@ -32,11 +33,23 @@ type Loan struct {
 	ID      string
 	Granted int64 // since the id began
 	Totals
-	Expiry int64 // unix ns
+	Expiry   int64 // unix ns
+	Capacity int64 // of the bucket at the last report
 }
 
 // Tokens is how many tokens the borrower may still have.
 func (l *Loan) Tokens() int64 { return l.Granted - l.Used - l.Back }
+
+// charge is what tokens of the loan take from a bucket that has this capacity now. A lowered limit keeps the used share,
+// and that must hold for tokens that are reported late too: a moment at the old rate could be hours of debt at the new.
+func (l *Loan) charge(tokens, capacity int64) int64 {
+	if capacity >= l.Capacity {
+		return tokens
+	}
+	hi, lo := bits.Mul64(uint64(tokens), uint64(capacity))
+	quo, rem := bits.Div64(hi, lo, uint64(l.Capacity))
+	return int64(quo + min(rem, 1))
+}
 
 func compare(a, b Loan) int {
 	return cmp.Or(cmp.Compare(a.Expiry, b.Expiry), strings.Compare(a.ID, b.ID))

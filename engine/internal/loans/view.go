@@ -30,7 +30,7 @@ func Open(v *limit.Value, p limit.Params, now int64) View {
 		w.used, w.live, w.lent, w.dirty = b.used, b.loans[n:], b.lent, n > 0
 		for i := range n {
 			l := &b.loans[i]
-			w.used, _ = old.Decide(w.used, l.Tokens(), limit.Force, l.Expiry)
+			w.used, _ = old.Decide(w.used, l.charge(l.Tokens(), old.Capacity), limit.Force, l.Expiry)
 			w.lent -= l.Tokens()
 		}
 	}
@@ -97,7 +97,7 @@ func (w *View) waitMs(admit, cost int64) int64 {
 			}
 		}
 		at, lent = next.Expiry, lent-next.Tokens()
-		used, _ = w.limit.Decide(used, next.Tokens(), limit.Force, at)
+		used, _ = w.limit.Decide(used, next.charge(next.Tokens(), w.limit.Capacity), limit.Force, at)
 	}
 }
 
@@ -144,9 +144,10 @@ func (w *View) Report(id []byte, t Totals) (more Totals, ok bool) {
 		return Totals{}, false
 	}
 	l.Totals = Totals{l.Used + more.Used, l.Back + more.Back, l.Allowed + more.Allowed, l.Refused + more.Refused}
-	w.id, w.loan, w.fresh = id, l, i < 0
 	w.lent -= more.Used + more.Back
-	w.use(more.Used)
+	w.use(l.charge(more.Used, w.limit.Capacity))
+	l.Capacity = w.limit.Capacity
+	w.id, w.loan, w.fresh = id, l, i < 0
 	return more, true
 }
 

@@ -1,0 +1,247 @@
+package engine
+
+import (
+	"bytes"
+	"encoding/binary"
+	"fmt"
+	"math"
+	"math/rand/v2"
+	"slices"
+	"strings"
+	"testing"
+
+	"github.com/stint-dev/stint/engine/limit"
+	"github.com/stint-dev/stint/engine/policy"
+)
+
+func lendingPolicy(t testing.TB, spec string) policy.Policy {
+	t.Helper()
+	p, err := policy.Parse([]byte("api"), bytes.Fields([]byte(spec)))
+	if err != nil {
+		t.Fatal(err)
+	}
+	return p
+}
+
+// replayer is a Journal that replays each record at once.
+type replayer struct {
+	t  *testing.T
+	to *Keyspace
+}
+
+func (r replayer) Checkpoint() {}
+
+func (r replayer) Append(record []byte) {
+	if err := r.to.Replay(record); err != nil {
+		r.t.Error(err)
+	}
+}
+
+// drawOnLoans draws a command on keys that may have loans. It returns its reply as text.
+func drawOnLoans(t *testing.T, rng *rand.Rand) func(*Tx) string {
+	key, n, mode := fmt.Append(nil, "api:", rng.IntN(3)), rng.Int64N(60), limit.Mode(rng.IntN(4))
+	q := Borrowing{ID: fmt.Append(nil, rng.IntN(14)), Want: n, TTL: rng.Int64N(3) * 200 * loanMs}
+	q.LoanTotals = LoanTotals{Used: rng.Int64N(3) * rng.Int64N(40), Back: rng.Int64N(2) * rng.Int64N(20), Refused: rng.Int64N(2) * rng.Int64N(9)}
+	spec := []string{
+		"500 100/s", "500 100/s BAN 20 1s 300ms", "200 50/s BAN 20 1s 300ms SCALE 60", "500 100/s BORROW no", "500 100/s SHADOW",
+		"fixed-window 100 1s BAN 2 1s 300ms", "sliding-log 100 1s BAN 2 1s 300ms", "900 7/s BORROW 50ms",
+	}[rng.IntN(8)]
+	rule, what := []policy.Rule{policy.Open, policy.Block}[rng.IntN(2)], rng.IntN(100)
+	return func(tx *Tx) string {
+		p := tx.Policy([]byte("api"))
+		switch {
+		case p == nil || what < 3:
+			return fmt.Sprint(tx.SetPolicy(lendingPolicy(t, spec)))
+		case what < 55:
+			return fmt.Sprint(tx.Borrow(p, key, &q))
+		case what < 80:
+			return fmt.Sprint(tx.Limit(p, key, n, mode, nil))
+		case what < 85:
+			all := []Request{{Policy: p, Key: key, Cost: n}, {Policy: p, Key: []byte("api:all"), Cost: 1}}
+			at, err := tx.LimitAll(all)
+			return fmt.Sprint(at, err, all[0].Decision)
+		case what < 89:
+			return fmt.Sprint(tx.Refund(key, n, limit.Taken{}))
+		case what < 92:
+			return fmt.Sprint(tx.Owe(p, key, n))
+		case what < 94:
+			return fmt.Sprint(tx.SetOverride(p, key, Override{Rule: rule, Until: tx.Now() + 100*loanMs}))
+		case what < 95:
+			return fmt.Sprint(tx.Delete(key))
+		}
+		i, _ := tx.Inspect(key)
+		return fmt.Sprint(i, tx.Loans(key, 100))
+	}
+}
+
+// contents lists the keys, without bans that are over: only some paths keep those.
+func contents(t *testing.T, ks *Keyspace) string {
+	var lines []string
+	chunk, _ := freeze(t, ks).Append(nil, math.MaxInt)
+	_ = VisitChunk(chunk, func(c *Change) error {
+		if c.Op != OpPut {
+			return nil
+		}
+		if c.Value.Ban <= ks.Latest() {
+			c.Value.Ban = 0
+		}
+		lines = append(lines, fmt.Sprintf("%d %s %x\n", c.DB, c.Key, limit.AppendValue(nil, &c.Value)))
+		return nil
+	})
+	slices.Sort(lines)
+	return strings.Join(lines, "")
+}
+
+// A key changes its kind when its first loan begins and its last one ends, with or without a ban. Every way to write
+// and copy the state must follow.
+func TestLoansAreTheSameOnEveryPath(t *testing.T) {
+	lent := 0
+	for seed := range uint64(20) {
+		rng, now := rand.New(rand.NewPCG(seed, 7)), int64(1e18)
+		fresh := func() *Keyspace { return newKeyspace(t, Options{Shards: 2, Track: true}) }
+		direct, journal, atomic, leader, replica, file := fresh(), fresh(), fresh(), fresh(), fresh(), fresh()
+		direct.SetJournal(replayer{t, journal})
+		direct.TrackPatches()
+		o, isolated := leader.NewOverlay(), atomic.NewOverlay()
+		for batch := range 200 {
+			now += rng.Int64N(60 * loanMs)
+			plain, held := direct.Begin(now), o.Begin(now)
+			for range 1 + rng.IntN(5) {
+				undone, do := drawOnLoans(t, rng), drawOnLoans(t, rng)
+				held.Savepoint(func() bool { undone(held); return false })
+				want, alone := do(plain), ""
+				atomic.Atomic(isolated, now, func(tx *Tx) bool { alone = do(tx); return true })
+				if got := do(held); got != want || alone != want {
+					t.Fatalf("seed %d, batch %d: %s on an overlay, %s in Atomic, want %s", seed, batch, got, alone, want)
+				}
+			}
+			lent += len(plain.Loans([]byte("api:0"), 1))
+			plain.End()
+			effects := o.Append(nil)
+			if len(effects) > o.Size() {
+				t.Fatalf("%d bytes of effects, but Size is %d", len(effects), o.Size())
+			}
+			if err := leader.Apply(now, effects); err != nil || replica.Apply(now, effects) != nil {
+				t.Fatalf("seed %d, batch %d: %v", seed, batch, err)
+			}
+			if o.AddCounts(); batch%10 > 0 {
+				continue
+			}
+			replica.Sweep(1000)
+			if chunk, _ := direct.Cut().Append(nil, math.MaxInt); file.Load(chunk) != nil {
+				t.Fatalf("seed %d, batch %d: the checkpoint cannot be loaded", seed, batch)
+			}
+			snapshot, _ := freeze(t, replica).Append(nil, math.MaxInt)
+			copied := restore(t, now, [][]byte{snapshot})
+			direct.Advance(now)
+			for name, ks := range map[string]*Keyspace{"journal": journal, "atomic": atomic, "leader": leader, "replica": replica, "file": file, "copy": copied} {
+				if ks.Advance(now); contents(t, ks) != contents(t, direct) {
+					t.Fatalf("seed %d, batch %d: the %s has\n%s, want\n%s", seed, batch, name, contents(t, ks), contents(t, direct))
+				}
+			}
+		}
+		if got, want := fmt.Sprint(leader.PolicyStats()), fmt.Sprint(direct.PolicyStats()); got != want {
+			t.Fatalf("seed %d: the leader has counted %s, want %s", seed, got, want)
+		}
+	}
+	if lent < 1000 {
+		t.Errorf("only %d batches ended with a loan", lent)
+	}
+}
+
+func TestAMillionIDsTakeBoundedMemory(t *testing.T) {
+	ks, p := newKeyspace(t, Options{}), NewPolicy(lendingPolicy(t, "100 1/s"))
+	tx := ks.Begin(1e18)
+	defer tx.End()
+	id := make([]byte, 8)
+	for i := range 1_000_000 {
+		binary.BigEndian.PutUint64(id, uint64(i))
+		if g, err := tx.Borrow(&p, lentKey, &Borrowing{ID: id, Want: 25}); err != nil || g.Total != int64(25*one(i < 4)) {
+			t.Fatalf("id %d: %+v, %v", i, g, err)
+		}
+	}
+	if n := tx.Memory(lentKey); n > 500 {
+		t.Errorf("four loans take %d bytes", n)
+	}
+	p = NewPolicy(lendingPolicy(t, "1000000 1/s"))
+	for i := range MaxLoans + 100 {
+		_, err := tx.Borrow(&p, plainKey, &Borrowing{ID: fmt.Appendf(nil, "%0128d", i), Want: 1})
+		if want := []error{nil, ErrLoansFull}[one(i >= MaxLoans)]; err != want {
+			t.Fatalf("id %d: %v, want %v", i, err, want)
+		}
+	}
+	if i, _ := tx.Inspect(plainKey); i.Lent != MaxLoans || tx.Memory(plainKey) > 850<<10 {
+		t.Errorf("%+v in %d bytes", i, tx.Memory(plainKey))
+	}
+}
+
+func TestLoansWithFullMemory(t *testing.T) {
+	ks, p, now := newKeyspace(t, Options{Shards: 1}), NewPolicy(lendingPolicy(t, "1000 1/s")), int64(1e18)
+	tx := ks.Begin(now)
+	q := Borrowing{ID: []byte("a"), Want: 100}
+	if _, err := tx.Borrow(&p, lentKey, &q); err != nil {
+		t.Fatal(err)
+	}
+	ks.SetMaxMemory(ks.UsedMemory())
+	// Other loans use up the room for keys that exist.
+	var err error
+	for key := 0; err != ErrOOM; key++ {
+		_, err = tx.Borrow(&p, fmt.Append(nil, key), &q)
+	}
+	for id, err := 0, error(nil); err != ErrOOM; id++ {
+		wide := NewPolicy(lendingPolicy(t, "100000 1/s"))
+		_, err = tx.Borrow(&wide, fmt.Append(nil, id/1000), &Borrowing{ID: fmt.Appendf(nil, "%0128d", id), Want: 1, TTL: MaxLoanTTL})
+	}
+	if used := ks.UsedMemory(); used > ks.MaxMemory()+1<<20 {
+		t.Errorf("%d bytes are used of %d", used, ks.MaxMemory())
+	}
+	q.Used = 30
+	if g, err := tx.Borrow(&p, lentKey, &q); err != nil || g.Total != 130 {
+		t.Errorf("a renewal: %+v, %v", g, err)
+	}
+	if d, err := tx.Limit(&p, lentKey, 1, limit.Consume, nil); err != nil || d.Remaining != 869 {
+		t.Errorf("a decision: %+v, %v", d, err)
+	}
+	tx.End()
+	tx = ks.Begin(now + 4e9)
+	defer tx.End()
+	if d, err := tx.Limit(&p, lentKey, 1, limit.Consume, nil); err != nil || d.Remaining != 872 {
+		t.Errorf("a decision after the last loan: %+v, %v", d, err)
+	}
+}
+
+func TestLoansNeedTheirFormatLevel(t *testing.T) {
+	o := newKeyspace(t, Options{}).NewOverlay()
+	o.Level = policy.LoansLevel - 1
+	tx, p := o.Begin(1e18), NewPolicy(lendingPolicy(t, "1000 1/s"))
+	if _, err := tx.Borrow(&p, lentKey, &Borrowing{ID: []byte("a"), Want: 1}); err != ErrLevel {
+		t.Errorf("a loan: %v", err)
+	}
+	if err := tx.SetPolicy(lendingPolicy(t, "1000 1/s BORROW no")); err != ErrLevel || o.Writes() > 0 {
+		t.Errorf("a policy: %v, %d writes", err, o.Writes())
+	}
+	if limit.KindLoans.Level() != policy.LoansLevel {
+		t.Error("the kind has another level")
+	}
+}
+
+func TestReportsFeedTheStatisticsOnce(t *testing.T) {
+	ks, p := newKeyspace(t, Options{}), NewPolicy(lendingPolicy(t, "1000 1/s"))
+	tx := ks.Begin(1e18)
+	defer tx.End()
+	totals := LoanTotals{Used: 60, Back: 5, Allowed: 20, Refused: 30}
+	for _, q := range []Borrowing{{Want: 100}, {LoanTotals: totals}, {LoanTotals: totals}, {LoanTotals: LoanTotals{Used: 200}}} {
+		q.ID = []byte("a")
+		if _, err := tx.Borrow(&p, lentKey, &q); err != nil {
+			t.Fatal(err)
+		}
+	}
+	want := PolicyCounts{Allowed: 20, Refused: 30, Units: 60, Borrows: 4, Lost: 1, Local: 50, Lent: 100, Spent: 60, Returned: 5}
+	if got := tx.PolicyStats(); len(got) != 1 || got[0].PolicyCounts != want {
+		t.Errorf("%+v, want %+v", got, want)
+	}
+	busy, denied := tx.Top(false, 1), tx.Top(true, 1)
+	if refusals, _ := tx.Refusals(lentKey, 1); busy[0].Estimate != 50 || denied[0].Estimate != 30 || refusals[0].Refused != 30 {
+		t.Errorf("busy %v, denied %v, refusals %v", busy, denied, refusals)
+	}
+}
