@@ -202,7 +202,7 @@ func takeShares(shares []share, now instant) (decided, urgent bool) {
 	return decided, urgent
 }
 
-// add begins to watch a key, if there is room and nobody is in the way. The next request tries again.
+// add begins to watch a key, if there is room and nobody is in the way. Otherwise later requests try again.
 func (b *Borrower) add(key *Key, hash uint64, now int64) {
 	if !b.mu.TryLock() {
 		return

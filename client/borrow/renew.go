@@ -48,9 +48,13 @@ func (l *loan) plan(now, rtt int64, closing bool) (o order, words []string, gone
 	}
 	o, l.armed = order{loan: l}, false
 	if !l.returning || closing {
-		l.measure(now, l.horizon, l.size)
-		if l.size = 0; !closing && l.hot(l.horizon, l.open()) {
-			l.size = l.usage.want(l.horizon, l.limit)
+		lasts := l.horizon
+		if lasts > 0 {
+			lasts = max(lasts, 2*rtt) // with a distant server, a loan must last for this trip and the next
+		}
+		l.measure(now, lasts, l.size)
+		if l.size = 0; !closing && l.hot(lasts, l.open()) {
+			l.size = l.usage.want(lasts, l.limit)
 		}
 		if o.want, o.closing = l.size, l.size == 0; l.stock > 2*l.size {
 			l.giveBack(l.stock - l.size)

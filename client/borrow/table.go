@@ -92,6 +92,7 @@ func (t *table) heat(hash uint64, now int64) bool {
 	mine, count := hash>>32<<32|window<<8, was&0xff
 	switch {
 	case was-count == mine && count+1 >= hotRequests:
+		counter.Store(0)
 		return true
 	case was-count == mine:
 		counter.Store(was + 1)

@@ -49,3 +49,28 @@ func BenchmarkDecision(b *testing.B) {
 	run("direct/Peek", func(key string) bool { return allowed(direct.Limit(ctx, "api", key, client.Peek())) })
 	run("dial/Throttle", func(key string) bool { return allowed(dialed.Throttle(ctx, key, burst, "1/s")) })
 }
+
+// BenchmarkLoan compares a decision from a loan, by the names of policy and key, with x/time/rate's Allow on a limiter at hand.
+func BenchmarkLoan(b *testing.B) {
+	const burst = 1_000_000_000
+	ctx, s := b.Context(), start(b, Config{Dir: b.TempDir()})
+	do(b, redisOf(b, s), "POLICY", "SET", "api", burst, "1000000000/s")
+	c, one := clientOf(b, client.Options{Dial: s.Dial, Borrow: true}), rate.NewLimiter(burst, burst)
+	b.Run("rate", func(b *testing.B) {
+		for b.Loop() {
+			if !one.Allow() {
+				b.Fatal("denied")
+			}
+		}
+	})
+	b.Run("loan", func(b *testing.B) {
+		b.ReportAllocs()
+		before := c.Stats().Loans.Allowed
+		for b.Loop() {
+			if r, err := c.Limit(ctx, "api", "tenant:42"); !r.Allowed {
+				b.Fatal("denied", err)
+			}
+		}
+		b.ReportMetric(100*float64(c.Stats().Loans.Allowed-before)/float64(b.N), "%local")
+	})
+}
