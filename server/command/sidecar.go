@@ -2,6 +2,12 @@ package command
 
 import (
 	"encoding/binary"
+
+	"github.com/stint-dev/stint/engine"
+	"github.com/stint-dev/stint/engine/limit"
+	"github.com/stint-dev/stint/engine/policy"
+	"github.com/stint-dev/stint/engine/store"
+	"github.com/stint-dev/stint/server/resp"
 )
 
 // This file has what a sidecar needs to know of the words of commands, so that it parses none itself.
@@ -17,4 +23,135 @@ func QueueOf(exec [][]byte) (queue [][][]byte, ok bool) {
 		queue, rest = append(queue, rest[1:1+n]), rest[1+n:]
 	}
 	return queue, true
+}
+
+// Spending is one limit of a request that only takes tokens from buckets, in the words of BORROW.
+type Spending struct {
+	Policy, Key   []byte
+	Counter, From []byte // may be empty
+	Cost          int64
+	engine.Decision
+}
+
+// Spender returns a function that answers LIMIT, LIMITALL and ENFORCE from loans, and appends the reply to out. It
+// is for one goroutine at a time. state has the policies.
+//
+// take is called at most once for a request, with all of its limits. It decides on all of them and sets their
+// Decision, or takes nothing and returns false. So a request that is not answered can be sent to a server whole.
+func (t *Table) Spender(state *engine.Keyspace, take func([]Spending) bool) func(r *store.Request, out []byte) (reply []byte, answered bool) {
+	return (&spender{table: t, state: state, take: take}).answer
+}
+
+// spender is the Decider of Spender. The commands run as usual, so they check their words and write their replies
+// themselves. If nothing was taken, the reply is dropped.
+type spender struct {
+	Decider // nil: these commands call no other method
+	table   *Table
+	state   *engine.Keyspace
+	take    func([]Spending) bool
+
+	ctx   Ctx
+	tx    engine.Tx
+	all   []Spending
+	from  []byte
+	taken bool
+}
+
+func (s *spender) answer(r *store.Request, out []byte) ([]byte, bool) {
+	cmd := s.table.All[r.Cmd]
+	if r.DB != 0 || cmd.Name != "limit" && cmd.Name != "limitall" && cmd.Name != "enforce" {
+		return out, false
+	}
+	c := &s.ctx
+	c.by, c.cmd, c.Args, c.W, s.taken = s, cmd, r.Args, resp.Writer{B: out, Proto: r.Proto}, false
+	cmd.Run(c)
+	reply, named := c.W.B, c.names()
+	named.forget()
+	if *c = (Ctx{named: named}); !s.taken {
+		return reply[:len(out)], false
+	}
+	return reply, true
+}
+
+// anyRule stands for the record of a rule, which only the server has. With it ENFORCE counts under the rule's key as
+// the server does, and so finds the limits that share one. It has no algorithm, so LIMIT @rule is never answered.
+var anyRule = engine.NewPolicy(policy.Policy{Scale: 100})
+
+func (s *spender) Policy(name []byte) *engine.Policy {
+	if policy.IsRule(name) {
+		return &anyRule
+	}
+	s.state.BeginInto(&s.tx, 0)
+	defer s.tx.End()
+	return s.tx.Policy(name)
+}
+
+func (s *spender) Limit(p *engine.Policy, _ []byte, cost int64, m limit.Mode, id []byte) (engine.Decision, error) {
+	one := [1]engine.Request{{Policy: p, Cost: cost, ID: id}}
+	if m == limit.Consume {
+		s.spend(one[:])
+	}
+	return one[0].Decision, nil
+}
+
+func (s *spender) LimitAll(all []engine.Request) (refused int, err error) {
+	s.spend(all)
+	for i := range all {
+		if s.taken && all[i].Reason.Refuses() {
+			return i, nil
+		}
+	}
+	return -1, nil
+}
+
+// spend decides requests if they are all that the command has, one for each of its limits.
+func (s *spender) spend(requests []engine.Request) {
+	all := s.limits(requests[0].Policy)
+	defer clear(all)
+	if s.all = all; len(all) != len(requests) {
+		return
+	}
+	for i := range requests {
+		r := &requests[i]
+		if all[i].Cost = r.Cost; r.Policy.Kind != limit.KindBucket || r.Policy.Shadow || r.Cost < 1 || r.ID != nil {
+			return
+		}
+	}
+	s.taken = s.take(all)
+	for i := 0; s.taken && i < len(all); i++ {
+		requests[i].Decision = all[i].Decision
+	}
+}
+
+// limits returns the limits of the current command, whose words are valid, or none if a cost is owed. first is the
+// policy of the first one.
+func (s *spender) limits(first *engine.Policy) []Spending {
+	c, all := &s.ctx, s.all[:0]
+	switch c.cmd.Name {
+	case "limit":
+		if s.from = s.from[:0]; first.From.IsValid() {
+			s.from = policy.AppendNetwork(s.from, first.From)
+		}
+		all = append(all, Spending{Policy: c.Args[1], Key: c.Args[2], From: s.from})
+	case "limitall":
+		for args := c.Args[1:]; len(args) > 0; {
+			var l limitArgs
+			l, args = nextLimit(args)
+			all = append(all, Spending{Policy: l.policy, Key: l.key})
+		}
+	default:
+		for i := range c.named.enforced {
+			if c.named.enforced[i].owed {
+				clear(all)
+				return all[:0]
+			}
+			words := c.Args[2+i*enforceWords:]
+			l := Spending{Policy: words[1], Key: words[2], From: words[6]}
+			if policy.IsInline(l.Policy) && policy.IsRule(words[5]) {
+				l.Counter = words[5]
+			}
+			all = append(all, l)
+		}
+	}
+	return all
 }

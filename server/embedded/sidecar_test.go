@@ -29,7 +29,7 @@ const (
 - {name: named, match: {path: /named}, key: "header:X-Key", policy: api}
 - {name: strict, match: {path: /strict}, key: ip, limit: token-bucket 3 1/d, fail: closed}
 - {name: hot, match: {path: /hot}, key: "header:X-Key", policy: hot}
-- {name: inline, match: {path: /inline}, key: "header:X-Key", limit: token-bucket 5000 5000/10s}
+- {name: inline, match: {path: /inline}, key: "header:X-Key", limit: token-bucket 1000000 1000000/10s}
 `
 	gatewayEnvoyRules = `domain: shop
 descriptors:

@@ -145,7 +145,7 @@ func (s *Server) closeState() (err error) {
 	defer cancel()
 	switch {
 	case s.upstream != nil:
-		s.upstream.Close(ctx)
+		s.upstream.Close()
 	case s.group != nil:
 		err = s.group.Close(ctx)
 	case s.flusher != nil:

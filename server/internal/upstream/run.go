@@ -4,6 +4,7 @@ import (
 	"errors"
 	"strings"
 
+	"github.com/stint-dev/stint/client/borrow"
 	"github.com/stint-dev/stint/engine/store"
 	"github.com/stint-dev/stint/server/command"
 	"github.com/stint-dev/stint/server/resp"
@@ -17,6 +18,9 @@ type work struct {
 	call  *call
 	gaps  []gap
 	local []byte // a copy of the replies that were made here
+
+	spend    func(r *store.Request, out []byte) (reply []byte, answered bool)
+	requests []borrow.Request // of take
 }
 
 // gap is a request that is forwarded.
@@ -26,7 +30,11 @@ type gap struct {
 	first, last int // its commands in the call; several for a transaction
 }
 
-func (s *Store) newWork() *work { return &work{call: newCall()} }
+func (s *Store) newWork() *work {
+	w := &work{call: newCall()}
+	w.spend = s.table.Spender(s.o.Keyspace, func(all []command.Spending) bool { return s.take(w, all) })
+	return w
+}
 
 // Run decides what it can from loans, and forwards the rest as one pipeline. It waits for that, so it must not run on
 // an event loop.
@@ -59,6 +67,10 @@ func (s *Store) Run(b *store.Batch) bool {
 // place answers request i, or adds it to the call. The batch's replies begin at start.
 func (s *Store) place(w *work, b *store.Batch, i, start int) {
 	r, first := &b.Requests[i], w.call.count
+	var answered bool
+	if b.Out, answered = w.spend(r, b.Out); answered {
+		return
+	}
 	refusal := s.Refusal(s.table.All[r.Cmd], r.Args, false)
 	if refusal == "" {
 		refusal = s.encode(w.call, r)

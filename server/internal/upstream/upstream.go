@@ -17,6 +17,7 @@ import (
 	"sync/atomic"
 	"time"
 
+	"github.com/stint-dev/stint/client/borrow"
 	"github.com/stint-dev/stint/engine"
 	"github.com/stint-dev/stint/engine/store"
 	"github.com/stint-dev/stint/server/command"
@@ -47,15 +48,16 @@ type Store struct {
 	served []bool // by the index of a command
 	failed func(cmd int32, reply []byte)
 
-	route atomic.Pointer[route]
-	works sync.Pool // of *work
+	route    atomic.Pointer[route]
+	borrower *borrow.Borrower
+	works    sync.Pool // of *work
 
 	listHash     [sha256.Size]byte // of the policies that were read last
 	listErr      error             // what was wrong with them
 	policiesRead atomic.Pointer[time.Time]
 
-	problem                                       atomic.Pointer[problem]
-	allowed, refused, forwarded, connects, errors atomic.Int64
+	problem                     atomic.Pointer[problem]
+	forwarded, connects, errors atomic.Int64
 
 	ctx     context.Context // ends with Close
 	cancel  context.CancelFunc
@@ -90,18 +92,18 @@ func (s *Store) Start(table *command.Table, failed func(cmd int32, reply []byte)
 		patience: time.Now().Add(s.o.Timeout), replaced: make(chan struct{}),
 	})
 	s.spawn(s.monitor)
+	s.borrower = borrow.New(s.sendBorrows)
 }
 
-// Close returns the loans, unless ctx ends first, and closes the connections.
-func (s *Store) Close(ctx context.Context) {
-	s.abort()
-	s.running.Wait()
-}
-
-func (s *Store) abort() {
+// Close returns the loans and closes the connections, within two seconds.
+func (s *Store) Close() {
+	if s.borrower != nil {
+		s.borrower.Close()
+	}
 	s.mu.Lock()
-	defer s.mu.Unlock()
 	s.cancel()
+	s.mu.Unlock()
+	s.running.Wait()
 }
 
 // spawn starts a goroutine that Close waits for, or returns false after Close.
@@ -157,10 +159,11 @@ type Status struct {
 
 // Status returns the state at about this time.
 func (s *Store) Status() Status {
-	r := s.route.Load()
+	r, loans := s.route.Load(), s.borrower.Stats()
 	status := Status{
 		Down: r.down(), Connects: s.connects.Load(), Errors: s.errors.Load(), PoliciesRead: *s.policiesRead.Load(),
-		Allowed: s.allowed.Load(), Refused: s.refused.Load(), Forwarded: s.forwarded.Load(),
+		Allowed: loans.Allowed, Refused: loans.Refused, Forwarded: s.forwarded.Load(),
+		Borrows: loans.Commands, Keys: loans.Keys, Tokens: loans.Tokens,
 	}
 	if r.node != nil {
 		status.Node = r.node.addr

@@ -71,7 +71,7 @@ func inBubble(t *testing.T, test func(*testing.T, *mock)) {
 		}
 		m.replies(func(node string, _ []string) string { return map[string]string{"b": "-LOADING"}[node] })
 		m.Start(command.NewTable(command.StoreCommands()...), func(int32, []byte) {})
-		defer m.Close(context.Background())
+		defer m.Close()
 		m.want(t, "LIMIT p k", store.Decided, "+a|", 0)
 		m.sent.Store(0)
 		test(t, m)
@@ -174,6 +174,102 @@ func TestAPolicyOfALaterReleaseDoesNotHideTheOthers(t *testing.T) {
 		time.Sleep(2 * time.Second)
 		if s := m.Status(); !strings.Contains(s.RecentError, "new") || s.Down != "" || m.o.Keyspace.Begin(0).Policy([]byte("old")) == nil {
 			t.Errorf("%+v", s)
+		}
+	})
+}
+
+const hot = "token-bucket:10000:1000/s"
+
+// lend makes the nodes grant 100 tokens to each id, and waits for the loans of the commands.
+func (m *mock) lend(t *testing.T, commands string) (last *atomic.Pointer[string]) {
+	last = new(atomic.Pointer[string])
+	m.replies(func(_ string, words []string) string {
+		if words[0] != "BORROW" {
+			return ""
+		}
+		last.Store(new(strings.Join(words, " ")))
+		return "*7\r\n:100\r\n:10000\r\n:9900\r\n:0\r\n:100\r\n+ok\r\n:1000"
+	})
+	for range 100 {
+		b := m.batch(commands)
+		if m.Run(b); !strings.Contains(string(b.Out), "+a\r\n") {
+			return last
+		}
+		time.Sleep(time.Millisecond)
+	}
+	t.Fatalf("%s is still forwarded", commands)
+	return nil
+}
+
+func TestLoansOutlastAHungUpstream(t *testing.T) {
+	inBubble(t, func(t *testing.T, m *mock) {
+		m.lend(t, "LIMIT "+hot+" k")
+		m.replies(func(string, []string) string { return "hang" })
+		var cold sync.WaitGroup
+		cold.Go(func() { m.want(t, "LIMIT p k", store.Unknown, "", timeout) })
+		synctest.Wait()
+		m.want(t, "LIMIT "+hot+" k", store.Decided, "*6|:1|:10000|:9998|:0|:99|+ok|", 0)
+		cold.Wait()
+		// The batch is not NotApplied, because a token is gone.
+		m.want(t, "LIMIT p k;LIMIT "+hot+" k", store.Decided,
+			"-CLUSTERDOWN no decision can be made: upstream a: no reply within 500ms|*6|:1|:10000|:9997|:0|:1|+ok|", timeout)
+		time.Sleep(4 * time.Second)
+		m.want(t, "LIMIT "+hot+" k", store.NotApplied, "", 0)
+	})
+}
+
+func TestCloseReturnsTheLoans(t *testing.T) {
+	inBubble(t, func(t *testing.T, m *mock) {
+		last := m.lend(t, "LIMIT "+hot+" k")
+		if m.Close(); !strings.HasSuffix(*last.Load(), " USED 1 BACK 99") {
+			t.Errorf("the last command is %s", *last.Load())
+		}
+	})
+}
+
+func TestOnlyWholePlainRequestsAreLocal(t *testing.T) {
+	inBubble(t, func(t *testing.T, m *mock) {
+		limit := func(how, key, counter string) string {
+			return " " + how + " " + hot + " " + key + " 1 default " + counter + "  "
+		}
+		rule := limit("together", "r", "@r:r")
+		local := []string{"LIMIT " + hot + " k 2", "LIMIT " + hot + " k FROM 192.0.2.1", "LIMITALL " + hot + " k 1 " + hot + " j 1",
+			"ENFORCE error" + rule + limit("together", "k", ""), "ENFORCE error" + limit("alone", "r", "@r:r")}
+		for _, command := range local {
+			m.lend(t, command)
+		}
+		before := m.Status()
+		for _, command := range []string{
+			"LIMIT " + hot + " k PEEK", "LIMIT " + hot + " k FORCE", "LIMIT " + hot + " k ATMOST", "LIMIT " + hot + " k SHADOW", "LIMIT " + hot + " k ID x",
+			"LIMIT " + hot + " k 0", "LIMIT " + hot + " k FROM nowhere", "LIMIT @r r", "LIMIT " + hot + " r",
+			"LIMITALL " + hot + " k 1 " + hot + " cold 1", "LIMITALL " + hot + " k 1 fixed-window:9:1s k 1", "LIMITALL " + hot + " k 1 unknown k 1",
+			"ENFORCE error" + rule + rule, "ENFORCE error" + rule + limit("shadow", "k", ""), "ENFORCE error" + rule + limit("alone", "k", ""),
+			"ENFORCE error" + rule + " together unknown k 1 open   ", "ENFORCE error" + limit("force", "k", ""), "ENFORCE error" + limit("refund", "k", ""),
+			"ENFORCE error" + limit("together", "r", "@other:r"),
+		} {
+			m.want(t, command, store.Decided, "+a|", 0)
+		}
+		b := m.batch(local[0])
+		b.Requests[0].DB = 1
+		if m.Run(b); string(b.Out) != "+a\r\n" || m.Status().Tokens != before.Tokens {
+			t.Errorf("database 1: %q; %d tokens are left of %d", b.Out, m.Status().Tokens, before.Tokens)
+		}
+	})
+}
+
+func TestALocalDecisionDoesNotAllocate(t *testing.T) {
+	inBubble(t, func(t *testing.T, m *mock) {
+		commands := "LIMIT " + hot + " k FROM 192.0.2.1;LIMITALL " + hot + " a 1 " + hot + " b 1;ENFORCE error together " + hot + " r 1 default @r:r 192.0.2.1 "
+		m.lend(t, commands)
+		w, b := m.newWork(), m.batch(commands) // not from the pool, which the race detector empties
+		n := testing.AllocsPerRun(20, func() {
+			for i := range b.Requests {
+				b.Out = b.Out[:0]
+				m.place(w, b, i, 0)
+			}
+		})
+		if n > 0 || len(w.gaps) > 0 {
+			t.Errorf("%v allocations; %d are forwarded", n, len(w.gaps))
 		}
 	})
 }

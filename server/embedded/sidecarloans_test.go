@@ -1,0 +1,95 @@
+package embedded
+
+import (
+	"fmt"
+	"strings"
+	"testing"
+)
+
+// hotFrontEnds returns a function for each front end that sends one request for a hot key, and reports whether it
+// passes. The gateway's callers have many addresses.
+func hotFrontEnds(t *testing.T, s *Server) map[string]func() bool {
+	w, envoy, n := loginAs(t, s, ""), viaEnvoy(t, s), 0
+	http := func(path, key string) func() bool {
+		return func() bool {
+			n++
+			reply := viaHTTP(s, path, key, fmt.Sprintf("10.%d.%d.%d", n>>16&255, n>>8&255, n&255))
+			if strings.HasPrefix(reply, "200 ") && path != "/json" && !strings.Contains(reply, ";w=10") {
+				t.Errorf("%s lacks the policy: %s", path, reply)
+			}
+			return strings.HasPrefix(reply, "200 ")
+		}
+	}
+	return map[string]func() bool{
+		"hot:limit":              func() bool { return strings.HasPrefix(w.send("LIMIT hot limit"), "[1 ") },
+		"hot:all":                func() bool { return strings.HasPrefix(w.send("LIMITALL hot all 1 hot both 1"), "[1 ") },
+		"hot:http":               http("/limit/hot/http", ""),
+		"hot:header:X-Key=k":     http("/check/hot", "k"),
+		"@inline:header:X-Key=k": http("/check/inline", "k"),
+		"hot:shop,hot=json":      http("/json", `POST {"domain": "shop", "descriptors": [{"entries": [{"key": "hot", "value": "json"}]}]}`),
+		"hot:shop,hot=grpc":      func() bool { return strings.HasPrefix(envoy("hot", "grpc"), "OK ") },
+	}
+}
+
+// passing sends 20 requests, and returns how many pass.
+func passing(request func() bool) (n int64) {
+	for range 20 {
+		if request() {
+			n++
+		}
+	}
+	return n
+}
+
+func TestSidecarDecidesHotKeysItselfUntilTheyAreBlocked(t *testing.T) {
+	t.Parallel()
+	up := startUpstream(t, withRules(t, Config{}))
+	wantReplies(t, up, "POLICY SET hot 1000000 1000000/10s BORROW 100ms", "OK")
+	sidecar := readySidecar(t, Config{}, addrOf(up))
+	frontEnds := hotFrontEnds(t, sidecar)
+	for stored, request := range frontEnds {
+		eventually(t, stored+" is decided in the sidecar", func() bool {
+			before := infoOf(sidecar)
+			n := passing(request)
+			after := infoOf(sidecar)
+			return n == 20 && after["sidecar_forwarded"] == before["sidecar_forwarded"] && after.Number("sidecar_local_allowed") == before.Number("sidecar_local_allowed")+n
+		})
+		if n := pipelined(t, up, "EXISTS "+stored); n != "1" {
+			t.Errorf("the upstream lacks %s: %s", stored, pipelined(t, up, "KEYS *"))
+		}
+	}
+	wantReplies(t, up, "DBSIZE", fmt.Sprint(len(frontEnds)+1)) // loans and requests share their keys
+
+	gateway := frontEnds["hot:header:X-Key=k"]
+	eventually(t, "the loan is in use", func() bool { return passing(gateway) == 20 && infoOf(sidecar).Number("sidecar_loan_tokens") > 0 })
+	wantReplies(t, up, "OVERRIDE SET hot 10.0.0.0/8 BLOCK", "OK")
+	eventually(t, "the network is blocked", func() bool { return passing(gateway) == 0 })
+	wantIn(t, viaHTTP(sidecar, "/check/hot", "k", "198.51.100.7")[:4], "200 ")
+	for stored, request := range frontEnds {
+		if key, ok := strings.CutPrefix(stored, "hot:"); ok {
+			passing(request)
+			wantReplies(t, up, "OVERRIDE SET hot "+key+" BLOCK", "OK")
+			eventually(t, stored+" is blocked", func() bool { return passing(request) == 0 })
+		}
+	}
+}
+
+func TestSidecarsTogetherStayWithinALimit(t *testing.T) {
+	t.Parallel()
+	const capacity = 600
+	up := startUpstream(t, Config{}) // its clock stands still, so nothing refills
+	wantReplies(t, up, fmt.Sprintf("POLICY SET hot %d %[1]d/10s", capacity), "OK")
+	a, b := readySidecar(t, Config{}, addrOf(up)), readySidecar(t, Config{}, addrOf(up))
+	first, second := hotFrontEnds(t, a), hotFrontEnds(t, b)
+	for _, stored := range []string{"hot:all", "hot:header:X-Key=k", "hot:shop,hot=grpc"} {
+		passed, refusedBefore := int64(0), infoOf(a).Number("sidecar_local_refused")
+		eventually(t, stored+" is refused in the sidecar", func() bool {
+			n := passing(first[stored]) + passing(second[stored])
+			passed += n
+			return n == 0 && infoOf(a).Number("sidecar_local_refused") > refusedBefore
+		})
+		if passed > capacity || passed == 0 { // a sidecar that stalls loses its loan, so fewer may pass
+			t.Errorf("%d requests for %s have passed a limit of %d", passed, stored, capacity)
+		}
+	}
+}

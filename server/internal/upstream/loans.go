@@ -1,0 +1,87 @@
+package upstream
+
+import (
+	"bufio"
+	"bytes"
+	"context"
+	"strconv"
+	"unsafe"
+
+	"github.com/stint-dev/stint/client/borrow"
+	"github.com/stint-dev/stint/server/command"
+	"github.com/stint-dev/stint/server/resp"
+)
+
+// take decides the limits of one request from loans: all of them, or none. The borrower lets all addresses share a
+// loan only while the upstream confirms that no override could tell them apart.
+func (s *Store) take(w *work, all []command.Spending) (taken bool) {
+	requests := w.requests[:0]
+	for i := range all {
+		l := &all[i]
+		key := borrow.Key{Policy: view(l.Policy), Key: view(l.Key), Counter: view(l.Counter), From: view(l.From)}
+		requests = append(requests, borrow.Request{Key: key, Cost: l.Cost})
+	}
+	if w.requests = requests; len(requests) == 1 {
+		taken = s.borrower.Take(&requests[0])
+	} else {
+		taken = s.borrower.TakeAll(requests)
+	}
+	for i := range all {
+		all[i].Decision = requests[i].Decision
+	}
+	clear(requests)
+	return taken
+}
+
+// view returns bytes as a string without a copy. The borrower copies what it keeps.
+func view(b []byte) string { return unsafe.String(unsafe.SliceData(b), len(b)) }
+
+// sendBorrows is the borrow.Send.
+func (s *Store) sendBorrows(ctx context.Context, commands [][]string) []any {
+	call, replies, answered := newCall(), make([]any, len(commands)), make(chan *node, 1)
+	for _, words := range commands {
+		add(call, words...)
+	}
+	// The timeout of a call may be longer than ctx, and must not be cut short: it ends the connection of all.
+	if !s.spawn(func() { answered <- s.exchange(call, 0, resp.RESP2) }) {
+		return replies
+	}
+	select {
+	case <-ctx.Done():
+	case n := <-answered:
+		r := bufio.NewReader(bytes.NewReader(call.replies))
+		for i := range call.ends {
+			reply, err := resp.Read(r)
+			if err != nil {
+				break
+			}
+			replies[i] = s.grantOf(n, reply)
+		}
+	}
+	return replies
+}
+
+// grantOf converts a reply to BORROW for the borrower.
+func (s *Store) grantOf(n *node, reply resp.Reply) any {
+	if err := replyError(reply.Text); reply.Kind == '-' {
+		switch {
+		case isDown(err):
+			s.giveUp(n, err)
+			return nil
+		case isUnknown(err):
+			return nil
+		case isDenial(err):
+			s.report(err)
+		}
+		return borrow.Refusal(err)
+	}
+	fields := make([]any, len(reply.Items))
+	for i, item := range reply.Items {
+		if number, err := strconv.ParseInt(item.Text, 10, 64); err == nil && item.Kind == ':' {
+			fields[i] = number
+		} else {
+			fields[i] = item.Text
+		}
+	}
+	return fields
+}
