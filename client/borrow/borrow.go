@@ -90,10 +90,10 @@ func (b *Borrower) now() instant { return b.instant(time.Now()) }
 func (b *Borrower) Take(r *Request) bool {
 	r.At = time.Now()
 	now := b.instant(r.At)
-	l, key, hash := b.table.find(&r.Key)
+	l, from, hash := b.table.find(&r.Key)
 	if l == nil {
 		if b.table.heat(hash, now.mono) {
-			b.add(&key, hash, now.mono)
+			b.add(r.Key, from, hash, now.mono)
 		}
 		return false
 	}
@@ -149,8 +149,8 @@ func (b *Borrower) TakeAll(all []Request) bool {
 		// It is the combination that must be hot: a loan for a global limit is of no use beside a cold key.
 		if b.table.heat(hashes, now.mono) {
 			for i := range all {
-				if l, key, hash := b.table.find(&all[i].Key); l == nil {
-					b.add(&key, hash, now.mono)
+				if l, from, hash := b.table.find(&all[i].Key); l == nil {
+					b.add(all[i].Key, from, hash, now.mono)
 				}
 			}
 		}
@@ -203,7 +203,8 @@ func takeShares(shares []share, now instant) (decided, urgent bool) {
 }
 
 // add begins to watch a key, if there is room and nobody is in the way. Otherwise later requests try again.
-func (b *Borrower) add(key *Key, hash uint64, now int64) {
+func (b *Borrower) add(key Key, from string, hash uint64, now int64) {
+	key.From = from
 	if !b.mu.TryLock() {
 		return
 	}
@@ -211,9 +212,9 @@ func (b *Borrower) add(key *Key, hash uint64, now int64) {
 	if b.closed || len(b.loans) == maxKeys {
 		return
 	}
-	if place := b.table.place(key, hash); place != nil {
+	if place := b.table.place(&key, hash); place != nil {
 		b.serial++
-		l := newLoan(key, hash, b.serial, now)
+		l := newLoan(&key, hash, b.serial, now)
 		place.Store(l)
 		b.loans = append(b.loans, l)
 		b.call()

@@ -31,41 +31,40 @@ type table struct {
 
 func (t *table) init() { t.seed = maphash.MakeSeed() }
 
-// find returns the loan for a request. Without one, it returns the key and the hash that it would have.
-func (t *table) find(k *Key) (l *loan, key Key, hash uint64) {
+// find returns the loan for a request, or nil, and the From and the hash that it has or would have.
+func (t *table) find(k *Key) (l *loan, from string, hash uint64) {
 	hash = maphash.String(t.seed, k.Key) ^ bits.RotateLeft64(maphash.String(t.seed, k.Policy), 21)
-	if k.From == "" {
-		if l = t.lookUp(k, hash); l != nil {
-			return l, key, hash
+	if k.From != "" {
+		if l = t.lookUp(k, anyCaller, hash); l == nil || !l.declined.Load() {
+			return l, anyCaller, hash
 		}
-		return nil, *k, hash
+		hash ^= bits.RotateLeft64(maphash.String(t.seed, k.From), 42)
 	}
-	key = *k
-	key.From = anyCaller
-	if l = t.lookUp(&key, hash); l == nil || !l.declined.Load() {
-		return l, key, hash
-	}
-	hash ^= bits.RotateLeft64(maphash.String(t.seed, k.From), 42)
-	return t.lookUp(k, hash), *k, hash
+	return t.lookUp(k, k.From, hash), k.From, hash
 }
 
-func (t *table) lookUp(k *Key, hash uint64) *loan {
+func (t *table) lookUp(k *Key, from string, hash uint64) *loan {
 	set := &t.loans[hash%sets]
 	for i := range set {
-		if l := set[i].Load(); l != nil && l.hash == hash && l.key == *k {
-			if !l.touched.Load() {
-				l.touched.Store(true)
-			}
-			return l
+		l := set[i].Load()
+		if l == nil || l.hash != hash || l.key.Key != k.Key || l.key.Policy != k.Policy || !same(l.key.Counter, k.Counter) || !same(l.key.From, from) {
+			continue
 		}
+		if !l.touched.Load() {
+			l.touched.Store(true)
+		}
+		return l
 	}
 	return nil
 }
 
+// same is ==, without a call for strings that are usually empty.
+func same(a, b string) bool { return len(a)|len(b) == 0 || a == b }
+
 // place returns a free place for a key, or nil if it is there already, too long, or its set is full. Calls of it and
 // of remove do not overlap.
 func (t *table) place(k *Key, hash uint64) *atomic.Pointer[loan] {
-	if len(k.Policy)+len(k.Key) >= engine.MaxKey || len(k.Counter)+len(k.From) > engine.MaxKey || t.lookUp(k, hash) != nil {
+	if len(k.Policy)+len(k.Key) >= engine.MaxKey || len(k.Counter)+len(k.From) > engine.MaxKey || t.lookUp(k, k.From, hash) != nil {
 		return nil
 	}
 	set := &t.loans[hash%sets]

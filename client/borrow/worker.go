@@ -13,7 +13,7 @@ const tripTimeout = time.Second
 func (b *Borrower) work() {
 	timer := time.NewTimer(time.Hour)
 	defer timer.Stop()
-	for {
+	for !b.stopped() {
 		orders, commands, next := b.collect(false)
 		if len(orders) > 0 {
 			ctx, cancel := context.WithTimeout(context.Background(), tripTimeout)
@@ -24,11 +24,19 @@ func (b *Borrower) work() {
 		timer.Reset(next)
 		select {
 		case <-b.stop:
-			b.returnAll()
-			return
 		case <-b.wake:
 		case <-timer.C:
 		}
+	}
+	b.returnAll()
+}
+
+func (b *Borrower) stopped() bool {
+	select {
+	case <-b.stop:
+		return true
+	default:
+		return false
 	}
 }
 

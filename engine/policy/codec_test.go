@@ -41,6 +41,9 @@ var anyPolicy = rapid.Custom(func(t *rapid.T) Policy {
 		if most.IsInt64() {
 			p.Limit.A = min(p.Limit.A, most.Int64())
 		}
+		if p.Kind == limit.KindBucket {
+			p.Horizon = rapid.SampledFrom([]int64{0, 0, NoLoans, minHorizon, 1234 * limit.MinPeriod, maxHorizon}).Draw(t, "horizon")
+		}
 	case limit.KindLog:
 		p.Limit.A = min(p.Limit.A, 1_000_000)
 	case limit.KindCalendar:
