@@ -22,7 +22,7 @@ var policyCommands = []Command{
 				Name: "set", Arity: -5, Flags: Write,
 				Syntax: "name <[token-bucket] capacity rate | leaky-bucket capacity rate | fixed-window limit period | sliding-window limit period | " +
 					"sliding-log limit period | concurrency limit ttl | calendar-window limit period> [UNIT unit] [FAIL mode] [SHADOW] [JITTER percent] " +
-					"[BAN refusals period duration] [SCALE percent] [TZ zone] [DAY day]",
+					"[BAN refusals period duration] [SCALE percent] [TZ zone] [DAY day] [BORROW <no | period>]",
 				Summary: "Creates or changes a policy",
 				Run:     policySet,
 			},
@@ -124,7 +124,7 @@ func policyList(c *Ctx) {
 }
 
 // describePolicy returns the reply of POLICY GET for a policy. It has every option, so that nobody must know
-// the defaults, but day only if that is not the 1st. spec has the words for POLICY SET that would make the policy again.
+// the defaults, but day and borrow only if they are set. spec has the words for POLICY SET that would make the policy again.
 func describePolicy(p *engine.Policy) resp.Map {
 	first, then := "limit", "period"
 	switch p.Kind {
@@ -149,6 +149,12 @@ func describePolicy(p *engine.Policy) resp.Map {
 	}
 	if p.Day != 0 {
 		all = append(all, "day", int(p.Day))
+	}
+	switch {
+	case p.Horizon == policy.NoLoans:
+		all = append(all, "borrow", "no")
+	case p.Horizon > 0:
+		all = append(all, "borrow", limit.PeriodString(p.Horizon))
 	}
 	return append(all,
 		"unit", p.Unit.String(), "fail", p.Fail.String(), "shadow", shadow, "jitter", int(p.Jitter), "ban", ban, "scale", int(p.Scale),

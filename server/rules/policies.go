@@ -9,6 +9,7 @@ import (
 
 	"go.yaml.in/yaml/v3"
 
+	"github.com/stint-dev/stint/engine/limit"
 	"github.com/stint-dev/stint/engine/policy"
 	"github.com/stint-dev/stint/server/internal/input"
 )
@@ -73,7 +74,7 @@ func parsePolicies(path string, data []byte) (*Policies, error) {
 // there, so package policy can read them.
 var (
 	algorithms = []string{"token-bucket", "leaky-bucket", "fixed-window", "sliding-window", "sliding-log", "concurrency", "calendar-window"}
-	options    = []string{"unit", "fail", "shadow", "jitter", "ban", "scale", "tz", "day"}
+	options    = []string{"unit", "fail", "shadow", "jitter", "ban", "scale", "tz", "day", "borrow"}
 
 	// parameters are the keys below those that have several values.
 	parameters = map[string][]string{
@@ -92,7 +93,7 @@ var (
 const (
 	ifEmpty       = "which would delete all its policies: write \"policies: {}\" if that is meant"
 	wantAlgorithm = "token-bucket, leaky-bucket, fixed-window, sliding-window, sliding-log, concurrency or calendar-window"
-	wantKey       = "capacity and rate, an algorithm (" + wantAlgorithm + ") or unit, fail, shadow, jitter, ban, scale, tz, day"
+	wantKey       = "capacity and rate, an algorithm (" + wantAlgorithm + ") or unit, fail, shadow, jitter, ban, scale, tz, day, borrow"
 )
 
 // policiesFile collects the policies of a file.
@@ -149,8 +150,21 @@ func (f *policiesFile) policy(name, n *yaml.Node) {
 	before := len(f.errs)
 	var algorithm, rest []*yaml.Node                // words
 	var bucket = &yaml.Node{Kind: yaml.MappingNode} // capacity and rate without "token-bucket"
+	var lends *yaml.Node                            // the key of "borrow: true", which is the default and has no word
 	add := func(p pair) {
 		switch {
+		case p.key.Value == "borrow":
+			words := f.words(p)
+			switch on, ok := borrowSwitch(p.value.Value); {
+			case !ok:
+			case on:
+				lends, words = p.key, nil
+			default:
+				no := *p.value
+				no.Value = "no"
+				words = []*yaml.Node{p.key, &no}
+			}
+			rest = append(rest, words...)
 		case !slices.Contains(algorithms, p.key.Value):
 			rest = append(rest, f.words(p)...)
 		case algorithm != nil:
@@ -191,11 +205,21 @@ func (f *policiesFile) policy(name, n *yaml.Node) {
 		f.fail(words[max(err.Index, 0)], "%v", err)
 		return
 	}
+	if lends != nil && made.Kind != limit.KindBucket {
+		f.fail(lends, "only a token bucket lends tokens: leave out borrow for %s", made.Algorithm())
+		return
+	}
 	for _, w := range algorithm {
 		f.warnRate(w, w.Value)
 	}
 	made.File = true
 	f.all, f.lines[made.Name] = append(f.all, made), name.Line
+}
+
+// borrowSwitch reads a value of borrow that is a boolean. A number is none, because it may be meant as a period.
+func borrowSwitch(text string) (on, ok bool) {
+	on, ok = input.Bool(text)
+	return on, ok && !strings.ContainsAny(text, "01")
 }
 
 // words returns a key and its values as words of POLICY SET.

@@ -73,6 +73,33 @@ uploads sliding-window 1000000 1h UNIT content-bytes FAIL open SCALE 80
 	}
 }
 
+func TestBorrow(t *testing.T) {
+	const bucket, window = "capacity: 200, rate: 5/s", "fixed-window: {limit: 5, period: 1m}"
+	const want = "want no, or a period from 10ms to 10m"
+	for _, x := range []struct{ limit, value, want string }{
+		{bucket, "no", " BORROW no"},
+		{bucket, "false", " BORROW no"},
+		{bucket, "'Off'", " BORROW no"},
+		{bucket, "true", ""},
+		{bucket, "250ms", " BORROW 250ms"},
+		{bucket, "1", " BORROW 1s"},
+		{bucket, "0", "f:2:15: invalid horizon '0': " + want},
+		{bucket, "1h", "f:2:15: invalid horizon '1h': " + want},
+		{bucket, "never", "f:2:15: invalid horizon 'never': " + want},
+		{window, "no", "only a token bucket lends tokens: leave out BORROW for fixed-window"},
+		{window, "true", "f:2:7: only a token bucket lends tokens: leave out borrow for fixed-window"},
+	} {
+		f, err := parsePolicies("f", fmt.Appendf(nil, "policies:\n  a: {borrow: %s, %s}", x.value, x.limit))
+		if err != nil {
+			if x.want == "" || !strings.HasSuffix(err.Error(), x.want) {
+				t.Errorf("borrow: %s: %v, want %q", x.value, err, x.want)
+			}
+		} else if got := say(f.All); got != "a token-bucket 200 5/s"+x.want+"\n" {
+			t.Errorf("borrow: %s: %s, want %q", x.value, got, x.want)
+		}
+	}
+}
+
 func TestNoPoliciesMustBeSaid(t *testing.T) {
 	for _, text := range []string{"policies: {}", "---\r\npolicies: {} # none\r\n...\r\n"} {
 		if f, err := parsePolicies("f", []byte(text)); err != nil || len(f.All) != 0 || f.Hash == "" {
@@ -151,7 +178,7 @@ func toYAML(t *rapid.T, p *policy.Policy) string {
 
 // Whatever POLICY SET can say, the file can.
 func TestFileSaysWhatCommandsSay(t *testing.T) {
-	if n := reflect.TypeFor[policy.Policy]().NumField(); n != 16 { // four are about overrides and migration, which no command sets
+	if n := reflect.TypeFor[policy.Policy]().NumField(); n != 17 { // four are about overrides and migration, which no command sets
 		t.Fatalf("a policy has %d fields: has the new one a key in the file, and is it drawn here?", n)
 	}
 	// A capacity of 80 fills within 146 years even at 1/80w.
@@ -180,6 +207,9 @@ func TestFileSaysWhatCommandsSay(t *testing.T) {
 				if rapid.Bool().Draw(t, "option") {
 					line += " " + option
 				}
+			}
+			if word == "token-bucket" {
+				line += rapid.SampledFrom([]string{"", " BORROW no", " BORROW 250ms", " BORROW 10m"}).Draw(t, "borrow")
 			}
 			var args [][]byte
 			for _, w := range strings.Fields(line) {
