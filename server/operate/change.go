@@ -39,7 +39,7 @@ func (k *look) except(ctx context.Context, s Server, r Rule) error {
 	setsDay := k.own.algorithm == "calendar-window" && dayOption.MatchString(word) // which must not refill the quota
 	if word != "OPEN" && word != "BLOCK" && !setsDay {                             // else a ban would go on, and the used share would stay used
 		refused, err := k.stored(ctx, s, func(f fields) bool {
-			return f.number("banned_ms") > 0 || f.number("remaining") <= 0 && kinds[f.text("kind")] != "concurrency"
+			return f.number("banned_ms") > 0 || f.number("remaining")+f.number("lent") <= 0 && kinds[f.text("kind")] != "concurrency"
 		})
 		if err != nil {
 			return err
@@ -52,9 +52,11 @@ func (k *look) except(ctx context.Context, s Server, r Rule) error {
 	return inTurn(ctx, s, commands)
 }
 
-// spent reports whether a new limit only helps at once if the counter is reset.
+// spent reports whether a new limit only helps at once if the counter is reset. Loans are no reason for that: their
+// borrowers would spend them on top of the new limit.
 func (k *look) spent() bool {
-	return k.Reason == "banned" || !k.Allowed && k.Algorithm != "concurrency"
+	keepLoans := k.onLoan || k.Lent > 0 && k.Reason == "blocked"
+	return k.Reason == "banned" || !k.Allowed && k.Algorithm != "concurrency" && !keepLoans
 }
 
 // setOverrides returns the commands that replace the target's overrides.

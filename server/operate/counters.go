@@ -145,6 +145,7 @@ func (k *look) choose(ctx context.Context, s Server, events bool) error {
 			return nil
 		}
 		c := Counter{Escape(key), integer(at(d, 0)) > 0, integer(at(d, 1)), max(0, integer(at(d, 2)))}
+		k.borrowed = k.borrowed || state.number("loans") > 0
 		if state.text("limit") == "" {
 			idle[c.Key] = 1
 		}

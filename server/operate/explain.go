@@ -100,6 +100,9 @@ func (k *look) explain() {
 	default: // open, closed, local
 		say("The server cannot decide now, and answers everybody alike.")
 	}
+	if k.Lent > 0 && !k.onLoan {
+		say("%s.", k.lentText(""))
+	}
 	if n := k.refusedSince(k.TimeMs - 2*minuteMs); n > 1 && k.Reason != "banned" && k.Reason != "blocked" {
 		say("It was refused %s in the last two minutes.", times(n))
 	}
@@ -149,6 +152,10 @@ func (k *look) explainBan(say func(string, ...any)) {
 func (k *look) explainQuota(say func(string, ...any)) {
 	if k.Reason == "reduced" {
 		defer say("Policy %s admits %s %% of its limit now.", k.Policy, k.policy.text("scale"))
+	}
+	if k.onLoan {
+		k.explainLoans(say)
+		return
 	}
 	n := number(k.Limit)
 	if k.debt > 0 {

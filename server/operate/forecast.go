@@ -52,6 +52,9 @@ func (q *question) forecast(ctx context.Context, s Server) ([]Point, error) {
 	if len(amounts) == 0 {
 		return points, nil
 	}
+	amounts = append(amounts, q.plateaus(left)...)
+	slices.Sort(amounts)
+	amounts = slices.Compact(amounts)
 	commands := make([][]string, len(amounts))
 	for i, n := range amounts {
 		commands[i] = q.spec.peek(q.key, n+hidden)
@@ -64,6 +67,19 @@ func (q *question) forecast(ctx context.Context, s Server) ([]Point, error) {
 		points = q.reach(points, wait(waits[i]), n)
 	}
 	return points, nil
+}
+
+// plateaus are the amounts above left at which the refill can stall until a loan expires, and those just above them.
+// Without them, the line would promise tokens that are on loan.
+func (q *question) plateaus(left int64) (amounts []int64) {
+	most, holders := q.admit-q.held.number("lent"), q.held["holders"].Items
+	for _, h := range holders[:min(len(holders), samples)] {
+		if most > left && most < q.admit {
+			amounts = append(amounts, most, most+1)
+		}
+		most += integer(at(h, 1))
+	}
+	return amounts
 }
 
 // wait is how long a decision says to wait, ms.

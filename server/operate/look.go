@@ -29,6 +29,9 @@ type look struct {
 	runs   []refusals
 	asked  int  // as many are in runs at most
 	seen   bool // it was asked for lately, though it holds nothing and was not refused
+
+	borrowed bool // one of the counters has loans
+	onLoan   bool // the limit refuses, and would not if all loans were returned
 }
 
 // refusals are those of one minute for one reason.
@@ -103,6 +106,7 @@ func lookAt(ctx context.Context, s Server, key string, events bool) (*Key, error
 	}
 	k.explain()
 	k.actions()
+	k.mentionLoans()
 	if k.Policy != "" {
 		k.warnOfReach()
 	}
@@ -228,13 +232,18 @@ func (k *look) decide(ctx context.Context, s Server) error {
 		return err
 	}
 	k.TimeMs = moment(now[0])
-	k.debt = max(0, k.held.number("used")-k.held.number("limit"))
+	k.debt = max(0, k.held.number("used")-k.held.number("lent")-k.held.number("limit"))
 	k.Remaining, k.Allowed, k.Reason = points[0].Left, points[0].Left > 0, "ok"
 	if k.Policy != "" {
 		k.Allowed, k.Reason = integer(at(replies[1], 0)) > 0, at(replies[1], 5).Text
 	} else if !k.Allowed {
 		k.Reason = "quota"
 	}
+	free := k.held.number("remaining")
+	if k.Policy != "" {
+		free = integer(at(replies[1], 2)) // under the limit of now, which the key may not have met yet
+	}
+	k.readLoans(free)
 	k.hold(points, inspected, exception)
 	for _, h := range k.held["holders"].Items {
 		k.Holders = append(k.Holders, Holder{Escape(at(h, 0).Text), integer(at(h, 1)), k.TimeMs + integer(at(h, 2))})

@@ -35,6 +35,9 @@ type Key struct {
 
 	BillingDay int64 `json:"billing_day,omitempty"` // on which a month begins, unless that is the 1st
 
+	Lent  int64 `json:"lent,omitempty"`  // tokens on loan (BORROW), which are not in Remaining
+	Loans int64 `json:"loans,omitempty"` // how many borrowers have them. Holders lists up to 100
+
 	Allowed bool   `json:"allowed"`            // a request of one unit would pass now
 	Reason  string `json:"reason,omitempty"`   // the word of LIMIT
 	UntilMs int64  `json:"until_ms,omitempty"` // when a request of one unit passes again, or the exception ends that refuses it; 0: at once, or never by itself
@@ -52,19 +55,20 @@ type Key struct {
 	// Counters are the keys at which rules count the caller that Key names. The fields above describe the first,
 	// which is the closest to refusing. Empty: Key itself is the only one.
 	Counters []Counter `json:"counters,omitempty"`
-	Warnings []string  `json:"warnings,omitempty"` // which requests an override of Key misses, or may miss
+	Warnings []string  `json:"warnings,omitempty"` // which requests an override or a ban of Key misses, or may miss
 
 	look *look
 }
 
-// Point says that in InMs from now Left units pass, if nobody asks before. Two points of one moment are a step.
+// Point says that in InMs from now Left units pass, if nobody asks before and no borrower reports. Two points of one
+// moment are a step.
 type Point struct {
 	InMs  int64  `json:"in_ms"`
 	Left  int64  `json:"left"`
 	Label string `json:"label,omitempty"`
 }
 
-// Holder has a lease of a concurrency limit.
+// Holder has a lease of a concurrency limit, or a loan of a token bucket.
 type Holder struct {
 	ID      string `json:"id"`
 	Units   int64  `json:"units"`

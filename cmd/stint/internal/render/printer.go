@@ -155,13 +155,21 @@ func (p *Printer) holders(k *operate.Key) {
 	if len(k.Holders) == 0 {
 		return
 	}
-	p.line("\nPlaces are held by:")
+	if k.Loans > 0 {
+		p.line("\nTokens are on loan to:")
+	} else {
+		p.line("\nPlaces are held by:")
+	}
 	var names, texts []string
 	for _, h := range k.Holders[:min(len(k.Holders), most)] {
-		names, texts = append(names, h.ID), append(texts, p.until(h.UntilMs, k.TimeMs))
+		text := p.until(h.UntilMs, k.TimeMs)
+		if k.Loans > 0 {
+			text = fmt.Sprintf("%d %s", h.Units, text)
+		}
+		names, texts = append(names, h.ID), append(texts, text)
 	}
 	p.columns(names, texts)
-	if more := len(k.Holders) - most; more > 0 {
+	if more := max(len(k.Holders), int(k.Loans)) - len(names); more > 0 {
 		p.line("  and %d more", more)
 	}
 }

@@ -87,7 +87,19 @@ func replyLines(args [][]byte, r resp.Reply) []string {
 		return render.Report(r)
 	}
 	fields, rows := replyNames(args)
+	if strings.EqualFold(string(args[0]), "inspect") && hasField(r, "loans") {
+		rows = []string{"borrower", "tokens", "expires_ms"} // the command table names those of leases
+	}
 	return render.Reply(r, fields, rows)
+}
+
+func hasField(r resp.Reply, name string) bool {
+	for pair := range slices.Chunk(r.Items, 2) {
+		if pair[0].Text == name {
+			return true
+		}
+	}
+	return false
 }
 
 // replyNames are the names of the elements in the reply to a command, and of those in the
@@ -142,6 +154,13 @@ func verdict(r resp.Reply, fields []string) (sentence string, passes bool) {
 		refused = number("allowed") == 0 && wait != 0
 	case "limited":
 		wait, refused = time.Duration(number("retry_after_s"))*time.Second, number("limited") == 1
+	case "total": // BORROW
+		if i := slices.Index(fields, "reason"); i < len(r.Items) && r.Items[i].Text == "lost" {
+			return "lost: the key has no such loan, so drop its tokens and use a new id", false
+		}
+		if refused = wait != 0; !refused && number("horizon_ms") == 0 {
+			return "this key lends nothing: use LIMIT", false
+		}
 	}
 	switch {
 	case refused && wait < 0:

@@ -38,10 +38,14 @@ func (c *unblockCommand) run(o *operation) (int, error) {
 	if err != nil {
 		return 0, err
 	}
+	before, err := operate.Glance(context.Background(), o, key) // the reset forgets the loans
+	if err != nil {
+		return 0, err
+	}
 	if err := operate.Unblock(context.Background(), o, key); err != nil {
 		return 0, err
 	}
-	return o.changed(key, "", "")
+	return o.changed(key, "", before.LoansWarning())
 }
 
 // blockCommand is `stint block KEY`.
@@ -188,8 +192,10 @@ func (o *operation) changed(key, end, warning string) (int, error) {
 	if err != nil {
 		return 0, fmt.Errorf("it is done, but how the key is now is not known: %w", err)
 	}
-	if warning != "" {
-		k.Warnings = append(k.Warnings, warning)
+	for _, w := range []string{warning, k.LoansWarning()} {
+		if w != "" && !slices.Contains(k.Warnings, w) {
+			k.Warnings = append(k.Warnings, w)
+		}
 	}
 	return cli.ExitOK, o.write(map[string]any{"keys": []*operate.Key{k}}, func() { o.Changed(k, end) })
 }

@@ -31,6 +31,7 @@ func TestRepliesForPeople(t *testing.T) {
 				"  b       0        2      0          7        9         quota"},
 		{"policy list", "*2 %2 $1 a :1 $3 bcd _ %1 $1 e $0  ", "- a    1\n  bcd  (nil)\n- e  \"\""},
 		{"inspect k", "%2 $4 kind $6 leases $7 holders *1 *3 $1 x :1 :5 ", "kind     leases\nholders\n  lease  cost  expires_ms\n  x      1     5"},
+		{"inspect k", "%2 $5 loans :1 $7 holders *1 *3 $1 x :1 :5 ", "loans    1\nholders\n  borrower  tokens  expires_ms\n  x         1       5"},
 		{"nope", "*2 $1 a ~2 :1 *1 $1 b ", "- a\n- - 1\n  - b"},
 		{"nope", "*2 $1 a $1 b ", "a\nb"},
 		{"nope", "*0 ", "(empty)"},
@@ -75,6 +76,10 @@ func TestVerdicts(t *testing.T) {
 		{"cl.throttle k 1 1 1", "*5 :0 :2 :1 :-1 :1 ", "", true},
 		{"cl.throttle k 1 1 1", "*5 :1 :2 :1 :2 :1 ", "refused: try again in 2s", false},
 		{"cl.throttle k 1 1 1", "*5 :1 :2 :1 :-1 :1 ", "refused: waiting will not help", false},
+		{"borrow p k id 5", "*7 :5 :200 :195 :0 :900 +ok :100 ", "", true},
+		{"borrow p k id 5", "*7 :0 :200 :0 :600 :900 +quota :100 ", "refused: try again in 600ms", false},
+		{"borrow p k id 5", "*7 :0 :20 :20 :0 :0 +ok :0 ", "this key lends nothing: use LIMIT", false},
+		{"borrow p k id 5 used 1", "*7 :0 :200 :200 :0 :0 +lost :100 ", "lost: the key has no such loan, so drop its tokens and use a new id", false},
 		{"release k id", ":0 ", "", true},
 		{"ping", "+PONG ", "", true},
 	} {
