@@ -253,11 +253,14 @@ func openChunk(b []byte, p chunkPlace) ([]byte, error) {
 	if got := (chunkPlace{chunkKind(b[8]), order.Uint64(b[16:]), order.Uint64(b[24:])}); got != p {
 		return nil, damaged("chunk %d of %s was found where chunk %d of %s belongs", got.index, got, p.index, p)
 	}
-	if v := order.Uint16(b[10:]); v == 0 || v > engine.FormatLevel {
+	if v := chunkLevel(b); v == 0 || v > engine.FormatLevel {
 		return nil, fmt.Errorf("%w: %w", ErrFormat, fmt.Errorf("holds values of format level %d, and this program reads up to level %d", v, engine.FormatLevel))
 	}
 	return b[chunkHeader:], nil
 }
+
+// chunkLevel is the engine.FormatLevel that a chunk needs.
+func chunkLevel(b []byte) int { return int(order.Uint16(b[10:])) }
 
 // bucket is the name of the bucket that holds the chunk.
 func (p chunkPlace) bucket() string {

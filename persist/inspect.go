@@ -75,6 +75,7 @@ func (r *StateReader) describe(w *bufio.Writer, o InspectOptions) error {
 		line("verified", "no: it would not load")
 		return refuse(r.path, err)
 	}
+	line("format level", "%d", max(r.level, 1))
 	switch done, err := r.replay(ks); {
 	case err != nil:
 		line("verified", "no: its journal would not replay")
@@ -99,9 +100,13 @@ func (r *StateReader) describe(w *bufio.Writer, o InspectOptions) error {
 		tx.Select(db)
 		counts := map[string]int{}
 		total := 0
-		eachKey(tx, func(_ []byte, typeName string) {
+		var loans loanTotals
+		eachKey(tx, func(key []byte, typeName string) {
 			counts[typeName]++
 			total++
+			if typeName == limit.KindBucket.String() {
+				loans.add(tx.Inspect(key))
+			}
 		})
 		if total == 0 {
 			continue
@@ -111,6 +116,9 @@ func (r *StateReader) describe(w *bufio.Writer, o InspectOptions) error {
 			text += fmt.Sprintf(", %d %s", counts[name], name)
 		}
 		line(fmt.Sprintf("db%d", db), "%s", text)
+		if loans.keys > 0 {
+			line(fmt.Sprintf("db%d loans", db), "%d on %d keys, %.0f tokens", loans.loans, loans.keys, loans.tokens)
+		}
 	}
 	if !o.Keys {
 		return nil
@@ -130,13 +138,15 @@ func (r *StateReader) describe(w *bufio.Writer, o InspectOptions) error {
 	}
 	for db := range uint8(engine.Databases) {
 		tx.Select(db)
-		// A step of the scan holds a lock, so the keys are inspected after it.
 		var keys []string
 		eachKey(tx, func(key []byte, _ string) { keys = append(keys, string(key)) })
 		slices.Sort(keys)
 		for _, key := range keys {
 			if i, ok := tx.Inspect([]byte(key)); ok {
 				fmt.Fprintf(w, "db%d %q %s\n", db, key, describeKey(i))
+				for _, l := range tx.Loans([]byte(key), i.Loans) {
+					fmt.Fprintf(w, "db%d %q loan %q tokens=%d granted=%d used=%d back=%d until=%s\n", db, key, l.ID, l.Tokens(), l.Granted, l.Used, l.Back, when(l.Expiry))
+				}
 			} else if name := tx.TypeName([]byte(key)); name != "none" { // a value of Redis
 				fmt.Fprintf(w, "db%d %q %s\n", db, key, name)
 			}
@@ -147,13 +157,33 @@ func (r *StateReader) describe(w *bufio.Writer, o InspectOptions) error {
 
 const scanCount = 256
 
-// eachKey calls f with every key of the selected database. Nobody writes here, so a scan shows each key once.
+// eachKey calls f with every key of the selected database. Nobody writes here, so a scan shows each key once. A step of
+// the scan holds a lock, so f is called after it, and may use tx.
 func eachKey(tx *engine.Tx, f func([]byte, string)) {
+	var keys [][]byte
+	var typeNames []string
 	for cursor := uint64(0); ; {
-		if cursor = tx.Scan(cursor, scanCount, f); cursor == 0 {
+		keys, typeNames = keys[:0], typeNames[:0]
+		cursor = tx.Scan(cursor, scanCount, func(key []byte, typeName string) {
+			keys, typeNames = append(keys, bytes.Clone(key)), append(typeNames, typeName)
+		})
+		for i, key := range keys {
+			f(key, typeNames[i])
+		}
+		if cursor == 0 {
 			return
 		}
 	}
+}
+
+// loanTotals adds up the loans of keys.
+type loanTotals struct {
+	keys, loans int
+	tokens      float64 // each key can have 2^53
+}
+
+func (t *loanTotals) add(i engine.Info, _ bool) {
+	t.keys, t.loans, t.tokens = t.keys+min(i.Loans, 1), t.loans+i.Loans, t.tokens+float64(i.Lent)
 }
 
 // describeKey writes a key's limit as the commands read it, and its state.
@@ -171,6 +201,9 @@ func describeKey(i engine.Info) string {
 		text += fmt.Sprintf(" entries=%d", i.Entries)
 	case limit.KindLeases:
 		text += fmt.Sprintf(" leases=%d", i.Leases)
+	}
+	if i.Loans > 0 {
+		text += fmt.Sprintf(" lent=%d loans=%d", i.Lent, i.Loans)
 	}
 	if i.BanMs > 0 {
 		text += fmt.Sprintf(" banned_ms=%d", i.BanMs)

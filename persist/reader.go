@@ -20,6 +20,8 @@ type StateReader struct {
 	hdr  *header
 	size int64
 
+	level int // the highest format level of the chunks that were read
+
 	merged  *engine.Keyspace // the file with its journal and patches applied; nil: it has neither
 	warning string
 }
@@ -168,6 +170,7 @@ func (r *StateReader) chunks(visit func(changes []byte) error) error {
 			return err
 		}
 		g.seen.add(buf)
+		r.level = max(r.level, chunkLevel(buf))
 		switch err = visit(changes); {
 		case errors.Is(err, engine.ErrDamaged):
 			return damaged("chunk %d of %s: %w", index, g.place, err)

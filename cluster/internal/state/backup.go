@@ -6,6 +6,7 @@ import (
 	"io"
 
 	"github.com/stint-dev/stint/engine"
+	"github.com/stint-dev/stint/engine/limit"
 )
 
 // BackupInfo says what a backup holds.
@@ -15,6 +16,9 @@ type BackupInfo struct {
 	Index   uint64 // of the last entry in it
 	Keys    int
 	Bytes   int64 // of keys and their state
+
+	FormatLevel int // that a program needs to read it
+	LoanKeys    int // token buckets with loans, which may have expired
 }
 
 // CheckBackup reads a backup to its end and checks every byte.
@@ -23,8 +27,15 @@ func CheckBackup(r io.Reader) (BackupInfo, error) {
 	if err != nil {
 		return BackupInfo{}, err
 	}
-	err = s.each(func(b []byte) error { return engine.VisitChunk(b, func(*engine.Change) error { return nil }) })
-	return BackupInfo{s.head.Meta.Settings.ClusterID, s.head.Latest, s.head.Index, s.tail.Keys, s.tail.Bytes}, err
+	loanKeys := 0
+	count := func(c *engine.Change) error {
+		if c.Op == engine.OpPut && c.Value.Kind == limit.KindLoans {
+			loanKeys++
+		}
+		return nil
+	}
+	err = s.each(func(b []byte) error { return engine.VisitChunk(b, count) })
+	return BackupInfo{s.head.Meta.Settings.ClusterID, s.head.Latest, s.head.Index, s.tail.Keys, s.tail.Bytes, s.head.Encoding, loanKeys}, err
 }
 
 // WriteImport writes a state that a new cluster can begin with. changes must call write with its chunks, as

@@ -51,9 +51,13 @@ func inspectClusterBackup(path string, w io.Writer) (done bool, err error) {
 	if err != nil {
 		return true, fmt.Errorf("%s: %w", path, err)
 	}
-	_, err = fmt.Fprintf(w, "%s is the backup of a cluster, and whole\ncluster           %s\nkeys              %d\nbytes of keys     %d\nlast entry        %d\nlatest decision   %s\n"+
-		"verified          yes: every checksum and every record\n",
-		path, info.Cluster, info.Keys, info.Bytes, info.Index, time.Unix(0, info.Latest).UTC().Format(time.RFC3339Nano))
+	loans := ""
+	if info.LoanKeys > 0 {
+		loans = fmt.Sprintf("keys with loans   %d\n", info.LoanKeys)
+	}
+	_, err = fmt.Fprintf(w, "%s is the backup of a cluster, and whole\ncluster           %s\nkeys              %d\n%sbytes of keys     %d\nlast entry        %d\nlatest decision   %s\n"+
+		"format level      %d\nverified          yes: every checksum and every record\n",
+		path, info.Cluster, info.Keys, loans, info.Bytes, info.Index, time.Unix(0, info.Latest).UTC().Format(time.RFC3339Nano), info.FormatLevel)
 	return true, err
 }
 
