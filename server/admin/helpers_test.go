@@ -75,6 +75,7 @@ func full() *introspect.Server {
 		Policies: func() []engine.PolicyStats {
 			return []engine.PolicyStats{{Name: "api", PolicyCounts: engine.PolicyCounts{
 				Allowed: 311, Refused: 312, Reduced: 313, Banned: 314, Shadowed: 315, Units: 316, Near: 317, Bans: 318,
+				Borrows: 321, Lost: 322, Local: 323, Lent: 324, Spent: 325, Returned: 326,
 			}}}
 		},
 		PolicyFile:  func() (time.Time, bool) { return time.Unix(1600000000, 0), true },

@@ -40,6 +40,12 @@ func TestEveryFigureIsShown(t *testing.T) {
 		`stint_units_total{policy="api"}`:                                      316,
 		`stint_near_limit_total{policy="api"}`:                                 317,
 		`stint_bans_total{policy="api"}`:                                       318,
+		`stint_borrows_total{policy="api"}`:                                    321,
+		`stint_loans_lost_total{policy="api"}`:                                 322,
+		`stint_borrower_decisions_total{policy="api"}`:                         323,
+		`stint_tokens_lent_total{policy="api"}`:                                324,
+		`stint_tokens_spent_total{policy="api"}`:                               325,
+		`stint_tokens_returned_total{policy="api"}`:                            326,
 		`stint_leases_expired_total`:                                           310,
 		`stint_policies_read_timestamp_seconds`:                                1600000000,
 		`stint_policies_failing`:                                               1,
@@ -184,6 +190,11 @@ func TestWhatANodeHasNotHasNoMetrics(t *testing.T) {
 		{"no TLS", func(s *introspect.Server) { s.TLS = nil }, []string{"stint_tls_"}},
 		{"a follower", func(s *introspect.Server) { status(s).State = "follower" }, []string{"stint_raft_voters_unreachable"}},
 		{"no snapshot", func(s *introspect.Server) { status(s).SnapshotTime = time.Time{} }, []string{"stint_raft_snapshot_age"}},
+		{"nothing lent", func(s *introspect.Server) {
+			s.Policies = func() []engine.PolicyStats {
+				return []engine.PolicyStats{{Name: "api", PolicyCounts: engine.PolicyCounts{Allowed: 5, Borrows: 1}}}
+			}
+		}, []string{"stint_borrow", "stint_loans_", "stint_tokens_"}},
 		{"not called", func(s *introspect.Server) {
 			s.Init()
 			s.Refused([][]byte{[]byte("DEL")}, "ERR no")

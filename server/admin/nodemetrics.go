@@ -39,12 +39,27 @@ func (m metrics) keys(s *introspect.Server) {
 		m.counter("units_total", "Units that each policy has granted.", p.Units, "policy", p.Name)
 		m.counter("near_limit_total", "Allowed requests that left less than a fifth of the limit.", p.Near, "policy", p.Name)
 		m.counter("bans_total", "Bans of keys.", p.Bans, "policy", p.Name)
+		m.loans(p.Name, &p.PolicyCounts)
 	}
 	ahead := time.Duration(0)
 	if s.ClockAhead != nil {
 		ahead = s.ClockAhead()
 	}
 	m.gauge("clock_ahead_seconds", "How far the wall clock was set back. Decisions do not follow it until it has caught up.", ahead)
+}
+
+// loans sends nothing for a policy that has had no loan on this node. Borrows alone is none: it also counts clients that
+// were told to use LIMIT.
+func (m metrics) loans(name string, n *engine.PolicyCounts) {
+	if max(n.Lent, n.Spent, n.Returned, n.Local, n.Lost) == 0 {
+		return
+	}
+	m.counter("borrower_decisions_total", "Decisions that borrowers made and reported. They are part of stint_decisions_total.", n.Local, "policy", name)
+	m.counter("borrows_total", "BORROW commands.", n.Borrows, "policy", name)
+	m.counter("loans_lost_total", "BORROW commands for a loan that had expired or was deleted.", n.Lost, "policy", name)
+	m.counter("tokens_lent_total", "Tokens that were lent.", n.Lent, "policy", name)
+	m.counter("tokens_spent_total", "Lent tokens that borrowers reported used. They are part of stint_units_total.", n.Spent, "policy", name)
+	m.counter("tokens_returned_total", "Lent tokens that borrowers returned.", n.Returned, "policy", name)
 }
 
 func (m metrics) policies(s *introspect.Server) {

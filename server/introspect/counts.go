@@ -163,10 +163,14 @@ func (s *Server) stats(c *command.ConnCtx) {
 }
 
 func countsOf(n engine.PolicyCounts) resp.Map {
-	return resp.Map{
+	all := resp.Map{
 		"allowed", n.Allowed, "refused", n.Refused, "reduced", n.Reduced, "banned", n.Banned,
 		"shadow", n.Shadowed, "units", n.Units, "near_limit", n.Near, "bans", n.Bans,
 	}
+	if max(n.Lent, n.Spent, n.Returned, n.Local, n.Lost) > 0 { // Borrows also counts clients that were told to use LIMIT
+		all = append(all, "local", n.Local, "borrows", n.Borrows, "lost", n.Lost, "lent", n.Lent, "spent", n.Spent, "returned", n.Returned)
+	}
+	return all
 }
 
 // REFUSALS shows this many minutes or keys, unless COUNT asks for more minutes, up to a week.
