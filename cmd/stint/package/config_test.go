@@ -89,6 +89,8 @@ func TestTheServerTakesTheExample(t *testing.T) {
 		t.Fatal(err)
 	}
 	uncommented := option.ReplaceAllString(text, "$2: $3")
+	// A node of a cluster cannot be a sidecar too.
+	uncommented = regexp.MustCompile(`(?m)^upstream`).ReplaceAllString(uncommented, "#upstream")
 	// The node dials its peers, and the example's addresses may be somebody's machines.
 	for _, peer := range []string{"10.0.0.1:7390", "10.0.0.2:7390", "10.0.0.3:7390"} {
 		l, err := net.Listen("tcp", "127.0.0.1:0")
