@@ -125,7 +125,8 @@ func wantIn(t *testing.T, got string, parts ...string) {
 }
 
 func TestSidecarAnswersAsItsUpstreamWould(t *testing.T) {
-	direct, up := startUpstream(t, withRules(t, Config{})), startUpstream(t, Config{}) // without rules
+	var log logBuffer
+	direct, up := startUpstream(t, withRules(t, Config{})), startUpstream(t, Config{Logger: log.logger()}) // without rules
 	sidecar := readySidecar(t, Config{}, addrOf(up))
 	same := func(what string, ask func(*Server) string) (reply string) {
 		t.Helper()
@@ -171,6 +172,9 @@ func TestSidecarAnswersAsItsUpstreamWould(t *testing.T) {
 		wantReplies(t, up, ask, pipelined(t, direct, ask))
 	}
 	wantIn(t, strings.Join(keys, " "), "@address:", "@shop:")
+	if n := strings.Count(log.String(), "ENFORCE"); n != 1 {
+		t.Errorf("the upstream's audit log has %d requests of gateways, want the first", n)
+	}
 }
 
 func TestSidecarKeepsTheRepliesOfManyClientsApart(t *testing.T) {
@@ -218,6 +222,9 @@ func TestSidecarNamesItsUpstreamForAllElse(t *testing.T) {
 	}
 	if r, err := clientOf(t, client.Options{Direct: sidecar}).Limit(t.Context(), "api", "k"); err != nil || r.Remaining != 1 {
 		t.Errorf("in the process: %+v, %v", r, err)
+	}
+	if r, err := clientOf(t, client.Options{Dial: sidecar.Dial}).Limit(t.Context(), "api", "k"); err != nil || r.Reason != "ok" || r.Remaining != 0 {
+		t.Errorf("the Go client: %+v, %v", r, err)
 	}
 }
 

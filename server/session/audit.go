@@ -8,6 +8,7 @@ import (
 	"github.com/stint-dev/stint/server/internal/acl"
 	"github.com/stint-dev/stint/server/internal/audit"
 	"github.com/stint-dev/stint/server/internal/frame"
+	"github.com/stint-dev/stint/server/internal/upstream"
 )
 
 // The node that a client is connected to writes the audit line, because only it also sees the changes whose outcome is
@@ -21,6 +22,13 @@ func (s *Session) mayAudit(cmd int32) bool { return cmd != refused && s.server.A
 func (s *Session) auditLine(cmd int32, args [][]byte) audit.Line {
 	if !s.mayAudit(cmd) {
 		return audit.Line{}
+	}
+	if s.conn.Name == upstream.ClientName && s.command(cmd).Name == "enforce" {
+		// A sidecar sends one for each request of a gateway. Anybody can take its name, so the first is logged.
+		if s.enforces {
+			return audit.Line{}
+		}
+		s.enforces = true
 	}
 	via := "resp"
 	if s.tx != nil && s.tx.open {

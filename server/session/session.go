@@ -47,8 +47,9 @@ type Session struct {
 
 	maxOutput int // bytes, 0: no limit
 
-	access access
-	via    string
+	access   access
+	via      string
+	enforces bool // it is a sidecar's, and the audit log has its first ENFORCE
 
 	find command.Finder
 	tx   *transaction // nil: no transaction

@@ -44,7 +44,7 @@ func nameOf(c *command.Command) string {
 
 // namesSidecar reports whether the words are the HELLO of Store.dial.
 func namesSidecar(args [][]byte) bool {
-	return len(args) > 3 && string(args[2]) == "SETNAME" && string(args[3]) == clientName
+	return len(args) > 3 && string(args[2]) == "SETNAME" && string(args[3]) == ClientName
 }
 
 // encode adds a request to a call, or returns the error to reply. EXEC becomes the transaction that it stands for.

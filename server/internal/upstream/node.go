@@ -17,8 +17,8 @@ import (
 	"github.com/stint-dev/stint/server/resp"
 )
 
-// clientName is the name of a sidecar's connections in CLIENT LIST. Sidecars refuse it, so they cannot form a loop.
-const clientName = "stint-sidecar"
+// ClientName is the name of a sidecar's connections in CLIENT LIST. Sidecars refuse it, so they cannot form a loop.
+const ClientName = "stint-sidecar"
 
 // node is one address of the upstream, from the time it is dialed until it fails.
 type node struct {
@@ -90,7 +90,7 @@ func (s *Store) dial(n *node, db, proto uint8, timeout time.Duration) (*conn, er
 		c.close(errClosed)
 		return nil, errClosed
 	}
-	call, hello := newCall(), []string{"HELLO", strconv.Itoa(int(proto)), "SETNAME", clientName}
+	call, hello := newCall(), []string{"HELLO", strconv.Itoa(int(proto)), "SETNAME", ClientName}
 	if password := *s.password.Load(); password != "" || s.o.User != "" {
 		hello = append(hello, "AUTH", cmp.Or(s.o.User, "default"), password)
 	}
