@@ -24,6 +24,7 @@ const serveNotes = `Examples:
   stint                                          on 127.0.0.1:6390, state in ./stint-data
   stint --addr 0.0.0.0:6390 --requirepass-file /etc/stint/password
   stint --addr unix:/run/stint.sock --durability none
+  stint --upstream 10.0.0.1:6390 --fail local    as a sidecar, without state
   STINT_MAX_MEMORY=512MiB stint --config /etc/stint.yaml
   stint --addr tls:0.0.0.0:6390 --tls-cert cert.pem --tls-key key.pem --tls-ca clients.pem
 
