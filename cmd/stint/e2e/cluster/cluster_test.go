@@ -14,7 +14,7 @@ import (
 
 // cluster is some nodes and the network between them.
 type cluster struct {
-	t     *testing.T
+	t     testing.TB
 	mesh  *mesh
 	nodes []*node
 	kept  string // folder of what a failed test has seen; "" until there is one
@@ -22,7 +22,7 @@ type cluster struct {
 
 // newCluster makes a cluster whose nodes n1, n2, … are not started. edit, if not
 // nil, changes a node before that.
-func newCluster(t *testing.T, program string, size int, edit func(i int, n *node)) *cluster {
+func newCluster(t testing.TB, program string, size int, edit func(i int, n *node)) *cluster {
 	t.Helper()
 	c := &cluster{t: t, mesh: newMesh(t)}
 	dir := t.TempDir()
@@ -73,7 +73,7 @@ func names(nodes []*node) (all []string) {
 }
 
 // startCluster starts a cluster of three and returns when it decides.
-func startCluster(t *testing.T, program string, edit func(i int, n *node)) *cluster {
+func startCluster(t testing.TB, program string, edit func(i int, n *node)) *cluster {
 	t.Helper()
 	c := newCluster(t, program, 3, edit)
 	for _, n := range c.nodes {

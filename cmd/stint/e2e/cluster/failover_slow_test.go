@@ -22,7 +22,7 @@ import (
 
 // startDirect starts a cluster with the default timeouts and without the mesh, which cannot carry TLS and never
 // refuses a connection.
-func startDirect(t *testing.T, size int, args ...string) *cluster {
+func startDirect(t testing.TB, size int, args ...string) *cluster {
 	c := newCluster(t, mustProgram(t), size, func(_ int, n *node) { n.door, n.waits = n.raft, time.Second })
 	for _, n := range c.nodes {
 		n.args[slices.Index(n.args, "--join")+1] = strings.Join(c.doors(), ",")

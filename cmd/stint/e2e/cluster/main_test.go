@@ -81,7 +81,7 @@ func watchSources() error {
 }
 
 // mustProgram is program, or the end of the test.
-func mustProgram(t *testing.T) string {
+func mustProgram(t testing.TB) string {
 	t.Helper()
 	path, err := program()
 	if err != nil {

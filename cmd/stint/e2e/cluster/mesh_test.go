@@ -41,7 +41,7 @@ type fate struct {
 	delay    time.Duration // they arrive so much later
 }
 
-func newMesh(t *testing.T) *mesh {
+func newMesh(t testing.TB) *mesh {
 	m := &mesh{fates: map[way]fate{}, changed: make(chan struct{}), spans: map[*span]struct{}{}, doors: map[string]net.Listener{}}
 	t.Cleanup(func() {
 		m.close()
@@ -68,7 +68,7 @@ func (m *mesh) close() {
 }
 
 // door opens the way to the node called name, which listens at target.
-func (m *mesh) door(t *testing.T, name, target string) (addr string) {
+func (m *mesh) door(t testing.TB, name, target string) (addr string) {
 	t.Helper()
 	l, err := net.Listen("tcp", "127.0.0.1:0")
 	if err != nil {

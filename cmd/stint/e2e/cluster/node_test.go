@@ -31,7 +31,7 @@ const patience = 60 * time.Second
 
 // node is one server process of a cluster, or where one was and may be again.
 type node struct {
-	t       *testing.T
+	t       testing.TB
 	name    string
 	program string
 	dir     string
@@ -234,7 +234,7 @@ var ports struct {
 // freeAddr is an address that a process can listen at again and again. Its port
 // is none of those that the kernel gives to outgoing connections, one of which
 // could otherwise have it when a node comes back.
-func freeAddr(t *testing.T) string {
+func freeAddr(t testing.TB) string {
 	t.Helper()
 	ports.Lock()
 	defer ports.Unlock()
@@ -260,7 +260,7 @@ func freeAddr(t *testing.T) string {
 }
 
 // eventually polls a condition until it holds.
-func eventually(t *testing.T, within time.Duration, what string, holds func() bool) {
+func eventually(t testing.TB, within time.Duration, what string, holds func() bool) {
 	t.Helper()
 	if !await(within, holds) {
 		t.Fatalf("after %v still not: %s", within, what)

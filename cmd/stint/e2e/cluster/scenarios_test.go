@@ -171,7 +171,7 @@ func everyHistory(t *testing.T, size int, env []string, chosen func(scenario) bo
 const leastCalls = 60
 
 // suffer puts the cluster through a scenario, in rounds, and tells what was wrong.
-func (c *cluster) suffer(t *testing.T, s scenario, r *rand.Rand, load time.Duration) (wrong []string) {
+func (c *cluster) suffer(t testing.TB, s scenario, r *rand.Rand, load time.Duration) (wrong []string) {
 	t.Helper()
 	outer := c.t
 	c.use(t)
@@ -194,7 +194,7 @@ func (c *cluster) suffer(t *testing.T, s scenario, r *rand.Rand, load time.Durat
 }
 
 // use has failures reported by a test.
-func (c *cluster) use(t *testing.T) {
+func (c *cluster) use(t testing.TB) {
 	c.t = t
 	for _, n := range c.nodes {
 		n.t = t

@@ -48,7 +48,7 @@ func TestOneNodeDecidesInOneOrder(t *testing.T) {
 }
 
 // startSingle starts a node that is no cluster, with several event loops.
-func startSingle(t *testing.T, args ...string) *node {
+func startSingle(t testing.TB, args ...string) *node {
 	t.Helper()
 	n := &node{t: t, name: "n1", program: mustProgram(t), dir: t.TempDir(), addr: freeAddr(t)}
 	n.startAlone(append(args, "--event-loops", "3")...)
