@@ -165,7 +165,7 @@ func ParseOverride(p *Policy, args [][]byte) (o Override, length int64, err *Err
 			return o, 0, tooFew(0, a.params[0], a.params[1:])
 		}
 	}
-	options, want := [][]string{{"FOR", "period"}, {"NOTE", "text"}, {"TZ", "zone"}, {"DAY", "day"}}, "FOR, NOTE, TZ, DAY or BORROW"
+	options, want := [][]string{{"FOR", "period"}, {"NOTE", "text"}, {"TZ", "zone"}, {"DAY", "day"}}, "FOR, NOTE, TZ or DAY"
 	if o.Rule.Decides() || o.Rule == OtherLimit && p.Kind != limit.KindCalendar {
 		options, want = options[:2], "FOR or NOTE"
 	}

@@ -228,7 +228,7 @@ func TestParseOverride(t *testing.T) {
 		{&month, "9 day TZ tokyo", Override{}, 0, "invalid time zone 'tokyo': want Asia/Tokyo"},
 		{&month, "9 day TZ UTC tz UTC", Override{}, 0, "option TZ is given twice"},
 		{&month, "9 day TZ", Override{}, 0, "TZ must be followed by zone"},
-		{&month, "9 day SHADOW", Override{}, 0, "invalid option 'SHADOW': want FOR, NOTE, TZ, DAY or BORROW"},
+		{&month, "9 day SHADOW", Override{}, 0, "invalid option 'SHADOW': want FOR, NOTE, TZ or DAY"},
 		{&month, "BLOCK TZ UTC", Override{}, 0, "invalid option 'TZ': want FOR or NOTE"},
 		{&bucket, "9 1/s TZ UTC", Override{}, 0, "invalid option 'TZ': want FOR or NOTE"},
 		{&bucket, "BLOCK FOR x", Override{}, 0, "invalid time after FOR 'x': want " + wantPeriod},
