@@ -72,7 +72,7 @@ func (sh *shard) apply(ks *Keyspace, hash uint64, now int64, e *codec.RawEffect)
 		if e.Op == codec.EffectDelete {
 			return nil
 		}
-		t = ks.newTable()
+		t = ks.newTable(e.Db)
 		sh.tables[e.Db] = t
 	}
 	t.Force(true)

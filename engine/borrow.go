@@ -32,8 +32,8 @@ type Borrowing struct {
 	LoanTotals
 	TTL int64 // ns, up to MaxLoanTTL; 0: three horizons
 
-	// AnyCaller says that the tokens are for requests from several addresses. A policy that has had overrides lends
-	// none then, because that of an address would not apply to them.
+	// AnyCaller says that the tokens are for requests from several addresses. None are lent then while the policy
+	// has an override of an address or a network, which would not apply to them.
 	AnyCaller bool
 }
 
@@ -68,7 +68,11 @@ func (tx *Tx) Borrow(p *Policy, key []byte, q *Borrowing) (g Grant, err error) {
 }
 
 func (tx *Tx) borrow(p *Policy, key []byte, q *Borrowing) (g Grant, err error) {
-	lends := !p.Shadow && p.Horizon != policy.NoLoans && (!q.AnyCaller || p.Usual == nil)
+	lends := !p.Shadow && p.Horizon != policy.NoLoans
+	if q.AnyCaller && p.Usual != nil {
+		n, _ := tx.ks.addressOverridesOf(key)
+		lends = lends && n.Load() == 0
+	}
 	overruled := false // g.Decision is that of an override or a ban
 	if p.Usual != nil {
 		p, overruled = tx.override(&g.Decision, p, key, 1, limit.Consume)

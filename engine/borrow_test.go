@@ -245,3 +245,31 @@ func TestReportsFeedTheStatisticsOnce(t *testing.T) {
 		t.Errorf("busy %v, denied %v, refusals %v", busy, denied, refusals)
 	}
 }
+
+func TestEveryCopyKnowsOfOverridesOfAddresses(t *testing.T) {
+	const now = int64(1e18)
+	direct, journal, replica := newKeyspace(t, Options{}), newKeyspace(t, Options{}), newKeyspace(t, Options{})
+	direct.SetJournal(replayer{t, journal})
+	o := replica.NewOverlay()
+	for _, tx := range []*Tx{direct.Begin(now), o.Begin(now)} {
+		_ = tx.SetPolicy(lendingPolicy(t, "1000 1/s"))
+		_ = tx.SetOverride(tx.Policy([]byte("api")), []byte("api:192.0.2.1"), Override{Rule: policy.Block, Until: now + 1e9})
+		tx.End()
+	}
+	if err := replica.Apply(now, o.Append(nil)); err != nil {
+		t.Fatal(err)
+	}
+	snapshot, _ := freeze(t, replica).Append(nil, math.MaxInt)
+	direct.SetJournal(nil)
+	for name, ks := range map[string]*Keyspace{"direct": direct, "journal": journal, "replica": replica, "copy": restore(t, now, [][]byte{snapshot})} {
+		for _, at := range []int64{now, now + 2e9} {
+			for ks.Advance(at); ks.Sweep(1000); {
+			}
+			tx := ks.Begin(at)
+			g, err := tx.Borrow(tx.Policy([]byte("api")), lentKey, &Borrowing{ID: []byte("a"), Want: 1, AnyCaller: true})
+			if tx.End(); err != nil || g.Total != int64(one(at > now)) {
+				t.Errorf("%s, %d ns after the block began: %+v, %v", name, at-now, g, err)
+			}
+		}
+	}
+}

@@ -93,6 +93,8 @@ type Keyspace struct {
 	viewing atomic.Bool        // a Frozen is open
 	cutting atomic.Bool        // a Cut is not finished
 	flushed [codec.Spaces]bool // flushed since the last cut; under all shard locks
+
+	addressOverrides [4096]atomic.Int32 // see countAddressOverride
 }
 
 // shard is a part of the keys with its lock. Several locks are taken in the order of the slice.
@@ -162,8 +164,12 @@ func (ks *Keyspace) shardOf(hash uint64) *shard { return &ks.shards[hash>>ks.shi
 func (ks *Keyspace) numberOf(hash uint64) int { return int(hash >> ks.shift) }
 
 // newTable makes the table of one database in one shard.
-func (ks *Keyspace) newTable() *table.Table {
-	t := table.New(table.Options{Budget: ks.budget, Track: ks.track, Hash: ks.hash})
+func (ks *Keyspace) newTable(db uint8) *table.Table {
+	o := table.Options{Budget: ks.budget, Track: ks.track, Hash: ks.hash}
+	if db == codec.Overrides {
+		o.Count = ks.countAddressOverride
+	}
+	t := table.New(o)
 	if ks.patching {
 		t.TrackPatches()
 	}
@@ -214,6 +220,9 @@ func (ks *Keyspace) flush(first, last int) {
 			}
 		}
 		ks.flushed[db] = true
+	}
+	for i := 0; last == codec.Overrides && i < len(ks.addressOverrides); i++ {
+		ks.addressOverrides[i].Store(0)
 	}
 }
 

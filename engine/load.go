@@ -57,7 +57,7 @@ func (sh *shard) load(ks *Keyspace, hash uint64, c *Change, latest int64) error 
 	t := sh.tables[c.DB]
 	if c.Op == OpPut && (c.Value.Expiry() > latest || mayBePatched(&c.Value)) {
 		if t == nil {
-			t = ks.newTable()
+			t = ks.newTable(c.DB)
 			sh.tables[c.DB] = t
 		}
 		return t.Load(hash, c.Key, &c.Value)

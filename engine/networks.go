@@ -5,7 +5,9 @@ import (
 	"cmp"
 	"net/netip"
 	"slices"
+	"sync/atomic"
 
+	"github.com/stint-dev/stint/engine/internal/statehash"
 	"github.com/stint-dev/stint/engine/policy"
 )
 
@@ -25,6 +27,22 @@ func (tx *Tx) SetNetworkOverride(p *Policy, n netip.Prefix, o Override) error {
 		tx.editPolicies(func(s *policy.Set) bool { return s.Mark(p.Name, tx.now) > 0 && s.MarkNetwork(p.Name, n) })
 	}
 	return tx.SetOverride(p, policy.AppendNetwork([]byte(p.Name+":"), n), o)
+}
+
+// countAddressOverride counts the stored overrides of addresses and networks, by a hash of their policy's name. A
+// policy does not know whether it has any for single addresses.
+func (ks *Keyspace) countAddressOverride(key []byte, n int32) {
+	counter, rest := ks.addressOverridesOf(key)
+	if _, ok := policy.ParseNetwork(rest); ok {
+		counter.Add(n)
+	}
+}
+
+// addressOverridesOf returns the count for the policy of a stored key, which other policies may share, and the key
+// without the policy's name.
+func (ks *Keyspace) addressOverridesOf(key []byte) (_ *atomic.Int32, rest []byte) {
+	name, rest, _ := bytes.Cut(key, []byte(":"))
+	return &ks.addressOverrides[statehash.Bytes(name)%uint64(len(ks.addressOverrides))], rest
 }
 
 // Applying returns the override that decides for a key of p, and the key under which that is stored: the key

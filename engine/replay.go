@@ -49,7 +49,7 @@ func (ks *Keyspace) replayKey(e *codec.Entry) error {
 	sh.mu.Lock()
 	defer sh.mu.Unlock()
 	if sh.tables[e.DB] == nil {
-		sh.tables[e.DB] = ks.newTable()
+		sh.tables[e.DB] = ks.newTable(e.DB)
 	}
 	t := sh.tables[e.DB]
 	t.Force(true)

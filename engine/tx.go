@@ -237,7 +237,7 @@ func (d *direct) write(tx *Tx, f func(*table.Table) error) error {
 		t.Force(false)
 		return refusal(err)
 	}
-	t = d.ks.newTable()
+	t = d.ks.newTable(tx.db)
 	t.Allow(tx.allowance(false))
 	t.Force(d.reserved)
 	err := f(t)

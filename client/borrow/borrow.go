@@ -27,8 +27,8 @@ type Key struct {
 	Policy, Key string
 	Counter     string // the key of a rule with this inline limit; usually empty
 
-	// From is the caller's address, or empty. All addresses share one loan, unless the server says that the policy
-	// has overrides.
+	// From is the caller's address, or empty. All addresses share one loan, unless the policy has overrides of
+	// addresses or networks.
 	From string
 }
 

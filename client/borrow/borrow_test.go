@@ -271,7 +271,7 @@ func TestNothingIsBorrowedBesideALimitThatCannotBe(t *testing.T) {
 	}
 }
 
-func TestAddressesShareALoanUntilThePolicyHasOverrides(t *testing.T) {
+func TestAddressesShareALoanUntilOneHasAnOverride(t *testing.T) {
 	alone(t, func(w *world, b *Borrower) {
 		from := func(address string) Key { return Key{Policy: "api", Key: "k", From: address} }
 		warm(t, b, from("192.0.2.1"))

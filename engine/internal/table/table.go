@@ -47,6 +47,8 @@ type Options struct {
 	// Hash makes the hashes that are passed to the methods. The table uses the low 32 bits. If keys are
 	// distributed over several tables, use the top bits for that.
 	Hash func([]byte) uint64
+	// Count, if not nil, is called with +1 for the key of each new record, and with −1 when that is removed.
+	Count func(key []byte, n int32)
 }
 
 // Table is a hash table of records. Make one with New.
@@ -62,6 +64,7 @@ type Table struct {
 
 	acct    account
 	hash    func([]byte) uint64
+	count   func(key []byte, n int32)
 	n       int
 	now     int64
 	swept   int64
@@ -82,7 +85,7 @@ func New(o Options) *Table {
 	if o.Budget == nil {
 		o.Budget = NewBudget(0)
 	}
-	t := &Table{acct: account{budget: o.Budget}, hash: o.Hash}
+	t := &Table{acct: account{budget: o.Budget}, hash: o.Hash, count: o.Count}
 	t.acct.must(int(unsafe.Sizeof(*t)))
 	t.slab.init(&t.acct)
 	t.index.init(&t.acct)
@@ -261,7 +264,9 @@ func (t *Table) insert(hash uint64, key []byte, v *limit.Value, c *limit.Change)
 				t.index.insert(f, ref)
 				rec := t.slab.slot(ref)
 				rec[offFlags] = t.fresh(rec[offFlags])
-				t.n++
+				if t.n++; t.count != nil {
+					t.count(key, +1)
+				}
 				t.touch(ref, rec)
 				return nil
 			}
@@ -357,7 +362,9 @@ func (t *Table) Delete(hash uint64, ref Ref, tombstone bool) {
 	}
 	t.bury(t.slab.slot(ref), tombstone)
 	t.index.remove(uint32(hash), ref)
-	t.n--
+	if t.n--; t.count != nil {
+		t.count(keyOf(t.slab.slot(ref)), -1)
+	}
 	t.free(ref)
 	t.deleted = max(t.deleted, t.now)
 }
