@@ -191,9 +191,14 @@ func takeShares(shares []share, now instant) (decided, urgent bool) {
 		s := &shares[i]
 		// The others could not use more tokens before the coldest key has its own.
 		if coldest == nil || coldest == s {
-			s.demand(s.Cost)
-			if decided && (allowed || s.Allowed == 0) {
+			switch {
+			case !decided:
+				s.demand(s.Cost)
+			case allowed || s.Allowed == 0:
+				s.demand(s.Cost)
 				s.charge(&s.Request)
+			default:
+				s.standBy(s.Cost)
 			}
 			urgent = s.urgent(s.Cost, decided) || urgent
 		}

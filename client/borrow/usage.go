@@ -25,6 +25,13 @@ func (u *usage) add(cost int64) {
 	u.largest = max(u.largest, cost)
 }
 
+// standBy notes a request that another limit has refused. It keeps the loan open but makes it no larger, or one tenant
+// above its own limit would hold the tokens of a limit that all share.
+func (u *usage) standBy(cost int64) {
+	u.requests++
+	u.largest = max(u.largest, cost)
+}
+
 // measure ends a period, in which the loan was to have had tokens.
 func (u *usage) measure(now, horizon, had int64) {
 	elapsed, h := float64(max(now-u.since, 1)), float64(horizon)
@@ -48,7 +55,7 @@ func (u *usage) hot(horizon int64, open bool) bool {
 	if open {
 		least = 1.5
 	}
-	return u.quiet < 2 && u.cost > 0 && u.rate*float64(horizon) >= least*u.cost
+	return u.quiet < 2 && u.most > 0 && u.rate*float64(horizon) >= least*u.cost
 }
 
 // want is the size of a loan from a bucket of that capacity: the demand of a horizon and a half. Small demand varies

@@ -75,7 +75,7 @@ func (b *Borrower) trip(ctx context.Context, orders []order, commands [][]string
 		replies = make([]any, len(orders))
 	}
 	if replies[0] != nil { // it rises at once, and falls slowly
-		b.rtt = max(now-sent.mono, b.rtt-b.rtt/8)
+		b.rtt = max(min(now-sent.mono, int64(tripTimeout)), b.rtt-b.rtt/8) // a longer one was a pause
 	}
 	for i := range orders {
 		o := &orders[i]
