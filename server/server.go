@@ -214,6 +214,7 @@ func New(cfg Config) (*Server, error) {
 	if cfg.Upstream != nil {
 		s.info.Sidecar = cfg.Upstream
 		asker.Store, asker.Partial, asker.Nodes = cfg.Upstream, true, cfg.Upstream.Sidecars
+		asker.Troubled = cfg.Upstream.Troubled
 	}
 	if cfg.Cluster != nil || cfg.Upstream != nil {
 		asker.Clock = func() int64 { return time.Now().UnixNano() }

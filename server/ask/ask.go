@@ -33,6 +33,8 @@ type Asker struct {
 	// Partial says that Store may decide a part of a batch, as a sidecar's does. Such a batch is Decided and has a
 	// Why, and the other requests have the error CLUSTERDOWN or INDETERMINATE among its replies.
 	Partial bool
+	// Troubled, if not nil, reports that an outage goes on although a batch was decided, as from a sidecar's loans.
+	Troubled func() bool
 
 	Mode  policy.FailMode  // answers decisions whose policy has no mode of its own
 	Nodes func() int       // number of nodes that share each limit in mode local

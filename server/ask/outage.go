@@ -52,7 +52,7 @@ func (a *Asker) decided() {
 	if !o.active.Load() {
 		return
 	}
-	if since := a.Clock() - o.last.Load(); since >= 0 && since < calm || !o.active.Swap(false) {
+	if since := a.Clock() - o.last.Load(); since >= 0 && since < calm || a.Troubled != nil && a.Troubled() || !o.active.Swap(false) {
 		return
 	}
 	o.mu.Lock()

@@ -16,6 +16,9 @@ type mismatch struct {
 }
 
 func (s *Server) policiesDiffer() bool {
+	if s.cfg.sidecar() { // it has the upstream's policies, and no file
+		return false
+	}
 	tx := s.ks.Begin(0)
 	defer tx.End()
 	return s.policies.Differs(tx)

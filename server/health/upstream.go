@@ -1,9 +1,11 @@
 package health
 
+import "strings"
+
 // upstream judges a sidecar.
 func (j *judge) upstream() {
 	if j.Info["upstream_up"] == "0" {
-		j.bad("upstream", "This sidecar cannot reach its upstream", "%s. Meanwhile --fail %s answers, unless a policy or a rule says otherwise", j.Info["upstream_why_down"], j.Info["fail_mode"])
+		j.bad("upstream", "This sidecar cannot reach its upstream", "%s. Meanwhile --fail %s answers, unless a policy or a rule says otherwise", strings.TrimSuffix(j.Info["upstream_why_down"], "."), j.Info["fail_mode"])
 	}
 	if text := j.Info["upstream_recent_error"]; text != "" {
 		j.bad("upstream_error", "This sidecar had an error from its upstream in the last minute", "%s. docs/sidecar.md lists the rights that its user needs", text)

@@ -32,7 +32,7 @@ func (s *Store) Refusal(c *command.Command, args [][]byte, inMulti bool) string 
 		}
 	case c.Name == "hello" && namesSidecar(args):
 		return "ERR this is a sidecar of " + s.name + ", and cannot be an upstream: give --upstream the address of a server that keeps the limits"
-	case inMulti && !c.Store() && c.Group != "transactions" && c.Name != "quit" && c.Name != "reset":
+	case inMulti && !c.Store() && (c.Group != "transactions" || c.Name == "unwatch") && c.Name != "quit" && c.Name != "reset":
 		return "ERR this is a sidecar, whose transactions run at its upstream " + s.name + ": send " + nameOf(c) + " outside of MULTI"
 	}
 	return ""

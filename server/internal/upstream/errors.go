@@ -73,3 +73,10 @@ func (s *Store) report(err error) {
 		s.o.Log.Error("the upstream refuses a command of this sidecar: see the rights in docs/sidecar.md; this is logged once a minute at most", "upstream", s.name, "error", err)
 	}
 }
+
+// Troubled reports whether the upstream is down, or has recently denied a decision for lack of rights. Other requests
+// may succeed meanwhile, which must not give mode local a new share.
+func (s *Store) Troubled() bool {
+	at := s.deniedAt.Load()
+	return s.route.Load().node == nil || at != nil && time.Since(*at) < recently
+}

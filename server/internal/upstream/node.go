@@ -99,6 +99,9 @@ func (s *Store) dial(n *node, db, proto uint8, timeout time.Duration) (*conn, er
 	}
 	err = c.do(call)
 	if refused := cmp.Or(errorOf(call.reply(0)), errorOf(call.reply(1)), err); refused != nil {
+		if code(refused) == "NOAUTH" {
+			refused = replyError("NOAUTH the upstream wants a password: set --upstream-password-file")
+		}
 		c.close(refused)
 		return nil, refused
 	}

@@ -3,6 +3,7 @@ package upstream
 import (
 	"errors"
 	"strings"
+	"time"
 
 	"github.com/stint-dev/stint/client/borrow"
 	"github.com/stint-dev/stint/engine/store"
@@ -140,7 +141,10 @@ func (s *Store) judge(call *call, g gap, b *store.Batch, n *node) (store.Outcome
 		return store.Unknown, n.blame(errorOf(call.reply(g.first)))
 	case isUnknown(err):
 		return store.Unknown, n.blame(err)
-	case isDown(err), isDenial(err) && s.table.All[b.Requests[g.request].Cmd].Policies != nil:
+	case isDown(err):
+		return store.NotApplied, n.blame(err)
+	case isDenial(err) && s.table.All[b.Requests[g.request].Cmd].Policies != nil:
+		s.deniedAt.Store(new(time.Now()))
 		return store.NotApplied, n.blame(err)
 	case s.isEnforce(b) && strings.HasPrefix(text, "ERR unknown command"):
 		n.lacksEnforce.Store(true)

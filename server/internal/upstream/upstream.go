@@ -57,6 +57,7 @@ type Store struct {
 	policiesRead atomic.Pointer[time.Time]
 
 	problem                     atomic.Pointer[problem]
+	deniedAt                    atomic.Pointer[time.Time] // of the last decision with NOPERM
 	forwarded, connects, errors atomic.Int64
 
 	ctx     context.Context // ends with Close

@@ -11,6 +11,6 @@ func (r *Status) sidecarRows(row func(what, format string, args ...any)) bool {
 	row("sidecar", "of %s, which has the keys; connected to %s", i["upstream"], cmp.Or(i["upstream_node"], "no node"))
 	row("decisions", "%d allowed and %d refused here, %d forwarded, %d by a failure mode since the start",
 		i.Number("sidecar_local_allowed"), i.Number("sidecar_local_refused"), i.Number("sidecar_forwarded"), i.Number("commands_not_decided"))
-	row("loans", "%d tokens of %d keys", i.Number("sidecar_loan_tokens"), i.Number("sidecar_loan_keys"))
+	row("loans", "%d, with %d tokens left", i.Number("sidecar_loan_keys"), i.Number("sidecar_loan_tokens"))
 	return true
 }

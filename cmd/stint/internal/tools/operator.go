@@ -62,6 +62,10 @@ func operatorCommand(name, help string, fields any, o *Operator, failed int, run
 			if err == nil {
 				return code, nil
 			}
+			// The refusal names a command that the operator has not typed.
+			if before, upstream, ok := strings.Cut(err.Error(), " to its upstream "); ok && strings.Contains(before, "this is a sidecar") {
+				err = fmt.Errorf("this is a sidecar, which has no keys: give --addr of its upstream %s", upstream)
+			}
 		}
 		var option cli.OptionError
 		var refused replyError
