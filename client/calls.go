@@ -73,6 +73,11 @@ func (c *Client) Refund(ctx context.Context, key string, units int64, options ..
 	if c.local != nil && c.local.alone {
 		return c.local.refund(key, &q)
 	}
+	if c.loans != nil && q.origin != nil && q.origin.Local && ctx.Err() == nil {
+		if r, ok := c.refundToLoan(key, &q); ok {
+			return r, nil
+		}
+	}
 	reply, err := c.do(ctx, q.words("REFUND", key)...)
 	if err != nil {
 		return Result{}, err

@@ -40,7 +40,21 @@ func (c *Client) limitByLoan(ctx context.Context, r *Result, policy, key string,
 func (r *Result) fromLoan(q *borrow.Request) {
 	r.set(&q.Result, q.Cost, limit.Consume)
 	r.Reason, r.Local = q.Reason.String(), true
-	r.taken, r.asked = r.Granted, q.At
+	r.taken, r.asked, r.policyLen = r.Granted, q.At, len(q.Policy)
+}
+
+// refundToLoan is Refund for tokens that are not reported yet. After false nothing has happened.
+func (c *Client) refundToLoan(key string, q *question) (r Result, ok bool) {
+	n := q.origin.policyLen
+	if len(key) <= n || key[n] != ':' {
+		return r, false
+	}
+	back := borrow.Request{Key: borrow.Key{Policy: key[:n], Key: key[n+1:]}, Cost: min(q.cost, q.of.Units), At: q.origin.asked}
+	if ok = c.loans.Refund(&back); ok {
+		r.set(&back.Result, 0, limit.Consume)
+		r.Local = true
+	}
+	return r, ok
 }
 
 // limitAllByLoans is LimitAll from loans. Without results nothing has happened.

@@ -64,7 +64,7 @@ func Of(r Result) Option {
 		if r.taken > 0 {
 			age += time.Since(r.asked).Truncate(time.Millisecond)
 		}
-		q.of = limit.Taken{Age: int64(age), Units: r.taken}
+		q.of, q.origin = limit.Taken{Age: int64(age), Units: r.taken}, &r
 		q.options = append(q.options, "AGE", period(age), "OF", strconv.FormatInt(r.taken, 10))
 	}
 }
@@ -85,6 +85,7 @@ type question struct {
 	mode    limit.Mode
 	id      string // of a lease; empty: to be made
 	of      limit.Taken
+	origin  *Result  // that of Of
 	options []string // the words after the cost
 
 	asked time.Time // just before it was sent

@@ -42,8 +42,9 @@ type Result struct {
 	Local bool
 
 	// For Of: how many units the server took, and when the request was about to be sent.
-	taken int64
-	asked time.Time
+	taken     int64
+	asked     time.Time
+	policyLen int // of a Local one: where the name of the policy ends in the key
 }
 
 // errReply: the other side is no stint server, or a much later version.

@@ -96,12 +96,12 @@ func (tx *Tx) borrow(p *Policy, key []byte, q *Borrowing) (g Grant, err error) {
 	w := loans.Open(v, under, tx.now)
 	more, known := w.Report(q.ID, q.LoanTotals)
 	g.Lost, g.Allowed = !known, 0
-	lends = lends && g.Reason != ReasonExempt && !w.Exhausted(q.Want, one.Admit) && (p.Horizon > 0 || w.HorizonMs(one.Admit) > 0)
+	lends = lends && g.Reason != ReasonExempt && !w.Exhausted(q.Want, one.Admit) && w.HorizonMs(one.Admit, p.Horizon) > 0
 	if known && lends && !overruled {
 		g.Allowed = w.Lend(q.Want, one.Admit)
 	}
 	if lends {
-		g.HorizonMs = cmp.Or(p.Horizon/1_000_000, w.HorizonMs(one.Admit))
+		g.HorizonMs = w.HorizonMs(one.Admit, p.Horizon)
 	}
 	short := false
 	if known {
@@ -124,7 +124,14 @@ func (tx *Tx) borrow(p *Policy, key []byte, q *Borrowing) (g Grant, err error) {
 			return Grant{}, err
 		}
 	}
+	if !w.Remembers() {
+		more = LoanTotals{} // a copy of the report would be counted again
+	}
 	tx.countLoan(p, key, &g, more)
+	// An id that is new here may be an old one, after DEL or its expiry, whose refusals have been counted.
+	if refused := min(more.Refused, maxReported); refused > 0 && p.Ban.After > 0 && !overruled && !w.Fresh() {
+		tx.countTowardsBan(p, key, &g.Decision, refused)
+	}
 	if !p.Shadow {
 		p.Finish(&g.Decision, 0, limit.Consume)
 	}
@@ -134,32 +141,26 @@ func (tx *Tx) borrow(p *Policy, key []byte, q *Borrowing) (g Grant, err error) {
 // maxReported bounds the requests that one report adds to the statistics, so that absurd totals cannot overflow them.
 const maxReported = 1 << 24
 
-// countLoan counts what a borrower has decided since its last report. Enough refusals ban the key.
+// countLoan counts what a borrower has decided since its last report. It finds the key again.
 func (tx *Tx) countLoan(p *Policy, key []byte, g *Grant, more LoanTotals) {
-	allowed, refused := min(more.Allowed, maxReported), min(more.Refused, maxReported)
-	why := max(g.Reason, ReasonQuota)
-	tx.b.find(tx, key, true)
-	tx.b.reported(tx, key, allowed, refused, why, g.WaitMs)
-	if !tx.ks.unwatched {
-		c := tx.b.policyCounts(p)
-		c.Add(&PolicyCounts{
-			Allowed: allowed, Units: more.Used,
-			Borrows: 1, Local: allowed + refused, Lent: g.Allowed, Spent: more.Used, Returned: more.Back,
-		})
-		switch why {
-		case ReasonQuota:
-			c.Refused += refused
-		case ReasonReduced:
-			c.Reduced += refused
-		default:
-			c.Banned += refused
-		}
-		if g.Lost {
-			c.Lost++
-		}
+	c := PolicyCounts{
+		Allowed: min(more.Allowed, maxReported), Refused: min(more.Refused, maxReported), Banned: min(more.Banned, maxReported),
+		Units: more.Used, Borrows: 1, Lent: g.Allowed, Spent: more.Used, Returned: more.Back,
 	}
-	if refused > 0 && why < ReasonBanned && p.Ban.After > 0 {
-		tx.countTowardsBan(p, key, &g.Decision, refused)
+	c.Local = c.Allowed + c.Refused + c.Banned
+	why := max(g.Reason, ReasonQuota)
+	if why == ReasonReduced {
+		c.Refused, c.Reduced = 0, c.Refused
+	} else if c.Banned > 0 {
+		why = max(why, ReasonBanned)
+	}
+	if g.Lost {
+		c.Lost = 1
+	}
+	tx.b.find(tx, key, true)
+	tx.b.reported(tx, key, c.Allowed, c.Local-c.Allowed, why, g.WaitMs)
+	if !tx.ks.unwatched {
+		tx.b.policyCounts(p).Add(&c)
 	}
 }
 

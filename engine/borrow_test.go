@@ -170,7 +170,7 @@ func TestAMillionIDsTakeBoundedMemory(t *testing.T) {
 			t.Fatalf("id %d: %v, want %v", i, err, want)
 		}
 	}
-	if i, _ := tx.Inspect(plainKey); i.Lent != MaxLoans || tx.Memory(plainKey) > 850<<10 {
+	if i, _ := tx.Inspect(plainKey); i.Lent != MaxLoans || tx.Memory(plainKey) > 900<<10 {
 		t.Errorf("%+v in %d bytes", i, tx.Memory(plainKey))
 	}
 }

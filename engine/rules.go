@@ -3,6 +3,7 @@ package engine
 import (
 	"slices"
 
+	"github.com/stint-dev/stint/engine/internal/loans"
 	"github.com/stint-dev/stint/engine/limit"
 	"github.com/stint-dev/stint/engine/policy"
 )
@@ -28,6 +29,13 @@ func (tx *Tx) MoveCounter(from []byte, to ...[]byte) (written int, err error) {
 	defer func() { tx.b.unlockKeys(tx) }() // lockKeys may have changed tx.b
 	tx.b.find(tx, from, true)
 	v := tx.v
+	if v.Kind == limit.KindLoans { // its borrowers know only the old key
+		w := loans.Open(&v, v.Limit, tx.now)
+		v.Kind, v.Object = limit.KindBucket, nil
+		if v.SetBucket(w.WriteOff()); v.Expiry() <= tx.now {
+			return 0, nil
+		}
+	}
 	if v.Kind == limit.None || v.Kind > limit.KindLog && v.Kind != limit.KindCalendar {
 		return 0, nil
 	}

@@ -98,7 +98,6 @@ func (b *Borrower) Take(r *Request) bool {
 		return false
 	}
 	l.mu.Lock()
-	l.seen++
 	l.demand(r.Cost)
 	decided := l.answer(r, now)
 	if decided {
@@ -111,6 +110,22 @@ func (b *Borrower) Take(r *Request) bool {
 		b.call()
 	}
 	return decided
+}
+
+// Refund gives back r.Cost tokens of a request that was allowed at r.At, and sets its Decision to the state of the key. It
+// returns false if the server already knows of them: then it is for REFUND, which could not give back more than is used.
+func (b *Borrower) Refund(r *Request) bool {
+	l, _, _ := b.table.find(&r.Key)
+	if l == nil {
+		return false
+	}
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	if !l.refund(r.Cost, b.instant(r.At).mono) {
+		return false
+	}
+	r.Allowed, r.Limit, r.Remaining, r.ResetMs = 1, l.limit, max(l.free, 0)+l.stock, msUntil(l.resetAt, b.now().mono)
+	return true
 }
 
 // maxLimits is that of LIMITALL.
@@ -174,7 +189,7 @@ func takeShares(shares []share, now instant) (decided, urgent bool) {
 	for i := range shares {
 		s := &shares[i]
 		s.mu.Lock()
-		if s.seen++; !s.open() && (coldest == nil || s.declined.Load() || !coldest.declined.Load() && s.seen < coldest.seen) {
+		if !s.open() && (coldest == nil || s.declined.Load() || !coldest.declined.Load() && s.seen.Load() < coldest.seen.Load()) {
 			coldest = s
 		}
 	}

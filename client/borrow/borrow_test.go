@@ -145,7 +145,7 @@ func TestEveryTokenIsAccountedForAtTheEnd(t *testing.T) {
 					t.Errorf("the server has counted %+v, the borrower %+v", c, s)
 				}
 				<-time.After(time.Duration(forgetIdle + 2*lookAgain))
-				if _, local := ask(b, hot, trip); local || len(b.loans) > 0 || b.Stats() != s {
+				if _, local := ask(b, hot, trip); local || len(b.snapshot()) > 0 || b.Stats() != s {
 					t.Errorf("the key is not forgotten: %+v", b.Stats())
 				}
 			}, api)
@@ -210,8 +210,8 @@ func TestColdKeysCostNothingAndHotOnesAreBounded(t *testing.T) {
 				ask(b, hot, trip)
 			}
 		}
-		if s := b.Stats(); len(b.loans) != 1 || s.Keys != 1 {
-			t.Errorf("%d keys are known: %+v", len(b.loans), s)
+		if s := b.Stats(); len(b.snapshot()) != 1 || s.Keys != 1 {
+			t.Errorf("%d keys are known: %+v", len(b.snapshot()), s)
 		}
 		for i := range 3 * maxKeys * hotRequests {
 			b.Take(&Request{Key: Key{Policy: "api", Key: fmt.Sprint("hot", i/(hotRequests+4))}, Cost: 1})
@@ -220,8 +220,8 @@ func TestColdKeysCostNothingAndHotOnesAreBounded(t *testing.T) {
 			}
 		}
 		ask(b, Key{Policy: "api", Key: strings.Repeat("k", 1<<20)}, 20*time.Millisecond)
-		if synctest.Wait(); len(b.loans) != maxKeys {
-			t.Errorf("%d keys are known", len(b.loans))
+		if synctest.Wait(); len(b.snapshot()) != maxKeys {
+			t.Errorf("%d keys are known", len(b.snapshot()))
 		}
 	}, api)
 }

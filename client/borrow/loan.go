@@ -20,14 +20,14 @@ type loan struct {
 	serial uint64 // the order of locking
 
 	due      atomic.Int64 // when the worker is to look at it
-	touched  atomic.Bool  // it was asked for since the worker last looked
+	lending  atomic.Bool  // a loan is open or about to be, so requests need not count in seen
+	seen     atomic.Int64 // requests while it was not
 	declined atomic.Bool  // the server lends nothing for it
 
 	mu sync.Mutex
 	account
 	terms
 	usage
-	seen    int64    // requests ever
 	decided [2]int64 // for Stats: refused, allowed
 	armed   bool     // a request may call the worker early
 	low     int64    // the stock below which it does
@@ -40,6 +40,9 @@ type account struct {
 	stock            int64  // the total that was granted, less used and back
 	used, back       int64
 	allowed, refused int64
+	banned           int64
+	reported         int64 // used, in the last command
+	reportedAt       int64
 	until            instant // the stock and the refusal are void from then on
 
 	// refusal is the reason for requests that the stock cannot serve, until the next reply. With ReasonOK, they go to
@@ -60,7 +63,7 @@ const never = -1
 
 func newLoan(k *Key, hash, serial uint64, now int64) *loan {
 	key := Key{strings.Clone(k.Policy), strings.Clone(k.Key), strings.Clone(k.Counter), strings.Clone(k.From)}
-	return &loan{key: key, hash: hash, serial: serial, usage: usage{since: now}, schedule: schedule{lastAsked: now}}
+	return &loan{key: key, hash: hash, serial: serial, usage: usage{since: now}, schedule: schedule{warmAt: now}}
 }
 
 func (l *loan) open() bool { return l.id != "" }
@@ -103,12 +106,24 @@ func msUntil(at, now int64) int64 {
 
 // charge makes the answer to r count.
 func (l *loan) charge(r *Request) {
-	if r.Allowed == 0 {
+	switch {
+	case r.Allowed > 0:
+		l.stock, l.used, l.allowed = l.stock-r.Cost, l.used+r.Cost, l.allowed+1
+		r.Remaining -= r.Cost
+	case r.Reason >= policy.ReasonBanned:
+		l.banned++
+	default:
 		l.refused++
-		return
 	}
-	l.stock, l.used, l.allowed = l.stock-r.Cost, l.used+r.Cost, l.allowed+1
-	r.Remaining -= r.Cost
+}
+
+// refund gives back tokens that were taken at, if the server has not been told that they are used.
+func (l *loan) refund(tokens, at int64) bool {
+	if at <= l.reportedAt || tokens < 1 || tokens > l.used-l.reported {
+		return false
+	}
+	l.used, l.back = l.used-tokens, l.back+tokens
+	return true
 }
 
 func (l *loan) count(allowed bool) {

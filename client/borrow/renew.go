@@ -16,8 +16,12 @@ const (
 
 	lookAgain  = int64(time.Second)      // at a key without a loan
 	askAgain   = 10 * int64(time.Second) // a server that lends nothing for a key
-	forgetIdle = 10 * int64(time.Second)
-	retryAfter = 100 * ms // a command without a reply
+	maxPause   = int64(time.Second)      // before a dry bucket is asked again, unless the server names a longer wait
+	retryAfter = 100 * ms                // a command without a reply
+
+	// A key without a loan keeps its place while it has keepRequests in every forgetIdle, which is the least that can get one.
+	forgetIdle   = 3 * int64(time.Second)
+	keepRequests = 9
 
 	// probeID is the id of a command that only asks for the horizon. The server keeps nothing of it.
 	probeID = "-"
@@ -25,7 +29,8 @@ const (
 
 // schedule is what only the worker needs of a loan.
 type schedule struct {
-	lastAsked int64 // about when the last request came
+	warmAt    int64 // when it last had a loan, or enough requests
+	seenThen  int64
 	probeAt   int64
 	size      int64 // that the loan was to have last
 	renewAt   int64
@@ -43,8 +48,8 @@ type order struct {
 
 // plan returns the command that is due, if any. gone says that the key is to be forgotten.
 func (l *loan) plan(now, rtt int64, closing bool) (o order, words []string, gone bool) {
-	if l.touched.Swap(false) {
-		l.lastAsked = now
+	if seen := l.seen.Load(); l.open() || seen-l.seenThen >= keepRequests {
+		l.warmAt, l.seenThen = now, seen
 	}
 	o, l.armed = order{loan: l}, false
 	if !l.returning || closing {
@@ -66,7 +71,8 @@ func (l *loan) plan(now, rtt int64, closing bool) (o order, words []string, gone
 	case l.open():
 	case o.want > 0:
 		l.id = rand.Text()[:16] // 80 bits
-	case closing || now-l.lastAsked >= forgetIdle:
+		l.lending.Store(true)
+	case closing || now-l.warmAt >= forgetIdle:
 		return o, nil, true
 	case l.horizon == 0 && now >= l.probeAt:
 		return o, l.command(probeID, 0), false
@@ -74,12 +80,13 @@ func (l *loan) plan(now, rtt int64, closing bool) (o order, words []string, gone
 		l.watch(now)
 		return o, nil, false
 	}
+	l.reported, l.reportedAt = l.used, now
 	o.spent, o.ttl = l.used+l.back, min(3*l.horizon+4*rtt+ms, engine.MaxLoanTTL)/ms*ms
 	words = append(l.command(l.id, o.want), "TTL", strconv.FormatInt(o.ttl/ms, 10)+"ms")
 	for _, total := range [...]struct {
 		word       string
 		n, without int64
-	}{{"USED", l.used, 0}, {"BACK", l.back, 0}, {"ALLOWED", l.allowed, l.used}, {"REFUSED", l.refused, 0}} {
+	}{{"USED", l.used, 0}, {"BACK", l.back, 0}, {"ALLOWED", l.allowed, l.used}, {"REFUSED", l.refused, 0}, {"BANNED", l.banned, 0}} {
 		if total.n != total.without {
 			words = append(words, total.word, strconv.FormatInt(total.n, 10))
 		}
@@ -103,6 +110,7 @@ func (l *loan) giveBack(tokens int64) { l.stock, l.back = l.stock-tokens, l.back
 // watch waits for demand, without a loan.
 func (l *loan) watch(now int64) {
 	l.account, l.size, l.returning, l.armed = account{}, 0, false, l.horizon > 0
+	l.lending.Store(false)
 	l.due.Store(now + lookAgain)
 }
 
@@ -203,14 +211,17 @@ func (l *loan) renewed(o *order, g *grant, got, sent, now, rtt int64) {
 	case reason >= policy.ReasonBanned:
 		l.refusal, l.renewAt, surplus = reason, sent+l.horizon, l.stock
 		if l.retryAt != never {
-			l.renewAt = min(l.renewAt, max(l.retryAt, now+l.horizon/4))
+			l.renewAt = min(l.renewAt, max(l.retryAt, now+min(l.horizon, maxPause)/4))
 		}
 	case l.returning: // nothing was asked for, so the reply does not say whether there is any
-		l.refusal = min(l.refusal, policy.ReasonReduced)
+		if l.refusal >= policy.ReasonBanned { // it has ended
+			l.refusal, l.renewAt = policy.ReasonOK, now
+		}
 	case g.free < 0 || got*4 < o.want-(g.total-got-o.spent):
 		// The bucket is dry. At random, so that all borrowers get their turn.
 		l.refusal = max(reason, policy.ReasonQuota)
-		l.renewAt = min(sent+l.horizon, max(l.retryAt, now+l.horizon/4+random.Int64N(l.horizon*3/4)))
+		pause := min(l.horizon, maxPause)
+		l.renewAt = min(sent+l.horizon, max(l.retryAt, now+pause/4+random.Int64N(pause*3/4)))
 		surplus = min(l.stock, -g.free) // the limit was lowered, or a cost was forced
 		if l.stock < l.most {
 			surplus = l.stock // if all kept a part of a request, none could pass

@@ -50,8 +50,8 @@ func (t *table) lookUp(k *Key, from string, hash uint64) *loan {
 		if l == nil || l.hash != hash || l.key.Key != k.Key || l.key.Policy != k.Policy || !same(l.key.Counter, k.Counter) || !same(l.key.From, from) {
 			continue
 		}
-		if !l.touched.Load() {
-			l.touched.Store(true)
+		if !l.lending.Load() {
+			l.seen.Add(1)
 		}
 		return l
 	}

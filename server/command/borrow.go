@@ -10,7 +10,7 @@ import (
 var borrowCommands = []Command{{
 	Name: "borrow", Group: "limits", Since: "0.1.0", Arity: -5,
 	Flags: Write | DenyOOM | Fast, FirstKey: 2, LastKey: 2, Step: 1,
-	Syntax:  "policy key id want [USED n] [BACK n] [ALLOWED n] [REFUSED n] [TTL period] [FROM address] [COUNTER name]",
+	Syntax:  "policy key id want [USED n] [BACK n] [ALLOWED n] [REFUSED n] [BANNED n] [TTL period] [FROM address] [COUNTER name]",
 	Summary: "Lends tokens of a token bucket, for a client that decides a hot key itself",
 	Reply:   "total limit free wait_ms reset_ms reason horizon_ms",
 	Run:     borrow,
@@ -22,12 +22,13 @@ const (
 	borrowBack
 	borrowAllowed
 	borrowRefused
+	borrowBanned
 	borrowTTL
 	borrowFrom
 	borrowCounter
 )
 
-var borrowWords = [...]string{"USED", "BACK", "ALLOWED", "REFUSED", "TTL", "FROM", "COUNTER"}
+var borrowWords = [...]string{"USED", "BACK", "ALLOWED", "REFUSED", "BANNED", "TTL", "FROM", "COUNTER"}
 
 // anyCaller is the FROM of tokens that are for requests from several addresses.
 const anyCaller = "*"
@@ -75,7 +76,7 @@ func (c *Ctx) borrowOptions(values *borrowValues) bool {
 		}
 		switch {
 		case i == len(borrowWords):
-			c.W.Error(ErrOption(args[0], "USED, BACK, ALLOWED, REFUSED, TTL, FROM or COUNTER"))
+			c.W.Error(ErrOption(args[0], "USED, BACK, ALLOWED, REFUSED, BANNED, TTL, FROM or COUNTER"))
 		case len(args) == 1 || len(args[1]) == 0:
 			c.W.Error("ERR " + borrowWords[i] + " must be followed by a value")
 		case values[i] != nil:
@@ -101,7 +102,7 @@ func (c *Ctx) borrowing(values *borrowValues) engine.Borrowing {
 		}
 		return c.number(borrowWords[option], values[option], 0, limit.MaxUnits)
 	}
-	q.Used, q.Back, q.Refused = total(borrowUsed, 0), total(borrowBack, 0), total(borrowRefused, 0)
+	q.Used, q.Back, q.Refused, q.Banned = total(borrowUsed, 0), total(borrowBack, 0), total(borrowRefused, 0), total(borrowBanned, 0)
 	q.Allowed, q.AnyCaller = total(borrowAllowed, q.Used), string(values[borrowFrom]) == anyCaller
 	if ttl := values[borrowTTL]; ttl != nil {
 		if q.TTL = c.period("TTL", ttl); q.TTL > engine.MaxLoanTTL {

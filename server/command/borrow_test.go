@@ -73,15 +73,15 @@ func TestBorrow(t *testing.T) {
 			POLICY SET api 1000 100/s SCALE 20 → OK
 			BORROW api k a 300 → [250 200 -50 3510 5500 reduced …
 			POLICY SET api 100 100/s → OK
-			LIMIT api k 10 FORCE → [1 100 -160 …
+			LIMIT api k 10 FORCE → [1 100 65 …
 			BORROW api k a 250 → [250 100 -160 0 …`,
 		"tokens of a higher limit count by their share": `
 			POLICY SET api 10000 10000/s → OK
 			BORROW api k a 2000 TTL 1s → [2000 …
 			BORROW api k b 1000 TTL 1s → [1000 …
 			POLICY SET api 100 1/h → OK
-			LIMIT api k → [0 100 -2900 …
-			BORROW api k a 0 USED 1001 BACK 999 → [2000 100 -911 …
+			LIMIT api k 71 → [0 100 70 …
+			BORROW api k a 0 USED 1001 BACK 999 → [2000 100 79 …
 			+ 1s
 			LIMIT api k → [1 100 78 …`,
 		"a policy that is deleted or gets another algorithm": `
@@ -125,6 +125,24 @@ func TestBorrow(t *testing.T) {
 			LIMIT api k → [0 1000 0 10000 100000 banned]
 			+ 10s
 			LIMIT api k → [1 1000 909 …`,
+		"refusals that must not lead to a ban": `
+			POLICY SET api 1000 1/s BAN 20 1m 1h → OK
+			BORROW api k a 1 → [1 1000 999 0 4000 ok 1000]
+			BORROW api k a 1 BANNED 500 → [1 1000 999 0 4000 ok 1000]
+			BORROW api k old 0 REFUSED 500 → [0 1000 999 0 4000 ok 1000]
+			POLICY SET api 50 1/s BAN 20 1m 1h → OK
+			BORROW api j a 0 REFUSED 15 → [0 50 50 0 0 ok 0]
+			BORROW api j a 0 REFUSED 15 → [0 50 50 0 0 ok 0]`,
+		"callers with different limits share a key by their shares": `
+			POLICY SET api 200 200/s → OK
+			OVERRIDE SET api 10.0.0.0/8 20000 20000/s → OK
+			BORROW api k a 4000 FROM 10.0.0.1 → [4000 20000 16000 …
+			BORROW api k b 50 FROM 192.0.2.1 → [50 200 110 …
+			LIMIT api k 0 FROM 10.0.0.1 → [1 20000 11000 …`,
+		"a rule's counter is migrated with its loans": `
+			LIMIT token-bucket:1000:1/s k 900 → [1 1000 100 …
+			BORROW token-bucket:1000:1/s k a 10 → [10 1000 90 …
+			BORROW token-bucket:1000:1/s k b 0 COUNTER @r:k → [0 1000 90 …`,
 		"the counter of a rule": `
 			BORROW token-bucket:1000:1/s ip=1 a 100 COUNTER @login:ip=1 → [100 1000 900 …
 			THROTTLE @login:ip=1 1000 1/s 0 → [1 1000 900 …
@@ -135,7 +153,9 @@ func TestBorrow(t *testing.T) {
 			BORROW token-bucket:1000:10000/s k a 1 → [1 1000 999 0 61 ok 20]
 			BORROW token-bucket:100:10000/s k a 1 → [0 100 100 0 0 ok 0]
 			BORROW token-bucket:99:1/s k a 1 → [0 99 99 0 0 ok 0]
-			POLICY SET api 10 1/s BORROW 5s → OK
+			POLICY SET api 10 1/s BORROW 4s → OK
+			BORROW api k a 1 → [1 10 9 0 13000 ok 4000]
+			POLICY SET api 10 1/s BORROW 1m → OK
 			BORROW api k a 1 → [1 10 9 0 16000 ok 5000]
 			POLICY SET api 1000 1/s BORROW no → OK
 			BORROW api j a 1 → [0 1000 1000 0 0 ok 0]

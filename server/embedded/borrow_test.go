@@ -39,6 +39,13 @@ func TestTheGoClientBorrows(t *testing.T) {
 			if r, err := c.Limit(ctx, name, "k", client.Peek()); err != nil || r.Local {
 				t.Errorf("Peek: %+v, %v", r, err)
 			}
+			// The tokens go back to the loan, unless a renewal has just reported them.
+			for back := (client.Result{}); !back.Local; single++ {
+				r, _ := c.Limit(ctx, name, "k", client.Cost(3))
+				if back, _ = c.Refund(ctx, name+":k", 3, client.Of(r)); !r.Allowed || !back.Allowed {
+					t.Fatalf("%+v is refunded with %+v", r, back)
+				}
+			}
 			_, both := untilLocal(t, func() (client.Result, error) {
 				all, _, err := c.LimitAll(ctx, client.For(name, "k"), client.For(name, "j", client.Cost(2)))
 				return all, err
@@ -58,7 +65,7 @@ func TestTheGoClientBorrows(t *testing.T) {
 				t.Errorf("%+v", got)
 			}
 			for _, p := range s.ks.PolicyStats() {
-				if p.Name == name && (p.Units != 3*single+3*both+served || p.Lent != p.Spent+p.Returned) {
+				if p.Name == name && (p.Units != 3*(single-1)+3*both+served || p.Lent != p.Spent+p.Returned) {
 					t.Errorf("after %d, %d and %d requests: %+v", single, both, served, p)
 				}
 			}

@@ -29,7 +29,8 @@ func TestWhyWithLoans(t *testing.T) {
 		{set + "BORROW p k a 1 TTL 1m", "p:k", 1, 0, "999 of 1,000 are left. 1 token is on loan to one borrower."},
 		{set + lend + "BORROW p k b 600 TTL 2m", "p:k", 1000, 60_010, "1,000 of its 1,000 tokens are on loan to 2 borrowers." + fewer},
 		{set + lend + "LIMIT p k 400", "p:k", 600, 10, "600 of its 1,000 tokens are on loan to one borrower, and the rest is used." + fewer},
-		{set + lend + "POLICY SET p 500 100/s", "p:k", 600, 60_000, "600 tokens are on loan to one borrower, more than its limit of 500." + fewer},
+		{set + lend + "POLICY SET p 500 100/s", "p:k", 600, 0, "200 of 500 are left. 600 tokens are on loan to one borrower."},
+		{set + lend + "POLICY SET p 500 100/s; " + lend[:len(lend)-2], "p:k", 600, 61_010, "600 tokens are on loan to one borrower, more than its limit of 500." + fewer},
 		{set + lend + "POLICY SET p 1000 100/s SCALE 60 BORROW no", "p:k", 600, 60_010,
 			"600 of its 600 tokens are on loan to one borrower." + how + "Policy p makes no new loans. Policy p admits 60 % of its limit now."},
 		{set + lend + "LIMIT p k 1000 FORCE; LIMIT p k 50 FORCE", "p:k", 600, 6510,
@@ -88,6 +89,7 @@ func TestOverrideKeepsLoansAndHorizon(t *testing.T) {
 		if err := Except(t.Context(), n, "p:k", Rule{Words: []string{"x2"}}); err != nil {
 			t.Fatal(err)
 		}
+		n.do("BORROW p k a 1000") // until it reports, the loan has its share of the new limit
 		if k := n.look("p:k"); k.Lent != 1000 || k.Remaining != 1000 {
 			t.Errorf("%q: %d lent and %d left, want 1000 of each", more, k.Lent, k.Remaining)
 		}

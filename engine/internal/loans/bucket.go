@@ -17,7 +17,7 @@ import (
 
 // Bounds of the loans of one key.
 const (
-	Max    = 4096 // a change moves up to 72 bytes for each
+	Max    = 4096 // a change moves up to 80 bytes for each
 	MaxID  = 128  // bytes; the shortest has one
 	MaxTTL = 3600 * 1_000_000_000
 )
@@ -25,7 +25,8 @@ const (
 // Totals are what a borrower has reported since its id began, each 0 … limit.MaxUnits.
 type Totals struct {
 	Used, Back       int64 // tokens
-	Allowed, Refused int64 // requests
+	Allowed, Refused int64 // requests; the latter for lack of tokens
+	Banned           int64 // requests that were refused for a ban or a block, which must not lead to the next ban
 }
 
 // Loan is the account of one borrower.
@@ -40,15 +41,27 @@ type Loan struct {
 // Tokens is how many tokens the borrower may still have.
 func (l *Loan) Tokens() int64 { return l.Granted - l.Used - l.Back }
 
-// charge is what tokens of the loan take from a bucket that has this capacity now. A lowered limit keeps the used share,
-// and that must hold for tokens that are reported late too: a moment at the old rate could be hours of debt at the new.
+// charge is what tokens of the loan take from a bucket that has this capacity now. A key keeps its used share when its
+// limit changes, and so must a loan: a moment at a high limit could be hours of debt at a low one, and callers with
+// different limits may share a key.
 func (l *Loan) charge(tokens, capacity int64) int64 {
-	if capacity >= l.Capacity {
+	switch {
+	case capacity == l.Capacity || tokens == 0:
 		return tokens
+	case tokens >= l.Capacity:
+		return capacity
 	}
 	hi, lo := bits.Mul64(uint64(tokens), uint64(capacity))
 	quo, rem := bits.Div64(hi, lo, uint64(l.Capacity))
 	return int64(quo + min(rem, 1))
+}
+
+// held is what loans take from a bucket of that capacity.
+func held(loans []Loan, capacity int64) (sum int64) {
+	for i := range loans {
+		sum = min(sum+loans[i].charge(loans[i].Tokens(), capacity), limit.MaxUnits)
+	}
+	return sum
 }
 
 func compare(a, b Loan) int {
@@ -57,10 +70,11 @@ func compare(a, b Loan) int {
 
 // Bucket is the limit.Object of limit.KindLoans.
 type Bucket struct {
-	used    limit.Bucket
-	loans   []Loan // sorted by compare
-	lent    int64  // the sum of their Tokens
-	idBytes int
+	used     limit.Bucket
+	loans    []Loan // sorted by compare
+	lent     int64  // the sum of their Tokens
+	idBytes  int
+	capacity int64 // that of all loans; 0: they differ
 }
 
 func init() { limit.Register(limit.KindLoans, "bucket", func() limit.Object { return new(Bucket) }) }
@@ -84,7 +98,23 @@ func find(loans []Loan, id []byte) int {
 
 // Until is that of limit.Object.
 func (b *Bucket) Until(p limit.Params) int64 {
-	return asNew(limit.BucketLimitOf(p), b.used, b.loans, b.lent)
+	return asNew(limit.BucketLimitOf(p), b.used, b.loans, b.held(p.A))
+}
+
+// held is that of all loans. It walks them only after a change of the limit.
+func (b *Bucket) held(capacity int64) int64 {
+	if capacity == b.capacity {
+		return b.lent
+	}
+	return held(b.loans, capacity)
+}
+
+// summarize must follow a change of the loans.
+func (b *Bucket) summarize() {
+	b.capacity = 0
+	if len(b.loans) > 0 && !slices.ContainsFunc(b.loans, func(l Loan) bool { return l.Capacity != b.loans[0].Capacity }) {
+		b.capacity = b.loans[0].Capacity
+	}
 }
 
 // asNew is when all loans have expired and the bucket is full, at the latest. Every decision asks, so it is the bound
@@ -95,7 +125,7 @@ func asNew(l limit.BucketLimit, used limit.Bucket, loans []Loan, lent int64) int
 		return from
 	}
 	from = max(from, loans[len(loans)-1].Expiry)
-	refill, _ := l.Decide(limit.Bucket{}, lent, limit.Force, 0)
+	refill, _ := l.Decide(limit.Bucket{}, min(lent, limit.MaxUnits), limit.Force, 0)
 	return from + min(refill.Expiry(), math.MaxInt64-1-from) // the last instant means never
 }
 
@@ -145,6 +175,7 @@ func (b *Bucket) Change(c *limit.Change) int {
 	if n := len(b.loans); cap(b.loans) > 8 && n < cap(b.loans)/4 {
 		b.resize(2 * n)
 	}
+	b.summarize()
 	return 0
 }
 

@@ -12,7 +12,7 @@ import (
 //
 //	bucket  FullAt, Rem, the number of loans, and the loans by expiry and id
 //	change  its time, FullAt, Rem, and perhaps a loan
-//	loan    the length of the id, the id, Granted, Used, Back, Allowed, Refused, Expiry, Capacity
+//	loan    the length of the id, the id, Granted, Used, Back, Allowed, Refused, Banned, Expiry, Capacity
 
 // change removes the loans that have expired at now, and then stores the rest. It has results only, so that replicas
 // need no arithmetic.
@@ -32,7 +32,7 @@ func appendNumbers(dst []byte, numbers ...int64) []byte {
 
 func appendLoan[T string | []byte](dst []byte, id T, l *Loan) []byte {
 	dst = append(appendNumbers(dst, int64(len(id))), id...)
-	return appendNumbers(dst, l.Granted, l.Used, l.Back, l.Allowed, l.Refused, l.Expiry, l.Capacity)
+	return appendNumbers(dst, l.Granted, l.Used, l.Back, l.Allowed, l.Refused, l.Banned, l.Expiry, l.Capacity)
 }
 
 func (c *change) append(dst []byte) []byte {
@@ -82,7 +82,7 @@ func (r *reader) loan() (id []byte, l Loan) {
 	l.Granted = r.upTo(limit.MaxUnits)
 	l.Used = r.upTo(l.Granted)
 	l.Back = r.upTo(l.Granted - l.Used)
-	l.Allowed, l.Refused = r.upTo(limit.MaxUnits), r.upTo(limit.MaxUnits)
+	l.Allowed, l.Refused, l.Banned = r.upTo(limit.MaxUnits), r.upTo(limit.MaxUnits), r.upTo(limit.MaxUnits)
 	l.Expiry, l.Capacity = r.upTo(limit.MaxTime+MaxTTL), r.upTo(limit.MaxUnits)
 	return id, l
 }
@@ -105,7 +105,7 @@ var errLoans = fmt.Errorf("%w: the loans of a bucket", limit.ErrDamaged)
 
 // Decode is that of limit.Object. It allocates at most 8 bytes for each that it is given.
 func (b *Bucket) Decode(data []byte) (rest []byte, err error) {
-	const shortestLoan = 9
+	const shortestLoan = 10
 	r := reader{b: data}
 	b.used = r.bucket()
 	n := int(r.upTo(min(Max, int64(len(r.b)/shortestLoan))))
@@ -120,6 +120,7 @@ func (b *Bucket) Decode(data []byte) (rest []byte, err error) {
 	if r.bad {
 		return nil, errLoans
 	}
+	b.summarize()
 	return r.b, nil
 }
 

@@ -32,10 +32,10 @@ func sample() (limit.Value, []byte) {
 // Files and nodes have these bytes: other ones need a new format level.
 func TestEncodingsStay(t *testing.T) {
 	v, data := sample()
-	if got := hex.EncodeToString(limit.AppendValue(nil, &v)); got != "100ae807078094ebdc03b1f4db9803010201610a00000002f02ee80701620a00000002f02ee807" {
+	if got := hex.EncodeToString(limit.AppendValue(nil, &v)); got != "100ae807078094ebdc03b1f4db9803010201610a0000000200f02ee80701620a0000000200f02ee807" {
 		t.Errorf("the value is %s", got)
 	}
-	if got := hex.EncodeToString(data); got != "e807b1f4db98030101620a00000002f02ee807" {
+	if got := hex.EncodeToString(data); got != "e807b1f4db98030101620a0000000200f02ee807" {
 		t.Errorf("the change is %s", got)
 	}
 }
@@ -52,7 +52,7 @@ func FuzzDecode(f *testing.F) {
 			return
 		}
 		w := Open(&v, params, now&limit.MaxTime)
-		if r, _ := w.Decide(&limit.Request{Admit: 1000, Cost: 500}); r.Allowed == 0 && r.WaitMs < 1 || v.Expiry() < 0 || w.HorizonMs(1000) < 0 {
+		if r, _ := w.Decide(&limit.Request{Admit: 1000, Cost: 500}); r.Allowed == 0 && r.WaitMs < 1 || v.Expiry() < 0 || w.HorizonMs(1000, 0) < 0 {
 			t.Fatalf("%+v, expiry %d", r, v.Expiry())
 		}
 		c := &limit.Change{Data: data}

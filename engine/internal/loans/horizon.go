@@ -14,9 +14,13 @@ const (
 )
 
 // HorizonMs is how often the borrowers of a bucket with a capacity of admit are to report, or 0 if it is not worth
-// lending. A shorter horizon leaves fewer tokens idle in loans, and a longer one saves commands.
-func (w *View) HorizonMs(admit int64) int64 {
+// lending. A shorter horizon leaves fewer tokens idle in loans, and a longer one saves commands. chosen is the horizon
+// of the policy, ns, or 0.
+func (w *View) HorizonMs(admit, chosen int64) int64 {
 	fill := limit.BucketLimit{Capacity: admit, Rate: w.limit.Rate}.FillNs() / 1_000_000
+	if chosen > 0 { // a bucket that fills between two reports would lose its rate
+		return min(chosen/1_000_000, max(fill/2, 1))
+	}
 	if admit < minCapacity || fill < 4*minHorizonMs { // loans do not refill, so they would hold down the rate
 		return 0
 	}

@@ -15,23 +15,27 @@ type View struct {
 	change
 	limit limit.BucketLimit
 	live  []Loan // as stored
-	lent  int64  // with the change
+	lent  int64  // what the loans take from the capacity, with the change
 	fresh bool   // the loan of the change is not among live
 	dirty bool
 }
 
 // Open returns v, which is a token bucket or no value, at now under the limit p. An expired loan counts as used at its
-// expiry, because its borrower may have used it until then and not later. Loans keep their size when the limit changes.
+// expiry, because its borrower may have used it until then and not later.
 func Open(v *limit.Value, p limit.Params, now int64) View {
 	w := View{change: change{now: now, used: v.Bucket()}, limit: limit.BucketLimitOf(p)}
 	old := limit.BucketLimitOf(v.Limit)
 	if b, ok := v.Object.(*Bucket); ok {
 		n := b.expired(now)
-		w.used, w.live, w.lent, w.dirty = b.used, b.loans[n:], b.lent, n > 0
+		w.used, w.live, w.dirty = b.used, b.loans[n:], n > 0
+		if n == 0 {
+			w.lent = b.held(p.A)
+		} else {
+			w.lent = held(w.live, p.A)
+		}
 		for i := range n {
 			l := &b.loans[i]
 			w.used, _ = old.Decide(w.used, l.charge(l.Tokens(), old.Capacity), limit.Force, l.Expiry)
-			w.lent -= l.Tokens()
 		}
 	}
 	if v.Kind != limit.None {
@@ -41,7 +45,7 @@ func Open(v *limit.Value, p limit.Params, now int64) View {
 	return w
 }
 
-// Lent is how many tokens are on loan.
+// Lent is how much of the capacity is on loan.
 func (w *View) Lent() int64 { return w.lent }
 
 // Loans are those that have not expired, without the change. The first to expire comes first.
@@ -96,8 +100,9 @@ func (w *View) waitMs(admit, cost int64) int64 {
 				return millis(at-w.now) + ms
 			}
 		}
-		at, lent = next.Expiry, lent-next.Tokens()
-		used, _ = w.limit.Decide(used, next.charge(next.Tokens(), w.limit.Capacity), limit.Force, at)
+		tokens := next.charge(next.Tokens(), w.limit.Capacity)
+		at, lent = next.Expiry, lent-tokens
+		used, _ = w.limit.Decide(used, tokens, limit.Force, at)
 	}
 }
 
@@ -139,16 +144,34 @@ func (w *View) Report(id []byte, t Totals) (more Totals, ok bool) {
 	if i >= 0 {
 		l = w.live[i]
 	}
-	more = Totals{max(t.Used-l.Used, 0), max(t.Back-l.Back, 0), max(t.Allowed-l.Allowed, 0), max(t.Refused-l.Refused, 0)}
-	if more.Used+more.Back > l.Tokens() {
+	all := Totals{max(t.Used, l.Used), max(t.Back, l.Back), max(t.Allowed, l.Allowed), max(t.Refused, l.Refused), max(t.Banned, l.Banned)}
+	if all.Used+all.Back > l.Granted {
 		return Totals{}, false
 	}
-	l.Totals = Totals{l.Used + more.Used, l.Back + more.Back, l.Allowed + more.Allowed, l.Refused + more.Refused}
-	w.lent -= more.Used + more.Back
-	w.use(l.charge(more.Used, w.limit.Capacity))
-	l.Capacity = w.limit.Capacity
-	w.id, w.loan, w.fresh = id, l, i < 0
+	more = Totals{all.Used - l.Used, all.Back - l.Back, all.Allowed - l.Allowed, all.Refused - l.Refused, all.Banned - l.Banned}
+	capacity := w.limit.Capacity
+	w.use(l.charge(more.Used, capacity))
+	if i >= 0 && (l.Capacity != capacity || w.lent == limit.MaxUnits) { // the sum may have saturated
+		w.lent = min(held(w.live[:i], capacity)+held(w.live[i+1:], capacity), limit.MaxUnits)
+	} else {
+		w.lent -= l.Tokens()
+	}
+	// The borrower learns of this limit now, so what it still has counts in full.
+	l.Totals, l.Capacity = all, capacity
+	w.id, w.loan, w.fresh, w.lent = id, l, i < 0, w.lent+l.Tokens()
 	return more, true
+}
+
+// Fresh reports whether the key had no loan with the id of Report.
+func (w *View) Fresh() bool { return w.fresh }
+
+// Remembers reports whether the totals of Report are stored, after Renew.
+func (w *View) Remembers() bool { return len(w.id) > 0 }
+
+// WriteOff returns the bucket with all loans used now.
+func (w *View) WriteOff() limit.Bucket {
+	b, _ := w.limit.Decide(w.used, w.lent, limit.Force, w.now)
+	return b
 }
 
 // Exhausted reports whether the total of the loan would overflow if it had want tokens.
