@@ -28,8 +28,11 @@ func onlyCost(options []Option) (cost int64, ok bool) {
 // limitByLoan is Limit from a loan. After false nothing has happened.
 func (c *Client) limitByLoan(ctx context.Context, r *Result, policy, key string, options []Option) (ok bool) {
 	var q borrow.Request
-	q.Policy, q.Key.Key = policy, key
-	if q.Cost, ok = onlyCost(options); !ok || ctx.Err() != nil || !c.loans.Take(&q) {
+	q.Policy, q.Key.Key, q.Cost, ok = policy, key, 1, true
+	if len(options) > 0 {
+		q.Cost, ok = onlyCost(options)
+	}
+	if !ok || ctx.Err() != nil || !c.loans.Take(&q) {
 		return false
 	}
 	r.fromLoan(&q)
@@ -39,7 +42,9 @@ func (c *Client) limitByLoan(ctx context.Context, r *Result, policy, key string,
 // fromLoan fills a zero Result.
 func (r *Result) fromLoan(q *borrow.Request) {
 	r.set(&q.Result, q.Cost, limit.Consume)
-	r.Reason, r.Local = q.Reason.String(), true
+	if r.Local = true; !r.Allowed {
+		r.Reason = q.Reason.String()
+	}
 	r.taken, r.asked, r.policyLen = r.Granted, q.At, len(q.Policy)
 }
 

@@ -81,19 +81,17 @@ func New(send Send) *Borrower {
 // monotonic one stops while the machine is suspended.
 type instant struct{ mono, wall int64 }
 
-func (b *Borrower) instant(t time.Time) instant { return instant{int64(t.Sub(b.epoch)), t.UnixNano()} }
-
-func (b *Borrower) now() instant { return b.instant(time.Now()) }
+// now reads the monotonic clock alone, at half the cost of time.Now.
+func (b *Borrower) now() int64 { return int64(time.Since(b.epoch)) }
 
 // Take decides a request from a loan. After false nothing was taken, and the caller asks the server. It never waits for
 // the server, allocates only when a key becomes hot, and keeps no string of r.
 func (b *Borrower) Take(r *Request) bool {
-	r.At = time.Now()
-	now := b.instant(r.At)
+	now := b.now()
 	l, from, hash := b.table.find(&r.Key)
 	if l == nil {
-		if b.table.heat(hash, now.mono) {
-			b.add(r.Key, from, hash, now.mono)
+		if b.table.heat(hash, now) {
+			b.add(r.Key, from, hash, now)
 		}
 		return false
 	}
@@ -109,6 +107,7 @@ func (b *Borrower) Take(r *Request) bool {
 	if urgent {
 		b.call()
 	}
+	r.At = b.epoch.Add(time.Duration(now))
 	return decided
 }
 
@@ -121,10 +120,10 @@ func (b *Borrower) Refund(r *Request) bool {
 	}
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	if !l.refund(r.Cost, b.instant(r.At).mono) {
+	if !l.refund(r.Cost, int64(r.At.Sub(b.epoch))) {
 		return false
 	}
-	r.Allowed, r.Limit, r.Remaining, r.ResetMs = 1, l.limit, max(l.free, 0)+l.stock, msUntil(l.resetAt, b.now().mono)
+	r.Allowed, r.Limit, r.Remaining, r.ResetMs = 1, l.limit, max(l.free, 0)+l.stock, msUntil(l.resetAt, b.now())
 	return true
 }
 
@@ -143,8 +142,7 @@ func (b *Borrower) TakeAll(all []Request) bool {
 	if len(all) == 0 || len(all) > maxLimits {
 		return false
 	}
-	at := time.Now()
-	now := b.instant(at)
+	now := b.now()
 	var few [4]share
 	var of [maxLimits]*loan
 	shares, hashes, whole := few[:0], uint64(0), true
@@ -162,10 +160,10 @@ func (b *Borrower) TakeAll(all []Request) bool {
 	}
 	if !whole {
 		// It is the combination that must be hot: a loan for a global limit is of no use beside a cold key.
-		if b.table.heat(hashes, now.mono) {
+		if b.table.heat(hashes, now) {
 			for i := range all {
 				if l, from, hash := b.table.find(&all[i].Key); l == nil {
-					b.add(all[i].Key, from, hash, now.mono)
+					b.add(all[i].Key, from, hash, now)
 				}
 			}
 		}
@@ -176,14 +174,14 @@ func (b *Borrower) TakeAll(all []Request) bool {
 		b.call()
 	}
 	for i := 0; decided && i < len(all); i++ {
-		all[i].At = at
+		all[i].At = b.epoch.Add(time.Duration(now))
 		all[i].Decision = shares[slices.IndexFunc(shares, func(s share) bool { return s.loan == of[i] })].Decision
 	}
 	return decided
 }
 
 // takeShares decides on different loans at one instant.
-func takeShares(shares []share, now instant) (decided, urgent bool) {
+func takeShares(shares []share, now int64) (decided, urgent bool) {
 	slices.SortFunc(shares, func(a, b share) int { return cmp.Compare(a.serial, b.serial) })
 	var coldest *share // of those that are not open
 	for i := range shares {

@@ -112,12 +112,20 @@ func TestALoanOutlastsAnOutageByItsTTLAndNoLonger(t *testing.T) {
 
 // The monotonic clock stops while a machine is suspended, and the wall clock can be set back.
 func TestEitherClockEndsALoan(t *testing.T) {
-	l := &loan{account: account{id: "a", stock: 5, until: instant{100, 1000}}}
-	for now, want := range map[instant]bool{{99, 999}: true, {100, 0}: false, {0, 1000}: false} {
-		if got := l.answer(&Request{Cost: 1}, now); got != want {
-			t.Errorf("at %v: %v", now, got)
+	synctest.Test(t, func(t *testing.T) {
+		fresh := func() *loan {
+			return &loan{account: account{id: "a", stock: 5, until: instant{10 * ms, time.Now().UnixNano() + 10*ms}}}
 		}
-	}
+		use := &Request{Cost: 1}
+		if l := fresh(); !l.answer(use, 10*ms-1) || l.answer(use, 10*ms) {
+			t.Error("the monotonic clock does not end it")
+		}
+		l := fresh()
+		before := l.answer(use, 0)
+		if <-time.After(10 * time.Millisecond); !before || l.answer(use, awake) {
+			t.Error("the wall clock does not end it")
+		}
+	})
 }
 
 func TestAForgottenLoanIsReplaced(t *testing.T) {

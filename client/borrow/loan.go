@@ -4,6 +4,7 @@ import (
 	"strings"
 	"sync"
 	"sync/atomic"
+	"time"
 
 	"github.com/stint-dev/stint/engine/limit"
 	"github.com/stint-dev/stint/engine/policy"
@@ -44,6 +45,7 @@ type account struct {
 	reported         int64 // used, in the last command
 	reportedAt       int64
 	until            instant // the stock and the refusal are void from then on
+	checkWall        int64   // when to read the wall clock again
 
 	// refusal is the reason for requests that the stock cannot serve, until the next reply. With ReasonOK, they go to
 	// the server.
@@ -78,19 +80,37 @@ func (l *loan) demand(cost int64) {
 	}
 }
 
-// answer answers r without charging it, or returns false. The clock is checked at each use, because a process that
-// was paused must not spend what the server has written off meanwhile.
-func (l *loan) answer(r *Request, now instant) bool {
-	if now.mono >= l.until.mono || now.wall >= l.until.wall || !l.suits(r.Cost) {
+// awake is a time in which no machine is suspended and resumed, on its monotonic clock: stopping and restarting the
+// tasks and devices alone takes milliseconds.
+const awake = int64(50 * time.Microsecond)
+
+// valid is checked at each use, because a process that was paused must not spend what the server has written off
+// meanwhile.
+func (l *loan) valid(now int64) bool {
+	if now >= l.until.mono {
 		return false
 	}
-	r.Result = limit.Result{Limit: l.limit, Remaining: l.stock, ResetMs: msUntil(l.resetAt, now.mono)}
+	if now >= l.checkWall {
+		if time.Now().UnixNano() >= l.until.wall {
+			return false
+		}
+		l.checkWall = now + awake
+	}
+	return true
+}
+
+// answer answers r without charging it, or returns false.
+func (l *loan) answer(r *Request, now int64) bool {
+	if !l.valid(now) || !l.suits(r.Cost) {
+		return false
+	}
+	r.Result = limit.Result{Limit: l.limit, Remaining: l.stock, ResetMs: msUntil(l.resetAt, now)}
 	if r.Cost <= l.stock {
 		r.Allowed, r.Reason = 1, policy.ReasonOK
 		r.Remaining += max(l.free, 0)
 		return true
 	}
-	if r.Reason, r.WaitMs = l.refusal, msUntil(l.retryAt, now.mono); r.WaitMs > 0 && r.Reason < policy.ReasonBanned {
+	if r.Reason, r.WaitMs = l.refusal, msUntil(l.retryAt, now); r.WaitMs > 0 && r.Reason < policy.ReasonBanned {
 		r.WaitMs += (r.Cost - l.stock - 1) * l.perToken / 1_000_000
 	}
 	return l.refusal != policy.ReasonOK

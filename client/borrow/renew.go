@@ -169,7 +169,7 @@ func (o *order) settle(reply any, sent instant, now, rtt int64) {
 		l.stock += g.total - had
 		// The server counts the TTL from a later time. The margin is for a clock that runs faster.
 		valid := o.ttl - o.ttl/100
-		l.until = instant{sent.mono + valid, sent.wall + valid}
+		l.until, l.checkWall = instant{sent.mono + valid, sent.wall + valid}, 0
 		l.renewed(o, &g, g.total-had, sent.mono, now, rtt)
 	}
 }

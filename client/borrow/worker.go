@@ -44,7 +44,7 @@ func (b *Borrower) stopped() bool {
 func (b *Borrower) collect(closing bool) (orders []order, commands [][]string, next time.Duration) {
 	b.mu.Lock()
 	defer b.mu.Unlock()
-	now := b.now().mono
+	now := b.now()
 	b.closed, next = closing, time.Hour
 	b.loans = slices.DeleteFunc(b.loans, func(l *loan) (gone bool) {
 		if closing || l.due.Load() <= now {
@@ -68,9 +68,9 @@ func (b *Borrower) collect(closing bool) (orders []order, commands [][]string, n
 
 func (b *Borrower) trip(ctx context.Context, orders []order, commands [][]string) {
 	b.commands.Add(int64(len(commands)))
-	sent := b.now()
+	sent := instant{b.now(), time.Now().UnixNano()}
 	replies := b.send(ctx, commands)
-	now := b.now().mono
+	now := b.now()
 	if len(replies) != len(orders) {
 		replies = make([]any, len(orders))
 	}

@@ -4,6 +4,7 @@ import (
 	"fmt"
 	"sync"
 	"testing"
+	"time"
 
 	"golang.org/x/time/rate"
 
@@ -56,21 +57,28 @@ func BenchmarkLoan(b *testing.B) {
 	ctx, s := b.Context(), start(b, Config{Dir: b.TempDir()})
 	do(b, redisOf(b, s), "POLICY", "SET", "api", burst, "1000000000/s")
 	c, one := clientOf(b, client.Options{Dial: s.Dial, Borrow: true}), rate.NewLimiter(burst, burst)
-	b.Run("rate", func(b *testing.B) {
-		for b.Loop() {
+	var took [2]time.Duration
+	// They take turns, because the speed of a shared machine drifts. An operation is 1,000 calls of each.
+	const calls = 1000
+	b.ReportAllocs()
+	for b.Loop() {
+		began := time.Now()
+		for range calls {
 			if !one.Allow() {
 				b.Fatal("denied")
 			}
 		}
-	})
-	b.Run("loan", func(b *testing.B) {
-		b.ReportAllocs()
-		before := c.Stats().Loans.Allowed
-		for b.Loop() {
+		turn := time.Now()
+		for range calls {
 			if r, err := c.Limit(ctx, "api", "tenant:42"); !r.Allowed {
 				b.Fatal("denied", err)
 			}
 		}
-		b.ReportMetric(100*float64(c.Stats().Loans.Allowed-before)/float64(b.N), "%local")
-	})
+		took[0], took[1] = took[0]+turn.Sub(began), took[1]+time.Since(turn)
+	}
+	all := float64(b.N * calls)
+	b.ReportMetric(float64(took[0])/all, "ns/Allow")
+	b.ReportMetric(float64(took[1])/all, "ns/Limit")
+	b.ReportMetric(float64(took[1])/float64(took[0]), "ratio")
+	b.ReportMetric(100*float64(c.Stats().Loans.Allowed)/all, "%local")
 }
