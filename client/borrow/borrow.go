@@ -49,7 +49,7 @@ type Stats struct {
 }
 
 // Borrower finds the hot keys among those that it is asked for, and keeps a loan for each. It takes about 0.3 MiB, and
-// 0.5 KiB and the key for each of up to 10,000 hot keys. Any number of goroutines may use it.
+// 0.6 KiB and the key for each of up to 10,000 hot keys. Any number of goroutines may use it.
 type Borrower struct {
 	send  Send
 	epoch time.Time
