@@ -70,6 +70,11 @@ func (s *sim) addr(i int) raft.ServerAddress {
 
 // newSim makes n nodes, the last extra of which have no vote, that are a cluster.
 func newSim(t testing.TB, n, extra int, conf func(i int, c *Config)) *sim {
+	return newSplitSim(t, n, extra, n, conf)
+}
+
+// newSplitSim is newSim where the nodes from split on are a second cluster.
+func newSplitSim(t testing.TB, n, extra, split int, conf func(i int, c *Config)) *sim {
 	s := &sim{t: t, cut: map[[2]int]bool{}, moves: map[int]int{}}
 	var servers []raft.Server
 	for i := range n {
@@ -88,8 +93,11 @@ func newSim(t testing.TB, n, extra int, conf func(i int, c *Config)) *sim {
 			}
 		}
 		s.nodes = append(s.nodes, nd)
-		id := fmt.Sprintf("%016x", i)
-		for k, v := range map[string]string{string(keyNode): nd.name, string(keyIncarnation): id, string(keyCluster): "c"} {
+		id, cluster := fmt.Sprintf("%016x", i), "c"
+		if i >= split {
+			cluster = "d"
+		}
+		for k, v := range map[string]string{string(keyNode): nd.name, string(keyIncarnation): id, string(keyCluster): cluster} {
 			if err := nd.log.Set([]byte(k), []byte(v)); err != nil {
 				t.Fatal(err)
 			}
@@ -104,7 +112,11 @@ func newSim(t testing.TB, n, extra int, conf func(i int, c *Config)) *sim {
 		c := raft.DefaultConfig()
 		c.LocalID = servers[i].ID
 		c.Logger = newRaftLogger(testLogger(t))
-		if err := raft.BootstrapCluster(c, nd.log, nd.log, nd.snaps, s.trans[i], raft.Configuration{Servers: servers}); err != nil {
+		members := servers[:split]
+		if i >= split {
+			members = servers[split:]
+		}
+		if err := raft.BootstrapCluster(c, nd.log, nd.log, nd.snaps, s.trans[i], raft.Configuration{Servers: members}); err != nil {
 			t.Fatal(err)
 		}
 	}
