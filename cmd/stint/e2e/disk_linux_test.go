@@ -22,18 +22,19 @@ func TestAFullDiskIsSurvived(t *testing.T) {
 	})
 	s := start(t, "--dir", dir, "--interval", "20ms")
 	c := s.Dial()
-	n := 0
-	failing := func() bool { return infoField(c.Do("INFO", "persistence"), "flush_failing") != "0" }
-	for ; n < 25 && !failing(); n++ {
-		spend(c, strings.Repeat("k", 100)+string(rune('a'+n)), 1000, 7)
+	// The first failure need not last: the journal then gives its room to the state file.
+	const n = 25
+	for i := range n {
+		spend(c, strings.Repeat("k", 100)+string(rune('a'+i)), 1000, 7)
 	}
+	failing := func() bool { return infoField(c.Do("INFO", "persistence"), "flush_failing") != "0" }
 	eventually(t, 10*time.Second, "25,000 long keys do not fit onto a disk of 1 MiB", failing)
+	expectError(t, c.Do("SAVE"), "ERR ")
 	info := c.Do("INFO", "persistence")
 	if infoField(info, "rdb_last_bgsave_status") != "err" || !strings.Contains(infoField(info, "flush_last_error"), "no space left") {
 		t.Errorf("INFO does not tell:\n%s", info)
 	}
 	eventually(t, 10*time.Second, "the log tells", func() bool { return strings.Contains(s.Log(), "level=ERROR") })
-	expectError(t, c.Do("SAVE"), "ERR ")
 	spend(c, "still", 100, 7) // decisions go on
 
 	if err := syscall.Mount("tmpfs", dir, "tmpfs", syscall.MS_REMOUNT, "size=64m"); err != nil {
