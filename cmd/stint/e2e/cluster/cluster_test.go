@@ -249,6 +249,9 @@ func (c *cluster) converged() {
 				continue
 			}
 			seen = append(seen, fmt.Sprintf("%s: %s at %s, applied %s", n.name, f["state_hash"], f["state_hash_index"], f["applied_index"]))
+			if f["state_hash_index"] != f["applied_index"] { // a node keeps a hash for a while
+				return false
+			}
 			hashes = append(hashes, f["state_hash"]+" at "+f["state_hash_index"])
 		}
 		slices.Sort(hashes)
