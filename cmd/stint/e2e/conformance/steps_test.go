@@ -81,8 +81,11 @@ var (
 	freeMemory = &step{event: func(d *deployment, _ files) { d.setMaxMemory("0") }}
 	loseQuorum = &step{event: func(d *deployment, _ files) { d.loseQuorum() }}
 
+	// afterFresh holds back steps that move a record, because a fresh key could take the page that it leaves empty.
+	afterFresh = &step{event: func(*deployment, files) {}}
+
 	// timeline is the order of events, which rows must follow.
-	timeline = steps{reload, restart, fillMemory, freeMemory, loseQuorum}
+	timeline = steps{reload, restart, fillMemory, afterFresh, freeMemory, loseQuorum}
 )
 
 // gets sends a request for each word. The caller is a user, an address, or user@address.

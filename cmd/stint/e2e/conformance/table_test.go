@@ -143,10 +143,10 @@ var table = []section{
 			gets("old", "ok"), fillMemory, gets("old", "ok ok ok ok ok ok ok ok ok quota"),
 		}, &stats{allowed: 10, refused: 1}},
 		{"ban", limit{n: 1, ban: true, fail: "open"}, steps{
-			gets("old", "ok"), fillMemory, gets("old", "quota banned banned"),
+			gets("old", "ok"), fillMemory, afterFresh, gets("old", "quota banned banned"),
 		}, &stats{allowed: 1, refused: 1, banned: 2}},
 		{"overrides", limit{n: 3}, steps{
-			gets("old", "ok"), fillMemory, override("old", 1), override("eve", "BLOCK"), override("vip", "OPEN"), override("198.51.100.0/24", "BLOCK"),
+			gets("old", "ok"), fillMemory, afterFresh, override("old", 1), override("eve", "BLOCK"), override("vip", "OPEN"), override("198.51.100.0/24", "BLOCK"),
 			gets("old", "quota"), gets("eve", "blocked"), gets("vip", "exempt"), gets("198.51.100.7", "blocked"),
 		}, &stats{allowed: 2, refused: 1, banned: 2}},
 	}},
