@@ -148,23 +148,22 @@ func (c *compiler) table(e syntax.TableExpr) expression {
 		items--
 	}
 	keys, vals := make([]expression, len(e.Keys)), make([]expression, len(e.Vals))
-	others := 0
+	others, at := 0, make([]*place, len(e.Vals))
 	for i := range e.Vals {
 		if e.Keys[i] != nil {
-			keys[i] = c.expression(e.Keys[i])
+			keys[i], at[i] = c.expression(e.Keys[i]), c.place(e.Lines[i], nil)
 			others++
 		}
 		vals[i] = c.expression(e.Vals[i])
 	}
 	list, others := roundSize(items), roundSize(others)
-	at := c.place(e.Line, nil)
 	return func(m *Machine) Value {
 		t := m.NewTable(list, others)
 		n, from := 0, len(m.Stack)
 		for i, val := range vals {
 			if keys[i] != nil {
 				k := keys[i](m)
-				m.SetNew(t, k, val(m), at)
+				m.SetNew(t, k, val(m), at[i])
 				continue
 			}
 			v := val(m)
@@ -313,7 +312,7 @@ func (c *compiler) command(name string, args []any, raise bool, at *place) pushe
 
 func (c *compiler) method(e syntax.CallExpr) pusher {
 	of, args := c.expression(e.Of), c.list(e.Args)
-	name, looked := c.constant(e.Method), c.place(e.Line, e.Of)
+	name, looked := c.constant(e.Method), c.place(e.MethodLine, e.Of)
 	at := &place{c.chunkID, e.Line, "method", e.Method}
 	return func(m *Machine) {
 		o := of(m)

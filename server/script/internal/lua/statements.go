@@ -173,7 +173,7 @@ func (c *compiler) assign(s syntax.AssignStat) Statement {
 	if len(s.To) == 1 && len(s.Exprs) == 1 {
 		x := c.expression(s.Exprs[0])
 		if to, ok := s.To[0].(syntax.IndexExpr); ok {
-			of, key, at := c.expression(to.Of), c.expression(to.Key), c.place(to.Line, to.Of)
+			of, key, at := c.expression(to.Of), c.expression(to.Key), c.place(s.Line, to.Of)
 			return func(m *Machine) Signal {
 				o := of(m)
 				k := key(m)
@@ -181,7 +181,7 @@ func (c *compiler) assign(s syntax.AssignStat) Statement {
 				return GoOn
 			}
 		}
-		set := c.setter(s.To[0])
+		set := c.setter(s.To[0], s.Line)
 		return func(m *Machine) Signal { set(m, x(m)); return GoOn }
 	}
 	type target struct {
@@ -192,9 +192,9 @@ func (c *compiler) assign(s syntax.AssignStat) Statement {
 	targets := make([]target, len(s.To))
 	for i, to := range s.To {
 		if e, ok := to.(syntax.IndexExpr); ok {
-			targets[i] = target{of: c.expression(e.Of), key: c.expression(e.Key), at: c.place(e.Line, e.Of)}
+			targets[i] = target{of: c.expression(e.Of), key: c.expression(e.Key), at: c.place(s.Line, e.Of)}
 		} else {
-			targets[i].set = c.setter(to)
+			targets[i].set = c.setter(to, s.Line)
 		}
 	}
 	push := c.list(s.Exprs)
@@ -225,7 +225,7 @@ func (c *compiler) assign(s syntax.AssignStat) Statement {
 }
 
 // setter compiles an assignment to a variable.
-func (c *compiler) setter(to any) setter {
+func (c *compiler) setter(to any, line int) setter {
 	switch to := to.(type) {
 	case syntax.LocalExpr:
 		return store(to.Variable)
@@ -233,7 +233,7 @@ func (c *compiler) setter(to any) setter {
 		i := to.Index
 		return func(m *Machine, v Value) { m.Cells[m.Up[i]] = v }
 	}
-	at := c.place(to.(syntax.GlobalExpr).Line, nil)
+	at := c.place(line, nil)
 	return func(m *Machine, _ Value) { m.Fail(at, errReadOnly) }
 }
 

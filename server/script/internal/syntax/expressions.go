@@ -32,18 +32,20 @@ func (p *parser) suffixed() any {
 		switch p.token {
 		case '.':
 			p.next()
-			e = IndexExpr{e, p.nameToken(), line}
+			name := p.nameToken()
+			e = IndexExpr{e, name, p.last}
 		case '[':
 			p.next()
 			key := p.expression()
 			p.expect(']')
-			e = IndexExpr{e, key, line}
+			e = IndexExpr{e, key, p.last}
 		case ':':
 			p.next()
 			name := p.nameToken()
-			e = CallExpr{e, name, p.arguments(line), line}
+			nameLine, line := p.last, p.line
+			e = CallExpr{e, name, nameLine, p.arguments(line), line}
 		case '(', tokenString, '{':
-			e = CallExpr{e, "", p.arguments(line), line}
+			e = CallExpr{e, "", 0, p.arguments(line), line}
 		default:
 			return e
 		}
@@ -60,9 +62,6 @@ func (p *parser) arguments(line int) []any {
 	case '{':
 		return []any{p.table()}
 	case '(':
-		if line != p.line {
-			p.fail("ambiguous syntax (function call x new statement)", p.near())
-		}
 		p.next()
 		if p.accept(')') {
 			return nil
@@ -76,7 +75,8 @@ func (p *parser) arguments(line int) []any {
 }
 
 func (p *parser) table() any {
-	t := TableExpr{Line: p.line}
+	var t TableExpr
+	line := p.line
 	p.expect('{')
 	for p.token != '}' {
 		var key any
@@ -94,12 +94,12 @@ func (p *parser) table() any {
 		if key == nil {
 			t.Items = append(t.Items, v)
 		}
-		t.Keys, t.Vals = append(t.Keys, key), append(t.Vals, v)
+		t.Keys, t.Vals, t.Lines = append(t.Keys, key), append(t.Vals, v), append(t.Lines, p.last)
 		if !p.accept(',') && !p.accept(';') {
 			break
 		}
 	}
-	p.close('}', '{', t.Line)
+	p.close('}', '{', line)
 	return t
 }
 

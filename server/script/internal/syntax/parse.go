@@ -55,10 +55,11 @@ type (
 		Line    int
 	}
 	CallExpr struct {
-		Of     any
-		Method string // obj:method(…)
-		Args   []any
-		Line   int
+		Of         any
+		Method     string // obj:method(…)
+		MethodLine int
+		Args       []any
+		Line       int
 	}
 	UnaryExpr struct {
 		Op   Token
@@ -74,7 +75,7 @@ type (
 		Items []any // of the list, in order
 		Keys  []any // of all, nil for those of the list
 		Vals  []any
-		Line  int
+		Lines []int // where each value ends
 	}
 	FunctionExpr struct {
 		Params   []*Variable
@@ -96,7 +97,7 @@ type (
 	}
 	AssignStat struct {
 		To, Exprs []any
-		line      int
+		Line      int // that errors name: where it ends, or where a function statement begins
 	}
 	DoStat struct{ Body []any }
 	IfStat struct {
@@ -354,7 +355,7 @@ func (p *parser) statement() (s any, last bool) {
 		}
 		return BreakStat{}, true
 	}
-	return p.expressionStatement(line), false
+	return p.expressionStatement(), false
 }
 
 func (p *parser) ifStatement(line int) any {
@@ -383,7 +384,7 @@ func (p *parser) forStatement(line int) any {
 	switch p.token {
 	case '=':
 		p.next()
-		c := CountStat{Line: line}
+		var c CountStat
 		c.From = p.expression()
 		p.expect(',')
 		c.To = p.expression()
@@ -391,6 +392,7 @@ func (p *parser) forStatement(line int) any {
 			c.Step = p.expression()
 		}
 		p.expect(tokenDo)
+		c.Line = p.last
 		c.V = p.declare(names[0])
 		c.Body = p.loop()
 		s = c
@@ -422,7 +424,8 @@ func (p *parser) functionStatement(line int) any {
 	for p.token == '.' || p.token == ':' {
 		method = p.token == ':'
 		p.next()
-		to = IndexExpr{to, p.nameToken(), line}
+		name := p.nameToken()
+		to = IndexExpr{to, name, p.last}
 		if method {
 			break
 		}
@@ -446,12 +449,12 @@ func (p *parser) localStatement() any {
 }
 
 // expressionStatement reads a call or an assignment.
-func (p *parser) expressionStatement(line int) any {
+func (p *parser) expressionStatement() any {
 	e := p.suffixed()
 	if _, ok := e.(CallExpr); ok {
 		return e
 	}
-	s := AssignStat{To: []any{e}, line: line}
+	s := AssignStat{To: []any{e}}
 	for {
 		switch s.To[len(s.To)-1].(type) {
 		case LocalExpr, UpExpr, GlobalExpr, IndexExpr:
@@ -468,6 +471,7 @@ func (p *parser) expressionStatement(line int) any {
 	}
 	p.expect('=')
 	s.Exprs = p.expressions()
+	s.Line = p.last
 	return s
 }
 
