@@ -5,6 +5,7 @@ import (
 	"errors"
 	"net"
 	"slices"
+	"time"
 
 	"github.com/stint-dev/stint/cluster/internal/state"
 	"github.com/stint-dev/stint/engine"
@@ -90,7 +91,7 @@ func (g *Group) serveAdd(ctx context.Context, q addRequest) (id int, err error) 
 	return id, nil
 }
 
-// findTarget finds the leader of the cluster at addr.
+// findTarget finds the leader of the cluster at addr. That may have just started, so an election is awaited.
 func (g *Group) findTarget(ctx context.Context, addr string) (r shardReport, leader state.Server, err error) {
 	c := shardCall{Op: opReport}
 	if err = g.askNode(ctx, state.Server{Addr: addr}, c, reportRequest{}, &r); errors.Is(err, errOldRelease) {
@@ -98,7 +99,12 @@ func (g *Group) findTarget(ctx context.Context, addr string) (r shardReport, lea
 	} else if err != nil {
 		return r, leader, err
 	}
-	return g.firstLeader(ctx, g.deliverWithin(), r.servers(), c, reportRequest{}, 0)
+	for nodes, end := r.servers(), time.Now().Add(adminTimeout/2); ; {
+		r, leader, err = g.firstLeader(ctx, g.deliverWithin(), nodes, c, reportRequest{}, 0)
+		if err == nil || r.Node == "" || time.Now().After(end) || !pause(ctx, leadPause) {
+			return r, leader, err
+		}
+	}
 }
 
 // add checks everything, and only then reserves an ID, gives that to the target, and lists it. An ID is never given

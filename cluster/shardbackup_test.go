@@ -37,7 +37,8 @@ type backupSim struct {
 
 const backupKeys = 20
 
-func inBackupSim(t *testing.T, f func(t *testing.T, s *backupSim)) {
+// inTwoClusters runs f while node 0 is one cluster, and nodes 1 and 2 are another.
+func inTwoClusters(t *testing.T, f func(t *testing.T, s *backupSim)) {
 	synctest.Test(t, func(t *testing.T) {
 		s := &backupSim{sim: &sim{t: t, cut: map[[2]int]bool{}, moves: map[int]int{}}}
 		for i, join := range [][]string{{"sim0"}, {"sim1", "sim2"}, {"sim1", "sim2"}} {
@@ -58,6 +59,12 @@ func inBackupSim(t *testing.T, f func(t *testing.T, s *backupSim)) {
 			n.start()
 		}
 		defer s.stop()
+		f(t, s)
+	})
+}
+
+func inBackupSim(t *testing.T, f func(t *testing.T, s *backupSim)) {
+	inTwoClusters(t, func(t *testing.T, s *backupSim) {
 		eventually(t, "shard 2 is added", func() bool {
 			time.Sleep(time.Second)
 			return s.node(0).askFirst(opAdd, addRequest{Addr: "sim1"}, nil) == nil // AddShard wants a port
