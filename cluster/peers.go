@@ -230,7 +230,7 @@ func (p *peers) leaderOf(id int) destination {
 	defer p.mu.RUnlock()
 	switch sib := p.byID[id]; {
 	case sib == nil:
-		return destination{why: fmt.Sprintf("this node knows no shard %d", id)}
+		return destination{why: fmt.Sprintf("this node knows no shard %d", id), unlisted: true}
 	case sib.leader.Addr == "":
 		return destination{why: fmt.Sprintf("shard %d is down: %s", id, sib.why), lasting: time.Since(sib.asked) > electionsWaited*p.g.cfg.ElectionTimeout}
 	default:

@@ -199,6 +199,8 @@ type destination struct {
 	node    state.Server
 	why     string // why none is known
 	lasting bool   // for longer than an election takes
+
+	unlisted bool // the shard was removed, or this node has not yet heard that it was added
 }
 
 func (g *Group) leaderOf(id int) destination {
@@ -232,6 +234,8 @@ func (g *Group) sendToShard(t *ticket) {
 	switch to := g.peers.leaderOf(t.shard); {
 	case g.ctx.Err() != nil:
 		g.answer(t, queued, store.NotApplied, whyStopped)
+	case to.unlisted: // the router chooses again, with a newer map
+		g.answer(t, queued, store.NotApplied, whyMoved+": "+to.why)
 	case to.lasting:
 		g.answer(t, queued, store.NotApplied, to.why)
 	case to.why != "":

@@ -1,6 +1,7 @@
 package embedded
 
 import (
+	"bytes"
 	"fmt"
 	"math/rand/v2"
 	"os"
@@ -16,6 +17,7 @@ import (
 	"github.com/stint-dev/stint/client"
 	"github.com/stint-dev/stint/engine/slot"
 	"github.com/stint-dev/stint/engine/store"
+	"github.com/stint-dev/stint/server/internal/router"
 )
 
 const frozenAt = int64(1_800_000_000 * time.Second)
@@ -409,5 +411,40 @@ func TestAShardIsNotAddedWhileScriptsSpanSlots(t *testing.T) {
 	said(t, redisOf(t, first), "EVAL return(redis.call('GET','undeclared')) 1 a")
 	if _, err := first.group.AddShard(cfg.Raft.Addr, false); err == nil || !strings.Contains(err.Error(), "get on 'undeclared'") || first.group.Shards() != nil {
 		t.Errorf("got %v", err)
+	}
+}
+
+// outdated returns the map of before once.
+type outdated struct {
+	router.Group
+	before *store.ShardMap
+	skip   int
+}
+
+func (g *outdated) Shards() *store.ShardMap {
+	if g.skip--; g.skip == -1 {
+		return g.before
+	}
+	return g.Group.Shards()
+}
+
+func TestRequestsForAShardThatWasJustRemovedFollowItsKeys(t *testing.T) {
+	t.Parallel()
+	first, _ := twoShards(t, func(*Config) {})
+	key, before := keyOn(first, 2, "p"), first.group.Shards()
+	do(t, redisOf(t, first), "SET", "p:"+key, "v")
+	awaitRebalance(t, first, 2, func() {})
+	eventually(t, "the shard is not listed", func() bool { return first.group.Shards().Find(2) == nil })
+	for line, want := range map[string]string{
+		"GET p:" + key: "$1\r\nv\r\n", "EXISTS other p:" + key: ":1\r\n", "DBSIZE": ":1\r\n", "KEYS *": fmt.Sprintf("*1\r\n$%d\r\np:%s\r\n", len(key)+2, key),
+	} {
+		for skip := range 4 { // at whichever step the router looks
+			r := router.Router{Group: &outdated{first.group, before, skip}, Table: first.info.Commands}
+			args := bytes.Fields([]byte(line))
+			b := store.Batch{Requests: []store.Request{{Args: args, Cmd: r.Table.Named(args[0]).Index(), Proto: 2}}}
+			if r.Run(&b); string(b.Out) != want {
+				t.Errorf("%s, outdated at step %d: %q (%s), want %q", line, skip, b.Out, b.Why, want)
+			}
+		}
 	}
 }

@@ -93,7 +93,17 @@ func (c *call) splitKeys(r *store.Request) result {
 
 // everyShard runs a command on all keys. With own, only overrides are listed beyond this node's shard.
 func (c *call) everyShard(r *store.Request, own bool) result {
-	m, cmd := c.Shards(), c.Table.All[r.Cmd]
+	removed := func(s store.Shard) bool { return c.Shards().Find(s.ID) == nil }
+	for {
+		m := c.Shards()
+		if got := c.onShardsOf(m, r, own); got.outcome == store.Decided || !slices.ContainsFunc(m.Shards, removed) {
+			return got
+		}
+	}
+}
+
+func (c *call) onShardsOf(m *store.ShardMap, r *store.Request, own bool) result {
+	cmd := c.Table.All[r.Cmd]
 	switch {
 	case own && cmd.Group == "keys":
 		return c.runOn(m, r, m.Self)[0]
