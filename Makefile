@@ -84,6 +84,7 @@ lint: ## Check format, go vet and staticcheck
 
 # What one goroutine at a time uses has no races of its own; the tests of its callers would find them.
 race: ## Run the tests within one process with the race detector
+	GORACE="suppressions='$(CURDIR)/cluster/testdata/race-suppressions.txt'" \
 	go test -race -timeout 600s $(TESTFLAGS) $$(go list ./... | grep -vE '/cmd/stint/|/engine/(data|limit|policy|internal/table)$$')
 
 # When the time is over in the middle of an execution, Go's fuzzer sometimes

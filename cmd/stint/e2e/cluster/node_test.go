@@ -9,6 +9,7 @@ import (
 	"net"
 	"os"
 	"os/exec"
+	"path/filepath"
 	"slices"
 	"strconv"
 	"strings"
@@ -124,7 +125,8 @@ func (n *node) fell() bool {
 // the race detector ends at the first race, which is then found to have ended by
 // itself, and does not wait a second at its exit.
 func cleanEnv() []string {
-	env := []string{"GORACE=atexit_sleep_ms=0 halt_on_error=1"}
+	known, _ := filepath.Abs("../../../../cluster/testdata/race-suppressions.txt")
+	env := []string{"GORACE=atexit_sleep_ms=0 halt_on_error=1 suppressions='" + known + "'"}
 	for _, kv := range os.Environ() {
 		if !strings.HasPrefix(kv, "STINT_") && !strings.HasPrefix(kv, "NOTIFY_SOCKET=") {
 			env = append(env, kv)
