@@ -1,7 +1,9 @@
 package cluster
 
 import (
+	"slices"
 	"strings"
+	"sync"
 	"time"
 
 	"github.com/stint-dev/stint/engine/store"
@@ -19,32 +21,46 @@ const (
 func (g *Group) FormatLevel() int { return g.state.Level() }
 
 // Script runs op on the leader and waits for the outcome. Below store.ScriptsLevel nothing is done, and the outcome
-// is Decided with an empty result.
+// is Decided with an empty result. The texts of a store.ScriptLoad are sent at once, so they share commits.
 func (g *Group) Script(op store.ScriptOp, args ...[]byte) (result []byte, o store.Outcome, why string) {
 	if level := g.FormatLevel(); level > 0 && level < store.ScriptsLevel {
 		return nil, store.Decided, ""
 	}
-	done := make(chan struct{})
-	b := &store.Batch{
-		Requests: []store.Request{{Cmd: scriptCmd, Args: append([][]byte{[]byte(scriptWord), []byte(op)}, args...)}},
-		Done:     func(*store.Batch) { close(done) },
+	parts := [][][]byte{args}
+	if op == store.ScriptLoad { // the node protocol has one text in a batch
+		parts = slices.Collect(slices.Chunk(args, 1))
 	}
 	shared := g.state.Shard() != nil && op != store.ScriptExists
-	if shared {
-		g.RunOn(store.FirstShard, b, time.Now())
-	} else {
-		g.Run(b)
+	batches := make([]store.Batch, len(parts))
+	var running sync.WaitGroup
+	running.Add(len(parts))
+	for i, words := range parts {
+		b := &batches[i]
+		b.Requests = []store.Request{{Cmd: scriptCmd, Args: append([][]byte{[]byte(scriptWord), []byte(op)}, words...)}}
+		b.Done = func(*store.Batch) { running.Done() }
+		if shared {
+			g.RunOn(store.FirstShard, b, time.Now())
+		} else {
+			g.Run(b)
+		}
 	}
-	<-done
-	if shared && b.Outcome == store.Decided {
+	running.Wait()
+	for i := range batches {
+		switch b := &batches[i]; {
+		case b.Outcome == store.NotApplied && strings.HasPrefix(b.Why, whyUnknown):
+			return nil, store.Decided, ""
+		case b.Outcome != store.Decided:
+			return nil, b.Outcome, b.Why
+		default:
+			result = append(result, b.Out...)
+		}
+	}
+	if shared {
 		if err := g.DeliverCatalog(g.ctx); err != nil {
 			return nil, store.Unknown, err.Error()
 		}
 	}
-	if b.Outcome == store.NotApplied && strings.HasPrefix(b.Why, whyUnknown) {
-		return nil, store.Decided, ""
-	}
-	return b.Out, b.Outcome, b.Why
+	return result, store.Decided, ""
 }
 
 // isScriptOp reports whether Script has made these words.

@@ -1,6 +1,7 @@
 package cluster
 
 import (
+	"fmt"
 	"slices"
 	"sync/atomic"
 	"testing"
@@ -28,6 +29,31 @@ func TestALongScriptEndsASharedBatch(t *testing.T) {
 				if _, o := wait(n.Group, b); o != store.Decided || len(b.Requests) != want {
 					t.Errorf("node %d, %s: outcome %v, %d ran in one round, want %d", i, line, o, len(b.Requests), want)
 				}
+			}
+		}
+	})
+}
+
+func TestScriptsThatAreLoadedTogetherShareCommits(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		s := newSim(t, 3, 0, nil)
+		defer s.stop()
+		time.Sleep(5 * time.Second)
+		leader := leaderOf(t, s.nodes)
+		for i, n := range s.nodes {
+			texts, want := [][]byte{make([]byte, 2<<20+1)}, []byte{0}
+			for j := range 15 {
+				texts, want = append(texts, fmt.Append(nil, "return ", i, j)), append(want, 1)
+			}
+			resume := make(chan struct{})
+			leader.pauses <- resume
+			before := leader.raft.LastIndex()
+			time.AfterFunc(100*time.Millisecond, func() { close(resume) })
+			if got, o, why := n.Script(store.ScriptLoad, texts...); o != store.Decided || !slices.Equal(got, want) {
+				t.Errorf("node %d: %v (%v, %s), want %v", i, got, o, why, want)
+			}
+			if entries := leader.raft.LastIndex() - before; entries != 1 {
+				t.Errorf("node %d: %d entries, want 1", i, entries)
 			}
 		}
 	})

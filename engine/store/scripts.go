@@ -16,7 +16,7 @@ type ScriptOp string
 
 // The result of each has one byte, 1 or 0, per argument; that of ScriptFlush has one byte.
 const (
-	ScriptLoad   ScriptOp = "LOAD"   // of one text that compiles; 0: there is no room
+	ScriptLoad   ScriptOp = "LOAD"   // of texts that compile; 0: there is no room
 	ScriptExists ScriptOp = "EXISTS" // of shas
 	ScriptFlush  ScriptOp = "FLUSH"
 )

@@ -2,8 +2,10 @@ package scripts
 
 import (
 	"bytes"
+	"slices"
 
 	"github.com/stint-dev/stint/engine/store"
+	"github.com/stint-dev/stint/server/command"
 )
 
 // Cluster replicates loaded scripts. *cluster.Group is one, and documents the methods.
@@ -56,17 +58,46 @@ func (l *Library) compileShared(sha []byte) (k *known, line string) {
 	return l.add([]byte(text), true)
 }
 
-// replicate loads a script on all nodes. If it cannot, the script still runs through this node: limiters load
+// LoadTogether returns what runs SCRIPT LOAD where those of several texts follow each other. Its first call loads them
+// all, so that they do not wait for a commit each.
+func (l *Library) LoadTogether(texts [][]byte) func(*command.ConnCtx) {
+	var loaded []*known
+	return func(c *command.ConnCtx) {
+		for _, text := range texts {
+			if k, _ := l.add(text, true); k != nil {
+				loaded = append(loaded, k)
+			}
+		}
+		if texts != nil {
+			texts = nil
+			l.replicate(loaded...)
+		}
+		if i := slices.IndexFunc(loaded, func(k *known) bool { return bytes.Equal(k.text, c.Args[2]) }); i >= 0 {
+			c.W.BulkString(loaded[i].SHA())
+		} else {
+			l.load(c)
+		}
+	}
+}
+
+// replicate loads scripts on all nodes. If it cannot, a script still runs through this node: limiters load
 // theirs when they start, and an outage or an upgrade must not keep them from starting.
-func (l *Library) replicate(k *known) {
-	if l.Cluster == nil {
+func (l *Library) replicate(scripts ...*known) {
+	if l.Cluster == nil || len(scripts) == 0 {
 		return
 	}
-	if result, _, _ := l.Cluster.Script(store.ScriptLoad, k.text); len(result) == 1 && result[0] == 1 {
-		return
+	texts := make([][]byte, len(scripts))
+	for i, k := range scripts {
+		texts[i] = k.text
 	}
-	if k, _ = l.add(k.text, true); k != nil { // it may have been evicted during the wait
-		k.local.Store(true)
+	result, _, _ := l.Cluster.Script(store.ScriptLoad, texts...)
+	for i, text := range texts {
+		if len(result) == len(texts) && result[i] == 1 {
+			continue
+		}
+		if k, _ := l.add(text, true); k != nil { // it may have been evicted during the wait
+			k.local.Store(true)
+		}
 	}
 }
 

@@ -130,6 +130,9 @@ type work struct {
 	checkedFor *acl.User
 	audits     bool // an item may be an administrative change
 
+	load     func(*command.ConnCtx) // runs SCRIPT LOAD
+	loadsEnd int                    // for the items before this one
+
 	stays int // items before this one are not redirected
 
 	fetched int       // the keys of items before this one were prefetched
@@ -155,6 +158,7 @@ func (w *work) free() {
 	w.items, w.lines = w.items[:0], w.lines[:0]
 	w.next, w.line, w.fetched, w.late = 0, 0, 0, false
 	w.checkedFor, w.audits, w.stays = nil, false, 0
+	w.load, w.loadsEnd = nil, 0
 	w.batch.Requests, w.batch.Out = nil, nil
 	w.ctx = command.ConnCtx{}
 	works.Put(w)
@@ -315,6 +319,8 @@ func (s *Session) run(w *work, out []byte) ([]byte, error) {
 			s.prefetch(w)
 			n = s.batch(items, w.brief)
 			out, n = s.runBatch(w, items[:n], out)
+		case s.server.Cluster != nil && s.is(item, "script|load"):
+			out = s.runLoads(w, items[:1], out)
 		default:
 			out = s.runConn(w, s.command(item.Cmd), item.Args, out)
 		}

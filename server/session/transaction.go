@@ -214,22 +214,3 @@ func (s *Session) exec(w *work, item *store.Request, out []byte) []byte {
 	}
 	return out
 }
-
-// onlyLoads reports whether the transaction does nothing but load scripts, as bottleneck's do on every new connection.
-func (t *transaction) onlyLoads(s *Session) bool {
-	return len(t.queue) > 0 && len(t.watched) == 0 && !slices.ContainsFunc(t.queue, func(r store.Request) bool {
-		return !s.is(&r, "script|load") || s.access.rights != nil && s.access.rights.Check(s.command(r.Cmd), r.Args) != nil
-	})
-}
-
-// execLoads runs such a transaction without the store. Each load has its own round trip to the leader, and
-// succeeds without a quorum too; an EXEC of no commands would add a round trip, and fail.
-func (s *Session) execLoads(w *work, item *store.Request, out []byte) []byte {
-	exec, queue := *s.command(item.Cmd), s.tx.queue
-	exec.Conn = func(c *command.ConnCtx) { c.W.Array(len(queue)) }
-	out = s.runConn(w, &exec, item.Args, out) // so that EXEC is counted
-	for _, q := range queue {
-		out = s.runConn(w, s.command(q.Cmd), q.Args, out)
-	}
-	return out
-}
