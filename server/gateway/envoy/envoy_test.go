@@ -11,6 +11,7 @@ import (
 	"slices"
 	"strconv"
 	"strings"
+	"sync"
 	"testing"
 	"time"
 
@@ -36,8 +37,36 @@ type service struct {
 	rls.RateLimitServiceClient
 	url  string
 	path string // of its rules
-	log  *strings.Builder
+	log  *logBuffer
 	now  int64
+}
+
+// logBuffer is a log that calls may write after their reply.
+type logBuffer struct {
+	mu   sync.Mutex
+	text strings.Builder
+}
+
+func (l *logBuffer) Write(b []byte) (int, error) {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	return l.text.Write(b)
+}
+
+func (l *logBuffer) String() string {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	return l.text.String()
+}
+
+// await returns once the log has text.
+func (l *logBuffer) await(t testing.TB, text string) {
+	t.Helper()
+	for tick, end := time.Tick(time.Millisecond), time.Now().Add(time.Minute); !strings.Contains(l.String(), text); <-tick {
+		if time.Now().After(end) {
+			t.Fatalf("the log lacks %q:\n%s", text, l)
+		}
+	}
 }
 
 // newService has the rules of a file with this text, and policies, each as the arguments of POLICY SET.
@@ -47,7 +76,7 @@ func newService(t testing.TB, text string, policies ...string) *service {
 	if err := os.WriteFile(path, []byte(text), 0o600); err != nil {
 		t.Fatal(err)
 	}
-	s := &service{Handler: new(Handler), path: path, log: new(strings.Builder), now: 1_893_501_000_000_000_000} // 12:30 UTC
+	s := &service{Handler: new(Handler), path: path, log: new(logBuffer), now: 1_893_501_000_000_000_000} // 12:30 UTC
 	s.Log = slog.New(slog.NewTextHandler(s.log, nil))
 	var err error
 	if s.Rules, err = rules.OpenEnvoy(path, s.Log); err != nil {

@@ -25,6 +25,7 @@ func TestCallsThatLimitNothingAreReported(t *testing.T) {
 		{"shop", strings.Repeat("other=a ", 1025), "envoy_too_large"},
 	} {
 		_, _ = s.ShouldRateLimit(t.Context(), &rls.RateLimitRequest{Domain: c.domain, Descriptors: descriptors(c.descriptors)})
+		s.log.await(t, " cause="+c.cause+" ") // grpc-go refuses a message that is too large before the service learns of it
 		want[c.cause]++
 		if got := maps.Collect(s.Asker.Wiring.All()); !maps.Equal(got, want) || strings.Count(s.log.String(), " cause="+c.cause+" ") != 1 {
 			t.Fatalf("%.20s: want one more %s and one warning: %v\n%s", c.descriptors, c.cause, got, s.log)
