@@ -343,10 +343,11 @@ func TestEveryEndSaysThatItIsOne(t *testing.T) {
 		}
 	}
 	s := newServer(t, Options{IdleTimeout: 50 * time.Millisecond})
-	addr := tlsOnLoopback(t, s, a.load(nil))
-	c, heard := connect(addr)
+	c, heard := connect(tlsOnLoopback(t, s, a.load(nil)))
 	c.send("")
 	ends("an idle client", c, heard)
+
+	addr := tlsOnLoopback(t, newServer(t, Options{}), a.load(nil))
 	c, heard = connect(addr)
 	c.send("PING\r\nQUIT\r\n")
 	ends("a client that quits", c, heard)
