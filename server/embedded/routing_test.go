@@ -419,6 +419,14 @@ type outdated struct {
 	router.Group
 	before *store.ShardMap
 	skip   int
+	first  int // batches for the first shard
+}
+
+func (g *outdated) RunOn(shard int, b *store.Batch, since time.Time) {
+	if shard == store.FirstShard {
+		g.first++
+	}
+	g.Group.RunOn(shard, b, since)
 }
 
 func (g *outdated) Shards() *store.ShardMap {
@@ -435,16 +443,27 @@ func TestRequestsForAShardThatWasJustRemovedFollowItsKeys(t *testing.T) {
 	do(t, redisOf(t, first), "SET", "p:"+key, "v")
 	awaitRebalance(t, first, 2, func() {})
 	eventually(t, "the shard is not listed", func() bool { return first.group.Shards().Find(2) == nil })
+	run := func(g *outdated, line string) *store.Batch {
+		r := router.Router{Group: g, Table: first.info.Commands}
+		args := bytes.Fields([]byte(line))
+		b := &store.Batch{Requests: []store.Request{{Args: args, Cmd: r.Table.Named(args[0]).Index(), Proto: 2}}}
+		r.Run(b)
+		return b
+	}
 	for line, want := range map[string]string{
 		"GET p:" + key: "$1\r\nv\r\n", "EXISTS other p:" + key: ":1\r\n", "DBSIZE": ":1\r\n", "KEYS *": fmt.Sprintf("*1\r\n$%d\r\np:%s\r\n", len(key)+2, key),
 	} {
 		for skip := range 4 { // at whichever step the router looks
-			r := router.Router{Group: &outdated{first.group, before, skip}, Table: first.info.Commands}
-			args := bytes.Fields([]byte(line))
-			b := store.Batch{Requests: []store.Request{{Args: args, Cmd: r.Table.Named(args[0]).Index(), Proto: 2}}}
-			if r.Run(&b); string(b.Out) != want {
+			if b := run(&outdated{Group: first.group, before: before, skip: skip}, line); string(b.Out) != want {
 				t.Errorf("%s, outdated at step %d: %q (%s), want %q", line, skip, b.Out, b.Why, want)
 			}
+		}
+	}
+	// A second flush would erase what was taken after the first.
+	for skip := range 4 {
+		g := &outdated{Group: first.group, before: before, skip: skip}
+		if b := run(g, "FLUSHALL"); g.first != 1 || b.Outcome == store.NotApplied {
+			t.Errorf("FLUSHALL, outdated at step %d: sent %d times, %v (%s)", skip, g.first, b.Outcome, b.Why)
 		}
 	}
 }

@@ -96,7 +96,7 @@ func (c *call) everyShard(r *store.Request, own bool) result {
 	removed := func(s store.Shard) bool { return c.Shards().Find(s.ID) == nil }
 	for {
 		m := c.Shards()
-		if got := c.onShardsOf(m, r, own); got.outcome == store.Decided || !slices.ContainsFunc(m.Shards, removed) {
+		if got := c.onShardsOf(m, r, own); got.outcome != store.NotApplied || !slices.ContainsFunc(m.Shards, removed) {
 			return got
 		}
 	}
