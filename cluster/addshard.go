@@ -99,8 +99,9 @@ func (g *Group) findTarget(ctx context.Context, addr string) (r shardReport, lea
 	} else if err != nil {
 		return r, leader, err
 	}
-	for nodes, end := r.servers(), time.Now().Add(adminTimeout/2); ; {
-		r, leader, err = g.firstLeader(ctx, g.deliverWithin(), nodes, c, reportRequest{}, 0)
+	for end := time.Now().Add(adminTimeout / 2); ; {
+		// A new node learns of the others from its first leader.
+		r, leader, err = g.firstLeader(ctx, g.deliverWithin(), r.servers(), c, reportRequest{}, 0)
 		if err == nil || r.Node == "" || time.Now().After(end) || !pause(ctx, leadPause) {
 			return r, leader, err
 		}

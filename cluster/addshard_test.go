@@ -5,6 +5,8 @@ import (
 	"strings"
 	"testing"
 	"time"
+
+	"github.com/stint-dev/stint/cluster/internal/state"
 )
 
 func TestAddingAShardAwaitsItsElection(t *testing.T) {
@@ -24,4 +26,28 @@ func TestAddingAShardAwaitsItsElection(t *testing.T) {
 			t.Errorf("during an election: %v", err)
 		}
 	})
+}
+
+// Until the first election, only the founder of a cluster knows the other nodes.
+func TestAddingAShardAwaitsItsFirstElection(t *testing.T) {
+	for i := 1; i <= 2; i++ {
+		inTwoClusters(t, func(t *testing.T, s *backupSim) {
+			// Node 0 must lead before the others begin.
+			s.halt(1)
+			s.halt(2)
+			time.Sleep(20 * time.Second)
+			s.start(1)
+			s.start(2)
+			target := state.Server{Addr: string(s.addr(i))}
+			eventually(t, "the node takes part", func() bool {
+				return s.node(0).askNode(t.Context(), target, shardCall{Op: opReport}, reportRequest{}, nil) == nil
+			})
+			if s.node(i).Serving() {
+				t.Fatal("the election is over already")
+			}
+			if err := s.node(0).askFirst(opAdd, addRequest{Addr: target.Addr}, nil); err != nil {
+				t.Errorf("through node %d: %v", i, err)
+			}
+		})
+	}
 }
