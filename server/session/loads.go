@@ -46,7 +46,7 @@ func (s *Session) leadingLoads(items []store.Request) []store.Request {
 		switch item := &items[i]; {
 		case s.is(item, "script|load") && loads < maxLoads:
 			loads++
-		case s.is(item, "multi") && !open, s.is(item, "exec") && open:
+		case s.is(item, "multi") && !open, s.is(item, "exec") && open && i > end+1:
 			open = !open
 		default:
 			return items[:end]

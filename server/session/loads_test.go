@@ -39,6 +39,7 @@ func TestPipelinedLoadsAreReplicatedTogether(t *testing.T) {
 		{wrapped + "MULTI;" + fits + "DISCARD;" + fits, []int{1, 1}},
 		{wrapped + "MULTI;" + fits + "NOPE;EXEC;", []int{1}},
 		{wrapped + "MULTI;" + fits, []int{1}},
+		{fits + "MULTI;EXEC;" + fits, []int{1, 1}}, // that EXEC goes to the store, and may end the pipeline
 		{strings.Repeat(fits, maxLoads+2), []int{maxLoads, 2}},
 		{large + "1;" + fits + large + "2;", []int{2, 1}},
 	} {
