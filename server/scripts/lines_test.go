@@ -34,4 +34,7 @@ func TestErrorsInStatementsOfSeveralLines(t *testing.T) {
 	if got := n.do(2, "EVAL", "return ('a'):\nupper()", "0"); got != "$1\r\nA\r\n" {
 		t.Errorf("a line break before a method's name: %q", got)
 	}
+	if got := n.do(2, "EVAL", "return ('a'):upper\n()", "0"); !strings.Contains(got, "user_script:2: ambiguous syntax") {
+		t.Errorf("a line break after a method's name: %q", got)
+	}
 }

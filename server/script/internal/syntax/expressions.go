@@ -43,6 +43,9 @@ func (p *parser) suffixed() any {
 			p.next()
 			name := p.nameToken()
 			nameLine, line := p.last, p.line
+			if p.token == '(' && line != nameLine { // Lua also refuses that after a function, but stored scripts may have it
+				p.fail("ambiguous syntax (function call x new statement)", p.near())
+			}
 			e = CallExpr{e, name, nameLine, p.arguments(line), line}
 		case '(', tokenString, '{':
 			e = CallExpr{e, "", 0, p.arguments(line), line}
