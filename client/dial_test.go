@@ -13,6 +13,7 @@ import (
 	"sync"
 	"sync/atomic"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"github.com/tidwall/redcon"
@@ -153,7 +154,9 @@ func TestCloseEndsConnecting(t *testing.T) {
 			<-ctx.Done()
 			return nil, ctx.Err()
 		}
-		if r, err := throttle(t, c); err != nil || r.Reason != "open" || connecting.Load() != 1 {
+		r, err := throttle(t, c)
+		synctest.Wait() // the call's connection is still being made, and so is the one to be greeted in its place
+		if err != nil || r.Reason != "open" || connecting.Load() != 2 {
 			t.Errorf("got %+v, %v with %d connecting", r, err, connecting.Load())
 		}
 		began := time.Now()
