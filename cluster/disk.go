@@ -13,6 +13,9 @@ import (
 // exitAfter is how long a write to the log may hang before the node fails.
 const exitAfter = 20 * time.Second
 
+// keyTerm is where Raft stores the current term.
+const keyTerm = "CurrentTerm"
+
 // watchedLog watches the disk under Raft's log. A write that hangs does not cause an election, because the
 // leader's heartbeats go on, although it can decide nothing. So after hangAfter this node sends nothing to
 // the others, and they elect another leader. After exitAfter the node fails. After an error it fails at
@@ -22,6 +25,7 @@ type watchedLog struct {
 	g       *Group
 	slowest atomic.Int64             // write, ns
 	idle    atomic.Pointer[watchdog] // reused, so that an append allocates no timers
+	term    atomic.Uint64            // the newest term, from when its write begins; Raft reveals it only afterwards
 }
 
 // watchdog times one write.
@@ -107,6 +111,9 @@ func (w *watchedLog) Set(key, val []byte) error {
 
 // SetUint64 hides its error; see failstop.go. A vote also needs Set, which then fails.
 func (w *watchedLog) SetUint64(key []byte, val uint64) error {
+	if string(key) == keyTerm {
+		w.term.Store(val)
+	}
 	_ = w.write("write the term", func() error { return w.LogStore.SetUint64(key, val) })
 	return nil
 }

@@ -134,6 +134,39 @@ func TestAMinorityNeverDeposesTheLeader(t *testing.T) {
 	}
 }
 
+type slowTerms struct{ LogStore }
+
+func (l slowTerms) SetUint64(key []byte, value uint64) error {
+	time.Sleep(100 * time.Millisecond)
+	return l.LogStore.SetUint64(key, value)
+}
+
+// A voter that is storing a candidate's term has no leader, and Raft still reports the old term.
+func TestATransferOnSlowDisksIsOneElection(t *testing.T) {
+	for _, size := range []int{3, 5} {
+		synctest.Test(t, func(t *testing.T) {
+			s := newSim(t, size, 0, func(_ int, c *Config) { c.Log = slowTerms{c.Log} })
+			defer s.stop()
+			s.leader()
+			time.Sleep(time.Second)
+			for range 2 * size {
+				leader := s.leader()
+				to, term := s.after(leader), s.node(leader).raft.CurrentTerm()
+				s.frozen.Store(to, true) // it abstains from polls, like an older release
+				if err := s.node(leader).Transfer(s.nodes[to].name); err != nil {
+					t.Fatal(err)
+				}
+				time.Sleep(500 * time.Millisecond)
+				s.frozen.Delete(to)
+				time.Sleep(3 * time.Second)
+				if now := s.leader(); now != to || s.node(now).raft.CurrentTerm() != term+1 {
+					t.Fatalf("%d nodes: n%d leads after %d elections, want n%d after one", size, now, s.node(now).raft.CurrentTerm()-term, to)
+				}
+			}
+		})
+	}
+}
+
 func TestWhoWinsAPoll(t *testing.T) {
 	voter := func(id raft.ServerID, edit func(*ballot)) ballot {
 		b := ballot{ID: id, Term: 5, LastTerm: 5, LastIndex: 10, Misses: true, Eligible: true}

@@ -106,7 +106,7 @@ func (g *Group) resumeFounding() (founded bool, err error) {
 		return true, g.setCluster(randomID())
 	}
 	// BootstrapCluster writes the term first, and refuses a folder that has one.
-	if err := g.cfg.Log.SetUint64([]byte("CurrentTerm"), 0); err != nil {
+	if err := g.cfg.Log.SetUint64([]byte(keyTerm), 0); err != nil {
 		return false, fmt.Errorf("found a cluster: %w", err)
 	}
 	return false, nil

@@ -63,7 +63,8 @@ func (g *Group) ballot() ballot {
 		return ballot{}
 	}
 	f := &g.failover
-	term := g.raft.CurrentTerm()
+	// Raft forgets the leader before it stores a candidate's term. With the old term, that would look like a lost leader.
+	term := g.disk.term.Load()
 	_, leader := g.raft.LeaderWithID()
 	if leader != "" {
 		f.led = term
