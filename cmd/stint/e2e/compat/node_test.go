@@ -211,11 +211,11 @@ func (d deployment) replace(n *node, b *build) {
 // lead makes a node the leader. The transfer is requested through that node, so it crosses versions too.
 func (d deployment) lead(n *node) {
 	eventually(n.t, n.String()+" leads", func() bool {
-		if n.leads() {
-			return true
+		if !n.leads() {
+			_, _ = n.try("RAFT TRANSFER " + n.name) // fails during an election
+			return false
 		}
-		_, _ = n.try("RAFT TRANSFER " + n.name) // fails during an election
-		return false
+		d.settle() // accepts any leader, and a busy machine can cause an election
+		return n.leads()
 	})
-	d.settle()
 }
