@@ -7,7 +7,7 @@ SHELL       := bash
 VERSION     ?= $(shell git describe --tags --always --dirty 2>/dev/null || echo dev)
 STATICCHECK := honnef.co/go/tools/cmd/staticcheck@v0.8.2
 FUZZTIME    ?= 30s
-SEEDS       ?= 1000
+SEEDS       ?= 2000
 TESTFLAGS   ?=
 ARGS        ?=
 REF         ?= HEAD
@@ -21,7 +21,7 @@ ADMIN_PORT   ?= 649
 SLOTS_PORT   ?= 659
 SHARDS       ?=
 
-.PHONY: help build run cluster test test-slow overload compat compat-seeded check lint race fuzz bench bench-compare bench-cluster bench-shards pgo soak diff interop browser gateways docs dist clean
+.PHONY: help build run cluster test test-integration test-slow overload compat compat-seeded check lint race fuzz bench bench-compare bench-cluster bench-shards pgo soak diff interop browser gateways docs dist clean
 
 help: ## List the targets
 	@awk -F ':.*## ' '/^[a-z-]+:.*## / { printf "make %-13s %s\n", $$1, $$2 }' $(MAKEFILE_LIST)
@@ -48,24 +48,24 @@ cluster: build ## Build and run a cluster of three nodes on this machine, client
 	@SHARDS='$(SHARDS)' CLUSTER_DIR='$(CLUSTER_DIR)' CLUSTER_PORT=$(CLUSTER_PORT) RAFT_PORT=$(RAFT_PORT) ADMIN_PORT=$(ADMIN_PORT) SLOTS_PORT=$(SLOTS_PORT) \
 	  exec cmd/stint/package/cluster.sh $(ARGS)
 
-test test-slow compat compat-seeded lint race fuzz diff: export GOFLAGS = $(shell go env GOFLAGS) -pgo=off
+test test-integration test-slow compat compat-seeded lint race fuzz diff: export GOFLAGS = $(shell go env GOFLAGS) -pgo=off
 
 # make lint runs vet.
 test: ## Run all tests; Go alone, less than 5 minutes on 2 cores
 	go test -vet=off -timeout 300s $(TESTFLAGS) ./...
 	@echo "All tests have passed."
 
-# With the race detector, the dozen busy servers of these tests starve on two cores.
-SHARD_PROOFS = ^Test(MovesAreLinearizable|SeededBugsOfMoves|TheTargetWaits|LimitsAcrossShards|ANewShardOfTheChart)
+test-integration: ## Run the tests tagged integration: real processes under faults, heavy checks; needs redis-server and strace
+	.ci/tier integration -timeout 600s $(TESTFLAGS)
 
-test-slow: ## Run the long tests as well: crashes, load, a release; the server is built with the race detector
-	STINT_TEST_RACE=1 go test -timeout 900s -tags slow $(TESTFLAGS) ./cmd/stint/e2e ./cmd/stint/package/dist ./persist
-	STINT_TEST_RACE=1 STINT_TEST_SEEDS=$(SEEDS) go test -timeout 1800s -tags slow -skip '$(SHARD_PROOFS)' $(TESTFLAGS) ./cluster ./cmd/stint/e2e/cluster
-	go test -timeout 1200s -tags slow -run '$(SHARD_PROOFS)' $(TESTFLAGS) ./cmd/stint/e2e/cluster ./cmd/stint/package
-	go test -timeout 900s -tags slow $(TESTFLAGS) ./cmd/stint/e2e/conformance
+# The last two lines repeat untagged tests: against servers with the race detector, and with more seeds.
+test-slow: ## Run the tests tagged slow, the long proofs, and SEEDS (2000) seeds of the whole-system test
+	.ci/tier slow -timeout 1800s $(TESTFLAGS)
+	STINT_TEST_RACE=1 go test -vet=off -timeout 900s $(TESTFLAGS) ./cmd/stint/e2e
+	STINT_TEST_SEEDS=$(SEEDS) go test -vet=off -timeout 1800s $(TESTFLAGS) ./cmd/stint/e2e/sim
 
 overload: ## Show that ten minutes with 20 busy processes a core cause no election
-	go test -v -count 1 -timeout 900s -tags slow,overload -run CPUOverload ./cmd/stint/e2e/cluster
+	go test -v -count 1 -timeout 900s -tags integration,slow,overload -run CPUOverload ./cmd/stint/e2e/cluster
 
 # Most of these tests wait for elections, so more of them than cores run at once.
 compat: ## Check data, mixed clusters, the Go API and all names against the releases; needs the git history
@@ -79,8 +79,8 @@ check: lint race ## Check format, go vet, staticcheck, and run the tests with th
 lint: ## Check format, go vet and staticcheck
 	@unformatted=$$(gofmt -l $$(git ls-files -co --exclude-standard '*.go')); \
 	if [ -n "$$unformatted" ]; then echo "not formatted by gofmt: $$unformatted"; exit 1; fi
-	go vet -tags slow,compat,overload ./...
-	go run $(STATICCHECK) -tags slow,compat,overload ./...
+	go vet -tags integration,slow,compat,overload ./...
+	go run $(STATICCHECK) -tags integration,slow,compat,overload ./...
 
 # What one goroutine at a time uses has no races of its own; the tests of its callers would find them.
 race: ## Run the tests within one process with the race detector
@@ -103,7 +103,7 @@ fuzz: ## Run every fuzz target for FUZZTIME (30s) each
 	done
 
 diff: ## Compare random commands with a redis-server, which must be installed: T=15m SEED=1
-	go test -tags slow -timeout 0 -v ./cmd/stint/e2e/redis -for $(or $(T),20s) -seed $(or $(SEED),0)
+	go test -tags integration,slow -timeout 0 -v ./cmd/stint/e2e/redis -for $(or $(T),20s) -seed $(or $(SEED),0)
 
 interop: ## Run the tests of limiter libraries here, on a cluster and on redis-server, about 15 minutes; needs Python and Node.js too
 	.ci/interop $(ARGS)
