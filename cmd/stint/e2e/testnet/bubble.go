@@ -1,0 +1,92 @@
+package testnet
+
+import (
+	"fmt"
+	"os"
+	"runtime"
+	"strings"
+	"sync/atomic"
+	"testing"
+	"testing/synctest"
+	"time"
+)
+
+// Epoch is the time at which every simulation starts. The year 2000 of package synctest is before any certificate,
+// state file or time zone rule that a test may want to use.
+var Epoch = time.Date(2030, time.March, 6, 10, 20, 0, 0, time.UTC)
+
+// stallAfter is the longest real time for which virtual time may stand still.
+const stallAfter = 2 * time.Minute
+
+var inUse atomic.Bool
+
+// Bubble runs f in virtual time on a new network. Time advances only while every goroutine of the bubble waits, so a
+// busy machine changes no timeout. All of them must end with the test's cleanups.
+//
+// The test must not be parallel, and t can neither run subtests nor be made parallel: call Bubble inside the subtest.
+// Global pools, also those of libraries, keep channels and timers that belong to one bubble, and to use them in
+// another one or outside is fatal. So one bubble runs at a time, and the pools are emptied around it.
+func Bubble(t *testing.T, f func(t *testing.T, n *Network)) {
+	t.Helper()
+	if !inUse.CompareAndSwap(false, true) {
+		t.Fatal("another bubble is running: a simulated test must not be parallel")
+	}
+	defer inUse.Store(false)
+	emptyPools()
+	defer emptyPools()
+	var beats atomic.Int64
+	ended := make(chan struct{})
+	defer close(ended)
+	go watch(t.Name(), &beats, ended)
+
+	synctest.Test(t, func(t *testing.T) {
+		time.Sleep(time.Until(Epoch))
+		n := newNetwork()
+		stop := make(chan struct{})
+		go func() {
+			for {
+				select {
+				case <-time.After(time.Second):
+					beats.Add(1)
+				case <-stop:
+					return
+				}
+			}
+		}()
+		t.Cleanup(func() {
+			close(stop)
+			n.close()
+			time.Sleep(time.Minute) // time stops with the test, and some goroutines end only at a timeout
+		})
+		f(t, n)
+	})
+}
+
+// emptyPools relies on sync.Pool dropping what has lain in it for two collections.
+func emptyPools() {
+	runtime.GC()
+	runtime.GC()
+}
+
+// watch ends the process if virtual time stands still, and names the likely cause. Waiting for a sync.Mutex does not
+// count as waiting, so time stops for good if the mutex's holder waits for a timer.
+func watch(test string, beats *atomic.Int64, ended <-chan struct{}) {
+	for last := int64(-1); ; {
+		select {
+		case <-ended:
+			return
+		case <-time.After(stallAfter / 2):
+		}
+		if now := beats.Load(); now != last {
+			last = now
+			continue
+		}
+		dump := make([]byte, 64<<20)
+		for stack := range strings.SplitSeq(string(dump[:runtime.Stack(dump, true)]), "\n\n") {
+			if state, _, _ := strings.Cut(stack, "\n"); strings.Contains(state, "synctest bubble") && !strings.Contains(state, "(durable)") {
+				fmt.Fprintf(os.Stderr, "%s\n\n", stack)
+			}
+		}
+		panic(test + ": virtual time stands still because of the goroutines above")
+	}
+}

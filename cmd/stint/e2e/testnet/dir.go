@@ -1,0 +1,22 @@
+package testnet
+
+import (
+	"os"
+	"testing"
+)
+
+// TempDir is t.TempDir in memory, where the system has such a file system. In virtual time an fsync proves nothing,
+// but on a disk it takes most of the real time.
+func TempDir(t testing.TB) string {
+	t.Helper()
+	dir, err := os.MkdirTemp(memoryDir(), "stint-test-")
+	if err != nil {
+		t.Fatal(err)
+	}
+	t.Cleanup(func() {
+		if err := os.RemoveAll(dir); err != nil {
+			t.Error(err)
+		}
+	})
+	return dir
+}

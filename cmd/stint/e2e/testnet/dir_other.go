@@ -1,0 +1,5 @@
+//go:build !linux
+
+package testnet
+
+func memoryDir() string { return "" }
