@@ -2,7 +2,6 @@ package engine
 
 import (
 	"github.com/stint-dev/stint/engine/internal/codec"
-	"github.com/stint-dev/stint/engine/internal/shards"
 	"github.com/stint-dev/stint/engine/internal/table"
 	"github.com/stint-dev/stint/engine/limit"
 	"github.com/stint-dev/stint/engine/policy"
@@ -65,8 +64,8 @@ const (
 // isolation is the part of an overlay that Atomic uses.
 type isolation struct {
 	access access
-	wanted shards.List // shards that any run has used
-	mine   shards.List // locked shards, while access is locked
+	wanted stripeSet // stripes that any run has used
+	mine   stripeSet // locked stripes, while access is locked
 	seen   []seen
 	again  bool        // this run lacked a lock, so f must run again
 	base   *policy.Set // the policies from which the overlay's own were made
@@ -83,28 +82,16 @@ type seen struct {
 	v    limit.Value
 }
 
-func (ks *Keyspace) lockShards(l shards.List) {
-	for _, n := range l {
-		ks.shards[n].mu.Lock()
-	}
-}
-
-func (ks *Keyspace) unlockShards(l shards.List) {
-	for _, n := range l {
-		ks.shards[n].mu.Unlock()
-	}
-}
-
-// enter locks all wanted shards, and leave releases them.
+// enter locks all wanted stripes, and leave releases them.
 func (o *Overlay) enter() {
 	o.mine = append(o.mine[:0], o.wanted...)
-	o.ks.lockShards(o.mine)
+	o.ks.lockStripes(o.mine)
 	o.access = locked
 }
 
 func (o *Overlay) leave() {
 	if o.access == locked {
-		o.ks.unlockShards(o.mine)
+		o.ks.unlockStripes(o.mine)
 	}
 	o.access = alone
 }
@@ -115,8 +102,8 @@ func (o *Overlay) need(n int) bool {
 	if o.access == alone {
 		return true
 	}
-	o.wanted.Add(n)
-	if o.access == locked && !o.mine.Has(n) {
+	o.wanted.add(n)
+	if o.access == locked && !o.mine.has(n) {
 		o.again = true
 		return false
 	}
@@ -176,7 +163,7 @@ func (o *Overlay) remember(tx *Tx, key []byte) {
 	tx.dropExpired()
 	o.add(tx, key)
 	o.held[o.at].v = tx.v
-	o.seen = append(o.seen, seen{o.hash, o.keys.Key(o.at), tx.db, tx.v})
+	o.seen = append(o.seen, seen{o.hash, o.keys.key(o.at), tx.db, tx.v})
 }
 
 // commit applies the changes, unless keep is false. It returns false if f must run again.
@@ -251,7 +238,7 @@ func (o *Overlay) apply() {
 		if !h.written {
 			continue
 		}
-		*e = codec.RawEffect{Op: codec.EffectValue, Db: o.keys.DB(i), Key: o.keys.Key(i), V: h.v, Change: e.Change}
+		*e = codec.RawEffect{Op: codec.EffectValue, Db: o.keys.db(i), Key: o.keys.key(i), V: h.v, Change: e.Change}
 		var err error
 		switch {
 		case h.v.Kind == limit.None:
@@ -267,7 +254,7 @@ func (o *Overlay) apply() {
 			_, err = (&codec.EffectReader{B: w.Dst, Now: o.tx.now}).Next(e)
 		}
 		if err == nil {
-			hash := o.keys.Hash(i)
+			hash := o.keys.hash(i)
 			err = o.ks.shardOf(hash).apply(o.ks, hash, o.tx.now, e)
 		}
 		if err != nil {

@@ -16,7 +16,6 @@ import (
 
 	"github.com/stint-dev/stint/engine/internal/codec"
 	"github.com/stint-dev/stint/engine/internal/heavy"
-	"github.com/stint-dev/stint/engine/internal/notes"
 	"github.com/stint-dev/stint/engine/internal/refusals"
 	"github.com/stint-dev/stint/engine/internal/strikes"
 	"github.com/stint-dev/stint/engine/internal/table"
@@ -140,8 +139,8 @@ func New(o Options) (*Keyspace, error) {
 		unwatched: o.Unwatched,
 		drained:   new(policy.Set),
 
-		bans:      notes.New(roomForBans),
-		tooCostly: notes.New(roomForTooCostly),
+		bans:      newNotes(roomForBans),
+		tooCostly: newNotes(roomForTooCostly),
 	}
 	ks.policies.Store(ks.drained)
 	for i := range ks.shards {

@@ -1,16 +1,15 @@
 package engine
 
 import (
-	"github.com/stint-dev/stint/engine/internal/shards"
 	"github.com/stint-dev/stint/engine/internal/table"
 	"github.com/stint-dev/stint/engine/limit"
 )
 
-// lockedKeys is the direct backing while LimitAll decides. The shards of all keys are locked, and the time of
+// lockedKeys is the direct backing while LimitAll decides. The stripes of all keys are locked, and the time of
 // the transaction does not change.
 type lockedKeys struct {
 	*direct
-	shards shards.List
+	stripes stripeSet
 }
 
 func (d *direct) lockKeys(tx *Tx, all []Request) {
@@ -19,17 +18,17 @@ func (d *direct) lockKeys(tx *Tx, all []Request) {
 	d.pending.decided = tx.now
 }
 
-// lockEach locks the shards of n keys in ascending order, like everybody who needs several.
+// lockEach locks the stripes of n keys in ascending order, like everybody who needs several.
 func (d *direct) lockEach(tx *Tx, n int, key func(i int) []byte) {
 	d.release()
 	d.forNew = 0
 	l := &tx.locked
 	l.direct = d
-	l.shards = l.shards[:0]
+	l.stripes = l.stripes[:0]
 	for i := range n {
-		l.shards.Add(d.ks.numberOf(d.ks.hash(key(i))))
+		l.stripes.add(d.ks.numberOf(d.ks.hash(key(i))))
 	}
-	d.ks.lockShards(l.shards)
+	d.ks.lockStripes(l.stripes)
 	tx.now = max(tx.now, d.ks.latest.Load())
 	tx.b = l
 }
@@ -56,11 +55,11 @@ func (l *lockedKeys) find(tx *Tx, key []byte, _ bool) {
 }
 
 func (l *lockedKeys) release() {
-	if len(l.shards) > 0 {
+	if len(l.stripes) > 0 {
 		l.journal()
 	}
-	l.ks.unlockShards(l.shards)
-	l.shards = l.shards[:0]
+	l.ks.unlockStripes(l.stripes)
+	l.stripes = l.stripes[:0]
 	l.sh, l.reserved = nil, false
 }
 

@@ -3,8 +3,6 @@ package engine
 import (
 	"github.com/stint-dev/stint/engine/calendar"
 	"github.com/stint-dev/stint/engine/internal/codec"
-	"github.com/stint-dev/stint/engine/internal/copies"
-	"github.com/stint-dev/stint/engine/internal/keyset"
 	"github.com/stint-dev/stint/engine/internal/table"
 	"github.com/stint-dev/stint/engine/internal/tally"
 	"github.com/stint-dev/stint/engine/limit"
@@ -32,7 +30,7 @@ type Overlay struct {
 	isolation
 	save savepoint
 
-	keys keyset.Set // the keys of held, in the same order
+	keys keySet // the keys of held, in the same order
 
 	// The last key that was found: its position in held, or below 0; its hash; and whether it has a value,
 	// here or committed.
@@ -43,7 +41,7 @@ type Overlay struct {
 	exists bool // it has a value, or had one before the overlay deleted it
 
 	limits map[limit.Params]uint64 // used by Append; reused memory
-	copies copies.Copies           // of objects; reused memory
+	copies copyPool                // of objects; reused memory
 	spare  [][]byte                // for held.done; reused memory
 
 	reserved bool  // memory for everything that follows was checked: see reserve
@@ -94,7 +92,7 @@ const (
 
 // NewOverlay makes an empty overlay.
 func (ks *Keyspace) NewOverlay() *Overlay {
-	return &Overlay{Level: FormatLevel, ks: ks, keys: keyset.New(), limits: make(map[limit.Params]uint64)}
+	return &Overlay{Level: FormatLevel, ks: ks, keys: newKeySet(), limits: make(map[limit.Params]uint64)}
 }
 
 // Begin empties the overlay and starts its transaction at time now, unix ns, or at the latest time if that is
@@ -118,14 +116,14 @@ func (o *Overlay) Size() int { return o.size }
 // ChangesPolicies reports whether a policy or an override was changed since Begin.
 func (o *Overlay) ChangesPolicies() bool {
 	for i := range o.held {
-		if o.held[i].written && o.keys.DB(i) == codec.Overrides {
+		if o.held[i].written && o.keys.db(i) == codec.Overrides {
 			return true
 		}
 	}
 	return o.edited != nil
 }
 
-// How much an overlay keeps its memory for: keptHeld keys, and keptFew limits and changes of up to keptBytes.
+// How much an overlay keeps its memory for: keptHeld keys, and keptFew limits, changes and copies of up to keptBytes.
 const (
 	keptHeld  = 1 << 16
 	keptFew   = 1 << 10
@@ -144,13 +142,13 @@ func (o *Overlay) empty() {
 	if len(o.limits) > keptFew {
 		o.limits = make(map[limit.Params]uint64)
 	}
-	if o.copies.Reset() {
+	if o.copies.reset() {
 		clear(o.held) // they point to them
 	}
 	o.counted.Reset()
 	o.state = state{held: o.held[:0], counted: o.counted}
 	o.save.reset()
-	o.keys.Reset()
+	o.keys.reset()
 	o.at, o.reserved = -1, false
 }
 
@@ -174,9 +172,9 @@ func (o *Overlay) Append(dst []byte) []byte {
 		switch {
 		case !h.written:
 		case h.v.Kind == limit.None:
-			w.Head(codec.EffectDelete, 0, o.keys.DB(i), o.keys.Key(i))
+			w.Head(codec.EffectDelete, 0, o.keys.db(i), o.keys.key(i))
 		default:
-			w.Value(o.keys.DB(i), o.keys.Key(i), &h.v, h.anew, h.changes, h.done)
+			w.Value(o.keys.db(i), o.keys.key(i), &h.v, h.anew, h.changes, h.done)
 		}
 	}
 	return w.Dst
@@ -200,7 +198,7 @@ func (o *Overlay) hold(tx *Tx, key []byte) *held {
 
 // add adds the key of the last find, without a value.
 func (o *Overlay) add(tx *Tx, key []byte) {
-	o.at = o.keys.Add(o.hash, tx.db, key)
+	o.at = o.keys.add(o.hash, tx.db, key)
 	o.held = append(o.held, held{})
 }
 
@@ -211,7 +209,7 @@ func (o *Overlay) find(tx *Tx, key []byte, decide bool) {
 		o.ks.Advance(tx.now)
 	}
 	o.hash = o.ks.hash(key)
-	if o.at = o.keys.Find(o.hash, tx.db, key); o.at >= 0 {
+	if o.at = o.keys.find(o.hash, tx.db, key); o.at >= 0 {
 		tx.v = o.held[o.at].v
 	} else if o.flushed[tx.db] {
 		tx.v = limit.Value{}
@@ -264,7 +262,7 @@ func (o *Overlay) changeObject(tx *Tx, key []byte, k limit.Kind, p limit.Params,
 		// The first change to it, or to something that has expired meanwhile.
 		h.anew = !o.found
 		h.done, h.changes = nil, 0
-		h.v = limit.Value{Kind: k, Object: o.copies.Copy(k, tx.v.ObjectOf(k))}
+		h.v = limit.Value{Kind: k, Object: o.copies.copy(k, tx.v.ObjectOf(k))}
 	}
 	h.v.Limit, h.v.Ban = p, tx.v.Ban
 	if g := h.v.Log(); g != nil {
@@ -284,7 +282,7 @@ func (o *Overlay) changeObject(tx *Tx, key []byte, k limit.Kind, p limit.Params,
 			o.size += len(h.done) - was
 		}
 	}
-	o.copies.Change(k, h.v.Object, c)
+	o.copies.change(k, h.v.Object, c)
 	return nil
 }
 
@@ -400,7 +398,7 @@ func (o *Overlay) flush(first, last int) {
 		o.size += 2
 	}
 	for i := range o.held {
-		if db := int(o.keys.DB(i)); db >= first && db <= last {
+		if db := int(o.keys.db(i)); db >= first && db <= last {
 			o.keep(i)
 			h := &o.held[i]
 			h.v, h.written = limit.Value{}, false

@@ -48,7 +48,7 @@ func TestTheOverlayDoesNotAllocate(t *testing.T) {
 		none("written again", limit.Force)
 		none("refused", limit.Consume)
 		for _, c := range o.copies {
-			for _, v := range c.All {
+			for _, v := range c.all {
 				if v.Bytes() > new(limit.Log).Bytes() {
 					t.Errorf("%s: an empty overlay keeps %d bytes of a committed log", what, v.Bytes())
 				}

@@ -29,7 +29,7 @@ func (tx *Tx) Savepoint(f func() bool) (kept bool) {
 			was.held[old.at] = old.held
 		}
 		o.state, tx.db, o.at = was, db, -1
-		o.keys.Truncate(len(o.held))
+		o.keys.truncate(len(o.held))
 		if o.save.forget {
 			o.seen, o.again = o.seen[:o.save.seen], o.save.again
 		}
@@ -77,7 +77,7 @@ func (o *Overlay) keep(at int) {
 	o.save.old = append(o.save.old, oldHeld{at, *h})
 	h.saved = o.save.depth
 	if h.v.Object != nil {
-		h.v.Object = o.copies.Copy(h.v.Kind, h.v.Object)
+		h.v.Object = o.copies.copy(h.v.Kind, h.v.Object)
 	}
 }
 

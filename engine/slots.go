@@ -91,7 +91,7 @@ func (ks *Keyspace) walk(db uint8, f func(db uint8, key []byte)) {
 func (o *Overlay) EachWritten(f func(db uint8, key []byte)) {
 	for i := range o.held {
 		if o.held[i].written {
-			f(o.keys.DB(i), o.keys.Key(i))
+			f(o.keys.db(i), o.keys.key(i))
 		}
 	}
 }

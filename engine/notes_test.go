@@ -1,4 +1,4 @@
-package notes
+package engine
 
 import (
 	"runtime"
@@ -7,7 +7,7 @@ import (
 
 func TestAFloodNeitherLengthensATakeNorLosesCount(t *testing.T) {
 	const events = 200_000
-	n := New(2)
+	n := newNotes(2)
 	go func() {
 		for range events {
 			n.Add(0, nil, "", 0, 0)
