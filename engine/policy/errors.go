@@ -58,8 +58,6 @@ const (
 	wantFail      = "error, open, closed or local"
 	wantJitter    = "a percentage from 0 to 100, without %"
 	wantScale     = "a percentage from 1 to 100, without %"
-	wantOption    = "UNIT, FAIL, SHADOW, JITTER, BAN, SCALE, TZ, DAY or BORROW"
-	wantAlgorithm = "token-bucket, leaky-bucket, fixed-window, sliding-window, sliding-log, concurrency or calendar-window"
 )
 
 // Quote puts what a client sent between quotes for an error or a log. It is escaped, so that it can neither

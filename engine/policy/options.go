@@ -7,45 +7,6 @@ import (
 	"github.com/stint-dev/stint/engine/limit"
 )
 
-// option is one of POLICY SET.
-type option struct {
-	word   string   // in lower case
-	params []string // names of the words that follow
-	// parse reads these; an error's Index counts from the first of them.
-	parse func(p *Policy, args [][]byte) *Error
-	// words are what parse reads, nil where the policy has the default.
-	words func(p *Policy) []string
-}
-
-// options are in the order in which Words writes them.
-var options = [...]option{
-	{"unit", []string{"unit"}, parseUnit, func(p *Policy) []string {
-		return unless(p.Unit == Requests, p.Unit.String())
-	}},
-	{"fail", []string{"mode"}, parseFail, func(p *Policy) []string {
-		return unless(p.Fail == FailDefault, p.Fail.String())
-	}},
-	{"shadow", nil, parseShadow, func(p *Policy) []string {
-		return unless(!p.Shadow)
-	}},
-	{"jitter", []string{"percent"}, parseJitter, func(p *Policy) []string {
-		return unless(p.Jitter == 0, strconv.Itoa(int(p.Jitter)))
-	}},
-	{"ban", []string{"refusals", "period", "duration"}, parseBan, func(p *Policy) []string {
-		return unless(p.Ban == Ban{}, strconv.FormatInt(p.Ban.After, 10), limit.PeriodString(p.Ban.Within), limit.PeriodString(p.Ban.For))
-	}},
-	{"scale", []string{"percent"}, parseScale, func(p *Policy) []string {
-		return unless(p.Scale == 100, strconv.Itoa(int(p.Scale)))
-	}},
-	{"tz", []string{"zone"}, parseZone, func(p *Policy) []string {
-		return unless(p.Zone == nil, p.Zone.String())
-	}},
-	{"day", []string{"day"}, parseDay, func(p *Policy) []string {
-		return unless(p.Day == 0, strconv.Itoa(int(p.Day)))
-	}},
-	{"borrow", []string{"horizon"}, parseBorrow, borrowWords},
-}
-
 // unless is words, which are never nil, or nil for a default.
 func unless(isDefault bool, words ...string) []string {
 	if isDefault {

@@ -78,7 +78,7 @@ func Parse(name []byte, args [][]byte) (Policy, *Error) {
 	switch {
 	case a != nil:
 	case len(args[0]) > 0 && args[0][0] < 'A': // a number, perhaps with a sign
-		a, at = findAlgorithm([]byte("token-bucket")), 0
+		a, at = &algorithms[0], 0
 	default:
 		return Policy{}, invalid(0, "algorithm", args[0], wantAlgorithm)
 	}

@@ -122,33 +122,9 @@ func wordOf(words []string, i int) string {
 	return "unknown"
 }
 
-// algorithm is one that a policy may have, with the names of its parameters.
-type algorithm struct {
-	word   string
-	kind   limit.Kind
-	params [2]string
-}
-
-var algorithms = [...]algorithm{
-	{"token-bucket", limit.KindBucket, [2]string{"capacity", "rate"}},
-	{"leaky-bucket", limit.KindLeak, [2]string{"capacity", "rate"}},
-	{"fixed-window", limit.KindFixed, [2]string{"limit", "period"}},
-	{"sliding-window", limit.KindSliding, [2]string{"limit", "period"}},
-	{"sliding-log", limit.KindLog, [2]string{"limit", "period"}},
-	{"concurrency", limit.KindLeases, [2]string{"limit", "ttl"}},
-	{"calendar-window", limit.KindCalendar, [2]string{"limit", "period"}},
-}
-
 // Algorithm is the word of the policy's algorithm, "unknown" if its kind has
 // none.
-func (p *Policy) Algorithm() string {
-	for i := range algorithms {
-		if algorithms[i].kind == p.Kind {
-			return algorithms[i].word
-		}
-	}
-	return "unknown"
-}
+func (p *Policy) Algorithm() string { return AlgorithmOf(p.Kind).Word }
 
 // Check says whether everything is in bounds, for a policy that a program made
 // or that was stored. It accepts what the parsers here can return and nothing

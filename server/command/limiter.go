@@ -230,14 +230,7 @@ func inspect(c *Ctx) {
 	c.W.BulkString(i.Kind.String())
 	c.W.BulkString("limit")
 	c.W.Int(i.Limit.A)
-	switch i.Kind {
-	case limit.KindBucket, limit.KindLeak:
-		c.W.BulkString("rate")
-	case limit.KindLeases:
-		c.W.BulkString("ttl")
-	default:
-		c.W.BulkString("period")
-	}
+	c.W.BulkString(policy.AlgorithmOf(i.Kind).Params[1])
 	c.W.BulkString(policy.Pace(i.Kind, i.Limit))
 	c.W.BulkString("used")
 	c.W.Int(i.Used)

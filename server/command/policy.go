@@ -20,9 +20,7 @@ var policyCommands = []Command{
 		Sub: []Command{
 			{
 				Name: "set", Arity: -5, Flags: Write,
-				Syntax: "name <[token-bucket] capacity rate | leaky-bucket capacity rate | fixed-window limit period | sliding-window limit period | " +
-					"sliding-log limit period | concurrency limit ttl | calendar-window limit period> [UNIT unit] [FAIL mode] [SHADOW] [JITTER percent] " +
-					"[BAN refusals period duration] [SCALE percent] [TZ zone] [DAY day] [BORROW <no | period>]",
+				Syntax:  "name " + policy.Syntax(),
 				Summary: "Creates or changes a policy",
 				Run:     policySet,
 			},
@@ -126,13 +124,7 @@ func policyList(c *Ctx) {
 // describePolicy returns the reply of POLICY GET for a policy. It has every option, so that nobody must know
 // the defaults, but day and borrow only if they are set. spec has the words for POLICY SET that would make the policy again.
 func describePolicy(p *engine.Policy) resp.Map {
-	first, then := "limit", "period"
-	switch p.Kind {
-	case limit.KindBucket, limit.KindLeak:
-		first, then = "capacity", "rate"
-	case limit.KindLeases:
-		then = "ttl"
-	}
+	a := policy.AlgorithmOf(p.Kind)
 	ban, source, shadow := "no", "command", "no"
 	if b := p.Ban; b.After > 0 {
 		ban = fmt.Sprintf("%d %s %s", b.After, limit.PeriodString(b.Within), limit.PeriodString(b.For))
@@ -143,7 +135,7 @@ func describePolicy(p *engine.Policy) resp.Map {
 	if p.Shadow {
 		shadow = "yes"
 	}
-	all := resp.Map{"name", p.Name, "algorithm", p.Algorithm(), first, p.Limit.A, then, policy.Pace(p.Kind, p.Limit)}
+	all := resp.Map{"name", p.Name, "algorithm", a.Word, a.Params[0], p.Limit.A, a.Params[1], policy.Pace(p.Kind, p.Limit)}
 	if p.Kind == limit.KindCalendar {
 		all = append(all, "tz", p.Zone.String())
 	}

@@ -1,10 +1,12 @@
 package operate
 
 import (
+	"cmp"
 	"strconv"
 	"strings"
 
 	"github.com/stint-dev/stint/engine/limit"
+	"github.com/stint-dev/stint/engine/policy"
 	"github.com/stint-dev/stint/server/resp"
 )
 
@@ -58,16 +60,20 @@ type spec struct {
 }
 
 // kinds are the algorithms by the word of TYPE.
-var kinds = map[string]string{
-	"bucket": "token-bucket", "leak": "leaky-bucket", "fixed": "fixed-window", "sliding": "sliding-window", "log": "sliding-log", "leases": "concurrency",
-	"calendar": "calendar-window",
-}
+var kinds = func() map[string]string {
+	all := map[string]string{}
+	for _, a := range policy.Algorithms() {
+		all[a.Kind.String()] = a.Word
+	}
+	return all
+}()
 
-// specOf reads the limit out of what POLICY GET or INSPECT replies.
+// specOf reads the limit out of what POLICY GET or INSPECT replies. It tries the parameters of all algorithms,
+// because INSPECT calls a capacity "limit" too.
 func specOf(algorithm string, f fields) spec {
-	s := spec{algorithm: algorithm, first: f.text("capacity") + f.text("limit")}
-	for _, name := range []string{"rate", "period", "ttl"} {
-		s.second += f.text(name)
+	s := spec{algorithm: algorithm}
+	for _, a := range policy.Algorithms() {
+		s.first, s.second = cmp.Or(s.first, f.text(a.Params[0])), cmp.Or(s.second, f.text(a.Params[1]))
 	}
 	if zone := f.text("tz"); zone != "UTC" {
 		s.zone = zone

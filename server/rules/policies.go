@@ -73,27 +73,32 @@ func parsePolicies(path string, data []byte) (*Policies, error) {
 // Keys of a policy. Each is a word of POLICY SET in lower case. Its values are the words that follow it
 // there, so package policy can read them.
 var (
-	algorithms = []string{"token-bucket", "leaky-bucket", "fixed-window", "sliding-window", "sliding-log", "concurrency", "calendar-window"}
-	options    = []string{"unit", "fail", "shadow", "jitter", "ban", "scale", "tz", "day", "borrow"}
-
-	// parameters are the keys below those that have several values.
-	parameters = map[string][]string{
-		"token-bucket":    {"capacity", "rate"},
-		"leaky-bucket":    {"capacity", "rate"},
-		"fixed-window":    {"limit", "period"},
-		"calendar-window": {"limit", "period"},
-		"sliding-window":  {"limit", "period"},
-		"sliding-log":     {"limit", "period"},
-		"concurrency":     {"limit", "ttl"},
-		"ban":             {"after", "within", "for"},
-	}
+	algorithms = wordsOf(policy.Algorithms())
+	options    = wordsOf(policy.Options())
 )
 
+func wordsOf(keywords []policy.Keyword) (words []string) {
+	for _, k := range keywords {
+		words = append(words, k.Word)
+	}
+	return words
+}
+
+// parameters names the values of each key. If it has several, they are the keys below it.
+var parameters = func() map[string][]string {
+	all := map[string][]string{}
+	for _, k := range slices.Concat(policy.Algorithms(), policy.Options()) {
+		all[k.Word] = k.Params
+	}
+	return all
+}()
+
 // Parts of errors.
-const (
-	ifEmpty       = "which would delete all its policies: write \"policies: {}\" if that is meant"
-	wantAlgorithm = "token-bucket, leaky-bucket, fixed-window, sliding-window, sliding-log, concurrency or calendar-window"
-	wantKey       = "capacity and rate, an algorithm (" + wantAlgorithm + ") or unit, fail, shadow, jitter, ban, scale, tz, day, borrow"
+const ifEmpty = "which would delete all its policies: write \"policies: {}\" if that is meant"
+
+var (
+	wantAlgorithm = strings.Join(algorithms[:len(algorithms)-1], ", ") + " or " + algorithms[len(algorithms)-1]
+	wantKey       = "capacity and rate, an algorithm (" + wantAlgorithm + ") or " + strings.Join(options, ", ")
 )
 
 // policiesFile collects the policies of a file.
@@ -228,18 +233,18 @@ func (f *policiesFile) words(p pair) []*yaml.Node {
 	words := []*yaml.Node{p.key}
 	params := parameters[key]
 	switch {
-	case params == nil && !f.single(p):
+	case len(params) < 2 && !f.single(p):
 		return words
-	case key == "shadow": // a word without a value
+	case len(params) == 0: // a switch, which is a word without a value
 		on, ok := input.Bool(p.value.Value)
 		if !ok {
-			f.fail(p.value, "invalid shadow %s: want true or false", quote(p.value.Value))
+			f.fail(p.value, "invalid %s %s: want true or false", key, quote(p.value.Value))
 		}
 		if !on {
 			return nil
 		}
 		return words
-	case params == nil:
+	case len(params) == 1:
 		return append(words, p.value)
 	}
 	before := len(f.errs)

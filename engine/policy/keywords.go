@@ -1,0 +1,149 @@
+package policy
+
+import (
+	"strconv"
+	"strings"
+
+	"github.com/stint-dev/stint/engine/limit"
+)
+
+// algorithm is one that a policy may have, with the names of its parameters.
+type algorithm struct {
+	word   string
+	kind   limit.Kind
+	params [2]string
+}
+
+// algorithms is the one list of them. Parsers, errors, help and the policies file follow from it, and tests name
+// the places that need more, such as a sentence for operators. The first is the default of POLICY SET.
+var algorithms = [...]algorithm{
+	{"token-bucket", limit.KindBucket, [2]string{"capacity", "rate"}},
+	{"leaky-bucket", limit.KindLeak, [2]string{"capacity", "rate"}},
+	{"fixed-window", limit.KindFixed, [2]string{"limit", "period"}},
+	{"sliding-window", limit.KindSliding, [2]string{"limit", "period"}},
+	{"sliding-log", limit.KindLog, [2]string{"limit", "period"}},
+	{"concurrency", limit.KindLeases, [2]string{"limit", "ttl"}},
+	{"calendar-window", limit.KindCalendar, [2]string{"limit", "period"}},
+}
+
+// noAlgorithm stands in for the algorithm of a kind that has none.
+var noAlgorithm = algorithm{"unknown", limit.None, [2]string{"limit", "period"}}
+
+// option is one of POLICY SET.
+type option struct {
+	word   string   // in lower case
+	params []string // names of the words that follow
+	keys   []string // names of those in a policies file; nil: params
+	syntax string   // of those in help; empty: params
+	// parse reads these; an error's Index counts from the first of them.
+	parse func(p *Policy, args [][]byte) *Error
+	// words are what parse reads, nil where the policy has the default.
+	words func(p *Policy) []string
+}
+
+// options is the one list of them, in the order in which Words writes them.
+var options = [...]option{
+	{word: "unit", params: []string{"unit"}, parse: parseUnit, words: func(p *Policy) []string {
+		return unless(p.Unit == Requests, p.Unit.String())
+	}},
+	{word: "fail", params: []string{"mode"}, parse: parseFail, words: func(p *Policy) []string {
+		return unless(p.Fail == FailDefault, p.Fail.String())
+	}},
+	{word: "shadow", parse: parseShadow, words: func(p *Policy) []string {
+		return unless(!p.Shadow)
+	}},
+	{word: "jitter", params: []string{"percent"}, parse: parseJitter, words: func(p *Policy) []string {
+		return unless(p.Jitter == 0, strconv.Itoa(int(p.Jitter)))
+	}},
+	{word: "ban", params: []string{"refusals", "period", "duration"}, keys: []string{"after", "within", "for"}, parse: parseBan, words: func(p *Policy) []string {
+		return unless(p.Ban == Ban{}, strconv.FormatInt(p.Ban.After, 10), limit.PeriodString(p.Ban.Within), limit.PeriodString(p.Ban.For))
+	}},
+	{word: "scale", params: []string{"percent"}, parse: parseScale, words: func(p *Policy) []string {
+		return unless(p.Scale == 100, strconv.Itoa(int(p.Scale)))
+	}},
+	{word: "tz", params: []string{"zone"}, parse: parseZone, words: func(p *Policy) []string {
+		return unless(p.Zone == nil, p.Zone.String())
+	}},
+	{word: "day", params: []string{"day"}, parse: parseDay, words: func(p *Policy) []string {
+		return unless(p.Day == 0, strconv.Itoa(int(p.Day)))
+	}},
+	{word: "borrow", params: []string{"horizon"}, syntax: "<no | period>", parse: parseBorrow, words: borrowWords},
+}
+
+// Keyword is an algorithm or an option of a policy.
+type Keyword struct {
+	Word string     // in lower case
+	Kind limit.Kind // of the state that an algorithm keeps; limit.None for an option
+
+	// Params name the values that follow the word, as a policies file does. An algorithm has two. Callers must not
+	// change them.
+	Params []string
+}
+
+func (a *algorithm) keyword() Keyword { return Keyword{a.word, a.kind, a.params[:]} }
+
+// Algorithms returns all algorithms. The first is that of a policy which names none.
+func Algorithms() []Keyword {
+	all := make([]Keyword, len(algorithms))
+	for i := range algorithms {
+		all[i] = algorithms[i].keyword()
+	}
+	return all
+}
+
+// AlgorithmOf returns the algorithm that keeps state of a kind. If there is none, its word is "unknown". It does
+// not allocate.
+func AlgorithmOf(k limit.Kind) Keyword {
+	for i := range algorithms {
+		if algorithms[i].kind == k {
+			return algorithms[i].keyword()
+		}
+	}
+	return noAlgorithm.keyword()
+}
+
+// Options returns all options.
+func Options() []Keyword {
+	all := make([]Keyword, len(options))
+	for i, o := range options {
+		all[i] = Keyword{Word: o.word, Params: o.params}
+		if o.keys != nil {
+			all[i].Params = o.keys
+		}
+	}
+	return all
+}
+
+// Syntax returns the arguments of POLICY SET after the name, in the notation of the command reference.
+func Syntax() string {
+	var choices []string
+	for i, a := range algorithms {
+		if i == 0 {
+			a.word = "[" + a.word + "]"
+		}
+		choices = append(choices, a.word+" "+strings.Join(a.params[:], " "))
+	}
+	syntax := "<" + strings.Join(choices, " | ") + ">"
+	for _, o := range options {
+		if o.syntax != "" {
+			o.params = []string{o.syntax}
+		}
+		syntax += " [" + strings.Join(append([]string{strings.ToUpper(o.word)}, o.params...), " ") + "]"
+	}
+	return syntax
+}
+
+// What errors offer instead of an unknown word.
+var (
+	wantAlgorithm = oneOf(Algorithms(), strings.ToLower)
+	wantOption    = oneOf(Options(), strings.ToUpper)
+)
+
+func oneOf(all []Keyword, spell func(string) string) string {
+	words := make([]string, len(all))
+	for i, k := range all {
+		words[i] = spell(k.Word)
+	}
+	last := len(words) - 1
+	return strings.Join(words[:last], ", ") + " or " + words[last]
+}
