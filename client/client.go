@@ -1,8 +1,9 @@
-// Package client asks a stint server whether a request may pass.
+// Package client is the Go client of stint: it checks requests against the rate limits of a server, a cluster or an
+// embedded server. Applications may import it.
 //
 //	limits, err := client.New(client.Options{
 //		Addrs: []string{"127.0.0.1:6390"},
-//		Mode:  client.Open, // when there is no answer: go on
+//		Mode:  client.Open, // fail open
 //	})
 //	if err != nil {
 //		log.Fatal(err)
@@ -17,16 +18,16 @@
 //		return fmt.Errorf("too many requests: try again in %v", answer.RetryAfter)
 //	}
 //
-// Package httplimit asks before each request to an HTTP handler.
+// Package httplimit is HTTP middleware on top of it.
 //
-// The client is a thin layer over go-redis that helps when something goes wrong:
+// The client is a thin layer over go-redis that adds the handling of failures:
 //
 //   - Each call ends within Options.Timeout.
 //   - No command is sent twice, because it would be counted twice.
-//   - Without a decision Options.Mode answers: it returns an error, allows, refuses, or
+//   - Without a decision, the failure mode in Options.Mode returns an error, allows, denies, or
 //     decides by this process's share of the limit.
-//   - After some failures in a row the server is not asked for a while, and the mode
-//     answers at once.
+//   - After some failures in a row a circuit breaker opens, and the failure mode
+//     applies without a request to the server.
 //
 // A Client may be used from any number of goroutines. Make one for the whole
 // process.

@@ -1,4 +1,7 @@
-// Package persist saves the state of a single node in one file.
+// Package persist is the storage layer: the state file and journal of a single node, and the Raft log of a cluster
+// node.
+//
+// Applications should not import it: it is a part of the server, which package embedded runs.
 //
 // The engine remembers which keys have changed. Each interval, a Flusher takes one consistent cut of them and
 // writes it to a bbolt file in a few large chunks. A key that was decided on a million times is written once,

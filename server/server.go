@@ -1,6 +1,7 @@
-// Package server serves the Redis protocol for a keyspace. Its folders have the parts: listeners,
-// connections, sessions, the command table and the store of a single node. This package connects them, does
-// regular work, and stops everything in order.
+// Package server serves the Redis protocol for a keyspace. It wires together listeners, sessions, the command table
+// and a store, runs the periodic tasks, and shuts down gracefully.
+//
+// Applications should not import it: package embedded adds persistence, clustering and the HTTP ports to it.
 package server
 
 import (

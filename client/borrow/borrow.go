@@ -1,7 +1,8 @@
 // Package borrow decides hot keys in the caller's process, from tokens that a stint server lends with BORROW. The
 // tokens count against the limit before they are used, so all borrowers together never exceed it.
 //
-// Most programs set client.Options.Borrow instead. This package is for those with their own way to the server.
+// Applications should not import it unless they have their own transport to the server: set client.Options.Borrow
+// instead.
 package borrow
 
 import (

@@ -1,4 +1,4 @@
-// Package httplimit limits requests to an HTTP handler by the policies of a stint server.
+// Package httplimit is net/http middleware that enforces the policies of a stint server. Applications may import it.
 //
 //	limits, err := client.New(client.Options{
 //		Addrs: []string{"127.0.0.1:6390"},
@@ -10,13 +10,13 @@
 //	limited := httplimit.New(limits, "api", httplimit.Header("X-Api-Key"))
 //	log.Fatal(http.ListenAndServe(":8000", limited(handler)))
 //
-// The policy api says what is allowed. This one allows 20 requests at once, and 100 a minute after that:
+// The policy api says what is allowed. This one allows a burst of 20 requests, and 100 a minute after that:
 //
 //	stint call POLICY SET api 20 100/m
 //
 // To try a policy out, put SHADOW at its end: it counts, but lets everybody pass.
 //
-// # What a refused caller gets
+// # The response to a denied request
 //
 //	HTTP/1.1 429 Too Many Requests
 //	Cache-Control: no-store

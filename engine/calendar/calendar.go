@@ -1,5 +1,7 @@
 // Package calendar finds the day, week, month or year of a time zone that contains an instant.
 //
+// Applications may import it, for the time zone of a policy.Policy.
+//
 // Its spans have no gaps and do not overlap. A span begins at the first instant of its first day, which need
 // not be midnight: in Havana, clocks go from 00:00 to 01:00 in spring, and show 00:00 twice in autumn. Weeks
 // begin on Mondays, and months on the 1st or on a billing day. Instants are unix time in nanoseconds.

@@ -1,5 +1,7 @@
-// Package data has the values of Redis: strings, lists, sets, hashes and sorted sets. It knows nothing of keys, time
-// or the protocol.
+// Package data implements the Redis data types: strings, lists, sets, hashes and sorted sets. It knows nothing of
+// keys, time or the protocol.
+//
+// Applications should not import it: use package engine.
 //
 // A small value is one slice of bytes, which a table stores in its record. A large one is stored in pages: see
 // tree.go. A Value can record its changes. Replicas apply them to an equal value, so they need not run the command.

@@ -1,11 +1,12 @@
-// Package limit holds the decision functions: token bucket, leaky bucket,
-// fixed, sliding and calendar window and sliding log, as exact integer arithmetic.
+// Package limit implements the rate limiting algorithms in exact integer arithmetic: token bucket, leaky bucket,
+// fixed, sliding and calendar window, sliding log, and concurrency leases.
+//
+// Applications may import it, with package engine or to keep the state themselves.
 //
 // Every function is pure: state, limit, cost and time in, state and result
 // out. Nothing here reads a clock, takes a lock, logs, or uses a float, so any
 // goroutine may call anything, and the same inputs give the same outputs on
-// every machine. Who keeps the state, and which time is used, is the business
-// of package engine.
+// every machine. Package engine stores the state and chooses the time.
 //
 // Units: times and periods are nanoseconds (unix time for instants), costs and
 // capacities are whole units of whatever is limited.

@@ -1,8 +1,8 @@
-// Package policy holds named limits as data: what POLICY SET, an inline
-// specification and the policies file say, in one form.
+// Package policy parses, validates, formats and encodes policies (named limits) and their overrides. POLICY SET,
+// inline limits and the policies file share this one form, and its list of algorithms and options.
 //
-// It parses, checks, writes and encodes them. It keeps none, and decides
-// nothing: the keyspace keeps them, and package limit has the arithmetic.
+// Applications may import it, to define policies for package engine. It decides nothing: the keyspace stores
+// policies, and package limit has the arithmetic.
 //
 // A Policy is a plain value, and the functions here share no state, so any
 // goroutine may call anything.

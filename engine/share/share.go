@@ -1,6 +1,7 @@
-// Package share decides with a part of each limit, for a process that cannot ask the others: a node of a
-// cluster that has lost its majority, or a client whose server does not answer. Each of n processes allows
-// the n-th part of every limit, so together they allow about the whole.
+// Package share implements the failure mode local, for a node that has lost its quorum or a client whose server is
+// unreachable. Each of n processes allows 1/n of every limit, so together they allow about the whole.
+//
+// Applications should not import it: set the failure mode of the client or the server instead.
 //
 // A Share lasts for one outage. It keeps its decisions separate from the state before the outage, and only
 // reads that. Like the engine, it has no clock, I/O or goroutines.

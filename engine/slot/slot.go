@@ -1,4 +1,6 @@
 // Package slot maps keys to the hash slots of Redis Cluster, by which shards divide them.
+//
+// Applications may import it, to find out whether keys share a slot.
 package slot
 
 import (

@@ -1,5 +1,7 @@
-// Package store is the interface between the server, which speaks to clients, and whatever decides their
-// commands: the engine of a single node, or a cluster.
+// Package store defines the interface between the server's front ends and whatever executes their commands: a local
+// engine, a Raft group, a shard router or a sidecar's upstream.
+//
+// Applications should not import it: it is a part of the server, which package embedded runs.
 //
 // The pipeline of a connection becomes one Batch. The server fills it and passes it to a Store. The Store
 // runs every request, in order, through its Executor, and the replies come back as bytes. A Store may end a

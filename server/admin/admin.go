@@ -1,7 +1,9 @@
-// Package admin serves HTTP for operators: metrics for Prometheus, /healthz, /readyz, profiles, and the operator's
-// page (server/page).
+// Package admin serves the admin port: Prometheus metrics, /healthz, /readyz, pprof, and the admin UI (package
+// page).
 //
-// Only the keys on the page need a password. Everybody who reaches the address can see the rest, so the caller must
+// Applications should not import it: it is a part of the server, which package embedded runs.
+//
+// Only the keys in the admin UI need a password. Everybody who reaches the address can see the rest, so the caller must
 // choose a safe address.
 package admin
 

@@ -1,8 +1,8 @@
-// Package answer tells the caller of an HTTP API what was decided: the status, the header fields, and a
-// document that says why the request was refused and when to try again.
+// Package answer renders a decision as an HTTP response: the status, the RateLimit and Retry-After headers, and the
+// problem details of a denial.
 //
-// It knows no requests and decides nothing. So gateways, Envoy's service and the middleware of Go programs
-// all give the same answers.
+// Applications may import it, for the types in the options of package httplimit or to write middleware of their own.
+// It decides nothing, so the gateway endpoints, Envoy's service and the Go middleware all respond alike.
 package answer
 
 import (

@@ -1,6 +1,7 @@
-// Package ask passes commands to a store for a decision. If the store cannot decide, it answers with a
-// failure mode. Everything that speaks a protocol to clients asks here, and the outcome says what it may tell
-// them.
+// Package ask submits commands to a store, and applies the failure mode if the store cannot decide. Every front end
+// (RESP, HTTP, Envoy) goes through it.
+//
+// Applications should not import it: it is a part of the server, which package embedded runs.
 package ask
 
 import (

@@ -2,6 +2,8 @@
 // command, its number of arguments, where its keys are, and the function that runs it. The checks of the
 // arguments, the replies of COMMAND and docs/commands.md all come from it.
 //
+// Applications should not import it: it is a part of the server, which package embedded runs.
+//
 // There are two kinds of commands. A store command is a function on an engine.Tx. A store runs it through the
 // Executor, on any goroutine. This package has the ones on limits and keys. A connection command works on the
 // state of one connection, and the session of the connection runs it between two batches. Those are in

@@ -1,4 +1,5 @@
-// Package embedded runs a whole stint server inside a Go program. The stint command is a caller of this package.
+// Package embedded runs a whole stint server inside a Go program. Applications may import it; the stint command does
+// so too.
 //
 //	srv, err := embedded.Start(ctx, embedded.Config{Dir: "data"})
 //	defer srv.Shutdown(ctx)

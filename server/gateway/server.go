@@ -1,5 +1,7 @@
-// Package gateway answers over HTTP whether a request may pass. Gateways such as nginx ask before they
-// forward a request, and so do apps without a Redis client.
+// Package gateway serves rate limit checks over HTTP: forward-auth for gateways such as nginx, and an API for
+// applications without a Redis client.
+//
+// Applications should not import it: it is a part of the server, which package embedded runs.
 //
 // Anybody who can reach the address can use up the limits of others. So it belongs on an internal network,
 // and needs a token or mutual TLS unless only this machine can reach it.

@@ -1,5 +1,7 @@
-// Package health finds the problems of a server in its INFO. `stint status` and the operator's page use it,
-// so both say the same. It asks no server itself.
+// Package health diagnoses a server from the fields of its INFO, for `stint status` and the admin UI. It does no
+// I/O.
+//
+// Applications should not import it: use /readyz or `stint status --json`.
 package health
 
 import (

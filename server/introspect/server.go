@@ -1,6 +1,8 @@
 // Package introspect has the commands about the server and its connections: INFO, CLIENT, CONFIG, COMMAND,
 // SLOWLOG, LATENCY, RAFT, SAVE, HELLO and AUTH. It counts what sessions run, and has the table of all
 // commands. It decides nothing, does I/O only through the functions that it gets, and starts no goroutine.
+//
+// Applications should not import it: it is a part of the server, which package embedded runs.
 package introspect
 
 import (

@@ -1,5 +1,7 @@
-// Package local is the store of a single node: it decides a batch at once, in the memory of this process, at
-// one reading of its clock. It does not save the state; package persist does.
+// Package local implements store.Store for a single node: it executes each batch synchronously, in memory, at one
+// reading of the clock. Package persist saves the state.
+//
+// Applications should not import it: it is a part of the server, which package embedded runs.
 package local
 
 import (

@@ -1,8 +1,10 @@
-// Package operate answers what an operator asks at night: who is refused, why, until when, and what can be done.
-// The operator's page and the command line show the same sentences, which are made here.
+// Package operate implements why, block, unblock and override for the CLI and the admin UI, with the explanations
+// that both show.
 //
-// It knows a server only by ordinary commands and their replies, so it works through any node of a cluster, from
-// within the server and from outside. It has no clock: moments are the server's.
+// Applications should not import it: use the CLI with --json.
+//
+// It uses only ordinary commands and their replies, so it works through any node of a cluster, in process and over
+// the network. It has no clock: all times are the server's.
 package operate
 
 import (

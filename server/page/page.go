@@ -1,9 +1,11 @@
-// Package page is the operator's page: a few files for a browser, and the JSON that they ask for. Everybody who
-// reaches the address sees how the server is and what its policies do. Seeing or changing a key needs the
-// password, or a browser on this machine if there is none.
+// Package page serves the admin UI: its static assets and the JSON API behind them. The server's status and policies
+// need no authentication. Reading or changing a key needs the password, or a browser on this machine if there is
+// none.
 //
-// The page remembers what was decided in the last 15 minutes. Everything else it asks the server, through package
-// operate if it is about keys.
+// Applications should not import it: use AdminHandler of package embedded.
+//
+// It keeps 15 minutes of decision counts. It queries the server for everything else, through package operate for
+// keys.
 package page
 
 import (

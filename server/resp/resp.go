@@ -1,5 +1,7 @@
-// Package resp is the Redis protocol on the wire. The Guard checks what a client has sent before a parser
-// reads it. The Writer appends replies in RESP2 or RESP3.
+// Package resp implements RESP, the Redis wire protocol. The Guard validates a client's input before the parser
+// reads it. The Writer encodes replies in RESP2 or RESP3.
+//
+// Applications should not import it: use package client or any Redis client.
 //
 // It knows no commands, does no I/O and starts no goroutine. Its values belong to one connection, and one
 // goroutine at a time uses them.

@@ -1,4 +1,7 @@
-// Package rules reads the server's YAML files, and reports each mistake with its line and column.
+// Package rules parses the server's YAML files (policies, HTTP rules and Envoy rules), and reports each error with
+// its line and column.
+//
+// Applications should not import it: name the files in embedded.Config, and validate them with `stint check`.
 //
 // file.go reads any such file. policies.go reads that of --policies, and source.go applies it. Values are
 // what the file says, not what YAML makes of it: quotes do not matter, and 1e3 is not a number.

@@ -1,5 +1,7 @@
-// Package script runs Lua 5.1 as Redis does, but without coroutines. The script of an EVAL is compiled once
-// and can run many times.
+// Package script is the Lua 5.1 interpreter behind EVAL. It behaves like that of Redis, but has no coroutines. A
+// script is compiled once and can run many times.
+//
+// Applications should not import it: it is a part of the server, which package embedded runs.
 //
 // It knows nothing about keys or connections. redis.call reaches a Host, and the result is a RESP reply. The
 // steps and the memory of a run are limited exactly, and the host decides whether a long script may go on.

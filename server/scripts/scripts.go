@@ -1,5 +1,7 @@
-// Package scripts has the commands EVAL and SCRIPT. It stores compiled scripts, and lets them run commands of
-// the table on the transaction that they are in.
+// Package scripts implements the commands EVAL and SCRIPT: the cache of compiled scripts, and redis.call on the
+// enclosing transaction.
+//
+// Applications should not import it: it is a part of the server, which package embedded runs.
 package scripts
 
 import (

@@ -1,5 +1,7 @@
-// Package values has the commands on Redis's own values: strings and counters, hashes, lists, sets and sorted
-// sets. Limiters that store their state in Redis use these commands here, with the same replies and errors.
+// Package values implements the Redis commands on strings, counters, hashes, lists, sets and sorted sets. Rate
+// limiter libraries that keep their state in Redis get the same replies and errors here.
+//
+// Applications should not import it: it is a part of the server, which package embedded runs.
 //
 // They are functions on an engine.Tx, like the commands on limits. Package engine/data changes the values;
 // this one reads arguments and writes replies.

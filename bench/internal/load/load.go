@@ -1,5 +1,4 @@
-// Package load sends requests to a server that speaks the Redis protocol and
-// measures how it answers.
+// Package load is a load generator for the Redis protocol that measures throughput and latency.
 //
 // The load is a closed loop: each connection sends a pipeline, waits for all of
 // its replies, and sends the next. This finds out how much a server can do.

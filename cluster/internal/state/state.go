@@ -1,6 +1,6 @@
-// Package state has what all nodes of a cluster share: the keyspace, the members and their settings. Raft
-// applies the entries of its log to it, one after the other, and takes and restores snapshots of it. An entry
-// that was decided on a different state than the one that it would change is ignored.
+// Package state is the replicated state machine (Raft's FSM): the keyspace, the members and their settings. It
+// applies log entries in order, and takes and restores snapshots. An entry that was decided on a different state
+// than the one that it would change is ignored.
 //
 // Only package cluster uses it.
 package state

@@ -1,5 +1,5 @@
-// Package heavy finds the keys with most decisions and most refusals, in memory that does not grow with the
-// number of keys. Each shard of a keyspace has a Watch. It hears of every decision and looks at some of them.
+// Package heavy finds heavy hitters in constant memory: the keys with most decisions and most denials. Each lock
+// stripe (shard) of a keyspace has a Watch, which is told of every decision and samples them.
 //
 // The *count* of a key is the number of its decisions (or refusals). Each counts half as much after every
 // full minute of the unix epoch. Top shows an estimate of it and a bound for the error:

@@ -1,5 +1,4 @@
-// Package refusals remembers when each key was refused. So "was he refused at 01:40?" has an answer the next
-// morning.
+// Package refusals keeps a bounded history of when each key was denied, for REFUSALS and `stint why`.
 //
 // It keeps one run for each key and minute, with a count. So a key that is refused a million times a minute
 // takes one place and displaces nobody. The memory is limited: when it is full, a new run replaces the

@@ -1,5 +1,5 @@
-// Package tally keeps the counts of an overlay's transactions until the decisions are known to be valid. So
-// if a batch runs twice, because its entry was not applied, it counts once.
+// Package tally buffers the statistics of an overlay's transactions until they commit. So a batch that runs twice,
+// because its entry was not applied, counts once.
 package tally
 
 import (

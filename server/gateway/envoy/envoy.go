@@ -1,4 +1,6 @@
-// Package envoy is the rate limit service for Envoy and Istio: envoy.service.ratelimit.v3 over gRPC.
+// Package envoy implements the rate limit service of Envoy and Istio: envoy.service.ratelimit.v3 over gRPC.
+//
+// Applications should not import it: it is a part of the server, which package embedded runs.
 package envoy
 
 import (

@@ -1,5 +1,5 @@
-// Package direct decides for callers in the server's process, without a connection. Package client knows the methods
-// of Caller by an unexported interface, so they are no public API.
+// Package direct is the in-process transport of the Go client, for an embedded server. Package client knows the
+// methods of Caller by an unexported interface, so they are no public API.
 package direct
 
 import (

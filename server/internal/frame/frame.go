@@ -1,4 +1,4 @@
-// Package frame finds where replies of RESP2 and RESP3 end, for those who pass them on without decoding them.
+// Package frame finds the boundaries of RESP2 and RESP3 replies, so that they can be forwarded without decoding.
 package frame
 
 import (

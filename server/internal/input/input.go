@@ -1,5 +1,5 @@
-// Package input reads booleans and text files as people write them, and finds numbers that they may not have meant.
-// Commands, flags and every kind of file share it. Rates and durations are in engine/limit.
+// Package input parses booleans and text files leniently, and detects numbers that are probably mistakes. Commands,
+// flags and every kind of file share it. Rates and durations are in engine/limit.
 package input
 
 import (

@@ -1,4 +1,4 @@
-// Package probe says whether a node should get requests. HTTP and gRPC health checks share it.
+// Package probe implements the readiness check that HTTP and gRPC health checks share.
 package probe
 
 import (

@@ -1,4 +1,4 @@
-// Package rulekey spells the keys that rules count by. They are stored, so their form never changes.
+// Package rulekey derives the counter keys of HTTP and Envoy rules. They are stored, so their format never changes.
 package rulekey
 
 import (

@@ -1,4 +1,4 @@
-// Package resptest reads replies in tests.
+// Package resptest parses RESP replies for stint's own tests. Applications should not import it.
 package resptest
 
 import (

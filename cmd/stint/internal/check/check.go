@@ -1,4 +1,4 @@
-// Package check has the commands that validate files without a server.
+// Package check implements the subcommands that validate policies and rules files without a server.
 package check
 
 import (

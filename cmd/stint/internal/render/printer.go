@@ -1,5 +1,5 @@
-// Package render writes for people what the command-line tools have found out. It asks no server, and gives nothing
-// to a terminal that the terminal would obey: names and notes come from strangers.
+// Package render formats the output of the CLI for a terminal. It escapes control characters, because keys and notes
+// are untrusted input.
 package render
 
 import (

@@ -1,5 +1,5 @@
-// Package systemd tells the service manager that has started stint how far the server is. It reads no environment:
-// the caller names the socket.
+// Package systemd implements the sd_notify protocol, by which the server reports its state to systemd. It reads no
+// environment: the caller names the socket.
 package systemd
 
 import (

@@ -1,4 +1,4 @@
-// Package tools has the commands for operators: those that talk to a running server, and those for its files.
+// Package tools implements the operator subcommands, for a running server and for its files.
 package tools
 
 import (

@@ -1,6 +1,5 @@
-// Package contract holds what a user may expect of policies and leases, as commands at
-// given times with their exact answers. It knows neither servers nor connections: the
-// tests of one server and those of a cluster say where it runs.
+// Package contract is the conformance suite of policies and leases: commands at given times with their exact
+// replies. The tests of a single server and those of a cluster both run it.
 package contract
 
 import (
