@@ -17,13 +17,16 @@ type goPackage struct {
 	Name       string
 	Imports    []string
 	Standard   bool
+	Dir        string
+	GoFiles    []string
+	Export     string // the compiler's file of its types, with -export
 }
 
 // listPackages runs go list -json with its arguments in the module's folder. With
 // a profile for the compiler, packages would be there once for each program.
 func listPackages(t *testing.T, args ...string) []goPackage {
 	t.Helper()
-	cmd := exec.Command("go", append([]string{"list", "-pgo=off", "-json=ImportPath,Name,Imports,Standard"}, args...)...)
+	cmd := exec.Command("go", append([]string{"list", "-pgo=off", "-json=ImportPath,Name,Imports,Standard,Dir,GoFiles,Export"}, args...)...)
 	cmd.Dir = root
 	out, err := cmd.Output()
 	if err != nil {
