@@ -64,6 +64,7 @@ func (g *Group) openPort() {
 		Log:       g.log,
 
 		GetClientTLS: g.cfg.Port.GetClientTLS,
+		Dial:         g.cfg.Port.Dial,
 	})
 	g.cfg.transport = raft.NewNetworkTransportWithConfig(&raft.NetworkTransportConfig{
 		ServerAddressProvider: addresses{g},

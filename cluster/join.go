@@ -23,6 +23,9 @@ type PortConfig struct {
 	ServerTLS *tls.Config  // both nil: without TLS
 	ClientTLS *tls.Config
 
+	// Dial connects to the Raft ports of other nodes. If it is nil, a net.Dialer does.
+	Dial func(ctx context.Context, network, addr string) (net.Conn, error)
+
 	// GetClientTLS, if set, replaces ClientTLS at each dial, so that certificates and CAs can be reloaded. ServerTLS
 	// has GetConfigForClient for that.
 	GetClientTLS func() *tls.Config

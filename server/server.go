@@ -94,6 +94,9 @@ type Config struct {
 
 	Version string // of the program, for HELLO and INFO
 
+	// Now replaces time.Now as the clock of this server's own decisions. A Cluster has its own.
+	Now func() time.Time
+
 	// Settings that CONFIG GET only shows.
 	Dir, File, Durability, LogFormat string
 	Interval                         time.Duration
@@ -150,7 +153,7 @@ func New(cfg Config) (*Server, error) {
 	s := &Server{cfg: cfg, stop: make(chan struct{})}
 	s.idleTimeout.Store(int64(cfg.IdleTimeout))
 	s.base.Store(&transport.Stats{})
-	s.clock = local.NewClock(cfg.Keyspace.Latest())
+	s.clock = local.NewClockFrom(cfg.Now, cfg.Keyspace.Latest())
 	if cfg.DebugClock != nil {
 		s.clock.Freeze(*cfg.DebugClock)
 	}
@@ -227,7 +230,11 @@ func New(cfg Config) (*Server, error) {
 		asker.Troubled = cfg.Upstream.Troubled
 	}
 	if cfg.Cluster != nil || cfg.Upstream != nil {
-		asker.Clock = func() int64 { return time.Now().UnixNano() }
+		now := cfg.Now
+		if now == nil {
+			now = time.Now
+		}
+		asker.Clock = func() int64 { return now().UnixNano() }
 		asker.Changed = s.outage
 		asker.Differs = func(policy string, mode policy.FailMode) {
 			cfg.Log.Error("decisions under a policy are answered by its own failure mode", "policy", policy, "answered_by", mode.String())

@@ -76,11 +76,6 @@ func (s *Server) serve(l net.Listener, node *introspect.Server, log *slog.Logger
 	s.sampling.Go(func() { p.Run(s.ended) })
 }
 
-func listen(ctx context.Context, addr string) (net.Listener, error) {
-	var lc net.ListenConfig
-	return lc.Listen(ctx, "tcp", addr)
-}
-
 // newest keeps only the newest connections. If others had to wait for a place, anybody could take all places with
 // silent connections, and Kubernetes would restart a server that does not answer /healthz.
 type newest struct {

@@ -10,6 +10,7 @@ import (
 	"github.com/stint-dev/stint/engine"
 	"github.com/stint-dev/stint/engine/policy"
 	"github.com/stint-dev/stint/engine/store"
+	"github.com/stint-dev/stint/server/internal/network"
 	"github.com/stint-dev/stint/server/introspect"
 )
 
@@ -107,7 +108,7 @@ func TestAFaultIsLoggedAndHidesNothingElse(t *testing.T) {
 	var log syncBuffer
 	s := empty()
 	s.Cluster = &struct{ introspect.Cluster }{} // to ask it is a nil dereference
-	l, err := listen(t.Context(), "127.0.0.1:0")
+	l, err := network.Listen(t.Context(), "127.0.0.1:0")
 	if err != nil {
 		t.Fatal(err)
 	}

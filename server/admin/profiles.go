@@ -5,12 +5,14 @@ import (
 	"log/slog"
 	"net"
 	"net/http"
+
+	"github.com/stint-dev/stint/server/internal/network"
 )
 
 // ServeProfiles serves /debug/pprof/ at addr, which must be of this machine: who can ask
 // for profiles can keep a processor busy, and read names and arguments of the program.
 func ServeProfiles(ctx context.Context, addr string, log *slog.Logger) (*Server, error) {
-	l, err := listen(ctx, addr)
+	l, err := network.Listen(ctx, addr)
 	if err != nil {
 		return nil, err
 	}

@@ -19,6 +19,7 @@ import (
 	"time"
 
 	"github.com/stint-dev/stint/engine"
+	"github.com/stint-dev/stint/server/internal/network"
 	"github.com/stint-dev/stint/server/introspect"
 )
 
@@ -110,7 +111,7 @@ func TestThoseWhoScrapeAtOnceShareOneWalk(t *testing.T) {
 		}
 		return count()
 	}
-	l, err := listen(t.Context(), "127.0.0.1:0")
+	l, err := network.Listen(t.Context(), "127.0.0.1:0")
 	if err != nil {
 		t.Fatal(err)
 	}

@@ -73,6 +73,13 @@ type Config struct {
 	EnableDebugCommand bool   `name:"enable-debug-command" help:"Allow DEBUG, which can stop the clock and delete everything. For tests only." group:"Testing"`
 	DebugClock         *int64 `name:"debug-clock" help:"Start with the clock stopped at this unix time in nanoseconds. For tests only." placeholder:"NS" group:"Testing"`
 
+	// Now replaces time.Now as the clock of decisions. Like time.Now, it must have a monotonic reading if its wall clock
+	// can step. Timeouts do not use it.
+	Now func() time.Time
+
+	// Network opens every TCP port and connection of the server. If it is nil, the operating system does.
+	Network Network
+
 	// Logger receives the log, and the audit lines whatever its level. If it is nil, warnings and errors go to slog.Default.
 	Logger *slog.Logger
 

@@ -2,6 +2,7 @@ package embedded
 
 import (
 	"cmp"
+	"context"
 	"errors"
 	"net"
 	"os"
@@ -16,12 +17,13 @@ import (
 	"github.com/stint-dev/stint/persist"
 	"github.com/stint-dev/stint/server"
 	"github.com/stint-dev/stint/server/command"
+	"github.com/stint-dev/stint/server/internal/network"
 	"github.com/stint-dev/stint/server/introspect"
 	"github.com/stint-dev/stint/server/transport"
 )
 
 // openRaft locks the data directory, starts this node's part of the Raft group, and adds that to front.
-func (s *Server) openRaft(front *server.Config) (err error) {
+func (s *Server) openRaft(ctx context.Context, front *server.Config) (err error) {
 	c := &s.cfg
 	if s.lock, err = persist.LockDir(c.Dir); err != nil {
 		return err
@@ -33,7 +35,7 @@ func (s *Server) openRaft(front *server.Config) (err error) {
 	conf := s.raftConfig(front)
 	if c.clustered() {
 		var l net.Listener
-		if l, err = net.Listen("tcp", c.Raft.Addr); err != nil {
+		if l, err = network.Listen(ctx, c.Raft.Addr); err != nil {
 			return listenError(err, "raft-addr")
 		}
 		defer func() {
@@ -42,7 +44,7 @@ func (s *Server) openRaft(front *server.Config) (err error) {
 			}
 		}()
 		conf.Port = &cluster.PortConfig{
-			Listener: l, Advertise: c.advertised(), Join: c.Raft.Join, Expect: c.Raft.BootstrapExpect,
+			Listener: l, Dial: c.dial(), Advertise: c.advertised(), Join: c.Raft.Join, Expect: c.Raft.BootstrapExpect,
 		}
 		if s.secrets.raft != nil {
 			s.secrets.raft.secure(conf.Port)
@@ -117,6 +119,7 @@ func (s *Server) raftConfig(front *server.Config) cluster.Config {
 		Version:         s.process.Version,
 		DecisionTimeout: c.DecisionTimeout,
 		ElectionTimeout: c.Raft.ElectionTimeout,
+		Now:             c.Now,
 		Frozen:          c.DebugClock,
 		Logger:          s.log,
 		Fatal:           s.fail,

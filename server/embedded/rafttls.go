@@ -16,6 +16,7 @@ import (
 	"github.com/stint-dev/stint/cluster"
 	"github.com/stint-dev/stint/server/health"
 	"github.com/stint-dev/stint/server/internal/certs"
+	"github.com/stint-dev/stint/server/internal/network"
 	"github.com/stint-dev/stint/server/internal/watch"
 )
 
@@ -131,7 +132,7 @@ func (s *Server) probeRaftTLS(ctx context.Context, a watch.Attempt) {
 			continue
 		}
 		probes.Go(func() {
-			if err := s.secrets.raft.probe(ctx, n.Addr); err != nil {
+			if err := s.secrets.raft.probe(ctx, s.cfg.dial(), n.Addr); err != nil {
 				s.log.Warn(a.Say("a trial handshake with another node failed: if it is running, check that --raft-tls-ca on each node has the CA of the other"),
 					"node", n.NodeID, "error", err)
 			}
@@ -141,8 +142,8 @@ func (s *Server) probeRaftTLS(ctx context.Context, a watch.Attempt) {
 }
 
 // probe fails unless this node and the one at addr accept each other's certificates. ctx must have a deadline.
-func (r *raftTLS) probe(ctx context.Context, addr string) error {
-	c, err := (&tls.Dialer{Config: r.current.Load().dial}).DialContext(ctx, "tcp", addr)
+func (r *raftTLS) probe(ctx context.Context, dial network.DialFunc, addr string) error {
+	c, err := dial.TLS(ctx, addr, r.current.Load().dial)
 	if err != nil {
 		return err
 	}
@@ -150,7 +151,7 @@ func (r *raftTLS) probe(ctx context.Context, addr string) error {
 	deadline, _ := ctx.Deadline()
 	_ = c.SetDeadline(deadline)
 	// In TLS 1.3 the server's verdict follows the handshake: an alert, or else it closes when we do.
-	_ = c.(*tls.Conn).CloseWrite()
+	_ = c.CloseWrite()
 	if _, err := c.Read(make([]byte, 1)); err != io.EOF {
 		return err
 	}

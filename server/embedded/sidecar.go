@@ -95,7 +95,7 @@ func (s *Server) openUpstream(conf *server.Config) {
 	u := &s.cfg.Upstream
 	s.upstream = upstream.New(upstream.Options{
 		Addrs: u.Addrs, User: u.User, Password: s.secrets.upstreamPassword, TLS: s.secrets.upstreamTLS,
-		Timeout: s.cfg.DecisionTimeout, Sidecars: u.Sidecars, Keyspace: s.ks, Log: s.log,
+		Timeout: s.cfg.DecisionTimeout, Sidecars: u.Sidecars, Keyspace: s.ks, Log: s.log, Dial: s.cfg.dial(),
 	})
 	conf.Upstream, conf.EventLoops = s.upstream, 0
 	conf.Rules = nil // their records and counters are the upstream's

@@ -40,7 +40,7 @@ func Start(ctx context.Context, cfg Config) (*Server, error) {
 		s.process = *cfg.Standalone
 	}
 	s.process.Version = cmp.Or(s.process.Version, introspect.BuildVersion())
-	if err := s.open(ctx); err != nil {
+	if err := s.open(cfg.listening(ctx)); err != nil {
 		s.stop(context.Background(), err)
 		return nil, s.err
 	}
@@ -86,13 +86,14 @@ func (s *Server) open(ctx context.Context) (err error) {
 		return err
 	}
 	conf := s.serverConfig()
-	if err := s.load(&conf); err != nil {
+	if err := s.load(ctx, &conf); err != nil {
 		return directoryError(err)
 	}
 	if s.redis, err = server.New(conf); err != nil {
 		return err
 	}
 	s.info = s.redis.Info()
+	s.info.Sentinel.Dial = s.cfg.dial()
 	s.publishFiles() // before any port opens: requests read s.info without a lock
 	s.publishPolicyFile()
 	if s.cfg.Raft.AwaitShard {
@@ -150,6 +151,7 @@ func (s *Server) serverConfig() server.Config {
 		ProtectedMode: !c.Unprotected,
 		Debug:         c.EnableDebugCommand,
 		DebugClock:    c.DebugClock,
+		Now:           c.Now,
 		Version:       s.process.Version,
 		Dir:           c.Dir,
 		File:          persist.FileName,
@@ -175,14 +177,14 @@ func (s *Server) serverConfig() server.Config {
 }
 
 // load fills the keyspace from the data directory, and adds to conf what keeps it there.
-func (s *Server) load(conf *server.Config) (err error) {
+func (s *Server) load(ctx context.Context, conf *server.Config) (err error) {
 	if s.cfg.sidecar() {
 		s.openUpstream(conf)
 		return nil
 	}
 	switch s.cfg.Durability {
 	case DurabilityStrict:
-		return s.openRaft(conf) // it applies the policies when it begins to lead
+		return s.openRaft(ctx, conf) // it applies the policies when it begins to lead
 	case DurabilityNone:
 		s.warnIgnoredState()
 		return s.applyPolicies()

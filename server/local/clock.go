@@ -15,6 +15,8 @@ type Clock struct {
 	read  func() time.Time // wall and monotonic reading
 	start time.Time        // when the monotonic reading was 0
 
+	replaced bool // read is not time.Now, so readings that callers have taken from that do not count
+
 	// The time is offset + monotonic time since start. The offset only grows: each reading of the wall clock
 	// that is ahead raises it.
 	offset atomic.Int64
@@ -27,10 +29,15 @@ type Clock struct {
 const running = -1
 
 // NewClock makes a running clock that does not begin before latest, unix ns.
-func NewClock(latest int64) *Clock { return newClock(latest, time.Now) }
+func NewClock(latest int64) *Clock { return NewClockFrom(nil, latest) }
 
-func newClock(latest int64, read func() time.Time) *Clock {
-	c := &Clock{read: read, start: read()}
+// NewClockFrom is NewClock with a replacement for time.Now, or nil.
+func NewClockFrom(now func() time.Time, latest int64) *Clock {
+	c := &Clock{read: now, replaced: now != nil}
+	if now == nil {
+		c.read = time.Now
+	}
+	c.start = c.read()
 	c.offset.Store(max(c.start.UnixNano(), latest))
 	c.frozen.Store(running)
 	return c
@@ -49,6 +56,9 @@ func (c *Clock) Now() int64 {
 func (c *Clock) at(t time.Time) int64 {
 	if f := c.frozen.Load(); f != running {
 		return f
+	}
+	if c.replaced {
+		return c.Now()
 	}
 	return min(max(c.offset.Load()+int64(t.Sub(c.start)), 0), limit.MaxTime)
 }

@@ -11,7 +11,7 @@ import (
 // hand is a pair of clocks that the test moves: the wall clock and the
 // monotonic one. A time.Time made by adding to a reading of the real clock
 // carries both, and Round(0) strips the monotonic one, so the two are moved
-// apart by hand: newClock takes what it reads for granted.
+// apart by hand: NewClockFrom takes what it reads for granted.
 type hand struct {
 	base    time.Time // with a monotonic reading
 	elapsed time.Duration
@@ -26,7 +26,7 @@ func (h *hand) at(c *Clock) int64 {
 
 func newHand(latest int64) (*hand, *Clock) {
 	h := &hand{base: time.Unix(1_900_000_000, 0)}
-	return h, newClock(latest, func() time.Time { return h.base })
+	return h, NewClockFrom(func() time.Time { return h.base }, latest)
 }
 
 // TestTheClockNeverStandsStill fails when the clock runs backwards, stops
@@ -76,7 +76,7 @@ func TestTheClockKeepsWithinTheEnginesTime(t *testing.T) {
 	if got := h.at(c); got != limit.MaxTime {
 		t.Errorf("past the end of time it is %d", got)
 	}
-	early := newClock(0, func() time.Time { return time.Unix(-100, 0) })
+	early := NewClockFrom(func() time.Time { return time.Unix(-100, 0) }, 0)
 	if got := early.Now(); got != 0 {
 		t.Errorf("before 1970 it is %d, want 0", got)
 	}

@@ -10,6 +10,8 @@ import (
 	"strings"
 	"syscall"
 	"time"
+
+	"github.com/stint-dev/stint/server/internal/network"
 )
 
 // unixPrefix begins the address of a unix socket.
@@ -30,10 +32,7 @@ func Listen(ctx context.Context, addr string) (net.Listener, error) {
 	if IsUnix(addr) {
 		return listenUnix(ctx, strings.TrimPrefix(addr, unixPrefix))
 	}
-	config := net.ListenConfig{KeepAliveConfig: net.KeepAliveConfig{
-		Enable: true, Idle: time.Minute, Interval: 20 * time.Second, Count: 3,
-	}}
-	l, err := config.Listen(ctx, "tcp", addr)
+	l, err := network.Listen(ctx, addr)
 	if err != nil {
 		return nil, fmt.Errorf("open the listener %s: %w", addr, err)
 	}

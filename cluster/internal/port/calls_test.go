@@ -107,7 +107,7 @@ func TestWhatDoesNotFitIsAnErrorOfThatCallAlone(t *testing.T) {
 		reply(make([]byte, len(payload)+int(kind)-1))
 	}})
 	dials := 0
-	a, _ := open(t, Options{MaxFrame: most, dial: func(_ context.Context, addr string) (net.Conn, error) {
+	a, _ := open(t, Options{MaxFrame: most, Dial: func(_ context.Context, _, addr string) (net.Conn, error) {
 		dials++
 		return net.Dial("tcp", addr)
 	}})

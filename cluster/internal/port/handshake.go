@@ -30,7 +30,7 @@ func (p *Port) connect(ctx context.Context, addr string, h hello) (*conn, error)
 
 // negotiate dials a node and does the handshake, by the deadline of ctx.
 func (p *Port) negotiate(ctx context.Context, addr string, h hello) (c *conn, version uint8, err error) {
-	socket, err := p.o.dial(ctx, addr)
+	socket, err := p.o.Dial(ctx, "tcp", addr)
 	if err != nil {
 		return nil, 0, fmt.Errorf("connect to %s: %w", addr, err)
 	}

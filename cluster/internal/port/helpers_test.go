@@ -170,7 +170,7 @@ func (n *pipes) listen(name string) *place {
 	return p
 }
 
-func (n *pipes) dial(ctx context.Context, addr string) (net.Conn, error) {
+func (n *pipes) dial(ctx context.Context, _, addr string) (net.Conn, error) {
 	n.mu.Lock()
 	n.dialed = append(n.dialed, time.Now())
 	p := n.places[addr]

@@ -29,7 +29,7 @@ const (
 	logEvery        = 10 * time.Second // between two log lines about the same thing
 )
 
-// Options of a Port. All but TLS and Lost are required.
+// Options of a Port. All but TLS, Lost and Dial are required.
 type Options struct {
 	Listener  net.Listener // the Port closes it
 	Advertise string       // host:port at which other nodes reach this one
@@ -56,7 +56,7 @@ type Options struct {
 	MaxFrame int // bytes of a call or a reply; the same on all nodes
 	Log      *slog.Logger
 
-	dial func(ctx context.Context, addr string) (net.Conn, error) // for tests; nil: TCP
+	Dial func(ctx context.Context, network, addr string) (net.Conn, error) // nil: that of the operating system
 }
 
 // Port is an open port. It is also the stream layer of Raft's transport, which closes it.
@@ -85,10 +85,8 @@ var _ raft.StreamLayer = (*Port)(nil)
 
 // Open opens a port, for calls only until AcceptRaft.
 func Open(o Options) *Port {
-	if o.dial == nil {
-		o.dial = func(ctx context.Context, addr string) (net.Conn, error) {
-			return new(net.Dialer).DialContext(ctx, "tcp", addr)
-		}
+	if o.Dial == nil {
+		o.Dial = new(net.Dialer).DialContext
 	}
 	p := &Port{o: o, streams: make(chan net.Conn), conns: map[*conn]struct{}{}, links: map[target]*link{}, logged: map[string]time.Time{}}
 	p.callers = map[*outbox]chan struct{}{}

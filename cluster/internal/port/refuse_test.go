@@ -146,7 +146,7 @@ func TestWhoHoldsConnectionsOpenKeepsNobodyOut(t *testing.T) {
 		start := time.Now()
 		var idle []net.Conn
 		for range maxUnidentified + 20 {
-			c, err := n.dial(t.Context(), "b")
+			c, err := n.dial(t.Context(), "tcp", "b")
 			if err != nil {
 				t.Fatal(err)
 			}

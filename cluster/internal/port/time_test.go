@@ -17,7 +17,7 @@ func inVirtualTime(t *testing.T, f func(*testing.T, *pipes)) {
 
 // netPort opens a port in a network in memory.
 func netPort(t *testing.T, n *pipes, name string, o Options) *Port {
-	o.Listener, o.dial = n.listen(name), n.dial
+	o.Listener, o.Dial = n.listen(name), n.dial
 	p, _ := open(t, o)
 	return p
 }
@@ -90,7 +90,7 @@ func TestANodeThatTakesNothingIsNoticed(t *testing.T) {
 func TestACallerThatFallsSilentIsForgotten(t *testing.T) {
 	inVirtualTime(t, func(t *testing.T, n *pipes) {
 		b := netPort(t, n, "b", Options{Self: self("c", "b.2")})
-		c, err := n.dial(t.Context(), "b")
+		c, err := n.dial(t.Context(), "tcp", "b")
 		if err != nil {
 			t.Fatal(err)
 		}
@@ -120,7 +120,7 @@ func TestWhoDoesNotSayHelloHasTwoSeconds(t *testing.T) {
 		b := netPort(t, n, "b", Options{})
 		hello, _ := appendHello(nil, hello{From: "a.1"})
 		for _, sent := range []string{"", "C", string(hello[:len(hello)-1])} {
-			c, err := n.dial(t.Context(), "b")
+			c, err := n.dial(t.Context(), "tcp", "b")
 			if err != nil {
 				t.Fatal(err)
 			}

@@ -3,7 +3,6 @@ package upstream
 import (
 	"cmp"
 	"context"
-	"crypto/tls"
 	"errors"
 	"fmt"
 	"net"
@@ -110,20 +109,20 @@ func (s *Store) dial(n *node, db, proto uint8, timeout time.Duration) (*conn, er
 
 // open returns a connection to an address, and its socket.
 func (s *Store) open(ctx context.Context, addr string) (nc, socket net.Conn, err error) {
-	var d net.Dialer
 	if path, ok := strings.CutPrefix(addr, "unix:"); ok {
-		nc, err = d.DialContext(ctx, "unix", path)
+		nc, err = new(net.Dialer).DialContext(ctx, "unix", path)
 		return nc, nc, err
 	}
 	bare, secure := strings.CutPrefix(addr, "tls:")
 	if !secure {
-		nc, err = d.DialContext(ctx, "tcp", bare)
+		nc, err = s.o.Dial.TCP(ctx, bare)
 		return nc, nc, err
 	}
-	if nc, err = (&tls.Dialer{Config: s.tls.Load()}).DialContext(ctx, "tcp", bare); err != nil {
+	secured, err := s.o.Dial.TLS(ctx, bare, s.tls.Load())
+	if err != nil {
 		return nil, nil, err
 	}
-	return nc, nc.(*tls.Conn).NetConn(), nil
+	return secured, secured.NetConn(), nil
 }
 
 // exchange sends a call to the current node and waits for it. What has not been sent is tried on the next node; what

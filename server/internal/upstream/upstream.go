@@ -21,9 +21,10 @@ import (
 	"github.com/stint-dev/stint/engine"
 	"github.com/stint-dev/stint/engine/store"
 	"github.com/stint-dev/stint/server/command"
+	"github.com/stint-dev/stint/server/internal/network"
 )
 
-// Options are all required, but User and Password.
+// Options are all required, but User, Password and Dial.
 type Options struct {
 	Addrs          []string // nodes of one cluster: host:port, tls:host:port or unix:/path
 	User, Password string
@@ -33,6 +34,7 @@ type Options struct {
 
 	Keyspace *engine.Keyspace // receives the upstream's policies
 	Log      *slog.Logger
+	Dial     network.DialFunc
 }
 
 // Store is a store.Store that may decide a part of a batch: see ask.Asker.Partial. Make it with New, then Start and

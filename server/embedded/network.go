@@ -1,0 +1,35 @@
+package embedded
+
+import (
+	"context"
+	"net"
+
+	"github.com/stint-dev/stint/server/internal/network"
+)
+
+// Network carries a server's TCP traffic: its ports, and its connections to other nodes and to an upstream. It can be
+// an overlay network, a proxy, or a simulation. The server adds TLS itself; unix sockets and Server.Dial bypass it.
+//
+// Addresses of listeners and connections must be of type *net.TCPAddr, because protected mode judges a client by its
+// IP address. A dial to a closed port should fail instead of hanging: that tells a crashed leader from a slow one.
+type Network interface {
+	// Listen is like net.ListenConfig.Listen. Its network is "tcp".
+	Listen(ctx context.Context, network, addr string) (net.Listener, error)
+	// Dial is like net.Dialer.DialContext. Its network is "tcp".
+	Dial(ctx context.Context, network, addr string) (net.Conn, error)
+}
+
+// listening returns the context under which the server opens its ports.
+func (c *Config) listening(ctx context.Context) context.Context {
+	if c.Network == nil {
+		return ctx
+	}
+	return network.WithListen(ctx, c.Network.Listen)
+}
+
+func (c *Config) dial() network.DialFunc {
+	if c.Network == nil {
+		return new(net.Dialer).DialContext
+	}
+	return c.Network.Dial
+}

@@ -1,0 +1,65 @@
+// Package network decides where a server's TCP listeners and connections come from: the operating system, or the
+// network that an embedder has configured.
+package network
+
+import (
+	"context"
+	"crypto/tls"
+	"net"
+	"time"
+)
+
+// ListenFunc has the signature of net.ListenConfig.Listen.
+type ListenFunc func(ctx context.Context, network, addr string) (net.Listener, error)
+
+// DialFunc has the signature of net.Dialer.DialContext.
+type DialFunc func(ctx context.Context, network, addr string) (net.Conn, error)
+
+type listenKey struct{}
+
+// WithListen returns a context under which Listen calls listen. The value travels in the context because the exported
+// functions that open ports take one, and their signatures are permanent.
+func WithListen(ctx context.Context, listen ListenFunc) context.Context {
+	return context.WithValue(ctx, listenKey{}, listen)
+}
+
+// Listen opens a TCP listener at host:port. The operating system's connections get keepalive probes after a minute of
+// silence, so that peers that have disappeared are found.
+func Listen(ctx context.Context, addr string) (net.Listener, error) {
+	if listen, ok := ctx.Value(listenKey{}).(ListenFunc); ok {
+		return listen(ctx, "tcp", addr)
+	}
+	config := net.ListenConfig{KeepAliveConfig: net.KeepAliveConfig{
+		Enable: true, Idle: time.Minute, Interval: 20 * time.Second, Count: 3,
+	}}
+	return config.Listen(ctx, "tcp", addr)
+}
+
+// TCP connects to host:port. A nil DialFunc uses the operating system.
+func (dial DialFunc) TCP(ctx context.Context, addr string) (net.Conn, error) {
+	if dial == nil {
+		dial = new(net.Dialer).DialContext
+	}
+	return dial(ctx, "tcp", addr)
+}
+
+// TLS connects to host:port and completes the handshake. Unless config names a server, the certificate must name host.
+func (dial DialFunc) TLS(ctx context.Context, addr string, config *tls.Config) (*tls.Conn, error) {
+	socket, err := dial.TCP(ctx, addr)
+	if err != nil {
+		return nil, err
+	}
+	if config == nil {
+		config = new(tls.Config)
+	}
+	if config.ServerName == "" {
+		config = config.Clone()
+		config.ServerName, _, _ = net.SplitHostPort(addr)
+	}
+	c := tls.Client(socket, config)
+	if err := c.HandshakeContext(ctx); err != nil {
+		_ = socket.Close()
+		return nil, err
+	}
+	return c, nil
+}
