@@ -1,0 +1,186 @@
+//go:build unix
+
+package harness
+
+import (
+	"bytes"
+	"fmt"
+	"os"
+	"strconv"
+	"strings"
+	"sync"
+	"time"
+
+	"github.com/stint-dev/stint/cmd/stint/e2e/testnet"
+	"github.com/stint-dev/stint/server/embedded"
+)
+
+// commandTimeout bounds Node.Do. It is longer than the 10 s that a node may take to stop.
+const commandTimeout = 12 * time.Second
+
+// Node is a machine that runs one server, or has run one and may again.
+type Node struct {
+	Name string
+	// Config takes effect at the next Start. A process gets it as flags.
+	Config embedded.Config
+	// Clock is the node's wall clock. A process takes its offset at the start; a simulated node follows each step.
+	Clock testnet.Clock
+
+	cluster *Cluster
+
+	mu       sync.Mutex
+	instance instance // nil after Kill and Stop
+	log      bytes.Buffer
+}
+
+// Addr returns the address of the node's Redis port.
+func (n *Node) Addr() string { return n.Config.Addrs[0] }
+
+// Start starts the node and returns when it listens. It does not wait for other nodes.
+func (n *Node) Start() {
+	n.cluster.T.Helper()
+	if err := n.TryStart(); err != nil {
+		n.cluster.T.Fatalf("node %s does not start: %v\n%s", n.Name, err, n.LogTail())
+	}
+}
+
+// TryStart is Start for a node that may refuse to.
+func (n *Node) TryStart() error {
+	if n.Running() {
+		return fmt.Errorf("node %s is running already", n.Name)
+	}
+	fmt.Fprintf(n, "--- %s starts\n", n.Name)
+	started, err := n.cluster.backend.start(n)
+	if err == nil {
+		n.swap(started)
+	}
+	return err
+}
+
+func (n *Node) swap(next instance) (old instance) {
+	n.mu.Lock()
+	defer n.mu.Unlock()
+	old, n.instance = n.instance, next
+	return old
+}
+
+func (n *Node) current() instance {
+	n.mu.Lock()
+	defer n.mu.Unlock()
+	return n.instance
+}
+
+func ended(i instance) bool {
+	select {
+	case <-i.done():
+		return true
+	default:
+		return false
+	}
+}
+
+// Running reports whether the node has been started and has not ended.
+func (n *Node) Running() bool { i := n.current(); return i != nil && !ended(i) }
+
+// Crashed reports whether the node has ended by itself. Kill and Start clear that.
+func (n *Node) Crashed() bool { i := n.current(); return i != nil && ended(i) }
+
+// Kill ends the node as kill -9 does, if it runs.
+func (n *Node) Kill() {
+	if i := n.swap(nil); i != nil {
+		i.kill()
+		fmt.Fprintf(n, "--- %s is killed\n", n.Name)
+	}
+}
+
+// Stop stops the node gracefully, if it runs, and waits. An exit that is not clean fails the test.
+func (n *Node) Stop() {
+	n.cluster.T.Helper()
+	if i := n.swap(nil); i != nil {
+		if err := i.stop(); err != nil {
+			n.cluster.T.Errorf("node %s does not stop cleanly: %v\n%s", n.Name, err, n.LogTail())
+		}
+		fmt.Fprintf(n, "--- %s has stopped\n", n.Name)
+	}
+}
+
+// Reload makes the node read its files again, as SIGHUP does. It may return before that has happened.
+func (n *Node) Reload() {
+	if i := n.current(); i != nil {
+		i.reload()
+	}
+}
+
+// Wipe deletes the data directory. The node must not be running.
+func (n *Node) Wipe() {
+	n.cluster.T.Helper()
+	if err := os.RemoveAll(n.Config.Dir); err != nil {
+		n.cluster.T.Fatal(err)
+	}
+}
+
+// Write appends to the node's log.
+func (n *Node) Write(b []byte) (int, error) {
+	n.mu.Lock()
+	defer n.mu.Unlock()
+	return n.log.Write(b)
+}
+
+// Log returns what the node has logged in all its runs.
+func (n *Node) Log() string {
+	n.mu.Lock()
+	defer n.mu.Unlock()
+	return n.log.String()
+}
+
+// LogTail returns the end of Log.
+func (n *Node) LogTail() string {
+	log := n.Log()
+	return log[max(0, len(log)-4000):]
+}
+
+// Do sends one command on a new connection, which no fault of the network affects. An error reply is a ReplyError.
+func (n *Node) Do(args ...string) (any, error) {
+	c := n.cluster.Conn(Operator, n.Addr())
+	defer c.Close()
+	return c.Do(commandTimeout, args...)
+}
+
+// Must repeats a command until it is decided, and ends the test if its reply is an error. It must be safe to repeat.
+func (n *Node) Must(args ...string) (reply any) {
+	n.cluster.T.Helper()
+	var err error
+	testnet.Await(testnet.Patience, func() bool { reply, err = n.Do(args...); return OutcomeOf(err) == Decided })
+	if err != nil {
+		n.cluster.T.Fatalf("node %s: %.200q: %v", n.Name, args, err)
+	}
+	return reply
+}
+
+// Info has the fields of a reply such as that of INFO.
+type Info map[string]string
+
+// Int returns a field as a number, or 0.
+func (i Info) Int(name string) int64 {
+	v, _ := strconv.ParseInt(i[name], 10, 64)
+	return v
+}
+
+// Info sends a command such as INFO or RAFT INFO. It returns nil if the node does not answer.
+func (n *Node) Info(command ...string) Info {
+	if !n.Running() {
+		return nil
+	}
+	reply, _ := n.Do(command...)
+	text, ok := reply.(string)
+	if !ok {
+		return nil
+	}
+	fields := Info{}
+	for line := range strings.Lines(text) {
+		if name, value, ok := strings.Cut(strings.TrimSpace(line), ":"); ok {
+			fields[name] = value
+		}
+	}
+	return fields
+}
