@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"github.com/stint-dev/stint/cluster/internal/state"
+	"github.com/stint-dev/stint/cmd/stint/e2e/testnet"
 )
 
 func TestAddingAShardAwaitsItsElection(t *testing.T) {
@@ -39,7 +40,7 @@ func TestAddingAShardAwaitsItsFirstElection(t *testing.T) {
 			s.start(1)
 			s.start(2)
 			target := state.Server{Addr: string(s.addr(i))}
-			eventually(t, "the node takes part", func() bool {
+			testnet.Eventually(t, "the node takes part", func() bool {
 				return s.node(0).askNode(t.Context(), target, shardCall{Op: opReport}, reportRequest{}, nil) == nil
 			})
 			if s.node(i).Serving() {

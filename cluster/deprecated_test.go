@@ -6,6 +6,7 @@ import (
 	"strings"
 	"testing"
 
+	"github.com/stint-dev/stint/cmd/stint/e2e/testnet"
 	"github.com/stint-dev/stint/engine"
 )
 
@@ -14,12 +15,12 @@ func TestDeprecatedNames(t *testing.T) {
 	leaderOf(t, nodes)
 	for _, n := range nodes {
 		<-n.Ready()
-		eventually(t, "all are voters", func() bool { return n.Voters() == 3 })
+		testnet.Eventually(t, "all are voters", func() bool { return n.Voters() == 3 })
 		if n.NodeID() != n.name || n.ID() != n.Status().ServerID || n.ClockAhead() != 0 {
 			t.Errorf("%s is %s, %s, %v ahead", n.name, n.NodeID(), n.ID(), n.ClockAhead())
 		}
 	}
-	eventually(t, "a follower refuses an update", func() bool {
+	testnet.Eventually(t, "a follower refuses an update", func() bool {
 		return slices.ContainsFunc(nodes, func(n *node) bool { return errors.Is(n.Update(t.Context(), func(*engine.Tx) {}), ErrNotLeader) })
 	})
 	if _, err := CheckBackup(strings.NewReader("not a backup")); !errors.Is(err, ErrStream) {

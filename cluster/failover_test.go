@@ -11,6 +11,7 @@ import (
 
 	"github.com/hashicorp/raft"
 
+	"github.com/stint-dev/stint/cmd/stint/e2e/testnet"
 	"github.com/stint-dev/stint/engine/store"
 )
 
@@ -288,7 +289,7 @@ func TestRestartsOfTheLeaderFailNoRequest(t *testing.T) {
 		var clients sync.WaitGroup
 		var stop atomic.Bool
 		for _, n := range nodes {
-			eventually(t, "all are ready", func() bool { return isReady(n.Group) })
+			testnet.Eventually(t, "all are ready", func() bool { return isReady(n.Group) })
 		}
 		for i := range 12 {
 			if n := nodes[i%3]; n != leader {
@@ -303,7 +304,7 @@ func TestRestartsOfTheLeaderFailNoRequest(t *testing.T) {
 			}
 		}
 		before := taken.Load()
-		eventually(t, "the load runs", func() bool { return taken.Load() > before+50 })
+		testnet.Eventually(t, "the load runs", func() bool { return taken.Load() > before+50 })
 		leader.stop()
 		stop.Store(true)
 		clients.Wait()

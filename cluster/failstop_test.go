@@ -18,6 +18,7 @@ import (
 
 	"github.com/hashicorp/raft"
 
+	"github.com/stint-dev/stint/cmd/stint/e2e/testnet"
 	"github.com/stint-dev/stint/engine/store"
 )
 
@@ -94,7 +95,7 @@ func TestADiskFailureStopsOnlyTheNode(t *testing.T) {
 					}
 					s.restart(victim)
 					s.trans[victim].Disconnect(s.addr((victim + 2) % 3))
-					eventually(t, "a quorum with the restarted node", func() bool {
+					testnet.Eventually(t, "a quorum with the restarted node", func() bool {
 						_, o := do(other.Group, "peek k")
 						return o == store.Decided
 					})
@@ -111,7 +112,7 @@ func TestAFailedNodeWithoutFatalClosesItsPort(t *testing.T) {
 	l.next.Store("StoreLogs")
 	do(n.Group, "take k 1")
 	wantFailed(t, n.Group)
-	eventually(t, "a closed port", func() bool {
+	testnet.Eventually(t, "a closed port", func() bool {
 		return errors.Is(n.cfg.Port.Listener.(*net.TCPListener).SetDeadline(time.Time{}), net.ErrClosed)
 	})
 }

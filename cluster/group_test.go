@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"github.com/stint-dev/stint/cluster/internal/port"
+	"github.com/stint-dev/stint/cmd/stint/e2e/testnet"
 	"github.com/stint-dev/stint/engine/store"
 )
 
@@ -58,7 +59,7 @@ func TestAPanicEndsOneBatchOnly(t *testing.T) {
 	n := newNode(t, "solo", nil)
 	n.start()
 	defer n.stop()
-	eventually(t, "a leader", n.Serving)
+	testnet.Eventually(t, "a leader", n.Serving)
 	outcomes := make(chan string, 3)
 	for _, lines := range [][]string{{"take k 1"}, {"take k 5", "panic"}, {"take k 2"}} {
 		b := batchOf(lines...)
@@ -85,7 +86,7 @@ func TestThreeNodesHoldOneSetOfLimits(t *testing.T) {
 			t.Fatalf("%d: %q (%v), want %q", i, got, o, want)
 		}
 	}
-	eventually(t, "the same state everywhere", func() bool {
+	testnet.Eventually(t, "the same state everywhere", func() bool {
 		want, at := nodes[0].StateHash()
 		for _, n := range nodes[1:] {
 			if h, i := n.StateHash(); h != want || i != at {
@@ -131,7 +132,7 @@ func TestALostLeaderLosesNothing(t *testing.T) {
 			t.Fatalf("after leader %d: %q (%v), want %q", round, got, o, want)
 		}
 		l.start()
-		eventually(t, "the node is back", func() bool { return l.isReady() && l.Serving() })
+		testnet.Eventually(t, "the node is back", func() bool { return l.isReady() && l.Serving() })
 	}
 }
 
@@ -160,7 +161,7 @@ func TestAClusterWhoseNodesHaveAllMovedFindsItself(t *testing.T) {
 		t.Errorf("%q (%v)", got, o)
 	}
 	for _, n := range nodes {
-		eventually(t, "every node has the new addresses", func() bool {
+		testnet.Eventually(t, "every node has the new addresses", func() bool {
 			for _, s := range n.Status().Nodes {
 				if s.Addr != join[s.NodeID[1]-'1'] || !s.Alive {
 					return false
@@ -175,7 +176,7 @@ func TestAClusterWhoseNodesHaveAllMovedFindsItself(t *testing.T) {
 func TestANodeThatTheOthersHaveLeftIsToldSo(t *testing.T) {
 	nodes := newCluster(t, 3, nil)
 	for _, n := range nodes {
-		eventually(t, "the node knows the others", func() bool { return n.Serving() && len(n.Status().Nodes) == 3 })
+		testnet.Eventually(t, "the node knows the others", func() bool { return n.Serving() && len(n.Status().Nodes) == 3 })
 	}
 	for _, n := range nodes {
 		n.stop()
@@ -188,7 +189,7 @@ func TestANodeThatTheOthersHaveLeftIsToldSo(t *testing.T) {
 	for _, n := range nodes {
 		n.start()
 	}
-	eventually(t, "the node says that the others are another cluster", func() bool {
+	testnet.Eventually(t, "the node says that the others are another cluster", func() bool {
 		return strings.Contains(nodes[0].Status().Why, "another cluster")
 	})
 }

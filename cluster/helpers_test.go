@@ -15,6 +15,7 @@ import (
 
 	"github.com/hashicorp/raft"
 
+	"github.com/stint-dev/stint/cmd/stint/e2e/testnet"
 	"github.com/stint-dev/stint/engine"
 	"github.com/stint-dev/stint/engine/limit"
 	"github.com/stint-dev/stint/engine/store"
@@ -125,18 +126,6 @@ func wait(g *Group, b *store.Batch) (string, store.Outcome) {
 		return b.Why, b.Outcome
 	}
 	return string(b.Out), b.Outcome
-}
-
-// eventually waits until f is true.
-func eventually(t testing.TB, what string, f func() bool) {
-	t.Helper()
-	for end := time.Now().Add(20 * time.Second); !f(); {
-		if time.Now().After(end) {
-			t.Fatalf("it did not come to pass: %s", what)
-		}
-		timer := time.NewTimer(5 * time.Millisecond)
-		<-timer.C
-	}
 }
 
 func testLogger(t testing.TB) *slog.Logger {
@@ -253,7 +242,7 @@ func newCluster(t testing.TB, n int, conf func(*Config)) []*node {
 func leaderOf(t testing.TB, nodes []*node) *node {
 	t.Helper()
 	var leader *node
-	eventually(t, "a leader", func() bool {
+	testnet.Eventually(t, "a leader", func() bool {
 		for _, n := range nodes {
 			if n.isReady() && n.term.Load() != 0 {
 				leader = n

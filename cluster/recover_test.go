@@ -7,6 +7,7 @@ import (
 	"strings"
 	"testing"
 
+	"github.com/stint-dev/stint/cmd/stint/e2e/testnet"
 	"github.com/stint-dev/stint/engine/store"
 )
 
@@ -41,7 +42,7 @@ func TestOneNodeGoesOnWithoutTheLostMajority(t *testing.T) {
 	fresh := newNode(t, lost[0].name, lost[0].conf)
 	lost[0].log, lost[0].snaps = fresh.log, fresh.snaps
 	lost[0].start()
-	eventually(t, "the new node is taken in", func() bool { return lost[0].Serving() && len(left.Status().Nodes) == 2 })
+	testnet.Eventually(t, "the new node is taken in", func() bool { return lost[0].Serving() && len(left.Status().Nodes) == 2 })
 	lost[1].start()
-	eventually(t, "the lost node is refused", func() bool { return strings.Contains(lost[1].Status().Why, "another cluster") })
+	testnet.Eventually(t, "the lost node is refused", func() bool { return strings.Contains(lost[1].Status().Why, "another cluster") })
 }

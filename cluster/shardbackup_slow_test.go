@@ -8,11 +8,13 @@ import (
 	"strings"
 	"testing"
 	"time"
+
+	"github.com/stint-dev/stint/cmd/stint/e2e/testnet"
 )
 
 func TestSnapshotsStayOpenAsLongAsTheirBackup(t *testing.T) {
 	inBackupSim(t, func(t *testing.T, s *backupSim) {
-		eventually(t, "the slots move", s.rebalance)
+		testnet.Eventually(t, "the slots move", s.rebalance)
 		r, leader := s.open(0), s.second()
 		if err := s.node(leader).raft.LeadershipTransfer().Error(); err != nil {
 			t.Fatal(err)

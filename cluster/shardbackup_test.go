@@ -12,6 +12,7 @@ import (
 
 	"github.com/hashicorp/raft"
 
+	"github.com/stint-dev/stint/cmd/stint/e2e/testnet"
 	"github.com/stint-dev/stint/engine/slot"
 	"github.com/stint-dev/stint/engine/store"
 )
@@ -65,7 +66,7 @@ func inTwoClusters(t *testing.T, f func(t *testing.T, s *backupSim)) {
 
 func inBackupSim(t *testing.T, f func(t *testing.T, s *backupSim)) {
 	inTwoClusters(t, func(t *testing.T, s *backupSim) {
-		eventually(t, "shard 2 is added", func() bool {
+		testnet.Eventually(t, "shard 2 is added", func() bool {
 			time.Sleep(time.Second)
 			return s.node(0).askFirst(opAdd, addRequest{Addr: "sim1"}, nil) == nil // AddShard wants a port
 		})
@@ -140,7 +141,7 @@ func TestNoSlotMovesDuringASlowSnapshot(t *testing.T) {
 			}
 		}))
 		r := s.open(0)
-		eventually(t, "slots move while the backup is open", s.rebalance)
+		testnet.Eventually(t, "slots move while the backup is open", s.rebalance)
 		if slots := s.finish(r); slots != 0 {
 			t.Errorf("%d slots have moved during the snapshots", slots)
 		}

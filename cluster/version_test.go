@@ -5,6 +5,7 @@ import (
 	"strings"
 	"testing"
 
+	"github.com/stint-dev/stint/cmd/stint/e2e/testnet"
 	"github.com/stint-dev/stint/engine/store"
 )
 
@@ -15,7 +16,7 @@ func TestACommandUnknownToTheLeaderFailsAlone(t *testing.T) {
 		c.Lookup = func(args [][]byte) (int32, bool) { return 0, string(args[0]) != "newer" }
 	})
 	through := func(f func(*Group, ...string) (string, store.Outcome), lines ...string) (out string, o store.Outcome) {
-		eventually(t, "a follower reaches the leader", func() bool {
+		testnet.Eventually(t, "a follower reaches the leader", func() bool {
 			out, o = f(nodes[1-slices.Index(nodes, leaderOf(t, nodes))].Group, lines...)
 			return o == store.Decided || strings.Contains(out, "newer")
 		})

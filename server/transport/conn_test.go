@@ -9,6 +9,8 @@ import (
 	"strings"
 	"testing"
 	"time"
+
+	"github.com/stint-dev/stint/cmd/stint/e2e/testnet"
 )
 
 func TestPipelineSplitAtEveryByteGivesTheSameReplies(t *testing.T) {
@@ -215,12 +217,12 @@ func TestDeepPipelineOfAClientThatReadsIsServed(t *testing.T) {
 	const n = 200_000
 	go func() { _, _ = io.WriteString(c.Conn, strings.Repeat("*1\r\n$4\r\nPING\r\n", n)) }()
 	c.want(strings.Repeat("+PONG\r\n", n))
-	eventually(t, "all is counted", func() bool {
+	testnet.Eventually(t, "all is counted", func() bool {
 		st := s.Stats()
 		return st.Commands == n && st.BytesIn == n*14 && st.BytesOut == n*7
 	})
 	_ = c.Close()
-	eventually(t, "the client has left", func() bool { return s.Stats().Current == 0 })
+	testnet.Eventually(t, "the client has left", func() bool { return s.Stats().Current == 0 })
 	if st := s.Stats(); st.Commands != n || st.BytesIn != n*14 || st.BytesOut != n*7 {
 		t.Errorf("what the client did is forgotten when it leaves: %+v", st)
 	}
@@ -355,19 +357,19 @@ func TestUnfinishedCommandsTogetherAreBounded(t *testing.T) {
 	half := "*2\r\n$4\r\nECHO\r\n$1048576\r\n" + strings.Repeat("x", 200_000)
 	first := dial(t, addr)
 	first.send(half)
-	eventually(t, "the first half command is held", func() bool { return s.Stats().Held == 256<<10 })
+	testnet.Eventually(t, "the first half command is held", func() bool { return s.Stats().Held == 256<<10 })
 	second := dial(t, addr)
 	second.send(half)
-	eventually(t, "the second half command is held", func() bool { return s.Stats().Held == 512<<10 })
+	testnet.Eventually(t, "the second half command is held", func() bool { return s.Stats().Held == 512<<10 })
 	third := dial(t, addr)
 	go func() { _, _ = io.WriteString(third.Conn, half) }()
 	if got := third.end(); got != "-ERR the unfinished commands of all clients together are too large\r\n" {
 		t.Errorf("over the bound: %q", got)
 	}
-	eventually(t, "what the refused one held is given back", func() bool { return s.Stats().Held == 512<<10 })
+	testnet.Eventually(t, "what the refused one held is given back", func() bool { return s.Stats().Held == 512<<10 })
 	_ = first.Close()
 	_ = second.Close()
-	eventually(t, "everything is given back", func() bool { return s.Stats().Held == 0 })
+	testnet.Eventually(t, "everything is given back", func() bool { return s.Stats().Held == 0 })
 }
 
 func TestAPanicCostsOneConnectionAndNothingElse(t *testing.T) {
@@ -402,7 +404,7 @@ func TestAPanicCostsOneConnectionAndNothingElse(t *testing.T) {
 	if got := c.end(); got != "+OK\r\n" {
 		t.Errorf("QUIT answers %q", got)
 	}
-	eventually(t, "three panics are counted and one connection is left", func() bool {
+	testnet.Eventually(t, "three panics are counted and one connection is left", func() bool {
 		st := s.Stats()
 		return st.Panics == 3 && st.Current == 1
 	})

@@ -6,13 +6,15 @@ import (
 	"time"
 
 	"golang.org/x/sys/unix"
+
+	"github.com/stint-dev/stint/cmd/stint/e2e/testnet"
 )
 
 // onLoop returns a client whose connection is on an event loop. It must be the first one of the server.
 func onLoop(t *testing.T, s *Server, addr string) *client {
 	t.Helper()
 	c := dial(t, addr)
-	eventually(t, "the connection is on a loop", func() bool {
+	testnet.Eventually(t, "the connection is on a loop", func() bool {
 		c.ping()
 		served := s.conn(1)
 		served.at.Lock()

@@ -10,6 +10,8 @@ import (
 	"testing"
 	"testing/synctest"
 	"time"
+
+	"github.com/stint-dev/stint/cmd/stint/e2e/testnet"
 )
 
 func TestAnUnfinishedHandshakeEndsAndHoldsNobodyUp(t *testing.T) {
@@ -132,7 +134,7 @@ func TestOnlyClientsWithACertificateAreServed(t *testing.T) {
 		if err == nil || !strings.Contains(err.Error(), x.alert) {
 			t.Errorf("the client gets %v, want the alert %q", err, x.alert)
 		}
-		eventually(t, "the log says "+x.why, func() bool { return strings.Contains(logged.String(), x.why) })
+		testnet.Eventually(t, "the log says "+x.why, func() bool { return strings.Contains(logged.String(), x.why) })
 	}
 	if plain := tlsOnLoopback(t, s, a.load(nil)); plain != "" {
 		for len(verified) > 0 {
@@ -148,7 +150,7 @@ func TestOnlyClientsWithACertificateAreServed(t *testing.T) {
 		nc.Close()
 		t.Error("a stranger's certificate is trusted")
 	}
-	eventually(t, "the log says that a client does not trust the server", func() bool {
+	testnet.Eventually(t, "the log says that a client does not trust the server", func() bool {
 		return strings.Contains(logged.String(), "the client does not accept this server")
 	})
 	if got := s.Stats().TLSFailed; got != 3 {

@@ -13,6 +13,8 @@ import (
 	"testing"
 	"testing/synctest"
 	"time"
+
+	"github.com/stint-dev/stint/cmd/stint/e2e/testnet"
 )
 
 func TestMoreClientsThanAllowedAreTurnedAwayWithASentence(t *testing.T) {
@@ -27,7 +29,7 @@ func TestMoreClientsThanAllowedAreTurnedAwayWithASentence(t *testing.T) {
 		t.Errorf("the third client gets %q", got)
 	}
 	_ = first.Close()
-	eventually(t, "the first one has left", func() bool { return s.Stats().Current == 1 })
+	testnet.Eventually(t, "the first one has left", func() bool { return s.Stats().Current == 1 })
 	dial(t, addr).ping()
 	s.SetMaxClients(3)
 	dial(t, addr).ping()

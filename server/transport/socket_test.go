@@ -8,6 +8,8 @@ import (
 	"testing"
 	"testing/synctest"
 	"time"
+
+	"github.com/stint-dev/stint/cmd/stint/e2e/testnet"
 )
 
 func TestAClientThatNeverReadsIsClosed(t *testing.T) {
@@ -123,7 +125,7 @@ func TestAReplyThatIsTooLargeClosesAfterTheOnesBefore(t *testing.T) {
 	if got := c.end(); got != "+PONG\r\n" {
 		t.Errorf("before a reply that the session finds too large: %q, want the one before", got)
 	}
-	eventually(t, "it is counted", func() bool { return s.Stats().SlowClosed == 1 })
+	testnet.Eventually(t, "it is counted", func() bool { return s.Stats().SlowClosed == 1 })
 }
 
 // However much a pipeline asks for, a client that reads gets it, and only what
@@ -140,7 +142,7 @@ func TestLargeRepliesOfAPipelineAreNotGathered(t *testing.T) {
 	c.send(in.String())
 	c.want(want.String())
 	c.ping()
-	eventually(t, "nothing is held", func() bool { return s.Stats().HeldReplies == 0 })
+	testnet.Eventually(t, "nothing is held", func() bool { return s.Stats().HeldReplies == 0 })
 
 	var session *toy
 	bubble(t, Options{NewSession: func(ConnInfo) Session { session = &toy{open: true}; return session }}, func(t *testing.T, s *Server, l *pipes) {
@@ -211,7 +213,7 @@ func TestASocketNobodyReadsIsClosedAndOthersAreServed(t *testing.T) {
 	addr := onLoopback(t, s)
 	c, other := dial(t, addr), dial(t, addr)
 	c.send(strings.Repeat("BIG 5000000\r\n", 4))
-	eventually(t, "the client that does not read is closed", func() bool {
+	testnet.Eventually(t, "the client that does not read is closed", func() bool {
 		other.ping()
 		return s.Stats().SlowClosed == 1
 	})

@@ -12,6 +12,8 @@ import (
 	"testing"
 	"testing/synctest"
 	"time"
+
+	"github.com/stint-dev/stint/cmd/stint/e2e/testnet"
 )
 
 // tlsBubble is bubble with TLS on the pipes. dial finishes the handshake.
@@ -359,7 +361,7 @@ func TestEveryEndSaysThatItIsOne(t *testing.T) {
 	c, heard = connect(tlsOnLoopback(t, s, a.load(nil)))
 	c.ping()
 	c.send(strings.Repeat("PING\r\n", 100))
-	eventually(t, "the commands have arrived", func() bool { return s.Stats().Commands == 101 })
+	testnet.Eventually(t, "the commands have arrived", func() bool { return s.Stats().Commands == 101 })
 	ctx, cancel := context.WithTimeout(t.Context(), patience)
 	defer cancel()
 	if err := s.Shutdown(ctx); err != nil {

@@ -14,9 +14,10 @@ import (
 	"testing/synctest"
 	"time"
 
+	"go.uber.org/goleak"
+
 	"github.com/stint-dev/stint/engine/policy"
 	"github.com/stint-dev/stint/server/resp"
-	"go.uber.org/goleak"
 )
 
 // The suite runs once for each way to serve connections. What it says of a
@@ -230,21 +231,6 @@ func (c *client) ping() {
 	c.t.Helper()
 	c.send("PING\r\n")
 	c.want("+PONG\r\n")
-}
-
-// eventually waits for a condition that a Server reaches on its own.
-func eventually(t testing.TB, what string, ok func() bool) {
-	t.Helper()
-	ticker := time.NewTicker(time.Millisecond)
-	defer ticker.Stop()
-	late := time.After(patience)
-	for !ok() {
-		select {
-		case <-ticker.C:
-		case <-late:
-			t.Fatalf("waited in vain: %s", what)
-		}
-	}
 }
 
 // pipes is a listener of connections in memory: each Write of one end is one

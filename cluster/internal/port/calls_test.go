@@ -11,6 +11,8 @@ import (
 	"sync"
 	"testing"
 	"time"
+
+	"github.com/stint-dev/stint/cmd/stint/e2e/testnet"
 )
 
 func TestACallIsAnsweredByWhoIsMeant(t *testing.T) {
@@ -190,7 +192,7 @@ func TestCloseEndsEveryCallOnceAndTruthfully(t *testing.T) {
 			}
 		})
 	}
-	eventually(t, "some were served", func() bool { mu.Lock(); defer mu.Unlock(); return len(served) > 20 })
+	testnet.Eventually(t, "some were served", func() bool { mu.Lock(); defer mu.Unlock(); return len(served) > 20 })
 	if err := a.Close(); err != nil {
 		t.Error(err)
 	}

@@ -32,18 +32,6 @@ func connections(p *Port) int {
 	return len(p.conns)
 }
 
-// eventually polls until ok.
-func eventually(t testing.TB, what string, ok func() bool) {
-	t.Helper()
-	tick := time.NewTicker(2 * time.Millisecond)
-	defer tick.Stop()
-	for end := time.Now().Add(patience); !ok(); <-tick.C {
-		if time.Now().After(end) {
-			t.Fatalf("in vain waited for: %s", what)
-		}
-	}
-}
-
 // echo serves calls by sending them back.
 func echo(_ uint8, payload []byte, reply func([]byte)) { reply(payload) }
 

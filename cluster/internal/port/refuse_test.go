@@ -11,6 +11,8 @@ import (
 	"sync/atomic"
 	"testing"
 	"time"
+
+	"github.com/stint-dev/stint/cmd/stint/e2e/testnet"
 )
 
 // refusal is the error of a call that must have been refused.
@@ -96,7 +98,7 @@ func TestJoiningEndsTheCallsOfOtherClusters(t *testing.T) {
 	}
 	mine.Store(&Identity{"other", "b.2"})
 	b.AcceptRaft()
-	eventually(t, "a new connection is refused", func() bool {
+	testnet.Eventually(t, "a new connection is refused", func() bool {
 		_, err := a.Call(t.Context(), addr, "b.2", 1, nil)
 		r := new(RefusedError)
 		return errors.As(err, &r) && r.Code == WrongCluster
@@ -127,7 +129,7 @@ func TestStrangersAreClosedAtTheirFirstByte(t *testing.T) {
 			_ = c.Close()
 		}
 	}
-	eventually(t, "all are gone", func() bool { return connections(b) == 0 })
+	testnet.Eventually(t, "all are gone", func() bool { return connections(b) == 0 })
 	_ = b.Close()
 	if n := strings.Count(log.String(), "\n"); n != 2 {
 		t.Errorf("%d lines in the log, not one for each kind:\n%s", n, log.String())
