@@ -24,13 +24,14 @@ func formatLevel() int {
 }
 
 // reach stops the caller at a step of a slot move if a test has created a file with the step's name in the directory
-// STINT_TEST_STEPS. It renames the file to STEP.reached, which tells the test and stops only one caller, and goes on
+// $STINT_TEST_STEPS/NODE. It renames the file to STEP.reached, which tells the test and stops only one caller, and goes on
 // when the test has removed that.
 func (g *Group) reach(step string) {
 	dir := os.Getenv("STINT_TEST_STEPS")
 	if dir == "" {
 		return
 	}
+	dir = filepath.Join(dir, g.cfg.NodeID) // simulated nodes share the environment
 	reached := filepath.Join(dir, step+".reached")
 	if os.Rename(filepath.Join(dir, step), reached) != nil {
 		return

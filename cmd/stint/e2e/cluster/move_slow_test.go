@@ -47,7 +47,7 @@ func startMove(t *testing.T, size int, back bool, env func(target bool) []string
 		if err := os.MkdirAll(n.stepFile(""), 0o700); err != nil {
 			t.Fatal(err)
 		}
-		n.env = append(env(shard == m.target), "STINT_TEST_STEPS="+n.stepFile(""))
+		n.env = append(env(shard == m.target), "STINT_TEST_STEPS="+n.dir+"-steps")
 	})
 	if back {
 		m.finish(m.nodes()[0], rebalance)
@@ -55,7 +55,7 @@ func startMove(t *testing.T, size int, back bool, env func(target bool) []string
 	return m
 }
 
-func (n *node) stepFile(name string) string { return filepath.Join(n.dir+"-steps", name) }
+func (n *node) stepFile(name string) string { return filepath.Join(n.dir+"-steps", n.name, name) }
 
 // arm makes the next node of a shard that reaches a step stop there.
 func (c *cluster) arm(step string) {
