@@ -48,7 +48,7 @@ func (g Group) Start() {
 func (g Group) AwaitServing() {
 	for _, n := range g {
 		n.cluster.T.Helper()
-		if n.Running() {
+		if n.Running() && !n.paused.Load() {
 			n.cluster.Eventually("node "+n.Name+" serves", func() bool { return n.Info("RAFT", "INFO")["serving"] == "1" })
 		}
 	}

@@ -9,6 +9,7 @@ import (
 	"strconv"
 	"strings"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	"github.com/stint-dev/stint/cmd/stint/e2e/testnet"
@@ -26,7 +27,13 @@ type Node struct {
 	// Clock is the node's wall clock. A process takes its offset at the start; a simulated node follows each step.
 	Clock testnet.Clock
 
+	// These are for a process only, and take effect at the next Start.
+	Program string   // such as a release; empty: Binary
+	Args    []string // after the flags of Config
+	Env     []string // added to Environ
+
 	cluster *Cluster
+	paused  atomic.Bool
 
 	mu       sync.Mutex
 	instance instance // nil after Kill and Stop
@@ -60,6 +67,7 @@ func (n *Node) TryStart() error {
 func (n *Node) swap(next instance) (old instance) {
 	n.mu.Lock()
 	defer n.mu.Unlock()
+	n.paused.Store(false)
 	old, n.instance = n.instance, next
 	return old
 }
@@ -70,14 +78,7 @@ func (n *Node) current() instance {
 	return n.instance
 }
 
-func ended(i instance) bool {
-	select {
-	case <-i.done():
-		return true
-	default:
-		return false
-	}
-}
+func ended(i instance) bool { return closed(i.done()) }
 
 // Running reports whether the node has been started and has not ended.
 func (n *Node) Running() bool { i := n.current(); return i != nil && !ended(i) }
@@ -168,7 +169,7 @@ func (i Info) Int(name string) int64 {
 
 // Info sends a command such as INFO or RAFT INFO. It returns nil if the node does not answer.
 func (n *Node) Info(command ...string) Info {
-	if !n.Running() {
+	if !n.Running() || n.paused.Load() {
 		return nil
 	}
 	reply, _ := n.Do(command...)

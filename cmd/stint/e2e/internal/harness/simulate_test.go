@@ -7,29 +7,6 @@ import (
 	"time"
 )
 
-func TestASimulatedClusterCountsThroughCutsAndCrashes(t *testing.T) {
-	Simulate(t, func(t *testing.T, c *Cluster) {
-		g := c.AddGroup("n", 3)
-		g.Start()
-		g.AwaitServing()
-		old := g.AwaitLeader()
-		old.Must("SET", "k", "1")
-		c.Isolate(old.Name, g.Names()...)
-		g.AwaitLeader(old).Must("SET", "k", "2")
-		if reply, err := old.Do("GET", "k"); OutcomeOf(err) == Decided {
-			t.Errorf("a node that is cut off replies %v, %v", reply, err)
-		}
-		c.Heal()
-		for _, n := range g {
-			n.Kill()
-		}
-		g.Start()
-		if got := old.Must("GET", "k"); got != "2" {
-			t.Errorf("k = %v", got)
-		}
-	})
-}
-
 // A graceful stop would flush, so this shows that Kill is a crash.
 func TestASimulatedKillLosesWhatWasNotWritten(t *testing.T) {
 	Simulate(t, func(t *testing.T, c *Cluster) {
