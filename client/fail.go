@@ -117,7 +117,7 @@ func (c *Client) judgeReply(text string, err error) (verdict, error) {
 		if strings.HasPrefix(text, "INDETERMINATE") {
 			c.counts.unknown.Add(1)
 		}
-		if strings.Contains(text, store.SomeKeys) { // an open breaker would stop the limits of the other shards
+		if store.ParseReply(text).Cause == store.CauseSomeKeys { // an open breaker would stop the limits of the other shards
 			return fine, fmt.Errorf("%w: %w", ErrUnavailable, err)
 		}
 		return failed, fmt.Errorf("%w: %w", ErrUnavailable, err)

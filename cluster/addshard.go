@@ -55,7 +55,7 @@ func (g *Group) takeAdminTurn(ctx context.Context) (release func(), err error) {
 	select {
 	case g.admins <- struct{}{}:
 	case <-ctx.Done():
-		return nil, refuse("another change of the shards is running")
+		return nil, refuse("%s", store.CauseShardsBusy.Reason(""))
 	}
 	if err = g.confirmLead(ctx); err == nil && !g.state.Shard().First() {
 		err = errNoLeader // the caller has not heard yet that this is not the first shard

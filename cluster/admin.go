@@ -33,7 +33,7 @@ func (e *adminError) Unknown() bool { return e.Unclear }
 var (
 	errNotReady  error = &adminError{Text: "this node does not take part in a cluster yet", NoLead: true}
 	errNoLeader  error = &adminError{Text: whyNoLeader, NoLead: true}
-	errNotDone   error = &adminError{Text: whyDeposed, NoLead: true}
+	errNotDone   error = &adminError{Text: whyDeposed.String(), NoLead: true}
 	errOvertaken error = &adminError{Text: "the nodes of the cluster have changed at the same moment: look at RAFT SERVER LIST, and try again", NoLead: true}
 )
 

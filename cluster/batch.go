@@ -60,6 +60,11 @@ func hasAtomic(b *store.Batch) bool {
 
 var errBatch = errors.New("a forwarded batch cannot be read")
 
+// unknownCommand refuses a forwarded batch for something that only a later release knows.
+func unknownCommand(what string) error {
+	return errors.New(store.CauseUnknownCommand.Reason(" " + what + ": do all nodes run the same version?").String())
+}
+
 // parseBatch reads what appendBatch wrote. The words share payload's memory.
 func (g *Group) parseBatch(payload []byte) (*store.Batch, error) {
 	n, w := binary.Uvarint(payload)
@@ -95,7 +100,7 @@ func (g *Group) parseBatch(payload []byte) (*store.Batch, error) {
 		if n == 1 && isScriptOp(r.Args) {
 			r.Cmd = scriptCmd
 		} else if r.Cmd, ok = g.cfg.Lookup(r.Args); !ok {
-			return nil, fmt.Errorf("%s %.64q: do all nodes run the same version?", whyUnknown, r.Args[0])
+			return nil, unknownCommand(fmt.Sprintf("%.64q", r.Args[0]))
 		}
 		b.Requests = append(b.Requests, r)
 	}

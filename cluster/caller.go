@@ -36,7 +36,7 @@ func (g *Group) takeCaller(r *store.Request) (err error) {
 	r.Caller, r.Args = &store.Caller{User: string(words[1]), Addr: string(words[2])}, words[callerWords:]
 	if len(words[3]) > 0 {
 		if r.Caller.Rights, err = g.cfg.Rights(r.Caller.User, string(words[3])); err != nil {
-			return fmt.Errorf("%s %q with these rules (%w): do all nodes run the same version?", whyUnknown, callerWord, err)
+			return unknownCommand(fmt.Sprintf("%q with these rules (%v)", callerWord, err))
 		}
 	}
 	return nil

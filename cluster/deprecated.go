@@ -72,3 +72,15 @@ func (g *Group) ClockAhead() time.Duration { return g.Status().ClockRefused }
 //
 // Deprecated: Use State or Serving of [Group.Status].
 func (g *Group) Ready() <-chan struct{} { return g.ready }
+
+// Moved reports whether a batch was not applied because another shard has, or is getting, the slot of its first
+// request. Shards then has what the refusal told.
+//
+// Deprecated: Compare the Cause of [store.Batch.Reason] with [store.CauseMoved]. Shards is updated before the batch is done.
+func (g *Group) Moved(why string) bool {
+	r := store.ParseReason(why)
+	if r.Cause == store.CauseMoved {
+		g.peers.hint(r.Slots)
+	}
+	return r.Cause == store.CauseMoved
+}

@@ -33,7 +33,7 @@ func (g *Group) afterFailure() {
 		g.cfg.Fatal(g.failure())
 		return
 	}
-	g.log.Error(whyFailed, "error", g.failure())
+	g.log.Error(whyFailed.String(), "error", g.failure())
 }
 
 // restore replaces the state of the cluster. Raft panics if it is shut down meanwhile.

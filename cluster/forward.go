@@ -57,28 +57,28 @@ func (g *Group) forwarded(t *ticket, leader route, reply []byte, err error) {
 		if t.state.CompareAndSwap(pending, running) {
 			t.ran = min(int(binary.BigEndian.Uint32(reply[1:])), len(t.batch.Requests))
 			t.batch.Out = append(t.batch.Out[:t.before], reply[replyHead:]...)
-			g.answer(t, running, store.Decided, "")
+			g.answer(t, running, store.Decided, noReason)
 		}
 	case len(reply) > 0 && store.Outcome(reply[0]) == store.NotApplied:
-		g.notApplied(t, leader, string(reply[1:]))
+		g.notApplied(t, leader, store.ParseReason(string(reply[1:])))
 	case len(reply) > 0 && store.Outcome(reply[0]) == store.Unknown:
-		g.giveUp(t, string(reply[1:]))
+		g.giveUp(t, store.ParseReason(string(reply[1:])))
 	default:
 		g.giveUp(t, whyLost)
 	}
 }
 
 // notApplied handles a batch that the leader has refused.
-func (g *Group) notApplied(t *ticket, leader route, why string) {
-	switch {
-	case why == whyForwarded, why == whyDeposed, why == whyStopped, why == whyFailed:
+func (g *Group) notApplied(t *ticket, leader route, why store.Reason) {
+	switch c := why.Cause; {
+	case c == store.CauseNotLeader, c == store.CauseDeposed, c == store.CauseStopping, c == store.CauseFailed:
 		if t.shard == 0 {
 			g.suspect(string(leader.peer))
 		}
 		if t.undo() {
 			g.retry(t, leader)
 		}
-	case t.alone, t.atomic, !strings.HasPrefix(why, whyUnknown):
+	case t.alone, t.atomic, c != store.CauseUnknownCommand:
 		g.answer(t, pending, store.NotApplied, why)
 	case t.undo():
 		// An older leader refuses all of a batch for one command that it does not know. The failure mode would

@@ -3,34 +3,29 @@ package cluster
 import (
 	"context"
 	"errors"
-	"fmt"
-	"strings"
 	"time"
 
 	"github.com/stint-dev/stint/cluster/internal/state"
 	"github.com/stint-dev/stint/engine"
 	"github.com/stint-dev/stint/engine/slot"
+	"github.com/stint-dev/stint/engine/store"
 )
 
 // This file is the proposer's part of sharding. It runs a request only if the committed state gives this shard the
 // request's slots. Ownership changes in entries of its own, between two rounds, so no decision straddles a change.
 
-// Reasons for refusing a batch. whyMoved is part of the node protocol, with the record of movedFormat after it.
-const (
-	whyMoved      = "its slot is moving to another shard"
-	movedFormat   = whyMoved + " (slots %d-%d, epoch %d, shard %d, state %d)"
-	whyNoCatalog  = "policies are changed on the first shard, and this node has not yet heard that there are several"
-	whyUnverified = "its shard was recovered from a quorum loss, and decides again when it has compared its slots with all other shards"
-)
+const whyUnverified = "its shard was recovered from a quorum loss, and decides again when it has compared its slots with all other shards"
+
+var whyNoCatalog = store.CauseOther.Reason("policies are changed on the first shard, and this node has not yet heard that there are several")
 
 // admit cuts a batch off before the first request that another shard must decide. If nothing is left, it returns why.
 // slots is memory to reuse.
-func (g *Group) admit(s *state.Shard, t *ticket, slots *[]uint16) (why string) {
+func (g *Group) admit(s *state.Shard, t *ticket, slots *[]uint16) (why store.Reason) {
 	b := t.batch
 	if t.run != nil && !s.First() {
 		return whyNoCatalog
 	}
-	for i := 0; i < len(b.Requests) && why == ""; i++ {
+	for i := 0; i < len(b.Requests) && why == noReason; i++ {
 		if b.Requests[i].Cmd == scriptCmd {
 			continue
 		}
@@ -38,18 +33,18 @@ func (g *Group) admit(s *state.Shard, t *ticket, slots *[]uint16) (why string) {
 		*slots, catalog = g.cfg.Slots(&b.Requests[i], b.Prepare, (*slots)[:0])
 		switch {
 		case s.Unverified:
-			why = whyUnverified
+			why = store.CauseOther.Reason(whyUnverified)
 		case catalog && !s.First():
 			why = whyNoCatalog
 		}
 		for _, n := range *slots {
-			if is := s.Slots[n].Hold; why == "" && is != state.Owned && (is != state.Sealed || g.bug != bugNoSeal) {
+			if is := s.Slots[n].Hold; why == noReason && is != state.Owned && (is != state.Sealed || g.bug != bugNoSeal) {
 				why = moved(&s.Slots, n)
 			}
 		}
-		if why != "" && i > 0 && !b.Atomic {
+		if why != noReason && i > 0 && !b.Atomic {
 			b.Requests = b.Requests[:i]
-			return ""
+			return noReason
 		}
 	}
 	return why
@@ -57,9 +52,9 @@ func (g *Group) admit(s *state.Shard, t *ticket, slots *[]uint16) (why string) {
 
 // admitRead is admit for a slow read that has run while the state went from before to after. Its slots must have been
 // this shard's all the time.
-func (g *Group) admitRead(before, after *state.Shard, t *ticket) (why string) {
+func (g *Group) admitRead(before, after *state.Shard, t *ticket) (why store.Reason) {
 	var slots []uint16
-	if why := g.admit(after, t, &slots); why != "" || before == nil {
+	if why := g.admit(after, t, &slots); why != noReason || before == nil {
 		return why
 	}
 	for _, n := range slots {
@@ -67,11 +62,11 @@ func (g *Group) admitRead(before, after *state.Shard, t *ticket) (why string) {
 			return moved(&after.Slots, n)
 		}
 	}
-	return ""
+	return noReason
 }
 
 // moved is the refusal for a slot. It tells of the neighbours too, which saves the router their refusals.
-func moved(t *state.Table, n uint16) string {
+func moved(t *state.Table, n uint16) store.Reason {
 	first, last := n, n
 	for first > 0 && t[first-1] == t[n] {
 		first--
@@ -79,20 +74,7 @@ func moved(t *state.Table, n uint16) string {
 	for last < slot.Count-1 && t[last+1] == t[n] {
 		last++
 	}
-	return fmt.Sprintf(movedFormat, first, last, t[n].Epoch, t[n].Owner, t[n].Hold)
-}
-
-// Moved reports whether a batch was not applied because another shard has, or is getting, the slot of its first
-// request. Shards then has what the refusal told.
-func (g *Group) Moved(why string) bool {
-	if !strings.HasPrefix(why, whyMoved) {
-		return false
-	}
-	var r state.Run
-	if _, err := fmt.Sscanf(why, movedFormat, &r.First, &r.Last, &r.Epoch, &r.Owner, &r.Hold); err == nil && r.First <= r.Last && r.Last < slot.Count {
-		g.peers.hint(r)
-	}
-	return true
+	return store.SlotRecord{First: first, Last: last, Epoch: t[n].Epoch, Shard: t[n].Owner, State: uint8(t[n].Hold)}.Reason()
 }
 
 // catalogChange returns what this round changes in the catalog, or nil.

@@ -149,7 +149,7 @@ func (p *proposer) round(ctx context.Context, tasks []*ticket) (rest []*ticket, 
 	case err == nil:
 		p.overlay.AddCounts()
 		for _, t := range p.ran {
-			g.answer(t, pending, store.Decided, "")
+			g.answer(t, pending, store.Decided, noReason)
 		}
 		p.overlay.RunAfter()
 		if g.calls != nil && p.overlay.ChangesPolicies() {
@@ -197,7 +197,7 @@ func (p *proposer) run(tasks []*ticket) (data []byte, now int64, rest []*ticket)
 				continue // its time was over
 			}
 			if shard != nil {
-				if why := g.admit(shard, t, &p.slots); why != "" {
+				if why := g.admit(shard, t, &p.slots); why != noReason {
 					g.answer(t, running, store.NotApplied, why)
 					tasks[i] = nil
 					continue
@@ -346,7 +346,7 @@ func (p *proposer) commit(data []byte, now int64) error {
 	g := p.g
 	if g.bug == bugEarlyReply {
 		for _, t := range p.ran {
-			g.answer(t, pending, store.Decided, "")
+			g.answer(t, pending, store.Decided, noReason)
 		}
 	}
 	f := g.raft.Apply(data, enqueueTimeout)
@@ -392,7 +392,7 @@ func (p *proposer) dropEarly(f raft.ApplyFuture) {
 	go func() {
 		if f.Error() == nil {
 			for _, t := range set {
-				p.g.answer(t, pending, store.Decided, "")
+				p.g.answer(t, pending, store.Decided, noReason)
 			}
 		}
 	}()
@@ -470,7 +470,7 @@ func (g *Group) read(t *ticket) {
 	}
 	<-g.slowRead
 	if after := g.state.Shard(); after != nil && ok {
-		if why := g.admitRead(shard, after, t); why != "" {
+		if why := g.admitRead(shard, after, t); why != noReason {
 			g.answer(t, running, store.NotApplied, why)
 			return
 		}
@@ -483,7 +483,7 @@ func (g *Group) read(t *ticket) {
 	ctx, cancel := context.WithTimeout(g.ctx, g.cfg.DecisionTimeout)
 	defer cancel()
 	if ok && g.term.Load() == term && g.confirm(ctx, term, begun) {
-		g.answer(t, pending, store.Decided, "")
+		g.answer(t, pending, store.Decided, noReason)
 		return
 	}
 	if t.undo() {

@@ -2,7 +2,6 @@ package cluster
 
 import (
 	"slices"
-	"strings"
 	"sync"
 	"sync/atomic"
 	"time"
@@ -58,25 +57,27 @@ func (t *ticket) undo() bool {
 	return true
 }
 
-// Reasons that a client may read. Those that notApplied looks for are part of the node protocol.
-const (
-	whyNoLeader  = "no leader is known: the nodes that can be reached are no majority, or are about to elect one"
-	whyTime      = "the time for a decision is over"
-	whyCommit    = "it was not confirmed by a majority in time"
-	whyLost      = "the leader was lost before it had answered"
-	whyDeposed   = "this node has lost its leadership"
-	whyStopped   = "this node is stopping"
-	whyFailed    = "this node has failed and must be restarted"
-	whyForwarded = "the node it was sent to is no longer the leader"
-	whyBusy      = "too much waits for a decision"
-	whyTooLarge  = "it is too large to be sent to the leader: ask the leader itself"
-	whyLongReply = "it was run, but the reply has more than 64 MiB: ask for less at a time"
-	whyUnknown   = "the leader does not know the command"
-	whyPanic     = "the command has failed: this is a fault of the program"
+const whyNoLeader = "no leader is known: the nodes that can be reached are no majority, or are about to elect one"
+
+// Reasons that a client may read.
+var (
+	whyTime      = store.CauseOther.Reason("the time for a decision is over")
+	whyCommit    = store.CauseOther.Reason("it was not confirmed by a majority in time")
+	whyLost      = store.CauseOther.Reason("the leader was lost before it had answered")
+	whyBusy      = store.CauseOther.Reason("too much waits for a decision")
+	whyTooLarge  = store.CauseOther.Reason("it is too large to be sent to the leader: ask the leader itself")
+	whyLongReply = store.CauseOther.Reason("it was run, but the reply has more than 64 MiB: ask for less at a time")
+	whyPanic     = store.CauseOther.Reason("the command has failed: this is a fault of the program")
+	whyDeposed   = store.CauseDeposed.Reason("")
+	whyStopped   = store.CauseStopping.Reason("")
+	whyFailed    = store.CauseFailed.Reason("")
+	whyForwarded = store.CauseNotLeader.Reason("")
+
+	noReason store.Reason
 )
 
 // answer ends a ticket that is in state from. It returns false if it no longer is.
-func (g *Group) answer(t *ticket, from int32, o store.Outcome, why string) bool {
+func (g *Group) answer(t *ticket, from int32, o store.Outcome, why store.Reason) bool {
 	if !t.state.CompareAndSwap(from, done) {
 		return false
 	}
@@ -85,15 +86,18 @@ func (g *Group) answer(t *ticket, from int32, o store.Outcome, why string) bool 
 }
 
 // finish delivers the outcome of a ticket that the caller has set to done.
-func (g *Group) finish(t *ticket, o store.Outcome, why string) {
+func (g *Group) finish(t *ticket, o store.Outcome, why store.Reason) {
 	b := t.batch
-	b.Outcome, b.Why = o, why
+	b.Outcome = o
+	b.SetReason(why)
 	switch o {
 	case store.Decided:
 		b.Requests = b.Requests[:t.ran]
 	case store.NotApplied:
-		if !strings.HasPrefix(why, whyMoved) { // the router sends it again
+		if why.Cause != store.CauseMoved {
 			g.count.add(&g.count.NotApplied, 1)
+		} else if !t.relayed {
+			g.peers.hint(why.Slots) // before Done, because the router then retries with the map
 		}
 	case store.Unknown:
 		g.count.add(&g.count.Indeterminate, 1)
@@ -107,7 +111,7 @@ func (g *Group) finish(t *ticket, o store.Outcome, why string) {
 
 // giveUp ends a pending ticket whose outcome is unknown. If it has changed nothing, nothing can have been
 // applied.
-func (g *Group) giveUp(t *ticket, why string) bool {
+func (g *Group) giveUp(t *ticket, why store.Reason) bool {
 	if !t.state.CompareAndSwap(pending, done) { // before effects is read: a retry clears it and sets it again
 		return false
 	}
@@ -152,7 +156,7 @@ func (g *Group) isSlow(b *store.Batch) bool {
 // enter decides a ticket here, sends it to the leader, or keeps it until there is a leader.
 func (g *Group) enter(t *ticket) {
 	g.mu.Lock()
-	r, refused := g.route, ""
+	r, refused := g.route, noReason
 	switch {
 	case g.failure() != nil:
 		refused = whyFailed
@@ -165,12 +169,12 @@ func (g *Group) enter(t *ticket) {
 		refused = whyForwarded
 	case r == route{} && time.Since(g.leaderless) > electionsWaited*g.cfg.ElectionTimeout:
 		// This is more than an election. The client gets an answer before its own time-out.
-		refused = g.whyNoLeader()
+		refused = store.CauseOther.Reason(g.whyNoLeader())
 	case r.peer == "":
 		g.waiting = append(g.waiting, t)
 	}
 	g.mu.Unlock()
-	if refused != "" {
+	if refused != noReason {
 		g.answer(t, queued, store.NotApplied, refused)
 		return
 	}

@@ -88,7 +88,7 @@ func (g *Group) serveRebalance(ctx context.Context, r store.Rebalance) (p store.
 	case c.Stopped && c.Watcher == r.Token && !r.Lost: // its next poll must not begin another
 		*o = operator{}
 		err := g.editCatalog(ctx, func(c *state.Catalog) (bool, error) { c.Stopped = false; return true, nil })
-		return p, cmp.Or(err, refuse("the rebalance was stopped"))
+		return p, cmp.Or(err, refuse("%s", store.CauseRebalanceStopped.Reason("")))
 	case again && c.Plan == nil:
 		*o = operator{}
 		return store.Progress{Moved: c.Moves, Total: c.Moves, Done: true}, nil
@@ -105,7 +105,7 @@ func (g *Group) serveRebalance(ctx context.Context, r store.Rebalance) (p store.
 	case c.Plan != nil && leaving != r.Remove:
 		return p, refuse("a rebalance is running: wait for it, or stop it with stint shards rebalance --stop")
 	case c.Plan != nil && watched && o.Token != r.Token:
-		return p, refuse("another rebalance is running: stint shards list shows its progress")
+		return p, refuse("%s", store.CauseRebalanceBusy.Reason(""))
 	case c.Plan == nil:
 		if planned, err := g.plan(ctx, r.Remove, r.Token); !planned {
 			return store.Progress{Done: err == nil}, err

@@ -47,7 +47,7 @@ func (g *Group) Script(op store.ScriptOp, args ...[]byte) (result []byte, o stor
 	running.Wait()
 	for i := range batches {
 		switch b := &batches[i]; {
-		case b.Outcome == store.NotApplied && strings.HasPrefix(b.Why, whyUnknown):
+		case b.Outcome == store.NotApplied && b.Reason().Cause == store.CauseUnknownCommand:
 			return nil, store.Decided, ""
 		case b.Outcome != store.Decided:
 			return nil, b.Outcome, b.Why

@@ -235,9 +235,9 @@ func (g *Group) sendToShard(t *ticket) {
 	case g.ctx.Err() != nil:
 		g.answer(t, queued, store.NotApplied, whyStopped)
 	case to.unlisted: // the router chooses again, with a newer map
-		g.answer(t, queued, store.NotApplied, whyMoved+": "+to.why)
+		g.answer(t, queued, store.NotApplied, store.CauseMoved.Reason(": "+to.why))
 	case to.lasting:
-		g.answer(t, queued, store.NotApplied, to.why)
+		g.answer(t, queued, store.NotApplied, store.CauseOther.Reason(to.why))
 	case to.why != "":
 		g.retry(t, route{})
 	case t.claim():
@@ -261,12 +261,12 @@ func (g *Group) retryShard(t *ticket) {
 }
 
 // whyOverdue says why a ticket is still queued when its time is over.
-func (g *Group) whyOverdue(t *ticket) string {
+func (g *Group) whyOverdue(t *ticket) store.Reason {
 	switch {
 	case t.shard != 0:
-		return cmp.Or(g.peers.leaderOf(t.shard).why, fmt.Sprintf("the leader of shard %d cannot be reached", t.shard))
+		return store.CauseOther.Reason(cmp.Or(g.peers.leaderOf(t.shard).why, fmt.Sprintf("the leader of shard %d cannot be reached", t.shard)))
 	case !g.Serving():
-		return g.whyNoLeader()
+		return store.CauseOther.Reason(g.whyNoLeader())
 	}
 	return whyTime
 }

@@ -27,8 +27,9 @@ func merge(t *state.Table, runs state.Runs) {
 	}
 }
 
-// hint records what a refusal has told.
-func (p *peers) hint(r state.Run) {
+// hint records what a refusal has told. The zero record is older than any other, so it changes nothing.
+func (p *peers) hint(told store.SlotRecord) {
+	r := state.Run{First: told.First, Last: told.Last, Slot: state.Slot{Epoch: told.Epoch, Owner: told.Shard, Hold: state.Hold(told.State)}}
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	if p.merged == nil || r.Hold > state.Incoming || !newer(r.Slot, p.merged[r.First]) && !newer(r.Slot, p.merged[r.Last]) {

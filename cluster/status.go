@@ -36,7 +36,7 @@ func (c *counts) read() store.ClusterCounts {
 func (g *Group) Status() store.ClusterStatus {
 	s := g.status()
 	if err := g.failure(); err != nil {
-		s.State, s.Serving, s.Why = "stopped", false, whyFailed+": "+strings.Join(strings.Fields(err.Error()), " ")
+		s.State, s.Serving, s.Why = "stopped", false, whyFailed.String()+": "+strings.Join(strings.Fields(err.Error()), " ")
 	}
 	return s
 }
@@ -65,7 +65,7 @@ func (g *Group) status() store.ClusterStatus {
 	s.Waiting = len(g.waiting)
 	s.Serving = !g.closing && (g.route.self || g.route.peer != "")
 	if g.closing {
-		s.Why = whyStopped
+		s.Why = whyStopped.String()
 	}
 	g.mu.Unlock()
 	if !g.isReady() {

@@ -13,10 +13,6 @@ const ShardsLevel = 8
 // and the list of shards. It is the cluster to which the others were added. IDs are not reused.
 const FirstShard = 1
 
-// SomeKeys begins Batch.Why, and so follows CLUSTERDOWN or INDETERMINATE in an error, if other shards still decide.
-// Clients must then not give the server up. They look for these words, so they never change.
-const SomeKeys = "only some keys are affected: "
-
 // ShardMap says where keys are decided, as one node has last heard. It never changes.
 type ShardMap struct {
 	Self   int     // the ID of this node's shard, which is not among Shards once it has been removed

@@ -78,9 +78,10 @@ type Batch struct {
 	Modes [][]policy.FailMode
 
 	// Outcome is set by the Store, if it is not Decided. Why says for people, in a few words, what prevented
-	// a decision.
+	// a decision. Programs read it with Reason, and a Store may set it with SetReason.
 	Outcome Outcome
 	Why     string
+	reason  Reason
 }
 
 // ReplyBytes is how many bytes of replies are enough for one batch.

@@ -6,7 +6,6 @@ package ask
 
 import (
 	"bytes"
-	"strings"
 	"sync/atomic"
 	"time"
 
@@ -119,7 +118,7 @@ func (a *Asker) settle(b *Batch) store.Outcome {
 		a.decided()
 		return store.Decided
 	case store.NotApplied:
-		if len(b.Requests) == 1 && strings.HasPrefix(b.Why, unknownToLeader) {
+		if len(b.Requests) == 1 && b.Reason().Cause == store.CauseUnknownCommand {
 			// No outage: the cluster is being upgraded, and decides the rest of the pipeline.
 			a.fail(b, 0, "ERR "+b.Why)
 			return store.Decided
@@ -156,7 +155,7 @@ func (a *Asker) standIn(b *Batch, i int, outcome store.Outcome) store.Outcome {
 	switch {
 	case how.mode != policy.FailError && outcome != store.NotApplied:
 		b.Out = a.answer(r, how.mode, b.Out)
-	case b.Unrelated && strings.HasPrefix(b.Why, store.SomeKeys):
+	case b.Unrelated && b.Reason().Cause == store.CauseSomeKeys:
 		how.mode = policy.FailError
 		a.fail(b, i, command.ErrDown(b.Why))
 	case b.Applied:

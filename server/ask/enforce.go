@@ -19,9 +19,6 @@ var (
 	apartWords  = [...]string{Together: "together", Alone: "alone", Shadow: "shadow", Force: "force", Refund: "refund", ShadowForce: "shadow-force"}
 )
 
-// unknownToLeader begins the reason with which a leader from before format level 4 refuses ENFORCE.
-const unknownToLeader = "the leader does not know the command"
-
 // Enforce decides on the limits that rules have chosen for a gateway's request. It differs from Limits where a
 // limit cannot be decided, as with full memory or a missing policy: that one follows its failure mode, and the
 // others are still enforced and charged.
@@ -36,8 +33,8 @@ func (a *Asker) Enforce(limits []Limit) (d answer.Decision, ok bool, cause error
 		return a.Undecided(limits, err)
 	}
 	b, begun := q.batch, time.Now()
-	if a.run(b); b.Outcome == store.NotApplied && strings.HasPrefix(b.Why, unknownToLeader) {
-		return a.enforceByLimits(limits)
+	if a.run(b); b.Outcome == store.NotApplied && b.Reason().Cause == store.CauseUnknownCommand {
+		return a.enforceByLimits(limits) // a leader from before format level 4 lacks ENFORCE
 	}
 	if a.Took != nil {
 		a.Took(time.Since(begun))
@@ -92,12 +89,12 @@ func (a *Asker) enforceInOutage(q *question, limits []Limit) (answer.Decision, b
 	if len(aside) == 0 || a.FailMode(rest) == policy.FailOpen {
 		return a.conclude(q, limits)
 	}
-	why := q.batch.Why
+	why := q.batch.Reason()
 	q.end()
 	if err := a.encode(q, rest); err != nil {
 		return a.Undecided(limits, err)
 	}
-	q.batch.Why = why
+	q.batch.SetReason(why)
 	d, _, cause := a.conclude(q, rest)
 	if len(d.Limits) != len(rest) { // a policy has changed meanwhile
 		return d, false, cause
@@ -106,7 +103,7 @@ func (a *Asker) enforceInOutage(q *question, limits []Limit) (answer.Decision, b
 		d.Limits = slices.Insert(d.Limits, i, answer.Limit{Name: string(limits[i].Policy), Allowed: true, Shadow: true, Reason: "error"})
 	}
 	if cause == nil {
-		cause = errorOf([]byte(command.ErrDown(why)))
+		cause = errorOf([]byte(command.ErrDown(why.String())))
 	}
 	return despiteError(d, cause)
 }

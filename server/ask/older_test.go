@@ -20,7 +20,7 @@ func TestACommandUnknownToTheLeaderIsNoOutage(t *testing.T) {
 	n := newNode(t, policy.FailOpen)
 	n.Asker.Store = leaderWithoutRules{}
 	n.Changed = func(bool, string, int64) { t.Error("an outage has begun") }
-	if got := n.ask(t, "RULES LIST"); !strings.HasPrefix(got, "-ERR "+unknownToLeader) {
+	if got := n.ask(t, "RULES LIST"); !strings.HasPrefix(got, "-ERR the leader does not know the command") {
 		t.Errorf("RULES LIST: %s", got)
 	}
 }

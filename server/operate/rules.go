@@ -3,8 +3,8 @@ package operate
 import (
 	"context"
 	"errors"
-	"strings"
 
+	"github.com/stint-dev/stint/engine/store"
 	"github.com/stint-dev/stint/server/resp"
 )
 
@@ -17,7 +17,7 @@ func askRules(ctx context.Context, s Server, commands ...[]string) (replies []re
 	probe, err := ask(ctx, s, []string{"RULES", "LIST"})
 	var refused Error
 	switch {
-	case err == nil && probe[0].Kind == '-', errors.As(err, &refused) && strings.Contains(string(refused), "the leader does not know the command"):
+	case err == nil && probe[0].Kind == '-', errors.As(err, &refused) && store.ParseReply(string(refused)).Cause == store.CauseUnknownCommand:
 		return make([]resp.Reply, len(commands)), true, nil
 	case err != nil:
 		return nil, false, err

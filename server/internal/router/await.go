@@ -12,7 +12,8 @@ type Await struct{ *Router }
 // Run implements store.Store.
 func (a Await) Run(b *store.Batch) bool {
 	if a.Shards() == nil {
-		b.Outcome, b.Why = store.NotApplied, Awaited
+		b.Outcome = store.NotApplied
+		b.SetReason(store.CauseOther.Reason(Awaited))
 		return true
 	}
 	return a.Router.Run(b)

@@ -39,7 +39,7 @@ func (f *failures) or(reply []byte, cmd *command.Command) result {
 	case !f.any:
 		return result{reply: reply}
 	case f.worst.outcome == store.Decided && writes && f.applied:
-		return result{outcome: store.Unknown, why: store.SomeKeys + "not all shards have applied it: " + string(text(f.worst.reply))}
+		return result{outcome: store.Unknown, why: store.CauseSomeKeys.Reason("not all shards have applied it: " + string(text(f.worst.reply)))}
 	case f.worst.outcome == store.Decided:
 	case !writes:
 		f.worst.outcome = store.NotApplied
@@ -113,7 +113,7 @@ func (c *call) onShardsOf(m *store.ShardMap, r *store.Request, own bool) result 
 	var ids []int
 	for _, s := range m.Shards {
 		if ids = append(ids, s.ID); cmd.Flags&command.Write != 0 && s.Down != "" {
-			return result{outcome: store.NotApplied, why: store.SomeKeys + "shard " + strconv.Itoa(s.ID) + " is down: " + s.Down}
+			return result{outcome: store.NotApplied, why: store.CauseSomeKeys.Reason("shard " + strconv.Itoa(s.ID) + " is down: " + s.Down)}
 		}
 	}
 	var results []result

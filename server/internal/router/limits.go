@@ -245,7 +245,7 @@ func (s *spanning) standIn() {
 		if refused && s.limits[i].Together { // it must not use up the local share
 			one.Args[len(s.head)+s.limits[i].CostAt] = []byte("0")
 		}
-		switch reply := s.Asker.StandIn(&one, s.modeOf(i), down.why); {
+		switch reply := s.Asker.StandIn(&one, s.modeOf(i), down.why.String()); {
 		case reply != nil:
 			s.read([]int{i}, result{reply: reply})
 		case s.enforce: // as it answers for any limit that fails in mode error
@@ -253,12 +253,12 @@ func (s *spanning) standIn() {
 			w.Array(1)
 			w.Ints5And(2, 1, 0, 0, 0, 0)
 			w.Simple(policy.FailError.String())
-			w.BulkString(command.ErrDown(down.why))
+			w.BulkString(command.ErrDown(down.why.String()))
 			s.read([]int{i}, result{reply: w.B})
 		case !refused:
 			s.failure = down
 		default: // the request is refused whatever this limit would say
-			s.read([]int{i}, result{reply: s.Asker.StandIn(&one, []policy.FailMode{policy.FailClosed}, down.why)})
+			s.read([]int{i}, result{reply: s.Asker.StandIn(&one, []policy.FailMode{policy.FailClosed}, down.why.String())})
 		}
 	}
 }

@@ -29,7 +29,6 @@ type Group interface {
 	store.Store
 	Shards
 	RunOn(shard int, b *store.Batch, since time.Time)
-	Moved(why string) bool
 	DeliverCatalog(context.Context) error
 	DecisionTimeout() time.Duration
 }

@@ -3,7 +3,6 @@ package router
 import (
 	"context"
 	"slices"
-	"strings"
 	"sync"
 	"sync/atomic"
 	"time"
@@ -39,7 +38,7 @@ func (r *Router) Update(ctx context.Context, f func(*engine.Tx)) error {
 type result struct {
 	reply   []byte // if it was decided
 	outcome store.Outcome
-	why     string
+	why     store.Reason
 }
 
 func errorResult(line string) result {
@@ -103,17 +102,17 @@ func (c *call) run(b *store.Batch) {
 			case store.Decided:
 				w.B = append(w.B, r.reply...)
 			case store.NotApplied:
-				w.Error(command.ErrDown(r.why))
+				w.Error(command.ErrDown(r.why.String()))
 			case store.Unknown:
-				w.Error(command.ErrIndeterminate(r.why))
+				w.Error(command.ErrIndeterminate(r.why.String()))
 			}
 			if counts[r.outcome]++; r.outcome != store.Decided {
-				b.Why = r.why
+				b.SetReason(r.why)
 			}
 		}
 	}
 	// After CLUSTERDOWN the rest of a pipeline is refused, which must not hit the keys of other shards.
-	goesOn := (b.Continued || n < len(b.Requests)) && strings.HasPrefix(b.Why, store.SomeKeys)
+	goesOn := (b.Continued || n < len(b.Requests)) && b.Reason().Cause == store.CauseSomeKeys
 	switch b.Requests = b.Requests[:n]; {
 	case counts[store.NotApplied] == n && !goesOn:
 		b.Outcome = store.NotApplied
@@ -220,7 +219,7 @@ func (c *call) deliver(results []result) []result {
 	if err := c.DeliverCatalog(context.Background()); err != nil {
 		for i := range results {
 			if results[i].ok() {
-				results[i] = result{outcome: store.Unknown, why: store.SomeKeys + "the first shard has made the change, and others get it when they can: " + err.Error()}
+				results[i] = result{outcome: store.Unknown, why: store.CauseSomeKeys.Reason("the first shard has made the change, and others get it when they can: " + err.Error())}
 			}
 		}
 	}
@@ -257,7 +256,7 @@ func (c *call) overrides(requests []store.Request) []result {
 func unprepared(results []result) []result {
 	for i := range results {
 		if string(results[i].reply) == errUnprepared {
-			results[i] = result{outcome: store.NotApplied, why: store.SomeKeys + "the key's shard has not yet got a change of the policy"}
+			results[i] = result{outcome: store.NotApplied, why: store.CauseSomeKeys.Reason("the key's shard has not yet got a change of the policy")}
 		}
 	}
 	return results

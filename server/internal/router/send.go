@@ -56,8 +56,9 @@ func (c *call) send(m *store.ShardMap, f flags) []*part {
 	<-c.done
 	for _, p := range parts {
 		others := func(s store.Shard) bool { return s.ID != p.shard && s.Down == "" }
-		if p.moved = p.Outcome == store.NotApplied && c.Moved(p.Why); p.Outcome != store.Decided && slices.ContainsFunc(c.Shards().Shards, others) {
-			p.Why = store.SomeKeys + p.Why
+		p.moved = p.Outcome == store.NotApplied && p.Reason().Cause == store.CauseMoved
+		if p.Outcome != store.Decided && slices.ContainsFunc(c.Shards().Shards, others) {
+			p.SetReason(store.CauseSomeKeys.Reason(p.Why))
 		}
 	}
 	return parts
@@ -65,7 +66,7 @@ func (c *call) send(m *store.ShardMap, f flags) []*part {
 
 func (p *part) result() result {
 	if p.Outcome != store.Decided {
-		return result{outcome: p.Outcome, why: p.Why}
+		return result{outcome: p.Outcome, why: p.Reason()}
 	}
 	return result{reply: slices.Clone(p.Out)}
 }

@@ -35,6 +35,12 @@ func code(err error) string {
 	return word
 }
 
+// causeOf classifies the reason in an error reply. Any other error is store.CauseOther.
+func causeOf(err error) store.Cause {
+	e, _ := errors.AsType[replyError](err)
+	return store.ParseReply(string(e)).Cause
+}
+
 // isDenial reports whether the sidecar's user lacks a right. Another node would say the same.
 func isDenial(err error) bool { return code(err) == "NOPERM" }
 
@@ -49,7 +55,7 @@ func isDown(err error) bool {
 
 // avoid gives a node up after an error that isDown, unless it still decides on the keys of other shards.
 func (s *Store) avoid(n *node, err error) {
-	if strings.Contains(err.Error(), store.SomeKeys) {
+	if causeOf(err) == store.CauseSomeKeys {
 		s.deniedAt.Store(new(time.Now()))
 	} else {
 		s.giveUp(n, err)
@@ -58,10 +64,6 @@ func (s *Store) avoid(n *node, err error) {
 
 // isUnknown reports whether a node does not know if a command was applied.
 func isUnknown(err error) bool { return code(err) == "INDETERMINATE" }
-
-// leaderLacks begins the reason with which a follower refuses a command that its older leader does not have.
-// ask.Asker looks for it in Batch.Why, and then does without ENFORCE.
-const leaderLacks = "the leader does not know the command"
 
 // recently is how long an error stays in Status, and the log silent about further ones.
 const recently = time.Minute

@@ -1,7 +1,6 @@
 package upstream
 
 import (
-	"errors"
 	"strings"
 	"time"
 
@@ -53,7 +52,8 @@ func (s *Store) Run(b *store.Batch) bool {
 	switch {
 	case len(w.gaps) == 0:
 	case s.isEnforce(b) && s.lacksEnforce():
-		b.Outcome, b.Why = store.NotApplied, errLacksEnforce.Error()
+		b.Outcome = store.NotApplied
+		b.SetReason(whyLacksEnforce)
 	default:
 		s.fill(w, b, start, s.exchange(w.call, head.DB, head.Proto))
 	}
@@ -98,7 +98,7 @@ func (s *Store) fill(w *work, b *store.Batch, start int, n *node) {
 			if b.Out = append(b.Out, reply...); reply[0] == '-' {
 				s.failed(b.Requests[g.request].Cmd, reply)
 			}
-		} else if b.Why = why.Error(); outcome == store.NotApplied {
+		} else if b.SetReason(why); outcome == store.NotApplied {
 			b.Out = appendError(b.Out, command.ErrDown(b.Why))
 		} else {
 			b.Out = appendError(b.Out, command.ErrIndeterminate(b.Why))
@@ -114,15 +114,15 @@ func (s *Store) fill(w *work, b *store.Batch, start int, n *node) {
 }
 
 // judge says what has become of a forwarded request, and why it was not decided.
-func (s *Store) judge(call *call, g gap, b *store.Batch, n *node) (store.Outcome, error) {
+func (s *Store) judge(call *call, g gap, b *store.Batch, n *node) (store.Outcome, store.Reason) {
 	reply := call.reply(g.last)
 	switch {
 	case n == nil:
-		return store.NotApplied, call.err
+		return store.NotApplied, reasonOf(call.err)
 	case reply == nil:
-		return store.Unknown, call.err
+		return store.Unknown, reasonOf(call.err)
 	case reply[0] != '-':
-		return store.Decided, nil
+		return store.Decided, store.Reason{}
 	}
 	err := errorOf(reply)
 	ran := false // a command of a transaction has run by itself, because MULTI was refused
@@ -138,24 +138,27 @@ func (s *Store) judge(call *call, g gap, b *store.Batch, n *node) (store.Outcome
 	}
 	switch text := err.Error(); {
 	case ran:
-		return store.Unknown, n.blame(errorOf(call.reply(g.first)))
+		return store.Unknown, reasonOf(n.blame(errorOf(call.reply(g.first))))
 	case isUnknown(err):
-		return store.Unknown, n.blame(err)
+		return store.Unknown, reasonOf(n.blame(err))
 	case isDown(err):
-		return store.NotApplied, n.blame(err)
+		return store.NotApplied, reasonOf(n.blame(err))
 	case isDenial(err) && s.table.All[b.Requests[g.request].Cmd].Policies != nil:
 		s.deniedAt.Store(new(time.Now()))
-		return store.NotApplied, n.blame(err)
+		return store.NotApplied, reasonOf(n.blame(err))
 	case s.isEnforce(b) && strings.HasPrefix(text, "ERR unknown command"):
 		n.lacksEnforce.Store(true)
-		return store.NotApplied, errLacksEnforce
-	case s.isEnforce(b) && strings.HasPrefix(text, "ERR "+leaderLacks):
-		return store.NotApplied, errLacksEnforce // not remembered: the leader may change while this node stays
+		return store.NotApplied, whyLacksEnforce
+	case s.isEnforce(b) && causeOf(err) == store.CauseUnknownCommand:
+		return store.NotApplied, whyLacksEnforce // not remembered: the leader may change while this node stays
 	}
-	return store.Decided, nil
+	return store.Decided, store.Reason{}
 }
 
-var errLacksEnforce = errors.New(leaderLacks + " ENFORCE: the upstream is of an older release")
+func reasonOf(err error) store.Reason { return store.CauseOther.Reason(err.Error()) }
+
+// whyLacksEnforce has the cause that makes ask.Asker do without ENFORCE.
+var whyLacksEnforce = store.CauseUnknownCommand.Reason(" ENFORCE: the upstream is of an older release")
 
 // isEnforce reports whether a batch is a gateway's request.
 func (s *Store) isEnforce(b *store.Batch) bool {

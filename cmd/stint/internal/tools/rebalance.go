@@ -15,6 +15,7 @@ import (
 	"time"
 
 	"github.com/stint-dev/stint/cmd/stint/internal/render"
+	"github.com/stint-dev/stint/engine/store"
 )
 
 const (
@@ -111,7 +112,7 @@ func (m *mover) watch(ctx context.Context) error {
 	answered, refused := time.Now(), time.Time{}
 	for ask := m.change; ; ask = m.one { // the first request makes the plan
 		r, err := ask(m.words...)
-		switch f := fields(r); {
+		switch f, cause := fields(r), causeOf(err); {
 		case err == nil:
 			if integer(f["total"]) > 0 {
 				m.moved, m.total = integer(f["moved"]), integer(f["total"])
@@ -125,13 +126,14 @@ func (m *mover) watch(ctx context.Context) error {
 			}
 			m.accepted, answered, refused = true, time.Now(), time.Time{}
 			m.progress.Show(m.moved, m.total, f["stalled"].Text)
-		case isRefusal(err) && strings.Contains(err.Error(), "was stopped"): // asking again would begin a new one
+		case isRefusal(err) && cause == store.CauseRebalanceStopped: // asking again would begin a new one
 			return errStopped
 		case isRefusal(err):
 			if answered = time.Now(); refused.IsZero() {
 				refused = answered
 			}
-			if busy := strings.HasPrefix(err.Error(), "ERR another "); !busy && !m.accepted || time.Since(refused) > takeOver {
+			busy := cause == store.CauseRebalanceBusy || cause == store.CauseShardsBusy
+			if !busy && !m.accepted || time.Since(refused) > takeOver {
 				return err
 			}
 		case time.Since(answered) > giveUp:

@@ -190,6 +190,12 @@ func isRefusal(err error) bool {
 	})
 }
 
+// causeOf classifies the reason in an error that the server has replied. Any other error is store.CauseOther.
+func causeOf(err error) store.Cause {
+	reply, _ := errors.AsType[replyError](err)
+	return store.ParseReply(string(reply)).Cause
+}
+
 // advised is the text of an error, with advice if the server has replied it.
 func advised(err error) string {
 	if reply := replyError(""); errors.As(err, &reply) {

@@ -66,9 +66,10 @@ func TestAfterTLSThePasswordGoesToNoPlainAddress(t *testing.T) {
 
 // TestAnotherTokenIsWaitedOut has a server on which slots move, and which refuses for a while.
 func TestAnotherTokenIsWaitedOut(t *testing.T) {
+	const busy = "ERR another rebalance is running: stint shards list shows its progress"
 	for refuses, want := range map[time.Duration]string{
 		3 * time.Second: "Resuming: these slots were moving already.\nwaiting: full\n1 of 4 slots moved (25 %)\n2 of 4 slots moved (50 %)\n4 of 4 slots moved (100 %)\n<nil>",
-		time.Hour:       "ERR another operator",
+		time.Hour:       busy,
 	} {
 		synctest.Test(t, func(t *testing.T) {
 			client, server := net.Pipe()
@@ -82,7 +83,7 @@ func TestAnotherTokenIsWaitedOut(t *testing.T) {
 					case err != nil:
 						return
 					case time.Now().Before(free):
-						w.Error("ERR another operator")
+						w.Error(busy)
 					default:
 						w.Value(steps[0])
 						steps = steps[1:]

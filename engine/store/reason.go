@@ -1,0 +1,160 @@
+package store
+
+import (
+	"fmt"
+	"strconv"
+	"strings"
+
+	"github.com/stint-dev/stint/engine/slot"
+)
+
+// Reasons travel as text, between nodes and in error replies. This file is the only one that formats and parses that
+// text. Released nodes, sidecars and clients match it, so it never changes.
+
+// Cause classifies a Reason. Only reasons that a program acts on have one. The numbers are neither stored nor sent.
+type Cause uint8
+
+const (
+	// CauseOther is any reason that is only for people.
+	CauseOther Cause = iota
+	// CauseMoved means that another shard has, or is getting, the slot of the first request. A router retries there.
+	CauseMoved
+	// CauseUnknownCommand means that the leader runs an older release, which lacks a command of the batch.
+	CauseUnknownCommand
+	// CauseSomeKeys means that other shards still decide, so a client must not give the server up.
+	CauseSomeKeys
+
+	// With these four, the node has refused a batch that another leader may accept.
+	CauseNotLeader // the batch was forwarded to a node that does not lead
+	CauseDeposed   // the node lost its leadership while it had the batch
+	CauseStopping  // the node is shutting down
+	CauseFailed    // the node has fail-stopped
+
+	// These three refuse a Rebalance.
+	CauseShardsBusy       // another change of the shards holds the lock; a retry may succeed
+	CauseRebalanceBusy    // another token watches the rebalance; a retry succeeds once it has expired
+	CauseRebalanceStopped // an operator has dropped the plan; a retry would begin a new one
+)
+
+// SomeKeys begins Batch.Why, and so follows CLUSTERDOWN or INDETERMINATE in an error, if other shards still decide.
+// It is the text of CauseSomeKeys.
+const SomeKeys = "only some keys are affected: "
+
+var causes = [...]struct {
+	text   string
+	prefix bool // a detail may follow; otherwise only the exact text has this cause
+}{
+	CauseOther:            {"", true},
+	CauseMoved:            {"its slot is moving to another shard", true},
+	CauseUnknownCommand:   {"the leader does not know the command", true},
+	CauseSomeKeys:         {SomeKeys, true},
+	CauseNotLeader:        {"the node it was sent to is no longer the leader", false},
+	CauseDeposed:          {"this node has lost its leadership", false},
+	CauseStopping:         {"this node is stopping", false},
+	CauseFailed:           {"this node has failed and must be restarted", false},
+	CauseShardsBusy:       {"another change of the shards is running", false},
+	CauseRebalanceBusy:    {"another rebalance is running: stint shards list shows its progress", false},
+	CauseRebalanceStopped: {"the rebalance was stopped", false},
+}
+
+// Reason says what prevented a decision. The zero value is no reason.
+type Reason struct {
+	Cause Cause
+	Slots SlotRecord // with CauseMoved, if the shard knows where the slot is; otherwise zero
+
+	text string
+}
+
+// String returns the text for people and for the wire.
+func (r Reason) String() string { return r.text }
+
+// Reason returns the cause's text with detail appended as it is. Only CauseOther, CauseMoved, CauseUnknownCommand and
+// CauseSomeKeys take a detail: with one, the others are CauseOther, here as on the receiving node.
+func (c Cause) Reason(detail string) Reason {
+	text := causes[c].text + detail
+	if detail != "" && !causes[c].prefix {
+		c = CauseOther
+	}
+	return Reason{Cause: c, text: text}
+}
+
+// SlotRecord is what a shard knows of the slots from First to Last, inclusive.
+type SlotRecord struct {
+	First, Last uint16
+	Epoch       uint32 // rises with each move
+	Shard       uint16 // the ID of the owner, or of the target of a move
+	State       uint8  // in the refusing shard: 0 absent, 1 owned, 2 sealed, 3 incoming
+}
+
+// Reason returns the CauseMoved reason that carries the record.
+func (s SlotRecord) Reason() Reason {
+	text := fmt.Sprintf("%s (slots %d-%d, epoch %d, shard %d, state %d)", causes[CauseMoved].text, s.First, s.Last, s.Epoch, s.Shard, s.State)
+	return Reason{Cause: CauseMoved, Slots: s, text: text}
+}
+
+// parseSlotRecord reads the detail of CauseMoved. It returns the zero record unless there is a valid one.
+func parseSlotRecord(detail string) SlotRecord {
+	ok := true
+	number := func(label string, bits int) uint64 {
+		rest, found := strings.CutPrefix(detail, label)
+		detail = strings.TrimLeft(rest, "0123456789")
+		if ok = ok && found; !ok {
+			return 0
+		}
+		n, err := strconv.ParseUint(rest[:len(rest)-len(detail)], 10, bits)
+		ok = err == nil
+		return n
+	}
+	s := SlotRecord{
+		First: uint16(number(" (slots ", 16)), Last: uint16(number("-", 16)), Epoch: uint32(number(", epoch ", 32)),
+		Shard: uint16(number(", shard ", 16)), State: uint8(number(", state ", 8)),
+	}
+	if !ok || !strings.HasPrefix(detail, ")") || s.First > s.Last || s.Last >= slot.Count {
+		return SlotRecord{}
+	}
+	return s
+}
+
+// ParseReason classifies the text of a Reason, which it keeps. Unknown text is CauseOther.
+func ParseReason(text string) Reason {
+	for c := CauseOther + 1; int(c) < len(causes); c++ {
+		if detail, ok := strings.CutPrefix(text, causes[c].text); ok && (causes[c].prefix || detail == "") {
+			r := Reason{Cause: c, text: text}
+			if c == CauseMoved {
+				r.Slots = parseSlotRecord(detail)
+			}
+			return r
+		}
+	}
+	return Reason{text: text}
+}
+
+// ParseReply finds the Reason in an error reply, given without its leading minus sign. Without one, it returns the whole
+// reply as CauseOther.
+//
+// After ERR the reason must follow at once, because such replies also quote a client's arguments. After other codes, such
+// as CLUSTERDOWN, it may begin at any word, because a sidecar wraps the reply of its upstream in its own.
+func ParseReply(reply string) Reason {
+	code, rest, more := strings.Cut(reply, " ")
+	for ; more; _, rest, more = strings.Cut(rest, " ") {
+		if r := ParseReason(rest); r.Cause != CauseOther {
+			return r
+		}
+		if code == "ERR" {
+			break
+		}
+	}
+	return Reason{text: reply}
+}
+
+// SetReason sets Why, and keeps its typed form for Reason.
+func (b *Batch) SetReason(r Reason) { b.Why, b.reason = r.text, r }
+
+// Reason returns Why in its typed form. Why has the last word: if it was assigned directly, as by a Store that does not
+// call SetReason or by a caller that resets the batch, it is parsed.
+func (b *Batch) Reason() Reason {
+	if b.reason.text == b.Why {
+		return b.reason
+	}
+	return ParseReason(b.Why)
+}
