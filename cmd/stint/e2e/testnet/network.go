@@ -26,7 +26,7 @@ type Fault struct {
 	Hold bool
 	// Drop is like Hold, but the bytes are lost, so connections that have lost some are reset when the fault ends.
 	Drop bool
-	// Refuse resets connections and refuses dials, as a firewall that rejects does.
+	// Refuse resets the connections that the sender has dialed and refuses its dials, as a firewall that rejects does.
 	Refuse bool
 	// RequestsOnly limits Hold and Drop to connections that the sender has dialed. Its responses pass.
 	RequestsOnly bool
@@ -91,8 +91,8 @@ func (n *Network) change(f func()) {
 // fault returns what applies to bytes from the dialer of a connection, or else to bytes for it.
 func (n *Network) fault(d direction, fromDialer bool) Fault {
 	f := n.faults[d]
-	if f.RequestsOnly && !fromDialer {
-		f.Hold, f.Drop = false, false
+	if !fromDialer {
+		f.Hold, f.Drop, f.Refuse = f.Hold && !f.RequestsOnly, f.Drop && !f.RequestsOnly, false
 	}
 	return f
 }
@@ -198,10 +198,10 @@ func (h *Host) connect(ctx context.Context, port int) (net.Conn, error) {
 			return nil, ctx.Err()
 		case h.crashed:
 			return nil, os.NewSyscallError("connect", syscall.ENETDOWN)
-		case there.Hold || there.Drop || back.Hold || back.Drop:
+		case !there.Refuse && (there.Hold || there.Drop || back.Hold || back.Drop):
 		case !travelled:
 			changed, arrived, travelled = nil, time.After(2*Latency+there.Delay+back.Delay), true
-		case l == nil || there.Refuse || back.Refuse:
+		case l == nil || there.Refuse:
 			return nil, os.NewSyscallError("connect", syscall.ECONNREFUSED)
 		default:
 			near, far := n.newPair(h, l)

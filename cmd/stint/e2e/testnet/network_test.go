@@ -95,6 +95,9 @@ func TestFaults(t *testing.T) {
 			wantDial(t, n, b, nil)
 		},
 		"refusal": func(t *testing.T, n *Network, a, b net.Conn, _ *Host) {
+			n.SetFault("b", "a", Fault{Refuse: true})
+			send(t, b, "response")
+			receive(t, a, "response", nil)
 			n.SetFault("a", "b", Fault{Refuse: true})
 			receive(t, a, "", syscall.ECONNRESET)
 			wantDial(t, n, b, syscall.ECONNREFUSED)
