@@ -100,7 +100,7 @@ func (s *Store) search() (found *node, list []byte, err error) {
 	}
 	nodes, results := make([]*node, len(s.o.Addrs)), make(chan result, len(s.o.Addrs))
 	for i, addr := range s.o.Addrs {
-		n := &node{addr: addr}
+		n := newNode(addr)
 		n.ctx, n.fail = context.WithCancelCause(s.ctx)
 		nodes[i] = n
 		defer func() {

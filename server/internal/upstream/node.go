@@ -36,9 +36,21 @@ type node struct {
 type lane struct {
 	conn atomic.Pointer[conn]
 
-	dialing  sync.Mutex
+	// dialing is a lock. It is a channel because its holder waits for the network, and under testing/synctest time
+	// stops while a goroutine waits for a sync.Mutex.
+	dialing  chan struct{}
 	denied   error // of SELECT
 	deniedAt time.Time
+}
+
+func newNode(addr string) *node {
+	n := &node{addr: addr}
+	for db := range n.lanes {
+		for proto := range n.lanes[db] {
+			n.lanes[db][proto].dialing = make(chan struct{}, 1)
+		}
+	}
+	return n
 }
 
 // lane returns a connection to n. An error other than a denial makes the node fail.
@@ -47,8 +59,8 @@ func (s *Store) lane(n *node, db, proto uint8) (*conn, error) {
 	if c := l.conn.Load(); c != nil && c.failure() == nil {
 		return c, nil
 	}
-	l.dialing.Lock()
-	defer l.dialing.Unlock()
+	l.dialing <- struct{}{}
+	defer func() { <-l.dialing }()
 	if c := l.conn.Load(); c != nil && c.failure() == nil {
 		return c, nil
 	}
