@@ -8,6 +8,8 @@ import (
 
 	"github.com/redis/go-redis/v9"
 	"github.com/redis/rueidis"
+
+	"github.com/stint-dev/stint/cmd/stint/e2e/testnet"
 )
 
 func TestClusterOptionsAreChecked(t *testing.T) {
@@ -37,7 +39,7 @@ func TestASingleNodeServesClusterClientsOverTLS(t *testing.T) {
 	for _, durability := range []Durability{DurabilityNone, DurabilityStrict} {
 		var log logBuffer
 		s := start(t, p.mutual(Config{
-			Addrs: []string{"127.0.0.1:0"}, ClusterAddr: "tls:127.0.0.1:0", Dir: t.TempDir(), Durability: durability, Password: "secret", Logger: log.logger(),
+			Addrs: []string{"127.0.0.1:0"}, ClusterAddr: "tls:127.0.0.1:0", Dir: testnet.TempDir(t), Durability: durability, Password: "secret", Logger: log.logger(),
 		}))
 		secure, addr := p.client(p.ca), s.Addrs().Cluster.String()
 		for i, o := range []rueidis.ClientOption{{InitAddress: []string{addr}, TLSConfig: secure}, {InitAddress: []string{s.Addrs().Redis[0].String()}}} {
@@ -68,32 +70,34 @@ func TestASingleNodeServesClusterClientsOverTLS(t *testing.T) {
 }
 
 func TestFollowersRedirectToALeaderThatHasAClusterPort(t *testing.T) {
-	var nodes []*Server
-	for i, c := range threeNodes(t) {
-		if i < 2 {
-			c.ClusterAddr = "127.0.0.1:0"
-		}
-		if i == 1 {
-			c.ClusterAdvertise = "second.example:7390"
-		}
-		nodes = append(nodes, start(t, c))
-	}
-	asked := redis.NewClient(&redis.Options{Addr: nodes[0].Addrs().Cluster.String(), ReadTimeout: patience, MaxRetries: -1})
-	defer asked.Close()
-	first, second := asked.Options().Addr, "second.example:7390"
-	for _, c := range []struct {
-		leader int
-		nodes  []string
-		reply  string
-	}{{1, []string{second, first}, "MOVED 15495 " + second}, {2, []string{first, second}, "redis: nil"}, {0, []string{first, second}, "redis: nil"}} {
-		admin := redisOf(t, nodes[c.leader])
-		eventually(t, fmt.Sprint("node 0 describes ", c), func() bool {
-			if l := nodes[0].group.Status().Leader; l == nil || l.NodeID != fmt.Sprint("n", c.leader) {
-				admin.Do(t.Context(), "RAFT", "TRANSFER", fmt.Sprint("n", c.leader))
-				return false
+	testnet.Bubble(t, func(t *testing.T, sim *testnet.Network) {
+		var nodes []*Server
+		for i, c := range threeNodes(t, sim) {
+			if i < 2 {
+				c.ClusterAddr = "127.0.0.1:0"
 			}
-			shards, is := asked.ClusterShards(t.Context()).Val(), func(n redis.Node, addr string) bool { return fmt.Sprint(n.Endpoint, ":", n.Port) == addr }
-			return len(shards) == 1 && slices.EqualFunc(shards[0].Nodes, c.nodes, is) && fmt.Sprint(asked.Get(t.Context(), "a").Err()) == c.reply
-		})
-	}
+			if i == 1 {
+				c.ClusterAdvertise = "second.example:7390"
+			}
+			nodes = append(nodes, start(t, c))
+		}
+		asked := redis.NewClient(&redis.Options{Addr: nodes[0].Addrs().Cluster.String(), Dialer: sim.Host("client").Dial, ReadTimeout: patience, MaxRetries: -1})
+		defer asked.Close()
+		first, second := asked.Options().Addr, "second.example:7390"
+		for _, c := range []struct {
+			leader int
+			nodes  []string
+			reply  string
+		}{{1, []string{second, first}, "MOVED 15495 " + second}, {2, []string{first, second}, "redis: nil"}, {0, []string{first, second}, "redis: nil"}} {
+			admin := redisOf(t, nodes[c.leader])
+			testnet.Eventually(t, fmt.Sprint("node 0 describes ", c), func() bool {
+				if l := nodes[0].group.Status().Leader; l == nil || l.NodeID != fmt.Sprint("n", c.leader) {
+					admin.Do(t.Context(), "RAFT", "TRANSFER", fmt.Sprint("n", c.leader))
+					return false
+				}
+				shards, is := asked.ClusterShards(t.Context()).Val(), func(n redis.Node, addr string) bool { return fmt.Sprint(n.Endpoint, ":", n.Port) == addr }
+				return len(shards) == 1 && slices.EqualFunc(shards[0].Nodes, c.nodes, is) && fmt.Sprint(asked.Get(t.Context(), "a").Err()) == c.reply
+			})
+		}
+	})
 }

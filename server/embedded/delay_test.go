@@ -3,19 +3,18 @@ package embedded
 import (
 	"context"
 	"errors"
-	"net/http"
-	"slices"
 	"strings"
 	"testing"
 	"testing/synctest"
 	"time"
 
 	"github.com/stint-dev/stint/client"
+	"github.com/stint-dev/stint/cmd/stint/e2e/testnet"
 )
 
 func TestEverythingIsServedDuringTheShutdownDelay(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
-		cfg := Config{Dir: t.TempDir(), ShutdownDelay: time.Minute, Fail: FailOpen, PoliciesFile: file(t, "p.yaml", policiesWith(5))}
+	testnet.Bubble(t, func(t *testing.T, _ *testnet.Network) {
+		cfg := Config{Dir: testnet.TempDir(t), ShutdownDelay: time.Minute, Fail: FailOpen, PoliciesFile: file(t, "p.yaml", policiesWith(5))}
 		s := start(t, cfg)
 		admin := s.AdminHandler()
 		go s.Shutdown(context.Background())
@@ -47,7 +46,7 @@ func TestEverythingIsServedDuringTheShutdownDelay(t *testing.T) {
 }
 
 func TestNothingSaysReadyDuringTheShutdownDelay(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	testnet.Bubble(t, func(t *testing.T, _ *testnet.Network) {
 		s := start(t, Config{ShutdownDelay: time.Minute})
 		go s.Shutdown(context.Background())
 		synctest.Wait()
@@ -66,7 +65,7 @@ func TestWhatSkipsTheShutdownDelay(t *testing.T) {
 		"a failure before": {early: true, fail: true}, "a failure meanwhile": {fail: true},
 	} {
 		t.Run(name, func(t *testing.T) {
-			synctest.Test(t, func(t *testing.T) {
+			testnet.Bubble(t, func(t *testing.T, _ *testnet.Network) {
 				s, begun := start(t, Config{ShutdownDelay: time.Minute}), time.Now()
 				ctx, cancel := context.WithCancel(t.Context())
 				defer cancel()
@@ -88,7 +87,7 @@ func TestWhatSkipsTheShutdownDelay(t *testing.T) {
 }
 
 func TestAFailedStartHasNoShutdownDelay(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	testnet.Bubble(t, func(t *testing.T, _ *testnet.Network) {
 		begun := time.Now()
 		if _, err := Start(t.Context(), Config{ShutdownDelay: time.Minute, PoliciesFile: file(t, "p.yaml", "[")}); err == nil || time.Since(begun) > 0 {
 			t.Errorf("%v after %v", err, time.Since(begun))
@@ -97,7 +96,7 @@ func TestAFailedStartHasNoShutdownDelay(t *testing.T) {
 }
 
 func TestSkippingTheDelayOfTheCommandCutsOffNoRequest(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	testnet.Bubble(t, func(t *testing.T, _ *testnet.Network) {
 		s := start(t, Config{ShutdownDelay: time.Minute, Standalone: &Standalone{}, PoliciesFile: file(t, "p.yaml", policiesWith(5))})
 		finish := slowPost(s.Handler(), "/v1/check", `{"checks": [{"policy": "api", "key": "k"}]}`)
 		ctx, cancel := context.WithTimeout(t.Context(), time.Second)
@@ -111,40 +110,38 @@ func TestSkippingTheDelayOfTheCommandCutsOffNoRequest(t *testing.T) {
 }
 
 func TestALeaderHandsOverAtTheBeginningOfTheDelay(t *testing.T) {
-	ctx, skip := context.WithCancel(t.Context())
-	defer skip()
-	var nodes []*Server
-	var logs [3]logBuffer
-	for i, cfg := range threeNodes(t) {
-		cfg.ShutdownDelay, cfg.AdminAddr, cfg.Addrs = maxDelay, "127.0.0.1:0", []string{"127.0.0.1:0"}
-		cfg.Logger, cfg.Raft.ElectionTimeout = logs[i].logger(), time.Second
-		s := start(t, cfg)
-		t.Cleanup(func() { s.Shutdown(ctx) })
-		nodes = append(nodes, s)
-	}
-	for _, s := range nodes {
-		waitReady(t, s)
-	}
-	leader := func() int {
-		return slices.IndexFunc(nodes, func(s *Server) bool { return s.group.Status().State == "leader" })
-	}
-	var old int
-	eventually(t, "there is a leader", func() bool { old = leader(); return old >= 0 })
-	s := nodes[old]
-	go s.Shutdown(ctx)
-	eventually(t, "the delay has begun", func() bool { return strings.Contains(logs[old].String(), "shutdown delay") })
-	eventually(t, "another node leads", func() bool { now := leader(); return now >= 0 && now != old })
-	c := clientOf(t, client.Options{Addrs: []string{s.Addrs().Redis[0].String()}})
-	eventually(t, "the former leader forwards", func() bool {
-		r, err := c.Throttle(t.Context(), "k", capacity, refill)
-		return err == nil && r.Reason == "ok"
+	testnet.Bubble(t, func(t *testing.T, sim *testnet.Network) {
+		ctx, skip := context.WithCancel(t.Context())
+		defer skip()
+		var nodes []*Server
+		var logs [3]logBuffer
+		for i, cfg := range threeNodes(t, sim) {
+			cfg.ShutdownDelay, cfg.AdminAddr, cfg.Addrs = maxDelay, "127.0.0.1:0", []string{"127.0.0.1:0"}
+			cfg.Logger, cfg.Raft.ElectionTimeout = logs[i].logger(), time.Second
+			s := start(t, cfg)
+			t.Cleanup(func() { s.Shutdown(ctx) })
+			nodes = append(nodes, s)
+		}
+		for _, s := range nodes {
+			waitReady(t, s)
+		}
+		old := leaderOf(t, nodes...)
+		s := nodes[old]
+		go s.Shutdown(ctx)
+		testnet.Eventually(t, "the delay has begun", func() bool { return strings.Contains(logs[old].String(), "shutdown delay") })
+		testnet.Eventually(t, "another node leads", func() bool { return leaderOf(t, nodes...) != old })
+		c := clientOf(t, client.Options{Addrs: []string{addrOf(s)}, Dial: sim.Host("client").Dial})
+		testnet.Eventually(t, "the former leader forwards", func() bool {
+			r, err := c.Throttle(t.Context(), "k", capacity, refill)
+			return err == nil && r.Reason == "ok"
+		})
+		r, err := httpClient(sim.Host("client"), nil).Get("http://" + s.Addrs().Admin.String() + "/readyz")
+		if err != nil {
+			t.Fatal(err)
+		}
+		defer r.Body.Close()
+		if r.StatusCode != 503 {
+			t.Errorf("/readyz: %s", r.Status)
+		}
 	})
-	r, err := http.Get("http://" + s.Addrs().Admin.String() + "/readyz")
-	if err != nil {
-		t.Fatal(err)
-	}
-	defer r.Body.Close()
-	if r.StatusCode != 503 {
-		t.Errorf("/readyz: %s", r.Status)
-	}
 }

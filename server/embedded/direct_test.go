@@ -15,6 +15,7 @@ import (
 	"github.com/redis/go-redis/v9"
 
 	"github.com/stint-dev/stint/client"
+	"github.com/stint-dev/stint/cmd/stint/e2e/testnet"
 )
 
 // TestDirectCallsAgreeWithAConnection makes the same random calls, also wrong ones, on two servers whose clocks stand.
@@ -107,7 +108,7 @@ func TestADirectClientThatCannotCall(t *testing.T) {
 }
 
 func TestDirectCallsFollowTheClock(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	testnet.Bubble(t, func(t *testing.T, _ *testnet.Network) {
 		c := clientOf(t, client.Options{Direct: start(t, Config{})})
 		first, _ := c.Throttle(t.Context(), "k", 10, "1/s", client.Cost(10))
 		time.Sleep(3 * time.Second) // virtual
@@ -134,7 +135,7 @@ func TestFullMemoryIsAnErrorAndOldKeysStayLimited(t *testing.T) {
 }
 
 func TestTheModeAnswersForAStoppedServer(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	testnet.Bubble(t, func(t *testing.T, _ *testnet.Network) {
 		s, changes := start(t, Config{PoliciesFile: file(t, "p.yaml", policiesWith(2))}), 0
 		c := clientOf(t, client.Options{Direct: s, Mode: client.Local, OnChange: func(client.Change) { changes++ }})
 		c.Limit(t.Context(), "api", "k")

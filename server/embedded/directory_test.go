@@ -14,6 +14,7 @@ import (
 	"github.com/redis/go-redis/v9"
 
 	"github.com/stint-dev/stint/cluster"
+	"github.com/stint-dev/stint/cmd/stint/e2e/testnet"
 	"github.com/stint-dev/stint/persist"
 )
 
@@ -70,8 +71,8 @@ func TestAStateIsUsedOrRefusedNeverIgnored(t *testing.T) {
 	// Each state has a key of its name.
 	made := map[string]string{}
 	for name, durability := range map[string]string{"file": "interval", "log": "strict", "restored": "interval"} {
-		dir := t.TempDir()
-		write := func(r *redis.Client) { do(t, r, "THROTTLE", name, "10", "1/d") }
+		dir := testnet.TempDir(t)
+		write := func(r *redis.Client) { do(t, r, "SET", name, "1") }
 		if _, err := served(t, write, Config{Dir: dir, Durability: Durability(durability)}); err != nil {
 			t.Fatal(err)
 		}
@@ -87,16 +88,16 @@ func TestAStateIsUsedOrRefusedNeverIgnored(t *testing.T) {
 	if err := os.Remove(source); err != nil {
 		t.Fatal(err)
 	}
-	made["snapshot"] = t.TempDir()
+	made["snapshot"] = testnet.TempDir(t)
 	if err := os.MkdirAll(filepath.Join(made["snapshot"], persist.SnapshotDir, "any"), 0o700); err != nil {
 		t.Fatal(err)
 	}
-	raftAddr := freeAddr()
 
 	const (
 		twoStates = "holds two states"
 		strict    = "start it with Config.Durability strict"
 		notItsLog = "but not its log"
+		raftAddr  = "127.0.0.1:7000"
 	)
 	starts := map[string]Config{
 		"none": {Durability: DurabilityNone}, "interval": {}, "strict": {Durability: DurabilityStrict},
@@ -119,29 +120,31 @@ func TestAStateIsUsedOrRefusedNeverIgnored(t *testing.T) {
 	} {
 		for start, want := range map[string]string{"none": "", "interval": row.interval, "strict": row.strict, "cluster": row.cluster} {
 			t.Run(row.holds+" with "+start, func(t *testing.T) {
-				dir := t.TempDir()
-				for _, name := range strings.Fields(row.holds) {
-					if err := os.CopyFS(dir, os.DirFS(made[name])); err != nil {
-						t.Fatal(err)
+				testnet.Bubble(t, func(t *testing.T, sim *testnet.Network) {
+					dir := testnet.TempDir(t)
+					for _, name := range strings.Fields(row.holds) {
+						if err := os.CopyFS(dir, os.DirFS(made[name])); err != nil {
+							t.Fatal(err)
+						}
 					}
-				}
-				before := files(t, dir)
-				var have []string
-				cfg := starts[start]
-				cfg.Dir = dir
-				log, err := served(t, func(r *redis.Client) { have = states(t, r) }, cfg)
-				if start == "none" && strings.Contains(log, "the directory holds a state") != (row.holds != "") {
-					t.Errorf("the log says\n%s", log)
-				}
-				if err == nil && strings.Join(have, " ") == want && start != "none" {
-					return
-				}
-				if err != nil && (want == "" || !strings.Contains(err.Error(), want) || !strings.Contains(err.Error(), dir)) || err == nil && len(have) > 0 {
-					t.Errorf("%v, %q; want %q", err, have, want)
-				}
-				if !maps.Equal(files(t, dir), before) {
-					t.Errorf("a server that does not use it changes the folder: %q", slices.Sorted(maps.Keys(files(t, dir))))
-				}
+					before := files(t, dir)
+					var have []string
+					cfg := starts[start]
+					cfg.Dir, cfg.Network = dir, sim.Host("n1")
+					log, err := served(t, func(r *redis.Client) { have = states(t, r) }, cfg)
+					if start == "none" && strings.Contains(log, "the directory holds a state") != (row.holds != "") {
+						t.Errorf("the log says\n%s", log)
+					}
+					if err == nil && strings.Join(have, " ") == want && start != "none" {
+						return
+					}
+					if err != nil && (want == "" || !strings.Contains(err.Error(), want) || !strings.Contains(err.Error(), dir)) || err == nil && len(have) > 0 {
+						t.Errorf("%v, %q; want %q", err, have, want)
+					}
+					if !maps.Equal(files(t, dir), before) {
+						t.Errorf("a server that does not use it changes the folder: %q", slices.Sorted(maps.Keys(files(t, dir))))
+					}
+				})
 			})
 		}
 	}

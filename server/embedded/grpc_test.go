@@ -29,6 +29,8 @@ import (
 	"google.golang.org/protobuf/proto"
 	"google.golang.org/protobuf/reflect/protodesc"
 	"google.golang.org/protobuf/types/descriptorpb"
+
+	"github.com/stint-dev/stint/cmd/stint/e2e/testnet"
 )
 
 const rlsName = "envoy.service.ratelimit.v3.RateLimitService"
@@ -48,18 +50,23 @@ func forEnvoy(t *testing.T, c Config) Config {
 }
 
 // dialGRPC connects with TLS unless c is nil.
-func dialGRPC(t *testing.T, addr net.Addr, c *tls.Config) *grpc.ClientConn {
+func dialGRPC(t *testing.T, addr net.Addr, c *tls.Config, more ...grpc.DialOption) *grpc.ClientConn {
 	creds := insecure.NewCredentials()
 	if c != nil {
 		creds = credentials.NewTLS(c)
 	}
 	once := grpc.WithConnectParams(grpc.ConnectParams{Backoff: backoff.Config{BaseDelay: time.Hour, MaxDelay: time.Hour}})
-	conn, err := grpc.NewClient("passthrough:///"+addr.String(), grpc.WithTransportCredentials(creds), grpc.WithNoProxy(), once)
+	conn, err := grpc.NewClient("passthrough:///"+addr.String(), append(more, grpc.WithTransportCredentials(creds), grpc.WithNoProxy(), once)...)
 	if err != nil {
 		t.Fatal(err)
 	}
 	t.Cleanup(func() { _ = conn.Close() })
 	return conn
+}
+
+// grpcOf connects to the plain gRPC port of s, on the network of s.
+func grpcOf(t *testing.T, s *Server) *grpc.ClientConn {
+	return dialGRPC(t, s.Addrs().GRPC, nil, grpc.WithContextDialer(s.cfg.dial().TCP))
 }
 
 func withToken(t *testing.T, token string) context.Context {
@@ -191,7 +198,7 @@ func TestAMiswiredEnvoyIsReportedOnTheGRPCPort(t *testing.T) {
 func TestHealthChecksNeedNoTokenAndEndWithTheServer(t *testing.T) {
 	var log logBuffer
 	s := start(t, forEnvoy(t, Config{GRPCAddr: "127.0.0.1:0", Logger: log.logger()}))
-	health := healthpb.NewHealthClient(dialGRPC(t, s.Addrs().GRPC, nil))
+	health := healthpb.NewHealthClient(grpcOf(t, s))
 	for _, name := range []string{"", rlsName, "ratelimit"} {
 		if resp, err := health.Check(t.Context(), &healthpb.HealthCheckRequest{Service: name}); err != nil || resp.Status != healthpb.HealthCheckResponse_SERVING {
 			t.Errorf("%q: %v %v", name, resp, err)
@@ -222,24 +229,26 @@ func TestHealthChecksNeedNoTokenAndEndWithTheServer(t *testing.T) {
 }
 
 func TestANodeWithoutAQuorumServesOnlyIfItsFailureModeAnswers(t *testing.T) {
-	for mode, serving := range map[FailMode]bool{FailError: false, FailLocal: true} {
-		c := threeNodes(t)[0]
-		c.GRPCAddr, c.Fail = "127.0.0.1:0", mode
-		s := start(t, c)
-		resp, err := healthpb.NewHealthClient(dialGRPC(t, s.Addrs().GRPC, nil)).Check(t.Context(), &healthpb.HealthCheckRequest{})
-		if err != nil || (resp.Status == healthpb.HealthCheckResponse_SERVING) != serving {
-			t.Errorf("--fail %s: %v %v", mode, resp, err)
+	testnet.Bubble(t, func(t *testing.T, sim *testnet.Network) {
+		for mode, serving := range map[FailMode]bool{FailError: false, FailLocal: true} {
+			c := threeNodes(t, sim)[0]
+			c.GRPCAddr, c.Fail = "127.0.0.1:0", mode
+			s := start(t, c)
+			resp, err := healthpb.NewHealthClient(grpcOf(t, s)).Check(t.Context(), &healthpb.HealthCheckRequest{})
+			if err != nil || (resp.Status == healthpb.HealthCheckResponse_SERVING) != serving {
+				t.Errorf("--fail %s: %v %v", mode, resp, err)
+			}
+			if got, want := get(s.Handler(), "/healthcheck").Code, map[bool]int{true: 200, false: 500}[serving]; got != want {
+				t.Errorf("--fail %s: /healthcheck is %d, want %d", mode, got, want)
+			}
 		}
-		if got, want := get(s.Handler(), "/healthcheck").Code, map[bool]int{true: 200, false: 500}[serving]; got != want {
-			t.Errorf("--fail %s: /healthcheck is %d, want %d", mode, got, want)
-		}
-	}
+	})
 }
 
 // TestReflection does what grpcurl does: it lists the services, and builds each from the files that it is sent.
 func TestReflection(t *testing.T) {
 	s := start(t, forEnvoy(t, Config{GRPCAddr: "127.0.0.1:0"}))
-	client := reflectionpb.NewServerReflectionClient(dialGRPC(t, s.Addrs().GRPC, nil))
+	client := reflectionpb.NewServerReflectionClient(grpcOf(t, s))
 	ask := func(token string, r *reflectionpb.ServerReflectionRequest) (*reflectionpb.ServerReflectionResponse, error) {
 		stream, err := client.ServerReflectionInfo(withToken(t, token))
 		if err != nil {

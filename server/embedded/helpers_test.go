@@ -3,27 +3,26 @@ package embedded
 import (
 	"cmp"
 	"context"
+	"crypto/tls"
 	"fmt"
 	"log/slog"
-	"math/rand/v2"
-	"net"
 	"net/http"
 	"net/http/httptest"
 	"strings"
 	"sync"
 	"testing"
-	"time"
 
 	"github.com/redis/go-redis/v9"
 	"go.uber.org/goleak"
 
 	"github.com/stint-dev/stint/client"
+	"github.com/stint-dev/stint/cmd/stint/e2e/testnet"
 )
 
 func TestMain(m *testing.M) { goleak.VerifyTestMain(m) }
 
 // patience is longer than anything takes on a busy machine.
-const patience = time.Minute
+const patience = testnet.Patience
 
 type logBuffer struct {
 	mu   sync.Mutex
@@ -44,26 +43,6 @@ func (l *logBuffer) String() string {
 
 func (l *logBuffer) logger() *slog.Logger { return slog.New(slog.NewTextHandler(l, nil)) }
 
-// freeAddr is below the ports that the system gives to whoever asks for any.
-func freeAddr() string {
-	for {
-		addr := fmt.Sprint("127.0.0.1:", 10_000+rand.IntN(20_000))
-		if l, err := net.Listen("tcp", addr); err == nil {
-			l.Close()
-			return addr
-		}
-	}
-}
-
-func eventually(t testing.TB, what string, f func() bool) {
-	t.Helper()
-	for tick, end := time.Tick(10*time.Millisecond), time.Now().Add(patience); !f(); <-tick {
-		if time.Now().After(end) {
-			t.Fatalf("after %v still not: %s", patience, what)
-		}
-	}
-}
-
 func waitReady(t testing.TB, s *Server) {
 	t.Helper()
 	ctx, cancel := context.WithTimeout(t.Context(), patience)
@@ -74,7 +53,8 @@ func waitReady(t testing.TB, s *Server) {
 }
 
 func redisOf(t testing.TB, s *Server) *redis.Client {
-	r := redis.NewClient(&redis.Options{Dialer: s.Dial, ReadTimeout: patience, MaxRetries: -1})
+	// Dial ignores the address, but go-redis would look its default one up in DNS.
+	r := redis.NewClient(&redis.Options{Addr: "127.0.0.1:0", Dialer: s.Dial, ReadTimeout: patience, MaxRetries: -1})
 	t.Cleanup(func() { r.Close() })
 	return r
 }
@@ -134,4 +114,9 @@ func get(h http.Handler, path string) *httptest.ResponseRecorder {
 	w := httptest.NewRecorder()
 	h.ServeHTTP(w, httptest.NewRequest("GET", "http://localhost"+path, nil))
 	return w
+}
+
+// httpClient makes each request on a new connection of that network.
+func httpClient(n Network, secure *tls.Config) *http.Client {
+	return &http.Client{Transport: &http.Transport{DialContext: n.Dial, TLSClientConfig: secure, DisableKeepAlives: true}}
 }

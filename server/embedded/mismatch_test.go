@@ -3,9 +3,9 @@ package embedded
 import (
 	"strings"
 	"testing"
-	"testing/synctest"
 	"time"
 
+	"github.com/stint-dev/stint/cmd/stint/e2e/testnet"
 	"github.com/stint-dev/stint/server/health"
 	"github.com/stint-dev/stint/server/rules"
 )
@@ -37,7 +37,7 @@ func (w *watching) wantMismatch(want bool, warnings int) {
 }
 
 func TestALastingMismatchOfPoliciesFilesIsReported(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	testnet.Bubble(t, func(t *testing.T, _ *testnet.Network) {
 		w := startWatching(t, false)
 		reload := func(burst int) {
 			w.edit(w.cfg.PoliciesFile, policiesWith(burst))
@@ -71,7 +71,7 @@ func TestALastingMismatchOfPoliciesFilesIsReported(t *testing.T) {
 }
 
 func TestANodeWithoutThePoliciesFileIsReported(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	testnet.Bubble(t, func(t *testing.T, _ *testnet.Network) {
 		w := &watching{T: t}
 		w.s = start(t, Config{Logger: w.log.logger()})
 		w.pass(6 * time.Minute)

@@ -10,103 +10,113 @@ import (
 	"testing"
 	"time"
 
-	"go.uber.org/goleak"
-
 	"github.com/stint-dev/stint/client"
+	"github.com/stint-dev/stint/cmd/stint/e2e/testnet"
 )
 
-func threeNodes(t *testing.T) (configs [3]Config) {
-	var join []string
-	for len(join) < len(configs) {
-		if a := freeAddr(); !slices.Contains(join, a) {
-			join = append(join, a)
-		}
-	}
+// threeNodes configures a cluster whose nodes, and their hosts, are called n0 to n2.
+func threeNodes(t *testing.T, sim *testnet.Network) [3]Config {
+	configs := clusterAt(t, sim.Addr(), sim.Addr(), sim.Addr())
 	for i := range configs {
-		configs[i] = Config{Dir: t.TempDir(), Raft: Raft{
+		configs[i].Network = sim.Host(configs[i].Raft.NodeID)
+	}
+	return configs
+}
+
+func clusterAt(t *testing.T, join ...string) (configs [3]Config) {
+	for i := range configs {
+		configs[i] = Config{Dir: testnet.TempDir(t), Raft: Raft{
 			NodeID: fmt.Sprint("n", i), Addr: join[i], Join: join, BootstrapExpect: 3, ElectionTimeout: 300 * time.Millisecond,
 		}}
 	}
 	return configs
 }
 
+// leaderOf waits until one of the nodes leads, and returns its index.
+func leaderOf(t *testing.T, nodes ...*Server) (i int) {
+	t.Helper()
+	testnet.Eventually(t, "there is a leader", func() bool {
+		i = slices.IndexFunc(nodes, func(s *Server) bool { return s.group.Status().State == "leader" })
+		return i >= 0
+	})
+	return i
+}
+
 // TestThreeNodesSurviveTheLossOfOne counts leases, because a request with an id may be repeated after a failover.
 func TestThreeNodesSurviveTheLossOfOne(t *testing.T) {
-	running := goleak.IgnoreCurrent()
-	t.Cleanup(func() { goleak.VerifyNone(t, running) })
-	ctx, cancel := context.WithTimeout(t.Context(), 2*patience)
-	defer cancel()
-	configs := threeNodes(t)
-	var nodes [3]*Server
-	for i := range nodes {
-		nodes[i] = start(t, configs[i])
-	}
-	held := int64(0)
-	useAll := func() {
-		t.Helper()
-		for i, s := range nodes {
-			if closed(s.Done()) {
-				continue
-			}
-			waitReady(t, s)
-			for _, o := range []client.Options{{Direct: s}, {Dial: s.Dial}} {
-				held++
-				o.Failures = math.MaxInt
-				c, r, err := clientOf(t, o), client.Result{}, client.ErrUnavailable
-				for errors.Is(err, client.ErrUnavailable) {
-					r, err = c.Acquire(ctx, "k", 100, time.Hour, client.ID(fmt.Sprint(held)))
+	testnet.Bubble(t, func(t *testing.T, sim *testnet.Network) {
+		ctx := t.Context()
+		configs := threeNodes(t, sim)
+		var nodes [3]*Server
+		for i := range nodes {
+			nodes[i] = start(t, configs[i])
+		}
+		held := int64(0)
+		useAll := func() {
+			t.Helper()
+			for i, s := range nodes {
+				if closed(s.Done()) {
+					continue
 				}
-				if err != nil || r.Remaining != 100-held {
-					t.Fatalf("node %d, lease %d: %+v, %v", i, held, r, err)
+				waitReady(t, s)
+				for _, o := range []client.Options{{Direct: s}, {Dial: s.Dial}} {
+					held++
+					o.Failures = math.MaxInt
+					c, r, err := clientOf(t, o), client.Result{}, error(nil)
+					testnet.Eventually(t, "a decision", func() bool {
+						r, err = c.Acquire(ctx, "k", 100, time.Hour, client.ID(fmt.Sprint(held)))
+						return !errors.Is(err, client.ErrUnavailable)
+					})
+					if err != nil || r.Remaining != 100-held {
+						t.Fatalf("node %d, lease %d: %+v, %v", i, held, r, err)
+					}
 				}
 			}
-		}
-	}
-	useAll()
-	for _, handOver := range []bool{false, true} {
-		leader := -1
-		for leader < 0 {
-			waitReady(t, nodes[0])
-			leader = slices.IndexFunc(nodes[:], func(s *Server) bool { return s.group.Status().State == "leader" })
-		}
-		if !handOver {
-			ended, cancel := context.WithCancel(ctx)
-			cancel()
-			nodes[leader].group.Close(ended) // no time to hand over: to the others, a crash
-		}
-		if err := nodes[leader].Shutdown(ctx); err != nil {
-			t.Fatal(err)
 		}
 		useAll()
-		nodes[leader] = start(t, configs[leader])
-		useAll()
-	}
+		for _, handOver := range []bool{false, true} {
+			leader := leaderOf(t, nodes[:]...)
+			if !handOver {
+				ended, cancel := context.WithCancel(ctx)
+				cancel()
+				nodes[leader].group.Close(ended) // no time to hand over: to the others, a crash
+			}
+			if err := nodes[leader].Shutdown(ctx); err != nil {
+				t.Fatal(err)
+			}
+			useAll()
+			nodes[leader] = start(t, configs[leader])
+			useAll()
+		}
+	})
 }
 
 func TestANodeWithoutAQuorum(t *testing.T) {
-	configs := threeNodes(t)
-	configs[0].Fail, configs[0].DecisionTimeout = FailClosed, 10*time.Millisecond
-	var log logBuffer
-	configs[0].Logger = log.logger()
-	s := start(t, configs[0])
-	if r, err := clientOf(t, client.Options{Direct: s}).Limit(t.Context(), "token-bucket:5:1/s", "k"); err != nil || r.Allowed || r.Reason != "closed" {
-		t.Errorf("%+v, %v", r, err)
-	}
-	ended, cancel := context.WithCancel(t.Context())
-	cancel()
-	if err := s.WaitReady(ended); !errors.Is(err, context.Canceled) || get(s.AdminHandler(), "/readyz").Code != 503 {
-		t.Errorf("it is ready: %v", err)
-	}
-	if !strings.Contains(log.String(), "no decision can be made") {
-		t.Errorf("the log is silent:\n%s", &log)
-	}
+	testnet.Bubble(t, func(t *testing.T, sim *testnet.Network) {
+		configs := threeNodes(t, sim)
+		configs[0].Fail, configs[0].DecisionTimeout = FailClosed, 10*time.Millisecond
+		var log logBuffer
+		configs[0].Logger = log.logger()
+		s := start(t, configs[0])
+		if r, err := clientOf(t, client.Options{Direct: s}).Limit(t.Context(), "token-bucket:5:1/s", "k"); err != nil || r.Allowed || r.Reason != "closed" {
+			t.Errorf("%+v, %v", r, err)
+		}
+		ended, cancel := context.WithCancel(t.Context())
+		cancel()
+		if err := s.WaitReady(ended); !errors.Is(err, context.Canceled) || get(s.AdminHandler(), "/readyz").Code != 503 {
+			t.Errorf("it is ready: %v", err)
+		}
+		if !strings.Contains(log.String(), "no decision can be made") {
+			t.Errorf("the log is silent:\n%s", &log)
+		}
 
-	s = start(t, configs[1])
-	defer s.Shutdown(ended) // without waiting for the abandoned command
-	c := clientOf(t, client.Options{Direct: s, Timeout: time.Millisecond})
-	if _, err := c.Throttle(t.Context(), "k", 5, "1/s"); !errors.Is(err, client.ErrUnavailable) || c.Stats().Late != 1 {
-		t.Errorf("the client's timeout: %v, %+v", err, c.Stats())
-	}
+		s = start(t, configs[1])
+		defer s.Shutdown(ended) // without waiting for the abandoned command
+		c := clientOf(t, client.Options{Direct: s, Timeout: time.Millisecond})
+		if _, err := c.Throttle(t.Context(), "k", 5, "1/s"); !errors.Is(err, client.ErrUnavailable) || c.Stats().Late != 1 {
+			t.Errorf("the client's timeout: %v, %+v", err, c.Stats())
+		}
+	})
 }
 
 // Each change is the last entry of the log once, which the log alone does not show to be committed.
@@ -117,39 +127,40 @@ func TestFailureModesKeepPoliciesThroughARestartWithoutAQuorum(t *testing.T) {
 		{"OVERRIDE SET api alice BLOCK", "[0 1000 0 1000 -1 local]"},
 	} {
 		t.Run(c.last, func(t *testing.T) {
-			t.Parallel()
-			configs := threeNodes(t)
-			var nodes [3]*Server
-			for i := range nodes {
-				configs[i].Fail = FailLocal
-				nodes[i] = start(t, configs[i])
-			}
-			for _, s := range nodes {
-				waitReady(t, s)
-			}
-			alone := slices.IndexFunc(nodes[:], func(s *Server) bool { return s.group.Status().State != "leader" })
-			r := redisOf(t, nodes[alone])
-			for _, line := range []string{"POLICY SET api 3000 1/d", c.last} {
-				var args []any
-				for word := range strings.FieldsSeq(line) {
-					args = append(args, word)
+			testnet.Bubble(t, func(t *testing.T, sim *testnet.Network) {
+				configs := threeNodes(t, sim)
+				var nodes [3]*Server
+				for i := range nodes {
+					configs[i].Fail = FailLocal
+					nodes[i] = start(t, configs[i])
 				}
-				// An election, or a format level that is still rising, fails it. It is idempotent.
-				eventually(t, line, func() bool { return r.Do(t.Context(), args...).Err() == nil })
-			}
-			eventually(t, "the leader's last round is over", func() bool { return r.Do(t.Context(), "POLICY", "LIST").Err() == nil })
-			eventually(t, "the node has the whole log", func() bool {
-				return !slices.ContainsFunc(nodes[:], func(s *Server) bool { return s.group.Status().LastIndex > nodes[alone].group.Status().LastIndex })
+				for _, s := range nodes {
+					waitReady(t, s)
+				}
+				alone := slices.IndexFunc(nodes[:], func(s *Server) bool { return s.group.Status().State != "leader" })
+				r := redisOf(t, nodes[alone])
+				for _, line := range []string{"POLICY SET api 3000 1/d", c.last} {
+					var args []any
+					for word := range strings.FieldsSeq(line) {
+						args = append(args, word)
+					}
+					// An election, or a format level that is still rising, fails it. It is idempotent.
+					testnet.Eventually(t, line, func() bool { return r.Do(t.Context(), args...).Err() == nil })
+				}
+				testnet.Eventually(t, "the leader's last round is over", func() bool { return r.Do(t.Context(), "POLICY", "LIST").Err() == nil })
+				testnet.Eventually(t, "the node has the whole log", func() bool {
+					return !slices.ContainsFunc(nodes[:], func(s *Server) bool { return s.group.Status().LastIndex > nodes[alone].group.Status().LastIndex })
+				})
+				for i := range nodes { // it stops first, because a handover appends entries
+					if err := nodes[(alone+i)%len(nodes)].Shutdown(t.Context()); err != nil {
+						t.Fatal(err)
+					}
+				}
+				configs[alone].DecisionTimeout = 10 * time.Millisecond
+				if got := do(t, redisOf(t, start(t, configs[alone])), "LIMIT", "api", "alice"); got != c.want {
+					t.Errorf("got %s, want %s", got, c.want)
+				}
 			})
-			for i := range nodes { // it stops first, because a handover appends entries
-				if err := nodes[(alone+i)%len(nodes)].Shutdown(t.Context()); err != nil {
-					t.Fatal(err)
-				}
-			}
-			configs[alone].DecisionTimeout = 10 * time.Millisecond
-			if got := do(t, redisOf(t, start(t, configs[alone])), "LIMIT", "api", "alice"); got != c.want {
-				t.Errorf("got %s, want %s", got, c.want)
-			}
 		})
 	}
 }

@@ -11,11 +11,11 @@ import (
 	"net"
 	"os"
 	"path/filepath"
-	"slices"
 	"strings"
 	"testing"
 	"time"
 
+	"github.com/stint-dev/stint/cmd/stint/e2e/testnet"
 	"github.com/stint-dev/stint/server/health"
 )
 
@@ -59,7 +59,7 @@ func (c *testCert) trusting(ca string) pemFiles { return pemFiles{c.cert, c.key,
 func (f pemFiles) install(t *testing.T, r *Raft) {
 	t.Helper()
 	if r.TLSCert == "" {
-		dir := t.TempDir()
+		dir := testnet.TempDir(t)
 		r.TLSCert, r.TLSKey, r.TLSCA = filepath.Join(dir, "cert"), filepath.Join(dir, "key"), filepath.Join(dir, "ca")
 	}
 	for path, text := range map[string]string{r.TLSCert: f.cert, r.TLSKey: f.key, r.TLSCA: f.ca} {
@@ -78,8 +78,8 @@ type tlsCluster struct {
 	log     logBuffer
 }
 
-func startTLSCluster(t *testing.T, files pemFiles) *tlsCluster {
-	c := &tlsCluster{T: t, configs: threeNodes(t)}
+func startTLSCluster(t *testing.T, sim *testnet.Network, files pemFiles) *tlsCluster {
+	c := &tlsCluster{T: t, configs: threeNodes(t, sim)}
 	for i := range c.nodes {
 		files.install(t, &c.configs[i].Raft)
 		c.configs[i].Logger = c.log.logger()
@@ -103,10 +103,8 @@ func (c *tlsCluster) reload(i int, files pemFiles) {
 
 func (c *tlsCluster) await(what string, done func() bool) {
 	c.Helper()
-	for tick, begun := time.Tick(10*time.Millisecond), time.Now(); !done(); <-tick {
-		if time.Since(begun) > patience {
-			c.Fatalf("timeout: %s\n%s", what, &c.log)
-		}
+	if !testnet.Await(patience, done) {
+		c.Fatalf("timeout: %s\n%s", what, &c.log)
 	}
 }
 
@@ -120,11 +118,7 @@ func (c *tlsCluster) decides() {
 
 func (c *tlsCluster) restartLeader() {
 	c.Helper()
-	i := -1
-	c.await("a leader", func() bool {
-		i = slices.IndexFunc(c.nodes[:], func(s *Server) bool { return s.group.Status().State == "leader" })
-		return i >= 0
-	})
+	i := leaderOf(c.T, c.nodes[:]...)
 	if err := c.nodes[i].Shutdown(c.Context()); err != nil {
 		c.Fatal(err)
 	}
@@ -139,138 +133,145 @@ func (c *tlsCluster) handshake(from, to int) error {
 }
 
 func TestClusterOutlivesItsFirstRaftCertificate(t *testing.T) {
-	t.Parallel()
-	ca := issue(t, nil, inDays(900))
-	first := issue(t, ca, time.Now().Add(2*time.Second).Truncate(time.Second))
-	c := startTLSCluster(t, first.trusting(ca.cert))
-	expired := func() bool { return time.Now().After(first.NotAfter) }
-	c.await("a cluster", func() bool { return c.nodes[0].group.Serving() || expired() })
-	for i := range c.nodes {
-		c.reload(i, issue(t, ca, inDays(90)).trusting(ca.cert))
-	}
-	c.await("expiry", expired)
-	c.decides()
-	c.restartLeader()
+	testnet.Bubble(t, func(t *testing.T, sim *testnet.Network) {
+		ca := issue(t, nil, inDays(900))
+		first := issue(t, ca, time.Now().Add(10*time.Second))
+		c := startTLSCluster(t, sim, first.trusting(ca.cert))
+		c.decides()
+		for i := range c.nodes {
+			c.reload(i, issue(t, ca, inDays(90)).trusting(ca.cert))
+		}
+		time.Sleep(time.Until(first.NotAfter) + time.Second)
+		c.decides()
+		c.restartLeader()
+	})
 }
 
 // TestRaftCARotation follows docs/security.md.
 func TestRaftCARotation(t *testing.T) {
-	t.Parallel()
-	oldCA, newCA := issue(t, nil, inDays(900)), issue(t, nil, inDays(900))
-	old, next, both := issue(t, oldCA, inDays(90)), issue(t, newCA, inDays(90)), oldCA.cert+newCA.cert
-	c := startTLSCluster(t, old.trusting(oldCA.cert))
-	c.decides()
+	testnet.Bubble(t, func(t *testing.T, sim *testnet.Network) {
+		oldCA, newCA := issue(t, nil, inDays(900)), issue(t, nil, inDays(900))
+		old, next, both := issue(t, oldCA, inDays(90)), issue(t, newCA, inDays(90)), oldCA.cert+newCA.cert
+		c := startTLSCluster(t, sim, old.trusting(oldCA.cert))
+		c.decides()
 
-	c.await("the members", func() bool { return len(c.nodes[0].group.Status().Nodes) == 3 })
-	c.reload(0, next.trusting(both))
-	if n := strings.Count(c.log.String(), "a trial handshake with another node failed"); n != 2 {
-		t.Errorf("%d warnings for a skipped first step:\n%s", n, &c.log)
-	}
-	for step, files := range []pemFiles{old.trusting(both), next.trusting(both), next.trusting(newCA.cert)} {
-		for i := range c.nodes {
-			c.reload(i, files)
-			for pair := range 9 {
-				if err := c.handshake(pair/3, pair%3); err != nil {
-					t.Fatalf("step %d on node %d: from %d to %d: %v", step+1, i, pair/3, pair%3, err)
+		c.await("the members", func() bool { return len(c.nodes[0].group.Status().Nodes) == 3 })
+		c.reload(0, next.trusting(both))
+		if n := strings.Count(c.log.String(), "a trial handshake with another node failed"); n != 2 {
+			t.Errorf("%d warnings for a skipped first step:\n%s", n, &c.log)
+		}
+		for step, files := range []pemFiles{old.trusting(both), next.trusting(both), next.trusting(newCA.cert)} {
+			for i := range c.nodes {
+				c.reload(i, files)
+				for pair := range 9 {
+					if err := c.handshake(pair/3, pair%3); err != nil {
+						t.Fatalf("step %d on node %d: from %d to %d: %v", step+1, i, pair/3, pair%3, err)
+					}
 				}
 			}
 		}
-	}
-	c.restartLeader()
+		c.restartLeader()
 
-	c.reload(0, old.trusting(both))
-	if out, in := c.handshake(0, 1), c.handshake(1, 0); out == nil || in == nil {
-		t.Errorf("the retired CA is still trusted: %v, %v", out, in)
-	}
+		c.reload(0, old.trusting(both))
+		if out, in := c.handshake(0, 1), c.handshake(1, 0); out == nil || in == nil {
+			t.Errorf("the retired CA is still trusted: %v, %v", out, in)
+		}
+	})
 }
 
 func TestEveryNodeReportsEachRaftCertificate(t *testing.T) {
-	t.Parallel()
-	ca := issue(t, nil, inDays(900))
-	good, short := issue(t, ca, inDays(90)).trusting(ca.cert), issue(t, ca, inDays(5)).trusting(ca.cert)
-	c := startTLSCluster(t, good)
-	c.decides()
-	for i := range c.nodes { // one of them leads
-		c.reload(i, short)
-		want := fmt.Sprintf("The Raft certificate of node n%d expires soon", i)
-		for _, s := range c.nodes {
-			c.await(want, func() bool {
-				problems := health.Judge(infoOf(s))
-				return len(problems) == 1 && problems[0].Title == want
-			})
+	testnet.Bubble(t, func(t *testing.T, sim *testnet.Network) {
+		ca := issue(t, nil, inDays(900))
+		good, short := issue(t, ca, inDays(90)).trusting(ca.cert), issue(t, ca, inDays(5)).trusting(ca.cert)
+		c := startTLSCluster(t, sim, good)
+		c.decides()
+		for i := range c.nodes { // one of them leads
+			c.reload(i, short)
+			want := fmt.Sprintf("The Raft certificate of node n%d expires soon", i)
+			for _, s := range c.nodes {
+				c.await(want, func() bool {
+					problems := health.Judge(infoOf(s))
+					return len(problems) == 1 && problems[0].Title == want
+				})
+			}
+			c.reload(i, good)
 		}
-		c.reload(i, good)
-	}
+	})
 }
 
 func TestReloadChecksCertificates(t *testing.T) {
-	ca, other, expiredCA := issue(t, nil, inDays(100)), issue(t, nil, inDays(2)), issue(t, nil, inDays(-1))
-	renewedCA := issue(t, nil, inDays(150), func(c *testCert) { c.Subject, c.private = ca.Subject, ca.private })
-	middle, expiredMiddle := issue(t, ca, inDays(50)), issue(t, ca, inDays(-1))
-	first, leaf, long := issue(t, ca, inDays(30)), issue(t, ca, inDays(60)), issue(t, ca, inDays(200))
-	chained := func(by *testCert, tail string) pemFiles {
-		c := issue(t, by, inDays(60))
-		return pemFiles{c.cert + tail, c.key, ca.cert}
-	}
-	changed := func(change func(*testCert)) pemFiles { return issue(t, ca, leaf.NotAfter, change).trusting(ca.cert) }
-	onlyFor := func(usage x509.ExtKeyUsage) pemFiles {
-		return changed(func(c *testCert) { c.ExtKeyUsage = []x509.ExtKeyUsage{usage} })
-	}
-	var log logBuffer
-	addr := freeAddr()
-	cfg := Config{Dir: t.TempDir(), Logger: log.logger(), Addrs: []string{"tls:127.0.0.1:0"}, Raft: Raft{NodeID: "n", Addr: addr, Join: []string{addr}, BootstrapExpect: 1}}
-	first.trusting(ca.cert).install(t, &cfg.Raft)
-	cfg.TLSCert, cfg.TLSKey, cfg.TLSCA = cfg.Raft.TLSCert, cfg.Raft.TLSKey, cfg.Raft.TLSCA
-	s := start(t, cfg)
-	for _, x := range []struct {
-		name         string
-		files        pemFiles
-		err          string
-		raft, client *testCert // whose expiry each port reports afterwards
-		starts       bool
-	}{
-		{"renewed", leaf.trusting(ca.cert), "", leaf, leaf, true},
-		{"the intermediate expires first", chained(middle, middle.cert), "", middle, middle, true},
-		{"the CA expires first", long.trusting(ca.cert), "", ca, long, true},
-		{"renewed CA", long.trusting(ca.cert + renewedCA.cert), "", renewedCA, long, true},
-		{"unused CAs", leaf.trusting(expiredCA.cert + other.cert + ca.cert), "", leaf, leaf, true},
-		{"self-signed", other.trusting(other.cert), "", other, other, true},
-		{"CR line endings", leaf.trusting(strings.ReplaceAll(ca.cert, "\n", "\r")), "", leaf, leaf, true},
-		{"appended with a BOM", leaf.trusting(other.cert + "\ufeff" + ca.cert), "", leaf, leaf, true},
-		{"appended without a newline", leaf.trusting(strings.TrimSpace(other.cert) + ca.cert), "", leaf, leaf, true},
-		{"empty", pemFiles{"", leaf.key, ca.cert}, "Raft.TLSCert: ", first, first, false},
-		{"old key", pemFiles{leaf.cert, first.key, ca.cert}, "does not match", first, first, false},
-		{"half a key", pemFiles{leaf.cert, leaf.key[:60], ca.cert}, "Raft.TLSKey: ", first, first, false},
-		{"half a chain", chained(middle, middle.cert[:200]), "of 2 only 1", first, first, true},
-		{"half a second CA", leaf.trusting(ca.cert + other.cert[:200]), "Raft.TLSCA: ", first, first, true},
-		{"half a BEGIN line", leaf.trusting(ca.cert + other.cert[:9]), "truncated", first, first, true},
-		{"expired", issue(t, ca, inDays(-1)).trusting(ca.cert), "expired", first, first, true},
-		{"expired intermediate", chained(expiredMiddle, expiredMiddle.cert), "expired", first, first, true},
-		{"not yet valid", changed(func(c *testCert) { c.NotBefore = inDays(1) }), "not yet valid", first, first, true},
-		{"expired CA", issue(t, expiredCA, leaf.NotAfter).trusting(expiredCA.cert), "expired", first, leaf, true},
-		{"another CA", leaf.trusting(other.cert), "unknown authority", first, leaf, true},
-		{"another host", changed(func(c *testCert) { c.IPAddresses = []net.IP{net.IPv6loopback} }), "not 127.0.0.1", first, leaf, true},
-		{"server only", onlyFor(x509.ExtKeyUsageServerAuth), "key usage", first, leaf, true},
-		{"client only", onlyFor(x509.ExtKeyUsageClientAuth), "key usage", first, leaf, true},
-	} {
+	testnet.Bubble(t, func(t *testing.T, sim *testnet.Network) {
+		ca, other, expiredCA := issue(t, nil, inDays(100)), issue(t, nil, inDays(2)), issue(t, nil, inDays(-1))
+		renewedCA := issue(t, nil, inDays(150), func(c *testCert) { c.Subject, c.private = ca.Subject, ca.private })
+		middle, expiredMiddle := issue(t, ca, inDays(50)), issue(t, ca, inDays(-1))
+		first, leaf, long := issue(t, ca, inDays(30)), issue(t, ca, inDays(60)), issue(t, ca, inDays(200))
+		chained := func(by *testCert, tail string) pemFiles {
+			c := issue(t, by, inDays(60))
+			return pemFiles{c.cert + tail, c.key, ca.cert}
+		}
+		changed := func(change func(*testCert)) pemFiles { return issue(t, ca, leaf.NotAfter, change).trusting(ca.cert) }
+		onlyFor := func(usage x509.ExtKeyUsage) pemFiles {
+			return changed(func(c *testCert) { c.ExtKeyUsage = []x509.ExtKeyUsage{usage} })
+		}
+		var log logBuffer
+		addr := sim.Addr()
+		cfg := Config{
+			Network: sim.Host("n"), Dir: testnet.TempDir(t), Logger: log.logger(), Addrs: []string{"tls:127.0.0.1:0"},
+			Raft: Raft{NodeID: "n", Addr: addr, Join: []string{addr}, BootstrapExpect: 1},
+		}
 		first.trusting(ca.cert).install(t, &cfg.Raft)
-		if err := s.Reload(t.Context()); err != nil {
-			t.Fatal(err)
-		}
-		x.files.install(t, &cfg.Raft)
-		before, bad := len(log.String()), x.err != ""
-		logged := func(text string) bool { return strings.Contains(log.String()[before:], text) }
-		if err := s.Reload(t.Context()); (err != nil) != bad || !strings.Contains(fmt.Sprint(err), x.err) || logged("Raft TLS files are rejected") != bad {
-			t.Errorf("%s: %v, want %q\n%s", x.name, err, x.err, log.String()[before:])
-		}
-		for field, want := range map[string]*testCert{"raft_tls_certificate_valid_until": x.raft, "tls_certificate_valid_until": x.client} {
-			if got := infoOf(s).Number(field); got != want.NotAfter.Unix() {
-				t.Errorf("%s: %s is %v, want %v", x.name, field, time.Unix(got, 0), want.NotAfter)
+		cfg.TLSCert, cfg.TLSKey, cfg.TLSCA = cfg.Raft.TLSCert, cfg.Raft.TLSKey, cfg.Raft.TLSCA
+		s := start(t, cfg)
+		for _, x := range []struct {
+			name         string
+			files        pemFiles
+			err          string
+			raft, client *testCert // whose expiry each port reports afterwards
+			starts       bool
+		}{
+			{"renewed", leaf.trusting(ca.cert), "", leaf, leaf, true},
+			{"the intermediate expires first", chained(middle, middle.cert), "", middle, middle, true},
+			{"the CA expires first", long.trusting(ca.cert), "", ca, long, true},
+			{"renewed CA", long.trusting(ca.cert + renewedCA.cert), "", renewedCA, long, true},
+			{"unused CAs", leaf.trusting(expiredCA.cert + other.cert + ca.cert), "", leaf, leaf, true},
+			{"self-signed", other.trusting(other.cert), "", other, other, true},
+			{"CR line endings", leaf.trusting(strings.ReplaceAll(ca.cert, "\n", "\r")), "", leaf, leaf, true},
+			{"appended with a BOM", leaf.trusting(other.cert + "\ufeff" + ca.cert), "", leaf, leaf, true},
+			{"appended without a newline", leaf.trusting(strings.TrimSpace(other.cert) + ca.cert), "", leaf, leaf, true},
+			{"empty", pemFiles{"", leaf.key, ca.cert}, "Raft.TLSCert: ", first, first, false},
+			{"old key", pemFiles{leaf.cert, first.key, ca.cert}, "does not match", first, first, false},
+			{"half a key", pemFiles{leaf.cert, leaf.key[:60], ca.cert}, "Raft.TLSKey: ", first, first, false},
+			{"half a chain", chained(middle, middle.cert[:200]), "of 2 only 1", first, first, true},
+			{"half a second CA", leaf.trusting(ca.cert + other.cert[:200]), "Raft.TLSCA: ", first, first, true},
+			{"half a BEGIN line", leaf.trusting(ca.cert + other.cert[:9]), "truncated", first, first, true},
+			{"expired", issue(t, ca, inDays(-1)).trusting(ca.cert), "expired", first, first, true},
+			{"expired intermediate", chained(expiredMiddle, expiredMiddle.cert), "expired", first, first, true},
+			{"not yet valid", changed(func(c *testCert) { c.NotBefore = inDays(1) }), "not yet valid", first, first, true},
+			{"expired CA", issue(t, expiredCA, leaf.NotAfter).trusting(expiredCA.cert), "expired", first, leaf, true},
+			{"another CA", leaf.trusting(other.cert), "unknown authority", first, leaf, true},
+			{"another host", changed(func(c *testCert) { c.IPAddresses = []net.IP{net.IPv6loopback} }), "not 127.0.0.1", first, leaf, true},
+			{"server only", onlyFor(x509.ExtKeyUsageServerAuth), "key usage", first, leaf, true},
+			{"client only", onlyFor(x509.ExtKeyUsageClientAuth), "key usage", first, leaf, true},
+		} {
+			first.trusting(ca.cert).install(t, &cfg.Raft)
+			if err := s.Reload(t.Context()); err != nil {
+				t.Fatal(err)
+			}
+			x.files.install(t, &cfg.Raft)
+			before, bad := len(log.String()), x.err != ""
+			logged := func(text string) bool { return strings.Contains(log.String()[before:], text) }
+			if err := s.Reload(t.Context()); (err != nil) != bad || !strings.Contains(fmt.Sprint(err), x.err) || logged("Raft TLS files are rejected") != bad {
+				t.Errorf("%s: %v, want %q\n%s", x.name, err, x.err, log.String()[before:])
+			}
+			for field, want := range map[string]*testCert{"raft_tls_certificate_valid_until": x.raft, "tls_certificate_valid_until": x.client} {
+				if got := infoOf(s).Number(field); got != want.NotAfter.Unix() {
+					t.Errorf("%s: %s is %v, want %v", x.name, field, time.Unix(got, 0), want.NotAfter)
+				}
+			}
+			err := Config{Dir: cfg.Dir, Logger: cfg.Logger, Raft: cfg.Raft}.Validate()
+			if (err == nil) != x.starts || logged("connections to other nodes may fail") != (bad && x.starts) {
+				t.Errorf("%s: at a start: %v\n%s", x.name, err, log.String()[before:])
 			}
 		}
-		err := Config{Dir: cfg.Dir, Logger: cfg.Logger, Raft: cfg.Raft}.Validate()
-		if (err == nil) != x.starts || logged("connections to other nodes may fail") != (bad && x.starts) {
-			t.Errorf("%s: at a start: %v\n%s", x.name, err, log.String()[before:])
-		}
-	}
+	})
 }

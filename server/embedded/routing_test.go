@@ -15,6 +15,7 @@ import (
 	"github.com/redis/go-redis/v9"
 
 	"github.com/stint-dev/stint/client"
+	"github.com/stint-dev/stint/cmd/stint/e2e/testnet"
 	"github.com/stint-dev/stint/engine/slot"
 	"github.com/stint-dev/stint/engine/store"
 	"github.com/stint-dev/stint/server/internal/router"
@@ -23,10 +24,10 @@ import (
 const frozenAt = int64(1_800_000_000 * time.Second)
 
 // loneShard is the configuration of a cluster of one node, whose clock stands still.
-func loneShard(t *testing.T) Config {
-	addr := freeAddr()
+func loneShard(t *testing.T, sim *testnet.Network) Config {
+	addr := sim.Addr()
 	return Config{
-		Dir: t.TempDir(), EnableDebugCommand: true, DebugClock: new(frozenAt),
+		Network: sim.Host(addr), Dir: testnet.TempDir(t), EnableDebugCommand: true, DebugClock: new(frozenAt),
 		Raft: Raft{NodeID: "n1", Addr: addr, Join: []string{addr}, BootstrapExpect: 1, ElectionTimeout: 200 * time.Millisecond},
 	}
 }
@@ -44,7 +45,7 @@ func joinShard(t *testing.T, first *Server, cfg Config) *Server {
 	if _, err := first.group.AddShard(cfg.Raft.Addr, true); err != nil {
 		t.Fatal(err)
 	}
-	eventually(t, "the new shard routes", func() bool { return s.group.Shards() != nil })
+	testnet.Eventually(t, "the new shard routes", func() bool { return s.group.Shards() != nil })
 	return s
 }
 
@@ -57,7 +58,7 @@ func awaitRebalance(t *testing.T, s *Server, remove int, meanwhile func()) {
 			t.Log(last)
 		}
 	}()
-	eventually(t, "the rebalance is done", func() bool {
+	testnet.Eventually(t, "the rebalance is done", func() bool {
 		p, err := s.group.Rebalance(store.Rebalance{Token: "test", Remove: remove})
 		last = fmt.Errorf("%+v: %w", p, err)
 		meanwhile()
@@ -110,308 +111,316 @@ func randomCommand(r *rand.Rand) string {
 }
 
 func TestShardsReplyLikeOneClusterWhileTheyGrowAndShrink(t *testing.T) {
-	t.Parallel()
-	const seed = 25
-	r := rand.New(rand.NewPCG(seed, 0))
-	want, first := redisOf(t, startReady(t, loneShard(t))), startReady(t, loneShard(t))
-	nodes := []*redis.Client{redisOf(t, first)}
-	compare := func(lines ...string) {
-		t.Helper()
-		var replies [2][]*redis.Cmd
-		for i, to := range []*redis.Client{want, nodes[r.IntN(len(nodes))]} {
-			pipe := to.Pipeline()
-			for _, line := range lines {
-				var args []any
-				for word := range strings.FieldsSeq(line) {
-					args = append(args, strings.Trim(word, "_"))
+	testnet.Bubble(t, func(t *testing.T, sim *testnet.Network) {
+		const seed = 25
+		r := rand.New(rand.NewPCG(seed, 0))
+		want, first := redisOf(t, startReady(t, loneShard(t, sim))), startReady(t, loneShard(t, sim))
+		nodes := []*redis.Client{redisOf(t, first)}
+		compare := func(lines ...string) {
+			t.Helper()
+			var replies [2][]*redis.Cmd
+			for i, to := range []*redis.Client{want, nodes[r.IntN(len(nodes))]} {
+				pipe := to.Pipeline()
+				for _, line := range lines {
+					var args []any
+					for word := range strings.FieldsSeq(line) {
+						args = append(args, strings.Trim(word, "_"))
+					}
+					replies[i] = append(replies[i], pipe.Do(t.Context(), args...))
 				}
-				replies[i] = append(replies[i], pipe.Do(t.Context(), args...))
+				_, _ = pipe.Exec(t.Context()) // the errors are compared
 			}
-			_, _ = pipe.Exec(t.Context()) // the errors are compared
-		}
-		for i, line := range lines {
-			if want, got := replyOf(replies[0][i]), replyOf(replies[1][i]); got != want {
-				t.Fatalf("seed %d, %s:\n got %s\nwant %s", seed, line, got, want)
-			}
-		}
-	}
-	some := func(moving bool) {
-		var lines []string
-		for range 1 + r.IntN(20) {
-			// During a move, a walk may miss the keys that are on their way, and a check may be split after all.
-			if line := randomCommand(r); !moving || !regexp.MustCompile(`DBSIZE|OVERRIDE (LIST|FIND)|LIMITALL|ENFORCE`).MatchString(line) {
-				lines = append(lines, line)
+			for i, line := range lines {
+				if want, got := replyOf(replies[0][i]), replyOf(replies[1][i]); got != want {
+					t.Fatalf("seed %d, %s:\n got %s\nwant %s", seed, line, got, want)
+				}
 			}
 		}
-		compare(append(lines, "PING")...)
-	}
-	many := func() {
-		for range 25 {
-			some(false)
+		some := func(moving bool) {
+			var lines []string
+			for range 1 + r.IntN(20) {
+				// During a move, a walk may miss the keys that are on their way, and a check may be split after all.
+				if line := randomCommand(r); !moving || !regexp.MustCompile(`DBSIZE|OVERRIDE (LIST|FIND)|LIMITALL|ENFORCE`).MatchString(line) {
+					lines = append(lines, line)
+				}
+			}
+			compare(append(lines, "PING")...)
 		}
-	}
-	compare("POLICY SET fixed fixed-window 30 1h", "POLICY SET month calendar-window 90 month", "POLICY SET jobs concurrency 3 1h",
-		"POLICY SET p0 20 1/h", "POLICY SET p1 20 1/h")
-	many()
-	for range 2 {
-		nodes = append(nodes, redisOf(t, joinShard(t, first, loneShard(t))))
-	}
-	awaitRebalance(t, first, 0, func() { some(true) })
-	for _, s := range first.group.ListShards(t.Context()).Shards {
-		if s.Slots < slot.Count/3 || s.Keys == 0 {
-			t.Fatalf("after the rebalance: %+v", s)
+		many := func() {
+			for range 25 {
+				some(false)
+			}
 		}
-	}
-	many()
-	many()
+		compare("POLICY SET fixed fixed-window 30 1h", "POLICY SET month calendar-window 90 month", "POLICY SET jobs concurrency 3 1h",
+			"POLICY SET p0 20 1/h", "POLICY SET p1 20 1/h")
+		many()
+		for range 2 {
+			nodes = append(nodes, redisOf(t, joinShard(t, first, loneShard(t, sim))))
+		}
+		awaitRebalance(t, first, 0, func() { some(true) })
+		for _, s := range first.group.ListShards(t.Context()).Shards {
+			if s.Slots < slot.Count/3 || s.Keys == 0 {
+				t.Fatalf("after the rebalance: %+v", s)
+			}
+		}
+		many()
+		many()
 
-	keys := want.Keys(t.Context(), "*").Val()
-	var scanned []string
-	for it := nodes[1].Scan(t.Context(), 0, "", 7).Iterator(); it.Next(t.Context()); {
-		scanned = append(scanned, it.Val())
-	}
-	for _, got := range [][]string{scanned, nodes[2].Keys(t.Context(), "*").Val()} {
-		if slices.Sort(got); !slices.Equal(got, slices.Sorted(slices.Values(keys))) {
-			t.Errorf("keys: got %v, want %v", got, keys)
+		keys := want.Keys(t.Context(), "*").Val()
+		var scanned []string
+		for it := nodes[1].Scan(t.Context(), 0, "", 7).Iterator(); it.Next(t.Context()); {
+			scanned = append(scanned, it.Val())
 		}
-	}
-	if key := nodes[1].RandomKey(t.Context()).Val(); !slices.Contains(keys, key) {
-		t.Errorf("RANDOMKEY: %q", key)
-	}
+		for _, got := range [][]string{scanned, nodes[2].Keys(t.Context(), "*").Val()} {
+			if slices.Sort(got); !slices.Equal(got, slices.Sorted(slices.Values(keys))) {
+				t.Errorf("keys: got %v, want %v", got, keys)
+			}
+		}
+		if key := nodes[1].RandomKey(t.Context()).Val(); !slices.Contains(keys, key) {
+			t.Errorf("RANDOMKEY: %q", key)
+		}
 
-	nodes = slices.Delete(nodes, 1, 2)
-	awaitRebalance(t, first, 2, func() { some(true) })
-	many()
-	compare("FLUSHALL", "DBSIZE", "RANDOMKEY", "OVERRIDE FIND *")
+		nodes = slices.Delete(nodes, 1, 2)
+		awaitRebalance(t, first, 2, func() { some(true) })
+		many()
+		compare("FLUSHALL", "DBSIZE", "RANDOMKEY", "OVERRIDE FIND *")
+	})
 }
 
-func twoShards(t *testing.T, change func(*Config)) (first, second *Server) {
-	configs := [2]Config{loneShard(t), loneShard(t)}
+func twoShards(t *testing.T, sim *testnet.Network, change func(*Config)) (first, second *Server) {
+	configs := [2]Config{loneShard(t, sim), loneShard(t, sim)}
 	change(&configs[0])
 	change(&configs[1])
 	first = startReady(t, configs[0])
 	second = joinShard(t, first, configs[1])
 	awaitRebalance(t, first, 0, func() {})
-	eventually(t, "both nodes have the new map", func() bool {
+	testnet.Eventually(t, "both nodes have the new map", func() bool {
 		return first.group.Shards().Shards[1].Slots == slot.Count/2 && second.group.Shards().Shards[1].Slots == slot.Count/2
 	})
 	return first, second
 }
 
 func TestScriptsAndTransactionsStayInOneSlot(t *testing.T) {
-	t.Parallel()
-	first, second := twoShards(t, func(*Config) {})
-	r := redisOf(t, second)
-	for _, c := range [][2]string{
-		{"MSET a 1 b 2", "error CROSSSLOT"},
-		{"MSET {u}a 1 {u}b 2", "OK"},
-		{"RENAME {u}a b", "error CROSSSLOT"},
-		{"WATCH a b", "error CROSSSLOT"},
-		{"EVAL return(redis.call('SET',KEYS[1],1)) 2 a b", "error CROSSSLOT"},
-		{"EVAL return(redis.call('GET','{u}b')) 1 {u}a", "2"},
-		{"EVAL redis.call('SET',KEYS[1],7)return(redis.call('GET','b')) 1 {u}a", "error CROSSSLOT"},
-		{"EVAL return(redis.call('GET','b')) 0", "error CROSSSLOT"},
-		{"EVAL return(redis.call('POLICY','SET','p',1,'1/s')) 0", "error ERR with shards"},
-		{"EVAL return(redis.call('FLUSHALL')) 1 a", "error ERR with shards"},
-		{"MGET {u}a {u}b a b", "[7 2 <nil> <nil>]"}, // as after any error of a script
-		{"POLICY LIST", "[]"},
-	} {
-		if got := said(t, r, c[0]); !strings.HasPrefix(got, c[1]) {
-			t.Errorf("%s: got %s, want %s", c[0], got, c[1])
+	testnet.Bubble(t, func(t *testing.T, sim *testnet.Network) {
+		first, second := twoShards(t, sim, func(*Config) {})
+		r := redisOf(t, second)
+		for _, c := range [][2]string{
+			{"MSET a 1 b 2", "error CROSSSLOT"},
+			{"MSET {u}a 1 {u}b 2", "OK"},
+			{"RENAME {u}a b", "error CROSSSLOT"},
+			{"WATCH a b", "error CROSSSLOT"},
+			{"EVAL return(redis.call('SET',KEYS[1],1)) 2 a b", "error CROSSSLOT"},
+			{"EVAL return(redis.call('GET','{u}b')) 1 {u}a", "2"},
+			{"EVAL redis.call('SET',KEYS[1],7)return(redis.call('GET','b')) 1 {u}a", "error CROSSSLOT"},
+			{"EVAL return(redis.call('GET','b')) 0", "error CROSSSLOT"},
+			{"EVAL return(redis.call('POLICY','SET','p',1,'1/s')) 0", "error ERR with shards"},
+			{"EVAL return(redis.call('FLUSHALL')) 1 a", "error ERR with shards"},
+			{"MGET {u}a {u}b a b", "[7 2 <nil> <nil>]"}, // as after any error of a script
+			{"POLICY LIST", "[]"},
+		} {
+			if got := said(t, r, c[0]); !strings.HasPrefix(got, c[1]) {
+				t.Errorf("%s: got %s, want %s", c[0], got, c[1])
+			}
 		}
-	}
-	for other, want := range map[string]string{"{u}b": "<nil>", "b": "CROSSSLOT"} {
-		_, err := r.TxPipelined(t.Context(), func(p redis.Pipeliner) error {
-			p.Incr(t.Context(), "{u}a")
-			return p.Incr(t.Context(), other).Err()
-		})
-		if got := fmt.Sprint(err); !strings.HasPrefix(got, want) {
-			t.Errorf("a transaction with %s: got %s, want %s", other, got, want)
+		for other, want := range map[string]string{"{u}b": "<nil>", "b": "CROSSSLOT"} {
+			_, err := r.TxPipelined(t.Context(), func(p redis.Pipeliner) error {
+				p.Incr(t.Context(), "{u}a")
+				return p.Incr(t.Context(), other).Err()
+			})
+			if got := fmt.Sprint(err); !strings.HasPrefix(got, want) {
+				t.Errorf("a transaction with %s: got %s, want %s", other, got, want)
+			}
 		}
-	}
-	if got := said(t, r, "MGET {u}a b"); got != "[8 <nil>]" {
-		t.Errorf("after one transaction: %s", got)
-	}
+		if got := said(t, r, "MGET {u}a b"); got != "[8 <nil>]" {
+			t.Errorf("after one transaction: %s", got)
+		}
 
-	// A script is known everywhere after SCRIPT LOAD, and through the same node after EVAL.
-	loaded, ran := redis.NewScript("return 1"), redis.NewScript("return 2")
-	loaded.Load(t.Context(), r)
-	ran.Eval(t.Context(), r, []string{"a"})
-	for shard := 1; shard <= 2; shard++ {
-		key := []string{"p:" + keyOn(first, shard, "p")}
-		if got := replyOf(loaded.EvalSha(t.Context(), redisOf(t, first), key)) + replyOf(ran.EvalSha(t.Context(), r, key)); got != "12" {
-			t.Errorf("EVALSHA on shard %d: %s", shard, got)
+		// A script is known everywhere after SCRIPT LOAD, and through the same node after EVAL.
+		loaded, ran := redis.NewScript("return 1"), redis.NewScript("return 2")
+		loaded.Load(t.Context(), r)
+		ran.Eval(t.Context(), r, []string{"a"})
+		for shard := 1; shard <= 2; shard++ {
+			key := []string{"p:" + keyOn(first, shard, "p")}
+			if got := replyOf(loaded.EvalSha(t.Context(), redisOf(t, first), key)) + replyOf(ran.EvalSha(t.Context(), r, key)); got != "12" {
+				t.Errorf("EVALSHA on shard %d: %s", shard, got)
+			}
 		}
-	}
-	r.ScriptFlush(t.Context())
-	for shard := 1; shard <= 2; shard++ {
-		if got := replyOf(loaded.EvalSha(t.Context(), r, []string{"p:" + keyOn(first, shard, "p")})); !strings.HasPrefix(got, "error NOSCRIPT") {
-			t.Errorf("after SCRIPT FLUSH on shard %d: %s", shard, got)
+		r.ScriptFlush(t.Context())
+		for shard := 1; shard <= 2; shard++ {
+			if got := replyOf(loaded.EvalSha(t.Context(), r, []string{"p:" + keyOn(first, shard, "p")})); !strings.HasPrefix(got, "error NOSCRIPT") {
+				t.Errorf("after SCRIPT FLUSH on shard %d: %s", shard, got)
+			}
 		}
-	}
+	})
 }
 
 func TestALostShardAffectsOnlyItsLimitsAndCatchesUp(t *testing.T) {
-	t.Parallel()
-	first, second := twoShards(t, func(*Config) {})
-	r := redisOf(t, first)
-	for _, mode := range []string{"open", "closed", "error", "local"} {
-		do(t, r, "POLICY", "SET", mode, 2, "1/h", "FAIL", mode)
-	}
-	do(t, r, "POLICY", "SET", "live", 2, "1/h")
-	do(t, r, "OVERRIDE", "SET", "live", "10.1.0.0/16", "BLOCK")
-	live, lost := keyOn(first, 1, "live"), func(policy string) string { return policy + " " + keyOn(first, 2, policy) }
-	if err := second.Shutdown(t.Context()); err != nil {
-		t.Fatal(err)
-	}
-	eventually(t, "the shard is down", first.info.Router.Troubled)
-	for _, c := range [][2]string{
-		{"LIMIT " + lost("open"), `^\[1 .* open\]`},
-		{"LIMIT " + lost("closed"), `^\[0 .* closed\]`},
-		{"LIMIT " + lost("error"), `^error CLUSTERDOWN .*shard 2 is down`},
-		{"LIMITALL live " + live + " 1 " + lost("closed") + " 1", `^\[0 1 .*closed`},
-		{"LIMITALL live " + live + " 1 " + lost("error") + " 1", `^error CLUSTERDOWN`},
-		{"LIMITALL live " + live + " 1 " + lost("open") + " 1", `^\[1 -1 0 \[\[live 1 2 1 .*open`},
-		{"ENFORCE error together live " + live + " 1 _ _ _ _ together " + lost("error") + " 1 _ _ _ _", `^\[\[1 2 0 .* error CLUSTERDOWN`},
-		{"LIMITALL " + lost("open") + " 1 live " + live + " 1", `^\[0 1 .*quota`},
-		{"LIMITALL " + lost("error") + " 1 live " + live + " 1", `^\[0 .*quota`},
-		{"LIMITALL live " + live + " 1 " + lost("local") + " 1", `^\[0 0 .*quota`},
-		{"LIMIT " + lost("local"), `^\[1 .* local\]`}, // its share of one is left
-		{"DBSIZE", `^error CLUSTERDOWN`},
-		{"FLUSHALL", `^error CLUSTERDOWN`},
-		{"EXISTS live:" + live, `^1$`},
-		{"POLICY SET live 9 1/h", `^error INDETERMINATE .*shard 2`},
-		{"OVERRIDE DEL live 10.1.0.0/16", `^error INDETERMINATE`},
-		{"OVERRIDE SET live 10.2.0.0/16 BLOCK", `^error INDETERMINATE`},
-	} {
-		if got := said(t, r, c[0]); !regexp.MustCompile(c[1]).MatchString(got) {
-			t.Errorf("%s: got %s, want %s", c[0], got, c[1])
+	testnet.Bubble(t, func(t *testing.T, sim *testnet.Network) {
+		first, second := twoShards(t, sim, func(*Config) {})
+		r := redisOf(t, first)
+		for _, mode := range []string{"open", "closed", "error", "local"} {
+			do(t, r, "POLICY", "SET", mode, 2, "1/h", "FAIL", mode)
 		}
-	}
-	pipe := r.Pipeline()
-	slow, behind := pipe.Do(t.Context(), "HGETALL", "open:"+keyOn(first, 2, "open")), pipe.Do(t.Context(), "LIMIT", "live", live, "PEEK")
-	if _, _ = pipe.Exec(t.Context()); !strings.HasPrefix(replyOf(slow), "error INDETERMINATE") || !strings.HasSuffix(replyOf(behind), "quota]") {
-		t.Errorf("a live key behind a lost one: %s, %s", replyOf(slow), replyOf(behind))
-	}
-	if kept := first.info.Router.Counts.Kept.Load(); kept != 0 {
-		t.Errorf("%d refused requests have kept units", kept)
-	}
+		do(t, r, "POLICY", "SET", "live", 2, "1/h")
+		do(t, r, "OVERRIDE", "SET", "live", "10.1.0.0/16", "BLOCK")
+		live, lost := keyOn(first, 1, "live"), func(policy string) string { return policy + " " + keyOn(first, 2, policy) }
+		if err := second.Shutdown(t.Context()); err != nil {
+			t.Fatal(err)
+		}
+		testnet.Eventually(t, "the shard is down", first.info.Router.Troubled)
+		for _, c := range [][2]string{
+			{"LIMIT " + lost("open"), `^\[1 .* open\]`},
+			{"LIMIT " + lost("closed"), `^\[0 .* closed\]`},
+			{"LIMIT " + lost("error"), `^error CLUSTERDOWN .*shard 2 is down`},
+			{"LIMITALL live " + live + " 1 " + lost("closed") + " 1", `^\[0 1 .*closed`},
+			{"LIMITALL live " + live + " 1 " + lost("error") + " 1", `^error CLUSTERDOWN`},
+			{"LIMITALL live " + live + " 1 " + lost("open") + " 1", `^\[1 -1 0 \[\[live 1 2 1 .*open`},
+			{"ENFORCE error together live " + live + " 1 _ _ _ _ together " + lost("error") + " 1 _ _ _ _", `^\[\[1 2 0 .* error CLUSTERDOWN`},
+			{"LIMITALL " + lost("open") + " 1 live " + live + " 1", `^\[0 1 .*quota`},
+			{"LIMITALL " + lost("error") + " 1 live " + live + " 1", `^\[0 .*quota`},
+			{"LIMITALL live " + live + " 1 " + lost("local") + " 1", `^\[0 0 .*quota`},
+			{"LIMIT " + lost("local"), `^\[1 .* local\]`}, // its share of one is left
+			{"DBSIZE", `^error CLUSTERDOWN`},
+			{"FLUSHALL", `^error CLUSTERDOWN`},
+			{"EXISTS live:" + live, `^1$`},
+			{"POLICY SET live 9 1/h", `^error INDETERMINATE .*shard 2`},
+			{"OVERRIDE DEL live 10.1.0.0/16", `^error INDETERMINATE`},
+			{"OVERRIDE SET live 10.2.0.0/16 BLOCK", `^error INDETERMINATE`},
+		} {
+			if got := said(t, r, c[0]); !regexp.MustCompile(c[1]).MatchString(got) {
+				t.Errorf("%s: got %s, want %s", c[0], got, c[1])
+			}
+		}
+		pipe := r.Pipeline()
+		slow, behind := pipe.Do(t.Context(), "HGETALL", "open:"+keyOn(first, 2, "open")), pipe.Do(t.Context(), "LIMIT", "live", live, "PEEK")
+		if _, _ = pipe.Exec(t.Context()); !strings.HasPrefix(replyOf(slow), "error INDETERMINATE") || !strings.HasSuffix(replyOf(behind), "quota]") {
+			t.Errorf("a live key behind a lost one: %s, %s", replyOf(slow), replyOf(behind))
+		}
+		if kept := first.info.Router.Counts.Kept.Load(); kept != 0 {
+			t.Errorf("%d refused requests have kept units", kept)
+		}
 
-	startReady(t, second.cfg)
-	eventually(t, "the shard has the changes", func() bool {
-		return strings.HasSuffix(said(t, r, "LIMIT "+lost("live")+" 1 PEEK FROM 10.2.0.1"), "blocked]")
+		startReady(t, second.cfg)
+		testnet.Eventually(t, "the shard has the changes", func() bool {
+			return strings.HasSuffix(said(t, r, "LIMIT "+lost("live")+" 1 PEEK FROM 10.2.0.1"), "blocked]")
+		})
+		if got := said(t, r, "LIMIT "+lost("live")+" 1 FROM 10.1.0.1"); !strings.HasPrefix(got, "[1 9 8 ") {
+			t.Errorf("from the network that is no longer blocked: %s", got)
+		}
 	})
-	if got := said(t, r, "LIMIT "+lost("live")+" 1 FROM 10.1.0.1"); !strings.HasPrefix(got, "[1 9 8 ") {
-		t.Errorf("from the network that is no longer blocked: %s", got)
-	}
 }
 
 func TestClientsAndSidecarsKeepLimitingBesideALostShard(t *testing.T) {
-	t.Parallel()
-	first, second := twoShards(t, func(c *Config) { c.Addrs = []string{freeAddr()} })
-	do(t, redisOf(t, first), "POLICY", "SET", "p", "fixed-window", 1, "1h")
-	sidecar := startReady(t, Config{Fail: FailOpen, Upstream: Upstream{Addrs: first.cfg.Addrs}})
-	if err := second.Shutdown(t.Context()); err != nil {
-		t.Fatal(err)
-	}
-	eventually(t, "the shard is down", first.info.Router.Troubled)
-	live, lost := keyOn(first, 1, "p"), keyOn(first, 2, "p")
-	do(t, redisOf(t, first), "LIMIT", "p", live)
+	testnet.Bubble(t, func(t *testing.T, sim *testnet.Network) {
+		first, second := twoShards(t, sim, func(c *Config) { c.Addrs = []string{sim.Addr()} })
+		do(t, redisOf(t, first), "POLICY", "SET", "p", "fixed-window", 1, "1h")
+		sidecar := startReady(t, Config{Network: sim.Host("sidecar"), Fail: FailOpen, Upstream: Upstream{Addrs: first.cfg.Addrs}})
+		if err := second.Shutdown(t.Context()); err != nil {
+			t.Fatal(err)
+		}
+		testnet.Eventually(t, "the shard is down", first.info.Router.Troubled)
+		live, lost := keyOn(first, 1, "p"), keyOn(first, 2, "p")
+		do(t, redisOf(t, first), "LIMIT", "p", live)
 
-	c := clientOf(t, client.Options{Dial: first.Dial, Mode: client.Open, Failures: 1, Pause: time.Hour})
-	for _, key := range []string{lost, lost, live} {
-		if r, err := c.Limit(t.Context(), "p", key); err != nil || r.Allowed != (key == lost) {
-			t.Errorf("the client, key %s: %+v, %v", key, r, err)
+		c := clientOf(t, client.Options{Dial: first.Dial, Mode: client.Open, Failures: 1, Pause: time.Hour})
+		for _, key := range []string{lost, lost, live} {
+			if r, err := c.Limit(t.Context(), "p", key); err != nil || r.Allowed != (key == lost) {
+				t.Errorf("the client, key %s: %+v, %v", key, r, err)
+			}
 		}
-	}
-	pipe := redisOf(t, sidecar).Pipeline()
-	for _, key := range []string{lost, live, lost, live} {
-		pipe.Do(t.Context(), "LIMIT", "p", key)
-	}
-	replies, _ := pipe.Exec(t.Context())
-	for i, reply := range replies {
-		if got, want := replyOf(reply.(*redis.Cmd)), []string{" open]", " quota]"}[i%2]; !strings.HasSuffix(got, want) {
-			t.Errorf("the sidecar, request %d: got %s, want%s", i, got, want)
+		pipe := redisOf(t, sidecar).Pipeline()
+		for _, key := range []string{lost, live, lost, live} {
+			pipe.Do(t.Context(), "LIMIT", "p", key)
 		}
-	}
-	if why := sidecar.upstream.Down(); why != "" {
-		t.Errorf("the sidecar has given its upstream up: %s", why)
-	}
+		replies, _ := pipe.Exec(t.Context())
+		for i, reply := range replies {
+			if got, want := replyOf(reply.(*redis.Cmd)), []string{" open]", " quota]"}[i%2]; !strings.HasSuffix(got, want) {
+				t.Errorf("the sidecar, request %d: got %s, want%s", i, got, want)
+			}
+		}
+		if why := sidecar.upstream.Down(); why != "" {
+			t.Errorf("the sidecar has given its upstream up: %s", why)
+		}
+	})
 }
 
 func TestAStoppedRebalanceStaysStoppedAfterAFailover(t *testing.T) {
-	t.Parallel()
-	first := startReady(t, loneShard(t))
-	second := joinShard(t, first, loneShard(t))
-	// Its slot cannot move, so the rebalance cannot end by itself.
-	large := strings.Repeat("x", 1<<19)
-	for i := range 9 {
-		do(t, redisOf(t, first), "HSET", "foo", i, large)
-	}
-	watch := store.Rebalance{Token: "watcher"}
-	eventually(t, "all other slots have moved", func() bool {
-		p, _ := first.group.Rebalance(watch)
-		return p.Moved == p.Total-1 && strings.Contains(p.Stalled, "key 'foo'")
+	testnet.Bubble(t, func(t *testing.T, sim *testnet.Network) {
+		first := startReady(t, loneShard(t, sim))
+		second := joinShard(t, first, loneShard(t, sim))
+		// Its slot cannot move, so the rebalance cannot end by itself.
+		large := strings.Repeat("x", 1<<19)
+		for i := range 9 {
+			do(t, redisOf(t, first), "HSET", "foo", i, large)
+		}
+		watch := store.Rebalance{Token: "watcher"}
+		testnet.Eventually(t, "all other slots have moved", func() bool {
+			p, _ := first.group.Rebalance(watch)
+			return p.Moved == p.Total-1 && strings.Contains(p.Stalled, "key 'foo'")
+		})
+		if err := second.group.StopRebalance(); err != nil {
+			t.Fatal(err)
+		}
+		if err := first.Shutdown(t.Context()); err != nil {
+			t.Fatal(err)
+		}
+		first = startReady(t, first.cfg)
+		if _, err := first.group.Rebalance(watch); err == nil || !strings.Contains(err.Error(), "was stopped") || first.group.Shards().Rebalancing {
+			t.Errorf("the watcher's next poll: %v", err)
+		}
+		if got := do(t, redisOf(t, first), "HLEN", "foo"); got != "9" {
+			t.Errorf("the key that stayed has %s fields", got)
+		}
 	})
-	if err := second.group.StopRebalance(); err != nil {
-		t.Fatal(err)
-	}
-	if err := first.Shutdown(t.Context()); err != nil {
-		t.Fatal(err)
-	}
-	first = startReady(t, first.cfg)
-	if _, err := first.group.Rebalance(watch); err == nil || !strings.Contains(err.Error(), "was stopped") || first.group.Shards().Rebalancing {
-		t.Errorf("the watcher's next poll: %v", err)
-	}
-	if got := do(t, redisOf(t, first), "HLEN", "foo"); got != "9" {
-		t.Errorf("the key that stayed has %s fields", got)
-	}
 }
 
 func TestAWipedShardSaysSo(t *testing.T) {
-	t.Parallel()
-	first, second := twoShards(t, func(*Config) {})
-	if err := first.Shutdown(t.Context()); err != nil {
-		t.Fatal(err)
-	}
-	cfg, log := first.cfg, new(logBuffer)
-	cfg.Dir, cfg.Logger = t.TempDir(), log.logger()
-	startReady(t, cfg)
-	eventually(t, "both sides tell", func() bool {
-		return strings.Contains(log.String(), "other shards expect a shard") && strings.Contains(second.group.Shards().Shards[0].Down, "empty directories")
+	testnet.Bubble(t, func(t *testing.T, sim *testnet.Network) {
+		first, second := twoShards(t, sim, func(*Config) {})
+		if err := first.Shutdown(t.Context()); err != nil {
+			t.Fatal(err)
+		}
+		cfg, log := first.cfg, new(logBuffer)
+		cfg.Dir, cfg.Logger = testnet.TempDir(t), log.logger()
+		startReady(t, cfg)
+		testnet.Eventually(t, "both sides tell", func() bool {
+			return strings.Contains(log.String(), "other shards expect a shard") && strings.Contains(second.group.Shards().Shards[0].Down, "empty directories")
+		})
 	})
 }
 
 func TestARuleLimitsWhileNodesDisagreeAboutItsAlgorithm(t *testing.T) {
-	t.Parallel()
-	cfg := loneShard(t)
-	cfg.HTTPAddr, cfg.RulesFile = freeAddr(), filepath.Join(t.TempDir(), "rules.yaml")
-	if err := os.WriteFile(cfg.RulesFile, []byte("rules:\n  - {name: login, match: {path: /login}, limit: sliding-log 3 1h}\n"), 0o600); err != nil {
-		t.Fatal(err)
-	}
-	s := startReady(t, cfg)
-	eventually(t, "the rule has its record", func() bool { return s.ks.Begin(0).Policy([]byte("@login")) != nil })
-	r, allowed := redisOf(t, s), 0
-	for i := range 20 {
-		limit := []string{"fixed-window:3:1h", "sliding-log:3:1h"}[i%2]
-		if strings.HasPrefix(said(t, r, "ENFORCE error together "+limit+" ip=192.0.2.1 1 _ @login:ip=192.0.2.1 _ _"), "[[1 ") {
-			allowed++
+	testnet.Bubble(t, func(t *testing.T, sim *testnet.Network) {
+		cfg := loneShard(t, sim)
+		cfg.HTTPAddr, cfg.RulesFile = sim.Addr(), filepath.Join(testnet.TempDir(t), "rules.yaml")
+		if err := os.WriteFile(cfg.RulesFile, []byte("rules:\n  - {name: login, match: {path: /login}, limit: sliding-log 3 1h}\n"), 0o600); err != nil {
+			t.Fatal(err)
 		}
-	}
-	if allowed != 4 { // the first counter is replaced once
-		t.Errorf("%d of 20 are allowed", allowed)
-	}
+		s := startReady(t, cfg)
+		testnet.Eventually(t, "the rule has its record", func() bool { return s.ks.Begin(0).Policy([]byte("@login")) != nil })
+		r, allowed := redisOf(t, s), 0
+		for i := range 20 {
+			limit := []string{"fixed-window:3:1h", "sliding-log:3:1h"}[i%2]
+			if strings.HasPrefix(said(t, r, "ENFORCE error together "+limit+" ip=192.0.2.1 1 _ @login:ip=192.0.2.1 _ _"), "[[1 ") {
+				allowed++
+			}
+		}
+		if allowed != 4 { // the first counter is replaced once
+			t.Errorf("%d of 20 are allowed", allowed)
+		}
+	})
 }
 
 func TestAShardIsNotAddedWhileScriptsSpanSlots(t *testing.T) {
-	t.Parallel()
-	cfg := loneShard(t)
-	first := startReady(t, loneShard(t))
-	startReady(t, cfg)
-	said(t, redisOf(t, first), "EVAL return(redis.call('GET','undeclared')) 1 a")
-	if _, err := first.group.AddShard(cfg.Raft.Addr, false); err == nil || !strings.Contains(err.Error(), "get on 'undeclared'") || first.group.Shards() != nil {
-		t.Errorf("got %v", err)
-	}
+	testnet.Bubble(t, func(t *testing.T, sim *testnet.Network) {
+		cfg := loneShard(t, sim)
+		first := startReady(t, loneShard(t, sim))
+		startReady(t, cfg)
+		said(t, redisOf(t, first), "EVAL return(redis.call('GET','undeclared')) 1 a")
+		if _, err := first.group.AddShard(cfg.Raft.Addr, false); err == nil || !strings.Contains(err.Error(), "get on 'undeclared'") || first.group.Shards() != nil {
+			t.Errorf("got %v", err)
+		}
+	})
 }
 
 // outdated returns the map of before once.
@@ -437,33 +446,34 @@ func (g *outdated) Shards() *store.ShardMap {
 }
 
 func TestRequestsForAShardThatWasJustRemovedFollowItsKeys(t *testing.T) {
-	t.Parallel()
-	first, _ := twoShards(t, func(*Config) {})
-	key, before := keyOn(first, 2, "p"), first.group.Shards()
-	do(t, redisOf(t, first), "SET", "p:"+key, "v")
-	awaitRebalance(t, first, 2, func() {})
-	eventually(t, "the shard is not listed", func() bool { return first.group.Shards().Find(2) == nil })
-	run := func(g *outdated, line string) *store.Batch {
-		r := router.Router{Group: g, Table: first.info.Commands}
-		args := bytes.Fields([]byte(line))
-		b := &store.Batch{Requests: []store.Request{{Args: args, Cmd: r.Table.Named(args[0]).Index(), Proto: 2}}}
-		r.Run(b)
-		return b
-	}
-	for line, want := range map[string]string{
-		"GET p:" + key: "$1\r\nv\r\n", "EXISTS other p:" + key: ":1\r\n", "DBSIZE": ":1\r\n", "KEYS *": fmt.Sprintf("*1\r\n$%d\r\np:%s\r\n", len(key)+2, key),
-	} {
-		for skip := range 4 { // at whichever step the router looks
-			if b := run(&outdated{Group: first.group, before: before, skip: skip}, line); string(b.Out) != want {
-				t.Errorf("%s, outdated at step %d: %q (%s), want %q", line, skip, b.Out, b.Why, want)
+	testnet.Bubble(t, func(t *testing.T, sim *testnet.Network) {
+		first, _ := twoShards(t, sim, func(*Config) {})
+		key, before := keyOn(first, 2, "p"), first.group.Shards()
+		do(t, redisOf(t, first), "SET", "p:"+key, "v")
+		awaitRebalance(t, first, 2, func() {})
+		testnet.Eventually(t, "the shard is not listed", func() bool { return first.group.Shards().Find(2) == nil })
+		run := func(g *outdated, line string) *store.Batch {
+			r := router.Router{Group: g, Table: first.info.Commands}
+			args := bytes.Fields([]byte(line))
+			b := &store.Batch{Requests: []store.Request{{Args: args, Cmd: r.Table.Named(args[0]).Index(), Proto: 2}}}
+			r.Run(b)
+			return b
+		}
+		for line, want := range map[string]string{
+			"GET p:" + key: "$1\r\nv\r\n", "EXISTS other p:" + key: ":1\r\n", "DBSIZE": ":1\r\n", "KEYS *": fmt.Sprintf("*1\r\n$%d\r\np:%s\r\n", len(key)+2, key),
+		} {
+			for skip := range 4 { // at whichever step the router looks
+				if b := run(&outdated{Group: first.group, before: before, skip: skip}, line); string(b.Out) != want {
+					t.Errorf("%s, outdated at step %d: %q (%s), want %q", line, skip, b.Out, b.Why, want)
+				}
 			}
 		}
-	}
-	// A second flush would erase what was taken after the first.
-	for skip := range 4 {
-		g := &outdated{Group: first.group, before: before, skip: skip}
-		if b := run(g, "FLUSHALL"); g.first != 1 || b.Outcome == store.NotApplied {
-			t.Errorf("FLUSHALL, outdated at step %d: sent %d times, %v (%s)", skip, g.first, b.Outcome, b.Why)
+		// A second flush would erase what was taken after the first.
+		for skip := range 4 {
+			g := &outdated{Group: first.group, before: before, skip: skip}
+			if b := run(g, "FLUSHALL"); g.first != 1 || b.Outcome == store.NotApplied {
+				t.Errorf("FLUSHALL, outdated at step %d: sent %d times, %v (%s)", skip, g.first, b.Outcome, b.Why)
+			}
 		}
-	}
+	})
 }

@@ -6,9 +6,11 @@ import (
 	"fmt"
 	"slices"
 	"strings"
+	"sync/atomic"
 	"testing"
 	"time"
 
+	"github.com/stint-dev/stint/cmd/stint/e2e/testnet"
 	"github.com/stint-dev/stint/engine/store"
 	"github.com/stint-dev/stint/server/resp"
 	"github.com/stint-dev/stint/server/script"
@@ -59,21 +61,17 @@ func wantReplies(t *testing.T, s *Server, commands, want string) {
 }
 
 // scriptLeader waits until the nodes agree on one of them as the leader, and replicate scripts.
-func scriptLeader(t *testing.T, nodes ...*Server) *Server {
+func scriptLeader(t *testing.T, nodes ...*Server) (leader *Server) {
 	t.Helper()
-	for end := time.Now().Add(patience); time.Now().Before(end); time.Sleep(time.Millisecond) {
-		for _, leader := range nodes {
-			id := leader.group.Status().ServerID
-			if !slices.ContainsFunc(nodes, func(s *Server) bool {
-				st := s.group.Status()
-				return !st.Serving || st.Leader == nil || st.Leader.ServerID != id || st.FormatLevel < store.ScriptsLevel
-			}) {
-				return leader
-			}
-		}
-	}
-	t.Fatal("no leader")
-	return nil
+	testnet.Eventually(t, "all nodes follow one leader", func() bool {
+		leader = nodes[leaderOf(t, nodes...)]
+		id := leader.group.Status().ServerID
+		return !slices.ContainsFunc(nodes, func(s *Server) bool {
+			st := s.group.Status()
+			return !st.Serving || st.Leader == nil || st.Leader.ServerID != id || st.FormatLevel < store.ScriptsLevel
+		})
+	})
+	return leader
 }
 
 const incrScript = "return redis.call('incr','n')"
@@ -82,9 +80,16 @@ var incrSHA = script.SHA([]byte(incrScript))
 
 const loadIncr = `SCRIPT LOAD "` + incrScript + `"`
 
+// ticking returns a clock that gains a microsecond with each reading. TIME is unique across entries only if scripts
+// take time, and in virtual time they take none.
+func ticking() func() time.Time {
+	var readings atomic.Int64
+	return func() time.Time { return time.Now().Add(time.Duration(readings.Add(1)) * time.Microsecond) }
+}
+
 // testSharedEntries compares replies with those of a node without Raft, and counts entries.
 func testSharedEntries(t *testing.T, leader, via *Server) {
-	model := start(t, Config{})
+	model := start(t, Config{Now: ticking()})
 	compare := func(commands string) {
 		t.Helper()
 		wantReplies(t, via, commands, pipelined(t, model, commands))
@@ -98,12 +103,11 @@ func testSharedEntries(t *testing.T, leader, via *Server) {
 		"INCR n;MULTI;EVALSHA " + incrSHA + " 0;LPOP n;EXEC;EVAL error() 0;MULTI;EXEC;EVALSHA f 0;",
 		`EVAL "return redis.call('zadd','z',1,table.concat(redis.call('time'),'.'))" 0;`,
 	} {
-		before, begun := leader.group.Status().Entries, time.Now()
+		before := leader.group.Status().Entries
 		compare(strings.Repeat(unit, 100))
-		// A batch also ends with the read buffer, and on a busy machine after 10 ms.
-		n := leader.group.Status().Entries - before
-		if most := min(4+uint64(time.Since(begun)/(10*time.Millisecond)), 25); n > most {
-			t.Errorf("100 times %s: %d entries, want at most %d", unit, n, most)
+		// A batch also ends with the read buffer.
+		if n := leader.group.Status().Entries - before; n > 4 {
+			t.Errorf("100 times %s: %d entries, want at most 4", unit, n)
 		}
 	}
 	const megabytes = `EVAL "for i=1,ARGV[1] do redis.call('setrange',ARGV[1]..i,900000,'x') end" 0 `
@@ -121,65 +125,71 @@ func testSharedEntries(t *testing.T, leader, via *Server) {
 }
 
 func TestScriptsOnAStrictNode(t *testing.T) {
-	t.Parallel()
-	cfg := Config{Dir: t.TempDir(), Durability: DurabilityStrict}
-	s := scriptLeader(t, start(t, cfg))
-	testSharedEntries(t, s, s)
+	testnet.Bubble(t, func(t *testing.T, _ *testnet.Network) {
+		cfg := Config{Dir: testnet.TempDir(t), Durability: DurabilityStrict, Now: ticking()}
+		s := scriptLeader(t, start(t, cfg))
+		testSharedEntries(t, s, s)
 
-	before, begun := s.group.Status().Entries, time.Now()
-	pipelined(t, s, strings.Repeat(loadIncr+";", 50))
-	if n := s.group.Status().Entries - before; n > 1+uint64(time.Since(begun)/time.Second) { // the time is logged each second
-		t.Errorf("loading a known script has written %d entries", n)
-	}
-	for _, c := range [][2]string{{"FLUSHALL", "[1] 1"}, {"RAFT SNAPSHOT", "[1] 2"}, {"SCRIPT FLUSH", "[0] NOSCRIPT"}} {
-		wantReplies(t, s, c[0], "OK")
-		s.Shutdown(context.Background())
-		s = scriptLeader(t, start(t, cfg))
-		wantReplies(t, s, fmt.Sprintf("SCRIPT EXISTS %s;EVALSHA %[1]s 0", strings.ToUpper(incrSHA)), c[1])
-	}
+		before := s.group.Status().Entries
+		pipelined(t, s, strings.Repeat(loadIncr+";", 50))
+		if n := s.group.Status().Entries - before; n > 0 {
+			t.Errorf("loading a known script has written %d entries", n)
+		}
+		for _, c := range [][2]string{{"FLUSHALL", "[1] 1"}, {"RAFT SNAPSHOT", "[1] 2"}, {"SCRIPT FLUSH", "[0] NOSCRIPT"}} {
+			wantReplies(t, s, c[0], "OK")
+			s.Shutdown(context.Background())
+			s = scriptLeader(t, start(t, cfg))
+			wantReplies(t, s, fmt.Sprintf("SCRIPT EXISTS %s;EVALSHA %[1]s 0", strings.ToUpper(incrSHA)), c[1])
+		}
+	})
 }
 
 func TestScriptsInACluster(t *testing.T) {
-	t.Parallel()
-	var nodes []*Server
-	for _, cfg := range threeNodes(t) {
-		cfg.Raft.ElectionTimeout = time.Second
-		nodes = append(nodes, start(t, cfg))
-	}
-	leader := scriptLeader(t, nodes...)
-	followers := slices.DeleteFunc(slices.Clone(nodes), func(s *Server) bool { return s == leader })
-	testSharedEntries(t, leader, leader)
-	testSharedEntries(t, leader, followers[0])
-	everywhere := func(nodes []*Server, want string) {
-		t.Helper()
-		for _, s := range nodes {
-			wantReplies(t, s, fmt.Sprintf("FLUSHALL;SCRIPT EXISTS %s f;EVALSHA %[1]s 0", incrSHA), want)
+	testnet.Bubble(t, func(t *testing.T, sim *testnet.Network) {
+		var nodes []*Server
+		for _, cfg := range threeNodes(t, sim) {
+			cfg.Now = ticking()
+			nodes = append(nodes, start(t, cfg))
 		}
-	}
-	wantReplies(t, followers[1], "SCRIPT FLUSH", "OK")
-	everywhere(nodes, "OK [0 0] NOSCRIPT")
-	wantReplies(t, followers[0], "MULTI;"+loadIncr+";EXEC", "OK QUEUED ["+incrSHA+"]")
-	everywhere(nodes, "OK [1 0] 1")
-	wantReplies(t, leader, "SCRIPT FLUSH;"+loadIncr, "OK "+incrSHA)
-	leader.Shutdown(context.Background())
-	scriptLeader(t, followers...)
-	everywhere(followers, "OK [1 0] 1")
+		leader := scriptLeader(t, nodes...)
+		followers := slices.DeleteFunc(slices.Clone(nodes), func(s *Server) bool { return s == leader })
+		testSharedEntries(t, leader, leader)
+		testSharedEntries(t, leader, followers[0])
+		everywhere := func(nodes []*Server, want string) {
+			t.Helper()
+			for _, s := range nodes {
+				wantReplies(t, s, fmt.Sprintf("FLUSHALL;SCRIPT EXISTS %s f;EVALSHA %[1]s 0", incrSHA), want)
+			}
+		}
+		wantReplies(t, followers[1], "SCRIPT FLUSH", "OK")
+		everywhere(nodes, "OK [0 0] NOSCRIPT")
+		wantReplies(t, followers[0], "MULTI;"+loadIncr+";EXEC", "OK QUEUED ["+incrSHA+"]")
+		everywhere(nodes, "OK [1 0] 1")
+		wantReplies(t, leader, "SCRIPT FLUSH;"+loadIncr, "OK "+incrSHA)
+		leader.Shutdown(context.Background())
+		scriptLeader(t, followers...)
+		everywhere(followers, "OK [1 0] 1")
+	})
 }
 
 func TestScriptLoadAtFullMemory(t *testing.T) {
-	cfg := Config{Dir: t.TempDir(), Durability: DurabilityStrict, MaxMemory: 1 << 20}
-	s := scriptLeader(t, start(t, cfg))
-	wantReplies(t, s, "SETRANGE a 500000 x;SETRANGE a 1100000 x;SET b 1;"+loadIncr, "500001 1100001 OOM "+incrSHA)
-	s.Shutdown(context.Background())
-	wantReplies(t, scriptLeader(t, start(t, cfg)), "SCRIPT EXISTS "+incrSHA, "[1]")
+	testnet.Bubble(t, func(t *testing.T, _ *testnet.Network) {
+		cfg := Config{Dir: testnet.TempDir(t), Durability: DurabilityStrict, MaxMemory: 1 << 20}
+		s := scriptLeader(t, start(t, cfg))
+		wantReplies(t, s, "SETRANGE a 500000 x;SETRANGE a 1100000 x;SET b 1;"+loadIncr, "500001 1100001 OOM "+incrSHA)
+		s.Shutdown(context.Background())
+		wantReplies(t, scriptLeader(t, start(t, cfg)), "SCRIPT EXISTS "+incrSHA, "[1]")
+	})
 }
 
 func TestScriptsWithoutAQuorum(t *testing.T) {
-	cfg := threeNodes(t)[0]
-	cfg.DecisionTimeout = 10 * time.Millisecond
-	s := start(t, cfg)
-	wantReplies(t, s, loadIncr+";SCRIPT FLUSH", incrSHA+" CLUSTERDOWN")
-	wantReplies(t, s, "SCRIPT EXISTS f "+incrSHA, "[0 1]")
-	wantReplies(t, s, "MULTI;"+loadIncr+";SCRIPT LOAD (;EXEC", "OK QUEUED QUEUED ["+incrSHA+" ERR]")
-	wantReplies(t, s, "MULTI;"+loadIncr+";INCR n;EXEC", "OK QUEUED QUEUED CLUSTERDOWN")
+	testnet.Bubble(t, func(t *testing.T, sim *testnet.Network) {
+		cfg := threeNodes(t, sim)[0]
+		cfg.DecisionTimeout = 10 * time.Millisecond
+		s := start(t, cfg)
+		wantReplies(t, s, loadIncr+";SCRIPT FLUSH", incrSHA+" CLUSTERDOWN")
+		wantReplies(t, s, "SCRIPT EXISTS f "+incrSHA, "[0 1]")
+		wantReplies(t, s, "MULTI;"+loadIncr+";SCRIPT LOAD (;EXEC", "OK QUEUED QUEUED ["+incrSHA+" ERR]")
+		wantReplies(t, s, "MULTI;"+loadIncr+";INCR n;EXEC", "OK QUEUED QUEUED CLUSTERDOWN")
+	})
 }

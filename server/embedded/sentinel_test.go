@@ -1,22 +1,21 @@
 package embedded
 
 import (
-	"context"
 	"slices"
 	"strings"
 	"testing"
-	"time"
 
 	"github.com/redis/go-redis/v9"
 	"github.com/redis/rueidis"
 
+	"github.com/stint-dev/stint/cmd/stint/e2e/testnet"
 	"github.com/stint-dev/stint/engine/store"
 )
 
 // rueidis verifies the master with ROLE.
 func TestASentinelClientFindsASingleNode(t *testing.T) {
 	for _, durability := range []Durability{DurabilityNone, DurabilityStrict} {
-		s := start(t, Config{Addrs: []string{"127.0.0.1:0"}, Dir: t.TempDir(), Durability: durability, DecisionTimeout: patience, Password: "secret", SentinelName: "limits"})
+		s := start(t, Config{Addrs: []string{"127.0.0.1:0"}, Dir: testnet.TempDir(t), Durability: durability, DecisionTimeout: patience, Password: "secret", SentinelName: "limits"})
 		o := rueidis.ClientOption{
 			InitAddress: []string{s.redis.Addrs()[0].String()}, Password: "secret", Sentinel: rueidis.SentinelOption{MasterSet: "limits", Password: "secret"},
 		}
@@ -54,80 +53,85 @@ func masterOf(t *testing.T, r *redis.Client) string {
 }
 
 func TestANodeWithoutALeaderNamesItselfOnlyWhenTheOthersAreGone(t *testing.T) {
-	var nodes []*Server
-	for _, c := range threeNodes(t) {
-		c.Addrs = []string{freeAddr()}
-		nodes = append(nodes, start(t, c))
-	}
-	for _, s := range nodes {
-		waitReady(t, s)
-	}
-	var cut *Server
-	eventually(t, "a follower knows all addresses", func() bool {
-		for _, cut = range nodes {
-			status := cut.group.Status()
-			if status.State == "follower" && !slices.ContainsFunc(status.Nodes, func(n store.ClusterNode) bool { return len(n.Clients) == 0 }) {
-				return true
+	testnet.Bubble(t, func(t *testing.T, sim *testnet.Network) {
+		var nodes []*Server
+		for _, c := range threeNodes(t, sim) {
+			c.Addrs = []string{sim.Addr()}
+			nodes = append(nodes, start(t, c))
+		}
+		for _, s := range nodes {
+			waitReady(t, s)
+		}
+		var cut *Server
+		testnet.Eventually(t, "a follower knows all addresses", func() bool {
+			for _, cut = range nodes {
+				status := cut.group.Status()
+				if status.State == "follower" && !slices.ContainsFunc(status.Nodes, func(n store.ClusterNode) bool { return len(n.Clients) == 0 }) {
+					return true
+				}
+			}
+			return false
+		})
+		others := slices.DeleteFunc(nodes, func(s *Server) bool { return s == cut })
+		r := redisOf(t, cut)
+		member := redisOf(t, others[0])
+		testnet.Eventually(t, "it is removed", func() bool {
+			_ = member.Do(t.Context(), "RAFT", "SERVER", "REMOVE", cut.cfg.Raft.NodeID).Err() // an election can fail it
+			return others[0].group.Status().Voters == 2
+		})
+		testnet.Eventually(t, "the removed node has lost the leader", func() bool { return cut.group.Status().Leader == nil })
+		for i, s := range others {
+			testnet.Eventually(t, "it names a running member", func() bool {
+				master := masterOf(t, r)
+				return slices.ContainsFunc(others[i:], func(o *Server) bool { return named(o) == master })
+			})
+			if err := s.Shutdown(t.Context()); err != nil {
+				t.Fatal(err)
 			}
 		}
-		return false
+		testnet.Eventually(t, "it names itself", func() bool { return masterOf(t, r) == named(cut) })
 	})
-	others := slices.DeleteFunc(nodes, func(s *Server) bool { return s == cut })
-	r := redisOf(t, cut)
-	member := redisOf(t, others[0])
-	eventually(t, "it is removed", func() bool {
-		_ = member.Do(t.Context(), "RAFT", "SERVER", "REMOVE", cut.cfg.Raft.NodeID).Err() // an election can fail it
-		return others[0].group.Status().Voters == 2
-	})
-	eventually(t, "the removed node has lost the leader", func() bool { return cut.group.Status().Leader == nil })
-	for i, s := range others {
-		eventually(t, "it names a running member", func() bool {
-			master := masterOf(t, r)
-			return slices.ContainsFunc(others[i:], func(o *Server) bool { return named(o) == master })
-		})
-		if err := s.Shutdown(t.Context()); err != nil {
-			t.Fatal(err)
-		}
-	}
-	eventually(t, "it names itself", func() bool { return masterOf(t, r) == named(cut) })
 }
 
 func TestEveryNodeAnnouncesANewLeader(t *testing.T) {
-	ctx, cancel := context.WithTimeout(t.Context(), 2*patience)
-	defer cancel()
-	var nodes []*Server
-	for _, c := range threeNodes(t) {
-		c.Addrs = []string{freeAddr()}
-		nodes = append(nodes, start(t, c))
-	}
-	var events []*redis.PubSub
-	for _, s := range nodes {
-		waitReady(t, s)
-		sub := redisOf(t, s).Subscribe(ctx, "+switch-master")
-		defer sub.Close()
-		if _, err := sub.Receive(ctx); err != nil {
-			t.Fatal(err)
+	testnet.Bubble(t, func(t *testing.T, sim *testnet.Network) {
+		ctx := t.Context()
+		var nodes []*Server
+		for _, c := range threeNodes(t, sim) {
+			c.Addrs = []string{sim.Addr()}
+			nodes = append(nodes, start(t, c))
 		}
-		events = append(events, sub)
-	}
-	// Whoever leads now, the second handover is a change.
-	for _, to := range nodes[:2] {
+		var events []*redis.PubSub
 		for _, s := range nodes {
-			r, want := redisOf(t, s), named(to)
-			for tick := time.Tick(10 * time.Millisecond); masterOf(t, r) != want; <-tick {
-				if err := to.group.Transfer(to.cfg.Raft.NodeID); ctx.Err() != nil {
-					t.Fatalf("%s does not name %s: %v", s.cfg.Raft.NodeID, want, err)
+			waitReady(t, s)
+			sub := redisOf(t, s).Subscribe(ctx, "+switch-master")
+			defer sub.Close()
+			if _, err := sub.Receive(ctx); err != nil {
+				t.Fatal(err)
+			}
+			events = append(events, sub)
+		}
+		// Whoever leads now, the second handover is a change.
+		for _, to := range nodes[:2] {
+			for _, s := range nodes {
+				r, want := redisOf(t, s), named(to)
+				testnet.Eventually(t, s.cfg.Raft.NodeID+" names "+want, func() bool {
+					if masterOf(t, r) == want {
+						return true
+					}
+					_ = to.group.Transfer(to.cfg.Raft.NodeID) // an election can fail it
+					return false
+				})
+			}
+		}
+		for i, sub := range events {
+			for payload := ""; !strings.HasSuffix(payload, " "+named(nodes[1])); {
+				m, err := sub.ReceiveTimeout(ctx, patience)
+				if err != nil {
+					t.Fatalf("node %d, after %q: %v", i, payload, err)
 				}
+				payload = m.(*redis.Message).Payload
 			}
 		}
-	}
-	for i, sub := range events {
-		for payload := ""; !strings.HasSuffix(payload, " "+named(nodes[1])); {
-			m, err := sub.ReceiveTimeout(ctx, patience)
-			if err != nil {
-				t.Fatalf("node %d, after %q: %v", i, payload, err)
-			}
-			payload = m.(*redis.Message).Payload
-		}
-	}
+	})
 }

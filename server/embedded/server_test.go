@@ -16,7 +16,6 @@ import (
 	"sync"
 	"sync/atomic"
 	"testing"
-	"testing/synctest"
 	"time"
 
 	"github.com/redis/go-redis/v9"
@@ -24,6 +23,7 @@ import (
 
 	"github.com/stint-dev/stint/client"
 	"github.com/stint-dev/stint/cluster"
+	"github.com/stint-dev/stint/cmd/stint/e2e/testnet"
 	"github.com/stint-dev/stint/persist"
 )
 
@@ -63,7 +63,7 @@ func TestAFailedStartLeavesNothingOpen(t *testing.T) {
 	defer debug.SetGCPercent(debug.SetGCPercent(-1)) // finalizers would close files
 	for _, durability := range []Durability{DurabilityInterval, DurabilityStrict} {
 		const free = "127.0.0.1:0"
-		good := Config{Dir: t.TempDir(), Durability: durability, Addrs: []string{freeAddr()}, ClusterAddr: free, HTTPAddr: free, AdminAddr: free, PprofAddr: free, Logger: slog.New(slog.DiscardHandler)}
+		good := Config{Dir: t.TempDir(), Durability: durability, Addrs: []string{testnet.Addr(t)}, ClusterAddr: free, HTTPAddr: free, AdminAddr: free, PprofAddr: free, Logger: slog.New(slog.DiscardHandler)}
 		s := start(t, good)
 		take(t, clientOf(t, client.Options{Direct: s}), "k")
 		if _, err := Start(t.Context(), good); !errors.Is(err, persist.ErrLocked) {
@@ -252,7 +252,7 @@ func TestDialTakesALargePipeline(t *testing.T) {
 }
 
 func TestDialHasMaxClientsButNoIdleTimeout(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	testnet.Bubble(t, func(t *testing.T, _ *testnet.Network) {
 		s := start(t, Config{IdleTimeout: time.Second, MaxClients: 1})
 		c := clientOf(t, client.Options{Dial: s.Dial})
 		take(t, c, "k")

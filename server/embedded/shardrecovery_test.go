@@ -7,6 +7,7 @@ import (
 	"strings"
 	"testing"
 
+	"github.com/stint-dev/stint/cmd/stint/e2e/testnet"
 	"github.com/stint-dev/stint/engine/slot"
 )
 
@@ -18,7 +19,7 @@ type survivor struct {
 
 func lagBehind(t *testing.T, s *Server) (*Server, survivor) {
 	left := survivor{s.cfg, s.group.Status().ServerID}
-	left.cfg.Dir = t.TempDir()
+	left.cfg.Dir = testnet.TempDir(t)
 	stopNode(t, s)
 	if err := os.CopyFS(left.cfg.Dir, os.DirFS(s.cfg.Dir)); err != nil {
 		t.Fatal(err)
@@ -43,7 +44,7 @@ func (s survivor) recover(t *testing.T) *Server {
 // firstDecision returns the reason of the first decision that a node gets for a key.
 func firstDecision(t *testing.T, s *Server, key string) (reason string) {
 	r := redisOf(t, s)
-	eventually(t, "a decision", func() bool {
+	testnet.Eventually(t, "a decision", func() bool {
 		reply := said(t, r, "LIMIT fixed-window:1:1h "+key)
 		reason = strings.TrimSuffix(reply[strings.LastIndexByte(reply, ' ')+1:], "]")
 		return !strings.HasPrefix(reply, "error")
@@ -54,41 +55,43 @@ func firstDecision(t *testing.T, s *Server, key string) (reason string) {
 func TestARecoveredShardLearnsOfShardsThatItHasForgotten(t *testing.T) {
 	for lost, slots := range [][2]uint16{{6000, 8000}, {14000, 16000}} { // which it has given to shard 3
 		t.Run(fmt.Sprint("shard ", lost+1), func(t *testing.T) {
-			t.Parallel()
-			var shards [2]*Server
-			shards[0], shards[1] = twoShards(t, func(*Config) {})
-			var left survivor
-			shards[lost], left = lagBehind(t, shards[lost])
-			third := joinShard(t, shards[0], loneShard(t))
-			awaitRebalance(t, shards[0], 0, func() {})
-			key := "k"
-			for n := uint16(0); n < slots[0] || n > slots[1]; n = slot.OfNamed([]byte("fixed-window:1:1h"), []byte(key)) {
-				key += "k"
-			}
-			firstDecision(t, third, key)
-			stopNode(t, shards[0])
-			stopNode(t, shards[1])
-			recovered := left.recover(t)
-			startReady(t, shards[1-lost].cfg)
-			if reason := firstDecision(t, recovered, key); reason != "quota" {
-				t.Errorf("the second request for a limit of one: %s", reason)
-			}
+			testnet.Bubble(t, func(t *testing.T, sim *testnet.Network) {
+				var shards [2]*Server
+				shards[0], shards[1] = twoShards(t, sim, func(*Config) {})
+				var left survivor
+				shards[lost], left = lagBehind(t, shards[lost])
+				third := joinShard(t, shards[0], loneShard(t, sim))
+				awaitRebalance(t, shards[0], 0, func() {})
+				key := "k"
+				for n := uint16(0); n < slots[0] || n > slots[1]; n = slot.OfNamed([]byte("fixed-window:1:1h"), []byte(key)) {
+					key += "k"
+				}
+				firstDecision(t, third, key)
+				stopNode(t, shards[0])
+				stopNode(t, shards[1])
+				recovered := left.recover(t)
+				startReady(t, shards[1-lost].cfg)
+				if reason := firstDecision(t, recovered, key); reason != "quota" {
+					t.Errorf("the second request for a limit of one: %s", reason)
+				}
+			})
 		})
 	}
 }
 
 func TestTheLostNodesOfARecoveredShardAreNotFollowed(t *testing.T) {
-	t.Parallel()
-	first, second := twoShards(t, func(*Config) {})
-	second, left := lagBehind(t, second)
-	stopNode(t, second)
-	left.cfg.Raft.Addr = freeAddr()
-	left.cfg.Raft.Join = []string{left.cfg.Raft.Addr}
-	recovered := left.recover(t)
-	firstDecision(t, first, keyOn(first, 2, "fixed-window:1:1h"))
-	stopNode(t, recovered)
-	startReady(t, second.cfg)
-	eventually(t, "they are refused", func() bool {
-		return strings.Contains(first.group.Shards().Shards[1].Down, "lost in a quorum recovery")
+	testnet.Bubble(t, func(t *testing.T, sim *testnet.Network) {
+		first, second := twoShards(t, sim, func(*Config) {})
+		second, left := lagBehind(t, second)
+		stopNode(t, second)
+		left.cfg.Raft.Addr = sim.Addr()
+		left.cfg.Raft.Join = []string{left.cfg.Raft.Addr}
+		recovered := left.recover(t)
+		firstDecision(t, first, keyOn(first, 2, "fixed-window:1:1h"))
+		stopNode(t, recovered)
+		startReady(t, second.cfg)
+		testnet.Eventually(t, "they are refused", func() bool {
+			return strings.Contains(first.group.Shards().Shards[1].Down, "lost in a quorum recovery")
+		})
 	})
 }

@@ -4,6 +4,8 @@ import (
 	"fmt"
 	"strings"
 	"testing"
+
+	"github.com/stint-dev/stint/cmd/stint/e2e/testnet"
 )
 
 // hotFrontEnds returns a function for each front end that sends one request for a hot key, and reports whether it
@@ -42,54 +44,56 @@ func passing(request func() bool) (n int64) {
 }
 
 func TestSidecarDecidesHotKeysItselfUntilTheyAreBlocked(t *testing.T) {
-	t.Parallel()
-	up := startUpstream(t, withRules(t, Config{}))
-	wantReplies(t, up, "POLICY SET hot 1000000 1000000/10s BORROW 100ms", "OK")
-	sidecar := readySidecar(t, Config{}, addrOf(up))
-	frontEnds := hotFrontEnds(t, sidecar)
-	for stored, request := range frontEnds {
-		eventually(t, stored+" is decided in the sidecar", func() bool {
-			before := infoOf(sidecar)
-			n := passing(request)
-			after := infoOf(sidecar)
-			return n == 20 && after["sidecar_forwarded"] == before["sidecar_forwarded"] && after.Number("sidecar_local_allowed") == before.Number("sidecar_local_allowed")+n
-		})
-		if n := pipelined(t, up, "EXISTS "+stored); n != "1" {
-			t.Errorf("the upstream lacks %s: %s", stored, pipelined(t, up, "KEYS *"))
+	testnet.Bubble(t, func(t *testing.T, sim *testnet.Network) {
+		up := startUpstream(t, sim, withRules(t, Config{}))
+		wantReplies(t, up, "POLICY SET hot 1000000 1000000/10s BORROW 100ms", "OK")
+		sidecar := readySidecar(t, sim, Config{}, addrOf(up))
+		frontEnds := hotFrontEnds(t, sidecar)
+		for stored, request := range frontEnds {
+			testnet.Eventually(t, stored+" is decided in the sidecar", func() bool {
+				before := infoOf(sidecar)
+				n := passing(request)
+				after := infoOf(sidecar)
+				return n == 20 && after["sidecar_forwarded"] == before["sidecar_forwarded"] && after.Number("sidecar_local_allowed") == before.Number("sidecar_local_allowed")+n
+			})
+			if n := pipelined(t, up, "EXISTS "+stored); n != "1" {
+				t.Errorf("the upstream lacks %s: %s", stored, pipelined(t, up, "KEYS *"))
+			}
 		}
-	}
-	wantReplies(t, up, "DBSIZE", fmt.Sprint(len(frontEnds)+1)) // loans and requests share their keys
+		wantReplies(t, up, "DBSIZE", fmt.Sprint(len(frontEnds)+1)) // loans and requests share their keys
 
-	gateway := frontEnds["hot:header:X-Key=k"]
-	eventually(t, "the loan is in use", func() bool { return passing(gateway) == 20 && infoOf(sidecar).Number("sidecar_loan_tokens") > 0 })
-	wantReplies(t, up, "OVERRIDE SET hot 10.0.0.0/8 BLOCK", "OK")
-	eventually(t, "the network is blocked", func() bool { return passing(gateway) == 0 })
-	wantIn(t, viaHTTP(sidecar, "/check/hot", "k", "198.51.100.7")[:4], "200 ")
-	for stored, request := range frontEnds {
-		if key, ok := strings.CutPrefix(stored, "hot:"); ok {
-			passing(request)
-			wantReplies(t, up, "OVERRIDE SET hot "+key+" BLOCK", "OK")
-			eventually(t, stored+" is blocked", func() bool { return passing(request) == 0 })
+		gateway := frontEnds["hot:header:X-Key=k"]
+		testnet.Eventually(t, "the loan is in use", func() bool { return passing(gateway) == 20 && infoOf(sidecar).Number("sidecar_loan_tokens") > 0 })
+		wantReplies(t, up, "OVERRIDE SET hot 10.0.0.0/8 BLOCK", "OK")
+		testnet.Eventually(t, "the network is blocked", func() bool { return passing(gateway) == 0 })
+		wantIn(t, viaHTTP(sidecar, "/check/hot", "k", "198.51.100.7")[:4], "200 ")
+		for stored, request := range frontEnds {
+			if key, ok := strings.CutPrefix(stored, "hot:"); ok {
+				passing(request)
+				wantReplies(t, up, "OVERRIDE SET hot "+key+" BLOCK", "OK")
+				testnet.Eventually(t, stored+" is blocked", func() bool { return passing(request) == 0 })
+			}
 		}
-	}
+	})
 }
 
 func TestSidecarsTogetherStayWithinALimit(t *testing.T) {
-	t.Parallel()
-	const capacity = 600
-	up := startUpstream(t, Config{}) // its clock stands still, so nothing refills
-	wantReplies(t, up, fmt.Sprintf("POLICY SET hot %d %[1]d/10s", capacity), "OK")
-	a, b := readySidecar(t, Config{}, addrOf(up)), readySidecar(t, Config{}, addrOf(up))
-	first, second := hotFrontEnds(t, a), hotFrontEnds(t, b)
-	for _, stored := range []string{"hot:all", "hot:header:X-Key=k", "hot:shop,hot=grpc"} {
-		passed, refusedBefore := int64(0), infoOf(a).Number("sidecar_local_refused")
-		eventually(t, stored+" is refused in the sidecar", func() bool {
-			n := passing(first[stored]) + passing(second[stored])
-			passed += n
-			return n == 0 && infoOf(a).Number("sidecar_local_refused") > refusedBefore
-		})
-		if passed > capacity || passed == 0 { // a sidecar that stalls loses its loan, so fewer may pass
-			t.Errorf("%d requests for %s have passed a limit of %d", passed, stored, capacity)
+	testnet.Bubble(t, func(t *testing.T, sim *testnet.Network) {
+		const capacity = 600
+		up := startUpstream(t, sim, Config{}) // its clock stands still, so nothing refills
+		wantReplies(t, up, fmt.Sprintf("POLICY SET hot %d %[1]d/10s", capacity), "OK")
+		a, b := readySidecar(t, sim, Config{}, addrOf(up)), readySidecar(t, sim, Config{}, addrOf(up))
+		first, second := hotFrontEnds(t, a), hotFrontEnds(t, b)
+		for _, stored := range []string{"hot:all", "hot:header:X-Key=k", "hot:shop,hot=grpc"} {
+			passed, refusedBefore := int64(0), infoOf(a).Number("sidecar_local_refused")
+			testnet.Eventually(t, stored+" is refused in the sidecar", func() bool {
+				n := passing(first[stored]) + passing(second[stored])
+				passed += n
+				return n == 0 && infoOf(a).Number("sidecar_local_refused") > refusedBefore
+			})
+			if passed > capacity || passed == 0 { // a sidecar that stalls loses its loan, so fewer may pass
+				t.Errorf("%d requests for %s have passed a limit of %d", passed, stored, capacity)
+			}
 		}
-	}
+	})
 }

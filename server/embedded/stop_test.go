@@ -15,6 +15,7 @@ import (
 	"time"
 
 	"github.com/stint-dev/stint/client"
+	"github.com/stint-dev/stint/cmd/stint/e2e/testnet"
 )
 
 // slowPost starts a request whose body is incomplete until finish is called.
@@ -37,7 +38,7 @@ func slowPost(h http.Handler, path, body string) (finish func() *httptest.Respon
 }
 
 func TestNothingIsAcknowledgedAfterTheFinalFlush(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	testnet.Bubble(t, func(t *testing.T, _ *testnet.Network) {
 		s := start(t, Config{Dir: t.TempDir(), Unprotected: true, PoliciesFile: file(t, "p.yaml", policiesWith(5))})
 		check := slowPost(s.Handler(), "/v1/check", `{"checks": [{"policy": "api", "key": "k"}]}`)
 		block := slowPost(s.AdminHandler(), "/api/key", `{"key": "api:k", "action": "block"}`)
@@ -53,7 +54,7 @@ func TestNothingIsAcknowledgedAfterTheFinalFlush(t *testing.T) {
 }
 
 func TestAFailureDuringShutdownIsReported(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	testnet.Bubble(t, func(t *testing.T, _ *testnet.Network) {
 		var log logBuffer
 		s, full := start(t, Config{Logger: log.logger()}), errors.New("the disk is full")
 		finish := slowPost(s.Handler(), "/v1/check", "")
@@ -80,7 +81,7 @@ type writerFunc func([]byte) (int, error)
 func (f writerFunc) Write(b []byte) (int, error) { return f(b) }
 
 func TestShutdownFromTheLoggerReturns(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	testnet.Bubble(t, func(t *testing.T, _ *testnet.Network) {
 		var s *Server
 		onError := writerFunc(func(b []byte) (int, error) { return len(b), s.Shutdown(context.Background()) })
 		s = start(t, Config{Logger: slog.New(slog.NewTextHandler(onError, &slog.HandlerOptions{Level: slog.LevelError}))})

@@ -10,6 +10,8 @@ import (
 	"net/http"
 	"strings"
 	"testing"
+
+	"github.com/stint-dev/stint/cmd/stint/e2e/testnet"
 )
 
 // pki is a CA, and a Config whose certificate it has signed and whose clients it signs.
@@ -74,7 +76,7 @@ func wantCause(t *testing.T, s *Server, cause string, send func()) {
 	t.Helper()
 	want := maps.Collect(s.info.Asker.Wiring.All())
 	send()
-	eventually(t, "the cause "+cause, func() bool { return maps.Collect(s.info.Asker.Wiring.All())[cause] > want[cause] })
+	testnet.Eventually(t, "the cause "+cause, func() bool { return maps.Collect(s.info.Asker.Wiring.All())[cause] > want[cause] })
 	got := maps.Collect(s.info.Asker.Wiring.All())
 	if want[cause] = got[cause]; !maps.Equal(got, want) {
 		t.Errorf("%s: the counts are %v, want %v", cause, got, want)

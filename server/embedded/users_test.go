@@ -16,6 +16,7 @@ import (
 	"time"
 
 	"github.com/stint-dev/stint/client"
+	"github.com/stint-dev/stint/cmd/stint/e2e/testnet"
 	"github.com/stint-dev/stint/server/resp"
 )
 
@@ -96,8 +97,8 @@ func (w *wire) expect(commands, want string) {
 const noKey = "NOPERM No permissions to access a key"
 
 // followerAndLeader starts a cluster whose leader has no ACL file, so only what the follower sends can protect keys.
-func followerAndLeader(t *testing.T, cfg Config) (follower, leader *Server) {
-	configs := threeNodes(t)
+func followerAndLeader(t *testing.T, sim *testnet.Network, cfg Config) (follower, leader *Server) {
+	configs := threeNodes(t, sim)
 	var nodes [3]*Server
 	for i := range nodes {
 		configs[i].Raft.ElectionTimeout, configs[i].Logger = 0, cfg.Logger
@@ -110,8 +111,8 @@ func followerAndLeader(t *testing.T, cfg Config) (follower, leader *Server) {
 		waitReady(t, s)
 	}
 	w := loginAs(t, nodes[1], "")
-	eventually(t, "n1 leads", func() bool { w.send("RAFT TRANSFER n1"); return nodes[1].group.Status().State == "leader" })
-	eventually(t, "n0 follows", func() bool {
+	testnet.Eventually(t, "n1 leads", func() bool { w.send("RAFT TRANSFER n1"); return nodes[1].group.Status().State == "leader" })
+	testnet.Eventually(t, "n0 follows", func() bool {
 		return loginAs(t, nodes[0], "root").send("DBSIZE") == "0" && nodes[0].group.FormatLevel() > 5
 	})
 	return nodes[0], nodes[1]
@@ -134,28 +135,32 @@ var keyless = strings.Fields(`policy|get policy|list override|list override|find
 	raft|leader raft|info raft|server raft|transfer raft|snapshot shards|list shards|help sentinel|* acl|*`)
 
 func TestUsersAreLimitedInEveryCommand(t *testing.T) {
-	t.Parallel()
-	var log logBuffer
-	cfg := Config{ACLFile: writeUsers(t, "", someUsers), Logger: log.logger(), SlowlogSlowerThan: new(time.Duration)}
-	follower, _ := followerAndLeader(t, cfg)
-	for name, s := range map[string]*Server{"single": start(t, cfg), "follower": follower} {
+	for _, name := range []string{"single", "follower"} {
 		t.Run(name, func(t *testing.T) {
-			root := fillKeys(t, s)
-			const state = "POLICY GET hidden\nOVERRIDE LIST hidden\nTYPE hidden:ann\nDBSIZE"
-			before := root.send(state)
-			walkCommands(t, s)
-			listings(t, s)
-			if after := root.send(state); after != before {
-				t.Errorf("the state was %s, and is %s", before, after)
-			}
+			testnet.Bubble(t, func(t *testing.T, sim *testnet.Network) {
+				var log logBuffer
+				cfg := Config{ACLFile: writeUsers(t, "", someUsers), Logger: log.logger(), SlowlogSlowerThan: new(time.Duration)}
+				var s *Server
+				if name == "single" {
+					s = start(t, cfg)
+				} else {
+					s, _ = followerAndLeader(t, sim, cfg)
+				}
+				root := fillKeys(t, s)
+				const state = "POLICY GET hidden\nOVERRIDE LIST hidden\nTYPE hidden:ann\nDBSIZE"
+				before := root.send(state)
+				walkCommands(t, s)
+				listings(t, s)
+				if after := root.send(state); after != before {
+					t.Errorf("the state was %s, and is %s", before, after)
+				}
+				root.expect(`EVAL "return redis.call('policy','set','far',1,'1/s')" 0`, "OK")
+				testnet.Eventually(t, "the node that runs a script logs who has sent it", func() bool {
+					return regexp.MustCompile(`msg=audit user=root client=\S+ via=script action="POLICY SET far 1 1/s" result=ok`).MatchString(log.String())
+				})
+			})
 		})
 	}
-	t.Run("audit", func(t *testing.T) {
-		loginAs(t, follower, "root").expect(`EVAL "return redis.call('policy','set','far',1,'1/s')" 0`, "OK")
-		eventually(t, "the leader logs who has sent the script", func() bool {
-			return regexp.MustCompile(`msg=audit user=root client=\S+ via=script action="POLICY SET far 1 1/s" result=ok`).MatchString(log.String())
-		})
-	})
 }
 
 func walkCommands(t *testing.T, s *Server) {

@@ -2,7 +2,6 @@ package embedded
 
 import (
 	"context"
-	"log/slog"
 	"net/http/httptest"
 	"os"
 	"path/filepath"
@@ -14,6 +13,7 @@ import (
 	"time"
 
 	"github.com/stint-dev/stint/client"
+	"github.com/stint-dev/stint/cmd/stint/e2e/testnet"
 	"github.com/stint-dev/stint/engine"
 	"github.com/stint-dev/stint/engine/store"
 	"github.com/stint-dev/stint/server/health"
@@ -89,7 +89,7 @@ func (w *watching) wantFailing(options ...string) {
 }
 
 func TestWatchReloadsOnlyWhatHasChanged(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	testnet.Bubble(t, func(t *testing.T, _ *testnet.Network) {
 		w := startWatching(t, true)
 		w.s.redis.SetPassword("by-command")
 		w.edit(w.cfg.PoliciesFile, policiesWith(7))
@@ -121,7 +121,7 @@ func TestWatchReloadsOnlyWhatHasChanged(t *testing.T) {
 }
 
 func TestWatchKeepsTheStateOfABadFile(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	testnet.Bubble(t, func(t *testing.T, _ *testnet.Network) {
 		w := startWatching(t, true)
 		for option, path := range map[string]string{
 			"policies": w.cfg.PoliciesFile, "rules": w.cfg.RulesFile, "envoy-rules": filepath.Join(w.cfg.EnvoyRulesPath, "a.yaml"),
@@ -156,7 +156,7 @@ func TestWatchKeepsTheStateOfABadFile(t *testing.T) {
 }
 
 func TestAFailedReloadIsReportedWithoutWatch(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	testnet.Bubble(t, func(t *testing.T, _ *testnet.Network) {
 		w := startWatching(t, false)
 		w.edit(w.cfg.PasswordFile, "")
 		w.edit(w.cfg.HTTPTokenFile, "")
@@ -199,7 +199,7 @@ func (w *watching) loseQuorum() *quorum {
 }
 
 func TestWatchOutlastsALostQuorum(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	testnet.Bubble(t, func(t *testing.T, _ *testnet.Network) {
 		w := startWatching(t, true)
 		q := w.loseQuorum()
 		w.edit(w.cfg.PoliciesFile, policiesWith(7))
@@ -226,7 +226,7 @@ func TestWatchOutlastsALostQuorum(t *testing.T) {
 }
 
 func TestALaterLeaderClearsAFailedReload(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	testnet.Bubble(t, func(t *testing.T, _ *testnet.Network) {
 		w := startWatching(t, false)
 		w.loseQuorum()
 		w.edit(w.cfg.PoliciesFile, policiesWith(7))
@@ -253,7 +253,7 @@ func (s takingOffice) Update(context.Context, func(*engine.Tx)) error {
 }
 
 func TestAReloadWaitsForALeaderThatIsTakingOffice(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	testnet.Bubble(t, func(t *testing.T, _ *testnet.Network) {
 		for leads, want := range map[bool]error{true: nil, false: store.ErrNotLeader} {
 			s := elected{takingOffice{until: time.Now().Add(time.Second)}, func() bool { return leads }}
 			if err := s.Update(t.Context(), nil); err != want {
@@ -263,20 +263,16 @@ func TestAReloadWaitsForALeaderThatIsTakingOffice(t *testing.T) {
 	})
 }
 
-// Ports do not work on virtual time, so this server has certificates and nothing else.
 func TestWatchRenewsCertificates(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	testnet.Bubble(t, func(t *testing.T, sim *testnet.Network) {
 		w := &watching{T: t}
 		ca := issue(t, nil, inDays(900))
 		var r Raft
 		issue(t, ca, inDays(100)).trusting(ca.cert).install(t, &r)
-		s := &Server{cfg: Config{Watch: true, TLSCert: r.TLSCert, TLSKey: r.TLSKey, TLSCA: r.TLSCA}, stopping: make(chan struct{})}
-		s.log = slog.New(watchedLog{w.log.logger().Handler()})
-		s.listFiles()
-		s.secrets, _ = s.cfg.secrets()
-		s.running.Go(s.watchFiles)
-		defer s.running.Wait()
-		defer close(s.stopping)
+		s := start(t, Config{
+			Network: sim.Host("server"), Addrs: []string{"tls:" + sim.Addr()}, Watch: true, Logger: w.log.logger(), Standalone: &Standalone{},
+			TLSCert: r.TLSCert, TLSKey: r.TLSKey, TLSCA: r.TLSCA,
+		})
 		want := func(c *testCert, inUse bool, errs int) {
 			t.Helper()
 			_, failing := s.fileOf("tls-cert").State()
@@ -303,18 +299,19 @@ func TestWatchRenewsCertificates(t *testing.T) {
 }
 
 func TestWatchRenewsRaftCertificates(t *testing.T) {
-	t.Parallel()
-	ca, cfg := issue(t, nil, inDays(900)), threeNodes(t)[0]
-	cfg.Watch = true
-	issue(t, ca, inDays(100)).trusting(ca.cert).install(t, &cfg.Raft)
-	s, next := start(t, cfg), issue(t, ca, inDays(200))
-	pemFiles{next.cert, ca.key, ca.cert}.install(t, &cfg.Raft)
-	if err := s.Reload(t.Context()); err == nil || infoOf(s)["reload_failing"] != "raft-tls-cert" {
-		t.Fatalf("with the wrong key: %v, %q", err, infoOf(s)["reload_failing"])
-	}
-	next.trusting(ca.cert).install(t, &cfg.Raft)
-	eventually(t, "the certificate is renewed", func() bool {
-		i := infoOf(s)
-		return i["reload_failing"] == "" && i.Number("raft_tls_certificate_valid_until") == next.NotAfter.Unix()
+	testnet.Bubble(t, func(t *testing.T, sim *testnet.Network) {
+		ca, cfg := issue(t, nil, inDays(900)), threeNodes(t, sim)[0]
+		cfg.Watch = true
+		issue(t, ca, inDays(100)).trusting(ca.cert).install(t, &cfg.Raft)
+		s, next := start(t, cfg), issue(t, ca, inDays(200))
+		pemFiles{next.cert, ca.key, ca.cert}.install(t, &cfg.Raft)
+		if err := s.Reload(t.Context()); err == nil || infoOf(s)["reload_failing"] != "raft-tls-cert" {
+			t.Fatalf("with the wrong key: %v, %q", err, infoOf(s)["reload_failing"])
+		}
+		next.trusting(ca.cert).install(t, &cfg.Raft)
+		testnet.Eventually(t, "the certificate is renewed", func() bool {
+			i := infoOf(s)
+			return i["reload_failing"] == "" && i.Number("raft_tls_certificate_valid_until") == next.NotAfter.Unix()
+		})
 	})
 }
