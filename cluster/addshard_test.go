@@ -6,13 +6,12 @@ import (
 	"testing"
 	"time"
 
-	"github.com/stint-dev/stint/cluster/internal/state"
 	"github.com/stint-dev/stint/cmd/stint/e2e/testnet"
 )
 
 func TestAddingAShardAwaitsItsElection(t *testing.T) {
 	inTwoClusters(t, func(t *testing.T, s *backupSim) {
-		add := func() error { return s.node(0).askFirst(opAdd, addRequest{Addr: "sim1"}, nil) }
+		add := func() error { return s.add("sim1") }
 		time.Sleep(20 * time.Second)
 		s.halt(2)
 		time.Sleep(5 * time.Second)
@@ -39,14 +38,11 @@ func TestAddingAShardAwaitsItsFirstElection(t *testing.T) {
 			time.Sleep(20 * time.Second)
 			s.start(1)
 			s.start(2)
-			target := state.Server{Addr: string(s.addr(i))}
-			testnet.Eventually(t, "the node takes part", func() bool {
-				return s.node(0).askNode(t.Context(), target, shardCall{Op: opReport}, reportRequest{}, nil) == nil
-			})
+			testnet.Eventually(t, "the node takes part", s.node(i).isReady)
 			if s.node(i).Serving() {
 				t.Fatal("the election is over already")
 			}
-			if err := s.node(0).askFirst(opAdd, addRequest{Addr: target.Addr}, nil); err != nil {
+			if err := s.add(string(s.addr(i))); err != nil {
 				t.Errorf("through node %d: %v", i, err)
 			}
 		})

@@ -3,50 +3,29 @@ package cluster
 import (
 	"context"
 	"errors"
-	"fmt"
-	"time"
 
 	"github.com/hashicorp/raft"
 
 	"github.com/stint-dev/stint/cluster/internal/port"
+	"github.com/stint-dev/stint/cluster/internal/rpc"
 	"github.com/stint-dev/stint/cluster/internal/state"
 )
 
-const adminTimeout = 10 * time.Second
+const adminTimeout = rpc.Timeout
 
-// adminError is an error for an operator, as a sentence, and says whether trying again can help. Nodes send
-// it to each other.
-type adminError struct {
-	Text    string `json:"text"`
-	NoLead  bool   `json:"no_leader,omitempty"`
-	Unclear bool   `json:"unknown,omitempty"`
-}
-
-func (e *adminError) Error() string { return e.Text }
-
-// NotLeader reports that no leader was asked, so trying again is safe.
-func (e *adminError) NotLeader() bool { return e.NoLead }
-
-// Unknown reports that the change may have happened, or may still happen.
-func (e *adminError) Unknown() bool { return e.Unclear }
+// adminError is an error for an operator. Nodes send it to each other.
+type adminError = rpc.Error
 
 var (
-	errNotReady  error = &adminError{Text: "this node does not take part in a cluster yet", NoLead: true}
-	errNoLeader  error = &adminError{Text: whyNoLeader, NoLead: true}
-	errNotDone   error = &adminError{Text: whyDeposed.String(), NoLead: true}
+	errNotReady = rpc.ErrNotReady
+	errNoLeader = rpc.ErrNoLeader
+	errNotDone  = rpc.ErrDeposed
+
 	errOvertaken error = &adminError{Text: "the nodes of the cluster have changed at the same moment: look at RAFT SERVER LIST, and try again", NoLead: true}
 )
 
 // refuse makes an error for an operator, or for the log of another node.
-func refuse(format string, args ...any) error { return &adminError{Text: fmt.Sprintf(format, args...)} }
-
-func refusalOf(err error) *adminError {
-	e := new(adminError)
-	if !errors.As(err, &e) {
-		e = &adminError{Text: err.Error()}
-	}
-	return e
-}
+func refuse(format string, args ...any) error { return rpc.Errorf(format, args...) }
 
 // outcome words an error of Raft about a change of the members.
 func outcome(err error) error {

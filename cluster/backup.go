@@ -35,7 +35,7 @@ func (g *Group) Backup() (io.ReadCloser, error) {
 		}
 		_ = r.Close() // this node has only now learned that it is of a shard
 	}
-	return g.backupShards()
+	return g.shards.Backup()
 }
 
 // openSnapshot takes a snapshot with everything that this cluster has answered, and returns it and its size.

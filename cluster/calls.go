@@ -10,6 +10,8 @@ import (
 	"github.com/hashicorp/raft"
 
 	"github.com/stint-dev/stint/cluster/internal/port"
+	"github.com/stint-dev/stint/cluster/internal/rpc"
+	"github.com/stint-dev/stint/cluster/internal/shard"
 	"github.com/stint-dev/stint/engine/store"
 )
 
@@ -162,7 +164,7 @@ func (g *Group) serveCall(kind uint8, payload []byte, reply func([]byte)) {
 		if err == nil {
 			reply(nil)
 		} else {
-			answer(refusalOf(err))
+			answer(rpc.ErrorOf(err))
 		}
 	}
 	switch kind {
@@ -176,13 +178,13 @@ func (g *Group) serveCall(kind uint8, payload []byte, reply func([]byte)) {
 		answer(g.reading())
 	case callJoin:
 		later(func(ctx context.Context) {
-			answerError(decode(payload, func(r joinRequest) error { return g.addNode(ctx, r) }))
+			answerError(rpc.Decode(payload, func(r joinRequest) error { return g.addNode(ctx, r) }))
 		})
 	case callReport:
 		later(func(ctx context.Context) { answer(g.takeReport(ctx, payload)) })
 	case callAdmin:
 		later(func(ctx context.Context) {
-			answerError(decode(payload, func(c command) error { return g.execute(ctx, c) }))
+			answerError(rpc.Decode(payload, func(c command) error { return g.execute(ctx, c) }))
 		})
 	case callIndex:
 		later(func(context.Context) {
@@ -205,10 +207,10 @@ func (g *Group) serveCall(kind uint8, payload []byte, reply func([]byte)) {
 		})
 	case callShard:
 		if g.cfg.Slots == nil || g.cfg.CrossSlot == nil { // not siblings, which is set after the port has opened
-			answer(shardReply{Error: &adminError{Text: "this node cannot be a shard"}})
+			answer(shard.Response{Error: &adminError{Text: "this node cannot be a shard"}})
 			break
 		}
-		later(func(ctx context.Context) { answer(g.serveShard(ctx, payload)) })
+		later(func(ctx context.Context) { answer(g.shards.Serve(ctx, payload)) })
 	case callMessage:
 		if g.cfg.Heard != nil {
 			g.cfg.Heard(payload)
@@ -217,13 +219,4 @@ func (g *Group) serveCall(kind uint8, payload []byte, reply func([]byte)) {
 	default:
 		answerError(&adminError{Text: "this node does not know what it is asked: do all nodes run the same version?"})
 	}
-}
-
-// decode decodes a JSON payload and passes it to f.
-func decode[T any](payload []byte, f func(T) error) error {
-	var v T
-	if err := json.Unmarshal(payload, &v); err != nil {
-		return refuse("the request cannot be read: %v", err)
-	}
-	return f(v)
 }

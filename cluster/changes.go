@@ -6,5 +6,5 @@ func (g *Group) Changes() <-chan struct{} { return g.changes }
 
 func (g *Group) signalChange() {
 	signal(g.changes)
-	signal(g.peers.changed)
+	g.shards.Changed()
 }

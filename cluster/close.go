@@ -72,6 +72,7 @@ func (g *Group) shutDown(ctx context.Context) error {
 	g.leads.Wait()
 	g.wg.Wait()
 	g.readers.Wait()
+	g.shards.Wait()
 	for _, t := range g.takeWaiting(nil) {
 		g.answer(t, queued, store.NotApplied, whyStopped)
 	}

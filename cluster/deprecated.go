@@ -80,7 +80,7 @@ func (g *Group) Ready() <-chan struct{} { return g.ready }
 func (g *Group) Moved(why string) bool {
 	r := store.ParseReason(why)
 	if r.Cause == store.CauseMoved {
-		g.peers.hint(r.Slots)
+		g.shards.Hint(r.Slots)
 	}
 	return r.Cause == store.CauseMoved
 }

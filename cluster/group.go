@@ -11,6 +11,7 @@ import (
 
 	"github.com/hashicorp/raft"
 
+	"github.com/stint-dev/stint/cluster/internal/shard"
 	"github.com/stint-dev/stint/cluster/internal/state"
 	"github.com/stint-dev/stint/engine"
 	"github.com/stint-dev/stint/engine/store"
@@ -162,14 +163,8 @@ type Group struct {
 
 	// The other shards.
 	siblings Calls // to their nodes; nil: this cluster can be no shard
-	peers    peers
-	steps    chan shardStep // for the proposer
-	mover    mover
-	pulling  chan struct{} // holds a value while the catalog is copied
-	admins   chan struct{} // the same while an operator changes the shards
-	operator operator
-	mistaken atomic.Int64 // when notThatShard has last logged, unix seconds
-	exports  sync.Map     // token to *export: snapshots that are open for backups
+	shards   *shard.Coordinator
+	steps    chan shardStep // from the coordinator to the proposer
 
 	freeze   sync.Mutex // held while the keyspace is frozen; the apply lock is taken under it
 	snapshot snapshotState
@@ -212,10 +207,8 @@ func Open(cfg Config) (g *Group, err error) {
 		work: make(chan struct{}, 1), slowRead: make(chan struct{}, 1), changes: make(chan struct{}, 1),
 		stopped: make(chan struct{}), restoring: make(chan struct{}, 1), pauses: make(chan (<-chan struct{})),
 		failover: failover{suspected: make(chan struct{}, 1), changed: make(chan struct{}, 1)},
-		steps:    make(chan shardStep), pulling: make(chan struct{}, 1), admins: make(chan struct{}, 1),
-		mover: mover{turn: make(chan struct{}, 1)},
+		steps:    make(chan shardStep),
 	}
-	g.peers = peers{g: g, changed: make(chan struct{}, 1), byID: map[int]*sibling{}}
 	if g.bug == noBug {
 		g.bug = seededBug()
 	}
@@ -232,6 +225,7 @@ func Open(cfg Config) (g *Group, err error) {
 		return nil, err
 	}
 	g.state = state.New(g.stateOptions())
+	g.shards = newCoordinator(g)
 	g.deadlines = deadlines{after: cfg.DecisionTimeout, end: g.overdue}
 	if err := g.begin(); err != nil {
 		g.cancel()
@@ -308,8 +302,7 @@ func (g *Group) start() error {
 	}
 	close(g.ready)
 	if g.siblings != nil {
-		g.peers.refresh() // before the first batch
-		g.wg.Go(g.watchShards)
+		g.shards.Start() // before the first batch
 	}
 	g.updateRoute()
 	return nil

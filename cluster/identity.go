@@ -4,9 +4,10 @@ import (
 	"crypto/rand"
 	"encoding/hex"
 	"fmt"
-	"strings"
 
 	"github.com/hashicorp/raft"
+
+	"github.com/stint-dev/stint/cluster/internal/state"
 )
 
 // SoloNode is the name of a node that has no cluster.
@@ -25,12 +26,7 @@ var (
 func serverID(node, incarnation string) string { return node + "." + incarnation }
 
 // nodeOf is the name of the node with this ID.
-func nodeOf(id string) string {
-	if i := strings.LastIndexByte(id, '.'); i > 0 {
-		return id[:i]
-	}
-	return id
-}
+func nodeOf(id string) string { return state.Server{ID: id}.Name() }
 
 // identify reads the ID of this node, or makes one for a new folder.
 func (g *Group) identify() error {

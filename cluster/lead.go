@@ -104,8 +104,7 @@ func (g *Group) leadOnce(ctx context.Context) error {
 	serving, cancel := context.WithCancel(ctx)
 	g.readers.Go(func() { g.tendMembers(serving) })
 	if g.siblings != nil {
-		g.readers.Go(func() { g.tendShard(serving) })
-		g.readers.Go(func() { g.moveSlots(serving) })
+		g.readers.Go(func() { g.shards.Lead(serving) })
 	}
 	err = p.serve(ctx)
 	cancel()

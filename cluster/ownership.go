@@ -3,8 +3,8 @@ package cluster
 import (
 	"context"
 	"errors"
-	"time"
 
+	"github.com/stint-dev/stint/cluster/internal/shard"
 	"github.com/stint-dev/stint/cluster/internal/state"
 	"github.com/stint-dev/stint/engine"
 	"github.com/stint-dev/stint/engine/slot"
@@ -14,9 +14,10 @@ import (
 // This file is the proposer's part of sharding. It runs a request only if the committed state gives this shard the
 // request's slots. Ownership changes in entries of its own, between two rounds, so no decision straddles a change.
 
-const whyUnverified = "its shard was recovered from a quorum loss, and decides again when it has compared its slots with all other shards"
-
-var whyNoCatalog = store.CauseOther.Reason("policies are changed on the first shard, and this node has not yet heard that there are several")
+var (
+	whyNoCatalog  = store.CauseOther.Reason("policies are changed on the first shard, and this node has not yet heard that there are several")
+	whyUnverified = store.CauseOther.Reason(shard.WhyUnverified)
+)
 
 // admit cuts a batch off before the first request that another shard must decide. If nothing is left, it returns why.
 // slots is memory to reuse.
@@ -33,7 +34,7 @@ func (g *Group) admit(s *state.Shard, t *ticket, slots *[]uint16) (why store.Rea
 		*slots, catalog = g.cfg.Slots(&b.Requests[i], b.Prepare, (*slots)[:0])
 		switch {
 		case s.Unverified:
-			why = store.CauseOther.Reason(whyUnverified)
+			why = whyUnverified
 		case catalog && !s.First():
 			why = whyNoCatalog
 		}
@@ -96,34 +97,12 @@ func (p *proposer) shardEntry(e *state.ShardEdit, now int64) []byte {
 	return p.scripts.Append(e.Append(p.entry(state.WithShard, now, nil)))
 }
 
-// editor returns the change to commit, or nil. It runs on the proposer while no entry is in flight, so s is the
-// committed state; nil without shards. The entry gets the time now.
-type editor func(p *proposer, s *state.Shard, now int64) (*state.ShardEdit, error)
-
+// shardStep is work of the shard coordinator that runs on the proposer, between two rounds. edit returns the change to
+// commit, or nil; the entry gets the time now.
 type shardStep struct {
 	ctx  context.Context
-	edit editor
+	edit func(p *proposer, now int64) (*state.ShardEdit, error)
 	done chan error
-}
-
-// editShard has the proposer commit an edit. One whose ctx has ended is not begun, so a goroutine of one leadership
-// never acts in the next.
-func (g *Group) editShard(ctx context.Context, edit editor) error {
-	if g.term.Load() == 0 {
-		return errNoLeader
-	}
-	step := shardStep{ctx, edit, make(chan error, 1)}
-	select {
-	case g.steps <- step:
-	case <-ctx.Done():
-		return errNoLeader
-	}
-	select {
-	case err := <-step.done:
-		return err
-	case <-ctx.Done():
-		return &adminError{Text: "the change was not committed in time", Unclear: true}
-	}
 }
 
 // runStep answers a step. An error ends the leadership.
@@ -135,7 +114,7 @@ func (p *proposer) runStep(step shardStep) error {
 	}
 	now := p.clock.now(g.cfg.Keyspace.Latest())
 	p.scripts = g.state.EditScripts()
-	e, err := step.edit(p, g.state.Shard(), now)
+	e, err := step.edit(p, now)
 	if e == nil || err != nil {
 		step.done <- err
 		return nil
@@ -151,25 +130,3 @@ func (p *proposer) runStep(step shardStep) error {
 	}
 	return err
 }
-
-// editCatalog commits a change of the list of shards or of the plan, on the first shard.
-func (g *Group) editCatalog(ctx context.Context, change func(c *state.Catalog) (changed bool, err error)) error {
-	return g.editShard(ctx, func(_ *proposer, s *state.Shard, _ int64) (*state.ShardEdit, error) {
-		c := s.Catalog.Clone()
-		if changed, err := change(c); !changed {
-			return nil, err
-		}
-		return &state.ShardEdit{Catalog: c, Change: new(state.CatalogChange)}, nil
-	})
-}
-
-// confirmLead returns nil if this node was the leader at some time during the call.
-func (g *Group) confirmLead(ctx context.Context) error {
-	if term := g.term.Load(); term == 0 || !g.confirm(ctx, term, time.Now()) {
-		return errNoLeader
-	}
-	return nil
-}
-
-// leaderNow is the time of decisions on a node that leads or has led.
-func (g *Group) leaderNow() int64 { return g.clock.Load().now(g.cfg.Keyspace.Latest()) }

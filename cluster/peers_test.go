@@ -21,28 +21,28 @@ func TestAShardsLateLeaderIsKeptForAWhile(t *testing.T) {
 		for leader < 3 && s.node(leader).term.Load() == 0 {
 			leader++
 		}
-		var id int
-		if err := first.askFirst(opAdd, addRequest{string(s.addr(leader)), false}, &id); err != nil {
+		id, err := first.shards.Add(string(s.addr(leader)), false)
+		if err != nil {
 			t.Fatal(err)
 		}
 		time.Sleep(time.Second)
-		known := func() bool { return first.leaderOf(id).node.ID == string(s.node(leader).id) }
+		known := func() bool { return first.shards.PeerLeader(id).Node.ID == string(s.node(leader).id) }
 
 		s.frozen.Store(leader, true) // its Raft traffic goes on
 		for since := time.Now(); time.Since(since) < 2500*time.Millisecond; time.Sleep(50 * time.Millisecond) {
 			if !known() {
-				t.Fatalf("the leader is given up after %v: %+v", time.Since(since), first.leaderOf(id))
+				t.Fatalf("the leader is given up after %v: %+v", time.Since(since), first.shards.PeerLeader(id))
 			}
 		}
 		time.Sleep(3 * time.Second)
-		if to := first.leaderOf(id); known() || !to.lasting {
+		if to := first.shards.PeerLeader(id); known() || !to.Down {
 			t.Errorf("after five election timeouts without a report: %+v", to)
 		}
 
 		s.frozen.Delete(leader)
 		time.Sleep(2 * time.Second)
 		if !known() {
-			t.Errorf("the leader answers again, but: %+v", first.leaderOf(id))
+			t.Errorf("the leader answers again, but: %+v", first.shards.PeerLeader(id))
 		}
 	})
 }

@@ -32,8 +32,8 @@ type proposer struct {
 	ran    []*ticket // and not answered yet
 	long   bool      // a script or transaction of the last round took longer than runTime
 
-	slots  []uint16 // memory for admit
-	moving *names   // is told of written keys; nil: no slots are about to move
+	slots []uint16                   // memory for admit
+	track func(db uint8, key []byte) // is told of written keys; nil: no slots are about to move
 }
 
 // Limits of what is run at a time.
@@ -228,8 +228,8 @@ func (p *proposer) run(tasks []*ticket) (data []byte, now int64, rest []*ticket)
 			t.undo()
 		}
 	}
-	if p.moving != nil {
-		p.overlay.EachWritten(p.moving.add)
+	if p.track != nil {
+		p.overlay.EachWritten(p.track)
 	}
 	if shard != nil && shard.First() {
 		if change := p.catalogChange(); change != nil {

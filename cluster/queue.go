@@ -57,8 +57,6 @@ func (t *ticket) undo() bool {
 	return true
 }
 
-const whyNoLeader = "no leader is known: the nodes that can be reached are no majority, or are about to elect one"
-
 // Reasons that a client may read.
 var (
 	whyTime      = store.CauseOther.Reason("the time for a decision is over")
@@ -97,7 +95,7 @@ func (g *Group) finish(t *ticket, o store.Outcome, why store.Reason) {
 		if why.Cause != store.CauseMoved {
 			g.count.add(&g.count.NotApplied, 1)
 		} else if !t.relayed {
-			g.peers.hint(why.Slots) // before Done, because the router then retries with the map
+			g.shards.Hint(why.Slots) // before Done, because the router then retries with the map
 		}
 	case store.Unknown:
 		g.count.add(&g.count.Indeterminate, 1)

@@ -14,6 +14,7 @@ import (
 	"github.com/hashicorp/raft"
 
 	"github.com/stint-dev/stint/cluster/internal/port"
+	"github.com/stint-dev/stint/cluster/internal/rpc"
 	"github.com/stint-dev/stint/cluster/internal/state"
 )
 
@@ -109,11 +110,11 @@ func (g *Group) takeReport(ctx context.Context, report []byte) (a reportReply) {
 	leads := g.isReady() && g.raft.State() == raft.Leader
 	err := errNoLeader
 	if leads {
-		err = decode(report, func(m state.Member) error { return g.updateMember(ctx, m) })
+		err = rpc.Decode(report, func(m state.Member) error { return g.updateMember(ctx, m) })
 		a.Members = g.contacts()
 	}
 	if err != nil {
-		a.Refused = refusalOf(err)
+		a.Refused = rpc.ErrorOf(err)
 	}
 	return a
 }
@@ -214,7 +215,7 @@ func (g *Group) whyNoLeader() string {
 	if why := g.trouble.Load(); why != nil {
 		return *why
 	}
-	return whyNoLeader
+	return errNoLeader.Error()
 }
 
 // patience is how long a member may be silent before it counts as dead.

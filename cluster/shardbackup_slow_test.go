@@ -9,6 +9,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/stint-dev/stint/cluster/internal/shard"
 	"github.com/stint-dev/stint/cmd/stint/e2e/testnet"
 )
 
@@ -19,7 +20,7 @@ func TestSnapshotsStayOpenAsLongAsTheirBackup(t *testing.T) {
 		if err := s.node(leader).raft.LeadershipTransfer().Error(); err != nil {
 			t.Fatal(err)
 		}
-		time.Sleep(exportIdle + time.Second)
+		time.Sleep(shard.ExportIdle + time.Second)
 		if s.finish(r); s.second() == leader || s.openExports() != 0 {
 			t.Errorf("node %d leads after node %d, and %d snapshots stay open", s.second(), leader, s.openExports())
 		}
@@ -27,7 +28,7 @@ func TestSnapshotsStayOpenAsLongAsTheirBackup(t *testing.T) {
 		r = s.open(0)
 		defer r.Close()
 		s.link(0, s.second(), false)
-		time.Sleep(exportIdle + time.Second)
+		time.Sleep(shard.ExportIdle + time.Second)
 		if n := s.openExports(); n != 1 {
 			t.Errorf("%d snapshots are open, want only that of the node that reads", n)
 		}

@@ -17,10 +17,11 @@ import (
 	"github.com/stint-dev/stint/engine/store"
 )
 
-// slowSnapshots calls a function, once, when the next snapshot has been frozen.
+// slowSnapshots calls a function, once, when the next snapshot has been frozen. It also counts open snapshots.
 type slowSnapshots struct {
 	raft.SnapshotStore
 	hook *atomic.Pointer[func()]
+	open *atomic.Int32
 }
 
 func (s slowSnapshots) Create(v raft.SnapshotVersion, index, term uint64, c raft.Configuration, cIndex uint64, t raft.Transport) (raft.SnapshotSink, error) {
@@ -30,10 +31,30 @@ func (s slowSnapshots) Create(v raft.SnapshotVersion, index, term uint64, c raft
 	return s.SnapshotStore.Create(v, index, term, c, cIndex, t)
 }
 
+func (s slowSnapshots) Open(id string) (*raft.SnapshotMeta, io.ReadCloser, error) {
+	meta, r, err := s.SnapshotStore.Open(id)
+	if err != nil {
+		return nil, nil, err
+	}
+	s.open.Add(1)
+	return meta, countedSnapshot{r, s.open}, nil
+}
+
+type countedSnapshot struct {
+	io.ReadCloser
+	open *atomic.Int32
+}
+
+func (s countedSnapshot) Close() error {
+	s.open.Add(-1)
+	return s.ReadCloser.Close()
+}
+
 // backupSim has shard 1, which is node 0 and has all slots, and shard 2, which is nodes 1 and 2.
 type backupSim struct {
 	*sim
-	hooks [3]atomic.Pointer[func()]
+	hooks   [3]atomic.Pointer[func()]
+	exports atomic.Int32 // snapshots that are open on any node
 }
 
 const backupKeys = 20
@@ -48,7 +69,7 @@ func inTwoClusters(t *testing.T, f func(t *testing.T, s *backupSim)) {
 			s.nodes = append(s.nodes, newNode(t, fmt.Sprint("n", i), func(c *Config) {
 				c.Port = &PortConfig{Advertise: string(s.addr(i)), Join: join, Expect: len(join)}
 				s.openPort(i, c)
-				c.Dir, c.ElectionTimeout, c.Snapshots = "", time.Second, slowSnapshots{c.Snapshots, &s.hooks[i]}
+				c.Dir, c.ElectionTimeout, c.Snapshots = "", time.Second, slowSnapshots{c.Snapshots, &s.hooks[i], &s.exports}
 				c.CrossSlot = func() string { return "" }
 				c.Slots = func(r *store.Request, _ bool, dst []uint16) ([]uint16, bool) {
 					return append(dst, slot.Of(r.Args[1])), false
@@ -68,7 +89,7 @@ func inBackupSim(t *testing.T, f func(t *testing.T, s *backupSim)) {
 	inTwoClusters(t, func(t *testing.T, s *backupSim) {
 		testnet.Eventually(t, "shard 2 is added", func() bool {
 			time.Sleep(time.Second)
-			return s.node(0).askFirst(opAdd, addRequest{Addr: "sim1"}, nil) == nil // AddShard wants a port
+			return s.add("sim1") == nil
 		})
 		for i := range backupKeys {
 			if got, o := do(s.node(0), fmt.Sprintf("put k%d %s", i, strings.Repeat("x", 40_000))); o != store.Decided {
@@ -77,6 +98,12 @@ func inBackupSim(t *testing.T, f func(t *testing.T, s *backupSim)) {
 		}
 		f(t, s)
 	})
+}
+
+// add is AddShard through node 0, for an address without a port.
+func (s *backupSim) add(addr string) error {
+	_, err := s.node(0).shards.Add(addr, false)
+	return err
 }
 
 // second is the leader of shard 2.
@@ -120,14 +147,9 @@ func (s *backupSim) finish(r io.ReadCloser) int {
 	return info.Set.Shards[1].Slots
 }
 
-func (s *backupSim) openExports() (n int) {
+func (s *backupSim) openExports() int32 {
 	synctest.Wait()
-	for _, node := range s.nodes {
-		for range node.exports.Range {
-			n++
-		}
-	}
-	return n
+	return s.exports.Load()
 }
 
 func TestNoSlotMovesDuringASlowSnapshot(t *testing.T) {
@@ -152,12 +174,25 @@ func TestABackupStartsOverIfSlotsHaveMoved(t *testing.T) {
 	inBackupSim(t, func(t *testing.T, s *backupSim) {
 		s.hooks[s.second()].Store(new(func() {
 			for !s.rebalance() {
-				s.node(0).mover.held.Store(0) // as a new leader has it
+				if err := s.node(0).shards.PauseMoves(t.Context(), 0); err != nil { // a new leader knows of no pause
+					t.Error(err)
+				}
 				time.Sleep(50 * time.Millisecond)
 			}
 		}))
 		if slots := s.finish(s.open(0)); slots != slot.Count/2 || s.openExports() != 0 {
 			t.Errorf("shard 2 has %d slots, and %d snapshots stay open", slots, s.openExports())
+		}
+	})
+}
+
+func TestABackupNamesTheShardThatIsDownOnce(t *testing.T) {
+	inBackupSim(t, func(t *testing.T, s *backupSim) {
+		s.halt(1)
+		s.halt(2)
+		time.Sleep(10 * time.Second)
+		if _, err := s.node(0).Backup(); !strings.HasPrefix(fmt.Sprint(err), "a backup needs all shards: shard 2 is down: ") {
+			t.Error(err)
 		}
 	})
 }

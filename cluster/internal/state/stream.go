@@ -8,6 +8,7 @@ import (
 	"fmt"
 	"hash/crc32"
 	"io"
+	"strings"
 
 	"github.com/hashicorp/raft"
 
@@ -66,6 +67,14 @@ type Server struct {
 	ID    string `json:"id"`
 	Addr  string `json:"addr"`
 	Voter bool   `json:"voter"`
+}
+
+// Name returns the name that the operator gave the node: its ID without the random part.
+func (s Server) Name() string {
+	if i := strings.LastIndexByte(s.ID, '.'); i > 0 {
+		return s.ID[:i]
+	}
+	return s.ID
 }
 
 // Servers lists the nodes of Raft's configuration.

@@ -1,4 +1,4 @@
-package cluster
+package shard
 
 import (
 	"cmp"
@@ -7,6 +7,7 @@ import (
 	"slices"
 	"time"
 
+	"github.com/stint-dev/stint/cluster/internal/rpc"
 	"github.com/stint-dev/stint/cluster/internal/state"
 	"github.com/stint-dev/stint/engine/slot"
 	"github.com/stint-dev/stint/engine/store"
@@ -15,10 +16,10 @@ import (
 // A rebalance is a plan in the catalog: an owner for each slot. Each shard's leader moves its own slots towards it,
 // and the first shard's ends it when all have arrived.
 
-// tokenHolds is how long an operator who has asked for the progress keeps others out.
-const tokenHolds = 3 * time.Second
+// tokenLease is how long an operator's poll of the progress keeps other operators out.
+const tokenLease = 3 * time.Second
 
-// operator is who watches the rebalance, as this leader knows. It belongs to the holder of Group.admins.
+// operator is who watches the rebalance, as this leader knows. It belongs to the holder of the admin lock.
 type operator struct {
 	store.Rebalance
 	seen    time.Time
@@ -26,35 +27,35 @@ type operator struct {
 }
 
 // Rebalance begins a rebalance, or reports the progress of the same one. It does not wait for the moves.
-func (g *Group) Rebalance(r store.Rebalance) (p store.Progress, err error) {
+func (co *Coordinator) Rebalance(r store.Rebalance) (p store.Progress, err error) {
 	if r.Remove == store.FirstShard { // it may be down
 		return p, errRemoveFirst
 	}
-	err = g.askFirst(opRebalance, r, &p)
+	err = co.callFirst(opRebalance, r, &p)
 	return p, err
 }
 
 // StopRebalance drops the plan. Slots that are sealed still arrive.
-func (g *Group) StopRebalance() error { return g.askFirst(opStop, none{}, nil) }
+func (co *Coordinator) StopRebalance() error { return co.callFirst(opStop, none{}, nil) }
 
 var (
-	errNoShards    = refuse("this cluster has one shard: add another with stint shards add")
-	errRemoveFirst = refuse("shard 1 has the catalog, so it cannot be removed: replace its nodes, or restore a backup if all are lost")
+	errNoShards    = rpc.Errorf("this cluster has one shard: add another with stint shards add")
+	errRemoveFirst = rpc.Errorf("shard 1 has the catalog, so it cannot be removed: replace its nodes, or restore a backup if all are lost")
 )
 
-func (g *Group) serveStop(ctx context.Context, _ none) (none, error) {
-	release, err := g.takeAdminTurn(ctx)
+func (co *Coordinator) serveStop(ctx context.Context, _ none) (none, error) {
+	release, err := co.lockAdmin(ctx)
 	if err != nil {
 		return none{}, err
 	}
 	defer release()
-	if g.state.Shard() == nil {
+	if co.state.Shard() == nil {
 		return none{}, errNoShards
 	}
-	if err := g.editCatalog(ctx, func(c *state.Catalog) (bool, error) { return dropPlan(c), nil }); err != nil {
+	if err := co.editCatalog(ctx, func(c *state.Catalog) (bool, error) { return dropPlan(c), nil }); err != nil {
 		return none{}, err
 	}
-	_, _ = g.serveDeliver(ctx, none{}) // it goes on
+	_, _ = co.serveDeliver(ctx, none{}) // it goes on
 	return none{}, nil
 }
 
@@ -68,13 +69,13 @@ func dropPlan(c *state.Catalog) (dropped bool) {
 	return dropped
 }
 
-func (g *Group) serveRebalance(ctx context.Context, r store.Rebalance) (p store.Progress, err error) {
-	release, err := g.takeAdminTurn(ctx)
+func (co *Coordinator) serveRebalance(ctx context.Context, r store.Rebalance) (p store.Progress, err error) {
+	release, err := co.lockAdmin(ctx)
 	if err != nil {
 		return p, err
 	}
 	defer release()
-	s, o := g.state.Shard(), &g.operator
+	s, o := co.state.Shard(), &co.operator
 	if s == nil {
 		return p, errNoShards
 	}
@@ -83,42 +84,42 @@ func (g *Group) serveRebalance(ctx context.Context, r store.Rebalance) (p store.
 	if i := slices.IndexFunc(c.Members, func(m state.ShardMember) bool { return m.Leaving }); i >= 0 {
 		leaving = c.Members[i].ID
 	}
-	watched := time.Since(o.seen) < tokenHolds
+	watched := time.Since(o.seen) < tokenLease
 	switch again := watched && o.Rebalance == r && o.planned == c.Planned && o.planned != 0; {
 	case c.Stopped && c.Watcher == r.Token && !r.Lost: // its next poll must not begin another
 		*o = operator{}
-		err := g.editCatalog(ctx, func(c *state.Catalog) (bool, error) { c.Stopped = false; return true, nil })
-		return p, cmp.Or(err, refuse("%s", store.CauseRebalanceStopped.Reason("")))
-	case again && c.Plan == nil:
+		err := co.editCatalog(ctx, func(c *state.Catalog) (bool, error) { c.Stopped = false; return true, nil })
+		return p, cmp.Or(err, rpc.Errorf("%s", store.CauseRebalanceStopped.Reason("")))
+	case again && c.Plan == nil: // the plan that this operator has watched is finished
 		*o = operator{}
 		return store.Progress{Moved: c.Moves, Total: c.Moves, Done: true}, nil
 	case r.Remove == store.FirstShard:
 		return p, errRemoveFirst
 	case r.Remove < 0 || r.Remove > c.LastID || r.Remove == 0 && r.Lost:
-		return p, refuse("there is no shard %d: stint shards list shows them", r.Remove)
-	case r.Remove != 0 && c.Member(r.Remove) == nil:
+		return p, rpc.Errorf("there is no shard %d: stint shards list shows them", r.Remove)
+	case r.Remove != 0 && c.Member(r.Remove) == nil: // removed already, so a retry succeeds
 		return store.Progress{Done: true}, nil
 	case r.Lost:
-		return store.Progress{Done: true}, g.removeLost(ctx, r.Remove)
+		return store.Progress{Done: true}, co.removeLost(ctx, r.Remove)
 	case c.Plan != nil && leaving != r.Remove && leaving != 0:
-		return p, refuse("shard %d is being removed: wait for that, or stop it with stint shards rebalance --stop", leaving)
+		return p, rpc.Errorf("shard %d is being removed: wait for that, or stop it with stint shards rebalance --stop", leaving)
 	case c.Plan != nil && leaving != r.Remove:
-		return p, refuse("a rebalance is running: wait for it, or stop it with stint shards rebalance --stop")
+		return p, rpc.Errorf("a rebalance is running: wait for it, or stop it with stint shards rebalance --stop")
 	case c.Plan != nil && watched && o.Token != r.Token:
-		return p, refuse("%s", store.CauseRebalanceBusy.Reason(""))
+		return p, rpc.Errorf("%s", store.CauseRebalanceBusy.Reason(""))
 	case c.Plan == nil:
-		if planned, err := g.plan(ctx, r.Remove, r.Token); !planned {
+		if planned, err := co.startPlan(ctx, r.Remove, r.Token); !planned {
 			return store.Progress{Done: err == nil}, err
 		}
-		c = &g.state.Shard().Catalog
-	case c.Watcher != r.Token:
-		if err := g.editCatalog(ctx, func(c *state.Catalog) (bool, error) { c.Watcher = r.Token; return true, nil }); err != nil {
+		c = &co.state.Shard().Catalog
+	case c.Watcher != r.Token: // the lease of the previous operator has expired, or was on another leader
+		if err := co.editCatalog(ctx, func(c *state.Catalog) (bool, error) { c.Watcher = r.Token; return true, nil }); err != nil {
 			return p, err
 		}
 	}
 	*o = operator{Rebalance: r, seen: time.Now(), planned: c.Planned}
-	p.Total, p.Moved = c.Moves, max(0, c.Moves-misplaced(c.Plan, g.peers.table()))
-	for _, shard := range g.Shards().Shards {
+	p.Total, p.Moved = c.Moves, max(0, c.Moves-misplaced(c.Plan, co.peers.table()))
+	for _, shard := range co.Map().Shards {
 		if why := cmp.Or(shard.Down, shard.Stalled); why != "" && p.Stalled == "" {
 			p.Stalled = fmt.Sprintf("shard %d: %s", shard.ID, why)
 		}
@@ -136,12 +137,12 @@ func misplaced(plan state.Runs, t *state.Table) (n int) {
 	return n
 }
 
-// plan checks that all shards can take their part, and stores a plan unless there is nothing to do.
-func (g *Group) plan(ctx context.Context, remove int, token string) (planned bool, err error) {
-	members := g.state.Shard().Catalog.Members
-	reports, err := g.peers.pollAll(ctx, members, false)
+// startPlan checks that all shards can take their part, and stores a plan unless there is nothing to do.
+func (co *Coordinator) startPlan(ctx context.Context, remove int, token string) (planned bool, err error) {
+	members := co.state.Shard().Catalog.Members
+	reports, err := co.peers.pollAll(ctx, members, false)
 	if err != nil {
-		return false, refuse("no slot is moved while a shard is down; start it, or give its keys up with stint shards remove --lost: %v", err)
+		return false, rpc.Errorf("no slot is moved while a shard is down; start it, or give its keys up with stint shards remove --lost: %v", err)
 	}
 	var staying []uint16
 	var used int64
@@ -150,23 +151,23 @@ func (g *Group) plan(ctx context.Context, remove int, token string) (planned boo
 			staying = append(staying, uint16(r.ID))
 		}
 	}
-	now := g.peers.table()
-	plan, gains := spread(now, staying)
+	now := co.peers.table()
+	plan, gains := balance(now, staying)
 	moves := misplaced(plan, now)
 	if moves == 0 && remove == 0 {
 		return false, nil
 	}
 	for _, id := range staying {
 		if gains[id] > 0 {
-			err = cmp.Or(err, g.checkTarget(ctx, int(id), used/slot.Count*int64(gains[id])))
+			err = cmp.Or(err, co.checkTarget(ctx, int(id), used/slot.Count*int64(gains[id])))
 		}
 	}
 	if err != nil {
 		return false, err
 	}
-	err = g.editCatalog(ctx, func(c *state.Catalog) (bool, error) {
+	err = co.editCatalog(ctx, func(c *state.Catalog) (bool, error) {
 		if c.Plan != nil || len(c.Members) != len(members) {
-			return false, refuse("the shards have changed at the same moment: try again")
+			return false, rpc.Errorf("the shards have changed at the same moment: try again")
 		}
 		c.Plan, c.Moves, c.Planned, c.Watcher, c.Stopped = plan, moves, c.Version+1, token, false
 		if m := c.Member(remove); m != nil {
@@ -175,13 +176,13 @@ func (g *Group) plan(ctx context.Context, remove int, token string) (planned boo
 		return true, nil
 	})
 	if err == nil {
-		g.log.Info("a rebalance begins", "slots", moves, "shards", len(staying))
+		co.log.Info("a rebalance begins", "slots", moves, "shards", len(staying))
 	}
 	return err == nil, err
 }
 
-// spread gives the shards equal numbers of slots, with as few moves as possible. gains counts those by target.
-func spread(now *state.Table, shards []uint16) (plan state.Runs, gains map[uint16]int) {
+// balance gives the shards equal numbers of slots, with as few moves as possible. gains counts those by target.
+func balance(now *state.Table, shards []uint16) (plan state.Runs, gains map[uint16]int) {
 	room := map[uint16]int{}
 	for i, id := range shards {
 		room[id] = (slot.Count + len(shards) - 1 - i) / len(shards)
@@ -205,15 +206,15 @@ func spread(now *state.Table, shards []uint16) (plan state.Runs, gains map[uint1
 }
 
 // finishPlan ends the rebalance once every shard, knowing the plan, has reported exactly its part of it.
-func (g *Group) finishPlan(ctx context.Context, s *state.Shard) {
+func (co *Coordinator) finishPlan(ctx context.Context, s *state.Shard) {
 	c := &s.Catalog
 	if c.Plan == nil {
 		return
 	}
 	var owned state.Table
 	for _, m := range c.Members {
-		r := g.peers.reportOf(m.ID)
-		if r.Version < c.Planned {
+		r := co.peers.reportOf(m.ID)
+		if r.Version < c.Planned { // it may still seal slots under an earlier plan
 			return
 		}
 		for n, is := range r.Slots.All {
@@ -228,15 +229,15 @@ func (g *Group) finishPlan(ctx context.Context, s *state.Shard) {
 		return
 	}
 	planned := c.Planned
-	err := g.editCatalog(ctx, func(c *state.Catalog) (bool, error) {
+	err := co.editCatalog(ctx, func(c *state.Catalog) (bool, error) {
 		if c.Plan == nil || c.Planned != planned {
-			return false, errNotDone
+			return false, rpc.ErrDeposed
 		}
 		c.Plan, c.Members = nil, slices.DeleteFunc(c.Members, func(m state.ShardMember) bool { return m.Leaving })
 		return true, nil
 	})
 	if err == nil {
-		g.log.Info("the rebalance is done", "slots", c.Moves)
-		_, _ = g.serveDeliver(ctx, none{}) // it goes on
+		co.log.Info("the rebalance is done", "slots", c.Moves)
+		_, _ = co.serveDeliver(ctx, none{}) // it goes on
 	}
 }

@@ -1,4 +1,4 @@
-package cluster
+package shard
 
 import (
 	"context"
@@ -8,38 +8,38 @@ import (
 	"sync"
 	"sync/atomic"
 
+	"github.com/stint-dev/stint/cluster/internal/rpc"
 	"github.com/stint-dev/stint/cluster/internal/state"
 	"github.com/stint-dev/stint/engine/store"
 )
 
-// The node that is asked for a backup pauses all moves, has each shard's leader take a snapshot, and then fetches the
+// The node that takes a backup pauses all moves, has each shard's leader take a snapshot, and then fetches the
 // snapshots part by part as the backup is read. The pause is only a lease, which a new leader does not know of. What
-// makes a backup right is the check that its snapshots have one owner for each slot. shardbackupserve.go has the
-// leaders' side.
+// makes a backup right is the check that its snapshots have one owner for each slot. export.go has the leaders' side.
 
 // backupAttempts is how often snapshots are taken before a backup fails because they do not fit together.
 const backupAttempts = 3
 
-// backupShards is Backup for a set of shards.
-func (g *Group) backupShards() (io.ReadCloser, error) {
+// Backup returns a stream with a snapshot of each shard. The caller must close it.
+func (co *Coordinator) Backup() (io.ReadCloser, error) {
 	for attempt := 1; ; attempt++ {
-		b := &shardBackup{g: g}
-		b.ctx, b.cancel = context.WithCancel(g.ctx)
+		b := &backup{co: co}
+		b.ctx, b.cancel = context.WithCancel(co.ctx)
 		err := b.take()
 		if err == nil {
 			return b, nil
 		}
 		_ = b.Close() // always nil
 		if !errors.Is(err, state.ErrOwners) || attempt == backupAttempts {
-			return nil, refuse("a backup needs all shards: %v", err)
+			return nil, rpc.Errorf("a backup needs all shards: %v", err)
 		}
 	}
 }
 
-// shardBackup is a backup that is being taken or read.
-type shardBackup struct {
+// backup is a backup that is being taken or read.
+type backup struct {
 	io.Reader
-	g       *Group
+	co      *Coordinator
 	sources []*backupSource // sorted by ID
 	taken   atomic.Bool     // all snapshots exist, so slots may move again
 
@@ -48,20 +48,20 @@ type shardBackup struct {
 	keeping sync.WaitGroup
 }
 
-func (b *shardBackup) take() (err error) {
+func (b *backup) take() (err error) {
 	var members []state.ShardMember
-	if err := b.ask(store.FirstShard, opHold, none{}, &members); err != nil {
+	if err := b.call(store.FirstShard, opHold, none{}, &members); err != nil {
 		return err
 	}
 	if len(members) == 0 || members[0].ID != store.FirstShard {
-		return refuse("shard 1 does not list itself")
+		return rpc.Errorf("shard 1 does not list itself")
 	}
 	for _, m := range members {
 		s := &backupSource{b: b, shard: m.ID, token: rand.Text()}
 		b.sources = append(b.sources, s)
-		b.keeping.Go(s.keep)
+		b.keeping.Go(s.keepAlive)
 	}
-	if err := eachShard(members, func(_, id int) error { return b.ask(id, opHold, none{}, nil) }); err != nil {
+	if err := eachShard(members, func(_, id int) error { return b.call(id, opHold, none{}, nil) }); err != nil {
 		return err
 	}
 	// The first shard comes last, so that its catalog is at least as new as all others. An override counts only with
@@ -81,14 +81,14 @@ func (b *shardBackup) take() (err error) {
 	return err
 }
 
-func (b *shardBackup) ask(shard int, op string, question, answer any) error {
-	ctx, cancel := context.WithTimeout(b.ctx, adminTimeout)
+func (b *backup) call(shard int, op string, req, resp any) error {
+	ctx, cancel := context.WithTimeout(b.ctx, rpc.Timeout)
 	defer cancel()
-	return b.g.askShard(ctx, shard, op, question, answer)
+	return b.co.callLeader(ctx, shard, op, req, resp)
 }
 
-// Close lets go of the snapshots. A node that does not hear of it does so after exportIdle.
-func (b *shardBackup) Close() error {
+// Close lets go of the snapshots. A node that does not hear of it does so after ExportIdle.
+func (b *backup) Close() error {
 	b.cancel()
 	b.keeping.Wait()
 	return nil
@@ -96,7 +96,7 @@ func (b *shardBackup) Close() error {
 
 // backupSource reads the snapshot of one shard.
 type backupSource struct {
-	b      *shardBackup
+	b      *backup
 	shard  int
 	token  string
 	export atomic.Pointer[exportStatus] // nil: no node has begun
@@ -109,7 +109,7 @@ type backupSource struct {
 func (s *backupSource) snapshot() error {
 	for {
 		status := new(exportStatus)
-		if err := s.b.ask(s.shard, opExport, s.token, status); err != nil {
+		if err := s.b.call(s.shard, opExport, s.token, status); err != nil {
 			return err
 		}
 		if s.export.Store(status); status.Bytes > 0 {
@@ -118,35 +118,35 @@ func (s *backupSource) snapshot() error {
 	}
 }
 
-// keep is the goroutine that renews the pause of moves, keeps the snapshot open, and in the end closes it.
-func (s *backupSource) keep() {
-	b, g := s.b, s.b.g
-	for pause(b.ctx, g.cfg.ElectionTimeout/2) {
+// keepAlive is the goroutine that renews the pause of moves, keeps the snapshot open, and in the end closes it.
+func (s *backupSource) keepAlive() {
+	b, co := s.b, s.b.co
+	for sleep(b.ctx, co.cfg.ElectionTimeout/2) {
 		// What fails here is noticed by the check of the owners, or by Read.
 		if !b.taken.Load() {
-			_ = b.ask(s.shard, opHold, none{}, nil)
+			_ = b.call(s.shard, opHold, none{}, nil)
 		}
 		_, _ = s.fetch(b.ctx, fetchRequest{})
 	}
-	ctx, cancel := context.WithTimeout(g.ctx, g.cfg.ElectionTimeout)
+	ctx, cancel := context.WithTimeout(co.ctx, co.cfg.ElectionTimeout)
 	defer cancel()
 	_, _ = s.fetch(ctx, fetchRequest{End: true})
 }
 
-// fetch asks the node that has the snapshot, which need not lead any more.
+// fetch calls the node that has the snapshot, which need not lead any more.
 func (s *backupSource) fetch(ctx context.Context, q fetchRequest) (part []byte, err error) {
-	status, g := s.export.Load(), s.b.g
+	status, co := s.export.Load(), s.b.co
 	if status == nil {
 		return nil, nil
 	}
 	node := status.Node
-	if node.ID == string(g.id) {
+	if node.ID == co.cfg.Self.ID {
 		node = state.Server{}
 	}
-	ctx, cancel := context.WithTimeout(ctx, adminTimeout)
+	ctx, cancel := context.WithTimeout(ctx, rpc.Timeout)
 	defer cancel()
 	q.Token = s.token
-	err = g.askNode(ctx, node, shardCall{Op: opFetch}, q, &part)
+	err = co.callNode(ctx, node, request{Op: opFetch}, q, &part)
 	return part, err
 }
 
@@ -159,10 +159,10 @@ func (s *backupSource) Read(p []byte) (n int, err error) {
 		}
 		part, err := s.fetch(s.b.ctx, fetchRequest{Offset: s.offset, Bytes: want})
 		if err != nil {
-			return 0, refuse("the snapshot of shard %d cannot be fetched: %v", s.shard, err)
+			return 0, rpc.Errorf("the snapshot of shard %d cannot be fetched: %v", s.shard, err)
 		}
 		if len(part) != want {
-			return 0, refuse("shard %d has sent %d of %d bytes", s.shard, len(part), want)
+			return 0, rpc.Errorf("shard %d has sent %d of %d bytes", s.shard, len(part), want)
 		}
 		s.rest, s.offset = part, s.offset+int64(want)
 	}

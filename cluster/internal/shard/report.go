@@ -1,4 +1,4 @@
-package cluster
+package shard
 
 import (
 	"context"
@@ -7,8 +7,11 @@ import (
 	"github.com/stint-dev/stint/engine/store"
 )
 
-// shardReport is what a node says about its shard.
-type shardReport struct {
+// WhyUnverified is why a shard decides nothing after a quorum recovery.
+const WhyUnverified = "its shard was recovered from a quorum loss, and decides again when it has compared its slots with all other shards"
+
+// report is what a node says about its shard.
+type report struct {
 	Set     string              `json:"set"` // empty: it is no shard
 	ID      int                 `json:"id"`
 	Cluster string              `json:"cluster"`
@@ -36,15 +39,15 @@ type reportRequest struct {
 	Node  state.Server `json:"node,omitzero"`
 }
 
-func (g *Group) serveReport(_ context.Context, q reportRequest) (shardReport, error) {
-	status, ks, s := g.Status(), g.cfg.Keyspace, g.state.Shard()
-	r := shardReport{
-		Cluster: status.ClusterID, Level: status.FormatLevel, Node: status.ServerID, Leads: status.Serving && g.term.Load() != 0,
+func (co *Coordinator) serveReport(_ context.Context, q reportRequest) (report, error) {
+	status, ks, s := co.host.Status(), co.cfg.Keyspace, co.state.Shard()
+	r := report{
+		Cluster: status.ClusterID, Level: status.FormatLevel, Node: status.ServerID, Leads: status.Serving && co.host.Term() != 0,
 		Why: status.Why, Nodes: status.Nodes, Memory: ks.UsedMemory(), MaxMemory: ks.MaxMemory(), Keys: -1,
 	}
 	if q.Keys {
 		r.Keys = 0
-		for _, n := range ks.Stats(g.Now()).Keys {
+		for _, n := range ks.Stats(co.host.Now()).Keys {
 			r.Keys += n
 		}
 	}
@@ -53,20 +56,20 @@ func (g *Group) serveReport(_ context.Context, q reportRequest) (shardReport, er
 	}
 	r.Set, r.ID, r.Version, r.Slots = s.Set, s.ID, s.Catalog.Version, s.Runs()
 	r.Recoveries = s.Recoveries
-	if why := g.mover.stalled.Load(); why != nil && r.Leads {
+	if why := co.mover.stalled.Load(); why != nil && r.Leads {
 		r.Stalled = *why
 	}
 	if s.Unverified {
-		r.Why = whyUnverified
+		r.Why = WhyUnverified
 	}
 	if q.Set == s.Set {
-		g.peers.introduce(q.Shard, q.Node)
+		co.peers.recordCaller(q.Shard, q.Node)
 	}
 	return r, nil
 }
 
 // servers lists the nodes of a report.
-func (r *shardReport) servers() (all []state.Server) {
+func (r *report) servers() (all []state.Server) {
 	for _, n := range r.Nodes {
 		all = append(all, state.Server{ID: n.ServerID, Addr: n.Addr, Voter: n.Voter})
 	}

@@ -1,4 +1,4 @@
-package cluster
+package shard
 
 import (
 	"context"
@@ -7,6 +7,7 @@ import (
 	"sync"
 	"time"
 
+	"github.com/stint-dev/stint/cluster/internal/rpc"
 	"github.com/stint-dev/stint/cluster/internal/state"
 )
 
@@ -20,15 +21,15 @@ const (
 const (
 	// fetchBytes of a snapshot are sent at a time. Decisions share the connection, and wait behind them.
 	fetchBytes = 256 << 10
-	// exportIdle is how long a snapshot stays open for a node that has gone silent. It keeps its disk space meanwhile.
-	exportIdle = time.Minute
-	// electionsHeld is the lease on a pause of moves, in election timeouts.
-	electionsHeld = 2
+	// ExportIdle is how long a snapshot stays open for a node that has gone silent. It keeps its disk space meanwhile.
+	ExportIdle = time.Minute
+	// pauseLease is the lease on a pause of moves, in election timeouts.
+	pauseLease = 2
 )
 
 // serveHold pauses the moves from this shard, and lists the shards.
-func (g *Group) serveHold(ctx context.Context, _ none) ([]state.ShardMember, error) {
-	return g.state.Shard().Catalog.Members, g.holdMoves(ctx, electionsHeld*g.cfg.ElectionTimeout)
+func (co *Coordinator) serveHold(ctx context.Context, _ none) ([]state.ShardMember, error) {
+	return co.state.Shard().Catalog.Members, co.PauseMoves(ctx, pauseLease*co.cfg.ElectionTimeout)
 }
 
 // export is a snapshot that this node holds open for a backup.
@@ -51,14 +52,14 @@ type exportStatus struct {
 }
 
 // serveExport begins the snapshot with that token unless it has, and waits for it for a part of the time of a call.
-func (g *Group) serveExport(ctx context.Context, token string) (exportStatus, error) {
-	status := exportStatus{Node: state.Server{ID: string(g.id), Addr: g.addr()}}
-	e, err := g.beginExport(token)
+func (co *Coordinator) serveExport(ctx context.Context, token string) (exportStatus, error) {
+	status := exportStatus{Node: co.cfg.Self}
+	e, err := co.beginExport(token)
 	if err != nil {
 		return status, err
 	}
 	signal(e.used)
-	ctx, cancel := context.WithTimeout(ctx, adminTimeout/4)
+	ctx, cancel := context.WithTimeout(ctx, rpc.Timeout/4)
 	defer cancel()
 	select {
 	case <-e.taken:
@@ -69,31 +70,33 @@ func (g *Group) serveExport(ctx context.Context, token string) (exportStatus, er
 	}
 }
 
-func (g *Group) beginExport(token string) (*export, error) {
-	g.mu.Lock()
-	defer g.mu.Unlock()
-	if g.closing {
-		return nil, errNoLeader
+// beginExport returns the export with that token, and begins it unless it exists. So a retry takes no second snapshot.
+func (co *Coordinator) beginExport(token string) (*export, error) {
+	if co.host.Closing() {
+		return nil, rpc.ErrNoLeader
 	}
-	if e, ok := g.exports.Load(token); ok {
-		return e.(*export), nil
-	}
-	ctx, end := context.WithCancel(g.ctx)
+	ctx, end := context.WithCancel(co.ctx)
 	e := &export{taken: make(chan struct{}), used: make(chan struct{}, 1), end: end}
-	g.exports.Store(token, e)
-	g.readers.Go(func() {
-		defer end()
-		defer g.exports.Delete(token)
-		g.runExport(ctx, e)
-	})
+	if running, ok := co.exports.LoadOrStore(token, e); ok {
+		end()
+		return running.(*export), nil
+	}
+	forget := func() {
+		co.exports.Delete(token)
+		end()
+	}
+	if !co.spawn(func() { defer forget(); co.runExport(ctx, e) }) {
+		forget()
+		return nil, rpc.ErrNoLeader
+	}
 	return e, nil
 }
 
 // runExport is the goroutine that takes a snapshot, and closes it when it is no longer wanted.
-func (g *Group) runExport(ctx context.Context, e *export) {
+func (co *Coordinator) runExport(ctx context.Context, e *export) {
 	var stream io.ReadCloser
-	if e.err = g.awaitSettled(ctx); e.err == nil {
-		stream, e.size, e.err = g.openSnapshot()
+	if e.err = co.awaitSettled(ctx); e.err == nil {
+		stream, e.size, e.err = co.host.OpenSnapshot()
 	}
 	e.setStream(stream)
 	defer e.setStream(nil)
@@ -101,7 +104,7 @@ func (g *Group) runExport(ctx context.Context, e *export) {
 	for {
 		select {
 		case <-e.used:
-		case <-time.After(exportIdle):
+		case <-time.After(ExportIdle):
 			return
 		case <-ctx.Done():
 			return
@@ -119,16 +122,16 @@ func (e *export) setStream(stream io.ReadCloser) {
 }
 
 // awaitSettled waits for the moves that a pause does not cover: those that a former leader has sealed.
-func (g *Group) awaitSettled(ctx context.Context) error {
-	ctx, cancel := context.WithTimeout(ctx, adminTimeout)
+func (co *Coordinator) awaitSettled(ctx context.Context) error {
+	ctx, cancel := context.WithTimeout(ctx, rpc.Timeout)
 	defer cancel()
 	for {
-		n := slices.IndexFunc(g.state.Shard().Slots[:], func(s state.Slot) bool { return !s.Settled() })
+		n := slices.IndexFunc(co.state.Shard().Slots[:], func(s state.Slot) bool { return !s.Settled() })
 		if n < 0 {
 			return nil
 		}
-		if !pause(ctx, leadPause) {
-			return refuse("the move of slot %d does not end: stint shards list says why", n)
+		if !sleep(ctx, retryDelay) {
+			return rpc.Errorf("the move of slot %d does not end: stint shards list says why", n)
 		}
 	}
 }
@@ -142,9 +145,9 @@ type fetchRequest struct {
 }
 
 // serveFetch returns the next part of a snapshot.
-func (g *Group) serveFetch(_ context.Context, q fetchRequest) ([]byte, error) {
-	gone := refuse("node %s no longer has it, as after a restart: take the backup again", g.cfg.NodeID)
-	found, ok := g.exports.Load(q.Token)
+func (co *Coordinator) serveFetch(_ context.Context, q fetchRequest) ([]byte, error) {
+	gone := rpc.Errorf("node %s no longer has it, as after a restart: take the backup again", co.cfg.Self.Name())
+	found, ok := co.exports.Load(q.Token)
 	if !ok {
 		return nil, gone
 	}

@@ -1,4 +1,4 @@
-package cluster
+package shard
 
 import (
 	"cmp"
@@ -27,8 +27,9 @@ func merge(t *state.Table, runs state.Runs) {
 	}
 }
 
-// hint records what a refusal has told. The zero record is older than any other, so it changes nothing.
-func (p *peers) hint(told store.SlotRecord) {
+// Hint merges the record of a refusal into the routing map. The zero record is never newer, so it changes nothing.
+func (co *Coordinator) Hint(told store.SlotRecord) {
+	p := &co.peers
 	r := state.Run{First: told.First, Last: told.Last, Slot: state.Slot{Epoch: told.Epoch, Owner: told.Shard, Hold: state.Hold(told.State)}}
 	p.mu.Lock()
 	defer p.mu.Unlock()
@@ -49,7 +50,7 @@ func (p *peers) table() *state.Table {
 // publish makes a new map. reported says that a shard has reported other slots. The table is made anew each time and
 // not accumulated, because a quorum recovery can take a record back. The caller holds mu.
 func (p *peers) publish(reported bool) {
-	s, m := p.g.state.Shard(), &store.ShardMap{Self: p.self}
+	s, m := p.co.state.Shard(), &store.ShardMap{Self: p.self}
 	if s == nil || s.ID != p.self {
 		return // refresh follows
 	}
@@ -58,9 +59,9 @@ func (p *peers) publish(reported bool) {
 	}
 	if reported || s != p.own {
 		p.own, p.merged, m.SlotOwners = s, new(s.Slots), new(store.SlotOwners)
-		for id, sib := range p.byID {
+		for id, pr := range p.byID {
 			if id != s.ID {
-				merge(p.merged, sib.report.Slots)
+				merge(p.merged, pr.report.Slots)
 			}
 		}
 		merge(p.merged, p.hints)
@@ -68,7 +69,7 @@ func (p *peers) publish(reported bool) {
 			if m.Owner[n] = cmp.Or(is.Owner, store.FirstShard); !is.Settled() {
 				m.Unsettled.Add(uint16(n))
 			}
-			if p.g.bug == bugNoSeal && s.Slots[n].Hold == state.Sealed {
+			if p.co.cfg.NoSeal && s.Slots[n].Hold == state.Sealed {
 				m.Owner[n] = uint16(s.ID)
 			}
 		}
@@ -89,10 +90,10 @@ func (p *peers) publish(reported bool) {
 		newest = first.report.Version
 	}
 	for _, member := range s.Catalog.Members {
-		sib := cmp.Or(p.byID[member.ID], &sibling{why: "it has not answered yet"})
-		r := &sib.report
+		pr := cmp.Or(p.byID[member.ID], &peer{why: "it has not answered yet"})
+		r := &pr.report
 		m.Shards = append(m.Shards, store.Shard{
-			ID: member.ID, ClusterID: cmp.Or(r.Cluster, member.Cluster), Nodes: sib.nodes(member), Down: cmp.Or(sib.why, r.Why),
+			ID: member.ID, ClusterID: cmp.Or(r.Cluster, member.Cluster), Nodes: pr.nodes(member), Down: cmp.Or(pr.why, r.Why),
 			Leaving: member.Leaving, Slots: has[member.ID], Planned: planned[member.ID],
 			Memory: r.Memory, MaxMemory: r.MaxMemory, Keys: -1, Stalled: r.Stalled, Behind: r.Version < newest,
 		})
@@ -112,14 +113,14 @@ func slotsOf(owners *[slot.Count]uint16) map[int]int {
 }
 
 // nodes returns the nodes as last reported, or else as the catalog has them.
-func (sib *sibling) nodes(m state.ShardMember) []store.ClusterNode {
-	if sib.why == "" && sib.report.Node != "" {
-		return sib.report.Nodes
+func (pr *peer) nodes(m state.ShardMember) []store.ClusterNode {
+	if pr.why == "" && pr.report.Node != "" {
+		return pr.report.Nodes
 	}
-	nodes := slices.Clone(sib.report.Nodes)
-	for i := 0; sib.report.Node == "" && i < len(m.Nodes); i++ {
+	nodes := slices.Clone(pr.report.Nodes)
+	for i := 0; pr.report.Node == "" && i < len(m.Nodes); i++ {
 		n := m.Nodes[i]
-		nodes = append(nodes, store.ClusterNode{NodeID: nodeOf(n.ID), ServerID: n.ID, Addr: n.Addr, Voter: n.Voter})
+		nodes = append(nodes, store.ClusterNode{NodeID: n.Name(), ServerID: n.ID, Addr: n.Addr, Voter: n.Voter})
 	}
 	for i := range nodes {
 		nodes[i].Leader, nodes[i].Alive, nodes[i].Contact = false, false, -1
@@ -127,17 +128,17 @@ func (sib *sibling) nodes(m state.ShardMember) []store.ClusterNode {
 	return nodes
 }
 
-// ListShards is Shards after asking all shards now, with their keys counted.
-func (g *Group) ListShards(ctx context.Context) *store.ShardMap {
-	s := g.state.Shard()
-	if s == nil || !g.isReady() {
-		return g.Shards()
+// List is Map after polling all shards now, with their keys counted.
+func (co *Coordinator) List(ctx context.Context) *store.ShardMap {
+	s := co.state.Shard()
+	if s == nil || !co.host.Ready() {
+		return co.Map()
 	}
-	reports, _ := g.peers.pollAll(ctx, s.Catalog.Members, true) // errors are in the map
-	if g.Shards() == nil {
+	reports, _ := co.peers.pollAll(ctx, s.Catalog.Members, true) // errors are in the map
+	if co.Map() == nil {
 		return nil
 	}
-	m := *g.Shards()
+	m := *co.Map()
 	m.Shards = slices.Clone(m.Shards)
 	for _, r := range reports {
 		if shard := m.Find(r.ID); shard != nil {

@@ -1,4 +1,4 @@
-package cluster
+package shard
 
 import (
 	"math/rand/v2"
@@ -21,7 +21,7 @@ func TestAPlanIsEvenAndMovesOnlyWhatItMust(t *testing.T) {
 		} else {
 			shards = append(shards, id)
 		}
-		plan, gains := spread(now, shards)
+		plan, gains := balance(now, shards)
 		has, gives := map[uint16]int{}, map[uint16]int{}
 		for n, want := range plan.All {
 			if has[want.Owner]++; now[n].Owner != want.Owner {
@@ -84,7 +84,7 @@ func TestWhoGetsTheSlotsOfLostShard3(t *testing.T) {
 		return append(all, state.Run{First: uint16(len(records)), Last: slot.Count - 1, Slot: record(1, 1, state.Owned)})
 	}
 	var unknown state.Slot
-	live := []shardReport{
+	live := []report{
 		{ID: 1, Slots: runs(record(2, 3, state.Absent), record(2, 2, state.Absent), record(2, 3, state.Absent), record(2, 2, state.Sealed))},
 		{ID: 2, Slots: runs(unknown, record(3, 3, state.Sealed), record(3, 2, state.Incoming), record(2, 2, state.Incoming))},
 	}

@@ -1,0 +1,57 @@
+// Package rpc defines the errors, the request encoding and the timeout of control-plane calls between nodes, which
+// membership changes and the shard coordinator share. Package port transports the calls.
+package rpc
+
+import (
+	"encoding/json"
+	"errors"
+	"fmt"
+	"time"
+
+	"github.com/stint-dev/stint/engine/store"
+)
+
+// Timeout bounds a call, on the caller and on the node that serves it.
+const Timeout = 10 * time.Second
+
+// Error is an error for an operator, as a sentence, and says whether a retry is safe. Its JSON is part of the node protocol.
+type Error struct {
+	Text    string `json:"text"`
+	NoLead  bool   `json:"no_leader,omitempty"`
+	Unclear bool   `json:"unknown,omitempty"`
+}
+
+func (e *Error) Error() string { return e.Text }
+
+// NotLeader reports that no leader has run the call, so a retry is safe.
+func (e *Error) NotLeader() bool { return e.NoLead }
+
+// Unknown reports that the change may have happened, or may still happen.
+func (e *Error) Unknown() bool { return e.Unclear }
+
+// After these errors nothing was changed.
+var (
+	ErrNotReady error = &Error{Text: "this node does not take part in a cluster yet", NoLead: true}
+	ErrNoLeader error = &Error{Text: "no leader is known: the nodes that can be reached are no majority, or are about to elect one", NoLead: true}
+	ErrDeposed  error = &Error{Text: store.CauseDeposed.Reason("").String(), NoLead: true}
+)
+
+// Errorf returns a plain refusal: an Error without NoLead and Unclear.
+func Errorf(format string, args ...any) error { return &Error{Text: fmt.Sprintf(format, args...)} }
+
+// ErrorOf returns the Error in err, or else one with its text.
+func ErrorOf(err error) *Error {
+	if e, ok := errors.AsType[*Error](err); ok {
+		return e
+	}
+	return &Error{Text: err.Error()}
+}
+
+// Decode decodes a JSON request and passes it to f.
+func Decode[T any](payload []byte, f func(T) error) error {
+	var v T
+	if err := json.Unmarshal(payload, &v); err != nil {
+		return Errorf("the request cannot be read: %v", err)
+	}
+	return f(v)
+}

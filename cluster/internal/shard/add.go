@@ -1,0 +1,247 @@
+package shard
+
+import (
+	"context"
+	"errors"
+	"slices"
+	"time"
+
+	"github.com/stint-dev/stint/cluster/internal/rpc"
+	"github.com/stint-dev/stint/cluster/internal/state"
+	"github.com/stint-dev/stint/engine"
+	"github.com/stint-dev/stint/engine/slot"
+	"github.com/stint-dev/stint/engine/store"
+)
+
+// maxShards bounds the polls, of which every node makes one for each shard.
+const maxShards = 128
+
+type addRequest struct {
+	Addr  string `json:"addr"`
+	Force bool   `json:"force,omitempty"`
+}
+
+// Add makes the empty cluster at raftAddr a shard without slots, or reconnects it, and returns its ID.
+func (co *Coordinator) Add(raftAddr string, force bool) (id int, err error) {
+	err = co.callFirst(opAdd, addRequest{raftAddr, force}, &id)
+	if err == nil {
+		co.peers.refresh()
+	}
+	return id, err
+}
+
+// callFirst passes an operator's command to the leader of the first shard.
+func (co *Coordinator) callFirst(op string, req, resp any) error {
+	switch level := co.state.Level(); {
+	case co.host.Peers() == nil:
+		return rpc.Errorf("shards reach each other through their Raft ports, and this node has none: start it with --raft-addr")
+	case !co.host.Ready():
+		return rpc.ErrNotReady
+	case level > 0 && level < store.ShardsLevel:
+		return rpc.Errorf("this cluster writes format level %d, and shards need %d: upgrade all its nodes first; RAFT SERVER LIST shows their versions", level, store.ShardsLevel)
+	}
+	ctx, cancel := context.WithTimeout(co.ctx, rpc.Timeout)
+	defer cancel()
+	return co.callLeader(ctx, store.FirstShard, op, req, resp)
+}
+
+// lockAdmin serializes changes of the list of shards and of the plan. It succeeds only on the first shard's leader.
+func (co *Coordinator) lockAdmin(ctx context.Context) (release func(), err error) {
+	select {
+	case co.adminLock <- struct{}{}:
+	case <-ctx.Done():
+		return nil, rpc.Errorf("%s", store.CauseShardsBusy.Reason(""))
+	}
+	if err = co.host.ConfirmLead(ctx); err == nil && !co.state.Shard().First() {
+		err = rpc.ErrNoLeader // the caller has not heard yet that this is not the first shard
+	}
+	if err != nil {
+		<-co.adminLock
+		return nil, err
+	}
+	return func() { <-co.adminLock }, nil
+}
+
+func (co *Coordinator) serveAdd(ctx context.Context, q addRequest) (id int, err error) {
+	release, err := co.lockAdmin(ctx)
+	if err != nil {
+		return 0, err
+	}
+	defer release()
+	target, leader, err := co.findTarget(ctx, q.Addr)
+	if err == nil {
+		id, err = co.addMember(ctx, &target, leader, q.Force)
+	}
+	if err != nil {
+		// Not NoLead, whatever the target has said: it was this cluster's leader that has responded.
+		return 0, &rpc.Error{Text: "the cluster at " + q.Addr + " is not added: " + err.Error(), Unclear: rpc.ErrorOf(err).Unclear && leader.Addr != ""}
+	}
+	co.operator = operator{}
+	co.log.Info("a shard is added", "shard", id, "cluster", target.Cluster, "addr", q.Addr)
+	c := co.state.Shard().Catalog
+	_, _ = co.peers.pollAll(ctx, c.Members, false)
+	brief, cancel := context.WithTimeout(ctx, co.deliveryTimeout())
+	defer cancel()
+	_ = co.deliver(brief, c.Members, c.Version) // it goes on, and no slot moves without it
+	return id, nil
+}
+
+// findTarget finds the leader of the cluster at addr. That may have just started, so an election is awaited.
+func (co *Coordinator) findTarget(ctx context.Context, addr string) (r report, leader state.Server, err error) {
+	c := request{Op: opReport}
+	if err = co.callNode(ctx, state.Server{Addr: addr}, c, reportRequest{}, &r); errors.Is(err, errOldRelease) {
+		return r, leader, rpc.Errorf("it is too old: %v; upgrade it first", err)
+	} else if err != nil {
+		return r, leader, err
+	}
+	for end := time.Now().Add(rpc.Timeout / 2); ; {
+		// A new node learns of the others from its first leader.
+		r, leader, err = co.findLeader(ctx, co.deliveryTimeout(), r.servers(), c, reportRequest{}, 0)
+		if err == nil || r.Node == "" || time.Now().After(end) || !sleep(ctx, retryDelay) {
+			return r, leader, err
+		}
+	}
+}
+
+// addMember checks everything, and only then reserves an ID, gives that to the target, and lists it. An ID is never given
+// twice: a target that has got one in vain would take itself for the owner of another's slots.
+func (co *Coordinator) addMember(ctx context.Context, target *report, leader state.Server, force bool) (id int, err error) {
+	own, _ := co.serveReport(ctx, reportRequest{})
+	first := &state.ShardEdit{Change: new(state.CatalogChange)}
+	set := own.Set
+	if s := co.state.Shard(); s != nil {
+		first.Catalog = s.Catalog.Clone()
+	} else {
+		set = own.Cluster
+		first.Set, first.ID = set, store.FirstShard
+		first.Slots = state.Runs{{Last: slot.Count - 1, Slot: state.Slot{Epoch: 1, Owner: store.FirstShard, Hold: state.Owned}}}
+		first.Catalog = &state.Catalog{LastID: store.FirstShard, Members: []state.ShardMember{{ID: store.FirstShard, Cluster: own.Cluster, Nodes: own.servers()}}}
+	}
+	c, member := first.Catalog, state.ShardMember{ID: target.ID, Cluster: target.Cluster, Nodes: target.servers()}
+	known := c.Member(target.ID)
+	switch {
+	case target.Cluster == own.Cluster:
+		return 0, rpc.Errorf("it is this cluster")
+	case target.Set != "" && target.Set != set:
+		return 0, rpc.Errorf("it is shard %d of another cluster: it needs empty directories", target.ID)
+	case target.Set == "" || known == nil:
+		// It is new, or has an ID that was never listed or was removed. It gets a new one if it is empty.
+	case co.peers.leaderOf(target.ID).Why == "" && known.Cluster == target.Cluster:
+		return 0, rpc.Errorf("it is shard %d already", target.ID)
+	case known.Cluster == "" || known.Cluster == target.Cluster:
+		// It is listed but unreachable, as after a restore. Only its addresses change, so it keeps its ID and slots.
+		return target.ID, co.editCatalog(ctx, func(c *state.Catalog) (bool, error) {
+			m := c.Member(target.ID)
+			if m != nil {
+				m.Cluster, m.Nodes = member.Cluster, member.Nodes
+			}
+			return m != nil, nil
+		})
+	}
+	if err := co.checkNewShard(ctx, &own, target, leader, c, force); err != nil {
+		return 0, err
+	}
+	adopt := adoptRequest{ShardEdit: state.ShardEdit{Set: set}, Check: true}
+	if err := co.callNode(ctx, leader, request{Op: opAdopt}, adopt, nil); err != nil {
+		return 0, err
+	}
+	err = co.host.EditShard(ctx, func(s *state.Shard, _ Entry) (*state.ShardEdit, error) {
+		if s != nil {
+			first = &state.ShardEdit{Catalog: s.Catalog.Clone(), Change: first.Change}
+		}
+		first.Catalog.LastID++
+		return first, nil
+	})
+	if err != nil {
+		return 0, err
+	}
+	member.ID = first.Catalog.LastID
+	adopt.Check, adopt.ID, adopt.Catalog = false, member.ID, &state.Catalog{Members: append(slices.Clone(first.Catalog.Members), member)}
+	for n, is := range *co.initialSlots() {
+		adopt.Slots.Add(uint16(n), is)
+	}
+	if err := co.callNode(ctx, leader, request{Op: opAdopt}, adopt, nil); err != nil {
+		return 0, err
+	}
+	return member.ID, co.editCatalog(ctx, func(c *state.Catalog) (bool, error) {
+		if c.LastID != member.ID {
+			return false, rpc.Errorf("another shard was added at the same moment: try again")
+		}
+		c.Members = append(c.Members, member)
+		return true, nil
+	})
+}
+
+// initialSlots returns records for a new shard, which can route with them from the start. They have epoch 0, so they never
+// outrank what a shard knows at first hand.
+func (co *Coordinator) initialSlots() *state.Table {
+	t, m := new(state.Table), co.Map()
+	for n := range t {
+		if t[n].Owner = store.FirstShard; m != nil {
+			t[n].Owner = m.Owner[n]
+		}
+	}
+	return t
+}
+
+// checkNewShard returns an error if the target is too old or too small, or the shards cannot take another now.
+func (co *Coordinator) checkNewShard(ctx context.Context, own, target *report, leader state.Server, c *state.Catalog, force bool) error {
+	voters := func(r *report) int {
+		return len(slices.DeleteFunc(r.servers(), func(s state.Server) bool { return !s.Voter }))
+	}
+	switch {
+	case target.Level < store.ShardsLevel:
+		return rpc.Errorf("it is too old: it writes format level %d, and shards need %d; upgrade all its nodes first", target.Level, store.ShardsLevel)
+	case len(c.Members) >= maxShards || c.LastID >= state.MaxShardID:
+		return rpc.Errorf("there are %d shards, which is the most", len(c.Members))
+	case c.Plan != nil:
+		return rpc.Errorf("a rebalance is running: wait for it, or stop it")
+	case !force && voters(target) < min(voters(own), 3):
+		return rpc.Errorf("it is too small: it has %d voters and the first shard %d, so its keys would not survive the same failures; force it if that is meant", voters(target), voters(own))
+	}
+	if example := co.cfg.CrossSlot(); example != "" && !force && own.Set == "" {
+		return rpc.Errorf("%s, which shards refuse with CROSSSLOT: give such keys one hash tag, as in {alice}:a and {alice}:b, or force it", example)
+	}
+	used := own.Memory
+	for _, m := range c.Members[1:] {
+		used += co.peers.reportOf(m.ID).Memory
+	}
+	return co.checkPreflight(used/int64(len(c.Members)+1), func(f *preflight) error { return co.callNode(ctx, leader, request{Op: opCheck}, 0, f) })
+}
+
+type adoptRequest struct {
+	state.ShardEdit
+	Check bool `json:"check,omitempty"` // only say whether it would be refused
+}
+
+// serveAdopt makes this cluster a shard, if it has nothing to lose.
+func (co *Coordinator) serveAdopt(ctx context.Context, q adoptRequest) (none, error) {
+	if q.Check { // not on the proposer, because a cluster in use may have many keys
+		return none{}, co.checkEmpty(co.state.Shard(), q.Set)
+	}
+	return none{}, co.host.EditShard(ctx, func(s *state.Shard, _ Entry) (*state.ShardEdit, error) {
+		return &q.ShardEdit, co.checkEmpty(s, q.Set)
+	})
+}
+
+// checkEmpty returns an error if becoming a shard of set would lose slots, keys or policies.
+func (co *Coordinator) checkEmpty(s *state.Shard, set string) error {
+	if s != nil && (s.Set != set || slices.ContainsFunc(s.Slots[:], func(is state.Slot) bool { return is.Hold != state.Absent })) {
+		return rpc.Errorf("it is not empty: it has slots as shard %d; start it with empty directories", s.ID)
+	}
+	keys := 0
+	co.cfg.Keyspace.Walk(func(db uint8, key []byte) {
+		if s == nil || !engine.InCatalog(db, key) {
+			keys++
+		}
+	})
+	if keys > 0 {
+		return rpc.Errorf("it is not empty: it has %d keys and overrides; start it with empty directories and --await-shard", keys)
+	}
+	for _, p := range co.cfg.Keyspace.Begin(0).Policies() {
+		if s == nil && !p.File {
+			return rpc.Errorf("it is not empty: it has the policy %q, which the first shard's policies would replace; delete it", p.Name)
+		}
+	}
+	return nil
+}

@@ -1,0 +1,193 @@
+package shard
+
+import (
+	"context"
+	"encoding/json"
+	"errors"
+	"fmt"
+	"time"
+
+	"github.com/stint-dev/stint/cluster/internal/port"
+	"github.com/stint-dev/stint/cluster/internal/rpc"
+	"github.com/stint-dev/stint/cluster/internal/state"
+)
+
+// request is the envelope of a call between shards.
+type request struct {
+	Op   string          `json:"op"`
+	Set  string          `json:"set,omitempty"` // with To, the shard that is meant; empty: whichever cluster is there
+	To   int             `json:"to,omitempty"`
+	Body json.RawMessage `json:"body,omitempty"`
+}
+
+// Response is the envelope of the response to a call. It has neither field if the node is older than version 4 of the protocol.
+type Response struct {
+	Error *rpc.Error      `json:"error,omitempty"`
+	Body  json.RawMessage `json:"body,omitempty"`
+}
+
+// opFunc serves a call. All but opReport and opFetch run on a leader.
+type opFunc func(co *Coordinator, ctx context.Context, body []byte) (any, error)
+
+// The names are part of the node protocol.
+const (
+	opReport    = "report"
+	opCheck     = "check"
+	opAdopt     = "adopt"
+	opCopy      = "copy"
+	opClaim     = "claim"
+	opCatalog   = "catalog"
+	opPull      = "pull"
+	opDeliver   = "deliver"
+	opAdd       = "add"
+	opRebalance = "rebalance"
+	opStop      = "stop"
+)
+
+func opByName(name string) opFunc {
+	switch name {
+	case opReport:
+		return handler((*Coordinator).serveReport)
+	case opCheck:
+		return handler((*Coordinator).serveCheck)
+	case opAdopt:
+		return handler((*Coordinator).serveAdopt)
+	case opCopy:
+		return handler((*Coordinator).serveCopy)
+	case opClaim:
+		return handler((*Coordinator).serveClaim)
+	case opCatalog:
+		return handler((*Coordinator).serveCatalog)
+	case opPull:
+		return handler((*Coordinator).servePull)
+	case opDeliver:
+		return handler((*Coordinator).serveDeliver)
+	case opAdd:
+		return handler((*Coordinator).serveAdd)
+	case opRebalance:
+		return handler((*Coordinator).serveRebalance)
+	case opStop:
+		return handler((*Coordinator).serveStop)
+	case opHold:
+		return handler((*Coordinator).serveHold)
+	case opExport:
+		return handler((*Coordinator).serveExport)
+	case opFetch:
+		return handler((*Coordinator).serveFetch)
+	}
+	return nil
+}
+
+// none is the request or response of a call that has none.
+type none struct{}
+
+func handler[Q, A any](f func(*Coordinator, context.Context, Q) (A, error)) opFunc {
+	return func(co *Coordinator, ctx context.Context, body []byte) (resp any, err error) {
+		err = rpc.Decode(body, func(q Q) (err error) {
+			resp, err = f(co, ctx, q)
+			return err
+		})
+		return resp, err
+	}
+}
+
+// Serve serves a call from a node of any shard. The caller sends the result as JSON.
+func (co *Coordinator) Serve(ctx context.Context, payload []byte) (r Response) {
+	err := rpc.Decode(payload, func(c request) error {
+		serve, s := opByName(c.Op), co.state.Shard()
+		switch {
+		case serve == nil:
+			return rpc.Errorf("node %s does not know the call %q: do all nodes run the same version?", co.cfg.Self.Name(), c.Op)
+		case !co.host.Ready():
+			return rpc.ErrNotReady
+		case c.Set != "" && (s == nil || s.Set != c.Set || s.ID != c.To):
+			return co.wrongShard(s, &c)
+		case c.Op != opReport && c.Op != opFetch && co.host.Term() == 0:
+			return rpc.ErrNoLeader
+		}
+		resp, err := serve(co, ctx, c.Body)
+		if err == nil {
+			r.Body, err = json.Marshal(resp)
+		}
+		return err
+	})
+	if err != nil {
+		r.Error = rpc.ErrorOf(err)
+	}
+	return r
+}
+
+// wrongShard refuses a call that is meant for another cluster. If that was here before and has lost its data, this one
+// looks healthy to its clients, so its leader says what is wrong.
+func (co *Coordinator) wrongShard(s *state.Shard, c *request) error {
+	const advice = "if its data is lost, remove the shard with stint shards remove --lost, or for shard 1 restore a backup"
+	now := time.Now().Unix()
+	if s == nil && co.host.Term() != 0 && now-co.wrongShardLogged.Load() >= 60 {
+		co.wrongShardLogged.Store(now)
+		co.log.Error("other shards expect a shard at this address, but this cluster is none and has limits of its own: keep clients away", "shard", c.To, "advice", advice)
+	}
+	return &rpc.Error{Text: fmt.Sprintf("node %s at %s belongs to another cluster, as after a start with empty directories; %s", co.cfg.Self.Name(), co.cfg.Self.Addr, advice), NoLead: true}
+}
+
+var errOldRelease = errors.New("it runs a release without shards")
+
+// callNode makes a call to one node of any cluster. One without an address is this node.
+func (co *Coordinator) callNode(ctx context.Context, node state.Server, c request, req, resp any) (err error) {
+	if c.Body, err = json.Marshal(req); err != nil {
+		return err
+	}
+	payload, err := json.Marshal(c)
+	if err != nil {
+		return err
+	}
+	var r Response
+	if node.Addr == "" {
+		r = co.Serve(ctx, payload)
+	} else if reply, err := co.host.Peers().Call(ctx, node.Addr, node.ID, co.cfg.CallKind, payload); err != nil {
+		sent := !errors.Is(err, port.ErrNotSent)
+		return &rpc.Error{Text: fmt.Sprintf("%s does not answer: %v", node.Addr, err), NoLead: !sent, Unclear: sent}
+	} else if err := json.Unmarshal(reply, &r); err != nil {
+		return fmt.Errorf("the answer from %s cannot be read: %w", node.Addr, err)
+	}
+	switch {
+	case r.Error != nil:
+		return r.Error
+	case r.Body == nil:
+		return errOldRelease
+	case resp == nil:
+		return nil
+	}
+	return json.Unmarshal(r.Body, resp)
+}
+
+// callLeader makes a call to the leader of a shard, or without shards to that of this cluster. It waits for an election,
+// but not for a shard that has been down for longer. resp may be nil.
+func (co *Coordinator) callLeader(ctx context.Context, id int, op string, req, resp any) error {
+	for {
+		c := request{Op: op}
+		if s := co.state.Shard(); s != nil {
+			c.Set, c.To = s.Set, id
+		}
+		to := co.leaderOf(id)
+		var err error = &rpc.Error{Text: to.Why, NoLead: true}
+		if to.Why == "" {
+			// Only NoLead proves that the call has not run, so nothing else is retried.
+			if err = co.callNode(ctx, to.Node, c, req, resp); err == nil || !rpc.ErrorOf(err).NoLead {
+				return err
+			}
+		} else if to.named {
+			err = downError{err, id}
+		}
+		if co.peers.suspect(id); to.Down || !sleep(ctx, retryDelay) {
+			return err
+		}
+	}
+}
+
+// leaderOf returns the leader of any shard, or without shards that of this cluster.
+func (co *Coordinator) leaderOf(id int) Leader {
+	if s := co.state.Shard(); s != nil && s.ID != id {
+		return co.peers.leaderOf(id)
+	}
+	return co.host.Leader()
+}

@@ -1,0 +1,169 @@
+package shard
+
+import (
+	"context"
+	"slices"
+	"time"
+
+	"github.com/stint-dev/stint/cluster/internal/rpc"
+	"github.com/stint-dev/stint/cluster/internal/state"
+	"github.com/stint-dev/stint/engine"
+	"github.com/stint-dev/stint/engine/store"
+)
+
+// The first shard changes the catalog. The leader of each other shard pulls what it lacks into its own log: at once
+// when the first one calls it, and otherwise when a poll shows a newer version.
+
+// editCatalog commits a change of the list of shards or of the plan, on the first shard. change gets a copy of the
+// committed catalog, so it must check again whatever its caller has read before.
+func (co *Coordinator) editCatalog(ctx context.Context, change func(c *state.Catalog) (changed bool, err error)) error {
+	return co.host.EditShard(ctx, func(s *state.Shard, _ Entry) (*state.ShardEdit, error) {
+		c := s.Catalog.Clone()
+		if changed, err := change(c); !changed {
+			return nil, err
+		}
+		return &state.ShardEdit{Catalog: c, Change: new(state.CatalogChange)}, nil
+	})
+}
+
+// DeliverCatalog returns when all shards have committed every change of the catalog that was acknowledged before the call.
+// After an error the delivery goes on.
+func (co *Coordinator) DeliverCatalog(ctx context.Context) error {
+	if co.state.Shard() == nil {
+		return nil
+	}
+	ctx, cancel := context.WithTimeout(ctx, co.deliveryTimeout()+co.cfg.DecisionTimeout)
+	defer cancel()
+	return co.callLeader(ctx, store.FirstShard, opDeliver, none{}, nil)
+}
+
+// deliveryTimeout outlasts an election.
+func (co *Coordinator) deliveryTimeout() time.Duration {
+	return max(2*co.cfg.ElectionTimeout, co.cfg.DecisionTimeout)
+}
+
+func (co *Coordinator) serveDeliver(ctx context.Context, _ none) (none, error) {
+	ctx, cancel := context.WithTimeout(ctx, co.deliveryTimeout())
+	defer cancel()
+	if err := co.host.ConfirmLead(ctx); err != nil {
+		return none{}, err
+	}
+	c := co.state.Shard().Catalog
+	return none{}, co.deliver(ctx, c.Members, c.Version)
+}
+
+// deliver waits until shards have a version of the catalog.
+func (co *Coordinator) deliver(ctx context.Context, to []state.ShardMember, version uint64) error {
+	return eachShard(to, func(_, id int) error {
+		if id == store.FirstShard || co.peers.reportOf(id).Version >= version {
+			return nil
+		}
+		defer co.peers.suspect(id)
+		return co.callLeader(ctx, id, opPull, version, nil)
+	})
+}
+
+func (co *Coordinator) serveCatalog(_ context.Context, since uint64) (state.CatalogCopy, error) {
+	return co.state.CatalogSince(since), nil
+}
+
+func (co *Coordinator) servePull(ctx context.Context, version uint64) (none, error) {
+	return none{}, co.pullCatalog(ctx, version)
+}
+
+// pullCatalog brings this shard to at least that version. It is for the leader.
+func (co *Coordinator) pullCatalog(ctx context.Context, version uint64) error {
+	if co.state.Shard().Catalog.Version >= version {
+		return nil
+	}
+	select {
+	case co.pullLock <- struct{}{}:
+		defer func() { <-co.pullLock }()
+	case <-ctx.Done():
+		return rpc.Errorf("the catalog is still being copied")
+	}
+	had := co.state.Shard().Catalog
+	if had.Version >= version {
+		return nil
+	}
+	term := co.host.Term()
+	var c state.CatalogCopy
+	if err := co.callLeader(ctx, store.FirstShard, opCatalog, had.Version, &c); err != nil {
+		return rpc.Errorf("the catalog cannot be fetched: %v", err)
+	}
+	if c.Catalog.Version < version {
+		return rpc.ErrNoLeader // a former leader has responded
+	}
+	for _, edit := range co.catalogEdits(&had, &c) {
+		err := co.host.EditShard(ctx, func(s *state.Shard, next Entry) (*state.ShardEdit, error) {
+			if next.Term != term || s.Catalog.Version != had.Version { // another leader may have copied something newer
+				return nil, rpc.ErrDeposed
+			}
+			return edit(s, next)
+		})
+		if err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+// catalogEdits divides a copy into entries. The version comes last, so an interrupted copy is repeated.
+func (co *Coordinator) catalogEdits(had *state.Catalog, c *state.CatalogCopy) (edits []Editor) {
+	if c.Scripts != nil {
+		flush := had.Version == 0 || had.ScriptFlushes != c.Catalog.ScriptFlushes
+		for texts := *c.Scripts; flush || len(texts) > 0; flush = false {
+			n, first := 0, flush
+			for size := 0; n < len(texts) && size < co.cfg.EntryBytes; n++ {
+				size += len(texts[n])
+			}
+			part := texts[:n]
+			texts = texts[n:]
+			edits = append(edits, func(_ *state.Shard, next Entry) (*state.ShardEdit, error) {
+				co.state.Lock()
+				defer co.state.Unlock()
+				if first {
+					next.Scripts.Flush()
+				}
+				for _, text := range part {
+					next.Scripts.Load(text) // there is as much room as on the first shard
+				}
+				return new(state.ShardEdit), nil
+			})
+		}
+	}
+	parts := c.Overrides
+	if c.Whole {
+		parts = append(parts, co.surplusOverrides(parts)...)
+	}
+	if len(parts) == 0 {
+		parts = [][]byte{nil}
+	}
+	parts[0] = slices.Concat(c.Policies, parts[0]) // before the overrides that carry their marks
+	for i, part := range parts {
+		e := &state.ShardEdit{Values: part}
+		if i == len(parts)-1 {
+			e.Catalog = &c.Catalog
+		}
+		edits = append(edits, func(*state.Shard, Entry) (*state.ShardEdit, error) { return e, nil })
+	}
+	return edits
+}
+
+// surplusOverrides returns parts that delete the overrides of networks that all does not have.
+func (co *Coordinator) surplusOverrides(all [][]byte) [][]byte {
+	wanted := map[string]bool{}
+	for _, part := range all {
+		_ = engine.VisitChunk(part, func(c *engine.Change) error { // Install reports damage
+			wanted[string(c.Key)] = true
+			return nil
+		})
+	}
+	var gone state.Parts
+	co.cfg.Keyspace.WalkCatalog(func(db uint8, key []byte) {
+		if !wanted[string(key)] {
+			gone.Add(func(dst []byte) []byte { return engine.AppendDelete(dst, db, key) })
+		}
+	})
+	return gone
+}

@@ -1,0 +1,96 @@
+package shard
+
+import (
+	"cmp"
+	"context"
+	"fmt"
+	"slices"
+
+	"github.com/stint-dev/stint/cluster/internal/rpc"
+	"github.com/stint-dev/stint/cluster/internal/state"
+	"github.com/stint-dev/stint/engine/slot"
+	"github.com/stint-dev/stint/engine/store"
+)
+
+// removeLost gives the slots of a shard that is gone to others, and forgets it. It can be repeated.
+func (co *Coordinator) removeLost(ctx context.Context, lost int) error {
+	if _, err := co.peers.poll(ctx, lost, false); err == nil {
+		return rpc.Errorf("shard %d answers, so it is not lost: remove it without --lost, which keeps its keys", lost)
+	} else if !co.peers.leaderOf(lost).Down {
+		return &rpc.Error{Text: fmt.Sprintf("shard %d may only be electing a leader", lost), NoLead: true}
+	}
+	live := slices.DeleteFunc(slices.Clone(co.state.Shard().Catalog.Members), func(m state.ShardMember) bool { return m.ID == lost })
+	// Another shard that is down may have any of the slots.
+	if _, err := co.peers.pollAll(ctx, live, false); err != nil {
+		return rpc.Errorf("all other shards must answer: %v", err)
+	}
+	// Once all shards know that there is no plan, none seals another slot, so the next reports show every move.
+	if err := co.editCatalog(ctx, func(c *state.Catalog) (bool, error) { return dropPlan(c), nil }); err != nil {
+		return err
+	}
+	if err := co.deliver(ctx, live, co.state.Shard().Catalog.Version); err != nil {
+		return err
+	}
+	reports, err := co.peers.pollAll(ctx, live, false)
+	if err != nil {
+		return err
+	}
+	claims := orphans(reports, co.peers.table())
+	err = eachShard(live, func(_, id int) error { return co.callLeader(ctx, id, opClaim, claims[id], nil) })
+	if err != nil {
+		return err
+	}
+	co.log.Error("a lost shard is removed: the limits, bans and overrides of its keys start anew", "shard", lost)
+	err = co.editCatalog(ctx, func(c *state.Catalog) (bool, error) {
+		c.Members = slices.DeleteFunc(c.Members, func(m state.ShardMember) bool { return m.ID == lost })
+		return true, nil
+	})
+	_, _ = co.serveDeliver(ctx, none{}) // it goes on
+	_, _ = co.peers.pollAll(ctx, live, false)
+	return err
+}
+
+// orphans returns, by the ID of the shard that is to own them, the slots that none of the live shards has or is getting
+// from another. One that has keys of a slot keeps it; the rest go to the first. known has the newest records.
+func orphans(live []report, known *state.Table) map[int]state.Runs {
+	alive := func(id uint16) bool {
+		return slices.ContainsFunc(live, func(r report) bool { return r.ID == int(id) })
+	}
+	var best state.Table
+	var holder [slot.Count]int
+	for _, r := range live {
+		for n, is := range r.Slots.All {
+			if newer(is, best[n]) {
+				best[n], holder[n] = is, 0
+				if is.Hold != state.Absent {
+					holder[n] = r.ID
+				}
+			}
+		}
+	}
+	claims := map[int]state.Runs{}
+	for n, is := range best {
+		if is.Epoch > 0 && alive(is.Owner) && is.Hold != state.Incoming {
+			continue
+		}
+		// Beyond any epoch that the lost shard can have reached: it may have sealed the slot once more.
+		id := cmp.Or(holder[n], store.FirstShard)
+		runs := claims[id]
+		runs.Add(uint16(n), state.Slot{Epoch: max(is.Epoch, known[n].Epoch) + 2, Owner: uint16(id), Hold: state.Owned})
+		claims[id] = runs
+	}
+	return claims
+}
+
+// serveClaim takes over orphaned slots. Only a higher epoch counts, so a late or repeated call changes nothing.
+func (co *Coordinator) serveClaim(ctx context.Context, slots state.Runs) (none, error) {
+	return none{}, co.host.EditShard(ctx, func(s *state.Shard, _ Entry) (*state.ShardEdit, error) {
+		e := new(state.ShardEdit)
+		for n, claim := range slots.All {
+			if claim.Epoch > s.Slots[n].Epoch {
+				e.Slots.Add(n, claim)
+			}
+		}
+		return e, nil
+	})
+}

@@ -1,0 +1,273 @@
+package shard
+
+import (
+	"context"
+	"maps"
+	"slices"
+	"sync"
+	"sync/atomic"
+	"time"
+
+	"github.com/stint-dev/stint/cluster/internal/rpc"
+	"github.com/stint-dev/stint/cluster/internal/state"
+	"github.com/stint-dev/stint/engine"
+	"github.com/stint-dev/stint/engine/policy"
+	"github.com/stint-dev/stint/engine/store"
+)
+
+// The leader of a shard gives away the slots that the plan wants elsewhere, a few at a time: seal, copy, own, drop.
+// Each step is committed, and all but the first can be repeated, so the next leader goes on from the copy. A seal is
+// never undone, because the target may be deciding already. receive.go has the target's side.
+
+const (
+	// moveBytes of values are paused together.
+	moveBytes = 16 << 10
+	// indexedSlots have their keys listed by one walk, which bounds the memory for the names.
+	indexedSlots = 1024
+)
+
+// mover is the state that the move loop shares with reports and backups.
+type mover struct {
+	turn        chan struct{}          // holds a value while slots are moving
+	pausedUntil atomic.Int64           // no move begins before this time, unix ns
+	stalled     atomic.Pointer[string] // the last error, until slots move again
+
+	mu     sync.Mutex
+	counts store.MoveCounts
+}
+
+// MoveCounts returns what this node has given away as a leader.
+func (co *Coordinator) MoveCounts() store.MoveCounts {
+	co.mover.mu.Lock()
+	defer co.mover.mu.Unlock()
+	return co.mover.counts
+}
+
+// PauseMoves keeps this leader from sealing slots for d from now on, and waits for the group that is in flight. It replaces
+// any earlier pause.
+func (co *Coordinator) PauseMoves(ctx context.Context, d time.Duration) error {
+	co.mover.pausedUntil.Store(time.Now().Add(d).UnixNano())
+	select {
+	case co.mover.turn <- struct{}{}:
+		<-co.mover.turn
+		return nil
+	case <-ctx.Done():
+		return rpc.Errorf("a move of slots does not end")
+	}
+}
+
+// moveLoop is the leader's goroutine that moves slots.
+func (co *Coordinator) moveLoop(ctx context.Context) {
+	co.mover.stalled.Store(nil)
+	for wait := time.Duration(0); sleep(ctx, wait); {
+		s := co.state.Shard()
+		if wait = co.pollInterval(); s == nil || s.Unverified || !s.Ownership().Moving {
+			co.mover.stalled.Store(nil)
+			continue
+		}
+		moved, err := co.moveSome(ctx, s)
+		switch {
+		case moved:
+			wait = 0
+		case err == nil:
+			co.mover.stalled.Store(nil)
+		case ctx.Err() == nil:
+			if was := co.mover.stalled.Swap(new(err.Error())); was == nil {
+				co.log.Warn("slots cannot be moved now; it is tried again", "why", err)
+			}
+			wait = co.cfg.ElectionTimeout / 2
+		}
+	}
+}
+
+// moveSome finishes sealed slots, or else moves some of those that the plan wants elsewhere.
+func (co *Coordinator) moveSome(ctx context.Context, s *state.Shard) (moved bool, err error) {
+	sealed, planned := map[uint16][]uint16{}, map[uint16][]uint16{} // by target
+	for n, is := range s.Slots {
+		if is.Hold == state.Sealed {
+			sealed[is.Owner] = append(sealed[is.Owner], uint16(n))
+		}
+	}
+	for n, want := range s.Catalog.Plan.All {
+		if s.Slots[n].Hold == state.Owned && int(want.Owner) != s.ID {
+			planned[want.Owner] = append(planned[want.Owner], n)
+		}
+	}
+	for to, slots := range sealed {
+		if why := co.leaderOf(int(to)).Why; why != "" {
+			return false, rpc.Errorf("%d slots wait for their target: %s", len(slots), why)
+		}
+		err = co.withKeyIndex(ctx, slots, func(keys *keyIndex) error { return co.handOff(ctx, int(to), slots, keys, time.Now()) })
+		return err == nil, err
+	}
+	for _, to := range slices.Sorted(maps.Keys(planned)) {
+		for slots := range slices.Chunk(planned[to], indexedSlots) {
+			if time.Now().UnixNano() < co.mover.pausedUntil.Load() {
+				return moved, nil
+			}
+			if failed := co.checkTarget(ctx, int(to), 2*moveBytes); failed != nil {
+				err = failed
+				break // before the walk, and on to the next target
+			}
+			var skipped error
+			failed := co.withKeyIndex(ctx, slots, func(keys *keyIndex) error {
+				for len(slots) > 0 {
+					var group []uint16
+					var bytes int
+					if group, slots, bytes = co.nextGroup(slots, keys, &skipped); len(group) == 0 {
+						continue
+					}
+					if done, err := co.move(ctx, int(to), group, keys, bytes); !done {
+						return err
+					}
+					moved = true
+				}
+				return nil
+			})
+			if failed != nil {
+				return moved, failed // slots may be sealed
+			}
+			if skipped != nil {
+				err = skipped
+			}
+		}
+	}
+	return moved, err
+}
+
+// nextGroup takes slots with about moveBytes from the front. It leaves out those with a value that fits no entry.
+func (co *Coordinator) nextGroup(slots []uint16, keys *keyIndex, skipped *error) (group, rest []uint16, bytes int) {
+	var value []byte
+next:
+	for ; len(slots) > 0 && bytes < moveBytes; slots = slots[1:] {
+		size := 0
+		for _, key := range keys.of(slots[0]) {
+			if value = co.cfg.Keyspace.Export(value[:0], key[0], key[1:]); len(value) > co.cfg.MaxEntryBytes {
+				*skipped = rpc.Errorf("slot %d cannot move: key %s of database %d has %d bytes, and %d is the most; shorten or delete it",
+					slots[0], policy.Quote(key[1:]), key[0], len(value), co.cfg.MaxEntryBytes)
+				continue next
+			}
+			size += len(value)
+		}
+		group, bytes = append(group, slots[0]), bytes+size
+	}
+	return group, slots, bytes
+}
+
+// move seals slots and hands them over. It is not done, without an error, if moves are paused or the plan has changed.
+func (co *Coordinator) move(ctx context.Context, to int, slots []uint16, keys *keyIndex, bytes int) (done bool, err error) {
+	if err := co.checkTarget(ctx, to, 2*int64(bytes)); err != nil { // a record takes more than its encoding
+		return false, err
+	}
+	// PauseMoves sets the time before it takes the turn, so it either waits for this group or is seen here.
+	co.mover.turn <- struct{}{}
+	defer func() { <-co.mover.turn }()
+	if time.Now().UnixNano() < co.mover.pausedUntil.Load() {
+		return false, nil
+	}
+	begun := time.Now()
+	var seal state.ShardEdit
+	err = co.host.EditShard(ctx, func(s *state.Shard, _ Entry) (*state.ShardEdit, error) {
+		// The plan is read again, because it may have been dropped since the slots were chosen.
+		for n, want := range s.Catalog.Plan.All {
+			if _, ok := slices.BinarySearch(slots, n); ok && int(want.Owner) == to && s.Slots[n].Hold == state.Owned {
+				seal.Slots.Add(n, state.Slot{Epoch: s.Slots[n].Epoch + 1, Owner: want.Owner, Hold: state.Sealed})
+			}
+		}
+		if seal.Slots == nil {
+			return nil, nil
+		}
+		return &seal, nil
+	})
+	if err != nil || seal.Slots == nil {
+		return false, err
+	}
+	co.host.Reach("seal")
+	err = co.handOff(ctx, to, slots, keys, begun)
+	return err == nil, err
+}
+
+// handOff copies those of slots that are sealed, has the target own them, and drops them. They have been paused since
+// begun.
+func (co *Coordinator) handOff(ctx context.Context, to int, slots []uint16, keys *keyIndex, begun time.Time) error {
+	s := co.state.Shard()
+	var sealed state.Runs
+	for _, n := range slots {
+		if is := s.Slots[n]; is.Hold == state.Sealed && int(is.Owner) == to {
+			sealed.Add(n, is)
+		}
+	}
+	var values state.Parts
+	for n := range sealed.All {
+		for _, key := range keys.of(n) {
+			values.Add(func(dst []byte) []byte { return co.cfg.Keyspace.Export(dst, key[0], key[1:]) })
+		}
+	}
+	var reached state.Runs
+	for i := 0; reached == nil && sealed != nil; i++ {
+		// Own goes with the last part, which saves the pause a commit.
+		q := copyRequest{Slots: sealed, Catalog: s.Catalog.Version, Own: i >= len(values)-1}
+		if i < len(values) {
+			q.Values = values[i]
+		}
+		if q.Own {
+			q.Time = co.host.LeaderNow() // not that of the seal: sealed keys still expire
+		}
+		call, cancel := context.WithTimeout(ctx, rpc.Timeout)
+		err := co.callLeader(call, to, opCopy, q, &reached)
+		if cancel(); err != nil {
+			return rpc.Errorf("slots %d to %d wait for shard %d: %v", sealed[0].First, sealed[len(sealed)-1].Last, to, err)
+		}
+		if !q.Own {
+			co.host.Reach("copy")
+		}
+	}
+	paused := time.Since(begun)
+	co.host.Reach("own")
+	return co.drop(ctx, reached, keys, paused)
+}
+
+// drop deletes the keys of slots that their target owns, and then gives the slots up. They stay sealed until the
+// last entry, so the next leader repeats a drop that is interrupted.
+func (co *Coordinator) drop(ctx context.Context, slots state.Runs, keys *keyIndex, paused time.Duration) error {
+	var deletes state.Parts
+	var absent state.Runs
+	counts := store.MoveCounts{Pauses: 1, PauseNanos: uint64(paused)}
+	for n, is := range slots.All {
+		for _, key := range keys.of(n) {
+			deletes.Add(func(dst []byte) []byte { return engine.AppendDelete(dst, key[0], key[1:]) })
+			counts.Keys++
+		}
+		is.Hold = state.Absent
+		absent.Add(n, is)
+		counts.Slots++
+	}
+	for i := range max(len(deletes), 1) {
+		err := co.host.EditShard(ctx, func(s *state.Shard, _ Entry) (*state.ShardEdit, error) {
+			for n, is := range slots.All {
+				if s.Slots[n] != is {
+					return nil, rpc.Errorf("slot %d was taken back from a lost shard", n)
+				}
+			}
+			e := new(state.ShardEdit)
+			if i < len(deletes) {
+				e.Values = deletes[i]
+			}
+			if i >= len(deletes)-1 {
+				e.Slots = absent
+			}
+			return e, nil
+		})
+		if err != nil {
+			return err
+		}
+	}
+	keys.forget(slots)
+	co.mover.stalled.Store(nil)
+	co.mover.mu.Lock()
+	c := &co.mover.counts
+	c.Slots, c.Keys, c.Pauses, c.PauseNanos = c.Slots+counts.Slots, c.Keys+counts.Keys, c.Pauses+counts.Pauses, c.PauseNanos+counts.PauseNanos
+	co.mover.mu.Unlock()
+	co.host.Reach("drop")
+	return nil
+}

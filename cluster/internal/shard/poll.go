@@ -1,0 +1,329 @@
+package shard
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"slices"
+	"sync"
+	"sync/atomic"
+	"time"
+
+	"github.com/stint-dev/stint/cluster/internal/rpc"
+	"github.com/stint-dev/stint/cluster/internal/state"
+	"github.com/stint-dev/stint/engine/store"
+)
+
+// Every node polls every other shard for its leader and its slots. The result is only a cache: a shard refuses what it
+// does not own, and says who does.
+
+// Leader is where the calls and batches for a shard go.
+type Leader struct {
+	Node     state.Server // without an address: this node
+	Why      string       // why no leader is known; empty: Node is valid
+	Down     bool         // none has been known for longer than an election takes
+	Unlisted bool         // the shard was removed, or this node has not yet heard that it was added
+
+	named bool // Why names the shard
+}
+
+// peer is what this node knows of one shard, which may be its own.
+type peer struct {
+	report  report       // the last one; zero: none yet
+	leader  state.Server // zero: none is known
+	polled  time.Time    // when the last report of a leader was requested; at first, when polling began
+	why     string       // why no leader is known
+	caller  state.Server // the last of its nodes that has polled this one
+	suspect chan struct{}
+	stop    context.CancelFunc
+}
+
+// peers caches what the polls return, and builds the routing map from it.
+type peers struct {
+	co      *Coordinator
+	changed chan struct{} // this node's own state
+	current atomic.Pointer[store.ShardMap]
+
+	mu     sync.RWMutex
+	set    string
+	self   int
+	byID   map[int]*peer
+	hints  state.Runs   // from refusals since the last change of a report; in any order
+	merged *state.Table // the newest record of each slot
+	own    *state.Shard // that merged was made from
+	has    map[int]int  // how many slots each shard has in merged
+
+	highestCaller atomic.Int64 // of the IDs of unlisted shards that have polled this node
+}
+
+// Map returns the routing map, or nil if no shard was ever added. It takes no lock.
+func (co *Coordinator) Map() *store.ShardMap { return co.peers.current.Load() }
+
+// PeerLeader returns the leader of another shard, as of the last poll.
+func (co *Coordinator) PeerLeader(id int) Leader { return co.peers.leaderOf(id) }
+
+// Suspect has a shard polled at once, because a call to its leader has failed.
+func (co *Coordinator) Suspect(id int) { co.peers.suspect(id) }
+
+// Changed tells the coordinator that the committed state or this cluster's leader may have changed. It never blocks.
+func (co *Coordinator) Changed() { signal(co.peers.changed) }
+
+func (co *Coordinator) pollInterval() time.Duration { return co.cfg.ElectionTimeout / 4 }
+
+// supervisePollers is the goroutine that starts and stops one poller for each shard of the catalog.
+func (co *Coordinator) supervisePollers() {
+	for {
+		co.peers.refresh()
+		select {
+		case <-co.ctx.Done():
+			return
+		case <-co.peers.changed:
+		}
+	}
+}
+
+// refresh makes the pollers and the routing map match the committed catalog.
+func (p *peers) refresh() {
+	co := p.co
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	s := co.state.Shard()
+	if s == nil || co.ctx.Err() != nil {
+		return
+	}
+	for id, pr := range p.byID {
+		if s.Set != p.set || s.ID != p.self || s.Catalog.Member(id) == nil && id != s.ID {
+			pr.stop()
+			delete(p.byID, id)
+		}
+	}
+	p.set, p.self = s.Set, s.ID
+	for _, m := range append(slices.Clone(s.Catalog.Members), state.ShardMember{ID: s.ID}) {
+		if p.byID[m.ID] == nil {
+			ctx, stop := context.WithCancel(co.ctx)
+			pr := &peer{polled: time.Now(), suspect: make(chan struct{}, 1), stop: stop}
+			if m.ID != s.ID {
+				pr.why = "it has not answered yet"
+			}
+			p.byID[m.ID] = pr
+			co.spawn(func() { p.pollLoop(ctx, m.ID, pr) })
+		}
+	}
+	signal(p.byID[s.ID].suspect)
+	p.publish(false)
+}
+
+// pollLoop polls one shard until ctx ends.
+func (p *peers) pollLoop(ctx context.Context, id int, pr *peer) {
+	ticker := time.NewTicker(p.co.pollInterval())
+	defer ticker.Stop()
+	for p.poll(ctx, id, false); sleep(ctx, retryDelay); p.poll(ctx, id, false) {
+		select {
+		case <-ctx.Done():
+		case <-ticker.C:
+		case <-pr.suspect:
+		}
+	}
+}
+
+// slowLeaderGrace is for how many election timeouts a leader that is late with its report still gets requests, if its
+// followers name it as their leader. Otherwise a busy shard would count as down, and failure modes would apply.
+const slowLeaderGrace = 3
+
+// poll requests a report from a shard's leader, or else from all its nodes, and records the result. Of its own
+// shard this node knows best, except for why the leader's moves stall.
+func (p *peers) poll(ctx context.Context, id int, keys bool) (r report, err error) {
+	co, s, polled := p.co, p.co.state.Shard(), time.Now()
+	p.mu.RLock()
+	pr := p.byID[id]
+	var was peer
+	if pr != nil {
+		was = *pr
+	}
+	p.mu.RUnlock()
+	if pr == nil {
+		return r, rpc.Errorf("there is no shard %d", id)
+	}
+	c, q := request{Op: opReport, Set: s.Set, To: id}, reportRequest{keys, s.Set, s.ID, co.cfg.Self}
+	timeout := co.cfg.ElectionTimeout / 2
+	if keys {
+		timeout *= 4
+	}
+	var leader state.Server
+	if id == s.ID {
+		r, _ = co.serveReport(ctx, reportRequest{Keys: keys})
+		if to := co.leaderOf(id); to.Node.Addr != "" && s.Ownership().Moving {
+			of, _, _ := co.findLeader(ctx, timeout, []state.Server{to.Node}, c, reportRequest{}, 0)
+			r.Stalled = of.Stalled
+		}
+	} else {
+		nodes, recoveries := append(was.report.servers(), was.caller), was.report.Recoveries
+		if m := s.Catalog.Member(id); m != nil {
+			nodes, recoveries = append(nodes, m.Nodes...), max(recoveries, m.Recoveries)
+		}
+		if was.leader.Addr != "" {
+			r, leader, err = co.findLeader(ctx, timeout, []state.Server{was.leader}, c, q, recoveries)
+		}
+		if leader.Addr == "" {
+			slow := err != nil && rpc.ErrorOf(err).Unclear && time.Since(was.polled) < slowLeaderGrace*co.cfg.ElectionTimeout
+			r, leader, err = co.findLeader(ctx, timeout, nodes, c, q, recoveries)
+			follows := func(n store.ClusterNode) bool { return n.Leader && n.ServerID == was.leader.ID }
+			if err != nil && slow && r.Why == "" && slices.ContainsFunc(r.Nodes, follows) {
+				leader = was.leader
+			}
+		}
+	}
+	if ctx.Err() == nil {
+		p.record(id, pr, r, leader, polled, err)
+	}
+	return r, err
+}
+
+// findLeader polls nodes concurrently. It returns the report of the first that leads, or else any report and an error.
+// Nodes from before the last of so many quorum recoveries do not count.
+func (co *Coordinator) findLeader(ctx context.Context, timeout time.Duration, nodes []state.Server, c request, q reportRequest, recoveries int) (r report, leader state.Server, err error) {
+	type result struct {
+		report
+		from state.Server
+		err  error
+	}
+	var polling sync.WaitGroup
+	defer polling.Wait()
+	ctx, cancel := context.WithTimeout(ctx, timeout)
+	defer cancel()
+	results, polled := make(chan result, len(nodes)), map[state.Server]bool{{}: true}
+	for _, n := range nodes {
+		// Whichever node is there: the call says which shard is meant, and one that was wiped should hear of it.
+		if n = (state.Server{Addr: n.Addr}); !polled[n] {
+			polled[n] = true
+			polling.Go(func() {
+				a := result{from: n}
+				if a.err = co.callNode(ctx, n, c, q, &a.report); a.err == nil && a.Recoveries < recoveries {
+					a.err = rpc.Errorf("the node at %s was lost in a quorum recovery, and must be stopped", n.Addr)
+				}
+				results <- a
+			})
+		}
+	}
+	err = rpc.Errorf("its address is unknown: reconnect it with stint shards add")
+	for range len(polled) - 1 {
+		switch a := <-results; {
+		case a.err == nil && a.Leads:
+			return a.report, state.Server{ID: a.Node, Addr: a.from.Addr}, nil
+		case a.err == nil:
+			r, err = a.report, rpc.Errorf("%s", cmp.Or(a.Why, "its leader cannot be reached"))
+		case r.Node == "":
+			err = a.err
+		}
+	}
+	return r, leader, err
+}
+
+// record stores the result of a poll that began at polled.
+func (p *peers) record(id int, pr *peer, r report, leader state.Server, polled time.Time, err error) {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	// Polls overlap, and the shard may have been removed during this one.
+	if p.byID[id] != pr || polled.Before(pr.polled) {
+		return
+	}
+	slots := id != p.self && r.Node != "" && !slices.Equal(r.Slots, pr.report.Slots)
+	if r.Node != "" {
+		pr.report = r
+	}
+	switch known := pr.report.Node != ""; {
+	case err != nil && leader.Addr == "" && pr.why == "":
+		p.co.log.Warn("a shard has no leader that this node can reach: its keys follow their failure modes until it has", "shard", id, "why", err)
+	case err == nil && pr.why != "" && known && time.Since(pr.polled) > p.co.cfg.ElectionTimeout:
+		p.co.log.Info("a shard can be reached", "shard", id)
+	}
+	if pr.leader, pr.why = leader, ""; err == nil {
+		pr.polled = polled
+	} else if leader.Addr == "" {
+		pr.why = err.Error()
+	}
+	p.publish(slots)
+}
+
+// leaderOf returns the leader of another shard.
+func (p *peers) leaderOf(id int) Leader {
+	p.mu.RLock()
+	defer p.mu.RUnlock()
+	switch pr := p.byID[id]; {
+	case pr == nil:
+		return Leader{Why: fmt.Sprintf("this node knows no shard %d", id), Unlisted: true}
+	case pr.leader.Addr == "":
+		return Leader{Why: fmt.Sprintf("shard %d is down: %s", id, pr.why), named: true, Down: time.Since(pr.polled) > p.co.cfg.DownAfter}
+	default:
+		return Leader{Node: pr.leader}
+	}
+}
+
+// suspect has a shard polled at once.
+func (p *peers) suspect(id int) {
+	p.mu.RLock()
+	defer p.mu.RUnlock()
+	if pr := p.byID[id]; pr != nil {
+		signal(pr.suspect)
+	}
+}
+
+// recordCaller records a node that has polled this one.
+func (p *peers) recordCaller(id int, node state.Server) {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	if pr := p.byID[id]; pr != nil {
+		pr.caller = node
+	} else if id <= state.MaxShardID && int64(id) > p.highestCaller.Load() {
+		p.highestCaller.Store(int64(id))
+	}
+}
+
+// reportOf returns the last report of a shard.
+func (p *peers) reportOf(id int) report {
+	p.mu.RLock()
+	defer p.mu.RUnlock()
+	if pr := p.byID[id]; pr != nil {
+		return pr.report
+	}
+	return report{}
+}
+
+// pollAll polls the shards of the catalog now. It returns their reports in that order, and an error for the first
+// without a leader.
+func (p *peers) pollAll(ctx context.Context, members []state.ShardMember, keys bool) ([]report, error) {
+	p.refresh()
+	reports := make([]report, len(members))
+	err := eachShard(members, func(i, id int) (err error) {
+		reports[i], err = p.poll(ctx, id, keys)
+		return err
+	})
+	return reports, err
+}
+
+// downError is the error for another shard without a known leader. Its text names the shard already.
+type downError struct {
+	error
+	shard int
+}
+
+func (e downError) Unwrap() error { return e.error }
+
+// eachShard calls f for all members at once, and returns the first error with the shard's name.
+func eachShard(members []state.ShardMember, f func(i, id int) error) error {
+	errs := make([]error, len(members))
+	var all sync.WaitGroup
+	for i, m := range members {
+		all.Go(func() {
+			if err := f(i, m.ID); err != nil {
+				if down, ok := errors.AsType[downError](err); !ok || down.shard != m.ID {
+					err = fmt.Errorf("shard %d: %w", m.ID, err)
+				}
+				errs[i] = rpc.Errorf("%v", err) // without the flags of err, because this node has responded and may have acted
+			}
+		})
+	}
+	all.Wait()
+	return cmp.Or(errs...)
+}

@@ -1,0 +1,129 @@
+package shard
+
+import (
+	"context"
+	"time"
+
+	"github.com/stint-dev/stint/cluster/internal/rpc"
+	"github.com/stint-dev/stint/cluster/internal/state"
+)
+
+// This file is the target's side of a move, and the preflight check before one.
+
+// maxSkew is how far the clocks of two shards may differ. A target that is behind pauses moved keys by that much, and
+// one that is ahead refills them early by that much.
+const maxSkew = 100 * time.Millisecond
+
+// preflight is what a leader reports before it gets slots.
+type preflight struct {
+	Time      int64 `json:"time"` // of its decisions
+	Memory    int64 `json:"memory"`
+	MaxMemory int64 `json:"max_memory"`
+}
+
+// serveCheck responds only if this node leads and has that version of the catalog.
+func (co *Coordinator) serveCheck(ctx context.Context, version uint64) (preflight, error) {
+	if version > 0 {
+		if err := co.pullCatalog(ctx, version); err != nil {
+			return preflight{}, err
+		}
+		if s := co.state.Shard(); s.Unverified {
+			return preflight{}, rpc.Errorf("%s", WhyUnverified)
+		} else if m := s.Catalog.Member(s.ID); m == nil || m.Leaving {
+			return preflight{}, rpc.Errorf("it is being removed")
+		}
+	}
+	err := co.host.ConfirmLead(ctx)
+	return preflight{co.host.LeaderNow(), co.cfg.Keyspace.UsedMemory(), co.cfg.Keyspace.MaxMemory()}, err
+}
+
+// checkPreflight calls fetch, and returns an error unless the target has room for so many bytes and its clock agrees.
+func (co *Coordinator) checkPreflight(need int64, fetch func(*preflight) error) error {
+	var f preflight
+	before := co.host.LeaderNow()
+	if err := fetch(&f); err != nil {
+		return err
+	}
+	const advice = "synchronise the clocks, then restart the leader whose clock was wrong"
+	switch behind, ahead := time.Duration(before-f.Time), time.Duration(f.Time-co.host.LeaderNow()); {
+	case behind > maxSkew:
+		return rpc.Errorf("its clock is %v behind, and %v is the most: %s", behind.Round(time.Millisecond), maxSkew, advice)
+	case ahead > maxSkew:
+		return rpc.Errorf("its clock is %v ahead, and %v is the most: %s", ahead.Round(time.Millisecond), maxSkew, advice)
+	case f.MaxMemory > 0 && f.Memory+need > f.MaxMemory:
+		return rpc.Errorf("it is too small: it uses %d bytes, would get about %d more, and has a --max-memory of %d", f.Memory, need, f.MaxMemory)
+	}
+	return nil
+}
+
+// checkTarget is checkPreflight for a shard.
+func (co *Coordinator) checkTarget(ctx context.Context, id int, need int64) error {
+	ctx, cancel := context.WithTimeout(ctx, co.deliveryTimeout())
+	defer cancel()
+	err := co.checkPreflight(need, func(f *preflight) error { return co.callLeader(ctx, id, opCheck, co.state.Shard().Catalog.Version, f) })
+	if err != nil {
+		return rpc.Errorf("shard %d cannot take slots: %v", id, err)
+	}
+	return nil
+}
+
+// copyRequest is a Copy, an Own or both. It may arrive late, or twice.
+type copyRequest struct {
+	Slots   state.Runs `json:"slots"`   // as they are sealed
+	Catalog uint64     `json:"catalog"` // the version under which their keys were last decided
+	Values  []byte     `json:"values,omitempty"`
+	Own     bool       `json:"own,omitempty"`  // all earlier parts are confirmed
+	Time    int64      `json:"time,omitempty"` // of the source, with Own
+}
+
+// serveCopy stores a part of a move, and returns those of its slots that this shard has come to own. If it owned any
+// before the call, it stores nothing, which makes the call idempotent. The memory limit does not apply, because a seal
+// cannot be undone.
+func (co *Coordinator) serveCopy(ctx context.Context, q copyRequest) (reached state.Runs, err error) {
+	if err := co.pullCatalog(ctx, q.Catalog); err != nil {
+		return nil, err
+	}
+	// A clock that is behind the source's would grant a window twice.
+	for !co.cfg.NoClockWait && co.host.LeaderNow() < q.Time {
+		if behind := time.Duration(q.Time - co.host.LeaderNow()); behind > co.cfg.ElectionTimeout || !sleep(ctx, behind) {
+			return nil, rpc.Errorf("its clock is %v behind, and a key's time must not go back", behind.Round(time.Millisecond))
+		}
+	}
+	var old state.Runs
+	err = co.host.EditShard(ctx, func(s *state.Shard, next Entry) (*state.ShardEdit, error) {
+		e, hold := &state.ShardEdit{Values: q.Values}, state.Incoming
+		if q.Own {
+			hold = state.Owned
+		}
+		later := next.Time < q.Time && !co.cfg.NoClockWait // the clock is another leadership's
+		for n, want := range q.Slots.All {
+			switch is := s.Slots[n]; {
+			case is.Epoch > want.Epoch, is.Epoch == want.Epoch && is.Hold != state.Incoming:
+				// The request is late or a duplicate. Its values must not replace what was decided here since.
+				old.Add(n, want)
+			case is.Hold == state.Sealed:
+				later = true // its keys from an earlier move are not dropped yet
+			default:
+				e.Slots.Add(n, state.Slot{Epoch: want.Epoch, Owner: uint16(s.ID), Hold: hold})
+			}
+		}
+		switch {
+		case old != nil:
+			return nil, nil
+		case later:
+			return nil, &rpc.Error{Text: "it is still giving these slots away", NoLead: true}
+		}
+		return e, nil
+	})
+	switch {
+	case err != nil:
+		return nil, err
+	case old != nil:
+		return old, nil
+	case q.Own:
+		co.host.Reach("owned")
+		return q.Slots, nil
+	}
+	co.host.Reach("copied")
+	return nil, nil
+}

@@ -1,0 +1,67 @@
+package cluster
+
+import (
+	"cmp"
+	"fmt"
+	"time"
+
+	"github.com/stint-dev/stint/engine/store"
+)
+
+// RunOn is Run on the shard with that ID. Its time for a decision began at since.
+func (g *Group) RunOn(shard int, b *store.Batch, since time.Time) {
+	t := g.newTicket(b)
+	t.arrived = since
+	if s := g.state.Shard(); s == nil || s.ID == shard {
+		g.enter(t)
+		return
+	}
+	t.shard = shard
+	g.deadlines.add(t)
+	g.sendToShard(t)
+}
+
+// sendToShard is enter and forward for a queued ticket of another shard.
+func (g *Group) sendToShard(t *ticket) {
+	switch to := g.shards.PeerLeader(t.shard); {
+	case g.ctx.Err() != nil:
+		g.answer(t, queued, store.NotApplied, whyStopped)
+	case to.Unlisted: // the router chooses again, with a newer map
+		g.answer(t, queued, store.NotApplied, store.CauseMoved.Reason(": "+to.Why))
+	case to.Down:
+		g.answer(t, queued, store.NotApplied, store.CauseOther.Reason(to.Why))
+	case to.Why != "":
+		g.retry(t, route{})
+	case t.claim():
+		g.siblings.Go(to.Node.Addr, to.Node.ID, callForward, g.dispatchPayload(t), func(reply []byte, err error) {
+			if err != nil {
+				g.shards.Suspect(t.shard)
+			}
+			g.forwarded(t, route{}, reply, err)
+		})
+	}
+}
+
+// retryShard is retry for a ticket of another shard.
+func (g *Group) retryShard(t *ticket) {
+	g.shards.Suspect(t.shard)
+	time.AfterFunc(leadPause, func() {
+		if t.state.Load() == queued {
+			g.sendToShard(t)
+		}
+	})
+}
+
+// whyOverdue says why a ticket is still queued when its time is over.
+func (g *Group) whyOverdue(t *ticket) store.Reason {
+	switch {
+	case t.shard != 0:
+		return store.CauseOther.Reason(cmp.Or(g.shards.PeerLeader(t.shard).Why, fmt.Sprintf("the leader of shard %d cannot be reached", t.shard)))
+	case !g.Serving():
+		return store.CauseOther.Reason(g.whyNoLeader())
+	}
+	return whyTime
+}
+
+// DecisionTimeout is how long a command may wait.
+func (g *Group) DecisionTimeout() time.Duration { return g.cfg.DecisionTimeout }

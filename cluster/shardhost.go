@@ -1,0 +1,92 @@
+package cluster
+
+import (
+	"context"
+	"io"
+	"time"
+
+	"github.com/stint-dev/stint/cluster/internal/shard"
+	"github.com/stint-dev/stint/cluster/internal/state"
+	"github.com/stint-dev/stint/engine/store"
+)
+
+// shardHost is a Group as its shard coordinator sees it. It is a type of its own so that its methods, which
+// [shard.Host] documents, are not part of the public API.
+type shardHost struct{ g *Group }
+
+// newCoordinator needs the node's identity and state.
+func newCoordinator(g *Group) *shard.Coordinator {
+	return shard.New(g.ctx, shardHost{g}, shard.Config{
+		Self: state.Server{ID: string(g.id), Addr: g.addr()}, State: g.state, Keyspace: g.cfg.Keyspace, Logger: g.log,
+		CallKind: callShard, CrossSlot: g.cfg.CrossSlot,
+		ElectionTimeout: g.cfg.ElectionTimeout, DecisionTimeout: g.cfg.DecisionTimeout, DownAfter: electionsWaited * g.cfg.ElectionTimeout,
+		EntryBytes: entryBytes, MaxEntryBytes: maxEntryBytes,
+		NoSeal: g.bug == bugNoSeal, NoClockWait: g.bug == bugNoClockWait,
+	})
+}
+
+func (h shardHost) EditShard(ctx context.Context, edit shard.Editor) error {
+	return h.step(ctx, func(p *proposer, now int64) (*state.ShardEdit, error) {
+		return edit(h.g.state.Shard(), shard.Entry{Term: p.term, Time: now, Scripts: &p.scripts})
+	})
+}
+
+func (h shardHost) TrackWrites(ctx context.Context, f func(db uint8, key []byte)) error {
+	return h.step(ctx, func(p *proposer, _ int64) (*state.ShardEdit, error) {
+		p.track = f
+		return nil, nil
+	})
+}
+
+// step passes an edit to the proposer, and waits for its outcome.
+func (h shardHost) step(ctx context.Context, edit func(p *proposer, now int64) (*state.ShardEdit, error)) error {
+	if h.Term() == 0 {
+		return errNoLeader
+	}
+	step := shardStep{ctx, edit, make(chan error, 1)}
+	select {
+	case h.g.steps <- step:
+	case <-ctx.Done():
+		return errNoLeader
+	}
+	select {
+	case err := <-step.done:
+		return err
+	case <-ctx.Done():
+		return &adminError{Text: "the change was not committed in time", Unclear: true}
+	}
+}
+
+func (h shardHost) ConfirmLead(ctx context.Context) error {
+	if term := h.Term(); term == 0 || !h.g.confirm(ctx, term, time.Now()) {
+		return errNoLeader
+	}
+	return nil
+}
+
+func (h shardHost) Leader() shard.Leader {
+	g := h.g
+	g.mu.Lock()
+	r, since := g.route, g.leaderless
+	g.mu.Unlock()
+	if r == (route{}) {
+		return shard.Leader{Why: g.whyNoLeader(), Down: time.Since(since) > electionsWaited*g.cfg.ElectionTimeout}
+	}
+	return shard.Leader{Node: state.Server{ID: string(r.peer), Addr: r.addr}}
+}
+
+func (h shardHost) Closing() bool {
+	h.g.mu.Lock()
+	defer h.g.mu.Unlock()
+	return h.g.closing
+}
+
+func (h shardHost) OpenSnapshot() (io.ReadCloser, int64, error) { return h.g.openSnapshot() }
+
+func (h shardHost) Term() uint64                { return h.g.term.Load() }
+func (h shardHost) LeaderNow() int64            { return h.g.clock.Load().now(h.g.cfg.Keyspace.Latest()) }
+func (h shardHost) Now() int64                  { return h.g.Now() }
+func (h shardHost) Ready() bool                 { return h.g.isReady() }
+func (h shardHost) Status() store.ClusterStatus { return h.g.Status() }
+func (h shardHost) Peers() shard.Transport      { return h.g.siblings }
+func (h shardHost) Reach(step string)           { h.g.reach(step) }
