@@ -154,7 +154,7 @@ type Group struct {
 	acks        *acks
 	failover    failover
 	caughtUp    atomic.Bool                // see noteProgress
-	changing    sync.Mutex                 // held while the leader changes the membership
+	changing    chan struct{}              // a lock, held while the leader waits for a change of the membership
 	news        atomic.Pointer[leaderNews] // nil: none yet
 	moved       sync.Map                   // raft.ServerID to string: addresses that findOthers has found, and that may be newer than the configuration
 	unanswered  sync.Map                   // raft.ServerID to time.Time: when AskNodes last waited for a node in vain
@@ -205,7 +205,7 @@ func Open(cfg Config) (g *Group, err error) {
 		cfg: cfg, log: cfg.Logger, bug: cfg.bug, acks: newAcks(), leaderless: time.Now(),
 		ready: make(chan struct{}), halted: make(chan struct{}), proposals: make(chan proposal),
 		work: make(chan struct{}, 1), slowRead: make(chan struct{}, 1), changes: make(chan struct{}, 1),
-		stopped: make(chan struct{}), restoring: make(chan struct{}, 1), pauses: make(chan (<-chan struct{})),
+		stopped: make(chan struct{}), restoring: make(chan struct{}, 1), changing: make(chan struct{}, 1), pauses: make(chan (<-chan struct{})),
 		failover: failover{suspected: make(chan struct{}, 1), changed: make(chan struct{}, 1)},
 		steps:    make(chan shardStep),
 	}

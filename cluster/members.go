@@ -49,8 +49,8 @@ func voters(c raft.Configuration) (ids []raft.ServerID) {
 // change changes the members, unless the configuration is no longer config. A decision on an old one could
 // bring back a node that was just removed.
 func (g *Group) change(config raft.Configuration, to raft.ConfigurationChangeCommand, id raft.ServerID, addr raft.ServerAddress) error {
-	g.changing.Lock()
-	defer g.changing.Unlock()
+	g.changing <- struct{}{}
+	defer func() { <-g.changing }()
 	if !slices.Equal(config.Servers, g.config().Servers) {
 		return errOvertaken
 	}
