@@ -1,8 +1,6 @@
 package testnet
 
 import (
-	"fmt"
-	"os"
 	"runtime"
 	"strings"
 	"sync/atomic"
@@ -14,9 +12,6 @@ import (
 // Epoch is the time at which every simulation starts. The year 2000 of package synctest is before any certificate,
 // state file or time zone rule that a test may want to use.
 var Epoch = time.Date(2030, time.March, 6, 10, 20, 0, 0, time.UTC)
-
-// stallAfter is the longest real time for which virtual time may stand still.
-const stallAfter = 2 * time.Minute
 
 var inUse atomic.Bool
 
@@ -68,25 +63,39 @@ func emptyPools() {
 	runtime.GC()
 }
 
-// watch ends the process if virtual time stands still, and names the likely cause. Waiting for a sync.Mutex does not
-// count as waiting, so time stops for good if the mutex's holder waits for a timer.
+// watch ends the process after a deadlock that package synctest does not see, and shows its goroutines. Waiting for a
+// mutex does not count as waiting, so time stops for good if the mutex's holder waits for a timer.
 func watch(test string, beats *atomic.Int64, ended <-chan struct{}) {
-	for last := int64(-1); ; {
+	for last, suspicions := int64(-1), 0; ; {
 		select {
 		case <-ended:
 			return
-		case <-time.After(stallAfter / 2):
+		case <-time.After(2 * time.Second):
 		}
 		if now := beats.Load(); now != last {
-			last = now
+			last, suspicions = now, 0
 			continue
 		}
-		dump := make([]byte, 64<<20)
-		for stack := range strings.SplitSeq(string(dump[:runtime.Stack(dump, true)]), "\n\n") {
-			if state, _, _ := strings.Cut(stack, "\n"); strings.Contains(state, "synctest bubble") && !strings.Contains(state, "(durable)") {
-				fmt.Fprintf(os.Stderr, "%s\n\n", stack)
-			}
+		// One look could meet a mutex whose holder is outside the bubble, such as that of a pool.
+		if stacks := lockedOut(); stacks == "" {
+			suspicions = 0
+		} else if suspicions++; suspicions == 3 {
+			panic(test + ": virtual time stands still, because these goroutines wait for a mutex:\n\n" + stacks)
 		}
-		panic(test + ": virtual time stands still because of the goroutines above")
 	}
+}
+
+// lockedOut returns the stacks of the bubble's goroutines that wait for a mutex, or "" if any other can still run.
+func lockedOut() (stacks string) {
+	dump := make([]byte, 16<<20)
+	for stack := range strings.SplitSeq(string(dump[:runtime.Stack(dump, true)]), "\n\n") {
+		switch state, _, _ := strings.Cut(stack, "\n"); {
+		case !strings.Contains(state, "synctest bubble") || strings.Contains(state, "(durable)"):
+		case strings.Contains(state, "Mutex."):
+			stacks += stack + "\n\n"
+		default:
+			return ""
+		}
+	}
+	return stacks
 }

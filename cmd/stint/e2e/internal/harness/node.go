@@ -37,6 +37,7 @@ type Node struct {
 
 	mu       sync.Mutex
 	instance instance // nil after Kill and Stop
+	started  time.Time
 	log      bytes.Buffer
 }
 
@@ -68,7 +69,7 @@ func (n *Node) swap(next instance) (old instance) {
 	n.mu.Lock()
 	defer n.mu.Unlock()
 	n.paused.Store(false)
-	old, n.instance = n.instance, next
+	old, n.instance, n.started = n.instance, next, time.Now()
 	return old
 }
 
@@ -82,6 +83,13 @@ func ended(i instance) bool { return closed(i.done()) }
 
 // Running reports whether the node has been started and has not ended.
 func (n *Node) Running() bool { i := n.current(); return i != nil && !ended(i) }
+
+// RunningSince reports whether the node has been running without a break since t.
+func (n *Node) RunningSince(t time.Time) bool {
+	n.mu.Lock()
+	defer n.mu.Unlock()
+	return n.instance != nil && !ended(n.instance) && !n.started.After(t)
+}
 
 // Crashed reports whether the node has ended by itself. Kill and Start clear that.
 func (n *Node) Crashed() bool { i := n.current(); return i != nil && ended(i) }
