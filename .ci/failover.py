@@ -39,12 +39,9 @@ def run(directory: Path, *command: str | Path) -> None:
 
 
 def build_python(directory: Path, package: str, source: str) -> Command:
-    """Also lints the running script, since the tools are at hand."""
     (directory / "main.py").write_text(source)
     run(directory, sys.executable, "-m", "venv", "venv")
-    run(directory, "venv/bin/pip", "install", "-q", "--no-compile", *package.split(), "ruff==0.17.8", "mypy==2.5.0")
-    run(directory, "venv/bin/ruff", "check", "--no-cache", SCRIPT, __file__)
-    run(directory, "venv/bin/mypy", "--strict", SCRIPT, __file__)
+    run(directory, "venv/bin/pip", "install", "-q", "--no-compile", *package.split())
     return ["venv/bin/python", "main.py"]
 
 
@@ -76,7 +73,7 @@ def build_java(directory: Path, package: str, source: str) -> Command:
         + "".join(dependency.format(*p.split(":")) for p in (package, "org.slf4j:slf4j-api:2.0.20")) + "</dependencies></project>")
     with MAVEN:
         run(directory, "mvn", "-q", "-B", "org.apache.maven.plugins:maven-dependency-plugin:3.11.0:copy-dependencies", "-DoutputDirectory=jars")
-    run(directory, "javac", "-Xlint:all,-classfile,-path", "-Werror", "-cp", "jars/*", "Main.java")
+    run(directory, "javac", "-Xlint:all,-classfile,-path", "-Werror", "-cp", "jars/*", *directory.glob("*.java"))
     return ["java", "-XX:TieredStopAtLevel=1", "-cp", ".:jars/*", "Main"]
 
 

@@ -63,11 +63,11 @@ def check_certificate_needed(pod, tls):
     for port in "redis", "grpc":
         stranger = anonymous()
         stranger.set_alpn_protocols(["h2"] if port == "grpc" else [])
-        with socket.create_connection(("127.0.0.1", pod.port(port)), DEADLINE) as plain:
-            with contextlib.suppress(ssl.SSLError, ConnectionError), stranger.wrap_socket(plain) as connection:
-                connection.sendall(b"PING\r\n")
-                if connection.recv(1):
-                    raise Failure(f"the port {port} answers a client without a certificate")
+        with (socket.create_connection(("127.0.0.1", pod.port(port)), DEADLINE) as plain,
+              contextlib.suppress(ssl.SSLError, ConnectionError), stranger.wrap_socket(plain) as connection):
+            connection.sendall(b"PING\r\n")
+            if connection.recv(1):
+                raise Failure(f"the port {port} answers a client without a certificate")
 
 
 def check_exec(pod):
@@ -76,12 +76,12 @@ def check_exec(pod):
 
 
 def check_users(pod, tls):
-    with socket.create_connection(("127.0.0.1", pod.port("redis")), DEADLINE) as plain:
-        with tls.wrap_socket(plain, server_hostname=NAME) as connection, connection.makefile("rb") as replies:
-            for command, wanted in ("AUTH app a-password-for-app", "+OK"), ("FLUSHALL", "-NOPERM"), ("LIMIT api bob", "*"):
-                connection.sendall(f"{command}\r\n".encode())
-                if not (reply := replies.readline().decode()).startswith(wanted):
-                    raise Failure(f"{command} gets {reply!r}, want {wanted}")
+    with (socket.create_connection(("127.0.0.1", pod.port("redis")), DEADLINE) as plain,
+          tls.wrap_socket(plain, server_hostname=NAME) as connection, connection.makefile("rb") as replies):
+        for command, wanted in ("AUTH app a-password-for-app", "+OK"), ("FLUSHALL", "-NOPERM"), ("LIMIT api bob", "*"):
+            connection.sendall(f"{command}\r\n".encode())
+            if not (reply := replies.readline().decode()).startswith(wanted):
+                raise Failure(f"{command} gets {reply!r}, want {wanted}")
 
 
 def check_upgrade(pod, folder, callers):

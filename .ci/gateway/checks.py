@@ -38,10 +38,10 @@ class Caller:
         self.address = f"127.0.1.{number}"
         self.key = {"X-Api-Key": f"key-{number}"}
 
-    def ask(self, path="/", method="GET", headers={}, source=None):
+    def ask(self, path="/", method="GET", headers=None, source=None):
         connection = http.client.HTTPConnection("127.0.0.1", self.port, DEADLINE, (source or self.address, 0))
         with contextlib.closing(connection):
-            connection.request(method, path, headers=headers)
+            connection.request(method, path, headers=headers or {})
             answer = connection.getresponse()
             answer.text = answer.read().decode()
             return answer
@@ -50,7 +50,8 @@ class Caller:
 class Balanced(Caller):
     """A caller behind a load balancer, which appends to X-Forwarded-For and passes all other headers on."""
 
-    def ask(self, path="/", method="GET", headers={}):
+    def ask(self, path="/", method="GET", headers=None):
+        headers = headers or {}
         addresses = ", ".join(filter(None, [headers.get("X-Forwarded-For"), self.address]))
         return super().ask(path, method, headers | {"X-Forwarded-For": addresses}, BALANCER)
 

@@ -2,7 +2,15 @@
 
 import signal
 
-from .checks import BALANCER, Balanced, Caller, check_causes, check_limits, check_no_answer, check_refusal
+from .checks import (
+    BALANCER,
+    Balanced,
+    Caller,
+    check_causes,
+    check_limits,
+    check_no_answer,
+    check_refusal,
+)
 from .recipes import ENVOY_ON_HTTP, GATEWAYS, start_gateway
 from .servers import CLOCK, FILES, start_api, start_stint
 
@@ -38,6 +46,6 @@ def test(stack, folder, report):
     report("stint is slow", check_no_answer, with_timeout)
     stint.send_signal(signal.SIGCONT)
     for caller in callers:
-        report(f"{caller.name} goes on", lambda: check_refusal(caller.ask(headers=caller.key)))
+        report(f"{caller.name} goes on", lambda caller=caller: check_refusal(caller.ask(headers=caller.key)))
     stint.kill()
     report("stint is gone", check_no_answer, callers)

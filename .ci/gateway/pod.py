@@ -29,7 +29,7 @@ def render(*arguments):
 
 
 def image_variables():
-    line = re.search(r"^ENV (.*)", (PACKAGE / "Containerfile").read_text().replace("\\\n", " "), flags=re.M)[1]
+    line = re.search(r"^ENV (.*)", (PACKAGE / "Containerfile").read_text().replace("\\\n", " "), flags=re.MULTILINE)[1]
     return dict(word.split("=", 1) for word in line.split())
 
 
@@ -110,7 +110,7 @@ class Pod:
     def exec(self, *arguments):
         """The output of kubectl exec … -- stint."""
         return subprocess.run([ROOT / "bin/stint", *arguments], env=self.environment, text=True,
-                              stdout=subprocess.PIPE, stderr=subprocess.STDOUT).stdout
+                              stdout=subprocess.PIPE, stderr=subprocess.STDOUT, check=False).stdout
 
 
 def anonymous():

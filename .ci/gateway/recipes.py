@@ -39,7 +39,7 @@ ENVOY_ON_HTTP = [("port_value: 6382", "port_value: 6380"), (r"    health_checks:
 
 def replace(text, old, new):
     """Replaces the one place where old, a pattern, is."""
-    text, count = re.subn(old, lambda _: new, text, flags=re.S)
+    text, count = re.subn(old, lambda _: new, text, flags=re.DOTALL)
     if count != 1:
         raise Failure(f"{old!r} is {count} times in the file, want once")
     return text
@@ -47,7 +47,7 @@ def replace(text, old, new):
 
 def documented(pattern, indent=0):
     """The lines that the README tells to add to a file."""
-    found = re.search(pattern, (FILES / "README.md").read_text(), flags=re.S)
+    found = re.search(pattern, (FILES / "README.md").read_text(), flags=re.DOTALL)
     if not found:
         raise Failure(f"docs/gateways/README.md lacks {pattern!r}")
     return textwrap.indent(found[1], " " * indent)

@@ -8,6 +8,8 @@ import subprocess
 import threading
 import time
 
+from ports import free_port
+
 ROOT = pathlib.Path(__file__).resolve().parents[2]
 FILES = ROOT / "docs/gateways"
 DEADLINE = 30  # seconds
@@ -40,17 +42,6 @@ def start_api(stack):
     threading.Thread(target=api.serve_forever).start()
     stack.callback(api.shutdown)
     return api
-
-
-def free_port(given=set()):
-    """A port that is free, and that no earlier call has returned."""
-    while True:
-        with socket.socket() as s:
-            s.bind(("127.0.0.1", 0))
-            port = s.getsockname()[1]
-        if port not in given:
-            given.add(port)
-            return port
 
 
 def eventually(what, holds):

@@ -4,7 +4,18 @@ import subprocess
 
 from .checks import Caller, check_limits, check_no_answer
 from .recipes import GATEWAYS, start_gateway
-from .servers import CLOCK, DEADLINE, FILES, ROOT, Failure, eventually, free_port, start, start_api, start_stint
+from .servers import (
+    CLOCK,
+    DEADLINE,
+    FILES,
+    ROOT,
+    Failure,
+    eventually,
+    free_port,
+    start,
+    start_api,
+    start_stint,
+)
 
 # It lacks the recipe's limit of addresses, because a request with a window among its limits is forwarded.
 HOT = "domain: api\ndescriptors:\n- {key: api_key, policy: hot}\n"
