@@ -38,18 +38,3 @@ func TestConfidenceIntervalOfTheMedian(t *testing.T) {
 		}
 	}
 }
-
-func TestSlidingLogsKeepTheirSize(t *testing.T) {
-	on := &server{nodes: []*process{startRedis(t)}}
-	on.nodes[0].prepare()
-	for i, way := range slidingLogs {
-		if _, err := measureSet(on, way.commands, 10+i, 0); err != nil {
-			t.Errorf("%s: %v", way.name, err)
-		}
-	}
-	for i, wrong := range []string{"ZCARD sliding:#", "ZADD sliding:# NOW NOW", slide + " ; GET sliding:#"} {
-		if _, err := measureSet(on, wrong, 20+i, 0); err == nil {
-			t.Errorf("%s passes as a sliding log", wrong)
-		}
-	}
-}

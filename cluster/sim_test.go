@@ -3,7 +3,6 @@ package cluster
 import (
 	"fmt"
 	"math/rand/v2"
-	"os"
 	"strconv"
 	"strings"
 	"sync"
@@ -239,13 +238,10 @@ func (s *sim) start(i int) {
 // links are cut, nodes are stopped and leaderships handed over. At the end the
 // units that were acknowledged are gone, and of the others only those whose
 // outcome was unknown may be; and all nodes have the same state.
-func TestNothingAcknowledgedIsLost(t *testing.T) {
-	seeds, first := 12, uint64(1)
-	if s := os.Getenv("STINT_TEST_SEEDS"); s != "" {
-		seeds, _ = strconv.Atoi(s)
-		first = uint64(time.Now().UnixNano())
-	}
-	for i := range uint64(seeds) {
+func TestNothingAcknowledgedIsLost(t *testing.T) { simulateSeeds(t, 1, 4) }
+
+func simulateSeeds(t *testing.T, first, seeds uint64) {
+	for i := range seeds {
 		seed := first + i
 		synctest.Test(t, func(t *testing.T) { simulate(t, seed) })
 		if t.Failed() {

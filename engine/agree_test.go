@@ -7,10 +7,11 @@ import (
 	"testing"
 	_ "time/tzdata"
 
+	"pgregory.net/rapid"
+
 	"github.com/stint-dev/stint/engine/calendar"
 	"github.com/stint-dev/stint/engine/limit"
 	"github.com/stint-dev/stint/engine/policy"
-	"pgregory.net/rapid"
 )
 
 // asking is what somebody asks of a keyspace, in a database, and the reply of the oracle.
@@ -348,10 +349,10 @@ type subject interface {
 	end(t testing.TB, now int64, rng *rand.Rand) error
 }
 
-// TestEveryKeyspaceDecidesByDefinition runs random commands on keyspaces of every sort, and
+// decideByDefinition runs random commands on keyspaces of every sort, and
 // fails when a reply or what a key holds is not as the specification has it.
-func TestEveryKeyspaceDecidesByDefinition(t *testing.T) {
-	rapid.Check(t, func(rt *rapid.T) {
+func decideByDefinition(t *testing.T, check func(rapid.TB, func(*rapid.T))) {
+	check(t, func(rt *rapid.T) {
 		s := &script{oracle: newOracle()}
 		s.now = t0
 		rng := rand.New(rand.NewPCG(rapid.Uint64().Draw(rt, "seed"), 1))

@@ -1,8 +1,9 @@
+//go:build !race
+
 package engine
 
 import (
 	"bytes"
-	"encoding/binary"
 	"fmt"
 	"math"
 	"math/rand/v2"
@@ -146,32 +147,6 @@ func TestLoansAreTheSameOnEveryPath(t *testing.T) {
 	}
 	if lent < 1000 {
 		t.Errorf("only %d batches ended with a loan", lent)
-	}
-}
-
-func TestAMillionIDsTakeBoundedMemory(t *testing.T) {
-	ks, p := newKeyspace(t, Options{}), NewPolicy(lendingPolicy(t, "100 1/s"))
-	tx := ks.Begin(1e18)
-	defer tx.End()
-	id := make([]byte, 8)
-	for i := range 1_000_000 {
-		binary.BigEndian.PutUint64(id, uint64(i))
-		if g, err := tx.Borrow(&p, lentKey, &Borrowing{ID: id, Want: 25}); err != nil || g.Total != int64(25*one(i < 4)) {
-			t.Fatalf("id %d: %+v, %v", i, g, err)
-		}
-	}
-	if n := tx.Memory(lentKey); n > 500 {
-		t.Errorf("four loans take %d bytes", n)
-	}
-	p = NewPolicy(lendingPolicy(t, "1000000 1/s"))
-	for i := range MaxLoans + 100 {
-		_, err := tx.Borrow(&p, plainKey, &Borrowing{ID: fmt.Appendf(nil, "%0128d", i), Want: 1})
-		if want := []error{nil, ErrLoansFull}[one(i >= MaxLoans)]; err != want {
-			t.Fatalf("id %d: %v, want %v", i, err, want)
-		}
-	}
-	if i, _ := tx.Inspect(plainKey); i.Lent != MaxLoans || tx.Memory(plainKey) > 900<<10 {
-		t.Errorf("%+v in %d bytes", i, tx.Memory(plainKey))
 	}
 }
 

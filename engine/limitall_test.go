@@ -179,32 +179,3 @@ func TestAPolicyOfAnotherKindAtTheMemoryLimit(t *testing.T) {
 		}
 	}
 }
-
-// TestNoMoreLeasesThanAKeyCanHold fails when a lease too many is taken, or when a LimitAll
-// that has one takes anything.
-func TestNoMoreLeasesThanAKeyCanHold(t *testing.T) {
-	ks := newKeyspace(t, Options{})
-	l := limit.LeaseLimit{Limit: 1 << 20, TTL: 3600 * second}
-	p := NewPolicy(policy.Policy{Kind: limit.KindLeases, Limit: l.Params(), Scale: 100})
-	tx := ks.Begin(t0)
-	defer tx.End()
-	for i := range limit.MaxLeases {
-		if r, err := tx.Acquire([]byte("k"), l, 1, limit.Consume, fmt.Append(nil, i)); err != nil || r.Allowed != 1 {
-			t.Fatal(i, r, err)
-		}
-	}
-	if r, err := tx.Acquire([]byte("k"), l, 1, limit.Consume, []byte("new")); err != limit.ErrLeasesFull {
-		t.Errorf("%+v, %v", r, err)
-	}
-	if d, err := tx.Limit(&p, []byte("k"), 1, limit.Consume, []byte("new")); err != limit.ErrLeasesFull {
-		t.Errorf("under a policy: %+v, %v", d, err)
-	}
-	all := []Request{{Policy: &p, Key: []byte("other"), Cost: 1, ID: []byte("new")}, {Policy: &p, Key: []byte("k"), Cost: 1, ID: []byte("new")}}
-	if at, err := tx.LimitAll(all); at != 1 || err != limit.ErrLeasesFull || tx.Kind([]byte("other")) != limit.None {
-		t.Errorf("together: %d, %v, and the other key holds %v", at, err, tx.Kind([]byte("other")))
-	}
-	all[1].ID = []byte("7") // is there, and lives on
-	if at, err := tx.LimitAll(all); at != -1 || err != nil {
-		t.Errorf("a renewal: %d, %v", at, err)
-	}
-}

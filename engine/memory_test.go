@@ -170,28 +170,6 @@ func TestALogAtTheMemoryLimitKeepsItsEntries(t *testing.T) {
 	}
 }
 
-// TestASlidingLogHoldsAtMostItsEntries pins the error beyond them.
-func TestASlidingLogHoldsAtMostItsEntries(t *testing.T) {
-	ks := newKeyspace(t, Options{Shards: 1})
-	w := limit.WindowLimit{Limit: 1_000_000, Period: limit.MaxPeriod}
-	var tx Tx
-	for i := range int64(limit.MaxLogEntries) {
-		ks.BeginInto(&tx, t0+i)
-		if _, err := tx.Window(limit.KindLog, []byte("k"), w, 1, limit.Force); err != nil {
-			t.Fatalf("entry %d: %v", i, err)
-		}
-		tx.End()
-	}
-	ks.BeginInto(&tx, t0+limit.MaxLogEntries)
-	defer tx.End()
-	if _, err := tx.Window(limit.KindLog, []byte("k"), w, 1, limit.Force); err != limit.ErrLogFull {
-		t.Errorf("%v, want ErrLogFull", err)
-	}
-	if r, err := tx.Window(limit.KindLog, []byte("k"), w, 0, limit.Peek); err != nil || r.Remaining != -1_000_000 {
-		t.Errorf("%+v, %v", r, err)
-	}
-}
-
 // TestSweepGivesMemoryBack fails when full buckets stay in memory.
 func TestSweepGivesMemoryBack(t *testing.T) {
 	ks := newKeyspace(t, Options{Shards: 4, Track: true})

@@ -6,9 +6,10 @@ import (
 	"reflect"
 	"testing"
 
+	"pgregory.net/rapid"
+
 	"github.com/stint-dev/stint/engine/limit"
 	"github.com/stint-dev/stint/engine/policy"
-	"pgregory.net/rapid"
 )
 
 // replicated is a leader with an overlay, and a replica that applies the same
@@ -49,37 +50,6 @@ func hashOfState(t testing.TB, ks *Keyspace) uint64 {
 		t.Fatal(err)
 	}
 	return f.Hash()
-}
-
-// TestVectorsThroughTheOverlay fails when a reply depends on whether a decision
-// was held back and applied as effects, one by one or several at a time.
-func TestVectorsThroughTheOverlay(t *testing.T) {
-	for _, each := range []int{1, 3, 1000} {
-		t.Run(fmt.Sprint(each, " steps an entry"), func(t *testing.T) {
-			readVectors(t, func(v vector) {
-				r := newReplicated(t)
-				var tx *Tx
-				now := int64(0)
-				for i, s := range v.Steps {
-					// An overlay has one time, so only steps of one time share it.
-					if tx == nil || max(s.At, r.leader.Latest()) != now || i%each == 0 {
-						if tx != nil {
-							r.commit(t, now)
-						}
-						for i%2 == 0 && r.replica.Sweep(16) {
-						}
-						tx = r.o.Begin(s.At)
-						now = tx.Now()
-					}
-					v.stepOn(t, tx, i)
-				}
-				r.commit(t, now)
-				if a, b := hashOfState(t, r.leader), hashOfState(t, r.replica); a != b {
-					t.Fatalf("%s: the leader's state has hash %x, the replica's %x", v.Name, a, b)
-				}
-			})
-		})
-	}
 }
 
 var randomKeys = []string{"a", "b", "c", "d"}

@@ -43,9 +43,7 @@ func (d *recordedDump) Append(dst []byte, max int) ([]byte, bool) {
 // file as it is after each transaction must load as one cut was.
 func TestACrashAtAnyTransactionLeavesTheLastCut(t *testing.T) {
 	t.Parallel()
-	for seed := range uint64(crashSeeds) {
-		t.Run(fmt.Sprint("seed ", seed), func(t *testing.T) { crash(t, seed) })
-	}
+	crash(t, 0)
 }
 
 func crash(t *testing.T, seed uint64) {

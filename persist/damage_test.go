@@ -14,7 +14,10 @@ import (
 // TestADamagedFileIsRefusedOrRight flips bytes all over a state file, most of them
 // where the structure of its pages is, and cuts it short: it loads exactly what was
 // saved, or is refused; never anything else, and it is never written to.
-func TestADamagedFileIsRefusedOrRight(t *testing.T) {
+func TestADamagedFileIsRefusedOrRight(t *testing.T) { damageFile(t, 5, 211) }
+
+// damageFile damages one in headEvery bytes at the start of each page, and one in every of all bytes.
+func damageFile(t *testing.T, headEvery, every int) {
 	t.Parallel()
 	dir, want := sample(t)
 	path := filepath.Join(dir, FileName)
@@ -51,7 +54,7 @@ func TestADamagedFileIsRefusedOrRight(t *testing.T) {
 		}
 	}
 	for at := range b {
-		if at%pageSize < 48 || at%damageEvery == 0 {
+		if at%pageSize < 48 && at%headEvery == 0 || at%every == 0 {
 			put(at, []byte{b[at] ^ byte(1<<(at%8))})
 			try("a bit flipped", at)
 			if at%3 == 0 {

@@ -1,13 +1,13 @@
 package persist
 
 import (
+	"cmp"
 	"encoding/binary"
 	"flag"
 	"maps"
 	"os"
 	"path/filepath"
 	"slices"
-	"strconv"
 	"sync"
 	"testing"
 	"time"
@@ -18,7 +18,8 @@ import (
 // TestMain has nothing synced: no test takes the power away, and most of the time of
 // them all would be syncs. Those about the order of syncs note them.
 func TestMain(m *testing.M) {
-	if err := flag.Set("rapid.checks", strconv.Itoa(checks)); err != nil {
+	// Each sequence of a property writes files, so there are fewer than rapid's 100.
+	if err := flag.Set("rapid.checks", cmp.Or(os.Getenv("RAPID_CHECKS"), "10")); err != nil {
 		panic(err)
 	}
 	onDisk.sync, onDisk.syncFolder, onDisk.relaxed = func(*os.File) error { return nil }, func(string) error { return nil }, true

@@ -10,6 +10,7 @@ import (
 	"strings"
 	"syscall"
 	"testing"
+	"testing/synctest"
 
 	"github.com/hashicorp/raft"
 	bolt "go.etcd.io/bbolt"
@@ -135,12 +136,14 @@ func TestOtherFilesAreNotTakenForALog(t *testing.T) {
 }
 
 func TestALogInUseIsRefused(t *testing.T) {
-	path := filepath.Join(t.TempDir(), LogFileName)
-	l := newLog(t, path, LogOptions{})
-	if _, err := OpenLog(path, LogOptions{}); !errors.Is(err, ErrLocked) || !strings.Contains(err.Error(), path) {
-		t.Error(err)
-	}
-	must(t, l.Close())
+	synctest.Test(t, func(t *testing.T) {
+		path := filepath.Join(t.TempDir(), LogFileName)
+		l := newLog(t, path, LogOptions{})
+		if _, err := OpenLog(path, LogOptions{}); !errors.Is(err, ErrLocked) || !strings.Contains(err.Error(), path) {
+			t.Error(err)
+		}
+		must(t, l.Close())
+	})
 }
 
 // TestALogThatWasNotCompleteIsMadeAnew: a crash while it was made.

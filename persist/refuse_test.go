@@ -12,6 +12,7 @@ import (
 	"slices"
 	"strings"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	bolt "go.etcd.io/bbolt"
@@ -21,32 +22,34 @@ import (
 )
 
 func TestASecondProcessIsRefused(t *testing.T) {
-	dir := t.TempDir()
-	f, _ := begin(t, dir, still())
-	begun := time.Now()
-	_, err := Open(dir, still())
-	if !errors.Is(err, ErrLocked) || !strings.Contains(err.Error(), dir) || !strings.Contains(err.Error(), fmt.Sprint("process ", os.Getpid())) {
-		t.Fatalf("a held folder: %v", err)
-	}
-	if d := time.Since(begun); d > 4*time.Second {
-		t.Fatalf("refused after %v", d)
-	}
-	if _, err := Backup(dir, filepath.Join(t.TempDir(), "b")); !errors.Is(err, ErrLocked) {
-		t.Fatalf("a backup of a running server's folder: %v", err)
-	}
-	if err := Inspect(dir, &bytes.Buffer{}, InspectOptions{}); !errors.Is(err, ErrLocked) {
-		t.Fatalf("inspecting a running server's file: %v", err)
-	}
-	if err := f.Close(t.Context()); err != nil {
-		t.Fatal(err)
-	}
-	st, err := Open(dir, still())
-	if err != nil {
-		t.Fatalf("after the first has stopped: %v", err)
-	}
-	if err := st.Close(); err != nil {
-		t.Fatal(err)
-	}
+	synctest.Test(t, func(t *testing.T) {
+		dir := t.TempDir()
+		f, _ := begin(t, dir, still())
+		begun := time.Now()
+		_, err := Open(dir, still())
+		if !errors.Is(err, ErrLocked) || !strings.Contains(err.Error(), dir) || !strings.Contains(err.Error(), fmt.Sprint("process ", os.Getpid())) {
+			t.Fatalf("a held folder: %v", err)
+		}
+		if d := time.Since(begun); d > 4*time.Second {
+			t.Fatalf("refused after %v", d)
+		}
+		if _, err := Backup(dir, filepath.Join(t.TempDir(), "b")); !errors.Is(err, ErrLocked) {
+			t.Fatalf("a backup of a running server's folder: %v", err)
+		}
+		if err := Inspect(dir, &bytes.Buffer{}, InspectOptions{}); !errors.Is(err, ErrLocked) {
+			t.Fatalf("inspecting a running server's file: %v", err)
+		}
+		if err := f.Close(t.Context()); err != nil {
+			t.Fatal(err)
+		}
+		st, err := Open(dir, still())
+		if err != nil {
+			t.Fatalf("after the first has stopped: %v", err)
+		}
+		if err := st.Close(); err != nil {
+			t.Fatal(err)
+		}
+	})
 }
 
 func TestAFileHeldWithoutTheFolderIsRefused(t *testing.T) {

@@ -9,6 +9,7 @@ import (
 	"sync"
 	"sync/atomic"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"github.com/stint-dev/stint/engine/store"
@@ -212,18 +213,15 @@ func (slowDisk) Info() store.SaveStatus { return store.SaveStatus{Flushes: 1, La
 
 // TestASlowFlushAndTheRateAreNoted fails when the upkeep does not look at them.
 func TestASlowFlushAndTheRateAreNoted(t *testing.T) {
-	s := start(t, func(c *Config) { c.LatencyThreshold, c.Persist = time.Hour, slowDisk{} })
-	c := dial(t, s.Addrs()[0])
-	deadline := time.Now().Add(10 * time.Second)
-	_ = c.SetDeadline(deadline.Add(time.Minute))
-	for {
+	synctest.Test(t, func(t *testing.T) {
+		_, c := startOnPipe(t, func(c *Config) { c.LatencyThreshold, c.Persist = time.Hour, slowDisk{} })
+		for range sampleEvery + 2 { // two samples make a rate
+			c.expect("PING", "+PONG")
+			time.Sleep(upkeepEvery)
+		}
 		stats := c.text("INFO stats")
-		rate, flush := !strings.Contains(stats, "instantaneous_ops_per_sec:0\r\n"), strings.Contains(stats, "latency_events:1\r\n")
-		if rate && flush {
-			return
+		if strings.Contains(stats, "instantaneous_ops_per_sec:0\r\n") || !strings.Contains(stats, "latency_events:1\r\n") {
+			t.Errorf("want a rate and one latency event:\n%s", stats)
 		}
-		if time.Now().After(deadline) {
-			t.Fatalf("the rate shows: %v, the flush: %v", rate, flush)
-		}
-	}
+	})
 }

@@ -10,11 +10,14 @@ import (
 	"path/filepath"
 	"strings"
 	"testing"
+	"testing/synctest"
 	"time"
+
+	"go.uber.org/goleak"
 
 	"github.com/stint-dev/stint/engine"
 	"github.com/stint-dev/stint/engine/limit"
-	"go.uber.org/goleak"
+	"github.com/stint-dev/stint/server/internal/pipe"
 )
 
 func TestMain(m *testing.M) {
@@ -23,6 +26,30 @@ func TestMain(m *testing.M) {
 
 // start runs a server on loopback until the test ends.
 func start(t *testing.T, change func(*Config)) *Server {
+	t.Helper()
+	s := newServer(t, change)
+	if err := s.Listen(t.Context()); err != nil {
+		t.Fatal(err)
+	}
+	serve(t, s)
+	return s
+}
+
+// startOnPipe starts a server without sockets, which can run in virtual time, and connects to it.
+func startOnPipe(t *testing.T, change func(*Config)) (*Server, *client) {
+	t.Helper()
+	s, l := newServer(t, change), pipe.Listen()
+	s.listeners = append(s.listeners, l)
+	serve(t, s)
+	c, err := l.Dial(t.Context())
+	if err != nil {
+		t.Fatal(err)
+	}
+	t.Cleanup(func() { c.Close() })
+	return s, &client{t, c, bufio.NewReader(c)}
+}
+
+func newServer(t *testing.T, change func(*Config)) *Server {
 	t.Helper()
 	ks, err := engine.New(engine.Options{})
 	if err != nil {
@@ -40,13 +67,15 @@ func start(t *testing.T, change func(*Config)) *Server {
 	if err != nil {
 		t.Fatal(err)
 	}
-	if err := s.Listen(t.Context()); err != nil {
-		t.Fatal(err)
-	}
+	return s
+}
+
+// serve serves until the test ends.
+func serve(t *testing.T, s *Server) {
 	ended := make(chan error, 1)
 	go func() { ended <- s.Serve() }()
 	t.Cleanup(func() {
-		ctx, cancel := context.WithTimeout(context.Background(), 5*time.Second)
+		ctx, cancel := context.WithTimeout(context.Background(), time.Minute)
 		defer cancel()
 		if err := s.Shutdown(ctx); err != nil {
 			t.Errorf("Shutdown: %v", err)
@@ -55,7 +84,6 @@ func start(t *testing.T, change func(*Config)) *Server {
 			t.Errorf("Serve: %v", err)
 		}
 	})
-	return s
 }
 
 // client is a connection that speaks inline commands.
@@ -72,7 +100,7 @@ func dial(t *testing.T, a net.Addr) *client {
 		t.Fatal(err)
 	}
 	t.Cleanup(func() { c.Close() })
-	if err := c.SetDeadline(time.Now().Add(10 * time.Second)); err != nil {
+	if err := c.SetDeadline(time.Now().Add(time.Minute)); err != nil {
 		t.Fatal(err)
 	}
 	return &client{t, c, bufio.NewReader(c)}
@@ -336,29 +364,26 @@ func TestResetstatBeginsCountingAnew(t *testing.T) {
 
 // TestUpkeepForgetsFullBuckets fails when nobody sweeps.
 func TestUpkeepForgetsFullBuckets(t *testing.T) {
-	s := start(t, nil)
-	ks := s.cfg.Keyspace
-	l := limit.BucketLimit{Capacity: 1, Rate: limit.Rate{Count: 1, Period: 1}}
-	tx := ks.Begin(s.clock.Now())
-	for i := range 400_000 {
-		if _, err := tx.Throttle([]byte(fmt.Sprint(i)), l, 1, limit.Consume); err != nil {
-			t.Fatal(err)
+	synctest.Test(t, func(t *testing.T) {
+		s, c := startOnPipe(t, nil)
+		ks := s.cfg.Keyspace
+		l := limit.BucketLimit{Capacity: 1, Rate: limit.Rate{Count: 1, Period: 1}}
+		tx := ks.Begin(s.clock.Now())
+		for i := range 400_000 {
+			if _, err := tx.Throttle([]byte(fmt.Sprint(i)), l, 1, limit.Consume); err != nil {
+				t.Fatal(err)
+			}
 		}
-	}
-	tx.End()
-	full := ks.Stats(0).Memory
-	c := dial(t, s.Addrs()[0])
-	deadline := time.After(10 * time.Second)
-	poll := time.NewTicker(upkeepEvery)
-	defer poll.Stop()
-	for ks.Stats(0).Memory > full/4 {
-		select {
-		case <-poll.C:
+		tx.End()
+		full := ks.Stats(0).Memory
+		for range 10 {
 			c.do(6, "THROTTLE last 10 1/s 1 FORCE")
-		case <-deadline:
-			t.Fatalf("%d bytes are held, %d were when all was there", ks.Stats(0).Memory, full)
+			time.Sleep(upkeepEvery)
 		}
-	}
+		if held := ks.Stats(0).Memory; held > full/4 {
+			t.Errorf("%d bytes are held, %d were when all was there", held, full)
+		}
+	})
 }
 
 func TestNewRefusesWhatIsMissing(t *testing.T) {

@@ -17,9 +17,7 @@ func billingMonth(day int, date time.Time) int {
 
 // The month from any billing day has all the dates of it that clocks have shown, and nothing else.
 func TestBillingMonthsAreThoseThatClocksShow(t *testing.T) {
-	seed := rand.Uint64()
-	t.Logf("seed %d", seed)
-	random := rand.New(rand.NewPCG(seed, 0))
+	random := rand.New(rand.NewPCG(1, 0))
 	from, to := time.Date(1972, 4, 1, 0, 0, 0, 0, time.UTC), time.Date(2104, 6, 1, 0, 0, 0, 0, time.UTC)
 	for _, name := range zoneNames {
 		place, err := time.LoadLocation(name)

@@ -47,9 +47,7 @@ func reached(place *time.Location, now int64) time.Time {
 
 // The span around any instant has all of its period that clocks have shown, and nothing else.
 func TestSpansAreThoseThatClocksShow(t *testing.T) {
-	seed := rand.Uint64()
-	t.Logf("seed %d", seed)
-	random := rand.New(rand.NewPCG(seed, 0))
+	random := rand.New(rand.NewPCG(1, 0))
 	from, to := time.Date(1972, 2, 1, 0, 0, 0, 0, time.UTC), time.Date(2060, 1, 1, 0, 0, 0, 0, time.UTC)
 	for _, name := range zoneNames {
 		place, err := time.LoadLocation(name)

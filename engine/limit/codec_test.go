@@ -6,6 +6,7 @@ import (
 	"encoding/hex"
 	"errors"
 	"reflect"
+	"runtime"
 	"strings"
 	"testing"
 
@@ -189,14 +190,16 @@ func TestDamagedBytes(t *testing.T) {
 func TestDecodeAllocatesLittle(t *testing.T) {
 	b := binary.AppendUvarint([]byte{5, 1, 0x80, 0x94, 0xeb, 0xdc, 0x03}, MaxLogEntries)
 	b = append(b, make([]byte, 100)...)
-	if allocated := testing.Benchmark(func(b2 *testing.B) {
-		b2.ReportAllocs()
-		for b2.Loop() {
-			if _, _, err := DecodeValue(b); err == nil {
-				b2.Fatal("accepted")
-			}
+	const runs = 1000
+	var before, after runtime.MemStats
+	runtime.ReadMemStats(&before)
+	for range runs {
+		if _, _, err := DecodeValue(b); err == nil {
+			t.Fatal("accepted")
 		}
-	}).AllocedBytesPerOp(); allocated > 1000 {
+	}
+	runtime.ReadMemStats(&after)
+	if allocated := (after.TotalAlloc - before.TotalAlloc) / runs; allocated > 1000 {
 		t.Errorf("%d bytes were allocated for a value of %d bytes", allocated, len(b))
 	}
 }

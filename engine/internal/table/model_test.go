@@ -2,9 +2,11 @@ package table
 
 import (
 	"errors"
+	"flag"
 	"fmt"
 	"hash/maphash"
 	"maps"
+	"strconv"
 	"strings"
 	"testing"
 
@@ -370,10 +372,21 @@ func (m *model) load(t *rapid.T) {
 	}
 }
 
-func TestAgainstModel(t *testing.T) {
+func TestAgainstModel(t *testing.T) { againstModel(t, checkSome) }
+
+// checkSome is rapid.Check with a fifth of the sequences, for a property that takes seconds with all of them.
+func checkSome(t rapid.TB, property func(*rapid.T)) {
+	checks := flag.Lookup("rapid.checks").Value
+	all := checks.(flag.Getter).Get().(int)
+	_ = checks.Set(strconv.Itoa(max(1, all/5)))
+	defer func() { _ = checks.Set(strconv.Itoa(all)) }()
+	rapid.Check(t, property)
+}
+
+func againstModel(t *testing.T, check func(rapid.TB, func(*rapid.T))) {
 	for name, hash := range hashes {
 		t.Run(name, func(t *testing.T) {
-			rapid.Check(t, func(t *rapid.T) {
+			check(t, func(t *rapid.T) {
 				m := &model{now: 1000 * second, live: map[string]state{}, file: map[string]string{}}
 				m.Table = New(Options{Budget: NewBudget(0), Track: true, Hash: hash})
 				m.SetNow(m.now)

@@ -1,9 +1,14 @@
+//go:build integration && !race
+
 package main
 
 import (
 	"fmt"
+	"log"
 	"math/rand/v2"
+	"os"
 	"os/exec"
+	"path/filepath"
 	"reflect"
 	"strings"
 	"testing"
@@ -14,6 +19,8 @@ import (
 	"github.com/stint-dev/stint/engine/limit"
 	"github.com/stint-dev/stint/engine/policy"
 )
+
+// These tests need redis-server or git.
 
 // startRedis starts a redis-server that knows the scripts.
 func startRedis(t *testing.T) *process {
@@ -29,12 +36,8 @@ func startRedis(t *testing.T) *process {
 func sha(command string) string { return strings.Fields(command)[1] }
 
 // The comparison is only fair if the script that stint is compared with does
-// the same work. This needs a redis-server and is quiet where there is none:
-// the tests ask for nothing but Go.
+// the same work.
 func TestScriptIsATokenBucket(t *testing.T) {
-	if _, err := exec.LookPath("redis-server"); err != nil {
-		return
-	}
 	r := startRedis(t)
 	const hour = 3_600_000_000 // us
 	hit := func(cost int) []int64 {
@@ -79,9 +82,6 @@ func TestScriptIsATokenBucket(t *testing.T) {
 // The script that LIMITALL is compared with must decide as LIMITALL does, and leave the
 // same buckets behind. As TestScriptIsATokenBucket, this needs a redis-server.
 func TestScriptIsLimitAll(t *testing.T) {
-	if _, err := exec.LookPath("redis-server"); err != nil {
-		return
-	}
 	r := startRedis(t)
 	ks, err := engine.New(engine.Options{})
 	if err != nil {
@@ -141,6 +141,62 @@ func TestScriptIsLimitAll(t *testing.T) {
 		ttl, err := redis.Int64(r.ask("PTTL", fmt.Sprint("k:", i)))
 		if err != nil || ttl <= 0 || hours(ttl) > int64(3+i%7*5) {
 			t.Fatalf("k:%d is kept for %d ms, %v", i, ttl, err)
+		}
+	}
+}
+
+func TestSlidingLogsKeepTheirSize(t *testing.T) {
+	on := &server{nodes: []*process{startRedis(t)}}
+	on.nodes[0].prepare()
+	for i, way := range slidingLogs {
+		if _, err := measureSet(on, way.commands, 10+i, 0); err != nil {
+			t.Errorf("%s: %v", way.name, err)
+		}
+	}
+	for i, wrong := range []string{"ZCARD sliding:#", "ZADD sliding:# NOW NOW", slide + " ; GET sliding:#"} {
+		if _, err := measureSet(on, wrong, 20+i, 0); err == nil {
+			t.Errorf("%s passes as a sliding log", wrong)
+		}
+	}
+}
+
+// A small repository stands in for this one: the test may run where that has no
+// history.
+func TestServerOfACommitIsBuilt(t *testing.T) {
+	log.SetOutput(t.Output()) // it quotes a build that fails, as it should
+	t.Cleanup(func() { log.SetOutput(os.Stderr) })
+	t.Chdir(t.TempDir())
+	t.Setenv("GIT_CONFIG_GLOBAL", os.DevNull)
+	write := func(path, text string) {
+		if err := os.MkdirAll(filepath.Dir(path), 0o755); err != nil {
+			t.Fatal(err)
+		}
+		if err := os.WriteFile(path, []byte(text), 0o644); err != nil {
+			t.Fatal(err)
+		}
+	}
+	write("go.mod", "module example.org/stint\n\ngo 1.26.0\n")
+	write("cmd/stint/main.go", "package main\n\nfunc main() { println(\"old\") }\n")
+	for _, args := range [][]string{
+		{"init", "--quiet"}, {"add", "."}, {"-c", "user.name=t", "-c", "user.email=t@example.org", "commit", "--quiet", "-m", "old"},
+	} {
+		if said, err := exec.Command("git", args...).CombinedOutput(); err != nil {
+			t.Fatalf("%v: %s", args, said)
+		}
+	}
+	write("cmd/stint/main.go", "package main\n\nfunc main() { println(\"new\") }\n")
+	for ref, want := range map[string]string{"HEAD": "old\n", "": "new\n"} {
+		p, err := build(t.Context(), t.TempDir(), ref)
+		if err != nil {
+			t.Fatal(err)
+		}
+		if said, err := exec.Command(p.binary).CombinedOutput(); err != nil || string(said) != want {
+			t.Errorf("the server of %q says %q, %v", ref, said, err)
+		}
+	}
+	for _, ref := range []string{"--force", "no-such"} {
+		if _, err := build(t.Context(), t.TempDir(), ref); err == nil {
+			t.Errorf("ref %q was accepted", ref)
 		}
 	}
 }

@@ -1,0 +1,11 @@
+//go:build integration && !race
+
+package table
+
+import (
+	"testing"
+
+	"pgregory.net/rapid"
+)
+
+func TestAgainstModelAtFullSize(t *testing.T) { againstModel(t, rapid.Check) }

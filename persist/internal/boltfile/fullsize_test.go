@@ -1,0 +1,7 @@
+//go:build integration && !race
+
+package boltfile
+
+import "testing"
+
+func TestDamageIsAnErrorAtFullSize(t *testing.T) { damageAll(t, 1) }

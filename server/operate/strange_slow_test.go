@@ -1,0 +1,7 @@
+//go:build slow && !race
+
+package operate
+
+import "testing"
+
+func TestManyStrangeReplies(t *testing.T) { strangeReplies(t, 5000) }
