@@ -21,10 +21,10 @@ ADMIN_PORT   ?= 649
 SLOTS_PORT   ?= 659
 SHARDS       ?=
 
-.PHONY: help build run cluster test test-integration test-slow overload compat compat-seeded check lint race fuzz bench bench-compare bench-cluster bench-shards pgo soak diff interop browser gateways docs dist clean
+.PHONY: help build run cluster test test-integration test-slow overload compat compat-seeded check lint race race-compile fuzz bench bench-compare bench-cluster bench-shards pgo soak diff interop browser gateways docs dist clean
 
 help: ## List the targets
-	@awk -F ':.*## ' '/^[a-z-]+:.*## / { printf "make %-13s %s\n", $$1, $$2 }' $(MAKEFILE_LIST)
+	@awk -F ':.*## ' '/^[a-z-]+:.*## / { printf "make %-17s %s\n", $$1, $$2 }' $(MAKEFILE_LIST)
 
 # A release (make dist) is compiled by a profile of the server's load, which makes it
 # somewhat faster. Without it, Go compiles each package once for this, for the tests, and
@@ -48,64 +48,76 @@ cluster: build ## Build and run a cluster of three nodes on this machine, client
 	@SHARDS='$(SHARDS)' CLUSTER_DIR='$(CLUSTER_DIR)' CLUSTER_PORT=$(CLUSTER_PORT) RAFT_PORT=$(RAFT_PORT) ADMIN_PORT=$(ADMIN_PORT) SLOTS_PORT=$(SLOTS_PORT) \
 	  exec cmd/stint/package/cluster.sh $(ARGS)
 
-test test-integration test-slow compat compat-seeded lint race fuzz diff: export GOFLAGS = $(shell go env GOFLAGS) -pgo=off
+test test-integration test-slow overload compat compat-seeded lint race race-compile fuzz diff docs: export GOFLAGS = $(shell go env GOFLAGS) -pgo=off
+
+# Property tests try the same inputs in every run, so that none fails by chance. make test-slow tries new ones.
+test test-integration race: export RAPID_SEED ?= 1
 
 # make lint runs vet.
-test: ## Run all tests; Go alone, less than 5 minutes on 2 cores
+test: ## Run the tests without a build tag; Go alone, about 90 s on 2 cores once they are compiled
 	go test -vet=off -timeout 300s $(TESTFLAGS) ./...
 	@echo "All tests have passed."
 
-test-integration: ## Run the tests tagged integration: real processes under faults, heavy checks; needs redis-server and strace
+test-integration: ## Run the tests tagged integration: real processes under faults, heavy checks; needs redis-server, strace and git
 	.ci/tier integration -timeout 600s $(TESTFLAGS)
 
-# The last two lines repeat untagged tests: against servers with the race detector, and with more seeds.
-test-slow: ## Run the tests tagged slow, the long proofs, and SEEDS (2000) seeds of the whole-system test
+# After the tier, untagged tests run in other ways: against servers with the race detector, with more
+# seeds, and with new inputs for every property. TMPDIR keeps the files of persist on a real disk.
+test-slow: ## Run the tests tagged slow, SEEDS (2000) seeds of the whole-system test, and the properties on new inputs
 	.ci/tier slow -timeout 1800s $(TESTFLAGS)
 	STINT_TEST_RACE=1 go test -vet=off -timeout 900s $(TESTFLAGS) ./cmd/stint/e2e
 	STINT_TEST_SEEDS=$(SEEDS) go test -vet=off -timeout 1800s $(TESTFLAGS) ./cmd/stint/e2e/sim
+	RAPID_CHECKS=200 TMPDIR=$${TMPDIR:-/tmp} go test -vet=off -count 1 -timeout 900s $(TESTFLAGS) \
+	  $$(go list -f '{{.ImportPath}} {{.TestImports}} {{.XTestImports}}' ./... | awk '/pgregory.net\/rapid/ { print $$1 }')
 
 overload: ## Show that ten minutes with 20 busy processes a core cause no election
 	go test -v -count 1 -timeout 900s -tags integration,slow,overload -run CPUOverload ./cmd/stint/e2e/cluster
 
 # Most of these tests wait for elections, so more of them than cores run at once.
 compat: ## Check data, mixed clusters, the Go API and all names against the releases; needs the git history
-	go test -tags compat -count 1 -timeout 600s -parallel 6 $(TESTFLAGS) ./cmd/stint/e2e/compat
+	go test -vet=off -tags compat -count 1 -timeout 600s -parallel 6 $(TESTFLAGS) ./cmd/stint/e2e/compat
 
 compat-seeded: ## Show that make compat fails on seeded breaks, such as a removed flag or a changed forwarded reply
-	go test -tags compat,slow -count 1 -timeout 900s -run SeededBreaks $(TESTFLAGS) ./cmd/stint/e2e/compat
+	go test -vet=off -tags compat,slow -count 1 -timeout 900s -run SeededBreaks $(TESTFLAGS) ./cmd/stint/e2e/compat
 
 check: lint race ## Check format, go vet, staticcheck, and run the tests with the race detector
 
 lint: ## Check format, go vet and staticcheck
 	@unformatted=$$(gofmt -l $$(git ls-files -co --exclude-standard '*.go')); \
 	if [ -n "$$unformatted" ]; then echo "not formatted by gofmt: $$unformatted"; exit 1; fi
-	go vet -tags integration,slow,compat,overload ./...
-	go run $(STATICCHECK) -tags integration,slow,compat,overload ./...
+	go vet -tags integration,slow,compat,overload ./... ./.ci/clients/...
+	go run $(STATICCHECK) -tags integration,slow,compat,overload ./... ./.ci/clients/...
 
-# What one goroutine at a time uses has no races of its own; the tests of its callers would find them.
-race: ## Run the tests within one process with the race detector
-	GORACE="suppressions='$(CURDIR)/cluster/testdata/race-suppressions.txt'" \
-	go test -race -timeout 600s $(TESTFLAGS) $$(go list ./... | grep -vE '/cmd/stint/|/engine/(data|limit|policy|internal/table)$$')
+# The packages below engine are used by one goroutine at a time; the tests of their callers would find their races.
+# Of those below cmd/stint, these four run nodes within the test's process.
+RACE_PACKAGES = $$(go list ./... | grep -vE '/stint/(engine|cmd/stint)/') $(addprefix ./cmd/stint/e2e/,cluster sim testnet internal/harness)
+
+race: ## Run the untagged tests with the race detector, except for files tagged !race
+	STINT_TEST_RACE=1 GORACE="suppressions='$(CURDIR)/cluster/testdata/race-suppressions.txt'" \
+	go test -vet=off -race -timeout 600s $(TESTFLAGS) $(RACE_PACKAGES)
+
+# .ci/run compiles for make race while other tests wait.
+race-compile:
+	go list -race -test -export $(RACE_PACKAGES) >/dev/null
 
 # When the time is over in the middle of an execution, Go's fuzzer sometimes
 # calls that a failure of the target. It has found nothing then: no input is
 # written, and the target is run once more.
 fuzz: ## Run every fuzz target for FUZZTIME (30s) each
 	@log=$$(mktemp); trap 'rm -f "$$log"' EXIT; \
-	for package in $$(go list ./...); do \
-	  for target in $$(go test -list '^Fuzz' $$package | grep '^Fuzz' || true); do \
-	    echo "$$package $$target"; \
-	    run() { go test -run '^$$' -fuzz "^$$target\$$" -fuzztime $(FUZZTIME) $(TESTFLAGS) $$package >"$$log" 2>&1; }; \
-	    run || if grep -q 'context deadline exceeded' "$$log" && ! grep -q 'Failing input' "$$log"; then run; else false; fi \
-	      || { cat "$$log"; exit 1; }; \
-	    grep -vE 'elapsed: [0-9]+s, (gathering|execs)' "$$log"; \
-	  done; \
+	for found in $$(grep -roE --include '*_test.go' '^func Fuzz[[:alnum:]_]+' . | sort | sed 's/func //'); do \
+	  package=$${found%/*} target=$${found#*:}; \
+	  echo "$$package $$target"; \
+	  run() { go test -vet=off -run '^$$' -fuzz "^$$target\$$" -fuzztime $(FUZZTIME) $(TESTFLAGS) $$package >"$$log" 2>&1; }; \
+	  run || if grep -q 'context deadline exceeded' "$$log" && ! grep -q 'Failing input' "$$log"; then run; else false; fi \
+	    || { cat "$$log"; exit 1; }; \
+	  grep -vE 'elapsed: [0-9]+s, (gathering|execs)' "$$log"; \
 	done
 
 diff: ## Compare random commands with a redis-server, which must be installed: T=15m SEED=1
 	go test -tags integration,slow -timeout 0 -v ./cmd/stint/e2e/redis -for $(or $(T),20s) -seed $(or $(SEED),0)
 
-interop: ## Run the tests of limiter libraries here, on a cluster and on redis-server, about 15 minutes; needs Python and Node.js too
+interop: ## Run the tests of limiter libraries here, on a cluster and on redis-server, about 8 minutes; needs Python and Node.js too
 	.ci/interop $(ARGS)
 
 browser: ## Try the admin UI in Chromium, which must be installed; needs Node.js too. SCREENSHOTS=1 makes docs/pictures anew
