@@ -25,6 +25,7 @@ import (
 	"github.com/stint-dev/stint/server/command"
 	"github.com/stint-dev/stint/server/internal/acl"
 	"github.com/stint-dev/stint/server/internal/audit"
+	"github.com/stint-dev/stint/server/internal/network"
 	"github.com/stint-dev/stint/server/internal/router"
 	"github.com/stint-dev/stint/server/internal/upstream"
 	"github.com/stint-dev/stint/server/introspect"
@@ -322,10 +323,15 @@ func (s *Server) admit(nc net.Conn) string {
 	if s.info.Unprotected.Load() || !s.info.Users.Open() || transport.Verifies(nc) {
 		return ""
 	}
-	if a, ok := nc.RemoteAddr().(*net.TCPAddr); ok && !a.IP.IsLoopback() {
+	switch a := nc.RemoteAddr().(type) {
+	case *net.TCPAddr:
+		if !a.IP.IsLoopback() {
+			return errProtected
+		}
+	case network.Name:
 		return errProtected
 	}
-	return ""
+	return "" // also for a unix socket and Config.Listener
 }
 
 // traffic returns the counts of the transport since the last CONFIG RESETSTAT.
@@ -363,15 +369,11 @@ func (s *Server) Listen(ctx context.Context) error {
 			return err
 		}
 		s.listeners = append(s.listeners, l)
-		switch a := l.Addr().(type) {
-		case *net.TCPAddr:
-			if s.info.Port == 0 {
-				s.info.Port = a.Port
-			}
-		case transport.TLSAddr:
-			if s.tlsPort == 0 {
-				s.tlsPort = a.Port
-			}
+		switch a := l.Addr(); a.Network() {
+		case "tcp":
+			s.info.Port = cmp.Or(s.info.Port, network.Port(a))
+		case "tls":
+			s.tlsPort = cmp.Or(s.tlsPort, network.Port(a))
 		}
 	}
 	s.info.Sentinel.Listeners = s.Addrs()

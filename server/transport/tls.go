@@ -6,6 +6,8 @@ import (
 	"errors"
 	"net"
 	"strings"
+
+	"github.com/stint-dev/stint/server/internal/network"
 )
 
 const (
@@ -48,7 +50,7 @@ func (l *tlsListener) Addr() net.Addr {
 	if tcp, ok := l.Listener.Addr().(*net.TCPAddr); ok {
 		return TLSAddr{tcp}
 	}
-	return l.Listener.Addr()
+	return network.Name{Net: "tls", HostPort: l.Listener.Addr().String()}
 }
 
 // TLSAddr is the address of a TLS listener.

@@ -23,11 +23,15 @@ func WithListen(ctx context.Context, listen ListenFunc) context.Context {
 	return context.WithValue(ctx, listenKey{}, listen)
 }
 
-// Listen opens a TCP listener at host:port. The operating system's connections get keepalive probes after a minute of
-// silence, so that peers that have disappeared are found.
+// Listen opens a TCP listener at host:port. Its address and those of its connections are a *net.TCPAddr or a Name. The
+// operating system's connections get keepalive probes after a minute of silence, to find peers that have disappeared.
 func Listen(ctx context.Context, addr string) (net.Listener, error) {
 	if listen, ok := ctx.Value(listenKey{}).(ListenFunc); ok {
-		return listen(ctx, "tcp", addr)
+		l, err := listen(ctx, "tcp", addr)
+		if err != nil {
+			return nil, err
+		}
+		return &foreignListener{l}, nil
 	}
 	config := net.ListenConfig{KeepAliveConfig: net.KeepAliveConfig{
 		Enable: true, Idle: time.Minute, Interval: 20 * time.Second, Count: 3,

@@ -16,6 +16,7 @@ import (
 	"time"
 
 	"github.com/stint-dev/stint/server/internal/certs"
+	"github.com/stint-dev/stint/server/internal/network"
 	"github.com/stint-dev/stint/server/internal/wiring"
 	"github.com/stint-dev/stint/server/transport"
 )
@@ -58,10 +59,13 @@ func Listen(ctx context.Context, addr string, t *TLS) (net.Listener, *TLS, error
 
 // Addr returns the address of l, with "tls" as its network if the port has TLS.
 func (t *TLS) Addr(l net.Listener) net.Addr {
-	if tcp, ok := l.Addr().(*net.TCPAddr); ok && t != nil {
+	if t == nil {
+		return l.Addr()
+	}
+	if tcp, ok := l.Addr().(*net.TCPAddr); ok {
 		return transport.TLSAddr{TCPAddr: tcp}
 	}
-	return l.Addr()
+	return network.Name{Net: "tls", HostPort: l.Addr().String()}
 }
 
 // URL returns the address of l for the log.
