@@ -15,10 +15,9 @@ import (
 	"syscall"
 	"testing"
 	"time"
-)
 
-// processTimeout bounds every wait for a process. Only a failing test waits so long.
-const processTimeout = time.Minute
+	"github.com/stint-dev/stint/cmd/stint/e2e/testnet"
+)
 
 // Command says how to start a process.
 type Command struct {
@@ -29,6 +28,7 @@ type Command struct {
 	Stdin   io.Reader
 	Stdout  io.Writer // takes the standard output instead of the log
 	Output  io.Writer // also gets the log
+	Group   bool      // signals reach its children too, as those of a terminal do
 }
 
 // Process is a child process. Its methods may be called from any goroutine,
@@ -52,8 +52,9 @@ func Launch(t testing.TB, c Command) *Process {
 	p.log.also = c.Output
 	p.cmd.Env, p.cmd.Dir, p.cmd.Stdin = append(Environ(), c.Env...), c.Dir, c.Stdin
 	p.cmd.Stdout, p.cmd.Stderr = cmp.Or[io.Writer](c.Stdout, &p.log), &p.log
+	p.cmd.SysProcAttr = &syscall.SysProcAttr{Setpgid: c.Group}
 	// A child of the process may outlive it and keep its output open.
-	p.cmd.WaitDelay = processTimeout / 2
+	p.cmd.WaitDelay = testnet.Patience / 2
 	if err := p.cmd.Start(); err != nil {
 		t.Fatal(err)
 	}
@@ -107,7 +108,7 @@ func (p *Process) Log() string { return p.log.String() }
 // AwaitLog returns the log once it contains text. The test ends if the process exits without writing it.
 func (p *Process) AwaitLog(text string) string {
 	p.t.Helper()
-	timeout := time.After(processTimeout)
+	timeout := time.After(testnet.Patience)
 	for {
 		running, grown := p.Running(), p.log.grown()
 		if log := p.Log(); strings.Contains(log, text) {
@@ -119,7 +120,7 @@ func (p *Process) AwaitLog(text string) string {
 		case <-grown:
 		case <-p.done:
 		case <-timeout:
-			p.t.Fatalf("%s has not logged %q after %v:\n%s", p, text, processTimeout, p.Log())
+			p.t.Fatalf("%s has not logged %q after %v:\n%s", p, text, testnet.Patience, p.Log())
 		}
 	}
 }
@@ -149,13 +150,19 @@ func (p *Process) ExitCode() int {
 }
 
 // Signal sends a signal, unless the process has exited.
-func (p *Process) Signal(s os.Signal) { _ = p.cmd.Process.Signal(s) }
+func (p *Process) Signal(s os.Signal) {
+	if !p.cmd.SysProcAttr.Setpgid {
+		_ = p.cmd.Process.Signal(s)
+	} else if p.Running() {
+		_ = syscall.Kill(-p.Pid(), s.(syscall.Signal))
+	}
+}
 
 // Wait waits for the process to exit by itself, and returns ExitCode.
 func (p *Process) Wait() int {
 	p.t.Helper()
 	if !p.exits() {
-		p.t.Fatalf("%s still runs after %v:\n%s", p, processTimeout, p.Log())
+		p.t.Fatalf("%s still runs after %v:\n%s", p, testnet.Patience, p.Log())
 	}
 	return p.ExitCode()
 }
@@ -172,7 +179,7 @@ func (p *Process) Stop() {
 	p.end(syscall.SIGTERM)
 	if !p.exits() {
 		p.Kill()
-		p.t.Errorf("%s still ran %v after SIGTERM:\n%s", p, processTimeout, p.Log())
+		p.t.Errorf("%s still ran %v after SIGTERM:\n%s", p, testnet.Patience, p.Log())
 	} else if p.ExitCode() != 0 {
 		p.t.Errorf("%s ended with %v after SIGTERM:\n%s", p, p.cmd.ProcessState, p.Log())
 	}
@@ -189,7 +196,7 @@ func (p *Process) exits() bool {
 	select {
 	case <-p.done:
 		return true
-	case <-time.After(processTimeout):
+	case <-time.After(testnet.Patience):
 		return false
 	}
 }
