@@ -3,9 +3,7 @@
 package e2e
 
 import (
-	"context"
 	"fmt"
-	"os/exec"
 	"strings"
 	"testing"
 	"time"
@@ -270,7 +268,7 @@ func TestPipelineSplitAtEveryByte(t *testing.T) {
 func TestUnixSocket(t *testing.T) {
 	path := t.TempDir() + "/s.sock"
 	s := start(t, "--addr", "127.0.0.1:0", "--addr", "unix:"+path)
-	eventually(t, startTimeout, "the socket is listed", func() bool { return strings.Contains(s.Log(), "addr=unix:"+path) })
+	s.AwaitLog("addr=unix:" + path)
 	a, b := dial(t, "unix", path), s.Dial()
 	expect(t, a.Do("THROTTLE", "k", "10", "1/h"), ints(1, 10, 9, 0, 3600000))
 	if got, ok := b.Do("THROTTLE", "k", "10", "1/h").([]any); !ok || got[2] != int64(8) {
@@ -280,31 +278,4 @@ func TestUnixSocket(t *testing.T) {
 	// The name is free again: a second server takes it.
 	start(t, "--addr", "127.0.0.1:0", "--addr", "unix:"+path)
 	expect(t, dial(t, "unix", path).Do("PING"), "PONG")
-}
-
-// TestRedisTools runs redis-cli and redis-benchmark where they are installed.
-func TestRedisTools(t *testing.T) {
-	s := start(t)
-	host, port, _ := strings.Cut(s.Addr, ":")
-	for _, x := range []struct {
-		args []string
-		want string
-	}{
-		{[]string{"redis-cli", "-h", host, "-p", port, "--no-raw", "THROTTLE", "user:42", "10", "100/h"}, "1) (integer) 1\n2) (integer) 10\n3) (integer) 9\n4) (integer) 0\n5) (integer) 36000\n"},
-		{[]string{"redis-cli", "-3", "-h", host, "-p", port, "PING"}, "PONG\n"},
-		{[]string{"redis-cli", "-h", host, "-p", port, "--scan"}, "user:42\n"},
-		{[]string{"redis-benchmark", "-h", host, "-p", port, "-n", "20000", "-P", "16", "-r", "1000", "-q", "THROTTLE", "k:__rand_int__", "10", "20", "1"}, "requests per second"},
-		{[]string{"redis-benchmark", "-3", "-h", host, "-p", port, "-n", "2000", "-q", "-t", "ping"}, "requests per second"},
-	} {
-		if _, err := exec.LookPath(x.args[0]); err != nil {
-			t.Logf("%s is not installed: not tried", x.args[0])
-			continue
-		}
-		ctx, cancel := context.WithTimeout(t.Context(), 60*time.Second)
-		defer cancel()
-		out, err := exec.CommandContext(ctx, x.args[0], x.args[1:]...).CombinedOutput()
-		if err != nil || !strings.Contains(string(out), x.want) || strings.Contains(string(out), "ERR ") {
-			t.Errorf("%q: %v\n%s\nwant %q", x.args, err, out, x.want)
-		}
-	}
 }

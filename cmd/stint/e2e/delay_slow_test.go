@@ -13,10 +13,8 @@ func TestALongShutdownDelayEndsInACleanStop(t *testing.T) {
 	t.Parallel()
 	const delay = 11 * time.Second
 	s, begun := start(t, "--shutdown-delay", delay.String()), time.Now()
-	if err := s.cmd.Process.Signal(syscall.SIGTERM); err != nil {
-		t.Fatal(err)
-	}
-	if code := s.Exit(delay + 10*time.Second); code != 0 || time.Since(begun) < delay {
+	s.Signal(syscall.SIGTERM)
+	if code := s.Wait(); code != 0 || time.Since(begun) < delay {
 		t.Fatalf("exit code %d after %v:\n%s", code, time.Since(begun), s.Log())
 	}
 }

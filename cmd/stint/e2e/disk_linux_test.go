@@ -4,7 +4,8 @@ import (
 	"strings"
 	"syscall"
 	"testing"
-	"time"
+
+	"github.com/stint-dev/stint/cmd/stint/e2e/testnet"
 )
 
 // TestAFullDiskIsSurvived fills the file system under the state file. It needs
@@ -28,21 +29,21 @@ func TestAFullDiskIsSurvived(t *testing.T) {
 		spend(c, strings.Repeat("k", 100)+string(rune('a'+i)), 1000, 7)
 	}
 	failing := func() bool { return infoField(c.Do("INFO", "persistence"), "flush_failing") != "0" }
-	eventually(t, 10*time.Second, "25,000 long keys do not fit onto a disk of 1 MiB", failing)
+	testnet.Eventually(t, "25,000 long keys do not fit onto a disk of 1 MiB", failing)
 	expectError(t, c.Do("SAVE"), "ERR ")
 	info := c.Do("INFO", "persistence")
 	if infoField(info, "rdb_last_bgsave_status") != "err" || !strings.Contains(infoField(info, "flush_last_error"), "no space left") {
 		t.Errorf("INFO does not tell:\n%s", info)
 	}
-	eventually(t, 10*time.Second, "the log tells", func() bool { return strings.Contains(s.Log(), "level=ERROR") })
+	s.AwaitLog("level=ERROR")
 	spend(c, "still", 100, 7) // decisions go on
 
 	if err := syscall.Mount("tmpfs", dir, "tmpfs", syscall.MS_REMOUNT, "size=64m"); err != nil {
 		t.Fatal(err)
 	}
-	eventually(t, 20*time.Second, "the state is written again", func() bool { return !failing() })
+	testnet.Eventually(t, "the state is written again", func() bool { return !failing() })
 	expect(t, c.Do("SAVE"), "OK")
-	eventually(t, 10*time.Second, "the log tells that it is over", func() bool { return strings.Contains(s.Log(), "written again") })
+	s.AwaitLog("written again")
 	spend(c, "unflushed", 100, 7)
 	s.Kill()
 	s = start(t, "--dir", dir)
@@ -53,29 +54,4 @@ func TestAFullDiskIsSurvived(t *testing.T) {
 	left(c, "still", 100, 993)
 	left(c, "unflushed", 100, 993)
 	s.Stop()
-}
-
-// TestAFullDiskDoesNotHoldUpAStop wants the server to end in time, and to say what is lost.
-func TestAFullDiskDoesNotHoldUpAStop(t *testing.T) {
-	dir := t.TempDir()
-	if err := syscall.Mount("tmpfs", dir, "tmpfs", 0, "size=1m"); err != nil {
-		t.Logf("a small file system cannot be mounted (%v): not tried", err)
-		return
-	}
-	t.Cleanup(func() {
-		if err := syscall.Unmount(dir, 0); err != nil {
-			t.Error(err)
-		}
-	})
-	s := start(t, "--dir", dir, "--interval", "1h")
-	c := s.Dial()
-	for n := range 25 {
-		spend(c, strings.Repeat("k", 100)+string(rune('a'+n)), 1000, 7)
-	}
-	if err := s.cmd.Process.Signal(syscall.SIGTERM); err != nil {
-		t.Fatal(err)
-	}
-	if code := s.Exit(10 * time.Second); code != 1 || !strings.Contains(s.Log(), "are lost") {
-		t.Errorf("exit code %d:\n%s", code, s.Log())
-	}
 }

@@ -37,7 +37,7 @@ func TestDocumentedExamples(t *testing.T) {
 				}
 				return shown
 			}
-			commands := 0
+			commands, clock := 0, s.Dial()
 			for _, block := range exampleBlock.FindAllStringSubmatch(document(t, doc), -1) {
 				for line := range strings.Lines(block[1]) {
 					m := exampleLine.FindStringSubmatch(strings.TrimSpace(line))
@@ -48,7 +48,7 @@ func TestDocumentedExamples(t *testing.T) {
 							t.Fatal(err)
 						}
 					}
-					call(fmt.Sprint("DEBUG CLOCK ", now.UnixNano()))
+					expect(t, clock.Do("DEBUG", "CLOCK", fmt.Sprint(now.UnixNano())), "OK")
 					shown := call(m[2])
 					for _, field := range strings.Split(m[3], ", ") {
 						if field != "" && !slices.Contains(shown, field) {

@@ -7,6 +7,8 @@ import (
 	"math/rand/v2"
 	"strings"
 	"testing"
+
+	"github.com/stint-dev/stint/cmd/stint/e2e/testnet"
 )
 
 // INFO must agree with the TTL of each key after any write. With durability strict, writes are applied from the
@@ -25,7 +27,7 @@ func TestInfoCountsOnlyKeysWithATTLAsExpiring(t *testing.T) {
 			begin := func() (*Server, *Conn) {
 				s := start(t, args...)
 				c := s.Dial()
-				eventually(t, ioTimeout, "it serves", func() bool { return c.Do("TYPE", "absent") == "none" })
+				testnet.Eventually(t, "it serves", func() bool { return c.Do("TYPE", "absent") == "none" })
 				return s, c
 			}
 			s, c := begin()

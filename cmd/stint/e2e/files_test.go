@@ -3,10 +3,11 @@
 package e2e
 
 import (
-	"os/exec"
 	"path/filepath"
 	"strings"
 	"testing"
+
+	"github.com/stint-dev/stint/cmd/stint/e2e/internal/harness"
 )
 
 // noOthers closes what a shell has inherited, make's pipes for one: they would count
@@ -17,13 +18,9 @@ const noOthers = "exec 3<&- 4<&- 5<&- 6<&- 7<&- 8<&- 9<&-; "
 // its end.
 func limited(t *testing.T, limit string, args ...string) (code int, output string) {
 	t.Helper()
-	cmd := exec.CommandContext(t.Context(), "sh", append([]string{"-c", noOthers + "ulimit " + limit + ` && exec "$0" "$@"`, binary}, args...)...)
-	cmd.Env = cleanEnv()
-	out, err := cmd.CombinedOutput()
-	if err != nil && cmd.ProcessState == nil {
-		t.Fatal(err)
-	}
-	return cmd.ProcessState.ExitCode(), string(out)
+	script := noOthers + "ulimit " + limit + ` && exec "$0" "$@"`
+	code, stdout, stderr := harness.Run(t, harness.Command{Program: "sh", Args: append([]string{"-c", script, harness.Binary(t)}, args...)})
+	return code, stdout + stderr
 }
 
 // TestTooFewOpenFilesAreRefused starts the server and the tools with so few
@@ -57,9 +54,9 @@ func TestTooFewOpenFilesAreRefused(t *testing.T) {
 // clients served and the state kept.
 func TestTheLeastOfOpenFilesServes(t *testing.T) {
 	dir := t.TempDir()
-	s := launchBy(t, []string{"sh", "-c", noOthers + `ulimit -n 33 && exec "$0" "$@"`, binary}, "--dir", dir)
+	s := launchBy(t, []string{"sh", "-c", noOthers + `ulimit -n 33 && exec "$0" "$@"`}, "--dir", dir)
 	s.awaitListening()
-	s.awaitLog("fewer files than --max-clients needs")
+	s.AwaitLog("fewer files than --max-clients needs")
 	var clients []*Conn
 	for range 10 {
 		clients = append(clients, s.Dial())
@@ -76,7 +73,7 @@ func TestTheLeastOfOpenFilesServes(t *testing.T) {
 // TestTheSoftLimitOnOpenFilesIsRaised gives a soft limit that --max-clients does
 // not fit into, below a hard one that it does.
 func TestTheSoftLimitOnOpenFilesIsRaised(t *testing.T) {
-	s := launchBy(t, []string{"sh", "-c", noOthers + `ulimit -Sn 20 && exec "$0" "$@"`, binary}, "--max-clients", "100", "--durability", "none")
+	s := launchBy(t, []string{"sh", "-c", noOthers + `ulimit -Sn 20 && exec "$0" "$@"`}, "--max-clients", "100", "--durability", "none")
 	s.awaitListening()
 	if strings.Contains(s.Log(), "fewer files") {
 		t.Errorf("the limit was not raised:\n%s", s.Log())
@@ -89,7 +86,7 @@ func TestTheSoftLimitOnOpenFilesIsRaised(t *testing.T) {
 // TestUnknownVariablesAreWarnedOf gives the server one that no command knows,
 // one that a tool knows, and one that Kubernetes makes.
 func TestUnknownVariablesAreWarnedOf(t *testing.T) {
-	s := launchBy(t, []string{"env", "STINT_DIRR=x", "STINT_KEYS=true", "STINT_SERVICE_HOST=x", binary}, "--durability", "none")
+	s := launchBy(t, []string{"env", "STINT_DIRR=x", "STINT_KEYS=true", "STINT_SERVICE_HOST=x"}, "--durability", "none")
 	s.awaitListening()
 	if strings.Count(s.Log(), "looks like an option but is none") != 1 || !strings.Contains(s.Log(), "name=STINT_DIRR") {
 		t.Errorf("want a warning of STINT_DIRR alone:\n%s", s.Log())

@@ -12,6 +12,9 @@ import (
 	"strings"
 	"testing"
 	"time"
+
+	"github.com/stint-dev/stint/cmd/stint/e2e/internal/harness"
+	"github.com/stint-dev/stint/cmd/stint/e2e/testnet"
 )
 
 var servingHTTP = regexp.MustCompile(`msg="serving decisions over HTTP" url=(\S+)/`)
@@ -19,7 +22,7 @@ var servingHTTP = regexp.MustCompile(`msg="serving decisions over HTTP" url=(\S+
 // HTTP is where the server answers over HTTP.
 func (s *Server) HTTP() (url string) {
 	s.t.Helper()
-	eventually(s.t, startTimeout, "HTTP is served", func() bool {
+	testnet.Eventually(s.t, "HTTP is served", func() bool {
 		m := servingHTTP.FindStringSubmatch(s.Log())
 		if m != nil {
 			url = m[1]
@@ -120,7 +123,7 @@ func TestRulesAreReadAgain(t *testing.T) {
 	ask(`"new";r=5;`)
 
 	bad := launch(t, "--http-addr", "127.0.0.1:0", "--rules", file+"x")
-	if code := bad.Exit(startTimeout); code != 2 || !strings.Contains(bad.Log(), "--rules") {
+	if code := bad.Wait(); code != 2 || !strings.Contains(bad.Log(), "--rules") {
 		t.Errorf("without the file: %d\n%s", code, bad.Log())
 	}
 }
@@ -138,7 +141,7 @@ func TestDocumentedHTTP(t *testing.T) {
 			if answer := all[i+1]; b[1] == "sh" && answer[1] == "text" {
 				now = now.Add(10 * time.Second)
 				expect(t, s.Dial().Do("DEBUG", "CLOCK", fmt.Sprint(now.UnixNano())), "OK")
-				out, err := script(t, strings.ReplaceAll(b[2], "localhost:6380", addr), "0", append(cleanEnv(), without)).CombinedOutput()
+				out, err := script(t, strings.ReplaceAll(b[2], "localhost:6380", addr), "0", append(harness.Environ(), without)).CombinedOutput()
 				if err != nil || !shows(answer[2], string(out)) {
 					t.Errorf("%s the document shows\n%s\nbut it is\n%s, %v", without, answer[2], out, err)
 				}

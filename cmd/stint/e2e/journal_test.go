@@ -14,6 +14,8 @@ import (
 	"sync"
 	"testing"
 	"time"
+
+	"github.com/stint-dev/stint/cmd/stint/e2e/testnet"
 )
 
 // tally is a client whose every request adds one to all of its counters, or to none.
@@ -84,11 +86,7 @@ func killUnderLoad(t *testing.T, kills int) {
 		if kill%4 == 3 {
 			// The first line of the log precedes the replay, and the other its checkpoint.
 			s, after := launch(t, args...), []string{"for tests", "is replayed"}[r.IntN(2)]
-			for poll, end := time.Tick(200*time.Microsecond), time.Now().Add(startTimeout); !strings.Contains(s.Log(), after); {
-				if (<-poll).After(end) {
-					t.Fatalf("the log lacks %q:\n%s", after, s.Log())
-				}
-			}
+			s.AwaitLog(after)
 			<-time.After(time.Duration(r.Int64N(1e6 << r.IntN(5))))
 			s.Kill()
 			continue
@@ -166,11 +164,11 @@ func TestAStoppedJournalIsReported(t *testing.T) {
 	if _, out, _ := tool(t, "status", "--addr", s.Addr); !strings.Contains(strings.ToLower(out), "the journal has stopped") {
 		t.Errorf("status and log:\n%s\n%s", out, s.Log())
 	}
-	s.awaitLog("the journal has stopped")
+	s.AwaitLog("the journal has stopped")
 	if err := os.Remove(filepath.Join(path, "in the way")); err != nil {
 		t.Fatal(err)
 	}
-	eventually(t, ioTimeout, "the journal restarts", func() bool {
+	testnet.Eventually(t, "the journal restarts", func() bool {
 		return strings.Contains(fmt.Sprint(c.Do("INFO", "persistence")), "journal_failing:0\r\njournal_failures:1\r\n")
 	})
 	spend(c, "a", 10, 7)

@@ -3,15 +3,14 @@
 package e2e
 
 import (
-	"bufio"
 	"fmt"
 	"os"
-	"os/exec"
-	"strings"
 	"testing"
 	"time"
 
 	"github.com/stint-dev/stint/cmd/stint/e2e/internal/contract"
+	"github.com/stint-dev/stint/cmd/stint/e2e/internal/harness"
+	"github.com/stint-dev/stint/cmd/stint/e2e/testnet"
 )
 
 func TestLeases(t *testing.T) {
@@ -39,24 +38,11 @@ func TestAKilledHolderFreesItsPlaceWhenItsLeaseEnds(t *testing.T) {
 	t.Parallel()
 	s, p := place(t, "--durability", "none")
 	p.Next()
-	holder := exec.Command(os.Args[0])
-	holder.Env = append(cleanEnv(), holderOf+"="+s.Addr)
-	out, err := holder.StdoutPipe()
-	if err != nil {
-		t.Fatal(err)
-	}
-	if err := holder.Start(); err != nil {
-		t.Fatal(err)
-	}
-	defer func() { _ = holder.Process.Kill() }()
-	line, err := bufio.NewReader(out).ReadString('\n')
-	if got := strings.TrimSpace(line); got != "[1 1 0 0 30000 holder]" {
-		t.Fatalf("the holder got %q, %v", got, err)
-	}
-	_ = holder.Process.Kill()
-	_ = holder.Wait()
+	holder := harness.Launch(t, harness.Command{Program: os.Args[0], Env: []string{holderOf + "=" + s.Addr}})
+	expect(t, holder.AwaitLog("\n"), "[1 1 0 0 30000 holder]\n")
+	holder.Kill()
 	// Its connection is gone too, and the server has seen that.
-	eventually(t, ioTimeout, "one client is left", func() bool {
+	testnet.Eventually(t, "one client is left", func() bool {
 		return infoField(p.Do("INFO", "clients"), "connected_clients") == "1"
 	})
 	p.Steps(t,

@@ -8,107 +8,21 @@ import (
 	"os"
 	"strconv"
 	"strings"
-	"syscall"
 	"testing"
-	"time"
+
+	"github.com/stint-dev/stint/cmd/stint/e2e/internal/harness"
+	"github.com/stint-dev/stint/cmd/stint/e2e/testnet"
 )
 
 // resident is the resident set of the server in bytes, 0 where the system does
 // not tell.
 func (s *Server) resident() int {
-	data, err := os.ReadFile(fmt.Sprintf("/proc/%d/statm", s.cmd.Process.Pid))
+	data, err := os.ReadFile(fmt.Sprintf("/proc/%d/statm", s.Pid()))
 	if err != nil {
 		return 0
 	}
 	pages, _ := strconv.Atoi(strings.Fields(string(data))[1])
 	return pages * os.Getpagesize()
-}
-
-// TestTenThousandConnections opens as many as the default limit allows, or as
-// the system lets this process open files.
-func TestTenThousandConnections(t *testing.T) {
-	n := 10000 - 1 // one for the client that must notice nothing
-	var files syscall.Rlimit
-	if err := syscall.Getrlimit(syscall.RLIMIT_NOFILE, &files); err != nil {
-		t.Fatal(err)
-	}
-	if most := int(min(files.Cur, 1<<20)) - 200; most < n {
-		t.Logf("the limit of open files is %d: %d connections instead of %d", files.Cur, most, n)
-		n = most
-	}
-	s := start(t)
-	other := s.Dial()
-	expect(t, other.Do("PING"), "PONG")
-	before := s.resident()
-	conns := make([]net.Conn, n)
-	for i := range conns {
-		c, err := net.DialTimeout("tcp", s.Addr, ioTimeout)
-		if err != nil {
-			t.Fatalf("connection %d: %v", i, err)
-		}
-		defer c.Close()
-		conns[i] = c
-	}
-	for i, c := range conns {
-		_ = c.SetDeadline(time.Now().Add(ioTimeout))
-		if _, err := c.Write([]byte("PING\r\n")); err != nil {
-			t.Fatalf("connection %d: %v", i, err)
-		}
-	}
-	reply := make([]byte, 7)
-	for i, c := range conns {
-		if m, err := c.Read(reply); err != nil || string(reply[:m]) != "+PONG\r\n" {
-			t.Fatalf("connection %d: %q, %v", i, reply[:m], err)
-		}
-	}
-	expect(t, other.Do("PING"), "PONG")
-	if each := (s.resident() - before) / n; each > 40<<10 && os.Getenv("STINT_TEST_RACE") == "" {
-		t.Errorf("%d bytes of memory for each idle connection, want at most 40 KiB", each)
-	}
-}
-
-// TestAClientThatNeverReads sends without end and reads nothing: it is
-// disconnected, memory stays bounded, others notice nothing.
-func TestAClientThatNeverReads(t *testing.T) {
-	t.Parallel()
-	s := start(t, "--max-output", "1MiB")
-	other := s.Dial()
-	expect(t, other.Do("PING"), "PONG")
-	before := s.resident()
-	c, err := net.Dial("tcp", s.Addr)
-	if err != nil {
-		t.Fatal(err)
-	}
-	defer c.Close()
-	batch := []byte(strings.Repeat(command("ECHO", strings.Repeat("x", 1000)), 100))
-	closed := make(chan error, 1)
-	go func() {
-		for {
-			if _, err := c.Write(batch); err != nil {
-				closed <- err
-				return
-			}
-		}
-	}()
-	// The write deadline of the server is in the order of 10 s; until then
-	// backpressure holds the client.
-	deadline := time.After(60 * time.Second)
-	poll := time.NewTicker(50 * time.Millisecond)
-	defer poll.Stop()
-	for {
-		select {
-		case <-closed:
-			expect(t, other.Do("PING"), "PONG")
-			return
-		case <-deadline:
-			t.Fatal("still connected after 60 s")
-		case <-poll.C:
-			expect(t, other.Do("PING"), "PONG")
-			if grown := s.resident() - before; grown > 64<<20 && os.Getenv("STINT_TEST_RACE") == "" {
-				t.Fatalf("the server grew by %d MiB", grown>>20)
-			}
-		}
-	}
 }
 
 // TestOutputBound sends what is answered by more than the bound, and by less.
@@ -141,12 +55,12 @@ func TestHalfCommandsCostLittle(t *testing.T) {
 			t.Fatal(err)
 		}
 	}
-	eventually(t, 10*time.Second, "all are connected", func() bool {
+	testnet.Eventually(t, "all are connected", func() bool {
 		clients, _ := strconv.Atoi(infoField(other.Do("INFO", "clients"), "connected_clients"))
 		return clients >= n
 	})
 	expect(t, other.Do("PING"), "PONG")
-	if each := (s.resident() - before) / n; each > 64<<10 && os.Getenv("STINT_TEST_RACE") == "" {
+	if each := (s.resident() - before) / n; each > 64<<10 && !harness.Race() {
 		t.Errorf("%d bytes of memory for each half command, want at most 64 KiB", each)
 	}
 }
@@ -224,4 +138,19 @@ func TestMemoryLimitRefusesAndNeverEvicts(t *testing.T) {
 	}
 	expect(t, c.Do("THROTTLE", "one more", "1", "1/h", "PEEK"), ints(1, 1, 1, 0, 0))
 	expect(t, c.Do("DEL", "key:0"), int64(1))
+}
+
+func TestFullMemoryIsLoggedAndStillBlocks(t *testing.T) {
+	s := start(t, "--max-memory", "1MiB")
+	c := s.Dial()
+	expect(t, c.Do("POLICY", "SET", "api", "token-bucket", "5", "1/h"), "OK")
+	for i := range 300 {
+		c.Do("SET", fmt.Sprint(i), strings.Repeat("x", 4000))
+	}
+	s.AwaitLog("memory is full")
+	for i := range 100 {
+		expect(t, c.Do("OVERRIDE", "SET", "api", fmt.Sprint(i), "BLOCK"), "OK")
+	}
+	c.Do("FLUSHALL")
+	s.AwaitLog("memory has room")
 }

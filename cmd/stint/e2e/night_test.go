@@ -13,6 +13,9 @@ import (
 	"strings"
 	"testing"
 	"time"
+
+	"github.com/stint-dev/stint/cmd/stint/e2e/internal/harness"
+	"github.com/stint-dev/stint/cmd/stint/e2e/testnet"
 )
 
 var update = flag.Bool("update", false, "write what docs/operations.md shows instead of comparing it")
@@ -26,7 +29,6 @@ type night struct {
 
 func newNight(t *testing.T, at string) *night {
 	t.Helper()
-	t.Setenv("TZ", "UTC")
 	n := &night{t: t, Server: start(t, "--enable-debug-command", "--debug-clock", unixNano(t, at))}
 	n.Conn = n.Dial()
 	return n
@@ -144,7 +146,8 @@ func TestErrorsAtNight(t *testing.T) {
 	n.says(1, "stint: ERR invalid override 'many': want OPEN, BLOCK, or capacity and rate", "override", "api:x", "many", "100/m", "--requirepass", "secret")
 	n.says(1, "stint: ERR invalid time after FOR 'soon'", "block", "api:x", "--for", "soon", "--requirepass", "secret")
 	n.says(2, "stint: --for: a limit is missing: ", "override", "api:x", "--for", "1h", "--requirepass", "secret")
-	if code, _, stderr := tool(t, "why", "acme", "--addr", "127.0.0.1:1"); code != 2 || !strings.HasPrefix(stderr, "stint: no server listens at 127.0.0.1:1: start one") {
+	nobody := testnet.Addr(t)
+	if code, _, stderr := tool(t, "why", "acme", "--addr", nobody); code != 2 || !strings.HasPrefix(stderr, "stint: no server listens at "+nobody+": start one") {
 		t.Errorf("exit code %d, %s", code, stderr)
 	}
 }
@@ -210,7 +213,7 @@ func TestDocumentedNight(t *testing.T) {
 		out := "```console\n"
 		for _, command := range regexp.MustCompile("(?m)^\\$ (.*)\n").FindAllStringSubmatch(block, -1) {
 			cmd := exec.Command("sh", "-c", command[1])
-			cmd.Env = append(cleanEnv(), "STINT_ADDR="+n.Addr, "PATH="+filepath.Dir(binary)+string(os.PathListSeparator)+os.Getenv("PATH"))
+			cmd.Env = append(harness.Environ(), "TZ=UTC", "STINT_TIMEOUT=1m", "STINT_ADDR="+n.Addr, pathToServer(t))
 			text, _ := cmd.CombinedOutput()
 			out += command[0] + string(text)
 			ran++
@@ -232,11 +235,11 @@ func TestDocumentedNight(t *testing.T) {
 // TestShownCommandsDoWhatTheySay pastes the commands for keys that strangers have chosen into a shell.
 func TestShownCommandsDoWhatTheySay(t *testing.T) {
 	n := newNight(t, "2030-01-02 03:00:00")
-	dir := t.TempDir()
+	dir, path := t.TempDir(), pathToServer(t)
 	paste := func(command string) {
 		t.Helper()
 		cmd := exec.Command("sh", "-c", command)
-		cmd.Dir, cmd.Env = dir, append(cleanEnv(), "PATH="+filepath.Dir(binary)+string(os.PathListSeparator)+os.Getenv("PATH"))
+		cmd.Dir, cmd.Env = dir, append(harness.Environ(), path, "STINT_TIMEOUT=1m")
 		if out, err := cmd.CombinedOutput(); err != nil {
 			t.Errorf("%.200s: %v\n%.200s", command, err, out)
 		}

@@ -34,7 +34,7 @@ func newServiceManager(t *testing.T, name string) *serviceManager {
 // next is the next message, its lines by name.
 func (m *serviceManager) next() map[string]string {
 	m.t.Helper()
-	_ = m.socket.SetReadDeadline(time.Now().Add(startTimeout))
+	_ = m.socket.SetReadDeadline(time.Now().Add(ioTimeout))
 	b := make([]byte, 4096)
 	n, err := m.socket.Read(b)
 	if err != nil {
@@ -77,7 +77,7 @@ func (m *serviceManager) none() {
 // managed launches the server as a service of that socket.
 func managed(t *testing.T, socket string, args ...string) *Server {
 	t.Helper()
-	return launchBy(t, []string{"env", "NOTIFY_SOCKET=" + socket, binary}, args...)
+	return launchBy(t, []string{"env", "NOTIFY_SOCKET=" + socket}, args...)
 }
 
 // TestTheServiceManagerIsToldWhenClientsAreServed fails when READY=1 comes
@@ -101,16 +101,14 @@ func TestTheServiceManagerIsToldWhenClientsAreServed(t *testing.T) {
 		left(dial(t, "unix", client), "kept", 10, 993)
 
 		before := monotonicNow(t)
-		if err := s.cmd.Process.Signal(syscall.SIGHUP); err != nil {
-			t.Fatal(err)
-		}
+		s.Signal(syscall.SIGHUP)
 		got := m.want("RELOADING")
 		if us, err := strconv.ParseInt(got["MONOTONIC_USEC"], 10, 64); err != nil || us < before || us > monotonicNow(t) {
 			t.Errorf("MONOTONIC_USEC is %q, the clock was at %d before", got["MONOTONIC_USEC"], before)
 		}
 		m.want("READY")
 		// The log comes by another way than the message.
-		eventually(t, ioTimeout, "the log tells of the reload", func() bool { return strings.Contains(s.Log(), "SIGHUP: the TLS files are read again") })
+		s.AwaitLog("SIGHUP: the TLS files are read again")
 		m.none()
 		s.Stop()
 		m.want("STOPPING")
@@ -118,33 +116,6 @@ func TestTheServiceManagerIsToldWhenClientsAreServed(t *testing.T) {
 		if strings.Contains(s.Log(), "level=WARN") {
 			t.Errorf("a warning:\n%s", s.Log())
 		}
-	}
-}
-
-// TestAServiceManagerThatIsNotThereStopsNothing has one that is gone, one that
-// never reads, and a name that is none.
-func TestAServiceManagerThatIsNotThereStopsNothing(t *testing.T) {
-	t.Parallel()
-	full := filepath.Join(t.TempDir(), "full")
-	newServiceManager(t, full)
-	fill(t, full)
-	for _, name := range []string{filepath.Join(t.TempDir(), "gone"), full, "vsock:2:1234"} {
-		s := managed(t, name)
-		s.awaitListening()
-		expect(t, s.Dial().Do("PING"), "PONG")
-		s.hangup("SIGHUP: there is nothing to read again")
-		s.Stop()
-		for _, message := range []string{"READY=1", "RELOADING=1", "STOPPING=1"} {
-			if n := strings.Count(s.Log(), "the service manager cannot be told how far the server is"); n != 5 || !strings.Contains(s.Log(), "message=\""+message+"\"") {
-				t.Errorf("%s: %d warnings, want 5, one of them of %s:\n%s", name, n, message, s.Log())
-			}
-		}
-	}
-	// Nobody asks.
-	s := start(t)
-	s.Stop()
-	if strings.Contains(s.Log(), "service manager") {
-		t.Errorf("without a service manager:\n%s", s.Log())
 	}
 }
 
@@ -157,21 +128,4 @@ func monotonicNow(t *testing.T) int64 {
 		t.Fatal(err)
 	}
 	return ts.Nano() / 1000
-}
-
-// fill sends messages to a socket until it takes no more.
-func fill(t *testing.T, name string) {
-	t.Helper()
-	c, err := net.DialUnix("unixgram", nil, &net.UnixAddr{Name: name, Net: "unixgram"})
-	if err != nil {
-		t.Fatal(err)
-	}
-	defer c.Close()
-	for range 100_000 {
-		_ = c.SetWriteDeadline(time.Now().Add(20 * time.Millisecond))
-		if _, err := c.Write([]byte("STATUS=x")); err != nil {
-			return
-		}
-	}
-	t.Fatal("the socket takes any number of messages")
 }

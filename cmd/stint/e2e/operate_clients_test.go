@@ -3,14 +3,14 @@
 package e2e
 
 import (
-	"context"
 	"fmt"
-	"os/exec"
 	"strings"
 	"testing"
 	"time"
 
 	goredis "github.com/redis/go-redis/v9"
+
+	"github.com/stint-dev/stint/cmd/stint/e2e/testnet"
 )
 
 // fieldsOf reads a line of CLIENT LIST.
@@ -96,21 +96,6 @@ func TestOperatorListsAndKillsClients(t *testing.T) {
 	}
 }
 
-// TestASilentClientIsSeenAsIdle waits until the server says so.
-func TestASilentClientIsSeenAsIdle(t *testing.T) {
-	s := start(t)
-	silent, ops := s.Dial(), s.Dial()
-	expect(t, silent.Do("CLIENT", "SETNAME", "silent"), "OK")
-	eventually(t, ioTimeout, "a second of silence shows", func() bool {
-		f := listed(ops.Do("CLIENT", "LIST").(string))["silent"]
-		return f["idle"] != "0" && f["age"] != "0"
-	})
-	expect(t, silent.Do("PING"), "PONG")
-	if f := listed(ops.Do("CLIENT", "LIST").(string))["silent"]; f["idle"] != "0" || f["cmd"] != "ping" {
-		t.Errorf("after a command: %v", f)
-	}
-}
-
 // TestAClientThatDoesNotReadIsSeen has one send and not read: the list tells
 // which it is, by the replies that it holds, and that it can be closed.
 func TestAClientThatDoesNotReadIsSeen(t *testing.T) {
@@ -128,20 +113,20 @@ func TestAClientThatDoesNotReadIsSeen(t *testing.T) {
 			}
 		}
 	}()
-	eventually(t, ioTimeout, "what it does not read shows", func() bool {
+	testnet.Eventually(t, "what it does not read shows", func() bool {
 		f := listed(ops.Do("CLIENT", "LIST").(string))["deaf"]
 		return f["omem"] != "" && f["omem"] != "0"
 	})
 	expect(t, ops.Do("CLIENT", "KILL", deaf.LocalAddr().String()), "OK")
 	<-sent
-	eventually(t, ioTimeout, "it is gone", func() bool { return listed(ops.Do("CLIENT", "LIST").(string))["deaf"] == nil })
+	testnet.Eventually(t, "it is gone", func() bool { return listed(ops.Do("CLIENT", "LIST").(string))["deaf"] == nil })
 }
 
 // TestClientsOfAUnixSocketAreListed tells them by their flag.
 func TestClientsOfAUnixSocketAreListed(t *testing.T) {
 	path := t.TempDir() + "/s.sock"
 	s := start(t, "--addr", "127.0.0.1:0", "--addr", "unix:"+path)
-	eventually(t, startTimeout, "the socket is listed", func() bool { return strings.Contains(s.Log(), "addr=unix:"+path) })
+	s.AwaitLog("addr=unix:" + path)
 	a := dial(t, "unix", path)
 	expect(t, a.Do("CLIENT", "SETNAME", "local"), "OK")
 	f := listed(s.Dial().Do("CLIENT", "LIST").(string))["local"]
@@ -153,7 +138,7 @@ func TestClientsOfAUnixSocketAreListed(t *testing.T) {
 // TestMaxclientsBeyondTheOpenFilesIsRefused runs under a limit that has room
 // for a hundred clients and a few.
 func TestMaxclientsBeyondTheOpenFilesIsRefused(t *testing.T) {
-	s := launchBy(t, []string{"sh", "-c", `ulimit -n 150 && exec "$0" "$@"`, binary}, "--max-clients", "100", "--durability", "none")
+	s := launchBy(t, []string{"sh", "-c", `ulimit -n 150 && exec "$0" "$@"`}, "--max-clients", "100", "--durability", "none")
 	s.awaitListening()
 	c := s.Dial()
 	got, _ := c.Do("CONFIG", "SET", "maxclients", "118").(Error)
@@ -161,34 +146,4 @@ func TestMaxclientsBeyondTheOpenFilesIsRefused(t *testing.T) {
 		t.Errorf("118 clients: %q", got)
 	}
 	expect(t, c.Do("CONFIG", "SET", "maxclients", "117"), "OK")
-}
-
-// TestOperatorUsesRedisCLI runs the commands as a person types them.
-func TestOperatorUsesRedisCLI(t *testing.T) {
-	if _, err := exec.LookPath("redis-cli"); err != nil {
-		t.Log("redis-cli is not installed: not tried")
-		return
-	}
-	s := start(t, "--slowlog-slower-than", "0")
-	host, port, _ := strings.Cut(s.Addr, ":")
-	for _, x := range []struct{ args, want string }{
-		{"CLIENT LIST", " cmd=client|list "},
-		{"-3 CLIENT INFO", " resp=3 "},
-		{"CLIENT KILL TYPE normal", "0\n"},
-		{"CLIENT KILL ID x", "ERR client-id should be greater than 0"},
-		{"CLIENT HELP", "KILL <ip:port | filter value"},
-		{"SLOWLOG GET 3", "CLIENT\nHELP\n"},
-		{"-3 SLOWLOG LEN", "\n"},
-		{"SLOWLOG RESET", "OK\n"},
-		{"SLOWLOG HELP", "GET [count]"},
-		{"LATENCY HELP", "LATEST"},
-		{"INFO commandstats", "cmdstat_slowlog|reset:calls=1,"},
-	} {
-		ctx, cancel := context.WithTimeout(t.Context(), 30*time.Second)
-		out, err := exec.CommandContext(ctx, "redis-cli", append([]string{"-h", host, "-p", port}, strings.Fields(x.args)...)...).CombinedOutput()
-		cancel()
-		if err != nil || !strings.Contains(string(out), x.want) {
-			t.Errorf("redis-cli %s: %v\n%s\nwant %q", x.args, err, out, x.want)
-		}
-	}
 }

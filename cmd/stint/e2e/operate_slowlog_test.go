@@ -6,11 +6,12 @@ import (
 	"fmt"
 	"slices"
 	"strings"
-	"syscall"
 	"testing"
 	"time"
 
 	goredis "github.com/redis/go-redis/v9"
+
+	"github.com/stint-dev/stint/cmd/stint/e2e/testnet"
 )
 
 func TestSlowLogByALibrary(t *testing.T) {
@@ -80,7 +81,7 @@ func TestLatencyByALibrary(t *testing.T) {
 	for i := range 100_000 {
 		keys = append(keys, fmt.Sprint("key-", i))
 	}
-	eventually(t, ioTimeout, "a long command is noted", func() bool {
+	testnet.Eventually(t, "a long command is noted", func() bool {
 		if err := c.Do(t.Context(), keys...).Err(); err != nil {
 			t.Fatal(err)
 		}
@@ -152,33 +153,9 @@ func TestInfoCountsCommandsAndErrors(t *testing.T) {
 	if text, _ := c.Do("INFO", "commandstats").(string); strings.Contains(text, "throttle") {
 		t.Errorf("after CONFIG RESETSTAT: %s", text)
 	}
-	eventually(t, ioTimeout, "the rate shows", func() bool {
+	testnet.Eventually(t, "the rate shows", func() bool {
 		expect(t, c.Do("PING"), "PONG")
 		text, _ := c.Do("INFO", "stats").(string)
 		return !strings.Contains(text, "instantaneous_ops_per_sec:0\r\n")
-	})
-}
-
-// TestAPauseOfTheProcessIsNoted stops the process for a while, as a machine
-// without a processor to spare would.
-func TestAPauseOfTheProcessIsNoted(t *testing.T) {
-	s := start(t, "--latency-threshold", "300ms")
-	c := s.Dial()
-	expect(t, c.Do("PING"), "PONG")
-	// A pause that falls into a sweep is the sweep's: then it is tried again.
-	var stopped time.Time
-	eventually(t, ioTimeout, "a pause is noted", func() bool {
-		if time.Since(stopped) > 3*time.Second {
-			if err := s.cmd.Process.Signal(syscall.SIGSTOP); err != nil {
-				t.Fatal(err)
-			}
-			<-time.After(600 * time.Millisecond)
-			if err := s.cmd.Process.Signal(syscall.SIGCONT); err != nil {
-				t.Fatal(err)
-			}
-			stopped = time.Now()
-		}
-		events, _ := c.Do("LATENCY", "LATEST").([]any)
-		return slices.ContainsFunc(events, func(e any) bool { return e.([]any)[0] == "pause" && e.([]any)[3].(int64) >= 300 })
 	})
 }

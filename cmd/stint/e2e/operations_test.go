@@ -12,6 +12,9 @@ import (
 	"strings"
 	"syscall"
 	"testing"
+
+	"github.com/stint-dev/stint/cmd/stint/e2e/internal/harness"
+	"github.com/stint-dev/stint/cmd/stint/e2e/testnet"
 )
 
 // systemctl stands in for the service manager: it starts and stops the server
@@ -42,11 +45,11 @@ systemctl() {
 // against one server: the backup is made and restored, and what was decided
 // before it is there again.
 func TestDocumentedOperations(t *testing.T) {
-	addr := freeAddr()
+	addr := testnet.Addr(t)
 	_, port, _ := net.SplitHostPort(addr)
 	dir := t.TempDir()
 	state, log := filepath.Join(dir, "state"), filepath.Join(dir, "log")
-	env := append(cleanEnv(), "STATE="+state, "LOG="+log, "PATH="+filepath.Dir(binary)+string(os.PathListSeparator)+os.Getenv("PATH"))
+	env := append(harness.Environ(), "STATE="+state, "LOG="+log, pathToServer(t))
 	place := strings.NewReplacer("/var/lib/stint", state, "/var/backups", dir)
 	do := func(text string) string {
 		out, err := script(t, systemctl+place.Replace(text), port, env).CombinedOutput()

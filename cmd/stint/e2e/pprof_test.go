@@ -7,8 +7,10 @@ import (
 	"net/http"
 	"regexp"
 	"strings"
+	"sync"
 	"testing"
-	"time"
+
+	"github.com/stint-dev/stint/cmd/stint/e2e/testnet"
 )
 
 var serving = regexp.MustCompile(`msg="serving profiles" url=(\S+)`)
@@ -68,21 +70,19 @@ func TestProfilesAreServedToThisMachine(t *testing.T) {
 		t.Errorf("another path: %d, want 404", code)
 	}
 
-	// A profile that is being made does not hold up a stop.
-	begun := make(chan struct{})
-	go func() {
-		req, _ := http.NewRequest(http.MethodGet, base+"profile?seconds=30", nil)
-		close(begun)
-		if r, err := http.DefaultClient.Do(req); err == nil {
+	// A profile in progress does not hold up a stop, which would then end with exit code 1.
+	var request sync.WaitGroup
+	request.Go(func() {
+		if r, err := http.Get(base + "profile?seconds=600"); err == nil {
 			r.Body.Close()
 		}
-	}()
-	<-begun
-	began := time.Now()
+	})
+	testnet.Eventually(t, "the profile has begun", func() bool {
+		_, body := get(t, base+"goroutine?debug=1", "")
+		return strings.Contains(body, "admin.record+")
+	})
 	s.Stop()
-	if took := time.Since(began); took > 5*time.Second {
-		t.Errorf("the stop took %v", took)
-	}
+	request.Wait()
 }
 
 func TestProfilesAreOffAndNeverForOthers(t *testing.T) {

@@ -13,7 +13,7 @@ import (
 // TestFilesAreForTheServersUserAlone starts under a umask that forbids nothing.
 func TestFilesAreForTheServersUserAlone(t *testing.T) {
 	dir := filepath.Join(t.TempDir(), "state")
-	s := launchBy(t, []string{"sh", "-c", `umask 0 && exec "$0" "$@"`, binary}, "--dir", dir)
+	s := launchBy(t, []string{"sh", "-c", `umask 0 && exec "$0" "$@"`}, "--dir", dir)
 	s.awaitListening()
 	spend(s.Dial(), "a", 10, 1)
 	s.Stop()

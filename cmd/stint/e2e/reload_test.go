@@ -5,7 +5,6 @@ package e2e
 import (
 	"crypto/tls"
 	"os"
-	"os/exec"
 	"path/filepath"
 	"slices"
 	"strings"
@@ -16,16 +15,16 @@ import (
 	"time"
 
 	goredis "github.com/redis/go-redis/v9"
+
+	"github.com/stint-dev/stint/cmd/stint/e2e/testnet"
 )
 
 // hangup sends SIGHUP and waits for another line that has text.
 func (s *Server) hangup(text string) {
 	s.t.Helper()
 	was := strings.Count(s.Log(), text)
-	if err := s.cmd.Process.Signal(syscall.SIGHUP); err != nil {
-		s.t.Fatalf("SIGHUP: %v\n%s", err, s.Log())
-	}
-	eventually(s.t, ioTimeout, "the log says "+text, func() bool { return strings.Count(s.Log(), text) > was })
+	s.Signal(syscall.SIGHUP)
+	testnet.Eventually(s.t, "the log says "+text, func() bool { return strings.Count(s.Log(), text) > was })
 }
 
 // served are the names in the certificate that a new connection sees.
@@ -102,7 +101,7 @@ func TestReloadUnderLoad(t *testing.T) {
 		if got := served(t, addr, a.Client(nil)); got != want {
 			t.Errorf("reload %d: a new connection sees %q, want %q", i, got, want)
 		}
-		eventually(t, ioTimeout, "decisions go on", func() bool { return decided.Load() > before || failure.Load() != nil })
+		testnet.Eventually(t, "decisions go on", func() bool { return decided.Load() > before || failure.Load() != nil })
 	}
 	close(stop)
 	workers.Wait()
@@ -221,14 +220,12 @@ func TestAStopDoesNotWaitForAFileThatHangs(t *testing.T) {
 	if err := os.Remove(path); err != nil {
 		t.Fatal(err)
 	}
-	if out, err := exec.Command("mkfifo", path).CombinedOutput(); err != nil {
-		t.Fatalf("mkfifo: %v: %s", err, out)
-	}
-	if err := s.cmd.Process.Signal(syscall.SIGHUP); err != nil {
+	if err := syscall.Mkfifo(path, 0o600); err != nil {
 		t.Fatal(err)
 	}
+	s.Signal(syscall.SIGHUP)
 	var w *os.File
-	eventually(t, ioTimeout, "the server reads the pipe", func() (read bool) {
+	testnet.Eventually(t, "the server reads the pipe", func() (read bool) {
 		var err error
 		w, err = os.OpenFile(path, os.O_WRONLY|syscall.O_NONBLOCK, 0)
 		return err == nil
@@ -246,27 +243,25 @@ func TestHangupsWhileStarting(t *testing.T) {
 	a := newAuthority(t)
 	s := launch(t, slices.Concat([]string{"--addr", "tls:127.0.0.1:0", "--pprof-addr", "127.0.0.1:0"}, a.serverFlags())...)
 	// Profiles are served before the listeners open, and signals heard by then.
-	eventually(t, startTimeout, "it has begun", func() bool { return strings.Contains(s.Log(), "serving profiles") })
+	s.AwaitLog("serving profiles")
 	for range 5 {
-		if err := s.cmd.Process.Signal(syscall.SIGHUP); err != nil {
-			t.Fatal(err)
-		}
+		s.Signal(syscall.SIGHUP)
 	}
 	addr := s.TLSAddr()
-	eventually(t, ioTimeout, "it is obeyed", func() bool { return strings.Contains(s.Log(), "SIGHUP: the TLS files are read again") })
+	s.AwaitLog("SIGHUP: the TLS files are read again")
 	served(t, addr, a.Client(nil))
-	_ = s.cmd.Process.Signal(syscall.SIGTERM)
+	s.Signal(syscall.SIGTERM)
 	tick := time.NewTicker(100 * time.Microsecond)
 	defer tick.Stop()
 	for over := false; !over; {
-		_ = s.cmd.Process.Signal(syscall.SIGHUP)
+		s.Signal(syscall.SIGHUP)
 		select {
-		case <-s.exited:
+		case <-s.Done():
 			over = true
 		case <-tick.C:
 		}
 	}
-	if code := s.Exit(10 * time.Second); code != 0 {
+	if code := s.Wait(); code != 0 {
 		t.Errorf("exit code %d:\n%s", code, s.Log())
 	}
 }

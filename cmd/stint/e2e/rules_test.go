@@ -5,7 +5,6 @@ package e2e
 import (
 	"encoding/json"
 	"os"
-	"os/exec"
 	"path/filepath"
 	"regexp"
 	"strings"
@@ -15,6 +14,8 @@ import (
 	rls "github.com/envoyproxy/go-control-plane/envoy/service/ratelimit/v3"
 	"google.golang.org/grpc"
 	"google.golang.org/grpc/credentials/insecure"
+
+	"github.com/stint-dev/stint/cmd/stint/e2e/testnet"
 )
 
 // TestRulesAreAccountedFor compares stint check with the keys of a server, and follows metrics and warnings through a reload.
@@ -31,7 +32,7 @@ func TestRulesAreAccountedFor(t *testing.T) {
 	web := write("web.yaml", "rules:\n"+users+"- {policy: gone, match: {path: /idle}}")
 	shop := write("shop.yaml", "domain: shop\ndescriptors:\n- {key: user, rate_limit: {unit: year, requests_per_unit: 5}}\n- {key: idle, policy: gone}")
 	s := start(t, "--http-addr", "127.0.0.1:0", "--admin-addr", "127.0.0.1:0", "--rules", web, "--envoy-rules", shop)
-	eventually(t, startTimeout, "missing policies are logged", func() bool {
+	testnet.Eventually(t, "missing policies are logged", func() bool {
 		return strings.Contains(s.Log(), `web.yaml line=3 warning="there is no policy`) && strings.Contains(s.Log(), "shop.yaml line=4")
 	})
 
@@ -47,12 +48,10 @@ func TestRulesAreAccountedFor(t *testing.T) {
 		t.Fatal(err)
 	}
 
-	check := exec.Command(s.cmd.Path, "check", web, shop, "--json", "--request", "/users/7", "--client-ip", "127.0.0.1", "--descriptor", "shop,user=7")
-	check.Env = cleanEnv()
-	out, err := check.Output()
+	code, out, stderr := tool(t, "check", web, shop, "--json", "--request", "/users/7", "--client-ip", "127.0.0.1", "--descriptor", "shop,user=7")
 	var report struct{ Matches []struct{ Key string } }
-	if err != nil || json.Unmarshal(out, &report) != nil || len(report.Matches) != 2 {
-		t.Fatalf("%v\n%s", err, out)
+	if code != 0 || json.Unmarshal([]byte(out), &report) != nil || len(report.Matches) != 2 {
+		t.Fatalf("exit code %d\n%s%s", code, out, stderr)
 	}
 	for _, m := range report.Matches {
 		expect(t, s.Dial().Do("EXISTS", m.Key), int64(1))

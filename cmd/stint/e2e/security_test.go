@@ -9,6 +9,8 @@ import (
 	"strings"
 	"testing"
 	"time"
+
+	"github.com/stint-dev/stint/cmd/stint/e2e/testnet"
 )
 
 // outsideAddr is an address of this machine that is not loopback, "" if there
@@ -118,10 +120,8 @@ func TestDebugIsRefusedWithoutTheFlag(t *testing.T) {
 func TestIdleClientsAreDisconnected(t *testing.T) {
 	t.Parallel()
 	s := start(t, "--idle-timeout", "200ms")
-	c := s.Dial()
-	expect(t, c.Do("PING"), "PONG")
 	began := time.Now()
-	c.Closed()
+	s.Dial().Closed()
 	if d := time.Since(began); d < 100*time.Millisecond {
 		t.Errorf("disconnected after %v already", d)
 	}
@@ -139,7 +139,7 @@ func TestClientLimit(t *testing.T) {
 	expectError(t, over.Reply(), "ERR max number of clients reached")
 	over.Closed()
 	all[0].Close()
-	eventually(t, 10*time.Second, "a place is free again", func() bool {
+	testnet.Eventually(t, "a place is free again", func() bool {
 		c, err := net.Dial("tcp", s.Addr)
 		if err != nil {
 			return false

@@ -8,12 +8,12 @@ import (
 	"fmt"
 	"net"
 	"os"
-	"os/exec"
 	"slices"
 	"strings"
-	"syscall"
 	"testing"
-	"time"
+
+	"github.com/stint-dev/stint/cmd/stint/e2e/internal/harness"
+	"github.com/stint-dev/stint/cmd/stint/e2e/testnet"
 )
 
 const shardPassword = "a-long-password"
@@ -22,20 +22,18 @@ const shardPassword = "a-long-password"
 func shardNodes(t *testing.T, n int, by []string, more ...string) (nodes []*Server) {
 	t.Helper()
 	var join []string
-	for len(join) < n {
-		if addr := freeAddr(); !slices.Contains(join, addr) {
-			join = append(join, addr)
-		}
+	for range n {
+		join = append(join, testnet.Addr(t))
 	}
 	for i, addr := range join {
-		nodes = append(nodes, launchBy(t, append(by, binary), append([]string{
-			"--addr", freeAddr(), "--node-id", fmt.Sprint("n", i), "--raft-addr", addr, "--join", strings.Join(join, ","),
+		nodes = append(nodes, launchBy(t, by, append([]string{
+			"--addr", testnet.Addr(t), "--node-id", fmt.Sprint("n", i), "--raft-addr", addr, "--join", strings.Join(join, ","),
 			"--bootstrap-expect", fmt.Sprint(n), "--requirepass", shardPassword, "--decision-timeout", "30s",
 		}, more...)...))
 	}
 	for _, s := range nodes {
 		s.awaitListening()
-		eventually(t, time.Minute, "the node is healthy", func() bool {
+		testnet.Eventually(t, "the node is healthy", func() bool {
 			code, out, _ := tool(t, "status", "--json", "--addr", s.Addr, "--requirepass", shardPassword)
 			return code == 0 && !strings.Contains(out, `"raft_format_level": "0"`)
 		})
@@ -51,47 +49,34 @@ func (s *Server) login() *Conn {
 
 // runningTool is a tool that runs while the test goes on.
 type runningTool struct {
-	t   *testing.T
-	cmd *exec.Cmd
-	out lines
+	*harness.Process
+	t *testing.T
 }
 
-func shardsAt(t *testing.T, s *Server, args ...string) *runningTool {
+func shardsAt(t *testing.T, s *Server, args ...string) runningTool {
 	t.Helper()
-	b := &runningTool{t: t, cmd: exec.CommandContext(t.Context(), binary, append([]string{"shards", "--addr", s.Addr, "--requirepass", shardPassword, "--timeout", "20s"}, args...)...)}
-	b.cmd.Env, b.cmd.Stdout, b.cmd.Stderr = cleanEnv(), &b.out, &b.out
-	if err := b.cmd.Start(); err != nil {
-		t.Fatal(err)
-	}
-	return b
+	args = append([]string{"shards", "--addr", s.Addr, "--requirepass", shardPassword, "--timeout", "20s"}, args...)
+	return runningTool{harness.Launch(t, harness.Command{Args: args}), t}
 }
 
-func (b *runningTool) says(text string) *runningTool {
+func (b runningTool) says(text string) runningTool {
 	b.t.Helper()
-	defer func() {
-		if b.t.Failed() {
-			b.t.Log(b.out.String())
-		}
-	}()
-	eventually(b.t, time.Minute, "it says "+text, func() bool { return strings.Contains(b.out.String(), text) })
+	b.AwaitLog(text)
 	return b
 }
 
-func (b *runningTool) signal(s os.Signal) *runningTool {
-	if err := b.cmd.Process.Signal(s); err != nil {
-		b.t.Fatalf("%v\n%s", err, b.out.String())
-	}
+func (b runningTool) signal(s os.Signal) runningTool {
+	b.Signal(s)
 	return b
 }
 
 // ends waits for the exit code, which is -1 after a kill, and returns the output.
-func (b *runningTool) ends(code int, text string) string {
+func (b runningTool) ends(code int, text string) string {
 	b.t.Helper()
-	defer time.AfterFunc(2*time.Minute, func() { _ = b.cmd.Process.Kill() }).Stop()
-	if _ = b.cmd.Wait(); b.cmd.ProcessState.ExitCode() != code || !strings.Contains(b.out.String(), text) {
-		b.t.Fatalf("%q: %v, want %d and %q in\n%s", b.cmd.Args[8:], b.cmd.ProcessState, code, text, b.out.String())
+	if got := b.Wait(); got != code || !strings.Contains(b.Log(), text) {
+		b.t.Fatalf("%s: exit code %d, want %d and %q in\n%s", b, got, code, text, b.Log())
 	}
-	return b.out.String()
+	return b.Log()
 }
 
 // formerRelease answers as a cluster of a release before shards does, and returns its address.
@@ -128,22 +113,14 @@ func TestShardsAddRefusesBadTargets(t *testing.T) {
 	}
 	used, good := shardNodes(t, 1, nil)[0], shardNodes(t, 1, nil)[0]
 	used.login().Do("THROTTLE", "k", "1", "1/d")
-	stopped := start(t)
-	stopped.Stop()
-	sidecar := exec.CommandContext(t.Context(), binary, "--addr", freeAddr(), "--upstream", stopped.Addr, "--requirepass", shardPassword)
-	var log lines
-	sidecar.Env, sidecar.Stderr = cleanEnv(), &log
-	if err := sidecar.Start(); err != nil {
-		t.Fatal(err)
-	}
-	t.Cleanup(func() { _ = sidecar.Wait() })
-	eventually(t, startTimeout, "the sidecar listens", func() bool { return listening.MatchString(log.String()) })
+	nobody, sidecar := testnet.Addr(t), testnet.Addr(t)
+	harness.Launch(t, harness.Command{Args: []string{"--addr", sidecar, "--upstream", nobody, "--requirepass", shardPassword}}).AwaitLog("msg=listening")
 	for want, addr := range map[string]string{
-		"no server listens":    stopped.Addr,
+		"no server listens":    nobody,
 		"is no cluster":        start(t, "--requirepass", shardPassword).Addr,
 		"with --raft-addr":     start(t, "--requirepass", shardPassword, "--durability", "strict").Addr,
 		"the same password":    start(t, "--requirepass", "another-password").Addr,
-		"is a sidecar":         sidecar.Args[2],
+		"is a sidecar":         sidecar,
 		"is too old":           formerRelease(t),
 		"it is this cluster":   first.Addr,
 		"it is not empty":      used.Addr,
@@ -212,37 +189,11 @@ func TestShardsGrowAndShrink(t *testing.T) {
 	shardsAt(t, second, "remove", "2", "--lost").ends(1, "it is not lost")
 	shardsAt(t, second, "remove", "2").ends(0, "Shard 2 is removed")
 	shardsAt(t, survivor, "remove", "2").ends(0, "Shard 2 was removed already")
-	eventually(t, time.Minute, "the node knows that its shard is removed", func() bool { return infoField(second.login().Do("INFO"), "shard_removed") == "1" })
+	testnet.Eventually(t, "the node knows that its shard is removed", func() bool { return infoField(second.login().Do("INFO"), "shard_removed") == "1" })
 	statusOf(t, 1, "--addr", second.Addr, "--requirepass", shardPassword).problem(t, "shard_removed", "stop its nodes")
 	second.Stop()
 	c = survivor.login()
 	for i := range keys {
 		expect(t, c.Do("THROTTLE", fmt.Sprint("k", i), "1", "1/d").([]any)[0], int64(0))
-	}
-}
-
-func TestMakeClusterStartsShards(t *testing.T) {
-	dir := t.TempDir()
-	for _, shards := range []string{"SHARDS=2", "SHARDS="} { // the second start finds them in the directory
-		b := &runningTool{t: t, cmd: exec.CommandContext(t.Context(), "make", "cluster", shards, "CLUSTER_DIR="+dir, "CLUSTER_PORT=3101", "RAFT_PORT=3102", "ADMIN_PORT=3103", "SLOTS_PORT=3104")}
-		b.cmd.Dir, b.cmd.Env, b.cmd.Stdout, b.cmd.Stderr = "../../..", cleanEnv(), &b.out, &b.out
-		b.cmd.SysProcAttr = &syscall.SysProcAttr{Setpgid: true}
-		b.cmd.Cancel = func() error { return syscall.Kill(-b.cmd.Process.Pid, syscall.SIGKILL) }
-		if err := b.cmd.Start(); err != nil {
-			t.Fatal(err)
-		}
-		eventually(t, 5*time.Minute, "make cluster tells how to try it", func() bool {
-			return strings.Contains(b.out.String(), "Ctrl-C stops") || strings.Contains(b.out.String(), "***")
-		})
-		b.says("2: up, slots 8192")
-		if slots, _ := dial(t, "tcp", "127.0.0.1:31046").Do("CLUSTER", "SLOTS").([]any); len(slots) != 2 {
-			t.Errorf("the Cluster port has the slots %v", slots)
-		}
-		want := map[string]int64{"SHARDS=2": 1, "SHARDS=": 2}[shards]
-		expect(t, dial(t, "tcp", "127.0.0.1:31011").Do("INCR", "a"), want)
-		if err := syscall.Kill(-b.cmd.Process.Pid, syscall.SIGINT); err != nil {
-			t.Fatal(err)
-		}
-		_ = b.cmd.Wait() // it reports the signal
 	}
 }

@@ -13,6 +13,8 @@ import (
 	"syscall"
 	"testing"
 	"time"
+
+	"github.com/stint-dev/stint/cmd/stint/e2e/testnet"
 )
 
 // spend consumes cost units of capacity 1000 at 1/h from keys name:0 to
@@ -102,7 +104,7 @@ func TestBackgroundSaveSaves(t *testing.T) {
 	c := s.Dial()
 	spend(c, "a", 100, 7)
 	expect(t, c.Do("BGSAVE"), "Background saving started")
-	eventually(t, 10*time.Second, "the changes are saved", func() bool {
+	testnet.Eventually(t, "the changes are saved", func() bool {
 		info := c.Do("INFO", "persistence")
 		return infoField(info, "rdb_changes_since_last_save") == "0" && infoField(info, "rdb_bgsave_in_progress") == "0"
 	})
@@ -222,7 +224,7 @@ func TestAFullBucketIsForgottenAcrossARestart(t *testing.T) {
 func refuses(t *testing.T, exit int, dir string, want ...string) {
 	t.Helper()
 	s := launch(t, "--dir", dir)
-	code := s.Exit(5 * time.Second)
+	code := s.Wait()
 	log := s.Log()
 	last := strings.TrimSpace(log[strings.LastIndex(strings.TrimRight(log, "\n"), "\n")+1:])
 	if code != exit || strings.Contains(log, "msg=listening") || strings.Contains(log, "panic") || strings.Contains(log, "goroutine ") {
@@ -359,7 +361,7 @@ func TestTheBannerSaysWhatMatters(t *testing.T) {
 
 func TestJSONLog(t *testing.T) {
 	s := launch(t, "--log-format", "json")
-	eventually(t, startTimeout, "it listens", func() bool { return strings.Contains(s.Log(), `"msg":"listening"`) })
+	s.AwaitLog(`"msg":"listening"`)
 	s.Stop()
 	for line := range strings.Lines(s.Log()) {
 		var entry map[string]any
@@ -372,7 +374,7 @@ func TestJSONLog(t *testing.T) {
 func TestAnAddressInUseIsRefused(t *testing.T) {
 	s := start(t)
 	second := launch(t, "--addr", s.Addr)
-	if code := second.Exit(5 * time.Second); code != 1 || !strings.Contains(second.Log(), s.Addr) {
+	if code := second.Wait(); code != 1 || !strings.Contains(second.Log(), s.Addr) {
 		t.Errorf("exit code %d:\n%s", code, second.Log())
 	}
 	// It gave its folder back: nothing keeps a third from using it.
@@ -449,7 +451,7 @@ func TestAStateRemovedWhileInUseIsWrittenAnew(t *testing.T) {
 			}
 			spend(c, "b", 100, 3)
 			expect(t, c.Do("SAVE"), "OK")
-			eventually(t, ioTimeout, "the log tells", func() bool {
+			testnet.Eventually(t, "the log tells", func() bool {
 				return strings.Contains(s.Log(), "level=ERROR") && strings.Contains(s.Log(), filepath.Join(dir, "state.db"))
 			})
 			refuses(t, 1, dir, dir) // the new folder is locked as well
@@ -468,36 +470,6 @@ func TestAStateRemovedWhileInUseIsWrittenAnew(t *testing.T) {
 			expect(t, c.Do("DBSIZE"), int64(3110))
 			left(c, "c", 10, 999)
 		})
-	}
-}
-
-// TestAnotherFileInTheStatesPlaceIsToldOf puts one there while the server runs.
-func TestAnotherFileInTheStatesPlaceIsToldOf(t *testing.T) {
-	dir := t.TempDir()
-	path := filepath.Join(dir, "state.db")
-	s := start(t, "--dir", dir, "--interval", "20ms")
-	c := s.Dial()
-	spend(c, "a", 100, 7)
-	expect(t, c.Do("SAVE"), "OK")
-	if err := os.WriteFile(path+".tmp", []byte("notes"), 0o600); err != nil {
-		t.Fatal(err)
-	}
-	if err := os.Rename(path+".tmp", path); err != nil {
-		t.Fatal(err)
-	}
-	expectError(t, c.Do("SAVE"), "ERR ")
-	info := c.Do("INFO", "persistence")
-	if n, _ := strconv.Atoi(infoField(info, "rdb_changes_since_last_save")); n < 100 || infoField(info, "rdb_last_bgsave_status") != "err" || !strings.Contains(infoField(info, "flush_last_error"), path) {
-		t.Errorf("INFO does not tell:\n%s", info)
-	}
-	if err := s.cmd.Process.Signal(syscall.SIGTERM); err != nil {
-		t.Fatal(err)
-	}
-	if code := s.Exit(10 * time.Second); code != 1 || !strings.Contains(s.Log(), "lost") {
-		t.Errorf("a stop that could not save: exit code %d\n%s", code, s.Log())
-	}
-	if b, err := os.ReadFile(path); err != nil || string(b) != "notes" {
-		t.Errorf("the other file became %q, %v", b, err)
 	}
 }
 

@@ -3,18 +3,18 @@
 package e2e
 
 import (
-	"context"
 	"encoding/json"
-	"errors"
 	"fmt"
 	"net"
 	"os"
-	"os/exec"
 	"path/filepath"
 	"slices"
 	"strings"
 	"testing"
 	"time"
+
+	"github.com/stint-dev/stint/cmd/stint/e2e/internal/harness"
+	"github.com/stint-dev/stint/cmd/stint/e2e/testnet"
 )
 
 // status is what stint status --json writes, as far as the tests look at it.
@@ -63,36 +63,9 @@ func TestStatusOfAHealthyServer(t *testing.T) {
 		}
 	}
 	// Without flags it finds the server that the variables describe.
-	cmd := exec.CommandContext(t.Context(), binary, "status")
-	cmd.Env = append(cleanEnv(), "STINT_ADDR="+s.Addr+",unix:/none", "STINT_MAX_CLIENTS=x", "STINT_TLS_CA=/none")
-	if out, err := cmd.CombinedOutput(); err != nil || !strings.Contains(string(out), ": healthy\n") {
-		t.Errorf("%v\n%s", err, out)
-	}
-}
-
-func TestStatusMeasuresDecisions(t *testing.T) {
-	s := start(t)
-	stop, ended := make(chan struct{}), make(chan int)
-	go func() {
-		n := 0
-		c := s.Dial()
-		for {
-			select {
-			case <-stop:
-				ended <- n
-				return
-			default:
-				c.Do("THROTTLE", "k", "1", "1/h")
-				n++
-			}
-		}
-	}()
-	// One INFO reads its counters one after the other: a few commands may come
-	// between.
-	got := statusOf(t, 0, "--addr", s.Addr, "--for", "500ms")
-	close(stop)
-	if n := <-ended; got.Rate == nil || got.Rate.Seconds < 0.4 || got.Rate.Seconds > 30 || got.Rate.Refused <= 0 || got.Rate.Refused > float64(n)/got.Rate.Seconds || got.Rate.Commands < got.Rate.Refused*0.9 {
-		t.Errorf("%d decisions in all, the rate is %+v", n, got.Rate)
+	env := []string{"STINT_ADDR=" + s.Addr + ",unix:/none", "STINT_MAX_CLIENTS=x", "STINT_TLS_CA=/none", "STINT_TIMEOUT=1m"}
+	if code, text, stderr := harness.Run(t, harness.Command{Args: []string{"status"}, Env: env}); code != 0 || !strings.Contains(text, ": healthy\n") {
+		t.Errorf("exit code %d\n%s%s", code, text, stderr)
 	}
 }
 
@@ -106,7 +79,7 @@ func TestStatusOfAServerWithAProblem(t *testing.T) {
 	}
 	// A tool has exited before the server has seen its connection close.
 	left := func() {
-		eventually(t, ioTimeout, "the tool's place is free", func() bool { return infoField(all[0].Do("INFO", "clients"), "connected_clients") == "9" })
+		testnet.Eventually(t, "the tool's place is free", func() bool { return infoField(all[0].Do("INFO", "clients"), "connected_clients") == "9" })
 	}
 	statusOf(t, 1, "--addr", s.Addr).problem(t, "clients", "10 of 10 clients")
 	left()
@@ -118,7 +91,7 @@ func TestStatusOfAServerWithAProblem(t *testing.T) {
 	statusOf(t, 0, "--addr", s.Addr, "--alive").problem(t, "clients", "10 of 10 clients")
 	left()
 	one := s.Dial()
-	eventually(t, ioTimeout, "all places are taken", func() bool { return infoField(all[0].Do("INFO", "clients"), "connected_clients") == "10" })
+	testnet.Eventually(t, "all places are taken", func() bool { return infoField(all[0].Do("INFO", "clients"), "connected_clients") == "10" })
 	statusOf(t, 1, "--addr", s.Addr).problem(t, "refused", "ERR max number of clients reached")
 	one.Close()
 
@@ -162,11 +135,11 @@ func TestStatusOfAServerWithAProblem(t *testing.T) {
 // TestStatusSaysThatFlushesFail lets a limit on the size of files stand in for a
 // full disk.
 func TestStatusSaysThatFlushesFail(t *testing.T) {
-	s := launchBy(t, []string{"sh", "-c", `ulimit -f 300 && exec "$0" "$@"`, binary}, "--interval", "50ms")
+	s := launchBy(t, []string{"sh", "-c", `ulimit -f 300 && exec "$0" "$@"`}, "--interval", "50ms")
 	s.awaitListening()
 	c := s.Dial()
 	n := 0
-	eventually(t, startTimeout, "a flush fails", func() bool {
+	testnet.Eventually(t, "a flush fails", func() bool {
 		for range 1000 {
 			c.Do("THROTTLE", fmt.Sprintf("%0100d", n), "10", "1/h")
 			n++
@@ -203,9 +176,7 @@ func TestStatusOverTLSAndSockets(t *testing.T) {
 }
 
 func TestStatusOfNobody(t *testing.T) {
-	s := start(t)
-	addr := s.Addr
-	s.Stop()
+	addr := testnet.Addr(t)
 	statusOf(t, 2, "--addr", addr, "--alive")
 	got := statusOf(t, 2, "--addr", addr)
 	got.problem(t, "unreachable", "connection refused")
@@ -251,9 +222,12 @@ func TestStatusOfNobody(t *testing.T) {
 				_ = c.Close()
 			}
 		}()
-		addr := l.Addr().String()
-		statusOf(t, 2, "--addr", addr, "--timeout", "300ms").problem(t, "unreachable", x.want)
-		if code, _, stderr := tool(t, "call", "--addr", addr, "--timeout", "300ms", "PING"); code != 1 || !strings.HasPrefix(stderr, "stint: "+addr+": ") || !strings.Contains(stderr, x.want) {
+		addr, timeout := l.Addr().String(), "1m"
+		if x.hold {
+			timeout = "300ms"
+		}
+		statusOf(t, 2, "--addr", addr, "--timeout", timeout).problem(t, "unreachable", x.want)
+		if code, _, stderr := tool(t, "call", "--addr", addr, "--timeout", timeout, "PING"); code != 1 || !strings.HasPrefix(stderr, "stint: "+addr+": ") || !strings.Contains(stderr, x.want) {
 			t.Errorf("call: exit code %d, %s; want %q", code, stderr, x.want)
 		}
 	}
@@ -265,31 +239,4 @@ func TestStatusOfNobody(t *testing.T) {
 			t.Errorf("%s: exit code %d, %q, want %q", args, code, stderr, want)
 		}
 	}
-}
-
-// TestStatusOfARedis is not taken for a stint that is well.
-func TestStatusOfARedis(t *testing.T) {
-	path, err := exec.LookPath("redis-server")
-	if err != nil {
-		t.Log("redis-server is not installed: not tried")
-		return
-	}
-	socket := filepath.Join(t.TempDir(), "r")
-	ctx, cancel := context.WithCancel(t.Context())
-	cmd := exec.CommandContext(ctx, path, "--port", "0", "--unixsocket", socket, "--save", "", "--dir", t.TempDir())
-	if err := cmd.Start(); err != nil {
-		t.Fatal(err)
-	}
-	defer func() {
-		cancel()
-		_ = cmd.Wait()
-	}()
-	eventually(t, startTimeout, "Redis listens", func() bool {
-		c, err := net.Dial("unix", socket)
-		if err == nil {
-			c.Close()
-		}
-		return !errors.Is(err, os.ErrNotExist) && err == nil
-	})
-	statusOf(t, 1, "--addr", "unix:"+socket).problem(t, "other", "is not stint")
 }

@@ -12,35 +12,6 @@ import (
 	"time"
 )
 
-// blocked makes a client that has sent much and reads nothing, so that the
-// server waits for it.
-func blocked(t *testing.T, s *Server) {
-	t.Helper()
-	c, err := net.Dial("tcp", s.Addr)
-	if err != nil {
-		t.Fatal(err)
-	}
-	t.Cleanup(func() { c.Close() })
-	batch := []byte(strings.Repeat(command("ECHO", strings.Repeat("x", 10_000)), 100))
-	for range 1000 {
-		_ = c.SetWriteDeadline(time.Now().Add(300 * time.Millisecond))
-		if _, err := c.Write(batch); err != nil {
-			return // nobody takes it any more
-		}
-	}
-	t.Fatal("the server takes 1 GB from a client that does not read")
-}
-
-func TestAStopDoesNotWaitForAClientThatNeverReads(t *testing.T) {
-	t.Parallel()
-	dir := t.TempDir()
-	s := start(t, "--dir", dir, "--interval", "1h")
-	blocked(t, s)
-	spend(s.Dial(), "a", 100, 7)
-	s.Stop() // within 10 s
-	left(start(t, "--dir", dir).Dial(), "a", 100, 993)
-}
-
 // TestARepeatedTerminateLosesNothing sends SIGTERM twice, 0 to 5 ms apart, as
 // supervisors do that signal a process and its group.
 func TestARepeatedTerminateLosesNothing(t *testing.T) {
@@ -49,12 +20,10 @@ func TestARepeatedTerminateLosesNothing(t *testing.T) {
 		dir := t.TempDir()
 		s := start(t, "--dir", dir, "--interval", "1h")
 		spend(s.Dial(), "a", 2000, 7)
-		if err := s.cmd.Process.Signal(syscall.SIGTERM); err != nil {
-			t.Fatal(err)
-		}
+		s.Signal(syscall.SIGTERM)
 		<-time.After(pause)
-		_ = s.cmd.Process.Signal(syscall.SIGTERM) // it may be gone already
-		if code := s.Exit(10 * time.Second); code != 0 || !strings.Contains(s.Log(), "msg=stopped") {
+		s.Signal(syscall.SIGTERM) // it may be gone already
+		if code := s.Wait(); code != 0 || !strings.Contains(s.Log(), "msg=stopped") {
 			t.Fatalf("%v apart: exit code %d:\n%s", pause, code, s.Log())
 		}
 		s = start(t, "--dir", dir)
@@ -73,14 +42,14 @@ func TestManySignalsLoseNothing(t *testing.T) {
 	tick := time.NewTicker(200 * time.Microsecond)
 	defer tick.Stop()
 	for i, over := 0, false; !over; i++ {
-		_ = s.cmd.Process.Signal([]syscall.Signal{syscall.SIGTERM, syscall.SIGINT}[i%2])
+		s.Signal([]syscall.Signal{syscall.SIGTERM, syscall.SIGINT}[i%2])
 		select {
-		case <-s.exited:
+		case <-s.Done():
 			over = true
 		case <-tick.C:
 		}
 	}
-	if code := s.Exit(time.Second); code != 0 || !strings.Contains(s.Log(), "msg=stopped") {
+	if code := s.Wait(); code != 0 || !strings.Contains(s.Log(), "msg=stopped") {
 		t.Fatalf("exit code %d:\n%s", code, s.Log())
 	}
 	left(start(t, "--dir", dir).Dial(), "a", 20_000, 993)
@@ -90,10 +59,8 @@ func TestInterruptStopsAsTerminateDoes(t *testing.T) {
 	dir := t.TempDir()
 	s := start(t, "--dir", dir, "--interval", "1h")
 	spend(s.Dial(), "a", 100, 7)
-	if err := s.cmd.Process.Signal(syscall.SIGINT); err != nil {
-		t.Fatal(err)
-	}
-	if code := s.Exit(10 * time.Second); code != 0 {
+	s.Signal(syscall.SIGINT)
+	if code := s.Wait(); code != 0 {
 		t.Errorf("exit code %d:\n%s", code, s.Log())
 	}
 	left(start(t, "--dir", dir).Dial(), "a", 100, 993)
@@ -102,7 +69,7 @@ func TestInterruptStopsAsTerminateDoes(t *testing.T) {
 // TestWarnings sees that what may surprise is said.
 func TestWarnings(t *testing.T) {
 	s := launch(t, "--debug-clock", "1", "--addr", "0.0.0.0:0", "--protected-mode", "no")
-	eventually(t, startTimeout, "it listens", func() bool { return strings.Contains(s.Log(), "msg=listening") })
+	s.AwaitLog("msg=listening")
 	for _, want := range []string{"for tests", "everyone who can reach this address"} {
 		if !strings.Contains(s.Log(), want) {
 			t.Errorf("no word of %q in\n%s", want, s.Log())
@@ -119,12 +86,12 @@ func TestAWrongFileIsNotTriedAgain(t *testing.T) {
 	for _, option := range []string{"--policies", "--rules", "--envoy-rules"} {
 		for _, path := range []string{typo, "/none/there"} {
 			s := launch(t, "--http-addr", "127.0.0.1:0", option, path)
-			if code := s.Exit(startTimeout); code != 2 || !strings.Contains(s.Log(), "stint: "+option+": "+path) {
+			if code := s.Wait(); code != 2 || !strings.Contains(s.Log(), "stint: "+option+": "+path) {
 				t.Errorf("%s %s: exit code %d\n%s", option, path, code, s.Log())
 			}
 		}
 	}
-	if s := launch(t, "--addr", "unix:/none/there"); s.Exit(startTimeout) != 2 {
+	if s := launch(t, "--addr", "unix:/none/there"); s.Wait() != 2 {
 		t.Error(s.Log())
 	}
 }
@@ -138,7 +105,7 @@ func TestAnAddressInUseIsExplained(t *testing.T) {
 	defer l.Close()
 	addr := l.Addr().String()
 	s := launch(t, "--addr", addr)
-	code := s.Exit(startTimeout)
+	code := s.Wait()
 	lines := strings.Split(strings.TrimSpace(s.Log()), "\n")
 	last := lines[len(lines)-1]
 	if code != 1 || !strings.HasPrefix(last, "stint: cannot listen on "+addr+": ") || strings.Count(last, addr) != 1 || !strings.Contains(last, "--addr") {

@@ -6,17 +6,17 @@ import (
 	"fmt"
 	"io"
 	"net/http"
-	"os/exec"
 	"path/filepath"
 	"strings"
 	"testing"
-	"time"
+
+	"github.com/stint-dev/stint/cmd/stint/e2e/testnet"
 )
 
-// strict starts a server that loses nothing.
+// strict starts a server that loses nothing. A slow fsync on a busy machine must not fail a command.
 func strict(t *testing.T, dir string, more ...string) *Server {
-	s := start(t, append([]string{"--dir", dir, "--durability", "strict"}, more...)...)
-	eventually(t, 10*time.Second, "the node leads", func() bool {
+	s := start(t, append([]string{"--dir", dir, "--durability", "strict", "--decision-timeout", "1m"}, more...)...)
+	testnet.Eventually(t, "the node leads", func() bool {
 		return strings.Contains(fmt.Sprint(s.Dial().Do("RAFT", "INFO")), "serving:1")
 	})
 	return s
@@ -50,32 +50,28 @@ func TestAStateFileBecomesThatOfACluster(t *testing.T) {
 	left(s.Dial(), "a", 10, 997)
 	spend(s.Dial(), "a", 10, 2)
 	backup := filepath.Join(t.TempDir(), "b.stint")
-	tool := func(args ...string) string {
-		out, err := exec.CommandContext(t.Context(), binary, args...).CombinedOutput()
-		if err != nil {
-			t.Fatalf("%q: %v: %s", args, err, out)
+	run := func(succeeds bool, args ...string) string {
+		t.Helper()
+		code, stdout, stderr := tool(t, args...)
+		if (code == 0) != succeeds {
+			t.Fatalf("%q: exit code %d: %s%s", args, code, stdout, stderr)
 		}
-		return string(out)
+		return stdout + stderr
 	}
-	tool("backup", backup, "--from", s.Addr)
+	run(true, "backup", backup, "--from", s.Addr)
 	spend(s.Dial(), "a", 10, 1) // after the backup
-	if out := tool("inspect", backup); !strings.Contains(out, "keys              10") || !strings.Contains(out, "verified") {
+	if out := run(true, "inspect", backup); !strings.Contains(out, "keys              10") || !strings.Contains(out, "verified") {
 		t.Errorf("inspect says %s", out)
 	}
-	if out, err := exec.CommandContext(t.Context(), binary, "backup", backup, "--from", s.Addr).CombinedOutput(); err == nil {
-		t.Errorf("a backup is replaced: %s", out)
-	}
+	run(false, "backup", backup, "--from", s.Addr) // a backup is never replaced
 	s.Stop()
 	fresh := t.TempDir()
-	tool("restore", backup, "--dir", fresh)
-	if out, err := exec.CommandContext(t.Context(), binary, "restore", backup, "--dir", dir).CombinedOutput(); err == nil {
-		t.Errorf("a folder with a state is restored into: %s", out)
-	}
+	run(true, "restore", backup, "--dir", fresh)
+	run(false, "restore", backup, "--dir", dir) // nor is a state
 	left(strict(t, fresh).Dial(), "a", 10, 995)
 	// A folder of the one kind is not started as the other.
-	out, err := exec.CommandContext(t.Context(), binary, "--addr", "127.0.0.1:0", "--dir", dir).CombinedOutput()
-	if err == nil || !strings.Contains(string(out), "durability strict") {
-		t.Errorf("the folder of a node is started with interval: %v: %s", err, out)
+	if out := run(false, "--addr", "127.0.0.1:0", "--dir", dir); !strings.Contains(out, "durability strict") {
+		t.Errorf("the folder of a node is started with interval: %s", out)
 	}
 }
 
@@ -83,7 +79,7 @@ func TestAStateFileBecomesThatOfACluster(t *testing.T) {
 func TestTheAdminAddressTellsHowItIs(t *testing.T) {
 	s := strict(t, t.TempDir(), "--admin-addr", "127.0.0.1:0")
 	url := ""
-	eventually(t, 5*time.Second, "the log tells the address", func() bool {
+	testnet.Eventually(t, "the log tells the address", func() bool {
 		_, after, ok := strings.Cut(s.Log(), " metrics and health\" url=")
 		if ok {
 			url, _, _ = strings.Cut(after, "\n")

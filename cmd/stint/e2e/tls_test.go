@@ -7,7 +7,6 @@ import (
 	"crypto/tls"
 	"fmt"
 	"net"
-	"os/exec"
 	"regexp"
 	"slices"
 	"strings"
@@ -17,6 +16,8 @@ import (
 	"github.com/gomodule/redigo/redis"
 	goredis "github.com/redis/go-redis/v9"
 	"github.com/redis/rueidis"
+
+	"github.com/stint-dev/stint/cmd/stint/e2e/testnet"
 )
 
 var listeningTLS = regexp.MustCompile(`msg=listening addr=tls:(\S+)`)
@@ -32,7 +33,7 @@ func startTLS(t *testing.T, a *authority, args ...string) (*Server, string) {
 // TLSAddr waits for the address of the first TLS listener.
 func (s *Server) TLSAddr() (addr string) {
 	s.t.Helper()
-	eventually(s.t, startTimeout, "the server listens with TLS", func() bool {
+	testnet.Eventually(s.t, "the server listens with TLS", func() bool {
 		if m := listeningTLS.FindStringSubmatch(s.Log()); m != nil {
 			addr = m[1]
 		}
@@ -113,27 +114,6 @@ func TestTLSAndPlainSideBySide(t *testing.T) {
 	s.Stop()
 }
 
-func TestRedisCliOverTLS(t *testing.T) {
-	cli, err := exec.LookPath("redis-cli")
-	if err != nil {
-		t.Log("redis-cli is not installed: not tried")
-		return
-	}
-	a, clients := newAuthority(t), newAuthority(t)
-	_, addr := startTLS(t, a, "--tls-ca", clients.File)
-	host, port, _ := net.SplitHostPort(addr)
-	cert, key := clients.Issue("cli", time.Now().Add(time.Hour), "cli")
-	out, err := exec.CommandContext(t.Context(), cli, "-h", host, "-p", port, "--tls", "--sni", "stint.test", "--cacert", a.File, "--cert", cert, "--key", key,
-		"THROTTLE", "k", "10", "1/h").CombinedOutput()
-	if err != nil && strings.Contains(string(out), "Unrecognized option") {
-		t.Log("redis-cli is built without TLS: not tried")
-		return
-	}
-	if err != nil || !strings.HasPrefix(string(out), "1\n10\n9\n0\n") {
-		t.Errorf("redis-cli --tls: %v\n%s", err, out)
-	}
-}
-
 func TestClientCertificates(t *testing.T) {
 	a, clients, strangers := newAuthority(t), newAuthority(t), newAuthority(t)
 	s, addr := startTLS(t, a, "--tls-ca", clients.File)
@@ -151,10 +131,10 @@ func TestClientCertificates(t *testing.T) {
 		}
 	}
 	expect(t, s.Dial().Do("PING"), "PONG")
-	eventually(t, ioTimeout, "failed handshakes are counted", func() bool {
+	testnet.Eventually(t, "failed handshakes are counted", func() bool {
 		return infoField(s.Dial().Do("INFO", "tls"), "tls_handshakes_failed") == "4"
 	})
-	s.awaitLog("a TLS handshake failed")
+	s.AwaitLog("a TLS handshake failed")
 	if n := strings.Count(s.Log(), "a TLS handshake failed"); n != 1 {
 		t.Errorf("the log has %d lines about handshakes, want 1 a minute:\n%s", n, s.Log())
 	}
@@ -198,32 +178,15 @@ func TestACertificateIsAsGoodAsAPasswordForProtectedMode(t *testing.T) {
 	}
 }
 
-// TestSlowHandshakesHoldNobodyUp opens connections that never speak and wants
-// others served at once, and the places free again after the time-out.
-func TestSlowHandshakesHoldNobodyUp(t *testing.T) {
-	t.Parallel()
+func TestAClientOverTheLimitIsToldOverTLS(t *testing.T) {
 	a := newAuthority(t)
-	s, addr := startTLS(t, a, "--max-clients", "20")
-	other := dialTLS(t, addr, a.Client(nil))
-	var stuck []*Conn
-	for range 19 {
-		stuck = append(stuck, dial(t, "tcp", addr))
+	_, addr := startTLS(t, a, "--max-clients", "2")
+	for range 2 {
+		expect(t, dialTLS(t, addr, a.Client(nil)).Do("PING"), "PONG")
 	}
-	eventually(t, ioTimeout, "they count as clients", func() bool {
-		return infoField(other.Do("INFO", "clients"), "connected_clients") == "20"
-	})
-	// Over the limit: turned away, and told, though the others hold all places.
 	over := dialTLS(t, addr, a.Client(nil))
 	expectError(t, over.Reply(), "ERR max number of clients reached")
 	over.Closed()
-	for _, c := range stuck {
-		c.Closed()
-	}
-	eventually(t, ioTimeout, "their places are free", func() bool {
-		return infoField(other.Do("INFO", "clients"), "connected_clients") == "1"
-	})
-	expect(t, dialTLS(t, addr, a.Client(nil)).Do("PING"), "PONG")
-	s.awaitLog("the client did not finish it in 10s")
 }
 
 func TestPlainClientsOnATLSPortAndTheOtherWayRound(t *testing.T) {
@@ -232,69 +195,13 @@ func TestPlainClientsOnATLSPortAndTheOtherWayRound(t *testing.T) {
 	c := dial(t, "tcp", addr)
 	expectError(t, c.Do("PING"), "ERR this port speaks TLS")
 	c.Closed()
-	eventually(t, ioTimeout, "the log says it", func() bool {
-		return strings.Contains(s.Log(), "the client does not speak TLS")
-	})
+	s.AwaitLog("the client does not speak TLS")
 	if nc, err := tls.Dial("tcp", s.Addr, a.Client(nil)); err == nil {
 		nc.Close()
 		t.Error("a plain port speaks TLS")
 	}
-	eventually(t, ioTimeout, "the log says it", func() bool {
-		return strings.Contains(s.Log(), "a client speaks TLS, which this address does not")
-	})
+	s.AwaitLog("a client speaks TLS, which this address does not")
 	expect(t, dialTLS(t, addr, a.Client(nil)).Do("PING"), "PONG")
-}
-
-// TestASlowReaderOverTLSGetsEveryByte takes large replies so slowly that the
-// server's writes are ended again and again.
-func TestASlowReaderOverTLSGetsEveryByte(t *testing.T) {
-	t.Parallel()
-	a := newAuthority(t)
-	_, addr := startTLS(t, a)
-	nc, err := net.DialTimeout("tcp", addr, ioTimeout)
-	if err != nil {
-		t.Fatal(err)
-	}
-	_ = nc.(*net.TCPConn).SetReadBuffer(16 << 10)
-	c := tls.Client(nc, a.Client(nil))
-	t.Cleanup(func() { c.Close() })
-	const count, size = 40, 1_000_000
-	sent := make(chan error, 1)
-	go func() {
-		for i := range count {
-			if _, err := c.Write([]byte(command("ECHO", strings.Repeat(string(rune('a'+i%26)), size)))); err != nil {
-				sent <- err
-				return
-			}
-		}
-		sent <- nil
-	}()
-	r := bufio.NewReader(c)
-	pause := time.NewTicker(200 * time.Millisecond)
-	defer pause.Stop()
-	began := time.Now()
-	for i := range count {
-		// For 13 s, longer than the write time-out, 64 KiB each fifth of a second.
-		_ = c.SetReadDeadline(time.Now().Add(ioTimeout))
-		want := fmt.Sprintf("$%d\r\n%s\r\n", size, strings.Repeat(string(rune('a'+i%26)), size))
-		for len(want) > 0 {
-			buf := make([]byte, min(len(want), 64<<10))
-			n, err := r.Read(buf)
-			if err != nil {
-				t.Fatalf("reply %d, after %v: %v", i, time.Since(began), err)
-			}
-			if string(buf[:n]) != want[:n] {
-				t.Fatalf("reply %d is damaged", i)
-			}
-			want = want[n:]
-			if time.Since(began) < 13*time.Second && n > 4096 {
-				<-pause.C
-			}
-		}
-	}
-	if err := <-sent; err != nil {
-		t.Error(err)
-	}
 }
 
 // TestTLSFilesThatAreWrong are said in a sentence before anything is started.

@@ -60,7 +60,7 @@ func TestTheDocumentedUsersCanDoWhatIsSaid(t *testing.T) {
 	if code, _, stderr := tool(t, "backup", path+".db", "--from", s.Addr, "--user", "admin", "--password-file", write(path+".password", "admin-secret")); code != 0 {
 		t.Errorf("backup: %s", stderr)
 	}
-	s.awaitLog("OVERRIDE SET api alice BLOCK FOR 1h")
+	s.AwaitLog("OVERRIDE SET api alice BLOCK FOR 1h")
 	if strings.Contains(s.Log(), "-secret") {
 		t.Errorf("a password is in the log:\n%s", s.Log())
 	}

@@ -1,21 +1,23 @@
+//go:build integration && !race
+
 package e2e
 
 import (
 	"fmt"
-	"os"
 	"slices"
 	"strconv"
 	"strings"
 	"testing"
-	"time"
+
+	"github.com/stint-dev/stint/cmd/stint/e2e/internal/harness"
 )
 
 // startCapped starts a server with 32 MiB for keys, which dies if it takes more than 512 MiB.
 func startCapped(t *testing.T) *Server {
 	t.Helper()
-	by := []string{"sh", "-c", `ulimit -d 524288 && GOMAXPROCS=2 exec "$0" "$@"`, binary}
-	if os.Getenv("STINT_TEST_RACE") != "" {
-		by = []string{binary} // the race detector's shadow memory would count
+	by := []string{"sh", "-c", `ulimit -d 524288 && GOMAXPROCS=2 exec "$0" "$@"`}
+	if harness.Race() {
+		by = nil // the race detector's shadow memory would count
 	}
 	s := launchBy(t, by, "--max-memory", "32MiB", "--max-output", "4MiB", "--durability", "none")
 	s.awaitListening()
@@ -73,7 +75,7 @@ func TestOversizedRequestsStayUnderAMemoryCap(t *testing.T) {
 				c.Do("SET", fmt.Sprintf("%04000d", i), "1")
 			}
 			megabytes := 300
-			if os.Getenv("STINT_TEST_RACE") != "" {
+			if harness.Race() {
 				megabytes = 30 // there is no cap to reach, and copying is ten times as slow
 			}
 			queue(c, megabytes, "KEYS", "*")
@@ -92,19 +94,4 @@ func TestOversizedRequestsStayUnderAMemoryCap(t *testing.T) {
 			expect(t, s.Dial().Do("INCR", "alive"), int64(1))
 		})
 	}
-}
-
-func TestFullMemoryIsLoggedAndStillBlocks(t *testing.T) {
-	s := start(t, "--max-memory", "1MiB")
-	c := s.Dial()
-	expect(t, c.Do("POLICY", "SET", "api", "token-bucket", "5", "1/h"), "OK")
-	for i := range 300 {
-		c.Do("SET", fmt.Sprint(i), strings.Repeat("x", 4000))
-	}
-	eventually(t, 10*time.Second, "full memory is logged", func() bool { return strings.Contains(s.Log(), "memory is full") })
-	for i := range 100 {
-		expect(t, c.Do("OVERRIDE", "SET", "api", fmt.Sprint(i), "BLOCK"), "OK")
-	}
-	c.Do("FLUSHALL")
-	eventually(t, 10*time.Second, "room is logged", func() bool { return strings.Contains(s.Log(), "memory has room") })
 }

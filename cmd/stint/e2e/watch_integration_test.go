@@ -1,4 +1,4 @@
-//go:build unix
+//go:build integration && unix
 
 package e2e
 
@@ -9,6 +9,8 @@ import (
 	"path/filepath"
 	"strings"
 	"testing"
+
+	"github.com/stint-dev/stint/cmd/stint/e2e/testnet"
 )
 
 // project updates a volume as the kubelet does: each name is a symlink through ..data, which it swaps by a rename.
@@ -50,7 +52,7 @@ func TestWatchFollowsKubernetesVolumes(t *testing.T) {
 	await := func(lines ...string) {
 		t.Helper()
 		for _, line := range lines {
-			eventually(t, ioTimeout, "INFO has "+line, func() bool { return strings.Contains(fmt.Sprint(c.Do("INFO")), "\n"+line+"\r\n") })
+			testnet.Eventually(t, "INFO has "+line, func() bool { return strings.Contains(fmt.Sprint(c.Do("INFO")), "\n"+line+"\r\n") })
 		}
 	}
 	admits := func(token string) bool {
@@ -62,7 +64,7 @@ func TestWatchFollowsKubernetesVolumes(t *testing.T) {
 	project(t, config, files)
 	project(t, envoy, map[string]string{"a.yaml": domain + "a\n", "b.yaml": domain + "b\n"})
 	await("policies:1", "reload_failing:http-token-file")
-	s.awaitLog("watch: the rules are read again")
+	s.AwaitLog("watch: the rules are read again")
 	if !admits("one") || admits("") {
 		t.Error("an empty file has changed the token")
 	}
