@@ -1,4 +1,4 @@
-//go:build unix
+//go:build integration && unix && !race
 
 package packaging
 
@@ -114,7 +114,7 @@ func TestTheChartDoesNotDropAShard(t *testing.T) {
 		t.Fatal(err)
 	}
 	for shards, want := range map[string]string{"1": "stint shards remove", "2": "kind: StatefulSet"} {
-		cmd := exec.CommandContext(t.Context(), "helm", "template", "stint", "helm", "--dry-run=server", "--disable-openapi-validation", "--is-upgrade", "--set", "image=stint,existingSecret=mine,shards="+shards)
+		cmd := exec.CommandContext(t.Context(), "helm", "template", "stint", chart, "--dry-run=server", "--disable-openapi-validation", "--is-upgrade", "--set", "image=stint,existingSecret=mine,shards="+shards)
 		cmd.Env = []string{"HOME=" + dir, "KUBECONFIG=" + filepath.Join(dir, "config")}
 		if out, err := cmd.CombinedOutput(); !strings.Contains(string(out), want) || (err == nil) != (shards == "2") {
 			t.Errorf("shards=%s: %v, want %q in\n%s", shards, err, want, out)

@@ -1,4 +1,4 @@
-//go:build unix
+//go:build integration && unix && !race
 
 package packaging
 
@@ -18,6 +18,8 @@ import (
 
 	"go.yaml.in/yaml/v3"
 )
+
+const chart = root + "/cmd/stint/package/helm"
 
 // object is what the tests read of an object of Kubernetes.
 type object struct {
@@ -82,7 +84,7 @@ func hasHelm(t *testing.T) bool {
 
 // template runs helm. Unless the settings name a Secret, it takes most of its time to make keys.
 func template(t *testing.T, settings ...string) ([]byte, error) {
-	args := []string{"template", "stint", "helm", "--set", "image=stint"}
+	args := []string{"template", "stint", chart, "--set", "image=stint"}
 	for _, s := range settings {
 		if strings.HasPrefix(s, "--") {
 			args = append(args, s)

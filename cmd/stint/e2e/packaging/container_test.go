@@ -14,6 +14,8 @@ import (
 	"slices"
 	"strings"
 	"testing"
+
+	"github.com/stint-dev/stint/cmd/stint/e2e/internal/harness"
 )
 
 // instructions are the lines of the Containerfile with a name, in order.
@@ -107,7 +109,7 @@ func TestTheImageIsWhatTheServerWants(t *testing.T) {
 	if signal := instructions(t, "STOPSIGNAL"); len(signal) != 1 || signal[0] != "SIGTERM" {
 		t.Errorf("the signal to stop is %q", signal)
 	}
-	help, err := exec.Command(binary, "help", "serve").Output()
+	help, err := exec.Command(harness.Binary(t), "help", "serve").Output()
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -135,7 +137,7 @@ func TestTheImageIsWhatTheServerWants(t *testing.T) {
 	if err := errors.Join(json.Unmarshal([]byte(check), &asks), json.Unmarshal([]byte(entry), &runs)); !ok || err != nil || len(runs) != 1 || len(asks) != 3 || asks[0] != runs[0] {
 		t.Fatalf("the health check is %q, and %q runs: %v", check, entry, err)
 	}
-	help, err = exec.Command(binary, "help", asks[1]).Output()
+	help, err = exec.Command(harness.Binary(t), "help", asks[1]).Output()
 	if err != nil || !strings.Contains(string(help), "Exit code 0") || !strings.Contains(string(help), "\n  "+asks[2]+"\n") {
 		t.Errorf("%q: the command or its option is not there, or its exit code says nothing: %v\n%s", asks, err, help)
 	}

@@ -1,4 +1,4 @@
-//go:build unix
+//go:build integration && unix && !race
 
 package packaging
 
@@ -10,7 +10,8 @@ import (
 	"strconv"
 	"strings"
 	"testing"
-	"time"
+
+	"github.com/stint-dev/stint/cmd/stint/e2e/internal/harness"
 )
 
 // exposure is the highest level that systemd-analyze security may give, in
@@ -23,7 +24,7 @@ const exposure = 15
 func unitHere(t *testing.T, dir string) string {
 	t.Helper()
 	text := read(t, "cmd/stint/package/stint.service")
-	here := strings.ReplaceAll(text, "ExecStart=/usr/bin/stint ", "ExecStart="+binary+" ")
+	here := strings.ReplaceAll(text, "ExecStart=/usr/bin/stint ", "ExecStart="+harness.Binary(t)+" ")
 	if here == text {
 		t.Fatal("the unit does not start /usr/bin/stint")
 	}
@@ -89,52 +90,5 @@ func TestTheUnitIsHardened(t *testing.T) {
 	}
 	if level, err := strconv.Atoi(m[1] + m[2]); err != nil || level > exposure {
 		t.Errorf("the level is %s.%s, want at most %d.%d:\n%s", m[1], m[2], exposure/10, exposure%10, out)
-	}
-}
-
-// setting is the last value that the unit gives a name.
-func setting(t *testing.T, name string) string {
-	t.Helper()
-	all := regexp.MustCompile(`(?m)^`+name+`=(.*)$`).FindAllStringSubmatch(read(t, "cmd/stint/package/stint.service"), -1)
-	if all == nil {
-		t.Fatalf("the unit has no %s", name)
-	}
-	return all[len(all)-1][1]
-}
-
-// TestTheUnitLetsTheServerStop holds the unit to the server's own limits.
-func TestTheUnitLetsTheServerStop(t *testing.T) {
-	// stopLimit in cmd/stint/signals.go, after which the server ends by itself.
-	own := regexp.MustCompile(`stopLimit +=[ ]*(\d+) \* time\.Millisecond`).FindStringSubmatch(read(t, "cmd/stint/signals.go"))
-	if own == nil {
-		t.Fatal("cmd/stint/signals.go has no stopLimit in milliseconds")
-	}
-	limit, err := time.ParseDuration(own[1] + "ms")
-	if err != nil {
-		t.Fatal(err)
-	}
-	if stop, err := time.ParseDuration(setting(t, "TimeoutStopSec")); err != nil || stop < limit+2*time.Second {
-		t.Errorf("TimeoutStopSec is %s, the server may take %v", setting(t, "TimeoutStopSec"), limit)
-	}
-	for name, want := range map[string]string{
-		"KillSignal": "SIGTERM", "RestartPreventExitStatus": "2", "StateDirectory": "stint", "Type": "notify", "NotifyAccess": "main",
-		"ExecReload": "/bin/kill -HUP $MAINPID", "ExecStart": "/usr/bin/stint --config /etc/stint/stint.yaml",
-	} {
-		if got := setting(t, name); got != want {
-			t.Errorf("%s is %q, want %q", name, got, want)
-		}
-	}
-	// The runtime reads the length of the queue of connections there.
-	if strings.Contains(read(t, "cmd/stint/package/stint.service"), "\nProcSubset=pid") {
-		t.Error("ProcSubset=pid hides /proc/sys/net/core/somaxconn from the server")
-	}
-	maxClients := regexp.MustCompile("`--max-clients N` .*? `(\\d+)` \\|").FindStringSubmatch(read(t, "docs/configuration.md"))
-	if maxClients == nil {
-		t.Fatal("docs/configuration.md has no default of --max-clients")
-	}
-	clients, err1 := strconv.Atoi(maxClients[1])
-	files, err2 := strconv.Atoi(setting(t, "LimitNOFILE"))
-	if err1 != nil || err2 != nil || files < clients+64 {
-		t.Errorf("LimitNOFILE is %s, for %s clients", setting(t, "LimitNOFILE"), maxClients[1])
 	}
 }

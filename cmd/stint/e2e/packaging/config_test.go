@@ -109,7 +109,7 @@ func TestTheServerTakesTheExample(t *testing.T) {
 	}{
 		"as it is": {text, nil},
 		"with all it has": {uncommented, []string{"--addr", "tls:127.0.0.1:0", "--policies", policies, "--requirepass-file", password, "--tls-cert", tls, "--tls-key", tls, "--tls-ca", tls, "--pprof-addr", "127.0.0.1:0", "--admin-addr", "127.0.0.1:0",
-			"--http-addr", "127.0.0.1:0", "--http-token-file", password, "--rules", rules, "--envoy-rules", "../../../docs/gateways/envoy-limits.yaml",
+			"--http-addr", "127.0.0.1:0", "--http-token-file", password, "--rules", rules, "--envoy-rules", root + "/docs/gateways/envoy-limits.yaml",
 			"--grpc-addr", "127.0.0.1:0", "--cluster-addr", "127.0.0.1:0", "--aclfile", users,
 			"--durability", "strict", "--raft-addr", "127.0.0.1:0", "--raft-tls-cert", tls, "--raft-tls-key", tls, "--raft-tls-ca", tls}},
 		"with a slip":      {text + "\nmax-cleints: 1\n", nil},
@@ -120,9 +120,9 @@ func TestTheServerTakesTheExample(t *testing.T) {
 			t.Fatal(err)
 		}
 		args := append([]string{"--config", path}, here...)
-		log, err := starts(t, append(append(args, t.TempDir()), c.args...)...)
-		if wrong := strings.Contains(name, "slip") || strings.Contains(name, "bad"); (err != nil) != wrong {
-			t.Errorf("%s: %v\n%s", name, err, log)
+		log, ok := starts(t, append(append(args, t.TempDir()), c.args...)...)
+		if wrong := strings.Contains(name, "slip") || strings.Contains(name, "bad"); ok == wrong {
+			t.Errorf("%s: the server starts: %v\n%s", name, ok, log)
 		}
 		if strings.Contains(log, "level=WARN") {
 			t.Errorf("%s: the server warns\n%s", name, log)

@@ -1,3 +1,5 @@
+//go:build integration && !race
+
 package packaging
 
 import (
@@ -10,9 +12,9 @@ import (
 	"os"
 	"path/filepath"
 	"strings"
-	"syscall"
 	"testing"
-	"time"
+
+	"github.com/stint-dev/stint/cmd/stint/e2e/testnet"
 )
 
 // pods renders the chart, and returns what it starts. The pods' volumes are in dir.
@@ -110,9 +112,7 @@ func TestTheChartStartsAServerThatGrowsToACluster(t *testing.T) {
 
 	t.Run("the survivor of a quorum loss stays in the Service, but would hold up a rollout", func(t *testing.T) {
 		for _, c := range three[1:] {
-			if err := c.process.Signal(syscall.SIGTERM); err != nil {
-				t.Fatal(err)
-			}
+			c.process.Stop()
 		}
 		probes := statefulSet(t, "options.fail=open").Spec.Template.Spec.Containers[0]
 		passes := func(p probe) bool {
@@ -123,11 +123,7 @@ func TestTheChartStartsAServerThatGrowsToACluster(t *testing.T) {
 			defer r.Body.Close()
 			return r.StatusCode == http.StatusOK
 		}
-		for tick, end := time.Tick(20*time.Millisecond), time.Now().Add(30*time.Second); passes(probes.Startup); <-tick {
-			if time.Now().After(end) {
-				t.Fatal("the startup probe passes without a quorum")
-			}
-		}
+		testnet.Eventually(t, "the startup probe fails without a quorum", func() bool { return !passes(probes.Startup) })
 		if !passes(probes.Readiness) || !passes(probes.Liveness) {
 			t.Error("the pod leaves the Service, or is restarted")
 		}

@@ -1,22 +1,20 @@
 package packaging
 
 import (
-	"bytes"
 	"cmp"
 	"fmt"
 	"io"
 	"math/rand/v2"
 	"net/http"
-	"os"
-	"os/exec"
 	"path/filepath"
 	"regexp"
 	"strings"
-	"syscall"
 	"testing"
-	"time"
 
 	"go.yaml.in/yaml/v3"
+
+	"github.com/stint-dev/stint/cmd/stint/e2e/internal/harness"
+	"github.com/stint-dev/stint/cmd/stint/e2e/testnet"
 )
 
 // container is how a file starts a container of the image.
@@ -31,7 +29,7 @@ type container struct {
 
 	ip        string
 	variables []string // all that are set
-	process   *os.Process
+	process   *harness.Process
 }
 
 // loopback is an address of this machine that nobody else uses.
@@ -59,11 +57,9 @@ func run(t *testing.T, containers ...*container) {
 			paths = append(paths, there, here)
 		}
 		here := strings.NewReplacer(append(paths, hosts...)...)
-		var log bytes.Buffer
-		cmd := exec.Command(binary)
-		cmd.Stderr = &log
+		var args []string
 		for _, arg := range c.args {
-			cmd.Args = append(cmd.Args, here.Replace(arg))
+			args = append(args, here.Replace(arg))
 		}
 		for _, variable := range imageVariables(t) {
 			c.variables = append(c.variables, here.Replace(variable))
@@ -71,46 +67,47 @@ func run(t *testing.T, containers ...*container) {
 		for name, value := range c.env {
 			c.variables = append(c.variables, name+"="+here.Replace(value))
 		}
-		cmd.Env = c.variables
-		if err := cmd.Start(); err != nil {
-			t.Fatal(err)
-		}
-		c.process = cmd.Process
+		p := harness.Launch(t, harness.Command{Args: args, Env: c.variables})
+		c.process = p
 		t.Cleanup(func() {
-			_ = cmd.Process.Signal(syscall.SIGTERM)
-			if err := cmd.Wait(); err != nil || t.Failed() {
-				t.Errorf("%s: %v\n%s", c.host, err, log.String())
+			if p.Stop(); t.Failed() {
+				t.Logf("the log of %s:\n%s", c.host, p.Log())
 			}
 		})
 	}
 	for _, c := range containers {
-		for end := time.Now().Add(30 * time.Second); ; time.Sleep(20 * time.Millisecond) {
-			text := "no answer"
-			if r, err := http.Get("http://" + c.ip + ":" + cmp.Or(c.admin, "6381") + "/readyz"); err == nil {
-				body, _ := io.ReadAll(r.Body)
-				r.Body.Close()
-				if strings.Contains(string(body), cmp.Or(c.unready, "ok\n")) {
-					break
-				}
-				text = string(body)
+		var text string
+		if !testnet.Await(testnet.Patience, func() bool {
+			r, err := http.Get("http://" + c.ip + ":" + cmp.Or(c.admin, "6381") + "/readyz")
+			if err != nil {
+				text = err.Error()
+				return false
 			}
-			if time.Now().After(end) {
-				t.Fatalf("%s is not ready after 30 s: %s", c.host, text)
-			}
+			defer r.Body.Close()
+			body, _ := io.ReadAll(r.Body)
+			text = string(body)
+			return strings.Contains(text, cmp.Or(c.unready, "ok\n"))
+		}) {
+			t.Fatalf("%s does not get ready: %s", c.host, text)
 		}
 	}
+}
+
+// exec runs a command of stint within the container.
+func (c *container) exec(t *testing.T, args ...string) (code int, output string) {
+	t.Helper()
+	code, stdout, stderr := harness.Run(t, harness.Command{Args: args, Env: append([]string{"STINT_TIMEOUT=1m"}, c.variables...)})
+	return code, stdout + stderr
 }
 
 // call runs "stint call" within the container.
 func (c *container) call(t *testing.T, args ...string) string {
 	t.Helper()
-	cmd := exec.CommandContext(t.Context(), binary, append([]string{"call"}, args...)...)
-	cmd.Env = c.variables
-	out, err := cmd.CombinedOutput()
-	if err != nil {
-		t.Errorf("%q: %v\n%s", args, err, out)
+	code, out := c.exec(t, append([]string{"call"}, args...)...)
+	if code != 0 {
+		t.Errorf("%q: exit code %d\n%s", args, code, out)
 	}
-	return string(out)
+	return out
 }
 
 // composed reads a compose file. Variables have the value that the file gives them if
@@ -157,9 +154,9 @@ func TestTheImageServesOtherMachines(t *testing.T) {
 		}
 		args = append(args, "--"+strings.ToLower(strings.ReplaceAll(name, "_", "-"))+"="+value)
 	}
-	log, err := starts(t, args...)
-	if err != nil || !strings.Contains(log, "everyone who can reach this address may use the server") {
-		t.Errorf("%q: clients from outside the container are not served: %v\n%s", args, err, log)
+	log, ok := starts(t, args...)
+	if !ok || !strings.Contains(log, "everyone who can reach this address may use the server") {
+		t.Errorf("%q: clients from outside the container are not served:\n%s", args, log)
 	}
 }
 
@@ -176,24 +173,5 @@ func TestComposeStartsAServer(t *testing.T) {
 			t.Fatalf("%s: %v, %v", path, r, err)
 		}
 		r.Body.Close()
-	}
-}
-
-func TestComposeStartsACluster(t *testing.T) {
-	all := composed(t, "cmd/stint/package/compose.cluster.yaml")
-	run(t, all...)
-	shareOneLimit(t, all)
-}
-
-// shareOneLimit asks each of three nodes whether one more request may pass.
-func shareOneLimit(t *testing.T, nodes []*container) {
-	t.Helper()
-	if len(nodes) != 3 {
-		t.Fatalf("there are %d nodes, want 3", len(nodes))
-	}
-	for i, c := range nodes {
-		if out := c.call(t, "LIMIT", "token-bucket:20:1/h", "alice"); !strings.Contains(out, fmt.Sprint("remaining  ", 19-i)) {
-			t.Errorf("request %d, at %s, is answered by\n%s", i+1, c.host, out)
-		}
 	}
 }

@@ -1,12 +1,12 @@
-//go:build slow
+//go:build slow && integration && !race
 
 package packaging
 
 import (
-	"os/exec"
 	"strings"
 	"testing"
-	"time"
+
+	"github.com/stint-dev/stint/cmd/stint/e2e/testnet"
 )
 
 func TestANewShardOfTheChartDecidesNothingUntilItIsAdded(t *testing.T) {
@@ -21,14 +21,9 @@ func TestANewShardOfTheChartDecidesNothingUntilItIsAdded(t *testing.T) {
 	run(t, all...)
 	await := func(c *container, want string, args ...string) {
 		t.Helper()
-		for tick, end := time.Tick(20*time.Millisecond), time.Now().Add(time.Minute); ; <-tick {
-			cmd := exec.CommandContext(t.Context(), binary, args...)
-			cmd.Env = c.variables
-			if out, _ := cmd.CombinedOutput(); strings.Contains(string(out), want) {
-				return
-			} else if time.Now().After(end) {
-				t.Fatalf("%q at %s: want %q in\n%s", args, c.host, want, out)
-			}
+		var out string
+		if !testnet.Await(testnet.Patience, func() bool { _, out = c.exec(t, args...); return strings.Contains(out, want) }) {
+			t.Fatalf("%q at %s: want %q in\n%s", args, c.host, want, out)
 		}
 	}
 	await(second[0], "raft_voters:3", "call", "INFO", "cluster")
