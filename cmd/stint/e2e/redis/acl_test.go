@@ -1,17 +1,17 @@
-//go:build slow
+//go:build integration && unix && !race
 
 package redis
 
 import (
 	"math/rand/v2"
 	"os"
-	"os/exec"
 	"path/filepath"
 	"regexp"
 	"slices"
 	"strings"
 	"testing"
 
+	"github.com/stint-dev/stint/cmd/stint/e2e/internal/harness"
 	"github.com/stint-dev/stint/server/introspect"
 )
 
@@ -31,18 +31,15 @@ var stricter = []string{"flushall", "flushdb"}
 // queued, so all of them can be tried.
 func TestSameRightsAsRedis(t *testing.T) {
 	dir := t.TempDir()
-	path, program := filepath.Join(dir, "users.acl"), filepath.Join(dir, "stint")
+	path := filepath.Join(dir, "users.acl")
 	write := func(rules string) {
 		if err := os.WriteFile(path, []byte("user default on nopass ~* &* +@all\nuser u on >pw "+rules+" +multi +discard\n"), 0o600); err != nil {
 			t.Fatal(err)
 		}
 	}
 	write("")
-	if out, err := exec.Command("go", "build", "-o", program, "../..").CombinedOutput(); err != nil {
-		t.Fatalf("%v\n%s", err, out)
-	}
 	start(t, "redis-server", "--port", "0", "--unixsocket", dir+"/redis.sock", "--save", "", "--dir", dir, "--aclfile", path)
-	start(t, program, "--addr", "unix:"+dir+"/stint.sock", "--durability", "none", "--aclfile", path, "--log-level", "error")
+	start(t, harness.Binary(t), "--addr", "unix:"+dir+"/stint.sock", "--durability", "none", "--aclfile", path, "--log-level", "error")
 	redis, stint := dial(t, dir+"/redis.sock"), dial(t, dir+"/stint.sock")
 	old := strings.Contains(redis.do("INFO", "server"), "redis_version:7.0.")
 	both := func(rules string, words ...string) {

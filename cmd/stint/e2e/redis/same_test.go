@@ -1,4 +1,4 @@
-//go:build slow
+//go:build integration && unix && !race
 
 // Package redis has the proof that stint answers Redis's commands as Redis does: both get
 // the same random commands, transactions and scripts, and their replies are compared byte
@@ -12,22 +12,21 @@ import (
 	"io"
 	"math/rand/v2"
 	"net"
-	"os"
-	"os/exec"
-	"path/filepath"
 	"regexp"
 	"slices"
 	"strconv"
 	"strings"
 	"testing"
 	"time"
+
+	"github.com/stint-dev/stint/cmd/stint/e2e/internal/harness"
+	"github.com/stint-dev/stint/cmd/stint/e2e/testnet"
 )
 
 var (
 	duration = flag.Duration("for", 20*time.Second, "how long random commands are compared")
 	seed     = flag.Uint64("seed", 0, "of the first round; 0: one from the clock")
 	strict   = flag.Bool("strict", false, "the server decides through its Raft log, as in a cluster")
-	binary   = flag.String("stint", "", "the server to test; empty: it is built")
 )
 
 // round is how many commands two empty servers get, one after the other.
@@ -39,18 +38,12 @@ func TestSameAsRedis(t *testing.T) {
 		first = uint64(time.Now().UnixNano())
 	}
 	dir := t.TempDir()
-	if *binary == "" {
-		*binary = filepath.Join(dir, "stint")
-		if out, err := exec.Command("go", "build", "-o", *binary, "../..").CombinedOutput(); err != nil {
-			t.Fatalf("%v\n%s", err, out)
-		}
-	}
 	start(t, "redis-server", "--port", "0", "--unixsocket", dir+"/redis.sock", "--save", "", "--appendonly", "no", "--dir", dir)
 	durability := "none"
 	if *strict {
 		durability = "strict"
 	}
-	start(t, *binary, "--addr", "unix:"+dir+"/stint.sock", "--durability", durability, "--dir", dir+"/state")
+	start(t, harness.Binary(t), "--addr", "unix:"+dir+"/stint.sock", "--durability", durability, "--dir", dir+"/state")
 	redis, stint := dial(t, dir+"/redis.sock"), dial(t, dir+"/stint.sock")
 
 	began, commands, differ := time.Now(), 0, 0
@@ -101,15 +94,12 @@ func about(sent []string, words []string) (list []string) {
 	return list
 }
 
-func start(t *testing.T, name string, args ...string) {
-	c := exec.Command(name, args...)
-	c.Stderr = os.Stderr
-	if err := c.Start(); err != nil {
-		t.Fatal(err)
-	}
+func start(t *testing.T, program string, args ...string) {
+	p := harness.Launch(t, harness.Command{Program: program, Args: args})
 	t.Cleanup(func() {
-		c.Process.Kill()
-		c.Wait()
+		if log := p.Log(); t.Failed() {
+			t.Logf("the log of %s ends with:\n%s", program, log[max(0, len(log)-2000):])
+		}
 	})
 }
 
@@ -119,14 +109,13 @@ type conn struct {
 }
 
 func dial(t *testing.T, path string) *conn {
-	for range 500 {
-		if c, err := net.Dial("unix", path); err == nil {
-			return &conn{c, bufio.NewReader(c)}
-		}
-		time.Sleep(10 * time.Millisecond) // the server is starting
-	}
-	t.Fatalf("nobody listens at %s", path)
-	return nil
+	var c net.Conn
+	testnet.Eventually(t, "a server listens at "+path, func() bool {
+		c, _ = net.Dial("unix", path)
+		return c != nil
+	})
+	t.Cleanup(func() { c.Close() })
+	return &conn{c, bufio.NewReader(c)}
 }
 
 // do sends a command and returns its reply as it came, an unordered one sorted.

@@ -1,4 +1,4 @@
-//go:build slow
+//go:build integration && unix && !race
 
 package redis
 

@@ -1,29 +1,25 @@
-//go:build slow
+//go:build integration && unix && !race
 
 package redis
 
 import (
-	"context"
 	"fmt"
-	"net"
 	"os"
 	"regexp"
 	"slices"
 	"strings"
 	"testing"
 
-	"github.com/stint-dev/stint/server/embedded"
+	"github.com/stint-dev/stint/cmd/stint/e2e/internal/harness"
+	"github.com/stint-dev/stint/cmd/stint/e2e/testnet"
 )
 
 // A real Sentinel monitors a stint, so both describe the same master.
 func TestSameAsSentinel(t *testing.T) {
-	dir, port := t.TempDir(), freePort(t)
-	s, err := embedded.Start(t.Context(), embedded.Config{Addrs: []string{fmt.Sprint("127.0.0.1:", port), "unix:" + dir + "/stint.sock"}})
-	if err != nil {
-		t.Fatal(err)
-	}
-	defer s.Shutdown(context.Background())
-	conf := fmt.Sprintf("bind 127.0.0.1\nport %d\nunixsocket %s/redis.sock\nsentinel monitor mymaster 127.0.0.1 %d 1\n", freePort(t), dir, port)
+	dir, master := t.TempDir(), testnet.Addr(t)
+	start(t, harness.Binary(t), "--addr", master, "--addr", "unix:"+dir+"/stint.sock", "--durability", "none")
+	port := func(addr string) string { return strings.TrimPrefix(addr, "127.0.0.1:") }
+	conf := fmt.Sprintf("bind 127.0.0.1\nport %s\nunixsocket %s/redis.sock\nsentinel monitor mymaster 127.0.0.1 %s 1\n", port(testnet.Addr(t)), dir, port(master))
 	if err := os.WriteFile(dir+"/sentinel.conf", []byte(conf), 0o600); err != nil {
 		t.Fatal(err)
 	}
@@ -62,13 +58,4 @@ func fewerFields(want, got string) bool {
 		}
 	}
 	return ok && numbers.ReplaceAllString(wantHead, "") == numbers.ReplaceAllString(gotHead, "")
-}
-
-func freePort(t *testing.T) int {
-	l, err := net.Listen("tcp", "127.0.0.1:0")
-	if err != nil {
-		t.Fatal(err)
-	}
-	defer l.Close()
-	return l.Addr().(*net.TCPAddr).Port
 }
