@@ -2,6 +2,7 @@ package main
 
 import (
 	"encoding/json"
+	"fmt"
 	"os"
 	"strings"
 	"testing"
@@ -89,6 +90,28 @@ descriptors:
 		code = run(&process{args: append(args, "--json"), stdout: &data, stderr: &data})
 		if err := json.Unmarshal([]byte(data.String()), &r); code != c.code || code != cli.ExitUsage && (err != nil || r.OK != (code == cli.ExitOK)) {
 			t.Errorf("%s --json: exit code %d, %v:\n%s", c.args, code, err, &data)
+		}
+	}
+}
+
+func TestFilesRejectWhatOnlyAPolicyCanExpress(t *testing.T) {
+	t.Chdir(t.TempDir())
+	const daily = "rate_limit: {unit: day, requests_per_unit: 3}"
+	forms := map[string]string{"rules.yaml": "rules: [%s]\n", "envoy.yaml": "domain: d\ndescriptors: [%s]\n"}
+	for _, c := range []struct{ file, entry, want string }{
+		{"rules.yaml", "{limit: concurrency 3 1d}", "a rule cannot limit concurrency"},
+		{"rules.yaml", "{limit: fixed-window 3 1d, ban: {after: 2, within: 1m, for: 1h}}", "rules.yaml:1:41: ban"},
+		{"rules.yaml", "{limit: fixed-window 3 1d BAN 2 1m 1h}", "rules.yaml:1:"},
+		{"envoy.yaml", "{key: user, limit: sliding-log 3 1d}", "unknown key 'limit'"},
+		{"envoy.yaml", "{key: user, " + daily + ", fail: closed}", "unknown key 'fail'"},
+		{"envoy.yaml", "{key: user, " + daily + ", ban: {after: 2}}", "unknown key 'ban'"},
+	} {
+		if err := os.WriteFile(c.file, fmt.Appendf(nil, forms[c.file], c.entry), 0o600); err != nil {
+			t.Fatal(err)
+		}
+		var out strings.Builder
+		if code := run(&process{[]string{"check", c.file}, nil, &out, &out}); code == cli.ExitOK || !strings.Contains(out.String(), c.want) {
+			t.Errorf("%s: exit code %d, %s; want an error with %q", c.entry, code, &out, c.want)
 		}
 	}
 }

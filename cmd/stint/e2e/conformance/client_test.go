@@ -10,6 +10,7 @@ import (
 	"errors"
 	"fmt"
 	"io"
+	"net"
 	"net/http"
 	"net/url"
 	"strings"
@@ -21,6 +22,9 @@ import (
 	"google.golang.org/grpc"
 	"google.golang.org/grpc/credentials/insecure"
 	"google.golang.org/grpc/status"
+
+	"github.com/stint-dev/stint/cmd/stint/e2e/internal/harness"
+	"github.com/stint-dev/stint/cmd/stint/e2e/testnet"
 )
 
 // client speaks all protocols of a node. It returns responses, and errors too, as text: see responses.
@@ -31,14 +35,17 @@ type client struct {
 	url  string
 }
 
-func connect(t *testing.T, n *node) *client {
-	conn, err := grpc.NewClient("passthrough:///"+n.http, grpc.WithTransportCredentials(insecure.NewCredentials()), grpc.WithNoProxy())
+func connect(t *testing.T, cluster *harness.Cluster, n *harness.Node) *client {
+	dial := cluster.Dialer("client")
+	conn, err := grpc.NewClient("passthrough:///"+n.Config.HTTPAddr, grpc.WithTransportCredentials(insecure.NewCredentials()),
+		grpc.WithContextDialer(func(ctx context.Context, addr string) (net.Conn, error) { return dial(ctx, "tcp", addr) }))
 	must(t, err)
-	dial := func() (redis.Conn, error) { return redis.Dial("tcp", n.resp, redis.DialReadTimeout(patience)) }
 	c := &client{
-		resp: &redis.Pool{MaxIdle: workers, Dial: dial},
-		http: &http.Client{Timeout: patience, Transport: &http.Transport{MaxIdleConnsPerHost: workers}},
-		grpc: conn, url: "http://" + n.http,
+		resp: &redis.Pool{MaxIdle: workers, Dial: func() (redis.Conn, error) {
+			return redis.Dial("tcp", n.Addr(), redis.DialContextFunc(dial), redis.DialReadTimeout(testnet.Patience))
+		}},
+		http: &http.Client{Timeout: testnet.Patience, Transport: &http.Transport{DialContext: dial, MaxIdleConnsPerHost: workers}},
+		grpc: conn, url: "http://" + n.Config.HTTPAddr,
 	}
 	t.Cleanup(c.close)
 	return c
@@ -156,7 +163,7 @@ func descriptor(pairs ...string) *common.RateLimitDescriptor {
 }
 
 func (c *client) envoy(domain string, hits uint32, descriptors ...*common.RateLimitDescriptor) string {
-	ctx, cancel := context.WithTimeout(context.Background(), patience)
+	ctx, cancel := context.WithTimeout(context.Background(), testnet.Patience)
 	defer cancel()
 	req := &rls.RateLimitRequest{Domain: domain, HitsAddend: hits, Descriptors: descriptors}
 	resp, err := rls.NewRateLimitServiceClient(c.grpc).ShouldRateLimit(ctx, req)

@@ -1,40 +1,36 @@
 //go:build unix
 
+// Package conformance checks that all front ends enforce a limit alike: on a single node and through a follower.
+// Start with table_test.go. The nodes are simulated. The tag integration adds shards, and the real binary.
 package conformance
 
 import (
 	"fmt"
-	"math/rand/v2"
-	"net"
 	"os"
-	"os/exec"
 	"path/filepath"
-	"slices"
-	"strconv"
 	"strings"
-	"sync"
-	"syscall"
 	"testing"
 	"time"
 
-	"github.com/gomodule/redigo/redis"
+	"github.com/stint-dev/stint/cmd/stint/e2e/internal/harness"
+	"github.com/stint-dev/stint/cmd/stint/e2e/testnet"
+	"github.com/stint-dev/stint/server/embedded"
 )
 
-// patience bounds every wait; other tests may keep the machine busy.
-const patience = time.Minute
-
-// now is where all clocks are stopped, so nothing refills or rolls over.
-var now = time.Date(2030, time.January, 15, 12, 30, 0, 0, time.UTC)
+// now is where the clocks of all limits are stopped, so nothing refills or rolls over. It must be in the future,
+// because the mode local goes by the wall clock if that is later.
+var now = time.Date(2100, time.January, 15, 12, 30, 0, 0, time.UTC).UnixNano()
 
 // topology is a number of nodes, which form one cluster or are a shard each.
 type topology struct {
 	size    int
 	sharded bool
+	process bool // real instead of simulated
 }
 
 func (on topology) replicated() bool { return on.size > 1 && !on.sharded }
 
-// topologies are named after what clients connect to. The tag slow adds shards.
+// topologies are named after what clients connect to.
 var topologies = map[string]topology{"single": {size: 1}, "follower": {size: 3}}
 
 // files is the configuration of all nodes.
@@ -48,110 +44,81 @@ type deployment struct {
 	*client
 	topology
 	t       *testing.T
-	dir     string
-	nodes   []*node
-	entry   *node
+	cluster *harness.Cluster
+	dir     string // of the files
+	nodes   harness.Group
+	entry   *harness.Node
 	version int // of the files
 }
 
-type node struct {
-	resp, http, log string
-	args            []string
-	cmd             *exec.Cmd
-}
-
-func deploy(t *testing.T, on topology, f files, flags ...string) *deployment {
-	d := &deployment{topology: on, t: t, dir: t.TempDir()}
-	var raft []string
-	for range on.size {
-		raft = append(raft, freeAddr(t))
-	}
-	for i := range on.size {
-		id := fmt.Sprint("n", i)
-		n := &node{resp: freeAddr(t), http: freeAddr(t), log: filepath.Join(d.dir, id+".log")}
-		n.args = append([]string{
-			"--addr", n.resp, "--http-addr", n.http, "--dir", id, "--debug-clock", fmt.Sprint(now.UnixNano()),
-			"--policies", "policies.yaml", "--rules", "rules.yaml", "--envoy-rules", "envoy",
-		}, flags...)
-		if peers := raft; on.size > 1 {
-			if on.sharded {
-				peers = raft[i : i+1]
+// deploy starts the nodes and calls test, whose t cannot run subtests.
+func (on topology) deploy(t *testing.T, f files, fail string, test func(t *testing.T, d *deployment)) {
+	run := func(t *testing.T, c *harness.Cluster) {
+		d := &deployment{topology: on, t: t, cluster: c, dir: testnet.TempDir(t)}
+		switch {
+		case on.sharded:
+			for i := range on.size {
+				c.AddGroup(fmt.Sprint("s", i+1, "n"), 1)
 			}
-			n.args = append(n.args, "--node-id", id, "--raft-addr", raft[i], "--join", strings.Join(peers, ","),
-				"--bootstrap-expect", fmt.Sprint(len(peers)), "--decision-timeout", "30s")
+		case on.replicated():
+			c.AddGroup("n", on.size)
+		default:
+			c.Add("single")
 		}
-		d.nodes = append(d.nodes, n)
-	}
-	t.Cleanup(func() {
+		d.nodes = c.Nodes
 		for _, n := range d.nodes {
-			if n.stop(syscall.SIGKILL); t.Failed() {
-				log := n.logged()
-				t.Logf("%s ends with:\n%s", filepath.Base(n.log), log[max(0, len(log)-2000):])
-			}
+			cfg := &n.Config
+			cfg.HTTPAddr, cfg.DebugClock, cfg.Fail = c.Addr(), &now, embedded.FailMode(fail)
+			cfg.PoliciesFile, cfg.RulesFile, cfg.EnvoyRulesPath = d.path("policies.yaml"), d.path("rules.yaml"), d.path("envoy")
 		}
-	})
-	d.write(f)
-	d.start()
-	if on.sharded {
-		d.addShards(raft[1:])
+		d.start(f)
+		if on.sharded {
+			d.addShards()
+		}
+		test(t, d)
 	}
-	return d
+	if on.process {
+		run(t, harness.DirectProcesses(t))
+	} else {
+		harness.Simulate(t, run)
+	}
 }
 
 // addShards adds the other nodes to the first, and spreads the slots.
-func (d *deployment) addShards(raft []string) {
-	for _, addr := range raft {
-		_, err := d.nodes[0].do(patience, "SHARDS", "ADD", addr)
-		must(d.t, err)
+func (d *deployment) addShards() {
+	for i := 1; i < len(d.nodes); i++ {
+		d.nodes[:1].AddShard(d.nodes[i : i+1])
 	}
-	d.await("the rebalance", func() bool {
-		progress, err := d.nodes[0].do(patience, "SHARDS", "REBALANCE", "TOKEN", "test")
-		must(d.t, err)
-		return fields(progress)["done"] == int64(1)
+	d.cluster.Eventually("the slots are spread", func() bool {
+		return harness.Fields(d.nodes[0].Must("SHARDS", "REBALANCE", "TOKEN", "test"))["done"] == int64(1)
 	})
 }
+
+func (d *deployment) path(name string) string { return filepath.Join(d.dir, name) }
 
 // write writes the files. The limit of the policy "version" tells when the store has taken them over.
 func (d *deployment) write(f files) {
 	d.version++
 	put := func(name, format string, args ...any) {
-		must(d.t, os.WriteFile(filepath.Join(d.dir, name), fmt.Appendf(nil, format, args...), 0o600))
+		must(d.t, os.WriteFile(d.path(name), fmt.Appendf(nil, format, args...), 0o600))
 	}
 	put("policies.yaml", "policies:\n  version: {capacity: %d, rate: 1/s}\n  %s\n", d.version, strings.Join(f.policies, "\n  "))
 	put("rules.yaml", "rules: [%s]\n", strings.Join(f.rules, ",\n  "))
-	must(d.t, os.MkdirAll(filepath.Join(d.dir, "envoy"), 0o700))
+	must(d.t, os.MkdirAll(d.path("envoy"), 0o700))
 	for domain, descriptors := range f.domains {
 		put("envoy/"+domain+".yaml", "domain: %s\ndescriptors: [%s]\n", domain, descriptors)
 	}
 }
 
-func (d *deployment) command(args ...string) *exec.Cmd {
-	path, err := program()
-	must(d.t, err)
-	cmd := exec.Command(path, args...)
-	cmd.Dir, cmd.Env = d.dir, []string{}
-	return cmd
-}
-
-func (d *deployment) start() {
-	for _, n := range d.nodes {
-		log, err := os.Create(n.log)
-		must(d.t, err)
-		cmd := d.command(n.args...)
-		cmd.Stderr = log
-		ports.Lock()
-		err = cmd.Start()
-		ports.Unlock()
-		must(d.t, err)
-		n.cmd = cmd
-		must(d.t, log.Close())
-	}
+func (d *deployment) start(f files) {
+	d.write(f)
+	d.nodes.Start()
 	d.awaitPolicies()
 	d.entry = d.nodes[len(d.nodes)-1]
 	if d.replicated() {
-		d.entry = d.nodes[slices.IndexFunc(d.nodes, func(n *node) bool { return n.raft("state") != "leader" })]
+		d.entry = d.nodes.Without(d.nodes.AwaitLeader())[0]
 	}
-	d.client = connect(d.t, d.entry)
+	d.client = connect(d.t, d.cluster, d.entry)
 }
 
 // tags has a hash tag of each shard.
@@ -165,9 +132,10 @@ func (d *deployment) tags() []string {
 func (d *deployment) awaitPolicies() {
 	for _, n := range d.nodes {
 		for _, tag := range d.tags() {
-			d.await("the policies of the file", func() bool {
-				reply, err := redis.Values(n.do(patience, "LIMIT", "version", tag, "PEEK"))
-				return err == nil && reply[1] == int64(d.version) && reply[5] == "ok"
+			d.cluster.Eventually("the policies of the file are in use", func() bool {
+				reply, _ := n.Do("LIMIT", "version", tag, "PEEK")
+				decision, ok := reply.([]any)
+				return ok && decision[1] == int64(d.version) && decision[5] == "ok"
 			})
 		}
 	}
@@ -175,40 +143,37 @@ func (d *deployment) awaitPolicies() {
 
 // awaitReplication waits until the follower has applied all that was acknowledged.
 func (d *deployment) awaitReplication() {
-	if d.sharded {
+	if !d.replicated() {
 		return
 	}
-	index := func(n *node, name string) int { i, _ := strconv.Atoi(n.raft(name)); return i }
+	applied := func(n *harness.Node) int64 { return n.Info("RAFT", "INFO").Int("applied_index") }
 	for _, n := range d.nodes {
-		want := index(n, "applied_index")
-		d.await("replication", func() bool { return index(d.entry, "applied_index") >= want })
+		want := applied(n)
+		d.cluster.Eventually("the follower has caught up", func() bool { return applied(d.entry) >= want })
 	}
 }
 
 func (d *deployment) reload(f files) {
 	d.write(f)
 	for _, n := range d.nodes {
-		reloads := func() int { return strings.Count(n.logged(), "SIGHUP: the rules are read again") }
+		reloads := func() int { return strings.Count(n.Log(), ": the rules are read again") }
 		want := reloads() + 2 // --rules and --envoy-rules
-		must(d.t, n.cmd.Process.Signal(syscall.SIGHUP))
-		d.await("the reload", func() bool { return reloads() == want })
+		n.Reload()
+		d.cluster.Eventually("the rules are reloaded", func() bool { return reloads() == want })
 	}
 	d.awaitPolicies()
 }
 
 func (d *deployment) restart(f files) {
 	d.close()
-	signal := syscall.SIGTERM
-	if len(d.nodes) == 1 {
-		signal = syscall.SIGKILL // the journal must have the decisions of every front end
-	}
-	var all sync.WaitGroup
 	for _, n := range d.nodes {
-		all.Go(func() { n.stop(signal) })
+		if len(d.nodes) == 1 {
+			n.Kill() // the journal must have the decisions of every front end
+		} else {
+			n.Stop()
+		}
 	}
-	all.Wait()
-	d.write(f)
-	d.start()
+	d.start(f)
 }
 
 // fresh is a key that full memory has no room for. A shorter one could take a free slot beside keys of its size.
@@ -218,8 +183,7 @@ var fresh = strings.Repeat("n", 100)
 func (d *deployment) fillMemory() {
 	for _, tag := range d.tags() {
 		for _, key := range []string{"ballast-1", "ballast-2"} {
-			_, err := d.entry.do(patience, "SET", tag+key, make([]byte, 600<<10))
-			must(d.t, err)
+			d.entry.Must("SET", tag+key, strings.Repeat("x", 600<<10))
 		}
 	}
 	d.awaitReplication()
@@ -228,90 +192,29 @@ func (d *deployment) fillMemory() {
 
 func (d *deployment) setMaxMemory(size string) {
 	for _, n := range d.nodes {
-		_, err := n.do(patience, "CONFIG", "SET", "maxmemory", size)
-		must(d.t, err)
+		n.Must("CONFIG", "SET", "maxmemory", size)
 	}
 }
 
 // loseQuorum kills the other nodes, and returns when the follower no longer waits for an election.
 func (d *deployment) loseQuorum() {
+	// A follower needs the records of the rules, which the leader stores within a second. The time is virtual.
+	time.Sleep(2 * time.Second)
 	d.awaitReplication()
-	for _, n := range d.nodes {
-		if n != d.entry {
-			n.stop(syscall.SIGKILL)
-		}
+	for _, n := range d.nodes.Without(d.entry) {
+		n.Kill()
 	}
-	d.await("CLUSTERDOWN", func() bool {
-		_, err := d.entry.do(250*time.Millisecond, "DEL", "k")
+	c := d.cluster.Conn(harness.Operator, d.entry.Addr())
+	defer c.Close()
+	d.cluster.Eventually("the follower replies CLUSTERDOWN at once", func() bool {
+		_, err := c.Do(250*time.Millisecond, "DEL", "k")
 		return err != nil && strings.HasPrefix(err.Error(), "CLUSTERDOWN")
 	})
 }
 
-func (d *deployment) await(what string, holds func() bool) {
-	d.t.Helper()
-	poll := time.Tick(20 * time.Millisecond)
-	for end := time.Now().Add(patience); !holds(); <-poll {
-		if time.Now().After(end) {
-			d.t.Fatalf("timed out waiting for %s", what)
-		}
-	}
-}
-
-func (n *node) stop(s syscall.Signal) {
-	if n.cmd != nil {
-		_ = n.cmd.Process.Signal(s)
-		_ = n.cmd.Wait()
-		n.cmd = nil
-	}
-}
-
-func (n *node) logged() string {
-	text, _ := os.ReadFile(n.log)
-	return string(text)
-}
-
-func (n *node) do(timeout time.Duration, name string, args ...any) (any, error) {
-	c, err := redis.Dial("tcp", n.resp, redis.DialReadTimeout(timeout))
+func must(t *testing.T, err error) {
+	t.Helper()
 	if err != nil {
-		return nil, err
+		t.Fatal(err)
 	}
-	defer c.Close()
-	return c.Do(name, args...)
-}
-
-// raft returns a field of RAFT INFO, or "" on a single node.
-func (n *node) raft(field string) string {
-	text, _ := redis.String(n.do(patience, "RAFT", "INFO"))
-	for line := range strings.Lines(text) {
-		if value, ok := strings.CutPrefix(line, field+":"); ok {
-			return strings.TrimSpace(value)
-		}
-	}
-	return ""
-}
-
-// ports is also locked during a fork, whose child would hold the listener of freeAddr open for a moment.
-var ports struct {
-	sync.Mutex
-	taken []string
-}
-
-// freeAddr returns an address that stays free across a restart: its port is below the ephemeral ones and those of
-// the cluster tests.
-func freeAddr(t *testing.T) string {
-	ports.Lock()
-	defer ports.Unlock()
-	for range 1000 {
-		addr := fmt.Sprint("127.0.0.1:", 12000+rand.IntN(8000))
-		if slices.Contains(ports.taken, addr) {
-			continue
-		}
-		if l, err := net.Listen("tcp", addr); err == nil {
-			must(t, l.Close())
-			ports.taken = append(ports.taken, addr)
-			return addr
-		}
-	}
-	t.Fatal("no port is free")
-	return ""
 }

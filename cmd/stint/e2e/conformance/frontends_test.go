@@ -6,7 +6,6 @@ import (
 	"cmp"
 	"fmt"
 	"strings"
-	"testing"
 
 	common "github.com/envoyproxy/go-control-plane/envoy/extensions/common/ratelimit/v3"
 	types "github.com/envoyproxy/go-control-plane/envoy/type/v3"
@@ -148,7 +147,7 @@ func (c *cell) configure(f *files) {
 }
 
 // hasSyntax reports whether a limit can be written there. Envoy's message has no field for the others, and
-// TestFilesRejectWhatOnlyAPolicyCanExpress shows what files do with them.
+// TestFilesRejectWhatOnlyAPolicyCanExpress of the command stint shows what files do with them.
 func (s source) hasSyntax(algorithm string, l limit) bool {
 	switch s {
 	case inPolicy:
@@ -157,22 +156,4 @@ func (s source) hasSyntax(algorithm string, l limit) bool {
 		return algorithm != "concurrency" && !l.ban
 	}
 	return algorithm == "fixed-window" && !l.ban && l.fail == "" && (s == inEnvoyRules || !l.shadow)
-}
-
-func TestFilesRejectWhatOnlyAPolicyCanExpress(t *testing.T) {
-	const daily = "rate_limit: {unit: day, requests_per_unit: 3}"
-	for _, c := range []struct{ file, entry, want string }{
-		{"rules.yaml", "{limit: concurrency 3 1d}", "a rule cannot limit concurrency"},
-		{"rules.yaml", "{limit: fixed-window 3 1d, ban: {after: 2, within: 1m, for: 1h}}", "rules.yaml:1:41: ban"},
-		{"rules.yaml", "{limit: fixed-window 3 1d BAN 2 1m 1h}", "rules.yaml:1:"},
-		{"envoy/d.yaml", "{key: user, limit: sliding-log 3 1d}", "unknown key 'limit'"},
-		{"envoy/d.yaml", "{key: user, " + daily + ", fail: closed}", "unknown key 'fail'"},
-		{"envoy/d.yaml", "{key: user, " + daily + ", ban: {after: 2}}", "unknown key 'ban'"},
-	} {
-		d := &deployment{t: t, dir: t.TempDir()}
-		d.write(files{rules: []string{c.entry}, domains: map[string]string{"d": c.entry}})
-		if out, err := d.command("check", c.file).CombinedOutput(); err == nil || !strings.Contains(string(out), c.want) {
-			t.Errorf("%s: %v, %s; want an error with %q", c.entry, err, out, c.want)
-		}
-	}
 }

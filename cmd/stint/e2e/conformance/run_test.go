@@ -26,30 +26,23 @@ type row struct {
 
 type steps []*step
 
-// workers is how many cells run at once, so that they share a cluster's fsyncs.
+// workers is how many cells run at once, so that they share the entries of a cluster's log.
 const workers = 64
 
-// load lets one deployment at a time work while the others wait for elections, so that no leader starves.
-var load sync.Mutex
-
-// onTopologies starts a subtest for each. They mostly wait, so they are not bound by -parallel.
-func onTopologies(t *testing.T, needsCluster bool, test func(t *testing.T, on topology)) {
-	var all sync.WaitGroup
+func onTopologies(t *testing.T, test func(t *testing.T, on topology)) {
 	for name, on := range topologies {
-		if on.replicated() || !needsCluster {
-			all.Go(func() { t.Run(name, func(t *testing.T) { test(t, on) }) })
-		}
+		t.Run(name, func(t *testing.T) { test(t, on) })
 	}
-	all.Wait()
 }
 
-func TestConformance(t *testing.T) {
-	t.Parallel()
-	var all sync.WaitGroup
+func TestConformance(t *testing.T) { onTopologies(t, runTable) }
+
+func runTable(t *testing.T, on topology) {
 	for _, s := range table {
-		all.Go(func() { t.Run(s.name, func(t *testing.T) { onTopologies(t, s.has(loseQuorum), s.run) }) })
+		if on.replicated() || !s.has(loseQuorum) {
+			t.Run(s.name, func(t *testing.T) { s.run(t, on) })
+		}
 	}
-	all.Wait()
 }
 
 func (s section) has(event *step) bool {
@@ -72,16 +65,21 @@ func (s section) cells() (all []*cell) {
 func (s section) run(t *testing.T, on topology) {
 	s.fail = cmp.Or(s.fail, "error")
 	cells := s.cells()
-	d := deploy(t, on, filesOf(cells), "--fail", s.fail)
-	each(cells, func(c *cell) { c.d = d; c.err = edit(c.limit).action(c) })
-	d.awaitReplication()
-	each(cells, func(c *cell) { c.advance(nil) })
-	for _, e := range timeline {
-		if s.has(e) {
-			e.event(d, filesOf(cells))
-			each(cells, func(c *cell) { c.advance(e) })
+	var counted map[string]stats
+	on.deploy(t, filesOf(cells), s.fail, func(t *testing.T, d *deployment) {
+		each(cells, func(c *cell) { c.d = d; c.err = edit(c.limit).action(c) })
+		d.awaitReplication()
+		each(cells, func(c *cell) { c.advance(nil) })
+		for _, e := range timeline {
+			if s.has(e) {
+				e.event(d, filesOf(cells))
+				each(cells, func(c *cell) { c.advance(e) })
+			}
 		}
-	}
+		if s.rows[0].stats != nil {
+			counted = d.stats(t)
+		}
+	})
 	for i := range s.rows {
 		t.Run(s.rows[i].name, func(t *testing.T) {
 			for _, c := range cells {
@@ -92,7 +90,7 @@ func (s section) run(t *testing.T, on topology) {
 		})
 	}
 	if s.rows[0].stats != nil {
-		t.Run("STATS", func(t *testing.T) { checkStats(t, cells, d.stats(t)) })
+		t.Run("STATS", func(t *testing.T) { checkStats(t, cells, counted) })
 	}
 }
 
@@ -105,8 +103,6 @@ func filesOf(cells []*cell) files {
 }
 
 func each(cells []*cell, f func(*cell)) {
-	load.Lock()
-	defer load.Unlock()
 	var all sync.WaitGroup
 	for w := range workers {
 		all.Go(func() {

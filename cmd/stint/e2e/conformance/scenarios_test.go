@@ -54,10 +54,10 @@ func scenarioFiles(daily int) files {
 	return f
 }
 
-func TestScenarios(t *testing.T) {
-	t.Parallel()
-	onTopologies(t, false, func(t *testing.T, on topology) {
-		d := deploy(t, on, scenarioFiles(3))
+func TestScenarios(t *testing.T) { onTopologies(t, runScenarios) }
+
+func runScenarios(t *testing.T, on topology) {
+	on.deploy(t, scenarioFiles(3), "error", func(t *testing.T, d *deployment) {
 		loweredQuota(t, d)
 		hitsAfterTheResponse(t, d)
 		brokenRule(t, d)
@@ -69,21 +69,20 @@ func TestScenarios(t *testing.T) {
 	})
 }
 
-// expect is a subtest that sends requests. want has words of responses, each perhaps with a count: "2*ok quota".
+// expect sends requests. want has words of responses, each perhaps with a count: "2*ok quota".
 func expect(t *testing.T, name string, p protocol, want string, send func() string) {
-	t.Run(name, func(t *testing.T) {
-		var got, wanted []string
-		for word := range strings.FieldsSeq(want) {
-			n := 1
-			_, _ = fmt.Sscanf(word, "%d*%s", &n, &word)
-			for range n {
-				got, wanted = append(got, send()), append(wanted, responses[word][p])
-			}
+	t.Helper()
+	var got, wanted []string
+	for word := range strings.FieldsSeq(want) {
+		n := 1
+		_, _ = fmt.Sscanf(word, "%d*%s", &n, &word)
+		for range n {
+			got, wanted = append(got, send()), append(wanted, responses[word][p])
 		}
-		if !slices.Equal(got, wanted) {
-			t.Errorf("got %q, want %q", runs(got), runs(wanted))
-		}
-	})
+	}
+	if !slices.Equal(got, wanted) {
+		t.Errorf("%s: got %q, want %q", name, runs(got), runs(wanted))
+	}
 }
 
 func runs(all []string) (short []string) {

@@ -1,0 +1,15 @@
+//go:build integration && unix && !race
+
+package conformance
+
+import "testing"
+
+// A real process differs in its flags, SIGHUP and kill -9, and serves the Redis port from event loops.
+func TestTheBinary(t *testing.T) { runAll(t, topology{size: 1, process: true}) }
+
+func TestShards(t *testing.T) { runAll(t, topology{size: 3, sharded: true}) }
+
+func runAll(t *testing.T, on topology) {
+	runTable(t, on)
+	t.Run("scenarios", func(t *testing.T) { runScenarios(t, on) })
+}
