@@ -5,8 +5,6 @@ import (
 	"context"
 	"fmt"
 	"log/slog"
-	"math/rand/v2"
-	"net"
 	"os"
 	"path/filepath"
 	"strings"
@@ -16,6 +14,7 @@ import (
 	"github.com/gomodule/redigo/redis"
 
 	"github.com/stint-dev/stint/cluster"
+	"github.com/stint-dev/stint/cmd/stint/e2e/testnet"
 	"github.com/stint-dev/stint/cmd/stint/internal/cli"
 	"github.com/stint-dev/stint/server/embedded"
 )
@@ -28,22 +27,15 @@ type backedUp struct {
 	conn       redis.Conn
 }
 
-const backupPatience = time.Minute // longer than anything takes on a busy machine
-
-// shardConfig is that of a cluster of one node. Its port is below those that the system hands out.
-func shardConfig(dir string) embedded.Config {
-	for {
-		addr := fmt.Sprint("127.0.0.1:", 10_000+rand.IntN(20_000))
-		if l, err := net.Listen("tcp", addr); err == nil {
-			l.Close()
-			return embedded.Config{Dir: dir, Raft: embedded.Raft{NodeID: "n", Addr: addr, Join: []string{addr}, BootstrapExpect: 1, ElectionTimeout: 200 * time.Millisecond}}
-		}
-	}
+// shardConfig is that of a cluster of one node.
+func shardConfig(t *testing.T, dir string) embedded.Config {
+	addr := testnet.Addr(t)
+	return embedded.Config{Dir: dir, Raft: embedded.Raft{NodeID: "n", Addr: addr, Join: []string{addr}, BootstrapExpect: 1, ElectionTimeout: 200 * time.Millisecond}}
 }
 
 func serveForBackup(t *testing.T, c embedded.Config) *backedUp {
 	t.Helper()
-	c.Addrs, c.DecisionTimeout = []string{"127.0.0.1:0"}, backupPatience
+	c.Addrs, c.DecisionTimeout = []string{"127.0.0.1:0"}, testnet.Patience
 	c.Logger = slog.New(slog.DiscardHandler)
 	s, err := embedded.Start(t.Context(), c)
 	if err != nil {
@@ -78,12 +70,9 @@ func (n *backedUp) send(command string) string {
 // awaitText repeats f until its result contains a text. On a busy machine, a shard can seem down for a moment.
 func awaitText(t *testing.T, want string, f func() string) {
 	t.Helper()
-	for tick, end := time.Tick(10*time.Millisecond), time.Now().Add(backupPatience); ; <-tick {
-		if got := f(); strings.Contains(got, want) {
-			return
-		} else if time.Now().After(end) {
-			t.Fatalf("%.600s, want %.200s", got, want)
-		}
+	var got string
+	if !testnet.Await(testnet.Patience, func() bool { got = f(); return strings.Contains(got, want) }) {
+		t.Fatalf("%.600s, want %.200s", got, want)
 	}
 }
 
@@ -144,7 +133,7 @@ func TestBackupAndRestoreOfShards(t *testing.T) {
 	path := func(name string) string { return filepath.Join(top, name) }
 	var set [3]*backedUp
 	for i := range set {
-		set[i] = serveForBackup(t, shardConfig(t.TempDir()))
+		set[i] = serveForBackup(t, shardConfig(t, t.TempDir()))
 	}
 	first := set[0]
 	first.want("POLICY SET api 100 1/d", "OK")
@@ -198,7 +187,7 @@ func TestBackupAndRestoreOfShards(t *testing.T) {
 		if _, err := embedded.Start(t.Context(), embedded.Config{Dir: path(id), Durability: embedded.DurabilityStrict}); !strings.Contains(fmt.Sprint(err), "through their Raft ports") {
 			t.Fatalf("a shard without a Raft port: %v", err)
 		}
-		copies[i] = serveForBackup(t, shardConfig(path(id)))
+		copies[i] = serveForBackup(t, shardConfig(t, path(id)))
 		copies[i].until("SHARDS LIST", "its address is unknown")
 	}
 	copies[0].want("DBSIZE", "error: CLUSTERDOWN")
@@ -230,7 +219,7 @@ func TestBackupAndRestoreOfShards(t *testing.T) {
 		if err := os.WriteFile(filepath.Join(dir, cluster.ImportFile), b, 0o600); err != nil {
 			t.Fatal(err)
 		}
-		if _, err := embedded.Start(t.Context(), shardConfig(dir)); !strings.Contains(fmt.Sprint(err), want) {
+		if _, err := embedded.Start(t.Context(), shardConfig(t, dir)); !strings.Contains(fmt.Sprint(err), want) {
 			t.Errorf("a node begins with a file that was not restored: %v, want %q", err, want)
 		}
 	}

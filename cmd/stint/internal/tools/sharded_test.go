@@ -5,14 +5,13 @@ import (
 	"fmt"
 	"io"
 	"log/slog"
-	"math/rand/v2"
-	"net"
 	"net/http"
 	"slices"
 	"strings"
 	"testing"
 	"time"
 
+	"github.com/stint-dev/stint/cmd/stint/e2e/testnet"
 	"github.com/stint-dev/stint/cmd/stint/internal/cli"
 	"github.com/stint-dev/stint/server/embedded"
 )
@@ -24,13 +23,7 @@ type node struct {
 }
 
 func startNode(t *testing.T) node {
-	var addr string
-	for addr == "" { // below the ports that the system gives out
-		if l, err := net.Listen("tcp", fmt.Sprint("127.0.0.1:", 10_000+rand.IntN(20_000))); err == nil {
-			addr = l.Addr().String()
-			l.Close()
-		}
-	}
+	addr := testnet.Addr(t)
 	s, err := embedded.Start(t.Context(), embedded.Config{
 		Addrs: []string{"127.0.0.1:0"}, AdminAddr: "127.0.0.1:0", Dir: t.TempDir(), Logger: slog.New(slog.DiscardHandler),
 		Raft: embedded.Raft{NodeID: "n1", Addr: addr, Join: []string{addr}, BootstrapExpect: 1, ElectionTimeout: 200 * time.Millisecond},
@@ -47,14 +40,14 @@ func (n node) addr() string { return n.Addrs().Redis[0].String() }
 // await repeats f until its text has all that is wanted, because news of other shards takes a moment.
 func (n node) await(f func() string, want ...string) string {
 	n.t.Helper()
-	for tick, end := time.Tick(20*time.Millisecond), time.Now().Add(time.Minute); ; <-tick {
-		got := f()
-		if !slices.ContainsFunc(want, func(text string) bool { return !strings.Contains(got, text) }) {
-			return got
-		} else if time.Now().After(end) {
-			n.t.Fatalf("want %q in\n%s", want, got)
-		}
+	var got string
+	if !testnet.Await(testnet.Patience, func() bool {
+		got = f()
+		return !slices.ContainsFunc(want, func(text string) bool { return !strings.Contains(got, text) })
+	}) {
+		n.t.Fatalf("want %q in\n%s", want, got)
 	}
+	return got
 }
 
 // tool awaits the output of a command, which ends with its exit code.
