@@ -175,6 +175,12 @@ func (a *Asker) Undecided(limits []Limit, err error) (d answer.Decision, ok bool
 	if d.Allowed = mode == policy.FailOpen; !d.Allowed {
 		mode, d.Wait = policy.FailClosed, time.Second
 	}
+	if e, ok := errors.AsType[*Error](err); ok && e.lost { // Ask has counted only what was not applied
+		a.begin(e.Text)
+		how := a.strictest(limits)
+		how.mode = mode
+		a.count(how)
+	}
 	for i := range limits {
 		l := &limits[i]
 		d.Limits = append(d.Limits, answer.Limit{Name: string(l.Policy), Allowed: d.Allowed, Wait: d.Wait, Reason: mode.String(), Shadow: l.Apart.watches()})

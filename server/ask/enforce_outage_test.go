@@ -1,11 +1,14 @@
 package ask
 
 import (
+	"slices"
 	"sync"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"github.com/stint-dev/stint/engine/policy"
+	"github.com/stint-dev/stint/engine/store"
 )
 
 // A local decision locks both the share and the replicated state, so all must do that in one order.
@@ -37,4 +40,43 @@ func TestARefusalIs429OnAFollowerThatStillKnowsTheShadow(t *testing.T) {
 	if d, _, err := n.Enforce([]Limit{{Policy: []byte("api"), Key: []byte("k"), Cost: 1}}); d.Status() != 429 {
 		t.Errorf("status %d for %+v, %v", d.Status(), d, err)
 	}
+}
+
+// losing is a store whose leader is lost before it answers.
+type losing struct{ store.Store }
+
+func (losing) Run(b *store.Batch) bool {
+	b.Outcome, b.Why = store.Unknown, "a test"
+	return true
+}
+
+func TestAModeThatAnswersForALostDecisionIsCountedAndShown(t *testing.T) {
+	for mode, want := range map[policy.FailMode][]ModeCount{
+		policy.FailOpen:  {{Policy: "api", Mode: policy.FailOpen, Answered: 1, Active: true}},
+		policy.FailLocal: {{Policy: "api", Mode: policy.FailClosed, Answered: 1, Active: true}},
+		policy.FailError: nil,
+	} {
+		n := newNode(t, mode, "POLICY SET api 9 1/h")
+		n.Asker.Store = losing{}
+		d, _, _ := n.Enforce([]Limit{{Policy: []byte("api"), Key: []byte("k"), Cost: 1}})
+		if got := n.Counts(); !slices.Equal(got, want) || d.Allowed != (mode == policy.FailOpen) {
+			t.Errorf("--fail %s: allowed %t, counts %+v, want %+v", mode, d.Allowed, got, want)
+		}
+	}
+}
+
+func TestAModeIsFailingForASecondAfterItsAnswer(t *testing.T) {
+	n := newNode(t, policy.FailOpen, "POLICY SET strict 9 1/h FAIL error")
+	synctest.Test(t, func(t *testing.T) {
+		if n.ask(t, "LIMIT strict k"); n.Failing() {
+			t.Error("after an error, which its caller sees")
+		}
+		n.ask(t, "THROTTLE k 9 1")
+		if <-time.After(time.Second - 1); !n.Failing() {
+			t.Error("not for a whole second")
+		}
+		if <-time.After(1); n.Failing() {
+			t.Error("for longer than a second")
+		}
+	})
 }

@@ -57,6 +57,8 @@ type Error struct {
 	Text string
 	// Down: the question is valid, but the server cannot decide now.
 	Down bool
+
+	lost bool // the request was sent, and its outcome is unknown
 }
 
 func (e *Error) Error() string { return e.Text }
@@ -65,7 +67,7 @@ func (e *Error) Error() string { return e.Text }
 func errorOf(line []byte) *Error {
 	text := string(line)
 	code, _, _ := strings.Cut(text, " ")
-	return &Error{Text: strings.TrimPrefix(text, "ERR "), Down: code != "ERR" && code != "WRONGTYPE"}
+	return &Error{Text: strings.TrimPrefix(text, "ERR "), Down: code != "ERR" && code != "WRONGTYPE", lost: code == "INDETERMINATE"}
 }
 
 // question is a LIMITALL that is being built or decided, with the commands for separate limits.

@@ -45,15 +45,17 @@ func (a *Asker) how(r *store.Request, modes []policy.FailMode) answering {
 var strictness = [...]int{policy.FailError: 3, policy.FailClosed: 2, policy.FailLocal: 1, policy.FailOpen: 0}
 
 // FailMode returns how a decision on these limits is answered if none can be made: by their strictest mode.
-func (a *Asker) FailMode(limits []Limit) policy.FailMode {
-	mode := policy.FailOpen
+func (a *Asker) FailMode(limits []Limit) policy.FailMode { return a.strictest(limits).mode }
+
+func (a *Asker) strictest(limits []Limit) answering {
+	how := answering{mode: policy.FailOpen}
 	for i := range limits {
 		l := &limits[i]
-		if h := a.under(l.Policy, a.ownMode(l)); strictness[h.mode] > strictness[mode] {
-			mode = h.mode
+		if h := a.under(l.Policy, a.ownMode(l)); strictness[h.mode] > strictness[how.mode] || h.mode == how.mode && !how.decision {
+			how = h
 		}
 	}
-	return mode
+	return how
 }
 
 // ownMode returns the failure mode that replaces that of a limit's policy, or FailDefault. A limit that refuses

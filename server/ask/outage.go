@@ -16,11 +16,12 @@ type outage struct {
 	active atomic.Bool
 	last   atomic.Int64 // when a batch was last not decided, unix ns
 
-	mu     sync.Mutex
-	number uint64 // of this outage, or of the last one; from 1
-	before int64  // how many commands were not decided before it began
-	share  *share.Share
-	counts map[ModeCount]*modeCount
+	mu      sync.Mutex
+	number  uint64 // of this outage, or of the last one; from 1
+	before  int64  // how many commands were not decided before it began
+	share   *share.Share
+	counts  map[ModeCount]*modeCount
+	stoodIn time.Time // when a mode other than error has last answered
 }
 
 // calm is how long the store must decide everything before an outage is over, ns. Under too much load it
@@ -66,6 +67,15 @@ func (a *Asker) decided() {
 
 // Outage reports whether failure modes answer now.
 func (a *Asker) Outage() bool { return a.outage.active.Load() }
+
+// Failing reports whether a mode other than error has answered within the last second. Such an answer looks like a
+// decision to its caller, and a node can give it while its leader and all shards seem well.
+func (a *Asker) Failing() bool {
+	o := &a.outage
+	o.mu.Lock()
+	defer o.mu.Unlock()
+	return time.Since(o.stoodIn) < time.Duration(calm)
+}
 
 // localMemory limits the memory for local decisions in an outage, bytes. The state needs its own memory
 // meanwhile.
@@ -116,6 +126,9 @@ func (a *Asker) count(how answering) {
 	o := &a.outage
 	o.mu.Lock()
 	defer o.mu.Unlock()
+	if how.mode != policy.FailError {
+		o.stoodIn = time.Now()
+	}
 	of := ModeCount{Policy: how.policy, Mode: how.mode}
 	n := o.counts[of]
 	if n == nil {

@@ -47,6 +47,7 @@ func Judge(i Info) []Problem {
 	j.cluster()
 	j.shards()
 	j.upstream()
+	j.failureModes()
 	j.disk()
 	j.room()
 	j.files()
@@ -76,6 +77,14 @@ func (j *judge) bad(name, title, format string, args ...any) {
 
 func (j *judge) warn(name, title, format string, args ...any) {
 	j.problems = append(j.problems, Problem{name, false, title, fmt.Sprintf(format, args...)})
+}
+
+// failureModes reports answers of failure modes that no problem so far explains.
+func (j *judge) failureModes() {
+	if j.Info["fail_mode_recent"] == "1" && !slices.ContainsFunc(j.problems, func(p Problem) bool { return p.Bad }) {
+		j.bad("fail_mode", "A failure mode has answered within the last second",
+			"some requests got no decision in time, as during a failover or on a slow network. The log says why")
+	}
 }
 
 func (j *judge) disk() {

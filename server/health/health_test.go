@@ -49,6 +49,9 @@ func TestProblemsAreFoundAtTheirBounds(t *testing.T) {
 		{map[string]string{"raft_tls_certificate_valid_until": "1894708799"}, "raft_certificate"},
 		{map[string]string{"raft_server0": "node=n2,certificate_valid_until=1893499200"}, "raft_certificate"},
 		{map[string]string{"stint_version": "", "redis_version": "7.2.0"}, "other"},
+		{map[string]string{"fail_mode_active": "1", "fail_mode_recent": "0"}, ""},
+		{map[string]string{"fail_mode_recent": "1", "raft_state": "follower", "raft_serving": "1"}, "fail_mode"},
+		{map[string]string{"fail_mode_recent": "1", "raft_state": "follower", "raft_serving": "0"}, "cluster"},
 		// What a follower says counts as much as what the leader says.
 		{map[string]string{"raft_state": "follower", "raft_server0": "node=n1,role=leader,alive=1", "raft_server1": "node=n2,role=non-voter,alive=1"}, ""},
 		{map[string]string{"raft_state": "follower", "raft_server0": "node=n1,role=leader,alive=1", "raft_server1": "node=n2,role=voter,alive=unknown"}, "node"},

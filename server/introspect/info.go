@@ -326,6 +326,7 @@ func infoCluster(w *infoWriter, s *Server) {
 	}
 	w.line("fail_mode", s.Asker.Mode)
 	w.line("fail_mode_active", s.Asker.Outage())
+	w.line("fail_mode_recent", s.Asker.Failing())
 	for _, mode := range policy.FailModes {
 		w.line("failed_decisions_"+mode.String(), s.Asker.Answered[mode].Load())
 	}
