@@ -1,0 +1,47 @@
+//go:build unix && integration && stintbugs && !race
+
+package sim
+
+import (
+	"slices"
+	"strings"
+	"testing"
+
+	"github.com/stint-dev/stint/cmd/stint/e2e/internal/harness"
+)
+
+// TestSeededBugsAreFound shows that the invariants find what they are there for. To save time, each search skips the
+// seeds whose schedule lacks the step that the bug needs.
+func TestSeededBugsAreFound(t *testing.T) {
+	for _, b := range []struct {
+		bug, step string
+		breaks    []invariant
+	}{
+		{"earlydrop", "delay traffic", []invariant{lost, exceeded}},
+		{"earlyreply", "hold back responses", []invariant{lost, exceeded}},
+		{"verifyleader", "the callers pause", []invariant{lost}},
+		{"noseal", "[SHARDS", []invariant{lost, exceeded}},
+		{"noclockwait", "[SHARDS", []invariant{backwards}},
+	} {
+		t.Run(b.bug, func(t *testing.T) {
+			t.Setenv("STINT_TEST_BUG", b.bug)
+			for seed, tried := uint64(1), 0; tried < 60; seed++ {
+				p := newPlan(seed)
+				if !slices.ContainsFunc(p.schedule, func(s step) bool { return strings.HasPrefix(s.what, b.step) }) {
+					continue
+				}
+				tried++
+				var found []violation
+				harness.Simulate(t, func(_ *testing.T, c *harness.Cluster) { found = run(c, p) })
+				for _, v := range found {
+					if slices.Contains(b.breaks, v.invariant) {
+						first, _, _ := strings.Cut(v.String(), "\n")
+						t.Logf("seed %d, after %d tries: %s", seed, tried, first)
+						return
+					}
+				}
+			}
+			t.Error("a server with this bug passes")
+		})
+	}
+}

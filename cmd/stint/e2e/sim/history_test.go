@@ -1,0 +1,132 @@
+//go:build unix
+
+package sim
+
+import (
+	"cmp"
+	"fmt"
+	"maps"
+	"math"
+	"slices"
+	"sync"
+	"time"
+
+	"github.com/stint-dev/stint/cmd/stint/e2e/internal/harness"
+)
+
+// request is one request with its response. Times are since the start of the traffic.
+type request struct {
+	via  *frontEnd
+	node *harness.Node
+	keys []key
+	cost int64 // for each key
+
+	caller      string
+	begin, end  time.Duration
+	err         error
+	effect      harness.Outcome // Decided: the response tells what was charged
+	allowed     bool
+	rows        []row  // for each key, unless there is an error
+	ownMode     bool   // a Go client's failure mode has answered, and its Stats count that
+	unexplained string // what the node did not show when its failure mode allowed the request
+}
+
+// row is what a response says about one key. Zero values are what it does not say.
+type row struct {
+	reason           string
+	limit, remaining int64
+	reset            time.Duration
+}
+
+func (w row) failed() bool { return w.reason == "open" || w.reason == "closed" || w.reason == "local" }
+
+// mode returns the failure mode that has answered for a key, or "".
+func (r *request) mode() string {
+	if i := slices.IndexFunc(r.rows, row.failed); i >= 0 {
+		return r.rows[i].reason
+	}
+	return ""
+}
+
+func (r *request) decided() bool { return r.err == nil && r.mode() == "" }
+
+func (r *request) String() string {
+	text := fmt.Sprintf("%v–%v %s → %s: %s %v cost %d: ", r.begin, r.end, r.caller, r.node.Name, r.via.name, r.keys, r.cost)
+	if r.err != nil {
+		return fmt.Sprintf("%s%v (%v)", text, r.err, r.effect)
+	}
+	text += fmt.Sprintf("allowed %t (%v)", r.allowed, r.effect)
+	for _, w := range r.rows {
+		text += fmt.Sprintf(", {%s %d of %d left, reset %v}", w.reason, w.remaining, w.limit, w.reset)
+	}
+	return text
+}
+
+// history is all that callers and operators have seen. Its methods are safe for concurrent use.
+type history struct {
+	start   time.Time
+	sharded bool
+
+	mu         sync.Mutex
+	requests   map[key][]*request
+	permits    map[string][]permit // by the name of a policy or a key
+	blocks     map[key]*blocking
+	violations []violation
+}
+
+// permit is a limit that an operator has begun to set.
+type permit struct {
+	at    time.Duration
+	limit int64
+}
+
+// blocking is the life of a block.
+type blocking struct{ sent, acknowledged, lifted time.Duration }
+
+const never = time.Duration(math.MaxInt64 / 2)
+
+func newHistory(p *plan) *history {
+	return &history{start: time.Now(), sharded: p.sharded(), requests: map[key][]*request{}, permits: map[string][]permit{}, blocks: map[key]*blocking{}}
+}
+
+func (h *history) now() time.Duration { return time.Since(h.start) }
+
+func (h *history) add(r *request) {
+	h.mu.Lock()
+	defer h.mu.Unlock()
+	for _, k := range r.keys {
+		h.requests[k] = append(h.requests[k], r)
+	}
+}
+
+func (h *history) permit(name string, limit int64) {
+	h.mu.Lock()
+	defer h.mu.Unlock()
+	h.permits[name] = append(h.permits[name], permit{h.now(), limit})
+}
+
+func (h *history) beginBlock(k key) *blocking {
+	h.mu.Lock()
+	defer h.mu.Unlock()
+	h.blocks[k] = &blocking{h.now(), never, never}
+	return h.blocks[k]
+}
+
+// mark sets a time of a blocking to now.
+func (h *history) mark(at *time.Duration) {
+	h.mu.Lock()
+	defer h.mu.Unlock()
+	*at = h.now()
+}
+
+func (h *history) keys() []key {
+	h.mu.Lock()
+	defer h.mu.Unlock()
+	return slices.SortedFunc(maps.Keys(h.requests), func(a, b key) int { return cmp.Compare(a.String(), b.String()) })
+}
+
+func (h *history) violate(of invariant, format string, args ...any) {
+	h.mu.Lock()
+	defer h.mu.Unlock()
+	h.violations = append(h.violations, violation{of, fmt.Sprintf(format, args...)})
+}

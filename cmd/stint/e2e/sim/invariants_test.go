@@ -1,0 +1,153 @@
+//go:build unix
+
+package sim
+
+import (
+	"fmt"
+	"slices"
+	"strings"
+	"time"
+
+	"github.com/stint-dev/stint/cmd/stint/e2e/internal/harness"
+)
+
+// invariant names a way in which the system can be wrong.
+type invariant string
+
+const (
+	lost       invariant = "an acknowledged unit is lost"
+	doubled    invariant = "a unit is counted that nobody was charged"
+	exceeded   invariant = "a limit is exceeded without a failure mode"
+	unblocked  invariant = "a blocked key passes without a failure mode"
+	misjudged  invariant = "a request is denied without a cause"
+	silent     invariant = "a failure mode allows, and the node does not show it"
+	backwards  invariant = "the time of a key runs backwards"
+	unexpected invariant = "a valid request gets an error that is no outage"
+	stuck      invariant = "service does not resume"
+)
+
+type violation struct {
+	invariant invariant
+	detail    string
+}
+
+func (v violation) String() string { return string(v.invariant) + ": " + v.detail }
+
+// loanLife is how long a borrower may spend after a block: three horizons, and four round trips on a slow network.
+const loanLife = 3*time.Second + 4*time.Second
+
+// check returns the violations, at most one for each key. Nothing may add to the history meanwhile.
+func (h *history) check() []violation {
+	for _, k := range h.keys() {
+		for i, r := range h.requests[k] {
+			if broken, why := h.judge(k, r); broken != "" {
+				var before strings.Builder
+				for _, earlier := range h.requests[k][max(0, i-12):i] {
+					fmt.Fprintf(&before, "\n\t%v", earlier)
+				}
+				h.violate(broken, "%v: %s, at\n\t%v\nafter%s", k, why, r, &before)
+				break
+			}
+		}
+	}
+	return h.violations
+}
+
+func (r *request) row(k key) row { return r.rows[slices.Index(r.keys, k)] }
+
+// charge returns the units that a request has certainly taken from a key, and those that it may have.
+func (h *history) charge(k key, r *request) (certain, possible int64) {
+	switch {
+	case r.effect == harness.Unknown:
+		return 0, r.cost
+	case r.err != nil, r.row(k).failed():
+		return 0, 0
+	case r.allowed:
+		return r.cost, r.cost
+	case h.sharded && len(r.keys) > 1: // it may have lost a race after it had charged the first shard
+		return 0, r.cost
+	}
+	return 0, 0
+}
+
+// count returns the key's count after a request, if the response tells it. Borrowers only estimate it.
+func (r *request) count(k key) (n int64, told bool) {
+	if r.err != nil || len(r.keys) > 1 && !r.allowed || k.policy.name == hot && r.caller != harness.Operator {
+		return 0, false
+	}
+	w := r.row(k)
+	return w.limit - w.remaining, w.limit > 0 && !w.failed() && w.reason != "blocked"
+}
+
+// limitAt returns the highest limit that an operator had begun to give a key at a time.
+func (h *history) limitAt(k key, at time.Duration) int64 {
+	limit := k.limit
+	for _, p := range slices.Concat(h.permits[k.policy.name], h.permits[k.String()]) {
+		if p.at <= at {
+			limit = max(limit, p.limit)
+		}
+	}
+	return limit
+}
+
+// judge compares the response for one key with the requests that had ended before it began, and with those that had
+// begun when it ended. For a counter that only grows, these bounds are nearly all of linearizability.
+func (h *history) judge(k key, r *request) (broken invariant, why string) {
+	switch {
+	case r.err != nil && r.effect == harness.Decided:
+		return unexpected, r.err.Error()
+	case r.unexplained != "":
+		return silent, r.unexplained
+	case r.err != nil || r.row(k).failed():
+		return "", ""
+	}
+	own, _ := h.charge(k, r)
+	var granted, least, most int64
+	for _, other := range h.requests[k] {
+		certain, possible := h.charge(k, other)
+		if other.begin <= r.end {
+			most += possible
+		}
+		if other.end <= r.end {
+			granted += certain
+		}
+		if other != r && other.end <= r.begin { // a request takes time to arrive
+			least += certain
+			if w := r.row(k); k.algorithm == "fixed-window" && certain > 0 && other.row(k).reset > 0 && w.reset > other.row(k).reset {
+				return backwards, fmt.Sprintf("its window ended in %v at %v", other.row(k).reset, other.end)
+			}
+		}
+	}
+	least = max(least, h.highestSeen(k, r.begin)) + own
+
+	w, b, grace := r.row(k), h.blocks[k], time.Duration(0)
+	if k.policy.name == hot {
+		grace = loanLife
+	}
+	count, told := r.count(k)
+	switch limit := h.limitAt(k, r.end); {
+	case granted > limit || w.limit > limit:
+		return exceeded, fmt.Sprintf("%d units are granted at a limit of %d", granted, limit)
+	case own > 0 && b != nil && r.begin > b.acknowledged+grace && r.end < b.lifted:
+		return unblocked, fmt.Sprintf("it was blocked at %v", b.acknowledged)
+	case w.reason == "blocked" && (b == nil || r.end < b.sent):
+		return misjudged, "nobody has blocked it"
+	case told && count < least:
+		return lost, fmt.Sprintf("the count is %d, and must be at least %d", count, least)
+	case told && count > most && k.policy.name != hot: // a loan that is not returned counts as used
+		return doubled, fmt.Sprintf("the count is %d, and can be at most %d", count, most)
+	case told && !r.allowed && max(r.cost, 1) <= w.remaining:
+		return misjudged, "it fits"
+	}
+	return "", ""
+}
+
+// highestSeen returns the highest count of a key that a response had told before a time.
+func (h *history) highestSeen(k key, before time.Duration) (highest int64) {
+	for _, r := range h.requests[k] {
+		if n, told := r.count(k); told && r.end <= before && k.policy.name != hot { // returned loans lower the count
+			highest = max(highest, n)
+		}
+	}
+	return highest
+}

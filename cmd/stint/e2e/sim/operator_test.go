@@ -1,0 +1,115 @@
+//go:build unix
+
+package sim
+
+import (
+	"fmt"
+	"slices"
+	"strings"
+	"time"
+
+	"github.com/stint-dev/stint/cmd/stint/e2e/internal/harness"
+	"github.com/stint-dev/stint/cmd/stint/e2e/testnet"
+)
+
+// try sends a command once, in the background. It may fail.
+func (s *system) try(via *harness.Node, command ...string) {
+	s.operators.Go(func() { _, _ = via.Do(command...) })
+}
+
+// repeat calls attempt until it succeeds, as an operator would, also while the faults go on.
+func (s *system) repeat(what any, attempt func() error) bool {
+	deadline := time.Now().Add(testnet.Patience)
+	for {
+		err := attempt()
+		if err == nil {
+			return true
+		}
+		if time.Now().After(deadline) {
+			s.history.violate(stuck, "%v does not succeed: %v", what, err)
+			return false
+		}
+		<-time.After(200 * time.Millisecond)
+	}
+}
+
+// insist repeats a command until it is acknowledged. After a failure it goes to the next node of the first shard,
+// because via may have been removed.
+func (s *system) insist(via *harness.Node, command ...string) bool {
+	attempts := 0
+	return s.repeat(command, func() error {
+		_, err := via.Do(command...)
+		attempts++
+		via = s.shards[0][attempts%len(s.shards[0])]
+		return err
+	})
+}
+
+// raiseLimits edits the policies file. All raises together stay below twice a limit: see unlabelledMode.
+func (s *system) raiseLimits() {
+	s.raised++
+	for _, p := range s.plan.policies {
+		if p.keepsCount() {
+			s.history.permit(p.name, p.limit+s.raised)
+		}
+	}
+	s.writeFiles()
+}
+
+func (s *system) raiseLimit(via *harness.Node, k key) {
+	limit := k.limit + 15
+	s.history.permit(k.String(), limit)
+	s.operators.Go(func() { s.insist(via, "OVERRIDE", "SET", k.policy.name, k.name(), fmt.Sprint(limit), "1d") })
+}
+
+// block blocks a key, and unblocks it after lift unless that is 0.
+func (s *system) block(via *harness.Node, k key, lift time.Duration) {
+	b, name := s.history.beginBlock(k), k.name()
+	if k.family == byAddress {
+		name = strings.TrimSuffix(name, ".7") + ".0/24"
+	}
+	s.operators.Go(func() {
+		if !s.insist(via, "OVERRIDE", "SET", k.policy.name, name, "BLOCK") {
+			return
+		}
+		if s.history.mark(&b.acknowledged); lift > 0 {
+			<-time.After(lift)
+			s.history.mark(&b.lifted)
+			s.insist(via, "OVERRIDE", "DEL", k.policy.name, name)
+		}
+	})
+}
+
+// readmit adds a node again that may have been removed.
+func (s *system) readmit(n *harness.Node) {
+	group := s.shards[slices.IndexFunc(s.shards, func(g harness.Group) bool { return slices.Contains(g, n) })]
+	via := group.Without(n)[0]
+	s.operators.Go(func() {
+		s.repeat("adding "+n.Name+" again", func() error {
+			list, err := via.Do("RAFT", "SERVER", "LIST")
+			rows, _ := list.([]any)
+			if err == nil && !slices.ContainsFunc(rows, func(row any) bool { return harness.Fields(row)["node"] == n.Name }) {
+				_, err = via.Do("RAFT", "SERVER", "ADD", n.Name, n.Config.Raft.Advertise)
+			}
+			return err
+		})
+	})
+}
+
+// done reports whether a reply is that of a plan to move slots which is complete.
+func done(progress any, _ error) bool { return harness.Fields(progress)["done"] == int64(1) }
+
+// move sees a plan through. Meanwhile a caller keeps some keys busy, because each slot moves within milliseconds.
+func (s *system) move(via *harness.Node, command []string) {
+	s.moving = command
+	s.operators.Go(func() {
+		s.repeat(command, func() error {
+			progress, err := via.Do(command...)
+			if err == nil && !done(progress, err) {
+				err = fmt.Errorf("its progress is %v", progress)
+			}
+			return err
+		})
+	})
+	s.operators.Go(func() { s.hammer(via, 400*time.Millisecond) })
+}

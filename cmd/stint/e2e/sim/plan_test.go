@@ -1,0 +1,159 @@
+//go:build unix
+
+package sim
+
+import (
+	"cmp"
+	"fmt"
+	"maps"
+	"math/rand/v2"
+	"slices"
+	"strings"
+	"time"
+
+	"github.com/stint-dev/stint/client"
+)
+
+// duration is how long requests and faults go on.
+const duration = 9 * time.Second
+
+// plan is all that a seed decides. The order in which goroutines run is not part of it.
+type plan struct {
+	seed uint64
+	topology
+	policies []policy
+	schedule []step
+}
+
+type topology struct {
+	shards    []int // the number of nodes of each Raft group; empty: a single node without Raft
+	raftLog   string
+	tls       bool            // on the Raft ports
+	skew      []time.Duration // of each shard's clocks; a move tolerates 100 ms
+	rebalance bool            // before the first request
+	fail      string          // of the nodes
+	sidecars  []string        // the failure mode of each
+	goClients []goClient
+}
+
+type goClient struct {
+	mode   client.Mode
+	borrow bool
+}
+
+// policy is an entry of the policies file. Nothing refills during a run, so a key's count is exactly what was charged.
+type policy struct {
+	name, algorithm string
+	limit           int64
+	fail            string // "": that of the node
+}
+
+// hot is the only policy that lends tokens.
+const hot = "hot"
+
+// algorithms has the parameters of each, given the limit.
+var algorithms = map[string]string{
+	"token-bucket":    "{capacity: %d, rate: 1/30d}",
+	"leaky-bucket":    "{capacity: %d, rate: 1/30d}",
+	"fixed-window":    "{limit: %d, period: 1d}",
+	"sliding-window":  "{limit: %d, period: 1d}",
+	"sliding-log":     "{limit: %d, period: 1d}",
+	"calendar-window": "{limit: %d, period: month}",
+	"concurrency":     "{limit: %d, ttl: 1d}",
+}
+
+// keepsCount reports whether a key keeps its count when its limit changes. A bucket keeps the used fraction.
+func (p policy) keepsCount() bool { return !strings.HasSuffix(p.algorithm, "bucket") }
+
+// step is something that happens at a time.
+type step struct {
+	at   time.Duration
+	what string
+	do   func(*system)
+}
+
+// dice draws from a seeded source.
+type dice struct{ *rand.Rand }
+
+func newDice(seed, stream uint64) dice { return dice{rand.New(rand.NewPCG(seed, stream))} }
+
+func (d dice) oneIn(n int) bool { return d.IntN(n) == 0 }
+
+// between returns a whole number of milliseconds.
+func (d dice) between(low, high time.Duration) time.Duration {
+	return (low + time.Duration(d.Int64N(int64(high-low)))).Truncate(time.Millisecond)
+}
+
+func pick[T any](d dice, from ...T) T { return from[d.IntN(len(from))] }
+
+func newPlan(seed uint64) *plan {
+	d := newDice(seed, 0)
+	p := &plan{seed: seed}
+	modes := []string{"error", "open", "open", "closed", "local"}
+	p.shards = pick(d, nil, []int{1}, []int{3}, []int{3}, []int{3}, []int{5}, []int{1, 1}, []int{1, 1, 1}, []int{3, 1}, []int{1, 3}, []int{3, 3})
+	p.raftLog, p.tls, p.rebalance, p.fail = pick(d, "wal", "wal", "wal", "bolt"), d.oneIn(8), d.oneIn(2), pick(d, modes...)
+	for range p.shards {
+		p.skew = append(p.skew, pick(d, -40*time.Millisecond, 0, 40*time.Millisecond))
+	}
+	for range d.IntN(3) {
+		p.sidecars = append(p.sidecars, pick(d, modes...))
+	}
+	for range d.IntN(3) {
+		p.goClients = append(p.goClients, goClient{pick(d, client.Error, client.Open, client.Closed, client.Local), d.oneIn(2)})
+	}
+	// The first is a fixed window, whose replies tell the time of the decision.
+	names := slices.Sorted(maps.Keys(algorithms))
+	for i, algorithm := range []string{"fixed-window", pick(d, names...), pick(d, names...)} {
+		p.policies = append(p.policies, policy{fmt.Sprint("p", i), algorithm, 20 + d.Int64N(30), pick(d, append(modes, "", "", "")...)})
+	}
+	p.policies = append(p.policies, policy{hot, "token-bucket", 100 + d.Int64N(100), pick(d, append(modes, "")...)})
+
+	s := &scheduler{plan: p, dice: d, once: map[string]bool{}}
+	for range d.IntN(9) {
+		s.at = d.between(200*time.Millisecond, duration-time.Second)
+		for !pick(d, actions...)(s) {
+		}
+	}
+	slices.SortStableFunc(p.schedule, func(a, b step) int { return cmp.Compare(a.at, b.at) })
+	return p
+}
+
+func (p *plan) sharded() bool { return len(p.shards) > 1 }
+
+func (p *plan) String() string {
+	var b strings.Builder
+	fmt.Fprintf(&b, "seed %d: nodes of each shard %v, skew %v, Raft log %s, TLS %t, rebalanced %t, --fail %s\n", p.seed, p.shards, p.skew, p.raftLog, p.tls, p.rebalance, p.fail)
+	fmt.Fprintf(&b, "sidecars %v, Go clients {mode borrow} %v\npolicies %v\n", p.sidecars, p.goClients, p.policies)
+	for _, s := range p.schedule {
+		fmt.Fprintf(&b, "%8v %s\n", s.at, s.what)
+	}
+	return b.String()
+}
+
+func (g goClient) String() string { return fmt.Sprintf("{%v %t}", g.mode, g.borrow) }
+
+// scheduler adds the steps of actions to a plan.
+type scheduler struct {
+	*plan
+	dice
+	at   time.Duration // of the next step
+	once map[string]bool
+}
+
+// then adds a step after a pause.
+func (s *scheduler) then(pause time.Duration, do func(*system), format string, args ...any) {
+	s.at += pause
+	s.schedule = append(s.schedule, step{s.at, fmt.Sprintf(format, args...), do})
+}
+
+// first reports whether nothing has claimed this name yet.
+func (s *scheduler) first(name string) bool {
+	was := s.once[name]
+	s.once[name] = true
+	return !was
+}
+
+// outage is how long a fault lasts: shorter than any timeout, or longer than most.
+func (s *scheduler) outage() time.Duration {
+	return s.between(time.Millisecond, pick(s.dice, 100*time.Millisecond, 1500*time.Millisecond, 1500*time.Millisecond, 6*time.Second))
+}

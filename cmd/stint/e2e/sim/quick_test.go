@@ -1,0 +1,5 @@
+//go:build unix && !race
+
+package sim
+
+const quickSeeds = 24

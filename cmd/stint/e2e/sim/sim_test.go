@@ -1,0 +1,87 @@
+//go:build unix
+
+// Package sim is the seeded whole-system test. Each seed is a random topology, with requests on every front end, under
+// a random schedule of faults and operator actions, in virtual time. docs/testing.md says how to extend it.
+package sim
+
+import (
+	"fmt"
+	"os"
+	"os/exec"
+	"strconv"
+	"strings"
+	"testing"
+
+	"github.com/stint-dev/stint/cmd/stint/e2e/internal/harness"
+)
+
+// TestSystem runs the first few seeds, or those of STINT_TEST_SEED, such as 1234 or 1-500. With STINT_TEST_SEEDS it
+// runs that many on all cores.
+func TestSystem(t *testing.T) {
+	first, last := uint64(1), uint64(quickSeeds)
+	if text := os.Getenv("STINT_TEST_SEED"); text != "" {
+		from, to, isRange := strings.Cut(text, "-")
+		if !isRange {
+			to = from
+		}
+		var err [2]error
+		first, err[0] = strconv.ParseUint(from, 10, 32)
+		last, err[1] = strconv.ParseUint(to, 10, 32)
+		if err[0] != nil || err[1] != nil || first > last {
+			t.Fatalf("STINT_TEST_SEED is %q: want a seed such as 1234, or a range such as 1-500", text)
+		}
+	} else if text := os.Getenv("STINT_TEST_SEEDS"); text != "" {
+		seeds, err := strconv.Atoi(text)
+		if err != nil || seeds < 1 {
+			t.Fatalf("STINT_TEST_SEEDS is %q: want a number such as 2000", text)
+		}
+		spread(t, seeds)
+		return
+	}
+	for seed := first; seed <= last; seed++ {
+		t.Run(fmt.Sprint(seed), func(t *testing.T) {
+			p := newPlan(seed)
+			defer func() {
+				if t.Failed() {
+					t.Logf("to repeat: STINT_TEST_SEED=%d go test -count 20 -run 'TestSystem$' ./cmd/stint/e2e/sim\n%s", seed, p)
+				}
+			}()
+			harness.Simulate(t, func(t *testing.T, c *harness.Cluster) {
+				violations := run(c, p)
+				for _, v := range violations[:min(len(violations), 5)] {
+					t.Error(v)
+				}
+			})
+		})
+	}
+}
+
+// spread runs the seeds in several processes, because each has room for one simulation at a time.
+func spread(t *testing.T, seeds int) {
+	const batch = 50
+	for first := 1; first <= seeds; first += batch {
+		which := fmt.Sprint(first, "-", min(first+batch-1, seeds))
+		t.Run(which, func(t *testing.T) {
+			t.Parallel()
+			cmd := exec.CommandContext(t.Context(), os.Args[0], "-test.run", "^TestSystem$", "-test.timeout", "10m")
+			cmd.Env = append(os.Environ(), "STINT_TEST_SEED="+which, "GOMAXPROCS=1", "GOGC=400")
+			if out, err := cmd.CombinedOutput(); err != nil {
+				t.Errorf("%v\n%s", err, out)
+			}
+		})
+	}
+}
+
+// run carries a plan out and returns the invariants that were violated.
+func run(c *harness.Cluster, p *plan) []violation {
+	s := deploy(c, p)
+	stop := s.startTraffic()
+	defer stop()
+	s.follow(p.schedule)
+	stop()
+	s.repair()
+	if s.awaitService() {
+		s.readAll()
+	}
+	return s.history.check()
+}
