@@ -44,8 +44,8 @@ func bothWays(b *testing.B, name string, o client.Options, run func(*testing.B, 
 // BenchmarkHotKey is one key on three nodes. The client talks to the leader, which is best for one that does not
 // borrow. It starts without a connection or a loan.
 func BenchmarkHotKey(b *testing.B) {
-	c := startDirect(b, 3)
-	o := client.Options{Addrs: []string{c.mustLeader().addr}, Timeout: patience}
+	c := directProcesses(b).startCluster(3, defaultTimeouts)
+	o := client.Options{Addrs: []string{c.nodes.AwaitLeader().Addr()}, Timeout: patience}
 	for _, goroutines := range []int{1, 50} {
 		bothWays(b, fmt.Sprint("goroutines=", goroutines), o, func(b *testing.B, limits *client.Client) {
 			var all sync.WaitGroup
@@ -72,7 +72,7 @@ func BenchmarkColdKeys(b *testing.B) {
 			_, _ = limits.Limit(context.Background(), coldLimit, keys[i%len(keys)])
 		}
 	}
-	bothWays(b, "tcp", client.Options{Addrs: []string{startSingle(b).addr}, Timeout: patience}, run)
+	bothWays(b, "tcp", client.Options{Addrs: []string{directProcesses(b).startSingle(embedded.DurabilityInterval).Addr()}, Timeout: patience}, run)
 
 	s, err := embedded.Start(b.Context(), embedded.Config{Dir: b.TempDir(), Logger: slog.New(slog.DiscardHandler)})
 	if err != nil {

@@ -3,275 +3,118 @@
 package cluster
 
 import (
-	"cmp"
+	"bufio"
+	"context"
+	"encoding/json"
+	"errors"
 	"fmt"
-	"math/rand/v2"
+	"os"
 	"slices"
-	"strconv"
+	"sync"
+	"sync/atomic"
 	"syscall"
 	"testing"
-	"time"
 
 	"github.com/stint-dev/stint/client"
+	"github.com/stint-dev/stint/cmd/stint/e2e/internal/harness"
+	"github.com/stint-dev/stint/server/embedded"
 )
 
-// sharedBucket is a token bucket that borrowers share.
-type sharedBucket struct {
-	policy, key         string
-	capacity, perSecond int64
+// TestPausedBorrowersNeverExceedTheLimit needs processes: SIGSTOP also stops the timers with which a client ends its loans.
+func TestPausedBorrowersNeverExceedTheLimit(t *testing.T) {
+	t.Parallel()
+	b := directProcesses(t)
+	b.startSingle(embedded.DurabilityInterval)
+	f := b.startFleet(runAsProcess)
+	pause := lendingRound{"borrowers are paused until their loans have expired and refilled", func() {
+		// Only the plain client empties the bucket, because the large loans of a surge would hide stale tokens.
+		awake := f.r.IntN(len(f.borrowing))
+		paused := slices.Delete(slices.Clone(f.borrowing), awake, awake+1)
+		for _, b := range paused {
+			b.process.Signal(syscall.SIGSTOP)
+		}
+		f.awaitFull(1)
+		f.drain(f.plain)
+		for _, b := range paused {
+			b.process.Signal(syscall.SIGCONT)
+		}
+	}}
+	f.lendThrough(pause, pause)
 }
 
-// A calm load is 40 % and 48 % of these rates. The first has a long horizon, for large loans; the second has the default.
-var (
-	apiBucket    = sharedBucket{"api", "all", 2000, 3000}
-	tenantBucket = sharedBucket{"tenant", "acme", 800, 1000}
-)
+// borrowerEnv has a borrowerRole in JSON, and makes the test binary a borrower process.
+const borrowerEnv = "STINT_TEST_BORROWER"
 
-// TestBorrowersNeverExceedTheLimit kills and pauses borrower processes and kills the server that lends to them. A
-// reference bucket over all that they have allowed must not overflow.
-//
-// A surplus shows only if the bucket goes from full to empty around it, so every fault is part of such a round.
-func TestBorrowersNeverExceedTheLimit(t *testing.T) {
-	t.Run("cluster", func(t *testing.T) {
-		t.Parallel()
-		c := startCluster(t, mustProgram(t), nil)
-		lendThroughFaults(t, c.nodes, c.must, func() {
-			leader := c.mustLeader()
-			leader.kill()
-			c.mustLeader(leader)
-			leader.start()
-			c.ready()
-		})
-		c.upright()
-		c.converged()
+func init() {
+	if role := os.Getenv(borrowerEnv); role != "" {
+		runBorrower(role)
+	}
+}
+
+// runBorrower sends requests until stdin ends, where each line is a new demand. Each decision is one write to stdout,
+// so a kill loses only those under way, and a use that is missing cannot cause a false alarm.
+func runBorrower(text string) {
+	var role borrowerRole
+	exitOn(json.Unmarshal([]byte(text), &role))
+	limits, err := client.New(role.options())
+	exitOn(err)
+	var current atomic.Pointer[demand]
+	current.Store(&calm)
+	go role.run(context.Background(), limits, &current, func(d decided, err error) {
+		exitOn(err)
+		_, err = fmt.Println(d.before, d.after, d.cost, d.allowed, d.local)
+		exitOn(err)
 	})
-	t.Run("journal", func(t *testing.T) {
-		t.Parallel()
-		n := startSingle(t)
-		must := func(args ...string) {
-			if _, err := n.ask(args...); err != nil {
-				t.Fatalf("%q: %v", args, err)
-			}
+	for in := bufio.NewReader(os.Stdin); ; {
+		var d demand
+		if _, err := fmt.Fscanln(in, &d.every, &d.most); err != nil {
+			os.Exit(0)
 		}
-		lendThroughFaults(t, []*node{n}, must, func() {
-			n.kill()
-			n.startAlone()
-		})
+		current.Store(&d)
+	}
+}
+
+func exitOn(err error) {
+	if err != nil {
+		fmt.Fprintln(os.Stderr, err)
+		os.Exit(1)
+	}
+}
+
+func runAsProcess(bed *testbed, b *borrower) {
+	t := bed.T
+	role, err1 := json.Marshal(b.role)
+	self, err2 := os.Executable()
+	stdin, demands, err3 := os.Pipe()
+	decisions, stdout, err4 := os.Pipe()
+	if err := errors.Join(err1, err2, err3, err4); err != nil {
+		t.Fatal(err)
+	}
+	p := harness.Launch(t, harness.Command{Program: self, Env: []string{borrowerEnv + "=" + string(role)}, Stdin: stdin, Stdout: stdout})
+	_, _ = stdin.Close(), stdout.Close()
+	var reading sync.WaitGroup
+	reading.Go(func() {
+		for in := bufio.NewReader(decisions); ; {
+			var d decided
+			if _, err := fmt.Fscanln(in, &d.before, &d.after, &d.cost, &d.allowed, &d.local); err != nil {
+				return
+			}
+			b.record(d)
+		}
 	})
-}
-
-// fleet is the clients of a server.
-type fleet struct {
-	t         *testing.T
-	r         *rand.Rand
-	nodes     []*node
-	all       []*borrower
-	borrowing []*borrower // with Options.Borrow
-	plain     []*borrower // without
-	both      []*borrower // those that use LimitAll
-}
-
-// lendThroughFaults runs each kind of round once. crash kills the server that decides, and restarts it.
-func lendThroughFaults(t *testing.T, nodes []*node, must func(...string), crash func()) {
-	must(apiBucket.define("BORROW", "250ms")...)
-	must(tenantBucket.define()...)
-	seed := rand.Uint64()
-	t.Logf("seed %d", seed)
-	f := startFleet(t, nodes, rand.New(rand.NewPCG(seed, 0)))
-	defer f.check() // also if a round gives up
-	rounds := []struct {
-		name string
-		run  func()
-	}{
-		{"borrowers are paused until their loans have expired and refilled", func() {
-			// Only the plain client empties the bucket, because the large loans of a surge would hide stale tokens.
-			awake := f.r.IntN(len(f.borrowing))
-			paused := slices.Delete(slices.Clone(f.borrowing), awake, awake+1)
-			for _, b := range paused {
-				b.signal(syscall.SIGSTOP)
-			}
-			f.awaitFull(1)
-			f.drain(f.plain)
-			for _, b := range paused {
-				b.signal(syscall.SIGCONT)
-			}
-		}},
-		{"borrowers are killed with an idle loan and in a surge", func() {
-			f.restartOne()
-			f.drain(f.all)
-			f.restartOne()
-		}},
-		{"the server is killed as a surge meets idle loans", func() {
-			for _, b := range f.all {
-				b.set(surge)
-			}
-			crash()
-		}},
-		{"the server is killed with an empty bucket", func() {
-			f.drain(f.all)
-			crash()
-		}},
-		{"a surge meets idle loans", func() {}},
-		{"the second limit of LimitAll runs out first", func() { f.drain(f.both) }},
-	}
-	for _, i := range f.r.Perm(len(rounds)) {
-		f.settle()
-		f.awaitFull(int64(len(f.borrowing)))
-		t.Logf("%s: %s", time.Now().Format(time.StampMilli), rounds[i].name)
-		rounds[i].run()
-		f.drain(f.all)
-	}
-	f.settle()
-}
-
-func (b sharedBucket) define(options ...string) []string {
-	return append([]string{"POLICY", "SET", b.policy, "token-bucket", strconv.FormatInt(b.capacity, 10), fmt.Sprintf("%d/s", b.perSecond)}, options...)
-}
-
-func startFleet(t *testing.T, nodes []*node, r *rand.Rand) *fleet {
-	f := &fleet{t: t, r: r, nodes: nodes}
-	for _, role := range []borrowerRole{
-		{Mode: client.Error, Borrow: true, Both: true},
-		{Mode: client.Closed, Borrow: true, Both: true},
-		{Mode: client.Error, Borrow: true},
-		{Mode: client.Closed, Borrow: true},
-		{Mode: client.Error},
-	} {
-		for _, i := range r.Perm(len(nodes)) {
-			role.Addrs = append(role.Addrs, nodes[i].addr)
-		}
-		b := &borrower{t: t, role: role}
-		b.start(r.Uint64())
-		t.Cleanup(b.kill)
-		f.all = append(f.all, b)
-	}
-	f.both, f.borrowing, f.plain = f.all[:2], f.all[:4], f.all[4:]
-	return f
-}
-
-func (f *fleet) restartOne() {
-	b := f.borrowing[f.r.IntN(len(f.borrowing))]
-	b.kill()
-	b.start(f.r.Uint64())
-}
-
-// settle lowers the load below the limits, and waits until every borrower allows requests from a loan.
-func (f *fleet) settle() {
-	for _, b := range f.all {
-		b.set(calm)
-	}
-	eventually(f.t, patience, "every borrower allows requests from a loan", risen(f.borrowing, func(b *borrower) int64 { return b.local.Load() }))
-}
-
-// drain raises the load of group above the limits, and waits until each of them is refused. The costs grow meanwhile,
-// because a slow machine decides too few small ones to outrun the refill.
-func (f *fleet) drain(group []*borrower) {
-	refused := risen(group, func(b *borrower) int64 { return b.refused.Load() })
-	for d, end := surge, time.Now().Add(patience); time.Now().Before(end); d.most = min(2*d.most, apiBucket.capacity) {
-		for _, b := range group {
-			b.set(d)
-		}
-		if await(time.Second, refused) {
-			return
+	b.process = p
+	b.set = func(d demand) {
+		if _, err := fmt.Fprintln(demands, int64(d.every), d.most); err != nil {
+			t.Fatal(err)
 		}
 	}
-	f.t.Fatalf("after %v of surge, not every client is refused", patience)
-}
-
-// risen is the condition that a count has risen by 30 for each of group.
-func risen(group []*borrower, count func(*borrower) int64) func() bool {
-	goal := map[*borrower]int64{}
-	for _, b := range group {
-		goal[b] = count(b) + 30
-	}
-	return func() bool { return !slices.ContainsFunc(group, func(b *borrower) bool { return count(b) < goal[b] }) }
-}
-
-// awaitFull waits until each bucket has at most so many loans, and has refilled all that is not on loan. A slow leader
-// decides other requests in the batch of each INSPECT, so 20 more tokens may be missing after each second.
-func (f *fleet) awaitFull(loans int64) {
-	for _, b := range []sharedBucket{apiBucket, tenantBucket} {
-		begun := time.Now()
-		eventually(f.t, patience, fmt.Sprintf("bucket %s is full but for %d loans", b.policy, loans), func() bool {
-			reply, err := f.nodes[0].ask("INSPECT", b.policy+":"+b.key)
-			pairs, kept := reply.([]any)
-			if !kept { // it is full and has no loans
-				return err == nil
-			}
-			fields := map[any]int64{}
-			for i := 0; i+1 < len(pairs); i += 2 {
-				fields[pairs[i]], _ = pairs[i+1].(int64)
-			}
-			missing := b.capacity - fields["remaining"] - fields["lent"]
-			return fields["loans"] <= loans && missing <= 20*int64(time.Since(begun)/time.Second)
-		})
-	}
-}
-
-// check ends the clients, and compares what they have allowed with the limits.
-func (f *fleet) check() {
-	for _, b := range f.all {
-		b.kill()
-	}
-	for bucket, users := range map[sharedBucket][]*borrower{apiBucket: f.all, tenantBucket: f.both} {
-		var uses []use
-		var local int64
-		for _, b := range users {
-			uses, local = append(uses, b.uses...), local+b.local.Load()
+	b.kill = sync.OnceFunc(func() {
+		p.Kill()
+		reading.Wait()
+		_, _ = demands.Close(), decisions.Close()
+		if p.Crashed() {
+			t.Errorf("a borrower has ended by itself:\n%s", p.Log())
 		}
-		w := bucket.fullest(uses)
-		report := f.t.Logf
-		if w.level > bucket.capacity {
-			report = f.t.Errorf
-		}
-		report("%s: %d uses, %d of them local. The reference bucket holds up to %d of %d tokens: %d were used in %v from %s",
-			bucket.policy, len(uses), local, w.level, bucket.capacity, w.cost, time.Duration(w.after-w.before), time.Unix(0, w.before).Format(time.StampMilli))
-	}
-}
-
-// peak is the uses of a window as one, and by how many tokens they exceed its refill, rounded up.
-type peak struct {
-	use
-	level int64
-}
-
-// fullest returns the window with the highest level. It counts only uses that lie wholly inside, so a slow machine
-// can hide a surplus but cannot make one up.
-func (b sharedBucket) fullest(uses []use) (worst peak) {
-	slices.SortFunc(uses, func(a, b use) int { return cmp.Compare(a.after, b.after) })
-	for _, first := range uses {
-		from, _ := slices.BinarySearchFunc(uses, first.before, func(u use, at int64) int { return cmp.Compare(u.after, at) })
-		var tokens int64
-		for _, u := range uses[from:] {
-			if u.before < first.before {
-				continue
-			}
-			tokens += u.cost
-			if level := tokens - b.perSecond*(u.after-first.before)/int64(time.Second); level > worst.level {
-				worst = peak{use{first.before, u.after, tokens}, level}
-			}
-		}
-	}
-	return worst
-}
-
-func TestTheReferenceBucketIsExact(t *testing.T) {
-	const s = int64(time.Second)
-	for _, c := range []struct {
-		name  string
-		uses  []use
-		level int64
-	}{
-		{"at once", []use{{s, s, 6}, {s, s, 5}}, 11},
-		{"a token has refilled", []use{{0, 0, 10}, {s, s, 1}}, 10},
-		{"a nanosecond before that", []use{{0, 0, 10}, {s - 1, s - 1, 1}}, 11},
-		{"a slow call may have been decided late", []use{{0, 0, 10}, {0, 5 * s, 5}}, 10},
-		{"or early", []use{{5 * s, 5 * s, 10}, {0, 5 * s, 5}}, 10},
-		{"but not outside its interval", []use{{2 * s, 2 * s, 10}, {0, 4 * s, 5}}, 11},
-		{"idle time is not saved up", []use{{0, 0, 1}, {99 * s, 99 * s, 10}, {100 * s, 100 * s, 2}}, 11},
-	} {
-		if got := (sharedBucket{perSecond: 1}).fullest(c.uses); got.level != c.level {
-			t.Errorf("%s: %+v, want the level %d", c.name, got, c.level)
-		}
-	}
+	})
+	t.Cleanup(b.kill)
 }

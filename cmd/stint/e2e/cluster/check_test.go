@@ -11,10 +11,26 @@ import (
 	"github.com/anishathalye/porcupine"
 )
 
-// checkTimeout bounds the search for an order of one history, whose time grows
-// without bound with what is unknown in it. The rounds are so short that it takes
-// far less.
-const checkTimeout = 30 * time.Second
+// maxSteps bounds the search for an order of one history, which can grow exponentially with what is unknown in it. The
+// rounds are so short that it takes far fewer. A timeout would not do: virtual time stands still during the search.
+const maxSteps = 20_000_000
+
+// search looks for an order of the operations on one key or group.
+func search(model porcupine.Model, ops []porcupine.Operation) (porcupine.CheckResult, porcupine.LinearizationInfo) {
+	steps, step := 0, model.Step
+	model.Partition = nil
+	model.Step = func(state, in, out any) (bool, any) {
+		if steps++; steps > maxSteps {
+			return false, state
+		}
+		return step(state, in, out)
+	}
+	verdict, info := porcupine.CheckOperationsVerbose(model, ops, 0)
+	if steps > maxSteps {
+		verdict = porcupine.Unknown
+	}
+	return verdict, info
+}
 
 // unchecked ends the sentence about a history that took too long.
 const unchecked = "make the round shorter"
@@ -27,13 +43,13 @@ func (h *history) violations(name string, keep func() string) (wrong []string) {
 	wrong = append(wrong, h.wrong...)
 	for _, part := range byKey(h.ops) {
 		key, model := part[0].Input.(input).part()
-		verdict, info := porcupine.CheckOperationsVerbose(model, part, checkTimeout)
+		verdict, info := search(model, part)
 		if verdict == porcupine.Ok {
 			continue
 		}
 		what := fmt.Sprintf("%s, key %s: no order of its %d operations gives these answers", name, key, len(part))
 		if verdict == porcupine.Unknown {
-			what = fmt.Sprintf("%s, key %s: %d operations could not be checked in %v", name, key, len(part), checkTimeout)
+			what = fmt.Sprintf("%s, key %s: %d operations could not be checked in %d steps", name, key, len(part), maxSteps)
 		}
 		path := filepath.Join(keep(), name+"-"+key+".html")
 		if err := porcupine.VisualizePath(model, info, path); err != nil {

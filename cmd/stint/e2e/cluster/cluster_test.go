@@ -3,252 +3,153 @@
 package cluster
 
 import (
+	"errors"
 	"fmt"
-	"os"
-	"path/filepath"
 	"slices"
 	"strconv"
 	"strings"
-	"testing"
+	"time"
+
+	"github.com/stint-dev/stint/cmd/stint/e2e/internal/harness"
+	"github.com/stint-dev/stint/cmd/stint/e2e/testnet"
 )
 
-// cluster is some nodes and the network between them.
+// The election timeout is shorter than the default so that many elections fit into a test. Processes on a busy machine
+// must still keep it.
+const (
+	electionTimeout = 400 * time.Millisecond
+	decisionTimeout = 500 * time.Millisecond
+)
+
+// cluster is one Raft group.
 type cluster struct {
-	t      testing.TB
-	mesh   *mesh
-	nodes  []*node
-	prefix string // of the nodes' names
-	kept   string // folder of what a failed test has seen; "" until there is one
+	*testbed
+	nodes harness.Group
 }
 
-// newCluster makes a cluster whose nodes n1, n2, … are not started. edit, if not
-// nil, changes a node before that.
-func newCluster(t testing.TB, program string, size int, edit func(i int, n *node)) *cluster {
-	t.Helper()
-	return newClusterIn(t, newMesh(t), "n", program, size, edit)
-}
-
-// newClusterIn is newCluster in a network that others may share, with another prefix of names.
-func newClusterIn(t testing.TB, m *mesh, prefix, program string, size int, edit func(i int, n *node)) *cluster {
-	t.Helper()
-	c := &cluster{t: t, mesh: m, prefix: prefix}
-	dir := t.TempDir()
-	for i := range size {
-		c.add(dir, program, i)
-	}
-	join := strings.Join(c.doors(), ",")
+// newCluster adds the nodes prefix1, prefix2, … and does not start them. edit, if not nil, changes each.
+func (b *testbed) newCluster(prefix string, size int, edit func(i int, n *node)) *cluster {
+	c := &cluster{b, b.AddGroup(prefix, size)}
 	for i, n := range c.nodes {
-		n.args = []string{"--join", join, "--bootstrap-expect", strconv.Itoa(size)}
+		configure(n)
 		if edit != nil {
 			edit(i, n)
 		}
 	}
-	t.Cleanup(func() {
-		for _, n := range c.nodes {
-			n.kill()
-		}
-		if t.Failed() {
-			c.keepLogs()
-		}
-	})
 	return c
 }
 
-// add adds a node that is not started.
-func (c *cluster) add(dir, program string, i int) *node {
-	name := fmt.Sprint(c.prefix, i+1)
-	n := &node{t: c.t, name: name, program: program, dir: filepath.Join(dir, name), addr: freeAddr(c.t), raft: freeAddr(c.t)}
-	n.door = c.mesh.door(c.t, name, n.raft)
-	c.nodes = append(c.nodes, n)
-	return n
+func configure(n *node) {
+	n.Config.EnableDebugCommand, n.Config.DecisionTimeout, n.Config.Raft.ElectionTimeout = true, decisionTimeout, electionTimeout
 }
 
-func (c *cluster) doors() (all []string) {
-	for _, n := range c.nodes {
-		all = append(all, n.door)
-	}
-	return all
-}
+// defaultTimeouts is an edit that undoes the short election timeout.
+func defaultTimeouts(_ int, n *node) { n.Config.Raft.ElectionTimeout = 0 }
 
-func (c *cluster) names() []string { return names(c.nodes) }
-
-func names(nodes []*node) (all []string) {
-	for _, n := range nodes {
-		all = append(all, n.name)
-	}
-	return all
-}
-
-// startCluster starts a cluster of three and returns when it decides.
-func startCluster(t testing.TB, program string, edit func(i int, n *node)) *cluster {
-	t.Helper()
-	c := newCluster(t, program, 3, edit)
-	for _, n := range c.nodes {
-		n.start()
-	}
+// startCluster starts the nodes n1, n2, … and returns when they decide.
+func (b *testbed) startCluster(size int, edit func(i int, n *node)) *cluster {
+	b.T.Helper()
+	c := b.newCluster("n", size, edit)
+	c.repair()
 	c.ready()
 	return c
 }
 
-// repair ends all faults: the network is whole, all processes run.
-func (c *cluster) repair() {
-	c.t.Helper()
-	c.upright()
-	c.mesh.heal()
-	for _, n := range c.nodes {
-		if n.stopped {
-			n.resume()
-		}
-		if !n.runs() {
-			n.start()
-		}
-	}
-}
-
 // ready waits until decisions can be made through every node that runs.
 func (c *cluster) ready() {
-	c.t.Helper()
+	c.T.Helper()
 	for _, n := range c.nodes {
-		if n.runs() && !n.stopped {
-			eventually(c.t, patience, "decisions can be made through node "+n.name, func() bool {
-				c.upright()
-				_, err := n.ask("THROTTLE", "ready", "1000000", "1000000")
+		if n.Running() {
+			c.Eventually("decisions can be made through node "+n.Name, func() bool {
+				_, err := n.Do("THROTTLE", "ready", "1000000", "1000000")
 				return err == nil
 			})
 		}
 	}
 }
 
-// upright ends the test if a node has ended by itself.
-func (c *cluster) upright() {
-	c.t.Helper()
-	for _, n := range c.nodes {
-		if n.fell() {
-			c.t.Fatalf("node %s has ended by itself:\n%s", n.name, tail(n.text()))
-		}
-	}
-}
+func raftInfo(n *node) harness.Info { return n.Info("RAFT", "INFO") }
 
-// tail is the end of a log.
-func tail(text string) string {
-	if len(text) > 4000 {
-		text = "…" + text[len(text)-4000:]
-	}
-	return text
-}
-
-// leader is the node that leads, by its own word and with the highest term; nil
-// if none does.
-func (c *cluster) leader() (leader *node) {
-	var term uint64
-	for _, n := range c.nodes {
-		if f := n.info(); f["state"] == "leader" && number(f, "term") > term {
-			leader, term = n, number(f, "term")
-		}
-	}
-	return leader
-}
-
-// mustLeader waits for a leader that is none of others.
-func (c *cluster) mustLeader(others ...*node) (leader *node) {
-	c.t.Helper()
-	eventually(c.t, patience, "a node leads", func() bool {
-		c.upright()
-		leader = c.leader()
-		return leader != nil && !slices.Contains(others, leader)
-	})
-	return leader
-}
-
-// followers are the other nodes.
-func (c *cluster) followers(leader *node) (rest []*node) {
-	for _, n := range c.nodes {
-		if n != leader {
-			rest = append(rest, n)
-		}
-	}
-	return rest
-}
-
-// member is a line of RAFT SERVER LIST.
-type member struct{ node, id, role string }
-
-// members are those that a node knows; nil if it cannot tell.
-func (n *node) members() (all []member) {
-	v, err := n.ask("RAFT", "SERVER", "LIST")
-	list, _ := v.([]any)
-	if err != nil {
-		return nil
-	}
-	for _, item := range list {
-		fields := map[string]string{}
-		pairs, _ := item.([]any)
-		for i := 0; i+1 < len(pairs); i += 2 {
-			fields[fmt.Sprint(pairs[i])] = fmt.Sprint(pairs[i+1])
-		}
-		all = append(all, member{fields["node"], fields["id"], fields["role"]})
+// membersOf returns the rows of RAFT SERVER LIST by node name. It is empty if the node cannot tell.
+func membersOf(n *node) map[string]map[string]any {
+	all := map[string]map[string]any{}
+	for _, row := range rowsOf(n, "RAFT", "SERVER", "LIST") {
+		all[fmt.Sprint(row["node"])] = row
 	}
 	return all
 }
 
-// roleOf is a node's role as n knows it: leader, voter, non-voter, or "".
-func (n *node) roleOf(name string) string {
-	for _, m := range n.members() {
-		if m.node == name {
-			return m.role
-		}
+// rowsOf returns the reply of a command that lists maps, or nil.
+func rowsOf(n *node, command ...string) (rows []map[string]any) {
+	reply, _ := n.Do(command...)
+	list, _ := reply.([]any)
+	for _, row := range list {
+		rows = append(rows, harness.Fields(row))
 	}
-	return ""
+	return rows
 }
 
-// must sends a command to whichever node leads, again until it is done.
+// must sends a command to whichever node leads, again until it succeeds.
 func (c *cluster) must(args ...string) {
-	c.t.Helper()
+	c.T.Helper()
 	var err error
-	if !await(patience, func() bool {
-		if l := c.leader(); l != nil {
-			_, err = l.ask(args...)
+	if !testnet.Await(patience, func() bool {
+		if l := c.nodes.Leader(); l != nil {
+			_, err = l.Do(args...)
 			return err == nil
 		}
 		return false
 	}) {
-		c.t.Fatalf("%q is not done after %v: %v", args, patience, err)
+		c.T.Fatalf("%q is not done after %v: %v", args, patience, err)
 	}
 }
 
-// clock has all nodes, those that are started later too, decide at a time that
-// stands still, unix ns; 0: at the real one. All nodes must run.
+// reply sends a command once and returns its reply, which may be an error reply.
+func (c *cluster) reply(n *node, args ...string) any {
+	c.T.Helper()
+	v, err := n.Do(args...)
+	if reply, ok := errors.AsType[harness.ReplyError](err); ok {
+		return reply
+	}
+	if err != nil {
+		c.T.Fatalf("node %s, %q: %v", n.Name, args, err)
+	}
+	return v
+}
+
+// remaining returns what is left of the limit that a THROTTLE takes from. It changes nothing.
+func remaining(n *node, take []string) int64 {
+	left, _ := at(2)(n.Must(append(slices.Clip(take), "1", "PEEK")...))
+	return left
+}
+
+// clock stops the clock of all nodes at a unix time in ns, also across restarts; 0 lets it run. All nodes must run.
 func (c *cluster) clock(ns int64) {
-	c.t.Helper()
-	at := "REAL"
+	c.T.Helper()
+	at, frozen := "REAL", (*int64)(nil)
 	if ns != 0 {
-		at = strconv.FormatInt(ns, 10)
+		at, frozen = strconv.FormatInt(ns, 10), &ns
 	}
 	for _, n := range c.nodes {
-		if _, err := n.ask("DEBUG", "CLOCK", at); err != nil {
-			c.t.Fatalf("node %s: DEBUG CLOCK %s: %v", n.name, at, err)
-		}
-		n.args = slices.DeleteFunc(n.args, func(a string) bool { return strings.HasPrefix(a, "--debug-clock=") })
-		if ns != 0 {
-			n.args = append(n.args, "--debug-clock="+at)
-		}
+		n.Must("DEBUG", "CLOCK", at)
+		n.Config.DebugClock = frozen
 	}
 }
 
 // converged waits until all nodes have applied the same entries and compares
 // their states by the hash.
 func (c *cluster) converged() {
-	c.t.Helper()
+	c.T.Helper()
 	var seen []string
 	same := func() bool {
 		seen = seen[:0]
 		var hashes []string
 		for _, n := range c.nodes {
-			f := n.info()
+			f := raftInfo(n)
 			if f == nil {
 				continue
 			}
-			seen = append(seen, fmt.Sprintf("%s: %s at %s, applied %s", n.name, f["state_hash"], f["state_hash_index"], f["applied_index"]))
+			seen = append(seen, fmt.Sprintf("%s: %s at %s, applied %s", n.Name, f["state_hash"], f["state_hash_index"], f["applied_index"]))
 			if f["state_hash_index"] != f["applied_index"] { // a node keeps a hash for a while
 				return false
 			}
@@ -257,30 +158,8 @@ func (c *cluster) converged() {
 		slices.Sort(hashes)
 		return len(slices.Compact(hashes)) == 1 && len(seen) > 0
 	}
-	if !await(patience, same) {
-		c.t.Errorf("the nodes do not come to the same state:\n%s", strings.Join(seen, "\n"))
+	if !testnet.Await(patience, same) {
+		c.T.Errorf("the nodes do not come to the same state:\n%s", strings.Join(seen, "\n"))
 	}
-}
-
-// keep is the folder of what a failed test has seen.
-func (c *cluster) keep() string {
-	if c.kept == "" {
-		dir, err := os.MkdirTemp("", "stint-failed-")
-		if err != nil {
-			c.t.Error(err)
-			return os.TempDir()
-		}
-		c.kept = dir
-		c.t.Logf("what was seen is kept in %s", dir)
-	}
-	return c.kept
-}
-
-func (c *cluster) keepLogs() {
-	dir := c.keep()
-	for _, n := range c.nodes {
-		if err := os.WriteFile(filepath.Join(dir, n.name+".log"), []byte(n.text()), 0o600); err != nil {
-			c.t.Error(err)
-		}
-	}
+	c.CheckAlive()
 }

@@ -4,12 +4,12 @@ package cluster
 
 import (
 	"math"
-	"math/rand/v2"
 	"slices"
 	"testing"
-	"time"
 
 	"github.com/anishathalye/porcupine"
+
+	"github.com/stint-dev/stint/server/embedded"
 )
 
 func TestTheGroupModelRejectsWhatIsNotAtomic(t *testing.T) {
@@ -86,40 +86,41 @@ func TestTheGroupModelRejectsWhatIsNotAtomic(t *testing.T) {
 // TestTheGroupModelAgreesWithTheServer has one connection ask a single node: the model
 // must accept all answers, and must refuse them when one number is changed.
 func TestTheGroupModelAgreesWithTheServer(t *testing.T) {
-	n := startSingle(t, "--durability", "none")
-	seed := rand.Uint64()
-	t.Logf("seed %d", seed)
-	r := rand.New(rand.NewPCG(seed, 0))
-	for name, frozen := range map[string]bool{"frozen": true, "running": false} {
-		h := newHistory()
-		h.pipelines(t, 0, n.addr, n.newGroup(name, frozen), r)
-		if len(h.ops) == 0 || !porcupine.CheckOperations(queuedModel, h.ops) {
-			t.Fatalf("%s: the model refuses what the server has answered to %d commands", name, len(h.ops))
-		}
-		allowed, refused := 0, 0
-		for _, op := range h.ops {
-			if all := op.Output.(result).each; slices.ContainsFunc(all, func(n [5]int64) bool { return n[0] == 0 }) {
-				refused++
-			} else if all != nil {
-				allowed++
+	simulate(t, func(t *testing.T, b *testbed) {
+		n := b.startSingle(embedded.DurabilityNone)
+		r := seeded(t)
+		for _, name := range []string{"running", "frozen"} {
+			frozen := name == "frozen"
+			h := newHistory()
+			h.pipelines(t, 0, b.connect(n), newGroupOn(n, name, frozen), r)
+			if len(h.ops) == 0 || !porcupine.CheckOperations(queuedModel, h.ops) {
+				t.Fatalf("%s: the model refuses what the server has answered to %d commands", name, len(h.ops))
+			}
+			allowed, refused := 0, 0
+			for _, op := range h.ops {
+				if all := op.Output.(result).each; slices.ContainsFunc(all, func(n [5]int64) bool { return n[0] == 0 }) {
+					refused++
+				} else if all != nil {
+					allowed++
+				}
+			}
+			if allowed < 5 || refused < 5 {
+				t.Errorf("%s: %d LIMITALLs were allowed and %d refused: this proves little", name, allowed, refused)
+			}
+			for range 50 {
+				changed := slices.Clone(h.ops)
+				op := &changed[r.IntN(len(changed))]
+				out := op.Output.(result)
+				out.n ^= 1
+				out.five[r.IntN(5)]++
+				if out.each = slices.Clone(out.each); out.each != nil {
+					out.each[r.IntN(len(out.each))][r.IntN(5)]++
+				}
+				op.Output = out
+				if porcupine.CheckOperations(queuedModel, changed) {
+					t.Errorf("%s: the model accepts %s", name, describe(op.Input, out))
+				}
 			}
 		}
-		if allowed < 5 || refused < 5 {
-			t.Errorf("%s: %d LIMITALLs were allowed and %d refused: this proves little", name, allowed, refused)
-		}
-		for range 50 {
-			changed := slices.Clone(h.ops)
-			op := &changed[r.IntN(len(changed))]
-			out := op.Output.(result)
-			out.n ^= 1
-			out.five[r.IntN(5)]++
-			if out.each = slices.Clone(out.each); out.each != nil {
-				out.each[r.IntN(len(out.each))][r.IntN(5)]++
-			}
-			op.Output = out
-			if porcupine.CheckOperationsTimeout(queuedModel, changed, time.Minute) != porcupine.Illegal {
-				t.Errorf("%s: the model accepts %s", name, describe(op.Input, out))
-			}
-		}
-	}
+	})
 }

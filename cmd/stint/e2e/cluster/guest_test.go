@@ -1,10 +1,9 @@
-//go:build unix && slow
+//go:build unix
 
 package cluster
 
 import (
 	"math/rand/v2"
-	"strings"
 	"testing"
 	"time"
 )
@@ -12,64 +11,47 @@ import (
 // TestANonVoterProvesNothing: a leader that can reach a node without a vote only
 // must neither decide nor take its answers for a majority's.
 func TestANonVoterProvesNothing(t *testing.T) {
-	c := startPatient(t, mustProgram(t))
-	guest := c.guest(c.nodes[0].program)
-	eventually(t, patience, "the new node is a member", func() bool { return c.mustLeader().idOf(guest.name) != "" })
-	c.must("RAFT", "SERVER", "DEMOTE", guest.name)
-	c.ready()
-	proved := 0
-	for i := 0; i < 12 && proved < 3; i++ {
-		wrong, asked := c.staleRead(i, guest)
-		for _, w := range wrong {
-			t.Error(w)
-		}
-		if asked {
-			proved++
-		}
-	}
-	if proved == 0 {
-		t.Error("the old leader never led any more when it was asked: this proves nothing")
-	}
-	// From here on the first node waits no longer than the others.
-	c.nodes[0].stop()
-	c.nodes[0].waits = 0
-	c.nodes[0].start()
-	c.ready()
-	seed := rand.Uint64()
-	t.Logf("seed %d", seed)
-	s := scenario{name: "non-voter", pinned: true, fault: func(c *cluster, r *rand.Rand, d time.Duration) {
-		until(d, func() {
-			during(between(r, 50*time.Millisecond, 300*time.Millisecond))
-			l := c.mustLeader()
-			for _, n := range c.nodes {
-				if n != l && n != guest {
-					c.mesh.cut(n.name, l.name)
-					c.mesh.cut(n.name, guest.name)
-				}
+	simulate(t, func(t *testing.T, b *testbed) {
+		c := b.startCluster(3, firstIsPatient)
+		guest := c.AddMember("n4", c.nodes)
+		configure(guest)
+		c.nodes = append(c.nodes, guest)
+		c.repair()
+		role := func() any { return membersOf(c.nodes.AwaitLeader())[guest.Name]["role"] }
+		c.Eventually("the new node is a member", func() bool { return role() != nil })
+		c.must("RAFT", "SERVER", "DEMOTE", guest.Name)
+		c.ready()
+		for i := range 3 {
+			for _, w := range c.staleRead(i, guest) {
+				t.Error(w)
 			}
-			c.mustLeader(l)
-			during(between(r, 0, 500*time.Millisecond))
-			c.mesh.heal()
-		})
-	}}
-	for _, w := range c.suffer(t, s, rand.New(rand.NewPCG(seed, 0)), loadTime(t)) {
-		t.Error(w)
-	}
-	if role := c.mustLeader().roleOf(guest.name); role != "non-voter" {
-		t.Errorf("the node that was demoted is %q now", role)
-	}
-	c.must("RAFT", "SERVER", "PROMOTE", guest.name)
-	eventually(t, patience, "the new node votes", func() bool {
-		role := c.mustLeader().roleOf(guest.name)
-		return role == "voter" || role == "leader"
+		}
+		// From here on the first node waits no longer than the others.
+		c.nodes[0].Stop()
+		c.nodes[0].Config.Raft.ElectionTimeout = electionTimeout
+		c.nodes[0].Start()
+		c.ready()
+		s := scenario{name: "non-voter", pinned: true, fault: func(c *cluster, r *rand.Rand, d time.Duration) {
+			until(d, func() {
+				during(between(r, 50*time.Millisecond, 300*time.Millisecond))
+				l := c.nodes.AwaitLeader()
+				for _, n := range c.nodes {
+					if n != l && n != guest {
+						c.Isolate(n.Name, l.Name)
+						c.Isolate(n.Name, guest.Name)
+					}
+				}
+				c.nodes.AwaitLeader(l)
+				during(between(r, 0, 500*time.Millisecond))
+				c.heal()
+			})
+		}}
+		c.prove(s)
+		if got := role(); got != "non-voter" {
+			t.Errorf("the node that was demoted is %q now", got)
+		}
+		c.must("RAFT", "SERVER", "PROMOTE", guest.Name)
+		c.Eventually("the new node votes", func() bool { got := role(); return got == "voter" || got == "leader" })
+		c.converged()
 	})
-	c.converged()
-}
-
-// guest adds a node that joins, and starts it.
-func (c *cluster) guest(program string) *node {
-	n := c.add(c.t.TempDir(), program, len(c.nodes))
-	n.args = []string{"--join", strings.Join(c.doors(), ",")}
-	n.start()
-	return n
 }

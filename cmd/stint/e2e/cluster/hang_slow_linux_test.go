@@ -6,8 +6,9 @@ import (
 	"os/exec"
 	"strconv"
 	"strings"
-	"sync"
 	"testing"
+
+	"github.com/stint-dev/stint/cmd/stint/e2e/internal/harness"
 )
 
 // TestAHungFsyncDeposesTheLeader has strace hold up the leader's syncs.
@@ -17,28 +18,23 @@ func TestAHungFsyncDeposesTheLeader(t *testing.T) {
 		return
 	}
 	eachLogStore(t, func(t *testing.T, store string) {
-		c := startCluster(t, mustProgram(t), func(_ int, n *node) { n.args = append(n.args, "--raft-log", store) })
-		old := c.mustLeader()
-		strace := exec.Command("strace", "-f", "-qq", "-e", "signal=none", "-e", "trace=fdatasync",
-			"-e", "inject=fdatasync:delay_enter=60000000", "-p", strconv.Itoa(old.cmd.Process.Pid))
-		strace.Stderr = old
-		if err := strace.Start(); err != nil {
-			t.Fatal(err)
-		}
-		release := sync.OnceFunc(func() { _ = strace.Process.Kill(); _ = strace.Wait() })
-		defer release()
-		forbidden := func() bool { return strings.Contains(old.text(), "Operation not permitted") }
-		eventually(t, patience, "the leader notices", func() bool {
-			_, _ = old.ask("INCR", "n")
-			return strings.Contains(old.text(), "the disk hangs") || forbidden()
+		c := processes(t).startCluster(3, func(_ int, n *node) { n.Config.Raft.Log = store })
+		old := c.nodes.AwaitLeader()
+		strace := harness.Launch(t, harness.Command{Program: "strace", Output: old, Args: []string{
+			"-f", "-qq", "-e", "signal=none", "-e", "trace=fdatasync",
+			"-e", "inject=fdatasync:delay_enter=60000000", "-p", strconv.Itoa(old.Process().Pid()),
+		}})
+		forbidden := func() bool { return strings.Contains(old.Log(), "Operation not permitted") }
+		c.Eventually("the leader notices", func() bool {
+			_, _ = old.Do("INCR", "n")
+			return strings.Contains(old.Log(), "the disk hangs") || forbidden()
 		})
 		if forbidden() {
 			t.Log("strace may not attach: not tried")
 			return
 		}
-		eventually(t, patience, "the others decide", func() bool { _, err := c.followers(old)[0].ask("INCR", "n"); return err == nil })
-		release()
+		c.Eventually("the others decide", func() bool { _, err := c.nodes.Without(old)[0].Do("INCR", "n"); return err == nil })
+		strace.Kill()
 		c.converged()
-		c.upright()
 	})
 }

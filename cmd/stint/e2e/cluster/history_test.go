@@ -9,6 +9,8 @@ import (
 	"time"
 
 	"github.com/anishathalye/porcupine"
+
+	"github.com/stint-dev/stint/cmd/stint/e2e/internal/harness"
 )
 
 // history collects operations. Its methods may be called from any goroutine.
@@ -27,12 +29,12 @@ func (h *history) now() int64 { return int64(time.Since(h.begun)) }
 // do makes a call through a node and notes it. What surely did not happen is left
 // out: had it happened after all, the others would not fit together. So is a look
 // without an answer.
-func (h *history) do(client int, w *wire, c input) (o outcome) {
+func (h *history) do(client int, w *harness.Conn, c input) (o harness.Outcome) {
 	before := h.now()
-	replies, o, err := w.do(callTimeout, c.command(), []string{"DEBUG", "STAMP"})
+	replies, o, err := exchange(w, callTimeout, c.command(), []string{"DEBUG", "STAMP"})
 	op := porcupine.Operation{ClientId: client, Input: c, Call: before, Return: h.now()}
 	var r result
-	if o == decided {
+	if o == harness.Decided {
 		var ok bool
 		if r, ok = c.parse(replies); !ok {
 			h.mu.Lock()
@@ -41,14 +43,14 @@ func (h *history) do(client int, w *wire, c input) (o outcome) {
 			return o
 		}
 	}
-	if o == unknown {
+	if o == harness.Unknown {
 		op.Return = math.MaxInt64
 	}
-	op.Output, op.Metadata = r, meta(w.addr, err)
+	op.Output, op.Metadata = r, meta(w.Addr(), err)
 	h.mu.Lock()
 	defer h.mu.Unlock()
 	h.count[o]++
-	if o == notApplied || o == unknown && looks(c) {
+	if o == harness.NotApplied || o == harness.Unknown && looks(c) {
 		return o
 	}
 	h.ops = append(h.ops, op)

@@ -3,11 +3,14 @@
 package cluster
 
 import (
+	"context"
 	"fmt"
 	"math/rand/v2"
 	"slices"
-	"sync"
 	"time"
+
+	"github.com/stint-dev/stint/cmd/stint/e2e/internal/harness"
+	"github.com/stint-dev/stint/cmd/stint/e2e/testnet"
 )
 
 // lasting is the longest a round is under load: short ones keep the search for an
@@ -29,24 +32,24 @@ type round struct {
 // newRound prepares keys; the cluster must be ready. Each begins with something
 // stored in it, so that the models know a time.
 func newRound(c *cluster, r *rand.Rand, name string, frozen bool) *round {
-	c.t.Helper()
+	c.T.Helper()
 	o := &round{c: c, r: r, name: name, frozen: frozen, h: newHistory()}
 	if frozen {
 		c.clock(time.Now().UnixNano())
 	} else {
 		c.clock(0)
 	}
-	v, err := c.nodes[0].ask("DEBUG", "STAMP")
+	v, err := c.nodes[0].Do("DEBUG", "STAMP")
 	stamp, ok := v.(int64)
 	if !ok {
-		c.t.Fatalf("DEBUG STAMP: %v, %v", v, err)
+		c.T.Fatalf("DEBUG STAMP: %v, %v", v, err)
 	}
 	epoch := stamp - int64(10*time.Second)
 	begin := func(s *subject, used int64) {
-		w := &wire{addr: c.nodes[0].addr}
-		defer w.close()
-		if !await(patience, func() bool { return o.h.do(clients, w, call{s, take, used}) == decided }) {
-			c.t.Fatalf("nothing can be decided in %v", patience)
+		w := c.connect(c.nodes[0])
+		defer w.Close()
+		if !testnet.Await(patience, func() bool { return o.h.do(clients, w, call{s, take, used}) == harness.Decided }) {
+			c.T.Fatalf("nothing can be decided in %v", patience)
 		}
 	}
 	add := func(k kind, key string, capacity, count int64, period time.Duration, used int64) {
@@ -99,60 +102,47 @@ func windowAround(ns int64) time.Duration {
 // run has clients call until fault returns, lets the cluster recover, has each
 // node say how all ends, and tells what is wrong with the answers.
 func (o *round) run(fault func()) (wrong []string) {
-	o.c.t.Helper()
-	stop := make(chan struct{})
-	var wg sync.WaitGroup
-	for id := range clients {
-		seed := o.r.Uint64()
-		wg.Go(func() { o.client(id, rand.New(rand.NewPCG(seed, 1)), stop) })
-	}
+	o.c.T.Helper()
+	stop := spawn(o.c.T, o.r, o.client)
 	fault()
-	close(stop)
-	wg.Wait()
+	stop()
 	o.c.repair()
 	o.c.ready()
 	for _, n := range o.c.nodes {
-		w := &wire{addr: n.addr}
+		w := o.c.connect(n)
 		for _, s := range slices.Concat(o.subjects, o.group.members[:]) {
-			if !await(patience, func() bool { return o.h.do(clients, w, call{s, peek, 1}) == decided }) {
-				o.c.t.Fatalf("node %s answers no read in %v", n.name, patience)
+			if !testnet.Await(patience, func() bool { return o.h.do(clients, w, call{s, peek, 1}) == harness.Decided }) {
+				o.c.T.Fatalf("node %s answers no read in %v", n.Name, patience)
 			}
 		}
-		w.close()
+		w.Close()
 	}
 	n := o.h.count
-	o.c.t.Logf("%s: %d decided, %d not applied, %d unknown", o.name, n[decided], n[notApplied], n[unknown])
+	o.c.T.Logf("%s: %d decided, %d not applied, %d unknown", o.name, n[harness.Decided], n[harness.NotApplied], n[harness.Unknown])
 	return append(wrong, o.h.violations(o.name, o.c.keep)...)
 }
 
 // client is one client: one call at a time, never one twice.
-func (o *round) client(id int, r *rand.Rand, stop <-chan struct{}) {
-	wires := map[*node]*wire{}
+func (o *round) client(ctx context.Context, id int, r *rand.Rand) {
+	conns := map[*node]*harness.Conn{}
 	defer func() {
-		for _, w := range wires {
-			w.close()
+		for _, w := range conns {
+			w.Close()
 		}
 	}()
-	tick := time.NewTicker(pace)
-	defer tick.Stop()
 	at := o.c.nodes[id%len(o.c.nodes)]
 	doubts := 0 // calls of unknown outcome
-	for {
-		select {
-		case <-stop:
-			return
-		case <-tick.C:
-		}
-		w := wires[at]
+	for think(ctx, r, pace) {
+		w := conns[at]
 		if w == nil {
-			w = &wire{addr: at.addr}
-			wires[at] = w
+			w = o.c.connect(at)
+			conns[at] = w
 		}
 		got := o.h.do(id, w, o.choose(r, id%2 == 0 && doubts < maxDoubts))
-		if got == unknown {
+		if got == harness.Unknown {
 			doubts++
 		}
-		if !o.pinned && (got != decided || r.IntN(20) == 0) {
+		if !o.pinned && (got != harness.Decided || r.IntN(20) == 0) {
 			at = o.c.nodes[r.IntN(len(o.c.nodes))]
 		}
 	}

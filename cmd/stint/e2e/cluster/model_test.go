@@ -2,9 +2,7 @@
 
 package cluster
 
-import (
-	"github.com/anishathalye/porcupine"
-)
+import "github.com/anishathalye/porcupine"
 
 // The models say what one key under one limit must answer, with arithmetic of
 // their own: the numbers are small enough for it to be that of the definitions.

@@ -4,13 +4,15 @@ package cluster
 
 import (
 	"math"
-	"math/rand/v2"
 	"slices"
 	"strconv"
 	"testing"
 	"time"
 
 	"github.com/anishathalye/porcupine"
+
+	"github.com/stint-dev/stint/cmd/stint/e2e/internal/harness"
+	"github.com/stint-dev/stint/server/embedded"
 )
 
 // epoch is a time for tests: not near the border of any window used here.
@@ -115,72 +117,68 @@ func TestConcurrentCallsAreOrderedByTheirAnswers(t *testing.T) {
 // single node whose clock the test moves: each model must accept all answers, and
 // must refuse them when one number is changed.
 func TestTheModelsAgreeWithTheServer(t *testing.T) {
-	seed := rand.Uint64()
-	t.Logf("seed %d", seed)
-	r := rand.New(rand.NewPCG(seed, 0))
-	n := &node{t: t, name: "n1", program: mustProgram(t), dir: t.TempDir(), addr: freeAddr(t)}
-	n.startAlone("--durability", "none")
-	t.Cleanup(n.kill)
-	eventually(t, patience, "the server answers", func() bool { _, err := n.ask("PING"); return err == nil })
-	w := &wire{addr: n.addr}
-	defer w.close()
-	now := epoch // it never runs back: the server would not follow
-	for _, on := range []*subject{
-		{key: "bucket", kind: bucket, capacity: 20, count: 7, period: 250e6},
-		{key: "fixed", kind: fixed, capacity: 20, period: 1700e6},
-		{key: "sliding", kind: sliding, capacity: 20, period: 1300e6},
-	} {
-		on.epoch = epoch
-		s := &story{on: on}
-		for range 2000 {
-			now += r.Int64N(2) * r.Int64N(400e6)
-			c := call{on, take, 1 + r.Int64N(12)}
-			switch r.IntN(12) {
-			case 0, 1, 2:
-				c.verb = peek
-			case 3:
-				c.verb = exists
-			case 4:
-				if r.IntN(4) == 0 {
-					c.verb = remove
-				}
-			case 5:
-				c.cost = 21
-			}
-			replies, o, err := w.do(10*time.Second, []string{"DEBUG", "CLOCK", strconv.FormatInt(now, 10)}, c.on.command(c.verb, c.cost))
-			if o != decided || len(replies) != 2 {
-				t.Fatal(o, err, replies)
-			}
-			got, ok := parse(c, []any{replies[1], now})
-			if !ok {
-				t.Fatalf("%s: %v", describe(c, got), replies)
-			}
-			i := int64(len(s.ops))
-			s.ops = append(s.ops, porcupine.Operation{Input: c, Output: got, Call: 2 * i, Return: 2*i + 1})
-		}
-		if !s.linearizable() {
-			for n := range s.ops {
-				if !(&story{on, s.ops[:n+1]}).linearizable() {
-					for _, op := range s.ops[max(0, n-5) : n+1] {
-						t.Log(describe(op.Input, op.Output))
+	simulate(t, func(t *testing.T, b *testbed) {
+		r := seeded(t)
+		w := b.connect(b.startSingle(embedded.DurabilityNone))
+		defer w.Close()
+		now := epoch // it never runs back: the server would not follow
+		for _, on := range []*subject{
+			{key: "bucket", kind: bucket, capacity: 20, count: 7, period: 250e6},
+			{key: "fixed", kind: fixed, capacity: 20, period: 1700e6},
+			{key: "sliding", kind: sliding, capacity: 20, period: 1300e6},
+		} {
+			on.epoch = epoch
+			s := &story{on: on}
+			for range 2000 {
+				now += r.Int64N(2) * r.Int64N(400e6)
+				c := call{on, take, 1 + r.Int64N(12)}
+				switch r.IntN(12) {
+				case 0, 1, 2:
+					c.verb = peek
+				case 3:
+					c.verb = exists
+				case 4:
+					if r.IntN(4) == 0 {
+						c.verb = remove
 					}
-					t.Fatalf("%s: the model refuses the last of these", on.key)
+				case 5:
+					c.cost = 21
+				}
+				replies, o, err := exchange(w, 10*time.Second, []string{"DEBUG", "CLOCK", strconv.FormatInt(now, 10)}, c.on.command(c.verb, c.cost))
+				if o != harness.Decided || len(replies) != 2 {
+					t.Fatal(o, err, replies)
+				}
+				got, ok := parse(c, []any{replies[1], now})
+				if !ok {
+					t.Fatalf("%s: %v", describe(c, got), replies)
+				}
+				i := int64(len(s.ops))
+				s.ops = append(s.ops, porcupine.Operation{Input: c, Output: got, Call: 2 * i, Return: 2*i + 1})
+			}
+			if !s.linearizable() {
+				for n := range s.ops {
+					if !(&story{on, s.ops[:n+1]}).linearizable() {
+						for _, op := range s.ops[max(0, n-5) : n+1] {
+							t.Log(describe(op.Input, op.Output))
+						}
+						t.Fatalf("%s: the model refuses the last of these", on.key)
+					}
+				}
+			}
+			for range 20 {
+				changed := slices.Clone(s.ops)
+				op := &changed[r.IntN(len(changed))]
+				out := op.Output.(result)
+				if c := op.Input.(call); c.verb == take || c.verb == peek {
+					out.five[r.IntN(5)]++
+				} else {
+					out.n ^= 1
+				}
+				op.Output = out
+				if (&story{on, changed}).linearizable() {
+					t.Errorf("%s: the model accepts %s, which was %s", on.key, describe(op.Input, op.Output), describe(op.Input, s.ops[op.Call/2].Output))
 				}
 			}
 		}
-		for range 20 {
-			changed := slices.Clone(s.ops)
-			op := &changed[r.IntN(len(changed))]
-			out := op.Output.(result)
-			if c := op.Input.(call); c.verb == take || c.verb == peek {
-				out.five[r.IntN(5)]++
-			} else {
-				out.n ^= 1
-			}
-			op.Output = out
-			if (&story{on, changed}).linearizable() {
-				t.Errorf("%s: the model accepts %s, which was %s", on.key, describe(op.Input, op.Output), describe(op.Input, s.ops[op.Call/2].Output))
-			}
-		}
-	}
+	})
 }

@@ -16,22 +16,23 @@ var edges = []string{tagOf(movingSlot - 1), tagOf(movingSlot)}
 
 // TestValuesMoveUnderLoad moves every type of value to another shard and back.
 func TestValuesMoveUnderLoad(t *testing.T) {
-	t.Parallel()
-	s := startShards(t, mustProgram(t), []int{1, 1}, nil)
-	first := s.nodes()[0]
-	tr := startTraffic(s, edges...)
-	tr.flow(3)
-	s.finish(first, rebalance)
-	eventually(t, patience, "one of the tags is on shard 2", func() bool {
-		owner := s.owners(first)
-		return owner[movingSlot-1] == 1 && owner[movingSlot] == 2
+	simulate(t, func(t *testing.T, b *testbed) {
+		s := b.startShards([]int{1, 1}, nil)
+		first := s.nodes[0]
+		tr := startTraffic(s, edges...)
+		tr.flow(3)
+		s.finish(first, rebalance)
+		s.Eventually("one of the tags is on shard 2", func() bool {
+			owner := s.owners(first)
+			return owner[movingSlot-1] == 1 && owner[movingSlot] == 2
+		})
+		tr.flow(3)
+		s.finish(first, removal(2))
+		tr.flow(3)
+		tr.stop()
+		s.shard(2).nodes[0].Kill()
+		for _, w := range tr.check(first) {
+			t.Error(w)
+		}
 	})
-	tr.flow(3)
-	s.finish(first, removal(2))
-	tr.flow(3)
-	tr.stop()
-	s.shard(2).nodes[0].kill()
-	for _, w := range tr.check(first) {
-		t.Error(w)
-	}
 }

@@ -13,8 +13,8 @@ import (
 
 // It takes the whole machine, so only make overload runs it.
 func TestCPUOverloadCausesNoElection(t *testing.T) {
-	c := startDirect(t, 3)
-	term := c.mustLeader().info()["term"]
+	c := directProcesses(t).startCluster(3, defaultTimeouts)
+	term := raftInfo(c.nodes.AwaitLeader())["term"]
 	for range 20 * runtime.NumCPU() {
 		// The loop ends with this process, however that ends.
 		spin := exec.CommandContext(t.Context(), "sh", "-c", `while kill -0 "$PPID"; do :; done`)
@@ -24,12 +24,12 @@ func TestCPUOverloadCausesNoElection(t *testing.T) {
 		t.Cleanup(func() { _ = spin.Wait() })
 	}
 	var failed atomic.Int64
-	stop := count(c.nodes, func(*node, error) { failed.Add(1) })
+	stop := c.count(c.nodes, seeded(t), 0, func(*node, error) { failed.Add(1) })
 	during(10 * time.Minute)
 	t.Logf("%d requests were decided, %d were not", stop(), failed.Load())
 	for _, n := range c.nodes {
-		if now := n.info()["term"]; now != term {
-			t.Errorf("%s: the term has risen from %s to %s; it has won %d polls", n.name, term, now, strings.Count(n.text(), "a quorum has lost the leader"))
+		if now := raftInfo(n)["term"]; now != term {
+			t.Errorf("%s: the term has risen from %s to %s; it has won %d polls", n.Name, term, now, strings.Count(n.Log(), "a quorum has lost the leader"))
 		}
 	}
 }

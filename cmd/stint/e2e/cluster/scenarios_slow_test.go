@@ -2,10 +2,17 @@
 
 package cluster
 
-import "testing"
+import (
+	"strings"
+	"testing"
+)
 
-// TestEveryHistoryHasAnOrderWithSnapshotsAllTheTime is the same where nodes that
-// were away get a snapshot, and not the log.
+// TestEveryHistoryHasAnOrderWithSnapshotsAllTheTime has nodes that were away get a snapshot, and not the log.
 func TestEveryHistoryHasAnOrderWithSnapshotsAllTheTime(t *testing.T) {
-	everyHistory(t, 3, []string{smallSnapshots}, func(s scenario) bool { return s.small })
+	smallSnapshots(t)
+	everyHistory(t, 3, func(s scenario) bool { return s.small })
+}
+
+func TestEveryHistoryOfFiveNodesHasAnOrder(t *testing.T) {
+	everyHistory(t, 5, func(s scenario) bool { return strings.HasPrefix(s.name, "leader-") || s.name == "one-way-cuts" })
 }

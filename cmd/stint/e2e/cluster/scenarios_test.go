@@ -5,15 +5,17 @@ package cluster
 import (
 	"fmt"
 	"math/rand/v2"
-	"syscall"
+	"slices"
 	"testing"
 	"time"
+
+	"github.com/stint-dev/stint/cmd/stint/e2e/internal/harness"
+	"github.com/stint-dev/stint/cmd/stint/e2e/testnet"
 )
 
 // scenario is a way in which a cluster is disturbed under load.
 type scenario struct {
 	name   string
-	short  bool // it is part of the short form too
 	small  bool // it is tried with small snapshots too
 	pinned bool // clients stay at their node
 	// fault disturbs the cluster for about so long, and may leave it disturbed.
@@ -23,48 +25,37 @@ type scenario struct {
 var scenarios = []scenario{
 	{name: "calm", fault: func(_ *cluster, _ *rand.Rand, d time.Duration) { during(d) }},
 
-	{name: "leader-killed", short: true, small: true, fault: func(c *cluster, r *rand.Rand, d time.Duration) {
+	{name: "leader-killed", small: true, fault: func(c *cluster, r *rand.Rand, d time.Duration) {
 		until(d, func() {
 			during(between(r, 100*time.Millisecond, 500*time.Millisecond))
-			l := c.mustLeader()
-			l.kill()
-			c.mustLeader(l)
+			l := c.nodes.AwaitLeader()
+			l.Kill()
+			c.nodes.AwaitLeader(l)
 			during(between(r, 0, 300*time.Millisecond))
-			l.start()
+			l.Start()
 		})
 	}},
 
 	{name: "all-killed", small: true, fault: func(c *cluster, r *rand.Rand, d time.Duration) {
 		during(d / 2)
 		for _, i := range r.Perm(len(c.nodes)) {
-			c.nodes[i].kill()
+			c.nodes[i].Kill()
 		}
 		for _, i := range r.Perm(len(c.nodes)) {
-			c.nodes[i].start()
+			c.nodes[i].Start()
 		}
-		c.mustLeader()
+		c.nodes.AwaitLeader()
 		during(d / 4)
 	}},
 
-	{name: "leader-paused", pinned: true, fault: func(c *cluster, r *rand.Rand, d time.Duration) {
+	{name: "leader-cut-off", small: true, pinned: true, fault: func(c *cluster, r *rand.Rand, d time.Duration) {
 		until(d, func() {
 			during(between(r, 50*time.Millisecond, 300*time.Millisecond))
-			l := c.mustLeader()
-			l.pause()
-			c.mustLeader(l)
+			l := c.nodes.AwaitLeader()
+			c.Isolate(l.Name, c.nodes.Names()...)
+			c.nodes.AwaitLeader(l)
 			during(between(r, 0, 500*time.Millisecond))
-			l.resume()
-		})
-	}},
-
-	{name: "leader-cut-off", short: true, small: true, pinned: true, fault: func(c *cluster, r *rand.Rand, d time.Duration) {
-		until(d, func() {
-			during(between(r, 50*time.Millisecond, 300*time.Millisecond))
-			l := c.mustLeader()
-			c.mesh.isolate(l.name, c.names()...)
-			c.mustLeader(l)
-			during(between(r, 0, 500*time.Millisecond))
-			c.mesh.heal()
+			c.heal()
 		})
 	}},
 
@@ -72,12 +63,12 @@ var scenarios = []scenario{
 	{name: "answers-held-back", pinned: true, fault: func(c *cluster, r *rand.Rand, d time.Duration) {
 		until(d, func() {
 			during(between(r, 50*time.Millisecond, 300*time.Millisecond))
-			l := c.mustLeader()
-			for _, n := range c.followers(l) {
-				c.mesh.set(n.name, l.name, fate{held: true})
+			l := c.nodes.AwaitLeader()
+			for _, n := range c.nodes.Without(l) {
+				c.SetFault(n.Name, l.Name, testnet.Fault{Hold: true})
 			}
 			during(between(r, 100*time.Millisecond, 1200*time.Millisecond))
-			c.mesh.heal()
+			c.heal()
 		})
 	}},
 
@@ -87,14 +78,14 @@ var scenarios = []scenario{
 			if from == to {
 				return
 			}
-			f := fate{lost: true}
+			f := testnet.Fault{Drop: true}
 			if r.IntN(2) == 0 {
-				f = fate{held: true}
+				f = testnet.Fault{Hold: true}
 			}
-			c.mesh.set(from.name, to.name, f)
+			c.SetFault(from.Name, to.Name, f)
 			during(between(r, 50*time.Millisecond, 600*time.Millisecond))
 			if r.IntN(3) == 0 {
-				c.mesh.heal()
+				c.heal()
 			}
 		})
 	}},
@@ -102,7 +93,7 @@ var scenarios = []scenario{
 	{name: "slow-network", fault: func(c *cluster, r *rand.Rand, d time.Duration) {
 		for _, from := range c.nodes {
 			for _, to := range c.nodes {
-				c.mesh.set(from.name, to.name, fate{delay: between(r, time.Millisecond, 60*time.Millisecond)})
+				c.SetFault(from.Name, to.Name, testnet.Fault{Delay: between(r, time.Millisecond, 60*time.Millisecond)})
 			}
 		}
 		during(d)
@@ -112,7 +103,7 @@ var scenarios = []scenario{
 		until(d, func() {
 			n := c.nodes[r.IntN(len(c.nodes))]
 			// It may fail, as when another one is under way.
-			_, _ = n.ask("RAFT", "TRANSFER", c.nodes[r.IntN(len(c.nodes))].name)
+			_, _ = n.Do("RAFT", "TRANSFER", c.nodes[r.IntN(len(c.nodes))].Name)
 			during(between(r, 0, 100*time.Millisecond))
 		})
 	}},
@@ -120,21 +111,21 @@ var scenarios = []scenario{
 	{name: "rolling-restarts", fault: func(c *cluster, r *rand.Rand, d time.Duration) {
 		for _, i := range r.Perm(len(c.nodes)) {
 			n := c.nodes[i]
-			n.stop()
+			n.Stop()
 			during(d / 10)
-			n.start()
-			eventually(c.t, patience, "decisions can be made through "+n.name, func() bool { return n.info()["serving"] == "1" })
+			n.Start()
+			c.Eventually("decisions can be made through "+n.Name, func() bool { return raftInfo(n)["serving"] == "1" })
 		}
 	}},
 
 	{name: "snapshots", small: true, fault: func(c *cluster, r *rand.Rand, d time.Duration) {
 		until(d, func() {
 			n := c.nodes[r.IntN(len(c.nodes))]
-			_, _ = n.ask("RAFT", "SNAPSHOT")
-			n.kill()
+			_, _ = n.Do("RAFT", "SNAPSHOT")
+			n.Kill()
 			during(between(r, 0, 300*time.Millisecond))
-			n.start()
-			c.mustLeader()
+			n.Start()
+			c.nodes.AwaitLeader()
 		})
 	}},
 }
@@ -143,39 +134,41 @@ var scenarios = []scenario{
 // each kind of fault the answers that clients got are those that one server could
 // have given, one after the other, each between its question and its answer.
 func TestEveryHistoryHasAnOrder(t *testing.T) {
-	everyHistory(t, 3, nil, func(s scenario) bool { return s.short || long })
+	everyHistory(t, 3, func(scenario) bool { return true })
 }
 
-// everyHistory puts a cluster of nodes with an environment through scenarios.
-func everyHistory(t *testing.T, size int, env []string, chosen func(scenario) bool) {
-	c := newCluster(t, mustProgram(t), size, func(_ int, n *node) { n.env = env })
-	c.repair()
-	c.ready()
-	load := loadTime(t)
+// everyHistory puts a simulated cluster through each chosen scenario.
+func everyHistory(t *testing.T, size int, chosen func(scenario) bool) {
 	for _, s := range scenarios {
-		if !chosen(s) {
-			continue
+		if chosen(s) {
+			t.Run(s.name, func(t *testing.T) {
+				simulate(t, func(_ *testing.T, b *testbed) { b.startCluster(size, nil).prove(s) })
+			})
 		}
-		t.Run(s.name, func(t *testing.T) {
-			seed := rand.Uint64()
-			t.Logf("seed %d", seed)
-			for _, w := range c.suffer(t, s, rand.New(rand.NewPCG(seed, 0)), load) {
-				t.Error(w)
-			}
-			c.converged()
-		})
 	}
+}
+
+// prove fails the test if a scenario shows anything wrong.
+func (c *cluster) prove(s scenario) {
+	c.T.Helper()
+	for _, w := range c.suffer(s, seeded(c.T), loadTime(c.T)) {
+		c.T.Error(w)
+	}
+	c.converged()
+}
+
+func scenarioNamed(name string) scenario {
+	return scenarios[slices.IndexFunc(scenarios, func(s scenario) bool { return s.name == name })]
 }
 
 // leastCalls is how many calls must be decided in a scenario.
 const leastCalls = 60
 
+const provesNothing = "this proves nothing"
+
 // suffer puts the cluster through a scenario, in rounds, and tells what was wrong.
-func (c *cluster) suffer(t testing.TB, s scenario, r *rand.Rand, load time.Duration) (wrong []string) {
-	t.Helper()
-	outer := c.t
-	c.use(t)
-	defer c.use(outer)
+func (c *cluster) suffer(s scenario, r *rand.Rand, load time.Duration) (wrong []string) {
+	c.T.Helper()
 	begun := time.Now()
 	// A round in which the cluster was mostly away proves little: then there are
 	// more of them.
@@ -185,21 +178,10 @@ func (c *cluster) suffer(t testing.TB, s scenario, r *rand.Rand, load time.Durat
 		o := newRound(c, r, name, i%2 == 0)
 		o.pinned = s.pinned
 		wrong = o.run(func() { s.fault(c, r, min(load/2, lasting)) })
-		calls += o.h.count[decided]
+		calls += o.h.count[harness.Decided]
 	}
 	if calls < leastCalls && len(wrong) == 0 {
-		wrong = append(wrong, fmt.Sprintf("%s: only %d calls were decided: this proves nothing", s.name, calls))
+		wrong = append(wrong, fmt.Sprintf("%s: only %d calls were decided: %s", s.name, calls, provesNothing))
 	}
 	return wrong
 }
-
-// use has failures reported by a test.
-func (c *cluster) use(t testing.TB) {
-	c.t = t
-	for _, n := range c.nodes {
-		n.t = t
-	}
-}
-
-// pause stops the process in the middle of whatever it does.
-func (n *node) pause() { n.signal(syscall.SIGSTOP); n.stopped = true }

@@ -11,6 +11,9 @@ import (
 	"time"
 
 	"github.com/anishathalye/porcupine"
+
+	"github.com/stint-dev/stint/cmd/stint/e2e/internal/harness"
+	"github.com/stint-dev/stint/server/embedded"
 )
 
 // The load on a single node: so many connections, each of which sends so many
@@ -21,67 +24,28 @@ const (
 	deepest     = 6
 )
 
-// TestOneNodeDecidesInOneOrder is the proof that LIMITALL is one decision on a single
-// node too, whose event loops run at the same time: all that connections were
-// answered about some keys is what one command after the other would have given.
-func TestOneNodeDecidesInOneOrder(t *testing.T) {
-	for _, durability := range []string{"none", "interval"} {
-		t.Run(durability, func(t *testing.T) {
-			n := startSingle(t, "--durability", durability)
-			c := &cluster{t: t} // for what a failed test keeps
-			seed := rand.Uint64()
-			t.Logf("seed %d", seed)
-			r := rand.New(rand.NewPCG(seed, 0))
-			for i := range singleRounds {
-				h := newHistory()
-				g := n.newGroup(fmt.Sprintf("%s-%d", durability, i), i%2 == 0)
-				together(connections, r, func(id int, r *rand.Rand) { h.pipelines(t, id, n.addr, g, r) })
-				for _, w := range h.violations("single", c.keep) {
-					t.Error(w)
-				}
-				if t.Failed() {
-					return
-				}
-			}
-		})
-	}
-}
-
-// startSingle starts a node that is no cluster, with several event loops.
-func startSingle(t testing.TB, args ...string) *node {
-	t.Helper()
-	n := &node{t: t, name: "n1", program: mustProgram(t), dir: t.TempDir(), addr: freeAddr(t)}
-	n.startAlone(append(args, "--event-loops", "3")...)
-	t.Cleanup(func() {
-		n.kill()
-		if t.Failed() {
-			t.Logf("the log of the server:\n%s", tail(n.text()))
-		}
-	})
-	eventually(t, patience, "the server answers", func() bool { _, err := n.ask("PING"); return err == nil })
+// startSingle starts a node that is no cluster.
+func (b *testbed) startSingle(durability embedded.Durability) *node {
+	b.T.Helper()
+	n := b.Add("n1")
+	n.Config.Durability, n.Config.EnableDebugCommand = durability, true
+	n.Args = []string{"--event-loops=3"} // of a process
+	n.Start()
 	return n
 }
 
-// newGroup makes a group on a single node, whose clock stands from then on or runs. If
+// newGroupOn makes a group on a single node, whose clock stands from then on or runs. If
 // it runs, units come back, windows end and leases run out all the time.
-func (n *node) newGroup(name string, frozen bool) *group {
-	n.t.Helper()
-	must := func(args ...string) any {
-		v, err := n.ask(args...)
-		if err != nil {
-			n.t.Fatalf("%q: %v", args, err)
-		}
-		return v
-	}
+func newGroupOn(n *node, name string, frozen bool) *group {
 	at, window, ttl := "REAL", 20*time.Millisecond, 7*time.Millisecond
 	if frozen {
 		at, window, ttl = strconv.FormatInt(time.Now().UnixNano(), 10), time.Hour, time.Hour
 	}
-	must("DEBUG", "CLOCK", at)
-	stamp, _ := must("DEBUG", "STAMP").(int64)
+	n.Must("DEBUG", "CLOCK", at)
+	stamp, _ := n.Must("DEBUG", "STAMP").(int64)
 	units := subject{capacity: 40, count: 2000, period: int64(time.Second)}
 	g, define := newGroup(name, stamp-int64(time.Second), frozen, units, int64(window), int64(ttl))
-	must(define...)
+	n.Must(define...)
 	return g
 }
 
@@ -89,8 +53,8 @@ func (n *node) newGroup(name string, frozen bool) *group {
 func together(clients int, r *rand.Rand, do func(id int, r *rand.Rand)) {
 	var wg sync.WaitGroup
 	for id := range clients {
-		seed := r.Uint64()
-		wg.Go(func() { do(id, rand.New(rand.NewPCG(seed, 1))) })
+		r := fork(r)
+		wg.Go(func() { do(id, r) })
 	}
 	wg.Wait()
 }
@@ -98,16 +62,15 @@ func together(clients int, r *rand.Rand, do func(id int, r *rand.Rand)) {
 // pipelines is one connection. Where the clock runs, the time is asked for behind each
 // command; where it stands once, so that the server sees the keys of several
 // commands ahead.
-func (h *history) pipelines(t *testing.T, id int, addr string, g *group, r *rand.Rand) {
-	w := &wire{addr: addr}
-	defer w.close()
+func (h *history) pipelines(t *testing.T, id int, w *harness.Conn, g *group, r *rand.Rand) {
+	defer w.Close()
 	place := 0
 	for range pipelines {
 		var ops []porcupine.Operation
 		var commands [][]string
 		for k := range 1 + r.IntN(deepest) {
 			in := g.choose(r)
-			ops = append(ops, porcupine.Operation{ClientId: id, Input: queued{in, id, place + k}, Metadata: addr})
+			ops = append(ops, porcupine.Operation{ClientId: id, Input: queued{in, id, place + k}, Metadata: w.Addr()})
 			if commands = append(commands, in.command()); !g.frozen {
 				commands = append(commands, []string{"DEBUG", "STAMP"})
 			}
@@ -117,9 +80,9 @@ func (h *history) pipelines(t *testing.T, id int, addr string, g *group, r *rand
 			commands = append(commands, []string{"DEBUG", "STAMP"})
 		}
 		before := h.now()
-		replies, o, err := w.do(patience, commands...)
+		replies, o, err := exchange(w, patience, commands...)
 		after := h.now()
-		if o != decided {
+		if o != harness.Decided {
 			t.Errorf("a pipeline is not answered: %v", err)
 			return
 		}
@@ -179,50 +142,50 @@ var queuedModel = porcupine.Model{
 // prevent: clients that look at each limit, then take from each, and call it one
 // decision. One client alone may do so.
 func TestLimitsTakenOneByOneAreFound(t *testing.T) {
-	n := startSingle(t, "--durability", "none")
-	dir := t.TempDir() // nothing of it is worth keeping
-	seed := rand.Uint64()
-	t.Logf("seed %d", seed)
-	r := rand.New(rand.NewPCG(seed, 0))
-	for i := range 20 {
-		clients := connections
-		if i == 0 {
-			clients = 1
-		}
-		h := newHistory()
-		g := n.newGroup(fmt.Sprintf("one-by-one-%d", i), true)
-		together(clients, r, func(id int, r *rand.Rand) {
-			w := &wire{addr: n.addr}
-			defer w.close()
-			for range pipelines {
-				if all, ok := g.choose(r).(limitAll); ok {
-					h.oneByOne(t, id, w, all)
-				} else {
-					h.do(id, w, call{g.members[r.IntN(members)], give, 1 + r.Int64N(maxCost)})
-				}
+	simulate(t, func(t *testing.T, b *testbed) {
+		n := b.startSingle(embedded.DurabilityNone)
+		dir := t.TempDir() // nothing of it is worth keeping
+		r := seeded(t)
+		for i := range 20 {
+			clients := connections
+			if i == 0 {
+				clients = 1
 			}
-		})
-		wrong := h.violations("single", func() string { return dir })
-		if len(wrong) > 0 && i == 0 {
-			t.Fatalf("one client alone: %s", wrong[0])
+			h := newHistory()
+			g := newGroupOn(n, fmt.Sprintf("one-by-one-%d", i), true)
+			together(clients, r, func(id int, r *rand.Rand) {
+				w := b.connect(n)
+				defer w.Close()
+				for range pipelines {
+					if all, ok := g.choose(r).(limitAll); ok {
+						h.oneByOne(t, id, w, all)
+					} else {
+						h.do(id, w, call{g.members[r.IntN(members)], give, 1 + r.Int64N(maxCost)})
+					}
+				}
+			})
+			wrong := h.violations("single", func() string { return dir })
+			if len(wrong) > 0 && i == 0 {
+				t.Fatalf("one client alone: %s", wrong[0])
+			}
+			if len(wrong) > 0 {
+				return
+			}
 		}
-		if len(wrong) > 0 {
-			return
-		}
-	}
-	t.Error("limits taken one by one pass for one decision")
+		t.Error("limits taken one by one pass for one decision")
+	})
 }
 
 // oneByOne does what LIMITALL does with a LIMIT for each, and notes it as if it were one.
-func (h *history) oneByOne(t *testing.T, id int, w *wire, all limitAll) {
-	op := porcupine.Operation{ClientId: id, Input: all, Call: h.now(), Metadata: w.addr}
+func (h *history) oneByOne(t *testing.T, id int, w *harness.Conn, all limitAll) {
+	op := porcupine.Operation{ClientId: id, Input: all, Call: h.now(), Metadata: w.Addr()}
 	var r result
 	for _, v := range []verb{peek, take} {
 		r = result{}
 		refused := false
 		for _, c := range all {
 			c.verb = v
-			replies, _, err := w.do(patience, c.command(), []string{"DEBUG", "STAMP"})
+			replies, _, err := exchange(w, patience, c.command(), []string{"DEBUG", "STAMP"})
 			one, ok := c.parse(replies)
 			if !ok {
 				t.Errorf("%q: %v, %v", c.command(), replies, err)

@@ -2,13 +2,17 @@
 
 package cluster
 
-import "testing"
+import (
+	"testing"
+
+	"github.com/stint-dev/stint/cmd/stint/e2e/internal/harness"
+)
 
 // TestAMissingSyncIsFound shows that the trace of a server that does not sync
 // looks otherwise.
 func TestAMissingSyncIsFound(t *testing.T) {
 	eachLogStore(t, func(t *testing.T, store string) {
-		if wrong, ok := untimelyAnswers(t, buggyProgram(t), store, "STINT_TEST_BUG=nosync"); ok && len(wrong) == 0 {
+		if wrong, ok := untimelyAnswers(t, harness.Binary(t, "stintbugs"), store, "STINT_TEST_BUG=nosync"); ok && len(wrong) == 0 {
 			t.Error("a server that does not sync passes")
 		}
 	})

@@ -6,7 +6,6 @@ import (
 	"fmt"
 	"math"
 	"slices"
-	"time"
 
 	"github.com/anishathalye/porcupine"
 )
@@ -70,7 +69,7 @@ var tallyModel = porcupine.Model{
 }
 
 // checkTally searches for an order of the operations on one value, whose inputs are accesses.
-func checkTally(ops []porcupine.Operation, timeout time.Duration) porcupine.CheckResult {
+func checkTally(ops []porcupine.Operation) porcupine.CheckResult {
 	var all []porcupine.Operation
 	for _, op := range ops {
 		switch a := op.Input.(access); {
@@ -84,5 +83,6 @@ func checkTally(ops []porcupine.Operation, timeout time.Duration) porcupine.Chec
 		}
 		all = append(all, op)
 	}
-	return porcupine.CheckOperationsTimeout(tallyModel, all, timeout)
+	verdict, _ := search(tallyModel, all)
+	return verdict
 }

@@ -36,7 +36,7 @@ func TestTheModelOfValuesFindsWhatIsLostOrDoubled(t *testing.T) {
 		for i, a := range c.history {
 			ops = append(ops, porcupine.Operation{Input: a, Call: int64(2 * i), Return: int64(2*i + 1)})
 		}
-		if got := checkTally(ops, 0); (got == porcupine.Ok) != c.ok {
+		if got := checkTally(ops); (got == porcupine.Ok) != c.ok {
 			t.Errorf("%s: %v", name, got)
 		}
 	}

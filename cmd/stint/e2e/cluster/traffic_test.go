@@ -16,6 +16,9 @@ import (
 	"time"
 
 	"github.com/anishathalye/porcupine"
+
+	"github.com/stint-dev/stint/cmd/stint/e2e/internal/harness"
+	"github.com/stint-dev/stint/cmd/stint/e2e/testnet"
 )
 
 // traffic is clients that use all values under some hash tags through all nodes, and their history.
@@ -50,12 +53,12 @@ type request struct {
 
 // startTraffic stores all values, and starts clients that use them until check.
 func startTraffic(s *sharded, tags ...string) *traffic {
-	s.t.Helper()
+	s.T.Helper()
 	tr := &traffic{s: s, begun: time.Now()}
 	tr.serial.Store(1)
-	first := s.nodes()[0]
+	first := s.nodes[0]
 	for _, p := range valuePolicies() {
-		first.insist(strings.Fields("POLICY SET " + p)...)
+		first.Must(strings.Fields("POLICY SET " + p)...)
 	}
 	for _, tag := range tags {
 		for i := range values {
@@ -63,7 +66,7 @@ func startTraffic(s *sharded, tags ...string) *traffic {
 			if k.setup != "" {
 				commands, _ := k.commands(k.setup, tag, 0)
 				for _, c := range commands {
-					first.insist(c...)
+					first.Must(c...)
 				}
 			}
 			if k.write != "" {
@@ -73,26 +76,15 @@ func startTraffic(s *sharded, tags ...string) *traffic {
 		}
 	}
 	tr.visit(first)
-	seed := rand.Uint64()
-	s.t.Logf("seed %d", seed)
-	ctx, cancel := context.WithCancel(context.Background())
-	var all sync.WaitGroup
-	for id := range clients {
-		all.Go(func() { tr.client(ctx, id, rand.New(rand.NewPCG(seed, uint64(id)))) })
-	}
-	tr.stop = func() { cancel(); all.Wait() }
-	s.t.Cleanup(tr.stop)
+	tr.stop = spawn(s.T, seeded(s.T), tr.client)
 	return tr
 }
 
 // client sends pipelines to one node, whatever becomes of that: the clients of a deposed leader are those at risk.
 func (tr *traffic) client(ctx context.Context, id int, r *rand.Rand) {
-	nodes := tr.s.nodes()
-	w := &wire{addr: nodes[id%len(nodes)].addr}
-	defer w.close()
-	tick := time.NewTicker(4 * pace)
-	defer tick.Stop()
-	for ; ctx.Err() == nil; <-tick.C {
+	w := tr.s.connect(tr.s.nodes[id%len(tr.s.nodes)])
+	defer w.Close()
+	for think(ctx, r, 4*pace) {
 		var pipeline []request
 		for _, i := range r.Perm(len(tr.keys))[:1+r.IntN(12)] {
 			k := tr.keys[i]
@@ -112,21 +104,21 @@ func (tr *traffic) client(ctx context.Context, id int, r *rand.Rand) {
 
 // flow waits until every client has sent so many more pipelines, and has their replies or has given up.
 func (tr *traffic) flow(pipelines int64) {
-	tr.s.t.Helper()
+	tr.s.T.Helper()
 	var want [clients]int64
 	for id := range want {
 		want[id] = tr.rounds[id].Load() + pipelines
 	}
 	for id := range want {
-		eventually(tr.s.t, patience, "the clients go on", func() bool { return tr.rounds[id].Load() > want[id] })
+		tr.s.Eventually("the clients go on", func() bool { return tr.rounds[id].Load() > want[id] })
 	}
 }
 
 // visit has a node decide on every key.
 func (tr *traffic) visit(n *node) {
-	tr.s.t.Helper()
-	w := &wire{addr: n.addr}
-	defer w.close()
+	tr.s.T.Helper()
+	w := tr.s.connect(n)
+	defer w.Close()
 	var open []request
 	for _, k := range tr.keys {
 		if k.count != "" {
@@ -135,13 +127,13 @@ func (tr *traffic) visit(n *node) {
 			open = append(open, request{k, reads})
 		}
 	}
-	if !await(patience, func() bool { open = tr.send(clients, w, open...); return len(open) == 0 }) {
-		tr.s.t.Fatalf("node %s does not decide on %v in %v", n.name, open, patience)
+	if !testnet.Await(patience, func() bool { open = tr.send(clients, w, open...); return len(open) == 0 }) {
+		tr.s.T.Fatalf("node %s does not decide on %v in %v", n.Name, open, patience)
 	}
 }
 
 // send sends a pipeline, records what became of each request, and returns those that were not decided.
-func (tr *traffic) send(client int, w *wire, pipeline ...request) (open []request) {
+func (tr *traffic) send(client int, w *harness.Conn, pipeline ...request) (open []request) {
 	var commands [][]string
 	accesses, replyAt := make([]access, len(pipeline)), make([]int, len(pipeline))
 	for i, q := range pipeline {
@@ -151,10 +143,10 @@ func (tr *traffic) send(client int, w *wire, pipeline ...request) (open []reques
 		replyAt[i], commands = len(commands)+reply, append(commands, own...)
 	}
 	called := time.Since(tr.begun)
-	replies, all, _ := w.do(4*callTimeout, commands...)
+	replies, all, _ := exchange(w, 4*callTimeout, commands...)
 	returned := time.Since(tr.begun)
-	if all != decided {
-		w.close() // the rest of the pipeline may have been refused, and its SELECT with it
+	if all != harness.Decided {
+		w.Close() // the rest of the pipeline may have been refused, and its SELECT with it
 	}
 
 	tr.mu.Lock()
@@ -165,33 +157,22 @@ func (tr *traffic) send(client int, w *wire, pipeline ...request) (open []reques
 			o = outcomeOf(replies[replyAt[i]])
 		}
 		tr.count[o]++
-		if o != decided {
+		if o != harness.Decided {
 			open = append(open, q)
 		} else if !q.key.take(&a, replies[replyAt[i]]) {
-			tr.wrong = append(tr.wrong, fmt.Sprintf("%s of %v at %s after %v: unexpected reply %q", q.verb, q.key, w.addr, returned, fmt.Sprint(replies[replyAt[i]])))
+			tr.wrong = append(tr.wrong, fmt.Sprintf("%s of %v at %s after %v: unexpected reply %q", q.verb, q.key, w.Addr(), returned, fmt.Sprint(replies[replyAt[i]])))
 			continue
 		}
-		if a.unknown = o == unknown; o != notApplied && !q.key.constant() {
-			q.key.ops = append(q.key.ops, porcupine.Operation{ClientId: client, Input: a, Call: int64(called), Return: int64(returned), Metadata: w.addr})
+		if a.unknown = o == harness.Unknown; o != harness.NotApplied && !q.key.constant() {
+			q.key.ops = append(q.key.ops, porcupine.Operation{ClientId: client, Input: a, Call: int64(called), Return: int64(returned), Metadata: w.Addr()})
 		}
 	}
 	return open
 }
 
-func outcomeOf(reply any) outcome {
-	f, _ := reply.(failure)
-	switch word, _, _ := strings.Cut(string(f), " "); word {
-	case "CLUSTERDOWN":
-		return notApplied
-	case "INDETERMINATE":
-		return unknown
-	}
-	return decided
-}
-
 // take puts a reply into an access, and reports whether it can be one.
 func (k *tracked) take(a *access, reply any) (ok bool) {
-	if _, failed := reply.(failure); failed || a.verb == writes {
+	if _, failed := reply.(harness.ReplyError); failed || a.verb == writes {
 		return !failed
 	}
 	if k.timed {
@@ -213,19 +194,19 @@ func (k *tracked) take(a *access, reply any) (ok bool) {
 
 // check stops the clients, has these nodes decide on every key once more, and says what is wrong with the history.
 func (tr *traffic) check(nodes ...*node) (wrong []string) {
-	tr.s.t.Helper()
+	tr.s.T.Helper()
 	tr.stop()
 	for _, n := range nodes {
 		tr.visit(n)
 	}
-	tr.s.t.Logf("%d decided, %d not applied, %d unknown", tr.count[decided], tr.count[notApplied], tr.count[unknown])
+	tr.s.T.Logf("%d decided, %d not applied, %d unknown", tr.count[harness.Decided], tr.count[harness.NotApplied], tr.count[harness.Unknown])
 	wrong = slices.Clone(tr.wrong[:min(len(tr.wrong), 10)])
 	for _, k := range tr.keys {
-		switch checkTally(k.ops, checkTimeout) {
+		switch checkTally(k.ops) {
 		case porcupine.Illegal:
 			wrong = append(wrong, fmt.Sprintf("%v: no order of its %d operations gives these replies; see %s", k, len(k.ops), tr.keep(k)))
 		case porcupine.Unknown:
-			wrong = append(wrong, fmt.Sprintf("%v: %d operations could not be checked in %v: %s", k, len(k.ops), checkTimeout, unchecked))
+			wrong = append(wrong, fmt.Sprintf("%v: %d operations could not be checked in %d steps: %s", k, len(k.ops), maxSteps, unchecked))
 		}
 	}
 	return wrong
@@ -237,9 +218,9 @@ func (tr *traffic) keep(k *tracked) (path string) {
 	for _, op := range k.ops {
 		fmt.Fprintf(&text, "%v – %v\tclient %d\t%v\t(%v)\n", time.Duration(op.Call), time.Duration(op.Return), op.ClientId, op.Input, op.Metadata)
 	}
-	path = filepath.Join(tr.s.shard(1).keep(), k.String()+".txt")
+	path = filepath.Join(tr.s.keep(), k.String()+".txt")
 	if err := os.WriteFile(path, []byte(text.String()), 0o600); err != nil {
-		tr.s.t.Error(err)
+		tr.s.T.Error(err)
 	}
 	return path
 }

@@ -4,65 +4,64 @@ package cluster
 
 import (
 	"os"
-	"os/exec"
 	"path/filepath"
 	"strconv"
 	"strings"
 	"testing"
 	"time"
 
+	"github.com/stint-dev/stint/cmd/stint/e2e/internal/harness"
 	"github.com/stint-dev/stint/engine"
 )
+
+// These nodes are processes, because each takes its format level from its own environment.
 
 // TestAClusterIsUpgradedNodeByNode rolls from this source (make compat starts from the
 // releases) to a program that knows a format level more, while units are taken. What is
 // written is raised when the last node knows it, and not before; from then on the
 // older program can neither join nor start.
 func TestAClusterIsUpgradedNodeByNode(t *testing.T) {
-	now := mustProgram(t)
-	next, err := build("next", "-tags", "stintbugs")
-	if err != nil {
-		t.Fatal(err)
-	}
-	c := startCluster(t, now, nil)
+	t.Parallel()
+	next := harness.Binary(t, "stintbugs")
+	c := processes(t).startCluster(3, nil)
 	take := []string{"THROTTLE", "upgraded", "1000", "1/h"}
 	units := int64(0)
 	spend := func() {
 		t.Helper()
 		for _, n := range c.nodes {
-			w := &wire{addr: n.addr}
-			_, o, err := w.do(10*time.Second, take)
-			w.close()
-			if o != decided {
-				t.Fatalf("node %s decides nothing: %v", n.name, err)
+			w := c.connect(n)
+			_, o, err := exchange(w, 10*time.Second, take)
+			w.Close()
+			if o != harness.Decided {
+				t.Fatalf("node %s decides nothing: %v", n.Name, err)
 			}
 			units++
 		}
 	}
-	level := func(n *node) string { return n.info()["format_level"] }
+	level := func(n *node) string { return raftInfo(n)["format_level"] }
 	spend()
 	higher := strconv.Itoa(engine.FormatLevel + 1)
 	for i, n := range c.nodes {
-		n.stop()
-		n.program, n.env = next, append(n.env, "STINT_TEST_LEVEL="+higher)
-		n.start()
+		n.Stop()
+		n.Program, n.Env = next, []string{"STINT_TEST_LEVEL=" + higher}
+		n.Start()
 		c.ready()
 		spend()
 		if i == len(c.nodes)-1 {
 			continue
 		}
 		// The newest leads, and is the one to raise the level; but not yet.
-		c.must("RAFT", "TRANSFER", n.name)
+		c.must("RAFT", "TRANSFER", n.Name)
 		until(time.Second, func() {
 			for _, other := range c.nodes {
 				if level(other) == higher {
-					t.Fatalf("node %s writes at level %s before all nodes know it", other.name, higher)
+					t.Fatalf("node %s writes at level %s before all nodes know it", other.Name, higher)
 				}
 			}
 			during(electionTimeout / 20)
 		})
 	}
-	eventually(t, patience, "all nodes write at the new level", func() bool {
+	c.Eventually("all nodes write at the new level", func() bool {
 		for _, n := range c.nodes {
 			if level(n) != higher {
 				return false
@@ -71,58 +70,55 @@ func TestAClusterIsUpgradedNodeByNode(t *testing.T) {
 		return true
 	})
 	for _, n := range c.nodes {
-		if left := n.remaining(take); left != 1000-units {
-			t.Errorf("node %s: %d units are left, want %d", n.name, left, 1000-units)
+		if left := remaining(n, take); left != 1000-units {
+			t.Errorf("node %s: %d units are left, want %d", n.Name, left, 1000-units)
 		}
 	}
 	c.converged()
 	// Back to the older program, with its folder and with an empty one.
-	old := c.followers(c.mustLeader())[0]
-	old.stop()
-	old.program, old.env = now, nil
-	out, err := exec.Command(now, "--addr", old.addr, "--dir", old.dir, "--node-id", old.name, "--raft-addr", old.raft, "--raft-advertise", old.door).CombinedOutput()
-	if err == nil || !strings.Contains(string(out), "a newer version of stint is needed") {
-		t.Errorf("an older program with the state of a newer one: %v: %s", err, tail(string(out)))
+	old := c.nodes.Without(c.nodes.AwaitLeader())[0]
+	old.Stop()
+	old.Program, old.Env = "", nil
+	if code, _, log := harness.Run(t, harness.Command{Args: old.Flags()}); code == 0 || !strings.Contains(log, "a newer version of stint is needed") {
+		t.Errorf("an older program with the state of a newer one: exit code %d:\n%s", code, log)
 	}
-	old.wipe()
-	old.start()
-	eventually(t, patience, "the older program is told why it cannot join", func() bool {
-		return strings.Contains(old.text(), "it needs a newer version of stint")
+	old.Wipe()
+	old.Start()
+	c.Eventually("the older program is told why it cannot join", func() bool {
+		return strings.Contains(old.Log(), "it needs a newer version of stint")
 	})
-	if role := c.mustLeader(old).roleOf(old.name); role == "non-voter" {
+	if membersOf(c.nodes.AwaitLeader(old))[old.Name]["role"] == "non-voter" {
 		t.Error("the older program was taken in")
 	}
-	old.kill()
+	old.Kill()
 }
 
 // TestAPoliciesFileWaitsForTheLastNode gives two new nodes a file with a kind of limit that the third cannot read.
 func TestAPoliciesFileWaitsForTheLastNode(t *testing.T) {
-	program, err := build("next", "-tags", "stintbugs")
-	if err != nil {
-		t.Fatal(err)
-	}
+	t.Parallel()
 	file := filepath.Join(t.TempDir(), "policies.yaml")
 	if err := os.WriteFile(file, []byte("policies:\n  quota: {calendar-window: {limit: 5, period: month}}\n"), 0o600); err != nil {
 		t.Fatal(err)
 	}
-	c := startCluster(t, program, func(i int, n *node) {
-		if n.env = []string{"STINT_POLICIES=" + file}; i == 2 {
-			n.env = []string{"STINT_TEST_LEVEL=2"}
+	c := processes(t).startCluster(3, func(i int, n *node) {
+		n.Program = harness.Binary(t, "stintbugs")
+		if n.Config.PoliciesFile = file; i == 2 {
+			n.Config.PoliciesFile, n.Env = "", []string{"STINT_TEST_LEVEL=2"}
 		}
 	})
 	ask := []string{"LIMIT", "quota", "k"}
-	c.must("RAFT", "TRANSFER", c.nodes[0].name)
-	eventually(t, patience, "the first node leads", func() bool { return c.leader() == c.nodes[0] })
+	c.must("RAFT", "TRANSFER", c.nodes[0].Name)
+	c.Eventually("the first node leads", func() bool { return c.nodes.Leader() == c.nodes[0] })
 	c.ready()
-	if _, err := c.nodes[0].ask(ask...); err == nil || !strings.Contains(c.nodes[0].text(), "as soon as all nodes run this version") {
-		t.Errorf("with an old node: %v, and the log\n%s", err, tail(c.nodes[0].text()))
+	if _, err := c.nodes[0].Do(ask...); err == nil || !strings.Contains(c.nodes[0].Log(), "as soon as all nodes run this version") {
+		t.Errorf("with an old node: %v, and the log\n%s", err, c.nodes[0].LogTail())
 	}
 	old := c.nodes[2]
-	old.stop()
-	old.env = nil
-	old.start()
-	eventually(t, patience, "the file is applied", func() bool {
-		_, err := old.ask(ask...)
+	old.Stop()
+	old.Env = nil
+	old.Start()
+	c.Eventually("the file is applied", func() bool {
+		_, err := old.Do(ask...)
 		return err == nil
 	})
 }

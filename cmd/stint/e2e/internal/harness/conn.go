@@ -30,6 +30,9 @@ type Conn struct {
 // Conn returns a client of addr on the machine with the name from.
 func (c *Cluster) Conn(from, addr string) *Conn { return &Conn{addr: addr, dial: c.Dialer(from)} }
 
+// Addr returns the address that the client connects to.
+func (c *Conn) Addr() string { return c.addr }
+
 // ReplyError is an error reply.
 type ReplyError string
 

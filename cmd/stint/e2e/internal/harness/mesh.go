@@ -103,7 +103,7 @@ func (m *mesh) change(f func()) {
 // resets reports whether a connection must end now. The caller holds m.mu.
 func (m *mesh) resets(s *link) bool {
 	there, back := m.faults[direction{s.from, s.to}], m.faults[direction{s.to, s.from}]
-	return m.closed || there.Refuse || back.Refuse || s.torn && !there.Drop && !back.Drop
+	return m.closed || there.Refuse || s.torn && !there.Drop && !back.Drop
 }
 
 // link is one connection between two nodes.

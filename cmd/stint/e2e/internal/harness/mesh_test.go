@@ -135,7 +135,7 @@ func TestARefusalEndsOldAndNewConnections(t *testing.T) {
 	m.proxy("n1", echo(t))
 	proxy := m.proxy("n2", echo(t))
 	old := visit(t, proxy)
-	m.setFault("n2", "n1", testnet.Fault{Refuse: true})
+	m.setFault("n1", "n2", testnet.Fault{Refuse: true})
 	wantClosed(t, old)
 	c, err := net.Dial("tcp", proxy)
 	if err != nil {

@@ -1,64 +1,59 @@
-//go:build unix && slow
+//go:build unix
 
 package cluster
 
 import (
 	"context"
+	"errors"
 	"fmt"
+	"net"
 	"net/http"
 	"os"
 	"path/filepath"
 	"strings"
-	"testing"
+	"time"
 
 	common "github.com/envoyproxy/go-control-plane/envoy/extensions/common/ratelimit/v3"
 	rls "github.com/envoyproxy/go-control-plane/envoy/service/ratelimit/v3"
 	"google.golang.org/grpc"
 	"google.golang.org/grpc/credentials/insecure"
+
+	"github.com/stint-dev/stint/cmd/stint/e2e/internal/harness"
 )
 
 // fronts are the files and ports with which nodes serve gateways. A policy P counts by the header X-P, and by the
 // descriptor P of the domain "d".
 type fronts struct {
-	t     *testing.T
-	flags []string
-	http  map[*node]string
+	*testbed
+	rules, envoyRules string
 }
 
-func newFronts(t *testing.T, policies ...string) *fronts {
+func (b *testbed) newFronts(policies ...string) *fronts {
 	rules, envoy := "rules:\n", "domain: d\ndescriptors:\n"
 	for _, p := range policies {
 		rules += fmt.Sprintf("- {policy: %s, key: 'header:X-%s', no-key: pass}\n", p, strings.ToUpper(p[:1])+p[1:])
 		envoy += fmt.Sprintf("- {key: %s, policy: %[1]s}\n", p)
 	}
-	f, dir := &fronts{t: t, http: map[*node]string{}}, t.TempDir()
-	for flag, text := range map[string]string{"rules": rules, "envoy-rules": envoy} {
-		path := filepath.Join(dir, flag+".yaml")
-		if err := os.WriteFile(path, []byte(text), 0o600); err != nil {
-			t.Fatal(err)
-		}
-		f.flags = append(f.flags, "--"+flag, path)
+	dir := b.T.TempDir()
+	f := &fronts{b, filepath.Join(dir, "rules.yaml"), filepath.Join(dir, "envoy.yaml")}
+	if err := errors.Join(os.WriteFile(f.rules, []byte(rules), 0o600), os.WriteFile(f.envoyRules, []byte(envoy), 0o600)); err != nil {
+		b.T.Fatal(err)
 	}
 	return f
 }
 
 // serve gives a node that is not started the files and a port.
 func (f *fronts) serve(_ int, n *node) {
-	f.http[n] = freeAddr(f.t)
-	n.args = append(append(n.args, f.flags...), "--http-addr", f.http[n])
+	n.Config.HTTPAddr, n.Config.RulesFile, n.Config.EnvoyRulesPath = f.Addr(), f.rules, f.envoyRules
 }
 
 // sidecar starts a sidecar of a node, and returns when it knows the policies.
 func (f *fronts) sidecar(upstream *node) *node {
-	n := &node{t: f.t, name: "sidecar", program: upstream.program, addr: freeAddr(f.t)}
+	n := f.AddSidecar("sidecar", harness.Group{upstream})
 	f.serve(0, n)
-	n.launch(append(n.args, "--addr", n.addr, "--upstream", upstream.addr, "--sidecars", "2", "--decision-timeout", "30s"))
-	f.t.Cleanup(n.kill)
-	eventually(f.t, patience, "the sidecar has read the policies", func() bool {
-		v, _ := n.ask("INFO")
-		_, rest, _ := strings.Cut(fmt.Sprint(v), "upstream_policies_read_time:")
-		return rest != "" && rest[0] != '0'
-	})
+	n.Config.Upstream.Sidecars, n.Config.DecisionTimeout = 2, 30*time.Second
+	n.Start()
+	f.Eventually("the sidecar has read the policies", func() bool { return n.Info("INFO").Int("upstream_policies_read_time") != 0 })
 	return n
 }
 
@@ -84,19 +79,21 @@ type front struct {
 
 // of returns the front ends of a node. They are safe for concurrent use.
 func (f *fronts) of(n *node) []front {
-	conn, err := grpc.NewClient("passthrough:///"+f.http[n], grpc.WithTransportCredentials(insecure.NewCredentials()), grpc.WithNoProxy())
+	dial := f.Dialer("gateway")
+	conn, err := grpc.NewClient("passthrough:///"+n.Config.HTTPAddr, grpc.WithTransportCredentials(insecure.NewCredentials()),
+		grpc.WithContextDialer(func(ctx context.Context, addr string) (net.Conn, error) { return dial(ctx, "tcp", addr) }))
 	if err != nil {
-		f.t.Fatal(err)
+		f.T.Fatal(err)
 	}
-	web := &http.Client{Timeout: patience, Transport: &http.Transport{MaxIdleConnsPerHost: clients}}
-	f.t.Cleanup(func() { _ = conn.Close(); web.CloseIdleConnections() })
+	web := &http.Client{Timeout: patience, Transport: &http.Transport{DialContext: dial, MaxIdleConnsPerHost: clients}}
+	f.T.Cleanup(func() { _ = conn.Close(); web.CloseIdleConnections() })
 	return []front{
 		{
-			name: "RESP", send: n.limitAll,
+			name: "RESP", send: func(all ...charge) verdict { return checkOverRESP(n, all) },
 			key: func(c charge) string { return c.key },
 		},
 		{
-			name: "check", gateway: true, send: func(all ...charge) verdict { return checkOverHTTP(web, f.http[n], all) },
+			name: "check", gateway: true, send: func(all ...charge) verdict { return checkOverHTTP(web, n.Config.HTTPAddr, all) },
 			key: func(c charge) string { return "header:" + http.CanonicalHeaderKey("X-"+c.policy) + "=" + c.key },
 		},
 		{
@@ -106,8 +103,8 @@ func (f *fronts) of(n *node) []front {
 	}
 }
 
-// limitAll sends LIMIT for one limit, and LIMITALL for more.
-func (n *node) limitAll(all ...charge) verdict {
+// checkOverRESP sends LIMIT for one limit, and LIMITALL for more.
+func checkOverRESP(n *node, all []charge) verdict {
 	command := []string{"LIMIT"}
 	if len(all) > 1 {
 		command[0] = "LIMITALL"
@@ -115,8 +112,8 @@ func (n *node) limitAll(all ...charge) verdict {
 	for _, c := range all {
 		command = append(command, c.policy, c.key, "1")
 	}
-	reply, err := n.ask(command...)
-	if f, replied := err.(failure); replied && outcomeOf(f) == decided {
+	reply, err := n.Do(command...)
+	if f, replied := err.(harness.ReplyError); replied && outcomeOf(f) == harness.Decided {
 		return verdict(f)
 	}
 	switch n, _ := at(0)(reply); {
@@ -169,9 +166,8 @@ func checkAsEnvoy(conn *grpc.ClientConn, all []charge) verdict {
 }
 
 // used is how much of a limit its shard has counted.
-func (n *node) used(f front, c charge) int64 {
-	n.t.Helper()
-	reply := n.insist("LIMIT", c.policy, f.key(c), "0", "PEEK")
+func (f front) used(n *node, c charge) int64 {
+	reply := n.Must("LIMIT", c.policy, f.key(c), "0", "PEEK")
 	limit, _ := at(1)(reply)
 	remaining, _ := at(2)(reply)
 	return limit - remaining

@@ -1,3 +1,5 @@
+//go:build integration
+
 package cluster
 
 import (
@@ -7,8 +9,11 @@ import (
 	"os/exec"
 	"path/filepath"
 	"strings"
-	"syscall"
 	"testing"
+
+	"github.com/stint-dev/stint/cmd/stint/e2e/internal/harness"
+	"github.com/stint-dev/stint/cmd/stint/e2e/testnet"
+	"github.com/stint-dev/stint/server/embedded"
 )
 
 // TestAnAnswerFollowsTheSync looks at the system calls of a strict node, because
@@ -16,7 +21,7 @@ import (
 // test sees whether it was synced.
 func TestAnAnswerFollowsTheSync(t *testing.T) {
 	eachLogStore(t, func(t *testing.T, store string) {
-		if wrong, ok := untimelyAnswers(t, mustProgram(t), store); ok && len(wrong) > 0 {
+		if wrong, ok := untimelyAnswers(t, harness.Binary(t), store); ok && len(wrong) > 0 {
 			t.Errorf("%d answers, the first: %s", len(wrong), wrong[0])
 		}
 	})
@@ -32,36 +37,24 @@ func untimelyAnswers(t *testing.T, program, store string, env ...string) (wrong 
 		t.Log("strace is not installed: not tried")
 		return nil, false
 	}
-	dir := t.TempDir()
-	n := &node{t: t, name: "n1", program: strace, dir: filepath.Join(dir, "state"), addr: freeAddr(t), env: env}
-	trace := filepath.Join(dir, "trace")
-	n.cmd = exec.Command(strace, "-f", "-qq", "-s", "32", "-o", trace, "-e", "trace=pwrite64,fdatasync,fsync,write,sendto,writev",
-		program, "--addr", n.addr, "--dir", n.dir, "--durability", "strict", "--raft-log", store)
-	n.cmd.Env = append(cleanEnv(), env...)
-	n.cmd.Stderr = n
-	// The tracer and the server end together.
-	n.cmd.SysProcAttr = &syscall.SysProcAttr{Setpgid: true}
-	if err := n.cmd.Start(); err != nil {
-		t.Fatal(err)
-	}
-	end := func() {
-		_ = syscall.Kill(-n.cmd.Process.Pid, syscall.SIGKILL)
-		_ = n.cmd.Wait()
-	}
-	defer end()
+	b, trace := processes(t), filepath.Join(t.TempDir(), "trace")
+	n := b.Add("n1")
+	n.Config.Durability, n.Config.Raft.Log = embedded.DurabilityStrict, store
+	// The tracer and the server are one process group, and end together.
+	traced := harness.Launch(t, harness.Command{Program: strace, Env: env, Output: n, Group: true, Args: append([]string{
+		"-f", "-qq", "-s", "32", "-o", trace, "-e", "trace=pwrite64,fdatasync,fsync,write,sendto,writev", program,
+	}, n.Flags()...)})
 	const answers = 50
-	w := &wire{addr: n.addr}
-	defer w.close()
-	if !await(patience, func() bool { _, o, _ := w.do(patience, []string{"PING"}); return o == decided }) {
-		t.Fatalf("the server does not answer under strace:\n%s", tail(n.text()))
-	}
+	w := b.connect(n)
+	defer w.Close()
 	for i := range answers {
 		take := []string{"THROTTLE", fmt.Sprintf("sync-%d", i), "7777", "1/h"}
-		if !await(patience, func() bool { _, o, _ := w.do(patience, take); return o == decided }) {
-			t.Fatalf("nothing can be decided:\n%s", tail(n.text()))
+		if !testnet.Await(patience, func() bool { _, err := w.Do(patience, take...); return err == nil }) {
+			t.Fatalf("nothing can be decided under strace:\n%s", n.LogTail())
 		}
 	}
-	end()
+	n.Must("PING") // strace may write a line after the client has read its reply
+	traced.Kill()
 	seen, cheap, wrong := readTrace(t, trace)
 	// A few answers follow other entries as well, such as those of the start.
 	if store == "wal" && len(wrong) == 0 && cheap < answers*3/4 {

@@ -1,10 +1,9 @@
-//go:build unix && slow
+//go:build unix && integration && !race
 
 package cluster
 
 import (
 	"fmt"
-	"math/rand/v2"
 	"testing"
 	"time"
 )
@@ -13,42 +12,42 @@ import (
 // leads, and after all were down at once, time goes on as it should: an hour ahead
 // every limit would be full again.
 func TestAClockThatIsWrongIsNotFollowed(t *testing.T) {
-	for _, offset := range []string{"1h", "-1h"} {
-		t.Run(offset, func(t *testing.T) {
-			c := startCluster(t, mustProgram(t), func(i int, n *node) {
-				if i == 1 {
-					n.env = []string{"STINT_TEST_CLOCK_OFFSET=" + offset}
+	for _, offset := range []time.Duration{time.Hour, -time.Hour} {
+		t.Run(offset.String(), func(t *testing.T) {
+			simulate(t, func(t *testing.T, b *testbed) {
+				c := b.startCluster(3, func(i int, n *node) {
+					if i == 1 {
+						n.Clock.Step(offset)
+					}
+				})
+				r := seeded(t)
+				for i, fault := range []func(){
+					func() {
+						until(time.Second, func() {
+							_, _ = c.nodes.AwaitLeader().Do("RAFT", "TRANSFER", c.nodes[r.IntN(3)].Name)
+							during(100 * time.Millisecond)
+						})
+					},
+					func() { c.must("RAFT", "TRANSFER", "n2"); during(time.Second) },
+					func() {
+						for _, n := range c.nodes {
+							n.Kill()
+						}
+						for _, n := range c.nodes {
+							n.Start()
+						}
+						c.nodes.AwaitLeader()
+						during(time.Second)
+					},
+				} {
+					o := newRound(c, r, fmt.Sprintf("clock-%s-%d", offset, i), false)
+					for _, w := range o.run(fault) {
+						t.Error(w)
+					}
+					o.compareClocks(t, offset < 0)
 				}
+				c.converged()
 			})
-			seed := rand.Uint64()
-			t.Logf("seed %d", seed)
-			r := rand.New(rand.NewPCG(seed, 0))
-			for i, fault := range []func(){
-				func() {
-					until(time.Second, func() {
-						_, _ = c.mustLeader().ask("RAFT", "TRANSFER", c.nodes[r.IntN(3)].name)
-						during(100 * time.Millisecond)
-					})
-				},
-				func() { c.must("RAFT", "TRANSFER", "n2"); during(time.Second) },
-				func() {
-					for _, n := range c.nodes {
-						n.kill()
-					}
-					for _, n := range c.nodes {
-						n.start()
-					}
-					c.mustLeader()
-					during(time.Second)
-				},
-			} {
-				o := newRound(c, r, fmt.Sprintf("clock-%s-%d", offset, i), false)
-				for _, w := range o.run(fault) {
-					t.Error(w)
-				}
-				o.compareClocks(t, offset[0] == '-')
-			}
-			c.converged()
 		})
 	}
 }
