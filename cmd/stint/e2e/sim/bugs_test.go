@@ -32,7 +32,7 @@ func TestSeededBugsAreFound(t *testing.T) {
 				}
 				tried++
 				var found []violation
-				harness.Simulate(t, func(_ *testing.T, c *harness.Cluster) { found = run(c, p) })
+				harness.Simulate(t, func(_ *testing.T, c *harness.Cluster) { found = run(c, p).check() })
 				for _, v := range found {
 					if slices.Contains(b.breaks, v.invariant) {
 						first, _, _ := strings.Cut(v.String(), "\n")

@@ -362,7 +362,7 @@ func sendGo(c *caller, r *request) (err error) {
 	if err != nil {
 		return err
 	}
-	r.allowed = all.Allowed
+	r.allowed, r.fromLoan = all.Allowed, all.Local
 	for _, result := range each {
 		r.rows = append(r.rows, row{result.Reason, result.Limit, result.Remaining, result.ResetAfter})
 	}

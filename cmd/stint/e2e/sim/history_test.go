@@ -27,6 +27,7 @@ type request struct {
 	effect      harness.Outcome // Decided: the response tells what was charged
 	allowed     bool
 	rows        []row  // for each key, unless there is an error
+	fromLoan    bool   // a Go client has decided it
 	ownMode     bool   // a Go client's failure mode has answered, and its Stats count that
 	unexplained string // what the node did not show when its failure mode allowed the request
 }

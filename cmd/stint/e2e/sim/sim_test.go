@@ -38,6 +38,7 @@ func TestSystem(t *testing.T) {
 		spread(t, seeds)
 		return
 	}
+	seen := coverage{}
 	for seed := first; seed <= last; seed++ {
 		t.Run(fmt.Sprint(seed), func(t *testing.T) {
 			p := newPlan(seed)
@@ -47,12 +48,18 @@ func TestSystem(t *testing.T) {
 				}
 			}()
 			harness.Simulate(t, func(t *testing.T, c *harness.Cluster) {
-				violations := run(c, p)
+				h := run(c, p)
+				seen.add(h)
+				violations := h.check()
 				for _, v := range violations[:min(len(violations), 5)] {
 					t.Error(v)
 				}
 			})
 		})
+	}
+	t.Log(seen)
+	if missing := seen.missing(); seen["seeds"] >= 24 && missing != nil {
+		t.Errorf("so many seeds prove too little: they have not seen %q", missing)
 	}
 }
 
@@ -72,8 +79,8 @@ func spread(t *testing.T, seeds int) {
 	}
 }
 
-// run carries a plan out and returns the invariants that were violated.
-func run(c *harness.Cluster, p *plan) []violation {
+// run carries a plan out and returns what has happened.
+func run(c *harness.Cluster, p *plan) *history {
 	s := deploy(c, p)
 	stop := s.startTraffic()
 	defer stop()
@@ -83,5 +90,5 @@ func run(c *harness.Cluster, p *plan) []violation {
 	if s.awaitService() {
 		s.readAll()
 	}
-	return s.history.check()
+	return s.history
 }
