@@ -9,6 +9,7 @@ import (
 	"math"
 	"slices"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	"github.com/stint-dev/stint/cmd/stint/e2e/internal/harness"
@@ -16,10 +17,11 @@ import (
 
 // request is one request with its response. Times are since the start of the traffic.
 type request struct {
-	via  *frontEnd
-	node *harness.Node
-	keys []key
-	cost int64 // for each key
+	via   *frontEnd
+	node  *harness.Node
+	keys  []key
+	cost  int64 // for each key
+	final bool  // it reads the key when all else has ended
 
 	caller      string
 	begin, end  time.Duration
@@ -52,7 +54,7 @@ func (r *request) mode() string {
 func (r *request) decided() bool { return r.err == nil && r.mode() == "" }
 
 func (r *request) String() string {
-	text := fmt.Sprintf("%v–%v %s → %s: %s %v cost %d: ", r.begin, r.end, r.caller, r.node.Name, r.via.name, r.keys, r.cost)
+	text := fmt.Sprintf("%v–%v %s → %s: %s %v cost %d: ", r.begin.Truncate(time.Microsecond), r.end.Truncate(time.Microsecond), r.caller, r.node.Name, r.via.name, r.keys, r.cost)
 	if r.err != nil {
 		return fmt.Sprintf("%s%v (%v)", text, r.err, r.effect)
 	}
@@ -67,6 +69,7 @@ func (r *request) String() string {
 type history struct {
 	start   time.Time
 	sharded bool
+	last    atomic.Int64 // that now has returned
 
 	mu         sync.Mutex
 	requests   map[key][]*request
@@ -90,7 +93,15 @@ func newHistory(p *plan) *history {
 	return &history{start: time.Now(), sharded: p.sharded(), requests: map[key][]*request{}, permits: map[string][]permit{}, blocks: map[key]*blocking{}}
 }
 
-func (h *history) now() time.Duration { return time.Since(h.start) }
+// now never returns the same time twice, so it also orders what happens at one instant of virtual time.
+func (h *history) now() time.Duration {
+	for {
+		last := h.last.Load()
+		if next := max(last+1, int64(time.Since(h.start))); h.last.CompareAndSwap(last, next) {
+			return time.Duration(next)
+		}
+	}
+}
 
 func (h *history) add(r *request) {
 	h.mu.Lock()

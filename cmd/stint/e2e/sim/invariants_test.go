@@ -23,6 +23,7 @@ const (
 	silent     invariant = "a failure mode allows, and the node does not show it"
 	backwards  invariant = "the time of a key runs backwards"
 	unexpected invariant = "a valid request gets an error that is no outage"
+	outdated   invariant = "an edit of a limit is lost"
 	stuck      invariant = "service does not resume"
 )
 
@@ -72,7 +73,7 @@ func (h *history) charge(k key, r *request) (certain, possible int64) {
 
 // count returns the key's count after a request, if the response tells it. Borrowers only estimate it.
 func (r *request) count(k key) (n int64, told bool) {
-	if r.err != nil || len(r.keys) > 1 && !r.allowed || k.policy.name == hot && r.caller != harness.Operator {
+	if r.err != nil || len(r.keys) > 1 && !r.allowed || k.policy.name == hot && !r.final {
 		return 0, false
 	}
 	w := r.row(k)
@@ -111,7 +112,7 @@ func (h *history) judge(k key, r *request) (broken invariant, why string) {
 		if other.end <= r.end {
 			granted += certain
 		}
-		if other != r && other.end <= r.begin { // a request takes time to arrive
+		if other.end < r.begin {
 			least += certain
 			if w := r.row(k); k.algorithm == "fixed-window" && certain > 0 && other.row(k).reset > 0 && w.reset > other.row(k).reset {
 				return backwards, fmt.Sprintf("its window ended in %v at %v", other.row(k).reset, other.end)
@@ -128,8 +129,10 @@ func (h *history) judge(k key, r *request) (broken invariant, why string) {
 	switch limit := h.limitAt(k, r.end); {
 	case granted > limit || w.limit > limit:
 		return exceeded, fmt.Sprintf("%d units are granted at a limit of %d", granted, limit)
-	case own > 0 && b != nil && r.begin > b.acknowledged+grace && r.end < b.lifted:
+	case r.allowed && b != nil && r.begin > b.acknowledged+grace && r.end < b.lifted:
 		return unblocked, fmt.Sprintf("it was blocked at %v", b.acknowledged)
+	case r.final && told && w.limit != limit:
+		return outdated, fmt.Sprintf("the limit should be %d", limit)
 	case w.reason == "blocked" && (b == nil || r.end < b.sent):
 		return misjudged, "nobody has blocked it"
 	case told && count < least:
@@ -145,7 +148,7 @@ func (h *history) judge(k key, r *request) (broken invariant, why string) {
 // highestSeen returns the highest count of a key that a response had told before a time.
 func (h *history) highestSeen(k key, before time.Duration) (highest int64) {
 	for _, r := range h.requests[k] {
-		if n, told := r.count(k); told && r.end <= before && k.policy.name != hot { // returned loans lower the count
+		if n, told := r.count(k); told && r.end < before && k.policy.name != hot { // returned loans lower the count
 			highest = max(highest, n)
 		}
 	}

@@ -40,6 +40,7 @@ func TestEachInvariantCanFail(t *testing.T) {
 		"a block is ignored":                {requests: []request{granted(2)}, block: &blocking{0, 0, never}, want: unblocked},
 		"a block comes from nowhere":        {requests: []request{denied("blocked", 0)}, want: misjudged},
 		"a request that fits is denied":     {requests: []request{denied("quota", 3)}, want: misjudged},
+		"a raised limit is not in force":    {requests: []request{{final: true, allowed: true, rows: []row{{"ok", 2, 1, 0}}}}, want: outdated},
 		"a failure mode hides":              {requests: []request{hidden}, want: silent},
 		"a decision is before the last":     {requests: []request{granted(2), earlier}, want: backwards},
 		"an error is not that of an outage": {requests: []request{{err: errors.New("ERR")}}, want: unexpected},

@@ -56,7 +56,7 @@ func deploy(c *harness.Cluster, p *plan) *system {
 	for i, g := range s.shards {
 		for _, n := range g {
 			s.serve(n, p.fail)
-			n.Config.PoliciesFile = filepath.Join(s.dir, "policies.yaml")
+			n.Config.PoliciesFile, n.Config.ClusterAddr = filepath.Join(s.dir, "policies.yaml"), c.Addr()
 			if n.Config.Raft.Addr != "" {
 				n.Config.Raft.Log, n.Config.Raft.AwaitShard = p.raftLog, i > 0
 				n.Clock.Step(p.skew[i])

@@ -167,19 +167,13 @@ func (s *system) awaitService() (resumed bool) {
 	}
 	for i, c := range s.callers {
 		for j, via := range c.frontEnds() {
-			k := key{s.plan.policies[0], byHeader, 200 + i}
-			for _, of := range []policy{s.plan.policies[0], throttle, incr} {
-				for f := range families {
-					if other := (key{of, f, k.number}); !via.reaches(k, c.nodes[0]) {
-						k = other
-					}
-				}
-			}
-			if !via.reaches(k, c.nodes[0]) {
+			fresh := []key{{s.plan.policies[0], byHeader, 200 + i}, {s.plan.policies[0], byDescriptor, 200 + i}, {throttle, byHeader, 200 + i}, {incr, byHeader, 200 + i}}
+			reached := slices.IndexFunc(fresh, func(k key) bool { return via.reaches(k, c.nodes[0]) })
+			if reached < 0 { // a sidecar has no Redis commands
 				continue
 			}
 			if !within(func() string {
-				r := &request{via: via, node: c.nodes[j%len(c.nodes)], keys: []key{k}, cost: 1}
+				r := &request{via: via, node: c.nodes[j%len(c.nodes)], keys: fresh[reached : reached+1], cost: 1}
 				if via.peeks {
 					r.cost = 0
 				}
@@ -219,7 +213,7 @@ func (s *system) readAll() {
 	c := s.newCaller(harness.Operator, n)
 	defer c.close()
 	for _, k := range s.history.keys() {
-		r := &request{via: viaPeek, node: n, keys: []key{k}}
+		r := &request{via: viaPeek, node: n, keys: []key{k}, final: true}
 		switch k.policy {
 		case throttle:
 			r.via = viaThrottle

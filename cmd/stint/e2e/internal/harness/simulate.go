@@ -64,8 +64,13 @@ func (s *simulation) start(n *Node) (instance, error) {
 	return i, err
 }
 
-// Server returns the server of a simulated node that is running, for what an embedder can do with it.
-func (n *Node) Server() *embedded.Server { return n.current().(*simulated).server }
+// Server returns the server of a simulated node, for what an embedder can do with it. It is nil after Kill and Stop.
+func (n *Node) Server() *embedded.Server {
+	if i, ok := n.current().(*simulated); ok {
+		return i.server
+	}
+	return nil
+}
 
 // Write passes the log on until the node is killed.
 func (i *simulated) Write(b []byte) (int, error) {
