@@ -5,8 +5,9 @@ import (
 	"sync"
 	"testing"
 
-	"github.com/stint-dev/stint/engine/limit"
 	"pgregory.net/rapid"
+
+	"github.com/stint-dev/stint/engine/limit"
 )
 
 // free reports whether no shard of ks is locked.
@@ -145,42 +146,6 @@ func TestAheadEndsWhereALockIsTaken(t *testing.T) {
 		t.Errorf("%d keys are announced, want 3", n)
 	}
 	tx.End()
-	if !free(ks) {
-		t.Error("a lock is held after the end")
-	}
-}
-
-// TestAnnouncedKeysMakeRoom fails when memory cannot be freed for a key that was
-// announced, because its transaction holds the locks.
-func TestAnnouncedKeysMakeRoom(t *testing.T) {
-	ks, err := New(Options{MaxMemory: 1 << 20})
-	if err != nil {
-		t.Fatal(err)
-	}
-	tx := new(Tx)
-	fill := func(now int64, n int) (refused int) {
-		for i := 0; i < n; i += MaxAhead {
-			ks.BeginInto(tx, now)
-			var keys [][]byte
-			for j := range MaxAhead {
-				keys = append(keys, fmt.Appendf(nil, "%d:%d", now, i+j))
-			}
-			tx.Ahead(keys)
-			for _, key := range keys {
-				if _, err := tx.Throttle(key, aheadLimit, 5, limit.Consume); err != nil {
-					refused++
-				}
-			}
-			tx.End()
-		}
-		return refused
-	}
-	if fill(1e18, 40_000) == 0 {
-		t.Fatal("the memory holds too much for this test")
-	}
-	if n := fill(1e18+10e9, 5_000); n > 0 {
-		t.Errorf("%d of 5000 were refused though all keys before were full again", n)
-	}
 	if !free(ks) {
 		t.Error("a lock is held after the end")
 	}

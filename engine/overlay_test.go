@@ -196,25 +196,6 @@ func TestAnEffectIsSmall(t *testing.T) {
 	}
 }
 
-// TestAChangeOfALargeLogCostsItsChange fails when a log is written as a whole.
-func TestAChangeOfALargeLogCostsItsChange(t *testing.T) {
-	r := newReplicated(t)
-	l := limit.WindowLimit{Limit: 1_000_000, Period: 1e12}
-	now := int64(2e12)
-	for i := range int64(50_000) {
-		tx := r.o.Begin(now + i)
-		if _, err := tx.Window(limit.KindLog, []byte("k"), l, 2, limit.Consume); err != nil {
-			t.Fatal(err)
-		}
-		if n := len(r.commit(t, now+i)); n > 40 {
-			t.Fatalf("entry %d has %d bytes", i, n)
-		}
-	}
-	if a, b := hashOfState(t, r.leader), hashOfState(t, r.replica); a != b {
-		t.Errorf("hashes %x and %x", a, b)
-	}
-}
-
 // TestRefundsToALogCostItOnce fails when each refund of one batch takes memory for all the entries
 // that came after the refunded request.
 func TestRefundsToALogCostItOnce(t *testing.T) {

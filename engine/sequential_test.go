@@ -161,3 +161,88 @@ func checkSome(t rapid.TB, property func(*rapid.T)) {
 	defer func() { _ = checks.Set(strconv.Itoa(all)) }()
 	rapid.Check(t, property)
 }
+
+// TestAnnouncedKeysMakeRoom fails when memory cannot be freed for a key that was
+// announced, because its transaction holds the locks.
+func TestAnnouncedKeysMakeRoom(t *testing.T) {
+	ks, err := New(Options{MaxMemory: 1 << 20})
+	if err != nil {
+		t.Fatal(err)
+	}
+	tx := new(Tx)
+	fill := func(now int64, n int) (refused int) {
+		for i := 0; i < n; i += MaxAhead {
+			ks.BeginInto(tx, now)
+			var keys [][]byte
+			for j := range MaxAhead {
+				keys = append(keys, fmt.Appendf(nil, "%d:%d", now, i+j))
+			}
+			tx.Ahead(keys)
+			for _, key := range keys {
+				if _, err := tx.Throttle(key, aheadLimit, 5, limit.Consume); err != nil {
+					refused++
+				}
+			}
+			tx.End()
+		}
+		return refused
+	}
+	if fill(1e18, 40_000) == 0 {
+		t.Fatal("the memory holds too much for this test")
+	}
+	if n := fill(1e18+10e9, 5_000); n > 0 {
+		t.Errorf("%d of 5000 were refused though all keys before were full again", n)
+	}
+	if !free(ks) {
+		t.Error("a lock is held after the end")
+	}
+}
+
+// TestAChangeOfALargeLogCostsItsChange fails when a log is written as a whole.
+func TestAChangeOfALargeLogCostsItsChange(t *testing.T) {
+	r := newReplicated(t)
+	l := limit.WindowLimit{Limit: 1_000_000, Period: 1e12}
+	now := int64(2e12)
+	for i := range int64(50_000) {
+		tx := r.o.Begin(now + i)
+		if _, err := tx.Window(limit.KindLog, []byte("k"), l, 2, limit.Consume); err != nil {
+			t.Fatal(err)
+		}
+		if n := len(r.commit(t, now+i)); n > 40 {
+			t.Fatalf("entry %d has %d bytes", i, n)
+		}
+	}
+	if a, b := hashOfState(t, r.leader), hashOfState(t, r.replica); a != b {
+		t.Errorf("hashes %x and %x", a, b)
+	}
+}
+
+// TestFullKeysMakeRoomWhereverTheyAre fails when OOM is the answer although
+// another database, or another shard, holds nothing but full buckets.
+func TestFullKeysMakeRoomWhereverTheyAre(t *testing.T) {
+	for _, shards := range []int{1, 64} {
+		ks := newKeyspace(t, Options{MaxMemory: 4 << 20, Shards: shards})
+		n := fillUp(t, ks, t0, bucket(10, 1, second))
+		for i := range 200 {
+			tx := ks.Begin(t0 + 3600*second)
+			tx.Select(uint8(1 + i%3))
+			var err error
+			key := []byte(fmt.Sprint("n", i))
+			switch i % 3 {
+			case 0:
+				_, err = tx.Throttle(key, still(10), 1, limit.Consume)
+			case 1:
+				_, err = tx.Leak(key, still(10), 1, limit.Consume)
+			case 2:
+				_, err = tx.Window(limit.KindLog, key, limit.WindowLimit{Limit: 5, Period: limit.MaxPeriod}, 1, limit.Consume)
+			}
+			tx.End()
+			if err != nil {
+				t.Fatalf("%d shards: key %d: %v, with %d full buckets elsewhere", shards, i, err, n)
+			}
+		}
+		if used := ks.Stats(t0).Memory; used > 4<<20 {
+			t.Errorf("%d shards: %d bytes in use", shards, used)
+		}
+	}
+}

@@ -3,9 +3,16 @@
 package persist
 
 import (
+	"bytes"
+	"errors"
+	"log/slog"
+	"math/rand/v2"
 	"os"
 	"path/filepath"
+	"strings"
 	"testing"
+
+	"github.com/hashicorp/raft"
 )
 
 // One goroutine reads one damaged file after another: the race detector would find
@@ -86,5 +93,153 @@ func damageFile(t *testing.T, headEvery, every int) {
 	t.Logf("%d bytes: %d refused, %d right", len(b), wrong, right)
 	if wrong < 500 || right < 1 {
 		t.Fatal("the damage was not noticed, or the file has nothing in it")
+	}
+}
+
+// TestADamagedLogIsRefusedOrRight flips bytes and cuts the file short.
+func TestADamagedLogIsRefusedOrRight(t *testing.T) {
+	t.Parallel()
+	path := filepath.Join(t.TempDir(), LogFileName)
+	l := newLog(t, path, LogOptions{})
+	want := map[uint64]*raft.Log{}
+	for i := range uint64(40) {
+		e := entry(i+1, 1+i/10, []int{20, 700, 5000}[i%3])
+		want[e.Index] = e
+		must(t, l.StoreLog(e))
+	}
+	must(t, l.SetUint64([]byte("CurrentTerm"), 4))
+	must(t, l.Set([]byte("LastVoteCand"), []byte("127.0.0.1:7401")))
+	must(t, l.DeleteRange(1, 5))
+	for i := range uint64(5) {
+		delete(want, i+1)
+	}
+	must(t, l.Close())
+	whole, err := os.ReadFile(path)
+	must(t, err)
+	rng := rand.New(rand.NewPCG(5, 6))
+	accepted, rounds := 0, 600
+	for i := range rounds {
+		b := bytes.Clone(whole)
+		switch i % 4 {
+		case 0:
+			b = b[:rng.IntN(len(b))]
+		case 1, 2: // where the structure is
+			b[rng.IntN(len(b)/pageSize)*pageSize+rng.IntN(96)] ^= byte(1 + rng.IntN(255))
+		default:
+			b[rng.IntN(len(b))] ^= byte(1 + rng.IntN(255))
+		}
+		must(t, os.WriteFile(path, b, 0o600))
+		l, err := OpenLog(path, LogOptions{})
+		if err != nil {
+			if !errors.Is(err, ErrDamaged) && !errors.Is(err, ErrForeign) || !refused(err, path) {
+				t.Fatalf("round %d: %v", i, err)
+			}
+			if now, err := os.ReadFile(path); err != nil || !bytes.Equal(now, b) {
+				t.Fatalf("round %d: a log that is refused was written to", i)
+			}
+			continue
+		}
+		accepted++
+		if len(l.entries) != len(want) {
+			t.Fatalf("round %d: %d entries of %d are there", i, len(l.entries), len(want))
+		}
+		sameLog(t, l, want)
+		if term, err := l.GetUint64([]byte("CurrentTerm")); term != 4 || err != nil {
+			t.Fatalf("round %d: the term is %d, %v", i, term, err)
+		}
+		if vote, err := l.Get([]byte("LastVoteCand")); string(vote) != "127.0.0.1:7401" || err != nil {
+			t.Fatalf("round %d: the vote is %q, %v", i, vote, err)
+		}
+		must(t, l.Close())
+	}
+	if accepted == 0 || accepted > rounds*2/3 {
+		t.Errorf("%d of %d were accepted: the rounds damage too little or too much", accepted, rounds)
+	}
+}
+
+// TestADamagedSnapshotIsNeverAccepted flips bytes and cuts the file short.
+func TestADamagedSnapshotIsNeverAccepted(t *testing.T) {
+	t.Parallel()
+	var log bytes.Buffer
+	s := newSnapshots(t, t.TempDir(), SnapshotOptions{Logger: slog.New(slog.NewTextHandler(&log, nil))})
+	writeSnapshot(t, s, 3, 100)
+	id := writeSnapshot(t, s, 7, 3*snapshotChunk+100)
+	n, err := parseSnapshotName(id)
+	must(t, err)
+	path := s.path(n)
+	whole, err := os.ReadFile(path)
+	must(t, err)
+	want := randomBytes(7, 3*snapshotChunk+100)
+	rng := rand.New(rand.NewPCG(1, 2))
+	accepted, unlisted := 0, 0
+	for i := range 400 {
+		b := bytes.Clone(whole)
+		switch i % 4 {
+		case 0:
+			b = b[:rng.IntN(len(b))]
+		case 1: // where the structure is
+			b[rng.IntN(len(b)/pageSize)*pageSize+rng.IntN(64)] ^= byte(1 + rng.IntN(255))
+		default:
+			b[rng.IntN(len(b))] ^= byte(1 + rng.IntN(255))
+		}
+		must(t, os.WriteFile(path, b, 0o600))
+		_, got, err := readSnapshot(s, id)
+		switch {
+		case err == nil && !bytes.Equal(got, want), !bytes.HasPrefix(want, got):
+			t.Fatalf("round %d: another content is given, %v", i, err)
+		case err == nil:
+			accepted++ // the flip was in what is not used
+		case !errors.Is(err, ErrDamaged) || !strings.Contains(err.Error(), path) || !strings.Contains(err.Error(), "move it away"):
+			t.Fatalf("round %d: %v", i, err)
+		}
+		list, err := s.List()
+		must(t, err)
+		if len(list) == 1 && list[0].Index == 3 {
+			unlisted++
+		} else if len(list) != 2 {
+			t.Fatalf("round %d: %d are listed", i, len(list))
+		}
+	}
+	if accepted > 200 || unlisted < 50 {
+		t.Errorf("%d of 400 were accepted and %d not listed: the rounds damage too little", accepted, unlisted)
+	}
+	if n := strings.Count(log.String(), "\n"); n != 1 {
+		t.Errorf("a damaged snapshot is logged %d times:\n%s", n, log.String())
+	}
+	// It does not count as one that is kept.
+	must(t, os.WriteFile(path, whole[:len(whole)/2], 0o600))
+	writeSnapshot(t, s, 9, 50)
+	list, err := s.List()
+	must(t, err)
+	if len(list) != 2 || list[0].Index != 9 || list[1].Index != 3 {
+		t.Errorf("beside a damaged one %d are listed", len(list))
+	}
+	writeSnapshot(t, s, 10, 50)
+	if got := files(t, s.dir); len(got) != 2 {
+		t.Errorf("a damaged snapshot older than all others stays: %q", got)
+	}
+}
+
+func TestReadStateRefusesDamage(t *testing.T) {
+	dir, want := sample(t)
+	path := filepath.Join(dir, FileName)
+	whole, err := os.ReadFile(path)
+	must(t, err)
+	rng := rand.New(rand.NewPCG(3, 4))
+	bad := 0
+	for i := range 400 {
+		b := bytes.Clone(whole)
+		b[rng.IntN(len(b))] ^= byte(1 + rng.IntN(255))
+		must(t, os.WriteFile(path, b, 0o600))
+		if got, err := readState(t, dir); err == nil && got != want {
+			t.Fatalf("round %d: another state is given", i)
+		} else if err != nil {
+			if bad++; !errors.Is(err, ErrDamaged) && !errors.Is(err, ErrForeign) || !refused(err, path) {
+				t.Fatalf("round %d: %v", i, err)
+			}
+		}
+	}
+	if bad < 10 {
+		t.Errorf("%d rounds of 400 did damage", bad)
 	}
 }

@@ -1,9 +1,7 @@
 package persist
 
 import (
-	"bytes"
 	"errors"
-	"math/rand/v2"
 	"os"
 	"path/filepath"
 	"strings"
@@ -102,29 +100,5 @@ func TestReadStatesCallerIsNotTheFile(t *testing.T) {
 	})
 	if err != own || n != 2 {
 		t.Error(n, err)
-	}
-}
-
-func TestReadStateRefusesDamage(t *testing.T) {
-	dir, want := sample(t)
-	path := filepath.Join(dir, FileName)
-	whole, err := os.ReadFile(path)
-	must(t, err)
-	rng := rand.New(rand.NewPCG(3, 4))
-	bad := 0
-	for i := range 400 {
-		b := bytes.Clone(whole)
-		b[rng.IntN(len(b))] ^= byte(1 + rng.IntN(255))
-		must(t, os.WriteFile(path, b, 0o600))
-		if got, err := readState(t, dir); err == nil && got != want {
-			t.Fatalf("round %d: another state is given", i)
-		} else if err != nil {
-			if bad++; !errors.Is(err, ErrDamaged) && !errors.Is(err, ErrForeign) || !refused(err, path) {
-				t.Fatalf("round %d: %v", i, err)
-			}
-		}
-	}
-	if bad < 10 {
-		t.Errorf("%d rounds of 400 did damage", bad)
 	}
 }

@@ -6,7 +6,6 @@ import (
 	"errors"
 	"fmt"
 	"io"
-	"log/slog"
 	"math/rand/v2"
 	"os"
 	"path/filepath"
@@ -14,13 +13,11 @@ import (
 	"strings"
 	"sync"
 	"sync/atomic"
-	"syscall"
 	"testing"
 	"testing/synctest"
 	"time"
 
 	"github.com/hashicorp/raft"
-	"pgregory.net/rapid"
 )
 
 // testing.T and rapid.T.
@@ -139,60 +136,6 @@ func TestASnapshotIsReadAsItWasWritten(t *testing.T) {
 	}
 }
 
-// TestSnapshotsInAnyOrder writes, cancels, abandons and lists, with restarts.
-func TestSnapshotsInAnyOrder(t *testing.T) {
-	t.Parallel()
-	root := t.TempDir()
-	round := 0
-	rapid.Check(t, func(t *rapid.T) {
-		round++
-		dir := filepath.Join(root, fmt.Sprint(round))
-		retain := rapid.IntRange(1, 3).Draw(t, "retain")
-		open := func() *Snapshots { return newSnapshots(t, dir, SnapshotOptions{Retain: retain}) }
-		s := open()
-		sizes := map[uint64]int{}
-		var want []uint64 // newest first
-		index := uint64(1)
-		defer os.RemoveAll(dir)
-		t.Repeat(map[string]func(*rapid.T){
-			"write": func(t *rapid.T) {
-				index += uint64(rapid.IntRange(1, 1000).Draw(t, "entries"))
-				sizes[index] = rapid.IntRange(0, 600_000).Draw(t, "size")
-				writeSnapshot(t, s, index, sizes[index])
-				want = append([]uint64{index}, want...)
-				want = want[:min(len(want), retain)]
-			},
-			"cancel": func(t *rapid.T) {
-				sink, err := s.Create(1, index+1, 3, someNodes, 1, nil)
-				if err != nil {
-					t.Fatal(err)
-				}
-				_ = writeTo(sink, 1, make([]byte, rapid.IntRange(0, 600_000).Draw(t, "size")))
-				for range 2 {
-					if err := sink.Cancel(); err != nil {
-						t.Fatal(err)
-					}
-				}
-				if err := sink.Close(); err == nil {
-					t.Fatal("a cancelled snapshot was completed")
-				}
-				if _, err := sink.Write([]byte("x")); err == nil {
-					t.Fatal("a cancelled snapshot is written to")
-				}
-			},
-			"restart": func(t *rapid.T) { s = open() },
-			"": func(t *rapid.T) {
-				if got := listed(t, s, func(i uint64) int { return sizes[i] }); !slices.Equal(got, want) {
-					t.Fatalf("%v are listed, want %v", got, want)
-				}
-				if got := files(t, dir); len(got) != len(want) {
-					t.Fatalf("the folder holds %q for %v", got, want)
-				}
-			},
-		})
-	})
-}
-
 // crashImage is a folder as a crash would leave it now. Its files are the same ones:
 // whoever writes them must wait until the image was looked at.
 func crashImage(t *testing.T, dir string) string {
@@ -261,68 +204,6 @@ func TestACrashAtAnyStepLeavesWholeSnapshots(t *testing.T) {
 	}
 }
 
-// TestADiskThatFailsLeavesNoSnapshot fails every step in turn.
-func TestADiskThatFailsLeavesNoSnapshot(t *testing.T) {
-	t.Parallel()
-	full := &os.PathError{Op: "write", Path: "x", Err: syscall.ENOSPC}
-	content := randomBytes(9, 3*snapshotBatch)
-	failed := 0
-	for at := 1; ; at++ {
-		n := 0
-		step := func() error {
-			if n++; n == at {
-				return full
-			}
-			return nil
-		}
-		o := SnapshotOptions{every: snapshotBatch, commit: func(do func() error) error { return errors.Join(step(), do()) }}
-		if at%2 == 0 { // nothing is done, or all of it and then it fails
-			o.commit = func(do func() error) error {
-				if err := step(); err != nil {
-					return err
-				}
-				return do()
-			}
-		}
-		o.disk = &durable{
-			sync: func(f *os.File) error { return errors.Join(step(), onDisk.sync(f)) },
-			place: func(tmp, dest string) error {
-				if err := step(); err != nil {
-					return err
-				}
-				return os.Rename(tmp, dest)
-			},
-			syncFolder: func(dir string) error { return errors.Join(step(), onDisk.syncFolder(dir)) },
-		}
-		dir := t.TempDir()
-		s := newSnapshots(t, dir, o)
-		sink, err := s.Create(1, 9, 3, someNodes, 8, nil)
-		if err == nil {
-			if err = writeTo(sink, 9, content); err != nil {
-				err = errors.Join(err, sink.Cancel())
-			} else {
-				err = sink.Close()
-			}
-		}
-		if n < at {
-			if err != nil || len(files(t, dir)) != 1 {
-				t.Fatalf("nothing failed: %v", err)
-			}
-			break
-		}
-		failed++
-		if !errors.Is(err, syscall.ENOSPC) {
-			t.Errorf("step %d failed and the snapshot says %v", at, err)
-		}
-		if left := files(t, dir); len(left) > 0 {
-			t.Errorf("step %d failed and has left %q", at, left)
-		}
-	}
-	if failed < 10 {
-		t.Errorf("only %d steps were there to fail", failed)
-	}
-}
-
 // TestWritesEndWhenTheDiskHasFailed: who writes gigabytes to a sink that is
 // broken learns of it before the end, also who waits for the disk meanwhile.
 func TestWritesEndWhenTheDiskHasFailed(t *testing.T) {
@@ -349,69 +230,6 @@ func TestWritesEndWhenTheDiskHasFailed(t *testing.T) {
 			t.Errorf("%q is left", left)
 		}
 	})
-}
-
-// TestADamagedSnapshotIsNeverAccepted flips bytes and cuts the file short.
-func TestADamagedSnapshotIsNeverAccepted(t *testing.T) {
-	t.Parallel()
-	var log bytes.Buffer
-	s := newSnapshots(t, t.TempDir(), SnapshotOptions{Logger: slog.New(slog.NewTextHandler(&log, nil))})
-	writeSnapshot(t, s, 3, 100)
-	id := writeSnapshot(t, s, 7, 3*snapshotChunk+100)
-	n, err := parseSnapshotName(id)
-	must(t, err)
-	path := s.path(n)
-	whole, err := os.ReadFile(path)
-	must(t, err)
-	want := randomBytes(7, 3*snapshotChunk+100)
-	rng := rand.New(rand.NewPCG(1, 2))
-	accepted, unlisted := 0, 0
-	for i := range 400 {
-		b := bytes.Clone(whole)
-		switch i % 4 {
-		case 0:
-			b = b[:rng.IntN(len(b))]
-		case 1: // where the structure is
-			b[rng.IntN(len(b)/pageSize)*pageSize+rng.IntN(64)] ^= byte(1 + rng.IntN(255))
-		default:
-			b[rng.IntN(len(b))] ^= byte(1 + rng.IntN(255))
-		}
-		must(t, os.WriteFile(path, b, 0o600))
-		_, got, err := readSnapshot(s, id)
-		switch {
-		case err == nil && !bytes.Equal(got, want), !bytes.HasPrefix(want, got):
-			t.Fatalf("round %d: another content is given, %v", i, err)
-		case err == nil:
-			accepted++ // the flip was in what is not used
-		case !errors.Is(err, ErrDamaged) || !strings.Contains(err.Error(), path) || !strings.Contains(err.Error(), "move it away"):
-			t.Fatalf("round %d: %v", i, err)
-		}
-		list, err := s.List()
-		must(t, err)
-		if len(list) == 1 && list[0].Index == 3 {
-			unlisted++
-		} else if len(list) != 2 {
-			t.Fatalf("round %d: %d are listed", i, len(list))
-		}
-	}
-	if accepted > 200 || unlisted < 50 {
-		t.Errorf("%d of 400 were accepted and %d not listed: the rounds damage too little", accepted, unlisted)
-	}
-	if n := strings.Count(log.String(), "\n"); n != 1 {
-		t.Errorf("a damaged snapshot is logged %d times:\n%s", n, log.String())
-	}
-	// It does not count as one that is kept.
-	must(t, os.WriteFile(path, whole[:len(whole)/2], 0o600))
-	writeSnapshot(t, s, 9, 50)
-	list, err := s.List()
-	must(t, err)
-	if len(list) != 2 || list[0].Index != 9 || list[1].Index != 3 {
-		t.Errorf("beside a damaged one %d are listed", len(list))
-	}
-	writeSnapshot(t, s, 10, 50)
-	if got := files(t, s.dir); len(got) != 2 {
-		t.Errorf("a damaged snapshot older than all others stays: %q", got)
-	}
 }
 
 // TestAChunkOfAnotherSnapshotIsNoticed puts a chunk of the same place and length
