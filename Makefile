@@ -88,9 +88,9 @@ lint: ## Check format, go vet and staticcheck
 	go vet -tags integration,slow,compat,overload,stintbugs ./... ./.ci/clients/...
 	go run $(STATICCHECK) -tags integration,slow,compat,overload,stintbugs ./... ./.ci/clients/...
 
-# The packages below engine are used by one goroutine at a time; the tests of their callers would find their races.
-# Of those below cmd/stint, these four run nodes within the test's process.
-RACE_PACKAGES = $$(go list ./... | grep -vE '/stint/(engine|cmd/stint)/') $(addprefix ./cmd/stint/e2e/,cluster sim testnet internal/harness)
+# Package boltfile and those below engine are used by one goroutine at a time; the tests of their callers would find
+# their races. Of those below cmd/stint, these four run nodes within the test's process.
+RACE_PACKAGES = $$(go list ./... | grep -vE '/stint/(engine|cmd/stint)/|/boltfile$$') $(addprefix ./cmd/stint/e2e/,cluster sim testnet internal/harness)
 
 race: ## Run the untagged tests with the race detector, except for files tagged !race
 	STINT_TEST_RACE=1 GORACE="suppressions='$(CURDIR)/cluster/testdata/race-suppressions.txt'" \
