@@ -114,7 +114,14 @@ func TestAConnectionThatHasLostBytesEndsWhenTheWayIsFree(t *testing.T) {
 	m.setFault("n1", "n2", testnet.Fault{Drop: true})
 	m.setFault("n2", "n1", testnet.Fault{Drop: true})
 	say(t, c, "request")
-	silent(t, c)
+	testnet.Eventually(t, "the request is lost", func() (torn bool) {
+		m.mu.Lock()
+		defer m.mu.Unlock()
+		for l := range m.links {
+			torn = torn || l.torn
+		}
+		return torn
+	})
 	m.setFault("n1", "n2", testnet.Fault{})
 	silent(t, c)
 	m.setFault("n2", "n1", testnet.Fault{})
