@@ -29,7 +29,7 @@ func TestSeededBugsAreFound(t *testing.T) {
 			simulate(t, func(t *testing.T, b *testbed) {
 				b.kept = t.TempDir() // it is expected to fail: nothing of it is worth keeping
 				c, r := b.startCluster(3, bug.edit), seeded(t)
-				for try := range 5 {
+				for try := range 25 { // a try can miss, when no reply is at stake as the fault begins
 					for _, w := range bug.hunt(c, r) {
 						if !strings.HasSuffix(w, unchecked) && !strings.HasSuffix(w, provesNothing) {
 							t.Logf("found in try %d: %s", try+1, w)
