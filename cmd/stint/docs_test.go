@@ -198,6 +198,13 @@ func TestLocalLinksInTheDocumentsLead(t *testing.T) {
 		docs = append(docs, found...)
 	}
 	link := regexp.MustCompile(`\]\(([^)#:]*)(?:#([^)]*))?\)`)
+	known := map[string][]string{}
+	headings := func(path string) []string {
+		if known[path] == nil {
+			known[path] = anchors(prose(t, path))
+		}
+		return known[path]
+	}
 	for _, doc := range docs {
 		for _, m := range link.FindAllStringSubmatch(prose(t, doc), -1) {
 			target := filepath.Join(filepath.Dir(doc), m[1])
@@ -206,7 +213,7 @@ func TestLocalLinksInTheDocumentsLead(t *testing.T) {
 			}
 			if _, err := os.Stat(target); err != nil {
 				t.Errorf("%s links to %s, which is not there", filepath.Base(doc), m[1])
-			} else if m[2] != "" && !slices.Contains(anchors(prose(t, target)), m[2]) {
+			} else if m[2] != "" && !slices.Contains(headings(target), m[2]) {
 				t.Errorf("%s links to %s#%s, but there is no such heading", filepath.Base(doc), filepath.Base(target), m[2])
 			}
 		}

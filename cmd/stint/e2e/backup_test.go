@@ -17,6 +17,7 @@ import (
 // again, while the backup is made. So at any moment the first keys have the same number of
 // units left, and the others have one more.
 func TestABackupOfABusyServerIsOfOneMoment(t *testing.T) {
+	t.Parallel()
 	const keys = 20_000
 	for _, durability := range []string{"interval", "none"} {
 		t.Run(durability, func(t *testing.T) {
@@ -79,6 +80,7 @@ func TestABackupOfABusyServerIsOfOneMoment(t *testing.T) {
 // anything about their format had changed: ten keys with 7 units taken (3 in the cluster's
 // backup, which was made in between) and a policy.
 func TestWhatTheFirstFormatsHoldIsRead(t *testing.T) {
+	t.Parallel()
 	dir := t.TempDir()
 	if out, err := exec.Command("tar", "-xzf", "testdata/format1.tar.gz", "-C", dir).CombinedOutput(); err != nil {
 		t.Fatalf("%v: %s", err, out)

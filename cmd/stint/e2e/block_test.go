@@ -16,6 +16,7 @@ import (
 
 // TestBlockReachesGateways compares what the operator's commands report with the responses of /check and Envoy's service.
 func TestBlockReachesGateways(t *testing.T) {
+	t.Parallel()
 	write := func(text string) string {
 		path := filepath.Join(t.TempDir(), "rules.yaml")
 		if err := os.WriteFile(path, []byte(text), 0o600); err != nil {

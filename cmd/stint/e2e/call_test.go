@@ -8,6 +8,7 @@ import (
 )
 
 func TestCall(t *testing.T) {
+	t.Parallel()
 	s := start(t, "--requirepass", "secret")
 	const first = "allowed    1\nlimit      2\nremaining  1\nwait_ms    0\nreset_ms   3600000\nreason     ok\n"
 	for _, x := range []struct {

@@ -53,6 +53,7 @@ func scenario(t *testing.T, do func(args ...any) (any, error)) {
 }
 
 func TestGoRedis(t *testing.T) {
+	t.Parallel()
 	s := start(t)
 	for _, proto := range []int{2, 3} {
 		t.Run(fmt.Sprint("RESP", proto), func(t *testing.T) {
@@ -100,6 +101,7 @@ func TestGoRedis(t *testing.T) {
 }
 
 func TestGoRedisAuthenticates(t *testing.T) {
+	t.Parallel()
 	s := start(t, "--requirepass", "open sesame")
 	for _, proto := range []int{2, 3} {
 		c := goredis.NewClient(&goredis.Options{Addr: s.Addr, Protocol: proto, Password: "open sesame"})
@@ -116,6 +118,7 @@ func TestGoRedisAuthenticates(t *testing.T) {
 }
 
 func TestRueidis(t *testing.T) {
+	t.Parallel()
 	s := start(t)
 	for _, resp2 := range []bool{false, true} {
 		t.Run(fmt.Sprintf("RESP2=%v", resp2), func(t *testing.T) {
@@ -160,6 +163,7 @@ func TestRueidis(t *testing.T) {
 // TestRueidisDiscoversASingleNode lets the client find out by itself whether
 // it speaks to a cluster.
 func TestRueidisDiscoversASingleNode(t *testing.T) {
+	t.Parallel()
 	s := start(t)
 	c, err := rueidis.NewClient(rueidis.ClientOption{InitAddress: []string{s.Addr}})
 	if err != nil {
@@ -172,6 +176,7 @@ func TestRueidisDiscoversASingleNode(t *testing.T) {
 }
 
 func TestRedigo(t *testing.T) {
+	t.Parallel()
 	s := start(t)
 	c, err := redis.Dial("tcp", s.Addr, redis.DialDatabase(2), redis.DialClientName("e2e"), redis.DialReadTimeout(ioTimeout))
 	if err != nil {
@@ -201,6 +206,7 @@ func TestRedigo(t *testing.T) {
 }
 
 func TestRawBytesRESP2AndRESP3(t *testing.T) {
+	t.Parallel()
 	s := start(t)
 	c := s.Dial()
 	c.Raw("*1\r\n$4\r\nPING\r\n*4\r\n$8\r\nTHROTTLE\r\n$1\r\nk\r\n$2\r\n10\r\n$3\r\n1/h\r\nPING inline\r\n")
@@ -254,6 +260,7 @@ func readFull(c *Conn, b []byte) (n int, err error) {
 // TestPipelineSplitAtEveryByte sends two commands in two writes, cut at every
 // place.
 func TestPipelineSplitAtEveryByte(t *testing.T) {
+	t.Parallel()
 	s := start(t)
 	c := s.Dial()
 	text := command("THROTTLE", "k", "10", "100/m", "0") + command("PING")
@@ -266,6 +273,7 @@ func TestPipelineSplitAtEveryByte(t *testing.T) {
 }
 
 func TestUnixSocket(t *testing.T) {
+	t.Parallel()
 	path := t.TempDir() + "/s.sock"
 	s := start(t, "--addr", "127.0.0.1:0", "--addr", "unix:"+path)
 	s.AwaitLog("addr=unix:" + path)

@@ -14,6 +14,7 @@ import (
 // These tests need real time to pass in the server.
 
 func TestStatusMeasuresDecisions(t *testing.T) {
+	t.Parallel()
 	s := start(t)
 	stop, ended := make(chan struct{}), make(chan int)
 	go func() {
@@ -42,6 +43,7 @@ func TestStatusMeasuresDecisions(t *testing.T) {
 // TestAPauseOfTheProcessIsNoted stops the process for a while, as a machine
 // without a processor to spare would.
 func TestAPauseOfTheProcessIsNoted(t *testing.T) {
+	t.Parallel()
 	s := start(t, "--latency-threshold", "300ms")
 	c := s.Dial()
 	expect(t, c.Do("PING"), "PONG")
@@ -61,6 +63,7 @@ func TestAPauseOfTheProcessIsNoted(t *testing.T) {
 
 // TestASilentClientIsSeenAsIdle waits until the server says so.
 func TestASilentClientIsSeenAsIdle(t *testing.T) {
+	t.Parallel()
 	s := start(t)
 	silent, ops := s.Dial(), s.Dial()
 	expect(t, silent.Do("CLIENT", "SETNAME", "silent"), "OK")

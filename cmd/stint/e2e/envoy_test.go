@@ -20,6 +20,7 @@ import (
 
 // TestEnvoy asks as Envoy does: with the token, before and after its rules change.
 func TestEnvoy(t *testing.T) {
+	t.Parallel()
 	dir := t.TempDir()
 	write := func(name, text string) {
 		if err := os.WriteFile(filepath.Join(dir, name), []byte(text), 0o600); err != nil {
@@ -29,7 +30,7 @@ func TestEnvoy(t *testing.T) {
 	const rules = "domain: shop\ndescriptors:\n- key: user\n  policy: %s\n"
 	write("shop.yaml", fmt.Sprintf(rules, "few"))
 	write("token", "secret\n")
-	s := start(t, "--http-addr", "127.0.0.1:0", "--http-token-file", filepath.Join(dir, "token"), "--envoy-rules", dir)
+	s := start(t, "--http-addr", "127.0.0.1:0", "--http-token-file", filepath.Join(dir, "token"), "--envoy-rules", dir, stoppedClock)
 	expect(t, s.Dial().Do("POLICY", "SET", "few", "fixed-window", "1", "1d"), "OK")
 	expect(t, s.Dial().Do("POLICY", "SET", "many", "fixed-window", "9", "1d"), "OK")
 

@@ -10,6 +10,7 @@ import (
 )
 
 func TestToolsEscapeUsersText(t *testing.T) {
+	t.Parallel()
 	const text = "one\nforged\x1b[31m\u202e"
 	dir := t.TempDir()
 	s := start(t, "--durability", "interval", "--dir", dir, "--slowlog-slower-than", "0")

@@ -22,6 +22,7 @@ var (
 // `stint call`. Each field behind the arrow must stand in what that shows. A line such as 12:30:06> LIMIT
 // is sent at that time. All others are sent 10 seconds after the line before, as by a reader who types them.
 func TestDocumentedExamples(t *testing.T) {
+	t.Parallel()
 	for doc, least := range map[string]int{"docs/policies.md": 35, "docs/limits.md": 18, "docs/redis.md": 3} {
 		t.Run(doc, func(t *testing.T) {
 			t.Parallel()

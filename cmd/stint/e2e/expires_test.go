@@ -14,6 +14,7 @@ import (
 // INFO must agree with the TTL of each key after any write. With durability strict, writes are applied from the
 // Raft log, as on every node of a cluster.
 func TestInfoCountsOnlyKeysWithATTLAsExpiring(t *testing.T) {
+	t.Parallel()
 	keys := []string{"a", "b", "c"}
 	writes := []string{
 		"SET K 1", "SET K text", "SET K 1 EX 9999", "SET K text EX 9999", "SET K 2 KEEPTTL", "INCR K", "APPEND K x",
@@ -23,7 +24,7 @@ func TestInfoCountsOnlyKeysWithATTLAsExpiring(t *testing.T) {
 	}
 	for _, durability := range []string{"interval", "strict"} {
 		t.Run(durability, func(t *testing.T) {
-			args := []string{"--durability", durability, "--dir", t.TempDir()}
+			args := []string{"--durability", durability, "--dir", t.TempDir(), "--decision-timeout", "1m"}
 			begin := func() (*Server, *Conn) {
 				s := start(t, args...)
 				c := s.Dial()

@@ -28,6 +28,7 @@ func limited(t *testing.T, limit string, args ...string) (code int, output strin
 // Below 8 the runtime crashes before main: Raft's package reads random numbers when
 // it is loaded, which takes a timer.
 func TestTooFewOpenFilesAreRefused(t *testing.T) {
+	t.Parallel()
 	dir := t.TempDir()
 	for _, limit := range []string{"-n 8", "-n 9", "-n 10", "-n 12", "-n 32"} {
 		for _, args := range [][]string{
@@ -53,6 +54,7 @@ func TestTooFewOpenFilesAreRefused(t *testing.T) {
 // TestTheLeastOfOpenFilesServes starts with as few as are accepted, and wants
 // clients served and the state kept.
 func TestTheLeastOfOpenFilesServes(t *testing.T) {
+	t.Parallel()
 	dir := t.TempDir()
 	s := launchBy(t, []string{"sh", "-c", noOthers + `ulimit -n 33 && exec "$0" "$@"`}, "--dir", dir)
 	s.awaitListening()
@@ -73,6 +75,7 @@ func TestTheLeastOfOpenFilesServes(t *testing.T) {
 // TestTheSoftLimitOnOpenFilesIsRaised gives a soft limit that --max-clients does
 // not fit into, below a hard one that it does.
 func TestTheSoftLimitOnOpenFilesIsRaised(t *testing.T) {
+	t.Parallel()
 	s := launchBy(t, []string{"sh", "-c", noOthers + `ulimit -Sn 20 && exec "$0" "$@"`}, "--max-clients", "100", "--durability", "none")
 	s.awaitListening()
 	if strings.Contains(s.Log(), "fewer files") {
@@ -86,6 +89,7 @@ func TestTheSoftLimitOnOpenFilesIsRaised(t *testing.T) {
 // TestUnknownVariablesAreWarnedOf gives the server one that no command knows,
 // one that a tool knows, and one that Kubernetes makes.
 func TestUnknownVariablesAreWarnedOf(t *testing.T) {
+	t.Parallel()
 	s := launchBy(t, []string{"env", "STINT_DIRR=x", "STINT_KEYS=true", "STINT_SERVICE_HOST=x"}, "--durability", "none")
 	s.awaitListening()
 	if strings.Count(s.Log(), "looks like an option but is none") != 1 || !strings.Contains(s.Log(), "name=STINT_DIRR") {

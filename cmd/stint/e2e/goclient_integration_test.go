@@ -9,7 +9,6 @@ import (
 	"fmt"
 	"net"
 	"slices"
-	"strings"
 	"sync"
 	"sync/atomic"
 	"syscall"
@@ -17,6 +16,7 @@ import (
 	"time"
 
 	"github.com/stint-dev/stint/client"
+	"github.com/stint-dev/stint/cmd/stint/e2e/internal/harness"
 	"github.com/stint-dev/stint/cmd/stint/e2e/testnet"
 )
 
@@ -250,18 +250,12 @@ func testOutage(t *testing.T, begin func(*Server)) {
 // TestGoClientFailsOver kills the leader, which the client asks first.
 func TestGoClientFailsOver(t *testing.T) {
 	t.Parallel()
-	raft := []string{testnet.Addr(t), testnet.Addr(t), testnet.Addr(t)}
-	var nodes []*Server
-	for i, addr := range raft {
-		nodes = append(nodes, start(t, "--addr", testnet.Addr(t), "--node-id", fmt.Sprint("n", i), "--raft-addr", addr, "--join", strings.Join(raft, ","),
-			"--bootstrap-expect", "3", "--decision-timeout", "1m"))
-	}
-	testnet.Eventually(t, "a node leads", func() bool {
-		nodes = append(nodes[1:], nodes[0])
-		return infoField(nodes[0].Dial().Do("INFO"), "raft_state") == "leader"
-	})
-	expect(t, nodes[0].Dial().Do("POLICY", "SET", "all", "token-bucket", fmt.Sprint(much), "100/d"), "OK")
-	addrs := []string{nodes[0].Addr, nodes[1].Addr, nodes[2].Addr}
+	nodes := harness.DirectProcesses(t).AddGroup("n", 3)
+	nodes.Start()
+	nodes[0].Must("POLICY", "SET", "all", "token-bucket", fmt.Sprint(much), "100/d")
+	leader := nodes.AwaitLeader()
+	others := nodes.Without(leader)
+	addrs := append([]string{leader.Addr()}, others.Addrs()...)
 
 	var all sync.WaitGroup
 	stop, cancel := context.WithCancel(t.Context())
@@ -269,7 +263,7 @@ func TestGoClientFailsOver(t *testing.T) {
 	defer cancel()
 	l := newLoad(t, stop, &all, client.Open, "all", addrs...)
 	l.more(20, true)
-	nodes[0].Kill()
+	leader.Kill()
 	l.more(20, true)
 	cancel()
 	all.Wait()
@@ -279,7 +273,7 @@ func TestGoClientFailsOver(t *testing.T) {
 	if counts.Late+counts.Failed == 0 {
 		t.Errorf("no call went to the node that was killed: %+v", counts)
 	}
-	left := nodes[1].Dial().Do("LIMIT", "all", l.key(), "1", "PEEK").([]any)[2].(int64)
+	left := others[0].Must("LIMIT", "all", l.key(), "1", "PEEK").([]any)[2].(int64)
 	if used := much - left; used < counts.Allowed || used > counts.Allowed+counts.Unknown {
 		t.Errorf("the cluster has counted %d calls, the client %+v", used, counts)
 	}

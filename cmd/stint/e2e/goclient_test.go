@@ -46,6 +46,7 @@ func exportedAll(each []client.Result) (all []client.Result) {
 }
 
 func TestGoClientCalls(t *testing.T) {
+	t.Parallel()
 	for _, protocol := range []int{2, 3} {
 		t.Run(fmt.Sprint("RESP", protocol), func(t *testing.T) { testCalls(t, protocol) })
 	}
@@ -53,7 +54,7 @@ func TestGoClientCalls(t *testing.T) {
 
 // testCalls checks what each call returns from a server whose clock stands still at the start of a minute.
 func testCalls(t *testing.T, protocol int) {
-	s := start(t, "--durability", "none", "--debug-clock", "1893501000000000000")
+	s := start(t, "--durability", "none", stoppedClock)
 	admin := s.Dial()
 	expect(t, admin.Do("POLICY", "SET", "per-user", "token-bucket", "20", "100/m"), "OK")
 	expect(t, admin.Do("POLICY", "SET", "watched", "fixed-window", "1", "1m", "SHADOW"), "OK")
@@ -171,6 +172,7 @@ func testCalls(t *testing.T, protocol int) {
 
 // TestGoClientPassword: without the right one there is no decision, which is the mode's matter.
 func TestGoClientPassword(t *testing.T) {
+	t.Parallel()
 	s := start(t, "--durability", "none", "--requirepass", "right")
 	right := patient(t, client.Options{Addrs: []string{s.Addr}, Password: "right"})
 	if r, err := right.Throttle(t.Context(), "k", 10, "100/m"); err != nil || !r.Allowed {

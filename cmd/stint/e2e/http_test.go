@@ -56,6 +56,7 @@ func askHTTP(t *testing.T, url string, fields ...string) (status int, header htt
 
 // TestHTTPSpendsTheSameLimit asks by both protocols, and again after a stop.
 func TestHTTPSpendsTheSameLimit(t *testing.T) {
+	t.Parallel()
 	args := []string{"--dir", t.TempDir(), "--interval", "1h", "--http-addr", "127.0.0.1:0", "--http-headers", "x-ratelimit"}
 	s := start(t, args...)
 	expect(t, s.Dial().Do("POLICY", "SET", "api", "10", "1/h"), "OK")
@@ -71,6 +72,7 @@ func TestHTTPSpendsTheSameLimit(t *testing.T) {
 }
 
 func TestTheHTTPTokenIsReadAgain(t *testing.T) {
+	t.Parallel()
 	file := filepath.Join(t.TempDir(), "token")
 	write := func(token string) {
 		if err := os.WriteFile(file, []byte(token+"\n"), 0o600); err != nil {
@@ -99,6 +101,7 @@ func TestTheHTTPTokenIsReadAgain(t *testing.T) {
 
 // TestRulesAreReadAgain changes a limit, and keeps what was counted under the other.
 func TestRulesAreReadAgain(t *testing.T) {
+	t.Parallel()
 	file := filepath.Join(t.TempDir(), "rules.yaml")
 	write := func(text string) {
 		if err := os.WriteFile(file, []byte(text), 0o600); err != nil {
@@ -106,7 +109,7 @@ func TestRulesAreReadAgain(t *testing.T) {
 		}
 	}
 	write("rules:\n- policy: api\n")
-	s := start(t, "--http-addr", "127.0.0.1:0", "--rules", file)
+	s := start(t, "--http-addr", "127.0.0.1:0", "--rules", file, stoppedClock)
 	expect(t, s.Dial().Do("POLICY", "SET", "api", "fixed-window", "9", "1d"), "OK")
 	ask := func(want string) {
 		t.Helper()
@@ -131,6 +134,7 @@ func TestRulesAreReadAgain(t *testing.T) {
 // TestDocumentedHTTP runs the questions of docs/http.md that have an answer there, 10 seconds after one another,
 // as a reader types them, with curl and without it.
 func TestDocumentedHTTP(t *testing.T) {
+	t.Parallel()
 	for _, without := range []string{"", "NO_CURL=1"} {
 		now := time.Unix(1_893_501_000, 0)
 		s := start(t, "--http-addr", "127.0.0.1:0", "--enable-debug-command", "--debug-clock", fmt.Sprint(now.UnixNano()))

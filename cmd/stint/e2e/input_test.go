@@ -11,6 +11,7 @@ import (
 // TestBadArgumentsGetAClearError sends what a confused or hostile client may
 // send; each gets an error of its own and the connection goes on.
 func TestBadArgumentsGetAClearError(t *testing.T) {
+	t.Parallel()
 	s := start(t)
 	c, other := s.Dial(), s.Dial()
 	throttle := func(args ...string) []string { return append([]string{"THROTTLE"}, args...) }
@@ -100,6 +101,7 @@ func TestBadArgumentsGetAClearError(t *testing.T) {
 }
 
 func TestBinaryAndLongKeysWork(t *testing.T) {
+	t.Parallel()
 	c := start(t).Dial()
 	for _, key := range []string{"\x00", "a\r\nb", "\xff\xfe", strings.Repeat("k", 4096), " ", "é"} {
 		expect(t, c.Do("THROTTLE", key, "10", "1/h"), ints(1, 10, 9, 0, 3600000))
@@ -111,6 +113,7 @@ func TestBinaryAndLongKeysWork(t *testing.T) {
 // TestBadProtocolIsAnsweredAndClosed sends what is no RESP. Each connection is
 // told so and closed; the replies of commands before it arrive first.
 func TestBadProtocolIsAnsweredAndClosed(t *testing.T) {
+	t.Parallel()
 	s := start(t)
 	other := s.Dial()
 	for name, text := range map[string]string{
@@ -145,6 +148,7 @@ func TestBadProtocolIsAnsweredAndClosed(t *testing.T) {
 
 // TestGarbageHarmsNobody sends bytes of every value in many orders.
 func TestGarbageHarmsNobody(t *testing.T) {
+	t.Parallel()
 	s := start(t)
 	other := s.Dial()
 	x := uint32(1)

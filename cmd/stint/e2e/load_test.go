@@ -27,6 +27,7 @@ func (s *Server) resident() int {
 
 // TestOutputBound sends what is answered by more than the bound, and by less.
 func TestOutputBound(t *testing.T) {
+	t.Parallel()
 	s := start(t, "--max-output", "1MiB")
 	c := s.Dial()
 	small := strings.Repeat("x", 1000<<10)
@@ -40,6 +41,7 @@ func TestOutputBound(t *testing.T) {
 // TestHalfCommandsCostLittle leaves many clients in the middle of a command
 // that announced a large argument.
 func TestHalfCommandsCostLittle(t *testing.T) {
+	t.Parallel()
 	s := start(t)
 	other := s.Dial()
 	expect(t, other.Do("PING"), "PONG")
@@ -68,6 +70,7 @@ func TestHalfCommandsCostLittle(t *testing.T) {
 // TestPipeliningMuchIsServed sends a long pipeline to its end before reading,
 // from a client that reads at the same time as it writes.
 func TestPipeliningMuchIsServed(t *testing.T) {
+	t.Parallel()
 	s := start(t)
 	c := s.Dial()
 	const n = 200_000
@@ -94,6 +97,7 @@ func TestPipeliningMuchIsServed(t *testing.T) {
 // TestMemoryLimitRefusesAndNeverEvicts fills the memory and sees that nothing
 // admitted is forgotten.
 func TestMemoryLimitRefusesAndNeverEvicts(t *testing.T) {
+	t.Parallel()
 	s := start(t, "--max-memory", "4MiB")
 	c := s.Dial()
 	full, last := false, 0
@@ -141,6 +145,7 @@ func TestMemoryLimitRefusesAndNeverEvicts(t *testing.T) {
 }
 
 func TestFullMemoryIsLoggedAndStillBlocks(t *testing.T) {
+	t.Parallel()
 	s := start(t, "--max-memory", "1MiB")
 	c := s.Dial()
 	expect(t, c.Do("POLICY", "SET", "api", "token-bucket", "5", "1/h"), "OK")

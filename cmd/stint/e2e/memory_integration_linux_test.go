@@ -25,6 +25,7 @@ func startCapped(t *testing.T) *Server {
 }
 
 func TestOversizedRequestsStayUnderAMemoryCap(t *testing.T) {
+	t.Parallel()
 	megabyte := strings.Repeat("x", 1e6)
 	stopped := func(source string) func(*testing.T, *Conn) {
 		return func(t *testing.T, c *Conn) {

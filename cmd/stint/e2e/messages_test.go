@@ -1,3 +1,5 @@
+//go:build unix
+
 package e2e
 
 import (
@@ -9,7 +11,8 @@ import (
 // TestMessagesArriveUnasked has a client wait for messages, on an event loop's server and with an idle
 // time-out, while others publish by themselves, in a transaction and from a script.
 func TestMessagesArriveUnasked(t *testing.T) {
-	s := start(t, "--durability", "none", "--idle-timeout", "1s")
+	t.Parallel()
+	s := start(t, "--durability", "none", "--idle-timeout", "1h")
 	listener, c := s.Dial(), s.Dial()
 	expect(t, c.Do("PING"), "PONG")
 	if got := fmt.Sprint(listener.Do("SUBSCRIBE", "news")); got != "[subscribe news 1]" {

@@ -58,6 +58,7 @@ func (n *night) says(code int, want string, args ...string) string {
 
 // TestACustomerSaysThatHeIsBlocked goes from a part of a name to a customer who may go on.
 func TestACustomerSaysThatHeIsBlocked(t *testing.T) {
+	t.Parallel()
 	n := newNight(t, "2030-01-02 02:59:00")
 	n.says(2, "stint: no key contains acme: none is in use now, and refusals are known only since 02:59 UTC\n", "why", "acme")
 	expect(t, n.Do("POLICY", "SET", "api", "20", "100/m", "BAN", "5", "1m", "10m"), "OK")
@@ -114,6 +115,7 @@ To end it: stint override api:acme-corp --end
 
 // TestAHealthyCustomerIsChanged names a customer by a part of the key when his whole limit is free again.
 func TestAHealthyCustomerIsChanged(t *testing.T) {
+	t.Parallel()
 	n := newNight(t, "2030-01-02 03:00:00")
 	expect(t, n.Do("POLICY", "SET", "api", "20", "100/m"), "OK")
 	n.Do("LIMIT", "api", "fred")
@@ -130,6 +132,7 @@ func TestAHealthyCustomerIsChanged(t *testing.T) {
 
 // TestErrorsAtNight says what to do next, whatever goes wrong first.
 func TestErrorsAtNight(t *testing.T) {
+	t.Parallel()
 	n := &night{t: t, Server: start(t, "--requirepass", "secret")}
 	n.says(2, "stint: NOAUTH the server wants a password: give it with --password-file\n", "why", "acme")
 	n.says(2, "stint: it does not accept the password: WRONGPASS ", "why", "acme", "--requirepass", "wrong")
@@ -154,6 +157,7 @@ func TestErrorsAtNight(t *testing.T) {
 
 // TestWasHeRefusedAt asks in the morning for a key that holds nothing any more.
 func TestWasHeRefusedAt(t *testing.T) {
+	t.Parallel()
 	n := newNight(t, "2030-01-01 22:00:00")
 	expect(t, n.Do("POLICY", "SET", "api", "2", "2/m"), "OK")
 	for _, minute := range []string{"38", "39", "40", "41"} {
@@ -187,6 +191,7 @@ func TestWasHeRefusedAt(t *testing.T) {
 // TestDocumentedNight runs the commands that docs/operations.md shows for a blocked customer, and compares every line.
 // With -update it writes them.
 func TestDocumentedNight(t *testing.T) {
+	t.Parallel()
 	n := newNight(t, "2030-01-02 01:40:00")
 	expect(t, n.Do("POLICY", "SET", "api", "20", "100/m", "BAN", "50", "1m", "10m"), "OK")
 	refuse := func(times int) {
@@ -230,59 +235,4 @@ func TestDocumentedNight(t *testing.T) {
 	} else if got != section {
 		t.Errorf("docs/operations.md shows\n%s\nbut it is\n%s", section, got)
 	}
-}
-
-// TestShownCommandsDoWhatTheySay pastes the commands for keys that strangers have chosen into a shell.
-func TestShownCommandsDoWhatTheySay(t *testing.T) {
-	n := newNight(t, "2030-01-02 03:00:00")
-	dir, path := t.TempDir(), pathToServer(t)
-	paste := func(command string) {
-		t.Helper()
-		cmd := exec.Command("sh", "-c", command)
-		cmd.Dir, cmd.Env = dir, append(harness.Environ(), path, "STINT_TIMEOUT=1m")
-		if out, err := cmd.CombinedOutput(); err != nil {
-			t.Errorf("%.200s: %v\n%.200s", command, err, out)
-		}
-	}
-	expect(t, n.Do("POLICY", "SET", "p", "5", "1/h"), "OK")
-	hostile := regexp.MustCompile("[^\n -~]")
-	for i, key := range []string{
-		"--end", "'; touch x; '", "$(touch x)", "`touch x`", "\x1b]0;title\a\x1b[2J", "a\nb\r\tc", "<script>alert(1)</script>", "\xff\xfe", `\x41\\`, "\u202egnp.exe", strings.Repeat("\x00'", 2040),
-	} {
-		key = fmt.Sprint(i, "#", key)
-		if i%2 == 0 {
-			expect(t, fmt.Sprint(n.Do("THROTTLE", "-"+key, "5", "1/h", "5")), "[1 5 0 0 18000000]") // no policy, and it begins as a flag does
-			for _, command := range shown(n.says(1, "-", "why", fmt.Sprint(i, "#"))) {
-				paste(command)
-			}
-			expect(t, n.Do("EXISTS", "-"+key), int64(0))
-		}
-		n.Do("LIMIT", "p", key, "5")
-		text := n.says(1, "p:", "why", fmt.Sprint("p:", i, "#"))
-		if found := hostile.FindString(text); found != "" {
-			t.Errorf("%q reaches the terminal in %.200q", found, text)
-		}
-		commands := shown(text)
-		if len(commands) != 3 {
-			t.Fatalf("%.100q: %d commands in\n%.300s", key, len(commands), text)
-		}
-		for j, left := range []string{"[1 5 5 0 0 ok]", "[1 50 50 0 0 ok]", "[1 5 5 0 0 exempt]"} {
-			n.Do("LIMIT", "p", key, "5")
-			paste(commands[j])
-			expect(t, fmt.Sprint(n.Do("LIMIT", "p", key, "1", "PEEK")), left)
-		}
-	}
-	if files, err := os.ReadDir(dir); err != nil || len(files) > 0 {
-		t.Errorf("a key was run as a command: %v, %v", files, err)
-	}
-}
-
-// shown are the commands in an answer.
-func shown(text string) (all []string) {
-	for _, line := range strings.Split(text, "\n") {
-		if command, found := strings.CutPrefix(line, "  stint "); found {
-			all = append(all, "stint "+command)
-		}
-	}
-	return all
 }

@@ -84,6 +84,7 @@ func managed(t *testing.T, socket string, args ...string) *Server {
 // before the listeners are open and the state is there, or when a stop or a
 // reload is not told, or not in its order.
 func TestTheServiceManagerIsToldWhenClientsAreServed(t *testing.T) {
+	t.Parallel()
 	dir, place := t.TempDir(), t.TempDir()
 	s := start(t, "--dir", dir)
 	spend(s.Dial(), "kept", 10, 7)

@@ -35,6 +35,7 @@ func listed(text string) map[string]map[string]string {
 
 // TestOperatorListsAndKillsClients speaks as a library does.
 func TestOperatorListsAndKillsClients(t *testing.T) {
+	t.Parallel()
 	s := start(t)
 	for _, proto := range []int{2, 3} {
 		t.Run(fmt.Sprint("RESP", proto), func(t *testing.T) {
@@ -99,6 +100,7 @@ func TestOperatorListsAndKillsClients(t *testing.T) {
 // TestAClientThatDoesNotReadIsSeen has one send and not read: the list tells
 // which it is, by the replies that it holds, and that it can be closed.
 func TestAClientThatDoesNotReadIsSeen(t *testing.T) {
+	t.Parallel()
 	s := start(t)
 	deaf, ops := s.Dial(), s.Dial()
 	expect(t, deaf.Do("CLIENT", "SETNAME", "deaf"), "OK")
@@ -124,6 +126,7 @@ func TestAClientThatDoesNotReadIsSeen(t *testing.T) {
 
 // TestClientsOfAUnixSocketAreListed tells them by their flag.
 func TestClientsOfAUnixSocketAreListed(t *testing.T) {
+	t.Parallel()
 	path := t.TempDir() + "/s.sock"
 	s := start(t, "--addr", "127.0.0.1:0", "--addr", "unix:"+path)
 	s.AwaitLog("addr=unix:" + path)
@@ -138,6 +141,7 @@ func TestClientsOfAUnixSocketAreListed(t *testing.T) {
 // TestMaxclientsBeyondTheOpenFilesIsRefused runs under a limit that has room
 // for a hundred clients and a few.
 func TestMaxclientsBeyondTheOpenFilesIsRefused(t *testing.T) {
+	t.Parallel()
 	s := launchBy(t, []string{"sh", "-c", `ulimit -n 150 && exec "$0" "$@"`}, "--max-clients", "100", "--durability", "none")
 	s.awaitListening()
 	c := s.Dial()

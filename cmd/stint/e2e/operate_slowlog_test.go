@@ -15,6 +15,7 @@ import (
 )
 
 func TestSlowLogByALibrary(t *testing.T) {
+	t.Parallel()
 	s := start(t)
 	for _, proto := range []int{2, 3} {
 		t.Run(fmt.Sprint("RESP", proto), func(t *testing.T) {
@@ -37,7 +38,7 @@ func TestSlowLogByALibrary(t *testing.T) {
 			}
 			_, err := pipe.Exec(t.Context())
 			must(err)
-			must(c.ConfigSet(t.Context(), "slowlog-log-slower-than", "10000").Err())
+			must(c.ConfigSet(t.Context(), "slowlog-log-slower-than", "3600000000").Err())
 			entries, err := c.SlowLogGet(t.Context(), -1).Result()
 			must(err)
 			if n, err := c.SlowLogLen(t.Context()).Result(); err != nil || n != int64(len(entries)) {
@@ -59,9 +60,8 @@ func TestSlowLogByALibrary(t *testing.T) {
 					t.Errorf("entry %d follows %d", entries[i].ID, entries[i-1].ID)
 				}
 			}
-			// Quick commands are not noted under the usual threshold.
+			// Commands below the threshold are not noted.
 			must(c.SlowLogReset(t.Context()).Err())
-			must(c.Do(t.Context(), "CONFIG", "SET", "slowlog-log-slower-than", "3600000000").Err())
 			must(c.Do(t.Context(), "THROTTLE", "k", 10, "1/h").Err())
 			if n, err := c.SlowLogLen(t.Context()).Result(); err != nil || n != 0 {
 				t.Errorf("%d entries of an hour, %v", n, err)
@@ -73,6 +73,7 @@ func TestSlowLogByALibrary(t *testing.T) {
 // TestLatencyByALibrary makes commands slow by asking for what is not: a
 // threshold of a millisecond, and a command of some.
 func TestLatencyByALibrary(t *testing.T) {
+	t.Parallel()
 	s := start(t, "--latency-threshold", "1ms")
 	c := goredis.NewClient(&goredis.Options{Addr: s.Addr})
 	defer c.Close()
@@ -100,6 +101,7 @@ func TestLatencyByALibrary(t *testing.T) {
 // TestNoPasswordInWhatOperatorsRead sends passwords right and wrong, everything
 // being noted, and looks for them.
 func TestNoPasswordInWhatOperatorsRead(t *testing.T) {
+	t.Parallel()
 	const right, wrong, next = "pw-right-1", "pw-wrong-2", "pw-next-3"
 	s := start(t, "--requirepass", right, "--slowlog-slower-than", "0", "--log-level", "debug")
 	for _, proto := range []string{"2", "3"} {
@@ -129,6 +131,7 @@ func TestNoPasswordInWhatOperatorsRead(t *testing.T) {
 
 // TestInfoCountsCommandsAndErrors asks INFO what a few commands did.
 func TestInfoCountsCommandsAndErrors(t *testing.T) {
+	t.Parallel()
 	s := start(t)
 	c := s.Dial()
 	var b strings.Builder

@@ -45,6 +45,7 @@ systemctl() {
 // against one server: the backup is made and restored, and what was decided
 // before it is there again.
 func TestDocumentedOperations(t *testing.T) {
+	t.Parallel()
 	addr := testnet.Addr(t)
 	_, port, _ := net.SplitHostPort(addr)
 	dir := t.TempDir()
@@ -89,6 +90,7 @@ func TestDocumentedOperations(t *testing.T) {
 
 // TestDocumentedAlertsAreFields looks up the fields of the alerts in INFO.
 func TestDocumentedAlertsAreFields(t *testing.T) {
+	t.Parallel()
 	info, ok := start(t).Dial().Do("INFO").(string)
 	if !ok {
 		t.Fatal("INFO replies no text")

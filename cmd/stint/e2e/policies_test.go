@@ -121,6 +121,7 @@ func TestPoliciesLeasesAndBansOutliveARestart(t *testing.T) {
 
 // TestOneConnectionReadsMapsAndTheOtherLists asks for the same policy in both protocols.
 func TestOneConnectionReadsMapsAndTheOtherLists(t *testing.T) {
+	t.Parallel()
 	s := start(t, "--durability", "none")
 	two, three := s.Dial(), s.Dial()
 	three.Do("HELLO", "3")

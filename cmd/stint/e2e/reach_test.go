@@ -12,6 +12,7 @@ import (
 
 // TestFilesAreForTheServersUserAlone starts under a umask that forbids nothing.
 func TestFilesAreForTheServersUserAlone(t *testing.T) {
+	t.Parallel()
 	dir := filepath.Join(t.TempDir(), "state")
 	s := launchBy(t, []string{"sh", "-c", `umask 0 && exec "$0" "$@"`}, "--dir", dir)
 	s.awaitListening()
@@ -33,6 +34,7 @@ func TestFilesAreForTheServersUserAlone(t *testing.T) {
 // TestAClientCannotReachBeyondTheLimits tries what has been used against open
 // Redis servers, and what would stop or fool this one.
 func TestAClientCannotReachBeyondTheLimits(t *testing.T) {
+	t.Parallel()
 	dir := t.TempDir()
 	s := start(t, "--dir", dir)
 	c := s.Dial()

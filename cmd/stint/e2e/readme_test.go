@@ -153,6 +153,7 @@ func runBlocks(t *testing.T, list [][]string, equal func(shown, output string) b
 // TestDocumentedInfoFields looks up each field of the tables of docs/info.md in
 // what the server replies.
 func TestDocumentedInfoFields(t *testing.T) {
+	t.Parallel()
 	data, err := os.ReadFile("../../../docs/info.md")
 	if err != nil {
 		t.Fatal(err)

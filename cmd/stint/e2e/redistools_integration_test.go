@@ -17,6 +17,7 @@ import (
 
 // TestRedisTools runs redis-cli and redis-benchmark where they are installed.
 func TestRedisTools(t *testing.T) {
+	t.Parallel()
 	s := start(t)
 	host, port, _ := strings.Cut(s.Addr, ":")
 	for _, x := range []struct {
@@ -44,6 +45,7 @@ func TestRedisTools(t *testing.T) {
 
 // TestOperatorUsesRedisCLI runs the commands as a person types them.
 func TestOperatorUsesRedisCLI(t *testing.T) {
+	t.Parallel()
 	if _, err := exec.LookPath("redis-cli"); err != nil {
 		t.Log("redis-cli is not installed: not tried")
 		return
@@ -73,6 +75,7 @@ func TestOperatorUsesRedisCLI(t *testing.T) {
 }
 
 func TestRedisCliOverTLS(t *testing.T) {
+	t.Parallel()
 	cli, err := exec.LookPath("redis-cli")
 	if err != nil {
 		t.Log("redis-cli is not installed: not tried")

@@ -38,6 +38,7 @@ func served(t *testing.T, addr string, config *tls.Config) string {
 
 // TestHangupWithNothingToRead used to end the process.
 func TestHangupWithNothingToRead(t *testing.T) {
+	t.Parallel()
 	s := start(t)
 	s.hangup("SIGHUP: there is nothing to read again")
 	expect(t, s.Dial().Do("PING"), "PONG")
@@ -56,7 +57,8 @@ func TestReloadUnderLoad(t *testing.T) {
 	var decided, connected atomic.Int64
 	var failure atomic.Value
 	for i := range 8 {
-		c := goredis.NewClient(&goredis.Options{Addr: addr, Protocol: 2 + i%2, TLSConfig: a.Client(nil), MaxRetries: -1, DialerRetries: 1, PoolSize: 1})
+		c := goredis.NewClient(&goredis.Options{Addr: addr, Protocol: 2 + i%2, TLSConfig: a.Client(nil), MaxRetries: -1, DialerRetries: 1, PoolSize: 1,
+			DialTimeout: ioTimeout, ReadTimeout: ioTimeout})
 		defer c.Close()
 		workers.Go(func() {
 			for {
@@ -119,6 +121,7 @@ func TestReloadUnderLoad(t *testing.T) {
 }
 
 func TestWhatIsWrongIsNotTakenOver(t *testing.T) {
+	t.Parallel()
 	a, clients, others := newAuthority(t), newAuthority(t), newAuthority(t)
 	s, addr := startTLS(t, a, "--tls-ca", clients.File)
 	good := a.Client(clients)
@@ -174,6 +177,7 @@ func TestWhatIsWrongIsNotTakenOver(t *testing.T) {
 }
 
 func TestThePasswordIsReadAgain(t *testing.T) {
+	t.Parallel()
 	path := filepath.Join(t.TempDir(), "password")
 	set := func(text string) {
 		t.Helper()
@@ -212,6 +216,7 @@ func TestThePasswordIsReadAgain(t *testing.T) {
 // somebody holds and nobody writes to: what was decided is saved all the same,
 // and the stop is an ordered one.
 func TestAStopDoesNotWaitForAFileThatHangs(t *testing.T) {
+	t.Parallel()
 	path := filepath.Join(t.TempDir(), "password")
 	if err := os.WriteFile(path, []byte("word\n"), 0o600); err != nil {
 		t.Fatal(err)
@@ -240,6 +245,7 @@ func TestAStopDoesNotWaitForAFileThatHangs(t *testing.T) {
 // TestHangupsWhileStarting sends some before the server listens, and some
 // while it stops.
 func TestHangupsWhileStarting(t *testing.T) {
+	t.Parallel()
 	a := newAuthority(t)
 	s := launch(t, slices.Concat([]string{"--addr", "tls:127.0.0.1:0", "--pprof-addr", "127.0.0.1:0"}, a.serverFlags())...)
 	// Profiles are served before the listeners open, and signals heard by then.

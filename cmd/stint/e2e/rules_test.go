@@ -20,6 +20,7 @@ import (
 
 // TestRulesAreAccountedFor compares stint check with the keys of a server, and follows metrics and warnings through a reload.
 func TestRulesAreAccountedFor(t *testing.T) {
+	t.Parallel()
 	dir := t.TempDir()
 	write := func(name, text string) string {
 		path := filepath.Join(dir, name)

@@ -30,6 +30,7 @@ func outsideAddr(t *testing.T) string {
 }
 
 func TestProtectedModeRefusesOtherMachines(t *testing.T) {
+	t.Parallel()
 	outside := outsideAddr(t)
 	if outside == "" {
 		t.Log("this machine has the loopback interface only: not tried")
@@ -51,6 +52,7 @@ func TestProtectedModeRefusesOtherMachines(t *testing.T) {
 }
 
 func TestDefaultAddressIsLoopback(t *testing.T) {
+	t.Parallel()
 	code, help, _ := tool(t, "help", "serve")
 	if code != 0 || !strings.Contains(help, "Default: 127.0.0.1:6390") {
 		t.Errorf("exit code %d, help:\n%s", code, help)
@@ -58,6 +60,7 @@ func TestDefaultAddressIsLoopback(t *testing.T) {
 }
 
 func TestPasswordIsWantedAndNeverShown(t *testing.T) {
+	t.Parallel()
 	const password = "correct horse battery"
 	path := filepath.Join(t.TempDir(), "password")
 	if err := os.WriteFile(path, []byte(password+"\n"), 0o600); err != nil {
@@ -100,6 +103,7 @@ func TestPasswordIsWantedAndNeverShown(t *testing.T) {
 
 // TestUnauthenticatedClientsCannotFillMemory sends long arguments before AUTH.
 func TestUnauthenticatedClientsCannotFillMemory(t *testing.T) {
+	t.Parallel()
 	s := start(t, "--requirepass", "x")
 	c := s.Dial()
 	c.Raw("*2\r\n$4\r\nAUTH\r\n$1048576\r\n")
@@ -112,6 +116,7 @@ func TestUnauthenticatedClientsCannotFillMemory(t *testing.T) {
 }
 
 func TestDebugIsRefusedWithoutTheFlag(t *testing.T) {
+	t.Parallel()
 	c := start(t).Dial()
 	expectError(t, c.Do("DEBUG", "CLOCK", "1"), "ERR DEBUG command not allowed")
 	expectError(t, c.Do("DEBUG", "RESET"), "ERR DEBUG command not allowed")
@@ -128,6 +133,7 @@ func TestIdleClientsAreDisconnected(t *testing.T) {
 }
 
 func TestClientLimit(t *testing.T) {
+	t.Parallel()
 	s := start(t, "--max-clients", "3")
 	var all []*Conn
 	for range 3 {

@@ -23,6 +23,9 @@ import (
 	"github.com/stint-dev/stint/cmd/stint/e2e/testnet"
 )
 
+// stoppedClock is the flag for tests whose windows must not end while they run.
+const stoppedClock = "--debug-clock=1893501000000000000"
+
 // Server is a server process.
 type Server struct {
 	*harness.Process

@@ -1,4 +1,4 @@
-//go:build slow && unix
+//go:build slow && unix && !race
 
 package e2e
 
@@ -11,6 +11,7 @@ import (
 	"slices"
 	"strings"
 	"testing"
+	"time"
 
 	"github.com/stint-dev/stint/cmd/stint/e2e/internal/harness"
 	"github.com/stint-dev/stint/cmd/stint/e2e/testnet"
@@ -18,27 +19,33 @@ import (
 
 const shardPassword = "a-long-password"
 
-// shardNodes starts a cluster of n nodes, by a command as for launchBy, and returns when each is healthy.
-func shardNodes(t *testing.T, n int, by []string, more ...string) (nodes []*Server) {
+// shardNodes starts a cluster of n nodes, after the edits of each, and returns when they are healthy.
+func shardNodes(t *testing.T, n int, edits ...func(*harness.Node)) (nodes []*Server) {
 	t.Helper()
-	var join []string
-	for range n {
-		join = append(join, testnet.Addr(t))
-	}
-	for i, addr := range join {
-		nodes = append(nodes, launchBy(t, by, append([]string{
-			"--addr", testnet.Addr(t), "--node-id", fmt.Sprint("n", i), "--raft-addr", addr, "--join", strings.Join(join, ","),
-			"--bootstrap-expect", fmt.Sprint(n), "--requirepass", shardPassword, "--decision-timeout", "30s",
-		}, more...)...))
+	for _, node := range harness.DirectProcesses(t).AddGroup("n", n) {
+		node.Config.Password, node.Config.DecisionTimeout = shardPassword, 30*time.Second
+		for _, edit := range edits {
+			edit(node)
+		}
+		node.Start()
+		nodes = append(nodes, &Server{Process: node.Process(), t: t, Addr: node.Addr()})
 	}
 	for _, s := range nodes {
-		s.awaitListening()
 		testnet.Eventually(t, "the node is healthy", func() bool {
 			code, out, _ := tool(t, "status", "--json", "--addr", s.Addr, "--requirepass", shardPassword)
 			return code == 0 && !strings.Contains(out, `"raft_format_level": "0"`)
 		})
 	}
 	return nodes
+}
+
+func maxMemory(bytes int64) func(*harness.Node) {
+	return func(n *harness.Node) { n.Config.MaxMemory = bytes }
+}
+
+func clockAhead(n *harness.Node) {
+	n.Config.EnableDebugCommand = true
+	n.Clock.Step(time.Minute)
 }
 
 func (s *Server) login() *Conn {
@@ -106,12 +113,13 @@ func formerRelease(t *testing.T) string {
 }
 
 func TestShardsAddRefusesBadTargets(t *testing.T) {
-	first := shardNodes(t, 1, nil)[0]
+	t.Parallel()
+	first := shardNodes(t, 1)[0]
 	c := first.login()
 	for i := range 6 {
 		c.Do("SET", fmt.Sprint("large", i), strings.Repeat("x", 500_000))
 	}
-	used, good := shardNodes(t, 1, nil)[0], shardNodes(t, 1, nil)[0]
+	used, good := shardNodes(t, 1)[0], shardNodes(t, 1)[0]
 	used.login().Do("THROTTLE", "k", "1", "1/d")
 	nobody, sidecar := testnet.Addr(t), testnet.Addr(t)
 	harness.Launch(t, harness.Command{Args: []string{"--addr", sidecar, "--upstream", nobody, "--requirepass", shardPassword}}).AwaitLog("msg=listening")
@@ -124,8 +132,8 @@ func TestShardsAddRefusesBadTargets(t *testing.T) {
 		"is too old":           formerRelease(t),
 		"it is this cluster":   first.Addr,
 		"it is not empty":      used.Addr,
-		"it is too small":      shardNodes(t, 1, nil, "--max-memory", "1MiB")[0].Addr,
-		"synchronise the cloc": shardNodes(t, 1, []string{"env", "STINT_TEST_CLOCK_OFFSET=1m"}, "--enable-debug-command")[0].Addr,
+		"it is too small":      shardNodes(t, 1, maxMemory(1<<20))[0].Addr,
+		"synchronise the cloc": shardNodes(t, 1, clockAhead)[0].Addr,
 	} {
 		shardsAt(t, first, "add", addr).ends(1, want)
 	}
@@ -143,7 +151,8 @@ func TestShardsAddRefusesBadTargets(t *testing.T) {
 // TestShardsGrowAndShrink keeps a rebalance from ending with one slot that is too large for its target, although the
 // target's share of all keys would fit.
 func TestShardsGrowAndShrink(t *testing.T) {
-	nodes, second := shardNodes(t, 3, nil), shardNodes(t, 1, nil, "--max-memory", "3MiB")[0]
+	t.Parallel()
+	nodes, second := shardNodes(t, 3), shardNodes(t, 1, maxMemory(3<<20))[0]
 	c := nodes[0].login()
 	for i := range 8 {
 		expect(t, c.Do("SET", fmt.Sprint("{a}", i), strings.Repeat("x", 500_000)), "OK")

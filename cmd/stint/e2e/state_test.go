@@ -49,6 +49,7 @@ func left(c *Conn, name string, n int, units int64) {
 }
 
 func TestACleanStopLosesNothing(t *testing.T) {
+	t.Parallel()
 	dir := t.TempDir()
 	s := start(t, "--dir", dir, "--interval", "1h")
 	c := s.Dial()
@@ -80,6 +81,7 @@ func TestACleanStopLosesNothing(t *testing.T) {
 }
 
 func TestAKillAfterSaveLosesNothing(t *testing.T) {
+	t.Parallel()
 	dir := t.TempDir()
 	s := start(t, "--dir", dir, "--interval", "1h", "--journal", "off")
 	c := s.Dial()
@@ -99,6 +101,7 @@ func TestAKillAfterSaveLosesNothing(t *testing.T) {
 }
 
 func TestBackgroundSaveSaves(t *testing.T) {
+	t.Parallel()
 	dir := t.TempDir()
 	s := start(t, "--dir", dir, "--interval", "1h", "--journal", "off")
 	c := s.Dial()
@@ -159,6 +162,7 @@ func killed(t *testing.T, dir string, round int) {
 }
 
 func TestAKillLosesNothingOrWithoutTheJournalOneInterval(t *testing.T) {
+	t.Parallel()
 	dir := t.TempDir()
 	for round := range 3 {
 		killed(t, dir, round)
@@ -166,6 +170,7 @@ func TestAKillLosesNothingOrWithoutTheJournalOneInterval(t *testing.T) {
 }
 
 func TestDurabilityNoneKeepsNothing(t *testing.T) {
+	t.Parallel()
 	dir := filepath.Join(t.TempDir(), "state")
 	s := start(t, "--dir", dir, "--durability", "none")
 	c := s.Dial()
@@ -182,6 +187,7 @@ func TestDurabilityNoneKeepsNothing(t *testing.T) {
 // time goes on from the latest decision, so no window begins again and no
 // bucket fills.
 func TestAClockSetBackWhileDownGivesNobodyUnits(t *testing.T) {
+	t.Parallel()
 	const now = 1_764_500_000_000_000_000
 	hour := int64(time.Hour)
 	dir := t.TempDir()
@@ -208,6 +214,7 @@ func TestAClockSetBackWhileDownGivesNobodyUnits(t *testing.T) {
 // TestAFullBucketIsForgottenAcrossARestart sees that what is as new at the
 // time of the restart does not count.
 func TestAFullBucketIsForgottenAcrossARestart(t *testing.T) {
+	t.Parallel()
 	const now = 1_764_500_000_000_000_000
 	dir := t.TempDir()
 	s := start(t, "--dir", dir, "--debug-clock", strconv.Itoa(now))
@@ -238,6 +245,7 @@ func refuses(t *testing.T, exit int, dir string, want ...string) {
 }
 
 func TestALockedFolderIsRefused(t *testing.T) {
+	t.Parallel()
 	dir := t.TempDir()
 	s := start(t, "--dir", dir)
 	c := s.Dial()
@@ -256,6 +264,7 @@ func TestALockedFolderIsRefused(t *testing.T) {
 }
 
 func TestAKilledServerLeavesNoLock(t *testing.T) {
+	t.Parallel()
 	dir := t.TempDir()
 	s := start(t, "--dir", dir)
 	s.Kill()
@@ -263,6 +272,7 @@ func TestAKilledServerLeavesNoLock(t *testing.T) {
 }
 
 func TestADamagedOrForeignFileIsRefusedAndNotTouched(t *testing.T) {
+	t.Parallel()
 	dir := t.TempDir()
 	s := start(t, "--dir", dir)
 	spend(s.Dial(), "a", 20_000, 7)
@@ -313,6 +323,7 @@ func TestAFolderThatCannotBeIsRefused(t *testing.T) {
 }
 
 func TestBackupAndInspect(t *testing.T) {
+	t.Parallel()
 	dir := t.TempDir()
 	s := start(t, "--dir", dir)
 	spend(s.Dial(), "a", 300, 7)
@@ -347,6 +358,7 @@ func TestBackupAndInspect(t *testing.T) {
 }
 
 func TestTheBannerSaysWhatMatters(t *testing.T) {
+	t.Parallel()
 	dir := t.TempDir()
 	s := start(t, "--dir", dir)
 	spend(s.Dial(), "a", 42, 7)
@@ -360,6 +372,7 @@ func TestTheBannerSaysWhatMatters(t *testing.T) {
 }
 
 func TestJSONLog(t *testing.T) {
+	t.Parallel()
 	s := launch(t, "--log-format", "json")
 	s.AwaitLog(`"msg":"listening"`)
 	s.Stop()
@@ -372,6 +385,7 @@ func TestJSONLog(t *testing.T) {
 }
 
 func TestAnAddressInUseIsRefused(t *testing.T) {
+	t.Parallel()
 	s := start(t)
 	second := launch(t, "--addr", s.Addr)
 	if code := second.Wait(); code != 1 || !strings.Contains(second.Log(), s.Addr) {
@@ -384,6 +398,7 @@ func TestAnAddressInUseIsRefused(t *testing.T) {
 // TestAStopUnderLoadKeepsEveryAnswer stops the server while clients decide:
 // each answer that arrived is there after the restart.
 func TestAStopUnderLoadKeepsEveryAnswer(t *testing.T) {
+	t.Parallel()
 	dir := t.TempDir()
 	s := start(t, "--dir", dir, "--interval", "1h")
 	const clients = 8
@@ -434,6 +449,7 @@ func TestAStopUnderLoadKeepsEveryAnswer(t *testing.T) {
 // server. SAVE and a clean stop mean what they say all the same: what a restart
 // finds is everything.
 func TestAStateRemovedWhileInUseIsWrittenAnew(t *testing.T) {
+	t.Parallel()
 	for name, remove := range map[string]func(dir string) error{
 		"file":         func(dir string) error { return os.Remove(filepath.Join(dir, "state.db")) },
 		"file moved":   func(dir string) error { return os.Rename(filepath.Join(dir, "state.db"), filepath.Join(dir, "old")) },
@@ -476,6 +492,7 @@ func TestAStateRemovedWhileInUseIsWrittenAnew(t *testing.T) {
 // TestAPipeInTheStatesPlaceIsRefused fails when the server or a tool waits for
 // somebody to write to it.
 func TestAPipeInTheStatesPlaceIsRefused(t *testing.T) {
+	t.Parallel()
 	dir := t.TempDir()
 	path := filepath.Join(dir, "state.db")
 	if err := syscall.Mkfifo(path, 0o600); err != nil {

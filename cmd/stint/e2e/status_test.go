@@ -44,6 +44,7 @@ func (s status) problem(t *testing.T, name, text string) {
 }
 
 func TestStatusOfAHealthyServer(t *testing.T) {
+	t.Parallel()
 	s := start(t)
 	c := s.Dial()
 	for range 3 {
@@ -70,6 +71,7 @@ func TestStatusOfAHealthyServer(t *testing.T) {
 }
 
 func TestStatusOfAServerWithAProblem(t *testing.T) {
+	t.Parallel()
 	s := start(t, "--max-clients", "10")
 	var all []*Conn
 	for range 9 {
@@ -135,6 +137,7 @@ func TestStatusOfAServerWithAProblem(t *testing.T) {
 // TestStatusSaysThatFlushesFail lets a limit on the size of files stand in for a
 // full disk.
 func TestStatusSaysThatFlushesFail(t *testing.T) {
+	t.Parallel()
 	s := launchBy(t, []string{"sh", "-c", `ulimit -f 300 && exec "$0" "$@"`}, "--interval", "50ms")
 	s.awaitListening()
 	c := s.Dial()
@@ -150,6 +153,7 @@ func TestStatusSaysThatFlushesFail(t *testing.T) {
 }
 
 func TestStatusOverTLSAndSockets(t *testing.T) {
+	t.Parallel()
 	a, clients := newAuthority(t), newAuthority(t)
 	socket := filepath.Join(t.TempDir(), "s")
 	s, addr := startTLS(t, a, "--tls-ca", clients.File, "--addr", "unix:"+socket)
@@ -176,6 +180,7 @@ func TestStatusOverTLSAndSockets(t *testing.T) {
 }
 
 func TestStatusOfNobody(t *testing.T) {
+	t.Parallel()
 	addr := testnet.Addr(t)
 	statusOf(t, 2, "--addr", addr, "--alive")
 	got := statusOf(t, 2, "--addr", addr)

@@ -44,6 +44,7 @@ func TestAStopDoesNotWaitForAClientThatNeverReads(t *testing.T) {
 
 // TestAnotherFileInTheStatesPlaceIsToldOf puts one there while the server runs.
 func TestAnotherFileInTheStatesPlaceIsToldOf(t *testing.T) {
+	t.Parallel()
 	dir := t.TempDir()
 	path := filepath.Join(dir, "state.db")
 	s := start(t, "--dir", dir, "--interval", "20ms")
@@ -67,5 +68,25 @@ func TestAnotherFileInTheStatesPlaceIsToldOf(t *testing.T) {
 	}
 	if b, err := os.ReadFile(path); err != nil || string(b) != "notes" {
 		t.Errorf("the other file became %q, %v", b, err)
+	}
+}
+
+// TestARepeatedTerminateLosesNothing sends SIGTERM twice, 0 to 5 ms apart, as
+// supervisors do that signal a process and its group.
+func TestARepeatedTerminateLosesNothing(t *testing.T) {
+	t.Parallel()
+	for _, pause := range []time.Duration{0, 200 * time.Microsecond, 500 * time.Microsecond, time.Millisecond, 2 * time.Millisecond, 3 * time.Millisecond, 5 * time.Millisecond} {
+		dir := t.TempDir()
+		s := start(t, "--dir", dir, "--interval", "1h")
+		spend(s.Dial(), "a", 2000, 7)
+		s.Signal(syscall.SIGTERM)
+		<-time.After(pause)
+		s.Signal(syscall.SIGTERM) // it may be gone already
+		if code := s.Wait(); code != 0 || !strings.Contains(s.Log(), "msg=stopped") {
+			t.Fatalf("%v apart: exit code %d:\n%s", pause, code, s.Log())
+		}
+		s = start(t, "--dir", dir)
+		left(s.Dial(), "a", 2000, 993)
+		s.Kill()
 	}
 }

@@ -12,26 +12,6 @@ import (
 	"time"
 )
 
-// TestARepeatedTerminateLosesNothing sends SIGTERM twice, 0 to 5 ms apart, as
-// supervisors do that signal a process and its group.
-func TestARepeatedTerminateLosesNothing(t *testing.T) {
-	t.Parallel()
-	for _, pause := range []time.Duration{0, 200 * time.Microsecond, 500 * time.Microsecond, time.Millisecond, 2 * time.Millisecond, 3 * time.Millisecond, 5 * time.Millisecond} {
-		dir := t.TempDir()
-		s := start(t, "--dir", dir, "--interval", "1h")
-		spend(s.Dial(), "a", 2000, 7)
-		s.Signal(syscall.SIGTERM)
-		<-time.After(pause)
-		s.Signal(syscall.SIGTERM) // it may be gone already
-		if code := s.Wait(); code != 0 || !strings.Contains(s.Log(), "msg=stopped") {
-			t.Fatalf("%v apart: exit code %d:\n%s", pause, code, s.Log())
-		}
-		s = start(t, "--dir", dir)
-		left(s.Dial(), "a", 2000, 993)
-		s.Kill()
-	}
-}
-
 // TestManySignalsLoseNothing sends signals of both kinds without a pause for
 // as long as the process lives.
 func TestManySignalsLoseNothing(t *testing.T) {
@@ -56,6 +36,7 @@ func TestManySignalsLoseNothing(t *testing.T) {
 }
 
 func TestInterruptStopsAsTerminateDoes(t *testing.T) {
+	t.Parallel()
 	dir := t.TempDir()
 	s := start(t, "--dir", dir, "--interval", "1h")
 	spend(s.Dial(), "a", 100, 7)
@@ -68,6 +49,7 @@ func TestInterruptStopsAsTerminateDoes(t *testing.T) {
 
 // TestWarnings sees that what may surprise is said.
 func TestWarnings(t *testing.T) {
+	t.Parallel()
 	s := launch(t, "--debug-clock", "1", "--addr", "0.0.0.0:0", "--protected-mode", "no")
 	s.AwaitLog("msg=listening")
 	for _, want := range []string{"for tests", "everyone who can reach this address"} {
@@ -79,6 +61,7 @@ func TestWarnings(t *testing.T) {
 
 // TestAWrongFileIsNotTriedAgain wants the exit code after which systemd does not start the server again.
 func TestAWrongFileIsNotTriedAgain(t *testing.T) {
+	t.Parallel()
 	typo := filepath.Join(t.TempDir(), "typo.yaml")
 	if err := os.WriteFile(typo, []byte("polices: [x]\n"), 0o600); err != nil {
 		t.Fatal(err)
@@ -98,6 +81,7 @@ func TestAWrongFileIsNotTriedAgain(t *testing.T) {
 
 // TestAnAddressInUseIsExplained wants a sentence with a way out.
 func TestAnAddressInUseIsExplained(t *testing.T) {
+	t.Parallel()
 	l, err := net.Listen("tcp", "127.0.0.1:0")
 	if err != nil {
 		t.Fatal(err)

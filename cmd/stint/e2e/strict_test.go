@@ -24,6 +24,7 @@ func strict(t *testing.T, dir string, more ...string) *Server {
 
 // TestStrictLosesNothingThatWasAnswered kills the process after every answer.
 func TestStrictLosesNothingThatWasAnswered(t *testing.T) {
+	t.Parallel()
 	dir := t.TempDir()
 	want := 1000
 	for round := range 4 {
@@ -42,6 +43,7 @@ func TestStrictLosesNothingThatWasAnswered(t *testing.T) {
 // TestAStateFileBecomesThatOfACluster starts a single node's folder with strict,
 // backs that up while it runs, and begins anew from the backup.
 func TestAStateFileBecomesThatOfACluster(t *testing.T) {
+	t.Parallel()
 	dir := t.TempDir()
 	s := start(t, "--dir", dir)
 	spend(s.Dial(), "a", 10, 3)
@@ -77,6 +79,7 @@ func TestAStateFileBecomesThatOfACluster(t *testing.T) {
 
 // TestTheAdminAddressTellsHowItIs asks over HTTP.
 func TestTheAdminAddressTellsHowItIs(t *testing.T) {
+	t.Parallel()
 	s := strict(t, t.TempDir(), "--admin-addr", "127.0.0.1:0")
 	url := ""
 	testnet.Eventually(t, "the log tells the address", func() bool {
@@ -106,6 +109,7 @@ func TestTheAdminAddressTellsHowItIs(t *testing.T) {
 }
 
 func TestAStrictNodeHasOneScriptCache(t *testing.T) {
+	t.Parallel()
 	const sha = "e0e1f9fabfc9d4800c877a703b823ac0578ff8db"
 	c := strict(t, t.TempDir()).Dial()
 	c.Do("EVAL", "return 1", "0")

@@ -54,6 +54,7 @@ func dialTLS(t *testing.T, addr string, config *tls.Config) *Conn {
 }
 
 func TestTLSAndPlainSideBySide(t *testing.T) {
+	t.Parallel()
 	a := newAuthority(t)
 	s, addr := startTLS(t, a)
 	plain := s.Dial()
@@ -115,6 +116,7 @@ func TestTLSAndPlainSideBySide(t *testing.T) {
 }
 
 func TestClientCertificates(t *testing.T) {
+	t.Parallel()
 	a, clients, strangers := newAuthority(t), newAuthority(t), newAuthority(t)
 	s, addr := startTLS(t, a, "--tls-ca", clients.File)
 	for _, proto := range []int{2, 3} {
@@ -143,6 +145,7 @@ func TestClientCertificates(t *testing.T) {
 // TestACertificateIsAsGoodAsAPasswordForProtectedMode connects from another
 // address than loopback.
 func TestACertificateIsAsGoodAsAPasswordForProtectedMode(t *testing.T) {
+	t.Parallel()
 	outside := outsideAddr(t)
 	if outside == "" {
 		t.Log("this machine has the loopback interface only: not tried")
@@ -179,6 +182,7 @@ func TestACertificateIsAsGoodAsAPasswordForProtectedMode(t *testing.T) {
 }
 
 func TestAClientOverTheLimitIsToldOverTLS(t *testing.T) {
+	t.Parallel()
 	a := newAuthority(t)
 	_, addr := startTLS(t, a, "--max-clients", "2")
 	for range 2 {
@@ -190,6 +194,7 @@ func TestAClientOverTheLimitIsToldOverTLS(t *testing.T) {
 }
 
 func TestPlainClientsOnATLSPortAndTheOtherWayRound(t *testing.T) {
+	t.Parallel()
 	a := newAuthority(t)
 	s, addr := startTLS(t, a)
 	c := dial(t, "tcp", addr)
@@ -206,6 +211,7 @@ func TestPlainClientsOnATLSPortAndTheOtherWayRound(t *testing.T) {
 
 // TestTLSFilesThatAreWrong are said in a sentence before anything is started.
 func TestTLSFilesThatAreWrong(t *testing.T) {
+	t.Parallel()
 	a := newAuthority(t)
 	cert, key := a.Issue("server", time.Now().Add(time.Hour), "stint.test")
 	_, other := a.Issue("other", time.Now().Add(time.Hour), "stint.test")
@@ -234,6 +240,7 @@ func TestTLSFilesThatAreWrong(t *testing.T) {
 }
 
 func TestACertificateThatEndsIsAWarning(t *testing.T) {
+	t.Parallel()
 	a := newAuthority(t)
 	for until, want := range map[time.Duration]string{
 		-time.Hour: "the TLS certificate has expired", 13*24*time.Hour + time.Hour: "days_left=13", 15 * 24 * time.Hour: "",

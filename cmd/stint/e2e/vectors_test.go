@@ -5,9 +5,10 @@ package e2e
 import (
 	"bufio"
 	"encoding/json"
-	"fmt"
+	"math"
 	"os"
 	"path/filepath"
+	"reflect"
 	"strconv"
 	"strings"
 	"testing"
@@ -24,8 +25,8 @@ type sequence struct {
 	}
 }
 
-// sequences reads a file of vectors.
-func sequences(t *testing.T, path string) []sequence {
+// sequences reads at most so many sequences from a file of vectors.
+func sequences(t *testing.T, path string, most int) []sequence {
 	t.Helper()
 	f, err := os.Open(path)
 	if err != nil {
@@ -35,7 +36,7 @@ func sequences(t *testing.T, path string) []sequence {
 	var all []sequence
 	lines := bufio.NewScanner(f)
 	lines.Buffer(nil, 1<<20)
-	for lines.Scan() {
+	for len(all) < most && lines.Scan() {
 		var s sequence
 		dec := json.NewDecoder(strings.NewReader(lines.Text()))
 		dec.UseNumber() // a float64 does not hold every integer of a reply
@@ -98,27 +99,27 @@ func (s *sequence) run(t *testing.T, c *Conn, from, to int) {
 			}
 			continue
 		}
-		if want := wire(s.Steps[i].Reply); fmt.Sprintf("%#v", got) != fmt.Sprintf("%#v", want) {
+		if want := wire(s.Steps[i].Reply); !reflect.DeepEqual(got, want) {
 			t.Fatalf("%s, step %d, %q: got %v, want %v", s.Name, i, s.Steps[i].Cmd, got, want)
 		}
 	}
 }
 
 func TestVectorsOverTheWire(t *testing.T) {
+	t.Parallel()
+	var all []sequence
+	for _, file := range vectorFiles(t) {
+		all = append(all, sequences(t, file, math.MaxInt)...)
+	}
+	if len(all) < 640 {
+		t.Errorf("%d sequences, want 640", len(all))
+	}
 	for _, proto := range []string{"2", "3"} {
-		s := start(t, "--enable-debug-command", "--durability", "none")
-		c := s.Dial()
+		c := start(t, "--enable-debug-command", "--durability", "none").Dial()
 		c.Do("HELLO", proto)
-		n := 0
-		for _, file := range vectorFiles(t) {
-			for _, seq := range sequences(t, file) {
-				expect(t, c.Do("DEBUG", "RESET"), "OK")
-				seq.run(t, c, 0, len(seq.Steps))
-				n++
-			}
-		}
-		if n < 640 {
-			t.Errorf("%d sequences, want 640", n)
+		for _, seq := range all {
+			expect(t, c.Do("DEBUG", "RESET"), "OK")
+			seq.run(t, c, 0, len(seq.Steps))
 		}
 	}
 }
@@ -134,7 +135,7 @@ func TestVectorsGoOnAfterARestart(t *testing.T) {
 	for _, file := range vectorFiles(t) {
 		// The second half of these depends on the first; that of the first two does not
 		// for every kind.
-		for i, seq := range sequences(t, file)[2:4] {
+		for i, seq := range sequences(t, file, 4)[2:] {
 			c := s.Dial()
 			expect(t, c.Do("DEBUG", "RESET"), "OK")
 			middle := len(seq.Steps) / 2

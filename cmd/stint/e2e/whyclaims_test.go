@@ -8,6 +8,7 @@ import (
 )
 
 func TestWhyAfterLoweredLimit(t *testing.T) {
+	t.Parallel()
 	n := newNight(t, "2030-01-01 22:00:00")
 	n.Do("POLICY", "SET", "api", "fixed-window", "3", "1d")
 	n.Do("LIMIT", "api", "k", "3")
@@ -19,6 +20,7 @@ func TestWhyAfterLoweredLimit(t *testing.T) {
 }
 
 func TestWhyOfRefusedNetwork(t *testing.T) {
+	t.Parallel()
 	const network = "api:198.51.100.0/24"
 	n := newNight(t, "2030-01-01 22:00:00")
 	n.Do("POLICY", "SET", "api", "2", "2/m")

@@ -8,6 +8,7 @@ import (
 )
 
 func TestOperatorsAreToldOfLoans(t *testing.T) {
+	t.Parallel()
 	n := newNight(t, "2030-01-01 22:00:00")
 	n.Do("POLICY", "SET", "api", "1000", "100/s", "BORROW", "250ms")
 	n.Do("BORROW", "api", "k", "gw-1", "1000", "TTL", "1m")
