@@ -175,7 +175,9 @@ func (a *Asker) Undecided(limits []Limit, err error) (d answer.Decision, ok bool
 	if d.Allowed = mode == policy.FailOpen; !d.Allowed {
 		mode, d.Wait = policy.FailClosed, time.Second
 	}
-	if e, ok := errors.AsType[*Error](err); ok && e.lost { // Ask has counted only what was not applied
+	// Ask has counted only what was not applied. A single node has no Clock and no outages: it loses a decision only
+	// after it has stopped.
+	if e, ok := errors.AsType[*Error](err); ok && e.lost && a.Clock != nil {
 		a.begin(e.Text)
 		how := a.strictest(limits)
 		how.mode = mode

@@ -80,3 +80,15 @@ func TestAModeIsFailingForASecondAfterItsAnswer(t *testing.T) {
 		}
 	})
 }
+
+// A single node loses a decision only after its final flush, when a handler of the host may still be running.
+func TestASingleNodeAnswersALostDecisionWithoutAnOutage(t *testing.T) {
+	for _, mode := range []policy.FailMode{policy.FailOpen, policy.FailClosed} {
+		n := newNode(t, mode, "POLICY SET api 9 1/h")
+		n.Asker.Store, n.Clock, n.Nodes = losing{}, nil, nil
+		d, ok, _ := n.Enforce([]Limit{{Policy: []byte("api"), Key: []byte("k"), Cost: 1}})
+		if !ok || d.Allowed != (mode == policy.FailOpen) || n.Outage() {
+			t.Errorf("--fail %s: answered %t, allowed %t, outage %t", mode, ok, d.Allowed, n.Outage())
+		}
+	}
+}
