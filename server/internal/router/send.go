@@ -55,6 +55,10 @@ func (c *call) send(m *store.ShardMap, f flags) []*part {
 	}
 	<-c.done
 	for _, p := range parts {
+		if p.Outcome == store.NotApplied && len(p.Requests) == 1 && p.Reason().Cause == store.CauseUnknownCommand {
+			// The shard is being upgraded and is not down, so no failure mode may answer this request or those after it.
+			p.Outcome, p.Out = store.Decided, errorResult("ERR "+p.Why).reply
+		}
 		others := func(s store.Shard) bool { return s.ID != p.shard && s.Down == "" }
 		p.moved = p.Outcome == store.NotApplied && p.Reason().Cause == store.CauseMoved
 		if p.Outcome != store.Decided && slices.ContainsFunc(c.Shards().Shards, others) {
