@@ -231,11 +231,7 @@ func New(cfg Config) (*Server, error) {
 		asker.Troubled = cfg.Upstream.Troubled
 	}
 	if cfg.Cluster != nil || cfg.Upstream != nil {
-		now := cfg.Now
-		if now == nil {
-			now = time.Now
-		}
-		asker.Clock = func() int64 { return now().UnixNano() }
+		asker.Clock = func() int64 { return time.Now().UnixNano() }
 		asker.Changed = s.outage
 		asker.Differs = func(policy string, mode policy.FailMode) {
 			cfg.Log.Error("decisions under a policy are answered by its own failure mode", "policy", policy, "answered_by", mode.String())

@@ -55,8 +55,8 @@ type Asker struct {
 	// Refused, if not nil, is told of each key that a failure mode refuses.
 	Refused func(db uint8, key []byte, mode policy.FailMode, waitMs int64)
 
-	// Answered counts commands that were not applied, by the mode that answered them. Unknown counts those
-	// that may have been applied.
+	// Answered counts commands without a decision, by the mode that answered them. Unknown counts those that may
+	// have been applied. Over HTTP and Envoy a mode answers those too, so both count them.
 	Answered [policy.FailLocal + 1]atomic.Int64
 	Unknown  atomic.Int64
 

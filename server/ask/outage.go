@@ -96,7 +96,7 @@ func (a *Asker) share() *share.Share {
 	return o.share
 }
 
-// NotDecided counts commands that were not applied and were answered by a failure mode, errors included.
+// NotDecided counts commands that a failure mode has answered, errors included.
 func (a *Asker) NotDecided() (n int64) {
 	for i := range a.Answered {
 		n += a.Answered[i].Load()

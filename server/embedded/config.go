@@ -74,7 +74,7 @@ type Config struct {
 	DebugClock         *int64 `name:"debug-clock" help:"Start with the clock stopped at this unix time in nanoseconds. For tests only." placeholder:"NS" group:"Testing"`
 
 	// Now replaces time.Now as the clock of decisions. Like time.Now, it must have a monotonic reading if its wall clock
-	// can step. Timeouts do not use it.
+	// can step. Timeouts and failure modes do not use it.
 	Now func() time.Time
 
 	// Network opens every TCP port and connection of the server. If it is nil, the operating system does.
