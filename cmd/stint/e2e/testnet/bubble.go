@@ -27,6 +27,11 @@ func Bubble(t *testing.T, f func(t *testing.T, n *Network)) {
 		t.Fatal("another bubble is running: a simulated test must not be parallel")
 	}
 	defer inUse.Store(false)
+	if raceDetector {
+		// In Go 1.26 all timers of a bubble share one context of the race detector, which crashes if two threads use it
+		// at once. It finds races by their lack of synchronization, so it needs no parallelism.
+		defer runtime.GOMAXPROCS(runtime.GOMAXPROCS(1))
+	}
 	emptyPools()
 	defer emptyPools()
 	var beats atomic.Int64
