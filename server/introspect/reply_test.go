@@ -111,6 +111,9 @@ func TestEveryReplyIsOneValue(t *testing.T) {
 			if c.Conn == nil || strings.HasSuffix(c.Name, "subscribe") { // one for each channel
 				continue
 			}
+			s := newServer()
+			s.Persist, s.Debug = &fakePersist{}, &fakeDebug{}
+			s.Config = []Param{{Name: "x", Get: func() string { return "y" }}}
 			args := strings.Split(c.FullName(), "|")
 			for _, filler := range []string{"x", "ON", "YES", "NO", "1", "3", "LIB-NAME", "SCHEDULE", "client"} {
 				full := args
@@ -120,9 +123,6 @@ func TestEveryReplyIsOneValue(t *testing.T) {
 				if c.Arity < 0 {
 					full = append(full[:len(full):len(full)], filler)
 				}
-				s := newServer()
-				s.Persist, s.Debug = &fakePersist{}, &fakeDebug{}
-				s.Config = []Param{{Name: "x", Get: func() string { return "y" }}}
 				conn := newConn(s)
 				conn.Proto = proto
 				callFlat(t, s, conn, full...)

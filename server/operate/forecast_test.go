@@ -20,7 +20,9 @@ var specs = []string{
 
 // TestItPassesWhenItIsSaidTo uses keys of every algorithm, with exceptions that begin and end, until they are refused.
 // A request must pass at the moment that Look tells, and not a millisecond before.
-func TestItPassesWhenItIsSaidTo(t *testing.T) {
+func TestItPassesWhenItIsSaidTo(t *testing.T) { passesWhenItIsSaidTo(t, 30) }
+
+func passesWhenItIsSaidTo(t *testing.T, steps int) {
 	for _, spec := range specs {
 		t.Run(spec, func(t *testing.T) {
 			random := rand.New(rand.NewPCG(1, 0))
@@ -28,7 +30,7 @@ func TestItPassesWhenItIsSaidTo(t *testing.T) {
 			other := words[1][:1] + " " + words[2] // less at once
 			n, now, refused := newNode(t), int64(0), 0
 			n.do("POLICY SET p " + spec)
-			for step := 0; step < 120 || refused < 4 && step < 1200; step++ {
+			for step := 0; step < steps || refused < 4 && step < 1200; step++ {
 				now += random.Int64N(20_000)
 				n.at(now)
 				if exception := random.IntN(12); exception < 4 {

@@ -1,4 +1,4 @@
-//go:build !race
+//go:build integration && !race
 
 package persist
 
@@ -14,7 +14,7 @@ import (
 	"pgregory.net/rapid"
 )
 
-// These tests are long and make one call at a time, so the race detector could only slow them down.
+// These tests take about a second each. They make one call at a time, so the race detector could only slow them down.
 
 // TestACrashWhileEntriesAreDeletedLeavesNoGap looks at the file after every
 // transaction.

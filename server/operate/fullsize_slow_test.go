@@ -5,3 +5,5 @@ package operate
 import "testing"
 
 func TestManyStrangeReplies(t *testing.T) { strangeReplies(t, 5000) }
+
+func TestItPassesWhenItIsSaidToAtFullSize(t *testing.T) { passesWhenItIsSaidTo(t, 120) }
