@@ -53,9 +53,9 @@ test test-integration test-slow overload compat compat-seeded lint race race-com
 # Property tests try the same inputs in every run, so that none fails by chance. make test-slow tries new ones.
 test test-integration race: export RAPID_SEED ?= 1
 
-# make lint runs vet.
+# make lint runs vet. One package more than there are cores uses the time in which another waits.
 test: ## Run the tests without a build tag; Go alone, about 90 s on 2 cores once they are compiled
-	go test -vet=off -timeout 300s $(TESTFLAGS) ./...
+	go test -vet=off -p $$(($$(getconf _NPROCESSORS_ONLN) + 1)) -timeout 300s $(TESTFLAGS) ./...
 	@echo "All tests have passed."
 
 test-integration: ## Run the tests tagged integration: real processes under faults, heavy checks; needs redis-server, strace and git
