@@ -3,48 +3,41 @@
 package compat
 
 import (
-	"errors"
-	"io/fs"
-	"os"
+	"path/filepath"
 	"regexp"
 	"slices"
 	"strings"
-	"sync"
 	"testing"
 )
+
+const apidiff = "golang.org/x/exp/cmd/apidiff@v0.0.0-20261211212107-2c960c75c82f"
+
+func exportAPI(source, to string, env []string) error {
+	_, err := tool(source, env, "go", "run", apidiff, "-m", "-w", to, module)
+	return err
+}
 
 // newFormatLevel matches the constants that are defined as the newest format level, and so must follow it.
 var newFormatLevel = regexp.MustCompile(`^\./(engine|cluster)\.(FormatLevel|EncodingVersion): value changed `)
 
-// inMain matches the names of the binary's package main, which Go lets no program import.
-var inMain = regexp.MustCompile(`^\./cmd/stint\.`)
+// inCommand matches the names of the binary's package main, which Go lets no program import, and of its tests.
+var inCommand = regexp.MustCompile(`^\./cmd/stint[./]`)
 
-// TestGoAPI allows only the breaks in testdata/api-breaks-RELEASE.txt, and none without such a file.
+// formerAlias matches two types that 4ffeba1 has as aliases into an internal package, and the methods that return one.
+// apidiff takes them for new types, but no program could name the old ones. docs/api.txt holds their fields and methods.
+var formerAlias = regexp.MustCompile(`^\./engine\.(Notes?: changed from \S+/internal/notes\.Notes? to Notes?|\(\*Keyspace\)\.(Bans|TooCostly): changed from func\(\) \*Notes to func\(\) \*Notes)$`)
+
+// TestGoAPI allows no break of the newest release's Go API.
 func TestGoAPI(t *testing.T) {
-	export := sync.OnceValue(func() error { return current.exportAPI(root) })
-	eachRelease(t, func(t *testing.T, old *build) {
-		must(t, export())
-		report, err := tool(root, "go", "run", apidiff, "-m", "-incompatible", old.api(), current.api())
-		must(t, err)
-		path := "testdata/api-breaks-" + old.name + ".txt"
-		list, err := os.ReadFile(path)
-		if !errors.Is(err, fs.ErrNotExist) {
-			must(t, err)
-		}
-		found, accepted := matches(`(?m)^- (.+)`, report), matches(`(?m)^- (.+)`, string(list))
-		found = slices.DeleteFunc(slices.DeleteFunc(found, inMain.MatchString), newFormatLevel.MatchString)
-		if breaks := without(found, accepted); len(breaks) > 0 {
-			t.Errorf("breaks of the Go API:\n- %s", strings.Join(breaks, "\n- "))
-		}
-		if stale := without(accepted, found); len(stale) > 0 {
-			t.Errorf("no longer broken, remove from %s:\n- %s", path, strings.Join(stale, "\n- "))
-		}
+	t.Parallel()
+	api := filepath.Join(t.TempDir(), "api")
+	must(t, exportAPI(root, api, nil))
+	report, err := tool(root, nil, "go", "run", apidiff, "-m", "-incompatible", filepath.Join(newest.dir, "api"), api)
+	must(t, err)
+	breaks := slices.DeleteFunc(matches(`(?m)^- (.+)`, report), func(change string) bool {
+		return inCommand.MatchString(change) || newFormatLevel.MatchString(change) || formerAlias.MatchString(change)
 	})
-}
-
-// without returns the sorted elements of all that are not in others.
-func without(all, others []string) []string {
-	rest := slices.DeleteFunc(slices.Clone(all), func(s string) bool { return slices.Contains(others, s) })
-	slices.Sort(rest)
-	return slices.Compact(rest)
+	if len(breaks) > 0 {
+		t.Errorf("breaks of the Go API of %s:\n- %s", newest.name, strings.Join(breaks, "\n- "))
+	}
 }

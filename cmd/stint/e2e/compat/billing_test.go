@@ -8,6 +8,8 @@ import (
 	"path/filepath"
 	"strings"
 	"testing"
+
+	"github.com/stint-dev/stint/cmd/stint/e2e/testnet"
 )
 
 // withBillingDay gives a customer a billing day and uses up the quota.
@@ -26,9 +28,10 @@ func withBillingDay(n *node) (verify func(deployment)) {
 	}
 }
 
-// TestBillingDayData wants a billing day to survive a restart and a backup, and each release to refuse both by their
+// TestBillingDayData wants a billing day to survive a restart and a backup, and releases without them to refuse both by their
 // format level. Only an override has the day, which a release would otherwise ignore.
 func TestBillingDayData(t *testing.T) {
+	t.Parallel()
 	for mode, create := range modes {
 		parallel(t, mode, func(t *testing.T) {
 			d, backup := create(t), filepath.Join(t.TempDir(), "backup")
@@ -50,12 +53,12 @@ func TestBillingDayData(t *testing.T) {
 					t.Errorf("%s: %v\n%s", what, err, out)
 				}
 			}
-			for _, old := range releases {
+			for _, old := range releasesThat(below(billingLevel)) {
 				if mode == "single" {
-					out, err := old.try("--addr", d[0].addr, "--dir", d[0].dir)
+					out, err := old.try(t, "--addr", d[0].addr, "--dir", d[0].dir)
 					refused(old.name+" opens the directory", out, err)
 				}
-				out, err := old.try("restore", backup, "--dir", filepath.Join(t.TempDir(), "data"))
+				out, err := old.try(t, "restore", backup, "--dir", filepath.Join(t.TempDir(), "data"))
 				refused(old.name+" restores the backup", out, err)
 			}
 			verify(d.start(current))
@@ -76,10 +79,7 @@ func TestBillingDayData(t *testing.T) {
 // TestBillingDayUpgrade wants a mixed cluster to refuse billing days aloud, and to apply a policies file that has one
 // when the last node is upgraded.
 func TestBillingDayUpgrade(t *testing.T) {
-	eachRelease(t, func(t *testing.T, old *build) {
-		if old.fullStop {
-			return // it is never in a mixed cluster
-		}
+	eachRelease(t, mixesBelow(billingLevel), func(t *testing.T, old *build) {
 		file := filepath.Join(t.TempDir(), "policies.yaml")
 		must(t, os.WriteFile(file, []byte("policies:\n  pro: {calendar-window: {limit: 5, period: month}, day: 31}\n"), 0o600))
 		d := newCluster(t).start(old)
@@ -102,22 +102,18 @@ func TestBillingDayUpgrade(t *testing.T) {
 				}
 			}
 		}
-		if !strings.Contains(d[0].log(), "the policies file is applied as soon as all nodes run this version") {
-			t.Error("the leader has not logged why its policies file waits")
-		}
+		d[0].awaitLog("the policies file is applied as soon as all nodes run this version")
 
 		upgrade(d[1])
 		upgrade(d[2])
 		d.awaitFormatLevel()
-		eventually(t, "the count moves to 30 June", func() bool {
+		testnet.Eventually(t, "the count moves to 30 June", func() bool {
 			return fmt.Sprint(d[0].do("LIMIT pro acme PEEK")) == "[1 5 3 0 1252800000 ok]"
 		})
 		verify := withBillingDay(d[0])
 		d[0].do("OVERRIDE SET three header:X-Api-Key=acme DAY 21")
 		d.lead(d[2])
-		must(t, d[2].process.Process.Kill())
-		<-d[2].exited
-		d[2].process = nil
+		d[2].kill()
 		d[:2].settle()
 		verify(d[:2])
 		for _, n := range d[:2] {

@@ -15,12 +15,14 @@ import (
 	"github.com/gomodule/redigo/redis"
 	"google.golang.org/grpc"
 	"google.golang.org/grpc/credentials/insecure"
+
+	"github.com/stint-dev/stint/cmd/stint/e2e/testnet"
 )
 
 // try sends commands, separated by "; ", on one connection. It returns the last reply as strings, int64s and
 // []any, or the first error.
 func (n *node) try(commands string) (reply any, err error) {
-	c, err := redis.Dial("tcp", n.addr, redis.DialReadTimeout(patience))
+	c, err := redis.Dial("tcp", n.addr, redis.DialReadTimeout(testnet.Patience))
 	if err != nil {
 		return nil, err
 	}
@@ -60,7 +62,7 @@ func (n *node) pipeline(proto int, commands string) string {
 	c, err := net.Dial("tcp", n.addr)
 	must(n.t, err)
 	defer c.Close()
-	must(n.t, c.SetDeadline(time.Now().Add(patience)))
+	must(n.t, c.SetDeadline(time.Now().Add(testnet.Patience)))
 	_, err = fmt.Fprintf(c, "HELLO %d\r\nPING\r\n%s\r\nQUIT\r\n", proto, strings.ReplaceAll(commands, "; ", "\r\n"))
 	must(n.t, err)
 	all, err := io.ReadAll(c)
@@ -79,7 +81,7 @@ func (n *node) has(name string) bool {
 	return name == "" || n.do("COMMAND INFO " + name).([]any)[0] != nil
 }
 
-var httpClient = &http.Client{Timeout: patience, Transport: &http.Transport{DisableKeepAlives: true}}
+var httpClient = &http.Client{Timeout: testnet.Patience, Transport: &http.Transport{DisableKeepAlives: true}}
 
 // request sends a GET, or a POST if there is a body. header has names and values in turn.
 func (n *node) request(url, body string, header ...string) (*http.Response, string) {

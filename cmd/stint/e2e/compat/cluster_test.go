@@ -8,12 +8,12 @@ import (
 	"strings"
 	"testing"
 
-	"github.com/stint-dev/stint/engine"
+	"github.com/stint-dev/stint/cmd/stint/e2e/testnet"
 )
 
 // TestUpgrade replaces the nodes of a release's cluster one by one.
 func TestUpgrade(t *testing.T) {
-	eachRelease(t, func(t *testing.T, old *build) {
+	eachRelease(t, every, func(t *testing.T, old *build) {
 		if old.fullStop {
 			testRefused(t, old)
 			return
@@ -54,9 +54,14 @@ func testRolling(t *testing.T, old *build) {
 	verify(d)
 	d.awaitFormatLevel()
 	under(d...)
+
+	if old.readsCurrent() {
+		d.replace(d[0], old)
+		under(d[0])
+	}
 }
 
-// testFailover kills the leader with each mix of survivors. The release abstains from polls, so Raft's timers
+// testFailover kills the leader with each mix of survivors. f81e6cd abstains from polls, so there Raft's timers
 // elect the next leader until a quorum is upgraded.
 func testFailover(t *testing.T, old *build) {
 	d := newCluster(t).start(old)
@@ -64,8 +69,7 @@ func testFailover(t *testing.T, old *build) {
 	verify := d.fill()
 	crash := func(leader *node, survivors deployment) {
 		d.lead(leader)
-		must(t, leader.process.Process.Kill())
-		<-leader.exited
+		leader.kill()
 		survivors.settle()
 		verify(survivors)
 		leader.start(leader.build)
@@ -76,9 +80,9 @@ func testFailover(t *testing.T, old *build) {
 	crash(d[0], d[1:])
 	d.replace(d[1], current)
 	crash(d[0], d[1:])
-	if !strings.Contains(d[1].log()+d[2].log(), "a quorum has lost the leader") {
-		t.Error("two upgraded nodes have waited for the election timeout")
-	}
+	testnet.Eventually(t, "two upgraded nodes elect without the election timeout", func() bool {
+		return strings.Contains(d[1].log()+d[2].log(), "a quorum has lost the leader")
+	})
 }
 
 // testJoining adds empty nodes to a release. Its state comes from a backup, so they need its snapshot.
@@ -94,7 +98,7 @@ func testJoining(t *testing.T, old *build) {
 	verify(d)
 
 	// The other direction: a node that has lost its directory comes back with the release.
-	eventually(t, "all nodes vote", func() bool { return d[1].info()["raft_voters"] == "3" })
+	testnet.Eventually(t, "all nodes vote", func() bool { return d[1].info()["raft_voters"] == "3" })
 	d[2].dir = filepath.Join(t.TempDir(), "data")
 	d.replace(d[2], old)
 	d.lead(d[2])
@@ -117,7 +121,7 @@ func testRefused(t *testing.T, old *build) {
 	}
 	d[2].stop()
 	refused(d[2].start(current), d[:2])
-	eventually(t, "both logs and the error name the step", func() bool {
+	testnet.Eventually(t, "both logs and the error name the step", func() bool {
 		_, err := d[2].try("EXISTS a")
 		return strings.Contains(d[0].log(), step) && strings.Contains(d[2].log(), step) && strings.Contains(fmt.Sprint(err), step)
 	})
@@ -125,16 +129,16 @@ func testRefused(t *testing.T, old *build) {
 	d[0].stop()
 	logged := len(d[1].log())
 	refused(d[1], deployment{d[0].start(current), d[2]})
-	eventually(t, "the last old node logs the step", func() bool { return strings.Contains(d[1].log()[logged:], step) })
+	testnet.Eventually(t, "the last old node logs the step", func() bool { return strings.Contains(d[1].log()[logged:], step) })
 
 	d.replace(d[1], current)
 	d.awaitFormatLevel()
 	verify(d)
 }
 
-// awaitFormatLevel waits until the upgrade is final.
+// awaitFormatLevel waits until each node writes at the level of its build, which ends an upgrade.
 func (d deployment) awaitFormatLevel() {
 	for _, n := range d {
-		eventually(n.t, "the format level rises", func() bool { return n.info()["raft_format_level"] == fmt.Sprint(engine.FormatLevel) })
+		testnet.Eventually(n.t, "the format level rises", func() bool { return n.info()["raft_format_level"] == fmt.Sprint(n.build.level) })
 	}
 }

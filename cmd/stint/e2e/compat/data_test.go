@@ -9,7 +9,7 @@ import (
 
 // TestData opens the data directories and the backups of each release.
 func TestData(t *testing.T) {
-	eachRelease(t, func(t *testing.T, old *build) {
+	eachRelease(t, every, func(t *testing.T, old *build) {
 		for mode, create := range modes {
 			parallel(t, mode, func(t *testing.T) {
 				d := create(t).start(old)
@@ -40,6 +40,16 @@ func TestData(t *testing.T) {
 				restored := create(t)
 				current.run(t, "restore", backup, "--dir", restored[0].dir)
 				verify(restored.start(current))
+
+				if old.readsCurrent() && len(d) == 1 { // TestUpgrade rolls a cluster back
+					t.Log("a rollback, with a directory and a backup that the current build has written")
+					current.run(t, "backup", backup+".new", "--from", restored[0].addr)
+					restored.stop()
+					verify(restored.start(old))
+					again := create(t)
+					old.run(t, "restore", backup+".new", "--dir", again[0].dir)
+					verify(again.start(old))
+				}
 			})
 		}
 	})

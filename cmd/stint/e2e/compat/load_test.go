@@ -12,12 +12,15 @@ import (
 	"time"
 
 	"github.com/gomodule/redigo/redis"
+
+	"github.com/stint-dev/stint/cmd/stint/e2e/testnet"
 )
 
 const (
 	loadKeys    = 300
 	loadWorkers = 3
 	loadLimit   = 1_000_000
+	loadLoan    = 10
 )
 
 // Whether requests may fail in a phase. They do when their node or its leader stops.
@@ -30,13 +33,35 @@ const (
 type probe struct {
 	command string
 	refused string // the reason for which it must be refused; empty: it takes a unit
+	borrows bool   // command is a BORROW of loadLoan tokens, which reports one more as used each time
 
 	used   int64 // by the last reply
 	unsure int64 // requests since then that have failed, and may have counted
 }
 
+// request returns the command to send next. A report is repeated until it has had a reply.
+func (p *probe) request() string {
+	if p.borrows {
+		return fmt.Sprint(p.command, " USED ", p.used)
+	}
+	return p.command
+}
+
+// checkLoan wants the exact totals even after a failure, because a repeated report changes nothing.
+func (p *probe) checkLoan(reply any) error {
+	total := p.used + loadLoan
+	if r := withStrings(reply).([]any); r[0] != total || r[2] != loadLimit-total || r[5] != "ok" {
+		return fmt.Errorf("%s replies %v, want %d granted and the rest free", p.request(), r, total)
+	}
+	p.used++
+	return nil
+}
+
 // check compares a reply with the ones before it.
 func (p *probe) check(reply any) error {
+	if p.borrows {
+		return p.checkLoan(reply)
+	}
 	used, _ := reply.(int64)
 	if decision, ok := withStrings(reply).([]any); ok {
 		if p.refused != "" {
@@ -54,7 +79,7 @@ func (p *probe) check(reply any) error {
 	return nil
 }
 
-// load takes units from counters of several kinds, and sends requests for keys that must be refused.
+// load takes units from counters of several kinds and from loans, and sends requests for keys that must be refused.
 type load struct {
 	t      *testing.T
 	probes [loadWorkers][]*probe
@@ -82,6 +107,10 @@ func newLoad(n *node) *load {
 		case 2:
 			setup = append(setup, "LIMIT guarded "+key+repeat(3, "; LIMIT guarded "+key))
 			*w = append(*w, &probe{command: "LIMIT guarded " + key, refused: "banned"})
+		case 3, 4:
+			if n.build.level >= loansLevel {
+				*w = append(*w, &probe{command: fmt.Sprintf("BORROW load-bucket %s id %d TTL 1h", key, loadLoan), borrows: true})
+			}
 		}
 	}
 	n.do(strings.Join(setup, "; "))
@@ -105,7 +134,7 @@ func (l *load) during(phase string, through deployment, failures bool, f func())
 			for i, last := 0, 0; last < len(probes) && !l.t.Failed(); i++ {
 				late := over.Load()
 				p, addr := probes[i%len(probes)], through[(i+i/len(probes))%len(through)].addr
-				reply, err := conns.do(addr, p.command)
+				reply, err := conns.do(addr, p.request())
 				if err != nil && failures && !late {
 					if !errors.Is(err, errNotSent) {
 						p.unsure++
@@ -154,7 +183,7 @@ func (cs connections) do(addr, command string) (any, error) {
 	}
 	if cs[addr] == nil {
 		var err error
-		if c, err = redis.Dial("tcp", addr, redis.DialReadTimeout(patience)); err != nil {
+		if c, err = redis.Dial("tcp", addr, redis.DialReadTimeout(testnet.Patience)); err != nil {
 			return nil, fmt.Errorf("%w: %w", errNotSent, err)
 		}
 		cs[addr] = c

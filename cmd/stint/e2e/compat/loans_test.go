@@ -13,8 +13,8 @@ import (
 	"time"
 
 	"github.com/stint-dev/stint/client"
+	"github.com/stint-dev/stint/cmd/stint/e2e/testnet"
 	"github.com/stint-dev/stint/engine"
-	"github.com/stint-dev/stint/engine/policy"
 )
 
 // noRules are flags for data that a release may open: the counters of rules need a newer level.
@@ -22,13 +22,6 @@ var noRules = []string{"--rules=", "--envoy-rules="}
 
 // needsLevel is in the error of each release for data of a format level that it does not know.
 func needsLevel(level int) string { return fmt.Sprintf(" %d, and this program reads up to", level) }
-
-// kill ends the node as a crash does.
-func (n *node) kill() {
-	must(n.t, n.process.Process.Kill())
-	<-n.exited
-	n.process = nil
-}
 
 // expect wants the last of some commands to have a reply that contains a text.
 func (n *node) expect(commands, want string) {
@@ -67,14 +60,14 @@ func TestLoansData(t *testing.T) {
 			level := engine.FormatLevel
 			inspected := []string{"keys with loans   1\n", fmt.Sprintf("format level      %d\n", level)}
 			if mode == "strict" {
-				d[0].flags = append(d[0].flags, "--raft-log", "bolt") // the releases refuse a WAL whatever it holds
+				d[0].flags = append(d[0].flags, "--raft-log", "bolt") // those releases refuse a WAL whatever it holds
 			}
 			if mode == "single" {
 				d[0].flags = []string{"--interval", "1h"} // after SAVE, only the journal has the changes
 				d.start(current)[0].do(loanPolicies + firstReports + "; SAVE; " + laterReport)
 				d[0].kill()
 				current.run(t, "backup", backup, "--dir", d[0].dir)
-				level = policy.LoansLevel
+				level = loansLevel
 				inspected = []string{"format level:    7\n", "db0 loans:       2 on 1 keys, 500 tokens\n", " lent=500 loans=2\n",
 					`db0 "hot:k" loan "a" tokens=300 granted=450 used=100 back=50 until=2020-06-15T12:01:00Z`}
 			} else {
@@ -107,18 +100,18 @@ func TestLoansData(t *testing.T) {
 			}
 			d.stop()
 
-			for _, old := range releases {
+			for _, old := range releasesThat(below(loansLevel)) {
 				switch mode {
 				case "single":
 					d[0].refusedBy(old, needsLevel(level))
 				case "cluster":
 					d[0].refusedBy(old, "raft.db is of format 2", d[0].flags...)
 				default: // it opens a bolt log, and may begin a term before it meets the snapshot
-					if out, err := old.try("--addr", d[0].addr, "--dir", d[0].dir, "--durability", "strict"); !strings.Contains(fmt.Sprint(err), needsLevel(level)) {
+					if out, err := old.try(t, "--addr", d[0].addr, "--dir", d[0].dir, "--durability", "strict"); !strings.Contains(fmt.Sprint(err), needsLevel(level)) {
 						t.Errorf("%s opens the directory: %v\n%s", old.name, err, out)
 					}
 				}
-				if out, err := old.try("restore", backup, "--dir", filepath.Join(t.TempDir(), "data")); !strings.Contains(fmt.Sprint(err), needsLevel(level)) {
+				if out, err := old.try(t, "restore", backup, "--dir", filepath.Join(t.TempDir(), "data")); !strings.Contains(fmt.Sprint(err), needsLevel(level)) {
 					t.Errorf("%s restores the backup: %v\n%s", old.name, err, out)
 				}
 			}
@@ -137,7 +130,7 @@ func TestLoansData(t *testing.T) {
 func (n *node) refusedBy(old *build, want string, flags ...string) {
 	n.t.Helper()
 	before := digests(n.t, n.dir)
-	out, err := old.try(append([]string{"--addr", n.addr, "--dir", n.dir}, flags...)...)
+	out, err := old.try(n.t, append([]string{"--addr", n.addr, "--dir", n.dir}, flags...)...)
 	if err == nil || !strings.Contains(err.Error(), want) {
 		n.t.Errorf("%s opens the directory: %v\n%s", old.name, err, out)
 	}
@@ -162,6 +155,8 @@ func digests(t *testing.T, dir string) (all string) {
 // they have ended, state.db still has them in its deltas, and a backup of the running server does not.
 func TestLoansRollback(t *testing.T) {
 	t.Parallel()
+	without := releasesThat(below(loansLevel))
+	last := without[len(without)-1]
 	const inAnHour = "DEBUG CLOCK 1592226000000000000"
 	for name, x := range map[string]struct{ begin, end string }{
 		"no loan": {"BORROW p k a 0; BORROW token-bucket:5:1/d k a 5", ""},
@@ -173,26 +168,26 @@ func TestLoansRollback(t *testing.T) {
 			n.do("POLICY SET p 1000 1/d; LIMIT p other 10; " + x.begin)
 			n.stop()
 			if x.end != "" {
-				for _, old := range releases {
-					n.refusedBy(old, needsLevel(policy.LoansLevel))
+				for _, old := range without {
+					n.refusedBy(old, needsLevel(loansLevel))
 				}
 				backup := filepath.Join(t.TempDir(), "backup")
 				n.start(current).do(x.end)
 				current.run(t, "backup", backup, "--from", n.addr)
 				n.stop()
-				n.refusedBy(releases[len(releases)-1], needsLevel(policy.LoansLevel))
+				n.refusedBy(last, needsLevel(loansLevel))
 				n.dir = filepath.Join(t.TempDir(), "data")
 				current.run(t, "restore", backup, "--dir", n.dir)
 			}
 			n.flags = nil
-			n.start(releases[len(releases)-1]).expect("LIMIT p other PEEK", "[1 1000 990 ")
+			n.start(last).expect("LIMIT p other PEEK", "[1 1000 990 ")
 		})
 	}
 }
 
 // borrower returns a client that borrows from a node.
 func (n *node) borrower() *client.Client {
-	c, err := client.New(client.Options{Addrs: []string{n.addr}, Borrow: true, Timeout: patience})
+	c, err := client.New(client.Options{Addrs: []string{n.addr}, Borrow: true, Timeout: testnet.Patience})
 	must(n.t, err)
 	n.t.Cleanup(func() { _ = c.Close() })
 	return c
@@ -213,7 +208,7 @@ func (n *node) plainDecisions(key string) {
 			n.t.Fatalf("%s: Limit = %+v, %v; want %v with %d remaining", n, r, err, allowed, left)
 		}
 	}
-	for end := time.Now().Add(patience); c.Stats().Loans.Commands == 0; take(1, true) {
+	for end := time.Now().Add(testnet.Patience); c.Stats().Loans.Commands == 0; take(1, true) {
 		if time.Now().After(end) {
 			n.t.Fatalf("%s: the client never tries to borrow", n)
 		}
@@ -227,9 +222,9 @@ func (n *node) plainDecisions(key string) {
 
 const hotPolicy = "POLICY SET p token-bucket 1000000 1000000/s"
 
-// TestLoansFromRelease wants a client that borrows to work with a single server of each release.
+// TestLoansFromRelease wants a client that borrows to work with a single server of each release that has no loans.
 func TestLoansFromRelease(t *testing.T) {
-	eachRelease(t, func(t *testing.T, old *build) {
+	eachRelease(t, below(loansLevel), func(t *testing.T, old *build) {
 		n := newNode(t, "single").start(old)
 		n.do(hotPolicy)
 		n.plainDecisions("k")
@@ -239,10 +234,7 @@ func TestLoansFromRelease(t *testing.T) {
 // TestLoansUpgrade wants a mixed cluster to refuse loans aloud and to decide as before, and to lend when the last node is
 // upgraded.
 func TestLoansUpgrade(t *testing.T) {
-	eachRelease(t, func(t *testing.T, old *build) {
-		if old.fullStop {
-			return // it is never in a mixed cluster
-		}
+	eachRelease(t, mixesBelow(loansLevel), func(t *testing.T, old *build) {
 		file := filepath.Join(t.TempDir(), "policies.yaml")
 		must(t, os.WriteFile(file, []byte("policies:\n  filed: {capacity: 1000, rate: 100/s, borrow: 250ms}\n"), 0o600))
 		d := newCluster(t).start(old)
@@ -284,20 +276,13 @@ func TestLoansUpgrade(t *testing.T) {
 				n.plainDecisions(key)
 			}
 		}
-		if !strings.Contains(d[0].log(), "the policies file is applied as soon as all nodes run this version") {
-			t.Error("the leader has not logged why its policies file waits")
-		}
+		d[0].awaitLog("the policies file is applied as soon as all nodes run this version")
 
 		upgrade(d[2])
 		d.awaitFormatLevel()
-		eventually(t, "the policies file is applied", func() bool { return d[0].do("POLICY GET filed") != nil })
+		testnet.Eventually(t, "the policies file is applied", func() bool { return d[0].do("POLICY GET filed") != nil })
 		d.lead(d[0])
 		d[1].expect("BORROW filed k a 5", "[5 1000 995 0 800 ok 250]")
-		c := d[1].borrower()
-		for end := time.Now().Add(patience); c.Stats().Loans.Allowed == 0; {
-			if r, err := c.Limit(t.Context(), "p", "k"); err != nil || time.Now().After(end) {
-				t.Fatalf("no decision is local: %+v, %v", r, err)
-			}
-		}
+		current.borrowInGo(d[1], "k")
 	})
 }

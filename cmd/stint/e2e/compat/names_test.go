@@ -12,37 +12,67 @@ import (
 	"testing"
 )
 
-// TestNames runs a release and the current build with the same state, and compares the names that they expose.
+// roles start a build in each role that has names of its own, with some state. They return the nodes to look at.
+var roles = map[string]func(t *testing.T, b *build) deployment{
+	"single": func(t *testing.T, b *build) deployment {
+		d := modes["single"](t).start(b)
+		d.fill()
+		d[0].do("SAVE") // for the fields about the last flush
+		return d
+	},
+	"cluster": func(t *testing.T, b *build) deployment {
+		d := newCluster(t).start(b)
+		d.lead(d[0])
+		d.fill()
+		return d[:2] // the leader and a follower
+	},
+	"shards": func(t *testing.T, b *build) deployment {
+		d := deployment{newShard(t, "first", b), newShard(t, "second", b)}
+		d[:1].fill()
+		d[0].mustShards("add", d[1].addr, "--force")
+		d[0].mustShards("rebalance")
+		d.awaitHealthy()
+		return d
+	},
+	"sidecar": func(t *testing.T, b *build) deployment {
+		upstream := newNode(t, "upstream").start(b)
+		upstream.do(hotPolicy)
+		n := newSidecar(upstream, b)
+		n.borrowFor("k")
+		return deployment{n}
+	},
+}
+
+// TestNames runs the newest release and the current build with the same state, and compares the names that they expose.
 func TestNames(t *testing.T) {
-	eachRelease(t, func(t *testing.T, old *build) {
-		for _, mode := range []string{"single", "cluster"} {
-			parallel(t, mode, func(t *testing.T) {
-				was, is := modes[mode](t).start(old), modes[mode](t).start(current)
-				for _, d := range []deployment{was, is} {
-					if len(d) > 1 {
-						d.lead(d[0])
-					}
-					d.fill()
-					if len(d) == 1 {
-						d[0].do("SAVE") // for the fields about the last flush
-					}
+	t.Parallel()
+	for role, start := range roles {
+		parallel(t, role, func(t *testing.T) {
+			was, is := start(t, newest), start(t, current)
+			compare := func(what string, names func(*node) []string) {
+				for i := range was {
+					noneLost(t, what+" of "+was[i].name, names(was[i]), names(is[i]))
 				}
-				compare := func(what string, names func(*node) []string) {
-					for i := range min(2, len(was)) { // the leader and a follower
-						noneLost(t, what+" of "+was[i].name, names(was[i]), names(is[i]))
-					}
-				}
+			}
+			compare("CONFIG parameters", configNames)
+			compare("INFO fields", infoNames)
+			compare("metrics", metricNames)
+			if role != "sidecar" { // it refuses the operator's commands
+				compare("--json fields", func(n *node) []string { return cliJSONNames(n, role) })
+			}
+			if role == "single" {
 				compare("commands", commandNames)
-				compare("CONFIG parameters", configNames)
-				compare("INFO fields", infoNames)
-				compare("metrics", metricNames)
-				compare("--json fields", func(n *node) []string { return cliJSONNames(n, old) })
-				if mode == "single" {
-					compare("routes", func(n *node) []string { return routeNames(n, old) })
-				}
-			})
-		}
-	})
+				compare("routes", routeNames)
+			}
+		})
+	}
+}
+
+// without returns the sorted elements of all that are not in others.
+func without(all, others []string) []string {
+	rest := slices.DeleteFunc(slices.Clone(all), func(s string) bool { return slices.Contains(others, s) })
+	slices.Sort(rest)
+	return slices.Compact(rest)
 }
 
 // noneLost fails if one of a release's names is missing now.
@@ -118,14 +148,17 @@ var jsonArguments = map[string][]string{
 	"status":   {"", "--for 10ms"},
 	"why":      {"three:acme", "login:eve", "ann"},
 	"block":    {"three:scraper --for 1h --note abuse"},
+	"shards":   {"list"},
+	"check":    {"--rules testdata/rules.yaml --envoy-rules testdata/envoy.yaml"},
 	"unblock":  {"three:scraper"},
 	"override": {"", "three:ann 9 9/h --for 1h --note trial", "three:ann --end"},
 }
 
-// cliJSONNames returns the fields of every subcommand that has --json in the release.
-func cliJSONNames(n *node, old *build) (names []string) {
-	for _, sub := range old.subcommands(n.t) {
-		if !strings.Contains(old.run(n.t, "help", sub), "\n  --json") {
+// cliJSONNames returns the fields of every subcommand that has --json in the newest release.
+func cliJSONNames(n *node, role string) (names []string) {
+	for _, sub := range newest.subcommands(n.t) {
+		// Only nodes of clusters have shards, and check needs no server, so one role is enough for it.
+		if !strings.Contains(newest.helpOf(n.t, sub), "\n  --json") || sub == "shards" && role == "single" || sub == "check" && role != "single" {
 			continue
 		}
 		calls := jsonArguments[sub]
@@ -133,8 +166,11 @@ func cliJSONNames(n *node, old *build) (names []string) {
 			calls = []string{""}
 		}
 		for _, args := range calls {
+			if sub != "check" {
+				args += " --addr " + n.addr
+			}
 			// The exit code may say that a key is refused.
-			out, err := n.build.try(append([]string{sub, "--json", "--addr", n.addr}, strings.Fields(args)...)...)
+			out, err := n.build.try(n.t, append([]string{sub, "--json"}, strings.Fields(args)...)...)
 			var v map[string]any
 			if json.Unmarshal([]byte(out), &v) != nil {
 				n.t.Fatalf("%s: %s --json %s prints %q: %v", n, sub, args, out, err)
@@ -168,14 +204,15 @@ func jsonNames(path string, v any) []string {
 }
 
 // routeNames returns the routes that answer on each port, with their status, headers and JSON fields. A server
-// cannot list its routes, so the candidates are the paths in those files of the release that use net/http.
-func routeNames(n *node, old *build) (names []string) {
-	source, err := tool(root, "git", "grep", "-h", "--all-match", "-e", `"net/http"`, "-e", `"/`, old.name, "--", "server/*.go", "cmd/stint/*.go", ":!*_test.go")
-	must(n.t, err)
-	ports := map[string]string{"admin": n.admin, "pprof": n.pprof}
-	if old.hasFlag(n.t, "--http-addr") {
-		ports["http"] = n.http
+// cannot list its routes, so the candidates are the paths in those files of all releases that use net/http.
+func routeNames(n *node) (names []string) {
+	args := []string{"grep", "-h", "--all-match", "-e", `"net/http"`, "-e", `"/`}
+	for _, old := range releases {
+		args = append(args, old.name)
 	}
+	source, err := tool(root, nil, "git", append(args, "--", "server/*.go", "cmd/stint/*.go", ":!*_test.go")...)
+	must(n.t, err)
+	ports := map[string]string{"admin": n.admin, "pprof": n.pprof, "http": n.http}
 	// Routes that need more than their path.
 	suffix := map[string]string{"/limit/": "three/route", "/check/": "key", "/api/key": "?key=three:acme", "/api/keys": "?part=acme", "/debug/pprof/profile": "?seconds=1"}
 	bodies := map[string]string{"/v1/check": `{"checks":[{"policy":"three","key":"route","cost":3}]}`}

@@ -5,26 +5,19 @@ package compat
 import (
 	"errors"
 	"fmt"
-	"net"
-	"os"
-	"os/exec"
 	"path/filepath"
 	"slices"
 	"strings"
-	"sync/atomic"
-	"syscall"
 	"testing"
-	"time"
 
 	"github.com/gomodule/redigo/redis"
+
+	"github.com/stint-dev/stint/cmd/stint/e2e/internal/harness"
+	"github.com/stint-dev/stint/cmd/stint/e2e/testnet"
 )
 
-const (
-	// patience bounds every wait; only a failing test waits so long.
-	patience = 40 * time.Second
-	// frozenAt stops every server's clock (2020-06-15 12:00 UTC), so replies depend only on the requests.
-	frozenAt = "1592222400000000000"
-)
+// frozenAt stops every server's clock (2020-06-15 12:00 UTC), so replies depend only on the requests.
+const frozenAt = "1592222400000000000"
 
 // node is a data directory and addresses, which one build after another serves.
 type node struct {
@@ -35,21 +28,16 @@ type node struct {
 
 	addr, http, admin, pprof string
 
-	build   *build
-	process *exec.Cmd // nil: stopped
-	exited  chan error
+	build     *build
+	processes []*harness.Process // the last one may be running
 }
 
 func newNode(t *testing.T, name string, flags ...string) *node {
 	n := &node{
 		t: t, name: name, dir: filepath.Join(t.TempDir(), "data"), flags: flags,
-		addr: freeAddr(t), http: freeAddr(t), admin: freeAddr(t), pprof: freeAddr(t),
+		addr: testnet.Addr(t), http: testnet.Addr(t), admin: testnet.Addr(t), pprof: testnet.Addr(t),
 	}
 	t.Cleanup(func() {
-		if n.process != nil {
-			_ = n.process.Process.Kill()
-			<-n.exited
-		}
 		if log := n.log(); t.Failed() {
 			t.Logf("the log of %s ends with:\n%s", n.name, log[max(0, len(log)-1500):])
 		}
@@ -59,38 +47,19 @@ func newNode(t *testing.T, name string, flags ...string) *node {
 
 func (n *node) String() string { return n.name + " (" + n.build.name + ")" }
 
-var portsUsed atomic.Int32
-
-// freeAddr returns a port below the ephemeral range, so no outgoing connection takes it during a restart.
-func freeAddr(t *testing.T) string {
-	for range 1000 {
-		port := 10000 + (os.Getpid()%20*500+int(portsUsed.Add(1)))%10000
-		if l, err := net.Listen("tcp", fmt.Sprint("127.0.0.1:", port)); err == nil {
-			must(t, l.Close())
-			return l.Addr().String()
-		}
-	}
-	t.Fatal("no free port")
-	return ""
-}
-
 // start starts a build on the node's directory and waits until it answers PING.
 func (n *node) start(b *build) *node {
 	n.t.Helper()
-	args := []string{"--addr", n.addr, "--dir", n.dir, "--admin-addr", n.admin, "--pprof-addr", n.pprof, "--enable-debug-command", "--debug-clock", frozenAt}
+	args := []string{"--addr", n.addr, "--admin-addr", n.admin, "--pprof-addr", n.pprof}
+	if !slices.Contains(n.flags, "--upstream") { // a sidecar has neither state nor a clock of its own
+		args = append(args, "--dir", n.dir, "--enable-debug-command", "--debug-clock", frozenAt)
+	}
 	if b.hasFlag(n.t, "--http-addr") {
 		args = append(args, "--http-addr", n.http, "--rules", "testdata/rules.yaml", "--envoy-rules", "testdata/envoy.yaml")
 	}
-	log, err := os.OpenFile(n.dir+".log", os.O_WRONLY|os.O_CREATE|os.O_APPEND, 0o600)
-	must(n.t, err)
-	defer log.Close()
-	process, exited := command(b.binary(), append(args, n.flags...)...), make(chan error, 1)
-	process.Stdout, process.Stderr = log, log
-	must(n.t, process.Start())
-	go func() { exited <- process.Wait() }()
-	n.build, n.process, n.exited = b, process, exited
-	eventually(n.t, n.String()+" answers", func() bool {
-		if len(exited) > 0 {
+	n.build, n.processes = b, append(n.processes, harness.Launch(n.t, b.command(append(args, n.flags...)...)))
+	testnet.Eventually(n.t, n.String()+" answers", func() bool {
+		if !n.process().Running() {
 			n.t.Fatalf("%s has exited", n)
 		}
 		_, err := n.try("PING")
@@ -99,23 +68,29 @@ func (n *node) start(b *build) *node {
 	return n
 }
 
+func (n *node) process() *harness.Process { return n.processes[len(n.processes)-1] }
+
 // stop shuts the node down in order.
 func (n *node) stop() {
 	n.t.Helper()
-	must(n.t, n.process.Process.Signal(syscall.SIGTERM))
-	select {
-	case err := <-n.exited:
-		n.process = nil
-		must(n.t, err)
-	case <-time.After(patience):
-		n.t.Fatalf("%s does not stop", n)
-	}
+	n.process().Stop()
 }
 
+// kill ends the node as a crash does.
+func (n *node) kill() { n.process().Kill() }
+
 // log returns what all processes of the node have logged.
-func (n *node) log() string {
-	b, _ := os.ReadFile(n.dir + ".log")
-	return string(b)
+func (n *node) log() (all string) {
+	for _, p := range n.processes {
+		all += p.Log()
+	}
+	return all
+}
+
+// awaitLog waits until one of the node's processes has logged a text.
+func (n *node) awaitLog(text string) {
+	n.t.Helper()
+	testnet.Eventually(n.t, fmt.Sprintf("%s logs %q", n, text), func() bool { return strings.Contains(n.log(), text) })
 }
 
 // info returns the fields of INFO.
@@ -127,17 +102,6 @@ func (n *node) info() map[string]string {
 		}
 	}
 	return fields
-}
-
-func eventually(t *testing.T, what string, ok func() bool) {
-	t.Helper()
-	tick := time.NewTicker(25 * time.Millisecond)
-	defer tick.Stop()
-	for end := time.Now().Add(patience); !ok(); <-tick.C {
-		if time.Now().After(end) {
-			t.Fatalf("timed out waiting until %s", what)
-		}
-	}
 }
 
 // deployment is a single server, or the nodes of a cluster.
@@ -155,7 +119,7 @@ func newStrict(t *testing.T) deployment {
 }
 
 func newCluster(t *testing.T) (d deployment) {
-	join := []string{freeAddr(t), freeAddr(t), freeAddr(t)}
+	join := []string{testnet.Addr(t), testnet.Addr(t), testnet.Addr(t)}
 	for i, addr := range join {
 		name := fmt.Sprint("n", i+1)
 		d = append(d, newNode(t, name, "--node-id", name, "--raft-addr", addr, "--join", strings.Join(join, ","),
@@ -186,7 +150,7 @@ func (n *node) leads() bool { return n.info()["raft_state"] == "leader" }
 // settle waits until every node reaches the leader and has applied the whole log.
 func (d deployment) settle() {
 	d[0].t.Helper()
-	eventually(d[0].t, fmt.Sprint(d, " serve and agree"), func() bool {
+	testnet.Eventually(d[0].t, fmt.Sprint(d, " serve and agree"), func() bool {
 		views := map[[3]string]bool{}
 		for _, n := range d {
 			_, err := n.try("EXISTS settled")
@@ -210,7 +174,7 @@ func (d deployment) replace(n *node, b *build) {
 
 // lead makes a node the leader. The transfer is requested through that node, so it crosses versions too.
 func (d deployment) lead(n *node) {
-	eventually(n.t, n.String()+" leads", func() bool {
+	testnet.Eventually(n.t, n.String()+" leads", func() bool {
 		if !n.leads() {
 			_, _ = n.try("RAFT TRANSFER " + n.name) // fails during an election
 			return false

@@ -3,21 +3,21 @@
 package compat
 
 import (
+	"fmt"
 	"io/fs"
 	"maps"
 	"os"
 	"path/filepath"
 	"strings"
 	"testing"
-	"time"
 
 	"github.com/stint-dev/stint/persist"
 )
 
-// TestRaftLog gives the releases a directory in each state of a conversion. The entries are a release's own,
-// so only the store can make it refuse them.
+// TestRaftLog gives the releases without a WAL a directory in each state of a conversion. The entries are a
+// release's own, so only the store can make it refuse them.
 func TestRaftLog(t *testing.T) {
-	eachRelease(t, func(t *testing.T, old *build) {
+	eachRelease(t, below(walLevel), func(t *testing.T, old *build) {
 		d := newStrict(t).start(old)
 		verify, n := d.fill(), d[0]
 		d.stop()
@@ -70,22 +70,16 @@ func (n *node) refusesWAL(old *build) {
 		}
 		return files
 	}
-	before, out := read(), new(strings.Builder)
-	process := command(old.binary(), append([]string{"--addr", n.addr, "--dir", n.dir}, n.flags...)...)
-	process.Stderr = out
-	must(n.t, process.Start())
-	defer time.AfterFunc(patience, func() { _ = process.Process.Kill() }).Stop()
-	if err := process.Wait(); err == nil || !strings.Contains(out.String(), "is of format 2") || !maps.Equal(before, read()) {
-		n.t.Fatalf("%s on a WAL: %v\n%s", old.name, err, out)
+	before := read()
+	_, err := old.try(n.t, append([]string{"--addr", n.addr, "--dir", n.dir}, n.flags...)...)
+	if !strings.Contains(fmt.Sprint(err), "is of format 2") || !maps.Equal(before, read()) {
+		n.t.Fatalf("%s on a WAL: %v", old.name, err)
 	}
 }
 
 // TestRollbackFromWAL follows the documented way back for a converted node of a mixed cluster.
 func TestRollbackFromWAL(t *testing.T) {
-	eachRelease(t, func(t *testing.T, old *build) {
-		if old.fullStop {
-			return // it has no mixed clusters
-		}
+	eachRelease(t, mixesBelow(walLevel), func(t *testing.T, old *build) {
 		d := newCluster(t).start(old)
 		d.lead(d[0])
 		n := d[2]

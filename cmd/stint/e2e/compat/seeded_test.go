@@ -14,18 +14,20 @@ import (
 // overlay, so the working tree is not touched.
 func TestSeededBreaks(t *testing.T) {
 	for _, b := range []struct{ name, file, from, to, test, want string }{
-		{"flag", "server/embedded/config.go", `name:"http-headers"`, `name:"headers"`, "CLI/f81e6cd", "lost flags of serve: --http-headers"},
-		{"config key", "server/embedded/config.go", `name:"http-headers"`, `name:"headers"`, "ConfigKeys/f81e6cd", "lost config keys: http-headers"},
+		{"flag", "server/embedded/config.go", `name:"http-headers"`, `name:"headers"`, "CLI", "f81e6cd: lost flags of serve: --http-headers"},
+		{"config key", "server/embedded/config.go", `name:"http-headers"`, `name:"headers"`, "ConfigKeys", "f81e6cd: lost config keys: http-headers"},
 		{"forwarded reply", "cluster/batch.go", "DB: payload[0], Proto: payload[1]", "DB: payload[0], Proto: 2", "Upgrade/f81e6cd/rolling", "wrong reply from n1 (f81e6cd) in RESP3"},
 		// Nodes of one build still understand each other, so no other test notices.
 		{"forwarded reply header", "cluster/forward.go", "const replyHead = 5", "const replyHead = 6", "Upgrade/f81e6cd/rolling", "n3 (current): EXISTS settled: redigo: unexpected response"},
 		{"handshake", "cluster/version.go", "n.Level >= 2", "n.Level >= 1", "Upgrade/2191c07", "want CLUSTERDOWN"},
 		{"stored value", "engine/limit/codec.go", "valueBanned = 0x08", "valueBanned = 0x20", "Data/2191c07/single", "single (current) has exited"},
-		{"metric", "server/admin/clustermetrics.go", `"raft_format_level"`, `"raft_level"`, "Names/f81e6cd/cluster", "lost metrics of n1: stint_raft_format_level"},
-		{"route", "server/gateway/handler.go", `"/check403"`, `"/forbid"`, "Names/f81e6cd/single", "lost routes of single: http /check403"},
+		{"metric", "server/admin/clustermetrics.go", `"raft_format_level"`, `"raft_level"`, "Names/cluster", "lost metrics of n1: stint_raft_format_level"},
+		{"route", "server/gateway/handler.go", `"/check403"`, `"/forbid"`, "Names/single", "lost routes of single: http /check403"},
 	} {
 		t.Run(b.name, func(t *testing.T) {
-			path, dir := filepath.Join(root, b.file), t.TempDir()
+			dir := t.TempDir()
+			path, err := filepath.Abs(filepath.Join(root, b.file))
+			must(t, err)
 			source, err := os.ReadFile(path)
 			must(t, err)
 			if !strings.Contains(string(source), b.from) {
@@ -37,9 +39,10 @@ func TestSeededBreaks(t *testing.T) {
 			must(t, err)
 			must(t, os.WriteFile(overlayFile, replace, 0o600))
 
-			gate := command(os.Args[0], "-test.run=^Test"+b.test)
-			gate.Env = append(gate.Env, "GOFLAGS="+os.Getenv("GOFLAGS")+" -overlay="+overlayFile)
-			if out, err := gate.CombinedOutput(); err == nil || !strings.Contains(string(out), b.want) {
+			program := filepath.Join(dir, "stint")
+			_, err = tool(root, nil, "go", "build", "-pgo=off", "-buildvcs=false", "-ldflags=-s", "-overlay", overlayFile, "-o", program, "./cmd/stint")
+			must(t, err)
+			if out, err := tool(".", []string{"STINT_TEST_PROGRAM=" + program}, os.Args[0], "-test.run=^Test"+b.test); err == nil || !strings.Contains(out, b.want) {
 				t.Errorf("Test%s must fail with %q; got %v:\n%s", b.test, b.want, err, out)
 			}
 		})

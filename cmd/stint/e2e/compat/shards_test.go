@@ -9,19 +9,23 @@ import (
 	"slices"
 	"strings"
 	"testing"
+
+	"github.com/stint-dev/stint/cmd/stint/e2e/testnet"
 )
 
-// newShard is an empty cluster of one node.
-func newShard(t *testing.T, name string) *node {
-	addr := freeAddr(t)
-	return newNode(t, name, "--node-id", name, "--raft-addr", addr, "--join", addr, "--bootstrap-expect", "1", "--decision-timeout", "10s")
+// newShard starts an empty cluster of one node.
+func newShard(t *testing.T, name string, b *build) *node {
+	addr := testnet.Addr(t)
+	n := newNode(t, name, "--node-id", name, "--raft-addr", addr, "--join", addr, "--bootstrap-expect", "1", "--decision-timeout", "10s")
+	deployment{n}.start(b).awaitFormatLevel()
+	return n
 }
 
 func (n *node) raftAddr() string { return n.flags[slices.Index(n.flags, "--raft-addr")+1] }
 
-// shards runs stint shards through the node.
+// shards runs stint shards of the node's build through the node.
 func (n *node) shards(args ...string) (string, error) {
-	return current.try(slices.Concat([]string{"shards"}, args, []string{"--addr", n.addr})...)
+	return n.build.try(n.t, slices.Concat([]string{"shards"}, args, []string{"--addr", n.addr})...)
 }
 
 // mustShards is shards for a command that must succeed.
@@ -48,15 +52,20 @@ func (n *node) refusesShard(target *node, want string) {
 func (d deployment) upgrade(n *node) {
 	n.stop()
 	n.start(current)
-	eventually(n.t, fmt.Sprint(d, " serve and are healthy"), func() bool {
-		for _, n := range d {
+	d.awaitHealthy()
+}
+
+// awaitHealthy waits as an operator does between two nodes of a rolling upgrade.
+func (d deployment) awaitHealthy() {
+	for _, n := range d {
+		testnet.Eventually(n.t, n.String()+" serves and is healthy", func() bool {
 			if _, err := n.try("EXISTS settled"); err != nil {
 				return false
 			}
-		}
-		_, err := current.try("status", "--addr", n.addr)
-		return err == nil
-	})
+			_, err := current.try(n.t, "status", "--addr", n.addr)
+			return err == nil
+		})
+	}
 }
 
 // ownKeys is the number of keys in database 0 that the node itself stores.
@@ -65,21 +74,13 @@ func (n *node) ownKeys() (keys int) {
 	return keys
 }
 
-// TestShards upgrades the cluster of a release, grows it to three shards and shrinks it again, all under load.
+// TestShards upgrades the cluster of a release without shards, grows it to three shards and shrinks it again, all under load.
 func TestShards(t *testing.T) {
-	eachRelease(t, func(t *testing.T, old *build) {
-		if old.fullStop {
-			return // it has no rolling upgrade, and no overrides
-		}
+	eachRelease(t, mixesBelow(shardsLevel), func(t *testing.T, old *build) {
 		d := newCluster(t).start(old)
 		d.lead(d[0])
 		verify, load := d.fill(), newLoad(d[0])
-		added := deployment{newShard(t, "second"), newShard(t, "third")}
-		tooOld := newShard(t, "old")
-		deployment{tooOld}.start(old)
-		for _, n := range added {
-			deployment{n}.start(current).awaitFormatLevel()
-		}
+		added, tooOld := deployment{newShard(t, "second", current), newShard(t, "third", current)}, newShard(t, "old", old)
 
 		load.during("the upgrade", d, mayFail, func() {
 			d.upgrade(d[0])
@@ -108,8 +109,8 @@ func TestShards(t *testing.T) {
 
 		backup := filepath.Join(t.TempDir(), "backup")
 		current.run(t, "backup", backup, "--from", added[1].addr)
-		_, restoreErr := old.try("restore", backup, "--dir", filepath.Join(t.TempDir(), "data"))
-		_, backupErr := old.try("backup", backup+".old", "--from", d[0].addr)
+		_, restoreErr := old.try(t, "restore", backup, "--dir", filepath.Join(t.TempDir(), "data"))
+		_, backupErr := old.try(t, "backup", backup+".old", "--from", d[0].addr)
 		if text := fmt.Sprint(errors.Join(restoreErr, backupErr)); strings.Count(text, "a newer version of stint is needed") != 2 {
 			t.Errorf("%s with a backup of shards: %s", old.name, text)
 		}
@@ -124,5 +125,76 @@ func TestShards(t *testing.T) {
 		merged := newStrict(t)
 		current.run(t, "restore", backup, "--dir", merged[0].dir)
 		verify(merged.start(current))
+	})
+}
+
+// TestShardsUpgrade upgrades the shards of a release node by node, under load. While they are mixed, slots and the
+// catalog cross versions in both directions. Nodes of shard 1 are killed, so each build replays the other's WAL.
+func TestShardsUpgrade(t *testing.T) {
+	eachRelease(t, from(shardsLevel), func(t *testing.T, old *build) {
+		d, second := newCluster(t).start(old), newShard(t, "second", old)
+		d.lead(d[0])
+		verify, load, traffic := d.fill(), newLoad(d[0]), &traffic{release: old}
+		if store := d[0].info()["raft_log_store"]; store != "wal" {
+			t.Fatalf("%s keeps its log in %s, want a WAL", d[0], store)
+		}
+		all := append(slices.Clone(d), second)
+		d[0].mustShards("add", second.addr, "--force")
+		d[0].mustShards("rebalance")
+		backup := filepath.Join(t.TempDir(), "backup")
+		old.run(t, "backup", backup, "--from", second.addr)
+
+		roll := func(b *build, nodes ...*node) {
+			load.during(fmt.Sprint(nodes, " to ", b.name), all, mayFail, func() {
+				for _, n := range nodes {
+					if n == second {
+						n.stop()
+					} else {
+						n.kill()
+					}
+					n.start(b)
+					all.awaitHealthy()
+				}
+			})
+			verify(all)
+		}
+		// mixed moves a third of the slots to a new shard and back, with a leader for shard 1.
+		shards := 2
+		mixed := func(leader *node, added *build) {
+			d.lead(leader)
+			shards++
+			n := newShard(t, fmt.Sprint("shard", shards), added)
+			load.during(fmt.Sprintf("moves to %s and back, led by %s, beside %s", n, leader, second), all, mustAnswer, func() {
+				leader.mustShards("add", n.addr, "--force")
+				second.mustShards("rebalance")
+				if keys := n.ownKeys(); keys < loadKeys/5 {
+					t.Errorf("%s stores %d keys, want about a third of some more than %d", n, keys, loadKeys)
+				}
+				leader.mustShards("remove", fmt.Sprint(shards))
+			})
+			n.stop()
+			verify(all)
+			traffic.acrossNodes(deployment{d[0], d[2], second})
+		}
+
+		roll(current, d[2])
+		mixed(d[2], old)
+		roll(current, second)
+		mixed(d[0], current)
+		roll(current, d[0], d[1])
+		d.awaitFormatLevel()
+
+		restore := func(b *build, backup string) {
+			merged := newStrict(t)
+			b.run(t, "restore", backup, "--dir", merged[0].dir)
+			verify(merged.start(b))
+			merged.stop()
+		}
+		restore(current, backup)
+		if old.readsCurrent() {
+			current.run(t, "backup", backup+".new", "--from", d[0].addr)
+			restore(old, backup+".new")
+			roll(old, all...)
+		}
 	})
 }

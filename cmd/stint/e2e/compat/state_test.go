@@ -43,8 +43,16 @@ var stateCases = []stateCase{
 	{"OVERRIDE", kept("OVERRIDE SET three monitor OPEN", "LIMIT three monitor 99 PEEK")},
 	{"OVERRIDE", kept("OVERRIDE SET three scraper BLOCK FOR 1d", "LIMIT three scraper PEEK")},
 
+	// Loans, billing days and overrides of networks were released together.
+	{"BORROW", kept(loanPolicies+firstReports+"; "+laterReport, "INSPECT hot:k", laterReport, "LIMIT hot k 401 PEEK")},
+	{"BORROW", keptPolicy("unlent", "token-bucket 5 1/h BORROW no")},
+	{"BORROW", keptPolicy("billed", "calendar-window 50 month DAY 10")},
+	{"BORROW", kept("OVERRIDE SET billed acme DAY 20; LIMIT billed acme 3", "OVERRIDE GET billed acme", "LIMIT billed acme PEEK")},
+	{"BORROW", kept("OVERRIDE SET three 192.0.2.0/24 BLOCK", "LIMIT three 192.0.2.7 PEEK")},
+
 	{"INCRBY", kept("INCRBY number 41; EXPIRE number 500", "GET number", "PTTL number")},
 	{"SET", kept("SET string text EX 900; SET long "+repeat(2000, "#,"), "GET string", "PTTL string", "GET long")},
+	{"SETRANGE", kept("SETRANGE longer 40000 x; SETRANGE longer 5 y", "GET longer")},
 	{"HSET", kept("HSET hash a 1 b two", "HMGET hash a b")},
 	{"ZADD", kept("ZADD zset 1.5 x"+repeat(300, " # m#"), "ZRANGE zset 0 -1 WITHSCORES")},
 	{"RPUSH", kept("RPUSH list a"+repeat(300, " run")+"; LPUSH list b b b", "LRANGE list 0 -1")},

@@ -9,6 +9,8 @@ import (
 	"strings"
 
 	"github.com/gomodule/redigo/redis"
+
+	"github.com/stint-dev/stint/cmd/stint/e2e/testnet"
 )
 
 const script = "return {redis.call('INCR',KEYS[1]),redis.call('THROTTLE',KEYS[2],5,'1/h'),ARGV[1]}"
@@ -99,6 +101,11 @@ func (tr *traffic) run(d deployment) {
 			}
 		}
 	}
+	tr.acrossNodes(d)
+}
+
+// acrossNodes checks what three nodes must have in common, also if they are of different shards.
+func (tr *traffic) acrossNodes(d deployment) {
 	tr.shareLimits(d)
 	tr.shareCounts(d)
 	tr.shareMessages(d)
@@ -113,7 +120,7 @@ func (tr *traffic) operate(d deployment) {
 			stored := "three:header:X-Api-Key=" + key
 			cli.run(n.t, "block", stored, "--for", "1h", "--addr", n.addr)
 			blocked := n.check("/policy", key)
-			if out, err := cli.try("why", stored, "--addr", n.addr); !strings.Contains(strings.ToLower(out), "blocked") {
+			if out, err := cli.try(n.t, "why", stored, "--addr", n.addr); !strings.Contains(strings.ToLower(out), "blocked") {
 				n.t.Errorf("%s: why of %s prints %q: %v", n, cli.name, out, err)
 			}
 			cli.run(n.t, "unblock", stored, "--addr", n.addr)
@@ -149,7 +156,6 @@ func (tr *traffic) shareLimits(d deployment) {
 func (tr *traffic) shareCounts(d deployment) {
 	p := tr.newKey()
 	d[0].do("SELECT 9; POLICY SET " + p + " 2 1/d" + repeat(7, "; LIMIT "+p+" k"))
-	d.settle()
 	for query, want := range map[string]string{
 		"STATS " + p:           "allowed 2 refused 5",
 		"TOP DENIED 100":       p + ":k 5",
@@ -158,7 +164,7 @@ func (tr *traffic) shareCounts(d deployment) {
 	} {
 		for _, n := range d {
 			// A node that answers late is left out for some seconds.
-			eventually(n.t, fmt.Sprintf("%s: %s has %q", n, query, want), func() bool {
+			testnet.Eventually(n.t, fmt.Sprintf("%s: %s has %q", n, query, want), func() bool {
 				return strings.Contains(fmt.Sprint(n.do("SELECT 9; "+query)), want)
 			})
 		}
@@ -169,7 +175,7 @@ func (tr *traffic) shareCounts(d deployment) {
 func (tr *traffic) shareMessages(d deployment) {
 	for _, to := range d {
 		channel := tr.newKey()
-		c, err := redis.Dial("tcp", to.addr, redis.DialReadTimeout(patience))
+		c, err := redis.Dial("tcp", to.addr, redis.DialReadTimeout(testnet.Patience))
 		must(to.t, err)
 		defer c.Close()
 		_, err = c.Do("SUBSCRIBE", channel)
