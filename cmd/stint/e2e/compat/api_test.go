@@ -20,8 +20,8 @@ func exportAPI(source, to string, env []string) error {
 // newFormatLevel matches the constants that are defined as the newest format level, and so must follow it.
 var newFormatLevel = regexp.MustCompile(`^\./(engine|cluster)\.(FormatLevel|EncodingVersion): value changed `)
 
-// inCommand matches the names of the binary's package main, which Go lets no program import, and of its tests.
-var inCommand = regexp.MustCompile(`^\./cmd/stint[./]`)
+// inCommand matches the names of the binary's package main, which Go lets no program import, and the packages of its tests.
+var inCommand = regexp.MustCompile(`^(\.|package ` + module + `)/cmd/stint[./]`)
 
 // formerAlias matches two types that 4ffeba1 has as aliases into an internal package, and the methods that return one.
 // apidiff takes them for new types, but no program could name the old ones. docs/api.txt holds their fields and methods.
