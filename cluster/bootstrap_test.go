@@ -1,9 +1,11 @@
 package cluster
 
 import (
+	"net"
 	"testing"
 	"time"
 
+	"github.com/stint-dev/stint/cmd/stint/e2e/testnet"
 	"github.com/stint-dev/stint/engine/store"
 )
 
@@ -40,11 +42,14 @@ func TestACrashWhileFoundingIsSurvived(t *testing.T) {
 // TestANodeThatIsNotReadyAnswersCalls sends a node that still looks for its cluster every kind
 // of call. A node that starts gets them from the others.
 func TestANodeThatIsNotReadyAnswersCalls(t *testing.T) {
-	l := listen(t, "127.0.0.1:0")
+	l, err := net.Listen("tcp", "127.0.0.1:0")
+	if err != nil {
+		t.Fatal(err)
+	}
 	addr := l.Addr().String()
 	n := newNode(t, "n1", func(c *Config) {
 		c.DecisionTimeout = 50 * time.Millisecond
-		c.Port = &PortConfig{Listener: l, Advertise: addr, Join: []string{addr, "127.0.0.1:1"}, Expect: 2}
+		c.Port = &PortConfig{Listener: l, Advertise: addr, Join: []string{addr, testnet.Addr(t)}, Expect: 2}
 	})
 	n.start()
 	defer n.stop()

@@ -11,21 +11,23 @@ import (
 )
 
 func TestDeprecatedNames(t *testing.T) {
-	nodes := newCluster(t, 3, nil)
-	leaderOf(t, nodes)
-	for _, n := range nodes {
-		<-n.Ready()
-		testnet.Eventually(t, "all are voters", func() bool { return n.Voters() == 3 })
-		if n.NodeID() != n.name || n.ID() != n.Status().ServerID || n.ClockAhead() != 0 {
-			t.Errorf("%s is %s, %s, %v ahead", n.name, n.NodeID(), n.ID(), n.ClockAhead())
+	testnet.Bubble(t, func(t *testing.T, network *testnet.Network) {
+		nodes := newCluster(t, network, 3, nil)
+		leaderOf(t, nodes)
+		for _, n := range nodes {
+			<-n.Ready()
+			testnet.Eventually(t, "all are voters", func() bool { return n.Voters() == 3 })
+			if n.NodeID() != n.name || n.ID() != n.Status().ServerID || n.ClockAhead() != 0 {
+				t.Errorf("%s is %s, %s, %v ahead", n.name, n.NodeID(), n.ID(), n.ClockAhead())
+			}
 		}
-	}
-	testnet.Eventually(t, "a follower refuses an update", func() bool {
-		return slices.ContainsFunc(nodes, func(n *node) bool { return errors.Is(n.Update(t.Context(), func(*engine.Tx) {}), ErrNotLeader) })
+		testnet.Eventually(t, "a follower refuses an update", func() bool {
+			return slices.ContainsFunc(nodes, func(n *node) bool { return errors.Is(n.Update(t.Context(), func(*engine.Tx) {}), ErrNotLeader) })
+		})
+		if _, err := CheckBackup(strings.NewReader("not a backup")); !errors.Is(err, ErrStream) {
+			t.Errorf("a damaged backup: %v", err)
+		}
 	})
-	if _, err := CheckBackup(strings.NewReader("not a backup")); !errors.Is(err, ErrStream) {
-		t.Errorf("a damaged backup: %v", err)
-	}
 }
 
 func TestOpenRefusesAnIncompleteConfig(t *testing.T) {

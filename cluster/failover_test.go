@@ -282,35 +282,37 @@ func TestATransferNeverWaitsForAnUnreachableNode(t *testing.T) {
 
 // On real sockets, where pooled connections go stale and a closed port loses replies.
 func TestRestartsOfTheLeaderFailNoRequest(t *testing.T) {
-	nodes := newCluster(t, 3, func(c *Config) { c.ElectionTimeout, c.DecisionTimeout = 2*time.Second, 20*time.Second })
-	var taken atomic.Int64
-	for range 4 {
-		leader := leaderOf(t, nodes)
-		var clients sync.WaitGroup
-		var stop atomic.Bool
-		for _, n := range nodes {
-			testnet.Eventually(t, "all are ready", func() bool { return isReady(n.Group) })
-		}
-		for i := range 12 {
-			if n := nodes[i%3]; n != leader {
-				clients.Go(func() {
-					for cost := i % 2; !stop.Load(); taken.Add(int64(cost)) {
-						if got, o := do(n.Group, []string{"peek k", "take k 1"}[cost]); o != store.Decided {
-							t.Errorf("through %s: %s", n.name, got)
-							return
-						}
-					}
-				})
+	testnet.Bubble(t, func(t *testing.T, network *testnet.Network) {
+		nodes := newCluster(t, network, 3, func(c *Config) { c.ElectionTimeout, c.DecisionTimeout = 2*time.Second, 20*time.Second })
+		var taken atomic.Int64
+		for range 4 {
+			leader := leaderOf(t, nodes)
+			var clients sync.WaitGroup
+			var stop atomic.Bool
+			for _, n := range nodes {
+				testnet.Eventually(t, "all are ready", func() bool { return isReady(n.Group) })
 			}
+			for i := range 12 {
+				if n := nodes[i%3]; n != leader {
+					clients.Go(func() {
+						for cost := i % 2; !stop.Load(); taken.Add(int64(cost)) {
+							if got, o := do(n.Group, []string{"peek k", "take k 1"}[cost]); o != store.Decided {
+								t.Errorf("through %s: %s", n.name, got)
+								return
+							}
+						}
+					})
+				}
+			}
+			before := taken.Load()
+			testnet.Eventually(t, "the load runs", func() bool { return taken.Load() > before+50 })
+			leader.stop()
+			stop.Store(true)
+			clients.Wait()
+			leader.start()
 		}
-		before := taken.Load()
-		testnet.Eventually(t, "the load runs", func() bool { return taken.Load() > before+50 })
-		leader.stop()
-		stop.Store(true)
-		clients.Wait()
-		leader.start()
-	}
-	if got, _ := do(leaderOf(t, nodes).Group, "peek k"); got != fmt.Sprint(1_000_000-taken.Load(), ";") {
-		t.Errorf("%s left after %d were taken", got, taken.Load())
-	}
+		if got, _ := do(leaderOf(t, nodes).Group, "peek k"); got != fmt.Sprint(1_000_000-taken.Load(), ";") {
+			t.Errorf("%s left after %d were taken", got, taken.Load())
+		}
+	})
 }

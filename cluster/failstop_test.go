@@ -5,7 +5,6 @@ import (
 	"context"
 	"errors"
 	"io"
-	"net"
 	"os"
 	"path/filepath"
 	"strings"
@@ -106,14 +105,17 @@ func TestADiskFailureStopsOnlyTheNode(t *testing.T) {
 }
 
 func TestAFailedNodeWithoutFatalClosesItsPort(t *testing.T) {
-	var l failingLog
-	n := newCluster(t, 1, func(c *Config) { l.LogStore, c.Log, c.Fatal = c.Log, &l, nil })[0]
-	leaderOf(t, []*node{n})
-	l.next.Store("StoreLogs")
-	do(n.Group, "take k 1")
-	wantFailed(t, n.Group)
-	testnet.Eventually(t, "a closed port", func() bool {
-		return errors.Is(n.cfg.Port.Listener.(*net.TCPListener).SetDeadline(time.Time{}), net.ErrClosed)
+	testnet.Bubble(t, func(t *testing.T, network *testnet.Network) {
+		var l failingLog
+		n := newCluster(t, network, 1, func(c *Config) { l.LogStore, c.Log, c.Fatal = c.Log, &l, nil })[0]
+		leaderOf(t, []*node{n})
+		l.next.Store("StoreLogs")
+		do(n.Group, "take k 1")
+		wantFailed(t, n.Group)
+		testnet.Eventually(t, "a closed port", func() bool {
+			_, err := network.Host("peer").Dial(t.Context(), "tcp", n.addr)
+			return errors.Is(err, syscall.ECONNREFUSED)
+		})
 	})
 }
 

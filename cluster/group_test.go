@@ -2,7 +2,6 @@ package cluster
 
 import (
 	"fmt"
-	"net"
 	"strings"
 	"testing"
 	"time"
@@ -78,118 +77,120 @@ func TestAPanicEndsOneBatchOnly(t *testing.T) {
 }
 
 func TestThreeNodesHoldOneSetOfLimits(t *testing.T) {
-	nodes := newCluster(t, 3, nil)
-	leaderOf(t, nodes)
-	for i := range 30 {
-		got, o := do(nodes[i%3].Group, "take k 1")
-		if want := fmt.Sprintf("1 %d;", 999_999-i); o != store.Decided || got != want {
-			t.Fatalf("%d: %q (%v), want %q", i, got, o, want)
-		}
-	}
-	testnet.Eventually(t, "the same state everywhere", func() bool {
-		want, at := nodes[0].StateHash()
-		for _, n := range nodes[1:] {
-			if h, i := n.StateHash(); h != want || i != at {
-				return false
+	testnet.Bubble(t, func(t *testing.T, network *testnet.Network) {
+		nodes := newCluster(t, network, 3, nil)
+		leaderOf(t, nodes)
+		for i := range 30 {
+			got, o := do(nodes[i%3].Group, "take k 1")
+			if want := fmt.Sprintf("1 %d;", 999_999-i); o != store.Decided || got != want {
+				t.Fatalf("%d: %q (%v), want %q", i, got, o, want)
 			}
 		}
-		return want != ""
-	})
-	entries := leaderOf(t, nodes).Status().Entries
-	for range 50 {
-		if got, o := do(nodes[1].Group, "take k 1000000"); o != store.Decided || got != "0 999970;" {
-			t.Fatalf("%q (%v)", got, o)
+		testnet.Eventually(t, "the same state everywhere", func() bool {
+			want, at := nodes[0].StateHash()
+			for _, n := range nodes[1:] {
+				if h, i := n.StateHash(); h != want || i != at {
+					return false
+				}
+			}
+			return want != ""
+		})
+		entries := leaderOf(t, nodes).Status().Entries
+		for range 50 {
+			if got, o := do(nodes[1].Group, "take k 1000000"); o != store.Decided || got != "0 999970;" {
+				t.Fatalf("%q (%v)", got, o)
+			}
 		}
-	}
-	if n := leaderOf(t, nodes).Status().Entries; n > entries+2 {
-		t.Errorf("refusals have written %d entries", n-entries)
-	}
+		if n := leaderOf(t, nodes).Status().Entries; n > entries+2 {
+			t.Errorf("refusals have written %d entries", n-entries)
+		}
+	})
 }
 
 func TestALostLeaderLosesNothing(t *testing.T) {
-	nodes := newCluster(t, 3, nil)
-	sum := 0
-	for round := range 3 {
-		l := leaderOf(t, nodes)
-		for range 5 {
-			if _, o := do(l.Group, "take k 1"); o == store.Decided {
-				sum++
+	testnet.Bubble(t, func(t *testing.T, network *testnet.Network) {
+		nodes := newCluster(t, network, 3, nil)
+		sum := 0
+		for round := range 3 {
+			l := leaderOf(t, nodes)
+			for range 5 {
+				if _, o := do(l.Group, "take k 1"); o == store.Decided {
+					sum++
+				}
 			}
-		}
-		if round == 2 {
-			break
-		}
-		l.stop()
-		var rest []*node
-		for _, n := range nodes {
-			if n != l {
-				rest = append(rest, n)
+			if round == 2 {
+				break
 			}
+			l.stop()
+			var rest []*node
+			for _, n := range nodes {
+				if n != l {
+					rest = append(rest, n)
+				}
+			}
+			leaderOf(t, rest)
+			want := fmt.Sprintf("%d;", 1_000_000-sum)
+			if got, o := do(rest[0].Group, "peek k"); o != store.Decided || got != want {
+				t.Fatalf("after leader %d: %q (%v), want %q", round, got, o, want)
+			}
+			l.start()
+			testnet.Eventually(t, "the node is back", func() bool { return l.isReady() && l.Serving() })
 		}
-		leaderOf(t, rest)
-		want := fmt.Sprintf("%d;", 1_000_000-sum)
-		if got, o := do(rest[0].Group, "peek k"); o != store.Decided || got != want {
-			t.Fatalf("after leader %d: %q (%v), want %q", round, got, o, want)
-		}
-		l.start()
-		testnet.Eventually(t, "the node is back", func() bool { return l.isReady() && l.Serving() })
-	}
+	})
 }
 
 // TestAClusterWhoseNodesHaveAllMovedFindsItself by the addresses of --join.
 func TestAClusterWhoseNodesHaveAllMovedFindsItself(t *testing.T) {
-	nodes := newCluster(t, 3, nil)
-	if got, o := do(leaderOf(t, nodes).Group, "take k 1"); o != store.Decided {
-		t.Fatal(got)
-	}
-	var listeners []net.Listener
-	var join []string
-	for _, n := range nodes {
-		n.stop()
-	}
-	for i := range nodes {
-		l := listen(t, nodes[(i+1)%3].addr)
-		listeners, join = append(listeners, l), append(join, l.Addr().String())
-	}
-	for i, n := range nodes {
-		n.conf = func(c *Config) {
-			c.Port = &PortConfig{Listener: listeners[i], Advertise: join[i], Join: join, Expect: 3}
+	testnet.Bubble(t, func(t *testing.T, network *testnet.Network) {
+		nodes := newCluster(t, network, 3, nil)
+		if got, o := do(leaderOf(t, nodes).Group, "take k 1"); o != store.Decided {
+			t.Fatal(got)
 		}
-		n.start()
-	}
-	if got, o := do(leaderOf(t, nodes).Group, "peek k"); o != store.Decided || got != "999999;" {
-		t.Errorf("%q (%v)", got, o)
-	}
-	for _, n := range nodes {
-		testnet.Eventually(t, "every node has the new addresses", func() bool {
-			for _, s := range n.Status().Nodes {
-				if s.Addr != join[s.NodeID[1]-'1'] || !s.Alive {
-					return false
+		var join []string
+		for i, n := range nodes {
+			n.stop()
+			join = append(join, nodes[(i+1)%3].addr)
+		}
+		for i, n := range nodes {
+			n.conf = func(c *Config) { c.Port = openPort(t, network.Host(n.name), join[i], join) }
+			n.start()
+		}
+		if got, o := do(leaderOf(t, nodes).Group, "peek k"); o != store.Decided || got != "999999;" {
+			t.Errorf("%q (%v)", got, o)
+		}
+		for _, n := range nodes {
+			testnet.Eventually(t, "every node has the new addresses", func() bool {
+				for _, s := range n.Status().Nodes {
+					if s.Addr != join[s.NodeID[1]-'1'] || !s.Alive {
+						return false
+					}
 				}
-			}
-			return true
-		})
-	}
+				return true
+			})
+		}
+	})
 }
 
 // TestANodeThatTheOthersHaveLeftIsToldSo: they are a new cluster, and answer it no more.
 func TestANodeThatTheOthersHaveLeftIsToldSo(t *testing.T) {
-	nodes := newCluster(t, 3, nil)
-	for _, n := range nodes {
-		testnet.Eventually(t, "the node knows the others", func() bool { return n.Serving() && len(n.Status().Nodes) == 3 })
-	}
-	for _, n := range nodes {
-		n.stop()
-	}
-	for _, n := range nodes[1:] {
-		if err := n.log.Set(keyCluster, []byte("new")); err != nil {
-			t.Fatal(err)
+	testnet.Bubble(t, func(t *testing.T, network *testnet.Network) {
+		nodes := newCluster(t, network, 3, nil)
+		for _, n := range nodes {
+			testnet.Eventually(t, "the node knows the others", func() bool { return n.Serving() && len(n.Status().Nodes) == 3 })
 		}
-	}
-	for _, n := range nodes {
-		n.start()
-	}
-	testnet.Eventually(t, "the node says that the others are another cluster", func() bool {
-		return strings.Contains(nodes[0].Status().Why, "another cluster")
+		for _, n := range nodes {
+			n.stop()
+		}
+		for _, n := range nodes[1:] {
+			if err := n.log.Set(keyCluster, []byte("new")); err != nil {
+				t.Fatal(err)
+			}
+		}
+		for _, n := range nodes {
+			n.start()
+		}
+		testnet.Eventually(t, "the node says that the others are another cluster", func() bool {
+			return strings.Contains(nodes[0].Status().Why, "another cluster")
+		})
 	})
 }

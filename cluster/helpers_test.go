@@ -6,7 +6,6 @@ import (
 	"errors"
 	"fmt"
 	"log/slog"
-	"net"
 	"os"
 	"strings"
 	"sync/atomic"
@@ -192,36 +191,27 @@ func (n *node) stop() {
 	}
 }
 
-// listen opens a port on the loopback.
-func listen(t testing.TB, addr string) net.Listener {
+// openPort returns the Raft port of a node on a simulated network.
+func openPort(t testing.TB, host *testnet.Host, addr string, join []string) *PortConfig {
 	t.Helper()
-	l, err := net.Listen("tcp", addr)
+	l, err := host.Listen(context.Background(), "tcp", addr)
 	if err != nil {
 		t.Fatal(err)
 	}
-	return l
+	return &PortConfig{Listener: l, Dial: host.Dial, Advertise: addr, Join: join, Expect: len(join)}
 }
 
 // newCluster starts n nodes that found a cluster.
-func newCluster(t testing.TB, n int, conf func(*Config)) []*node {
+func newCluster(t testing.TB, network *testnet.Network, n int, conf func(*Config)) []*node {
 	t.Helper()
 	var nodes []*node
-	var listeners []net.Listener
 	var join []string
 	for range n {
-		l := listen(t, "127.0.0.1:0")
-		listeners = append(listeners, l)
-		join = append(join, l.Addr().String())
+		join = append(join, network.Addr())
 	}
-	for i := range n {
-		addr := join[i]
-		first := listeners[i]
+	for i, addr := range join {
 		nd := newNode(t, fmt.Sprint("n", i+1), func(c *Config) {
-			l := first
-			if first = nil; l == nil {
-				l = listen(t, addr)
-			}
-			c.Port = &PortConfig{Listener: l, Advertise: addr, Join: join, Expect: n}
+			c.Port = openPort(t, network.Host(c.NodeID), addr, join)
 			if conf != nil {
 				conf(c)
 			}
