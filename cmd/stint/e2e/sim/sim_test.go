@@ -71,7 +71,7 @@ func spread(t *testing.T, seeds int) {
 		t.Run(which, func(t *testing.T) {
 			t.Parallel()
 			cmd := exec.CommandContext(t.Context(), os.Args[0], "-test.run", "^TestSystem$", "-test.timeout", "10m")
-			cmd.Env = append(os.Environ(), "STINT_TEST_SEED="+which, "GOMAXPROCS=1", "GOGC=400")
+			cmd.Env = append(os.Environ(), "STINT_TEST_SEED="+which)
 			if out, err := cmd.CombinedOutput(); err != nil {
 				t.Errorf("%v\n%s", err, out)
 			}

@@ -2,6 +2,7 @@ package testnet
 
 import (
 	"runtime"
+	"runtime/debug"
 	"strings"
 	"sync/atomic"
 	"testing"
@@ -27,11 +28,10 @@ func Bubble(t *testing.T, f func(t *testing.T, n *Network)) {
 		t.Fatal("another bubble is running: a simulated test must not be parallel")
 	}
 	defer inUse.Store(false)
-	if raceDetector {
-		// In Go 1.26 all timers of a bubble share one context of the race detector, which crashes if two threads use it
-		// at once. It finds races by their lack of synchronization, so it needs no parallelism.
-		defer runtime.GOMAXPROCS(runtime.GOMAXPROCS(1))
-	}
+	// In Go 1.26 all timers of a bubble share one context of the race detector, which crashes if two threads use it at
+	// once. It needs no parallelism to find races. One thread and fewer collections also save a third of the CPU time.
+	defer runtime.GOMAXPROCS(runtime.GOMAXPROCS(1))
+	defer debug.SetGCPercent(debug.SetGCPercent(400))
 	emptyPools()
 	defer emptyPools()
 	var beats atomic.Int64
