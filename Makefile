@@ -54,7 +54,7 @@ test test-integration test-slow overload compat compat-seeded lint race race-com
 test test-integration race: export RAPID_SEED ?= 1
 
 # make lint runs vet. One package more than there are cores uses the time in which another waits.
-test: ## Run the tests without a build tag; Go alone, about 90 s on 2 cores once they are compiled
+test: ## Run the tests without a build tag; Go alone, 1 to 2 minutes on 2 cores once they are compiled
 	go test -vet=off -p $$(($$(getconf _NPROCESSORS_ONLN) + 1)) -timeout 300s $(TESTFLAGS) ./...
 	@echo "All tests have passed."
 
@@ -117,7 +117,7 @@ fuzz: ## Run every fuzz target for FUZZTIME (30s) each
 diff: ## Compare random commands with a redis-server, which must be installed: T=15m SEED=1
 	go test -tags integration,slow -timeout 0 -v ./cmd/stint/e2e/redis -for $(or $(T),20s) -seed $(or $(SEED),0)
 
-interop: ## Run the tests of limiter libraries here, on a cluster and on redis-server, about 8 minutes; needs Python and Node.js too
+interop: ## Run the tests of limiter libraries here, on a cluster and on redis-server; needs Python and Node.js too
 	.ci/interop $(ARGS)
 
 browser: ## Try the admin UI in Chromium, which must be installed; needs Node.js too. SCREENSHOTS=1 makes docs/pictures anew
