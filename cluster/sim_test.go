@@ -7,11 +7,11 @@ import (
 	"strings"
 	"sync"
 	"testing"
-	"testing/synctest"
 	"time"
 
 	"github.com/hashicorp/raft"
 
+	"github.com/stint-dev/stint/cmd/stint/e2e/testnet"
 	"github.com/stint-dev/stint/engine/store"
 )
 
@@ -243,7 +243,7 @@ func TestNothingAcknowledgedIsLost(t *testing.T) { simulateSeeds(t, 1, 4) }
 func simulateSeeds(t *testing.T, first, seeds uint64) {
 	for i := range seeds {
 		seed := first + i
-		synctest.Test(t, func(t *testing.T) { simulate(t, seed) })
+		testnet.Bubble(t, func(t *testing.T, _ *testnet.Network) { simulate(t, seed) })
 		if t.Failed() {
 			t.Fatalf("with seed %d", seed)
 		}
