@@ -59,7 +59,9 @@ func (c *Client) ask(ctx context.Context, command string, asked *question, optio
 		return c.answer(q, err)
 	}
 	c.local.used(q.policy)
-	return c.counts.decided(q.read(reply, 0))
+	r, err := q.read(reply, 0)
+	c.note(q.policy, q.key, q.mode, &r)
+	return c.counts.decided(r, err)
 }
 
 // Refund gives units back to a limiter of any kind but leases, at most until it is full,
@@ -144,6 +146,7 @@ func (c *Client) Limit(ctx context.Context, policy, key string, options ...Optio
 			r.fromServer(now, limit.Consume, d.Reason.String(), "")
 			c.counts.count(r.Allowed)
 			c.local.used(policy)
+			c.note(policy, key, limit.Consume, &r)
 			return r, nil
 		}
 	}
@@ -207,6 +210,9 @@ func (c *Client) LimitAll(ctx context.Context, requests ...Request) (Result, []R
 	all, each, err := parseAll(requests, reply, asked)
 	if err == nil {
 		_, _ = c.counts.decided(all, nil)
+	}
+	for i := range each {
+		c.note(requests[i].q.policy, requests[i].q.key, limit.Consume, &each[i])
 	}
 	return all, each, err
 }

@@ -23,7 +23,7 @@
 // The client is a thin layer over go-redis that adds the handling of failures:
 //
 //   - Each call ends within Options.Timeout.
-//   - No command is sent twice, because it would be counted twice.
+//   - No command that may have been applied is sent again, because it would be counted twice.
 //   - Without a decision, the failure mode in Options.Mode returns an error, allows, denies, or
 //     decides by this process's share of the limit.
 //   - After some failures in a row a circuit breaker opens, and the failure mode
@@ -47,12 +47,14 @@ import (
 	"github.com/redis/go-redis/v9"
 
 	"github.com/stint-dev/stint/client/borrow"
+	"github.com/stint-dev/stint/engine/share"
 )
 
 // Options of a Client. Addrs, Dial, Redis or Direct must be set, or Mode be Local; everything else has a default.
 type Options struct {
 	// Addrs are where the server listens: host:port, or unix:/path. Of a cluster
-	// name all nodes: when one fails a call, the next call goes to another.
+	// name all nodes: a call that one cannot decide goes to the next, and a
+	// node's failure mode answers only if no node decides within Timeout.
 	//
 	// Without an address, in mode Local, there is no server: this process decides everything
 	// by Policies. It forgets all counts when it ends.
@@ -136,6 +138,11 @@ type Client struct {
 	local   *local           // nil but in mode Local
 	loans   *borrow.Borrower // nil without Options.Borrow
 
+	denials share.Denials
+
+	failedAt []atomic.Int64 // when each node last left a call undecided, ns since epoch
+	epoch    time.Time
+
 	stop   context.CancelFunc
 	worker sync.WaitGroup
 }
@@ -187,8 +194,9 @@ func open(o Options, dial dialFunc) (*Client, error) {
 		c.own = &dialer{dial: dial, tls: o.TLS, ctx: ctx}
 	}
 	for _, addr := range o.Addrs {
-		c.nodes = append(c.nodes, c.own.client(addr, o.Username, o.Password))
+		c.nodes = append(c.nodes, c.own.client(addr, o.Username, o.Password, len(o.Addrs) > 1))
 	}
+	c.failedAt, c.epoch = make([]atomic.Int64, len(c.nodes)), time.Now().Add(-time.Hour) // so that 0 is long ago
 	if o.Borrow && (len(c.nodes) > 0 || c.direct != nil) {
 		c.loans = borrow.New(c.sendLoans)
 	}
@@ -266,7 +274,7 @@ type once struct{ redis.Cmder }
 
 func (once) NoRetry() bool { return true }
 
-// do sends one command and returns its reply. An error wraps ErrUnavailable if the mode
+// do runs one command and returns its reply. An error wraps ErrUnavailable if the mode
 // may answer instead. Others are the context's or the server's.
 func (c *Client) do(ctx context.Context, args ...any) (reply any, err error) {
 	if c.direct != nil {
@@ -289,20 +297,23 @@ func (c *Client) do(ctx context.Context, args ...any) (reply any, err error) {
 	began, at := time.Now(), c.at.Load()
 	limited, cancel := context.WithTimeout(ctx, c.timeout)
 	defer cancel()
-	cmd := redis.NewCmd(limited, args...)
-	node := c.nodes[int(at)%len(c.nodes)]
-	sent := node.Process(limited, once{cmd})
-	if sent == nil {
-		v = fine
-		return cmd.Val(), nil
+	a := c.send(limited, int(at)%len(c.nodes), args)
+	if len(c.nodes) > 1 && a.repeatable() {
+		if a = c.failover(limited, a, args); c.at.CompareAndSwap(at, uint32(a.node)) {
+			at = uint32(a.node)
+		}
 	}
-	v, err = c.judge(ctx, sent, time.Since(began))
+	if a.err == nil {
+		v = fine
+		return a.reply, nil
+	}
+	v, err = c.judge(ctx, a.err, time.Since(began))
 	if v == failed || v == fine && errors.Is(err, ErrUnavailable) { // another node may reach the shard
 		// Of all calls that fail on this node now, the first moves on to the next node.
 		c.at.CompareAndSwap(at, at+1)
 	}
 	if err == c.late && c.own != nil {
-		c.own.greet(node)
+		c.own.greet(c.nodes[a.node])
 	}
 	return nil, err
 }

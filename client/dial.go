@@ -35,13 +35,18 @@ type dialer struct {
 	pending sync.WaitGroup
 }
 
-// client makes the go-redis client for one address.
-func (d *dialer) client(addr, username, password string) *redis.Client {
+// client makes the go-redis client for one address. With failover, there are others to try.
+func (d *dialer) client(addr, username, password string, failover bool) *redis.Client {
 	network, rest := "tcp", addr
 	if path, ok := strings.CutPrefix(addr, "unix:"); ok {
 		network, rest = "unix", path
 	}
+	var onConnect func(context.Context, *redis.Conn) error
+	if failover {
+		onConnect = markFallbacks
+	}
 	return redis.NewClient(&redis.Options{
+		OnConnect:             onConnect,
 		Network:               network,
 		Addr:                  rest,
 		Username:              username,

@@ -100,7 +100,9 @@ func (c *Client) askDirect(ctx context.Context, command string, asked *question,
 		return c.answer(q, err)
 	}
 	c.local.used(q.policy)
-	return c.counts.decided(q.scan(x.reply))
+	r, err := q.scan(x.reply)
+	c.note(q.policy, q.key, q.mode, &r)
+	return c.counts.decided(r, err)
 }
 
 // doDirect is do.

@@ -17,6 +17,8 @@ import (
 // Mode answers a call when the server makes no decision: it cannot be reached, answers
 // too late, or says that it cannot decide.
 //
+// In every mode, a key stays denied while a block or a ban lasts that the server has replied to this client.
+//
 // If a reply was late or lost, the server may have counted the request although the mode
 // answered: see Stats.Unknown.
 //
@@ -140,6 +142,9 @@ func (c *Client) answer(q *question, err error) (Result, error) {
 		return Result{}, err
 	}
 	c.counts.undecided.Add(1)
+	if r, ok := c.denied(q); ok {
+		return r, nil
+	}
 	switch c.mode {
 	case Error:
 		return Result{}, err
@@ -163,6 +168,9 @@ func (c *Client) answerAll(requests []Request, err error) (Result, []Result, err
 		return Result{}, nil, err
 	}
 	c.counts.undecided.Add(1)
+	if all, each := c.deniedAll(requests); each != nil {
+		return all, each, nil
+	}
 	switch {
 	case c.mode == Error || len(requests) == 0:
 		return Result{}, nil, err

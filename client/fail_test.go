@@ -144,7 +144,7 @@ func TestContextOfTheCaller(t *testing.T) {
 	})
 }
 
-// TestAnotherNodeIsAsked after one has failed, and no call is sent to two.
+// TestAnotherNodeIsAsked for a call that one has not applied, and for all later ones.
 func TestAnotherNodeIsAsked(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		nodes := map[string]*fake{
@@ -157,9 +157,6 @@ func TestAnotherNodeIsAsked(t *testing.T) {
 			t.Fatal(err)
 		}
 		defer c.Close()
-		if _, err := throttle(t, c); !errors.Is(err, ErrUnavailable) {
-			t.Errorf("got %v", err)
-		}
 		for range 3 {
 			if r, err := throttle(t, c); err != nil || !r.Allowed {
 				t.Errorf("got %+v, %v", r, err)
@@ -167,6 +164,12 @@ func TestAnotherNodeIsAsked(t *testing.T) {
 		}
 		if a, b := len(nodes["a:1"].took()), len(nodes["b:1"].took()); a != 1 || b != 3 {
 			t.Errorf("%d and %d calls were sent", a, b)
+		}
+		nodes["a:1"].set(false, always(yes))
+		nodes["b:1"].set(false, always(failure("INDETERMINATE outcome unknown")))
+		time.Sleep(retryNode + 1)
+		if _, err := throttle(t, c); !errors.Is(err, ErrUnavailable) || len(nodes["a:1"].took()) > 0 {
+			t.Errorf("a call that may have been applied was repeated: %v", err)
 		}
 	})
 }

@@ -36,6 +36,7 @@ func (c *Client) limitByLoan(ctx context.Context, r *Result, policy, key string,
 		return false
 	}
 	r.fromLoan(&q)
+	c.note(policy, key, limit.Consume, r)
 	return true
 }
 
@@ -83,6 +84,7 @@ func (c *Client) limitAllByLoans(ctx context.Context, requests []Request) (Resul
 		if r.fromLoan(&all[i]); first >= 0 {
 			r.taken = 0
 		}
+		c.note(all[i].Policy, all[i].Key.Key, limit.Consume, r)
 		wait = time.Duration(max(uint64(wait), uint64(r.RetryAfter))) // Never, which is −1, is the longest
 	}
 	whole := together(each, first < 0, first, wait)

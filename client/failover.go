@@ -1,0 +1,112 @@
+package client
+
+import (
+	"context"
+	"errors"
+	"strings"
+	"time"
+
+	"github.com/redis/go-redis/v9"
+)
+
+// retryNode is how long a node that has not decided a call is left out of failovers. So an outage of all nodes costs
+// few calls a round of them, and a new leader is found soon.
+const retryNode = 100 * time.Millisecond
+
+// attempt is what one node has made of a command.
+type attempt struct {
+	node  int
+	reply any
+	err   error // of go-redis
+
+	// fallback says that reply is the answer of the node's failure mode, and that nothing was applied.
+	fallback bool
+}
+
+// markFallbacks asks a new connection to tell failure modes from decisions. An older server refuses, and is used
+// without.
+func markFallbacks(ctx context.Context, conn *redis.Conn) error {
+	err := conn.Process(ctx, redis.NewCmd(ctx, "HELLO", 3, "FALLBACK"))
+	if _, refused := errors.AsType[redis.Error](err); refused {
+		return nil
+	}
+	return err
+}
+
+// send sends a command to one node.
+func (c *Client) send(ctx context.Context, node int, args []any) attempt {
+	cmd := redis.NewCmd(ctx, args...)
+	a := attempt{node: node, err: c.nodes[node].Process(ctx, once{cmd})}
+	a.reply = cmd.Val()
+	if pair, _ := a.reply.([]any); len(pair) == 2 {
+		if why, _ := pair[0].(string); strings.HasPrefix(why, "CLUSTERDOWN ") {
+			a.reply, a.fallback = pair[1], true
+		}
+	}
+	if err, ok := a.reply.(redis.Error); ok { // the arguments are wrong, on any node
+		return attempt{node: node, err: err}
+	}
+	return a
+}
+
+// repeatable reports whether the command has certainly not been applied, for a reason that another node may not have.
+func (a *attempt) repeatable() bool {
+	if a.err == nil {
+		return a.fallback
+	}
+	if reply, ok := errors.AsType[redis.Error](a.err); ok {
+		return isOutage(reply.Error()) && !strings.HasPrefix(reply.Error(), "INDETERMINATE")
+	}
+	return unsent(a.err)
+}
+
+// decided reports whether the node could decide, if only that the command is wrong.
+func (a *attempt) decided() bool {
+	if reply, ok := errors.AsType[redis.Error](a.err); ok {
+		return !isOutage(reply.Error())
+	}
+	return a.err == nil && !a.fallback
+}
+
+// failover repeats a command on the other nodes until one decides or may have. Without a decision it returns the
+// first answer of a node's failure mode, which knows more than this client's.
+func (c *Client) failover(ctx context.Context, first attempt, args []any) attempt {
+	began, best := time.Since(c.epoch), first
+	c.failedAt[first.node].Store(int64(began))
+	for ctx.Err() == nil {
+		node := c.rested(began)
+		if node < 0 {
+			break
+		}
+		a := c.send(ctx, node, args)
+		if a.decided() {
+			return a
+		}
+		c.failedAt[node].Store(int64(time.Since(c.epoch)))
+		switch {
+		case a.repeatable():
+			if a.fallback && !best.fallback {
+				best = a
+			}
+		case !best.fallback:
+			return a
+		default:
+			c.counts.unknown.Add(1)
+			c.own.greet(c.nodes[node])
+			return best
+		}
+	}
+	return best
+}
+
+// rested returns the node whose last failure is the oldest, or −1 if all have failed within retryNode before now. So
+// a node that hangs cannot hide the others.
+func (c *Client) rested(now time.Duration) int {
+	node, oldest := -1, int64(now-retryNode)
+	for i := range c.failedAt {
+		if at := c.failedAt[i].Load(); at < oldest {
+			node, oldest = i, at
+		}
+	}
+	return node
+}
