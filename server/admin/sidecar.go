@@ -25,6 +25,7 @@ func (m metrics) keysOrUpstream(s *introspect.Server) {
 	}
 	u := s.Sidecar.Status()
 	m.gauge("upstream_up", "1 while a node of the upstream answers this sidecar. The label has --upstream.", u.Down == "", "upstream", s.Sidecar.Name())
+	m.gauge("upstream_degraded", "1 while the upstream answers, but leaves some limits undecided for lack of memory, a policy or a shard.", u.Degraded != "")
 	m.counter("upstream_connects_total", "How often the sidecar has chosen a node of its upstream.", u.Connects)
 	m.counter("upstream_errors_total", "Commands that the upstream has denied, and policies that could not be read. The log has the text.", u.Errors)
 	m.gauge("upstream_policies_read_timestamp_seconds", "Unix time when the upstream's policies were last read. 0: never.", u.PoliciesRead)

@@ -11,6 +11,8 @@ func (w *infoWriter) sidecar(s *Server) {
 	w.line("upstream", s.Sidecar.Name())
 	w.line("upstream_up", u.Down == "")
 	w.line("upstream_why_down", u.Down)
+	w.line("upstream_why_degraded", u.Degraded)
+	w.line("upstream_memory_problem", u.Memory)
 	w.line("upstream_node", u.Node)
 	w.line("upstream_connects", u.Connects)
 	w.line("upstream_errors", u.Errors)

@@ -57,6 +57,7 @@ func isDown(err error) bool {
 func (s *Store) avoid(n *node, err error) {
 	if causeOf(err) == store.CauseSomeKeys {
 		s.deniedAt.Store(new(time.Now()))
+		s.degrade(err.Error())
 	} else {
 		s.giveUp(n, err)
 	}

@@ -144,7 +144,13 @@ func (s *Store) follow(n *node, size int) error {
 		var list []byte
 		var err error
 		polled := make(chan struct{})
-		if !s.spawn(func() { defer close(polled); list, err = n.listPolicies() }) {
+		poll := func() {
+			defer close(polled)
+			if list, err = n.listPolicies(); err == nil {
+				err = s.check(n)
+			}
+		}
+		if !s.spawn(poll) {
 			return errClosed
 		}
 		select {

@@ -30,6 +30,10 @@ type node struct {
 	lanes [engine.Databases][2]lane
 
 	lacksEnforce atomic.Bool // it is of an older release
+
+	// Only the goroutine that polls uses these.
+	checked    time.Time // when INFO was last read
+	deniesInfo bool
 }
 
 // lane has the connection for one database and protocol, which is dialed when it is needed.
@@ -108,8 +112,9 @@ func (s *Store) dial(n *node, db, proto uint8, timeout time.Duration) (*conn, er
 	if add(call, hello...); db != 0 {
 		add(call, "SELECT", strconv.Itoa(int(db)))
 	}
+	add(call, "HELLO", strconv.Itoa(int(proto)), "FALLBACK") // an older release refuses it, and is used without
 	err = c.do(call)
-	if refused := cmp.Or(errorOf(call.reply(0)), errorOf(call.reply(1)), err); refused != nil {
+	if refused := cmp.Or(errorOf(call.reply(0)), errorOf(call.reply(call.count-2)), err); refused != nil {
 		if code(refused) == "NOAUTH" {
 			refused = replyError("NOAUTH the upstream wants a password: set --upstream-password-file")
 		}

@@ -28,6 +28,9 @@ type gap struct {
 	request     int // in the batch
 	at          int // where its reply belongs among those that were made here
 	first, last int // its commands in the call; several for a transaction
+
+	call *call // that has its reply
+	node *node // to which that was sent; nil: it was not
 }
 
 func (s *Store) newWork() *work {
@@ -55,10 +58,12 @@ func (s *Store) Run(b *store.Batch) bool {
 		b.Outcome = store.NotApplied
 		b.SetReason(whyLacksEnforce)
 	default:
-		s.fill(w, b, start, s.exchange(w.call, head.DB, head.Proto))
+		s.failover(w, b, s.exchange(w.call, head.DB, head.Proto))
+		s.fill(w, b, start)
 	}
 	if cap(w.call.commands)+cap(w.call.replies)+cap(w.local) <= maxKept {
 		w.call.reset()
+		clear(w.gaps)
 		w.gaps = w.gaps[:0]
 		s.works.Put(w)
 	}
@@ -85,16 +90,21 @@ func (s *Store) place(w *work, b *store.Batch, i, start int) {
 	w.gaps = append(w.gaps, gap{request: i, at: len(b.Out) - start, first: first, last: w.call.count - 1})
 }
 
-// fill puts the upstream's replies among those that were made here. n is nil if nothing was sent.
-func (s *Store) fill(w *work, b *store.Batch, start int, n *node) {
+// fill puts the upstream's replies among those that were made here.
+func (s *Store) fill(w *work, b *store.Batch, start int) {
 	w.local, b.Out = append(w.local[:0], b.Out[start:]...), b.Out[:start]
 	var outcomes [store.Unknown + 1]int
 	done := 0
 	for _, g := range w.gaps {
 		b.Out, done = append(b.Out, w.local[done:g.at]...), g.at
-		outcome, why := s.judge(w.call, g, b, n)
+		outcome, why := s.judge(g, b)
 		if outcomes[outcome]++; outcome == store.Decided {
-			reply := w.call.reply(g.last)
+			reply, why := splitFallback(g.call.reply(g.last))
+			if why != nil {
+				s.avoid(g.node, why)
+			} else {
+				s.observe(reply)
+			}
 			if b.Out = append(b.Out, reply...); reply[0] == '-' {
 				s.failed(b.Requests[g.request].Cmd, reply)
 			}
@@ -114,7 +124,8 @@ func (s *Store) fill(w *work, b *store.Batch, start int, n *node) {
 }
 
 // judge says what has become of a forwarded request, and why it was not decided.
-func (s *Store) judge(call *call, g gap, b *store.Batch, n *node) (store.Outcome, store.Reason) {
+func (s *Store) judge(g gap, b *store.Batch) (store.Outcome, store.Reason) {
+	call, n := g.call, g.node
 	reply := call.reply(g.last)
 	switch {
 	case n == nil:

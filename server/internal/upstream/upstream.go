@@ -1,7 +1,7 @@
 // Package upstream is the store of a sidecar. It decides hot keys with borrowed tokens, and forwards other limiter
 // commands to a server or a cluster. Sessions, gateways, users and failure modes are those of any server.
 //
-// A decision is sent once. If it was not sent, or the upstream says that it has not run it, its outcome is
+// A decision is sent again only if a node says that it has not run it. If no node has, its outcome is
 // store.NotApplied. If it was sent and no reply came, it is store.Unknown.
 package upstream
 
@@ -58,7 +58,7 @@ type Store struct {
 	listErr      error             // what was wrong with them
 	policiesRead atomic.Pointer[time.Time]
 
-	problem                     atomic.Pointer[problem]
+	problem, degraded, full     atomic.Pointer[problem]
 	deniedAt                    atomic.Pointer[time.Time] // of the last decision with NOPERM
 	forwarded, connects, errors atomic.Int64
 
@@ -78,6 +78,8 @@ func New(o Options) *Store {
 	s.SetPassword(o.Password)
 	s.SetTLS(o.TLS)
 	s.problem.Store(new(problem))
+	s.degraded.Store(new(problem))
+	s.full.Store(new(problem))
 	s.policiesRead.Store(new(time.Time))
 	s.works.New = func() any { return s.newWork() }
 	return s
@@ -149,6 +151,8 @@ func (r *route) down() string {
 type Status struct {
 	Node         string    // the address in use; empty: none
 	Down         string    // why there is none
+	Degraded     string    // why it has recently left some limits undecided
+	Memory       string    // that its memory is nearly full
 	Connects     int64     // how often a node was chosen
 	Errors       int64     // denials, and policies that could not be read
 	RecentError  string    // the last of those, for a minute
@@ -171,8 +175,6 @@ func (s *Store) Status() Status {
 	if r.node != nil {
 		status.Node = r.node.addr
 	}
-	if p := s.problem.Load(); time.Since(p.at) < recently {
-		status.RecentError = p.text
-	}
+	status.RecentError, status.Degraded, status.Memory = s.problem.Load().within(recently), s.Degraded(), s.full.Load().within(degradedFor)
 	return status
 }

@@ -1,0 +1,58 @@
+package upstream
+
+import (
+	"bytes"
+
+	"github.com/stint-dev/stint/engine/store"
+)
+
+// fallbackHead begins a reply that ask.Batch.Fallback has marked.
+const fallbackHead = "*2\r\n"
+
+// splitFallback returns the answer of a node's failure mode and the error that it stands in for, or else the reply
+// and nil.
+func splitFallback(reply []byte) (answer []byte, why error) {
+	if !bytes.HasPrefix(reply, []byte(fallbackHead+"+CLUSTERDOWN ")) {
+		return reply, nil
+	}
+	line, answer, _ := bytes.Cut(reply[len(fallbackHead)+1:], []byte("\r\n"))
+	return answer, replyError(line[:min(len(line), maxError)])
+}
+
+// failover gives up a node that cannot decide, and repeats on the next one the requests that it has not applied.
+// Their gaps then point to the second call, unless that has no better reply.
+func (s *Store) failover(w *work, b *store.Batch, n *node) {
+	var again *call
+	var gaps []*gap
+	for i := range w.gaps {
+		g := &w.gaps[i]
+		g.call, g.node = w.call, n
+		reply := w.call.reply(g.last)
+		_, why := splitFallback(reply)
+		if why == nil {
+			why = errorOf(reply)
+		}
+		// Commands of a transaction may have run one by one, and other keys still need a node that lacks a shard.
+		if !isDown(why) || g.first != g.last || causeOf(why) == store.CauseSomeKeys {
+			continue
+		}
+		if s.giveUp(n, why); len(s.o.Addrs) > 1 {
+			if again == nil {
+				again = newCall()
+			}
+			add(again, b.Requests[g.request].Args...)
+			gaps = append(gaps, g)
+		}
+	}
+	if again == nil {
+		return
+	}
+	next := s.exchange(again, b.Requests[0].DB, b.Requests[0].Proto)
+	for i := 0; next != nil && i < len(gaps); i++ {
+		if err := errorOf(again.reply(i)); isDown(err) {
+			s.avoid(next, err)
+		} else {
+			gaps[i].call, gaps[i].node, gaps[i].first, gaps[i].last = again, next, i, i
+		}
+	}
+}

@@ -1,0 +1,75 @@
+package upstream
+
+import (
+	"bytes"
+	"strings"
+	"time"
+
+	"github.com/stint-dev/stint/server/health"
+)
+
+// An upstream that answers may still leave limits undecided. The sidecar learns of that from the replies that it
+// forwards, and without traffic from the upstream's INFO.
+
+const (
+	checkEvery = 5 * time.Second // between two INFOs
+	// degradedFor is how long a sign of trouble counts. It outlasts checkEvery, so that a lasting one has no gaps.
+	degradedFor = 10 * time.Second
+)
+
+// degrade records that the upstream leaves some limits undecided.
+func (s *Store) degrade(why string) {
+	now := time.Now()
+	old := s.degraded.Swap(&problem{text: strings.Join(strings.Fields(why), " "), at: now})
+	if now.Sub(old.at) >= recently {
+		s.o.Log.Error("the upstream does not decide all limits, so failure modes answer some", "upstream", s.name, "why", why)
+	}
+}
+
+// Degraded says in one line why the upstream has recently left some limits undecided, or is empty.
+func (s *Store) Degraded() string { return s.degraded.Load().within(degradedFor) }
+
+// within returns the text of a problem that is not older than age, or "".
+func (p *problem) within(age time.Duration) string {
+	if time.Since(p.at) >= age {
+		return ""
+	}
+	return p.text
+}
+
+// observe looks in a decided reply for a limit that the upstream had no memory, policy or shard for.
+func (s *Store) observe(reply []byte) {
+	if bytes.HasPrefix(reply, []byte("-OOM ")) {
+		s.degrade(errorOf(reply).Error())
+	}
+	for found := true; found; {
+		_, reply, found = bytes.Cut(reply, []byte("\n+"))
+		switch reason, _, _ := bytes.Cut(reply, []byte("\r")); string(reason) {
+		case "open", "closed", "local", "error":
+			s.degrade("it has answered by the failure mode " + string(reason) + ", for lack of memory, a policy or a shard")
+			return
+		}
+	}
+}
+
+// check reads the node's INFO, if that is due. A user without that right is denied only once for each connection.
+func (s *Store) check(n *node) error {
+	if n.deniesInfo || time.Since(n.checked) < checkEvery {
+		return nil
+	}
+	call := newCall()
+	add(call, "INFO", "server", "memory", "cluster")
+	if err := n.control.do(call); err != nil {
+		return err
+	}
+	n.checked, n.deniesInfo = time.Now(), isDenial(errorOf(call.replies))
+	for _, p := range health.Judge(health.Parse(string(call.replies))) {
+		switch p.Name {
+		case "shard":
+			s.degrade(p.String())
+		case "memory":
+			s.full.Store(&problem{text: p.String(), at: n.checked})
+		}
+	}
+	return nil
+}
