@@ -1,0 +1,46 @@
+# Unit tests of docs/alerts.yaml, for promtool test rules.
+rule_files: [../../../docs/alerts.yaml]
+tests:
+  - name: the first outage of a policy opens a ticket, which closes ten minutes later
+    interval: 1m
+    input_series:
+      - {series: 'stint_failed_decisions_total{instance="a", policy="api", mode="open"}', values: 0 0 7x20}
+      - {series: 'stint_failed_decisions_total{instance="a", policy="api", mode="closed"}', values: 0x22}
+    promql_expr_test:
+      - {expr: 'count by (alertname, mode) (ALERTS{alertstate="firing"})', eval_time: 1m}
+      - expr: count by (alertname, mode) (ALERTS{alertstate="firing"})
+        eval_time: 3m
+        exp_samples: [{labels: '{alertname="StintDecisionsFailed", mode="open"}', value: 1}]
+      - {expr: 'count by (alertname, mode) (ALERTS{alertstate="firing"})', eval_time: 14m}
+
+  - name: a failover does not page, and an outage pages until it ends
+    interval: 1m
+    input_series:
+      - {series: 'stint_fail_mode_active{instance="a", policy="api", mode="open"}', values: 0 1 0 0 1 1 1 0 0}
+    promql_expr_test:
+      - {expr: 'count by (alertname, severity) (ALERTS{alertstate="firing"})', eval_time: 1m}
+      - {expr: 'count by (alertname, severity) (ALERTS{alertstate="firing"})', eval_time: 2m}
+      - expr: count by (alertname, severity) (ALERTS{alertstate="firing"})
+        eval_time: 6m
+        exp_samples: [{labels: '{alertname="StintFailModeActive", severity="page"}', value: 1}]
+      - {expr: 'count by (alertname, severity) (ALERTS{alertstate="firing"})', eval_time: 7m}
+
+  - name: rules that combine series match their labels
+    interval: 1m
+    input_series:
+      - {series: 'stint_acl_denied_total{job="stint", instance="a", reason="key"}', values: 0+5x10}
+      - {series: 'stint_auth_failures_total{job="stint", instance="a"}', values: 0x10}
+      - {series: 'stint_memory_bytes{job="stint", instance="a"}', values: 95x10}
+      - {series: 'stint_memory_limit_bytes{job="stint", instance="a"}', values: 100x10}
+      - {series: 'stint_memory_bytes{job="stint", instance="b"}', values: 95x10}
+      - {series: 'stint_memory_limit_bytes{job="stint", instance="b"}', values: 0x10}
+      - {series: 'stint_raft_commit_index{job="stint", instance="a"}', values: 50000x10}
+      - {series: 'stint_raft_applied_index{job="stint", instance="a"}', values: 50000x10}
+      - {series: 'stint_raft_applied_index{job="stint", instance="b"}', values: 100x10}
+    promql_expr_test:
+      - expr: count by (alertname, instance) (ALERTS{alertstate="firing"})
+        eval_time: 9m
+        exp_samples:
+          - {labels: '{alertname="StintAccessDenied", instance="a"}', value: 1}
+          - {labels: '{alertname="StintMemoryNearlyFull", instance="a"}', value: 1}
+          - {labels: '{alertname="StintFollowerBehind", instance="b"}', value: 1}
