@@ -53,7 +53,7 @@ func TestErrorsNameTheLineAndNoSecret(t *testing.T) {
 		"user a on s3cret":                  "1: word 4: unknown rule",
 		"user a >my -S3cret!":               "1: word 4: stint has no such command",
 		"user a -flushal":                   "1: word 3: -flushal: stint has no such command",
-		"user a +shutdown":                  "stint has no such command",
+		"user a -blpopp":                    "stint has no such command",
 		"user a +client|nope":               "+client|nope: stint has no such command",
 		"user a +@limiters":                 "+@limiters: there is no such category",
 		"user a +select|0":                  "first argument are not supported",
@@ -310,4 +310,14 @@ func FuzzParse(f *testing.F) {
 			}
 		}
 	})
+}
+
+func TestRulesForCommandsThatOnlyRedisHasLoad(t *testing.T) {
+	for _, rules := range []string{
+		"-blpop", "-BLPOP -xadd -pfadd -geoadd -fcall", "+blpop +shutdown", "-xgroup|create -client|tracking -cluster|reset -object|freq -script|debug",
+	} {
+		if _, err := acl.New(table, nil).Parse("user app on >example ~rl:* +@all -@dangerous " + rules); err != nil {
+			t.Errorf("%s: %v", rules, err)
+		}
+	}
 }

@@ -13,6 +13,7 @@ import (
 
 	"github.com/stint-dev/stint/server/command"
 	"github.com/stint-dev/stint/server/internal/input"
+	"github.com/stint-dev/stint/server/internal/redisnames"
 )
 
 // Bounds of a line. The rights of a user are sent with each script that a follower forwards.
@@ -190,11 +191,6 @@ var (
 	looksLikeName = regexp.MustCompile(`^[+-]@?[a-z][a-z._-]{0,31}(\|[a-z0-9-]{1,31})?$`)
 )
 
-// lacking are the commands that files for Redis often deny, and stint does not have. Any other unknown name may be a typing
-// error, which would leave the intended command allowed.
-var lacking = setOf(`shutdown monitor replicaof slaveof sync psync failover module function migrate restore swapdb move sort
-	bgrewriteaof config|rewrite acl|setuser acl|deluser acl|save client|pause`)
-
 // applyCommands adds a rule such as +get, -config|set or +@read, which is in lower case.
 func (u *User) applyCommands(rule string) error {
 	allow, name := rule[0] == '+', rule[1:]
@@ -213,9 +209,11 @@ func (u *User) applyCommands(rule string) error {
 		}
 		covers = func(e *entry) bool { return slices.Contains(e.categories, name) }
 	case u.of.table.Named([]byte(name)) != nil:
-	case !allow && lacking[name]:
 	case isSub && u.of.table.Named([]byte(outer)) != nil && u.of.table.Named([]byte(outer)).Sub == nil:
 		return errors.New(shown + "rules for a command's first argument are not supported")
+	case redisnames.Has(name):
+		// A file for Redis may name it. Any other unknown name may be a typing error, which would leave the intended
+		// command allowed.
 	default:
 		return fmt.Errorf("%s%w", shown, errNoCommand)
 	}
