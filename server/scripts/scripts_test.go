@@ -57,7 +57,9 @@ func (n *node) do(proto uint8, words ...string) string {
 
 // differs are the scripts that stint answers otherwise, with the reason.
 var differs = map[string][]string{
-	"libraries look for their own word, which Redis hides behind ERR": {"return redis.error_reply('WORD')"},
+	"bottleneck looks for its own words, which Redis hides behind ERR": {
+		"return redis.error_reply('SETTINGS_KEY_NOT_FOUND')", "return redis.error_reply('UNKNOWN_CLIENT')", "return redis.error_reply('OVERWEIGHT:2:1')",
+	},
 	"a number is given to a command with the fewest digits that mean it, as since Redis 7.2, and a whole one in full": {
 		"redis.call('SET','k',0.1) return redis.call('GET','k')", "redis.call('SET','k',1e17) return redis.call('GET','k')",
 		"redis.call('SET','k',123456789012345678) return redis.call('GET','k')", "redis.call('SET','k',-0.0*1) return redis.call('GET','k')",

@@ -3,6 +3,7 @@ package lua
 import (
 	"bytes"
 	"strconv"
+	"strings"
 
 	"github.com/stint-dev/stint/server/script/internal/syntax"
 )
@@ -24,8 +25,7 @@ func redisLibrary() Library {
 					m.Give(from, m.errorTable("ERR wrong number or type of arguments"))
 					return
 				}
-				// A single word stays as it is: libraries look for theirs.
-				m.Give(from, m.errorTable(string(bytes.Trim(bytes.TrimPrefix(m.Bytes(m.Stack[from]), []byte("-")), "\r\n"))))
+				m.Give(from, m.errorTable(errorReply(string(m.Bytes(m.Stack[from])))))
 			}},
 			{"status_reply", func(m *Machine, from int) {
 				v := m.Result(from, 0)
@@ -79,6 +79,20 @@ func redisLibrary() Library {
 			{"REDIS_VERSION", Version}, {"REDIS_VERSION_NUM", float64(versionNumber)},
 		},
 	}
+}
+
+// errorReply is the line of redis.error_reply. Since Redis 7 the first word is the error's code, and a single word is
+// a message with the code ERR.
+func errorReply(text string) string {
+	code, message, found := strings.Cut(strings.TrimPrefix(text, "-"), " ")
+	switch {
+	case found:
+	case code == "SETTINGS_KEY_NOT_FOUND", code == "UNKNOWN_CLIENT", strings.HasPrefix(code, "OVERWEIGHT:"):
+		return code // bottleneck 2.19.5 recovers from expired keys only if it gets its errors as from Redis 6
+	default:
+		code, message = "ERR", code
+	}
+	return code + " " + strings.Trim(message, "\r\n")
 }
 
 // permits asks the host whether the script's user may run the command on the stack. A host without users permits all.
