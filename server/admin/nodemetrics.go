@@ -82,6 +82,9 @@ func (m metrics) policies(s *introspect.Server) {
 		})
 	}
 	m.failed(s.Asker.Counts(), s.Asker.State)
+	for cause, n := range s.Asker.Errors.All() {
+		m.counter("check_errors_total", "Checks that got an error, by cause. A caller that fails open has not limited them.", n, "cause", cause)
+	}
 	for cause, n := range s.Asker.Wiring.All() {
 		m.counter("gateway_errors_total", "Requests that show a misconfigured gateway, by cause. The log names the fix.", n, "cause", cause)
 	}

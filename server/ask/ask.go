@@ -13,6 +13,7 @@ import (
 	"github.com/stint-dev/stint/engine/policy"
 	"github.com/stint-dev/stint/engine/store"
 	"github.com/stint-dev/stint/server/command"
+	"github.com/stint-dev/stint/server/internal/checkerr"
 	"github.com/stint-dev/stint/server/internal/frame"
 	"github.com/stint-dev/stint/server/internal/wiring"
 	"github.com/stint-dev/stint/server/resp"
@@ -62,6 +63,8 @@ type Asker struct {
 
 	// Wiring counts requests of misconfigured gateways, on all ports of the node.
 	Wiring wiring.Errors
+	// Errors counts the errors that checks get. The front ends report them.
+	Errors checkerr.Errors
 
 	outage outage
 }

@@ -93,6 +93,7 @@ func (s *Server) open(ctx context.Context) (err error) {
 		return err
 	}
 	s.info = s.redis.Info()
+	s.info.Asker.Errors.Log = s.log
 	s.info.Sentinel.Dial = s.cfg.dial()
 	s.publishFiles() // before any port opens: requests read s.info without a lock
 	s.publishPolicyFile()

@@ -10,7 +10,6 @@ import (
 	"runtime/debug"
 	"strconv"
 	"strings"
-	"sync/atomic"
 	"time"
 
 	"github.com/stint-dev/stint/engine/policy"
@@ -40,8 +39,6 @@ type Handler struct {
 
 	// Forwarded says that gateways send Forwarded (RFC 7239) instead of X-Forwarded-For and X-Forwarded-Host.
 	Forwarded bool
-
-	logged atomic.Int64 // when a failure was last logged, unix s
 }
 
 // EnvoyPath begins the paths of Envoy's rate limit service.
@@ -121,11 +118,12 @@ func (h *Handler) healthcheck(w http.ResponseWriter) {
 
 // decide checks the limits. If they refuse, or the question is wrong, it writes the answer. Otherwise it sets
 // the header fields, and ok is true.
-func (h *Handler) decide(w http.ResponseWriter, limits ...ask.Limit) (d answer.Decision, ok bool) {
+func (h *Handler) decide(w http.ResponseWriter, r *http.Request, limits ...ask.Limit) (d answer.Decision, ok bool) {
 	d, err := h.Asker.Limits(limits)
 	var wrong *ask.Error
 	switch {
 	case errors.As(err, &wrong) && !wrong.Down:
+		h.Asker.Errors.Request(err, "http", r.RemoteAddr)
 		refuse(w, http.StatusBadRequest, wrong.Text)
 		return d, false
 	case ask.IsFull(err) && h.Asker.FailMode(limits) != policy.FailError: // LIMITALL knows nothing of --fail
@@ -133,21 +131,15 @@ func (h *Handler) decide(w http.ResponseWriter, limits ...ask.Limit) (d answer.D
 	case err != nil:
 		d, _, _ = h.Asker.Undecided(limits, err)
 	}
-	h.logUndecided(err)
+	h.Asker.Errors.Request(err, "http", r.RemoteAddr)
 	h.answer(w, &d, false)
 	return d, d.Allowed
 }
 
-// logUndecided logs, at most once a minute, an error that has prevented a decision, such as full memory or a
-// rule whose policy does not exist.
-func (h *Handler) logUndecided(err error) {
-	if err == nil {
-		return
-	}
-	now := time.Now().Unix()
-	if last := h.logged.Load(); now-last >= 60 && h.logged.CompareAndSwap(last, now) {
-		h.Log.Error("a limit of an HTTP request is not decided, so its failure mode answers; this is logged once a minute at most", "error", err)
-	}
+// malformed answers a check that cannot be read.
+func (h *Handler) malformed(w http.ResponseWriter, r *http.Request, detail string) {
+	h.Asker.Errors.Request(errors.New(detail), "http", r.RemoteAddr)
+	refuse(w, http.StatusBadRequest, detail)
 }
 
 // answer writes the decision. With forbid, a refusal has status 403.

@@ -29,13 +29,13 @@ func (h *Handler) limit(w http.ResponseWriter, r *http.Request, path string) {
 	}
 	name, key, _ := strings.Cut(strings.TrimPrefix(path, "/limit/"), "/")
 	if name == "" || key == "" {
-		refuse(w, http.StatusBadRequest, "Want a policy and a key, like /limit/api/alice.")
+		h.malformed(w, r, "Want a policy and a key, like /limit/api/alice.")
 		return
 	}
 	l := ask.Limit{Policy: unescape(name), Key: unescape(key), Cost: 1}
 	query, err := url.ParseQuery(r.URL.RawQuery)
 	if err != nil {
-		refuse(w, http.StatusBadRequest, "What follows the ? cannot be read.")
+		h.malformed(w, r, "What follows the ? cannot be read.")
 		return
 	}
 	for parameter, values := range query {
@@ -43,17 +43,17 @@ func (h *Handler) limit(w http.ResponseWriter, r *http.Request, path string) {
 		switch parameter {
 		case "cost":
 			if l.Cost, ok = limit.ParseUnits(value); !ok {
-				refuse(w, http.StatusBadRequest, "The cost is "+policy.Quote(value)+": want a whole number.")
+				h.malformed(w, r, "The cost is "+policy.Quote(value)+": want a whole number.")
 				return
 			}
 		case "lease":
 			l.Lease = value
 		default:
-			refuse(w, http.StatusBadRequest, "Unknown parameter "+policy.Quote([]byte(parameter))+": want cost or lease.")
+			h.malformed(w, r, "Unknown parameter "+policy.Quote([]byte(parameter))+": want cost or lease.")
 			return
 		}
 	}
-	h.decide(w, l)
+	h.decide(w, r, l)
 }
 
 // fromPage reports whether the request may come from a web page, because browsers can reach a server on their

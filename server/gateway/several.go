@@ -52,7 +52,7 @@ func (h *Handler) several(w http.ResponseWriter, r *http.Request) {
 		if err != nil {
 			detail += ": " + err.Error()
 		}
-		refuse(w, http.StatusBadRequest, detail)
+		h.malformed(w, r, detail)
 		return
 	}
 	limits := make([]ask.Limit, len(q.Checks))
@@ -65,7 +65,7 @@ func (h *Handler) several(w http.ResponseWriter, r *http.Request) {
 			limits[i].Cost = *c.Cost
 		}
 	}
-	d, ok := h.decide(w, limits...)
+	d, ok := h.decide(w, r, limits...)
 	if !ok {
 		return
 	}

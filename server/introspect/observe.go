@@ -1,10 +1,13 @@
 package introspect
 
 import (
+	"bytes"
 	"time"
 
 	"github.com/stint-dev/stint/engine/store"
 	"github.com/stint-dev/stint/server/command"
+	"github.com/stint-dev/stint/server/internal/checkerr"
+	"github.com/stint-dev/stint/server/internal/frame"
 )
 
 // A command takes a fraction of a microsecond, so reading the clock for each would be too expensive. We
@@ -34,6 +37,24 @@ func (s *Server) Observe(c *command.Conn, requests []store.Request, start, end i
 	}
 }
 
+// Replied records the errors among the replies to a batch of c, which begin at from in its Out.
+func (s *Server) Replied(c *command.Conn, b *store.Batch, from int) {
+	replies := b.Out[from:]
+	if !checkerr.MayHave(replies) {
+		return
+	}
+	// Failed has seen the errors of a single node, of a sidecar, and of the Asker.
+	remote := s.Cluster != nil && b.Outcome == store.Decided
+	for i := 0; i < len(b.Requests) && len(replies) > 0; i++ {
+		cmd, reply := b.Requests[i].Cmd, replies[:frame.Size(replies)]
+		replies = replies[len(reply):]
+		if remote && reply[0] == '-' && !bytes.HasPrefix(reply, []byte("-CLUSTERDOWN ")) && !bytes.HasPrefix(reply, []byte("-INDETERMINATE ")) {
+			s.Failed(cmd, reply)
+		}
+		s.Asker.Errors.Reply(s.Commands.All[cmd], reply, c.Addr)
+	}
+}
+
 // ObserveConn records that a connection ran the connection command of c between start and end (Ticks), with
 // this reply. It also publishes what the command has changed about the connection.
 func (s *Server) ObserveConn(client *Client, c *command.ConnCtx, reply []byte, start, end int64) {
@@ -42,6 +63,7 @@ func (s *Server) ObserveConn(client *Client, c *command.ConnCtx, reply []byte, s
 	s.usage[cmd].add(1, took)
 	if len(reply) > 0 && reply[0] == '-' {
 		s.Failed(cmd, reply)
+		s.Asker.Errors.Reply(c.Cmd, reply, c.Conn.Addr)
 	}
 	if s.isSlow(took) {
 		s.noteSlow(c.Conn, cmd, c.Args, 1, took)

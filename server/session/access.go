@@ -71,7 +71,7 @@ func (s *Session) deny(item *store.Request, d *acl.Denial, out []byte) []byte {
 		s.tx.broken, in = true, acl.InMulti
 	}
 	s.access.rights.Denied(d, in, acl.ClientOf(&s.conn))
-	s.server.Refused(item.Args, line)
+	s.refused(item, line)
 	if s.is(item, "exec") {
 		s.endTransaction()
 		line = "EXECABORT Transaction discarded because of: " + line

@@ -297,7 +297,7 @@ func (s *Session) run(w *work, out []byte) ([]byte, error) {
 			w.line++
 		case !s.conn.Authenticated && s.command(item.Cmd).Flags&command.NoAuth == 0:
 			out = appendError(out, command.ErrNoAuth)
-			s.server.Refused(item.Args, command.ErrNoAuth)
+			s.refused(item, command.ErrNoAuth)
 		case denial != nil:
 			out = s.deny(item, denial, out)
 		case s.server.Sidecar != nil && s.notInSidecar(item) != "":
@@ -353,11 +353,17 @@ func (s *Session) run(w *work, out []byte) ([]byte, error) {
 
 // refuse replies an error to a command that is not run, which breaks a transaction.
 func (s *Session) refuse(item *store.Request, line string, out []byte) []byte {
-	s.server.Refused(item.Args, line)
+	s.refused(item, line)
 	if s.tx != nil {
 		s.tx.broken = s.tx.open
 	}
 	return appendError(out, line)
+}
+
+// refused records that a command was not run.
+func (s *Session) refused(item *store.Request, line string) {
+	s.server.Refused(item.Args, line)
+	s.server.Asker.Errors.Refused(s.server.Commands, item.Args, line, s.conn.Addr)
 }
 
 // notInSidecar returns the error for a command that a sidecar does not serve, or "".
@@ -411,6 +417,7 @@ func (s *Session) runBatch(w *work, requests []store.Request, out []byte) ([]byt
 	s.pipe.applied = b.Applied
 	s.auditBatch(audited, b.Out[len(out):])
 	s.server.Observe(&s.conn, b.Requests, start, introspect.Ticks())
+	s.server.Replied(&s.conn, &b.Batch, len(out))
 	return b.Out, len(b.Requests)
 }
 

@@ -1,6 +1,7 @@
 package envoy
 
 import (
+	"context"
 	"errors"
 	"net/netip"
 	"slices"
@@ -13,6 +14,7 @@ import (
 	"github.com/stint-dev/stint/engine/policy"
 	"github.com/stint-dev/stint/server/answer"
 	"github.com/stint-dev/stint/server/ask"
+	"github.com/stint-dev/stint/server/internal/rls"
 	"github.com/stint-dev/stint/server/internal/rulekey"
 	"github.com/stint-dev/stint/server/internal/wiring"
 	"github.com/stint-dev/stint/server/rules"
@@ -24,7 +26,7 @@ import (
 // mode are decided separately, because they refuse nothing by themselves. So are descriptors for which Envoy
 // names hits, in the descriptor or for the whole request, unless the rule says otherwise. Envoy may send those after the response, when it is too late to
 // refuse, and such a request looks like any other.
-func (h *Handler) decide(r *request) (d answer.Decision, err error) {
+func (h *Handler) decide(ctx context.Context, r *request) (d answer.Decision, err error) {
 	if len(r.domain) == 0 || len(r.descriptors) == 0 {
 		return d, fail(codes.InvalidArgument, "the request has no domain or no descriptors")
 	}
@@ -40,7 +42,7 @@ func (h *Handler) decide(r *request) (d answer.Decision, err error) {
 		d, ok, err = h.Asker.Enforce(limits)
 		h.Asker.Audit(h.Log, limits, &d)
 		if err != nil {
-			h.warn("Envoy asks for a limit that cannot be decided on; its failure mode answers, and after an error Envoy lets the request pass unless failure_mode_deny is set", "error", err)
+			h.Asker.Errors.Request(err, "envoy", rls.Client(ctx))
 		}
 		if !ok && len(d.Limits) == 0 {
 			return d, failed(err)

@@ -8,8 +8,6 @@ import (
 	"log/slog"
 	"net/http"
 	"sync"
-	"sync/atomic"
-	"time"
 
 	"google.golang.org/grpc/codes"
 	"google.golang.org/grpc/status"
@@ -28,19 +26,8 @@ type Handler struct {
 	Rules  *rules.Live[*rules.Envoy]
 	Log    *slog.Logger
 
-	warned atomic.Int64 // unix time, s
-
 	mounting sync.Once
 	mounted  http.Handler
-}
-
-// warn logs what is wrong with a request, but at most once a minute, because all requests may have the same
-// mistake.
-func (h *Handler) warn(text string, args ...any) {
-	now, last := time.Now().Unix(), h.warned.Load()
-	if now-last >= 60 && h.warned.CompareAndSwap(last, now) {
-		h.Log.Warn(text, args...)
-	}
 }
 
 // ServeHTTP answers a gRPC call, or the same in JSON at the path /json.
@@ -57,7 +44,7 @@ func (h *Handler) Call(ctx context.Context, message []byte) ([]byte, error) {
 	err := q.read(message)
 	if err == nil {
 		var d answer.Decision
-		if d, err = h.decide(q); err == nil {
+		if d, err = h.decide(ctx, q); err == nil {
 			return q.response(make([]byte, 0, 256), &d, h.Fields), nil
 		}
 	}

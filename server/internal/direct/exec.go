@@ -108,6 +108,7 @@ func (s *Caller) exec(dst []byte, args [][]byte) (reply []byte) {
 	}
 	if refusal != "" {
 		s.info.Refused(args, refusal)
+		s.info.Asker.Errors.Refused(s.info.Commands, args, refusal, host.Addr)
 		return appendError(dst, refusal)
 	}
 	b := c.batch
@@ -116,6 +117,7 @@ func (s *Caller) exec(dst []byte, args [][]byte) (reply []byte) {
 	start := introspect.Ticks()
 	s.info.Asker.Ask(b)
 	s.info.Observe(&host, c.request[:], start, introspect.Ticks())
+	s.info.Replied(&host, &b.Batch, len(dst))
 	reply, b.Out, c.request[0].Args = b.Out, nil, nil
 	s.spare.Put(c)
 	return reply

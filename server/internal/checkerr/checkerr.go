@@ -1,0 +1,134 @@
+// Package checkerr counts and logs the errors that checks get, on every front end. Most clients and gateways fail
+// open, so without this a key that is too long or a misspelled policy would turn a limit off unnoticed.
+//
+// An error may come from a leader, another shard or an upstream, so its text is all that is known of it.
+package checkerr
+
+import (
+	"iter"
+	"log/slog"
+	"regexp"
+	"strings"
+	"sync/atomic"
+	"time"
+)
+
+type cause uint8
+
+const (
+	invalid cause = iota
+	invalidKey
+	unknownPolicy
+	unknownCommand
+	wrongType
+	memory
+	script
+	noAuth
+	denied
+	unavailable
+	numCauses
+)
+
+// causes has the label of each cause in metrics, and advice for the log. Without advice nothing is logged.
+var causes = [numCauses]struct{ label, advice string }{
+	invalid:        {"invalid", "correct the request"},
+	invalidKey:     {"invalid_key", "a key has 1 to 4096 bytes, with the name of its policy; reject an empty one, and hash a long one"},
+	unknownPolicy:  {"unknown_policy", "create the policy with POLICY SET or --policies, or correct its name"},
+	unknownCommand: {"unknown_command", "stint lacks the command; docs/redis.md lists those that it has"},
+	wrongType:      {"wrong_type", "the key holds another kind of value; give each limiter its own prefix"},
+	memory:         {"memory", "nothing more can be stored; raise --max-memory, or wait for keys to expire"},
+	script:         {"script", "a script has failed; its message is not logged, because it may contain a secret"},
+	noAuth:         {"no_auth", "the client sends no password although one is required, or one although none is"},
+	denied:         {"denied", ""},      // the ACL log warns, with the user
+	unavailable:    {"unavailable", ""}, // the outage is logged when it begins and ends
+}
+
+// beginnings tell the causes apart. An error with none of them is invalid, or a script's.
+var beginnings = []struct {
+	text  string
+	cause cause
+}{
+	{"ERR invalid key ", invalidKey}, {"ERR a key has ", invalidKey},
+	{"ERR unknown policy ", unknownPolicy}, {"ERR unknown rule ", unknownPolicy},
+	{"ERR unknown command ", unknownCommand}, {"ERR Unknown Redis command ", unknownCommand},
+	{"WRONGTYPE ", wrongType}, {"OOM ", memory}, {"NOAUTH ", noAuth}, {"ERR AUTH ", noAuth},
+	{"NOPERM ", denied}, {"WRONGPASS ", denied}, {"CLUSTERDOWN ", unavailable}, {"INDETERMINATE ", unavailable},
+}
+
+func causeOf(line string) cause {
+	for _, b := range beginnings {
+		if strings.HasPrefix(line, b.text) {
+			return b.cause
+		}
+	}
+	return invalid
+}
+
+// warnEvery is the least time between two warnings for one cause.
+const warnEvery = time.Minute
+
+// Errors counts by cause. The zero value is ready, and safe for concurrent use.
+type Errors struct {
+	Log *slog.Logger // nil: errors are only counted
+
+	of [numCauses]struct {
+		count  atomic.Int64
+		warned atomic.Pointer[time.Time]
+	}
+}
+
+// count counts an error, and returns a logger if it is time to warn. Each cause has its own rate limit, so that a
+// frequent one hides no other.
+func (e *Errors) count(c cause) *slog.Logger {
+	of := &e.of[c]
+	n, last := of.count.Add(1), of.warned.Load()
+	if e.Log == nil || causes[c].advice == "" || last != nil && time.Since(*last) < warnEvery {
+		return nil
+	}
+	if now := time.Now(); !of.warned.CompareAndSwap(last, &now) {
+		return nil
+	}
+	return e.Log.With("cause", causes[c].label, "count", n)
+}
+
+func warn(log *slog.Logger, c cause, attrs ...any) {
+	log.Warn("a check got an error, so a caller that fails open is not limited: "+causes[c].advice, attrs...)
+}
+
+// Request reports the error, if any, of a request over HTTP or from Envoy. Its text is that of a command's error,
+// with or without ERR.
+func (e *Errors) Request(err error, via, client string) {
+	if err == nil {
+		return
+	}
+	line := err.Error()
+	c := causeOf(line)
+	if c == invalid {
+		c = causeOf("ERR " + line)
+	}
+	if log := e.count(c); log != nil {
+		warn(log, c, "via", via, "client", client, "error", redact(line, c))
+	}
+}
+
+// quoted matches a client's text in an error: see policy.Quote. Net/http and encoding/json use double quotes.
+var quoted = regexp.MustCompile(`\B'(?:[^'\\]|\\.)*'(?:\.\.\.)?|"(?:[^"\\]|\\.)*"`)
+
+// redact removes the client's text from an error, because keys are often tokens. The name of a policy stays.
+func redact(line string, c cause) string {
+	if c == unknownPolicy {
+		return line
+	}
+	return quoted.ReplaceAllLiteralString(line, "(redacted)")
+}
+
+// All yields the label and the count of every cause, also if that is 0.
+func (e *Errors) All() iter.Seq2[string, int64] {
+	return func(yield func(string, int64) bool) {
+		for c := range causes {
+			if !yield(causes[c].label, e.of[c].count.Load()) {
+				return
+			}
+		}
+	}
+}

@@ -1,0 +1,101 @@
+package checkerr
+
+import (
+	"bytes"
+	"regexp"
+	"strings"
+
+	"github.com/stint-dev/stint/server/command"
+	"github.com/stint-dev/stint/server/internal/frame"
+	"github.com/stint-dev/stint/server/internal/redisnames"
+)
+
+// MayHave reports whether replies may contain an error. It is for the hot path: most replies have no minus sign.
+func MayHave(replies []byte) bool {
+	for at := 0; ; at++ {
+		i := bytes.IndexByte(replies[at:], '-')
+		if i < 0 {
+			return false
+		}
+		if at += i; at == 0 || replies[at-1] == '\n' {
+			return true
+		}
+	}
+}
+
+// Reply reports the reply to a command if it is an error, or the first error within that of a transaction.
+func (e *Errors) Reply(cmd *command.Command, reply []byte, client string) {
+	if len(reply) > 0 && reply[0] == '*' && cmd.Name == "exec" {
+		_, reply, _ = bytes.Cut(reply, []byte("\n"))
+		for len(reply) > 0 && reply[0] != '-' {
+			reply = reply[frame.Size(reply):]
+		}
+	}
+	if len(reply) > 0 && reply[0] == '-' {
+		line, _, _ := bytes.Cut(reply[1:], []byte("\r"))
+		e.command(cmd, string(line), client)
+	}
+}
+
+// Refused reports a command that got an error without being run.
+func (e *Errors) Refused(t *command.Table, args [][]byte, line, client string) {
+	if cmd := t.Called(args); cmd != nil {
+		e.command(cmd, line, client)
+		return
+	}
+	// Libraries probe for subcommands, such as those of CLIENT, and ignore the error.
+	if causeOf(line) != unknownCommand {
+		return
+	}
+	if log := e.count(unknownCommand); log != nil {
+		name := strings.ToLower(string(args[0]))
+		if !redisnames.Has(name) {
+			name = "(redacted)" // it may be a password that was typed in the wrong place
+		}
+		warn(log, unknownCommand, "via", "resp", "client", client, "command", name)
+	}
+}
+
+// raisedAt matches the end of an error that a script has not caught.
+var raisedAt = regexp.MustCompile(`script: ([0-9a-f]{40}), on @user_script:(\d+)\.$`)
+
+func (e *Errors) command(cmd *command.Command, line, client string) {
+	c := causeOf(line)
+	if !isCheck(cmd) && (c != noAuth || cmd.Group == "connection") { // some libraries give up at INFO, before any check
+		return
+	}
+	scripted := cmd.Group == "scripts" || cmd.Name == "exec"
+	if c == invalid {
+		switch word, _, _ := strings.Cut(line, " "); {
+		case word == "NOSCRIPT": // the client sends the text next
+			return
+		case !scripted, word == "CROSSSLOT", word == "EXECABORT":
+		case strings.Contains(line, ", on @user_script:"), word == "ERR" && cmd.Name != "exec":
+			c = script
+		case word != "ERR": // a script's own code is meant for its caller, and may be how it denies
+			return
+		}
+	}
+	log := e.count(c)
+	if log == nil {
+		return
+	}
+	attrs := []any{"via", "resp", "client", client, "command", cmd.FullName()}
+	if !scripted {
+		attrs = append(attrs, "error", redact(line, c))
+	} else if at := raisedAt.FindStringSubmatch(line); at != nil {
+		attrs = append(attrs, "script", at[1], "line", at[2])
+	}
+	warn(log, c, attrs...)
+}
+
+// isCheck reports whether a limiter depends on a command. An operator reads the errors of the others.
+func isCheck(cmd *command.Command) bool {
+	switch cmd.Group {
+	case "strings", "hashes", "lists", "sets", "sorted sets", "scripts", "transactions":
+		return true
+	case "limits", "keys":
+		return cmd.Flags&command.Write != 0
+	}
+	return cmd.Name == "auth" || cmd.Name == "select"
+}
