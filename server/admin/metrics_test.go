@@ -154,6 +154,9 @@ func TestEveryFigureIsShown(t *testing.T) {
 		`promhttp_metric_handler_errors_total{cause="gathering"}`:              0,
 		`stint_command_duration_seconds_bucket{command="throttle",le="+Inf"}`:  10,
 	}
+	for cause := range empty().Asker.Errors.All() {
+		want[`stint_check_errors_total{cause="`+cause+`"}`] = 0
+	}
 	for cause := range empty().Asker.Wiring.All() { // an alert needs the series before the first error
 		want[`stint_gateway_errors_total{cause="`+cause+`"}`] = 0
 	}

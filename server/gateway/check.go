@@ -52,7 +52,7 @@ func (h *Handler) check(w http.ResponseWriter, r *http.Request, below string, fo
 	for i := range d.Limits {
 		d.Limits[i].Name = c.names[i]
 	}
-	h.Asker.Errors.Request(cause, "http", r.RemoteAddr)
+	h.Asker.Errors.Request(h.Log, cause, "http", r.RemoteAddr)
 	h.answer(w, &d, forbid && ok && d.Mode() != "closed") // an outage is nobody's fault, so it stays 503
 }
 

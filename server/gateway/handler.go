@@ -123,7 +123,7 @@ func (h *Handler) decide(w http.ResponseWriter, r *http.Request, limits ...ask.L
 	var wrong *ask.Error
 	switch {
 	case errors.As(err, &wrong) && !wrong.Down:
-		h.Asker.Errors.Request(err, "http", r.RemoteAddr)
+		h.Asker.Errors.Request(h.Log, err, "http", r.RemoteAddr)
 		refuse(w, http.StatusBadRequest, wrong.Text)
 		return d, false
 	case ask.IsFull(err) && h.Asker.FailMode(limits) != policy.FailError: // LIMITALL knows nothing of --fail
@@ -131,14 +131,14 @@ func (h *Handler) decide(w http.ResponseWriter, r *http.Request, limits ...ask.L
 	case err != nil:
 		d, _, _ = h.Asker.Undecided(limits, err)
 	}
-	h.Asker.Errors.Request(err, "http", r.RemoteAddr)
+	h.Asker.Errors.Request(h.Log, err, "http", r.RemoteAddr)
 	h.answer(w, &d, false)
 	return d, d.Allowed
 }
 
 // malformed answers a check that cannot be read.
 func (h *Handler) malformed(w http.ResponseWriter, r *http.Request, detail string) {
-	h.Asker.Errors.Request(errors.New(detail), "http", r.RemoteAddr)
+	h.Asker.Errors.Request(h.Log, errors.New(detail), "http", r.RemoteAddr)
 	refuse(w, http.StatusBadRequest, detail)
 }
 

@@ -42,7 +42,7 @@ func (h *Handler) decide(ctx context.Context, r *request) (d answer.Decision, er
 		d, ok, err = h.Asker.Enforce(limits)
 		h.Asker.Audit(h.Log, limits, &d)
 		if err != nil {
-			h.Asker.Errors.Request(err, "envoy", rls.Client(ctx))
+			h.Asker.Errors.Request(h.Log, err, "envoy", rls.Client(ctx))
 		}
 		if !ok && len(d.Limits) == 0 {
 			return d, failed(err)

@@ -69,7 +69,7 @@ const warnEvery = time.Minute
 
 // Errors counts by cause. The zero value is ready, and safe for concurrent use.
 type Errors struct {
-	Log *slog.Logger // nil: errors are only counted
+	Log *slog.Logger // for the errors of commands; nil: they are only counted
 
 	of [numCauses]struct {
 		count  atomic.Int64
@@ -79,16 +79,16 @@ type Errors struct {
 
 // count counts an error, and returns a logger if it is time to warn. Each cause has its own rate limit, so that a
 // frequent one hides no other.
-func (e *Errors) count(c cause) *slog.Logger {
+func (e *Errors) count(to *slog.Logger, c cause) *slog.Logger {
 	of := &e.of[c]
 	n, last := of.count.Add(1), of.warned.Load()
-	if e.Log == nil || causes[c].advice == "" || last != nil && time.Since(*last) < warnEvery {
+	if to == nil || causes[c].advice == "" || last != nil && time.Since(*last) < warnEvery {
 		return nil
 	}
 	if now := time.Now(); !of.warned.CompareAndSwap(last, &now) {
 		return nil
 	}
-	return e.Log.With("cause", causes[c].label, "count", n)
+	return to.With("cause", causes[c].label, "count", n)
 }
 
 func warn(log *slog.Logger, c cause, attrs ...any) {
@@ -97,7 +97,7 @@ func warn(log *slog.Logger, c cause, attrs ...any) {
 
 // Request reports the error, if any, of a request over HTTP or from Envoy. Its text is that of a command's error,
 // with or without ERR.
-func (e *Errors) Request(err error, via, client string) {
+func (e *Errors) Request(to *slog.Logger, err error, via, client string) {
 	if err == nil {
 		return
 	}
@@ -106,7 +106,7 @@ func (e *Errors) Request(err error, via, client string) {
 	if c == invalid {
 		c = causeOf("ERR " + line)
 	}
-	if log := e.count(c); log != nil {
+	if log := e.count(to, c); log != nil {
 		warn(log, c, "via", via, "client", client, "error", redact(line, c))
 	}
 }

@@ -47,7 +47,7 @@ func (e *Errors) Refused(t *command.Table, args [][]byte, line, client string) {
 	if causeOf(line) != unknownCommand {
 		return
 	}
-	if log := e.count(unknownCommand); log != nil {
+	if log := e.count(e.Log, unknownCommand); log != nil {
 		name := strings.ToLower(string(args[0]))
 		if !redisnames.Has(name) {
 			name = "(redacted)" // it may be a password that was typed in the wrong place
@@ -76,7 +76,7 @@ func (e *Errors) command(cmd *command.Command, line, client string) {
 			return
 		}
 	}
-	log := e.count(c)
+	log := e.count(e.Log, c)
 	if log == nil {
 		return
 	}
