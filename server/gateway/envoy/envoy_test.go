@@ -241,7 +241,7 @@ retry-after: 2
 	if string(resp.RawBody) != problem {
 		t.Errorf("refused with %s", resp.RawBody)
 	}
-	if st := resp.Statuses[0]; st.DurationUntilReset.Seconds != 2 || st.CurrentLimit.RequestsPerUnit != 3 || st.CurrentLimit.Unit != 0 {
+	if st := resp.Statuses[0]; st.DurationUntilReset.Seconds != 2 || st.CurrentLimit.RequestsPerUnit != 3 || st.CurrentLimit.Unit != rls.RateLimitResponse_RateLimit_SECOND || st.CurrentLimit.UnitMultiplier.GetValue() != 6 {
 		t.Errorf("a limit in a window that Envoy has no name for: %v", st)
 	}
 	if st := resp.Statuses[1]; st.LimitRemaining != 97 || st.CurrentLimit.Name != "day" || st.CurrentLimit.Unit != rls.RateLimitResponse_RateLimit_DAY {

@@ -19,7 +19,7 @@ func TestStatusesHaveTheRateAndTheNextUnit(t *testing.T) {
 	}{
 		{"1000 1000/d", 1000, "1000/DAY 1m27s", "ratelimit-policy: \"api\";q=1000;w=86400\nratelimit: \"api\";r=0;t=87\n"},
 		{"10 1000/s", 1, "1000/SECOND 1s", "ratelimit-policy: \"api\";q=1000;w=1\nratelimit: \"api\";r=9;t=1\n"},
-		{"60 1/s SCALE 50", 1, "30/UNKNOWN 1s", "ratelimit-policy: \"api\";q=30;w=30\nratelimit: \"api\";r=29;t=1\n"},
+		{"60 1/s SCALE 50", 1, "30/SECOND 1s", "ratelimit-policy: \"api\";q=30;w=30\nratelimit: \"api\";r=29;t=1\n"},
 	} {
 		s := newService(t, byPolicy, "api "+c.spec)
 		resp := must(s.ShouldRateLimit(t.Context(), &rls.RateLimitRequest{Domain: "shop", Descriptors: descriptors("user=a"), HitsAddend: c.hits}))
@@ -48,6 +48,16 @@ func TestTheDelayReachesBackendAndCaller(t *testing.T) {
 		add := resp.RequestHeadersToAdd
 		if len(add) != 1 || add[0].Key != "x-ratelimit-delay-ms" || add[0].Value != want || !strings.Contains(headers(resp), "x-ratelimit-delay-ms: "+want+"\n") {
 			t.Errorf("%v, want a delay of %s", resp, want)
+		}
+	}
+}
+
+func TestAWindowOfSeveralUnitsHasAMultiplier(t *testing.T) {
+	for window, want := range map[string]string{"10m": "MINUTE 10", "90s": "SECOND 90", "14d": "WEEK 2", "1h": "HOUR 0"} {
+		resp, _ := newService(t, byPolicy, "api fixed-window 5 "+window).ask(t, "shop", descriptors("user=a")...)
+		l := resp.Statuses[0].CurrentLimit
+		if got := fmt.Sprint(l.Unit, " ", l.UnitMultiplier.GetValue()); got != want || l.RequestsPerUnit != 5 {
+			t.Errorf("%s: %v, want %s", window, l, want)
 		}
 	}
 }

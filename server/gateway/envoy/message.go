@@ -250,9 +250,12 @@ func (x *descriptor) status(b []byte) []byte {
 	}
 	b = appendNumber(b, 1, code(l.Allowed))
 	b = appendMessage(b, 2, func(b []byte) []byte {
-		quota, unit := perUnit(l)
+		quota, unit, times := perUnit(l)
 		b = appendNumber(b, 1, uint64(min(quota, math.MaxUint32)))
-		return appendText(appendNumber(b, 2, unit), 3, l.Name)
+		if b = appendText(appendNumber(b, 2, unit), 3, l.Name); times > 1 {
+			b = appendMessage(b, 4, func(b []byte) []byte { return appendNumber(b, 1, times) })
+		}
+		return b
 	})
 	b = appendNumber(b, 3, uint64(min(max(0, l.Remaining), math.MaxUint32)))
 	reset := cmp.Or(l.Next, l.Reset)
@@ -262,16 +265,20 @@ func (x *descriptor) status(b []byte) []byte {
 	return appendMessage(b, 4, func(b []byte) []byte { return appendNumber(b, 1, uint64(answer.Seconds(reset))) })
 }
 
-// perUnit returns the rate of a limit with Envoy's number of its window. If Envoy has no name for the window,
-// it returns the size of the limit and 0.
-func perUnit(l *answer.Limit) (quota int64, unit uint64) {
+// perUnit returns the rate of a limit: quota in so many times a unit, which is Envoy's number of the longest one that
+// divides the window. Without a window it returns the size of the limit and 0.
+func perUnit(l *answer.Limit) (quota int64, unit, times uint64) {
 	quota, seconds := l.Advertised()
+	times = math.MaxUint32 + 1
 	for i := range rules.EnvoyUnits {
-		if answer.Seconds(rules.EnvoyUnits[i].Length) == seconds {
-			return quota, uint64(i) + 1
+		if length := answer.Seconds(rules.EnvoyUnits[i].Length); seconds > 0 && seconds%length == 0 && uint64(seconds/length) < times {
+			unit, times = uint64(i)+1, uint64(seconds/length)
 		}
 	}
-	return l.Quota, 0
+	if unit == 0 {
+		return l.Quota, 0, 0
+	}
+	return quota, unit, times
 }
 
 func code(allowed bool) uint64 {
