@@ -7,6 +7,7 @@ import (
 	"slices"
 	"sync/atomic"
 
+	"github.com/stint-dev/stint/engine/caller"
 	"github.com/stint-dev/stint/engine/internal/statehash"
 	"github.com/stint-dev/stint/engine/policy"
 )
@@ -78,7 +79,7 @@ func (tx *Tx) CounterFor(p *Policy, key []byte) []byte {
 	}
 	name := bytes.IndexByte(key, ':') + 1
 	for word := range bytes.FieldsFuncSeq(key[name:], func(r rune) bool { return r == '=' || r == ',' || r == ' ' }) {
-		if n, ok := policy.ParseNetwork(word); ok && (n.IsSingleIP() || n.Bits() == 64) && n.Contains(p.From.Addr()) {
+		if n, ok := policy.ParseNetwork(word); ok && (n.IsSingleIP() || n.Bits() == 64) && caller.In(n, p.From.Addr()) {
 			return key
 		}
 	}
@@ -107,7 +108,7 @@ func (tx *Tx) applying(p *Policy, key []byte, decide bool) (o Override, under []
 			s.network = policy.AppendNetwork(append(s.network[:0], name...), n)
 			if found, _, ok := tx.findOverride(p, s.network, decide); ok {
 				o, under = found, s.network
-				final = o.Rule == policy.Block && (!isAddress || n == from)
+				final = o.Rule == policy.Block && (!isAddress || n.IsSingleIP() || n == from)
 				break
 			}
 		}

@@ -5,6 +5,7 @@ import (
 	"crypto/rand"
 	"errors"
 	"net/http"
+	"slices"
 	"time"
 
 	"github.com/felixge/httpsnoop"
@@ -161,10 +162,13 @@ func (m *middleware) parts(r *http.Request) []part {
 	if m.cost != nil {
 		cost = m.cost(r)
 	}
-	parts := make([]part, len(m.limits))
-	for i := range parts {
+	parts := make([]part, 0, len(m.limits))
+	for i := range m.limits {
 		l := &m.limits[i]
-		parts[i] = part{limit: l, id: l.key.of(r), cost: cost}
+		// Two keys can be equal, as when both fall back to the address. Their counter is charged once.
+		if id := l.key.of(r); !slices.ContainsFunc(parts, func(p part) bool { return p.policy == l.policy && p.id == id }) {
+			parts = append(parts, part{limit: l, id: id, cost: cost})
+		}
 	}
 	return parts
 }

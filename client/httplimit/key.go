@@ -11,6 +11,7 @@ import (
 	"strconv"
 	"strings"
 
+	"github.com/stint-dev/stint/engine/caller"
 	"github.com/stint-dev/stint/engine/policy"
 )
 
@@ -21,22 +22,30 @@ import (
 // returns the same text, all requests share one limit.
 type Key func(*http.Request) string
 
-// Header takes the value of a header field, such as X-Api-Key.
+// Header takes the value of a header field, such as X-Api-Key. The scheme of Authorization ignores case. A field
+// with a name like X-Real-Ip or CF-Connecting-IP has an address, which counts as with Address: your proxy must set it.
 //
 // A caller who makes up a new value for each request is never refused. So let the middleware come after
 // the check of the value, or limit addresses too, with And.
 func Header(name string) Key {
-	return func(r *http.Request) string { return notAddress(r.Header.Get(name)) }
+	hasAddress := caller.NamesAddress(name)
+	return func(r *http.Request) string {
+		sent := strings.TrimSpace(r.Header.Get(name))
+		value := string(caller.Prefix{}.AppendValue(make([]byte, 0, 64), name, sent))
+		if hasAddress {
+			if _, ok := caller.ParseAddress(sent); ok {
+				return value
+			}
+		}
+		return notAddress(value)
+	}
 }
 
 // Cookie takes the value of a cookie, which a caller can make up just as that of a header field.
 func Cookie(name string) Key {
 	return func(r *http.Request) string {
-		cookie, err := r.Cookie(name)
-		if err != nil {
-			return ""
-		}
-		return notAddress(cookie.Value)
+		value, _ := caller.Cookie(r.Header["Cookie"], name)
+		return notAddress(value)
 	}
 }
 
@@ -51,12 +60,19 @@ func notAddress(value string) string {
 }
 
 // Address takes the client's address. Of an IPv6 address it takes the first 64 bits, because a single
-// customer of a provider has all addresses that begin with them.
+// customer of a provider has all addresses that begin with them. An address of NAT64, 6to4 or Teredo counts as
+// the IPv4 address that it stands for.
 //
 // Behind proxies, give their addresses, like "10.0.0.0/8" or "192.0.2.7". Then the client's address is the
 // last one in X-Forwarded-For that is not a proxy's. Without proxies that field is ignored, because anybody
 // can send it. Address panics if one of them is not an address or range.
-func Address(proxies ...string) Key {
+func Address(proxies ...string) Key { return Network(32, 64, proxies...) }
+
+// Network is Address with other prefix lengths, such as 24 for IPv4 and 56 for IPv6. It panics if one is out of range.
+func Network(ipv4, ipv6 int, proxies ...string) Key {
+	if ipv4 < 1 || ipv4 > 32 || ipv6 < 1 || ipv6 > 128 {
+		panic(fmt.Sprintf("httplimit: the prefix lengths are %d and %d: want 1 to 32 for IPv4, and 1 to 128 for IPv6", ipv4, ipv6))
+	}
 	trusted := make([]netip.Prefix, len(proxies))
 	for i, p := range proxies {
 		var err error
@@ -64,49 +80,35 @@ func Address(proxies ...string) Key {
 			panic(fmt.Sprintf("httplimit: the proxies %q are neither an address nor a range like 10.0.0.0/8", p))
 		}
 	}
-	return func(r *http.Request) string { return address(r, trusted) }
+	return func(r *http.Request) string { return address(r, trusted, caller.Prefix{IPv4: ipv4, IPv6: ipv6}) }
 }
 
 func parsePrefix(s string) (netip.Prefix, error) {
-	if a, ok := parseAddress(s); ok {
+	if a, ok := caller.ParseAddress(s); ok {
 		return a.Prefix(a.BitLen())
 	}
 	return netip.ParsePrefix(s)
 }
 
-func address(r *http.Request, proxies []netip.Prefix) string {
-	client, _ := parseAddress(r.RemoteAddr) // not valid: a unix socket
+func address(r *http.Request, proxies []netip.Prefix, prefix caller.Prefix) string {
+	client, _ := caller.ParseAddress(r.RemoteAddr) // not valid: a unix socket
 	isProxy := func() bool {
 		return !client.IsValid() || slices.ContainsFunc(proxies, func(p netip.Prefix) bool { return p.Contains(client) })
 	}
 	if len(proxies) > 0 {
 		hops := strings.Split(strings.Join(r.Header.Values("X-Forwarded-For"), ","), ",")
 		for i := len(hops) - 1; i >= 0 && isProxy(); i-- {
-			hop, ok := parseAddress(strings.TrimSpace(hops[i]))
+			hop, ok := caller.ParseAddress(strings.TrimSpace(hops[i]))
 			if !ok {
 				break
 			}
 			client = hop
 		}
 	}
-	switch {
-	case !client.IsValid():
-		return netip.IPv4Unspecified().String()
-	case client.Is6():
-		network, _ := client.Prefix(64)
-		return network.String()
+	if !client.IsValid() {
+		client = netip.IPv4Unspecified()
 	}
-	return client.String()
-}
-
-// parseAddress reads an address with or without a port.
-func parseAddress(s string) (a netip.Addr, ok bool) {
-	a, err := netip.ParseAddr(strings.Trim(s, "[]"))
-	if err != nil {
-		withPort, _ := netip.ParseAddrPort(s)
-		a = withPort.Addr()
-	}
-	return a.Unmap().WithZone(""), a.IsValid()
+	return string(prefix.Append(nil, client))
 }
 
 // Or is k, or the other key for requests whose k is "".
@@ -136,7 +138,7 @@ func (k Key) of(r *http.Request) string {
 	key := k(r)
 	switch {
 	case key == "":
-		return address(r, nil)
+		return address(r, nil, caller.Prefix{})
 	case len(key) > longest:
 		sum := sha256.Sum256([]byte(key))
 		return hex.EncodeToString(sum[:])

@@ -6,6 +6,8 @@ import (
 	"math/bits"
 	"net/netip"
 	"unsafe"
+
+	"github.com/stint-dev/stint/engine/caller"
 )
 
 // ParseNetwork reads an IP address or a network in CIDR notation, also in brackets or after "ip=" as in the
@@ -103,15 +105,27 @@ func (l *prefixLengths) below(i int) int {
 }
 
 // Networks yields n and the networks around it that may have an override under the policy, longest prefix
-// first.
+// first. If n is an address that stands for an IPv4 host, as behind NAT64, the host's networks come before those that
+// all such addresses share.
 func (p *Policy) Networks(n netip.Prefix) iter.Seq[netip.Prefix] {
 	return func(yield func(netip.Prefix) bool) {
-		for first, i := firstBit(n), firstBit(n)+n.Bits(); i >= first; i = p.lengths.below(i) {
-			if !yield(netip.PrefixFrom(n.Addr(), i-first).Masked()) {
-				return
-			}
+		host, shared := caller.IPv4(n.Addr())
+		if !host.IsValid() || !n.IsSingleIP() {
+			p.around(n, 0, n.Bits(), yield)
+			return
+		}
+		_ = p.around(n, shared+1, 128, yield) && p.around(netip.PrefixFrom(host, 32), 0, 32, yield) && p.around(n, 0, shared, yield)
+	}
+}
+
+// around yields those of Networks that have from least to most bits. It returns false if yield does.
+func (p *Policy) around(n netip.Prefix, least, most int, yield func(netip.Prefix) bool) bool {
+	for first, i := firstBit(n), firstBit(n)+n.Bits(); i >= first+least; i = p.lengths.below(i) {
+		if i-first <= most && !yield(netip.PrefixFrom(n.Addr(), i-first).Masked()) {
+			return false
 		}
 	}
+	return true
 }
 
 // MarkNetwork records that a policy, which Mark has marked, may have overrides for networks of the size of n.

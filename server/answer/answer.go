@@ -108,8 +108,14 @@ func (d *Decision) told(room []Limit) []Limit {
 }
 
 // byUrgency sorts limits by what a caller must know first: limits that refuse, with the longest wait first,
-// then limits that allow, with the smallest remaining share first.
-func byUrgency(a, b Limit) int { return cmp.Compare(a.urgency(), b.urgency()) }
+// then limits that allow, with the smallest remaining share first. Of those that this request has spent, the one that
+// will deny the next request for longest is first.
+func byUrgency(a, b Limit) int {
+	if a.Allowed && b.Allowed && a.Remaining <= 0 && b.Remaining <= 0 {
+		return cmp.Compare(b.seconds(), a.seconds())
+	}
+	return cmp.Compare(a.urgency(), b.urgency())
+}
 
 func (l *Limit) urgency() float64 {
 	switch {

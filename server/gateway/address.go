@@ -6,6 +6,8 @@ import (
 	"net/netip"
 	"slices"
 	"strings"
+
+	"github.com/stint-dev/stint/engine/caller"
 )
 
 // ParseProxies reads addresses and networks, like 10.0.0.7 and 10.0.0.0/8.
@@ -36,7 +38,7 @@ type origin struct {
 // is one of our proxies, the address before it counts, and so on. Whatever is before the first stranger may be
 // invented by the stranger. It reports whether to go on.
 func (o *origin) walk(text string, proxies []netip.Prefix) bool {
-	a, ok := parseAddress(text)
+	a, ok := caller.ParseAddress(text)
 	if o.sure = ok; !ok {
 		return false
 	}
@@ -73,16 +75,6 @@ func (o *origin) address(r *http.Request) netip.Addr {
 	}
 	peer, _ := netip.ParseAddrPort(r.RemoteAddr)
 	return peer.Addr().Unmap()
-}
-
-// parseAddress reads an address, with a port or without. It looks first, because an error of netip allocates.
-func parseAddress(text string) (netip.Addr, bool) {
-	if hasPort(text) {
-		with, err := netip.ParseAddrPort(text)
-		return with.Addr().Unmap().WithZone(""), err == nil
-	}
-	a, err := netip.ParseAddr(strings.Trim(text, "[]"))
-	return a.Unmap().WithZone(""), err == nil
 }
 
 func hasPort(text string) bool {

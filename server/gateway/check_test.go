@@ -219,7 +219,7 @@ func TestNoTwoCallersShareAKey(t *testing.T) {
 		}
 		var q request
 		q.Header = r.Header
-		missing, _ := q.appendKey(nil, parts)
+		missing, _ := q.appendKey(new(rules.Request), parts, new(spelling))
 		key := q.keys
 		if missing != nil || len(key) > 200 {
 			t.Fatalf("%s: %q, %v", from, key, missing)

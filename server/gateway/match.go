@@ -1,9 +1,13 @@
 package gateway
 
 import (
+	"bytes"
 	"net/http"
 
+	"github.com/stint-dev/stint/engine/caller"
 	"github.com/stint-dev/stint/server/ask"
+	"github.com/stint-dev/stint/server/internal/former"
+	"github.com/stint-dev/stint/server/internal/wiring"
 	"github.com/stint-dev/stint/server/rules"
 )
 
@@ -15,6 +19,9 @@ type Match struct {
 	Missing   *rules.Part // the part of the rule's key that the request lacks, or nil
 	Ambiguous bool        // the request has Missing, but backends disagree about its value
 	Limit     ask.Limit   // what is checked; without a Policy if the rule passes or refuses the request
+	BadCost   bool        // the header that has the cost is no number
+
+	former former.Key
 }
 
 // Refuses reports whether the rule refuses the request for lack of its key. No limit is checked then.
@@ -27,6 +34,7 @@ func (m *Match) Refuses() bool {
 func (h *Handler) Matches(r *http.Request) []Match {
 	q := new(request)
 	h.describe(q, r, "")
+	q.checker = nil
 	return q.appendMatches(nil, h.Rules.Rules())
 }
 
@@ -40,6 +48,13 @@ func (q *request) appendMatches(to []Match, all []rules.Request) []Match {
 		to = append(to, Match{Rule: rule, Excluded: rule.Selector.Excludes(&q.Request)})
 		if m := &to[len(to)-1]; !m.Excluded {
 			q.chooseLimit(m)
+			if h := q.checker; h != nil {
+				former.Choose(h.Asker, &m.Limit, m.former)
+				if m.BadCost {
+					h.Asker.Wiring.Report(h.Log, wiring.BadCost, "rule", rule.Name, "header", rule.CostFrom)
+				}
+			}
+			chargeOnce(to[:len(to)-1], m)
 		}
 	}
 	return to
@@ -47,25 +62,59 @@ func (q *request) appendMatches(to []Match, all []rules.Request) []Match {
 
 // chooseLimit fills in the limit of a rule that applies.
 func (q *request) chooseLimit(m *Match) {
-	rule, l, begin := m.Rule, &m.Limit, len(q.keys)
+	rule, l := m.Rule, &m.Limit
+	var s spelling
+	parts := rule.Key
+	if l.Key, l.Counter, m.Missing, m.Ambiguous = q.keysOf(rule, parts, &s); m.Missing != nil {
+		if rule.Pass || rule.Refuse || m.Ambiguous {
+			return
+		}
+		parts, s = rule.NoKey, spelling{}
+		l.Key, l.Counter, _, _ = q.keysOf(rule, parts, &s)
+	}
+	if s.changed && rule.Prefix == (caller.Prefix{}) { // a new prefix is an edit of the key
+		s.asSent, m.former.Shared = true, s.shared
+		m.former.Key, m.former.Counter, _, _ = q.keysOf(rule, parts, &s)
+	}
+	spec, name := rule.PolicyFor(q.Header)
+	cost, readable := q.cost(rule)
+	m.Name, m.BadCost, l.Policy, l.Cost, l.Fail, l.From = name, !readable, q.keep(spec), cost, rule.Fail, q.from(rule)
+	if rule.Shadow {
+		l.Apart = ask.Shadow
+	}
+}
+
+// keysOf returns the Key and the Counter of a limit, or else what appendKey does.
+func (q *request) keysOf(rule *rules.Request, parts []rules.Part, s *spelling) (key, counter []byte, missing *rules.Part, ambiguous bool) {
+	begin := len(q.keys)
 	if rule.Scope != "" {
 		q.keys = append(append(q.keys, rule.Scope...), ' ')
 	}
 	scope := len(q.keys) - begin
-	if m.Missing, m.Ambiguous = q.appendKey(rule, rule.Key); m.Missing != nil {
-		if rule.Pass || rule.Refuse || m.Ambiguous {
-			return
-		}
-		q.appendKey(rule, rule.NoKey)
+	if missing, ambiguous = q.appendKey(rule, parts, s); missing != nil {
+		return nil, nil, missing, ambiguous
 	}
-	if l.Key = q.since(begin); rule.Counter != "" {
+	if key = q.since(begin); rule.Counter != "" {
 		begin = len(q.keys)
-		q.keys = append(append(append(q.keys, rule.Counter...), ':'), l.Key[scope:]...)
-		l.Counter = q.since(begin)
+		q.keys = append(append(append(q.keys, rule.Counter...), ':'), key[scope:]...)
+		counter = q.since(begin)
 	}
-	spec, name := rule.PolicyFor(q.Header)
-	m.Name, l.Policy, l.Cost, l.Fail, l.From = name, q.keep(spec), q.cost(rule), rule.Fail, q.from(rule)
-	if rule.Shadow {
-		l.Apart = ask.Shadow
+	return key, counter, nil, false
+}
+
+// chargeOnce leaves the cost with one of the rules that have the same policy and key: an enforced rule before a
+// shadow, and then the costliest. The others stay at no cost, so that their failure modes apply.
+func chargeOnce(earlier []Match, m *Match) {
+	l := &m.Limit
+	for i := 0; i < len(earlier) && l.Policy != nil && l.Counter == nil; i++ {
+		e := &earlier[i].Limit
+		if e.Cost == 0 || !bytes.Equal(e.Policy, l.Policy) || !bytes.Equal(e.Key, l.Key) {
+			continue
+		}
+		if e.Apart == l.Apart && e.Cost < l.Cost || e.Apart != l.Apart && e.Apart == ask.Shadow {
+			l = e
+		}
+		l.Cost = 0
+		return
 	}
 }

@@ -1,14 +1,12 @@
 package gateway
 
 import (
-	"errors"
 	"net/http"
 	"net/netip"
-	"strconv"
 	"strings"
+	"unsafe"
 
-	"github.com/stint-dev/stint/engine/limit"
-	"github.com/stint-dev/stint/engine/policy"
+	"github.com/stint-dev/stint/engine/caller"
 	"github.com/stint-dev/stint/server/internal/httpmatch"
 	"github.com/stint-dev/stint/server/internal/rulekey"
 	"github.com/stint-dev/stint/server/rules"
@@ -17,7 +15,10 @@ import (
 // request is the request that a gateway asks about.
 type request struct {
 	httpmatch.Request
-	keys []byte // memory of the limits that rules choose for it
+	keys  []byte // memory of the limits that rules choose for it
+	value []byte // memory of the part of a key that is being spelled
+
+	checker *Handler // nil: the request is only matched, without a store
 }
 
 // describe fills in the request that a gateway asks about. If the path is exactly /check, its description is
@@ -25,6 +26,7 @@ type request struct {
 // so they are ignored.
 func (h *Handler) describe(q *request, r *http.Request, below string) {
 	o := h.origin(r)
+	q.checker = h
 	q.Method, q.RawHost, q.Header, q.Client = r.Method, r.Host, r.Header, o.address(r)
 	if o.sure {
 		q.Known |= httpmatch.Client
@@ -71,21 +73,32 @@ func first(lines []string) string {
 	return lines[0]
 }
 
+// spelling says how appendKey writes values, and what it has noticed.
+type spelling struct {
+	asSent bool // as releases up to 4ffeba1 did
+
+	changed bool // asSent would give another key
+	shared  bool // that key has a translator's network in place of the caller's
+}
+
 // appendKey appends the key that a rule counts by to q.keys, or returns the part that prevents it: one that the
 // request lacks, or that is ambiguous.
-func (q *request) appendKey(rule *rules.Request, parts []rules.Part) (missing *rules.Part, ambiguous bool) {
+func (q *request) appendKey(rule *rules.Request, parts []rules.Part, s *spelling) (missing *rules.Part, ambiguous bool) {
 	begin := len(q.keys)
 	for i := range parts {
 		p, last := &parts[i], i == len(parts)-1
 		if p.From == "ip" {
-			var text [32]byte // the longest is an IPv6 /64
-			q.keys = rulekey.AppendPart(q.keys, "ip", string(rulekey.AppendAddress(text[:0], q.Client)), last)
+			q.keys = rulekey.AppendPart(q.keys, "ip", q.spellClient(rule.Prefix, s), last)
 			continue
 		}
 		value, ok := q.part(rule, p)
 		if !ok {
 			q.keys = q.keys[:begin]
 			return p, true
+		}
+		if p.From == "header" && !s.asSent {
+			q.value = rule.Prefix.AppendValue(q.value[:0], p.Name, value)
+			value, s.changed = q.spelled(), s.changed || q.spelled() != value
 		}
 		if q.keys = append(q.keys, p.From...); p.Name != "" {
 			q.keys = append(q.keys, ':')
@@ -100,6 +113,21 @@ func (q *request) appendKey(rule *rules.Request, parts []rules.Part) (missing *r
 	}
 	return missing, false
 }
+
+// spellClient returns the network in which the client is counted. It is valid until q.value changes.
+func (q *request) spellClient(prefix caller.Prefix, s *spelling) string {
+	q.value = prefix.Append(q.value[:0], q.Client)
+	if q.Client.Is6() && prefix.Of(q.Client).Bits() != 64 {
+		_, shared := caller.IPv4(q.Client)
+		s.changed, s.shared = true, shared == 0 || shared >= 64
+		if s.asSent {
+			q.value = netip.PrefixFrom(q.Client, 64).Masked().AppendTo(q.value[:0])
+		}
+	}
+	return q.spelled()
+}
+
+func (q *request) spelled() string { return unsafe.String(unsafe.SliceData(q.value), len(q.value)) }
 
 // part returns a part of the request other than its address. ok is false if it is ambiguous.
 func (q *request) part(rule *rules.Request, p *rules.Part) (value string, ok bool) {
@@ -125,29 +153,12 @@ func (q *request) part(rule *rules.Request, p *rules.Part) (value string, ok boo
 func (q *request) from(r *rules.Request) netip.Prefix {
 	for i := range r.Key {
 		if p := &r.Key[i]; p.From == "header" && rulekey.NamesAddress(p.Name) {
-			if n, ok := policy.ParseNetwork(q.keep(q.Single(p.Name))); ok && n.IsSingleIP() {
-				return n
+			if a, ok := caller.ParseAddress(q.Single(p.Name)); ok {
+				return netip.PrefixFrom(a, a.BitLen())
 			}
 		}
 	}
 	return netip.PrefixFrom(q.Client, q.Client.BitLen())
-}
-
-// cost returns what the request costs under a rule. If the field that says so is missing or invalid it is 1,
-// because no request is free.
-func (q *request) cost(r *rules.Request) int64 {
-	if r.CostFrom == "" {
-		return r.Cost
-	}
-	text := r.CostIn(q.Header)
-	if text == "" {
-		return 1 // without the error, which allocates
-	}
-	n, err := strconv.ParseInt(text, 10, 64)
-	if err != nil && !errors.Is(err, strconv.ErrRange) {
-		return 1
-	}
-	return min(max(n, 1), limit.MaxUnits)
 }
 
 // keep copies text to q.keys.

@@ -8,6 +8,7 @@ import (
 	"strconv"
 	"strings"
 
+	"github.com/stint-dev/stint/engine/caller"
 	"github.com/stint-dev/stint/server/internal/rulekey"
 )
 
@@ -42,7 +43,7 @@ func (t *target) needle() string {
 	case !t.network.IsValid() && t.forms.respell(t.caller):
 	case !t.network.IsValid() && len(t.caller) <= 64 && !strings.ContainsAny(t.caller, ",=%"): // else hashed or escaped
 		return t.caller
-	case t.network.IsSingleIP():
+	case t.network.IsSingleIP() && !t.forms.prefixed():
 		return strings.TrimSuffix(rulekey.Address(a), "::/64")
 	}
 	return t.name + ":"
@@ -54,16 +55,23 @@ func (t *target) counts(key string) bool {
 	if !ok {
 		return false
 	}
-	if t.network.IsValid() {
-		a := t.forms.address(rest)
-		return within(a, t.network) || a.Bits() == 64 && within(t.network, a)
-	}
 	f, parts := t.forms.match(rest)
+	if t.network.IsValid() {
+		var prefix caller.Prefix
+		if i := slices.IndexFunc(f.parts, part.isAddress); i >= 0 {
+			prefix = rulekey.ParsePrefix(f.parts[i].Value)
+		}
+		a := t.forms.address(rest)
+		counted, whole := rulekey.Network(prefix, t.network)
+		return within(a, t.network) || whole && a == network(counted)
+	}
 	for i, p := range parts {
 		value := rulekey.Value(string(p.Key), t.caller)
-		_, stored, _ := strings.Cut(string(rulekey.AppendPart(nil, "", value, true)), "=")
-		if f.parts[i].open() && (string(p.Value) == value || string(p.Value) == stored) {
-			return true
+		for _, value := range append(rulekey.Spellings(caller.Prefix{}, string(p.Key), value), value) {
+			_, stored, _ := strings.Cut(string(rulekey.AppendPart(nil, "", value, true)), "=")
+			if f.parts[i].open() && (string(p.Value) == value || string(p.Value) == stored) {
+				return true
+			}
 		}
 	}
 	return false

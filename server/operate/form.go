@@ -5,6 +5,7 @@ import (
 	"slices"
 	"strings"
 
+	"github.com/stint-dev/stint/engine/caller"
 	"github.com/stint-dev/stint/server/internal/rulekey"
 	"github.com/stint-dev/stint/server/resp"
 )
@@ -14,6 +15,12 @@ type part struct{ Key, Value []byte }
 
 func (p part) isAddress() bool {
 	return rulekey.NamesAddress(strings.TrimPrefix(string(p.Key), "header:"))
+}
+
+// isCounted reports of a form's address whether requests are counted under this spelling of a network.
+func (p part) isCounted(value string) bool {
+	counted, _ := rulekey.Network(rulekey.ParsePrefix(p.Value), network(value))
+	return value == counted
 }
 
 // open reports of a form's part whether requests choose its value.
@@ -75,7 +82,7 @@ func (f form) match(key string) (parts []part) {
 		if !last {
 			value = strings.TrimSuffix(value, " ")
 		}
-		if string(p.Key) == "ip" && value != rulekey.Address(network(value).Addr()) || value != rulekey.Value(string(p.Key), value) {
+		if string(p.Key) == "ip" && !p.isCounted(value) || value != rulekey.Value(string(p.Key), value) {
 			return nil
 		}
 		parts, key = append(parts, part{p.Key, []byte(value)}), string(rest)
@@ -106,8 +113,15 @@ func (all forms) match(key string) (form, []part) {
 // respell reports whether some form stores a value otherwise than it is typed, as a query's in lower case.
 func (all forms) respell(value string) bool {
 	return slices.ContainsFunc(all, func(f form) bool {
-		return slices.ContainsFunc(f.parts, func(p part) bool { return rulekey.Value(string(p.Key), value) != value })
+		return slices.ContainsFunc(f.parts, func(p part) bool {
+			return rulekey.Value(string(p.Key), value) != value || len(rulekey.Spellings(caller.Prefix{}, string(p.Key), value)) > 1
+		})
 	})
+}
+
+// prefixed reports whether some form counts addresses by a prefix of its own.
+func (all forms) prefixed() bool {
+	return slices.ContainsFunc(all, func(f form) bool { return strings.Contains(f.text, "=*/") && f.domain == "" })
 }
 
 // address returns the address that a key is or contains, or zero.

@@ -91,7 +91,12 @@ func (k *look) warnOfReach() {
 		k.warn("%s is in shadow mode, so the block refuses nobody.", k.Policy)
 	}
 	if k.blocked && !k.inherited() && k.network.Bits() == 128 {
-		k.warn("An IPv6 caller can use any address of its /64. To block them all: stint block %s", shell(k.name+":"+rulekey.Address(k.network.Addr())))
+		switch counted := network(rulekey.Address(k.network.Addr())); {
+		case counted.Addr().Is4():
+			k.warn("This address stands for an IPv4 host. To block all its addresses: stint block %s", shell(k.name+":"+spell(counted)))
+		case counted != k.network:
+			k.warn("An IPv6 caller can use any address of its /64. To block them all: stint block %s", shell(k.name+":"+spell(counted)))
+		}
 	}
 	if k.partial {
 		k.warn("Not all keys were searched, so %s may have more counters.", caller)

@@ -136,12 +136,16 @@ func (c *Catalog) Keys(name, caller []byte) (keys []string) {
 			case p.From == "path" && !bytes.HasPrefix(caller, []byte("/")):
 			case p.From == "method" && !bytes.Equal(caller, bytes.ToUpper(caller)):
 			case p.From == "ip":
-				if from.IsSingleIP() || from.Bits() >= 64 {
-					add(rulekey.AppendPart(nil, "ip", rulekey.Address(from.Addr()), true))
+				if network, ok := rulekey.Network(r.Prefix, from); ok {
+					add(rulekey.AppendPart(nil, "ip", network, true))
 				}
 			case rulekey.FromURI(p.String()):
 				if !isAddress {
 					add(rulekey.AppendPart(nil, p.String(), rulekey.Value(p.String(), string(caller)), true))
+				}
+			case p.From == "header":
+				for _, value := range rulekey.Spellings(r.Prefix, p.Name, string(caller)) {
+					add(rulekey.AppendPart(nil, p.String(), value, true))
 				}
 			case isAddress == rulekey.NamesAddress(p.Name) && isAddress == from.IsSingleIP():
 				add(rulekey.AppendPart(nil, p.String(), string(caller), true))
@@ -159,7 +163,7 @@ func (c *Catalog) Keys(name, caller []byte) (keys []string) {
 }
 
 // Forms returns what the rules with a policy or an inline limit of that name count by: "ip=* path=*" for
-// /check, "shop,plan=gold,user=*" for Envoy.
+// /check, "shop,plan=gold,user=*" for Envoy. An address with a prefix is like "ip=*/24/56".
 func (c *Catalog) Forms(name []byte) (forms []string) {
 	s := c.current()
 	for i := range s.requests {
@@ -167,7 +171,9 @@ func (c *Catalog) Forms(name []byte) (forms []string) {
 			for _, parts := range r.keyForms() {
 				var words []string
 				for _, p := range parts {
-					words = append(words, p.String()+"=*")
+					if words = append(words, p.String()+"=*"); p.isAddress() {
+						words[len(words)-1] += rulekey.FormatPrefix(r.Prefix)
+					}
 				}
 				forms = append(forms, strings.Join(words, " "))
 			}

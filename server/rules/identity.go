@@ -9,6 +9,7 @@ import (
 
 	"go.yaml.in/yaml/v3"
 
+	"github.com/stint-dev/stint/engine/caller"
 	"github.com/stint-dev/stint/engine/policy"
 )
 
@@ -30,7 +31,11 @@ func (f *requestsFile) identify(nodes []*yaml.Node) {
 		if !inline {
 			continue
 		}
-		shape := fmt.Sprintf("%.4x", sha256.Sum256(fmt.Appendf(nil, "%s %q %q %q", p.Algorithm(), r.Scope, r.Key, r.CostFrom)))
+		counts := fmt.Appendf(nil, "%s %q %q %q", p.Algorithm(), r.Scope, r.Key, r.CostFrom)
+		if r.Prefix != (caller.Prefix{}) {
+			counts = fmt.Appendf(counts, " /%d/%d", r.Prefix.IPv4, r.Prefix.IPv6)
+		}
+		shape := fmt.Sprintf("%.4x", sha256.Sum256(counts))
 		name := r.Name
 		if policy.CheckName([]byte(name)) != nil { // the default, an algorithm
 			name = p.Algorithm() + "-" + shape

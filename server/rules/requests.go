@@ -7,6 +7,7 @@ import (
 
 	"go.yaml.in/yaml/v3"
 
+	"github.com/stint-dev/stint/engine/caller"
 	"github.com/stint-dev/stint/engine/limit"
 	"github.com/stint-dev/stint/engine/policy"
 	"github.com/stint-dev/stint/server/internal/httpmatch"
@@ -23,6 +24,7 @@ const maxRules = 1000
 //	  match: {host: api.example.com, method: [POST, PUT], path: /v1/*, header: X-Beta}
 //	  key: [header:X-Api-Key, path]
 //	  no-key: ip
+//	  prefix: {ipv4: 24, ipv6: 56}
 //	  policy: api
 //	  cost: header:X-Cost
 //	  fail: open
@@ -48,6 +50,8 @@ type Request struct {
 	Pass   bool   // without Key, the limit does not apply
 	Refuse bool   // without Key, the request is refused
 
+	Prefix caller.Prefix // of the addresses in Key and NoKey
+
 	Policy   string // as in LIMIT: a name, or a limit spelled out; the default if a header chooses
 	Scope    string // first part of the keys of an inline limit before format level 4
 	Counter  string // the name under which an inline limit is stored, such as @login; "" with a policy
@@ -62,6 +66,9 @@ type Request struct {
 
 // CostIn returns the text of the header CostFrom, or "".
 func (r *Request) CostIn(header http.Header) string { return header.Get(r.costHeader) }
+
+// CostsIn returns all lines of the header CostFrom.
+func (r *Request) CostsIn(header http.Header) []string { return header[r.costHeader] }
 
 // Part is a part of a key.
 type Part struct {
@@ -108,7 +115,7 @@ func decodeRequests(path string, data []byte) ([]Request, *file, error) {
 // Parts of errors.
 const (
 	ifNone    = "which would end all limits over HTTP: write \"rules: []\" if that is meant"
-	wantRule  = "name, match, except, key, no-key, policy, limit, cost, fail or shadow"
+	wantRule  = "name, match, except, key, no-key, prefix, policy, limit, cost, fail or shadow"
 	wantMatch = "host, method, path, header or ip"
 	wantPart  = "ip, host, method, path, header:NAME, cookie:NAME, query:NAME or param:NAME"
 )
@@ -156,6 +163,7 @@ func (f *requestsFile) rule(n *yaml.Node) {
 	before, limited := len(f.errs), false
 	var match matchText
 	var key, except []*yaml.Node
+	var prefix *yaml.Node
 	for _, p := range f.pairs(n, "a rule, like \"{key: header:X-Api-Key, policy: api}\"") {
 		switch p.key.Value {
 		case "match":
@@ -170,6 +178,9 @@ func (f *requestsFile) rule(n *yaml.Node) {
 			continue
 		case "no-key":
 			f.noKey(&r, p)
+			continue
+		case "prefix":
+			prefix, r.Prefix = p.key, f.prefix(p.value)
 			continue
 		case "policy", "limit":
 			if limited {
@@ -225,6 +236,7 @@ func (f *requestsFile) rule(n *yaml.Node) {
 	if len(f.errs) == before {
 		f.params(&r, key, match.paths)
 		f.checkExclusions(&r, except)
+		f.checkPrefix(&r, prefix)
 	}
 	kind, _, written := strings.Cut(r.Policy, ":")
 	if r.Name == "" {
@@ -294,7 +306,9 @@ func (f *requestsFile) parts(key *yaml.Node, values []*yaml.Node, want string) (
 		}
 		f.checkName(v, Part{from, name})
 		if from == "header" {
-			name = http.CanonicalHeaderKey(name)
+			if name = http.CanonicalHeaderKey(name); name == "X-Forwarded-For" || name == "Forwarded" {
+				f.warn(v, "callers can put any text before their address in %s, and get a new counter for each: write ip, which reads it from the right", name)
+			}
 		}
 		all = append(all, Part{from, name})
 	}

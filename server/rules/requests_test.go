@@ -73,7 +73,7 @@ func TestRequestErrors(t *testing.T) {
 		{"rules: &a []", "f:1:8: anchors are not supported: remove '&a'"},
 		{"rules:\n- api", `f:2:3: want a rule, like "{key: header:X-Api-Key, policy: api}"`},
 		{"rules:\n- {key: ip}", `f:2:3: the rule has no limit: want "policy: NAME", or a limit like "limit: token-bucket 20 100/m"`},
-		{"rules:\n- {policy: a, polcy: b}", "f:2:15: unknown key 'polcy': want name, match, except, key, no-key, policy, limit, cost, fail or shadow"},
+		{"rules:\n- {policy: a, polcy: b}", "f:2:15: unknown key 'polcy': want name, match, except, key, no-key, prefix, policy, limit, cost, fail or shadow"},
 		{"rules:\n- {policy: a, limit: token-bucket 1 1}", "f:2:15: a rule has one policy or one limit"},
 		{"rules:\n- policy: a b", "f:2:11: invalid policy name 'a b': want 1 to 64 characters of A-Z a-z 0-9 _ . -"},
 		{"rules:\n- limit: token-bucket 3 x", "f:2:10: invalid rate 'x': want N or N/P with P like 30s, m, 1h"},

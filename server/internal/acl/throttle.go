@@ -6,6 +6,8 @@ import (
 	"slices"
 	"sync"
 	"time"
+
+	"github.com/stint-dev/stint/engine/caller"
 )
 
 // throttle slows the guessing of passwords. After a few failures, logins for one user from one address take turns, and
@@ -109,10 +111,5 @@ func network(addr string) string {
 	if err != nil {
 		return addr
 	}
-	ip := with.Addr().Unmap()
-	if ip.Is4() {
-		return ip.String()
-	}
-	prefix, _ := ip.Prefix(64)
-	return prefix.String()
+	return string(caller.Prefix{}.Append(nil, with.Addr().Unmap().WithZone("")))
 }

@@ -9,9 +9,12 @@ import (
 	"net/http"
 	"net/netip"
 	"net/url"
+	"slices"
 	"strings"
 	"unicode/utf8"
 	"unsafe"
+
+	"github.com/stint-dev/stint/engine/caller"
 )
 
 // Facts is a set of the parts of a request.
@@ -248,36 +251,20 @@ func (r *Request) slashed(bare string) string {
 	return s
 }
 
-// Single returns the value of a header. One that occurs twice counts as missing, because the backend may use the
-// other one.
+// Single returns the value of a header. One with different values counts as missing, because the backend may use
+// either.
 func (r *Request) Single(name string) string {
-	if values := r.Header[name]; len(values) == 1 {
-		return values[0]
+	values := r.Header[name]
+	if len(values) == 0 || slices.ContainsFunc(values[1:], func(v string) bool { return v != values[0] }) {
+		return ""
 	}
-	return ""
+	return values[0]
 }
 
-// Cookie returns the value of a cookie that occurs once. It reads like http.Request.CookiesNamed, which allocates.
-func (r *Request) Cookie(name string) (value string) {
-	const space = " \t\r\n"
-	found := false
-	for _, line := range r.Header["Cookie"] {
-		for pair := range strings.SplitSeq(line, ";") {
-			n, v, _ := strings.Cut(strings.Trim(pair, space), "=")
-			if strings.TrimRight(n, space) != name {
-				continue
-			}
-			if len(v) > 1 && v[0] == '"' && v[len(v)-1] == '"' {
-				v = v[1 : len(v)-1]
-			}
-			if strings.ContainsFunc(v, func(c rune) bool { return c < ' ' || c > '~' || c == '"' || c == '\\' }) {
-				continue
-			}
-			if found {
-				return ""
-			}
-			value, found = v, true
-		}
+// Cookie is Single for a cookie.
+func (r *Request) Cookie(name string) string {
+	if value, differs := caller.Cookie(r.Header["Cookie"], name); !differs {
+		return value
 	}
-	return value
+	return ""
 }

@@ -1,7 +1,6 @@
 package httpmatch
 
 import (
-	"net/http"
 	"net/url"
 	"path"
 	"regexp"
@@ -34,22 +33,6 @@ func FuzzPath(f *testing.F) {
 		})
 		if want = path.Clean("/" + strings.ToLower(want)); r.Path() != want {
 			t.Errorf("%q is cleaned to %q, want %q", uri, r.Path(), want)
-		}
-	})
-}
-
-func FuzzCookie(f *testing.F) {
-	for _, line := range []string{"sid=a", ` x=1;sid ="a b" ;`, `sid=a\; sid=b`, "sid", "sid=a;sid=b", "sid=ü", `sid="`, "SID=a; sid= a"} {
-		f.Add(line, "")
-	}
-	f.Add("sid=a", "sid=b")
-	f.Fuzz(func(t *testing.T, first, second string) {
-		r, want := Request{Header: http.Header{"Cookie": {first, second}}}, ""
-		if cookies := (&http.Request{Header: r.Header}).CookiesNamed("sid"); len(cookies) == 1 {
-			want = cookies[0].Value
-		}
-		if got := r.Cookie("sid"); got != want && len(first+second) < 2000 { // net/http ignores thousands of cookies
-			t.Errorf("%q: %q, want %q", r.Header, got, want)
 		}
 	})
 }

@@ -5,6 +5,8 @@ import (
 	"regexp"
 	"slices"
 	"strings"
+
+	"github.com/stint-dev/stint/engine/caller"
 )
 
 // Selector says which requests a rule is for.
@@ -44,7 +46,7 @@ type Header struct {
 func (s *Selector) Matches(r *Request) bool {
 	c := &s.Match
 	if c.Methods != nil && !slices.ContainsFunc(c.Methods, func(m string) bool { return strings.EqualFold(m, r.Method) }) ||
-		c.Hosts != nil && !c.hasHost(r.Host()) || c.Networks != nil && !c.hasAddress(r.Client) {
+		c.Hosts != nil && !c.hasHost(r.Host()) || c.Networks != nil && !slices.ContainsFunc(c.Networks, func(n netip.Prefix) bool { return caller.In(n, r.Client) }) {
 		return false
 	}
 	for i := range c.Headers {

@@ -5,7 +5,6 @@ import (
 	"bytes"
 	"crypto/sha256"
 	"encoding/hex"
-	"net/netip"
 	"strconv"
 	"strings"
 	"unicode"
@@ -93,44 +92,4 @@ func CutPart(key []byte, part string, last bool) (rest []byte, ok bool) {
 		return nil, false
 	}
 	return rest[n+1:], true
-}
-
-// Address returns the part of an address that one caller cannot change. For IPv6 that is the network, because
-// everybody has 2^64 addresses.
-func Address(a netip.Addr) string { return string(AppendAddress(nil, a)) }
-
-// AppendAddress appends the Address.
-func AppendAddress(dst []byte, a netip.Addr) []byte {
-	switch {
-	case a.Is6():
-		network, _ := a.Prefix(64) // it always has 64 bits
-		return network.AppendTo(dst)
-	case a.Is4():
-		return a.AppendTo(dst)
-	}
-	return append(dst, a.String()...)
-}
-
-// NamesAddress reports whether a header or a descriptor's entry of this name carries the caller's address, as
-// X-Real-Ip, client_ip and remote_address do. The value cannot tell: an API key may look like an address.
-func NamesAddress(name string) bool {
-	for _, end := range [...]string{"-ip", "_ip", "clientip", "remote_address", "remote_addr", "forwarded-for", "forwarded_for", "external-address"} {
-		if len(name) >= len(end) && strings.EqualFold(name[len(name)-len(end):], end) {
-			return !namesDestination(name) && !FromURI(name) // the caller writes the URI
-		}
-	}
-	return strings.EqualFold(name, "ip")
-}
-
-// namesDestination reports whether a name is like dest_ip. If that counted as the caller's address, exempting the
-// internal network would exempt every request to it.
-func namesDestination(name string) bool {
-	for word := range strings.FieldsFuncSeq(name, func(c rune) bool { return c == '-' || c == '_' || c == '.' }) {
-		for _, other := range [...]string{"destination", "dest", "dst", "target", "server", "upstream", "backend", "local"} {
-			if strings.EqualFold(word, other) {
-				return true
-			}
-		}
-	}
-	return false
 }

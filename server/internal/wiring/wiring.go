@@ -38,6 +38,7 @@ const (
 	Plaintext
 	Handshake
 	GRPCPort
+	BadCost
 	numCauses
 )
 
@@ -69,6 +70,7 @@ var causes = [numCauses]struct{ label, warning string }{
 	Plaintext:           {"plaintext", "a client speaks without TLS to a tls: address of --http-addr or --grpc-addr: use https://, or add a transport_socket to Envoy's cluster for stint"},
 	Handshake:           {"tls_handshake", "a TLS handshake on --http-addr or --grpc-addr fails: the gateway must trust --tls-cert, and with --tls-ca present a certificate that it accepts"},
 	GRPCPort:            {"grpc_port", "a request to --grpc-addr is not HTTP/2: HTTP checks belong on --http-addr, Redis clients on --addr, and the PROXY protocol must be off"},
+	BadCost:             {"bad_cost", "the header with a rule's cost is no number, so the request costs 1: make the gateway send one like 900"},
 }
 
 // warnEvery is the least time between two warnings for one cause.

@@ -1,0 +1,62 @@
+package gateway
+
+import (
+	"strings"
+
+	"github.com/stint-dev/stint/engine/limit"
+	"github.com/stint-dev/stint/server/rules"
+)
+
+// cost returns what the request costs under a rule: at least 1, because no request is free. Of a repeated header the
+// largest value counts, since one may be the caller's. ok is false if a value is no number.
+func (q *request) cost(r *rules.Request) (cost int64, ok bool) {
+	if r.CostFrom == "" {
+		return r.Cost, true
+	}
+	cost, ok = 1, true
+	for _, line := range r.CostsIn(q.Header) {
+		n, readable := parseCost(line)
+		cost, ok = max(cost, n), ok && (readable || line == "")
+	}
+	return cost, ok
+}
+
+// parseCost reads a number as programs print it, like 900, 900.0 or 9e+02. It rounds up, to at most limit.MaxUnits.
+func parseCost(text string) (n int64, ok bool) {
+	number, exponent := text, "0"
+	if e := strings.IndexAny(text, "eE"); e >= 0 {
+		number, exponent = text[:e], text[e+1:]
+	}
+	exponent, smaller := strings.CutPrefix(strings.TrimPrefix(exponent, "+"), "-")
+	whole, fraction, _ := strings.Cut(strings.TrimPrefix(number, "+"), ".")
+	if len(whole)+len(fraction) == 0 || exponent == "" || len(exponent) > 3 || !isDigits(whole) || !isDigits(fraction) || !isDigits(exponent) {
+		return 0, false
+	}
+	shift := 0
+	for i := range len(exponent) {
+		shift = 10*shift + int(exponent[i]-'0')
+	}
+	if smaller {
+		shift = -shift
+	}
+	point, roundUp := len(whole)+shift, int64(0)
+	for i := range max(point, len(whole)+len(fraction)) {
+		var digit int64
+		if i < len(whole) {
+			digit = int64(whole[i] - '0')
+		} else if i-len(whole) < len(fraction) {
+			digit = int64(fraction[i-len(whole)] - '0')
+		}
+		switch {
+		case i >= point:
+			roundUp = max(roundUp, min(digit, 1))
+		case n > limit.MaxUnits/10:
+			return limit.MaxUnits, true
+		default:
+			n = 10*n + digit
+		}
+	}
+	return min(n+roundUp, limit.MaxUnits), true
+}
+
+func isDigits(s string) bool { return strings.Trim(s, "0123456789") == "" }

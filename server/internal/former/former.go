@@ -1,0 +1,128 @@
+// Package former keeps the usage and the overrides of keys that earlier releases stored as the caller spelled them,
+// such as "bearer t1" or a whole IPv6 address.
+//
+// Such a key cannot be renamed: long values are stored as hashes, its successor may be on another shard, and older
+// nodes still write it during an upgrade. So its caller goes on counting there until it expires.
+package former
+
+import (
+	"bytes"
+	"hash/maphash"
+	"sync"
+	"sync/atomic"
+
+	"github.com/stint-dev/stint/engine"
+	"github.com/stint-dev/stint/engine/store"
+	"github.com/stint-dev/stint/server/ask"
+)
+
+// Key is the Key and the Counter that a limit had in earlier releases. It is zero if they are the same today.
+type Key struct {
+	Key, Counter []byte
+	Shared       bool // with other callers, as behind NAT64, so the usage is not this caller's
+}
+
+// claim is how strongly a stored key claims a request. Of equal claims, today's key wins.
+type claim uint8
+
+const (
+	unused claim = iota
+	counted
+	overridden
+)
+
+// knownUnused has hashes of the former keys that another node has found unused, each with its Asker. It spares a round trip.
+var knownUnused [4096]atomic.Uint64
+
+var seed = maphash.MakeSeed()
+
+// lookup is the memory of one choice.
+type lookup struct {
+	tx  engine.Tx
+	key []byte
+}
+
+var lookups = sync.Pool{New: func() any { return new(lookup) }}
+
+// Choose gives a limit its former key if that has the stronger claim.
+func Choose(a *ask.Asker, l *ask.Limit, old Key) {
+	if old.Key == nil {
+		return
+	}
+	m := lookups.Get().(*lookup)
+	defer lookups.Put(m)
+	key := m.stored(l.Policy, old.Key, old.Counter)
+	hash := maphash.Bytes(seed, key) ^ maphash.Comparable(seed, a)
+	slot := &knownUnused[hash%uint64(len(knownUnused))]
+	if slot.Load() == hash {
+		return
+	}
+	theirs, asked := m.claim(a, key)
+	if theirs == unused || theirs == counted && old.Shared {
+		if asked {
+			slot.Store(hash)
+		}
+		return
+	}
+	if ours, _ := m.claim(a, m.stored(l.Policy, l.Key, l.Counter)); theirs > ours {
+		l.Key, l.Counter = old.Key, old.Counter
+	}
+}
+
+// stored is ask.Limit.Stored, which would allocate. The result is valid until the next call.
+func (m *lookup) stored(policy, key, counter []byte) []byte {
+	if counter != nil {
+		return counter
+	}
+	m.key = engine.NamedKey(m.key[:0], policy, key)
+	return m.key
+}
+
+// claim reads this node's copy of the store. A sidecar has none and a shard only a part, so they ask the store,
+// unless it is down.
+func (m *lookup) claim(a *ask.Asker, key []byte) (c claim, asked bool) {
+	if len(key) > engine.MaxKey {
+		return unused, false
+	}
+	if a.Partial && !a.Outage() {
+		if c, ok := inspect(a, key); ok {
+			return c, true
+		}
+	}
+	a.State.BeginInto(&m.tx, 0)
+	defer m.tx.End()
+	name, _, _ := bytes.Cut(key, []byte(":"))
+	if p := m.tx.Policy(name); p != nil {
+		if _, ok := m.tx.Override(p, key); ok {
+			return overridden, false
+		}
+	}
+	if _, ok := m.tx.Inspect(key); ok {
+		return counted, false
+	}
+	return unused, false
+}
+
+// inspect bypasses the Asker, because a lookup that fails is no failed decision.
+func inspect(a *ask.Asker, key []byte) (c claim, ok bool) {
+	args := [][]byte{[]byte("INSPECT"), bytes.Clone(key)}
+	cmd, wrong := a.Table.Find(args)
+	if wrong != "" {
+		return unused, false
+	}
+	done := make(chan struct{}, 1)
+	b := store.Batch{Requests: []store.Request{{Args: args, Cmd: cmd.Index(), Proto: 2}}, Done: func(*store.Batch) { done <- struct{}{} }}
+	if !a.Store.Run(&b) {
+		<-done
+	}
+	has := func(field string) bool { return bytes.Contains(b.Out, []byte("\r\n"+field+"\r\n")) }
+	switch {
+	case b.Outcome != store.Decided || b.Why != "":
+		return unused, false
+	case has("override") && !has("override_key"): // the latter names a network, whose override holds for both keys
+		return overridden, true
+	case has("limit"):
+		return counted, true
+	}
+	return unused, true
+}
