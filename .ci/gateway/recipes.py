@@ -19,7 +19,7 @@ class Gateway(NamedTuple):
 
 GATEWAYS = {
     "nginx": Gateway("nginx.conf", ("listen 8080", "listen 127.0.0.1:8080"),
-                     ("return 204", "return 503"), 20,
+                     ("return 204; #", "return 503; #"), 20,
                      "nginx -e stderr -p . -c main.conf"),
     "Caddy": Gateway("Caddyfile", (r":8080 \{", "{\n\tadmin off\n}\n:8080 {\n\tbind 127.0.0.1"),
                      (r"\thandle_errors .*?\n\t\}", ""), 20,

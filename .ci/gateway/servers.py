@@ -72,10 +72,10 @@ def start(stack, command, port, folder, environment=None):
             time.sleep(0.05)
 
 
-def start_stint(stack, folder, rules, envoy_rules, *options):
+def start_stint(stack, folder, rules, envoy_rules, *options, durability=("--durability", "none")):
     """Starts a server with these limits. Returns its process, and its ports by their usual numbers."""
     ports = {usual: free_port() for usual in ("6390", "6380", "6382")}
     command = [ROOT / "bin/stint", "--addr", f"127.0.0.1:{ports['6390']}", "--http-addr", f"127.0.0.1:{ports['6380']}",
                "--grpc-addr", f"127.0.0.1:{ports['6382']}", "--admin-addr", f"127.0.0.1:{(last := free_port())}",
-               "--rules", rules, "--envoy-rules", envoy_rules, "--durability", "none", *options]
+               "--rules", rules, "--envoy-rules", envoy_rules, *durability, *options]
     return start(stack, command, last, folder), ports

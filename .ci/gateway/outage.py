@@ -1,0 +1,77 @@
+"""Every gateway in front of a cluster that loses its quorum, with the README's lines for CORS."""
+
+import subprocess
+
+from .checks import Caller
+from .recipes import GATEWAYS, documented, start_gateway
+from .servers import ROOT, Failure, eventually, free_port, start_api, start_stint
+
+MODES = {"error": 200, "open": 200, "closed": 503}  # what callers get without a quorum
+POLICIES = ("policies:\n  once: {sliding-log: {limit: 1, period: 1h}}\n"
+            + "".join(f"  {mode}-mode: {{sliding-log: {{limit: 1000, period: 1h}}, fail: {mode}}}\n" for mode in MODES))
+NAMES = [f"{mode}-mode" for mode in MODES] + ["once"]
+RULES = ("rules:\n- {match: {path: /private}, key: 'header:X-User', no-key: refuse, policy: once}\n"
+         "- {match: {path: /site/*}, limit: sliding-log 4 1h}\n"
+         + "".join(f"- {{match: {{header: {{X-Api-Key: {name}}}}}, policy: {name}}}\n" for name in NAMES))
+ENVOY = "domain: api\ndescriptors:\n" + "".join(f"- {{key: api_key, value: {name}, policy: {name}}}\n" for name in NAMES)
+# The line before which each gateway gets that for CORS, and its indentation.
+CORS = {"nginx": ("        default_type", 8), "Caddy": ("\t\t\turi /check", 0), "HAProxy": ("    retries 0", 4),
+        "Envoy": ("              domain: api", 14), "Traefik": ("        customRequestHeaders:(?=\n +X-Stint-Token: SECRET)", 8)}
+
+
+def want(status, caller, path="/", key="none"):
+    answer = caller.ask(path, headers={"X-Api-Key": key, "Origin": "https://app.example"})
+    if answer.status != status:
+        raise Failure(f"{path} with the key {key} gets {answer.status}, want {status}")
+    return answer
+
+
+def check_cors(caller):
+    caller.ask(headers={"X-Api-Key": "once"})
+    if want(429, caller, key="once").headers["Access-Control-Allow-Origin"] != "https://app.example":
+        raise Failure("a denial has no CORS header")
+
+
+def check_site(caller):
+    """An internal redirect counts once and keeps the headers, and nginx's own 403 is no denial."""
+    want(403, caller, "/site/empty/")
+    for left in 2, 1, 0:
+        if f";r={left};" not in (told := want(200, caller, "/site/").headers["RateLimit"] or ""):
+            raise Failure(f"RateLimit is {told!r}, want {left} left")
+    want(429, caller, "/site/")
+
+
+def test(stack, folder, report):
+    api, raft, nodes = start_api(stack), [f"127.0.0.1:{free_port()}" for _ in range(2)], []
+    for name, text in ("policies", POLICIES), ("rules", RULES), ("envoy", ENVOY):
+        (folder / f"{name}.yaml").write_text(text)
+    for i, address in enumerate(raft):
+        (home := folder / f"n{i}").mkdir()
+        nodes.append(start_stint(stack, home, folder / "rules.yaml", folder / "envoy.yaml", "--policies", folder / "policies.yaml", "--dir", home / "data",
+                                 "--node-id", f"n{i}", "--raft-addr", address, "--join", ",".join(raft), "--bootstrap-expect", "2", "--raft-insecure",
+                                 durability=()))
+    ports = nodes[0][1] | {"8000": api.server_port}
+
+    def limit():
+        return subprocess.run([ROOT / "bin/stint", "call", "--addr", f"127.0.0.1:{ports['6390']}", "LIMIT", "error-mode", "probe"], capture_output=True, text=True)
+
+    eventually("the cluster decides", lambda: limit().returncode == 0)
+    callers = []
+    for name in GATEWAYS:
+        line, indent = CORS[name]
+        added = documented(rf"\| {name} \| `([^`]*app\.example[^`]*)`", indent) + "\n" + line.partition("(?=")[0]
+        callers.append(Caller(name, start_gateway(stack, name, [(line, added)], ports, folder), 0, len(callers) + 1))
+        report(f"{name} adds CORS headers to a denial", check_cors, callers[-1])
+        if name != "Envoy":
+            report(f"{name} keeps a 403", want, 403, callers[-1], "/private")
+    (folder / "site/empty").mkdir(parents=True)
+    (folder / "site/index.html").write_text("home")
+    site = start_gateway(stack, "nginx", [("proxy_pass http://api;", f"root {folder}; index index.html;")], ports, folder)
+    report("nginx serves files", check_site, Caller("nginx", site, 0, 99))
+
+    nodes[1][0].kill()
+    eventually("the node knows of the outage", lambda: "CLUSTERDOWN" in (done := limit()).stdout + done.stderr)
+    for caller in callers:
+        for mode, status in MODES.items():
+            status = {("Traefik", "error"): 503, ("Envoy", "closed"): 429}.get((caller.name, mode), status)
+            report(f"{caller.name} without a quorum, in mode {mode}", want, status, caller, "/", f"{mode}-mode")
