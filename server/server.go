@@ -21,6 +21,7 @@ import (
 
 	"github.com/stint-dev/stint/engine"
 	"github.com/stint-dev/stint/engine/policy"
+	"github.com/stint-dev/stint/engine/share"
 	"github.com/stint-dev/stint/engine/store"
 	"github.com/stint-dev/stint/server/command"
 	"github.com/stint-dev/stint/server/internal/acl"
@@ -214,6 +215,13 @@ func New(cfg Config) (*Server, error) {
 			status := cfg.Cluster.Status()
 			return max(status.Voters, status.LikelyVoters) + others()
 		}
+		asker.Now, asker.Rules = cfg.Cluster.Now, cfg.Rules
+		asker.Serving = func() bool {
+			return cfg.Cluster.Status().Serving && !s.info.Awaited() && (asker.Troubled == nil || !asker.Troubled())
+		}
+		if g, ok := cfg.Cluster.(interface{ FormatLevel() int }); ok {
+			asker.Older = func() bool { return g.FormatLevel() > 0 && g.FormatLevel() < policy.RulesLevel } // 0: not known yet
+		}
 		asker.Refused = func(db uint8, key []byte, mode policy.FailMode, waitMs int64) {
 			tx := cfg.Keyspace.Begin(cfg.Cluster.Now())
 			defer tx.End()
@@ -228,7 +236,8 @@ func New(cfg Config) (*Server, error) {
 	if cfg.Upstream != nil {
 		s.info.Sidecar = cfg.Upstream
 		asker.Store, asker.Partial, asker.Nodes = cfg.Upstream, true, cfg.Upstream.Sidecars
-		asker.Troubled = cfg.Upstream.Troubled
+		asker.Troubled, asker.Now, asker.Told = cfg.Upstream.Troubled, s.clock.Now, new(share.Denials)
+		asker.Serving = func() bool { return cfg.Upstream.Down() == "" && cfg.Upstream.Degraded() == "" }
 	}
 	if cfg.Cluster != nil || cfg.Upstream != nil {
 		asker.Clock = func() int64 { return time.Now().UnixNano() }

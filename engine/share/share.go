@@ -4,7 +4,7 @@
 // Applications should not import it: set the failure mode of the client or the server instead.
 //
 // A Share lasts for one outage. It keeps its decisions separate from the state before the outage, and only
-// reads that. Like the engine, it has no clock, I/O or goroutines.
+// reads that. Blocks, bans and exemptions from before it are the caller's to uphold. Like the engine, it has no clock, I/O or goroutines.
 package share
 
 import (
@@ -91,7 +91,7 @@ func (tx *Tx) Limit(p *engine.Policy, key []byte, cost int64, m limit.Mode, id [
 	if p.Kind == limit.None { // Unknown, perhaps in SHADOW
 		return allowed, nil
 	}
-	p = tx.holding(p, key)
+	p, key = tx.holding(p, key)
 	d, err := tx.Tx.Limit(tx.policy(p, key, id), key, cost, m, id)
 	d.Result = notNever(d.Result, cost, p.Limit.A)
 	return d, err
@@ -99,13 +99,11 @@ func (tx *Tx) Limit(p *engine.Policy, key []byte, cost int64, m limit.Mode, id [
 
 // LimitAll is engine.Tx.LimitAll with a part of each policy's limit.
 func (tx *Tx) LimitAll(all []engine.Request) (refused int, err error) {
-	for i := range all {
-		all[i].Policy = tx.holding(all[i].Policy, all[i].Key)
-	}
 	parts := slices.Clone(all)
 	for i := range parts {
 		r := &parts[i]
-		if r.Policy == &Unknown {
+		r.Policy, r.Key = tx.holding(r.Policy, r.Key)
+		if all[i].Policy = r.Policy; r.Policy.Kind == limit.None {
 			r.Policy, r.Cost = &anyLimit, 0 // every limit allows this
 		} else {
 			r.Policy = tx.policy(r.Policy, r.Key, r.ID)
@@ -114,7 +112,7 @@ func (tx *Tx) LimitAll(all []engine.Request) (refused int, err error) {
 	refused, err = tx.Tx.LimitAll(parts)
 	for i := range all {
 		r := &all[i]
-		if r.Decision = parts[i].Decision; r.Policy == &Unknown {
+		if r.Decision = parts[i].Decision; r.Policy.Kind == limit.None {
 			r.Decision = allowed
 		}
 		r.Result = notNever(r.Result, r.Cost, r.Policy.Limit.A)
@@ -132,34 +130,21 @@ func notNever(r limit.Result, cost, whole int64) limit.Result {
 	return r
 }
 
-// policy is p with a part of its limit, for a decision on key. A key that was banned before the outage stays so.
+// policy is p with a part of its limit, for a decision on key.
 func (tx *Tx) policy(p *engine.Policy, key, id []byte) *engine.Policy {
 	own := p.Policy
 	own.Limit = tx.part(key, own, id)
-	part := engine.NewPolicy(own)
-	if p.Ban.After > 0 {
-		if ms := tx.before(key).BanMs; ms > 0 {
-			_ = tx.Ban(&part, key, ms*1_000_000) // without memory for a ban, the limit decides
-		}
-	}
-	return &part
+	return new(engine.NewPolicy(own))
 }
 
-// holding is the policy that holds for key by an exception from before the outage. One that needs no limit
-// is taken over, so that it decides here too.
-func (tx *Tx) holding(p *engine.Policy, key []byte) *engine.Policy {
+// holding returns the policy and the counter that an override from before the outage gives to key.
+func (tx *Tx) holding(p *engine.Policy, key []byte) (*engine.Policy, []byte) {
 	if tx.agreed == nil || p.Usual == nil {
-		return p
+		return p, key
 	}
 	defer tx.agreed.End()
-	o, under := tx.agreed.Applying(p, key)
-	tx.agreed.End()
-	if under != nil && o.Rule.Decides() {
-		_ = tx.SetOverride(p, key, o) // without memory for it, the limit decides
-		return p
-	}
-	tx.DeleteOverride(p, key) // an earlier request with this key may have come from another address
-	return tx.agreed.Holding(p, key)
+	key = tx.agreed.CounterFor(p, key)
+	return tx.agreed.Holding(p, key), key
 }
 
 // part is this process's part of p's limit, for a decision on key. id is that of a lease.

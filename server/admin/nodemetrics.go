@@ -81,7 +81,7 @@ func (m metrics) policies(s *introspect.Server) {
 			m.counter("rule_matches_total", "Requests or Envoy descriptors that each rule has matched on this node.", n, "option", option, "rule", name, "match", match)
 		})
 	}
-	m.failed(s.Asker.Counts(), s.Asker.State)
+	m.failed(modeCounts(s), s.Asker.State)
 	for cause, n := range s.Asker.Errors.All() {
 		m.counter("check_errors_total", "Checks that got an error, by cause. A caller that fails open has not limited them.", n, "cause", cause)
 	}

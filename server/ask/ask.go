@@ -11,6 +11,7 @@ import (
 
 	"github.com/stint-dev/stint/engine"
 	"github.com/stint-dev/stint/engine/policy"
+	"github.com/stint-dev/stint/engine/share"
 	"github.com/stint-dev/stint/engine/store"
 	"github.com/stint-dev/stint/server/command"
 	"github.com/stint-dev/stint/server/internal/checkerr"
@@ -36,11 +37,21 @@ type Asker struct {
 	Partial bool
 	// Troubled, if not nil, reports that an outage goes on although a batch was decided, as from a sidecar's loans.
 	Troubled func() bool
+	// Serving, if not nil, reports that the store can decide. With it, an outage also ends without a request.
+	Serving func() bool
 
 	Mode  policy.FailMode  // answers decisions whose policy has no mode of its own
 	Nodes func() int       // number of nodes that share each limit in mode local
 	State *engine.Keyspace // as all nodes last agreed on it
-	Clock func() int64     // unix ns
+	Clock func() int64     // times outages, unix ns
+	Now   func() int64     // the time of decisions, unix ns; nil: Clock
+
+	// Told, if not nil, remembers the blocks and bans in the store's replies, for a State that has none.
+	Told *share.Denials
+	// Rules, if not nil, are those of this node's files.
+	Rules command.Rules
+	// Older, if not nil, reports that the cluster's format level is below policy.RulesLevel.
+	Older func() bool
 
 	// File returns a policy from this node's policies file, for a node that knows no state yet; nil: there is
 	// no file.
@@ -81,6 +92,10 @@ type Batch struct {
 	// FailDefault leaves the choice to the policy.
 	Modes [][]policy.FailMode
 
+	// Fallback says that the caller can try another node. The answer of a failure mode to a request that was not
+	// applied then comes in an array, after the text of the CLUSTERDOWN error.
+	Fallback bool
+
 	done  chan struct{}
 	start int // of its replies in Out
 }
@@ -115,6 +130,9 @@ func (a *Asker) run(b *Batch) {
 func (a *Asker) settle(b *Batch) store.Outcome {
 	switch b.Outcome {
 	case store.Decided:
+		if a.Told != nil {
+			a.listen(b)
+		}
 		if b.Applied = true; a.Partial && b.Why != "" {
 			return a.settlePart(b)
 		}
@@ -156,8 +174,7 @@ func (a *Asker) standIn(b *Batch, i int, outcome store.Outcome) store.Outcome {
 	}
 	how := a.how(r, modes)
 	switch {
-	case how.mode != policy.FailError && outcome != store.NotApplied:
-		b.Out = a.answer(r, how.mode, b.Out)
+	case outcome != store.NotApplied && a.answerInto(b, r, how.mode):
 	case b.Unrelated && b.Reason().Cause == store.CauseSomeKeys:
 		how.mode = policy.FailError
 		a.fail(b, i, command.ErrDown(b.Why))
@@ -170,6 +187,20 @@ func (a *Asker) standIn(b *Batch, i int, outcome store.Outcome) store.Outcome {
 	}
 	a.count(how)
 	return outcome
+}
+
+// answerInto appends the answer of a mode to the batch's replies, and reports whether it has one.
+func (a *Asker) answerInto(b *Batch, r *store.Request, mode policy.FailMode) bool {
+	w := resp.Writer{B: b.Out}
+	if b.Fallback {
+		w.Array(2)
+		w.Simple(command.ErrDown(b.Why)) // some clients stop reading an array at an error
+	}
+	out, ok := a.answer(r, mode, w.B)
+	if ok {
+		b.Out = out
+	}
+	return ok
 }
 
 // settlePart answers those requests of a batch that a Partial store has not decided, and keeps the other replies.

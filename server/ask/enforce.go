@@ -86,7 +86,7 @@ func (a *Asker) enforceInOutage(q *question, limits []Limit) (answer.Decision, b
 			rest = append(rest, limits[i])
 		}
 	}
-	if len(aside) == 0 || a.FailMode(rest) == policy.FailOpen {
+	if len(aside) == 0 || a.FailMode(rest) == policy.FailOpen || a.denied(limits) {
 		return a.conclude(q, limits)
 	}
 	why := q.batch.Reason()
@@ -117,6 +117,9 @@ func despiteError(d answer.Decision, cause error) (answer.Decision, bool, error)
 	return d, refused, cause
 }
 
+// errUndecided is the cause for the other limits of a request that a block or a ban has denied in mode error.
+var errUndecided error = &Error{Text: "a limit in failure mode error was not decided", Down: true}
+
 // enforced reads the rows of ENFORCE.
 func (a *Asker) enforced(q *question, limits []Limit, r *replies) (d answer.Decision, ok bool, cause error) {
 	d = answer.Decision{Allowed: true, Limits: make([]answer.Limit, len(limits))}
@@ -142,7 +145,7 @@ func (a *Asker) enforced(q *question, limits []Limit, r *replies) (d answer.Deci
 		}
 	}
 	if failed {
-		return despiteError(d, cause)
+		return despiteError(d, cmp.Or(cause, errUndecided))
 	}
 	return d, true, cause
 }
@@ -166,14 +169,16 @@ func (a *Asker) enforceByLimits(limits []Limit) (answer.Decision, bool, error) {
 }
 
 // Undecided answers limits after Limits has failed with err, and returns what Enforce does. In mode open a request
-// passes even if it may have been counted.
+// passes even if it may have been counted. Blocks, bans and exemptions hold.
 func (a *Asker) Undecided(limits []Limit, err error) (d answer.Decision, ok bool, cause error) {
 	mode := a.FailMode(limits)
-	if mode == policy.FailError || mode == policy.FailDefault {
-		return answer.Decision{Wait: time.Second}, false, err
-	}
-	if d.Allowed = mode == policy.FailOpen; !d.Allowed {
-		mode, d.Wait = policy.FailClosed, time.Second
+	switch mode {
+	case policy.FailError, policy.FailDefault:
+		if mode = policy.FailError; !a.denied(limits) {
+			return answer.Decision{Wait: time.Second}, false, err
+		}
+	case policy.FailLocal:
+		mode = policy.FailClosed
 	}
 	// Ask has counted only what was not applied. A single node has no Clock and no outages: it loses a decision only
 	// after it has stopped.
@@ -183,9 +188,21 @@ func (a *Asker) Undecided(limits []Limit, err error) (d answer.Decision, ok bool
 		how.mode = mode
 		a.count(how)
 	}
+	d.Allowed = true
 	for i := range limits {
-		l := &limits[i]
-		d.Limits = append(d.Limits, answer.Limit{Name: string(l.Policy), Allowed: d.Allowed, Wait: d.Wait, Reason: mode.String(), Shadow: l.Apart.watches()})
+		of := &limits[i]
+		l := answer.Limit{Name: string(of.Policy), Allowed: true, Reason: mode.String(), Shadow: of.Apart.watches() || mode == policy.FailError}
+		if s, ok := a.standingOf(0, of); ok {
+			l.Allowed, l.Reason, l.Shadow = s.Allowed > 0, s.Reason.String(), of.Apart.watches()
+			l.Quota, l.Remaining, l.Wait, l.Reset = s.Limit, s.Remaining, wait(s.WaitMs), wait(s.ResetMs)
+		} else if mode == policy.FailClosed && a.FailMode(limits[i:i+1]) != policy.FailOpen {
+			l.Allowed, l.Wait = false, time.Second
+		} else if mode == policy.FailClosed {
+			l.Reason = policy.FailOpen.String()
+		}
+		if d.Limits = append(d.Limits, l); !l.Allowed && (!l.Shadow || l.Reason == mode.String()) {
+			d.Allowed, d.Wait = false, time.Duration(max(uint64(d.Wait), uint64(l.Wait))) // Never, which is −1, is the longest
+		}
 	}
 	return d, true, err
 }

@@ -2,6 +2,7 @@ package ask
 
 import (
 	"cmp"
+	"slices"
 
 	"github.com/stint-dev/stint/engine"
 	"github.com/stint-dev/stint/engine/limit"
@@ -27,15 +28,24 @@ func (a *Asker) how(r *store.Request, modes []policy.FailMode) answering {
 		return answering{mode: policy.FailError}
 	}
 	how := answering{mode: a.Mode, decision: true}
+	var exempt []bool // such a limit needs no mode, so it makes that of the others no stricter
+	a.eachLimit(r, func(l Limit) {
+		d, _ := a.standingOf(r.DB, &l)
+		exempt = append(exempt, d.Reason == engine.ReasonExempt)
+	})
+	first, others := true, slices.Contains(exempt, false)
 	for i, name := range policies(r.Args) {
+		if others && i < len(exempt) && exempt[i] {
+			continue
+		}
 		own := policy.FailDefault
 		if i < len(modes) {
 			own = modes[i]
 		} else if inShadow(r.Args) {
 			own = policy.FailOpen
 		}
-		if h := a.under(name, own); i == 0 || strictness[h.mode] > strictness[how.mode] {
-			how = h
+		if h := a.under(name, own); first || strictness[h.mode] > strictness[how.mode] {
+			how, first = h, false
 		}
 	}
 	return how
@@ -74,14 +84,7 @@ func (a *Asker) ownMode(l *Limit) policy.FailMode {
 
 // inShadow reports whether a request is a LIMIT with the option SHADOW.
 func inShadow(args [][]byte) bool {
-	for i := 3; i < len(args) && command.EqualFold(args[0], "LIMIT"); i++ {
-		if command.EqualFold(args[i], "ID") {
-			i++
-		} else if command.EqualFold(args[i], "SHADOW") {
-			return true
-		}
-	}
-	return false
+	return command.EqualFold(args[0], "LIMIT") && option(args, "SHADOW") > 0
 }
 
 // under returns how to answer a decision under a policy, which arg names as in LIMIT. own is the mode that
@@ -115,34 +118,76 @@ func (a *Asker) under(arg []byte, own policy.FailMode) answering {
 func (a *Asker) policy(name []byte) *engine.Policy {
 	tx := a.State.Begin(0)
 	defer tx.End()
-	if p := tx.Policy(name); p != nil || a.File == nil {
+	switch p := tx.Policy(name); {
+	case p != nil:
 		return p
+	case policy.IsRule(name):
+		tx.End()
+		return a.rule(name)
+	case a.File != nil:
+		return a.File(name)
 	}
-	return a.File(name)
+	return nil
+}
+
+// rule stands for the record of a rule that the leader has not stored yet; nil if this node has no such rule.
+func (a *Asker) rule(name []byte) *engine.Policy {
+	if a.Rules == nil || !a.countsUnderRules() {
+		return nil
+	}
+	p, ok := a.Rules.Limit(name, nil)
+	if !ok {
+		return nil
+	}
+	p.Name = string(name)
+	return new(engine.NewPolicy(p))
+}
+
+// countsUnderRules is false while the counters of rules are under their former keys, as older nodes need them.
+func (a *Asker) countsUnderRules() bool { return a.Older == nil || !a.Older() }
+
+// now is the time of decisions, unix ns. A single node has no clock here, and takes that of its state.
+func (a *Asker) now() int64 {
+	switch {
+	case a.Now != nil:
+		return a.Now()
+	case a.Clock != nil:
+		return a.Clock()
+	}
+	return 0
 }
 
 // policyOrUnknown is policy, but returns share.Unknown for a name that only the other nodes may know.
 func (a *Asker) policyOrUnknown(name []byte) *engine.Policy {
 	p := a.policy(name)
-	if p == nil && policy.CheckName(name) == nil {
+	if p == nil && (policy.CheckName(name) == nil || policy.IsRule(name) && a.countsUnderRules()) {
 		return &share.Unknown
 	}
 	return p
 }
 
-// answer appends what a mode answers to a decision, or the error if its arguments are wrong.
-func (a *Asker) answer(r *store.Request, mode policy.FailMode, out []byte) []byte {
+// answer appends what a mode answers to a decision, or the error if its arguments are wrong. Mode error has an answer
+// only if a block or a ban denies the request, because callers may fail open after an error.
+func (a *Asker) answer(r *store.Request, mode policy.FailMode, out []byte) (_ []byte, ok bool) {
+	if a.Table.All[r.Cmd].Policies == nil {
+		return out, false
+	}
 	d := recorder{outright{a, mode}, func(key []byte, waitMs int64) {
 		if a.Refused != nil {
 			a.Refused(r.DB, key, mode, waitMs)
 		}
 	}}
 	if mode == policy.FailLocal {
-		tx := a.share().Begin(a.Clock(), r.DB)
+		tx := a.share().Begin(a.now(), r.DB)
 		defer tx.End()
 		d.Decider = byShare{tx, a}
 	}
-	return a.Table.Answer(r, d, mode, out)
+	u := &upholder{Decider: d, asker: a, db: r.DB}
+	reply := a.Table.Answer(r, u, mode, out)
+	if mode == policy.FailError && !u.denied {
+		return out, false
+	}
+	return reply, true
 }
 
 // byShare decides with this node's share of each limit.
@@ -153,7 +198,7 @@ type byShare struct {
 
 func (b byShare) Policy(name []byte) *engine.Policy { return b.asker.policyOrUnknown(name) }
 
-// outright allows everything in mode open and nothing in mode closed, whatever is left of the limit.
+// outright allows nothing in mode closed and otherwise everything, whatever is left of the limit.
 type outright struct {
 	asker *Asker
 	mode  policy.FailMode

@@ -53,7 +53,7 @@ func (a *Asker) decided() {
 	if !o.active.Load() {
 		return
 	}
-	if since := a.Clock() - o.last.Load(); since >= 0 && since < calm || a.Troubled != nil && a.Troubled() || !o.active.Swap(false) {
+	if a.recent() || a.Troubled != nil && a.Troubled() || !o.active.Swap(false) {
 		return
 	}
 	o.mu.Lock()
@@ -66,7 +66,20 @@ func (a *Asker) decided() {
 }
 
 // Outage reports whether failure modes answer now.
-func (a *Asker) Outage() bool { return a.outage.active.Load() }
+func (a *Asker) Outage() bool {
+	o := &a.outage
+	if !o.active.Load() || a.Serving == nil || !a.Serving() {
+		return o.active.Load()
+	}
+	a.decided() // an idle node has no decision that would end it
+	return o.active.Load() && a.recent()
+}
+
+// recent reports whether a batch was not decided within calm.
+func (a *Asker) recent() bool {
+	since := a.Clock() - a.outage.last.Load()
+	return since >= 0 && since < calm
+}
 
 // Failing reports whether a mode other than error has answered within the last second. Such an answer looks like a
 // decision to its caller, and a node can give it while its leader and all shards seem well.
@@ -149,12 +162,13 @@ func (a *Asker) count(how answering) {
 
 // Counts returns the answers of failure modes by policy and mode.
 func (a *Asker) Counts() []ModeCount {
+	active := a.Outage()
 	o := &a.outage
 	o.mu.Lock()
 	defer o.mu.Unlock()
 	var all []ModeCount
 	for of, n := range o.counts {
-		of.Answered, of.Active = n.answered, n.outage == o.number && o.active.Load()
+		of.Answered, of.Active = n.answered, n.outage == o.number && active
 		all = append(all, of)
 	}
 	slices.SortFunc(all, func(a, b ModeCount) int {

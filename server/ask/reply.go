@@ -32,7 +32,7 @@ func (r *replies) item() (kind byte, n int64, text []byte) {
 	}
 	switch {
 	case r.damaged:
-	case kind == ':', kind == '*', kind == '$' && n < 0:
+	case kind == ':', kind == '*', kind == '_', kind == '$' && n < 0:
 		return kind, n, nil
 	case kind == '$' && n <= int64(len(r.rest))-2:
 		text, r.rest = r.rest[:n], r.rest[n+2:]

@@ -22,6 +22,8 @@ type Conn struct {
 	Proto uint8 // RESP version replies are written in
 	DB    uint8 // selected database
 
+	Fallback bool // HELLO FALLBACK: see ask.Batch.Fallback
+
 	Name    string // CLIENT SETNAME
 	LibName string // CLIENT SETINFO LIB-NAME
 	LibVer  string // CLIENT SETINFO LIB-VER

@@ -110,7 +110,7 @@ func (c *Ctx) readEnforced(l *enforced, words [][]byte, fallback policy.FailMode
 		if p == &l.own && policy.IsRule(counter) {
 			wrong = c.countUnderRule(l, counter)
 		}
-		if p.Usual != nil {
+		if p.Usual != nil || c.fail != policy.FailDefault { // a sidecar knows of blocks that its copy of p does not show
 			l.own, p = *p, &l.own
 			if p.From, _ = policy.ParseNetwork(words[6]); c.Tx != nil {
 				l.Key = c.Tx.CounterFor(p, l.Key)

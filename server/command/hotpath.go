@@ -144,9 +144,13 @@ func (e *Executor) Execute(tx *engine.Tx, requests []store.Request, out []byte) 
 }
 
 // Answer runs one request that the store could not decide, with by in place of the store, and appends the
-// reply. LIMIT and LIMITALL reply the mode as the reason. The command must have Policies.
+// reply. LIMIT and LIMITALL reply the mode as the reason. The command must have Policies. If by has a method
+// Rules, commands see those rules.
 func (t *Table) Answer(r *store.Request, by Decider, mode policy.FailMode, out []byte) []byte {
 	c := &Ctx{by: by, fail: mode, cmd: t.All[r.Cmd], Args: r.Args, DB: r.DB, W: resp.Writer{B: out, Proto: r.Proto}}
+	if by, ok := by.(interface{ Rules() Rules }); ok {
+		c.rules = by.Rules()
+	}
 	c.cmd.Run(c)
 	return c.W.B
 }

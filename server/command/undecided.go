@@ -123,6 +123,7 @@ func (c *Ctx) why(r engine.Reason, by policy.FailMode) string {
 	switch {
 	case by != policy.FailDefault:
 		return by.String()
+	case r == engine.ReasonBlocked, r == engine.ReasonBanned, r == engine.ReasonExempt: // these hold in an outage too
 	case c.fail != policy.FailDefault:
 		return c.fail.String()
 	}

@@ -17,8 +17,8 @@ func (s *Server) connectionCommands() []command.Command {
 	return []command.Command{
 		{
 			Name: "hello", Group: "connection", Since: "0.1.0",
-			Syntax:  "[protover [AUTH username password] [SETNAME clientname]]",
-			Summary: "Chooses the version of the protocol, and can give the password and a name",
+			Syntax:  "[protover [AUTH username password] [SETNAME clientname] [FALLBACK]]",
+			Summary: "Chooses the version of the protocol, and can give the password and a name. With FALLBACK, the answer of a failure mode comes in an array after the text of its CLUSTERDOWN error",
 			Arity:   -1, Flags: command.Fast | command.NoAuth, Conn: s.hello, Secret: helloSecret,
 		},
 		{
@@ -120,7 +120,7 @@ func (s *Server) hello(c *command.ConnCtx) {
 		args = args[1:]
 	}
 	var user, password, name []byte
-	var hasAuth, hasName bool
+	var hasAuth, hasName, fallback bool
 	for len(args) > 0 {
 		switch {
 		case command.EqualFold(args[0], "AUTH") && len(args) >= 3:
@@ -129,6 +129,8 @@ func (s *Server) hello(c *command.ConnCtx) {
 		case command.EqualFold(args[0], "SETNAME") && len(args) >= 2:
 			name, hasName = args[1], true
 			args = args[2:]
+		case command.EqualFold(args[0], "FALLBACK"):
+			fallback, args = true, args[1:]
 		default:
 			c.W.Error("ERR Syntax error in HELLO option " + policy.Quote(args[0]))
 			return
@@ -148,7 +150,7 @@ func (s *Server) hello(c *command.ConnCtx) {
 	if hasName {
 		c.Conn.Name = string(name)
 	}
-	c.Conn.Proto = proto
+	c.Conn.Proto, c.Conn.Fallback = proto, fallback
 	c.W.Proto = proto
 	c.W.Value(resp.Map{
 		"server", "redis", "version", RedisVersion, "proto", int(proto), "id", int(c.Conn.ID),

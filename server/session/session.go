@@ -400,6 +400,7 @@ func (s *Session) batch(items []store.Request, brief bool) int {
 func (s *Session) runBatch(w *work, requests []store.Request, out []byte) ([]byte, int) {
 	b := w.batch
 	b.Requests, b.Out, b.Applied, b.OwnShard = requests, out, s.pipe.applied, s.port != nil
+	b.Fallback = s.conn.Fallback
 	b.Unrelated, b.Continued = s.conn.Name == upstream.ClientName, s.pipe.cut || w.next+len(requests) < len(w.items)
 	b.Atomic = len(requests) == 1 && s.command(requests[0].Cmd).Flags&command.Atomic != 0
 	var audited []audit.Line

@@ -1,0 +1,36 @@
+package admin
+
+import (
+	"github.com/stint-dev/stint/engine/policy"
+	"github.com/stint-dev/stint/server/ask"
+	"github.com/stint-dev/stint/server/introspect"
+)
+
+// modeCounts returns the answers of failure modes. An alert sees an increase only in a series that exists before it,
+// so a node that can have outages counts every mode of every policy and algorithm from 0: a rule may choose any.
+func modeCounts(s *introspect.Server) []ask.ModeCount {
+	all := s.Asker.Counts()
+	if s.Cluster == nil && s.Sidecar == nil || s.Asker.State == nil {
+		return all
+	}
+	known := make(map[ask.ModeCount]bool, len(all))
+	for _, c := range all {
+		known[ask.ModeCount{Policy: c.Policy, Mode: c.Mode}] = true
+	}
+	add := func(name string) {
+		for _, mode := range policy.FailModes {
+			if zero := (ask.ModeCount{Policy: name, Mode: mode}); !known[zero] {
+				all, known[zero] = append(all, zero), true
+			}
+		}
+	}
+	tx := s.Asker.State.Begin(0)
+	defer tx.End()
+	for _, p := range append(tx.Policies(), tx.Rules()...) {
+		add(p.Name)
+	}
+	for _, algorithm := range policy.Algorithms() {
+		add(algorithm.Word)
+	}
+	return all
+}
