@@ -155,6 +155,12 @@ func (c *Catalog) Keys(name, caller []byte) (keys []string) {
 	s.eachDescriptor(name, func(domain []byte, path []*descriptor) {
 		if entries := entriesFor(path, caller, from.IsSingleIP()); entries != nil && isAddress == from.IsSingleIP() {
 			add(rulekey.Descriptor(domain, entries))
+			for i, e := range entries {
+				if string(e.Value) != path[i].value {
+					entries[i].Value = rulekey.Respell(string(e.Key), string(e.Value))
+				}
+			}
+			add(rulekey.Descriptor(domain, entries))
 		}
 	})
 	slices.Sort(keys)

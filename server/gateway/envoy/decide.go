@@ -33,7 +33,7 @@ func (h *Handler) decide(ctx context.Context, r *request) (d answer.Decision, er
 	if err := h.find(r); err != nil {
 		return d, err
 	}
-	limits := r.limits()
+	limits := r.limits(h.Asker)
 	if len(limits) > maxLimits {
 		return d, errManyLimits
 	}
@@ -56,12 +56,15 @@ func (h *Handler) decide(ctx context.Context, r *request) (d answer.Decision, er
 }
 
 // limits returns what is checked for the descriptors that are limited. It is called once.
-func (r *request) limits() []ask.Limit {
+func (r *request) limits(a *ask.Asker) []ask.Limit {
 	client := r.client()
 	for i := range r.descriptors {
 		if x := &r.descriptors[i]; x.limited() {
 			x.setCost(r.hits)
 			r.asked = append(r.asked, x.asked(r.domain, client))
+			if x.spelled != nil {
+				x.countRespelled(a, &r.asked[len(r.asked)-1], r.domain)
+			}
 		}
 	}
 	return r.asked
@@ -98,6 +101,7 @@ func (r *request) find(all *rules.Envoy) (err error) {
 			x.inFile = l.Policy
 		}
 		if x.limit != nil {
+			r.respell(x, all)
 			x.limit.Origin.Count()
 			replaced = append(replaced, x.limit.Replaces...)
 		}

@@ -23,7 +23,7 @@ func Matches(all *rules.Envoy, domain []byte, descriptors [][]rules.EnvoyEntry) 
 	if err := r.find(all); err != nil {
 		return nil, err
 	}
-	matches, limits := make([]Match, len(descriptors)), r.limits()
+	matches, limits := make([]Match, len(descriptors)), r.limits(nil)
 	if len(limits) > maxLimits {
 		return nil, errManyLimits
 	}

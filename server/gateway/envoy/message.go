@@ -25,6 +25,7 @@ type request struct {
 	hits        uint32 // for descriptors that name none; 0: one
 
 	asked []ask.Limit // room for limits
+	value []byte      // room for respell
 }
 
 // requests keeps the memory of requests of a usual size.
@@ -47,7 +48,7 @@ func (r *request) release() {
 		*x = descriptor{entries: x.entries[:0]}
 	}
 	clear(r.asked)
-	*r = request{descriptors: r.descriptors[:0], asked: r.asked[:0]}
+	*r = request{descriptors: r.descriptors[:0], asked: r.asked[:0], value: r.value[:0]}
 	requests.Put(r)
 }
 
@@ -60,11 +61,12 @@ type descriptor struct {
 	refund   bool // they are given back
 
 	// What is found and decided for it:
-	limit  *rules.EnvoyLimit // nil: none
-	inFile []byte            // the limit that the rules have, which an override replaces
-	cost   int64
-	apart  ask.Apart
-	answer *answer.Limit // nil: there is nothing to decide
+	limit   *rules.EnvoyLimit  // nil: none
+	spelled []rules.EnvoyEntry // the entries of its key, if they are not those that were sent
+	inFile  []byte             // the limit that the rules have, which an override replaces
+	cost    int64
+	apart   ask.Apart
+	answer  *answer.Limit // nil: there is nothing to decide
 }
 
 // override is a limit that the request brings.

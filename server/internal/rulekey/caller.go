@@ -54,3 +54,6 @@ func ParsePrefix(value []byte) (p caller.Prefix) {
 	}
 	return p
 }
+
+// Respell returns the value of a descriptor's entry as it is counted.
+func Respell(name, value string) []byte { return caller.Prefix{}.AppendValue(nil, name, value) }
