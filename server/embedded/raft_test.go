@@ -124,7 +124,7 @@ func TestFailureModesKeepPoliciesThroughARestartWithoutAQuorum(t *testing.T) {
 	for _, c := range []struct{ last, want string }{
 		{"POLICY SET api 3000 1/d FAIL closed", "[0 3000 0 1000 0 closed]"},
 		{"POLICY SET api 9 1/d", "[1 3 2 0 259200000 local]"},
-		{"OVERRIDE SET api alice BLOCK", "[0 1000 0 1000 -1 local]"},
+		{"OVERRIDE SET api alice BLOCK", "[0 3000 0 -1 -1 blocked]"},
 	} {
 		t.Run(c.last, func(t *testing.T) {
 			testnet.Bubble(t, func(t *testing.T, sim *testnet.Network) {

@@ -301,6 +301,9 @@ func TestALostShardAffectsOnlyItsLimitsAndCatchesUp(t *testing.T) {
 		}
 
 		startReady(t, second.cfg)
+		testnet.Eventually(t, "the shard decides", func() bool { // until then, the first one upholds the block itself
+			return strings.HasSuffix(said(t, r, "LIMIT "+lost("live")+" 1 PEEK"), "ok]")
+		})
 		testnet.Eventually(t, "the shard has the changes", func() bool {
 			return strings.HasSuffix(said(t, r, "LIMIT "+lost("live")+" 1 PEEK FROM 10.2.0.1"), "blocked]")
 		})

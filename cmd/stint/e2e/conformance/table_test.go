@@ -177,7 +177,10 @@ var table = []section{
 			gets("old", "ok ok ok"), loseQuorum, gets("old", "local local-refused"), gets("bob", "local local local-refused"),
 		}, nil},
 		{"local keeps bans", limit{n: 1, fail: "local", ban: true}, steps{
-			gets("ann", "ok quota banned"), override("ann", 30), loseQuorum, gets("ann", "local-refused"),
+			gets("ann", "ok quota banned"), override("ann", 30), loseQuorum, gets("ann", "banned"),
+		}, nil},
+		{"open keeps bans", limit{n: 1, fail: "open", ban: true}, steps{
+			gets("ann", "ok quota banned"), loseQuorum, gets("ann", "banned"), gets("bob", "open"),
 		}, nil},
 		{"shadow", limit{n: 1, shadow: true}, steps{
 			loseQuorum, gets("ann", "open open"),
@@ -193,7 +196,7 @@ var table = []section{
 		}, nil},
 		{"overrides", limit{n: 3}, steps{
 			override("ann", 6), override("vip", "OPEN"), override("198.51.100.0/24", "BLOCK"), loseQuorum,
-			gets("ann", "local local local-refused"), gets("vip", "local local"), gets("198.51.100.7", "local-refused"),
+			gets("ann", "local local local-refused"), gets("vip", "exempt exempt"), gets("198.51.100.7", "blocked"),
 		}, nil},
 		{"error", limit{n: 1, fail: "error"}, steps{
 			loseQuorum, gets("ann", "down"),
