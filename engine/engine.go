@@ -89,6 +89,7 @@ type Keyspace struct {
 	bans      *Notes
 	tooCostly *Notes
 	sweepAt   atomic.Uint32
+	reaper    reaper
 
 	viewing atomic.Bool        // a Frozen is open
 	cutting atomic.Bool        // a Cut is not finished
@@ -262,8 +263,8 @@ func (ks *Keyspace) UsedMemory() int64 { return ks.budget.Used() }
 // SetMaxMemory changes Options.MaxMemory. Existing keys stay.
 func (ks *Keyspace) SetMaxMemory(bytes int64) { ks.budget.SetMax(bytes) }
 
-// Sweep frees the memory of buckets that are full again. It works in small steps; each locks one shard for
-// one page of a table. It reports whether it found some, so that the caller continues sooner. No command can
+// Sweep frees the memory of buckets that are full again, and of the overrides of deleted policies. It works in small
+// steps; each locks one shard for one page of a table. It reports whether it found some, so that the caller continues sooner. No command can
 // see whether a full bucket was swept.
 func (ks *Keyspace) Sweep(steps int) (more bool) {
 	ks.budget.Settle()
@@ -279,7 +280,7 @@ func (ks *Keyspace) Sweep(steps int) (more bool) {
 		}
 		sh.mu.Unlock()
 	}
-	return more
+	return ks.reap(steps) || more
 }
 
 // reclaim frees the memory of full keys in all tables after ErrOOM, and reports whether there were any. Then

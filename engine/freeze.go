@@ -4,6 +4,7 @@ import (
 	"errors"
 	"math"
 
+	"github.com/stint-dev/stint/engine/data"
 	"github.com/stint-dev/stint/engine/internal/codec"
 	"github.com/stint-dev/stint/engine/internal/statehash"
 	"github.com/stint-dev/stint/engine/limit"
@@ -27,6 +28,7 @@ type Frozen struct {
 	ks       *Keyspace
 	latest   int64
 	policies *policy.Set // nil after they were shown
+	owners   *policy.Set // the same, to the end
 	tables   []shardTable
 	at       int // tables before this are done
 	closed   bool
@@ -44,6 +46,7 @@ func (ks *Keyspace) Freeze() (*Frozen, error) {
 	ks.lockAll()
 	defer ks.unlockAll()
 	f.latest, f.policies = ks.Latest(), ks.policies.Load()
+	f.owners = f.policies
 	for i := range ks.shards {
 		sh := &ks.shards[i]
 		for db, t := range sh.tables {
@@ -77,6 +80,7 @@ func (f *Frozen) Append(dst []byte, max int) (out []byte, more bool) {
 // walk shows keys until there are max bytes, and reports whether there are more. size returns the current
 // number of bytes.
 func (f *Frozen) walk(max int, size func() int, put func(db uint8, key []byte, v *limit.Value), saved func(db uint8, key, value []byte)) (more bool) {
+	scratch := new(data.Value) // orphans are left out, because nodes free them at different times
 	for f.at < len(f.tables) {
 		if size() >= max {
 			return true
@@ -84,11 +88,18 @@ func (f *Frozen) walk(max int, size func() int, put func(db uint8, key []byte, v
 		p := &f.tables[f.at]
 		var large codec.Large
 		showPut := func(key []byte, v *limit.Value) {
-			if !large.Take(key, v) {
+			if !(p.db == codec.Overrides && isOrphan(f.owners, key, v, scratch)) && !large.Take(key, v) {
 				put(p.db, key, v)
 			}
 		}
-		showSaved := func(key, value []byte) { saved(p.db, key, value) }
+		showSaved := func(key, value []byte) {
+			if p.db == codec.Overrides {
+				if v, _, err := limit.DecodeValue(value); err == nil && isOrphan(f.owners, key, &v, scratch) {
+					return
+				}
+			}
+			saved(p.db, key, value)
+		}
 		p.sh.mu.Lock()
 		end := min(max, size()+frozenBytes)
 		more := true

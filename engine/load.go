@@ -13,6 +13,9 @@ import (
 //
 // Errors wrap ErrDamaged or ErrVersion. The changes before the error are then applied.
 func (ks *Keyspace) Load(chunk []byte) error {
+	ks.reaper.mu.Lock() // until the chunk's policies are in place, their overrides look like orphans
+	defer ks.reaper.mu.Unlock()
+	ks.reaper.restart() // the last process may have stopped before it had freed all
 	defer ks.budget.Rebase()
 	latest := ks.Latest()
 	var changed *policy.Set // nil: unchanged

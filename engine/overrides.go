@@ -6,7 +6,6 @@ import (
 
 	"github.com/stint-dev/stint/engine/data"
 	"github.com/stint-dev/stint/engine/internal/codec"
-	"github.com/stint-dev/stint/engine/internal/table"
 	"github.com/stint-dev/stint/engine/limit"
 	"github.com/stint-dev/stint/engine/policy"
 	"github.com/stint-dev/stint/engine/slot"
@@ -145,6 +144,13 @@ func (tx *Tx) OverridesFunc(match func(key []byte) bool) (keys [][]byte) {
 	return slices.CompactFunc(keys, bytes.Equal)
 }
 
+// ScanOverrides is Scan for the keys that have an override.
+func (tx *Tx) ScanOverrides(cursor uint64, count int, f func(key []byte)) (next uint64) {
+	defer tx.Select(tx.db)
+	tx.Select(codec.Overrides)
+	return tx.Scan(cursor, count, func(key []byte, _ string) { f(key) })
+}
+
 // findOverride is Override, with the note still valid until the next call only. decide is that of find.
 func (tx *Tx) findOverride(p *Policy, key []byte, decide bool) (o Override, note []byte, ok bool) {
 	if p.Overrides == 0 {
@@ -222,44 +228,4 @@ func (tx *Tx) countOverride(p *Policy, key []byte, d *Decision, cost int64, m li
 		tx.b.count(tx, key, !refuses)
 	}
 	tx.finish(p, key, d, cost, m)
-}
-
-// dropOverrides frees the memory of overrides that have ended, if next has ended any that were valid under
-// old. No shard may be locked.
-func (ks *Keyspace) dropOverrides(old, next *policy.Set) {
-	if !next.Unmarked(old) {
-		return
-	}
-	for i := range ks.shards {
-		sh := &ks.shards[i]
-		sh.mu.Lock()
-		if t := sh.tables[codec.Overrides]; t != nil {
-			ks.dropOverridesOf(t)
-		}
-		sh.mu.Unlock()
-	}
-}
-
-func (ks *Keyspace) dropOverridesOf(t *table.Table) {
-	set, v := ks.policies.Load(), new(data.Value)
-	var gone [][]byte
-	for at, done := uint64(0), false; !done; {
-		at, done = t.Scan(at, scanStep, func(key []byte, is *limit.Value) {
-			name, _, _ := bytes.Cut(key, []byte(":"))
-			if d, ok := is.Object.(*data.Object); ok && d.Type() == data.String {
-				d.Open(v)
-				if p := set.Get(name); p != nil {
-					if p.Owns(v.Text()) {
-						return
-					}
-				}
-			}
-			gone = append(gone, bytes.Clone(key))
-		})
-	}
-	t.SetNow(ks.Latest())
-	for _, key := range gone {
-		hash := ks.hash(key)
-		t.Delete(hash, t.Find(hash, key), true)
-	}
 }

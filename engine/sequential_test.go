@@ -145,6 +145,8 @@ func TestManyOverridesCostTheirChangesOnly(t *testing.T) {
 		}
 		tx.DeletePolicy([]byte("api"))
 		tx.End()
+		for ks.Sweep(64) {
+		}
 		if s := ks.Stats(t0); s.Overrides != 0 || s.Keys[0] != 2 {
 			t.Errorf("%s: without the policy there are %d overrides and %d keys", name, s.Overrides, s.Keys[0])
 		}

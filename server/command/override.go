@@ -4,6 +4,8 @@ import (
 	"bytes"
 	"math"
 	"net/netip"
+	"slices"
+	"strconv"
 	"strings"
 
 	"github.com/stint-dev/stint/engine"
@@ -16,7 +18,7 @@ import (
 var overrideCommands = []Command{
 	{
 		Name: "override", Group: "policies", Since: "0.1.0", Arity: -2,
-		Syntax:  "<SET | GET | DEL | LIST | FIND> [argument ...]",
+		Syntax:  "<SET | GET | DEL | LIST | FIND | SCAN> [argument ...]",
 		Summary: "Manages overrides for single keys of a policy",
 		Sub: []Command{
 			{
@@ -48,6 +50,13 @@ var overrideCommands = []Command{
 				Syntax:  "pattern [COUNT count]",
 				Summary: "Shows the overrides of all policies for keys such as api:alice that match",
 				Run:     overrideFind,
+			},
+			{
+				Name: "scan", Arity: -3, Flags: ReadOnly | Slow,
+				Syntax:  "cursor [MATCH pattern] [COUNT count]",
+				Summary: "Shows the overrides of all policies in steps, as SCAN does keys; use it if there are many",
+				Reply:   "cursor overrides",
+				Run:     overrideScan,
 			},
 		},
 	},
@@ -233,12 +242,52 @@ func (c *Ctx) showOverrides(prefix, pattern []byte, most int64) {
 		c.W.Error(ErrPattern(pattern))
 		return
 	}
-	n, found := int64(0), resp.Writer{Proto: c.W.Proto, Max: c.W.Max}
 	wanted := func(key []byte) bool {
 		rest, ok := bytes.CutPrefix(key, prefix)
 		return ok && (pattern == nil || Match(pattern, rest)) && c.sees(key)
 	}
-	for _, key := range c.Tx.OverridesFunc(wanted) {
+	c.writeOverrides(c.Tx.OverridesFunc(wanted), prefix, most)
+}
+
+// maxOverrideScan is the most overrides that one OVERRIDE SCAN reads: in a cluster, decisions wait for it.
+const maxOverrideScan = 2000
+
+func overrideScan(c *Ctx) {
+	cursor, ok := ParseNumber(c.Args[2], math.MaxUint64)
+	if !ok {
+		c.W.Error(ErrCursor)
+		return
+	}
+	count := int64(100)
+	var pattern []byte
+	for opts := c.Args[3:]; len(opts) > 0; opts = opts[2:] {
+		switch {
+		case len(opts) > 1 && EqualFold(opts[0], "MATCH"):
+			if pattern = opts[1]; len(pattern) > MaxPattern {
+				c.W.Error(ErrPattern(pattern))
+				return
+			}
+		case len(opts) > 1 && EqualFold(opts[0], "COUNT"):
+			if count = c.number("count", opts[1], 1, limit.MaxUnits); c.refused() {
+				return
+			}
+		default:
+			c.W.Error(ErrSyntax)
+			return
+		}
+	}
+	var keys [][]byte
+	cursor = c.Tx.ScanOverrides(cursor, int(min(count, maxOverrideScan)), func(key []byte) { keys = append(keys, bytes.Clone(key)) })
+	keys = slices.DeleteFunc(keys, func(key []byte) bool { return pattern != nil && !Match(pattern, key) || !c.sees(key) })
+	c.W.Array(2)
+	c.W.BulkString(strconv.FormatUint(cursor, 10))
+	c.writeOverrides(keys, nil, math.MaxInt64)
+}
+
+// writeOverrides replies the overrides of at most so many of the keys, which are shown without their prefix.
+func (c *Ctx) writeOverrides(keys [][]byte, prefix []byte, most int64) {
+	n, found := int64(0), resp.Writer{Proto: c.W.Proto, Max: c.W.Max}
+	for _, key := range keys {
 		p := c.policyOfKey(key)
 		if p == nil {
 			continue // it was deleted, and its exceptions soon will be

@@ -41,7 +41,7 @@ var keyings = map[string]keying{
 	"override|set": byOverride, "override|get": byOverride, "override|del": byOverride,
 	"policy|set": ofCatalog, "policy|del": ofCatalog,
 	"dbsize": ofKeyspace, "keys": ofKeyspace, "scan": ofKeyspace, "randomkey": ofKeyspace, "flushdb": ofKeyspace, "flushall": ofKeyspace,
-	"override|list": ofKeyspace, "override|find": ofKeyspace,
+	"override|list": ofKeyspace, "override|find": ofKeyspace, "override|scan": ofKeyspace,
 }
 
 // Slots appends the hash slots of the keys that a store command works on, as they are stored. args suit its arity. A

@@ -49,7 +49,11 @@ func Top(ctx context.Context, s Server) (*TopKeys, error) {
 
 func topOf(ctx context.Context, s Server) (*TopKeys, error) {
 	n := strconv.Itoa(topCount)
-	replies, err := run(ctx, s, []string{"TIME"}, []string{"TOP", "DENIED", n}, []string{"TOP", "BUSY", n}, exceptions("", exceptionCount))
+	replies, err := run(ctx, s, []string{"TIME"}, []string{"TOP", "DENIED", n}, []string{"TOP", "BUSY", n})
+	if err != nil {
+		return nil, err
+	}
+	overrides, err := scanOverrides(ctx, s, "", exceptionCount)
 	if err != nil {
 		return nil, err
 	}
@@ -83,22 +87,47 @@ func topOf(ctx context.Context, s Server) (*TopKeys, error) {
 			}
 		}
 	}
-	top.Exceptions = exceptionsOf(replies[3], now)
+	top.Exceptions = exceptionsOf(overrides, now)
 	return top, nil
 }
 
 // Exceptions are those that operators have made for keys that contain part. nowMs is the server's clock.
 func Exceptions(ctx context.Context, s Server, part string) (all []Exception, nowMs int64, err error) {
-	replies, err := run(ctx, s, []string{"TIME"}, exceptions(Unescape(part), math.MaxInt32))
+	replies, err := run(ctx, s, []string{"TIME"})
 	if err != nil {
 		return nil, 0, err
 	}
-	return exceptionsOf(replies[1], moment(replies[0])), moment(replies[0]), nil
+	overrides, err := scanOverrides(ctx, s, Unescape(part), math.MaxInt32)
+	if err != nil {
+		return nil, 0, err
+	}
+	return exceptionsOf(overrides, moment(replies[0])), moment(replies[0]), nil
 }
 
-// exceptions is the command that shows at most so many exceptions for keys that contain part.
-func exceptions(part string, most int) []string {
-	return []string{"OVERRIDE", "FIND", containing(part), "COUNT", strconv.Itoa(most)}
+// scanOverrides returns at most so many overrides of keys that contain part, sorted. It reads them in steps, so that
+// no reply is too large and no decision waits for long.
+func scanOverrides(ctx context.Context, s Server, part string, most int) (all resp.Reply, err error) {
+	for cursor := "0"; ; {
+		r, err := ask(ctx, s, []string{"OVERRIDE", "SCAN", cursor, "MATCH", containing(part), "COUNT", "2000"})
+		if denied := Error(""); err == nil && r[0].Kind == '-' || errors.As(err, &denied) && strings.HasPrefix(string(denied), "NOPERM") {
+			// An older release lacks the command, and a user from then may lack the permission.
+			if r, err = run(ctx, s, []string{"OVERRIDE", "FIND", containing(part), "COUNT", strconv.Itoa(most)}); err == nil {
+				return r[0], nil
+			}
+		}
+		if err != nil {
+			return all, err
+		}
+		all.Items = append(all.Items, at(r[0], 1).Items...)
+		if cursor = at(r[0], 0).Text; cursor == "0" || len(all.Items) >= most {
+			break
+		}
+	}
+	key := func(row resp.Reply) string { return at(row, 1).Text }
+	slices.SortFunc(all.Items, func(a, b resp.Reply) int { return strings.Compare(key(a), key(b)) })
+	all.Items = slices.CompactFunc(all.Items, func(a, b resp.Reply) bool { return key(a) == key(b) })
+	all.Items = all.Items[:min(len(all.Items), most)]
+	return all, nil
 }
 
 func exceptionsOf(r resp.Reply, nowMs int64) []Exception {
@@ -281,7 +310,11 @@ const topName = 256
 // likely are keys that contain part and can be found without a walk. Some of them hold nothing any more: they were
 // refused after sinceMs.
 func likely(ctx context.Context, s Server, part string) (names []string, sinceMs int64, err error) {
-	replies, err := run(ctx, s, []string{"POLICY", "LIST"}, []string{"TOP", "DENIED", "1000"}, []string{"TOP", "BUSY", "1000"}, exceptions(part, foundCount))
+	replies, err := run(ctx, s, []string{"POLICY", "LIST"}, []string{"TOP", "DENIED", "1000"}, []string{"TOP", "BUSY", "1000"})
+	if err != nil {
+		return nil, 0, err
+	}
+	overrides, err := scanOverrides(ctx, s, part, foundCount)
 	if err != nil {
 		return nil, 0, err
 	}
@@ -295,7 +328,7 @@ func likely(ctx context.Context, s Server, part string) (names []string, sinceMs
 			}
 		}
 	}
-	for _, item := range replies[3].Items {
+	for _, item := range overrides.Items {
 		names = append(names, fieldsOf(item).text("key"))
 	}
 	refused, sinceMs, err := refusedWith(ctx, s, part)

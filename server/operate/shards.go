@@ -91,7 +91,9 @@ func (s *survivors) standIn(c []string) resp.Reply {
 	switch {
 	case c[0] == "DBSIZE":
 		return resp.Reply{Kind: ':', Text: "0"}
-	case c[0] == "OVERRIDE" && c[1] == "FIND", c[0] == "INSPECT" && s.lacks(c[1]):
+	case c[0] == "OVERRIDE" && c[1] == "SCAN":
+		return resp.Reply{Kind: '*', Items: []resp.Reply{{Kind: '$', Text: "0"}, {Kind: '*'}}}
+	case c[0] == "INSPECT" && s.lacks(c[1]):
 		return resp.Reply{Kind: '*'}
 	case c[0] == "SCAN":
 		cursor, _ := strconv.ParseUint(c[1], 10, 64)

@@ -60,7 +60,7 @@ var (
 )
 
 // findKeys are the store commands that find keys while they run. So do scripts.
-var findKeys = setOf(`scan keys randomkey override|list override|find override|set override|get override|del`)
+var findKeys = setOf(`scan keys randomkey override|list override|find override|scan override|set override|get override|del`)
 
 func setOf(names string) map[string]bool {
 	set := map[string]bool{}

@@ -6,6 +6,7 @@ import (
 	"math/rand/v2"
 	"slices"
 	"strconv"
+	"strings"
 
 	"github.com/stint-dev/stint/engine/store"
 	"github.com/stint-dev/stint/server/command"
@@ -197,7 +198,8 @@ const cursorBits = 46
 
 // scan runs one step of SCAN on the shard of its cursor, or on the next one if that has been removed.
 func (c *call) scan(m *store.ShardMap, r *store.Request) result {
-	cursor, ok := command.ParseNumber(r.Args[1], math.MaxUint64)
+	word := 1 + strings.Count(c.Table.All[r.Cmd].FullName(), "|") // OVERRIDE SCAN has its cursor one word later
+	cursor, ok := command.ParseNumber(r.Args[word], math.MaxUint64)
 	if !ok {
 		return errorResult(command.ErrCursor)
 	}
@@ -211,7 +213,7 @@ func (c *call) scan(m *store.ShardMap, r *store.Request) result {
 	}
 	step := *r
 	step.Args = slices.Clone(r.Args)
-	step.Args[1] = strconv.AppendUint(nil, cursor, 10)
+	step.Args[word] = strconv.AppendUint(nil, cursor, 10)
 	got := c.runOn(m, &step, m.Shards[at].ID)[0]
 	if !got.ok() {
 		return got
