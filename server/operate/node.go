@@ -6,6 +6,7 @@ import (
 	"cmp"
 	"context"
 	"errors"
+	"strconv"
 
 	"github.com/stint-dev/stint/server/introspect"
 	"github.com/stint-dev/stint/server/resp"
@@ -18,6 +19,7 @@ type Node struct {
 	Addr     string // of who asks, for CLIENT LIST
 	User     string // "": default
 	Password string // if the server wants one
+	DB       int    // of the keys
 }
 
 // Do runs commands as a client's connection would.
@@ -31,6 +33,18 @@ func (n Node) Do(ctx context.Context, commands ...[]string) ([]resp.Reply, error
 	if n.User != "" || !s.Authenticated() {
 		s.Command([][]byte{[]byte("AUTH"), []byte(cmp.Or(n.User, "default")), []byte(n.Password)}, true)
 		skip = 1
+	}
+	if n.DB != 0 { // on its own, because nothing may run in database 0 if it fails
+		s.Command([][]byte{[]byte("SELECT"), []byte(strconv.Itoa(n.DB))}, true)
+		out, _, end := s.Flush(nil, false)
+		if end != nil {
+			return nil, end
+		}
+		if _, line, failed := bytes.Cut(out, []byte("-")); failed {
+			line, _, _ = bytes.Cut(line, []byte("\r"))
+			return nil, Error(line)
+		}
+		skip = 0
 	}
 	for _, c := range commands {
 		args := make([][]byte, len(c))

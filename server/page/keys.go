@@ -1,10 +1,12 @@
 package page
 
 import (
+	"cmp"
 	"context"
 	"encoding/json"
 	"errors"
 	"net/http"
+	"strconv"
 	"strings"
 
 	"github.com/stint-dev/stint/server/internal/acl"
@@ -23,8 +25,12 @@ func (p *Page) serveKeys(w http.ResponseWriter, r *http.Request, who visitor) {
 	query := r.URL.Query()
 	var v any
 	var err error
+	if server.DB, err = strconv.Atoi(cmp.Or(query.Get("db"), "0")); err != nil {
+		fail(w, http.StatusBadRequest, "The database must be a number.")
+		return
+	}
 	switch {
-	case r.URL.Path == "/api/top" && who.Rights() != nil: // the shared answer has everybody's keys
+	case r.URL.Path == "/api/top" && (who.Rights() != nil || server.DB != 0): // the shared answer has everybody's keys of database 0
 		if !p.work.take(r, func() { v, err = operate.Top(r.Context(), server) }) {
 			return
 		}
@@ -41,6 +47,7 @@ func (p *Page) serveKeys(w http.ResponseWriter, r *http.Request, who visitor) {
 		var k *operate.Key
 		if k, err = operate.Look(r.Context(), server, query.Get("key")); err == nil {
 			p.locate(k)
+			nameDatabase(k, server.DB)
 			v = shownKey{k, !p.mayChange(who, k.Key)}
 		}
 	}
@@ -109,6 +116,14 @@ func (p *Page) act(w http.ResponseWriter, r *http.Request, server operate.Node) 
 	p.top.outdate()
 	if k, err = operate.Look(ctx, server, change.Key); err == nil {
 		p.locate(k)
+		nameDatabase(k, server.DB)
 	}
 	return k, err
+}
+
+// nameDatabase makes the shell commands of a key's actions act on the database in which it was found.
+func nameDatabase(k *operate.Key, db int) {
+	for i := 0; db != 0 && i < len(k.Actions); i++ {
+		k.Actions[i].Command += " --db " + strconv.Itoa(db)
+	}
 }

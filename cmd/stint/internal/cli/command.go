@@ -149,9 +149,9 @@ func (c *Command) unknown(line []string, text string) error {
 	return errors.New(text + help)
 }
 
-// mentionsPassword reports whether text contains the name of an option for the password.
+// mentionsPassword reports whether text contains the name of an option for the password, or a URL with one.
 func mentionsPassword(text string) bool {
-	return strings.Contains(strings.ToLower(text), "requirepass")
+	return strings.Contains(strings.ToLower(text), "requirepass") || strings.Contains(text, "://") && strings.Contains(text, "@")
 }
 
 // like suggests an option with a similar name, if there is one.

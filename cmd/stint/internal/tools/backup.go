@@ -61,14 +61,17 @@ const partTimeout = 5 * time.Minute
 
 // online copies the state of a running server or cluster.
 func (c *backupCommand) online(w io.Writer) error {
-	from := *c.From
+	r := Remote{Addr: []string{*c.From}, User: c.User, RequirepassFile: c.PasswordFile, Cacert: c.Cacert, Cert: c.Cert, Key: c.Key, Timeout: 10 * time.Second}
+	if err := r.adoptURL(); err != nil {
+		return cli.Invalid("from", err.Error())
+	}
+	from := r.Addr[0]
 	if err := transport.CheckAddr(from); err != nil {
 		return cli.Invalid("from", err.Error())
 	}
 	if _, err := os.Lstat(c.File); err == nil {
 		return errTaken(c.File)
 	}
-	r := Remote{Addr: []string{from}, User: c.User, RequirepassFile: c.PasswordFile, Cacert: c.Cacert, Cert: c.Cert, Key: c.Key, Timeout: 10 * time.Second}
 	q, err := r.connect()
 	if err != nil {
 		return err

@@ -59,7 +59,7 @@ func operatorCommand(name, help string, fields any, o *Operator, failed int, run
 		if err == nil {
 			defer q.nc.Close()
 			var code int
-			printer := render.Printer{W: p.Stdout, Zone: time.Local, Reach: reach(c), Password: c.Typed("requirepass") != nil}
+			printer := render.Printer{W: p.Stdout, Zone: time.Local, Reach: reach(c), Password: passwordTyped(c)}
 			code, err = run(&operation{printer, q, o.Timeout, o.JSON, p.Stderr})
 			if err == nil {
 				return code, nil
@@ -96,9 +96,19 @@ func reach(c *cli.Command) string {
 		if words := c.Typed(o.Name); words != nil && strings.Contains(o.Field, "Remote.") && o.Name != "requirepass" {
 			b.WriteString(" " + words[0])
 			if len(words) > 1 {
-				b.WriteString(" " + operate.Quote(words[1]))
+				shown, _ := withoutPassword(words[1])
+				b.WriteString(" " + operate.Quote(shown))
 			}
 		}
 	}
 	return b.String()
+}
+
+// passwordTyped reports whether the command line has a password, by itself or in a URL.
+func passwordTyped(c *cli.Command) bool {
+	had := false
+	if words := c.Typed("addr"); len(words) > 1 {
+		_, had = withoutPassword(words[1])
+	}
+	return had || c.Typed("requirepass") != nil
 }

@@ -9,6 +9,7 @@ import (
 	"io/fs"
 	"net"
 	"os"
+	"strconv"
 	"strings"
 	"syscall"
 	"time"
@@ -26,7 +27,8 @@ var errNoListener = errors.New("no server listens")
 // Remote has the options for reaching a running server. They have the same names as those of the server, so a command
 // finds the server through the same environment or config file.
 type Remote struct {
-	Addr            []string `help:"Address of the server: host:port, tls:host:port or unix:/path. Only the first is used." default:"127.0.0.1:6390" placeholder:"ADDR"`
+	Addr            []string `help:"Address of the server: host:port, tls:host:port, unix:/path, or a redis:// or rediss:// URL. Only the first is used." default:"127.0.0.1:6390" placeholder:"ADDR"`
+	DB              int      `name:"db" help:"Database of the keys, as in SELECT." default:"0" placeholder:"N"`
 	User            string   `help:"User of the server's --aclfile. Default: default." placeholder:"NAME"`
 	RequirepassFile string   `aliases:"password-file" help:"File whose first line is the password. Also --password-file." placeholder:"FILE"`
 	Requirepass     string   `help:"Password. Prefer --requirepass-file, because every user of the machine can read the arguments of a process." placeholder:"PASSWORD"`
@@ -46,6 +48,9 @@ func (r *Remote) Validate() error {
 	bad := func(flag, format string, args ...any) error { return cli.Invalid(flag, fmt.Sprintf(format, args...)) }
 	if len(r.Addr) == 0 {
 		return bad("addr", "an address is needed")
+	}
+	if err := r.adoptURL(); err != nil {
+		return bad("addr", "%v", err)
 	}
 	if err := transport.CheckAddr(r.Addr[0]); err != nil {
 		return bad("addr", "%v", err)
@@ -91,6 +96,12 @@ func (r *Remote) connect() (*asker, error) {
 	q := newAsker(nc)
 	if password != "" || r.User != "" {
 		if err := authenticate(q, r.User, password, raw); err != nil {
+			_ = nc.Close()
+			return nil, err
+		}
+	}
+	if r.DB != 0 {
+		if _, err := q.ask("SELECT", strconv.Itoa(r.DB)); err != nil {
 			_ = nc.Close()
 			return nil, err
 		}

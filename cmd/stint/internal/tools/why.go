@@ -207,8 +207,8 @@ func (w *whyCommand) find(o *operation) (keys []*operate.Key, all bool, err erro
 		text += "; keys here look like " + like
 	}
 	info, err := o.Do(ctx, []string{"INFO", "keyspace"})
-	if err == nil && strings.Contains(strings.ReplaceAll(info[0].Text, "db0:", ""), "db") {
-		text += "; only database 0 was searched, and others have keys too"
+	if err == nil && strings.Contains(strings.ReplaceAll(info[0].Text, fmt.Sprintf("db%d:", w.DB), ""), "db") {
+		text += fmt.Sprintf("; only database %d was searched, and others have keys too: choose one with --db", w.DB)
 	}
 	return nil, false, errors.New(text)
 }

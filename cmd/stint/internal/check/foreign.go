@@ -1,0 +1,27 @@
+package check
+
+import "regexp"
+
+// foreignFormats are files of other programs, by a line that none of ours has.
+var foreignFormats = []struct{ line, advice string }{
+	{`\A(REDIS|VALKEY)\d{3}`, "a Redis RDB file, which stint cannot import: limiters start with empty counters"},
+	{`\A-----BEGIN `, "a PEM file: name it in tls-cert, tls-key or tls-ca of a config file, and check that"},
+	{`^sentinel +monitor `, "a sentinel.conf of Redis: stint needs none, because every node answers SENTINEL itself"},
+	{`^(port|bind|maxmemory(-policy)?|requirepass|appendonly|save|daemonize|protected-mode|aclfile|dir)[ \t]+([^\s:]|::)`,
+		"a redis.conf, which stint does not read: its config file is YAML with its own options, such as --addr for bind and port, and --max-memory for maxmemory"},
+	{`^\s*(limit_req_zone|auth_request|proxy_pass|worker_processes) .*;`, "a configuration of nginx: check it with nginx -t"},
+	{`^(frontend|backend) +\S`, "a configuration of HAProxy: check it with haproxy -c"},
+	{`^static_resources:`, "a bootstrap file of Envoy: give the rate limit file, which begins with domain"},
+	{`^apiVersion:`, "a Kubernetes manifest: give the file itself, not the ConfigMap that holds it"},
+	{`^services:`, "a Compose file: give the config file that it mounts"},
+}
+
+// foreign says which other program's file data is, and what to do, or returns "".
+func foreign(data []byte) string {
+	for _, f := range foreignFormats {
+		if regexp.MustCompile("(?m)" + f.line).Match(data) {
+			return f.advice
+		}
+	}
+	return ""
+}

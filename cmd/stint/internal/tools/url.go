@@ -1,0 +1,58 @@
+package tools
+
+import (
+	"cmp"
+	"errors"
+	"net"
+	"net/url"
+	"strconv"
+	"strings"
+)
+
+// errURL never quotes the URL, which may contain a password.
+var errURL = errors.New("the URL is not redis://[[user]:password@]host[:port][/database], or the same with rediss://; " +
+	"percent-encode special characters of the password, such as , / ? # and %")
+
+// adoptURL replaces a URL in the first address by the options that it stands for. Options that were given come first.
+func (r *Remote) adoptURL() error {
+	if !strings.Contains(r.Addr[0], "://") {
+		return nil
+	}
+	u, err := url.Parse(r.Addr[0])
+	if err != nil || u.Scheme != "redis" && u.Scheme != "rediss" || u.Hostname() == "" || strings.ContainsAny(r.Addr[0], "?#") ||
+		strings.Contains(strings.Join(r.Addr[1:], ""), "@") { // a comma in the password has split the list
+		return errURL
+	}
+	db, err := strconv.ParseUint(cmp.Or(strings.TrimPrefix(u.Path, "/"), "0"), 10, 31)
+	if err != nil {
+		return errURL
+	}
+	addr := net.JoinHostPort(u.Hostname(), cmp.Or(u.Port(), "6379")) // the scheme's port, as in every Redis client
+	if u.Scheme == "rediss" {
+		addr = tlsPrefix + addr
+	}
+	password, both := u.User.Password()
+	user := u.User.Username()
+	if !both { // as in redis-cli, a single word is the password
+		user, password = "", user
+	}
+	r.Addr, r.User, r.DB = []string{addr}, cmp.Or(r.User, user), cmp.Or(r.DB, int(db))
+	if r.RequirepassFile == "" {
+		r.Requirepass = cmp.Or(r.Requirepass, password)
+	}
+	return nil
+}
+
+// withoutPassword returns an address as it may be shown, and whether it had a password.
+func withoutPassword(addr string) (shown string, had bool) {
+	u, err := url.Parse(addr)
+	if err != nil || u.User == nil {
+		return addr, false
+	}
+	if _, both := u.User.Password(); both && u.User.Username() != "" {
+		u.User = url.UserPassword(u.User.Username(), "")
+	} else {
+		u.User = nil
+	}
+	return u.String(), true
+}
