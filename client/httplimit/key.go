@@ -22,23 +22,12 @@ import (
 // returns the same text, all requests share one limit.
 type Key func(*http.Request) string
 
-// Header takes the value of a header field, such as X-Api-Key. The scheme of Authorization ignores case. A field
-// with a name like X-Real-Ip or CF-Connecting-IP has an address, which counts as with Address: your proxy must set it.
+// Header takes the value of a header field, such as X-Api-Key.
 //
 // A caller who makes up a new value for each request is never refused. So let the middleware come after
 // the check of the value, or limit addresses too, with And.
 func Header(name string) Key {
-	hasAddress := caller.NamesAddress(name)
-	return func(r *http.Request) string {
-		sent := strings.TrimSpace(r.Header.Get(name))
-		value := string(caller.Prefix{}.AppendValue(make([]byte, 0, 64), name, sent))
-		if hasAddress {
-			if _, ok := caller.ParseAddress(sent); ok {
-				return value
-			}
-		}
-		return notAddress(value)
-	}
+	return func(r *http.Request) string { return notAddress(r.Header.Get(name)) }
 }
 
 // Cookie takes the value of a cookie, which a caller can make up just as that of a header field.
@@ -60,19 +49,36 @@ func notAddress(value string) string {
 }
 
 // Address takes the client's address. Of an IPv6 address it takes the first 64 bits, because a single
-// customer of a provider has all addresses that begin with them. An address of NAT64, 6to4 or Teredo counts as
-// the IPv4 address that it stands for.
+// customer of a provider has all addresses that begin with them. For callers behind NAT64, use Network.
 //
 // Behind proxies, give their addresses, like "10.0.0.0/8" or "192.0.2.7". Then the client's address is the
 // last one in X-Forwarded-For that is not a proxy's. Without proxies that field is ignored, because anybody
 // can send it. Address panics if one of them is not an address or range.
-func Address(proxies ...string) Key { return Network(32, 64, proxies...) }
+func Address(proxies ...string) Key {
+	trusted := parseProxies(proxies)
+	return func(r *http.Request) string { return addressKey(address(r, trusted)) }
+}
 
-// Network is Address with other prefix lengths, such as 24 for IPv4 and 56 for IPv6. It panics if one is out of range.
+// addressKey is the key of Address. Counters and overrides are stored under it, so it must not change.
+func addressKey(a netip.Addr) string {
+	if a.Is6() {
+		network, _ := a.Prefix(64)
+		return network.String()
+	}
+	return a.String()
+}
+
+// Network is Address with other prefix lengths, such as 24 for IPv4 and 56 for IPv6. An address of NAT64, 6to4 or
+// Teredo counts as the IPv4 address that it stands for. Network panics if a length is out of range.
 func Network(ipv4, ipv6 int, proxies ...string) Key {
 	if ipv4 < 1 || ipv4 > 32 || ipv6 < 1 || ipv6 > 128 {
 		panic(fmt.Sprintf("httplimit: the prefix lengths are %d and %d: want 1 to 32 for IPv4, and 1 to 128 for IPv6", ipv4, ipv6))
 	}
+	trusted, prefix := parseProxies(proxies), caller.Prefix{IPv4: ipv4, IPv6: ipv6}
+	return func(r *http.Request) string { return string(prefix.Append(nil, address(r, trusted))) }
+}
+
+func parseProxies(proxies []string) []netip.Prefix {
 	trusted := make([]netip.Prefix, len(proxies))
 	for i, p := range proxies {
 		var err error
@@ -80,7 +86,7 @@ func Network(ipv4, ipv6 int, proxies ...string) Key {
 			panic(fmt.Sprintf("httplimit: the proxies %q are neither an address nor a range like 10.0.0.0/8", p))
 		}
 	}
-	return func(r *http.Request) string { return address(r, trusted, caller.Prefix{IPv4: ipv4, IPv6: ipv6}) }
+	return trusted
 }
 
 func parsePrefix(s string) (netip.Prefix, error) {
@@ -90,7 +96,7 @@ func parsePrefix(s string) (netip.Prefix, error) {
 	return netip.ParsePrefix(s)
 }
 
-func address(r *http.Request, proxies []netip.Prefix, prefix caller.Prefix) string {
+func address(r *http.Request, proxies []netip.Prefix) netip.Addr {
 	client, _ := caller.ParseAddress(r.RemoteAddr) // not valid: a unix socket
 	isProxy := func() bool {
 		return !client.IsValid() || slices.ContainsFunc(proxies, func(p netip.Prefix) bool { return p.Contains(client) })
@@ -108,7 +114,7 @@ func address(r *http.Request, proxies []netip.Prefix, prefix caller.Prefix) stri
 	if !client.IsValid() {
 		client = netip.IPv4Unspecified()
 	}
-	return string(prefix.Append(nil, client))
+	return client
 }
 
 // Or is k, or the other key for requests whose k is "".
@@ -138,7 +144,7 @@ func (k Key) of(r *http.Request) string {
 	key := k(r)
 	switch {
 	case key == "":
-		return address(r, nil, caller.Prefix{})
+		return addressKey(address(r, nil))
 	case len(key) > longest:
 		sum := sha256.Sum256([]byte(key))
 		return hex.EncodeToString(sum[:])
