@@ -88,7 +88,7 @@ func (e *Errors) count(to *slog.Logger, c cause) *slog.Logger {
 	if now := time.Now(); !of.warned.CompareAndSwap(last, &now) {
 		return nil
 	}
-	return to.With("cause", causes[c].label, "count", n)
+	return to.With("check_error", causes[c].label, "count", n)
 }
 
 func warn(log *slog.Logger, c cause, attrs ...any) {

@@ -82,7 +82,7 @@ func (p *errorProbe) expect(cause string, send func()) {
 	state := func() [3]int {
 		return [3]int{
 			p.sum("stint_check_errors_total", `.*`), p.sum("stint_check_errors_total", `cause="`+cause+`"`),
-			len(regexp.MustCompile(`a check got an error.*cause"?[=:]"?`+cause).FindAllString(p.node.Log(), -1)),
+			len(regexp.MustCompile(`a check got an error.*check_error"?[=:]"?`+cause).FindAllString(p.node.Log(), -1)),
 		}
 	}
 	time.Sleep(time.Minute) // the rate limit of warnings
