@@ -129,7 +129,7 @@ func fillKeys(t *testing.T, s *Server) *wire {
 
 // keyless are the commands that name no key, policy or channel that needs protection. Whoever adds a command must
 // either list it here, or make the ACL find its keys.
-var keyless = strings.Fields(`policy|get policy|list override|list override|find rules|* top stats dbsize scan keys randomkey
+var keyless = strings.Fields(`policy|get policy|list override|list override|find override|scan rules|* top stats dbsize scan keys randomkey
 	multi exec discard unwatch script|* unsubscribe punsubscribe pubsub|* hello auth select ping echo quit reset client|*
 	command|* info config|* slowlog|* latency|* save bgsave lastsave time debug|stamp readonly readwrite asking role wait cluster|*
 	raft|leader raft|info raft|server raft|transfer raft|snapshot shards|list shards|help sentinel|* acl|*`)
@@ -204,7 +204,7 @@ func walkCommands(t *testing.T, s *Server) {
 
 func listings(t *testing.T, s *Server) {
 	tenant := loginAs(t, s, "tenant")
-	for _, call := range []string{"KEYS *", "SCAN 0 COUNT 100000", "RANDOMKEY", "OVERRIDE FIND * COUNT 1", "TOP DENIED 1", "REFUSALS FIND ann"} {
+	for _, call := range []string{"KEYS *", "SCAN 0 COUNT 100000", "RANDOMKEY", "OVERRIDE FIND * COUNT 1", "OVERRIDE SCAN 0 COUNT 2000", "TOP DENIED 1", "REFUSALS FIND ann"} {
 		routes := []string{call, "MULTI\n" + call + "\nEXEC"}
 		if !strings.HasPrefix(call, "TOP") && !strings.HasPrefix(call, "REF") {
 			script := `EVAL "return redis.call(unpack(ARGV))" 0 ` + call

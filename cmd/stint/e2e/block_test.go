@@ -54,7 +54,7 @@ func TestBlockReachesGateways(t *testing.T) {
 		passes                      func(string) bool
 	}{
 		{"api:203.0.113.9", "api:203.0.113.9", "api:ip=203.0.113.9", "203.0.113.9", check},
-		{"shop:[2001:DB8::1]:443", "@shop:2001:db8::1", "@shop:shop,remote_address=2001:db8::1", "2001:db8::1", envoy("remote_address")},
+		{"shop:[2001:DB8::1]:443", "@shop:2001:db8::1", "@shop:shop,remote_address=2001:db8::/64", "2001:db8::1", envoy("remote_address")},
 		{"api:alice", "api:alice", "api:shop,api_key=alice", "alice", envoy("api_key")},
 	} {
 		n.says(0, c.key+" is refused", "block", c.typed)
