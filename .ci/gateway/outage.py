@@ -53,7 +53,7 @@ def test(stack, folder, report):
     ports = nodes[0][1] | {"8000": api.server_port}
 
     def limit():
-        return subprocess.run([ROOT / "bin/stint", "call", "--addr", f"127.0.0.1:{ports['6390']}", "LIMIT", "error-mode", "probe"], capture_output=True, text=True)
+        return subprocess.run([ROOT / "bin/stint", "call", "--addr", f"127.0.0.1:{ports['6390']}", "LIMIT", "error-mode", "probe"], check=False, capture_output=True, text=True)
 
     eventually("the cluster decides", lambda: limit().returncode == 0)
     callers = []
