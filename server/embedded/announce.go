@@ -18,7 +18,7 @@ func (s *Server) announce() {
 	attrs := []any{
 		"version", s.process.Version, "pid", os.Getpid(), "durability", s.cfg.Durability,
 		"keys", s.keys(), "protected_mode", protected, "password", s.secrets.password != "",
-		"max_memory", server.FormatSize(s.cfg.MaxMemory), "max_clients", s.cfg.MaxClients,
+		"max_memory", server.FormatSize(s.ks.MaxMemory()), "max_clients", s.cfg.MaxClients,
 	}
 	switch s.cfg.Durability {
 	case DurabilityInterval:

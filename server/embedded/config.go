@@ -3,6 +3,8 @@ package embedded
 import (
 	"log/slog"
 	"time"
+
+	"github.com/stint-dev/stint/engine"
 )
 
 // Config has the options of a server. The zero Config is valid: state in memory, and no port.
@@ -38,7 +40,7 @@ type Config struct {
 	Durability Durability    `name:"durability" help:"What a crash loses. strict: nothing, because each reply follows an fsync. interval: nothing if the process crashes (see --journal); the last --interval and the duration of one flush if the host does. none: everything. Default: interval, or strict with --raft-addr." placeholder:"none|interval|strict" group:"State"`
 	Interval   time.Duration `name:"interval" default:"1s" help:"How often changes are flushed to disk, 10ms to 1h." placeholder:"DURATION" group:"State"`
 	Journal    string        `name:"journal" default:"on" help:"With --durability interval, append each change to a journal, without fsync. off: a process crash loses as much as a power loss, but a hung disk never stalls decisions." placeholder:"on|off" group:"State"`
-	MaxMemory  int64         `name:"max-memory" default:"0" help:"Memory limit for keys, at least 1MiB. When it is reached, new keys get the error OOM or their failure mode; existing keys, bans and overrides may use a quarter more. 0: no limit." placeholder:"SIZE" group:"State"`
+	MaxMemory  int64         `name:"max-memory" default:"0" help:"Memory limit for keys, at least 1MiB. When it is reached, new keys get the error OOM or their failure mode; existing keys, bans and overrides may use a quarter more. 0: no limit. If it is not given and the process has a memory cap (cgroup or ulimit), the stint command derives it from the cap." placeholder:"SIZE" group:"State"`
 
 	PoliciesFile string `name:"policies" help:"YAML file of policies, which POLICY SET cannot change. SIGHUP reloads it; after an error the old policies stay in use. Give every node of a cluster the same file." placeholder:"FILE" group:"Policies"`
 	Watch        bool   `name:"watch" help:"Reload policies, rules, users, secrets and certificates within 3 s of a change to their files, without SIGHUP." group:"Policies"`
@@ -147,4 +149,6 @@ type Standalone struct {
 
 	// CheckClients, if not nil, vetoes CONFIG SET maxclients.
 	CheckClients func(n int) error
+	// Loaded, if not nil, gets the keys after they are loaded and before a port opens, to set their memory limit.
+	Loaded func(*engine.Keyspace)
 }

@@ -89,6 +89,9 @@ func (s *Server) open(ctx context.Context) (err error) {
 	if err := s.load(ctx, &conf); err != nil {
 		return directoryError(err)
 	}
+	if s.process.Loaded != nil {
+		s.process.Loaded(s.ks)
+	}
 	if s.redis, err = server.New(conf); err != nil {
 		return err
 	}
