@@ -148,7 +148,7 @@ func (l *local) decideAll(requests []Request) (Result, []Result, error) {
 
 // noRoom says whether a decision failed because localMemory is used up.
 func noRoom(err error) bool {
-	return errors.Is(err, engine.ErrOOM) || errors.Is(err, limit.ErrLogFull) || errors.Is(err, limit.ErrLeasesFull)
+	return errors.Is(err, engine.ErrOOM)
 }
 
 // result is the Result of a decision by this process. err is noRoom's, nil if it was made.

@@ -39,7 +39,7 @@ func TestLocalLimits(t *testing.T) {
 			return c.Limit(ctx, "token-bucket:20:4/s", "k")
 		}, 5, time.Second},
 		"given":  {func(ctx context.Context, c *Client) (Result, error) { return c.Limit(ctx, "given", "k") }, 4, time.Second},
-		"scaled": {func(ctx context.Context, c *Client) (Result, error) { return c.Limit(ctx, "scaled", "k") }, 2, time.Second},
+		"scaled": {func(ctx context.Context, c *Client) (Result, error) { return c.Limit(ctx, "scaled", "k") }, 2, 2 * time.Second},
 		"quota":  {func(ctx context.Context, c *Client) (Result, error) { return c.Limit(ctx, "quota", "k") }, 3, 15 * time.Hour},
 	} {
 		t.Run(name, func(t *testing.T) {

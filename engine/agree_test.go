@@ -2,7 +2,6 @@ package engine
 
 import (
 	"fmt"
-	"maps"
 	"math/rand/v2"
 	"testing"
 	_ "time/tzdata"
@@ -152,8 +151,7 @@ func (s *script) limitAllStep(t *rapid.T, where string) (what string, run func(*
 // policyStep changes the policies: one of them, or all that come from a file.
 func (s *script) policyStep(t *rapid.T) (what string, run func(*Tx) string, want string) {
 	name := rapid.SampledFrom(policyNames).Draw(t, "policy")
-	before := maps.Clone(s.named)
-	defer func() { s.endOverrides(before) }()
+	defer s.endOverrides()
 	switch rapid.IntRange(0, 5).Draw(t, "change") {
 	case 0:
 		_, found := s.named[name]
@@ -205,7 +203,14 @@ func (s *script) keyStep(t *rapid.T, where string) (what string, run func(*Tx) s
 	key := rapid.SampledFrom(policyNames).Draw(t, "policy") + ":" + rapid.SampledFrom(scriptKeys).Draw(t, "key")
 	k, id := []byte(key), rapid.SampledFrom(leaseIDs).Draw(t, "id")
 	units := rapid.Int64Range(0, 5).Draw(t, "units")
-	switch rapid.IntRange(0, 5).Draw(t, "command") {
+	switch rapid.IntRange(0, 6).Draw(t, "command") {
+	case 6:
+		h := s.find(where + key)
+		banned := h != nil && h.ban > s.now
+		if delete(s.refusals, where+key); banned {
+			h.ban = 0
+		}
+		return "UNBAN " + key, func(tx *Tx) string { return reply(tx.Unban(k)) }, reply(banned, nil)
 	case 0:
 		found := s.find(where+key) != nil
 		delete(s.keys, where+key)
@@ -295,7 +300,7 @@ func (s *script) state() (all string) {
 	}
 	for _, name := range policyNames {
 		for _, k := range scriptKeys {
-			if x := s.overrides[name+":"+k]; x.Until > s.now {
+			if x := s.overrideOf(name + ":" + k); x.Until > s.now {
 				all += fmt.Sprintf("%s:%s %+v\n", name, k, x)
 			}
 		}

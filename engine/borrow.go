@@ -86,9 +86,11 @@ func (tx *Tx) borrow(p *Policy, key []byte, q *Borrowing) (g Grant, err error) {
 		g.Result, g.Reason, overruled = tx.whileBanned(&one), ReasonBanned, true
 	}
 	if v.Kind != limit.None && v.Kind.Algorithm() != limit.KindBucket {
-		*v = limit.Value{Ban: v.Ban}
+		ban := v.Ban
+		*v = v.As(limit.KindBucket, one.Limit, tx.now)
+		v.Ban = ban
 	}
-	under := p.Limit
+	under := one.Limit
 	if overruled && v.Kind != limit.None {
 		under = v.Limit // as in Limit, which does not look at the bucket then
 	}

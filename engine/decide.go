@@ -89,7 +89,7 @@ func (tx *Tx) bucket(r *limit.Result, kind limit.Kind, key []byte, l limit.Bucke
 // request is a request for a decision on a key.
 type request struct {
 	limit.Request
-	replace bool // replace state of another kind, instead of returning ErrWrongType
+	replace bool // convert state of another kind, instead of returning ErrWrongType
 	bans    bool // a ban refuses it, with the error banned
 }
 
@@ -107,7 +107,7 @@ func bannedUntil(until, expiry, admit, now int64) limit.Result {
 func (tx *Tx) whileBanned(q *request) limit.Result {
 	v := &tx.v
 	r := bannedUntil(v.Ban, v.Expiry(), q.Admit, tx.now)
-	if v.Kind.Algorithm() != q.Kind || v.Expiry() == v.Ban {
+	if v.Kind.Algorithm() == q.Kind && v.Expiry() == v.Ban {
 		// When the ban is over, everything has expired.
 		if q.Cost > q.Admit && q.Mode != limit.AtMost {
 			r.WaitMs = -1
@@ -119,9 +119,11 @@ func (tx *Tx) whileBanned(q *request) limit.Result {
 	if q.Mode == limit.AtMost {
 		look.Cost = min(q.Cost, 1)
 	}
+	found := *v
 	if own, err := tx.inFull(nil, &look); err == nil && own.Refused() {
 		r.WaitMs = longer(r.WaitMs, own.WaitMs)
 	}
+	*v = found
 	return r
 }
 
@@ -156,16 +158,11 @@ func (tx *Tx) inFull(key []byte, q *request) (r limit.Result, err error) {
 	if q.bans && v.Ban > 0 {
 		return tx.whileBanned(q), banned{}
 	}
-	if v.Kind.Algorithm() != q.Kind && v.Kind != limit.None {
-		if !q.replace || v.Kind == limit.KindNumber || v.Kind == limit.KindData {
-			return limit.Result{}, ErrWrongType
-		}
-		*v = limit.Value{}
-		tx.b.startEmpty()
-	}
 	q.ByPolicy = tx.byPolicy
 	store := false
-	if v.Kind == limit.KindLoans {
+	if v.Kind.Algorithm() != q.Kind && v.Kind != limit.None {
+		r, err = tx.decideOther(key, q)
+	} else if v.Kind == limit.KindLoans {
 		r, err = tx.decideLent(key, &q.Request)
 	} else if r, store, err = q.Decide(v, &tx.change, tx.now); err == nil && store {
 		err = tx.store(key, q.Kind, q.Limit)
@@ -188,13 +185,29 @@ func (tx *Tx) inFull(key []byte, q *request) (r limit.Result, err error) {
 	return r, nil
 }
 
+// decideOther decides on the value that was found, which is not of the request's algorithm.
+func (tx *Tx) decideOther(key []byte, q *request) (limit.Result, error) {
+	v := &tx.v
+	if !q.replace || v.Kind == limit.KindNumber || v.Kind == limit.KindData {
+		return limit.Result{}, ErrWrongType
+	}
+	r, store, err := q.Replace(v, &tx.change, tx.now)
+	if tx.b.startEmpty(); err != nil || !store {
+		return r, err
+	}
+	if err = tx.store(key, q.Kind, q.Limit); r.Refused() {
+		return r, nil // without memory for the conversion the refusal stands, and no failure mode may answer
+	}
+	return r, err
+}
+
 // reset adds the ban of the key to the time until it is as new.
 func (tx *Tx) reset(r *limit.Result) { r.ResetMs = max(r.ResetMs, millis(tx.v.Ban-tx.now)) }
 
 // Window decides on a window of the given kind (KindFixed, KindSliding or KindLog): cost units of l.Limit in
 // each l.Period. The limit must have passed Check, and cost must be within 0 … limit.MaxUnits.
 //
-// Errors: ErrWrongType, ErrOOM, ErrKey, ErrKind, limit.ErrLogFull. After an error nothing has changed.
+// Errors: ErrWrongType, ErrOOM, ErrKey, ErrKind. After an error nothing has changed.
 func (tx *Tx) Window(kind limit.Kind, key []byte, l limit.WindowLimit, cost int64, m limit.Mode) (limit.Result, error) {
 	if kind != limit.KindFixed && kind != limit.KindSliding && kind != limit.KindLog {
 		return limit.Result{}, ErrKind

@@ -15,7 +15,7 @@ import (
 
 // These tests need their full size, which takes up to seconds each.
 
-// TestASlidingLogHoldsAtMostItsEntries pins the error beyond them.
+// TestASlidingLogHoldsAtMostItsEntries fails when a forced cost beyond them is lost, here or on a replica.
 func TestASlidingLogHoldsAtMostItsEntries(t *testing.T) {
 	ks := newKeyspace(t, Options{Shards: 1})
 	w := limit.WindowLimit{Limit: 1_000_000, Period: limit.MaxPeriod}
@@ -29,10 +29,18 @@ func TestASlidingLogHoldsAtMostItsEntries(t *testing.T) {
 	}
 	ks.BeginInto(&tx, t0+limit.MaxLogEntries)
 	defer tx.End()
-	if _, err := tx.Window(limit.KindLog, []byte("k"), w, 1, limit.Force); err != limit.ErrLogFull {
-		t.Errorf("%v, want ErrLogFull", err)
+	if _, err := tx.Window(limit.KindLog, []byte("k"), w, 1, limit.Force); err != nil {
+		t.Error(err)
 	}
-	if r, err := tx.Window(limit.KindLog, []byte("k"), w, 0, limit.Peek); err != nil || r.Remaining != -1_000_000 {
+	tx.End()
+	o := ks.NewOverlay()
+	if _, err := o.Begin(t0+second).Window(limit.KindLog, []byte("k"), w, 1, limit.Force); err != nil {
+		t.Error(err)
+	}
+	if err := ks.Apply(o.Now(), o.Append(nil)); err != nil {
+		t.Error(err)
+	}
+	if r, err := tx.Window(limit.KindLog, []byte("k"), w, 0, limit.Peek); err != nil || r.Remaining != -1_000_002 {
 		t.Errorf("%+v, %v", r, err)
 	}
 }
@@ -76,14 +84,14 @@ func TestNoMoreLeasesThanAKeyCanHold(t *testing.T) {
 			t.Fatal(i, r, err)
 		}
 	}
-	if r, err := tx.Acquire([]byte("k"), l, 1, limit.Consume, []byte("new")); err != limit.ErrLeasesFull {
+	if r, err := tx.Acquire([]byte("k"), l, 1, limit.Consume, []byte("new")); err != nil || r.Allowed != 0 || r.WaitMs != 3_600_000 {
 		t.Errorf("%+v, %v", r, err)
 	}
-	if d, err := tx.Limit(&p, []byte("k"), 1, limit.Consume, []byte("new")); err != limit.ErrLeasesFull {
+	if d, err := tx.Limit(&p, []byte("k"), 1, limit.Consume, []byte("new")); err != nil || d.Reason != ReasonQuota {
 		t.Errorf("under a policy: %+v, %v", d, err)
 	}
 	all := []Request{{Policy: &p, Key: []byte("other"), Cost: 1, ID: []byte("new")}, {Policy: &p, Key: []byte("k"), Cost: 1, ID: []byte("new")}}
-	if at, err := tx.LimitAll(all); at != 1 || err != limit.ErrLeasesFull || tx.Kind([]byte("other")) != limit.None {
+	if at, err := tx.LimitAll(all); at != 1 || err != nil || tx.Kind([]byte("other")) != limit.None {
 		t.Errorf("together: %d, %v, and the other key holds %v", at, err, tx.Kind([]byte("other")))
 	}
 	all[1].ID = []byte("7") // is there, and lives on

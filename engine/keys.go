@@ -17,6 +17,14 @@ func (tx *Tx) Kind(key []byte) limit.Kind {
 	return tx.v.Kind.Algorithm()
 }
 
+// StoredLimit returns the algorithm of a counter and the limit that it remembers, or limit.None if key holds no counter.
+func (tx *Tx) StoredLimit(key []byte) (limit.Kind, limit.Params) {
+	if k := tx.Kind(key); k != limit.KindNumber && k != limit.KindData {
+		return k, tx.v.Limit
+	}
+	return limit.None, limit.Params{}
+}
+
 // Expiry returns when the key will be as new if nothing else is taken, unix ns. ok is false if it already is.
 func (tx *Tx) Expiry(key []byte) (at int64, ok bool) {
 	tx.b.find(tx, key, false)

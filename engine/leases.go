@@ -7,7 +7,7 @@ import "github.com/stint-dev/stint/engine/limit"
 // now. The limit must have passed Check, cost must be within 0 … limit.MaxUnits, and id must have 1 to
 // limit.MaxLeaseID bytes, which are copied. Modes: Consume and Peek.
 //
-// Errors: ErrWrongType, ErrOOM, ErrKey, limit.ErrLeasesFull, limit.ErrLeaseCost. After an error nothing has
+// Errors: ErrWrongType, ErrOOM, ErrKey, limit.ErrLeaseCost. After an error nothing has
 // changed.
 func (tx *Tx) Acquire(key []byte, l limit.LeaseLimit, cost int64, m limit.Mode, id []byte) (limit.Result, error) {
 	return tx.decide(key, &request{Request: limit.Request{Kind: limit.KindLeases, Limit: l.Params(), Admit: l.Limit, Cost: cost, Mode: m, ID: id}})

@@ -23,7 +23,7 @@ const (
 )
 
 // Limit decides on key under a policy: cost units, as its algorithm says. See Throttle, Leak, Window and
-// Acquire. State of another algorithm under the key is replaced. id is the id of a lease, only for policies
+// Acquire. State of another algorithm under the key is converted. id is the id of a lease, only for policies
 // that limit concurrency.
 //
 // Modes are those of the algorithm. Force also ignores a ban, because it is for a cost that has already
@@ -32,7 +32,7 @@ const (
 //
 // An override of the key comes first: see SetOverride.
 //
-// Errors: ErrOOM, ErrKey, limit.ErrLogFull, limit.ErrLeasesFull, limit.ErrLeaseCost. After an error nothing
+// Errors: ErrOOM, ErrKey, limit.ErrLeaseCost. After an error nothing
 // has changed.
 func (tx *Tx) Limit(p *Policy, key []byte, cost int64, m limit.Mode, id []byte) (d Decision, err error) {
 	tx.byPolicy = !tx.ks.unwatched
@@ -82,8 +82,14 @@ func (tx *Tx) limit(d *Decision, p *Policy, key []byte, cost int64, m limit.Mode
 // requestUnder returns the request of a policy for the key that was found. Finding it may have advanced the
 // time, past the end of a calendar window.
 func (tx *Tx) requestUnder(p *Policy, cost int64, m limit.Mode, id []byte) request {
+	var under limit.Params
+	if p.Kind <= limit.KindLeak {
+		under = tx.bucketUnder(p, cost, m)
+	} else {
+		under = p.At(tx.now)
+	}
 	return request{
-		Request: limit.Request{Kind: p.Kind, Limit: p.At(tx.now), Admit: p.Admits(), Cost: cost, Mode: m, ID: id},
+		Request: limit.Request{Kind: p.Kind, Limit: under, Admit: p.Admits(), Cost: cost, Mode: m, ID: id},
 		replace: true, bans: p.Bans(m),
 	}
 }
@@ -149,6 +155,21 @@ func (tx *Tx) Ban(p *Policy, key []byte, length int64) error {
 	}
 	v.Ban = tx.now + length
 	return tx.withReserve(func() error { return tx.b.put(tx, key) })
+}
+
+// Unban ends the ban of a key, and reports whether there was one. Its usage stays. The error is ErrOOM.
+func (tx *Tx) Unban(key []byte) (bool, error) {
+	tx.b.find(tx, key, true)
+	tx.b.forgetRefusals(tx)
+	v := &tx.v
+	if v.Ban == 0 {
+		return false, nil
+	}
+	if v.Ban = 0; v.Expiry() <= tx.now {
+		tx.b.remove(tx, key)
+		return true, nil
+	}
+	return true, tx.withReserve(func() error { return tx.b.put(tx, key) })
 }
 
 // countBan counts a ban of the policy.
@@ -299,13 +320,6 @@ func (tx *Tx) peek(r *Request) (err error) {
 			r.WaitMs = -1
 		}
 		return nil
-	}
-	if q.Kind == limit.KindLeases && (tx.v.Kind == limit.KindLeases || tx.v.Kind == limit.None) {
-		// Peek cannot tell whether there is room for another lease.
-		l := limit.LeaseLimit{Limit: q.Admit, TTL: q.Limit.C}
-		if _, _, err := l.Acquire(tx.v.Leases(), q.ID, q.Cost, limit.Consume, tx.now); err != nil {
-			return err
-		}
 	}
 	if r.Result, err = tx.inFull(r.Key, &q); err != nil {
 		return err

@@ -168,11 +168,15 @@ func TestAPolicyOfAnotherKindAtTheMemoryLimit(t *testing.T) {
 			}
 			ks.SetMaxMemory(1)
 			ks.budget.Force(ks.budget.Above(stepsToGrow)) // uses up the headroom of existing keys
+			left := int64(2)                              // usage carries over, and leases are none
+			if old.Kind == limit.KindLeases || next.Kind == limit.KindLeases {
+				left = 4
+			}
 			want := inspect(tx, "k")
 			d, err := tx.Limit(next, []byte("k"), 1, limit.Consume, []byte("id"))
 			if got := inspect(tx, "k"); err == ErrOOM && got != want {
 				t.Errorf("%v after %v: no memory, and the key holds %s, held %s", next.Kind, old.Kind, got, want)
-			} else if err != nil && err != ErrOOM || err == nil && (d.Remaining != 4 || tx.Kind([]byte("k")) != next.Kind) {
+			} else if err != nil && err != ErrOOM || err == nil && (d.Remaining != left || tx.Kind([]byte("k")) != next.Kind) {
 				t.Errorf("%v after %v: %+v, %v, holds %s", next.Kind, old.Kind, d, err, got)
 			}
 			tx.End()

@@ -1,6 +1,7 @@
 package engine
 
 import (
+	"math/big"
 	"slices"
 	"strings"
 
@@ -39,14 +40,35 @@ func (o *oracle) find(key string) *holding {
 // admits is the limit that a policy admits.
 func admits(p *policy.Policy) int64 { return max(1, p.Limit.A*int64(p.Scale)/100) }
 
-// under is what a key is for a policy: a copy, as others do not count. same says that it
-// holds state of the policy's kind.
-func (o *oracle) under(p *policy.Policy, key string) (h *holding, same bool) {
-	if h = o.find(key); h == nil || h.kind != p.Kind {
-		return fresh(p.Kind, p.At(o.now)), false
+// under is what a key is for a request under a policy: a copy, as others do not count. kept says that it has the
+// key's usage.
+func (o *oracle) under(p *policy.Policy, key string, cost int64, m limit.Mode) (h *holding, kept bool) {
+	l := p.At(o.now)
+	if p.Kind <= limit.KindLeak {
+		common := new(big.Int).GCD(nil, nil, big.NewInt(l.B*int64(p.Scale)), big.NewInt(100)).Int64()
+		l.B, l.C = l.B*int64(p.Scale)/common, l.C*100/common
 	}
-	h = h.clone()
-	if l := p.At(o.now); h.limit != l {
+	old := o.find(key)
+	if old == nil || old.kind != p.Kind {
+		if h = fresh(p.Kind, l); old == nil || old.empty(o.now) || old.kind == limit.KindLeases || p.Kind == limit.KindLeases {
+			return h, false
+		}
+		h.take(min(up(old.usage(o.now), 1).Num().Int64(), l.A), "", o.now)
+		return h, true
+	}
+	if h = old.clone(); h.isBucket() {
+		if m == limit.AtMost {
+			cost = min(cost, 1)
+		}
+		faster := h.limit.A == l.A && h.limit.B*l.C > l.B*h.limit.C
+		if p.Scale < 100 && faster && m != limit.Force && up(h.usage(o.now), 1).Num().Int64()+cost > admits(p) {
+			// Until the request fits it drains as fast as before, but no faster than without a scale.
+			if l = h.limit; l.B*p.Limit.C > p.Limit.B*l.C {
+				l = p.Limit
+			}
+		}
+	}
+	if h.limit != l {
 		h.convert(l, o.now)
 	}
 	return h, true
@@ -62,8 +84,8 @@ func (o *oracle) ban(p *policy.Policy, key string, cost int64, m limit.Mode, id 
 	d := Decision{Reason: ReasonBanned}
 	d.Limit, d.WaitMs = admits(p), soonest(o.now, func(at int64) bool { return at >= h.ban })
 	d.ResetMs = max(d.WaitMs, soonest(o.now, h.empty))
-	whole, same := o.under(p, key)
-	if !same || h.empty(h.ban) {
+	whole, _ := o.under(p, key, cost, m)
+	if h.kind == p.Kind && h.empty(h.ban) {
 		whole = fresh(p.Kind, p.At(o.now))
 	}
 	if r, passed, err := whole.decide(d.Limit, cost, m, id, o.now); err == nil && !passed {
@@ -79,13 +101,13 @@ func (o *oracle) decide(p *policy.Policy, key string, cost int64, m limit.Mode, 
 	if d := o.ban(p, key, cost, m, id); d != nil && m != limit.Force {
 		return *d, nil
 	}
-	h, same := o.under(p, key)
+	h, kept := o.under(p, key, cost, m)
 	whole := h.clone()
 	r, passed, err := h.decide(admits(p), cost, m, id, o.now)
 	if err != nil {
 		return Decision{}, err
 	}
-	if m != limit.Peek && (passed && cost > 0 || !passed && same) {
+	if m != limit.Peek && (passed && cost > 0 || !passed && kept) {
 		o.keys[key] = h // a conversion is stored with a refusal too
 	}
 	d := Decision{Result: r}
@@ -138,11 +160,21 @@ func shadow(p *policy.Policy, d *Decision, cost int64, m limit.Mode) {
 	}
 }
 
+// overrideOf is the override of a key. One whose limit is none of the policy's algorithm does not count for now.
+func (o *oracle) overrideOf(key string) Override {
+	name, _, _ := strings.Cut(key, ":")
+	x := o.overrides[key]
+	if own := (policy.Policy{Kind: o.named[name].Kind, Limit: x.Limit, Zone: x.Zone, Scale: 100}); x.Rule == policy.OtherLimit && own.Check() != nil {
+		return Override{}
+	}
+	return x
+}
+
 // override is the answer that an override of the key has, nil if it has none, and else the policy
 // that holds. The key begins with its database.
 func (o *oracle) override(p *policy.Policy, key string, cost int64, m limit.Mode) (*policy.Policy, *Decision) {
 	_, name, _ := strings.Cut(key, " ")
-	x := o.overrides[name]
+	x := o.overrideOf(name)
 	if p.Name == "" || x.Until <= o.now {
 		return p, nil
 	}
@@ -172,11 +204,11 @@ func (o *oracle) override(p *policy.Policy, key string, cost int64, m limit.Mode
 	return p, &d
 }
 
-// endOverrides ends those whose policy is gone, or has another algorithm than before.
-func (o *oracle) endOverrides(before map[string]policy.Policy) {
+// endOverrides ends those whose policy is gone.
+func (o *oracle) endOverrides() {
 	for key := range o.overrides {
 		name, _, _ := strings.Cut(key, ":")
-		if p, ok := o.named[name]; !ok || p.Kind != before[name].Kind {
+		if _, ok := o.named[name]; !ok {
 			delete(o.overrides, key)
 		}
 	}

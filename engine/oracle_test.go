@@ -105,7 +105,7 @@ func (h *holding) convert(p limit.Params, now int64) {
 		}
 	} else if h.kind == limit.KindCalendar {
 		// Another zone or unit: the count stays, but not in the next window.
-		if h.prune(now); p.B > (old.B+old.C)/2 && p.C > old.C {
+		if h.prune(now); p.B > (old.B+old.C)/2 && p.C > old.C && (old.C-old.B)/2 < p.C-p.B && (p.C-p.B)/2 < old.C-old.B {
 			h.taken = nil
 		}
 	} else if h.kind != limit.KindLeases && p.C != old.C {

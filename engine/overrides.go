@@ -75,7 +75,7 @@ func (tx *Tx) replaceOverride(p *Policy, key []byte, old, o Override) error {
 // DeleteOverride ends the exception for a key of p, with its billing day, and reports whether there was one.
 func (tx *Tx) DeleteOverride(p *Policy, key []byte) bool {
 	old, _, ok := tx.findOverride(p, key, true)
-	if !ok {
+	if !ok && !tx.foundDormant(p) {
 		return false
 	}
 	db := tx.db
@@ -87,6 +87,18 @@ func (tx *Tx) DeleteOverride(p *Policy, key []byte) bool {
 		tx.moveMonth(p, key, old.Day, &Override{})
 	}
 	return true
+}
+
+// foundDormant reports whether findOverride has found an override of p with a limit of another algorithm. It would
+// apply again if that algorithm came back.
+func (tx *Tx) foundDormant(p *Policy) bool {
+	d, ok := tx.v.Object.(*data.Object)
+	if p.Overrides == 0 || !ok || d.Type() != data.String {
+		return false
+	}
+	v := &tx.scratch().value
+	d.Open(v)
+	return p.Owns(v.Text())
 }
 
 // EndOverride ends the limit, exemption or block of a key of p, and reports whether there was one. A billing day

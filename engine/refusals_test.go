@@ -50,7 +50,7 @@ func refusedBy(t *testing.T, tx *Tx) (want map[string]string) {
 	}
 	return map[string]string{
 		"plain": "3 quota 60000", "plain window": "1 quota 20000", "p:k": "3 quota 60000", "p:blocked": "6 blocked 5000",
-		"window:k": "3 quota 20000", "shadow:k": "3 shadow 0", "bans:k": "3 banned 60000", "scaled:k": "3 reduced 60000",
+		"window:k": "3 quota 20000", "shadow:k": "3 shadow 0", "bans:k": "3 banned 60000", "scaled:k": "3 reduced 120000",
 		"p:peeked": "", "p:all": "5 quota 60000", "p:other": "", "shadow:all": "1 shadow 0",
 	}
 }

@@ -84,17 +84,13 @@ func (tx *Tx) putCopy(key []byte, v *limit.Value) error {
 func (tx *Tx) Owe(p *Policy, key []byte, cost int64) error {
 	p = tx.Holding(p, key)
 	tx.b.find(tx, key, true)
-	switch tx.v.Kind.Algorithm() {
-	case limit.KindNumber, limit.KindData:
-		return ErrWrongType
-	case limit.None, p.Kind:
-	default:
-		tx.v = limit.Value{}
-		tx.b.startEmpty()
-	}
 	q := tx.requestUnder(p, cost, limit.Force, nil)
 	if p.Kind == limit.KindLeak {
 		q.Mode = limit.Consume
+	}
+	if tx.v.Kind.Algorithm() != p.Kind && tx.v.Kind != limit.None {
+		_, err := tx.decideOther(key, &q)
+		return err
 	}
 	if tx.v.Kind == limit.KindLoans {
 		_, err := tx.decideLent(key, &q.Request)

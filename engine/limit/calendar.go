@@ -46,10 +46,12 @@ func (l CalendarLimit) Decide(count, cost int64, m Mode, now int64) (next int64,
 // stays, so that nobody gets a second quota. There is one exception: in the new time zone, the next month may already
 // have begun, and it must begin with 0. So a window that begins in the second half of old and ends after it counts as
 // the next one. Between months or years it must also begin less than a day before old ends: more is another billing day.
+// A window of another period is never the next one.
 func (l CalendarLimit) Convert(count int64, old CalendarLimit, now int64) int64 {
 	early := old.End - l.Start
 	next := l.End > old.End && l.Start-old.Start > early
-	if min(l.End-l.Start, old.End-old.Start) >= shortestMonth && early >= shortestDay {
+	shorter, longer := min(l.End-l.Start, old.End-old.Start), max(l.End-l.Start, old.End-old.Start)
+	if shorter >= shortestMonth && early >= shortestDay || longer/2 > shorter {
 		next = false
 	}
 	if now >= old.End || next {

@@ -14,12 +14,10 @@ var (
 	ErrPeriod   = errors.New("period must be 1 ms to 2^61 ns (about 73 years)")
 )
 
-// What can stop a decision.
-var (
-	// ErrLogFull says that a sliding log already holds MaxLogEntries entries
-	// which still count. Nothing was decided.
-	ErrLogFull = errors.New("the sliding log is full: 2000000 entries are the most it can hold")
-)
+// ErrLogFull said that a sliding log already holds MaxLogEntries entries.
+//
+// Deprecated: nothing returns it, because a full log adds to its newest entry.
+var ErrLogFull = errors.New("the sliding log is full: 2000000 entries are the most it can hold")
 
 // What can be wrong with stored state.
 var (

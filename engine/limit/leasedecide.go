@@ -7,8 +7,10 @@ var ErrTTL = errors.New("ttl must be 1 ms to 2^61 ns (about 73 years)")
 
 // What can stop an Acquire. Nothing was decided then.
 var (
+	// Deprecated: nothing returns ErrLeasesFull, because a lease beyond MaxLeases is refused.
 	ErrLeasesFull = errors.New("a key holds at most 65536 leases")
-	ErrLeaseCost  = errors.New("the id has a lease of another cost")
+
+	ErrLeaseCost = errors.New("the id has a lease of another cost")
 )
 
 // LeaseLimit is a limit on what is held at a time: Limit units, in leases that
@@ -46,7 +48,7 @@ func LeaseLimitOf(p Params) LeaseLimit { return LeaseLimit{Limit: p.A, TTL: p.C}
 // The leases are not changed and may be nil; Apply the change that is returned. It
 // shares the memory of id. Modes are Consume, for which id must have 1 to MaxLeaseID
 // bytes, and Peek. Peek and cost 0 change nothing; with cost 0 the id does not
-// matter. The other error is ErrLeasesFull, in mode Consume.
+// matter. A key with MaxLeases leases refuses another, whatever the limit.
 //
 // It takes time for the leases that have run out but are not dropped yet, and, if it is
 // refused, for those that have to run out or those that may stay, whichever hold less.
@@ -68,15 +70,15 @@ func (l LeaseLimit) Acquire(g *Leases, id []byte, cost int64, m Mode, now int64)
 	case cost > res.Remaining:
 		res.WaitMs = millis(g.frees(first, units, l.Limit-cost) - now)
 		return LeaseChange{}, res, nil
+	case cost > 0 && g.Len()-first >= MaxLeases:
+		res.Remaining, res.WaitMs = 0, millis(g.at(first).expiry()-now)
+		return LeaseChange{}, res, nil
 	}
 	res.Allowed = 1
 	if m == Peek || cost == 0 {
 		return LeaseChange{}, res, nil
 	}
 	if held < 0 {
-		if g.Len()-first >= MaxLeases {
-			return LeaseChange{}, Result{}, ErrLeasesFull
-		}
 		res.Remaining -= cost
 	}
 	c := LeaseChange{Now: now, ID: id, Cost: cost, Expiry: now + l.TTL}

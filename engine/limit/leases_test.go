@@ -207,14 +207,14 @@ func TestLeasesAreBounded(t *testing.T) {
 		t.Fatalf("%d leases take %d bytes, %v", g.Len(), g.Bytes(), err)
 	}
 	const last = now + MaxLeases
+	full := Result{Limit: MaxUnits, WaitMs: 60_000, ResetMs: 60_000}
 	if err := g.Check(LeaseChange{Now: last, ID: id(MaxLeases), Cost: 1, Expiry: last + 1}); !errors.Is(err, ErrDamaged) {
 		t.Errorf("one too many may be applied: %v", err)
 	}
-	if c, res, err := l.Acquire(g, id(MaxLeases), 1, Consume, last); err != ErrLeasesFull || c.ID != nil || res != (Result{}) {
+	if c, res, err := l.Acquire(g, id(MaxLeases), 1, Consume, last); err != nil || c.ID != nil || res != full {
 		t.Errorf("one too many: %+v, %+v, %v", c, res, err)
 	}
-	// A look, a refusal and a renewal need no room.
-	if _, res, err := l.Acquire(g, id(MaxLeases), 1, Peek, last); err != nil || res.Allowed != 1 {
+	if _, res, err := l.Acquire(g, id(MaxLeases), 1, Peek, last); err != nil || res != full {
 		t.Errorf("peeked %+v, %v", res, err)
 	}
 	if _, res, err := l.Acquire(g, id(MaxLeases), MaxUnits, Consume, last); err != nil || res.WaitMs != 60_000 {

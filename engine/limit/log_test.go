@@ -1,7 +1,6 @@
 package limit
 
 import (
-	"errors"
 	"testing"
 
 	"pgregory.net/rapid"
@@ -113,7 +112,7 @@ func TestLogBounds(t *testing.T) {
 		t.Fatalf("%d entries take %d bytes", g.Len(), g.Bytes())
 	}
 	last := start + MaxLogEntries - 1
-	if c, res, err := l.DecideLog(g, 1, Force, last+1); !errors.Is(err, ErrLogFull) || c != (LogChange{}) || res != (Result{}) {
+	if c, res, err := l.DecideLog(g, 1, Force, last+1); err != nil || c != (LogChange{At: last, Cost: 1}) || res.Remaining != -MaxLogLimit-1 {
 		t.Errorf("one entry too many: %+v, %+v, %v", c, res, err)
 	}
 	// The same time needs no entry, a look and a refusal neither.
@@ -134,7 +133,7 @@ func TestLogBounds(t *testing.T) {
 	if err != nil || c.Drop != 1 || res.Remaining != -MaxLogLimit {
 		t.Errorf("after the oldest has left: %+v, %+v, %v", c, res, err)
 	}
-	if c, _, err := l.DecideLog(g, 1, Force, start+l.Period-1); !errors.Is(err, ErrLogFull) {
+	if c, _, err := l.DecideLog(g, 1, Force, start+l.Period-1); err != nil || c.At != last {
 		t.Errorf("just before the oldest leaves: %+v, %v", c, err)
 	}
 	// FORCE's bound on the sum.

@@ -8,8 +8,8 @@ package limit
 //
 // The log is not changed and may be nil; Apply the change that is returned.
 // Entries that have left the window are dropped by an admission only. Modes
-// are Consume, Peek and Force. The only error is ErrLogFull. It takes
-// O(log n).
+// are Consume, Peek and Force. Only Force can fill a log to MaxLogEntries, and then
+// adds to the newest entry. The error is always nil. It takes O(log n).
 //
 // The log must be one under l's period: see ConvertLog.
 func (l WindowLimit) DecideLog(g *Log, cost int64, m Mode, now int64) (LogChange, Result, error) {
@@ -40,10 +40,10 @@ func (l WindowLimit) DecideLogFrom(g *Log, skip int, cost int64, m Mode, now int
 			break
 		}
 		c = LogChange{Drop: first, At: now, Cost: total - sum}
-		if n := g.Len(); n-first >= MaxLogEntries && g.entry(n-1).At < now {
-			return LogChange{}, Result{}, ErrLogFull
+		if n := g.Len(); n-first >= MaxLogEntries {
+			c.At = g.entry(n - 1).At
 		}
-		sum, reset = total, l.Period
+		sum, reset = total, c.At+l.Period-now
 	case cost > l.Limit:
 		res.WaitMs = -1
 	default:

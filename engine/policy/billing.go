@@ -128,10 +128,10 @@ func (o *Override) appendWithDay(dst []byte, mark int64) []byte {
 	return append(dst, o.Note...)
 }
 
-// decodeWithDay reads what follows the mark.
+// decodeWithDay reads what follows the mark. Under another algorithm the day has no effect, but an exemption or a block has.
 func (o *Override) decodeWithDay(b []byte, p *Policy) (note []byte, ok bool) {
 	day, b := number(b)
-	if day < 1 || day > calendar.MaxDay || p.Kind != limit.KindCalendar {
+	if day < 1 || day > calendar.MaxDay {
 		return nil, false
 	}
 	o.Day = uint8(day)
@@ -139,8 +139,11 @@ func (o *Override) decodeWithDay(b []byte, p *Policy) (note []byte, ok bool) {
 	switch o.Rule {
 	case Open, Block, SameLimit:
 	case OtherLimit:
-		if b = o.decodeLimit(b); checkLimit(p.Kind, o.Limit) != nil {
+		if b = o.decodeLimit(b); checkLimit(limit.KindCalendar, o.Limit) != nil {
 			return nil, false
+		}
+		if p.Kind != limit.KindCalendar {
+			o.Rule, o.Limit = SameLimit, limit.Params{}
 		}
 	default:
 		return nil, false

@@ -1,6 +1,11 @@
 package policy
 
-import "regexp"
+import (
+	"fmt"
+	"regexp"
+
+	"github.com/stint-dev/stint/engine/limit"
+)
 
 // Spellings that are refused for a reason which the general form does not explain.
 var (
@@ -14,6 +19,14 @@ func WantRate(arg []byte) string { return wantRate + hint(arg) }
 
 // WantPeriod is WantRate for limit.ParsePeriod.
 func WantPeriod(arg []byte) string { return wantPeriod + hint(arg) }
+
+// Warning says why a valid limit may allow less than it states, or is "".
+func (p *Policy) Warning() string {
+	if p.Kind != limit.KindLeases || p.Limit.A <= limit.MaxLeases {
+		return ""
+	}
+	return fmt.Sprintf("a key holds at most %d leases, so requests of cost 1 are denied before the limit of %d: lower it, or spread the leases over several keys", limit.MaxLeases, p.Limit.A)
+}
 
 func hint(arg []byte) string {
 	if len(arg) > maxShown {

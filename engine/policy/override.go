@@ -70,7 +70,7 @@ func (o *Override) Append(dst []byte, mark int64) []byte {
 }
 
 // Decode reads what Append wrote for a key of p, but for the note, which it returns. It is
-// false for an override that does not count: p was deleted since, or has had another algorithm.
+// false for an override that does not count: p was deleted since, or its limit is none of p's algorithm.
 func (o *Override) Decode(b []byte, p *Policy) (note []byte, ok bool) {
 	if len(b) < 2 || b[0] != overrideFormat && b[0] != overrideFormat2 {
 		return nil, false

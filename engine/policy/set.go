@@ -143,11 +143,10 @@ func (s *Set) count(rules bool) (n int) {
 	return n
 }
 
-// replace is put, but that the overrides stay if the algorithm does. Those of a rule always stay, because
-// nodes may disagree about its algorithm.
+// replace is put, but that the overrides stay.
 func (s *Set) replace(p Policy) {
 	p.Overrides, p.lengths, p.days = 0, prefixLengths{}, false
-	if old := s.byName[p.Name]; old != nil && (old.Kind == p.Kind || IsRule(p.Name)) {
+	if old := s.byName[p.Name]; old != nil {
 		p.Overrides, p.lengths, p.days, p.Migrated = old.Overrides, old.lengths, old.days, p.Migrated || old.Migrated
 	}
 	s.put(p)

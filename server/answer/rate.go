@@ -18,6 +18,9 @@ func (l *Limit) Describe(p *policy.Policy, now int64) {
 		l.Unit = policy.ConcurrentRequests
 	case limit.KindBucket, limit.KindLeak:
 		l.Rate, l.Leaky = limit.BucketLimitOf(p.Limit).Rate, p.Kind == limit.KindLeak
+		if p.Scale > 0 && p.Scale < 100 {
+			l.Rate = limit.BucketLimitOf(p.Limit).Slowed(int64(p.Scale)).Rate
+		}
 		l.Next = l.nextInBucket(p.Jitter > 0)
 	default:
 		l.Rate = limit.Rate{Count: l.Quota, Period: int64(l.Window)}

@@ -214,11 +214,15 @@ func (c *Ctx) leaseID(id []byte) bool {
 	return true
 }
 
-// warnRate logs a warning if one of the words of a limit that was just stored is a rate like 1.000/h.
-func (c *Ctx) warnRate(name string, words [][]byte) {
-	for _, word := range words {
-		if text := input.RateWarning(string(word)); text != "" && c.Log != nil {
-			c.Log.Warn("a limit may be lower than was meant", "policy", name, "warning", text)
+// warnLimit logs a warning if a limit that was just stored allows less than its words suggest, like the rate 1.000/h.
+func (c *Ctx) warnLimit(p *policy.Policy, words [][]byte) {
+	warn := func(text string) {
+		if text != "" && c.Log != nil {
+			c.Log.Warn("a limit may be lower than was meant", "policy", p.Name, "warning", text)
 		}
+	}
+	warn(p.Warning())
+	for _, word := range words {
+		warn(input.RateWarning(string(word)))
 	}
 }

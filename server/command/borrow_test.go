@@ -95,9 +95,9 @@ func TestBorrow(t *testing.T) {
 			POLICY SET api 1000 1/s → OK
 			LIMIT api k 0 → [1 1000 900 …
 			POLICY SET api fixed-window 1000 1h → OK
-			LIMIT api k → [1 1000 999 …
+			LIMIT api k → [1 1000 899 …
 			POLICY SET api 1000 1/s → OK
-			BORROW api k c 100 → [100 1000 900 …`,
+			BORROW api k c 100 → [100 1000 799 …`,
 		"overrides": `
 			POLICY SET api 1000 100/s → OK
 			BORROW api k a 100 FROM * → [100 1000 900 0 4000 ok 1000]

@@ -175,3 +175,11 @@ func ErrFillSeconds(burst, count, seconds []byte) string {
 	return "ERR max_burst " + policy.Quote(burst) + " at count " + policy.Quote(count) + " per period " + policy.Quote(seconds) +
 		" takes more than 146 years to fill: want a lower capacity or a higher rate"
 }
+
+// Errors of keys that were full.
+//
+// Deprecated: no command replies them. A lease beyond the most is denied, and a full log adds to its newest entry.
+const (
+	ErrLeasesFull = "OOM a key holds at most 65536 leases: release some first"
+	ErrLogFull    = "OOM a sliding log holds at most 2000000 entries: try again later, or use WINDOW without LOG"
+)

@@ -143,13 +143,8 @@ func (c *Ctx) countUnderRule(l *enforced, counter []byte) (wrong string) {
 			return ErrEngine(err)
 		}
 	}
-	if record != nil && record.Kind != l.own.Kind && c.Tx != nil && c.Tx.Kind(counter) == record.Kind {
-		// The nodes' files disagree, as during a rollout. Each would replace the other's counter, and nothing be limited.
-		if _, stillThere := c.ruleLimit(name, nil); stillThere {
-			l.own.Kind, l.own.Limit, l.own.Zone = record.Kind, record.Limit, record.Zone
-		}
-	}
 	l.own, l.Key = policy.ForRule(l.own.Policy, record), counter
+	l.own = *c.settle(&l.own, counter)
 	return ""
 }
 

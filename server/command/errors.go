@@ -23,10 +23,8 @@ const (
 	ErrWrongType  = "WRONGTYPE the key already holds another kind of limiter: use another key, or DEL this one first"
 	ErrNoRefund   = "WRONGTYPE the key holds leases, which REFUND cannot give back: use RELEASE"
 	ErrOOM        = "OOM the memory limit is reached: nothing new can be stored until keys expire or --max-memory is raised"
-	ErrLeasesFull = "OOM a key holds at most 65536 leases: release some first"
 	ErrLeaseCost  = "ERR the lease with this id has another cost: renew it with the same cost, or use a new id"
 	ErrIDMissing  = "ERR ID must be followed by the id of a lease"
-	ErrLogFull    = "OOM a sliding log holds at most 2000000 entries: try again later, or use WINDOW without LOG"
 	ErrNoAuth     = "NOAUTH Authentication required."
 	ErrWrongPass  = "WRONGPASS invalid username-password pair or user is disabled."
 	ErrNoProto    = "NOPROTO unsupported protocol version"
@@ -142,10 +140,6 @@ func ErrEngine(err error) string {
 		return ErrWrongType
 	case errors.Is(err, engine.ErrOOM):
 		return ErrOOM
-	case errors.Is(err, limit.ErrLogFull):
-		return ErrLogFull
-	case errors.Is(err, limit.ErrLeasesFull):
-		return ErrLeasesFull
 	case errors.Is(err, limit.ErrLeaseCost):
 		return ErrLeaseCost
 	}

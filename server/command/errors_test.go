@@ -76,7 +76,7 @@ func TestWrongArgumentsAreToldWithWhatIsAllowed(t *testing.T) {
 // error that a command replies.
 func TestErrorWordsAreThoseOfTheContract(t *testing.T) {
 	word := regexp.MustCompile(`^(ERR|WRONGTYPE|NOAUTH|WRONGPASS|NOPROTO|OOM) [^\r\n]+$`)
-	for _, line := range []string{ErrSyntax, ErrInternal, ErrWrongType, ErrOOM, ErrLogFull, ErrNoAuth, ErrWrongPass, ErrNoProto, ErrNoPassword,
+	for _, line := range []string{ErrSyntax, ErrInternal, ErrWrongType, ErrOOM, ErrNoAuth, ErrWrongPass, ErrNoProto, ErrNoPassword,
 		ErrNoCluster, ErrNoDebug, ErrCursor} {
 		if !word.MatchString(line) || strings.Contains(strings.ToLower(line), "max number of clients") {
 			t.Errorf("%q", line)

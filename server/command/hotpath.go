@@ -88,6 +88,8 @@ type Executor struct {
 	// A Ctx is passed through a function value, so it cannot stay on the stack. The pool saves an allocation
 	// for each batch.
 	pool sync.Pool
+
+	disputes disputes
 }
 
 var _ store.Executor = (*Executor)(nil)
@@ -101,7 +103,7 @@ func (e *Executor) Execute(tx *engine.Tx, requests []store.Request, out []byte) 
 		c = new(Ctx)
 	}
 	c.Tx, c.by, c.W.B, c.Debug, c.ScriptTime, c.Log, c.table = tx, tx, out, e.Debug, e.ScriptTime, e.Log, e.Table
-	c.rules = e.Rules
+	c.rules, c.disputes = e.Rules, &e.disputes
 	commands := e.Table.All
 	ahead := 0 // requests before this one were announced, if that is useful
 	enough := len(out) + store.ReplyBytes

@@ -21,6 +21,13 @@ var keyCommands = []Command{
 		Run:     deleteKeys,
 	},
 	{
+		Name: "unban", Group: "keys", Since: "0.1.0", Arity: 2,
+		Flags: Write | Fast, FirstKey: 1, LastKey: 1, Step: 1,
+		Syntax:  "key",
+		Summary: "Ends the ban of a key and keeps its usage; replies 0 if it had none",
+		Run:     unban,
+	},
+	{
 		Name: "exists", Group: "keys", Since: "0.1.0", Arity: -2,
 		Flags: ReadOnly | Fast, FirstKey: 1, LastKey: -1, Step: 1,
 		Syntax:  "key [key ...]",
@@ -102,6 +109,12 @@ func (c *Ctx) Breathe(i int) {
 func deleteKeys(c *Ctx) {
 	if keys := c.Args[1:]; c.Keys(keys) {
 		c.W.Int(c.Tx.DeleteAll(keys))
+	}
+}
+
+func unban(c *Ctx) {
+	if c.Key(c.Args[1]) {
+		c.found(c.Tx.Unban(c.Args[1]))
 	}
 }
 

@@ -223,6 +223,9 @@ func limitOne(c *Ctx) {
 			p = p.InShadow()
 		}
 	}
+	if policy.IsRule(key) && opts.mode() != limit.Peek {
+		p = c.settle(p, key)
+	}
 	if p.Kind == limit.KindLeases && id == nil {
 		id = newID()
 	}
@@ -352,7 +355,9 @@ func (c *Ctx) entries() (all []engine.Request, of [MaxLimits]uint8, n int, ok bo
 		}
 		begin := len(names.room) // earlier keys stay where they are, even if the memory has to grow
 		names.room = engine.NamedKey(names.room, name, key)
-		r.Key = names.room[begin:len(names.room):len(names.room)]
+		if r.Key = names.room[begin:len(names.room):len(names.room)]; policy.IsRule(name) {
+			r.Policy = c.settle(p, r.Key)
+		}
 		at := 0
 		for at < len(all) && string(all[at].Key) != string(r.Key) {
 			at++

@@ -47,12 +47,12 @@ func TestOverridesOfAddresses(t *testing.T) {
 	}
 }
 
-func TestAnEditThatEndsOverridesIsLogged(t *testing.T) {
+func TestAnotherAlgorithmIsLogged(t *testing.T) {
 	var log strings.Builder
 	r := newRoom(t)
 	r.exec.Log = slog.New(slog.NewTextHandler(&log, nil))
 	r.pipe(t, "POLICY SET api 1 1/s", "POLICY SET api 2 2/s", "POLICY SET api fixed-window 2 1s")
-	if strings.Count(log.String(), "blocks have ended") != 1 {
+	if strings.Count(log.String(), "another algorithm") != 1 {
 		t.Errorf("want one warning:\n%s", &log)
 	}
 }

@@ -167,7 +167,7 @@ func overrideSet(c *Ctx) {
 		return
 	}
 	c.names().forget()
-	c.warnRate(p.Name, c.Args[4:min(len(c.Args), 6)]) // not the note
+	c.warnLimit(&policy.Policy{Name: p.Name, Kind: p.Kind, Limit: o.Limit}, c.Args[4:min(len(c.Args), 6)]) // not the note
 	c.W.OK()
 }
 

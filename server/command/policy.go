@@ -62,10 +62,10 @@ func policySet(c *Ctx) {
 	c.names().forget()
 	if log := c.Log; log != nil && old != nil && old.Kind != p.Kind {
 		c.Tx.After(func() {
-			log.Warn("a policy has another algorithm, so its counters start from zero and its overrides and blocks have ended", "policy", old.Name)
+			log.Warn("a policy has another algorithm: usage, blocks and exemptions stay, but check the overrides that have a limit", "policy", old.Name)
 		})
 	}
-	c.warnRate(p.Name, c.Args[3:])
+	c.warnLimit(&p, c.Args[3:])
 	c.W.OK()
 }
 

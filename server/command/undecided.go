@@ -35,7 +35,7 @@ func modeInStore(mode policy.FailMode, shadow bool) policy.FailMode {
 // FailDefault if they reply the error.
 func explicitMode(p *engine.Policy, err error) policy.FailMode {
 	mode := modeInStore(p.Fail, p.Shadow)
-	if mode != policy.FailError && (errors.Is(err, engine.ErrOOM) || errors.Is(err, limit.ErrLogFull) || errors.Is(err, limit.ErrLeasesFull)) {
+	if mode != policy.FailError && errors.Is(err, engine.ErrOOM) {
 		return mode
 	}
 	return policy.FailDefault

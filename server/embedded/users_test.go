@@ -368,7 +368,7 @@ func TestEveryAdministrativeChangeIsAudited(t *testing.T) {
 	loginAs(t, s, "app").send("FLUSHALL")
 	visit(s, "tenant", "/api/key", `{"key":"api:ann","action":"reset"}`)
 	s.Reload(t.Context())
-	root.send("DEL api:y\nPOLICY DEL api\nMULTI\nFLUSHDB\nSLOWLOG RESET\nAUTH app app-secret\nEXEC")
+	root.send("UNBAN api:y\nDEL api:y\nPOLICY DEL api\nMULTI\nFLUSHDB\nSLOWLOG RESET\nAUTH app app-secret\nEXEC")
 
 	var got []string
 	for _, m := range regexp.MustCompile(`msg=audit (.*)`).FindAllStringSubmatch(log.String(), -1) {
@@ -386,8 +386,9 @@ func TestEveryAdministrativeChangeIsAudited(t *testing.T) {
 		`user=root client via=multi action="OVERRIDE DEL api bob" result=ok`,
 		`user=root client via=multi action="POLICY DEL \"\"" result=ERR`,
 		`user=root client via=script action="OVERRIDE SET api eve OPEN" result=ok`,
-		`user=tenant client via=admin-ui action="DEL api:ann api:ann" result=ok`,
+		`user=tenant client via=admin-ui action="DEL api:ann" result=ok`,
 		`via=Reload action="reload aclfile ` + path + `" result=ok`,
+		`user=root client via=resp action="UNBAN api:y" result=ok`,
 		`user=root client via=resp action="DEL api:y" result=ok`,
 		`user=root client via=resp action="POLICY DEL api" result=ok`,
 		`user=root client via=multi action="SLOWLOG RESET" result=ok`,

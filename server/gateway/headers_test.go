@@ -46,7 +46,7 @@ func TestHeadersHaveTheRateAndTheNextUnit(t *testing.T) {
 		{"token-bucket 1000 1000/d", 1000, "q=1000;w=86400", "r=0;t=87"},
 		{"token-bucket 1000 1000/d", 999, "q=1000;w=86400", "r=1;t=87"},
 		{"token-bucket 1000 1000/d JITTER 50", 1000, "q=1000;w=86400", "r=0;t=87"},
-		{"token-bucket 1000 1000/d SCALE 50", 500, "q=500;w=43200", "r=0;t=87"},
+		{"token-bucket 1000 1000/d SCALE 50", 500, "q=500;w=86400", "r=0;t=173"},
 		{"leaky-bucket 5 1/m", 5, "q=5;w=300", "r=0;t=60"},
 		{"token-bucket 10 1000/s", 1, "q=1000;w=1", "r=9;t=1"},
 		{"token-bucket 10 3/s", 1, "q=12;w=4", "r=9;t=1"},

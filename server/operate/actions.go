@@ -15,6 +15,8 @@ type Rule struct {
 	Note  string
 }
 
+const usageAfterUnblock = "Its usage stays, unless it is over its limit: then that is forgotten."
+
 // actions says what an operator can do about the key. It offers nothing that would have no effect.
 func (k *look) actions() {
 	word := shell(k.id)
@@ -23,15 +25,24 @@ func (k *look) actions() {
 	case k.blocked && k.inherited():
 		under := Escape(k.under)
 		reset = Action{
-			ID: "unblock:" + under, Label: "Unblock " + Escape(k.rest(k.under)), Effect: "Ends the block of " + under + " and resets all its counters.",
-			Command: "stint unblock " + Word(under), do: func(ctx context.Context, s Server) error { return Unblock(ctx, s, under) },
+			ID: "unblock:" + under, Label: "Unblock " + Escape(k.rest(k.under)), Command: "stint unblock " + Word(under),
+			Effect: "Ends the block of " + under + " and resets those of its counters that are over their limit.",
+			do: func(ctx context.Context, s Server) (err error) {
+				k.Forgot, err = Lift(ctx, s, under, false)
+				return err
+			},
 		}
 	case k.blocked:
-		reset.Label, reset.Effect = "Unblock", "Ends the block and forgets what this key has used."
+		reset.Label, reset.Effect, reset.do = "Unblock", "Ends the block. "+usageAfterUnblock, k.unblockStep
 	case k.Reason == "banned":
-		reset.Label, reset.Effect = "Unblock", "Ends the ban and forgets what this key has used. If the caller goes on like this, it is banned again."
-	case k.Algorithm == "concurrency":
-		reset.Effect = "Frees all places, also those of jobs that still run."
+		reset.Label, reset.Effect, reset.do = "Unblock", "Ends the ban. "+usageAfterUnblock+" If the caller goes on like this, it is banned again.", k.unblockStep
+	default:
+		if k.Algorithm == "concurrency" {
+			reset.Effect = "Frees all places, also those of jobs that still run."
+		}
+		if k.Allowed || len(k.Counters) > 1 {
+			reset.Command += " --reset"
+		}
 	}
 	k.Actions = append(k.Actions, reset)
 	if k.Exception != nil && k.Reason != "blocked" && !k.inherited() {
@@ -59,15 +70,15 @@ func (k *look) actions() {
 		if k.spec != k.own.billedBy(k.override) { // x10 is ten times the policy's limit, which the exception may be already
 			as = strings.Join(more.words(), " ")
 		}
-		if k.spent() {
-			also = " It may go on at once."
+		if !k.Allowed && !k.onLoan && k.held.number("used") < 10*k.admit {
+			also = " It keeps its usage, and may go on at once."
 		}
 		k.Actions = append(k.Actions, Action{
 			ID: "raise", Label: "Raise ×10 for 12 h", Effect: fmt.Sprintf("Gives %s %s, for 12 hours.%s", each, more.text(), also),
 			Command: fmt.Sprintf("stint override %s %s --for 12h", word, as), do: set("12h", as),
 		})
 		k.Actions = append(k.Actions, Action{
-			ID: "exempt", Label: "Exempt for 1 h", Effect: "Lets every request of " + who + " pass for an hour. They are still counted.",
+			ID: "exempt", Label: "Exempt for 1 h", Effect: "Lets every request of " + who + " pass for an hour. They show in the statistics, but use none of the limit.",
 			Command: fmt.Sprintf("stint override %s open --for 1h", word), do: set("1h", "OPEN"),
 		})
 	}
@@ -77,11 +88,6 @@ func (k *look) actions() {
 			Command: "stint block " + word, do: set("", "BLOCK"),
 		})
 	}
-}
-
-func (k *look) resetStep(ctx context.Context, s Server) error {
-	_, err := k.reset(ctx, s)
-	return err
 }
 
 // words are the limit as OVERRIDE SET has it. They leave out a billing day, and the time zone that goes with the

@@ -1,11 +1,15 @@
 package operate
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
 	"slices"
+	"strconv"
 	"strings"
+
+	"github.com/stint-dev/stint/engine/limit"
 )
 
 // ErrNoPolicy says that a key can have no exception.
@@ -36,27 +40,51 @@ func (k *look) except(ctx context.Context, s Server, r Rule) error {
 	if err != nil {
 		return err
 	}
-	setsDay := k.own.algorithm == "calendar-window" && dayOption.MatchString(word) // which must not refill the quota
-	if word != "OPEN" && word != "BLOCK" && !setsDay {                             // else a ban would go on, and the used share would stay used
-		refused, err := k.stored(ctx, s, func(f fields) bool {
-			return f.number("banned_ms") > 0 || f.number("remaining")+f.number("lent") <= 0 && kinds[f.text("kind")] != "concurrency"
-		})
-		if err != nil {
-			return err
-		}
-		if k.spent() {
-			refused = append(refused, k.key)
-		}
-		commands = append(commands, deleteKeys(refused)...)
+	setsDay := k.own.algorithm == "calendar-window" && dayOption.MatchString(word)
+	if word == "OPEN" || word == "BLOCK" || setsDay {
+		return inTurn(ctx, s, commands)
 	}
-	return inTurn(ctx, s, commands)
+	spent := map[string]fields{} // read first, because the next request converts them
+	err = k.eachStored(ctx, s, k.key, func(key string, f fields) {
+		if specOf(kinds[f.text("kind")], f).bucket() && f.number("remaining")+f.number("lent") <= 0 {
+			spent[key] = f
+		}
+	})
+	if err == nil {
+		err = inTurn(ctx, s, commands)
+	}
+	if err == nil {
+		_, err = k.unban(ctx, s) // or the new limit would not help
+	}
+	for key, before := range spent {
+		if err == nil {
+			err = k.widen(ctx, s, key, before)
+		}
+	}
+	return err
 }
 
-// spent reports whether a new limit only helps at once if the counter is reset. Loans are no reason for that: their
-// borrowers would spend them on top of the new limit.
-func (k *look) spent() bool {
-	keepLoans := k.onLoan || k.Lent > 0 && k.Reason == "blocked"
-	return k.Reason == "banned" || !k.Allowed && k.Algorithm != "concurrency" && !keepLoans
+// widen gives a spent bucket the capacity that its override adds. By itself it would keep its used fraction, and so
+// stay spent. One unit under the new capacity converts it, and a refund brings it back to the count that it had.
+func (k *look) widen(ctx context.Context, s Server, key string, before fields) error {
+	r, err := ask(ctx, s, k.peek(key))
+	if err != nil {
+		return err
+	}
+	capacity := integer(at(r[0], 1)) * 100 / cmp.Or(k.scale, 100)
+	if capacity <= before.number("limit") {
+		return nil
+	}
+	convert := []string{"THROTTLE", key, strconv.FormatInt(capacity, 10), before.text("rate"), "1", "FORCE"}
+	if kinds[before.text("kind")] == "leaky-bucket" {
+		convert = append([]string{"LEAK"}, convert[1:5]...)
+	}
+	if r, err = ask(ctx, s, convert); err != nil || r[0].Kind == '-' { // then it is left to the next request
+		return err
+	}
+	added := capacity - integer(at(r[0], 2)) - before.number("used")
+	_, err = run(ctx, s, []string{"REFUND", key, strconv.FormatInt(min(max(added, 0), limit.MaxUnits), 10)})
+	return err
 }
 
 // setOverrides returns the commands that replace the target's overrides.
@@ -116,41 +144,6 @@ func deleteKeys(keys []string) (commands [][]string) {
 		commands = append(commands, append([]string{"DEL"}, keys...))
 	}
 	return commands
-}
-
-// Unblock ends the block of a key, a caller, an address or a network, and resets its counters and bans. It is an
-// error if nothing is known of it, or if the block of another, such as its network, still applies.
-func Unblock(ctx context.Context, s Server, key string) error {
-	k, err := Look(ctx, s, key)
-	if err != nil {
-		return err
-	}
-	changed, err := k.look.reset(ctx, s)
-	if err == nil && !changed && !k.Known() {
-		return fmt.Errorf("%s is not refused, and has used nothing: is it the right key? stint why searches for a part of one", k.Key)
-	}
-	return err
-}
-
-func (k *look) reset(ctx context.Context, s Server) (changed bool, err error) {
-	if k.Policy == "" || k.Algorithm == "" {
-		return false, inTurn(ctx, s, deleteKeys([]string{k.key}))
-	}
-	blocks, err := k.deleteOverrides(ctx, s, func(_, override string) bool { return override == "BLOCK" })
-	if err != nil {
-		return false, err
-	}
-	if len(blocks) == 0 && k.blocked && k.inherited() {
-		return false, k.errInherited()
-	}
-	keys, err := k.stored(ctx, s, func(fields) bool { return true })
-	if err == nil {
-		err = inTurn(ctx, s, append(deleteKeys(append(keys, k.key)), blocks...))
-	}
-	if err != nil {
-		return false, err
-	}
-	return len(keys)+len(blocks) > 0, k.stillBlocked(ctx, s)
 }
 
 // stillBlocked returns an error if ending the target's own block has uncovered another.

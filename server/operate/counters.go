@@ -96,24 +96,24 @@ func (t *target) among(keys []string) []string {
 	return slices.DeleteFunc(keys, func(key string) bool { return !t.counts(key) })
 }
 
-// stored returns those of all the target's counters that have state which pick accepts.
-func (t *target) stored(ctx context.Context, s Server, pick func(inspected fields) bool) (picked []string, err error) {
+// eachStored calls f with each of the target's counters that has state, and with the one that is described.
+func (t *target) eachStored(ctx context.Context, s Server, described string, f func(key string, inspected fields)) error {
 	keys, _, err := t.scan(ctx, s, math.MaxInt)
 	if err != nil {
-		return nil, err
+		return err
 	}
-	for keys := range slices.Chunk(distinct(append(keys, t.listed()...)), scanCount) {
+	for keys := range slices.Chunk(distinct(append(append(keys, t.listed()...), described)), scanCount) {
 		states, err := inspect(ctx, s, keys)
 		if err != nil {
-			return nil, err
+			return err
 		}
-		for i, f := range states {
-			if f.text("limit") != "" && pick(f) {
-				picked = append(picked, keys[i])
+		for i, state := range states {
+			if state.text("limit") != "" {
+				f(keys[i], state)
 			}
 		}
 	}
-	return picked, nil
+	return nil
 }
 
 // candidates returns the counters that a look considers.

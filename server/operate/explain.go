@@ -166,7 +166,7 @@ func (k *look) explainQuota(say func(string, ...any)) {
 	if k.Limit == 1 {
 		all, are, places = "The only one", "is", "The only place is"
 	}
-	count, ms := k.spec.rate()
+	count, ms := k.Rate, k.PeriodMs
 	switch k.Algorithm {
 	case "token-bucket", "leaky-bucket":
 		if k.Algorithm == "leaky-bucket" {

@@ -16,6 +16,7 @@ type question struct {
 	key   string // bytes
 	spec  spec   // that holds for the key
 	admit int64  // less than the spec's limit under SCALE
+	scale int64  // percent; 0: none
 	held  fields // the reply of INSPECT, empty if the key holds nothing
 }
 
@@ -30,13 +31,13 @@ func (q *question) forecast(ctx context.Context, s Server) ([]Point, error) {
 	if q.spec.peek(q.key, 0) == nil {
 		return q.steps(), nil
 	}
-	// Against the full limit, because SCALE leaves the state as it is.
-	hidden := q.spec.limit() - q.admit
-	now, err := ask(ctx, s, q.spec.peek(q.key, 0))
+	// Against the full limit, because SCALE leaves the count as it is.
+	hidden, slowed := q.spec.limit()-q.admit, q.spec.slowed(q.scale)
+	now, err := ask(ctx, s, slowed.peek(q.key, 0))
 	if err != nil {
 		return nil, err
 	}
-	if now[0].Kind == '-' { // the key holds state of another algorithm, which the next request replaces
+	if now[0].Kind == '-' { // the key holds state of another algorithm, which the next request converts
 		return []Point{{Left: q.admit, Label: "now"}}, nil
 	}
 	left := max(integer(at(now[0], 2))-hidden, 0)
@@ -57,7 +58,7 @@ func (q *question) forecast(ctx context.Context, s Server) ([]Point, error) {
 	amounts = slices.Compact(amounts)
 	commands := make([][]string, len(amounts))
 	for i, n := range amounts {
-		commands[i] = q.spec.peek(q.key, n+hidden)
+		commands[i] = slowed.peek(q.key, n+hidden)
 	}
 	waits, err := run(ctx, s, commands...)
 	if err != nil {
@@ -67,6 +68,23 @@ func (q *question) forecast(ctx context.Context, s Server) ([]Point, error) {
 		points = q.reach(points, wait(waits[i]), n)
 	}
 	return points, nil
+}
+
+// converting is the forecast for a key whose stored algorithm or scaled rate is not yet that of its policy.
+// Only LIMIT converts those as the next request will, so the points come from its reply. It is nil for other keys.
+func (q *question) converting(stored string, decision resp.Reply) []Point {
+	otherBucket := q.spec.bucket() && q.scale > 0 && q.held.text("rate") != q.spec.slowed(q.scale).second
+	if reason := at(decision, 5).Text; len(q.held) == 0 || stored == q.spec.algorithm && !otherBucket || reason != "ok" && reason != "quota" && reason != "reduced" {
+		return nil
+	}
+	points := []Point{{Left: max(integer(at(decision, 2)), 0), Label: "now"}}
+	if points[0].Left == 0 {
+		points = q.reach(points, wait(decision), 1)
+	}
+	if last := points[len(points)-1]; last.Left < q.admit {
+		points = q.reach(points, max(integer(at(decision, 4)), last.InMs), q.admit)
+	}
+	return points
 }
 
 // plateaus are the amounts above left at which the refill can stall until a loan expires, and those just above them.

@@ -104,6 +104,14 @@ func (s spec) rate() (count, periodMs int64) {
 	return 0, ns / 1_000_000
 }
 
+// slowed is the limit at the rate that SCALE leaves a bucket. 0 is no scale.
+func (s spec) slowed(percent int64) spec {
+	if r, ok := limit.ParseRate([]byte(s.second)); ok && s.bucket() && percent > 0 {
+		s.second = limit.BucketLimit{Capacity: s.limit(), Rate: r}.Slowed(percent).Rate.String()
+	}
+	return s
+}
+
 // raised is the limit ten times as high, or as high as there can be one.
 func (s spec) raised(by int64) spec {
 	most := int64(limit.MaxUnits)

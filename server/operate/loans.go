@@ -9,7 +9,7 @@ import (
 
 // readLoans takes the loans from the reply of INSPECT. free is what is neither used nor lent, below 0 in debt.
 func (k *look) readLoans(free int64) {
-	if k.Algorithm != "token-bucket" { // the next request replaces the key
+	if k.Algorithm != "token-bucket" { // the next request converts the key
 		if k.held.number("loans") > 0 {
 			delete(k.held, "holders")
 		}

@@ -210,10 +210,10 @@ func (k *look) decide(ctx context.Context, s Server) error {
 	}
 	k.admit = k.spec.limit()
 	if scale := k.policy.number("scale"); scale > 0 && scale < 100 {
-		k.admit = max(1, k.admit/100*scale+k.admit%100*scale/100)
+		k.admit, k.scale = max(1, k.admit/100*scale+k.admit%100*scale/100), scale
 	}
 	k.Algorithm, k.Limit = k.spec.algorithm, k.admit
-	if k.Rate, k.PeriodMs = k.spec.rate(); k.PeriodMs == 0 {
+	if k.Rate, k.PeriodMs = k.spec.slowed(k.scale).rate(); k.PeriodMs == 0 {
 		k.Period, k.BillingDay = k.spec.second, k.spec.billingDay()
 	}
 	if decision := at(replies[len(replies)-1], 5).Text; k.Policy != "" && k.Period != "" && len(k.held) > 0 && (decision == "ok" || decision == "quota" || decision == "reduced") {
@@ -221,9 +221,11 @@ func (k *look) decide(ctx context.Context, s Server) error {
 		used := k.admit - integer(at(replies[1], 2))
 		k.held["used"], k.held["reset_ms"] = resp.Reply{Kind: ':', Text: strconv.FormatInt(used, 10)}, at(replies[1], 4)
 	}
-	points, err := k.forecast(ctx, s)
-	if err != nil {
-		return err
+	points := k.converting(kinds[k.Type], replies[len(replies)-1])
+	if points == nil {
+		if points, err = k.forecast(ctx, s); err != nil {
+			return err
+		}
 	}
 	// Waits count from when the server was asked. Counted from now, their ends are a little late, and a request then
 	// passes.

@@ -45,6 +45,8 @@ type Key struct {
 	UntilMs int64  `json:"until_ms,omitempty"` // when a request of one unit passes again, or the exception ends that refuses it; 0: at once, or never by itself
 	Why     string `json:"why,omitempty"`
 
+	Forgot int64 `json:"forgot,omitempty"` // used units that the change which this follows has forgotten
+
 	Forecast  []Point    `json:"forecast,omitempty"`
 	Holders   []Holder   `json:"holders,omitempty"`
 	Exception *Exception `json:"exception,omitempty"`

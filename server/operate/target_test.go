@@ -130,7 +130,7 @@ func TestChangesReachTheCounter(t *testing.T) {
 			}
 			n.ok(n.look(c.typed).Act(ctx, n, "raise"))
 			n.has(next(), "ok")
-			n.has(n.look(shown).Why, "9 of 10")
+			n.has(n.look(shown).Why, "8 of 10")
 			n.ok(Except(ctx, n, c.typed, exempt))
 			n.has(next(), "exempt")
 			n.ok(End(ctx, n, c.typed))

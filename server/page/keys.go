@@ -114,7 +114,9 @@ func (p *Page) act(w http.ResponseWriter, r *http.Request, server operate.Node) 
 	}
 	p.log.Info("a key was changed on the operator's page", attrs...)
 	p.top.outdate()
+	forgot := k.Forgot
 	if k, err = operate.Look(ctx, server, change.Key); err == nil {
+		k.SayForgotten(forgot)
 		p.locate(k)
 		nameDatabase(k, server.DB)
 	}

@@ -137,7 +137,7 @@ func TestEditsThatResetCountersAreLogged(t *testing.T) {
 	for _, step := range [][2]string{
 		{"{name: a, limit: fixed-window 3 1d}", ""},
 		{"{name: a, limit: fixed-window 2 1h, match: {path: /x}}", ""},
-		{"{name: a, limit: sliding-log 2 1h}", "another algorithm"},
+		{"{name: a, limit: sliding-log 2 1h}", ""},
 		{"{name: b, limit: sliding-log 2 1h}", "gone=[@a] new=[@b]"},
 		{"", "overrides and blocks apply to nothing"},
 	} {

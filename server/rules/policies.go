@@ -217,6 +217,9 @@ func (f *policiesFile) policy(name, n *yaml.Node) {
 	for _, w := range algorithm {
 		f.warnRate(w, w.Value)
 	}
+	if text := made.Warning(); text != "" {
+		f.warn(algorithm[1], "%s", text)
+	}
 	made.File = true
 	f.all, f.lines[made.Name] = append(f.all, made), name.Line
 }

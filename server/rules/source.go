@@ -142,7 +142,7 @@ func (s *Source) apply(tx *engine.Tx, now bool) error {
 		case p == nil:
 			s.log.Warn("a policy is deleted with its overrides and blocks, because this node's policies file lacks it", "policy", old.Name, "file", s.path)
 		case p.Kind != old.Kind:
-			s.log.Warn("a policy has another algorithm, so its counters start from zero and its overrides and blocks have ended", "policy", old.Name)
+			s.log.Warn("a policy has another algorithm: usage, blocks and exemptions stay, but check the overrides that have a limit", "policy", old.Name)
 		}
 	}
 	switch {

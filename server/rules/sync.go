@@ -63,7 +63,6 @@ func (s ruleSet) records() (all []policy.Policy) {
 type difference struct {
 	put     []policy.Policy
 	fresh   []string // of put, those that are not migrated
-	reset   []string // of put, those with another algorithm
 	gone    []string // records without a rule
 	orphans []string // likewise, but they stay because they have had overrides
 }
@@ -75,9 +74,7 @@ func compare(want []policy.Policy, tx *engine.Tx) (d difference) {
 		switch is := tx.Policy([]byte(p.Name)); {
 		case is == nil || !is.Migrated:
 			d.fresh = append(d.fresh, p.Name)
-		case is.Kind != p.Kind:
-			d.reset = append(d.reset, p.Name)
-		case is.Limit == p.Limit && is.Fail == p.Fail && is.Shadow == p.Shadow:
+		case is.Kind == p.Kind && is.Limit == p.Limit && is.Fail == p.Fail && is.Shadow == p.Shadow:
 			continue
 		}
 		d.put = append(d.put, p)
@@ -107,9 +104,6 @@ func (d *difference) apply(tx *engine.Tx) error {
 }
 
 func (d *difference) warn(log *slog.Logger) {
-	if len(d.reset) > 0 {
-		log.Warn("a rule has another algorithm, so its counters start from zero", "rules", d.reset)
-	}
 	if len(d.gone) > 0 && len(d.fresh) > 0 {
 		log.Warn("a rule is gone and another is new: if it was renamed, or has no name and another match, key or algorithm, its counters start from zero", "gone", d.gone, "new", d.fresh)
 	}

@@ -85,9 +85,9 @@ Refusals since 02:59 UTC, the latest first:
 
 What you can do:
   stint unblock api:acme-corp
-      Ends the ban and forgets what this key has used. If the caller goes on like this, it is banned again.
+      Ends the ban. Its usage stays, unless it is over its limit: then that is forgotten. If the caller goes on like this, it is banned again.
   stint override api:acme-corp x10 --for 12h
-      Gives this key alone 200 at once, then 1,000 a minute, for 12 hours. It may go on at once.
+      Gives this key alone 200 at once, then 1,000 a minute, for 12 hours. It keeps its usage, and may go on at once.
 `, "why", "ACME")
 	n.says(0, "Refused most, a minute:\n  api:acme-corp  ", "top")
 	n.says(1, "stint: say which key; nothing was changed. It can be api:acme, api:acme-corp\n", "unblock", "acme")
@@ -98,7 +98,7 @@ What you can do:
 	n.says(0, `api:acme-corp now has an exception: 200 at once, then 1,000 a minute, until 15:04 UTC (in 12 h). Note: launch day.
 To end it: stint override api:acme-corp --end
 `, "override", "acme-corp", "200", "1000/m", "--for", "12h", "--note", "launch day")
-	expect(t, fmt.Sprint(n.Do("LIMIT", "api", "acme-corp", "200")), "[1 200 0 0 12000 ok]")
+	expect(t, fmt.Sprint(n.Do("LIMIT", "api", "acme-corp", "180")), "[1 200 0 0 12000 ok]")
 	n.says(0, "Exceptions:\n  api:acme-corp  200 at once, then 1,000 a minute, until 15:04 UTC (in 12 h): launch day\n", "override")
 	n.clock("2030-01-02 15:03:59")
 	expect(t, fmt.Sprint(n.Do("LIMIT", "api", "acme-corp", "200", "PEEK")), "[1 200 200 0 0 ok]")
@@ -126,7 +126,7 @@ func TestAHealthyCustomerIsChanged(t *testing.T) {
 	}
 	n.says(0, "api:fred now has an exception: 200 at once, then 1,000 a minute, until 15:00 UTC", "override", "fred", "200", "1000/m", "--for", "12h")
 	n.Do("LIMIT", "api", "fred", "200")
-	n.says(0, "api:fred passes now. All 200 are left: its earlier requests no longer count. An operator has given it a limit of its own.\nIts exception stays. To end it: stint override api:fred --end\n", "unblock", "fred")
+	n.says(0, "api:fred passes now. All 200 are left: its earlier requests no longer count. An operator has given it a limit of its own. Its usage of 200 was forgotten.\nIts exception stays. To end it: stint override api:fred --end\n", "unblock", "fred")
 	n.says(0, "api:freddy is refused until", "block", "freddy")
 }
 

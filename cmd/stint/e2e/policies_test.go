@@ -56,7 +56,7 @@ var lasting = []contract.Step{
 	{Line: "POLICY DEL gone", Want: "1"},
 	{Line: "OVERRIDE SET api vip 50 9/m FOR 2m NOTE launch", Want: "OK"},
 	{Line: "OVERRIDE SET api bot BLOCK", Want: "OK"},
-	{Line: "LIMIT api k 4", Want: "[1 9 5 0 240000 ok]"},
+	{Line: "LIMIT api k 4", Want: "[1 9 5 0 266667 ok]"},
 	{Line: "LIMIT quota k 4", Want: "[1 10 6 0 2646000000 ok]"},
 	{Line: "LIMIT login k", Want: "[1 1 0 0 3600000 ok]"},
 	{Line: "LIMIT login k", Want: "[0 1 0 3600000 3600000 banned]"},
@@ -101,7 +101,7 @@ func TestPoliciesLeasesAndBansOutliveARestart(t *testing.T) {
 			p = &contract.Place{Do: s.Dial().Do}
 			p.Steps(t, []contract.Step{
 				{Line: "POLICY LIST", Want: policies},
-				{Line: "LIMIT api k 0", Want: "[1 9 6 0 180000 ok]"},
+				{Line: "LIMIT api k 0", Want: "[1 9 5 0 206667 ok]"},
 				{Line: "LIMIT quota k 7", Want: "[0 10 6 2645940000 2645940000 quota]"},
 				{Line: "LIMIT login k", Want: "[0 1 0 3540000 3540000 banned]"},
 				{Line: "LIMIT login new", Want: "[0 1 0 240000 240000 banned]"},

@@ -19,7 +19,7 @@ func TestStatusesHaveTheRateAndTheNextUnit(t *testing.T) {
 	}{
 		{"1000 1000/d", 1000, "1000/DAY 1m27s", "ratelimit-policy: \"api\";q=1000;w=86400\nratelimit: \"api\";r=0;t=87\n"},
 		{"10 1000/s", 1, "1000/SECOND 1s", "ratelimit-policy: \"api\";q=1000;w=1\nratelimit: \"api\";r=9;t=1\n"},
-		{"60 1/s SCALE 50", 1, "30/SECOND 1s", "ratelimit-policy: \"api\";q=30;w=30\nratelimit: \"api\";r=29;t=1\n"},
+		{"60 1/s SCALE 50", 1, "30/MINUTE 2s", "ratelimit-policy: \"api\";q=30;w=60\nratelimit: \"api\";r=29;t=2\n"},
 	} {
 		s := newService(t, byPolicy, "api "+c.spec)
 		resp := must(s.ShouldRateLimit(t.Context(), &rls.RateLimitRequest{Domain: "shop", Descriptors: descriptors("user=a"), HitsAddend: c.hits}))

@@ -40,7 +40,7 @@ func Write(log *slog.Logger, l Line) {
 // this call is one.
 var changes = map[string]func(args [][]byte) bool{
 	"policy|set": nil, "policy|del": nil, "override|set": nil, "override|del": nil,
-	"flushdb": nil, "flushall": nil, "del": nil, "unlink": nil, "enforce": nil,
+	"flushdb": nil, "flushall": nil, "del": nil, "unlink": nil, "unban": nil, "enforce": nil,
 	"config|set": nil, "config|resetstat": nil, "slowlog|reset": nil, "latency|reset": nil,
 	"client|kill": nil, "script|flush": nil, "script|kill": nil, "debug|clock": nil, "debug|reset": nil,
 	"save": nil, "bgsave": nil, "raft|transfer": nil, "raft|snapshot": nil, "acl|load": nil,

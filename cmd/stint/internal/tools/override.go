@@ -23,6 +23,8 @@ a key, an address, a network, or a value that rules count by, like an API key.
 
 // unblockCommand is `stint unblock KEY`.
 type unblockCommand struct {
+	Reset bool `help:"Also forget the usage of a key that is within its limit."`
+
 	Name string `arg:"" name:"key" example:"api:acme" help:"A key, address or network: api:acme, api:198.51.100.0/24, or acme if only one policy knows it."`
 
 	Operator
@@ -30,7 +32,7 @@ type unblockCommand struct {
 
 // Help stands in --help below the first line.
 func (*unblockCommand) Help() string {
-	return "It ends a block or a ban and forgets what the key has used. The limit stays. It fails for an address whose network stays blocked.\n" + keyHelp + changeCodes
+	return "It ends a block or a ban. If the key is over its limit, it forgets the usage and says how much. The limit stays.\nIt fails for an address whose network stays blocked.\n" + keyHelp + changeCodes
 }
 
 func (c *unblockCommand) run(o *operation) (int, error) {
@@ -42,10 +44,11 @@ func (c *unblockCommand) run(o *operation) (int, error) {
 	if err != nil {
 		return 0, err
 	}
-	if err := operate.Unblock(context.Background(), o, key); err != nil {
+	forgot, err := operate.Lift(context.Background(), o, key, c.Reset)
+	if err != nil {
 		return 0, err
 	}
-	return o.changed(key, "", before.LoansWarning())
+	return o.changed(key, "", forgot, before.LoansWarning())
 }
 
 // blockCommand is `stint block KEY`.
@@ -130,7 +133,7 @@ func (c *overrideCommand) end(o *operation) (int, error) {
 	if err := operate.End(context.Background(), o, key); err != nil {
 		return 0, err
 	}
-	return o.changed(key, "", "")
+	return o.changed(key, "", 0)
 }
 
 // except makes an exception and says how the key is then.
@@ -152,7 +155,7 @@ func (o *operation) except(name string, r operate.Rule) (int, error) {
 	} else if r.OnlyDay() {
 		end = "" // --end would first end a block or a limit that the key has kept
 	}
-	return o.changed(key, end, warning)
+	return o.changed(key, end, 0, warning)
 }
 
 // whole is the key that is to be changed. Doubt is an error, because a key that is only like the name may belong to
@@ -189,13 +192,15 @@ func (o *operation) whole(name string) (string, error) {
 	return "", errors.New("say which key; nothing was changed. It can be " + strings.Join(keys, ", "))
 }
 
-// changed shows a key after a change. end is the command that takes it back, if there is one.
-func (o *operation) changed(key, end, warning string) (int, error) {
+// changed shows a key after a change. end is the command that takes it back, if there is one. forgot is how
+// many used units the change has forgotten.
+func (o *operation) changed(key, end string, forgot int64, warnings ...string) (int, error) {
 	k, err := operate.Look(context.Background(), o, key)
 	if err != nil {
 		return 0, fmt.Errorf("it is done, but how the key is now is not known: %w", err)
 	}
-	for _, w := range []string{warning, k.LoansWarning()} {
+	k.SayForgotten(forgot)
+	for _, w := range append(warnings, k.LoansWarning()) {
 		if w != "" && !slices.Contains(k.Warnings, w) {
 			k.Warnings = append(k.Warnings, w)
 		}

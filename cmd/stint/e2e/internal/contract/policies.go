@@ -130,11 +130,11 @@ var Policies = []Scenario{
 	}},
 	{"SCALE admits a part, and says when that was the reason", []Step{
 		{0, "POLICY SET scale token-bucket 10 1 SCALE 50", "OK"},
-		{0, "LIMIT scale k 5", "[1 5 0 0 5000 ok]"},
-		{0, "LIMIT scale k 2", "[0 5 0 2000 5000 reduced]"},
-		{0, "LIMIT scale k 6", "[0 5 0 -1 5000 quota]"},
+		{0, "LIMIT scale k 5", "[1 5 0 0 10000 ok]"},
+		{0, "LIMIT scale k 2", "[0 5 0 4000 10000 reduced]"},
+		{0, "LIMIT scale k 6", "[0 5 0 -1 10000 quota]"},
 		{0, "POLICY SET scale token-bucket 10 1 SCALE 1", "OK"},
-		{0, "LIMIT scale l 1", "[1 1 0 0 1000 ok]"}, // never less than 1
+		{0, "LIMIT scale l 1", "[1 1 0 0 100000 ok]"}, // never less than 1
 		{0, "POLICY SET scale token-bucket 10 1", "OK"},
 		{0, "LIMIT scale k 5", "[1 10 0 0 10000 ok]"}, // the state was kept as it is
 	}},
@@ -170,14 +170,14 @@ var Policies = []Scenario{
 		{0, "POLICY SET changed fixed-window 8 1h", "OK"},
 		{0, "LIMIT changed k", "[1 8 1 0 3600000 ok]"},
 	}},
-	{"a policy of another kind begins anew", []Step{
+	{"a policy of another kind keeps the usage", []Step{
 		{0, "POLICY SET kind token-bucket 5 1/h", "OK"},
-		{0, "LIMIT kind k 5", "[1 5 0 0 18000000 ok]"},
+		{0, "LIMIT kind k 3", "[1 5 2 0 10800000 ok]"},
 		{0, "POLICY SET kind fixed-window 5 1m", "OK"},
-		{0, "LIMIT kind k PEEK", "[1 5 5 0 0 ok]"},
+		{0, "LIMIT kind k PEEK", "[1 5 2 0 60000 ok]"},
 		{0, "TYPE kind:k", "bucket"}, // looking replaces nothing
-		{0, "LIMIT kind k 6", "[0 5 5 -1 0 quota]"},
-		{0, "LIMIT kind k", "[1 5 4 0 60000 ok]"},
+		{0, "LIMIT kind k 6", "[0 5 2 -1 60000 quota]"},
+		{0, "LIMIT kind k", "[1 5 1 0 60000 ok]"},
 		{0, "TYPE kind:k", "fixed"},
 		{0, "POLICY SET kind concurrency 2 30s", "OK"},
 		{0, "LIMIT kind k ID a", "[1 2 1 0 30000 ok a]"},
@@ -236,14 +236,14 @@ var Policies = []Scenario{
 		{0, "LIMIT except k", "[0 1 0 9000 9000 blocked]"},
 		{0, "LIMIT except l", "[1 1 0 0 60000 ok]"},
 	}},
-	{"an OVERRIDE ends with its policy, and with its algorithm", []Step{
+	{"an OVERRIDE ends with its policy, and outlasts its algorithm", []Step{
 		{0, "POLICY SET ends fixed-window 1 1h", "OK"},
 		{0, "OVERRIDE SET ends k 5 1h", "OK"},
 		{0, "POLICY SET ends fixed-window 2 1h", "OK"},
 		{0, "LIMIT ends k", "[1 5 4 0 3600000 ok]"},
 		{0, "POLICY SET ends sliding-log 2 1h", "OK"},
 		{0, "POLICY SET ends fixed-window 2 1h", "OK"},
-		{0, "LIMIT ends k", "[1 2 0 0 3600000 ok]"},
+		{0, "LIMIT ends k", "[1 5 3 0 3600000 ok]"},
 		{0, "OVERRIDE SET ends k BLOCK", "OK"},
 		{0, "POLICY DEL ends", "1"},
 		{0, "POLICY SET ends fixed-window 3 1h", "OK"},

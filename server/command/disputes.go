@@ -1,0 +1,144 @@
+package command
+
+import (
+	"bytes"
+	"cmp"
+	"hash/maphash"
+	"sync"
+	"sync/atomic"
+	"time"
+
+	"github.com/stint-dev/stint/engine"
+	"github.com/stint-dev/stint/engine/limit"
+	"github.com/stint-dev/stint/engine/policy"
+)
+
+// The inline limit of a rule comes with each request, so callers with different files, as during a rollout, ask for
+// different limits on one counter. Converting it each time would let it refill at the pace of the shorter window and
+// be spent at the size of the larger limit. An edit looks the same at first, and must apply at once. So the first
+// change converts the counter. If it then changes to a longer window, the counter is disputed, and the longer limit
+// decides for all callers for as long as one of them sends it.
+
+// Bounds of disputes.
+const (
+	firstHold   = int64(time.Minute)    // ns that a limit holds after it was last sent
+	disputeLife = int64(24 * time.Hour) // ns that a counter is remembered after its callers last disagreed
+	maxDisputes = 1 << 16               // counters, of about 100 bytes each
+)
+
+// disputes remembers the counters whose algorithm or window has changed lately. It is not replicated: a new leader
+// converts a disputed counter at most twice more, and conversions keep its usage. The zero value is ready to use.
+type disputes struct {
+	ends atomic.Int64 // when the last one is forgotten, unix ns; until a change there is no need to lock
+
+	mu       sync.Mutex
+	counters map[uint64]dispute
+	warned   int64 // unix ns
+}
+
+// dispute is what is remembered of a counter.
+type dispute struct {
+	kind   limit.Kind // with limit, what the counter was last decided under
+	limit  limit.Params
+	hold   int64 // ns; it doubles each time, so that a rare caller cannot lose its counter again and again
+	until  int64 // the limit holds against shorter ones until then, unix ns; 0: it gives way
+	forget int64 // unix ns
+}
+
+// disputeID identifies a counter. An edit of the leader's own file changes the rule's record, and so ends disputes.
+type disputeID struct {
+	key   uint64
+	db    uint8
+	kind  limit.Kind
+	limit limit.Params
+}
+
+var disputeSeed = maphash.MakeSeed()
+
+// settle returns the policy to decide under for a request of p on the counter of a rule.
+func (c *Ctx) settle(p *engine.Policy, counter []byte) *engine.Policy {
+	if c.Tx == nil || c.disputes == nil {
+		return p
+	}
+	kind, stored := c.Tx.StoredLimit(counter)
+	now := c.Tx.Now()
+	changes := kind != limit.None && (kind != p.Kind || windowOf(kind, stored) != p.Window(now))
+	if !changes && c.disputes.ends.Load() <= now {
+		return p
+	}
+	name, _, _ := bytes.Cut(counter, []byte(":"))
+	id := disputeID{key: maphash.Bytes(disputeSeed, counter), db: c.DB}
+	if record := c.Tx.Policy(name); record != nil {
+		id.kind, id.limit = record.Kind, record.Limit
+	}
+	own := p.Policy
+	held, warn := c.disputes.settle(maphash.Comparable(disputeSeed, id), &own, changes, now)
+	if !held {
+		return p
+	}
+	if log := c.Log; warn && log != nil {
+		attrs := []any{"rule", string(name), "holds", own.Words(), "ignored", p.Words()}
+		c.Tx.After(func() {
+			log.Warn("callers disagree about the limit of a rule, so the one with the longer window holds: give all of them the same file", attrs...)
+		})
+	}
+	agreed := policy.ForRule(own, p)
+	agreed.From = p.From
+	return &agreed
+}
+
+// windowOf is policy.Policy.Window for the limit that a counter remembers.
+func windowOf(kind limit.Kind, stored limit.Params) int64 {
+	if kind == limit.KindCalendar {
+		return stored.C - stored.B
+	}
+	return (&policy.Policy{Kind: kind, Limit: stored}).Window(0)
+}
+
+// settle notes a request of p on a counter. changes says that the counter has another algorithm or window. If another
+// limit holds, settle puts it into p. warn is true at most once a minute.
+func (all *disputes) settle(id uint64, p *policy.Policy, changes bool, now int64) (held, warn bool) {
+	all.mu.Lock()
+	defer all.mu.Unlock()
+	d := all.counters[id]
+	last := policy.Policy{Kind: d.kind, Limit: d.limit}
+	order := cmp.Or(cmp.Compare(p.Window(now), last.Window(now)), cmp.Compare(p.Kind, d.kind))
+	switch {
+	case d.forget <= now && !changes:
+		return false, false
+	case d.forget <= now:
+		all.makeRoom(now)
+		d, order = dispute{}, -1
+	case order > 0:
+		d.hold = min(max(firstHold, 2*d.hold), disputeLife)
+		d.until = now + d.hold
+	case order == 0 && d.until > 0:
+		d.until = now + d.hold
+	case order < 0 && now < d.until:
+		p.Kind, p.Limit, held = d.kind, d.limit, true
+	default:
+		d.until = 0
+	}
+	if d.kind, d.limit = p.Kind, p.Limit; order != 0 {
+		d.forget = now + disputeLife
+		all.ends.Store(max(all.ends.Load(), d.forget))
+	}
+	all.counters[id] = d
+	if warn = held && now-all.warned >= int64(time.Minute); warn {
+		all.warned = now
+	}
+	return held, warn
+}
+
+// makeRoom makes room for one more counter, at the cost of a random one.
+func (all *disputes) makeRoom(now int64) {
+	if all.ends.Load() <= now {
+		all.counters = map[uint64]dispute{}
+	}
+	if len(all.counters) >= maxDisputes {
+		for id := range all.counters {
+			delete(all.counters, id)
+			break
+		}
+	}
+}

@@ -1,0 +1,137 @@
+package operate
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"slices"
+	"strings"
+)
+
+// Unblock lets a key, a caller, an address or a network pass again: it ends its block and bans, and resets those of
+// its counters that would still deny. It is an error if nothing is known of it, or if the block of another, such as
+// its network, still applies.
+func Unblock(ctx context.Context, s Server, key string) error {
+	_, err := Lift(ctx, s, key, false)
+	return err
+}
+
+// Lift is Unblock, and returns how many used units it has forgotten. With reset it forgets those of all counters.
+func Lift(ctx context.Context, s Server, key string, reset bool) (forgot int64, err error) {
+	k, err := Look(ctx, s, key)
+	if err != nil {
+		return 0, err
+	}
+	found, err := k.look.lift(ctx, s, reset)
+	if err == nil && !found && !k.Known() {
+		err = fmt.Errorf("%s is not refused, and has used nothing: is it the right key? stint why searches for a part of one", k.Key)
+	}
+	return k.Forgot, err
+}
+
+// SayForgotten adds to the explanation of a key that a change has just forgotten so many used units.
+func (k *Key) SayForgotten(units int64) {
+	if k.Forgot = units; units > 0 {
+		k.Why = strings.TrimSpace(k.Why + " Its usage of " + number(units) + " was forgotten.")
+	}
+}
+
+func (k *look) unblockStep(ctx context.Context, s Server) error {
+	_, err := k.lift(ctx, s, false)
+	return err
+}
+
+func (k *look) resetStep(ctx context.Context, s Server) error {
+	_, err := k.lift(ctx, s, true)
+	return err
+}
+
+// lift reports whether it has found a block or a counter, and adds what it forgets to k.Forgot.
+func (k *look) lift(ctx context.Context, s Server, reset bool) (found bool, err error) {
+	if k.Algorithm == "" { // the limit of a value of Redis is unknown, so only deleting it is sure to help
+		return false, inTurn(ctx, s, deleteKeys([]string{k.key}))
+	}
+	if k.Policy == "" {
+		if reset || !k.Allowed {
+			err = k.forget(ctx, s, []string{k.key})
+		}
+		return true, err
+	}
+	blocks, err := k.deleteOverrides(ctx, s, func(_, override string) bool { return override == "BLOCK" })
+	if err != nil {
+		return false, err
+	}
+	if len(blocks) == 0 && k.blocked && k.inherited() {
+		return false, k.errInherited()
+	}
+	if err := inTurn(ctx, s, blocks); err != nil {
+		return false, err
+	}
+	keys, err := k.unban(ctx, s)
+	found = len(keys)+len(blocks) > 0
+	if err == nil && !reset {
+		keys, err = k.denying(ctx, s, keys)
+	}
+	if err == nil {
+		err = k.forget(ctx, s, keys)
+	}
+	if err != nil {
+		return found, err
+	}
+	return found, k.stillBlocked(ctx, s)
+}
+
+// unban ends the bans of the target's counters, and returns all that have state.
+func (k *look) unban(ctx context.Context, s Server) (keys []string, err error) {
+	var banned []string
+	err = k.eachStored(ctx, s, k.key, func(key string, f fields) {
+		if keys = append(keys, key); f.number("banned_ms") > 0 {
+			banned = append(banned, key)
+		}
+	})
+	for i := 0; err == nil && i < len(banned); i++ {
+		_, err = run(ctx, s, []string{"UNBAN", banned[i]})
+		var refused Error
+		if errors.As(err, &refused) && (strings.HasPrefix(string(refused), "ERR ") || strings.HasPrefix(string(refused), "NOPERM")) {
+			return keys, k.forget(ctx, s, banned[i:]) // an older server, or an ACL written for one, ends a ban only with its key
+		}
+	}
+	return keys, err
+}
+
+// denying returns those of the counters whose limit denies a request now.
+func (k *look) denying(ctx context.Context, s Server, keys []string) (spent []string, err error) {
+	for keys := range slices.Chunk(keys, scanCount) {
+		commands := make([][]string, len(keys))
+		for i, key := range keys {
+			commands[i] = k.peek(key)
+		}
+		replies, err := ask(ctx, s, commands...)
+		if err != nil {
+			return nil, err
+		}
+		for i, r := range replies {
+			if reason := at(r, 5).Text; reason == "quota" || reason == "reduced" {
+				spent = append(spent, keys[i])
+			}
+		}
+	}
+	return spent, nil
+}
+
+// forget deletes counters, and adds what they had used to k.Forgot.
+func (k *look) forget(ctx context.Context, s Server, keys []string) error {
+	for keys := range slices.Chunk(keys, scanCount) {
+		states, err := inspect(ctx, s, keys)
+		if err == nil {
+			_, err = run(ctx, s, deleteKeys(keys)...)
+		}
+		if err != nil {
+			return err
+		}
+		for _, f := range states {
+			k.Forgot += f.number("used")
+		}
+	}
+	return nil
+}
