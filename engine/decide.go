@@ -115,7 +115,7 @@ func (tx *Tx) whileBanned(q *request) limit.Result {
 		return r
 	}
 	look := *q
-	look.bans, look.Mode = false, limit.Peek
+	look.bans, look.replace, look.Mode = false, true, limit.Peek
 	if q.Mode == limit.AtMost {
 		look.Cost = min(q.Cost, 1)
 	}
