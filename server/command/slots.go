@@ -4,6 +4,7 @@ import (
 	"encoding/binary"
 	"slices"
 
+	"github.com/stint-dev/stint/engine"
 	"github.com/stint-dev/stint/engine/policy"
 	"github.com/stint-dev/stint/engine/slot"
 )
@@ -174,4 +175,12 @@ func EachLimit(c *Command, args [][]byte, f func(LimitWords)) (head [][]byte) {
 		rest = next
 	}
 	return args[:1]
+}
+
+// RejectedLimit returns the first limit of LIMITALL that is an error under the policies of state, or −1.
+func RejectedLimit(c *Command, args [][]byte, state *engine.Tx) int {
+	if _, _, n, ok := (&Ctx{cmd: c, Args: args, by: state}).entries(); !ok {
+		return n
+	}
+	return -1
 }

@@ -98,7 +98,7 @@ func randomCommand(r *rand.Rand) string {
 		"OVERRIDE SET <p> 10.<n>.0.0/16 BLOCK", "OVERRIDE DEL <p> 10.<n>.0.0/16", "OVERRIDE SET fixed 10.<n>.0.0/16 3 1d", "OVERRIDE GET <p> 10.<n>.0.0/16",
 		"OVERRIDE SET <p> ip=10.<n>.0.1 BLOCK", "LIMIT <p> ip=10.<n>.0.1", "OVERRIDE LIST <p>", "OVERRIDE FIND * COUNT <n>",
 		"LIMIT <p> <k> <n>", "LIMIT <p> <k> 1 FROM 10.<n>.0.1", "LIMIT fixed <k> 1 FROM 10.<n>.0.1", "LIMIT month <k>", "INSPECT <p>:<k>", "INSPECT month:<k>",
-		"LIMITALL <p> <k> <n> <p> <k> <n> fixed <k> 1", "LIMITALL <p> <k> 1 jobs <k> 1 ID id<n> month <k> 2", "LIMITALL <p> unused<k> 1 none <k> 1", "LIMITALL <p> <k> 1 <p> <k>",
+		"LIMITALL <p> <k> <n> <p> <k> <n> fixed <k> 1", "LIMITALL <p> <k> 1 jobs <k> 1 ID id<n> month <k> 2", "LIMITALL <p> <k> 1 none <k> 1", "LIMITALL <p> <k> 1 <p> <k>",
 		"ENFORCE error together <p> <k> <n> _ _ 10.<n>.0.1 _ together fixed <k> 1 _ _ _ _ force <p> <k> 1 _ _ _ _ shadow fixed-window:3:1h <k> 1 _ _ _ _ together none <k> 1 open _ _ _",
 		"THROTTLE t<k> 20 1/h <n>", "ACQUIRE a<k> 5 1h ID id<n>", "BORROW token-bucket:100:1/h <k> id<n> 5",
 		"INCRBY n<k> <n>", "SET s<k> v<n> EX 100", "HSET h<k> f<n> v", "HGETALL h<k>", "RPUSH l<k> <n>", "LRANGE l<k> 0 -1", "SADD e<k> <n>", "SCARD e<k>",
@@ -198,6 +198,26 @@ func twoShards(t *testing.T, sim *testnet.Network, change func(*Config)) (first,
 		return first.group.Shards().Shards[1].Slots == slot.Count/2 && second.group.Shards().Shards[1].Slots == slot.Count/2
 	})
 	return first, second
+}
+
+func TestALimitAllThatIsAnErrorHasNoEffectOnAnotherShard(t *testing.T) {
+	testnet.Bubble(t, func(t *testing.T, sim *testnet.Network) {
+		first, second := twoShards(t, sim, func(*Config) {})
+		r, spent := redisOf(t, second), "p "+keyOn(first, 1, "p")
+		said(t, r, "POLICY SET p 1 1/h BAN 1 1h 1h")
+		said(t, r, "LIMIT "+spent)
+		other := "p " + keyOn(first, 2, "p")
+		for _, wrong := range []string{"none " + keyOn(first, 2, "none") + " 1", other + " many", other + " 1 ID a"} {
+			for _, line := range []string{spent + " 1 " + wrong, wrong + " " + spent + " 1"} {
+				if got := said(t, r, "LIMITALL "+line); !strings.HasPrefix(got, "error ERR") {
+					t.Errorf("%s: %s", line, got)
+				}
+				if got := said(t, r, "LIMIT "+spent+" PEEK"); !strings.HasSuffix(got, "quota]") {
+					t.Fatalf("after %s: %s", line, got)
+				}
+			}
+		}
+	})
 }
 
 func TestScriptsAndTransactionsStayInOneSlot(t *testing.T) {

@@ -155,7 +155,7 @@ func (s *spanning) onShardOf(limits []int) (same, rest []int) {
 }
 
 func (s *spanning) checkAndTake(together []int) {
-	s.run(together, true)
+	s.check(together)
 	left := slices.DeleteFunc(slices.Clone(together), func(i int) bool { return s.rows[i].fields == nil })
 	slices.SortStableFunc(left, func(a, b int) int { return cmp.Compare(s.requestsLeft(a), s.requestsLeft(b)) })
 	for len(left) > 0 {
@@ -167,6 +167,23 @@ func (s *spanning) checkAndTake(together []int) {
 		slices.Sort(next)
 		s.run(next, false)
 	}
+}
+
+// check asks all shards without taking. A denial counts even then, towards a ban too, but a LIMITALL that is an error
+// must have no effect. So the shard of a limit that looks wrong is asked first. It has the last word, because this
+// node's copy of the policies may lag.
+func (s *spanning) check(limits []int) {
+	if !s.enforce {
+		if at := command.RejectedLimit(s.Table.All[s.request.Cmd], s.request.Args, s.Asker.State.Begin(0)); at >= 0 {
+			var first []int
+			first, limits = s.onShardOf(slices.Concat(limits[at:at+1], limits[:at], limits[at+1:]))
+			slices.Sort(first)
+			if s.run(first, true); s.failed() {
+				return
+			}
+		}
+	}
+	s.run(limits, true)
 }
 
 // requestsLeft is how many more requests like this one a limit allows.
