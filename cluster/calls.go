@@ -175,7 +175,7 @@ func (g *Group) serveCall(kind uint8, payload []byte, reply func([]byte)) {
 	case callPoll:
 		answer(g.answerPoll(payload))
 	case callClock:
-		answer(g.reading())
+		later(func(context.Context) { answer(g.reading()) }) // it waits for the apply lock
 	case callJoin:
 		later(func(ctx context.Context) {
 			answerError(rpc.Decode(payload, func(r joinRequest) error { return g.addNode(ctx, r) }))

@@ -18,7 +18,12 @@ const runs = -1
 
 // FreezeClock stops the clock of this node's decisions at ns, unix time, or at the latest time of the log if
 // that is later.
-func (g *Group) FreezeClock(ns int64) { g.frozen.Store(ns) }
+func (g *Group) FreezeClock(ns int64) {
+	g.wall.mu.Lock()
+	defer g.wall.mu.Unlock()
+	g.frozen.Store(ns)
+	g.cfg.Keyspace.SetAhead(0)
+}
 
 // RunClock starts the clock again.
 func (g *Group) RunClock() { g.frozen.Store(runs) }
@@ -35,12 +40,15 @@ type leaderClock struct {
 }
 
 // now returns the time, or latest if that is later.
-func (c *leaderClock) now(latest int64) int64 {
+func (c *leaderClock) now(latest int64) int64 { return c.at(c.wall(), latest) }
+
+// at is now for a reading of the monotonic clock.
+func (c *leaderClock) at(mono time.Time, latest int64) int64 {
 	if at := c.frozen.Load(); at != runs {
 		return max(at, latest)
 	}
 	c.mu.Lock()
-	t := c.anchor + int64(c.wall().Sub(c.start))
+	t := c.anchor + int64(mono.Sub(c.start))
 	c.mu.Unlock()
 	return min(max(t, latest, 0), limit.MaxTime)
 }
@@ -51,6 +59,21 @@ func (c *leaderClock) reset() {
 	defer c.mu.Unlock()
 	c.start = c.wall()
 	c.anchor = c.start.UnixNano()
+}
+
+// skipTo lets the leader's clock go on from the time of an imported state, if that is later. Otherwise time would stand
+// still until the clock had caught up.
+func (g *Group) skipTo(c *leaderClock, latest int64) {
+	g.wall.mu.Lock()
+	defer g.wall.mu.Unlock()
+	skip := latest - c.now(0)
+	if skip <= 0 || g.frozen.Load() != runs {
+		return
+	}
+	c.mu.Lock()
+	c.anchor += skip
+	c.mu.Unlock()
+	g.cfg.Keyspace.SetAhead(g.cfg.Keyspace.Ahead() + time.Duration(skip))
 }
 
 // Now returns the time of decisions, unix ns, without asking other nodes. It is not ahead of the leader's by
@@ -105,22 +128,26 @@ func (g *Group) leaderClock(ctx context.Context, term uint64) (*leaderClock, err
 	c := &leaderClock{frozen: &g.frozen, wall: g.cfg.Now}
 	config := g.config()
 	need := len(voters(config))/2 + 1
-	var others []reading
-	for len(others)+1 < need {
+	var samples []sample
+	for len(samples)+1 < need {
 		if ctx.Err() != nil || g.raft.CurrentTerm() != term || g.raft.State() != raft.Leader {
 			return nil, errDeposed
 		}
-		if others = g.askClocks(ctx, config, need-1); len(others)+1 < need {
+		if samples = g.askClocks(ctx, config, need-1); len(samples)+1 < need {
 			select {
 			case <-ctx.Done():
 			case <-time.After(leadPause):
 			}
 		}
 	}
-	own := g.reading()
-	at, ahead := startTime(own, others)
+	var others []reading
+	for _, s := range samples {
+		others = append(others, s.reading)
+	}
+	at, ahead := startTime(g.reading(), others)
 	c.start, c.anchor = g.cfg.Now(), at
 	g.skew.Store(int64(ahead))
+	g.measureWall(config, samples, c)
 	if ahead > 0 {
 		g.log.Error("the wall clock of this node is refused: it is ahead of the time of the cluster, which goes on without it",
 			"ahead", ahead.Round(time.Millisecond), "advice", "set the clock of this machine")
@@ -130,20 +157,21 @@ func (g *Group) leaderClock(ctx context.Context, term uint64) (*leaderClock, err
 
 // reading returns what this node's clocks say.
 func (g *Group) reading() reading {
-	c := g.state.View().Clock
+	c := g.state.Clock()
 	now := g.cfg.Now()
 	return reading{Expected: c.Expected(now), Agreed: c.Agreed, Wall: now.UnixNano()}
 }
 
 // askClocks asks the other voters for their readings, until enough of them have answered or it has taken too
 // long.
-func (g *Group) askClocks(ctx context.Context, config raft.Configuration, enough int) (got []reading) {
+func (g *Group) askClocks(ctx context.Context, config raft.Configuration, enough int) (got []sample) {
 	if enough == 0 || g.calls == nil {
 		return nil
 	}
 	ctx, cancel := context.WithTimeout(ctx, g.cfg.ElectionTimeout)
 	defer cancel()
-	answers, asked := make(chan *reading, len(config.Servers)), 0
+	answers, asked := make(chan *sample, len(config.Servers)), 0
+	sent := g.cfg.Now()
 	for _, s := range config.Servers {
 		if s.ID == g.id || s.Suffrage != raft.Voter {
 			continue
@@ -151,10 +179,11 @@ func (g *Group) askClocks(ctx context.Context, config raft.Configuration, enough
 		asked++
 		g.calls.Go(g.addressOf(s), string(s.ID), callClock, nil, func(b []byte, err error) {
 			var r *reading
-			if err != nil || json.Unmarshal(b, &r) != nil {
-				r = nil
+			if err != nil || json.Unmarshal(b, &r) != nil || r == nil {
+				answers <- nil
+				return
 			}
-			answers <- r
+			answers <- &sample{*r, sent, g.cfg.Now()}
 		})
 	}
 	for ; asked > 0 && len(got) < enough; asked-- {

@@ -149,6 +149,7 @@ type Group struct {
 	clock  atomic.Pointer[leaderClock] // of the last leadership
 	frozen atomic.Int64                // the test clock: running, or unix ns
 	skew   atomic.Int64                // ns by which the wall clock was ahead when the cluster ignored it
+	wall   wallClock
 
 	// The other nodes.
 	acks        *acks
@@ -296,6 +297,7 @@ func (g *Group) start() error {
 	g.electSolo()
 	g.leads.Go(func() { g.watchLeader(news, notify) })
 	g.wg.Go(g.takeSnapshots)
+	g.wg.Go(g.watchWall)
 	if g.calls != nil {
 		g.wg.Go(g.keepInTouch)
 		g.wg.Go(g.detectFailure)

@@ -83,6 +83,7 @@ type Keyspace struct {
 	drained  *policy.Set                // the policies at the last cut; under all shard locks
 
 	latest    atomic.Int64                       // latest time of any decision, unix ns
+	ahead     atomic.Int64                       // see SetAhead, ns
 	forgotten atomic.Int64                       // units that FORCE requested beyond the limit of a key
 	undecided [policy.FailLocal + 1]atomic.Int64 // see CountUndecided
 	begun     atomic.Int64                       // see BeginRefusals

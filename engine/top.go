@@ -43,7 +43,7 @@ type Refusals = refusals.Run
 // include refusals that a policy in SHADOW only counts. For a key under a policy see NamedKey.
 //
 // No refusal after since, unix ns, is missing. That is the time of BeginRefusals, or a later one if older
-// refusals had to make room. They belong to this process and are not saved.
+// refusals had to make room. They belong to this process and are not saved. Times are those of the wall clock.
 func (tx *Tx) Refusals(key []byte, count int) (all []Refusals, since int64) {
 	hash := tx.ks.hash(key)
 	tx.End()
@@ -52,7 +52,10 @@ func (tx *Tx) Refusals(key []byte, count int) (all []Refusals, since int64) {
 		all, since = sh.refusals.Of(tally.ID(hash, tx.db), count), max(since, sh.refusals.Since())
 		tx.b.unlock(sh)
 	}
-	return all, since
+	for i := range all {
+		all[i].Minute = tx.wallMinute(all[i].Minute)
+	}
+	return all, tx.Wall(since)
 }
 
 // AddRefusal counts a refusal that the engine did not decide, for Top and Refusals.
@@ -82,19 +85,20 @@ func (tx *Tx) FindRefused(part []byte, count int) (all []Refused, since int64) {
 	for i := range tx.ks.shards {
 		sh := tx.b.lock(i)
 		if sh == nil {
-			return nil, since
+			return nil, tx.Wall(since)
 		}
 		m.Copy(&sh.refusals)
 		tx.b.unlock(sh)
 		left := count
 		since = max(since, m.Find(tx.db, part, func(key []byte, r Refusals) bool {
+			r.Minute = tx.wallMinute(r.Minute)
 			all = append(all, Refused{slices.Clone(key), r})
 			left--
 			return left > 0
 		}))
 	}
 	SortRefused(all)
-	return all[:min(len(all), count)], min(since, tx.now)
+	return all[:min(len(all), count)], tx.Wall(min(since, tx.now))
 }
 
 // SortRefused sorts keys: the latest refusal first, and in the same minute the most refusals first.

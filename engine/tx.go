@@ -16,10 +16,11 @@ import (
 // at once, which is enough for commands on single keys. For several keys it locks all their shards. The other
 // backing is an Overlay, which keeps changes until others have agreed on them.
 type Tx struct {
-	b   backing
-	ks  *Keyspace
-	now int64
-	db  uint8
+	b     backing
+	ks    *Keyspace
+	now   int64
+	ahead int64 // of the wall clock, ns: see SetAhead
+	db    uint8
 
 	byPolicy bool // the policy counts the decision
 
@@ -121,7 +122,7 @@ func (ks *Keyspace) BeginInto(tx *Tx, now int64) {
 	tx.direct.pending.decided, tx.direct.pending.emitted = 0, 0
 	tx.b = &tx.direct
 	tx.db = 0
-	tx.now = min(max(now, ks.latest.Load()), limit.MaxTime)
+	tx.now, tx.ahead = min(max(now, ks.latest.Load()), limit.MaxTime), ks.ahead.Load()
 }
 
 // Now is the time of the transaction. Reading or deciding on a key advances it if another transaction has

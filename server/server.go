@@ -159,6 +159,9 @@ func New(cfg Config) (*Server, error) {
 	if cfg.DebugClock != nil {
 		s.clock.Freeze(*cfg.DebugClock)
 	}
+	if cfg.Cluster == nil {
+		s.clock.Inform(cfg.Keyspace)
+	}
 	cfg.Keyspace.BeginRefusals(s.clock.Now())
 	s.info = &introspect.Server{
 		Version:    cfg.Version,
@@ -186,6 +189,9 @@ func New(cfg Config) (*Server, error) {
 	}
 	if cfg.Cluster != nil {
 		s.info.Clock, s.info.ClockAhead, s.info.AskNodes = nil, nil, cfg.Cluster.AskNodes
+		if g, ok := cfg.Cluster.(interface{ Wall() int64 }); ok {
+			s.info.Clock, s.info.ClockAhead = func() int64 { return g.Wall() + int64(cfg.Keyspace.Ahead()) }, cfg.Keyspace.Ahead
+		}
 		s.info.Keyspace = func() engine.Stats { return cfg.Keyspace.Stats(cfg.Keyspace.Latest()) }
 	}
 	s.info.Messages, s.info.Scripts = cfg.Messages, cfg.Scripts

@@ -61,7 +61,10 @@ func (s *Server) sweep() {
 // watchClock warns once when the wall clock is behind, and reports once when it has caught up. Until then,
 // decisions follow the monotonic clock.
 func (s *Server) watchClock(warned bool) bool {
-	ahead := s.clock.Ahead()
+	if s.info.ClockAhead == nil {
+		return false
+	}
+	ahead := s.info.ClockAhead()
 	switch {
 	case !warned && ahead > clockTolerance:
 		s.cfg.Log.Warn("the wall clock was set back: decisions go on by the monotonic clock from the latest time seen",

@@ -44,6 +44,9 @@ type Tx struct {
 
 // Begin starts a transaction on a database at now, unix ns. End releases its locks.
 func (s *Share) Begin(now int64, db uint8) *Tx {
+	if s.agreed != nil {
+		s.Keys.SetAhead(s.agreed.Ahead())
+	}
 	tx := &Tx{Tx: s.Keys.Begin(now), parts: s.parts}
 	tx.Select(db)
 	if s.agreed != nil {

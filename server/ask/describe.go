@@ -42,7 +42,7 @@ func (a *Asker) describe(l *answer.Limit, tx *engine.Tx, of *Limit) {
 		tx.End() // Nodes waits for the log entry that is being applied, which may need this shard
 		by.Limit = limit.BucketLimitOf(by.Limit).Share(int64(a.Nodes())).Params()
 	}
-	l.Describe(&by, tx.Now())
+	l.Describe(&by, tx.Wall(tx.Now()))
 	if l.Reason == "ok" && (by.Kind == limit.KindSliding || by.Kind == limit.KindLog) {
 		l.Next = nextInWindow(l, tx, &by, of.Stored())
 	}

@@ -7,7 +7,20 @@ import (
 	"github.com/stint-dev/stint/server/command"
 )
 
-// clockCommands show the time of decisions, and set it in tests.
+// Wall is the unix time that clients are told, ns: the wall clock, in a cluster that of a majority, or the test clock.
+func (s *Server) Wall() int64 {
+	if s.ClockAhead == nil {
+		return s.Clock()
+	}
+	for {
+		ahead := s.ClockAhead()
+		if now := s.Clock(); s.ClockAhead() == ahead {
+			return now - int64(ahead)
+		}
+	}
+}
+
+// clockCommands show the time, and set it in tests.
 func (s *Server) clockCommands() []command.Command {
 	return []command.Command{
 		{
@@ -16,7 +29,7 @@ func (s *Server) clockCommands() []command.Command {
 			Reply:   "seconds microseconds",
 			Arity:   1, Flags: command.Fast,
 			Conn: func(c *command.ConnCtx) {
-				ns := s.Clock()
+				ns := s.Wall()
 				c.W.Array(2)
 				c.W.BulkInt(ns / 1e9)
 				c.W.BulkInt(ns % 1e9 / 1e3)

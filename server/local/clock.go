@@ -1,9 +1,11 @@
 package local
 
 import (
+	"sync"
 	"sync/atomic"
 	"time"
 
+	"github.com/stint-dev/stint/engine"
 	"github.com/stint-dev/stint/engine/limit"
 )
 
@@ -23,7 +25,14 @@ type Clock struct {
 
 	// frozen is where the test clock stands, or running.
 	frozen atomic.Int64
+
+	mu       sync.Mutex       // held to change the next two
+	ahead    atomic.Int64     // of the wall clock, ns, within aheadTolerance
+	keyspace *engine.Keyspace // is told of each change; nil: none
 }
+
+// aheadTolerance is the error of Ahead that is left alone, ns, so that it is steady and normally 0.
+const aheadTolerance = int64(100 * time.Millisecond)
 
 // running is the value of Clock.frozen while the clock runs.
 const running = -1
@@ -40,15 +49,50 @@ func NewClockFrom(now func() time.Time, latest int64) *Clock {
 	c.start = c.read()
 	c.offset.Store(max(c.start.UnixNano(), latest))
 	c.frozen.Store(running)
+	c.measure()
 	return c
 }
+
+// Inform keeps ks told of how far the clock is ahead of the wall clock.
+func (c *Clock) Inform(ks *engine.Keyspace) {
+	c.mu.Lock()
+	c.keyspace = ks
+	c.mu.Unlock()
+	c.measure()
+}
+
+// measure updates ahead. It takes the lower of two readings, because a pause between reading the wall clock and the
+// monotonic one looks like a step back.
+func (c *Clock) measure() {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	_, first := c.now()
+	_, second := c.now()
+	ahead := min(first, second)
+	switch held := c.ahead.Load(); {
+	case ahead <= aheadTolerance || c.frozen.Load() != running:
+		ahead = 0
+	case near(ahead, held):
+		ahead = held
+	}
+	ahead = int64(time.Duration(ahead).Round(time.Millisecond))
+	c.ahead.Store(ahead)
+	if c.keyspace != nil {
+		c.keyspace.SetAhead(time.Duration(ahead))
+	}
+}
+
+func near(a, b int64) bool { return a-b <= aheadTolerance && b-a <= aheadTolerance }
 
 // Now is the time, unix ns within 0 … limit.MaxTime.
 func (c *Clock) Now() int64 {
 	if f := c.frozen.Load(); f != running {
 		return f
 	}
-	now, _ := c.now()
+	now, ahead := c.now()
+	if !near(ahead, c.ahead.Load()) {
+		c.measure()
+	}
 	return now
 }
 
@@ -84,16 +128,16 @@ func (c *Clock) advance(elapsed time.Duration, wall int64) (now, ahead int64) {
 // Ahead returns how far the running clock is ahead of the wall clock, because that was set back. It is 0
 // while the clock is frozen.
 func (c *Clock) Ahead() time.Duration {
-	if c.frozen.Load() != running {
-		return 0
-	}
-	_, ahead := c.now()
-	return time.Duration(max(ahead, 0))
+	c.Now()
+	return time.Duration(c.ahead.Load())
 }
 
 // Freeze stops the clock at ns, which must be within 0 … limit.MaxTime. It may
 // be called again to move it, backwards too.
-func (c *Clock) Freeze(ns int64) { c.frozen.Store(ns) }
+func (c *Clock) Freeze(ns int64) {
+	c.frozen.Store(ns)
+	c.measure()
+}
 
 // Run starts a frozen clock again, at the time of the wall clock, or at latest if that is later. So time goes
 // on even if it was frozen in the future.
@@ -101,10 +145,12 @@ func (c *Clock) Run(latest int64) {
 	t := c.read()
 	c.advance(t.Sub(c.start), latest)
 	c.frozen.Store(running)
+	c.measure()
 }
 
 // Reset sets the running clock to the wall clock, however far ahead it is.
 func (c *Clock) Reset() {
 	t := c.read()
 	c.offset.Store(t.UnixNano() - int64(t.Sub(c.start)))
+	c.measure()
 }

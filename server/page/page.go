@@ -50,7 +50,7 @@ type Page struct {
 	node   *introspect.Server
 	log    *slog.Logger
 	access access
-	begun  time.Time // by the clock of decisions
+	begun  time.Time // as now tells it
 
 	mu       sync.Mutex
 	history  *history
@@ -85,8 +85,8 @@ func New(node *introspect.Server, log *slog.Logger) *Page {
 	return p
 }
 
-// now is the time by the clock of decisions.
-func (p *Page) now() time.Time { return time.Unix(0, p.node.Clock()) }
+// now is the time that TIME tells.
+func (p *Page) now() time.Time { return time.Unix(0, p.node.Wall()) }
 
 // Run takes samples until stop is closed. The caller gives it a goroutine.
 func (p *Page) Run(stop <-chan struct{}) {

@@ -35,32 +35,32 @@ func lifetime(c *command.Ctx, arg []byte, u unit, absolute bool, name string) (u
 	if !ok {
 		return 0, false
 	}
-	last, ok := lastMs(c, n, u, absolute)
+	until, ok = endOfLife(c, n, u, absolute)
 	if !ok || n <= 0 {
 		c.W.Error("ERR invalid expire time in '" + name + "' command")
 		return 0, false
 	}
-	return data.End(last), true
+	return until, true
 }
 
-// lastMs returns the last ms of a time to live, or of a life until a unix time. ok is false if it is out of
-// range. It may advance the time, so call it before the key is read.
-func lastMs(c *command.Ctx, n int64, u unit, absolute bool) (ms int64, ok bool) {
+// endOfLife returns the end of a time to live, or of a life until a unix time, as a time of decisions. ok is false if it
+// is out of range. It may advance the time, so call it before the key is read.
+func endOfLife(c *command.Ctx, n int64, u unit, absolute bool) (until int64, ok bool) {
 	if u == seconds {
 		if n > math.MaxInt64/1000 || n < math.MinInt64/1000 {
 			return 0, false
 		}
 		n *= 1000
 	}
-	if !absolute {
-		c.Tx.CatchUp()
-		now := c.Tx.Now() / 1_000_000
-		if n > math.MaxInt64-now {
-			return 0, false
-		}
-		n += now
+	if absolute {
+		return c.Tx.FromWall(data.End(n)), true
 	}
-	return n, true
+	c.Tx.CatchUp()
+	now := c.Tx.Now() / 1_000_000
+	if n > math.MaxInt64-now {
+		return 0, false
+	}
+	return data.End(n + now), true
 }
 
 func expire(c *command.Ctx, u unit, absolute bool) {
@@ -92,13 +92,12 @@ func expire(c *command.Ctx, u unit, absolute bool) {
 		c.W.Error("ERR GT and LT options at the same time are not compatible")
 		return
 	}
-	last, ok := lastMs(c, n, u, absolute)
+	until, ok := endOfLife(c, n, u, absolute)
 	if !ok {
 		c.W.Error("ERR invalid expire time in '" + c.Name() + "' command")
 		return
 	}
-	until := data.End(last)
-	if last <= c.Tx.Now()/1_000_000 {
+	if data.LastMs(until) <= c.Tx.Now()/1_000_000 {
 		until = 0 // at once
 	}
 	key := c.Args[1]
@@ -128,7 +127,7 @@ func expireTime(c *command.Ctx, u unit) {
 	case at == engine.Forever:
 		c.W.Int(-1)
 	default:
-		ms := data.LastMs(at)
+		ms := data.LastMs(c.Tx.Wall(at))
 		if u == seconds {
 			ms = (ms + 500) / 1000
 		}

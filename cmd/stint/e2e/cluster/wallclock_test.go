@@ -1,0 +1,162 @@
+package cluster
+
+import (
+	"strconv"
+	"testing"
+	"time"
+
+	"github.com/stint-dev/stint/cmd/stint/e2e/internal/harness"
+	"github.com/stint-dev/stint/server/embedded"
+)
+
+// clockCheck is long enough for every node to have compared its clock with the others'.
+const clockCheck = 2500 * time.Millisecond
+
+func stepClocks(g harness.Group, by time.Duration) {
+	for _, n := range g {
+		n.Clock.Step(by)
+	}
+}
+
+// startAhead starts nodes whose clocks are ahead, and corrects the clocks.
+func startAhead(g harness.Group, by time.Duration) {
+	stepClocks(g, by)
+	g.Start()
+	g[0].Must("THROTTLE", "before", "5", "5/d")
+	stepClocks(g, -by)
+	<-time.After(clockCheck)
+}
+
+// wantWallClock checks each way in which a client sends or gets a unix time, against the true time.
+func wantWallClock(t *testing.T, when string, n *harness.Node, key string) {
+	t.Helper()
+	want := func(what string, got any, low, high int64) {
+		t.Helper()
+		if text, ok := got.(string); ok {
+			got, _ = strconv.ParseInt(text, 10, 64)
+		}
+		if v, ok := got.(int64); !ok || v < low || v > high {
+			t.Errorf("%s, through %s: %s is %v, want %d to %d", when, n.Name, what, got, low, high)
+		}
+	}
+	n.Must("DEL", key)
+	now := time.Now().Unix()
+	s, ms := strconv.FormatInt(now+60, 10), strconv.FormatInt((now+60)*1000, 10)
+	for i := range int64(3) {
+		want("INCR before EXPIREAT", n.Must("INCR", key), i+1, i+1)
+		n.Must("EXPIREAT", key, s)
+	}
+	for _, command := range [][]string{
+		{"PEXPIREAT", key, ms}, {"SET", key, "1", "EXAT", s}, {"SET", key, "1", "PXAT", ms}, {"GETEX", key, "EXAT", s}, {"GETEX", key, "PXAT", ms},
+		{"EVAL", "return redis.call('EXPIREAT', KEYS[1], ARGV[1])", "1", key, s},
+	} {
+		n.Must("SET", key, "1")
+		n.Must(command...)
+		want("TTL after "+command[0], n.Must("TTL", key), 58, 60)
+		want("PEXPIRETIME after "+command[0], n.Must("PEXPIRETIME", key), (now+60)*1000, (now+60)*1000)
+	}
+	want("EXPIREAT GT of the same time", n.Must("EXPIREAT", key, s, "GT"), 0, 0)
+	n.Must("EXPIRE", key, "100")
+	want("EXPIRETIME after EXPIRE", n.Must("EXPIRETIME", key), now+100, now+102)
+	n.Must("EXPIREAT", key, strconv.FormatInt(now-1, 10))
+	want("EXISTS after a time in the past", n.Must("EXISTS", key), 0, 0)
+	want("TIME", n.Must("TIME").([]any)[0], now, now+1)
+	want("TIME in a script", n.Must("EVAL", "return redis.call('TIME')[1]", "1", key), now, now+1)
+
+	n.Must("THROTTLE", key, "1", "1/h")
+	n.Must("THROTTLE", key, "1", "1/h")
+	minute := harness.Fields(n.Must("REFUSALS", key).([]any)[1].([]any)[0])["minute"]
+	want("the minute of a denial", minute, now-120, now+60)
+}
+
+func TestAbsoluteTimesFollowTheWallClockOfASingleNode(t *testing.T) {
+	for _, durability := range []embedded.Durability{"interval", "strict"} {
+		t.Run(string(durability), func(t *testing.T) {
+			harness.Simulate(t, func(t *testing.T, c *harness.Cluster) {
+				n := c.Add("n")
+				n.Config.Durability = durability
+				startAhead(harness.Group{n}, 8*time.Hour)
+				wantWallClock(t, "after the correction", n, "k")
+				n.Stop()
+				n.Start()
+				wantWallClock(t, "after a restart", n, "k")
+			})
+		})
+	}
+}
+
+func TestAbsoluteTimesFollowTheWallClockOfAMajority(t *testing.T) {
+	for _, off := range []time.Duration{8 * time.Hour, -8 * time.Hour} {
+		t.Run(off.String(), func(t *testing.T) {
+			harness.Simulate(t, func(t *testing.T, c *harness.Cluster) {
+				g := c.AddGroup("n", 3)
+				startAhead(g, off)
+				for _, n := range g {
+					wantWallClock(t, "after the correction", n, "k")
+				}
+				old := g.AwaitLeader()
+				old.Kill()
+				wantWallClock(t, "after a failover", g.AwaitLeader(old), "k")
+				for _, n := range g.Without(old) {
+					n.Stop()
+				}
+				g.Start()
+				wantWallClock(t, "after a restart of all", g.AwaitLeader(), "k")
+			})
+		})
+	}
+}
+
+func TestOneWrongClockDoesNotMoveAbsoluteTimes(t *testing.T) {
+	for _, off := range []time.Duration{8 * time.Hour, -8 * time.Hour} {
+		t.Run(off.String(), func(t *testing.T) {
+			harness.Simulate(t, func(t *testing.T, c *harness.Cluster) {
+				g := c.AddGroup("n", 3)
+				g.Start()
+				wrong := g.AwaitLeader()
+				wrong.Clock.Step(off)
+				<-time.After(clockCheck)
+				wantWallClock(t, "while it leads", wrong, "k")
+				g.Without(wrong)[0].Kill()
+				<-time.After(clockCheck)
+				wantWallClock(t, "with one right clock left", wrong, "k")
+			})
+		})
+	}
+}
+
+func TestAbsoluteTimesFollowTheWallClockInEachShard(t *testing.T) {
+	harness.Simulate(t, func(t *testing.T, c *harness.Cluster) {
+		first, second := c.AddGroup("a", 1), c.AddGroup("b", 1)
+		first.Start()
+		second.Start()
+		first.AddShard(second)
+		first[0].Must("SHARDS", "REBALANCE")
+		c.Eventually("the slots have moved", func() bool { return second[0].Info("INFO").Int("shard_moved_slots")+first[0].Info("INFO").Int("shard_moved_slots") >= 8192 && first[0].Info("INFO").Int("shard_rebalancing") == 0 })
+		// The second shard adopts a wrong clock at a restart.
+		second[0].Stop()
+		<-time.After(10 * time.Second)
+		startAhead(second, 8*time.Hour)
+		for _, key := range []string{"a", "b"} { // slots 15495 and 3300
+			wantWallClock(t, "for key "+key, first[0], key)
+			wantWallClock(t, "for key "+key, second[0], key)
+		}
+	})
+}
+
+// The state of a single node becomes that of a cluster by an import, after the leader has set its clock.
+func TestTimeGoesOnAfterAnImportFromTheFuture(t *testing.T) {
+	harness.Simulate(t, func(t *testing.T, c *harness.Cluster) {
+		n := c.Add("n")
+		startAhead(harness.Group{n}, 8*time.Hour)
+		n.Stop()
+		n.Config.Durability = "strict"
+		n.Start()
+		wantWallClock(t, "after the import", n, "k")
+		n.Must("SET", "k", "1", "EX", "1")
+		<-time.After(2 * time.Second)
+		if got := n.Must("GET", "k"); got != nil {
+			t.Errorf("a key with a TTL of 1 s is %v after 2 s", got)
+		}
+	})
+}
