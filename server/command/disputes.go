@@ -40,7 +40,7 @@ type disputes struct {
 type dispute struct {
 	kind   limit.Kind // with limit, what the counter was last decided under
 	limit  limit.Params
-	hold   int64 // ns; it doubles each time, so that a rare caller cannot lose its counter again and again
+	hold   int64 // ns; it doubles each time up to the window, so that a rare caller cannot lose its counter again and again
 	until  int64 // the limit holds against shorter ones until then, unix ns; 0: it gives way
 	forget int64 // unix ns
 }
@@ -110,7 +110,7 @@ func (all *disputes) settle(id uint64, p *policy.Policy, changes bool, now int64
 		all.makeRoom(now)
 		d, order = dispute{}, -1
 	case order > 0:
-		d.hold = min(max(firstHold, 2*d.hold), disputeLife)
+		d.hold = max(firstHold, min(2*d.hold, p.Window(now), disputeLife))
 		d.until = now + d.hold
 	case order == 0 && d.until > 0:
 		d.until = now + d.hold

@@ -76,6 +76,19 @@ func TestARareCallerIsHeldForLongerEachTime(t *testing.T) {
 	}
 }
 
+func TestRepeatedEditsOfASidecarsRuleStillApply(t *testing.T) {
+	r := newRoom(t)
+	day, night := underRule("fixed-window 10 1m"), underRule("fixed-window 10 1s")
+	for i := range 20 {
+		r.passing(1, 0, day)
+		r.passing(2, 2*time.Minute, night)
+		if got := r.passing(20, time.Second, night); got != 20 {
+			t.Fatalf("in night %d, %d of 20 pass", i, got)
+		}
+		r.now += int64(12 * time.Hour)
+	}
+}
+
 func TestABorrowerAndAWindowShareOneLimit(t *testing.T) {
 	for _, window := range []string{"fixed-window 100 1m", "fixed-window 100 1d"} {
 		r, passed := newRoom(t), 0

@@ -168,7 +168,19 @@ func overrideSet(c *Ctx) {
 	}
 	c.names().forget()
 	c.warnLimit(&policy.Policy{Name: p.Name, Kind: p.Kind, Limit: o.Limit}, c.Args[4:min(len(c.Args), 6)]) // not the note
+	c.warnOfShorterPeriod(p, &o)
 	c.W.OK()
+}
+
+// warnOfShorterPeriod logs an override under which a key's count ends before its policy's window does.
+func (c *Ctx) warnOfShorterPeriod(p *engine.Policy, o *engine.Override) {
+	window := p.Kind > limit.KindLeak && p.Kind != limit.KindLeases
+	if log := c.Log; log != nil && window && o.Rule == policy.OtherLimit && o.Limit.C < p.Limit.C && !c.Tx.Preparing() {
+		name := string(c.Args[2])
+		c.Tx.After(func() {
+			log.Warn("an override has a shorter period than its policy, so the key's usage is forgotten when that period ends: use the policy's period to keep it", "policy", name)
+		})
+	}
 }
 
 func overrideGet(c *Ctx) {

@@ -54,7 +54,7 @@ func (k *look) except(ctx context.Context, s Server, r Rule) error {
 		err = inTurn(ctx, s, commands)
 	}
 	if err == nil {
-		_, err = k.unban(ctx, s) // or the new limit would not help
+		_, err = k.unban(ctx, s, false) // or the new limit would not help
 	}
 	for key, before := range spent {
 		if err == nil {
@@ -183,4 +183,13 @@ func (k *look) end(ctx context.Context, s Server) error {
 		return err
 	}
 	return k.stillBlocked(ctx, s)
+}
+
+// warnOfShorterPeriod says how much usage an override forgets by counting in a shorter window than its policy.
+func (k *look) warnOfShorterPeriod() {
+	own, overridden := k.own.window(), k.spec.window()
+	if used := k.held.number("used"); used > 0 && overridden < own {
+		k.warn("The override has a shorter period than its policy, and a key has one count, so its usage of %s is forgotten when that period ends. "+
+			"To keep it, give the override the policy's period: %s.", number(used), k.own.second)
+	}
 }

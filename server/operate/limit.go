@@ -104,6 +104,15 @@ func (s spec) rate() (count, periodMs int64) {
 	return 0, ns / 1_000_000
 }
 
+// window is the usual length of a window, ns. It is 0 for buckets and leases.
+func (s spec) window() int64 {
+	var p policy.Policy
+	if s.bucket() || s.algorithm == "concurrency" || policy.ParseInline([]byte(s.algorithm+":"+s.first+":"+s.second), &p) != nil {
+		return 0
+	}
+	return p.Limit.C
+}
+
 // slowed is the limit at the rate that SCALE leaves a bucket. 0 is no scale.
 func (s spec) slowed(percent int64) spec {
 	if r, ok := limit.ParseRate([]byte(s.second)); ok && s.bucket() && percent > 0 {

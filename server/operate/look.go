@@ -109,6 +109,7 @@ func lookAt(ctx context.Context, s Server, key string, events bool) (*Key, error
 	k.mentionLoans()
 	if k.Policy != "" {
 		k.warnOfReach()
+		k.warnOfShorterPeriod()
 	}
 	return k.Key, nil
 }

@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 	"slices"
+	"strconv"
 	"strings"
 )
 
@@ -67,7 +68,7 @@ func (k *look) lift(ctx context.Context, s Server, reset bool) (found bool, err 
 	if err := inTurn(ctx, s, blocks); err != nil {
 		return false, err
 	}
-	keys, err := k.unban(ctx, s)
+	keys, err := k.unban(ctx, s, true)
 	found = len(keys)+len(blocks) > 0
 	if err == nil && !reset {
 		keys, err = k.denying(ctx, s, keys)
@@ -81,8 +82,10 @@ func (k *look) lift(ctx context.Context, s Server, reset bool) (found bool, err 
 	return found, k.stillBlocked(ctx, s)
 }
 
-// unban ends the bans of the target's counters, and returns all that have state.
-func (k *look) unban(ctx context.Context, s Server) (keys []string, err error) {
+// unban ends the bans of the target's counters, and returns all that have state. An older server, or an ACL written
+// for one, ends a ban only with its key. Usage is then charged again. Leases cannot be, so their ban stays unless
+// freeLeases is set.
+func (k *look) unban(ctx context.Context, s Server, freeLeases bool) (keys []string, err error) {
 	var banned []string
 	err = k.eachStored(ctx, s, k.key, func(key string, f fields) {
 		if keys = append(keys, key); f.number("banned_ms") > 0 {
@@ -92,11 +95,37 @@ func (k *look) unban(ctx context.Context, s Server) (keys []string, err error) {
 	for i := 0; err == nil && i < len(banned); i++ {
 		_, err = run(ctx, s, []string{"UNBAN", banned[i]})
 		var refused Error
-		if errors.As(err, &refused) && (strings.HasPrefix(string(refused), "ERR ") || strings.HasPrefix(string(refused), "NOPERM")) {
-			return keys, k.forget(ctx, s, banned[i:]) // an older server, or an ACL written for one, ends a ban only with its key
+		switch {
+		case !errors.As(err, &refused) || !strings.HasPrefix(string(refused), "ERR ") && !strings.HasPrefix(string(refused), "NOPERM"):
+		case k.Algorithm != "concurrency":
+			err = k.recreate(ctx, s, banned[i])
+		case freeLeases:
+			err = k.forget(ctx, s, banned[i:i+1])
+		default:
+			err = nil
 		}
 	}
 	return keys, err
+}
+
+// recreate deletes a counter and charges what it had used again.
+func (k *look) recreate(ctx context.Context, s Server, key string) error {
+	states, err := inspect(ctx, s, []string{key})
+	if err != nil {
+		return err
+	}
+	f := states[0]
+	charge := specOf(kinds[f.text("kind")], f).peek(key, f.number("used"))
+	if charge == nil { // a calendar window has no command but LIMIT
+		charge = k.peek(key)
+		charge[3] = strconv.FormatInt(f.number("used"), 10)
+	}
+	if mode := 3 + slices.Index(charge[3:], "PEEK"); charge[0] == "LEAK" { // it has no FORCE
+		charge = charge[:mode]
+	} else {
+		charge[mode] = "FORCE"
+	}
+	return inTurn(ctx, s, [][]string{{"DEL", key}, charge})
 }
 
 // denying returns those of the counters whose limit denies a request now.

@@ -2,6 +2,7 @@ package operate
 
 import (
 	"context"
+	"fmt"
 	"strings"
 	"testing"
 
@@ -116,9 +117,65 @@ func (s withoutUnban) Do(ctx context.Context, commands ...[]string) ([]resp.Repl
 	return s.node.Do(ctx, commands...)
 }
 
-func TestUnblockEndsABanOnAnOlderServer(t *testing.T) {
-	n := newNode(t).doAll("POLICY SET p fixed-window 100 1d BAN 1 1m 1h; LIMIT p k 40; LIMIT p k 70")
-	if forgot, err := Lift(t.Context(), withoutUnban{n}, "p:k", false); err != nil || forgot != 40 || !n.look("p:k").Allowed {
+func TestAnOlderServerKeepsTheUsageOfABannedKey(t *testing.T) {
+	for _, quota := range quotas {
+		n := newNode(t).doAll("POLICY SET p " + quota + " BAN 1 1m 1h; LIMIT p some 40; LIMIT p some 70; LIMIT p all 100; LIMIT p all; LIMIT p raised 100; LIMIT p raised")
+		for key, want := range map[string][2]int64{"p:some": {0, 60}, "p:all": {100, 100}} {
+			forgot, err := Lift(t.Context(), withoutUnban{n}, key, false)
+			if k := n.look(key); err != nil || !k.Allowed || want != [2]int64{forgot, k.Remaining} {
+				t.Errorf("%s, %s: forgot %d, allowed %v with %d left, %v", quota, key, forgot, k.Allowed, k.Remaining, err)
+			}
+		}
+		err := Except(t.Context(), withoutUnban{n}, "p:raised", Rule{Words: []string{"x2"}})
+		if k := n.look("p:raised"); err != nil || !k.Allowed || k.Remaining != 100 {
+			t.Errorf("%s, raised: allowed %v with %d left, %v", quota, k.Allowed, k.Remaining, err)
+		}
+	}
+}
+
+func TestOnlyUnblockFreesLeasesToEndABanOnAnOlderServer(t *testing.T) {
+	n := newNode(t).doAll("POLICY SET p concurrency 2 1h BAN 1 1m 1h; LIMIT p k; LIMIT p k; LIMIT p k")
+	err := Except(t.Context(), withoutUnban{n}, "p:k", Rule{Words: []string{"x2"}})
+	if k := n.look("p:k"); err != nil || k.Reason != "banned" || len(k.Holders) != 2 {
+		t.Errorf("after the raise: %s with %v, %v", k.Reason, k.Holders, err)
+	}
+	if forgot, err := Lift(t.Context(), withoutUnban{n}, "p:k", false); err != nil || forgot != 2 || !n.look("p:k").Allowed {
 		t.Errorf("forgot %d, %v", forgot, err)
+	}
+}
+
+func TestAnOverrideWithAShorterPeriodSaysWhatItForgets(t *testing.T) {
+	for _, c := range []struct {
+		quota, override string
+		warns           bool
+	}{
+		{"calendar-window 1000 month", "10 day", true}, {"calendar-window 1000 month", "10 month", false}, {"calendar-window 1000 month", "10 year", false},
+		{"fixed-window 1000 1d", "10 1m", true}, {"sliding-window 1000 1d", "10 1m", true}, {"sliding-log 1000 1d", "10 1m", true},
+		{"fixed-window 1000 1d", "10 24h", false}, {"fixed-window 1000 1d", "BLOCK", false}, {"concurrency 1000 1d", "10 1m", false},
+	} {
+		n := newNode(t).doAll("POLICY SET p " + c.quota + "; LIMIT p k 900; OVERRIDE SET p k " + c.override + "; OVERRIDE SET p unused " + c.override)
+		if got := strings.Join(n.look("p:k").Warnings, ""); strings.Contains(got, "usage of 900 is forgotten") != c.warns {
+			t.Errorf("%+v: %q", c, got)
+		}
+		if got := n.look("p:unused").Warnings; got != nil {
+			t.Errorf("%+v, without usage: %q", c, got)
+		}
+	}
+}
+
+// A raise gives a spent bucket tokens. Its end takes back a part of those that are left, and never adds any.
+func TestTheEndOfARaiseGivesABucketNothing(t *testing.T) {
+	for _, taken := range []int64{0, 40, 100} {
+		n := newNode(t).doAll("POLICY SET p 100 100/d; LIMIT p k 100")
+		for range 3 {
+			n.ok(Except(t.Context(), n, "p:k", Rule{Words: []string{"x2"}}))
+			if n.look("p:k").Remaining == 100 {
+				n.do(fmt.Sprint("LIMIT p k ", taken))
+			}
+			n.ok(End(t.Context(), n, "p:k"))
+			if left := n.look("p:k").Remaining; left > 100-taken {
+				t.Errorf("%d of the added 100 were taken, and %d are left", taken, left)
+			}
+		}
 	}
 }
