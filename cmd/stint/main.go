@@ -25,6 +25,7 @@ func program(serve *serveOptions) *cli.Program {
 		Ready:    func() error { return enoughFiles(openFiles(), 0, 0) },
 	}
 	server := cli.New("serve", "Run the server. This is what stint does without a command.", serve, func(p *cli.Process) (int, error) {
+		serve.defaultMemory = !g.Commands[0].Given("max-memory")
 		return serve.run(p, g.Misspelled(p.Environ))
 	})
 	g.Add(slices.Concat([]*cli.Command{server}, tools.Commands(), check.Commands(g, loadConfig))...)

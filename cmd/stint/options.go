@@ -22,6 +22,8 @@ type serveOptions struct {
 	embedded.Config
 
 	EventLoops string `help:"Event loops that serve connections, 0 to 256. auto: one for every two CPUs. 0: each connection has its own goroutine, as always over TLS and on systems other than Linux." default:"auto" placeholder:"auto|N" group:"Network"`
+
+	defaultMemory bool // --max-memory was not given, which differs from 0 under a memory cap
 }
 
 const maxEventLoops = 256 // each has a thread and buffers of its own

@@ -7,10 +7,12 @@ import (
 	"net"
 	"os"
 	"runtime"
+	"sync"
 	"syscall"
 	"time"
 
 	"github.com/stint-dev/stint/cmd/stint/internal/cli"
+	"github.com/stint-dev/stint/cmd/stint/internal/memcap"
 	"github.com/stint-dev/stint/cmd/stint/internal/systemd"
 	"github.com/stint-dev/stint/persist"
 	"github.com/stint-dev/stint/server/embedded"
@@ -30,6 +32,10 @@ func (c *serveOptions) run(p *cli.Process, misspelled []string) (code int, err e
 		CheckClients: func(n int) error { return enoughFiles(openFiles(), n, sockets(&c.Config)) },
 	}
 	roomForLoops(c.Standalone.EventLoops)
+	memory := newMemoryBudget(p, memcap.Find(), c.defaultMemory, log)
+	if memory != nil {
+		c.Standalone.Loaded = memory.loaded
+	}
 	socket, _ := p.Lookup("NOTIFY_SOCKET")
 	manager := systemd.New(socket, log)
 	hup := hangups()
@@ -48,6 +54,11 @@ func (c *serveOptions) run(p *cli.Process, misspelled []string) (code int, err e
 	}
 	if gogc, _ := p.Lookup("GOGC"); gogc == "" && (c.HTTPAddr != "" || c.GRPCAddr != "") {
 		keepHeapRoom(100)
+	}
+	if memory != nil {
+		var watching sync.WaitGroup
+		defer watching.Wait()
+		watching.Go(func() { memory.watch(srv.WaitReady, srv.Done()) })
 	}
 	manager.Tell("READY=1", "STATUS=serving")
 	reloaded := reloadOn(hup, srv.Done(), func() {

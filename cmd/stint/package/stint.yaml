@@ -58,7 +58,7 @@ dir: /var/lib/stint
 #journal: on
 
 # Most memory for keys; 0 is no limit. docs/operations.md says how much a key
-# needs.
+# needs. Without this line, a memory cap such as MemoryMax= sets it.
 #max-memory: 0
 
 # A cluster: docs/cluster.md. Every node has the same join list.

@@ -35,6 +35,9 @@ func (c *Command) Parse(p *Process) error {
 	return c.Explain(c.fill(p))
 }
 
+// Given reports whether the command line, the environment or the config file has set an option.
+func (c *Command) Given(name string) bool { return c.option(name).given }
+
 // Typed returns the words that set an option as the command line did, or nil if that did not.
 func (c *Command) Typed(name string) []string {
 	switch o := c.option(name); {

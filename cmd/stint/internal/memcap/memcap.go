@@ -1,0 +1,124 @@
+// Package memcap finds how much memory the system lets this process use: the least of its cgroups' limits and its
+// resource limits.
+package memcap
+
+import (
+	"io/fs"
+	"os"
+	"path"
+	"slices"
+	"strconv"
+	"strings"
+)
+
+// Cap is a limit on the memory of the process. The zero value is no limit.
+type Cap struct {
+	Bytes  int64
+	Source string // the file or the resource limit that sets it
+}
+
+// unlimited is the least number of bytes that means no limit. cgroup v1 writes the largest multiple of the page size.
+const unlimited = 1 << 60
+
+// lower takes a limit if it is the least so far.
+func (c *Cap) lower(bytes int64, source string) {
+	if bytes > 0 && bytes < unlimited && (c.Bytes == 0 || bytes < c.Bytes) {
+		*c = Cap{bytes, source}
+	}
+}
+
+// Find returns the cap of this process. Call it before the heap grows. What cannot be read sets no limit.
+func Find() Cap {
+	data, space := rlimits()
+	return find(os.DirFS("/"), data, space)
+}
+
+// find takes RLIMIT_DATA and RLIMIT_AS in bytes, or 0 for none.
+func find(root fs.FS, data, space int64) (c Cap) {
+	c.lowerToCgroups(root)
+	// Resource limits count mappings, used or not. The runtime has reserved more than a gigabyte of addresses by now.
+	status := read(root, "/proc/self/status")
+	left := func(limit int64, mapped string) int64 {
+		return max(1, limit-max(0, field(status, mapped)-field(status, "VmRSS:"))<<10)
+	}
+	if data > 0 {
+		c.lower(left(data, "VmData:"), "RLIMIT_DATA")
+	}
+	if space > 0 {
+		// The mapping of the state file takes addresses too, and is as large as the heap.
+		c.lower(max(1, left(space, "VmSize:")/2), "RLIMIT_AS")
+	}
+	return c
+}
+
+// lowerToCgroups reads the memory cgroup of the process and all its visible ancestors, in both versions: a hybrid
+// system has either.
+func (c *Cap) lowerToCgroups(root fs.FS) {
+	mounts := read(root, "/proc/self/mountinfo")
+	for line := range strings.Lines(read(root, "/proc/self/cgroup")) {
+		f := strings.SplitN(strings.TrimSuffix(line, "\n"), ":", 3) // hierarchy, controllers, path
+		switch {
+		case len(f) < 3:
+		case f[1] == "":
+			for _, dir := range ancestors(mounts, "cgroup2", f[2]) {
+				c.lowerToFile(root, path.Join(dir, "memory.max"))
+				c.lowerToFile(root, path.Join(dir, "memory.high")) // above it, the kernel stalls the process
+			}
+		case hasMemory(f[1]):
+			for _, dir := range ancestors(mounts, "cgroup", f[2]) {
+				c.lowerToFile(root, path.Join(dir, "memory.limit_in_bytes"))
+				stat := path.Join(dir, "memory.stat") // it covers the ancestors that a container cannot see
+				c.lower(field(read(root, stat), "hierarchical_memory_limit"), stat)
+			}
+		}
+	}
+}
+
+func (c *Cap) lowerToFile(root fs.FS, name string) {
+	if n, err := strconv.ParseInt(strings.TrimSpace(read(root, name)), 10, 64); err == nil { // or "max"
+		c.lower(n, name)
+	}
+}
+
+// unescape undoes the escapes of paths in mountinfo.
+var unescape = strings.NewReplacer(`\040`, " ", `\011`, "\t", `\012`, "\n", `\134`, `\`)
+
+// ancestors returns the directories of a cgroup and of those above it, under each mount of its file system. A
+// container's mount shows only a subtree.
+func ancestors(mountinfo, fsType, cgroup string) (dirs []string) {
+	for line := range strings.Lines(mountinfo) {
+		before, after, _ := strings.Cut(line, " - ")
+		mount, system := strings.Fields(before), strings.Fields(after) // see proc_pid_mountinfo(5)
+		if len(mount) < 5 || len(system) < 3 || system[0] != fsType || fsType == "cgroup" && !hasMemory(system[2]) {
+			continue
+		}
+		subtree, point := unescape.Replace(mount[3]), unescape.Replace(mount[4])
+		below, inside := strings.CutPrefix(cgroup+"/", strings.TrimSuffix(subtree, "/")+"/")
+		if !inside || strings.HasPrefix(below, "../") { // the latter: outside the cgroup namespace
+			continue
+		}
+		for dir := path.Clean("/" + below); dir != "/"; dir = path.Dir(dir) {
+			dirs = append(dirs, path.Join(point, dir))
+		}
+		dirs = append(dirs, point)
+	}
+	return dirs
+}
+
+func hasMemory(list string) bool { return slices.Contains(strings.Split(list, ","), "memory") }
+
+// field returns the number after a name that begins a line, or 0.
+func field(text, name string) int64 {
+	for line := range strings.Lines(text) {
+		if f := strings.Fields(line); len(f) > 1 && f[0] == name {
+			n, _ := strconv.ParseInt(f[1], 10, 64)
+			return n
+		}
+	}
+	return 0
+}
+
+func read(root fs.FS, name string) string {
+	text, _ := fs.ReadFile(root, strings.TrimPrefix(name, "/"))
+	return string(text)
+}

@@ -1,0 +1,133 @@
+package main
+
+import (
+	"context"
+	"log/slog"
+	"runtime/debug"
+	"time"
+
+	"github.com/stint-dev/stint/cmd/stint/internal/cli"
+	"github.com/stint-dev/stint/cmd/stint/internal/memcap"
+	"github.com/stint-dev/stint/engine"
+	"github.com/stint-dev/stint/server"
+)
+
+const (
+	mebibyte = 1 << 20
+	// overhead is the memory for all but keys, in bytes: connections, scripts, the Raft log, the program. Under a small
+	// cap it is half of that.
+	overhead = 256 * mebibyte
+	// reviewEvery is how soon CONFIG SET maxmemory, or data that outgrows the cap, is noticed.
+	reviewEvery = time.Second
+)
+
+// memoryBudget keeps the process under the system's memory cap, with --max-memory and Go's soft limit.
+type memoryBudget struct {
+	cap     memcap.Cap
+	derive  bool              // --max-memory was not given
+	setSoft func(int64) int64 // debug.SetMemoryLimit; nil if GOMEMLIMIT is set
+	log     *slog.Logger
+	keys    *engine.Keyspace
+	derived int64 // the limit that fit has set
+	checked int64 // the limit that review saw last, or -1
+	tooMuch bool  // review has warned of the data
+}
+
+// newMemoryBudget returns nil without a cap. It sets the soft limit at once, because the garbage of loading the state
+// could double the heap.
+func newMemoryBudget(p *cli.Process, c memcap.Cap, derive bool, log *slog.Logger) *memoryBudget {
+	if c.Bytes == 0 {
+		return nil
+	}
+	b := &memoryBudget{cap: c, derive: derive, log: log, checked: -1}
+	if given, _ := p.Lookup("GOMEMLIMIT"); given == "" {
+		b.setSoft = debug.SetMemoryLimit
+		b.setSoft(b.softLimit(0))
+	}
+	return b
+}
+
+// room is the memory for keys and their garbage, in bytes.
+func (b *memoryBudget) room() int64 { return b.cap.Bytes - min(overhead, b.cap.Bytes/2) }
+
+// ceiling is the largest --max-memory that fits, in bytes. Keys may take a quarter more, and the collector needs some.
+func (b *memoryBudget) ceiling() int64 { return b.room() / 4 * 3 }
+
+// limitFor is the default of --max-memory with so many bytes of keys loaded. The headroom above them shrinks towards the
+// ceiling, or restarts during a flood of keys would raise the limit until the process dies.
+func (b *memoryBudget) limitFor(used int64) int64 {
+	headroom := max(min(used, b.ceiling()-used)/4, mebibyte)
+	return max(b.room()/2, used+headroom+mebibyte-1) / mebibyte * mebibyte
+}
+
+// softLimit is Go's memory limit in bytes. It leaves an eighth of the cap for what the runtime does not count, and stays
+// above the keys, or the collector would run all the time.
+func (b *memoryBudget) softLimit(used int64) int64 {
+	return max(b.cap.Bytes-b.cap.Bytes/8, used+used/16+8*mebibyte)
+}
+
+// loaded follows the load of the state, and precedes the first client.
+func (b *memoryBudget) loaded(keys *engine.Keyspace) {
+	b.keys = keys
+	b.fit()
+	b.review()
+}
+
+// fit sets the default limit, unless an operator has chosen one.
+func (b *memoryBudget) fit() {
+	limit := b.limitFor(b.keys.UsedMemory())
+	if !b.derive || b.keys.MaxMemory() != b.derived || limit <= b.derived {
+		return
+	}
+	b.derived = limit
+	b.keys.SetMaxMemory(limit)
+	b.log.Info("--max-memory is derived from the memory cap", b.figures()...)
+}
+
+// review warns once of a limit or of data that the cap cannot hold.
+func (b *memoryBudget) review() {
+	used, limit := b.keys.UsedMemory(), b.keys.MaxMemory()
+	if b.setSoft != nil && b.setSoft(-1) != b.softLimit(used) { // a change stops all goroutines for a moment
+		b.setSoft(b.softLimit(used))
+	}
+	chosen := !b.derive || limit != b.derived
+	if limit != b.checked && chosen && (limit == 0 || limit > b.ceiling()) {
+		b.log.Warn("--max-memory allows more than the memory cap holds, so the system may kill the server: lower it, leave it out, or raise the cap",
+			append(b.figures(), "fits", server.FormatSize(b.ceiling()/mebibyte*mebibyte))...)
+	}
+	b.checked = limit
+	switch {
+	case used > b.ceiling() && !b.tooMuch:
+		b.tooMuch = true
+		b.log.Warn("the keys take nearly all of the memory cap, so the system may kill the server: raise the cap", b.figures()...)
+	case used < b.room()/2:
+		b.tooMuch = false
+	}
+}
+
+func (b *memoryBudget) figures() []any {
+	return []any{
+		"max_memory", server.FormatSize(b.keys.MaxMemory()), "used_memory", b.keys.UsedMemory(),
+		"cap", server.FormatSize(b.cap.Bytes / mebibyte * mebibyte), "cap_from", b.cap.Source,
+	}
+}
+
+// watch reviews the budget until stop is closed. A Raft node has all its keys only when waitReady returns, so the
+// limit is fitted again then.
+func (b *memoryBudget) watch(waitReady func(context.Context) error, stop <-chan struct{}) {
+	tick := time.NewTicker(reviewEvery)
+	defer tick.Stop()
+	for ready := false; ; b.review() {
+		if !ready {
+			ctx, cancel := context.WithTimeout(context.Background(), reviewEvery)
+			ready = waitReady(ctx) == nil
+			cancel()
+			b.fit()
+		}
+		select {
+		case <-tick.C:
+		case <-stop:
+			return
+		}
+	}
+}
