@@ -32,7 +32,7 @@ func (tx *Tx) moveMonth(p *Policy, key []byte, oldDay uint8, o *Override) {
 	if v.Kind != limit.KindCalendar {
 		return
 	}
-	old, month := limit.CalendarLimitOf(v.Limit), limit.CalendarLimitOf(by.At(tx.now))
+	old, month := limit.CalendarLimitOf(v.Limit), tx.calendarAt(&by, tx.now)
 	if month.Limit = old.Limit; month == old {
 		return
 	}

@@ -83,13 +83,19 @@ func (tx *Tx) limit(d *Decision, p *Policy, key []byte, cost int64, m limit.Mode
 // time, past the end of a calendar window.
 func (tx *Tx) requestUnder(p *Policy, cost int64, m limit.Mode, id []byte) request {
 	var under limit.Params
-	if p.Kind <= limit.KindLeak {
+	same := false
+	switch {
+	case p.Kind <= limit.KindLeak:
 		under = tx.bucketUnder(p, cost, m)
-	} else {
+	case p.Kind == limit.KindCalendar && tx.ahead > 0:
+		var l limit.CalendarLimit
+		l, same = tx.calendarUnder(&p.Policy)
+		under = l.Params()
+	default:
 		under = p.At(tx.now)
 	}
 	return request{
-		Request: limit.Request{Kind: p.Kind, Limit: under, Admit: p.Admits(), Cost: cost, Mode: m, ID: id},
+		Request: limit.Request{Kind: p.Kind, Limit: under, Admit: p.Admits(), Cost: cost, Mode: m, ID: id, SameWindow: same},
 		replace: true, bans: p.Bans(m),
 	}
 }

@@ -68,7 +68,7 @@ const (
 
 func (q *Request) calendar(v *Value, now int64) (Result, bool) {
 	l, count := CalendarLimitOf(q.Limit), v.W[0]
-	if q.converts(v) {
+	if q.converts(v) && !q.SameWindow {
 		count = l.Convert(count, CalendarLimitOf(v.Limit), now)
 	}
 	against := l

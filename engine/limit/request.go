@@ -13,6 +13,10 @@ type Request struct {
 	// the old limit says, and the wait in the reply would be wrong.
 	ByPolicy bool
 
+	// SameWindow says that a calendar window is the stored one with other bounds, so that its count stays. It may begin
+	// after now.
+	SameWindow bool
+
 	// Reduced is set by Decide when Admit has refused and Limit.A would have allowed.
 	Reduced bool
 }

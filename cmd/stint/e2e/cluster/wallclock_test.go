@@ -160,3 +160,36 @@ func TestTimeGoesOnAfterAnImportFromTheFuture(t *testing.T) {
 		}
 	})
 }
+
+func TestACalendarQuotaEndsAtMidnightOfTheWallClock(t *testing.T) {
+	for _, size := range []int{0, 3} {
+		t.Run(strconv.Itoa(size), func(t *testing.T) {
+			harness.Simulate(t, func(t *testing.T, c *harness.Cluster) {
+				g := c.AddGroup("n", size)
+				if size == 0 {
+					g = harness.Group{c.Add("n")}
+				}
+				startAhead(g, 8*time.Hour)
+				check := func(when string, allowed int64) {
+					t.Helper()
+					g[0].Must("SET", "serving", "1")
+					reply, err := g[0].Do("LIMIT", "calendar-window:1:day", "k")
+					if err != nil {
+						t.Fatal(err)
+					}
+					got, midnight := reply.([]any), time.Now().Truncate(24*time.Hour).Add(24*time.Hour)
+					late := time.Now().Add(time.Duration(got[4].(int64)) * time.Millisecond).Sub(midnight)
+					if got[0] != allowed || late < 0 || late > time.Second {
+						t.Errorf("%s: %v, which ends %v after midnight; want %d allowed", when, got, late, allowed)
+					}
+				}
+				check("after the correction", 1)
+				for _, n := range g {
+					n.Stop()
+					n.Start()
+					check("after the restart of "+n.Name, 0)
+				}
+			})
+		})
+	}
+}
