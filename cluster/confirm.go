@@ -23,6 +23,7 @@ type ack struct {
 	sent    time.Time // of the request; with a monotonic reading
 	seen    time.Time // when the answer came
 	lastLog uint64    // the node's last index, as it said
+	match   uint64    // the last index at which its log is known to equal this leader's
 	failed  time.Time // when a request last went unanswered
 	lost    bool      // no request sent since then was answered
 
@@ -42,6 +43,12 @@ func (a *acks) note(id raft.ServerID, sent time.Time, req *raft.AppendEntriesReq
 	was.lost = was.lost && !back
 	if resp.Term == req.Term {
 		was.seen, was.lastLog = time.Now(), resp.LastLog
+	}
+	if req.Term > was.term || !resp.Success {
+		was.match = 0
+	}
+	if resp.Success && req.Term >= was.term {
+		was.match = max(was.match, req.PrevLogEntry+uint64(len(req.Entries)))
 	}
 	switch {
 	case !resp.Success:

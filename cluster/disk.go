@@ -140,5 +140,7 @@ func (w *watchedLog) GetLog(index uint64, e *raft.Log) error {
 }
 
 func (w *watchedLog) DeleteRange(lo, hi uint64) error {
-	return w.write("shorten the log", func() error { return w.LogStore.DeleteRange(lo, hi) })
+	return w.g.forks.truncate(lo, func() error {
+		return w.write("shorten the log", func() error { return w.LogStore.DeleteRange(lo, hi) })
+	})
 }

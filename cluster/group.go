@@ -154,6 +154,8 @@ type Group struct {
 	// The other nodes.
 	acks        *acks
 	failover    failover
+	progress    progress
+	forks       forkGuard
 	caughtUp    atomic.Bool                // see noteProgress
 	changing    chan struct{}              // a lock, held while the leader waits for a change of the membership
 	news        atomic.Pointer[leaderNews] // nil: none yet
@@ -225,6 +227,7 @@ func Open(cfg Config) (g *Group, err error) {
 	if err := g.identify(); err != nil {
 		return nil, err
 	}
+	g.forks.g, g.forks.requests = g, make(chan raft.RPC)
 	g.state = state.New(g.stateOptions())
 	g.shards = newCoordinator(g)
 	g.deadlines = deadlines{after: cfg.DecisionTimeout, end: g.overdue}
@@ -240,6 +243,7 @@ func (g *Group) stateOptions() state.Options {
 	return state.Options{
 		Keyspace: g.cfg.Keyspace, Level: formatLevel(), Now: g.cfg.Now, Fatal: g.fatal, Changed: g.stateChanged,
 		Fenced: func() { g.count.add(&g.count.Fenced, 1) }, NoFence: g.bug == bugNoFence, Scripts: g.cfg.Scripts,
+		Diverged: g.forks.condemn,
 	}
 }
 
@@ -257,7 +261,7 @@ func (g *Group) isReady() bool {
 func (g *Group) Serving() bool {
 	g.mu.Lock()
 	defer g.mu.Unlock()
-	return !g.closing && g.failure() == nil && (g.route.self || g.route.peer != "")
+	return !g.closing && g.failure() == nil && g.route != route{} && !g.leaderStuck(g.route)
 }
 
 // start takes part in Raft.
@@ -297,6 +301,7 @@ func (g *Group) start() error {
 	g.electSolo()
 	g.leads.Go(func() { g.watchLeader(news, notify) })
 	g.wg.Go(g.takeSnapshots)
+	g.wg.Go(func() { g.forks.pass(g.cfg.transport.Consumer()) })
 	g.wg.Go(g.watchWall)
 	if g.calls != nil {
 		g.wg.Go(g.keepInTouch)

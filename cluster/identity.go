@@ -18,7 +18,8 @@ var (
 	keyNode        = []byte("stint/node")
 	keyIncarnation = []byte("stint/incarnation")
 	keyCluster     = []byte("stint/cluster")
-	keyImport      = []byte("stint/import") // "begun" from the founding until the state of ImportFile is applied
+	keyDiverged    = []byte("stint/diverged") // why the state must not be used: see diverge.go
+	keyImport      = []byte("stint/import")   // "begun" from the founding until the state of ImportFile is applied
 )
 
 // serverID is the ID of a node in Raft. Its random part is created with the folder. A node that has lost its

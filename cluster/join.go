@@ -49,6 +49,9 @@ const (
 // Raft port, and looks for other nodes if it has one.
 func (g *Group) begin() error {
 	g.openPort()
+	if err := g.forks.check(); err != nil {
+		return err
+	}
 	has, err := raft.HasExistingState(g.cfg.Log, g.cfg.Log, g.cfg.Snapshots)
 	if err != nil {
 		return fmt.Errorf("look for the state of Raft in %s: %w", g.cfg.Dir, err)

@@ -46,6 +46,9 @@ const leadPause = 20 * time.Millisecond
 // unknown, it starts again with a barrier. After a barrier, every entry has been applied or never will be.
 func (g *Group) lead(ctx context.Context) {
 	g.acks.noteLeading()
+	watching, stop := context.WithCancel(ctx)
+	defer stop()
+	g.readers.Go(func() { g.progress.watch(watching, g) })
 	for ctx.Err() == nil && g.raft.State() == raft.Leader {
 		err := g.leadOnce(ctx)
 		g.term.Store(0)

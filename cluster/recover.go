@@ -69,6 +69,7 @@ func (g *Group) recoverQuorum() error {
 	o := g.stateOptions()
 	o.Keyspace, o.Rename, o.Changed = scratch, hex.EncodeToString(sum[:8]), func() {}
 	o.Fatal = func(err error) { failed = errors.Join(failed, err) }
+	o.Diverged = nil // the operator has declared this node's state the cluster's
 	if err := raft.RecoverCluster(g.raftConfig(nil), state.New(o), g.cfg.Log, g.cfg.Log, g.cfg.Snapshots, g.cfg.transport, config); err != nil {
 		return fmt.Errorf("recover the cluster with %s: %w", path, err)
 	}

@@ -55,6 +55,7 @@ type leaderNews struct {
 	leader  raft.ServerID
 	at      time.Time
 	members map[string]contact
+	idle    bool // it has answered as a node that does not lead
 }
 
 // keepInTouch is the goroutine that reports to the leader, or looks for one.
@@ -97,7 +98,7 @@ func (g *Group) report(r route) {
 			}
 			return
 		}
-		g.news.Store(&leaderNews{r.peer, time.Now(), a.Members})
+		g.news.Store(&leaderNews{r.peer, time.Now(), a.Members, a.Members == nil && a.Refused != nil && a.Refused.NoLead})
 		g.noteProgress(a.Members)
 		if why := a.trouble(); why != "" {
 			g.noteTrouble(why)
@@ -105,9 +106,10 @@ func (g *Group) report(r route) {
 	})
 }
 
-// takeReport records, on the leader, what a member says about itself, and returns how the others are.
+// takeReport records, on the leader, what a member says about itself, and returns how the others are. A leader
+// that is stuck answers as if it were none, so that its followers are not ready.
 func (g *Group) takeReport(ctx context.Context, report []byte) (a reportReply) {
-	leads := g.isReady() && g.raft.State() == raft.Leader
+	leads := g.isReady() && g.raft.State() == raft.Leader && !g.progress.stuck.Load()
 	err := errNoLeader
 	if leads {
 		err = rpc.Decode(report, func(m state.Member) error { return g.updateMember(ctx, m) })

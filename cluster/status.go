@@ -63,9 +63,13 @@ func (g *Group) status() store.ClusterStatus {
 	}
 	g.mu.Lock()
 	s.Waiting = len(g.waiting)
-	s.Serving = !g.closing && (g.route.self || g.route.peer != "")
-	if g.closing {
+	switch {
+	case g.closing:
 		s.Why = whyStopped.String()
+	case g.leaderStuck(g.route):
+		s.Why = whyStuck
+	default:
+		s.Serving = g.route != route{}
 	}
 	g.mu.Unlock()
 	if !g.isReady() {

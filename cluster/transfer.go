@@ -1,6 +1,7 @@
 package cluster
 
 import (
+	"cmp"
 	"context"
 	"time"
 
@@ -20,22 +21,29 @@ func (g *Group) HandOver(ctx context.Context) {
 }
 
 // transfer hands the leadership over. The proposer pauses meanwhile: an entry in flight would have an unknown outcome.
+//
+// Raft is asked only when the successor has every entry. Otherwise it would refuse all writes while it waits for
+// the node, and a second transfer behind that one can make it refuse them for good (hashicorp/raft issue 696).
 func (g *Group) transfer(ctx context.Context, node string) error {
+	// Before the pause, so that asking for a node that is far behind delays no decision.
+	near := func(a ack) bool { return !g.catchingUp(a) && a.match+promoteWithin >= g.raft.LastIndex() }
+	if to, err := g.awaitSuccessor(ctx, node, near); err != nil || to.ID == g.id {
+		return err
+	}
 	resume := make(chan struct{})
 	defer close(resume)
 	if err := g.pauseProposer(ctx, resume); err != nil {
 		return err
 	}
-	to, err := g.successor(node)
-	if err != nil || to.ID == g.id {
+	to, err := g.awaitSuccessor(ctx, node, func(a ack) bool { return a.match == g.raft.LastIndex() })
+	if err != nil {
 		return err
 	}
 	done := make(chan error, 1)
 	go func() {
 		err := g.raft.LeadershipTransferToServer(to.ID, to.Address).Error()
 		if err != nil && !isNotApplied(err) {
-			// Raft may have left a request in the node's replication queue. A second transfer would block behind it,
-			// with all writes refused, so the node is no successor until it responds.
+			// Each attempt costs an election timeout without decisions, so the node is no successor until it responds.
 			g.acks.noteFailure(to.ID)
 		}
 		done <- err
@@ -67,8 +75,25 @@ func (g *Group) pauseProposer(ctx context.Context, resume <-chan struct{}) error
 	return errNotDone
 }
 
-// successor is the named voter, or the one that was up to date most recently. It is never one that is unreachable:
-// Raft decides nothing while it tries, and may wait for as long as awaitPeer does.
+// awaitSuccessor waits a moment for a successor that fits.
+func (g *Group) awaitSuccessor(ctx context.Context, node string, fits func(ack) bool) (raft.Server, error) {
+	for end := time.Now().Add(g.cfg.ElectionTimeout / 4); ; {
+		to, err := g.successor(node)
+		if err != nil || to.ID == g.id || fits(g.acks.of(to.ID)) {
+			return to, err
+		}
+		if !time.Now().Before(end) {
+			return to, refuse("the leadership was not handed over: %s is catching up; try again when stint status says healthy", nodeOf(string(to.ID)))
+		}
+		select {
+		case <-ctx.Done():
+			return to, errTransferTimeout
+		case <-time.After(time.Millisecond):
+		}
+	}
+}
+
+// successor is the named voter, or the one with the most entries. It is never one that is unreachable.
 func (g *Group) successor(node string) (best raft.Server, err error) {
 	if node != "" {
 		switch best, err = g.member(node); {
@@ -80,10 +105,12 @@ func (g *Group) successor(node string) (best raft.Server, err error) {
 		}
 		return best, err
 	}
+	var most ack
 	for _, s := range g.config().Servers {
 		a := g.acks.of(s.ID)
-		if s.ID != g.id && s.Suffrage == raft.Voter && !a.lost && (best.ID == "" || a.caughtUp.After(g.acks.of(best.ID).caughtUp)) {
-			best = s
+		better := best.ID == "" || cmp.Or(cmp.Compare(a.match, most.match), a.caughtUp.Compare(most.caughtUp)) > 0
+		if s.ID != g.id && s.Suffrage == raft.Voter && !a.lost && better {
+			best, most = s, a
 		}
 	}
 	if best.ID == "" {

@@ -25,7 +25,8 @@ type inner interface {
 //     term and state from another goroutine, which is not safe.
 //   - Answers to AppendEntries are noted with the time at which the request was sent.
 //   - While this node's disk hangs, nothing is sent: heartbeats would keep the others from
-//     electing a leader that can decide. Nor is anything sent after a failure.
+//     electing a leader that can decide. Nor is anything sent after a failure, or while a leader resigns.
+//   - Requests reach Raft through the forkGuard.
 //   - A peer that has restarted is reached at once: see redial and awaitPeer.
 type transport struct {
 	inner
@@ -33,9 +34,21 @@ type transport struct {
 	muted atomic.Int32 // writes that hang
 }
 
-func (t *transport) silent() bool { return t.muted.Load() > 0 || t.g.failure() != nil }
+func (t *transport) silent() bool {
+	return t.muted.Load() > 0 || t.g.progress.resigned.Load() || t.g.failure() != nil
+}
 
-var errMuted = errors.New("nothing is sent while the disk of this node hangs or has failed")
+func (t *transport) Consumer() <-chan raft.RPC { return t.g.forks.requests }
+
+// note records a response to AppendEntries.
+func (t *transport) note(id raft.ServerID, sent time.Time, req *raft.AppendEntriesRequest, resp *raft.AppendEntriesResponse) {
+	t.g.acks.note(id, sent, req, resp)
+	if resp.Success && len(req.Entries) > 0 {
+		t.g.progress.replicated.Add(1)
+	}
+}
+
+var errMuted = errors.New("nothing is sent while this node resigns, or its disk hangs or has failed")
 
 // SetHeartbeatHandler ignores the handler: heartbeats go the way of all requests.
 func (t *transport) SetHeartbeatHandler(func(raft.RPC)) {}
@@ -48,6 +61,9 @@ func (t *transport) RequestVote(id raft.ServerID, target raft.ServerAddress, arg
 }
 
 func (t *transport) RequestPreVote(id raft.ServerID, target raft.ServerAddress, args *raft.RequestPreVoteRequest, resp *raft.RequestPreVoteResponse) error {
+	if t.g.progress.resigned.Load() {
+		return errMuted // it has the longest log, and would win again
+	}
 	return redial(func() error { return t.inner.RequestPreVote(id, target, args, resp) })
 }
 
@@ -86,7 +102,7 @@ func (t *transport) append(id raft.ServerID, target raft.ServerAddress, args *ra
 		return t.inner.AppendEntries(id, target, args, resp)
 	})
 	if err == nil {
-		t.g.acks.note(id, sent, args, resp)
+		t.note(id, sent, args, resp)
 	} else {
 		t.g.acks.noteFailure(id)
 	}
@@ -149,7 +165,7 @@ func (p *pipeline) pass() {
 		select {
 		case f := <-in:
 			if f.Error() == nil {
-				p.t.g.acks.note(p.id, f.Start(), f.Request(), f.Response())
+				p.t.note(p.id, f.Start(), f.Request(), f.Response())
 			}
 			select {
 			case p.out <- f:
@@ -171,7 +187,9 @@ func (t *transport) InstallSnapshot(id raft.ServerID, target raft.ServerAddress,
 	if t.silent() {
 		return errMuted
 	}
+	t.g.progress.installing.Add(1)
 	err := t.inner.InstallSnapshot(id, target, args, resp, data)
+	t.g.progress.installing.Add(-1)
 	if err != nil {
 		if file, ok := data.(io.Closer); ok {
 			_ = file.Close() // or its disk space would be held for the whole outage

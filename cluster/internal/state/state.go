@@ -21,7 +21,7 @@ import (
 	"github.com/stint-dev/stint/engine/store"
 )
 
-// Options of a State. All but Scripts, Rename and NoFence are required.
+// Options of a State. All but Diverged, Scripts, Rename and NoFence are required.
 type Options struct {
 	Keyspace *engine.Keyspace // empty
 	Level    int              // newest format level that can be read
@@ -29,6 +29,9 @@ type Options struct {
 	Fatal    func(error)      // called when the node must not go on
 	Changed  func()           // called after a snapshot was restored, or the members, settings or shard have changed
 	Fenced   func()           // called when an entry was ignored
+
+	// Diverged is called when an ignored entry proves that the leader has applied one that this node has not.
+	Diverged func(index uint64)
 
 	Scripts store.ScriptCache // is told of loaded scripts
 	Rename  string            // the cluster's id in snapshots from now on; empty: as it is
@@ -42,6 +45,7 @@ type State struct {
 	o      Options
 	meta   meta
 	fence  Fence
+	fenced Fence              // the last entry that was ignored
 	config raft.Configuration // the last that was committed
 	clock  Clock
 
@@ -135,8 +139,13 @@ func (s *State) Apply(log *raft.Log) any {
 	s.Lock()
 	s.index.Store(log.Index)
 	if !s.fence.admits(&e, log.Term) && !s.o.NoFence {
+		diverged := s.lacksPredecessor(&e)
+		s.fenced = Fence{e.term, e.n}
 		s.Unlock()
 		s.o.Fenced()
+		if diverged && e.term == log.Term && s.o.Diverged != nil {
+			s.o.Diverged(log.Index)
+		}
 		return Fenced{}
 	}
 	s.fence = Fence{e.term, e.n}
@@ -149,6 +158,15 @@ func (s *State) Apply(log *raft.Log) any {
 		s.o.Changed()
 	}
 	return nil
+}
+
+// lacksPredecessor reports whether this node has ignored or missed the entry before e in its term. A leader proposes an
+// entry only after it has applied that one.
+func (s *State) lacksPredecessor(e *entry) bool {
+	if e.term == s.fence.Term && e.n <= s.fence.N {
+		return s.fenced == Fence{e.term, e.n - 1}
+	}
+	return e.n > 1
 }
 
 func (s *State) apply(e *entry) error {
@@ -313,6 +331,7 @@ func (s *State) restore(r io.Reader) error {
 		return err
 	}
 	s.ahead.Store(0)
+	s.fenced = Fence{}
 	s.o.Keyspace.Reset()
 	s.o.Keyspace.Advance(h.Latest)
 	if err := from.each(s.o.Keyspace.Load); err != nil {

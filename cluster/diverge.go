@@ -1,0 +1,128 @@
+package cluster
+
+import (
+	"bytes"
+	"errors"
+	"fmt"
+	"sync/atomic"
+
+	"github.com/hashicorp/raft"
+)
+
+// Raft assumes that no node forgets what it has acknowledged. A node that is restored from an image of its disk does,
+// and with a follower that lags it can form a quorum that writes other entries over committed ones. A node that has
+// applied those keeps them, and Raft skips their replacements. So such a node fails.
+//
+// If only its memory is wrong, it lets Raft truncate the log first, and the next start rebuilds the state. If its disk
+// is wrong, it refuses to start. It does not wipe itself: a majority may have diverged, and have the only good copy.
+
+const (
+	causeDiverged = "the cluster has other entries than those that this node has applied, as after a node's disk was restored from an older image"
+	cureByRestart = "start it again, and it rebuilds its state from the leader's log"
+	cureByWipe    = "move its data away and start it with an empty data directory, so that it copies the leader's state"
+)
+
+// forkGuard compares the leader's entries with those that this node holds for committed.
+type forkGuard struct {
+	g        *Group
+	requests chan raft.RPC // for Raft
+
+	conflict atomic.Uint64 // the index from which Raft is about to truncate committed entries; 0: none
+	suspect  uint64        // the term of a leader whose entries contradict the snapshot; only pass uses it
+}
+
+// pass is the goroutine that hands requests to Raft after inspecting them.
+func (f *forkGuard) pass(in <-chan raft.RPC) {
+	for {
+		select {
+		case <-f.g.halted:
+			return
+		case rpc := <-in:
+			switch req := rpc.Command.(type) {
+			case *raft.AppendEntriesRequest:
+				f.inspect(req)
+			case *raft.InstallSnapshotRequest:
+				f.conflict.Store(0) // it replaces the state, and the log is then deleted for that reason
+			}
+			select {
+			case <-f.g.halted:
+				return
+			case f.requests <- rpc:
+			}
+		}
+	}
+}
+
+func (f *forkGuard) inspect(req *raft.AppendEntriesRequest) {
+	g := f.g
+	// The index is read before the term: every leader of that term or a later one must have these entries.
+	committed := max(g.state.Index(), g.raft.CommitIndex())
+	if len(req.Entries) == 0 || req.Entries[0].Index > committed || req.Term < g.raft.CurrentTerm() || g.failure() != nil {
+		return
+	}
+	snapshot := f.snapshot()
+	// Below a snapshot that a leader has sent, the log may still have entries that were never committed.
+	var own raft.Log
+	stale := g.cfg.Log.GetLog(snapshot.Index, &own) != nil || own.Term != snapshot.Term
+	for _, e := range req.Entries {
+		if e.Index > committed {
+			break
+		}
+		if e.Index <= snapshot.Index && e.Term > snapshot.Term {
+			f.suspect = req.Term
+		}
+		if e.Index <= snapshot.Index && stale || g.cfg.Log.GetLog(e.Index, &own) != nil {
+			continue
+		}
+		if own.Term != e.Term {
+			f.conflict.Store(e.Index)
+			break
+		}
+		if own.Type != e.Type || !bytes.Equal(own.Data, e.Data) { // the restored node has won the same term twice
+			f.condemn(e.Index)
+			return
+		}
+	}
+	// A leader that finds no common entry sends its snapshot, which cures this node. One that is back at the first
+	// entry has none, and would try forever.
+	if f.suspect == req.Term && req.PrevLogEntry == 0 {
+		f.condemn(snapshot.Index)
+	}
+}
+
+// snapshot describes the newest snapshot. It is zero without one.
+func (f *forkGuard) snapshot() raft.SnapshotMeta {
+	if list, err := f.g.cfg.Snapshots.List(); err == nil && len(list) > 0 {
+		return *list[0]
+	}
+	return raft.SnapshotMeta{}
+}
+
+// truncate deletes the log from an index on by calling do, and fails the node if those entries were committed.
+func (f *forkGuard) truncate(from uint64, do func() error) error {
+	if from == 0 || from != f.conflict.Load() {
+		return do()
+	}
+	if from <= f.snapshot().Index {
+		f.condemn(from)
+	}
+	err := do() // which a failed node refuses
+	f.g.fatal(fmt.Errorf("%s (entry %d): %s", causeDiverged, from, cureByRestart))
+	return err
+}
+
+// condemn fails a node whose disk is wrong, and keeps it from starting with that disk.
+func (f *forkGuard) condemn(index uint64) {
+	why := fmt.Sprintf("%s (entry %d): %s", causeDiverged, index, cureByWipe)
+	_ = f.g.disk.Set(keyDiverged, []byte(why)) // an error has failed the node
+	f.g.fatal(errors.New(why))
+}
+
+// check returns an error if the node was condemned in an earlier run.
+func (f *forkGuard) check() error {
+	why, err := getString(f.g.cfg.Log, keyDiverged)
+	if why != "" {
+		return fmt.Errorf("the state in %s cannot be used: %s", f.g.cfg.Dir, why)
+	}
+	return err
+}

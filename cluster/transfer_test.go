@@ -1,0 +1,131 @@
+package cluster
+
+import (
+	"os"
+	"strings"
+	"sync"
+	"sync/atomic"
+	"testing"
+	"testing/synctest"
+	"time"
+
+	"github.com/hashicorp/raft"
+
+	"github.com/stint-dev/stint/engine/store"
+)
+
+// withLaggard runs f while a follower catches up, which takes it eight seconds.
+func withLaggard(t *testing.T, f func(t *testing.T, s *sim, leader, far int)) {
+	synctest.Test(t, func(t *testing.T) {
+		var roundTrips sync.Map
+		s := newSim(t, 3, 0, func(_ int, c *Config) { c.transport = distant{c.transport, &roundTrips} })
+		defer s.stop()
+		leader := s.leader()
+		far := s.after(leader)
+		s.halt(far)
+		for range 20 * maxAppendEntries {
+			do(s.node(leader), "take k 1")
+		}
+		roundTrips.Store(s.nodes[far].id, 400*time.Millisecond)
+		s.start(far)
+		soon(t, 2*time.Second, "it responds", func() bool { return s.seen(leader, far).Alive })
+		f(t, s, leader, far)
+	})
+}
+
+func TestATransferToAFollowerThatCatchesUpIsRefused(t *testing.T) {
+	withLaggard(t, func(t *testing.T, s *sim, leader, far int) {
+		g, done := s.node(leader), make(chan struct{})
+		go func() {
+			defer close(done)
+			for range 2 {
+				if err := g.Transfer(s.nodes[far].name); err == nil || !strings.Contains(err.Error(), "is catching up") {
+					t.Errorf("the transfer: %v", err)
+				}
+				time.Sleep(time.Second)
+			}
+		}()
+		for range 100 {
+			begun := time.Now()
+			if got, o := do(g, "take k 1"); o != store.Decided || time.Since(begun) > 10*time.Millisecond {
+				t.Errorf("after %v: %s", time.Since(begun), got)
+				break
+			}
+			time.Sleep(50 * time.Millisecond)
+		}
+		<-done
+		soon(t, time.Minute, "it has caught up", func() bool { return isReady(s.node(far)) })
+		if err := g.Transfer(s.nodes[far].name); err != nil {
+			t.Errorf("the transfer after it has caught up: %v", err)
+		}
+	})
+}
+
+func TestNoFollowerThatCatchesUpIsChosenAsSuccessor(t *testing.T) {
+	withLaggard(t, func(t *testing.T, s *sim, leader, far int) {
+		g, near := s.node(leader), s.after(far)
+		s.halt(near)
+		defer s.start(near)
+		soon(t, time.Second, "the other follower is missed", func() bool { return !s.seen(leader, near).Alive })
+		if err := g.Transfer(""); err == nil || !strings.Contains(err.Error(), "is catching up") {
+			t.Errorf("the transfer: %v", err)
+		}
+		begun := time.Now()
+		if g.HandOver(t.Context()); time.Since(begun) >= g.cfg.ElectionTimeout {
+			t.Errorf("a stop has waited %v for the follower", time.Since(begun))
+		}
+		// Its only partner for a quorum makes progress, so a leader that commits nothing meanwhile must not resign.
+		term := g.raft.CurrentTerm()
+		soon(t, time.Minute, "decisions resume", func() bool { _, o := do(g, "take k 1"); return o == store.Decided })
+		if g.raft.CurrentTerm() != term {
+			t.Error("there was an election")
+		}
+	})
+}
+
+// heartbeatsOnly loses every request with entries while on is set, as a path that drops large packets does.
+type heartbeatsOnly struct {
+	distant
+	on *atomic.Bool
+}
+
+func (h heartbeatsOnly) AppendEntries(id raft.ServerID, target raft.ServerAddress, args *raft.AppendEntriesRequest, resp *raft.AppendEntriesResponse) error {
+	if h.on.Load() && len(args.Entries) > 0 {
+		time.Sleep(2 * time.Second)
+		return os.ErrDeadlineExceeded
+	}
+	return h.inner.AppendEntries(id, target, args, resp)
+}
+
+func TestALeaderThatCommitsNothingResigns(t *testing.T) {
+	for _, when := range []string{"at its barrier", "later"} {
+		t.Run(when, func(t *testing.T) {
+			synctest.Test(t, func(t *testing.T) {
+				var lossy [3]atomic.Bool
+				s := newSim(t, 3, 0, func(i int, c *Config) { c.transport = heartbeatsOnly{distant{inner: c.transport}, &lossy[i]} })
+				defer s.stop()
+				stuck := s.leader()
+				soon(t, 5*time.Second, "all are ready", func() bool { return isReady(s.node(0)) && isReady(s.node(1)) && isReady(s.node(2)) })
+				if first := s.node(stuck); when == "later" {
+					lossy[stuck].Store(true)
+					do(first, "take other 1")
+				} else {
+					stuck = s.after(stuck)
+					lossy[stuck].Store(true)
+					if err := first.Transfer(s.nodes[stuck].name); err != nil {
+						t.Fatal(err)
+					}
+				}
+				defer lossy[stuck].Store(false)
+				time.Sleep(3 * time.Second)
+				for i := range 3 {
+					if status := s.node(i).Status(); status.Serving || status.Leader == nil || status.Leader.NodeID != s.nodes[stuck].name {
+						t.Errorf("node %d: serving %v, leader %+v", i, status.Serving, status.Leader)
+					}
+				}
+				soon(t, 5*time.Second, "another leader decides", func() bool { _, o := do(s.node(s.after(stuck)), "take k 1"); return o == store.Decided })
+				soon(t, 5*time.Second, "all are ready again", func() bool { return isReady(s.node(0)) && isReady(s.node(1)) && isReady(s.node(2)) })
+			})
+		})
+	}
+}
