@@ -39,6 +39,12 @@
 // Under a leaky bucket, a request waits for its turn. If its context ends first, it gets status 503 and the
 // handler does not run.
 //
+// # Keys of earlier releases
+//
+// Earlier releases stored "bearer t" or a NAT64 network as a key of its own. Such a key stays in use while it has a block
+// or another override, or has usage and today's key has none. For a request with such a spelling, the middleware
+// looks both keys up with INSPECT, once a second at most. If it cannot, it uses the earlier key.
+//
 // # Without a decision
 //
 // While the server is down or too slow, the client's mode says what happens:

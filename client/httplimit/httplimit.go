@@ -24,12 +24,14 @@ type Option func(*middleware)
 
 // And adds a policy. A request passes if all policies allow it. If one refuses, nothing is taken from any.
 func And(policy string, key Key) Option {
-	return func(m *middleware) { m.limits = append(m.limits, limit{policy: policy, key: key}) }
+	return func(m *middleware) { m.limits = append(m.limits, limit{policy: policy, key: key.speller()}) }
 }
 
 // AndRunning adds a policy of concurrency, which limits how many requests run at a time.
 func AndRunning(policy string, key Key) Option {
-	return func(m *middleware) { m.limits = append(m.limits, limit{policy: policy, key: key, running: true}) }
+	return func(m *middleware) {
+		m.limits = append(m.limits, limit{policy: policy, key: key.speller(), running: true})
+	}
 }
 
 // Cost says how many units a request takes, which is 1 without this option. From a policy of AndRunning it
@@ -70,7 +72,7 @@ func Observe(observe func(r *http.Request, d *Decision, err error)) Option {
 
 type limit struct {
 	policy  string
-	key     Key
+	key     speller
 	running bool           // it needs the id of a lease
 	inline  *policy.Policy // nil for a named policy
 }
@@ -78,6 +80,7 @@ type limit struct {
 type middleware struct {
 	client  *client.Client
 	limits  []limit
+	former  formerKeys
 	cost    func(*http.Request) int64
 	skip    func(*http.Request) bool
 	refund  func(status int) bool
@@ -94,7 +97,8 @@ type middleware struct {
 // such as 10 s: the middleware renews the place of a long request, and refused callers are told to come back
 // after that time.
 func New(limits *client.Client, policy string, key Key, options ...Option) func(http.Handler) http.Handler {
-	m := &middleware{client: limits, limits: []limit{{policy: policy, key: key}}, fields: RateLimit, refuse: refuse, observe: new(errorLog).observe}
+	m := &middleware{client: limits, limits: []limit{{policy: policy, key: key.speller()}}, fields: RateLimit, refuse: refuse, observe: new(errorLog).observe}
+	m.former.client = limits
 	for _, o := range options {
 		o(m)
 	}
@@ -165,8 +169,9 @@ func (m *middleware) parts(r *http.Request) []part {
 	parts := make([]part, 0, len(m.limits))
 	for i := range m.limits {
 		l := &m.limits[i]
+		id := m.former.choose(r.Context(), l.policy, l.key.of(r))
 		// Two keys can be equal, as when both fall back to the address. Their counter is charged once.
-		if id := l.key.of(r); !slices.ContainsFunc(parts, func(p part) bool { return p.policy == l.policy && p.id == id }) {
+		if !slices.ContainsFunc(parts, func(p part) bool { return p.policy == l.policy && p.id == id }) {
 			parts = append(parts, part{limit: l, id: id, cost: cost})
 		}
 	}

@@ -1,9 +1,6 @@
 package httplimit
 
 import (
-	"cmp"
-	"crypto/sha256"
-	"encoding/hex"
 	"fmt"
 	"net/http"
 	"net/netip"
@@ -20,14 +17,33 @@ import (
 //
 // Any function will do, such as one that takes the user from the request's context. With one that always
 // returns the same text, all requests share one limit.
+//
+// Pass the keys of this package on as they are. Called by a function of yours, Header and Address return what the
+// request has, without giving a caller's several spellings one key.
 type Key func(*http.Request) string
 
-// Header takes the value of a header field, such as X-Api-Key.
+// Header takes the value of a header field, such as X-Api-Key. The scheme of credentials ignores case, so
+// "bearer t" counts as "Bearer t". In a field with a name like X-Real-Ip or CF-Connecting-IP, which your proxy must
+// set, an address counts as with Address.
 //
 // A caller who makes up a new value for each request is never refused. So let the middleware come after
 // the check of the value, or limit addresses too, with And.
 func Header(name string) Key {
-	return func(r *http.Request) string { return notAddress(r.Header.Get(name)) }
+	namesAddress := caller.NamesAddress(name)
+	return speller(func(r *http.Request) spelling {
+		value := strings.TrimSpace(r.Header.Get(name))
+		s := unchanged(notAddress(value))
+		if namesAddress {
+			if a, ok := caller.ParseAddress(value); ok {
+				return spelling{key: addressSpelling(a).key, former: s.former, shared: s.former == ""}
+			}
+		}
+		var room [longest]byte
+		if key := (caller.Prefix{}).AppendValue(room[:0], name, s.key); string(key) != s.key {
+			s.key = string(key)
+		}
+		return s
+	}).asKey()
 }
 
 // Cookie takes the value of a cookie, which a caller can make up just as that of a header field.
@@ -49,27 +65,32 @@ func notAddress(value string) string {
 }
 
 // Address takes the client's address. Of an IPv6 address it takes the first 64 bits, because a single
-// customer of a provider has all addresses that begin with them. For callers behind NAT64, use Network.
+// customer of a provider has all addresses that begin with them. An address of NAT64, 6to4 or Teredo counts as
+// the IPv4 address that it stands for.
 //
 // Behind proxies, give their addresses, like "10.0.0.0/8" or "192.0.2.7". Then the client's address is the
 // last one in X-Forwarded-For that is not a proxy's. Without proxies that field is ignored, because anybody
 // can send it. Address panics if one of them is not an address or range.
 func Address(proxies ...string) Key {
 	trusted := parseProxies(proxies)
-	return func(r *http.Request) string { return addressKey(address(r, trusted)) }
+	return speller(func(r *http.Request) spelling { return addressSpelling(address(r, trusted)) }).asKey()
 }
 
-// addressKey is the key of Address. Counters and overrides are stored under it, so it must not change.
-func addressKey(a netip.Addr) string {
-	if a.Is6() {
-		network, _ := a.Prefix(64)
-		return network.String()
+// addressSpelling returns the keys of Address. Earlier releases counted every IPv6 address by its /64.
+func addressSpelling(a netip.Addr) spelling {
+	if !a.Is6() {
+		return unchanged(a.String())
 	}
-	return a.String()
+	network, _ := a.Prefix(64)
+	s := unchanged(network.String())
+	if (caller.Prefix{}).Of(a) != network {
+		host, common := caller.IPv4(a)
+		s.key, s.shared = string(caller.Prefix{}.Append(nil, a)), !host.IsValid() || common >= 64
+	}
+	return s
 }
 
-// Network is Address with other prefix lengths, such as 24 for IPv4 and 56 for IPv6. An address of NAT64, 6to4 or
-// Teredo counts as the IPv4 address that it stands for. Network panics if a length is out of range.
+// Network is Address with other prefix lengths, such as 24 for IPv4 and 56 for IPv6. It panics if a length is out of range.
 func Network(ipv4, ipv6 int, proxies ...string) Key {
 	if ipv4 < 1 || ipv4 > 32 || ipv6 < 1 || ipv6 > 128 {
 		panic(fmt.Sprintf("httplimit: the prefix lengths are %d and %d: want 1 to 32 for IPv4, and 1 to 128 for IPv6", ipv4, ipv6))
@@ -119,35 +140,46 @@ func address(r *http.Request, proxies []netip.Prefix) netip.Addr {
 
 // Or is k, or the other key for requests whose k is "".
 func (k Key) Or(other Key) Key {
-	return func(r *http.Request) string { return cmp.Or(k(r), other(r)) }
+	first, second := k.speller(), other.speller()
+	return speller(func(r *http.Request) spelling {
+		s := first(r)
+		if s.key == "" || s.former == "" {
+			s = s.or(second(r))
+		}
+		return s
+	}).asKey()
 }
 
 // Combine makes one key of several: requests share a limit if all of their keys are equal.
 func Combine(keys ...Key) Key {
-	return func(r *http.Request) string {
-		var all []byte
-		for _, key := range keys {
-			// With their lengths, "a" and "bc" are not "ab" and "c".
-			part := key.of(r)
-			all = strconv.AppendInt(all, int64(len(part)), 10)
-			all = append(append(append(all, '='), part...), ' ')
-		}
-		return strings.TrimSuffix(string(all), " ")
+	parts := make([]speller, len(keys))
+	for i, k := range keys {
+		parts[i] = k.speller()
 	}
+	return speller(func(r *http.Request) spelling {
+		var key, former []byte // former stays nil while it is the same
+		shared := false
+		for _, part := range parts {
+			s := part.of(r)
+			if former != nil {
+				former = appendPart(former, s.former)
+			} else if s.former != s.key {
+				former = appendPart(slices.Clone(key), s.former)
+			}
+			key, shared = appendPart(key, s.key), shared || s.shared
+		}
+		if former == nil {
+			return unchanged(string(key))
+		}
+		return spelling{string(key), string(former), shared}
+	}).asKey()
 }
 
-// longest is the longest key that is sent as it is, in bytes.
-const longest = 256
-
-// of is the key under which the request counts.
-func (k Key) of(r *http.Request) string {
-	key := k(r)
-	switch {
-	case key == "":
-		return addressKey(address(r, nil))
-	case len(key) > longest:
-		sum := sha256.Sum256([]byte(key))
-		return hex.EncodeToString(sum[:])
+// appendPart writes a part's length too, so that "a" and "bc" are not "ab" and "c".
+func appendPart(all []byte, part string) []byte {
+	if len(all) > 0 {
+		all = append(all, ' ')
 	}
-	return key
+	all = strconv.AppendInt(all, int64(len(part)), 10)
+	return append(append(all, '='), part...)
 }

@@ -10,6 +10,9 @@ import (
 	"pgregory.net/rapid"
 )
 
+// of is the key under which a request counts if nothing is stored under its former key.
+func (k Key) of(r *http.Request) string { return k.speller().of(r).key }
+
 // from is a request from an address, with header fields as names and values in turn.
 func from(peer string, fields ...string) *http.Request {
 	r := httptest.NewRequest("GET", "/", nil)
@@ -78,9 +81,10 @@ func TestKeys(t *testing.T) {
 		{"no cookie", Cookie("sid"), nobody, "192.0.2.1"},
 		{"another's address", Header("X-Api-Key"), from("192.0.2.1:80", "X-Api-Key", "198.51.100.1"), "192.0.2.1"},
 		{"another's network", Header("X-Api-Key"), from("192.0.2.1:80", "X-Api-Key", "2001:db8::/64"), "192.0.2.1"},
-		{"a released header key", Header("Authorization"), from("192.0.2.1:80", "Authorization", "bearer  t1"), "bearer  t1"},
+		{"a scheme", Header("Authorization"), from("192.0.2.1:80", "Authorization", "bearer  t1"), "Bearer t1"},
+		{"an address in a header", Header("CF-Connecting-IP"), from("192.0.2.1:80", "CF-Connecting-IP", "2001:db8::7"), "2001:db8::/64"},
 		{"a JSON cookie", Cookie("sid"), from("192.0.2.1:80", "Cookie", `sid={"id":7}`), `{"id":7}`},
-		{"a released address key", Address(), from("[2002:c000:221:7::1]:80"), "2002:c000:221:7::/64"},
+		{"6to4", Address(), from("[2002:c000:221:7::1]:80"), "192.0.2.33"},
 		{"NAT64", Network(32, 64), from("[64:ff9b::198.51.100.2]:80"), "198.51.100.2"},
 		{"a prefix", Network(24, 56), nobody, "192.0.2.0/24"},
 		{"the next key", Header("X-User").Or(Cookie("sid")), alice, "s1"},

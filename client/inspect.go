@@ -1,0 +1,31 @@
+package client
+
+import (
+	"context"
+	"errors"
+
+	"github.com/stint-dev/stint/client/internal/inspect"
+)
+
+func init() {
+	inspect.Key = func(ctx context.Context, c any, key string) (map[any]any, error) {
+		return c.(*Client).inspect(ctx, key)
+	}
+}
+
+func (c *Client) inspect(ctx context.Context, key string) (map[any]any, error) {
+	reply, err := c.do(ctx, "INSPECT", key)
+	if errors.Is(err, errAlone) { // nothing is stored from before this process
+		return nil, nil
+	}
+	fields, _ := reply.(map[any]any)
+	if list, ok := reply.([]any); ok { // RESP2
+		fields = make(map[any]any)
+		for ; len(list) > 1; list = list[2:] {
+			if name, ok := list[0].(string); ok {
+				fields[name] = list[1]
+			}
+		}
+	}
+	return fields, err
+}
