@@ -5,6 +5,8 @@ import (
 	"slices"
 	"strings"
 	"testing"
+	"testing/synctest"
+	"time"
 
 	"github.com/stint-dev/stint/server/answer"
 	"github.com/stint-dev/stint/server/rules"
@@ -163,6 +165,36 @@ func TestAnUnreadableCostIsReported(t *testing.T) {
 	h := withRules(t, newHandler(t), "rules: [{cost: 'header:X-Cost', limit: token-bucket 9 9/d}]")
 	if got := causesOf(t, h, func() { h.ask("GET /check/a", "X-Cost", "1,000", "X-Forwarded-For", "192.0.2.1") }); got != "bad_cost" {
 		t.Errorf("the causes are %q", got)
+	}
+}
+
+func TestAFormerKeyThatIsBlockedLaterHolds(t *testing.T) {
+	for _, partial := range []bool{true, false} {
+		synctest.Test(t, func(t *testing.T) {
+			h := withRules(t, newHandler(t, "api sliding-log 9 1h"), "rules: [{policy: api, key: 'header:X-Real-IP'}]")
+			h.Asker.Partial = partial
+			got := h.statuses("X-Real-IP", "2001:db8:1::1")
+			h.command(t, "OVERRIDE SET api header:X-Real-Ip=2001:db8:1::1 BLOCK", false)
+			time.Sleep(time.Second)
+			got += " " + h.statuses("X-Real-IP", "2001:db8:1::1")
+			h.command(t, "OVERRIDE SET api header:X-Real-Ip=2001:db8:1::/64 OPEN", false) // it lifts no block
+			if got += " " + h.statuses("X-Real-IP", "2001:db8:1::1", "2001:db8:1::2"); got != "200 429 429 200" {
+				t.Errorf("partial %v: %s", partial, got)
+			}
+		})
+	}
+}
+
+func TestAFormerKeyKeepsItsBan(t *testing.T) {
+	for _, partial := range []bool{false, true} {
+		h := withRules(t, newHandler(t, "api sliding-log 2 1h BAN 1 1h 1h"), "rules: [{policy: api, key: 'header:X-Real-IP'}]")
+		h.Asker.Partial = partial
+		for range 4 {
+			h.command(t, "LIMIT api header:X-Real-Ip=2001:db8:1::1", false)
+		}
+		if got := h.statuses("X-Real-IP", "2001:db8:1::2", "2001:db8:1::1"); got != "200 429" {
+			t.Errorf("partial %v: %s", partial, got)
+		}
 	}
 }
 

@@ -10,8 +10,10 @@ import (
 	"hash/maphash"
 	"sync"
 	"sync/atomic"
+	"time"
 
 	"github.com/stint-dev/stint/engine"
+	"github.com/stint-dev/stint/engine/policy"
 	"github.com/stint-dev/stint/engine/store"
 	"github.com/stint-dev/stint/server/ask"
 )
@@ -22,16 +24,20 @@ type Key struct {
 	Shared       bool // with other callers, as behind NAT64, so the usage is not this caller's
 }
 
-// claim is how strongly a stored key claims a request. Of equal claims, today's key wins.
+// claim is how strongly a stored key claims a request. Of equal claims, today's key wins. Package httplimit
+// has the same order.
 type claim uint8
 
 const (
 	unused claim = iota
 	counted
+	banned
 	overridden
+	blocked
 )
 
-// knownUnused has hashes of the former keys that another node has found unused, each with its Asker. It spares a round trip.
+// knownUnused has hashes of the former keys that another node has found unused, each with its Asker and the
+// second of the lookup. It spares a round trip, but only within that second: an operator or an older node may write the key.
 var knownUnused [4096]atomic.Uint64
 
 var seed = maphash.MakeSeed()
@@ -54,11 +60,12 @@ func Choose(a *ask.Asker, l *ask.Limit, old Key) {
 	key := m.stored(l.Policy, old.Key, old.Counter)
 	hash := maphash.Bytes(seed, key) ^ maphash.Comparable(seed, a)
 	slot := &knownUnused[hash%uint64(len(knownUnused))]
+	hash ^= uint64(time.Now().Unix())
 	if slot.Load() == hash {
 		return
 	}
 	theirs, asked := m.claim(a, key)
-	if theirs == unused || theirs == counted && old.Shared {
+	if theirs == unused || theirs < overridden && old.Shared {
 		if asked {
 			slot.Store(hash)
 		}
@@ -70,11 +77,11 @@ func Choose(a *ask.Asker, l *ask.Limit, old Key) {
 }
 
 // stored is ask.Limit.Stored, which would allocate. The result is valid until the next call.
-func (m *lookup) stored(policy, key, counter []byte) []byte {
+func (m *lookup) stored(name, key, counter []byte) []byte {
 	if counter != nil {
 		return counter
 	}
-	m.key = engine.NamedKey(m.key[:0], policy, key)
+	m.key = engine.NamedKey(m.key[:0], name, key)
 	return m.key
 }
 
@@ -93,11 +100,15 @@ func (m *lookup) claim(a *ask.Asker, key []byte) (c claim, asked bool) {
 	defer m.tx.End()
 	name, _, _ := bytes.Cut(key, []byte(":"))
 	if p := m.tx.Policy(name); p != nil {
-		if _, ok := m.tx.Override(p, key); ok {
+		if o, ok := m.tx.Override(p, key); ok && o.Rule == policy.Block {
+			return blocked, false
+		} else if ok {
 			return overridden, false
 		}
 	}
-	if _, ok := m.tx.Inspect(key); ok {
+	if i, ok := m.tx.Inspect(key); ok && i.BanMs > 0 {
+		return banned, false
+	} else if ok {
 		return counted, false
 	}
 	return unused, false
@@ -120,7 +131,12 @@ func inspect(a *ask.Asker, key []byte) (c claim, ok bool) {
 	case b.Outcome != store.Decided || b.Why != "":
 		return unused, false
 	case has("override") && !has("override_key"): // the latter names a network, whose override holds for both keys
+		if has("override\r\n$5\r\nBLOCK") {
+			return blocked, true
+		}
 		return overridden, true
+	case has("banned_ms"):
+		return banned, true
 	case has("limit"):
 		return counted, true
 	}
