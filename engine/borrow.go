@@ -206,10 +206,7 @@ func (tx *Tx) storeLoans(key []byte, w *loans.View, p limit.Params) error {
 	if err := tx.changeObject(key, limit.KindLoans, p); err != nil || !first || ban == 0 {
 		return err
 	}
-	// A table drops the ban of a key that gets another kind.
-	tx.b.find(tx, key, true)
-	v.Ban = ban
-	return tx.withReserve(func() error { return tx.b.put(tx, key) })
+	return tx.banAgain(key, ban)
 }
 
 // Loans returns the loans of key that have tokens, at most count. The first to expire comes first.

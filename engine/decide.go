@@ -9,7 +9,8 @@ import (
 // refills at l.Rate. The limit must have passed Check, and cost must be within 0 … limit.MaxUnits.
 //
 // A bucket remembers the limit of its last decision. If that changes, the used share stays the same. The new
-// limit is stored even if the request is refused.
+// limit is stored even if the request is refused. If callers keep alternating, the limit with the longer window
+// stays and applies to all of them, here and in Leak and Window.
 //
 // Errors: ErrWrongType, ErrOOM, ErrKey. After an error nothing has changed.
 func (tx *Tx) Throttle(key []byte, l limit.BucketLimit, cost int64, m limit.Mode) (r limit.Result, err error) {
@@ -54,6 +55,9 @@ func (tx *Tx) bucket(r *limit.Result, kind limit.Kind, key []byte, l limit.Bucke
 		d.read(tx, t)
 		*r, err = tx.decideFound(key, &request{Request: limit.Request{Kind: kind, Limit: p, Admit: l.Capacity, Cost: cost, Mode: m}, bans: bans})
 		return err
+	}
+	if d.ks.disputes.Holding(tx.now) {
+		tx.noteSent(key, p, m)
 	}
 	if was.Expiry() <= tx.now {
 		was = limit.Bucket{} // it is full, as if it did not exist
@@ -143,13 +147,18 @@ func (tx *Tx) decide(key []byte, q *request) (limit.Result, error) {
 
 // decideFound decides on the value that was found. If there is too little memory, it removes full keys and
 // tries again.
-func (tx *Tx) decideFound(key []byte, q *request) (limit.Result, error) {
-	r, err := tx.inFull(key, q)
-	if err == ErrOOM && tx.reclaim() {
+func (tx *Tx) decideFound(key []byte, q *request) (r limit.Result, err error) {
+	for again := false; ; again = true {
+		if tx.outranked(key, q) {
+			r, err = tx.decideOutranked(key, q)
+		} else {
+			r, err = tx.inFull(key, q)
+		}
+		if err != ErrOOM || again || !tx.reclaim() {
+			return r, err
+		}
 		tx.b.find(tx, key, true)
-		r, err = tx.inFull(key, q)
 	}
-	return r, err
 }
 
 // inFull decides on any value that was found: a new one, one under another limit, or none.
@@ -191,14 +200,27 @@ func (tx *Tx) decideOther(key []byte, q *request) (limit.Result, error) {
 	if !q.replace || v.Kind == limit.KindNumber || v.Kind == limit.KindData {
 		return limit.Result{}, ErrWrongType
 	}
+	ban := v.Ban
 	r, store, err := q.Replace(v, &tx.change, tx.now)
 	if tx.b.startEmpty(); err != nil || !store {
 		return r, err
 	}
-	if err = tx.store(key, q.Kind, q.Limit); r.Refused() {
+	if err = tx.store(key, q.Kind, q.Limit); err == nil && ban > 0 && q.Mode == limit.Force {
+		err = tx.banAgain(key, ban) // the cost has passed the ban, which goes on
+	}
+	if r.Refused() {
 		return r, nil // without memory for the conversion the refusal stands, and no failure mode may answer
 	}
 	return r, err
+}
+
+// banAgain restores the ban of a key that has just got another kind, because a table drops it then.
+func (tx *Tx) banAgain(key []byte, until int64) error {
+	if tx.b.find(tx, key, true); tx.v.Kind == limit.None || until <= tx.now {
+		return nil
+	}
+	tx.v.Ban = until
+	return tx.withReserve(func() error { return tx.b.put(tx, key) })
 }
 
 // reset adds the ban of the key to the time until it is as new.

@@ -16,6 +16,7 @@ import (
 	"sync/atomic"
 
 	"github.com/stint-dev/stint/engine/internal/codec"
+	"github.com/stint-dev/stint/engine/internal/disputes"
 	"github.com/stint-dev/stint/engine/internal/heavy"
 	"github.com/stint-dev/stint/engine/internal/refusals"
 	"github.com/stint-dev/stint/engine/internal/strikes"
@@ -92,6 +93,10 @@ type Keyspace struct {
 	sweepAt   atomic.Uint32
 	reaper    reaper
 
+	disputes  disputes.Table
+	disagreed atomic.Int64 // see Stats.Disputed
+	disputed  *Notes
+
 	viewing atomic.Bool        // a Frozen is open
 	cutting atomic.Bool        // a Cut is not finished
 	flushed [codec.Spaces]bool // flushed since the last cut; under all shard locks
@@ -144,6 +149,7 @@ func New(o Options) (*Keyspace, error) {
 
 		bans:      newNotes(roomForBans),
 		tooCostly: newNotes(roomForTooCostly),
+		disputed:  newNotes(roomForDisputed),
 	}
 	ks.policies.Store(ks.drained)
 	for i := range ks.shards {
@@ -223,6 +229,7 @@ func (ks *Keyspace) flush(first, last int) {
 		}
 		ks.flushed[db] = true
 	}
+	ks.disputes.Reset()
 	for i := 0; last == codec.Overrides && i < len(ks.addressOverrides); i++ {
 		ks.addressOverrides[i].Store(0)
 	}
@@ -247,6 +254,7 @@ func (ks *Keyspace) resetKeys() {
 	ks.flush(0, codec.Spaces-1)
 	ks.latest.Store(0)
 	ks.forgotten.Store(0)
+	ks.disagreed.Store(0)
 	for i := range ks.shards {
 		sh := &ks.shards[i]
 		sh.latest, sh.allowed, sh.refused, sh.expired, sh.ended, sh.gone = 0, 0, 0, 0, 0, PolicyCounts{}
@@ -371,6 +379,7 @@ type Stats struct {
 	Memory    int64            // bytes of all tables
 	MaxMemory int64            // Options.MaxMemory
 	Forgotten int64            // units that FORCE requested beyond the limit of a key
+	Disputed  int64            // requests with a shorter window than other callers of their key keep sending
 	Changed   int64            // as Keyspace.Changed
 	Allowed   int64            // decisions that allowed: see limit.Counts
 	Refused   int64            // decisions that refused, likewise
@@ -391,6 +400,7 @@ func (ks *Keyspace) Stats(now int64) Stats {
 		Memory:    ks.budget.Used(),
 		MaxMemory: ks.budget.Max(),
 		Forgotten: ks.forgotten.Load(),
+		Disputed:  ks.disagreed.Load(),
 		Policies:  ks.policies.Load().Len(),
 	}
 	keys := now >= 0

@@ -49,10 +49,14 @@ func (n *Notes) Add(db uint8, key []byte, policy string, cost, capacity int64) {
 const (
 	roomForBans      = 8
 	roomForTooCostly = 1
+	roomForDisputed  = 1
 )
 
 // Bans has a note for each new ban, except under policies in SHADOW.
 func (ks *Keyspace) Bans() *Notes { return ks.bans }
+
+// Disputed has a note for each request that Stats.Disputed counts.
+func (ks *Keyspace) Disputed() *Notes { return ks.disputed }
 
 // TooCostly has the notes of Tx.TooCostly.
 func (ks *Keyspace) TooCostly() *Notes { return ks.tooCostly }

@@ -108,6 +108,9 @@ func (o *oracle) decide(p *policy.Policy, key string, cost int64, m limit.Mode, 
 		return Decision{}, err
 	}
 	if m != limit.Peek && (passed && cost > 0 || !passed && kept) {
+		if old := o.find(key); old != nil && m == limit.Force {
+			h.ban = old.ban
+		}
 		o.keys[key] = h // a conversion is stored with a refusal too
 	}
 	d := Decision{Result: r}

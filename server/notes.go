@@ -3,10 +3,10 @@ package server
 import "time"
 
 // How often notes are taken from the engine. It has room for only a few, so this also limits the lines in the
-// log: eight bans a second, and one request that is too costly a minute.
+// log: eight bans a second, and one of each warning a minute.
 const (
-	bansEvery      = time.Second
-	tooCostlyEvery = time.Minute
+	bansEvery     = time.Second
+	warningsEvery = time.Minute
 )
 
 // logNotes is the goroutine that logs the engine's notes. It does nothing else, so a slow log delays nothing
@@ -14,7 +14,7 @@ const (
 func (s *Server) logNotes() {
 	ticker := time.NewTicker(bansEvery)
 	defer ticker.Stop()
-	var last time.Time // when a request that is too costly was last logged
+	var tooCostly, disputed time.Time // when they were last logged
 	for stopped := false; !stopped; {
 		select {
 		case <-s.stop:
@@ -22,8 +22,11 @@ func (s *Server) logNotes() {
 		case <-ticker.C:
 		}
 		s.logBans()
-		if time.Since(last) >= tooCostlyEvery && s.logTooCostly() {
-			last = time.Now()
+		if time.Since(tooCostly) >= warningsEvery && s.logTooCostly() {
+			tooCostly = time.Now()
+		}
+		if time.Since(disputed) >= warningsEvery && s.logDisputed() {
+			disputed = time.Now()
 		}
 	}
 }
@@ -31,7 +34,7 @@ func (s *Server) logNotes() {
 func (s *Server) logBans() {
 	bans, more := s.cfg.Keyspace.Bans().Take()
 	for _, b := range bans {
-		s.cfg.Log.Info("a key is banned: DEL ends that", "policy", b.Policy, "key", b.Key, "db", b.DB)
+		s.cfg.Log.Info("a key is banned: UNBAN ends that", "policy", b.Policy, "key", b.Key, "db", b.DB)
 	}
 	if more > 0 {
 		s.cfg.Log.Info("more keys are banned, too many to log each", "count", more)
@@ -44,6 +47,15 @@ func (s *Server) logTooCostly() bool {
 		s.cfg.Log.Warn("THROTTLE was asked for more than the capacity, which can never pass. It takes key capacity rate cost: "+
 			"where throttlecrab has THROTTLE key 10 100 60, write THROTTLE key 10 100/60s",
 			"key", c.Key, "cost", c.Cost, "capacity", c.Capacity, "others", more)
+	}
+	return len(calls) > 0
+}
+
+func (s *Server) logDisputed() bool {
+	calls, more := s.cfg.Keyspace.Disputed().Take()
+	for _, c := range calls {
+		s.cfg.Log.Warn("callers keep sending different limits for one key, which has one counter: give each limit its own key, or use a policy",
+			"key", c.Key, "db", c.DB, "others", more)
 	}
 	return len(calls) > 0
 }

@@ -52,6 +52,9 @@ func TestNotesOfDecisionsAreLogged(t *testing.T) {
 			do("THROTTLE user:1 10 100 60")
 			do("THROTTLE user:1 10 100 60 PEEK")
 			do("CL.THROTTLE user:2 9 100 60 60")
+			for _, line := range []string{"CL.THROTTLE user:3 9 10 86400", "THROTTLE user:3 10 10/s", "WINDOW user:4 9 1h", "WINDOW user:4 10 1h"} {
+				do(line)
+			}
 		}
 		for i := range 50 {
 			do(fmt.Sprint("LIMIT strict ", i, " 2"))
@@ -72,12 +75,14 @@ func TestNotesOfDecisionsAreLogged(t *testing.T) {
 		s.running.Wait()
 		text := log.String()
 		for want, times := range map[string]int{
-			`msg="a key is banned: DEL ends that" policy=strict key=strict:`: 9,
+			`msg="a key is banned: UNBAN ends that" policy=strict key=strict:`: 9,
 			"key=strict:0 db=0":        1,
 			"key=strict:late db=0":     1,
 			"to log each\" count=42\n": 1,
 			"banned":                   10,
 			"THROTTLE key 10 100/60s\" key=user:1 cost=60 capacity=10 others=": 3,
+			"or use a policy\" key=user:3 db=0 others=":                        3,
+			"user:4": 0,
 		} {
 			if n := strings.Count(text, want); n != times {
 				t.Errorf("%q is there %d times, want %d", want, n, times)

@@ -68,7 +68,7 @@ func full() *introspect.Server {
 		},
 		Keyspace: func() engine.Stats {
 			return engine.Stats{
-				Keys: [engine.Databases]int64{100, 200, 4}, Allowed: 301, Refused: 302, Forgotten: 303, Expired: 305, Memory: 306, MaxMemory: 307,
+				Keys: [engine.Databases]int64{100, 200, 4}, Allowed: 301, Refused: 302, Forgotten: 303, Disputed: 399, Expired: 305, Memory: 306, MaxMemory: 307,
 				Unnamed: [2]int64{308, 309}, Ended: 310,
 			}
 		},

@@ -58,6 +58,7 @@ func TestEveryFigureIsShown(t *testing.T) {
 		`stint_fail_mode_active{mode="closed",policy=""}`:                      0,
 		`stint_fail_mode_active{mode="local",policy=""}`:                       0,
 		`stint_forgotten_units_total`:                                          303,
+		`stint_disputed_requests_total`:                                        399,
 		`stint_buckets`:                                                        304,
 		`stint_expired_buckets_total`:                                          305,
 		`stint_memory_bytes`:                                                   306,

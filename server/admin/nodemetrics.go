@@ -26,6 +26,7 @@ func (m metrics) keys(s *introspect.Server) {
 	m.gauge("memory_bytes", "Memory of the keys, which --max-memory limits.", k.Memory)
 	m.gauge("memory_limit_bytes", "The value of --max-memory. 0: no limit.", k.MaxMemory)
 	m.counter("forgotten_units_total", "Units that FORCE could not charge, because a key cannot owe that much.", k.Forgotten)
+	m.counter("disputed_requests_total", "Requests with a shorter window than other callers of their key keep sending.", k.Disputed)
 	m.counter("leases_expired_total", "Leases that expired because nobody released or renewed them.", k.Ended)
 	const decisions = "Decisions of this node. PEEK does not count, and cost 0 counts only if it was refused."
 	m.counter("decisions_total", decisions, k.Unnamed[0], "policy", "", "result", "allowed")

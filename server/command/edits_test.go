@@ -70,6 +70,16 @@ func TestAnotherAlgorithmKeepsBlocksAndExemptions(t *testing.T) {
 	}
 }
 
+func TestAnotherAlgorithmKeepsABanThroughAForcedCost(t *testing.T) {
+	for _, to := range []string{"token-bucket 10 10/h", "fixed-window 10 1h", "sliding-log 10 1h"} {
+		r := newRoom(t)
+		r.pipe(t, "POLICY SET p sliding-window 10 1h BAN 1 1m 1h", "LIMIT p k 4", "LIMIT p k 7", "POLICY SET p "+to+" BAN 1 1m 1h", "LIMIT p k 1 FORCE")
+		r.expect(t, "LIMIT p k", "banned")
+		r.pipe(t, "UNBAN p:k")
+		r.expect(t, "LIMIT p k", "1 10 4 ")
+	}
+}
+
 func TestAWeekIsNotTheNextMonth(t *testing.T) {
 	r := newRoom(t)
 	r.now = time.Date(2030, 1, 29, 12, 0, 0, 0, time.UTC).UnixNano() // this week ends in February

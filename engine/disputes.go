@@ -1,0 +1,85 @@
+package engine
+
+import (
+	"hash/maphash"
+
+	"github.com/stint-dev/stint/engine/internal/disputes"
+	"github.com/stint-dev/stint/engine/limit"
+)
+
+// disputeKey identifies a key of the selected database in Keyspace.disputes.
+func (tx *Tx) disputeKey(key []byte) uint64 { return maphash.Bytes(tx.ks.seed, key) + uint64(tx.db) }
+
+// noteSent keeps an inline limit holding. Only call it if one may hold.
+func (tx *Tx) noteSent(key []byte, p limit.Params, m limit.Mode) {
+	if !tx.byPolicy && m != limit.Peek {
+		tx.ks.disputes.Sent(tx.disputeKey(key), p, tx.now)
+	}
+}
+
+// outranked reports whether the counter that was found keeps its limit against the inline one of q, because their
+// callers keep disagreeing: see package disputes.
+func (tx *Tx) outranked(key []byte, q *request) bool {
+	v, ks := &tx.v, tx.ks
+	if ks.disputes.Holding(tx.now) {
+		tx.noteSent(key, q.Limit, q.Mode)
+	}
+	if v.Limit == q.Limit || v.Kind != q.Kind || q.Kind == limit.KindLeases || tx.byPolicy || ks.unwatched ||
+		disputes.Window(q.Kind, q.Limit) >= disputes.Window(q.Kind, v.Limit) {
+		return false
+	}
+	look := q.Mode == limit.Peek || q.Cost == 0
+	holds, again := ks.disputes.Shorten(tx.disputeKey(key), q.Kind, v.Limit, look, tx.now)
+	if again && !look {
+		ks.disagreed.Add(1)
+		ks.disputed.Add(tx.db, key, "", 0, 0)
+	}
+	return holds
+}
+
+// decideOutranked decides a request under the limit of the counter that was found, and under its own. It is charged
+// to both or to neither.
+func (tx *Tx) decideOutranked(key []byte, q *request) (limit.Result, error) {
+	id, longer, own := tx.disputeKey(key), *q, q.Request
+	longer.Limit, longer.Admit = tx.v.Limit, tx.v.Limit.A
+	if q.Mode != limit.Force {
+		if own.Mode = limit.Peek; q.Mode == limit.AtMost {
+			own.Cost = min(q.Cost, 1)
+		}
+		first := tx.ks.disputes.Decide(id, longer.Limit, own, tx.now)
+		if first.Refused() {
+			longer.Mode, longer.Cost = limit.Peek, own.Cost
+			r, err := tx.inFull(key, &longer)
+			if r = tighter(first, r); err == nil && limit.Counts(q.Cost, q.Mode, true) {
+				tx.b.count(tx, key, false)
+				tx.b.refused(tx, key, ReasonQuota, r.WaitMs)
+			}
+			return r, err
+		}
+		if q.Mode == limit.AtMost {
+			longer.Cost = min(q.Cost, first.Remaining)
+		}
+	}
+	r, err := tx.inFull(key, &longer)
+	if err != nil {
+		return r, err
+	}
+	if own = q.Request; r.Refused() {
+		own.Mode, own.Cost = limit.Peek, 0
+	} else if q.Mode == limit.AtMost {
+		own.Cost = r.Allowed
+	}
+	return tighter(tx.ks.disputes.Decide(id, longer.Limit, own, tx.now), r), nil
+}
+
+// tighter is the answer of a request's own limit, as far as the other limit allows as much.
+func tighter(own, other limit.Result) limit.Result {
+	switch {
+	case own.Refused() == other.Refused():
+		own.WaitMs = longer(own.WaitMs, other.WaitMs)
+	case other.Refused():
+		own.Allowed, own.WaitMs = 0, other.WaitMs
+	}
+	own.Remaining, own.ResetMs = min(own.Remaining, other.Remaining), max(own.ResetMs, other.ResetMs)
+	return own
+}

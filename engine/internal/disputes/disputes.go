@@ -1,0 +1,165 @@
+// Package disputes finds counters whose callers keep sending different inline limits.
+//
+// A counter is converted to the limit of each request, so that an edit applies at once. If callers alternate, it
+// refills at the pace of the shorter window and is spent at the size of the larger limit. So after a longer limit has
+// been replaced several times, it holds for as long as somebody sends it. Requests with a shorter window then need
+// room in the counter and in one of their own, which is kept here.
+//
+// Nothing here is stored or replicated: after a restart or a failover, a dispute must be found again.
+package disputes
+
+import (
+	"sync"
+	"sync/atomic"
+
+	"github.com/stint-dev/stint/engine/limit"
+)
+
+const (
+	// patience is how often a limit is replaced before it holds, each time within its window of the time before. A
+	// caller may change its mind: the test vectors replace one limit of a key up to three times.
+	patience = 8
+
+	firstHold = 60_000_000_000 // ns that a limit holds after it was last sent, unless its window is shorter
+	stripes   = 64
+	perStripe = 256 // disputes, of about 200 bytes each
+)
+
+// Table holds the disputes of a keyspace. The zero value is ready, and safe for concurrent use. Keys are given as
+// hashes that clients cannot know, and times are unix ns.
+type Table struct {
+	until   atomic.Int64 // the end of the last hold
+	stripes [stripes]stripe
+}
+
+type stripe struct {
+	until atomic.Int64 // the end of the last hold, so that the keys of other stripes need no lock
+	mu    sync.Mutex
+	all   map[subject]dispute
+}
+
+// subject is a key and the longer of its limits.
+type subject struct {
+	key    uint64
+	longer limit.Params
+}
+
+type dispute struct {
+	replaced int         // times, up to patience
+	hold     int64       // ns; it doubles each time that it was too short for a rare caller
+	seen     int64       // when the longer limit was last sent or replaced
+	shorter  limit.Value // the counter of the requests that it holds against
+}
+
+// Window returns the time in which a limit of a bucket or a window refills, ns.
+func Window(k limit.Kind, p limit.Params) int64 {
+	if k <= limit.KindLeak {
+		return limit.BucketLimitOf(p).FillNs()
+	}
+	return p.C
+}
+
+// Holding reports whether any limit may hold.
+func (t *Table) Holding(now int64) bool { return t.until.Load() > now }
+
+// Sent notes a request under a limit. If that holds, it goes on holding.
+func (t *Table) Sent(key uint64, p limit.Params, now int64) {
+	s := &t.stripes[key%stripes]
+	if s.until.Load() <= now {
+		return
+	}
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	if d := s.all[subject{key, p}]; d.hold > 0 {
+		t.put(s, subject{key, p}, d, now)
+	}
+}
+
+// Shorten is asked before a request with a shorter window converts a counter that has the limit longer. It reports
+// whether that limit holds instead, and whether it has been replaced before. Unless look is set, the request counts.
+func (t *Table) Shorten(key uint64, k limit.Kind, longer limit.Params, look bool, now int64) (holds, again bool) {
+	s, of, window := &t.stripes[key%stripes], subject{key, longer}, Window(k, longer)
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	d, found := s.all[of]
+	if holds = d.hold > 0 && now-d.seen < d.hold; holds || look {
+		return holds, holds
+	}
+	// A sliding window counts for two periods, and a hold that was as long as the window must not be forgotten.
+	if again = found && (now-d.seen)/2 < window; !again {
+		d = dispute{}
+	}
+	if d.replaced = min(d.replaced+1, patience); d.replaced == patience {
+		d.hold = min(max(firstHold, 2*min(d.hold, window/2+1)), window)
+	}
+	if !found {
+		s.makeRoom()
+	}
+	t.put(s, of, d, now)
+	return false, again
+}
+
+// Decide decides a request that longer holds against, on the counter of such requests. A log is counted as a sliding
+// window, which needs no memory for each request.
+func (t *Table) Decide(key uint64, longer limit.Params, q limit.Request, now int64) limit.Result {
+	s, of := &t.stripes[key%stripes], subject{key, longer}
+	if q.Kind == limit.KindLog {
+		q.Kind = limit.KindSliding
+	}
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	d, found := s.all[of]
+	if d.shorter.Kind != q.Kind {
+		d.shorter = limit.Value{}
+	}
+	r, store, _ := q.Decide(&d.shorter, nil, now) // only logs and leases have changes and errors
+	if store && found {
+		s.all[of] = d
+	}
+	return r
+}
+
+// Reset forgets all disputes.
+func (t *Table) Reset() {
+	t.until.Store(0)
+	for i := range t.stripes {
+		s := &t.stripes[i]
+		s.mu.Lock()
+		s.all = nil
+		s.until.Store(0)
+		s.mu.Unlock()
+	}
+}
+
+// put stores a dispute as seen now. The stripe is locked.
+func (t *Table) put(s *stripe, of subject, d dispute, now int64) {
+	d.seen = max(d.seen, now)
+	if s.all[of] = d; d.hold == 0 {
+		return
+	}
+	until := d.seen + d.hold
+	s.until.Store(max(s.until.Load(), until))
+	for last := t.until.Load(); last < until && !t.until.CompareAndSwap(last, until); {
+		last = t.until.Load()
+	}
+}
+
+// makeRoom makes room for another dispute. Of a few at random, it drops the one that was seen longest ago.
+func (s *stripe) makeRoom() {
+	if s.all == nil {
+		s.all = map[subject]dispute{}
+	}
+	if len(s.all) < perStripe {
+		return
+	}
+	oldest, seen, n := subject{}, int64(1<<63-1), 0
+	for of, d := range s.all {
+		if d.seen < seen {
+			oldest, seen = of, d.seen
+		}
+		if n++; n == 4 {
+			break
+		}
+	}
+	delete(s.all, oldest)
+}

@@ -1,0 +1,25 @@
+package disputes
+
+import (
+	"testing"
+
+	"github.com/stint-dev/stint/engine/limit"
+)
+
+func TestARolloutOnManyKeysIsBoundedAndDisplacesNoActiveDispute(t *testing.T) {
+	var table Table
+	longer := limit.WindowLimit{Limit: 10, Period: 3600e9}.Params()
+	for range patience {
+		table.Shorten(0, limit.KindFixed, longer, false, 0)
+	}
+	for i := range int64(20 * perStripe) {
+		table.Sent(0, longer, i+1)
+		table.Shorten(uint64(i+1)*stripes, limit.KindFixed, longer, false, i)
+	}
+	if holds, _ := table.Shorten(0, limit.KindFixed, longer, true, 1e9); !holds || len(table.stripes[0].all) != perStripe {
+		t.Errorf("holds %v, among %d", holds, len(table.stripes[0].all))
+	}
+	if table.Reset(); table.Holding(1e9) || len(table.stripes[0].all) != 0 {
+		t.Error("Reset has left a dispute")
+	}
+}
