@@ -136,10 +136,13 @@ func (c *Ctx) findPolicy(arg []byte, inline *engine.Policy) (p *engine.Policy, w
 // maxNamedKey is the longest key for a policy, bytes.
 func maxNamedKey(name []byte) int { return engine.MaxKey - 1 - len(name) }
 
+// validNamedKey reports whether a policy can count under key.
+func validNamedKey(name, key []byte) bool { return len(key) > 0 && len(key) <= maxNamedKey(name) }
+
 // namedKey returns the key that a policy uses for key. It replies errors itself. The result is valid until
 // the next command.
 func (c *Ctx) namedKey(name, key []byte) ([]byte, bool) {
-	if len(key) == 0 || len(key) > maxNamedKey(name) {
+	if !validNamedKey(name, key) {
 		c.W.Error(ErrNamedKey(name, key))
 		return nil, false
 	}
@@ -160,7 +163,7 @@ func (c *Ctx) announceNamed(i int, args [][]byte) []byte {
 		c.Tx.End()
 		n.room, n.n, n.first = n.room[:0], 0, c.at
 	}
-	if len(args[2]) == 0 || len(args[2]) > maxNamedKey(args[1]) {
+	if !validNamedKey(args[1], args[2]) {
 		return nil
 	}
 	// Earlier keys stay where they are, even if the memory has to grow.
@@ -192,9 +195,9 @@ func limitOne(c *Ctx) {
 	if !ok {
 		return
 	}
-	key, ok := c.namedKey(c.Args[1], c.Args[2])
-	if !ok {
-		return
+	var key []byte // nil: invalid
+	if validNamedKey(c.Args[1], c.Args[2]) {
+		key, _ = c.namedKey(c.Args[1], c.Args[2])
 	}
 	cost, opts, id := int64(1), option(0), []byte(nil)
 	if len(c.Args) > 3 {
@@ -205,7 +208,7 @@ func limitOne(c *Ctx) {
 		if args, p, ok = c.withFrom(args, p); !ok {
 			return
 		}
-		if c.Tx != nil {
+		if c.Tx != nil && key != nil {
 			key = c.Tx.CounterFor(p, key)
 		}
 		if cost, opts, ok = c.tail(args, optModes|optShadow|optID); !ok {
@@ -221,6 +224,12 @@ func limitOne(c *Ctx) {
 		}
 		if opts&optShadow != 0 {
 			p = p.InShadow()
+		}
+	}
+	if key == nil {
+		if key = c.blockedAddress(p, opts.mode()); key == nil {
+			c.W.Error(ErrNamedKey(c.Args[1], c.Args[2]))
+			return
 		}
 	}
 	if policy.IsRule(key) && opts.mode() != limit.Peek {
@@ -246,6 +255,19 @@ func limitOne(c *Ctx) {
 	c.W.Ints5And(2, d.Allowed, d.Limit, d.Remaining, d.WaitMs, d.ResetMs)
 	c.W.Simple(c.why(d.Reason, by))
 	c.lease(id, d.Reason == engine.ReasonOK && opts.mode() != limit.Peek && holds(&d.Result, cost))
+}
+
+// blockedAddress returns the key of the address of FROM if a block denies that, or else nil. It stands in for an
+// invalid key, whose error would let a blocked client pass a caller that fails open.
+func (c *Ctx) blockedAddress(p *engine.Policy, m limit.Mode) []byte {
+	if !p.From.IsValid() || m == limit.Force {
+		return nil
+	}
+	key := policy.AppendNetwork(engine.NamedKey(nil, c.Args[1], nil), p.From)
+	if d, err := c.by.Limit(p, key, 1, limit.Peek, nil); err != nil || d.Reason != engine.ReasonBlocked {
+		return nil
+	}
+	return key
 }
 
 // withFrom takes FROM and the caller's address out of the options, and returns the policy for that address. It
@@ -332,7 +354,7 @@ func (c *Ctx) entries() (all []engine.Request, of [MaxLimits]uint8, n int, ok bo
 		}
 		r.Policy = p
 		name, key := l.policy, l.key
-		if len(key) == 0 || len(key) > maxNamedKey(name) {
+		if !validNamedKey(name, key) {
 			c.W.Error(ErrNamedKey(name, key))
 			return all, of, n, false
 		}

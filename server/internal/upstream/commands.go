@@ -25,7 +25,7 @@ func (s *Store) Refusal(c *command.Command, args [][]byte, inMulti bool) string 
 		return "ERR this is a sidecar, which serves only limiter commands: send " + nameOf(c) + " to its upstream " + s.name
 	case c.Store() && c.Group != "transactions" && c.Name != "enforce":
 		// An upstream with a lower --max-argument would close the connection that all clients share.
-		for _, arg := range args {
+		for _, arg := range cutKey(args) {
 			if len(arg) > engine.MaxKey {
 				return command.ErrInvalid("argument", arg, "at most 4096 bytes")
 			}
@@ -36,6 +36,18 @@ func (s *Store) Refusal(c *command.Command, args [][]byte, inMulti bool) string 
 		return "ERR this is a sidecar, whose transactions run at its upstream " + s.name + ": send " + nameOf(c) + " outside of MULTI"
 	}
 	return ""
+}
+
+// cutKey shortens the oversized key of a LIMIT with FROM, because only the upstream knows whether that address is
+// blocked. The key stays too long for any policy, so it is never counted.
+func cutKey(args [][]byte) [][]byte {
+	isFrom := func(arg []byte) bool { return command.EqualFold(arg, "FROM") }
+	if len(args) < 5 || len(args[2]) <= engine.MaxKey || !command.EqualFold(args[0], "LIMIT") || !slices.ContainsFunc(args[3:], isFrom) {
+		return args
+	}
+	args = slices.Clone(args)
+	args[2] = args[2][:engine.MaxKey]
+	return args
 }
 
 func nameOf(c *command.Command) string {
@@ -50,7 +62,7 @@ func namesSidecar(args [][]byte) bool {
 // encode adds a request to a call, or returns the error to reply. EXEC becomes the transaction that it stands for.
 func (s *Store) encode(call *call, r *store.Request) (refusal string) {
 	if s.table.All[r.Cmd].Name != "exec" {
-		add(call, r.Args...)
+		add(call, cutKey(r.Args)...)
 		return ""
 	}
 	queue, ok := command.QueueOf(r.Args)
@@ -59,7 +71,7 @@ func (s *Store) encode(call *call, r *store.Request) (refusal string) {
 	}
 	add(call, "MULTI")
 	for _, args := range queue {
-		add(call, args...)
+		add(call, cutKey(args)...)
 	}
 	add(call, "EXEC")
 	return ""
