@@ -153,6 +153,9 @@ func (r *checkReport) write(w io.Writer) {
 		if m.Key != "" {
 			fmt.Fprintf(w, "  limit    %s\n  key      %s\n  cost     %d\n", m.Limit, printable(m.Key), m.Cost)
 		}
+		if m.BadCost != "" {
+			fmt.Fprintf(w, "  warning  the header %s is no number, so its cost is ignored: send one like 900\n", printable(m.BadCost))
+		}
 	}
 	for _, input := range r.Unmatched {
 		fmt.Fprintf(w, "\n%s matches no rule, so it is not limited\n", printable(input))

@@ -29,6 +29,7 @@ type checkMatch struct {
 	Limit     string `json:"limit,omitempty"`
 	Key       string `json:"key,omitempty"` // as stored
 	Cost      int64  `json:"cost,omitempty"`
+	BadCost   string `json:"bad_cost,omitempty"` // the header whose cost is no number
 }
 
 // matched adds a match, which the caller may amend.
@@ -108,6 +109,9 @@ func (r *checkReport) matchRequest(input string, request *http.Request, h *gatew
 			m.Ambiguous = found.Missing.String()
 		case found.Missing != nil:
 			m.Missing = found.Missing.String()
+		}
+		if found.BadCost {
+			m.BadCost = found.Rule.CostFrom
 		}
 		if found.Refuses() {
 			m.Action = "refuse"

@@ -44,3 +44,29 @@ func TestARequestIsSentAsByAGateway(t *testing.T) {
 		}
 	}
 }
+
+func TestAnUnreadableCostIsShown(t *testing.T) {
+	path := filepath.Join(t.TempDir(), "rules.yaml")
+	if err := os.WriteFile(path, []byte("rules: [{cost: 'header:X-Cost', policy: api}]"), 0o600); err != nil {
+		t.Fatal(err)
+	}
+	live, err := rules.OpenRequests(path, slog.New(slog.DiscardHandler))
+	if err != nil {
+		t.Fatal(err)
+	}
+	for cost, want := range map[string]string{
+		"900.0": "cost     900\n",
+		"9,00":  "cost     1\n  warning  the header X-Cost is no number, so its cost is ignored: send one like 900\n",
+	} {
+		c := checkCommand{Request: "/", ClientIP: "192.0.2.1", Header: []string{"X-Cost: " + cost}}
+		report := checkReport{Files: []*checkedFile{{requests: live}}}
+		r, err := c.request()
+		if err == nil {
+			err = report.matchRequest("/", r, new(gateway.Handler))
+		}
+		var out strings.Builder
+		if report.write(&out); err != nil || !strings.HasSuffix(out.String(), want) {
+			t.Errorf("%s: %v\n%s\nwant %s", cost, err, &out, want)
+		}
+	}
+}
