@@ -28,6 +28,8 @@ const (
 	callCounts  = uint8(9)  // what have you counted
 	callPoll    = uint8(10) // do you miss the leader; since version 3
 	callShard   = uint8(11) // between shards, and about them; since version 4
+
+	callMaxMemory = uint8(12) // set your memory limit; since version 5
 )
 
 const (
@@ -211,6 +213,8 @@ func (g *Group) serveCall(kind uint8, payload []byte, reply func([]byte)) {
 			break
 		}
 		later(func(ctx context.Context) { answer(g.shards.Serve(ctx, payload)) })
+	case callMaxMemory:
+		answerError(rpc.Decode(payload, g.takeMaxMemory))
 	case callMessage:
 		if g.cfg.Heard != nil {
 			g.cfg.Heard(payload)

@@ -182,7 +182,18 @@ func (s *Server) params() []introspect.Param {
 				if err != nil || n != 0 && n < MinMaxMemory {
 					return nil, errors.New("argument must be a memory value of at least 1MiB, such as 512MiB, 512mb or 2GiB, or 0 for no limit")
 				}
+				if s.cfg.Upstream != nil {
+					return nil, fmt.Errorf("a sidecar stores no keys: send the command to its upstream, %s", s.cfg.Upstream.Name())
+				}
 				return func() { s.cfg.Keyspace.SetMaxMemory(n) }, nil
+			},
+			Share: func(v string) error {
+				group, ok := s.cfg.Cluster.(interface{ ShareMaxMemory(int64) error })
+				if !ok {
+					return nil
+				}
+				n, _ := parseSize(v, redisUnits) // Set has checked it
+				return group.ShareMaxMemory(n)
 			},
 		},
 		fixed("log-format", "log-format", func() string { return s.cfg.LogFormat }),

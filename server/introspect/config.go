@@ -18,6 +18,9 @@ type Param struct {
 	// Set checks a new value and returns a function that applies it, or an error that says what is allowed.
 	// nil: it cannot change while the server runs.
 	Set func(value string) (apply func(), err error)
+	// Share, if not nil, passes a checked value to the nodes on which it takes effect. It runs before any value is
+	// applied here, and after an error none is.
+	Share func(value string) error
 }
 
 // findParam returns the setting with that name, in any case, or nil.
@@ -113,6 +116,14 @@ func (s *Server) configSet(c *command.ConnCtx) {
 			return
 		}
 		apply = append(apply, f)
+	}
+	for pair := range slices.Chunk(c.Args[2:], 2) {
+		if p := s.findParam(pair[0]); p.Share != nil {
+			if err := p.Share(string(pair[1])); err != nil {
+				failed(p.Name, err.Error())
+				return
+			}
+		}
 	}
 	for _, f := range apply {
 		f()

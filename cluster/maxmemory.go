@@ -1,0 +1,52 @@
+package cluster
+
+import (
+	"context"
+	"sync"
+)
+
+// ShareMaxMemory sets the memory limit of the other members, in bytes. Only the leader's limit refuses keys, and any
+// member may lead next. If the leader does not confirm it, no other member is asked. The limit is not replicated,
+// because it lasts only until a node restarts; a follower that does not respond keeps its own, which is logged.
+func (g *Group) ShareMaxMemory(bytes int64) error {
+	if g.calls == nil || !g.isReady() {
+		return nil
+	}
+	if _, why := g.Excluded(); why != "" {
+		return refuse("%s", why)
+	}
+	tell := func(addr, id string) error {
+		ctx, cancel := context.WithTimeout(g.ctx, countsWithin)
+		defer cancel()
+		return g.askLeader(ctx, addr, id, callMaxMemory, bytes)
+	}
+	leader := g.leader()
+	if leader.peer != "" {
+		if err := tell(leader.addr, string(leader.peer)); err != nil {
+			return refuse("the leader, %s, enforces this limit and has not confirmed it: send the command there; RAFT LEADER has its address: %v", nodeOf(string(leader.peer)), err)
+		}
+	}
+	var told sync.WaitGroup
+	for _, s := range g.config().Servers {
+		if s.ID == g.id || s.ID == leader.peer {
+			continue
+		}
+		told.Go(func() {
+			if err := tell(g.addressOf(s), string(s.ID)); err != nil {
+				g.log.Warn("a node has not confirmed the new maxmemory: set it there, or its own applies when it leads", "node", nodeOf(string(s.ID)), "error", err)
+			}
+		})
+	}
+	told.Wait()
+	return nil
+}
+
+// takeMaxMemory serves callMaxMemory.
+func (g *Group) takeMaxMemory(bytes int64) error {
+	if bytes < 0 {
+		return refuse("%d is no memory limit", bytes)
+	}
+	g.cfg.Keyspace.SetMaxMemory(bytes)
+	g.log.Info("maxmemory was set through another node", "bytes", bytes)
+	return nil
+}
