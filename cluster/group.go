@@ -156,6 +156,7 @@ type Group struct {
 	failover    failover
 	progress    progress
 	forks       forkGuard
+	membership  membership
 	caughtUp    atomic.Bool                // see noteProgress
 	changing    chan struct{}              // a lock, held while the leader waits for a change of the membership
 	news        atomic.Pointer[leaderNews] // nil: none yet
@@ -261,7 +262,8 @@ func (g *Group) isReady() bool {
 func (g *Group) Serving() bool {
 	g.mu.Lock()
 	defer g.mu.Unlock()
-	return !g.closing && g.failure() == nil && g.route != route{} && !g.leaderStuck(g.route)
+	excluded, _ := g.Excluded()
+	return !g.closing && g.failure() == nil && excluded == "" && g.route != route{} && !g.leaderStuck(g.route)
 }
 
 // start takes part in Raft.
@@ -306,6 +308,7 @@ func (g *Group) start() error {
 	if g.calls != nil {
 		g.wg.Go(g.keepInTouch)
 		g.wg.Go(g.detectFailure)
+		g.wg.Go(func() { g.membership.watch(g) })
 	}
 	close(g.ready)
 	if g.siblings != nil {

@@ -18,6 +18,7 @@ var (
 	keyNode        = []byte("stint/node")
 	keyIncarnation = []byte("stint/incarnation")
 	keyCluster     = []byte("stint/cluster")
+	keyRemoved     = []byte("stint/removed")  // not empty while the node knows that it is no member
 	keyDiverged    = []byte("stint/diverged") // why the state must not be used: see diverge.go
 	keyImport      = []byte("stint/import")   // "begun" from the founding until the state of ImportFile is applied
 )

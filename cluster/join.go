@@ -1,6 +1,7 @@
 package cluster
 
 import (
+	"cmp"
 	"context"
 	"crypto/tls"
 	"fmt"
@@ -49,7 +50,7 @@ const (
 // Raft port, and looks for other nodes if it has one.
 func (g *Group) begin() error {
 	g.openPort()
-	if err := g.forks.check(); err != nil {
+	if err := cmp.Or(g.forks.check(), g.membership.load(g.cfg.Log)); err != nil {
 		return err
 	}
 	has, err := raft.HasExistingState(g.cfg.Log, g.cfg.Log, g.cfg.Snapshots)
@@ -152,7 +153,7 @@ func (g *Group) tryToJoin() (joined bool, why string, err error) {
 	found, missing := g.probe(g.cfg.Port.Join)
 	members := slices.DeleteFunc(slices.Clone(found), func(n nodeInfo) bool { return !n.Member })
 	for _, n := range members {
-		if slices.ContainsFunc(n.Servers, func(s state.Server) bool { return s.ID == string(g.id) }) {
+		if n.lists(string(g.id)) {
 			return true, "", g.setCluster(n.Cluster)
 		}
 	}

@@ -124,7 +124,7 @@ func (g *Group) takeReport(ctx context.Context, report []byte) (a reportReply) {
 func (g *Group) updateMember(ctx context.Context, m state.Member) error {
 	s, err := g.member(m.ID)
 	if err != nil {
-		return refuse("this node was removed from the cluster: RAFT SERVER ADD %s %s, sent to a member, takes it in again", m.Node, m.Addr)
+		return refuse("%s", whyRemoved(m.Node, m.Addr))
 	}
 	if err := g.relocate(ctx, s, m.Addr); err != nil {
 		return err
@@ -141,13 +141,7 @@ func (g *Group) updateMember(ctx context.Context, m state.Member) error {
 // cluster can elect a leader after all its nodes have moved. If there is a leader that does not reach this
 // node, it is told the new address.
 func (g *Group) findOthers() {
-	addrs := slices.Clone(g.cfg.Port.Join)
-	for _, s := range g.config().Servers {
-		if s.ID != g.id {
-			addrs = append(addrs, string(s.Address))
-		}
-	}
-	all, missing := g.probe(addrs)
+	all, missing := g.probe(g.knownAddrs())
 	found := slices.DeleteFunc(slices.Clone(all), func(n nodeInfo) bool {
 		return !n.Member || n.Cluster != g.cluster() || n.ID == string(g.id)
 	})
@@ -175,6 +169,17 @@ func (g *Group) findOthers() {
 	} else if why := a.trouble(); why != "" {
 		g.noteTrouble(why)
 	}
+}
+
+// knownAddrs returns the addresses at which other nodes may be.
+func (g *Group) knownAddrs() []string {
+	addrs := slices.Clone(g.cfg.Port.Join)
+	for _, s := range g.config().Servers {
+		if s.ID != g.id {
+			addrs = append(addrs, string(s.Address))
+		}
+	}
+	return addrs
 }
 
 // noMajority names the missing voters if the others are too few to elect a leader. all are the nodes that
@@ -214,6 +219,9 @@ func (g *Group) noteTrouble(why string) {
 
 // whyNoLeader says why nothing can be decided while no leader is known.
 func (g *Group) whyNoLeader() string {
+	if _, why := g.Excluded(); why != "" {
+		return why
+	}
 	if why := g.trouble.Load(); why != nil {
 		return *why
 	}

@@ -35,6 +35,9 @@ func (c *counts) read() store.ClusterCounts {
 // Status describes this node and its cluster. It holds no lock for long.
 func (g *Group) Status() store.ClusterStatus {
 	s := g.status()
+	if kind, why := g.Excluded(); kind != "" {
+		s.Excluded, s.Serving, s.Why = kind, false, why
+	}
 	if err := g.failure(); err != nil {
 		s.State, s.Serving, s.Why = "stopped", false, whyFailed.String()+": "+strings.Join(strings.Fields(err.Error()), " ")
 	}

@@ -14,7 +14,7 @@ func (s *Server) configureSentinel() error {
 	d.Name, d.RunID, d.Log = cmp.Or(s.cfg.SentinelName, d.Name), s.info.RunID, s.cfg.Log
 	d.Addrs, d.Advertise, d.Dial = s.cfg.Addrs, s.cfg.Advertise, new(net.Dialer).DialContext
 	if s.cfg.Cluster != nil {
-		d.Status = s.cfg.Cluster.Status
+		d.Status, d.Excluded = s.cfg.Cluster.Status, s.info.Asker.Excluded
 	}
 	if err := discovery.CheckName(d.Name); err != nil {
 		return fmt.Errorf("server: SentinelName: %w", err)

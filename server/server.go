@@ -134,7 +134,7 @@ type Server struct {
 	listeners []net.Listener
 	tlsPort   int // of the first TLS listener, or 0; set by Listen
 	stop      chan struct{}
-	running   sync.WaitGroup // the goroutines upkeep, logNotes, announceLeaders and syncRules
+	running   sync.WaitGroup // the goroutines upkeep, logNotes, announceLeaders, watchExclusion and syncRules
 
 	mu      sync.Mutex
 	stopped bool // Shutdown was called; stop is closed
@@ -221,7 +221,7 @@ func New(cfg Config) (*Server, error) {
 			status := cfg.Cluster.Status()
 			return max(status.Voters, status.LikelyVoters) + others()
 		}
-		asker.Now, asker.Rules = cfg.Cluster.Now, cfg.Rules
+		asker.Now, asker.Rules, asker.Excluded = cfg.Cluster.Now, cfg.Rules, s.excluded()
 		asker.Serving = func() bool {
 			return cfg.Cluster.Status().Serving && !s.info.Awaited() && (asker.Troubled == nil || !asker.Troubled())
 		}
@@ -290,8 +290,11 @@ func New(cfg Config) (*Server, error) {
 // outage logs when failure modes begin to answer and when they end, because nobody notices otherwise that
 // there is no limit.
 func (s *Server) outage(active bool, why string, answered int64) {
-	if active {
-		s.cfg.Log.Error("no decision can be made", "why", why, "answered_by", s.info.Asker.Mode.String())
+	if mode := s.info.Asker.Mode; active {
+		if s.info.Asker.Exclusion() != "" {
+			mode = policy.FailError
+		}
+		s.cfg.Log.Error("no decision can be made", "why", why, "answered_by", mode.String())
 		return
 	}
 	s.cfg.Log.Info("decisions are made again", "answered_meanwhile", answered, "answered_by", s.info.Asker.Mode.String())
@@ -469,6 +472,9 @@ func (s *Server) begin() bool {
 		s.running.Go(s.upkeep)
 		s.running.Go(s.logNotes)
 		s.running.Go(s.announceLeaders)
+		if group, ok := s.cfg.Cluster.(excluder); ok {
+			s.running.Go(func() { s.watchExclusion(group) })
+		}
 		if s.cfg.Rules != nil {
 			s.running.Go(s.syncRules)
 		}

@@ -13,6 +13,8 @@ type ClusterStatus struct {
 	Serving bool   // decisions can be made through this node
 	Why     string // why it is not serving
 
+	Excluded Exclusion // if it is not empty, Why has the cure
+
 	Term, LastIndex, CommitIndex, AppliedIndex uint64
 
 	LogStore   string // "bolt" or "wal"
@@ -41,6 +43,16 @@ type ClusterStatus struct {
 
 	ClusterCounts
 }
+
+// Exclusion is why a running node is no part of its deployment. Unlike a node without a quorum, it knows that others
+// decide without it, so it fails every probe and no failure mode allows a request. The zero value is none.
+type Exclusion string
+
+// The exclusions.
+const (
+	ExcludedRemoved Exclusion = "removed" // it is no longer a member of its Raft group
+	ExcludedWiped   Exclusion = "wiped"   // it is where other shards expect one, and lacks that shard's state
+)
 
 // ClusterCounts are the counts of a node since its start.
 type ClusterCounts struct {

@@ -39,6 +39,9 @@ type Asker struct {
 	Troubled func() bool
 	// Serving, if not nil, reports that the store can decide. With it, an outage also ends without a request.
 	Serving func() bool
+	// Excluded, if not nil, says why this node is no part of its deployment, or "". Then nothing reaches Store, and
+	// commands get an error in every failure mode, so that their callers go to a node that decides.
+	Excluded func() string
 
 	Mode  policy.FailMode  // answers decisions whose policy has no mode of its own
 	Nodes func() int       // number of nodes that share each limit in mode local
@@ -118,10 +121,21 @@ func (a *Asker) Ask(b *Batch) store.Outcome {
 	return a.settle(b)
 }
 
+// Exclusion is the result of Excluded, or "" without one.
+func (a *Asker) Exclusion() string {
+	if a.Excluded == nil {
+		return ""
+	}
+	return a.Excluded()
+}
+
 // run passes the batch to the store and waits for it.
 func (a *Asker) run(b *Batch) {
 	b.Outcome, b.Why, b.start, b.Batch.Modes = store.Decided, "", len(b.Out), b.Modes
-	if !a.Store.Run(&b.Batch) {
+	if why := a.Exclusion(); why != "" {
+		b.Outcome = store.NotApplied
+		b.SetReason(store.CauseOther.Reason(why))
+	} else if !a.Store.Run(&b.Batch) {
 		<-b.done
 	}
 }
@@ -174,7 +188,7 @@ func (a *Asker) standIn(b *Batch, i int, outcome store.Outcome) store.Outcome {
 	}
 	how := a.how(r, modes)
 	switch {
-	case outcome != store.NotApplied && a.answerInto(b, r, how.mode):
+	case outcome != store.NotApplied && a.Exclusion() == "" && a.answerInto(b, r, how.mode):
 	case b.Unrelated && b.Reason().Cause == store.CauseSomeKeys:
 		how.mode = policy.FailError
 		a.fail(b, i, command.ErrDown(b.Why))

@@ -172,6 +172,9 @@ func (a *Asker) enforceByLimits(limits []Limit) (answer.Decision, bool, error) {
 // passes even if it may have been counted. Blocks, bans and exemptions hold.
 func (a *Asker) Undecided(limits []Limit, err error) (d answer.Decision, ok bool, cause error) {
 	mode := a.FailMode(limits)
+	if mode == policy.FailOpen && a.Exclusion() != "" {
+		mode = policy.FailError // the other modes still deny, because a gateway may fail open after an error
+	}
 	switch mode {
 	case policy.FailError, policy.FailDefault:
 		if mode = policy.FailError; !a.denied(limits) {

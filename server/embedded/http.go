@@ -52,7 +52,7 @@ func (s *Server) serveHTTP(ctx context.Context) (err error) {
 		}
 	}
 	if s.cfg.GRPCAddr != "" {
-		o := rls.Options{Service: service, Token: &h.Token, NotServing: s.notServing, Certificates: s.secrets.certs, MaxConns: gateway.MaxConns}
+		o := rls.Options{Service: service, Token: &h.Token, NotServing: s.notServing, Excluded: s.info.Asker.Excluded, Certificates: s.secrets.certs, MaxConns: gateway.MaxConns}
 		if s.grpc, err = rls.Serve(ctx, s.cfg.GRPCAddr, o); err != nil {
 			return listenError(err, "grpc-addr")
 		}

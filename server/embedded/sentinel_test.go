@@ -1,8 +1,11 @@
 package embedded
 
 import (
+	"context"
+	"net"
 	"slices"
 	"strings"
+	"syscall"
 	"testing"
 
 	"github.com/redis/go-redis/v9"
@@ -52,6 +55,19 @@ func masterOf(t *testing.T, r *redis.Client) string {
 	return strings.Join(addr, " ")
 }
 
+// firewall refuses connections to some addresses.
+type firewall struct {
+	*testnet.Host
+	closed []string
+}
+
+func (f firewall) Dial(ctx context.Context, network, addr string) (net.Conn, error) {
+	if slices.Contains(f.closed, addr) {
+		return nil, syscall.ECONNREFUSED
+	}
+	return f.Host.Dial(ctx, network, addr)
+}
+
 func TestANodeWithoutALeaderNamesItselfOnlyWhenTheOthersAreGone(t *testing.T) {
 	testnet.Bubble(t, func(t *testing.T, sim *testnet.Network) {
 		var nodes []*Server
@@ -73,13 +89,14 @@ func TestANodeWithoutALeaderNamesItselfOnlyWhenTheOthersAreGone(t *testing.T) {
 			return false
 		})
 		others := slices.DeleteFunc(nodes, func(s *Server) bool { return s == cut })
+		// The others do not know its new Raft address, and it cannot tell them.
+		c := cut.cfg
+		if err := cut.Shutdown(t.Context()); err != nil {
+			t.Fatal(err)
+		}
+		c.Raft.Addr, c.Network = sim.Addr(), firewall{sim.Host(c.Raft.NodeID), c.Raft.Join}
+		cut = start(t, c)
 		r := redisOf(t, cut)
-		member := redisOf(t, others[0])
-		testnet.Eventually(t, "it is removed", func() bool {
-			_ = member.Do(t.Context(), "RAFT", "SERVER", "REMOVE", cut.cfg.Raft.NodeID).Err() // an election can fail it
-			return others[0].group.Status().Voters == 2
-		})
-		testnet.Eventually(t, "the removed node has lost the leader", func() bool { return cut.group.Status().Leader == nil })
 		for i, s := range others {
 			testnet.Eventually(t, "it names a running member", func() bool {
 				master := masterOf(t, r)

@@ -16,7 +16,6 @@ import (
 	"github.com/stint-dev/stint/server/admin"
 	"github.com/stint-dev/stint/server/internal/direct"
 	"github.com/stint-dev/stint/server/internal/pipe"
-	"github.com/stint-dev/stint/server/internal/router"
 	"github.com/stint-dev/stint/server/introspect"
 	"github.com/stint-dev/stint/server/rules"
 )
@@ -100,9 +99,7 @@ func (s *Server) open(ctx context.Context) (err error) {
 	s.info.Sentinel.Dial = s.cfg.dial()
 	s.publishFiles() // before any port opens: requests read s.info without a lock
 	s.publishPolicyFile()
-	if s.cfg.Raft.AwaitShard {
-		s.info.AwaitShard, s.info.Asker.Store = true, router.Await{Router: s.info.Router}
-	}
+	s.info.AwaitShard = s.cfg.Raft.AwaitShard
 	if s.upstream != nil {
 		s.upstream.Start(s.info.Commands, s.info.Failed)
 	}

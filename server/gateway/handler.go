@@ -71,8 +71,9 @@ func (h *Handler) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 	// HTTP/2, unlike HTTP/1.1, keeps the spaces that a client has read from the token file.
 	authorized := !h.Token.Required() || h.Token.Check([]byte(textproto.TrimString(r.Header.Get(tokenField))))
 	h.audit(r, path, authorized)
-	if !authorized {
-		w.Header().Set("Connection", "close") // without the token, a client may not keep its connection
+	// Without the token, a client may not keep its connection. With an excluded node, it should not.
+	if !authorized || h.Asker.Exclusion() != "" {
+		w.Header().Set("Connection", "close")
 	}
 	switch {
 	case path == "/healthcheck":

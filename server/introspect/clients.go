@@ -97,6 +97,13 @@ func (l *clients) list() []*Client {
 	return list
 }
 
+// ClientIDs returns the IDs of the current connections.
+func (s *Server) ClientIDs() []uint64 {
+	s.clients.mu.Lock()
+	defer s.clients.mu.Unlock()
+	return slices.Collect(maps.Keys(s.clients.all))
+}
+
 // killRevoked closes the connections that a reload of the ACL file no longer allows. Their sessions would notice it
 // too, but only at the next command.
 func (s *Server) killRevoked(old *acl.Set) {

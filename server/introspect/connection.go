@@ -38,7 +38,7 @@ func (s *Server) connectionCommands() []command.Command {
 			Name: "ping", Group: "connection", Since: "0.1.0",
 			Syntax:  "[message]",
 			Summary: "Replies PONG, or the message",
-			Arity:   -1, Flags: command.Fast, Conn: ping,
+			Arity:   -1, Flags: command.Fast, Conn: s.ping,
 		},
 		{
 			Name: "echo", Group: "connection", Since: "0.1.0",
@@ -206,7 +206,10 @@ func selectDB(c *command.ConnCtx) {
 	}
 }
 
-func ping(c *command.ConnCtx) {
+func (s *Server) ping(c *command.ConnCtx) {
+	if c.NotApplied = s.Asker.Exclusion(); c.NotApplied != "" {
+		return
+	}
 	if in := c.Conn.Inbox; in != nil && in.Count() > 0 && c.W.Proto == resp.RESP2 && len(c.Args) < 3 {
 		c.W.Array(2) // a client that listens takes it for a message
 		c.W.BulkString("pong")

@@ -125,7 +125,7 @@ func (w *infoWriter) cluster(prefix string, s store.ClusterStatus) {
 	}
 	for pair := range slices.Chunk([]any{
 		"node_id", s.NodeID, "server_id", s.ServerID, "cluster_id", s.ClusterID,
-		"state", s.State, "serving", s.Serving, "why_not_serving", s.Why,
+		"state", s.State, "serving", s.Serving, "why_not_serving", s.Why, "excluded", string(s.Excluded),
 		"term", s.Term, "leader_id", leader.NodeID, "leader_raft_addr", leader.Addr, "leader_client_addr", strings.Join(leader.Clients, ","),
 		"nodes", len(s.Nodes), "voters", s.Voters,
 		"last_log_index", s.LastIndex, "commit_index", s.CommitIndex, "applied_index", s.AppliedIndex,

@@ -69,8 +69,10 @@ type Session struct {
 
 // Reasons to close a connection.
 var (
-	errQuit   = errors.New("the client asked for the end")
-	errClosed = errors.New("the connection is gone")
+	errQuit = errors.New("the client asked for the end")
+	// The client's next connection may go to another node, by a load balancer or discovery.
+	errExcluded = errors.New("this node serves no clients")
+	errClosed   = errors.New("the connection is gone")
 )
 
 // overError means that a reply is too large to be sent.
@@ -341,8 +343,13 @@ func (s *Session) run(w *work, out []byte) ([]byte, error) {
 		if s.conn.Closing {
 			return out, errQuit
 		}
-		if s.pipe.down != "" && w.next == len(w.items) && s.pipe.cut {
-			return out, errCut
+		if s.pipe.down != "" && w.next == len(w.items) {
+			if s.pipe.cut {
+				return out, errCut
+			}
+			if s.server.Asker.Exclusion() != "" {
+				return out, errExcluded
+			}
 		}
 		if len(out) >= resp.FlushBytes {
 			break

@@ -5,7 +5,6 @@ import (
 	"encoding/json"
 	"errors"
 	"fmt"
-	"time"
 
 	"github.com/stint-dev/stint/cluster/internal/port"
 	"github.com/stint-dev/stint/cluster/internal/rpc"
@@ -95,13 +94,16 @@ func handler[Q, A any](f func(*Coordinator, context.Context, Q) (A, error)) opFu
 func (co *Coordinator) Serve(ctx context.Context, payload []byte) (r Response) {
 	err := rpc.Decode(payload, func(c request) error {
 		serve, s := opByName(c.Op), co.state.Shard()
+		if c.Set != "" && s == nil {
+			co.noteExpected(c.To)
+		}
 		switch {
 		case serve == nil:
 			return rpc.Errorf("node %s does not know the call %q: do all nodes run the same version?", co.cfg.Self.Name(), c.Op)
 		case !co.host.Ready():
 			return rpc.ErrNotReady
 		case c.Set != "" && (s == nil || s.Set != c.Set || s.ID != c.To):
-			return co.wrongShard(s, &c)
+			return co.wrongShard()
 		case c.Op != opReport && c.Op != opFetch && co.host.Term() == 0:
 			return rpc.ErrNoLeader
 		}
@@ -115,18 +117,6 @@ func (co *Coordinator) Serve(ctx context.Context, payload []byte) (r Response) {
 		r.Error = rpc.ErrorOf(err)
 	}
 	return r
-}
-
-// wrongShard refuses a call that is meant for another cluster. If that was here before and has lost its data, this one
-// looks healthy to its clients, so its leader says what is wrong.
-func (co *Coordinator) wrongShard(s *state.Shard, c *request) error {
-	const advice = "if its data is lost, remove the shard with stint shards remove --lost, or for shard 1 restore a backup"
-	now := time.Now().Unix()
-	if s == nil && co.host.Term() != 0 && now-co.wrongShardLogged.Load() >= 60 {
-		co.wrongShardLogged.Store(now)
-		co.log.Error("other shards expect a shard at this address, but this cluster is none and has limits of its own: keep clients away", "shard", c.To, "advice", advice)
-	}
-	return &rpc.Error{Text: fmt.Sprintf("node %s at %s belongs to another cluster, as after a start with empty directories; %s", co.cfg.Self.Name(), co.cfg.Self.Addr, advice), NoLead: true}
 }
 
 var errOldRelease = errors.New("it runs a release without shards")

@@ -109,7 +109,7 @@ type Coordinator struct {
 	adminLock chan struct{} // held while an operator changes the shards; it protects operator
 	operator  operator
 
-	wrongShardLogged atomic.Int64 // unix seconds
+	expected atomic.Pointer[expectation] // nil: no other shard has taken this node for one while it was none
 }
 
 // New returns a coordinator that works until ctx ends. It calls no method of host and starts no goroutine.

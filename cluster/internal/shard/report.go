@@ -41,8 +41,9 @@ type reportRequest struct {
 
 func (co *Coordinator) serveReport(_ context.Context, q reportRequest) (report, error) {
 	status, ks, s := co.host.Status(), co.cfg.Keyspace, co.state.Shard()
+	serves := status.Serving || status.Excluded == store.ExcludedWiped // it can be added as a new shard
 	r := report{
-		Cluster: status.ClusterID, Level: status.FormatLevel, Node: status.ServerID, Leads: status.Serving && co.host.Term() != 0,
+		Cluster: status.ClusterID, Level: status.FormatLevel, Node: status.ServerID, Leads: serves && co.host.Term() != 0,
 		Why: status.Why, Nodes: status.Nodes, Memory: ks.UsedMemory(), MaxMemory: ks.MaxMemory(), Keys: -1,
 	}
 	if q.Keys {

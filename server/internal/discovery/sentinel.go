@@ -3,7 +3,8 @@
 // replicas.
 //
 // A node that knows no address at which the client can reach the leader names itself. That is safe, as is a stale
-// reply, because followers forward. A node without a leader names a stand-in: see standin.go.
+// reply, because followers forward. A node without a leader names a stand-in: see standin.go. An excluded node
+// names nobody, so that clients ask the next sentinel.
 package discovery
 
 import (
@@ -42,8 +43,9 @@ type Sentinel struct {
 	Advertise []string   // as in --client-advertise; replaces Addrs in replies
 	Listeners []net.Addr // what Addrs were bound to
 
-	Status func() store.ClusterStatus // nil: there is no Raft
-	Log    *slog.Logger               // nil: nothing is logged
+	Status   func() store.ClusterStatus // nil: there is no Raft
+	Excluded func() string              // as in ask.Asker
+	Log      *slog.Logger               // nil: nothing is logged
 
 	// Dial connects to the client port of another node. Watch needs it.
 	Dial func(ctx context.Context, network, addr string) (net.Conn, error)
@@ -58,10 +60,21 @@ type Sentinel struct {
 // status describes the cluster. A node without Raft leads a cluster of one.
 func (s *Sentinel) status() store.ClusterStatus {
 	if s.Status != nil {
-		return s.Status()
+		status := s.Status()
+		if why := s.exclusion(); why != "" {
+			status.Leader, status.Serving, status.Why = nil, false, why
+		}
+		return status
 	}
 	nodes := []store.ClusterNode{{ServerID: s.RunID, Voter: true, Leader: true, Alive: true}}
 	return store.ClusterStatus{ServerID: s.RunID, Serving: true, Voters: 1, Nodes: nodes, Leader: &nodes[0]}
+}
+
+func (s *Sentinel) exclusion() string {
+	if s.Excluded == nil {
+		return ""
+	}
+	return s.Excluded()
 }
 
 // statusForReply is status for a reply by which a client chooses its master. Its Leader may be a stand-in, or nil.
@@ -92,6 +105,9 @@ func (s *Sentinel) statusWithStandIn() store.ClusterStatus {
 
 // substitute returns the master while there is no leader, or nil. The caller holds mu.
 func (s *Sentinel) substitute(status *store.ClusterStatus) *store.ClusterNode {
+	if s.exclusion() != "" {
+		return nil
+	}
 	if status.LikelyVoters <= 1 && len(status.Nodes) <= 1 {
 		return selfOf(status) // a single node that is starting
 	}

@@ -6,9 +6,12 @@ import (
 	"strings"
 
 	"github.com/stint-dev/stint/engine/policy"
-	"github.com/stint-dev/stint/server/internal/router"
 	"github.com/stint-dev/stint/server/introspect"
 )
+
+// Awaited is why a cluster that is meant to be a shard decides nothing before it has been added. Where one load balancer
+// is in front of all shards, it would be a second, empty limiter, and its first key would keep it from being added.
+const Awaited = "this cluster waits to become a shard: add it with stint shards add"
 
 // NotReady says in one line why a node cannot decide, or is not yet a voter that has caught up. It is empty if the
 // node is ready. Rollouts wait for that.
@@ -39,11 +42,14 @@ func NotServing(node *introspect.Server) string {
 	return NotReady(node)
 }
 
-// outside says why a node belongs to none of the shards, if so. The state of other shards is no reason: all nodes
+// outside says why a node is no part of the deployment, if so. The state of other shards is no reason: all nodes
 // share it, and the keys of the remaining shards still need a node to go through.
 func outside(node *introspect.Server) string {
 	if node.Awaited() {
-		return router.Awaited
+		return Awaited
+	}
+	if why := node.Asker.Exclusion(); why != "" {
+		return why
 	}
 	if m := node.Shards(); m != nil && m.Find(m.Self) == nil {
 		return "the shard of this node has been removed: stop the node"

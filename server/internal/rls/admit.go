@@ -51,6 +51,9 @@ func (s *Server) check(ctx context.Context, call *tap.Info) (context.Context, er
 	if authorized {
 		c.trust()
 	}
+	if s.Excluded != nil && s.Excluded() != "" {
+		c.dismiss()
+	}
 	switch {
 	case strings.HasPrefix(path, "/grpc.health.v1.Health/"):
 		return s.admitSideCall(ctx, c, readTimeout)

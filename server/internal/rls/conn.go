@@ -72,6 +72,7 @@ type conn struct {
 	greeted   atomic.Bool  // the handshake is over
 	used      atomic.Int64 // time from accepted to the last authorized call, ns; 0: there was none
 	sideCalls atomic.Int32
+	dismissed atomic.Bool
 
 	// Of Read, while there was no authorized call:
 	period time.Duration // since accepted, in readTimeouts
@@ -82,6 +83,14 @@ func (*conn) AuthType() string { return "stint" }
 
 // trust notes an authorized call.
 func (c *conn) trust() { c.used.Store(max(1, int64(time.Since(c.accepted)))) }
+
+// dismiss closes the connection when the calls that it has now are answered. grpc-go can send GOAWAY only to all
+// connections, and only for good.
+func (c *conn) dismiss() {
+	if !c.dismissed.Swap(true) {
+		time.AfterFunc(time.Second, func() { _ = c.Close() })
+	}
+}
 
 var errAnonymous = errors.New("the client sends too much without the token")
 

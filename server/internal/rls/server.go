@@ -38,6 +38,7 @@ type Options struct {
 	Service
 	Token        *introspect.Password // calls other than health checks must have it in x-stint-token
 	NotServing   func() string        // why health checks fail, or ""
+	Excluded     func() string        // as in ask.Asker
 	Certificates *transport.Certificates
 	MaxConns     int // when one more comes, idle ones are closed
 }

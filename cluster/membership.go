@@ -1,0 +1,97 @@
+package cluster
+
+import (
+	"fmt"
+	"slices"
+	"sync/atomic"
+	"time"
+
+	"github.com/hashicorp/raft"
+
+	"github.com/stint-dev/stint/cluster/internal/state"
+	"github.com/stint-dev/stint/engine/store"
+)
+
+// Excluded says why this node must serve no clients, although it runs. why is empty for a member, also for one that has
+// no quorum. It takes no lock.
+func (g *Group) Excluded() (kind store.Exclusion, why string) {
+	if g.membership.removed.Load() {
+		return store.ExcludedRemoved, whyRemoved(g.cfg.NodeID, g.addr())
+	}
+	if why := g.shards.Wiped(); why != "" {
+		return store.ExcludedWiped, why
+	}
+	return "", ""
+}
+
+func whyRemoved(node, addr string) string {
+	return fmt.Sprintf("this node was removed from the cluster: RAFT SERVER ADD %s %s, sent to a member, takes it in again", node, addr)
+}
+
+// membership finds out whether this node was removed. Its own log cannot tell: Raft stops sending entries to a removed
+// node, which may be down at the time, and a new node replays configurations from before it was added.
+type membership struct {
+	removed atomic.Bool // as on disk, so that it holds after a restart without contact
+}
+
+func (m *membership) load(log raft.StableStore) error {
+	removed, err := getString(log, keyRemoved)
+	m.removed.Store(removed != "")
+	return err
+}
+
+// watch is the goroutine that asks the other nodes whenever there is a doubt.
+func (m *membership) watch(g *Group) {
+	ticker := time.NewTicker(reportEvery)
+	defer ticker.Stop()
+	for {
+		select {
+		case <-g.ctx.Done():
+			return
+		case <-ticker.C:
+		}
+		r, was := g.leader(), m.removed.Load()
+		if r != (route{}) && !was {
+			continue
+		}
+		if removed, known := m.verdict(g, r); known && removed != was {
+			m.removed.Store(removed)
+			var value []byte
+			if removed {
+				value = []byte("yes")
+			}
+			_ = g.disk.Set(keyRemoved, value) // an error has failed the node
+			g.signalChange()
+		}
+	}
+}
+
+// verdict takes the word of a leader, or else that of the nodes that have one, or else that of this node's own log.
+func (m *membership) verdict(g *Group, r route) (removed, known bool) {
+	if r.self {
+		return false, true
+	}
+	addrs := g.knownAddrs()
+	if r.addr != "" {
+		addrs = append(addrs, r.addr)
+	}
+	found, _ := g.probe(addrs)
+	found = slices.DeleteFunc(found, func(n nodeInfo) bool {
+		return n.Cluster != g.cluster() || n.ID == string(g.id) || n.Leader == "" || !n.lists(n.ID)
+	})
+	listsThis := func(n nodeInfo) bool { return n.lists(string(g.id)) }
+	if leaders := slices.DeleteFunc(slices.Clone(found), func(n nodeInfo) bool { return n.Leader != n.ID }); len(leaders) > 0 {
+		return !slices.ContainsFunc(leaders, listsThis), true
+	}
+	// A follower may lag, so only a leader can take a removal back.
+	if len(found) > 0 {
+		return true, !slices.ContainsFunc(found, listsThis)
+	}
+	_, wasMember := g.state.View().Members[string(g.id)]
+	return true, wasMember && !listsThis(g.describe())
+}
+
+// lists reports whether the node's newest configuration has the member with this ID.
+func (n nodeInfo) lists(id string) bool {
+	return slices.ContainsFunc(n.Servers, func(s state.Server) bool { return s.ID == id })
+}

@@ -1,0 +1,64 @@
+package server
+
+import (
+	"time"
+
+	"github.com/stint-dev/stint/engine/store"
+	"github.com/stint-dev/stint/server/internal/probe"
+)
+
+const (
+	exclusionEvery = 250 * time.Millisecond // how often the state is read
+	// exclusionGrace lets replies leave before connections are closed, such as that to the node's own removal.
+	exclusionGrace = time.Second
+)
+
+// excluder is a Cluster that can tell that its node is no part of the deployment, as cluster.Group does.
+type excluder interface {
+	Excluded() (store.Exclusion, string)
+}
+
+// excluded implements ask.Asker.Excluded.
+func (s *Server) excluded() func() string {
+	group, _ := s.cfg.Cluster.(excluder)
+	return func() (why string) {
+		if group != nil {
+			_, why = group.Excluded()
+		}
+		if why == "" && s.info.Awaited() {
+			return probe.Awaited
+		}
+		return why
+	}
+}
+
+// watchExclusion is the goroutine that logs when the node is excluded, and closes the connections that it has then.
+// Later ones stay until a command is refused, because operators need them.
+func (s *Server) watchExclusion(group excluder) {
+	wait := func(d time.Duration) bool {
+		select {
+		case <-s.stop:
+			return false
+		case <-time.After(d):
+			return true
+		}
+	}
+	for was := store.Exclusion(""); wait(exclusionEvery); {
+		kind, why := group.Excluded()
+		switch {
+		case kind == was:
+		case kind == "":
+			s.cfg.Log.Info("this node serves clients again")
+		default:
+			s.cfg.Log.Error("this node serves no clients, and closes their connections", "why", why)
+			clients := s.info.ClientIDs()
+			if !wait(exclusionGrace) {
+				return
+			}
+			for _, id := range clients {
+				s.transport.Kill(id)
+			}
+		}
+		was = kind
+	}
+}
