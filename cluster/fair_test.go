@@ -10,6 +10,8 @@ import (
 	"testing/synctest"
 	"time"
 
+	"github.com/hashicorp/raft"
+
 	"github.com/stint-dev/stint/engine"
 	"github.com/stint-dev/stint/engine/store"
 )
@@ -204,4 +206,110 @@ func TestEntriesAreOfASizeThatNodesCanWrite(t *testing.T) {
 	if got != engine.ErrTooLarge.Error()+";put;" {
 		t.Errorf("one of the size of an entry: %q", got)
 	}
+}
+
+func TestFairOrder(t *testing.T) {
+	const slowScript, quickScript = 1, 2
+	pipeline := func(size int) *ticket { return &ticket{size: size, ran: size} }
+	script := func(hash uint64) *ticket { return &ticket{size: 1, ran: 1, scripted: true, script: hash} }
+
+	t.Run("a check overtakes pipelines until the last of them", func(t *testing.T) {
+		var s scheduler
+		var queue []*ticket
+		for range 200 {
+			queue = append(queue, pipeline(64))
+		}
+		for queue, _ = s.order(queue); len(queue) > 0; queue = queue[2:] {
+			check := pipeline(1)
+			if queue, _ = s.order(append(queue, check)); queue[0] != check {
+				t.Fatalf("it is number %d of %d", slices.Index(queue, check), len(queue))
+			}
+			s.ran(queue[0], 0)
+			s.ran(queue[1], 0)
+		}
+	})
+	t.Run("checks do not starve a pipeline", func(t *testing.T) {
+		var s scheduler
+		deep := pipeline(1000)
+		for queue, n := []*ticket{deep}, 0; slices.Contains(queue, deep); n++ {
+			for len(queue) < 100 {
+				queue = append(queue, pipeline(1))
+			}
+			queue, _ = s.order(queue)
+			if s.ran(queue[0], 0); n > 3*1000 {
+				t.Fatal("it still waits")
+			}
+			queue = queue[1:]
+		}
+	})
+	t.Run("a quick script overtakes slow ones, and does not share their round", func(t *testing.T) {
+		var s scheduler
+		s.ran(script(slowScript), 200*time.Millisecond)
+		slow, quick := []*ticket{script(slowScript), script(slowScript)}, script(quickScript)
+		if first, later := s.order(append(slices.Clone(slow), quick)); !slices.Equal(first, []*ticket{quick}) || !slices.Equal(later, slow) {
+			t.Fatalf("%d first and %d later", len(first), len(later))
+		}
+		if first, _ := s.order(slices.Clone(slow)); !slices.Equal(first, slow[:1]) {
+			t.Errorf("%d slow scripts run when nothing else waits", len(first))
+		}
+		s.ran(slow[0], time.Microsecond)
+		if first, _ := s.order([]*ticket{quick, slow[1]}); len(first) != 2 {
+			t.Error("a script still counts as slow after a quick run")
+		}
+	})
+}
+
+// A script's limit is on its CPU time, so on a busy machine it can take longer than the time for a decision.
+func TestASlowScriptIsNoOutage(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		s := newSim(t, 3, 0, nil)
+		defer s.stop()
+		time.Sleep(5 * time.Second)
+		g, resume := s.node(s.leader()), make(chan struct{})
+		if err := g.pauseProposer(t.Context(), resume); err != nil {
+			t.Fatal(err)
+		}
+		// A real script would hold the apply lock, and virtual time stops while somebody waits for that.
+		g.deadlines.self.executing.Store(true)
+		var clients sync.WaitGroup
+		for _, n := range s.nodes {
+			clients.Go(func() {
+				if why, o := do(n.Group, "take k 1"); o != store.Decided {
+					t.Errorf("at %s: outcome %v, %s", n.name, o, why)
+				}
+			})
+		}
+		time.Sleep(3 * g.cfg.DecisionTimeout)
+		g.deadlines.self.noteProgress()
+		close(resume)
+		clients.Wait()
+	})
+}
+
+// narrowLog writes a MiB a second.
+type narrowLog struct{ *memLog }
+
+func (l narrowLog) StoreLogs(ls []*raft.Log) error {
+	for _, e := range ls {
+		time.Sleep(time.Duration(len(e.Data)) * time.Second >> 20)
+	}
+	return l.memLog.StoreLogs(ls)
+}
+
+func TestEntriesStayQuickToCommitOnASlowDisk(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		n := newNode(t, "solo", func(c *Config) { c.Log = narrowLog{newMemLog()} })
+		n.start()
+		defer func() { n.stop(); time.Sleep(time.Minute) }()
+		do(n.Group, "take k 1")
+		var clients sync.WaitGroup
+		for i := range 100 {
+			clients.Go(func() {
+				if why, o := do(n.Group, fmt.Sprintf("put k%d %s", i, strings.Repeat("x", 20<<10))); o != store.Decided {
+					t.Errorf("outcome %v, %s", o, why)
+				}
+			})
+		}
+		clients.Wait()
+	})
 }

@@ -17,21 +17,28 @@ func (g *Group) forward(t *ticket, leader route) {
 	}
 	if t.claim() {
 		g.count.add(&g.count.Forwarded, 1)
-		g.calls.Go(leader.addr, string(leader.peer), callForward, g.dispatchPayload(t), func(reply []byte, err error) {
-			g.forwarded(t, leader, reply, err)
-		})
+		g.send(t, remote{g.calls, leader.addr, string(leader.peer)}, leader)
 	}
 }
 
-// dispatchPayload encodes a ticket that the caller has claimed, and makes it pending.
-func (g *Group) dispatchPayload(t *ticket) []byte {
+// send sends a ticket that the caller has claimed, and makes it pending.
+func (g *Group) send(t *ticket, to remote, leader route) {
+	d := g.deadlines.deciderAt(to)
 	if t.alone = t.alone || len(t.batch.Requests) == 1; t.alone {
 		t.batch.Requests = t.batch.Requests[:1]
 	}
-	payload := appendBatch(nil, t.batch, g.FormatLevel())
+	payload, shard := appendBatch(nil, t.batch, g.FormatLevel()), t.shard
+	t.waitFor(d)
 	t.effects = true // we cannot know yet
 	t.state.Store(pending)
-	return payload
+	to.calls.Go(to.addr, to.id, callForward, payload, func(reply []byte, err error) {
+		if err != nil && shard != 0 {
+			g.shards.Suspect(shard)
+		} else if err == nil && len(reply) > 0 && store.Outcome(reply[0]) == store.Decided {
+			d.noteProgress()
+		}
+		g.forwarded(t, leader, reply, err)
+	})
 }
 
 // replyHead is the number of bytes before the replies to a forwarded batch: the outcome, and how many

@@ -30,7 +30,8 @@ type proposer struct {
 	logged int64     // latest time in the log, unix ns: the next leader does not start before it
 	taken  []*ticket // from the queue
 	ran    []*ticket // and not answered yet
-	long   bool      // a script or transaction of the last round took longer than runTime
+	fair   scheduler
+	room   int // bytes of effects that are enough for the next entry: see resize
 
 	slots []uint16                   // memory for admit
 	track func(db uint8, key []byte) // is told of written keys; nil: no slots are about to move
@@ -39,6 +40,7 @@ type proposer struct {
 // Limits of what is run at a time.
 const (
 	entryBytes = 1 << 20 // of effects, roughly; the rest goes into the next entry
+	leastRoom  = 128 << 10
 	// The nodes must be able to write an entry within the time for a decision. Otherwise they would repeat it
 	// forever.
 	maxEntryBytes = 4 << 20
@@ -84,7 +86,7 @@ func (p *proposer) serve(ctx context.Context) error {
 			}
 		case <-g.work:
 			p.taken = slices.DeleteFunc(g.takeWaiting(p.taken[:0]), func(t *ticket) bool {
-				if t.slow {
+				if t.waitFor(&g.deadlines.self); t.slow {
 					g.readers.Go(func() { g.read(t) })
 				}
 				return t.slow
@@ -92,7 +94,7 @@ func (p *proposer) serve(ctx context.Context) error {
 			if len(p.taken) == 0 {
 				continue
 			}
-			first, later := p.order(p.taken)
+			first, later := p.fair.order(p.taken)
 			rest, err := p.round(ctx, first)
 			g.putBack(slices.Concat(rest, later))
 			if err != nil {
@@ -100,26 +102,6 @@ func (p *proposer) serve(ctx context.Context) error {
 			}
 		}
 	}
-}
-
-// order makes scripts and transactions wait one more round if one of them took long in the last round. So
-// nobody else waits for two in a row.
-func (p *proposer) order(tasks []*ticket) (first, later []*ticket) {
-	if !p.long {
-		return tasks, nil
-	}
-	p.long = false
-	for _, t := range tasks {
-		if t.scripted {
-			later = append(later, t)
-		} else {
-			first = append(first, t)
-		}
-	}
-	if len(first) == 0 {
-		return tasks, nil
-	}
-	return first, later
 }
 
 // round runs tickets in order, commits their effects or confirms the leadership, and answers them. It returns
@@ -135,7 +117,9 @@ func (p *proposer) round(ctx context.Context, tasks []*ticket) (rest []*ticket, 
 	g.count.add(&g.count.Batches, len(p.ran))
 	switch {
 	case data != nil:
+		ran := time.Now()
 		err = p.commit(data, now)
+		p.resize(len(data), time.Since(ran))
 	case now > p.logged+timeLag:
 		// The next leader must not decide before what was answered here.
 		err = p.commit(p.entry(state.Effects, now, nil), now)
@@ -147,6 +131,7 @@ func (p *proposer) round(ctx context.Context, tasks []*ticket) (rest []*ticket, 
 	}
 	switch {
 	case err == nil:
+		g.deadlines.self.noteProgress()
 		p.overlay.AddCounts()
 		for _, t := range p.ran {
 			g.answer(t, pending, store.Decided, noReason)
@@ -177,6 +162,8 @@ func (p *proposer) run(tasks []*ticket) (data []byte, now int64, rest []*ticket)
 	g := p.g
 	g.state.Lock()
 	defer g.state.Unlock()
+	g.deadlines.self.executing.Store(true)
+	defer g.deadlines.self.executing.Store(false)
 	now = p.clock.now(g.cfg.Keyspace.Latest())
 	p.overlay.Level = g.state.Level()
 	shard := g.state.Shard()
@@ -187,9 +174,10 @@ func (p *proposer) run(tasks []*ticket) (data []byte, now int64, rest []*ticket)
 		tx.Confine(shard.Ownership())
 		p.scripts = g.state.EditScripts()
 		rest = nil
-		end := g.cfg.Now().Add(runTime)
+		begun := g.cfg.Now()
+		end := begun.Add(runTime)
 		for i, t := range tasks {
-			if p.full(tx) || i > 0 && !g.cfg.Now().Before(end) {
+			if p.full(tx) || i > 0 && !begun.Before(end) {
 				rest = tasks[i:]
 				break
 			}
@@ -214,7 +202,11 @@ func (p *proposer) run(tasks []*ticket) (data []byte, now int64, rest []*ticket)
 				break
 			}
 			t.effects = p.writes() != writes
-			p.long = p.long || t.scripted && g.cfg.Now().After(end)
+			ended := g.cfg.Now()
+			if p.fair.ran(t, ended.Sub(begun)) {
+				g.deadlines.self.noteProgress() // the others still have their whole time for the commit
+			}
+			begun = ended
 		}
 	}
 	for _, t := range tasks[:len(tasks)-len(rest)] {
@@ -251,7 +243,15 @@ func (p *proposer) writes() uint64 { return p.overlay.Writes() + uint64(p.script
 // full reports whether this round has enough for an entry. Published messages count, because their bound is
 // on the whole overlay too.
 func (p *proposer) full(tx *engine.Tx) bool {
-	return p.overlay.Size()+p.scripts.Size()+tx.Retain(0) >= entryBytes
+	return p.overlay.Size()+p.scripts.Size()+tx.Retain(0) >= max(p.room, leastRoom)
+}
+
+// resize lets entries grow only while their commits are quick, like TCP's slow start. Over a slow link or disk, the large
+// entries of a flood would otherwise take longer than the time for a decision.
+func (p *proposer) resize(committed int, took time.Duration) {
+	if p.room = committed / 2; took < p.g.cfg.DecisionTimeout/4 {
+		p.room = min(2*committed, entryBytes)
+	}
 }
 
 // entry appends the head of the next entry.

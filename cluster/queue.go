@@ -2,7 +2,6 @@ package cluster
 
 import (
 	"slices"
-	"sync"
 	"sync/atomic"
 	"time"
 
@@ -32,6 +31,16 @@ type ticket struct {
 	shard    int  // the other shard that it is sent to; 0: this one
 
 	state atomic.Int32
+
+	// See deadline.go.
+	decider atomic.Pointer[decider]   // nil: none yet
+	excused atomic.Pointer[time.Time] // the last progress of earlier deciders
+
+	// See fair.go. Unlike the batch, the proposer may read them before it has claimed the ticket.
+	size   int    // requests
+	script uint64 // hash of its first script; 0: it has none
+	joined int64  // scheduler.served when it was first taken from the queue; 0: not yet
+	due    int64
 }
 
 // States of a ticket.
@@ -136,14 +145,18 @@ const (
 )
 
 // Run accepts a batch. It returns false and calls b.Done later: when the batch is decided, when it cannot be
-// decided, or after DecisionTimeout.
+// decided, or when its leader has made no progress for DecisionTimeout.
 func (g *Group) Run(b *store.Batch) bool {
 	g.enter(g.newTicket(b))
 	return false
 }
 
 func (g *Group) newTicket(b *store.Batch) *ticket {
-	return &ticket{batch: b, arrived: time.Now(), before: len(b.Out), slow: g.isSlow(b), atomic: b.Atomic, scripted: hasAtomic(b)}
+	t := &ticket{batch: b, arrived: time.Now(), before: len(b.Out), slow: g.isSlow(b), atomic: b.Atomic, scripted: hasAtomic(b), size: len(b.Requests)}
+	if t.scripted {
+		t.script = scriptHash(b)
+	}
+	return t
 }
 
 // isSlow reports whether a batch is a read that may take long. Such a command is a batch of its own.
@@ -169,6 +182,7 @@ func (g *Group) enter(t *ticket) {
 		// This is more than an election. The client gets an answer before its own time-out.
 		refused = store.CauseOther.Reason(g.whyNoLeader())
 	case r.peer == "":
+		t.waitFor(&g.deadlines.self)
 		g.waiting = append(g.waiting, t)
 	}
 	g.mu.Unlock()
@@ -292,58 +306,4 @@ func (g *Group) putBack(ts []*ticket) {
 	g.waiting = slices.Concat(ts, g.waiting)
 	g.mu.Unlock()
 	g.wakeProposer()
-}
-
-// deadlines ends tickets whose time is over. It checks all of them from time to time, because a timer for
-// each ticket would cost more than the ticket.
-type deadlines struct {
-	after time.Duration
-	end   func(*ticket) // may fail, and is then called again
-
-	mu       sync.Mutex
-	tickets  []*ticket
-	spare    []*ticket // empty, to be used next
-	checking bool      // a timer runs, or check is running
-}
-
-func (d *deadlines) add(t *ticket) {
-	d.mu.Lock()
-	defer d.mu.Unlock()
-	d.tickets = append(d.tickets, t)
-	if !d.checking {
-		d.checking = true
-		time.AfterFunc(d.after/16, d.check)
-	}
-}
-
-func (d *deadlines) check() {
-	d.mu.Lock()
-	all := d.tickets
-	d.tickets = d.spare
-	d.mu.Unlock()
-	now := time.Now()
-	left := slices.DeleteFunc(all, func(t *ticket) bool {
-		if t.state.Load() != done && now.Sub(t.arrived) >= d.after {
-			d.end(t)
-		}
-		return t.state.Load() == done
-	})
-	d.mu.Lock()
-	defer d.mu.Unlock()
-	d.tickets = append(d.tickets, left...)
-	clear(left)
-	d.spare, d.checking = all[:0], len(d.tickets) > 0
-	if d.checking {
-		time.AfterFunc(d.after/16, d.check)
-	}
-}
-
-// overdue ends a ticket whose time is over, unless a goroutine is working on it.
-func (g *Group) overdue(t *ticket) {
-	switch t.state.Load() {
-	case queued:
-		g.answer(t, queued, store.NotApplied, g.whyOverdue(t))
-	case pending:
-		g.giveUp(t, whyCommit)
-	}
 }

@@ -33,12 +33,7 @@ func (g *Group) sendToShard(t *ticket) {
 	case to.Why != "":
 		g.retry(t, route{})
 	case t.claim():
-		g.siblings.Go(to.Node.Addr, to.Node.ID, callForward, g.dispatchPayload(t), func(reply []byte, err error) {
-			if err != nil {
-				g.shards.Suspect(t.shard)
-			}
-			g.forwarded(t, route{}, reply, err)
-		})
+		g.send(t, remote{g.siblings, to.Node.Addr, to.Node.ID}, route{})
 	}
 }
 

@@ -58,7 +58,7 @@ type Config struct {
 	// Replication. Raft needs Dir.
 	Raft            Raft
 	Fail            FailMode      `name:"fail" default:"error" help:"Failure mode, when no decision can be made: error (CLUSTERDOWN), open (allow), closed (deny), or local (this node decides alone, with its share of the limit)." placeholder:"error|open|closed|local" group:"Cluster"`
-	DecisionTimeout time.Duration `name:"decision-timeout" default:"500ms" help:"How long a command waits for a leader and a quorum if durability is strict, or a sidecar for its upstream, 10ms to 1m." placeholder:"DURATION" group:"Cluster"`
+	DecisionTimeout time.Duration `name:"decision-timeout" default:"500ms" help:"How long a command waits without a leader or a quorum if durability is strict, or a sidecar for a silent upstream, 10ms to 1m." placeholder:"DURATION" group:"Cluster"`
 	SentinelName    string        `name:"sentinel-name" default:"mymaster" help:"Master name under which Redis Sentinel clients find the leader. Must be the same on all nodes." placeholder:"NAME" group:"Cluster"`
 
 	// Upstream excludes Dir, PoliciesFile and Raft. Fail and DecisionTimeout apply to it.

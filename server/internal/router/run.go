@@ -53,9 +53,10 @@ func (r *result) ok() bool { return r.outcome == store.Decided && r.reply[0] != 
 // call is the memory for one batch.
 type call struct {
 	*Router
-	since time.Time // when the time for a decision began
-	done  chan struct{}
-	left  atomic.Int32 // parts that have not ended
+	since   time.Time // when the time for a decision began
+	excuses int       // how often that time may still begin again
+	done    chan struct{}
+	left    atomic.Int32 // parts that have not ended
 
 	parts   []*part // the first used are those of this round
 	used    int
@@ -66,6 +67,9 @@ type call struct {
 	results []result
 	replies []byte // of results
 }
+
+// maxExcuses bounds the wait for a slot that never arrives while its old shard is busy.
+const maxExcuses = 8
 
 var calls sync.Pool
 
@@ -96,7 +100,7 @@ func (c *call) run(b *store.Batch) {
 	var counts [store.Unknown + 1]int
 	w, n := resp.Writer{B: b.Out}, 0
 	for n < len(b.Requests) && len(w.B)-len(b.Out) < store.ReplyBytes {
-		c.since = time.Now()
+		c.since, c.excuses = time.Now(), maxExcuses
 		for _, r := range c.next(b, n) {
 			switch n++; r.outcome {
 			case store.Decided:

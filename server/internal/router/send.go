@@ -44,7 +44,7 @@ func (c *call) partFor(shard int) *part {
 
 // send sends this round's parts at once, and returns them when all have ended.
 func (c *call) send(m *store.ShardMap, f flags) []*part {
-	parts := c.parts[:c.used]
+	parts, begun := c.parts[:c.used], time.Now()
 	c.used = 0
 	c.left.Store(int32(len(parts)))
 	for _, p := range parts {
@@ -54,6 +54,10 @@ func (c *call) send(m *store.ShardMap, f flags) []*part {
 		c.RunOn(p.shard, &p.Batch, c.since)
 	}
 	<-c.done
+	// A shard that has kept a part so long was busy. That must not use up the time to follow a slot.
+	if c.excuses > 0 && time.Since(begun) >= c.DecisionTimeout()/2 && !slices.ContainsFunc(parts, (*part).failed) {
+		c.since, c.excuses = time.Now(), c.excuses-1
+	}
 	for _, p := range parts {
 		if p.Outcome == store.NotApplied && len(p.Requests) == 1 && p.Reason().Cause == store.CauseUnknownCommand {
 			// The shard is being upgraded and is not down, so no failure mode may answer this request or those after it.
@@ -66,6 +70,11 @@ func (c *call) send(m *store.ShardMap, f flags) []*part {
 		}
 	}
 	return parts
+}
+
+// failed reports whether a part was neither decided nor refused for a slot.
+func (p *part) failed() bool {
+	return p.Outcome != store.Decided && p.Reason().Cause != store.CauseMoved
 }
 
 func (p *part) result() result {

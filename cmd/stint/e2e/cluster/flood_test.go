@@ -3,48 +3,72 @@
 package cluster
 
 import (
-	"context"
-	"math/rand/v2"
-	"slices"
-	"sync/atomic"
+	"fmt"
+	"strings"
+	"sync"
 	"testing"
 	"time"
+
+	"github.com/stint-dev/stint/cmd/stint/e2e/internal/harness"
+	"github.com/stint-dev/stint/cmd/stint/e2e/testnet"
 )
 
-// TestAFloodOfRefusalsWritesNothing: the log grows by an entry a second at most,
-// which only says what time it is.
-func TestAFloodOfRefusalsWritesNothing(t *testing.T) {
-	simulate(t, func(t *testing.T, b *testbed) {
-		c := b.startCluster(3, nil)
-		take := []string{"THROTTLE", "flood", "5", "1/h", "5"}
-		if _, err := c.nodes[0].Do(take...); err != nil {
-			t.Fatal(err)
-		}
-		last := func() int64 { return raftInfo(c.nodes.AwaitLeader()).Int("last_log_index") }
-		before, begun := last(), time.Now()
-		var refused atomic.Int64
-		stop := spawn(t, seeded(t), func(ctx context.Context, id int, r *rand.Rand) {
-			w := c.connect(c.nodes[id%3])
-			defer w.Close()
-			batch := slices.Repeat([][]string{take}, 32)
-			for think(ctx, r, 4*pace) {
-				replies, _, err := exchange(w, callTimeout, batch...)
-				if err != nil {
-					t.Errorf("a refusal is not decided: %v", err)
-					return
+// With a slow network and long keys, a few clients are more work than fits into the time for a decision.
+func TestAFloodOpensNoLimit(t *testing.T) {
+	const roundTrip, decisionTimeout = 40 * time.Millisecond, 150 * time.Millisecond
+	for _, c := range []struct{ flooded, quiet string }{
+		{"leader", "leader"}, {"leader", "follower"}, {"follower", "follower"}, {"leader", "sidecar"}, {"sidecar", "leader"}, {"shard", "shard"},
+	} {
+		t.Run(c.flooded+", quiet at "+c.quiet, func(t *testing.T) {
+			harness.Simulate(t, func(t *testing.T, sim *harness.Cluster) {
+				g, shard := sim.AddGroup("n", 3), sim.AddGroup("s", 1)
+				for _, n := range sim.Nodes {
+					n.Config.Fail, n.Config.DecisionTimeout = "open", decisionTimeout
 				}
-				refused.Add(int64(len(replies)))
-			}
+				g.Start()
+				g.AwaitServing()
+				leader := g.AwaitLeader()
+				nodes := map[string]*node{"leader": leader, "follower": g.Without(leader)[0], "shard": shard[0]}
+				if c.flooded == "shard" { // it owns no slot, and passes everything on
+					shard.Start()
+					shard.AwaitServing()
+					g.AddShard(shard)
+				}
+				nodes["sidecar"] = sim.AddSidecar("sidecar", harness.Group{leader})
+				nodes["sidecar"].Config.Fail, nodes["sidecar"].Config.DecisionTimeout = "open", decisionTimeout
+				nodes["sidecar"].Start()
+				nodes[c.quiet].Must("THROTTLE", "quiet", "1", "1/d")
+				<-time.After(time.Second) // Raft has opened its connections, which takes several round trips
+				for _, n := range g.Without(leader) {
+					sim.SetFault(leader.Name, n.Name, testnet.Fault{Delay: roundTrip / 2})
+					sim.SetFault(n.Name, leader.Name, testnet.Fault{Delay: roundTrip / 2})
+				}
+				var flood sync.WaitGroup
+				for i := range 48 {
+					flood.Go(func() {
+						conn := sim.Conn(harness.Operator, nodes[c.flooded].Addr())
+						defer conn.Close()
+						var pipeline [][]string
+						for j := range 16 {
+							pipeline = append(pipeline, []string{"THROTTLE", fmt.Sprint(i, ":", j, strings.Repeat("k", 4000)), "5", "1/d"})
+						}
+						_ = conn.Send(time.Minute, pipeline...) // Receive fails too
+						replies, err := conn.Receive(len(pipeline))
+						if got := strings.Count(fmt.Sprint(replies), "[1 5 4 "); got != len(pipeline) {
+							t.Errorf("%d requests of a pipeline were decided: %.200s, %v", got, fmt.Sprint(replies), err)
+						}
+					})
+				}
+				for range 5 {
+					<-time.After(roundTrip)
+					begun := time.Now()
+					reply, err := nodes[c.quiet].Do("THROTTLE", "quiet", "1", "1/d")
+					if took := time.Since(begun); !strings.HasPrefix(fmt.Sprint(reply), "[0 1 0 ") || took > 6*roundTrip {
+						t.Errorf("a spent key gets %v, %v after %v", reply, err, took)
+					}
+				}
+				flood.Wait()
+			})
 		})
-		during(2 * time.Second)
-		stop()
-		grown, seconds := last()-before, time.Since(begun).Seconds()
-		t.Logf("%d refusals, %d entries in %.1f s", refused.Load(), grown, seconds)
-		if float64(grown) > seconds+1 {
-			t.Errorf("the log has grown by %d entries in %.1f s of refusals only", grown, seconds)
-		}
-		if refused.Load() < 1000 {
-			t.Errorf("only %d requests were refused: this is no flood", refused.Load())
-		}
-	})
+	}
 }
