@@ -4,7 +4,6 @@ import (
 	"bufio"
 	"cmp"
 	"errors"
-	"fmt"
 	"io"
 	"net"
 	"os"
@@ -18,15 +17,11 @@ import (
 
 // Bounds of a connection, in bytes.
 const (
-	maxQueued = 8 << 20   // commands that wait to be written; more are not applied
-	maxReply  = 16 << 20  // one reply; the largest is POLICY LIST, about 4 MiB for 10,000 policies
-	maxKept   = 256 << 10 // a buffer that is reused
+	maxReply = 16 << 20  // one reply; the largest is POLICY LIST, about 4 MiB for 10,000 policies
+	maxKept  = 256 << 10 // a buffer that is reused
 )
 
-var (
-	errBusy    = errors.New("8 MiB of requests wait to be sent")
-	errRetired = errors.New("the connection is no longer used")
-)
+var errRetired = errors.New("the connection is no longer used")
 
 // call is a pipeline of commands with their replies. From conn.send until done it belongs to the connection.
 type call struct {
@@ -38,9 +33,8 @@ type call struct {
 	sent    bool  // a part of commands may have been written
 	err     error // why replies are missing
 
-	deadline time.Time
-	next     *call
-	done     chan struct{}
+	next *call
+	done chan struct{}
 }
 
 func newCall() *call { return &call{done: make(chan struct{}, 1)} }
@@ -75,12 +69,12 @@ func (c *call) reset() {
 // connections, and a cluster commits their requests together. The goroutines read and write run until it is closed.
 // Because one always reads, a connection that the upstream has closed is known before a decision is lost in it.
 type conn struct {
-	nc      net.Conn
-	socket  net.Conn      // under TLS, whose own Close may block
-	timeout time.Duration // for the replies to a call
-	lost    func(error)   // is told if the connection ends while calls wait
-	wake    chan struct{} // there is something to write
-	closed  chan struct{}
+	nc       net.Conn
+	socket   net.Conn // under TLS, whose own Close may block
+	patience patience
+	lost     func(error)   // is told if the connection ends while calls wait
+	wake     chan struct{} // there is something to write
+	closed   chan struct{}
 
 	mu          sync.Mutex
 	out         []byte // not written yet
@@ -90,7 +84,7 @@ type conn struct {
 	err         error  // why it is closed
 }
 
-// send queues a call, whose done is then signalled once, within the timeout. After an error nothing is sent.
+// send queues a call, whose done is then signalled once. After an error nothing is sent.
 func (c *conn) send(call *call) error {
 	c.mu.Lock()
 	defer c.mu.Unlock()
@@ -99,13 +93,10 @@ func (c *conn) send(call *call) error {
 		return c.err
 	case c.retired:
 		return errRetired
-	case len(c.out) > maxQueued:
-		return errBusy
 	}
-	call.deadline, call.next = time.Now().Add(c.timeout), nil
-	if c.first == nil {
+	if call.next = nil; c.first == nil {
 		c.first = call
-		_ = c.nc.SetReadDeadline(call.deadline) // if it fails, so does the read
+		_ = c.nc.SetReadDeadline(c.patience.begin()) // if it fails, so does the read
 	} else {
 		c.last.next = call
 	}
@@ -156,7 +147,7 @@ func (c *conn) write(retire <-chan struct{}) {
 			continue
 		}
 		// After an error the reader still gets the replies that have arrived, and then fails too. It also ends a
-		// write that blocks, at the deadline of a call.
+		// write that blocks, when its patience is over.
 		if _, err := c.nc.Write(out); err != nil {
 			return
 		}
@@ -168,15 +159,12 @@ func (c *conn) write(retire <-chan struct{}) {
 
 // read gives each call its replies, and at the end the error.
 func (c *conn) read() {
-	r := bufio.NewReaderSize(c.nc, 16<<10)
+	r := bufio.NewReaderSize(c, 16<<10)
 	var err error
 	for err == nil {
 		err = c.readCall(r)
 	}
-	switch {
-	case errors.Is(err, os.ErrDeadlineExceeded):
-		err = fmt.Errorf("no reply within %v", c.timeout)
-	case errors.Is(err, io.EOF), errors.Is(err, io.ErrUnexpectedEOF):
+	if errors.Is(err, io.EOF) || errors.Is(err, io.ErrUnexpectedEOF) {
 		err = errors.New("it has closed the connection")
 	}
 	c.mu.Lock()
@@ -189,6 +177,25 @@ func (c *conn) read() {
 		c.finish(c.err)
 	}
 	c.unsent, c.out = nil, nil
+}
+
+// Read waits for input for as long as patience allows.
+func (c *conn) Read(b []byte) (int, error) {
+	for {
+		n, err := c.nc.Read(b)
+		if !errors.Is(err, os.ErrDeadlineExceeded) {
+			return n, err
+		}
+		c.mu.Lock()
+		next, err := c.patience.extend()
+		if err == nil {
+			err = c.nc.SetReadDeadline(next)
+		}
+		c.mu.Unlock()
+		if n > 0 || err != nil {
+			return n, err
+		}
+	}
 }
 
 func (c *conn) readCall(r *bufio.Reader) (err error) {
@@ -215,7 +222,7 @@ func (c *conn) readCall(r *bufio.Reader) (err error) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	if c.finish(nil); c.first != nil {
-		return c.nc.SetReadDeadline(c.first.deadline)
+		return c.nc.SetReadDeadline(c.patience.begin())
 	}
 	if c.retired {
 		return errRetired

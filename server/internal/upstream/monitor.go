@@ -110,7 +110,7 @@ func (s *Store) search() (found *node, list []byte, err error) {
 		}()
 		started := s.spawn(func() {
 			r := result{at: i}
-			if n.control, r.err = s.dial(n, 0, resp.RESP2, max(s.o.Timeout, controlTimeout)); r.err == nil {
+			if n.control, r.err = s.dial(n, 0, resp.RESP2, max(s.o.Timeout, controlTimeout), func(why error) { s.giveUp(n, why) }); r.err == nil {
 				r.list, r.err = n.listPolicies()
 			}
 			results <- r

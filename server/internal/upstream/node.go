@@ -3,7 +3,6 @@ package upstream
 import (
 	"cmp"
 	"context"
-	"errors"
 	"fmt"
 	"net"
 	"strconv"
@@ -31,6 +30,10 @@ type node struct {
 
 	lacksEnforce atomic.Bool // it is of an older release
 
+	probing atomic.Bool               // see Store.probe
+	prober  *conn                     // on which nothing else delays a probe; nil: none was needed yet. probing guards it
+	alive   atomic.Pointer[time.Time] // when it last answered one
+
 	// Only the goroutine that polls uses these.
 	checked    time.Time // when INFO was last read
 	deniesInfo bool
@@ -49,6 +52,7 @@ type lane struct {
 
 func newNode(addr string) *node {
 	n := &node{addr: addr}
+	n.alive.Store(new(time.Time))
 	for db := range n.lanes {
 		for proto := range n.lanes[db] {
 			n.lanes[db][proto].dialing = make(chan struct{}, 1)
@@ -71,7 +75,7 @@ func (s *Store) lane(n *node, db, proto uint8) (*conn, error) {
 	if l.denied != nil && time.Since(l.deniedAt) < time.Second {
 		return nil, l.denied
 	}
-	c, err := s.dial(n, db, proto, s.o.Timeout)
+	c, err := s.dial(n, db, proto, s.o.Timeout, func(why error) { s.giveUp(n, why) })
 	switch {
 	case isDenial(err):
 		l.denied, l.deniedAt = err, time.Now()
@@ -79,17 +83,19 @@ func (s *Store) lane(n *node, db, proto uint8) (*conn, error) {
 	case err != nil:
 		s.giveUp(n, err)
 	default:
+		c.mu.Lock()
+		c.patience.probe = func() time.Time { return s.probe(n) }
+		c.mu.Unlock()
 		l.conn.Store(c)
 	}
 	return c, err
 }
 
-// dial opens a connection and logs in, each within the timeout.
-func (s *Store) dial(n *node, db, proto uint8, timeout time.Duration) (*conn, error) {
+// dial opens a connection and logs in, each within the timeout. lost is that of the connection.
+func (s *Store) dial(n *node, db, proto uint8, timeout time.Duration, lost func(error)) (*conn, error) {
 	ctx, cancel := context.WithTimeout(n.ctx, timeout)
 	defer cancel()
-	c := &conn{timeout: timeout, wake: make(chan struct{}, 1), closed: make(chan struct{})}
-	c.lost = func(why error) { s.giveUp(n, why) }
+	c := &conn{patience: patience{timeout: timeout}, lost: lost, wake: make(chan struct{}, 1), closed: make(chan struct{})}
 	var err error
 	if c.nc, c.socket, err = s.connect(ctx, n.addr); err != nil {
 		return nil, err
@@ -145,7 +151,9 @@ func (s *Store) open(ctx context.Context, addr string) (nc, socket net.Conn, err
 // exchange sends a call to the current node and waits for it. What has not been sent is tried on the next node; what
 // has is never sent again. n is nil if nothing was sent. Otherwise call.err says why replies are missing.
 func (s *Store) exchange(call *call, db, proto uint8) (n *node) {
-	deadline := time.Now().Add(s.o.Timeout)
+	deadline, size := time.Now().Add(s.o.Timeout), int64(len(call.commands))
+	s.unanswered.Add(size)
+	defer s.unanswered.Add(-size)
 	for {
 		if n, call.err = s.await(deadline); n == nil {
 			return nil
@@ -160,7 +168,7 @@ func (s *Store) exchange(call *call, db, proto uint8) (n *node) {
 		if call.err = n.blame(err); call.sent {
 			return n
 		}
-		if isDenial(err) || errors.Is(err, errBusy) || time.Now().After(deadline) {
+		if isDenial(err) || time.Now().After(deadline) {
 			return nil
 		}
 	}

@@ -10,8 +10,14 @@ import (
 	"github.com/stint-dev/stint/server/resp"
 )
 
-// maxForwarded is how many bytes of commands are enough for one batch.
-const maxForwarded = 1 << 20
+// How many bytes of commands are enough for one batch. All clients share one pipeline to the upstream. So once window
+// bytes wait in it, which keeps the upstream busy, each batch adds only a command or two, and the session sends the rest
+// later. A quiet client then waits for that much of every other connection, however deep their pipelines are.
+const (
+	maxForwarded = 1 << 20
+	window       = 256 << 10
+	crowdedShare = 64
+)
 
 // work is the memory of one batch.
 type work struct {
@@ -44,9 +50,13 @@ func (s *Store) newWork() *work {
 func (s *Store) Run(b *store.Batch) bool {
 	w := s.works.Get().(*work)
 	start, head := len(b.Out), &b.Requests[0]
+	enough := maxForwarded
+	if s.unanswered.Load() >= window {
+		enough = crowdedShare
+	}
 	for i := range b.Requests {
 		r := &b.Requests[i]
-		if r.DB != head.DB || r.Proto != head.Proto || len(w.call.commands) > maxForwarded || len(b.Out)-start > store.ReplyBytes {
+		if r.DB != head.DB || r.Proto != head.Proto || len(w.call.commands) > enough || len(b.Out)-start > store.ReplyBytes {
 			b.Requests = b.Requests[:i]
 			break
 		}

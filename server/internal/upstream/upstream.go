@@ -29,7 +29,7 @@ type Options struct {
 	Addrs          []string // nodes of one cluster: host:port, tls:host:port or unix:/path
 	User, Password string
 	TLS            *tls.Config   // for addresses with tls:
-	Timeout        time.Duration // for finding a node, and again for its reply
+	Timeout        time.Duration // for finding a node, and again for its reply or another sign of life
 	Sidecars       int           // that share each limit in mode local
 
 	Keyspace *engine.Keyspace // receives the upstream's policies
@@ -53,6 +53,8 @@ type Store struct {
 	route    atomic.Pointer[route]
 	borrower *borrow.Borrower
 	works    sync.Pool // of *work
+
+	unanswered atomic.Int64 // bytes of commands that wait for the upstream
 
 	listHash     [sha256.Size]byte // of the policies that were read last
 	listErr      error             // what was wrong with them

@@ -142,18 +142,54 @@ func TestWhatWasNotSentGoesToTheNextNode(t *testing.T) {
 	})
 }
 
+// Large requests of others are no reason for a failure mode, and wait in their clients' sockets.
 func TestWaitingRequestsAreBounded(t *testing.T) {
 	inBubble(t, func(t *testing.T, m *mock) {
-		m.replies(func(string, []string) string { return "hang" })
+		busy := make(chan struct{})
+		m.replies(func(string, []string) string { <-busy; return "" })
 		large := strings.TrimSuffix(strings.Repeat("LIMIT p "+strings.Repeat("k", 4000)+";", 250), ";")
 		var requests sync.WaitGroup
-		for range 10 { // one is being written
+		for range 20 {
 			requests.Go(func() { m.Run(m.batch(large)) })
 			synctest.Wait()
 		}
-		m.want(t, "LIMIT p k", store.NotApplied, "", 0)
+		if n := m.unanswered.Load(); n > maxForwarded+window {
+			t.Errorf("%d bytes wait", n)
+		}
+		requests.Go(func() { m.want(t, "LIMIT p k", store.Decided, "+a|", 0) })
+		synctest.Wait()
+		close(busy)
 		requests.Wait()
 	})
+}
+
+func TestTheTimeoutRunsOnlyWhileTheNodeIsSilent(t *testing.T) {
+	for _, c := range []struct {
+		name, probe string
+		delay, took time.Duration
+		outcome     store.Outcome
+		reply       string
+	}{
+		{"busy", "", 10 * timeout, 10 * timeout, store.Decided, "+a|"},
+		{"busy and full", "-ERR max number of clients reached", 10 * timeout, 10 * timeout, store.Decided, "+a|"},
+		{"frozen", "hang", 10 * timeout, timeout, store.Unknown, ""},
+		{"one connection is broken", "", time.Hour, longestWait + timeout, store.Unknown, ""},
+	} {
+		t.Run(c.name, func(t *testing.T) {
+			inBubble(t, func(t *testing.T, m *mock) {
+				m.replies(func(_ string, words []string) string {
+					if words[0] == "LIMIT" {
+						select {
+						case <-time.After(c.delay):
+						case <-t.Context().Done():
+						}
+					}
+					return map[string]string{"HELLO": c.probe}[words[0]]
+				})
+				m.want(t, "LIMIT p k", c.outcome, c.reply, c.took)
+			})
+		})
+	}
 }
 
 func TestEachRequestOfAPipelineHasItsOutcome(t *testing.T) {

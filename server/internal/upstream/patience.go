@@ -1,0 +1,63 @@
+package upstream
+
+import (
+	"fmt"
+	"time"
+
+	"github.com/stint-dev/stint/server/resp"
+)
+
+// Overload is no outage. A reply may be late because the upstream is busy with other clients, so the timeout runs only
+// while the node is silent. One that answers probes says by itself when it cannot decide.
+
+// longestWait ends a connection that is broken although its node works.
+const longestWait = 30 * time.Second
+
+// patience says how long a connection waits for its next reply. The connection's mutex guards it.
+type patience struct {
+	timeout time.Duration
+	probe   func() time.Time // starts a probe, and returns when the last one was answered; nil: there are none
+	since   time.Time        // when the wait began
+}
+
+// begin starts the wait for a reply, and returns when to call extend.
+func (p *patience) begin() time.Time {
+	p.since = time.Now()
+	return p.since.Add(p.timeout / 4)
+}
+
+// extend returns when to call it again, or an error if the wait is over.
+func (p *patience) extend() (time.Time, error) {
+	now, from := time.Now(), p.since
+	if p.probe != nil && now.Sub(p.since) < longestWait {
+		if at := p.probe(); at.After(from) {
+			from = at
+		}
+	}
+	left := p.timeout - now.Sub(from)
+	if left <= 0 {
+		return now, fmt.Errorf("no reply within %v", p.timeout)
+	}
+	return now.Add(min(left, p.timeout/4)), nil
+}
+
+// probe asks a node for a sign of life, unless that is under way, and returns when it last gave one.
+func (s *Store) probe(n *node) time.Time {
+	if n.probing.CompareAndSwap(false, true) {
+		s.spawn(func() {
+			defer n.probing.Store(false)
+			var err error
+			if n.prober == nil || n.prober.failure() != nil {
+				n.prober, err = s.dial(n, 0, resp.RESP2, s.o.Timeout, func(error) {})
+			} else {
+				call := newCall()
+				add(call, "HELLO", "2") // which every user may send
+				err = n.prober.do(call)
+			}
+			if err == nil || code(err) != "" { // a node that has too many clients is alive too
+				n.alive.Store(new(time.Now()))
+			}
+		})
+	}
+	return *n.alive.Load()
+}
