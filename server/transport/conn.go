@@ -34,6 +34,8 @@ type conn struct {
 	stay   int  // how many rounds it had to stay the last time
 	last   bool // only write what is in out, and then end
 
+	servedAt int64 // loop.served when an event loop last read from it
+
 	guard resp.Guard
 	buf   []byte // input; its length is its capacity
 	r, w  int    // buf[r:w] has arrived and is not passed on yet
@@ -156,12 +158,8 @@ func (c *conn) panicked(what string, v any) {
 // they are large. It reports whether the connection must be closed.
 func (c *conn) round() (end bool) {
 	for {
-		used, count, next, fault := c.collect(c.buf[c.r:c.w], true)
-		c.r += used
-		more := next == others
-		// If the buffer is full, there may be more. And a client never sends a part of a command alone.
-		cut := c.r < c.w || c.w == len(c.buf)
-		if count > 0 && !c.decide(count, cut) {
+		more, ok, fault := c.batch()
+		if !ok {
 			return true
 		}
 		if fault != nil {
@@ -177,6 +175,30 @@ func (c *conn) round() (end bool) {
 			return false
 		}
 	}
+}
+
+// batch decides the next commands of the input, when it is this connection's turn. more says that others may follow,
+// and fault that what follows is no command. Without ok, the connection must be closed.
+func (c *conn) batch() (more, ok bool, fault error) {
+	var mine turn
+	defer c.s.turns.giveBack(&mine)
+	enough := batchBytes
+	if c.s.o.FlushWaits {
+		enough = c.s.share()
+	}
+	if work := min(c.w-c.r, enough); work > lightBytes && c.s.turns.size > 0 {
+		mine = c.s.turns.take(work)
+	}
+	used, count, next, fault := c.collect(c.buf[c.r:c.w], enough, true)
+	if c.s.o.FlushWaits {
+		c.s.flushing.Add(1)
+		defer c.s.flushing.Add(-1)
+		c.s.turns.giveBack(&mine)
+	}
+	c.r += used
+	// If the buffer is full, there may be more. And a client never sends a part of a command alone.
+	cut := c.r < c.w || c.w == len(c.buf)
+	return next == others, count == 0 || c.decide(count, cut), fault
 }
 
 // decide passes a batch of count commands to the session, and writes the replies whenever there are enough.
@@ -245,12 +267,12 @@ const (
 	garbage             // not a command
 )
 
-// collect passes commands to the session until it is time for a Flush. It returns how many bytes of in and
-// how many commands these were, and what follows. fault says why that is garbage. wait allows commands that
+// collect passes commands to the session until they have enough bytes for a Flush. It returns how many bytes of in
+// and how many commands these were, and what follows. fault says why that is garbage. wait allows commands that
 // take long.
-func (c *conn) collect(in []byte, wait bool) (used, count int, n next, fault error) {
+func (c *conn) collect(in []byte, enough int, wait bool) (used, count int, n next, fault error) {
 	authenticated := c.sess.Authenticated()
-	for count < batchCommands && used < batchBytes {
+	for count < batchCommands && used < enough {
 		size, v, err := c.guard.Next(in[used:], &c.s.o.Limits, authenticated)
 		switch v {
 		case resp.More:

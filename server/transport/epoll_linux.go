@@ -57,6 +57,9 @@ type loop struct {
 	conns []*conn   // by file descriptor; nil: not on this loop
 	now   time.Time // time of the last check
 
+	served   int64 // bytes of input so far
+	caughtUp int64 // served when epoll_wait last reported all connections that were ready
+
 	// Buffers for the connection that is being served.
 	in    []byte
 	args  [][]byte
@@ -181,6 +184,9 @@ func (l *loop) run() {
 		if err != nil && !errors.Is(err, unix.EINTR) {
 			l.fail(err)
 			return
+		}
+		if n < len(events) {
+			l.caughtUp = l.served
 		}
 		woken := false
 		for i := range max(n, 0) {

@@ -23,7 +23,7 @@ import (
 // arrives in large pieces, for a client that does not read, and for the last reply. Scripts are tried here;
 // one that takes long is undone, and the goroutine runs it again. After a while without trouble the
 // connection returns. So both have the same limits and time-outs, and the loops only make the usual case
-// fast.
+// fast. A loop that falls behind also hands deep pipelines to goroutines, which take turns.
 //
 // A loop gives up the processor only where it blocks in epoll_wait. Yielding before that would wake another
 // thread each time, which finds nothing to do. That costs futex calls and twice the epoll waits, and is why this is not gnet.
@@ -38,7 +38,7 @@ func (c *conn) mayMove() bool {
 		return false // TLS would need its own handling
 	}
 	_, ok := sock.Conn.(syscall.Conn)
-	return ok && c.s.failure.Load() == nil && c.s.loops.start()
+	return ok && c.s.failure.Load() == nil && !c.s.turns.crowded() && c.s.loops.start()
 }
 
 // adopt moves a connection from its goroutine, which calls it, to a loop. If that fails, the connection has
@@ -88,7 +88,7 @@ func (l *loop) take(c *conn, fd int) {
 	if missing := fd + 1 - len(l.conns); missing > 0 {
 		l.conns = append(l.conns, make([]*conn, missing)...)
 	}
-	l.conns[fd] = c
+	l.conns[fd], c.servedAt = c, l.served
 	c.at.Lock()
 	c.fd = fd
 	dead := c.dead
@@ -152,6 +152,14 @@ func (l *loop) ready(c *conn) {
 	case n > 0:
 		c.heard = l.now
 		c.bytesIn.Add(uint64(n))
+		// The loop has served at most this much while the input waited.
+		ahead := l.served - max(c.servedAt, l.caughtUp)
+		if n > lightBytes && ahead > crowdBytes && l.s.turns.size > 0 {
+			l.release(c, l.in[:kept+n], nil, false)
+			return
+		}
+		l.served += int64(n)
+		c.servedAt = l.served
 		l.traffic(c, l.in[:kept+n])
 	case err == nil:
 		l.end(c, nil) // the client has closed its side
@@ -168,7 +176,7 @@ func (l *loop) traffic(c *conn, in []byte) {
 	for {
 		batch := in
 		c.line = c.line[:0]
-		used, count, n, fault := c.collect(in, false)
+		used, count, n, fault := c.collect(in, batchBytes, false)
 		in = in[used:]
 		if count > 0 {
 			c.commands.Add(uint64(count))

@@ -24,6 +24,7 @@ var ErrStopped = errors.New("transport: the server has been stopped")
 type Server struct {
 	o     Options
 	loops loops
+	turns turns
 	done  chan struct{}  // closed when Shutdown begins
 	wg    sync.WaitGroup // goroutines, and connections until they have left
 
@@ -40,6 +41,7 @@ type Server struct {
 	failure     atomic.Pointer[error] // of the first event loop that failed; set with mu held
 	held        atomic.Int64          // bytes of large input buffers
 	heldReplies atomic.Int64          // bytes of large output buffers
+	flushing    atomic.Int64          // connections that wait in Flush, if Options.FlushWaits
 	turning     atomic.Int64          // refused connections that are being closed carefully
 
 	rejected, acceptErrors, protocolErrors, panics atomic.Uint64
@@ -76,7 +78,7 @@ func New(o Options) *Server {
 		conns:        make(map[uint64]*conn),
 		listeners:    make(map[net.Listener]struct{}),
 	}
-	s.loops.s = s
+	s.loops.s, s.turns.size = s, o.Turns
 	s.maxClients.Store(int64(o.MaxClients))
 	s.idleTimeout.Store(int64(o.IdleTimeout))
 	return s

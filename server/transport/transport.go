@@ -9,7 +9,7 @@
 //
 // server.go accepts connections. conn.go serves each on a goroutine, on every system and for every
 // net.Listener. On Linux, loop_linux.go serves plain connections on a few event loops, as long as they need
-// not wait.
+// not wait. turns.go keeps a flood from delaying other clients.
 package transport
 
 import (
@@ -88,6 +88,12 @@ type Options struct {
 	// than Linux, each connection has a goroutine. Sessions must decide at once what they accept without
 	// wait.
 	Loops int
+
+	// Turns is how many goroutines may work on deep pipelines at a time; the others wait in a fair queue. It should be
+	// less than the number of processors. 0: any number.
+	Turns int
+	// FlushWaits says that Flush waits in a fair queue of its own, as for a commit. A turn then ends before it.
+	FlushWaits bool
 
 	MaxClients  int           // open connections at a time; 0: 10,000; below 0: no limit
 	IdleTimeout time.Duration // a connection that is silent for longer is closed; 0: never
