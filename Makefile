@@ -21,7 +21,7 @@ ADMIN_PORT   ?= 649
 SLOTS_PORT   ?= 659
 SHARDS       ?=
 
-.PHONY: help build run cluster test test-integration test-slow overload compat compat-seeded check lint race race-compile fuzz bench bench-compare bench-cluster bench-shards pgo soak diff interop browser gateways docs dist clean
+.PHONY: help build run cluster test test-integration test-slow overload compat compat-seeded check lint race race-compile fuzz bench bench-compare bench-cluster bench-shards bench-flood pgo soak diff interop browser gateways docs dist clean
 
 help: ## List the targets
 	@awk -F ':.*## ' '/^[a-z-]+:.*## / { printf "make %-17s %s\n", $$1, $$2 }' $(MAKEFILE_LIST)
@@ -134,6 +134,9 @@ bench-cluster: ## Compare three nodes with replicated Redis, measure failover, a
 
 bench-shards: ## Measure four shards against one, and the pause of a moving key, about 5 minutes
 	go run ./bench shards $(ARGS)
+
+bench-flood: ## Measure what one client's flood does to a quiet one, about 6 minutes
+	go run ./bench flood $(ARGS)
 
 bench-compare: ## Measure the server here beside that of another commit, about 10 minutes: REF=main
 	go run ./bench -ref $(REF) $(ARGS)

@@ -8,6 +8,7 @@ import (
 	"fmt"
 	"log"
 	"os"
+	"path/filepath"
 	"regexp"
 	"slices"
 	"strings"
@@ -137,6 +138,23 @@ func (r *run) prepare(ctx context.Context) ([]part, error) {
 		return r.againstCommit(old, p), nil
 	}
 	return r.againstPeer(p), nil
+}
+
+// setUp prepares a run of one program, which is built unless it has a binary. The caller removes r.dir.
+func (r *run) setUp(ctx context.Context, only string, p *program) (err error) {
+	if r.only, err = regexp.Compile(only); err != nil {
+		return fmt.Errorf("-only: %w", err)
+	}
+	if r.dir, err = os.MkdirTemp(cmp.Or(os.Getenv("TMPDIR"), "/var/tmp"), "stint-bench-"); err != nil {
+		return err
+	}
+	if p.binary == "" {
+		*p, err = build(ctx, r.dir, "")
+	} else {
+		p.binary, err = filepath.Abs(p.binary)
+	}
+	p.flags = strings.Fields(r.flags)
+	return err
 }
 
 // complete measures all parts, prints the report, and publishes it if nothing is missing.

@@ -5,6 +5,7 @@
 //	go run ./bench -ref main         against the commit main
 //	go run ./bench gateways          behind Envoy and nginx, against the last release
 //	go run ./bench shards            four shards against one, and a rebalance under load
+//	go run ./bench flood             what one client's flood does to a quiet one
 //	go run ./bench soak              full load for ten minutes: what grows?
 //	go run ./bench profile           the PGO profile for releases
 //
@@ -33,6 +34,8 @@ func main() {
 			command, args = gateways, args[1:]
 		case "shards":
 			command, args = shards, args[1:]
+		case "flood":
+			command, args = flood, args[1:]
 		case "profile":
 			command, args = profile, args[1:]
 		}

@@ -6,9 +6,6 @@ import (
 	"flag"
 	"fmt"
 	"os"
-	"path/filepath"
-	"regexp"
-	"strings"
 	"time"
 )
 
@@ -35,22 +32,11 @@ func shards(ctx context.Context, args []string) (err error) {
 	if r.rounds < 1 || r.keys < 10_000 || r.duration <= 0 {
 		return fmt.Errorf("-rounds %d, -keys %d and -d %v: want at least 1 round, 10000 keys, and a duration above 0", r.rounds, r.keys, r.duration)
 	}
-	if r.only, err = regexp.Compile(*only); err != nil {
-		return fmt.Errorf("-only: %w", err)
-	}
-	if r.dir, err = os.MkdirTemp(cmp.Or(os.Getenv("TMPDIR"), "/var/tmp"), "stint-bench-"); err != nil {
-		return err
-	}
+	err = r.setUp(ctx, *only, &r.stint)
 	defer os.RemoveAll(r.dir)
-	if r.stint.binary == "" {
-		r.stint, err = build(ctx, r.dir, "")
-	} else {
-		r.stint.binary, err = filepath.Abs(r.stint.binary)
-	}
 	if err != nil {
 		return err
 	}
-	r.stint.flags = strings.Fields(r.flags)
 	return r.complete(ctx, []part{r.loads(), r.limitAll(), r.idle(), r.move()})
 }
 

@@ -1,0 +1,163 @@
+package main
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"flag"
+	"fmt"
+	"os"
+	"slices"
+	"sync"
+	"syscall"
+	"time"
+
+	"github.com/gomodule/redigo/redis"
+
+	"github.com/stint-dev/stint/bench/internal/load"
+)
+
+// floodRun measures what one client's flood does to the others.
+type floodRun struct {
+	run
+	stint program
+}
+
+// floodTargets chooses the node that is flooded and the one of the quiet clients.
+type floodTargets func(leader, follower, sidecar *process) (flooded, quiet *process)
+
+// flood prints the table of docs/benchmarks.md about floods.
+func flood(ctx context.Context, args []string) (err error) {
+	var r floodRun
+	f := flag.NewFlagSet("bench flood", flag.ContinueOnError)
+	f.IntVar(&r.rounds, "rounds", 3, "number of rounds")
+	f.DurationVar(&r.duration, "d", 10*time.Second, "duration of a flood")
+	f.StringVar(&r.stint.binary, "program", "", "measure this stint `program` instead of building the working tree")
+	f.StringVar(&r.flags, "flags", "", "more flags for stint, separated by spaces")
+	only := f.String("only", "", "measure only the rows that match a `regexp`")
+	if err := parse(f, args); err != nil {
+		return err
+	}
+	if r.rounds < 1 || r.duration <= 0 {
+		return fmt.Errorf("-rounds %d and -d %v: want at least 1 round, and a duration above 0", r.rounds, r.duration)
+	}
+	err = r.setUp(ctx, *only, &r.stint)
+	defer os.RemoveAll(r.dir)
+	if err != nil {
+		return err
+	}
+	p := part{table: r.report.table("flood")}
+	p.format = series.worst
+	add := func(name string, s side, load shape, choose floodTargets) {
+		if row := load.row(name); r.wants(p.name, row) {
+			p.steps = append(p.steps, step{name: row, measure: func(ctx context.Context) error {
+				return r.with(ctx, s, func(on *server) error { return r.measure(ctx, p.table, row, on, load, choose) })
+			}})
+		}
+	}
+	single, cluster := r.stint.side("interval", 1, "--fail", "open"), r.stint.side("strict", 3, "--fail", "open").impatient()
+	atLeader := func(leader, _, _ *process) (*process, *process) { return leader, leader }
+	atFollower := func(_, follower, _ *process) (*process, *process) { return follower, follower }
+	add("one node", single, shape{9000, 256}, atLeader)
+	add("one node, no event loop", r.stint.side("interval", 1, "--fail", "open", "--event-loops", "0"), shape{9000, 256}, atLeader)
+	add("leader", cluster, shape{4000, 64}, atLeader)
+	add("follower", cluster, shape{4000, 64}, atFollower)
+	add("follower", cluster, shape{9000, 256}, atFollower)
+	add("sidecar", cluster, shape{4000, 64}, func(_, _, sidecar *process) (*process, *process) { return sidecar, sidecar })
+	add("leader, quiet through a sidecar", cluster, shape{4000, 64}, func(leader, _, sidecar *process) (*process, *process) { return leader, sidecar })
+	return r.complete(ctx, []part{p})
+}
+
+// measure floods one node, while quiet clients ask for a key that is spent.
+func (r *floodRun) measure(ctx context.Context, t *table, row string, on *server, s shape, choose floodTargets) error {
+	addrs, err := freeAddresses(1)
+	if err != nil {
+		return err
+	}
+	leader := on.nodes[0]
+	sidecar, err := startProcess(ctx, r.dir, addrs[0], []string{r.stint.binary, "--addr", addrs[0], "--upstream", leader.addr, "--fail", "open"})
+	if err != nil {
+		return err
+	}
+	defer sidecar.end(syscall.SIGKILL)
+	if _, err := askSpent(leader.ask); err != nil {
+		return err
+	}
+	flooded, quiet := choose(leader, on.nodes[len(on.nodes)-1], sidecar)
+	during, over := context.WithCancel(ctx)
+	var (
+		watching sync.WaitGroup
+		seen     quietResult
+	)
+	watching.Go(func() { seen = watchQuietly(during, quiet) })
+	m, err := load.Run(ctx, load.Config{Addr: flooded.addr, Command: throttle.command, Conns: s.conns, Pipeline: s.depth, Keys: manyKeys, Duration: r.duration})
+	over()
+	watching.Wait()
+	if errors.As(err, new(*load.ServerError)) {
+		t.note(row, err) // what happened until then still counts
+		err = nil
+	}
+	if err := cmp.Or(err, seen.err); err != nil {
+		return err
+	}
+	var undecided float64
+	for _, p := range append(on.nodes, sidecar) {
+		info, err := p.info()
+		if err != nil {
+			return err
+		}
+		undecided += numberOf(info, "failed_decisions_open")
+	}
+	slices.Sort(seen.trips)
+	t.add(row, "flood, 1,000 requests/s", m.Rate()/1000)
+	t.add(row, "quiet p99, ms", 1000*seen.trips[len(seen.trips)*99/100].Seconds())
+	t.add(row, "quiet, longest, ms", 1000*seen.trips[len(seen.trips)-1].Seconds())
+	t.add(row, "quiet, not denied", float64(seen.notDenied))
+	t.add(row, "answers by the failure mode", undecided)
+	return nil
+}
+
+// askSpent asks for a key that allows one request.
+func askSpent(do func(string, ...any) (any, error)) (denied bool, err error) {
+	reply, err := redis.Values(do("THROTTLE", "quiet", 1, "1/d"))
+	if err != nil {
+		return false, err
+	}
+	allowed, err := redis.Bool(reply[0], nil)
+	return !allowed, err
+}
+
+type quietResult struct {
+	trips     []time.Duration
+	notDenied int // allowed, or an error reply
+	err       error
+}
+
+// watchQuietly asks for the spent key 50 times a second until ctx ends. A request takes an idle connection or opens one,
+// as a client's pool does, so a slow reply delays no later request and hides none.
+func watchQuietly(ctx context.Context, p *process) (r quietResult) {
+	pool := redis.Pool{Dial: p.dial, MaxIdle: 64, MaxActive: 512, Wait: true}
+	defer pool.Close()
+	var (
+		requests sync.WaitGroup
+		mu       sync.Mutex
+	)
+	for more := true; more; more = wait(ctx, 20*time.Millisecond) == nil {
+		requests.Go(func() {
+			begun, c := time.Now(), pool.Get()
+			defer c.Close()
+			denied, err := askSpent(c.Do)
+			took := time.Since(begun)
+			mu.Lock()
+			defer mu.Unlock()
+			if r.trips = append(r.trips, took); !denied {
+				r.notDenied++
+			}
+			if !errors.As(err, new(redis.Error)) {
+				r.err = cmp.Or(r.err, err)
+			}
+		})
+	}
+	requests.Wait()
+	return r
+}
