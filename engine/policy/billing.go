@@ -154,3 +154,19 @@ func (o *Override) decodeWithDay(b []byte, p *Policy) (note []byte, ok bool) {
 	o.Zone, b = storedZone(b)
 	return b, b != nil
 }
+
+// ShiftOverride returns what Override.Append has written, with the end that it holds moved by at. Only the record of
+// an override with a billing day holds one.
+func ShiftOverride(record []byte, at func(int64) int64) []byte {
+	if len(record) < 2 || record[0] != overrideFormat2 {
+		return record
+	}
+	_, b := number(record[2:]) // the mark
+	_, b = number(b)           // the day
+	until, rest := number(b)
+	if rest == nil {
+		return record
+	}
+	head := record[: len(record)-len(b) : len(record)-len(b)]
+	return append(binary.AppendUvarint(head, uint64(at(until))), rest...)
+}

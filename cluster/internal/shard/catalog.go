@@ -94,6 +94,9 @@ func (co *Coordinator) pullCatalog(ctx context.Context, version uint64) error {
 	if c.Catalog.Version < version {
 		return rpc.ErrNoLeader // a former leader has responded
 	}
+	if err := co.shiftOverrides(ctx, c.Overrides); err != nil {
+		return rpc.Errorf("the catalog cannot be fetched: %v", err)
+	}
 	for _, edit := range co.catalogEdits(&had, &c) {
 		err := co.host.EditShard(ctx, func(s *state.Shard, next Entry) (*state.ShardEdit, error) {
 			if next.Term != term || s.Catalog.Version != had.Version { // another leader may have copied something newer
@@ -106,6 +109,27 @@ func (co *Coordinator) pullCatalog(ctx context.Context, version uint64) error {
 		}
 	}
 	return nil
+}
+
+// shiftOverrides moves the ends of overrides from the first shard's clock to this one's. A shard that is ahead would
+// otherwise drop the block of a network at once.
+func (co *Coordinator) shiftOverrides(ctx context.Context, parts state.Parts) (err error) {
+	if len(parts) == 0 {
+		return nil
+	}
+	var first preflight
+	before := co.host.LeaderNow()
+	if err := co.callLeader(ctx, store.FirstShard, opCheck, 0, &first); err != nil {
+		return err
+	}
+	after := co.host.LeaderNow()
+	if first.Time >= before-int64(maxSkew) && first.Time <= after+int64(maxSkew) {
+		return nil
+	}
+	for i := 0; i < len(parts) && err == nil; i++ {
+		parts[i], err = engine.ShiftChunk(nil, parts[i], first.Time, after)
+	}
+	return err
 }
 
 // catalogEdits divides a copy into entries. The version comes last, so an interrupted copy is repeated.

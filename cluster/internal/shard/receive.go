@@ -44,7 +44,7 @@ func (co *Coordinator) checkPreflight(need int64, fetch func(*preflight) error) 
 	if err := fetch(&f); err != nil {
 		return err
 	}
-	const advice = "synchronise the clocks, then restart the leader whose clock was wrong"
+	const advice = "synchronise the clocks, then do what stint status says on the leader whose clock was wrong"
 	switch behind, ahead := time.Duration(before-f.Time), time.Duration(f.Time-co.host.LeaderNow()); {
 	case behind > maxSkew:
 		return rpc.Errorf("its clock is %v behind, and %v is the most: %s", behind.Round(time.Millisecond), maxSkew, advice)

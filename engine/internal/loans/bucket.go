@@ -210,3 +210,12 @@ func (b *Bucket) CopyTo(dst limit.Object) {
 	*to = *b
 	to.loans = append(room, b.loans...)
 }
+
+// Shift moves the bucket and the ends of its loans to another clock.
+func (b *Bucket) Shift(bucket func(limit.Bucket) limit.Bucket, at func(int64) int64) {
+	b.used = bucket(b.used)
+	for i := range b.loans {
+		b.loans[i].Expiry = at(b.loans[i].Expiry)
+	}
+	slices.SortFunc(b.loans, compare) // ends before 1970 have become equal
+}

@@ -1,0 +1,112 @@
+package engine
+
+import (
+	"errors"
+	"time"
+
+	"github.com/stint-dev/stint/engine/data"
+	"github.com/stint-dev/stint/engine/internal/codec"
+	"github.com/stint-dev/stint/engine/internal/loans"
+	"github.com/stint-dev/stint/engine/limit"
+	"github.com/stint-dev/stint/engine/policy"
+)
+
+// ShiftChunk appends the changes of a chunk to dst for a keyspace with another clock: one that shows to when the
+// chunk's own shows from, both unix ns within 0 … limit.MaxTime. Each key keeps its usage and its remaining time. Fixed and
+// sliding windows are aligned to the clock, so their usage goes into the window that contains to. Keys that have expired
+// at from are deleted.
+//
+// The chunk must have whole values, as those of Dump and Frozen have. Other errors are those of VisitChunk.
+func ShiftChunk(dst, chunk []byte, from, to int64) ([]byte, error) {
+	s := shift{from, to}
+	err := VisitChunk(chunk, func(c *Change) error {
+		switch {
+		case c.Op == OpPatch:
+			return errors.New("a patch cannot be moved to another clock: use a backup of a running server")
+		case c.Op != OpPut:
+			dst = codec.AppendHead(dst, c.Op, c.DB, c.Key)
+		case c.Value.Expiry() <= from:
+			dst = AppendDelete(dst, c.DB, c.Key)
+		default:
+			s.value(c.DB, &c.Value)
+			dst = codec.AppendPut(dst, c.DB, c.Key, &c.Value)
+		}
+		return nil
+	})
+	return dst, err
+}
+
+// shift moves instants from one clock to another.
+type shift struct{ from, to int64 }
+
+func (s shift) at(t int64) int64 { return shifted(t, s.to-s.from) }
+
+// value moves a value that has not expired.
+func (s shift) value(db uint8, v *limit.Value) {
+	if v.Ban > s.from {
+		v.Ban = s.at(v.Ban)
+	} else {
+		v.Ban = 0
+	}
+	switch v.Kind {
+	case limit.KindBucket, limit.KindLeak:
+		v.SetBucket(s.bucket(v.Bucket()))
+	case limit.KindFixed, limit.KindSliding:
+		r := v.Look(s.from)
+		used, start := min(r.Limit-r.Remaining, 2*limit.MaxUnits), s.to-s.to%v.Limit.C
+		switch {
+		case used == 0:
+			v.W = [3]int64{}
+		case v.Kind == limit.KindFixed:
+			v.SetFixed(limit.Fixed{Start: start, Count: used})
+		default:
+			v.SetSliding(limit.Sliding{Start: start, Cur: used})
+		}
+	case limit.KindCalendar:
+		if v.Limit.C <= s.from {
+			v.W[0] = 0
+		}
+		// The next decision aligns it with the calendar again.
+		const second = int64(time.Second)
+		v.Limit.B, v.Limit.C = s.at(v.Limit.B)/second*second, (max(s.at(v.Limit.C), 1)+second-1)/second*second
+	case limit.KindNumber:
+		v.W[0] = s.at(v.W[0])
+	case limit.KindLog:
+		old, moved := v.Log(), new(limit.Log)
+		for i := range old.Len() {
+			if at, cost := old.At(i); at+v.Limit.C > s.from {
+				moved.Apply(limit.LogChange{At: s.at(at), Cost: cost})
+			}
+		}
+		v.Object = moved
+	case limit.KindLeases:
+		old, moved := v.Leases(), new(limit.Leases)
+		for i := range old.Len() {
+			if l := old.At(i); l.Expiry > s.from {
+				moved.Apply(limit.LeaseChange{Now: s.to, ID: []byte(l.ID), Cost: l.Cost, Expiry: s.at(l.Expiry)})
+			}
+		}
+		v.Object = moved
+	case limit.KindLoans:
+		v.Object.(*loans.Bucket).Shift(s.bucket, s.at)
+	case limit.KindData:
+		o := v.Object.(*data.Object)
+		until := s.at(o.Until(v.Limit))
+		change := data.AppendLife(nil, until)
+		if db == codec.Overrides && o.Type() == data.String {
+			var record data.Value
+			o.Open(&record)
+			record.SetText(policy.ShiftOverride(record.Text(), s.at))
+			change = data.AppendWhole(nil, &record, until)
+		}
+		o.Change(&limit.Change{Data: change})
+	}
+}
+
+// bucket keeps one that is full by now too, because the tokens of an expired loan refill from an earlier time on.
+func (s shift) bucket(b limit.Bucket) limit.Bucket {
+	if b.FullAt == 0 || s.at(b.FullAt) == 0 {
+		return limit.Bucket{}
+	}
+	return limit.Bucket{FullAt: s.at(b.FullAt), Rem: b.Rem}
+}
