@@ -194,3 +194,9 @@ func WriteImport(w io.Writer, latest int64, changes func(write func([]byte) erro
 func WriteRestored(w io.Writer, backup io.ReadSeeker, shard int) error {
 	return state.WriteRestored(w, backup, shard)
 }
+
+// WriteRewound turns a backup, with or without shards, into an ImportFile whose time is not ahead of now, unix ns. The
+// keys keep their usage and their remaining times: see engine.ShiftChunk. shard is that of WriteRestored.
+func WriteRewound(w io.Writer, backup io.ReadSeeker, shard int, now int64) error {
+	return state.WriteRewound(w, backup, shard, now)
+}

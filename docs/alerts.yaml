@@ -137,12 +137,12 @@ groups:
           description: "At the limit, connections are rejected. CLIENT LIST shows their sources; CONFIG SET maxclients raises it."
 
       - alert: StintClockAhead
-        expr: stint_clock_ahead_seconds > 5
+        expr: abs(stint_clock_ahead_seconds) > 5
         for: 1m
         labels: {severity: ticket}
         annotations:
-          summary: "the clock of {{ $labels.instance }} stepped back by {{ $value | humanizeDuration }}"
-          description: "Limits and wait times are unaffected, but windows end later by the wall clock. Check NTP."
+          summary: "the time of decisions on {{ $labels.instance }} is {{ $value | humanizeDuration }} off the wall clock"
+          description: "Check NTP. If the wall clock is right, stint status says how to remove the offset."
 
       - alert: StintPanic
         expr: increase(stint_connections_closed_total{reason="panic"}[15m]) > 0

@@ -11,6 +11,7 @@ import (
 	"time"
 
 	"github.com/stint-dev/stint/engine"
+	"github.com/stint-dev/stint/engine/limit"
 )
 
 // BackupInfo says what a backup holds.
@@ -33,7 +34,12 @@ func Backup(source, dest string) (BackupInfo, error) {
 	return info, forTool(err)
 }
 
-func backup(source, dest string, disk durable) (info BackupInfo, err error) {
+func backup(source, dest string, disk durable) (BackupInfo, error) {
+	return backupUntil(source, dest, disk, limit.MaxTime)
+}
+
+// backupUntil rewinds a state that is later than now, unix ns.
+func backupUntil(source, dest string, disk durable, now int64) (info BackupInfo, err error) {
 	path, err := stateFile(source)
 	if err != nil {
 		return info, err
@@ -53,6 +59,11 @@ func backup(source, dest string, disk durable) (info BackupInfo, err error) {
 	defer r.Close()
 	if err := r.merge(); err != nil {
 		return info, err
+	}
+	if r.Latest() > now {
+		if err := r.rewind(now); err != nil {
+			return info, err
+		}
 	}
 	if r.merged != nil {
 		return r.backupMerged(dest, disk)

@@ -46,7 +46,7 @@ func (m metrics) keys(s *introspect.Server) {
 	if s.ClockAhead != nil {
 		ahead = s.ClockAhead()
 	}
-	m.gauge("clock_ahead_seconds", "How far the wall clock was set back. Decisions do not follow it until it has caught up.", ahead)
+	m.gauge("clock_ahead_seconds", "How far the time of decisions is ahead of the wall clock, in a cluster that of a majority. Negative: it is behind.", ahead)
 }
 
 // loans sends nothing for a policy that has had no loan on this node. Borrows alone is none: it also counts clients that

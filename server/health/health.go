@@ -133,8 +133,15 @@ func (j *judge) files() {
 }
 
 func (j *judge) clocks() {
-	if ahead := j.Span("clock_ahead_ms", time.Millisecond); ahead > aheadLimit {
-		j.warn("clock", "The wall clock was set back", "it is %s behind the time of decisions: check the time service of this machine", ahead)
+	cure := "take a backup and restore it with stint restore --reset-clock, which keeps all data"
+	if j.Info["upstream_up"] != "" {
+		cure = "restart this sidecar"
+	}
+	switch ahead := j.Span("clock_ahead_ms", time.Millisecond); {
+	case ahead > aheadLimit:
+		j.warn("clock", "The wall clock was set back", "it is %s behind the time of decisions, so fixed windows are out of step with it. If it is wrong, set it. If it is right, %s", ahead, cure)
+	case ahead < -aheadLimit:
+		j.warn("clock", "The wall clock was set forward", "it is %s ahead of the time of decisions, so calendar quotas renew late. If it is wrong, set it. If it is right, restart this leader: limits then refill as if that time had passed", -ahead)
 	}
 	if ms := j.Number("raft_clock_refused_ms"); ms > 0 {
 		j.warn("clock", "The wall clock of this node is wrong", "it is %d ms ahead of the cluster, which ignores it: set the clock", ms)

@@ -42,6 +42,8 @@ func TestProblemsAreFoundAtTheirBounds(t *testing.T) {
 		{map[string]string{"reload_failing": "rules,tls-cert"}, "reloadreload"},
 		{map[string]string{"clock_ahead_ms": "5000"}, ""},
 		{map[string]string{"clock_ahead_ms": "5001"}, "clock"},
+		{map[string]string{"clock_ahead_ms": "-5000"}, ""},
+		{map[string]string{"clock_ahead_ms": "-5001"}, "clock"},
 		{map[string]string{"tls_certificate_valid_until": "1894708800"}, ""}, // 14 days
 		{map[string]string{"tls_certificate_valid_until": "1894708799"}, "certificate"},
 		{map[string]string{"tls_certificate_valid_until": "1893499200"}, "certificate"},

@@ -239,12 +239,17 @@ func checkSet(r *bufio.Reader) (m manifest, c *census, all BackupInfo, err error
 // WriteRestored turns the backup of a set of shards into a state that a new cluster can begin with: that of the
 // shard with this ID, or with 0 that of one cluster with the keys of all. Either has the first shard's catalog.
 func WriteRestored(w io.Writer, backup io.ReadSeeker, id int) error {
+	return writeRestored(w, backup, id, limit.MaxTime)
+}
+
+// writeRestored also moves the times of shards back that are later than now: see WriteRewound.
+func writeRestored(w io.Writer, backup io.ReadSeeker, id int, now int64) error {
 	r := bufio.NewReaderSize(backup, readAhead)
 	m, c, _, err := checkSet(r)
 	if err != nil {
 		return err
 	}
-	h := head{Latest: c.latest, Encoding: c.level, Scripts: c.first.Scripts}
+	h := head{Latest: min(c.latest, now), Encoding: c.level, Scripts: c.first.Scripts}
 	if id != 0 {
 		if !slices.Contains(c.ids, id) {
 			return fmt.Errorf("the backup has no shard %d, only %v", id, c.ids)
@@ -271,7 +276,7 @@ func WriteRestored(w io.Writer, backup io.ReadSeeker, id int) error {
 				if kept, err = engine.FilterChunk(kept[:0], chunk, keep); err != nil {
 					return err
 				}
-				failed = write(kept)
+				failed = s.writeRewound(write, kept, now)
 				return failed
 			})
 		})

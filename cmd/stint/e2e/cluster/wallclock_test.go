@@ -7,6 +7,7 @@ import (
 
 	"github.com/stint-dev/stint/cmd/stint/e2e/internal/harness"
 	"github.com/stint-dev/stint/server/embedded"
+	"github.com/stint-dev/stint/server/health"
 )
 
 // clockCheck is long enough for every node to have compared its clock with the others'.
@@ -125,22 +126,95 @@ func TestOneWrongClockDoesNotMoveAbsoluteTimes(t *testing.T) {
 	}
 }
 
+// startShardsOneAhead starts two shards of one node, of which one has adopted a wrong clock at a restart.
+func startShardsOneAhead(c *harness.Cluster, ahead int) (nodes harness.Group) {
+	first, second := c.AddGroup("a", 1), c.AddGroup("b", 1)
+	first.Start()
+	second.Start()
+	first.AddShard(second)
+	c.Eventually("the slots have moved", func() bool {
+		reply, _ := first[0].Do(rebalance.command()...)
+		return harness.Fields(reply)["done"] == int64(1)
+	})
+	nodes = append(first, second...)
+	nodes[ahead].Stop()
+	<-time.After(10 * time.Second)
+	startAhead(nodes[ahead:ahead+1], 8*time.Hour)
+	return nodes
+}
+
+// keyOfEachShard are in the slots 15495 and 3300.
+var keyOfEachShard = []string{"a", "b"}
+
 func TestAbsoluteTimesFollowTheWallClockInEachShard(t *testing.T) {
 	harness.Simulate(t, func(t *testing.T, c *harness.Cluster) {
-		first, second := c.AddGroup("a", 1), c.AddGroup("b", 1)
-		first.Start()
-		second.Start()
-		first.AddShard(second)
-		first[0].Must("SHARDS", "REBALANCE")
-		c.Eventually("the slots have moved", func() bool { return second[0].Info("INFO").Int("shard_moved_slots")+first[0].Info("INFO").Int("shard_moved_slots") >= 8192 && first[0].Info("INFO").Int("shard_rebalancing") == 0 })
-		// The second shard adopts a wrong clock at a restart.
-		second[0].Stop()
-		<-time.After(10 * time.Second)
-		startAhead(second, 8*time.Hour)
-		for _, key := range []string{"a", "b"} { // slots 15495 and 3300
-			wantWallClock(t, "for key "+key, first[0], key)
-			wantWallClock(t, "for key "+key, second[0], key)
+		for _, n := range startShardsOneAhead(c, 1) {
+			for _, key := range keyOfEachShard {
+				wantWallClock(t, "for key "+key, n, key)
+			}
 		}
+	})
+}
+
+func TestTheBlockOfANetworkLastsAsLongInAShardWithAnotherClock(t *testing.T) {
+	for ahead := range 2 {
+		t.Run(strconv.Itoa(ahead), func(t *testing.T) {
+			harness.Simulate(t, func(t *testing.T, c *harness.Cluster) {
+				n := startShardsOneAhead(c, ahead)[0]
+				n.Must("POLICY", "SET", "p", "5", "5/s")
+				n.Must("OVERRIDE", "SET", "p", "10.0.0.0/8", "BLOCK", "FOR", "1h")
+				for _, key := range keyOfEachShard {
+					got := n.Must("LIMIT", "p", "{"+key+"}", "FROM", "10.1.2.3").([]any)
+					if wait := time.Duration(got[3].(int64)) * time.Millisecond; got[5] != "blocked" || (time.Hour-wait).Abs() > 2*time.Second {
+						t.Errorf("key %s: %v, want a block of an hour", key, got)
+					}
+				}
+			})
+		})
+	}
+}
+
+// clockProblem returns what stint status says of a node's clock.
+func clockProblem(n *harness.Node) string {
+	for _, p := range health.Judge(health.Info(n.Info("INFO"))) {
+		if p.Name == "clock" {
+			return p.Title
+		}
+	}
+	return ""
+}
+
+func TestAnOffsetOfAClusterIsAProblemWhileItLasts(t *testing.T) {
+	harness.Simulate(t, func(t *testing.T, c *harness.Cluster) {
+		g := c.AddGroup("n", 3)
+		want := func(when, title string, nodes ...*harness.Node) {
+			t.Helper()
+			<-time.After(clockCheck)
+			for _, n := range nodes {
+				if got := clockProblem(n); got != title {
+					t.Errorf("%s, %s says %q, want %q", when, n.Name, got, title)
+				}
+			}
+		}
+		g.Start()
+		leader := g.AwaitLeader()
+		stepClocks(g, -time.Hour)
+		want("after a step back", "The wall clock was set back", g...)
+		stepClocks(g, time.Hour)
+		want("after it was undone", "", g...)
+		stepClocks(g, time.Hour)
+		want("after a step forward", "The wall clock was set forward", leader)
+		leader.Must("SET", "k", "1")
+		leader.Stop()
+		leader.Start()
+		want("after a restart of the leader", "", g...)
+
+		wrong := g.Without(g.AwaitLeader())[0]
+		wrong.Clock.Step(time.Hour)
+		g[0].Must("RAFT", "TRANSFER", wrong.Name)
+		want("with one clock ahead", "The wall clock of this node is wrong", wrong)
+		wrong.Clock.Step(-time.Hour)
+		want("after that was set", "", g...)
 	})
 }
 

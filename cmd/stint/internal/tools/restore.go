@@ -12,6 +12,7 @@ import (
 	"time"
 
 	"github.com/stint-dev/stint/cluster"
+	"github.com/stint-dev/stint/engine/limit"
 	"github.com/stint-dev/stint/persist"
 )
 
@@ -21,6 +22,8 @@ type restoreCommand struct {
 	Dir  string `help:"Directory to create for the server. It must hold no state." default:"./stint-data" placeholder:"DIR"`
 
 	Shard *int `help:"Restore only the shard with this ID, for the node that bootstraps it. Without it, all shards are merged into one state." placeholder:"ID"`
+
+	ResetClock bool `help:"If the backup's clock is ahead of this machine's, set it back. Every key keeps its usage and its remaining time. This machine's clock must be right."`
 }
 
 func (c *restoreCommand) run(w io.Writer) error {
@@ -58,18 +61,22 @@ func (c *restoreCommand) run(w io.Writer) error {
 		return fmt.Errorf("open the backup: %w", err)
 	}
 	defer in.Close()
+	latest := int64(limit.MaxTime) // that the restored state may have
+	if c.ResetClock {
+		latest = max(time.Now().UnixNano(), 0)
+	}
 	if backup == nil {
 		// The copy of a single node's state file.
 		if err := lock.Release(); err != nil {
 			return err
 		}
-		info, err := persist.Backup(c.File, filepath.Join(c.Dir, persist.FileName))
+		info, err := persist.BackupRewound(c.File, filepath.Join(c.Dir, persist.FileName), latest)
 		if err != nil {
 			return err
 		}
 		_, err = fmt.Fprintf(w, "restored %s into %s: %d changes, last flush %s; start the server with --dir %s, and with --durability strict to begin a cluster of it\n",
 			c.File, c.Dir, info.Changes, info.Saved.UTC().Format(time.RFC3339), c.Dir)
-		return errors.Join(err, warnOfJournal(w, info))
+		return errors.Join(err, warnOfJournal(w, info), c.tellOfClock(w, info.Latest, latest))
 	}
 	dest := filepath.Join(c.Dir, cluster.ImportFile)
 	out, err := os.CreateTemp(c.Dir, cluster.ImportFile+".*.new")
@@ -78,9 +85,12 @@ func (c *restoreCommand) run(w io.Writer) error {
 	}
 	defer os.Remove(out.Name())
 	defer out.Close()
-	if backup.Set != nil {
+	switch {
+	case c.ResetClock:
+		err = cluster.WriteRewound(out, in, shard, latest)
+	case backup.Set != nil:
 		err = cluster.WriteRestored(out, in, shard)
-	} else {
+	default:
 		_, err = io.Copy(out, in)
 	}
 	if err != nil {
@@ -100,8 +110,24 @@ func (c *restoreCommand) run(w io.Writer) error {
 	}
 	_, err = fmt.Fprintf(w, "restored %s into %s: %d keys, latest decision %s; %s\n",
 		what, c.Dir, info.Keys, time.Unix(0, info.Latest).UTC().Format(time.RFC3339), next)
+	return errors.Join(err, c.tellOfClock(w, info.Latest, latest))
+}
+
+// tellOfClock says whether the clock of the restored state was set back to reset, or is still ahead. Both are unix ns.
+func (c *restoreCommand) tellOfClock(w io.Writer, restored, reset int64) (err error) {
+	switch ahead := time.Until(time.Unix(0, restored)); {
+	case c.ResetClock && restored == reset:
+		_, err = fmt.Fprintln(w, "the clock was set back to that of this machine")
+	case c.ResetClock:
+		_, err = fmt.Fprintln(w, "the clock of the backup is not ahead, so it is unchanged")
+	case ahead > clockNotice:
+		_, err = fmt.Fprintf(w, "warning: the clock of the backup is %s ahead of this machine's, and stays so. If this machine's is right, restore with --reset-clock\n", ahead.Round(time.Second))
+	}
 	return err
 }
+
+// clockNotice is how far a backup may be ahead without a warning, as in stint status.
+const clockNotice = 5 * time.Second
 
 // shardOf returns the shard to take out of a backup, which is nil for a single server; 0: all.
 func (c *restoreCommand) shardOf(backup *cluster.BackupInfo) (int, error) {
