@@ -73,7 +73,7 @@ func (g *Group) skipTo(c *leaderClock, latest int64) {
 	c.mu.Lock()
 	c.anchor += skip
 	c.mu.Unlock()
-	g.cfg.Keyspace.SetAhead(g.cfg.Keyspace.Ahead() + time.Duration(skip))
+	g.cfg.Keyspace.SetAhead(g.cfg.Keyspace.Ahead() + skip)
 }
 
 // Now returns the time of decisions, unix ns, without asking other nodes. It is not ahead of the leader's by

@@ -88,7 +88,7 @@ func (g *Group) measureWall(config raft.Configuration, samples []sample, c *lead
 	}
 	wall := majorityWall(samples, quorum, now)
 	w.own.Store(int64(wall.offset(now.UnixNano(), time.Duration(w.own.Load()))))
-	ahead := wall.offset(expected, g.cfg.Keyspace.Ahead())
+	ahead := wall.offset(expected, time.Duration(g.cfg.Keyspace.Ahead()))
 	if c == nil {
 		// The log says only how late it is at least, so a follower cannot tell that the time of decisions is behind.
 		ahead = max(ahead, 0)
@@ -96,7 +96,7 @@ func (g *Group) measureWall(config raft.Configuration, samples []sample, c *lead
 	if g.frozen.Load() != runs {
 		ahead = 0
 	}
-	g.cfg.Keyspace.SetAhead(ahead)
+	g.cfg.Keyspace.SetAhead(int64(ahead.Round(time.Millisecond)))
 	if now.UnixNano() <= expected+int64(skewTolerance) {
 		g.skew.Store(0) // the clock that was refused has been set
 	}

@@ -2,7 +2,6 @@ package engine
 
 import (
 	"errors"
-	"time"
 
 	"github.com/stint-dev/stint/engine/data"
 	"github.com/stint-dev/stint/engine/internal/codec"
@@ -67,8 +66,7 @@ func (s shift) value(db uint8, v *limit.Value) {
 			v.W[0] = 0
 		}
 		// The next decision aligns it with the calendar again.
-		const second = int64(time.Second)
-		v.Limit.B, v.Limit.C = s.at(v.Limit.B)/second*second, (max(s.at(v.Limit.C), 1)+second-1)/second*second
+		v.Limit.B, v.Limit.C = s.at(v.Limit.B)/secondNs*secondNs, (max(s.at(v.Limit.C), 1)+secondNs-1)/secondNs*secondNs
 	case limit.KindNumber:
 		v.W[0] = s.at(v.W[0])
 	case limit.KindLog:

@@ -2,7 +2,6 @@ package engine
 
 import (
 	"math"
-	"time"
 
 	"github.com/stint-dev/stint/engine/limit"
 	"github.com/stint-dev/stint/engine/policy"
@@ -11,15 +10,21 @@ import (
 // The time of decisions never runs backwards, so it stays ahead of a wall clock that was set back. All stored times
 // are times of decisions. This file converts between them and the unix times that clients send and expect.
 
-// SetAhead says how far the time of decisions is ahead of the wall clock, or behind it if d is negative. It counts in
+const (
+	millisecondNs = 1_000_000
+	secondNs      = 1000 * millisecondNs
+	minuteNs      = 60 * secondNs
+)
+
+// SetAhead says how far the time of decisions is ahead of the wall clock, or behind it if ns is negative. It counts in
 // whole ms, for transactions that begin afterwards. It is not saved. Do not pass on the noise of a measurement: a unix
-// time is read back as it was written only while d stays the same.
-func (ks *Keyspace) SetAhead(d time.Duration) {
-	ks.ahead.Store(int64(min(max(d, -time.Duration(limit.MaxTime)), time.Duration(limit.MaxTime)).Round(time.Millisecond)))
+// time is read back as it was written only while the offset stays the same.
+func (ks *Keyspace) SetAhead(ns int64) {
+	ks.ahead.Store(min(max(ns, -limit.MaxTime), limit.MaxTime) / millisecondNs * millisecondNs)
 }
 
-// Ahead returns what SetAhead has set, at first 0.
-func (ks *Keyspace) Ahead() time.Duration { return time.Duration(ks.ahead.Load()) }
+// Ahead returns what SetAhead has set, ns; at first 0.
+func (ks *Keyspace) Ahead() int64 { return ks.ahead.Load() }
 
 // Wall converts a time of decisions to the wall clock, both unix ns and not below 0. Forever stays as it is.
 func (tx *Tx) Wall(t int64) int64 { return shifted(t, -tx.ahead) }
@@ -28,7 +33,7 @@ func (tx *Tx) Wall(t int64) int64 { return shifted(t, -tx.ahead) }
 func (tx *Tx) FromWall(t int64) int64 { return shifted(t, tx.ahead) }
 
 // lastEnd is the latest end of a Redis value with a TTL, unix ns.
-const lastEnd = (math.MaxInt64/1_000_000 - 1) * 1_000_000
+const lastEnd = (math.MaxInt64/millisecondNs - 1) * millisecondNs
 
 func shifted(t, by int64) int64 {
 	switch {
@@ -42,15 +47,14 @@ func shifted(t, by int64) int64 {
 
 // wallMinute converts the start of a minute to that of the nearest minute on the wall clock.
 func (tx *Tx) wallMinute(t int64) int64 {
-	return int64(time.Duration(tx.Wall(t)).Round(time.Minute))
+	return (tx.Wall(t) + minuteNs/2) / minuteNs * minuteNs
 }
 
 // calendarShift is how much later calendar windows are in the time of decisions than on the wall clock, ns. Windows are
 // stored in whole seconds, and rounding up keeps them from ending early. They do not follow a wall clock that is ahead,
 // because a step forward would then renew a cluster's quotas.
 func (tx *Tx) calendarShift() int64 {
-	const second = int64(time.Second)
-	return min(max(tx.ahead, 0)+second-1, tx.now) / second * second
+	return min(max(tx.ahead, 0)+secondNs-1, tx.now) / secondNs * secondNs
 }
 
 // calendarAt returns the window of a calendar policy that contains t, both in the time of decisions.
@@ -71,7 +75,7 @@ func (tx *Tx) calendarUnder(p *policy.Policy) (l limit.CalendarLimit, same bool)
 	old := limit.CalendarLimitOf(tx.v.Limit)
 	length := old.End - old.Start
 	// Days have 23 to 25 hours and months 28 to 31 days. A greater difference is an edit of the period.
-	samePeriod := time.Duration(l.End-l.Start-length).Abs() <= time.Duration(length/8)
+	samePeriod := max(l.End-l.Start, length)-min(l.End-l.Start, length) <= length/8
 	switch {
 	case tx.v.Kind != limit.KindCalendar || tx.v.W[0] == 0 || tx.now >= old.End || old.End == l.End || !samePeriod:
 		return l, false

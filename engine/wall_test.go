@@ -38,7 +38,7 @@ func (h *wallHost) setPeriod(period string) {
 	h.quota = engine.NewPolicy(policy.Policy{Name: "q", Kind: limit.KindCalendar, Limit: limit.Params{A: 1, C: int64(length)}, Scale: 100})
 }
 
-func (h *wallHost) wall() time.Time { return h.now.Add(-h.ks.Ahead()) }
+func (h *wallHost) wall() time.Time { return h.now.Add(-time.Duration(h.ks.Ahead())) }
 
 func (h *wallHost) take() engine.Decision {
 	tx := h.ks.Begin(h.now.UnixNano())
@@ -88,7 +88,7 @@ func TestACalendarQuotaRenewsByTheWallClock(t *testing.T) {
 		t.Run(c.name, func(t *testing.T) {
 			h := newWallHost(t, c.spentAt, c.period)
 			h.take()
-			h.ks.SetAhead(c.back)
+			h.ks.SetAhead(int64(c.back))
 			h.wantRenewals(c.renewals...)
 		})
 	}
@@ -101,7 +101,7 @@ func TestAChangingOffsetDoesNotRenewACalendarQuota(t *testing.T) {
 		h.take()
 		for i := range 10 {
 			h.now = h.now.Add(time.Minute)
-			if h.ks.SetAhead(back * time.Duration((i+1)%2)); h.take().Allowed > 0 {
+			if h.ks.SetAhead(int64(back * time.Duration((i+1)%2))); h.take().Allowed > 0 {
 				t.Fatalf("an offset of %v has renewed the quota at change %d", back, i)
 			}
 		}
@@ -113,16 +113,16 @@ func TestASmallerOffsetDoesNotDelayACalendarQuota(t *testing.T) {
 	for _, back := range []time.Duration{8 * time.Hour, 365 * oneDay} {
 		h := newWallHost(t, "2030-03-10 15:00:00", "day")
 		h.now = h.now.Add(back)
-		h.ks.SetAhead(back)
+		h.ks.SetAhead(int64(back))
 		h.take()
-		h.ks.SetAhead(back - 10*time.Minute)
+		h.ks.SetAhead(int64(back - 10*time.Minute))
 		h.wantRenewals("2030-03-11 00:00:00", "2030-03-12 00:00:00")
 	}
 }
 
 func TestAShorterPeriodAppliesWhileTheClockIsAhead(t *testing.T) {
 	h := newWallHost(t, "2030-03-10 18:00:00", "month")
-	h.ks.SetAhead(8 * time.Hour)
+	h.ks.SetAhead(int64(8 * time.Hour))
 	h.take()
 	h.setPeriod("day")
 	h.wantRenewals("2030-03-11 00:00:00")
@@ -132,7 +132,7 @@ func TestUnixTimesStayInRange(t *testing.T) {
 	h := newWallHost(t, "2030-03-10 18:00:00", "day")
 	last := data.End(1 << 62)
 	for _, ahead := range []time.Duration{time.Hour, -time.Hour, 1<<63 - 1, -1 << 63} {
-		h.ks.SetAhead(ahead)
+		h.ks.SetAhead(int64(ahead))
 		tx := h.ks.Begin(0)
 		for _, convert := range []func(int64) int64{tx.Wall, tx.FromWall} {
 			if first, end, never := convert(0), convert(last), convert(engine.Forever); first < 0 || end <= first || end > last || never != engine.Forever {

@@ -190,7 +190,8 @@ func New(cfg Config) (*Server, error) {
 	if cfg.Cluster != nil {
 		s.info.Clock, s.info.ClockAhead, s.info.AskNodes = nil, nil, cfg.Cluster.AskNodes
 		if g, ok := cfg.Cluster.(interface{ Wall() int64 }); ok {
-			s.info.Clock, s.info.ClockAhead = func() int64 { return g.Wall() + int64(cfg.Keyspace.Ahead()) }, cfg.Keyspace.Ahead
+			s.info.Clock = func() int64 { return g.Wall() + cfg.Keyspace.Ahead() }
+			s.info.ClockAhead = func() time.Duration { return time.Duration(cfg.Keyspace.Ahead()) }
 		}
 		s.info.Keyspace = func() engine.Stats { return cfg.Keyspace.Stats(cfg.Keyspace.Latest()) }
 	}

@@ -78,7 +78,7 @@ func (c *Clock) measure() {
 	ahead = int64(time.Duration(ahead).Round(time.Millisecond))
 	c.ahead.Store(ahead)
 	if c.keyspace != nil {
-		c.keyspace.SetAhead(time.Duration(ahead))
+		c.keyspace.SetAhead(ahead)
 	}
 }
 
