@@ -34,6 +34,23 @@ groups:
           summary: "{{ $labels.instance }} has used failure mode {{ $labels.mode }}"
           description: "{{ $value | humanize }} decisions in 10 minutes fell back to it. A failover causes some; otherwise check the log."
 
+      - alert: StintUpstreamDegraded
+        expr: stint_upstream_degraded == 1
+        for: 1m
+        labels: {severity: page}
+        annotations:
+          summary: "The upstream of {{ $labels.instance }} leaves some limits undecided"
+          description: "It lacks memory, a policy or a shard, so failure modes answer for those limits. stint status at the sidecar names the cause."
+
+      # StintAccessDenied and StintFailModeActive cover the other causes.
+      - alert: StintChecksFailing
+        expr: rate(stint_check_errors_total{cause!~"denied|unavailable"}[2m]) > 0
+        for: 5m
+        labels: {severity: ticket}
+        annotations:
+          summary: "checks at {{ $labels.instance }} keep getting errors: {{ $labels.cause }}"
+          description: "A caller that fails open does not limit those requests. The warning with check_error={{ $labels.cause }} in the log names the client and the fix."
+
       - alert: StintPoliciesFailing
         expr: stint_policies_failing == 1
         for: 1m

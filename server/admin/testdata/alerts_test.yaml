@@ -25,6 +25,32 @@ tests:
         exp_samples: [{labels: '{alertname="StintFailModeActive", severity="page"}', value: 1}]
       - {expr: 'count by (alertname, severity) (ALERTS{alertstate="firing"})', eval_time: 7m}
 
+  - name: a degraded upstream pages if it lasts, and until it recovers
+    interval: 1m
+    input_series:
+      - {series: 'stint_upstream_degraded{instance="a"}', values: 0 1 0 0 1 1 1 0 0}
+    promql_expr_test:
+      - {expr: 'count by (alertname, severity) (ALERTS{alertstate="firing"})', eval_time: 1m}
+      - {expr: 'count by (alertname, severity) (ALERTS{alertstate="firing"})', eval_time: 2m}
+      - expr: count by (alertname, severity) (ALERTS{alertstate="firing"})
+        eval_time: 6m
+        exp_samples: [{labels: '{alertname="StintUpstreamDegraded", severity="page"}', value: 1}]
+      - {expr: 'count by (alertname, severity) (ALERTS{alertstate="firing"})', eval_time: 7m}
+
+  - name: lasting errors of checks alert, unlike a typo or a cause that has its own alert
+    interval: 1m
+    input_series:
+      - {series: 'stint_check_errors_total{instance="a", cause="invalid_key"}', values: 0+1x8 8x5}
+      - {series: 'stint_check_errors_total{instance="a", cause="invalid"}', values: 0 1x12}
+      - {series: 'stint_check_errors_total{instance="a", cause="denied"}', values: 0+1x13}
+      - {series: 'stint_check_errors_total{instance="a", cause="unavailable"}', values: 0+1x13}
+    promql_expr_test:
+      - {expr: 'count by (alertname, cause) (ALERTS{alertstate="firing"})', eval_time: 3m}
+      - expr: count by (alertname, cause) (ALERTS{alertstate="firing"})
+        eval_time: 7m
+        exp_samples: [{labels: '{alertname="StintChecksFailing", cause="invalid_key"}', value: 1}]
+      - {expr: 'count by (alertname, cause) (ALERTS{alertstate="firing"})', eval_time: 12m}
+
   - name: rules that combine series match their labels
     interval: 1m
     input_series:
