@@ -15,8 +15,11 @@ import (
 // no place for it. Their steps interleave, so a step must not rely on the state that the one before has left.
 var actions = []func(*scheduler) bool{
 	crash, crash, crashAll, restart, powerLoss, isolate, isolate, breakLink, breakLink, slowNetwork, depose, stepClock,
-	reload, override, block, block, transfer, snapshot, replaceNode, removeNode, moveSlots, moveSlots, moveSlots,
+	reload, override, block, block, transfer, snapshot, replaceNode, removeNode, moveSlots, moveSlots, moveSlots, flood,
 }
+
+// harmless are the actions during which every request can be decided.
+var harmless = []func(*scheduler) bool{flood, flood, stepClock, reload, override, block, transfer, snapshot}
 
 // target is a node that is chosen when it is first needed, so that a plan can name a leader.
 type target struct {
@@ -169,6 +172,24 @@ func slowNetwork(s *scheduler) bool {
 	return true
 }
 
+// flood sends a node more than its shard can commit within the time for a decision. Virtual time stands still while a
+// node computes, so it takes a slow network and long keys.
+func flood(s *scheduler) bool {
+	if s.calm && s.once["transfer"] || !s.first("flood") {
+		return false
+	}
+	t := s.anyNode()
+	s.then(0, func(s *system) {
+		for _, g := range s.shards {
+			for _, n := range g {
+				s.setFaults(n, g.Names(), testnet.Fault{Delay: 30 * time.Millisecond})
+			}
+		}
+		s.operators.Go(func() { s.flood(t.in(s)) })
+	}, "flood %v, on a slow network", t)
+	return true
+}
+
 // depose has the followers replace a leader that still believes that it leads, and then lets it hear their old
 // responses while it has a read to answer.
 func depose(s *scheduler) bool {
@@ -245,9 +266,10 @@ func block(s *scheduler) bool {
 
 func transfer(s *scheduler) bool {
 	via := s.replica()
-	if via == nil {
+	if via == nil || s.calm && s.once["flood"] { // on its slow network, an election may outlast the time for a decision
 		return false
 	}
+	s.once["transfer"] = true
 	command := []string{"RAFT", "TRANSFER"}
 	if s.oneIn(2) {
 		command = append(command, fmt.Sprint(prefix(via.shard), 1+s.IntN(s.shards[via.shard])))

@@ -69,6 +69,7 @@ func (r *request) String() string {
 type history struct {
 	start   time.Time
 	sharded bool
+	calm    bool
 	last    atomic.Int64 // that now has returned
 
 	mu         sync.Mutex
@@ -90,7 +91,7 @@ type blocking struct{ sent, acknowledged, lifted time.Duration }
 const never = time.Duration(math.MaxInt64 / 2)
 
 func newHistory(p *plan) *history {
-	return &history{start: time.Now(), sharded: p.sharded(), requests: map[key][]*request{}, permits: map[string][]permit{}, blocks: map[key]*blocking{}}
+	return &history{start: time.Now(), sharded: p.sharded(), calm: p.calm, requests: map[key][]*request{}, permits: map[string][]permit{}, blocks: map[key]*blocking{}}
 }
 
 // now never returns the same time twice, so it also orders what happens at one instant of virtual time.

@@ -21,6 +21,8 @@ const (
 	unblocked  invariant = "a blocked key passes without a failure mode"
 	misjudged  invariant = "a request is denied without a cause"
 	silent     invariant = "a failure mode allows, and the node does not show it"
+	needless   invariant = "a request is not decided although nothing has failed"
+	diverged   invariant = "healthy nodes have different states"
 	backwards  invariant = "the time of a key runs backwards"
 	unexpected invariant = "a valid request gets an error that is no outage"
 	outdated   invariant = "an edit of a limit is lost"
@@ -99,6 +101,8 @@ func (h *history) judge(k key, r *request) (broken invariant, why string) {
 		return unexpected, r.err.Error()
 	case r.unexplained != "":
 		return silent, r.unexplained
+	case h.calm && !r.decided():
+		return needless, "the plan has no fault"
 	case r.err != nil || r.row(k).failed():
 		return "", ""
 	}

@@ -27,6 +27,7 @@ func TestEachInvariantCanFail(t *testing.T) {
 	for name, c := range map[string]struct {
 		requests []request
 		block    *blocking
+		calm     bool
 		want     invariant
 	}{
 		"a limit fills":                     {requests: []request{granted(2), granted(1), granted(0), denied("quota", 0), open}},
@@ -41,11 +42,12 @@ func TestEachInvariantCanFail(t *testing.T) {
 		"a block comes from nowhere":        {requests: []request{denied("blocked", 0)}, want: misjudged},
 		"a request that fits is denied":     {requests: []request{denied("quota", 3)}, want: misjudged},
 		"a raised limit is not in force":    {requests: []request{{final: true, allowed: true, rows: []row{{"ok", 2, 1, 0}}}}, want: outdated},
+		"a failure mode has no cause":       {requests: []request{open}, calm: true, want: needless},
 		"a failure mode hides":              {requests: []request{hidden}, want: silent},
 		"a decision is before the last":     {requests: []request{granted(2), earlier}, want: backwards},
 		"an error is not that of an outage": {requests: []request{{err: errors.New("ERR")}}, want: unexpected},
 	} {
-		h := newHistory(new(plan))
+		h := newHistory(&plan{calm: c.calm})
 		h.blocks[k] = c.block
 		for i, r := range c.requests {
 			r.via, r.node, r.keys, r.cost = viaLimit, new(harness.Node), []key{k}, 1

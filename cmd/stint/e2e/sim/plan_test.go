@@ -23,6 +23,7 @@ type plan struct {
 	topology
 	policies []policy
 	schedule []step
+	calm     bool // it has only harmless actions
 }
 
 type topology struct {
@@ -109,9 +110,13 @@ func newPlan(seed uint64) *plan {
 	p.policies = append(p.policies, policy{hot, "token-bucket", 100 + d.Int64N(100), pick(d, append(modes, "")...)})
 
 	s := &scheduler{plan: p, dice: d, once: map[string]bool{}}
+	choices := actions
+	if p.calm = seed%6 == 0; p.calm {
+		choices = harmless
+	}
 	for range d.IntN(9) {
 		s.at = d.between(200*time.Millisecond, duration-time.Second)
-		for !pick(d, actions...)(s) {
+		for !pick(d, choices...)(s) {
 		}
 	}
 	slices.SortStableFunc(p.schedule, func(a, b step) int { return cmp.Compare(a.at, b.at) })
@@ -122,7 +127,7 @@ func (p *plan) sharded() bool { return len(p.shards) > 1 }
 
 func (p *plan) String() string {
 	var b strings.Builder
-	fmt.Fprintf(&b, "seed %d: nodes of each shard %v, skew %v, Raft log %s, TLS %t, rebalanced %t, --fail %s\n", p.seed, p.shards, p.skew, p.raftLog, p.tls, p.rebalance, p.fail)
+	fmt.Fprintf(&b, "seed %d: nodes of each shard %v, skew %v, Raft log %s, TLS %t, rebalanced %t, --fail %s, calm %t\n", p.seed, p.shards, p.skew, p.raftLog, p.tls, p.rebalance, p.fail, p.calm)
 	fmt.Fprintf(&b, "sidecars %v, Go clients {mode borrow} %v\npolicies %v\n", p.sidecars, p.goClients, p.policies)
 	for _, s := range p.schedule {
 		fmt.Fprintf(&b, "%8v %s\n", s.at, s.what)

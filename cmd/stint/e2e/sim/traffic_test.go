@@ -135,6 +135,34 @@ func (s *system) hammer(via *harness.Node, d time.Duration) {
 	callers.Wait()
 }
 
+// flood sends pipelines on many connections at once. Their keys are not in the history.
+func (s *system) flood(n *harness.Node) {
+	conns := 160
+	if isSidecar(n) { // its one connection commits 64 KiB at a time
+		conns = 16
+	}
+	var clients sync.WaitGroup
+	for i := range conns {
+		clients.Go(func() {
+			conn := s.Conn(harness.Operator, n.Addr())
+			defer conn.Close()
+			var pipeline [][]string
+			for j := range 15 {
+				pipeline = append(pipeline, []string{"THROTTLE", fmt.Sprint(i, ":", j, strings.Repeat("k", 4000)), "5", "1/s"})
+			}
+			var replies []any
+			err := conn.Send(4*timeout, pipeline...)
+			if err == nil {
+				replies, err = conn.Receive(len(pipeline))
+			}
+			if got := fmt.Sprint(replies); s.plan.calm && strings.Count(got, "[1 5 4 ") != len(pipeline) {
+				s.history.violate(needless, "the flood of %s gets %s, %v", n.Name, got, err)
+			}
+		})
+	}
+	clients.Wait()
+}
+
 // writeThenRead charges some keys at one node, and then reads them at another.
 func (s *system) writeThenRead(writer, reader *harness.Node) {
 	for i := range 4 { // with shards, one of them is likely to be on that of the nodes
@@ -222,6 +250,22 @@ func (s *system) readAll() {
 		}
 		if c.send(r); !r.decided() {
 			s.history.violate(stuck, "a healthy system makes no decision: %v", r)
+		}
+	}
+}
+
+// compareStates checks that the nodes of each shard come to one state.
+func (s *system) compareStates() {
+	for _, g := range s.shards {
+		var hashes []string
+		if len(g) > 1 && !testnet.Await(recovery, func() bool {
+			hashes = nil
+			for _, n := range g {
+				hashes = append(hashes, n.Info("RAFT", "INFO")["state_hash"])
+			}
+			return hashes[0] != "" && len(slices.Compact(slices.Clone(hashes))) == 1
+		}) {
+			s.history.violate(diverged, "%v have the hashes %v", g.Names(), hashes)
 		}
 	}
 }
