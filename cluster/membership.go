@@ -51,7 +51,7 @@ func (m *membership) watch(g *Group) {
 		case <-ticker.C:
 		}
 		r, was := g.leader(), m.removed.Load()
-		if r != (route{}) && !was {
+		if r != (route{}) && !was && g.trouble.Load() == nil { // a leader that refuses a report causes trouble
 			continue
 		}
 		if removed, known := m.verdict(g, r); known && removed != was {

@@ -166,6 +166,7 @@ func (g *Group) isSlow(b *store.Batch) bool {
 
 // enter decides a ticket here, sends it to the leader, or keeps it until there is a leader.
 func (g *Group) enter(t *ticket) {
+	_, excluded := g.Excluded()
 	g.mu.Lock()
 	r, refused := g.route, noReason
 	switch {
@@ -173,6 +174,8 @@ func (g *Group) enter(t *ticket) {
 		refused = whyFailed
 	case g.closing:
 		refused = whyStopped
+	case excluded != "":
+		refused = store.CauseOther.Reason(excluded)
 	case len(g.waiting) >= maxWaiting:
 		refused = whyBusy
 	case t.relayed && !g.mayLead(r):

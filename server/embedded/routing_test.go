@@ -405,7 +405,7 @@ func TestAWipedShardSaysSo(t *testing.T) {
 		}
 		cfg, log := first.cfg, new(logBuffer)
 		cfg.Dir, cfg.Logger = testnet.TempDir(t), log.logger()
-		startReady(t, cfg)
+		start(t, cfg)
 		testnet.Eventually(t, "both sides tell", func() bool {
 			return strings.Contains(log.String(), "other shards expect a shard") && strings.Contains(second.group.Shards().Shards[0].Down, "empty directories")
 		})

@@ -89,6 +89,9 @@ func TestANodeWithoutALeaderNamesItselfOnlyWhenTheOthersAreGone(t *testing.T) {
 			return false
 		})
 		others := slices.DeleteFunc(nodes, func(s *Server) bool { return s == cut })
+		if err := cut.group.Snapshot(); err != nil { // so that it still knows them after a restart
+			t.Fatal(err)
+		}
 		// The others do not know its new Raft address, and it cannot tell them.
 		c := cut.cfg
 		if err := cut.Shutdown(t.Context()); err != nil {
