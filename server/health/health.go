@@ -191,6 +191,10 @@ func (j *judge) cluster() {
 	if j.Info["raft_state"] == "" {
 		return
 	}
+	if j.Info["raft_excluded"] != "" {
+		j.bad("excluded", "This node serves no clients", "%s", j.Info["raft_why_not_serving"])
+		return
+	}
 	if j.Info["raft_serving"] == "0" {
 		meanwhile := ""
 		if mode := j.Info["fail_mode"]; j.Info["fail_mode_active"] == "1" && mode != "" && mode != "error" {

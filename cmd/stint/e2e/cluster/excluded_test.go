@@ -68,7 +68,8 @@ func checkExcluded(t *testing.T, c *harness.Cluster, n *node, why string) {
 	if code, _ := pageOf(n, "/healthcheck"); code != 500 {
 		t.Errorf("/healthcheck: %d", code)
 	}
-	if problems := health.Judge(health.Info(n.Info("INFO"))); len(problems) == 0 || !problems[0].Bad || !strings.Contains(problems[0].Text, why) {
+	if problems := health.Judge(health.Info(n.Info("INFO"))); len(problems) == 0 || !problems[0].Bad || !strings.Contains(problems[0].Text, why) ||
+		strings.Contains(problems[0].Text, "Meanwhile") {
 		t.Errorf("stint status: %v", problems)
 	}
 	n.Must("RAFT", "SERVER", "LIST")
