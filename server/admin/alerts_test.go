@@ -2,6 +2,10 @@ package admin
 
 import (
 	"bytes"
+	"context"
+	"log/slog"
+	"maps"
+	"net"
 	"os"
 	"regexp"
 	"slices"
@@ -10,6 +14,10 @@ import (
 	"time"
 
 	"go.yaml.in/yaml/v3"
+
+	"github.com/stint-dev/stint/server/command"
+	"github.com/stint-dev/stint/server/internal/upstream"
+	"github.com/stint-dev/stint/server/introspect"
 )
 
 const alertsFile = "../../docs/alerts.yaml"
@@ -49,12 +57,26 @@ func alerts(t *testing.T) []alertRule {
 	return rules
 }
 
+// sidecar is a node whose upstream never answers.
+func sidecar(t *testing.T) *introspect.Server {
+	s := full()
+	s.Sidecar = upstream.New(upstream.Options{
+		Addrs: []string{"upstream:6390"}, Timeout: time.Second, Log: slog.New(slog.DiscardHandler),
+		Dial: func(context.Context, string, string) (net.Conn, error) { return nil, net.ErrClosed },
+	})
+	s.Sidecar.Start(new(command.Table), nil)
+	t.Cleanup(s.Sidecar.Close)
+	return s
+}
+
 var label = regexp.MustCompile(`\$labels\.([a-z_]+)`)
 
 // TestAlertsUseMetricsThatExist fails when a metric or the value of a label is
 // renamed and the rules are not: such a rule never fires, and nobody notices.
 func TestAlertsUseMetricsThatExist(t *testing.T) {
-	shown := labelsOf(scrape(t, sharded(3)))
+	all := scrape(t, sharded(3))
+	maps.Copy(all, scrape(t, sidecar(t)))
+	shown := labelsOf(all)
 	for _, r := range alerts(t) {
 		shown.check(t, r.Alert, r.Expr)
 	}
