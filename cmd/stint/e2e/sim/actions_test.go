@@ -225,8 +225,18 @@ func stepClock(s *scheduler) bool {
 	}
 	s.once["clock"] = true
 	t, by := s.anyNode(), pick(s.dice, -time.Hour, -2*time.Second, 2*time.Second, 10*time.Minute)
-	s.then(0, func(s *system) { t.in(s).Clock.Step(by) }, "step the clock of %v by %v", t, by)
-	s.then(s.outage(), func(s *system) { t.in(s).Clock.Step(-by) }, "step it back (%v)", t)
+	all := s.oneIn(3) // as after a wrong answer of the time server that they share
+	step := func(by time.Duration) func(*system) {
+		return func(s *system) {
+			for _, n := range t.group(s) {
+				if all || n == t.in(s) {
+					n.Clock.Step(by)
+				}
+			}
+		}
+	}
+	s.then(0, step(by), "step the clock of %v by %v (its whole group: %t)", t, by, all)
+	s.then(s.outage(), step(-by), "step it back (%v)", t)
 	return true
 }
 

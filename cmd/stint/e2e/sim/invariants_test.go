@@ -22,6 +22,7 @@ const (
 	misjudged  invariant = "a request is denied without a cause"
 	silent     invariant = "a failure mode allows, and the node does not show it"
 	needless   invariant = "a request is not decided although nothing has failed"
+	mistimed   invariant = "an absolute time does not follow the wall clock"
 	diverged   invariant = "healthy nodes have different states"
 	backwards  invariant = "the time of a key runs backwards"
 	unexpected invariant = "a valid request gets an error that is no outage"

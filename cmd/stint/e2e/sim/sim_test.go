@@ -89,6 +89,7 @@ func run(c *harness.Cluster, p *plan) *history {
 	s.repair()
 	if s.awaitService() {
 		s.readAll()
+		s.checkAbsoluteTimes()
 		s.compareStates()
 	}
 	return s.history

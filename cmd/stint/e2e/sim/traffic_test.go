@@ -254,6 +254,20 @@ func (s *system) readAll() {
 	}
 }
 
+// checkAbsoluteTimes sets a key through every node that expires in a minute by the wall clock, as limiter scripts do.
+func (s *system) checkAbsoluteTimes() {
+	for _, n := range s.members() {
+		var ttl any
+		if !testnet.Await(3*time.Second, func() bool { // clusters compare their clocks once a second
+			_, _ = n.Do("SET", n.Name, "1", "PXAT", fmt.Sprint(time.Now().Add(time.Minute).UnixMilli()))
+			ttl, _ = n.Do("TTL", n.Name)
+			return ttl == int64(60)
+		}) {
+			s.history.violate(mistimed, "through %s, the key has a TTL of %v instead of 60", n.Name, ttl)
+		}
+	}
+}
+
 // compareStates checks that the nodes of each shard come to one state.
 func (s *system) compareStates() {
 	for _, g := range s.shards {
