@@ -14,6 +14,7 @@ import (
 	"io"
 	"log/slog"
 	"net"
+	"runtime"
 	"slices"
 	"sync"
 	"sync/atomic"
@@ -282,6 +283,8 @@ func New(cfg Config) (*Server, error) {
 		Limits:      limits,
 		MaxClients:  cfg.MaxClients,
 		Loops:       cfg.EventLoops,
+		Turns:       max(runtime.GOMAXPROCS(0)-1, 1),
+		FlushWaits:  cfg.Cluster != nil || cfg.Upstream != nil,
 		IdleTimeout: cfg.IdleTimeout,
 		Log:         cfg.Log,
 	})
