@@ -221,7 +221,7 @@ func TestFairOrder(t *testing.T) {
 		}
 		for queue, _ = s.order(queue); len(queue) > 0; queue = queue[2:] {
 			check := pipeline(1)
-			if queue, _ = s.order(append(queue, check)); queue[0] != check {
+			if queue, _ = s.order(append(queue, check)); !slices.Contains(queue[:2], check) {
 				t.Fatalf("it is number %d of %d", slices.Index(queue, check), len(queue))
 			}
 			s.ran(queue[0], 0)
@@ -240,6 +240,20 @@ func TestFairOrder(t *testing.T) {
 				t.Fatal("it still waits")
 			}
 			queue = queue[1:]
+		}
+	})
+	t.Run("checks do not starve a slow script", func(t *testing.T) {
+		var s scheduler
+		s.ran(script(slowScript), 20*time.Millisecond)
+		slow := script(slowScript)
+		for n := 0; ; n++ {
+			first, _ := s.order([]*ticket{slow, pipeline(100)})
+			if first[0] == slow {
+				break
+			}
+			if s.ran(first[0], 0); n > 20_000/100 {
+				t.Fatal("it still waits after the others have had as much time as it took")
+			}
 		}
 	})
 	t.Run("a quick script overtakes slow ones, and does not share their round", func(t *testing.T) {

@@ -39,8 +39,10 @@ type ticket struct {
 	// See fair.go. Unlike the batch, the proposer may read them before it has claimed the ticket.
 	size   int    // requests
 	script uint64 // hash of its first script; 0: it has none
-	joined int64  // scheduler.served when it was first taken from the queue; 0: not yet
-	due    int64
+	// Only the proposer uses these.
+	arrival uint64 // its number, from 1; 0: the proposer has not seen it yet
+	work    int64  // estimated
+	lane    lane
 }
 
 // States of a ticket.
