@@ -15,11 +15,11 @@ import (
 // no place for it. Their steps interleave, so a step must not rely on the state that the one before has left.
 var actions = []func(*scheduler) bool{
 	crash, crash, crashAll, restart, powerLoss, isolate, isolate, breakLink, breakLink, slowNetwork, depose, stepClock,
-	reload, override, block, block, transfer, snapshot, replaceNode, removeNode, moveSlots, moveSlots, moveSlots, flood,
+	reload, override, block, block, transfer, snapshot, replaceNode, removeNode, removeRunningNode, moveSlots, moveSlots, moveSlots, flood,
 }
 
-// harmless are the actions during which every request can be decided.
-var harmless = []func(*scheduler) bool{flood, flood, stepClock, reload, override, block, transfer, snapshot}
+// harmless are the actions in which nothing fails. Until a node is removed, every request can be decided.
+var harmless = []func(*scheduler) bool{flood, flood, stepClock, reload, override, block, transfer, snapshot, removeRunningNode}
 
 // target is a node that is chosen when it is first needed, so that a plan can name a leader.
 type target struct {
@@ -325,6 +325,17 @@ func removeNode(s *scheduler) bool {
 		s.try(t.group(s).Without(n)[0], "RAFT", "SERVER", "REMOVE", n.Name)
 	}, "stop and remove %v", t)
 	s.then(s.outage(), func(s *system) { t.start(s); s.readmit(t.in(s)) }, "start it and add it again (%v)", t)
+	return true
+}
+
+func removeRunningNode(s *scheduler) bool {
+	t := s.replica()
+	if t == nil || s.calm && s.once["flood"] || !s.first("members of "+prefix(t.shard)) {
+		return false
+	}
+	s.once["transfer"] = true // if it leads
+	away := s.between(time.Second, 4*time.Second)
+	s.then(0, func(s *system) { s.remove(t.in(s), t.group(s).Without(t.in(s))[0], away) }, "remove %v while it runs, and add it again after %v", t, away)
 	return true
 }
 

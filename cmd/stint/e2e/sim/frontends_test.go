@@ -89,6 +89,7 @@ type frontEnd struct {
 	name    string
 	several bool // it takes more than one key
 	peeks   bool
+	roams   bool // it may go on to another node
 	reaches func(key, *harness.Node) bool
 	// send fills in the response. After an error it must have set the request's effect.
 	send func(*caller, *request) error
@@ -119,7 +120,7 @@ var (
 		viaLimit, viaPeek, viaThrottle, viaIncr,
 		{name: "EVAL", reaches: counters, send: sendIncr("EVAL", "return redis.call('INCRBY', KEYS[1], ARGV[1])", "1")},
 		{name: "MULTI", reaches: counters, send: sendMulti},
-		{name: "the Cluster port", reaches: counters, send: sendToClusterPort},
+		{name: "the Cluster port", roams: true, reaches: counters, send: sendToClusterPort},
 		{name: "a direct call", reaches: underPolicy, send: sendDirect},
 		{name: "LIMITALL", several: true, reaches: withoutLease, send: sendLimitAll},
 		{name: "/limit", reaches: withoutLease, send: sendHTTPLimit},
@@ -128,9 +129,9 @@ var (
 		{name: "Envoy", reaches: only(byDescriptor), send: sendEnvoy},
 	}
 	goFrontEnds = []*frontEnd{
-		{name: "Client.Limit", reaches: underPolicy, send: sendGo},
-		{name: "Client.Limit", reaches: underPolicy, send: sendGo},
-		{name: "Client.LimitAll", several: true, reaches: withoutLease, send: sendGo},
+		{name: "Client.Limit", roams: true, reaches: underPolicy, send: sendGo},
+		{name: "Client.Limit", roams: true, reaches: underPolicy, send: sendGo},
+		{name: "Client.LimitAll", roams: true, several: true, reaches: withoutLease, send: sendGo},
 	}
 )
 

@@ -29,6 +29,7 @@ type request struct {
 	effect      harness.Outcome // Decided: the response tells what was charged
 	allowed     bool
 	rows        []row  // for each key, unless there is an error
+	ambiguous   bool   // the response reads like that of mode closed, but a decision may read the same
 	fromLoan    bool   // a Go client has decided it
 	ownMode     bool   // a Go client's failure mode has answered, and its Stats count that
 	unexplained string // what the node did not show when its failure mode allowed the request
@@ -76,6 +77,7 @@ type history struct {
 	requests   map[key][]*request
 	permits    map[string][]permit // by the name of a policy or a key
 	blocks     map[key]*blocking
+	removals   map[*harness.Node]*blocking
 	violations []violation
 }
 
@@ -85,13 +87,13 @@ type permit struct {
 	limit int64
 }
 
-// blocking is the life of a block.
+// blocking is the life of a block, or of a node's removal.
 type blocking struct{ sent, acknowledged, lifted time.Duration }
 
 const never = time.Duration(math.MaxInt64 / 2)
 
 func newHistory(p *plan) *history {
-	return &history{start: time.Now(), sharded: p.sharded(), calm: p.calm, requests: map[key][]*request{}, permits: map[string][]permit{}, blocks: map[key]*blocking{}}
+	return &history{start: time.Now(), sharded: p.sharded(), calm: p.calm, requests: map[key][]*request{}, permits: map[string][]permit{}, blocks: map[key]*blocking{}, removals: map[*harness.Node]*blocking{}}
 }
 
 // now never returns the same time twice, so it also orders what happens at one instant of virtual time.
@@ -123,6 +125,23 @@ func (h *history) beginBlock(k key) *blocking {
 	defer h.mu.Unlock()
 	h.blocks[k] = &blocking{h.now(), never, never}
 	return h.blocks[k]
+}
+
+func (h *history) beginRemoval(n *harness.Node) *blocking {
+	h.mu.Lock()
+	defer h.mu.Unlock()
+	h.removals[n] = &blocking{h.now(), never, never}
+	return h.removals[n]
+}
+
+// calmAt reports whether nothing has failed, and no node has been removed, up to a time.
+func (h *history) calmAt(at time.Duration) bool {
+	for _, r := range h.removals {
+		if r.sent < at {
+			return false
+		}
+	}
+	return h.calm
 }
 
 // mark sets a time of a blocking to now.

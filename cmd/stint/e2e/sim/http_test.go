@@ -117,6 +117,7 @@ func sendEnvoy(c *caller, r *request) (err error) {
 	rounded := row{limit: w.limit, remaining: w.remaining, reset: seconds("X-Ratelimit-Reset")}
 	if mode := unlabelledMode(r, rounded, seconds("Retry-After")); mode != "" {
 		w.reason, r.effect = mode, harness.Unknown
+		r.ambiguous = mode == "closed" && k.policy.name == hot // a denial waits a second for loans to come back
 	}
 	r.rows = []row{w}
 	return nil

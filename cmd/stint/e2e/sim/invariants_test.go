@@ -23,6 +23,7 @@ const (
 	silent     invariant = "a failure mode allows, and the node does not show it"
 	needless   invariant = "a request is not decided although nothing has failed"
 	mistimed   invariant = "an absolute time does not follow the wall clock"
+	outsider   invariant = "a node that was removed allows a request"
 	diverged   invariant = "healthy nodes have different states"
 	backwards  invariant = "the time of a key runs backwards"
 	unexpected invariant = "a valid request gets an error that is no outage"
@@ -39,6 +40,9 @@ func (v violation) String() string { return string(v.invariant) + ": " + v.detai
 
 // loanLife is how long a borrower may spend after a block: three horizons, and four round trips on a slow network.
 const loanLife = 3*time.Second + 4*time.Second
+
+// noticeRemoval is how long a node that is in contact may take to learn that it was removed.
+const noticeRemoval = 500 * time.Millisecond
 
 // check returns the violations, at most one for each key. Nothing may add to the history meanwhile.
 func (h *history) check() []violation {
@@ -97,12 +101,14 @@ func (h *history) limitAt(k key, at time.Duration) int64 {
 // judge compares the response for one key with the requests that had ended before it began, and with those that had
 // begun when it ended. For a counter that only grows, these bounds are nearly all of linearizability.
 func (h *history) judge(k key, r *request) (broken invariant, why string) {
-	switch {
+	switch gone := h.removals[r.node]; {
 	case r.err != nil && r.effect == harness.Decided:
 		return unexpected, r.err.Error()
 	case r.unexplained != "":
 		return silent, r.unexplained
-	case h.calm && !r.decided():
+	case h.calm && gone != nil && r.allowed && !r.via.roams && r.begin > gone.acknowledged+noticeRemoval && r.end < gone.lifted:
+		return outsider, fmt.Sprintf("it was removed at %v", gone.acknowledged)
+	case h.calmAt(r.end) && !r.decided() && !r.ambiguous:
 		return needless, "the plan has no fault"
 	case r.err != nil || r.row(k).failed():
 		return "", ""

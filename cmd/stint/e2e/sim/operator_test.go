@@ -80,6 +80,21 @@ func (s *system) block(via *harness.Node, k key, lift time.Duration) {
 	})
 }
 
+// remove takes a running node out of its cluster for a while.
+func (s *system) remove(n, via *harness.Node, away time.Duration) {
+	r := s.history.beginRemoval(n)
+	s.removed = append(s.removed, n)
+	s.operators.Go(func() {
+		if _, err := via.Do("RAFT", "SERVER", "REMOVE", n.Name); err != nil {
+			return
+		}
+		s.history.mark(&r.acknowledged)
+		<-time.After(away)
+		s.history.mark(&r.lifted)
+		s.readmit(n)
+	})
+}
+
 // readmit adds a node again that may have been removed.
 func (s *system) readmit(n *harness.Node) {
 	group := s.shards[slices.IndexFunc(s.shards, func(g harness.Group) bool { return slices.Contains(g, n) })]
