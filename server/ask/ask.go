@@ -161,10 +161,24 @@ func (a *Asker) settle(b *Batch) store.Outcome {
 		return a.notApplied(b)
 	}
 	b.Applied = true
-	a.Unknown.Add(int64(len(b.Requests)))
+	outcome := store.Decided
 	for i := range b.Requests {
-		a.fail(b, i, command.ErrIndeterminate(b.Why))
+		outcome = a.lost(b, i, command.ErrIndeterminate(b.Why), outcome)
 	}
+	return outcome
+}
+
+// lost answers request i, which may have been applied, with the error line. A known block or ban denies it instead,
+// because callers may fail open after an error. It takes and returns the outcome of the batch so far.
+func (a *Asker) lost(b *Batch, i int, line string, outcome store.Outcome) store.Outcome {
+	a.Unknown.Add(1)
+	if len(b.Modes) == 0 { // for a gateway, Undecided upholds blocks and bans, and applies the modes
+		if out, denied := a.answer(&b.Requests[i], policy.FailError, b.Out); denied {
+			b.Out = out
+			return outcome
+		}
+	}
+	a.fail(b, i, line)
 	return store.Unknown
 }
 
@@ -228,9 +242,7 @@ func (a *Asker) settlePart(b *Batch) store.Outcome {
 			a.begin(b.Why)
 			outcome = a.standIn(b, i, outcome)
 		case bytes.HasPrefix(reply, []byte("-INDETERMINATE ")):
-			a.Unknown.Add(1)
-			a.fail(b, i, string(reply[1:len(reply)-2]))
-			outcome = store.Unknown
+			outcome = a.lost(b, i, string(reply[1:len(reply)-2]), outcome)
 		default:
 			b.Out = append(b.Out, reply...)
 		}

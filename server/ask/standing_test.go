@@ -2,9 +2,11 @@ package ask
 
 import (
 	"net/netip"
+	"strings"
 	"testing"
 
 	"github.com/stint-dev/stint/engine/policy"
+	"github.com/stint-dev/stint/engine/store"
 )
 
 var withOverrides = []string{
@@ -39,6 +41,39 @@ func TestBlocksAndBansHoldInEveryMode(t *testing.T) {
 		}
 		if n.state(t) != before {
 			t.Errorf("%v has changed the state", mode)
+		}
+	}
+}
+
+// losingPart is a Partial store that has lost the reply to the only request.
+type losingPart struct{ store.Store }
+
+func (losingPart) Run(b *store.Batch) bool {
+	b.Why, b.Out = "a test", append(b.Out, "-INDETERMINATE outcome unknown: a test\r\n"...)
+	return true
+}
+
+func TestBlocksAndBansHoldAfterALostReply(t *testing.T) {
+	const unknown = "-INDETERMINATE outcome unknown: a test"
+	for _, mode := range policy.FailModes {
+		for _, s := range []store.Store{losing{}, losingPart{}} {
+			n := newNode(t, mode, withOverrides...)
+			n.Asker.Store, n.Partial = s, true
+			for line, want := range map[string]string{
+				"LIMIT api bad":              "[:0 :9 :0 :-1 :-1 +blocked]",
+				"LIMIT api k FROM 10.1.2.3":  "[:0 :9 :0 :-1 :-1 +blocked]",
+				"LIMIT login guess":          "[:0 :1 :0 :3600000 :3600000 +banned]",
+				"LIMITALL lax k 1 api bad 1": "[:0 ",
+				"LIMIT lax k":                unknown,
+				"LIMIT api vip":              unknown,
+				"LIMIT api bad FORCE":        unknown,
+				"LIMIT api bad SHADOW":       unknown,
+				"THROTTLE api:bad 1 1/s":     unknown,
+			} {
+				if got := n.ask(t, line); !strings.HasPrefix(got, want) {
+					t.Errorf("%v, %T: %s: %s, want %s", mode, s, line, got, want)
+				}
+			}
 		}
 	}
 }
