@@ -10,6 +10,7 @@ import (
 	"strings"
 
 	"github.com/stint-dev/stint/engine/limit"
+	"github.com/stint-dev/stint/engine/policy"
 )
 
 // ErrNoPolicy says that a key can have no exception.
@@ -191,5 +192,13 @@ func (k *look) warnOfShorterPeriod() {
 	if used := k.held.number("used"); used > 0 && overridden < own {
 		k.warn("The override has a shorter period than its policy, and a key has one count, so its usage of %s is forgotten when that period ends. "+
 			"To keep it, give the override the policy's period: %s.", number(used), k.own.second)
+	}
+}
+
+// warnOfLimit says why the key's limit may allow less than it states.
+func (k *look) warnOfLimit() {
+	var p policy.Policy
+	if policy.ParseInline([]byte(k.spec.inline()), &p) == nil && p.Warning() != "" {
+		k.warn("Its limit may be lower than was meant: %s.", p.Warning())
 	}
 }

@@ -104,10 +104,13 @@ func (s spec) rate() (count, periodMs int64) {
 	return 0, ns / 1_000_000
 }
 
+// inline is the limit as LIMIT takes it in place of a policy's name.
+func (s spec) inline() string { return s.algorithm + ":" + s.first + ":" + s.second }
+
 // window is the usual length of a window, ns. It is 0 for buckets and leases.
 func (s spec) window() int64 {
 	var p policy.Policy
-	if s.bucket() || s.algorithm == "concurrency" || policy.ParseInline([]byte(s.algorithm+":"+s.first+":"+s.second), &p) != nil {
+	if s.bucket() || s.algorithm == "concurrency" || policy.ParseInline([]byte(s.inline()), &p) != nil {
 		return 0
 	}
 	return p.Limit.C

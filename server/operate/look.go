@@ -110,6 +110,7 @@ func lookAt(ctx context.Context, s Server, key string, events bool) (*Key, error
 	if k.Policy != "" {
 		k.warnOfReach()
 		k.warnOfShorterPeriod()
+		k.warnOfLimit()
 	}
 	return k.Key, nil
 }

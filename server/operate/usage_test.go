@@ -163,6 +163,15 @@ func TestAnOverrideWithAShorterPeriodSaysWhatItForgets(t *testing.T) {
 	}
 }
 
+func TestALimitAboveTheLeasesOfAKeyIsWarnedOf(t *testing.T) {
+	n := newNode(t).doAll("POLICY SET p concurrency 10000 1d; OVERRIDE SET p above 65537 1d; OVERRIDE SET p at 65536 1d; POLICY SET w fixed-window 70000 1d")
+	for key, warns := range map[string]bool{"p:above": true, "p:at": false, "p:other": false, "w:k": false} {
+		if got := strings.Join(n.look(key).Warnings, ""); strings.Contains(got, "at most 65536 leases") != warns {
+			t.Errorf("%s: %q", key, got)
+		}
+	}
+}
+
 // A raise gives a spent bucket tokens. Its end takes back a part of those that are left, and never adds any.
 func TestTheEndOfARaiseGivesABucketNothing(t *testing.T) {
 	for _, taken := range []int64{0, 40, 100} {
