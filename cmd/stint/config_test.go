@@ -151,6 +151,8 @@ func TestAWrongOptionIsNamedWithItsSource(t *testing.T) {
 		{name: "a list of lists", yaml: "addr: [[x]]\n", want: "a list may hold single values only"},
 		{name: "not a mapping", yaml: "- dir\n", want: "line 1: want options"},
 		{name: "two documents", yaml: "dir: x\n---\ndir: y\n", want: "one YAML document"},
+		{name: "a redis.conf", yaml: "port 6390\nmaxmemory 256mb\n", want: "this looks like a redis.conf"},
+		{name: "a redis.conf with comments", yaml: "port 6390\n# memory\nmaxmemory 256mb\n", want: "this looks like a redis.conf"},
 		{name: "not YAML", yaml: "dir: x\n\ty", want: "not YAML: line 2"},
 		{name: "no such file", args: "--config /not/there", want: "--config: the file cannot be read"},
 		{name: "a level that is none", args: "--durability paranoid", want: "not one of none, interval, strict"},

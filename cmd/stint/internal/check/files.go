@@ -193,7 +193,7 @@ func kindOf(path string, configKeys map[string]bool) (string, error) {
 		return kindUnknown, fmt.Errorf("%s: the file cannot be read: %w", path, cmp.Or(errors.Unwrap(err), err))
 	}
 	data = server.DecodeText(data)
-	if advice := foreign(data); advice != "" {
+	if advice := cli.Foreign(data); advice != "" {
 		return kindUnknown, fmt.Errorf("%s: this looks like %s", path, advice)
 	}
 	if regexp.MustCompile(`(?m)^user[ \t]+[^\s:]`).Match(data) {

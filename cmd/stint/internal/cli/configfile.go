@@ -28,9 +28,22 @@ func readConfigFile(path string, known map[string]bool) (map[string]fileValue, e
 	}
 	values, err := parseConfig(data, known)
 	if err != nil {
+		if advice := Foreign(data); advice != "" && !setsOption(data, known) {
+			err = fmt.Errorf("%w; this looks like %s", err, advice)
+		}
 		return nil, &optionError{"config", fmt.Sprintf("%s: %v", path, err)}
 	}
 	return values, nil
+}
+
+// setsOption reports whether a line sets a known option. Then the file is ours, even if another line lacks its colon.
+func setsOption(data []byte, known map[string]bool) bool {
+	for line := range bytes.Lines(data) {
+		if name, _, found := bytes.Cut(line, []byte(":")); found && known[string(name)] {
+			return true
+		}
+	}
+	return false
 }
 
 // parseConfig reads a YAML mapping of option names to scalars or lists of

@@ -1,4 +1,4 @@
-package check
+package cli
 
 import "regexp"
 
@@ -16,8 +16,8 @@ var foreignFormats = []struct{ line, advice string }{
 	{`^services:`, "a Compose file: give the config file that it mounts"},
 }
 
-// foreign says which other program's file data is, and what to do, or returns "".
-func foreign(data []byte) string {
+// Foreign says which other program's file data is, and what to do, or returns "".
+func Foreign(data []byte) string {
 	for _, f := range foreignFormats {
 		if regexp.MustCompile("(?m)" + f.line).Match(data) {
 			return f.advice
