@@ -4,6 +4,7 @@ import (
 	"context"
 	"log/slog"
 	"runtime/debug"
+	"slices"
 	"time"
 
 	"github.com/stint-dev/stint/cmd/stint/internal/cli"
@@ -25,6 +26,7 @@ const (
 type memoryBudget struct {
 	cap     memcap.Cap
 	derive  bool              // --max-memory was not given
+	cgo     bool              // the C library creates the threads
 	setSoft func(int64) int64 // debug.SetMemoryLimit; nil if GOMEMLIMIT is set
 	log     *slog.Logger
 	keys    *engine.Keyspace
@@ -39,7 +41,7 @@ func newMemoryBudget(p *cli.Process, c memcap.Cap, derive bool, log *slog.Logger
 	if c.Bytes == 0 {
 		return nil
 	}
-	b := &memoryBudget{cap: c, derive: derive, log: log, checked: -1}
+	b := &memoryBudget{cap: c, derive: derive, cgo: usesCgo(), log: log, checked: -1}
 	if given, _ := p.Lookup("GOMEMLIMIT"); given == "" {
 		b.setSoft = debug.SetMemoryLimit
 		b.setSoft(b.softLimit(0))
@@ -71,6 +73,18 @@ func (b *memoryBudget) loaded(keys *engine.Keyspace) {
 	b.keys = keys
 	b.fit()
 	b.review()
+	if b.cgo && b.cap.CountsMappings() {
+		// With glibc, each new thread maps a stack of 8 MiB and an arena of 64 MiB. The runtime starts threads as it
+		// needs them, so no budget can allow for that.
+		b.log.Warn("this build uses cgo, whose threads can exhaust a ulimit before --max-memory is reached: use a release, build with CGO_ENABLED=0, or cap the cgroup instead",
+			b.figures()...)
+	}
+}
+
+// usesCgo reports whether the program was built with cgo. Releases are not.
+func usesCgo() bool {
+	info, ok := debug.ReadBuildInfo()
+	return ok && slices.Contains(info.Settings, debug.BuildSetting{Key: "CGO_ENABLED", Value: "1"})
 }
 
 // fit sets the default limit, unless an operator has chosen one.

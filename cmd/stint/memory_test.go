@@ -47,6 +47,19 @@ func TestNoCapAndGOMEMLIMITAreLeftAlone(t *testing.T) {
 	}
 }
 
+func TestABuildWithCgoWarnsUnderAUlimit(t *testing.T) {
+	for _, c := range []struct {
+		source     string
+		cgo, warns bool
+	}{{"RLIMIT_AS", true, true}, {"RLIMIT_DATA", true, true}, {"RLIMIT_AS", false, false}, {"/sys/fs/cgroup/memory.max", true, false}} {
+		b, log := budgetOf(t, true, 0)
+		b.cap.Source, b.cgo = c.source, c.cgo
+		if b.loaded(b.keys); strings.Contains(log.String(), "CGO_ENABLED=0") != c.warns {
+			t.Errorf("%+v: %s", c, log)
+		}
+	}
+}
+
 // budgetOf returns a budget under a cap of 8 MiB, which has been given a keyspace with a limit.
 func budgetOf(t *testing.T, derive bool, limit int64) (*memoryBudget, *bytes.Buffer) {
 	keys, err := engine.New(engine.Options{MaxMemory: limit, Shards: 1})

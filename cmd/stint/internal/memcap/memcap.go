@@ -17,6 +17,12 @@ type Cap struct {
 	Source string // the file or the resource limit that sets it
 }
 
+// The sources that are resource limits.
+const dataLimit, spaceLimit = "RLIMIT_DATA", "RLIMIT_AS"
+
+// CountsMappings reports whether mappings count against the cap even if they are not used.
+func (c Cap) CountsMappings() bool { return c.Source == dataLimit || c.Source == spaceLimit }
+
 // unlimited is the least number of bytes that means no limit. cgroup v1 writes the largest multiple of the page size.
 const unlimited = 1 << 60
 
@@ -42,11 +48,11 @@ func find(root fs.FS, data, space int64) (c Cap) {
 		return max(1, limit-max(0, field(status, mapped)-field(status, "VmRSS:"))<<10)
 	}
 	if data > 0 {
-		c.lower(left(data, "VmData:"), "RLIMIT_DATA")
+		c.lower(left(data, "VmData:"), dataLimit)
 	}
 	if space > 0 {
 		// The mapping of the state file takes addresses too, and is as large as the heap.
-		c.lower(max(1, left(space, "VmSize:")/2), "RLIMIT_AS")
+		c.lower(max(1, left(space, "VmSize:")/2), spaceLimit)
 	}
 	return c
 }
