@@ -1,7 +1,9 @@
 package engine
 
 import (
+	"encoding/binary"
 	"errors"
+	"math"
 
 	"github.com/stint-dev/stint/engine/data"
 	"github.com/stint-dev/stint/engine/internal/codec"
@@ -22,6 +24,8 @@ func ShiftChunk(dst, chunk []byte, from, to int64) ([]byte, error) {
 		switch {
 		case c.Op == OpPatch:
 			return errors.New("a patch cannot be moved to another clock: use a backup of a running server")
+		case c.Op == codec.OpPolicyFile:
+			dst = codec.AppendHead(dst, c.Op, c.DB, s.file(c.Key))
 		case c.Op != OpPut:
 			dst = codec.AppendHead(dst, c.Op, c.DB, c.Key)
 		case c.Value.Expiry() <= from:
@@ -39,6 +43,15 @@ func ShiftChunk(dst, chunk []byte, from, to int64) ([]byte, error) {
 type shift struct{ from, to int64 }
 
 func (s shift) at(t int64) int64 { return shifted(t, s.to-s.from) }
+
+// file moves the time at which the policies file was read. A damaged record is left for the loader to refuse.
+func (s shift) file(record []byte) []byte {
+	read, n := binary.Uvarint(record)
+	if n <= 0 || read == 0 || read > math.MaxInt64 {
+		return record
+	}
+	return append(binary.AppendUvarint(nil, uint64(s.at(int64(read)))), record[n:]...)
+}
 
 // value moves a value that has not expired.
 func (s shift) value(db uint8, v *limit.Value) {

@@ -128,3 +128,19 @@ func TestExpiredKeysDoNotReturnOnAnEarlierClock(t *testing.T) {
 		t.Errorf("%d keys are left, want the one without a TTL", keys)
 	}
 }
+
+// Otherwise no policies file would count as read later until the clock had caught up.
+func TestShiftMovesTheTimeOfThePoliciesFile(t *testing.T) {
+	const from, to = 1_900_000_000 * int64(time.Second), 1_800_000_000 * int64(time.Second)
+	ks, _ := everyKind(t, from)
+	tx := ks.Begin(from)
+	if _, err := tx.ApplyPolicies(nil, engine.PolicyFile{Hash: "hash", Read: from - 5}); err != nil {
+		t.Fatal(err)
+	}
+	tx.End()
+	tx = shiftedCopy(t, ks, from, to).Begin(to)
+	defer tx.End()
+	if got, want := tx.PolicyFile(), (engine.PolicyFile{Hash: "hash", Read: to - 5}); got != want {
+		t.Errorf("%+v, want %+v", got, want)
+	}
+}

@@ -36,6 +36,17 @@ type readFile struct {
 	byName map[string]*engine.Policy
 }
 
+// readAt returns at as a time of decisions, which a correction of the wall clock does not set back.
+func (f *readFile) readAt(tx *engine.Tx) int64 {
+	at := f.at.UnixNano()
+	if tx.FromWall(at) == at {
+		return at
+	}
+	// The correction may have come after the reading, so the file's age is taken from the monotonic clock.
+	now := time.Now()
+	return tx.FromWall(now.UnixNano() - int64(now.Sub(f.at)))
+}
+
 // Open reads the file for the first time. An empty path means no file. alone says that no other node can have
 // read a different file.
 func Open(path string, alone bool, log *slog.Logger) (*Source, error) {
@@ -131,7 +142,7 @@ const (
 // that was read last counts, according to their clocks. With now, this one always counts.
 func (s *Source) apply(tx *engine.Tx, now bool) error {
 	f, used := s.file.Load(), tx.PolicyFile()
-	from := engine.PolicyFile{Hash: f.Hash, Read: f.at.UnixNano()}
+	from := engine.PolicyFile{Hash: f.Hash, Read: f.readAt(tx)}
 	if now {
 		from.Read = max(from.Read, used.Read+1)
 	}
@@ -153,7 +164,7 @@ func (s *Source) apply(tx *engine.Tx, now bool) error {
 		s.log.Info("the policies file is applied", "file", s.path, "policies", len(f.All))
 	case used.Hash != f.Hash:
 		s.log.Warn("the policies file of this node is not applied: another node has read a different one later; give all the same, and send SIGHUP to all",
-			"file", s.path, "other_read", time.Unix(0, used.Read).UTC().Format(time.RFC3339))
+			"file", s.path, "other_read", time.Unix(0, tx.Wall(used.Read)).UTC().Format(time.RFC3339))
 	}
 	return err
 }

@@ -135,3 +135,43 @@ func TestAPolicyThatTheFileDeletesIsLogged(t *testing.T) {
 		t.Errorf("want one warning about api:\n%s", log)
 	}
 }
+
+// The wall clock was an hour ahead when the file in force was read, and has been set back since.
+func TestAFileReadAfterAClockCorrectionCounts(t *testing.T) {
+	path := filepath.Join(t.TempDir(), "policies.yaml")
+	ks, err := engine.New(engine.Options{})
+	if err != nil {
+		t.Fatal(err)
+	}
+	open := func(limit string) *Source {
+		t.Helper()
+		writePolicies(t, path, limit)
+		s, err := Open(path, false, slog.New(slog.DiscardHandler))
+		if err != nil {
+			t.Fatal(err)
+		}
+		return s
+	}
+	limitUnder := func(s *Source) int64 {
+		t.Helper()
+		tx := ks.Begin(0)
+		defer tx.End()
+		if err := s.Begin(tx); err != nil {
+			t.Fatal(err)
+		}
+		return tx.Policy([]byte("api")).Limit.A
+	}
+	before := open("1")
+	before.file.Load().at = time.Now().Add(59 * time.Minute)
+	limitUnder(before)
+
+	ks.SetAhead(int64(time.Hour))
+	outdated := open("2")
+	outdated.file.Load().at = time.Now().Add(-2 * time.Minute)
+	if got := limitUnder(outdated); got != 1 {
+		t.Errorf("under a file that was read earlier, the limit is %d", got)
+	}
+	if got := limitUnder(open("3")); got != 3 {
+		t.Errorf("after a restart with an edited file, the limit is %d", got)
+	}
+}
