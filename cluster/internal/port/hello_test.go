@@ -51,6 +51,14 @@ func TestAVersionThatBothSpeakIsChosen(t *testing.T) {
 	if err != nil || h.Version != mostVersion || h.From != "new.1" || h.To != "a.1" {
 		t.Errorf("a later version that speaks ours too must be let in: %+v, %v", h, err)
 	}
+	for old := byte(leastVersion); old < mostVersion; old++ {
+		if h, err := readHello(bytes.NewReader(versions(1, old, ""))); err != nil || h.Version != old {
+			t.Errorf("a node of version %d dials: %+v, %v", old, h, err)
+		}
+		if got, err := readAnswer(bytes.NewReader(appendAnswer(nil, old, nil))); err != nil || got != old {
+			t.Errorf("a node of version %d answers: %d, %v", old, got, err)
+		}
+	}
 	h, err = readHello(bytes.NewReader(versions(mostVersion+1, 7, "")))
 	refused := new(RefusedError)
 	if !errors.As(err, &refused) || refused.Code != WrongVersion || h.From != "new.1" {
