@@ -18,8 +18,8 @@ var (
 	keyNode        = []byte("stint/node")
 	keyIncarnation = []byte("stint/incarnation")
 	keyCluster     = []byte("stint/cluster")
-	keyRemoved     = []byte("stint/removed")  // not empty while the node knows that it is no member
-	keyDiverged    = []byte("stint/diverged") // why the state must not be used: see diverge.go
+	keyRemoved     = []byte("stint/removed")  // a mark, while the node knows that it is no member
+	keyDiverged    = []byte("stint/diverged") // a mark that says why the state must not be used: see diverge.go
 	keyImport      = []byte("stint/import")   // "begun" from the founding until the state of ImportFile is applied
 )
 
@@ -92,4 +92,22 @@ func getString(s raft.StableStore, key []byte) (string, error) {
 		return "", fmt.Errorf("read the identity of the node: %w", err)
 	}
 	return string(b), nil
+}
+
+// markVersion is the first byte of a mark: a verdict of a node on itself, in the stable store. Its text follows. An empty
+// value is no mark. Releases that do not know a mark's key ignore it, so it does not prevent a rollback.
+const markVersion = 1
+
+func mark(text string) []byte { return append([]byte{markVersion}, text...) }
+
+// getMark returns the text of a mark; "" if there is none.
+func getMark(s raft.StableStore, key []byte) (string, error) {
+	value, err := getString(s, key)
+	if value == "" {
+		return "", err
+	}
+	if value[0] != markVersion {
+		return "", fmt.Errorf("%s in the log of Raft has version %d, and this stint reads version %d: start the newer stint that wrote it", key, value[0], markVersion)
+	}
+	return value[1:], nil
 }

@@ -50,9 +50,6 @@ const (
 // Raft port, and looks for other nodes if it has one.
 func (g *Group) begin() error {
 	g.openPort()
-	if err := cmp.Or(g.forks.check(), g.membership.load(g.cfg.Log)); err != nil {
-		return err
-	}
 	has, err := raft.HasExistingState(g.cfg.Log, g.cfg.Log, g.cfg.Snapshots)
 	if err != nil {
 		return fmt.Errorf("look for the state of Raft in %s: %w", g.cfg.Dir, err)
@@ -84,6 +81,9 @@ func (g *Group) begin() error {
 		if err := g.bootstrap([]raft.Server{{Suffrage: raft.Voter, ID: g.id, Address: soloAddr}}); err != nil {
 			return err
 		}
+	}
+	if err := cmp.Or(g.forks.check(), g.membership.load(g.cfg.Log)); err != nil { // after a recovery, which ends both
+		return err
 	}
 	return g.start()
 }

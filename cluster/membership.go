@@ -35,7 +35,7 @@ type membership struct {
 }
 
 func (m *membership) load(log raft.StableStore) error {
-	removed, err := getString(log, keyRemoved)
+	removed, err := getMark(log, keyRemoved)
 	m.removed.Store(removed != "")
 	return err
 }
@@ -58,7 +58,7 @@ func (m *membership) watch(g *Group) {
 			m.removed.Store(removed)
 			var value []byte
 			if removed {
-				value = []byte("yes")
+				value = mark("removed")
 			}
 			_ = g.disk.Set(keyRemoved, value) // an error has failed the node
 			g.signalChange()
@@ -66,7 +66,8 @@ func (m *membership) watch(g *Group) {
 	}
 }
 
-// verdict takes the word of a leader, or else that of the nodes that have one, or else that of this node's own log.
+// verdict takes the word of a leader, or else that of this node's own log. A follower only says where its leader is,
+// because it may lag behind the entry that added this node.
 func (m *membership) verdict(g *Group, r route) (removed, known bool) {
 	if r.self {
 		return false, true
@@ -75,17 +76,16 @@ func (m *membership) verdict(g *Group, r route) (removed, known bool) {
 	if r.addr != "" {
 		addrs = append(addrs, r.addr)
 	}
+	foreign := func(n nodeInfo) bool { return n.Cluster != g.cluster() || n.ID == string(g.id) }
 	found, _ := g.probe(addrs)
-	found = slices.DeleteFunc(found, func(n nodeInfo) bool {
-		return n.Cluster != g.cluster() || n.ID == string(g.id) || n.Leader == "" || !n.lists(n.ID)
-	})
-	listsThis := func(n nodeInfo) bool { return n.lists(string(g.id)) }
-	if leaders := slices.DeleteFunc(slices.Clone(found), func(n nodeInfo) bool { return n.Leader != n.ID }); len(leaders) > 0 {
-		return !slices.ContainsFunc(leaders, listsThis), true
+	found = slices.DeleteFunc(found, foreign)
+	if _, addr := leaderAmong(found); addr != "" && !slices.Contains(addrs, addr) {
+		found, _ = g.probe([]string{addr})
 	}
-	// A follower may lag, so only a leader can take a removal back.
-	if len(found) > 0 {
-		return true, !slices.ContainsFunc(found, listsThis)
+	listsThis := func(n nodeInfo) bool { return n.lists(string(g.id)) }
+	leaders := slices.DeleteFunc(found, func(n nodeInfo) bool { return foreign(n) || n.Leader != n.ID || !n.lists(n.ID) })
+	if len(leaders) > 0 {
+		return !slices.ContainsFunc(leaders, listsThis), true
 	}
 	_, wasMember := g.state.View().Members[string(g.id)]
 	return true, wasMember && !listsThis(g.describe())

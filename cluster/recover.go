@@ -79,6 +79,9 @@ func (g *Group) recoverQuorum() error {
 	if err := g.setCluster(o.Rename); err != nil {
 		return err
 	}
+	if err := errors.Join(g.cfg.Log.Set(keyDiverged, nil), g.cfg.Log.Set(keyRemoved, nil)); err != nil {
+		return fmt.Errorf("recover the cluster with %s: %w", path, err)
+	}
 	used := fmt.Sprintf("%s.used-%s", path, time.Now().UTC().Format("20060102T150405Z"))
 	if err := os.Rename(path, used); err != nil {
 		return fmt.Errorf("put the peers file aside: %w", err)

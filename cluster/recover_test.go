@@ -26,6 +26,8 @@ func TestOneNodeGoesOnWithoutTheLostMajority(t *testing.T) {
 				lost = append(lost, n)
 			}
 		}
+		// A node that has diverged may have the only good copy.
+		_ = left.log.Set(keyDiverged, []byte("\x01it has diverged"))
 		dir, conf := t.TempDir(), left.conf
 		left.conf = func(c *Config) { conf(c); c.Dir = dir }
 		peers := fmt.Sprintf(`[{"id": %q, "address": %q}]`, left.id, left.addr)
