@@ -13,7 +13,8 @@ import (
 	"github.com/stint-dev/stint/cmd/stint/e2e/testnet"
 )
 
-// With a slow network and long keys, a few clients are more work than fits into the time for a decision.
+// With a slow network and long keys, the flood is more work than fits into the time for a decision. A connection has only one
+// read of a few KiB in the queue, so the number of connections makes the backlog, and not the depth of their pipelines.
 func TestAFloodOpensNoLimit(t *testing.T) {
 	const roundTrip, decisionTimeout = 40 * time.Millisecond, 150 * time.Millisecond
 	for _, c := range []struct{ flooded, quiet string }{
@@ -44,13 +45,13 @@ func TestAFloodOpensNoLimit(t *testing.T) {
 					sim.SetFault(n.Name, leader.Name, testnet.Fault{Delay: roundTrip / 2})
 				}
 				var flood sync.WaitGroup
-				for i := range 48 {
+				for i := range 256 {
 					flood.Go(func() {
 						conn := sim.Conn(harness.Operator, nodes[c.flooded].Addr())
 						defer conn.Close()
 						var pipeline [][]string
 						for j := range 16 {
-							pipeline = append(pipeline, []string{"THROTTLE", fmt.Sprint(i, ":", j, strings.Repeat("k", 4000)), "5", "1/d"})
+							pipeline = append(pipeline, []string{"THROTTLE", fmt.Sprint(i, ":", j, strings.Repeat("k", 1900)), "5", "1/d"})
 						}
 						_ = conn.Send(time.Minute, pipeline...) // Receive fails too
 						replies, err := conn.Receive(len(pipeline))
