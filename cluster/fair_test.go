@@ -327,3 +327,34 @@ func TestEntriesStayQuickToCommitOnASlowDisk(t *testing.T) {
 		clients.Wait()
 	})
 }
+
+// slowKey is words, except that a command on the key "slow" takes time.
+type slowKey struct {
+	words
+	takes time.Duration
+}
+
+func (s slowKey) Execute(tx *engine.Tx, requests []store.Request, out []byte) ([]byte, int) {
+	if string(requests[0].Args[1]) == "slow" {
+		time.Sleep(s.takes)
+	}
+	return s.words.Execute(tx, requests, out)
+}
+
+// On a single node nobody waits for the apply lock, so the script can really run, unlike in TestASlowScriptIsNoOutage.
+func TestACheckOutwaitsARunningScript(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		const timeout = 50 * time.Millisecond
+		n := newNode(t, "solo", func(c *Config) { c.DecisionTimeout, c.Executor = timeout, slowKey{takes: 3 * timeout} })
+		n.start()
+		defer func() { n.stop(); time.Sleep(time.Minute) }()
+		takeKeys(t, n.Group, "k", 1)
+		var script sync.WaitGroup
+		script.Go(func() { atomically(n.Group, "take slow 1") })
+		synctest.Wait()
+		if why, o := do(n.Group, "take k 1"); o != store.Decided {
+			t.Errorf("outcome %v, %s", o, why)
+		}
+		script.Wait()
+	})
+}
