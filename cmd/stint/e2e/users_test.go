@@ -38,6 +38,7 @@ func TestTheDocumentedUsersCanDoWhatIsSaid(t *testing.T) {
 		{"admin", "call POLICY SET api 1 1/d", 0, "OK"},
 		{"app", "call LIMIT api alice", 0, "allowed    1"},
 		{"app", "call LIMIT other alice", 1, "NOPERM No permissions to access a key"},
+		{"app", "call INFO server", 0, "redis_version"}, // as valkey-glide and StackExchange.Redis do when they connect
 		{"app", "override api:alice 9 9/s --for 1h", 1, "NOPERM"},
 		{"edge", "call REFUND api:alice 1", 1, "NOPERM User edge has no permissions to run the 'refund' command"},
 		{"edge", "call LIMIT api alice", 3, "allowed    0"},
