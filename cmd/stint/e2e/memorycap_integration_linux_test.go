@@ -61,8 +61,13 @@ func TestTheUnitRestartsAServerThatRanOutOfMemory(t *testing.T) {
 	}
 	s := underCap(t, settings("Environment"), "--durability", "none", "--max-memory", "0")
 	s.Dial().Raw(command("SETRANGE", "a", "536000000", "x"))
-	s.AwaitLog("out of memory")
-	if code := s.Wait(); code == 0 || strings.Contains(settings("RestartPreventExitStatus"), fmt.Sprintf(" %d ", code)) {
+	code := s.Wait()
+	// The value takes the process over its cap, and the runtime dies in whichever allocation comes next: of the heap, of its
+	// metadata or of a thread. A fault in stint's own code would be a panic, which does not match.
+	if !regexp.MustCompile(`fatal error: .*(out of|cannot allocate) memory|pthread_create failed|SIGSEGV: segmentation`).MatchString(s.Log()) {
+		t.Fatalf("the server did not run out of memory:\n%s", s.Log())
+	}
+	if code == 0 || strings.Contains(settings("RestartPreventExitStatus"), fmt.Sprintf(" %d ", code)) {
 		t.Errorf("the server ended with code %d, after which systemd does not start it again", code)
 	}
 }
