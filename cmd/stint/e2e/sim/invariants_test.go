@@ -72,7 +72,9 @@ func (h *history) charge(k key, r *request) (certain, possible int64) {
 		return 0, 0
 	case r.allowed:
 		return r.cost, r.cost
-	case slices.ContainsFunc(r.keys, func(k key) bool { return r.row(k).reason == "blocked" && h.blocks[k] != nil && h.blocks[k].lifted < r.end }):
+	case slices.ContainsFunc(r.keys, func(k key) bool {
+		return r.row(k).reason == "blocked" && h.blocks[k] != nil && h.blocks[k].lifted < r.end
+	}):
 		return 0, r.cost // a node that has lost the reply denies by a block that may have been lifted
 	case h.sharded && len(r.keys) > 1: // it may have lost a race after it had charged the first shard
 		return 0, r.cost
