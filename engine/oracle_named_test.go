@@ -102,15 +102,15 @@ func (o *oracle) decide(p *policy.Policy, key string, cost int64, m limit.Mode, 
 		return *d, nil
 	}
 	h, kept := o.under(p, key, cost, m)
+	if old := o.find(key); old != nil && m == limit.Force && cost > 0 {
+		h.ban = old.ban // also of another algorithm; the reset waits for it
+	}
 	whole := h.clone()
 	r, passed, err := h.decide(admits(p), cost, m, id, o.now)
 	if err != nil {
 		return Decision{}, err
 	}
 	if m != limit.Peek && (passed && cost > 0 || !passed && kept) {
-		if old := o.find(key); old != nil && m == limit.Force {
-			h.ban = old.ban
-		}
 		o.keys[key] = h // a conversion is stored with a refusal too
 	}
 	d := Decision{Result: r}
