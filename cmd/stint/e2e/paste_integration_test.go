@@ -48,7 +48,7 @@ func TestShownCommandsDoWhatTheySay(t *testing.T) {
 		if len(commands) != 3 {
 			t.Fatalf("%.100q: %d commands in\n%.300s", key, len(commands), text)
 		}
-		for j, left := range []string{"[1 5 5 0 0 ok]", "[1 50 50 0 0 ok]", "[1 5 5 0 0 exempt]"} {
+		for j, left := range []string{"[1 5 5 0 0 ok]", "[1 50 45 0 1800000 ok]", "[1 5 5 0 0 exempt]"} {
 			n.Do("LIMIT", "p", key, "5")
 			paste(commands[j])
 			expect(t, fmt.Sprint(n.Do("LIMIT", "p", key, "1", "PEEK")), left)
