@@ -153,21 +153,37 @@ func (tr *traffic) shareLimits(d deployment) {
 }
 
 // shareCounts checks that every node reports what the leader has counted.
+//
+// TOP samples one decision in 32 once a part of the keyspace has had 32 within 100 ms, and on a frozen clock that is
+// all of them. So the key is denied often enough to be sampled, and the nodes must agree on its estimate.
 func (tr *traffic) shareCounts(d deployment) {
+	const denied = 500
 	p := tr.newKey()
-	d[0].do("SELECT 9; POLICY SET " + p + " 2 1/d" + repeat(7, "; LIMIT "+p+" k"))
-	for query, want := range map[string]string{
-		"STATS " + p:           "allowed 2 refused 5",
-		"TOP DENIED 100":       p + ":k 5",
-		"REFUSALS " + p + ":k": "refused 5",
-		"REFUSALS FIND " + p:   p + ":k",
-	} {
-		for _, n := range d {
-			// A node that answers late is left out for some seconds.
-			testnet.Eventually(n.t, fmt.Sprintf("%s: %s has %q", n, query, want), func() bool {
-				return strings.Contains(fmt.Sprint(n.do("SELECT 9; "+query)), want)
-			})
+	d[0].pipeline(2, "SELECT 9; POLICY SET "+p+" 2 1/d"+repeat(2+denied, "; LIMIT "+p+" k"))
+	// A node that answers late is left out for some seconds.
+	await := func(n *node, query, want string) (reply string) {
+		if !testnet.Await(testnet.Patience, func() bool {
+			reply = fmt.Sprint(n.do("SELECT 9; " + query))
+			return strings.Contains(reply, want)
+		}) {
+			n.t.Fatalf("%s: %s = %.600s, want %q in it", n, query, reply, want)
 		}
+		return reply
+	}
+	estimates := map[int]bool{}
+	for _, n := range d {
+		await(n, "STATS "+p, fmt.Sprint("allowed 2 refused ", denied))
+		await(n, "REFUSALS "+p+":k", fmt.Sprint("refused ", denied))
+		await(n, "REFUSALS FIND "+p, p+":k")
+		_, row, _ := strings.Cut(await(n, "TOP DENIED 100", p+":k "), p+":k ")
+		var estimate, bound int
+		if _, err := fmt.Sscanf(row, "%d %d]", &estimate, &bound); err != nil || estimate-bound > denied || estimate+bound < denied {
+			n.t.Errorf("%s: TOP estimates %d denials as %d ± %d: %v", n, denied, estimate, bound, err)
+		}
+		estimates[estimate] = true
+	}
+	if len(estimates) > 1 {
+		d[0].t.Errorf("%v disagree on the estimate of TOP: %v", d, estimates)
 	}
 }
 
