@@ -43,10 +43,15 @@ func (list *descriptors) walk(above string, visit func(*descriptors, *descriptor
 		return
 	}
 	for _, d := range list.all {
-		d.origin.Match = shorten(above + "," + strings.TrimSuffix(d.key+"="+d.value, "="))
+		d.origin.Match = d.label(above)
 		visit(list, d)
 		d.below.walk(d.origin.Match, visit)
 	}
+}
+
+// label returns the Match of a descriptor, given that of the one above it.
+func (e entry) label(above string) string {
+	return shorten(above + "," + strings.TrimSuffix(e.key+"="+e.value, "="))
 }
 
 // lintPlace checks a descriptor against its siblings and children.

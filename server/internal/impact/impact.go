@@ -1,0 +1,82 @@
+// Package impact compares two configurations, and says what replacing one with the other does to limits, counters and
+// overrides. It reads no stored state, so a consequence is what can happen to a key that is in use.
+package impact
+
+import (
+	"slices"
+	"strconv"
+	"strings"
+
+	"github.com/stint-dev/stint/engine/policy"
+	"github.com/stint-dev/stint/server/rules"
+)
+
+// Config is the three documents of a configuration. A nil field means that there is no such document, which limits
+// as little as an empty one.
+type Config struct {
+	Policies []policy.Policy
+	Requests []rules.Request
+	Envoy    *rules.Envoy
+}
+
+// Change is a difference in one policy, rule or Envoy limit.
+type Change struct {
+	Kind   string `json:"kind"`   // policies, rules or envoy-rules
+	Name   string `json:"name"`   // of the policy or rule; for Envoy the domain and descriptor path
+	Action string `json:"action"` // added, changed or removed
+
+	// Before and After are one line each; for a changed rule, only the parts that differ. They have the header
+	// values that a rule matches, which may be secrets, so they do not belong in a log.
+	Before string `json:"before,omitempty"`
+	After  string `json:"after,omitempty"`
+
+	Consequence string `json:"consequence,omitempty"` // one sentence for an operator
+	Confirm     bool   `json:"confirm"`               // it drops a policy, ends a limit, or resets counters
+}
+
+const (
+	added   = "added"
+	changed = "changed"
+	removed = "removed"
+)
+
+// Compare returns the changes of policies, then of rules, then of Envoy's limits, in an order that depends only on the
+// arguments. Configurations that differ only in spelling or order have none.
+func Compare(before, after Config) []Change {
+	return slices.Concat(comparePolicies(before.Policies, after.Policies), compareRequests(before.Requests, after.Requests),
+		compareEnvoy(before.Envoy, after.Envoy))
+}
+
+// effects collects the consequences of one change, as clauses.
+type effects struct {
+	grave, other []string // the former need a confirmation
+}
+
+func (e *effects) confirm(clause string) { e.grave = append(e.grave, clause) }
+func (e *effects) note(clause string)    { e.other = append(e.other, clause) }
+
+// of returns c with the consequences.
+func (e *effects) of(c Change) Change {
+	if text := strings.Join(slices.Concat(e.grave, e.other), "; "); text != "" {
+		c.Consequence = strings.ToUpper(text[:1]) + text[1:] + "."
+	}
+	c.Confirm = len(e.grave) > 0
+	return c
+}
+
+// shadow adds the consequence of entering or leaving shadow mode.
+func (e *effects) shadow(before, after bool) {
+	if after && !before {
+		e.confirm("in shadow mode it denies nothing, not even blocked keys")
+	} else if before && !after {
+		e.note("it begins to deny, and usage from shadow mode counts")
+	}
+}
+
+// printable quotes users' text that would not stay text on one line.
+func printable(text string) string {
+	if strings.ContainsFunc(text, func(c rune) bool { return !strconv.IsPrint(c) }) {
+		return strconv.Quote(text)
+	}
+	return text
+}

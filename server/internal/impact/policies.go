@@ -1,0 +1,128 @@
+package impact
+
+import (
+	"cmp"
+	"slices"
+	"strings"
+
+	"github.com/stint-dev/stint/engine/limit"
+	"github.com/stint-dev/stint/engine/policy"
+)
+
+func comparePolicies(before, after []policy.Policy) (all []Change) {
+	left := make(map[string]*policy.Policy, len(before))
+	for i := range before {
+		left[before[i].Name] = &before[i]
+	}
+	for i := range after {
+		p := &after[i]
+		old := left[p.Name]
+		delete(left, p.Name)
+		switch {
+		case old == nil:
+			all = append(all, Change{Kind: "policies", Name: p.Name, Action: added, After: words(p)})
+		case *old != *p && meaning(*old) != meaning(*p):
+			var e effects
+			e.limit(old, p)
+			e.options(old, p)
+			all = append(all, e.of(Change{Kind: "policies", Name: p.Name, Action: changed, Before: words(old), After: words(p)}))
+		}
+	}
+	for name, old := range left {
+		var e effects
+		e.confirm("it limits nothing any more, but keeps its counters until they expire, and its overrides and blocks for as long as a rollback can restore them")
+		all = append(all, e.of(Change{Kind: "policies", Name: name, Action: removed, Before: words(old)}))
+	}
+	slices.SortFunc(all, func(a, b Change) int { return cmp.Compare(a.Name, b.Name) })
+	return all
+}
+
+func words(p *policy.Policy) string { return strings.Join(p.Words(), " ") }
+
+// meaning is the same for policies that decide alike, such as those with the rates 60/m and 1/s.
+func meaning(p policy.Policy) string {
+	p.Limit = lowestTerms(&p)
+	return words(&p)
+}
+
+func lowestTerms(p *policy.Policy) limit.Params {
+	if !isBucket(p.Kind) {
+		return p.Limit
+	}
+	l := limit.BucketLimitOf(p.Limit)
+	a, b := l.Rate.Count, l.Rate.Period/limit.MinPeriod
+	for b != 0 {
+		a, b = b, a%b
+	}
+	l.Rate = limit.Rate{Count: l.Rate.Count / a, Period: l.Rate.Period / a}
+	return l.Params()
+}
+
+func isBucket(k limit.Kind) bool { return k == limit.KindBucket || k == limit.KindLeak }
+
+// inline reads a rule's limit. ok is false for the name of a policy.
+func inline(spec []byte) (p policy.Policy, ok bool) {
+	ok = policy.IsInline(spec) && policy.ParseInline(spec, &p) == nil
+	return p, ok
+}
+
+// limit adds what happens to a key that stays the same while its limit changes. It follows limit.Value.As and the
+// Convert functions there.
+func (e *effects) limit(old, p *policy.Policy) {
+	const overrides = "blocks and exemptions stay, but an override's limit applies only if its numbers are valid for the new algorithm"
+	switch {
+	case old.Kind != p.Kind && (old.Kind == limit.KindLeases || p.Kind == limit.KindLeases):
+		e.confirm("counters start from zero, because nothing carries over from or to concurrency")
+		if p.Kind == limit.KindLeases {
+			e.note("no HTTP or Envoy rule can enforce it")
+		}
+		e.note(overrides)
+	case old.Kind != p.Kind:
+		e.note("each key keeps its count, up to the new limit")
+		e.note(overrides)
+	case old.Zone.String() != p.Zone.String() && old.Limit.C == p.Limit.C:
+		e.confirm("counters start from zero if the next " + policy.Pace(p.Kind, p.Limit) + " has already begun in the new time zone, and otherwise carry over")
+	case old.Day != p.Day && old.Limit.C == p.Limit.C:
+		e.note("each key keeps its whole count until the new billing day, unless it is idle until its old month ends")
+	case lowestTerms(old) == lowestTerms(p):
+	case isBucket(p.Kind):
+		e.note("each key keeps the fraction of its burst that it has used")
+	case p.Kind == limit.KindLeases:
+		e.note("leases that are held stay until they are released or expire")
+	case p.Limit.C < old.Limit.C && p.Kind == limit.KindLog:
+		e.note("usage carries over, except for requests that are older than the new period")
+	case p.Limit.C != old.Limit.C && p.Kind != limit.KindLog:
+		e.note("each key's count moves into the current window of the new period, and expires with it")
+	default:
+		e.note("each key keeps its count")
+	}
+}
+
+// options adds the consequences of the options that are not part of the limit.
+func (e *effects) options(old, p *policy.Policy) {
+	e.shadow(old.Shadow, p.Shadow)
+	e.fail(old.Fail, p.Fail, "--fail")
+	if old.Scale != p.Scale {
+		e.note("the scale changes what is allowed, and no usage is lost")
+	}
+	if old.Ban != p.Ban && old.Ban.After > 0 {
+		e.note("bans in force run to their end")
+	}
+	if old.Horizon != p.Horizon && old.Horizon != policy.NoLoans {
+		e.note("borrowers can spend the loans that they hold")
+	}
+}
+
+// fail adds the consequence of another failure mode. fallback names what decides without one.
+func (e *effects) fail(before, after policy.FailMode, fallback string) {
+	if before == after {
+		return
+	}
+	e.note("in an outage, " + map[policy.FailMode]string{
+		policy.FailDefault: fallback + " decides",
+		policy.FailError:   "checks get an error",
+		policy.FailOpen:    "requests are allowed",
+		policy.FailClosed:  "requests are denied",
+		policy.FailLocal:   "each node enforces its share of the limit",
+	}[after])
+}
