@@ -74,8 +74,9 @@ type Keyspace struct {
 	shards    []shard
 	budget    *table.Budget
 	track     bool
-	patching  bool // see TrackPatches; written under all shard locks
-	unwatched bool // Options.Unwatched
+	patching  bool                          // see TrackPatches; written under all shard locks
+	changed   atomic.Pointer[chan struct{}] // see PoliciesChanged
+	unwatched bool                          // Options.Unwatched
 
 	journal Journal // nil: none; written under editing and all shard locks
 
@@ -152,6 +153,7 @@ func New(o Options) (*Keyspace, error) {
 		disputed:  newNotes(roomForDisputed),
 	}
 	ks.policies.Store(ks.drained)
+	ks.changed.Store(new(make(chan struct{})))
 	for i := range ks.shards {
 		sh := &ks.shards[i]
 		if o.Unwatched {

@@ -60,6 +60,7 @@ func (ks *Keyspace) replacePolicies(next *policy.Set) {
 		}
 	}
 	ks.policies.Store(next)
+	close(*ks.changed.Swap(new(make(chan struct{}))))
 }
 
 // Policy returns the policy with that name, or nil.

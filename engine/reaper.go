@@ -2,6 +2,7 @@ package engine
 
 import (
 	"bytes"
+	"cmp"
 	"sync"
 
 	"github.com/stint-dev/stint/engine/data"
@@ -74,7 +75,7 @@ func (ks *Keyspace) reap(steps int) (more bool) {
 func isOrphan(set *policy.Set, key []byte, v *limit.Value, scratch *data.Value) bool {
 	name, _, _ := bytes.Cut(key, []byte(":"))
 	d, ok := v.Object.(*data.Object)
-	p := set.Get(name)
+	p := cmp.Or(set.Get(name), set.Retired(name))
 	if !ok || d.Type() != data.String || p == nil {
 		return true
 	}

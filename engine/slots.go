@@ -115,9 +115,9 @@ func (ks *Keyspace) Export(dst []byte, db uint8, key []byte) []byte {
 	return codec.AppendPut(dst, db, key, &v)
 }
 
-// ExportPolicies appends the changes that replace all policies with those of this keyspace.
+// ExportPolicies appends the changes that replace all policies with those of this keyspace, for another shard.
 func (ks *Keyspace) ExportPolicies(dst []byte) []byte {
-	return new(codec.Written).Policies(codec.AppendHead(dst, OpClearPolicies, 0, nil), ks.policies.Load())
+	return new(codec.Written).Policies(codec.AppendHead(dst, OpClearPolicies, 0, nil), ks.policies.Load().WithoutPast())
 }
 
 // AppendDelete appends the change that deletes a key.

@@ -66,12 +66,17 @@ type Set struct {
 	file   File
 	mark   int64 // the highest Overrides that a policy has had
 
+	retired     map[string]retiree // no name is in both maps
+	attachments *Attachments
+
 	// While it is changed: which slots are taken, from where on to look for a free one, and
 	// those that were found, whose counts are another policy's.
 	taken []bool
 	from  int
 	fresh []uint32
 	edits int
+
+	ownRetired bool // retired is not shared with another Set
 }
 
 // File says which file the policies come from that have File set.
@@ -82,7 +87,7 @@ type File struct {
 
 // Edit is a copy, to be changed.
 func (s *Set) Edit() *Set {
-	c := &Set{byName: maps.Clone(s.byName), file: s.file, mark: s.mark, fresh: slices.Clone(s.fresh)}
+	c := &Set{byName: maps.Clone(s.byName), file: s.file, mark: s.mark, fresh: slices.Clone(s.fresh), retired: s.retired, attachments: s.attachments}
 	if c.byName == nil {
 		c.byName = make(map[string]*Named)
 	}
@@ -95,10 +100,13 @@ func (s *Set) Edits() (n int) {
 	return n
 }
 
+// Edited reports whether Edits would return more than 0.
+func (s *Set) Edited() bool { return s.edits > 0 }
+
 // Finish ends the changes. It returns the slots that were given to new policies.
 func (s *Set) Finish() (fresh []uint32) {
 	fresh = s.fresh
-	s.taken, s.from, s.fresh, s.edits = nil, 0, nil, 0
+	s.taken, s.from, s.fresh, s.edits, s.ownRetired = nil, 0, nil, 0, false
 	return fresh
 }
 
@@ -110,6 +118,9 @@ func (s *Set) Len() int { return s.count(false) }
 
 // Level is the format level (see engine.FormatLevel) that a program must know to read the policies.
 func (s *Set) Level() (level int) {
+	if s.attachments != nil || len(s.retired) > 0 {
+		return RevisionsLevel
+	}
 	for _, p := range s.byName {
 		level = max(level, p.Level())
 	}
@@ -146,7 +157,7 @@ func (s *Set) count(rules bool) (n int) {
 // replace is put, but that the overrides stay.
 func (s *Set) replace(p Policy) {
 	p.Overrides, p.lengths, p.days = 0, prefixLengths{}, false
-	if old := s.byName[p.Name]; old != nil {
+	if old := s.kept(p.Name); old != nil {
 		p.Overrides, p.lengths, p.days, p.Migrated = old.Overrides, old.lengths, old.days, p.Migrated || old.Migrated
 	}
 	s.put(p)
@@ -175,7 +186,12 @@ func (n *Named) mark() int64 {
 // Unmarked says whether overrides of old do not count in s any more.
 func (s *Set) Unmarked(old *Set) bool {
 	for name, p := range old.byName {
-		if p.Overrides > 0 && s.byName[name].mark() != p.Overrides {
+		if p.Overrides > 0 && s.kept(name).mark() != p.Overrides {
+			return true
+		}
+	}
+	for name, p := range old.retired {
+		if p.Overrides > 0 && s.kept(name).mark() != p.Overrides {
 			return true
 		}
 	}
@@ -186,8 +202,9 @@ func (s *Set) Unmarked(old *Set) bool {
 func (s *Set) put(p Policy) {
 	s.edits++
 	var slot uint32
-	if old := s.byName[p.Name]; old != nil {
+	if old := s.kept(p.Name); old != nil {
 		slot = old.Slot
+		s.forget(p.Name)
 	} else {
 		slot = s.freeSlot()
 	}
@@ -200,12 +217,18 @@ func (s *Set) put(p Policy) {
 func (s *Set) freeSlot() uint32 {
 	if s.taken == nil {
 		s.taken = make([]bool, len(s.byName)+1)
-		for _, o := range s.byName {
+		take := func(o *Named) {
 			i := int(o.Slot - firstSlot)
 			for i >= len(s.taken) {
 				s.taken = append(s.taken, false)
 			}
 			s.taken[i] = true
+		}
+		for _, o := range s.byName {
+			take(o)
+		}
+		for _, o := range s.retired {
+			take(o.Named)
 		}
 	}
 	for s.from < len(s.taken) && s.taken[s.from] {
@@ -235,6 +258,12 @@ func (s *Set) Apply(all []Policy, from File) (applied bool, err error) {
 	if s.file.Hash == from.Hash || s.file.Read > from.Read {
 		return false, nil
 	}
+	err = s.replaceFile(all, from, func(p *Named) { s.Delete(p.Name) })
+	return err == nil, err
+}
+
+// replaceFile calls drop with the policies of the earlier file that all lacks.
+func (s *Set) replaceFile(all []Policy, from File, drop func(*Named)) error {
 	names := make(map[string]bool, len(all))
 	for _, p := range all {
 		names[p.Name] = true
@@ -246,11 +275,11 @@ func (s *Set) Apply(all []Policy, from File) (applied bool, err error) {
 		}
 	}
 	if left > MaxPolicies {
-		return false, ErrPolicies
+		return ErrPolicies
 	}
 	for name, p := range s.byName {
 		if p.File && !names[name] {
-			s.Delete(name)
+			drop(p)
 		}
 	}
 	for _, p := range all {
@@ -259,7 +288,7 @@ func (s *Set) Apply(all []Policy, from File) (applied bool, err error) {
 	}
 	s.file = from
 	s.edits++
-	return true, nil
+	return nil
 }
 
 // Release makes policies that came from a file ones like all others, for when there is no
@@ -285,12 +314,16 @@ const (
 	PutPolicy  = 5 // the body is a policy, as Append writes it
 	DropPolicy = 6 // the body is the name of a policy that there is not
 	SetFile    = 7 // the body says which file policies come from
+
+	// From RevisionsLevel on.
+	RetirePolicy  = 9  // the body is the revision that has dropped a policy, as an unsigned varint, and that policy
+	SetAttachment = 10 // the body is a name, NUL and the data; no data deletes it
 )
 
 // Differences gives f the changes that make the set old into s.
 func (s *Set) Differences(old *Set, f func(op uint8, body []byte)) {
 	for _, q := range old.List() {
-		if s.byName[q.Name] == nil {
+		if s.kept(q.Name) == nil {
 			f(DropPolicy, []byte(q.Name))
 		}
 	}
@@ -302,6 +335,8 @@ func (s *Set) Differences(old *Set, f func(op uint8, body []byte)) {
 	if s.file != old.file {
 		f(SetFile, append(binary.AppendUvarint(nil, uint64(s.file.Read)), s.file.Hash...))
 	}
+	s.retiredDifferences(old, f)
+	s.attachments.differences(old.attachments, f)
 }
 
 // All gives f the changes that make an empty set into s.
@@ -312,21 +347,23 @@ func (s *Set) Change(op uint8, body []byte) error {
 	switch op {
 	case Clear:
 		clear(s.byName)
-		s.file = File{}
+		s.file, s.retired, s.ownRetired, s.attachments = File{}, nil, false, nil
 	case PutPolicy:
-		p, err := Decode(body)
+		p, err := decodeNamed(body)
 		if err != nil {
 			return err
 		}
-		if p.Name == "" {
-			return fmt.Errorf("%w: a policy without a name", ErrDamaged)
-		}
 		s.put(p)
+	case RetirePolicy:
+		return s.changeRetired(body)
+	case SetAttachment:
+		return s.changeAttachment(body)
 	case DropPolicy:
 		if len(body) > MaxName {
 			return fmt.Errorf("%w: the name of a policy has %d bytes", ErrDamaged, len(body))
 		}
 		s.Delete(string(body))
+		s.forget(string(body))
 	case SetFile:
 		read, n := binary.Uvarint(body)
 		if n <= 0 || read > 1<<63-1 {
@@ -337,4 +374,12 @@ func (s *Set) Change(op uint8, body []byte) error {
 		return fmt.Errorf("%w: operation %d is none of a policy", ErrDamaged, op)
 	}
 	return nil
+}
+
+func decodeNamed(b []byte) (Policy, error) {
+	p, err := Decode(b)
+	if err == nil && p.Name == "" {
+		err = fmt.Errorf("%w: a policy without a name", ErrDamaged)
+	}
+	return p, err
 }

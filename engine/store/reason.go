@@ -34,6 +34,9 @@ const (
 	CauseShardsBusy       // another change of the shards holds the lock; a retry may succeed
 	CauseRebalanceBusy    // another token watches the rebalance; a retry succeeds once it has expired
 	CauseRebalanceStopped // an operator has dropped the plan; a retry would begin a new one
+
+	// CauseBehind means that the shard lacks a policy of the sender's revision of the configuration. A retry may succeed.
+	CauseBehind
 )
 
 // SomeKeys begins Batch.Why, and so follows CLUSTERDOWN or INDETERMINATE in an error, if other shards still decide.
@@ -55,6 +58,7 @@ var causes = [...]struct {
 	CauseShardsBusy:       {"another change of the shards is running", false},
 	CauseRebalanceBusy:    {"another rebalance is running: stint shards list shows its progress", false},
 	CauseRebalanceStopped: {"the rebalance was stopped", false},
+	CauseBehind:           {"the key's shard has not yet got the newest revision of the configuration", false},
 }
 
 // Reason says what prevented a decision. The zero value is no reason.

@@ -21,14 +21,15 @@ var wireTexts = map[string]Reason{
 	"only some keys are affected: shard 2 is down: it has not answered yet":                        CauseSomeKeys.Reason("shard 2 is down: it has not answered yet"),
 	"only some keys are affected: its slot is moving to another shard: this node knows no shard 3": CauseSomeKeys.Reason(CauseMoved.Reason(": this node knows no shard 3").String()),
 
-	"the node it was sent to is no longer the leader":                    CauseNotLeader.Reason(""),
-	"this node has lost its leadership":                                  CauseDeposed.Reason(""),
-	"this node is stopping":                                              CauseStopping.Reason(""),
-	"this node has failed and must be restarted":                         CauseFailed.Reason(""),
-	"this node has failed and must be restarted: disk full":              CauseFailed.Reason(": disk full"),
-	"another change of the shards is running":                            CauseShardsBusy.Reason(""),
-	"another rebalance is running: stint shards list shows its progress": CauseRebalanceBusy.Reason(""),
-	"the rebalance was stopped":                                          CauseRebalanceStopped.Reason(""),
+	"the node it was sent to is no longer the leader":                          CauseNotLeader.Reason(""),
+	"this node has lost its leadership":                                        CauseDeposed.Reason(""),
+	"this node is stopping":                                                    CauseStopping.Reason(""),
+	"this node has failed and must be restarted":                               CauseFailed.Reason(""),
+	"this node has failed and must be restarted: disk full":                    CauseFailed.Reason(": disk full"),
+	"another change of the shards is running":                                  CauseShardsBusy.Reason(""),
+	"another rebalance is running: stint shards list shows its progress":       CauseRebalanceBusy.Reason(""),
+	"the rebalance was stopped":                                                CauseRebalanceStopped.Reason(""),
+	"the key's shard has not yet got the newest revision of the configuration": CauseBehind.Reason(""),
 }
 
 func TestReasonsKeepTheirWireText(t *testing.T) {

@@ -36,7 +36,8 @@ const MaxKey = 4096
 //	6  billing days of policies and overrides (policy.BillingLevel)
 //	7  buckets with loans, horizons of policies (policy.LoansLevel)
 //	8  shards (store.ShardsLevel)
-const FormatLevel = 8
+//	9  attachments and retired policies (policy.RevisionsLevel)
+const FormatLevel = 9
 
 // Errors of reading encoded bytes.
 var (
@@ -58,10 +59,21 @@ const (
 	OpPolicyFile    Op = policy.SetFile    // Key identifies the policies file
 
 	OpPatch Op = 8 // Steps change the key's object; only in the cuts of a keyspace that tracks patches
+
+	OpRetirePolicy Op = policy.RetirePolicy  // Key holds a retired policy
+	OpAttachment   Op = policy.SetAttachment // Key holds an attachment, and may be longer than MaxKey
 )
 
 // OfPolicies reports whether an operation is about policies, which belong to no database.
-func (op Op) OfPolicies() bool { return op >= OpClearPolicies && op <= OpPolicyFile }
+func (op Op) OfPolicies() bool { return op >= OpClearPolicies && op <= OpAttachment && op != OpPatch }
+
+// maxKey is the most bytes of the key of a change.
+func (op Op) maxKey() int {
+	if op == OpAttachment {
+		return policy.MaxAttachment
+	}
+	return MaxKey
+}
 
 // Change is one change of the keyspace. It is absolute: applying it twice has the same effect as once, and
 // the last change of a key counts. For OpPatch, see ApplyPatch.
@@ -96,7 +108,7 @@ func decodeChange(b []byte, c *Change) (rest []byte, err error) {
 		return nil, fmt.Errorf("%w: it ends within its first two bytes", ErrDamaged)
 	}
 	*c = Change{Op: Op(b[0]), DB: b[1]}
-	if c.Op < OpPut || c.Op > OpPatch {
+	if c.Op < OpPut || c.Op > OpAttachment {
 		return nil, fmt.Errorf("%w: unknown operation %d", ErrDamaged, b[0])
 	}
 	if c.DB >= Spaces {
@@ -107,7 +119,7 @@ func decodeChange(b []byte, c *Change) (rest []byte, err error) {
 		return b, nil
 	}
 	n, w := binary.Uvarint(b)
-	if w <= 0 || n < 1 && c.Op != OpClearPolicies || n > MaxKey || n > uint64(len(b)-w) {
+	if w <= 0 || n < 1 && c.Op != OpClearPolicies || n > uint64(c.Op.maxKey()) || n > uint64(len(b)-w) {
 		return nil, fmt.Errorf("%w: the length of a key", ErrDamaged)
 	}
 	c.Key, b = b[w:w+int(n)], b[w+int(n):]

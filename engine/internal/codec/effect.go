@@ -290,7 +290,7 @@ func (r *EffectReader) Next(e *RawEffect) (ok bool, err error) {
 	e.Db = r.db
 	if e.Op != EffectFlush {
 		n := r.uint()
-		if n < 1 || n > MaxKey || n > int64(len(r.B)) {
+		if n < 1 || n > int64(len(r.B)) || n > MaxKey && (e.Op != EffectPolicy || n > 1+int64(Op(r.B[0]).maxKey())) {
 			return false, fmt.Errorf("%w: the length of a key", ErrDamaged)
 		}
 		e.Key, r.B = r.B[:n], r.B[n:]

@@ -1,0 +1,107 @@
+package policy
+
+import (
+	"bytes"
+	"fmt"
+	"iter"
+	"maps"
+	"slices"
+	"strings"
+)
+
+// RevisionsLevel is the format level (see engine.FormatLevel) from which on a Set has attachments and retired policies.
+const RevisionsLevel = 9
+
+// MaxAttachment is the most bytes of an attachment with its name.
+const MaxAttachment = 8 << 20
+
+// PastPrefix begins the names of attachments that only the first shard keeps.
+const PastPrefix = "past/"
+
+// Attachments are named data that are stored and replicated with a Set, and change in one step with its policies. The
+// server keeps the revisions of its configuration in them. They never change, so the pointer identifies them; nil is
+// none.
+type Attachments struct{ byName map[string]string }
+
+// Get returns an attachment, or "".
+func (a *Attachments) Get(name string) string {
+	if a == nil {
+		return ""
+	}
+	return a.byName[name]
+}
+
+// All yields the names and the data, sorted by name.
+func (a *Attachments) All() iter.Seq2[string, string] {
+	return func(yield func(string, string) bool) {
+		if a == nil {
+			return
+		}
+		for _, name := range slices.Sorted(maps.Keys(a.byName)) {
+			if !yield(name, a.byName[name]) {
+				return
+			}
+		}
+	}
+}
+
+// Attachments returns those of the set.
+func (s *Set) Attachments() *Attachments { return s.attachments }
+
+// Attach sets an attachment, or deletes it if data is empty. The name must not be empty or contain NUL, and both
+// together must have fewer than MaxAttachment bytes.
+func (s *Set) Attach(name, data string) {
+	if s.attachments.Get(name) == data {
+		return
+	}
+	next := map[string]string{}
+	if s.attachments != nil {
+		next = maps.Clone(s.attachments.byName)
+	}
+	if next[name] = data; data == "" {
+		delete(next, name)
+	}
+	if s.attachments = (&Attachments{next}); len(next) == 0 {
+		s.attachments = nil
+	}
+	s.edits += 2 + (len(name)+len(data))/editBytes
+}
+
+// editBytes is at most what the caller of Edits reserves for the change of one policy.
+const editBytes = 200
+
+// WithoutPast returns the set as other shards get it.
+func (s *Set) WithoutPast() *Set {
+	c := *s
+	for name := range s.attachments.All() {
+		if strings.HasPrefix(name, PastPrefix) {
+			c.Attach(name, "")
+		}
+	}
+	return &c
+}
+
+func (a *Attachments) differences(old *Attachments, f func(op uint8, body []byte)) {
+	if a == old {
+		return
+	}
+	for name := range old.All() {
+		if a.Get(name) == "" {
+			f(SetAttachment, []byte(name+"\x00"))
+		}
+	}
+	for name, data := range a.All() {
+		if old.Get(name) != data {
+			f(SetAttachment, []byte(name+"\x00"+data))
+		}
+	}
+}
+
+func (s *Set) changeAttachment(body []byte) error {
+	name, data, ok := bytes.Cut(body, []byte{0})
+	if !ok || len(name) == 0 {
+		return fmt.Errorf("%w: the name of an attachment", ErrDamaged)
+	}
+	s.Attach(string(name), string(data))
+	return nil
+}

@@ -1,0 +1,110 @@
+package policy
+
+import (
+	"encoding/binary"
+	"fmt"
+	"maps"
+	"slices"
+)
+
+// A policy that a revision of the configuration drops is retired instead of deleted. Commands no longer find it, but it
+// keeps the mark of its overrides, which a later policy of its name takes over, and it still decides for gateways that
+// have matched a request under an earlier revision.
+
+type retiree struct {
+	*Named
+	by uint64 // the revision that has dropped it
+}
+
+// Retired returns the retired policy with that name, or nil.
+func (s *Set) Retired(name []byte) *Named { return s.retired[string(name)].Named }
+
+// kept returns the policy with that name, retired or not.
+func (s *Set) kept(name string) *Named {
+	if p := s.byName[name]; p != nil {
+		return p
+	}
+	return s.retired[name].Named
+}
+
+// Revise is Apply for a revision, whose number is at least 1: it always counts, and it retires the policies that it
+// drops. hash is that of File. After ErrPolicies nothing has changed.
+func (s *Set) Revise(all []Policy, hash string, revision uint64) error {
+	return s.replaceFile(all, File{Hash: hash}, func(p *Named) { s.retire(p.Policy, revision) })
+}
+
+// RetiredSince counts the policies that this revision and later ones have retired.
+func (s *Set) RetiredSince(revision uint64) (n int) {
+	for _, r := range s.retired {
+		if r.by >= revision {
+			n++
+		}
+	}
+	return n
+}
+
+// ForgetRetired deletes the policies that revisions before this one have retired, and so ends their overrides.
+func (s *Set) ForgetRetired(revision uint64) {
+	for name, r := range s.retired {
+		if r.by < revision {
+			s.forget(name)
+		}
+	}
+}
+
+func (s *Set) retire(p Policy, by uint64) {
+	s.put(p)
+	s.editRetired()[p.Name] = retiree{s.byName[p.Name], by}
+	delete(s.byName, p.Name)
+}
+
+func (s *Set) forget(name string) {
+	if s.retired[name].Named != nil {
+		s.edits++
+		delete(s.editRetired(), name)
+	}
+}
+
+// editRetired copies the map at its first change, because most edits of a Set leave it alone.
+func (s *Set) editRetired() map[string]retiree {
+	if !s.ownRetired {
+		c := make(map[string]retiree, len(s.retired))
+		maps.Copy(c, s.retired)
+		s.retired, s.ownRetired = c, true
+	}
+	return s.retired
+}
+
+func (s *Set) retiredDifferences(old *Set, f func(op uint8, body []byte)) {
+	var names []string
+	for name := range old.retired {
+		if s.kept(name) == nil {
+			names = append(names, name)
+		}
+	}
+	for name, r := range s.retired {
+		if o := old.retired[name]; o.Named != r.Named && (o.by != r.by || o.Policy != r.Policy) {
+			names = append(names, name)
+		}
+	}
+	slices.Sort(names)
+	for _, name := range names {
+		if r, ok := s.retired[name]; ok {
+			f(RetirePolicy, r.Append(binary.AppendUvarint(nil, r.by)))
+		} else {
+			f(DropPolicy, []byte(name))
+		}
+	}
+}
+
+func (s *Set) changeRetired(body []byte) error {
+	by, n := binary.Uvarint(body)
+	if n <= 0 || by == 0 {
+		return fmt.Errorf("%w: the revision of a retired policy", ErrDamaged)
+	}
+	p, err := decodeNamed(body[n:])
+	if err == nil {
+		s.retire(p, by)
+	}
+	return err
+}

@@ -1,0 +1,37 @@
+package engine
+
+import "github.com/stint-dev/stint/engine/policy"
+
+// This file is for the server's revisions of its configuration, which it keeps in the attachments of the policies.
+
+// Attachments returns those of the committed policies. It takes no lock.
+func (ks *Keyspace) Attachments() *policy.Attachments { return ks.policies.Load().Attachments() }
+
+// PoliciesChanged returns a channel that is closed at the next change of the policies or their attachments.
+func (ks *Keyspace) PoliciesChanged() <-chan struct{} { return *ks.changed.Load() }
+
+// PolicySet returns the policies that the transaction sees, for reading only.
+func (tx *Tx) PolicySet() *policy.Set { return tx.b.policies() }
+
+// EditPolicies lets change edit a copy of the policies, and replaces them with it in one step unless change fails or
+// edits nothing. Its own errors are ErrLevel, below policy.RevisionsLevel, and ErrCatalog.
+func (tx *Tx) EditPolicies(change func(s *policy.Set) error) (err error) {
+	switch {
+	case tx.Level() < policy.RevisionsLevel:
+		return ErrLevel
+	case !tx.hasCatalog():
+		return ErrCatalog
+	}
+	tx.editPolicies(func(s *policy.Set) bool {
+		c := s.Edit() // s may have earlier edits of an overlay, which an error must not spoil
+		if err = change(c); err != nil || !c.Edited() {
+			return false
+		}
+		*s = *c
+		return true
+	})
+	return err
+}
+
+// RetiredPolicy returns a policy that a revision has dropped, or nil: see policy.Set.Retired.
+func (tx *Tx) RetiredPolicy(name []byte) *Policy { return tx.b.policies().Retired(name) }
