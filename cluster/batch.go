@@ -40,6 +40,25 @@ func appendBatch(dst []byte, b *store.Batch, level int) []byte {
 	return dst
 }
 
+// appendRevision begins a batch for another shard with the revision that the sender has, if any: a zero, which is no
+// count of requests, and the number. All nodes know policy.RevisionsLevel before any has a revision.
+func appendRevision(dst []byte, revision uint64) []byte {
+	if revision == 0 {
+		return dst
+	}
+	return binary.AppendUvarint(append(dst, 0), revision)
+}
+
+// cutRevision reads what appendRevision wrote.
+func cutRevision(payload []byte) (revision uint64, batch []byte) {
+	if len(payload) > 0 && payload[0] == 0 {
+		if revision, w := binary.Uvarint(payload[1:]); w > 0 {
+			return revision, payload[1+w:]
+		}
+	}
+	return 0, payload
+}
+
 const (
 	batchAtomic  = 1
 	batchShared  = 2 // from store.ScriptsLevel on

@@ -30,6 +30,7 @@ const (
 	callShard   = uint8(11) // between shards, and about them; since version 4
 
 	callMaxMemory = uint8(12) // set your memory limit; since version 5
+	callPeer      = uint8(13) // for Peers.Serve; since version 6
 )
 
 const (
@@ -215,6 +216,8 @@ func (g *Group) serveCall(kind uint8, payload []byte, reply func([]byte)) {
 		later(func(ctx context.Context) { answer(g.shards.Serve(ctx, payload)) })
 	case callMaxMemory:
 		answerError(rpc.Decode(payload, g.takeMaxMemory))
+	case callPeer:
+		later(func(ctx context.Context) { reply(g.cfg.Peers.serve(ctx, payload)) })
 	case callMessage:
 		if g.cfg.Heard != nil {
 			g.cfg.Heard(payload)

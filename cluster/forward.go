@@ -27,7 +27,12 @@ func (g *Group) send(t *ticket, to remote, leader route) {
 	if t.alone = t.alone || len(t.batch.Requests) == 1; t.alone {
 		t.batch.Requests = t.batch.Requests[:1]
 	}
-	payload, shard := appendBatch(nil, t.batch, g.FormatLevel()), t.shard
+	var payload []byte
+	shard := t.shard
+	if shard != 0 {
+		payload = appendRevision(payload, g.cfg.Peers.revision())
+	}
+	payload = appendBatch(payload, t.batch, g.FormatLevel())
 	t.waitFor(d)
 	t.effects = true // we cannot know yet
 	t.state.Store(pending)
@@ -85,6 +90,10 @@ func (g *Group) notApplied(t *ticket, leader route, why store.Reason) {
 		if t.undo() {
 			g.retry(t, leader)
 		}
+	case c == store.CauseBehind:
+		if t.behind.Store(true); t.undo() {
+			g.retry(t, leader)
+		}
 	case t.alone, t.atomic, c != store.CauseUnknownCommand:
 		g.answer(t, pending, store.NotApplied, why)
 	case t.undo():
@@ -101,6 +110,7 @@ func (g *Group) notApplied(t *ticket, leader route, why store.Reason) {
 // runForwarded runs a batch that another node has sent.
 func (g *Group) runForwarded(payload []byte, reply func([]byte)) {
 	g.count.add(&g.count.Relayed, 1)
+	revision, payload := cutRevision(payload)
 	b, err := g.parseBatch(payload)
 	if err != nil {
 		reply(append([]byte{byte(store.NotApplied)}, err.Error()...))
@@ -117,7 +127,7 @@ func (g *Group) runForwarded(payload []byte, reply func([]byte)) {
 		reply(append([]byte{byte(b.Outcome)}, b.Why...))
 	}
 	t := g.newTicket(b)
-	t.relayed = true
+	t.relayed, t.revision = true, revision
 	g.enter(t)
 }
 

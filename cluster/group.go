@@ -63,6 +63,8 @@ type Config struct {
 	Slots     func(r *store.Request, prepare bool, dst []uint16) (slots []uint16, catalog bool)
 	CrossSlot func() string
 
+	Peers *Peers // nil: the server has no revisions
+
 	// Scripts, if not nil, is told of the scripts that [Group.Script] loads on any node.
 	Scripts store.ScriptCache
 
@@ -212,6 +214,9 @@ func Open(cfg Config) (g *Group, err error) {
 		stopped: make(chan struct{}), restoring: make(chan struct{}, 1), changing: make(chan struct{}, 1), pauses: make(chan (<-chan struct{})),
 		failover: failover{suspected: make(chan struct{}, 1), changed: make(chan struct{}, 1)},
 		steps:    make(chan shardStep),
+	}
+	if cfg.Peers != nil {
+		cfg.Peers.g = g
 	}
 	if g.bug == noBug {
 		g.bug = seededBug()

@@ -17,6 +17,7 @@ import (
 var (
 	whyNoCatalog  = store.CauseOther.Reason("policies are changed on the first shard, and this node has not yet heard that there are several")
 	whyUnverified = store.CauseOther.Reason(shard.WhyUnverified)
+	whyBehind     = store.CauseBehind.Reason("")
 )
 
 // admit cuts a batch off before the first request that another shard must decide. If nothing is left, it returns why.
@@ -26,6 +27,7 @@ func (g *Group) admit(s *state.Shard, t *ticket, slots *[]uint16) (why store.Rea
 	if t.run != nil && !s.First() {
 		return whyNoCatalog
 	}
+	behind := t.revision > g.cfg.Peers.revision()
 	for i := 0; i < len(b.Requests) && why == noReason; i++ {
 		if b.Requests[i].Cmd == scriptCmd {
 			continue
@@ -37,6 +39,8 @@ func (g *Group) admit(s *state.Shard, t *ticket, slots *[]uint16) (why store.Rea
 			why = whyUnverified
 		case catalog && !s.First():
 			why = whyNoCatalog
+		case behind && g.cfg.Peers.lacksPolicy(&b.Requests[i]):
+			why = whyBehind
 		}
 		for _, n := range *slots {
 			if is := s.Slots[n].Hold; why == noReason && is != state.Owned && (is != state.Sealed || g.bug != bugNoSeal) {
@@ -76,6 +80,16 @@ func moved(t *state.Table, n uint16) store.Reason {
 		last++
 	}
 	return store.SlotRecord{First: first, Last: last, Epoch: t[n].Epoch, Shard: t[n].Owner, State: uint8(t[n].Hold)}.Reason()
+}
+
+// writeLevel is the format level that a round may write. The catalog is copied to all shards, so the first one waits for
+// the others. Once it has attachments they all have risen, whether or not this leader has heard from them.
+func (g *Group) writeLevel(s *state.Shard) int {
+	level := g.state.Level()
+	if s == nil || !s.First() || level <= store.ShardsLevel || g.cfg.Keyspace.Attachments() != nil {
+		return level
+	}
+	return min(level, max(g.shards.LowestLevel(), store.ShardsLevel))
 }
 
 // catalogChange returns what this round changes in the catalog, or nil.

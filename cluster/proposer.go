@@ -165,8 +165,8 @@ func (p *proposer) run(tasks []*ticket) (data []byte, now int64, rest []*ticket)
 	g.deadlines.self.executing.Store(true)
 	defer g.deadlines.self.executing.Store(false)
 	now = p.clock.now(g.cfg.Keyspace.Latest())
-	p.overlay.Level = g.state.Level()
 	shard := g.state.Shard()
+	p.overlay.Level = g.writeLevel(shard)
 	for again := true; again; {
 		again = false
 		tx := p.overlay.Begin(now)

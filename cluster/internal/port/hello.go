@@ -30,7 +30,7 @@ const (
 
 	magic        = "stint"
 	leastVersion = 1
-	mostVersion  = 5
+	mostVersion  = 6
 
 	helloHead = 1 + len(magic) + 2 + 2
 	helloMost = 1024 // bytes behind the head

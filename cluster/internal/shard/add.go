@@ -9,6 +9,7 @@ import (
 	"github.com/stint-dev/stint/cluster/internal/rpc"
 	"github.com/stint-dev/stint/cluster/internal/state"
 	"github.com/stint-dev/stint/engine"
+	"github.com/stint-dev/stint/engine/policy"
 	"github.com/stint-dev/stint/engine/slot"
 	"github.com/stint-dev/stint/engine/store"
 )
@@ -130,6 +131,9 @@ func (co *Coordinator) addMember(ctx context.Context, target *report, leader sta
 		return 0, rpc.Errorf("it is shard %d already", target.ID)
 	case known.Cluster == "" || known.Cluster == target.Cluster:
 		// It is listed but unreachable, as after a restore. Only its addresses change, so it keeps its ID and slots.
+		if err := co.checkLevel(target); err != nil {
+			return 0, err
+		}
 		return target.ID, co.editCatalog(ctx, func(c *state.Catalog) (bool, error) {
 			m := c.Member(target.ID)
 			if m != nil {
@@ -167,6 +171,9 @@ func (co *Coordinator) addMember(ctx context.Context, target *report, leader sta
 		if c.LastID != member.ID {
 			return false, rpc.Errorf("another shard was added at the same moment: try again")
 		}
+		if err := co.checkLevel(target); err != nil { // the first revision may have come since
+			return false, err
+		}
 		c.Members = append(c.Members, member)
 		return true, nil
 	})
@@ -184,14 +191,27 @@ func (co *Coordinator) initialSlots() *state.Table {
 	return t
 }
 
+// checkLevel returns an error if the target could not read the catalog.
+func (co *Coordinator) checkLevel(target *report) error {
+	need := store.ShardsLevel
+	if co.cfg.Keyspace.Attachments() != nil {
+		need = policy.RevisionsLevel
+	}
+	if target.Level < need {
+		return rpc.Errorf("it is too old: it writes format level %d, and shards need %d; upgrade all its nodes first", target.Level, need)
+	}
+	return nil
+}
+
 // checkNewShard returns an error if the target is too old or too small, or the shards cannot take another now.
 func (co *Coordinator) checkNewShard(ctx context.Context, own, target *report, leader state.Server, c *state.Catalog, force bool) error {
 	voters := func(r *report) int {
 		return len(slices.DeleteFunc(r.servers(), func(s state.Server) bool { return !s.Voter }))
 	}
+	if err := co.checkLevel(target); err != nil {
+		return err
+	}
 	switch {
-	case target.Level < store.ShardsLevel:
-		return rpc.Errorf("it is too old: it writes format level %d, and shards need %d; upgrade all its nodes first", target.Level, store.ShardsLevel)
 	case len(c.Members) >= maxShards || c.LastID >= state.MaxShardID:
 		return rpc.Errorf("there are %d shards, which is the most", len(c.Members))
 	case c.Plan != nil:

@@ -26,6 +26,17 @@ func (co *Coordinator) editCatalog(ctx context.Context, change func(c *state.Cat
 	})
 }
 
+// LowestLevel is the lowest format level among the other shards, as last heard; 0 if one has not been heard from.
+func (co *Coordinator) LowestLevel() int {
+	s, level := co.state.Shard(), engine.FormatLevel
+	for _, m := range s.Catalog.Members {
+		if m.ID != s.ID {
+			level = min(level, co.peers.reportOf(m.ID).Level)
+		}
+	}
+	return level
+}
+
 // DeliverCatalog returns when all shards have committed every change of the catalog that was acknowledged before the call.
 // After an error the delivery goes on.
 func (co *Coordinator) DeliverCatalog(ctx context.Context) error {
