@@ -29,6 +29,9 @@ func (s *Server) syncRules() {
 }
 
 func (s *Server) syncRulesOnce(ctx context.Context) (ok bool) {
+	if r := s.cfg.Rules; !r.Requests.Exist() && !r.Envoy.Exist() { // another node may have rules of its own
+		return true
+	}
 	err := s.cfg.Rules.Sync(ctx, s.info.Asker.Store, s.cfg.Keyspace, s.cfg.Log)
 	if err != nil && ctx.Err() == nil {
 		s.cfg.Log.Warn("counters of inline limits are not all migrated yet; each request migrates its own until the next try", "error", err)

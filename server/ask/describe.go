@@ -23,6 +23,9 @@ func (a *Asker) read(l *answer.Limit, tx *engine.Tx, of *Limit, w *row) {
 // describe adds what is known of the limit's policy.
 func (a *Asker) describe(l *answer.Limit, tx *engine.Tx, of *Limit) {
 	p := tx.Policy(of.Policy)
+	if p == nil {
+		p = tx.RetiredPolicy(of.Policy)
+	}
 	var inline policy.Policy
 	if p == nil && policy.IsInline(of.Policy) && policy.ParseInline(of.Policy, &inline) == nil {
 		rule, _, _ := bytes.Cut(of.Counter, []byte(":"))

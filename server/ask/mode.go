@@ -124,6 +124,8 @@ func (a *Asker) policy(name []byte) *engine.Policy {
 	case policy.IsRule(name):
 		tx.End()
 		return a.rule(name)
+	case tx.RetiredPolicy(name) != nil: // a rule of the revision before may name it
+		return tx.RetiredPolicy(name)
 	case a.File != nil:
 		return a.File(name)
 	}

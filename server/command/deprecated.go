@@ -144,7 +144,7 @@ func ErrUnits(arg []byte) string { return ErrInvalid("units", arg, wantNumber(0,
 //
 // Deprecated: Match only the first word of an error.
 func ErrFilePolicy(name []byte) string {
-	return "ERR policy " + policy.Quote(name) + " comes from the policies file: change it there and send the server SIGHUP"
+	return "ERR policy " + policy.Quote(name) + " comes from the policies file: change it there, and reload the servers or use stint apply"
 }
 
 // ErrNoPolicy is the error for an unknown policy.

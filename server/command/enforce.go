@@ -106,6 +106,11 @@ func (c *Ctx) readEnforced(l *enforced, words [][]byte, fallback policy.FailMode
 
 	l.fail, _ = policy.ParseFailMode(words[4])
 	p, wrong := c.findPolicy(name, &l.own)
+	if p == nil && c.Tx != nil { // the rule may be of the revision before the one that has dropped its policy
+		if p = c.Tx.RetiredPolicy(name); p != nil {
+			wrong = ""
+		}
+	}
 	if p != nil {
 		if p == &l.own && policy.IsRule(counter) {
 			wrong = c.countUnderRule(l, counter)

@@ -166,8 +166,8 @@ var namedErrors = map[string][]errorCase{
 		{"POLICY SET id token-bucket 1 1", "ERR invalid policy name 'id': want a name other than ID and the algorithms"},
 		{"POLICY GET a:b", "ERR invalid policy name 'a:b': want " + anyName},
 		{"POLICY DEL $space", "ERR invalid policy name 'a b': want " + anyName},
-		{"POLICY SET filed token-bucket 1 1", "ERR policy 'filed' comes from the policies file: change it there and send the server SIGHUP"},
-		{"POLICY DEL filed", "ERR policy 'filed' comes from the policies file: change it there and send the server SIGHUP"},
+		{"POLICY SET filed token-bucket 1 1", "ERR policy 'filed' comes from the policies file: change it there, and reload the servers or use stint apply"},
+		{"POLICY DEL filed", "ERR policy 'filed' comes from the policies file: change it there, and reload the servers or use stint apply"},
 	},
 	"the limit of a policy": {
 		{"POLICY SET api bucket 1 1", "ERR invalid algorithm 'bucket': want " + algorithms},

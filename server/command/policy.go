@@ -82,7 +82,7 @@ func policyHint(c *Command, args [][]byte) string {
 // ownPolicy refuses to change a policy that comes from the policies file.
 func (c *Ctx) ownPolicy(name []byte) bool {
 	if p := c.Tx.Policy(name); p != nil && p.File {
-		c.W.Error("ERR policy " + policy.Quote(name) + " comes from the policies file: change it there and send the server SIGHUP")
+		c.W.Error("ERR policy " + policy.Quote(name) + " comes from the policies file: change it there, and reload the servers or use stint apply")
 		return false
 	}
 	return true

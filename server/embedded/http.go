@@ -35,17 +35,10 @@ func (s *Server) serveHTTP(ctx context.Context) (err error) {
 	h.Fields, _ = answer.ParseFields(s.cfg.HTTPHeaders) // checkHTTP has read these two
 	h.Proxies, _ = gateway.ParseProxies(s.cfg.TrustedProxies)
 	h.Token.Set([]byte(s.secrets.httpToken))
-	matches := map[string]func(func(name, match string, n int64)){}
-	s.checks, s.info.RuleMatches = h, matches
-	if s.rules != nil {
-		matches["rules"] = s.rules.Matches
-	}
-	service := rls.Service{Wiring: &h.Asker.Wiring, Log: s.log}
-	if s.envoyRules != nil {
-		matches["envoy-rules"] = s.envoyRules.Matches
-		e := &envoy.Handler{Asker: h.Asker, Fields: h.Fields, Rules: s.envoyRules, Log: s.log}
-		h.Envoy, service.Call = e, e.Call
-	}
+	e := &envoy.Handler{Asker: h.Asker, Fields: h.Fields, Rules: s.envoyRules, Log: s.log}
+	s.checks, h.Envoy = h, e
+	s.info.RuleMatches = map[string]func(func(name, match string, n int64)){"rules": s.rules.Matches, "envoy-rules": s.envoyRules.Matches}
+	service := rls.Service{Call: e.Call, HasRules: e.HasRules, Wiring: &h.Asker.Wiring, Log: s.log}
 	if s.cfg.HTTPAddr != "" {
 		if s.http, err = gateway.ServeTLS(ctx, s.cfg.HTTPAddr, s.secrets.certs, h, s.log); err != nil {
 			return listenError(err, "http-addr")

@@ -92,10 +92,12 @@ func (s *Server) raftConfig(front *server.Config) cluster.Config {
 	front.Messages, front.Scripts = shared.Messages, shared.Scripts
 	crossSlot := new(command.CrossSlot)
 	hasPolicy := func(name []byte) bool { return s.ks.Begin(0).Policy(name) != nil }
+	s.peers.LacksPolicy = func(r *store.Request) bool { return s.lacksPolicy(commands.All[r.Cmd], r) }
 	conf := cluster.Config{
 		NodeID: cmp.Or(c.Raft.NodeID, cluster.SoloNode), Dir: c.Dir, Keyspace: s.ks,
 		Executor: &command.Executor{Table: commands, Rules: front.Rules, Debug: c.EnableDebugCommand, Log: s.log, MaxOutput: c.MaxOutput, CrossSlot: crossSlot},
-		Begin:    func(tx *engine.Tx) { _ = s.policies.Begin(tx) }, // it logs its errors
+		Begin:    func(tx *engine.Tx) { _ = s.begin(tx) }, // its errors are logged
+		Peers:    s.peers,
 		Lookup: func(args [][]byte) (int32, bool) {
 			cmd := commands.Called(args) // the other node has checked the number of words
 			if cmd == nil || !cmd.Store() {

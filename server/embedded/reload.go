@@ -9,6 +9,7 @@ import (
 	"github.com/stint-dev/stint/engine"
 	"github.com/stint-dev/stint/engine/store"
 	"github.com/stint-dev/stint/server/internal/audit"
+	"github.com/stint-dev/stint/server/internal/revision"
 	"github.com/stint-dev/stint/server/internal/watch"
 	"github.com/stint-dev/stint/server/rules"
 )
@@ -82,14 +83,14 @@ func (s *Server) publishPolicyFile() {
 		s.info.PolicyFile = func() (time.Time, bool) {
 			read, rejected := s.policies.State()
 			err := f.Err()
-			return read, rejected || err != nil && !s.appliedSince(err)
+			return read, rejected || err != nil && !s.appliedSince(err) || s.view.State().Refused != ""
 		}
 	}
 }
 
 // appliedSince reports whether a leader has meanwhile applied the policies that a reload could not.
 func (s *Server) appliedSince(err error) bool {
-	var file interface{ Applied(*engine.Tx) bool }
+	var file unapplied
 	if !errors.As(err, &file) {
 		return false
 	}
@@ -103,7 +104,8 @@ func (s *Server) appliedSince(err error) bool {
 // stays in use and the others are reloaded all the same. The errors are logged and returned. With Config.Watch, a
 // changed file is reloaded without a call.
 //
-// In a cluster, call it on every node: only the leader applies its policies file. ctx bounds the wait for a quorum.
+// In a cluster, call it on every node: policies and rules come into force when most voters have loaded them. ctx bounds
+// the wait for a quorum.
 func (s *Server) Reload(ctx context.Context) error {
 	if closed(s.stopping) {
 		return ErrClosed
@@ -116,8 +118,18 @@ func (s *Server) Reload(ctx context.Context) error {
 		s.log.Info(string(trigger) + ": there is nothing to read again, as no option names a file that is")
 	}
 	var errs []error
-	for _, f := range s.files {
-		errs = append(errs, s.reloadFile(ctx, f.Option, trigger))
+	load := func() {
+		for _, f := range s.files {
+			errs = append(errs, f.Reload(ctx, trigger))
+		}
+	}
+	if s.revisions == nil {
+		load()
+	} else if err := s.revisions.Reload(ctx, load); err != nil {
+		errs = append(errs, err)
+	}
+	for _, k := range revision.Kinds {
+		s.logReload(k, trigger)
 	}
 	s.warnPolicies()
 	return s.cfg.reword(errors.Join(errs...))
@@ -132,7 +144,8 @@ func (s *Server) reloadFile(ctx context.Context, option string, trigger watch.Tr
 	return f.Reload(ctx, trigger)
 }
 
-// reloaded writes the audit line of a reload. That of ACL LOAD is its session's, which knows the user.
+// reloaded writes the audit line of a reload. That of ACL LOAD is its session's, which knows the user. The
+// node's next report has the result.
 func (s *Server) reloaded(_ context.Context, r watch.Result) {
 	line := audit.Line{Via: string(r.Trigger), Action: "reload " + r.Option + " " + r.Path, Result: "ok"}
 	if r.Err != nil {
@@ -141,9 +154,18 @@ func (s *Server) reloaded(_ context.Context, r watch.Result) {
 	if r.Trigger != aclLoad {
 		audit.Write(s.log, line)
 	}
+	if r.Trigger == watch.Change {
+		s.logReload(revision.Kind(r.Option), r.Trigger)
+	}
+	if s.revisions != nil {
+		s.revisions.Wake()
+	}
 }
 
 func (s *Server) reloadPolicies(ctx context.Context, a watch.Attempt) error {
+	if s.view.State().Manages(revision.Policies) {
+		return s.policies.Load(ctx, a, nil)
+	}
 	leads := func() bool {
 		if s.group == nil {
 			return false

@@ -22,7 +22,6 @@ import (
 	"github.com/stint-dev/stint/server/internal/rls"
 	"github.com/stint-dev/stint/server/internal/upstream"
 	"github.com/stint-dev/stint/server/introspect"
-	"github.com/stint-dev/stint/server/rules"
 )
 
 // ErrClosed is returned by the methods of a Server that is stopping or has stopped.
@@ -35,9 +34,7 @@ type Server struct {
 	secrets secrets    // as they were at the start
 	log     *slog.Logger
 
-	policies   *rules.Source
-	rules      *rules.Live[[]rules.Request] // nil: there are none
-	envoyRules *rules.Live[*rules.Envoy]    // nil: there are none
+	configuration
 	reloads
 
 	ks      *engine.Keyspace

@@ -16,8 +16,8 @@ import (
 	"github.com/stint-dev/stint/server/admin"
 	"github.com/stint-dev/stint/server/internal/direct"
 	"github.com/stint-dev/stint/server/internal/pipe"
+	"github.com/stint-dev/stint/server/internal/revision"
 	"github.com/stint-dev/stint/server/introspect"
-	"github.com/stint-dev/stint/server/rules"
 )
 
 // Start loads the state, opens the ports and returns the running server. After an error nothing is left open. ctx
@@ -49,6 +49,9 @@ func Start(ctx context.Context, cfg Config) (*Server, error) {
 		}
 	})
 	s.running.Go(s.watch)
+	if s.revisions != nil {
+		s.running.Go(s.runRevisions)
+	}
 	if cfg.Watch {
 		s.running.Go(s.watchFiles)
 	}
@@ -75,15 +78,13 @@ func (s *Server) open(ctx context.Context) (err error) {
 			return listenError(err, "pprof-addr")
 		}
 	}
-	if err := s.openRules(); err != nil {
+	if err := s.openFiles(); err != nil {
 		return err
-	}
-	for _, f := range s.files {
-		f.Opened()
 	}
 	if s.ks, err = engine.New(engine.Options{MaxMemory: s.cfg.MaxMemory, Track: s.cfg.Durability == DurabilityInterval}); err != nil {
 		return err
 	}
+	s.openRevisions()
 	conf := s.serverConfig()
 	if err := s.load(ctx, &conf); err != nil {
 		return directoryError(err)
@@ -99,6 +100,7 @@ func (s *Server) open(ctx context.Context) (err error) {
 	s.info.Sentinel.Dial = s.cfg.dial()
 	s.publishFiles() // before any port opens: requests read s.info without a lock
 	s.publishPolicyFile()
+	s.publishRevisions()
 	s.info.AwaitShard = s.cfg.Raft.AwaitShard
 	if s.upstream != nil {
 		s.upstream.Start(s.info.Commands, s.info.Failed)
@@ -112,23 +114,6 @@ func (s *Server) open(ctx context.Context) (err error) {
 	}
 	s.announce()
 	return s.serveHTTP(ctx)
-}
-
-func (s *Server) openRules() (err error) {
-	if s.policies, err = rules.Open(s.cfg.PoliciesFile, !s.cfg.clustered(), s.log); err != nil {
-		return bad("policies", "%v", err)
-	}
-	if s.cfg.RulesFile != "" {
-		if s.rules, err = rules.OpenRequests(s.cfg.RulesFile, s.log); err != nil {
-			return bad("rules", "%v", err)
-		}
-	}
-	if s.cfg.EnvoyRulesPath != "" {
-		if s.envoyRules, err = rules.OpenEnvoy(s.cfg.EnvoyRulesPath, s.log); err != nil {
-			return bad("envoy-rules", "%v", err)
-		}
-	}
-	return nil
 }
 
 // serverConfig is that of a server without persistence.
@@ -171,9 +156,7 @@ func (s *Server) serverConfig() server.Config {
 	if c.PoliciesFile != "" {
 		conf.Policies = s.policies
 	}
-	if s.rules != nil || s.envoyRules != nil {
-		conf.Rules = &rules.Catalog{Requests: s.rules, Envoy: s.envoyRules}
-	}
+	conf.Rules = s.catalog
 	return conf
 }
 
@@ -185,7 +168,10 @@ func (s *Server) load(ctx context.Context, conf *server.Config) (err error) {
 	}
 	switch s.cfg.Durability {
 	case DurabilityStrict:
-		return s.openRaft(ctx, conf) // it applies the policies when it begins to lead
+		if err := s.openRaft(ctx, conf); err != nil { // it applies the files when it begins to lead
+			return err
+		}
+		return s.checkRejected()
 	case DurabilityNone:
 		s.warnIgnoredState()
 		return s.applyPolicies()
@@ -204,9 +190,13 @@ func (s *Server) load(ctx context.Context, conf *server.Config) (err error) {
 }
 
 func (s *Server) applyPolicies() error {
+	if err := s.checkRejected(); err != nil {
+		return err
+	}
 	tx := s.ks.Begin(0)
 	defer tx.End()
-	if err := s.policies.Begin(tx); err != nil {
+	stored := s.outlastsBadFile() && s.view.State().Manages(revision.Policies)
+	if err := s.begin(tx); err != nil && !stored { // otherwise the controller logs it
 		return bad("policies", "%s: %v", s.cfg.PoliciesFile, err)
 	}
 	return nil

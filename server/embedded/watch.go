@@ -63,7 +63,7 @@ func (h watchedLog) WithGroup(name string) slog.Handler   { return watchedLog{h.
 
 // warnPolicies logs the rules whose policy cannot limit them, whenever that changes.
 func (s *Server) warnPolicies() {
-	if s.rules == nil && s.envoyRules == nil {
+	if !s.rules.Exist() && !s.envoyRules.Exist() {
 		return
 	}
 	if ready, _ := s.ready(); !ready {
@@ -77,10 +77,6 @@ func (s *Server) warnPolicies() {
 		}
 		return nil
 	}
-	if s.rules != nil {
-		s.rules.LogPolicyWarnings(find)
-	}
-	if s.envoyRules != nil {
-		s.envoyRules.LogPolicyWarnings(find)
-	}
+	s.rules.LogPolicyWarnings(find)
+	s.envoyRules.LogPolicyWarnings(find)
 }

@@ -30,8 +30,8 @@ func (c *checking) reset() {
 //
 // The query of the URL sets no options, because gateways pass on the one that their caller chose.
 func (h *Handler) check(w http.ResponseWriter, r *http.Request, below string, forbid bool) {
-	if h.Rules == nil {
-		refuse(w, http.StatusNotFound, "There are no rules: start the server with --rules FILE.")
+	if !h.Rules.Exist() {
+		refuse(w, http.StatusNotFound, "There are no rules: start the server with --rules FILE, or give them with stint apply.")
 		return
 	}
 	c := checkings.Get().(*checking)

@@ -26,7 +26,7 @@ var forwarded = [...]forwardedHeader{
 
 // auditCheck reports a missing header only if a rule needs it.
 func (h *Handler) auditCheck(r *http.Request, headers []forwardedHeader) {
-	if h.Rules == nil {
+	if !h.Rules.Exist() {
 		h.report(r, wiring.NoRules)
 		return
 	}

@@ -41,6 +41,14 @@ type Handler struct {
 	Forwarded bool
 }
 
+// servesEnvoy reports whether there are rules for Envoy. A revision can bring and remove them.
+func (h *Handler) servesEnvoy() bool {
+	if e, ok := h.Envoy.(interface{ HasRules() bool }); ok {
+		return e.HasRules()
+	}
+	return h.Envoy != nil
+}
+
 // EnvoyPath begins the paths of Envoy's rate limit service.
 const EnvoyPath = "/envoy.service.ratelimit.v3.RateLimitService/"
 
@@ -94,8 +102,8 @@ func (h *Handler) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 	case path == "/json" && h.fromPage(r):
 		refuse(w, http.StatusForbidden, forPrograms)
 	case path == "/json", strings.HasPrefix(path, EnvoyPath):
-		if h.Envoy == nil {
-			refuse(w, http.StatusNotFound, "There are no rules for Envoy: start the server with --envoy-rules FILE.")
+		if !h.servesEnvoy() {
+			refuse(w, http.StatusNotFound, "There are no rules for Envoy: start the server with --envoy-rules FILE, or give them with stint apply.")
 			return
 		}
 		h.Envoy.ServeHTTP(w, r)

@@ -18,7 +18,7 @@ func (h *Handler) audit(r *http.Request, path string, authorized bool) {
 		h.auditCheck(r, forwarded[:1]) // the request line has the rest
 	case path == "/v1/check", strings.HasPrefix(path, "/limit/"):
 	case path == "/json":
-		if h.Envoy == nil {
+		if !h.servesEnvoy() {
 			h.report(r, wiring.EnvoyNoRules)
 		}
 	case strings.HasPrefix(path, "/grpc."): // health checks and reflection
@@ -49,7 +49,7 @@ func (h *Handler) auditEnvoy(r *http.Request, path string) {
 	if path != EnvoyPath+"ShouldRateLimit" {
 		h.report(r, wiring.EnvoyUnknownService, "path", wiring.Clip(path))
 	}
-	if h.Envoy == nil {
+	if !h.servesEnvoy() {
 		h.report(r, wiring.EnvoyNoRules)
 	}
 }

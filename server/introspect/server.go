@@ -20,6 +20,7 @@ import (
 	"github.com/stint-dev/stint/server/internal/acl"
 	"github.com/stint-dev/stint/server/internal/audit"
 	"github.com/stint-dev/stint/server/internal/discovery"
+	"github.com/stint-dev/stint/server/internal/revision/control"
 	"github.com/stint-dev/stint/server/internal/router"
 	"github.com/stint-dev/stint/server/internal/upstream"
 	"github.com/stint-dev/stint/server/pubsub"
@@ -80,6 +81,8 @@ type Server struct {
 	Cluster    Cluster                                          // nil: there is no cluster
 	Sidecar    *upstream.Store                                  // nil: this is no sidecar
 	Router     *router.Router                                   // nil: there is no Raft log
+
+	Revisions *control.Controller // of the configuration; nil in a sidecar, and in a server that package embedded does not run
 
 	// AwaitShard says that the cluster is meant to be added as a shard, and must decide nothing by itself.
 	AwaitShard bool

@@ -15,8 +15,11 @@ type counters map[labels]*atomic.Int64
 
 // Count counts a request that matches the rule. o may be nil.
 func (o *Origin) Count() {
-	if o != nil && o.matches != nil {
-		o.matches.Add(1)
+	if o == nil {
+		return
+	}
+	if n := o.matches.Load(); n != nil {
+		n.Add(1)
 	}
 }
 
@@ -35,14 +38,14 @@ func (old counters) carry(all []*Origin) counters {
 				now[l] = new(atomic.Int64)
 			}
 		}
-		o.matches = now[l]
+		o.matches.Store(now[l])
 	}
 	return now
 }
 
 // Matches calls each with the number of requests that each rule in use has matched on this node.
 func (l *Live[T]) Matches(each func(name, match string, n int64)) {
-	for labels, n := range l.last.Load().counters {
+	for labels, n := range l.inUse().counters {
 		each(labels.name, labels.match, n.Load())
 	}
 }

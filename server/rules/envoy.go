@@ -192,7 +192,7 @@ func ReadEnvoy(path string) (*Envoy, error) {
 }
 
 func loadEnvoy(path string) (*Envoy, *file, error) {
-	f := envoyFile{rules: Envoy{domains: map[string]*descriptors{}}}
+	f := newEnvoyFile()
 	paths := []string{path}
 	if info, err := os.Stat(path); err == nil && info.IsDir() {
 		if paths, err = f.files(path); err != nil {
@@ -206,6 +206,12 @@ func loadEnvoy(path string) (*Envoy, *file, error) {
 		}
 		f.parse(path, data)
 	}
+	return f.finish()
+}
+
+func newEnvoyFile() *envoyFile { return &envoyFile{rules: Envoy{domains: map[string]*descriptors{}}} }
+
+func (f *envoyFile) finish() (*Envoy, *file, error) {
 	if err := f.err(); err != nil {
 		return nil, nil, err
 	}

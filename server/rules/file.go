@@ -3,7 +3,8 @@
 //
 // Applications should not import it: name the files in embedded.Config, and validate them with `stint check`.
 //
-// file.go reads any such file. policies.go reads that of --policies, and source.go applies it. Values are
+// file.go reads any such file. policies.go reads that of --policies, and source.go applies it
+// while no revision has policies; follow.go takes the rules from the revision in force. Values are
 // what the file says, not what YAML makes of it: quotes do not matter, and 1e3 is not a number.
 //
 // If a file has a mistake, nothing of it is used. The same is true for an empty file, because a failed write
@@ -12,6 +13,7 @@ package rules
 
 import (
 	"bytes"
+	"crypto/sha256"
 	"errors"
 	"fmt"
 	"io"
@@ -26,6 +28,7 @@ import (
 
 	"github.com/stint-dev/stint/engine/policy"
 	"github.com/stint-dev/stint/server/internal/input"
+	"github.com/stint-dev/stint/server/internal/revision"
 )
 
 const (
@@ -44,10 +47,12 @@ func read(path string) ([]byte, error) {
 	case err != nil:
 		return nil, fmt.Errorf("%s: the file cannot be read: %w", path, err)
 	case len(data) > maxBytes:
-		return nil, fmt.Errorf("%s: the file is larger than 4 MiB", path)
+		return nil, errTooLarge(path)
 	}
 	return data, nil
 }
+
+func errTooLarge(path string) error { return fmt.Errorf("%s: the file is larger than 4 MiB", path) }
 
 func readRegular(path string) ([]byte, error) {
 	if info, err := os.Stat(path); err == nil && !info.Mode().IsRegular() {
@@ -69,6 +74,9 @@ type file struct {
 	warnings []Warning
 	warned   map[Warning]bool
 	origins  []*Origin
+
+	texts  []revision.File // all that were parsed
+	digest [sha256.Size]byte
 }
 
 // fail adds an error at the position of n.
@@ -107,6 +115,7 @@ func (f *file) document(data []byte) *yaml.Node {
 // documents returns the YAML documents of a file in UTF-8 or UTF-16.
 func (f *file) documents(data []byte) (all []*yaml.Node, ok bool) {
 	text := lines{data: input.Text(data)}
+	f.texts = append(f.texts, revision.File{Name: f.name, Text: text.data})
 	decoder := yaml.NewDecoder(&text)
 	for {
 		n := new(yaml.Node)
@@ -126,6 +135,7 @@ func (f *file) documents(data []byte) (all []*yaml.Node, ok bool) {
 			}
 			return nil, false
 		}
+		f.addToDigest(n)
 		all = append(all, n)
 	}
 }

@@ -17,8 +17,8 @@ type Origin struct {
 	Match string // what it matches, like "POST /login" or "shop,plan=gold,user"
 
 	column   int
-	policies []string      // those that it names
-	matches  *atomic.Int64 // nil: the file is not Live
+	policies []string                     // those that it names
+	matches  atomic.Pointer[atomic.Int64] // nil: the file is not Live
 }
 
 // maxLabel is the longest Name and Match, in bytes.

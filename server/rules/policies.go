@@ -54,12 +54,17 @@ func ReadPolicies(path string) (*Policies, error) {
 }
 
 func parsePolicies(path string, data []byte) (*Policies, error) {
+	all, _, err := decodePolicies(path, data)
+	return all, err
+}
+
+func decodePolicies(path string, data []byte) (*Policies, *file, error) {
 	f := policiesFile{file: file{name: path}, lines: map[string]int{}}
 	if n := f.document(data); n != nil {
 		f.root(n)
 	}
 	if err := f.err(); err != nil {
-		return nil, err
+		return nil, nil, err
 	}
 	slices.SortFunc(f.all, func(a, b policy.Policy) int { return strings.Compare(a.Name, b.Name) })
 	// The words of POLICY SET stay the same in later versions; the stored form may change.
@@ -67,7 +72,7 @@ func parsePolicies(path string, data []byte) (*Policies, error) {
 	for i := range f.all {
 		fmt.Fprintf(hash, "%s %s\n", f.all[i].Name, strings.Join(f.all[i].Words(), " "))
 	}
-	return &Policies{f.all, f.lines, hex.EncodeToString(hash.Sum(nil)), f.warnings}, nil
+	return &Policies{f.all, f.lines, hex.EncodeToString(hash.Sum(nil)), f.warnings}, &f.file, nil
 }
 
 // Keys of a policy. Each is a word of POLICY SET in lower case. Its values are the words that follow it

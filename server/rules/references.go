@@ -9,7 +9,16 @@ import (
 
 // PolicyWarnings returns a warning for each rule in use whose policy cannot limit it. find returns a policy, or nil.
 func (l *Live[T]) PolicyWarnings(find func(name string) *policy.Policy) (all []Warning) {
-	for _, o := range l.Origins() {
+	return l.fileInUse().policyWarnings(find)
+}
+
+// PolicyWarnings is that of Live.
+func (p *Parsed) PolicyWarnings(find func(name string) *policy.Policy) []Warning {
+	return p.file.policyWarnings(find)
+}
+
+func (f *file) policyWarnings(find func(name string) *policy.Policy) (all []Warning) {
+	for _, o := range f.origins {
 		for _, name := range o.policies {
 			switch p := find(name); {
 			case p == nil:
@@ -24,8 +33,13 @@ func (l *Live[T]) PolicyWarnings(find func(name string) *policy.Policy) (all []W
 
 // LogPolicyWarnings logs the PolicyWarnings, unless they are the same as at the last call and there was no reload.
 func (l *Live[T]) LogPolicyWarnings(find func(name string) *policy.Policy) {
-	all := l.PolicyWarnings(find)
-	if logged := l.last.Load().logged.Swap(&all); logged == nil || !slices.Equal(*logged, all) {
-		logWarnings(l.log, all)
+	now := loggedWarnings{l.inUse().parsed, l.PolicyWarnings(find)}
+	if was := l.logged.Swap(&now); was == nil || was.of != now.of || !slices.Equal(was.all, now.all) {
+		logWarnings(l.log, now.all)
 	}
+}
+
+type loggedWarnings struct {
+	of  *Parsed
+	all []Warning
 }

@@ -6,39 +6,55 @@ import (
 	"os"
 	"slices"
 	"strings"
+	"sync"
 	"sync/atomic"
 	"time"
 
+	"github.com/stint-dev/stint/server/internal/revision"
 	"github.com/stint-dev/stint/server/internal/watch"
 )
 
-// Live is a file or a folder of rules that a running server can read again.
+// Live is the rules of one kind in a running server: those of the revision in force, or else those of its own file or
+// folder, which it can read again.
 type Live[T any] struct {
-	path string
+	kind revision.Kind
+	path string // "": it has no file
 	log  *slog.Logger
-	from func(path string) (T, *file, error)
+	of   func(*Parsed) T // also of nil
+	view *revision.View  // nil: only the file counts
 
-	last    atomic.Pointer[reading[T]] // the last one without a mistake
-	failing atomic.Bool                // the last reading had a mistake
+	last    atomic.Pointer[reading] // the last one without a mistake, or nil
+	failing atomic.Bool             // the last reading had a mistake
+
+	used     atomic.Pointer[inUse[T]]
+	choosing sync.Mutex
+	logged   atomic.Pointer[loggedWarnings] // by LogPolicyWarnings
 }
 
-type reading[T any] struct {
-	rules T
-	file  *file
-	at    time.Time
-
-	counters counters
-	logged   atomic.Pointer[[]Warning] // by LogPolicyWarnings
+type reading struct {
+	*Parsed
+	at time.Time
 }
 
-// OpenRequests reads the file of --rules for the first time.
+// OpenRequests reads the file of --rules for the first time. Without a path, or after an error, the Live has no rules of
+// its own.
 func OpenRequests(path string, log *slog.Logger) (*Live[[]Request], error) {
-	return live(path, log, loadRequests)
+	return live(revision.Rules, path, log, func(p *Parsed) []Request {
+		if p == nil {
+			return nil
+		}
+		return p.Requests
+	})
 }
 
-// OpenEnvoy reads the files of --envoy-rules for the first time.
+// OpenEnvoy is OpenRequests for the files of --envoy-rules.
 func OpenEnvoy(path string, log *slog.Logger) (*Live[*Envoy], error) {
-	return live(path, log, loadEnvoy)
+	return live(revision.EnvoyRules, path, log, func(p *Parsed) *Envoy {
+		if p == nil {
+			return new(Envoy)
+		}
+		return p.Envoy
+	})
 }
 
 // EnvoyFiles returns the files that OpenEnvoy would read now: none if path is a directory that it would reject.
@@ -50,38 +66,36 @@ func EnvoyFiles(path string) []string {
 	return paths
 }
 
-func live[T any](path string, log *slog.Logger, from func(string) (T, *file, error)) (*Live[T], error) {
-	l := &Live[T]{path: path, log: log, from: from}
+func live[T any](kind revision.Kind, path string, log *slog.Logger, of func(*Parsed) T) (*Live[T], error) {
+	l := &Live[T]{kind: kind, path: path, log: log, of: of}
+	if path == "" {
+		return l, nil
+	}
 	return l, l.read(watch.Attempt{})
 }
 
 func (l *Live[T]) read(a watch.Attempt) error {
-	rules, f, err := l.from(l.path)
+	p, err := Read(l.kind, l.path)
 	if changed := a.Confirm(); changed != nil {
 		return changed
 	}
-	if err == nil && a.Trigger == watch.Change {
-		err = l.emptied(f)
+	if last := l.Loaded(); err == nil && a.Trigger == watch.Change && last != nil {
+		err = emptied(last, p)
 	}
 	if l.failing.Store(err != nil); err != nil {
 		return err
 	}
-	var old counters
-	if last := l.last.Load(); last != nil {
-		old = last.counters
-		l.warnRemoved(last, rules, f)
-	}
-	l.last.Store(&reading[T]{rules: rules, file: f, at: time.Now(), counters: old.carry(f.origins)})
-	logWarnings(l.log, f.warnings)
+	l.last.Store(&reading{p, time.Now()})
+	logWarnings(l.log, p.Warnings())
 	return nil
 }
 
 // emptied rejects an Envoy file that has nothing left but its domain. That is valid, as in envoyproxy/ratelimit, but
 // it is also how every such file begins.
-func (l *Live[T]) emptied(f *file) error {
+func emptied(before, now *Parsed) error {
 	bare := func(w Warning) bool { return strings.HasPrefix(w.Text, "the file has no descriptors") }
-	for _, w := range f.warnings {
-		if bare(w) && !slices.ContainsFunc(l.Warnings(), func(old Warning) bool { return bare(old) && old.File == w.File }) {
+	for _, w := range now.Warnings() {
+		if bare(w) && !slices.ContainsFunc(before.Warnings(), func(old Warning) bool { return bare(old) && old.File == w.File }) {
 			return errors.New(w.File + ": " + w.Text)
 		}
 	}
@@ -89,10 +103,26 @@ func (l *Live[T]) emptied(f *file) error {
 }
 
 // Rules returns the rules in use.
-func (l *Live[T]) Rules() T { return l.last.Load().rules }
+func (l *Live[T]) Rules() T { return l.inUse().rules }
+
+// Exist reports whether there is a document of rules, which may be empty. l may be nil.
+func (l *Live[T]) Exist() bool { return l != nil && l.inUse().parsed != nil }
+
+// Loaded returns the last valid content of the file, or nil.
+func (l *Live[T]) Loaded() *Parsed {
+	if r := l.last.Load(); r != nil {
+		return r.Parsed
+	}
+	return nil
+}
 
 // State returns when the rules were last read without a mistake, and whether the last reading had one.
-func (l *Live[T]) State() (read time.Time, failing bool) { return l.last.Load().at, l.failing.Load() }
+func (l *Live[T]) State() (read time.Time, failing bool) {
+	if r := l.last.Load(); r != nil {
+		read = r.at
+	}
+	return read, l.failing.Load()
+}
 
 // Reload reads the rules again for a SIGHUP. If there is a mistake, the old rules stay in use.
 func (l *Live[T]) Reload() { _ = l.TryReload() }
@@ -102,16 +132,26 @@ func (l *Live[T]) TryReload() error { return l.Load(watch.Attempt{Trigger: watch
 
 // Load is TryReload for package embedded, which has other triggers than SIGHUP.
 func (l *Live[T]) Load(a watch.Attempt) error {
+	l.inUse() // the rules before, so that the log names those that are removed
 	if err := l.read(a); err != nil {
 		a.Failed("the rules are not taken over, the ones from before stay in use", l.log, err)
 		return err
 	}
-	l.log.Info(a.Say("the rules are read again and count"), "path", l.path)
+	if l.inUse(); l.view == nil { // otherwise it is not known yet whether they count
+		l.log.Info(a.Say("the rules are read again and count"), "path", l.path)
+	}
 	return nil
 }
 
 // Warnings returns the warnings about the rules in use.
-func (l *Live[T]) Warnings() []Warning { return l.last.Load().file.warnings }
+func (l *Live[T]) Warnings() []Warning { return l.fileInUse().warnings }
 
 // Origins lists the rules in use.
-func (l *Live[T]) Origins() []*Origin { return l.last.Load().file.origins }
+func (l *Live[T]) Origins() []*Origin { return l.fileInUse().origins }
+
+func (l *Live[T]) fileInUse() *file {
+	if p := l.inUse().parsed; p != nil {
+		return p.file
+	}
+	return new(file)
+}

@@ -1,6 +1,7 @@
 package rules
 
 import (
+	"cmp"
 	"maps"
 	"slices"
 	"strconv"
@@ -10,19 +11,24 @@ import (
 // maxNamed is how many removed rules, and how many removed domains, one warning names.
 const maxNamed = 20
 
-// warnRemoved logs what the last reading had and this one lacks.
-func (l *Live[T]) warnRemoved(last *reading[T], rules T, f *file) {
-	before, envoy := any(last.rules).(*Envoy)
-	if envoy {
+// warnRemoved logs what the rules before had and those now lack. Either may be nil.
+func (l *Live[T]) warnRemoved(before, now *Parsed) {
+	if before == nil {
+		return
+	}
+	if now == nil {
+		now = &Parsed{Envoy: new(Envoy), file: new(file)}
+	}
+	if before.Envoy != nil {
 		var gone []string
-		for _, domain := range slices.Sorted(maps.Keys(before.domains)) {
-			if !any(rules).(*Envoy).Has([]byte(domain)) {
+		for _, domain := range slices.Sorted(maps.Keys(before.Envoy.domains)) {
+			if !now.Envoy.Has([]byte(domain)) {
 				gone = append(gone, shorten(domain))
 			}
 		}
 		l.warnNames("Envoy domains are removed by the reload and limit nothing any more", "domains", gone)
 	}
-	l.warnNames("rules are removed by the reload and limit nothing any more", "rules", removed(last.file.origins, f.origins, envoy))
+	l.warnNames("rules are removed by the reload and limit nothing any more", "rules", removed(before.file.origins, now.file.origins, before.Envoy != nil))
 }
 
 func (l *Live[T]) warnNames(message, key string, names []string) {
@@ -33,7 +39,7 @@ func (l *Live[T]) warnNames(message, key string, names []string) {
 	if more := len(names) - maxNamed; more > 0 {
 		list += "; and " + strconv.Itoa(more) + " more"
 	}
-	l.log.Warn(message, "path", l.path, "count", len(names), key, list)
+	l.log.Warn(message, "path", cmp.Or(l.path, string(l.kind)), "count", len(names), key, list)
 }
 
 // removed names the rules of before that now lacks. An Envoy limit is identified by its descriptor. A rule of --rules

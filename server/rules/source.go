@@ -11,11 +11,13 @@ import (
 
 	"github.com/stint-dev/stint/engine"
 	"github.com/stint-dev/stint/engine/store"
+	"github.com/stint-dev/stint/server/internal/revision"
 	"github.com/stint-dev/stint/server/internal/watch"
 )
 
-// Source is the policies file of a running server. A single node applies it at the start, and when it is read
-// again. In a cluster the leader does that, and also when it begins to lead.
+// Source is the policies file of a running server. Its policies come into force as part of a revision. Only while no
+// revision has policies, as during an upgrade, does the leader apply its own file: when it reads it, and when it begins to
+// lead.
 type Source struct {
 	path  string // "": there is none
 	alone bool
@@ -31,6 +33,7 @@ type Source struct {
 
 type readFile struct {
 	*Policies
+	parsed *Parsed
 	at     time.Time // decides between the files of several nodes
 	loaded time.Time // later than at if the watcher has found the same policies again
 	byName map[string]*engine.Policy
@@ -58,7 +61,7 @@ func Open(path string, alone bool, log *slog.Logger) (*Source, error) {
 }
 
 func (s *Source) read(a watch.Attempt) error {
-	f, err := ReadPolicies(s.path)
+	parsed, err := Read(revision.Policies, s.path)
 	if changed := a.Confirm(); changed != nil {
 		return changed
 	}
@@ -67,8 +70,8 @@ func (s *Source) read(a watch.Attempt) error {
 		s.insist.Store(false) // other nodes may move on before the file is repaired
 		return err
 	}
-	now := time.Now()
-	r := &readFile{f, now, now, make(map[string]*engine.Policy, len(f.All))}
+	now, f := time.Now(), parsed.Policies
+	r := &readFile{f, parsed, now, now, make(map[string]*engine.Policy, len(f.All))}
 	if last := s.file.Load(); last != nil {
 		if a.Trigger == watch.Change && last.Hash == f.Hash {
 			r.at = last.at // a repair, a retry or a new comment must not make an outdated file the newest
@@ -89,7 +92,23 @@ func (s *Source) read(a watch.Attempt) error {
 
 // State returns when the file was last read without a mistake, and whether the last reading had one.
 func (s *Source) State() (read time.Time, failing bool) {
-	return s.file.Load().loaded, s.failing.Load()
+	if f := s.file.Load(); f != nil {
+		read = f.loaded
+	}
+	return read, s.failing.Load()
+}
+
+// Loaded returns the last valid content of the file, or nil.
+func (s *Source) Loaded() *Parsed {
+	if f := s.file.Load(); f != nil {
+		return f.parsed
+	}
+	return nil
+}
+
+// revised reports whether the policies are those of a revision.
+func revised(tx *engine.Tx) bool {
+	return revision.Decode(tx.PolicySet().Attachments()).Manages(revision.Policies)
 }
 
 // Differs reports whether the policies in force come from another file than the one that this node has last loaded.
@@ -103,20 +122,28 @@ func (s *Source) Differs(tx *engine.Tx) bool {
 }
 
 // Policy returns a policy as the file has it, for answers before any state is known, or nil.
-func (s *Source) Policy(name []byte) *engine.Policy { return s.file.Load().byName[string(name)] }
+func (s *Source) Policy(name []byte) *engine.Policy {
+	if f := s.file.Load(); f != nil {
+		return f.byName[string(name)]
+	}
+	return nil
+}
 
 // Where returns the file and the line where a policy begins. If this node's file has no such policy, that of
 // another node has, and Where returns the file alone.
 func (s *Source) Where(name string) string {
-	if line := s.file.Load().Lines[name]; line > 0 {
-		return s.path + ":" + strconv.Itoa(line)
+	if f := s.file.Load(); f != nil && f.Lines[name] > 0 {
+		return s.path + ":" + strconv.Itoa(f.Lines[name])
 	}
 	return s.path
 }
 
 // Begin applies the policies of the file before the first decision. If there is no file, policies from an
-// earlier file become ordinary ones, which POLICY SET can change.
+// earlier file become ordinary ones, which POLICY SET can change. It does nothing if a revision has the policies.
 func (s *Source) Begin(tx *engine.Tx) error {
+	if revised(tx) {
+		return nil
+	}
 	if s.file.Load() != nil {
 		err := s.apply(tx, s.alone)
 		if errors.Is(err, engine.ErrLevel) {
@@ -191,18 +218,24 @@ func (u unapplied) Unwrap() error { return u.error }
 // Applied reports whether the file is in force by now.
 func (u unapplied) Applied(tx *engine.Tx) bool { return tx.PolicyFile().Hash == u.hash }
 
-// Load is TryReload for package embedded, which has other triggers than SIGHUP.
+// Load is TryReload for package embedded, which has other triggers than SIGHUP. Without decides it only reads the file.
 func (s *Source) Load(ctx context.Context, a watch.Attempt, decides store.Store) error {
 	if err := s.read(a); err != nil {
 		a.Failed("the policies file is not taken over, the policies from before stay in use", s.log, err)
 		return err
+	}
+	if decides == nil {
+		s.insist.Store(false)
+		return nil
 	}
 	ctx, cancel := context.WithTimeout(ctx, updateTimeout)
 	defer cancel()
 	var failure error // of the last run, because only that one counts
 	var differs bool
 	switch err := decides.Update(ctx, func(tx *engine.Tx) {
-		failure = s.apply(tx, s.alone || s.insist.Load())
+		if failure = nil; !revised(tx) {
+			failure = s.apply(tx, s.alone || s.insist.Load())
+		}
 		differs = s.Differs(tx)
 	}); {
 	case errors.Is(err, store.ErrNotLeader):

@@ -66,3 +66,6 @@ func (e *grpcError) GRPCStatus() *status.Status { return e.status }
 func fail(code codes.Code, format string, args ...any) error {
 	return &grpcError{status.Newf(code, format, args...)}
 }
+
+// HasRules reports whether there are rules for Envoy now.
+func (h *Handler) HasRules() bool { return h.Rules.Exist() }

@@ -1,4 +1,4 @@
-package impact
+package impact_test
 
 import (
 	"fmt"
@@ -18,6 +18,7 @@ import (
 	"github.com/stint-dev/stint/server/gateway"
 	"github.com/stint-dev/stint/server/gateway/envoy"
 	"github.com/stint-dev/stint/server/internal/httpmatch"
+	"github.com/stint-dev/stint/server/internal/impact"
 	"github.com/stint-dev/stint/server/rules"
 )
 
@@ -57,7 +58,7 @@ func shop(t testing.TB, list string) *rules.Envoy {
 }
 
 // summary is like "added, changed!", with ! for Confirm.
-func summary(all []Change) string {
+func summary(all []impact.Change) string {
 	var words []string
 	for _, c := range all {
 		if words = append(words, c.Action); c.Confirm {
@@ -67,13 +68,13 @@ func summary(all []Change) string {
 	return strings.Join(words, ", ")
 }
 
-func says(all []Change, phrases ...string) bool {
-	return slices.ContainsFunc(all, func(c Change) bool {
+func says(all []impact.Change, phrases ...string) bool {
+	return slices.ContainsFunc(all, func(c impact.Change) bool {
 		return slices.ContainsFunc(phrases, func(p string) bool { return strings.Contains(c.Consequence, p) })
 	})
 }
 
-func resets(all []Change) bool { return says(all, "from zero", "loses its counters") }
+func resets(all []impact.Change) bool { return says(all, "from zero", "loses its counters") }
 
 // TestPoliciesAgainstEngine edits each policy into each other one, at instants around the end of a month.
 func TestPoliciesAgainstEngine(t *testing.T) {
@@ -106,7 +107,7 @@ func TestPoliciesAgainstEngine(t *testing.T) {
 	for _, a := range texts {
 		for _, b := range texts {
 			old, p := parse("api", a), parse("api", b)
-			got := Compare(Config{Policies: []policy.Policy{old}}, Config{Policies: []policy.Policy{p}})
+			got := impact.Compare(impact.Config{Policies: []policy.Policy{old}}, impact.Config{Policies: []policy.Policy{p}})
 			if a == b != (got == nil) {
 				t.Fatalf("%s → %s: %+v", a, b, got)
 			}
@@ -205,11 +206,11 @@ func TestRulesAgainstGateway(t *testing.T) {
 		{"{name: a, " + log + "}, {name: a, key: path, " + log + "}", "{name: a, key: path, " + log + "}, {name: a, " + log + "}", "changed!, changed!"},
 	} {
 		before, after := handler(t, c.before), handler(t, c.after)
-		got := Compare(Config{Requests: before.Rules.Rules()}, Config{Requests: after.Rules.Rules()})
+		got := impact.Compare(impact.Config{Requests: before.Rules.Rules()}, impact.Config{Requests: after.Rules.Rules()})
 		if summary(got) != c.want {
 			t.Errorf("%s → %s: want %q, got %+v", c.before, c.after, c.want, got)
 		}
-		if slices.ContainsFunc(got, func(c Change) bool { return c.Before == c.After }) {
+		if slices.ContainsFunc(got, func(c impact.Change) bool { return c.Before == c.After }) {
 			t.Errorf("%s → %s shows no difference: %+v", c.before, c.after, got)
 		}
 		moved := false
@@ -290,7 +291,7 @@ func TestEnvoyAgainstGateway(t *testing.T) {
 				moved = moved || a.Policy != nil && b.Policy != nil && string(a.Stored()) != string(b.Stored())
 				ended = ended || a.Policy != nil && b.Policy == nil
 			}
-			got := Compare(Config{Envoy: before}, Config{Envoy: after})
+			got := impact.Compare(impact.Config{Envoy: before}, impact.Config{Envoy: after})
 			confirms := strings.Contains(summary(got), "!")
 			if differs != (got != nil) || moved != resets(got) || ended != says(got, "no longer limited") ||
 				confirms != (moved || ended || says(got, "shadow mode it denies nothing", "limit ends")) {
@@ -313,8 +314,8 @@ func TestEveryFieldIsCompared(t *testing.T) {
 	inTables := strings.Fields(`Policy.Kind Policy.Limit Policy.Zone Policy.Ban Request.Selector Request.Key Request.NoKey Request.Prefix Request.plans
 		EnvoyLimit.Policy Selector.Match Selector.Except Condition.Methods Condition.Hosts Condition.Paths Condition.Headers Condition.Networks
 		Pattern.Glob Pattern.Regexp Path.Pattern Path.Params Param.Regexp Header.Name Header.Values`)
-	config := func() (Config, []any) {
-		c := Config{
+	config := func() (impact.Config, []any) {
+		c := impact.Config{
 			Policies: []policy.Policy{parse("api", "calendar-window 5 month DAY 5 SCALE 50")},
 			Requests: handler(t, "{policy: api, key: 'header:X-User'}").Rules.Rules(),
 			Envoy:    shop(t, "{key: a, policy: api}, {key: b, rate_limit: {unit: day, requests_per_unit: 1}}"),
@@ -346,7 +347,7 @@ func TestEveryFieldIsCompared(t *testing.T) {
 			case f.Type() == reflect.TypeFor[[]string]():
 				f.Set(reflect.ValueOf([]string{"x"}))
 			}
-			seen[name] = seen[name] || Compare(before, after) != nil
+			seen[name] = seen[name] || impact.Compare(before, after) != nil
 		}
 	}
 	for name, ok := range seen {
@@ -357,18 +358,18 @@ func TestEveryFieldIsCompared(t *testing.T) {
 }
 
 func TestWording(t *testing.T) {
-	before := Config{
+	before := impact.Config{
 		Policies: []policy.Policy{parse("old", "5 1/s"), parse("api", "fixed-window 5 1h")},
 		Requests: handler(t, "{name: login, match: {method: POST, path: /login}, limit: sliding-log 5 1m}").Rules.Rules(),
 		Envoy:    shop(t, "{key: plan, descriptors: [{key: user, policy: api}]}"),
 	}
-	after := Config{
+	after := impact.Config{
 		Policies: []policy.Policy{parse("api", "fixed-window 9 1h FAIL open")},
 		Requests: handler(t, `{name: signin, match: {method: POST, path: /login}, limit: sliding-log 5 1m},
   {policy: api, key: 'query:id', no-key: pass, match: {header: {X-App: "a\nb"}}}`).Rules.Rules(),
 		Envoy: shop(t, "{key: plan, descriptors: [{key: user, policy: api}]}, {key: plan, value: gold}"),
 	}
-	want := []Change{
+	want := []impact.Change{
 		{"policies", "api", "changed", "fixed-window 5 1h", "fixed-window 9 1h FAIL open", "Each key keeps its count; in an outage, requests are allowed.", false},
 		{"policies", "old", "removed", "token-bucket 5 1/s", "",
 			"It limits nothing any more, but keeps its counters until they expire, and its overrides and blocks for as long as a rollback can restore them.", true},
@@ -378,20 +379,20 @@ func TestWording(t *testing.T) {
 		{"envoy-rules", "shop,plan=gold,user", "removed", "policy api (from shop,plan,user)", "",
 			"These requests are no longer limited, and overrides and blocks no longer apply to them.", true},
 	}
-	if got := Compare(before, after); !slices.Equal(got, want) {
+	if got := impact.Compare(before, after); !slices.Equal(got, want) {
 		t.Errorf("got  %+v\nwant %+v", got, want)
 	}
-	if got := summary(Compare(before, Config{})); got != "removed!, removed!, removed!, removed!, removed!" {
+	if got := summary(impact.Compare(before, impact.Config{})); got != "removed!, removed!, removed!, removed!, removed!" {
 		t.Errorf("to nothing: %s", got)
 	}
-	if got := summary(Compare(Config{}, before)); got != "added, added, added, added, added" {
+	if got := summary(impact.Compare(impact.Config{}, before)); got != "added, added, added, added, added" {
 		t.Errorf("from nothing: %s", got)
 	}
 }
 
 // BenchmarkCompare changes each of 10,000 policies, 1,000 rules and 10,000 Envoy limits.
 func BenchmarkCompare(b *testing.B) {
-	var configs [2]Config
+	var configs [2]impact.Config
 	for n := range configs {
 		var requests, descriptors strings.Builder
 		for i := range 10_000 {
@@ -404,7 +405,7 @@ func BenchmarkCompare(b *testing.B) {
 		configs[n].Requests, configs[n].Envoy = handler(b, requests.String()).Rules.Rules(), shop(b, descriptors.String())
 	}
 	for b.Loop() {
-		if n := len(Compare(configs[0], configs[1])); n != 21_000 {
+		if n := len(impact.Compare(configs[0], configs[1])); n != 21_000 {
 			b.Fatalf("%d changes", n)
 		}
 	}

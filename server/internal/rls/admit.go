@@ -66,7 +66,7 @@ func (s *Server) check(ctx context.Context, call *tap.Info) (context.Context, er
 
 	// Every sign of a misconfigured Envoy is reported, so that one look at the log shows all there is to fix.
 	var err error
-	if s.Call == nil {
+	if s.Call == nil || s.HasRules != nil && !s.HasRules() {
 		s.report(ctx, wiring.EnvoyNoRules)
 		err = errNoRules
 	}

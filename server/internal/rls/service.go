@@ -33,7 +33,10 @@ const (
 type Service struct {
 	// Call answers an encoded RateLimitRequest with an encoded RateLimitResponse, or with a gRPC status. A Server
 	// takes nil to mean that there are no rules.
-	Call   func(ctx context.Context, request []byte) ([]byte, error)
+	Call func(ctx context.Context, request []byte) ([]byte, error)
+	// HasRules reports whether Call has any now; nil: always.
+	HasRules func() bool
+
 	Wiring *wiring.Errors
 	Log    *slog.Logger
 }

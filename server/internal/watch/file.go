@@ -70,6 +70,21 @@ func New(s Source, watched bool, log *slog.Logger, report func(context.Context, 
 // read has seen, so the watcher will load the file again.
 func (f *File) Opened() { f.stale = f.watched && !f.untouched() }
 
+// Rejected follows Opened if the first read has failed, and the server runs all the same.
+func (f *File) Rejected(err error) {
+	f.good = nil
+	f.failure.Store(&err)
+}
+
+// Changing reports whether the watcher is about to reload the file. It waits for a reload that is under way.
+func (f *File) Changing(ctx context.Context) bool {
+	if !f.watched || f.lock(ctx) != nil {
+		return false
+	}
+	defer f.unlock()
+	return !look(f.Paths(), f.seen).sameContent(f.tried)
+}
+
 // Err returns the error of the last reload, or nil.
 func (f *File) Err() error { return *f.failure.Load() }
 

@@ -1,0 +1,204 @@
+package embedded
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"time"
+
+	"github.com/stint-dev/stint/cluster"
+	"github.com/stint-dev/stint/engine"
+	"github.com/stint-dev/stint/engine/policy"
+	"github.com/stint-dev/stint/engine/store"
+	"github.com/stint-dev/stint/persist"
+	"github.com/stint-dev/stint/server/command"
+	"github.com/stint-dev/stint/server/internal/revision"
+	"github.com/stint-dev/stint/server/internal/revision/control"
+	"github.com/stint-dev/stint/server/internal/watch"
+	"github.com/stint-dev/stint/server/rules"
+)
+
+// configuration is a node's policies and rules: its own files, and its part in the revisions.
+type configuration struct {
+	policies   *rules.Source
+	rules      *rules.Live[[]rules.Request]
+	envoyRules *rules.Live[*rules.Envoy]
+	catalog    *rules.Catalog // of the two
+
+	rejected map[revision.Kind]error // the files that were invalid at the start
+
+	view      *revision.View
+	revisions *control.Controller // nil in a sidecar
+	peers     *cluster.Peers      // with durability strict
+}
+
+// openFiles reads the files of the configuration. An invalid one is fatal, unless a stored revision may stand in for it.
+func (s *Server) openFiles() error {
+	c := &s.cfg
+	var errs [len(revision.Kinds)]error
+	s.policies, errs[0] = rules.Open(c.PoliciesFile, !c.clustered(), s.log)
+	s.rules, errs[1] = rules.OpenRequests(c.RulesFile, s.log)
+	s.envoyRules, errs[2] = rules.OpenEnvoy(c.EnvoyRulesPath, s.log)
+	s.catalog, s.rejected = &rules.Catalog{Requests: s.rules, Envoy: s.envoyRules}, map[revision.Kind]error{}
+	for _, f := range s.files {
+		f.Opened()
+	}
+	for i, k := range revision.Kinds {
+		if errs[i] == nil {
+			continue
+		}
+		if !s.outlastsBadFile() {
+			return bad(string(k), "%v", errs[i])
+		}
+		s.rejected[k] = errs[i]
+		s.fileOf(string(k)).Rejected(errs[i])
+	}
+	return nil
+}
+
+// outlastsBadFile reports whether the node may start from a stored revision. A single server that is started by hand does
+// not, because whoever starts it is there to see the error.
+func (s *Server) outlastsBadFile() bool {
+	c := &s.cfg
+	if !c.clustered() && !c.Watch || c.sidecar() || c.Durability == DurabilityNone {
+		return false
+	}
+	holds, _ := persist.ScanDir(c.Dir)
+	return holds.State || holds.RaftLog
+}
+
+// checkRejected follows the loading of the state, and returns the error of an invalid file for which that has nothing.
+func (s *Server) checkRejected() error {
+	state := s.view.State()
+	for _, k := range revision.Kinds {
+		if err := s.rejected[k]; err != nil && !state.Manages(k) {
+			return bad(string(k), "%v", err)
+		} else if err != nil {
+			s.log.Error("a file is invalid, so this node starts from its stored revision", "option", string(k), "revision", state.Current.Number, "error", err)
+		}
+	}
+	return nil
+}
+
+// openRevisions needs the keyspace, which may still be empty.
+func (s *Server) openRevisions() {
+	s.view = revision.NewView(s.ks)
+	s.catalog.Follow(s.view)
+	if s.cfg.sidecar() {
+		return
+	}
+	o := control.Options{Keyspace: s.ks, View: s.view, Rules: s.catalog, Users: func() string { return "" }, Now: time.Now, Log: s.log}
+	if s.cfg.Now != nil {
+		o.Now = s.cfg.Now
+	}
+	for _, k := range revision.Kinds {
+		if f := s.fileOf(string(k)); f != nil {
+			state := func() (*rules.Parsed, error) { return s.loaded(k), unreadable(f.Err()) }
+			o.Files = append(o.Files, control.File{Kind: k, Path: f.Path, Loaded: state, Changing: f.Changing})
+		}
+	}
+	if s.cfg.Durability == DurabilityStrict {
+		s.peers = &cluster.Peers{Revision: func() uint64 { return s.view.State().Current.Number }}
+		o.Cluster = s.peers
+	}
+	s.revisions = control.New(o)
+	if s.peers != nil {
+		s.peers.Serve = s.revisions.Serve
+	}
+}
+
+// loaded returns the last valid content of this node's file of a kind, or nil.
+func (c *configuration) loaded(k revision.Kind) *rules.Parsed {
+	switch k {
+	case revision.Policies:
+		return c.policies.Loaded()
+	case revision.Rules:
+		return c.rules.Loaded()
+	case revision.EnvoyRules:
+		return c.envoyRules.Loaded()
+	}
+	return nil
+}
+
+// logReload says what has become of a file that was reloaded without an error.
+func (s *Server) logReload(k revision.Kind, trigger watch.Trigger) {
+	own, f, state := s.loaded(k), s.fileOf(string(k)), s.view.State()
+	if own == nil || f.Err() != nil || k == revision.Policies && !state.Manages(k) { // rules.Source has logged that
+		return
+	}
+	read, counts, where := "the rules are read again", " and count", []any{"path", f.Path}
+	if k == revision.Policies {
+		read, counts, where = "the policies file is read again", " and counts", []any{"file", f.Path, "policies", len(own.Policies.All)}
+	}
+	switch {
+	case !state.Manages(k), s.cfg.sidecar(), own.Digest == state.Current.Documents[k].Digest:
+		read += counts
+	case own.Digest == state.Adopted[k].Digest:
+		read += "; an applied revision stays in force until the files change"
+	case s.cfg.clustered():
+		read += "; it takes most voters, with shards those of shard 1, to make a revision"
+	}
+	s.log.Info(watch.Attempt{Trigger: trigger}.Say(read), where...)
+}
+
+// unapplied is the error of a valid policies file that a leader without revisions could not apply.
+type unapplied interface{ Applied(*engine.Tx) bool }
+
+// unreadable returns the error of a reload if the file is at fault.
+func unreadable(err error) error {
+	var valid unapplied
+	if errors.As(err, &valid) {
+		return nil
+	}
+	return err
+}
+
+// lacksPolicy is cluster.Peers.LacksPolicy.
+func (s *Server) lacksPolicy(cmd *command.Command, r *store.Request) bool {
+	if cmd.Policies == nil {
+		return false
+	}
+	tx := s.ks.Begin(0)
+	for _, name := range cmd.Policies(r.Args) {
+		if policy.CheckName(name) == nil && tx.Policy(name) == nil {
+			return true
+		}
+	}
+	return false
+}
+
+// begin puts this node's files in force as far as they count, before its first decision as a leader or a single server.
+func (s *Server) begin(tx *engine.Tx) error {
+	refused := s.revisions.Begin(tx)
+	if s.cfg.PoliciesFile != "" && s.policies.Loaded() == nil { // it is invalid, which is not the same as having none
+		return refused
+	}
+	return cmp.Or(s.policies.Begin(tx), refused)
+}
+
+// runRevisions is the goroutine of the controller.
+func (s *Server) runRevisions() {
+	ctx, cancel := context.WithCancel(context.Background())
+	s.running.Go(func() { <-s.stopping; cancel() })
+	s.revisions.Run(ctx)
+}
+
+// publishRevisions keeps a node's own policies file from speaking for the revision.
+func (s *Server) publishRevisions() {
+	s.info.Revisions = s.revisions
+	s.info.Asker.File = func(name []byte) *engine.Policy {
+		if s.view.State().Manages(revision.Policies) {
+			return nil
+		}
+		return s.policies.Policy(name)
+	}
+	s.info.PolicyAt = func(name string) string {
+		state := s.view.State()
+		inForce, own := state.Current.Documents[revision.Policies], s.policies.Loaded()
+		if inForce.ID == "" || own != nil && own.Digest == inForce.Digest {
+			return s.policies.Where(name)
+		}
+		return fmt.Sprint("revision ", state.Current.Number)
+	}
+}

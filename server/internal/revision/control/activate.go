@@ -1,0 +1,111 @@
+package control
+
+import (
+	"context"
+	"fmt"
+	"slices"
+	"sync"
+	"time"
+
+	"github.com/stint-dev/stint/engine/policy"
+	"github.com/stint-dev/stint/server/internal/revision"
+)
+
+// logged is what the log has last said of the configuration.
+type logged struct {
+	revision revision.Revision
+	set      *policy.Set // of that revision
+	refused  string
+}
+
+// activate parses the rules of a new revision before a request has to, and logs the revision.
+func (c *Controller) activate() {
+	c.logging.Lock()
+	defer c.logging.Unlock()
+	set := c.o.Keyspace.Begin(0).PolicySet()
+	s, last := c.State(), c.logged
+	_ = c.o.Rules.Trouble() // it parses them, and logs what goes wrong
+	if r := s.Current; r.Number > 0 && (r.Number != last.revision.Number || !r.Time.Equal(last.revision.Time)) {
+		c.o.Log.Info("a revision of the configuration is in force", "revision", r.Number, "author", r.Author, "source", string(r.Source), "changed", r.Changed)
+		if last.set != nil {
+			c.logPolicies(last.set, c.o.Keyspace.Begin(0).PolicySet())
+		}
+	}
+	if s.Refused != "" && s.Refused != last.refused {
+		c.o.Log.Error(s.Refused)
+	}
+	c.logged = logged{s.Current, set, s.Refused}
+}
+
+// maxNamed is how many policies or nodes a message names.
+const maxNamed = 20
+
+func (c *Controller) logPolicies(before, after *policy.Set) {
+	var dropped, converted []string
+	for _, old := range before.List() {
+		switch p := after.Get([]byte(old.Name)); {
+		case after.Retired([]byte(old.Name)) != nil:
+			dropped = append(dropped, old.Name)
+		case p != nil && p.File && p.Kind != old.Kind:
+			converted = append(converted, old.Name)
+		}
+	}
+	if n := len(dropped); n > 0 {
+		c.o.Log.Warn("the revision drops policies; stint config rollback brings them back with their overrides and blocks", "count", n, "policies", dropped[:min(n, maxNamed)])
+	}
+	for _, name := range converted[:min(len(converted), maxNamed)] {
+		c.o.Log.Warn("a policy has another algorithm: usage, blocks and exemptions stay, but check the overrides that have a limit", "policy", name)
+	}
+}
+
+// awaitTimeout is how long a change waits for a node that does not respond or is behind.
+const awaitTimeout = 3 * time.Second
+
+// awaitAll waits until all nodes enforce a revision, and returns those that have not confirmed it.
+func (c *Controller) awaitAll(ctx context.Context, number uint64) (behind []string) {
+	ctx, cancel := context.WithTimeout(ctx, awaitTimeout)
+	defer cancel()
+	m := c.members()
+	var mu sync.Mutex
+	var asked sync.WaitGroup
+	for id, n := range m.byID {
+		asked.Go(func() {
+			if _, err := c.call(ctx, m, id, &request{Await: number}); err != nil {
+				mu.Lock()
+				defer mu.Unlock()
+				behind = append(behind, NodeName(n.NodeID, n.shard, len(m.unknown) > 1))
+			}
+		})
+	}
+	asked.Wait()
+	for shard, unknown := range m.unknown {
+		if unknown {
+			behind = append(behind, NodeName("*", shard, true))
+		}
+	}
+	slices.Sort(behind)
+	return behind
+}
+
+// NodeName puts the shard before the name of a node if there are several, because they may use the same names.
+func NodeName(name string, shard int, sharded bool) string {
+	if sharded {
+		return fmt.Sprintf("%d/%s", shard, name)
+	}
+	return name
+}
+
+func (c *Controller) serveAwait(ctx context.Context, number uint64) error {
+	for {
+		changed := c.o.Keyspace.PoliciesChanged()
+		if c.State().Current.Number >= number {
+			c.activate()
+			return c.o.Rules.Trouble()
+		}
+		select {
+		case <-changed:
+		case <-ctx.Done():
+			return &Error{Unavailable, "the node is behind"}
+		}
+	}
+}

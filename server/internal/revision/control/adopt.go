@@ -1,0 +1,212 @@
+package control
+
+import (
+	"context"
+	"fmt"
+	"maps"
+	"slices"
+	"strings"
+	"time"
+
+	"github.com/stint-dev/stint/engine"
+	"github.com/stint-dev/stint/server/internal/revision"
+	"github.com/stint-dev/stint/server/rules"
+)
+
+// This file is the leader's side of an adoption.
+
+// Begin adopts the files of a single node, in the transaction with which it begins to lead or, without a Raft log, starts.
+// So it decides nothing under the files of its last run. It returns why they are refused.
+func (c *Controller) Begin(tx *engine.Tx) error {
+	defer c.Wake()
+	m := c.members()
+	if len(m.voters) != 1 || m.voters[0] != m.self {
+		return nil
+	}
+	own := c.own(m)
+	var refused string
+	_, err := editIn(tx, func(e *edit) error {
+		if e.Empty() && !news(e.State, own) {
+			return nil
+		}
+		own.Seq = e.Reports[own.ID].Seq
+		e.Record(own.ID, own.Report, c.now())
+		c.adopt(e, m, nil)
+		refused = e.Refused
+		return nil
+	})
+	switch {
+	case refused != "":
+		return &Error{Invalid, refused}
+	case is(err, Upgrading):
+		return nil
+	}
+	return err
+}
+
+func (c *Controller) now() time.Time { return c.o.Now().UTC().Truncate(time.Millisecond) }
+
+// settle records a report, if there is one, and adopts the files that a majority then supports.
+func (c *Controller) settle(ctx context.Context, r *nodeReport) (stored *storedReport, err error) {
+	unlock, err := lock(ctx, c.adopting)
+	if err != nil {
+		return nil, err
+	}
+	defer unlock()
+	fetched := map[wanted]*rules.Parsed{}
+	for again := true; again; {
+		var m members
+		var lacking []wanted
+		err := c.update(ctx, func(e *edit) error {
+			if m = c.members(); !m.has(m.self) {
+				return errNoLeader
+			}
+			if r != nil && !m.has(r.ID) {
+				return &Error{Unavailable, "the leader has not heard of this node yet"}
+			}
+			stored = new(storedReport)
+			if r != nil {
+				stored.OK = e.Record(r.ID, r.Report, c.now())
+				stored.Seq = e.Reports[r.ID].Seq
+			}
+			lacking = c.adopt(e, m, fetched)
+			stored.Refused = e.Refused
+			return nil
+		})
+		if err != nil {
+			return nil, err
+		}
+		for _, w := range lacking {
+			fetched[w] = c.fetch(ctx, m, w)
+		}
+		again = len(lacking) > 0
+	}
+	return stored, nil
+}
+
+// adopt makes one revision of all kinds that are pending, and saves the state. If it needs documents that are neither this
+// node's nor fetched, it adopts nothing and returns them. A kind whose document could not be fetched stays pending.
+func (c *Controller) adopt(e *edit, m members, fetched map[wanted]*rules.Parsed) (lacking []wanted) {
+	maps.DeleteFunc(e.Reports, m.left)
+	e.Refused = ""
+	e.Save(e.set)
+	pending, parsed := e.Pending(m.voters), map[revision.Kind]*rules.Parsed{}
+	for k, digest := range pending {
+		w := wanted{k, digest}
+		other, tried := fetched[w]
+		switch own := c.loaded(w); {
+		case digest == "" || digest == e.Current.Documents[k].Digest:
+		case own != nil:
+			parsed[k] = own
+		case other != nil:
+			parsed[k] = other
+		case tried:
+			delete(pending, k)
+		default:
+			lacking = append(lacking, w)
+		}
+	}
+	if len(pending) == 0 || len(lacking) > 0 {
+		return lacking
+	}
+	// The reports stay recorded if the revision fails, so that is made on a copy.
+	next := edit{revision.Decode(e.set.Attachments()), e.set.Edit()}
+	if err := next.commitFiles(pending, parsed, m, c.now()); err != nil {
+		e.Refused = "the files are not adopted, and the configuration stays as it was: " + err.Error()
+		e.Save(e.set)
+		return nil
+	}
+	e.State, *e.set = next.State, *next.set
+	return nil
+}
+
+// commitFiles adopts the pending files. parsed has those that are not in force yet.
+func (e *edit) commitFiles(pending map[revision.Kind]string, parsed map[revision.Kind]*rules.Parsed, m members, now time.Time) error {
+	d := revision.Draft{
+		Revision:  revision.Revision{Time: now, Author: supporters(e.State, m, pending), Source: revision.FromFiles},
+		Documents: map[revision.Kind]*revision.Document{},
+	}
+	for k, digest := range pending {
+		switch p := parsed[k]; {
+		case !e.Adopt(k, digest, now):
+		case p == nil:
+			d.Documents[k], d.Release = nil, d.Release || k == revision.Policies
+		default:
+			if d.Documents[k] = p.Document; k == revision.Policies {
+				d.Policies = p.Policies.All
+			}
+		}
+	}
+	if len(d.Documents) == 0 {
+		e.Save(e.set)
+		return nil
+	}
+	if err := e.Commit(e.set, &d); err != nil {
+		return fmt.Errorf("%s: %w", d.Documents[revision.Policies].Files[0].Name, err) // only policies have a limit
+	}
+	return nil
+}
+
+// supporters is the author of an adoption.
+func supporters(s *revision.State, m members, pending map[revision.Kind]string) string {
+	var names []string
+	for _, id := range m.voters {
+		for k, digest := range pending {
+			if r := s.Reports[id]; digest != "" && r.Files[k].Supports() == digest {
+				names = append(names, r.Node)
+			}
+		}
+	}
+	if slices.Sort(names); len(names) == 0 || len(m.voters) == 1 {
+		return "files"
+	}
+	return "files of " + strings.Join(slices.Compact(names), ", ")
+}
+
+// loaded returns this node's file if it is the wanted one, or nil.
+func (c *Controller) loaded(w wanted) *rules.Parsed {
+	for _, f := range c.o.Files {
+		if p, _ := f.Loaded(); f.Kind == w.Kind && p != nil && p.Digest == w.Digest {
+			return p
+		}
+	}
+	return nil
+}
+
+// fetchTimeout is how long the leader waits for a document. It tries again afterwards.
+const fetchTimeout = 5 * time.Second
+
+// fetch gets a document from the first of its supporters that responds, or returns nil.
+func (c *Controller) fetch(ctx context.Context, m members, w wanted) *rules.Parsed {
+	ctx, cancel := context.WithTimeout(ctx, fetchTimeout)
+	s := c.State()
+	holders := slices.DeleteFunc(slices.Clone(m.voters), func(id string) bool { return s.Reports[id].Files[w.Kind].Digest != w.Digest })
+	replies := make(chan []byte, len(holders))
+	for _, id := range holders {
+		go func() {
+			r, _ := c.call(ctx, m, id, &request{Fetch: &w})
+			replies <- r.Packed[w.Kind]
+		}()
+	}
+	var found *rules.Parsed
+	for range holders {
+		packed := <-replies
+		if found != nil || packed == nil {
+			continue
+		}
+		if p, err := unpack(w.Kind, string(packed)); err == nil && p.Digest == w.Digest {
+			found = p
+			cancel()
+		}
+	}
+	cancel()
+	return found
+}
+
+func unpack(k revision.Kind, packed string) (*rules.Parsed, error) {
+	files, err := revision.Unpack(packed)
+	if err != nil {
+		return nil, err
+	}
+	return rules.Parse(k, files)
+}

@@ -1,0 +1,123 @@
+package control
+
+import (
+	"context"
+	"encoding/json"
+	"time"
+
+	"github.com/stint-dev/stint/engine/policy"
+	"github.com/stint-dev/stint/server/internal/revision"
+)
+
+// request is a call between nodes, with one of its fields. Its JSON and that of response are part of the node protocol.
+type request struct {
+	// For the leader of the first shard.
+	Report  *nodeReport `json:"report,omitempty"`
+	Change  *Change     `json:"change,omitempty"`
+	History bool        `json:"history,omitempty"`
+	Get     *uint64     `json:"get,omitempty"`
+
+	// For any node.
+	Fetch *wanted `json:"fetch,omitempty"`
+	Await uint64  `json:"await,omitempty"` // respond once this revision is enforced
+}
+
+type response struct {
+	Served bool   `json:"served"` // earlier releases reply without it
+	Error  *Error `json:"error,omitempty"`
+
+	Stored    *storedReport            `json:"stored,omitempty"`
+	Result    *Result                  `json:"result,omitempty"`
+	Revisions []revision.Revision      `json:"revisions,omitempty"`
+	Packed    map[revision.Kind][]byte `json:"packed,omitempty"`
+}
+
+// Serve answers the call of another node.
+func (c *Controller) Serve(ctx context.Context, payload []byte) []byte {
+	var q request
+	var r response
+	err := json.Unmarshal(payload, &q)
+	if err == nil {
+		r, err = c.serve(ctx, &q)
+	}
+	r.Served, r.Error = true, errorOf(err)
+	b, _ := json.Marshal(r) // all its types can be encoded
+	return b
+}
+
+func (c *Controller) serve(ctx context.Context, q *request) (r response, err error) {
+	switch {
+	case q.Report != nil:
+		r.Stored, err = c.settle(ctx, q.Report)
+	case q.Change != nil:
+		r.Result, err = c.serveChange(ctx, q.Change)
+	case q.History:
+		r.Revisions, err = c.serveHistory(ctx)
+	case q.Get != nil:
+		return c.serveGet(ctx, *q.Get)
+	case q.Fetch != nil:
+		r.Packed = c.serveFetch(*q.Fetch)
+	case q.Await > 0:
+		err = c.serveAwait(ctx, q.Await)
+	default:
+		err = errUpgrading
+	}
+	return r, err
+}
+
+// call runs a request on a node, which may be this one.
+func (c *Controller) call(ctx context.Context, m members, to string, q *request) (r response, err error) {
+	if to == m.self {
+		return c.serve(ctx, q)
+	}
+	payload, _ := json.Marshal(q)
+	reply, sent, err := c.o.Cluster.Call(ctx, m.byID[to].ClusterNode, payload)
+	switch {
+	case err != nil && sent && q.Change != nil && !q.Change.DryRun:
+		return r, &Error{Unclear, "the leader has not responded, so the change may or may not be made, which stint config history shows: " + err.Error()}
+	case err != nil:
+		return r, errNoLeader
+	case json.Unmarshal(reply, &r) != nil || !r.Served:
+		return r, errUpgrading
+	case r.Error != nil:
+		return r, r.Error
+	}
+	return r, nil
+}
+
+const (
+	// electionWait is how long a command waits for a leader.
+	electionWait = 3 * time.Second
+	electionPoll = 20 * time.Millisecond
+)
+
+// callLeader runs a request on the leader of the first shard, and follows an election.
+func (c *Controller) callLeader(ctx context.Context, q *request) (r response, err error) {
+	for end := time.Now().Add(electionWait); ; {
+		if err = errNoLeader; c.upgrading() {
+			return r, errUpgrading
+		}
+		if m := c.members(); m.leader != "" {
+			r, err = c.call(ctx, m, m.leader, q)
+		}
+		if !is(err, Unavailable) || time.Now().After(end) || !sleep(ctx, electionPoll) {
+			return r, err
+		}
+	}
+}
+
+// upgrading reports whether this node's shard is known to have nodes without revisions.
+func (c *Controller) upgrading() bool {
+	level := c.o.Cluster.Level()
+	return level > 0 && level < policy.RevisionsLevel
+}
+
+// sleep returns false if ctx ends first.
+func sleep(ctx context.Context, d time.Duration) bool {
+	select {
+	case <-ctx.Done():
+		return false
+	case <-time.After(d):
+		return true
+	}
+}

@@ -1,0 +1,152 @@
+package control
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"slices"
+	"strings"
+
+	"github.com/stint-dev/stint/server/internal/impact"
+	"github.com/stint-dev/stint/server/internal/revision"
+)
+
+// Change is an operator's apply or rollback.
+type Change struct {
+	// Files replace the documents of their kinds, and Remove drops some. The others stay.
+	Files  map[revision.Kind][]revision.File `json:"files,omitempty"`
+	Remove []revision.Kind                   `json:"remove,omitempty"`
+
+	// Rollback restores the documents of the revision To instead, or with 0 of the one before the current.
+	Rollback bool   `json:"rollback,omitempty"`
+	To       uint64 `json:"to,omitempty"`
+
+	If        *uint64 `json:"if,omitempty"` // the number of the current revision, 0 for none; nil: any
+	DryRun    bool    `json:"dry_run,omitempty"`
+	Confirmed bool    `json:"confirmed,omitempty"` // it may drop policies, end limits and reset counters
+	Author    string  `json:"author"`
+}
+
+// Result is what a Change has done, or would do.
+type Result struct {
+	Base     uint64          `json:"base"`               // the revision that it is compared with, for Change.If
+	Restores uint64          `json:"restores,omitempty"` // the revision that a rollback goes back to
+	Changed  []revision.Kind `json:"changed"`            // empty: there is nothing to do
+	Changes  []impact.Change `json:"changes"`            // may be empty although Changed is not, as when files are applied as they are
+	Warnings []string        `json:"warnings"`
+
+	Revision *revision.Revision `json:"revision,omitempty"` // the new one; nil: none was made
+	Behind   []string           `json:"behind,omitempty"`   // nodes that have not confirmed it; they enforce it once they catch up
+}
+
+// NeedsConfirmation reports whether the change is refused without Change.Confirmed.
+func (r *Result) NeedsConfirmation() bool {
+	return slices.ContainsFunc(r.Changes, func(c impact.Change) bool { return c.Confirm })
+}
+
+// Bounds of a Change, which must fit a call between nodes.
+const (
+	maxAuthor = 200
+	maxSent   = 32 << 20
+)
+
+// Change makes a revision, and returns when every node that can be reached enforces it.
+func (c *Controller) Change(ctx context.Context, q Change) (*Result, error) {
+	if err := q.check(); err != nil {
+		return nil, invalid(err)
+	}
+	r, err := c.callLeader(ctx, &request{Change: &q})
+	switch {
+	case err != nil:
+		return nil, err
+	case r.Result == nil:
+		return nil, errUpgrading
+	case r.Result.Revision != nil:
+		r.Result.Behind = c.awaitAll(ctx, r.Result.Revision.Number)
+	}
+	return r.Result, nil
+}
+
+func (q *Change) check() (err error) {
+	size := 0
+	for k, files := range q.Files {
+		err = errors.Join(err, k.Check())
+		for _, f := range files {
+			size += len(f.Name) + len(f.Text)
+		}
+	}
+	for _, k := range q.Remove {
+		if err = errors.Join(err, k.Check()); q.Files[k] != nil {
+			return fmt.Errorf("%s are both given and removed: want one of the two", k)
+		}
+	}
+	switch edits := len(q.Files)+len(q.Remove) > 0; {
+	case err != nil:
+		return err
+	case edits == q.Rollback:
+		return errors.New("want files or kinds to remove, or else a rollback")
+	case size > maxSent:
+		return fmt.Errorf("the files have %d bytes together: want at most 32 MiB", size)
+	case len(q.Author) > maxAuthor:
+		return fmt.Errorf("the author has %d bytes: want at most %d", len(q.Author), maxAuthor)
+	}
+	return nil
+}
+
+// errOvertaken ends an edit whose plan was made for an earlier revision.
+var errOvertaken = errors.New("another revision has come between")
+
+func (c *Controller) serveChange(ctx context.Context, q *Change) (*Result, error) {
+	if err := q.check(); err != nil {
+		return nil, invalid(err)
+	}
+	for {
+		s, set, err := c.committed(ctx)
+		if err != nil {
+			return nil, err
+		}
+		if now := s.Current; q.If != nil && *q.If != now.Number {
+			return nil, conflict(*q.If, now)
+		}
+		p, err := c.plan(q, s, set)
+		switch {
+		case err != nil:
+			return nil, invalid(err)
+		case q.DryRun || len(p.Changed) == 0:
+			return &p.Result, nil
+		case p.NeedsConfirmation() && !q.Confirmed:
+			return nil, unconfirmed(p.Changes)
+		}
+		err = c.update(ctx, func(e *edit) error {
+			if e.Current.Number != p.Base {
+				return errOvertaken
+			}
+			p.draft.Time = c.now()
+			err := p.commit(e)
+			p.Revision = &e.Current
+			return err
+		})
+		if err == nil {
+			return &p.Result, nil
+		} else if err != errOvertaken {
+			return nil, errorOf(err)
+		}
+	}
+}
+
+func conflict(want uint64, now revision.Revision) error {
+	if now.Number == 0 {
+		return &Error{Conflict, fmt.Sprintf("there is no revision yet, and the change is for revision %d", want)}
+	}
+	return &Error{Conflict, fmt.Sprintf("the change is for revision %d, but revision %d by %q is in force: look at the difference again", want, now.Number, now.Author)}
+}
+
+func unconfirmed(all []impact.Change) error {
+	var names []string
+	for _, c := range all {
+		if c.Confirm && len(names) < maxNamed {
+			names = append(names, c.Name)
+		}
+	}
+	return &Error{Unconfirmed, "the change drops a policy, ends a limit or resets counters, so it must be confirmed: " + strings.Join(names, "; ")}
+}

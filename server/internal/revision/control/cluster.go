@@ -1,0 +1,119 @@
+package control
+
+import (
+	"context"
+	"errors"
+
+	"github.com/stint-dev/stint/engine"
+	"github.com/stint-dev/stint/engine/policy"
+	"github.com/stint-dev/stint/engine/store"
+	"github.com/stint-dev/stint/server/internal/revision"
+)
+
+// Cluster is what a Controller needs of the other nodes. cluster.Peers documents the methods.
+type Cluster interface {
+	Shards() (all []store.Shard, self string)
+	Call(ctx context.Context, to store.ClusterNode, request []byte) (reply []byte, sent bool, err error)
+	Level() int
+	Update(context.Context, func(*engine.Tx)) error
+	DeliverCatalog(context.Context) error
+}
+
+// alone is the Cluster of a server without a Raft log.
+type alone struct{ ks *engine.Keyspace }
+
+const aloneID = "local"
+
+func (alone) Shards() ([]store.Shard, string) {
+	return []store.Shard{{ID: store.FirstShard, Nodes: []store.ClusterNode{{ServerID: aloneID, Voter: true, Leader: true}}}}, aloneID
+}
+
+func (alone) Call(context.Context, store.ClusterNode, []byte) ([]byte, bool, error) {
+	return nil, false, errors.New("there is no other node")
+}
+
+func (alone) Level() int                           { return engine.FormatLevel }
+func (alone) DeliverCatalog(context.Context) error { return nil }
+
+func (a alone) Update(_ context.Context, f func(*engine.Tx)) error {
+	tx := a.ks.Begin(0)
+	defer tx.End()
+	f(tx)
+	return nil
+}
+
+// member is a node of any shard.
+type member struct {
+	store.ClusterNode
+	shard int
+}
+
+// members are the nodes of all shards at one time.
+type members struct {
+	self    string
+	byID    map[string]member
+	unknown map[int]bool // shards whose nodes this one has not heard of
+	voters  []string     // of the first shard
+	leader  string       // of the first shard; "": none is known
+}
+
+func (c *Controller) members() members {
+	shards, self := c.o.Cluster.Shards()
+	m := members{self: self, byID: map[string]member{}, unknown: map[int]bool{}}
+	for _, s := range shards {
+		m.unknown[s.ID] = len(s.Nodes) == 0
+		for _, n := range s.Nodes {
+			m.byID[n.ServerID] = member{n, s.ID}
+			if s.ID == store.FirstShard && n.Voter {
+				m.voters = append(m.voters, n.ServerID)
+			}
+			if s.ID == store.FirstShard && n.Leader {
+				m.leader = n.ServerID
+			}
+		}
+	}
+	return m
+}
+
+func (m members) leads() bool { return m.leader == m.self }
+
+func (m members) has(id string) bool { return m.byID[id].shard != 0 }
+
+// left reports whether the node of a stored report is no member any more.
+func (m members) left(id string, r revision.Report) bool { return !m.has(id) && !m.unknown[r.Shard] }
+
+// unsettled reports whether the leader has work: files to adopt, or reports to drop.
+func (m members) unsettled(s *revision.State) bool {
+	for id, r := range s.Reports {
+		if m.left(id, r) {
+			return true
+		}
+	}
+	return len(s.Pending(m.voters)) > 0
+}
+
+// edit is a change of the configuration in progress. Whoever changes the State saves it.
+type edit struct {
+	*revision.State
+	set *policy.Set
+}
+
+// editIn runs change in a transaction, and keeps its edits unless it fails.
+func editIn(tx *engine.Tx, change func(*edit) error) (edited bool, err error) {
+	err = tx.EditPolicies(func(set *policy.Set) error {
+		e := edit{revision.Decode(set.Attachments()), set}
+		if e.Err != nil {
+			return e.Err
+		}
+		err := change(&e)
+		edited = err == nil && set.Edited()
+		return err
+	})
+	switch err {
+	case engine.ErrLevel:
+		return false, errUpgrading
+	case engine.ErrCatalog:
+		return false, errNoLeader
+	}
+	return edited, err
+}

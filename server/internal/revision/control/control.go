@@ -1,0 +1,150 @@
+// Package control changes the revisions of the configuration. Every node reports its files to the leader of the first
+// shard, which adopts those that a majority supports and runs the operator's commands.
+//
+// Nothing here puts a revision in force: its policies are replaced in the step that stores it, and rules.Live reads the
+// rules from the same state.
+package control
+
+import (
+	"context"
+	"log/slog"
+	"sync"
+	"sync/atomic"
+	"time"
+
+	"github.com/stint-dev/stint/engine"
+	"github.com/stint-dev/stint/engine/store"
+	"github.com/stint-dev/stint/server/internal/revision"
+	"github.com/stint-dev/stint/server/rules"
+)
+
+// File is a file that an option of this node names.
+type File struct {
+	Kind revision.Kind
+	Path string
+	// Loaded returns its last valid content, or nil, and why the present content is not valid.
+	Loaded func() (*rules.Parsed, error)
+	// Changing reports whether it has changed on disk and is about to be reloaded.
+	Changing func(context.Context) bool
+}
+
+// Options are those of a Controller. All but Cluster and Files are required.
+type Options struct {
+	Keyspace *engine.Keyspace
+	View     *revision.View
+	Cluster  Cluster // nil: there is no Raft log
+	Files    []File
+	Rules    *rules.Catalog // follows View
+	Users    func() string  // returns the digest of the ACL file, or ""
+	Now      func() time.Time
+	Log      *slog.Logger
+}
+
+// Controller is one node's part. It is safe for concurrent use.
+type Controller struct {
+	o    Options
+	wake chan struct{}
+
+	reporting chan struct{} // a lock, held while this node reloads or reports its files
+	adopting  chan struct{} // a lock, held while the leader fetches and adopts files
+	undeliver atomic.Bool   // this node has changed the catalog, and not told the other shards yet
+
+	logging sync.Mutex
+	logged  logged
+}
+
+// New returns a Controller. Call Run once the cluster is open.
+func New(o Options) *Controller {
+	if o.Cluster == nil {
+		o.Cluster = alone{o.Keyspace}
+	}
+	return &Controller{o: o, wake: make(chan struct{}, 1), reporting: make(chan struct{}, 1), adopting: make(chan struct{}, 1)}
+}
+
+// State returns the configuration as this node has it. It takes no lock, and asks no other node.
+func (c *Controller) State() *revision.State { return c.o.View.State() }
+
+// Wake tells Run that a file has been reloaded, or has failed to.
+func (c *Controller) Wake() {
+	select {
+	case c.wake <- struct{}{}:
+	default:
+	}
+}
+
+const (
+	// retryEvery is the pause after a failure. Nothing announces a new voter, so it is also how often a leader looks.
+	retryEvery = 250 * time.Millisecond
+	// stepTimeout bounds a report or an adoption.
+	stepTimeout = 10 * time.Second
+)
+
+// Run is the goroutine that reports this node's files and, on the leader, adopts files, until ctx ends.
+func (c *Controller) Run(ctx context.Context) {
+	var delivering sync.WaitGroup
+	defer delivering.Wait()
+	_, single := c.o.Cluster.(alone)
+	for {
+		changed := c.o.Keyspace.PoliciesChanged()
+		c.activate()
+		step, cancel := context.WithTimeout(ctx, stepTimeout)
+		err := c.step(step)
+		cancel()
+		if c.undeliver.Swap(false) { // a shard that is down must not hold up the next report
+			delivering.Go(func() { _ = c.o.Cluster.DeliverCatalog(ctx) })
+		}
+		var retry <-chan time.Time
+		if err != nil || !single && !c.State().Empty() {
+			retry = time.After(retryEvery)
+		}
+		select {
+		case <-ctx.Done():
+			return
+		case <-changed:
+		case <-c.wake:
+		case <-retry:
+		}
+	}
+}
+
+func (c *Controller) step(ctx context.Context) error {
+	if err := c.reportIfChanged(ctx); err != nil {
+		return err
+	}
+	if m := c.members(); m.leads() && m.unsettled(c.State()) {
+		_, err := c.settle(ctx, nil)
+		return err
+	}
+	return nil
+}
+
+// update runs change on the leader of the first shard. The errors of change are returned as they are.
+func (c *Controller) update(ctx context.Context, change func(*edit) error) error {
+	var failure error
+	var edited bool
+	err := c.o.Cluster.Update(ctx, func(tx *engine.Tx) { edited, failure = editIn(tx, change) })
+	switch {
+	case err == store.ErrNotLeader:
+		return errNoLeader
+	case err != nil:
+		return &Error{Unclear, "the change may or may not be made, which stint config history shows: " + err.Error()}
+	case edited:
+		c.undeliver.Store(true)
+		c.Wake()
+	}
+	return failure
+}
+
+// lock takes one of the Controller's locks, unless ctx ends first.
+func lock(ctx context.Context, l chan struct{}) (unlock func(), err error) {
+	select {
+	case l <- struct{}{}:
+	default:
+		select {
+		case l <- struct{}{}:
+		case <-ctx.Done():
+			return nil, &Error{Unavailable, "another change of the configuration is still under way"}
+		}
+	}
+	return func() { <-l }, nil
+}

@@ -1,0 +1,115 @@
+package control
+
+import (
+	"context"
+
+	"github.com/stint-dev/stint/engine"
+	"github.com/stint-dev/stint/engine/policy"
+	"github.com/stint-dev/stint/server/internal/impact"
+	"github.com/stint-dev/stint/server/internal/revision"
+	"github.com/stint-dev/stint/server/rules"
+)
+
+// History returns the kept revisions, oldest first.
+func (c *Controller) History(ctx context.Context) ([]revision.Revision, error) {
+	r, err := c.callLeader(ctx, &request{History: true})
+	return r.Revisions, err
+}
+
+// Content is a revision with the files of its documents.
+type Content struct {
+	revision.Revision
+	Files map[revision.Kind][]revision.File
+}
+
+// Get returns a kept revision, or with 0 the current one.
+func (c *Controller) Get(ctx context.Context, number uint64) (*Content, error) {
+	r, err := c.callLeader(ctx, &request{Get: &number})
+	if err != nil {
+		return nil, err
+	}
+	if len(r.Revisions) != 1 {
+		return nil, errUpgrading
+	}
+	content := &Content{r.Revisions[0], map[revision.Kind][]revision.File{}}
+	for k, packed := range r.Packed {
+		if content.Files[k], err = revision.Unpack(string(packed)); err != nil {
+			return nil, invalid(err)
+		}
+	}
+	return content, nil
+}
+
+// Diff returns what changes from one kept revision to another. 0 is the current one.
+func (c *Controller) Diff(ctx context.Context, from, to uint64) ([]impact.Change, error) {
+	var configs [2]impact.Config
+	for i, number := range [...]uint64{from, to} {
+		content, err := c.Get(ctx, number)
+		if err != nil {
+			return nil, err
+		}
+		for k, files := range content.Files {
+			p, err := rules.Parse(k, files)
+			if err != nil {
+				return nil, invalid(err)
+			}
+			include(&configs[i], p)
+		}
+	}
+	return impact.Compare(configs[0], configs[1]), nil
+}
+
+// include adds a document, or nil, to a configuration.
+func include(to *impact.Config, p *rules.Parsed) {
+	switch {
+	case p == nil:
+	case p.Kind == revision.Policies:
+		to.Policies = p.Policies.All
+	case p.Kind == revision.Rules:
+		to.Requests = p.Requests
+	default:
+		to.Envoy = p.Envoy
+	}
+}
+
+// committed returns the policies once a quorum has confirmed that this node leads. It writes nothing, so a change that
+// begins with it fails cleanly on a leader that is cut off.
+func (c *Controller) committed(ctx context.Context) (*revision.State, *policy.Set, error) {
+	var level int
+	if err := c.o.Cluster.Update(ctx, func(tx *engine.Tx) { level = tx.Level() }); err != nil {
+		return nil, nil, errNoLeader
+	}
+	if level < policy.RevisionsLevel {
+		return nil, nil, errUpgrading
+	}
+	set := c.o.Keyspace.Begin(0).PolicySet()
+	s := revision.Decode(set.Attachments())
+	return s, set, s.Err
+}
+
+func (c *Controller) serveHistory(ctx context.Context) ([]revision.Revision, error) {
+	s, _, err := c.committed(ctx)
+	if err != nil {
+		return nil, err
+	}
+	return s.History(), nil
+}
+
+func (c *Controller) serveGet(ctx context.Context, number uint64) (r response, err error) {
+	s, _, err := c.committed(ctx)
+	if err != nil {
+		return r, err
+	}
+	if number == 0 {
+		number = s.Current.Number
+	}
+	found, err := s.Find(number)
+	if err != nil {
+		return r, invalid(err)
+	}
+	r.Revisions, r.Packed = []revision.Revision{found}, map[revision.Kind][]byte{}
+	for k, ref := range found.Documents {
+		r.Packed[k] = []byte(s.Packed(k, ref))
+	}
+	return r, nil
+}

@@ -1,0 +1,185 @@
+package control
+
+import (
+	"errors"
+	"fmt"
+	"maps"
+	"slices"
+	"strings"
+
+	"github.com/stint-dev/stint/engine/policy"
+	"github.com/stint-dev/stint/server/internal/impact"
+	"github.com/stint-dev/stint/server/internal/revision"
+	"github.com/stint-dev/stint/server/rules"
+)
+
+// plan is a Change that was parsed and compared with a revision. That takes long, so it runs beside the decisions.
+type plan struct {
+	Result
+	draft revision.Draft
+	rules []*rules.Parsed // in force afterwards
+}
+
+func (c *Controller) plan(q *Change, s *revision.State, set *policy.Set) (*plan, error) {
+	p := &plan{Result: Result{Base: s.Current.Number}}
+	given, err := p.read(q, s)
+	if err != nil {
+		return nil, err
+	}
+	p.draft.Author, p.draft.Documents = strings.ToValidUTF8(q.Author, "?"), map[revision.Kind]*revision.Document{}
+	var before, after impact.Config
+	for _, k := range revision.Kinds {
+		old := c.o.Rules.InUse(k)
+		next, changes := given[k]
+		if changes && !q.Rollback && next == nil && old != nil && !s.Manages(k) {
+			return nil, fmt.Errorf("no revision has %s, and nodes use their own files: remove the option --%[1]s from them", k)
+		}
+		if changes = changes && differs(s.Current.Documents[k], next, q.Rollback); !changes {
+			next = old
+		} else if p.Changed, p.draft.Documents[k] = append(p.Changed, k), nil; next != nil {
+			p.draft.Documents[k] = next.Document
+			p.warn(next.Warnings())
+		}
+		if next != nil && k != revision.Policies {
+			p.rules = append(p.rules, next)
+		}
+		if changes {
+			include(&before, old)
+			include(&after, next)
+		}
+	}
+	if _, changes := p.draft.Documents[revision.Policies]; changes {
+		p.draft.Policies = after.Policies
+		before.Policies, after.Policies = p.policies(s, set)
+	}
+	p.Changes = impact.Compare(before, after)
+	if len(p.Changed) == 0 {
+		return p, nil
+	}
+	trial := edit{revision.Decode(set.Attachments()), set.Edit()} // so that a dry run fails as the change would
+	return p, p.commit(&trial)
+}
+
+// read parses the documents that a change names. One that it drops is nil.
+func (p *plan) read(q *Change, s *revision.State) (given map[revision.Kind]*rules.Parsed, err error) {
+	given = map[revision.Kind]*rules.Parsed{}
+	if q.Rollback {
+		return given, p.readRevision(q.To, s, given)
+	}
+	p.draft.Source = revision.FromApply
+	for _, k := range q.Remove {
+		given[k] = nil
+	}
+	for _, k := range slices.Sorted(maps.Keys(q.Files)) {
+		parsed, wrong := rules.Parse(k, q.Files[k])
+		if given[k] = parsed; wrong == nil {
+			wrong = parsed.Check()
+		}
+		err = errors.Join(err, wrong)
+	}
+	return given, err
+}
+
+func (p *plan) readRevision(number uint64, s *revision.State, into map[revision.Kind]*rules.Parsed) error {
+	if number == 0 {
+		if number = s.Current.Number - 1; number == 0 {
+			return errors.New("revision 1 is the first, so there is none to go back to")
+		}
+	}
+	target, err := s.Find(number)
+	p.Restores, p.draft.Restores, p.draft.Source = number, number, revision.FromRollback
+	for _, k := range revision.Kinds {
+		switch ref := target.Documents[k]; {
+		case err != nil, ref.Digest == s.Current.Documents[k].Digest:
+		case ref.ID == "":
+			into[k] = nil
+		default:
+			into[k], err = unpack(k, s.Packed(k, ref))
+		}
+	}
+	return err
+}
+
+// differs reports whether a document, or nil, needs a revision. Applying the adopted files as they are does, because the
+// document then outlasts their option.
+func differs(inForce revision.Ref, next *rules.Parsed, rollback bool) bool {
+	if next == nil {
+		return inForce.ID != ""
+	}
+	return next.Digest != inForce.Digest || inForce.Source == revision.FromFiles && !rollback
+}
+
+// policies returns the policies that a change of their document touches, before and after it. A rollback also gives back
+// those of POLICY SET that later revisions have replaced.
+func (p *plan) policies(s *revision.State, set *policy.Set) (before, after []policy.Policy) {
+	listed := map[string]bool{}
+	for _, next := range p.draft.Policies {
+		listed[next.Name] = true
+	}
+	if p.Restores > 0 {
+		replaced := s.Replaced(p.Restores)
+		for _, name := range slices.Sorted(maps.Keys(replaced)) {
+			if now := set.Get([]byte(name)); !listed[name] && (now == nil || now.File) {
+				p.draft.Restore = append(p.draft.Restore, replaced[name])
+			}
+		}
+	}
+	taken := 0
+	for _, old := range set.List() {
+		if !old.File && !listed[old.Name] {
+			continue
+		}
+		before = append(before, old.Policy)
+		if !old.File {
+			if taken++; taken <= maxNamed {
+				p.Warnings = append(p.Warnings, fmt.Sprintf("the policy %q of POLICY SET becomes part of the configuration, with its counters and overrides; a rollback gives it back", old.Name))
+			}
+		}
+	}
+	return before, slices.Concat(p.draft.Policies, p.draft.Restore)
+}
+
+func (p *plan) warn(all []rules.Warning) {
+	for _, w := range all[:min(len(all), maxNamed)] {
+		p.Warnings = append(p.Warnings, w.String())
+	}
+	if more := len(all) - maxNamed; more > 0 {
+		p.Warnings = append(p.Warnings, fmt.Sprintf("and %d more warnings, which stint check lists", more))
+	}
+}
+
+// maxUnenforced is how many rules an error names.
+const maxUnenforced = 10
+
+// commit makes the revision, unless a rule would lack its policy. A rule that the change leaves as it is, and that lacks
+// its policy already, is no reason to refuse it.
+func (p *plan) commit(e *edit) error {
+	find := func(set *policy.Set) func(string) *policy.Policy {
+		return func(name string) *policy.Policy {
+			if found := set.Get([]byte(name)); found != nil {
+				return &found.Policy
+			}
+			return nil
+		}
+	}
+	known := map[rules.Warning]bool{}
+	for _, r := range p.rules {
+		if _, changes := p.draft.Documents[r.Kind]; !changes {
+			for _, w := range r.PolicyWarnings(find(e.set)) {
+				known[w] = true
+			}
+		}
+	}
+	if err := e.Commit(e.set, &p.draft); err != nil {
+		return err
+	}
+	var unenforced []error
+	for _, r := range p.rules {
+		for _, w := range r.PolicyWarnings(find(e.set)) {
+			if !known[w] && len(unenforced) < maxUnenforced {
+				unenforced = append(unenforced, errors.New(w.String()))
+			}
+		}
+	}
+	return errors.Join(unenforced...)
+}

@@ -1,0 +1,157 @@
+package control
+
+import (
+	"context"
+	"errors"
+	"slices"
+	"strings"
+	"time"
+
+	"github.com/stint-dev/stint/server/internal/revision"
+)
+
+// This file is each node's side of an adoption.
+
+type nodeReport struct {
+	ID string `json:"id"`
+	revision.Report
+}
+
+// storedReport is the leader's response to a report.
+type storedReport struct {
+	OK      bool   `json:"ok"`
+	Seq     uint64 `json:"seq"`
+	Refused string `json:"refused,omitempty"` // why files of this node are supported and not adopted
+}
+
+// maxErrorText bounds what is stored of the error of a file. The node's log has all of it.
+const maxErrorText = 400
+
+func brief(err error) string {
+	if err == nil {
+		return ""
+	}
+	line, _, _ := strings.Cut(err.Error(), "\n")
+	return strings.ToValidUTF8(line[:min(len(line), maxErrorText)], "")
+}
+
+// Own returns this node's ID, and what it has loaded. The stored report may be older.
+func (c *Controller) Own() (id string, r revision.Report) {
+	own := c.own(c.members())
+	return own.ID, own.Report
+}
+
+func (c *Controller) own(m members) *nodeReport {
+	self := m.byID[m.self]
+	r := revision.Report{Node: self.NodeID, Shard: self.shard, Users: c.o.Users(), Files: map[revision.Kind]revision.FileReport{}}
+	for _, f := range c.o.Files {
+		loaded, err := f.Loaded()
+		report := revision.FileReport{Path: strings.ToValidUTF8(f.Path, "?")}
+		if loaded != nil {
+			report.Digest, err = loaded.Digest, errors.Join(err, loaded.Check())
+		}
+		report.Error = brief(err)
+		r.Files[f.Kind] = report
+	}
+	r.Trouble = brief(c.o.Rules.Trouble())
+	return &nodeReport{m.self, r}
+}
+
+// news reports whether the state lacks a report. A deployment without files and users stores none.
+func news(s *revision.State, r *nodeReport) bool {
+	return !s.Has(r.ID, r.Report) && (!s.Empty() || len(r.Files) > 0 || r.Users != "")
+}
+
+// batchWait bounds how long a report waits for another file that is changing. Files that are edited together thus become
+// one revision, and a rule does not arrive before its policy.
+const batchWait = 3 * time.Second
+
+func (c *Controller) reportIfChanged(ctx context.Context) error {
+	m := c.members()
+	if !news(c.State(), c.own(m)) {
+		return nil
+	}
+	if !m.has(m.self) || m.leader == "" {
+		return errNoLeader
+	}
+	if c.upgrading() {
+		return errUpgrading
+	}
+	changing := func(f File) bool { return f.Changing(ctx) }
+	for end := time.Now().Add(batchWait); slices.ContainsFunc(c.o.Files, changing) && time.Now().Before(end); {
+		select {
+		case <-c.wake:
+		case <-time.After(retryEvery):
+		case <-ctx.Done():
+			return ctx.Err()
+		}
+	}
+	unlock, err := lock(ctx, c.reporting)
+	if err != nil {
+		return err
+	}
+	defer unlock()
+	_, err = c.report(ctx)
+	return err
+}
+
+// report sends this node's report to the leader. The caller holds c.reporting.
+func (c *Controller) report(ctx context.Context) (*storedReport, error) {
+	for seq := c.State().Reports[c.members().self].Seq; ; {
+		own := c.own(c.members())
+		own.Seq = seq
+		r, err := c.callLeader(ctx, &request{Report: own})
+		switch {
+		case err != nil:
+			return nil, err
+		case r.Stored == nil:
+			return nil, errUpgrading
+		case r.Stored.OK:
+			return r.Stored, nil
+		case ctx.Err() != nil:
+			return nil, errNoLeader
+		}
+		seq = r.Stored.Seq // this node's copy of the state is behind
+	}
+}
+
+// Reload runs load, which reloads files, and then reports them all at once. If this node's report decides, it returns
+// when the files are adopted. After an error Run goes on trying.
+func (c *Controller) Reload(ctx context.Context, load func()) error {
+	ctx, cancel := context.WithTimeout(ctx, stepTimeout)
+	defer cancel()
+	defer c.Wake()
+	unlock, err := lock(ctx, c.reporting)
+	if load(); err != nil {
+		return err
+	}
+	defer unlock()
+	if !news(c.State(), c.own(c.members())) && c.State().Refused == "" {
+		return nil
+	}
+	stored, err := c.report(ctx)
+	switch c.activate(); {
+	case is(err, Upgrading): // the node uses its own files
+		return nil
+	case err != nil:
+		err = &Error{errorOf(err).Code, "the files are read, and count once the leader has heard of them, which this node keeps trying: " + err.Error()}
+		c.o.Log.Warn(err.Error())
+		return err
+	case stored.Refused != "":
+		return &Error{Invalid, stored.Refused}
+	}
+	return nil
+}
+
+// wanted names a document that the leader needs for an adoption.
+type wanted struct {
+	Kind   revision.Kind `json:"kind"`
+	Digest string        `json:"digest"`
+}
+
+func (c *Controller) serveFetch(w wanted) map[revision.Kind][]byte {
+	if p := c.loaded(w); p != nil {
+		return map[revision.Kind][]byte{w.Kind: []byte(p.Packed())}
+	}
+	return nil
+}

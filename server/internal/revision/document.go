@@ -1,0 +1,128 @@
+// Package revision has the stored form of the configuration: numbered revisions of three documents, and what each node
+// has reported of its own files. It decides which files a majority supports, and keeps the history within its bounds.
+//
+// All of it is stored in the attachments of the policies, so it changes in one step with them, and is in every snapshot,
+// backup and copy of the catalog. Package rules parses the documents, and package control changes the revisions.
+package revision
+
+import (
+	"bytes"
+	"compress/flate"
+	"crypto/sha256"
+	"encoding/binary"
+	"encoding/hex"
+	"errors"
+	"fmt"
+	"io"
+	"slices"
+	"strings"
+	"sync"
+)
+
+// Kind is one of the three documents. It is also the name of the option with its file.
+type Kind string
+
+// The kinds.
+const (
+	Policies   Kind = "policies"
+	Rules      Kind = "rules"
+	EnvoyRules Kind = "envoy-rules"
+)
+
+// Kinds lists them in the order in which they are shown.
+var Kinds = [...]Kind{Policies, Rules, EnvoyRules}
+
+// Check returns an error unless k is one of Kinds.
+func (k Kind) Check() error {
+	if !slices.Contains(Kinds[:], k) {
+		return fmt.Errorf("unknown kind %.64q: want policies, rules or envoy-rules", string(k))
+	}
+	return nil
+}
+
+// File is one file of a document, in UTF-8.
+type File struct {
+	Name string `json:"name"` // for messages: its path where it was read
+	Text []byte `json:"text"`
+}
+
+// Document is the valid content of a kind. Only Envoy's rules can have several files. It never changes.
+type Document struct {
+	Kind  Kind
+	Files []File
+	// Digest is the same for documents that differ only in comments, layout and the names of their files.
+	Digest string
+
+	pack   sync.Once
+	packed string
+}
+
+// Bounds of a document. A single file of 4 MiB, the largest that is read, is always within them.
+const (
+	maxText   = 32 << 20
+	maxPacked = 4<<20 + 64<<10
+)
+
+// packFormat is the first byte of a packed document. A DEFLATE stream follows, with the name and the text of each file,
+// both after their length as an unsigned varint.
+const packFormat = 1
+
+// Check returns an error if the document is too large to be stored.
+func (d *Document) Check() error {
+	size := 0
+	for _, f := range d.Files {
+		size += len(f.Name) + len(f.Text) + 2*binary.MaxVarintLen64
+	}
+	if size > maxText || size > maxPacked/2 && len(d.Packed()) > maxPacked {
+		return fmt.Errorf("the files of %s have %d bytes together, too many for a revision: want at most 32 MiB, and 4 MiB after compression", d.Kind, size)
+	}
+	return nil
+}
+
+// Packed returns the files as they are stored and sent.
+func (d *Document) Packed() string {
+	d.pack.Do(func() {
+		b := bytes.NewBuffer([]byte{packFormat})
+		w, _ := flate.NewWriter(b, flate.DefaultCompression) // the level is valid, and a Buffer takes every write
+		for _, f := range d.Files {
+			for _, part := range [][]byte{[]byte(f.Name), f.Text} {
+				_, _ = w.Write(binary.AppendUvarint(nil, uint64(len(part))))
+				_, _ = w.Write(part)
+			}
+		}
+		_ = w.Close()
+		d.packed = b.String()
+	})
+	return d.packed
+}
+
+// id identifies the exact files.
+func (d *Document) id() string {
+	sum := sha256.Sum256([]byte(d.Packed()))
+	return hex.EncodeToString(sum[:16])
+}
+
+var errPacked = errors.New("a stored document is damaged, or of a newer version of stint")
+
+// Unpack reads what Packed has returned.
+func Unpack(packed string) (files []File, err error) {
+	if len(packed) < 1 || len(packed) > maxPacked || packed[0] != packFormat {
+		return nil, errPacked
+	}
+	b, err := io.ReadAll(io.LimitReader(flate.NewReader(strings.NewReader(packed[1:])), maxText+1))
+	if err != nil || len(b) == 0 || len(b) > maxText {
+		return nil, errPacked
+	}
+	for len(b) > 0 {
+		var parts [2][]byte
+		for i := range parts {
+			n, w := binary.Uvarint(b)
+			if w <= 0 || n > uint64(len(b)-w) {
+				return nil, errPacked
+			}
+			parts[i], b = b[w:w+int(n):w+int(n)], b[w+int(n):]
+		}
+		files = append(files, File{string(parts[0]), parts[1]})
+	}
+	return files, nil
+}

@@ -1,0 +1,176 @@
+package revision
+
+import (
+	"bytes"
+	"encoding/json"
+	"fmt"
+	"maps"
+	"slices"
+	"strconv"
+	"strings"
+
+	"github.com/stint-dev/stint/engine/policy"
+)
+
+// Bounds of the history. The current revision and the one before it are kept whatever their size.
+const (
+	maxKept    = 32
+	maxPast    = 4 << 20 // bytes of the documents that are not in force
+	maxRetired = 2 * policy.MaxPolicies
+)
+
+// History returns the kept revisions, oldest first. Only the first shard has more than the current one.
+func (s *State) History() (all []Revision) {
+	if past := s.attachments.Get(historyName); past != "" {
+		_ = json.Unmarshal([]byte(past), &all) // the head has the version, and Decode has read that
+	}
+	if s.Current.Number > 0 {
+		all = append(all, s.Current)
+	}
+	return all
+}
+
+// Find returns a kept revision, or an error that names those that are.
+func (s *State) Find(number uint64) (Revision, error) {
+	all := s.History()
+	if len(all) == 0 {
+		return Revision{}, fmt.Errorf("there is no revision yet: stint apply makes the first")
+	}
+	first := all[0].Number
+	if number < first || number > s.Current.Number {
+		return Revision{}, fmt.Errorf("there is no revision %d: those from %d to %d are kept", number, first, s.Current.Number)
+	}
+	return all[number-first], nil
+}
+
+// Replaced returns the policies of POLICY SET that the revisions after this one have replaced with their own, as they
+// were before the first did.
+func (s *State) Replaced(after uint64) map[string]policy.Policy {
+	all := map[string]policy.Policy{}
+	for n := s.Current.Number; n > after; n-- {
+		for line := range bytes.Lines([]byte(s.attachments.Get(replacedName(n)))) {
+			words := bytes.Fields(line)
+			if p, err := policy.Parse(words[0], words[1:]); err == nil { // the words of POLICY SET stay valid
+				all[p.Name] = p
+			}
+		}
+	}
+	return all
+}
+
+func replacedName(revision uint64) string { return replacedPrefix + strconv.FormatUint(revision, 10) }
+
+// Draft is the next revision.
+type Draft struct {
+	Revision // with Time, Author, Source and Restores
+
+	Documents map[Kind]*Document // those that change; nil drops one
+	Policies  []policy.Policy    // of the new document of policies
+	Restore   []policy.Policy    // become policies of POLICY SET again
+	// Release says that the policies of a dropped document stay, as if POLICY SET had made them.
+	Release bool
+}
+
+// Commit makes the draft the current revision of set, whose attachments s was decoded from, and saves s. After an error
+// both must be dropped.
+func (s *State) Commit(set *policy.Set, d *Draft) error {
+	next := d.Revision
+	next.Number, next.Documents = s.Current.Number+1, map[Kind]Ref{}
+	maps.Copy(next.Documents, s.Current.Documents)
+	if err := d.setPolicies(set, next.Number); err != nil {
+		return err
+	}
+	all, packed := s.History(), map[string]string{}
+	for _, r := range all {
+		for k, ref := range r.Documents {
+			packed[ref.ID] = s.Packed(k, ref)
+		}
+	}
+	for _, k := range Kinds {
+		doc, changes := d.Documents[k]
+		if !changes {
+			continue
+		}
+		next.Changed = append(next.Changed, k)
+		if delete(next.Documents, k); doc != nil {
+			id := doc.id()
+			next.Documents[k], packed[id] = Ref{doc.Digest, id, d.Source}, doc.Packed()
+		}
+	}
+	storeHistory(set, append(all, next), packed)
+	s.Current = next
+	s.Save(set)
+	return nil
+}
+
+func (d *Draft) setPolicies(set *policy.Set, number uint64) error {
+	doc, changes := d.Documents[Policies]
+	switch {
+	case !changes:
+		return nil
+	case d.Release:
+		set.Release()
+		return nil
+	}
+	var replaced strings.Builder
+	for _, p := range d.Policies {
+		if old := set.Get([]byte(p.Name)); old != nil && !old.File {
+			fmt.Fprintln(&replaced, old.Name, strings.Join(old.Words(), " "))
+		}
+	}
+	set.Attach(replacedName(number), replaced.String())
+	hash := ""
+	if doc != nil {
+		hash = doc.Digest
+	}
+	if err := set.Revise(d.Policies, hash, number); err != nil {
+		return err
+	}
+	for _, p := range d.Restore {
+		if err := set.Put(p); err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+// storeHistory keeps as many of the last revisions as fit the bounds, and drops what only earlier ones need.
+func storeHistory(set *policy.Set, all []Revision, packed map[string]string) {
+	current := all[len(all)-1]
+	inForce := map[string]bool{}
+	for _, k := range Kinds {
+		id := current.Documents[k].ID
+		inForce[id] = true
+		set.Attach(docPrefix+string(k), packed[id])
+	}
+	past, size, kept := map[string]string{}, 0, 0
+	for _, r := range slices.Backward(all) {
+		needs := map[string]string{replacedName(r.Number): set.Attachments().Get(replacedName(r.Number))}
+		for _, ref := range r.Documents {
+			if name := pastDocPrefix + ref.ID; !inForce[ref.ID] && past[name] == "" {
+				needs[name] = packed[ref.ID]
+			}
+		}
+		for _, data := range needs {
+			size += len(data)
+		}
+		if kept >= 2 && (kept == maxKept || size > maxPast || set.RetiredSince(r.Number) > maxRetired) {
+			break
+		}
+		maps.Copy(past, needs)
+		kept++
+	}
+	all = all[len(all)-kept:]
+	if kept > 1 {
+		past[historyName] = encode(all[:kept-1])
+	}
+	for name := range set.Attachments().All() {
+		if strings.HasPrefix(name, policy.PastPrefix) && past[name] == "" {
+			set.Attach(name, "")
+		}
+	}
+	for name, data := range past {
+		set.Attach(name, data)
+	}
+	set.ForgetRetired(all[0].Number)
+}

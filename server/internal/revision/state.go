@@ -1,0 +1,154 @@
+package revision
+
+import (
+	"encoding/json"
+	"errors"
+	"fmt"
+	"strings"
+	"sync/atomic"
+	"time"
+
+	"github.com/stint-dev/stint/engine"
+	"github.com/stint-dev/stint/engine/policy"
+)
+
+// Names of attachments. Those of the past stay on the first shard.
+const (
+	headName       = "head"                          // JSON of a head
+	docPrefix      = "doc/"                          // and a Kind: the packed document in force
+	nodePrefix     = "node/"                         // and a node's ID in Raft: JSON of its Report
+	historyName    = policy.PastPrefix + "revisions" // JSON of the earlier revisions, oldest first
+	pastDocPrefix  = policy.PastPrefix + "doc/"      // and a Ref's ID: a packed document that is not in force
+	replacedPrefix = policy.PastPrefix + "replaced/" // and a revision's number: see State.Replaced
+)
+
+// headFormat is the version of all attachments but the documents.
+const headFormat = 1
+
+// Source says how a revision or one of its documents came to be.
+type Source string
+
+// The sources.
+const (
+	FromFiles    Source = "files"
+	FromApply    Source = "apply"
+	FromRollback Source = "rollback"
+)
+
+// Revision is one version of the configuration.
+type Revision struct {
+	Number    uint64       `json:"number"` // from 1; 0: there is none
+	Time      time.Time    `json:"time"`
+	Author    string       `json:"author"`
+	Source    Source       `json:"source"`
+	Restores  uint64       `json:"restores,omitempty"` // the revision that a rollback has gone back to
+	Changed   []Kind       `json:"changed"`
+	Documents map[Kind]Ref `json:"documents"`
+}
+
+// Ref names a document of a revision.
+type Ref struct {
+	Digest string `json:"digest"`
+	ID     string `json:"id"`
+	Source Source `json:"source"`
+}
+
+// Adoption is the file of a kind that a majority has supported last.
+type Adoption struct {
+	Digest string    `json:"digest"`
+	Time   time.Time `json:"time"`
+}
+
+type head struct {
+	Format  int               `json:"format"`
+	Current Revision          `json:"current,omitzero"`
+	Adopted map[Kind]Adoption `json:"adopted,omitempty"`
+	// Refused says why the files that a majority supports cannot be adopted.
+	Refused string `json:"refused,omitempty"`
+}
+
+// State is the decoded attachments. That of a View is for reading only.
+type State struct {
+	head
+	Reports map[string]Report // by the node's ID in Raft
+	Err     error             // why the attachments cannot be read; the State is then empty, and must not be saved
+
+	attachments *policy.Attachments
+}
+
+// Decode returns the state in the attachments.
+func Decode(a *policy.Attachments) *State {
+	s := &State{head: head{Format: headFormat, Adopted: map[Kind]Adoption{}}, Reports: map[string]Report{}, attachments: a}
+	var err error
+	for name, data := range a.All() {
+		if id, ok := strings.CutPrefix(name, nodePrefix); ok {
+			var r Report
+			err = errors.Join(err, json.Unmarshal([]byte(data), &r))
+			s.Reports[id] = r
+		} else if name == headName {
+			err = errors.Join(err, json.Unmarshal([]byte(data), &s.head))
+		}
+	}
+	if err == nil && s.Format != headFormat {
+		err = fmt.Errorf("it has format %d, so a newer version of stint is needed", s.Format)
+	}
+	if err != nil {
+		return &State{Err: fmt.Errorf("the stored configuration cannot be read: %w", err), attachments: a}
+	}
+	return s
+}
+
+// Save writes the head and the reports to the set whose attachments were decoded.
+func (s *State) Save(set *policy.Set) {
+	set.Attach(headName, encode(s.head))
+	for name := range set.Attachments().All() {
+		if id, ok := strings.CutPrefix(name, nodePrefix); ok && s.Reports[id].Seq == 0 {
+			set.Attach(name, "")
+		}
+	}
+	for id, r := range s.Reports {
+		set.Attach(nodePrefix+id, encode(r))
+	}
+	s.attachments = set.Attachments()
+}
+
+func encode(v any) string {
+	b, _ := json.Marshal(v) // all types here can be encoded
+	return string(b)
+}
+
+// Empty reports whether nothing is stored: no node has a file or users, and nothing was ever applied.
+func (s *State) Empty() bool { return s.attachments == nil }
+
+// Manages reports whether the revision decides what there is of a kind. Otherwise each node uses its own file. A kind
+// whose adopted document was removed is still managed, or a failover could bring back a node's own.
+func (s *State) Manages(k Kind) bool {
+	return s.Current.Documents[k].ID != "" || s.Adopted[k].Digest != ""
+}
+
+// Packed returns a document of the current or of a kept revision, for Unpack; "" if it is not kept.
+func (s *State) Packed(k Kind, r Ref) string {
+	if r.ID == s.Current.Documents[k].ID {
+		return s.attachments.Get(docPrefix + string(k))
+	}
+	return s.attachments.Get(pastDocPrefix + r.ID)
+}
+
+// View has the state of a keyspace. It is safe for concurrent use.
+type View struct {
+	ks   *engine.Keyspace
+	last atomic.Pointer[State]
+}
+
+// NewView returns the view of a keyspace.
+func NewView(ks *engine.Keyspace) *View { return &View{ks: ks} }
+
+// State returns what this node has applied. While that does not change, it returns the same State without allocating.
+func (v *View) State() *State {
+	s, a := v.last.Load(), v.ks.Attachments()
+	if s == nil || s.attachments != a {
+		s = Decode(a)
+		v.last.Store(s)
+	}
+	return s
+}

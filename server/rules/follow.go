@@ -1,0 +1,99 @@
+package rules
+
+import (
+	"errors"
+	"fmt"
+
+	"github.com/stint-dev/stint/server/internal/revision"
+)
+
+// inUse is the rules that a Live enforces, and what they were chosen from.
+type inUse[T any] struct {
+	rules    T
+	parsed   *Parsed // nil: there are none
+	counters counters
+
+	state   *revision.State
+	own     *reading
+	id      string // of the stored document; "": it is none
+	trouble error  // why that cannot be used
+}
+
+// Follow makes the rules those of the revision in force, wherever that has any say. Call it before the first use.
+func (c *Catalog) Follow(v *revision.View) { c.Requests.view, c.Envoy.view = v, v }
+
+// InUse returns the rules of a kind that this node enforces, or nil.
+func (c *Catalog) InUse(k revision.Kind) *Parsed {
+	switch k {
+	case revision.Rules:
+		return c.Requests.inUse().parsed
+	case revision.EnvoyRules:
+		return c.Envoy.inUse().parsed
+	}
+	return nil
+}
+
+// Trouble returns why this node does not enforce the rules of the revision in force, or nil.
+func (c *Catalog) Trouble() error {
+	return errors.Join(c.Requests.inUse().trouble, c.Envoy.inUse().trouble)
+}
+
+// inUse looks at the stored state for every request. So rules change in the same instant as the policies of their
+// revision, and a node that has restarted is never ready with others.
+func (l *Live[T]) inUse() *inUse[T] {
+	if u := l.used.Load(); u != nil && u.own == l.last.Load() && (l.view == nil || u.state == l.view.State()) {
+		return u
+	}
+	l.choosing.Lock()
+	defer l.choosing.Unlock()
+	var old inUse[T]
+	if u := l.used.Load(); u != nil {
+		old = *u
+	}
+	next := l.choose(old)
+	if next.parsed != old.parsed {
+		l.warnRemoved(old.parsed, next.parsed)
+	}
+	if next.rules = l.of(next.parsed); next.parsed == nil {
+		next.counters = nil
+	} else if next.parsed != old.parsed {
+		next.counters = old.counters.carry(next.parsed.file.origins)
+	}
+	l.used.Store(&next)
+	return &next
+}
+
+// choose returns u with the rules that count now.
+func (l *Live[T]) choose(u inUse[T]) inUse[T] {
+	var own *Parsed
+	if u.own = l.last.Load(); u.own != nil {
+		own = u.own.Parsed
+	}
+	if l.view != nil {
+		u.state = l.view.State()
+	}
+	if u.state == nil || !u.state.Manages(l.kind) {
+		u.parsed, u.id, u.trouble = own, "", nil
+		return u
+	}
+	was, ref := u.id, u.state.Current.Documents[l.kind]
+	switch u.id = ref.ID; {
+	case ref.ID == "":
+		u.parsed, u.trouble = nil, nil
+	case own != nil && own.Digest == ref.Digest: // messages then have this node's path and lines
+		u.parsed, u.trouble = own, nil
+	case ref.ID != was:
+		files, err := revision.Unpack(u.state.Packed(l.kind, ref))
+		var stored *Parsed
+		if err == nil {
+			stored, err = Parse(l.kind, files)
+		}
+		if u.trouble = nil; err == nil {
+			u.parsed = stored
+			break
+		}
+		u.trouble = fmt.Errorf("the %s of revision %d cannot be read, so earlier ones stay in use; upgrade this node: %w", l.kind, u.state.Current.Number, err)
+		l.log.Error(u.trouble.Error())
+	}
+	return u
+}

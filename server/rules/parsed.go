@@ -1,0 +1,119 @@
+package rules
+
+import (
+	"crypto/sha256"
+	"encoding/binary"
+	"encoding/hex"
+	"fmt"
+
+	"go.yaml.in/yaml/v3"
+
+	"github.com/stint-dev/stint/server/internal/revision"
+)
+
+// Parsed is a valid document of a revision, with the field of its kind.
+type Parsed struct {
+	*revision.Document
+	Policies *Policies
+	Requests []Request
+	Envoy    *Envoy
+
+	file *file
+}
+
+// Parse reads the files of a document. Errors are like those of ReadPolicies.
+func Parse(kind revision.Kind, files []revision.File) (*Parsed, error) {
+	if len(files) == 0 || len(files) > 1 && kind != revision.EnvoyRules {
+		return nil, fmt.Errorf("there are %d files of %s: want one", len(files), kind)
+	}
+	for _, f := range files {
+		if len(f.Text) > maxBytes {
+			return nil, errTooLarge(f.Name)
+		}
+	}
+	switch kind {
+	case revision.Policies:
+		return parsedPolicies(decodePolicies(files[0].Name, files[0].Text))
+	case revision.Rules:
+		return parsedRequests(decodeRequests(files[0].Name, files[0].Text))
+	case revision.EnvoyRules:
+		f := newEnvoyFile()
+		for _, file := range files {
+			f.parse(file.Name, file.Text)
+		}
+		return parsedEnvoy(f.finish())
+	}
+	return nil, kind.Check()
+}
+
+// Read reads the file of an option, or the directory of --envoy-rules.
+func Read(kind revision.Kind, path string) (*Parsed, error) {
+	if kind == revision.EnvoyRules {
+		return parsedEnvoy(loadEnvoy(path))
+	}
+	data, err := read(path)
+	if err != nil {
+		return nil, err
+	}
+	return Parse(kind, []revision.File{{Name: path, Text: data}})
+}
+
+func parsedPolicies(all *Policies, f *file, err error) (*Parsed, error) {
+	if err != nil {
+		return nil, err
+	}
+	return &Parsed{Document: &revision.Document{Kind: revision.Policies, Files: f.texts, Digest: all.Hash}, Policies: all, file: f}, nil
+}
+
+func parsedRequests(all []Request, f *file, err error) (*Parsed, error) {
+	if err != nil {
+		return nil, err
+	}
+	return &Parsed{Document: f.stored(revision.Rules), Requests: all, file: f}, nil
+}
+
+func parsedEnvoy(e *Envoy, f *file, err error) (*Parsed, error) {
+	if err != nil {
+		return nil, err
+	}
+	return &Parsed{Document: f.stored(revision.EnvoyRules), Envoy: e, file: f}, nil
+}
+
+func (f *file) stored(kind revision.Kind) *revision.Document {
+	return &revision.Document{Kind: kind, Files: f.texts, Digest: hex.EncodeToString(f.digest[:])}
+}
+
+// Warnings returns those about the document.
+func (p *Parsed) Warnings() []Warning { return p.file.warnings }
+
+// addToDigest continues the digest of a file of rules with a YAML document. Nodes compare digests across releases, so the
+// bytes that are hashed must not change.
+func (f *file) addToDigest(document *yaml.Node) {
+	f.digest = sha256.Sum256(appendNode(f.digest[:len(f.digest):len(f.digest)], document))
+}
+
+// appendNode leaves out what means nothing to the parsers here: comments, positions and quotes.
+func appendNode(b []byte, n *yaml.Node) []byte {
+	value, shape := n.Value, byte('s')
+	switch {
+	case n.Kind == yaml.MappingNode:
+		shape = 'm'
+	case n.Kind == yaml.SequenceNode:
+		shape = 'l'
+	case n.Kind == yaml.AliasNode:
+		shape = 'a'
+	case n.Kind == yaml.DocumentNode:
+		shape = 'd'
+	case isNull(n):
+		value, shape = "", 'n'
+	}
+	b = append(b, shape)
+	for _, text := range [...]string{n.Anchor, value} {
+		b = append(binary.AppendUvarint(b, uint64(len(text))), text...)
+	}
+	b = binary.AppendUvarint(b, uint64(len(n.Content)))
+	for _, inner := range n.Content {
+		b = appendNode(b, inner)
+	}
+	return b
+}
