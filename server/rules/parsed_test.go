@@ -1,0 +1,41 @@
+package rules
+
+import (
+	"testing"
+
+	"github.com/stint-dev/stint/server/internal/revision"
+)
+
+func TestTheDigestOfRulesIgnoresOnlyTheirForm(t *testing.T) {
+	digest := func(kind revision.Kind, texts ...string) string {
+		t.Helper()
+		var files []revision.File
+		for _, text := range texts {
+			files = append(files, revision.File{Name: text, Text: []byte(text)})
+		}
+		p, err := Parse(kind, files)
+		if err != nil {
+			t.Fatal(err)
+		}
+		return p.Digest
+	}
+	plain := digest(revision.Rules, "rules: [{name: a, policy: p}, {name: b, policy: q}]")
+	if want := "69362c69030e9ceb98391e6ae7ebc33ee0228fb097c9d66d5f8c69f61f400512"; plain != want {
+		t.Errorf("the digest is %s, and other releases have %s", plain, want)
+	}
+	for text, same := range map[string]bool{
+		"\ufeff---\r\n# of node 2\r\nrules:\r\n- name: \"a\"\r\n  policy: p # why\r\n- {name: b, policy: 'q'}\r\n": true,
+		"rules: [{name: b, policy: q}, {name: a, policy: p}]":                                                      false,
+		"rules: [{name: a, policy: p}, {name: b, policy: Q}]":                                                      false,
+		"rules: [{name: a, policy: p}]":                                                                            false,
+	} {
+		if (digest(revision.Rules, text) == plain) != same {
+			t.Errorf("%q: want the same digest: %t", text, same)
+		}
+	}
+	const a, b = "domain: a\ndescriptors: []\n", "domain: b\ndescriptors: []\n"
+	both := digest(revision.EnvoyRules, a, b)
+	if both != digest(revision.EnvoyRules, a+"---\n"+b) || both == digest(revision.EnvoyRules, b) {
+		t.Error("the digest of Envoy's files is not that of all their documents")
+	}
+}
