@@ -10,8 +10,33 @@ import (
 
 // Rules returns the records of rules with an inline limit, sorted by name: see policy.IsRule. Policy, SetPolicy
 // and DeletePolicy work on them too.
-func (tx *Tx) Rules() []*Policy {
-	return slices.DeleteFunc(tx.b.policies().List(), func(p *Policy) bool { return !policy.IsRule(p.Name) })
+func (tx *Tx) Rules() []*Policy { return tx.b.policies().Rules() }
+
+// EditRules is DeletePolicy for each of gone and then SetPolicy for each of put, up to the first error. It is one
+// edit, because each edit copies and compares all policies.
+func (tx *Tx) EditRules(gone []string, put []policy.Policy) (err error) {
+	if len(gone)+len(put) == 0 {
+		return nil
+	}
+	level, hasCatalog := tx.Level(), tx.hasCatalog()
+	tx.editPolicies(func(s *policy.Set) (changed bool) {
+		for _, name := range gone {
+			changed = s.Delete(name) || changed
+		}
+		for i := 0; i < len(put) && err == nil; i++ {
+			switch {
+			case put[i].Level() > level:
+				err = ErrLevel
+			case !hasCatalog:
+				err = ErrCatalog
+			default:
+				err = s.Put(put[i])
+			}
+			changed = changed || err == nil
+		}
+		return changed
+	})
+	return err
 }
 
 // MoveCounter moves a bucket, window or log to each of the keys to that holds nothing, in one step. If none

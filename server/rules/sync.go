@@ -34,7 +34,7 @@ func (c *Catalog) Sync(ctx context.Context, to store.Store, state *engine.Keyspa
 		err = m.run()
 	}
 	if err == nil {
-		err = m.update(func(tx *engine.Tx) error { d = compare(want, tx); return d.apply(tx) })
+		err = m.update(func(tx *engine.Tx) error { d = compare(want, tx); return tx.EditRules(d.gone, d.put) })
 	}
 	switch {
 	case errors.Is(err, store.ErrNotLeader), errors.Is(err, engine.ErrLevel):
@@ -51,8 +51,18 @@ func (c *Catalog) Sync(ctx context.Context, to store.Store, state *engine.Keyspa
 
 // records returns what the store should have of the rules, sorted by name.
 func (s ruleSet) records() (all []policy.Policy) {
-	for _, name := range s.names() {
-		p, _ := s.limit([]byte(name), nil)
+	place := make(map[string]int, len(s.requests))
+	for i := range s.requests {
+		place[s.requests[i].Counter] = i
+	}
+	names := s.names()
+	all = slices.Grow(all, len(names))
+	for _, name := range names {
+		own := ruleSet{envoy: s.envoy} // limit searches all rules
+		if i, ok := place[name]; ok {
+			own.requests = s.requests[i : i+1]
+		}
+		p, _ := own.limit([]byte(name), nil)
 		p.Name, p.Migrated = name, true
 		all = append(all, p)
 	}
@@ -89,18 +99,6 @@ func compare(want []policy.Policy, tx *engine.Tx) (d difference) {
 		}
 	}
 	return d
-}
-
-func (d *difference) apply(tx *engine.Tx) error {
-	for _, name := range d.gone {
-		tx.DeletePolicy([]byte(name))
-	}
-	for _, p := range d.put {
-		if err := tx.SetPolicy(p); err != nil {
-			return err
-		}
-	}
-	return nil
 }
 
 func (d *difference) warn(log *slog.Logger) {
