@@ -57,12 +57,12 @@ func (e entry) label(above string) string {
 // lintPlace checks a descriptor against its siblings and children.
 func (f *envoyFile) lintPlace(list *descriptors, d *descriptor) {
 	exempts := d.value != "" && list.exact[entry{key: d.key}] != nil // from the limit of a wider descriptor
-	earlier := true
+	earlier, own := true, EnvoyEntry{[]byte(d.key), []byte(d.value)}
 	for _, p := range list.patterns[:min(len(list.patterns), maxCompared)] {
 		switch {
 		case p == d:
 			earlier = false
-		case !p.matches(&EnvoyEntry{[]byte(d.key), []byte(d.value)}):
+		case !p.matches(&own):
 		case d.parts != nil && earlier, d.parts == nil && d.value == "":
 			f.add(d.origin.warning("the descriptor never matches, because %s on %s matches first: put the narrower pattern first, or remove one", quote(p.value), p.origin.from(d.origin)))
 			return

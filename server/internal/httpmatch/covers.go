@@ -60,7 +60,7 @@ func includes(outer, inner []Pattern, paths bool) bool {
 		if s.outer == nil {
 			s.outer = program(outer...)
 		}
-		if s.inner = program(p); s.outer == nil || s.inner == nil || s.escapes() {
+		if s.inner = program(p); s.outer == nil || s.inner == nil || s.escapesAt(p.Glob) || s.escapes() {
 			return false
 		}
 	}
@@ -94,10 +94,32 @@ type search struct {
 	outer, inner *syntax.Prog
 	paths        bool // texts begin with a slash, have no //, and fit with a trailing slash or without
 	work         int
+
+	visited []int // for each instruction, the last call of step that has seen it
+	steps   int
 }
 
 // edge stands for the rune before the first one and after the last.
 const edge = -1
+
+// escapesAt reports whether inner accepts the text of a pattern, and outer does not. That is usual for a sensible
+// exclusion, and spares escapes trying each letter at each place.
+func (s *search) escapesAt(glob string) bool {
+	text := strings.ReplaceAll(strings.ToLower(glob), "*", "a")
+	if text == "" || strings.ContainsFunc(text, func(c rune) bool { return c < ' ' || c > '~' }) ||
+		s.paths && (text[0] != '/' || strings.HasSuffix(text, "/") || strings.Contains(text, "//")) {
+		return false
+	}
+	defer func(work int) { s.work = work }(s.work) // the bound is for escapes
+	accepts := func(prog *syntax.Prog) bool {
+		pcs, last := []uint32{uint32(prog.Start)}, rune(edge)
+		for _, c := range text {
+			pcs, last = s.step(prog, pcs, last, c), c
+		}
+		return s.fits(prog, pcs, last)
+	}
+	return accepts(s.inner) && !accepts(s.outer)
+}
 
 // escapes reports whether inner accepts a text that outer does not, or the work has run out.
 func (s *search) escapes() bool {
@@ -160,13 +182,15 @@ func (s *search) fits(prog *syntax.Prog, pcs []uint32, last rune) bool {
 
 // step returns the sorted instructions that follow pcs when c follows last. At the edge, those are the matches.
 func (s *search) step(prog *syntax.Prog, pcs []uint32, last, c rune) (next []uint32) {
-	seen := map[uint32]bool{}
+	if s.steps++; len(s.visited) < len(prog.Inst) {
+		s.visited = make([]int, len(prog.Inst))
+	}
 	var visit func(pc uint32)
 	visit = func(pc uint32) {
-		if seen[pc] {
+		if s.visited[pc] == s.steps {
 			return
 		}
-		seen[pc] = true
+		s.visited[pc] = s.steps
 		s.work++
 		switch inst := &prog.Inst[pc]; inst.Op {
 		case syntax.InstFail:
