@@ -215,6 +215,7 @@ func (r *run) againstCommit(old, p program) []part {
 		r.requests("limiters", 5, fewKeys, r.duration, pipelines(16), both("none", 1, libraries...)),
 		r.zset(5, subject{name: p.name, side: p.side("none", 1)}, subject{name: old.name, side: old.side("none", 1)}),
 		r.each("memory", 2, measureMemory, both("interval", 1, pair{name: "THROTTLE", stint: throttle})...),
+		r.startPart(p, old),
 		engine,
 	}
 }

@@ -1,0 +1,64 @@
+package main
+
+import (
+	"context"
+	"fmt"
+	"os"
+	"path/filepath"
+	"syscall"
+	"time"
+)
+
+// startPart compares the start of two programs with the largest configuration.
+func (r *run) startPart(p, old program) part {
+	start := part{table: r.report.table("start"), rounds: 3}
+	for _, each := range []program{p, old} {
+		if r.wants(start.name, each.name) {
+			start.steps = append(start.steps, step{each.name, each.optional, func(ctx context.Context) error {
+				defer start.divide(r.ratio, p.name, old.name)
+				return measureStart(ctx, r, start.table, each)
+			}})
+		}
+	}
+	return start
+}
+
+// measureStart times a default node with 9,990 policies and 1,000 rules with inline limits until its first decision:
+// in an empty directory, and then with the stored state. The CPU time includes the shutdown.
+func measureStart(ctx context.Context, r *run, t *table, p program) error {
+	dir, err := os.MkdirTemp(r.dir, "start-")
+	if err != nil {
+		return err
+	}
+	policies, rules := []byte("policies:\n"), []byte("rules:\n")
+	for i := range 9990 {
+		policies = fmt.Appendf(policies, "  tenant-%d:\n    token-bucket: {capacity: %d, rate: 100/m}\n", i, 20+i)
+	}
+	for i := range 1000 {
+		rules = fmt.Appendf(rules, "- name: route-%d\n  match: {method: POST, path: '/v1/service%[1]d/{id}'}\n  key: header:X-Api-Key\n  limit: sliding-window 100 1m\n", i)
+	}
+	for name, text := range map[string][]byte{"policies.yaml": policies, "rules.yaml": rules} {
+		if err := os.WriteFile(filepath.Join(dir, name), text, 0o600); err != nil {
+			return err
+		}
+	}
+	addrs, err := freeAddresses(2)
+	if err != nil {
+		return err
+	}
+	args := p.side("interval", 1, "--policies", "policies.yaml", "--rules", "rules.yaml", "--http-addr", addrs[1]).args(0, addrs)
+	for _, row := range []string{"first start", "restart"} {
+		begin := time.Now()
+		node, err := startUntil(ctx, dir, addrs[0], args, func(node *process) error {
+			_, err := node.ask("LIMIT", "tenant-9989", "alice")
+			return err
+		})
+		if err != nil {
+			return err
+		}
+		t.add(row+", ms", p.name, 1000*time.Since(begin).Seconds())
+		node.end(syscall.SIGTERM)
+		t.add(row+", CPU ms", p.name, 1000*(node.cmd.ProcessState.UserTime()+node.cmd.ProcessState.SystemTime()).Seconds())
+	}
+	return nil
+}
