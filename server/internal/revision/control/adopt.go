@@ -77,7 +77,9 @@ func (c *Controller) settle(ctx context.Context, r *nodeReport) (stored *storedR
 			return nil, err
 		}
 		for _, w := range lacking {
-			fetched[w] = c.fetch(ctx, m, w)
+			if fetched[w] = c.fetch(ctx, m, w); fetched[w] == nil {
+				c.unfetched.Store(true)
+			}
 		}
 		again = len(lacking) > 0
 	}
@@ -106,6 +108,11 @@ func (c *Controller) adopt(e *edit, m members, fetched map[wanted]*rules.Parsed)
 			lacking = append(lacking, w)
 		}
 	}
+	for k, p := range parsed {
+		if _, together := pending[revision.Policies]; !together && e.awaitsPolicies(p, m) {
+			delete(pending, k)
+		}
+	}
 	if len(pending) == 0 || len(lacking) > 0 {
 		return lacking
 	}
@@ -118,6 +125,17 @@ func (c *Controller) adopt(e *edit, m members, fetched map[wanted]*rules.Parsed)
 	}
 	e.State, *e.set = next.State, *next.set
 	return nil
+}
+
+// awaitsPolicies reports whether rules lack a policy while one of their supporters has a new policies file too. Rules can
+// have their majority first, as when their option is new, and would then fail on every node until the rollout is over.
+func (e *edit) awaitsPolicies(p *rules.Parsed, m members) bool {
+	hasBoth := func(id string) bool {
+		files := e.Reports[id].Files
+		next := files[revision.Policies].Supports()
+		return files[p.Kind].Supports() == p.Digest && next != "" && next != e.Adopted[revision.Policies].Digest
+	}
+	return slices.ContainsFunc(m.voters, hasBoth) && len(p.PolicyWarnings(e.policy)) > 0
 }
 
 // commitFiles adopts the pending files. parsed has those that are not in force yet.

@@ -82,20 +82,28 @@ func (m members) has(id string) bool { return m.byID[id].shard != 0 }
 // left reports whether the node of a stored report is no member any more.
 func (m members) left(id string, r revision.Report) bool { return !m.has(id) && !m.unknown[r.Shard] }
 
-// unsettled reports whether the leader has work: files to adopt, or reports to drop.
-func (m members) unsettled(s *revision.State) bool {
+// anyLeft reports whether the leader has reports to drop.
+func (m members) anyLeft(s *revision.State) bool {
 	for id, r := range s.Reports {
 		if m.left(id, r) {
 			return true
 		}
 	}
-	return len(s.Pending(m.voters)) > 0
+	return false
 }
 
 // edit is a change of the configuration in progress. Whoever changes the State saves it.
 type edit struct {
 	*revision.State
 	set *policy.Set
+}
+
+// policy returns a policy that is in force after the edits so far, or nil.
+func (e *edit) policy(name string) *policy.Policy {
+	if p := e.set.Get([]byte(name)); p != nil {
+		return &p.Policy
+	}
+	return nil
 }
 
 // editIn runs change in a transaction, and keeps its edits unless it fails.

@@ -8,11 +8,13 @@ package control
 import (
 	"context"
 	"log/slog"
+	"slices"
 	"sync"
 	"sync/atomic"
 	"time"
 
 	"github.com/stint-dev/stint/engine"
+	"github.com/stint-dev/stint/engine/policy"
 	"github.com/stint-dev/stint/engine/store"
 	"github.com/stint-dev/stint/server/internal/revision"
 	"github.com/stint-dev/stint/server/rules"
@@ -48,6 +50,11 @@ type Controller struct {
 	reporting chan struct{} // a lock, held while this node reloads or reports its files
 	adopting  chan struct{} // a lock, held while the leader fetches and adopts files
 	undeliver atomic.Bool   // this node has changed the catalog, and not told the other shards yet
+	unfetched atomic.Bool   // no supporter has sent a file that is pending
+
+	// What Run has last settled. Files that are pending all the same wait for a change of these.
+	settledSet    *policy.Set
+	settledVoters []string
 
 	logging sync.Mutex
 	logged  logged
@@ -75,6 +82,8 @@ func (c *Controller) Wake() {
 const (
 	// retryEvery is the pause after a failure. Nothing announces a new voter, so it is also how often a leader looks.
 	retryEvery = 250 * time.Millisecond
+	// upgradeEvery is the pause while some node has no revisions, which may last for days.
+	upgradeEvery = time.Second
 	// stepTimeout bounds a report or an adoption.
 	stepTimeout = 10 * time.Second
 )
@@ -94,7 +103,9 @@ func (c *Controller) Run(ctx context.Context) {
 			delivering.Go(func() { _ = c.o.Cluster.DeliverCatalog(ctx) })
 		}
 		var retry <-chan time.Time
-		if err != nil || !single && !c.State().Empty() {
+		if is(err, Upgrading) {
+			retry = time.After(upgradeEvery)
+		} else if err != nil || !single && !c.State().Empty() {
 			retry = time.After(retryEvery)
 		}
 		select {
@@ -111,11 +122,20 @@ func (c *Controller) step(ctx context.Context) error {
 	if err := c.reportIfChanged(ctx); err != nil {
 		return err
 	}
-	if m := c.members(); m.leads() && m.unsettled(c.State()) {
-		_, err := c.settle(ctx, nil)
-		return err
+	m, set := c.members(), c.o.Keyspace.Begin(0).PolicySet()
+	if !m.leads() {
+		c.settledSet = nil
+		return nil
 	}
-	return nil
+	news := c.unfetched.Swap(false) || set != c.settledSet || !slices.Equal(m.voters, c.settledVoters)
+	if s := c.State(); !m.anyLeft(s) && (!news || len(s.Pending(m.voters)) == 0 && s.Refused == "") {
+		return nil
+	}
+	_, err := c.settle(ctx, nil)
+	if c.settledSet, c.settledVoters = set, m.voters; err != nil {
+		c.settledSet = nil
+	}
+	return err
 }
 
 // update runs change on the leader of the first shard. The errors of change are returned as they are.

@@ -154,18 +154,10 @@ const maxUnenforced = 10
 // commit makes the revision, unless a rule would lack its policy. A rule that the change leaves as it is, and that lacks
 // its policy already, is no reason to refuse it.
 func (p *plan) commit(e *edit) error {
-	find := func(set *policy.Set) func(string) *policy.Policy {
-		return func(name string) *policy.Policy {
-			if found := set.Get([]byte(name)); found != nil {
-				return &found.Policy
-			}
-			return nil
-		}
-	}
 	known := map[rules.Warning]bool{}
 	for _, r := range p.rules {
 		if _, changes := p.draft.Documents[r.Kind]; !changes {
-			for _, w := range r.PolicyWarnings(find(e.set)) {
+			for _, w := range r.PolicyWarnings(e.policy) {
 				known[w] = true
 			}
 		}
@@ -175,7 +167,7 @@ func (p *plan) commit(e *edit) error {
 	}
 	var unenforced []error
 	for _, r := range p.rules {
-		for _, w := range r.PolicyWarnings(find(e.set)) {
+		for _, w := range r.PolicyWarnings(e.policy) {
 			if !known[w] && len(unenforced) < maxUnenforced {
 				unenforced = append(unenforced, errors.New(w.String()))
 			}
