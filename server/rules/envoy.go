@@ -2,7 +2,6 @@ package rules
 
 import (
 	"bytes"
-	"os"
 	"slices"
 	"strconv"
 	"strings"
@@ -192,19 +191,16 @@ func ReadEnvoy(path string) (*Envoy, error) {
 }
 
 func loadEnvoy(path string) (*Envoy, *file, error) {
-	f := newEnvoyFile()
-	paths := []string{path}
-	if info, err := os.Stat(path); err == nil && info.IsDir() {
-		if paths, err = f.files(path); err != nil {
-			return nil, nil, err
-		}
+	files, skipped, err := ReadFiles(path, true)
+	if err != nil {
+		return nil, nil, err
 	}
-	for _, path := range paths {
-		data, err := read(path)
-		if err != nil {
-			return nil, nil, err
-		}
-		f.parse(path, data)
+	f := newEnvoyFile()
+	for _, w := range skipped {
+		f.add(w)
+	}
+	for _, file := range files {
+		f.parse(file.Name, file.Text)
 	}
 	return f.finish()
 }

@@ -6,12 +6,33 @@ import (
 	"os"
 	"path/filepath"
 	"regexp"
+
+	"github.com/stint-dev/stint/server/internal/revision"
 )
 
 // maxWalked is the number of entries that are searched for Envoy files with unusual names.
 const maxWalked = 10_000
 
 var domainKey = regexp.MustCompile(`(?m)(^\x{FEFF}? *|[{,]\s*)["']?domain["']? *:`)
+
+// ReadFiles returns the text of a file or, if dirs allows one, of the Envoy files of a directory. The warnings name the
+// files that it has skipped.
+func ReadFiles(path string, dirs bool) (files []revision.File, skipped []Warning, err error) {
+	f, paths := new(envoyFile), []string{path}
+	if info, err := os.Stat(path); dirs && err == nil && info.IsDir() {
+		if paths, err = f.files(path); err != nil {
+			return nil, nil, err
+		}
+	}
+	for _, path := range paths {
+		data, err := read(path)
+		if err != nil {
+			return nil, nil, err
+		}
+		files = append(files, revision.File{Name: path, Text: data})
+	}
+	return files, f.warnings, nil
+}
 
 // files returns the .yaml and .yml files of a directory, except hidden ones.
 //

@@ -21,6 +21,7 @@ type Line struct {
 	Via          string // the route: resp, multi, script, admin-ui, or the cause of a reload
 	Action       string
 	Result       string // see Result
+	Revision     uint64 // of the configuration, if the change has made one
 }
 
 // Write logs a line, unless log is nil. It ignores the log level, which a client can raise with CONFIG SET.
@@ -33,6 +34,9 @@ func Write(log *slog.Logger, l Line) {
 		r.AddAttrs(slog.String("user", l.User), slog.String("client", l.Client))
 	}
 	r.AddAttrs(slog.String("via", l.Via), slog.String("action", l.Action), slog.String("result", l.Result))
+	if l.Revision > 0 {
+		r.AddAttrs(slog.Uint64("revision", l.Revision))
+	}
 	_ = log.Handler().Handle(context.Background(), r) // as with any log line, there is nobody to tell
 }
 

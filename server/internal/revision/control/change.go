@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"slices"
 	"strings"
+	"time"
 
 	"github.com/stint-dev/stint/server/internal/impact"
 	"github.com/stint-dev/stint/server/internal/revision"
@@ -49,6 +50,9 @@ const (
 	maxAuthor = 200
 	maxSent   = 32 << 20
 )
+
+// Timeout bounds an operator's call, so that a leader that has stopped responding gives an error.
+const Timeout = 20 * time.Second
 
 // Change makes a revision, and returns when every node that can be reached enforces it.
 func (c *Controller) Change(ctx context.Context, q Change) (*Result, error) {

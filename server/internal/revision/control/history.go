@@ -1,6 +1,7 @@
 package control
 
 import (
+	"cmp"
 	"context"
 
 	"github.com/stint-dev/stint/engine"
@@ -40,23 +41,44 @@ func (c *Controller) Get(ctx context.Context, number uint64) (*Content, error) {
 	return content, nil
 }
 
-// Diff returns what changes from one kept revision to another. 0 is the current one.
-func (c *Controller) Diff(ctx context.Context, from, to uint64) ([]impact.Change, error) {
-	var configs [2]impact.Config
-	for i, number := range [...]uint64{from, to} {
-		content, err := c.Get(ctx, number)
-		if err != nil {
-			return nil, err
-		}
-		for k, files := range content.Files {
-			p, err := rules.Parse(k, files)
-			if err != nil {
-				return nil, invalid(err)
-			}
-			include(&configs[i], p)
+// Comparison is what changes from one revision to another.
+type Comparison struct {
+	From, To uint64
+	Changed  []revision.Kind // whose documents differ in more than comments and layout
+	Changes  []impact.Change
+}
+
+// Diff compares two kept revisions. As to, 0 is the current one. As from, it is the one before to, and before the first
+// there is nothing.
+func (c *Controller) Diff(ctx context.Context, from, to uint64) (d Comparison, err error) {
+	before := new(Content)
+	after, err := c.Get(ctx, to)
+	if err != nil {
+		return d, err
+	}
+	if d.From, d.To = cmp.Or(from, after.Number-1), after.Number; d.From > 0 {
+		if before, err = c.Get(ctx, d.From); err != nil {
+			return d, err
 		}
 	}
-	return impact.Compare(configs[0], configs[1]), nil
+	var configs [2]impact.Config
+	for _, k := range revision.Kinds {
+		if before.Documents[k].Digest == after.Documents[k].Digest {
+			continue
+		}
+		d.Changed = append(d.Changed, k)
+		for i, content := range [...]*Content{before, after} {
+			if files := content.Files[k]; files != nil {
+				p, err := rules.Parse(k, files)
+				if err != nil {
+					return d, invalid(err)
+				}
+				include(&configs[i], p)
+			}
+		}
+	}
+	d.Changes = impact.Compare(configs[0], configs[1])
+	return d, nil
 }
 
 // include adds a document, or nil, to a configuration.

@@ -1,0 +1,243 @@
+package embedded
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"sync"
+	"time"
+
+	"github.com/stint-dev/stint/server/internal/audit"
+	"github.com/stint-dev/stint/server/internal/impact"
+	"github.com/stint-dev/stint/server/internal/revision"
+	"github.com/stint-dev/stint/server/internal/revision/control"
+	"github.com/stint-dev/stint/server/rules"
+)
+
+// Kind is one of the three documents of the configuration.
+type Kind string
+
+// The kinds, with the formats of Config.PoliciesFile, RulesFile and EnvoyRulesPath.
+const (
+	Policies   = Kind(revision.Policies)
+	Rules      = Kind(revision.Rules)
+	EnvoyRules = Kind(revision.EnvoyRules)
+)
+
+// File is a file of a document. Only EnvoyRules can have several.
+type File struct {
+	Kind Kind
+	// Path is read if Text is nil, and may then be a directory of EnvoyRules. Otherwise it only names the file in messages.
+	Path string
+	Text []byte
+}
+
+// Change is what Apply does to the configuration: it has Files or Remove, or else Rollback.
+type Change struct {
+	Files  []File // replace the documents of their kinds; other kinds stay
+	Remove []Kind
+
+	Rollback bool   // restore an earlier revision, as a new one
+	To       uint64 // the revision that Rollback restores; 0: the one before the current
+
+	// IfRevision makes the change fail with ErrConflict unless this revision is the current one, or with 0 unless there is
+	// none. To make exactly the change that a dry run has shown, point it at that result's Base.
+	IfRevision *uint64
+	DryRun     bool   // only compute the result; it needs no confirmation
+	Confirmed  bool   // the change may drop policies, end limits and reset counters
+	Author     string // optional; the revision's author is "application (Author)"
+}
+
+// ChangeResult is what Apply has done, or in a dry run would do.
+type ChangeResult struct {
+	Base     uint64 // the revision that the change is compared with; 0: there was none
+	Revision uint64 // the new revision; 0 after a dry run, and if nothing changes
+	Restores uint64 // the revision that a rollback goes back to
+
+	Changed     []Kind
+	Differences []Difference
+	Warnings    []string
+
+	// Behind names the nodes that have not confirmed the new revision. They enforce it once they catch up.
+	Behind []string
+}
+
+// Difference is a policy, rule or Envoy limit that differs between two configurations.
+type Difference struct {
+	Kind          Kind
+	Name          string
+	Action        string // "added", "changed" or "removed"
+	Before, After string // one line each; they have the header values that rules match, which may be secrets
+	Consequence   string // a sentence for an operator, or ""
+	Confirm       bool   // it needs Change.Confirmed
+}
+
+// Revision is one version of the configuration.
+type Revision struct {
+	Number   uint64 // from 1
+	Time     time.Time
+	Author   string
+	Source   string // "files", "apply" or "rollback"
+	Restores uint64 // the revision that a rollback has gone back to
+	Changed  []Kind
+	Files    []File // of all its documents; Server.Revisions leaves them out
+}
+
+// Errors of Apply, Revisions, Revision and Diff, for errors.Is. After all but ErrIndeterminate, nothing has changed.
+var (
+	ErrInvalid       = errors.New("stint: a file or an argument is invalid, or the revision is not kept")
+	ErrConflict      = errors.New("stint: the current revision is not that of Change.IfRevision")
+	ErrUnconfirmed   = errors.New("stint: the change needs Change.Confirmed")
+	ErrUpgrading     = errors.New("stint: some node runs a release without revisions")
+	ErrUnavailable   = errors.New("stint: there is no leader; a retry may succeed")
+	ErrIndeterminate = errors.New("stint: the change may have been made, or still be")
+)
+
+var errorOfCode = map[control.Code]error{
+	control.Invalid: ErrInvalid, control.Conflict: ErrConflict, control.Unconfirmed: ErrUnconfirmed,
+	control.Upgrading: ErrUpgrading, control.Unavailable: ErrUnavailable, control.Unclear: ErrIndeterminate,
+}
+
+// revisionError has the text of its cause, and is one of the errors above.
+type revisionError struct{ error }
+
+func (e revisionError) Unwrap() error { return e.error }
+
+func (e revisionError) Is(target error) bool {
+	if cause := new(control.Error); errors.As(e.error, &cause) {
+		return target == errorOfCode[cause.Code]
+	}
+	return target == ErrInvalid
+}
+
+// withRevisions runs f as a call of the host, which Shutdown ends and waits for.
+func (s *Server) withRevisions(ctx context.Context, f func(context.Context) error) error {
+	if closed(s.stopping) || !s.calls.Enter() {
+		return ErrClosed
+	}
+	defer s.calls.Leave()
+	if s.revisions == nil {
+		return s.cfg.reword(fmt.Errorf("a sidecar keeps no revisions, so call a node of its upstream: %w", errors.ErrUnsupported))
+	}
+	if err := ctx.Err(); err != nil {
+		return err
+	}
+	ctx, cancel := context.WithTimeout(ctx, control.Timeout)
+	var watching sync.WaitGroup
+	defer watching.Wait()
+	defer cancel()
+	watching.Go(func() {
+		select {
+		case <-s.stopping:
+			cancel()
+		case <-ctx.Done():
+		}
+	})
+	if err := f(ctx); err != nil {
+		return s.cfg.reword(revisionError{err})
+	}
+	return nil
+}
+
+// Apply makes a new revision of the configuration, as `stint apply` and `stint config rollback` do, and returns when every
+// node that can be reached enforces it. Any node of any shard takes the call. In a sidecar the error is
+// errors.ErrUnsupported, as it is for Revisions, Revision and Diff.
+func (s *Server) Apply(ctx context.Context, c Change) (result ChangeResult, err error) {
+	err = s.withRevisions(ctx, func(ctx context.Context) error {
+		var r *control.Result
+		q, warnings, err := c.read()
+		if err == nil {
+			r, err = s.revisions.Change(ctx, q)
+		}
+		if s.revisions.Audit(audit.Line{Via: "Apply"}, &q, r, err); err != nil {
+			return err
+		}
+		result = ChangeResult{Base: r.Base, Restores: r.Restores, Changed: kindsOf(r.Changed), Differences: differencesOf(r.Changes),
+			Warnings: append(warnings, r.Warnings...), Behind: r.Behind}
+		if r.Revision != nil {
+			result.Revision = r.Revision.Number
+		}
+		return nil
+	})
+	return result, err
+}
+
+func (c *Change) read() (q control.Change, warnings []string, err error) {
+	q = control.Change{Files: map[revision.Kind][]revision.File{}, Rollback: c.Rollback, To: c.To, If: c.IfRevision, DryRun: c.DryRun, Confirmed: c.Confirmed}
+	q.Author, err = control.Author("application", c.Author)
+	for _, k := range c.Remove {
+		q.Remove = append(q.Remove, revision.Kind(k))
+	}
+	for _, f := range c.Files {
+		k, files := revision.Kind(f.Kind), []revision.File{{Name: cmp.Or(f.Path, string(f.Kind)), Text: f.Text}}
+		if f.Text == nil && f.Path != "" {
+			read, skipped, failed := rules.ReadFiles(f.Path, f.Kind == EnvoyRules)
+			for _, w := range skipped {
+				warnings = append(warnings, w.String())
+			}
+			files, err = read, errors.Join(err, failed)
+		}
+		q.Files[k] = append(q.Files[k], files...)
+	}
+	return q, warnings, err
+}
+
+// Revisions returns the revisions that are kept, oldest first and without their files. The last is in force.
+func (s *Server) Revisions(ctx context.Context) (all []Revision, err error) {
+	err = s.withRevisions(ctx, func(ctx context.Context) error {
+		kept, err := s.revisions.History(ctx)
+		for _, r := range kept {
+			all = append(all, revisionOf(r))
+		}
+		return err
+	})
+	return all, err
+}
+
+// Revision returns a kept revision with its files, or with 0 the current one.
+func (s *Server) Revision(ctx context.Context, number uint64) (r Revision, err error) {
+	err = s.withRevisions(ctx, func(ctx context.Context) error {
+		content, err := s.revisions.Get(ctx, number)
+		if err != nil {
+			return err
+		}
+		r = revisionOf(content.Revision)
+		for _, k := range revision.Kinds {
+			for _, f := range content.Files[k] {
+				r.Files = append(r.Files, File{Kind(k), f.Name, f.Text})
+			}
+		}
+		return nil
+	})
+	return r, err
+}
+
+// Diff returns what changes from one kept revision to another. As to, 0 is the current revision, and as from, the one
+// before to. To compare files with the current revision, call Apply with DryRun.
+func (s *Server) Diff(ctx context.Context, from, to uint64) (all []Difference, err error) {
+	err = s.withRevisions(ctx, func(ctx context.Context) error {
+		d, err := s.revisions.Diff(ctx, from, to)
+		all = differencesOf(d.Changes)
+		return err
+	})
+	return all, err
+}
+
+func revisionOf(r revision.Revision) Revision {
+	return Revision{Number: r.Number, Time: r.Time, Author: r.Author, Source: string(r.Source), Restores: r.Restores, Changed: kindsOf(r.Changed)}
+}
+
+func kindsOf(all []revision.Kind) (kinds []Kind) {
+	for _, k := range all {
+		kinds = append(kinds, Kind(k))
+	}
+	return kinds
+}
+
+func differencesOf(changes []impact.Change) (all []Difference) {
+	for _, c := range changes {
+		all = append(all, Difference{Kind(c.Kind), c.Name, c.Action, c.Before, c.After, c.Consequence, c.Confirm})
+	}
+	return all
+}

@@ -1,0 +1,70 @@
+package control
+
+import (
+	"fmt"
+	"slices"
+	"strconv"
+	"strings"
+	"unicode/utf8"
+
+	"github.com/stint-dev/stint/server/internal/audit"
+	"github.com/stint-dev/stint/server/internal/revision"
+)
+
+// maxClaim bounds what a client says of itself, bytes. The rest of maxAuthor is for the name of the ACL user.
+const maxClaim = 100
+
+// Author returns the author of a change: who the server knows it to be, as in "user alice" or "application", and in
+// parentheses who that claims to be. A claim thus never passes for another user, or for the files.
+func Author(known, claim string) (string, error) {
+	known = strings.ToValidUTF8(known[:min(len(known), maxAuthor-maxClaim-len(" ()"))], "?")
+	switch {
+	case claim == "":
+		return known, nil
+	case len(claim) > maxClaim || !utf8.ValidString(claim) || strings.ContainsFunc(claim, func(c rune) bool { return !strconv.IsPrint(c) }):
+		return known, &Error{Invalid, fmt.Sprintf("the author is %.40q: want printable text of at most %d bytes", claim, maxClaim)}
+	}
+	return known + " (" + claim + ")", nil
+}
+
+// Word returns the first word of the error in a reply, which is also its result in the audit log.
+func (c Code) Word() string {
+	switch c { // these two are as for every other command
+	case Unavailable:
+		return "CLUSTERDOWN"
+	case Unclear:
+		return "INDETERMINATE"
+	}
+	return strings.ToUpper(string(c))
+}
+
+// Audit logs a change with its outcome, unless it is a dry run. The caller says who has asked. Files may have secrets,
+// so only their kinds are named.
+func (c *Controller) Audit(line audit.Line, q *Change, r *Result, err error) {
+	if q.DryRun {
+		return
+	}
+	line.Action, line.Result = "REVISION APPLY", "ok"
+	if q.Rollback {
+		line.Action = "REVISION ROLLBACK"
+	}
+	if r != nil && r.Restores > 0 {
+		line.Action += fmt.Sprint(" ", r.Restores)
+	} else if q.To > 0 {
+		line.Action += fmt.Sprint(" ", q.To)
+	}
+	for _, k := range revision.Kinds {
+		if q.Files[k] != nil {
+			line.Action += " FILE " + string(k)
+		}
+		if slices.Contains(q.Remove, k) {
+			line.Action += " REMOVE " + string(k)
+		}
+	}
+	if err != nil {
+		line.Result = errorOf(err).Code.Word()
+	} else if r.Revision != nil {
+		line.Revision = r.Revision.Number
+	}
+	audit.Write(c.o.Log, line)
+}
