@@ -42,7 +42,7 @@ type Config struct {
 	Journal    string        `name:"journal" default:"on" help:"With --durability interval, append each change to a journal, without fsync. off: a process crash loses as much as a power loss, but a hung disk never stalls decisions." placeholder:"on|off" group:"State"`
 	MaxMemory  int64         `name:"max-memory" default:"0" help:"Memory limit for keys, at least 1MiB. When it is reached, new keys get the error OOM or their failure mode; existing keys, bans and overrides may use a quarter more. 0: no limit. If it is not given and the process has a memory cap (cgroup or ulimit), the stint command derives it from the cap." placeholder:"SIZE" group:"State"`
 
-	PoliciesFile string `name:"policies" help:"YAML file of policies, which POLICY SET cannot change. SIGHUP reloads it; after an error the old policies stay in use. Give every node of a cluster the same file." placeholder:"FILE" group:"Policies"`
+	PoliciesFile string `name:"policies" help:"YAML file of policies, which POLICY SET cannot change. SIGHUP reloads it; after an error the old policies stay in use. A cluster adopts it once most voters have it." placeholder:"FILE" group:"Policies"`
 	Watch        bool   `name:"watch" help:"Reload policies, rules, users, secrets and certificates within 3 s of a change to their files, without SIGHUP." group:"Policies"`
 
 	// HTTP. All but HTTPAddr and GRPCAddr also apply to Server.Handler.
@@ -51,7 +51,7 @@ type Config struct {
 	HTTPTokenFile   string   `name:"http-token-file" help:"File whose first line HTTP requests must send in the header X-Stint-Token. SIGHUP reloads it." placeholder:"FILE" group:"HTTP"`
 	HTTPHeaders     []string `name:"http-headers" default:"ratelimit" help:"Rate limit response headers: ratelimit (the IETF draft), ratelimit-draft-6 (formerly ratelimit-draft-7), x-ratelimit, x-ratelimit-epoch, retry-after-ms; or none." placeholder:"NAME,…" group:"HTTP"`
 	EnvoyRulesPath  string   `name:"envoy-rules" help:"Serve Envoy's rate limit service at --grpc-addr and --http-addr, from this YAML file of envoyproxy/ratelimit or a directory of them. SIGHUP reloads them; after an error the old limits stay in use." placeholder:"FILE|DIR" group:"HTTP"`
-	RulesFile       string   `name:"rules" help:"YAML file that maps the requests of gateways to limits. SIGHUP reloads it; after an error the old rules stay in use. Give every node of a cluster the same file." placeholder:"FILE" group:"HTTP"`
+	RulesFile       string   `name:"rules" help:"YAML file that maps the requests of gateways to limits. SIGHUP reloads it; after an error the old rules stay in use. A cluster adopts it once most voters have it." placeholder:"FILE" group:"HTTP"`
 	TrustedProxies  []string `name:"trusted-proxies" help:"Addresses or networks of proxies in front of the gateway, whose X-Forwarded-For or Forwarded entries are trusted." placeholder:"ADDR,…" group:"HTTP"`
 	ForwardedHeader string   `name:"forwarded-header" default:"x-forwarded" help:"Where the gateway passes its caller's address and host: x-forwarded (X-Forwarded-For and X-Forwarded-Host) or forwarded (RFC 7239). The other is ignored, because callers can forge it." placeholder:"x-forwarded|forwarded" group:"HTTP"`
 
