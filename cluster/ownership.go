@@ -27,7 +27,7 @@ func (g *Group) admit(s *state.Shard, t *ticket, slots *[]uint16) (why store.Rea
 	if t.run != nil && !s.First() {
 		return whyNoCatalog
 	}
-	behind := t.revision > g.cfg.Peers.revision()
+	revision := g.cfg.Peers.revision()
 	for i := 0; i < len(b.Requests) && why == noReason; i++ {
 		if b.Requests[i].Cmd == scriptCmd {
 			continue
@@ -39,7 +39,7 @@ func (g *Group) admit(s *state.Shard, t *ticket, slots *[]uint16) (why store.Rea
 			why = whyUnverified
 		case catalog && !s.First():
 			why = whyNoCatalog
-		case behind && g.cfg.Peers.lacksPolicy(&b.Requests[i]):
+		case max(t.revision, g.cfg.Peers.matchedUnder(&b.Requests[i])) > revision && g.cfg.Peers.lacksPolicy(&b.Requests[i]):
 			why = whyBehind
 		}
 		for _, n := range *slots {

@@ -22,6 +22,8 @@ type Peers struct {
 	// LacksPolicy reports whether a request names a policy that this node does not have. A shard with an earlier revision
 	// than the sender's makes such a request wait.
 	LacksPolicy func(*store.Request) bool
+	// MatchedUnder returns the revision that a sidecar has named in a request, or 0. It counts as the sender's.
+	MatchedUnder func(*store.Request) uint64
 
 	g *Group
 }
@@ -41,6 +43,13 @@ func (p *Peers) revision() uint64 {
 }
 
 func (p *Peers) lacksPolicy(r *store.Request) bool { return p != nil && p.LacksPolicy(r) }
+
+func (p *Peers) matchedUnder(r *store.Request) uint64 {
+	if p == nil {
+		return 0
+	}
+	return p.MatchedUnder(r)
+}
 
 // Shards lists the members of all shards, with the names, the address, Voter and Leader of each, and returns this node's
 // ID in Raft. A cluster without shards is the first one. It takes no lock of the state, so Config.Begin and the function

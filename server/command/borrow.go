@@ -37,7 +37,7 @@ const anyCaller = "*"
 type borrowValues [len(borrowWords)][]byte
 
 func borrow(c *Ctx) {
-	p, ok := c.policy(c.Args[1], c.Args[2])
+	p, ok := c.lender()
 	if !ok {
 		return
 	}
@@ -65,6 +65,18 @@ func borrow(c *Ctx) {
 		c.W.Simple(g.Reason.String())
 	}
 	c.W.Int(g.HorizonMs)
+}
+
+// lender returns the policy of BORROW, or replies an error. One that a revision has dropped takes its loans back and
+// grants no more, so the borrower sends its requests to the server: ENFORCE still decides them.
+func (c *Ctx) lender() (*engine.Policy, bool) {
+	retired := c.Tx.RetiredPolicy(c.Args[1])
+	if retired == nil {
+		return c.policy(c.Args[1], c.Args[2])
+	}
+	p := *retired
+	p.Horizon = policy.NoLoans
+	return &p, true
 }
 
 // borrowOptions finds the options. It replies errors itself.

@@ -58,7 +58,7 @@ type enforced struct {
 
 func enforce(c *Ctx) {
 	n := (len(c.Args) - 2) / enforceWords
-	fallback, ok := policy.ParseFailMode(c.Args[1])
+	fallback, _, ok := ParseDefaultFail(c.Args[1])
 	if !ok || n > maxEnforced || len(c.Args) != 2+n*enforceWords {
 		c.W.Error(ErrSyntax)
 		return

@@ -200,7 +200,7 @@ var namedErrors = map[string][]errorCase{
 	"what is shown of policies": {
 		{"POLICY", "ERR wrong number of arguments for 'policy' command: POLICY <SET | GET | LIST | DEL> [argument ...]"},
 		{"POLICY PUT a", "ERR unknown subcommand 'PUT'. Try POLICY HELP."},
-		{"POLICY LIST a", "ERR wrong number of arguments for 'policy|list' command: POLICY LIST"},
+		{"POLICY LIST a", "ERR wrong number of arguments for 'policy|list' command: POLICY LIST [SINCE token [POLICIES] [FIRST]]"},
 	},
 }
 

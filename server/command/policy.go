@@ -31,8 +31,9 @@ var policyCommands = []Command{
 				Run:     policyGet,
 			},
 			{
-				Name: "list", Arity: 2, Flags: ReadOnly | Slow,
-				Summary: "Shows all policies",
+				Name: "list", Arity: -2, Flags: ReadOnly | Slow,
+				Syntax:  "[SINCE token [POLICIES] [FIRST]]",
+				Summary: "Shows all policies; with SINCE, tells a sidecar of a new revision and its rules",
 				Run:     policyList,
 			},
 			{
@@ -114,6 +115,17 @@ func policyGet(c *Ctx) {
 }
 
 func policyList(c *Ctx) {
+	switch {
+	case len(c.Args) == 2:
+		listPolicies(c)
+	case AsksSince(c.cmd, c.Args):
+		policiesSince(c)
+	default:
+		c.WrongArity()
+	}
+}
+
+func listPolicies(c *Ctx) {
 	all := c.Tx.Policies()
 	c.W.Array(len(all))
 	for _, p := range all {

@@ -19,7 +19,7 @@ type Place uint8
 const (
 	AnyShard   Place = iota // it reads what all shards have, or its words are wrong
 	BySlot                  // the shards of its keys
-	InCatalog               // it changes what all shards have, so the first one
+	InCatalog               // it changes what all shards have, or needs its latest state, so the first one
 	EveryShard              // it is about all keys
 )
 
@@ -33,6 +33,7 @@ const (
 	byBorrow
 	byOverride
 	byQueue
+	bySince
 	ofCatalog
 	ofKeyspace
 )
@@ -40,7 +41,7 @@ const (
 var keyings = map[string]keying{
 	"limit": byPolicy, "limitall": byLimits, "enforce": byLimits, "borrow": byBorrow, "exec": byQueue,
 	"override|set": byOverride, "override|get": byOverride, "override|del": byOverride,
-	"policy|set": ofCatalog, "policy|del": ofCatalog,
+	"policy|set": ofCatalog, "policy|del": ofCatalog, "policy|list": bySince,
 	"dbsize": ofKeyspace, "keys": ofKeyspace, "scan": ofKeyspace, "randomkey": ofKeyspace, "flushdb": ofKeyspace, "flushall": ofKeyspace,
 	"override|list": ofKeyspace, "override|find": ofKeyspace, "override|scan": ofKeyspace,
 }
@@ -52,6 +53,12 @@ func (t *Table) Slots(c *Command, args [][]byte, state Policies, dst []uint16) (
 	switch c.keying {
 	case ofCatalog:
 		return dst, InCatalog
+	case bySince:
+		if AsksSince(c, args) {
+			if _, first, _ := sinceOptions(args); first {
+				return dst, InCatalog
+			}
+		}
 	case ofKeyspace:
 		return dst, EveryShard
 	case byQueue:

@@ -137,7 +137,7 @@ func (s *Server) WaitReady(ctx context.Context) error {
 
 func (s *Server) ready() (ok bool, why string) {
 	if s.upstream != nil {
-		why = s.upstream.Down()
+		why = s.upstream.NotReady()
 		return why == "", why
 	}
 	if s.group == nil {

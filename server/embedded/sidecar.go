@@ -11,6 +11,7 @@ import (
 
 	"github.com/stint-dev/stint/server"
 	"github.com/stint-dev/stint/server/internal/certs"
+	"github.com/stint-dev/stint/server/internal/revision"
 	"github.com/stint-dev/stint/server/internal/upstream"
 	"github.com/stint-dev/stint/server/internal/watch"
 	"github.com/stint-dev/stint/server/transport"
@@ -90,12 +91,26 @@ func (c *Config) upstreamTLS() (config *tls.Config, err error) {
 	return config, err
 }
 
+// follows returns the rules that a sidecar takes from its upstream: those for which it has a use but no file. Only an
+// application can serve them without a port, through Server.Handler.
+func (c *Config) follows() (kinds []revision.Kind) {
+	http := c.HTTPAddr != "" || c.Standalone == nil
+	if c.RulesFile == "" && http {
+		kinds = append(kinds, revision.Rules)
+	}
+	if c.EnvoyRulesPath == "" && (http || c.GRPCAddr != "") {
+		kinds = append(kinds, revision.EnvoyRules)
+	}
+	return kinds
+}
+
 // openUpstream turns conf into that of a sidecar.
 func (s *Server) openUpstream(conf *server.Config) {
 	u := &s.cfg.Upstream
 	s.upstream = upstream.New(upstream.Options{
 		Addrs: u.Addrs, User: u.User, Password: s.secrets.upstreamPassword, TLS: s.secrets.upstreamTLS,
 		Timeout: s.cfg.DecisionTimeout, Sidecars: u.Sidecars, Keyspace: s.ks, Log: s.log, Dial: s.cfg.dial(),
+		Follows: s.cfg.follows(), Rules: s.catalog,
 	})
 	conf.Upstream, conf.EventLoops = s.upstream, 0
 	conf.Rules = nil // their records and counters are the upstream's

@@ -17,7 +17,7 @@ const Awaited = "this cluster waits to become a shard: add it with stint shards 
 // node is ready. Rollouts wait for that.
 func NotReady(node *introspect.Server) string {
 	if node.Sidecar != nil {
-		return node.Sidecar.Down()
+		return node.Sidecar.NotReady()
 	}
 	if node.Cluster == nil {
 		return ""

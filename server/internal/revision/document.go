@@ -97,8 +97,10 @@ func (d *Document) Packed() string {
 }
 
 // id identifies the exact files.
-func (d *Document) id() string {
-	sum := sha256.Sum256([]byte(d.Packed()))
+func (d *Document) id() string { return idOf(d.Packed()) }
+
+func idOf(packed string) string {
+	sum := sha256.Sum256([]byte(packed))
 	return hex.EncodeToString(sum[:16])
 }
 

@@ -293,7 +293,7 @@ func (s *spanning) modeOf(i int) []policy.FailMode {
 	if p := s.Asker.State.Begin(0).Policy(words[1]); p != nil {
 		own = cmp.Or(own, p.Fail)
 	}
-	fallback, _ := policy.ParseFailMode(s.head[1])
+	fallback, _, _ := command.ParseDefaultFail(s.head[1])
 	return []policy.FailMode{cmp.Or(own, fallback)}
 }
 

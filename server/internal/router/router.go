@@ -31,6 +31,7 @@ type Group interface {
 	RunOn(shard int, b *store.Batch, since time.Time)
 	DeliverCatalog(context.Context) error
 	DecisionTimeout() time.Duration
+	FormatLevel() int
 }
 
 // Router is safe for concurrent use.

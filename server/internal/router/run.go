@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"github.com/stint-dev/stint/engine"
+	"github.com/stint-dev/stint/engine/policy"
 	"github.com/stint-dev/stint/engine/store"
 	"github.com/stint-dev/stint/server/command"
 	"github.com/stint-dev/stint/server/resp"
@@ -16,6 +17,12 @@ import (
 // Run implements store.Store. With shards it waits for the outcome, and may decide only some requests of a batch, as
 // ask.Asker.Partial describes. Requests for one slot run in their order.
 func (r *Router) Run(b *store.Batch) bool {
+	if r.lacksRevisions(b) {
+		w := resp.Writer{B: b.Out, Proto: b.Requests[0].Proto}
+		w.Null()
+		b.Out = w.B
+		return true
+	}
 	if r.Shards() == nil {
 		return r.Group.Run(b)
 	}
@@ -23,6 +30,16 @@ func (r *Router) Run(b *store.Batch) bool {
 	c.run(b)
 	c.free()
 	return true
+}
+
+// lacksRevisions reports whether a batch is a sidecar's POLICY LIST SINCE in a cluster that is being upgraded. An older
+// leader would refuse that every second.
+func (r *Router) lacksRevisions(b *store.Batch) bool {
+	if len(b.Requests) != 1 || !command.AsksSince(r.Table.All[b.Requests[0].Cmd], b.Requests[0].Args) {
+		return false
+	}
+	level := r.FormatLevel()
+	return level > 0 && level < policy.RevisionsLevel
 }
 
 // Update implements store.Store. It waits a moment for the other shards, which catch up by themselves otherwise.
@@ -158,6 +175,8 @@ func (c *call) classify(r *store.Request) (route, int) {
 		return toOwner, anySlot
 	case place > command.BySlot && whole:
 		return notAtomic, 0
+	case place == command.InCatalog && cmd.Flags&command.ReadOnly != 0:
+		return toOwner, firstSlot
 	case place == command.InCatalog:
 		return toCatalog, firstSlot
 	case place == command.EveryShard:

@@ -10,14 +10,14 @@ import (
 )
 
 // Requests go out in rounds, one part for each shard. A part is sent again only if its shard has refused it because of
-// a slot, so that nothing of it was applied.
+// a slot or a revision that it lacks, so that nothing of it was applied.
 
 // part is what one shard gets in a round.
 type part struct {
 	store.Batch
 	shard int
 	items []int // what it is made of: the indexes of requests, keys or limits
-	moved bool  // it was refused because of a slot
+	moved bool  // it was refused because of a slot or a revision
 }
 
 type flags struct{ atomic, prepare bool }
@@ -64,7 +64,8 @@ func (c *call) send(m *store.ShardMap, f flags) []*part {
 			p.Outcome, p.Out = store.Decided, errorResult("ERR "+p.Why).reply
 		}
 		others := func(s store.Shard) bool { return s.ID != p.shard && s.Down == "" }
-		p.moved = p.Outcome == store.NotApplied && p.Reason().Cause == store.CauseMoved
+		// Only this node's own leadership is behind before the time is over: the group retries what it has forwarded.
+		p.moved = p.Outcome == store.NotApplied && (p.Reason().Cause == store.CauseMoved || p.Reason().Cause == store.CauseBehind)
 		if p.Outcome != store.Decided && slices.ContainsFunc(c.Shards().Shards, others) {
 			p.SetReason(store.CauseSomeKeys.Reason(p.Why))
 		}

@@ -1,12 +1,14 @@
 package upstream
 
 import (
+	"bytes"
 	"slices"
 	"strings"
 
 	"github.com/stint-dev/stint/engine"
 	"github.com/stint-dev/stint/engine/store"
 	"github.com/stint-dev/stint/server/command"
+	"github.com/stint-dev/stint/server/resp"
 )
 
 // alsoServed are the commands and containers that a sidecar serves beside those of limits and connections. The
@@ -61,6 +63,10 @@ func namesSidecar(args [][]byte) bool {
 
 // encode adds a request to a call, or returns the error to reply. EXEC becomes the transaction that it stands for.
 func (s *Store) encode(call *call, r *store.Request) (refusal string) {
+	if s.table.All[r.Cmd].Name == "enforce" {
+		s.addEnforce(call, r.Args)
+		return ""
+	}
 	if s.table.All[r.Cmd].Name != "exec" {
 		add(call, cutKey(r.Args)...)
 		return ""
@@ -75,4 +81,24 @@ func (s *Store) encode(call *call, r *store.Request) (refusal string) {
 	}
 	add(call, "EXEC")
 	return ""
+}
+
+// addEnforce adds ENFORCE with the number of the sidecar's revision, so that a shard that lacks a policy of that revision
+// waits for it.
+func (s *Store) addEnforce(call *call, args [][]byte) {
+	number := s.following.Load().number
+	if number == 0 || s.older.Load() || bytes.IndexByte(args[1], '@') >= 0 {
+		add(call, args...)
+		return
+	}
+	var room [32]byte
+	w := resp.Writer{B: call.commands}
+	w.Array(len(args))
+	w.Bulk(args[0])
+	w.Bulk(command.AppendDefaultFail(room[:0], args[1], number))
+	for _, word := range args[2:] {
+		w.Bulk(word)
+	}
+	call.commands = w.B
+	call.count++
 }

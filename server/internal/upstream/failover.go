@@ -40,7 +40,7 @@ func (s *Store) failover(w *work, b *store.Batch, n *node) {
 			if again == nil {
 				again = newCall()
 			}
-			add(again, b.Requests[g.request].Args...)
+			s.encode(again, &b.Requests[g.request])
 			gaps = append(gaps, g)
 		}
 	}

@@ -2,7 +2,6 @@ package upstream
 
 import (
 	"bytes"
-	"strings"
 	"time"
 
 	"github.com/stint-dev/stint/server/health"
@@ -20,7 +19,7 @@ const (
 // degrade records that the upstream leaves some limits undecided.
 func (s *Store) degrade(why string) {
 	now := time.Now()
-	old := s.degraded.Swap(&problem{text: strings.Join(strings.Fields(why), " "), at: now})
+	old := s.degraded.Swap(&problem{text: oneLine(why), at: now})
 	if now.Sub(old.at) >= recently {
 		s.o.Log.Error("the upstream does not decide all limits, so failure modes answer some", "upstream", s.name, "why", why)
 	}

@@ -60,17 +60,17 @@ func (s *Store) giveUp(n *node, why error) {
 	n.fail(why)
 }
 
-// monitor is the goroutine that finds a node, reads its policies while it works, and then finds the next.
+// monitor is the goroutine that finds a node, reads its configuration while it works, and then finds the next.
 func (s *Store) monitor() {
 	logged := time.Time{}
 	for pause := firstRetry; ; {
 		next := time.After(pause/2 + rand.N(pause)) // so that all sidecars do not return at once
-		if n, list, err := s.search(); err == nil {
-			s.mirror(list)
+		if n, p, err := s.search(); err == nil {
+			s.mirror(p)
 			s.connects.Add(1)
 			s.reroute(s.route.Load(), route{node: n})
 			s.o.Log.Info("connected to the upstream", "node", n.addr)
-			s.giveUp(n, s.follow(n, len(list)))
+			s.giveUp(n, s.follow(n))
 			if pause, logged = firstRetry, (time.Time{}); s.ctx.Err() == nil {
 				s.o.Log.Warn("a node of the upstream has failed; the sidecar looks for one that answers", "node", n.addr, "error", context.Cause(n.ctx))
 			}
@@ -90,13 +90,13 @@ func (s *Store) monitor() {
 	}
 }
 
-// search asks all addresses for the policies, and returns the node that replies first, with its reply. Only a node
+// search asks all addresses for the configuration, and returns the node that replies first, with its reply. Only a node
 // that can decide does, and usually the leader is the fastest.
-func (s *Store) search() (found *node, list []byte, err error) {
+func (s *Store) search() (found *node, p *polled, err error) {
 	type result struct {
-		at   int
-		list []byte
-		err  error
+		at  int
+		p   *polled
+		err error
 	}
 	nodes, results := make([]*node, len(s.o.Addrs)), make(chan result, len(s.o.Addrs))
 	for i, addr := range s.o.Addrs {
@@ -111,7 +111,7 @@ func (s *Store) search() (found *node, list []byte, err error) {
 		started := s.spawn(func() {
 			r := result{at: i}
 			if n.control, r.err = s.dial(n, 0, resp.RESP2, max(s.o.Timeout, controlTimeout), func(why error) { s.giveUp(n, why) }); r.err == nil {
-				r.list, r.err = n.listPolicies()
+				r.p, r.err = s.poll(n, false)
 			}
 			results <- r
 		})
@@ -123,30 +123,29 @@ func (s *Store) search() (found *node, list []byte, err error) {
 	for range nodes {
 		r := <-results
 		if r.err == nil {
-			return nodes[r.at], r.list, nil
+			return nodes[r.at], r.p, nil
 		}
 		failures[r.at] = nodes[r.at].blame(r.err).Error()
 	}
 	return nil, nil, errors.New(strings.Join(failures, "; "))
 }
 
-// follow keeps the policies fresh until the node fails, which it thereby notices without any request. size is that
-// of the last list.
-func (s *Store) follow(n *node, size int) error {
+// follow keeps the configuration fresh until the node fails, which it thereby notices without any request.
+func (s *Store) follow(n *node) error {
 	for {
 		select {
 		case <-n.ctx.Done():
 			return context.Cause(n.ctx)
 		case <-n.control.closed:
 			return n.control.failure()
-		case <-time.After(pollEvery(size)):
+		case <-time.After(pollEvery):
 		}
-		var list []byte
+		var p *polled
 		var err error
-		polled := make(chan struct{})
+		done := make(chan struct{})
 		poll := func() {
-			defer close(polled)
-			if list, err = n.listPolicies(); err == nil {
+			defer close(done)
+			if p, err = s.poll(n, true); err == nil {
 				err = s.check(n)
 			}
 		}
@@ -156,12 +155,11 @@ func (s *Store) follow(n *node, size int) error {
 		select {
 		case <-n.ctx.Done(): // a request has found it hung: the search must not wait for this reply
 			return context.Cause(n.ctx)
-		case <-polled:
+		case <-done:
 		}
 		if err != nil {
 			return err
 		}
-		s.mirror(list)
-		size = len(list)
+		s.mirror(p)
 	}
 }

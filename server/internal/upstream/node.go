@@ -37,6 +37,8 @@ type node struct {
 	// Only the goroutine that polls uses these.
 	checked    time.Time // when INFO was last read
 	deniesInfo bool
+	listDue    time.Time // when the policies are read again
+	lacksSince bool      // it is of a release without revisions
 }
 
 // lane has the connection for one database and protocol, which is dialed when it is needed.

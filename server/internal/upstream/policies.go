@@ -1,75 +1,174 @@
 package upstream
 
 import (
-	"bufio"
-	"bytes"
 	"crypto/sha256"
 	"errors"
 	"fmt"
+	"math"
+	"strings"
 	"time"
 
 	"github.com/stint-dev/stint/engine/policy"
+	"github.com/stint-dev/stint/server/internal/revision"
 	"github.com/stint-dev/stint/server/resp"
 )
 
-// The sidecar's keyspace has a copy of the upstream's policies, and nothing else. Failure modes and response headers
-// read it. It decides no request while the upstream answers, so a stale copy never changes a limit.
+// The sidecar's keyspace has a copy of the upstream's policies and of its revision, and nothing else. Failure modes and
+// response headers read the policies, and rules.Live reads the revision as on a server. The copy decides no request
+// while the upstream answers, so a stale policy never changes a limit.
 
-// pollEvery returns the pause after a POLICY LIST of so many bytes. It grows from a second so that a sidecar reads
-// about 64 KiB a second at most.
-func pollEvery(size int) time.Duration {
-	return min(time.Second*time.Duration(1+size>>16), 30*time.Second)
+// following is the revision in the keyspace.
+type following struct {
+	token  string
+	number uint64
 }
 
-// listPolicies returns the reply to POLICY LIST. A denial is such a reply, because the node can still decide.
-func (n *node) listPolicies() ([]byte, error) {
-	call := newCall()
-	add(call, "POLICY", "LIST")
-	if err := n.control.do(call); err != nil {
-		return nil, err
+// mirror copies what a poll has brought into the keyspace. Only the monitor calls it.
+func (s *Store) mirror(p *polled) {
+	if p.list != nil {
+		if hash := sha256.Sum256(p.raw); hash != s.listHash || p.revision != nil {
+			s.listHash, s.listErr = hash, s.apply(p)
+		}
+		if s.listErr == nil {
+			s.policiesRead.Store(new(time.Now()))
+		}
 	}
-	if err := errorOf(call.replies); err != nil && !isDenial(err) {
-		return nil, err
+	if p.revision != nil {
+		s.activate(p.revision)
 	}
-	return call.replies, nil
-}
-
-// mirror copies a reply of listPolicies into the keyspace. Only the monitor calls it.
-func (s *Store) mirror(list []byte) {
-	if hash := sha256.Sum256(list); hash != s.listHash {
-		s.listHash, s.listErr = hash, s.applyList(list, string(hash[:]))
+	if p.older || p.token != "" {
+		s.older.Store(p.older)
+		s.informed.Store(true)
 	}
-	if s.listErr != nil {
+	if s.denied.Store(isDenial(p.err)); p.err != nil {
+		s.report(p.err)
+	} else if s.listErr != nil && p.list != nil {
 		s.report(s.listErr)
-		return
 	}
-	s.policiesRead.Store(new(time.Now()))
 }
 
-// applyList leaves out policies that it cannot read, such as those with an option of a later release.
-func (s *Store) applyList(list []byte, hash string) (err error) {
-	if err := errorOf(list); err != nil {
-		return err
-	}
-	reply, err := resp.Read(bufio.NewReader(bytes.NewReader(list)))
-	if err != nil || reply.Kind != '*' {
-		return errors.New("the reply to POLICY LIST is no list")
-	}
-	var all []policy.Policy
-	for _, item := range reply.Items {
-		fields := map[string]string{}
-		for i := 0; i+1 < len(item.Items); i += 2 {
-			fields[item.Items[i].Text] = item.Items[i+1].Text
-		}
-		p, wrong := policy.Parse([]byte(fields["name"]), bytes.Fields([]byte(fields["spec"])))
-		if wrong != nil {
-			err = fmt.Errorf("this sidecar cannot read the policy %s, so upgrade it: %v", policy.Quote([]byte(fields["name"])), wrong)
-			continue
-		}
-		all = append(all, p)
+// apply replaces the policies and the revision in one step, so that no rule is without its policy.
+func (s *Store) apply(p *polled) error {
+	fromFile, others, unreadable := parsePolicies(p.list)
+	was := s.following.Load()
+	number := was.number
+	if p.revision != nil {
+		// First, so that no request is matched under a later revision than it names.
+		number = p.revision.Number
+		s.following.Store(&following{p.token, number})
 	}
 	tx := s.o.Keyspace.Begin(0)
 	defer tx.End()
-	_, failed := tx.ApplyPolicies(all, policy.File{Hash: hash})
-	return errors.Join(err, failed)
+	err := tx.EditPolicies(func(set *policy.Set) error {
+		if p.revision != nil {
+			revision.Mirror(set, *p.revision, p.packed)
+		}
+		return replacePolicies(set, fromFile, others, number)
+	})
+	if err != nil {
+		s.following.Store(was)
+		p.revision, p.token = nil, ""
+	}
+	return errors.Join(unreadable, err)
+}
+
+// parsePolicies leaves out policies that it cannot read, such as those with an option of a later release.
+func parsePolicies(list *resp.Reply) (fromFile, others []policy.Policy, err error) {
+	for i := range list.Items {
+		fields := fieldsOf(&list.Items[i])
+		name := []byte(fields["name"].Text)
+		var words [][]byte
+		for word := range strings.FieldsSeq(fields["spec"].Text) {
+			words = append(words, []byte(word))
+		}
+		switch p, wrong := policy.Parse(name, words); {
+		case wrong != nil:
+			err = fmt.Errorf("this sidecar cannot read the policy %s, so upgrade it: %v", policy.Quote(name), wrong)
+		case fields["source"].Text == "file":
+			fromFile = append(fromFile, p)
+		default:
+			others = append(others, p)
+		}
+	}
+	return fromFile, others, err
+}
+
+// keepRetired is for how many revisions a dropped policy stays. Rules that the sidecar has kept may still name it.
+const keepRetired = 32
+
+// replacePolicies retires the policies that a revision has dropped, as the upstream does: a request that was matched
+// before still needs their failure modes and headers.
+func replacePolicies(set *policy.Set, fromFile, others []policy.Policy, number uint64) error {
+	stays := map[string]bool{}
+	for _, p := range others {
+		stays[p.Name] = true
+	}
+	for _, p := range set.List() {
+		if !p.File && !stays[p.Name] {
+			set.Delete(p.Name)
+		}
+	}
+	if set.RetiredSince(0) > policy.MaxPolicies {
+		set.ForgetRetired(math.MaxUint64)
+	}
+	if err := set.Revise(fromFile, "", max(number, 1)); err != nil {
+		return err
+	}
+	if number == 0 {
+		set.ForgetRetired(math.MaxUint64)
+	} else if number > keepRetired {
+		set.ForgetRetired(number - keepRetired)
+	}
+	for _, p := range others {
+		if err := set.Put(p); err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+// activate parses the rules of a new revision before a request has to, and logs the revision.
+func (s *Store) activate(r *revision.Revision) {
+	if s.rulesProblem() == "" && r.Number > 0 { // rules.Live logs a problem
+		s.o.Log.Info("this sidecar follows a revision of its upstream", "revision", r.Number, "author", r.Author, "source", string(r.Source), "for", s.o.Follows)
+	}
+}
+
+// rulesProblem says in one line why the sidecar does not enforce the rules of the revision that it follows, or is empty.
+func (s *Store) rulesProblem() string {
+	if len(s.o.Follows) > 0 {
+		if err := s.o.Rules.Trouble(); err != nil {
+			return oneLine(err.Error())
+		}
+	}
+	return ""
+}
+
+// Uninformed says why the sidecar cannot know whether its upstream has rules, or is empty.
+func (s *Store) Uninformed() string {
+	switch {
+	case s.informed.Load():
+		return ""
+	case s.denied.Load():
+		return "this sidecar's user at " + s.name + " lacks +policy|list"
+	}
+	return "this sidecar has not read the configuration of " + s.name + " yet"
+}
+
+// NotReady is Down, or else says why the sidecar lacks rules that it should follow. A user without the right to read
+// them is a problem but no reason, because such a sidecar has always served its other checks.
+func (s *Store) NotReady() string {
+	if why := s.Down(); why != "" || len(s.o.Follows) == 0 || s.denied.Load() {
+		return why
+	}
+	if why := s.Uninformed(); why != "" {
+		return why
+	}
+	state := revision.DecodeHead(s.o.Keyspace.Attachments())
+	for _, k := range s.o.Follows {
+		if state.Manages(k) && s.o.Rules.InUse(k) == nil {
+			return s.rulesProblem()
+		}
+	}
+	return ""
 }

@@ -22,9 +22,11 @@ import (
 	"github.com/stint-dev/stint/engine/store"
 	"github.com/stint-dev/stint/server/command"
 	"github.com/stint-dev/stint/server/internal/network"
+	"github.com/stint-dev/stint/server/internal/revision"
+	"github.com/stint-dev/stint/server/rules"
 )
 
-// Options are all required, but User, Password and Dial.
+// Options are all required, but User, Password, Dial and Follows. Only that needs Rules.
 type Options struct {
 	Addrs          []string // nodes of one cluster: host:port, tls:host:port or unix:/path
 	User, Password string
@@ -32,9 +34,12 @@ type Options struct {
 	Timeout        time.Duration // for finding a node, and again for its reply or another sign of life
 	Sidecars       int           // that share each limit in mode local
 
-	Keyspace *engine.Keyspace // receives the upstream's policies
+	Keyspace *engine.Keyspace // receives the upstream's policies and revision
 	Log      *slog.Logger
 	Dial     network.DialFunc
+
+	Follows []revision.Kind // the rules that are taken from the upstream
+	Rules   *rules.Catalog  // follows Keyspace
 }
 
 // Store is a store.Store that may decide a part of a batch: see ask.Asker.Partial. Make it with New, then Start and
@@ -59,6 +64,10 @@ type Store struct {
 	listHash     [sha256.Size]byte // of the policies that were read last
 	listErr      error             // what was wrong with them
 	policiesRead atomic.Pointer[time.Time]
+	following    atomic.Pointer[following]
+	informed     atomic.Bool // the upstream has said which rules it has, if any
+	older        atomic.Bool // it knows no revisions
+	denied       atomic.Bool // the last poll was
 
 	problem, degraded, full     atomic.Pointer[problem]
 	deniedAt                    atomic.Pointer[time.Time] // of the last decision with NOPERM
@@ -83,6 +92,7 @@ func New(o Options) *Store {
 	s.degraded.Store(new(problem))
 	s.full.Store(new(problem))
 	s.policiesRead.Store(new(time.Time))
+	s.following.Store(&following{token: revision.NoToken})
 	s.works.New = func() any { return s.newWork() }
 	return s
 }
@@ -146,7 +156,7 @@ func (r *route) down() string {
 	if r.node != nil {
 		return ""
 	}
-	return strings.Join(strings.Fields(r.why.Error()), " ")
+	return oneLine(r.why.Error())
 }
 
 // Status is what INFO and the metrics show. Counts are since the start.
@@ -159,6 +169,10 @@ type Status struct {
 	Errors       int64     // denials, and policies that could not be read
 	RecentError  string    // the last of those, for a minute
 	PoliciesRead time.Time // zero: never
+
+	Revision     revision.Revision // that it follows, with the documents of Follows
+	Follows      []revision.Kind
+	RulesProblem string // why it does not enforce the rules of that revision
 
 	Allowed, Refused int64 // requests that were decided here
 	Forwarded        int64 // requests that the upstream has answered
@@ -174,6 +188,7 @@ func (s *Store) Status() Status {
 		Allowed: loans.Allowed, Refused: loans.Refused, Forwarded: s.forwarded.Load(),
 		Borrows: loans.Commands, Keys: loans.Keys, Tokens: loans.Tokens,
 	}
+	status.Revision, status.Follows, status.RulesProblem = revision.DecodeHead(s.o.Keyspace.Attachments()).Current, s.o.Follows, s.rulesProblem()
 	if r.node != nil {
 		status.Node = r.node.addr
 	}

@@ -50,6 +50,8 @@ func (m *mock) serve(node string, c net.Conn, end <-chan struct{}) {
 			return
 		case reply == "cut":
 			return
+		case reply == "" && words[0] == "POLICY" && len(words) > 2:
+			reply = "-ERR wrong number of arguments for 'policy|list' command"
 		case reply == "" && words[0] == "POLICY":
 			reply = "*0"
 		case reply == "":

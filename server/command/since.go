@@ -1,0 +1,101 @@
+package command
+
+import (
+	"bytes"
+	"strconv"
+	"time"
+
+	"github.com/stint-dev/stint/engine/policy"
+	"github.com/stint-dev/stint/server/internal/revision"
+)
+
+// This file has the words with which a sidecar follows the revision of its upstream. POLICY LIST SINCE is no command of
+// its own, so that the users of existing sidecars have the right to it.
+
+// AsksSince reports whether the words of a command are POLICY LIST SINCE and a token.
+func AsksSince(c *Command, args [][]byte) bool {
+	return c.keying == bySince && len(args) > 3 && EqualFold(args[2], "SINCE")
+}
+
+// sinceOptions reads the words after the token.
+func sinceOptions(args [][]byte) (policies, first bool, unknown []byte) {
+	for _, word := range args[4:] {
+		switch {
+		case EqualFold(word, "POLICIES"):
+			policies = true
+		case EqualFold(word, "FIRST"):
+			first = true
+		default:
+			return false, false, append([]byte{}, word...)
+		}
+	}
+	return policies, first, nil
+}
+
+// policiesSince replies a map that has at least the token of the revision in force. If that is the caller's, POLICIES
+// adds the policies. Otherwise the map has the whole revision, unless this shard may only lag behind the caller's:
+// with FIRST the first shard answers, which never does.
+func policiesSince(c *Ctx) {
+	policies, first, unknown := sinceOptions(c.Args)
+	if unknown != nil {
+		c.W.Error(ErrOption(unknown, "POLICIES or FIRST"))
+		return
+	}
+	state := revision.DecodeHead(c.Tx.PolicySet().Attachments())
+	if state.Err != nil {
+		c.W.Error("ERR " + state.Err.Error())
+		return
+	}
+	r, theirs := &state.Current, string(c.Args[3])
+	token := r.Token()
+	fields := []string{"token", token}
+	if token != theirs {
+		if policies = first || r.Number >= revision.NumberOf(theirs); policies {
+			fields = append(fields, "time", r.Time.UTC().Format(time.RFC3339Nano), "author", r.Author, "source", string(r.Source))
+			for _, k := range revision.RuleKinds {
+				fields = append(fields, string(k), state.Packed(k, r.Documents[k]))
+			}
+		}
+	}
+	pairs := len(fields) / 2
+	if policies {
+		pairs++
+	}
+	c.W.Map(pairs)
+	for _, f := range fields {
+		c.W.BulkString(f)
+	}
+	if policies {
+		c.W.BulkString("policies")
+		listPolicies(c)
+	}
+}
+
+// A sidecar adds the number of its revision to the first argument of ENFORCE, as in open@17. It is in the request, not
+// in the connection, because a load balancer may send each connection to another node, and any of them may lag.
+
+// AppendDefaultFail appends that argument.
+func AppendDefaultFail(dst, mode []byte, number uint64) []byte {
+	return strconv.AppendUint(append(append(dst, mode...), '@'), number, 10)
+}
+
+// ParseDefaultFail reads that argument. Without a revision, number is 0.
+func ParseDefaultFail(word []byte) (mode policy.FailMode, number uint64, ok bool) {
+	if at := bytes.IndexByte(word, '@'); at >= 0 {
+		var err error
+		if number, err = strconv.ParseUint(string(word[at+1:]), 10, 63); err != nil {
+			return mode, 0, false
+		}
+		word = word[:at]
+	}
+	mode, ok = policy.ParseFailMode(word)
+	return mode, number, ok
+}
+
+// MatchedUnder returns the number of the revision under which a sidecar has matched a request, or 0.
+func MatchedUnder(c *Command, args [][]byte) (number uint64) {
+	if c.keying == byLimits && c.Name == "enforce" {
+		_, number, _ = ParseDefaultFail(args[1])
+	}
+	return number
+}
