@@ -115,7 +115,7 @@ fuzz: ## Run every fuzz target for FUZZTIME (30s) each
 	done
 
 diff: ## Compare random commands with a redis-server, which must be installed: T=15m SEED=1
-	go test -tags integration,slow -timeout 0 -v ./cmd/stint/e2e/redis -for $(or $(T),20s) -seed $(or $(SEED),0)
+	go test -tags integration -timeout 0 -v ./cmd/stint/e2e/redis -for $(or $(T),20s) -seed $(or $(SEED),0)
 
 interop: ## Run the tests of limiter libraries here, on a cluster and on redis-server; needs Python and Node.js too
 	.ci/interop $(ARGS)

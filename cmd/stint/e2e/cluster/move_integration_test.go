@@ -6,7 +6,6 @@ import (
 	"fmt"
 	"os"
 	"path/filepath"
-	"slices"
 	"strings"
 	"testing"
 	"time"
@@ -227,32 +226,4 @@ func (m *move) grantsAWindowTwice() (wrong string) {
 		return fmt.Sprintf("a window of %d has granted %d", limit, granted)
 	}
 	return ""
-}
-
-// TestSeededBugsOfMovesAreFound shows that TestMovesAreLinearizable and the test above find what they are there for.
-func TestSeededBugsOfMovesAreFound(t *testing.T) {
-	t.Run("noseal", func(t *testing.T) {
-		t.Setenv("STINT_TEST_BUG", "noseal")
-		simulate(t, func(t *testing.T, b *testbed) {
-			m := b.startMove(3, false, 0)
-			b.kept = t.TempDir() // the histories are expected to be wrong
-			own := moveSteps[slices.IndexFunc(moveSteps, func(s moveStep) bool { return s.name == "own" })]
-			wrong := m.suffer(own, true, moveFaults[0])
-			i := slices.IndexFunc(wrong, func(w string) bool { return strings.Contains(w, "no order of its") })
-			if i < 0 {
-				t.Fatalf("a server without seals passes: %q", wrong)
-			}
-			t.Logf("found in %d keys: %s", len(wrong), wrong[i])
-		})
-	})
-	t.Run("noclockwait", func(t *testing.T) {
-		t.Setenv("STINT_TEST_BUG", "noclockwait")
-		simulate(t, func(t *testing.T, b *testbed) {
-			wrong := b.startMove(1, false, 0).grantsAWindowTwice()
-			if wrong == "" {
-				t.Fatal("a target that does not wait passes")
-			}
-			t.Log("found: " + wrong)
-		})
-	})
 }

@@ -154,8 +154,8 @@ func (b *build) fromHistory() error {
 // compile builds the programs of a release, and exports its API if it is the newest.
 func (b *build) compile(source, to string, borrower []byte) error {
 	// Without inlining and debug information, a release's own packages compile in two thirds of the time. Its
-	// dependencies keep their flags, and so come from Go's cache.
-	env := []string{"GOFLAGS=" + os.Getenv("GOFLAGS") + " -pgo=off -buildvcs=false '-gcflags=" + module + "/...=-l -dwarf=false'"}
+	// dependencies keep their flags, and so come from Go's cache. GOGC saves most of the compiler's garbage collection.
+	env := []string{"GOGC=400", "GOFLAGS=" + os.Getenv("GOFLAGS") + " -pgo=off -buildvcs=false '-gcflags=" + module + "/...=-l -dwarf=false'"}
 	args := []string{"build", "-ldflags=-s -X main.version=" + b.name, "-o", to + "/", "./cmd/stint"}
 	if b.level >= loansLevel {
 		const pkg = "./cmd/stint/internal/borrower" // apidiff ignores internal packages

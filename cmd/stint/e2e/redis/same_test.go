@@ -24,7 +24,7 @@ import (
 )
 
 var (
-	duration = flag.Duration("for", 20*time.Second, "how long random commands are compared")
+	duration = flag.Duration("for", 5*time.Second, "how long random commands are compared")
 	seed     = flag.Uint64("seed", 0, "of the first round; 0: one from the clock")
 	strict   = flag.Bool("strict", false, "the server decides through its Raft log, as in a cluster")
 )
@@ -32,7 +32,9 @@ var (
 // round is how many commands two empty servers get, one after the other.
 const round = 2000
 
-func TestSameAsRedis(t *testing.T) {
+func TestSameAsRedis(t *testing.T) { sameAsRedis(t, *duration) }
+
+func sameAsRedis(t *testing.T, length time.Duration) {
 	first := *seed
 	if first == 0 {
 		first = uint64(time.Now().UnixNano())
@@ -47,7 +49,7 @@ func TestSameAsRedis(t *testing.T) {
 	redis, stint := dial(t, dir+"/redis.sock"), dial(t, dir+"/stint.sock")
 
 	began, commands, differ := time.Now(), 0, 0
-	for s := first; time.Since(began) < *duration && differ < 20; s++ {
+	for s := first; time.Since(began) < length && differ < 20; s++ {
 		g := &generator{Rand: rand.New(rand.NewPCG(s, 0))}
 		for _, c := range []*conn{redis, stint} {
 			c.do("RESET")

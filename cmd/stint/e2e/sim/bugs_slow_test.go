@@ -1,4 +1,4 @@
-//go:build unix && integration && stintbugs && !race
+//go:build unix && slow && stintbugs && !race
 
 package sim
 

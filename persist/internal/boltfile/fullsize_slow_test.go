@@ -1,4 +1,4 @@
-//go:build integration && !race
+//go:build slow && !race
 
 package boltfile
 
