@@ -25,11 +25,12 @@ func (a *Asker) Audit(log *slog.Logger, limits []Limit, d *answer.Decision) {
 }
 
 // lacks reports whether name is the name of a policy that does not exist. During an outage the node cannot know.
+// One that a revision has dropped still decides for rules.
 func (a *Asker) lacks(name []byte) bool {
 	if a.Outage() || policy.CheckName(name) != nil {
 		return false
 	}
 	tx := a.State.Begin(0)
 	defer tx.End()
-	return tx.Policy(name) == nil
+	return tx.Policy(name) == nil && tx.RetiredPolicy(name) == nil
 }
