@@ -15,11 +15,11 @@ import (
 // no place for it. Their steps interleave, so a step must not rely on the state that the one before has left.
 var actions = []func(*scheduler) bool{
 	crash, crash, crashAll, restart, powerLoss, isolate, isolate, breakLink, breakLink, slowNetwork, depose, stepClock,
-	reload, override, block, block, transfer, snapshot, replaceNode, removeNode, removeRunningNode, moveSlots, moveSlots, moveSlots, flood,
+	override, block, block, transfer, snapshot, replaceNode, removeNode, removeRunningNode, moveSlots, moveSlots, moveSlots, flood,
 }
 
 // harmless are the actions in which nothing fails. Until a node is removed, every request can be decided.
-var harmless = []func(*scheduler) bool{flood, flood, stepClock, reload, override, block, transfer, snapshot, removeRunningNode}
+var harmless = []func(*scheduler) bool{flood, flood, stepClock, override, block, transfer, snapshot, removeRunningNode}
 
 // target is a node that is chosen when it is first needed, so that a plan can name a leader.
 type target struct {
@@ -81,7 +81,7 @@ func (t *target) in(s *system) *harness.Node {
 	return t.node
 }
 
-func (t *target) start(s *system) { harness.Group{t.in(s)}.Start() }
+func (t *target) start(s *system) { s.start(t.in(s)) }
 
 func crash(s *scheduler) bool {
 	t := s.anyNode()
@@ -97,7 +97,7 @@ func crashAll(s *scheduler) bool {
 			n.Kill()
 		}
 	}, "kill all of %s", prefix(t.shard))
-	s.then(s.outage(), func(s *system) { t.group(s).Start() }, "start all of %s", prefix(t.shard))
+	s.then(s.outage(), func(s *system) { s.start(t.group(s)...) }, "start all of %s", prefix(t.shard))
 	return true
 }
 
@@ -240,19 +240,6 @@ func stepClock(s *scheduler) bool {
 	return true
 }
 
-// reload raises the limits of the policies file, and tells one node after another.
-func reload(s *scheduler) bool {
-	s.then(0, (*system).raiseLimits, "raise the limits in the policies file")
-	for shard := range max(len(s.shards), 1) {
-		s.then(s.between(0, 300*time.Millisecond), func(s *system) {
-			for _, n := range s.shards[shard] {
-				n.Reload()
-			}
-		}, "reload %s", prefix(shard))
-	}
-	return true
-}
-
 // override raises the limit of a key that is in use.
 func override(s *scheduler) bool {
 	k, via := s.keyAt(s.dice, s.policies[0], s.at), s.member()
@@ -303,12 +290,7 @@ func replaceNode(s *scheduler) bool {
 	if t == nil || !s.first("members of "+prefix(t.shard)) {
 		return false
 	}
-	s.then(0, func(s *system) {
-		n := t.in(s)
-		n.Kill()
-		n.Wipe()
-		n.Config.Raft.BootstrapExpect = 0
-	}, "%v loses its disk", t)
+	s.then(0, func(s *system) { s.wipe(t.in(s)) }, "%v loses its disk", t)
 	s.then(s.outage(), t.start, "start it empty (%v)", t)
 	return true
 }
@@ -322,6 +304,7 @@ func removeNode(s *scheduler) bool {
 		n := t.in(s)
 		n.Stop()
 		s.removed = append(s.removed, n)
+		s.history.mayJoin(n)
 		s.try(t.group(s).Without(n)[0], "RAFT", "SERVER", "REMOVE", n.Name)
 	}, "stop and remove %v", t)
 	s.then(s.outage(), func(s *system) { t.start(s); s.readmit(t.in(s)) }, "start it and add it again (%v)", t)
@@ -347,6 +330,9 @@ func moveSlots(s *scheduler) bool {
 	command, via := []string{"SHARDS", "REBALANCE"}, &target{index: s.IntN(s.shards[0])}
 	if s.rebalance {
 		command = []string{"SHARDS", "REMOVE", fmt.Sprint(len(s.shards))}
+	}
+	if s.addsShard = !s.rebalance && s.oneIn(2); s.addsShard {
+		s.then(0, (*system).addLastShard, "add the last shard")
 	}
 	s.then(0, func(s *system) { s.move(via.in(s), slices.Concat(command, []string{"TOKEN", "sim"})) }, "%v through %v", command, via)
 	if !s.oneIn(3) {

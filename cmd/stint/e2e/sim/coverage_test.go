@@ -16,6 +16,9 @@ type coverage map[string]int
 
 func (c coverage) add(h *history) {
 	c["seeds"]++
+	for _, r := range h.revisions {
+		c["revision by "+r.Source]++
+	}
 	for k, requests := range h.requests {
 		for _, r := range requests {
 			switch {
@@ -23,6 +26,8 @@ func (c coverage) add(h *history) {
 				c["error, "+r.effect.String()]++
 			case r.row(k).failed():
 				c["mode "+r.row(k).reason]++
+			case r.row(k).reason == "blocked" && k.rule() == site.name:
+				c["blocked under a renamed policy"]++
 			case r.row(k).reason == "blocked":
 				c["blocked"]++
 			case r.fromLoan:
@@ -40,6 +45,7 @@ func (c coverage) missing() []string {
 	want := []string{
 		"error, " + harness.NotApplied.String(), "error, " + harness.Unknown.String(),
 		"mode open", "mode closed", "mode local", "blocked", "from a loan", "denied",
+		"revision by files", "revision by apply", "revision by rollback", "blocked under a renamed policy",
 	}
 	for _, via := range slices.Concat(wireFrontEnds, goFrontEnds) {
 		want = append(want, "allowed by "+via.name)

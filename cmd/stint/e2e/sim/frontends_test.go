@@ -95,7 +95,9 @@ type frontEnd struct {
 	send func(*caller, *request) error
 }
 
-func underPolicy(k key, _ *harness.Node) bool { return k.policy != throttle && k.policy != incr }
+func underPolicy(k key, _ *harness.Node) bool {
+	return k.policy != throttle && k.policy != incr && k.policy != site
+}
 
 // withoutLease excludes concurrency limits, for front ends that would have to name a lease.
 func withoutLease(k key, n *harness.Node) bool {
@@ -103,7 +105,7 @@ func withoutLease(k key, n *harness.Node) bool {
 }
 
 func only(f family) func(key, *harness.Node) bool {
-	return func(k key, n *harness.Node) bool { return k.family == f && withoutLease(k, n) }
+	return func(k key, n *harness.Node) bool { return k.family == f && (k.policy == site || withoutLease(k, n)) }
 }
 
 func counters(k key, n *harness.Node) bool { return k.policy == incr && !isSidecar(n) }
@@ -115,6 +117,10 @@ var (
 	viaPeek     = &frontEnd{name: "LIMIT PEEK", peeks: true, reaches: underPolicy, send: sendLimit}
 	viaThrottle = &frontEnd{name: "THROTTLE", reaches: func(k key, _ *harness.Node) bool { return k.policy == throttle }, send: sendThrottle}
 	viaIncr     = &frontEnd{name: "INCRBY", reaches: counters, send: sendIncr()}
+	viaRule     = []*frontEnd{
+		byHeader:     {name: "/check", reaches: only(byHeader), send: sendCheck},
+		byDescriptor: {name: "Envoy", reaches: only(byDescriptor), send: sendEnvoy},
+	}
 
 	wireFrontEnds = []*frontEnd{
 		viaLimit, viaPeek, viaThrottle, viaIncr,
@@ -125,8 +131,7 @@ var (
 		{name: "LIMITALL", several: true, reaches: withoutLease, send: sendLimitAll},
 		{name: "/limit", reaches: withoutLease, send: sendHTTPLimit},
 		{name: "/v1/check", several: true, reaches: withoutLease, send: sendV1Check},
-		{name: "/check", reaches: only(byHeader), send: sendCheck},
-		{name: "Envoy", reaches: only(byDescriptor), send: sendEnvoy},
+		viaRule[byHeader], viaRule[byDescriptor],
 	}
 	goFrontEnds = []*frontEnd{
 		{name: "Client.Limit", roams: true, reaches: underPolicy, send: sendGo},

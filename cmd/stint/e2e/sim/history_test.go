@@ -68,23 +68,24 @@ func (r *request) String() string {
 
 // history is all that callers and operators have seen. Its methods are safe for concurrent use.
 type history struct {
-	start   time.Time
-	sharded bool
-	calm    bool
-	last    atomic.Int64 // that now has returned
+	start time.Time
+	plan  *plan
+	last  atomic.Int64 // that now has returned
 
 	mu         sync.Mutex
 	requests   map[key][]*request
-	permits    map[string][]permit // by the name of a policy or a key
+	permits    map[string][]*permit // by the name of a policy or a key
 	blocks     map[key]*blocking
 	removals   map[*harness.Node]*blocking
 	violations []violation
+	configHistory
 }
 
 // permit is a limit that an operator has begun to set.
 type permit struct {
-	at    time.Duration
-	limit int64
+	at      time.Duration
+	limit   int64
+	certain bool // it is in force in the end, unless a higher one is
 }
 
 // blocking is the life of a block, or of a node's removal.
@@ -93,7 +94,10 @@ type blocking struct{ sent, acknowledged, lifted time.Duration }
 const never = time.Duration(math.MaxInt64 / 2)
 
 func newHistory(p *plan) *history {
-	return &history{start: time.Now(), sharded: p.sharded(), calm: p.calm, requests: map[key][]*request{}, permits: map[string][]permit{}, blocks: map[key]*blocking{}, removals: map[*harness.Node]*blocking{}}
+	return &history{
+		start: time.Now(), plan: p, requests: map[key][]*request{}, permits: map[string][]*permit{}, blocks: map[key]*blocking{}, removals: map[*harness.Node]*blocking{},
+		configHistory: configHistory{writes: map[*harness.Node][]*write{}, joins: map[*harness.Node]time.Duration{}, unknown: map[int]string{}},
+	}
 }
 
 // now never returns the same time twice, so it also orders what happens at one instant of virtual time.
@@ -109,15 +113,43 @@ func (h *history) now() time.Duration {
 func (h *history) add(r *request) {
 	h.mu.Lock()
 	defer h.mu.Unlock()
+	if r.keys[0].policy == site {
+		h.addToVersions(r)
+		return
+	}
 	for _, k := range r.keys {
 		h.requests[k] = append(h.requests[k], r)
 	}
 }
 
-func (h *history) permit(name string, limit int64) {
+// addToVersions files a request for the site under the policy that has decided it, or else under all that may have.
+func (h *history) addToVersions(r *request) {
+	for n := range h.plan.versions + 2 { // two more are for the end of the run
+		if !r.decided() || (r.rows[0].limit-site.limit)%maxVersions == int64(n) {
+			k, under := key{version(n), r.keys[0].family, r.keys[0].number}, *r
+			under.keys = []key{k}
+			h.requests[k] = append(h.requests[k], &under)
+			if r.decided() {
+				return
+			}
+		}
+	}
+	if r.decided() {
+		h.violations = append(h.violations, violation{orphaned, fmt.Sprint("no policy has the limit of ", r)})
+	}
+}
+
+// permit returns what to call once the limit is certain to be in force.
+func (h *history) permit(name string, limit int64) (acknowledge func()) {
 	h.mu.Lock()
 	defer h.mu.Unlock()
-	h.permits[name] = append(h.permits[name], permit{h.now(), limit})
+	p := &permit{at: h.now(), limit: limit}
+	h.permits[name] = append(h.permits[name], p)
+	return func() {
+		h.mu.Lock()
+		defer h.mu.Unlock()
+		p.certain = true
+	}
 }
 
 func (h *history) beginBlock(k key) *blocking {
@@ -141,7 +173,14 @@ func (h *history) calmAt(at time.Duration) bool {
 			return false
 		}
 	}
-	return h.calm
+	return h.plan.calm
+}
+
+// isCalm is calmAt for now, while the run goes on.
+func (h *history) isCalm() bool {
+	h.mu.Lock()
+	defer h.mu.Unlock()
+	return h.calmAt(h.now())
 }
 
 // mark sets a time of a blocking to now.
@@ -154,7 +193,9 @@ func (h *history) mark(at *time.Duration) {
 func (h *history) keys() []key {
 	h.mu.Lock()
 	defer h.mu.Unlock()
-	return slices.SortedFunc(maps.Keys(h.requests), func(a, b key) int { return cmp.Compare(a.String(), b.String()) })
+	all := slices.AppendSeq(slices.Collect(maps.Keys(h.requests)), maps.Keys(h.blocks))
+	slices.SortFunc(all, func(a, b key) int { return cmp.Compare(a.String(), b.String()) })
+	return slices.Compact(all)
 }
 
 func (h *history) violate(of invariant, format string, args ...any) {

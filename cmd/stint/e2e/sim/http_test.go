@@ -37,7 +37,7 @@ func sendV1Check(c *caller, r *request) error {
 
 func sendCheck(c *caller, r *request) error {
 	k := r.keys[0]
-	return c.post(r, "/check", "", map[string]string{"X-Forwarded-Host": k.policy.name, "X-User": fmt.Sprint(k.number), "X-Cost": fmt.Sprint(r.cost)})
+	return c.post(r, "/check", "", map[string]string{"X-Forwarded-Host": k.rule(), "X-User": fmt.Sprint(k.number), "X-Cost": fmt.Sprint(r.cost)})
 }
 
 // post sends a request that net/http does not repeat.
@@ -98,7 +98,7 @@ func sendEnvoy(c *caller, r *request) (err error) {
 	k := r.keys[0]
 	resp, err := rls.NewRateLimitServiceClient(c.grpc[r.node]).ShouldRateLimit(ctx, &rls.RateLimitRequest{
 		Domain: domain, HitsAddend: uint32(r.cost),
-		Descriptors: []*common.RateLimitDescriptor{{Entries: []*common.RateLimitDescriptor_Entry{{Key: k.policy.name, Value: fmt.Sprint(k.number)}}}},
+		Descriptors: []*common.RateLimitDescriptor{{Entries: []*common.RateLimitDescriptor_Entry{{Key: k.rule(), Value: fmt.Sprint(k.number)}}}},
 	})
 	if err != nil {
 		r.effect = harness.Unknown

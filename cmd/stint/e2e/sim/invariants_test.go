@@ -29,6 +29,11 @@ const (
 	unexpected invariant = "a valid request gets an error that is no outage"
 	outdated   invariant = "an edit of a limit is lost"
 	stuck      invariant = "service does not resume"
+	orphaned   invariant = "a request meets a rule without the policy of its revision"
+	unedited   invariant = "a revision appears without an edit"
+	gap        invariant = "the history lacks a revision"
+	late       invariant = "files that most voters have loaded are not in force in time"
+	keptDown   invariant = "an invalid file keeps a node down that has a stored revision"
 )
 
 type violation struct {
@@ -58,6 +63,7 @@ func (h *history) check() []violation {
 			}
 		}
 	}
+	h.checkRevisions()
 	return h.violations
 }
 
@@ -76,7 +82,7 @@ func (h *history) charge(k key, r *request) (certain, possible int64) {
 		return r.row(k).reason == "blocked" && h.blocks[k] != nil && h.blocks[k].lifted < r.end
 	}):
 		return 0, r.cost // a node that has lost the reply denies by a block that may have been lifted
-	case h.sharded && len(r.keys) > 1: // it may have lost a race after it had charged the first shard
+	case h.plan.sharded() && len(r.keys) > 1: // it may have lost a race after it had charged the first shard
 		return 0, r.cost
 	}
 	return 0, 0
@@ -91,15 +97,19 @@ func (r *request) count(k key) (n int64, told bool) {
 	return w.limit - w.remaining, w.limit > 0 && !w.failed() && w.reason != "blocked"
 }
 
-// limitAt returns the highest limit that an operator had begun to give a key at a time.
-func (h *history) limitAt(k key, at time.Duration) int64 {
-	limit := k.limit
+// limitAt returns the highest limit that an operator had begun to give a key at a time, and the highest of those
+// that are certain.
+func (h *history) limitAt(k key, at time.Duration) (limit, certain int64) {
+	limit, certain = k.limit, k.limit
 	for _, p := range slices.Concat(h.permits[k.policy.name], h.permits[k.String()]) {
 		if p.at <= at {
 			limit = max(limit, p.limit)
 		}
+		if p.at <= at && p.certain {
+			certain = max(certain, p.limit)
+		}
 	}
-	return limit
+	return limit, certain
 }
 
 // judge compares the response for one key with the requests that had ended before it began, and with those that had
@@ -110,7 +120,7 @@ func (h *history) judge(k key, r *request) (broken invariant, why string) {
 		return unexpected, r.err.Error()
 	case r.unexplained != "":
 		return silent, r.unexplained
-	case h.calm && gone != nil && r.allowed && !r.via.roams && r.begin > gone.acknowledged+noticeRemoval && r.end < gone.lifted:
+	case h.plan.calm && gone != nil && r.allowed && !r.via.roams && r.begin > gone.acknowledged+noticeRemoval && r.end < gone.lifted:
 		return outsider, fmt.Sprintf("it was removed at %v", gone.acknowledged)
 	case h.calmAt(r.end) && !r.decided() && !r.ambiguous:
 		return needless, "the plan has no fault"
@@ -141,16 +151,18 @@ func (h *history) judge(k key, r *request) (broken invariant, why string) {
 		grace = loanLife
 	}
 	count, told := r.count(k)
-	switch limit := h.limitAt(k, r.end); {
+	limit, certain := h.limitAt(k, r.end)
+	overdrawn := w.remaining == 0 && w.limit < limit // under a limit that was lowered, the count may be higher than it says
+	switch {
 	case granted > limit || w.limit > limit:
 		return exceeded, fmt.Sprintf("%d units are granted at a limit of %d", granted, limit)
 	case r.allowed && b != nil && r.begin > b.acknowledged+grace && r.end < b.lifted:
 		return unblocked, fmt.Sprintf("it was blocked at %v", b.acknowledged)
-	case r.final && told && w.limit != limit:
-		return outdated, fmt.Sprintf("the limit should be %d", limit)
+	case r.final && told && w.limit < certain:
+		return outdated, fmt.Sprintf("the limit should be %d", certain)
 	case w.reason == "blocked" && (b == nil || r.end < b.sent):
 		return misjudged, "nobody has blocked it"
-	case told && count < least:
+	case told && count < least && !overdrawn:
 		return lost, fmt.Sprintf("the count is %d, and must be at least %d", count, least)
 	case told && count > most && k.policy.name != hot: // a loan that is not returned counts as used
 		return doubled, fmt.Sprintf("the count is %d, and can be at most %d", count, most)

@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"github.com/stint-dev/stint/cmd/stint/e2e/internal/harness"
+	"github.com/stint-dev/stint/server/embedded"
 )
 
 func TestEachInvariantCanFail(t *testing.T) {
@@ -55,6 +56,67 @@ func TestEachInvariantCanFail(t *testing.T) {
 			r.end = r.begin + time.Millisecond
 			h.add(&r)
 		}
+		var got invariant
+		for _, v := range h.check() {
+			got = v.invariant
+		}
+		if got != c.want {
+			t.Errorf("%s: %q, want %q", name, got, c.want)
+		}
+	}
+}
+
+func TestEachInvariantOfRevisionsCanFail(t *testing.T) {
+	a, b, c := new(harness.Node), new(harness.Node), new(harness.Node)
+	voters, first, next := harness.Group{a, b, c}, edition{}, edition{version: 1}
+	var h *history
+	var now time.Duration
+	// Each of these takes a second.
+	edit := func(e edition, nodes ...*harness.Node) {
+		for _, n := range nodes {
+			now += time.Second
+			h.writes[n] = append(h.writes[n], &write{e, now, now + time.Millisecond})
+		}
+	}
+	revise := func(source, author string, policies, rules edition) {
+		r := revision{embedded.Revision{Number: uint64(len(h.revisions) + 1), Time: h.start.Add(now), Source: source, Author: author}, map[embedded.Kind]string{}}
+		for k, e := range map[embedded.Kind]edition{embedded.Policies: policies, embedded.Rules: rules, embedded.EnvoyRules: rules} {
+			if r.texts[k] = h.plan.text(k, e); r.Number == 1 || r.texts[k] != h.revisions[r.Number-2].texts[k] {
+				r.Changed = append(r.Changed, k)
+			}
+		}
+		h.revisions, now = append(h.revisions, r), now+time.Second
+	}
+	adopt := func(e edition) { revise("files", "files", e, e) }
+	apply := func(e edition) { revise("apply", "application (change-1)", e, e) }
+
+	for name, c := range map[string]struct {
+		events func()
+		want   invariant
+	}{
+		"an edit and its revert":              {func() { edit(next, a, b); adopt(next); edit(first, a, b); adopt(first) }, ""},
+		"a new machine has the old files":     {func() { edit(next, a, b); adopt(next); edit(first, a); h.joins[c] = now; adopt(first) }, ""},
+		"an apply of unknown outcome is made": {func() { h.beginChange(&next).err = embedded.ErrIndeterminate; apply(next) }, ""},
+		"a minority decides":                  {func() { edit(next, a); adopt(next) }, unedited},
+		"a stale node counts":                 {func() { edit(next, a, b); adopt(next); edit(first, a); adopt(first) }, unedited},
+		"a reverted edit counts":              {func() { edit(next, a); edit(first, a); edit(next, b); adopt(next) }, unedited},
+		"an edit counts twice": {func() {
+			edit(next, a, b)
+			adopt(next)
+			h.beginChange(&first).result.Revision = 3
+			apply(first)
+			adopt(next)
+		}, unedited},
+		"a refused apply is made":        {func() { h.beginChange(&next).err = embedded.ErrUnavailable; apply(next) }, unedited},
+		"an acknowledged apply is lost":  {func() { h.beginChange(&next).result.Revision = 2 }, gap},
+		"a number is skipped":            {func() { edit(next, a, b); adopt(next); h.revisions[1].Number++ }, gap},
+		"rules come before their policy": {func() { edit(next, a, b); revise("files", "files", first, next) }, orphaned},
+		"a dropped policy is unknown":    {func() { edit(next, a, b); adopt(next); h.unknown[0] = "a request has failed" }, orphaned},
+	} {
+		h, now = newHistory(&plan{topology: topology{skew: []time.Duration{0}}}), 0
+		h.voters = voters
+		adopt(first)
+		c.events()
 		var got invariant
 		for _, v := range h.check() {
 			got = v.invariant

@@ -3,6 +3,8 @@
 package sim
 
 import (
+	"context"
+	"errors"
 	"fmt"
 	"slices"
 	"strings"
@@ -10,6 +12,7 @@ import (
 
 	"github.com/stint-dev/stint/cmd/stint/e2e/internal/harness"
 	"github.com/stint-dev/stint/cmd/stint/e2e/testnet"
+	"github.com/stint-dev/stint/server/embedded"
 )
 
 // try sends a command once, in the background. It may fail.
@@ -45,21 +48,73 @@ func (s *system) insist(via *harness.Node, command ...string) bool {
 	})
 }
 
-// raiseLimits edits the policies file. All raises together stay below twice a limit: see unlabelledMode.
-func (s *system) raiseLimits() {
-	s.raised++
-	for _, p := range s.plan.policies {
-		if p.keepsCount() {
-			s.history.permit(p.name, p.limit+s.raised)
-		}
-	}
-	s.writeFiles()
-}
+// overrideRaise is what an override adds to a limit. It stays below twice the limit: see unlabelledMode.
+const overrideRaise = 15
 
 func (s *system) raiseLimit(via *harness.Node, k key) {
-	limit := k.limit + 15
-	s.history.permit(k.String(), limit)
-	s.operators.Go(func() { s.insist(via, "OVERRIDE", "SET", k.policy.name, k.name(), fmt.Sprint(limit), "1d") })
+	s.history.permit(k.String(), k.limit+overrideRaise)()
+	s.operators.Go(func() {
+		s.insist(via, "OVERRIDE", "SET", k.policy.name, k.name(), fmt.Sprint(k.limit+overrideRaise), "1d")
+	})
+}
+
+// overrideSite blocks one key and raises the limit of another, under those versions of the site's policy that exist now.
+func (s *system) overrideSite(via *harness.Node, blocked, raised key) {
+	for n := range s.plan.versions {
+		blocked.policy, raised.policy = version(n), version(n)
+		block := []string{"OVERRIDE", "SET", blocked.policy.name, blocked.name(), "BLOCK"}
+		raise := []string{"OVERRIDE", "SET", raised.policy.name, raised.name(), fmt.Sprint(raised.limit + overrideRaise), "1d"}
+		b, acknowledge := s.history.beginBlock(blocked), s.history.permit(raised.String(), raised.limit+overrideRaise)
+		s.operators.Go(func() {
+			if _, err := via.Do(block...); err == nil {
+				s.history.mark(&b.acknowledged)
+			}
+			if _, err := via.Do(raise...); err == nil {
+				acknowledge()
+			}
+		})
+	}
+}
+
+// change applies an edition, or without one rolls back. It tries once.
+func (s *system) change(via *harness.Node, e *edition) {
+	server := via.Server()
+	if server == nil {
+		return
+	}
+	c := s.history.beginChange(e)
+	q := embedded.Change{Rollback: e == nil, Confirmed: true, Author: c.author}
+	for _, k := range kinds {
+		if e != nil {
+			q.Files = append(q.Files, embedded.File{Kind: k, Text: []byte(s.plan.text(k, *e))})
+		}
+	}
+	s.operators.Go(func() {
+		c.result, c.err = server.Apply(context.Background(), q)
+		if via.Server() != server && c.err != nil { // a process that is killed tells nothing
+			c.err = embedded.ErrIndeterminate
+		}
+		nothingBefore := e == nil && errors.Is(c.err, embedded.ErrInvalid)
+		if s.history.isCalm() && (c.err != nil && !nothingBefore || c.result.Behind != nil) {
+			s.history.violate(needless, "%s through %s: %v, and %v are behind", c.author, via.Name, c.err, c.result.Behind)
+		}
+	})
+}
+
+// addLastShard adds it to a running system.
+func (s *system) addLastShard() {
+	last := s.shards[len(s.shards)-1]
+	s.adding.Go(func() {
+		s.repeat("adding a shard", func() error {
+			via := s.shards[0][0]
+			list, _ := via.Do("SHARDS", "LIST")
+			if rows, _ := list.([]any); len(rows) == len(s.shards) {
+				return nil
+			}
+			_, err := via.Do("SHARDS", "ADD", last[0].Config.Raft.Advertise, "FORCE")
+			return err
+		})
+	})
 }
 
 // block blocks a key, and unblocks it after lift unless that is 0.
@@ -83,6 +138,7 @@ func (s *system) block(via *harness.Node, k key, lift time.Duration) {
 // remove takes a running node out of its cluster for a while.
 func (s *system) remove(n, via *harness.Node, away time.Duration) {
 	r := s.history.beginRemoval(n)
+	s.history.mayJoin(n)
 	s.removed = append(s.removed, n)
 	s.operators.Go(func() {
 		if _, err := via.Do("RAFT", "SERVER", "REMOVE", n.Name); err != nil {
@@ -118,6 +174,7 @@ func done(progress any, _ error) bool { return harness.Fields(progress)["done"] 
 func (s *system) move(via *harness.Node, command []string) {
 	s.moving = command
 	s.operators.Go(func() {
+		s.adding.Wait()
 		s.repeat(command, func() error {
 			progress, err := via.Do(command...)
 			if err == nil && !done(progress, err) {

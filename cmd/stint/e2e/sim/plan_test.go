@@ -24,6 +24,10 @@ type plan struct {
 	policies []policy
 	schedule []step
 	calm     bool // it has only harmless actions
+
+	versions  int  // the number of names that the schedule has for the site's policy
+	edited    bool // it changes the configuration
+	piecemeal bool // it changes or breaks some of a node's files without the others
 }
 
 type topology struct {
@@ -32,9 +36,16 @@ type topology struct {
 	tls       bool            // on the Raft ports
 	skew      []time.Duration // of each shard's clocks; a move tolerates 100 ms
 	rebalance bool            // before the first request
+	addsShard bool            // the last one joins during the run
 	fail      string          // of the nodes
-	sidecars  []string        // the failure mode of each
+	watch     bool            // nodes watch their files
+	sidecars  []sidecar
 	goClients []goClient
+}
+
+type sidecar struct {
+	fail    string
+	follows bool // it has no files; otherwise it keeps the first
 }
 
 type goClient struct {
@@ -89,7 +100,7 @@ func pick[T any](d dice, from ...T) T { return from[d.IntN(len(from))] }
 
 func newPlan(seed uint64) *plan {
 	d := newDice(seed, 0)
-	p := &plan{seed: seed}
+	p := &plan{seed: seed, versions: 1}
 	modes := []string{"error", "open", "open", "closed", "local"}
 	p.shards = pick(d, nil, []int{1}, []int{3}, []int{3}, []int{3}, []int{5}, []int{1, 1}, []int{1, 1, 1}, []int{3, 1}, []int{1, 3}, []int{3, 3})
 	p.raftLog, p.tls, p.rebalance, p.fail = pick(d, "wal", "wal", "wal", "bolt"), d.oneIn(8), d.oneIn(2), pick(d, modes...)
@@ -97,7 +108,7 @@ func newPlan(seed uint64) *plan {
 		p.skew = append(p.skew, pick(d, -40*time.Millisecond, 0, 40*time.Millisecond))
 	}
 	for range d.IntN(3) {
-		p.sidecars = append(p.sidecars, pick(d, modes...))
+		p.sidecars = append(p.sidecars, sidecar{pick(d, modes...), false})
 	}
 	for range d.IntN(3) {
 		p.goClients = append(p.goClients, goClient{pick(d, client.Error, client.Open, client.Closed, client.Local), d.oneIn(2)})
@@ -110,13 +121,19 @@ func newPlan(seed uint64) *plan {
 	p.policies = append(p.policies, policy{hot, "token-bucket", 100 + d.Int64N(100), pick(d, append(modes, "")...)})
 
 	s := &scheduler{plan: p, dice: d, once: map[string]bool{}}
-	choices := actions
+	choices, editChoices := actions, edits
 	if p.calm = seed%6 == 0; p.calm {
-		choices = harmless
+		choices, editChoices = harmless, harmlessEdits
 	}
 	for range d.IntN(9) {
 		s.at = d.between(200*time.Millisecond, duration-time.Second)
 		for !pick(d, choices...)(s) {
+		}
+	}
+	p.watch = d.oneIn(3)
+	for range d.IntN(maxEdits + 1) {
+		s.at, p.edited = d.between(200*time.Millisecond, duration-4*time.Second), true // most take seconds
+		for !pick(d, editChoices...)(s) {
 		}
 	}
 	slices.SortStableFunc(p.schedule, func(a, b step) int { return cmp.Compare(a.at, b.at) })
@@ -125,10 +142,24 @@ func newPlan(seed uint64) *plan {
 
 func (p *plan) sharded() bool { return len(p.shards) > 1 }
 
+// size returns the number of nodes of a shard.
+func (p *plan) size(shard int) int {
+	if len(p.shards) == 0 {
+		return 1
+	}
+	return p.shards[shard]
+}
+
+func (p *plan) hasStep(beginning string) bool {
+	return slices.ContainsFunc(p.schedule, func(s step) bool { return strings.HasPrefix(s.what, beginning) })
+}
+
+func (p *plan) stepsClocks() bool { return p.hasStep("step the clock") }
+
 func (p *plan) String() string {
 	var b strings.Builder
-	fmt.Fprintf(&b, "seed %d: nodes of each shard %v, skew %v, Raft log %s, TLS %t, rebalanced %t, --fail %s, calm %t\n", p.seed, p.shards, p.skew, p.raftLog, p.tls, p.rebalance, p.fail, p.calm)
-	fmt.Fprintf(&b, "sidecars %v, Go clients {mode borrow} %v\npolicies %v\n", p.sidecars, p.goClients, p.policies)
+	fmt.Fprintf(&b, "seed %d: nodes of each shard %v, skew %v, Raft log %s, TLS %t, rebalanced %t, --fail %s, --watch %t, calm %t\n", p.seed, p.shards, p.skew, p.raftLog, p.tls, p.rebalance, p.fail, p.watch, p.calm)
+	fmt.Fprintf(&b, "sidecars {mode follows} %v, Go clients {mode borrow} %v\npolicies %v\n", p.sidecars, p.goClients, p.policies)
 	for _, s := range p.schedule {
 		fmt.Fprintf(&b, "%8v %s\n", s.at, s.what)
 	}

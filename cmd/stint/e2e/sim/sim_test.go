@@ -87,7 +87,10 @@ func run(c *harness.Cluster, p *plan) *history {
 	s.follow(p.schedule)
 	stop()
 	s.repair()
+	s.settleFiles()
 	if s.awaitService() {
+		s.editLast()
+		s.readRevisions()
 		s.readAll()
 		s.checkAbsoluteTimes()
 		s.compareStates()

@@ -7,7 +7,6 @@ import (
 	"os"
 	"path/filepath"
 	"slices"
-	"strings"
 	"sync"
 	"sync/atomic"
 	"time"
@@ -23,17 +22,18 @@ type system struct {
 	plan     *plan
 	shards   []harness.Group // a single node is the only one of the first
 	sidecars harness.Group
-	dir      string // of the files, which all nodes share
+	dir      string                  // of the files
+	disks    map[*harness.Node]*disk // of the nodes that have files
 
 	history   *history
 	monitor   *monitor
 	callers   []*caller
 	operators sync.WaitGroup // goroutines that send an operator's commands
+	adding    sync.WaitGroup // the goroutine that adds a shard, which a move waits for
 
 	lullUntil atomic.Int64 // the callers send nothing before this time of the history
 	disturbed atomic.Bool  // a fault has held or delayed traffic to a caller or a sidecar
 
-	raised  int64 // what has been added to the limits of the file
 	removed harness.Group
 	moving  []string // the command that has begun to move slots, or nil
 }
@@ -41,7 +41,7 @@ type system struct {
 func prefix(shard int) string { return string(rune('a' + shard)) }
 
 func deploy(c *harness.Cluster, p *plan) *system {
-	s := &system{Cluster: c, plan: p, dir: testnet.TempDir(c.T)}
+	s := &system{Cluster: c, plan: p, dir: testnet.TempDir(c.T), disks: map[*harness.Node]*disk{}}
 	for i, size := range p.shards {
 		s.shards = append(s.shards, c.AddGroup(prefix(i), size))
 	}
@@ -52,11 +52,11 @@ func deploy(c *harness.Cluster, p *plan) *system {
 		n := s.shards[0][0]
 		n.Config.Raft, n.Config.Durability = embedded.Raft{}, embedded.DurabilityStrict
 	}
-	s.writeFiles()
 	for i, g := range s.shards {
 		for _, n := range g {
 			s.serve(n, p.fail)
-			n.Config.PoliciesFile, n.Config.ClusterAddr = filepath.Join(s.dir, "policies.yaml"), c.Addr()
+			s.giveFiles(n)
+			n.Config.ClusterAddr = c.Addr()
 			if n.Config.Raft.Addr != "" {
 				n.Config.Raft.Log, n.Config.Raft.AwaitShard = p.raftLog, i > 0
 				n.Clock.Step(p.skew[i])
@@ -67,9 +67,11 @@ func deploy(c *harness.Cluster, p *plan) *system {
 		s.secureRaft()
 	}
 	s.members().Start()
-	for i, mode := range p.sidecars {
+	for i, sidecar := range p.sidecars {
 		n := c.AddSidecar(fmt.Sprint("sidecar", i+1), s.shards[0])
-		s.serve(n, mode)
+		if s.serve(n, sidecar.fail); !sidecar.follows {
+			s.giveFiles(n)
+		}
 		n.Config.Upstream.Sidecars = 2
 		s.sidecars = append(s.sidecars, n)
 	}
@@ -78,17 +80,23 @@ func deploy(c *harness.Cluster, p *plan) *system {
 			g.AwaitServing()
 		}
 	}
-	for _, g := range s.shards[1:] {
+	joined := s.shards
+	if p.addsShard {
+		joined = joined[:len(joined)-1]
+	}
+	for _, g := range joined[1:] {
 		s.shards[0].AddShard(g)
 	}
 	if p.sharded() && p.rebalance {
 		c.Eventually("the slots are spread", func() bool { return done(s.shards[0][0].Do("SHARDS", "REBALANCE", "TOKEN", "sim")) })
 	}
 	s.sidecars.Start()
-	for _, n := range c.Nodes {
+	for _, n := range append(slices.Concat(joined...), s.sidecars...) {
 		c.Eventually(n.Name+" is healthy", func() bool { return len(problems(n)) == 0 })
 	}
+	c.Eventually("the first files are adopted", func() bool { all, _ := s.voters()[0].Server().Revisions(c.T.Context()); return len(all) > 0 })
 	s.history = newHistory(p)
+	s.history.voters = s.voters()
 	s.monitor = &monitor{system: s, seen: map[sighting]time.Time{}}
 	return s
 }
@@ -97,7 +105,6 @@ func deploy(c *harness.Cluster, p *plan) *system {
 func (s *system) serve(n *harness.Node, fail string) {
 	c := &n.Config
 	c.HTTPAddr, c.GRPCAddr, c.AdminAddr = s.Addr(), s.Addr(), s.Addr()
-	c.RulesFile, c.EnvoyRulesPath = filepath.Join(s.dir, "rules.yaml"), filepath.Join(s.dir, "envoy.yaml")
 	c.HTTPHeaders, c.Fail = []string{"x-ratelimit"}, embedded.FailMode(fail)
 }
 
@@ -121,26 +128,6 @@ func (s *system) machines() []string {
 	return names
 }
 
-func (s *system) writeFiles() {
-	var policies, rules, envoy strings.Builder
-	for _, p := range s.plan.policies {
-		if p.keepsCount() {
-			p.limit += s.raised
-		}
-		fmt.Fprintf(&policies, "  %s:\n    %s: "+algorithms[p.algorithm]+"\n", p.name, p.algorithm, p.limit)
-		if p.fail != "" {
-			fmt.Fprintf(&policies, "    fail: %s\n", p.fail)
-		}
-		if p.algorithm != "concurrency" {
-			fmt.Fprintf(&rules, "- {name: %s, match: {host: %[1]s}, key: 'header:X-User', cost: 'header:X-Cost', policy: %[1]s}\n", p.name)
-			fmt.Fprintf(&envoy, "- {key: %s, policy: %[1]s}\n", p.name)
-		}
-	}
-	s.write("policies.yaml", "policies:\n"+policies.String())
-	s.write("rules.yaml", "rules:\n"+rules.String())
-	s.write("envoy.yaml", "domain: "+domain+"\ndescriptors:\n"+envoy.String())
-}
-
 func (s *system) write(name, content string) (path string) {
 	path = filepath.Join(s.dir, name)
 	if err := os.WriteFile(path, []byte(content), 0o600); err != nil {
@@ -162,7 +149,7 @@ func (s *system) follow(schedule []step) {
 // repair ends all faults, and lets the operators finish.
 func (s *system) repair() {
 	s.Heal()
-	harness.Group(s.Nodes).Start()
+	s.start(s.Nodes...)
 	s.operators.Wait()
 	for _, n := range s.removed {
 		s.readmit(n)

@@ -41,7 +41,7 @@ func (k key) name() string {
 	case byHeader:
 		return fmt.Sprint("header:X-User=", k.number)
 	case byDescriptor:
-		return fmt.Sprintf("%s,%s=%d", domain, k.policy.name, k.number)
+		return fmt.Sprintf("%s,%s=%d", domain, k.rule(), k.number)
 	}
 	return fmt.Sprintf("10.%d.%d.7", k.number/256, k.number%256)
 }
@@ -55,6 +55,9 @@ const generation = 3 * time.Second
 // keyAt returns a key of a policy that is in use at a time.
 func (p *plan) keyAt(d dice, of policy, at time.Duration) key {
 	number := int(at / generation)
+	if of == site { // only rules lead to it
+		return key{of, pick(d, byHeader, byDescriptor), number}
+	}
 	if of.name == hot { // one at a time, or it would not be hot
 		return key{of, family((p.seed + uint64(number)) % uint64(families)), number}
 	}
@@ -102,11 +105,14 @@ func (s *system) startTraffic() (stop func()) {
 func (c *caller) randomRequest(d dice) *request {
 	p, now := c.system.plan, c.system.history.now()
 	for {
-		of := pick(d, slices.Concat(p.policies, []policy{throttle, incr})...)
+		of := pick(d, slices.Concat(p.policies, []policy{throttle, incr, site})...)
 		if c.hot && !d.oneIn(3) {
 			of = p.policies[len(p.policies)-1]
 		}
 		r := &request{via: pick(d, c.frontEnds()...), node: pick(d, c.nodes...), cost: 1 + d.Int64N(3), keys: []key{p.keyAt(d, of, now)}}
+		if of == site && c.goClient == nil {
+			r.via = viaRule[r.keys[0].family]
+		}
 		if r.via.several {
 			r.keys = append(r.keys, p.keyAt(d, pick(d, p.policies...), now))
 		}
@@ -221,7 +227,7 @@ func (s *system) awaitService() (resumed bool) {
 func (s *system) unhealthy(n *harness.Node) string {
 	for _, p := range problems(n) {
 		gone := p.Name == "shard_removed" && slices.Contains(s.moving, "REMOVE")
-		stepped := p.Name == "clock" && slices.ContainsFunc(s.plan.schedule, func(s step) bool { return strings.HasPrefix(s.what, "step the clock") })
+		stepped := p.Name == "clock" && s.plan.stepsClocks()
 		if !gone && !stepped {
 			return fmt.Sprintf("%s reports: %v", n.Name, p)
 		}
