@@ -5,14 +5,15 @@ package cluster
 type seeded string
 
 const (
-	noBug           seeded = ""
-	bugNoFence      seeded = "nofence"      // entries count in any term
-	bugVerifyLeader seeded = "verifyleader" // leadership is confirmed by Raft's VerifyLeader alone
-	bugEarlyDrop    seeded = "earlydrop"    // the overlay is dropped before its entry is applied
-	bugEarlyReply   seeded = "earlyreply"   // replies go out before the entry is committed
-	bugNoSync       seeded = "nosync"       // the log is not synced
-	bugNoSeal       seeded = "noseal"       // the source keeps deciding on slots that it copies
-	bugNoClockWait  seeded = "noclockwait"  // the target decides on slots before its clock has reached the source's
+	noBug             seeded = ""
+	bugNoFence        seeded = "nofence"        // entries count in any term
+	bugVerifyLeader   seeded = "verifyleader"   // leadership is confirmed by Raft's VerifyLeader alone
+	bugEarlyDrop      seeded = "earlydrop"      // the overlay is dropped before its entry is applied
+	bugEarlyReply     seeded = "earlyreply"     // replies go out before the entry is committed
+	bugNoSync         seeded = "nosync"         // the log is not synced
+	bugNoSeal         seeded = "noseal"         // the source keeps deciding on slots that it copies
+	bugNoClockWait    seeded = "noclockwait"    // the target decides on slots before its clock has reached the source's
+	bugNoRevisionWait seeded = "norevisionwait" // a shard decides without a policy that the sender's revision has
 )
 
 // SeededNoSync reports whether the log is deliberately not synced.

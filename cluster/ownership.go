@@ -39,7 +39,7 @@ func (g *Group) admit(s *state.Shard, t *ticket, slots *[]uint16) (why store.Rea
 			why = whyUnverified
 		case catalog && !s.First():
 			why = whyNoCatalog
-		case max(t.revision, g.cfg.Peers.matchedUnder(&b.Requests[i])) > revision && g.cfg.Peers.lacksPolicy(&b.Requests[i]):
+		case max(t.revision, g.cfg.Peers.matchedUnder(&b.Requests[i])) > revision && g.cfg.Peers.lacksPolicy(&b.Requests[i]) && g.bug != bugNoRevisionWait:
 			why = whyBehind
 		}
 		for _, n := range *slots {

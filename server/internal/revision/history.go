@@ -98,6 +98,7 @@ func (s *State) Commit(set *policy.Set, d *Draft) error {
 		}
 	}
 	storeHistory(set, append(all, next), packed)
+	seedDeletion(set, next.Number)
 	s.Current = next
 	s.Save(set)
 	return nil

@@ -22,12 +22,16 @@ func TestSeededBugsAreFound(t *testing.T) {
 		{"verifyleader", "the callers pause", []invariant{lost}},
 		{"noseal", "[SHARDS", []invariant{lost, exceeded}},
 		{"noclockwait", "[SHARDS", []invariant{backwards}},
+		{"restartedits", "kill the stale", []invariant{unedited}},
+		{"noretire", "block site", []invariant{unblocked}},
+		{"noretire", "apply", []invariant{orphaned}},
+		{"norevisionwait", "hold the catalog", []invariant{orphaned}},
 	} {
 		t.Run(b.bug, func(t *testing.T) {
 			t.Setenv("STINT_TEST_BUG", b.bug)
 			for seed, tried := uint64(1), 0; tried < 60; seed++ {
 				p := newPlan(seed)
-				if !slices.ContainsFunc(p.schedule, func(s step) bool { return strings.HasPrefix(s.what, b.step) }) {
+				if !p.hasStep(b.step) {
 					continue
 				}
 				tried++

@@ -7,13 +7,13 @@ import (
 	"slices"
 	"time"
 
-	"github.com/stint-dev/stint/cmd/stint/e2e/internal/harness"
+	"github.com/stint-dev/stint/cmd/stint/e2e/testnet"
 )
 
 // edits are the actions on the configuration. A seed has up to maxEdits beside its other actions.
 var edits = []func(*scheduler) bool{
 	rollOut, rollOut, rollOut, stallRollout, revertRollout, revertRollout, restartStale, restartOutdated, wipeOutdated,
-	editPolicies, breakFile, breakFile, apply, apply, rollback, dropAndRestore,
+	editPolicies, breakFile, breakFile, apply, apply, rollback, dropAndRestore, outrunCatalog, outrunCatalog, outrunCatalog,
 }
 
 // harmlessEdits are those that restart no node in a calm seed, and always change the three files together.
@@ -202,6 +202,22 @@ func rollback(s *scheduler) bool {
 	return true
 }
 
+// outrunCatalog applies an edition while the leader of the first shard is slow to reach the others, unlike its followers.
+func outrunCatalog(s *scheduler) bool {
+	if !s.sharded() || !s.rebalance {
+		return false
+	}
+	t, e := &target{leader: true}, s.nextEdition()
+	f := pick(s.dice, testnet.Fault{Hold: true}, testnet.Fault{Delay: s.between(20*time.Millisecond, 300*time.Millisecond)})
+	set := func(f testnet.Fault) func(*system) {
+		return func(s *system) { s.setFaults(t.in(s), s.members().Without(s.voters()...).Names(), f) }
+	}
+	s.then(0, set(f), "hold the catalog of %v back: %+v", t, f)
+	s.then(10*time.Millisecond, func(s *system) { s.change(t.in(s), &e) }, "apply %v there", e)
+	s.then(s.outage(), set(testnet.Fault{}), "let it pass (%v)", t)
+	return true
+}
+
 // dropAndRestore blocks a key of the site and overrides another, drops their policy, and brings it back.
 func dropAndRestore(s *scheduler) bool {
 	blocked, via := s.keyAt(s.dice, site, s.at+time.Second), s.member()
@@ -221,6 +237,3 @@ func dropAndRestore(s *scheduler) bool {
 	s.at += s.between(0, time.Second)
 	return rollback(s)
 }
-
-// voters returns the nodes whose files count.
-func (s *system) voters() harness.Group { return s.shards[0] }

@@ -108,7 +108,7 @@ func newPlan(seed uint64) *plan {
 		p.skew = append(p.skew, pick(d, -40*time.Millisecond, 0, 40*time.Millisecond))
 	}
 	for range d.IntN(3) {
-		p.sidecars = append(p.sidecars, sidecar{pick(d, modes...), false})
+		p.sidecars = append(p.sidecars, sidecar{pick(d, modes...), d.oneIn(2)})
 	}
 	for range d.IntN(3) {
 		p.goClients = append(p.goClients, goClient{pick(d, client.Error, client.Open, client.Closed, client.Local), d.oneIn(2)})

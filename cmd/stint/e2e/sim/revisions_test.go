@@ -115,7 +115,7 @@ func (s *system) revisions() ([]revision, error) {
 var (
 	comment = regexp.MustCompile(`^#.*\n`)
 	// A node logs each cause at its first occurrence, whatever its failure mode makes of the request.
-	unknownInLog = regexp.MustCompile(`cause=unknown_policy.*?\bv(\d+)\b.*`)
+	unknownInLog = regexp.MustCompile(`(cause|check_error)=unknown_policy.*?\bv(\d+)\b.*`)
 )
 
 // readRevisions completes the history.
@@ -126,12 +126,12 @@ func (s *system) readRevisions() {
 		return
 	}
 	for _, n := range s.Nodes {
-		if log := n.Log(); strings.Contains(log, "cause=unknown_policy") {
+		if log := n.Log(); strings.Contains(log, "=unknown_policy") {
 			for _, match := range unknownInLog.FindAllStringSubmatch(log, -1) {
-				if isSidecar(n) && s.disks[n] != nil && !strings.Contains(match[0], "error=") {
+				if isSidecar(n) && s.disks[n] != nil && match[1] == "cause" {
 					continue // a warning that its own rules are outdated, for which no request has failed
 				}
-				number, _ := strconv.Atoi(match[1])
+				number, _ := strconv.Atoi(match[2])
 				s.history.unknown[number] = fmt.Sprintf("%s logs %s", n.Name, match[0])
 			}
 		}

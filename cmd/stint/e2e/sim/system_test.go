@@ -111,6 +111,9 @@ func (s *system) serve(n *harness.Node, fail string) {
 // members returns the nodes that have state.
 func (s *system) members() harness.Group { return slices.Concat(s.shards...) }
 
+// voters returns the nodes whose files count.
+func (s *system) voters() harness.Group { return s.shards[0] }
+
 // SetFault is that of the cluster, and notes if responses can be late.
 func (s *system) SetFault(from, to string, f testnet.Fault) {
 	if (f.Hold || f.Delay > 0) && !slices.Contains(s.members().Names(), to) {

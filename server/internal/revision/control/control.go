@@ -92,6 +92,7 @@ const (
 func (c *Controller) Run(ctx context.Context) {
 	var delivering sync.WaitGroup
 	defer delivering.Wait()
+	c.seedRestart(ctx)
 	_, single := c.o.Cluster.(alone)
 	for {
 		changed := c.o.Keyspace.PoliciesChanged()

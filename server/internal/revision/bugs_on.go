@@ -1,0 +1,16 @@
+//go:build stintbugs
+
+package revision
+
+import (
+	"os"
+
+	"github.com/stint-dev/stint/engine/policy"
+)
+
+// seedDeletion deletes the policies that a revision has retired, if the environment asks for that deliberate fault.
+func seedDeletion(set *policy.Set, revision uint64) {
+	if os.Getenv("STINT_TEST_BUG") == "noretire" {
+		set.ForgetRetired(revision + 1)
+	}
+}
