@@ -57,7 +57,23 @@ groups:
         labels: {severity: ticket}
         annotations:
           summary: "The policies file of {{ $labels.instance }} is not in force"
-          description: "It failed to reload, or differs from the file of another node, so that a failover can change policies. Fix the error that the log names, or give all nodes the same file. Without --watch, then send SIGHUP."
+          description: "It failed to reload, or has differed from the one last adopted for 5 minutes. stint status says which. Correct the file and reload it, or use stint apply."
+
+      - alert: StintConfigurationDrift
+        expr: max by (job, cause) (stint_drift_problems) > 0
+        for: 1m
+        labels: {severity: ticket}
+        annotations:
+          summary: "Nodes of {{ $labels.job }} have files or users that are not in force: {{ $labels.cause }}"
+          description: "stint status names the nodes, also those that are down, and the fix."
+
+      - alert: StintRuleWithoutPolicy
+        expr: stint_rules_without_policy > 0
+        for: 1m
+        labels: {severity: page}
+        annotations:
+          summary: "Rules on {{ $labels.instance }} lack their policy"
+          description: "They limit nothing, unless a dropped policy's last definition still decides. stint status names them. Add the policy by a file, stint apply or POLICY SET."
 
       - alert: StintRulesFailing
         expr: stint_rules_failing == 1

@@ -15,6 +15,8 @@ import (
 	"github.com/stint-dev/stint/engine/store"
 	"github.com/stint-dev/stint/server/command"
 	"github.com/stint-dev/stint/server/internal/acl"
+	"github.com/stint-dev/stint/server/internal/revision"
+	"github.com/stint-dev/stint/server/internal/revision/drift"
 	"github.com/stint-dev/stint/server/introspect"
 	"github.com/stint-dev/stint/server/page"
 	"github.com/stint-dev/stint/server/transport"
@@ -77,6 +79,10 @@ func full() *introspect.Server {
 				Allowed: 311, Refused: 312, Reduced: 313, Banned: 314, Shadowed: 315, Units: 316, Near: 317, Bans: 318,
 				Borrows: 321, Lost: 322, Local: 323, Lent: 324, Spent: 325, Returned: 326,
 			}}}
+		},
+		Drift: func() *drift.Status {
+			findings := []drift.Finding{{Cause: drift.Invalid, Problem: true}, {Cause: drift.Invalid, Problem: true}, {Cause: drift.Differs}, {Cause: drift.NoPolicy, Problem: true}}
+			return &drift.Status{Revision: revision.Revision{Number: 701}, RulesWithoutPolicy: 702, Findings: findings}
 		},
 		PolicyFile:  func() (time.Time, bool) { return time.Unix(1600000000, 0), true },
 		RuleMatches: map[string]func(func(string, string, int64)){"rules": func(each func(string, string, int64)) { each("login", "/login", 17) }},

@@ -19,6 +19,7 @@ import (
 	"github.com/stint-dev/stint/engine/store"
 	"github.com/stint-dev/stint/server/ask"
 	"github.com/stint-dev/stint/server/command"
+	"github.com/stint-dev/stint/server/internal/revision/drift"
 	"github.com/stint-dev/stint/server/introspect"
 	"github.com/stint-dev/stint/server/local"
 )
@@ -161,6 +162,10 @@ func TestEveryFigureIsShown(t *testing.T) {
 	for cause := range empty().Asker.Wiring.All() { // an alert needs the series before the first error
 		want[`stint_gateway_errors_total{cause="`+cause+`"}`] = 0
 	}
+	for _, cause := range drift.OfNodes {
+		want[`stint_drift_problems{cause="`+string(cause)+`"}`] = 0
+	}
+	want[`stint_drift_problems{cause="invalid"}`], want["stint_revision"], want["stint_rules_without_policy"] = 2, 701, 702
 	for name, v := range want {
 		if g, ok := got[name]; !ok || g != v {
 			t.Errorf("%s is %v (there: %t), want %v", name, g, ok, v)

@@ -72,6 +72,7 @@ func (m metrics) policies(s *introspect.Server) {
 	failing = failing || s.PolicyMismatch != nil && s.PolicyMismatch()
 	m.gauge("policies_read_timestamp_seconds", "Unix time when the policies file was last read without a mistake. 0: there is no file.", read)
 	m.gauge("policies_failing", "1 if the policies file has failed to reload, or has differed from the one in force for 5 minutes.", failing)
+	m.revision(s)
 	for option, state := range s.RuleFiles {
 		read, failing := state()
 		m.gauge("rules_reload_success_timestamp_seconds", "Unix time when the file of an option was last loaded: rules, users, secrets or certificates.", read, "option", option)

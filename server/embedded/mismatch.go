@@ -3,20 +3,56 @@ package embedded
 import (
 	"sync/atomic"
 	"time"
+
+	"github.com/stint-dev/stint/server/internal/revision"
+	"github.com/stint-dev/stint/server/internal/revision/control"
+	"github.com/stint-dev/stint/server/internal/revision/drift"
 )
 
-// mismatchGrace is how long a node's policies file may differ from the one in force. Kubelets update the same volume
-// up to two minutes apart.
-const mismatchGrace = 5 * time.Minute
-
-// mismatch tracks whether this node's policies file differs from the one in force.
+// mismatch tracks how this node's files differ from the configuration in force.
 type mismatch struct {
-	since    time.Time // zero: it does not. Only the watch goroutine uses it
-	reported atomic.Bool
+	monitor drift.Monitor
+	logged  map[string]bool // the options whose difference the log has reported. Only the watch goroutine uses it
+
+	// While no revision has policies, the policies file is compared with the one that a leader has applied.
+	since   time.Time // zero: it does not differ. Only the watch goroutine uses it
+	overdue atomic.Bool
 }
 
-func (s *Server) policiesDiffer() bool {
-	if s.cfg.sidecar() { // it has the upstream's policies, and no file
+// drift is the one source of INFO, the metrics and the log for the revision and what differs from it.
+func (s *Server) drift() *drift.Status {
+	o := control.Observation{State: s.view.State()}
+	if s.revisions != nil {
+		o = s.revisions.Observe()
+	}
+	inUse := drift.Rules{Requests: s.catalog.InUse(revision.Rules), Envoy: s.catalog.InUse(revision.EnvoyRules)}
+	if (inUse.Requests != nil || inUse.Envoy != nil) && s.knowsPolicies() {
+		tx := s.ks.Begin(0)
+		inUse.Policies = tx.PolicySet()
+		tx.End()
+	}
+	status := s.mismatch.monitor.Check(o, inUse)
+	if !o.State.Manages(revision.Policies) {
+		status.PoliciesMismatch = s.mismatch.overdue.Load() && s.differsFromLeader()
+	}
+	return status
+}
+
+// knowsPolicies is false on a node that may not have heard of them yet.
+func (s *Server) knowsPolicies() bool {
+	if s.view.State().Manages(revision.Policies) {
+		return true
+	}
+	ready, _ := s.ready()
+	return ready
+}
+
+// policiesMismatch is for INFO and the metrics. It turns false as soon as the files agree.
+func (s *Server) policiesMismatch() bool { return s.drift().PoliciesMismatch }
+
+// differsFromLeader reports whether no revision has policies, and those in force are not from this node's file.
+func (s *Server) differsFromLeader() bool {
+	if s.cfg.sidecar() || s.view.State().Manages(revision.Policies) { // a sidecar has the upstream's policies, and no file
 		return false
 	}
 	tx := s.ks.Begin(0)
@@ -24,23 +60,43 @@ func (s *Server) policiesDiffer() bool {
 	return s.policies.Differs(tx)
 }
 
-// policiesMismatch is for INFO and the metrics. It turns false as soon as the files agree.
-func (s *Server) policiesMismatch() bool { return s.mismatch.reported.Load() && s.policiesDiffer() }
-
-// warnMismatch reports a difference that has outlasted mismatchGrace, and its end.
+// warnMismatch logs a difference of this node that has outlasted drift.Grace, and its end.
 func (s *Server) warnMismatch() {
 	m := &s.mismatch
-	ready, _ := s.ready()
-	switch {
-	case !s.policiesDiffer():
-		if m.since = (time.Time{}); m.reported.Swap(false) {
-			s.log.Info("the policies file of this node matches the one in force again", "file", s.cfg.PoliciesFile)
-		}
+	switch ready, _ := s.ready(); {
+	case !s.differsFromLeader():
+		m.since = time.Time{}
+		m.overdue.Store(false)
 	case !ready: // its copy of the policies may be behind
 	case m.since.IsZero():
 		m.since = time.Now()
-	case time.Since(m.since) >= mismatchGrace && !m.reported.Swap(true):
-		s.log.Warn("the policies file of this node differs from the one in force, so a failover can change or delete policies; give all nodes the same file, and send SIGHUP to all",
-			"file", s.cfg.PoliciesFile, "since", m.since.UTC().Format(time.RFC3339))
+	case time.Since(m.since) >= drift.Grace:
+		m.overdue.Store(true)
 	}
+
+	differing := map[string]bool{}
+	warn := func(option string, since time.Time, text string) {
+		if !m.logged[option] && !differing[option] {
+			s.log.Warn("a file of this node differs from the one in force", "option", option, "since", since.UTC().Format(time.RFC3339), "problem", text)
+		}
+		differing[option] = true
+	}
+	for _, f := range s.drift().Findings {
+		switch {
+		case !f.Self || f.Option == "":
+		case f.Problem && !f.Since.IsZero():
+			warn(f.Option, f.Since, f.Title+": "+f.Text)
+		case m.logged[f.Option] && (f.Cause == drift.Invalid || !f.Since.IsZero()): // it has changed, but not for the better
+			differing[f.Option] = true
+		}
+	}
+	if m.overdue.Load() {
+		warn(string(revision.Policies), m.since, "no revision has the policies yet, as during an upgrade, so a failover can change them: give all nodes the same file, and reload it")
+	}
+	for option := range m.logged {
+		if !differing[option] {
+			s.log.Info("a file of this node matches the one in force again", "option", option)
+		}
+	}
+	m.logged = differing
 }

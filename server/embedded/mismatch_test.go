@@ -1,6 +1,8 @@
 package embedded
 
 import (
+	"fmt"
+	"slices"
 	"strings"
 	"testing"
 	"time"
@@ -36,20 +38,98 @@ func (w *watching) wantMismatch(want bool, warnings int) {
 	}
 }
 
-func TestALastingMismatchOfPoliciesFilesIsReported(t *testing.T) {
-	testnet.Bubble(t, func(t *testing.T, _ *testnet.Network) {
-		w := startWatching(t, false)
-		reload := func(burst int) {
-			w.edit(w.cfg.PoliciesFile, policiesWith(burst))
-			if err := w.s.Reload(t.Context()); err != nil {
-				t.Fatal(err)
-			}
+// wantDrift compares the findings of INFO. Each is its cause, "!" if it is a problem, and its nodes.
+func (w *watching) wantDrift(want ...string) {
+	w.Helper()
+	var got []string
+	for _, d := range infoOf(w.s).Drift() {
+		if d.IsProblem {
+			d.Cause += "!"
 		}
+		got = append(got, strings.Join(append([]string{d.Cause}, d.Nodes...), " "))
+	}
+	if !slices.Equal(got, want) {
+		w.Fatalf("the drift is %q, want %q\n%s", got, want, &w.log)
+	}
+}
+
+// startTrio starts a cluster, and returns when all nodes have reported the same policies file.
+func startTrio(t *testing.T, sim *testnet.Network, automatic bool) (all [3]*watching) {
+	for i, cfg := range threeNodes(t, sim) {
+		w := &watching{T: t, cfg: cfg}
+		w.cfg.Watch, w.cfg.Logger, w.cfg.Raft.ElectionTimeout = automatic, w.log.logger(), 3*time.Second // fewer heartbeats to simulate
+		w.cfg.PoliciesFile, w.cfg.PasswordFile = file(t, "p.yaml", policiesWith(5)), file(t, "pw", "old\n")
+		w.restart(sim)
+		all[i] = w
+	}
+	testnet.Eventually(t, "all have reported", func() bool { return len(all[0].s.view.State().Reports) == len(all) })
+	all[0].pass(time.Second)
+	return all
+}
+
+func (w *watching) restart(sim *testnet.Network) {
+	w.cfg.Network = sim.Host(w.cfg.Raft.NodeID)
+	w.s = start(w.T, w.cfg)
+}
+
+func (w *watching) stop() {
+	w.Helper()
+	if err := w.s.Shutdown(w.Context()); err != nil {
+		w.Fatal(err)
+	}
+}
+
+func TestALastingMismatchOfPoliciesFilesIsReported(t *testing.T) {
+	testnet.Bubble(t, func(t *testing.T, sim *testnet.Network) {
+		all := startTrio(t, sim, false)
+		w := all[0]
+		reload := func(burst int, nodes ...*watching) {
+			for _, n := range nodes {
+				n.edit(n.cfg.PoliciesFile, policiesWith(burst))
+				if err := n.s.Reload(t.Context()); err != nil {
+					t.Fatal(err)
+				}
+			}
+			w.pass(time.Second)
+		}
+		reload(6, all[1:]...)
+		w.wantDrift("differs n0")
+		w.pass(3 * time.Minute)
+		reload(6, w)
+		w.wantDrift()
+		reload(7, all[1:]...)
+		w.pass(4*time.Minute + 50*time.Second) // separate delays do not add up
+		w.wantMismatch(false, 0)
+		w.pass(time.Minute)
+		w.wantMismatch(true, 1)
+		if all[1].wantDrift("differs! n0"); infoOf(all[1].s)["policies_mismatch"] != "0" {
+			t.Error("a node with the right file has a mismatch")
+		}
+		reload(7, w)
+		w.wantMismatch(false, 1)
+		if w.pass(lookAtPolicies); strings.Count(w.log.String(), "matches the one in force again") != 1 {
+			t.Errorf("the log:\n%s", &w.log)
+		}
+	})
+}
+
+// Here no revision has the policies, as in a cluster with nodes of an earlier release.
+func TestANodeWithoutThePoliciesFileIsReported(t *testing.T) {
+	testnet.Bubble(t, func(t *testing.T, _ *testnet.Network) {
+		w := &watching{T: t}
+		w.s = start(t, Config{Logger: w.log.logger()})
+		agree := func() {
+			tx := w.s.ks.Begin(0)
+			defer tx.End()
+			tx.ReleasePolicies()
+		}
+		w.pass(6 * time.Minute)
+		w.wantMismatch(false, 0)
 		for burst := 6; burst < 8; burst++ { // separate delays do not add up
 			w.replicate(policiesWith(burst))
 			w.pass(4 * time.Minute)
 			w.wantMismatch(false, 0)
-			reload(burst)
+			agree()
 			w.pass(lookAtPolicies)
 		}
 		for burst := 8; burst < 10; burst++ { // further edits elsewhere do not restart the wait
@@ -59,7 +139,7 @@ func TestALastingMismatchOfPoliciesFilesIsReported(t *testing.T) {
 		w.wantMismatch(true, 1)
 		w.pass(time.Hour)
 		w.wantMismatch(true, 1)
-		reload(9)
+		agree()
 		w.wantMismatch(false, 1)
 		if w.pass(lookAtPolicies); strings.Count(w.log.String(), "matches the one in force again") != 1 {
 			t.Errorf("the log:\n%s", &w.log)
@@ -70,14 +150,34 @@ func TestALastingMismatchOfPoliciesFilesIsReported(t *testing.T) {
 	})
 }
 
-func TestANodeWithoutThePoliciesFileIsReported(t *testing.T) {
+func TestARuleWithoutItsPolicyIsAProblemAtOnce(t *testing.T) {
 	testnet.Bubble(t, func(t *testing.T, _ *testnet.Network) {
-		w := &watching{T: t}
-		w.s = start(t, Config{Logger: w.log.logger()})
-		w.pass(6 * time.Minute)
-		w.wantMismatch(false, 0)
-		w.replicate(policiesWith(5))
-		w.pass(6 * time.Minute)
-		w.wantMismatch(true, 1)
+		w := startWatching(t, false)
+		want := func(rules, text string) {
+			t.Helper()
+			info, metrics := infoOf(w.s), get(w.s.AdminHandler(), "/metrics").Body.String()
+			problems := fmt.Sprint(health.Judge(info))
+			if info["rules_without_policy"] != rules || !strings.Contains(metrics, "\nstint_rules_without_policy "+rules+"\n") || !strings.Contains(problems, text) {
+				t.Fatalf("%s rules lack their policy, want %s and %q in %s", info["rules_without_policy"], rules, text, problems)
+			}
+		}
+		reload := func(path, text string) {
+			if w.edit(path, text); w.s.Reload(t.Context()) != nil {
+				t.Fatal(w.log.String())
+			}
+		}
+		r := redisOf(t, w.s)
+		do(t, r, "AUTH", "old")
+		reload(w.cfg.RulesFile, "rules:\n- {match: {path: /a}, policy: api}\n- policy: later\n")
+		want("1", `A rule names a policy that does not exist: the one at `+w.cfg.RulesFile+`:3 (policy "later")`)
+		do(t, r, "POLICY", "SET", "later", "concurrency", "5", "1m")
+		want("1", "limits concurrency")
+		do(t, r, "POLICY", "SET", "later", "5", "1/s")
+		want("0", "[]")
+		reload(w.cfg.PoliciesFile, strings.Replace(policiesWith(5), "api", "other", 1))
+		want("1", "last definition")
+		do(t, r, "POLICY", "DEL", "later")
+		want("2", "does not exist")
+		w.wantDrift("no_policy!", "retired_policy!")
 	})
 }

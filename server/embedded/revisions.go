@@ -88,7 +88,8 @@ func (s *Server) openRevisions() {
 	if s.cfg.sidecar() {
 		return
 	}
-	o := control.Options{Keyspace: s.ks, View: s.view, Rules: s.catalog, Users: func() string { return "" }, Now: time.Now, Log: s.log}
+	users := func() string { return s.secrets.users.Current().Digest() }
+	o := control.Options{Keyspace: s.ks, View: s.view, Rules: s.catalog, Users: users, Now: time.Now, Log: s.log}
 	if s.cfg.Now != nil {
 		o.Now = s.cfg.Now
 	}
@@ -186,7 +187,7 @@ func (s *Server) runRevisions() {
 
 // publishRevisions keeps a node's own policies file from speaking for the revision.
 func (s *Server) publishRevisions() {
-	s.info.Revisions = s.revisions
+	s.info.Revisions, s.info.Drift = s.revisions, s.drift
 	s.info.Asker.File = func(name []byte) *engine.Policy {
 		if s.view.State().Manages(revision.Policies) {
 			return nil

@@ -329,7 +329,7 @@ func TestSidecarLogsInAndShowsDenials(t *testing.T) {
 		var log logBuffer
 		p := newPKI(t)
 		users := writeUsers(t, "", "user default off\nuser sidecar on >right "+sidecarRights(t)+"\nuser narrow on >right ~api:* +@limiter\n")
-		up := startUpstream(t, sim, p.mutual(Config{Addrs: []string{"tls:127.0.0.1:0"}, ACLFile: users, PoliciesFile: file(t, "p.yaml", policiesWith(4))}))
+		up := startUpstream(t, sim, p.mutual(Config{Addrs: []string{"tls:127.0.0.1:0"}, ACLFile: users, PoliciesFile: file(t, "p.yaml", policiesWith(4)+"  hot: {token-bucket: {capacity: 4, rate: 1/d}}\n")}))
 		var own Raft
 		issue(t, p.ca, inDays(100)).trusting(p.ca.cert).install(t, &own)
 		u := Upstream{User: "sidecar", PasswordFile: file(t, "password", "wrong\n"), TLSCA: own.TLSCA, TLSCert: own.TLSCert, TLSKey: own.TLSKey}

@@ -15,7 +15,7 @@ import (
 const lookAtCertificate = 24 * time.Hour
 
 // lookAtPolicies is how often the policies that rules name are looked up. POLICY SET and DEL change them at any time,
-// and a node of a cluster does not know them at its start. The policies file is compared as often.
+// and a node of a cluster does not know them at its start. Drift is logged as often.
 const lookAtPolicies = 10 * time.Second
 
 // watch is the goroutine that warns of what goes wrong by itself over time.

@@ -7,7 +7,6 @@ import (
 	"path/filepath"
 	"slices"
 	"strings"
-	"sync/atomic"
 	"testing"
 	"testing/synctest"
 	"time"
@@ -17,7 +16,9 @@ import (
 	"github.com/stint-dev/stint/engine"
 	"github.com/stint-dev/stint/engine/store"
 	"github.com/stint-dev/stint/server/health"
+	"github.com/stint-dev/stint/server/internal/revision/drift"
 	"github.com/stint-dev/stint/server/internal/watch"
+	"github.com/stint-dev/stint/server/rules"
 )
 
 // watching is a server with every reloadable file that needs no port, on virtual time.
@@ -176,47 +177,29 @@ func TestAFailedReloadIsReportedWithoutWatch(t *testing.T) {
 	})
 }
 
-// quorum is a store whose updates hang while it is lost.
-type quorum struct {
-	store.Store
-	lost atomic.Bool
-}
-
-func (q *quorum) Update(ctx context.Context, f func(*engine.Tx)) error {
-	if q.lost.Load() {
-		<-ctx.Done()
-		return ctx.Err()
-	}
-	return q.Store.Update(ctx, f)
-}
-
-// loseQuorum affects only the reloads of policies.
-func (w *watching) loseQuorum() *quorum {
-	q := &quorum{Store: w.s.info.Asker.Store}
-	q.lost.Store(true)
-	w.s.fileOf("policies").Load = func(ctx context.Context, a watch.Attempt) error { return w.s.policies.Load(ctx, a, q) }
-	return q
-}
-
 func TestWatchOutlastsALostQuorum(t *testing.T) {
-	testnet.Bubble(t, func(t *testing.T, _ *testnet.Network) {
-		w := startWatching(t, true)
-		q := w.loseQuorum()
+	testnet.Bubble(t, func(t *testing.T, sim *testnet.Network) {
+		all := startTrio(t, sim, true)
+		w := all[0]
+		all[1].stop()
+		all[2].stop()
 		w.edit(w.cfg.PoliciesFile, policiesWith(7))
 		if w.edit(w.cfg.PasswordFile, "new\n"); !w.hasPassword("new") {
 			t.Error("the password waits for the policies")
 		}
-		w.pass(2 * time.Minute)
-		w.wantFailing("policies")
-		q.lost.Store(false)
+		w.wantDrift("unreported", "no_majority n0")
+		w.pass(drift.Grace + lookAtPolicies)
+		w.wantDrift("unreported!", "no_majority! n0")
+
+		all[1].edit(all[1].cfg.PoliciesFile, policiesWith(7))
+		all[1].restart(sim)
 		w.pass(20 * time.Second)
-		w.wantFailing()
-		r, err := clientOf(t, client.Options{Direct: w.s}).Limit(t.Context(), "api", "k")
-		if log := w.log.String(); err != nil || r.Limit != 7 || strings.Count(log, "level=ERROR") != 1 {
-			t.Errorf("limit %d, %v\n%s", r.Limit, err, log)
+		w.wantDrift("differs n2")
+		if r, err := clientOf(t, client.Options{Direct: w.s}).Limit(t.Context(), "api", "k"); err != nil || r.Limit != 7 {
+			t.Errorf("limit %d, %v\n%s", r.Limit, err, &w.log)
 		}
 
-		q.lost.Store(true)
+		all[1].stop()
 		w.edit(w.cfg.PoliciesFile, policiesWith(9))
 		begun := time.Now()
 		if err := w.s.Shutdown(t.Context()); err != nil || time.Since(begun) > time.Second {
@@ -226,16 +209,49 @@ func TestWatchOutlastsALostQuorum(t *testing.T) {
 }
 
 func TestALaterLeaderClearsAFailedReload(t *testing.T) {
+	testnet.Bubble(t, func(t *testing.T, sim *testnet.Network) {
+		all := startTrio(t, sim, false)
+		w := all[0]
+		all[1].stop()
+		all[2].stop()
+		for _, n := range all {
+			n.edit(n.cfg.PoliciesFile, policiesWith(7))
+		}
+		if err := w.s.Reload(t.Context()); err == nil {
+			t.Error("a reload succeeds without a quorum")
+		}
+		w.wantDrift("unreported", "no_majority n0")
+		all[1].restart(sim)
+		all[2].restart(sim)
+		w.pass(20 * time.Second)
+		w.wantFailing()
+		if w.wantDrift(); infoOf(w.s)["revision"] != "2" {
+			t.Errorf("the file is not adopted:\n%s", &w.log)
+		}
+	})
+}
+
+// noQuorum is a store whose updates hang.
+type noQuorum struct{ store.Store }
+
+func (noQuorum) Update(ctx context.Context, _ func(*engine.Tx)) error {
+	<-ctx.Done()
+	return ctx.Err()
+}
+
+func TestWithoutRevisionsALaterLeaderClearsAFailedReload(t *testing.T) {
 	testnet.Bubble(t, func(t *testing.T, _ *testnet.Network) {
-		w := startWatching(t, false)
-		w.loseQuorum()
-		w.edit(w.cfg.PoliciesFile, policiesWith(7))
-		w.s.Reload(t.Context())
-		w.wantFailing("policies")
-		if err := w.s.applyPolicies(); err != nil {
+		w := &watching{T: t, s: start(t, Config{})}
+		source, err := rules.Open(file(t, "p.yaml", policiesWith(7)), false, w.log.logger())
+		if err != nil {
 			t.Fatal(err)
 		}
-		w.wantFailing()
+		if err = source.TryReload(t.Context(), noQuorum{}); err == nil || unreadable(err) != nil || w.s.appliedSince(err) {
+			t.Fatalf("without a quorum: %v", err)
+		}
+		if w.replicate(policiesWith(7)); !w.s.appliedSince(err) {
+			t.Error("the reload still counts as failed")
+		}
 	})
 }
 

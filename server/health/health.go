@@ -118,15 +118,16 @@ func (j *judge) room() {
 
 func (j *judge) files() {
 	const fix = "Correct the error that the log names. Without --watch, then " + reload
-	if j.Number("policies_failing") > 0 {
+	explained := j.drift()
+	if j.Number("policies_failing") > 0 && !explained["policies"] {
 		j.warn("policies", "The policies file has a mistake", "the old policies are still in use. "+fix)
 	}
-	if j.Number("policies_mismatch") > 0 {
+	if j.Number("policies_mismatch") > 0 && !explained["mismatch"] {
 		j.warn("policies", "The policies file of this node differs from the one in force",
-			"a failover can change policies, or delete them with their overrides and blocks. Give all nodes the same file. Without --watch, then "+reload)
+			"no revision has the policies yet, as during an upgrade, so a failover can change them. Give all nodes the same file. Without --watch, then "+reload)
 	}
 	for option := range strings.SplitSeq(j.Info["reload_failing"], ",") {
-		if option != "" && option != "policies" {
+		if option != "" && option != "policies" && !explained[option] {
 			j.warn("reload", "The reload of --"+option+" has failed", "the previous content is still in use. "+fix)
 		}
 	}

@@ -47,6 +47,7 @@ var infoSections = []struct {
 	{"Commandstats", true, infoCommandstats},
 	{"Latencystats", true, infoLatencystats},
 	{"Cluster", false, infoCluster},
+	{"Revision", false, infoRevision},
 	{"Keyspace", false, infoKeyspace},
 }
 

@@ -21,6 +21,7 @@ import (
 	"github.com/stint-dev/stint/server/internal/audit"
 	"github.com/stint-dev/stint/server/internal/discovery"
 	"github.com/stint-dev/stint/server/internal/revision/control"
+	"github.com/stint-dev/stint/server/internal/revision/drift"
 	"github.com/stint-dev/stint/server/internal/router"
 	"github.com/stint-dev/stint/server/internal/upstream"
 	"github.com/stint-dev/stint/server/pubsub"
@@ -83,6 +84,9 @@ type Server struct {
 	Router     *router.Router                                   // nil: there is no Raft log
 
 	Revisions *control.Controller // of the configuration; nil in a sidecar, and in a server that package embedded does not run
+
+	// Drift compares the files of all nodes with the revision; nil in a server that package embedded does not run.
+	Drift func() *drift.Status
 
 	// AwaitShard says that the cluster is meant to be added as a shard, and must decide nothing by itself.
 	AwaitShard bool

@@ -140,6 +140,10 @@ func (p *Page) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 		if p.work.take(r, func() { body, _ = json.Marshal(p.policies(r.URL.Query())) }) {
 			write(w, http.StatusOK, body)
 		}
+	case "/api/revision":
+		if who, ok := p.access.allow(w, r, p.Mounted); ok {
+			answer(w, p.withheld(who))
+		}
 	case "/api/top", "/api/keys", "/api/key":
 		if who, ok := p.access.allow(w, r, p.Mounted); ok {
 			p.serveKeys(w, r, who)

@@ -33,11 +33,14 @@ type status struct {
 	FlushedMs      int64  `json:"flushed_ms"` // how long ago, with durability interval
 	Nodes          []node `json:"nodes"`      // none on a single server
 
+	Revision *shownRevision `json:"revision,omitempty"`
+	Notes    []problem      `json:"notes,omitempty"` // drift that is no problem, or none yet
+
 	Shards []shard `json:"shards,omitempty"` // Keys and Nodes are those of this node's
 }
 
 type problem struct {
-	Severity string `json:"severity"` // bad or warn
+	Severity string `json:"severity"` // bad, warn or note
 	Title    string `json:"title"`
 	Text     string `json:"text"`
 	SinceMs  int64  `json:"since_ms"`
@@ -95,10 +98,11 @@ func (p *Page) sample() {
 	p.history.add(now, &r)
 }
 
-// judge finds the problems as `stint status` does, and notes since when each is there.
-func (p *Page) judge() []problem {
+// judge finds the problems as `stint status` does, and notes since when each is there. It also returns their source.
+func (p *Page) judge() ([]problem, health.Info) {
 	now := p.now()
-	info := health.Parse(p.node.Info([][]byte{[]byte("server"), []byte("clients"), []byte("persistence"), []byte("tls"), []byte("cluster")}))
+	info := health.Parse(p.node.Info([][]byte{[]byte("server"), []byte("clients"), []byte("persistence"), []byte("tls"), []byte("cluster"), []byte("revision")}))
+	withhold(info)
 	// The sections with these would count all keys.
 	all := p.node.Counts()
 	info["used_memory"], info["maxmemory"] = strconv.FormatInt(all.Memory, 10), strconv.FormatInt(all.MaxMemory, 10)
@@ -124,7 +128,7 @@ func (p *Page) judge() []problem {
 		found = append(found, problem{severity, f.Title, sentence(f.Text), begun.UnixMilli()})
 	}
 	p.problems = since
-	return found
+	return found, info
 }
 
 // statusNow is the status at this moment.
@@ -132,11 +136,13 @@ func (p *Page) statusNow() *status {
 	now := p.now()
 	p.sample()
 	traffic, all := p.node.Traffic(), p.node.Counts()
+	problems, info := p.judge()
 	s := &status{
 		TimeMs: now.UnixMilli(), Version: p.node.Version, UptimeS: int64(now.Sub(p.begun).Seconds()),
-		Password: p.access.needsLogin(), Users: p.node.Users.Current().FromFile(), Deciding: true, Problems: p.judge(), MemoryLimitMiB: mebibytes(all.MaxMemory), Keys: p.countKeys(),
+		Password: p.access.needsLogin(), Users: p.node.Users.Current().FromFile(), Deciding: true, Problems: problems, MemoryLimitMiB: mebibytes(all.MaxMemory), Keys: p.countKeys(),
 		Clients: int(traffic.Current), ClientsLimit: int(traffic.MaxClients), Durability: "none", Nodes: []node{},
 	}
+	s.addRevision(info)
 	if p.node.Persist != nil {
 		s.Durability, s.FlushedMs = "interval", max(0, time.Since(p.node.Persist.Info().LastSave).Milliseconds())
 	}

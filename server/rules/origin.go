@@ -2,6 +2,7 @@ package rules
 
 import (
 	"fmt"
+	"slices"
 	"strconv"
 	"strings"
 	"sync/atomic"
@@ -20,6 +21,9 @@ type Origin struct {
 	policies []string                     // those that it names
 	matches  atomic.Pointer[atomic.Int64] // nil: the file is not Live
 }
+
+// Policies returns the names of the policies that the rule refers to.
+func (o *Origin) Policies() []string { return slices.Clone(o.policies) }
 
 // maxLabel is the longest Name and Match, in bytes.
 const maxLabel = 256
@@ -48,3 +52,6 @@ func (o *Origin) from(other *Origin) string {
 	}
 	return "line " + strconv.Itoa(o.Line) + " of " + o.File
 }
+
+// Origins lists the rules of the document.
+func (p *Parsed) Origins() []*Origin { return p.file.origins }

@@ -70,3 +70,18 @@ tests:
           - {labels: '{alertname="StintAccessDenied", instance="a"}', value: 1}
           - {labels: '{alertname="StintMemoryNearlyFull", instance="a"}', value: 1}
           - {labels: '{alertname="StintFollowerBehind", instance="b"}', value: 1}
+
+  - name: drift that all nodes see is one ticket, and a rule without its policy pages
+    interval: 1m
+    input_series:
+      - {series: 'stint_drift_problems{job="stint", instance="a", cause="users"}', values: 0 1 1 1 0}
+      - {series: 'stint_drift_problems{job="stint", instance="b", cause="users"}', values: 0 1 1 1 0}
+      - {series: 'stint_rules_without_policy{job="stint", instance="a"}', values: 0 2 2 2 0}
+    promql_expr_test:
+      - {expr: 'count by (alertname, severity) (ALERTS{alertstate="firing"})', eval_time: 1m}
+      - expr: count by (alertname, severity) (ALERTS{alertstate="firing"})
+        eval_time: 3m
+        exp_samples:
+          - {labels: '{alertname="StintConfigurationDrift", severity="ticket"}', value: 1}
+          - {labels: '{alertname="StintRuleWithoutPolicy", severity="page"}', value: 1}
+      - {expr: 'count by (alertname, severity) (ALERTS{alertstate="firing"})', eval_time: 4m}

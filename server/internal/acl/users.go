@@ -58,6 +58,7 @@ func New(t *command.Table, log *slog.Logger) *Users {
 type Set struct {
 	users    map[string]*User // nil: there is no file
 	implicit *User
+	digest   string
 }
 
 // Current returns the users in force. The pointer changes with each Use.
@@ -120,7 +121,7 @@ func (us *Users) Read(path string, password bool) (*Set, error) {
 	if password && users[Default] != nil {
 		return nil, fmt.Errorf("%s defines the user default, whose password is also set by --requirepass or --requirepass-file: remove one of them", path)
 	}
-	return &Set{users, us.implicit}, nil
+	return &Set{users, us.implicit, digestOf(users)}, nil
 }
 
 // Use replaces the users.

@@ -60,10 +60,13 @@ func (r Report) after(old Report, now time.Time) Report {
 	return r
 }
 
+// Preview returns a node's report as it would be stored. The times that the leader has yet to set are zero.
+func (s *State) Preview(id string, r Report) Report { return r.after(s.Reports[id], time.Time{}) }
+
 // Has reports whether a node's report is stored.
 func (s *State) Has(id string, r Report) bool {
 	old := s.Reports[id]
-	r = r.after(old, time.Time{})
+	r = s.Preview(id, r)
 	return old.Seq > 0 && r.Node == old.Node && r.Shard == old.Shard && r.Users == old.Users && r.Trouble == old.Trouble && maps.Equal(r.Files, old.Files)
 }
 

@@ -38,6 +38,9 @@ type Status struct {
 	Allowed int64 `json:"decisions_allowed"` // since the start
 	Refused int64 `json:"decisions_refused"`
 
+	Revision *Revision `json:"revision,omitempty"` // the one in force
+	Drift    []Drift   `json:"drift,omitempty"`    // those that are problems are in Problems too
+
 	Rate *Rate       `json:"rate,omitempty"` // with --for
 	Info health.Info `json:"info,omitempty"` // every field of INFO
 }
@@ -83,6 +86,7 @@ func NewStatus(addr string, i health.Info) *Status {
 	if r.LastFlush > 0 {
 		r.LastFlushAge = max(0, i.Now().Sub(time.Unix(r.LastFlush, 0)).Seconds())
 	}
+	r.readRevision()
 	for _, p := range health.Judge(i) {
 		r.Problem(p.Name, "%s", p)
 	}
@@ -115,6 +119,7 @@ func (r *Status) Text() string {
 	}
 	row("up", "%s, process %s", i.Span("uptime_in_seconds", time.Second), i["process_id"])
 	row("clients", "%d of at most %d", i.Number("connected_clients"), i.Number("maxclients"))
+	r.revisionRows(row)
 	if r.sidecarRows(row) {
 		return b.String()
 	}

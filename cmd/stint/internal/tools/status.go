@@ -33,7 +33,7 @@ type statusCommand struct {
 func (*statusCommand) Help() string {
 	return "Exit code 0: healthy. 1: it answers and has a problem: flushes fail or are far behind, more than " +
 		"90 % of memory or clients are used, the clock was set back, the TLS certificate or a node's Raft certificate ends within 14 days, a shard is down or behind, " +
-		"a rebalance stalls, this node's shard was removed, or it " +
+		"a rebalance stalls, this node's shard was removed, a rule lacks its policy, a node's file is invalid, its files or users have differed for 5 minutes, or it " +
 		"answers with an error. 2: it does not answer, or the options are wrong."
 }
 

@@ -1,0 +1,70 @@
+package health
+
+import (
+	"fmt"
+	"strings"
+	"time"
+)
+
+// Drift is a finding about the configuration in INFO: files or users that differ between nodes, or rules without a policy.
+type Drift struct {
+	Problem // also if it is none yet
+
+	Cause, Option string
+	IsProblem     bool
+	Since         time.Time // of a difference; otherwise zero
+	Self          bool      // it is about the node that has answered, and perhaps others
+	Count         int64     // of the nodes, or of the rules
+	Nodes         []string
+}
+
+// Drift returns the findings about the configuration, the problems first.
+func (i Info) Drift() (all []Drift) {
+	for n, fields := range i.nodes("drift") {
+		f, name := Info(fields), fmt.Sprint("drift", n)
+		d := Drift{
+			Problem: Problem{Name: "drift", Title: i[name+"_title"], Text: i[name+"_text"]},
+			Cause:   f["cause"], Option: f["option"], IsProblem: f["problem"] == "1", Self: f["self"] == "1", Count: f.Number("count"),
+			Nodes: strings.FieldsFunc(i[name+"_nodes"], func(r rune) bool { return r == ',' }),
+		}
+		if since := f.Number("since"); since > 0 {
+			d.Since = time.Unix(since, 0)
+		}
+		if detail := i[name+"_detail"]; detail != "" && d.Since.IsZero() && d.IsProblem {
+			d.Text += ". The error: " + detail
+		} else if detail != "" {
+			d.Text += ". The file: " + detail
+		}
+		switch { // earlier releases had the last two names for this node's files
+		case d.Cause == "no_policy", d.Cause == "retired_policy":
+			d.Name, d.Bad = "rule_policy", d.Cause == "no_policy"
+		case d.Cause == "users":
+			d.Name = "users"
+		case d.Option == "policies":
+			d.Name = "policies"
+		case d.Cause == "invalid":
+			d.Name = "reload"
+		}
+		all = append(all, d)
+	}
+	return all
+}
+
+// drift adds the findings that are problems. It returns what they explain of the fields about this node's own files: the
+// options that are failing, and "mismatch".
+func (j *judge) drift() (explained map[string]bool) {
+	explained = map[string]bool{}
+	for _, d := range j.Drift() {
+		if !d.IsProblem {
+			continue
+		}
+		j.problems = append(j.problems, d.Problem)
+		if d.Self && (d.Cause == "invalid" || d.Cause == "refused") {
+			explained[d.Option] = true
+		}
+		if d.Self && d.Option == "policies" {
+			explained["mismatch"] = true
+		}
+	}
+	return explained
+}

@@ -1,0 +1,251 @@
+// Package drift finds where the files and users of the nodes differ from the configuration in force, and rules that lack
+// their policy. INFO, the metrics and the log show its findings, and `stint status` and the admin UI read them from INFO.
+//
+// It asks no other node: each has the stored reports of all, also of those that are down.
+package drift
+
+import (
+	"fmt"
+	"slices"
+	"strconv"
+	"strings"
+	"sync"
+	"time"
+
+	"github.com/stint-dev/stint/server/internal/revision"
+	"github.com/stint-dev/stint/server/internal/revision/control"
+)
+
+// Grace is how long a difference is no problem. Kubelets update the same volume up to two minutes apart.
+const Grace = 5 * time.Minute
+
+// Cause is the kind of a Finding, for programs.
+type Cause string
+
+// The causes.
+const (
+	Invalid    Cause = "invalid"     // a file has an error
+	Differs    Cause = "differs"     // a voter's file is not the adopted one, and is no edit since the adoption
+	NoMajority Cause = "no_majority" // a voter's file has changed, and too few have the same
+	Pending    Cause = "pending"     // most voters have a new file, and the leader has not adopted it
+	NoVote     Cause = "no_vote"     // a file differs on a node whose files do not count
+	Users      Cause = "users"       // a node has other users than most voters
+	Unreported Cause = "unreported"  // the leader has not stored this node's report
+	Refused    Cause = "refused"     // the leader cannot adopt the files of the majority
+	Unreadable Cause = "unreadable"  // this node cannot read the stored state
+	Unenforced Cause = "unenforced"  // a node cannot read the rules of the revision
+
+	Applied Cause = "applied" // the document in force did not come from the files; never a problem
+
+	NoPolicy      Cause = "no_policy"      // rules name a policy that does not exist, or cannot limit them
+	RetiredPolicy Cause = "retired_policy" // rules name a policy that a revision has dropped
+)
+
+// OfNodes lists the causes that can be problems and are not about the policies of rules.
+var OfNodes = [...]Cause{Invalid, Differs, NoMajority, Pending, NoVote, Users, Unreported, Refused, Unreadable, Unenforced}
+
+// Finding is one thing that is amiss on one or more nodes. Its texts are single printable lines of bounded length.
+type Finding struct {
+	Cause   Cause
+	Option  string    // the option that names the file, or ""
+	Problem bool      // otherwise it is only shown
+	Since   time.Time // of a difference, which is a problem after Grace; otherwise zero
+
+	Self  bool     // this node is among them
+	Count int      // of the nodes, or of the rules
+	Nodes []string // the names of the first maxListed
+
+	Title string // a short sentence without a full stop
+	Text  string // what it means, and the way out
+	// Detail is a path or an error. An error can quote any part of a file, so it is not for everybody who sees the rest.
+	Detail string
+}
+
+// Status is the configuration as one node sees it.
+type Status struct {
+	Revision revision.Revision // the one in force, with a printable author
+	Findings []Finding         // the problems first
+
+	PoliciesMismatch   bool // this node's policies file has differed for Grace
+	RulesWithoutPolicy int
+}
+
+// Monitor derives the Status of one node. It is safe for concurrent use, and its zero value is ready.
+type Monitor struct {
+	mu         sync.Mutex
+	seen       map[difference]time.Time // when this node first saw each present difference
+	references references
+}
+
+// difference identifies one for as long as it lasts.
+type difference struct {
+	node, option, digest string
+	since                int64 // by the stored times, unix ms
+}
+
+// Check returns the present Status. An Observation without nodes is that of a sidecar.
+func (m *Monitor) Check(o control.Observation, r Rules) *Status {
+	m.mu.Lock()
+	defer m.mu.Unlock()
+	c := check{Observation: o, before: m.seen, seen: map[difference]time.Time{}}
+	c.Revision = o.State.Current
+	c.Revision.Author = Printable(c.Revision.Author)
+	c.Findings, c.RulesWithoutPolicy = m.references.find(r)
+	if len(o.Nodes) > 0 {
+		c.state()
+		for _, k := range revision.Kinds {
+			c.files(k)
+		}
+		c.users()
+	}
+	m.seen = c.seen
+	var problems, others []Finding
+	for _, f := range c.Findings {
+		if f.Problem {
+			problems = append(problems, f)
+		} else {
+			others = append(others, f)
+		}
+	}
+	c.Findings = append(problems, others...)
+	return &c.Status
+}
+
+// check is one run of Monitor.Check.
+type check struct {
+	control.Observation
+	Status
+	before, seen map[difference]time.Time
+}
+
+// since returns when a difference began: at the latest of the stored times. Those are zero for a report that is not stored
+// yet, and are from the clock of a leader, which may be ahead. So it is never later than when this node first saw it.
+func (c *check) since(n *control.Node, option, digest string, stored ...time.Time) time.Time {
+	latest := slices.MaxFunc(stored, time.Time.Compare)
+	d := difference{n.ID, option, digest, latest.UnixMilli()}
+	first, known := c.before[d]
+	if !known || first.After(c.Now) {
+		first = c.Now
+	}
+	if c.seen[d] = first; stored[0].IsZero() || first.Before(latest) {
+		return first
+	}
+	return latest
+}
+
+func (c *check) overdue(since time.Time) bool { return c.Now.Sub(since) >= Grace }
+
+// group collects the nodes of findings that are alike, so that the output does not grow with the cluster.
+type group []Finding
+
+// add adds a node to the finding with the same Cause and Problem, and with byDetail the same Detail.
+func (g *group) add(c *check, n *control.Node, f Finding, byDetail bool) {
+	f.Detail = Printable(f.Detail)
+	alike := func(other Finding) bool {
+		return other.Cause == f.Cause && other.Problem == f.Problem && (!byDetail || other.Detail == f.Detail)
+	}
+	i := slices.IndexFunc(*g, alike)
+	if i < 0 && byDetail && len(*g) >= maxErrors {
+		f.Detail = otherErrors
+		i = slices.IndexFunc(*g, alike)
+	}
+	if i < 0 {
+		i, *g = len(*g), append(*g, f)
+	}
+	to := &(*g)[i]
+	if to.Count++; n.Name != "" && len(to.Nodes) < maxListed {
+		to.Nodes = append(to.Nodes, Printable(n.Name))
+	}
+	if to.Self = to.Self || n.ID == c.Nodes[0].ID; f.Since.Before(to.Since) {
+		to.Since = f.Since
+	}
+}
+
+// report words the findings of a group, and adds them to the Status.
+func (c *check) report(g group, word func(f *Finding) (title, text string)) {
+	for _, f := range g {
+		f.Title, f.Text = word(&f)
+		c.Findings = append(c.Findings, f)
+	}
+}
+
+// Bounds of the output.
+const (
+	maxListed = 128 // nodes in Finding.Nodes
+	maxNamed  = 10  // nodes or rules in a sentence
+	maxErrors = 3   // different errors of one option; this node's is always among them
+	maxText   = 500 // bytes of a path, an error or an author
+
+	otherErrors = "their errors differ, and stint status on each shows its own"
+)
+
+// where names the nodes of a finding.
+func (f *Finding) where() string {
+	switch len(f.Nodes) {
+	case 0:
+		return "this node"
+	case 1:
+		return "node " + f.Nodes[0]
+	}
+	return "nodes " + enumerate(f.Nodes, f.Count)
+}
+
+// enumerate joins the first of count names.
+func enumerate(names []string, count int) string {
+	names = names[:min(len(names), maxNamed)]
+	if more := count - len(names); more > 0 {
+		return fmt.Sprintf("%s and %d more", strings.Join(names, ", "), more)
+	}
+	return strings.Join(names, ", ")
+}
+
+// Printable shortens a user's text, and replaces what could break a line or control a terminal.
+func Printable(s string) string {
+	return strings.Map(func(r rune) rune {
+		if !strconv.IsPrint(r) {
+			return '?'
+		}
+		return r
+	}, strings.ToValidUTF8(s[:min(len(s), maxText)], "?"))
+}
+
+// reload says how a file is read again. SIGHUP would end a program that embeds the server and does not handle it.
+const reload = "Without --watch, a node reads a file at SIGHUP (embedded: Reload)"
+
+// state reports what keeps the revision from being changed or enforced.
+func (c *check) state() {
+	s, self := c.State, &c.Nodes[0]
+	if s.Err != nil {
+		c.Findings = append(c.Findings, Finding{
+			Cause: Unreadable, Problem: true, Self: true, Count: 1, Detail: Printable(s.Err.Error()), Title: "This node cannot read the stored configuration",
+			Text: "it uses its own rules files, and can change no revision. Upgrade it to the version of the other nodes, or restore a backup",
+		})
+	} else if c.Unstored {
+		// While nothing is stored, the cluster may be in an upgrade, which takes as long as it takes.
+		f := Finding{Cause: Unreported, Self: true, Count: 1, Title: "The files of this node are not reported yet"}
+		f.Text = "they count once the leader, with shards that of shard 1, has stored the report. That needs a quorum, so start the nodes that are down; this node keeps trying"
+		if s.Empty() {
+			f.Text = "revisions begin when there is a quorum and every node runs this version of stint. Until then, nodes use their own files"
+		} else {
+			f.Since = c.since(self, "", "", time.Time{})
+			f.Problem = c.overdue(f.Since)
+		}
+		c.Findings = append(c.Findings, f)
+	}
+	if s.Refused != "" {
+		c.Findings = append(c.Findings, Finding{
+			Cause: Refused, Option: string(revision.Policies), Problem: true, Self: true, Count: 1, Detail: Printable(s.Refused), Title: "The leader refuses the files of the majority",
+			Text: "the configuration stays as it was. Correct the files on most voters, or use stint apply. " + reload,
+		})
+	}
+	var troubled group
+	for i := range c.Nodes {
+		if n := &c.Nodes[i]; n.Trouble != "" {
+			troubled.add(c, n, Finding{Cause: Unenforced, Problem: true, Detail: n.Trouble}, true)
+		}
+	}
+	c.report(troubled, func(f *Finding) (string, string) {
+		return "The rules of the revision are not enforced on " + f.where(),
+			"earlier rules stay in use there. Upgrade stint there, or go back with stint config rollback"
+	})
+}

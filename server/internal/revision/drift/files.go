@@ -1,0 +1,109 @@
+package drift
+
+import (
+	"fmt"
+	"slices"
+
+	"github.com/stint-dev/stint/server/internal/revision"
+)
+
+// nouns name the document of each kind, and its file.
+var nouns = map[revision.Kind]struct{ document, file string }{
+	revision.Policies:   {"policies", "policies file"},
+	revision.Rules:      {"rules", "rules file"},
+	revision.EnvoyRules: {"Envoy rules", "Envoy rules file"},
+}
+
+var commands = map[revision.Source]string{revision.FromApply: "stint apply", revision.FromRollback: "stint config rollback"}
+
+// files reports the files of one kind that are invalid, or are neither the adopted one nor the document in force.
+func (c *check) files(k revision.Kind) {
+	s := c.State
+	adopted, inForce, pending := s.Adopted[k], s.Current.Documents[k], s.Pending(c.Voters)[k]
+	voted, digests := false, map[string]bool{}
+	for _, n := range c.Nodes {
+		if f, has := n.Files[k]; has {
+			voted, digests[f.Digest] = voted || n.Votes, true
+		}
+	}
+	// If no voter has the option, nothing will be adopted. That does no harm if a document was applied, or if the other nodes
+	// agree on their rules, which they then use.
+	harmless := !voted && adopted.Digest == "" && (s.Manages(k) || k != revision.Policies && len(digests) == 1)
+
+	var invalid, different group
+	for i := range c.Nodes {
+		n := &c.Nodes[i]
+		file, has := n.Files[k]
+		if file.Error != "" {
+			invalid.add(c, n, Finding{Cause: Invalid, Option: string(k), Problem: true, Detail: file.Error}, true)
+		}
+		if !has || s.Empty() || s.Err != nil || len(c.Voters) == 0 || slices.Contains([]string{"", adopted.Digest, inForce.Digest}, file.Digest) {
+			continue
+		}
+		f := Finding{Cause: Differs, Option: string(k), Detail: file.Path}
+		switch {
+		case !n.Votes:
+			f.Cause = NoVote
+		case file.Digest == pending:
+			f.Cause = Pending
+		case file.Changed || adopted.Digest == "":
+			f.Cause = NoMajority
+		}
+		if !harmless {
+			f.Since = c.since(n, f.Option, file.Digest, file.Since, adopted.Time)
+			f.Problem = c.overdue(f.Since)
+		}
+		if i == 0 && k == revision.Policies {
+			c.PoliciesMismatch = f.Problem
+		}
+		if file.Error == "" {
+			different.add(c, n, f, false)
+		}
+	}
+
+	c.reportFiles(k, invalid, different)
+	c.applied(k)
+}
+
+func (c *check) reportFiles(k revision.Kind, invalid, different group) {
+	s, noun, adopted := c.State, nouns[k], c.State.Adopted[k]
+	c.report(invalid, func(f *Finding) (string, string) {
+		return fmt.Sprintf("The %s of %s has a mistake", noun.file, f.where()),
+			fmt.Sprintf("the old %s are still in use. Correct the file. %s", noun.document, reload)
+	})
+	effect := "it has no effect"
+	if !s.Manages(k) && k == revision.Policies {
+		effect = "no revision has the policies yet, so the leader uses its own file"
+	} else if !s.Manages(k) {
+		effect = fmt.Sprintf("no revision has the %s yet, so each node uses its own", noun.document)
+	}
+	c.report(different, func(f *Finding) (string, string) {
+		the := fmt.Sprintf("The %s of %s", noun.file, f.where())
+		if adopted.Digest != "" && (f.Cause == NoVote || f.Cause == NoMajority) {
+			the += " differs from the one last adopted, and"
+		}
+		switch f.Cause {
+		case NoVote:
+			return the + " does not count", effect + ". Only the files of voters count, with shards those of shard 1: make the files the same, or use stint apply. " + reload
+		case Pending:
+			return the + " is not adopted yet", effect + ", although most voters have it. Rules wait for a new policies file that has their policies, and the leader must be able to fetch and store the file. Finish the rollout, or use stint apply"
+		case NoMajority:
+			return the + " has no majority", effect + ". Give most voters the same new file, put the old one back, or use stint apply. " + reload
+		}
+		return the + " differs from the one last adopted", effect + ". Replace it with that of the other nodes, or put it in force with stint apply. " + reload
+	})
+}
+
+// applied says so if a command has replaced the adopted files of a kind. That is no drift.
+func (c *check) applied(k revision.Kind) {
+	noun, adopted, inForce := nouns[k], c.State.Adopted[k], c.State.Current.Documents[k]
+	if adopted.Digest != "" && adopted.Digest != inForce.Digest {
+		f := Finding{Cause: Applied, Option: string(k), Title: fmt.Sprintf("The %s in force did not come from the files", noun.document)}
+		f.Text = fmt.Sprintf("they are from %s, and stay until most voters load a changed file. stint config show prints them", commands[inForce.Source])
+		if inForce.ID == "" {
+			f.Title = fmt.Sprintf("The %s of the files are not in force", noun.document)
+			f.Text = "a command has removed them, until most voters load a changed file or stint apply puts them back"
+		}
+		c.Findings = append(c.Findings, f)
+	}
+}

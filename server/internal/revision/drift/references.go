@@ -1,0 +1,97 @@
+package drift
+
+import (
+	"fmt"
+	"slices"
+
+	"github.com/stint-dev/stint/engine/limit"
+	"github.com/stint-dev/stint/engine/policy"
+	"github.com/stint-dev/stint/server/internal/revision"
+	"github.com/stint-dev/stint/server/rules"
+)
+
+// Rules are the rules and the policies that a node enforces. None of them ever changes, so their identity says whether
+// they must be compared again.
+type Rules struct {
+	Requests, Envoy *rules.Parsed // nil: there are none
+	Policies        *policy.Set   // nil: they are not known yet
+}
+
+// references is the last comparison of the rules with the policies.
+type references struct {
+	of       Rules
+	findings []Finding
+	count    int
+}
+
+// find returns the findings about rules that lack their policy, and how many rules do.
+func (r *references) find(in Rules) ([]Finding, int) {
+	if in != r.of {
+		*r = references{of: in}
+		for _, doc := range [...]*rules.Parsed{in.Requests, in.Envoy} {
+			if doc != nil && in.Policies != nil {
+				r.compare(doc, in.Policies)
+			}
+		}
+	}
+	return slices.Clone(r.findings), r.count
+}
+
+// lack is how a policy fails its rules.
+type lack struct {
+	cause       Cause
+	title, text string
+}
+
+var (
+	missing    = lack{NoPolicy, "a policy that does not exist", "cannot be enforced. Add the policy to the policies file and reload, use stint apply, or create it with POLICY SET"}
+	concurrent = lack{NoPolicy, "a policy that limits concurrency", "cannot be enforced, because nothing tells a rule when a request has ended. Name a policy with another algorithm and reload, or use stint apply"}
+	retired    = lack{RetiredPolicy, "a policy that a revision has dropped", "still gets the decisions of the policy's last definition, but only for as long as the history keeps that. Put the policy back or remove the rule, in the files and with a reload or by stint apply"}
+)
+
+func lackOf(set *policy.Set, name string) lack {
+	p, l := set.Get([]byte(name)), lack{}
+	if p == nil {
+		p, l = set.Retired([]byte(name)), retired
+	}
+	switch {
+	case p == nil:
+		return missing
+	case p.Kind == limit.KindLeases:
+		return concurrent
+	}
+	return l
+}
+
+func (r *references) compare(doc *rules.Parsed, set *policy.Set) {
+	counts, named := map[lack]int{}, map[lack][]string{}
+	for _, o := range doc.Origins() {
+		var lacks []lack
+		for _, name := range o.Policies() {
+			l := lackOf(set, name)
+			if l == (lack{}) || slices.Contains(lacks, l) {
+				continue
+			}
+			lacks = append(lacks, l)
+			if counts[l]++; counts[l] <= maxNamed {
+				named[l] = append(named[l], Printable(fmt.Sprintf("%s:%d (policy %q)", o.File, o.Line, name)))
+			}
+		}
+		r.count += min(len(lacks), 1)
+	}
+	for _, l := range [...]lack{missing, concurrent, retired} {
+		n, one, several := counts[l], "A rule", "rules"
+		if n == 0 {
+			continue
+		}
+		if doc.Kind == revision.EnvoyRules {
+			one, several = "An Envoy rule", "Envoy rules"
+		}
+		f := Finding{Cause: l.cause, Option: string(doc.Kind), Problem: true, Self: true, Count: n}
+		f.Title, f.Text = one+" names "+l.title, "the one at "+named[l][0]+" "+l.text
+		if n > 1 {
+			f.Title, f.Text = fmt.Sprintf("%d %s name %s", n, several, l.title), "each of those at "+enumerate(named[l], n)+" "+l.text
+		}
+		r.findings = append(r.findings, f)
+	}
+}

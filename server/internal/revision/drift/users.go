@@ -1,0 +1,81 @@
+package drift
+
+import (
+	"slices"
+	"time"
+
+	"github.com/stint-dev/stint/server/internal/revision/control"
+)
+
+// commonUsers returns the digest that most of the voters with a report have, and since when they do.
+func commonUsers(nodes []control.Node) (digest string, since time.Time, found bool) {
+	voters, loaded := 0, map[string][]time.Time{}
+	for _, n := range nodes {
+		if n.Votes {
+			voters++
+			loaded[n.Users] = append(loaded[n.Users], n.UsersSince)
+		}
+	}
+	for digest, times := range loaded {
+		if 2*len(times) > voters {
+			slices.SortFunc(times, time.Time.Compare)
+			return digest, times[voters/2], true
+		}
+	}
+	return "", time.Time{}, false
+}
+
+// UserDigests returns the different digests of the nodes' users, for cluster.Peers.Users. The first is that of most voters,
+// or if they do not agree, this node's.
+func UserDigests(o control.Observation) []string {
+	first, _, found := commonUsers(o.Nodes)
+	if !found {
+		first = o.Nodes[0].Users
+	}
+	all := []string{first}
+	for _, n := range o.Nodes {
+		if !slices.Contains(all, n.Users) {
+			all = append(all, n.Users)
+		}
+	}
+	return all
+}
+
+// users reports the nodes whose users are not those of most voters. If the voters have no majority, that is all of them.
+func (c *check) users() {
+	if !slices.ContainsFunc(c.Nodes, func(n control.Node) bool { return n.Votes }) {
+		return
+	}
+	common, since, found := commonUsers(c.Nodes)
+	for _, n := range c.Nodes {
+		if !found && n.Votes && n.UsersSince.After(since) {
+			since = n.UsersSince
+		}
+	}
+	var other, none group
+	for i := range c.Nodes {
+		n, to := &c.Nodes[i], &other
+		if found && n.Users == common || !found && !n.Votes {
+			continue
+		}
+		if found && n.Users == "" {
+			to = &none
+		}
+		f := Finding{Cause: Users, Option: "aclfile", Since: c.since(n, "aclfile", n.Users, n.UsersSince, since)}
+		f.Problem = c.overdue(f.Since)
+		to.add(c, n, f, false)
+	}
+	const effect = "what a client may do depends on the node that it connects to. "
+	c.report(other, func(f *Finding) (title, text string) {
+		title, text = "The users of "+f.where()+" differ from those of most voters", effect+"Give every node the same --aclfile. Without --watch, then run ACL LOAD there"
+		if !found {
+			title = "The users differ between " + f.where()
+		} else if common == "" {
+			text = effect + "Most voters have no --aclfile: restart all nodes with the same one, or with none"
+		}
+		return title, text
+	})
+	c.report(none, func(f *Finding) (string, string) {
+		return "Most voters have users, and there are none on " + f.where(), effect + "Restart stint there with the same --aclfile"
+	})
+}

@@ -1,0 +1,60 @@
+package page
+
+import (
+	"strings"
+
+	"github.com/stint-dev/stint/server/health"
+)
+
+// The status needs no password, so it lacks what could tell a secret: an error can quote any part of a file, and the author
+// of a command has the name of a user. Those who may see keys and run INFO get both from /api/revision.
+
+type shownRevision struct {
+	Number int64  `json:"number"`
+	TimeMs int64  `json:"time_ms"`
+	Source string `json:"source"`           // files, apply or rollback
+	Author string `json:"author,omitempty"` // only of files, where it names nodes
+}
+
+// withhold removes from INFO what the status must not show.
+func withhold(info health.Info) {
+	for name := range info {
+		if strings.HasPrefix(name, "drift") && strings.HasSuffix(name, "_detail") {
+			delete(info, name)
+		}
+	}
+	if info["revision_source"] != "files" {
+		delete(info, "revision_author")
+	}
+}
+
+func (s *status) addRevision(info health.Info) {
+	if n := info.Number("revision"); n > 0 {
+		s.Revision = &shownRevision{n, info.Number("revision_time") * 1000, info["revision_source"], info["revision_author"]}
+	}
+	for _, d := range info.Drift() {
+		if !d.IsProblem {
+			s.Notes = append(s.Notes, problem{"note", d.Title, sentence(d.Text), max(0, d.Since.UnixMilli())})
+		}
+	}
+}
+
+// revisionDetails is what the status withholds.
+type revisionDetails struct {
+	Number int64             `json:"number,omitempty"`
+	Author string            `json:"author,omitempty"`
+	Texts  map[string]string `json:"texts,omitempty"` // of problems and notes, by their titles
+}
+
+// withheld is empty for a user who may not run INFO.
+func (p *Page) withheld(who visitor) (all revisionDetails) {
+	if !who.Runs(p.node.Commands.Named([]byte("info"))) {
+		return all
+	}
+	info := health.Parse(p.node.Info([][]byte{[]byte("revision")}))
+	all = revisionDetails{info.Number("revision"), info["revision_author"], map[string]string{}}
+	for _, d := range info.Drift() {
+		all.Texts[d.Title] = sentence(d.Text)
+	}
+	return all
+}
