@@ -63,7 +63,7 @@ func TestLoansData(t *testing.T) {
 				d[0].flags = append(d[0].flags, "--raft-log", "bolt") // those releases refuse a WAL whatever it holds
 			}
 			if mode == "single" {
-				d[0].flags = []string{"--interval", "1h"} // after SAVE, only the journal has the changes
+				d[0].flags = append([]string{"--interval", "1h"}, noRules...) // after SAVE, only the journal has the changes
 				d.start(current)[0].do(loanPolicies + firstReports + "; SAVE; " + laterReport)
 				d[0].kill()
 				current.run(t, "backup", backup, "--dir", d[0].dir)

@@ -1,0 +1,102 @@
+//go:build compat && unix
+
+package compat
+
+import (
+	"fmt"
+	"os"
+	"path/filepath"
+	"slices"
+	"strings"
+	"syscall"
+	"testing"
+
+	"github.com/stint-dev/stint/cmd/stint/e2e/testnet"
+	"github.com/stint-dev/stint/engine/policy"
+)
+
+// TestRevisionsUpgrade upgrades shards whose nodes have files of all three kinds. Shard 2 comes last, so shard 1 has the
+// new format level while an old node still copies its catalog.
+func TestRevisionsUpgrade(t *testing.T) {
+	eachRelease(t, func(old *build) bool { return old.level >= shardsLevel && old.level < policy.RevisionsLevel }, func(t *testing.T, old *build) {
+		const (
+			outdated = "policies: {filed: {capacity: 1000, rate: 1/d}}\n"
+			edited   = "policies: {filed: {capacity: 10, rate: 1/d}, spare: {capacity: 5, rate: 1/d}}\n"
+			inForce  = "a revision of the configuration is in force"
+		)
+		dir := t.TempDir()
+		write := func(n *node, text string) string {
+			path := filepath.Join(dir, n.name+".yaml")
+			must(t, os.WriteFile(path, []byte(text), 0o644))
+			return path
+		}
+		d, second := newCluster(t), newShard(t, "second", old)
+		all := append(slices.Clone(d), second)
+		for _, n := range all {
+			n.flags = append(n.flags, "--policies", write(n, edited))
+		}
+		d.start(old).lead(d[0])
+		others := d.fill()
+		var ofFiles []func(*node)
+		for i := range 8 { // on both shards
+			ofFiles = append(ofFiles,
+				kept(fmt.Sprintf("LIMIT filed k%d 4", i), fmt.Sprintf("LIMIT filed k%d PEEK", i))(d[0]),
+				kept(fmt.Sprintf("OVERRIDE SET spare k%d BLOCK", i), fmt.Sprintf("LIMIT spare k%d PEEK", i))(d[0]))
+		}
+		ofFiles = append(ofFiles, kept("OVERRIDE SET spare 192.0.2.0/24 BLOCK", "LIMIT spare 192.0.2.7 PEEK")(d[0]))
+		verify := func() {
+			others(all)
+			for _, n := range all {
+				for _, check := range ofFiles {
+					check(n)
+				}
+			}
+		}
+		d[0].mustShards("add", second.addr, "--force")
+		d[0].mustShards("rebalance")
+		upgrade := func(n *node, b *build) {
+			n.stop()
+			n.start(b)
+			all.awaitHealthy()
+			verify()
+		}
+
+		for _, n := range d {
+			upgrade(n, current)
+		}
+		d.awaitFormatLevel()
+		file := filepath.Join(dir, second.name+".yaml")
+		if _, err := current.try(t, "apply", file, "--addr", d[1].addr); !strings.Contains(fmt.Sprint(err), "every node of every shard") {
+			t.Errorf("an apply beside %s: %v", second, err)
+		}
+		d[1].do("POLICY SET later 1 1/h") // the old node gets the catalog
+		second.do("LIMIT later k")
+		for _, n := range all {
+			if strings.Contains(n.log(), inForce) {
+				t.Fatalf("%s has a revision beside %s", n, second)
+			}
+		}
+
+		upgrade(second, current)
+		for _, n := range all {
+			n.awaitLog(inForce + `" revision=1 `)
+		}
+		verify()
+
+		t.Log("a leader with an outdated file")
+		write(d[2], outdated)
+		upgrade(d[2], current)
+		d.lead(d[2])
+		verify()
+
+		t.Log("a majority drops a policy, and a rollback restores its blocks")
+		write(d[0], outdated)
+		d[0].process().Signal(syscall.SIGHUP)
+		testnet.Eventually(t, "shard 2 lacks the policy", func() bool { return second.do("POLICY GET spare") == nil })
+		current.run(t, "config", "rollback", "--yes", "--addr", second.addr)
+		verify()
+		if history := current.run(t, "config", "history", "--json", "--addr", second.addr); strings.Count(history, `"author"`) != 3 {
+			t.Errorf("want three revisions: %s", history)
+		}
+	})
+}
