@@ -59,6 +59,10 @@ type ChangeResult struct {
 	Differences []Difference
 	Warnings    []string
 
+	// NeedsConfirmation says that the change is refused without Change.Confirmed: for a difference, or because a file is
+	// the one in force without its last lines.
+	NeedsConfirmation bool
+
 	// Behind names the nodes that have not confirmed the new revision. They enforce it once they catch up.
 	Behind []string
 }
@@ -154,7 +158,7 @@ func (s *Server) Apply(ctx context.Context, c Change) (result ChangeResult, err 
 			return err
 		}
 		result = ChangeResult{Base: r.Base, Restores: r.Restores, Changed: kindsOf(r.Changed), Differences: differencesOf(r.Changes),
-			Warnings: append(warnings, r.Warnings...), Behind: r.Behind}
+			Warnings: append(warnings, r.Warnings...), NeedsConfirmation: r.NeedsConfirmation(), Behind: r.Behind}
 		if r.Revision != nil {
 			result.Revision = r.Revision.Number
 		}

@@ -26,21 +26,45 @@ func (s snapshot) suspect(good snapshot, vouched bool) error {
 	return nil
 }
 
-// truncated returns the sign of an unfinished write and the way out, or "". An intended edit can show the same signs.
-// Refusing that raises an alert, while accepting a fragment would drop limits without one.
-func truncated(old, now []byte, replaced bool) string {
+// Cut is a sign of an unfinished write. An intended edit can show the same signs.
+type Cut int
+
+// The signs.
+const (
+	NotCut     Cut = iota
+	WithinLine     // the text is the previous one, cut off within a line
+	LastLines      // it is the previous one without its last lines
+	NoNewline      // it is another one, and no longer ends with a newline
+)
+
+// CutOf compares a text with the one that it replaces.
+func CutOf(old, now []byte) Cut {
 	if len(old) == 0 || len(now) == 0 {
-		return ""
+		return NotCut
 	}
 	lost, isPrefix := bytes.CutPrefix(old, now)
 	switch {
 	case isPrefix && len(bytes.TrimSpace(lost)) == 0:
 	case isPrefix && !endsLine(now) && lost[0] != '\n' && lost[0] != '\r':
+		return WithinLine
+	case isPrefix && !onlyComments(lost):
+		return LastLines
+	case !isPrefix && endsLine(old) && !endsLine(now):
+		return NoNewline
+	}
+	return NotCut
+}
+
+// truncated returns the sign of an unfinished write and the way out, or "". Refusing an intended edit raises an alert,
+// while accepting a fragment would drop limits without one.
+func truncated(old, now []byte, replaced bool) string {
+	switch cut := CutOf(old, now); {
+	case cut == WithinLine:
 		return "it is the previous content, cut off within a line. If it is complete, end it with a newline"
 	case replaced:
-	case isPrefix && !onlyComments(lost):
+	case cut == LastLines:
 		return "it is the previous content without its last lines. If it is complete, rename a copy over it, or end it with a comment"
-	case !isPrefix && endsLine(old) && !endsLine(now):
+	case cut == NoNewline:
 		return "it no longer ends with a newline. If it is complete, add one"
 	}
 	return ""

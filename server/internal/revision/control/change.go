@@ -35,6 +35,7 @@ type Result struct {
 	Changed  []revision.Kind `json:"changed"`            // empty: there is nothing to do
 	Changes  []impact.Change `json:"changes"`            // may be empty although Changed is not, as when files are applied as they are
 	Warnings []string        `json:"warnings"`
+	Cut      bool            `json:"cut,omitempty"` // a file is one in force without its last lines, which Warnings says
 
 	Revision *revision.Revision `json:"revision,omitempty"` // the new one; nil: none was made
 	Behind   []string           `json:"behind,omitempty"`   // nodes that have not confirmed it; they enforce it once they catch up
@@ -42,12 +43,13 @@ type Result struct {
 
 // NeedsConfirmation reports whether the change is refused without Change.Confirmed.
 func (r *Result) NeedsConfirmation() bool {
-	return slices.ContainsFunc(r.Changes, func(c impact.Change) bool { return c.Confirm })
+	return r.Cut || slices.ContainsFunc(r.Changes, func(c impact.Change) bool { return c.Confirm })
 }
 
 // Bounds of a Change, which must fit a call between nodes.
 const (
 	maxAuthor = 200
+	maxName   = 4096
 	maxSent   = 32 << 20
 )
 
@@ -76,7 +78,9 @@ func (q *Change) check() (err error) {
 	for k, files := range q.Files {
 		err = errors.Join(err, k.Check())
 		for _, f := range files {
-			size += len(f.Name) + len(f.Text)
+			if size += len(f.Name) + len(f.Text); len(f.Name) > maxName {
+				return fmt.Errorf("the name of a file has %d bytes: want at most %d", len(f.Name), maxName)
+			}
 		}
 	}
 	for _, k := range q.Remove {
@@ -89,6 +93,8 @@ func (q *Change) check() (err error) {
 		return err
 	case edits == q.Rollback:
 		return errors.New("want files or kinds to remove, or else a rollback")
+	case q.To > 0 && !q.Rollback:
+		return errors.New("only a rollback has a revision to go back to")
 	case size > maxSent:
 		return fmt.Errorf("the files have %d bytes together: want at most 32 MiB", size)
 	case len(q.Author) > maxAuthor:
@@ -151,6 +157,9 @@ func unconfirmed(all []impact.Change) error {
 		if c.Confirm && len(names) < maxNamed {
 			names = append(names, c.Name)
 		}
+	}
+	if len(names) == 0 {
+		return &Error{Unconfirmed, "a file is the one in force without its last lines, as a half-written one is, so the change must be confirmed"}
 	}
 	return &Error{Unconfirmed, "the change drops a policy, ends a limit or resets counters, so it must be confirmed: " + strings.Join(names, "; ")}
 }

@@ -119,7 +119,7 @@ func TestApplyAndRollback(t *testing.T) {
 	if s.o.Rules.Requests.Exist() || s.o.Rules.Envoy.Exist() {
 		t.Error("removed rules are in force")
 	}
-	if diff, err := s.Diff(t.Context(), 3, 0); err != nil || len(diff) < 2 || diff[0].Name != "web" || diff[0].Action != "removed" {
+	if diff, err := s.Diff(t.Context(), 3, 0); err != nil || len(diff.Changes) < 2 || diff.Changes[0].Name != "web" || diff.Changes[0].Action != "removed" {
 		t.Errorf("from revision 3: %+v, %v", diff, err)
 	}
 }

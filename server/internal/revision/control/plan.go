@@ -34,6 +34,11 @@ func (c *Controller) plan(q *Change, s *revision.State, set *policy.Set) (*plan,
 		if changes && !q.Rollback && next == nil && old != nil && !s.Manages(k) {
 			return nil, fmt.Errorf("no revision has %s, and nodes use their own files: remove the option --%[1]s from them", k)
 		}
+		if next != nil && !q.Rollback {
+			if err := p.checkComplete(c.inForce(k, s), next.Document); err != nil {
+				return nil, err
+			}
+		}
 		if changes = changes && differs(s.Current.Documents[k], next, q.Rollback); !changes {
 			next = old
 		} else if p.Changed, p.draft.Documents[k] = append(p.Changed, k), nil; next != nil {
