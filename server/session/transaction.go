@@ -4,6 +4,7 @@ import (
 	"bytes"
 	"cmp"
 	"slices"
+	"strings"
 	"sync"
 
 	"github.com/stint-dev/stint/engine/store"
@@ -98,6 +99,9 @@ func (s *Session) transact(w *work, item *store.Request, out []byte) ([]byte, bo
 		return s.exec(w, item, out), true
 	case cmd.FullName() == "reset", cmd.FullName() == "quit":
 		return out, false
+	case cmd.FullName() == "revision|apply", cmd.FullName() == "revision|rollback":
+		// It would run before the keys of WATCH are compared, and stay if EXEC then runs nothing.
+		return s.refuse(item, "ERR REVISION "+strings.ToUpper(cmd.Name)+" inside MULTI is not allowed", out), true
 	default:
 		if refusal := t.hold(sizeOf(item.Args, 64)); refusal != "" {
 			t.broken = true

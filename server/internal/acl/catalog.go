@@ -45,6 +45,8 @@ var targets = map[string]target{
 	"raft|backup": everyKey, "enforce": everyKey,
 	// They send keys to other machines, or give them up.
 	"shards|add": everyKey, "shards|rebalance": everyKey, "shards|remove": everyKey, "shards|stop": everyKey,
+	// They can drop any policy, and reset its counters.
+	"revision|apply": everyKey, "revision|rollback": everyKey,
 }
 
 // By default a command that writes needs %W, and any other %R. These differ, as their key specifications in Redis do.
@@ -54,7 +56,7 @@ var (
 	// They return what they change.
 	readsAndWrites = setOf(`getset getdel getex incr decr incrby decrby incrbyfloat increx hincrby hincrbyfloat lpop rpop
 		spop zincrby zpopmin zpopmax eval evalsha debug|reset debug|clock
-		shards|add shards|rebalance shards|remove shards|stop`)
+		shards|add shards|rebalance shards|remove shards|stop revision|apply revision|rollback`)
 	// They read and write their source, and only write their destination.
 	moves = setOf(`rename renamenx lmove rpoplpush`)
 )

@@ -43,6 +43,10 @@ var exceptions = []struct{ change, names string }{
 	{"+@admin +@dangerous", "policy|set policy|del override|set override|del"},
 }
 
+// deniedWithWrite are commands that -@write denies, although +@write does not allow them. A read-only administrator
+// must not change limits, and an application that may write must not replace the configuration.
+var deniedWithWrite = setOf(`revision|apply revision|rollback`)
+
 // Categories returns the categories of a command, each with its @.
 func Categories(c *command.Command) (all []string) {
 	add := func(when bool, names ...string) {

@@ -207,7 +207,9 @@ func (u *User) applyCommands(rule string) error {
 		if !slices.Contains(categoryNames, name[1:]) {
 			return errors.New(shown + "there is no such category: ACL CAT lists them")
 		}
-		covers = func(e *entry) bool { return slices.Contains(e.categories, name) }
+		covers = func(e *entry) bool {
+			return slices.Contains(e.categories, name) || !allow && name == "@write" && deniedWithWrite[e.name]
+		}
 	case u.of.table.Named([]byte(name)) != nil:
 	case isSub && u.of.table.Named([]byte(outer)) != nil && u.of.table.Named([]byte(outer)).Sub == nil:
 		return errors.New(shown + "rules for a command's first argument are not supported")

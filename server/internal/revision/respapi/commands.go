@@ -1,0 +1,171 @@
+// Package respapi implements REVISION, by which clients read and change the configuration.
+package respapi
+
+import (
+	"context"
+	"errors"
+	"strings"
+
+	"github.com/stint-dev/stint/server/command"
+	"github.com/stint-dev/stint/server/internal/acl"
+	"github.com/stint-dev/stint/server/internal/audit"
+	"github.com/stint-dev/stint/server/internal/impact"
+	"github.com/stint-dev/stint/server/internal/revision"
+	"github.com/stint-dev/stint/server/internal/revision/control"
+	"github.com/stint-dev/stint/server/resp"
+)
+
+// handler returns the reply of a subcommand.
+type handler func(context.Context, *control.Controller, *command.ConnCtx) (any, error)
+
+// Commands has REVISION. controller is called only when that runs, and may return nil.
+func Commands(controller func() *control.Controller) []command.Command {
+	const (
+		flags   = command.Admin | command.Slow
+		options = "[DRYRUN] [CONFIRM] [IF revision] [AUTHOR name]"
+	)
+	serve := func(h handler) func(*command.ConnCtx) {
+		return func(c *command.ConnCtx) { run(controller(), h, c) }
+	}
+	return []command.Command{{
+		Name: "revision", Group: "policies", Since: "0.1.0", Arity: -2,
+		Syntax:  "<APPLY | ROLLBACK | LIST | GET | DIFF> [argument ...]",
+		Summary: "Shows and changes the configuration, for which `stint apply` and `stint config` are easier",
+		Sub: []command.Command{
+			{
+				Name: "apply", Syntax: options + " [REMOVE kind] [FILE kind name text [MORE text]]", Arity: -2, Flags: flags, Conn: serve(change),
+				Summary: "Makes a revision in which files replace the documents of their kinds: policies, rules or envoy-rules. " +
+					"REMOVE, FILE and MORE can be repeated, and MORE continues a text that is too long for one argument. Its errors begin with INVALID, CONFLICT, UNCONFIRMED, UPGRADING, CLUSTERDOWN or INDETERMINATE",
+				Secret: func(_ [][]byte, i int) bool { return i > 1 }, // rules have the values of headers
+			},
+			{
+				Name: "rollback", Syntax: "[revision] " + options, Arity: -2, Flags: flags, Conn: serve(change),
+				Summary: "Makes a revision with the documents of an earlier one, by default of the one before the current",
+			},
+			{
+				Name: "list", Arity: 2, Flags: flags, Conn: serve(list),
+				Summary: "Lists the revisions that are kept, oldest first",
+			},
+			{
+				Name: "get", Syntax: "[revision]", Arity: -2, Flags: flags, Conn: serve(get),
+				Summary: "Shows a revision with its files, by default the current one",
+			},
+			{
+				Name: "diff", Syntax: "[from [to]]", Arity: -2, Flags: flags, Conn: serve(diff),
+				Summary: "Shows what changes from a revision to another or to the current one; without a number, the last change",
+			},
+		},
+	}}
+}
+
+func run(ctl *control.Controller, h handler, c *command.ConnCtx) {
+	if ctl == nil {
+		c.W.Error("ERR this server keeps no revisions: it is not run by the stint command or package embedded")
+		return
+	}
+	ctx, cancel := context.WithTimeout(context.Background(), control.Timeout)
+	defer cancel()
+	reply, err := h(ctx, ctl, c)
+	switch e, typed := errors.AsType[*control.Error](err); {
+	case err == nil:
+		c.W.Value(reply)
+	case !typed:
+		c.W.Error(control.Invalid.Word() + " " + err.Error())
+	case e.Code == control.Unavailable:
+		c.NotApplied = e.Text
+	default:
+		c.W.Error(e.Code.Word() + " " + strings.ReplaceAll(e.Text, "\n", "\t")) // an error reply is one line
+	}
+}
+
+func change(ctx context.Context, ctl *control.Controller, c *command.ConnCtx) (any, error) {
+	user := acl.ClientOf(c.Conn).User
+	var r *control.Result
+	q, err := parseChange(c.Cmd.Name == "rollback", c.Args[2:])
+	if err == nil {
+		q.Author, err = control.Author("user "+user, q.Author)
+	}
+	if err == nil {
+		r, err = ctl.Change(ctx, q)
+	}
+	if ctl.Audit(audit.Line{User: user, Client: c.Conn.Addr, Via: "resp"}, &q, r, err); err != nil {
+		return nil, err
+	}
+	var made uint64
+	if r.Revision != nil {
+		made = r.Revision.Number
+	}
+	return resp.Map{
+		"revision", int64(made), "base", int64(r.Base), "restores", int64(r.Restores), "changed", words(r.Changed),
+		"changes", changes(r.Changes), "warnings", words(r.Warnings), "confirm", bit(r.NeedsConfirmation()), "behind", words(r.Behind),
+	}, nil
+}
+
+func list(ctx context.Context, ctl *control.Controller, _ *command.ConnCtx) (any, error) {
+	all, err := ctl.History(ctx)
+	rows := make([]any, len(all))
+	for i, r := range all {
+		rows[i] = describe(r)
+	}
+	return rows, err
+}
+
+func get(ctx context.Context, ctl *control.Controller, c *command.ConnCtx) (any, error) {
+	numbers, err := parseNumbers(c, 1)
+	if err != nil {
+		return nil, err
+	}
+	content, err := ctl.Get(ctx, numbers[0])
+	if err != nil {
+		return nil, err
+	}
+	files := []any{}
+	for _, k := range revision.Kinds {
+		for _, f := range content.Files[k] {
+			files = append(files, resp.Map{"kind", string(k), "name", f.Name, "text", string(f.Text)})
+		}
+	}
+	return append(describe(content.Revision), "files", files), nil
+}
+
+func diff(ctx context.Context, ctl *control.Controller, c *command.ConnCtx) (any, error) {
+	numbers, err := parseNumbers(c, 2)
+	if err != nil {
+		return nil, err
+	}
+	d, err := ctl.Diff(ctx, numbers[0], numbers[1])
+	return resp.Map{"from", int64(d.From), "to", int64(d.To), "changed", words(d.Changed), "changes", changes(d.Changes)}, err
+}
+
+func describe(r revision.Revision) resp.Map {
+	return resp.Map{
+		"number", int64(r.Number), "time-ms", r.Time.UnixMilli(), "author", r.Author, "source", string(r.Source),
+		"restores", int64(r.Restores), "changed", words(r.Changed),
+	}
+}
+
+func changes(all []impact.Change) []any {
+	rows := make([]any, len(all))
+	for i, c := range all {
+		rows[i] = resp.Map{
+			"kind", c.Kind, "name", c.Name, "action", c.Action, "before", c.Before, "after", c.After,
+			"consequence", c.Consequence, "confirm", bit(c.Confirm),
+		}
+	}
+	return rows
+}
+
+func words[T ~string](all []T) []any {
+	items := make([]any, len(all))
+	for i, word := range all {
+		items[i] = string(word)
+	}
+	return items
+}
+
+func bit(b bool) int {
+	if b {
+		return 1
+	}
+	return 0
+}

@@ -1,0 +1,99 @@
+package respapi
+
+import (
+	"cmp"
+	"fmt"
+	"math"
+	"strings"
+
+	"github.com/stint-dev/stint/engine/policy"
+	"github.com/stint-dev/stint/server/command"
+	"github.com/stint-dev/stint/server/internal/revision"
+	"github.com/stint-dev/stint/server/internal/revision/control"
+)
+
+// option is a keyword of APPLY or ROLLBACK.
+type option struct {
+	values  int
+	applies bool // only APPLY has it, and may repeat it
+}
+
+var changeOptions = map[string]option{
+	"DRYRUN": {}, "CONFIRM": {}, "IF": {values: 1}, "AUTHOR": {values: 1},
+	"REMOVE": {1, true}, "FILE": {3, true},
+}
+
+// parseChange reads the words after APPLY or ROLLBACK. Author is what the client claims. After an error, q has what came
+// before it.
+func parseChange(rollback bool, args [][]byte) (q control.Change, err error) {
+	q = control.Change{Rollback: rollback, Files: map[revision.Kind][]revision.File{}}
+	want := "DRYRUN, CONFIRM, IF, AUTHOR, REMOVE or FILE"
+	if rollback {
+		want = "a revision first, and then DRYRUN, CONFIRM, IF or AUTHOR"
+	}
+	if rollback && len(args) > 0 && len(args[0]) > 0 && args[0][0] <= '9' {
+		q.To, err = parseNumber(args[0], 1)
+		args = args[1:]
+	}
+	seen := map[string]bool{}
+	for len(args) > 0 && err == nil {
+		word := strings.ToUpper(string(args[0][:min(len(args[0]), 16)]))
+		o, known := changeOptions[word]
+		switch {
+		case !known || o.applies && rollback:
+			return q, fmt.Errorf("unknown option %s: want %s", policy.Quote(args[0]), want)
+		case len(args) <= o.values:
+			return q, fmt.Errorf("%s has %d values: want %d", word, len(args)-1, o.values)
+		case seen[word] && !o.applies:
+			return q, fmt.Errorf("%s is given twice", word)
+		}
+		values := args[1 : 1+o.values]
+		seen[word], args = true, args[1+o.values:]
+		switch word {
+		case "DRYRUN":
+			q.DryRun = true
+		case "CONFIRM":
+			q.Confirmed = true
+		case "IF":
+			q.If = new(uint64)
+			*q.If, err = parseNumber(values[0], 0)
+		case "AUTHOR":
+			q.Author = string(values[0])
+		case "REMOVE":
+			q.Remove = append(q.Remove, kindOf(values[0]))
+		case "FILE":
+			// The text is copied, because a revision outlives the buffer of the connection.
+			k, text := kindOf(values[0]), append([]byte{}, values[2]...)
+			for ; len(args) > 1 && command.EqualFold(args[0], "MORE"); args = args[2:] {
+				text = append(text, args[1]...)
+			}
+			q.Files[k] = append(q.Files[k], revision.File{Name: cmp.Or(string(values[1]), string(k)), Text: text})
+			err = k.Check()
+		}
+	}
+	return q, err
+}
+
+func kindOf(word []byte) revision.Kind { return revision.Kind(strings.ToLower(string(word))) }
+
+func parseNumber(word []byte, least uint64) (uint64, error) {
+	n, ok := command.ParseNumber(word, math.MaxInt64)
+	if !ok || n < least {
+		return 0, fmt.Errorf("there is no revision %s: want a number from REVISION LIST", policy.Quote(word))
+	}
+	return n, nil
+}
+
+// parseNumbers reads up to most revisions. Those that are left out are 0.
+func parseNumbers(c *command.ConnCtx, most int) (numbers []uint64, err error) {
+	if len(c.Args)-2 > most {
+		return nil, fmt.Errorf("there are too many arguments: %s", c.Cmd.Usage())
+	}
+	numbers = make([]uint64, most)
+	for i, word := range c.Args[2:] {
+		if numbers[i], err = parseNumber(word, 1); err != nil {
+			return nil, err
+		}
+	}
+	return numbers, nil
+}
