@@ -13,7 +13,7 @@ import (
 )
 
 func main() {
-	p := &cli.Process{Args: os.Args[1:], Environ: os.Environ(), Stdout: os.Stdout, Stderr: os.Stderr}
+	p := &cli.Process{Args: os.Args[1:], Environ: os.Environ(), Stdin: os.Stdin, Stdout: os.Stdout, Stderr: os.Stderr, Attended: cli.Attended()}
 	os.Exit(program(new(serveOptions)).Run(p))
 }
 
@@ -28,6 +28,6 @@ func program(serve *serveOptions) *cli.Program {
 		serve.defaultMemory = !g.Commands[0].Given("max-memory")
 		return serve.run(p, g.Misspelled(p.Environ))
 	})
-	g.Add(slices.Concat([]*cli.Command{server}, tools.Commands(), check.Commands(g, loadConfig))...)
+	g.Add(slices.Concat([]*cli.Command{server}, tools.Commands(g), check.Commands(g, loadConfig))...)
 	return g
 }

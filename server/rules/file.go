@@ -140,6 +140,15 @@ func (f *file) documents(data []byte) (all []*yaml.Node, ok bool) {
 	}
 }
 
+// CheckYAML returns the error of a file whose kind cannot be told because it is no YAML mapping, or nil.
+func CheckYAML(name string, data []byte) error {
+	f := file{name: name}
+	if root := f.document(data); root != nil {
+		f.pairs(root, "the key policies, rules or domain")
+	}
+	return f.err()
+}
+
 // lines passes one line at a time to the YAML parser, so that the parser has read hardly more than the line
 // that it does not understand.
 type lines struct {

@@ -173,10 +173,10 @@ func (r *checkReport) checkPolicies() {
 	}
 }
 
-// maxSniffed is the size of the largest file of rules.
-const maxSniffed = 4 << 20
+// MaxFile is the size of the largest file of policies or rules.
+const MaxFile = 4 << 20
 
-// kindOf tells the kind of a file by its top-level keys. In a config file, rules and policies are paths.
+// kindOf tells the kind of a file or directory.
 func kindOf(path string, configKeys map[string]bool) (string, error) {
 	info, err := os.Stat(path)
 	var data []byte
@@ -184,7 +184,7 @@ func kindOf(path string, configKeys map[string]bool) (string, error) {
 	case err != nil:
 	case info.IsDir():
 		return kindEnvoy, nil
-	case !info.Mode().IsRegular() || info.Size() > maxSniffed:
+	case !info.Mode().IsRegular() || info.Size() > MaxFile:
 		return kindUnknown, fmt.Errorf("%s: want a regular file of at most 4 MiB, or a directory", path)
 	default:
 		data, err = os.ReadFile(path)
@@ -192,6 +192,12 @@ func kindOf(path string, configKeys map[string]bool) (string, error) {
 	if err != nil {
 		return kindUnknown, fmt.Errorf("%s: the file cannot be read: %w", path, cmp.Or(errors.Unwrap(err), err))
 	}
+	return KindOf(path, data, configKeys)
+}
+
+// KindOf tells the kind of a file by its top-level keys, and names it by its option. In a config file, rules and
+// policies are paths.
+func KindOf(path string, data []byte, configKeys map[string]bool) (kind string, err error) {
 	data = server.DecodeText(data)
 	if advice := cli.Foreign(data); advice != "" {
 		return kindUnknown, fmt.Errorf("%s: this looks like %s", path, advice)

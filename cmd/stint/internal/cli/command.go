@@ -77,7 +77,7 @@ func (c *Command) read(line []string) error {
 			return errVersion
 		case flag == "--":
 			return c.take(append(words, line[i+1:]...), line)
-		case !strings.HasPrefix(flag, "-"):
+		case !strings.HasPrefix(flag, "-"), line[i] == "-" && len(c.args) > 0 && c.args[len(c.args)-1].has("stdin"):
 			if len(c.args) > 0 && c.args[0].isList() && !c.args[0].has("mixed") { // the rest belongs to the argument, even if it looks like an option
 				return c.take(line[i:], line)
 			}

@@ -3,9 +3,12 @@
 package cli
 
 import (
+	"context"
 	"errors"
 	"fmt"
 	"io"
+	"net"
+	"os"
 	"slices"
 	"strings"
 
@@ -23,8 +26,22 @@ const (
 type Process struct {
 	Args    []string
 	Environ []string
+	Stdin   io.Reader
 	Stdout  io.Writer
 	Stderr  io.Writer
+
+	Attended bool // somebody at a terminal sees a question, and can answer it
+	// Dial replaces the system's network for the operator commands; nil: it does not.
+	Dial func(ctx context.Context, network, addr string) (net.Conn, error)
+}
+
+// Attended reports whether the standard input and the standard error of this process are terminals.
+func Attended() bool {
+	null, _ := os.Stat(os.DevNull) // which is a character device too
+	return !slices.ContainsFunc([]*os.File{os.Stdin, os.Stderr}, func(f *os.File) bool {
+		info, err := f.Stat()
+		return err != nil || info.Mode()&os.ModeCharDevice == 0 || os.SameFile(info, null)
+	})
 }
 
 // Lookup finds an environment variable.

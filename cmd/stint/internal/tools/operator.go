@@ -31,6 +31,7 @@ type operation struct {
 	timeout time.Duration // of each answer
 	json    bool
 	stderr  io.Writer
+	process *cli.Process
 }
 
 // Do runs commands on the server: see operate.Server.
@@ -47,20 +48,29 @@ func (o *operation) write(v any, text func()) error {
 		text()
 		return nil
 	}
-	enc := json.NewEncoder(o.W)
-	enc.SetIndent("", "  ")
-	return enc.Encode(v)
+	b, err := json.MarshalIndent(v, "", "  ")
+	if err == nil {
+		_, err = fmt.Fprintln(o.W, render.PrintableJSON(b))
+	}
+	return err
 }
 
 // operatorCommand makes a subcommand whose exit code is failed without an answer. o is within fields.
 func operatorCommand(name, help string, fields any, o *Operator, failed int, run func(*operation) (int, error)) (c *cli.Command) {
 	c = cli.New(name, help, fields, func(p *cli.Process) (int, error) {
+		// A pipe may take longer to end than the server keeps an idle connection.
+		if reader, ok := fields.(interface{ readFiles(io.Reader) error }); ok {
+			if err := reader.readFiles(p.Stdin); err != nil {
+				return failed, err
+			}
+		}
+		o.dial = p.Dial
 		q, err := o.connect()
 		if err == nil {
 			defer q.nc.Close()
 			var code int
 			printer := render.Printer{W: p.Stdout, Zone: time.Local, Reach: reach(c), Password: passwordTyped(c)}
-			code, err = run(&operation{printer, q, o.Timeout, o.JSON, p.Stderr})
+			code, err = run(&operation{printer, q, o.Timeout, o.JSON, p.Stderr, p})
 			if err == nil {
 				return code, nil
 			}

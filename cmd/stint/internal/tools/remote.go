@@ -41,6 +41,8 @@ type Remote struct {
 
 	Timeout time.Duration `help:"How long to wait for an answer." default:"3s" placeholder:"DURATION"`
 	Config  string        `help:"YAML file of the server, to read --addr and the password from." placeholder:"FILE"`
+
+	dial func(ctx context.Context, network, addr string) (net.Conn, error) // see cli.Process.Dial
 }
 
 // Validate checks what a type cannot.
@@ -82,7 +84,12 @@ func (r *Remote) connect() (*asker, error) {
 	}
 	ctx, cancel := context.WithTimeout(context.Background(), r.Timeout)
 	defer cancel()
-	nc, err := dialServer(ctx, r.Addr[0], config)
+	var nc net.Conn
+	if r.dial != nil {
+		nc, err = r.dial(ctx, "tcp", r.Addr[0])
+	} else {
+		nc, err = dialServer(ctx, r.Addr[0], config)
+	}
 	switch {
 	case errors.Is(err, syscall.ECONNREFUSED), errors.Is(err, fs.ErrNotExist):
 		return nil, fmt.Errorf("%w at %s: start one (stint without a command does), or say where it is with --addr: %w", errNoListener, r.Addr[0], err)

@@ -56,7 +56,7 @@ func (n node) tool(line string, want ...string) string {
 	return n.await(func() string {
 		var out strings.Builder
 		g := &cli.Program{Ready: func() error { return nil }}
-		g.Add(Commands()...)
+		g.Add(Commands(g)...)
 		code := g.Run(&cli.Process{Args: slices.Insert(strings.Fields(line), 1, "--addr", n.addr(), "--timeout", "20s"), Stdout: &out, Stderr: &out})
 		return fmt.Sprint(&out, "exit ", code)
 	}, want...)

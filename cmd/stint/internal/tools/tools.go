@@ -15,13 +15,15 @@ var commands = introspect.NewTable(nil)
 func Callable(name string) bool { return commands.Called([][]byte{[]byte(name)}) != nil }
 
 // Commands returns the commands, in the order of the help.
-func Commands() []*cli.Command {
+func Commands(program *cli.Program) []*cli.Command {
 	var (
 		why      whyCommand
 		top      topCommand
 		unblock  unblockCommand
 		block    blockCommand
 		override overrideCommand
+		apply    = applyCommand{program: program}
+		config   = configCommand{program: program}
 		call     callCommand
 		status   statusCommand
 		shards   shardsCommand
@@ -44,6 +46,8 @@ func Commands() []*cli.Command {
 		operatorCommand("unblock", "Let a refused key pass again.", &unblock, &unblock.Operator, cli.ExitFailure, unblock.run),
 		operatorCommand("block", "Refuse every request of a key.", &block, &block.Operator, cli.ExitFailure, block.run),
 		operatorCommand("override", "Give one key another limit, or list such overrides.", &override, &override.Operator, cli.ExitFailure, override.run),
+		operatorCommand("apply", "Put policies and rules in force on all nodes, as one revision.", &apply, &apply.Operator, cli.ExitFailure, apply.run),
+		operatorCommand("config", "Show, compare and roll back revisions of policies and rules.", &config, &config.Operator, cli.ExitFailure, config.run),
 		operatorCommand("shards", "List, add, rebalance and remove shards.", &shards, &shards.Operator, cli.ExitFailure, shards.run),
 		cli.New("call", "Send a command and show the reply.", &call, call.run),
 		cli.New("backup", "Copy the state of a server to FILE and verify the copy.", &backup, tool(backup.run)),

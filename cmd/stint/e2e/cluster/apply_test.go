@@ -1,0 +1,269 @@
+//go:build unix
+
+package cluster
+
+import (
+	"cmp"
+	"encoding/json"
+	"fmt"
+	"io"
+	"os"
+	"path/filepath"
+	"slices"
+	"strings"
+	"sync"
+	"testing"
+
+	"github.com/stint-dev/stint/cmd/stint/e2e/internal/harness"
+	"github.com/stint-dev/stint/cmd/stint/internal/cli"
+	"github.com/stint-dev/stint/cmd/stint/internal/render"
+	"github.com/stint-dev/stint/cmd/stint/internal/tools"
+)
+
+// shell runs operator commands against a node, in virtual time.
+type shell struct {
+	b        *testbed
+	node     *node
+	dir      string
+	stdin    io.Reader
+	attended bool
+}
+
+func (b *testbed) shell(n *node) *shell { return &shell{b: b, node: n, dir: b.T.TempDir()} }
+
+func (s *shell) file(name, text string) string {
+	path := filepath.Join(s.dir, name)
+	if err := cmp.Or(os.MkdirAll(filepath.Dir(path), 0o700), os.WriteFile(path, []byte(text), 0o600)); err != nil {
+		s.b.T.Fatal(err)
+	}
+	return path
+}
+
+func (s *shell) run(args ...string) (code int, stdout, stderr string) {
+	var server struct {
+		Addr string `help:"A key of config files."`
+	}
+	g := &cli.Program{Ready: func() error { return nil }}
+	g.Add(append([]*cli.Command{cli.New("serve", "", &server, nil)}, tools.Commands(g)...)...)
+	var out, errs strings.Builder
+	code = g.Run(&cli.Process{
+		Args: args, Environ: []string{"STINT_ADDR=" + s.node.Addr()}, Stdin: s.stdin, Stdout: &out, Stderr: &errs,
+		Attended: s.attended, Dial: s.b.Dialer(harness.Operator),
+	})
+	return code, out.String(), errs.String()
+}
+
+// want runs a command, and checks its exit code and a part of its output.
+func (s *shell) want(code int, part string, args ...string) (stdout string) {
+	s.b.T.Helper()
+	got, stdout, stderr := s.run(args...)
+	if got != code || !strings.Contains(stdout+stderr, part) {
+		s.b.T.Fatalf("stint %.200q: exit code %d, want %d and %q:\n%.2000s%.2000s", args, got, code, part, stdout, stderr)
+	}
+	return stdout
+}
+
+func (s *shell) history() []render.KeptRevision {
+	s.b.T.Helper()
+	var out struct{ Revisions []render.KeptRevision }
+	if err := json.Unmarshal([]byte(s.want(0, "", "config", "history", "--json")), &out); err != nil || out.Revisions == nil {
+		s.b.T.Fatalf("%+v, %v", out, err)
+	}
+	return out.Revisions
+}
+
+func singleShell(b *testbed) *shell {
+	n := b.Add("n")
+	n.Config.MaxArgument = 4096
+	n.Start()
+	return b.shell(n)
+}
+
+func apiPolicy(capacity int) string {
+	return fmt.Sprintf("policies:\n  api:\n    token-bucket:\n      rate: 1/d\n      capacity: %d\n", capacity)
+}
+
+const (
+	loginPolicy = "  login:\n    fixed-window: {limit: 5, period: 1m}\n"
+	loginRule   = "rules:\n- name: login\n  match: {path: /login}\n  key: ip\n  policy: login\n"
+)
+
+func envoyDomain(name string) string {
+	return "domain: " + name + "\ndescriptors:\n- key: user\n  rate_limit:\n    unit: minute\n    requests_per_unit: 50\n"
+}
+
+func wantCapacity(t *testing.T, want int64, nodes ...*node) {
+	t.Helper()
+	for _, n := range nodes {
+		if got := n.Must("LIMIT", "api", n.Name, "0").([]any)[1]; got != want {
+			t.Errorf("%s has the limit %v, want %d", n.Name, got, want)
+		}
+	}
+}
+
+func TestApplyShowsConfirmsAndRollsBack(t *testing.T) {
+	simulate(t, func(t *testing.T, b *testbed) {
+		s := singleShell(b)
+		s.want(0, "There is no revision yet", "config", "history")
+		s.want(1, "there is no revision yet", "config", "show")
+		both, rules := s.file("both.yaml", apiPolicy(10)+loginPolicy), s.file("r.yaml", loginRule)
+		s.want(1, "r.yaml:2:3: there is no policy", "apply", rules) // its policy would not exist
+		s.want(0, "--if-revision 0", "apply", both, rules, "--dry-run")
+		s.want(0, "Revision 1 is in force on every node.", "apply", both, rules, "--if-revision", "0", "--author", "ann")
+		s.want(0, "Nothing changes", "apply", both)
+		s.node.Must("OVERRIDE", "SET", "login", "eve", "BLOCK")
+
+		api := s.file("api.yaml", apiPolicy(20))
+		s.want(1, "login", "apply", api, "--yes") // the rule that stays needs it
+		s.want(0, "~ api:", "config", "diff", s.file("next.yaml", apiPolicy(20)+loginPolicy))
+		drop := []string{"apply", api, "--remove", "rules"}
+		s.want(1, "give --yes", drop...)
+		s.want(1, `"needs_confirmation": true`, append(drop, "--json")...)
+		s.want(1, "revision 1 by", append(drop, "--yes", "--if-revision", "2")...)
+		s.attended, s.stdin = true, strings.NewReader("\n")
+		s.want(1, "nothing is changed", drop...)
+		wantCapacity(t, 10, s.node)
+		s.stdin = strings.NewReader("y\n")
+		s.want(0, "Revision 2 is in force", drop...)
+		wantCapacity(t, 20, s.node)
+		s.attended = false
+
+		s.want(0, "- login:", "config", "diff")
+		s.want(0, "+ login:", "config", "diff", "2", "1")
+		s.want(0, "Revisions 1 and 1 do not differ", "config", "diff", "1", "1")
+		s.want(1, "revision 2 has no rules", "config", "show", "--kind", "rules")
+		for _, action := range []string{"show", "diff", "rollback"} {
+			s.want(1, "there is no revision 9: those from 1 to 2 are kept", "config", action, "9")
+			s.want(2, "wants a revision", "config", action, "0")
+		}
+		s.want(0, "From revision 2 back to revision 1", "config", "rollback", "--dry-run")
+		out := s.want(0, `"applied": true`, "config", "rollback", "--yes", "--json")
+		if strings.Contains(out, "null") {
+			t.Errorf("the JSON has null: %s", out)
+		}
+		wantCapacity(t, 10, s.node)
+		if got := s.node.Must("LIMIT", "login", "eve").([]any)[0]; got != int64(0) {
+			t.Error("the rollback has lost the block")
+		}
+		if all := s.history(); len(all) != 3 || all[0].Author != "user default (ann)" || all[2].Restores != 1 {
+			t.Errorf("%+v", all)
+		}
+	})
+}
+
+func TestShownDocumentsCanBeAppliedAgain(t *testing.T) {
+	simulate(t, func(t *testing.T, b *testbed) {
+		s := singleShell(b)
+		policies := apiPolicy(10) + strings.Repeat("# longer than an argument\r\n", 1000)
+		s.file("envoy/a.yaml", strings.TrimSuffix(envoyDomain("a"), "\n"))
+		s.file("envoy/b.yaml", "# its own marker\n---\n"+envoyDomain("b"))
+		s.want(0, "Revision 1", "apply", s.file("p\x1b[2J\u009b.yaml", policies), filepath.Join(s.dir, "envoy"), s.file("c.yaml", envoyDomain("c")))
+		if got := s.want(0, "", "config", "show", "--kind", "policies"); got != policies {
+			t.Errorf("the text is %q", got)
+		}
+		for _, kind := range []string{"policies", "envoy-rules"} {
+			s.stdin = strings.NewReader(s.want(0, "", "config", "show", "--kind", kind))
+			s.want(0, "Nothing changes", "apply", "-")
+		}
+		for _, out := range []string{s.want(0, "p?[2J?.yaml", "config", "show"), s.want(0, `p\u001b[2J\u009b.yaml`, "config", "show", "--json")} {
+			if strings.ContainsAny(out, "\x1b\u009b\r") {
+				t.Errorf("control characters reach the terminal: %.200q", out)
+			}
+		}
+	})
+}
+
+func TestBadFilesChangeNothing(t *testing.T) {
+	simulate(t, func(t *testing.T, b *testbed) {
+		s := singleShell(b)
+		good, envoy := apiPolicy(1000)+"    shadow: false\n", envoyDomain("shop")
+		first := s.file("good.yaml", good)
+		s.want(0, "Revision 1", "apply", first, s.file("envoy.yaml", envoy))
+		for text, want := range map[string]string{
+			"":                                 "the file is empty",
+			"# nothing\n":                      "unknown kind of file",
+			"policies:\n":                      "bad.yaml:1:",
+			"pol":                              "bad.yaml:1:1: want the key policies",
+			"{\"policies\": {":                 "not YAML",
+			"addr: :6390\n":                    "a file for --config",
+			"user app on nopass\n":             "a file for --aclfile",
+			"policies:\n  a: {x: 1}\n  b: 2\n": "\nstint: " + filepath.Join(s.dir, "bad.yaml:3:"),
+			good + strings.Repeat("#", 4<<20):  "larger than 4 MiB",
+			good[:strings.Index(good, "00")]:   "cut off within a line",
+			envoy[:len(envoy)-2]:               "cut off within a line",
+			strings.TrimSpace(apiPolicy(20)):   "does not end with a newline",
+		} {
+			s.want(1, want, "apply", "--yes", s.file("bad.yaml", text))
+		}
+		s.want(1, "give --yes", "apply", s.file("bad.yaml", apiPolicy(1000)), "--remove", "envoy-rules")
+		s.want(1, "both files of policies", "apply", first, s.file("second.yaml", apiPolicy(5)))
+		s.want(1, "a directory stands for Envoy rules", "apply", s.dir)
+		s.want(1, "cannot be read", "apply", filepath.Join(s.dir, "missing.yaml"))
+		s.want(1, "both given and removed", "apply", first, "--remove", "policies")
+		s.want(1, "want printable text", "apply", s.file("next.yaml", apiPolicy(7)), "--author", "a\nb")
+		s.want(2, "is not one of", "apply", "--remove", "users")
+		if all := s.history(); len(all) != 1 {
+			t.Errorf("%+v", all)
+		}
+		wantCapacity(t, 1000, s.node)
+	})
+}
+
+// readerFunc is an operator who takes time to answer.
+type readerFunc func([]byte) (int, error)
+
+func (f readerFunc) Read(b []byte) (int, error) { return f(b) }
+
+func TestAppliesOnTwoShards(t *testing.T) {
+	simulate(t, func(t *testing.T, b *testbed) {
+		first, second := b.AddGroup("a", 3), b.AddGroup("b", 1)
+		b.repair()
+		first.AwaitServing()
+		second.AwaitServing()
+		first.AddShard(second)
+		all, near, far := slices.Concat(first, second), b.shell(first[0]), b.shell(second[0])
+		far.want(0, "Revision 1 is in force on every node.", "apply", far.file("p.yaml", apiPolicy(10)+loginPolicy))
+		wantCapacity(t, 10, all...)
+
+		// Of two that have seen the same revision, one wins.
+		var codes [2]int
+		var racing sync.WaitGroup
+		for i, s := range []*shell{near, far} {
+			path := s.file("p.yaml", apiPolicy(20+i)+loginPolicy)
+			racing.Go(func() { codes[i], _, _ = s.run("apply", path, "--if-revision", "1") })
+		}
+		if racing.Wait(); codes[0]+codes[1] != 1 {
+			t.Fatalf("the exit codes are %v", codes)
+		}
+		wantCapacity(t, int64(20+slices.Index(codes[:], 0)), all...)
+
+		// An answer counts only for the difference that was shown.
+		far.attended, far.stdin = true, readerFunc(func(answer []byte) (int, error) {
+			near.want(0, "Revision 3", "apply", near.file("p.yaml", apiPolicy(30)+loginPolicy), "--author", "bob")
+			return copy(answer, "yes\n"), nil
+		})
+		far.want(1, `revision 3 by "user default (bob)" is in force`, "apply", far.file("p.yaml", apiPolicy(40)))
+		wantCapacity(t, 30, all...)
+
+		leader := first.AwaitLeader()
+		followers := first.Without(leader)
+		followers[0].Kill()
+		far.want(0, "once they catch up: 1/"+followers[0].Name+".", "apply", far.file("p.yaml", apiPolicy(50)+loginPolicy))
+
+		followers[1].Kill()
+		for _, s := range []*shell{b.shell(leader), far} {
+			s.want(1, "CLUSTERDOWN", "apply", s.file("p.yaml", apiPolicy(60)+loginPolicy))
+			s.want(1, "CLUSTERDOWN", "config", "rollback", "--yes")
+		}
+		b.repair()
+		first.AwaitServing()
+		if kept := far.history(); len(kept) != 4 {
+			t.Errorf("%+v", kept)
+		}
+		wantCapacity(t, 50, all...)
+
+		sidecar := b.AddSidecar("s", first)
+		sidecar.Start()
+		b.shell(sidecar).want(1, "give --addr of its upstream", "config", "history")
+	})
+}

@@ -1,0 +1,212 @@
+package render
+
+import (
+	"fmt"
+	"strconv"
+	"strings"
+	"text/tabwriter"
+	"time"
+	"unicode/utf16"
+)
+
+// KeptRevision is one version of the configuration, in the form of --json.
+type KeptRevision struct {
+	Number   int64    `json:"number"`
+	TimeMs   int64    `json:"time_ms"`
+	Author   string   `json:"author"`
+	Source   string   `json:"source"`   // files, apply or rollback
+	Restores int64    `json:"restores"` // the revision that a rollback has gone back to, or 0
+	Changed  []string `json:"changed"`  // kinds
+}
+
+// File is a file of a revision.
+type File struct {
+	Kind string `json:"kind"`
+	Name string `json:"name"`
+	Text string `json:"text"`
+}
+
+// Content is a revision with its files.
+type Content struct {
+	KeptRevision
+	Files []File `json:"files"`
+}
+
+// Difference is a policy, rule or Envoy limit that a change touches.
+type Difference struct {
+	Kind        string `json:"kind"`
+	Name        string `json:"name"`
+	Action      string `json:"action"` // added, changed or removed
+	Before      string `json:"before"`
+	After       string `json:"after"`
+	Consequence string `json:"consequence"`
+	Confirm     bool   `json:"confirm"`
+}
+
+// Comparison is what changes from one revision to another, or to files.
+type Comparison struct {
+	From     int64        `json:"from"`    // 0: there was no revision
+	To       int64        `json:"to"`      // 0: what it is compared with is no revision
+	Changed  []string     `json:"changed"` // kinds
+	Changes  []Difference `json:"changes"`
+	Warnings []string     `json:"warnings"`
+}
+
+// Outcome is what an apply or a rollback has done, or would do. To is the revision that it has made.
+type Outcome struct {
+	Comparison
+	Applied           bool     `json:"applied"`
+	Restores          int64    `json:"restores"`
+	NeedsConfirmation bool     `json:"needs_confirmation"`
+	Behind            []string `json:"behind"` // nodes that have not confirmed the revision
+}
+
+// safe is line for text that users or a server have supplied.
+func (p *Printer) safe(format string, args ...any) {
+	p.line("%s", Printable(fmt.Sprintf(format, args...)))
+}
+
+// Comparison writes the differences with their consequences. An exclamation mark is on those that need a confirmation.
+func (p *Printer) Comparison(c *Comparison) {
+	for _, kind := range c.Changed {
+		p.safe("%s:", kind)
+		none := true
+		for _, d := range c.Changes {
+			if d.Kind == kind {
+				none = false
+				p.difference(d)
+			}
+		}
+		if none {
+			p.line("  every limit stays as it is")
+		}
+	}
+	for _, w := range c.Warnings {
+		p.safe("warning: %s", w)
+	}
+}
+
+func (p *Printer) difference(d Difference) {
+	switch d.Action {
+	case "added":
+		p.safe("  + %s: %s", d.Name, d.After)
+	case "removed":
+		p.safe("  - %s: %s", d.Name, d.Before)
+	default:
+		p.safe("  ~ %s: %s -> %s", d.Name, d.Before, d.After)
+	}
+	if d.Confirm {
+		p.safe("    ! %s", d.Consequence)
+	} else if d.Consequence != "" {
+		p.safe("      %s", d.Consequence)
+	}
+}
+
+// Diff writes the comparison of two revisions.
+func (p *Printer) Diff(c *Comparison) {
+	switch {
+	case len(c.Changed) == 0:
+		p.line("Revisions %d and %d do not differ.", c.From, c.To)
+	case c.From == 0:
+		p.line("Revision %d is the first:", c.To)
+	default:
+		p.line("From revision %d to revision %d:", c.From, c.To)
+	}
+	p.Comparison(c)
+}
+
+// Plan writes what a change would do.
+func (p *Printer) Plan(o *Outcome) {
+	switch {
+	case len(o.Changed) == 0 && o.From == 0:
+		p.line("Nothing changes, and there is no revision yet.")
+	case len(o.Changed) == 0:
+		p.line("Nothing changes: revision %d stays in force.", o.From)
+	case o.Restores > 0:
+		p.line("From revision %d back to revision %d:", o.From, o.Restores)
+	case o.From == 0:
+		p.line("There is no revision yet. The first has:")
+	default:
+		p.line("Compared with revision %d:", o.From)
+	}
+	p.Comparison(&o.Comparison)
+}
+
+// NotApplied follows Plan in a dry run.
+func (p *Printer) NotApplied(o *Outcome) {
+	if len(o.Changed) == 0 {
+		return
+	}
+	yes := ""
+	if o.NeedsConfirmation {
+		yes = " --yes"
+	}
+	p.line("This was a dry run. To make exactly this change, replace --dry-run with --if-revision %d%s.", o.From, yes)
+}
+
+// Applied follows Plan after the change.
+func (p *Printer) Applied(o *Outcome) {
+	if len(o.Behind) == 0 {
+		p.line("Revision %d is in force on every node.", o.To)
+		return
+	}
+	p.safe("Revision %d is in force. These nodes have not confirmed it, and enforce it once they catch up: %s.", o.To, strings.Join(o.Behind, ", "))
+}
+
+func (p *Printer) made(r *KeptRevision) (when, how string) {
+	if how = r.Source; r.Restores > 0 {
+		how += fmt.Sprint(" to ", r.Restores)
+	}
+	return time.UnixMilli(r.TimeMs).In(p.Zone).Format(time.DateTime) + p.zone(), how
+}
+
+// History writes the revisions, oldest first.
+func (p *Printer) History(all []KeptRevision) {
+	if len(all) == 0 {
+		p.line("There is no revision yet: stint apply makes the first.")
+		return
+	}
+	w := tabwriter.NewWriter(p.W, 0, 0, 2, ' ', 0)
+	fmt.Fprintln(w, "revision\ttime\tsource\tchanged\tauthor")
+	for _, r := range all {
+		when, how := p.made(&r)
+		fmt.Fprintf(w, "%d\t%s\t%s\t%s\t%s\n", r.Number, when, Printable(how), Printable(strings.Join(r.Changed, ", ")), Printable(r.Author))
+	}
+	_ = w.Flush()
+}
+
+// Content writes a revision and all its files.
+func (p *Printer) Content(c *Content) {
+	when, how := p.made(&c.KeptRevision)
+	p.safe("# Revision %d of %s (%s), by %s", c.Number, when, how, c.Author)
+	if len(c.Files) == 0 {
+		p.line("# It has no documents.")
+	}
+	for _, f := range c.Files {
+		p.line("")
+		p.safe("# %s: %s", f.Kind, f.Name)
+		p.Text(f.Text)
+	}
+}
+
+// Text writes the lines of a file.
+func (p *Printer) Text(text string) {
+	for line := range strings.Lines(text) {
+		p.safe("%s", strings.ReplaceAll(strings.TrimRight(line, "\r\n"), "\t", " "))
+	}
+}
+
+// PrintableJSON escapes what package json leaves as it is, although it could mislead a terminal. The values stay the same.
+func PrintableJSON(text []byte) string {
+	var b strings.Builder
+	for _, r := range string(text) {
+		if r == '\n' || strconv.IsPrint(r) {
+			b.WriteRune(r)
+			continue
+		}
+		for _, unit := range utf16.AppendRune(nil, r) {
+			fmt.Fprintf(&b, `\u%04x`, unit)
+		}
+	}
+	return b.String()
+}

@@ -1,0 +1,206 @@
+package tools
+
+import (
+	"bufio"
+	"errors"
+	"fmt"
+	"io"
+	"os"
+	"os/user"
+	"slices"
+	"strconv"
+	"strings"
+
+	"github.com/stint-dev/stint/cmd/stint/internal/cli"
+	"github.com/stint-dev/stint/cmd/stint/internal/render"
+	"github.com/stint-dev/stint/server/resp"
+)
+
+// applyCommand is `stint apply FILE…`.
+type applyCommand struct {
+	Files []string `arg:"" optional:"" mixed:"" stdin:"" help:"Files of policies, rules or Envoy rules, or directories of Envoy files; - is the standard input. The content tells the kind."`
+
+	Remove []string `help:"Drop the document of a kind: policies, rules or envoy-rules." placeholder:"KIND,…"`
+	Changing
+	Operator
+
+	program *cli.Program
+	documents
+}
+
+// Changing has the options of the commands that make a revision.
+type Changing struct {
+	DryRun     bool   `help:"Show the difference and its consequences, and change nothing."`
+	Yes        bool   `help:"Do not ask, although the change drops a policy, ends a limit or resets counters."`
+	IfRevision *int64 `help:"Fail unless this revision is in force; 0: unless there is none." placeholder:"N"`
+	Author     string `help:"Who makes the change. The history shows it after the ACL user. Default: user@host." placeholder:"NAME"`
+}
+
+// Help stands in --help below the first line.
+func (*applyCommand) Help() string {
+	return "The files replace the documents of their kinds, and the other kinds stay. --addr is any node of any shard. The change is made only " +
+		"against the revision whose difference is shown, and the command returns when every node that can be reached enforces it." + `
+
+Exit code 0: done, or there is nothing to do. 1: not done. 2: the options are wrong.
+
+Examples:
+  stint apply policies.yaml rules.yaml     both take effect in one step
+  stint apply --dry-run policies.yaml      only show what would change
+  stint apply --yes ./ratelimit            a directory of Envoy files, without a question
+  stint apply --remove rules               drop the HTTP rules
+`
+}
+
+// Validate checks what a type cannot.
+func (c *applyCommand) Validate() error {
+	if len(c.Files)+len(c.Remove) == 0 {
+		return errors.New("apply wants a FILE or --remove KIND: stint apply policies.yaml")
+	}
+	for _, kind := range c.Remove {
+		if err := checkKind("remove", kind); err != nil {
+			return err
+		}
+	}
+	return c.Remote.Validate()
+}
+
+func (c *applyCommand) readFiles(stdin io.Reader) error {
+	return c.read(c.Files, stdin, c.program.ConfigKeys())
+}
+
+func (c *applyCommand) run(o *operation) (int, error) {
+	words, err := c.words()
+	if err != nil {
+		return 0, err
+	}
+	for _, kind := range c.Remove {
+		words = append(words, "REMOVE", kind)
+	}
+	return cli.ExitOK, c.change(o, &c.Remote, slices.Concat([]string{"APPLY"}, words), &c.documents)
+}
+
+// change shows what REVISION APPLY or ROLLBACK would do, and then runs it against the revision that it has compared.
+func (c *Changing) change(o *operation, remote *Remote, words []string, d *documents) error {
+	if author := c.author(); author != "" {
+		words = append(words, "AUTHOR", author)
+	}
+	trial := append(slices.Clip(words), "DRYRUN")
+	if c.IfRevision != nil {
+		trial = append(trial, "IF", fmt.Sprint(*c.IfRevision))
+	}
+	plan, err := o.outcome(trial, d)
+	if err != nil {
+		return err
+	}
+	if !o.json {
+		o.Plan(plan)
+	}
+	if c.DryRun || len(plan.Changed) == 0 {
+		return o.write(plan, func() { o.NotApplied(plan) })
+	}
+	if plan.NeedsConfirmation && !c.Yes {
+		if o.json || d.piped || !o.process.Attended {
+			return errors.Join(o.write(plan, func() {}), errors.New("nothing is changed, because this needs a confirmation: give --yes"))
+		}
+		if err := o.confirm(remote); err != nil {
+			return err
+		}
+	}
+	if words = append(words, "IF", fmt.Sprint(plan.From)); c.Yes || plan.NeedsConfirmation {
+		words = append(words, "CONFIRM")
+	}
+	done, err := o.outcome(words, d)
+	switch _, replied := errors.AsType[replyError](err); {
+	case err != nil && !replied:
+		return fmt.Errorf("the change may or may not be made, which stint config history shows: %s", err.Error())
+	case err != nil:
+		return err
+	case !done.Applied: // POLICY SET or a node's own file has changed in between
+		return o.write(done, func() { o.Plan(done) })
+	}
+	return o.write(done, func() { o.Applied(done) })
+}
+
+// maxAuthor is the longest author that a server takes, bytes.
+const maxAuthor = 100
+
+func (c *Changing) author() string {
+	if c.Author != "" {
+		return c.Author
+	}
+	name := strconv.Itoa(os.Getuid()) // a container may have no name for it
+	if u, err := user.Current(); err == nil {
+		name = u.Username
+	}
+	if host, err := os.Hostname(); err == nil {
+		name += "@" + host
+	}
+	name = render.Printable(name)
+	return strings.ToValidUTF8(name[:min(len(name), maxAuthor)], "")
+}
+
+// confirm asks, and then connects again: the server may have closed the idle connection meanwhile.
+func (o *operation) confirm(remote *Remote) error {
+	fmt.Fprint(o.stderr, "Make this change? [y/N] ")
+	line, _ := bufio.NewReader(o.process.Stdin).ReadString('\n')
+	if answer := strings.ToLower(strings.TrimSpace(line)); answer != "y" && answer != "yes" {
+		return errors.New("nothing is changed: answer yes, or give --yes")
+	}
+	q, err := remote.connect()
+	if err == nil {
+		_ = o.nc.Close()
+		*o.asker = *q
+	}
+	return err
+}
+
+// revision runs a subcommand of REVISION. Of an error with several lines, it writes all but the last itself.
+func (o *operation) revision(words ...string) (resp.Reply, error) {
+	r, err := o.change(append([]string{"REVISION"}, words...)...)
+	refused, ok := errors.AsType[replyError](err)
+	switch code, text, _ := strings.Cut(string(refused), " "); {
+	case !ok:
+	case strings.HasPrefix(string(refused), "ERR unknown command"):
+		return r, replyError("this server is too old for revisions, or is not stint: upgrade all its nodes first")
+	case slices.Contains([]string{"INVALID", "CONFLICT", "UNCONFIRMED", "UPGRADING"}, code):
+		lines := strings.Split(text, "\t")
+		for _, line := range lines[:len(lines)-1] {
+			fmt.Fprintln(o.stderr, "stint:", render.Printable(line))
+		}
+		return r, replyError(lines[len(lines)-1])
+	}
+	return r, err
+}
+
+func (o *operation) outcome(words []string, d *documents) (*render.Outcome, error) {
+	r, err := o.revision(words...)
+	f := fields(r)
+	return &render.Outcome{
+		Comparison: render.Comparison{
+			From: integer(f["base"]), To: integer(f["revision"]), Changed: texts(f["changed"]), Changes: differences(f["changes"]),
+			Warnings: append(texts(f["warnings"]), d.warnings...),
+		},
+		Applied: integer(f["revision"]) > 0, Restores: integer(f["restores"]), NeedsConfirmation: integer(f["confirm"]) == 1, Behind: texts(f["behind"]),
+	}, err
+}
+
+func differences(r resp.Reply) []render.Difference {
+	all := make([]render.Difference, len(r.Items))
+	for i, item := range r.Items {
+		f := fields(item)
+		all[i] = render.Difference{
+			Kind: f["kind"].Text, Name: f["name"].Text, Action: f["action"].Text, Before: f["before"].Text, After: f["after"].Text,
+			Consequence: f["consequence"].Text, Confirm: integer(f["confirm"]) == 1,
+		}
+	}
+	return all
+}
+
+// texts returns the strings of an array, and never nil.
+func texts(r resp.Reply) []string {
+	all := make([]string, len(r.Items))
+	for i, item := range r.Items {
+		all[i] = item.Text
+	}
+	return all
+}

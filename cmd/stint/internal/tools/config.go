@@ -1,0 +1,182 @@
+package tools
+
+import (
+	"errors"
+	"fmt"
+	"io"
+	"regexp"
+	"slices"
+	"strconv"
+	"strings"
+
+	"github.com/stint-dev/stint/cmd/stint/internal/cli"
+	"github.com/stint-dev/stint/cmd/stint/internal/render"
+	"github.com/stint-dev/stint/server/resp"
+)
+
+// configCommand is `stint config ACTION`.
+type configCommand struct {
+	Action string   `arg:"" example:"history" help:"show, diff, history or rollback."`
+	Args   []string `arg:"" optional:"" stdin:"" name:"[n|file…]" help:"For show and rollback, a revision. For diff, one or two revisions, or files."`
+
+	Kind string `help:"With show: only the text of this document, as stint apply takes it: policies, rules or envoy-rules." placeholder:"KIND"`
+	Changing
+	Operator
+
+	program *cli.Program
+	paths   []string // Args, if they are no revisions
+	documents
+}
+
+// Help stands in --help below the first line.
+func (*configCommand) Help() string {
+	return "Policies, HTTP rules and Envoy rules form one numbered revision. A rollback makes a new revision with the documents of an earlier one, " +
+		"and takes --dry-run, --yes, --if-revision and --author as stint apply does." + `
+
+Exit code 0: done. 1: not done. 2: the options are wrong.
+
+Examples:
+  stint config history                 the revisions that are kept
+  stint config show                    the revision in force, with its files
+  stint config show 7 --kind rules     the rules of revision 7
+  stint config diff                    the last change
+  stint config diff 5                  from revision 5 to the one in force
+  stint config diff 5 7                from revision 5 to revision 7
+  stint config diff policies.yaml      from the revision in force to this file
+  stint config rollback                go back to the revision before this one
+  stint config rollback 5              go back to revision 5
+`
+}
+
+// Validate checks what a type cannot.
+func (c *configCommand) Validate() error {
+	most, known := map[string]int{"show": 1, "diff": 2, "history": 0, "rollback": 1}[c.Action]
+	isFile := func(arg string) bool { return strings.Trim(arg, "0123456789") != "" }
+	switch {
+	case !known:
+		return fmt.Errorf("config has no action %q: want show, diff, history or rollback", c.Action)
+	case c.Action == "diff" && slices.ContainsFunc(c.Args, isFile):
+		if slices.ContainsFunc(c.Args, func(arg string) bool { return !isFile(arg) }) {
+			return errors.New("config diff wants revisions or files, not both: files are compared with the revision in force")
+		}
+		c.paths, c.Args = c.Args, nil
+	case len(c.Args) > most:
+		return fmt.Errorf("config %s has an argument too many: %q", c.Action, c.Args[most])
+	}
+	for i, arg := range c.Args {
+		n, err := strconv.ParseUint(arg, 10, 63)
+		if c.Args[i] = fmt.Sprint(n); err != nil || n == 0 {
+			return fmt.Errorf("config %s wants a revision from stint config history, not %q", c.Action, arg)
+		}
+	}
+	switch {
+	case c.Kind != "" && c.Action != "show":
+		return cli.Invalid("kind", "it belongs to stint config show")
+	case c.Kind != "" && checkKind("kind", c.Kind) != nil:
+		return checkKind("kind", c.Kind)
+	case c.IfRevision != nil && c.Action != "rollback":
+		return cli.Invalid("if-revision", "it belongs to stint config rollback")
+	}
+	return c.Remote.Validate()
+}
+
+func (c *configCommand) readFiles(stdin io.Reader) error {
+	return c.read(c.paths, stdin, c.program.ConfigKeys())
+}
+
+func (c *configCommand) run(o *operation) (int, error) {
+	switch {
+	case c.Action == "show":
+		return cli.ExitOK, c.show(o)
+	case c.Action == "history":
+		return cli.ExitOK, c.history(o)
+	case c.Action == "rollback":
+		return cli.ExitOK, c.change(o, &c.Remote, append([]string{"ROLLBACK"}, c.Args...), &c.documents)
+	case c.paths != nil:
+		return cli.ExitOK, c.diffFiles(o)
+	}
+	return cli.ExitOK, c.diff(o)
+}
+
+func (c *configCommand) history(o *operation) error {
+	r, err := o.revision("LIST")
+	if err != nil {
+		return err
+	}
+	all := make([]render.KeptRevision, len(r.Items))
+	for i, item := range r.Items {
+		all[i] = revisionOf(fields(item))
+	}
+	return o.write(map[string]any{"revisions": all}, func() { o.History(all) })
+}
+
+func (c *configCommand) show(o *operation) error {
+	r, err := o.revision(append([]string{"GET"}, c.Args...)...)
+	if err != nil {
+		return err
+	}
+	content := render.Content{KeptRevision: revisionOf(fields(r)), Files: []render.File{}}
+	for _, item := range fields(r)["files"].Items {
+		if f := fields(item); c.Kind == "" || c.Kind == f["kind"].Text {
+			content.Files = append(content.Files, render.File{Kind: f["kind"].Text, Name: f["name"].Text, Text: f["text"].Text})
+		}
+	}
+	switch {
+	case c.Kind == "" || o.json:
+		return o.write(content, func() { o.Content(&content) })
+	case len(content.Files) == 0:
+		return fmt.Errorf("revision %d has no %s", content.Number, c.Kind)
+	case isTerminal(o.W):
+		o.Text(joined(content.Files))
+		return nil
+	}
+	_, err = io.WriteString(o.W, joined(content.Files))
+	return err
+}
+
+// joined returns the files of a document as one, in which several are YAML documents.
+func joined(files []render.File) string {
+	var b strings.Builder
+	for i, f := range files {
+		if i > 0 && !strings.HasSuffix(files[i-1].Text, "\n") {
+			b.WriteByte('\n')
+		}
+		if i > 0 && !beginsDocument.MatchString(f.Text) {
+			b.WriteString("---\n")
+		}
+		b.WriteString(f.Text)
+	}
+	return b.String()
+}
+
+// beginsDocument matches a file that has a marker or directive of its own. A second marker would add an empty document.
+var beginsDocument = regexp.MustCompile(`^(\s*(#.*)?\n)*(---\s|%)`)
+
+func (c *configCommand) diff(o *operation) error {
+	r, err := o.revision(append([]string{"DIFF"}, c.Args...)...)
+	if err != nil {
+		return err
+	}
+	f := fields(r)
+	d := render.Comparison{From: integer(f["from"]), To: integer(f["to"]), Changed: texts(f["changed"]), Changes: differences(f["changes"]), Warnings: []string{}}
+	return o.write(d, func() { o.Diff(&d) })
+}
+
+func (c *configCommand) diffFiles(o *operation) error {
+	words, err := c.words()
+	if err != nil {
+		return err
+	}
+	plan, err := o.outcome(append([]string{"APPLY", "DRYRUN"}, words...), &c.documents)
+	if err != nil {
+		return err
+	}
+	return o.write(plan.Comparison, func() { o.Plan(plan) })
+}
+
+func revisionOf(f map[string]resp.Reply) render.KeptRevision {
+	return render.KeptRevision{
+		Number: integer(f["number"]), TimeMs: integer(f["time-ms"]), Author: f["author"].Text, Source: f["source"].Text,
+		Restores: integer(f["restores"]), Changed: texts(f["changed"]),
+	}
+}

@@ -1,0 +1,135 @@
+package tools
+
+import (
+	"bytes"
+	"cmp"
+	"errors"
+	"fmt"
+	"io"
+	"os"
+	"slices"
+	"strings"
+
+	"github.com/stint-dev/stint/cmd/stint/internal/check"
+	"github.com/stint-dev/stint/cmd/stint/internal/cli"
+	"github.com/stint-dev/stint/cmd/stint/internal/render"
+	"github.com/stint-dev/stint/server"
+	"github.com/stint-dev/stint/server/embedded"
+	"github.com/stint-dev/stint/server/rules"
+)
+
+const envoyKind = string(embedded.EnvoyRules)
+
+var kinds = []string{string(embedded.Policies), string(embedded.Rules), envoyKind}
+
+func checkKind(option, kind string) error {
+	if !slices.Contains(kinds, kind) {
+		return cli.Invalid(option, fmt.Sprintf("%q is not one of %s", kind, strings.Join(kinds, ", ")))
+	}
+	return nil
+}
+
+// documents are the files of a change. The server parses them.
+type documents struct {
+	files    []render.File
+	warnings []string
+	piped    bool // the standard input is used up
+}
+
+// read adds files and directories. The path - is the standard input.
+func (d *documents) read(paths []string, stdin io.Reader, configKeys map[string]bool) error {
+	for _, path := range paths {
+		if info, err := os.Stat(path); path != "-" && err == nil && info.IsDir() {
+			if err := d.readDir(path, configKeys); err != nil {
+				return err
+			}
+			continue
+		}
+		name, data, err := d.readFile(path, stdin)
+		if err != nil {
+			return err
+		}
+		kind, err := check.KindOf(name, data, configKeys)
+		earlier := slices.IndexFunc(d.files, func(f render.File) bool { return f.Kind == kind })
+		switch {
+		case err != nil:
+			return err
+		case !slices.Contains(kinds, kind):
+			return notApplicable(name, data, kind)
+		case earlier >= 0 && kind != envoyKind:
+			return fmt.Errorf("%s and %s are both files of %s: a revision has one, so join them", d.files[earlier].Name, name, kind)
+		}
+		d.files = append(d.files, render.File{Kind: kind, Name: name, Text: string(data)})
+	}
+	return nil
+}
+
+// notApplicable is the error for a file of another kind. check.KindOf takes what is no YAML for a config file.
+func notApplicable(name string, data []byte, kind string) error {
+	if err := rules.CheckYAML(name, data); kind == "config" && err != nil {
+		return err
+	}
+	return fmt.Errorf("%s is a file for --%s, which stays on each node: want policies, rules or Envoy rules", name, kind)
+}
+
+func (d *documents) readFile(path string, stdin io.Reader) (name string, data []byte, err error) {
+	name, r := "stdin", stdin
+	if path != "-" {
+		f, err := os.Open(path)
+		if err != nil {
+			return "", nil, fmt.Errorf("%s: the file cannot be read: %w", path, cmp.Or(errors.Unwrap(err), err))
+		}
+		defer f.Close()
+		name, r = path, f
+	}
+	d.piped = d.piped || path == "-"
+	switch data, err = io.ReadAll(io.LimitReader(r, check.MaxFile+1)); {
+	case err != nil:
+		err = fmt.Errorf("%s: the file cannot be read: %w", name, cmp.Or(errors.Unwrap(err), err))
+	case len(data) > check.MaxFile:
+		err = fmt.Errorf("%s: the file is larger than 4 MiB", name)
+	case len(bytes.TrimSpace(server.DecodeText(data))) == 0:
+		err = fmt.Errorf("%s: the file is empty; to drop a document, give stint apply --remove KIND", name)
+	}
+	return name, data, err
+}
+
+// readDir reads a directory as --envoy-rules does.
+func (d *documents) readDir(dir string, configKeys map[string]bool) error {
+	files, skipped, err := rules.ReadFiles(dir, true)
+	for _, w := range skipped {
+		d.warnings = append(d.warnings, w.String())
+	}
+	for _, f := range files {
+		if kind, _ := check.KindOf(f.Name, f.Text, configKeys); kind != envoyKind && slices.Contains(kinds, kind) {
+			return fmt.Errorf("%s is a file of %s, but a directory stands for Envoy rules: name the files themselves", f.Name, kind)
+		}
+		d.files = append(d.files, render.File{Kind: envoyKind, Name: f.Name, Text: string(f.Text)})
+	}
+	return err
+}
+
+const (
+	// maxPiece is the lowest --max-argument of a server, bytes.
+	maxPiece = 4096
+	// maxSent keeps the files, with the framing of their pieces, within the 32 MiB of a command.
+	maxSent = 30 << 20
+)
+
+// words returns the files as options of REVISION APPLY.
+func (d *documents) words() (words []string, err error) {
+	size := 0
+	for _, f := range d.files {
+		size += len(f.Name) + len(f.Text) + 64
+		words = append(words, "FILE", f.Kind, f.Name)
+		text := f.Text
+		for ; len(text) > maxPiece; text = text[maxPiece:] {
+			words = append(words, text[:maxPiece], "MORE")
+		}
+		words = append(words, text)
+	}
+	if size > maxSent {
+		return nil, fmt.Errorf("the files have %d bytes together: want at most 30 MiB", size)
+	}
+	return words, nil
+}
