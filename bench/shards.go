@@ -25,7 +25,7 @@ func shards(ctx context.Context, args []string) (err error) {
 	f.DurationVar(&r.duration, "d", 10*time.Second, "duration of a measurement of idle nodes")
 	f.StringVar(&r.stint.binary, "program", "", "measure this stint `program` instead of building the working tree")
 	f.StringVar(&r.flags, "flags", "", "more flags for stint, separated by spaces")
-	only := f.String("only", "", "measure only the rows where 'table: row' matches a `regexp`; the tables are load, limitall, idle and move")
+	only := f.String("only", "", "measure only the rows where 'table: row' matches a `regexp`; the tables are load, limitall, idle, move and apply")
 	if err := parse(f, args); err != nil {
 		return err
 	}
@@ -37,7 +37,7 @@ func shards(ctx context.Context, args []string) (err error) {
 	if err != nil {
 		return err
 	}
-	return r.complete(ctx, []part{r.loads(), r.limitAll(), r.idle(), r.move()})
+	return r.complete(ctx, []part{r.loads(), r.limitAll(), r.idle(), r.move(), r.apply()})
 }
 
 // plan adds a row that is measured on n new shards.

@@ -2,6 +2,7 @@ package main
 
 import (
 	"context"
+	"errors"
 	"fmt"
 	"os"
 	"path/filepath"
@@ -30,17 +31,8 @@ func measureStart(ctx context.Context, r *run, t *table, p program) error {
 	if err != nil {
 		return err
 	}
-	policies, rules := []byte("policies:\n"), []byte("rules:\n")
-	for i := range 9990 {
-		policies = fmt.Appendf(policies, "  tenant-%d:\n    token-bucket: {capacity: %d, rate: 100/m}\n", i, 20+i)
-	}
-	for i := range 1000 {
-		rules = fmt.Appendf(rules, "- name: route-%d\n  match: {method: POST, path: '/v1/service%[1]d/{id}'}\n  key: header:X-Api-Key\n  limit: sliding-window 100 1m\n", i)
-	}
-	for name, text := range map[string][]byte{"policies.yaml": policies, "rules.yaml": rules} {
-		if err := os.WriteFile(filepath.Join(dir, name), text, 0o600); err != nil {
-			return err
-		}
+	if err := writeConfiguration(dir, 9990, 1000, 20); err != nil {
+		return err
 	}
 	addrs, err := freeAddresses(2)
 	if err != nil {
@@ -61,4 +53,17 @@ func measureStart(ctx context.Context, r *run, t *table, p program) error {
 		t.add(row+", CPU ms", p.name, 1000*(node.cmd.ProcessState.UserTime()+node.cmd.ProcessState.SystemTime()).Seconds())
 	}
 	return nil
+}
+
+// writeConfiguration writes policies.yaml and rules.yaml. The policy tenant-i has the capacity base+i, and each rule the
+// limit 5×base.
+func writeConfiguration(dir string, nPolicies, nRules, base int) error {
+	policies, rules := []byte("policies:\n"), []byte("rules:\n")
+	for i := range nPolicies {
+		policies = fmt.Appendf(policies, "  tenant-%d:\n    token-bucket: {capacity: %d, rate: 100/m}\n", i, base+i)
+	}
+	for i := range nRules {
+		rules = fmt.Appendf(rules, "- name: route-%d\n  match: {method: POST, path: '/v1/service%[1]d/{id}'}\n  key: header:X-Api-Key\n  limit: sliding-window %d 1m\n", i, 5*base)
+	}
+	return errors.Join(os.WriteFile(filepath.Join(dir, "policies.yaml"), policies, 0o600), os.WriteFile(filepath.Join(dir, "rules.yaml"), rules, 0o600))
 }
