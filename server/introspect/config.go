@@ -5,8 +5,6 @@ import (
 
 	"github.com/stint-dev/stint/engine/policy"
 	"github.com/stint-dev/stint/server/command"
-	"github.com/stint-dev/stint/server/internal/revision/control"
-	"github.com/stint-dev/stint/server/internal/revision/respapi"
 	"github.com/stint-dev/stint/server/resp"
 )
 
@@ -35,9 +33,9 @@ func (s *Server) findParam(name []byte) *Param {
 	return nil
 }
 
-// configCommands are CONFIG, for this node's settings, and REVISION, for the policies and rules of all nodes.
+// configCommands is CONFIG.
 func (s *Server) configCommands() []command.Command {
-	return append(respapi.Commands(func() *control.Controller { return s.Revisions }), command.Command{
+	return []command.Command{{
 		Name: "config", Group: "server", Since: "0.1.0",
 		Syntax:  "subcommand [argument ...]",
 		Summary: "Shows and changes settings",
@@ -63,7 +61,7 @@ func (s *Server) configCommands() []command.Command {
 				Name: "resetstat", Summary: "Sets the counters of INFO to 0", Arity: 2, Flags: command.Admin, Conn: s.resetStat,
 			},
 		},
-	})
+	}}
 }
 
 func (s *Server) configGet(c *command.ConnCtx) {

@@ -22,6 +22,7 @@ import (
 	"github.com/stint-dev/stint/server/internal/discovery"
 	"github.com/stint-dev/stint/server/internal/revision/control"
 	"github.com/stint-dev/stint/server/internal/revision/drift"
+	"github.com/stint-dev/stint/server/internal/revision/respapi"
 	"github.com/stint-dev/stint/server/internal/router"
 	"github.com/stint-dev/stint/server/internal/upstream"
 	"github.com/stint-dev/stint/server/pubsub"
@@ -147,7 +148,7 @@ func NewTable(s *Server) (t *command.Table) {
 	return command.NewTable(append(slices.Concat(command.StoreCommands(), values.Commands(), [][]command.Command{library.Commands(), messages.Commands()}),
 		s.connectionCommands(), s.clientCommands(), s.describeCommands(), s.infoCommands(), s.configCommands(),
 		s.slowlogCommands(), s.latencyCommands(), s.saveCommands(), s.countCommands(), s.clockCommands(), replicaCommands(), s.raftCommands(),
-		s.shardCommands(), sentinel.Commands(), users.Commands())...)
+		s.shardCommands(), respapi.Commands(func() *control.Controller { return s.Revisions }), sentinel.Commands(), users.Commands())...)
 }
 
 // Init makes the table of commands and their counts. Call it once, before the first connection.
