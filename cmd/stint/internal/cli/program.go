@@ -35,10 +35,10 @@ type Process struct {
 	Dial func(ctx context.Context, network, addr string) (net.Conn, error)
 }
 
-// Attended reports whether the standard input and the standard error of this process are terminals.
+// Attended reports whether all three standard streams of this process are terminals.
 func Attended() bool {
 	null, _ := os.Stat(os.DevNull) // which is a character device too
-	return !slices.ContainsFunc([]*os.File{os.Stdin, os.Stderr}, func(f *os.File) bool {
+	return !slices.ContainsFunc([]*os.File{os.Stdin, os.Stdout, os.Stderr}, func(f *os.File) bool {
 		info, err := f.Stat()
 		return err != nil || info.Mode()&os.ModeCharDevice == 0 || os.SameFile(info, null)
 	})
