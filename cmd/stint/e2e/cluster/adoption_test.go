@@ -3,6 +3,7 @@
 package cluster
 
 import (
+	"errors"
 	"fmt"
 	"strings"
 	"testing"
@@ -133,6 +134,19 @@ func TestFilesAreAdoptedByMajority(t *testing.T) {
 			d.enforce(firstMap, 1)
 			d.reload(renamedMap, g...)
 			d.enforce(renamedMap, 2)
+		}},
+		{"a shard that waits to be added takes no apply, which it would lose", []int{1}, false, func(t *testing.T, d *deployment, g harness.Group) {
+			waiting := d.AddGroup("b", 1)
+			waiting[0].Config.Raft.AwaitShard = true
+			d.mount(lowerMap, waiting...)
+			waiting.Start()
+			waiting.AwaitLeader()
+			if _, err := waiting[0].Server().Apply(t.Context(), renamedMap.change()); !errors.Is(err, embedded.ErrUnavailable) || !strings.Contains(err.Error(), "stint shards add") {
+				t.Errorf("the apply returns %v", err)
+			}
+			d.shards = append(d.shards, waiting)
+			g.AddShard(waiting)
+			d.enforce(firstMap, 1)
 		}},
 		{"an applied revision stays until the files change", three, false, func(t *testing.T, d *deployment, g harness.Group) {
 			d.apply(g[0], lowerMap.change())

@@ -93,6 +93,11 @@ const (
 
 // callLeader runs a request on the leader of the first shard, and follows an election.
 func (c *Controller) callLeader(ctx context.Context, q *request) (r response, err error) {
+	if q.Change != nil && c.o.Excluded != nil {
+		if why := c.o.Excluded(); why != "" { // a cluster that waits to become a shard would lose the change then
+			return r, &Error{Unavailable, why}
+		}
+	}
 	for end := time.Now().Add(electionWait); ; {
 		if err = errNoLeader; c.upgrading() {
 			return r, errUpgrading

@@ -30,7 +30,7 @@ type File struct {
 	Changing func(context.Context) bool
 }
 
-// Options are those of a Controller. All but Cluster and Files are required.
+// Options are those of a Controller. All but Cluster, Files and Excluded are required.
 type Options struct {
 	Keyspace *engine.Keyspace
 	View     *revision.View
@@ -38,6 +38,7 @@ type Options struct {
 	Files    []File
 	Rules    *rules.Catalog // follows View
 	Users    func() string  // returns the digest of the ACL file, or ""
+	Excluded func() string  // says why this node serves no clients, or ""
 	Now      func() time.Time
 	Log      *slog.Logger
 }
