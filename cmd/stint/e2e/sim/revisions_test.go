@@ -33,9 +33,11 @@ func (s *system) settleFiles() {
 		}
 	}
 	if s.plan.edited {
-		for _, n := range s.members() {
-			s.edit(n, edition{version: s.plan.versions})
-			s.reload(n)
+		for _, n := range s.Nodes {
+			if s.disks[n] != nil {
+				s.edit(n, edition{version: s.plan.versions})
+				s.reload(n)
+			}
 		}
 		s.operators.Wait()
 	}
@@ -124,6 +126,11 @@ func (s *system) readRevisions() {
 	if err != nil || len(all) == 0 {
 		s.history.violate(stuck, "a healthy system has no history: %v", err)
 		return
+	}
+	for _, n := range s.members() {
+		if got, want := n.Info("INFO", "revision").Int("revision"), all[len(all)-1].Number; got != int64(want) {
+			s.history.violate(diverged, "%s has revision %d instead of %d", n.Name, got, want)
+		}
 	}
 	for _, n := range s.Nodes {
 		if log := n.Log(); strings.Contains(log, "=unknown_policy") {
