@@ -5,6 +5,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"slices"
 	"time"
 
 	"github.com/stint-dev/stint/cluster"
@@ -70,6 +71,7 @@ func (s *Server) outlastsBadFile() bool {
 
 // checkRejected follows the loading of the state, and returns the error of an invalid file for which that has nothing.
 func (s *Server) checkRejected() error {
+	s.awaitStandIns()
 	state := s.view.State()
 	for _, k := range revision.Kinds {
 		if err := s.rejected[k]; err != nil && !state.Manages(k) {
@@ -79,6 +81,20 @@ func (s *Server) checkRejected() error {
 		}
 	}
 	return nil
+}
+
+// standInWait bounds how long a node with an invalid file waits for its Raft log to be applied.
+const standInWait = 10 * time.Second
+
+// awaitStandIns waits while the Raft log may still have a revision for a rejected file. A single server applies its log
+// only once it leads, and a node of a cluster learns from a leader that its last entry is committed.
+func (s *Server) awaitStandIns() {
+	lacks := func(k revision.Kind) bool { return s.rejected[k] != nil && !s.view.State().Manages(k) }
+	for end := time.Now().Add(standInWait); slices.ContainsFunc(revision.Kinds[:], lacks) && time.Now().Before(end); <-time.After(readyPoll) {
+		if ready, _ := s.ready(); ready {
+			return
+		}
+	}
 }
 
 // openRevisions needs the keyspace, which may still be empty.

@@ -189,19 +189,27 @@ func swapFiles(t *testing.T, d *deployment, g harness.Group) {
 
 func TestStartWithAnInvalidFile(t *testing.T) {
 	for _, c := range []struct {
-		name                 string
-		shards               []int
-		watch, wiped, starts bool
+		name                         string
+		shards                       []int
+		watch, strict, wiped, starts bool
 	}{
 		{name: "a cluster", shards: []int{3}, starts: true},
 		{name: "two shards", shards: []int{1, 1}, starts: true},
 		{name: "a cluster with nothing stored", shards: []int{3}, wiped: true},
 		{name: "a single node"},
+		{name: "a single strict node that watches", strict: true, watch: true, starts: true},
 		{name: "a single node that watches", watch: true, starts: true},
 		{name: "a single node that watches, with nothing stored", watch: true, wiped: true},
 	} {
 		t.Run(c.name, func(t *testing.T) {
 			inDeployment(t, c.shards, c.watch, func(t *testing.T, d *deployment, _ harness.Group) {
+				if c.strict {
+					n := d.Nodes[0]
+					n.Stop()
+					n.Wipe()
+					n.Config.Durability = embedded.DurabilityStrict
+					n.Start()
+				}
 				d.block(firstMap)
 				for _, n := range d.Nodes {
 					if n.Stop(); c.wiped {
