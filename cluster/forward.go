@@ -90,10 +90,6 @@ func (g *Group) notApplied(t *ticket, leader route, why store.Reason) {
 		if t.undo() {
 			g.retry(t, leader)
 		}
-	case c == store.CauseBehind:
-		if t.behind.Store(true); t.undo() {
-			g.retry(t, leader)
-		}
 	case t.alone, t.atomic, c != store.CauseUnknownCommand:
 		g.answer(t, pending, store.NotApplied, why)
 	case t.undo():

@@ -30,8 +30,7 @@ type ticket struct {
 	scripted bool // it is atomic, or some of its requests are
 	shard    int  // the other shard that it is sent to; 0: this one
 
-	revision uint64      // of the configuration, on the node of another shard that has sent it
-	behind   atomic.Bool // that shard has refused it for an earlier revision
+	revision uint64 // of the configuration, on the node of another shard that has sent it
 
 	state atomic.Int32
 

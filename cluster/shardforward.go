@@ -50,8 +50,6 @@ func (g *Group) retryShard(t *ticket) {
 // whyOverdue says why a ticket is still queued when its time is over.
 func (g *Group) whyOverdue(t *ticket) store.Reason {
 	switch {
-	case t.behind.Load():
-		return whyBehind
 	case t.shard != 0:
 		return store.CauseOther.Reason(cmp.Or(g.shards.PeerLeader(t.shard).Why, fmt.Sprintf("the leader of shard %d cannot be reached", t.shard)))
 	case !g.Serving():

@@ -15,9 +15,10 @@ import (
 // part is what one shard gets in a round.
 type part struct {
 	store.Batch
-	shard int
-	items []int // what it is made of: the indexes of requests, keys or limits
-	moved bool  // it was refused because of a slot or a revision
+	shard  int
+	items  []int // what it is made of: the indexes of requests, keys or limits
+	moved  bool  // it was refused because of a slot
+	behind bool  // it was refused because the shard lacks a policy of its first request
 }
 
 type flags struct{ atomic, prepare bool }
@@ -64,9 +65,9 @@ func (c *call) send(m *store.ShardMap, f flags) []*part {
 			p.Outcome, p.Out = store.Decided, errorResult("ERR "+p.Why).reply
 		}
 		others := func(s store.Shard) bool { return s.ID != p.shard && s.Down == "" }
-		// Only this node's own leadership is behind before the time is over: the group retries what it has forwarded.
-		p.moved = p.Outcome == store.NotApplied && (p.Reason().Cause == store.CauseMoved || p.Reason().Cause == store.CauseBehind)
-		if p.Outcome != store.Decided && slices.ContainsFunc(c.Shards().Shards, others) {
+		p.moved = p.Outcome == store.NotApplied && p.Reason().Cause == store.CauseMoved
+		p.behind = p.Outcome == store.NotApplied && p.Reason().Cause == store.CauseBehind
+		if p.behind || p.Outcome != store.Decided && slices.ContainsFunc(c.Shards().Shards, others) {
 			p.SetReason(store.CauseSomeKeys.Reason(p.Why))
 		}
 	}
@@ -85,13 +86,30 @@ func (p *part) result() result {
 	return result{reply: slices.Clone(p.Out)}
 }
 
-// again reports whether a part was refused for a slot that is elsewhere, and there is time to follow it.
+// again reports whether a part was refused for a slot that is elsewhere, or for a revision that is on its way, and
+// there is time left.
 func (c *call) again(p *part) bool {
+	if p.behind {
+		return c.awaitsRevision()
+	}
 	if !p.moved || time.Since(c.since) >= c.DecisionTimeout() {
 		return false
 	}
 	c.Counts.Rerouted.Add(1)
 	return true
+}
+
+// lagsFor is how long a shard counts as lagging after it has failed a request.
+const lagsFor = time.Second
+
+// awaitsRevision reports whether a request should wait for its shard to get a revision. Once one has waited in vain, others
+// do not, because each would hold up the rest of its pipeline, and a sidecar has only one.
+func (c *call) awaitsRevision() bool {
+	if at := c.lagging.Load(); (at == nil || time.Since(*at) >= lagsFor) && time.Since(c.since) < c.DecisionTimeout() {
+		return true
+	}
+	c.lagging.Store(new(time.Now()))
+	return false
 }
 
 // awaitMove gives a moving slot time to arrive. That usually takes a few commits, but lasts while a shard is down.
@@ -181,6 +199,10 @@ func (c *call) lateness(request int) int {
 
 // collect stores the results of a part, and returns for how many of its items there is one.
 func (c *call) collect(p *part) int {
+	if p.behind && !p.Atomic { // the shard may have the policies of the others
+		c.results[p.items[0]] = p.result()
+		return 1
+	}
 	if p.Outcome != store.Decided {
 		for _, i := range p.items {
 			c.results[i] = p.result()
