@@ -31,6 +31,7 @@ func (c *Config) checkHTTP() error {
 
 // serveHTTP makes the handler of checks, and opens the HTTP, gRPC and admin ports if there are any.
 func (s *Server) serveHTTP(ctx context.Context) (err error) {
+	s.catalog.FollowUnless(s.uninformed)
 	h := &gateway.Handler{Asker: &s.info.Asker, Rules: s.rules, Log: s.log, NotServing: s.notServing, Forwarded: s.cfg.ForwardedHeader == "forwarded"}
 	h.Fields, _ = answer.ParseFields(s.cfg.HTTPHeaders) // checkHTTP has read these two
 	h.Proxies, _ = gateway.ParseProxies(s.cfg.TrustedProxies)

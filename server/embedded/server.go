@@ -61,6 +61,8 @@ type Server struct {
 	calls   *direct.Caller // those of the host, which no listener knows
 	running sync.WaitGroup // goroutines
 
+	caughtUp atomic.Bool // see uninformed
+
 	stopBegun atomic.Bool // health checks fail from then on
 	stopping  chan struct{}
 	done      chan struct{}

@@ -52,6 +52,9 @@ func Start(ctx context.Context, cfg Config) (*Server, error) {
 	if s.revisions != nil {
 		s.running.Go(s.runRevisions)
 	}
+	if s.group != nil {
+		s.running.Go(s.awaitLeader)
+	}
 	if cfg.Watch {
 		s.running.Go(s.watchFiles)
 	}

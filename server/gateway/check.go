@@ -30,7 +30,10 @@ func (c *checking) reset() {
 //
 // The query of the URL sets no options, because gateways pass on the one that their caller chose.
 func (h *Handler) check(w http.ResponseWriter, r *http.Request, below string, forbid bool) {
-	if !h.Rules.Exist() {
+	if missing, unknown := h.Rules.Missing(); unknown != "" {
+		h.withoutRules(w, r, unknown)
+		return
+	} else if missing {
 		refuse(w, http.StatusNotFound, "There are no rules: start the server with --rules FILE, or give them with stint apply.")
 		return
 	}
@@ -54,6 +57,15 @@ func (h *Handler) check(w http.ResponseWriter, r *http.Request, below string, fo
 	}
 	h.Asker.Errors.Request(h.Log, cause, "http", r.RemoteAddr)
 	h.answer(w, &d, forbid && ok && d.Mode() != "closed") // an outage is nobody's fault, so it stays 503
+}
+
+// withoutRules answers by the failure mode. The reason is for the log, because gateways show the body to their callers.
+func (h *Handler) withoutRules(w http.ResponseWriter, r *http.Request, why string) {
+	d, _, cause := h.Asker.WithoutRules(why)
+	h.Asker.Errors.Request(h.Log, cause, "http", r.RemoteAddr)
+	if h.setFields(w.Header(), &d); !d.Allowed {
+		refuse(w, http.StatusServiceUnavailable, "The rate limiter does not know its rules yet. Try again in a second.")
+	}
 }
 
 // collect finds the limits of a request and counts its rules. It returns the first rule that refuses it, or nil.

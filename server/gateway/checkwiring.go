@@ -26,8 +26,10 @@ var forwarded = [...]forwardedHeader{
 
 // auditCheck reports a missing header only if a rule needs it.
 func (h *Handler) auditCheck(r *http.Request, headers []forwardedHeader) {
-	if !h.Rules.Exist() {
-		h.report(r, wiring.NoRules)
+	if missing, unknown := h.Rules.Missing(); missing {
+		if unknown == "" {
+			h.report(r, wiring.NoRules)
+		}
 		return
 	}
 	var o origin

@@ -41,7 +41,7 @@ type Handler struct {
 	Forwarded bool
 }
 
-// servesEnvoy reports whether there are rules for Envoy. A revision can bring and remove them.
+// servesEnvoy reports whether there are or may be rules for Envoy. A revision can bring and remove them.
 func (h *Handler) servesEnvoy() bool {
 	if e, ok := h.Envoy.(interface{ HasRules() bool }); ok {
 		return e.HasRules()
@@ -151,9 +151,8 @@ func (h *Handler) malformed(w http.ResponseWriter, r *http.Request, detail strin
 	refuse(w, http.StatusBadRequest, detail)
 }
 
-// answer writes the decision. With forbid, a refusal has status 403.
-func (h *Handler) answer(w http.ResponseWriter, d *answer.Decision, forbid bool) {
-	header := w.Header()
+// setFields sets the header fields that describe a decision.
+func (h *Handler) setFields(header http.Header, d *answer.Decision) {
 	h.Fields.Set(header, d, time.Now())
 	if mode := d.Mode(); mode != "" {
 		header.Set("X-Ratelimit-Mode", mode)
@@ -161,7 +160,12 @@ func (h *Handler) answer(w http.ResponseWriter, d *answer.Decision, forbid bool)
 	if delay, ok := d.Delay(); ok {
 		header.Set(answer.DelayField, strconv.FormatInt(delay.Milliseconds(), 10))
 	}
-	if d.Allowed {
+}
+
+// answer writes the decision. With forbid, a refusal has status 403.
+func (h *Handler) answer(w http.ResponseWriter, d *answer.Decision, forbid bool) {
+	header := w.Header()
+	if h.setFields(header, d); d.Allowed {
 		return // 200
 	}
 	status := d.Status()

@@ -22,6 +22,30 @@ type inUse[T any] struct {
 // Follow makes the rules those of the revision in force, wherever that has any say. Call it before the first use.
 func (c *Catalog) Follow(v *revision.View) { c.Requests.view, c.Envoy.view = v, v }
 
+// FollowUnless sets the function that says why the node cannot know whether a revision has rules, or returns "". Call it
+// before the first request.
+func (c *Catalog) FollowUnless(uninformed func() string) {
+	c.Requests.uninformed, c.Envoy.uninformed = uninformed, uninformed
+}
+
+// Missing is the opposite of Exist. unknown is not empty if there may be rules that this node does not have, and says why
+// it has not: a failure mode must answer then. l may be nil.
+func (l *Live[T]) Missing() (missing bool, unknown string) {
+	if l == nil || l.Exist() {
+		return l == nil, ""
+	}
+	if l.uninformed != nil {
+		unknown = l.uninformed()
+	}
+	switch u := l.inUse(); { // again, because the node gets the rules before it knows that it has
+	case u.parsed != nil:
+		return false, ""
+	case u.trouble != nil:
+		return true, fmt.Sprintf("the %s of revision %d cannot be read", l.kind, u.state.Current.Number)
+	}
+	return true, unknown
+}
+
 // InUse returns the rules of a kind that this node enforces, or nil.
 func (c *Catalog) InUse(k revision.Kind) *Parsed {
 	switch k {

@@ -22,6 +22,8 @@ type Live[T any] struct {
 	log  *slog.Logger
 	of   func(*Parsed) T // also of nil
 	view *revision.View  // nil: only the file counts
+	// uninformed says why view may lack rules that exist, or ""; nil: it never does.
+	uninformed func() string
 
 	last    atomic.Pointer[reading] // the last one without a mistake, or nil
 	failing atomic.Bool             // the last reading had a mistake

@@ -43,6 +43,9 @@ func (h *Handler) Call(ctx context.Context, message []byte) ([]byte, error) {
 	defer q.release()
 	err := q.read(message)
 	if err == nil {
+		if _, unknown := h.Rules.Missing(); unknown != "" {
+			return h.withoutRules(ctx, q, unknown)
+		}
 		var d answer.Decision
 		if d, err = h.decide(ctx, q); err == nil {
 			return q.response(make([]byte, 0, 256), &d, h.Fields), nil
@@ -67,5 +70,20 @@ func fail(code codes.Code, format string, args ...any) error {
 	return &grpcError{status.Newf(code, format, args...)}
 }
 
-// HasRules reports whether there are rules for Envoy now.
-func (h *Handler) HasRules() bool { return h.Rules.Exist() }
+// HasRules reports whether there are rules for Envoy now, or may be some that this node does not know.
+func (h *Handler) HasRules() bool {
+	missing, unknown := h.Rules.Missing()
+	return !missing || unknown != ""
+}
+
+// withoutRules answers a request by the failure mode. The response names the mode, because its statuses have no limit.
+func (h *Handler) withoutRules(ctx context.Context, r *request, why string) ([]byte, error) {
+	d, ok, cause := h.Asker.WithoutRules(why)
+	if h.Asker.Errors.Request(h.Log, cause, "envoy", rls.Client(ctx)); !ok {
+		return nil, failed(cause)
+	}
+	for i := range r.descriptors {
+		r.descriptors[i].answer = &d.Limits[0]
+	}
+	return appendHeader(r.response(nil, &d, h.Fields), toResponse, "X-Ratelimit-Mode", d.Mode()), nil
+}

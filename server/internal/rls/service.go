@@ -42,7 +42,7 @@ type Service struct {
 }
 
 var (
-	errNoRules = status.Error(codes.Unimplemented, "there are no rules for Envoy: start the server with --envoy-rules FILE")
+	errNoRules = status.Error(codes.Unimplemented, "there are no rules for Envoy: start the server with --envoy-rules FILE, or give them with stint apply")
 	errUnknown = status.Error(codes.Unimplemented, "the only method for Envoy is "+methodPath)
 )
 

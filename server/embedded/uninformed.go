@@ -1,0 +1,30 @@
+package embedded
+
+import "time"
+
+// uninformed says why this node cannot know whether a revision has rules, or "". A cluster node knows once it has caught
+// up with a leader. Like a sidecar, it goes by what it knows in a later outage.
+func (s *Server) uninformed() string {
+	if s.upstream != nil {
+		return s.upstream.Uninformed()
+	}
+	if s.group == nil || s.caughtUp.Load() {
+		return ""
+	}
+	if ready, _ := s.ready(); !ready || s.group.FormatLevel() == 0 || s.info.Asker.Exclusion() != "" {
+		return "this node has not caught up with a leader since its start"
+	}
+	s.caughtUp.Store(true)
+	return ""
+}
+
+// awaitLeader is the goroutine that notes when the node has caught up, even if no request asks before the next outage.
+func (s *Server) awaitLeader() {
+	for s.uninformed() != "" {
+		select {
+		case <-time.After(time.Second):
+		case <-s.stopping:
+			return
+		}
+	}
+}
