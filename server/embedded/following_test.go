@@ -1,20 +1,21 @@
 package embedded
 
 import (
+	"fmt"
 	"strings"
 	"testing"
 	"time"
 
 	"github.com/stint-dev/stint/cmd/stint/e2e/testnet"
+	"github.com/stint-dev/stint/server/health"
 )
 
 // followWithin is how long a sidecar may take to follow a revision.
 const followWithin = 3 * time.Second
 
-const followerUsers = `user default on nopass ~* &* +@all
-user sidecar on >a-long-password ~* +@limiter +policy|list +enforce +select +multi +exec
-user limiter on >a-long-password ~* +@limiter
-`
+func followerUsers(t *testing.T) string {
+	return file(t, "users.acl", "user default on nopass ~* &* +@all\nuser limiter on >a-long-password ~* +@limiter\nuser sidecar on >a-long-password "+sidecarRights(t)+"\n")
+}
 
 // startFollower starts a sidecar without files of its own, unless c names some. It is the documented user.
 func startFollower(t *testing.T, sim *testnet.Network, c Config, addrs ...string) *Server {
@@ -27,7 +28,7 @@ func startFollower(t *testing.T, sim *testnet.Network, c Config, addrs ...string
 }
 
 func startFollowed(t *testing.T, sim *testnet.Network, c Config) *Server {
-	c.ACLFile = file(t, "users.acl", followerUsers)
+	c.ACLFile = followerUsers(t)
 	return startUpstream(t, sim, c)
 }
 
@@ -84,5 +85,154 @@ func TestASidecarFollowsTheRulesThatItHasNoFileFor(t *testing.T) {
 		if n := passes(own, "c"); n != 7 {
 			t.Errorf("%d requests pass the sidecar's own rules", n)
 		}
+	})
+}
+
+// wantQuiet fails unless a server has had no error and logged no warning.
+func wantQuiet(t *testing.T, s *Server, log *logBuffer) {
+	t.Helper()
+	i := infoOf(s)
+	if problems := health.Judge(i); len(problems) > 0 || i["errorstat_ERR"] != "" || strings.Contains(log.String(), "level=ERROR") {
+		t.Errorf("problems %v, the error replies %s, and the log:\n%s", problems, i["errorstat_ERR"], log)
+	}
+}
+
+func TestOnlyUsersWithPolicyListReadTheRules(t *testing.T) {
+	testnet.Bubble(t, func(t *testing.T, sim *testnet.Network) {
+		up := startFollowed(t, sim, Config{})
+		revise(t, up, "first", "2")
+		wantIn(t, rawReplies(t, up, "PING;AUTH limiter a-long-password;POLICY LIST SINCE 0"), "-NOPERM")
+		// It cannot know that there are rules, and goes on serving its other checks.
+		s := startFollower(t, sim, Config{Fail: FailClosed, Upstream: Upstream{User: "limiter"}}, addrOf(up))
+		waitReady(t, s)
+		wantIn(t, viaHTTP(s, "/limit/first/k", "", ""), "200 ")
+		wantIn(t, viaHTTP(s, "/check/", "k", ""), "503 ", "X-Ratelimit-Mode:[closed]")
+		wantIn(t, fmt.Sprint(health.Judge(infoOf(s))), "NOPERM")
+	})
+}
+
+func TestANodeThatCannotKnowItsRulesAnswersByTheFailureMode(t *testing.T) {
+	const json = `POST {"domain": "shop", "descriptors": [{"entries": [{"key": "user", "value": "a"}]}]}`
+	fails := [3][]string{{"503 ", "Retry-After:[1]", "does not know its rules"}, {"the rules are not known"}, {"Unavailable", "the rules are not known"}}
+	for mode, want := range map[FailMode][3][]string{
+		FailOpen:   {{"200 ", "X-Ratelimit-Mode:[open]"}, {"200 ", "x-ratelimit-mode"}, {"OK ", "x-ratelimit-mode", "open"}},
+		FailClosed: {{"503 ", "X-Ratelimit-Mode:[closed]", "does not know its rules"}, {"429 ", "closed"}, {"OVER_LIMIT ", "x-ratelimit-mode", "closed"}},
+		FailLocal:  fails,
+		FailError:  fails,
+	} {
+		testnet.Bubble(t, func(t *testing.T, sim *testnet.Network) {
+			var logs [2]logBuffer
+			upstream, raft := sim.Addr(), []string{sim.Addr(), sim.Addr()}
+			member := func(i int, c Config) *Server {
+				c.Dir, c.Network, c.GRPCAddr = t.TempDir(), sim.Host(fmt.Sprint("n", i)), "127.0.0.1:0"
+				c.ACLFile = followerUsers(t)
+				c.Raft = Raft{NodeID: fmt.Sprint("n", i), Addr: raft[i], Join: raft, BootstrapExpect: 2}
+				return start(t, c)
+			}
+			nodes := []*Server{
+				member(0, Config{Fail: mode, DecisionTimeout: time.Second, Addrs: []string{upstream}, Logger: logs[0].logger()}),
+				startFollower(t, sim, Config{Fail: mode, Logger: logs[1].logger()}, upstream),
+			}
+			for i, s := range nodes {
+				wantIn(t, viaHTTP(s, "/check/", "a", ""), want[0]...)
+				wantIn(t, viaHTTP(s, "/check403", "a", ""), want[0]...)
+				wantIn(t, viaHTTP(s, "/json", json, ""), want[1]...)
+				wantIn(t, viaEnvoy(t, s)("user", "a"), want[2]...)
+				wantIn(t, logs[i].String(), "the rules are not known")
+				if ready, _ := s.ready(); ready || s.info.Asker.NotDecided() != 4 || strings.Contains(logs[i].String(), "no_rules") {
+					t.Errorf("ready: %v; %d answers by a mode; the log:\n%s", ready, s.info.Asker.NotDecided(), &logs[i])
+				}
+			}
+			other := member(1, Config{})
+			for _, s := range nodes {
+				waitReady(t, s)
+			}
+			time.Sleep(time.Second)
+			if err := other.Shutdown(t.Context()); err != nil {
+				t.Fatal(err)
+			}
+			awaitDown(t, nodes[1], "CLUSTERDOWN")
+			for _, s := range nodes { // they know by now
+				wantIn(t, viaHTTP(s, "/check/", "a", ""), "404 ", "There are no rules")
+				wantIn(t, viaEnvoy(t, s)("user", "a"), "Unimplemented")
+			}
+		})
+	}
+}
+
+func TestASidecarKeepsFollowedRulesInAnOutage(t *testing.T) {
+	testnet.Bubble(t, func(t *testing.T, sim *testnet.Network) {
+		up := startFollowed(t, sim, Config{RulesFile: file(t, "rules.yaml", gatewayRules), PoliciesFile: file(t, "policies.yaml", policiesWith(4))})
+		s := startFollower(t, sim, Config{Fail: FailOpen}, addrOf(up))
+		waitReady(t, s)
+		wantReplies(t, up, "OVERRIDE SET api header:X-Key=bad BLOCK", "OK")
+		wantIn(t, viaHTTP(s, "/check/named", "bad", ""), "blocked")
+		if err := up.Shutdown(t.Context()); err != nil {
+			t.Fatal(err)
+		}
+		awaitDown(t, s, "refused")
+		wantIn(t, viaHTTP(s, "/check/named", "bad", ""), "blocked")
+		wantIn(t, viaHTTP(s, "/check/named", "good", ""), "200 ", "X-Ratelimit-Mode:[open]")
+		wantIn(t, viaHTTP(s, "/check/strict", "good", ""), "503 ", "X-Ratelimit-Mode:[closed]")
+		wantIn(t, get(s.AdminHandler(), "/metrics").Body.String(), `rule="named"`)
+	})
+}
+
+// Numbers repeat after a restore, and go back.
+func TestASidecarFollowsARestoredUpstream(t *testing.T) {
+	testnet.Bubble(t, func(t *testing.T, sim *testnet.Network) {
+		addr := sim.Addr()
+		s := startFollower(t, sim, Config{}, addr)
+		for i, bursts := range [][]string{{"1", "2"}, {"1", "3"}, {"4"}} {
+			up := startFollowed(t, sim, Config{Addrs: []string{addr}})
+			for _, burst := range bursts {
+				revise(t, up, "p"+burst, burst)
+			}
+			time.Sleep(followWithin)
+			if n := passes(s, "k"); n != i+2 {
+				t.Errorf("after %v, %d requests pass", bursts, n)
+			}
+			if err := up.Shutdown(t.Context()); err != nil {
+				t.Fatal(err)
+			}
+		}
+	})
+}
+
+func TestADroppedPolicyDecidesWhatASidecarHasMatched(t *testing.T) {
+	testnet.Bubble(t, func(t *testing.T, sim *testnet.Network) {
+		var upLog, log logBuffer
+		up := startFollowed(t, sim, Config{Logger: upLog.logger()})
+		hot := func(name string) {
+			_, err := up.Apply(t.Context(), Change{Confirmed: true, Files: []File{
+				{Policies, "p", []byte("policies:\n  " + name + ": {capacity: 1000000, rate: 1000000/10s, borrow: 100ms}\n")},
+				{Rules, "r", []byte("rules:\n- {key: \"header:X-Key\", policy: " + name + "}\n")},
+			}})
+			if err != nil {
+				t.Fatal(err)
+			}
+		}
+		hot("old")
+		s := startFollower(t, sim, Config{Logger: log.logger()}, addrOf(up))
+		waitReady(t, s)
+		traffic := func(d time.Duration) {
+			for end := time.Now().Add(d); time.Now().Before(end); time.Sleep(5 * time.Millisecond) {
+				if reply := viaHTTP(s, "/check/", "k", ""); !strings.HasPrefix(reply, "200 ") || strings.Contains(reply, "Mode") || !strings.Contains(reply, ";w=10") {
+					t.Fatal(reply)
+				}
+			}
+		}
+		traffic(2*time.Second + 50*time.Millisecond) // just after a poll, so that the loan is renewed before the next
+		before := infoOf(s)
+		hot("new")
+		traffic(900 * time.Millisecond)
+		after := infoOf(s)
+		if before.Number("sidecar_loan_keys") != 1 || after.Number("sidecar_loan_keys") != 0 || after.Number("sidecar_forwarded") < before.Number("sidecar_forwarded")+100 {
+			t.Errorf("the loan has not ended:\n%v\n%v", before, after)
+		}
+		traffic(time.Second)
+		wantReplies(t, up, "EXISTS new:header:X-Key=k", "1")
+		wantQuiet(t, up, &upLog)
+		wantQuiet(t, s, &log)
 	})
 }

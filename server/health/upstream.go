@@ -13,6 +13,9 @@ func (j *judge) upstream() {
 	if text := j.Info["upstream_memory_problem"]; text != "" {
 		j.warn("upstream_memory", "The upstream of this sidecar is short of memory", "%s", text)
 	}
+	if text := j.Info["upstream_rules_problem"]; text != "" {
+		j.bad("upstream_rules", "This sidecar does not enforce the rules of its upstream", "%s", text)
+	}
 	if text := j.Info["upstream_recent_error"]; text != "" {
 		j.bad("upstream_error", "This sidecar had an error from its upstream in the last minute", "%s. docs/sidecar.md lists the rights that its user needs", text)
 	}

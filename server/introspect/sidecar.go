@@ -18,6 +18,8 @@ func (w *infoWriter) sidecar(s *Server) {
 	w.line("upstream_errors", u.Errors)
 	w.line("upstream_recent_error", u.RecentError)
 	w.line("upstream_policies_read_time", max(0, u.PoliciesRead.Unix()))
+	w.line("upstream_rules_problem", u.RulesProblem)
+	w.line("sidecar_follows", u.Follows)
 	w.line("sidecar_local_allowed", u.Allowed)
 	w.line("sidecar_local_refused", u.Refused)
 	w.line("sidecar_forwarded", u.Forwarded)

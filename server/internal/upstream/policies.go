@@ -130,8 +130,16 @@ func replacePolicies(set *policy.Set, fromFile, others []policy.Policy, number u
 // activate parses the rules of a new revision before a request has to, and logs the revision.
 func (s *Store) activate(r *revision.Revision) {
 	if s.rulesProblem() == "" && r.Number > 0 { // rules.Live logs a problem
-		s.o.Log.Info("this sidecar follows a revision of its upstream", "revision", r.Number, "author", r.Author, "source", string(r.Source), "for", s.o.Follows)
+		s.o.Log.Info("this sidecar follows a revision of its upstream", "revision", r.Number, "author", r.Author, "source", string(r.Source), "for", s.follows())
 	}
+}
+
+func (s *Store) follows() string {
+	var kinds []string
+	for _, k := range s.o.Follows {
+		kinds = append(kinds, string(k))
+	}
+	return strings.Join(kinds, ",")
 }
 
 // rulesProblem says in one line why the sidecar does not enforce the rules of the revision that it follows, or is empty.

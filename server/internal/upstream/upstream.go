@@ -171,8 +171,8 @@ type Status struct {
 	PoliciesRead time.Time // zero: never
 
 	Revision     revision.Revision // that it follows, with the documents of Follows
-	Follows      []revision.Kind
-	RulesProblem string // why it does not enforce the rules of that revision
+	Follows      string            // those kinds, with commas between them
+	RulesProblem string            // why it does not enforce the rules of that revision
 
 	Allowed, Refused int64 // requests that were decided here
 	Forwarded        int64 // requests that the upstream has answered
@@ -188,7 +188,7 @@ func (s *Store) Status() Status {
 		Allowed: loans.Allowed, Refused: loans.Refused, Forwarded: s.forwarded.Load(),
 		Borrows: loans.Commands, Keys: loans.Keys, Tokens: loans.Tokens,
 	}
-	status.Revision, status.Follows, status.RulesProblem = revision.DecodeHead(s.o.Keyspace.Attachments()).Current, s.o.Follows, s.rulesProblem()
+	status.Revision, status.Follows, status.RulesProblem = revision.DecodeHead(s.o.Keyspace.Attachments()).Current, s.follows(), s.rulesProblem()
 	if r.node != nil {
 		status.Node = r.node.addr
 	}

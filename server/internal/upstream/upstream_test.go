@@ -62,10 +62,14 @@ func (m *mock) serve(node string, c net.Conn, end <-chan struct{}) {
 }
 
 // inBubble runs a test with a store that has chosen node a.
-func inBubble(t *testing.T, test func(*testing.T, *mock)) {
+func inBubble(t *testing.T, test func(*testing.T, *mock), options ...func(*Options)) {
 	synctest.Test(t, func(t *testing.T) {
 		ks, _ := engine.New(engine.Options{})
-		m := &mock{Store: New(Options{Addrs: []string{"a", "b"}, Timeout: timeout, Keyspace: ks, Log: slog.New(slog.DiscardHandler)})}
+		o := Options{Addrs: []string{"a", "b"}, Timeout: timeout, Keyspace: ks, Log: slog.New(slog.DiscardHandler)}
+		for _, set := range options {
+			set(&o)
+		}
+		m := &mock{Store: New(o)}
 		m.connect = func(_ context.Context, node string) (net.Conn, net.Conn, error) {
 			near, far := net.Pipe()
 			go m.serve(node, far, t.Context().Done())

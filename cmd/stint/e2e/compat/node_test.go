@@ -26,6 +26,8 @@ type node struct {
 	dir   string
 	flags []string
 
+	withoutRules bool // it gets no files of rules
+
 	addr, http, admin, pprof string
 
 	build     *build
@@ -55,7 +57,10 @@ func (n *node) start(b *build) *node {
 		args = append(args, "--dir", n.dir, "--enable-debug-command", "--debug-clock", frozenAt)
 	}
 	if b.hasFlag(n.t, "--http-addr") {
-		args = append(args, "--http-addr", n.http, "--rules", "testdata/rules.yaml", "--envoy-rules", "testdata/envoy.yaml")
+		args = append(args, "--http-addr", n.http)
+		if !n.withoutRules {
+			args = append(args, "--rules", "testdata/rules.yaml", "--envoy-rules", "testdata/envoy.yaml")
+		}
 	}
 	n.build, n.processes = b, append(n.processes, harness.Launch(n.t, b.command(append(args, n.flags...)...)))
 	testnet.Eventually(n.t, n.String()+" answers", func() bool {

@@ -1,6 +1,9 @@
 package render
 
-import "cmp"
+import (
+	"cmp"
+	"strings"
+)
 
 // sidecarRows writes what a sidecar has in place of keys and durability, and reports whether the server is one.
 func (r *Status) sidecarRows(row func(what, format string, args ...any)) bool {
@@ -9,6 +12,9 @@ func (r *Status) sidecarRows(row func(what, format string, args ...any)) bool {
 		return false
 	}
 	row("sidecar", "of %s, which has the keys; connected to %s", i["upstream"], cmp.Or(i["upstream_node"], "no node"))
+	if kinds := i["sidecar_follows"]; kinds != "" {
+		row("follows", "the upstream's %s", strings.ReplaceAll(kinds, ",", " and "))
+	}
 	row("decisions", "%d allowed and %d refused here, %d forwarded, %d by a failure mode since the start",
 		i.Number("sidecar_local_allowed"), i.Number("sidecar_local_refused"), i.Number("sidecar_forwarded"), i.Number("commands_not_decided"))
 	row("loans", "%d, with %d tokens left", i.Number("sidecar_loan_keys"), i.Number("sidecar_loan_tokens"))
