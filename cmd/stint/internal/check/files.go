@@ -1,6 +1,7 @@
 package check
 
 import (
+	"bytes"
 	"cmp"
 	"errors"
 	"fmt"
@@ -195,10 +196,19 @@ func kindOf(path string, configKeys map[string]bool) (string, error) {
 	return KindOf(path, data, configKeys)
 }
 
+// headSize is how much of a large file usually tells its kind, bytes. Parsing all of it would take as long as applying it.
+const headSize = 16 << 10
+
 // KindOf tells the kind of a file by its top-level keys, and names it by its option. In a config file, rules and
 // policies are paths.
 func KindOf(path string, data []byte, configKeys map[string]bool) (kind string, err error) {
 	data = server.DecodeText(data)
+	if len(data) > headSize {
+		head := data[:bytes.LastIndexByte(data[:headSize], '\n')+1]
+		if kind, _ := KindOf(path, head, configKeys); kind == kindPolicies || kind == kindRules || kind == kindEnvoy {
+			return kind, nil
+		}
+	}
 	if advice := cli.Foreign(data); advice != "" {
 		return kindUnknown, fmt.Errorf("%s: this looks like %s", path, advice)
 	}

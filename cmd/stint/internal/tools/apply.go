@@ -79,16 +79,20 @@ func (c *applyCommand) run(o *operation) (int, error) {
 	return cli.ExitOK, c.change(o, &c.Remote, slices.Concat([]string{"APPLY"}, words), &c.documents)
 }
 
-// change shows what REVISION APPLY or ROLLBACK would do, and then runs it against the revision that it has compared.
+// change shows what REVISION APPLY or ROLLBACK would do, and then runs it against the revision that it has compared. With
+// --yes nobody looks in between, so the server compares and changes in one call, and parses the files once.
 func (c *Changing) change(o *operation, remote *Remote, words []string, d *documents) error {
 	if author := c.author(); author != "" {
 		words = append(words, "AUTHOR", author)
 	}
-	trial := append(slices.Clip(words), "DRYRUN")
+	var options []string
 	if c.IfRevision != nil {
-		trial = append(trial, "IF", fmt.Sprint(*c.IfRevision))
+		options = []string{"IF", fmt.Sprint(*c.IfRevision)}
 	}
-	plan, err := o.outcome(trial, d)
+	if c.Yes && !c.DryRun {
+		return o.commit(slices.Concat(words, options, []string{"CONFIRM"}), d, false)
+	}
+	plan, err := o.outcome(slices.Concat(words, options, []string{"DRYRUN"}), d)
 	if err != nil {
 		return err
 	}
@@ -98,27 +102,34 @@ func (c *Changing) change(o *operation, remote *Remote, words []string, d *docum
 	if c.DryRun || len(plan.Changed) == 0 {
 		return o.write(plan, func() { o.NotApplied(plan) })
 	}
-	if plan.NeedsConfirmation && !c.Yes {
+	if words = append(words, "IF", fmt.Sprint(plan.From)); plan.NeedsConfirmation {
 		if o.json || d.piped || !o.process.Attended {
 			return errors.Join(o.write(plan, func() {}), errors.New("nothing is changed, because this needs a confirmation: give --yes"))
 		}
 		if err := o.confirm(remote); err != nil {
 			return err
 		}
-	}
-	if words = append(words, "IF", fmt.Sprint(plan.From)); c.Yes || plan.NeedsConfirmation {
 		words = append(words, "CONFIRM")
 	}
+	return o.commit(words, d, true)
+}
+
+// commit makes a change and writes its outcome, with the difference unless that was shown.
+func (o *operation) commit(words []string, d *documents, shown bool) error {
 	done, err := o.outcome(words, d)
-	switch _, replied := errors.AsType[replyError](err); {
-	case err != nil && !replied:
-		return fmt.Errorf("the change may or may not be made, which stint config history shows: %s", err.Error())
-	case err != nil:
+	if _, replied := errors.AsType[replyError](err); replied {
 		return err
-	case !done.Applied: // POLICY SET or a node's own file has changed in between
-		return o.write(done, func() { o.Plan(done) })
+	} else if err != nil {
+		return fmt.Errorf("the change may or may not be made, which stint config history shows: %s", err.Error())
 	}
-	return o.write(done, func() { o.Applied(done) })
+	return o.write(done, func() {
+		if !shown || !done.Applied {
+			o.Plan(done)
+		}
+		if done.Applied {
+			o.Applied(done)
+		}
+	})
 }
 
 // maxAuthor is the longest author that a server takes, bytes.
