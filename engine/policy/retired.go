@@ -55,7 +55,7 @@ func (s *Set) ForgetRetired(revision uint64) {
 func (s *Set) retire(p Policy, by uint64) {
 	s.put(p)
 	s.editRetired()[p.Name] = retiree{s.byName[p.Name], by}
-	delete(s.byName, p.Name)
+	s.Delete(p.Name)
 }
 
 func (s *Set) forget(name string) {

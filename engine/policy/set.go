@@ -63,6 +63,7 @@ const firstSlot = uint32(limit.KindCalendar) + 1
 // it, a copy that Edit made; after that anybody may read it without a lock.
 type Set struct {
 	byName map[string]*Named
+	rules  int // how many of them are records of rules
 	file   File
 	mark   int64 // the highest Overrides that a policy has had
 
@@ -87,7 +88,7 @@ type File struct {
 
 // Edit is a copy, to be changed.
 func (s *Set) Edit() *Set {
-	c := &Set{byName: maps.Clone(s.byName), file: s.file, mark: s.mark, fresh: slices.Clone(s.fresh), retired: s.retired, attachments: s.attachments}
+	c := &Set{byName: maps.Clone(s.byName), rules: s.rules, file: s.file, mark: s.mark, fresh: slices.Clone(s.fresh), retired: s.retired, attachments: s.attachments}
 	if c.byName == nil {
 		c.byName = make(map[string]*Named)
 	}
@@ -137,7 +138,7 @@ func (s *Set) List() []*Named {
 
 // Put adds a policy or replaces the one of its name. The only error is ErrPolicies.
 func (s *Set) Put(p Policy) error {
-	if s.byName[p.Name] == nil && len(s.byName) >= MaxPolicies && s.count(IsRule(p.Name)) >= MaxPolicies {
+	if s.byName[p.Name] == nil && s.count(IsRule(p.Name)) >= MaxPolicies {
 		return ErrPolicies
 	}
 	s.replace(p)
@@ -145,13 +146,11 @@ func (s *Set) Put(p Policy) error {
 }
 
 // count returns the number of records of rules, or of policies. Neither takes room from the other.
-func (s *Set) count(rules bool) (n int) {
-	for name := range s.byName {
-		if IsRule(name) == rules {
-			n++
-		}
+func (s *Set) count(rules bool) int {
+	if rules {
+		return s.rules
 	}
-	return n
+	return len(s.byName) - s.rules
 }
 
 // replace is put, but that the overrides stay.
@@ -208,6 +207,9 @@ func (s *Set) put(p Policy) {
 	} else {
 		slot = s.freeSlot()
 	}
+	if s.byName[p.Name] == nil && IsRule(p.Name) {
+		s.rules++
+	}
 	s.mark = max(s.mark, p.Overrides)
 	n := named(p, slot)
 	s.byName[p.Name] = &n
@@ -246,7 +248,9 @@ func (s *Set) Delete(name string) bool {
 		return false
 	}
 	s.edits++
-	delete(s.byName, name)
+	if delete(s.byName, name); IsRule(name) {
+		s.rules--
+	}
 	return true
 }
 
@@ -322,15 +326,27 @@ const (
 
 // Differences gives f the changes that make the set old into s.
 func (s *Set) Differences(old *Set, f func(op uint8, body []byte)) {
-	for _, q := range old.List() {
-		if s.kept(q.Name) == nil {
-			f(DropPolicy, []byte(q.Name))
+	var put []string // only the names that differ are sorted, because most edits change one
+	kept := 0
+	for name, q := range s.byName {
+		o := old.byName[name]
+		if o != nil {
+			kept++
+		}
+		if o != q && (o == nil || o.Policy != q.Policy) {
+			put = append(put, name)
 		}
 	}
-	for _, q := range s.List() {
-		if o := old.byName[q.Name]; o == nil || o.Policy != q.Policy {
-			f(PutPolicy, q.Append(nil))
+	if kept < len(old.byName) {
+		dropped := slices.DeleteFunc(slices.Collect(maps.Keys(old.byName)), func(name string) bool { return s.kept(name) != nil })
+		slices.Sort(dropped)
+		for _, name := range dropped {
+			f(DropPolicy, []byte(name))
 		}
+	}
+	slices.Sort(put)
+	for _, name := range put {
+		f(PutPolicy, s.byName[name].Append(nil))
 	}
 	if s.file != old.file {
 		f(SetFile, append(binary.AppendUvarint(nil, uint64(s.file.Read)), s.file.Hash...))
@@ -347,6 +363,7 @@ func (s *Set) Change(op uint8, body []byte) error {
 	switch op {
 	case Clear:
 		clear(s.byName)
+		s.rules = 0
 		s.file, s.retired, s.ownRetired, s.attachments = File{}, nil, false, nil
 	case PutPolicy:
 		p, err := decodeNamed(body)

@@ -74,13 +74,22 @@ func (s ruleSet) limit(name, key []byte) (policy.Policy, bool) {
 	return inlinePolicy(s.envoy.typical[string(name)])
 }
 
-// index fills typical. Of several domains with one name, the one that is spelled like it counts, or else the first.
+// index fills typical and counted. Of several domains with one name, the one that is spelled like it is typical, or else
+// the first.
 func (e *Envoy) index() {
-	e.typical = make(map[string][]byte, len(e.domains))
+	e.typical, e.counted = make(map[string][]byte, len(e.domains)), map[string][]limitPath{}
 	for _, domain := range slices.Sorted(maps.Keys(e.domains)) {
-		if name := string(rulekey.AppendDomain(nil, []byte(domain))); e.typical[name] == nil || name[1:] == domain {
+		text := []byte(domain)
+		name := string(rulekey.AppendDomain(nil, text))
+		if e.typical[name] == nil || name[1:] == domain {
 			e.typical[name] = e.domains[domain].typical()
 		}
+		e.domains[domain].eachLimit(nil, func(path []*descriptor) {
+			l, spec := limitPath{text, slices.Clone(path)}, path[len(path)-1].limit.Policy
+			if e.counted[string(spec)] = append(e.counted[string(spec)], l); policy.IsInline(spec) {
+				e.counted[name] = append(e.counted[name], l)
+			}
+		})
 	}
 }
 
@@ -198,14 +207,15 @@ func (c *Catalog) Forms(name []byte) (forms []string) {
 
 // eachDescriptor calls f with the path to each descriptor that is counted under a name.
 func (s ruleSet) eachDescriptor(name []byte, f func(domain []byte, path []*descriptor)) {
-	for domain, all := range s.envoy.domains {
-		inline := bytes.Equal(rulekey.AppendDomain(nil, []byte(domain)), name)
-		all.eachLimit(nil, func(path []*descriptor) {
-			if l := path[len(path)-1].limit; bytes.Equal(l.Policy, name) || inline && policy.IsInline(l.Policy) {
-				f([]byte(domain), path)
-			}
-		})
+	for _, l := range s.envoy.counted[string(name)] {
+		f(l.domain, l.path)
 	}
+}
+
+// limitPath leads to a descriptor with a limit.
+type limitPath struct {
+	domain []byte
+	path   []*descriptor
 }
 
 // countsUnder reports whether keys of the rule begin with the name of a policy or an inline limit.

@@ -30,6 +30,8 @@ import (
 type Envoy struct {
 	domains map[string]*descriptors
 	typical map[string][]byte // the inline limit that stands for each domain, by a name like @shop
+
+	counted map[string][]limitPath // by policy or such a name; stint why asks for each policy
 }
 
 // EnvoyLimit is the limit of a descriptor.
