@@ -62,7 +62,18 @@ func (c *Catalog) Trouble() error {
 	return errors.Join(c.Requests.inUse().trouble, c.Envoy.inUse().trouble)
 }
 
-// inUse looks at the stored state for every request. So rules change in the same instant as the policies of their
+// forRequest is inUse, but keeps the earlier rules while another goroutine parses the next. That takes tenths of a second
+// for large files, and gateways that time out let requests pass. Policies that the earlier rules name are still retired.
+func (l *Live[T]) forRequest() *inUse[T] {
+	if l.parsing.Load() {
+		if u := l.used.Load(); u != nil && u.parsed != nil {
+			return u
+		}
+	}
+	return l.inUse()
+}
+
+// inUse looks at the stored state for every request. So rules change together with the policies of their
 // revision, and a node that has restarted is never ready with others.
 func (l *Live[T]) inUse() *inUse[T] {
 	if u := l.used.Load(); u != nil && u.own == l.last.Load() && (l.view == nil || u.state == l.view.State()) {
@@ -107,6 +118,8 @@ func (l *Live[T]) choose(u inUse[T]) inUse[T] {
 	case own != nil && own.Digest == ref.Digest: // messages then have this node's path and lines
 		u.parsed, u.trouble = own, nil
 	case ref.ID != was:
+		l.parsing.Store(true)
+		defer l.parsing.Store(false)
 		files, err := revision.Unpack(u.state.Packed(l.kind, ref))
 		var stored *Parsed
 		if err == nil {

@@ -30,6 +30,7 @@ type Live[T any] struct {
 
 	used     atomic.Pointer[inUse[T]]
 	choosing sync.Mutex
+	parsing  atomic.Bool                    // its holder parses a stored document
 	logged   atomic.Pointer[loggedWarnings] // by LogPolicyWarnings
 }
 
@@ -105,10 +106,10 @@ func emptied(before, now *Parsed) error {
 }
 
 // Rules returns the rules in use.
-func (l *Live[T]) Rules() T { return l.inUse().rules }
+func (l *Live[T]) Rules() T { return l.forRequest().rules }
 
 // Exist reports whether there is a document of rules, which may be empty. l may be nil.
-func (l *Live[T]) Exist() bool { return l != nil && l.inUse().parsed != nil }
+func (l *Live[T]) Exist() bool { return l != nil && l.forRequest().parsed != nil }
 
 // Loaded returns the last valid content of the file, or nil.
 func (l *Live[T]) Loaded() *Parsed {

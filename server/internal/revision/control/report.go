@@ -44,6 +44,9 @@ func (c *Controller) Own() (id string, r revision.Report) {
 func (c *Controller) own(m members) *nodeReport {
 	self := m.byID[m.self]
 	r := revision.Report{Node: self.NodeID, Shard: self.shard, Users: c.o.Users(), Files: map[revision.Kind]revision.FileReport{}}
+	if _, single := c.o.Cluster.(alone); single {
+		r.Users = "" // there is nobody to differ from, and a report would raise the format level
+	}
 	for _, f := range c.o.Files {
 		loaded, err := f.Loaded()
 		report := revision.FileReport{Path: strings.ToValidUTF8(f.Path, "?")}
