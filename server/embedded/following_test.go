@@ -14,7 +14,7 @@ import (
 const followWithin = 3 * time.Second
 
 func followerUsers(t *testing.T) string {
-	return file(t, "users.acl", "user default on nopass ~* &* +@all\nuser limiter on >a-long-password ~* +@limiter\nuser sidecar on >a-long-password "+sidecarRights(t)+"\n")
+	return file(t, "users.acl", "user default on nopass ~* &* +@all\nuser limiter on >a-long-password ~* +@limiter\nuser tenant on >a-long-password ~first:* +@limiter +@read +info\nuser sidecar on >a-long-password "+sidecarRights(t)+"\n")
 }
 
 // startFollower starts a sidecar without files of its own, unless c names some. It is the documented user.
@@ -97,7 +97,7 @@ func wantQuiet(t *testing.T, s *Server, log *logBuffer) {
 	}
 }
 
-func TestOnlyUsersWithPolicyListReadTheRules(t *testing.T) {
+func TestOnlyUsersWithPolicyListAndAllKeysReadTheRules(t *testing.T) {
 	testnet.Bubble(t, func(t *testing.T, sim *testnet.Network) {
 		up := startFollowed(t, sim, Config{})
 		revise(t, up, "first", "2")
@@ -108,6 +108,16 @@ func TestOnlyUsersWithPolicyListReadTheRules(t *testing.T) {
 		wantIn(t, viaHTTP(s, "/limit/first/k", "", ""), "200 ")
 		wantIn(t, viaHTTP(s, "/check/", "k", ""), "503 ", "X-Ratelimit-Mode:[closed]")
 		wantIn(t, fmt.Sprint(health.Judge(infoOf(s))), "NOPERM")
+
+		wantIn(t, rawReplies(t, up, "PING;AUTH tenant a-long-password;POLICY LIST SINCE 0"), "-NOPERM")
+		var log logBuffer
+		s = startFollower(t, sim, Config{Logger: log.logger(), Upstream: Upstream{User: "tenant"}}, addrOf(up))
+		waitReady(t, s)
+		time.Sleep(10 * time.Second)
+		wantIn(t, viaHTTP(s, "/limit/first/other", "", ""), "200 ", ";w=")
+		wantQuiet(t, s, &log)
+		wantIn(t, viaHTTP(s, "/check/", "k", ""), "503 ")
+		wantIn(t, log.String(), "needs +policy|list and all keys")
 	})
 }
 

@@ -21,24 +21,25 @@ type entry struct {
 type target uint8
 
 const (
-	keyArguments target = iota // where the command table says, if anywhere
-	setKey                     // the same; the option GET reads it
-	policyKey                  // policy key
-	policyKeys                 // those of LIMITALL
-	borrowedKey                // policy key, and that of COUNTER
-	overrideKey                // subcommand policy key, where the key may be a network
-	wholePolicy                // subcommand policy
-	refusalsKey                // the first argument, unless it is FIND
-	everyKey                   // all keys
-	oneChannel                 // the first argument
-	allChannels                // all arguments
-	channelGlobs               // all arguments, as patterns
+	keyArguments  target = iota // where the command table says, if anywhere
+	setKey                      // the same; the option GET reads it
+	policyKey                   // policy key
+	policyKeys                  // those of LIMITALL
+	borrowedKey                 // policy key, and that of COUNTER
+	overrideKey                 // subcommand policy key, where the key may be a network
+	wholePolicy                 // subcommand policy
+	refusalsKey                 // the first argument, unless it is FIND
+	everyKey                    // all keys
+	everyKeySince               // all keys with SINCE, because rules can have the keys of callers; otherwise none
+	oneChannel                  // the first argument
+	allChannels                 // all arguments
+	channelGlobs                // all arguments, as patterns
 )
 
 var targets = map[string]target{
 	"set": setKey, "limit": policyKey, "limitall": policyKeys, "borrow": borrowedKey, "refusals": refusalsKey,
 	"override|set": overrideKey, "override|get": overrideKey, "override|del": overrideKey,
-	"policy|set": wholePolicy, "policy|del": wholePolicy,
+	"policy|set": wholePolicy, "policy|del": wholePolicy, "policy|list": everyKeySince,
 	"publish": oneChannel, "subscribe": allChannels, "psubscribe": channelGlobs,
 	// Redis lets a user with some keys flush all. Here that would reset the limits of others.
 	"flushdb": everyKey, "flushall": everyKey, "debug|reset": everyKey, "debug|clock": everyKey,

@@ -115,6 +115,10 @@ func (u *User) checkKeys(cmd *command.Command, t target, args [][]byte, first, r
 		return u.checkAll(engine.NamedKey(nil, args[2], nil), first)
 	case everyKey:
 		return u.checkAll(nil, first)
+	case everyKeySince:
+		if command.AsksSince(cmd, args) {
+			return u.checkAll(nil, first)
+		}
 	case refusalsKey:
 		if len(args) == 3 && command.EqualFold(args[1], "FIND") {
 			return nil

@@ -38,6 +38,7 @@ type node struct {
 	checked    time.Time // when INFO was last read
 	deniesInfo bool
 	listDue    time.Time // when the policies are read again
+	keysDenied time.Time // when it last denied POLICY LIST SINCE to a user without all keys
 	lacksSince bool      // it is of a release without revisions
 }
 

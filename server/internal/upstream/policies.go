@@ -40,7 +40,10 @@ func (s *Store) mirror(p *polled) {
 		s.older.Store(p.older)
 		s.informed.Store(true)
 	}
-	if s.denied.Store(isDenial(p.err)); p.err != nil {
+	if p.lacksKeys && p.err == nil && s.following.Load().number > 0 {
+		p.err = errors.New("the user no longer has all keys, so this sidecar keeps its rules and follows no new revision")
+	}
+	if s.denied.Store(p.lacksKeys || isDenial(p.err)); p.err != nil {
 		s.report(p.err)
 	} else if s.listErr != nil && p.list != nil {
 		s.report(s.listErr)
@@ -158,7 +161,7 @@ func (s *Store) Uninformed() string {
 	case s.informed.Load():
 		return ""
 	case s.denied.Load():
-		return "this sidecar's user at " + s.name + " lacks +policy|list"
+		return "this sidecar's user at " + s.name + " needs +policy|list and all keys"
 	}
 	return "this sidecar has not read the configuration of " + s.name + " yet"
 }

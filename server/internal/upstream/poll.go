@@ -30,9 +30,11 @@ const (
 
 // polled is what a node has said of its configuration.
 type polled struct {
-	err   error  // a denial, or what is wrong with a reply; the node can still decide
-	older bool   // the node, or another of its cluster, knows no revisions
-	token string // of its revision; "": it has told none
+	err   error // a denial, or what is wrong with a reply; the node can still decide
+	older bool  // the node, or another of its cluster, knows no revisions
+	// lacksKeys says that the user may list the policies but not read rules, as is enough for a sidecar without gateways.
+	lacksKeys bool
+	token     string // of its revision; "": it has told none
 
 	revision *revision.Revision       // nil: the sidecar keeps its own
 	packed   map[revision.Kind]string // the documents of revision that the sidecar follows
@@ -46,7 +48,12 @@ type polled struct {
 // apart, and confirm says to ask it.
 func (s *Store) poll(n *node, confirm bool) (p *polled, err error) {
 	due := !time.Now().Before(n.listDue)
-	if p = (&polled{older: true}); !n.lacksSince {
+	switch {
+	case n.lacksSince:
+		p = &polled{older: true}
+	case !n.keysDenied.IsZero() && (len(s.o.Follows) == 0 || time.Since(n.keysDenied) < recently):
+		p = &polled{lacksKeys: true}
+	default:
 		if p, err = s.since(n, "POLICIES", due); err != nil {
 			return nil, err
 		}
@@ -90,6 +97,9 @@ func (s *Store) since(n *node, option string, with bool) (*polled, error) {
 	case strings.HasPrefix(err.Error(), "ERR wrong number of arguments"):
 		n.lacksSince = true // an upgrade ends the connection
 		return &polled{older: true}, nil
+	case strings.HasPrefix(err.Error(), "NOPERM No permissions to access a key"):
+		n.keysDenied = time.Now()
+		return &polled{lacksKeys: true}, nil
 	case isDenial(err), code(err) == "ERR":
 		return &polled{err: err}, nil
 	default:
