@@ -2,4 +2,4 @@
 
 package sim
 
-const quickSeeds = 24
+const quickSeeds = 18

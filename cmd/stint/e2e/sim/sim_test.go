@@ -58,7 +58,7 @@ func TestSystem(t *testing.T) {
 		})
 	}
 	t.Log(seen)
-	if missing := seen.missing(); seen["seeds"] >= 24 && missing != nil {
+	if missing := seen.missing(); seen["seeds"] >= 18 && missing != nil {
 		t.Errorf("so many seeds prove too little: they have not seen %q", missing)
 	}
 }

@@ -90,11 +90,13 @@ func deploy(c *harness.Cluster, p *plan) *system {
 	if p.sharded() && p.rebalance {
 		c.Eventually("the slots are spread", func() bool { return done(s.shards[0][0].Do("SHARDS", "REBALANCE", "TOKEN", "sim")) })
 	}
+	for _, n := range s.voters() { // or a sidecar that asks it has no rules for a second
+		c.Eventually(n.Name+" has the first revision", func() bool { return n.Info("INFO", "revision").Int("revision") == 1 })
+	}
 	s.sidecars.Start()
 	for _, n := range append(slices.Concat(joined...), s.sidecars...) {
 		c.Eventually(n.Name+" is healthy", func() bool { return len(problems(n)) == 0 })
 	}
-	c.Eventually("the first files are adopted", func() bool { all, _ := s.voters()[0].Server().Revisions(c.T.Context()); return len(all) > 0 })
 	s.history = newHistory(p)
 	s.history.voters = s.voters()
 	s.monitor = &monitor{system: s, seen: map[sighting]time.Time{}}
