@@ -23,7 +23,7 @@ func TestRevisionRightsAndAudit(t *testing.T) {
 			{"harmless", "~* +@all -@dangerous", false, false},
 			{"setter", "~* +policy", false, false},
 			{"viewer", "~* +@all -@write", false, true},
-			{"tenant", "~api:* +@all", false, true},
+			{"tenant", "~api:* +@all", false, false},
 			{"reader", "%R~* +@all", false, true},
 			{"files", "~* +revision", true, true},
 			{"root", "~* +@all", true, true},

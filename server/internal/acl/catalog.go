@@ -48,6 +48,8 @@ var targets = map[string]target{
 	"shards|add": everyKey, "shards|rebalance": everyKey, "shards|remove": everyKey, "shards|stop": everyKey,
 	// They can drop any policy, and reset its counters.
 	"revision|apply": everyKey, "revision|rollback": everyKey,
+	// Rules have the header values that they match, which are callers' keys.
+	"revision|list": everyKey, "revision|get": everyKey, "revision|diff": everyKey,
 }
 
 // By default a command that writes needs %W, and any other %R. These differ, as their key specifications in Redis do.
