@@ -24,8 +24,18 @@ type Peers struct {
 	LacksPolicy func(*store.Request) bool
 	// MatchedUnder returns the revision that a sidecar has named in a request, or 0. It counts as the sender's.
 	MatchedUnder func(*store.Request) uint64
+	// Users returns the different digests of the users of this cluster's nodes, that of most voters first. It may be nil.
+	// AddShard refuses a cluster that has any other than this one's first.
+	Users func() []string
 
 	g *Group
+}
+
+func (p *Peers) users() []string {
+	if p == nil || p.Users == nil {
+		return nil
+	}
+	return p.Users()
 }
 
 func (p *Peers) serve(ctx context.Context, request []byte) []byte {

@@ -17,7 +17,7 @@ func (g *Group) ListShards(ctx context.Context) *store.ShardMap { return g.shard
 
 // AddShard makes an empty cluster a shard without slots, and returns its ID. raftAddr is that of any of its nodes. If
 // the cluster is a shard already that cannot be reached, as after a restore, it is reconnected. force accepts fewer
-// voters than this cluster has, and scripts that will be refused.
+// voters than this cluster has, other users, and scripts that will be refused.
 func (g *Group) AddShard(raftAddr string, force bool) (id int, err error) {
 	if _, _, err := net.SplitHostPort(raftAddr); err != nil {
 		return 0, refuse("%q is not an address: want the host:port of a Raft port", raftAddr)

@@ -18,6 +18,7 @@ import (
 	"github.com/stint-dev/stint/server"
 	"github.com/stint-dev/stint/server/command"
 	"github.com/stint-dev/stint/server/internal/network"
+	"github.com/stint-dev/stint/server/internal/revision/drift"
 	"github.com/stint-dev/stint/server/introspect"
 	"github.com/stint-dev/stint/server/transport"
 )
@@ -94,6 +95,7 @@ func (s *Server) raftConfig(front *server.Config) cluster.Config {
 	hasPolicy := func(name []byte) bool { return s.ks.Begin(0).Policy(name) != nil }
 	s.peers.LacksPolicy = func(r *store.Request) bool { return s.lacksPolicy(commands.All[r.Cmd], r) }
 	s.peers.MatchedUnder = func(r *store.Request) uint64 { return command.MatchedUnder(commands.All[r.Cmd], r.Args) }
+	s.peers.Users = func() []string { return drift.UserDigests(s.revisions.Observe()) }
 	conf := cluster.Config{
 		NodeID: cmp.Or(c.Raft.NodeID, cluster.SoloNode), Dir: c.Dir, Keyspace: s.ks,
 		Executor: &command.Executor{Table: commands, Rules: front.Rules, Debug: c.EnableDebugCommand, Log: s.log, MaxOutput: c.MaxOutput, CrossSlot: crossSlot},

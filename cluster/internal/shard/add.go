@@ -97,7 +97,7 @@ func (co *Coordinator) findTarget(ctx context.Context, addr string) (r report, l
 	}
 	for end := time.Now().Add(rpc.Timeout / 2); ; {
 		// A new node learns of the others from its first leader.
-		r, leader, err = co.findLeader(ctx, co.deliveryTimeout(), r.servers(), c, reportRequest{}, 0)
+		r, leader, err = co.findLeader(ctx, co.deliveryTimeout(), r.servers(), c, reportRequest{Users: true}, 0)
 		if err == nil || r.Node == "" || time.Now().After(end) || !sleep(ctx, retryDelay) {
 			return r, leader, err
 		}
@@ -107,7 +107,7 @@ func (co *Coordinator) findTarget(ctx context.Context, addr string) (r report, l
 // addMember checks everything, and only then reserves an ID, gives that to the target, and lists it. An ID is never given
 // twice: a target that has got one in vain would take itself for the owner of another's slots.
 func (co *Coordinator) addMember(ctx context.Context, target *report, leader state.Server, force bool) (id int, err error) {
-	own, _ := co.serveReport(ctx, reportRequest{})
+	own, _ := co.serveReport(ctx, reportRequest{Users: true})
 	first := &state.ShardEdit{Change: new(state.CatalogChange)}
 	set := own.Set
 	if s := co.state.Shard(); s != nil {
@@ -203,7 +203,7 @@ func (co *Coordinator) checkLevel(target *report) error {
 	return nil
 }
 
-// checkNewShard returns an error if the target is too old or too small, or the shards cannot take another now.
+// checkNewShard returns an error if the target is too old or too small, has other users, or the shards cannot take another now.
 func (co *Coordinator) checkNewShard(ctx context.Context, own, target *report, leader state.Server, c *state.Catalog, force bool) error {
 	voters := func(r *report) int {
 		return len(slices.DeleteFunc(r.servers(), func(s state.Server) bool { return !s.Voter }))
@@ -218,6 +218,9 @@ func (co *Coordinator) checkNewShard(ctx context.Context, own, target *report, l
 		return rpc.Errorf("a rebalance is running: wait for it, or stop it")
 	case !force && voters(target) < min(voters(own), 3):
 		return rpc.Errorf("it is too small: it has %d voters and the first shard %d, so its keys would not survive the same failures; force it if that is meant", voters(target), voters(own))
+	case !force && len(own.Users) > 0 && slices.ContainsFunc(target.Users, func(digest string) bool { return digest != own.Users[0] }):
+		return rpc.Errorf("it has other users than the first shard, so a command that one shard denies could be allowed through another, on all keys: " +
+			"give all its nodes the same --aclfile, or none if the first shard has none; force it if that is meant")
 	}
 	if example := co.cfg.CrossSlot(); example != "" && !force && own.Set == "" {
 		return rpc.Errorf("%s, which shards refuse with CROSSSLOT: give such keys one hash tag, as in {alice}:a and {alice}:b, or force it", example)

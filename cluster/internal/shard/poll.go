@@ -145,7 +145,7 @@ func (p *peers) poll(ctx context.Context, id int, keys bool) (r report, err erro
 	if pr == nil {
 		return r, rpc.Errorf("there is no shard %d", id)
 	}
-	c, q := request{Op: opReport, Set: s.Set, To: id}, reportRequest{keys, s.Set, s.ID, co.cfg.Self}
+	c, q := request{Op: opReport, Set: s.Set, To: id}, reportRequest{Keys: keys, Set: s.Set, Shard: s.ID, Node: co.cfg.Self}
 	timeout := co.cfg.ElectionTimeout / 2
 	if keys {
 		timeout *= 4

@@ -29,11 +29,14 @@ type report struct {
 	Memory    int64 `json:"memory"`
 	MaxMemory int64 `json:"max_memory"`
 	Keys      int64 `json:"keys"` // -1: not counted
+
+	Users []string `json:"users,omitempty"` // those of Config.Users, if they were asked for
 }
 
 // reportRequest introduces the caller, so that a shard is found again after all its addresses have changed.
 type reportRequest struct {
 	Keys  bool         `json:"keys,omitempty"` // count them, which reads all
+	Users bool         `json:"users,omitempty"`
 	Set   string       `json:"set,omitempty"`
 	Shard int          `json:"shard,omitempty"`
 	Node  state.Server `json:"node,omitzero"`
@@ -51,6 +54,9 @@ func (co *Coordinator) serveReport(_ context.Context, q reportRequest) (report, 
 		for _, n := range ks.Stats(co.host.Now()).Keys {
 			r.Keys += n
 		}
+	}
+	if q.Users {
+		r.Users = co.cfg.Users()
 	}
 	if s == nil {
 		return r, nil

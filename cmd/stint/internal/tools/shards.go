@@ -19,7 +19,7 @@ import (
 
 // shardsCommand is `stint shards ACTION`.
 type shardsCommand struct {
-	Force bool `help:"With add: although scripts or transactions have lately used keys of several slots, which will fail, or the new cluster has fewer voters."`
+	Force bool `help:"With add: although scripts or transactions have lately used keys of several slots, which will fail, or the new cluster has fewer voters or other users."`
 	Stop  bool `help:"With rebalance: end a rebalance or a removal. Slots that have moved stay where they are."`
 	Lost  bool `help:"With remove: give up a shard that is gone for good. Its counters, bans and overrides are lost, and its slots start empty."`
 
