@@ -18,6 +18,9 @@ import (
 // InspectOptions says what Inspect writes besides the summary.
 type InspectOptions struct {
 	Keys bool // every key with its limit and state, sorted by database and key
+
+	// Revision, if not nil, describes the server's revision in the attachments of the policies, or returns "".
+	Revision func(*policy.Attachments) string
 }
 
 // Inspect describes a state file, or the one in a folder, for people: when and by which version it was
@@ -89,6 +92,11 @@ func (r *StateReader) describe(w *bufio.Writer, o InspectOptions) error {
 
 	tx := ks.Begin(h.latest)
 	defer tx.End()
+	if o.Revision != nil {
+		if text := o.Revision(ks.Attachments()); text != "" {
+			line("revision", "%s", text)
+		}
+	}
 	policies := tx.Policies()
 	if len(policies) > 0 {
 		line("policies", "%d", len(policies))

@@ -9,6 +9,7 @@ import (
 
 	"github.com/stint-dev/stint/engine"
 	"github.com/stint-dev/stint/engine/limit"
+	"github.com/stint-dev/stint/engine/policy"
 	"github.com/stint-dev/stint/engine/store"
 )
 
@@ -22,6 +23,8 @@ type BackupInfo struct {
 
 	FormatLevel int // that a program needs to read it
 	LoanKeys    int // token buckets with loans, which may have expired
+
+	Attachments *policy.Attachments // of the policies, with the server's revisions; nil for one shard in a Set
 
 	// Set is not nil for the backup of a set of shards. Cluster and Index are then those of the first shard, and the
 	// other fields cover all.
@@ -59,15 +62,24 @@ func CheckBackup(r io.Reader) (BackupInfo, error) {
 		return BackupInfo{}, err
 	}
 	info := s.head.info()
+	var attached policy.Set
 	count := func(c *engine.Change) error {
+		collectAttachments(&attached, c)
 		if c.Op == engine.OpPut && c.Value.Kind == limit.KindLoans {
 			info.LoanKeys++
 		}
 		return nil
 	}
 	err = s.each(func(b []byte) error { return engine.VisitChunk(b, count) })
-	info.Keys, info.Bytes = s.tail.Keys, s.tail.Bytes
+	info.Keys, info.Bytes, info.Attachments = s.tail.Keys, s.tail.Bytes, attached.Attachments()
 	return info, err
+}
+
+// collectAttachments applies a change to a set if it affects attachments.
+func collectAttachments(to *policy.Set, c *engine.Change) {
+	if c.Op == policy.SetAttachment || c.Op == engine.OpClearPolicies {
+		_ = to.Change(uint8(c.Op), c.Key) // they are only shown, and a restore reports one that is damaged
+	}
 }
 
 // ErrUnrestored means that the state of shards has not passed through WriteRestored.

@@ -12,6 +12,7 @@ import (
 
 	"github.com/stint-dev/stint/engine"
 	"github.com/stint-dev/stint/engine/limit"
+	"github.com/stint-dev/stint/engine/policy"
 	"github.com/stint-dev/stint/engine/slot"
 	"github.com/stint-dev/stint/engine/store"
 )
@@ -209,12 +210,14 @@ type SetInfo struct {
 func checkSet(r *bufio.Reader) (m manifest, c *census, all BackupInfo, err error) {
 	all.Set = new(SetInfo)
 	var kept []byte
+	var attached policy.Set
 	m, c, err = readSet(r, func(s *streamReader) error {
 		info := s.head.info()
 		count := func(c *engine.Change) bool {
 			if !s.head.Shard.decides(c) {
 				return false
 			}
+			collectAttachments(&attached, c)
 			if info.Keys++; c.Op == engine.OpPut && c.Value.Kind == limit.KindLoans {
 				info.LoanKeys++
 			}
@@ -233,6 +236,7 @@ func checkSet(r *bufio.Reader) (m manifest, c *census, all BackupInfo, err error
 		return m, nil, BackupInfo{}, err
 	}
 	all.Cluster, all.Index, all.Latest, all.FormatLevel = c.first.Meta.Settings.ClusterID, c.first.Index, c.latest, c.level
+	all.Attachments = attached.Attachments()
 	return m, c, all, nil
 }
 

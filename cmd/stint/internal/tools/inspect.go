@@ -11,6 +11,7 @@ import (
 
 	"github.com/stint-dev/stint/cluster"
 	"github.com/stint-dev/stint/persist"
+	"github.com/stint-dev/stint/server/rules"
 )
 
 // inspectCommand is `stint inspect FILE`.
@@ -32,7 +33,7 @@ func (c *inspectCommand) run(w io.Writer) error {
 	case err != nil:
 		return err
 	case info == nil:
-		return persist.Inspect(path, w, persist.InspectOptions{Keys: c.Keys})
+		return persist.Inspect(path, w, persist.InspectOptions{Keys: c.Keys, Revision: rules.DescribeRevision})
 	}
 	_, err = io.WriteString(w, describeClusterBackup(path, info))
 	return err
@@ -82,6 +83,9 @@ func describeClusterBackup(path string, info *cluster.BackupInfo) string {
 		line("last entry", info.Index)
 	}
 	line("latest decision", latest(info))
+	if text := rules.DescribeRevision(info.Attachments); text != "" {
+		line("revision", text)
+	}
 	line("format level", info.FormatLevel)
 	if info.Set == nil {
 		line("verified", "yes: every checksum and every record")
