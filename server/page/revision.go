@@ -18,9 +18,10 @@ type shownRevision struct {
 
 // withhold removes from INFO what the status must not show.
 func withhold(info health.Info) {
-	for name := range info {
-		if strings.HasPrefix(name, "drift") && strings.HasSuffix(name, "_detail") {
+	for name, detail := range info {
+		if finding, ok := strings.CutSuffix(name, "_detail"); ok && detail != "" && strings.HasPrefix(name, "drift") {
 			delete(info, name)
+			info[finding+"_text"] += ". The details are in stint status"
 		}
 	}
 	if info["revision_source"] != "files" {

@@ -190,7 +190,7 @@ func (s *Source) apply(tx *engine.Tx, now bool) error {
 	case applied:
 		s.log.Info("the policies file is applied", "file", s.path, "policies", len(f.All))
 	case used.Hash != f.Hash:
-		s.log.Warn("the policies file of this node is not applied: another node has read a different one later; give all the same, and send SIGHUP to all",
+		s.log.Warn("the policies file of this node is not applied: another node has read a different one later, which counts until a revision has the policies; give all the same, and send SIGHUP to all",
 			"file", s.path, "other_read", time.Unix(0, tx.Wall(used.Read)).UTC().Format(time.RFC3339))
 	}
 	return err

@@ -5,6 +5,7 @@
 package drift
 
 import (
+	"cmp"
 	"fmt"
 	"slices"
 	"strconv"
@@ -163,6 +164,7 @@ func (g *group) add(c *check, n *control.Node, f Finding, byDetail bool) {
 
 // report words the findings of a group, and adds them to the Status.
 func (c *check) report(g group, word func(f *Finding) (title, text string)) {
+	slices.SortStableFunc(g, func(a, b Finding) int { return cmp.Compare(a.Cause, b.Cause) }) // the same on every node
 	for _, f := range g {
 		f.Title, f.Text = word(&f)
 		c.Findings = append(c.Findings, f)

@@ -71,7 +71,7 @@ func (c *check) reportFiles(k revision.Kind, invalid, different group) {
 		return fmt.Sprintf("The %s of %s has a mistake", noun.file, f.where()),
 			fmt.Sprintf("the old %s are still in use. Correct the file. %s", noun.document, reload)
 	})
-	effect := "it has no effect"
+	effect := "that file has no effect"
 	if !s.Manages(k) && k == revision.Policies {
 		effect = "no revision has the policies yet, so the leader uses its own file"
 	} else if !s.Manages(k) {

@@ -1,0 +1,50 @@
+package page
+
+import (
+	"net/http"
+	"os"
+	"path/filepath"
+	"strings"
+	"testing"
+	"time"
+
+	"github.com/stint-dev/stint/server/internal/revision"
+	"github.com/stint-dev/stint/server/internal/revision/drift"
+)
+
+func TestErrorsOfFilesAndAuthorsNeedALogin(t *testing.T) {
+	x := newTester(t)
+	x.node.Drift = func() *drift.Status {
+		return &drift.Status{
+			Revision: revision.Revision{Number: 7, Time: time.Unix(100, 0), Author: "secret-user", Source: revision.FromApply},
+			Findings: []drift.Finding{
+				{Cause: drift.Invalid, Problem: true, Title: "Invalid", Text: "correct it", Detail: "secret-line"},
+				{Cause: drift.Differs, Since: time.Unix(200, 0), Title: "Differs", Text: "replace it", Detail: "secret-path"},
+			},
+		}
+	}
+	path := filepath.Join(t.TempDir(), "users.acl")
+	if err := os.WriteFile(path, []byte("user viewer on >p +info\nuser app on >p ~* +@read\n"), 0o600); err != nil {
+		t.Fatal(err)
+	}
+	set, err := x.node.Users.Read(path, false)
+	if err != nil {
+		t.Fatal(err)
+	}
+	x.node.Users.Use(set)
+
+	s := get[status](x, "/api/status")
+	if *s.Revision != (shownRevision{7, 100e3, "apply", ""}) || len(s.Problems) != 1 || s.Problems[0].Text != "Correct it. The details are in stint status." ||
+		len(s.Notes) != 1 || s.Notes[0] != (problem{"note", "Differs", "Replace it. The details are in stint status.", 200e3}) {
+		t.Errorf("%+v, %+v, %+v", s.Revision, s.Problems, s.Notes)
+	}
+	for user, want := range map[string]struct{ code, secrets int }{"": {http.StatusUnauthorized, 0}, "app": {http.StatusOK, 0}, "viewer": {http.StatusOK, 3}} {
+		r := request("GET", "/api/revision", "")
+		if user != "" {
+			r.SetBasicAuth(user, "p")
+		}
+		if w := x.ask(r); w.Code != want.code || strings.Count(w.Body.String(), "secret-") != want.secrets {
+			t.Errorf("user %q: %d %s", user, w.Code, w.Body)
+		}
+	}
+}
