@@ -6,6 +6,7 @@ package ask
 
 import (
 	"bytes"
+	"cmp"
 	"sync/atomic"
 	"time"
 
@@ -42,6 +43,9 @@ type Asker struct {
 	// Excluded, if not nil, says why this node is no part of its deployment, or "". Then nothing reaches Store, and
 	// commands get an error in every failure mode, so that their callers go to a node that decides.
 	Excluded func() string
+	// Provisional, if not nil, says why this node's rules may not be those of its cluster, or "". Then Enforce does not wait
+	// for Store, which may lack their policies, and failure modes answer.
+	Provisional func() string
 
 	Mode  policy.FailMode  // answers decisions whose policy has no mode of its own
 	Nodes func() int       // number of nodes that share each limit in mode local
@@ -130,9 +134,12 @@ func (a *Asker) Exclusion() string {
 }
 
 // run passes the batch to the store and waits for it.
-func (a *Asker) run(b *Batch) {
+func (a *Asker) run(b *Batch) { a.runUnless(b, "") }
+
+// runUnless is run, but with a refusal the batch is not applied, for that reason.
+func (a *Asker) runUnless(b *Batch, refusal string) {
 	b.Outcome, b.Why, b.start, b.Batch.Modes = store.Decided, "", len(b.Out), b.Modes
-	if why := a.Exclusion(); why != "" {
+	if why := cmp.Or(a.Exclusion(), refusal); why != "" {
 		b.Outcome = store.NotApplied
 		b.SetReason(store.CauseOther.Reason(why))
 	} else if !a.Store.Run(&b.Batch) {

@@ -33,7 +33,11 @@ func (a *Asker) Enforce(limits []Limit) (d answer.Decision, ok bool, cause error
 		return a.Undecided(limits, err)
 	}
 	b, begun := q.batch, time.Now()
-	if a.run(b); b.Outcome == store.NotApplied && b.Reason().Cause == store.CauseUnknownCommand {
+	var refusal string
+	if a.Provisional != nil {
+		refusal = a.Provisional()
+	}
+	if a.runUnless(b, refusal); b.Outcome == store.NotApplied && b.Reason().Cause == store.CauseUnknownCommand {
 		return a.enforceByLimits(limits) // a leader from before format level 4 lacks ENFORCE
 	}
 	if a.Took != nil {

@@ -205,6 +205,9 @@ func (s *Server) runRevisions() {
 // publishRevisions keeps a node's own policies file from speaking for the revision.
 func (s *Server) publishRevisions() {
 	s.info.Revisions, s.info.Drift = s.revisions, s.drift
+	if s.cfg.clustered() && s.group.FormatLevel() == 0 { // it has started without a state
+		s.info.Asker.Provisional = s.provisional
+	}
 	s.info.Asker.File = func(name []byte) *engine.Policy {
 		if s.view.State().Manages(revision.Policies) {
 			return nil

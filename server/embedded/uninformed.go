@@ -18,6 +18,15 @@ func (s *Server) uninformed() string {
 	return ""
 }
 
+// provisional says why a new node's own rules must not reach its cluster yet, or "". A request that waited for the node to
+// join would meet the policies of a revision that need not have these rules.
+func (s *Server) provisional() string {
+	if s.caughtUp.Load() || s.view.State().Current.Number > 0 {
+		return ""
+	}
+	return s.uninformed()
+}
+
 // awaitLeader is the goroutine that notes when the node has caught up, even if no request asks before the next outage.
 func (s *Server) awaitLeader() {
 	for s.uninformed() != "" {

@@ -85,6 +85,23 @@ func TestFilesAreAdoptedByMajority(t *testing.T) {
 			}
 			d.stillBlocks()
 		}},
+		{"a new machine sends the cluster no request that its own rules have matched", three, false, func(t *testing.T, d *deployment, g harness.Group) {
+			d.lead(g[0])
+			n := g[2]
+			n.Kill()
+			n.Wipe()
+			n.Config.Raft.BootstrapExpect = 0
+			d.mount(renamedMap, n)
+			n.Start()
+			for i := 0; d.check(n, fmt.Sprint(i)) != "200 1000"; i++ {
+				if during(10 * time.Millisecond); i == 1000 {
+					t.Fatal("it does not decide")
+				}
+			}
+			if strings.Contains(n.Log(), "=unknown_policy") {
+				t.Errorf("a request has met a rule without its policy:\n%s", n.LogTail())
+			}
+		}},
 		{"the report of a voter counts while it is down", three, false, func(t *testing.T, d *deployment, g harness.Group) {
 			d.lead(g[0])
 			d.reload(renamedMap, g[2])
