@@ -76,6 +76,17 @@ func TestASidecarFollowsTheRulesThatItHasNoFileFor(t *testing.T) {
 		revise(t, up, "second", "5")
 		time.Sleep(followWithin)
 		want("b", 5, "q=5")
+		for s, follows := range map[*Server]string{bare: "rules,envoy-rules", own: "envoy-rules"} {
+			i, theirs := infoOf(s), infoOf(up)
+			for _, field := range []string{"revision", "revision_time", "revision_author", "revision_source"} {
+				if i[field] != theirs[field] || i[field] == "" {
+					t.Errorf("%s is %q, and %q at the upstream", field, i[field], theirs[field])
+				}
+			}
+			if problems := health.Judge(i); i["sidecar_follows"] != follows || len(problems) > 0 {
+				t.Errorf("it follows %q, and has the problems %v", i["sidecar_follows"], problems)
+			}
+		}
 
 		if _, err := up.Apply(t.Context(), Change{Remove: []Kind{Rules}, Confirmed: true}); err != nil {
 			t.Fatal(err)

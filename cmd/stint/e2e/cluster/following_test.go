@@ -60,7 +60,7 @@ func TestASidecarIsAheadOfItsShard(t *testing.T) {
 				c.Isolate(first[0].Name, append(second.Names(), "sidecar")...)
 				c.Eventually("the sidecar has moved", func() bool { return sidecar.Info("INFO")["upstream_node"] == entry.Addr() })
 				time.Sleep(10 * time.Second)
-				if i := sidecar.Info("INFO"); i["upstream_node"] != entry.Addr() || i["upstream_errors"] != "0" || !strings.Contains(fmt.Sprint(sidecar.Log()), "revision=2") || strings.Contains(sidecar.Log(), "revision=1") {
+				if i := sidecar.Info("INFO"); i["upstream_node"] != entry.Addr() || i["upstream_errors"] != "0" || i["revision"] != "2" {
 					t.Fatalf("the sidecar has gone back, or has left its node:\n%s", sidecar.Log())
 				}
 
