@@ -29,7 +29,7 @@ type FileReport struct {
 
 	// The leader sets these. Times are only shown, and decide nothing.
 	Changed bool      `json:"changed,omitempty"` // since the last adoption; also if the node has joined since
-	Since   time.Time `json:"since,omitzero"`    // when Digest was first reported
+	Since   time.Time `json:"since,omitzero"`    // when Digest was first reported, or an adoption has outdated it
 }
 
 // Supports returns the digest of the file if the node supports its adoption, or "". A restart is no edit, so a node with
@@ -119,10 +119,13 @@ func (s *State) Adopt(k Kind, digest string, now time.Time) (changes bool) {
 		delete(s.Adopted, k)
 		return inForce.Source == FromFiles
 	}
-	s.Adopted[k] = Adoption{digest, now}
+	last := s.Adopted[k].Digest
+	s.Adopted[k] = Adoption{digest}
 	for _, r := range s.Reports {
 		if f, has := r.Files[k]; has {
-			f.Changed = false
+			if f.Changed = false; f.Digest == last || f.Digest == inForce.Digest {
+				f.Since = now // a file that has differed before keeps its time, however often others are adopted
+			}
 			r.Files[k] = f
 		}
 	}

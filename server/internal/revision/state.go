@@ -55,8 +55,7 @@ type Ref struct {
 
 // Adoption is the file of a kind that a majority has supported last.
 type Adoption struct {
-	Digest string    `json:"digest"`
-	Time   time.Time `json:"time"`
+	Digest string `json:"digest"`
 }
 
 type head struct {

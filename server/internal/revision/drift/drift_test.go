@@ -23,7 +23,7 @@ func observe(adopted, inForce, nodes string) control.Observation {
 	revision.Decode(nil).Save(set)
 	o := control.Observation{State: revision.Decode(set.Attachments()), Now: start}
 	if adopted != "" {
-		o.State.Adopted[revision.Rules] = revision.Adoption{Digest: adopted, Time: start}
+		o.State.Adopted[revision.Rules] = revision.Adoption{Digest: adopted}
 	}
 	if inForce != "" {
 		o.State.Current.Documents = map[revision.Kind]revision.Ref{revision.Rules: {Digest: inForce, ID: inForce, Source: revision.FromApply}}
@@ -88,18 +88,22 @@ func TestFindings(t *testing.T) {
 
 func TestWhenADifferenceBegins(t *testing.T) {
 	for name, c := range map[string]struct {
+		before          string // the file that was adopted before F
 		loaded, adopted time.Time
 		begins          time.Duration
 	}{
-		"at the edit":                    {start.Add(-time.Minute), start.Add(-time.Hour), -time.Minute},
-		"at the adoption":                {start.Add(-time.Hour), start.Add(-time.Minute), -time.Minute},
-		"when it is seen, if not stored": {time.Time{}, start.Add(-time.Hour), 0},
-		"despite a leader's wrong clock": {start.Add(time.Hour), start.Add(-time.Hour), 0},
+		"at the edit":                    {"E", start.Add(-time.Minute), start.Add(-time.Hour), -time.Minute},
+		"not at a further adoption":      {"E", start.Add(-2 * time.Minute), start.Add(-time.Minute), -2 * time.Minute},
+		"at the adoption":                {"G", start.Add(-time.Hour), start.Add(-time.Minute), -time.Minute},
+		"when it is seen, if not stored": {"E", time.Time{}, start.Add(-time.Hour), 0},
+		"despite a leader's wrong clock": {"E", start.Add(time.Hour), start.Add(-time.Hour), 0},
 	} {
 		var m Monitor
 		o := observe("F", "F", "a=G b=F c=F")
 		o.Nodes[0].Files[revision.Rules] = revision.FileReport{Digest: "G", Since: c.loaded}
-		o.State.Adopted[revision.Rules] = revision.Adoption{Digest: "F", Time: c.adopted}
+		o.State.Reports = map[string]revision.Report{"a": o.Nodes[0].Report}
+		o.State.Adopted[revision.Rules], o.State.Current.Documents = revision.Adoption{Digest: c.before}, nil
+		o.State.Adopt(revision.Rules, "F", c.adopted)
 		for _, after := range []time.Duration{0, c.begins + Grace - 1, c.begins + Grace} {
 			o.Now = start.Add(after)
 			if f := m.Check(o, Rules{}).Findings[0]; f.Problem != (after == c.begins+Grace) || !f.Since.Equal(start.Add(c.begins)) {

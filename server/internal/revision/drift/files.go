@@ -50,7 +50,7 @@ func (c *check) files(k revision.Kind) {
 			f.Cause = NoMajority
 		}
 		if !harmless {
-			f.Since = c.since(n, f.Option, file.Digest, file.Since, adopted.Time)
+			f.Since = c.since(n, f.Option, file.Digest, file.Since)
 			f.Problem = c.overdue(f.Since)
 		}
 		if i == 0 && k == revision.Policies {
