@@ -147,7 +147,7 @@ pgo: ## Profile the server under load, for the compiler: cmd/stint/default.pgo
 soak: ## Full load for 10 minutes, to see what grows; ARGS='-d 1h' for longer
 	go run ./bench soak $(ARGS)
 
-docs: ## Write the generated documents: docs/commands.md, docs/configuration.md, and pictures
+docs: ## Write the generated documents: docs/commands.md, docs/options.md, and pictures
 	go test ./cmd/stint ./server/introspect ./engine -run Document -count 1 -update
 	go test ./cmd/stint/e2e -run DocumentedNight -count 1 -update
 

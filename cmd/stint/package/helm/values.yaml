@@ -12,7 +12,7 @@ shards: 1
 # Serve Redis Cluster clients at port 6392. It has TLS if the port "redis" has.
 clusterPort: false
 
-# Any option of docs/configuration.md. It overrides the chart and the image, which set
+# Any option of docs/options.md. It overrides the chart and the image, which set
 # addresses, files, "watch: true" and "shutdown-delay: 5s". A change restarts the pods.
 options:
   max-memory: 384MiB
