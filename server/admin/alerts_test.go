@@ -15,6 +15,7 @@ import (
 
 	"go.yaml.in/yaml/v3"
 
+	"github.com/stint-dev/stint/engine"
 	"github.com/stint-dev/stint/server/command"
 	"github.com/stint-dev/stint/server/internal/upstream"
 	"github.com/stint-dev/stint/server/introspect"
@@ -60,8 +61,9 @@ func alerts(t *testing.T) []alertRule {
 // sidecar is a node whose upstream never answers.
 func sidecar(t *testing.T) *introspect.Server {
 	s := full()
+	ks, _ := engine.New(engine.Options{Shards: 1})
 	s.Sidecar = upstream.New(upstream.Options{
-		Addrs: []string{"upstream:6390"}, Timeout: time.Second, Log: slog.New(slog.DiscardHandler),
+		Addrs: []string{"upstream:6390"}, Keyspace: ks, Timeout: time.Second, Log: slog.New(slog.DiscardHandler),
 		Dial: func(context.Context, string, string) (net.Conn, error) { return nil, net.ErrClosed },
 	})
 	s.Sidecar.Start(new(command.Table), nil)
