@@ -90,7 +90,6 @@ func (c *Controller) settle(ctx context.Context, r *nodeReport) (stored *storedR
 // node's nor fetched, it adopts nothing and returns them. A kind whose document could not be fetched stays pending.
 func (c *Controller) adopt(e *edit, m members, fetched map[wanted]*rules.Parsed) (lacking []wanted) {
 	maps.DeleteFunc(e.Reports, m.left)
-	e.Refused = ""
 	e.Save(e.set)
 	pending, parsed := e.Pending(m.voters), map[revision.Kind]*rules.Parsed{}
 	for k, digest := range pending {
@@ -113,11 +112,18 @@ func (c *Controller) adopt(e *edit, m members, fetched map[wanted]*rules.Parsed)
 			delete(pending, k)
 		}
 	}
-	if len(pending) == 0 || len(lacking) > 0 {
+	if len(lacking) > 0 {
 		return lacking
+	}
+	// Refused is written once: a try that fails as the last one did must be no edit, because each edit starts another.
+	if len(pending) == 0 {
+		e.Refused = ""
+		e.Save(e.set)
+		return nil
 	}
 	// The reports stay recorded if the revision fails, so that is made on a copy.
 	next := edit{revision.Decode(e.set.Attachments()), e.set.Edit()}
+	next.Refused = ""
 	if err := next.commitFiles(pending, parsed, m, c.now()); err != nil {
 		e.Refused = "the files are not adopted, and the configuration stays as it was: " + err.Error()
 		e.Save(e.set)
@@ -125,6 +131,16 @@ func (c *Controller) adopt(e *edit, m members, fetched map[wanted]*rules.Parsed)
 	}
 	e.State, *e.set = next.State, *next.set
 	return nil
+}
+
+// supersede counts the files that have a majority as adopted where an operator's draft replaces their kind. Files that were
+// held back or refused could otherwise undo it later, without an edit.
+func (e *edit) supersede(d *revision.Draft, m members) {
+	for k, digest := range e.Pending(m.voters) {
+		if _, replaced := d.Documents[k]; replaced && digest != "" {
+			e.Adopt(k, digest, d.Time)
+		}
+	}
 }
 
 // awaitsPolicies reports whether rules lack a policy while one of their supporters has a new policies file too. Rules can

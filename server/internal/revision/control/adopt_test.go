@@ -1,10 +1,12 @@
 package control
 
 import (
+	"bytes"
 	"context"
 	"fmt"
 	"testing"
 
+	"github.com/stint-dev/stint/engine/policy"
 	"github.com/stint-dev/stint/engine/store"
 	"github.com/stint-dev/stint/server/internal/revision"
 	"github.com/stint-dev/stint/server/rules"
@@ -57,4 +59,63 @@ func TestNewRulesWaitForThePoliciesThatCameWithThem(t *testing.T) {
 
 	// Without a new policies file, nothing is worth waiting for.
 	reports("a", "3 [rules]files of a", policies("new"), ruleOf("typo"))
+}
+
+// withFiles gives the server files with these texts, and reports them.
+func (s single) withFiles(texts ...string) {
+	s.o.Files = nil
+	for k, list := range files(texts...).Files {
+		p, err := rules.Parse(k, list)
+		if err != nil {
+			s.Fatal(err)
+		}
+		s.o.Files = append(s.o.Files, File{Kind: k, Loaded: func() (*rules.Parsed, error) { return p, nil }, Changing: func(context.Context) bool { return false }})
+	}
+	if err := s.step(s.Context()); err != nil {
+		s.Fatal(err)
+	}
+}
+
+// refusedFile returns a server with a file that is refused, because POLICY SET has left no room for it.
+func refusedFile(t *testing.T) single {
+	s := newSingle(t)
+	err := s.o.Keyspace.Begin(0).EditPolicies(func(set *policy.Set) (err error) {
+		p, _ := policy.Parse([]byte("p"), bytes.Fields([]byte("token-bucket 1 1/h")))
+		for i := 1; i < policy.MaxPolicies && err == nil; i++ {
+			p.Name = fmt.Sprint("p", i)
+			err = set.Put(p)
+		}
+		return err
+	})
+	if s.withFiles(policies("a", "b")); err != nil || s.State().Refused == "" {
+		t.Fatalf("the file is not refused: %v", err)
+	}
+	return s
+}
+
+func TestARefusedFileIsTriedAgainOnlyAfterAChange(t *testing.T) {
+	s := refusedFile(t)
+	before := s.o.Keyspace.Begin(0).PolicySet()
+	s.settledSet = nil
+	if err := s.step(t.Context()); err != nil || s.o.Keyspace.Begin(0).PolicySet() != before {
+		t.Errorf("a try that fails as before is an edit, which starts the next: %v", err)
+	}
+	s.o.Keyspace.Begin(0).DeletePolicy([]byte("p1"))
+	if err := s.step(t.Context()); err != nil || s.State().Current.Number != 1 || s.State().Refused != "" {
+		t.Errorf("with room: %+v, %q, %v", s.State().Current, s.State().Refused, err)
+	}
+}
+
+func TestAnApplyOutlastsFilesThatWereHeldBack(t *testing.T) {
+	s := refusedFile(t)
+	if _, err := s.Change(t.Context(), files(policies("applied"))); err != nil {
+		t.Fatal(err)
+	}
+	s.o.Keyspace.Begin(0).DeletePolicy([]byte("p1"))
+	if err := s.step(t.Context()); err != nil || s.State().Current.Number != 1 || s.State().Refused != "" {
+		t.Fatalf("without an edit: %+v, %q, %v", s.State().Current, s.State().Refused, err)
+	}
+	if s.withFiles(policies("a", "c")); s.State().Current.Number != 2 {
+		t.Errorf("after an edit: %+v", s.State().Current)
+	}
 }

@@ -132,6 +132,7 @@ func (c *Controller) serveChange(ctx context.Context, q *Change) (*Result, error
 				return errOvertaken
 			}
 			p.draft.Time = c.now()
+			e.supersede(&p.draft, c.members())
 			err := p.commit(e)
 			p.Revision = &e.Current
 			return err
