@@ -89,11 +89,12 @@ func (p *Parsed) Warnings() []Warning { return p.file.warnings }
 // addToDigest continues the digest of a file of rules with a YAML document. Nodes compare digests across releases, so the
 // bytes that are hashed must not change.
 func (f *file) addToDigest(document *yaml.Node) {
-	f.digest = sha256.Sum256(appendNode(f.digest[:len(f.digest):len(f.digest)], document))
+	f.digest = sha256.Sum256(appendNode(f.digest[:len(f.digest):len(f.digest)], document, false))
 }
 
-// appendNode leaves out what means nothing to the parsers here: comments, positions and quotes.
-func appendNode(b []byte, n *yaml.Node) []byte {
+// appendNode leaves out what means nothing to the parsers here: comments, positions, quotes, the spelling of a null value,
+// and all tags but the two that resolver obeys.
+func appendNode(b []byte, n *yaml.Node, isKey bool) []byte {
 	value, shape := n.Value, byte('s')
 	switch {
 	case n.Kind == yaml.MappingNode:
@@ -104,7 +105,11 @@ func appendNode(b []byte, n *yaml.Node) []byte {
 		shape = 'a'
 	case n.Kind == yaml.DocumentNode:
 		shape = 'd'
-	case isNull(n):
+	case n.Tag == "!!binary":
+		shape = 'b'
+	case n.Tag == "!!merge":
+		shape = '<'
+	case isNull(n) && !isKey:
 		value, shape = "", 'n'
 	}
 	b = append(b, shape)
@@ -112,8 +117,8 @@ func appendNode(b []byte, n *yaml.Node) []byte {
 		b = append(binary.AppendUvarint(b, uint64(len(text))), text...)
 	}
 	b = binary.AppendUvarint(b, uint64(len(n.Content)))
-	for _, inner := range n.Content {
-		b = appendNode(b, inner)
+	for i, inner := range n.Content {
+		b = appendNode(b, inner, n.Kind == yaml.MappingNode && i%2 == 0)
 	}
 	return b
 }

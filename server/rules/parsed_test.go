@@ -1,6 +1,7 @@
 package rules
 
 import (
+	"fmt"
 	"testing"
 
 	"github.com/stint-dev/stint/server/internal/revision"
@@ -31,6 +32,18 @@ func TestTheDigestOfRulesIgnoresOnlyTheirForm(t *testing.T) {
 	} {
 		if (digest(revision.Rules, text) == plain) != same {
 			t.Errorf("%q: want the same digest: %t", text, same)
+		}
+	}
+	for _, c := range []struct {
+		kind       revision.Kind
+		text, a, b string
+	}{
+		{revision.EnvoyRules, "domain: d\ndescriptors: [{key: k, value: %s}]", "YWJj", "!!binary YWJj"},
+		{revision.EnvoyRules, "domain: d\ndescriptors: [{key: k, %s: {value: v}}]", "metadata", "!!merge metadata"},
+		{revision.Rules, "rules: [{name: a, policy: p, match: {header: {%s: x}}}]", "null", "~"},
+	} {
+		if digest(c.kind, fmt.Sprintf(c.text, c.a)) == digest(c.kind, fmt.Sprintf(c.text, c.b)) {
+			t.Errorf("%s and %s have one digest in %q", c.a, c.b, c.text)
 		}
 	}
 	const a, b = "domain: a\ndescriptors: []\n", "domain: b\ndescriptors: []\n"
