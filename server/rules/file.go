@@ -32,8 +32,8 @@ import (
 )
 
 const (
-	maxBytes  = 4 << 20 // largest file that is read
-	maxErrors = 10      // errors reported at once
+	maxBytes  = revision.MaxFile // largest file that is read
+	maxErrors = 10               // errors reported at once
 )
 
 // read returns the content of the file at path. Its error begins with the path.

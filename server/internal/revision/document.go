@@ -57,10 +57,12 @@ type Document struct {
 	packed string
 }
 
-// Bounds of a document. A single file of 4 MiB, the largest that is read, is always within them.
+// Bounds of a document. A single file of MaxFile bytes is always within the others.
 const (
+	MaxFile   = 4 << 20
 	maxText   = 32 << 20
-	maxPacked = 4<<20 + 64<<10
+	maxPacked = MaxFile + 64<<10
+	maxFiles  = 100_000
 )
 
 // packFormat is the first byte of a packed document. A DEFLATE stream follows, with the name and the text of each file,
@@ -69,9 +71,14 @@ const packFormat = 1
 
 // Check returns an error if the document is too large to be stored.
 func (d *Document) Check() error {
+	if len(d.Files) > maxFiles {
+		return fmt.Errorf("there are %d files of %s, too many for a revision: want at most %d", len(d.Files), d.Kind, maxFiles)
+	}
 	size := 0
 	for _, f := range d.Files {
-		size += len(f.Name) + len(f.Text) + 2*binary.MaxVarintLen64
+		if size += len(f.Name) + len(f.Text) + 2*binary.MaxVarintLen64; len(f.Text) > MaxFile {
+			return fmt.Errorf("%s has %d bytes in UTF-8, too many for a revision: want at most 4 MiB", f.Name, len(f.Text))
+		}
 	}
 	if size > maxText || size > maxPacked/2 && len(d.Packed()) > maxPacked {
 		return fmt.Errorf("the files of %s have %d bytes together, too many for a revision: want at most 32 MiB, and 4 MiB after compression", d.Kind, size)
@@ -116,6 +123,9 @@ func Unpack(packed string) (files []File, err error) {
 		return nil, errPacked
 	}
 	for len(b) > 0 {
+		if len(files) == maxFiles {
+			return nil, errPacked
+		}
 		var parts [2][]byte
 		for i := range parts {
 			n, w := binary.Uvarint(b)

@@ -5,6 +5,7 @@ import (
 	"maps"
 	"math/rand/v2"
 	"reflect"
+	"slices"
 	"strings"
 	"testing"
 	"time"
@@ -139,9 +140,9 @@ func TestAPolicyIsRetiredWhileARollbackCanRestoreIt(t *testing.T) {
 func TestAnOversizedDocumentIsRefused(t *testing.T) {
 	noise := make([]byte, 3<<20)
 	_, _ = rand.NewChaCha8([32]byte{}).Read(noise)
-	for _, text := range [][]byte{noise, make([]byte, maxText/2+1)} {
-		if err := (&Document{Kind: EnvoyRules, Files: []File{{"a", text}, {"b", text}}}).Check(); err == nil {
-			t.Errorf("two files of %d bytes pass", len(text))
+	for n, text := range map[int][]byte{2: noise, maxText / MaxFile: make([]byte, MaxFile)} {
+		if err := (&Document{Kind: EnvoyRules, Files: slices.Repeat([]File{{"a", text}}, n)}).Check(); err == nil {
+			t.Errorf("%d files of %d bytes pass", n, len(text))
 		}
 	}
 }
@@ -166,4 +167,15 @@ func FuzzUnpack(f *testing.F) {
 			t.Errorf("%q, then %q, %v", files, again, err)
 		}
 	})
+}
+
+func TestUnpackAndCheckHaveTheSameBounds(t *testing.T) {
+	many := &Document{Kind: EnvoyRules, Files: make([]File, maxFiles+1)}
+	if files, err := Unpack(many.Packed()); err == nil || many.Check() == nil {
+		t.Errorf("%d bytes are unpacked to %d files", len(many.Packed()), len(files))
+	}
+	// A file in UTF-16 is stored as UTF-8, which can be longer than other nodes parse.
+	if (&Document{Kind: Rules, Files: []File{{"a", make([]byte, MaxFile+1)}}}).Check() == nil {
+		t.Error("a file that no node can parse passes")
+	}
 }
