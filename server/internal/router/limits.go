@@ -290,7 +290,8 @@ func (s *spanning) modeOf(i int) []policy.FailMode {
 	}
 	words := s.limits[i].Words
 	own, _ := policy.ParseFailMode(words[4])
-	if p := s.Asker.State.Begin(0).Policy(words[1]); p != nil {
+	tx := s.Asker.State.Begin(0)
+	if p := cmp.Or(tx.Policy(words[1]), tx.RetiredPolicy(words[1])); p != nil {
 		own = cmp.Or(own, p.Fail)
 	}
 	fallback, _, _ := command.ParseDefaultFail(s.head[1])
