@@ -49,6 +49,26 @@ func (ks *Keyspace) Load(chunk []byte) error {
 	})
 }
 
+// Replace is Reset, Advance to latest, and Load of each of the chunks. The policies stay until the first chunk replaces
+// them in one step, because gateways read them and their attachments without a lock.
+func (ks *Keyspace) Replace(latest int64, chunks func(load func(chunk []byte) error) error) error {
+	ks.lockAll()
+	ks.resetKeys()
+	ks.unlockAll()
+	ks.Advance(latest)
+	first := codec.AppendHead(nil, OpClearPolicies, 0, nil)
+	err := chunks(func(chunk []byte) error {
+		if first != nil {
+			chunk, first = append(first, chunk...), nil
+		}
+		return ks.Load(chunk)
+	})
+	if err != nil || first == nil {
+		return err
+	}
+	return ks.Load(first)
+}
+
 // mayBePatched reports whether a later patch may extend the life of a value. If none does, Sweep frees it.
 func mayBePatched(v *limit.Value) bool {
 	_, large := v.Digest()

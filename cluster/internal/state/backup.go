@@ -152,6 +152,8 @@ func (s *State) Adopt(backup io.ReadSeeker) (snapshot io.Reader, size int64, err
 	if level := h.Meta.Settings.Level; h.Shard != nil && level < store.ShardsLevel {
 		return nil, 0, fmt.Errorf("it is shard %d, which needs format level %d, and the new cluster has level %d: upgrade all its nodes, and restore into an empty directory again", h.Shard.ID, store.ShardsLevel, level)
 	}
+	// The other founders are added afterwards, so one that cannot read these values is refused.
+	h.Meta.Settings.Level = max(h.Meta.Settings.Level, min(h.Encoding, s.o.Level))
 	var head bytes.Buffer
 	if err := writeHead(&head, h); err != nil {
 		return nil, 0, err

@@ -332,9 +332,7 @@ func (s *State) restore(r io.Reader) error {
 	}
 	s.ahead.Store(0)
 	s.fenced = Fence{}
-	s.o.Keyspace.Reset()
-	s.o.Keyspace.Advance(h.Latest)
-	if err := from.each(s.o.Keyspace.Load); err != nil {
+	if err := s.o.Keyspace.Replace(h.Latest, from.each); err != nil {
 		return err
 	}
 	s.fence, s.meta, s.config = h.Fence, h.Meta, h.configuration()
