@@ -3,6 +3,7 @@
 package sim
 
 import (
+	"fmt"
 	"maps"
 	"slices"
 	"time"
@@ -221,7 +222,7 @@ func outrunCatalog(s *scheduler) bool {
 // dropAndRestore blocks a key of the site and overrides another, drops their policy, and brings it back.
 func dropAndRestore(s *scheduler) bool {
 	blocked, via := s.keyAt(s.dice, site, s.at+time.Second), s.member()
-	if !s.first("block " + blocked.String()) {
+	if !s.first(fmt.Sprint("overrides of the site ", blocked.number)) { // a second raise could replace the block
 		return false
 	}
 	raised := key{site, byHeader + byDescriptor - blocked.family, blocked.number}
