@@ -35,12 +35,7 @@ func brief(err error) string {
 	return strings.ToValidUTF8(line[:min(len(line), maxErrorText)], "")
 }
 
-// Own returns this node's ID, and what it has loaded. The stored report may be older.
-func (c *Controller) Own() (id string, r revision.Report) {
-	own := c.own(c.members())
-	return own.ID, own.Report
-}
-
+// own returns what this node has loaded. The stored report may be older.
 func (c *Controller) own(m members) *nodeReport {
 	self := m.byID[m.self]
 	r := revision.Report{Node: self.NodeID, Shard: self.shard, Users: c.o.Users(), Files: map[revision.Kind]revision.FileReport{}}
