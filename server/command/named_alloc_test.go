@@ -3,6 +3,7 @@
 package command
 
 import (
+	"bytes"
 	"testing"
 
 	"github.com/stint-dev/stint/engine/store"
@@ -19,8 +20,9 @@ func TestDecisionsUnderPoliciesAllocateNothing(t *testing.T) {
 		"LIMIT api k", "LIMIT api k 3", "LIMIT api k 0", "LIMIT api k 3 FORCE", "LIMIT api k PEEK", "LIMIT queue k", "LIMIT hourly k", "LIMIT token-bucket:1000000000:1 k",
 		"BORROW api lent id 5 TTL 1s", "LIMIT api lent",
 		"LIMITALL api k 1 hourly k 1 token-bucket:1000000000:1 k 1",
+		"ENFORCE open together api k 1    ", "ENFORCE open@17 together api k 1    ",
 	} {
-		one, wrong := r.request(split(line))
+		one, wrong := r.request(bytes.Split([]byte(line), []byte(" ")))
 		if wrong != "" {
 			t.Fatal(wrong)
 		}
