@@ -176,6 +176,9 @@ func TestARuleWithoutItsPolicyIsAProblemAtOnce(t *testing.T) {
 		want("0", "[]")
 		reload(w.cfg.PoliciesFile, strings.Replace(policiesWith(5), "api", "other", 1))
 		want("1", "last definition")
+		if log := w.log.String(); !strings.Contains(log, "a revision has dropped the policy 'api'") || strings.Contains(log, "there is no policy 'api'") {
+			t.Errorf("the log about a policy that still decides:\n%s", log)
+		}
 		do(t, r, "POLICY", "DEL", "later")
 		want("2", "does not exist")
 		w.wantDrift("no_policy!", "retired_policy!")

@@ -6,8 +6,6 @@ import (
 	"strings"
 	"sync"
 	"time"
-
-	"github.com/stint-dev/stint/engine/policy"
 )
 
 // lookAtCertificate is how often a running server checks whether its certificate is about
@@ -69,14 +67,7 @@ func (s *Server) warnPolicies() {
 	if ready, _ := s.ready(); !ready {
 		return
 	}
-	find := func(name string) *policy.Policy {
-		tx := s.ks.Begin(0)
-		defer tx.End()
-		if p := tx.Policy([]byte(name)); p != nil {
-			return &p.Policy
-		}
-		return nil
-	}
-	s.rules.LogPolicyWarnings(find)
-	s.envoyRules.LogPolicyWarnings(find)
+	set := s.ks.Begin(0).PolicySet()
+	s.rules.LogWarningsAgainst(set)
+	s.envoyRules.LogWarningsAgainst(set)
 }

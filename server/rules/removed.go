@@ -26,9 +26,9 @@ func (l *Live[T]) warnRemoved(before, now *Parsed) {
 				gone = append(gone, shorten(domain))
 			}
 		}
-		l.warnNames("Envoy domains are removed by the reload and limit nothing any more", "domains", gone)
+		l.warnNames("Envoy domains are removed and limit nothing any more", "domains", gone)
 	}
-	l.warnNames("rules are removed by the reload and limit nothing any more", "rules", removed(before.file.origins, now.file.origins, before.Envoy != nil))
+	l.warnNames("rules are removed and limit nothing any more", "rules", removed(before.file.origins, now.file.origins, before.Envoy != nil))
 }
 
 func (l *Live[T]) warnNames(message, key string, names []string) {
