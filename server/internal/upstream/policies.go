@@ -96,7 +96,8 @@ func parsePolicies(list *resp.Reply) (fromFile, others []policy.Policy, err erro
 	return fromFile, others, err
 }
 
-// keepRetired is for how many revisions a dropped policy stays. Rules that the sidecar has kept may still name it.
+// keepRetired is for how many revisions a dropped policy stays, counting the one that drops it, as in the upstream's
+// history. Rules that the sidecar has kept may still name it.
 const keepRetired = 32
 
 // replacePolicies retires the policies that a revision has dropped, as the upstream does: a request that was matched
@@ -120,7 +121,7 @@ func replacePolicies(set *policy.Set, fromFile, others []policy.Policy, number u
 	if number == 0 {
 		set.ForgetRetired(math.MaxUint64)
 	} else if number > keepRetired {
-		set.ForgetRetired(number - keepRetired)
+		set.ForgetRetired(number - keepRetired + 1)
 	}
 	for _, p := range others {
 		if err := set.Put(p); err != nil {
