@@ -37,6 +37,13 @@ func comparePolicies(before, after []policy.Policy) (all []Change) {
 	return all
 }
 
+// Forgotten is the end of a dropped policy that has gone on deciding for a rule.
+func Forgotten(p *policy.Policy) Change {
+	var e effects
+	e.confirm("it leaves the history, so the rules that still name it limit nothing any more, and its overrides and blocks end")
+	return e.of(Change{Kind: "policies", Name: p.Name, Action: removed, Before: words(p)})
+}
+
 func words(p *policy.Policy) string { return strings.Join(p.Words(), " ") }
 
 // meaning is the same for policies that decide alike, such as those with the rates 60/m and 1/s.

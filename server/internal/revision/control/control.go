@@ -30,7 +30,7 @@ type File struct {
 	Changing func(context.Context) bool
 }
 
-// Options are those of a Controller. All but Cluster, Files and Excluded are required.
+// Options are those of a Controller. All but Cluster, Files, Excluded and Volatile are required.
 type Options struct {
 	Keyspace *engine.Keyspace
 	View     *revision.View
@@ -39,6 +39,7 @@ type Options struct {
 	Rules    *rules.Catalog // follows View
 	Users    func() string  // returns the digest of the ACL file, or ""
 	Excluded func() string  // says why this node serves no clients, or ""
+	Volatile bool           // nothing is stored on disk
 	Now      func() time.Time
 	Log      *slog.Logger
 }

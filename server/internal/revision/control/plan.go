@@ -16,12 +16,13 @@ import (
 // plan is a Change that was parsed and compared with a revision. That takes long, so it runs beside the decisions.
 type plan struct {
 	Result
-	draft revision.Draft
-	rules []*rules.Parsed // in force afterwards
+	before *policy.Set
+	draft  revision.Draft
+	rules  []*rules.Parsed // in force afterwards
 }
 
 func (c *Controller) plan(q *Change, s *revision.State, set *policy.Set) (*plan, error) {
-	p := &plan{Result: Result{Base: s.Current.Number}}
+	p := &plan{Result: Result{Base: s.Current.Number}, before: set}
 	given, err := p.read(q, s)
 	if err != nil {
 		return nil, err
@@ -48,6 +49,9 @@ func (c *Controller) plan(q *Change, s *revision.State, set *policy.Set) (*plan,
 		if next != nil && k != revision.Policies {
 			p.rules = append(p.rules, next)
 		}
+		if changes && next == nil && k != revision.Policies {
+			p.Warnings = append(p.Warnings, withoutRules[k])
+		}
 		if changes {
 			include(&before, old)
 			include(&after, next)
@@ -61,8 +65,45 @@ func (c *Controller) plan(q *Change, s *revision.State, set *policy.Set) (*plan,
 	if len(p.Changed) == 0 {
 		return p, nil
 	}
+	if c.o.Volatile {
+		p.Warnings = append(p.Warnings, volatile)
+	}
 	trial := edit{revision.Decode(set.Attachments()), set.Edit()} // so that a dry run fails as the change would
-	return p, p.commit(&trial)
+	if err := p.commit(&trial); err != nil {
+		return nil, err
+	}
+	p.addRetired(trial.set)
+	return p, nil
+}
+
+const volatile = "this server stores nothing on disk, so a restart forgets the revision and its limits: start it with --dir and a --durability other than none, or apply again after each start"
+
+// withoutRules has the warnings for a change that leaves no document of a kind, which is not the same as an empty one.
+var withoutRules = map[revision.Kind]string{
+	revision.Rules:      `without rules, /check answers 404, so a gateway that still calls it refuses every request: to let all pass, apply a file with "rules: []" instead`,
+	revision.EnvoyRules: `without Envoy rules, Envoy's calls get an error, so with failure_mode_deny it refuses every request: to let all pass, apply a domain with "descriptors: []" instead`,
+}
+
+// addRetired adds what a change does to policies that earlier revisions have dropped: it brings one back, or pushes one
+// out of the history while a rule still gets its decisions.
+func (p *plan) addRetired(after *policy.Set) {
+	for i := range p.Changes {
+		if c := &p.Changes[i]; c.Kind == string(revision.Policies) && p.before.Retired([]byte(c.Name)) != nil {
+			c.Consequence = "It takes over the counters, overrides and blocks that are left of the dropped policy with this name."
+		}
+	}
+	seen := map[string]bool{}
+	for _, r := range p.rules {
+		for _, o := range r.Origins() {
+			for _, name := range o.Policies() {
+				old := p.before.Retired([]byte(name))
+				if old != nil && !seen[name] && after.Get([]byte(name)) == nil && after.Retired([]byte(name)) == nil {
+					seen[name] = true
+					p.Changes = append(p.Changes, impact.Forgotten(&old.Policy))
+				}
+			}
+		}
+	}
 }
 
 // read parses the documents that a change names. One that it drops is nil.
@@ -159,10 +200,20 @@ const maxUnenforced = 10
 // commit makes the revision, unless a rule would lack its policy. A rule that the change leaves as it is, and that lacks
 // its policy already, is no reason to refuse it.
 func (p *plan) commit(e *edit) error {
+	explain := func(name string) string {
+		switch quoted := policy.Quote([]byte(name)); {
+		case p.Restores > 0:
+			return fmt.Sprintf("revision %d has no policy %s for this rule: go back to another revision, or apply its rules together with that policy", p.Restores, quoted)
+		case p.before.Get([]byte(name)) != nil:
+			return "the change leaves no policy " + quoted + " for this rule: keep the policy, or change or remove the rule in the same apply"
+		default:
+			return "there is no policy " + quoted + " for this rule: apply a policies file that has it together with the rules, or create it with POLICY SET"
+		}
+	}
 	known := map[rules.Warning]bool{}
 	for _, r := range p.rules {
 		if _, changes := p.draft.Documents[r.Kind]; !changes {
-			for _, w := range r.PolicyWarnings(e.policy) {
+			for _, w := range r.ExplainedPolicyWarnings(e.policy, explain) {
 				known[w] = true
 			}
 		}
@@ -172,7 +223,7 @@ func (p *plan) commit(e *edit) error {
 	}
 	var unenforced []error
 	for _, r := range p.rules {
-		for _, w := range r.PolicyWarnings(e.policy) {
+		for _, w := range r.ExplainedPolicyWarnings(e.policy, explain) {
 			if !known[w] && len(unenforced) < maxUnenforced {
 				unenforced = append(unenforced, errors.New(w.String()))
 			}
