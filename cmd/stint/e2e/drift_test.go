@@ -100,7 +100,7 @@ func TestEveryNodeNamesTheDriftOfAllShards(t *testing.T) {
 		b[0].Must("ACL", "LOAD")
 		want("differs 1/a3", "no_vote 2/b1", "users 2/b1")
 		r := reportOf(b[0])
-		wantText := fmt.Sprintf("revision    2, made %s by files of a1, a2 (files)\ndrift       for ", time.Unix(r.Revision.Time, 0).UTC().Format(time.RFC3339))
+		wantText := fmt.Sprintf("revision    2, made %s from the files of a1, a2\ndrift       for ", time.Unix(r.Revision.Time, 0).UTC().Format(time.RFC3339))
 		if all, _ := json.Marshal(r); !strings.Contains(r.Text(), wantText) || r.Info["policies_mismatch"] != "0" || !bytes.Contains(all, []byte(`"nodes":["1/a3"]`)) {
 			t.Errorf("%s\n%s", r.Text(), all)
 		}

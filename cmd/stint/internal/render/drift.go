@@ -31,10 +31,23 @@ func (r *Status) readRevision() {
 	}
 }
 
+// origin says how a revision was made and by whom. The author of an adoption reads like "files of n1, n2".
+func origin(source, author string) string {
+	switch source {
+	case "files":
+		return "from the " + author
+	case "apply":
+		return "with stint apply by " + author
+	case "rollback":
+		return "with stint config rollback by " + author
+	}
+	return "by " + author
+}
+
 // revisionRows shows the revision, and the findings that are no problems.
 func (r *Status) revisionRows(row func(what, format string, args ...any)) {
 	if v := r.Revision; v != nil {
-		row("revision", "%d, made %s by %s (%s)", v.Number, time.Unix(v.Time, 0).UTC().Format(time.RFC3339), v.Author, v.Source)
+		row("revision", "%d, made %s %s", v.Number, time.Unix(v.Time, 0).UTC().Format(time.RFC3339), origin(v.Source, v.Author))
 	}
 	for _, d := range r.Drift {
 		switch {

@@ -1,7 +1,9 @@
 package render
 
 import (
+	"cmp"
 	"fmt"
+	"slices"
 	"strconv"
 	"strings"
 	"text/tabwriter"
@@ -68,7 +70,13 @@ func (p *Printer) safe(format string, args ...any) {
 
 // Comparison writes the differences with their consequences. An exclamation mark is on those that need a confirmation.
 func (p *Printer) Comparison(c *Comparison) {
-	for _, kind := range c.Changed {
+	kinds := slices.Clone(c.Changed)
+	for _, d := range c.Changes { // a change of rules can push a dropped policy out of the history
+		if !slices.Contains(kinds, d.Kind) {
+			kinds = append(kinds, d.Kind)
+		}
+	}
+	for _, kind := range kinds {
 		p.safe("%s:", kind)
 		none := true
 		for _, d := range c.Changes {
@@ -81,9 +89,31 @@ func (p *Printer) Comparison(c *Comparison) {
 			p.line("  every limit stays as it is")
 		}
 	}
+	if len(c.Changes) > screenful {
+		p.summary(c.Changes)
+	}
 	for _, w := range c.Warnings {
 		p.safe("warning: %s", w)
 	}
+}
+
+// screenful is how many differences an operator can be expected to see without scrolling.
+const screenful = 10
+
+// summary counts the differences, and names the first of those that need a confirmation, which may have scrolled away.
+func (p *Printer) summary(all []Difference) {
+	count := map[string]int{}
+	var marked []string
+	for _, d := range all {
+		if count[d.Action]++; d.Confirm {
+			marked = append(marked, d.Name)
+		}
+	}
+	names := strings.Join(marked[:min(len(marked), screenful)], "; ")
+	if more := len(marked) - screenful; more > 0 {
+		names += fmt.Sprintf("; and %d more", more)
+	}
+	p.safe("In all: %d added, %d changed, %d removed. Marked with !: %s.", count["added"], count["changed"], count["removed"], cmp.Or(names, "none"))
 }
 
 func (p *Printer) difference(d Difference) {

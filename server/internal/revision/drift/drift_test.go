@@ -195,3 +195,13 @@ func TestUserDigestsBeginWithTheMajoritys(t *testing.T) {
 		}
 	}
 }
+
+func TestASingleServerHearsOfNoVoters(t *testing.T) {
+	for nodes, want := range map[string]string{"a=F": "until this node loads", "a=F b=F": "until most voters load"} {
+		for _, inForce := range []string{"G", ""} {
+			if f := new(Monitor).Check(observe("F", inForce, nodes), Rules{}).Findings[0]; !strings.Contains(f.Text, want) {
+				t.Errorf("%s: %s", nodes, f.Text)
+			}
+		}
+	}
+}

@@ -98,11 +98,15 @@ func (c *check) reportFiles(k revision.Kind, invalid, different group) {
 func (c *check) applied(k revision.Kind) {
 	noun, adopted, inForce := nouns[k], c.State.Adopted[k], c.State.Current.Documents[k]
 	if adopted.Digest != "" && adopted.Digest != inForce.Digest {
+		until := "most voters load a changed file"
+		if len(c.Nodes) == 1 && len(c.Voters) == 1 {
+			until = "this node loads a changed file"
+		}
 		f := Finding{Cause: Applied, Option: string(k), Title: fmt.Sprintf("The %s in force did not come from the files", noun.document)}
-		f.Text = fmt.Sprintf("they are from %s, and stay until most voters load a changed file. stint config show prints them", commands[inForce.Source])
+		f.Text = fmt.Sprintf("they are from %s, and stay until %s. stint config show prints them", commands[inForce.Source], until)
 		if inForce.ID == "" {
 			f.Title = fmt.Sprintf("The %s of the files are not in force", noun.document)
-			f.Text = "a command has removed them, until most voters load a changed file or stint apply puts them back"
+			f.Text = "a command has removed them, until " + until + " or stint apply puts them back"
 		}
 		c.Findings = append(c.Findings, f)
 	}
