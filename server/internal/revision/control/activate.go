@@ -1,6 +1,7 @@
 package control
 
 import (
+	"cmp"
 	"context"
 	"fmt"
 	"slices"
@@ -23,12 +24,12 @@ func (c *Controller) activate() {
 	c.logging.Lock()
 	defer c.logging.Unlock()
 	set := c.o.Keyspace.Begin(0).PolicySet()
-	s, last := c.State(), c.logged
+	s, last, started := c.State(), c.logged, c.started.Swap(nil)
 	_ = c.o.Rules.Trouble() // it parses them, and logs what goes wrong
 	if r := s.Current; r.Number > 0 && (r.Number != last.revision.Number || !r.Time.Equal(last.revision.Time)) {
 		c.o.Log.Info("a revision of the configuration is in force", "revision", r.Number, "author", r.Author, "source", string(r.Source), "changed", r.Changed)
-		if last.set != nil {
-			c.logPolicies(last.set, c.o.Keyspace.Begin(0).PolicySet())
+		if before := cmp.Or(last.set, started); before != nil {
+			c.logPolicies(before, c.o.Keyspace.Begin(0).PolicySet())
 		}
 	}
 	if s.Refused != "" && s.Refused != last.refused {
@@ -36,6 +37,9 @@ func (c *Controller) activate() {
 	}
 	c.logged = logged{s.Current, set, s.Refused}
 }
+
+// logFrom gives the first activate the policies of the last run, so that it logs what a file drops at the start.
+func (c *Controller) logFrom(set *policy.Set) { c.started.CompareAndSwap(nil, set) }
 
 // maxNamed is how many policies or nodes a message names.
 const maxNamed = 20

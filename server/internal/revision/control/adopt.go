@@ -24,6 +24,7 @@ func (c *Controller) Begin(tx *engine.Tx) error {
 		return nil
 	}
 	own := c.own(m)
+	c.logFrom(tx.PolicySet())
 	var refused string
 	_, err := editIn(tx, func(e *edit) error {
 		if e.Empty() && !news(e.State, own) {
@@ -181,9 +182,14 @@ func (e *edit) commitFiles(pending map[revision.Kind]string, parsed map[revision
 	return nil
 }
 
-// supporters is the author of an adoption.
+// supporters is the author of an adoption. Documents also end because their option is gone, which no file has done.
 func supporters(s *revision.State, m members, pending map[revision.Kind]string) string {
-	var names []string
+	var names, gone []string
+	for _, k := range revision.Kinds {
+		if digest, ends := pending[k]; ends && digest == "" && s.Current.Documents[k].Source == revision.FromFiles {
+			gone = append(gone, "--"+string(k))
+		}
+	}
 	for _, id := range m.voters {
 		for k, digest := range pending {
 			if r := s.Reports[id]; digest != "" && r.Files[k].Supports() == digest {
@@ -191,10 +197,16 @@ func supporters(s *revision.State, m members, pending map[revision.Kind]string) 
 			}
 		}
 	}
-	if slices.Sort(names); len(names) == 0 || len(m.voters) == 1 {
-		return "files"
+	var authors []string
+	if slices.Sort(names); len(names) > 0 && len(m.voters) > 1 {
+		authors = append(authors, "files of "+strings.Join(slices.Compact(names), ", "))
+	} else if len(names) > 0 || len(gone) == 0 {
+		authors = append(authors, "files")
 	}
-	return "files of " + strings.Join(slices.Compact(names), ", ")
+	if len(gone) > 0 {
+		authors = append(authors, "removal of "+strings.Join(gone, ", "))
+	}
+	return strings.Join(authors, " and the ")
 }
 
 // loaded returns this node's file if it is the wanted one, or nil.

@@ -4,6 +4,8 @@ import (
 	"bytes"
 	"context"
 	"fmt"
+	"log/slog"
+	"strings"
 	"testing"
 
 	"github.com/stint-dev/stint/engine/policy"
@@ -117,5 +119,39 @@ func TestAnApplyOutlastsFilesThatWereHeldBack(t *testing.T) {
 	}
 	if s.withFiles(policies("a", "c")); s.State().Current.Number != 2 {
 		t.Errorf("after an edit: %+v", s.State().Current)
+	}
+}
+
+func TestTheHistoryNamesAnOptionThatIsGone(t *testing.T) {
+	s := newSingle(t)
+	for _, c := range []struct {
+		texts  []string
+		author string
+	}{
+		{[]string{policies("a"), ruleOf("a"), "domain: shop\ndescriptors: []"}, "files"},
+		{[]string{policies("a", "b"), ruleOf("a")}, "files and the removal of --envoy-rules"},
+		{nil, "removal of --policies, --rules"},
+	} {
+		if s.withFiles(c.texts...); s.State().Current.Author != c.author {
+			t.Errorf("%+v, want %q", s.State().Current, c.author)
+		}
+	}
+}
+
+func TestAPolicyThatAFileDropsAtTheStartIsLogged(t *testing.T) {
+	s := newSingle(t)
+	s.withFiles(policies("api"))
+	edited := s.o.Files
+	s.withFiles(policies("api", "login"))
+	for _, want := range []int{1, 0} { // the second start has no edit
+		var log strings.Builder
+		o := s.o
+		o.Files, o.Log = edited, slog.New(slog.NewTextHandler(&log, nil))
+		restarted, tx := New(o), o.Keyspace.Begin(0)
+		err := restarted.Begin(tx)
+		tx.End()
+		if restarted.activate(); err != nil || strings.Count(log.String(), "policies=[login]") != want {
+			t.Errorf("%v, want %d warnings in\n%s", err, want, &log)
+		}
 	}
 }

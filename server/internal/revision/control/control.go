@@ -60,6 +60,7 @@ type Controller struct {
 
 	logging sync.Mutex
 	logged  logged
+	started atomic.Pointer[policy.Set] // see logFrom
 }
 
 // New returns a Controller. Call Run once the cluster is open.
