@@ -99,7 +99,7 @@ func (s *State) Pending(voters []string) map[Kind]string {
 				support[f.Supports()]++
 			}
 		}
-		if have == 0 && len(voters) > 0 && s.Adopted[k].Digest != "" {
+		if a := s.Adopted[k]; have == 0 && len(voters) > 0 && a.Digest != "" && (!a.Ended || s.Current.Documents[k].ID == "") {
 			pending[k] = ""
 		}
 		for digest, n := range support {
@@ -116,11 +116,13 @@ func (s *State) Pending(voters []string) map[Kind]string {
 func (s *State) Adopt(k Kind, digest string, now time.Time) (changes bool) {
 	inForce := s.Current.Documents[k]
 	if digest == "" {
-		delete(s.Adopted, k)
+		if s.Adopted[k] = (Adoption{s.Adopted[k].Digest, true}); inForce.ID == "" || inForce.Source == FromFiles {
+			delete(s.Adopted, k)
+		}
 		return inForce.Source == FromFiles
 	}
 	last := s.Adopted[k].Digest
-	s.Adopted[k] = Adoption{digest}
+	s.Adopted[k] = Adoption{Digest: digest}
 	for _, r := range s.Reports {
 		if f, has := r.Files[k]; has {
 			if f.Changed = false; f.Digest == last || f.Digest == inForce.Digest {

@@ -15,6 +15,7 @@ import (
 
 // Each step is a report and the adoption that it leads to, if any. "a=F" is node a with the file F, "a=!" has an invalid
 // file, "a=!!" has started with one, and "a=" has no option. A step ">F" is the adoption of F, and ">" the end of the files.
+// "apply" and "remove" are those commands.
 func TestMajority(t *testing.T) {
 	const founded = "a=F b=F >F c=F "
 	for name, c := range map[string]struct{ voters, steps string }{
@@ -30,6 +31,8 @@ func TestMajority(t *testing.T) {
 		"two of four":                       {"abcd", "a=F b=F c=F >F d=F a=G b=G c=G >G"},
 		"only those with the option count":  {"abc", "a=F b= c= >F a=G >G"},
 		"the option ends on the last voter": {"abc", founded + "a= b= c= > a=F >F"},
+		"old options after an apply":        {"abc", founded + "apply a= b= c= > a= c=F c=G >G"},
+		"options after a removal":           {"abc", founded + "apply a= b= c= > remove a= > c=F >F"},
 		"others than voters do not count":   {"abc", founded + "x=G y=G a=G"},
 	} {
 		t.Run(name, func(t *testing.T) {
@@ -37,6 +40,10 @@ func TestMajority(t *testing.T) {
 			var got []string
 			for step := range strings.FieldsSeq(c.steps) {
 				id, file, isReport := strings.Cut(step, "=")
+				if step == "apply" || step == "remove" {
+					s.Current = Revision{Number: 1, Documents: map[Kind]Ref{Rules: map[string]Ref{"apply": {"A", "A", FromApply}}[step]}}
+					got = append(got, step)
+				}
 				if !isReport {
 					continue
 				}
