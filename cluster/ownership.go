@@ -133,14 +133,21 @@ func (p *proposer) runStep(step shardStep) error {
 		step.done <- err
 		return nil
 	}
-	if err = p.commit(p.shardEntry(e, now), now); err == nil || errors.Is(err, errNotApplied) {
+	commit := func(data []byte) error {
+		err := p.commit(data, now)
+		if err == nil { // steps go before requests, whose time must not run out behind a series of them
+			g.deadlines.self.noteProgress()
+		}
+		return err
+	}
+	if err = commit(p.shardEntry(e, now)); err == nil || errors.Is(err, errNotApplied) {
 		step.done <- outcome(err)
 	} else {
 		step.done <- &adminError{Text: "the leadership was lost before the change was committed", Unclear: true}
 	}
 	if err == nil && (e.Set != "" || e.Catalog != nil) {
 		// A node that restarts alone knows an entry to be committed only by the next one: see replay.
-		err = p.commit(p.entry(state.Effects, now, nil), now)
+		err = commit(p.entry(state.Effects, now, nil))
 	}
 	return err
 }

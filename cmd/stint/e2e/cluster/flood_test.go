@@ -73,3 +73,36 @@ func TestAFloodOpensNoLimit(t *testing.T) {
 		})
 	}
 }
+
+// A shard takes two commits to copy the catalog, which together outlast the time for a decision here.
+func TestACopyOfTheCatalogOpensNoLimit(t *testing.T) {
+	const roundTrip, decisionTimeout = 100 * time.Millisecond, 150 * time.Millisecond
+	harness.Simulate(t, func(t *testing.T, sim *harness.Cluster) {
+		first, g := sim.AddGroup("a", 1), sim.AddGroup("b", 3)
+		for _, n := range g {
+			n.Config.Fail, n.Config.DecisionTimeout = "open", decisionTimeout
+		}
+		harness.Group(sim.Nodes).Start()
+		harness.Group(sim.Nodes).AwaitServing()
+		first.AddShard(g)
+		sim.Eventually("the slots are spread", func() bool {
+			progress, _ := first[0].Do("SHARDS", "REBALANCE", "TOKEN", "t")
+			return harness.Fields(progress)["done"] == int64(1)
+		})
+		leader := g.AwaitLeader()
+		during(time.Second) // Raft has opened its connections
+		for _, n := range g.Without(leader) {
+			sim.SetFault(leader.Name, n.Name, testnet.Fault{Delay: roundTrip})
+		}
+		var operator sync.WaitGroup
+		defer operator.Wait()
+		for i, key := range keyOfEachShard {
+			operator.Go(func() { _, _ = first[0].Do("POLICY", "SET", fmt.Sprint("p", i), "fixed-window", "1", "1h") })
+			during(10 * time.Millisecond)
+			if reply, err := leader.Do("THROTTLE", key, "5", "1/d"); !strings.HasPrefix(fmt.Sprint(reply), "[1 5 4 ") {
+				t.Errorf("%s gets %v, %v", key, reply, err)
+			}
+			operator.Wait()
+		}
+	})
+}
