@@ -78,7 +78,7 @@ func live[T any](kind revision.Kind, path string, log *slog.Logger, of func(*Par
 }
 
 func (l *Live[T]) read(a watch.Attempt) error {
-	p, err := Read(l.kind, l.path)
+	p, err := readOption(l.kind, l.path)
 	if changed := a.Confirm(); changed != nil {
 		return changed
 	}
