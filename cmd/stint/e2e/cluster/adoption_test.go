@@ -146,6 +146,16 @@ func TestFilesAreAdoptedByMajority(t *testing.T) {
 				t.Errorf("a blocked key and a new one get %s", got)
 			}
 		}},
+		{"new rules wait while the file with their policy is invalid", three, false, func(t *testing.T, d *deployment, g harness.Group) {
+			for _, n := range g {
+				d.mount(renamedMap, n)
+				d.write(n.Config.PoliciesFile, renamedMap.policies()+"polices: {}\n")
+				n.Reload()
+			}
+			d.enforce(firstMap, 1)
+			d.reload(renamedMap, g...)
+			d.enforce(renamedMap, 2)
+		}},
 		{"only the first shard votes", []int{1, 3}, false, func(t *testing.T, d *deployment, g harness.Group) {
 			d.reload(lowerMap, d.shards[1]...)
 			d.enforce(firstMap, 1)

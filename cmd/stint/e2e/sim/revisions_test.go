@@ -28,7 +28,11 @@ const (
 func (s *system) settleFiles() {
 	for _, k := range kinds {
 		want := s.plan.text(k, s.disks[s.voters()[0]].edition)
-		if !slices.ContainsFunc(s.voters(), func(n *harness.Node) bool { return s.disks[n].broken[k] || s.plan.text(k, s.disks[n].edition) != want }) {
+		dissents := func(n *harness.Node) bool {
+			d := s.disks[n]
+			return d.broken[k] || d.broken[embedded.Policies] || s.plan.text(k, d.edition) != want // rules wait for their policies
+		}
+		if !slices.ContainsFunc(s.voters(), dissents) {
 			s.awaitAdoption(k, want)
 		}
 	}

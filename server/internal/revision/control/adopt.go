@@ -146,11 +146,13 @@ func (e *edit) supersede(d *revision.Draft, m members) {
 
 // awaitsPolicies reports whether rules lack a policy while one of their supporters has a new policies file too. Rules can
 // have their majority first, as when their option is new, and would then fail on every node until the rollout is over.
+// An invalid policies file counts as a new one: a typo in it must not replace rules that limit with rules that cannot.
 func (e *edit) awaitsPolicies(p *rules.Parsed, m members) bool {
 	hasBoth := func(id string) bool {
 		files := e.Reports[id].Files
 		next := files[revision.Policies].Supports()
-		return files[p.Kind].Supports() == p.Digest && next != "" && next != e.Adopted[revision.Policies].Digest
+		edited := next != "" && next != e.Adopted[revision.Policies].Digest || files[revision.Policies].Error != ""
+		return files[p.Kind].Supports() == p.Digest && edited
 	}
 	return slices.ContainsFunc(m.voters, hasBoth) && len(p.PolicyWarnings(e.policy)) > 0
 }
