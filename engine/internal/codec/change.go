@@ -123,6 +123,11 @@ func decodeChange(b []byte, c *Change) (rest []byte, err error) {
 		return nil, fmt.Errorf("%w: the length of a key", ErrDamaged)
 	}
 	c.Key, b = b[w:w+int(n)], b[w+int(n):]
+	if c.Op == OpPolicy { // there may be ten thousand, and a Set for each would cost more than applying them
+		if p, err := policy.Decode(c.Key); err == nil && p.Name != "" {
+			return b, nil
+		}
+	}
 	if c.Op.OfPolicies() {
 		// Check that it can be applied.
 		return b, ChangePolicies(new(policy.Set).Edit(), c.Op, c.Key)

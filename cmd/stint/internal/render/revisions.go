@@ -1,6 +1,7 @@
 package render
 
 import (
+	"bufio"
 	"cmp"
 	"fmt"
 	"slices"
@@ -70,6 +71,9 @@ func (p *Printer) safe(format string, args ...any) {
 
 // Comparison writes the differences with their consequences. An exclamation mark is on those that need a confirmation.
 func (p *Printer) Comparison(c *Comparison) {
+	buffer, buffered := bufio.NewWriter(p.W), *p // there may be tens of thousands of lines
+	defer func() { _ = buffer.Flush() }()
+	buffered.W, p = buffer, &buffered
 	kinds := slices.Clone(c.Changed)
 	for _, d := range c.Changes { // a change of rules can push a dropped policy out of the history
 		if !slices.Contains(kinds, d.Kind) {

@@ -6,6 +6,7 @@ import (
 	"maps"
 	"slices"
 	"strings"
+	"sync"
 
 	"github.com/stint-dev/stint/engine/policy"
 	"github.com/stint-dev/stint/server/internal/impact"
@@ -116,14 +117,25 @@ func (p *plan) read(q *Change, s *revision.State) (given map[revision.Kind]*rule
 	for _, k := range q.Remove {
 		given[k] = nil
 	}
-	for _, k := range slices.Sorted(maps.Keys(q.Files)) {
-		parsed, wrong := rules.Parse(k, q.Files[k])
-		if given[k] = parsed; wrong == nil {
-			wrong = parsed.Check()
+	var parsed [len(revision.Kinds)]*rules.Parsed
+	var errs [len(revision.Kinds)]error
+	var parsing sync.WaitGroup
+	for i, k := range revision.Kinds {
+		if files, ok := q.Files[k]; ok {
+			parsing.Go(func() {
+				if parsed[i], errs[i] = rules.Parse(k, files); errs[i] == nil {
+					errs[i] = parsed[i].Check()
+				}
+			})
 		}
-		err = errors.Join(err, wrong)
 	}
-	return given, err
+	parsing.Wait()
+	for _, document := range parsed {
+		if document != nil {
+			given[document.Kind] = document
+		}
+	}
+	return given, errors.Join(errs[:]...)
 }
 
 func (p *plan) readRevision(number uint64, s *revision.State, into map[revision.Kind]*rules.Parsed) error {
