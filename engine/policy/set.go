@@ -8,6 +8,7 @@ import (
 	"maps"
 	"net/netip"
 	"slices"
+	"sync"
 
 	"github.com/stint-dev/stint/engine/limit"
 )
@@ -70,6 +71,8 @@ type Set struct {
 	retired     map[string]retiree // no name is in both maps
 	attachments *Attachments
 
+	listed func() []*Named // sorts once; nil until Finish
+
 	// While it is changed: which slots are taken, from where on to look for a free one, and
 	// those that were found, whose counts are another policy's.
 	taken []bool
@@ -106,7 +109,7 @@ func (s *Set) Edited() bool { return s.edits > 0 }
 
 // Finish ends the changes. It returns the slots that were given to new policies.
 func (s *Set) Finish() (fresh []uint32) {
-	fresh = s.fresh
+	fresh, s.listed = s.fresh, sync.OnceValue(s.sorted)
 	s.taken, s.from, s.fresh, s.edits, s.ownRetired = nil, 0, nil, 0, false
 	return fresh
 }
@@ -133,6 +136,13 @@ func (s *Set) File() File { return s.file }
 
 // List is all policies by name.
 func (s *Set) List() []*Named {
+	if s.listed != nil {
+		return slices.Clone(s.listed())
+	}
+	return s.sorted()
+}
+
+func (s *Set) sorted() []*Named {
 	return slices.SortedFunc(maps.Values(s.byName), func(a, b *Named) int { return cmp.Compare(a.Name, b.Name) })
 }
 

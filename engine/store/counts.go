@@ -1,6 +1,10 @@
 package store
 
-import "github.com/stint-dev/stint/engine"
+import (
+	"slices"
+
+	"github.com/stint-dev/stint/engine"
+)
 
 // Query asks what nodes have counted since they started. Empty fields ask for nothing. Nodes send it to each
 // other as JSON, and NodeCounts back. If a field is renamed, older nodes do not know it.
@@ -14,6 +18,8 @@ type Query struct {
 	Refusals int  // so many of the latest minutes in which Key was refused, or keys that were and contain Part
 	Key      []byte
 	Part     []byte
+
+	Used bool `json:",omitempty"` // of Policies, only those that have counted something; older nodes send all
 }
 
 // NodeCounts is what one node has counted, or why it has not answered.
@@ -38,6 +44,9 @@ func (q *Query) Answer(ks *engine.Keyspace, now int64) (c NodeCounts) {
 	}
 	if q.Policies {
 		c.Policies, c.Unnamed = tx.PolicyStats(), ks.Stats(-1).Unnamed
+	}
+	if q.Used {
+		c.Policies = slices.Clone(slices.DeleteFunc(c.Policies, func(p engine.PolicyStats) bool { return p.PolicyCounts == engine.PolicyCounts{} }))
 	}
 	if q.Top > 0 {
 		c.Top = tx.Top(q.Denied, q.Top)

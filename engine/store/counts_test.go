@@ -5,6 +5,7 @@ import (
 	"testing"
 
 	"github.com/stint-dev/stint/engine"
+	"github.com/stint-dev/stint/engine/limit"
 	"github.com/stint-dev/stint/engine/policy"
 )
 
@@ -15,7 +16,7 @@ func TestNodesOfOtherVersionsReadTheCounts(t *testing.T) {
 		v    any
 		want string
 	}{
-		{Query{true, 1, 2, true, 3, []byte("k"), []byte("p")}, `{"Policies":true,"DB":1,"Top":2,"Denied":true,"Refusals":3,"Key":"aw==","Part":"cA=="}`},
+		{Query{true, 1, 2, true, 3, []byte("k"), []byte("p"), true}, `{"Policies":true,"DB":1,"Top":2,"Denied":true,"Refusals":3,"Key":"aw==","Part":"cA==","Used":true}`},
 		{NodeCounts{
 			Node:     "n1",
 			Policies: []engine.PolicyStats{{Name: "p", PolicyCounts: engine.PolicyCounts{Allowed: 1, Refused: 2, Reduced: 3, Banned: 4, Shadowed: 5, Units: 6, Near: 7, Bans: 8}}},
@@ -30,5 +31,24 @@ func TestNodesOfOtherVersionsReadTheCounts(t *testing.T) {
 		if got, err := json.Marshal(c.v); err != nil || string(got) != c.want {
 			t.Errorf("%s, %v\nwant %s", got, err, c.want)
 		}
+	}
+}
+
+func TestAQueryForUsedPoliciesLeavesOutTheOthers(t *testing.T) {
+	ks, _ := engine.New(engine.Options{Shards: 1})
+	tx := ks.Begin(1)
+	for _, name := range []string{"idle", "used"} {
+		p, _ := policy.Parse([]byte(name), [][]byte{[]byte("5"), []byte("1/h")})
+		if err := tx.SetPolicy(p); err != nil {
+			t.Fatal(err)
+		}
+	}
+	if _, err := tx.Limit(tx.Policy([]byte("used")), []byte("used:k"), 1, limit.Consume, nil); err != nil {
+		t.Fatal(err)
+	}
+	tx.End()
+	all, used := (&Query{Policies: true}).Answer(ks, 1).Policies, (&Query{Policies: true, Used: true}).Answer(ks, 1).Policies
+	if len(all) != 2 || len(used) != 1 || used[0] != all[1] {
+		t.Errorf("all: %v; used: %v", all, used)
 	}
 }

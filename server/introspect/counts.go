@@ -45,10 +45,10 @@ func (s *Server) countCommands() []command.Command {
 	}
 }
 
-// Everywhere returns what every node of the cluster has counted for each policy. A node that does not answer
-// within half a second has an Err. A server without a cluster is one node without a name.
+// Everywhere returns what every node of the cluster has counted for each policy that it has used. A node that does
+// not answer within half a second has an Err. A server without a cluster is one node without a name.
 func (s *Server) Everywhere(ctx context.Context) []store.NodeCounts {
-	return s.AskNodes(ctx, store.Query{Policies: true})
+	return s.AskNodes(ctx, store.Query{Policies: true, Used: true})
 }
 
 // ask asks all nodes. It returns the answers, and a sentence about each node that has not answered.
