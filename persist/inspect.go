@@ -19,8 +19,11 @@ import (
 type InspectOptions struct {
 	Keys bool // every key with its limit and state, sorted by database and key
 
-	// Revision, if not nil, describes the server's revision in the attachments of the policies, or returns "".
-	Revision func(*policy.Attachments) string
+	// Revision, if not nil, describes the server's revision in the attachments of the policies, or returns "". It is no
+	// function, because the options must stay comparable.
+	Revision interface {
+		Describe(*policy.Attachments) string
+	}
 }
 
 // Inspect describes a state file, or the one in a folder, for people: when and by which version it was
@@ -93,7 +96,7 @@ func (r *StateReader) describe(w *bufio.Writer, o InspectOptions) error {
 	tx := ks.Begin(h.latest)
 	defer tx.End()
 	if o.Revision != nil {
-		if text := o.Revision(ks.Attachments()); text != "" {
+		if text := o.Revision.Describe(ks.Attachments()); text != "" {
 			line("revision", "%s", text)
 		}
 	}

@@ -1,6 +1,12 @@
 package embedded
 
-import "time"
+import (
+	"slices"
+	"time"
+
+	"github.com/stint-dev/stint/engine/policy"
+	"github.com/stint-dev/stint/engine/store"
+)
 
 // uninformed says why this node cannot know whether a revision has rules, or "". A cluster node knows once it has caught
 // up with a leader. Like a sidecar, it goes by what it knows in a later outage.
@@ -11,7 +17,9 @@ func (s *Server) uninformed() string {
 	if s.group == nil || s.caughtUp.Load() {
 		return ""
 	}
-	if ready, _ := s.ready(); !ready || s.group.FormatLevel() == 0 || s.info.Asker.Exclusion() != "" {
+	status := s.group.Status() // a node that has caught up need not have its vote yet
+	behind := func(n store.ClusterNode) bool { return n.ServerID == status.ServerID && n.CatchingUp }
+	if !status.Serving || slices.ContainsFunc(status.Nodes, behind) || status.FormatLevel == 0 || s.info.Asker.Exclusion() != "" {
 		return "this node has not caught up with a leader since its start"
 	}
 	s.caughtUp.Store(true)
@@ -22,6 +30,9 @@ func (s *Server) uninformed() string {
 // join would meet the policies of a revision that need not have these rules.
 func (s *Server) provisional() string {
 	if s.caughtUp.Load() || s.view.State().Current.Number > 0 {
+		return ""
+	}
+	if level := s.group.FormatLevel(); level > 0 && level < policy.RevisionsLevel { // until the upgrade ends, its own rules count
 		return ""
 	}
 	return s.uninformed()

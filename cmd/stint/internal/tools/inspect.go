@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"github.com/stint-dev/stint/cluster"
+	"github.com/stint-dev/stint/engine/policy"
 	"github.com/stint-dev/stint/persist"
 	"github.com/stint-dev/stint/server/rules"
 )
@@ -33,7 +34,7 @@ func (c *inspectCommand) run(w io.Writer) error {
 	case err != nil:
 		return err
 	case info == nil:
-		return persist.Inspect(path, w, persist.InspectOptions{Keys: c.Keys, Revision: rules.DescribeRevision})
+		return persist.Inspect(path, w, persist.InspectOptions{Keys: c.Keys, Revision: revisionDescriber{}})
 	}
 	_, err = io.WriteString(w, describeClusterBackup(path, info))
 	return err
@@ -120,3 +121,7 @@ func copyable(c persist.Contents, dir string) error {
 	}
 	return nil
 }
+
+type revisionDescriber struct{}
+
+func (revisionDescriber) Describe(a *policy.Attachments) string { return rules.DescribeRevision(a) }
