@@ -96,6 +96,7 @@ func (sh *shard) apply(ks *Keyspace, hash uint64, now int64, e *codec.RawEffect)
 	if e.V.Expiry() <= now {
 		return fmt.Errorf("%w: a value that has run out", ErrDamaged)
 	}
+	ks.receipts.note(&e.V)
 	return refusal(t.Put(hash, e.Key, ref, &e.V))
 }
 

@@ -1,6 +1,8 @@
 package engine
 
 import (
+	"slices"
+
 	"github.com/stint-dev/stint/engine/internal/codec"
 	"github.com/stint-dev/stint/engine/internal/table"
 	"github.com/stint-dev/stint/engine/limit"
@@ -182,6 +184,9 @@ func (o *Overlay) commit(keep bool) bool {
 		return true
 	}
 	ks := o.ks
+	if len(o.mine) == len(ks.shards) && ks.accounts.Load() && !slices.Equal(o.flushed[:Databases], o.flushed[codec.Receipts:codec.Resets]) {
+		return false // the first receipt came after the flush, and must go too
+	}
 	if !ks.budget.Fits(o.grow, o.above) {
 		return false // others have taken the memory
 	}

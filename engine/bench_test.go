@@ -1,6 +1,7 @@
 package engine
 
 import (
+	"encoding/binary"
 	"fmt"
 	"testing"
 
@@ -84,6 +85,46 @@ func BenchmarkOverrides(b *testing.B) {
 				_, _ = tx.Limit(tx.Policy([]byte("api")), keys[i%len(keys)], 1, limit.Consume, nil)
 				tx.End()
 			}
+		})
+	}
+}
+
+// BenchmarkReceipts is a leader's work for requests with new IDs, on one key that has so many live receipts.
+func BenchmarkReceipts(b *testing.B) {
+	const batch, apart = 16, 1000 // requests, ns
+	for _, live := range []int64{100, 100_000, 1_000_000} {
+		b.Run(fmt.Sprint(live), func(b *testing.B) {
+			ks := newKeyspace(b, Options{})
+			p := NewPolicy(policy.Policy{Kind: limit.KindBucket, Limit: limit.Params{A: 1 << 40, B: 1000, C: second}, Scale: 100})
+			r := Request{Policy: &p, Key: []byte("tokens:acme"), Cost: 1, ID: make([]byte, 16), TTL: live * apart}
+			o, sent, logged, effects := ks.NewOverlay(), int64(0), 0, []byte(nil)
+			tx := o.Begin(t0)
+			send := func() {
+				sent++
+				binary.BigEndian.PutUint64(r.ID, uint64(sent))
+				if err := tx.Decide(&r, limit.Consume); err != nil || r.Reason != ReasonOK {
+					b.Fatal(r.Decision, err)
+				}
+				if sent%batch != 0 {
+					return
+				}
+				effects = o.Append(effects[:0])
+				if logged += len(effects); ks.Apply(o.Now(), effects) != nil {
+					b.Fatal("the effects do not apply")
+				}
+				for o.AddCounts(); sent%(1000*batch) == 0 && ks.Sweep(DefaultShards); {
+				}
+				tx = o.Begin(t0 + sent*apart)
+			}
+			for range live {
+				send()
+			}
+			filled := ks.ReceiptStats()
+			for b.Loop() {
+				send()
+			}
+			b.ReportMetric(float64(logged)/float64(sent), "log-bytes/op")
+			b.ReportMetric(float64(filled.Memory)/float64(filled.Stored), "bytes/receipt")
 		})
 	}
 }

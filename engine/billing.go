@@ -36,10 +36,18 @@ func (tx *Tx) moveMonth(p *Policy, key []byte, oldDay uint8, o *Override) {
 	if month.Limit = old.Limit; month == old {
 		return
 	}
+	mark := tx.markForConversion(v.Kind, month.Params())
 	// Convert sees only the windows, and can take another day in another zone for the next month of the same day.
 	if sameDay := int(cmp.Or(oldDay, p.Day, 1)) == by.BillingDay(); sameDay || tx.now >= old.End {
 		v.W[0] = month.Convert(v.W[0], old, tx.now)
 	}
 	v.Limit = month.Params()
 	_ = tx.store(key, v.Kind, v.Limit) // without memory for that, it is left to the next decision
+	if mark > 0 {
+		tx.putMark(key, mark)
+	}
+	if p.History > 0 {
+		moved := policy.Inline(by)
+		tx.addUsage(&moved, key, 0, 0, false)
+	}
 }

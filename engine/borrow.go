@@ -85,6 +85,7 @@ func (tx *Tx) borrow(p *Policy, key []byte, q *Borrowing) (g Grant, err error) {
 	if !overruled && one.bans && v.Ban > 0 {
 		g.Result, g.Reason, overruled = tx.whileBanned(&one), ReasonBanned, true
 	}
+	mark := tx.markForConversion(limit.KindBucket, one.Limit)
 	if v.Kind != limit.None && v.Kind.Algorithm() != limit.KindBucket {
 		ban := v.Ban
 		*v = v.As(limit.KindBucket, one.Limit, tx.now)
@@ -124,6 +125,9 @@ func (tx *Tx) borrow(p *Policy, key []byte, q *Borrowing) (g Grant, err error) {
 	if known && w.Changed() {
 		if err := tx.storeLoans(key, &w, under); err != nil {
 			return Grant{}, err
+		}
+		if mark > 0 {
+			tx.putMark(key, mark)
 		}
 	}
 	if !w.Remembers() {

@@ -109,6 +109,8 @@ func (o *Overlay) AddCounts() {
 		o.ks.bans.Add(b.DB, t.KeyOfBan(b), b.Policy, 0, 0)
 	}
 	t.Reset()
+	o.ks.receipts.add(&o.receipts, o.tx.Wall(o.tx.now))
+	o.receipts = receiptTally{}
 }
 
 // count counts a decision. If something else counts it too, such as its policy, it counts here only for the

@@ -107,7 +107,7 @@ func (c *Cut) Append(dst []byte, max int) (out []byte, more bool) {
 		for db, f := range c.flushed {
 			if f {
 				dst = codec.AppendHead(dst, OpFlushDB, uint8(db), nil)
-				c.n.Keys++
+				c.n.Count(uint8(db))
 			}
 		}
 		if c.policies != nil {
@@ -144,7 +144,7 @@ func (c *Cut) step(dst []byte, max int) []byte {
 	saved := func(key, value []byte) { dst = c.n.Saved(dst, p.db, key, value) }
 	del := func(key []byte) {
 		dst = codec.AppendHead(dst, OpDelete, p.db, key)
-		c.n.Keys++
+		c.n.Count(p.db)
 	}
 	p.sh.mu.Lock()
 	// One by one, because a sliding log can have 30 MB.

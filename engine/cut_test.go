@@ -254,6 +254,8 @@ func FuzzLoad(f *testing.F) {
 	_, _ = tx.Acquire([]byte("h"), limit.LeaseLimit{Limit: 5, TTL: second}, 2, limit.Consume, []byte("id"))
 	tx.End()
 	f.Add(bytes.Join(drain(ks.Cut(), 1<<20), nil))
+	at(ks, t0, func(tx *Tx) { leaveAccounts(f, tx) })
+	f.Add(bytes.Join(drain(ks.Cut(), 1<<20), nil))
 	f.Add([]byte{byte(OpFlushDB), 3, byte(OpDelete), 0, 1, 'k'})
 	f.Add([]byte{byte(OpPut), 0, 1, 'k'})
 	f.Add([]byte{byte(OpDeletePolicy), 0, 1, 'p', byte(OpClearPolicies), 0, 0})
@@ -263,6 +265,7 @@ func FuzzLoad(f *testing.F) {
 		if err != nil && !errors.Is(err, ErrDamaged) && !errors.Is(err, ErrVersion) {
 			t.Fatalf("%v is neither ErrDamaged nor ErrVersion", err)
 		}
+		at(ks, t0, settleAccounts)
 		keys := map[string]bool{}
 		_ = VisitChunk(chunk, func(c *Change) error {
 			keys[string(c.Key)] = true

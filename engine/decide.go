@@ -168,7 +168,10 @@ func (tx *Tx) inFull(key []byte, q *request) (r limit.Result, err error) {
 		return tx.whileBanned(q), banned{}
 	}
 	q.ByPolicy = tx.byPolicy
-	store := false
+	store, mark := false, int64(0)
+	if v.Kind != limit.None && (v.Kind != q.Kind || v.Limit != q.Limit) && !q.SameWindow {
+		mark = tx.markForConversion(q.Kind, q.Limit)
+	}
 	if v.Kind.Algorithm() != q.Kind && v.Kind != limit.None {
 		r, err = tx.decideOther(key, q)
 	} else if v.Kind == limit.KindLoans {
@@ -178,6 +181,9 @@ func (tx *Tx) inFull(key []byte, q *request) (r limit.Result, err error) {
 	}
 	if err != nil {
 		return limit.Result{}, err
+	}
+	if mark > 0 && q.Mode != limit.Peek && (q.Cost > 0 || q.CostFollows || r.Refused()) {
+		tx.putMark(key, mark)
 	}
 	if limit.Counts(q.Cost, q.Mode, r.Refused()) {
 		tx.b.count(tx, key, r.Allowed > 0)
@@ -244,9 +250,14 @@ func (tx *Tx) Window(kind limit.Kind, key []byte, l limit.WindowLimit, cost int6
 // memory.
 func (tx *Tx) Refund(key []byte, units int64, of limit.Taken) (limit.Result, error) {
 	tx.b.find(tx, key, true)
+	v := &tx.v
+	billed, was := v.Kind == limit.KindCalendar && tx.now < v.Limit.C, v.W[0]
 	r, err := tx.refund(key, units, of)
-	if err == nil && tx.v.Ban > 0 {
+	if err == nil && v.Ban > 0 {
 		tx.reset(&r)
+	}
+	if err == nil && billed {
+		tx.correctUsage(key, tx.now, v.W[0]-was, false)
 	}
 	return r, err
 }

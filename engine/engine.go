@@ -58,7 +58,8 @@ type Options struct {
 	Shards int
 	// MaxMemory limits the memory of all tables, in bytes. When it is used up, full buckets are removed, and
 	// new keys that still need more get ErrOOM. A bucket that is not full is never removed. Existing keys that
-	// grow, bans and overrides may exceed it by a quarter in all, or by 2 MiB if that is more. 0 means no limit.
+	// grow, bans and overrides may exceed it by a quarter in all, or by 2 MiB if that is more. Receipts take up to
+	// another eighth. 0 means no limit.
 	MaxMemory int64
 	// Track records which keys change, for Cut. Without it, Cut must not be called.
 	Track bool
@@ -101,6 +102,9 @@ type Keyspace struct {
 	viewing atomic.Bool        // a Frozen is open
 	cutting atomic.Bool        // a Cut is not finished
 	flushed [codec.Spaces]bool // flushed since the last cut; under all shard locks
+
+	receipts receipts
+	accounts atomic.Bool // there may be receipts or ledgers; until then no file names their databases
 
 	addressOverrides [4096]atomic.Int32 // see countAddressOverride
 }
@@ -152,6 +156,7 @@ func New(o Options) (*Keyspace, error) {
 		tooCostly: newNotes(roomForTooCostly),
 		disputed:  newNotes(roomForDisputed),
 	}
+	ks.receipts.budget = table.NewBudget(0)
 	ks.policies.Store(ks.drained)
 	ks.changed.Store(new(make(chan struct{})))
 	for i := range ks.shards {
@@ -175,9 +180,15 @@ func (ks *Keyspace) numberOf(hash uint64) int { return int(hash >> ks.shift) }
 
 // newTable makes the table of one database in one shard.
 func (ks *Keyspace) newTable(db uint8) *table.Table {
-	o := table.Options{Budget: ks.budget, Track: ks.track, Hash: ks.hash}
+	o := table.Options{Budget: ks.budget, Track: ks.track, Hash: ks.hash, SparesReserve: db >= codec.Ledgers}
 	if db == codec.Overrides {
 		o.Count = ks.countAddressOverride
+	}
+	if db > codec.Overrides {
+		ks.useAccounts()
+	}
+	if db >= codec.Receipts && db < codec.Ledgers {
+		ks.receipts.watch(db, &o)
 	}
 	t := table.New(o)
 	if ks.patching {
@@ -185,6 +196,8 @@ func (ks *Keyspace) newTable(db uint8) *table.Table {
 	}
 	return t
 }
+
+func isReceipts(db int) bool { return db >= codec.Receipts && db < codec.Resets }
 
 // lockAll locks all shards, in order.
 func (ks *Keyspace) lockAll() {
@@ -221,7 +234,9 @@ func (ks *Keyspace) flush(first, last int) {
 			if t := sh.tables[db]; t != nil {
 				// A cut in progress still reads the table. Close only returns its memory to the budget.
 				t.Close()
-				sh.expired += t.Swept()
+				if db <= codec.Overrides {
+					sh.expired += t.Swept()
+				}
 				sh.ended += t.Ended()
 				sh.tables[db] = nil
 			}
@@ -229,10 +244,12 @@ func (ks *Keyspace) flush(first, last int) {
 				sh.strikes[db].Reset()
 			}
 		}
-		ks.flushed[db] = true
+		if ks.flushed[db] = true; db >= codec.Receipts && db < codec.Ledgers {
+			ks.receipts.flush(db)
+		}
 	}
 	ks.disputes.Reset()
-	for i := 0; last == codec.Overrides && i < len(ks.addressOverrides); i++ {
+	for i := 0; first <= codec.Overrides && last >= codec.Overrides && i < len(ks.addressOverrides); i++ {
 		ks.addressOverrides[i].Store(0)
 	}
 }
@@ -253,7 +270,10 @@ func (ks *Keyspace) Reset() {
 
 // resetKeys is Reset without the policies. The caller holds all locks.
 func (ks *Keyspace) resetKeys() {
-	ks.flush(0, codec.Spaces-1)
+	if ks.flush(0, codec.Overrides); ks.accounts.Swap(false) {
+		ks.flush(codec.Receipts, codec.Spaces-1)
+	}
+	ks.receipts.until.Store(0)
 	ks.latest.Store(0)
 	ks.forgotten.Store(0)
 	ks.disagreed.Store(0)
@@ -284,7 +304,7 @@ func (ks *Keyspace) Sweep(steps int) (more bool) {
 		i := int(ks.sweepAt.Add(1)) & (len(ks.shards) - 1)
 		sh := &ks.shards[i]
 		sh.mu.Lock()
-		for _, t := range sh.tables {
+		for _, t := range &sh.tables {
 			if t != nil && t.SweepPage(now) > 0 {
 				more = true
 			}
@@ -297,6 +317,9 @@ func (ks *Keyspace) Sweep(steps int) (more bool) {
 // reclaim frees the memory of full keys in all tables after ErrOOM, and reports whether there were any. Then
 // the decision can be tried again. If there are none, it costs a lock and a comparison for each shard.
 func (tx *Tx) reclaim() bool {
+	if _, locked := tx.b.(*lockedKeys); locked {
+		return false // it would unlock them; whoever has locked them reclaims afterwards
+	}
 	// Not past its own time: the write set may have changes to an object that has expired since.
 	budget, now := tx.ks.budget, min(tx.now, tx.ks.Latest())
 	before := budget.Used()
@@ -326,7 +349,7 @@ func (d *direct) reclaimLocked(now int64) (more bool) {
 // reclaim frees a page or a few of each table, and reports whether it found any. The caller has locked the
 // shard.
 func (sh *shard) reclaim(now int64) (more bool) {
-	for _, t := range sh.tables {
+	for _, t := range &sh.tables {
 		if t == nil {
 			continue
 		}
@@ -392,6 +415,9 @@ type Stats struct {
 	Overrides int64            // number of exceptions for single keys
 
 	Persistent [Databases]int64 // those of Keys without a TTL
+
+	Histories int64 // keys with a history of their usage, which outlives them
+	Receipts  ReceiptStats
 }
 
 // Stats counts at time now, unix ns, and does not change the latest time. If now is below 0, it leaves out
@@ -404,6 +430,7 @@ func (ks *Keyspace) Stats(now int64) Stats {
 		Forgotten: ks.forgotten.Load(),
 		Disputed:  ks.disagreed.Load(),
 		Policies:  ks.policies.Load().Len(),
+		Receipts:  ks.ReceiptStats(),
 	}
 	keys := now >= 0
 	now = max(now, ks.Latest())
@@ -424,7 +451,11 @@ func (ks *Keyspace) Stats(now int64) Stats {
 		s.Expired += sh.expired
 		s.Ended += sh.ended
 		for db, t := range sh.tables {
-			if t != nil && keys {
+			if t != nil && keys && db > codec.Overrides {
+				if s.Changed += int64(t.Dirty()); db >= codec.Ledgers {
+					s.Histories += int64(t.CountLive(now))
+				}
+			} else if t != nil && keys {
 				if live := int64(t.CountLive(now)); db == codec.Overrides {
 					s.Overrides += live
 				} else {

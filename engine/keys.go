@@ -4,6 +4,7 @@ import (
 	"bytes"
 	"slices"
 
+	"github.com/stint-dev/stint/engine/internal/codec"
 	"github.com/stint-dev/stint/engine/internal/loans"
 	"github.com/stint-dev/stint/engine/limit"
 )
@@ -101,6 +102,7 @@ func (tx *Tx) Delete(key []byte) bool {
 	if tx.v.Kind == limit.None {
 		return false
 	}
+	tx.markReset(key)
 	tx.b.remove(tx, key)
 	return true
 }
@@ -113,8 +115,12 @@ func (tx *Tx) DeleteAll(keys [][]byte) (n int64) {
 			// The same key a million times must not block its neighbours.
 			keys = slices.CompactFunc(slices.SortedFunc(slices.Values(keys), bytes.Compare), bytes.Equal)
 		}
-		d.lockEach(tx, len(keys), func(i int) []byte { return keys[i] })
-		defer tx.locked.unlockKeys(tx)
+		l := d.beginLocking(tx)
+		for _, key := range keys {
+			l.add(key)
+		}
+		l.lockAll(tx)
+		defer l.unlockKeys(tx)
 	}
 	for _, key := range keys {
 		if tx.Delete(key) {
@@ -130,17 +136,27 @@ func (tx *Tx) FlushDB() { tx.flush(int(tx.db), int(tx.db)) }
 // FlushAll removes all keys of all databases.
 func (tx *Tx) FlushAll() { tx.flush(0, Databases-1) }
 
-// flush replaces the tables of the databases from first to last, at one instant.
+// flush replaces the tables of the databases from first to last, with their receipts and ledgers, at one instant.
 func (tx *Tx) flush(first, last int) {
-	if o, held := tx.b.(*Overlay); held {
-		o.flush(first, last)
-		return
+	o, held := tx.b.(*Overlay)
+	if !held {
+		tx.End()
+		tx.ks.lockAll()
+		defer tx.ks.unlockAll()
 	}
-	tx.End()
-	tx.ks.lockAll()
-	defer tx.ks.unlockAll()
-	tx.ks.flush(first, last)
-	tx.ks.journalFlush(first, last)
+	for _, base := range [...]int{0, codec.Receipts, codec.Resets, codec.Ledgers} {
+		if base > 0 && !tx.ks.accounts.Load() {
+			break
+		}
+		if held {
+			o.flush(base+first, base+last)
+		} else {
+			tx.ks.flush(base+first, base+last)
+		}
+	}
+	if !held {
+		tx.ks.journalFlush(first, last)
+	}
 }
 
 // Count returns the number of keys in the selected database that are not full. It counts one shard after

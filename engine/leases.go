@@ -23,7 +23,18 @@ func (tx *Tx) Renew(key, id []byte, ttl int64) (bool, error) {
 
 // Release ends the lease with that id. It returns false if there is no such lease. The only error is
 // ErrWrongType.
+//
+// Once a policy is edited to another algorithm, its callers' lease IDs are request IDs, and a reused one would pass free.
+// So Release also ends an unsettled receipt, whose request stays charged.
 func (tx *Tx) Release(key, id []byte) (bool, error) {
+	released, err := tx.releaseLease(key, id)
+	if !released && tx.dropReceipt(key, id) {
+		return true, nil
+	}
+	return released, err
+}
+
+func (tx *Tx) releaseLease(key, id []byte) (bool, error) {
 	return tx.lease(key, func(g *limit.Leases) (limit.LeaseChange, bool) {
 		return limit.Release(g, id, tx.now)
 	})

@@ -1,6 +1,8 @@
 package engine
 
 import (
+	"slices"
+
 	"github.com/stint-dev/stint/engine/limit"
 	"github.com/stint-dev/stint/engine/policy"
 )
@@ -20,6 +22,7 @@ const (
 	ReasonExempt  = policy.ReasonExempt
 	ReasonBlocked = policy.ReasonBlocked
 	ReasonShadow  = policy.ReasonShadow
+	ReasonRepeat  = policy.ReasonRepeat
 )
 
 // Limit decides on key under a policy: cost units, as its algorithm says. See Throttle, Leak, Window and
@@ -50,6 +53,11 @@ func (tx *Tx) limit(d *Decision, p *Policy, key []byte, cost int64, m limit.Mode
 		if err == nil && d.Result.Refused() {
 			d.Reason = ReasonQuota
 		}
+	} else if p.History > 0 {
+		r := Request{Policy: p, Key: key, Cost: cost}
+		err = tx.decideRequest(&r, m)
+		*d = r.Decision
+		return err
 	} else if p.Usual != nil {
 		by, decided := tx.override(d, p, key, cost, m)
 		if !decided {
@@ -64,6 +72,18 @@ func (tx *Tx) limit(d *Decision, p *Policy, key []byte, cost int64, m limit.Mode
 			err = tx.enforce(d, p, key, cost, m, id)
 		}
 	}
+	if err != nil || d.Reason != ReasonOK {
+		if err = tx.denied(d, p, key, cost, m, err); err != nil {
+			return err
+		}
+	}
+	tx.finish(p, key, d, cost, m)
+	return nil
+}
+
+// denied handles a decision that has not allowed: one that a ban has denied, or that may lead to a ban. It returns any
+// other error of the decision.
+func (tx *Tx) denied(d *Decision, p *Policy, key []byte, cost int64, m limit.Mode, err error) error {
 	if err != nil {
 		if _, ok := err.(banned); !ok {
 			return err
@@ -72,10 +92,9 @@ func (tx *Tx) limit(d *Decision, p *Policy, key []byte, cost int64, m limit.Mode
 			tx.b.count(tx, key, false)
 		}
 		d.Reason = ReasonBanned
-	} else if d.Reason != ReasonOK && p.Ban.After > 0 && cost > 0 && m != limit.Peek {
+	} else if p.Ban.After > 0 && cost > 0 && m != limit.Peek {
 		tx.countTowardsBan(p, key, d, 1)
 	}
-	tx.finish(p, key, d, cost, m)
 	return nil
 }
 
@@ -155,6 +174,7 @@ func (tx *Tx) Ban(p *Policy, key []byte, length int64) error {
 	v := &tx.v
 	if v.Kind.Algorithm() != p.Kind {
 		if v.Kind != limit.None {
+			tx.markReset(key)
 			tx.b.startEmpty()
 		}
 		*v = limit.Value{Kind: p.Kind, Limit: p.At(tx.now)}
@@ -201,16 +221,6 @@ func (tx *Tx) finish(p *Policy, key []byte, d *Decision, cost int64, m limit.Mod
 	}
 }
 
-// Request is one of the limits of a LimitAll, with its answer.
-type Request struct {
-	Policy *Policy // LimitAll replaces it if the key has an override
-	Key    []byte  // each request has a different key
-	Cost   int64   // from 0; above limit.MaxUnits no limit allows it
-	ID     []byte  // of the lease, for a policy that limits concurrency
-
-	Decision
-}
-
 // LimitAll decides on several limits at once. It takes units only if all of them allow. Policies in SHADOW
 // never refuse. It returns the first request that refuses, or −1. Each Decision has its own answer; if one
 // refuses, they are those of Limit with limit.Peek.
@@ -218,7 +228,10 @@ type Request struct {
 // It is one decision at one time: nobody else decides on these keys in between, and no Cut or Frozen contains
 // only some of them.
 //
-// Errors are those of Limit. After an error nothing has changed, and at is the request that has caused it. If
+// A request that has a receipt is a repeat and takes nothing, so the same call completes one that only some of its
+// limits have seen.
+//
+// Errors are those of Decide. After an error nothing has changed, and at is the request that has caused it. If
 // memory is lacking, that is the last one with a new key, or else the first one that grows.
 func (tx *Tx) LimitAll(all []Request) (at int, err error) {
 	tx.byPolicy = !tx.ks.unwatched
@@ -227,11 +240,14 @@ func (tx *Tx) LimitAll(all []Request) (at int, err error) {
 		at, err = tx.limitAll(all)
 	}
 	tx.byPolicy = false
+	if slices.ContainsFunc(all, func(r Request) bool { return r.leavesReceipt() }) {
+		tx.evictReceipts(int64(len(all)) * requestBytes)
+	}
 	return at, err
 }
 
 func (tx *Tx) limitAll(all []Request) (at int, err error) {
-	tx.overrideAll(all)
+	tx.resolve(all, limit.Peek)
 	tx.b.lockKeys(tx, all)
 	defer func() { tx.b.unlockKeys(tx) }() // lockKeys may have changed tx.b
 	first, needy, need := -1, -1, int64(0)
@@ -255,23 +271,33 @@ func (tx *Tx) limitAll(all []Request) (at int, err error) {
 			if r := &all[i]; r.Reason.Refuses() && !r.Policy.Shadow {
 				tx.countRefused(r)
 			} else {
-				r.Policy.Finish(&r.Decision, r.Cost, limit.Peek)
+				r.finishPeek()
 			}
 		}
 		return first, nil
+	}
+	for i := range all {
+		if r := &all[i]; r.Reason != ReasonRepeat {
+			if err := tx.affordLedger(r, limit.Consume); err != nil {
+				return i, err
+			}
+		}
 	}
 	if err := tx.b.reserve(need); err != nil {
 		return max(needy, 0), err
 	}
 	if tx.preparing {
 		for i := range all {
-			all[i].Policy.Finish(&all[i].Decision, all[i].Cost, limit.Peek)
+			all[i].finishPeek()
 		}
 		return -1, nil
 	}
 	for i := range all {
-		r := &all[i]
+		r, taken := &all[i], int64(0)
 		switch {
+		case r.Reason == ReasonRepeat:
+			tx.tallyReceipts(receiptTally{repeats: 1})
+			continue
 		case r.Reason == ReasonExempt:
 			tx.b.find(tx, r.Key, true)
 			tx.countOverride(r.Policy, r.Key, &r.Decision, r.Cost, limit.Consume)
@@ -279,34 +305,30 @@ func (tx *Tx) limitAll(all []Request) (at int, err error) {
 			tx.countRefused(r) // in SHADOW
 		case r.Cost > 0:
 			tx.b.find(tx, r.Key, true)
-			q := tx.requestUnder(r.Policy, r.Cost, limit.Consume, r.ID)
+			q := tx.requestOf(r, r.Cost, limit.Consume)
 			if r.Result, err = tx.inFull(r.Key, &q); err != nil {
 				// Not reached: it was allowed at this time, and the memory is reserved.
 				return i, err
 			}
-			r.Reason = q.reason(&r.Result)
+			r.Reason, taken = q.reason(&r.Result), r.Cost
 			tx.finish(r.Policy, r.Key, &r.Decision, r.Cost, limit.Consume)
 		default:
+			if r.leavesReceipt() {
+				tx.b.find(tx, r.Key, true)
+				q := tx.requestOf(r, 0, limit.Consume)
+				_, _ = tx.inFull(r.Key, &q) // stores an edited limit; without that, Settle charges under the old one
+			}
 			r.Policy.Finish(&r.Decision, 0, limit.Consume)
 		}
+		tx.record(r, limit.Consume, taken)
 	}
 	return -1, nil
 }
 
-// overrideAll answers the requests that an override decides, and gives the others a policy without overrides.
-// It runs before the keys are locked, because overrides of networks are in other shards.
-func (tx *Tx) overrideAll(all []Request) {
-	for i := range all {
-		r := &all[i]
-		if r.Policy.Usual == nil {
-			continue
-		}
-		by, decided := tx.override(&r.Decision, r.Policy, r.Key, r.Cost, limit.Peek)
-		if !decided && by != r.Policy.Usual {
-			own := *by
-			by = &own
-		}
-		r.Policy = by
+// finishPeek applies the policy's options to an answer that has taken nothing. That of a repeat has them already.
+func (r *Request) finishPeek() {
+	if r.Reason != ReasonRepeat {
+		r.Policy.Finish(&r.Decision, r.Cost, limit.Peek)
 	}
 }
 
@@ -315,11 +337,14 @@ func (tx *Tx) peek(r *Request) (err error) {
 	if len(r.Key) < 1 || len(r.Key) > MaxKey {
 		return ErrKey
 	}
+	if repeat, err := tx.repeat(r, limit.Peek); repeat || err != nil {
+		return err
+	}
 	if r.Policy.Usual != nil {
 		return nil // its override has decided
 	}
 	tx.b.find(tx, r.Key, true)
-	q := tx.requestUnder(r.Policy, min(r.Cost, limit.MaxUnits), limit.Peek, r.ID)
+	q := tx.requestOf(r, min(r.Cost, limit.MaxUnits), limit.Peek)
 	if q.bans && tx.v.Ban > 0 {
 		r.Result, r.Reason = tx.whileBanned(&q), ReasonBanned
 		if r.Cost > limit.MaxUnits {
@@ -343,7 +368,7 @@ func (tx *Tx) countRefused(r *Request) {
 	counted := false
 	if r.Reason < ReasonBanned && r.Cost <= limit.MaxUnits {
 		// Refuse it again, now not with Peek. That also stores the limit if it has changed, as Limit does.
-		q := tx.requestUnder(r.Policy, r.Cost, limit.Consume, r.ID)
+		q := tx.requestOf(r, r.Cost, limit.Consume)
 		_, err := tx.inFull(r.Key, &q)
 		counted = err == nil
 	}

@@ -1,6 +1,7 @@
 package engine
 
 import (
+	"github.com/stint-dev/stint/engine/internal/receipt"
 	"github.com/stint-dev/stint/engine/internal/table"
 	"github.com/stint-dev/stint/engine/limit"
 )
@@ -13,23 +14,40 @@ type lockedKeys struct {
 }
 
 func (d *direct) lockKeys(tx *Tx, all []Request) {
-	d.lockEach(tx, len(all), func(i int) []byte { return all[i].Key })
+	l := d.beginLocking(tx)
+	for i := range all {
+		r := &all[i]
+		if l.add(r.Key); r.receipt == (receipt.Name{}) {
+			continue
+		}
+		if l.add(r.receipt.Key()); r.Caller != nil {
+			l.add(r.receipt.Network())
+		}
+		if r.Policy == nil { // it is being settled
+			l.add(r.receipt.Floor())
+		}
+	}
+	l.lockAll(tx)
 	d.ks.Advance(tx.now)
 	d.pending.decided = tx.now
 }
 
-// lockEach locks the stripes of n keys in ascending order, like everybody who needs several.
-func (d *direct) lockEach(tx *Tx, n int, key func(i int) []byte) {
+// beginLocking returns the backing for several keys. Add them, and then call lockAll.
+func (d *direct) beginLocking(tx *Tx) *lockedKeys {
 	d.release()
 	d.forNew = 0
 	l := &tx.locked
 	l.direct = d
 	l.stripes = l.stripes[:0]
-	for i := range n {
-		l.stripes.add(d.ks.numberOf(d.ks.hash(key(i))))
-	}
-	d.ks.lockStripes(l.stripes)
-	tx.now = max(tx.now, d.ks.latest.Load())
+	return l
+}
+
+func (l *lockedKeys) add(key []byte) { l.stripes.add(l.ks.numberOf(l.ks.hash(key))) }
+
+// lockAll locks the stripes in ascending order, like everybody who needs several.
+func (l *lockedKeys) lockAll(tx *Tx) {
+	l.ks.lockStripes(l.stripes)
+	tx.now = max(tx.now, l.ks.latest.Load())
 	tx.b = l
 }
 
@@ -42,10 +60,12 @@ func (d *direct) unlockKeys(*Tx) {}
 
 func (l *lockedKeys) lockKeys(*Tx, []Request) { panic("engine: a LimitAll within another") }
 
-func (l *lockedKeys) find(tx *Tx, key []byte, _ bool) {
+func (l *lockedKeys) find(tx *Tx, key []byte, decide bool) {
 	d := l.direct
 	d.hash = d.ks.hash(key)
-	d.sh = d.ks.shardOf(d.hash)
+	if d.sh = d.ks.shardOf(d.hash); decide {
+		d.sh.latest = tx.now // or an Atomic of an earlier time could mark a reset before this decision
+	}
 	t := d.sh.tables[tx.db]
 	d.ref = table.NoRef
 	if t != nil {

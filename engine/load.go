@@ -83,6 +83,7 @@ func (sh *shard) load(ks *Keyspace, hash uint64, c *Change, latest int64) error 
 			t = ks.newTable(c.DB)
 			sh.tables[c.DB] = t
 		}
+		ks.receipts.note(&c.Value)
 		return t.Load(hash, c.Key, &c.Value)
 	}
 	if t == nil {

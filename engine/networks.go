@@ -86,6 +86,22 @@ func (tx *Tx) CounterFor(p *Policy, key []byte) []byte {
 	return slices.Concat(key[:name], []byte("("), under[name:], []byte(")"), key[name:])
 }
 
+// networkIn returns what CounterFor has inserted into key to make counter, or nil if counter is no result of that.
+func networkIn(counter, key []byte) []byte {
+	const longest = len("(ffff:ffff:ffff:ffff:ffff:ffff:255.255.255.255/128)")
+	name, n := bytes.IndexByte(key, ':')+1, len(counter)-len(key)
+	if n < 1 || n > longest || counter[name] != '(' || !bytes.HasPrefix(counter, key[:name]) || !bytes.HasSuffix(counter, key[name:]) {
+		return nil
+	}
+	return counter[name : name+n]
+}
+
+// withNetwork is the inverse of networkIn.
+func withNetwork(key, network []byte) []byte {
+	name := bytes.IndexByte(key, ':') + 1
+	return slices.Concat(key[:name], network, key[name:])
+}
+
 // applying is Applying without the note. under is valid until the next call. The key is the last one that was
 // found, but others may have been locked before it.
 //

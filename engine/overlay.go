@@ -20,6 +20,10 @@ type Overlay struct {
 	// higher one are refused with ErrLevel.
 	Level int
 
+	// KeyLevel, if it is higher, takes the place of Level for receipts. The first shard of a cluster holds its policies
+	// back for the other shards, which never read its keys.
+	KeyLevel int
+
 	// MaxSize limits Size: a command that would exceed it gets ErrTooLarge. 0: no limit.
 	MaxSize int
 
@@ -61,6 +65,9 @@ type state struct {
 	grow    int64 // bytes that Apply will need, roughly
 	above   int64 // by how many bytes that may exceed the memory limit
 
+	receipts  receiptTally
+	noVictims bool // see evictReceipts
+
 	after    []func() // see Tx.After
 	retained int      // see Tx.Retain
 }
@@ -85,6 +92,8 @@ const (
 	recordBytes = 64
 	effectBytes = 64
 	entryBytes  = 20
+
+	receiptEffectBytes = 8 // by which the numbers of a receipt can exceed effectBytes
 
 	// The size of the effect of a policy, and of the one that names the policies file.
 	policyEffectBytes = 200 + calendar.MaxName
@@ -291,6 +300,10 @@ func (o *Overlay) startEmpty() { o.found = false }
 // afford checks, before any change, that Apply will have the memory for a value of kind k. object is the
 // memory of its object. effect is how many bytes the change adds to the effects, besides the key.
 func (o *Overlay) afford(tx *Tx, key []byte, k limit.Kind, object, effect int) error {
+	if tx.db > codec.Overrides {
+		o.size += receiptEffectBytes
+		return nil // receipts and ledgers are checked before the counter is charged
+	}
 	if k.Level() > o.Level {
 		return ErrLevel
 	}

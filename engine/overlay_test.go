@@ -243,6 +243,7 @@ func FuzzApply(f *testing.F) {
 		tx.Delete([]byte("b"))
 	})
 	seed(func(tx *Tx) { tx.FlushAll() })
+	seed(func(tx *Tx) { leaveAccounts(f, tx) })
 	p := policy.Policy{Name: "p", Kind: limit.KindSliding, Limit: limit.Params{A: 1, C: 1e9}, Scale: 100, Ban: policy.Ban{After: 1, Within: 1e9, For: 1e9}}
 	seed(func(tx *Tx) {
 		_ = tx.SetPolicy(p)
@@ -269,6 +270,7 @@ func FuzzApply(f *testing.F) {
 		if err := ks.Apply(now, effects); err != nil && !errors.Is(err, ErrDamaged) && !errors.Is(err, ErrVersion) {
 			t.Fatal(err)
 		}
+		at(ks, now, settleAccounts)
 		v, err := ks.Freeze()
 		if err != nil {
 			t.Fatal(err)

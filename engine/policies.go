@@ -98,7 +98,7 @@ func (tx *Tx) Level() int {
 
 // canRead returns ErrLevel if some nodes of the cluster cannot read values of this kind.
 func (tx *Tx) canRead(k limit.Kind) error {
-	if k.Level() > tx.Level() {
+	if o, held := tx.b.(*Overlay); held && k.Level() > max(o.Level, o.KeyLevel) {
 		return ErrLevel
 	}
 	return nil
@@ -130,7 +130,7 @@ func (tx *Tx) ReleasePolicies() (released bool) {
 // editPolicies lets change edit a copy of the policies, and replaces them with it if change returns true.
 func (tx *Tx) editPolicies(change func(s *policy.Set) bool) {
 	tx.End() // the locks of the shards protect the counts
-	tx.b.editPolicies(change)
+	tx.b.editPolicies(func(s *policy.Set) bool { s.SetNow(tx.CalendarNow()); return change(s) })
 }
 
 // PolicyCounts counts the decisions of a policy. See limit.Counts.

@@ -64,6 +64,7 @@ func (ks *Keyspace) replayKey(e *codec.Entry) error {
 	case e.Op == OpDelete:
 		return nil
 	case e.Op == OpPut:
+		ks.receipts.note(&e.Value)
 		return refusal(t.Put(hash, e.Key, ref, &e.Value))
 	case e.Op == codec.EntryBan && old.Object != nil:
 		old.Ban = e.Value.Ban

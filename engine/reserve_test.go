@@ -203,3 +203,27 @@ func TestCanHoldAgreesWithSet(t *testing.T) {
 		}
 	})
 }
+
+// HISTORY gives every counter a ledger, also above the limit. That must not keep an operator from blocking a key.
+func TestHistoriesLeaveTheReserve(t *testing.T) {
+	const keys = 16_000
+	s := newSite(t, "replicated", 0)
+	useAll := func(tx *Tx) (err error) {
+		for i := 0; i < keys && err == nil; i++ {
+			_, err = tx.Limit(s.policy(tx), apiKey(fmt.Sprint(i)), 1, limit.Consume, nil)
+		}
+		return err
+	}
+	s.setPolicy("calendar-window 100 month")
+	s.must(useAll)
+	s.ks.SetMaxMemory(s.ks.UsedMemory())
+	reserve := s.ks.budget.Above(stepsToOverride)
+	s.setPolicy("calendar-window 100 month HISTORY 1")
+	s.must(useAll)
+	over := s.ks.UsedMemory() - s.ks.MaxMemory()
+	if left := s.ks.budget.Above(stepsToOverride) - over; over <= reserve || left != reserve {
+		t.Errorf("%d bytes above the limit, and %d are left of a reserve of %d", over, left, reserve)
+	}
+	s.override("0", "BLOCK")
+	s.wantError(ErrOOM)(s.decide("new", "", 1, limit.Consume))
+}

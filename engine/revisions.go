@@ -14,7 +14,7 @@ func (ks *Keyspace) PoliciesChanged() <-chan struct{} { return *ks.changed.Load(
 func (tx *Tx) PolicySet() *policy.Set { return tx.b.policies() }
 
 // EditPolicies lets change edit a copy of the policies, and replaces them with it in one step unless change fails or
-// edits nothing. Its own errors are ErrLevel, below policy.RevisionsLevel, and ErrCatalog.
+// edits nothing. Its own errors are ErrLevel, below policy.RevisionsLevel or that of a new policy, and ErrCatalog.
 func (tx *Tx) EditPolicies(change func(s *policy.Set) error) (err error) {
 	switch {
 	case tx.Level() < policy.RevisionsLevel:
@@ -25,6 +25,10 @@ func (tx *Tx) EditPolicies(change func(s *policy.Set) error) (err error) {
 	tx.editPolicies(func(s *policy.Set) bool {
 		c := s.Edit() // s may have earlier edits of an overlay, which an error must not spoil
 		if err = change(c); err != nil || !c.Edited() {
+			return false
+		}
+		if level := tx.Level(); level < FormatLevel && c.Level() > max(level, s.Level()) {
+			err = ErrLevel
 			return false
 		}
 		*s = *c

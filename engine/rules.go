@@ -78,6 +78,7 @@ func (tx *Tx) MoveCounter(from []byte, to ...[]byte) (written int, err error) {
 	}
 	if written > 0 {
 		tx.b.find(tx, from, true)
+		tx.markReset(from)
 		tx.b.remove(tx, from)
 	}
 	return written, nil
@@ -113,17 +114,9 @@ func (tx *Tx) Owe(p *Policy, key []byte, cost int64) error {
 	if p.Kind == limit.KindLeak {
 		q.Mode = limit.Consume
 	}
-	if tx.v.Kind.Algorithm() != p.Kind && tx.v.Kind != limit.None {
-		_, err := tx.decideOther(key, &q)
-		return err
+	err := tx.charge(key, &q)
+	if err == nil && p.History > 0 && cost > 0 && !p.Shadow { // in SHADOW the request has passed, and is recorded
+		tx.addUsage(p, key, cost, cost, false)
 	}
-	if tx.v.Kind == limit.KindLoans {
-		_, err := tx.decideLent(key, &q.Request)
-		return err
-	}
-	_, store, err := q.Decide(&tx.v, &tx.change, tx.now)
-	if err != nil || !store {
-		return err
-	}
-	return tx.store(key, q.Kind, q.Limit)
+	return err
 }

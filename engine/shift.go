@@ -7,7 +7,9 @@ import (
 
 	"github.com/stint-dev/stint/engine/data"
 	"github.com/stint-dev/stint/engine/internal/codec"
+	"github.com/stint-dev/stint/engine/internal/ledger"
 	"github.com/stint-dev/stint/engine/internal/loans"
+	"github.com/stint-dev/stint/engine/internal/receipt"
 	"github.com/stint-dev/stint/engine/limit"
 	"github.com/stint-dev/stint/engine/policy"
 )
@@ -79,9 +81,20 @@ func (s shift) value(db uint8, v *limit.Value) {
 			v.W[0] = 0
 		}
 		// The next decision aligns it with the calendar again.
-		v.Limit.B, v.Limit.C = s.at(v.Limit.B)/secondNs*secondNs, (max(s.at(v.Limit.C), 1)+secondNs-1)/secondNs*secondNs
+		s.window(&v.Limit)
 	case limit.KindNumber:
-		v.W[0] = s.at(v.W[0])
+		if v.W[0] = s.at(v.W[0]); db > codec.Overrides {
+			// A reset mark. Requests move with their windows, so it must cover all of them for all their lives.
+			v.W[0], v.W[1] = s.to+MaxReceiptTTL, max(s.at(v.W[1]), s.to)
+		}
+	case limit.KindLedger:
+		l := v.Object.(*ledger.Ledger)
+		l.Shift(func(t int64) int64 { return min(s.at(t), limit.MaxBan) })
+		l.Rewind(s.to + 24*60*minuteNs) // a period that begins within a day can wait for the clock
+	case limit.KindReceipt:
+		r := receipt.Of(v)
+		s.receipt(&r)
+		r.Store(v)
 	case limit.KindLog:
 		old, moved := v.Log(), new(limit.Log)
 		for i := range old.Len() {
@@ -112,6 +125,26 @@ func (s shift) value(db uint8, v *limit.Value) {
 		}
 		o.Change(&limit.Change{Data: change})
 	}
+}
+
+// window moves the bounds of a calendar window.
+func (s shift) window(l *limit.Params) {
+	l.B, l.C = s.at(l.B)/secondNs*secondNs, (max(s.at(l.C), 1)+secondNs-1)/secondNs*secondNs
+}
+
+// receipt keeps a request in the current window if and only if it was there.
+func (s shift) receipt(r *receipt.Receipt) {
+	at := min(s.at(r.At), limit.MaxTime)
+	switch period := r.Limit.C; {
+	case r.Kind == limit.KindCalendar:
+		s.window(&r.Limit)
+	case r.Kind != limit.KindFixed && r.Kind != limit.KindSliding:
+	case r.At/period == s.from/period:
+		at = max(at, s.to-s.to%period)
+	default:
+		at = max(min(at, s.to-s.to%period-1), 0)
+	}
+	r.At, r.Seq = at, 0
 }
 
 // bucket keeps one that is full by now too, because the tokens of an expired loan refill from an earlier time on.

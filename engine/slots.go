@@ -6,6 +6,7 @@ import (
 	"fmt"
 
 	"github.com/stint-dev/stint/engine/internal/codec"
+	"github.com/stint-dev/stint/engine/internal/receipt"
 	"github.com/stint-dev/stint/engine/limit"
 	"github.com/stint-dev/stint/engine/policy"
 	"github.com/stint-dev/stint/engine/slot"
@@ -40,8 +41,20 @@ func (tx *Tx) has(key []byte) bool {
 	case InCatalog(tx.db, key):
 		return tx.owns.Catalog
 	}
-	return tx.owns.Slots.Has(slot.Of(key))
+	return tx.owns.Slots.Has(SlotOf(tx.db, key))
 }
+
+// SlotOf returns the hash slot of a key as Walk and Change show it. A receipt is in that of its caller's key.
+func SlotOf(db uint8, key []byte) uint16 {
+	if isReceipts(int(db)) {
+		return receipt.Slot(key)
+	}
+	return slot.Of(key)
+}
+
+// IsAccount reports whether a database of Walk or Change is one of the hidden ones of receipts, reset marks and
+// histories. They need policy.ReceiptsLevel, and their records are no keys to a user.
+func IsAccount(db uint8) bool { return db > codec.Overrides }
 
 // walkOwned scans the selected database if it may have keys of other slots, and reports whether it has.
 func (tx *Tx) walkOwned(f func(key []byte, typeName string)) bool {
@@ -62,8 +75,8 @@ func InCatalog(db uint8, key []byte) bool {
 	return policy.SharedNetwork(rest).IsValid()
 }
 
-// Walk calls f with the keys of all databases and of the overrides. It shows each key that is not written meanwhile.
-// f runs under a lock, and must not keep key.
+// Walk calls f with the keys of all databases, with the hidden ones of overrides, receipts and ledgers. It shows each key
+// that is not written meanwhile. f runs under a lock, and must not keep key.
 func (ks *Keyspace) Walk(f func(db uint8, key []byte)) {
 	for db := range uint8(codec.Spaces) {
 		ks.walk(db, f)

@@ -37,6 +37,8 @@ type Tx struct {
 	redis  *scratch // nil until it is needed
 	grant  grant
 	shared shared
+
+	unevicted int64 // bytes: see evictLater
 }
 
 // backing is what a transaction reads from and writes to.
@@ -141,7 +143,11 @@ func (tx *Tx) CatchUp() {
 func (tx *Tx) Select(db uint8) { tx.db = db }
 
 // End releases the locks. The Tx can still be used, and then locks again.
-func (tx *Tx) End() { tx.b.release() }
+func (tx *Tx) End() {
+	if tx.b.release(); tx.unevicted > 0 && tx.b == backing(&tx.direct) {
+		tx.evictReceipts(0)
+	}
+}
 
 // eachShard calls f with all shards, one after the other.
 func (tx *Tx) eachShard(f func(*shard)) {
@@ -234,17 +240,18 @@ func (tx *Tx) dropExpired() {
 // necessary.
 func (d *direct) write(tx *Tx, f func(*table.Table) error) error {
 	t := d.sh.tables[tx.db]
+	force := d.reserved || tx.db > codec.Overrides // receipts and ledgers have bounds of their own
 	if t != nil {
 		t.SetNow(tx.now) // the table may remove what is full by now
 		t.Allow(tx.allowance(d.exists))
-		t.Force(d.reserved)
+		t.Force(force)
 		err := f(t)
 		t.Force(false)
 		return refusal(err)
 	}
 	t = d.ks.newTable(tx.db)
 	t.Allow(tx.allowance(false))
-	t.Force(d.reserved)
+	t.Force(force)
 	err := f(t)
 	t.Force(false)
 	if err != nil {

@@ -5,6 +5,7 @@ import (
 	"math"
 
 	"github.com/stint-dev/stint/engine/data"
+	"github.com/stint-dev/stint/engine/internal/receipt"
 	"github.com/stint-dev/stint/engine/internal/statehash"
 	"github.com/stint-dev/stint/engine/internal/table"
 	"github.com/stint-dev/stint/engine/limit"
@@ -31,6 +32,9 @@ type scratch struct {
 
 	policy  Policy // a policy changed by an override
 	network []byte // the key of a network's override
+
+	one  [1]Request   // of Decide and Settle
+	name receipt.Name // of a receipt to evict
 }
 
 func (tx *Tx) scratch() *scratch {
@@ -161,6 +165,7 @@ func (tx *Tx) SaveRange(key []byte, offset int, part []byte) error {
 // Set stores a string under key until a time, whatever the key held. Errors: ErrOOM, ErrKey.
 func (tx *Tx) Set(key, text []byte, until int64) error {
 	tx.b.find(tx, key, true)
+	tx.markReset(key)
 	return tx.storeText(key, text, until)
 }
 
@@ -301,6 +306,10 @@ func (tx *Tx) Rename(from, to []byte) (err error) {
 	t := tx.Type(from)
 	if t == 0 {
 		return ErrWrongType
+	}
+	if tx.ks.accounts.Load() {
+		tx.b.find(tx, to, true)
+		tx.markReset(to)
 	}
 	v, _, err := tx.Open(from, t)
 	if err != nil {

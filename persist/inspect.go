@@ -104,8 +104,15 @@ func (r *StateReader) describe(w *bufio.Writer, o InspectOptions) error {
 	if len(policies) > 0 {
 		line("policies", "%d", len(policies))
 	}
-	if n := ks.Stats(h.latest).Overrides; n > 0 {
-		line("overrides", "%d", n)
+	stats := ks.Stats(h.latest)
+	if stats.Overrides > 0 {
+		line("overrides", "%d", stats.Overrides)
+	}
+	if stats.Receipts.Stored > 0 {
+		line("receipts", "%d", stats.Receipts.Stored)
+	}
+	if stats.Histories > 0 {
+		line("usage histories", "%d", stats.Histories)
 	}
 	for db := range uint8(engine.Databases) {
 		tx.Select(db)

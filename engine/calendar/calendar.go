@@ -185,6 +185,30 @@ func (z *Zone) findMonth(day int, now int64) Span {
 	}
 }
 
+// Date is a day without a time zone, as the number 20261101.
+type Date int32
+
+// MaxDate is the last date.
+const MaxDate Date = 9999_12_31
+
+// String returns the date as 2026-11-01.
+func (d Date) String() string {
+	text := []byte("0000-00-00")
+	for _, i := range [...]int{9, 8, 6, 5, 3, 2, 1, 0} {
+		text[i], d = '0'+byte(d%10), d/10
+	}
+	return string(text)
+}
+
+// Date returns the local date at an instant, unix ns.
+func (z *Zone) Date(at int64) Date {
+	if z == nil {
+		z = &utc
+	}
+	year, month, day := time.Unix(0, at).In(z.location()).Date()
+	return Date(year*10000 + int(month)*100 + day)
+}
+
 func (z *Zone) location() *time.Location {
 	if z.place == nil {
 		return time.UTC

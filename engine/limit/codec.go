@@ -16,6 +16,7 @@ import (
 //	log, leases   A, C, what their Object appends
 //	number        0, until when it lives, the number (signed)
 //	calendar      A, B/10^9, (C − B)/10^9, Count
+//	receipt       A, B, C, W[0] − Ban (signed), the low 53 bits of W[1], its other bits, W[2]
 //	any other     A, B, C, what its Object appends
 const (
 	valueBanned = 0x08
@@ -90,6 +91,9 @@ func AppendValue(dst []byte, v *Value) []byte {
 		dst = appendInt(dst, v.W[2])
 	case KindNumber:
 		dst = binary.AppendVarint(appendInt(dst, v.W[0]), v.W[1])
+	case KindReceipt:
+		dst = binary.AppendVarint(appendInt(appendInt(dst, v.Limit.B), v.Limit.C), v.W[0]-v.Ban)
+		dst = appendInt(appendInt(appendInt(dst, v.W[1]&MaxUnits), v.W[1]>>53), v.W[2])
 	case KindCalendar:
 		dst = appendInt(dst, v.Limit.B/calendarStep)
 		dst = appendInt(dst, (v.Limit.C-v.Limit.B)/calendarStep)
@@ -137,6 +141,9 @@ func DecodeValue(b []byte) (v Value, rest []byte, err error) {
 		v.W[1], v.W[2] = d.int(), d.int()
 	case KindNumber:
 		v.W[0], v.W[1] = d.int(), d.signed()
+	case KindReceipt:
+		v.Limit.B, v.Limit.C = d.int(), d.int()
+		v.W = [3]int64{v.Ban + d.signed(), d.int() | d.times(1<<53), d.int()}
 	case KindCalendar:
 		v.Limit.B = d.times(calendarStep)
 		length := d.times(calendarStep)

@@ -9,9 +9,15 @@ type Request struct {
 	Mode  Mode
 	ID    []byte // of a lease
 
+	// MaxWait, ns, refuses a request that a leaky bucket would delay for longer; 0: no bound. See also NoWait.
+	MaxWait int64
+
 	// ByPolicy makes a refusal at cost 0 store another limit, as other refusals do. Otherwise the key would refill as
 	// the old limit says, and the wait in the reply would be wrong.
 	ByPolicy bool
+
+	// CostFollows makes any request of cost 0 store another limit, because its cost will be charged under the stored one.
+	CostFollows bool
 
 	// SameWindow says that a calendar window is the stored one with other bounds, so that its count stays. It may begin
 	// after now.
@@ -20,6 +26,9 @@ type Request struct {
 	// Reduced is set by Decide when Admit has refused and Limit.A would have allowed.
 	Reduced bool
 }
+
+// NoWait is the MaxWait of a request that must not be delayed at all.
+const NoWait = -1
 
 // Decide decides on v at now, unix ns: a value of the request's kind, or none. With store the
 // value has changed: v is the new one, and of an object c says how. Without, v is
@@ -47,7 +56,7 @@ func (q *Request) Decide(v *Value, c *Change, now int64) (r Result, store bool, 
 // request is refused, and the wait is that for 1 unit.
 func (q *Request) atMost(v *Value, c *Change, now int64) (r Result, store bool, err error) {
 	look, take := *q, *q
-	look.Mode, look.Cost = Force, 0 // only tells what remains
+	look.Mode, look.Cost, look.CostFollows = Force, 0, false // only tells what remains
 	is, _, _ := look.Decide(v, c, now)
 	take.Mode, take.Cost = Consume, min(q.Cost, max(1, is.Remaining))
 	r, store, err = take.Decide(v, c, now)
@@ -60,7 +69,7 @@ func (q *Request) atMost(v *Value, c *Change, now int64) (r Result, store bool, 
 
 // looks reports whether the request, with the answer r, leaves the value as it is.
 func (q *Request) looks(r *Result) bool {
-	return q.Mode == Peek || q.Cost == 0 && !(q.ByPolicy && r.Refused())
+	return q.Mode == Peek || q.Cost == 0 && !q.CostFollows && !(q.ByPolicy && r.Refused())
 }
 
 // converts says whether v was decided on under another limit.
@@ -95,15 +104,26 @@ func (q *Request) bucket(v *Value, now int64) (Result, bool) {
 	}
 	before := b
 	var r Result
+	var late int64 // by how much the delay would exceed MaxWait, ns
 	if q.Kind == KindLeak {
 		b, r = against.DecideLeak(b, q.Cost, q.Mode, now)
+		if q.MaxWait != 0 && q.Mode != Force {
+			late = resetNs(before, now) - max(q.MaxWait, 0)
+		}
+		if late > 0 {
+			wait := against.WaitMs(before, q.Cost, now)
+			b, r = before, against.Look(before, now)
+			if r.Allowed, r.WaitMs = 0, max(wait, millis(late)); wait < 0 {
+				r.WaitMs = wait
+			}
+		}
 	} else {
 		b, r = against.Decide(b, q.Cost, q.Mode, now)
 	}
 	if q.Admit != l.Capacity {
 		if q.Mode == Force {
 			r = q.scaled(r)
-		} else if r.Refused() {
+		} else if r.Refused() && late <= 0 {
 			_, full := l.Decide(before, q.Cost, q.Mode, now)
 			q.Reduced = !full.Refused() // of cost 0, AtMost grants 0 units
 		}

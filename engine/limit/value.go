@@ -19,6 +19,8 @@ const (
 
 	KindCalendar Kind = 9  // calendar window
 	KindLoans    Kind = 10 // token bucket that has lent tokens (BORROW)
+	KindReceipt  Kind = 11 // what a request with an ID has taken; only in hidden databases of package engine
+	KindLedger   Kind = 12 // usage of past periods; likewise
 
 	MaxKind = 127
 )
@@ -33,6 +35,8 @@ func (k Kind) Level() int {
 		return 3
 	case k == KindLoans:
 		return 7
+	case k == KindReceipt, k == KindLedger:
+		return 10
 	}
 	return 2
 }
@@ -47,7 +51,7 @@ func (k Kind) Algorithm() Kind {
 
 // known says whether this program has the kind.
 func (k Kind) known() bool {
-	return k > None && (k <= KindSliding || k == KindNumber || k == KindCalendar || k <= MaxKind && k.HasObject())
+	return k > None && (k <= KindSliding || k == KindNumber || k == KindCalendar || k == KindReceipt || k <= MaxKind && k.HasObject())
 }
 
 // String is the kind's name as the command TYPE replies it.
@@ -67,6 +71,8 @@ func (k Kind) String() string {
 		return "string"
 	case KindCalendar:
 		return "calendar"
+	case KindReceipt:
+		return "receipt"
 	}
 	if k <= MaxKind && k.HasObject() {
 		return objectKinds[k].name
@@ -89,6 +95,7 @@ type Params struct{ A, B, C int64 }
 //	fixed:         Start, Count, 0
 //	sliding:       Start, Prev, Cur
 //	calendar:      Count, 0, 0
+//	receipt:       see engine/internal/receipt; it lives until Ban
 //	any other:     unused; the state is in Object
 //
 // The zero Value is no value. A Value read from an engine shares its Object with
@@ -194,6 +201,13 @@ func (v *Value) Valid() error {
 		return v.validBucket()
 	case v.Kind == KindCalendar:
 		return v.validCalendar()
+	case v.Kind == KindReceipt:
+		// It has the limit of a counter, whose kind is above the units of W[1].
+		of := Value{Kind: Kind(v.W[1] >> 53 & 15), Limit: v.Limit}
+		if v.Ban == 0 || v.W[0] > MaxTime || v.W[0]|v.W[1]|v.W[2] < 0 || of.Kind > KindLeases && of.Kind != KindCalendar {
+			return fmt.Errorf("%w: a receipt of %v", ErrDamaged, v.W)
+		}
+		return of.Valid()
 	case v.Kind == KindNumber:
 		if v.Limit != (Params{}) || v.Ban != 0 || v.W[0] < 1 || v.W[2] != 0 {
 			return fmt.Errorf("%w: a number with more than a number and a time", ErrDamaged)

@@ -10,13 +10,14 @@ type calendarPeriod struct {
 	word  string
 	unit  calendar.Unit
 	usual int64 // its usual length, ns, which represents it in the Limit of a Policy
+	mean  int64 // its length on average, ns
 }
 
 var calendarPeriods = [...]calendarPeriod{
-	{"day", calendar.Day, 24 * 3600e9},
-	{"week", calendar.Week, 7 * 24 * 3600e9},
-	{"month", calendar.Month, 30 * 24 * 3600e9},
-	{"year", calendar.Year, 365 * 24 * 3600e9},
+	{"day", calendar.Day, 24 * 3600e9, 24 * 3600e9},
+	{"week", calendar.Week, 7 * 24 * 3600e9, 7 * 24 * 3600e9},
+	{"month", calendar.Month, 30 * 24 * 3600e9, 365.2425 / 12 * 24 * 3600e9},
+	{"year", calendar.Year, 365 * 24 * 3600e9, 365.2425 * 24 * 3600e9},
 }
 
 // periodOf returns the period of a calendar window with this length, ns. A day has 23 to 25 hours, and a month 28 to 31

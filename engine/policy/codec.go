@@ -5,6 +5,7 @@ import (
 	"encoding/binary"
 	"fmt"
 
+	"github.com/stint-dev/stint/engine/calendar"
 	"github.com/stint-dev/stint/engine/limit"
 )
 
@@ -28,6 +29,10 @@ const format3 = 3
 // format4 takes the place of format3 in policies of LoansLevel. After the billing day it adds the horizon, as a
 // signed varint.
 const format4 = 4
+
+// format5 takes the place of format4 in policies of ReceiptsLevel. After the horizon it adds the history, in two bytes,
+// big endian, and the epoch and the three dates of its recording, as unsigned varints.
+const format5 = 5
 
 const (
 	flagShadow = 1
@@ -63,6 +68,8 @@ func (p *Policy) Append(dst []byte) []byte {
 	}
 	format := byte(Format)
 	switch level := p.Level(); {
+	case level >= ReceiptsLevel:
+		format = format5
 	case level >= LoansLevel:
 		format = format4
 	case level >= BillingLevel:
@@ -88,6 +95,13 @@ func (p *Policy) Append(dst []byte) []byte {
 	if format >= format4 {
 		dst = binary.AppendVarint(dst, p.Horizon)
 	}
+	if format >= format5 {
+		dst = binary.BigEndian.AppendUint16(dst, p.History)
+		dst = binary.AppendUvarint(dst, uint64(p.recording.epoch))
+		for _, date := range p.recording.dates() {
+			dst = binary.AppendUvarint(dst, uint64(*date))
+		}
+	}
 	if p.Zone != nil {
 		dst = appendZone(dst, p.Zone)
 	}
@@ -100,8 +114,8 @@ func Decode(b []byte) (Policy, error) {
 	if len(b) < 7 {
 		return Policy{}, fmt.Errorf("%w: it is cut short", ErrDamaged)
 	}
-	if b[0] < Format || b[0] > format4 {
-		return Policy{}, fmt.Errorf("%w: unknown format %d, known are up to %d", ErrDamaged, b[0], format4)
+	if b[0] < Format || b[0] > format5 {
+		return Policy{}, fmt.Errorf("%w: unknown format %d, known are up to %d", ErrDamaged, b[0], format5)
 	}
 	p := Policy{
 		Kind: limit.Kind(b[1]), Unit: Unit(b[2]), Fail: FailMode(b[3]),
@@ -139,6 +153,20 @@ func Decode(b []byte) (Policy, error) {
 			return Policy{}, fmt.Errorf("%w: the horizon of its loans", ErrDamaged)
 		}
 		p.Horizon, rest = v, rest[n:]
+	}
+	if b[0] >= format5 {
+		if len(rest) < 2 {
+			return Policy{}, fmt.Errorf("%w: it ends before its history", ErrDamaged)
+		}
+		p.History, rest = binary.BigEndian.Uint16(rest), rest[2:]
+		p.recording.epoch, rest = number(rest)
+		for _, date := range p.recording.dates() {
+			var n int64
+			if n, rest = number(rest); rest == nil || n > int64(calendar.MaxDate) {
+				return Policy{}, fmt.Errorf("%w: the beginning of its history", ErrDamaged)
+			}
+			*date = calendar.Date(n)
+		}
 	}
 	if b[4]&flagZone != 0 {
 		if p.Zone, rest = storedZone(rest); p.Zone == nil {

@@ -22,9 +22,11 @@ const (
 	// No decision could be made, and a failure mode refused.
 	ReasonClosed
 	ReasonLocal // by this node's share of the limit
+
+	ReasonRepeat // allowed before: the request has a receipt, and nothing was consumed
 )
 
-var reasonWords = [...]string{"ok", "exempt", "quota", "reduced", "banned", "blocked", "shadow", "closed", "local"}
+var reasonWords = [...]string{"ok", "exempt", "quota", "reduced", "banned", "blocked", "shadow", "closed", "local", "repeat"}
 
 // String is the reason's word in replies. A newer node of a cluster may send one that is not known here.
 func (r Reason) String() string {
@@ -35,7 +37,7 @@ func (r Reason) String() string {
 }
 
 // Refuses says whether it is a reason to refuse.
-func (r Reason) Refuses() bool { return r > ReasonExempt }
+func (r Reason) Refuses() bool { return r > ReasonExempt && r != ReasonRepeat }
 
 // Decision is the answer to a decision under a policy. The policy's jitter is in WaitMs
 // and ResetMs already.

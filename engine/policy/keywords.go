@@ -68,6 +68,9 @@ var options = [...]option{
 		return unless(p.Day == 0, strconv.Itoa(int(p.Day)))
 	}},
 	{word: "borrow", params: []string{"horizon"}, syntax: "<no | period>", parse: parseBorrow, words: borrowWords},
+	{word: "history", params: []string{"periods"}, parse: parseHistory, words: func(p *Policy) []string {
+		return unless(p.History == 0, strconv.Itoa(int(p.History)))
+	}},
 }
 
 // Keyword is an algorithm or an option of a policy.

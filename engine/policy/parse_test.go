@@ -78,7 +78,7 @@ func TestParseErrors(t *testing.T) {
 		{"p", "20", 0, "token-bucket must be followed by capacity and rate"},
 		{"p", "-5 100/m", 0, "invalid capacity '-5': " + units},
 		{"p", "20 5/x", 1, "invalid rate '5/x': want N or N/P with P like 30s, m, 1h"},
-		{"p", "20 100/m quick", 2, "invalid option 'quick': want UNIT, FAIL, SHADOW, JITTER, BAN, SCALE, TZ, DAY or BORROW"},
+		{"p", "20 100/m quick", 2, "invalid option 'quick': want UNIT, FAIL, SHADOW, JITTER, BAN, SCALE, TZ, DAY, BORROW or HISTORY"},
 		{"p", "token-bucket", 0, "token-bucket must be followed by capacity and rate"},
 		{"p", "concurrency 5", 0, "concurrency must be followed by limit and ttl"},
 		{"p", "token-bucket 0 1", 1, "invalid capacity '0': " + units},
@@ -90,7 +90,7 @@ func TestParseErrors(t *testing.T) {
 		{"p", "sliding-window 1 1y", 2, "invalid period '1y': " + period + "; months and years vary in length: write days (30d), or for a quota use calendar-window, like calendar-window 100 month"},
 		{"p", "concurrency 0 1", 1, "invalid limit '0': " + units},
 		{"p", "concurrency 1 0", 2, "invalid ttl '0': " + period},
-		{"p", "concurrency 1 1 ttl", 3, "invalid option 'ttl': want UNIT, FAIL, SHADOW, JITTER, BAN, SCALE, TZ, DAY or BORROW"},
+		{"p", "concurrency 1 1 ttl", 3, "invalid option 'ttl': want UNIT, FAIL, SHADOW, JITTER, BAN, SCALE, TZ, DAY, BORROW or HISTORY"},
 		{"p", "concurrency 1 1 unit bytes", 4, "invalid unit 'bytes': want requests, content-bytes or concurrent-requests"},
 		{"p", "concurrency 1 1 fail default", 4, "invalid failure mode 'default': want error, open, closed or local"},
 		{"p", "concurrency 1 1 jitter 101", 4, "invalid jitter '101': want a percentage from 0 to 100, without %"},
@@ -110,7 +110,7 @@ func TestParseErrors(t *testing.T) {
 		{"p", "calendar-window 5 day TZ CEST", 4, "invalid time zone 'CEST': want a name of the IANA time zone database, such as Europe/Berlin or UTC"},
 		{"p", "calendar-window 5 day TZ berlin", 4, "invalid time zone 'berlin': want Europe/Berlin"},
 		{"p", "fixed-window 5 1d TZ Asia/Tokyo", 3, "TZ is for calendar-window only: fixed-window does not begin with a local day"},
-		{"p", "concurrency 1 1 ", 3, "invalid option '': want UNIT, FAIL, SHADOW, JITTER, BAN, SCALE, TZ, DAY or BORROW"},
+		{"p", "concurrency 1 1 ", 3, "invalid option '': want UNIT, FAIL, SHADOW, JITTER, BAN, SCALE, TZ, DAY, BORROW or HISTORY"},
 	} {
 		_, err := Parse([]byte(c.name), bytesOf(strings.Split(c.args, " ")))
 		if err == nil {

@@ -29,10 +29,11 @@ type Policy struct {
 	Limit   limit.Params // in the form of the kind; of leases: A limit, B 0, C time to live (ns); of calendar windows: A limit, B 0, C usual length (ns)
 	Unit    Unit
 	Fail    FailMode
-	Shadow  bool  // decide, count, and let everybody pass
-	Jitter  uint8 // percent that waits are lengthened by at most, 0 to 100
-	Scale   uint8 // percent of the limit that is admitted, 1 to 100; 100 where nothing is said
-	Day     uint8 // billing day of a monthly calendar window, 2 to 31; 0: the 1st
+	Shadow  bool   // decide, count, and let everybody pass
+	Jitter  uint8  // percent that waits are lengthened by at most, 0 to 100
+	Scale   uint8  // percent of the limit that is admitted, 1 to 100; 100 where nothing is said
+	Day     uint8  // billing day of a monthly calendar window, 2 to 31; 0: the 1st
+	History uint16 // how many past periods of a calendar window are kept for each key, up to 1000
 	Ban     Ban
 	Zone    *calendar.Zone // of a calendar window; nil: UTC
 	Horizon int64          // of the loans of a token bucket, ns; 0: the server chooses; NoLoans: it lends nothing
@@ -43,6 +44,8 @@ type Policy struct {
 	Overrides int64
 	lengths   prefixLengths // of the networks among them
 	days      bool          // some of them may have a billing day
+
+	recording recording // of its History; a Set gives it
 
 	// Migrated, in the record of a rule, says that none of its counters is left under a former key.
 	Migrated bool
@@ -162,7 +165,7 @@ func (p *Policy) Check() error {
 	case p.days && p.Overrides == 0:
 		return errors.New("it has overrides with a billing day, but no mark of overrides")
 	}
-	return cmp.Or(p.checkHorizon(), p.Ban.check())
+	return cmp.Or(p.checkHorizon(), p.checkHistory(), p.Ban.check())
 }
 
 func checkLimit(kind limit.Kind, p limit.Params) error {

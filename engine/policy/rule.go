@@ -30,6 +30,9 @@ func (s *Set) Rules() (all []*Named) {
 
 // Level is the format level that a program must know to read the policy.
 func (p *Policy) Level() int {
+	if p.History > 0 {
+		return ReceiptsLevel
+	}
 	if p.Horizon != 0 {
 		return LoansLevel
 	}

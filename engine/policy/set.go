@@ -66,7 +66,7 @@ type Set struct {
 	byName map[string]*Named
 	rules  int // how many of them are records of rules
 	file   File
-	mark   int64 // the highest Overrides that a policy has had
+	mark   int64 // the highest Overrides or HistoryEpoch that a policy has had
 
 	retired     map[string]retiree // no name is in both maps
 	attachments *Attachments
@@ -79,6 +79,7 @@ type Set struct {
 	from  int
 	fresh []uint32
 	edits int
+	now   int64 // see SetNow
 
 	ownRetired bool // retired is not shared with another Set
 }
@@ -91,7 +92,7 @@ type File struct {
 
 // Edit is a copy, to be changed.
 func (s *Set) Edit() *Set {
-	c := &Set{byName: maps.Clone(s.byName), rules: s.rules, file: s.file, mark: s.mark, fresh: slices.Clone(s.fresh), retired: s.retired, attachments: s.attachments}
+	c := &Set{byName: maps.Clone(s.byName), rules: s.rules, file: s.file, mark: s.mark, fresh: slices.Clone(s.fresh), retired: s.retired, attachments: s.attachments, now: s.now}
 	if c.byName == nil {
 		c.byName = make(map[string]*Named)
 	}
@@ -123,7 +124,10 @@ func (s *Set) Len() int { return s.count(false) }
 // Level is the format level (see engine.FormatLevel) that a program must know to read the policies.
 func (s *Set) Level() (level int) {
 	if s.attachments != nil || len(s.retired) > 0 {
-		return RevisionsLevel
+		level = RevisionsLevel
+	}
+	for name := range s.retired {
+		level = max(level, s.Retired([]byte(name)).Level())
 	}
 	for _, p := range s.byName {
 		level = max(level, p.Level())
@@ -169,6 +173,7 @@ func (s *Set) replace(p Policy) {
 	if old := s.kept(p.Name); old != nil {
 		p.Overrides, p.lengths, p.days, p.Migrated = old.Overrides, old.lengths, old.days, p.Migrated || old.Migrated
 	}
+	p.recording = s.recordingOf(&p, s.kept(p.Name))
 	s.put(p)
 }
 
@@ -220,7 +225,7 @@ func (s *Set) put(p Policy) {
 	if s.byName[p.Name] == nil && IsRule(p.Name) {
 		s.rules++
 	}
-	s.mark = max(s.mark, p.Overrides)
+	s.mark = max(s.mark, p.Overrides, p.recording.epoch)
 	n := named(p, slot)
 	s.byName[p.Name] = &n
 }

@@ -71,6 +71,9 @@ type Batch struct {
 	// Continued says that more of the pipeline follows this batch.
 	Continued bool
 
+	// Resent says that the requests may have been applied before, so no failure mode may answer them.
+	Resent bool
+
 	// Prepare runs the requests with engine.Tx.Prepare. Only a router sets it.
 	Prepare bool
 

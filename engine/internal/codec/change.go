@@ -14,11 +14,13 @@ import (
 // Databases is the number of databases: 0 to Databases-1.
 const Databases = 16
 
-// Overrides is one more database, which clients cannot select. It has the overrides of policies. Spaces is
-// the number of databases with it.
+// Databases that clients cannot select. Spaces is the number of all.
 const (
-	Overrides = Databases
-	Spaces    = Databases + 1
+	Overrides = Databases            // the overrides of policies
+	Receipts  = Overrides + 1        // plus the number of a database: the receipts of requests on it
+	Resets    = Receipts + Databases // likewise: the reset marks of its counters
+	Ledgers   = Resets + Databases   // likewise: their histories
+	Spaces    = Ledgers + Databases
 )
 
 // MaxKey is the longest key, in bytes; the shortest has one.
@@ -37,7 +39,8 @@ const MaxKey = 4096
 //	7  buckets with loans, horizons of policies (policy.LoansLevel)
 //	8  shards (store.ShardsLevel)
 //	9  attachments and retired policies (policy.RevisionsLevel)
-const FormatLevel = 9
+//	10 receipts, reset marks, ledgers and their databases; histories of policies (policy.ReceiptsLevel)
+const FormatLevel = 10
 
 // Errors of reading encoded bytes.
 var (

@@ -11,16 +11,23 @@ type Written struct {
 	Level int // the FormatLevel that a program needs to read them; 0: any
 }
 
+// Count counts a change in a database.
+func (w *Written) Count(db uint8) {
+	if w.Keys++; db > Overrides {
+		w.Level = max(w.Level, policy.ReceiptsLevel)
+	}
+}
+
 // Put appends the value of a key.
 func (w *Written) Put(dst []byte, db uint8, key []byte, v *limit.Value) []byte {
-	w.Keys++
+	w.Count(db)
 	w.Level = max(w.Level, v.Kind.Level())
 	return AppendPut(dst, db, key, v)
 }
 
 // Saved is Put for an encoded value, or a patch.
 func (w *Written) Saved(dst []byte, db uint8, key, value []byte) []byte {
-	w.Keys++
+	w.Count(db)
 	if isGuard(value) {
 		w.Level = max(w.Level, PatchLevel)
 		return append(appendNumbers(AppendHead(dst, OpPatch, db, key), int64(len(value))), value...)

@@ -126,7 +126,7 @@ func (w *View) Decide(q *limit.Request) (r limit.Result, store bool) {
 	forgotten := w.use(take)
 	r = w.Look(q.Admit)
 	r.Allowed, r.Forgotten = allowed, forgotten
-	return r, take > 0
+	return r, take > 0 || w.dirty && q.CostFollows && q.Mode != limit.Peek
 }
 
 // Refund is limit.BucketLimit.Refund. It never gives back what is on loan.

@@ -27,6 +27,15 @@ func (b *Budget) SetMax(max int64) {
 // limit would leave none of them.
 func (b *Budget) Rebase() { b.base.Store(b.used.Load()) }
 
+// shiftBase moves the beginning of the steps of Above by n bytes, while more than the limit is in use.
+func (b *Budget) shiftBase(n int64) {
+	for most := b.max.Load(); most > 0 && b.used.Load() > most; {
+		if base := b.base.Load(); b.base.CompareAndSwap(base, max(base, most)+n) {
+			return
+		}
+	}
+}
+
 // Settle takes back what Rebase has granted, as far as memory was freed since.
 func (b *Budget) Settle() {
 	if base, used := b.base.Load(), b.used.Load(); used < base {
@@ -89,6 +98,7 @@ type account struct {
 	short  int64 // how many bytes the budget lacked at its last refusal
 	above  int64 // how many bytes above the limit it may take
 	force  bool  // the limit does not apply
+	spares bool  // Options.SparesReserve
 	closed bool  // everything was returned, and nothing counts any more
 }
 
@@ -112,7 +122,9 @@ func (a *account) must(n int) {
 	if a.closed {
 		return
 	}
-	a.budget.Force(int64(n))
+	if a.budget.Force(int64(n)); a.spares {
+		a.budget.shiftBase(int64(n))
+	}
 	a.bytes += int64(n)
 }
 
@@ -120,6 +132,9 @@ func (a *account) must(n int) {
 func (a *account) give(n int) {
 	if a.closed {
 		return
+	}
+	if a.spares {
+		a.budget.shiftBase(-int64(n))
 	}
 	a.budget.Release(int64(n))
 	a.bytes -= int64(n)

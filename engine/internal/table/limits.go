@@ -39,6 +39,7 @@ type limits struct {
 	used   int      // numbers with users
 	last   uint32   // the last one that was asked for, because the next one is usually the same; its chunk exists while used > 0
 	buf    [24]byte
+	count  func(n int32) // Options.CountLimits
 }
 
 func (l *limits) at(i uint32) *limit.Params {
@@ -136,7 +137,9 @@ func (l *limits) take() uint32 {
 	c := l.chunks[n-1]
 	at := uint32(c.free) - 1
 	c.used++
-	l.used++
+	if l.used++; l.count != nil {
+		l.count(+1)
+	}
 	if c.free = c.after[at]; c.free == 0 {
 		l.unlink(n)
 	}
@@ -159,7 +162,9 @@ func (l *limits) release(i uint32) {
 	}
 	c.after[at], c.free = c.free, uint8(at)+1
 	c.used--
-	l.used--
+	if l.used--; l.count != nil {
+		l.count(-1)
+	}
 	if c.used == 0 {
 		l.unlink(n)
 		l.vacate(n)

@@ -17,17 +17,7 @@ type Probe struct {
 // Cache misses overlap only if the loads are few instructions apart. So each level has one loop that computes
 // addresses, and one that only loads.
 func Prefetch(probes []Probe) (sum uint64) {
-	for i := range probes {
-		if p := &probes[i]; p.Table != nil {
-			s := p.Table.index.first(uint32(p.Hash))
-			p.line = s.line(s.home(uint32(p.Hash)))
-		}
-	}
-	for i := range probes {
-		if p := &probes[i]; p.line != nil {
-			sum += p.line[0]
-		}
-	}
+	sum = prefetchLines(probes)
 	for i := range probes {
 		p := &probes[i]
 		if p.line == nil {
@@ -45,6 +35,22 @@ func Prefetch(probes []Probe) (sum uint64) {
 			if l := &p.Table.limits; l.used > 0 {
 				sum += uint64(l.at(l.last).A)
 			}
+		}
+	}
+	return sum
+}
+
+// prefetchLines finds and loads the home line of each probe.
+func prefetchLines(probes []Probe) (sum uint64) {
+	for i := range probes {
+		if p := &probes[i]; p.Table != nil {
+			s := p.Table.index.first(uint32(p.Hash))
+			p.line = s.line(s.home(uint32(p.Hash)))
+		}
+	}
+	for i := range probes {
+		if p := &probes[i]; p.line != nil {
+			sum += p.line[0]
 		}
 	}
 	return sum

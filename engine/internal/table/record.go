@@ -35,6 +35,7 @@ var moreWords = [limit.MaxKind + 1]uint8{
 	limit.KindLeak:    1,
 	limit.KindFixed:   1,
 	limit.KindSliding: 2,
+	limit.KindReceipt: 2,
 	limit.KindNumber:  1,
 	limit.KindData:    1, // unused, but a record that becomes a number, or stops being one, need not move
 	limit.KindLoans:   1, // likewise, for a bucket whose last loan ends while the memory is full

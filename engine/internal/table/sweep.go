@@ -30,6 +30,17 @@ func (t *Table) SweepPage(now int64) (freed int) {
 	return 0
 }
 
+// recycleAfter is how long a record must have been expired to make recycle read its page, ns. Otherwise each new record
+// would read a page for the one that has just expired.
+const recycleAfter = 200_000_000
+
+// recycle sweeps one page that SweepPage has not kept up with.
+func (t *Table) recycle() {
+	if n := t.due(t.now - recycleAfter); n != 0 {
+		t.sweep(n, t.now, NoRef)
+	}
+}
+
 // DropSpares frees the empty pages that are kept for new records.
 func (t *Table) DropSpares() { t.slab.dropSpares(0) }
 
@@ -76,27 +87,32 @@ func (t *Table) due(now int64) uint32 {
 	return 0
 }
 
+// sweepBatch is how many records are removed together, so that the cache misses of their index lines overlap.
+const sweepBatch = 16
+
 // sweep frees the expired records of a page, except keep.
 func (t *Table) sweep(n uint32, now int64, keep Ref) (freed int) {
 	p := &t.slab.pages[n]
 	size, end := p.size(), int(p.carved)*p.size()
 	least := int64(math.MaxInt64)
-	for at := 0; at < end; at += size {
-		rec := p.data[at:]
-		if kindOf(rec) == limit.None {
-			continue
+	for at := 0; at < end && p.data != nil; { // a page goes with its last record
+		var room [sweepBatch]Ref
+		expired := room[:0]
+		for ; at < end && len(expired) < sweepBatch; at += size {
+			rec := p.data[at:]
+			if kindOf(rec) == limit.None {
+				continue
+			}
+			t.read(rec, &t.value)
+			ref := Ref(n<<refBits | uint32(at/slotUnit))
+			if expiry := t.value.Expiry(); expiry > now || ref == keep {
+				least = min(least, expiry)
+			} else {
+				expired = append(expired, ref)
+			}
 		}
-		t.read(rec, &t.value)
-		ref := Ref(n<<refBits | uint32(at/slotUnit))
-		if expiry := t.value.Expiry(); expiry > now || ref == keep {
-			least = min(least, expiry)
-			continue
-		}
-		t.forget(ref, rec)
-		freed++
-		if p.data == nil {
-			break // that was the last record of the page
-		}
+		t.forget(expired)
+		freed += len(expired)
 	}
 	p.least = least
 	t.value = limit.Value{}
@@ -107,12 +123,19 @@ func (t *Table) sweep(n uint32, now int64, keep Ref) (freed int) {
 // Swept is how many expired records were freed since the table was made.
 func (t *Table) Swept() int64 { return t.swept }
 
-// forget removes an expired record. Whoever has the drained records removes expired ones too, so it needs no
-// tombstone. There are two exceptions: an older value that was shown may expire later than the last one, and
+// forget removes up to sweepBatch expired records. Whoever has the drained records removes expired ones too, so they
+// need no tombstones. There are two exceptions: an older value that was shown may expire later than the last one, and
 // replay keeps an expired large value in memory, in case a patch follows.
-func (t *Table) forget(ref Ref, rec []byte) {
-	hash := t.hash(keyOf(rec))
-	t.Delete(hash, ref, rec[offFlags]&t.dirt.cur != 0 || t.patchable(rec))
+func (t *Table) forget(expired []Ref) {
+	var probes [sweepBatch]Probe
+	for i, ref := range expired {
+		probes[i] = Probe{Table: t, Hash: t.hash(keyOf(t.slab.slot(ref)))}
+	}
+	t.sink += prefetchLines(probes[:len(expired)])
+	for i, ref := range expired {
+		rec := t.slab.slot(ref)
+		t.Delete(probes[i].Hash, ref, rec[offFlags]&t.dirt.cur != 0 || t.patchable(rec))
+	}
 }
 
 // CountLive returns how many records expire after now (unix ns). It reads only the pages that may have

@@ -49,6 +49,12 @@ type Options struct {
 	Hash func([]byte) uint64
 	// Count, if not nil, is called with +1 for the key of each new record, and with −1 when that is removed.
 	Count func(key []byte, n int32)
+	// CountLimits, if not nil, is called likewise for each different limit.
+	CountLimits func(n int32)
+	// Recycle makes the table sweep itself before it grows, for records that come faster than a caller could sweep them.
+	Recycle bool
+	// SparesReserve keeps what the table is forced to take above the limit from using up the steps of Budget.Above.
+	SparesReserve bool
 }
 
 // Table is a hash table of records. Make one with New.
@@ -62,14 +68,15 @@ type Table struct {
 	slab    slab
 	frozen  frozen
 
-	acct    account
-	hash    func([]byte) uint64
-	count   func(key []byte, n int32)
-	n       int
-	now     int64
-	swept   int64
-	deleted int64 // latest time at which a record was removed, unix ns
-	loading bool
+	acct     account
+	hash     func([]byte) uint64
+	count    func(key []byte, n int32)
+	n        int
+	now      int64
+	swept    int64
+	deleted  int64 // latest time at which a record was removed, unix ns
+	loading  bool
+	recycles bool
 
 	objects     []limit.Object // by number
 	freeObjects []uint32
@@ -78,6 +85,7 @@ type Table struct {
 	persistent int // records without a TTL
 
 	value limit.Value // passed to callbacks; on a stack it would be allocated
+	sink  uint64      // see Prefetch
 }
 
 // New makes an empty table, which takes about 2 KiB.
@@ -85,11 +93,11 @@ func New(o Options) *Table {
 	if o.Budget == nil {
 		o.Budget = NewBudget(0)
 	}
-	t := &Table{acct: account{budget: o.Budget}, hash: o.Hash, count: o.Count}
+	t := &Table{acct: account{budget: o.Budget, spares: o.SparesReserve}, hash: o.Hash, count: o.Count, recycles: o.Recycle}
 	t.acct.must(int(unsafe.Sizeof(*t)))
 	t.slab.init(&t.acct)
 	t.index.init(&t.acct)
-	t.limits.acct, t.limits.hash = &t.acct, o.Hash
+	t.limits.acct, t.limits.hash, t.limits.count = &t.acct, o.Hash, o.CountLimits
 	t.dirt.init(&t.acct, o.Track)
 	t.watched = o.Track
 	return t
@@ -256,6 +264,9 @@ func (t *Table) relimit(rec []byte, p limit.Params) {
 func (t *Table) insert(hash uint64, key []byte, v *limit.Value, c *limit.Change) error {
 	if len(key) < 1 || len(key) > MaxKey {
 		return ErrKey
+	}
+	if t.recycles && !t.loading && t.slab.room[classFor(recordSize(shapeOf(v), len(key)))] == 0 {
+		t.recycle()
 	}
 	f := uint32(hash)
 	for {

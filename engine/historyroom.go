@@ -1,0 +1,59 @@
+package engine
+
+import (
+	"bytes"
+	"fmt"
+
+	"github.com/stint-dev/stint/engine/internal/codec"
+	"github.com/stint-dev/stint/engine/policy"
+)
+
+// historySample is how many keys of a database HistoriesFit reads. A scan goes by their hashes, so it is a fair sample.
+const historySample = 8192
+
+// HistoriesFit returns an error if storing these policies would give existing keys histories that exceed the memory
+// limit. It is the only chance to refuse them (see ledgerNeed), and they take several times the memory of their counters.
+//
+// It estimates from this keyspace, which stands for the other shards. The error's text has no estimate, because a
+// refusal that is stored must not change with each attempt.
+func (tx *Tx) HistoriesFit(all ...policy.Policy) error {
+	most, begins := tx.ks.MaxMemory(), map[string]bool{}
+	for i := range all {
+		if old := tx.Policy([]byte(all[i].Name)); all[i].History > 0 && (old == nil || old.History == 0) {
+			begins[all[i].Name] = true
+		}
+	}
+	if most == 0 || len(begins) == 0 {
+		return nil
+	}
+	defer tx.Select(tx.db)
+	var need int64
+	for db := range uint8(Databases) { // keys still have a ledger if HISTORY was removed recently
+		need += max(tx.ledgerBytesFor(db, begins)-tx.ledgerBytesFor(codec.Ledgers+db, begins), 0)
+	}
+	if need == 0 || need <= most-tx.ks.UsedMemory() {
+		return nil
+	}
+	return fmt.Errorf("HISTORY needs about 200 bytes for each existing key of its policy, which do not fit into --max-memory (%d bytes): raise that first", most)
+}
+
+// ledgerBytesFor estimates the memory of a new ledger for each key that the policies have in a database.
+func (tx *Tx) ledgerBytesFor(db uint8, policies map[string]bool) (sum int64) {
+	tx.Select(db)
+	var seen int64
+	for cursor := uint64(0); seen < historySample; {
+		cursor = tx.Scan(cursor, historySample, func(key []byte, _ string) {
+			seen++
+			if name, _, named := bytes.Cut(key, []byte(":")); named && policies[string(name)] {
+				sum += ledgerBytes(key)
+			}
+		})
+		if cursor == 0 {
+			return sum
+		}
+	}
+	if sum == 0 {
+		return 0 // without counting all keys
+	}
+	return sum * tx.Count() / seen
+}

@@ -1,0 +1,286 @@
+// Package ledger is what a keyspace remembers of a counter beyond its life: the usage of past periods.
+package ledger
+
+import (
+	"encoding/binary"
+	"fmt"
+	"slices"
+	"unsafe"
+
+	"github.com/stint-dev/stint/engine/calendar"
+	"github.com/stint-dev/stint/engine/limit"
+)
+
+// Bounds of a ledger.
+const (
+	MaxKeep = 2000    // past periods: edits of the calendar can add some to the 1000 of a policy
+	MaxUsed = 1 << 62 // units of a period; a sum stops there
+)
+
+const second = 1_000_000_000
+
+// Period is the usage of a key in one calendar window.
+type Period struct {
+	Start, End int64         // unix ns of the wall clock, whole seconds; the periods of a key never overlap
+	Date       calendar.Date // of Start, in the zone that the key had then, so that no edit moves it to another invoice
+	LastDay    calendar.Date // by which it is invoiced, in the zone that the policy had; final once that day is over
+	Limit      int64         // at the last request
+	Used       int64         // units of all allowed requests, as they were settled
+	Exempt     int64         // those of Used that an exemption kept off the counter
+
+	opened int64 // of a past period: the Opened that the head had with it
+}
+
+// Add adds units, which may be negative, to the exempt usage of p or to the rest. Neither falls below 0.
+func Add(p *Period, units int64, exempt bool) {
+	if units = min(units, MaxUsed-p.Used); exempt {
+		units = max(units, -p.Exempt)
+		p.Exempt += units
+	}
+	p.Used = max(p.Used+units, p.Exempt)
+}
+
+func (p *Period) valid() bool {
+	return *p == Period{} || p.Start < p.End && p.Limit >= 1 && p.Limit <= limit.MaxUnits && p.Used <= MaxUsed && p.Exempt <= p.Used
+}
+
+// Head is a ledger without its past, and also a change to one: it replaces the fields, and the period with the same
+// Start, or else adds a later one. So a change is absolute, and its size does not depend on the length of the history.
+type Head struct {
+	Expires int64  // unix ns
+	Epoch   int64  // the HistoryEpoch of the policy under which it has last recorded
+	Opened  int64  // the time of decisions from which on requests count in the last period, unix ns
+	Keep    int64  // how many periods before the last one are kept
+	Period  Period // of a ledger, the last one; zero: none
+}
+
+// AppendChange appends the Data of a limit.Change: the fields as unsigned varints, Start and End in seconds.
+func (h *Head) AppendChange(dst []byte) []byte {
+	return h.Period.append(appendNumbers(dst, h.Expires, h.Epoch, h.Opened, h.Keep))
+}
+
+func (p *Period) append(dst []byte) []byte {
+	return appendNumbers(dst, p.Start/second, p.End/second, int64(p.Date), int64(p.LastDay), p.Limit, p.Used, p.Exempt)
+}
+
+func appendNumbers(dst []byte, numbers ...int64) []byte {
+	for _, n := range numbers {
+		dst = binary.AppendUvarint(dst, uint64(n))
+	}
+	return dst
+}
+
+// Ledger is the limit.Object of limit.KindLedger.
+type Ledger struct {
+	Head
+	past []Period // the oldest first; copies share it, so it is replaced and never changed
+}
+
+func init() { limit.Register(limit.KindLedger, "ledger", func() limit.Object { return new(Ledger) }) }
+
+// Past returns the periods before the last one, the oldest first. The caller must not change them.
+func (l *Ledger) Past() []Period { return l.past }
+
+// At returns the period in which a request has counted, by its time of decisions and its time on the wall clock, unix
+// ns. The second alone would mislead after the clock was set back or the zone has changed.
+func (l *Ledger) At(decided, wall int64) (p Period, ok bool) {
+	if decided >= l.Opened {
+		return l.Period, wall < l.Period.End
+	}
+	next := l.Period.Start
+	for _, p := range slices.Backward(l.past) {
+		if decided >= p.opened {
+			return p, wall < p.End || p.End == next
+		}
+		next = p.Start
+	}
+	return p, false
+}
+
+// After returns how many periods end after t, unix ns of the wall clock, and their usage that was not exempt.
+func (l *Ledger) After(t int64) (periods, units int64) {
+	for i, p := len(l.past), l.Period; p.End > max(t, 0); p = l.past[i] {
+		periods, units = periods+1, units+min(p.Used-p.Exempt, MaxUsed-units)
+		if i--; i < 0 {
+			break
+		}
+	}
+	return periods, units
+}
+
+// Current returns the period in which a request counts at t, unix ns of the wall clock, when the calendar has the window
+// w. It is the last period if that is still running. After an edit of the zone, the period or the billing day, that
+// takes the end of w wherever the counter would keep its count. A period whose LastDay is before today may have been
+// invoiced, so it takes no more requests.
+func (l *Ledger) Current(w limit.CalendarLimit, t int64, today calendar.Date) (p Period, fresh bool) {
+	p = l.Period
+	p.Limit = w.Limit
+	switch {
+	case t >= p.End:
+		return Period{Start: max(w.Start, p.End), End: w.End, Limit: w.Limit}, true
+	case t < p.Start:
+		return p, false
+	case p.LastDay < today:
+		start := w.Start
+		if start <= p.Start {
+			start = max(t/second*second, p.Start+second)
+		}
+		return Period{Start: start, End: max(w.End, start+second), Limit: w.Limit}, true
+	case w.End == p.End:
+		return p, false
+	case w.Convert(1, limit.CalendarLimit{Start: p.Start, End: p.End}, t) == 0:
+		return Period{Start: w.Start, End: w.End, Limit: w.Limit}, true
+	}
+	p.End = w.End
+	return p, false
+}
+
+// Shift moves the times of decisions, unix ns. The periods are those of the wall clock, and stay.
+func (l *Ledger) Shift(move func(int64) int64) {
+	l.Expires, l.Opened, l.past = move(l.Expires), move(l.Opened), slices.Clone(l.past)
+	for i := range l.past {
+		l.past[i].opened = move(l.past[i].opened)
+	}
+}
+
+// Rewind forgets the periods that begin after t, unix ns of the wall clock, which a clock that was ahead has made.
+// Otherwise all usage would count in them until they end. What the counter holds is recorded again.
+func (l *Ledger) Rewind(t int64) {
+	for l.Period.Start > t {
+		l.Period, l.Epoch, l.Opened = Period{}, 0, 0
+		if n := len(l.past); n > 0 {
+			l.Period, l.past = l.past[n-1], l.past[:n-1]
+			l.Opened, l.Period.opened = l.Period.opened, 0
+		}
+	}
+}
+
+// Change is that of limit.Object.
+func (l *Ledger) Change(c *limit.Change) (ended int) {
+	if len(c.Data) == 0 {
+		return 0
+	}
+	h := (&reader{b: c.Data}).head()
+	p, last := h.Period, l.Period
+	switch {
+	case p == Period{}:
+		h.Period = last
+	case last == Period{} || p.Start == last.Start:
+	case p.Start > last.Start:
+		last.End, last.opened = min(last.End, p.Start), l.Opened
+		l.past = append(append(make([]Period, 0, len(l.past)+1), l.past...), last)
+	default:
+		h.Period = last
+		if i := slices.IndexFunc(l.past, func(old Period) bool { return old.Start == p.Start }); i >= 0 {
+			p.End, p.opened = l.past[i].End, l.past[i].opened
+			l.past = slices.Clone(l.past)
+			l.past[i] = p
+		}
+	}
+	if over := len(l.past) - int(h.Keep); over > 0 {
+		l.past = slices.Clone(l.past[over:])
+	}
+	l.Head = h
+	return 0
+}
+
+// CanChange is that of limit.Object.
+func (l *Ledger) CanChange(c *limit.Change) error {
+	r := reader{b: c.Data}
+	if r.head(); len(c.Data) > 0 && (r.bad || len(r.b) > 0) {
+		return errDamaged
+	}
+	return nil
+}
+
+// Append appends the head, the number of past periods, and those, each followed by when it was opened.
+func (l *Ledger) Append(dst []byte) []byte {
+	dst = appendNumbers(l.AppendChange(dst), int64(len(l.past)))
+	for i := range l.past {
+		dst = appendNumbers(l.past[i].append(dst), l.past[i].opened)
+	}
+	return dst
+}
+
+// Decode is that of limit.Object.
+func (l *Ledger) Decode(b []byte) (rest []byte, err error) {
+	r := reader{b: b}
+	*l = Ledger{Head: r.head()}
+	if n := r.number(min(l.Keep, int64(len(r.b)))); n > 0 {
+		l.past = make([]Period, n)
+		for i := range l.past {
+			l.past[i] = r.period()
+			l.past[i].opened = r.number(limit.MaxBan)
+		}
+	}
+	if r.bad {
+		return nil, errDamaged
+	}
+	return r.b, nil
+}
+
+// Valid is that of limit.Object.
+func (l *Ledger) Valid(p limit.Params) error {
+	next := l.Period.Start
+	for _, old := range slices.Backward(l.past) {
+		if old.End == 0 || old.End > next {
+			return errDamaged
+		}
+		next = old.Start
+	}
+	if p != (limit.Params{}) {
+		return errDamaged
+	}
+	return nil
+}
+
+// Until is that of limit.Object.
+func (l *Ledger) Until(limit.Params) int64 { return l.Expires }
+
+const periodBytes = int(unsafe.Sizeof(Period{}))
+
+// Bytes is that of limit.Object.
+func (l *Ledger) Bytes() int { return int(unsafe.Sizeof(*l)) + len(l.past)*periodBytes }
+
+// GrowBy is that of limit.Object.
+func (l *Ledger) GrowBy(*limit.Change) int { return periodBytes }
+
+// CopyTo is that of limit.Object.
+func (l *Ledger) CopyTo(dst limit.Object) { *dst.(*Ledger) = *l }
+
+var errDamaged = fmt.Errorf("%w: a ledger is cut short, or a number is out of range", limit.ErrDamaged)
+
+// reader decodes numbers. bad says that one was missing or out of range.
+type reader struct {
+	b   []byte
+	bad bool
+}
+
+func (r *reader) number(most int64) int64 {
+	x, n := binary.Uvarint(r.b)
+	if n <= 0 || x > uint64(most) {
+		r.b, r.bad = nil, true
+		return 0
+	}
+	r.b = r.b[n:]
+	return int64(x)
+}
+
+func (r *reader) date() calendar.Date { return calendar.Date(r.number(int64(calendar.MaxDate))) }
+
+func (r *reader) head() Head {
+	return Head{
+		Expires: r.number(limit.MaxBan), Epoch: r.number(limit.MaxBan), Opened: r.number(limit.MaxBan),
+		Keep: r.number(MaxKeep), Period: r.period(),
+	}
+}
+
+func (r *reader) period() Period {
+	const last = limit.MaxBan / second
+	p := Period{
+		Start: r.number(last) * second, End: r.number(last) * second, Date: r.date(), LastDay: r.date(),
+		Limit: r.number(limit.MaxUnits), Used: r.number(MaxUsed), Exempt: r.number(MaxUsed),
+	}
+	r.bad = r.bad || !p.valid()
+	return p
+}

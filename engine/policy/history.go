@@ -1,0 +1,146 @@
+package policy
+
+import (
+	"errors"
+	"fmt"
+	"strconv"
+
+	"github.com/stint-dev/stint/engine/calendar"
+	"github.com/stint-dev/stint/engine/limit"
+)
+
+// ReceiptsLevel is the format level (see engine.FormatLevel) from which on there are receipts, ledgers, and policies
+// with a History.
+const ReceiptsLevel = 10
+
+// maxHistory is the highest History.
+const maxHistory = 1000
+
+func parseHistory(p *Policy, args [][]byte) *Error {
+	if p.Kind != limit.KindCalendar {
+		return &Error{Text: "HISTORY is for calendar-window only: " + p.Algorithm() + " has no periods to bill", Index: -1}
+	}
+	n, ok := limit.ParseUnits(args[0])
+	if !ok || n > maxHistory {
+		return invalid(0, "history", args[0], "a number of past periods from 0 to "+strconv.Itoa(maxHistory))
+	}
+	p.History = uint16(n)
+	return nil
+}
+
+// recording says which periods a policy's History covers, so that one without usage can be told from one that nobody
+// has recorded. It has dates and not instants, because an edit of the calendar must not change what they mean.
+type recording struct {
+	epoch  int64         // see HistoryEpoch
+	gap    gap           // up to the last edit
+	edited calendar.Date // see CalendarEdited
+}
+
+// dates are in the order in which they are stored.
+func (r *recording) dates() [3]*calendar.Date {
+	return [...]*calendar.Date{&r.gap.began, &r.gap.ended, &r.edited}
+}
+
+// gap stands for periods that are lost or incomplete: those that began by one day, and those that ended by another.
+type gap struct{ began, ended calendar.Date }
+
+func (g gap) and(h gap) gap { return gap{max(g.began, h.began), max(g.ended, h.ended)} }
+
+// gapUntil returns the gap of the periods that had ended by t, unix ns of the wall clock.
+func (p *Policy) gapUntil(t int64) gap {
+	start := limit.CalendarLimitOf(p.At(t)).Start
+	if start <= 0 {
+		return gap{}
+	}
+	return gap{p.Zone.Date(limit.CalendarLimitOf(p.At(start - 1)).Start), p.Zone.Date(start - 1)}
+}
+
+// anyGapUntil is gapUntil for all billing days that keys may have.
+func (p *Policy) anyGapUntil(t int64) gap {
+	g := p.gapUntil(t)
+	if !p.HasDays() || p.BillingDay() == 0 {
+		return g
+	}
+	by := *p
+	for by.Day = 1; by.Day <= calendar.MaxDay; by.Day++ {
+		g = g.and(by.gapUntil(t))
+	}
+	return g.and(gap{ended: p.Zone.Date(t - 1)}) // in a key's own zone, a month can end at any hour
+}
+
+// backfillTime is how long the server is given to bring the histories of idle keys up to date after an edit, ns. A period
+// that ends sooner after HISTORY was set does not count as recorded.
+const backfillTime = 60e9
+
+// SetNow gives the time of the edits that follow, unix ns of the wall clock.
+func (s *Set) SetNow(now int64) { s.now = now }
+
+// recordingOf returns the recording of p when it replaces old, which may be nil.
+func (s *Set) recordingOf(p *Policy, old *Named) recording {
+	switch epoch := max(s.now, s.mark+1); {
+	case p.History == 0:
+		return recording{}
+	case old == nil:
+		return recording{epoch: epoch, gap: p.gapUntil(s.now)}
+	case old.Kind != p.Kind: // its counters do not tell the usage of the running period
+		return recording{epoch: epoch, gap: p.anyGapUntil(min(limit.CalendarLimitOf(p.At(s.now)).End, limit.MaxTime))}
+	case old.History == 0: // its counters reach back to the start of the old calendar's period
+		since := min(s.now+backfillTime, limit.MaxTime)
+		return recording{epoch: epoch, gap: p.anyGapUntil(since).and(old.anyGapUntil(since))}
+	}
+	r := old.recording
+	edited := old.Limit.C != p.Limit.C || old.Day != p.Day || old.Zone != p.Zone
+	if edited {
+		r.edited = old.Today(s.now)
+	}
+	if edited || old.History != p.History { // a longer history brings nothing back
+		r.gap = r.gap.and(old.gapUntil(old.HistoryStart(s.now)))
+	}
+	return r
+}
+
+// HistoryEpoch changes whenever the policy gets a History after it had none. A key's history of another epoch has
+// missed requests.
+func (p *Policy) HistoryEpoch() int64 { return p.recording.epoch }
+
+// HistoryGap says which periods of a calendar window may be missing or incomplete at now, unix ns of the wall clock:
+// those that began on or before one date, and those that ended on or before another. aged says that the last of them
+// were recorded, but are older than History.
+func (p *Policy) HistoryGap(now int64) (began, ended calendar.Date, aged bool) {
+	unrecorded, dropped := p.recording.gap, p.gapUntil(p.HistoryStart(now))
+	if p.History == 0 {
+		unrecorded = p.anyGapUntil(now)
+	}
+	all := unrecorded.and(dropped)
+	return all.began, all.ended, dropped.began > unrecorded.began
+}
+
+// CalendarEdited returns the last day on which a policy with a History got another period, billing day or zone, or 0.
+func (p *Policy) CalendarEdited() calendar.Date { return p.recording.edited }
+
+// Today returns the policy's date at now, unix ns of the wall clock. Earlier days may have been invoiced, so an edit of
+// the zone does not set it back.
+func (p *Policy) Today(now int64) calendar.Date { return max(p.Zone.Date(now), p.recording.edited) }
+
+// HistoryStart returns the beginning of the oldest period that a calendar window keeps at now, both unix ns of the wall
+// clock. Without History that is the current one.
+func (p *Policy) HistoryStart(now int64) int64 {
+	w, mean := limit.CalendarLimitOf(p.At(now)), periodOf(p.Limit.C).mean
+	middle := w.Start + (w.End-w.Start)/2
+	if int64(p.History) > middle/mean {
+		return 0
+	}
+	return limit.CalendarLimitOf(p.At(middle - int64(p.History)*mean)).Start
+}
+
+func (p *Policy) checkHistory() error {
+	switch {
+	case p.History > 0 && p.Kind != limit.KindCalendar:
+		return errors.New("only a calendar window has a history")
+	case p.recording.epoch > limit.MaxBan:
+		return errors.New("its history begins at no possible time")
+	case p.History > maxHistory:
+		return fmt.Errorf("a history has at most %d periods, not %d", maxHistory, p.History)
+	}
+	return nil
+}

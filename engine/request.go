@@ -1,0 +1,173 @@
+package engine
+
+import (
+	"github.com/stint-dev/stint/engine/internal/receipt"
+	"github.com/stint-dev/stint/engine/limit"
+)
+
+// Request is a request under one limit, for Decide and LimitAll, with its answer.
+type Request struct {
+	Policy *Policy // it is replaced if the key has an override
+	Key    []byte  // each request of a LimitAll has a different key
+	Cost   int64   // from 0; above limit.MaxUnits, which only LimitAll accepts, no limit allows it
+	ID     []byte  // of the lease, for a policy that limits concurrency; for any other, of the request if it has a TTL
+
+	// TTL, ns, up to MaxReceiptTTL, makes a request with an ID leave a receipt for that long if it is allowed. While the
+	// receipt lives, Settle can correct the cost, and the same request is answered with ReasonRepeat and charged nothing.
+	// A lease with a TTL is ErrSettled while Settle's receipt for its ID lives.
+	TTL int64
+
+	// Caller is the key under which the receipt is filed, if CounterFor has made another Key of it; else nil.
+	Caller []byte
+
+	// MaxWait, ns, denies a request that a leaky bucket would delay for longer; 0: no bound. See also limit.NoWait.
+	MaxWait int64
+
+	Decision
+
+	inline  bool // see DecideInline
+	receipt receipt.Name
+}
+
+// mayHaveReceipt reports whether the request is looked up among the receipts.
+func (r *Request) mayHaveReceipt() bool { return r.TTL > 0 && len(r.ID) > 0 }
+
+// leavesReceipt reports whether the ID is that of the request. The ID of a lease is no such thing: it renews the lease,
+// which has a receipt only after Settle.
+func (r *Request) leavesReceipt() bool {
+	return r.mayHaveReceipt() && r.Policy.Kind != limit.KindLeases
+}
+
+// Decide is Limit for a request with any of the options of Request. It sets r.Decision, and may replace r.Policy with
+// one that is valid until the next call.
+//
+// Errors are those of Limit, and ErrLevel, ErrRepeatCost and ErrSettled. After an error nothing has changed.
+func (tx *Tx) Decide(r *Request, m limit.Mode) error {
+	tx.byPolicy, r.inline = !tx.ks.unwatched, false
+	err := tx.decideRequest(r, m)
+	tx.byPolicy = false
+	return err
+}
+
+// DecideInline is Decide with the behaviour of Throttle, Leak and Window, by the algorithm of r.Policy, which NewPolicy
+// has made: a counter of another algorithm is ErrWrongType, and callers that disagree get the longer window.
+func (tx *Tx) DecideInline(r *Request, m limit.Mode) error {
+	r.inline = true
+	return tx.decideRequest(r, m)
+}
+
+func (tx *Tx) decideRequest(r *Request, m limit.Mode) error {
+	if len(r.Key) < 1 || len(r.Key) > MaxKey {
+		return ErrKey
+	}
+	one := tx.scratch().one[:] // r would be allocated if the backing saw it
+	one[0] = *r
+	one[0].Decision = Decision{}
+	err := tx.decideOne(one, m)
+	if err == ErrOOM && tx.reclaim() {
+		err = tx.decideOne(one, m)
+	}
+	r.Policy, r.Decision = one[0].Policy, one[0].Decision
+	if one[0] = (Request{}); r.leavesReceipt() {
+		tx.evictReceipts(requestBytes)
+	}
+	return err
+}
+
+// decideOne changes the counter, the receipt and the ledger under their locks, so nobody sees only some of them.
+func (tx *Tx) decideOne(one []Request, m limit.Mode) (err error) {
+	tx.resolve(one, m)
+	tx.b.lockKeys(tx, one)
+	defer func() { tx.b.unlockKeys(tx) }() // lockKeys may have changed tx.b
+	r := &one[0]
+	if repeat, err := tx.repeat(r, m); repeat || err != nil {
+		return err
+	}
+	if err := tx.affordLedger(r, m); err != nil {
+		return err
+	}
+	p, taken := r.Policy, int64(0)
+	tx.b.find(tx, r.Key, true)
+	if p.Usual != nil {
+		tx.countOverride(p, r.Key, &r.Decision, r.Cost, m)
+		tx.record(r, m, 0)
+		return nil
+	}
+	q := tx.requestOf(r, r.Cost, m)
+	if r.inline {
+		r.Result, err = tx.decideFound(r.Key, &q)
+	} else {
+		r.Result, err = tx.inFull(r.Key, &q)
+	}
+	if r.Reason = q.reason(&r.Result); err == nil && r.Reason == ReasonOK {
+		if taken = r.Cost; m == limit.AtMost {
+			taken = r.Allowed
+		}
+		taken = max(taken-r.Forgotten, 0)
+	} else if err = tx.denied(&r.Decision, p, r.Key, r.Cost, m, err); err != nil {
+		return err
+	}
+	if !r.inline {
+		tx.finish(p, r.Key, &r.Decision, r.Cost, m)
+	}
+	tx.record(r, m, taken)
+	return nil
+}
+
+// requestOf is requestUnder with the options of r.
+func (tx *Tx) requestOf(r *Request, cost int64, m limit.Mode) request {
+	q := tx.requestUnder(r.Policy, cost, m, r.ID)
+	q.MaxWait, q.replace, q.CostFollows = r.MaxWait, !r.inline, r.leavesReceipt()
+	return q
+}
+
+// resolve answers the requests that an override decides, gives the others a policy without overrides, and names the
+// receipts. It runs before the keys are locked, because overrides of networks are in other stripes.
+func (tx *Tx) resolve(all []Request, m limit.Mode) {
+	for i := range all {
+		r := &all[i]
+		if r.receipt = (receipt.Name{}); r.mayHaveReceipt() {
+			key := r.Key
+			if r.Caller != nil {
+				key = r.Caller
+			}
+			r.receipt = receipt.NameOf(key, r.ID)
+		}
+		if r.Policy.Usual == nil {
+			continue
+		}
+		by, decided := tx.override(&r.Decision, r.Policy, r.Key, r.Cost, m)
+		if decided && by.History > 0 {
+			by = tx.Holding(by, r.Key) // for the key's billing day
+		} else if !decided && by != r.Policy.Usual && len(all) > 1 {
+			own := *by
+			by = &own
+		}
+		r.Policy = by
+	}
+}
+
+// record finishes a request whose counter was charged taken units. If it is allowed, it leaves its receipt and counts
+// in the history. Neither can fail, so nothing is charged without them.
+func (tx *Tx) record(r *Request, m limit.Mode, taken int64) {
+	if r.Refused() {
+		return
+	}
+	if r.MaxWait != 0 { // jitter must not exceed it
+		r.WaitMs = min(r.WaitMs, millis(max(r.MaxWait, 0)))
+	}
+	if m == limit.Peek {
+		return
+	}
+	granted := min(r.Cost, limit.MaxUnits) // SHADOW allows more
+	if m == limit.AtMost {
+		granted = r.Allowed
+	}
+	if r.leavesReceipt() {
+		tx.leaveReceipt(r, granted, taken)
+	}
+	// Settle only corrects a period that exists, so a receipt begins one even at cost 0.
+	if r.Policy.History > 0 && (granted > 0 || r.leavesReceipt()) {
+		tx.addUsage(r.Policy, r.Key, granted, taken, r.Reason == ReasonExempt)
+	}
+}

@@ -1,0 +1,104 @@
+package engine
+
+import (
+	"github.com/stint-dev/stint/engine/internal/codec"
+	"github.com/stint-dev/stint/engine/internal/disputes"
+	"github.com/stint-dev/stint/engine/internal/receipt"
+	"github.com/stint-dev/stint/engine/limit"
+)
+
+// A counter can lose the units of a request early: it is deleted, or converted to a limit that frees them sooner. Settle
+// would then take them off what other requests have used since. So either leaves a reset mark, and Settle gives nothing
+// back to requests before the mark.
+//
+// A mark is a number in a hidden database, under the counter's own key and so in its stripe. It lives until the units
+// would have been freed anyway, or until all receipts have expired. It counts against the bound of receipts. Evicting it
+// must not create units, so that raises the floor of its hash slot, which is a mark for all keys of the slot.
+
+// markReset runs before the value that was found is deleted or overwritten. Afterwards that is found again.
+func (tx *Tx) markReset(key []byte) {
+	if until := tx.refundableUntil(); until > 0 {
+		tx.putMark(key, until)
+	}
+}
+
+// refundableUntil returns until when a receipt may take units off the value that was found, unix ns, or 0.
+func (tx *Tx) refundableUntil() int64 {
+	switch tx.v.Kind {
+	case limit.None, limit.KindNumber, limit.KindData, limit.KindLeases:
+		return 0
+	}
+	if until := tx.ks.receipts.until.Load(); until > tx.now {
+		return min(until, tx.v.Expiry())
+	}
+	return 0
+}
+
+// markForConversion returns how long a mark must live if the value that was found gets another algorithm or limit, unix
+// ns, or 0 if it keeps all units for at least as long as before.
+func (tx *Tx) markForConversion(k limit.Kind, to limit.Params) (until int64) {
+	if until = tx.refundableUntil(); until == 0 || tx.v.Kind.Algorithm() != k {
+		return until
+	}
+	from, keeps := tx.v.Limit, false
+	switch k {
+	case limit.KindFixed, limit.KindSliding: // even a longer window may end sooner
+		keeps = to.C == from.C
+	case limit.KindCalendar:
+		keeps = to.C >= min(until, from.C) && limit.CalendarLimitOf(to).Convert(1, limit.CalendarLimitOf(from), tx.now) == 1
+	default:
+		keeps = disputes.Window(k, to) >= disputes.Window(k, from)
+	}
+	if keeps {
+		return 0
+	}
+	return until
+}
+
+// putMark marks a counter as reset now, and finds it again.
+func (tx *Tx) putMark(key []byte, until int64) {
+	last := tx.markIn(codec.Resets, key)
+	tx.raiseMark(codec.Resets, key, max(tx.now, last+1), until) // a batch may reset it several times in one instant
+	if last == 0 {
+		bytes := recordWeight(codec.Resets, key)
+		tx.tallyReceipts(receiptTally{added: bytes})
+		tx.evictLater(bytes)
+	}
+	tx.b.find(tx, key, true)
+}
+
+// markIn returns a mark or a floor, about its time in unix ns, or 0.
+func (tx *Tx) markIn(first uint8, key []byte) int64 {
+	tx.findIn(first, key)
+	return tx.v.W[1]
+}
+
+// raiseMark raises the mark or floor that markIn has just looked for.
+func (tx *Tx) raiseMark(first uint8, key []byte, mark, until int64) {
+	tx.v = limit.Value{Kind: limit.KindNumber, W: [3]int64{max(tx.v.W[0], until, mark+1, tx.now+1), max(tx.v.W[1], mark)}}
+	tx.putIn(first, key)
+}
+
+// resetSince reports whether the counter of r may have lost the units of its receipt.
+func (tx *Tx) resetSince(r *Request, was *receipt.Receipt) bool {
+	mark := max(tx.markIn(codec.Resets, r.Key), tx.markIn(codec.Receipts, r.receipt.Floor()))
+	return mark > 0 && mark >= was.Stamp()
+}
+
+// evictMark replaces a mark with the floor of its slot, and returns the bytes that this frees.
+func (tx *Tx) evictMark(v victim) int64 {
+	mark := tx.markIn(codec.Resets, v.key)
+	if mark != v.at {
+		return 0
+	}
+	if mark > 0 {
+		until, floor := tx.v.W[0], &tx.scratch().name
+		*floor = receipt.NameOf(v.key, nil)
+		tx.markIn(codec.Receipts, floor.Floor())
+		tx.raiseMark(codec.Receipts, floor.Floor(), mark, until)
+		if tx.markIn(codec.Resets, v.key) != mark { // its stripe was unlocked
+			return 0
+		}
+	}
+	return tx.removeIn(codec.Resets, v.key)
+}

@@ -1,0 +1,218 @@
+package engine
+
+import (
+	"errors"
+	"math/bits"
+
+	"github.com/stint-dev/stint/engine/data"
+	"github.com/stint-dev/stint/engine/internal/codec"
+	"github.com/stint-dev/stint/engine/internal/receipt"
+	"github.com/stint-dev/stint/engine/limit"
+)
+
+// Settle sets the final cost, 0 … limit.MaxUnits, of the request with that ID under key, once. It reports false if
+// there is no such receipt. It releases a lease with that ID, whatever the cost.
+//
+// A lower cost gives back what has not refilled already, as Refund does for a known request, and nothing if the counter
+// was deleted since, or converted to a limit that frees units sooner. A higher one is charged as with limit.Force. If
+// the request's window has ended, only the history changes. The receipt has all that this takes, so the policy may have
+// been edited or deleted.
+//
+// Errors: ErrFinalCost, ErrOOM, ErrKey, ErrLevel, ErrTooLarge, ErrWrongType. After an error nothing has changed.
+func (tx *Tx) Settle(key, id []byte, cost int64) (known bool, err error) {
+	if len(key) < 1 || len(key) > MaxKey {
+		return false, ErrKey
+	}
+	one := tx.scratch().one[:]
+	one[0] = Request{Key: key, ID: id, Cost: cost, receipt: receipt.NameOf(key, id)}
+	known, err = tx.settle(one)
+	if err == errElsewhere {
+		one[0].Caller, one[0].Key = key, tx.counterName(key, &one[0].receipt)
+		if known, err = false, nil; one[0].Key != nil {
+			known, err = tx.settle(one)
+		}
+	}
+	if err == ErrOOM && tx.reclaim() {
+		known, err = tx.settle(one)
+	}
+	if one[0] = (Request{}); known {
+		tx.evictReceipts(requestBytes) // that of a lease is new
+	} else if err == nil {
+		tx.tallyReceipts(receiptTally{unknown: 1})
+	}
+	return known, err
+}
+
+// errElsewhere tells Settle that it has locked the wrong counter.
+var errElsewhere = errors.New("the receipt is of another counter")
+
+// counterName returns the key of the counter of a receipt that is Elsewhere, or nil if that has just been evicted.
+func (tx *Tx) counterName(key []byte, name *receipt.Name) []byte {
+	tx.db += codec.Receipts
+	v, found, err := tx.Open(name.Network(), data.String)
+	if tx.db -= codec.Receipts; !found || err != nil {
+		return nil
+	}
+	return withNetwork(key, v.Text())
+}
+
+func (tx *Tx) settle(one []Request) (known bool, err error) {
+	tx.b.lockKeys(tx, one)
+	defer func() { tx.b.unlockKeys(tx) }() // lockKeys may have changed tx.b
+	r := &one[0]
+	if tx.b.find(tx, r.Key, true); tx.v.Kind == limit.KindLeases {
+		lease := receipt.Receipt{At: tx.now, Kind: limit.KindLeases, Limit: tx.v.Limit}
+		if released, err := tx.releaseLease(r.Key, r.ID); err != nil {
+			return false, err
+		} else if released {
+			if tx.canRead(limit.KindReceipt) == nil {
+				tx.close(r, &lease)
+			}
+			return true, nil
+		}
+	}
+	was, ok := tx.findReceipt(&r.receipt)
+	switch {
+	case !ok:
+		return false, tx.canRead(limit.KindReceipt)
+	case was.Flags&receipt.Settled != 0 && was.Cost != r.Cost:
+		return false, ErrFinalCost
+	case was.Flags&receipt.Settled != 0:
+		return true, nil
+	case was.Flags&receipt.Elsewhere != 0 && r.Caller == nil:
+		return false, errElsewhere
+	case was.Flags&receipt.Elsewhere == 0 && r.Caller != nil:
+		return false, nil // it was evicted between the two steps, and this is another request's
+	}
+	if err := tx.canFile(); err == ErrTooLarge {
+		return false, err
+	}
+	switch more, ended := r.Cost-was.Taken, was.WindowEnded(tx.now); {
+	case more > 0 && was.Flags&receipt.Waived == 0 && (!ended || tx.stillInWindow(r.Key, was)):
+		err = tx.withGrant(stepsToAllowOOM, func() error { return tx.chargeMore(r.Key, &was, more) })
+	case more < 0 && !ended && !tx.resetSince(r, &was):
+		err = tx.giveBack(r.Key, &was, -more)
+	}
+	if err != nil {
+		return false, err
+	}
+	tx.correctUsage(r.Key, was.At, r.Cost-was.Granted(), was.Flags&receipt.Exempt != 0)
+	if r.Caller != nil {
+		tx.dropNetwork(&r.receipt)
+	}
+	tx.close(r, &was)
+	return true, nil
+}
+
+// close stores the receipt as settled at the cost of r.
+func (tx *Tx) close(r *Request, is *receipt.Receipt) {
+	is.Cost, is.Flags, is.Until = r.Cost, receipt.Settled, tx.now+settledTTL
+	tx.putReceipt(&r.receipt, is)
+	tx.tallyReceipts(receiptTally{settled: 1})
+}
+
+// stillInWindow reports whether an edit has given the counter a window that covers a request whose own has ended. The
+// counter may have begun only after that end, so this does not show that it has the request's units to give back.
+func (tx *Tx) stillInWindow(key []byte, r receipt.Receipt) bool {
+	tx.b.find(tx, key, true)
+	old, oldKind := r.Limit, r.Kind
+	switch r.Kind, r.Limit = tx.v.Kind, tx.v.Limit; r.Kind {
+	case limit.KindFixed, limit.KindSliding, limit.KindLog:
+		return !r.WindowEnded(tx.now)
+	case limit.KindCalendar:
+		w := limit.CalendarLimitOf(r.Limit)
+		if oldKind == limit.KindCalendar { // a billing day carries the count into a month that begins after the request
+			return tx.now < w.End && w.Start < old.C && w.Convert(1, limit.CalendarLimitOf(old), old.C-1) == 1
+		}
+		return tx.now < w.End && w.Start <= r.At
+	}
+	return false
+}
+
+// chargeMore adds units to a request whose window has not ended. The counter keeps the limit that it has by now; one
+// that has expired comes back with that of the receipt.
+func (tx *Tx) chargeMore(key []byte, r *receipt.Receipt, units int64) error {
+	tx.b.find(tx, key, true)
+	v := &tx.v
+	kind, under := v.Kind.Algorithm(), v.Limit
+	switch {
+	case kind == limit.KindNumber || kind == limit.KindData:
+		return ErrWrongType
+	case kind == limit.KindLeases:
+		return nil // the policy limits concurrency by now, so no usage carries over
+	case kind == limit.None, kind == limit.KindCalendar && tx.now >= under.C: // a ban can keep an ended window
+		kind, under = r.Kind, r.Limit
+	}
+	if period := r.Limit.C; r.Kind == limit.KindSliding && kind == r.Kind && under.C == period && tx.now/period > r.At/period {
+		return tx.chargePrevious(key, under, r.At-r.At%period, units)
+	}
+	return tx.charge(key, &request{Request: limit.Request{Kind: kind, Limit: under, Admit: under.A, Cost: units, Mode: limit.Force}, replace: true})
+}
+
+// chargePrevious adds units to the window before the current one, which began at start, of the sliding window that was
+// found. They fade with the rest of that window.
+func (tx *Tx) chargePrevious(key []byte, under limit.Params, start, units int64) error {
+	v := &tx.v
+	s := v.Sliding()
+	count := &s.Cur
+	if s.Start > start {
+		count = &s.Prev
+	} else if s.Start < start {
+		s = limit.Sliding{Start: start}
+	}
+	*count = max(*count, min(*count+units, under.A+limit.MaxUnits))
+	v.Kind, v.Limit = limit.KindSliding, under
+	v.SetSliding(s)
+	return tx.store(key, v.Kind, under)
+}
+
+// giveBack takes units of a request off its counter, which has not been reset since, as far as they have not refilled.
+func (tx *Tx) giveBack(key []byte, r *receipt.Receipt, units int64) error {
+	tx.b.find(tx, key, true)
+	is, of := tx.v.Limit, limit.Taken{Age: max(tx.now-r.At, 0), Units: r.Taken}
+	switch {
+	case tx.v.Kind.Algorithm() != r.Kind:
+		return nil
+	case r.Kind == limit.KindCalendar:
+		of.Age = 0 // it has the count of the request's window, even if an edit or the clock has moved its start
+	case r.Kind <= limit.KindLeak && is != r.Limit:
+		// An edit keeps the used share of a bucket, so the units have shrunk with the capacity. That share has not
+		// refilled faster than under the old limit.
+		old := limit.BucketLimitOf(r.Limit)
+		alone, _ := old.Decide(limit.Bucket{}, r.Taken, limit.Force, r.At)
+		left := max(old.Capacity-old.Look(alone, tx.now).Remaining-min(of.Age, 1), 0)
+		units, of.Age = shrunk(min(units, left), is.A, old.Capacity), 0
+	}
+	_, err := tx.refund(key, units, of)
+	return err
+}
+
+// shrunk is units·to/from, rounded down, if to is lower.
+func shrunk(units, to, from int64) int64 {
+	if to >= from {
+		return units
+	}
+	hi, lo := bits.Mul64(uint64(units), uint64(to))
+	quo, _ := bits.Div64(hi, lo, uint64(from))
+	return int64(quo)
+}
+
+// charge changes the counter that was found as q says. It is no decision, so nothing counts it.
+func (tx *Tx) charge(key []byte, q *request) (err error) {
+	var r limit.Result
+	store, mark := false, tx.markForConversion(q.Kind, q.Limit)
+	if v := &tx.v; v.Kind.Algorithm() != q.Kind && v.Kind != limit.None {
+		r, err = tx.decideOther(key, q)
+	} else if v.Kind == limit.KindLoans {
+		r, err = tx.decideLent(key, &q.Request)
+	} else if r, store, err = q.Decide(v, &tx.change, tx.now); err == nil && store {
+		err = tx.store(key, q.Kind, q.Limit)
+	}
+	if err == nil && mark > 0 && !q.SameWindow {
+		tx.putMark(key, mark)
+	}
+	if err == nil && r.Forgotten != 0 {
+		tx.ks.forgotten.Add(r.Forgotten)
+	}
+	return err
+}

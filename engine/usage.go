@@ -1,0 +1,255 @@
+package engine
+
+import (
+	"cmp"
+	"slices"
+	"unsafe"
+
+	"github.com/stint-dev/stint/engine/internal/codec"
+	"github.com/stint-dev/stint/engine/internal/ledger"
+	"github.com/stint-dev/stint/engine/limit"
+	"github.com/stint-dev/stint/engine/policy"
+)
+
+// The history of a calendar quota is a ledger in a hidden database, under the counter's own key and so in its stripe.
+// It counts the current period too. A counter could not do that: it expires, is reset, and never sees exempt requests.
+
+// Period is the usage of a key in one calendar window.
+type Period = ledger.Period
+
+// useAccounts must run before a receipt or a ledger is written.
+func (ks *Keyspace) useAccounts() {
+	if !ks.accounts.Load() {
+		ks.accounts.Store(true)
+	}
+}
+
+// ledgerOf returns the ledger of a key, or an empty one.
+func (tx *Tx) ledgerOf(key []byte) (l ledger.Ledger) {
+	if !tx.ks.accounts.Load() {
+		return l
+	}
+	tx.findIn(codec.Ledgers, key)
+	if stored, ok := tx.v.Object.(*ledger.Ledger); ok {
+		return *stored
+	}
+	return l
+}
+
+// putLedger applies a change to the ledger of a key. It cannot fail: see affordLedger.
+func (tx *Tx) putLedger(key []byte, h *ledger.Head) {
+	tx.ks.useAccounts()
+	tx.findIn(codec.Ledgers, key)
+	tx.db += codec.Ledgers
+	if tx.v.Kind != limit.KindLedger {
+		tx.v = limit.Value{}
+		tx.b.startEmpty()
+	}
+	s := tx.scratch()
+	s.change = h.AppendChange(s.change[:0])
+	tx.change = limit.Change{Data: s.change}
+	_ = tx.changeObject(key, limit.KindLedger, limit.Params{})
+	tx.db -= codec.Ledgers
+}
+
+// ledgerNeed is the memory that must be free before a request may begin a ledger. A key that has a counter gets its
+// ledger in any case, because an error would hand a limit that works to its failure mode. So the ledgers above the
+// memory limit are bounded by the counters below it.
+func (tx *Tx) ledgerNeed(r *Request) int64 {
+	if r.Policy.History == 0 || tx.ks.budget.Max() == 0 || r.Cost == 0 && !r.leavesReceipt() || r.Reason.Refuses() && !r.Policy.Shadow {
+		return 0
+	}
+	if tx.b.find(tx, r.Key, true); tx.v.Kind != limit.None || tx.ledgerOf(r.Key).Period != (Period{}) {
+		return 0
+	}
+	return ledgerBytes(r.Key)
+}
+
+// ledgerBytes is the memory of a new ledger.
+func ledgerBytes(key []byte) int64 {
+	return int64(recordBytes + len(key) + int(unsafe.Sizeof(ledger.Ledger{})))
+}
+
+// affordLedger returns ErrOOM if there is no memory to record the request.
+func (tx *Tx) affordLedger(r *Request, m limit.Mode) error {
+	need := tx.ledgerNeed(r)
+	if need == 0 || m == limit.Peek {
+		return nil
+	}
+	if o, held := tx.b.(*Overlay); held {
+		return o.take(need, tx.allowance(false))
+	}
+	if !tx.ks.budget.Fits(need, tx.allowance(false)) {
+		return ErrOOM
+	}
+	return nil
+}
+
+// billed returns the calendar in which usage under p is recorded. An override's billing day and zone hold, but not its
+// period: an hour at "10 a day" must not cut a customer's month into pieces, or shorten their history to days.
+// own is the policy without any override.
+func (tx *Tx) billed(p *Policy) (by policy.Policy, own *Policy) {
+	by, set := p.Policy, tx.b.policies()
+	if by.History == 0 {
+		return by, p // only the counter tells the usage
+	}
+	if own = cmp.Or(set.Get([]byte(p.Name)), set.Retired([]byte(p.Name))); own == nil || own.Kind != limit.KindCalendar {
+		return by, p
+	}
+	by.Limit.C = own.Limit.C
+	return by, own
+}
+
+// retention is how long a period is stored after its end, ns. It is a period and two days more than History asks for,
+// because the policy's calendar says what can be exported, and a key's billing day and zone may be ahead of that.
+func retention(by *policy.Policy) int64 {
+	const day = 24 * 60 * minuteNs
+	longest := by.Limit.C + by.Limit.C/30 // a month of 31 days, or a leap year
+	return min(int64(by.History)+1, limit.MaxPeriod/longest)*longest + 2*day
+}
+
+// ledgerExpiry returns when a ledger whose last period has that end on the wall clock may be freed, unix ns.
+func (tx *Tx) ledgerExpiry(by *policy.Policy, end int64) int64 {
+	life := retention(by)
+	return min(end+tx.calendarShift(), limit.MaxBan-life) + life
+}
+
+// advance returns the head of l with the period of now. taken are units that the counter was just charged, which are
+// left to the caller.
+func (tx *Tx) advance(p *Policy, key []byte, l *ledger.Ledger, taken int64) ledger.Head {
+	by, own := tx.billed(p)
+	h, missed := l.Head, int64(0)
+	// The counter has what was used before HISTORY was set, or while it was off. One of a longer period cannot say when.
+	if !recordsUnder(l, p) && p.Limit.C <= by.Limit.C {
+		missed = tx.counted(p, key) - taken
+	}
+	shift := tx.calendarShift()
+	wall := tx.now - shift
+	w := limit.CalendarLimitOf(by.At(wall))
+	if missed > 0 {
+		_, recorded := l.After(w.Start)
+		missed -= recorded
+	}
+	today, fresh := own.Today(wall), false
+	if h.Period, fresh = l.Current(w, wall, today); fresh || h.Period.End != l.Period.End {
+		h.Period.LastDay = max(own.Zone.Date(h.Period.End-1), today)
+	}
+	if fresh {
+		kept, _ := l.After(wall - retention(&by))
+		kept = max(kept, int64(by.History)) // or an edit from months to days would drop all months at once
+		h.Period.Date, h.Keep = by.Zone.Date(h.Period.Start), min(kept, ledger.MaxKeep)
+		if h.Opened = tx.now; !recordsUnder(l, p) {
+			h.Opened = h.Period.Start + shift // earlier requests may still be settled
+		}
+	}
+	ledger.Add(&h.Period, max(missed, 0), false)
+	h.Epoch, h.Expires = p.HistoryEpoch(), max(h.Expires, tx.ledgerExpiry(&by, h.Period.End))
+	if p.Limit.C > by.Limit.C { // a counter that outlived its ledger would be recorded again
+		h.Expires = max(h.Expires, min(tx.calendarAt(&p.Policy, tx.now).End, limit.MaxBan))
+	}
+	return h
+}
+
+// recordsUnder reports whether l has seen every request since p got its History.
+func recordsUnder(l *ledger.Ledger, p *Policy) bool {
+	return l.Period.End != 0 && l.Epoch == p.HistoryEpoch()
+}
+
+// counted returns the count of a calendar quota, as the next decision would see it.
+func (tx *Tx) counted(p *Policy, key []byte) int64 {
+	tx.b.find(tx, key, false)
+	q := tx.requestUnder(p, 0, limit.Force, nil)
+	r, _ := tx.inFull(key, &q) // zero if the key holds a value of Redis
+	return r.Limit - r.Remaining
+}
+
+// addUsage records units that were granted under p, of which the counter was just charged taken.
+func (tx *Tx) addUsage(p *Policy, key []byte, units, taken int64, exempt bool) {
+	l := tx.ledgerOf(key)
+	h := tx.advance(p, key, &l, taken)
+	if ledger.Add(&h.Period, units, exempt); h != l.Head {
+		tx.putLedger(key, &h)
+	}
+}
+
+// correctUsage adds units, which may be negative, to the period in which a request of the time at has counted, if that
+// is recorded.
+func (tx *Tx) correctUsage(key []byte, at, units int64, exempt bool) {
+	if units == 0 {
+		return
+	}
+	l := tx.ledgerOf(key)
+	if period, ok := l.At(at, at-tx.calendarShift()); ok {
+		ledger.Add(&period, units, exempt)
+		l.Period = period
+		tx.putLedger(key, &l.Head)
+	}
+}
+
+// Usage is the usage of a key under a calendar quota.
+type Usage struct {
+	Current   Period   // for a new key, with nothing used
+	Counted   int64    // what the counter holds; a reset clears that, but leaves the recorded usage
+	Remaining int64    // as a decision would reply it
+	Past      []Period // those in which the key was used and that are still stored, the newest first
+}
+
+// CalendarNow is the time that calendar windows and periods go by, unix ns of the wall clock.
+func (tx *Tx) CalendarNow() int64 { return tx.now - tx.calendarShift() }
+
+// Usage sets u to the usage of a key, with its override's limit and billing day, and reuses the memory of u.Past. p
+// must be a calendar window. Without History, the counter alone tells the current period.
+func (tx *Tx) Usage(p *Policy, key []byte, u *Usage) {
+	p = tx.Holding(p, key)
+	var l ledger.Ledger
+	if p.History > 0 {
+		l = tx.ledgerOf(key)
+	}
+	for second := int64(-1); second != tx.now/secondNs; { // a lookup may advance the time, past the end of a period
+		second = tx.now / secondNs
+		u.Counted, u.Current = tx.counted(p, key), tx.advance(p, key, &l, 0).Period
+	}
+	u.Remaining, u.Past = p.Admits()-u.Counted, append(u.Past[:0], l.Past()...)
+	if last := l.Period; last != (Period{}) && last.Start < u.Current.Start {
+		last.End = min(last.End, u.Current.Start)
+		u.Past = append(u.Past, last)
+	}
+	slices.Reverse(u.Past)
+}
+
+// NeedsBackfill reports whether Backfill would change the history of a key.
+func (tx *Tx) NeedsBackfill(p *Policy, key []byte) bool {
+	_, changed := tx.backfilled(tx.Holding(p, key), key)
+	return changed
+}
+
+// Backfill brings the history of an idle key up to date with an edit of p, as its next request would: it records what
+// the counter holds from before HISTORY was set, and keeps the periods for longer if that was raised. The server does
+// this for all keys after an edit. The memory limit does not apply: see ledgerNeed.
+func (tx *Tx) Backfill(p *Policy, key []byte) {
+	if !tx.has(key) {
+		return
+	}
+	p = tx.Holding(p, key)
+	one := tx.scratch().one[:]
+	one[0] = Request{Key: key}
+	tx.b.lockKeys(tx, one)
+	defer func() { one[0] = Request{}; tx.b.unlockKeys(tx) }() // lockKeys may have changed tx.b
+	if h, changed := tx.backfilled(p, key); changed {
+		tx.putLedger(key, &h)
+	}
+}
+
+func (tx *Tx) backfilled(p *Policy, key []byte) (h ledger.Head, changed bool) {
+	if p.History == 0 {
+		return h, false
+	}
+	l := tx.ledgerOf(key)
+	if h = l.Head; !recordsUnder(&l, p) && tx.counted(p, key) > 0 {
+		h = tx.advance(p, key, &l, 0)
+	} else if h.Period != (Period{}) {
+		by, _ := tx.billed(p)
+		h.Expires = max(h.Expires, tx.ledgerExpiry(&by, h.Period.End))
+	}
+	return h, h != l.Head
+}
