@@ -1,5 +1,7 @@
 package cluster
 
+import "github.com/stint-dev/stint/engine"
+
 // seeded is a deliberate fault, which the tests must find. Only tests of this package, and programs built
 // with the tag stintbugs, have one.
 type seeded string
@@ -14,7 +16,20 @@ const (
 	bugNoSeal         seeded = "noseal"         // the source keeps deciding on slots that it copies
 	bugNoClockWait    seeded = "noclockwait"    // the target decides on slots before its clock has reached the source's
 	bugNoRevisionWait seeded = "norevisionwait" // a shard decides without a policy that the sender's revision has
+	bugNoReceipts     seeded = "noreceipts"     // receipts are not replicated: a new leader has none
 )
 
 // SeededNoSync reports whether the log is deliberately not synced.
 func SeededNoSync() bool { return seededBug() == bugNoSync }
+
+// dropReceipts is bugNoReceipts, for database 0.
+func dropReceipts(ks *engine.Keyspace) {
+	const receipts = engine.Databases + 1 // the hidden database after that of the overrides
+	var deletes []byte
+	ks.Walk(func(db uint8, key []byte) {
+		if db == receipts {
+			deletes = engine.AppendDelete(deletes, db, key)
+		}
+	})
+	_ = ks.Install(ks.Latest(), deletes) // if it fails, the test finds no bug and says so
+}

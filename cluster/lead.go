@@ -78,6 +78,9 @@ func (g *Group) leadOnce(ctx context.Context) error {
 		return err
 	}
 	g.clock.Store(clock)
+	if g.bug == bugNoReceipts {
+		dropReceipts(g.cfg.Keyspace)
+	}
 	last := g.state.View().Last
 	overlay := g.cfg.Keyspace.NewOverlay()
 	overlay.MaxSize = maxEntryBytes

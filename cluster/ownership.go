@@ -7,6 +7,7 @@ import (
 	"github.com/stint-dev/stint/cluster/internal/shard"
 	"github.com/stint-dev/stint/cluster/internal/state"
 	"github.com/stint-dev/stint/engine"
+	"github.com/stint-dev/stint/engine/policy"
 	"github.com/stint-dev/stint/engine/slot"
 	"github.com/stint-dev/stint/engine/store"
 )
@@ -82,14 +83,17 @@ func moved(t *state.Table, n uint16) store.Reason {
 	return store.SlotRecord{First: first, Last: last, Epoch: t[n].Epoch, Shard: t[n].Owner, State: uint8(t[n].Hold)}.Reason()
 }
 
-// writeLevel is the format level that a round may write. The catalog is copied to all shards, so the first one waits for
-// the others. Once it has attachments they all have risen, whether or not this leader has heard from them.
+// writeLevel is the format level of the policies that a round may write. The catalog is copied to all shards, so the first
+// one waits for the others. Once it has attachments they all read those, whether or not this leader has heard from them.
 func (g *Group) writeLevel(s *state.Shard) int {
-	level := g.state.Level()
-	if s == nil || !s.First() || level <= store.ShardsLevel || g.cfg.Keyspace.Attachments() != nil {
+	level, known := g.state.Level(), store.ShardsLevel
+	if s == nil || !s.First() {
 		return level
 	}
-	return min(level, max(g.shards.LowestLevel(), store.ShardsLevel))
+	if g.cfg.Keyspace.Attachments() != nil {
+		known = policy.RevisionsLevel
+	}
+	return min(level, max(g.shards.LowestLevel(), known))
 }
 
 // catalogChange returns what this round changes in the catalog, or nil.

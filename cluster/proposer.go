@@ -166,7 +166,7 @@ func (p *proposer) run(tasks []*ticket) (data []byte, now int64, rest []*ticket)
 	defer g.deadlines.self.executing.Store(false)
 	now = p.clock.now(g.cfg.Keyspace.Latest())
 	shard := g.state.Shard()
-	p.overlay.Level = g.writeLevel(shard)
+	p.overlay.Level, p.overlay.KeyLevel = g.writeLevel(shard), g.state.Level()
 	for again := true; again; {
 		again = false
 		tx := p.overlay.Begin(now)

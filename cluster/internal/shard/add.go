@@ -9,7 +9,6 @@ import (
 	"github.com/stint-dev/stint/cluster/internal/rpc"
 	"github.com/stint-dev/stint/cluster/internal/state"
 	"github.com/stint-dev/stint/engine"
-	"github.com/stint-dev/stint/engine/policy"
 	"github.com/stint-dev/stint/engine/slot"
 	"github.com/stint-dev/stint/engine/store"
 )
@@ -193,10 +192,7 @@ func (co *Coordinator) initialSlots() *state.Table {
 
 // checkLevel returns an error if the target could not read the catalog.
 func (co *Coordinator) checkLevel(target *report) error {
-	need := store.ShardsLevel
-	if co.cfg.Keyspace.Attachments() != nil {
-		need = policy.RevisionsLevel
-	}
+	need := max(store.ShardsLevel, co.cfg.Keyspace.Begin(0).PolicySet().Level())
 	if target.Level < need {
 		return rpc.Errorf("it is too old: it writes format level %d, and shards need %d; upgrade all its nodes first", target.Level, need)
 	}

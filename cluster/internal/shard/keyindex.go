@@ -34,7 +34,7 @@ func (co *Coordinator) withKeyIndex(ctx context.Context, slots []uint16, f func(
 }
 
 func (x *keyIndex) add(db uint8, key []byte) {
-	n := slot.Of(key)
+	n := engine.SlotOf(db, key)
 	if !x.slots.Has(n) || engine.InCatalog(db, key) {
 		return
 	}

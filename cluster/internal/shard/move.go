@@ -167,10 +167,15 @@ func (co *Coordinator) move(ctx context.Context, to int, slots []uint16, keys *k
 	}
 	begun := time.Now()
 	var seal state.ShardEdit
+	level := co.peers.reportOf(to).Level
 	err = co.host.EditShard(ctx, func(s *state.Shard, _ Entry) (*state.ShardEdit, error) {
 		// The plan is read again, because it may have been dropped since the slots were chosen.
 		for n, want := range s.Catalog.Plan.All {
 			if _, ok := slices.BinarySearch(slots, n); ok && int(want.Owner) == to && s.Slots[n].Hold == state.Owned {
+				// Only here, because a request can leave the slot's first receipt until it is sealed.
+				if level < policy.ReceiptsLevel && slices.ContainsFunc(keys.of(n), func(key []byte) bool { return engine.IsAccount(key[0]) }) {
+					return nil, rpc.Errorf("slot %d has receipts of request IDs, and shard %d has not reported format level %d: upgrade all its nodes", n, to, policy.ReceiptsLevel)
+				}
 				seal.Slots.Add(n, state.Slot{Epoch: s.Slots[n].Epoch + 1, Owner: want.Owner, Hold: state.Sealed})
 			}
 		}
@@ -236,7 +241,9 @@ func (co *Coordinator) drop(ctx context.Context, slots state.Runs, keys *keyInde
 	for n, is := range slots.All {
 		for _, key := range keys.of(n) {
 			deletes.Add(func(dst []byte) []byte { return engine.AppendDelete(dst, key[0], key[1:]) })
-			counts.Keys++
+			if !engine.IsAccount(key[0]) {
+				counts.Keys++
+			}
 		}
 		is.Hold = state.Absent
 		absent.Add(n, is)

@@ -24,6 +24,8 @@ type BackupInfo struct {
 	FormatLevel int // that a program needs to read it
 	LoanKeys    int // token buckets with loans, which may have expired
 
+	Receipts, Histories int // of request IDs and of usage; they are no part of Keys
+
 	Attachments *policy.Attachments // of the policies, with the server's revisions; nil for one shard in a Set
 
 	// Set is not nil for the backup of a set of shards. Cluster and Index are then those of the first shard, and the
@@ -47,6 +49,20 @@ func (h *head) info() BackupInfo {
 	return info
 }
 
+// count counts a record by its kind, and reports whether it is one of Keys.
+func (info *BackupInfo) count(c *engine.Change) (isKey bool) {
+	switch {
+	case c.Op != engine.OpPut:
+	case c.Value.Kind == limit.KindLoans:
+		info.LoanKeys++
+	case c.Value.Kind == limit.KindReceipt:
+		info.Receipts++
+	case c.Value.Kind == limit.KindLedger:
+		info.Histories++
+	}
+	return !engine.IsAccount(c.DB)
+}
+
 // readAhead is the size of the buffer for reading a backup, in bytes.
 const readAhead = 64 << 10
 
@@ -63,15 +79,16 @@ func CheckBackup(r io.Reader) (BackupInfo, error) {
 	}
 	info := s.head.info()
 	var attached policy.Set
+	hidden := 0
 	count := func(c *engine.Change) error {
 		collectAttachments(&attached, c)
-		if c.Op == engine.OpPut && c.Value.Kind == limit.KindLoans {
-			info.LoanKeys++
+		if !info.count(c) {
+			hidden++
 		}
 		return nil
 	}
 	err = s.each(func(b []byte) error { return engine.VisitChunk(b, count) })
-	info.Keys, info.Bytes, info.Attachments = s.tail.Keys, s.tail.Bytes, attached.Attachments()
+	info.Keys, info.Bytes, info.Attachments = s.tail.Keys-hidden, s.tail.Bytes, attached.Attachments()
 	return info, err
 }
 

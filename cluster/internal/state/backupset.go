@@ -13,7 +13,6 @@ import (
 	"github.com/stint-dev/stint/engine"
 	"github.com/stint-dev/stint/engine/limit"
 	"github.com/stint-dev/stint/engine/policy"
-	"github.com/stint-dev/stint/engine/slot"
 	"github.com/stint-dev/stint/engine/store"
 )
 
@@ -198,7 +197,7 @@ func (s *Shard) decides(c *engine.Change) bool {
 	if inCatalog(c) {
 		return s.First()
 	}
-	return s.Slots[slot.Of(c.Key)].Hold == Owned
+	return s.Slots[engine.SlotOf(c.DB, c.Key)].Hold == Owned
 }
 
 // SetInfo says what the backup of a set of shards holds.
@@ -218,8 +217,8 @@ func checkSet(r *bufio.Reader) (m manifest, c *census, all BackupInfo, err error
 				return false
 			}
 			collectAttachments(&attached, c)
-			if info.Keys++; c.Op == engine.OpPut && c.Value.Kind == limit.KindLoans {
-				info.LoanKeys++
+			if info.count(c) {
+				info.Keys++
 			}
 			return true
 		}
@@ -229,6 +228,7 @@ func checkSet(r *bufio.Reader) (m manifest, c *census, all BackupInfo, err error
 			return err
 		})
 		all.Keys, all.Bytes, all.LoanKeys = all.Keys+info.Keys, all.Bytes+info.Bytes, all.LoanKeys+info.LoanKeys
+		all.Receipts, all.Histories = all.Receipts+info.Receipts, all.Histories+info.Histories
 		all.Set.Shards = append(all.Set.Shards, info)
 		return err
 	})
