@@ -14,7 +14,8 @@ const (
 func (s *Server) logNotes() {
 	ticker := time.NewTicker(bansEvery)
 	defer ticker.Stop()
-	var tooCostly, disputed time.Time // when they were last logged
+	var tooCostly, disputed, evicted time.Time // when they were last logged
+	var evictions int64
 	for stopped := false; !stopped; {
 		select {
 		case <-s.stop:
@@ -27,6 +28,10 @@ func (s *Server) logNotes() {
 		}
 		if time.Since(disputed) >= warningsEvery && s.logDisputed() {
 			disputed = time.Now()
+		}
+		if n := s.cfg.Keyspace.ReceiptStats().EvictedOpen; n > evictions && time.Since(evicted) >= warningsEvery {
+			s.cfg.Log.Warn("receipts are evicted before they were settled, so a retry may count twice or an estimate stay charged: raise --max-memory, or use a shorter TTL", "count", n-evictions)
+			evicted, evictions = time.Now(), n
 		}
 	}
 }

@@ -135,7 +135,7 @@ type Server struct {
 	listeners []net.Listener
 	tlsPort   int // of the first TLS listener, or 0; set by Listen
 	stop      chan struct{}
-	running   sync.WaitGroup // the goroutines upkeep, logNotes, announceLeaders, watchExclusion and syncRules
+	running   sync.WaitGroup // the goroutines upkeep, logNotes, backfillHistories, announceLeaders, watchExclusion and syncRules
 
 	mu      sync.Mutex
 	stopped bool // Shutdown was called; stop is closed
@@ -218,6 +218,7 @@ func New(cfg Config) (*Server, error) {
 		if g, ok := cfg.Cluster.(router.Group); ok {
 			r := &router.Router{Group: g, Table: s.info.Commands, Asker: asker}
 			s.info.Router, asker.Store, asker.Partial, asker.Troubled, others = r, r, true, r.Troubled, r.OtherVoters
+			asker.Timeout = g.DecisionTimeout()
 		}
 		asker.Nodes = func() int {
 			status := cfg.Cluster.Status()
@@ -243,7 +244,7 @@ func New(cfg Config) (*Server, error) {
 	}
 	if cfg.Upstream != nil {
 		s.info.Sidecar = cfg.Upstream
-		asker.Store, asker.Partial, asker.Nodes = cfg.Upstream, true, cfg.Upstream.Sidecars
+		asker.Store, asker.Partial, asker.Nodes, asker.Timeout = cfg.Upstream, true, cfg.Upstream.Sidecars, cfg.Upstream.Timeout()
 		asker.Troubled, asker.Now, asker.Told = cfg.Upstream.Troubled, s.clock.Now, new(share.Denials)
 		asker.Serving = func() bool { return cfg.Upstream.Down() == "" && cfg.Upstream.Degraded() == "" }
 	}
@@ -475,6 +476,7 @@ func (s *Server) begin() bool {
 	if !s.stopped {
 		s.running.Go(s.upkeep)
 		s.running.Go(s.logNotes)
+		s.running.Go(s.backfillHistories)
 		s.running.Go(s.announceLeaders)
 		if group, ok := s.cfg.Cluster.(excluder); ok {
 			s.running.Go(func() { s.watchExclusion(group) })

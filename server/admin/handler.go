@@ -99,7 +99,7 @@ func (h *handler) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 func isCheck(r *http.Request) bool {
 	first, _, _ := strings.Cut(strings.TrimPrefix(r.URL.Path, "/"), "/")
 	return r.Method == "PRI" || strings.HasPrefix(first, "envoy.service.") ||
-		first == "check" || first == "check403" || first == "limit" || r.URL.Path == "/v1/check"
+		first == "check" || first == "check403" || first == "limit" || r.URL.Path == "/v1/check" || r.URL.Path == "/v1/settle" || r.URL.Path == "/v1/usage"
 }
 
 // notReady says in one line why this node is not ready. It is empty if the node is.

@@ -28,6 +28,7 @@ func (m metrics) keys(s *introspect.Server) {
 	m.counter("forgotten_units_total", "Units that FORCE could not charge, because a key cannot owe that much.", k.Forgotten)
 	m.counter("disputed_requests_total", "Requests with a shorter window than other callers of their key keep sending.", k.Disputed)
 	m.counter("leases_expired_total", "Leases that expired because nobody released or renewed them.", k.Ended)
+	m.receipts(&k.Receipts)
 	const decisions = "Decisions of this node. PEEK does not count, and cost 0 counts only if it was refused."
 	m.counter("decisions_total", decisions, k.Unnamed[0], "policy", "", "result", "allowed")
 	m.counter("decisions_total", decisions, k.Unnamed[1], "policy", "", "result", "refused")
@@ -47,6 +48,19 @@ func (m metrics) keys(s *introspect.Server) {
 		ahead = s.ClockAhead()
 	}
 	m.gauge("clock_ahead_seconds", "How far the time of decisions is ahead of the wall clock, in a cluster that of a majority. Negative: it is behind.", ahead)
+}
+
+func (m metrics) receipts(r *engine.ReceiptStats) {
+	m.gauge("receipts", "Stored receipts of requests with an ID.", r.Stored)
+	m.gauge("receipts_memory_bytes", "Memory of the receipts, which is no part of stint_memory_bytes.", r.Size)
+	m.gauge("receipts_memory_limit_bytes", "An eighth of --max-memory. 0: no limit.", r.MaxSize)
+	m.counter("repeated_requests_total", "Requests that were answered from their receipt and charged nothing.", r.Repeats)
+	const settles = "Entries of SETTLE, without retries. For an unknown or expired ID, the estimate stays charged."
+	m.counter("settles_total", settles, r.Settled, "result", "settled")
+	m.counter("settles_total", settles, r.Unknown, "result", "unknown")
+	const evicted = "Receipts that were evicted before their time, because their memory was full."
+	m.counter("receipts_evicted_total", evicted, r.EvictedOpen, "state", "open")
+	m.counter("receipts_evicted_total", evicted, r.EvictedSettled, "state", "settled")
 }
 
 // loans sends nothing for a policy that has had no loan on this node. Borrows alone is none: it also counts clients that

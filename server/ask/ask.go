@@ -36,6 +36,9 @@ type Asker struct {
 	// Partial says that Store may decide a part of a batch, as a sidecar's or a router's does. Such a batch is Decided and has a
 	// Why, and the other requests have the error CLUSTERDOWN or INDETERMINATE among its replies.
 	Partial bool
+	// Timeout is how long a Partial store waits for a leader or an upstream. If it is above 0, requests with IDs are sent
+	// again after a failover.
+	Timeout time.Duration
 	// Troubled, if not nil, reports that an outage goes on although a batch was decided, as from a sidecar's loans.
 	Troubled func() bool
 	// Serving, if not nil, reports that the store can decide. With it, an outage also ends without a request.
@@ -78,13 +81,16 @@ type Asker struct {
 	// have been applied. Over HTTP and Envoy a mode answers those too, so both count them.
 	Answered [policy.FailLocal + 1]atomic.Int64
 	Unknown  atomic.Int64
+	// Resent counts commands with IDs whose outcome was unknown, and that were decided by sending them again.
+	Resent atomic.Int64
 
 	// Wiring counts requests of misconfigured gateways, on all ports of the node.
 	Wiring wiring.Errors
 	// Errors counts the errors that checks get. The front ends report them.
 	Errors checkerr.Errors
 
-	outage outage
+	outage       outage
+	resentInVain atomic.Pointer[time.Time] // when resend last ran out of time
 }
 
 // Batch is a store.Batch that Ask can wait for. Make it with NewBatch, and reuse it.
@@ -119,9 +125,17 @@ func NewBatch() *Batch {
 //
 //   - Decided: each has an answer, from the store or a failure mode.
 //   - NotApplied: some replies are the error CLUSTERDOWN. Nothing was applied, so all may be sent again.
-//   - Unknown: some replies are the error INDETERMINATE. Nothing may be sent again.
+//   - Unknown: some replies are the error INDETERMINATE. Only requests with IDs may be sent again.
 func (a *Asker) Ask(b *Batch) store.Outcome {
-	a.run(b)
+	// A sidecar resends for itself. Here, all of its callers would wait for one of them.
+	if a.Timeout == 0 || b.Unrelated {
+		a.run(b)
+		return a.settle(b)
+	}
+	sent := time.Now()
+	if a.run(b); b.Outcome == store.Unknown || b.Outcome == store.Decided && b.Why != "" {
+		a.resend(b, sent)
+	}
 	return a.settle(b)
 }
 
@@ -244,17 +258,28 @@ func (a *Asker) settlePart(b *Batch) store.Outcome {
 	b.Out = b.Out[:b.start]
 	for i := range b.Requests {
 		reply := replies[:frame.Size(replies)]
-		switch replies = replies[len(reply):]; {
-		case bytes.HasPrefix(reply, []byte("-CLUSTERDOWN ")):
+		switch replies = replies[len(reply):]; outcomeOf(reply) {
+		case store.NotApplied:
 			a.begin(b.Why)
 			outcome = a.standIn(b, i, outcome)
-		case bytes.HasPrefix(reply, []byte("-INDETERMINATE ")):
+		case store.Unknown:
 			outcome = a.lost(b, i, string(reply[1:len(reply)-2]), outcome)
 		default:
 			b.Out = append(b.Out, reply...)
 		}
 	}
 	return outcome
+}
+
+// outcomeOf returns what has become of a request with this reply of a Partial store.
+func outcomeOf(reply []byte) store.Outcome {
+	switch {
+	case bytes.HasPrefix(reply, []byte("-CLUSTERDOWN ")):
+		return store.NotApplied
+	case bytes.HasPrefix(reply, []byte("-INDETERMINATE ")):
+		return store.Unknown
+	}
+	return store.Decided
 }
 
 // fail replies an error to request i.

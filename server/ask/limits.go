@@ -3,7 +3,6 @@ package ask
 import (
 	"net/netip"
 	"strconv"
-	"strings"
 	"sync"
 	"time"
 
@@ -52,24 +51,6 @@ const (
 // watches says whether the limit refuses nothing by itself.
 func (a Apart) watches() bool { return a == Alone || a == Shadow || a == ShadowForce }
 
-// Error is the reason why nothing was decided, as a command would reply it.
-type Error struct {
-	Text string
-	// Down: the question is valid, but the server cannot decide now.
-	Down bool
-
-	lost bool // the request was sent, and its outcome is unknown
-}
-
-func (e *Error) Error() string { return e.Text }
-
-// errorOf reads the line of an error reply.
-func errorOf(line []byte) *Error {
-	text := string(line)
-	code, _, _ := strings.Cut(text, " ")
-	return &Error{Text: strings.TrimPrefix(text, "ERR "), Down: code != "ERR" && code != "WRONGTYPE", lost: code == "INDETERMINATE"}
-}
-
 // question is a LIMITALL that is being built or decided, with the commands for separate limits.
 type question struct {
 	batch *Batch
@@ -87,21 +68,32 @@ var questions = sync.Pool{New: func() any { return &question{batch: NewBatch()} 
 //
 // Separate limits are decided at the same time. Only the Limits of the decision mention them.
 func (a *Asker) Limits(limits []Limit) (answer.Decision, error) {
+	if err := a.misplacedLease(limits); err != nil {
+		return answer.Decision{}, err
+	}
+	d, err := a.limits(limits, Terms{})
+	if err := repeatedLease(limits, &d); err != nil {
+		return answer.Decision{}, err
+	}
+	return d, err
+}
+
+// limits is Limits with terms for those that are Together. It ignores the mode.
+func (a *Asker) limits(limits []Limit, t Terms) (answer.Decision, error) {
 	q := questions.Get().(*question)
 	defer questions.Put(q)
-	b := q.begin([]byte("LIMITALL"))
+	q.begin([]byte("LIMITALL"))
 	defer q.end()
 	for i := range limits {
 		if l := &limits[i]; l.Apart == Together {
 			q.args = append(q.args, l.Policy, l.Key, q.decimal(l.Cost))
-			if l.Lease != nil {
-				q.args = append(q.args, []byte("ID"), l.Lease)
-			}
+			q.id(l, t)
 			q.modes = append(q.modes, l.Fail)
 		}
 	}
 	together := len(q.args) > 1
 	if together {
+		q.tail(t)
 		if err := a.request(q, 0, 0); err != nil {
 			return answer.Decision{}, err
 		}
@@ -128,13 +120,18 @@ func (a *Asker) Limits(limits []Limit) (answer.Decision, error) {
 			return answer.Decision{}, err
 		}
 	}
+	a.askTimed(q)
+	return a.decision(q, limits, together)
+}
+
+// askTimed sends a batch of checks, and leaves the replies in q.reply.
+func (a *Asker) askTimed(q *question) {
 	begun := time.Now()
-	a.Ask(b)
+	a.Ask(q.batch)
 	if a.Took != nil {
 		a.Took(time.Since(begun))
 	}
-	q.reply = b.Out
-	return a.decision(q, limits, together)
+	q.reply = q.batch.Out
 }
 
 // begin starts a batch with the name of its first command.

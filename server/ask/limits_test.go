@@ -123,3 +123,13 @@ func equal(a, b answer.Decision) bool {
 	}
 	return true
 }
+
+func TestALeaseIsNeverARequestID(t *testing.T) {
+	n := newNode(t, policy.FailError, "POLICY SET p fixed-window 1 1h")
+	n.cut = false
+	for range 2 {
+		if d, err := n.Limits([]Limit{{Policy: []byte("p"), Key: []byte("k"), Cost: 1, Lease: []byte("job")}}); err == nil {
+			t.Errorf("a lease under a window: %+v", d)
+		}
+	}
+}

@@ -52,9 +52,14 @@ func (r *replies) skip(n int64) {
 }
 
 // array reads the length of an array, or returns the error that stands in its place.
-func (r *replies) array() (int64, error) {
+func (r *replies) array() (int64, error) { return r.want('*') }
+
+// number reads an integer, or returns the error that stands in its place.
+func (r *replies) number() (int64, error) { return r.want(':') }
+
+func (r *replies) want(first byte) (int64, error) {
 	switch kind, n, text := r.item(); kind {
-	case '*':
+	case first:
 		return n, nil
 	case '-':
 		return 0, errorOf(text)

@@ -49,7 +49,7 @@ func (c *Ctx) period(what string, arg []byte) int64 {
 }
 
 // option is a word after the positional arguments.
-type option uint8
+type option uint16
 
 const (
 	optPeek option = 1 << iota
@@ -59,7 +59,13 @@ const (
 	optSliding
 	optLog
 	optShadow
-	optID // the id of a lease follows, which withID reads
+
+	// A value follows these, which withTerms reads.
+	optID
+	optTTL
+	optMaxWait
+
+	optLease // no word: the ID is that of a lease
 )
 
 // optionWords are the options in the order in which errors list them.
@@ -68,7 +74,7 @@ var optionWords = []struct {
 	word string
 }{
 	{optFixed, "FIXED"}, {optSliding, "SLIDING"}, {optLog, "LOG"},
-	{optPeek, "PEEK"}, {optForce, "FORCE"}, {optAtMost, "ATMOST"}, {optShadow, "SHADOW"}, {optID, "ID"},
+	{optPeek, "PEEK"}, {optForce, "FORCE"}, {optAtMost, "ATMOST"}, {optShadow, "SHADOW"}, {optID, "ID"}, {optTTL, "TTL"}, {optMaxWait, "MAXWAIT"},
 }
 
 // Groups of options that exclude each other.
@@ -77,8 +83,17 @@ const (
 	optWindows = optFixed | optSliding | optLog
 )
 
+// optReceipt are the options of a request that leaves a receipt, and optTerms all that have a value.
+const (
+	optReceipt = optID | optTTL
+	optTerms   = optReceipt | optMaxWait
+)
+
 // parseOption returns the option that arg names, or 0.
 func parseOption(arg []byte) option {
+	if len(arg) == 0 || !isLetter(arg[0]) {
+		return 0
+	}
 	for i := range optionWords {
 		if EqualFold(arg, optionWords[i].word) {
 			return optionWords[i].opt
@@ -114,6 +129,14 @@ func (o option) list() string {
 		}
 	}
 	return s
+}
+
+// options is withTerms and tail.
+func (c *Ctx) options(args [][]byte, known option) (cost int64, opts option, t terms, ok bool) {
+	if args, t, ok = c.withTerms(args, known); ok {
+		cost, opts, ok = c.tail(args, known)
+	}
+	return cost, opts, t, ok
 }
 
 // tail reads [cost] and the options after it. If there is an error, it replies it and returns false.
@@ -176,42 +199,25 @@ func (o option) kind() limit.Kind {
 	return limit.KindSliding
 }
 
-// withID removes ID and its value from the arguments after the key of a lease. It replies errors itself.
-func (c *Ctx) withID(args [][]byte) (rest [][]byte, id []byte, ok bool) {
-	for i, arg := range args {
-		if !EqualFold(arg, "ID") {
-			continue
-		}
-		if i+1 == len(args) {
-			c.W.Error(ErrIDMissing)
-			return nil, nil, false
-		}
-		if !c.leaseID(args[i+1]) {
-			return nil, nil, false
-		}
-		if i == len(args)-2 {
-			return args[:i], args[i+1], true
-		}
-		// A second ID is then reported as an unknown option.
-		rest = append(append(make([][]byte, 0, len(args)-2), args[:i]...), args[i+2:]...)
-		for _, more := range rest[i:] {
-			if EqualFold(more, "ID") {
-				c.W.Error(ErrOptionTwice("ID"))
-				return nil, nil, false
-			}
-		}
-		return rest, args[i+1], true
-	}
-	return args, nil, true
-}
-
-// leaseID checks the id of a lease. It replies errors itself.
-func (c *Ctx) leaseID(id []byte) bool {
+// validID checks the id of a lease or a request. It replies errors itself.
+func (c *Ctx) validID(id []byte, lease bool) bool {
 	if len(id) < 1 || len(id) > limit.MaxLeaseID {
-		c.W.Error(ErrInvalid("lease id", id, "1 to 128 bytes"))
+		what := "request id"
+		if lease {
+			what = "lease id"
+		}
+		c.W.Error(ErrInvalid(what, id, "1 to 128 bytes"))
 		return false
 	}
 	return true
+}
+
+// missingID is the error for ID as the last word.
+func missingID(lease bool) string {
+	if lease {
+		return ErrIDMissing
+	}
+	return "ERR ID must be followed by the id of the request"
 }
 
 // warnLimit logs a warning if a limit that was just stored allows less than its words suggest, like the rate 1.000/h.

@@ -193,6 +193,8 @@ type Ctx struct {
 	named *named // what is remembered of policies; nil: nothing yet
 	pin   *pin   // nil: there is no Raft log, so there are no slots
 
+	words [6][]byte // memory of withTerms
+
 	disputes *disputes // nil: in an outage
 
 	// The limit of a bucket that this batch has read last, and the words it came from.

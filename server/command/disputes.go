@@ -55,8 +55,8 @@ type disputeID struct {
 
 var disputeSeed = maphash.MakeSeed()
 
-// settle returns the policy to decide under for a request of p on the counter of a rule.
-func (c *Ctx) settle(p *engine.Policy, counter []byte) *engine.Policy {
+// underDispute returns the policy to decide under for a request of p on the counter of a rule.
+func (c *Ctx) underDispute(p *engine.Policy, counter []byte) *engine.Policy {
 	if c.Tx == nil || c.disputes == nil {
 		return p
 	}

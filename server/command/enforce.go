@@ -149,7 +149,7 @@ func (c *Ctx) countUnderRule(l *enforced, counter []byte) (wrong string) {
 		}
 	}
 	l.own, l.Key = policy.ForRule(l.own.Policy, record), counter
-	l.own = *c.settle(&l.own, counter)
+	l.own = *c.underDispute(&l.own, counter)
 	return ""
 }
 

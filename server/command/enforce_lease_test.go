@@ -12,3 +12,22 @@ func TestMergedLimitsKeepTheLeaseOfTheLowest(t *testing.T) {
 		t.Errorf("no lease is held: %q", got)
 	}
 }
+
+func TestReusedLeaseIDsCountAfterAnEditToAnotherAlgorithm(t *testing.T) {
+	for _, job := range []string{"LIMIT p k ID job;RELEASE p:k job", "LIMITALL p k 1 ID job;RELEASE p:k job", "ENFORCE open together p k 1    job"} {
+		r := newRoom(t)
+		run := func(lines string) (last string) {
+			for line := range strings.SplitSeq(lines, ";") {
+				if last = r.do(strings.Split(line, " ")...); last[0] == '-' {
+					t.Errorf("%s: %q", line, last)
+				}
+			}
+			return last
+		}
+		run("POLICY SET p concurrency 2 1m;" + job)
+		run("POLICY SET p sliding-log 2 1h;" + job + ";" + job)
+		if got := run("LIMIT p k ID job"); !strings.Contains(got, "+quota") {
+			t.Errorf("after two of %s: %q", job, got)
+		}
+	}
+}

@@ -21,7 +21,7 @@ func TestErrorLines(t *testing.T) {
 		{ErrOptionsExclude("PEEK", "FORCE"), "ERR options PEEK and FORCE cannot be used together"},
 		{ErrFill([]byte("9"), []byte("1/w")), "ERR capacity '9' at rate '1/w' takes more than 146 years to fill: want a lower capacity or a higher rate"},
 		{ErrArity(commands.Named([]byte("del"))), "ERR wrong number of arguments for 'del' command"},
-		{ErrArity(commands.Named([]byte("throttle"))), "ERR wrong number of arguments for 'throttle' command: THROTTLE key capacity rate [cost] [PEEK | FORCE | ATMOST]"},
+		{ErrArity(commands.Named([]byte("throttle"))), "ERR wrong number of arguments for 'throttle' command: THROTTLE key capacity rate [cost] [PEEK | FORCE | ATMOST] [ID id [TTL period]]"},
 		{ErrArity(commands.Named([]byte("cl.throttle"))), "ERR wrong number of arguments for 'cl.throttle' command: CL.THROTTLE key max_burst count period [quantity]"},
 		{ErrArity(commands.Named([]byte("policy|get"))), "ERR wrong number of arguments for 'policy|get' command: POLICY GET name"},
 		{ErrEngine(engine.ErrWrongType), ErrWrongType},

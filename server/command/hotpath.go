@@ -194,7 +194,8 @@ func throttle(c *Ctx) {
 		cost, ok = limit.ParseUnits(c.Args[4]) // usually a cost, so the options need not be searched
 	}
 	if !ok || len(c.Args) > 5 {
-		if cost, opts, ok = c.tail(c.Args[4:], optModes); !ok {
+		var t terms
+		if cost, opts, t, ok = c.options(c.Args[4:], optModes|optReceipt); !ok || c.inlineOnTerms(limit.KindBucket, l.Params(), cost, opts.mode(), t) {
 			return
 		}
 	}

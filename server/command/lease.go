@@ -38,11 +38,11 @@ func acquire(c *Ctx) {
 	if c.refused() {
 		return
 	}
-	args, id, ok := c.withID(c.Args[4:])
+	args, t, ok := c.withTerms(c.Args[4:], optID|optLease)
 	if !ok {
 		return
 	}
-	cost := int64(1)
+	cost, id := int64(1), t.id
 	switch len(args) {
 	case 0:
 	case 1:
@@ -56,7 +56,13 @@ func acquire(c *Ctx) {
 	if id == nil {
 		id = newID()
 	}
-	r, err := c.by.Acquire(c.Args[1], l, cost, limit.Consume, id)
+	var r limit.Result
+	var err error
+	if t.id != nil && c.Tx != nil { // it may have been settled
+		r, err = c.decideInline(limit.KindLeases, l.Params(), cost, limit.Consume, t)
+	} else {
+		r, err = c.by.Acquire(c.Args[1], l, cost, limit.Consume, id)
+	}
 	if err != nil {
 		c.W.Error(ErrEngine(err))
 		return
@@ -66,7 +72,7 @@ func acquire(c *Ctx) {
 }
 
 func renew(c *Ctx) {
-	if !c.Key(c.Args[1]) || !c.leaseID(c.Args[2]) {
+	if !c.Key(c.Args[1]) || !c.validID(c.Args[2], true) {
 		return
 	}
 	if ttl := c.period("ttl", c.Args[3]); !c.refused() {
@@ -75,7 +81,7 @@ func renew(c *Ctx) {
 }
 
 func release(c *Ctx) {
-	if c.Key(c.Args[1]) && c.leaseID(c.Args[2]) {
+	if c.Key(c.Args[1]) && c.validID(c.Args[2], true) {
 		c.found(c.Tx.Release(c.Args[1], c.Args[2]))
 	}
 }

@@ -12,7 +12,7 @@ var limiterCommands = []Command{
 	{
 		Name: "throttle", Group: "limits", Since: "0.1.0", Arity: -4,
 		Flags: Write | DenyOOM | Fast, FirstKey: 1, LastKey: 1, Step: 1,
-		Syntax:   "key capacity rate [cost] [PEEK | FORCE | ATMOST]",
+		Syntax:   "key capacity rate [cost] [PEEK | FORCE | ATMOST] [ID id [TTL period]]",
 		Summary:  "Checks a request against a token bucket",
 		Reply:    decisionReply,
 		Policies: noPolicies, Run: throttle,
@@ -20,7 +20,7 @@ var limiterCommands = []Command{
 	{
 		Name: "leak", Group: "limits", Since: "0.1.0", Arity: -4,
 		Flags: Write | DenyOOM | Fast, FirstKey: 1, LastKey: 1, Step: 1,
-		Syntax:   "key capacity rate [cost] [PEEK]",
+		Syntax:   "key capacity rate [cost] [PEEK] [MAXWAIT period] [ID id [TTL period]]",
 		Summary:  "Schedules a request in a leaky bucket, and returns its delay",
 		Reply:    decisionReply,
 		Policies: noPolicies, Run: leak,
@@ -28,7 +28,7 @@ var limiterCommands = []Command{
 	{
 		Name: "window", Group: "limits", Since: "0.1.0", Arity: -4,
 		Flags: Write | DenyOOM | Fast, FirstKey: 1, LastKey: 1, Step: 1,
-		Syntax:   "key limit period [cost] [FIXED | SLIDING | LOG] [PEEK | FORCE | ATMOST]",
+		Syntax:   "key limit period [cost] [FIXED | SLIDING | LOG] [PEEK | FORCE | ATMOST] [ID id [TTL period]]",
 		Summary:  "Checks a request against a sliding window (the default), a fixed window or a sliding log",
 		Reply:    decisionReply,
 		Policies: noPolicies, Run: window,
@@ -70,11 +70,12 @@ func leak(c *Ctx) {
 	if !ok {
 		return
 	}
-	cost, opts, ok := c.tail(c.Args[4:], optPeek)
-	if !ok {
+	cost, opts, t, ok := c.options(c.Args[4:], optPeek|optTerms)
+	if !ok || c.inlineOnTerms(limit.KindLeak, l.Params(), cost, opts.mode(), t) {
 		return
 	}
-	c.decision(c.by.Leak(c.Args[1], l, cost, opts.mode()))
+	r, err := c.by.Leak(c.Args[1], l, cost, opts.mode())
+	c.decision(r, err)
 }
 
 func window(c *Ctx) {
@@ -85,7 +86,7 @@ func window(c *Ctx) {
 	if c.refused() {
 		return
 	}
-	cost, opts, ok := c.tail(c.Args[4:], optWindows|optModes)
+	cost, opts, t, ok := c.options(c.Args[4:], optWindows|optModes|optReceipt)
 	if !ok {
 		return
 	}
@@ -94,7 +95,9 @@ func window(c *Ctx) {
 		c.W.Error(ErrInvalid("limit", c.Args[2], wantNumber(1, limit.MaxLogLimit)+" for LOG"))
 		return
 	}
-	c.decision(c.by.Window(kind, c.Args[1], l, cost, opts.mode()))
+	if !c.inlineOnTerms(kind, l.Params(), cost, opts.mode(), t) {
+		c.decision(c.by.Window(kind, c.Args[1], l, cost, opts.mode()))
+	}
 }
 
 func refund(c *Ctx) {

@@ -13,7 +13,7 @@ var namedCommands = []Command{
 	{
 		Name: "limit", Group: "limits", Since: "0.1.0", Arity: -3,
 		Flags: Write | DenyOOM | Fast, FirstKey: 2, LastKey: 2, Step: 1,
-		Syntax:   "policy key [cost] [PEEK | FORCE | ATMOST] [SHADOW] [ID id] [FROM address]",
+		Syntax:   "policy key [cost] [PEEK | FORCE | ATMOST] [SHADOW] [MAXWAIT period] [ID id [TTL period]] [FROM address]",
 		Summary:  "Checks a request against a policy",
 		Reply:    decisionReply + " reason lease",
 		Policies: func(args [][]byte) [][]byte { return args[1:2] },
@@ -23,7 +23,7 @@ var namedCommands = []Command{
 		Name: "limitall", Group: "limits", Since: "0.1.0", Arity: -4,
 		Flags: Write | DenyOOM | Fast, FirstKey: 2, LastKey: -2, Step: 3, // if there is no ID
 		Keys: func(args [][]byte) (keys [][]byte) {
-			for args = args[1:]; len(args) >= 3; {
+			for args, _ = limitsOf(args); len(args) >= 3; {
 				var l limitArgs
 				l, args = nextLimit(args)
 				keys = append(keys, l.key)
@@ -31,14 +31,14 @@ var namedCommands = []Command{
 			return keys
 		},
 		Policies: func(args [][]byte) (names [][]byte) {
-			for args = args[1:]; len(args) >= 3; {
+			for args, _ = limitsOf(args); len(args) >= 3; {
 				var l limitArgs
 				l, args = nextLimit(args)
 				names = append(names, l.policy)
 			}
 			return names
 		},
-		Syntax:  "policy key cost [ID id] [policy key cost [ID id] ...]",
+		Syntax:  "policy key cost [ID id] [policy key cost [ID id] ...] [MAXWAIT period] [TTL period]",
 		Summary: "Checks up to 64 limits atomically; if one denies, none is charged",
 		Reply:   "allowed refused_by wait_ms limits", Rows: "policy " + decisionReply + " reason lease",
 		Run: limitAll,
@@ -62,7 +62,7 @@ type named struct {
 
 	key []byte // the current key, if it was not announced
 
-	from engine.Policy // with the address of FROM
+	from engine.Policy // with the address of FROM, or the limit of THROTTLE and its kin
 
 	// Of LIMITALL.
 	all     []engine.Request
@@ -176,15 +176,10 @@ func (c *Ctx) announceNamed(i int, args [][]byte) []byte {
 
 // without returns the options that an algorithm does not have.
 func without(k limit.Kind) option {
-	switch k {
-	case limit.None: // a policy that other nodes may know
-		return 0
-	case limit.KindLeak:
-		return optForce | optAtMost | optID
-	case limit.KindLeases:
+	if k == limit.KindLeak || k == limit.KindLeases {
 		return optForce | optAtMost
 	}
-	return optID
+	return 0
 }
 
 // newID makes the id of a lease, which nobody can guess: 26 characters of 5 bits.
@@ -199,10 +194,17 @@ func limitOne(c *Ctx) {
 	if validNamedKey(c.Args[1], c.Args[2]) {
 		key, _ = c.namedKey(c.Args[1], c.Args[2])
 	}
-	cost, opts, id := int64(1), option(0), []byte(nil)
-	if len(c.Args) > 3 {
-		args := c.Args[3:]
-		if args, id, ok = c.withID(args); !ok {
+	cost, opts, caller := int64(1), option(0), key
+	var t terms
+	if len(c.Args) == 4 {
+		cost, ok = limit.ParseUnits(c.Args[3]) // usually a cost, so the options need not be searched
+	}
+	if !ok || len(c.Args) > 4 {
+		args, known := c.Args[3:], optTerms
+		if p.Kind == limit.KindLeases {
+			known |= optLease
+		}
+		if args, t, ok = c.withTerms(args, known); !ok {
 			return
 		}
 		if args, p, ok = c.withFrom(args, p); !ok {
@@ -211,14 +213,13 @@ func limitOne(c *Ctx) {
 		if c.Tx != nil && key != nil {
 			key = c.Tx.CounterFor(p, key)
 		}
-		if cost, opts, ok = c.tail(args, optModes|optShadow|optID); !ok {
+		if cost, opts, ok = c.tail(args, optModes|optShadow|optTerms); !ok {
 			return
 		}
-		no := opts & without(p.Kind)
-		if no == 0 && id != nil {
-			no = optID & without(p.Kind)
+		if p.Kind != limit.KindLeak {
+			t.maxWait = 0
 		}
-		if no != 0 {
+		if no := opts & without(p.Kind); no != 0 {
 			c.W.Error(ErrModeOf(no.word(), p.Algorithm()))
 			return
 		}
@@ -231,14 +232,22 @@ func limitOne(c *Ctx) {
 			c.W.Error(ErrNamedKey(c.Args[1], c.Args[2]))
 			return
 		}
+		caller = key
 	}
 	if policy.IsRule(key) && opts.mode() != limit.Peek {
-		p = c.settle(p, key)
+		p = c.underDispute(p, key)
 	}
-	if p.Kind == limit.KindLeases && id == nil {
-		id = newID()
+	leases := p.Kind == limit.KindLeases
+	if leases && t.id == nil {
+		t.id = newID()
 	}
-	d, err := c.by.Limit(p, key, cost, opts.mode(), id)
+	var d engine.Decision
+	var err error
+	if t.given() == 0 {
+		d, err = c.by.Limit(p, key, cost, opts.mode(), nil)
+	} else {
+		d, err = c.decideOnTerms(p, key, caller, cost, opts.mode(), t, false)
+	}
 	by := policy.FailDefault
 	if err != nil {
 		if by = explicitMode(p, err); by == policy.FailDefault {
@@ -247,14 +256,20 @@ func limitOne(c *Ctx) {
 		}
 		d = c.answerBy(by, p, key, cost, opts.mode())
 	}
-	if id == nil {
+	if !holdsLeases(p, t.id) {
 		c.W.Ints5And(1, d.Allowed, d.Limit, d.Remaining, d.WaitMs, d.ResetMs)
 		c.W.Simple(c.why(d.Reason, by))
 		return
 	}
 	c.W.Ints5And(2, d.Allowed, d.Limit, d.Remaining, d.WaitMs, d.ResetMs)
 	c.W.Simple(c.why(d.Reason, by))
-	c.lease(id, d.Reason == engine.ReasonOK && opts.mode() != limit.Peek && holds(&d.Result, cost))
+	c.lease(t.id, d.Reason == engine.ReasonOK && opts.mode() != limit.Peek && holds(&d.Result, cost))
+}
+
+// holdsLeases reports whether the reply has a lease. In an outage the policy may be unknown, and then an id may be
+// that of one.
+func holdsLeases(p *engine.Policy, id []byte) bool {
+	return p.Kind == limit.KindLeases || p.Kind == limit.None && id != nil
 }
 
 // blockedAddress returns the key of the address of FROM if a block denies that, or else nil. It stands in for an
@@ -321,13 +336,70 @@ func nextLimit(args [][]byte) (l limitArgs, rest [][]byte) {
 	return l, rest
 }
 
+// limitsOf divides the words of LIMITALL into its limits and its tail: MAXWAIT and TTL with their periods, which may be
+// missing. Policies may have these names, but no limits come to two or four words.
+func limitsOf(args [][]byte) (limits, tail [][]byte) {
+	n := len(args)
+	if n < 6 || !beginsTail(args[n-2]) {
+		return args[1:], nil
+	}
+	for tail = args[1:]; len(tail) >= 3; {
+		if _, tail = nextLimit(tail); (len(tail) == 2 || len(tail) == 4) && beginsTail(tail[0]) {
+			return args[1 : n-len(tail)], tail
+		}
+	}
+	return args[1:], nil
+}
+
+func beginsTail(word []byte) bool { return EqualFold(word, "TTL") || EqualFold(word, "MAXWAIT") }
+
+// hasID reports whether one of the limits of LIMITALL has an ID.
+func hasID(limits [][]byte) bool {
+	var l limitArgs
+	for len(limits) >= 3 && l.id == nil {
+		l, limits = nextLimit(limits)
+	}
+	return l.id != nil
+}
+
+// tailTerms reads the tail of LIMITALL. It replies errors itself.
+func (c *Ctx) tailTerms(limits, tail [][]byte) (t terms, ok bool) {
+	t.ttl = engine.DefaultReceiptTTL
+	for seen := option(0); len(tail) > 0; tail = tail[2:] {
+		opt := parseOption(tail[0])
+		switch {
+		case opt == seen:
+			c.W.Error(ErrOptionTwice(opt.word()))
+			return t, false
+		case opt == optMaxWait:
+			t.maxWait = c.maxWait(tail[1])
+		case !hasID(limits):
+			c.W.Error(errTTLWithoutID)
+			return t, false
+		default:
+			t.ttl = c.receiptTTL(tail[1])
+		}
+		if seen = opt; c.refused() {
+			return t, false
+		}
+	}
+	if c.Tx == nil {
+		t.ttl = 0 // the answer of a failure mode leaves no receipt
+	}
+	return t, true
+}
+
 // entries reads the limits of LIMITALL. It replies errors itself. Limits with the same policy and key become
 // one request; of tells which request each of the n limits belongs to.
 func (c *Ctx) entries() (all []engine.Request, of [MaxLimits]uint8, n int, ok bool) {
 	names := c.names()
 	all, names.inlines, names.room = names.all[:0], names.inlines[:0], names.room[:0]
 	defer func() { names.all = all[:0] }()
-	args := c.Args[1:]
+	args, tail := limitsOf(c.Args)
+	t, ok := c.tailTerms(args, tail)
+	if !ok {
+		return all, of, n, false
+	}
 	for ; len(args) > 0; n++ {
 		if n == MaxLimits {
 			c.W.Error("ERR too many limits: LIMITALL takes at most 64")
@@ -339,7 +411,7 @@ func (c *Ctx) entries() (all []engine.Request, of [MaxLimits]uint8, n int, ok bo
 		}
 		var l limitArgs
 		l, args = nextLimit(args)
-		r := engine.Request{ID: l.id}
+		r := engine.Request{ID: l.id, TTL: t.ttl, MaxWait: t.maxWait}
 		names.arg = nil // each policy that is spelled out is kept separately
 		p, found := c.policy(l.policy, l.key)
 		if !found {
@@ -364,21 +436,18 @@ func (c *Ctx) entries() (all []engine.Request, of [MaxLimits]uint8, n int, ok bo
 		}
 		switch {
 		case l.cut:
-			c.W.Error(ErrIDMissing)
+			c.W.Error(missingID(p.Kind == limit.KindLeases))
 			return all, of, n, false
-		case r.ID != nil && !c.leaseID(r.ID):
+		case r.ID != nil && !c.validID(r.ID, p.Kind == limit.KindLeases):
 			return all, of, n, false
 		case p.Kind == limit.KindLeases && r.ID == nil:
 			c.W.Error("ERR policy " + policy.Quote(name) + " limits concurrency: write ID and the id of a lease after its key and cost")
-			return all, of, n, false
-		case r.ID != nil && without(p.Kind)&optID != 0:
-			c.W.Error(ErrModeOf("ID", p.Algorithm()))
 			return all, of, n, false
 		}
 		begin := len(names.room) // earlier keys stay where they are, even if the memory has to grow
 		names.room = engine.NamedKey(names.room, name, key)
 		if r.Key = names.room[begin:len(names.room):len(names.room)]; policy.IsRule(name) {
-			r.Policy = c.settle(p, r.Key)
+			r.Policy = c.underDispute(p, r.Key)
 		}
 		at := 0
 		for at < len(all) && string(all[at].Key) != string(r.Key) {
@@ -389,7 +458,11 @@ func (c *Ctx) entries() (all []engine.Request, of [MaxLimits]uint8, n int, ok bo
 			continue
 		}
 		if string(all[at].ID) != string(r.ID) {
-			c.W.Error("ERR policy " + policy.Quote(name) + " and key " + policy.Quote(key) + " are given twice with different lease ids: use one id for both")
+			what := "request"
+			if p.Kind == limit.KindLeases {
+				what = "lease"
+			}
+			c.W.Error("ERR policy " + policy.Quote(name) + " and key " + policy.Quote(key) + " are given twice with different " + what + " ids: use one id for both")
 			return all, of, n, false
 		}
 		all[at].Cost += r.Cost
@@ -439,7 +512,8 @@ func limitAll(c *Ctx) {
 		var l limitArgs
 		l, args = nextLimit(args)
 		r := &all[of[i]]
-		if r.ID != nil {
+		lease := holdsLeases(r.Policy, r.ID)
+		if lease {
 			c.W.Array(8)
 		} else {
 			c.W.Array(7)
@@ -453,7 +527,7 @@ func limitAll(c *Ctx) {
 			by = failed[of[i]].mode
 		}
 		c.W.Simple(c.why(r.Reason, by))
-		if r.ID != nil {
+		if lease {
 			c.lease(r.ID, allowed > 0 && r.Reason == engine.ReasonOK && holds(&r.Result, r.Cost))
 		}
 	}

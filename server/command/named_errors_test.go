@@ -99,9 +99,9 @@ var namedErrors = map[string][]errorCase{
 		{"ACQUIRE new 1 1 x", "ERR invalid cost 'x': want " + fromZero},
 	},
 	"the options of LIMIT": {
-		{"LIMIT api k PEAK", "ERR invalid option 'PEAK': want PEEK, FORCE, ATMOST, SHADOW or ID"},
-		{"LIMIT api k 1 2", "ERR invalid option '2': want PEEK, FORCE, ATMOST, SHADOW or ID"},
-		{"LIMIT api k 1 LOG", "ERR invalid option 'LOG': want PEEK, FORCE, ATMOST, SHADOW or ID"},
+		{"LIMIT api k PEAK", "ERR invalid option 'PEAK': want PEEK, FORCE, ATMOST, SHADOW, ID, TTL or MAXWAIT"},
+		{"LIMIT api k 1 2", "ERR invalid option '2': want PEEK, FORCE, ATMOST, SHADOW, ID, TTL or MAXWAIT"},
+		{"LIMIT api k 1 LOG", "ERR invalid option 'LOG': want PEEK, FORCE, ATMOST, SHADOW, ID, TTL or MAXWAIT"},
 		{"LIMIT api k PEEK peek", "ERR option PEEK is given twice"},
 		{"LIMIT api k PEEK FORCE", "ERR options PEEK and FORCE cannot be used together"},
 		{"LIMIT queue k FORCE", "ERR option FORCE does not work with leaky-bucket"},
@@ -111,8 +111,8 @@ var namedErrors = map[string][]errorCase{
 		{"LIMIT leaky-bucket:1:1 k FORCE", "ERR option FORCE does not work with leaky-bucket"},
 	},
 	"the ids of leases": {
-		{"LIMIT api k ID a", "ERR option ID does not work with token-bucket"},
-		{"LIMITALL api k 1 ID a", "ERR option ID does not work with token-bucket"},
+		{"LIMIT api k ID", "ERR ID must be followed by the id of the request"},
+		{"LIMITALL api k 1 ID", "ERR ID must be followed by the id of the request"},
 		{"LIMIT jobs k ID", "ERR ID must be followed by the id of a lease"},
 		{"LIMITALL jobs k 1 ID", "ERR ID must be followed by the id of a lease"},
 		{"ACQUIRE new 1 1 1 ID", "ERR ID must be followed by the id of a lease"},
@@ -152,9 +152,9 @@ var namedErrors = map[string][]errorCase{
 	},
 	"the number of limits": {
 		{"LIMITALL" + strings.Repeat(" api k 1", 65), "ERR too many limits: LIMITALL takes at most 64"},
-		{"LIMITALL api k", "ERR wrong number of arguments for 'limitall' command: LIMITALL policy key cost [ID id] [policy key cost [ID id] ...]"},
-		{"LIMITALL api k 1 api k", "ERR wrong number of arguments for 'limitall' command: LIMITALL policy key cost [ID id] [policy key cost [ID id] ...]"},
-		{"LIMIT api", "ERR wrong number of arguments for 'limit' command: LIMIT policy key [cost] [PEEK | FORCE | ATMOST] [SHADOW] [ID id] [FROM address]"},
+		{"LIMITALL api k", "ERR wrong number of arguments for 'limitall' command: LIMITALL policy key cost [ID id] [policy key cost [ID id] ...] [MAXWAIT period] [TTL period]"},
+		{"LIMITALL api k 1 api k", "ERR wrong number of arguments for 'limitall' command: LIMITALL policy key cost [ID id] [policy key cost [ID id] ...] [MAXWAIT period] [TTL period]"},
+		{"LIMIT api", "ERR wrong number of arguments for 'limit' command: LIMIT policy key [cost] [PEEK | FORCE | ATMOST] [SHADOW] [MAXWAIT period] [ID id [TTL period]] [FROM address]"},
 	},
 	"the name of a policy": {
 		{"POLICY SET a:b token-bucket 1 1", "ERR invalid policy name 'a:b': want " + anyName},
@@ -180,7 +180,7 @@ var namedErrors = map[string][]errorCase{
 		{"POLICY SET api token-bucket 1", "ERR token-bucket must be followed by capacity and rate"},
 	},
 	"the options of a policy": {
-		{"POLICY SET api token-bucket 9 1 SHADOWS", "ERR invalid option 'SHADOWS': want UNIT, FAIL, SHADOW, JITTER, BAN, SCALE, TZ, DAY or BORROW"},
+		{"POLICY SET api token-bucket 9 1 SHADOWS", "ERR invalid option 'SHADOWS': want UNIT, FAIL, SHADOW, JITTER, BAN, SCALE, TZ, DAY, BORROW or HISTORY"},
 		{"POLICY SET api token-bucket 9 1 shadow SHADOW", "ERR option SHADOW is given twice"},
 		{"POLICY SET api token-bucket 9 1 SCALE 5 SCALE 6", "ERR option SCALE is given twice"},
 		{"POLICY SET api token-bucket 9 1 UNIT", "ERR UNIT must be followed by unit"},

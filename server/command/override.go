@@ -23,7 +23,7 @@ var overrideCommands = []Command{
 		Sub: []Command{
 			{
 				Name: "set", Arity: -5, Flags: Write | DenyOOM,
-				Syntax:  "policy key <limit | OPEN | BLOCK | DAY day> [FOR period] [NOTE text] [TZ zone] [DAY day]",
+				Syntax:  "policy key <limit | OPEN | BLOCK | DAY day> [FOR period] [NOTE text] [TZ zone] [DAY day] [IF override]",
 				Summary: "Gives a key, an address or a network another limit, or always allows or blocks it, or gives a key its billing day",
 				Run:     overrideSet,
 			},
@@ -142,8 +142,14 @@ func overrideSet(c *Ctx) {
 		c.W.Error(errNoRule(t.name))
 		return
 	}
-	p := t.policy
-	o, length, err := policy.ParseOverride(&p.Policy, c.Args[4:])
+	p, words := t.policy, c.Args[4:]
+	var expected []byte
+	n := len(words)
+	guarded := n > 2 && EqualFold(words[n-2], "IF")
+	if guarded {
+		words, expected = words[:n-2], words[n-1]
+	}
+	o, length, err := policy.ParseOverride(&p.Policy, words)
 	if err != nil {
 		c.W.Error(ErrPolicy(err))
 		return
@@ -162,14 +168,42 @@ func overrideSet(c *Ctx) {
 	if o.Until = engine.Forever; length > 0 {
 		o.Until = c.Tx.Now() + length
 	}
+	if guarded && !c.Tx.Preparing() && !c.overrideIs(&t, o, expected) {
+		return
+	}
 	if err := c.setOverride(&t, o); err != nil {
 		c.W.Error(ErrEngine(err))
 		return
 	}
 	c.names().forget()
-	c.warnLimit(&policy.Policy{Name: p.Name, Kind: p.Kind, Limit: o.Limit}, c.Args[4:min(len(c.Args), 6)]) // not the note
+	c.warnLimit(&policy.Policy{Name: p.Name, Kind: p.Kind, Limit: o.Limit}, words[:min(len(words), 2)]) // not the note
 	c.warnOfShorterPeriod(p, &o)
 	c.W.OK()
+}
+
+// overrideIs reports whether the key's own override has the expected words, which are empty for none. It replies errors
+// itself. The key's stripe then stays locked for storing next, because the policy is first prepared for that.
+func (c *Ctx) overrideIs(t *overridden, next engine.Override, expected []byte) bool {
+	c.Tx.Prepare(true)
+	err := c.setOverride(t, next)
+	if c.Tx.Prepare(false); err != nil {
+		c.W.Error(ErrEngine(err))
+		return false
+	}
+	c.names().forget()
+	var ok bool
+	if t.policy, ok = c.policy(t.name, c.Args[3]); !ok {
+		return false
+	}
+	is := ""
+	if old, ok := c.Tx.Override(t.policy, t.stored()); ok {
+		is = strings.Join(old.Words(&t.policy.Policy), " ")
+	}
+	if !EqualFold(expected, is) {
+		c.W.Error("CONFLICT the key's override is " + policy.Quote([]byte(is)) + " and not " + policy.Quote(expected) + ", so nothing was changed")
+		return false
+	}
+	return true
 }
 
 // warnOfShorterPeriod logs an override under which a key's count ends before its policy's window does.

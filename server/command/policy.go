@@ -3,6 +3,7 @@ package command
 import (
 	"bytes"
 	"fmt"
+	"slices"
 	"strings"
 
 	"github.com/stint-dev/stint/engine"
@@ -55,7 +56,15 @@ func policySet(c *Ctx) {
 	if !c.ownPolicy(c.Args[2]) {
 		return
 	}
+	if err := c.Tx.HistoriesFit(p); err != nil {
+		c.W.Error("OOM " + err.Error())
+		return
+	}
+	// Raising a quota must not stop its invoices, and the spec of POLICY GET has no HISTORY to copy.
 	old := c.Tx.Policy(c.Args[2])
+	if old != nil && old.Kind == p.Kind && !slices.ContainsFunc(c.Args[3:], func(word []byte) bool { return EqualFold(word, "HISTORY") }) {
+		p.History = old.History
+	}
 	if err := c.Tx.SetPolicy(p); err != nil {
 		c.W.Error(ErrEngine(err))
 		return
@@ -64,6 +73,16 @@ func policySet(c *Ctx) {
 	if log := c.Log; log != nil && old != nil && old.Kind != p.Kind {
 		c.Tx.After(func() {
 			log.Warn("a policy has another algorithm: usage, blocks and exemptions stay, but check the overrides that have a limit", "policy", old.Name)
+		})
+	}
+	if log := c.Log; log != nil && old != nil && old.Kind == limit.KindLeases && p.Kind != old.Kind {
+		c.Tx.After(func() {
+			log.Warn("a policy no longer limits concurrency: callers that end their leases with SETTLE at 0 now cancel their requests, and are not limited", "policy", old.Name)
+		})
+	}
+	if log := c.Log; log != nil && old != nil && old.History > 0 && (p.History < old.History || p.Limit.C < old.Limit.C) {
+		c.Tx.After(func() {
+			log.Warn("a policy keeps less usage history, or none: if that is a mistake, set it back now, and export with stint usage --partial", "policy", old.Name)
 		})
 	}
 	c.warnLimit(&p, c.Args[3:])
@@ -134,7 +153,10 @@ func listPolicies(c *Ctx) {
 }
 
 // describePolicy returns the reply of POLICY GET for a policy. It has every option, so that nobody must know
-// the defaults, but day and borrow only if they are set. spec has the words for POLICY SET that would make the policy again.
+// the defaults, but day, borrow and history only if they are set.
+//
+// spec has the words for POLICY SET that decide as the policy does. Released clients and sidecars parse it, and fail open
+// under a policy with a word that they do not know. So HISTORY, which changes no decision, is only in full_spec.
 func describePolicy(p *engine.Policy) resp.Map {
 	a := policy.AlgorithmOf(p.Kind)
 	ban, source, shadow := "no", "command", "no"
@@ -160,8 +182,12 @@ func describePolicy(p *engine.Policy) resp.Map {
 	case p.Horizon > 0:
 		all = append(all, "borrow", limit.PeriodString(p.Horizon))
 	}
+	deciding := p.Policy
+	if deciding.History = 0; p.History > 0 {
+		all = append(all, "history", int64(p.History), "full_spec", strings.Join(p.Words(), " "))
+	}
 	return append(all,
 		"unit", p.Unit.String(), "fail", p.Fail.String(), "shadow", shadow, "jitter", int(p.Jitter), "ban", ban, "scale", int(p.Scale),
-		"source", source, "spec", strings.Join(p.Words(), " "),
+		"source", source, "spec", strings.Join(deciding.Words(), " "),
 	)
 }

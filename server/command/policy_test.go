@@ -24,6 +24,7 @@ func TestEveryOptionIsStoredAndShown(t *testing.T) {
 	examples := map[string][2]string{ // a limit that takes the option, and values that are not the default
 		"unit": {bucket, "content-bytes"}, "fail": {bucket, "open"}, "shadow": {bucket, ""}, "jitter": {bucket, "10"}, "ban": {bucket, "3 1m 1h"},
 		"scale": {bucket, "50"}, "tz": {monthly, "Europe/Berlin"}, "day": {monthly, "20"}, "borrow": {bucket, "no"},
+		"history": {monthly, "12"},
 	}
 	shown := func(spec, field string) any {
 		p, err := policy.Parse([]byte("p"), bytes.Fields([]byte(spec)))

@@ -134,7 +134,7 @@ func (s *spender) limits(first *engine.Policy) []Spending {
 		}
 		all = append(all, Spending{Policy: c.Args[1], Key: c.Args[2], From: s.from})
 	case "limitall":
-		for args := c.Args[1:]; len(args) > 0; {
+		for args, _ := limitsOf(c.Args); len(args) > 0; {
 			var l limitArgs
 			l, args = nextLimit(args)
 			all = append(all, Spending{Policy: l.policy, Key: l.key})

@@ -31,6 +31,7 @@ const (
 	byPolicy
 	byLimits
 	byBorrow
+	bySettle
 	byOverride
 	byQueue
 	bySince
@@ -39,11 +40,11 @@ const (
 )
 
 var keyings = map[string]keying{
-	"limit": byPolicy, "limitall": byLimits, "enforce": byLimits, "borrow": byBorrow, "exec": byQueue,
+	"limit": byPolicy, "usage": byPolicy, "limitall": byLimits, "enforce": byLimits, "borrow": byBorrow, "settle": bySettle, "exec": byQueue,
 	"override|set": byOverride, "override|get": byOverride, "override|del": byOverride,
 	"policy|set": ofCatalog, "policy|del": ofCatalog, "policy|list": bySince,
 	"dbsize": ofKeyspace, "keys": ofKeyspace, "scan": ofKeyspace, "randomkey": ofKeyspace, "flushdb": ofKeyspace, "flushall": ofKeyspace,
-	"override|list": ofKeyspace, "override|find": ofKeyspace, "override|scan": ofKeyspace,
+	"override|list": ofKeyspace, "override|find": ofKeyspace, "override|scan": ofKeyspace, "usagescan": ofKeyspace,
 }
 
 // Slots appends the hash slots of the keys that a store command works on, as they are stored. args suit its arity. A
@@ -81,6 +82,11 @@ func (t *Table) Slots(c *Command, args [][]byte, state Policies, dst []uint16) (
 		} else if !network {
 			dst = append(dst, slot.OfNamed(overriddenName(args[2], state), args[3]))
 		}
+	case bySettle:
+		if len(args) > 1+settleWords && !new(settlement).read(&Ctx{cmd: c, Args: args}) {
+			break // it must not be split, or some shards would settle their parts
+		}
+		fallthrough
 	default:
 		keys, step := c.keysOf(args)
 		for i := 0; i < len(keys); i += step {
@@ -171,17 +177,38 @@ func EachLimit(c *Command, args [][]byte, f func(LimitWords)) (head [][]byte) {
 		}
 		return args[:2]
 	}
-	n, rest := 0, args[1:]
+	limits, _ := limitsOf(args)
+	n, rest := 0, limits
 	for ; len(rest) >= 3; n++ {
 		_, rest = nextLimit(rest)
 	}
 	valid := len(rest) == 0 && n <= MaxLimits
-	for rest = args[1:]; valid && len(rest) > 0; {
+	for rest = limits; valid && len(rest) > 0; {
 		l, next := nextLimit(rest)
 		f(LimitWords{Words: rest[:len(rest)-len(next)], CostAt: 2, Slot: slot.OfNamed(l.policy, l.key), Together: true})
 		rest = next
 	}
 	return args[:1]
+}
+
+// AppendLimitsTail completes part, which is the LIMITALL or ENFORCE in args with only some of its limits, with the words
+// that hold for all of them. A TTL that is for the IDs of other parts is left out, because it would be an error.
+// An invalid tail stays whole, so that every part is refused.
+func AppendLimitsTail(part [][]byte, c *Command, args [][]byte) [][]byte {
+	if c.Name != "limitall" {
+		return part
+	}
+	limits, tail := limitsOf(args)
+	forOthers := tail != nil && hasID(limits) && !hasID(part[1:])
+	if forOthers {
+		_, forOthers = new(Ctx).tailTerms(limits, tail)
+	}
+	for option := range slices.Chunk(tail, 2) {
+		if !forOthers || !EqualFold(option[0], "TTL") {
+			part = append(part, option...)
+		}
+	}
+	return part
 }
 
 // RejectedLimit returns the first limit of LIMITALL that is an error under the policies of state, or −1.

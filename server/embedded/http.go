@@ -72,7 +72,7 @@ func (s *Server) notServing() string {
 	return probe.NotServing(s.info)
 }
 
-// Handler returns the routes of Config.HTTPAddr for the program's own HTTP server: /limit/, /check, /v1/check,
+// Handler returns the routes of Config.HTTPAddr for the program's own HTTP server: /limit/, /check, /v1/, /openapi.json,
 // /healthcheck and Envoy's service. Mount it at the root or with http.StripPrefix. After a stop it responds with
 // status 503.
 //

@@ -107,6 +107,7 @@ func (s *Server) openRevisions() {
 	users := func() string { return s.secrets.users.Current().Digest() }
 	o := control.Options{Keyspace: s.ks, View: s.view, Rules: s.catalog, Users: users, Now: time.Now, Log: s.log}
 	o.Volatile = s.cfg.Durability == DurabilityNone
+	o.Clock = s.decisionTime
 	o.Excluded = func() string { return s.info.Asker.Exclusion() }
 	if s.cfg.Now != nil {
 		o.Now = s.cfg.Now

@@ -207,7 +207,7 @@ func TestALimitAllThatIsAnErrorHasNoEffectOnAnotherShard(t *testing.T) {
 		said(t, r, "POLICY SET p 1 1/h BAN 1 1h 1h")
 		said(t, r, "LIMIT "+spent)
 		other := "p " + keyOn(first, 2, "p")
-		for _, wrong := range []string{"none " + keyOn(first, 2, "none") + " 1", other + " many", other + " 1 ID a"} {
+		for _, wrong := range []string{"none " + keyOn(first, 2, "none") + " 1", other + " many", other + " 1 ID " + strings.Repeat("a", 129)} {
 			for _, line := range []string{spent + " 1 " + wrong, wrong + " " + spent + " 1"} {
 				if got := said(t, r, "LIMITALL "+line); !strings.HasPrefix(got, "error ERR") {
 					t.Errorf("%s: %s", line, got)

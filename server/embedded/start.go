@@ -192,11 +192,24 @@ func (s *Server) load(ctx context.Context, conf *server.Config) (err error) {
 	return nil
 }
 
+// decisionTime is the time of a server without a Raft log, unix ns, also before it has its clock.
+func (s *Server) decisionTime() int64 {
+	switch {
+	case s.info != nil:
+		return s.info.Clock()
+	case s.cfg.DebugClock != nil:
+		return *s.cfg.DebugClock
+	case s.cfg.Now != nil:
+		return s.cfg.Now().UnixNano()
+	}
+	return time.Now().UnixNano()
+}
+
 func (s *Server) applyPolicies() error {
 	if err := s.checkRejected(); err != nil {
 		return err
 	}
-	tx := s.ks.Begin(0)
+	tx := s.ks.Begin(s.decisionTime())
 	defer tx.End()
 	stored := s.outlastsBadFile() && s.view.State().Manages(revision.Policies)
 	if err := s.begin(tx); err != nil && !stored { // otherwise the controller logs it

@@ -1,6 +1,7 @@
 package gateway
 
 import (
+	"strconv"
 	"strings"
 
 	"github.com/stint-dev/stint/engine/limit"
@@ -57,6 +58,36 @@ func parseCost(text string) (n int64, ok bool) {
 		}
 	}
 	return min(n+roundUp, limit.MaxUnits), true
+}
+
+// wholeCost reads a well-formed JSON value as a cost, exactly: 3200, 3200.0 and 3.2e3 are the same. If it is none, want
+// says what it should be. The work is linear in the text, whatever the exponent.
+func wholeCost(value string) (n int64, want string) {
+	number, negative := strings.CutPrefix(value, "-")
+	if !isDigits(number[:1]) {
+		return 0, "a number, without quotes"
+	}
+	number, exponent, _ := strings.Cut(strings.ToLower(number), "e")
+	whole, fraction, _ := strings.Cut(number, ".")
+	digits := strings.TrimRight(whole+fraction, "0")
+	shift, _ := strconv.ParseInt(exponent, 10, 32) // 0 if there is none; it saturates far beyond the length of a body
+	zeros := shift + int64(len(whole)-len(digits)) // that follow the digits, up to the point
+	switch {
+	case digits == "":
+		return 0, ""
+	case negative:
+		return 0, "0 or more"
+	case zeros < 0:
+		return 0, "a whole number, so round it"
+	}
+	n, _ = strconv.ParseInt(digits, 10, 64) // it saturates
+	for ; zeros > 0 && n <= limit.MaxUnits; zeros-- {
+		n *= 10
+	}
+	if n > limit.MaxUnits {
+		return 0, "at most " + strconv.FormatInt(limit.MaxUnits, 10)
+	}
+	return n, ""
 }
 
 func isDigits(s string) bool { return strings.Trim(s, "0123456789") == "" }

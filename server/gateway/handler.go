@@ -1,8 +1,6 @@
 package gateway
 
 import (
-	"encoding/json"
-	"errors"
 	"log/slog"
 	"net/http"
 	"net/netip"
@@ -12,7 +10,6 @@ import (
 	"strings"
 	"time"
 
-	"github.com/stint-dev/stint/engine/policy"
 	"github.com/stint-dev/stint/server/answer"
 	"github.com/stint-dev/stint/server/ask"
 	"github.com/stint-dev/stint/server/internal/httpmatch"
@@ -59,8 +56,11 @@ const index = `stint decides whether requests may pass:
 /check              the same for a request that a gateway asks about, by the rules
 /check403           the same for nginx, with 403 in place of 429
 /v1/check           several limits at once, as JSON
+/v1/settle          the final costs of a check with an ID
+/v1/usage           what a key has used of a quota, by period
 /json               Envoy's rate limit service, as JSON
 /healthcheck        200 if this node should get requests, else 500
+/openapi.json       all of these in OpenAPI 3.1
 `
 
 // ServeHTTP compares the path unchanged. A mux would clean it and redirect, and gateways would take that for
@@ -97,6 +97,10 @@ func (h *Handler) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 		h.check(w, r, "", true)
 	case path == "/v1/check":
 		h.several(w, r)
+	case path == "/v1/settle":
+		h.settle(w, r)
+	case path == "/v1/usage":
+		h.usage(w, r)
 	case strings.HasPrefix(path, "/limit/"):
 		h.limit(w, r, path)
 	case path == "/json" && h.fromPage(r):
@@ -107,6 +111,8 @@ func (h *Handler) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 			return
 		}
 		h.Envoy.ServeHTTP(w, r)
+	case path == "/openapi.json":
+		openAPI(w, r)
 	case path == "/":
 		w.Header().Set("Content-Type", "text/plain; charset=utf-8")
 		_, _ = w.Write([]byte(index))
@@ -123,32 +129,6 @@ func (h *Handler) healthcheck(w http.ResponseWriter) {
 		return
 	}
 	_, _ = w.Write([]byte("OK"))
-}
-
-// decide checks the limits. If they refuse, or the question is wrong, it writes the answer. Otherwise it sets
-// the header fields, and ok is true.
-func (h *Handler) decide(w http.ResponseWriter, r *http.Request, limits ...ask.Limit) (d answer.Decision, ok bool) {
-	d, err := h.Asker.Limits(limits)
-	var wrong *ask.Error
-	switch {
-	case errors.As(err, &wrong) && !wrong.Down:
-		h.Asker.Errors.Request(h.Log, err, "http", r.RemoteAddr)
-		refuse(w, http.StatusBadRequest, wrong.Text)
-		return d, false
-	case ask.IsFull(err) && h.Asker.FailMode(limits) != policy.FailError: // LIMITALL knows nothing of --fail
-		d, _, err = h.Asker.Enforce(limits)
-	case err != nil:
-		d, _, _ = h.Asker.Undecided(limits, err)
-	}
-	h.Asker.Errors.Request(h.Log, err, "http", r.RemoteAddr)
-	h.answer(w, &d, false)
-	return d, d.Allowed
-}
-
-// malformed answers a check that cannot be read.
-func (h *Handler) malformed(w http.ResponseWriter, r *http.Request, detail string) {
-	h.Asker.Errors.Request(h.Log, errors.New(detail), "http", r.RemoteAddr)
-	refuse(w, http.StatusBadRequest, detail)
 }
 
 // setFields sets the header fields that describe a decision.
@@ -177,17 +157,4 @@ func (h *Handler) answer(w http.ResponseWriter, d *answer.Decision, forbid bool)
 	}
 	w.WriteHeader(status)
 	_, _ = w.Write(body) // if the client has gone, it needs no answer
-}
-
-// refuse answers a request without checking a limit, with a problem document of RFC 9457.
-func refuse(w http.ResponseWriter, status int, detail string) {
-	text, _ := json.Marshal(struct { // strings and a number
-		Title  string `json:"title"`
-		Status int    `json:"status"`
-		Detail string `json:"detail"`
-	}{http.StatusText(status), status, detail})
-	w.Header().Set("Cache-Control", "no-store")
-	w.Header().Set("Content-Type", "application/problem+json")
-	w.WriteHeader(status)
-	_, _ = w.Write(append(text, '\n'))
 }

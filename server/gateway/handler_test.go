@@ -27,7 +27,12 @@ var now int64 = 1_893_501_000_000_000_000
 // newHandler answers on a single node with the policies, each as the arguments of POLICY SET.
 func newHandler(t testing.TB, policies ...string) *Handler {
 	t.Helper()
-	ks, err := engine.New(engine.Options{Shards: 4})
+	return newHandlerWith(t, engine.Options{Shards: 4}, policies...)
+}
+
+func newHandlerWith(t testing.TB, o engine.Options, policies ...string) *Handler {
+	t.Helper()
+	ks, err := engine.New(o)
 	if err != nil {
 		t.Fatal(err)
 	}

@@ -16,11 +16,7 @@ const forPrograms = "This is for programs, not for web pages: ask localhost or a
 // limit answers /limit/{policy}/{key}?cost=N. The key is everything after the policy, with slashes. A policy
 // that limits concurrency also needs ?lease=ID.
 func (h *Handler) limit(w http.ResponseWriter, r *http.Request, path string) {
-	switch r.Method {
-	case http.MethodGet, http.MethodHead, http.MethodPost:
-	default:
-		w.Header().Set("Allow", "GET, HEAD, POST")
-		refuse(w, http.StatusMethodNotAllowed, "Want GET or POST.")
+	if !allowMethods(w, r, http.MethodGet, http.MethodHead, http.MethodPost) {
 		return
 	}
 	if h.fromPage(r) {
@@ -53,7 +49,9 @@ func (h *Handler) limit(w http.ResponseWriter, r *http.Request, path string) {
 			return
 		}
 	}
-	h.decide(w, r, l)
+	if d, _, cause := h.Asker.Check([]ask.Limit{l}, ask.Terms{}); !h.rejected(w, r, cause, ask.Terms{}) {
+		h.answer(w, &d, false)
+	}
 }
 
 // fromPage reports whether the request may come from a web page, because browsers can reach a server on their

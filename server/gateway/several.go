@@ -1,86 +1,77 @@
 package gateway
 
 import (
+	"bytes"
 	"encoding/json"
 	"errors"
-	"io"
 	"net/http"
+	"slices"
+	"time"
 
+	"github.com/stint-dev/stint/server/answer"
 	"github.com/stint-dev/stint/server/ask"
+	"github.com/stint-dev/stint/server/internal/checkerr"
 )
 
-// question is the body of POST /v1/check.
-type question struct {
-	Checks []struct {
-		Policy string `json:"policy"`
-		Key    string `json:"key"`
-		Cost   *int64 `json:"cost"`  // nil: 1
-		Lease  string `json:"lease"` // ID of the lease, for policies that limit concurrency
-	} `json:"checks"`
+// checked is the response of /v1/check. A denial has these members in its problem document.
+type checked struct {
+	Allowed bool          `json:"allowed"`
+	DelayMs *int64        `json:"delay_ms,omitempty"` // only with a leaky bucket
+	Code    checkerr.Code `json:"code,omitempty"`     // only if a limit was not decided
+	Limits  []state       `json:"limits"`
 }
 
-// state describes a limit that has allowed the request.
+// state describes one limit after a check.
 type state struct {
 	Policy    string `json:"policy"`
 	Limit     int64  `json:"limit"`
 	Remaining int64  `json:"remaining"`
 	ResetMs   int64  `json:"reset_ms"`
+	Granted   int64  `json:"granted"`
+	Reason    string `json:"reason"`
 }
 
-// several answers POST /v1/check: either all limits allow the request, or nothing is taken from any.
+// several answers POST /v1/check.
 func (h *Handler) several(w http.ResponseWriter, r *http.Request) {
-	if r.Method != http.MethodPost {
-		w.Header().Set("Allow", "POST")
-		refuse(w, http.StatusMethodNotAllowed, "Want POST.")
-		return
-	}
-	if h.fromPage(r) {
-		refuse(w, http.StatusForbidden, forPrograms)
-		return
-	}
-	var q question
-	body := json.NewDecoder(http.MaxBytesReader(w, r.Body, maxBody))
-	body.DisallowUnknownFields()
-	err := body.Decode(&q)
-	if err == nil {
-		if _, more := body.Token(); !errors.Is(more, io.EOF) {
-			err = errors.New("something follows the object")
-		}
-	}
-	if err != nil || len(q.Checks) == 0 {
-		detail := `Want {"checks": [{"policy": "api", "key": "alice", "cost": 1}]}`
-		if err != nil {
-			detail += ": " + err.Error()
-		}
-		h.malformed(w, r, detail)
-		return
-	}
-	limits := make([]ask.Limit, len(q.Checks))
-	for i, c := range q.Checks {
-		limits[i] = ask.Limit{Policy: []byte(c.Policy), Key: []byte(c.Key), Cost: 1}
-		if c.Lease != "" {
-			limits[i].Lease = []byte(c.Lease)
-		}
-		if c.Cost != nil {
-			limits[i].Cost = *c.Cost
-		}
-	}
-	d, ok := h.decide(w, r, limits...)
+	limits, t, ok := h.readBody(w, r, false)
 	if !ok {
 		return
 	}
-	allowed := struct {
-		Allowed bool    `json:"allowed"`
-		DelayMs *int64  `json:"delay_ms,omitempty"` // only with a leaky bucket
-		Limits  []state `json:"limits"`
-	}{Allowed: true, Limits: make([]state, len(d.Limits))}
+	d, granted, cause := h.Asker.Check(limits, t)
+	if h.rejected(w, r, cause, t) {
+		return
+	}
+	c := checked{Allowed: d.Allowed, Limits: make([]state, len(d.Limits))}
 	if delay, ok := d.Delay(); ok {
-		ms := delay.Milliseconds()
-		allowed.DelayMs = &ms
+		c.DelayMs = new(delay.Milliseconds())
+	}
+	if e, ok := errors.AsType[*ask.Error](cause); ok {
+		c.Code = e.Code()
+	} else if d.Mode() != "" {
+		c.Code = checkerr.Unavailable
 	}
 	for i, l := range d.Limits {
-		allowed.Limits[i] = state{l.Name, l.Quota, l.Remaining, l.Reset.Milliseconds()}
+		c.Limits[i] = state{l.Name, l.Quota, l.Remaining, millis(l.Reset), 0, l.Reason}
+		if granted != nil {
+			c.Limits[i].Granted = granted[i]
+		} else if d.Allowed {
+			c.Limits[i].Granted = limits[i].Cost
+		}
 	}
-	w.Header().Set("Content-Type", "application/json")
-	_ = json.NewEncoder(w).Encode(&allowed) // if the client has gone, it needs no answer
+	if h.setFields(w.Header(), &d); d.Allowed {
+		respond(w, &c)
+		return
+	}
+	members, _ := json.Marshal(&c) // strings and numbers
+	members[0] = ','
+	w.WriteHeader(d.Status())
+	_, _ = w.Write(slices.Concat(bytes.TrimSuffix(d.Problem(d.Status()), []byte("}\n")), members, []byte("\n")))
+}
+
+// millis is −1 for never.
+func millis(d time.Duration) int64 {
+	if d == answer.Never {
+		return -1
+	}
+	return d.Milliseconds()
 }

@@ -16,7 +16,7 @@ func (h *Handler) audit(r *http.Request, path string, authorized bool) {
 		h.auditCheck(r, forwarded[:])
 	case strings.HasPrefix(path, "/check/"):
 		h.auditCheck(r, forwarded[:1]) // the request line has the rest
-	case path == "/v1/check", strings.HasPrefix(path, "/limit/"):
+	case path == "/v1/check", path == "/v1/settle", path == "/v1/usage", strings.HasPrefix(path, "/limit/"):
 	case path == "/json":
 		if !h.servesEnvoy() {
 			h.report(r, wiring.EnvoyNoRules)

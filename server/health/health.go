@@ -19,6 +19,9 @@ const (
 	staleAtLeast = 60 * time.Second // how long changes may be missing on disk; or staleRounds intervals, if that is longer
 	staleRounds  = 10
 
+	// evictionNotice is for how long an evicted receipt is a problem.
+	evictionNotice = 5 * time.Minute
+
 	// CertificateNotice is how long before its end a TLS certificate is a problem.
 	CertificateNotice = 14 * 24 * time.Hour
 )
@@ -50,6 +53,7 @@ func Judge(i Info) []Problem {
 	j.failureModes()
 	j.disk()
 	j.room()
+	j.receipts()
 	j.files()
 	j.clocks()
 	j.certificate()
@@ -113,6 +117,19 @@ func (j *judge) room() {
 	}
 	if now, most := j.Number("connected_clients"), j.Number("maxclients"); most > 0 && now*100 > most*fullPercent {
 		j.warn("clients", "Nearly all connections are in use", "%d of %d clients are connected, and more are refused: raise --max-clients, or CONFIG SET maxclients", now, most)
+	}
+}
+
+// receipts also looks at their memory, because only a leader counts evictions.
+func (j *judge) receipts() {
+	const effect = "a retry can count twice and SETTLE can miss its request: shorten their TTL, or raise --max-memory, of which they get an eighth"
+	used, most, last := j.Number("used_memory_receipts"), j.Number("maxmemory_receipts"), j.Number("receipts_last_eviction_time")
+	switch {
+	case last > 0 && time.UnixMicro(j.Number("server_time_usec")).Sub(time.Unix(last, 0)) <= evictionNotice:
+		j.warn("receipts", "Receipts of request IDs were evicted", "%d open and %d settled ones so far, so "+effect,
+			j.Number("receipts_evicted_open"), j.Number("receipts_evicted_settled"))
+	case most > 0 && used > most/100*fullPercent:
+		j.warn("receipts", "The memory for receipts of request IDs is nearly full", "%s of %s are used. When it is full they are evicted, so "+effect, MiB(used), MiB(most))
 	}
 }
 

@@ -34,6 +34,10 @@ func TestProblemsAreFoundAtTheirBounds(t *testing.T) {
 		{map[string]string{"maxmemory": "1165084", "used_memory": "1048500"}, ""},
 		{map[string]string{"maxmemory": "1048576", "used_memory": "943651"}, "memory"},
 		{map[string]string{"maxmemory": "1048576", "used_memory": "943650"}, ""},
+		{map[string]string{"receipts_last_eviction_time": "1893498900"}, "receipts"}, // 5 minutes
+		{map[string]string{"receipts_last_eviction_time": "1893498899"}, ""},
+		{map[string]string{"maxmemory_receipts": "100000", "used_memory_receipts": "90001"}, "receipts"},
+		{map[string]string{"maxmemory_receipts": "100000", "used_memory_receipts": "90000"}, ""},
 		{map[string]string{"connected_clients": "90"}, ""},
 		{map[string]string{"connected_clients": "91"}, "clients"},
 		{map[string]string{"reload_failing": "", "policies_mismatch": "0"}, ""},

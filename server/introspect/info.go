@@ -191,6 +191,8 @@ func infoMemory(w *infoWriter, s *Server) {
 	scripts, scriptBytes := s.Scripts.Usage()
 	w.line("used_memory_scripts", scriptBytes)
 	w.line("number_of_cached_scripts", scripts)
+	w.line("used_memory_receipts", stats.Receipts.Size)
+	w.line("maxmemory_receipts", stats.Receipts.MaxSize)
 	w.line("maxmemory", stats.MaxMemory)
 	w.line("maxmemory_human", humanBytes(stats.MaxMemory))
 	w.line("maxmemory_policy", "noeviction")
@@ -298,6 +300,15 @@ func infoStats(w *infoWriter, s *Server) {
 	w.line("connection_panics", t.Panics)
 	w.line("forgotten_units", w.keyspace(s).Forgotten)
 	w.line("expired_leases", w.keyspace(s).Ended)
+	receipts := w.keyspace(s).Receipts
+	w.line("receipts", receipts.Stored)
+	w.line("receipts_repeats", receipts.Repeats)
+	w.line("receipts_settled", receipts.Settled)
+	w.line("receipts_unknown", receipts.Unknown)
+	w.line("receipts_evicted_open", receipts.EvictedOpen)
+	w.line("receipts_evicted_settled", receipts.EvictedSettled)
+	w.line("receipts_last_eviction_time", receipts.LastEviction/int64(time.Second))
+	w.line("usage_histories", w.keyspace(s).Histories)
 	w.line("policies", w.keyspace(s).Policies)
 	failing := false
 	if s.PolicyFile != nil {
@@ -333,6 +344,7 @@ func infoCluster(w *infoWriter, s *Server) {
 	}
 	w.line("commands_not_decided", s.Asker.NotDecided())
 	w.line("commands_indeterminate", s.Asker.Unknown.Load())
+	w.line("commands_resent", s.Asker.Resent.Load())
 	w.cluster("raft_", s.Cluster.Status())
 	w.shards(s)
 }

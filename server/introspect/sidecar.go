@@ -34,6 +34,7 @@ func (w *infoWriter) sidecar(s *Server) {
 	}
 	w.line("commands_not_decided", s.Asker.NotDecided())
 	w.line("commands_indeterminate", s.Asker.Unknown.Load())
+	w.line("commands_resent", s.Asker.Resent.Load())
 }
 
 // keysElsewhere says why a sidecar lists no keys. It is a comment, because programs expect only databases here.

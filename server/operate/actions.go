@@ -10,7 +10,7 @@ import (
 
 // Rule is an exception to be made for a key.
 type Rule struct {
-	Words []string // as OVERRIDE SET has them: OPEN, BLOCK, or a limit; or x10, or only the first number of a limit
+	Words []string // as OVERRIDE SET has them: OPEN, BLOCK, or a limit; or x10, +500, or only the first number of a limit
 	For   string   // a period; empty: until somebody ends it
 	Note  string
 }
@@ -74,7 +74,7 @@ func (k *look) actions() {
 			also = " It keeps its usage, and may go on at once."
 		}
 		k.Actions = append(k.Actions, Action{
-			ID: "raise", Label: "Raise ×10 for 12 h", Effect: fmt.Sprintf("Gives %s %s, for 12 hours.%s", each, more.text(), also),
+			ID: "raise", Label: "Raise …", Limit: as, Effect: fmt.Sprintf("Gives %s %s, for 12 hours.%s", each, more.text(), also),
 			Command: fmt.Sprintf("stint override %s %s --for 12h", word, as), do: set("12h", as),
 		})
 		k.Actions = append(k.Actions, Action{
@@ -88,6 +88,17 @@ func (k *look) actions() {
 			Command: "stint block " + word, do: set("", "BLOCK"),
 		})
 	}
+}
+
+// Raise is the action raise with any limit, written as in a Rule, and for any period. Without one it does not end.
+func (k *Key) Raise(ctx context.Context, s Server, to, period string) error {
+	if !slices.ContainsFunc(k.Actions, func(a Action) bool { return a.ID == "raise" }) {
+		return ErrAction
+	}
+	if strings.IndexAny(to, "0123456789xX+") != 0 { // OPEN, BLOCK and DAY are no raise
+		return fmt.Errorf("%.40q is no limit: want a factor like x3, an addition like +500, or the new limit", to)
+	}
+	return k.look.except(ctx, s, Rule{Words: []string{to}, For: period})
 }
 
 // words are the limit as OVERRIDE SET has it. They leave out a billing day, and the time zone that goes with the

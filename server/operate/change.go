@@ -92,7 +92,7 @@ func (k *look) widen(ctx context.Context, s Server, key string, before fields) e
 func (k *look) setOverrides(ctx context.Context, s Server, r Rule) (commands [][]string, err error) {
 	written := k.written()
 	for _, key := range written {
-		own := k.own
+		own, current := k.own, k.spec
 		if len(written) > 1 { // each descriptor has its own limit
 			described, err := run(ctx, s, k.describe(key))
 			if err != nil {
@@ -100,6 +100,15 @@ func (k *look) setOverrides(ctx context.Context, s Server, r Rule) (commands [][
 			}
 			f := fieldsOf(described[0])
 			own = specOf(f.text("algorithm"), f)
+			if key != k.key {
+				current = own
+			}
+		}
+		r, guard := r, []string(nil)
+		if units, adds := addition(r.Words); adds {
+			if r, guard, err = k.topUp(ctx, s, key, own, current, units, r); err != nil {
+				return nil, err
+			}
 		}
 		set := append([]string{"OVERRIDE", "SET", k.name, k.rest(key)}, own.billedBy(k.override).expand(r.Words)...)
 		if r.For != "" {
@@ -108,7 +117,7 @@ func (k *look) setOverrides(ctx context.Context, s Server, r Rule) (commands [][
 		if r.Note != "" {
 			set = append(set, "NOTE", r.Note)
 		}
-		commands = append(commands, set)
+		commands = append(commands, append(set, guard...))
 	}
 	if !k.network.IsValid() || k.legacy || r.OnlyDay() {
 		return commands, nil

@@ -124,7 +124,7 @@ func (k *look) candidates(ctx context.Context, s Server, events bool) ([]string,
 	found, complete, err := k.scan(ctx, s, lookSteps)
 	if k.partial = !complete; err == nil && events {
 		var refused []string
-		refused, _, err = refusedWith(ctx, s, k.needle())
+		refused, err = refusedWith(ctx, s, k.needle())
 		found = append(k.among(refused), found...)
 	}
 	found = found[:min(len(found), scanCount)]

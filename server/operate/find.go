@@ -70,7 +70,7 @@ func topOf(ctx context.Context, s Server) (*TopKeys, error) {
 			}
 			name := at(row, 0).Text
 			if len(name) >= topName { // else nobody could look at it
-				if whole, _, err := refusedWith(ctx, s, name); err == nil && len(whole) > 0 {
+				if whole, err := refusedWith(ctx, s, name); err == nil && len(whole) > 0 {
 					name = whole[0]
 				}
 			}
@@ -196,9 +196,10 @@ type FoundKey struct {
 	Key            string `json:"key"`
 	Limit          int64  `json:"limit,omitempty"`
 	Remaining      int64  `json:"remaining"`
-	Refused        bool   `json:"refused,omitempty"` // now
-	Value          bool   `json:"value,omitempty"`   // it holds no limit but a value of Redis
-	Unused         bool   `json:"unused,omitempty"`  // nothing is known of it: it is listed so that it can be given an override
+	Refused        bool   `json:"refused,omitempty"`   // now
+	DeniedMs       int64  `json:"denied_ms,omitempty"` // the minute of its last denial. Only the first call says so
+	Value          bool   `json:"value,omitempty"`     // it holds no limit but a value of Redis
+	Unused         bool   `json:"unused,omitempty"`    // nothing is known of it: it is listed so that it can be given an override
 	BlockedUntilMs int64  `json:"blocked_until_ms,omitempty"`
 }
 
@@ -250,9 +251,21 @@ func search(ctx context.Context, s Server, part, from string) (*Found, error) {
 	cursor, searched, _ := strings.Cut(from, "-")
 	found.Searched, _ = strconv.ParseInt(searched, 10, 64)
 	var names []string
+	deniedMs := map[string]int64{}
 	if from == "" {
-		if names, found.SinceMs, err = likely(ctx, s, part); err != nil {
+		if names, err = likely(ctx, s, part); err != nil {
 			return nil, err
+		}
+		r, err := run(ctx, s, []string{"REFUSALS", "FIND", part}) // some of these hold nothing any more
+		if err != nil {
+			return nil, err
+		}
+		found.SinceMs = integer(at(r[0], 0)) * 1000
+		for _, item := range at(r[0], 1).Items {
+			f := fieldsOf(item)
+			if names = append(names, f.text("key")); f.text("reason") != "shadow" {
+				deniedMs[f.text("key")] = f.number("minute") * 1000
+			}
 		}
 		cursor = "0"
 	}
@@ -286,7 +299,7 @@ func search(ctx context.Context, s Server, part, from string) (*Found, error) {
 		return nil, err
 	}
 	for i, f := range states {
-		k := FoundKey{Key: Escape(names[i]), Value: f == nil, Limit: f.number("limit"), Remaining: max(0, f.number("remaining"))}
+		k := FoundKey{Key: Escape(names[i]), DeniedMs: deniedMs[names[i]], Value: f == nil, Limit: f.number("limit"), Remaining: max(0, f.number("remaining"))}
 		if ms := blockedMs(f); ms > 0 {
 			k.BlockedUntilMs, k.Remaining = now+ms, 0
 		}
@@ -307,19 +320,18 @@ func search(ctx context.Context, s Server, part, from string) (*Found, error) {
 // topName is how many bytes TOP tells of a key at most. One that long may be cut off.
 const topName = 256
 
-// likely are keys that contain part and can be found without a walk. Some of them hold nothing any more: they were
-// refused after sinceMs.
-func likely(ctx context.Context, s Server, part string) (names []string, sinceMs int64, err error) {
+// likely are keys that contain part and can be found without a walk.
+func likely(ctx context.Context, s Server, part string) (names []string, err error) {
 	replies, err := run(ctx, s, []string{"POLICY", "LIST"}, []string{"TOP", "DENIED", "1000"}, []string{"TOP", "BUSY", "1000"})
 	if err != nil {
-		return nil, 0, err
+		return nil, err
 	}
 	overrides, err := scanOverrides(ctx, s, part, foundCount)
 	if err != nil {
-		return nil, 0, err
+		return nil, err
 	}
 	if names, err = held(ctx, s, append(underEach(replies[0], part), part)); err != nil {
-		return nil, 0, err
+		return nil, err
 	}
 	for _, list := range replies[1:3] {
 		for _, row := range list.Items {
@@ -331,8 +343,7 @@ func likely(ctx context.Context, s Server, part string) (names []string, sinceMs
 	for _, item := range overrides.Items {
 		names = append(names, fieldsOf(item).text("key"))
 	}
-	refused, sinceMs, err := refusedWith(ctx, s, part)
-	return append(names, refused...), sinceMs, err
+	return names, nil
 }
 
 // busy says whether any of the keys is among those that are asked for most.
@@ -365,14 +376,14 @@ func held(ctx context.Context, s Server, keys []string) (there []string, err err
 	return there, err
 }
 
-// refusedWith are the keys that contain part and were refused after sinceMs: the server remembers no others.
-func refusedWith(ctx context.Context, s Server, part string) (names []string, sinceMs int64, err error) {
+// refusedWith are the keys that contain part and whose refusals the server remembers.
+func refusedWith(ctx context.Context, s Server, part string) (names []string, err error) {
 	replies, err := run(ctx, s, []string{"REFUSALS", "FIND", part})
 	if err != nil {
-		return nil, 0, err
+		return nil, err
 	}
 	for _, item := range at(replies[0], 1).Items {
 		names = append(names, fieldsOf(item).text("key"))
 	}
-	return names, integer(at(replies[0], 0)) * 1000, nil
+	return names, nil
 }

@@ -104,6 +104,9 @@ func lookAt(ctx context.Context, s Server, key string, events bool) (*Key, error
 	if err := k.decide(ctx, s); err != nil {
 		return nil, err
 	}
+	if err := k.readPeriods(ctx, s); err != nil {
+		return nil, err
+	}
 	k.explain()
 	k.actions()
 	k.mentionLoans()

@@ -104,7 +104,7 @@ func choices(ctx context.Context, s Server, caller string) (all, known []string,
 	if err != nil {
 		return nil, nil, err
 	}
-	refused, _, err := refusedWith(ctx, s, caller)
+	refused, err := refusedWith(ctx, s, caller)
 	for _, key := range append(used, refused...) {
 		if name, _, _ := strings.Cut(key, ":"); slices.Contains(keys, key) {
 			known = append(known, name+":"+caller)

@@ -47,6 +47,9 @@ type Key struct {
 
 	Forgot int64 `json:"forgot,omitempty"` // used units that the change which this follows has forgotten
 
+	Periods  []BillingPeriod `json:"periods,omitempty"`   // under a policy with HISTORY: the current one, then the past ones
+	DeniedMs int64           `json:"denied_ms,omitempty"` // that of FoundKey, if a search has led here
+
 	Forecast  []Point    `json:"forecast,omitempty"`
 	Holders   []Holder   `json:"holders,omitempty"`
 	Exception *Exception `json:"exception,omitempty"`
@@ -105,6 +108,7 @@ type Action struct {
 	Effect  string `json:"effect"`
 	Command string `json:"command"` // that does the same in a shell
 	Danger  bool   `json:"danger,omitempty"`
+	Limit   string `json:"limit,omitempty"` // that raise gives, in whose place Key.Raise takes any other
 
 	do step
 }

@@ -56,6 +56,11 @@ func (p *Page) serveKeys(w http.ResponseWriter, r *http.Request, who visitor) {
 		write(w, http.StatusForbidden, body)
 		return
 	}
+	if errors.Is(err, errChanged) {
+		body, _ := json.Marshal(map[string]any{"error": err.Error(), "changed": true})
+		write(w, http.StatusBadRequest, body)
+		return
+	}
 	if err != nil {
 		status := http.StatusBadRequest
 		if refused := operate.Error(""); errors.As(err, &refused) && !strings.HasPrefix(string(refused), "ERR") {
@@ -86,12 +91,16 @@ var errChanged = errors.New("somebody else has changed this key meanwhile: look 
 func (p *Page) act(w http.ResponseWriter, r *http.Request, server operate.Node) (*operate.Key, error) {
 	var change struct {
 		Key, Action string
+		Limit, For  string  // of a raise; without Limit, the one that the action describes
 		Exception   *string // that whoever presses the button sees, empty if the key has none
 	}
 	if err := json.NewDecoder(http.MaxBytesReader(w, r.Body, maxBody)).Decode(&change); err != nil {
 		return nil, errors.New(`the body must be {"key": …, "action": …}`)
 	}
 	attrs := []any{"key", change.Key, "action", change.Action, "from", r.RemoteAddr}
+	if change.Limit != "" {
+		attrs = append(attrs, "limit", change.Limit, "for", change.For)
+	}
 	if via := r.Header.Get("X-Forwarded-For"); via != "" {
 		attrs = append(attrs, "forwarded_for", via) // as the proxy says, or whoever wrote it
 	}
@@ -104,6 +113,8 @@ func (p *Page) act(w http.ResponseWriter, r *http.Request, server operate.Node) 
 		}
 		if change.Exception != nil && *change.Exception != now {
 			err = errChanged
+		} else if change.Action == "raise" && change.Limit+change.For != "" {
+			err = k.Raise(ctx, server, change.Limit, change.For)
 		} else {
 			err = k.Act(ctx, server, change.Action)
 		}

@@ -351,3 +351,35 @@ func TestANodeThatWasAway(t *testing.T) {
 		}
 	}
 }
+
+func TestARaiseHasAnyAmountAndLength(t *testing.T) {
+	x := newTester(t)
+	x.do("POLICY SET plan calendar-window 100 day HISTORY 3\nLIMIT plan a 7")
+	x.at(24 * time.Hour)
+	for _, c := range []struct {
+		limit, period string
+		status        int
+		want          int64
+		lasts         time.Duration
+	}{
+		{"x3", "30m", 200, 300, 30 * time.Minute},
+		{"+50", "7d", 200, 350, 7 * 24 * time.Hour},
+		{"+1", "", 200, 351, 7 * 24 * time.Hour},
+		{"+1", "1h", 400, 351, 7 * 24 * time.Hour},
+		{"1234", "", 200, 1234, 0},
+		{"+1", "1h", 400, 1234, 0},
+		{"BLOCK", "1h", 400, 1234, 0},
+		{"", "1h", 400, 1234, 0},
+		{"+9007199254740991", "", 400, 1234, 0},
+		{"x2", "soon", 400, 1234, 0},
+	} {
+		w := x.ask(request("POST", "/api/key", `{"key": "plan:a", "action": "raise", "limit": "`+c.limit+`", "for": "`+c.period+`"}`))
+		k := get[operate.Key](x, "/api/key?key=plan:a")
+		if w.Code != c.status || k.Limit != c.want || max(k.Exception.UntilMs-k.TimeMs, 0) != c.lasts.Milliseconds() {
+			t.Errorf("%+v: %d %s", c, w.Code, w.Body)
+		}
+		if p := k.Periods; len(p) != 2 || p[0].Limit != c.want || p[1].Period != "2030-01-01" || p[1].Used != 7 || p[1].Limit != 100 {
+			t.Errorf("%+v: the periods are %+v", c, p)
+		}
+	}
+}

@@ -60,11 +60,7 @@ func read(r *bufio.Reader, depth int) (Reply, error) {
 	}
 	switch kind {
 	case '$', '=':
-		// Memory is taken for what arrives, not for what a length announces.
-		body, err := io.ReadAll(io.LimitReader(r, int64(n)+2))
-		if err == nil && len(body) < n+2 {
-			err = io.ErrUnexpectedEOF
-		}
+		body, err := readBytes(r, n+2)
 		if err != nil {
 			return Reply{}, err
 		}
@@ -84,6 +80,9 @@ func read(r *bufio.Reader, depth int) (Reply, error) {
 		return Reply{}, ErrNoRedis
 	}
 	all := Reply{Kind: kind}
+	if n > 0 {
+		all.Items = make([]Reply, 0, min(n, 16))
+	}
 	for range n {
 		item, err := read(r, depth+1)
 		if err != nil {
@@ -92,4 +91,19 @@ func read(r *bufio.Reader, depth int) (Reply, error) {
 		all.Items = append(all.Items, item)
 	}
 	return all, nil
+}
+
+// readBytes returns n bytes, which are valid until the next read. Memory is taken for what arrives, not for what a
+// length announces.
+func readBytes(r *bufio.Reader, n int) ([]byte, error) {
+	if n <= r.Buffered() {
+		body, _ := r.Peek(n)
+		_, err := r.Discard(n)
+		return body, err
+	}
+	body, err := io.ReadAll(io.LimitReader(r, int64(n)))
+	if err == nil && len(body) < n {
+		err = io.ErrUnexpectedEOF
+	}
+	return body, err
 }

@@ -178,7 +178,7 @@ func toYAML(t *rapid.T, p *policy.Policy) string {
 
 // Whatever POLICY SET can say, the file can.
 func TestFileSaysWhatCommandsSay(t *testing.T) {
-	if n := reflect.TypeFor[policy.Policy]().NumField(); n != 17 { // four are about overrides and migration, which no command sets
+	if n := reflect.TypeFor[policy.Policy]().NumField(); n != 19 { // five are about overrides, migration and recording, which no command sets
 		t.Fatalf("a policy has %d fields: has the new one a key in the file, and is it drawn here?", n)
 	}
 	// A capacity of 80 fills within 146 years even at 1/80w.
@@ -196,7 +196,7 @@ func TestFileSaysWhatCommandsSay(t *testing.T) {
 			if strings.HasSuffix(word, "bucket") {
 				line = word + " " + number(t) + " " + number(t) + "/" + period(t)
 			} else if word == "calendar-window" {
-				line = word + " " + number(t) + rapid.SampledFrom([]string{" day", " month TZ Asia/Tokyo", " month DAY 31"}).Draw(t, "calendar")
+				line = word + " " + number(t) + rapid.SampledFrom([]string{" day", " month TZ Asia/Tokyo", " month DAY 31", " week HISTORY 12"}).Draw(t, "calendar")
 			}
 			for _, option := range []string{
 				"UNIT " + rapid.SampledFrom([]string{"requests", "content-bytes", "concurrent-requests"}).Draw(t, "unit"),

@@ -37,7 +37,7 @@ const (
 )
 
 var targets = map[string]target{
-	"set": setKey, "limit": policyKey, "limitall": policyKeys, "borrow": borrowedKey, "refusals": refusalsKey,
+	"set": setKey, "limit": policyKey, "usage": policyKey, "limitall": policyKeys, "borrow": borrowedKey, "refusals": refusalsKey,
 	"override|set": overrideKey, "override|get": overrideKey, "override|del": overrideKey,
 	"policy|set": wholePolicy, "policy|del": wholePolicy, "policy|list": everyKeySince,
 	"publish": oneChannel, "subscribe": allChannels, "psubscribe": channelGlobs,
@@ -65,7 +65,7 @@ var (
 )
 
 // findKeys are the store commands that find keys while they run. So do scripts.
-var findKeys = setOf(`scan keys randomkey override|list override|find override|scan override|set override|get override|del`)
+var findKeys = setOf(`scan usagescan keys randomkey override|list override|find override|scan override|set override|get override|del`)
 
 func setOf(names string) map[string]bool {
 	set := map[string]bool{}

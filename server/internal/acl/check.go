@@ -104,6 +104,9 @@ func (u *User) checkKeys(cmd *command.Command, t target, args [][]byte, first, r
 			if args = args[3:]; len(args) >= 2 && command.EqualFold(args[0], "ID") {
 				args = args[2:]
 			}
+			if len(args) == 4 && (command.EqualFold(args[0], "MAXWAIT") || command.EqualFold(args[0], "TTL")) {
+				break // no limits come to four words
+			}
 		}
 		return nil
 	case overrideKey:

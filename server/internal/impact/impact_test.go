@@ -307,7 +307,8 @@ func TestEveryFieldIsCompared(t *testing.T) {
 	const stored, derived = "state of the store", "derived from other fields"
 	ignored := map[string]string{
 		"Policy.Overrides": stored, "Policy.lengths": stored, "Policy.days": stored, "Policy.Migrated": stored, "Policy.File": stored,
-		"Request.Origin": "a place in a file", "EnvoyLimit.Origin": "a place in a file",
+		"Policy.recording": stored,
+		"Request.Origin":   "a place in a file", "EnvoyLimit.Origin": "a place in a file",
 		"Request.Host": derived, "Request.Path": derived, "Request.Methods": derived, "Request.Header": derived, "Request.costHeader": derived,
 		"Request.Scope": "part of Counter", "Param.Name": "part of Key", "Param.Segment": derived, "Param.Group": derived,
 	}
@@ -353,6 +354,24 @@ func TestEveryFieldIsCompared(t *testing.T) {
 	for name, ok := range seen {
 		if !ok {
 			t.Errorf("Compare does not see %s", name)
+		}
+	}
+}
+
+func TestLosingHistoryNeedsAConfirmation(t *testing.T) {
+	quota := func(text string) impact.Config {
+		return impact.Config{Policies: []policy.Policy{parse("plan", "calendar-window "+text)}}
+	}
+	for _, c := range []struct{ before, after, summary, phrase string }{
+		{"5 month", "5 month HISTORY 3", "changed", "begins with the current period"},
+		{"5 month HISTORY 3", "5 month HISTORY 4", "changed", "do not come back"},
+		{"5 month HISTORY 3", "9 month HISTORY 3", "changed", "keeps its count."},
+		{"5 month HISTORY 3", "5 month HISTORY 1", "changed!", "the last month is dropped"},
+		{"5 month HISTORY 3", "5 day HISTORY 30", "changed!", "the last 30 days is dropped"},
+		{"5 month HISTORY 3", "5 month", "changed!", "no longer recorded"},
+	} {
+		if got := impact.Compare(quota(c.before), quota(c.after)); summary(got) != c.summary || !says(got, c.phrase) {
+			t.Errorf("%+v: %+v", c, got)
 		}
 	}
 }

@@ -3,6 +3,7 @@ package impact
 import (
 	"cmp"
 	"slices"
+	"strconv"
 	"strings"
 
 	"github.com/stint-dev/stint/engine/limit"
@@ -25,12 +26,16 @@ func comparePolicies(before, after []policy.Policy) (all []Change) {
 			var e effects
 			e.limit(old, p)
 			e.options(old, p)
+			e.history(old, p)
 			all = append(all, e.of(Change{Kind: "policies", Name: p.Name, Action: changed, Before: words(old), After: words(p)}))
 		}
 	}
 	for name, old := range left {
 		var e effects
 		e.confirm("it limits nothing any more, but keeps its counters until they expire, and its overrides and blocks for as long as a rollback can restore them")
+		if old.History > 0 {
+			e.note("its usage history cannot be read without it, so export that first")
+		}
 		all = append(all, e.of(Change{Kind: "policies", Name: name, Action: removed, Before: words(old)}))
 	}
 	slices.SortFunc(all, func(a, b Change) int { return cmp.Compare(a.Name, b.Name) })
@@ -82,6 +87,8 @@ func (e *effects) limit(old, p *policy.Policy) {
 		e.confirm("counters start from zero, because nothing carries over from or to concurrency")
 		if p.Kind == limit.KindLeases {
 			e.note("no HTTP or Envoy rule can enforce it")
+		} else {
+			e.note("lease IDs become request IDs, so one that is reused within 30 s without RELEASE is charged nothing, and SETTLE at 0 cancels its request")
 		}
 		e.note(overrides)
 	case old.Kind != p.Kind:
@@ -117,6 +124,25 @@ func (e *effects) options(old, p *policy.Policy) {
 	}
 	if old.Horizon != p.Horizon && old.Horizon != policy.NoLoans {
 		e.note("borrowers can spend the loans that they hold")
+	}
+}
+
+// history adds what happens to the recorded usage. Whatever takes periods away from invoices needs a confirmation.
+func (e *effects) history(old, p *policy.Policy) {
+	switch {
+	case old.History == 0 && p.History > 0:
+		e.note("its usage history begins with the current period, from what the counters hold, and takes about 175 bytes a key")
+	case old.History == 0:
+	case p.History == 0:
+		e.confirm("usage is no longer recorded and past periods cannot be read, so export them first")
+	case old.Limit.C != p.Limit.C || p.History < old.History:
+		kept := policy.Pace(p.Kind, p.Limit)
+		if p.History > 1 {
+			kept = strconv.Itoa(int(p.History)) + " " + kept + "s"
+		}
+		e.confirm("usage from before the last " + kept + " is dropped, so export it first")
+	case p.History > old.History:
+		e.note("usage is kept for longer, but periods that were dropped do not come back")
 	}
 }
 

@@ -110,6 +110,8 @@ func (c *call) onShardsOf(m *store.ShardMap, r *store.Request, own bool) result 
 		return c.runOn(m, r, m.Self)[0]
 	case cmd.Name == "scan":
 		return c.scan(m, r)
+	case cmd.Name == "usagescan":
+		return c.usageScan(m, r)
 	}
 	var ids []int
 	for _, s := range m.Shards {

@@ -23,6 +23,7 @@ type spanning struct {
 	*call
 	request *store.Request
 	enforce bool
+	resent  bool              // see store.Batch
 	modes   []policy.FailMode // that the caller chose, by limit; may be shorter
 
 	head   [][]byte
@@ -39,6 +40,7 @@ type spanning struct {
 type row struct {
 	fields [][]byte // nil: there is none yet
 	down   result   // why its shard has not answered
+	took   bool     // its shard has charged it
 }
 
 // Positions in a row, after the policy that those of LIMITALL begin with.
@@ -66,13 +68,13 @@ func (s *spanning) failed() bool { return s.failure.reply != nil || s.failure.ou
 // maxIndependent bounds the goroutines of one pipeline.
 const maxIndependent = 256
 
-// independent returns how many requests at the beginning are LIMITALL or ENFORCE, and need not wait for each other: those
+// independent returns how many requests at the beginning are LIMITALL, ENFORCE or SETTLE, and need not wait for each other: those
 // without a slot in common, and the ENFORCEs of a sidecar, which are of different callers.
 func (c *call) independent(requests []store.Request, unrelated bool) (n int) {
 	var used slot.Set
 	for ; n < min(len(requests), maxIndependent); n++ {
 		name := c.Table.All[requests[n].Cmd].Name
-		if c.classify(&requests[n]); len(c.keys) == 0 || name != "enforce" && name != "limitall" {
+		if c.classify(&requests[n]); len(c.keys) == 0 || name != "enforce" && name != "limitall" && name != "settle" {
 			break
 		}
 		if (name != "enforce" || !unrelated) && slices.ContainsFunc(c.keys, used.Has) {
@@ -86,25 +88,28 @@ func (c *call) independent(requests []store.Request, unrelated bool) (n int) {
 }
 
 // spanAll runs independent requests at once, so that they share round trips and commits.
-func (c *call) spanAll(requests []store.Request, modes [][]policy.FailMode) []result {
+func (c *call) spanAll(requests []store.Request, modes [][]policy.FailMode, resent bool) []result {
 	c.results = slices.Grow(c.results[:0], len(requests))[:len(requests)]
 	var others sync.WaitGroup
 	for i := 1; i < len(requests); i++ {
 		others.Go(func() {
 			own := c.newCall()
-			c.results[i] = own.splitLimits(&requests[i], modes[min(i, len(modes)):])
+			c.results[i] = own.splitLimits(&requests[i], modes[min(i, len(modes)):], resent)
 			own.free()
 		})
 	}
-	c.results[0] = c.splitLimits(&requests[0], modes)
+	c.results[0] = c.splitLimits(&requests[0], modes, resent)
 	others.Wait()
 	return c.results
 }
 
-// splitLimits runs a LIMITALL or an ENFORCE. modes begins with those of the request.
-func (c *call) splitLimits(r *store.Request, modes [][]policy.FailMode) result {
+// splitLimits runs a LIMITALL, an ENFORCE or a SETTLE. modes begins with those of the request.
+func (c *call) splitLimits(r *store.Request, modes [][]policy.FailMode, resent bool) result {
 	cmd := c.Table.All[r.Cmd]
-	s := &spanning{call: c, request: r, enforce: cmd.Name == "enforce"}
+	if cmd.Name == "settle" {
+		return c.splitSettle(r)
+	}
+	s := &spanning{call: c, request: r, enforce: cmd.Name == "enforce", resent: resent}
 	if len(modes) > 0 {
 		s.modes = modes[0]
 	}
@@ -136,7 +141,7 @@ func (c *call) splitLimits(r *store.Request, modes [][]policy.FailMode) result {
 		return result{reply: s.reply(refused)}
 	}
 	if s.took && s.failure.outcome == store.NotApplied {
-		s.failure.outcome = store.Unknown // so that nobody sends it again
+		s.failure.outcome = store.Unknown // so that it is sent again only if it has IDs
 	}
 	return s.failure
 }
@@ -200,7 +205,7 @@ func (s *spanning) words(limits []int) [][]byte {
 	for _, i := range limits {
 		words = append(words, s.limits[i].Words...)
 	}
-	return words
+	return command.AppendLimitsTail(words, s.Table.All[s.request.Cmd], s.request.Args)
 }
 
 // run sends limits to their shards at once. With check, they take nothing.
@@ -211,7 +216,11 @@ func (s *spanning) run(limits []int, check bool) {
 		case r.outcome == store.Decided:
 			s.decided = true
 			s.read(limits, r)
-			s.took = s.took || takes && r.ok() && !slices.ContainsFunc(limits, s.refuses)
+			if takes && r.ok() && !slices.ContainsFunc(limits, s.refuses) {
+				for _, i := range limits {
+					s.took, s.rows[i].took = true, true
+				}
+			}
 			return
 		case check:
 			r.outcome = store.NotApplied
@@ -245,7 +254,7 @@ func (s *spanning) read(limits []int, r result) {
 // If no shard has answered, the request fails as it would without shards.
 func (s *spanning) standIn() {
 	for i := range s.rows {
-		if down := s.rows[i].down; !s.decided || down.outcome == store.Unknown && !s.enforce {
+		if down := s.rows[i].down; !s.decided || s.resent || down.outcome == store.Unknown && !s.enforce {
 			if down.outcome > s.failure.outcome {
 				s.failure = down
 			}
@@ -298,6 +307,12 @@ func (s *spanning) modeOf(i int) []policy.FailMode {
 	return []policy.FailMode{cmp.Or(own, fallback)}
 }
 
+// leftReceipt reports whether a limit of LIMITALL that is no lease has been charged under an ID.
+func (s *spanning) leftReceipt(i int) bool {
+	l, reason := s.limits[i], string(text(s.field(i, fieldReason)))
+	return s.rows[i].took && len(l.Words) > l.CostAt+1 && reason != "" && reason != policy.FailOpen.String() // open: it had no memory
+}
+
 // reply joins the rows. refused is the first limit that refuses, or −1.
 func (s *spanning) reply(refused int) []byte {
 	w := resp.Writer{Proto: s.request.Proto}
@@ -323,6 +338,10 @@ func (s *spanning) reply(refused int) []byte {
 			none := resp.Writer{Proto: w.Proto}
 			none.Null()
 			r.fields[len(r.fields)-1] = none.B
+		} else if !s.enforce && refused >= 0 && s.leftReceipt(i) { // as a retry would say, so that the caller can cancel it
+			var reason resp.Writer
+			reason.Simple(policy.ReasonRepeat.String())
+			r.fields[1+fieldReason] = reason.B
 		}
 		array(&w, r.fields)
 	}

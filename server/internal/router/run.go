@@ -187,7 +187,7 @@ func (c *call) classify(r *store.Request) (route, int) {
 		return toOwner, int(c.keys[0])
 	case whole:
 		return crossSlot, 0
-	case cmd.Policies != nil:
+	case cmd.Policies != nil, cmd.Name == "settle":
 		return byLimits, 0
 	}
 	return byKeys, 0
@@ -201,7 +201,7 @@ func (c *call) next(b *store.Batch, at int) []result {
 	requests := b.Requests[at:]
 	how, slot := c.classify(&requests[0])
 	if how == byLimits {
-		return c.spanAll(requests[:c.independent(requests, b.Unrelated)], b.Modes[min(at, len(b.Modes)):])
+		return c.spanAll(requests[:c.independent(requests, b.Unrelated)], b.Modes[min(at, len(b.Modes)):], b.Resent)
 	}
 	c.slots = append(c.slots[:0], slot)
 	for i := 1; how < byKeys && i < len(requests); i++ {

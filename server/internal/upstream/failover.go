@@ -2,7 +2,9 @@ package upstream
 
 import (
 	"bytes"
+	"slices"
 
+	"github.com/stint-dev/stint/engine/policy"
 	"github.com/stint-dev/stint/engine/store"
 )
 
@@ -17,6 +19,14 @@ func splitFallback(reply []byte) (answer []byte, why error) {
 	}
 	line, answer, _ := bytes.Cut(reply[len(fallbackHead)+1:], []byte("\r\n"))
 	return answer, replyError(line[:min(len(line), maxError)])
+}
+
+// hasFailureMode reports whether a failure mode has answered one of the limits of a reply. A node that lacks only some
+// of their shards does not mark that as a fallback.
+func hasFailureMode(reply []byte) bool {
+	return slices.ContainsFunc([]policy.FailMode{policy.FailOpen, policy.FailClosed, policy.FailLocal}, func(m policy.FailMode) bool {
+		return bytes.Contains(reply, []byte("\n+"+m.String()+"\r\n"))
+	})
 }
 
 // failover gives up a node that cannot decide, and repeats on the next one the requests that it has not applied.

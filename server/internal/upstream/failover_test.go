@@ -2,6 +2,8 @@ package upstream
 
 import (
 	"testing"
+
+	"github.com/stint-dev/stint/engine/store"
 )
 
 func TestARequestThatANodeHasNotAppliedGoesToTheNext(t *testing.T) {
@@ -23,6 +25,27 @@ func TestARequestThatANodeHasNotAppliedGoesToTheNext(t *testing.T) {
 			b := m.batch("LIMIT p k")
 			if m.Run(b); string(b.Out) != c.want {
 				t.Errorf("after %q and %q: %q, want %q", c.a, c.b, b.Out, c.want)
+			}
+		})
+	}
+}
+
+func TestNoFailureModeAnswersAPartOfAResentRequest(t *testing.T) {
+	const row = "\r\n*7\r\n$1\r\np\r\n:1\r\n:9\r\n:8\r\n:0\r\n:0\r\n+"
+	for _, reason := range []string{"repeat", "open", "closed", "local"} {
+		inBubble(t, func(t *testing.T, m *mock) {
+			m.replies(func(_ string, words []string) string {
+				if words[0] != "LIMITALL" {
+					return ""
+				}
+				return "*4\r\n:1\r\n:-1\r\n:0\r\n*2" + row + "ok" + row + reason
+			})
+			for _, resent := range []bool{false, true} {
+				b := m.batch("LIMITALL p j 1 ID a p k 1 ID a")
+				b.Resent = resent
+				if m.Run(b); (b.Outcome == store.Decided) != (!resent || reason == "repeat") {
+					t.Errorf("%s, resent %t: outcome %d", reason, resent, b.Outcome)
+				}
 			}
 		})
 	}

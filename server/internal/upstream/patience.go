@@ -10,6 +10,9 @@ import (
 // Overload is no outage. A reply may be late because the upstream is busy with other clients, so the timeout runs only
 // while the node is silent. One that answers probes says by itself when it cannot decide.
 
+// Timeout is how long a request waits for a node, and again for a sign of life from it.
+func (s *Store) Timeout() time.Duration { return s.o.Timeout }
+
 // longestWait ends a connection that is broken although its node works.
 const longestWait = 30 * time.Second
 

@@ -1,6 +1,7 @@
 package upstream
 
 import (
+	"cmp"
 	"crypto/sha256"
 	"errors"
 	"fmt"
@@ -81,7 +82,7 @@ func parsePolicies(list *resp.Reply) (fromFile, others []policy.Policy, err erro
 		fields := fieldsOf(&list.Items[i])
 		name := []byte(fields["name"].Text)
 		var words [][]byte
-		for word := range strings.FieldsSeq(fields["spec"].Text) {
+		for word := range strings.FieldsSeq(cmp.Or(fields["full_spec"].Text, fields["spec"].Text)) {
 			words = append(words, []byte(word))
 		}
 		switch p, wrong := policy.Parse(name, words); {

@@ -137,11 +137,16 @@ func (s *Store) fill(w *work, b *store.Batch, start int) {
 func (s *Store) judge(g gap, b *store.Batch) (store.Outcome, store.Reason) {
 	call, n := g.call, g.node
 	reply := call.reply(g.last)
-	switch {
+	switch _, undecided := splitFallback(reply); {
 	case n == nil:
 		return store.NotApplied, reasonOf(call.err)
 	case reply == nil:
 		return store.Unknown, reasonOf(call.err)
+	case b.Resent && undecided != nil:
+		s.avoid(n, undecided)
+		return store.NotApplied, reasonOf(n.blame(undecided))
+	case b.Resent && s.table.All[b.Requests[g.request].Cmd].Name == "limitall" && hasFailureMode(reply):
+		return store.Unknown, store.CauseSomeKeys.Reason("a failure mode of the upstream has answered")
 	case reply[0] != '-':
 		return store.Decided, store.Reason{}
 	}

@@ -123,7 +123,7 @@ func (c *Controller) adopt(e *edit, m members, fetched map[wanted]*rules.Parsed)
 		return nil
 	}
 	// The reports stay recorded if the revision fails, so that is made on a copy.
-	next := edit{revision.Decode(e.set.Attachments()), e.set.Edit()}
+	next := edit{revision.Decode(e.set.Attachments()), e.set.Edit(), e.tx}
 	next.Refused = ""
 	if err := next.commitFiles(pending, parsed, m, c.now()); err != nil {
 		e.Refused = "the files are not adopted, and the configuration stays as it was: " + err.Error()
@@ -178,7 +178,7 @@ func (e *edit) commitFiles(pending map[revision.Kind]string, parsed map[revision
 		e.Save(e.set)
 		return nil
 	}
-	if err := e.Commit(e.set, &d); err != nil {
+	if err := e.commit(&d); err != nil {
 		return fmt.Errorf("%s: %w", d.Documents[revision.Policies].Files[0].Name, err) // only policies have a limit
 	}
 	return nil

@@ -34,7 +34,7 @@ func (f followed) Call(ctx context.Context, to store.ClusterNode, request []byte
 
 func TestNewRulesWaitForThePoliciesThatCameWithThem(t *testing.T) {
 	s := newSingle(t)
-	cluster := followed{alone{s.o.Keyspace}, map[string][]File{}}
+	cluster := followed{alone{ks: s.o.Keyspace}, map[string][]File{}}
 	s.o.Cluster = cluster
 	reports := func(id, want string, texts ...string) {
 		t.Helper()

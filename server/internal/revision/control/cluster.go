@@ -3,6 +3,7 @@ package control
 import (
 	"context"
 	"errors"
+	"slices"
 
 	"github.com/stint-dev/stint/engine"
 	"github.com/stint-dev/stint/engine/policy"
@@ -20,7 +21,10 @@ type Cluster interface {
 }
 
 // alone is the Cluster of a server without a Raft log.
-type alone struct{ ks *engine.Keyspace }
+type alone struct {
+	ks    *engine.Keyspace
+	clock func() int64
+}
 
 const aloneID = "local"
 
@@ -36,7 +40,11 @@ func (alone) Level() int                           { return engine.FormatLevel }
 func (alone) DeliverCatalog(context.Context) error { return nil }
 
 func (a alone) Update(_ context.Context, f func(*engine.Tx)) error {
-	tx := a.ks.Begin(0)
+	var now int64
+	if a.clock != nil {
+		now = a.clock()
+	}
+	tx := a.ks.Begin(now)
 	defer tx.End()
 	f(tx)
 	return nil
@@ -96,6 +104,15 @@ func (m members) anyLeft(s *revision.State) bool {
 type edit struct {
 	*revision.State
 	set *policy.Set
+	tx  *engine.Tx // has the keys, and the policies before the edit
+}
+
+// commit makes the draft the current revision, unless the keys lack the memory for its policies.
+func (e *edit) commit(d *revision.Draft) error {
+	if err := e.tx.HistoriesFit(slices.Concat(d.Policies, d.Restore)...); err != nil {
+		return err
+	}
+	return e.Commit(e.set, d)
 }
 
 // policy returns a policy that is in force after the edits so far, or nil.
@@ -109,7 +126,7 @@ func (e *edit) policy(name string) *policy.Policy {
 // editIn runs change in a transaction, and keeps its edits unless it fails.
 func editIn(tx *engine.Tx, change func(*edit) error) (edited bool, err error) {
 	err = tx.EditPolicies(func(set *policy.Set) error {
-		e := edit{revision.Decode(set.Attachments()), set}
+		e := edit{revision.Decode(set.Attachments()), set, tx}
 		if e.Err != nil {
 			return e.Err
 		}

@@ -41,6 +41,7 @@ type Options struct {
 	Excluded func() string  // says why this node serves no clients, or ""
 	Volatile bool           // nothing is stored on disk
 	Now      func() time.Time
+	Clock    func() int64 // of decisions without a Cluster, unix ns, which dates a policy's history; nil: the last decision
 	Log      *slog.Logger
 }
 
@@ -66,7 +67,7 @@ type Controller struct {
 // New returns a Controller. Call Run once the cluster is open.
 func New(o Options) *Controller {
 	if o.Cluster == nil {
-		o.Cluster = alone{o.Keyspace}
+		o.Cluster = alone{o.Keyspace, o.Clock}
 	}
 	return &Controller{o: o, wake: make(chan struct{}, 1), reporting: make(chan struct{}, 1), adopting: make(chan struct{}, 1)}
 }

@@ -69,7 +69,7 @@ func (c *Controller) plan(q *Change, s *revision.State, set *policy.Set) (*plan,
 	if c.o.Volatile {
 		p.Warnings = append(p.Warnings, volatile)
 	}
-	trial := edit{revision.Decode(set.Attachments()), set.Edit()} // so that a dry run fails as the change would
+	trial := edit{revision.Decode(set.Attachments()), set.Edit(), c.o.Keyspace.Begin(0)} // so that a dry run fails as the change would
 	if err := p.commit(&trial); err != nil {
 		return nil, err
 	}
@@ -230,7 +230,7 @@ func (p *plan) commit(e *edit) error {
 			}
 		}
 	}
-	if err := e.Commit(e.set, &p.draft); err != nil {
+	if err := e.commit(&p.draft); err != nil {
 		return err
 	}
 	var unenforced []error

@@ -1,0 +1,139 @@
+package server
+
+import (
+	"bytes"
+	"context"
+	"errors"
+	"slices"
+	"time"
+
+	"github.com/stint-dev/stint/engine"
+	"github.com/stint-dev/stint/engine/store"
+)
+
+const (
+	backfillEvery   = time.Second
+	backfillStep    = 200              // keys of one update, during which the leader decides nothing else
+	backfillTimeout = 10 * time.Second // of one update
+)
+
+// backfill brings the histories of idle keys up to date after HISTORY was set or raised: see engine.Tx.Backfill.
+//
+// Every node walks over its own copy of the keys, at its start too. A follower cannot pass a key that the leader has yet
+// to update, so whichever node leads next finishes the work, and no progress has to be stored.
+type backfill struct {
+	state *engine.Keyspace
+	to    store.Store
+
+	edited <-chan struct{} // closed when the policies may differ from known
+	known  map[historyOf]bool
+	owners *store.SlotOwners
+
+	// The walk goes round, so that a series of edits cannot keep it from the last keys.
+	db     uint8
+	cursor uint64
+	left   int // how many ends of databases it has yet to pass
+}
+
+// historyOf is what the histories of a policy's keys depend on.
+type historyOf struct {
+	name          string
+	epoch, period int64
+	history       uint16
+}
+
+// backfillHistories is the goroutine of the backfill.
+func (s *Server) backfillHistories() {
+	ctx, cancel := context.WithCancel(context.Background())
+	s.running.Go(func() { <-s.stop; cancel() })
+	b := backfill{state: s.cfg.Keyspace, to: s.info.Asker.Store}
+	for warned := false; ; {
+		b.plan(s.info.Shards())
+		select { // meanwhile, requests that have read the former policy finish
+		case <-ctx.Done():
+			return
+		case <-time.After(backfillEvery):
+		}
+		err := b.run(ctx)
+		failed := err != nil && ctx.Err() == nil && !errors.Is(err, store.ErrNotLeader)
+		if failed && !warned {
+			s.cfg.Log.Warn("the usage of idle keys is not all in their history yet; trying again every second", "error", err)
+		}
+		warned = failed
+	}
+}
+
+// plan begins a round if a history is new. shards may be nil.
+func (b *backfill) plan(shards *store.ShardMap) {
+	if shards != nil && !shards.Rebalancing && shards.SlotOwners != b.owners {
+		if b.owners == nil || *b.owners != *shards.SlotOwners {
+			b.known = nil // keys may have left their shard before its walk reached them
+		}
+		b.owners = shards.SlotOwners
+	}
+	select {
+	case <-b.edited:
+	default:
+		if b.known != nil {
+			return
+		}
+	}
+	old := b.known
+	b.edited, b.known = b.state.PoliciesChanged(), map[historyOf]bool{}
+	for _, p := range b.state.Begin(0).Policies() {
+		if p.History == 0 {
+			continue
+		}
+		h := historyOf{p.Name, p.HistoryEpoch(), p.Limit.C, p.History}
+		if b.known[h] = true; !old[h] {
+			b.left = engine.Databases + int(min(b.cursor, 1))
+		}
+	}
+}
+
+// run continues the round up to its end or an error.
+func (b *backfill) run(ctx context.Context) error {
+	for b.left > 0 && ctx.Err() == nil {
+		var keys [][]byte
+		tx := b.state.Begin(0)
+		tx.Select(b.db)
+		next := tx.ScanUsage(nil, b.cursor, backfillStep, func(key []byte) {
+			if p := policyWithHistory(tx, key); p != nil && tx.NeedsBackfill(p, key) {
+				keys = append(keys, bytes.Clone(key))
+			}
+		})
+		tx.End()
+		for some := range slices.Chunk(keys, backfillStep) {
+			if err := b.update(ctx, b.db, some); err != nil {
+				return err
+			}
+		}
+		if b.cursor = next; next == 0 {
+			b.db, b.left = (b.db+1)%engine.Databases, b.left-1
+		}
+	}
+	return nil
+}
+
+func (b *backfill) update(ctx context.Context, db uint8, keys [][]byte) error {
+	ctx, cancel := context.WithTimeout(ctx, backfillTimeout)
+	defer cancel()
+	return b.to.Update(ctx, func(tx *engine.Tx) {
+		tx.Select(db)
+		defer tx.Select(0)
+		for _, key := range keys {
+			if p := policyWithHistory(tx, key); p != nil {
+				tx.Backfill(p, key)
+			}
+		}
+	})
+}
+
+// policyWithHistory returns the policy of a stored key if that has a History, or nil.
+func policyWithHistory(tx *engine.Tx, key []byte) *engine.Policy {
+	name, _, named := bytes.Cut(key, []byte(":"))
+	if p := tx.Policy(name); named && p != nil && p.History > 0 {
+		return p
+	}
+	return nil
+}

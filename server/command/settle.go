@@ -1,0 +1,85 @@
+package command
+
+import (
+	"bytes"
+
+	"github.com/stint-dev/stint/engine/limit"
+	"github.com/stint-dev/stint/engine/policy"
+)
+
+// A request with an ID leaves a receipt: a repeat is charged nothing, and SETTLE sets the final cost.
+var receiptCommands = []Command{{
+	Name: "settle", Group: "limits", Since: "0.1.0", Arity: -(1 + settleWords),
+	Flags: Write | DenyOOM | Fast, FirstKey: 1, LastKey: -settleWords, Step: settleWords,
+	Syntax:  "key id cost [key id cost ...]",
+	Summary: "Sets the final cost of a request with an ID, once; replies 1, or 0 if the ID is unknown or expired, and an array of these for several",
+	Run:     settle,
+}}
+
+const settleWords = 3 // of each request
+
+// settlement is the entries of a SETTLE. Those with the same key and ID are summed, as in LIMITALL.
+type settlement struct {
+	n     int
+	first [MaxLimits]uint8 // the first entry with the key and ID of each
+	costs [MaxLimits]int64 // of those first entries
+}
+
+// read replies errors itself.
+func (s *settlement) read(c *Ctx) bool {
+	args := c.Args[1:]
+	switch s.n = len(args) / settleWords; {
+	case len(args)%settleWords != 0:
+		c.W.Error(ErrArity(c.cmd))
+		return false
+	case s.n > MaxLimits:
+		c.W.Error("ERR too many requests: SETTLE takes at most 64")
+		return false
+	}
+	for i := range s.n {
+		key, id, word := args[i*settleWords], args[i*settleWords+1], args[i*settleWords+2]
+		if !c.Key(key) || !c.validID(id, false) {
+			return false
+		}
+		at := 0
+		for !bytes.Equal(args[at*settleWords], key) || !bytes.Equal(args[at*settleWords+1], id) {
+			at++
+		}
+		s.first[i] = uint8(at)
+		if s.costs[at] += c.number("cost", word, 0, limit.MaxUnits-s.costs[at]); c.refused() {
+			return false
+		}
+	}
+	return true
+}
+
+// settle settles all that it can, even if one is an error. Each is settled once, so the command can be sent again.
+func settle(c *Ctx) {
+	var s settlement
+	if !s.read(c) {
+		return
+	}
+	var known [MaxLimits]uint8
+	wrong := ""
+	for i := range s.n {
+		if int(s.first[i]) != i {
+			continue
+		}
+		key, id := c.Args[1+i*settleWords], c.Args[2+i*settleWords]
+		if ok, err := c.Tx.Settle(key, id, s.costs[i]); ok {
+			known[i] = 1
+		} else if err != nil && wrong == "" {
+			wrong = ErrEngine(err) + " (key " + policy.Quote(key) + ", id " + policy.Quote(id) + ")"
+		}
+	}
+	if wrong != "" {
+		c.W.Error(wrong)
+		return
+	}
+	if s.n > 1 {
+		c.W.Array(s.n)
+	}
+	for _, first := range s.first[:s.n] {
+		c.W.Int(int64(known[first]))
+	}
+}

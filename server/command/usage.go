@@ -1,0 +1,157 @@
+package command
+
+import (
+	"math"
+
+	"github.com/stint-dev/stint/engine"
+	"github.com/stint-dev/stint/engine/limit"
+	"github.com/stint-dev/stint/engine/policy"
+	"github.com/stint-dev/stint/server/internal/usagescan"
+	"github.com/stint-dev/stint/server/resp"
+)
+
+// usageCommands report what keys have used of a calendar quota, for invoices.
+var usageCommands = []Command{{
+	Name: "usage", Group: "limits", Since: "0.1.0", Arity: 3,
+	Flags: ReadOnly | Slow, FirstKey: 2, LastKey: 2, Step: 1,
+	Syntax:  "policy key",
+	Summary: "Shows what a key has used of a calendar quota: the current period, then the past ones that HISTORY keeps",
+	Rows:    "period start_ms end_ms used limit remaining exempt",
+	Run:     usage,
+}, {
+	Name: "usagescan", Group: "policies", Since: "0.1.0", Arity: -3,
+	Flags:   ReadOnly | Slow,
+	Syntax:  "policy cursor [PERIOD date [ENDED]] [OVER percent] [PARTIAL] [READABLE] [COUNT count]",
+	Summary: "Shows the usage of all keys of a calendar quota in steps, each key once, for which `stint usage` is easier",
+	Reply:   "cursor percent rows",
+	Run:     usageScan,
+}}
+
+func usage(c *Ctx) {
+	p, ok := c.policy(c.Args[1], c.Args[2])
+	if !ok {
+		return
+	}
+	if !validNamedKey(c.Args[1], c.Args[2]) {
+		c.W.Error(ErrNamedKey(c.Args[1], c.Args[2]))
+		return
+	}
+	if !c.hasPeriods(p) {
+		return
+	}
+	var u engine.Usage
+	key := engine.NamedKey(nil, c.Args[1], c.Args[2])
+	c.Tx.Usage(p, key, &u)
+	own := c.Tx.Holding(p, key).Policy
+	own.Limit = p.Limit // the history has the policy's period
+	for len(u.Past) > 0 && u.Past[len(u.Past)-1].End <= own.HistoryStart(c.Tx.CalendarNow()) {
+		u.Past = u.Past[:len(u.Past)-1]
+	}
+	c.W.Array(1 + len(u.Past))
+	c.W.Array(usageFields)
+	writeUsage(&c.W, usagescan.Current(&u))
+	for _, past := range u.Past {
+		c.W.Array(usageFields)
+		writeUsage(&c.W, usagescan.Past(past))
+	}
+}
+
+// hasPeriods replies an error unless p is a calendar window.
+func (c *Ctx) hasPeriods(p *engine.Policy) bool {
+	if p.Kind != limit.KindCalendar {
+		c.W.Error("ERR policy " + policy.Quote(c.Args[1]) + " is a " + p.Algorithm() + ", and only a calendar-window has periods: INSPECT shows what a key has used now")
+	}
+	return p.Kind == limit.KindCalendar
+}
+
+// usageFields is how many values writeUsage writes.
+const usageFields = 7
+
+func writeUsage(w *resp.Writer, r usagescan.Row) {
+	w.BulkString(r.Date.String())
+	for _, x := range [...]int64{r.Start / 1_000_000, r.End / 1_000_000, r.Used, r.Limit, r.Remaining, r.Exempt} {
+		w.Int(x)
+	}
+}
+
+// maxUsageScan is about the most records that one USAGESCAN reads: in a cluster, decisions wait for it.
+const maxUsageScan = 2000
+
+func usageScan(c *Ctx) {
+	cursor, ok := usagescan.ParseCursor(c.Args[2])
+	if !ok {
+		c.W.Error(ErrCursor)
+		return
+	}
+	q, readable, ok := c.usageQuery(c.Args[3:])
+	if !ok {
+		return
+	}
+	p := c.Tx.Policy(c.Args[1])
+	if p == nil || policy.IsRule(p.Name) {
+		c.W.Error("ERR unknown policy " + policy.Quote(c.Args[1]) + ": POLICY LIST shows their names")
+		return
+	}
+	if !c.hasPeriods(p) {
+		return
+	}
+	n, hidden, rows := 0, false, resp.Writer{Proto: c.W.Proto, Max: c.W.Max}
+	percent, err := q.Step(c.Tx, p, &cursor, func(key []byte, r usagescan.Row) {
+		if !c.sees(key) {
+			hidden = true
+			return
+		}
+		n++
+		rows.Array(usageFields + 2)
+		rows.Bulk(key[len(p.Name)+1:])
+		if writeUsage(&rows, r); r.Ended {
+			rows.Int(1)
+		} else {
+			rows.Int(0)
+		}
+	})
+	if err != nil {
+		c.W.Error(err.Error())
+		return
+	}
+	if hidden && !readable {
+		c.W.Error("NOPERM this user may not read all keys of policy " + policy.Quote(c.Args[1]) + ": READABLE, or --readable of stint usage, exports the others")
+		return
+	}
+	c.W.Array(3)
+	c.W.BulkString(cursor.String())
+	c.W.Int(percent)
+	c.W.Array(n)
+	c.W.B = append(c.W.B, rows.B...)
+}
+
+// usageQuery reads the options of USAGESCAN, or replies an error.
+func (c *Ctx) usageQuery(opts [][]byte) (q usagescan.Query, readable, ok bool) {
+	for q.Count = maxUsageScan; len(opts) > 0; {
+		words := 2
+		switch {
+		case EqualFold(opts[0], "ENDED") && q.Dates != usagescan.Dates{}:
+			q.Ended, words = true, 1
+		case EqualFold(opts[0], "PARTIAL"):
+			q.Partial, words = true, 1
+		case EqualFold(opts[0], "READABLE"):
+			readable, words = true, 1
+		case len(opts) > 1 && EqualFold(opts[0], "PERIOD"):
+			if q.Dates, ok = usagescan.ParseDates(opts[1]); !ok {
+				c.W.Error(ErrInvalid("period", opts[1], "a year, month or day, like 2026, 2026-11 or 2026-11-15"))
+				return q, false, false
+			}
+		case len(opts) > 1 && EqualFold(opts[0], "OVER"):
+			q.Over = c.number("percent", opts[1], 0, math.MaxInt32)
+		case len(opts) > 1 && EqualFold(opts[0], "COUNT"):
+			q.Count = int(min(c.number("count", opts[1], 1, limit.MaxUnits), maxUsageScan))
+		default:
+			c.W.Error(ErrSyntax)
+			return q, false, false
+		}
+		if opts = opts[words:]; c.refused() {
+			return q, false, false
+		}
+	}
+	return q, readable, true
+}

@@ -1,0 +1,75 @@
+package gateway
+
+import (
+	"net/http"
+	"net/url"
+	"slices"
+)
+
+// settle answers POST /v1/settle.
+func (h *Handler) settle(w http.ResponseWriter, r *http.Request) {
+	limits, t, ok := h.readBody(w, r, true)
+	if !ok {
+		return
+	}
+	known, err := h.Asker.Settle(limits, t.ID)
+	if err != nil {
+		h.Asker.Errors.Request(h.Log, err, "http", r.RemoteAddr)
+		fail(w, err)
+		return
+	}
+	type entry struct {
+		Policy  string `json:"policy"`
+		Settled bool   `json:"settled"`
+	}
+	entries := make([]entry, len(limits))
+	for i := range limits {
+		entries[i] = entry{string(limits[i].Policy), known[i]}
+	}
+	respond(w, struct {
+		Settled bool    `json:"settled"`
+		Limits  []entry `json:"limits"`
+	}{!slices.Contains(known, false), entries})
+}
+
+// period is a row of USAGE.
+type period struct {
+	Period    string `json:"period"`
+	StartMs   int64  `json:"start_ms"`
+	EndMs     int64  `json:"end_ms"`
+	Used      int64  `json:"used"`
+	Limit     int64  `json:"limit"`
+	Remaining int64  `json:"remaining"`
+	Exempt    int64  `json:"exempt"`
+}
+
+// usage answers GET /v1/usage?policy=P&key=K. It is no check, so its errors are not counted as those of checks.
+func (h *Handler) usage(w http.ResponseWriter, r *http.Request) {
+	if !allowMethods(w, r, http.MethodGet, http.MethodHead) {
+		return
+	}
+	if h.fromPage(r) {
+		refuse(w, http.StatusForbidden, forPrograms)
+		return
+	}
+	// With a second key, one that an application has not escaped could name another customer.
+	query, err := url.ParseQuery(r.URL.RawQuery)
+	if err != nil || len(query) != 2 || len(query["policy"]) != 1 || len(query["key"]) != 1 {
+		refuse(w, http.StatusBadRequest, "Want one policy, one key and nothing else, percent-encoded, like /v1/usage?policy=budget&key=acme.")
+		return
+	}
+	u := struct {
+		Policy  string   `json:"policy"`
+		Key     string   `json:"key"`
+		Periods []period `json:"periods"`
+	}{Policy: query.Get("policy"), Key: query.Get("key")}
+	err = h.Asker.Usage(u.Policy, u.Key, func(name string, f [6]int64) {
+		u.Periods = append(u.Periods, period{name, f[0], f[1], f[2], f[3], f[4], f[5]})
+	})
+	if err != nil {
+		fail(w, err)
+		return
+	}
+	w.Header().Set("Cache-Control", "no-store")
+	respond(w, &u)
+}

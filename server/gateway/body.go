@@ -1,0 +1,203 @@
+package gateway
+
+import (
+	"bytes"
+	"cmp"
+	"encoding/json"
+	"errors"
+	"fmt"
+	"io"
+	"net/http"
+
+	"github.com/stint-dev/stint/engine"
+	"github.com/stint-dev/stint/engine/limit"
+	"github.com/stint-dev/stint/engine/policy"
+	"github.com/stint-dev/stint/server/ask"
+	"github.com/stint-dev/stint/server/command"
+	"github.com/stint-dev/stint/server/internal/input"
+)
+
+// body is that of /v1/check and /v1/settle. It is the only source of a request ID or a mode, because gateways pass on
+// the headers and the query of their callers.
+type body struct {
+	ID      *identifier `json:"id"`
+	TTL     *string     `json:"ttl"`
+	Mode    *string     `json:"mode"`
+	MaxWait *string     `json:"max_wait"`
+	Checks  checkList   `json:"checks"`
+}
+
+type bodyCheck struct {
+	Policy string           `json:"policy"`
+	Key    identifier       `json:"key"`
+	Cost   *json.RawMessage `json:"cost"`
+	Lease  identifier       `json:"lease"` // ID of the lease, for policies that limit concurrency
+}
+
+// checkList has the checks of every member "checks" of a body. The decoder would merge a second list into the first
+// field by field, and so give a check the cost of another.
+type checkList struct {
+	all     []bodyCheck
+	members int
+}
+
+func (l *checkList) UnmarshalJSON(text []byte) error {
+	var more []bodyCheck
+	err := strictDecoder(text).Decode(&more)
+	l.all, l.members = append(l.all, more...), l.members+1
+	return err
+}
+
+func strictDecoder(text []byte) *json.Decoder {
+	d := json.NewDecoder(bytes.NewReader(text))
+	d.DisallowUnknownFields()
+	return d
+}
+
+// plain reports whether the body is that of a check without options. Callers that send those may fail open after a
+// 400, so what is ambiguous gets its strictest reading there. Anywhere else it could end in a bill, and is an error.
+func (b *body) plain(settling bool) bool {
+	return !settling && b.ID == nil && b.TTL == nil && b.Mode == nil && b.MaxWait == nil
+}
+
+var modes = map[string]limit.Mode{"consume": limit.Consume, "peek": limit.Peek, "force": limit.Force, "at_most": limit.AtMost}
+
+// readBody reads a request to /v1/check or /v1/settle. If ok is false, it has responded.
+func (h *Handler) readBody(w http.ResponseWriter, r *http.Request, settling bool) (limits []ask.Limit, t ask.Terms, ok bool) {
+	if !allowMethods(w, r, http.MethodPost) {
+		return nil, t, false
+	}
+	if h.fromPage(r) {
+		refuse(w, http.StatusForbidden, forPrograms)
+		return nil, t, false
+	}
+	text, err := io.ReadAll(http.MaxBytesReader(w, r.Body, maxBody))
+	if err == nil {
+		limits, t, err = parseBody(text, settling)
+	}
+	switch {
+	case err != nil:
+		h.malformed(w, r, err.Error())
+	case (settling || t != ask.Terms{}) && r.Header.Get("Origin") != "" && !h.Token.Required():
+		// Browsers send Sec-Fetch-Site only to HTTPS and loopback, but Origin with every POST. Plain checks have always
+		// been accepted with it.
+		refuse(w, http.StatusForbidden, "This is for programs, not for web pages: send no Origin, or start the server with --http-token-file.")
+	default:
+		return limits, t, true
+	}
+	return nil, t, false
+}
+
+// parseBody returns 1 to 64 limits. A missing cost is 1, or when settling −1.
+func parseBody(text []byte, settling bool) (limits []ask.Limit, t ask.Terms, err error) {
+	var b body
+	if err = b.decode(input.Text(text)); err != nil {
+		return nil, t, err
+	}
+	if t, err = b.terms(); err != nil {
+		return nil, t, err
+	}
+	switch {
+	case b.Checks.members > 1 && !b.plain(settling):
+		return nil, t, errors.New("the member checks is repeated: put all checks in one list")
+	case len(b.Checks.all) > command.MaxLimits:
+		return nil, t, fmt.Errorf("too many limits: want at most %d checks", command.MaxLimits)
+	case t.Mode == limit.AtMost && len(b.Checks.all) > 1:
+		return nil, t, errors.New("mode at_most takes one check, because several limits would grant different amounts")
+	case t.Mode == limit.Peek && settling:
+		return nil, t, errors.New("mode peek charges nothing, so there is nothing to settle")
+	}
+	limits = make([]ask.Limit, len(b.Checks.all))
+	for i, c := range b.Checks.all {
+		l := &limits[i]
+		*l = ask.Limit{Policy: []byte(c.Policy), Key: []byte(c.Key.text), Cost: 1}
+		if c.Lease.text != "" {
+			l.Lease = []byte(c.Lease.text)
+		}
+		switch {
+		case c.Lease.flaw != "": // merged leases would count as one
+			return nil, t, c.Lease.invalid(fmt.Sprintf("checks[%d].lease", i))
+		case c.Key.flaw != "" && !b.plain(settling): // merged keys only share a limit
+			return nil, t, c.Key.invalid(fmt.Sprintf("checks[%d].key", i))
+		case command.EqualFold(l.Policy, "ID"): // LIMITALL would read it as the option
+			return nil, t, fmt.Errorf("unknown policy %s: that is no valid name", policy.Quote(l.Policy))
+		case settling && (c.Policy == "" || c.Key.text == ""): // SETTLE sees them only joined
+			return nil, t, fmt.Errorf("checks[%d] needs a policy and a key", i)
+		case settling && c.Lease.text == "" && t.ID == "":
+			return nil, t, errors.New("the id is missing: give the one that /v1/check got, or a lease in each check")
+		case c.Cost != nil:
+			var want string
+			if l.Cost, want = wholeCost(string(*c.Cost)); want != "" {
+				return nil, t, fmt.Errorf("invalid cost %s in checks[%d]: want %s", policy.Quote(*c.Cost), i, want)
+			}
+		case settling:
+			l.Cost = -1
+		}
+	}
+	return limits, t, nil
+}
+
+// wantTypes says what the fields of a body take, if that is no plain string.
+var wantTypes = map[string]string{
+	"ttl": `a string like "10m"`, "max_wait": `a string like "500ms"`,
+	"checks": "a list of objects",
+}
+
+func (b *body) decode(text []byte) error {
+	const example = `Want {"checks": [{"policy": "api", "key": "alice", "cost": 1}]}`
+	d := strictDecoder(text)
+	err := d.Decode(b)
+	if e, ok := errors.AsType[*json.UnmarshalTypeError](err); ok && e.Field != "" {
+		return fmt.Errorf("invalid %s: want %s", e.Field, cmp.Or(wantTypes[e.Field], "a string"))
+	}
+	if err == nil {
+		if _, more := d.Token(); !errors.Is(more, io.EOF) {
+			err = errors.New("something follows the object")
+		} else if len(b.Checks.all) == 0 {
+			err = errors.New("there are no checks")
+		}
+	}
+	if err != nil {
+		return fmt.Errorf("%s: %w", example, err)
+	}
+	return nil
+}
+
+// terms validates the options here, so that no failure mode lets an invalid one pass.
+func (b *body) terms() (t ask.Terms, err error) {
+	invalid := func(field, value, want string) (ask.Terms, error) {
+		return t, fmt.Errorf("invalid %s %s: want %s", field, policy.Quote([]byte(value)), want)
+	}
+	if b.ID != nil {
+		if b.ID.flaw != "" { // merged IDs would be repeats of one another
+			return t, b.ID.invalid("id")
+		}
+		if t.ID = b.ID.text; t.ID == "" || len(t.ID) > limit.MaxLeaseID {
+			return invalid("id", t.ID, "1 to 128 bytes")
+		}
+	}
+	if b.TTL != nil {
+		t.TTL = *b.TTL
+		switch ns, ok := limit.ParsePeriod([]byte(t.TTL)); {
+		case !ok:
+			return invalid("ttl", t.TTL, policy.WantPeriod([]byte(t.TTL)))
+		case ns > engine.MaxReceiptTTL:
+			return invalid("ttl", t.TTL, "at most 24h")
+		case b.ID == nil:
+			return t, errors.New("ttl says how long the receipt of a request lives, which needs an id")
+		}
+	}
+	if b.MaxWait != nil {
+		t.MaxWait = *b.MaxWait
+		if _, ok := input.MaxWait([]byte(t.MaxWait)); !ok {
+			return invalid("max_wait", t.MaxWait, "0 or "+policy.WantPeriod([]byte(t.MaxWait)))
+		}
+	}
+	if b.Mode != nil {
+		var ok bool
+		if t.Mode, ok = modes[*b.Mode]; !ok {
+			return invalid("mode", *b.Mode, "consume, peek, force or at_most")
+		}
+	}
+	return t, nil
+}

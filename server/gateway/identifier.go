@@ -1,0 +1,62 @@
+package gateway
+
+import (
+	"encoding/json"
+	"fmt"
+	"strconv"
+	"unicode/utf16"
+	"unicode/utf8"
+)
+
+// identifier is a JSON string that names a request, a lease or a key. The decoder replaces invalid UTF-8 and lone
+// surrogates by U+FFFD, which merges different names, so it notes whether that has happened.
+type identifier struct {
+	text string
+	flaw string // the first part that was replaced, in words; empty if text is exact
+}
+
+func (id *identifier) UnmarshalJSON(literal []byte) error {
+	if string(literal) == "null" {
+		return nil
+	}
+	if err := json.Unmarshal(literal, &id.text); err != nil {
+		return err
+	}
+	id.flaw = firstFlaw(literal)
+	return nil
+}
+
+// invalid returns the error for a member with a flaw.
+func (id *identifier) invalid(member string) error {
+	return fmt.Errorf("invalid %s: it has %s; send valid Unicode in UTF-8, and binary data as hex or Base64", member, id.flaw)
+}
+
+// firstFlaw describes the first part of a well-formed JSON string that is no character, or returns "".
+func firstFlaw(literal []byte) string {
+	const escape = len(`\u0000`)
+	for len(literal) > 0 {
+		r, size := utf8.DecodeRune(literal)
+		switch unit := escapedUnit(literal); {
+		case r == utf8.RuneError && size == 1:
+			return fmt.Sprintf("the byte %#x, which is invalid UTF-8", literal[0])
+		case utf16.IsSurrogate(unit):
+			if utf16.DecodeRune(unit, escapedUnit(literal[escape:])) == utf8.RuneError {
+				return "the lone surrogate " + string(literal[:escape])
+			}
+			size = 2 * escape
+		case r == '\\':
+			size = 2 // the second byte may be a backslash
+		}
+		literal = literal[size:]
+	}
+	return ""
+}
+
+// escapedUnit returns the UTF-16 code unit of the \u escape that text begins with, or else 0.
+func escapedUnit(text []byte) rune {
+	if len(text) < 6 || text[0] != '\\' || text[1] != 'u' {
+		return 0
+	}
+	unit, _ := strconv.ParseUint(string(text[2:6]), 16, 16)
+	return rune(unit)
+}

@@ -1,0 +1,402 @@
+# Served as /openapi.json. openapi_test.go checks it against the routes and their responses.
+openapi: 3.1.0
+info:
+  title: stint
+  version: "1"
+  description: Rate limit checks on the port of `--http-addr`. Later releases may add members, codes and reasons to responses.
+servers:
+- url: . # also below the prefix of a program that embeds stint
+security:
+- token: []
+- certificate: []
+- {}
+
+paths:
+  /v1/check:
+    post:
+      operationId: check
+      summary: Check up to 64 limits
+      description: If one limit denies, none is charged. A request with an `id` can be sent again, and settled.
+      requestBody:
+        required: true
+        content:
+          application/json:
+            schema: {$ref: "#/components/schemas/Request"}
+            example: {id: req-7, ttl: 10m, checks: [{policy: tokens, key: acme, cost: 50}]}
+      responses:
+        <<: &guards
+          "400": {$ref: "#/components/responses/Invalid"}
+          "401": &unauthorized {$ref: "#/components/responses/Unauthorized"}
+          "403": {$ref: "#/components/responses/FromPage"}
+          "405": &method {$ref: "#/components/responses/WrongMethod"}
+        "200":
+          description: Allowed, by the limits or by a failure mode.
+          headers: &allowedHeaders
+            <<: &limitHeaders
+              RateLimit: {$ref: "#/components/headers/RateLimit"}
+              RateLimit-Policy: {$ref: "#/components/headers/RateLimit-Policy"}
+              RateLimit-Limit: &burst {$ref: "#/components/headers/Limit"}
+              RateLimit-Remaining: &remaining {$ref: "#/components/headers/Remaining"}
+              RateLimit-Reset: &reset {$ref: "#/components/headers/Reset"}
+              X-RateLimit-Limit: *burst
+              X-RateLimit-Remaining: *remaining
+              X-RateLimit-Reset: *reset
+              X-RateLimit-Mode: {$ref: "#/components/headers/Mode"}
+            X-RateLimit-Delay-Ms: {description: "Under a leaky bucket, how long to hold the request.", schema: {type: integer}}
+          content:
+            application/json:
+              schema: {$ref: "#/components/schemas/Allowed"}
+        "409": &conflict {$ref: "#/components/responses/Conflict"}
+        "429":
+          description: Denied.
+          headers: &deniedHeaders
+            <<: *limitHeaders
+            Retry-After: &retry {$ref: "#/components/headers/Retry-After"}
+            Retry-After-Ms: {description: With `--http-headers retry-after-ms`., schema: {type: integer}}
+          content: &denial
+            application/problem+json:
+              schema: {$ref: "#/components/schemas/Denied"}
+        "501": &old {$ref: "#/components/responses/NotUpgraded"}
+        "503":
+          description: Not decided, which `code` explains, or denied by a limit that is scaled down.
+          headers: *deniedHeaders
+          content: *denial
+
+  /v1/settle:
+    post:
+      operationId: settle
+      summary: Set the final costs of a check, and release its leases
+      description: Takes the body of the check with the final costs, where 0 cancels. It can be sent again after any error.
+      requestBody:
+        required: true
+        content:
+          application/json:
+            schema: {$ref: "#/components/schemas/Request"}
+            example: {id: req-7, checks: [{policy: tokens, key: acme, cost: 32}]}
+      responses:
+        <<: *guards
+        "200":
+          description: Every limit that knew the request has settled it.
+          content:
+            application/json:
+              schema: {$ref: "#/components/schemas/Settled"}
+        "409": *conflict
+        "501": *old
+        "503": &unavailable {$ref: "#/components/responses/Unavailable"}
+
+  /v1/usage:
+    get:
+      operationId: usage
+      summary: Read what a key has used of a calendar quota
+      parameters:
+      - {name: policy, in: query, required: true, schema: &text {type: string, minLength: 1}, example: budget}
+      - {name: key, in: query, required: true, schema: *text, example: acme}
+      responses:
+        <<: *guards
+        "200":
+          description: The usage. A new key has the current period with nothing used.
+          content:
+            application/json:
+              schema: {$ref: "#/components/schemas/Usage"}
+        "501": *old
+        "503": *unavailable
+
+  /limit/{policy}/{key}:
+    parameters:
+    - {name: policy, in: path, required: true, schema: *text, example: tokens, description: A policy or an inline limit.}
+    - {name: key, in: path, required: true, schema: *text, example: acme}
+    - {name: cost, in: query, schema: &units {type: integer, format: int64, minimum: 0, maximum: 9007199254740991}, description: The default is 1.}
+    - {name: lease, in: query, schema: {type: string, minLength: 1, maxLength: 128}, description: Only for a policy that limits concurrency.}
+    get: &limit
+      operationId: limitByGet
+      summary: Check one limit
+      responses:
+        <<: *guards
+        "200": &passed {$ref: "#/components/responses/Passed"}
+        "429": &denied {$ref: "#/components/responses/TooManyRequests"}
+        "503": &undecided {$ref: "#/components/responses/Undecided"}
+    post: {<<: *limit, operationId: limit}
+
+  /check:
+    get:
+      operationId: forwardAuth
+      summary: Check a gateway's request by the rules
+      description: Any method works. Rules may read any header. The query and the body are ignored.
+      parameters: &forwarded
+      - &for {name: X-Forwarded-For, in: header, schema: {type: string}}
+      - &rfc7239 {name: Forwarded, in: header, schema: {type: string}, description: Only with `--forwarded-header forwarded`.}
+      - {name: X-Forwarded-Method, in: header, schema: {type: string}}
+      - {name: X-Forwarded-Host, in: header, schema: {type: string}}
+      - {name: X-Forwarded-Uri, in: header, schema: {type: string}}
+      responses: &byRules
+        "200": *passed
+        "401": *unauthorized
+        "403":
+          description: The key of a rule is missing or ambiguous.
+          content: &problem
+            application/problem+json:
+              schema: {$ref: "#/components/schemas/Problem"}
+        "404": &noRules {$ref: "#/components/responses/NoRules"}
+        "429": *denied
+        "503": *undecided
+
+  /check/{path}:
+    get:
+      operationId: forwardAuthByPath
+      summary: Check this request by the rules, without the prefix /check
+      description: Any method works. The method, the query and the host are taken for those of the original request.
+      parameters:
+      - {name: path, in: path, required: true, schema: {type: string}, description: "The original path, which may have slashes."}
+      - *for
+      - *rfc7239
+      responses: *byRules
+
+  /check403:
+    get:
+      operationId: forwardAuth403
+      summary: The same as /check for nginx, which does not accept 429
+      parameters: *forwarded
+      responses:
+        "200": *passed
+        "401": *unauthorized
+        "403":
+          description: Denied, or the key of a rule is missing or ambiguous.
+          headers:
+            <<: *deniedHeaders
+            X-Error-Status: {description: The status for the caller., required: true, schema: {type: integer}}
+            X-Error-Body: {description: The body for the caller., schema: {type: string}}
+          content: *problem
+        "404": *noRules
+        "503": *undecided
+
+  /json:
+    post:
+      operationId: shouldRateLimitJSON
+      summary: Envoy's rate limit service, as JSON
+      requestBody:
+        required: true
+        content:
+          application/json:
+            schema: {$ref: "#/components/schemas/EnvoyRequest"}
+            example: {domain: shop, descriptors: [{entries: [{key: user, value: alice}]}]}
+      responses:
+        "200":
+          description: Allowed.
+          content: &verdict
+            application/json:
+              schema: {$ref: "#/components/schemas/EnvoyResponse"}
+        "400":
+          description: Any error, also an outage in failure mode `error`.
+          content: &plain {text/plain: {schema: {type: string}}}
+        "401": *unauthorized
+        "403": {$ref: "#/components/responses/FromPage"}
+        "404": *noRules
+        "429": {description: Denied., content: *verdict}
+
+  /envoy.service.ratelimit.v3.RateLimitService/ShouldRateLimit:
+    post:
+      operationId: shouldRateLimit
+      summary: Envoy's rate limit service, for gRPC clients
+      requestBody: {required: true, content: &grpc {application/grpc: {}}}
+      responses:
+        "200": {description: "A gRPC response, with its status in the trailers.", content: *grpc}
+        "401": *unauthorized
+        "404": *noRules
+        "415": {description: The request is not gRPC., content: *plain}
+
+  /healthcheck:
+    get:
+      operationId: healthcheck
+      summary: Tell a load balancer whether to use this node
+      security: []
+      responses:
+        "200": {description: It should get requests., content: *plain}
+        "500": {description: It should get none.}
+
+  /openapi.json:
+    get:
+      operationId: openapi
+      summary: This document
+      responses:
+        "200": {description: The document., content: {application/json: {schema: {type: object}}}}
+        "401": *unauthorized
+        "405": *method
+
+  /:
+    get:
+      operationId: index
+      summary: List the routes
+      responses:
+        "200": {description: The list., content: *plain}
+        "401": *unauthorized
+
+components:
+  securitySchemes:
+    token: {type: apiKey, in: header, name: X-Stint-Token, description: Required with `--http-token-file`.}
+    certificate: {type: mutualTLS, description: Required on a TLS address with `--tls-ca`.}
+
+  headers:
+    RateLimit: {description: "For each limit, the units left (`r`) and the seconds until there are more (`t`).", schema: {type: string}}
+    RateLimit-Policy: {description: "For each limit, the rate: `q` units in `w` seconds.", schema: {type: string}}
+    Limit: {description: "The burst of the scarcest limit, if `--http-headers` says so.", schema: {type: integer}}
+    Remaining: {description: "The units left of the scarcest limit, if `--http-headers` says so.", schema: {type: integer}}
+    Reset: {description: "When the scarcest limit has more, in seconds or as a Unix time, as `--http-headers` says.", schema: {type: integer}}
+    Mode: {description: The failure mode that has answered., schema: {type: string, enum: [open, closed, local]}}
+    Retry-After: {description: "Seconds to wait. If it is missing, waiting does not help.", schema: {type: integer, minimum: 1}}
+
+  responses:
+    Passed: {description: Allowed., headers: *allowedHeaders}
+    TooManyRequests: {description: Denied., headers: *deniedHeaders, content: *problem}
+    Undecided: {description: "Not decided, or denied by a limit that is scaled down.", headers: *deniedHeaders, content: *problem}
+    Invalid: {description: "The request is invalid, or its body is over 64 KiB.", content: *problem}
+    Unauthorized:
+      description: The token is missing or wrong.
+      headers: {WWW-Authenticate: {required: true, schema: {type: string}}}
+      content: *problem
+    FromPage: {description: The request may come from a web page., content: *problem}
+    NoRules: {description: The server has no rules for this route., content: *problem}
+    WrongMethod:
+      description: The route does not have this method.
+      headers: {Allow: {required: true, schema: {type: string}}}
+      content: *problem
+    Conflict: {description: The ID was used otherwise. `code` is `cost_mismatch` or `already_settled`., content: *problem}
+    NotUpgraded: {description: A node is too old for this request. `code` is `not_upgraded`., content: *problem}
+    Unavailable:
+      description: Send the same request again. `code` is `unavailable` or `outcome_unknown`.
+      headers: {Retry-After: *retry}
+      content: *problem
+
+  schemas:
+    Request:
+      type: object
+      required: [checks]
+      additionalProperties: false
+      properties:
+        id:
+          type: [string, "null"]
+          minLength: 1
+          maxLength: 128
+          description: Up to 128 bytes of valid UTF-8 that name this request. A repeat is charged nothing, so never take it from your own callers.
+        ttl: {type: [string, "null"], examples: [10m], description: "How long the ID is remembered, up to `24h`. The default is `30s`."}
+        mode:
+          type: [string, "null"]
+          enum: [consume, peek, force, at_most, null]
+          description: >-
+            The default is `consume`. `peek` charges nothing, `force` charges even beyond the limit, and `at_most` grants as much of
+            the cost of a single check as there is.
+        max_wait: {type: [string, "null"], examples: [500ms, "0"], description: Denies a request that a leaky bucket would delay for longer.}
+        checks: {type: array, minItems: 1, maxItems: 64, items: {$ref: "#/components/schemas/Check"}}
+    Check:
+      type: object
+      required: [policy, key]
+      additionalProperties: false
+      properties:
+        policy: {<<: *text, description: "A policy, or an inline limit like `token-bucket:20:100/m`."}
+        key: {<<: *text, description: "Valid UTF-8. Only a check with no member but `checks` takes other bytes and lone surrogates, as U+FFFD."}
+        cost: {<<: *units, type: [integer, "null"], description: "In a check the default is 1. Settling requires it, except for a lease."}
+        lease: {type: [string, "null"], maxLength: 128, description: "Valid UTF-8, and only for a policy that limits concurrency. The default is the `id`."}
+
+    Allowed:
+      type: object
+      required: [allowed, limits]
+      properties:
+        allowed: {type: boolean, const: true}
+        delay_ms: {<<: &int {type: integer, format: int64}, description: "Under a leaky bucket, how long to hold the request."}
+        code: &code {$ref: "#/components/schemas/Code"}
+        limits: &limits
+          type: array
+          description: In the order of the checks. It may be empty if nothing was decided.
+          items: {$ref: "#/components/schemas/Limit"}
+    Limit:
+      type: object
+      required: [policy, limit, remaining, reset_ms, granted, reason]
+      properties:
+        policy: {type: string}
+        limit: *int
+        remaining: {<<: *int, description: It is negative for a key in debt.}
+        reset_ms: {<<: *int, description: "Until the whole limit is back, or -1 for never."}
+        granted: {<<: *units, description: "The units that the request may use, which is 0 for a denial or a peek."}
+        reason:
+          type: string
+          description: >-
+            `ok`, `repeat`, `exempt` or `shadow` if this limit allows; `quota`, `reduced`, `banned` or `blocked` if it denies;
+            `open`, `closed`, `local` or `error` if that failure mode has answered.
+    Code:
+      type: string
+      description: |
+        - `unavailable`: a limit was not decided.
+        - `outcome_unknown`: the request may have been applied. With an ID, send it again or settle it.
+        - `cost_mismatch`: the ID is that of a request with another cost.
+        - `already_settled`: the cost of the ID is final.
+        - `not_upgraded`: a node is too old for the request.
+    Problem:
+      type: object
+      description: A problem document of RFC 9457.
+      required: [title, status, detail]
+      properties: &problemMembers
+        type: {type: string, format: uri}
+        title: {type: string}
+        status: {type: integer}
+        detail: {type: string, description: For people. Programs read the status and `code`.}
+        code: *code
+        violated-policies: {type: array, items: {type: string}}
+    Denied:
+      type: object
+      description: A problem document with the state of each limit.
+      required: [type, title, status, detail, allowed, limits]
+      properties:
+        <<: *problemMembers
+        allowed: {type: boolean, const: false}
+        limits: *limits
+
+    Settled:
+      type: object
+      required: [settled, limits]
+      properties:
+        settled: {type: boolean, description: Whether every limit has settled the request.}
+        limits: {type: array, description: In the order of the checks., items: {$ref: "#/components/schemas/SettledLimit"}}
+    SettledLimit:
+      type: object
+      required: [policy, settled]
+      properties:
+        policy: {type: string}
+        settled: {type: boolean, description: "If false, the ID is unknown under this policy and key, or expired, and nothing has changed."}
+
+    Usage:
+      type: object
+      required: [policy, key, periods]
+      properties:
+        policy: {type: string}
+        key: {type: string}
+        periods:
+          type: array
+          minItems: 1
+          description: The current period, then the past ones that `HISTORY` keeps, the newest first.
+          items: {$ref: "#/components/schemas/Period"}
+    Period:
+      type: object
+      required: [period, start_ms, end_ms, used, limit, remaining, exempt]
+      properties:
+        period: {type: string, description: Its start in the time zone of the policy.}
+        start_ms: &time {<<: *int, description: Unix time.}
+        end_ms: *time
+        used: *int
+        limit: *int
+        remaining: *int
+        exempt: {<<: *int, description: The part of `used` that an override has let pass.}
+
+    EnvoyRequest:
+      type: object
+      description: envoy.service.ratelimit.v3.RateLimitRequest in the JSON form of protobuf.
+      additionalProperties: true
+      properties:
+        domain: {type: string}
+        descriptors: {type: array, items: {type: object}}
+    EnvoyResponse:
+      type: object
+      description: envoy.service.ratelimit.v3.RateLimitResponse in the JSON form of protobuf.
+      required: [overallCode]
+      additionalProperties: true
+      properties:
+        overallCode: {type: string, enum: [OK, OVER_LIMIT]}
+        statuses: {type: array, items: {type: object}}

@@ -1,0 +1,82 @@
+package gateway
+
+import (
+	"encoding/json"
+	"errors"
+	"net/http"
+	"slices"
+	"strings"
+
+	"github.com/stint-dev/stint/server/ask"
+	"github.com/stint-dev/stint/server/internal/checkerr"
+)
+
+// respond sends v as JSON, with status 200.
+func respond(w http.ResponseWriter, v any) {
+	w.Header().Set("Content-Type", "application/json")
+	_ = json.NewEncoder(w).Encode(v) // if the client has gone, it needs no answer
+}
+
+// allowMethods reports whether the request has one of the methods. Otherwise it responds.
+func allowMethods(w http.ResponseWriter, r *http.Request, methods ...string) bool {
+	if slices.Contains(methods, r.Method) {
+		return true
+	}
+	w.Header().Set("Allow", strings.Join(methods, ", "))
+	methods = slices.DeleteFunc(methods, func(m string) bool { return m == http.MethodHead })
+	refuse(w, http.StatusMethodNotAllowed, "Want "+strings.Join(methods, " or ")+".")
+	return false
+}
+
+// rejected counts the error of a check, if any. It responds and returns true unless there is a decision.
+func (h *Handler) rejected(w http.ResponseWriter, r *http.Request, cause error, t ask.Terms) bool {
+	h.Asker.Errors.Request(h.Log, cause, "http", r.RemoteAddr)
+	switch e, ok := errors.AsType[*ask.Error](cause); {
+	case !ok || e.Down:
+		return false
+	case t == ask.Terms{}: // callers from before IDs know no other status
+		refuse(w, http.StatusBadRequest, e.Text)
+	default:
+		fail(w, e)
+	}
+	return true
+}
+
+// malformed answers a check that cannot be read.
+func (h *Handler) malformed(w http.ResponseWriter, r *http.Request, detail string) {
+	h.Asker.Errors.Request(h.Log, errors.New(detail), "http", r.RemoteAddr)
+	refuse(w, http.StatusBadRequest, detail)
+}
+
+// fail responds with an *ask.Error.
+func fail(w http.ResponseWriter, err error) {
+	e, _ := errors.AsType[*ask.Error](err)
+	switch code := e.Code(); code {
+	case checkerr.CostMismatch, checkerr.AlreadySettled:
+		writeProblem(w, http.StatusConflict, code, e.Text)
+	case checkerr.NotUpgraded:
+		writeProblem(w, http.StatusNotImplemented, code, "A node runs a release that is too old for this request: upgrade all of them. The error was: "+e.Text)
+	case checkerr.Unavailable, checkerr.OutcomeUnknown:
+		w.Header().Set("Retry-After", "1")
+		writeProblem(w, http.StatusServiceUnavailable, code, "Send the same request again. The error was: "+e.Text)
+	default:
+		refuse(w, http.StatusBadRequest, e.Text)
+	}
+}
+
+// refuse answers a request without checking a limit, where the status tells programs enough.
+func refuse(w http.ResponseWriter, status int, detail string) { writeProblem(w, status, "", detail) }
+
+// writeProblem sends a problem document of RFC 9457.
+func writeProblem(w http.ResponseWriter, status int, code checkerr.Code, detail string) {
+	text, _ := json.Marshal(struct { // strings and a number
+		Title  string        `json:"title"`
+		Status int           `json:"status"`
+		Detail string        `json:"detail"`
+		Code   checkerr.Code `json:"code,omitempty"`
+	}{http.StatusText(status), status, detail, code})
+	w.Header().Set("Cache-Control", "no-store")
+	w.Header().Set("Content-Type", "application/problem+json")
+	w.WriteHeader(status)
+	_, _ = w.Write(append(text, '\n'))
+}

@@ -1,0 +1,35 @@
+package router
+
+import (
+	"bytes"
+	"slices"
+
+	"github.com/stint-dev/stint/engine/store"
+	"github.com/stint-dev/stint/server/command"
+	"github.com/stint-dev/stint/server/internal/usagescan"
+)
+
+// usageScan runs one step of USAGESCAN on the shard of its cursor. The shards end the scan themselves, once they have
+// read every slot, so an outdated map cannot make it miss keys.
+func (c *call) usageScan(m *store.ShardMap, r *store.Request) result {
+	cursor, ok := usagescan.ParseCursor(r.Args[2])
+	if !ok {
+		return errorResult(command.ErrCursor)
+	}
+	at := slices.IndexFunc(m.Shards, func(s store.Shard) bool { return s.ID >= int(cursor.Shard) })
+	if at < 0 {
+		return errorResult(usagescan.ErrMoved.Error())
+	}
+	got := c.runOn(m, r, m.Shards[at].ID)[0]
+	if !got.ok() {
+		return got
+	}
+	replied := text(element(elements(got.reply), 0))
+	if cursor, _ = usagescan.ParseCursor(replied); cursor == (usagescan.Cursor{}) {
+		return got
+	}
+	if cursor.Shard = uint16(m.Shards[at].ID); cursor.Position == 0 {
+		cursor.Shard++
+	}
+	return result{reply: bytes.Replace(got.reply, replied, []byte(cursor.String()), 1)} // cursors have one length
+}

@@ -1,0 +1,91 @@
+package usagescan
+
+import (
+	"fmt"
+	"time"
+
+	"github.com/stint-dev/stint/engine"
+	"github.com/stint-dev/stint/engine/calendar"
+	"github.com/stint-dev/stint/engine/limit"
+	"github.com/stint-dev/stint/engine/policy"
+)
+
+// Dates are a year, a month or a day. A period belongs to them by its first day or by its last, so it is in exactly one month's export.
+type Dates struct {
+	text        string
+	first, last calendar.Date
+	end         int64 // of the last day in UTC, unix ns
+}
+
+// ParseDates reads 2026, 2026-11 or 2026-11-15.
+func ParseDates(text []byte) (d Dates, ok bool) {
+	var years, months, days int
+	switch len(text) {
+	case len("2026"):
+		years = 1
+	case len("2026-11"):
+		months = 1
+	case len("2026-11-15"):
+		days = 1
+	default:
+		return d, false
+	}
+	start, err := time.Parse(time.DateOnly[:len(text)], string(text))
+	if err != nil || start.Unix() < 0 || start.After(time.Unix(0, limit.MaxTime)) {
+		return d, false
+	}
+	var utc *calendar.Zone
+	end := start.AddDate(years, months, days).UnixNano()
+	return Dates{string(text), utc.Date(start.UnixNano()), utc.Date(end - 1), end}, true
+}
+
+func (d Dates) has(date calendar.Date) bool { return d.first <= date && date <= d.last }
+
+// startOf returns the beginning of the period of p that contains t, both unix ns.
+func startOf(p *policy.Policy, t int64) int64 { return limit.CalendarLimitOf(p.At(max(t, 0))).Start }
+
+// hasOwnDays reports whether a key's month may begin on any day.
+func hasOwnDays(p *engine.Policy) bool { return p.HasDays() && p.BillingDay() != 0 }
+
+// checkBegun returns an error unless a period of p has begun on one of the dates by now.
+func (d Dates) checkBegun(p *engine.Policy, now int64) error {
+	if hasOwnDays(p) && d.first <= p.Zone.Date(now) || d.first <= p.CalendarEdited() {
+		return nil
+	}
+	var date calendar.Date
+	for _, before := range [...]time.Duration{0, 18 * time.Hour} { // in every zone, one of these is on the last day
+		if date = p.Zone.Date(startOf(&p.Policy, min(d.end-1-int64(before), now))); d.has(date) {
+			return nil
+		}
+	}
+	return fmt.Errorf("ERR no period of policy '%s' has begun in %s: the last one before began on %v", p.Name, d.text, date)
+}
+
+// checkKept returns an error if a period that began on one of the dates may be missing from a history.
+func (d Dates) checkKept(p *engine.Policy, now int64) error {
+	switch gap, _, aged := p.HistoryGap(now); {
+	case d.first > gap:
+		return nil
+	case p.History == 0:
+		return d.errNoHistory(p)
+	case aged:
+		return fmt.Errorf("NOHISTORY policy '%s' no longer keeps all of %s: HISTORY %d covers the periods that began after %v", p.Name, d.text, p.History, gap)
+	default:
+		return fmt.Errorf("NOHISTORY policy '%s' has not kept all of %s: its history is complete only for periods that began after %v", p.Name, d.text, gap)
+	}
+}
+
+// checkEnded returns an error if a period that ended on one of the dates may be missing from a history.
+func (d Dates) checkEnded(p *engine.Policy, now int64) error {
+	switch _, last, _ := p.HistoryGap(now); {
+	case p.History == 0:
+		return d.errNoHistory(p)
+	case d.first <= last:
+		return fmt.Errorf("NOHISTORY policy '%s' has not kept all of %s: its history is complete only for periods that ended after %v", p.Name, d.text, last)
+	}
+	return nil
+}
+
+func (d Dates) errNoHistory(p *engine.Policy) error {
+	return fmt.Errorf("NOHISTORY policy '%s' has not kept %s: without the option HISTORY, a period is gone when it ends", p.Name, d.text)
+}

@@ -1,0 +1,160 @@
+// Package usagescan implements USAGESCAN, the export of a calendar quota's usage. Invoices are made of it, so a scan
+// that reaches its end has shown each key exactly once, and one that cannot promise that fails. Its errors are replies.
+package usagescan
+
+import (
+	"cmp"
+	"errors"
+	"fmt"
+	"math"
+	"math/bits"
+
+	"github.com/stint-dev/stint/engine"
+	"github.com/stint-dev/stint/engine/slot"
+)
+
+// After these errors a new scan can succeed.
+var (
+	ErrMoved  = stale("slots have moved between shards")
+	errLeader = stale("the server has restarted or its leader has changed")
+	errEdited = stale("HISTORY was set or removed")
+	errEnded  = stale("a period has ended that no HISTORY keeps")
+)
+
+func stale(why string) error {
+	return errors.New("STALECURSOR " + why + ", so this scan could miss or repeat keys: discard its rows and start again")
+}
+
+// Query says which usage to show. It must be the same in all steps of a scan.
+type Query struct {
+	Dates   Dates // zero: the period that was running when the scan began
+	Ended   bool  // Dates select the periods that ended then, by their LastDay. Once they are over, no request can change that
+	Over    int64 // only keys that have used at least so many percent of their limit
+	Partial bool  // show what is stored of Dates, even if that may not be all
+	Count   int   // about how many records a step reads
+}
+
+// Row is the usage of a key in a period, or its sum over several, with the limit and the remainder of the last.
+type Row struct {
+	engine.Period
+	Remaining int64
+	Ended     bool
+
+	counted int64 // against the limit
+}
+
+// Current returns the row of a key's running period.
+func Current(u *engine.Usage) Row {
+	return Row{Period: u.Current, Remaining: u.Remaining, counted: u.Counted}
+}
+
+// Past returns the row of a period that has ended.
+func Past(p engine.Period) Row {
+	counted := p.Used - p.Exempt
+	return Row{Period: p, Remaining: p.Limit - counted, Ended: true, counted: counted}
+}
+
+// reaches reports whether at least that share of the limit is used.
+func (r *Row) reaches(percent int64) bool {
+	usedHi, usedLo := bits.Mul64(uint64(r.counted), 100)
+	hi, lo := bits.Mul64(uint64(r.Limit), uint64(percent))
+	return usedHi > hi || usedHi == hi && usedLo >= lo
+}
+
+// Step shows the next keys of the calendar window p and advances c. It returns how much of the scan is done, in percent.
+// After an error, the rows of all steps are void.
+func (q *Query) Step(tx *engine.Tx, p *engine.Policy, c *Cursor, show func(key []byte, r Row)) (percent int64, err error) {
+	if err := c.resume(tx, p); err != nil {
+		return 0, err
+	}
+	var u engine.Usage
+	renewed := int64(0)                         // the latest beginning of a key's period
+	count := q.Count / (1 + int(p.History)/100) // a hundred periods take about as long to read as their key
+	c.Position = tx.ScanUsage([]byte(p.Name+":"), c.Position, count, func(key []byte) {
+		tx.Usage(p, key, &u)
+		renewed = max(renewed, u.Current.Start)
+		if r, ok := q.rowOf(&u, c.Began, tx.CalendarNow()); ok {
+			show(key, r)
+		}
+	})
+	// Only now, because reading keys may have advanced the time.
+	now := tx.CalendarNow()
+	if p.History == 0 && max(renewed, startOf(&p.Policy, now)) > c.Began {
+		return 0, errEnded
+	}
+	switch {
+	case q.Ended && p.Today(c.Began) <= q.Dates.last:
+		err = fmt.Errorf("ERR %s is not over yet, so more periods may end in it", q.Dates.text)
+	case q.Dates == Dates{}, q.Partial:
+	case q.Ended:
+		err = q.Dates.checkEnded(p, now)
+	default:
+		err = cmp.Or(q.Dates.checkBegun(p, now), q.Dates.checkKept(p, now))
+	}
+	if c.Position == 0 {
+		if c.Done += c.Slots; c.Done == allSlots() {
+			*c = Cursor{}
+			return 100, err
+		}
+	}
+	read := c.Done.count() + c.Slots.count()*int64(c.Position>>32)>>32
+	return min(100*read/slot.Count, 99), err
+}
+
+// resume checks that nothing has changed which the cursor relies on.
+func (c *Cursor) resume(tx *engine.Tx, p *engine.Policy) error {
+	if c.Began == 0 {
+		c.Began, c.Epoch = max(tx.CalendarNow(), 1), p.HistoryEpoch()
+	}
+	slots := slotsOf(tx.Ownership())
+	if c.Position == 0 {
+		c.Order, c.Slots = tx.UsageOrder(), slots
+	}
+	switch {
+	case c.Slots != slots, c.Done.count()+slots.count() > slot.Count:
+		return ErrMoved
+	case c.Order != tx.UsageOrder():
+		return errLeader
+	case c.Epoch != p.HistoryEpoch():
+		return errEdited
+	}
+	return nil
+}
+
+// rowOf sums the periods of a key that the query asks for, and reports whether the key is to be shown.
+func (q *Query) rowOf(u *engine.Usage, began, now int64) (sum Row, ok bool) {
+	add := func(r Row) {
+		if r.Used == 0 {
+			return
+		}
+		if ok = ok || r.reaches(q.Over); sum.Used == 0 {
+			sum = r
+			return
+		}
+		sum.Start, sum.Date = r.Start, r.Date
+		sum.Used += min(r.Used, math.MaxInt64-sum.Used)
+		sum.Exempt += min(r.Exempt, math.MaxInt64-sum.Exempt)
+	}
+	if now < u.Current.Start { // the clock was set back, and requests go on counting in that period
+		began = u.Current.Start
+	}
+	if q.wants(&u.Current, began) {
+		add(Current(u))
+	}
+	for i := range u.Past {
+		if q.wants(&u.Past[i], began) {
+			add(Past(u.Past[i]))
+		}
+	}
+	return sum, ok
+}
+
+func (q *Query) wants(p *engine.Period, began int64) bool {
+	if q.Dates == (Dates{}) {
+		return p.Start <= began && began < p.End
+	}
+	if q.Ended {
+		return q.Dates.has(p.LastDay)
+	}
+	return q.Dates.has(p.Date)
+}

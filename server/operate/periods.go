@@ -1,0 +1,33 @@
+package operate
+
+import "context"
+
+// BillingPeriod is what a key has used in one period of a calendar quota, as USAGE replies it.
+type BillingPeriod struct {
+	Period  string `json:"period"` // the local date on which it began
+	StartMs int64  `json:"start_ms"`
+	EndMs   int64  `json:"end_ms"`
+	Used    int64  `json:"used"`
+	Limit   int64  `json:"limit"`
+	Exempt  int64  `json:"exempt"`
+}
+
+// readPeriods sets Periods. The rest of a look is of use to a user who may not run USAGE.
+func (k *look) readPeriods(ctx context.Context, s Server) error {
+	if k.policy.number("history") == 0 || k.wide() {
+		return nil
+	}
+	replies, err := s.Do(ctx, []string{"USAGE", k.name, k.rest(k.key)})
+	for _, reply := range replies {
+		if reply.Kind == '-' {
+			k.warn("Its usage history cannot be shown: %s", Escape(reply.Text))
+		}
+		for _, row := range reply.Items {
+			k.Periods = append(k.Periods, BillingPeriod{
+				Period: at(row, 0).Text, StartMs: integer(at(row, 1)), EndMs: integer(at(row, 2)),
+				Used: integer(at(row, 3)), Limit: integer(at(row, 4)), Exempt: integer(at(row, 6)),
+			})
+		}
+	}
+	return err
+}
