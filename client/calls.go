@@ -9,7 +9,7 @@ import (
 )
 
 // Throttle takes from a token bucket that holds capacity units and refills at rate:
-// N for units per second, or N/P as in 100/m or 7/250ms. Options: Cost, and one of
+// N for units per second, or N/P as in 100/m or 7/250ms. Options: Cost, ID, TTL, and one of
 // Peek, Force and AtMost.
 func (c *Client) Throttle(ctx context.Context, key string, capacity int64, rate string, options ...Option) (r Result, err error) {
 	if cost, ok := c.plainCost(ctx, options); ok {
@@ -27,14 +27,14 @@ func (c *Client) Throttle(ctx context.Context, key string, capacity int64, rate 
 
 // Leak queues in a leaky bucket, which holds up to capacity units and drains at rate,
 // written as for Throttle. If it is allowed, wait for Result.Delay before you go on.
-// Options: Cost, Peek.
+// Options: Cost, Peek, MaxWait, ID, TTL.
 func (c *Client) Leak(ctx context.Context, key string, capacity int64, rate string, options ...Option) (Result, error) {
 	q := question{algorithm: "leaky-bucket", size: capacity, rate: rate, key: key}
 	return c.ask(ctx, "LEAK", &q, options)
 }
 
 // Window allows up to limit units in each period of whole milliseconds. The window
-// slides, estimated by two counters. Options: Cost, Fixed or Log, Peek or Force.
+// slides, estimated by two counters. Options: Cost, Fixed or Log, Peek or Force, ID, TTL.
 func (c *Client) Window(ctx context.Context, key string, limit int64, per time.Duration, options ...Option) (Result, error) {
 	q := question{algorithm: "sliding-window", size: limit, per: per, timed: true, key: key}
 	return c.ask(ctx, "WINDOW", &q, options)
@@ -42,19 +42,24 @@ func (c *Client) Window(ctx context.Context, key string, limit int64, per time.D
 
 // ask sends the command for a question. Without a decision, the mode answers.
 func (c *Client) ask(ctx context.Context, command string, asked *question, options []Option) (Result, error) {
-	if c.direct != nil {
+	if c.direct != nil && c.retry == 0 {
 		return c.askDirect(ctx, command, asked, options)
 	}
 	q := new(*asked) // options make it escape, which askDirect must not pay for
 	q.apply(options)
 	q.asked = time.Now()
-	var args []any
-	if command == "LIMIT" {
-		args = q.words(command, q.policy, q.key)
-	} else {
-		args = q.words(command, q.key, q.size, string(q.appendPace(nil)))
+	if c.retry > 0 {
+		o := c.checkWithIDs(ctx, command, []Request{{*q}})
+		r, err := c.result(q, o.reply, o.err)
+		c.retriedLeases.note(&o, q, &r)
+		return r, err
 	}
-	reply, err := c.do(ctx, args...)
+	reply, err := c.do(ctx, q.command(command)...)
+	return c.result(q, reply, err)
+}
+
+// result reads what do has returned for a question.
+func (c *Client) result(q *question, reply any, err error) (Result, error) {
 	if err != nil {
 		return c.answer(q, err)
 	}
@@ -67,7 +72,7 @@ func (c *Client) ask(ctx context.Context, command string, asked *question, optio
 // Refund gives units back to a limiter of any kind but leases, at most until it is full,
 // and returns its state. The key of a limiter under a policy is policy:key. Option: Of,
 // with the Result of the request that took the units. Without it, units that have
-// refilled since are given back a second time.
+// refilled since are given back a second time. To correct an estimate, Reserve is safer.
 func (c *Client) Refund(ctx context.Context, key string, units int64, options ...Option) (Result, error) {
 	q := question{}
 	q.apply(options)
@@ -113,7 +118,7 @@ func (c *Client) Release(ctx context.Context, key, lease string) (bool, error) {
 	if lease == "" || c.local.release(key, lease) {
 		return true, nil
 	}
-	return c.yes(ctx, "RELEASE", key, lease)
+	return c.release(ctx, key, lease)
 }
 
 // yes sends a command that replies 1 or 0.
@@ -121,20 +126,20 @@ func (c *Client) yes(ctx context.Context, args ...any) (bool, error) {
 	if c.local != nil && c.local.alone {
 		return false, nil // it would be here
 	}
-	reply, err := c.do(ctx, args...)
-	if err != nil {
-		return false, err
+	o := c.doIdempotent(ctx, args...)
+	if o.err != nil {
+		return false, o.err
 	}
-	n, ok := reply.(int64)
+	n, ok := o.reply.(int64)
 	if !ok {
 		return false, errReply
 	}
-	return n == 1, nil
+	return n == 1 || o.unknown && args[0] == "RELEASE", nil // by the attempt whose reply was lost
 }
 
 // Limit decides under a policy: one that the server knows by name, or one written out
-// like token-bucket:20:100/m. Options: Cost, Peek, and Force, AtMost and ID where the
-// policy's algorithm has them. With Options.Borrow, a hot key with no option but Cost is decided in this process.
+// like token-bucket:20:100/m. Options: Cost, Peek, ID, TTL, MaxWait, and Force and AtMost where the
+// policy's algorithm has them. With Options.Borrow, a hot key with no option but Cost and TTL is decided in this process.
 func (c *Client) Limit(ctx context.Context, policy, key string, options ...Option) (r Result, err error) {
 	if c.loans != nil && c.limitByLoan(ctx, &r, policy, key, options) {
 		return r, nil
@@ -160,20 +165,21 @@ func (c *Client) NextUnit(ctx context.Context, policy, key string) (time.Duratio
 	q := question{policy: policy, key: key}
 	q.apply([]Option{Peek()})
 	var r Result
-	reply, err := c.do(ctx, q.words("LIMIT", policy, key)...)
+	o := c.doIdempotent(ctx, q.command("LIMIT")...)
+	err := o.err
 	if err == nil {
-		r, err = q.read(reply, 0)
+		r, err = q.read(o.reply, 0)
 	} else if c.local != nil && errors.Is(err, ErrUnavailable) {
 		r, err = c.local.decide(&q)
 	}
 	return r.RetryAfter, err
 }
 
-// Request is one of those that LimitAll decides together. For makes it.
+// Request is one of those that LimitAll or Reserve decides together. For makes it.
 type Request struct{ q question }
 
-// For is a request under a policy. Options: Cost and ID. A concurrency policy needs an ID
-// here.
+// For is a request under a policy. Options: Cost, ID, TTL and MaxWait. In LimitAll a concurrency policy needs an ID, and
+// the longest TTL and the shortest MaxWait hold for all.
 func For(policy, key string, options ...Option) Request {
 	r := Request{question{policy: policy, key: key}}
 	r.q.apply(options)
@@ -193,14 +199,21 @@ func (c *Client) LimitAll(ctx context.Context, requests ...Request) (Result, []R
 			return all, each, nil
 		}
 	}
-	args := make([]any, 1, 1+5*len(requests))
-	args[0] = "LIMITALL"
-	for i := range requests {
-		q := &requests[i].q
-		args = q.words(append(args, q.policy, q.key)...)
-	}
 	asked := time.Now()
-	reply, err := c.do(ctx, args...)
+	if c.retry > 0 {
+		o := c.checkWithIDs(ctx, "LIMITALL", requests)
+		all, each, err := c.results(requests, asked, o.reply, o.err)
+		for i := range each {
+			c.retriedLeases.note(&o, &requests[i].q, &each[i])
+		}
+		return all, each, err
+	}
+	reply, err := c.do(ctx, commandFor("LIMITALL", requests)...)
+	return c.results(requests, asked, reply, err)
+}
+
+// results is result for LIMITALL.
+func (c *Client) results(requests []Request, asked time.Time, reply any, err error) (Result, []Result, error) {
 	if err != nil {
 		return c.answerAll(requests, err)
 	}

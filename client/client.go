@@ -22,8 +22,9 @@
 //
 // The client is a thin layer over go-redis that adds the handling of failures:
 //
-//   - Each call ends within Options.Timeout.
-//   - No command that may have been applied is sent again, because it would be counted twice.
+//   - Each check ends within Options.Timeout, or Options.Retry.
+//   - No command that may have been applied is sent again, because it would be counted twice. With Options.Retry,
+//     each check has an ID by which the server counts it once, and is sent again until it is decided.
 //   - Without a decision, the failure mode in Options.Mode returns an error, allows, denies, or
 //     decides by this process's share of the limit.
 //   - After some failures in a row a circuit breaker opens, and the failure mode
@@ -79,6 +80,15 @@ type Options struct {
 	// Timeout bounds each call, connecting included. 20 to 50 ms is usual; 0 is 50 ms.
 	// An earlier deadline of the context holds too.
 	Timeout time.Duration
+
+	// Retry, if not 0, gives each check a random ID, and sends it again after a lost connection, a timeout or an
+	// outage until so much time has passed since the call began: 5 s outlast a failover. The server counts it once.
+	// Timeout then bounds each attempt, and Mode answers after the last. Retries also end at the deadline of the
+	// context, and after half of the receipt's TTL, so by default after 15 s. Refund is never sent again.
+	//
+	// The server keeps a receipt for each such check that it allows. Checks that are decided from loans need none. With a
+	// server that is too old for IDs, checks are sent once and without: see Stats.WithoutID.
+	Retry time.Duration
 
 	// Borrow lets Limit and LimitAll decide hot keys of token buckets in this process, from tokens that the server
 	// lends, and never above the limit. The price: near the limit, a request can be refused while another process
@@ -138,6 +148,12 @@ type Client struct {
 	local   *local           // nil but in mode Local
 	loans   *borrow.Borrower // nil without Options.Borrow
 
+	retry         time.Duration
+	noIDsUntil    atomic.Int64 // the server is taken to be too old for IDs until then, ns since epoch
+	abandoned     abandoned
+	retriedLeases retriedLeases
+	closing       chan struct{} // closed by Close, before the connections
+
 	denials share.Denials
 
 	failedAt []atomic.Int64 // when each node last left a call undecided, ns since epoch
@@ -167,6 +183,8 @@ func open(o Options, dial dialFunc) (*Client, error) {
 		timeout: o.Timeout,
 		late:    fmt.Errorf("%w: no reply within %v", ErrUnavailable, o.Timeout),
 		mode:    o.Mode,
+		retry:   o.Retry,
+		closing: make(chan struct{}),
 	}
 	c.breaker = breaker{most: o.Failures, pause: o.Pause, mode: o.Mode, onChange: o.OnChange}
 	if o.Direct != nil {
@@ -218,6 +236,8 @@ func (o *Options) complete() error {
 		return errors.New("client: Redis must be made with ContextTimeoutEnabled, or calls would outlast Timeout")
 	case o.Timeout < 0 || o.Pause < 0 || o.Failures < 0 || o.Instances < 0:
 		return errors.New("client: Timeout, Failures, Pause and Instances must not be negative")
+	case o.Retry < 0:
+		return errors.New("client: Retry must not be negative")
 	case o.Mode > Local:
 		return fmt.Errorf("client: Mode is %d: want Error, Open, Closed or Local", o.Mode)
 	}
@@ -245,6 +265,7 @@ func endsInTime(r redis.UniversalClient) bool {
 // Close returns borrowed tokens, and ends all connections and all work in the background. The mode answers calls that
 // are under way or come later. Close may be called again.
 func (c *Client) Close() error {
+	c.endRetries()
 	if c.loans != nil {
 		c.loans.Close()
 	}
@@ -277,23 +298,35 @@ func (once) NoRetry() bool { return true }
 // do runs one command and returns its reply. An error wraps ErrUnavailable if the mode
 // may answer instead. Others are the context's or the server's.
 func (c *Client) do(ctx context.Context, args ...any) (reply any, err error) {
-	if c.direct != nil {
-		return c.doDirect(ctx, args)
-	}
-	if err := ctx.Err(); err != nil {
-		return nil, err
-	}
-	if len(c.nodes) == 0 {
-		return nil, errAlone
-	}
-	trial, err := c.breaker.enter()
+	trial, err := c.enter(ctx)
 	if err != nil {
-		c.counts.skipped.Add(1)
 		return nil, err
 	}
 	v := neither // stays so if a hook panics
 	defer func() { c.breaker.leave(trial, v, err) }()
+	reply, v, err = c.try(ctx, args)
+	return reply, err
+}
 
+// enter returns an error if a call is not to be sent. Otherwise the call must leave the breaker.
+func (c *Client) enter(ctx context.Context) (trial bool, err error) {
+	if err := ctx.Err(); err != nil {
+		return false, err
+	}
+	if len(c.nodes) == 0 && c.direct == nil {
+		return false, errAlone
+	}
+	if trial, err = c.breaker.enter(); err != nil {
+		c.counts.skipped.Add(1)
+	}
+	return trial, err
+}
+
+// try is one attempt within Timeout, whatever the breaker says. Its errors are those of do.
+func (c *Client) try(ctx context.Context, args []any) (any, verdict, error) {
+	if c.direct != nil {
+		return c.tryDirect(ctx, args)
+	}
 	began, at := time.Now(), c.at.Load()
 	limited, cancel := context.WithTimeout(ctx, c.timeout)
 	defer cancel()
@@ -304,10 +337,9 @@ func (c *Client) do(ctx context.Context, args ...any) (reply any, err error) {
 		}
 	}
 	if a.err == nil {
-		v = fine
-		return a.reply, nil
+		return a.reply, fine, nil
 	}
-	v, err = c.judge(ctx, a.err, time.Since(began))
+	v, err := c.judge(ctx, a.err, time.Since(began))
 	if v == failed || v == fine && errors.Is(err, ErrUnavailable) { // another node may reach the shard
 		// Of all calls that fail on this node now, the first moves on to the next node.
 		c.at.CompareAndSwap(at, at+1)
@@ -315,5 +347,5 @@ func (c *Client) do(ctx context.Context, args ...any) (reply any, err error) {
 	if err == c.late && c.own != nil {
 		c.own.greet(c.nodes[a.node])
 	}
-	return nil, err
+	return nil, v, err
 }

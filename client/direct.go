@@ -96,7 +96,21 @@ func (c *Client) askDirect(ctx context.Context, command string, asked *question,
 	for _, w := range q.options {
 		x.word(w)
 	}
-	if err := c.exec(ctx, x); err != nil {
+	if q.maxWait != 0 {
+		x.word("MAXWAIT")
+		x.add(q.appendMaxWait(x.text))
+	}
+	if q.terms.sent(q.id != "").ttl != 0 {
+		x.word("TTL")
+		x.add(appendPeriod(x.text, q.ttl))
+	}
+	trial, err := c.enter(ctx)
+	if err == nil {
+		var v verdict
+		v, err = c.exec(ctx, x)
+		c.breaker.leave(trial, v, err)
+	}
+	if err != nil {
 		return c.answer(q, err)
 	}
 	c.local.used(q.policy)
@@ -105,30 +119,22 @@ func (c *Client) askDirect(ctx context.Context, command string, asked *question,
 	return c.counts.decided(r, err)
 }
 
-// doDirect is do.
-func (c *Client) doDirect(ctx context.Context, args []any) (any, error) {
+// tryDirect is try.
+func (c *Client) tryDirect(ctx context.Context, args []any) (any, verdict, error) {
 	x := exchanges.Get().(*exchange)
 	defer x.free()
 	x.q.asked = c.direct.now()
 	for _, arg := range args {
 		x.add(fmt.Append(x.text, arg))
 	}
-	if err := c.exec(ctx, x); err != nil {
-		return nil, err
+	if v, err := c.exec(ctx, x); err != nil {
+		return nil, v, err
 	}
-	return decode(x.reply), nil
+	return decode(x.reply), fine, nil
 }
 
 // exec runs x.args and sets x.reply. Its errors are those of do.
-func (c *Client) exec(ctx context.Context, x *exchange) (err error) {
-	if err := ctx.Err(); err != nil {
-		return err
-	}
-	trial, err := c.breaker.enter()
-	if err != nil {
-		c.counts.skipped.Add(1)
-		return err
-	}
+func (c *Client) exec(ctx context.Context, x *exchange) (v verdict, err error) {
 	v, limited := fine, ctx
 	if c.timeout > 0 {
 		var cancel context.CancelFunc
@@ -152,8 +158,7 @@ func (c *Client) exec(ctx context.Context, x *exchange) (err error) {
 		c.counts.failed.Add(1)
 		v, err = failed, fmt.Errorf("%w: %w", ErrUnavailable, err)
 	}
-	c.breaker.leave(trial, v, err)
-	return err
+	return v, err
 }
 
 // serverError is an error reply, and a redis.Error like those over a connection.

@@ -74,30 +74,37 @@ func ExampleClient_Hold() {
 	// <nil>
 }
 
-// An answer of a language model costs as many tokens as it has. An estimate is taken first, and
-// what was not needed is given back.
-func ExampleClient_Refund() {
-	limits, err := client.New(client.Options{Addrs: []string{"127.0.0.1:6390"}, Mode: client.Open})
+// An answer of a language model costs as many tokens as it has. An estimate is reserved first, and settled afterwards.
+func ExampleClient_Reserve() {
+	limits, err := client.New(client.Options{Mode: client.Local, Policies: map[string]string{ // or Addrs of a server
+		"tokens":  "10000 1/h",
+		"streams": "concurrency 4 10m",
+	}})
 	if err != nil {
 		log.Fatal(err)
 	}
 	defer limits.Close()
 
-	const estimate = 1500
 	ctx := context.Background()
-	answer, err := limits.Limit(ctx, "tokens", "user:42", client.Cost(estimate))
-	if err != nil || !answer.Allowed {
-		log.Fatal("not now: ", answer.RetryAfter, err)
+	r, err := limits.Reserve(ctx, []client.Request{
+		client.For("tokens", "acme", client.Cost(5000)),
+		client.For("streams", "acme"),
+	})
+	if err != nil || !r.Allowed {
+		log.Fatal("not now: ", err)
 	}
+	defer r.Cancel() // for an early return; after Settle it does nothing
+	fmt.Println(r.Each[0].Remaining, "tokens left during the request")
+
 	used := complete(ctx, "Why is the sky blue?")
-	if used < estimate {
-		_, err = limits.Refund(ctx, "tokens:user:42", estimate-used, client.Of(answer))
-	} else {
-		_, err = limits.Limit(ctx, "tokens", "user:42", client.Cost(used-estimate), client.Force())
+	if err := r.Settle(ctx, used, 1); err != nil {
+		log.Print("the estimate stays charged: ", err)
 	}
-	if err != nil {
-		log.Print("the tokens were not settled: ", err)
-	}
+	after, _ := limits.Limit(ctx, "tokens", "acme", client.Cost(0))
+	fmt.Println(after.Remaining, "afterwards")
+	// Output:
+	// 5000 tokens left during the request
+	// 9100 afterwards
 }
 
 // complete stands for the model. It returns how many tokens it has used.

@@ -5,11 +5,13 @@ import (
 	"errors"
 	"fmt"
 	"net"
+	"slices"
 	"strings"
 	"time"
 
 	"github.com/redis/go-redis/v9"
 
+	"github.com/stint-dev/stint/engine"
 	"github.com/stint-dev/stint/engine/policy"
 	"github.com/stint-dev/stint/engine/store"
 )
@@ -50,7 +52,7 @@ func (m Mode) String() string {
 }
 
 // ErrUnavailable: the server made no decision. The error beside it says why. Decisions
-// return it only in mode Error; Refund, Renew and Release return it in every mode.
+// return it only in mode Error; Refund, Renew, Release, Settle and Usage return it in every mode.
 var ErrUnavailable = errors.New("no decision to be had")
 
 // Errors that no mode replaces. Their text is the server's.
@@ -62,7 +64,36 @@ var (
 	ErrOOM = errors.New("the server's memory limit is reached")
 	// ErrNoPermission: the server's ACL file denies the user this command or key. Other calls are not affected.
 	ErrNoPermission = errors.New("the user has no permission")
+	// ErrConflict: the ID belongs to a request or a lease of another cost, or to one that is settled. Nothing was changed.
+	ErrConflict = errors.New("the ID is in use")
+	// ErrUnsupported: the server, a sidecar or a node of the cluster is too old for this call, such as one with an ID.
+	ErrUnsupported = errors.New("the server is too old")
 )
+
+// ErrNoReceipt: a cost was not settled, because the ID is unknown, or its receipt or lease has expired. What the request
+// was charged stays charged.
+var ErrNoReceipt = errors.New("no receipt")
+
+// conflicts are how the replies of ErrConflict begin.
+var conflicts = []string{
+	"ERR " + engine.ErrRepeatCost.Error(), "ERR " + engine.ErrSettled.Error(), "ERR " + engine.ErrFinalCost.Error(),
+	"ERR the lease with this id has another cost",
+}
+
+// tooOld reports whether an error reply is that of ErrUnsupported. The texts of releases cannot change any more.
+func tooOld(text string) bool {
+	if beginsWith(text, "ERR invalid option 'ID'", "ERR invalid option 'TTL'", "ERR invalid option 'MAXWAIT'", "ERR wrong number of arguments for 'limitall'") {
+		_, valid, _ := strings.Cut(text, ": ") // the options that the command has; ACQUIRE has only ID in any release
+		return !strings.Contains(valid, "TTL") && valid != "want ID"
+	}
+	return beginsWith(text, "ERR option ID does not ", "ERR unknown policy 'MAXWAIT'",
+		"ERR unknown command 'SETTLE'", "ERR unknown command 'USAGE'", "ERR "+engine.ErrLevel.Error()) ||
+		store.ParseReply(text).Cause == store.CauseUnknownCommand
+}
+
+func beginsWith(text string, prefixes ...string) bool {
+	return slices.ContainsFunc(prefixes, func(p string) bool { return strings.HasPrefix(text, p) })
+}
 
 // replyError is an error that the server replied, which can be told by errors.Is.
 type replyError struct{ is, reply error }
@@ -81,10 +112,12 @@ const (
 
 // cannot are the first words of the server's errors that the call did not cause: it
 // decides nothing for this client now.
-var cannot = []string{
+var cannot = append([]string{
 	"CLUSTERDOWN", "INDETERMINATE", "LOADING", "TRYAGAIN", "READONLY", "MASTERDOWN", "ERR max number of clients",
-	"NOAUTH", "WRONGPASS", "DENIED",
-}
+}, unauthorized...)
+
+// unauthorized are those of them that no retry helps against.
+var unauthorized = []string{"NOAUTH", "WRONGPASS", "DENIED"}
 
 // judge says what an error of go-redis means for a call that took so long.
 func (c *Client) judge(ctx context.Context, err error, took time.Duration) (verdict, error) {
@@ -114,6 +147,9 @@ func (c *Client) judge(ctx context.Context, err error, took time.Duration) (verd
 
 // judgeReply is judge for an error that the server replied.
 func (c *Client) judgeReply(text string, err error) (verdict, error) {
+	if tooOld(text) { // no outage, or an upgrade would open the breaker
+		return fine, &replyError{ErrUnsupported, err}
+	}
 	if isOutage(text) {
 		c.counts.failed.Add(1)
 		if strings.HasPrefix(text, "INDETERMINATE") {
@@ -123,6 +159,9 @@ func (c *Client) judgeReply(text string, err error) (verdict, error) {
 			return fine, fmt.Errorf("%w: %w", ErrUnavailable, err)
 		}
 		return failed, fmt.Errorf("%w: %w", ErrUnavailable, err)
+	}
+	if beginsWith(text, conflicts...) {
+		return fine, &replyError{ErrConflict, err}
 	}
 	c.counts.invalid.Add(1)
 	switch {
@@ -139,7 +178,7 @@ func (c *Client) judgeReply(text string, err error) (verdict, error) {
 // answer is the mode's answer to a question that the server did not decide because of err.
 func (c *Client) answer(q *question, err error) (Result, error) {
 	if !errors.Is(err, ErrUnavailable) {
-		return Result{}, err
+		return Result{}, c.counts.rejected(err)
 	}
 	c.counts.undecided.Add(1)
 	if r, ok := c.denied(q); ok {
@@ -165,7 +204,7 @@ func (q *question) outright(m Mode) Result {
 // answerAll is answer for LimitAll.
 func (c *Client) answerAll(requests []Request, err error) (Result, []Result, error) {
 	if !errors.Is(err, ErrUnavailable) {
-		return Result{}, nil, err
+		return Result{}, nil, c.counts.rejected(err)
 	}
 	c.counts.undecided.Add(1)
 	if all, each := c.deniedAll(requests); each != nil {

@@ -4,7 +4,6 @@ import (
 	"context"
 	"errors"
 	"slices"
-	"strings"
 	"time"
 
 	"github.com/redis/go-redis/v9"
@@ -13,16 +12,16 @@ import (
 	"github.com/stint-dev/stint/engine/limit"
 )
 
-// onlyCost returns the cost of a call, and whether it has no other option.
+// onlyCost returns the cost of a call, and whether no other option has an effect.
 func onlyCost(options []Option) (cost int64, ok bool) {
 	if len(options) == 0 {
 		return 1, true
 	}
 	x := exchanges.Get().(*exchange)
 	defer x.free()
-	x.q.options = x.q.options[:0]
+	x.q.options, x.q.terms = x.q.options[:0], terms{}
 	x.q.apply(options)
-	return x.q.cost, len(x.q.options) == 0
+	return x.q.cost, x.q.plain()
 }
 
 // limitByLoan is Limit from a loan. After false nothing has happened.
@@ -69,7 +68,7 @@ func (c *Client) limitAllByLoans(ctx context.Context, requests []Request) (Resul
 	all := few[:0]
 	for i := range requests {
 		q := &requests[i].q
-		if len(q.options) > 0 {
+		if !q.plain() {
 			return Result{}, nil
 		}
 		all = append(all, borrow.Request{Key: borrow.Key{Policy: q.policy, Key: q.key}, Cost: q.cost})
@@ -149,6 +148,4 @@ func refusal(text string) any {
 }
 
 // isOutage reports whether an error reply says that the server decides nothing for this client now.
-func isOutage(text string) bool {
-	return slices.ContainsFunc(cannot, func(word string) bool { return strings.HasPrefix(text, word) })
-}
+func isOutage(text string) bool { return beginsWith(text, cannot...) }

@@ -2,6 +2,7 @@ package client
 
 import (
 	"bytes"
+	"cmp"
 	"crypto/rand"
 	"errors"
 	"fmt"
@@ -21,6 +22,7 @@ const localMemory = 64 << 20
 var (
 	errOption = errors.New("client: an option that this limit does not have")
 	errCost   = errors.New("client: the cost must be 0 to 9007199254740991")
+	errTerms  = errors.New("client: an ID has at most 128 bytes, and a TTL is whole milliseconds up to 24 h")
 	errAlone  = fmt.Errorf("%w: there is no server", ErrUnavailable)
 )
 
@@ -49,6 +51,7 @@ func (l *local) set(name, spec string) error {
 	if err != nil {
 		return err
 	}
+	p.History = 0 // nothing reads it here, and it would fill localMemory
 	return l.begin().SetPolicy(p)
 }
 
@@ -59,6 +62,9 @@ func (l *local) begin() *share.Tx { return l.share.Begin(time.Now().UnixNano(), 
 func (l *local) limit(q *question) (*engine.Policy, error) {
 	if q.cost < 0 || q.cost > limit.MaxUnits {
 		return nil, errCost
+	}
+	if len(q.id) > limit.MaxLeaseID || !validTTL(q.ttl) {
+		return nil, errTerms
 	}
 	words := q.policy
 	if words == "" {
@@ -80,6 +86,9 @@ func (l *local) limit(q *question) (*engine.Policy, error) {
 	if (q.mode == limit.Force || q.mode == limit.AtMost) && (p.Kind == limit.KindLeak || p.Kind == limit.KindLeases) {
 		return nil, errOption
 	}
+	if q.maxWait != 0 && q.policy == "" && p.Kind != limit.KindLeak {
+		return nil, errOption
+	}
 	return p, nil
 }
 
@@ -91,17 +100,16 @@ func (l *local) decide(q *question) (Result, error) {
 	}
 	tx := l.begin()
 	defer tx.End()
-	r := engine.Request{Policy: p, Key: q.name(), ID: q.lease()}
-	r.Decision, err = tx.Limit(p, r.Key, q.cost, q.mode, r.ID)
-	if err != nil && !noRoom(err) {
-		return Result{}, fmt.Errorf("client: %w", err)
+	r := engine.Request{Policy: p, Key: q.name(), Cost: q.cost, ID: q.lease(), TTL: q.receiptTTL(q.ttl), MaxWait: int64(q.maxWait)}
+	if err = tx.Decide(&r, q.mode); err != nil && !noRoom(err) {
+		return Result{}, localError(err)
 	}
 	return l.result(q, &r, err), nil
 }
 
 // decideAll answers LimitAll.
 func (l *local) decideAll(requests []Request) (Result, []Result, error) {
-	asked := time.Now()
+	asked, t := time.Now(), termsOf(requests)
 	var all []engine.Request         // those for the same limit are one
 	of := make([]int, len(requests)) // which of all decides on a request
 	for i := range requests {
@@ -113,7 +121,7 @@ func (l *local) decideAll(requests []Request) (Result, []Result, error) {
 		key := q.name()
 		if of[i] = slices.IndexFunc(all, func(r engine.Request) bool { return bytes.Equal(r.Key, key) }); of[i] < 0 {
 			of[i] = len(all)
-			all = append(all, engine.Request{Policy: p, Key: key, ID: q.lease()})
+			all = append(all, engine.Request{Policy: p, Key: key, ID: q.lease(), TTL: q.receiptTTL(t.ttl), MaxWait: int64(t.maxWait)})
 		}
 		r := &all[of[i]]
 		r.Cost = min(r.Cost+q.cost, limit.MaxUnits+1)
@@ -122,7 +130,7 @@ func (l *local) decideAll(requests []Request) (Result, []Result, error) {
 	defer tx.End()
 	first, err := tx.LimitAll(all)
 	if err != nil && !noRoom(err) {
-		return Result{}, nil, fmt.Errorf("client: %w", err)
+		return Result{}, nil, localError(err)
 	}
 	allowed := first < 0 || err != nil
 	each, wait := make([]Result, len(requests)), time.Duration(0)
@@ -146,6 +154,54 @@ func (l *local) decideAll(requests []Request) (Result, []Result, error) {
 	return together(each, allowed, slices.Index(of, first), wait), each, nil
 }
 
+// receiptTTL is the TTL of an engine.Request, for a call that has ttl.
+func (q *question) receiptTTL(ttl time.Duration) int64 {
+	if q.id == "" {
+		return 0
+	}
+	return cmp.Or(int64(ttl), engine.DefaultReceiptTTL)
+}
+
+// settle settles the receipts and leases that were granted here.
+func (l *local) settle(s *settlement) (err error) {
+	costs := make(map[string]int64) // entries with the same key were one request
+	for _, e := range s.entries {
+		if costs[e.name] += e.cost; costs[e.name] > limit.MaxUnits {
+			return errCost
+		}
+	}
+	tx := l.begin()
+	defer tx.End()
+	var missing []string
+	for _, e := range s.entries {
+		if known, failed := tx.Settle([]byte(e.name), []byte(s.id), costs[e.name]); failed != nil {
+			err = localError(failed)
+		} else if !known && e.state != absent {
+			missing = append(missing, e.name)
+		}
+	}
+	if missing != nil {
+		return errors.Join(noReceipt(s.id, missing), err)
+	}
+	return err
+}
+
+// limitsConcurrency reports whether a question is known to be for a lease.
+func (l *local) limitsConcurrency(q *question) bool {
+	p, err := l.limit(q)
+	return err == nil && p.Kind == limit.KindLeases
+}
+
+// localError gives an error of the engine the type that it has from a server.
+func localError(err error) error {
+	wrapped := fmt.Errorf("client: %w", err)
+	switch err {
+	case engine.ErrRepeatCost, engine.ErrSettled, engine.ErrFinalCost, limit.ErrLeaseCost:
+		return &replyError{ErrConflict, wrapped}
+	}
+	return wrapped
+}
+
 // noRoom says whether a decision failed because localMemory is used up.
 func noRoom(err error) bool {
 	return errors.Is(err, engine.ErrOOM)
@@ -163,7 +219,9 @@ func (l *local) result(q *question, d *engine.Request, err error) Result {
 	if l.alone && d.Reason == engine.ReasonOK && q.mode != limit.Peek { // a server can give nothing back of it
 		r.taken, r.asked = r.Granted, q.asked
 	}
-	r.Reason = "local"
+	if r.Reason = "local"; l.alone && d.Reason == policy.ReasonRepeat {
+		r.Reason = "repeat"
+	}
 	return r
 }
 

@@ -4,6 +4,7 @@ import (
 	"strconv"
 	"time"
 
+	"github.com/stint-dev/stint/engine"
 	"github.com/stint-dev/stint/engine/limit"
 )
 
@@ -30,15 +31,31 @@ func inMode(m limit.Mode, word string) Option {
 	return func(q *question) { q.mode, q.options = m, append(q.options, word) }
 }
 
-// ID names the lease of a concurrency limit, in 1 to 128 bytes. Asking again with the same
-// ID renews the lease, so that you can repeat the question if its answer was lost. Without
-// this option the server makes an ID.
+// ID names a request, in 1 to 128 bytes. If it is allowed, it leaves a receipt: the same request is then allowed again
+// and charged nothing, with the reason "repeat" under a policy, and Client.Settle can correct its cost. So never take an
+// ID from the caller that you limit. Such a request is not decided from a loan.
+//
+// For a concurrency limit it names the lease, and asking again renews that. Without this option the server names it.
 func ID(id string) Option {
 	return func(q *question) {
 		if id != "" {
 			q.id, q.options = id, append(q.options, "ID", id)
 		}
 	}
+}
+
+// TTL is how long the receipt of a request with an ID lives: whole milliseconds, at most 24 h. 0 is the default: 30 s,
+// or 10 minutes for Reserve. It does not change when a lease runs out. A check that leaves no receipt ignores it:
+// one without an ID from you or from Options.Retry, a Peek, or one that is decided from a loan.
+func TTL(d time.Duration) Option { return func(q *question) { q.ttl = d } }
+
+// MaxWait has a leaky bucket deny a request whose Delay would be longer than d, rounded down to milliseconds. With 0
+// or less, a request is allowed only if it need not wait. Policies of other algorithms delay nothing, and ignore it.
+func MaxWait(d time.Duration) Option {
+	if d = whole(min(d, limit.MaxPeriod)); d <= 0 {
+		d = limit.NoWait
+	}
+	return func(q *question) { q.maxWait = d }
 }
 
 // Fixed has Window count in windows that follow one another.
@@ -80,10 +97,12 @@ type question struct {
 	// … or a policy: its name, or algorithm:size:pace.
 	policy string
 
-	key     string
-	cost    int64
-	mode    limit.Mode
-	id      string // of a lease; empty: to be made
+	key      string
+	cost     int64
+	mode     limit.Mode
+	randomID bool   // the client has made id
+	id       string // of the request or the lease; may be empty
+	terms
 	of      limit.Taken
 	origin  *Result  // that of Of
 	options []string // the words after the cost
@@ -91,11 +110,87 @@ type question struct {
 	asked time.Time // just before it was sent
 }
 
+// terms are the options that LIMITALL has once for all its limits. They are sent after the others.
+type terms struct {
+	ttl     time.Duration // 0: the default
+	maxWait time.Duration // as in engine.Request
+}
+
 func (q *question) apply(options []Option) {
 	q.cost = 1
 	for _, o := range options {
 		o(q)
 	}
+}
+
+// plain reports whether no option but Cost has an effect.
+func (q *question) plain() bool { return len(q.options) == 0 && q.terms.sent(false) == terms{} }
+
+// sent returns the terms for a command. The server rejects a TTL without an ID, so that is left out, unless it is
+// invalid and the caller should hear of it.
+func (t terms) sent(hasID bool) terms {
+	if !hasID && validTTL(t.ttl) {
+		t.ttl = 0
+	}
+	return t
+}
+
+func validTTL(d time.Duration) bool {
+	return d >= 0 && int64(d) <= engine.MaxReceiptTTL && d == whole(d)
+}
+
+// command returns the words of a command that checks one limit.
+func (q *question) command(name string) []any {
+	t := q.terms.sent(q.id != "")
+	if name == "LIMIT" {
+		return t.appendTerms(q.words(name, q.policy, q.key))
+	}
+	return t.appendTerms(q.words(name, q.key, q.size, string(q.appendPace(nil))))
+}
+
+// commandFor returns the words of LIMITALL, or those of another command for its one request.
+func commandFor(name string, requests []Request) []any {
+	if name != "LIMITALL" {
+		return requests[0].q.command(name)
+	}
+	args := make([]any, 1, 1+5*len(requests))
+	args[0] = "LIMITALL"
+	hasID := false
+	for i := range requests {
+		q := &requests[i].q
+		args = q.words(append(args, q.policy, q.key)...)
+		hasID = hasID || q.id != ""
+	}
+	return termsOf(requests).sent(hasID).appendTerms(args)
+}
+
+// termsOf returns the longest TTL and the shortest wait. A negative TTL wins, so that it is reported.
+func termsOf(requests []Request) (t terms) {
+	for i := range requests {
+		q := &requests[i].q
+		t.ttl = time.Duration(max(uint64(t.ttl), uint64(q.ttl)))
+		if q.maxWait != 0 && (t.maxWait == 0 || q.maxWait < t.maxWait) {
+			t.maxWait = q.maxWait
+		}
+	}
+	return t
+}
+
+func (t terms) appendTerms(args []any) []any {
+	if t.maxWait != 0 {
+		args = append(args, "MAXWAIT", string(t.appendMaxWait(nil)))
+	}
+	if t.ttl != 0 {
+		args = append(args, "TTL", period(t.ttl))
+	}
+	return args
+}
+
+func (t terms) appendMaxWait(b []byte) []byte {
+	if t.maxWait == limit.NoWait {
+		return append(b, '0')
+	}
+	return appendPeriod(b, t.maxWait)
 }
 
 // words appends cost and options as they are sent.

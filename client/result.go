@@ -32,8 +32,8 @@ type Result struct {
 	Delay time.Duration
 	// ResetAfter is how long until the limit is as new if no other request comes.
 	ResetAfter time.Duration
-	// Reason is ok or quota, and under a policy also reduced, banned, blocked, exempt or shadow. It is
-	// open, closed or local if a failure mode answered, the server's or this client's.
+	// Reason is ok or quota, and under a policy also reduced, banned, blocked, exempt, shadow, or repeat for an ID of
+	// yours that was allowed before. It is open, closed or local if a failure mode answered, the server's or this client's.
 	Reason string
 	// Lease is the id of the lease that a concurrency limit granted, else empty.
 	Lease string
@@ -91,9 +91,23 @@ func (q *question) read(reply any, at int) (Result, error) {
 
 // decision is the Result for a reply of the server.
 func (q *question) decision(n *[5]int64, reason, lease string) Result {
+	if reason == "repeat" && (q.id == "" || q.randomID) { // the caller has asked once
+		reason = "ok"
+	}
 	r := q.result(n[0], n[1], n[2], n[3], n[4])
 	r.fromServer(q.asked, q.mode, reason, lease)
 	return r
+}
+
+// isLease reports whether a reply of LIMIT is that of a concurrency policy, which has a seventh field.
+func isLease(reply any) bool {
+	fields, _ := reply.([]any)
+	return len(fields) > 6
+}
+
+// byFailureMode reports whether a reason is that of a failure mode.
+func byFailureMode(reason string) bool {
+	return reason == "open" || reason == "closed" || reason == "local"
 }
 
 // fromServer adds what only a server's decision has. reason is empty without a policy.

@@ -1,12 +1,14 @@
 package client
 
 import (
+	"errors"
 	"sync/atomic"
 
 	"github.com/stint-dev/stint/client/borrow"
 )
 
-// Stats counts calls by their outcome, since the client was made.
+// Stats counts calls by their outcome, since the client was made. Late, Failed and Unknown count each attempt of a call
+// that is retried.
 type Stats struct {
 	Allowed, Refused int64 // the server's decisions, and those from loans
 	Invalid          int64 // the server's errors that are the caller's fault
@@ -16,8 +18,16 @@ type Stats struct {
 	Canceled         int64 // the caller gave up
 
 	// Unknown are those of Late, Failed and Canceled that the server may have counted all the
-	// same. None of them was sent again.
+	// same. They are sent again only with an ID.
 	Unknown int64
+
+	// Retried are the attempts after the first: see Options.Retry and Client.Settle.
+	Retried int64
+	// WithoutID are the checks that had no ID and no retries in spite of Options.Retry, because the server or a node of
+	// its cluster is too old. The client tries IDs again every 10 s.
+	WithoutID int64
+	// Stranded are the reservations that were not allowed, may have been charged, and could not be cancelled.
+	Stranded int64
 
 	// Undecided are the questions that the mode answered, if only with an error.
 	Undecided int64
@@ -30,6 +40,8 @@ type Stats struct {
 
 type counts struct {
 	allowed, refused, invalid, late, failed, skipped, canceled, unknown, undecided atomic.Int64
+
+	retried, withoutID, stranded atomic.Int64
 }
 
 // decided counts a decision of the server, and passes it on.
@@ -38,6 +50,15 @@ func (n *counts) decided(r Result, err error) (Result, error) {
 		n.count(r.Allowed)
 	}
 	return r, err
+}
+
+// rejected passes on an error that a caller gets. It counts those that judgeReply does not, because the client provokes
+// them on purpose too.
+func (n *counts) rejected(err error) error {
+	if errors.Is(err, ErrConflict) || errors.Is(err, ErrUnsupported) {
+		n.invalid.Add(1)
+	}
+	return err
 }
 
 func (n *counts) count(allowed bool) {
@@ -59,6 +80,7 @@ func (c *Client) Stats() Stats {
 		Allowed: n.allowed.Load() + loans.Allowed, Refused: n.refused.Load() + loans.Refused, Loans: loans, Invalid: n.invalid.Load(),
 		Late: n.late.Load(), Failed: n.failed.Load(), Skipped: n.skipped.Load(),
 		Canceled: n.canceled.Load(), Unknown: n.unknown.Load(),
+		Retried: n.retried.Load(), WithoutID: n.withoutID.Load(), Stranded: n.stranded.Load(),
 		Undecided: n.undecided.Load(), Active: c.breaker.active(),
 	}
 }

@@ -2,7 +2,6 @@ package httplimit
 
 import (
 	"context"
-	"crypto/rand"
 	"errors"
 	"net/http"
 	"slices"
@@ -11,6 +10,7 @@ import (
 	"github.com/felixge/httpsnoop"
 
 	"github.com/stint-dev/stint/client"
+	"github.com/stint-dev/stint/client/internal/randomid"
 	"github.com/stint-dev/stint/engine/policy"
 	"github.com/stint-dev/stint/server/answer"
 )
@@ -193,7 +193,7 @@ func (m *middleware) ask(ctx context.Context, parts []part) (all client.Result, 
 		p := &parts[i]
 		option := client.Cost(p.cost)
 		if p.running {
-			option = client.ID(rand.Text())
+			option = randomid.Option().(client.Option)
 		}
 		requests[i] = client.For(p.policy, p.id, option)
 	}

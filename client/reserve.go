@@ -1,0 +1,227 @@
+package client
+
+import (
+	"cmp"
+	"context"
+	"crypto/rand"
+	"errors"
+	"fmt"
+	"slices"
+	"sync"
+	"time"
+
+	"github.com/stint-dev/stint/engine/limit"
+	"github.com/stint-dev/stint/engine/slot"
+)
+
+// reservationTTL is the default. It is generous because a receipt is dropped 30 s after Settle anyway.
+const reservationTTL = 10 * time.Minute
+
+// Reservation is a request whose final cost is not known yet. Reserve makes it. Its methods may be called from any
+// goroutine.
+type Reservation struct {
+	// Result is about all limits together, as that of LimitAll. With one limit, it is that limit's.
+	Result
+	// Each has the Results of the requests, in their order.
+	Each []Result
+	// ID names the receipts and the leases. With it, another process can call Client.Settle.
+	ID string
+
+	client *Client
+
+	mu      sync.Mutex
+	bill    settlement
+	settled bool    // Settle was called, so the work was done, even if the server has not heard of it
+	final   []int64 // the costs that the server has confirmed
+}
+
+// Reserve is LimitAll for costs that are estimates: Settle corrects them when the work is done, and releases the
+// leases of concurrency policies. An estimate that is neither settled nor cancelled stays charged.
+//
+//	r, err := limits.Reserve(ctx, []client.Request{
+//		client.For("requests", "acme"),
+//		client.For("tokens", "acme", client.Cost(5000)),
+//	})
+//	if err != nil || !r.Allowed {
+//		return …
+//	}
+//	defer r.Cancel()
+//	…
+//	return r.Settle(ctx, 1, tokens)
+//
+// Options: ID, which is random by default; TTL, within which to settle, by default 10 minutes; and MaxWait. A single
+// request may have Force or AtMost. Reserve never uses loans, and is retried under Options.Retry. A server without
+// receipts is ErrUnsupported in every mode.
+//
+// An error or a denial can leave units charged, after a lost reply or a race between shards. Under a random ID, the
+// client cancels them in the background. Under yours it leaves them, so that the same Reserve can complete the
+// request. To give up instead, call Cancel after a denial, or Client.Settle with costs of 0 after an error.
+func (c *Client) Reserve(ctx context.Context, requests []Request, options ...Option) (*Reservation, error) {
+	var given question
+	given.apply(options)
+	if err := checkReserve(requests, &given); err != nil {
+		return nil, err
+	}
+	r := &Reservation{ID: given.id, client: c}
+	if given.id == "" {
+		r.ID = rand.Text()
+	}
+	ttl, asked := cmp.Or(given.ttl, reservationTTL), time.Now()
+	requests = withID(requests, r.ID)
+	for i := range requests {
+		q := &requests[i].q
+		q.ttl, q.asked, q.randomID = ttl, asked, given.id == ""
+		q.maxWait = cmp.Or(q.maxWait, given.maxWait)
+	}
+	o, rows, err := r.check(ctx, requests)
+	r.bill = settlement{id: r.ID, expires: asked.Add(ttl), entries: entriesOf(requests)}
+	r.bill.local = c.local != nil && o.err != nil && r.Allowed
+	for i := range requests {
+		r.bill.entries[i].state = r.stateOf(i, &requests[i].q, &o, rows)
+		r.bill.hurried = r.bill.hurried || r.Each != nil && byFailureMode(r.Each[i].Reason) && !o.unknown
+	}
+	if !r.Allowed && given.id == "" {
+		c.abandon(r.bill)
+		r.bill = settlement{}
+	}
+	if err != nil {
+		return nil, err
+	}
+	return r, nil
+}
+
+func checkReserve(requests []Request, given *question) error {
+	switch {
+	case len(requests) == 0:
+		return errors.New("client: Reserve needs a request")
+	case given.cost != 1 || given.mode != limit.Consume || given.algorithm != "" || given.origin != nil:
+		return errors.New("client: the options of Reserve are ID, TTL and MaxWait: give the others to For")
+	}
+	for i := range requests {
+		switch q := &requests[i].q; {
+		case q.id != "" || q.ttl != 0:
+			return errors.New("client: a reservation has one ID and one TTL: give them to Reserve, not to For")
+		case q.mode == limit.Peek:
+			return errors.New("client: Peek reserves nothing: use Limit")
+		case len(requests) > 1 && len(q.options) > 0:
+			return fmt.Errorf("client: option %s works only in a reservation of one limit", q.options[0])
+		}
+	}
+	return nil
+}
+
+// check sends the requests and sets the results. rows are the server's decisions, each in the form of LIMIT's reply.
+func (r *Reservation) check(ctx context.Context, requests []Request) (o outcome, rows []any, err error) {
+	c, q := r.client, &requests[0].q
+	if len(requests) == 1 {
+		o = c.doFor(ctx, c.retryWindow(q.ttl), q.command("LIMIT")...)
+		if r.Result, err = c.result(q, o.reply, o.err); err == nil && o.err == nil {
+			rows = []any{o.reply}
+		}
+		r.Each = []Result{r.Result}
+		return o, rows, err
+	}
+	o = c.doFor(ctx, c.retryWindow(q.ttl), commandFor("LIMITALL", requests)...)
+	if r.Result, r.Each, err = c.results(requests, q.asked, o.reply, o.err); err == nil && o.err == nil {
+		for _, row := range o.reply.([]any)[3].([]any) { // parseAll has checked the shape
+			rows = append(rows, row.([]any)[1:])
+		}
+	}
+	return o, rows, err
+}
+
+// stateOf returns what the server has of request i.
+func (r *Reservation) stateOf(i int, q *question, o *outcome, rows []any) entryState {
+	if rows == nil { // it has not decided
+		switch {
+		case o.unknown:
+			return uncertain
+		case r.bill.local && r.Each[i].Lease == "" && r.client.local.limitsConcurrency(q):
+			return absent
+		case r.Allowed:
+			return uncharged
+		case errors.Is(o.err, ErrOOM) && r.bill.spansSlots():
+			return raced
+		}
+		return absent
+	}
+	switch own := &r.Each[i]; {
+	case byFailureMode(own.Reason): // the server may have lost an attempt of its own
+		return uncertain
+	case r.Allowed && isLease(rows[i]) && own.Lease == "": // exempt, in shadow, or of cost 0
+		return absent
+	case r.Allowed:
+		return charged
+	case o.unknown:
+		return uncertain
+	case slices.Contains(rows[i].([]any), "repeat"): // charged before another shard denied; own.Reason hides that under a random ID
+		return optional
+	case own.Allowed && isLease(rows[i]) && r.bill.spansSlots():
+		return raced
+	}
+	return absent
+}
+
+// spansSlots reports whether the keys can be on different shards.
+func (s *settlement) spansSlots() bool {
+	first := slot.Of([]byte(s.entries[0].name))
+	return slices.ContainsFunc(s.entries[1:], func(e entry) bool { return slot.Of([]byte(e.name)) != first })
+}
+
+// Settle sets the final costs, one for each request in their order. A lower cost gives back what has not refilled
+// already, and a higher one is charged even beyond the limit. A lease is released, whatever its cost. If a failure mode
+// allowed the request, Settle charges it now.
+//
+// It retries and returns errors as Client.Settle does, but after a failure mode's answer it waits no longer than a
+// check would. After ErrUnavailable it may be called again: the limits that the server has confirmed are not sent
+// again, and another cost for one of them is ErrConflict.
+func (r *Reservation) Settle(ctx context.Context, costs ...int64) error {
+	if r == nil || !r.Allowed {
+		return fmt.Errorf("client: %w: the reservation was not allowed", ErrNoReceipt)
+	}
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	if r.settled = true; len(costs) != len(r.bill.entries) {
+		return fmt.Errorf("client: Settle needs a cost for each of the %d requests, and got %d", len(r.bill.entries), len(costs))
+	}
+	return r.finish(ctx, slices.Clone(costs))
+}
+
+// Cancel settles at no cost. It does nothing on a nil Reservation or after Settle, even one that failed, so it can be
+// deferred. It takes no context, because that of the request has often ended by then.
+func (r *Reservation) Cancel() error {
+	if r == nil {
+		return nil
+	}
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	if r.settled || len(r.bill.entries) == 0 {
+		return nil
+	}
+	return r.finish(context.Background(), make([]int64, len(r.bill.entries)))
+}
+
+func (r *Reservation) finish(ctx context.Context, costs []int64) error {
+	if r.final != nil { // the server forgets them after 30 s
+		if !slices.Equal(costs, r.final) {
+			return fmt.Errorf("client: %w: the reservation is settled at %v, which is final", ErrConflict, r.final)
+		}
+		return nil
+	}
+	var conflict error
+	for i, cost := range costs {
+		if e := &r.bill.entries[i]; e.state != confirmed {
+			e.cost = cost
+		} else if cost != e.cost {
+			conflict = fmt.Errorf("client: %w: %q is settled at %d, which is final", ErrConflict, e.name, e.cost)
+		}
+	}
+	err := r.client.settle(ctx, &r.bill)
+	if conflict != nil {
+		return errors.Join(conflict, err)
+	}
+	if err == nil {
+		r.final = costs
+	}
+	return err
+}

@@ -1,0 +1,158 @@
+package client
+
+import (
+	"cmp"
+	"context"
+	"crypto/rand"
+	"errors"
+	mathrand "math/rand/v2"
+	"slices"
+	"strings"
+	"time"
+
+	"github.com/redis/go-redis/v9"
+
+	"github.com/stint-dev/stint/engine"
+	"github.com/stint-dev/stint/engine/limit"
+)
+
+const (
+	// The pause between two attempts doubles from minBackoff to maxBackoff, and a random half of it is left out.
+	minBackoff = 4 * time.Millisecond
+	maxBackoff = 250 * time.Millisecond
+
+	// probeIDs is for how long calls go without IDs after a server has rejected one.
+	probeIDs = 10 * time.Second
+)
+
+// outcome is what all attempts of a call have come to.
+type outcome struct {
+	reply   any
+	err     error // as that of do
+	verdict verdict
+	unknown bool // an attempt that failed may have been applied
+}
+
+// repeat makes attempts until one gets a decision, ctx ends, or window has passed. The first has all of Timeout.
+func (c *Client) repeat(ctx context.Context, window time.Duration, try func(context.Context) (any, verdict, error)) (o outcome) {
+	end := time.Now().Add(window)
+	if window > 0 {
+		var cancel context.CancelFunc
+		ctx, cancel = context.WithTimeout(ctx, max(window, c.timeout))
+		defer cancel()
+	}
+	if deadline, ok := ctx.Deadline(); ok && deadline.Before(end) {
+		end = deadline
+	}
+	for backoff := minBackoff; ; backoff = min(2*backoff, maxBackoff) {
+		var v verdict
+		o.reply, v, o.err = try(ctx)
+		o.verdict = cmp.Or(v, o.verdict) // the last attempt may have been too short to tell
+		o.unknown = o.unknown || mayBeApplied(o.err)
+		pause := backoff/2 + mathrand.N(backoff/2)
+		if !c.transient(o.err) || pause >= time.Until(end) {
+			return o
+		}
+		select {
+		case <-time.After(pause):
+		case <-c.closing:
+			return o
+		case <-ctx.Done():
+		}
+		if errors.Is(ctx.Err(), context.Canceled) {
+			c.counts.canceled.Add(1)
+			o.err, o.verdict = ctx.Err(), neither
+		}
+		if ctx.Err() != nil { // past the deadline, the mode answers
+			return o
+		}
+		c.counts.retried.Add(1)
+	}
+}
+
+// mayBeApplied reports whether the server may have run a command that ended with an error of try.
+func mayBeApplied(err error) bool {
+	if reply, ok := errors.AsType[redis.Error](err); ok {
+		return strings.HasPrefix(reply.Error(), "INDETERMINATE")
+	}
+	return err != nil && !unsent(err)
+}
+
+// transient reports whether another attempt may get the decision that one has not.
+func (c *Client) transient(err error) bool {
+	if !errors.Is(err, ErrUnavailable) || errors.Is(err, redis.ErrClosed) {
+		return false
+	}
+	if reply, ok := errors.AsType[redis.Error](err); ok {
+		return !beginsWith(reply.Error(), unauthorized...)
+	}
+	return c.direct == nil || err == c.late || err == errFailureMode // otherwise the embedded server has stopped
+}
+
+// guarded is repeat behind the breaker. All attempts are one call for that, or it would open early in each failover.
+func (c *Client) guarded(ctx context.Context, window time.Duration, try func(context.Context) (any, verdict, error)) (o outcome) {
+	trial, err := c.enter(ctx)
+	if err != nil {
+		return outcome{err: err}
+	}
+	defer func() { c.breaker.leave(trial, o.verdict, o.err) }()
+	return c.repeat(ctx, window, try)
+}
+
+// doFor is do for a command that may be sent again for the time of window.
+func (c *Client) doFor(ctx context.Context, window time.Duration, args ...any) outcome {
+	return c.guarded(ctx, window, func(ctx context.Context) (any, verdict, error) { return c.try(ctx, args) })
+}
+
+// doIdempotent is do for a command that needs no ID to be sent again.
+func (c *Client) doIdempotent(ctx context.Context, args ...any) (o outcome) {
+	if c.retry > 0 {
+		return c.doFor(ctx, c.retry, args...)
+	}
+	o.reply, o.err = c.do(ctx, args...)
+	return o
+}
+
+// retryWindow is for how long a request may be sent again whose receipt lives for ttl, or by default if that is 0. The
+// other half of the receipt's life is for an attempt that is delayed on its way.
+func (c *Client) retryWindow(ttl time.Duration) time.Duration {
+	return min(c.retry, cmp.Or(ttl, time.Duration(engine.DefaultReceiptTTL))/2)
+}
+
+// checkWithIDs sends a check under Options.Retry. Requests that have no ID get one, if the server takes IDs.
+func (c *Client) checkWithIDs(ctx context.Context, command string, requests []Request) outcome {
+	window := c.retryWindow(termsOf(requests).ttl)
+	if !slices.ContainsFunc(requests, func(r Request) bool { return r.q.id == "" && r.q.mode != limit.Peek }) {
+		return c.doFor(ctx, window, commandFor(command, requests)...)
+	}
+	if command == "ACQUIRE" || time.Since(c.epoch) >= time.Duration(c.noIDsUntil.Load()) { // every release has lease IDs
+		o := c.doFor(ctx, window, commandFor(command, withID(requests, rand.Text()))...)
+		if command == "ACQUIRE" || !errors.Is(o.err, ErrUnsupported) {
+			return o
+		}
+		// If a newer node has counted an earlier attempt, the request now counts twice. That is better than a mode that
+		// lets it pass unchecked.
+		c.noIDsUntil.Store(int64(time.Since(c.epoch) + probeIDs))
+	}
+	c.counts.withoutID.Add(1)
+	requests = slices.Clone(requests)
+	for i := range requests {
+		if q := &requests[i].q; q.id == "" {
+			q.ttl = 0
+		}
+	}
+	reply, err := c.do(ctx, commandFor(command, requests)...)
+	return outcome{reply: reply, err: err}
+}
+
+// withID returns a copy of requests in which those without an ID have id.
+func withID(requests []Request, id string) []Request {
+	requests = slices.Clone(requests)
+	for i := range requests {
+		if q := &requests[i].q; q.id == "" {
+			q.options = slices.Clip(q.options) // other goroutines may use the original
+			ID(id)(q)
+		}
+	}
+	return requests
+}
