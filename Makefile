@@ -21,7 +21,7 @@ ADMIN_PORT   ?= 649
 SLOTS_PORT   ?= 659
 SHARDS       ?=
 
-.PHONY: help build run cluster test test-integration test-slow overload compat compat-seeded check lint race race-compile fuzz bench bench-compare bench-cluster bench-shards bench-flood pgo soak diff interop browser gateways docs dist clean
+.PHONY: help build run cluster test test-integration test-slow overload compat compat-seeded check lint race race-compile fuzz bench bench-compare bench-cluster bench-shards bench-flood bench-receipts pgo soak diff interop browser gateways docs dist clean
 
 help: ## List the targets
 	@awk -F ':.*## ' '/^[a-z-]+:.*## / { printf "make %-17s %s\n", $$1, $$2 }' $(MAKEFILE_LIST)
@@ -137,6 +137,9 @@ bench-shards: ## Measure four shards against one, and the pause of a moving key,
 
 bench-flood: ## Measure what one client's flood does to a quiet one, about 6 minutes
 	go run ./bench flood $(ARGS)
+
+bench-receipts: ## Measure what request IDs cost, and rewrite those tables, about 3 minutes after the builds
+	go run ./bench receipts $(ARGS)
 
 bench-compare: ## Measure the server here beside that of another commit, about 10 minutes: REF=main
 	go run ./bench -ref $(REF) $(ARGS)

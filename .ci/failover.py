@@ -1,4 +1,4 @@
-"""What .ci/sentinel and .ci/cluster-clients share: builds of client programs, nodes behind proxies, and faults."""
+"""What .ci/sentinel, .ci/cluster-clients and .ci/retries share: builds of client programs, nodes behind proxies, and faults."""
 
 import argparse
 import contextlib
@@ -111,6 +111,7 @@ class Node:
         self.listener.listen()
         self.port, self.direct, self.raft = (s.getsockname()[1] for s in (self.listener, self.reserve(), self.reserve()))
         self.target = self.direct  # of the proxy
+        self.decision = f":1\r\n:{BURST}\r\n".encode()  # a pattern for the replies that a fault can replace
         self.decided: set[str] = set()
         self.faults: list[Callable[[], object]] = []  # one runs in place of the next decision's reply; then the connection ends
 
@@ -186,7 +187,7 @@ class Node:
             other.start()
             with contextlib.suppress(OSError):
                 while data := server.recv(65536):
-                    if f":1\r\n:{BURST}\r\n".encode() in data:
+                    if re.search(self.decision, data):
                         self.decided.update(keys)
                         if fault := self.take_fault():
                             fault()
@@ -253,6 +254,9 @@ class Trial:
         """Gives the program a line, and returns the one that it prints."""
         assert self.program and self.program.stdin
         print(request, file=self.program.stdin, flush=True)
+        return self.read()
+
+    def read(self) -> str:
         try:
             line = self.lines.get(timeout=DEADLINE)
         except queue.Empty:

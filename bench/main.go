@@ -6,6 +6,7 @@
 //	go run ./bench gateways          behind Envoy and nginx, against the last release
 //	go run ./bench shards            four shards against one, and a rebalance under load
 //	go run ./bench flood             what one client's flood does to a quiet one
+//	go run ./bench receipts          what request IDs cost; rewrites its tables in docs/benchmarks.md
 //	go run ./bench soak              full load for ten minutes: what grows?
 //	go run ./bench profile           the PGO profile for releases
 //
@@ -36,6 +37,8 @@ func main() {
 			command, args = shards, args[1:]
 		case "flood":
 			command, args = flood, args[1:]
+		case "receipts":
+			command, args = receipts, args[1:]
 		case "profile":
 			command, args = profile, args[1:]
 		}

@@ -60,6 +60,7 @@ var usual = []mixed{
 	{25, 1, 100_000, "THROTTLE b:# 10 20 1"},
 	{25, 16, 1_000_000, "THROTTLE b:# 100 100/m"},
 	{4, 64, 100_000, "THROTTLE b:# 10 20 1"},
+	{4, 16, 100_000, "THROTTLE r:# 1000 1000/m 1 ID req-% TTL 1s"},
 	{2, 4, 100_000, "CL.THROTTLE c:# 14 30 60"},
 	{2, 4, 100_000, "WINDOW s:# 100 10s 1 SLIDING"},
 	{2, 4, 100_000, "WINDOW f:# 100 10s 1"},

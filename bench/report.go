@@ -81,17 +81,26 @@ func (r *report) page() (string, error) {
 	}
 	page := string(old)
 	for name, text := range parts {
-		begin, end := "<!-- make bench: "+name+" -->", "<!-- end: "+name+" -->"
-		head, rest, _ := strings.Cut(page, begin)
-		_, tail, ok := strings.Cut(rest, end)
-		if !ok {
-			return "", fmt.Errorf("%s has no part from %s to %s", path, begin, end)
+		next, err := replacePart(page, name, text)
+		if err != nil {
+			return "", err
 		}
 		if r.covers(name) {
-			page = head + begin + "\n\n" + text + "\n" + end + tail
+			page = next
 		}
 	}
 	return page, nil
+}
+
+// replacePart replaces a marked part of the published page.
+func replacePart(page, name, text string) (string, error) {
+	begin, end := "<!-- make bench: "+name+" -->", "<!-- end: "+name+" -->"
+	head, rest, _ := strings.Cut(page, begin)
+	_, tail, ok := strings.Cut(rest, end)
+	if !ok {
+		return "", fmt.Errorf("%s has no part from %s to %s", filepath.Join(published, pageName), begin, end)
+	}
+	return head + begin + "\n\n" + text + "\n" + end + tail, nil
 }
 
 // publish writes the page and the charts of the measured tables to dir.

@@ -4,8 +4,7 @@ package main
 const (
 	about = `stint is a rate limit server that speaks the Redis protocol.
 
-Usage: stint [options]              run the server
-       stint <command> [options]    work with a running one
+Usage: stint [<command>] [options]
 
 Commands:
 `

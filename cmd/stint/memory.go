@@ -52,8 +52,9 @@ func newMemoryBudget(p *cli.Process, c memcap.Cap, derive bool, log *slog.Logger
 // room is the memory for keys and their garbage, in bytes.
 func (b *memoryBudget) room() int64 { return b.cap.Bytes - min(overhead, b.cap.Bytes/2) }
 
-// ceiling is the largest --max-memory that fits, in bytes. Keys may take a quarter more, and the collector needs some.
-func (b *memoryBudget) ceiling() int64 { return b.room() / 4 * 3 }
+// ceiling is the largest --max-memory that fits, in bytes. Keys may take a quarter more and receipts an eighth, and the
+// collector needs some.
+func (b *memoryBudget) ceiling() int64 { return b.room() / 3 * 2 }
 
 // limitFor is the default of --max-memory with so many bytes of keys loaded. The headroom above them shrinks towards the
 // ceiling, or restarts during a flood of keys would raise the limit until the process dies.
@@ -101,8 +102,9 @@ func (b *memoryBudget) fit() {
 // review warns once of a limit or of data that the cap cannot hold.
 func (b *memoryBudget) review() {
 	used, limit := b.keys.UsedMemory(), b.keys.MaxMemory()
-	if b.setSoft != nil && b.setSoft(-1) != b.softLimit(used) { // a change stops all goroutines for a moment
-		b.setSoft(b.softLimit(used))
+	soft := b.softLimit(used + b.keys.ReceiptStats().Memory)
+	if b.setSoft != nil && b.setSoft(-1) != soft { // a change stops all goroutines for a moment
+		b.setSoft(soft)
 	}
 	chosen := !b.derive || limit != b.derived
 	if limit != b.checked && chosen && (limit == 0 || limit > b.ceiling()) {

@@ -18,7 +18,7 @@ import (
 func TestTheDefaultMemoryLimitFollowsTheCapAndTheData(t *testing.T) {
 	for _, c := range []struct{ cap, used, want int64 }{ // MiB
 		{0, 0, 1}, {128, 0, 32}, {512, 0, 128}, {1024, 0, 384}, {4096, 0, 1920},
-		{1024, 200, 384}, {1024, 384, 432}, {1024, 576, 577}, {1024, 800, 801},
+		{1024, 200, 384}, {1024, 384, 416}, {1024, 576, 577}, {1024, 800, 801},
 	} {
 		b := memoryBudget{cap: memcap.Cap{Bytes: c.cap * mebibyte}}
 		if got := b.limitFor(c.used * mebibyte); got != c.want*mebibyte {
@@ -33,7 +33,7 @@ func TestTheDefaultMemoryLimitFollowsTheCapAndTheData(t *testing.T) {
 	for range 30 { // each start finds the limit of the last one used up
 		limit = b.limitFor(limit)
 	}
-	if limit+limit/4 > b.room() {
+	if limit+limit/4+limit/8 > b.room() {
 		t.Errorf("restarts during a flood raise the limit to %d", limit)
 	}
 }
@@ -73,7 +73,7 @@ func budgetOf(t *testing.T, derive bool, limit int64) (*memoryBudget, *bytes.Buf
 }
 
 func TestAChosenMemoryLimitStaysAndAMismatchIsLoggedOnce(t *testing.T) {
-	for limit, want := range map[int64]int{0: 1, 3 * mebibyte: 0, 4 * mebibyte: 1} {
+	for limit, want := range map[int64]int{0: 1, 2 * mebibyte: 0, 3 * mebibyte: 1} {
 		b, log := budgetOf(t, false, limit)
 		b.fit()
 		b.review()

@@ -16,7 +16,7 @@ import (
 	"time"
 )
 
-// Config describes a run.
+// Config describes a run. In its Command, each % becomes 12 digits that no other request of this process has.
 type Config struct {
 	Addr     string // host:port
 	Command  string // words; each # becomes a key number of 12 digits, the same one within a request; a word ; begins another command of it

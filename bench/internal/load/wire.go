@@ -4,6 +4,7 @@ import (
 	"bytes"
 	"strconv"
 	"strings"
+	"sync/atomic"
 )
 
 // keyDigits is the length of a key number.
@@ -15,6 +16,7 @@ type pipeline struct {
 	bytes    []byte
 	size     int   // of one request
 	slots    []int // where the key numbers of a request begin
+	serials  []int // likewise, its serial numbers
 	commands int   // in a request
 }
 
@@ -26,15 +28,19 @@ func encode(request string, depth int) *pipeline {
 		p.commands++
 		one = append(one, "*"+strconv.Itoa(len(words))+"\r\n"...)
 		for _, word := range words {
-			size := len(word) + strings.Count(word, "#")*(keyDigits-1)
+			size := len(word) + (strings.Count(word, "#")+strings.Count(word, "%"))*(keyDigits-1)
 			one = append(one, "$"+strconv.Itoa(size)+"\r\n"...)
 			for _, c := range []byte(word) {
-				if c == '#' {
+				switch c {
+				case '#':
 					p.slots = append(p.slots, len(one))
-					one = append(one, "000000000000"...)
-				} else {
+				case '%':
+					p.serials = append(p.serials, len(one))
+				default:
 					one = append(one, c)
+					continue
 				}
+				one = append(one, "000000000000"...)
 			}
 			one = append(one, "\r\n"...)
 		}
@@ -43,11 +49,20 @@ func encode(request string, depth int) *pipeline {
 	return p
 }
 
-// setKey writes a key number into request i.
+// serial is the last serial number.
+var serial atomic.Int64
+
+// setKey writes a key number into request i, and the next serial number.
 func (p *pipeline) setKey(i int, key int64) {
-	for _, slot := range p.slots {
+	if p.write(i, p.slots, key); p.serials != nil {
+		p.write(i, p.serials, serial.Add(1))
+	}
+}
+
+func (p *pipeline) write(i int, slots []int, n int64) {
+	for _, slot := range slots {
 		digits := p.bytes[i*p.size+slot:][:keyDigits]
-		for j, v := keyDigits-1, key; j >= 0; j-- {
+		for j, v := keyDigits-1, n; j >= 0; j-- {
 			digits[j] = '0' + byte(v%10)
 			v /= 10
 		}

@@ -23,7 +23,7 @@ var (
 // is sent at that time. All others are sent 10 seconds after the line before, as by a reader who types them.
 func TestDocumentedExamples(t *testing.T) {
 	t.Parallel()
-	for doc, least := range map[string]int{"docs/policies.md": 35, "docs/limits.md": 18, "docs/redis.md": 3} {
+	for doc, least := range map[string]int{"docs/policies.md": 35, "docs/limits.md": 18, "docs/receipts.md": 14, "docs/redis.md": 3} {
 		t.Run(doc, func(t *testing.T) {
 			t.Parallel()
 			now := time.Date(2030, 1, 1, 12, 0, 0, 0, time.UTC)

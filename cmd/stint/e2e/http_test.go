@@ -139,6 +139,7 @@ func TestDocumentedHTTP(t *testing.T) {
 		now := time.Unix(1_893_501_000, 0)
 		s := start(t, "--http-addr", "127.0.0.1:0", "--enable-debug-command", "--debug-clock", fmt.Sprint(now.UnixNano()))
 		expect(t, s.Dial().Do("POLICY", "SET", "api", "20", "100/m"), "OK")
+		expect(t, s.Dial().Do("POLICY", "SET", "budget", "calendar-window", "1000000", "month", "HISTORY", "12"), "OK")
 		addr := strings.TrimPrefix(s.HTTP(), "http://")
 		all, compared := blocks(t, "docs/http.md"), 0
 		for i, b := range all[:len(all)-1] {
@@ -152,8 +153,8 @@ func TestDocumentedHTTP(t *testing.T) {
 				compared++
 			}
 		}
-		if compared != 2 {
-			t.Errorf("%d answers were compared, want 2", compared)
+		if compared != 4 {
+			t.Errorf("%d answers were compared, want 4", compared)
 		}
 	}
 }

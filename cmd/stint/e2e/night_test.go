@@ -175,7 +175,7 @@ func TestWasHeRefusedAt(t *testing.T) {
 	n.clock("2030-01-02 01:55:00")
 	n.says(0, "bare passes now. It has used nothing of its limit, which is in the callers' requests.\n\nRefusals since Tue 1 Jan 22:00 UTC, the latest first:\n  01:50  Refused once, limit reached, told to wait 1 min\n", "why", "bar")
 	n.Do("THROTTLE", "barrel", "5", "1/m")
-	n.says(0, "2 keys contain bar; refused now: 0.\n\n  bare    passes now: it has used nothing of its limit, which is in the callers' requests\n  barrel  passes now: 4 of 5 are left\n", "why", "bar")
+	n.says(0, "2 keys contain bar; refused now: 0.\n\n  bare    passes now: it has used nothing of its limit, which is in the callers' requests; last denied 01:50 UTC\n  barrel  passes now: 4 of 5 are left\n", "why", "bar")
 	for i := range 200 { // more than REFUSALS usually tells of
 		n.clock(time.Date(2030, 1, 2, 2, 2*i, 0, 0, time.UTC).Format(time.DateTime))
 		n.Do("LIMIT", "api", "acme", "3")

@@ -60,8 +60,13 @@ func TestRulesAreAccountedFor(t *testing.T) {
 
 	write("web.yaml", "rules:\n- {name: typo, match: {method: PSOT}, limit: sliding-log 1 1h}\n"+strings.Replace(users, "5", "9", 1))
 	s.hangup(`web.yaml line=2 warning="'PSOT'`)
+	url := regexp.MustCompile(`metrics and health" url=(\S+)`).FindStringSubmatch(s.Log())[1] + "metrics"
+	testnet.Eventually(t, "the file that was read is a revision, and in force", func() bool {
+		_, _, metrics := askHTTP(t, url)
+		return strings.Contains(metrics, `rule="typo"`)
+	})
 	askHTTP(t, s.HTTP()+"/check/users/8")
-	_, _, metrics := askHTTP(t, regexp.MustCompile(`metrics and health" url=(\S+)`).FindStringSubmatch(s.Log())[1]+"metrics")
+	_, _, metrics := askHTTP(t, url)
 	got := strings.Join(regexp.MustCompile(`(?m)^stint_rule_matches_total.*`).FindAllString(metrics, -1), "\n")
 	const want = `stint_rule_matches_total{match="/users/{id}",option="rules",rule="users"} 2
 stint_rule_matches_total{match="PSOT",option="rules",rule="typo"} 0

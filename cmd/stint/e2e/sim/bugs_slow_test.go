@@ -22,6 +22,7 @@ func TestSeededBugsAreFound(t *testing.T) {
 		{"verifyleader", "the callers pause", []invariant{lost}},
 		{"noseal", "[SHARDS", []invariant{lost, exceeded}},
 		{"noclockwait", "[SHARDS", []invariant{backwards}},
+		{"noreceipts", "kill the leader", []invariant{misbilled}},
 		{"restartedits", "kill the stale", []invariant{unedited}},
 		{"noretire", "block site", []invariant{unblocked}},
 		{"noretire", "apply", []invariant{orphaned}},

@@ -16,6 +16,9 @@ type coverage map[string]int
 
 func (c coverage) add(h *history) {
 	c["seeds"]++
+	for _, what := range h.billingEvents {
+		c[what]++
+	}
 	for _, r := range h.revisions {
 		c["revision by "+r.Source]++
 	}
@@ -46,6 +49,10 @@ func (c coverage) missing() []string {
 		"error, " + harness.NotApplied.String(), "error, " + harness.Unknown.String(),
 		"mode open", "mode closed", "mode local", "blocked", "from a loan", "denied",
 		"revision by files", "revision by apply", "revision by rollback", "blocked under a renamed policy",
+	}
+	want = append(want, repeatAfterFault)
+	for _, via := range billingFrontEnds {
+		want = append(want, "settled by "+via.name)
 	}
 	for _, via := range slices.Concat(wireFrontEnds, goFrontEnds) {
 		want = append(want, "allowed by "+via.name)

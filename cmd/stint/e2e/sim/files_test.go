@@ -66,6 +66,9 @@ func (p *plan) text(k embedded.Kind, e edition) string {
 			fmt.Fprintf(&b, "- {key: %s, policy: %s}\n", p.rule(), p.name)
 		}
 	}
+	if k == embedded.Policies {
+		b.WriteString(p.billedPolicies())
+	}
 	for n := range maxVersions {
 		if n == e.version || k == embedded.Policies && e.has(n) {
 			add(version(n))

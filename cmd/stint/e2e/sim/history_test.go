@@ -79,6 +79,7 @@ type history struct {
 	removals   map[*harness.Node]*blocking
 	violations []violation
 	configHistory
+	books
 }
 
 // permit is a limit that an operator has begun to set.

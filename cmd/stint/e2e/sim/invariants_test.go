@@ -17,6 +17,8 @@ type invariant string
 const (
 	lost       invariant = "an acknowledged unit is lost"
 	doubled    invariant = "a unit is counted that nobody was charged"
+	misbilled  invariant = "the usage of requests with IDs is not the sum of their settled costs"
+	forgotten  invariant = "a receipt is lost"
 	exceeded   invariant = "a limit is exceeded without a failure mode"
 	unblocked  invariant = "a blocked key passes without a failure mode"
 	misjudged  invariant = "a request is denied without a cause"

@@ -84,6 +84,7 @@ func run(c *harness.Cluster, p *plan) *history {
 	s := deploy(c, p)
 	stop := s.startTraffic()
 	defer stop()
+	s.startBilling()
 	s.follow(p.schedule)
 	stop()
 	s.repair()
@@ -92,6 +93,7 @@ func run(c *harness.Cluster, p *plan) *history {
 		s.editLast()
 		s.readRevisions()
 		s.readAll()
+		s.checkInvoices()
 		s.checkAbsoluteTimes()
 		s.compareStates()
 	}

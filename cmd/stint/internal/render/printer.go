@@ -277,6 +277,9 @@ func (p *Printer) Keys(keys []*operate.Key, part string, all bool) {
 		if k.Reason != "" { // else it is a value of Redis
 			text = p.state(k) + ": " + text
 		}
+		if k.Allowed && k.DeniedMs > 0 {
+			text += "; last denied " + p.Moment(k.DeniedMs, k.TimeMs)
+		}
 		texts = append(texts, text)
 	}
 	count := fmt.Sprint(len(keys))

@@ -7,7 +7,7 @@ import (
 	"time"
 )
 
-// Progress shows how far a rebalance has come. On a terminal it redraws one line. In a log it writes a line for each
+// Progress shows how far a rebalance or an export has come. On a terminal it redraws one line. In a log it writes a line for each
 // tenth, and one in logPause otherwise.
 type Progress struct {
 	W        io.Writer
@@ -34,10 +34,19 @@ func (p *Progress) Show(moved, total int64, waiting string) {
 		return
 	}
 	moved = min(max(moved, 0), total)
-	text, tenth := fmt.Sprintf("%d of %d slots moved (%d %%)", moved, total, 100*moved/total), 10*moved/total
-	switch {
+	p.draw(fmt.Sprintf("%d of %d slots moved", moved, total), moved, total, resumed)
+}
+
+// Exported shows that so many keys were found in a part of all.
+func (p *Progress) Exported(keys, percent int64) {
+	p.draw(fmt.Sprintf("%d keys", keys), min(max(percent, 0), 100), 100, false)
+}
+
+func (p *Progress) draw(text string, done, total int64, resumed bool) {
+	text = fmt.Sprintf("%s (%d %%)", text, 100*done/total)
+	switch tenth := 10 * done / total; {
 	case p.Terminal:
-		fmt.Fprintf(p.W, "\r[%-*s] %s", barWidth, strings.Repeat("=", int(barWidth*moved/total)), text)
+		fmt.Fprintf(p.W, "\r[%-*s] %s", barWidth, strings.Repeat("=", int(barWidth*done/total)), text)
 		p.drawn = true
 	case resumed || tenth != p.tenth || time.Since(p.written) >= logPause:
 		fmt.Fprintln(p.W, text)

@@ -79,6 +79,12 @@ func describeClusterBackup(path string, info *cluster.BackupInfo) string {
 	if info.LoanKeys > 0 {
 		line("keys with loans", info.LoanKeys)
 	}
+	if info.Receipts > 0 {
+		line("receipts", info.Receipts)
+	}
+	if info.Histories > 0 {
+		line("usage histories", info.Histories)
+	}
 	line("bytes of keys", info.Bytes)
 	if info.Set == nil && info.Shard == 0 {
 		line("last entry", info.Index)

@@ -82,7 +82,7 @@ type overrideCommand struct {
 	End  bool   `help:"End the exception of the key: the limit of its policy holds again. A billing day ends last, with another --end."`
 
 	Name  string   `arg:"" optional:"" name:"key" help:"A key, address or network: api:acme, api:198.51.100.0/24, or acme if only one policy knows it."`
-	Limit []string `arg:"" optional:"" name:"limit…" help:"A limit as in the policy: 200 1000/m. x10 is ten times the policy's, open lets every request pass, day 15 is a billing day."`
+	Limit []string `arg:"" optional:"" name:"limit…" help:"A limit as in the policy: 200 1000/m. x10 is ten times the policy's, +500 adds to the key's present one, open lets every request pass, day 15 is a billing day."`
 
 	Operator
 }
@@ -146,6 +146,10 @@ func (o *operation) except(name string, r operate.Rule) (int, error) {
 	if err != nil {
 		return 0, err
 	}
+	before, err := operate.Glance(context.Background(), o, key)
+	if err != nil {
+		return 0, err
+	}
 	if err := operate.Except(context.Background(), o, key, r); err != nil {
 		return 0, err
 	}
@@ -155,7 +159,16 @@ func (o *operation) except(name string, r operate.Rule) (int, error) {
 	} else if r.OnlyDay() {
 		end = "" // --end would first end a block or a limit that the key has kept
 	}
-	return o.changed(key, end, 0, warning)
+	return o.changed(key, end, 0, warning, replaced(before, r))
+}
+
+// replaced warns that r has ended a key's own override, if its author may expect that to come back.
+func replaced(k *operate.Key, r operate.Rule) string {
+	temporary := r.For != "" || strings.EqualFold(r.Words[0], "BLOCK")
+	if old := k.Exception; temporary && !strings.HasPrefix(r.Words[0], "+") && old != nil && !k.Inherited && old.UntilMs == 0 && !strings.HasPrefix(old.Text, "billing day") {
+		return "This has replaced the key's permanent override (" + old.Text + "), which does not come back afterwards."
+	}
+	return ""
 }
 
 // whole is the key that is to be changed. Doubt is an error, because a key that is only like the name may belong to

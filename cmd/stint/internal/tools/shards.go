@@ -21,7 +21,7 @@ import (
 type shardsCommand struct {
 	Force bool `help:"With add: although scripts or transactions have lately used keys of several slots, which will fail, or the new cluster has fewer voters or other users."`
 	Stop  bool `help:"With rebalance: end a rebalance or a removal. Slots that have moved stay where they are."`
-	Lost  bool `help:"With remove: give up a shard that is gone for good. Its counters, bans and overrides are lost, and its slots start empty."`
+	Lost  bool `help:"With remove: give up a shard that is gone for good. Its counters, usage histories, bans and overrides are lost, and its slots start empty."`
 
 	Action string `arg:"" example:"list" help:"list, add, rebalance or remove."`
 	Target string `arg:"" optional:"" name:"addr|id" help:"For add, a client address of any node of an empty cluster. For remove, the ID of a shard."`

@@ -22,6 +22,7 @@ func Commands(program *cli.Program) []*cli.Command {
 		unblock  unblockCommand
 		block    blockCommand
 		override overrideCommand
+		usage    usageCommand
 		apply    = applyCommand{program: program}
 		config   = configCommand{program: program}
 		call     callCommand
@@ -46,6 +47,7 @@ func Commands(program *cli.Program) []*cli.Command {
 		operatorCommand("unblock", "Let a refused key pass again.", &unblock, &unblock.Operator, cli.ExitFailure, unblock.run),
 		operatorCommand("block", "Refuse every request of a key.", &block, &block.Operator, cli.ExitFailure, block.run),
 		operatorCommand("override", "Give one key another limit, or list such overrides.", &override, &override.Operator, cli.ExitFailure, override.run),
+		operatorCommand("usage", "Export what each key has used of a calendar quota.", &usage, &usage.Operator, cli.ExitFailure, usage.run),
 		operatorCommand("apply", "Put policies and rules in force on all nodes, as one revision.", &apply, &apply.Operator, cli.ExitFailure, apply.run),
 		operatorCommand("config", "Show, compare and roll back revisions of policies and rules.", &config, &config.Operator, cli.ExitFailure, config.run),
 		operatorCommand("shards", "List, add, rebalance and remove shards.", &shards, &shards.Operator, cli.ExitFailure, shards.run),

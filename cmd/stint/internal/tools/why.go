@@ -1,6 +1,7 @@
 package tools
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -34,7 +35,7 @@ type whyCommand struct {
 // Help stands in --help below the first line.
 func (*whyCommand) Help() string {
 	return "It says whether a key is refused now, why and until when, in which minutes it was refused, and by which commands you can " +
-		"change that. If several keys contain KEY, it lists them. Exit code 0: the key passes now. 1: it is refused, or one of several is. " +
+		"change that. If several keys contain KEY, it lists them, the recently denied first. Exit code 0: the key passes now. 1: it is refused, or one of several is. " +
 		"2: there is no answer or no such key, or the options are wrong.\n" + keyHelp + `
 Examples:
   stint why acme                 a customer says that he is blocked
@@ -164,25 +165,26 @@ func (w *whyCommand) find(o *operation) (keys []*operate.Key, all bool, err erro
 	} else if err != nil || whole.Known() {
 		return []*operate.Key{whole}, true, err
 	}
-	names, found, err := w.search(o)
+	matches, found, err := w.search(o)
 	if err != nil {
 		return nil, false, err
 	}
 	w.missing = found.Missing
-	all = found.Next == "" && len(names) <= listed
+	all = found.Next == "" && len(matches) <= listed
 	look := operate.Glance
-	if len(names) == 1 || w.At != "" {
+	if len(matches) == 1 || w.At != "" {
 		look = operate.Look
 	}
-	for _, name := range names[:min(len(names), listed)] {
-		k, err := look(ctx, o, name)
+	for _, match := range matches[:min(len(matches), listed)] {
+		k, err := look(ctx, o, match.Key)
 		if err == nil && !k.Known() && k.Policy == "" {
-			k, err = operate.Look(ctx, o, name) // was it refused, or asked for?
+			k, err = operate.Look(ctx, o, match.Key) // was it refused, or asked for?
 		}
 		if err != nil {
 			return nil, false, err
 		}
 		if k.Known() || k.Policy != "" { // else it was deleted a moment ago
+			k.DeniedMs = match.DeniedMs
 			keys = append(keys, k)
 		}
 	}
@@ -214,7 +216,7 @@ func (w *whyCommand) find(o *operation) (keys []*operate.Key, all bool, err erro
 }
 
 // search returns the keys that contain the word, if there are many only some. It ends after --timeout.
-func (w *whyCommand) search(o *operation) (names []string, found *operate.Found, err error) {
+func (w *whyCommand) search(o *operation) (matches []operate.FoundKey, found *operate.Found, err error) {
 	begun, sinceMs := time.Now(), int64(0)
 	for next := ""; ; next = found.Next {
 		if found, err = operate.Search(context.Background(), o, w.Name, next); err != nil {
@@ -222,21 +224,28 @@ func (w *whyCommand) search(o *operation) (names []string, found *operate.Found,
 		}
 		sinceMs = max(sinceMs, found.SinceMs)
 		found.SinceMs = sinceMs
-		refused := 0 // those that are go first, because only some are shown
 		for _, k := range found.Keys {
-			switch {
-			case k.Unused, slices.Contains(names, k.Key):
-			case k.Refused:
-				names = slices.Insert(names, refused, k.Key)
-				refused++
-			default:
-				names = append(names, k.Key)
+			if !k.Unused && !slices.ContainsFunc(matches, func(m operate.FoundKey) bool { return m.Key == k.Key }) {
+				matches = append(matches, k)
 			}
 		}
-		if found.Next == "" || len(names) > listed || time.Since(begun) > o.timeout {
-			return names, found, nil
+		if found.Next == "" || len(matches) > listed || time.Since(begun) > o.timeout {
+			slices.SortStableFunc(matches, deniedFirst)
+			return matches, found, nil
 		}
 	}
+}
+
+// deniedFirst orders the keys that are denied now before the others, and then by their last denial, because only some
+// are shown.
+func deniedFirst(a, b operate.FoundKey) int {
+	switch {
+	case a.Refused == b.Refused:
+		return cmp.Compare(b.DeniedMs, a.DeniedMs)
+	case a.Refused:
+		return -1
+	}
+	return 1
 }
 
 // topCommand is `stint top`.

@@ -1,0 +1,100 @@
+package contract
+
+import (
+	"time"
+
+	"github.com/stint-dev/stint/engine"
+)
+
+// Receipts are the options ID, TTL and MAXWAIT, and SETTLE. With three shards, {a} and {b} are on different ones.
+var Receipts = []Scenario{
+	{"a repeat is charged nothing, and a cost is settled once", []Step{
+		{0, "POLICY SET once 10 1/m", "OK"},
+		{0, "LIMIT once k 5 ID a TTL 10m", "[1 10 5 0 300000 ok]"},
+		{0, "LIMIT once k 5 ID a TTL 10m", "[1 10 5 0 300000 repeat]"},
+		{0, "LIMIT once k 4 ID a", "-ERR " + engine.ErrRepeatCost.Error()},
+		{0, "LIMIT once other 4 ID a", "[1 10 6 0 240000 ok]"},
+		{0, "SETTLE once:k a 3", "1"},
+		{0, "SETTLE once:k a 3", "1"},
+		{0, "SETTLE once:k a 2", "-ERR " + engine.ErrFinalCost.Error() + " (key 'once:k', id 'a')"},
+		{0, "LIMIT once k 5 ID a", "-ERR " + engine.ErrSettled.Error()},
+		{0, "LIMIT once k 0", "[1 10 7 0 180000 ok]"},
+		{29 * time.Second, "SETTLE once:k a 3", "1"},
+		{2 * time.Second, "SETTLE once:k a 3", "0"},
+	}},
+	{"a denial leaves no receipt, and an expired one stays charged", []Step{
+		{0, "WINDOW expires 5 1h 6 FIXED ID a", "[0 5 5 -1 0]"},
+		{0, "SETTLE expires a 0", "0"},
+		{0, "WINDOW expires 5 1h 2 FIXED ID a", "[1 5 3 0 3600000]"},
+		{29 * time.Second, "WINDOW expires 5 1h 2 FIXED ID a", "[1 5 3 0 3571000]"},
+		{2 * time.Second, "SETTLE expires a 0", "0"},
+		{0, "WINDOW expires 5 1h 2 FIXED ID a", "[1 5 1 0 3569000]"},
+	}},
+	{"a higher cost is a debt, and a lower one creates no units", []Step{
+		{0, "THROTTLE debt 10 1/s 5 ID a", "[1 10 5 0 5000]"},
+		{0, "SETTLE debt a 12", "1"},
+		{0, "THROTTLE debt 10 1/s", "[0 10 -2 3000 12000]"},
+		{0, "THROTTLE refilled 10 1/s 5 ID a", "[1 10 5 0 5000]"},
+		{5 * time.Second, "THROTTLE refilled 10 1/s 9 ID b", "[1 10 1 0 9000]"},
+		{0, "SETTLE refilled a 0", "1"},
+		{0, "THROTTLE refilled 10 1/s 0", "[1 10 1 0 9000]"},
+		{0, "DEL refilled", "1"},
+		{0, "THROTTLE refilled 10 1/s 4", "[1 10 6 0 4000]"},
+		{0, "SETTLE refilled b 0", "1"},
+		{0, "THROTTLE refilled 10 1/s 0", "[1 10 6 0 4000]"},
+	}},
+	{"a repeat keeps its place in a queue", []Step{
+		{0, "LEAK place 10 1/s 4 MAXWAIT 0", "[1 10 6 0 4000]"},
+		{0, "LEAK place 10 1/s MAXWAIT 3s ID a", "[0 10 6 1000 4000]"},
+		{0, "LEAK place 10 1/s MAXWAIT 4s ID a", "[1 10 5 4000 5000]"},
+		{time.Second, "LEAK place 10 1/s MAXWAIT 4s ID a", "[1 10 6 3000 4000]"},
+	}},
+	{"a block denies a repeat, and a deleted policy can be settled", []Step{
+		{0, "POLICY SET edited 10 1/m", "OK"},
+		{0, "LIMIT edited k 5 ID a", "[1 10 5 0 300000 ok]"},
+		{0, "OVERRIDE SET edited k BLOCK", "OK"},
+		{0, "LIMIT edited k 5 ID a", "[0 10 0 -1 -1 blocked]"},
+		{0, "POLICY DEL edited", "1"},
+		{0, "SETTLE edited:k a 1", "1"},
+		{0, "THROTTLE edited:k 10 1/m 0", "[1 10 9 0 60000]"},
+	}},
+	{"several limits and a lease are settled together", []Step{
+		{0, "POLICY SET units 10 1/m", "OK"},
+		{0, "POLICY SET seats concurrency 1 1m", "OK"},
+		{0, "LIMITALL units {a} 5 ID r seats {b} 1 ID r TTL 1h", "[1 -1 0 [[units 1 10 5 0 300000 ok] [seats 1 1 0 0 60000 ok r]]]"},
+		{0, "LIMITALL units {a} 5 ID r seats {b} 1 ID r TTL 1h", "[1 -1 0 [[units 1 10 5 0 300000 repeat] [seats 1 1 0 0 60000 ok r]]]"},
+		{0, "SETTLE units:{a} r 2 seats:{b} r 1 units:{b} r 2", "[1 1 0]"},
+		{0, "SETTLE units:{a} r 2 seats:{b} r 1", "[1 1]"},
+		{0, "LIMITALL units {a} 8 seats {b} 1 ID s", "[1 -1 0 [[units 1 10 0 0 600000 ok] [seats 1 1 0 0 60000 ok s]]]"},
+	}},
+	{"a delayed attempt does not take a lease that is settled", []Step{
+		{0, "POLICY SET late concurrency 1 1m", "OK"},
+		{0, "LIMIT late k ID a", "[1 1 0 0 60000 ok a]"},
+		{0, "SETTLE late:k a 1", "1"},
+		{0, "LIMIT late k ID a", "-ERR " + engine.ErrSettled.Error()},
+		{0, "LIMITALL late k 1 ID a", "-ERR " + engine.ErrSettled.Error()},
+		{0, "ACQUIRE late:k 1 1m ID a", "-ERR " + engine.ErrSettled.Error()},
+		{30 * time.Second, "ACQUIRE late:k 1 1m ID a", "[1 1 0 0 60000 a]"},
+		{0, "RELEASE late:k a", "1"},
+		{0, "LIMIT late k ID a", "[1 1 0 0 60000 ok a]"},
+	}},
+}
+
+// Usage is HISTORY and USAGE. Its replies have dates, so it must be the first scenario of a Place.
+var Usage = Scenario{"a cost belongs to the period that admitted it", []Step{
+	{0, "POLICY SET billed calendar-window 100 day HISTORY 1", "OK"},
+	{0, "USAGE billed k", "[[" + firstDay + " 0 100 100 0]]"},
+	{23 * time.Hour, "LIMIT billed k 50 ID a TTL 2h", "[1 100 50 0 3600000 ok]"},
+	{0, "OVERRIDE SET billed k OPEN FOR 1m", "OK"},
+	{0, "LIMIT billed k 5", "[1 100 100 0 0 exempt]"},
+	{time.Hour, "LIMIT billed k 7", "[1 100 93 0 86400000 ok]"},
+	{0, "SETTLE billed:k a 30", "1"},
+	{0, "USAGE billed k", "[[" + secondDay + " 7 100 93 0] [" + firstDay + " 35 100 70 5]]"},
+	{24 * time.Hour, "USAGE billed k", "[[" + thirdDay + " 0 100 100 0] [" + secondDay + " 7 100 93 0]]"},
+}}
+
+const (
+	firstDay  = "2100-01-01 4102444800000 4102531200000"
+	secondDay = "2100-01-02 4102531200000 4102617600000"
+	thirdDay  = "2100-01-03 4102617600000 4102704000000"
+)

@@ -1,0 +1,141 @@
+package render
+
+import (
+	"encoding/json"
+	"fmt"
+	"io"
+	"slices"
+	"strconv"
+	"strings"
+	"time"
+	"unicode"
+	"unicode/utf8"
+
+	"github.com/stint-dev/stint/server/operate"
+)
+
+// UsageRow is the usage of one key in an export.
+type UsageRow struct {
+	Key       string `json:"key"`
+	Period    string `json:"period"`
+	StartMs   int64  `json:"start_ms"`
+	EndMs     int64  `json:"end_ms"`
+	Used      int64  `json:"used"`
+	Limit     int64  `json:"limit"`
+	Remaining int64  `json:"remaining"`
+	Exempt    int64  `json:"exempt"`
+	Ended     bool   `json:"ended"`
+}
+
+// UsageFormat is a form of an export.
+type UsageFormat struct {
+	head, between, tail string
+	row                 func(dst []byte, r *UsageRow) []byte
+}
+
+// The key comes last in the table, because the longest one is unknown when the first is written.
+const usageColumns = "%-10s %14v %14v %14v %14v  %s\n"
+
+// The forms of an export.
+var (
+	UsageTable = UsageFormat{
+		head: fmt.Sprintf(usageColumns, "PERIOD", "USED", "LIMIT", "REMAINING", "EXEMPT", "KEY"),
+		row: func(dst []byte, r *UsageRow) []byte {
+			return fmt.Appendf(dst, usageColumns, r.Period, r.Used, r.Limit, r.Remaining, r.Exempt, r.Key)
+		},
+	}
+	UsageCSV = UsageFormat{
+		head: "key,period,start,end,used,limit,remaining,exempt,ended\n",
+		row: func(dst []byte, r *UsageRow) []byte {
+			dst = append(append(append(dst, textCell(r.Key)...), ','), r.Period...)
+			for _, ms := range [...]int64{r.StartMs, r.EndMs} {
+				dst = time.UnixMilli(ms).UTC().AppendFormat(append(dst, ','), time.RFC3339)
+			}
+			for _, n := range [...]int64{r.Used, r.Limit, r.Remaining, r.Exempt} {
+				dst = strconv.AppendInt(append(dst, ','), n, 10)
+			}
+			return append(strconv.AppendBool(append(dst, ','), r.Ended), '\n')
+		},
+	}
+	// An export that fails lacks the tail, so no parser accepts it.
+	UsageJSON = UsageFormat{
+		head: `{"keys": [`, between: ",", tail: "\n]}\n",
+		row: func(dst []byte, r *UsageRow) []byte {
+			b, _ := json.Marshal(r) // strings and numbers cannot fail
+			return append(append(dst, "\n  "...), b...)
+		},
+	}
+)
+
+// UsageWriter writes an export page by page. It writes nothing before the first row, or before Close.
+type UsageWriter struct {
+	w      io.Writer
+	format UsageFormat
+	begun  bool
+	buf    []byte
+}
+
+// NewUsageWriter returns a writer of an export to w.
+func NewUsageWriter(w io.Writer, format UsageFormat) *UsageWriter {
+	return &UsageWriter{w: w, format: format}
+}
+
+// Write writes rows, whose keys it escapes in place.
+func (u *UsageWriter) Write(rows []UsageRow) error {
+	u.buf = u.buf[:0]
+	for i := range rows {
+		before := u.format.between
+		if !u.begun {
+			before, u.begun = u.format.head, true
+		}
+		r := &rows[i]
+		r.Key, r.Period = operate.Escape(r.Key), operate.Escape(r.Period)
+		u.buf = u.format.row(append(u.buf, before...), r)
+	}
+	_, err := u.w.Write(u.buf)
+	return err
+}
+
+// Close ends an export that is complete.
+func (u *UsageWriter) Close() error {
+	rest := u.format.tail
+	if !u.begun {
+		rest = u.format.head + rest
+	}
+	_, err := io.WriteString(u.w, rest)
+	return err
+}
+
+// textCell returns a CSV field that spreadsheets read as text. Quotes alone do not do that. encoding/csv would leave
+// semicolons and spaces unquoted, at which some locales and importers begin another cell.
+func textCell(s string) string {
+	if !staysText(s) {
+		s = "'" + s
+	}
+	if strings.ContainsAny(s, `",; `) {
+		return `"` + strings.ReplaceAll(s, `"`, `""`) + `"`
+	}
+	return s
+}
+
+var (
+	// Spreadsheets know these words, and the months also by three or more of their letters.
+	valueWords = strings.Fields("true false january february march april may june july august september october november december")
+	// These can follow a digit in a number or a time: 1e5, 5pm, 2026-11-01T10:00Z.
+	numberWords = strings.Fields("e t z a p am pm")
+)
+
+// staysText reports whether s begins with a letter or a digit, and has a word that no number, date or boolean has.
+func staysText(s string) bool {
+	if first, _ := utf8.DecodeRuneInString(s); !unicode.IsLetter(first) && !unicode.IsDigit(first) {
+		return false
+	}
+	s = strings.ToLower(s)
+	for word := range strings.FieldsFuncSeq(s, func(r rune) bool { return !unicode.IsLetter(r) }) {
+		value := len(word) >= 3 && slices.ContainsFunc(valueWords, func(known string) bool { return strings.HasPrefix(known, word) })
+		if !value && (!slices.Contains(numberWords, word) || strings.HasPrefix(s, word)) {
+			return true
+		}
+	}
+	return false
+}

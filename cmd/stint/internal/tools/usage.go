@@ -1,0 +1,183 @@
+package tools
+
+import (
+	"errors"
+	"fmt"
+	"iter"
+	"slices"
+	"strconv"
+	"strings"
+	"sync"
+	"time"
+
+	"github.com/stint-dev/stint/cmd/stint/internal/cli"
+	"github.com/stint-dev/stint/cmd/stint/internal/render"
+	"github.com/stint-dev/stint/server/resp"
+)
+
+// usageCommand is `stint usage POLICY`.
+type usageCommand struct {
+	Period   *string `help:"Export the periods that began in this month, year or day, summed for each key: 2026-11, 2026 or 2026-11-15. Default: the current period." placeholder:"DATE"`
+	Ended    bool    `help:"Take the periods that ended in --period instead, once that is over. Use it for invoices: with billing days, periods that began last month can still be used."`
+	Over     *string `help:"Only keys that have used at least this share of their limit, like 80%." placeholder:"PERCENT"`
+	Partial  bool    `help:"Export what there is, even if the history does not cover all of --period."`
+	Readable bool    `help:"Export the keys that the ACL user may read, even if there are others."`
+	CSV      bool    `name:"csv" help:"Write CSV. A key that a spreadsheet would take for a formula, number or date gets a leading apostrophe."`
+
+	Policy string `arg:"" name:"policy" example:"plan" help:"The name of a calendar-window policy. Past periods need its option HISTORY."`
+
+	Operator
+}
+
+// Help stands in --help below the first line.
+func (*usageCommand) Help() string {
+	return "It writes a row for each key with usage, from all shards and in no particular order. Progress goes to standard error. " +
+		"Exit code 0: the output has each key exactly once. 1: it is incomplete, so discard it. 2: the options are wrong.\n" + `
+Examples:
+  stint usage plan --over 80%                              who is near the quota?
+  stint usage plan --period 2026-11 --ended --csv > u.csv  November, for invoices
+`
+}
+
+// Validate checks what a type cannot.
+func (u *usageCommand) Validate() error {
+	// An empty value is wrong too: a script's unset variable must not bill the current period, or warn every customer.
+	if u.Over != nil {
+		if _, err := strconv.ParseUint(strings.TrimSuffix(*u.Over, "%"), 10, 31); err != nil {
+			return cli.Invalid("over", fmt.Sprintf("%q is no percentage: want a whole number, like 80%%", *u.Over))
+		}
+	}
+	if u.Period != nil && !slices.ContainsFunc([]string{"2006", "2006-01", time.DateOnly}, func(layout string) bool {
+		_, err := time.Parse(layout, *u.Period)
+		return err == nil
+	}) {
+		return cli.Invalid("period", fmt.Sprintf("%q is no date: want a month like 2026-11, a year or a day", *u.Period))
+	}
+	if u.Ended && u.Period == nil {
+		return cli.Invalid("ended", "it needs --period, like --period 2026-11")
+	}
+	if u.CSV && u.JSON {
+		return cli.Invalid("csv", "--json is given too: give one of them")
+	}
+	return u.Remote.Validate()
+}
+
+// quietFor is how long an export runs before it shows its progress.
+const quietFor = 500 * time.Millisecond
+
+func (u *usageCommand) run(o *operation) (int, error) {
+	format := render.UsageTable
+	if u.CSV {
+		format = render.UsageCSV
+	} else if u.JSON {
+		format = render.UsageJSON
+	}
+	out := render.NewUsageWriter(o.W, format)
+	progress := render.Progress{W: o.stderr, Terminal: isTerminal(o.stderr)}
+	defer progress.End()
+	begun, interleaved := time.Now(), isTerminal(o.W)
+	var keys, running int64
+	for page, err := range u.pages(o) {
+		if err == nil {
+			err = out.Write(page.rows)
+		}
+		if err != nil {
+			if keys > 0 {
+				progress.Say("stint: the export has failed after %d keys: discard its output", keys)
+			}
+			return 0, err
+		}
+		for i := range page.rows {
+			if keys++; !page.rows[i].Ended {
+				running++
+			}
+		}
+		if !interleaved && time.Since(begun) >= quietFor {
+			progress.Exported(keys, page.percent)
+		}
+	}
+	if err := out.Close(); err != nil {
+		return 0, err
+	}
+	if u.Period != nil && !u.Ended && running > 0 {
+		progress.Say("keys exported: %d; the period has not ended for %d of them, whose usage can still grow: for invoices, use --ended", keys, running)
+	} else {
+		progress.Say("keys exported: %d", keys)
+	}
+	return cli.ExitOK, nil
+}
+
+// usagePage is a reply of USAGESCAN.
+type usagePage struct {
+	cursor  string
+	percent int64
+	rows    []render.UsageRow
+}
+
+// pages returns the pages of the scan, up to an error. The server makes the next one while the caller writes this one.
+func (u *usageCommand) pages(o *operation) iter.Seq2[usagePage, error] {
+	return func(yield func(usagePage, error) bool) {
+		reply, err := u.step(o, "0")
+		for more := true; more; {
+			var page usagePage
+			if err == nil {
+				page, err = parseUsagePage(reply)
+			}
+			if err != nil || page.cursor == "0" {
+				yield(page, err)
+				return
+			}
+			var next sync.WaitGroup
+			next.Go(func() { reply, err = u.step(o, page.cursor) })
+			more = yield(page, nil)
+			next.Wait()
+		}
+	}
+}
+
+func (u *usageCommand) step(o *operation, cursor string) (resp.Reply, error) {
+	words := []string{"USAGESCAN", u.Policy, cursor}
+	if u.Period != nil {
+		words = append(words, "PERIOD", *u.Period)
+	}
+	if u.Ended {
+		words = append(words, "ENDED")
+	}
+	if u.Over != nil {
+		words = append(words, "OVER", strings.TrimSuffix(*u.Over, "%"))
+	}
+	if u.Readable {
+		words = append(words, "READABLE")
+	}
+	if u.Partial {
+		words = append(words, "PARTIAL")
+	}
+	return o.one(words...)
+}
+
+var errUsageReply = errors.New("the reply to USAGESCAN has another form than this version of stint expects")
+
+func parseUsagePage(r resp.Reply) (page usagePage, err error) {
+	number := func(r resp.Reply) int64 {
+		n, bad := strconv.ParseInt(r.Text, 10, 64)
+		if bad != nil {
+			err = errUsageReply
+		}
+		return n
+	}
+	if len(r.Items) < 3 || r.Items[2].Kind != '*' {
+		return page, errUsageReply
+	}
+	page = usagePage{r.Items[0].Text, number(r.Items[1]), make([]render.UsageRow, len(r.Items[2].Items))}
+	for i, row := range r.Items[2].Items {
+		f := row.Items
+		if len(f) < 9 {
+			return page, errUsageReply
+		}
+		page.rows[i] = render.UsageRow{
+			Key: f[0].Text, Period: f[1].Text, StartMs: number(f[2]), EndMs: number(f[3]),
+			Used: number(f[4]), Limit: number(f[5]), Remaining: number(f[6]), Exempt: number(f[7]), Ended: number(f[8]) == 1,
+		}
+	}
+	return page, err
+}
