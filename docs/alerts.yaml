@@ -161,6 +161,14 @@ groups:
           summary: "{{ $labels.instance }} is near --max-memory"
           description: "At the limit, new keys get OOM. CONFIG SET maxmemory raises it; redis-cli --scan lists the keys."
 
+      - alert: StintReceiptsEvicted
+        expr: sum without (state) (rate(stint_receipts_evicted_total[5m])) > 0
+        for: 1m
+        labels: {severity: ticket}
+        annotations:
+          summary: "{{ $labels.instance }} evicts receipts of request IDs"
+          description: "A retry can count twice, and SETTLE can miss its request. Shorten their TTL, or raise --max-memory, of which receipts get an eighth."
+
       - alert: StintConnectionsNearlyFull
         expr: stint_connections > 0.9 * stint_connections_limit and stint_connections_limit > 0
         for: 1m
