@@ -9,7 +9,7 @@ import (
 
 // Sharding is the job of the coordinator in internal/shard. These methods delegate to it.
 
-// Shards returns where keys are decided, or nil if no shard was ever added. It takes no lock.
+// Shards returns where keys are decided, or nil if no shard was ever added. It is cheap enough for every request.
 func (g *Group) Shards() *store.ShardMap { return g.shards.Map() }
 
 // ListShards is Shards after asking all shards now, with their keys counted.

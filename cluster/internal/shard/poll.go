@@ -44,6 +44,7 @@ type peers struct {
 	co      *Coordinator
 	changed chan struct{} // this node's own state
 	current atomic.Pointer[store.ShardMap]
+	basis   atomic.Pointer[state.Shard] // the committed state that current includes
 
 	mu     sync.RWMutex
 	set    string
@@ -57,8 +58,20 @@ type peers struct {
 	highestCaller atomic.Int64 // of the IDs of unlisted shards that have polled this node
 }
 
-// Map returns the routing map, or nil if no shard was ever added. It takes no lock.
-func (co *Coordinator) Map() *store.ShardMap { return co.peers.current.Load() }
+// Map returns the routing map, or nil if no shard was ever added. It takes a lock only just after this shard's state has
+// changed. The map is never behind that state: a target that did not yet know its new slots would redirect clients to
+// the source, which redirects them back until they give up.
+func (co *Coordinator) Map() *store.ShardMap {
+	p := &co.peers
+	if basis := p.basis.Load(); basis != nil && basis != co.state.Shard() {
+		p.mu.Lock()
+		if p.basis.Load() != co.state.Shard() {
+			p.publish(false)
+		}
+		p.mu.Unlock()
+	}
+	return p.current.Load()
+}
 
 // PeerLeader returns the leader of another shard, as of the last poll.
 func (co *Coordinator) PeerLeader(id int) Leader { return co.peers.leaderOf(id) }

@@ -99,6 +99,7 @@ func (p *peers) publish(reported bool) {
 		})
 	}
 	p.current.Store(m)
+	p.basis.Store(s)
 }
 
 // slotsOf counts the slots of each shard.

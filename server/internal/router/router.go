@@ -16,7 +16,7 @@ import (
 // Shards is what operators and Cluster clients need of the shards. *cluster.Group documents the methods. Errors are
 // sentences for operators, with the methods of introspect.Cluster's.
 type Shards interface {
-	Shards() *store.ShardMap // nil: no shard was ever added; it takes no lock
+	Shards() *store.ShardMap // nil: no shard was ever added; cheap enough for every request
 	ListShards(ctx context.Context) *store.ShardMap
 	AddShard(raftAddr string, force bool) (id int, err error)
 	Rebalance(store.Rebalance) (store.Progress, error)
