@@ -54,7 +54,20 @@ func (h *history) do(client int, w *harness.Conn, c input) (o harness.Outcome) {
 		return o
 	}
 	h.ops = append(h.ops, op)
+	if o == harness.Unknown && takesOnlyALease(c) {
+		// Its node sends it again. Clients share lease IDs here, so another may have released the lease in between.
+		h.ops = append(h.ops, op)
+	}
 	return o
+}
+
+// takesOnlyALease reports whether every limit of an input has an ID.
+func takesOnlyALease(in input) bool {
+	if all, ok := in.(limitAll); ok && len(all) == 1 {
+		in = all[0]
+	}
+	c, ok := in.(call)
+	return ok && c.verb == take && c.on.kind == leases
 }
 
 // looks says whether an input changes nothing, whatever the answer.

@@ -16,6 +16,11 @@ type access struct {
 	unknown bool  // it may take effect at any time after its call, or never
 	n       int64 // what it has written, or was replied
 	left    int64 // ms until the window ends; 0: the reply does not say
+
+	// A count with an ID is sent again if its leader is lost. It adds once, and its reply shows the sum at that or any later
+	// time. checkTally makes two operations of it, which the client's bit connects.
+	resendable bool
+	bit        uint64
 }
 
 type accessVerb string
@@ -24,6 +29,9 @@ const (
 	counts accessVerb = "count"
 	writes accessVerb = "write"
 	reads  accessVerb = "read"
+
+	adds  accessVerb = "add"  // the first half of a resendable count
+	shows accessVerb = "show" // the second
 )
 
 func (a access) String() string {
@@ -41,6 +49,8 @@ type tally struct {
 	n       int64
 	pending int64 // counts of unknown outcome that no reply has shown yet
 	left    int64 // as in access, of the last count
+
+	added uint64 // a bit for each client that is between the halves of a resendable count
 }
 
 // step is the model. Counts of unknown outcome are all alike, so each only makes room for one more from its call on.
@@ -52,6 +62,10 @@ func (s tally) step(a access) (bool, tally) {
 	case a.unknown:
 		s.pending++
 		return true, s
+	case a.verb == adds:
+		return s.added&a.bit == 0, tally{s.n + 1, s.pending, s.left, s.added | a.bit}
+	case a.verb == shows && s.added&a.bit == 0:
+		return false, s
 	}
 	shown := a.n - s.n
 	if a.verb == counts {
@@ -60,7 +74,7 @@ func (s tally) step(a access) (bool, tally) {
 	if shown < 0 || shown > s.pending || s.left != 0 && a.left > s.left {
 		return false, s
 	}
-	return true, tally{a.n, s.pending - shown, a.left}
+	return true, tally{a.n, s.pending - shown, a.left, s.added &^ a.bit}
 }
 
 var tallyModel = porcupine.Model{
@@ -73,6 +87,10 @@ func checkTally(ops []porcupine.Operation) porcupine.CheckResult {
 	var all []porcupine.Operation
 	for _, op := range ops {
 		switch a := op.Input.(access); {
+		case !a.unknown && a.resendable:
+			op.Input = access{verb: adds, bit: 1 << op.ClientId}
+			all = append(all, op)
+			op.Input = access{verb: shows, n: a.n, bit: 1 << op.ClientId}
 		case !a.unknown:
 		case a.verb == counts:
 			op.Return = op.Call

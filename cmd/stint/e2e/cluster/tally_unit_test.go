@@ -41,3 +41,29 @@ func TestTheModelOfValuesFindsWhatIsLostOrDoubled(t *testing.T) {
 		}
 	}
 }
+
+func TestACountWithAnIDAddsOnceAndMayReplyLater(t *testing.T) {
+	// The slow count overlaps two others, which follow each other. A read ends the history.
+	for name, c := range map[string]struct {
+		resendable                bool
+		slow, first, second, last int64
+		ok                        bool
+	}{
+		"not sent again":         {true, 1, 2, 3, 3, true},
+		"sent again":             {true, 3, 2, 3, 3, true},
+		"without an ID":          {false, 3, 2, 3, 3, false},
+		"doubled":                {true, 4, 2, 3, 4, false},
+		"lost":                   {true, 2, 1, 2, 2, false},
+		"missing from its reply": {true, 1, 1, 2, 3, false},
+	} {
+		ops := []porcupine.Operation{
+			{ClientId: 0, Input: access{verb: counts, n: c.slow, resendable: c.resendable}, Call: 0, Return: 5},
+			{ClientId: 1, Input: access{verb: counts, n: c.first}, Call: 1, Return: 2},
+			{ClientId: 1, Input: access{verb: counts, n: c.second}, Call: 3, Return: 4},
+			{ClientId: 1, Input: access{verb: reads, n: c.last}, Call: 6, Return: 7},
+		}
+		if got := checkTally(ops); (got == porcupine.Ok) != c.ok {
+			t.Errorf("%s: %v", name, got)
+		}
+	}
+}

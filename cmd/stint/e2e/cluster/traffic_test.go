@@ -137,7 +137,7 @@ func (tr *traffic) send(client int, w *harness.Conn, pipeline ...request) (open 
 	var commands [][]string
 	accesses, replyAt := make([]access, len(pipeline)), make([]int, len(pipeline))
 	for i, q := range pipeline {
-		accesses[i] = access{verb: q.verb, n: tr.serial.Add(1)}
+		accesses[i] = access{verb: q.verb, n: tr.serial.Add(1), resendable: q.verb == counts && q.key.resendable}
 		text := map[accessVerb]string{counts: q.key.count, writes: q.key.write, reads: q.key.read}[q.verb]
 		own, reply := q.key.commands(text, q.key.tag, accesses[i].n)
 		replyAt[i], commands = len(commands)+reply, append(commands, own...)

@@ -21,6 +21,8 @@ type value struct {
 
 	number func(reply any) (int64, bool) // in the reply of count and read; nil: the reply itself
 	timed  bool                          // the reply of count has the milliseconds until a window ends
+
+	resendable bool // count has an ID: see access
 }
 
 // plenty is the size of limits that refuse nothing.
@@ -47,7 +49,9 @@ func limitValue(policy string) value {
 // values has every type that a slot can hold.
 var values = []value{
 	limitValue("bucket"), limitValue("leaky"), limitValue("fixed"), limitValue("sliding"), limitValue("log"), limitValue("calendar"),
-	{name: "leases", count: "LIMIT leases KEY ID N", number: usedAt(2)},
+	{name: "leases", count: "MULTI; LIMIT leases KEY ID N; EXEC", number: inOnlyReply(usedAt(2))}, // a transaction is never sent again
+	{name: "resent-leases", count: "LIMIT leases KEY ID N", number: usedAt(2), resendable: true},
+	{name: "receipts", count: "LIMIT bucket KEY ID N TTL 1h", number: usedAt(2), resendable: true},
 	{name: "loans", count: "BORROW loans KEY N 1 TTL 1h", number: usedAt(2)},
 	{name: "inline", count: "THROTTLE KEY 1000000 1/h", number: usedAt(2)},
 	{name: "override", setup: "OVERRIDE SET log KEY 1 1h", write: "OVERRIDE SET log KEY N 1h", read: "LIMIT log KEY PEEK", number: at(1)},
@@ -68,6 +72,7 @@ var values = []value{
 	{name: "exempt", setup: "OVERRIDE SET ban KEY OPEN FOR 1d", read: "LIMIT ban KEY", number: reasonIs("exempt")},
 	{name: "billing-day", setup: "OVERRIDE SET plan KEY 77 month DAY 7 TZ Asia/Tokyo NOTE kept", read: "OVERRIDE GET plan KEY"},
 	{name: "holder", setup: "LIMIT leases KEY ID job", read: "RENEW leases:KEY job 1h"},
+	{name: "receipt", setup: "LIMIT bucket KEY ID once TTL 1h", read: "LIMIT bucket KEY ID once TTL 1h", number: reasonIs("repeat")},
 	{name: "borrower", setup: "BORROW loans KEY me 7 TTL 1h", read: "BORROW loans KEY me 2 TTL 1h", number: at(0)},
 	{name: "text", setup: "SET KEY \x00é\xff", read: "GET KEY"},
 	{name: "fields", setup: "HSET KEY a 1 b two", read: "HMGET KEY a b c"},
@@ -127,6 +132,16 @@ func at(i int) func(any) (int64, bool) {
 // usedAt reads what is used of plenty from what remains.
 func usedAt(i int) func(any) (int64, bool) {
 	return func(reply any) (int64, bool) { left, ok := at(i)(reply); return plenty - left, ok }
+}
+
+// inOnlyReply applies number to the reply of a transaction's only command.
+func inOnlyReply(number func(any) (int64, bool)) func(any) (int64, bool) {
+	return func(reply any) (int64, bool) {
+		if list, _ := reply.([]any); len(list) == 1 {
+			return number(list[0])
+		}
+		return 0, false
+	}
 }
 
 func below(base int64) func(any) (int64, bool) {
