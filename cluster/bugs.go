@@ -17,6 +17,12 @@ const (
 	bugNoClockWait    seeded = "noclockwait"    // the target decides on slots before its clock has reached the source's
 	bugNoRevisionWait seeded = "norevisionwait" // a shard decides without a policy that the sender's revision has
 	bugNoReceipts     seeded = "noreceipts"     // receipts are not replicated: a new leader has none
+
+	// The four waits of deferredLog.
+	bugNoApplyWait  seeded = "noapplywait"  // a leader applies an entry that is not on its disk yet
+	bugNoCommitWait seeded = "nocommitwait" // it tells followers that such an entry is committed
+	bugNoAppendWait seeded = "noappendwait" // its next append overtakes that entry
+	bugNoTermWait   seeded = "notermwait"   // it acknowledges that entry to its successor
 )
 
 // SeededNoSync reports whether the log is deliberately not synced.

@@ -232,6 +232,8 @@ func TestAReturningNodeCatchesUpAtOnce(t *testing.T) {
 
 type slowAppends struct{ LogStore }
 
+func (slowAppends) Store() string { return "wal" }
+
 func (l slowAppends) StoreLogs(entries []*raft.Log) error {
 	time.Sleep(200 * time.Millisecond)
 	return l.LogStore.StoreLogs(entries)

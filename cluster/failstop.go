@@ -56,6 +56,7 @@ type guardedState struct {
 }
 
 func (s guardedState) Apply(e *raft.Log) any {
+	s.g.deferred.awaitDurable(e.Index)
 	if s.g.failure() != nil {
 		return nil // await reports the failure
 	}

@@ -35,6 +35,8 @@ func (l *failingLog) call(method string, f func() error) error {
 	return f()
 }
 
+func (l *failingLog) Store() string { return "wal" }
+
 func (l *failingLog) GetLog(i uint64, e *raft.Log) error {
 	return l.call("GetLog", func() error { return l.LogStore.GetLog(i, e) })
 }

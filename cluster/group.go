@@ -105,6 +105,7 @@ type Group struct {
 
 	state      *state.State // its lock is the apply lock
 	disk       *watchedLog
+	deferred   *deferredLog // disk, as Raft sees it
 	trans      *transport
 	calls      Calls                 // nil: this node has no Raft port
 	acceptRaft func()                // makes the port accept connections for Raft; nil: there is no port
@@ -277,6 +278,7 @@ func (g *Group) start() error {
 		g.acceptRaft()
 	}
 	g.disk = &watchedLog{LogStore: g.cfg.Log, g: g}
+	g.deferred = newDeferredLog(g.disk)
 	g.trans = &transport{inner: g.cfg.transport, g: g}
 	notify := make(chan bool, 16)
 	conf := g.raftConfig(notify)
@@ -286,7 +288,7 @@ func (g *Group) start() error {
 		}
 		conf.NoSnapshotRestoreOnStart = true
 	}
-	r, err := raft.NewRaft(conf, guardedState{g.state, g}, g.disk, g.disk, guardedSnapshots{g.cfg.Snapshots, g}, g.trans)
+	r, err := raft.NewRaft(conf, guardedState{g.state, g}, g.deferred, g.deferred, guardedSnapshots{g.cfg.Snapshots, g}, g.trans)
 	if failure := g.failure(); failure != nil {
 		if err == nil {
 			_ = r.Shutdown().Error() // always nil
@@ -307,6 +309,7 @@ func (g *Group) start() error {
 	}))
 	g.electSolo()
 	g.leads.Go(func() { g.watchLeader(news, notify) })
+	g.wg.Go(g.deferred.flush)
 	g.wg.Go(g.takeSnapshots)
 	g.wg.Go(func() { g.forks.pass(g.cfg.transport.Consumer()) })
 	g.wg.Go(g.watchWall)

@@ -35,8 +35,9 @@ func (m *memLog) StoreLogs(ls []*raft.Log) error {
 	return m.InmemStore.StoreLogs(ls)
 }
 
-func (m *memLog) Bytes() int64 { return m.bytes.Load() }
-func (m *memLog) Close() error { return nil }
+func (m *memLog) Bytes() int64  { return m.bytes.Load() }
+func (m *memLog) Close() error  { return nil }
+func (m *memLog) Store() string { return "wal" }
 
 // words are the commands of the test's executor: "take key cost" of a bucket of
 // capacity 100 that fills by one an hour, "undo key cost", which takes and undoes it, "peek key",

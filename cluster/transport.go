@@ -26,6 +26,7 @@ type inner interface {
 //   - Answers to AppendEntries are noted with the time at which the request was sent.
 //   - While this node's disk hangs, nothing is sent: heartbeats would keep the others from
 //     electing a leader that can decide. Nor is anything sent after a failure, or while a leader resigns.
+//   - The commit index that followers get leaves out what this node has not synced: see deferredLog.
 //   - Requests reach Raft through the forkGuard.
 //   - A peer that has restarted is reached at once: see redial and awaitPeer.
 type transport struct {
@@ -85,6 +86,7 @@ func redial(send func() error) error {
 }
 
 func (t *transport) AppendEntries(id raft.ServerID, target raft.ServerAddress, args *raft.AppendEntriesRequest, resp *raft.AppendEntriesResponse) error {
+	t.g.deferred.limitCommit(args)
 	err := t.appendInParts(id, target, args, resp)
 	if err != nil && !isHeartbeat(args) {
 		t.awaitPeer(id, &raft.AppendEntriesRequest{RPCHeader: args.RPCHeader, Term: args.Term})
@@ -147,6 +149,7 @@ func (p *pipeline) AppendEntries(args *raft.AppendEntriesRequest, resp *raft.App
 	if lagAfter(args) > farBehind || fitting(args.Entries) < len(args.Entries) {
 		return nil, errFarBehind
 	}
+	p.t.g.deferred.limitCommit(args)
 	// The time that the future reports is taken before the request is sent.
 	return p.AppendPipeline.AppendEntries(args, resp)
 }
