@@ -74,6 +74,9 @@ func (s *Server) openRaft(ctx context.Context, front *server.Config) (err error)
 		return errors.Join(err, raftLog.Close())
 	}
 	conf.Snapshots, conf.Log = snapshots, raftLog
+	if machine, ok := c.Network.(simulatedMachine); ok {
+		conf.Log = machine.SimulateDisk(raftLog)
+	}
 	group, err := cluster.Open(conf)
 	if err != nil {
 		return errors.Join(err, raftLog.Close())
@@ -83,6 +86,11 @@ func (s *Server) openRaft(ctx context.Context, front *server.Config) (err error)
 	front.Cluster, front.File, front.Backup = group, persist.LogFileName, group.Backup
 	front.EventLoops = 0 // they cannot wait for an fsync
 	return nil
+}
+
+// simulatedMachine is the Network of the test harness, which also makes syncs take time and crashes lose what is not synced.
+type simulatedMachine interface {
+	SimulateDisk(*persist.Log) cluster.LogStore
 }
 
 // raftConfig is the group's configuration without its port and files. The group runs commands before the server

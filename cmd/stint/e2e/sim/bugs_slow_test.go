@@ -20,6 +20,7 @@ func TestSeededBugsAreFound(t *testing.T) {
 		{"earlydrop", "delay traffic", []invariant{lost, exceeded}},
 		{"earlyreply", "hold back responses", []invariant{lost, exceeded}},
 		{"verifyleader", "the callers pause", []invariant{lost}},
+		{"noapplywait", "a sync takes", []invariant{lost, exceeded}},
 		{"noseal", "[SHARDS", []invariant{lost, exceeded}},
 		{"noclockwait", "[SHARDS", []invariant{backwards}},
 		{"noreceipts", "kill the leader", []invariant{misbilled}},
@@ -33,10 +34,12 @@ func TestSeededBugsAreFound(t *testing.T) {
 			for seed, tried := uint64(1), 0; tried < 60; seed++ {
 				p := newPlan(seed)
 				// With earlydrop several entries are uncommitted at once, so a node that restarts may stop, which ends the search.
+				// So would a slow disk, on which the shards cannot even be set up.
 				if !p.hasStep(b.step) || b.bug == "earlydrop" && (p.hasStep("start ") || p.hasStep("it is back")) {
 					continue
 				}
 				tried++
+				p.syncTime = 0
 				var found []violation
 				harness.Simulate(t, func(_ *testing.T, c *harness.Cluster) { found = run(c, p).check() })
 				for _, v := range found {

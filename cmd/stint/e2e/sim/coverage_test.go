@@ -50,7 +50,7 @@ func (c coverage) missing() []string {
 		"mode open", "mode closed", "mode local", "blocked", "from a loan", "denied",
 		"revision by files", "revision by apply", "revision by rollback", "blocked under a renamed policy",
 	}
-	want = append(want, repeatAfterFault)
+	want = append(want, repeatAfterFault, lostAppend)
 	for _, via := range billingFrontEnds {
 		want = append(want, "settled by "+via.name)
 	}

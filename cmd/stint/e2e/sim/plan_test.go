@@ -33,6 +33,7 @@ type plan struct {
 type topology struct {
 	shards    []int // the number of nodes of each Raft group; empty: a single node without Raft
 	raftLog   string
+	syncTime  time.Duration   // of the Raft logs
 	tls       bool            // on the Raft ports
 	skew      []time.Duration // of each shard's clocks; a move tolerates 100 ms
 	rebalance bool            // before the first request
@@ -136,6 +137,7 @@ func newPlan(seed uint64) *plan {
 		for !pick(d, editChoices...)(s) {
 		}
 	}
+	planDisks(&scheduler{plan: p, dice: newDice(seed, 1<<32)})
 	slices.SortStableFunc(p.schedule, func(a, b step) int { return cmp.Compare(a.at, b.at) })
 	return p
 }
@@ -158,7 +160,7 @@ func (p *plan) stepsClocks() bool { return p.hasStep("step the clock") }
 
 func (p *plan) String() string {
 	var b strings.Builder
-	fmt.Fprintf(&b, "seed %d: nodes of each shard %v, skew %v, Raft log %s, TLS %t, rebalanced %t, --fail %s, --watch %t, calm %t\n", p.seed, p.shards, p.skew, p.raftLog, p.tls, p.rebalance, p.fail, p.watch, p.calm)
+	fmt.Fprintf(&b, "seed %d: nodes of each shard %v, skew %v, Raft log %s, sync %v, TLS %t, rebalanced %t, --fail %s, --watch %t, calm %t\n", p.seed, p.shards, p.skew, p.raftLog, p.syncTime, p.tls, p.rebalance, p.fail, p.watch, p.calm)
 	fmt.Fprintf(&b, "sidecars {mode follows} %v, Go clients {mode borrow} %v\npolicies %v\n", p.sidecars, p.goClients, p.policies)
 	for _, s := range p.schedule {
 		fmt.Fprintf(&b, "%8v %s\n", s.at, s.what)

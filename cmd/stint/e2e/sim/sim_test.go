@@ -50,6 +50,9 @@ func TestSystem(t *testing.T) {
 			harness.Simulate(t, func(t *testing.T, c *harness.Cluster) {
 				h := run(c, p)
 				seen.add(h)
+				for _, n := range c.Nodes {
+					seen[lostAppend] += n.Disk.Lost()
+				}
 				violations := h.check()
 				for _, v := range violations[:min(len(violations), 5)] {
 					t.Error(v)

@@ -26,6 +26,8 @@ type Node struct {
 	Config embedded.Config
 	// Clock is the node's wall clock. A process takes its offset at the start; a simulated node follows each step.
 	Clock testnet.Clock
+	// Disk is for a simulated node only.
+	Disk Disk
 
 	// These are for a process only, and take effect at the next Start.
 	Program string   // such as a release; empty: Binary

@@ -50,13 +50,13 @@ func (s *simulation) dial(ctx context.Context, from, addr string) (net.Conn, err
 type simulated struct {
 	*simulation
 	node   *Node
-	host   *testnet.Host
+	host   *machine
 	server *embedded.Server
 	dead   atomic.Bool
 }
 
 func (s *simulation) start(n *Node) (instance, error) {
-	i := &simulated{simulation: s, node: n, host: s.net.Host(n.Name)}
+	i := &simulated{simulation: s, node: n, host: &machine{Host: s.net.Host(n.Name), disk: &n.Disk}}
 	cfg := n.Config
 	cfg.Network, cfg.Now, cfg.Logger = i.host, n.Clock.Now, slog.New(slog.NewTextHandler(i, nil))
 	var err error
@@ -89,7 +89,7 @@ func (i *simulated) stop() error {
 }
 
 // kill cannot end goroutines. It takes the server off the network, and gives the node a copy of the data directory as
-// it is while all goroutines wait, which is what kill -9 would leave. The server then shuts down in the original.
+// it is while all goroutines wait, which is what a crash would leave: see Disk. The server then shuts down in the original.
 func (i *simulated) kill() {
 	synctest.Wait()
 	if dir := &i.node.Config.Dir; *dir != "" && i.t.Context().Err() == nil { // no node starts after the test
@@ -99,6 +99,7 @@ func (i *simulated) kill() {
 		}
 		*dir = next
 	}
+	i.host.disk.lost.Add(i.host.volatile.Load())
 	i.dead.Store(true)
 	i.host.Crash()
 	i.killed.Go(func() { _ = i.server.Shutdown(context.Background()) })
