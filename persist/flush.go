@@ -17,9 +17,8 @@ const (
 	logEvery = 10 * time.Second
 	// retryClose is the pause between attempts of the last flush.
 	retryClose = 50 * time.Millisecond
-	// lastWrite is how much longer Close waits for a write that has already started. On a busy machine, the
-	// low priority of the goroutine can delay even a write that fails at once, and its error says more than
-	// "time is up".
+	// lastWrite is how much longer Close waits for a write that has already started. A busy machine can delay
+	// even a write that fails at once, and its error says more than "time is up".
 	lastWrite = time.Second
 	// mostRest limits the pause after a part of a dump, so that a slow disk is not made slower.
 	mostRest = 20 * time.Millisecond
@@ -77,7 +76,7 @@ func (st *State) Start() (*Flusher, error) {
 	}
 	f.startJournal()
 	f.figures()
-	go background(f.run)
+	go f.run()
 	return f, nil
 }
 

@@ -28,8 +28,7 @@ const (
 var errCancelled = errors.New("cancelled")
 
 // snapshotSink is a snapshot that is being written. One goroutine calls its methods. They pass the bytes to a
-// second goroutine, which newSnapshotSink starts and Close or Cancel ends. That one writes with low priority,
-// because decisions go on.
+// second goroutine, which newSnapshotSink starts and Close or Cancel ends.
 type snapshotSink struct {
 	s         *Snapshots
 	path, tmp string
@@ -54,7 +53,7 @@ func newSnapshotSink(s *Snapshots, head snapshotHead) (*snapshotSink, error) {
 		_ = os.Remove(k.tmp)
 		return nil, err
 	}
-	go background(func() {
+	go func() {
 		defer close(k.done)
 		if k.err = k.write(r); k.err != nil {
 			k.abandon()
@@ -62,7 +61,7 @@ func newSnapshotSink(s *Snapshots, head snapshotHead) (*snapshotSink, error) {
 			k.err = fmt.Errorf("write the snapshot %s: %w", k.path, k.err)
 		}
 		_ = r.CloseWithError(k.err)
-	})
+	}()
 	return k, nil
 }
 

@@ -104,7 +104,7 @@ func startFailure(err error) int {
 // loop, unless GOMAXPROCS says how many it is to be. A loop mostly waits in the
 // kernel, and gives its place away meanwhile; when clients have sent something it
 // must not wait for a place that a flush or the collector has taken: which of
-// them gets a processor is better decided by the kernel, which knows priorities.
+// them gets a processor is better decided by the kernel.
 func roomForLoops(loops int) {
 	if os.Getenv("GOMAXPROCS") == "" {
 		runtime.GOMAXPROCS(runtime.GOMAXPROCS(0) + loops)
