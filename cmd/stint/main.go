@@ -13,6 +13,7 @@ import (
 )
 
 func main() {
+	setTimerSlack(func() bool { return program(new(serveOptions)).Serves(os.Args[1:]) })
 	p := &cli.Process{Args: os.Args[1:], Environ: os.Environ(), Stdin: os.Stdin, Stdout: os.Stdout, Stderr: os.Stderr, Attended: cli.Attended()}
 	os.Exit(program(new(serveOptions)).Run(p))
 }

@@ -96,14 +96,25 @@ func (g *Program) find(name string) *Command {
 	return nil
 }
 
-// Run reads the command line, runs the command that it names and returns the exit code.
-func (g *Program) Run(p *Process) int {
-	c, line, named := g.Commands[0], p.Args, false
-	if len(line) > 0 {
-		if other := g.find(line[0]); other != nil {
-			c, line, named = other, line[1:], true
+// choose returns the command that a command line runs, and the rest of the line.
+func (g *Program) choose(args []string) (c *Command, line []string, named bool) {
+	if len(args) > 0 {
+		if c := g.find(args[0]); c != nil {
+			return c, args[1:], true
 		}
 	}
+	return g.Commands[0], args, false
+}
+
+// Serves reports whether a command line runs the server. It reads no file, and counts as the Program's one run.
+func (g *Program) Serves(args []string) bool {
+	c, line, _ := g.choose(args)
+	return c == g.Commands[0] && c.read(line) == nil
+}
+
+// Run reads the command line, runs the command that it names and returns the exit code.
+func (g *Program) Run(p *Process) int {
+	c, line, named := g.choose(p.Args)
 	switch err := c.read(line); {
 	case errors.Is(err, errHelp) && !named:
 		fmt.Fprint(p.Stdout, g.overview())

@@ -1,0 +1,6 @@
+//go:build !linux
+
+package main
+
+// setTimerSlack does nothing. Only Linux has a timer slack.
+func setTimerSlack(func() bool) {}
