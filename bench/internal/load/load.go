@@ -1,7 +1,9 @@
 // Package load is a load generator for the Redis protocol that measures throughput and latency.
 //
-// The load is a closed loop: each connection sends a pipeline, waits for all of
-// its replies, and sends the next. This finds out how much a server can do.
+// By default the load is a closed loop: each connection sends a pipeline, waits for
+// all of its replies, and sends the next. This finds out how much a server can do.
+// With a Rate it is an open loop, which finds out how long independent clients wait:
+// a pause of the server counts for every request that was due during it.
 //
 // The generator shares the machine with the server that it measures, so it is
 // cheap: one thread serves all connections, commands are encoded once, and
@@ -34,6 +36,12 @@ type Config struct {
 	// Duration is how long random keys are asked for. If it is 0, the run ends
 	// when each key was asked for once.
 	Duration time.Duration
+
+	// Rate, if above 0, is how many pipelines are due each second, at the times of a
+	// Poisson process. Each takes a connection that is idle, or waits for one, and is timed
+	// from when it was due. Before that, each connection sends one that is not counted.
+	Rate float64
+	Seed uint64 // with a Rate, equal seeds give equal times and keys
 }
 
 // Result is what a run measured.
@@ -41,7 +49,7 @@ type Result struct {
 	Requests int64 // that were answered
 	Refused  int64 // those in whose reply the first integer is 0, as a limiter refuses
 	Elapsed  time.Duration
-	trips    []time.Duration // from sending each pipeline to having its last reply
+	trips    []time.Duration // from when each pipeline was due to having its last reply
 }
 
 // Rate is in requests a second.
@@ -70,4 +78,9 @@ var (
 
 // Run makes a run. If ctx ends first, it returns what was measured until then,
 // and ctx's error.
-func Run(ctx context.Context, c Config) (*Result, error) { return run(ctx, c) }
+func Run(ctx context.Context, c Config) (*Result, error) {
+	if c.Rate > 0 && (c.Duration <= 0 || c.Conns < 1) {
+		return nil, errors.New("a load with a Rate needs a Duration and a connection")
+	}
+	return run(ctx, c)
+}

@@ -20,17 +20,23 @@ type generator struct {
 	conns   []*conn
 	next    int64     // key, when each is asked for once
 	end     time.Time // when keys are random
+	random  *rand.Rand
+	heard   time.Time // last from the server
+	events  [128]syscall.EpollEvent
 	result  Result
 }
+
+// edge is EPOLLET, which package syscall has as a negative number.
+const edge = 1 << 31
 
 type conn struct {
 	fd      int
 	out     *pipeline
 	unsent  []byte // of out
 	in      []byte
-	filled  int // bytes of in
-	waiting int // replies still to come
-	sent    time.Time
+	filled  int       // bytes of in
+	waiting int       // replies still to come
+	due     time.Time // of its pipeline
 }
 
 func run(ctx context.Context, c Config) (*Result, error) {
@@ -38,7 +44,10 @@ func run(ctx context.Context, c Config) (*Result, error) {
 	if err != nil {
 		return nil, fmt.Errorf("poll connections: %w", err)
 	}
-	g := &generator{Config: c, epoll: epoll}
+	if c.Rate <= 0 {
+		c.Seed = rand.Uint64() // so that loads which run side by side ask for different keys
+	}
+	g := &generator{Config: c, epoll: epoll, random: rand.New(rand.NewPCG(c.Seed, 0))}
 	if c.Trailer != "" {
 		g.trailer = *encode(c.Trailer, 1)
 	}
@@ -53,9 +62,16 @@ func run(ctx context.Context, c Config) (*Result, error) {
 			return nil, fmt.Errorf("connect to %s: %w", c.Addr, err)
 		}
 	}
+	loop := g.closedLoop
+	if c.Rate > 0 {
+		if err := g.greet(ctx); err != nil {
+			return &g.result, err
+		}
+		loop = g.openLoop
+	}
 	start := time.Now()
 	g.end = start.Add(c.Duration)
-	err = g.loop(ctx, start)
+	err = loop(ctx, start)
 	g.result.Elapsed = time.Since(start)
 	return &g.result, err
 }
@@ -74,7 +90,6 @@ func (g *generator) connect() error {
 		return err
 	}
 	// Edge-triggered, so that nothing has to be changed when a socket is full.
-	const edge = 1 << 31
 	event := syscall.EpollEvent{Events: syscall.EPOLLIN | syscall.EPOLLOUT | edge, Fd: int32(len(g.conns) - 1)}
 	return errors.Join(
 		syscall.SetsockoptInt(fd, syscall.IPPROTO_TCP, syscall.TCP_NODELAY, 1),
@@ -83,64 +98,73 @@ func (g *generator) connect() error {
 	)
 }
 
-// loop sends and receives until all that was to be sent is answered.
-func (g *generator) loop(ctx context.Context, now time.Time) error {
-	busy := 0
-	for _, c := range g.conns {
+// closedLoop sends and receives until all that was to be sent is answered.
+func (g *generator) closedLoop(ctx context.Context, start time.Time) error {
+	busy := len(g.conns)
+	again := func(c *conn, now time.Time) error {
 		sent, err := g.send(c, now)
-		if err != nil {
-			return err
+		if !sent {
+			busy--
 		}
-		if sent {
-			busy++
+		return err
+	}
+	for _, c := range g.conns {
+		if err := again(c, start); err != nil {
+			return err
 		}
 	}
-	var events [128]syscall.EpollEvent
-	for last := now; busy > 0; {
-		n, err := syscall.EpollWait(g.epoll, events[:], 100)
-		if err != nil && err != syscall.EINTR {
-			return fmt.Errorf("poll connections: %w", err)
-		}
-		if err := ctx.Err(); err != nil {
+	for g.heard = start; busy > 0; {
+		if err := g.poll(ctx, again); err != nil {
 			return err
-		}
-		if n > 0 {
-			last = time.Now()
-		} else if time.Since(last) > 10*time.Second {
-			return errTimeout
-		}
-		for _, e := range events[:max(n, 0)] {
-			c := g.conns[e.Fd]
-			if c.waiting == 0 {
-				continue // it has nothing more to send
-			}
-			answered, err := g.exchange(c)
-			if err != nil {
-				return err
-			}
-			if !answered {
-				continue
-			}
-			now := time.Now()
-			g.result.trips = append(g.result.trips, now.Sub(c.sent))
-			sent, err := g.send(c, now)
-			if err != nil {
-				return err
-			}
-			if !sent {
-				busy--
-			}
 		}
 	}
 	return nil
 }
 
+// poll waits for events, and passes each connection whose pipeline is answered to done.
+func (g *generator) poll(ctx context.Context, done func(*conn, time.Time) error) error {
+	n, err := syscall.EpollWait(g.epoll, g.events[:], 100)
+	if err != nil && err != syscall.EINTR {
+		return fmt.Errorf("poll connections: %w", err)
+	}
+	if err := ctx.Err(); err != nil {
+		return err
+	}
+	woken := time.Now()
+	for _, e := range g.events[:max(n, 0)] {
+		if e.Fd == timerEvent {
+			continue
+		}
+		g.heard = woken
+		c := g.conns[e.Fd]
+		if c.waiting == 0 {
+			continue // it has nothing more to send
+		}
+		answered, err := g.exchange(c)
+		if err != nil {
+			return err
+		}
+		if !answered {
+			continue
+		}
+		now := time.Now()
+		g.result.trips = append(g.result.trips, now.Sub(c.due))
+		if err := done(c, now); err != nil {
+			return err
+		}
+	}
+	if woken.Sub(g.heard) > 10*time.Second {
+		return errTimeout
+	}
+	return nil
+}
+
 // send begins the next pipeline of a connection; false if there is none.
-func (g *generator) send(c *conn, now time.Time) (bool, error) {
+func (g *generator) send(c *conn, due time.Time) (bool, error) {
 	switch {
 	case g.Duration == 0:
 		c.waiting = int(min(int64(g.Pipeline), g.Keys-g.next))
-	case now.Before(g.end):
+	case due.Before(g.end):
 		c.waiting = g.Pipeline
 	}
 	for i := range c.waiting {
@@ -148,7 +172,7 @@ func (g *generator) send(c *conn, now time.Time) (bool, error) {
 		if g.Duration == 0 {
 			g.next++
 		} else {
-			key = rand.Int64N(g.Keys)
+			key = g.random.Int64N(g.Keys)
 		}
 		if g.Numbers != nil {
 			key = g.Numbers[key]
@@ -160,7 +184,7 @@ func (g *generator) send(c *conn, now time.Time) (bool, error) {
 	}
 	// Only a connection's last pipeline can be short, so the trailer overwrites no request that is still needed.
 	c.out.bytes = append(c.out.bytes[:c.waiting*c.out.size], g.trailer.bytes...)
-	c.unsent, c.sent = c.out.bytes, now
+	c.unsent, c.due = c.out.bytes, due
 	return true, c.flush()
 }
 

@@ -1,0 +1,83 @@
+package load
+
+import (
+	"context"
+	"fmt"
+	"math/rand/v2"
+	"slices"
+	"syscall"
+	"time"
+
+	"golang.org/x/sys/unix"
+)
+
+// timerEvent marks the timer among the events of connections.
+const timerEvent = -1
+
+// schedule is a Poisson process.
+type schedule struct {
+	random *rand.Rand
+	rate   float64
+	due    time.Time
+}
+
+func (s *schedule) advance() {
+	s.due = s.due.Add(time.Duration(s.random.ExpFloat64() / s.rate * float64(time.Second)))
+}
+
+// openLoop sends each pipeline when it is due, or as soon after that as a connection is idle.
+func (g *generator) openLoop(ctx context.Context, start time.Time) error {
+	// The time-out of epoll is in whole milliseconds, and a timerfd has no slack.
+	timer, err := unix.TimerfdCreate(unix.CLOCK_MONOTONIC, unix.TFD_CLOEXEC)
+	if err != nil {
+		return fmt.Errorf("create a timer: %w", err)
+	}
+	defer syscall.Close(timer)
+	if err := syscall.EpollCtl(g.epoll, syscall.EPOLL_CTL_ADD, timer, &syscall.EpollEvent{Events: syscall.EPOLLIN | edge, Fd: timerEvent}); err != nil {
+		return fmt.Errorf("poll a timer: %w", err)
+	}
+	next := schedule{random: g.random, rate: g.Rate, due: start}
+	idle := slices.Clone(g.conns) // a stack, so that no more connections are in use than are needed
+	var armed time.Time
+	for {
+		for next.due.Before(g.end) && len(idle) > 0 {
+			if wait := time.Until(next.due); wait > 0 {
+				if !next.due.Equal(armed) {
+					armed = next.due
+					if err := unix.TimerfdSettime(timer, 0, &unix.ItimerSpec{Value: unix.NsecToTimespec(int64(wait))}, nil); err != nil {
+						return fmt.Errorf("set a timer: %w", err)
+					}
+				}
+				break
+			}
+			c := idle[len(idle)-1]
+			idle = idle[:len(idle)-1]
+			if _, err := g.send(c, next.due); err != nil {
+				return err
+			}
+			next.advance()
+		}
+		if len(idle) == len(g.conns) {
+			if !next.due.Before(g.end) {
+				return nil
+			}
+			g.heard = time.Now() // the server owes nothing
+		}
+		if err := g.poll(ctx, func(c *conn, _ time.Time) error {
+			idle = append(idle, c)
+			return nil
+		}); err != nil {
+			return err
+		}
+	}
+}
+
+// greet sends a pipeline on each connection and forgets what it measured, so that the
+// schedule does not begin while the server is still accepting connections.
+func (g *generator) greet(ctx context.Context) error {
+	now := time.Now()
+	g.end = now.Add(1) // after the first pipelines, and before their replies
+	err := g.closedLoop(ctx, now)
+	g.result = Result{}
+	return err
+}
