@@ -21,7 +21,7 @@ ADMIN_PORT   ?= 649
 SLOTS_PORT   ?= 659
 SHARDS       ?=
 
-.PHONY: help build run cluster test test-integration test-slow overload compat compat-seeded check lint race race-compile fuzz bench bench-compare bench-cluster bench-shards bench-flood bench-receipts pgo soak diff interop browser gateways docs dist clean
+.PHONY: help build run cluster test test-integration test-slow overload compat compat-seeded check lint race race-compile fuzz bench bench-compare bench-cluster bench-cloud bench-shards bench-flood bench-receipts pgo soak diff interop browser gateways docs dist clean
 
 help: ## List the targets
 	@awk -F ':.*## ' '/^[a-z-]+:.*## / { printf "make %-17s %s\n", $$1, $$2 }' $(MAKEFILE_LIST)
@@ -126,11 +126,14 @@ browser: ## Try the admin UI in Chromium, which must be installed; needs Node.js
 gateways: ## Run five gateways with the files of docs/gateways, and the Helm chart; .ci/gateways --help says what it needs
 	.ci/gateways
 
-bench: ## Compare with Redis by redis-benchmark and rewrite docs/benchmarks.md, about 12 minutes; ARGS='-peer PATH' picks the server
+bench: ## Compare with Redis by redis-benchmark and rewrite docs/benchmarks.md, about 20 minutes; needs strace; ARGS='-peer PATH' picks the server
 	go run ./bench $(ARGS)
 
 bench-cluster: ## Compare three nodes with replicated Redis, measure failover, and rewrite those tables, about 2 minutes
 	go run ./bench -only cluster,failover $(ARGS)
+
+bench-cloud: ## Measure three nodes and their denials with a slow disk and network, and rewrite those tables, about 5 minutes; needs strace
+	go run ./bench -only cloud,denials,stale $(ARGS)
 
 bench-shards: ## Measure four shards against one, and the pause of a moving key, about 5 minutes
 	go run ./bench shards $(ARGS)

@@ -30,10 +30,13 @@ type options struct {
 // run is a comparison in progress.
 type run struct {
 	options
-	dir    string // of all servers
-	peer   peer
-	ratio  string // names what is divided by what
-	report report
+	dir      string             // of all servers
+	cloudDir string             // of those in the cloud profile
+	kept     map[string]*server // by subject, until the end of the part
+	release  program
+	peer     peer
+	ratio    string // names what is divided by what
+	report   report
 }
 
 func parseOptions(args []string) (options, error) {
@@ -42,7 +45,7 @@ func parseOptions(args []string) (options, error) {
 	f.StringVar(&o.server, "peer", "redis-server", "the redis-server or valkey-server `program` to compare with")
 	f.StringVar(&o.ref, "ref", "", "compare with this `commit` instead of a peer")
 	f.StringVar(&o.newer, "new", "", "measure this `commit` instead of the working tree")
-	only := f.String("only", "", "measure only these `tables`, separated by commas: "+strings.Join(partNames, ", ")+"; or the rows where 'table: row' matches a regexp. -ref has no journal, crash, cluster and users, but has start and engine")
+	only := f.String("only", "", "measure only these `tables`, separated by commas: "+strings.Join(partNames, ", ")+"; or the rows where 'table: row' matches a regexp. -ref has results, durability, failover, commands, limiters, zset and memory, and also start and engine")
 	f.IntVar(&o.rounds, "rounds", 0, "rounds of every table (default: each has its own)")
 	f.DurationVar(&o.duration, "d", 400*time.Millisecond, "duration of one measurement of results; the other tables scale with it")
 	f.StringVar(&o.flags, "flags", "", "more flags for stint, separated by spaces")
@@ -95,7 +98,7 @@ func sideBySide(ctx context.Context, args []string) error {
 	if err != nil {
 		return err
 	}
-	r := &run{options: o, report: report{only: o.tables}}
+	r := &run{options: o, release: program{name: release}, report: report{only: o.tables}}
 	if r.out != "" { // find a damaged page now, not after the run
 		if _, err := r.report.page(); err != nil {
 			return err
@@ -105,7 +108,7 @@ func sideBySide(ctx context.Context, args []string) error {
 	if r.dir, err = os.MkdirTemp(cmp.Or(os.Getenv("TMPDIR"), "/var/tmp"), "stint-bench-"); err != nil {
 		return err
 	}
-	defer os.RemoveAll(r.dir)
+	defer func() { _, _ = os.RemoveAll(r.dir), os.RemoveAll(r.cloudDir) }()
 	if err := writeUsers(r.dir); err != nil {
 		return err
 	}
@@ -125,6 +128,12 @@ func (r *run) prepare(ctx context.Context) ([]part, error) {
 	} else if r.peer, err = findPeer(r.server); err == nil {
 		err = r.peer.identify(ctx, r)
 	}
+	if err == nil && r.ref == "" && r.wantsCloud() {
+		if err = r.prepareCloud(ctx); err == nil {
+			r.release, err = build(ctx, r.dir, release)
+			r.release.name = release // however long git would abbreviate it
+		}
+	}
 	if err != nil {
 		return nil, err
 	}
@@ -138,6 +147,12 @@ func (r *run) prepare(ctx context.Context) ([]part, error) {
 		return r.againstCommit(old, p), nil
 	}
 	return r.againstPeer(p), nil
+}
+
+// wantsCloud tells whether a row of the cloud profile is to be measured. Those need strace and a build of the release.
+func (r *run) wantsCloud() bool {
+	trial := run{options: r.options, peer: r.peer, release: r.release}
+	return len(trial.cloud(program{}).steps)+len(trial.denials(program{}).steps) > 0
 }
 
 // setUp prepares a run of one program, which is built unless it has a binary. The caller removes r.dir.
@@ -165,7 +180,11 @@ func (r *run) complete(ctx context.Context, parts []part) error {
 	}
 	defer func() { fmt.Print(r.report.text()) }() // of an interrupted run too: what there is may be enough
 	for _, p := range parts {
-		if err := p.measure(ctx, cmp.Or(r.rounds, p.rounds)); err != nil {
+		err := p.measure(ctx, cmp.Or(r.rounds, p.rounds))
+		for _, s := range r.kept {
+			s.kill()
+		}
+		if clear(r.kept); err != nil {
 			return fmt.Errorf("%s: %w", p.name, err)
 		}
 	}
@@ -202,10 +221,26 @@ func (r *run) wants(table, row string) bool { return r.only.MatchString(table + 
 // with runs f on new servers. So the spread of the rounds includes how much two
 // processes of one program differ, and no server's background work disturbs another.
 func (r *run) with(ctx context.Context, s side, f func(*server) error) error {
-	running, err := start(ctx, r.dir, s)
+	running, err := start(ctx, r.dirOf(s), s)
 	if err != nil {
 		return err
 	}
 	defer running.kill()
 	return f(running)
+}
+
+// keep returns the servers of a subject whose warm-up takes too long to repeat. They serve all rounds of a part.
+func (r *run) keep(ctx context.Context, s subject, warmUp func(*server) error) (*server, error) {
+	if on := r.kept[s.name]; on != nil {
+		return on, nil
+	}
+	on, err := start(ctx, r.dirOf(s.side), s.side)
+	if err != nil {
+		return nil, err
+	}
+	if r.kept == nil {
+		r.kept = map[string]*server{}
+	}
+	r.kept[s.name] = on
+	return on, warmUp(on)
 }

@@ -37,7 +37,7 @@ func chart(t *table, title, caption string) string {
 		fmt.Fprintf(&body, `<text class="head" x="16" y="%d">%s</text>`+"\n", y-8, group.name)
 		var rows []string
 		for _, row := range t.rows {
-			if name, ok := strings.CutSuffix(row, rowName("", group.depth)); ok {
+			if name, ok := strings.CutSuffix(row, rowName("", group.depth)); ok && name != floorName {
 				fmt.Fprintf(&body, `<text x="16" y="%d">%s</text>`+"\n", y+len(rows)*barPitch+13, html.EscapeString(name))
 				fmt.Fprintf(&desc, "%s, %s: %s requests/s, %s µs of CPU. ", group.name, name, number(t.series(row, rateColumn).median()), number(t.series(row, cpuColumn).median()))
 				rows = append(rows, row)

@@ -58,13 +58,13 @@ func flood(ctx context.Context, args []string) (err error) {
 	single, cluster := r.stint.side("interval", 1, "--fail", "open"), r.stint.side("strict", 3, "--fail", "open").impatient()
 	atLeader := func(leader, _, _ *process) (*process, *process) { return leader, leader }
 	atFollower := func(_, follower, _ *process) (*process, *process) { return follower, follower }
-	add("one node", single, shape{9000, 256}, atLeader)
-	add("one node, no event loop", r.stint.side("interval", 1, "--fail", "open", "--event-loops", "0"), shape{9000, 256}, atLeader)
-	add("leader", cluster, shape{4000, 64}, atLeader)
-	add("follower", cluster, shape{4000, 64}, atFollower)
-	add("follower", cluster, shape{9000, 256}, atFollower)
-	add("sidecar", cluster, shape{4000, 64}, func(_, _, sidecar *process) (*process, *process) { return sidecar, sidecar })
-	add("leader, quiet through a sidecar", cluster, shape{4000, 64}, func(leader, _, sidecar *process) (*process, *process) { return leader, sidecar })
+	add("one node", single, shape{conns: 9000, depth: 256}, atLeader)
+	add("one node, no event loop", r.stint.side("interval", 1, "--fail", "open", "--event-loops", "0"), shape{conns: 9000, depth: 256}, atLeader)
+	add("leader", cluster, shape{conns: 4000, depth: 64}, atLeader)
+	add("follower", cluster, shape{conns: 4000, depth: 64}, atFollower)
+	add("follower", cluster, shape{conns: 9000, depth: 256}, atFollower)
+	add("sidecar", cluster, shape{conns: 4000, depth: 64}, func(_, _, sidecar *process) (*process, *process) { return sidecar, sidecar })
+	add("leader, quiet through a sidecar", cluster, shape{conns: 4000, depth: 64}, func(leader, _, sidecar *process) (*process, *process) { return leader, sidecar })
 	return r.complete(ctx, []part{p})
 }
 

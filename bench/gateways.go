@@ -112,7 +112,7 @@ func gateways(ctx context.Context, args []string) (err error) {
 		}
 		defer running.end()
 		p.steps = append(p.steps, step{name: name, measure: func(ctx context.Context) error {
-			cpu, err := running.measure(ctx, r.duration)
+			cpu, err := running.stint.httpCPU(ctx, running.gateway.addr, r.duration, true)
 			for i := 0; i < len(c.rows) && err == nil; i++ {
 				p.add(c.rows[i], c.column, cpu)
 			}
@@ -158,13 +158,18 @@ func (r *gatewayRun) startFronted(ctx context.Context, stint program, gateway, o
 		p.stint.kill()
 		return p, err
 	}
-	for sent, n := 0, 0; sent < warmUpRequests; sent += n {
-		if n, err = callGateway(ctx, p.gateway.addr, time.Second); err != nil {
-			p.end()
-			return p, err
-		}
+	if err = warmUp(ctx, p.gateway.addr, true); err != nil {
+		p.end()
 	}
-	return p, nil
+	return p, err
+}
+
+// warmUp sends warmUpRequests or more, as callGateway does.
+func warmUp(ctx context.Context, addr string, limited bool) (err error) {
+	for sent, n := 0, 0; sent < warmUpRequests && err == nil; sent += n {
+		n, err = callGateway(ctx, addr, time.Second, limited)
+	}
+	return err
 }
 
 func (p fronted) end() {
@@ -172,17 +177,17 @@ func (p fronted) end() {
 	p.stint.kill()
 }
 
-// measure returns stint's CPU time a request, in µs.
-func (p fronted) measure(ctx context.Context, d time.Duration) (cpu float64, err error) {
-	_, before, err := p.stint.usage()
+// httpCPU returns the server's CPU time for a request of callGateway, in µs.
+func (s *server) httpCPU(ctx context.Context, addr string, d time.Duration, limited bool) (cpu float64, err error) {
+	_, before, err := s.usage()
 	if err != nil {
 		return 0, err
 	}
-	requests, err := callGateway(ctx, p.gateway.addr, d)
+	requests, err := callGateway(ctx, addr, d, limited)
 	if err != nil {
 		return 0, err
 	}
-	_, after, err := p.stint.usage()
+	_, after, err := s.usage()
 	return (after - before) / float64(requests), err
 }
 
@@ -217,9 +222,9 @@ func listening(addr string) error {
 	return c.Close()
 }
 
-// callGateway sends requests for d, and returns their number. Each must be allowed by a limit, since a gateway that
-// skipped the check would look fast. stint itself accepts them too.
-func callGateway(ctx context.Context, addr string, d time.Duration) (requests int, err error) {
+// callGateway sends requests for d, and returns their number. If limited, each must be allowed by a limit, since a
+// gateway that skipped the check would look fast. stint itself accepts them too.
+func callGateway(ctx context.Context, addr string, d time.Duration, limited bool) (requests int, err error) {
 	var all sync.WaitGroup
 	counts, errs, end := make([]int, conns), make([]error, conns), time.Now().Add(d)
 	for i := range counts {
@@ -233,7 +238,7 @@ func callGateway(ctx context.Context, addr string, d time.Duration) (requests in
 			in := bufio.NewReader(c)
 			for ; errs[i] == nil && (counts[i] == 0 || time.Now().Before(end)); counts[i]++ {
 				_, _ = fmt.Fprintf(c, "GET /check/a HTTP/1.1\r\nHost: api\r\nX-Forwarded-For: 192.0.2.1\r\nX-Api-Key: key-%d\r\n\r\n", rand.N(gatewayKeys)) // the read fails too
-				errs[i] = errors.Join(readAllowed(in), ctx.Err())
+				errs[i] = errors.Join(readAllowed(in, limited), ctx.Err())
 			}
 		})
 	}
@@ -248,18 +253,18 @@ func callGateway(ctx context.Context, addr string, d time.Duration) (requests in
 }
 
 // readAllowed reads a response without a body. net/http would take the CPU from the servers.
-func readAllowed(in *bufio.Reader) error {
+func readAllowed(in *bufio.Reader, limited bool) error {
 	const field = "ratelimit:"
 	line, err := in.ReadSlice('\n')
 	if err == nil && !bytes.HasPrefix(line, []byte("HTTP/1.1 200 ")) {
 		return fmt.Errorf("the gateway answers %q", line)
 	}
-	limited := false
+	decided := false
 	for err == nil && len(line) > 2 {
 		line, err = in.ReadSlice('\n')
-		limited = limited || bytes.EqualFold(line[:min(len(line), len(field))], []byte(field))
+		decided = decided || bytes.EqualFold(line[:min(len(line), len(field))], []byte(field))
 	}
-	if err == nil && !limited {
+	if err == nil && limited && !decided {
 		return errors.New("a response has no RateLimit header: stint has not decided on it")
 	}
 	return err

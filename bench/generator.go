@@ -20,17 +20,24 @@ const conns = 50
 type shape struct {
 	conns int
 	depth int // of a pipeline
+	rate  int // of an open loop, per second; 0: a closed loop
 }
+
+// atRate is an open loop with connections for the requests of 50 ms, several times the latency of any server here.
+func atRate(rate int) shape { return shape{conns: rate / 20, depth: 1, rate: rate} }
 
 // pipelines are loads with the usual number of connections.
 func pipelines(depths ...int) (list []shape) {
 	for _, depth := range depths {
-		list = append(list, shape{conns, depth})
+		list = append(list, shape{conns: conns, depth: depth})
 	}
 	return list
 }
 
 func (s shape) row(subject string) string {
+	if s.rate > 0 {
+		return subject + " at " + number(float64(s.rate)) + "/s"
+	}
 	if s.conns != conns {
 		subject += " -c " + strconv.Itoa(s.conns)
 	}
@@ -43,6 +50,7 @@ type job struct {
 	shape
 	keys     int64
 	duration time.Duration
+	round    int   // seeds an open loop, so that all subjects of a round get the same schedule
 	n        int64 // requests for redis-benchmark, which cannot run for a duration
 }
 
@@ -55,7 +63,8 @@ type outcome struct {
 
 // runBuiltIn sends the job with package load.
 func (j job) runBuiltIn(ctx context.Context, addr string) (outcome, error) {
-	m, err := load.Run(ctx, load.Config{Addr: addr, Command: j.command, Trailer: j.trailer, Conns: j.conns, Pipeline: j.depth, Keys: j.keys, Duration: j.duration})
+	m, err := load.Run(ctx, load.Config{Addr: addr, Command: j.command, Trailer: j.trailer, Conns: j.conns, Pipeline: j.depth, Keys: j.keys, Duration: j.duration,
+		Rate: float64(j.rate), Seed: uint64(j.rate<<16 + j.round)})
 	if err != nil {
 		return outcome{}, err
 	}

@@ -39,6 +39,8 @@ func main() {
 			command, args = flood, args[1:]
 		case "receipts":
 			command, args = receipts, args[1:]
+		case "helper":
+			command, args = helper, args[1:]
 		case "profile":
 			command, args = profile, args[1:]
 		}

@@ -23,7 +23,12 @@ const (
 )
 
 // shownAddrs stand for the free ports of each round in printed command lines.
-var shownAddrs = []string{"127.0.0.1:7001", "127.0.0.1:7002", "127.0.0.1:7003", "127.0.0.1:7004", "127.0.0.1:7005", "127.0.0.1:7006"}
+var shownAddrs = func() (list []string) {
+	for i := range 12 {
+		list = append(list, "127.0.0.1:"+strconv.Itoa(7001+i))
+	}
+	return list
+}()
 
 func rowName(subject string, depth int) string { return fmt.Sprintf("%s -P %d", subject, depth) }
 
@@ -63,6 +68,9 @@ func (r *run) measureSubject(ctx context.Context, t *table, s subject, on *serve
 	}
 	if t.round == 0 {
 		t.commands = append(t.commands, "# "+s.name)
+		if s.cloud {
+			t.commands = append(t.commands, commandLine(s.proxyCommand(shownAddrs)))
+		}
 		for i := range s.nodes {
 			t.commands = append(t.commands, commandLine(s.args(i, shownAddrs)))
 		}
@@ -93,9 +101,10 @@ func (r *run) measureJob(ctx context.Context, t *table, row string, on *server, 
 	}
 	var o outcome
 	if j.counter == "" {
-		o, err = j.runBuiltIn(ctx, on.nodes[0].addr)
+		j.round = t.round
+		o, err = j.runBuiltIn(ctx, on.addr())
 	} else {
-		o, err = j.runTool(ctx, r.peer.benchmark, on.nodes[0].addr)
+		o, err = j.runTool(ctx, r.peer.benchmark, on.addr())
 	}
 	if err != nil {
 		return err
@@ -120,10 +129,11 @@ func (r *run) measureJob(ctx context.Context, t *table, row string, on *server, 
 // commandLine is args as typed in a shell, with the program on PATH.
 func commandLine(args []string) string {
 	args = slices.Clone(args)
-	args[0] = filepath.Base(args[0])
 	for i, arg := range args {
 		if arg == "" {
 			args[i] = "''"
+		} else if i == 0 || args[0] == slowSyncs[0] && i == len(slowSyncs) {
+			args[i] = filepath.Base(arg)
 		}
 	}
 	return strings.Join(args, " ")

@@ -13,6 +13,24 @@ import (
 	"github.com/stint-dev/stint/bench/internal/load"
 )
 
+// memory compares the memory of stint and the peer, and their starts.
+func (r *run) memory(p program) part {
+	redis, rdb := r.peer.side("", 1), r.peer.name+" RDB, SET EX"
+	part := r.each("memory", 1, measureMemory,
+		subject{name: "stint, no persistence", side: p.side("none", 1), request: throttle},
+		subject{name: stintDefault, side: p.side("interval", 1), request: throttle},
+		subject{name: rdb, side: r.peer.snapshotting(), request: setEx},
+		subject{name: r.peer.name + " INCR", side: redis, request: incr},
+		subject{name: r.peer.name + " Lua bucket", side: redis, request: luaBucket})
+	row := r.startRow()
+	part.ratios = []ratio{{at: cell{row, "stint default ÷ RDB"}, of: cell{row, stintDefault}, to: cell{row, rdb}}}
+	return part
+}
+
+func (o options) startRow() string {
+	return "seconds to start, " + number(float64(o.fills[len(o.fills)-1])) + " keys"
+}
+
 // measureMemory measures what connections and keys take, each on a new server.
 func measureMemory(ctx context.Context, r *run, t *table, s subject) error {
 	err := r.with(ctx, s.side, func(on *server) error { return measureConnections(ctx, r, t, s.name, on) })
@@ -50,7 +68,7 @@ func measureConnections(ctx context.Context, r *run, t *table, name string, s *s
 	return err
 }
 
-// measureKeys fills a server step by step, and restarts stint with all keys.
+// measureKeys fills a server step by step, and restarts one that persists with all keys.
 func measureKeys(ctx context.Context, r *run, t *table, s subject, on *server) error {
 	p := on.nodes[0]
 	before, _, err := p.memory()
@@ -85,7 +103,7 @@ func measureKeys(ctx context.Context, r *run, t *table, s subject, on *server) e
 		return err
 	}
 	on.nodes[0] = p
-	t.add("seconds to start, "+number(float64(n))+" keys", s.name, time.Since(begin).Seconds())
+	t.add(r.startRow(), s.name, time.Since(begin).Seconds())
 	now, _, err := p.memory()
 	if err != nil {
 		return err

@@ -104,7 +104,7 @@ func profile(ctx context.Context, args []string) error {
 	go func() { failed <- send(loaded, s.nodes[0].addr, usual) }()
 	checked := make(chan error, 1)
 	go func() {
-		_, err := callGateway(ctx, checks, *duration/4) // most of the profile stays with the Redis protocol
+		_, err := callGateway(ctx, checks, *duration/4, true) // most of the profile stays with the Redis protocol
 		checked <- err
 	}()
 	text, err := fetch(ctx, fmt.Sprintf("http://%s/debug/pprof/profile?seconds=%d", pprof, int(duration.Seconds())))

@@ -58,6 +58,15 @@ func (p *peer) identify(ctx context.Context, r *run) error {
 	})
 }
 
+// snapshotting is a single server that writes an RDB file when it shuts down. Of its formats, that loads fastest.
+func (p peer) snapshotting() side {
+	s := p.side("", 1)
+	args := s.args
+	s.persists = true
+	s.args = func(i int, addrs []string) []string { return append(args(i, addrs), "--save", "86400", "1") }
+	return s
+}
+
 // side is a primary with nodes-1 replicas. Without an fsync policy it persists nothing.
 func (p peer) side(fsync string, nodes int) side {
 	return side{nodes: nodes, args: func(i int, addrs []string) []string {

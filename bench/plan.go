@@ -3,6 +3,7 @@ package main
 import (
 	"context"
 	"slices"
+	"time"
 )
 
 const (
@@ -17,7 +18,11 @@ const (
 	stintNoJournal = "stint --journal off"
 	stintStrict    = "stint strict"
 	stintCluster   = "stint three nodes"
+	floorName      = "floor"
 )
+
+// release is the commit that the tables of the cloud profile compare with.
+const release = "4ffeba1"
 
 // subject is a server under one kind of request.
 type subject struct {
@@ -49,6 +54,14 @@ func (r *run) againstPeer(p program) []part {
 		{name: r.peer.name + " INCR", side: redis, request: incr, versus: stintThrottle},
 	}
 	headline = append(headline, r.peerLimiters("", redis, stintThrottle)...)
+	headline = append(headline, subject{name: floorName, side: floor, request: throttle})
+	shapes := pipelines(1, 16, 64)
+	results := r.requests("results", 20, manyKeys, r.duration, shapes, headline)
+	for _, shape := range shapes {
+		row := shape.row(floorName)
+		results.ratios = append(results.ratios, ratio{at: cell{row, "CPU, floor ÷ INCR"}, of: cell{row, cpuColumn}, to: cell{shape.row(headline[1].name), cpuColumn}})
+	}
+	cloud := r.cloud(p)
 	pairs := func(list []pair) (subjects []subject) {
 		for _, q := range list {
 			subjects = append(subjects, subject{name: q.name + ", stint", side: stint, request: q.stint})
@@ -59,24 +72,26 @@ func (r *run) againstPeer(p program) []part {
 		return subjects
 	}
 	return []part{
-		r.requests("results", 20, manyKeys, r.duration, pipelines(1, 16, 64), headline),
+		results,
 		r.durability(p),
 		r.journal(p),
 		r.faults("crash", 5, measureCrash,
 			subject{name: stintDefault, side: p.side("interval", 1), request: throttle},
 			subject{name: stintNoJournal, side: p.side("interval", 1, "--journal", "off"), request: throttle},
 			subject{name: r.peer.name + " everysec, Lua bucket", side: r.peer.side("everysec", 1), request: luaBucket}),
+		r.neighbours(p),
 		r.cluster(p),
+		r.delays(cloud),
+		cloud,
+		r.denials(p),
+		r.stale(p),
 		r.faults("failover", 7, measureFailover, subject{name: stintCluster, side: p.side("strict", 3)}),
 		r.requests("commands", 3, fewKeys, r.duration, pipelines(16), pairs(commands)),
 		r.requests("limiters", 3, fewKeys, r.duration, pipelines(1, 16), pairs(libraries)),
 		r.users(p),
 		r.zset(5, subject{name: "stint", side: stint}, subject{name: r.peer.name, side: redis}),
-		r.each("memory", 1, measureMemory,
-			subject{name: "stint, no persistence", side: stint, request: throttle},
-			subject{name: stintDefault, side: p.side("interval", 1), request: throttle},
-			subject{name: r.peer.name + " INCR", side: redis, request: incr},
-			subject{name: r.peer.name + " Lua bucket", side: redis, request: luaBucket}),
+		r.memory(p),
+		r.check(p),
 	}
 }
 
@@ -116,17 +131,21 @@ func (r *run) durability(p program) part {
 	return part
 }
 
-// journal measures what the journal costs. That is less than the noise of one round, so there are many. Only the
-// ratios are shown: the table of durability has the default node's own figures.
+// journal measures what the journal costs. The table of durability has the default node's own figures.
 func (r *run) journal(p program) part {
-	shapes, q := pipelines(1, 16), throttle.builtIn("") // which runs for an exact time
-	part := r.requests("journal", 26, manyKeys, r.flushCycle(), shapes, []subject{
-		{name: stintDefault, side: p.side("interval", 1), request: q},
-		{name: stintNoJournal, side: p.side("interval", 1, "--journal", "off"), request: q},
-	})
+	q := throttle.builtIn("") // which runs for an exact time
+	return r.cost("journal", 26, manyKeys, r.flushCycle(),
+		subject{name: stintDefault, side: p.side("interval", 1), request: q},
+		subject{name: stintNoJournal, side: p.side("interval", 1, "--journal", "off"), request: q})
+}
+
+// cost is a part that shows only how much a feature changes. That is less than the noise of one round, so it needs many.
+func (r *run) cost(name string, rounds int, keys int64, duration time.Duration, with, without subject) part {
+	shapes := pipelines(1, 16)
+	part := r.requests(name, rounds, keys, duration, shapes, []subject{with, without})
 	part.onlyRatios, part.format = true, series.change
 	for _, shape := range shapes {
-		on, off := shape.row(stintDefault), shape.row(stintNoJournal)
+		on, off := shape.row(with.name), shape.row(without.name)
 		part.ratios = append(part.ratios,
 			ratio{at: cell{on, "CPU per request"}, of: cell{on, cpuColumn}, to: cell{off, cpuColumn}},
 			ratio{at: cell{on, "throughput"}, of: cell{on, rateColumn}, to: cell{off, rateColumn}})
@@ -135,6 +154,7 @@ func (r *run) journal(p program) part {
 }
 
 // cluster compares three nodes, on each log store, with a primary that has two replicas.
+// The table "cloud" has 50 connections without pipelines.
 func (r *run) cluster(p program) part {
 	const wal = "stint wal"
 	subjects := []subject{
@@ -146,7 +166,7 @@ func (r *run) cluster(p program) part {
 		s.request = s.builtIn("WAIT 1 0") // without a time-out, a reply means that a replica has the writes
 		subjects = append(subjects, s)
 	}
-	shapes := append(pipelines(1, 16), shape{conns: 1, depth: 1})
+	shapes := append(pipelines(16), shape{conns: 1, depth: 1})
 	part := r.requests("cluster", 7, fewKeys, r.duration*5/4, shapes, subjects)
 	for _, shape := range shapes {
 		for _, s := range subjects {

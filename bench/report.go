@@ -1,7 +1,9 @@
 package main
 
 import (
+	"cmp"
 	"fmt"
+	"maps"
 	"os"
 	"os/exec"
 	"path/filepath"
@@ -14,8 +16,11 @@ import (
 // The published page, relative to the repository's root.
 const published, pageName = "docs", "benchmarks.md"
 
-// partNames each have a marked part of the page, as have "setup" and "slowdown".
-var partNames = []string{"results", "durability", "journal", "crash", "cluster", "failover", "commands", "limiters", "users", "zset", "memory"}
+// partNames each have a marked part of the page, as have "setup" and the companions.
+var partNames = []string{"results", "durability", "journal", "crash", "neighbours", "cluster", "cloud", "denials", "stale", "failover", "commands", "limiters", "users", "zset", "memory", "check"}
+
+// companions are tables that are measured with another one.
+var companions = map[string]string{"slowdown": "durability", "delays": "cloud"}
 
 // report is the result of a run.
 type report struct {
@@ -28,10 +33,7 @@ type report struct {
 
 // covers reports whether the run has measured a table.
 func (r *report) covers(name string) bool {
-	if name == "slowdown" {
-		name = "durability"
-	}
-	return r.only == nil || slices.Contains(r.only, name)
+	return r.only == nil || slices.Contains(r.only, cmp.Or(companions[name], name))
 }
 
 // table returns the table of that name, which it creates if necessary.
@@ -48,7 +50,7 @@ func (r *report) table(name string) *table {
 
 // text is the report for a terminal.
 func (r *report) text() string {
-	text := r.setup + "\nCells are the median of the rounds (quartiles; for the journal, the 95 % confidence interval). Ratios are taken round by round.\n"
+	text := r.setup + "\nCells are the median of the rounds (quartiles; for percentages, the 95 % confidence interval). Ratios are taken round by round.\n"
 	for _, t := range r.tables {
 		if body := t.text(); body != "" {
 			text += "\n## " + t.name + "\n\n"
@@ -69,7 +71,7 @@ func (r *report) page() (string, error) {
 		return "", fmt.Errorf("%w: run this in the repository's root", err)
 	}
 	parts := map[string]string{"setup": r.setup}
-	for _, name := range append([]string{"slowdown"}, partNames...) {
+	for _, name := range append(slices.Sorted(maps.Keys(companions)), partNames...) {
 		t := r.table(name)
 		parts[name] = t.text()
 		if r.only != nil {

@@ -33,7 +33,7 @@ func measured(t *testing.T) *run {
 	if err != nil {
 		t.Fatal(err)
 	}
-	r := &run{options: o, peer: peer{name: "Redis"}, report: report{setup: "- an abacus\n", title: "a <b> & c"}}
+	r := &run{options: o, peer: peer{name: "Redis"}, release: program{name: release}, report: report{setup: "- an abacus\n", title: "a <b> & c"}}
 	for _, p := range r.againstPeer(program{}) {
 		p.commands = []string{commandLine(r.peer.side("", 1).args(0, shownAddrs))}
 		for _, row := range p.rows {
@@ -44,6 +44,8 @@ func measured(t *testing.T) *run {
 				cpu = 4
 			} else if strings.HasPrefix(row, stintNoJournal) {
 				cpu = 0.8
+			} else if strings.Contains(row, floorName) {
+				cpu = 0.5
 			}
 			p.add(row, rateColumn, 1000/cpu)
 			p.add(row, cpuColumn, cpu)
@@ -61,7 +63,9 @@ func TestPublishRewritesTheMarkedPartsAndTheCharts(t *testing.T) {
 	}
 	page := read(t, pageName)
 	for _, want := range []string{"- an abacus", "| Redis INCR -P 16 | 500 | 2.00 | 0.50 |", "| stint three nodes -P 1 | 4.00 | 4.00 |",
-		"| stint default -P 16 | +25.0 % | -20.0 % |", "| Redis Lua bucket -c 1 -P 1 | 500 | 2.00 | 2.00 |", "| 32 (max 32) |", "--port 7001 --save ''"} {
+		"| stint default -P 16 | +25.0 % | -20.0 % |", "| Redis Lua bucket -c 1 -P 1 | 500 | 2.00 | 2.00 |", "| 32 (max 32) |",
+		"| floor -P 16 | 2k | 0.50 | – | 0.25 |", "| cloud, Redis Lua bucket at 3k/s | 500 | 2.00 | – | 0.50 | – |", "| loopback, Redis Lua bucket -P 1 | 500 | 2.00 | – | – | 2.00 |",
+		"--port 7001 --save ''"} {
 		if !strings.Contains(strings.Join(strings.Fields(page), " "), want) {
 			t.Errorf("the page lacks %q", want)
 		}
@@ -69,7 +73,7 @@ func TestPublishRewritesTheMarkedPartsAndTheCharts(t *testing.T) {
 	if strings.Contains(page, "INCREX -P") {
 		t.Error("the page has rows for a command that the peer lacks")
 	}
-	if again, err := r.report.page(); err != nil || again != page || !strings.HasSuffix(page, old[strings.Index(old, "## HTTP"):]) {
+	if again, err := r.report.page(); err != nil || again != page || !strings.HasSuffix(page, old[strings.Index(old, "<!-- end: check"):]) {
 		t.Errorf("more than the marked parts changed (%v)", err)
 	}
 	var svg struct {
@@ -136,7 +140,7 @@ func TestAPartRewritesOnlyItself(t *testing.T) {
 			r := measured(t)
 			r.options, _ = parseOptions([]string{"-only", name})
 			for _, p := range (&run{options: r.options}).againstPeer(program{}) {
-				if (len(p.steps) > 0) != (p.name == name) {
+				if (len(p.steps) > 0) != (p.name == name || companions[p.name] == name) {
 					t.Errorf("%s has %d steps", p.name, len(p.steps))
 				}
 			}
@@ -146,7 +150,9 @@ func TestAPartRewritesOnlyItself(t *testing.T) {
 				t.Fatal(err)
 			}
 			for i, text := range strings.Split(read(t, pageName), "<!-- ") {
-				own := strings.HasPrefix(text, "make bench: "+name) || name == "durability" && strings.HasPrefix(text, "make bench: slowdown")
+				marker, _, _ := strings.Cut(text, " -->")
+				table, marked := strings.CutPrefix(marker, "make bench: ")
+				own := marked && (table == name || companions[table] == name)
 				if own != (text != old[i]) || own != strings.Contains(text, "an abacus") {
 					t.Errorf("rewritten: %v: %.100s", !own, text)
 				}

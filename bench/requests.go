@@ -50,6 +50,9 @@ var (
 	luaBucket = request{command: bucket + "1 k:#" + plenty, counter: "cmdstat_hset"}
 )
 
+// setEx leaves the key that increx does, a number with an expiry, on any version of Redis.
+var setEx = request{command: "SET k:# 1 EX 3600"}
+
 // refusal finds its bucket emptied by the warm-up.
 var refusal = request{command: "THROTTLE k:# 1 1/h", refused: true}
 

@@ -23,8 +23,9 @@ type side struct {
 	// args is the command line of node i. There are four addresses a node: first all for clients, then all for Raft,
 	// for Redis Cluster clients, and for metrics.
 	args     func(i int, addrs []string) []string
-	persists bool // a stint that keeps its keys over a restart
+	persists bool // it keeps its keys over a restart
 	raft     bool
+	cloud    bool // see inCloud
 	optional bool // an older commit, which may lack a flag or a command
 }
 
@@ -103,6 +104,16 @@ func build(ctx context.Context, dir, ref string) (program, error) {
 type server struct {
 	side
 	nodes []*process // the leader first
+	addrs []string   // as in side.args
+	proxy *process   // in the cloud
+}
+
+// addr is where clients reach the leader.
+func (s *server) addr() string {
+	if s.cloud {
+		return s.addrs[2*len(s.nodes)+slices.Index(s.addrs, s.nodes[0].addr)]
+	}
+	return s.nodes[0].addr
 }
 
 // start starts the servers of a side, each in a new folder within dir.
@@ -121,7 +132,12 @@ func startEmpty(ctx context.Context, dir string, s side) (*server, error) {
 	if err != nil {
 		return nil, err
 	}
-	r := &server{side: s}
+	r := &server{side: s, addrs: addrs}
+	if s.cloud {
+		if r.proxy, err = s.startProxy(ctx, dir, addrs); err != nil {
+			return nil, err
+		}
+	}
 	for i, addr := range addrs[:n] {
 		own, err := os.MkdirTemp(dir, "server-")
 		var p *process
@@ -143,9 +159,11 @@ func startEmpty(ctx context.Context, dir string, s side) (*server, error) {
 
 // kill ends the servers and removes what they kept.
 func (s *server) kill() {
-	for _, p := range s.nodes {
-		p.end(syscall.SIGKILL)
-		_ = os.RemoveAll(p.dir)
+	for _, p := range append(slices.Clone(s.nodes), s.proxy) {
+		if p != nil {
+			p.end(syscall.SIGKILL)
+			_ = os.RemoveAll(p.dir)
+		}
 	}
 }
 

@@ -88,7 +88,7 @@ func (r *shardRun) loads() part {
 					}
 					work[to] = append(work[to], key)
 				}
-				used, err := set.footprintOf(ctx, func() error { return sendEach(ctx, throttle.command, shape{conns, depth}, work) })
+				used, err := set.footprintOf(ctx, func() error { return sendEach(ctx, throttle.command, shape{conns: conns, depth: depth}, work) })
 				if err != nil || used.keys != keys {
 					return cmp.Or(err, fmt.Errorf("the shards have %d keys instead of %d", used.keys, keys))
 				}
@@ -130,7 +130,7 @@ func (r *shardRun) limitAll() part {
 				var took time.Duration
 				used, err := set.footprintOf(ctx, func() error {
 					defer func(begun time.Time) { took = time.Since(begun) }(time.Now())
-					return sendEach(ctx, "LIMITALL p1 u:# 1 p2 #:team 1", shape{shardConns, depth}, work)
+					return sendEach(ctx, "LIMITALL p1 u:# 1 p2 #:team 1", shape{conns: shardConns, depth: depth}, work)
 				})
 				if err != nil || used.keys != 2*requests {
 					return cmp.Or(err, fmt.Errorf("the shards have %d keys instead of %d", used.keys, 2*requests))

@@ -8,6 +8,7 @@ import (
 func TestCellIsMedianAndQuartiles(t *testing.T) {
 	for want, s := range map[string]series{
 		"–":                 nil,
+		"0.014":             {0.0141},
 		"7.00":              {7},
 		"90.0 (0.50–1.23k)": {0.5, 90, 1234.4},
 		"3.00 (1.00–8.00)":  {1, 2, 4, 8},

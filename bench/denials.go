@@ -1,0 +1,86 @@
+package main
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"sync"
+
+	"github.com/stint-dev/stint/bench/internal/load"
+)
+
+const (
+	staleFlag = "--stale-denials"
+
+	peakColumn = "peak denials/s"
+	// nearRow ends the name of a row whose denied clients bypass the proxy, which leaves the time within the cluster.
+	nearRow = ", no client hop"
+)
+
+// denials measures denials beside allowed requests, in the cloud.
+func (r *run) denials(p program) part {
+	subjects := []subject{
+		{name: "stint", side: p.side("strict", 3).inCloud()},
+		{name: r.release.name, side: r.release.side("strict", 3).inCloud()},
+		{name: "stint " + staleFlag, side: p.side("strict", 3, staleFlag).inCloud()},
+	}
+	part := r.each("denials", 3, measureDenials, subjects...)
+	for _, hop := range []string{"", nearRow} {
+		base := r.release.name + hop
+		part.rows = append(part.rows, base)
+		for _, name := range []string{subjects[0].name, subjects[2].name} {
+			row := name + hop
+			part.rows = append(part.rows, row)
+			part.ratios = append(part.ratios,
+				ratio{at: cell{row, "p50 ÷ " + r.release.name}, of: cell{row, p50Column}, to: cell{base, p50Column}},
+				ratio{at: cell{row, "peak ÷ " + r.release.name}, of: cell{row, peakColumn}, to: cell{base, peakColumn}})
+		}
+	}
+	return part
+}
+
+func measureDenials(ctx context.Context, r *run, t *table, s subject) error {
+	const keys = 1000
+	// The keys of throttle are k:#, so these have a prefix of their own.
+	denied := request{command: "THROTTLE d:# 1 1/h", refused: true}
+	return r.with(ctx, s.side, func(on *server) error {
+		for _, q := range []request{throttle, denied} {
+			if _, err := load.Run(ctx, load.Config{Addr: on.nodes[0].addr, Command: q.command, Conns: 4, Pipeline: 256, Keys: keys}); err != nil {
+				return fmt.Errorf("create the keys: %w", err)
+			}
+		}
+		for _, way := range []struct{ row, addr string }{{s.name, on.addr()}, {s.name + nearRow, on.nodes[0].addr}} {
+			beside := func(j job) (denials, allowed outcome, err error) {
+				var both sync.WaitGroup
+				var other error
+				both.Go(func() {
+					allowed, other = job{request: throttle, shape: atRate(1000), keys: keys, round: t.round, duration: j.duration}.runBuiltIn(ctx, on.addr())
+				})
+				denials, err = j.runBuiltIn(ctx, way.addr)
+				both.Wait()
+				return denials, allowed, errors.Join(err, other)
+			}
+			paced, allowed, err := beside(job{request: denied, shape: atRate(10_000), keys: keys, round: t.round, duration: 3 * r.duration})
+			if err != nil {
+				return err
+			}
+			peak, _, err := beside(job{request: denied, shape: pipelines(1)[0], keys: keys, round: t.round, duration: 2 * r.duration})
+			if err != nil {
+				return err
+			}
+			t.add(way.row, p50Column, paced.p50)
+			t.add(way.row, p99Column, paced.p99)
+			t.add(way.row, "allowed, p99, ms", allowed.p99)
+			t.add(way.row, peakColumn, peak.rate)
+		}
+		return nil
+	})
+}
+
+// stale measures what --stale-denials costs requests that are allowed.
+func (r *run) stale(p program) part {
+	q := throttle.builtIn("")
+	return r.cost("stale", 12, fewKeys, r.duration*5/4,
+		subject{name: "stint " + staleFlag, side: p.side("strict", 3, staleFlag), request: q},
+		subject{name: "stint", side: p.side("strict", 3), request: q})
+}

@@ -1,0 +1,119 @@
+package main
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"net"
+	"net/http"
+	"net/netip"
+	"os"
+	"slices"
+	"sync"
+	"time"
+
+	"github.com/stint-dev/stint/bench/internal/rig"
+)
+
+// helperCommand runs this program as a helper. Each is a process of its own, so that its CPU time is its own,
+// and so that it does not share a Go scheduler with the load generator.
+func helperCommand(args ...string) []string {
+	self, err := os.Executable()
+	if err != nil {
+		self = os.Args[0]
+	}
+	return append([]string{self, "helper"}, args...)
+}
+
+// floor is a server that does no work.
+var floor = side{nodes: 1, args: func(i int, addrs []string) []string { return helperCommand("floor", addrs[i]) }}
+
+// helper is the other end of helperCommand.
+func helper(ctx context.Context, args []string) error {
+	switch n := len(args); {
+	case n == 2 && args[0] == "floor":
+		return serveFloor(ctx, args[1])
+	case n == 3 && args[0] == "http":
+		return serveEmptyHandler(ctx, args[1], args[2])
+	case n%2 == 1 && args[0] == "proxy":
+		return serveProxy(ctx, args[1:])
+	case n == 1 && args[0] == "sync":
+		return timeSyncs()
+	case n == 1 && args[0] == "spin":
+		for ctx.Err() == nil {
+		}
+		return nil
+	}
+	return fmt.Errorf("helper %q: want floor ADDR, http ADDR HTTP-ADDR, proxy FROM TO [FROM TO]…, sync or spin", args)
+}
+
+func listenTCP(addr string) (*net.TCPListener, error) {
+	at, err := netip.ParseAddrPort(addr)
+	if err != nil {
+		return nil, err
+	}
+	return net.ListenTCP("tcp", net.TCPAddrFromAddrPort(at))
+}
+
+func serveFloor(ctx context.Context, addr string) error {
+	l, err := listenTCP(addr)
+	if err != nil {
+		return err
+	}
+	defer l.Close()
+	return rig.Respond(ctx, l)
+}
+
+// serveEmptyHandler serves HTTP at httpAddr. The floor at addr reports the CPU time.
+func serveEmptyHandler(ctx context.Context, addr, httpAddr string) error {
+	l, err := listenTCP(httpAddr)
+	if err != nil {
+		return err
+	}
+	s := &http.Server{Handler: http.HandlerFunc(func(http.ResponseWriter, *http.Request) {})}
+	var serving sync.WaitGroup
+	defer serving.Wait()
+	serving.Go(func() { _ = s.Serve(l) }) // if it fails, so does the load
+	return errors.Join(serveFloor(ctx, addr), s.Close())
+}
+
+func serveProxy(ctx context.Context, pairs []string) error {
+	var routes []rig.Route
+	for pair := range slices.Chunk(pairs, 2) {
+		to, err := netip.ParseAddrPort(pair[1])
+		if err != nil {
+			return err
+		}
+		from, err := listenTCP(pair[0])
+		if err != nil {
+			return err
+		}
+		defer from.Close()
+		routes = append(routes, rig.Route{From: from, To: to})
+	}
+	return rig.Proxy(ctx, cloudRoundTrip, routes)
+}
+
+// timeSyncs prints the median time of an append and its fsync, in the working directory.
+func timeSyncs() error {
+	f, err := os.CreateTemp(".", "sync-")
+	if err != nil {
+		return err
+	}
+	defer os.Remove(f.Name())
+	defer f.Close()
+	times := make([]time.Duration, 51)
+	for i := range times {
+		begin := time.Now()
+		if _, err := f.Write(make([]byte, 512)); err != nil {
+			return err
+		}
+		if err := f.Sync(); err != nil {
+			return err
+		}
+		times[i] = time.Since(begin)
+	}
+	slices.Sort(times)
+	_, err = fmt.Print(times[len(times)/2])
+	return err
+}
