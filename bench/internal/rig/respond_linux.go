@@ -12,6 +12,8 @@ import (
 const (
 	allowed     = "*5\r\n:1\r\n:1000000\r\n:999999\r\n:0\r\n:3600000\r\n"
 	infoRequest = "*2\r\n$4\r\nINFO\r\n$3\r\nALL\r\n"
+	// redis-benchmark begins with CONFIG GET, which is no part of its load. It goes on whatever the reply is.
+	configRequest = "*3\r\n$6\r\nCONFIG\r\n"
 )
 
 func respond(ctx context.Context, l *net.TCPListener) error {
@@ -32,9 +34,12 @@ func respond(ctx context.Context, l *net.TCPListener) error {
 			case string(data) == infoRequest:
 				s.unsent = appendInfo(s.unsent, replies)
 			default:
-				for range bytes.Count(data, []byte("*")) {
+				n := bytes.Count(data, []byte("*"))
+				for range n {
 					s.unsent = append(s.unsent, allowed...)
-					replies++
+				}
+				if !bytes.HasPrefix(data, []byte(configRequest)) {
+					replies += n
 				}
 			}
 			owed = append(owed, s)

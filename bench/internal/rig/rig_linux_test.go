@@ -123,6 +123,9 @@ func TestResponderAllowsAndCountsEveryRequest(t *testing.T) {
 		t.Fatal(err)
 	}
 	defer c.Close()
+	if _, err := c.Do("CONFIG", "GET", "save"); err != nil {
+		t.Fatal(err)
+	}
 	if info, err := redis.String(c.Do("INFO", "ALL")); err != nil || !strings.Contains(info, "decisions_allowed:20000\r\n") || !strings.Contains(info, "used_cpu_sys:") {
 		t.Errorf("%q, %v", info, err)
 	}
