@@ -68,6 +68,7 @@ func measureDenials(ctx context.Context, r *run, t *table, s subject) error {
 			if err != nil {
 				return err
 			}
+			t.add(way.row, "denials/s", paced.rate)
 			t.add(way.row, p50Column, paced.p50)
 			t.add(way.row, p99Column, paced.p99)
 			t.add(way.row, "allowed, p99, ms", allowed.p99)
