@@ -40,6 +40,7 @@ func measureNeighbours(ctx context.Context, r *run, t *table, s subject) error {
 	}); err != nil {
 		return err
 	}
+	t.add(s.name, rateColumn, o.rate)
 	t.add(s.name, p50Column, o.p50)
 	t.add(s.name, p99Column, o.p99)
 	if s.name == floorName {
