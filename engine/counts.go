@@ -137,6 +137,9 @@ func (sh *shard) report(now int64, key []byte, r *tally.Report) {
 // CountUndecided counts a limit that a failure mode has answered after an error such as ErrOOM. Refusals knows
 // of it too if the mode is closed.
 func (tx *Tx) CountUndecided(key []byte, mode policy.FailMode, waitMs int64) {
+	if tx.AbandonProbe() {
+		return
+	}
 	n := &tx.ks.undecided[mode]
 	tx.After(func() { n.Add(1) })
 	if mode == policy.FailClosed && len(key) <= MaxKey {

@@ -190,7 +190,10 @@ func (tx *Tx) inFull(key []byte, q *request) (r limit.Result, err error) {
 		if r.Allowed <= 0 && !tx.byPolicy {
 			tx.b.refused(tx, key, ReasonQuota, r.WaitMs)
 		}
-		if r.Forgotten != 0 {
+		if q.Cost == 0 || q.Kind == limit.KindLeases {
+			tx.AbandonProbe()
+		}
+		if r.Forgotten != 0 && !tx.AbandonProbe() {
 			tx.ks.forgotten.Add(r.Forgotten)
 		}
 	}

@@ -28,6 +28,9 @@ func (tx *Tx) outranked(key []byte, q *request) bool {
 		disputes.Window(q.Kind, q.Limit) >= disputes.Window(q.Kind, v.Limit) {
 		return false
 	}
+	if tx.AbandonProbe() {
+		return false
+	}
 	look := q.Mode == limit.Peek || q.Cost == 0 && !q.CostFollows
 	holds, again := ks.disputes.Shorten(tx.disputeKey(key), q.Kind, v.Limit, look, tx.now)
 	if again && !look {

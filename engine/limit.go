@@ -209,6 +209,9 @@ func (tx *Tx) countBan(p *Policy) {
 // makes the wait longer. The decision is on the last key that was found.
 func (tx *Tx) finish(p *Policy, key []byte, d *Decision, cost int64, m limit.Mode) {
 	refuses := d.Reason.Refuses()
+	if tx.probe != noProbe && (!refuses || cost == 0 || p.Shadow || !deniesPlainly(p)) {
+		tx.AbandonProbe()
+	}
 	counts := limit.Counts(cost, m, refuses) && !tx.ks.unwatched
 	if counts {
 		tx.b.policyCounts(p).Count(&p.Policy, d, cost, m)
@@ -234,6 +237,9 @@ func (tx *Tx) finish(p *Policy, key []byte, d *Decision, cost int64, m limit.Mod
 // Errors are those of Decide. After an error nothing has changed, and at is the request that has caused it. If
 // memory is lacking, that is the last one with a new key, or else the first one that grows.
 func (tx *Tx) LimitAll(all []Request) (at int, err error) {
+	if tx.screen(all) {
+		return -1, nil
+	}
 	tx.byPolicy = !tx.ks.unwatched
 	at, err = tx.limitAll(all)
 	if err == ErrOOM && tx.reclaim() {
@@ -275,6 +281,9 @@ func (tx *Tx) limitAll(all []Request) (at int, err error) {
 			}
 		}
 		return first, nil
+	}
+	if tx.AbandonProbe() {
+		return -1, nil
 	}
 	for i := range all {
 		if r := &all[i]; r.Reason != ReasonRepeat {

@@ -64,5 +64,7 @@ func (ks *Keyspace) TooCostly() *Notes { return ks.tooCostly }
 // TooCostly notes that a request on key costs more than the capacity, so it can never pass. It is for
 // commands in which that is probably a mistake.
 func (tx *Tx) TooCostly(key []byte, cost, capacity int64) {
-	tx.ks.tooCostly.Add(tx.db, key, "", cost, capacity)
+	if !tx.AbandonProbe() {
+		tx.ks.tooCostly.Add(tx.db, key, "", cost, capacity)
+	}
 }

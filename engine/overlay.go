@@ -249,6 +249,9 @@ func (o *Overlay) read(tx *Tx, key []byte) {
 }
 
 func (o *Overlay) put(tx *Tx, key []byte) error {
+	if tx.AbandonProbe() {
+		return nil
+	}
 	if k := tx.v.Kind; k.HasObject() {
 		tx.change = limit.Change{}
 		return o.changeObject(tx, key, k, tx.v.Limit, &tx.change)
@@ -262,6 +265,9 @@ func (o *Overlay) put(tx *Tx, key []byte) error {
 }
 
 func (o *Overlay) changeObject(tx *Tx, key []byte, k limit.Kind, p limit.Params, c *limit.Change) error {
+	if tx.AbandonProbe() {
+		return nil
+	}
 	if err := o.afford(tx, key, k, tx.v.GrowBy(k, c), len(c.Data)); err != nil {
 		return err
 	}

@@ -63,6 +63,10 @@ func (tx *Tx) decideRequest(r *Request, m limit.Mode) error {
 	one := tx.scratch().one[:] // r would be allocated if the backing saw it
 	one[0] = *r
 	one[0].Decision = Decision{}
+	if tx.screen(one) {
+		one[0] = Request{}
+		return nil
+	}
 	err := tx.decideOne(one, m)
 	if err == ErrOOM && tx.reclaim() {
 		err = tx.decideOne(one, m)

@@ -24,6 +24,7 @@ type Tx struct {
 
 	byPolicy bool // the policy counts the decision
 
+	probe     probing         // see Probe
 	preparing bool            // see Prepare
 	owns      *slot.Ownership // see Confine
 

@@ -63,7 +63,7 @@ func (c *Ctx) underDispute(p *engine.Policy, counter []byte) *engine.Policy {
 	kind, stored := c.Tx.StoredLimit(counter)
 	now := c.Tx.Now()
 	changes := kind != limit.None && (kind != p.Kind || windowOf(kind, stored) != p.Window(now))
-	if !changes && c.disputes.ends.Load() <= now {
+	if !changes && c.disputes.ends.Load() <= now || changes && c.Tx.AbandonProbe() {
 		return p
 	}
 	name, _, _ := bytes.Cut(counter, []byte(":"))

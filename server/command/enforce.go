@@ -206,6 +206,7 @@ func (c *Ctx) enforceTogether(limits []enforced) {
 func (c *Ctx) enforceApart(l *enforced) {
 	var err error
 	switch {
+	case (l.refund || l.owed) && c.Tx != nil && c.Tx.AbandonProbe():
 	case l.refund && c.Tx == nil:
 		l.Allowed = 1 // an outage gives nothing back
 	case l.refund:
