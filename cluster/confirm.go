@@ -128,6 +128,21 @@ func (a *acks) majority(voters []raft.ServerID, self raft.ServerID, term uint64,
 	return isVoter && n > len(voters)/2, a.news
 }
 
+// majoritySince returns the latest time for which majority is true, or the zero time. This node's own answer counts as
+// given now.
+func (a *acks) majoritySince(voters []raft.ServerID, self raft.ServerID, term uint64, now time.Time) (latest time.Time) {
+	for _, id := range voters {
+		since := now
+		if id != self {
+			since = a.of(id).sent
+		}
+		if ok, _ := a.majority(voters, self, term, since); ok && since.After(latest) {
+			latest = since
+		}
+	}
+	return latest
+}
+
 // confirm waits until it is certain that this node was still the leader of term at since. Then it had
 // everything that was committed before. It returns false if another node may lead, or if ctx ends first.
 func (g *Group) confirm(ctx context.Context, term uint64, since time.Time) bool {

@@ -18,6 +18,7 @@ type decider struct {
 	progress atomic.Pointer[time.Time] // when it was last known to work; nil: never
 
 	executing atomic.Bool // this node runs commands, which have bounds of their own
+	stalled   atomic.Bool // a ticket has waited for a quarter of its time since the last progress
 
 	remote
 	probing atomic.Bool // a probe has no reply yet
@@ -29,7 +30,10 @@ type remote struct {
 	addr, id string
 }
 
-func (d *decider) noteProgress() { d.progress.Store(new(time.Now())) }
+func (d *decider) noteProgress() {
+	d.progress.Store(new(time.Now()))
+	d.stalled.Store(false)
+}
 
 // probe asks a silent node whether it still leads. If so, it ends the tickets that it cannot decide by its own
 // deadlines. The probe takes the same link as they did, so a reply also shows that the link works.
@@ -131,7 +135,11 @@ func (d *deadlines) checkTicket(t *ticket, now time.Time) {
 	if by != nil && by.executing.Load() {
 		return
 	}
-	switch stalled := now.Sub(t.lastProgress()); {
+	stalled := now.Sub(t.lastProgress())
+	if stalled >= d.after/4 && by != nil {
+		by.stalled.Store(true)
+	}
+	switch {
 	case stalled >= d.after:
 		d.end(t)
 	case stalled >= d.after/4 && by != nil && t.state.Load() == pending:

@@ -122,6 +122,10 @@ func (g *Group) runForwarded(payload []byte, reply func([]byte)) {
 		}
 		reply(append([]byte{byte(b.Outcome)}, b.Why...))
 	}
+	if g.denials.answer(b, revision) {
+		b.Done(b)
+		return
+	}
 	t := g.newTicket(b)
 	t.relayed, t.revision = true, revision
 	g.enter(t)

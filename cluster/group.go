@@ -57,6 +57,10 @@ type Config struct {
 	Lookup   func(args [][]byte) (cmd int32, ok bool)
 	SlowRead func(cmd int32) bool
 
+	// StaleDenials, if not nil, lets the leader answer plain denials from its applied state, and reports whether a command
+	// is a check that may be tried on an engine.Probe. A deposed leader may then deny for a quarter of ElectionTimeout.
+	StaleDenials func(cmd int32) bool
+
 	// Slots appends the hash slots of a request's keys, and reports whether it changes the catalog; prepare is that
 	// of its batch. CrossSlot describes a recent script or transaction on several slots, or returns "". A cluster
 	// without them can be no shard.
@@ -146,6 +150,7 @@ type Group struct {
 	pauses     chan (<-chan struct{}) // see pauseProposer
 	changes    chan struct{}          // see Changes
 	deadlines  deadlines
+	denials    staleDenials
 	slowRead   chan struct{} // holds a value while a slow read runs
 
 	// Time.
@@ -237,6 +242,7 @@ func Open(cfg Config) (g *Group, err error) {
 	g.forks.g, g.forks.requests = g, make(chan raft.RPC)
 	g.state = state.New(g.stateOptions())
 	g.shards = newCoordinator(g)
+	g.denials.g = g
 	g.deadlines = deadlines{after: cfg.DecisionTimeout, end: g.overdue}
 	if err := g.begin(); err != nil {
 		g.cancel()

@@ -149,8 +149,11 @@ const (
 )
 
 // Run accepts a batch. It returns false and calls b.Done later: when the batch is decided, when it cannot be
-// decided, or when its leader has made no progress for DecisionTimeout.
+// decided, or when its leader has made no progress for DecisionTimeout. It returns true for stale denials.
 func (g *Group) Run(b *store.Batch) bool {
+	if g.denials.answer(b, 0) {
+		return true
+	}
 	g.enter(g.newTicket(b))
 	return false
 }

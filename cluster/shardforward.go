@@ -10,9 +10,15 @@ import (
 
 // RunOn is Run on the shard with that ID. Its time for a decision began at since.
 func (g *Group) RunOn(shard int, b *store.Batch, since time.Time) {
+	s := g.state.Shard()
+	own := s == nil || s.ID == shard
+	if own && g.denials.answer(b, 0) {
+		b.Done(b)
+		return
+	}
 	t := g.newTicket(b)
 	t.arrived = since
-	if s := g.state.Shard(); s == nil || s.ID == shard {
+	if own {
 		g.enter(t)
 		return
 	}

@@ -26,6 +26,15 @@ func (c *counts) add(counter *uint64, n int) {
 	c.mu.Unlock()
 }
 
+// addStaleDenials counts a batch of n stale denials.
+func (c *counts) addStaleDenials(n int) {
+	c.mu.Lock()
+	c.Batches++
+	c.Commands += uint64(n)
+	c.StaleDenials += uint64(n)
+	c.mu.Unlock()
+}
+
 func (c *counts) read() store.ClusterCounts {
 	c.mu.Lock()
 	defer c.mu.Unlock()

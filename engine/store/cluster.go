@@ -69,6 +69,8 @@ type ClusterCounts struct {
 
 	NotApplied    uint64 // batches that were certainly not applied
 	Indeterminate uint64 // batches whose outcome is unknown
+
+	StaleDenials uint64 // of Commands, the denials that were answered from the applied state, without a quorum
 }
 
 // ClusterNode is one member of a cluster.

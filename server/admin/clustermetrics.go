@@ -69,6 +69,7 @@ func (m metrics) cluster(c *store.ClusterStatus, ofShard []string) {
 	m.counter("raft_entries_total", "Log entries that this node wrote as the leader.", c.Entries)
 	m.counter("raft_entry_bytes_total", "Bytes of the log entries that this node wrote as the leader.", c.EntryBytes)
 	m.counter("raft_confirmations_total", "How often the leader checked that it still leads, for batches that wrote nothing.", c.Confirmed)
+	m.counter("raft_stale_denials_total", "Denials that this node answered as the leader from its applied state, without a quorum.", c.StaleDenials)
 	m.counter("raft_fenced_entries_total", "Entries of a former leader that were ignored.", c.Fenced)
 	m.gauge("raft_waiting_batches", "Batches that wait to be run or forwarded.", c.Waiting)
 

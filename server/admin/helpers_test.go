@@ -107,7 +107,7 @@ func full() *introspect.Server {
 			Nodes:  []store.ClusterNode{{Voter: true}, {Voter: true, Alive: true}, {Voter: true, Contact: -1}, {}, {}},
 			ClusterCounts: store.ClusterCounts{
 				Batches: 610, Commands: 611, Entries: 612, EntryBytes: 613, Confirmed: 614, Fenced: 615,
-				Forwarded: 617, ForwardsLost: 618, Relayed: 619, NotApplied: 620, Indeterminate: 621,
+				Forwarded: 617, ForwardsLost: 618, Relayed: 619, NotApplied: 620, Indeterminate: 621, StaleDenials: 622,
 			},
 		}},
 	}

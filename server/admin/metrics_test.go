@@ -145,6 +145,7 @@ func TestEveryFigureIsShown(t *testing.T) {
 		`stint_raft_entries_total`:                                             612,
 		`stint_raft_entry_bytes_total`:                                         613,
 		`stint_raft_confirmations_total`:                                       614,
+		`stint_raft_stale_denials_total`:                                       622,
 		`stint_raft_fenced_entries_total`:                                      615,
 		`stint_raft_waiting_batches`:                                           616,
 		`stint_raft_forwarded_batches_total`:                                   617,

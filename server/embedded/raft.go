@@ -137,6 +137,10 @@ func (s *Server) raftConfig(front *server.Config) cluster.Config {
 		Logger:          s.log,
 		Fatal:           s.fail,
 	}
+	if c.Raft.StaleDenials {
+		// Only checks have failure modes. ACQUIRE is left out because a lease has an ID.
+		conf.StaleDenials = func(cmd int32) bool { return commands.All[cmd].Policies != nil && commands.All[cmd].Name != "acquire" }
+	}
 	if len(conf.Clients) == 0 {
 		conf.Clients = slices.DeleteFunc(slices.Clone(c.Addrs), transport.IsUnix)
 	}

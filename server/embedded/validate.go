@@ -104,6 +104,8 @@ func (c *Config) checkRanges() error {
 		return bad("raft-log", "%.80q is no log store: want bolt or wal", c.Raft.Log)
 	case c.Raft.Log != "" && c.Durability != DurabilityStrict:
 		return bad("raft-log", "there is no Raft log with --durability %s", c.Durability)
+	case c.Raft.StaleDenials && c.Durability != DurabilityStrict:
+		return bad("stale-denials", "no denial waits for a commit with --durability %s: leave it out", c.Durability)
 	case *c.SlowlogMaxLen > server.MaxSlowLog:
 		return bad("slowlog-max-len", "%d is out of range: want 0 to %d", *c.SlowlogMaxLen, server.MaxSlowLog)
 	case *c.LatencyThreshold != 0 && *c.LatencyThreshold < time.Millisecond:

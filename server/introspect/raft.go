@@ -133,7 +133,7 @@ func (w *infoWriter) cluster(prefix string, s store.ClusterStatus) {
 		"snapshot_index", s.SnapshotIndex, "snapshot_bytes", s.SnapshotBytes, "snapshots_taken", s.SnapshotsTaken, "snapshots_failing", s.SnapshotsFailing,
 		"format_level", s.FormatLevel, "latest_time_ns", s.LatestTime, "clock_refused_ms", s.ClockRefused.Milliseconds(),
 		"waiting_batches", s.Waiting, "batches", s.Batches, "commands", s.Commands,
-		"entries", s.Entries, "entry_bytes", s.EntryBytes, "confirmations", s.Confirmed,
+		"entries", s.Entries, "entry_bytes", s.EntryBytes, "confirmations", s.Confirmed, "stale_denials", s.StaleDenials,
 		"forwarded", s.Forwarded, "forwards_lost", s.ForwardsLost, "relayed", s.Relayed,
 		"not_applied", s.NotApplied, "indeterminate", s.Indeterminate, "fenced_entries", s.Fenced,
 		"tls_certificate_valid_until", s.CertificateExpiry,

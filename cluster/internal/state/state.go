@@ -42,6 +42,11 @@ type Options struct {
 // reads or runs commands holds it too, and so never sees half an entry.
 type State struct {
 	sync.Mutex
+
+	// Applied is also held, inside the apply lock, while an entry or a snapshot changes the state. Holding it for reading
+	// keeps the keyspace and the shard between two entries, without waiting for the commands that the proposer runs.
+	Applied sync.RWMutex
+
 	o      Options
 	meta   meta
 	fence  Fence
@@ -170,6 +175,8 @@ func (s *State) lacksPredecessor(e *entry) bool {
 }
 
 func (s *State) apply(e *entry) error {
+	s.Applied.Lock()
+	defer s.Applied.Unlock()
 	defer s.setClock()
 	switch e.kind {
 	case Effects:
@@ -322,6 +329,8 @@ func (s *State) Restore(r io.ReadCloser) error {
 }
 
 func (s *State) restore(r io.Reader) error {
+	s.Applied.Lock()
+	defer s.Applied.Unlock()
 	from, err := openStream(r)
 	if err != nil {
 		return err

@@ -80,6 +80,9 @@ dir: /var/lib/stint
 #election-timeout: 1s
 #decision-timeout: 500ms
 
+# The leader answers plain denials without a quorum: see docs/cluster.md.
+#stale-denials: false
+
 # Converts the Raft log at startup: wal or bolt. New data directories use wal.
 #raft-log: wal
 

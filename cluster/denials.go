@@ -1,0 +1,146 @@
+package cluster
+
+import (
+	"sync"
+	"sync/atomic"
+	"time"
+
+	"github.com/hashicorp/raft"
+
+	"github.com/stint-dev/stint/engine"
+	"github.com/stint-dev/stint/engine/store"
+)
+
+// staleDenials answers batches of plain denials from the leader's applied state, on the caller's goroutine.
+//
+// It admits nothing and writes nothing, so admissions stay linearizable. The leader acknowledges a change only after it
+// has applied it, so no denial is stale with respect to those. It can miss only the changes of a successor, and the
+// lease bounds for how long.
+//
+// A connection has one batch at a time, and a batch is answered here as a whole or not at all. So no denial overtakes an
+// earlier command of its connection.
+type staleDenials struct {
+	g      *Group
+	lease  atomic.Pointer[lease] // nil: none yet
+	probes sync.Pool             // of *denialProbe
+}
+
+// lease says that no later term than term had a leader at the time since. Followers promise nothing, and may elect one
+// at any moment after it: the lease limits staleness, and does not prevent it.
+type lease struct {
+	term  uint64
+	since time.Time
+}
+
+// denialProbe is the memory for one batch.
+type denialProbe struct {
+	*engine.Probe
+	slots []uint16
+}
+
+// maxDenialWords bounds a batch to about 0.1 ms of work, for which the next entry waits to be applied, and other calls
+// wait on a follower's link. Deeper pipelines queue for the scheduler, where they cannot crowd out single checks.
+const maxDenialWords = 1024
+
+// answer reports whether it has decided the batch. If not, the batch is unchanged and nothing was counted. revision is as
+// in ticket.
+func (d *staleDenials) answer(b *store.Batch, revision uint64) bool {
+	g := d.g
+	if g.cfg.StaleDenials == nil {
+		return false
+	}
+	// The term is set after the barrier, when the state has everything that earlier leaders acknowledged.
+	if term := g.term.Load(); term == 0 || !d.eligible(b) || !d.leads(term) || !d.leased(term) {
+		return false
+	}
+	p, _ := d.probes.Get().(*denialProbe)
+	if p == nil {
+		p = &denialProbe{Probe: g.cfg.Keyspace.NewProbe()}
+	}
+	out, denied := d.run(p, b, revision)
+	if denied {
+		p.Count()
+		g.count.addStaleDenials(len(b.Requests))
+		b.Out, b.Outcome = out, store.Decided
+		b.SetReason(noReason)
+	}
+	d.probes.Put(p)
+	return denied
+}
+
+// eligible reports whether a batch is small and has only checks.
+func (d *staleDenials) eligible(b *store.Batch) bool {
+	if b.Atomic || b.Prepare {
+		return false
+	}
+	words := 0
+	for i := range b.Requests {
+		r := &b.Requests[i]
+		if words += len(r.Args); words > maxDenialWords || r.Atomic || r.Cmd == scriptCmd || !d.g.cfg.StaleDenials(r.Cmd) {
+			return false
+		}
+	}
+	return true
+}
+
+// leads reports whether this node, as far as it knows, could also admit requests in term. Otherwise its denials would
+// tell the front ends that an outage is over.
+func (d *staleDenials) leads(term uint64) bool {
+	g := d.g
+	if g.raft.State() != raft.Leader || g.raft.CurrentTerm() != term || g.trans.silent() || g.deadlines.self.stalled.Load() || g.importing.Load() {
+		return false
+	}
+	excluded, _ := g.Excluded()
+	return excluded == ""
+}
+
+// leased reports whether a majority has acknowledged a request of term that was sent within the last quarter of an election
+// timeout. Raft sends one at least every tenth. The time counts from the sending, so an answer that has waited in a socket
+// during a pause of the process renews nothing.
+func (d *staleDenials) leased(term uint64) bool {
+	g := d.g
+	now, length := time.Now(), g.cfg.ElectionTimeout/4
+	if l := d.lease.Load(); l != nil && l.term == term && (l.holds(now, length) || g.bug == bugNoLease) {
+		return true
+	}
+	l := lease{term, g.acks.majoritySince(voters(g.config()), g.id, term, now)}
+	if !l.holds(now, length) {
+		return false
+	}
+	d.lease.Store(new(l))
+	return true
+}
+
+// holds asks the wall clock too, because the monotonic one stands still while a machine is suspended.
+func (l *lease) holds(now time.Time, length time.Duration) bool {
+	return now.Sub(l.since) < length && now.Round(0).Sub(l.since) < length
+}
+
+// run appends the replies to b.Out, without changing its length, and stops at the first request that is no plain denial.
+func (d *staleDenials) run(p *denialProbe, b *store.Batch, revision uint64) (out []byte, denied bool) {
+	g := d.g
+	g.state.Applied.RLock()
+	defer g.state.Applied.RUnlock()
+	defer func() { _ = recover() }() // the proposer meets the same panic, and reports it
+	logged := g.cfg.Keyspace.Latest()
+	now := g.clock.Load().now(logged)
+	if now > logged+timeLag {
+		return nil, false // the proposer logs the time first, so that the next leader does not go back further
+	}
+	shard := g.state.Shard()
+	if shard != nil {
+		part := store.Batch{Requests: b.Requests} // admit may cut it
+		if g.admit(shard, &ticket{batch: &part, revision: revision}, &p.slots) != noReason || len(part.Requests) < len(b.Requests) {
+			return nil, false
+		}
+	}
+	tx := p.Begin(now, g.writeLevel(shard), g.state.Level())
+	tx.Confine(shard.Ownership())
+	out = b.Out
+	for i := range b.Requests {
+		if out, _ = g.cfg.Executor.Execute(tx, b.Requests[i:i+1], out); !p.Denied() {
+			return nil, false
+		}
+	}
+	return out, true
+}
