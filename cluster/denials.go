@@ -7,6 +7,7 @@ import (
 
 	"github.com/hashicorp/raft"
 
+	"github.com/stint-dev/stint/cluster/internal/state"
 	"github.com/stint-dev/stint/engine"
 	"github.com/stint-dev/stint/engine/store"
 )
@@ -23,6 +24,7 @@ type staleDenials struct {
 	g      *Group
 	lease  atomic.Pointer[lease] // nil: none yet
 	probes sync.Pool             // of *denialProbe
+	hints  denialHints
 }
 
 // lease says that no later term than term had a leader at the time since. Followers promise nothing, and may elect one
@@ -35,42 +37,70 @@ type lease struct {
 // denialProbe is the memory for one batch.
 type denialProbe struct {
 	*engine.Probe
-	slots []uint16
+	slots []uint16 // of the first request
+	owned []uint16 // memory for owns
 }
 
 // maxDenialWords bounds a batch to about 0.1 ms of work, for which the next entry waits to be applied, and other calls
 // wait on a follower's link. Deeper pipelines queue for the scheduler, where they cannot crowd out single checks.
 const maxDenialWords = 1024
 
+// newStaleDenials returns nil without the option.
+func newStaleDenials(g *Group) *staleDenials {
+	if g.cfg.StaleDenials == nil {
+		return nil
+	}
+	d := &staleDenials{g: g, hints: denialHints{start: time.Now()}}
+	d.probes.New = func() any { return &denialProbe{Probe: g.cfg.Keyspace.NewProbe()} }
+	return d
+}
+
 // answer reports whether it has decided the batch. If not, the batch is unchanged and nothing was counted. revision is as
 // in ticket.
 func (d *staleDenials) answer(b *store.Batch, revision uint64) bool {
-	g := d.g
-	if g.cfg.StaleDenials == nil {
+	if d == nil {
 		return false
 	}
 	// The term is set after the barrier, when the state has everything that earlier leaders acknowledged.
-	if term := g.term.Load(); term == 0 || !d.eligible(b) || !d.leads(term) || !d.leased(term) {
+	term := d.g.term.Load()
+	if term == 0 || !d.eligible(b) {
 		return false
 	}
-	p, _ := d.probes.Get().(*denialProbe)
-	if p == nil {
-		p = &denialProbe{Probe: g.cfg.Keyspace.NewProbe()}
+	p, now := d.probes.Get().(*denialProbe), time.Now()
+	defer d.probes.Put(p)
+	if !d.hints.has(d.slotsOf(b, &p.slots), now) || !d.leads(term) || !d.leased(term, now) {
+		return false
 	}
 	out, denied := d.run(p, b, revision)
-	if denied {
-		p.Count()
-		g.count.addStaleDenials(len(b.Requests))
-		b.Out, b.Outcome = out, store.Decided
-		b.SetReason(noReason)
+	if !denied {
+		return false
 	}
-	d.probes.Put(p)
-	return denied
+	p.Count()
+	d.hints.note(p.slots, now)
+	d.g.count.addStaleDenials(len(b.Requests))
+	b.Out, b.Outcome = out, store.Decided
+	b.SetReason(noReason)
+	return true
+}
+
+// expect is told of a batch whose decisions have written nothing on the normal path. slots is memory to reuse.
+func (d *staleDenials) expect(b *store.Batch, slots *[]uint16) {
+	if d != nil && d.eligible(b) {
+		d.hints.note(d.slotsOf(b, slots), time.Now())
+	}
+}
+
+// slotsOf returns the slots of a batch's first request, which stands for the others.
+func (d *staleDenials) slotsOf(b *store.Batch, slots *[]uint16) []uint16 {
+	if *slots = (*slots)[:0]; d.g.cfg.Slots != nil {
+		*slots, _ = d.g.cfg.Slots(&b.Requests[0], false, *slots)
+	}
+	return *slots
 }
 
 // eligible reports whether a batch is small and has only checks.
 func (d *staleDenials) eligible(b *store.Batch) bool {
-	if b.Atomic || b.Prepare {
+	if b.Atomic || b.Prepare || len(b.Requests) == 0 {
 		return false
 	}
 	words := 0
@@ -97,9 +127,8 @@ func (d *staleDenials) leads(term uint64) bool {
 // leased reports whether a majority has acknowledged a request of term that was sent within the last quarter of an election
 // timeout. Raft sends one at least every tenth. The time counts from the sending, so an answer that has waited in a socket
 // during a pause of the process renews nothing.
-func (d *staleDenials) leased(term uint64) bool {
-	g := d.g
-	now, length := time.Now(), g.cfg.ElectionTimeout/4
+func (d *staleDenials) leased(term uint64, now time.Time) bool {
+	g, length := d.g, d.g.cfg.ElectionTimeout/4
 	if l := d.lease.Load(); l != nil && l.term == term && (l.holds(now, length) || g.bug == bugNoLease) {
 		return true
 	}
@@ -128,11 +157,8 @@ func (d *staleDenials) run(p *denialProbe, b *store.Batch, revision uint64) (out
 		return nil, false // the proposer logs the time first, so that the next leader does not go back further
 	}
 	shard := g.state.Shard()
-	if shard != nil {
-		part := store.Batch{Requests: b.Requests} // admit may cut it
-		if g.admit(shard, &ticket{batch: &part, revision: revision}, &p.slots) != noReason || len(part.Requests) < len(b.Requests) {
-			return nil, false
-		}
+	if shard != nil && !d.owns(shard, b, revision, &p.owned) {
+		return nil, false
 	}
 	tx := p.Begin(now, g.writeLevel(shard), g.state.Level())
 	tx.Confine(shard.Ownership())
@@ -143,4 +169,10 @@ func (d *staleDenials) run(p *denialProbe, b *store.Batch, revision uint64) (out
 		}
 	}
 	return out, true
+}
+
+// owns reports whether this shard decides all requests of a batch.
+func (d *staleDenials) owns(shard *state.Shard, b *store.Batch, revision uint64, slots *[]uint16) bool {
+	part := store.Batch{Requests: b.Requests} // admit may cut it
+	return d.g.admit(shard, &ticket{batch: &part, revision: revision}, slots) == noReason && len(part.Requests) == len(b.Requests)
 }

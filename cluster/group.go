@@ -150,7 +150,7 @@ type Group struct {
 	pauses     chan (<-chan struct{}) // see pauseProposer
 	changes    chan struct{}          // see Changes
 	deadlines  deadlines
-	denials    staleDenials
+	denials    *staleDenials // nil: the option is off
 	slowRead   chan struct{} // holds a value while a slow read runs
 
 	// Time.
@@ -242,7 +242,7 @@ func Open(cfg Config) (g *Group, err error) {
 	g.forks.g, g.forks.requests = g, make(chan raft.RPC)
 	g.state = state.New(g.stateOptions())
 	g.shards = newCoordinator(g)
-	g.denials.g = g
+	g.denials = newStaleDenials(g)
 	g.deadlines = deadlines{after: cfg.DecisionTimeout, end: g.overdue}
 	if err := g.begin(); err != nil {
 		g.cancel()

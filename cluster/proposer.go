@@ -191,7 +191,7 @@ func (p *proposer) run(tasks []*ticket) (data []byte, now int64, rest []*ticket)
 					continue
 				}
 			}
-			writes := p.writes()
+			writes, decisions := p.writes(), p.overlay.Decisions()
 			p.overlay.MaxSize = maxEntryBytes - p.scripts.Size()
 			if !g.runOne(tx, t, end, p) {
 				// Nobody knows what a command has changed before it panicked. So the overlay is dropped, and
@@ -201,7 +201,9 @@ func (p *proposer) run(tasks []*ticket) (data []byte, now int64, rest []*ticket)
 				again = true
 				break
 			}
-			t.effects = p.writes() != writes
+			if t.effects = p.writes() != writes; !t.effects && p.overlay.Decisions() > decisions {
+				g.denials.expect(t.batch, &p.slots)
+			}
 			ended := g.cfg.Now()
 			if p.fair.ran(t, ended.Sub(begun)) {
 				g.deadlines.self.noteProgress() // the others still have their whole time for the commit

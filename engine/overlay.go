@@ -119,6 +119,9 @@ func (o *Overlay) Now() int64 { return o.tx.now }
 // Writes counts the changes since Begin.
 func (o *Overlay) Writes() uint64 { return o.writes }
 
+// Decisions counts the decisions since Begin, without peeks.
+func (o *Overlay) Decisions() int { return len(o.counted.Decisions) }
+
 // Size is the most bytes that Append can write.
 func (o *Overlay) Size() int { return o.size }
 
