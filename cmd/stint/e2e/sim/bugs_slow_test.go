@@ -21,6 +21,7 @@ func TestSeededBugsAreFound(t *testing.T) {
 		{"earlyreply", "hold back responses", []invariant{lost, exceeded}},
 		{"verifyleader", "the callers pause", []invariant{lost}},
 		{"noapplywait", "a sync takes", []invariant{lost, exceeded}},
+		{"nolease", "depose it while it denies", []invariant{lost}},
 		{"noseal", "[SHARDS", []invariant{lost, exceeded}},
 		{"noclockwait", "[SHARDS", []invariant{backwards}},
 		{"noreceipts", "kill the leader", []invariant{misbilled}},

@@ -16,6 +16,7 @@ type coverage map[string]int
 
 func (c coverage) add(h *history) {
 	c["seeds"]++
+	c[deniedAlone] += int(h.staleDenials)
 	for _, what := range h.billingEvents {
 		c[what]++
 	}
@@ -50,7 +51,7 @@ func (c coverage) missing() []string {
 		"mode open", "mode closed", "mode local", "blocked", "from a loan", "denied",
 		"revision by files", "revision by apply", "revision by rollback", "blocked under a renamed policy",
 	}
-	want = append(want, repeatAfterFault, lostAppend)
+	want = append(want, repeatAfterFault, lostAppend, deniedAlone)
 	for _, via := range billingFrontEnds {
 		want = append(want, "settled by "+via.name)
 	}

@@ -77,9 +77,12 @@ type history struct {
 	permits    map[string][]*permit // by the name of a policy or a key
 	blocks     map[key]*blocking
 	removals   map[*harness.Node]*blocking
+	raises     map[key]time.Duration // when an override was acknowledged
 	violations []violation
 	configHistory
 	books
+
+	staleDenials int64 // by the nodes' count
 }
 
 // permit is a limit that an operator has begun to set.
@@ -97,6 +100,7 @@ const never = time.Duration(math.MaxInt64 / 2)
 func newHistory(p *plan) *history {
 	return &history{
 		start: time.Now(), plan: p, requests: map[key][]*request{}, permits: map[string][]*permit{}, blocks: map[key]*blocking{}, removals: map[*harness.Node]*blocking{},
+		raises:        map[key]time.Duration{},
 		configHistory: configHistory{writes: map[*harness.Node][]*write{}, joins: map[*harness.Node]time.Duration{}, unknown: map[int]string{}},
 	}
 }

@@ -130,6 +130,7 @@ func (h *history) judge(k key, r *request) (broken invariant, why string) {
 		return "", ""
 	}
 	own, _ := h.charge(k, r)
+	asOf := h.asOf(k, r)
 	var granted, least, most int64
 	for _, other := range h.requests[k] {
 		certain, possible := h.charge(k, other)
@@ -139,14 +140,14 @@ func (h *history) judge(k key, r *request) (broken invariant, why string) {
 		if other.end <= r.end {
 			granted += certain
 		}
-		if other.end < r.begin {
+		if other.end < asOf {
 			least += certain
 			if w := r.row(k); k.algorithm == "fixed-window" && certain > 0 && other.row(k).reset > 0 && w.reset > other.row(k).reset {
 				return backwards, fmt.Sprintf("its window ended in %v at %v", other.row(k).reset, other.end)
 			}
 		}
 	}
-	least = max(least, h.highestSeen(k, r.begin)) + own
+	least = max(least, h.highestSeen(k, asOf)) + own
 
 	w, b, grace := r.row(k), h.blocks[k], time.Duration(0)
 	if k.policy.name == hot {
@@ -162,6 +163,8 @@ func (h *history) judge(k key, r *request) (broken invariant, why string) {
 		return unblocked, fmt.Sprintf("it was blocked at %v", b.acknowledged)
 	case r.final && told && w.limit < certain:
 		return outdated, fmt.Sprintf("the limit should be %d", certain)
+	case told && !r.allowed && w.limit < h.raisedBefore(k, asOf):
+		return misjudged, fmt.Sprintf("its limit was raised at %v", h.raises[k])
 	case w.reason == "blocked" && (b == nil || r.end < b.sent):
 		return misjudged, "nobody has blocked it"
 	case told && count < least && !overdrawn:

@@ -54,7 +54,9 @@ const overrideRaise = 15
 func (s *system) raiseLimit(via *harness.Node, k key) {
 	s.history.permit(k.String(), k.limit+overrideRaise)()
 	s.operators.Go(func() {
-		s.insist(via, "OVERRIDE", "SET", k.policy.name, k.name(), fmt.Sprint(k.limit+overrideRaise), "1d")
+		if s.insist(via, "OVERRIDE", "SET", k.policy.name, k.name(), fmt.Sprint(k.limit+overrideRaise), "1d") {
+			s.history.noteRaise(k)
+		}
 	})
 }
 

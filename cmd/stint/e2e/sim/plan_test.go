@@ -25,6 +25,8 @@ type plan struct {
 	schedule []step
 	calm     bool // it has only harmless actions
 
+	staleDenials bool // the nodes have that option
+
 	versions  int  // the number of names that the schedule has for the site's policy
 	edited    bool // it changes the configuration
 	piecemeal bool // it changes or breaks some of a node's files without the others
@@ -138,6 +140,7 @@ func newPlan(seed uint64) *plan {
 		}
 	}
 	planDisks(&scheduler{plan: p, dice: newDice(seed, 1<<32)})
+	p.planStaleDenials()
 	slices.SortStableFunc(p.schedule, func(a, b step) int { return cmp.Compare(a.at, b.at) })
 	return p
 }
@@ -162,6 +165,7 @@ func (p *plan) String() string {
 	var b strings.Builder
 	fmt.Fprintf(&b, "seed %d: nodes of each shard %v, skew %v, Raft log %s, sync %v, TLS %t, rebalanced %t, --fail %s, --watch %t, calm %t\n", p.seed, p.shards, p.skew, p.raftLog, p.syncTime, p.tls, p.rebalance, p.fail, p.watch, p.calm)
 	fmt.Fprintf(&b, "sidecars {mode follows} %v, Go clients {mode borrow} %v\npolicies %v\n", p.sidecars, p.goClients, p.policies)
+	fmt.Fprintf(&b, "--stale-denials %t\n", p.staleDenials)
 	for _, s := range p.schedule {
 		fmt.Fprintf(&b, "%8v %s\n", s.at, s.what)
 	}

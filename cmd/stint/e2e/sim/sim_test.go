@@ -96,6 +96,7 @@ func run(c *harness.Cluster, p *plan) *history {
 		s.editLast()
 		s.readRevisions()
 		s.readAll()
+		s.checkStaleDenials()
 		s.checkInvoices()
 		s.checkAbsoluteTimes()
 		s.compareStates()

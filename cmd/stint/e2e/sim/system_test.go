@@ -58,6 +58,7 @@ func deploy(c *harness.Cluster, p *plan) *system {
 			s.giveFiles(n)
 			n.Config.ClusterAddr = c.Addr()
 			n.Disk.SetSyncTime(p.syncTime)
+			n.Config.Raft.StaleDenials = p.staleDenials
 			if n.Config.Raft.Addr != "" {
 				n.Config.Raft.Log, n.Config.Raft.AwaitShard = p.raftLog, i > 0
 				n.Clock.Step(p.skew[i])
