@@ -53,7 +53,7 @@ func deposeWhileDenying(s *scheduler, t *target) {
 	}
 	s.then(0, func(s *system) {
 		s.lullUntil.Store(int64(s.history.now() + time.Second)) // a request that waits for a commit would end the denials
-		each(s, t.in(s), throttle.limit-1, time.Millisecond) // twice, because the first denial needs a quorum
+		each(s, t.in(s), throttle.limit-1, time.Millisecond)    // twice, because the first denial needs a quorum
 	}, "nearly exhaust some keys at %v", t)
 	s.then(40*time.Millisecond, func(s *system) {
 		set(s, testnet.Fault{Hold: true}, testnet.Fault{Hold: true, Refuse: true})
