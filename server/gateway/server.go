@@ -17,6 +17,7 @@ import (
 	"time"
 
 	"github.com/stint-dev/stint/server/internal/port"
+	"github.com/stint-dev/stint/server/internal/rawsock"
 	"github.com/stint-dev/stint/server/transport"
 )
 
@@ -94,7 +95,7 @@ func serve(l net.Listener, secure *port.TLS, h *Handler, log *slog.Logger) *Serv
 	}
 	go func() {
 		defer close(s.ended)
-		if err := s.http.Serve(auditListener{transport.LimitListener(l, MaxConns, closeIdle), h, secure}); !errors.Is(err, http.ErrServerClosed) {
+		if err := s.http.Serve(auditListener{transport.LimitListener(rawsock.Listener(l), MaxConns, closeIdle), h, secure}); !errors.Is(err, http.ErrServerClosed) {
 			log.Error("decisions are no longer served over HTTP", "error", err)
 		}
 	}()

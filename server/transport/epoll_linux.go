@@ -8,9 +8,7 @@ import (
 	"runtime"
 	"sync"
 	"sync/atomic"
-	"syscall"
 	"time"
-	"unsafe"
 
 	"golang.org/x/sys/unix"
 )
@@ -228,21 +226,6 @@ func (s *Server) fail(err error) {
 	defer s.mu.Unlock()
 	s.failure.CompareAndSwap(nil, &err)
 	s.closeListeners()
-}
-
-// readNow and writeNow are read and write for sockets that never block. They do not tell Go's scheduler,
-// because it would look for other work for the processor. recv and send bypass the kernel's file layer and
-// its permission checks.
-func readNow(fd int, b []byte) (int, error) { return now(unix.SYS_RECVFROM, fd, b, 0) }
-
-func writeNow(fd int, b []byte) (int, error) { return now(unix.SYS_SENDTO, fd, b, unix.MSG_NOSIGNAL) }
-
-func now(call uintptr, fd int, b []byte, flags uintptr) (int, error) {
-	n, _, errno := syscall.RawSyscall6(call, uintptr(fd), uintptr(unsafe.Pointer(unsafe.SliceData(b))), uintptr(len(b)), flags, 0, 0)
-	if errno != 0 {
-		return 0, errno
-	}
-	return int(n), nil
 }
 
 // empty runs what was posted.

@@ -11,6 +11,7 @@ import (
 
 	"golang.org/x/sys/unix"
 
+	"github.com/stint-dev/stint/server/internal/rawsock"
 	"github.com/stint-dev/stint/server/resp"
 )
 
@@ -147,7 +148,7 @@ func (l *loop) ready(c *conn) {
 	}()
 	// The new input continues the stored part of a command.
 	kept := copy(l.in, c.buf)
-	n, err := readNow(c.fd, l.in[kept:])
+	n, err := rawsock.Recv(c.fd, l.in[kept:])
 	switch {
 	case n > 0:
 		c.heard = l.now
@@ -258,7 +259,7 @@ func (l *loop) pay() {
 // write writes replies and returns those that do not fit into the socket.
 func (l *loop) write(c *conn, out []byte) (rest []byte, err error) {
 	for len(out) > 0 {
-		n, err := writeNow(c.fd, out)
+		n, err := rawsock.Send(c.fd, out)
 		if n > 0 {
 			c.bytesOut.Add(uint64(n))
 			out = out[n:]

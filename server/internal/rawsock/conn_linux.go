@@ -1,0 +1,108 @@
+package rawsock
+
+import (
+	"errors"
+	"io"
+	"net"
+	"os"
+	"sync"
+	"syscall"
+	"unsafe"
+
+	"golang.org/x/sys/unix"
+)
+
+// Recv is read(2) for a non-blocking socket.
+func Recv(fd int, b []byte) (int, error) { return call(unix.SYS_RECVFROM, fd, b, 0) }
+
+// Send is write(2) for a non-blocking socket.
+func Send(fd int, b []byte) (int, error) { return call(unix.SYS_SENDTO, fd, b, unix.MSG_NOSIGNAL) }
+
+func call(number uintptr, fd int, b []byte, flags uintptr) (int, error) {
+	n, _, errno := syscall.RawSyscall6(number, uintptr(fd), uintptr(unsafe.Pointer(unsafe.SliceData(b))), uintptr(len(b)), flags, 0, 0)
+	if errno != 0 {
+		return 0, errno
+	}
+	return int(n), nil
+}
+
+// conn makes the system calls itself, and leaves waiting, deadlines and closing to package net.
+type conn struct {
+	net.Conn
+	raw     syscall.RawConn
+	in, out transfer
+}
+
+// transfer is the Read or Write that is under way. A closure in its place would be allocated for each call.
+type transfer struct {
+	mu  sync.Mutex
+	try func(fd uintptr) (done bool) // recv or send
+	b   []byte
+	n   int
+	err error
+}
+
+func wrap(tcp *net.TCPConn) net.Conn {
+	raw, err := tcp.SyscallConn()
+	if err != nil {
+		return tcp
+	}
+	c := &conn{Conn: tcp, raw: raw}
+	c.in.try, c.out.try = c.in.recv, c.out.send
+	return c
+}
+
+func (c *conn) Read(b []byte) (int, error) {
+	if len(b) == 0 { // recv would return 0, as at the end of the stream
+		return c.Conn.Read(b)
+	}
+	c.in.begin(b)
+	n, err := c.end(&c.in, "read", c.raw.Read(c.in.try))
+	if n == 0 && err == nil {
+		err = io.EOF
+	}
+	return n, err
+}
+
+func (c *conn) Write(b []byte) (int, error) {
+	c.out.begin(b)
+	return c.end(&c.out, "write", c.raw.Write(c.out.try))
+}
+
+func (t *transfer) begin(b []byte) {
+	t.mu.Lock()
+	t.b, t.n, t.err = b, 0, nil
+}
+
+// end returns the result of t, or the error of waiting for it. Errors are those of package net, because net/http tells
+// a broken connection from a bad request by their Op.
+func (c *conn) end(t *transfer, op string, waiting error) (int, error) {
+	defer t.mu.Unlock()
+	t.b = nil
+	if e, ok := errors.AsType[*net.OpError](waiting); ok {
+		e.Op = op
+	}
+	if waiting != nil || t.err == nil {
+		return t.n, waiting
+	}
+	return t.n, &net.OpError{Op: op, Net: "tcp", Source: c.LocalAddr(), Addr: c.RemoteAddr(), Err: os.NewSyscallError(op, t.err)}
+}
+
+func (t *transfer) recv(fd uintptr) (done bool) {
+	for {
+		if t.n, t.err = Recv(int(fd), t.b); t.err != unix.EINTR {
+			return t.err != unix.EAGAIN
+		}
+	}
+}
+
+func (t *transfer) send(fd uintptr) (done bool) {
+	for t.n < len(t.b) {
+		var n int
+		if n, t.err = Send(int(fd), t.b[t.n:]); t.err != nil && t.err != unix.EINTR {
+			return t.err != unix.EAGAIN
+		}
+		t.n += n
+	}
+	return true
+}
