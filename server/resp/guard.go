@@ -96,7 +96,7 @@ func (g *Guard) Next(b []byte, l *Limits, authenticated bool) (n int, v Verdict,
 				return g.done(v), v, err
 			}
 		case '$':
-			// The parser would mistake it for the protocol of another database.
+			// It is the protocol of another database, or the middle of a command.
 			return 0, Bad, errDollar
 		case tlsHandshake:
 			return 0, Bad, ErrTLS
@@ -107,9 +107,6 @@ func (g *Guard) Next(b []byte, l *Limits, authenticated bool) (n int, v Verdict,
 	maxArg, errArg := l.MaxArgument, errBulk
 	if !authenticated && l.MaxArgumentBefore < maxArg {
 		maxArg, errArg = l.MaxArgumentBefore, errArgAuth
-	}
-	if g.size < 0 && maxArg >= maxShort {
-		g.skipShort(b[:min(len(b), l.MaxCommand)])
 	}
 	for g.left > 0 {
 		if g.size < 0 {
@@ -147,29 +144,46 @@ func (g *Guard) Next(b []byte, l *Limits, authenticated bool) (n int, v Verdict,
 	return g.done(Complete), Complete, nil
 }
 
-// maxShort is the length of the longest argument that skipShort accepts.
+// maxShort is the most arguments, and the length of the longest one, that Short accepts.
 const maxShort = 99
 
-// skipShort is the fast path of Next. It advances over arguments that are complete and valid and whose length
-// has one or two digits, which is nearly all of them. Next judges whatever it stops at.
-func (g *Guard) skipShort(b []byte) {
-	pos, left := g.pos, g.left
-	for ; left > 0 && len(b)-pos >= len("$1\r\nx\r\n"); left-- {
-		arg := b[pos:]
-		if arg[0] != '$' || arg[1] < '1' || arg[1] > '9' {
-			break
-		}
-		size, head := int(arg[1]-'0'), len("$1\r\n")
-		if digit := arg[2] - '0'; digit <= 9 {
-			size, head = size*10+int(digit), head+1
-		}
-		end := head + size + 2
-		if end > len(arg) || string(arg[head-2:head]) != "\r\n" || string(arg[end-2:end]) != "\r\n" {
-			break
-		}
-		pos += end
+// Short is the fast path of Next and AppendArguments together, for an authenticated client. It accepts a whole, valid
+// command whose numbers have one or two digits, which is nearly every command, and returns its length. Its arguments
+// are written to room. For anything else, or if they exceed the capacity of room, n is 0, and Next judges the command.
+func (g *Guard) Short(room [][]byte, b []byte, l *Limits) (args [][]byte, n int) {
+	if g.pos > 0 || l.MaxArgument < maxShort { // Next has begun, so a command that trickles in is not read again and again
+		return nil, 0
 	}
-	g.pos, g.left = pos, left
+	b = b[:min(len(b), l.MaxCommand)]
+	count, at := shortNumber(b, '*')
+	if count == 0 || count > l.MaxArguments || count > cap(room) {
+		return nil, 0
+	}
+	args = room[:count:count]
+	for i := range args {
+		size, head := shortNumber(b[at:], '$')
+		end := at + head + size
+		if size == 0 || end+2 > len(b) || string(b[end:end+2]) != "\r\n" {
+			return nil, 0
+		}
+		args[i], at = b[end-size:end], end+2
+	}
+	return args, at
+}
+
+// shortNumber reads a line with the mark and a number from 1 to maxShort, and returns the length of the line too. n is 0
+// unless b begins with such a line and goes on after it.
+func shortNumber(b []byte, mark byte) (n, length int) {
+	if len(b) < 5 || b[0] != mark || b[1]-'1' > 8 {
+		return 0, 0
+	}
+	if string(b[2:4]) == "\r\n" {
+		return int(b[1] - '0'), 4
+	}
+	if b[2]-'0' > 9 || string(b[3:5]) != "\r\n" {
+		return 0, 0
+	}
+	return int(10*(b[1]-'0') + b[2] - '0'), 5
 }
 
 // Args returns how many arguments the command has that Next last called Complete. It is 0 for a line, which

@@ -4,6 +4,7 @@ import (
 	"bytes"
 	"fmt"
 	"math"
+	"slices"
 	"strings"
 	"testing"
 
@@ -210,8 +211,11 @@ func TestGuardAndParserDoNotAllocate(t *testing.T) {
 		if v != Complete || n != len(in) {
 			t.Fatalf("verdict %d, %d bytes", v, n)
 		}
-		if _, args, _, _, _ = redcon.ReadNextCommand(in[:n], args[:0]); len(args) != 5 {
+		if args = AppendArguments(args[:0], in[:n]); len(args) != 5 {
 			t.Fatalf("%d arguments", len(args))
+		}
+		if _, n := g.Short(args[:0], in, &l); n != len(in) {
+			t.Fatalf("the fast path reads %d bytes", n)
 		}
 	})
 	if n != 0 {
@@ -227,6 +231,7 @@ func FuzzGuard(f *testing.F) {
 		"*1\r\n$4\r\nPING\r\n", "*2\r\n$4\r\nECHO\r\n$3\r\na\r\n\r\n", "*0\r\n*-1\r\n*-12\r\n", "PING\r\n", "SET a 'b c' \"d\\n\"\r\n",
 		"*1\r\n$9223372036854775800\r\n", "*300000000\r\n", "*1\r\n$-1\r\n", "$4 PING\r\n", "*1\r\n*1\r\n$1\r\na\r\n",
 		"POST / HTTP/1.1\r\nHost: a\r\n", "'a\r\n", "\r\n\n \n", "*1\r\n$00\r\n\r\n", "*10\r\n$1\r\na\r\n$98\r\n", "a b  c\r\r\n",
+		"*2\r\n$0\r\n\r\n$10\r\n$1\r\n*2\r\n\r\n\r\n",
 	} {
 		f.Add([]byte(s), uint8(1), true)
 		f.Add([]byte(s+s), uint8(3), false)
@@ -238,6 +243,7 @@ func FuzzGuard(f *testing.F) {
 			t.Fatalf("whole: %v, in pieces of %d: %v", whole, int(piece)+1, pieces)
 		}
 		for _, s := range whole {
+			agreesWithNext(t, b, l)
 			switch s.v {
 			case Complete:
 				if b[0] != '*' {
@@ -248,10 +254,13 @@ func FuzzGuard(f *testing.F) {
 				}
 				done, args, _, left, err := redcon.ReadNextCommand(b[:s.n], nil)
 				if err != nil {
-					t.Fatalf("the parser refuses %q: %v", b[:s.n], err)
+					t.Fatalf("redcon refuses %q: %v", b[:s.n], err)
 				}
 				if !done || len(left) != 0 || len(args) != s.args {
-					t.Fatalf("the parser reads %q as %q, done %v, and leaves %q", b[:s.n], args, done, left)
+					t.Fatalf("redcon reads %q as %q, done %v, and leaves %q", b[:s.n], args, done, left)
+				}
+				if ours := AppendArguments(nil, b[:s.n]); !slices.EqualFunc(ours, args, bytes.Equal) {
+					t.Fatalf("%q has the arguments %q, want %q", b[:s.n], ours, args)
 				}
 			case Bad:
 				if strings.ContainsAny(s.err, "\r\n") {

@@ -26,11 +26,14 @@ type Writer struct {
 
 // Int writes an integer.
 func (w *Writer) Int(n int64) {
-	if 10 <= n && n < 1e8 {
+	switch {
+	case uint64(n) < 10:
+		w.B = append(w.B, ':', byte('0'+n), '\r', '\n')
+	case uint64(n) < 1e8:
 		w.B = append(appendDigits(append(w.B, ':'), uint64(n)), '\r', '\n')
-		return
+	default:
+		w.B = redcon.AppendInt(w.B, n)
 	}
-	w.B = redcon.AppendInt(w.B, n)
 }
 
 // Ints5 writes an array of five integers, the reply to every decision. This is a hot path, and most of these
@@ -48,6 +51,9 @@ func (w *Writer) Ints5And(more int, a, b, c, d, e int64) {
 			out = append(out, ':', byte('0'+n/10), byte('0'+n%10), '\r', '\n')
 		case uint64(n) < 1e8:
 			out = append(appendDigits(append(out, ':'), uint64(n)), '\r', '\n')
+		case uint64(n) < 1e16: // a reset that is more than 28 hours away, in ms
+			out = appendDigits(append(out, ':'), uint64(n)/1e8)
+			out = append(binary.LittleEndian.AppendUint64(out, eightDigits(uint64(n)%1e8)|zeroDigits), '\r', '\n')
 		default:
 			out = append(out, ':')
 			out = strconv.AppendInt(out, n, 10)
@@ -57,17 +63,26 @@ func (w *Writer) Ints5And(more int, a, b, c, d, e int64) {
 	w.B = out
 }
 
-// appendDigits appends n, 1 to 99,999,999, in decimal. It divides all lanes of a word at once (SWAR), so
-// unlike strconv it neither copies nor branches on the number of digits.
+// appendDigits appends n, 1 to 99,999,999, in decimal. Unlike strconv it neither copies nor branches on the number of
+// digits.
 func appendDigits(dst []byte, n uint64) []byte {
+	digits := eightDigits(n)
+	zeros := bits.TrailingZeros64(digits) / 8
+	dst = binary.LittleEndian.AppendUint64(dst, (digits|zeroDigits)>>(8*zeros))
+	return dst[:len(dst)-zeros]
+}
+
+// zeroDigits is "00000000".
+const zeroDigits = 0x30303030_30303030
+
+// eightDigits returns the value of each decimal digit of n, the first in the lowest byte. It divides all lanes of a word
+// at once (SWAR).
+func eightDigits(n uint64) uint64 {
 	fours := n/1e4 | n%1e4<<32
 	hundreds := fours * 10486 >> 20 & 0x0000007f_0000007f // each lane / 100
 	twos := hundreds | (fours-100*hundreds)<<16
 	tens := twos * 103 >> 10 & 0x000f_000f_000f_000f // each lane / 10
-	digits := tens | (twos-10*tens)<<8               // the first digit is the lowest byte
-	zeros := bits.TrailingZeros64(digits) / 8
-	dst = binary.LittleEndian.AppendUint64(dst, (digits|0x30303030_30303030)>>(8*zeros))
-	return dst[:len(dst)-zeros]
+	return tens | (twos-10*tens)<<8
 }
 
 // Bulk writes a string of any bytes. A nil slice is the empty string; Null writes a missing value.

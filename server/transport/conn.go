@@ -12,7 +12,6 @@ import (
 	"time"
 
 	"github.com/stint-dev/stint/server/resp"
-	"github.com/tidwall/redcon"
 )
 
 // conn is one connection. Its own goroutine or an event loop (loop_linux.go) serves it. Nobody else uses it,
@@ -273,24 +272,14 @@ const (
 func (c *conn) collect(in []byte, enough int, wait bool) (used, count int, n next, fault error) {
 	authenticated := c.sess.Authenticated()
 	for count < batchCommands && used < enough {
-		size, v, err := c.guard.Next(in[used:], &c.s.o.Limits, authenticated)
-		switch v {
-		case resp.More:
-			return used, count, nothing, nil
-		case resp.Bad:
-			return used, count, garbage, err
-		}
-		command := in[used : used+size]
-		if v == resp.Empty {
-			used += size
-			continue
-		}
-		args, fault := c.parse(command, wait)
-		if fault != nil {
+		args, size, fault := c.nextCommand(in[used:], authenticated, wait)
+		switch {
+		case fault != nil:
 			return used, count, garbage, fault
-		}
-		if len(args) == 0 {
-			used += size // a line of blanks
+		case size == 0:
+			return used, count, nothing, nil
+		case len(args) == 0:
+			used += size
 			continue
 		}
 		if !c.sess.Command(args, wait) {
@@ -304,6 +293,25 @@ func (c *conn) collect(in []byte, enough int, wait bool) (used, count int, n nex
 		}
 	}
 	return used, count, others, nil
+}
+
+// nextCommand returns the arguments and the length of the first command of in. The length is 0 if it is incomplete. An
+// empty command or a line of blanks has no arguments.
+func (c *conn) nextCommand(in []byte, authenticated, wait bool) (args [][]byte, size int, fault error) {
+	if authenticated {
+		if args, size = c.guard.Short(c.args[len(c.args):], in, &c.s.o.Limits); size > 0 {
+			c.args = c.args[:len(c.args)+len(args)]
+			return args, size, nil
+		}
+	}
+	size, v, err := c.guard.Next(in, &c.s.o.Limits, authenticated)
+	switch v {
+	case resp.Bad:
+		return nil, 0, err
+	case resp.Complete:
+		args, fault = c.parse(in[:size], wait)
+	}
+	return args, size, fault
 }
 
 // parse splits a command that the guard has called complete. All commands of a batch keep their arguments in
@@ -326,14 +334,11 @@ func (c *conn) parse(command []byte, wait bool) (args [][]byte, fault error) {
 		command = c.line[begin:]
 	}
 	if c.guard.Args() > 0 {
-		_, args, _, _, fault = redcon.ReadNextCommand(command, room)
+		args = resp.AppendArguments(room, command)
 	} else if words, err := resp.AppendWords(room, command); err != nil {
-		fault = err // not assigned directly: a nil pointer would be an error that is not nil
+		return nil, err
 	} else {
 		args = words
-	}
-	if fault != nil {
-		return nil, fault
 	}
 	c.args = c.args[:used+len(args)]
 	return args[:len(args):len(args)], nil
