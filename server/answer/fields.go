@@ -56,12 +56,14 @@ const most = 8
 // Set sets the header fields for a caller. If the request is refused, they also say when to try again, and
 // that the answer must not be cached. Problem returns its body.
 func (f Fields) Set(h http.Header, d *Decision, now time.Time) {
+	var policies string
 	f.Each(d, now, func(name, value string) {
-		switch name { // the usual ones, which Header.Set would have to respell
-		case "RateLimit":
-			h["Ratelimit"] = []string{value}
+		switch name { // the usual pair, which Header.Set would respell and allocate one by one
 		case "RateLimit-Policy":
-			h["Ratelimit-Policy"] = []string{value}
+			policies = value
+		case "RateLimit":
+			pair := []string{policies, value}
+			h["Ratelimit-Policy"], h["Ratelimit"] = pair[:1:1], pair[1:]
 		default:
 			h.Set(name, value)
 		}
@@ -92,8 +94,9 @@ func (f Fields) Each(d *Decision, now time.Time, set func(name, value string)) {
 		for i := range limits {
 			policies, states = limits[i].appendPolicy(policies), limits[i].appendState(states)
 		}
-		set("RateLimit-Policy", string(policies))
-		set("RateLimit", string(states))
+		both := string(policies) + string(states) // one allocation
+		set("RateLimit-Policy", both[:len(policies)])
+		set("RateLimit", both[len(policies):])
 	}
 	first := &limits[0]
 	three := func(prefix string, reset int64) {

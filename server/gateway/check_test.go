@@ -3,6 +3,7 @@ package gateway
 import (
 	"fmt"
 	"log/slog"
+	"math"
 	"net/http"
 	"net/http/httptest"
 	"net/netip"
@@ -382,6 +383,19 @@ func FuzzCheck(f *testing.F) {
 			t.Errorf("%d %v %s", w.Code, w.Header(), w.Body)
 		}
 	})
+}
+
+// An allowed check allocates the decision, and the text and the lines of its header fields.
+func TestAllocationsOfAnAllowedCheck(t *testing.T) {
+	h := withRules(t, newHandler(t), "rules:\n- {limit: token-bucket 1000000 1000000/h, key: header:X-Api-Key}")
+	r, w := checkOf("/a", "X-Api-Key", "alice"), nobody{http.Header{}}
+	fewest := math.Inf(1) // the race detector makes pools drop some of what they get
+	for range 100 {
+		fewest = min(fewest, testing.AllocsPerRun(1, func() { h.ServeHTTP(w, r) }))
+	}
+	if fewest > 3 || w.header.Get("RateLimit") == "" {
+		t.Errorf("%v allocations for %v, want 3", fewest, w.header)
+	}
 }
 
 // BenchmarkCheck is what /check costs without the connection.
