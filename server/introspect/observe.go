@@ -46,7 +46,10 @@ func (s *Server) Replied(c *command.Conn, b *store.Batch, from int) {
 	// Failed has seen the errors of a single node, of a sidecar, and of the Asker.
 	remote := s.Cluster != nil && b.Outcome == store.Decided
 	for i := 0; i < len(b.Requests) && len(replies) > 0; i++ {
-		cmd, reply := b.Requests[i].Cmd, replies[:frame.Size(replies)]
+		cmd, reply := b.Requests[i].Cmd, replies
+		if i < len(b.Requests)-1 { // a script or EXEC is a batch of its own, and its reply need not be read
+			reply = replies[:frame.Size(replies)]
+		}
 		replies = replies[len(reply):]
 		if remote && reply[0] == '-' && !bytes.HasPrefix(reply, []byte("-CLUSTERDOWN ")) && !bytes.HasPrefix(reply, []byte("-INDETERMINATE ")) {
 			s.Failed(cmd, reply)
