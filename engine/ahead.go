@@ -71,13 +71,10 @@ func (a *ahead) has(sh *shard) bool {
 	return false
 }
 
-// announced looks for a key among the announced ones, and sets d.sh (locked) and d.hash. If it is not there,
+// announced looks for a key among the announced ones, of which there are some, and sets d.sh (locked) and d.hash. If it is not there,
 // their locks are released, except that of the last key: a command may be between its read and its write.
 func (d *direct) announced(key []byte) bool {
 	a := &d.ahead
-	if a.held == 0 {
-		return false
-	}
 	for a.next < a.n {
 		i := a.next
 		a.next++

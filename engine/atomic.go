@@ -232,9 +232,11 @@ func (o *Overlay) unchanged() bool {
 
 // apply writes the changes. All their shards are locked.
 func (o *Overlay) apply() {
-	for db, f := range o.flushed {
-		if f {
-			o.ks.flush(db, db)
+	if o.flushed != ([codec.Spaces]bool{}) { // far cheaper than the loop
+		for db, f := range o.flushed {
+			if f {
+				o.ks.flush(db, db)
+			}
 		}
 	}
 	e := &o.effect

@@ -78,7 +78,9 @@ func (tx *Tx) borrow(p *Policy, key []byte, q *Borrowing) (g Grant, err error) {
 		p, overruled = tx.override(&g.Decision, p, key, 1, limit.Consume)
 	}
 	tx.b.find(tx, key, true)
-	v, one := &tx.v, tx.requestUnder(p, 1, limit.Peek, nil)
+	v := &tx.v
+	var one request
+	tx.requestUnder(&one, p, 1, limit.Peek, nil)
 	if v.Kind == limit.KindNumber || v.Kind == limit.KindData {
 		return Grant{}, ErrWrongType
 	}

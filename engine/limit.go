@@ -1,8 +1,6 @@
 package engine
 
 import (
-	"slices"
-
 	"github.com/stint-dev/stint/engine/limit"
 	"github.com/stint-dev/stint/engine/policy"
 )
@@ -98,31 +96,27 @@ func (tx *Tx) denied(d *Decision, p *Policy, key []byte, cost int64, m limit.Mod
 	return nil
 }
 
-// requestUnder returns the request of a policy for the key that was found. Finding it may have advanced the
-// time, past the end of a calendar window.
-func (tx *Tx) requestUnder(p *Policy, cost int64, m limit.Mode, id []byte) request {
-	var under limit.Params
-	same := false
+// requestUnder makes q, which is zero, the request of a policy for the key that was found. Finding it may have advanced
+// the time, past the end of a calendar window. Returning a request would copy it, which costs as much as filling it.
+func (tx *Tx) requestUnder(q *request, p *Policy, cost int64, m limit.Mode, id []byte) {
 	switch {
 	case p.Kind <= limit.KindLeak:
-		under = tx.bucketUnder(p, cost, m)
+		q.Limit = tx.bucketUnder(p, cost, m)
 	case p.Kind == limit.KindCalendar && tx.ahead > 0:
-		var l limit.CalendarLimit
-		l, same = tx.calendarUnder(&p.Policy)
-		under = l.Params()
+		l, same := tx.calendarUnder(&p.Policy)
+		q.Limit, q.SameWindow = l.Params(), same
 	default:
-		under = p.At(tx.now)
+		q.Limit = p.At(tx.now)
 	}
-	return request{
-		Request: limit.Request{Kind: p.Kind, Limit: under, Admit: p.Admits(), Cost: cost, Mode: m, ID: id, SameWindow: same},
-		replace: true, bans: p.Bans(m),
-	}
+	q.Kind, q.Admit, q.Cost, q.Mode, q.ID = p.Kind, p.Admits(), cost, m, id
+	q.replace, q.bans = true, p.Bans(m)
 }
 
 // enforce decides without regard to SHADOW.
 func (tx *Tx) enforce(d *Decision, p *Policy, key []byte, cost int64, m limit.Mode, id []byte) (err error) {
 	tx.b.find(tx, key, true)
-	q := tx.requestUnder(p, cost, m, id)
+	var q request
+	tx.requestUnder(&q, p, cost, m, id)
 	if d.Result, err = tx.inFull(key, &q); err == nil {
 		d.Reason = q.reason(&d.Result)
 	}
@@ -246,8 +240,11 @@ func (tx *Tx) LimitAll(all []Request) (at int, err error) {
 		at, err = tx.limitAll(all)
 	}
 	tx.byPolicy = false
-	if slices.ContainsFunc(all, func(r Request) bool { return r.leavesReceipt() }) {
-		tx.evictReceipts(int64(len(all)) * requestBytes)
+	for i := range all {
+		if all[i].leavesReceipt() {
+			tx.evictReceipts(int64(len(all)) * requestBytes)
+			break
+		}
 	}
 	return at, err
 }
@@ -314,7 +311,8 @@ func (tx *Tx) limitAll(all []Request) (at int, err error) {
 			tx.countRefused(r) // in SHADOW
 		case r.Cost > 0:
 			tx.b.find(tx, r.Key, true)
-			q := tx.requestOf(r, r.Cost, limit.Consume)
+			var q request
+			tx.requestOf(&q, r, r.Cost, limit.Consume)
 			if r.Result, err = tx.inFull(r.Key, &q); err != nil {
 				// Not reached: it was allowed at this time, and the memory is reserved.
 				return i, err
@@ -324,7 +322,8 @@ func (tx *Tx) limitAll(all []Request) (at int, err error) {
 		default:
 			if r.leavesReceipt() {
 				tx.b.find(tx, r.Key, true)
-				q := tx.requestOf(r, 0, limit.Consume)
+				var q request
+				tx.requestOf(&q, r, 0, limit.Consume)
 				_, _ = tx.inFull(r.Key, &q) // stores an edited limit; without that, Settle charges under the old one
 			}
 			r.Policy.Finish(&r.Decision, 0, limit.Consume)
@@ -353,7 +352,8 @@ func (tx *Tx) peek(r *Request) (err error) {
 		return nil // its override has decided
 	}
 	tx.b.find(tx, r.Key, true)
-	q := tx.requestOf(r, min(r.Cost, limit.MaxUnits), limit.Peek)
+	var q request
+	tx.requestOf(&q, r, min(r.Cost, limit.MaxUnits), limit.Peek)
 	if q.bans && tx.v.Ban > 0 {
 		r.Result, r.Reason = tx.whileBanned(&q), ReasonBanned
 		if r.Cost > limit.MaxUnits {
@@ -377,7 +377,8 @@ func (tx *Tx) countRefused(r *Request) {
 	counted := false
 	if r.Reason < ReasonBanned && r.Cost <= limit.MaxUnits {
 		// Refuse it again, now not with Peek. That also stores the limit if it has changed, as Limit does.
-		q := tx.requestOf(r, r.Cost, limit.Consume)
+		var q request
+		tx.requestOf(&q, r, r.Cost, limit.Consume)
 		_, err := tx.inFull(r.Key, &q)
 		counted = err == nil
 	}

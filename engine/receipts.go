@@ -237,7 +237,8 @@ func (tx *Tx) repeat(r *Request, m limit.Mode) (bool, error) {
 	}
 	r.Result = limit.Result{Limit: p.Admits(), Remaining: p.Admits()}
 	if p.Usual == nil {
-		look := tx.requestOf(r, 0, limit.Force)
+		var look request
+		tx.requestOf(&look, r, 0, limit.Force)
 		look.CostFollows = false
 		if is, err := tx.inFull(r.Key, &look); err == nil {
 			r.Result = is
@@ -263,7 +264,9 @@ func (tx *Tx) leaveReceipt(r *Request, granted, taken int64) {
 	if tx.b.find(tx, r.Key, true); taken > 0 && tx.v.Kind != limit.None {
 		is.Limit = tx.v.Limit // another caller's may have held
 	} else {
-		is.Limit = tx.requestUnder(p, 0, limit.Peek, nil).Limit
+		var q request
+		tx.requestUnder(&q, p, 0, limit.Peek, nil)
+		is.Limit = q.Limit
 	}
 	if r.Reason == ReasonExempt {
 		is.Flags |= receipt.Exempt | receipt.Waived

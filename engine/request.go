@@ -97,7 +97,8 @@ func (tx *Tx) decideOne(one []Request, m limit.Mode) (err error) {
 		tx.record(r, m, 0)
 		return nil
 	}
-	q := tx.requestOf(r, r.Cost, m)
+	var q request
+	tx.requestOf(&q, r, r.Cost, m)
 	if r.inline {
 		r.Result, err = tx.decideFound(r.Key, &q)
 	} else {
@@ -119,10 +120,9 @@ func (tx *Tx) decideOne(one []Request, m limit.Mode) (err error) {
 }
 
 // requestOf is requestUnder with the options of r.
-func (tx *Tx) requestOf(r *Request, cost int64, m limit.Mode) request {
-	q := tx.requestUnder(r.Policy, cost, m, r.ID)
+func (tx *Tx) requestOf(q *request, r *Request, cost int64, m limit.Mode) {
+	tx.requestUnder(q, r.Policy, cost, m, r.ID)
 	q.MaxWait, q.replace, q.CostFollows = r.MaxWait, !r.inline, r.leavesReceipt()
-	return q
 }
 
 // resolve answers the requests that an override decides, gives the others a policy without overrides, and names the

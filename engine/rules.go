@@ -110,7 +110,8 @@ func (tx *Tx) putCopy(key []byte, v *limit.Value) error {
 func (tx *Tx) Owe(p *Policy, key []byte, cost int64) error {
 	p = tx.Holding(p, key)
 	tx.b.find(tx, key, true)
-	q := tx.requestUnder(p, cost, limit.Force, nil)
+	var q request
+	tx.requestUnder(&q, p, cost, limit.Force, nil)
 	if p.Kind == limit.KindLeak {
 		q.Mode = limit.Consume
 	}

@@ -182,10 +182,12 @@ type direct struct {
 // returns the table. If the shard has none for the database, that is nil, and d.ref is table.NoRef.
 func (d *direct) locate(tx *Tx, key []byte, decide bool) *table.Table {
 	ks, held, last := d.ks, d.sh, d.hash
-	if !d.announced(key) {
+	if d.ahead.held == 0 || !d.announced(key) {
 		d.hash = ks.hash(key)
 		if sh := ks.shardOf(d.hash); d.sh != sh {
-			d.release()
+			if d.sh != nil {
+				d.release()
+			}
 			sh.mu.Lock()
 			d.sh = sh
 		}

@@ -158,7 +158,8 @@ func recordsUnder(l *ledger.Ledger, p *Policy) bool {
 // counted returns the count of a calendar quota, as the next decision would see it.
 func (tx *Tx) counted(p *Policy, key []byte) int64 {
 	tx.b.find(tx, key, false)
-	q := tx.requestUnder(p, 0, limit.Force, nil)
+	var q request
+	tx.requestUnder(&q, p, 0, limit.Force, nil)
 	r, _ := tx.inFull(key, &q) // zero if the key holds a value of Redis
 	return r.Limit - r.Remaining
 }
