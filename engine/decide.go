@@ -29,12 +29,16 @@ func (tx *Tx) Leak(key []byte, l limit.BucketLimit, cost int64, m limit.Mode) (r
 // changed in place: two words are read and written, without a Value. All others go through inFull. bans is as
 // in request.
 func (tx *Tx) bucket(r *limit.Result, kind limit.Kind, key []byte, l limit.BucketLimit, cost int64, m limit.Mode, bans bool) (err error) {
+	var t *table.Table
 	d, ok := tx.b.(*direct)
-	if !ok {
+	if ok {
+		t = d.locate(tx, key, true)
+	} else if locked, ok := tx.b.(*lockedKeys); ok {
+		d, t = locked.direct, locked.locate(tx, key, true)
+	} else {
 		*r, err = tx.decide(key, &request{Request: limit.Request{Kind: kind, Limit: l.Params(), Admit: l.Capacity, Cost: cost, Mode: m}, bans: bans})
 		return err
 	}
-	t := d.locate(tx, key, true)
 	p := l.Params()
 	var was limit.Bucket
 	if d.ref != table.NoRef {

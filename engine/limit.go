@@ -310,14 +310,11 @@ func (tx *Tx) limitAll(all []Request) (at int, err error) {
 		case r.Reason.Refuses():
 			tx.countRefused(r) // in SHADOW
 		case r.Cost > 0:
-			tx.b.find(tx, r.Key, true)
-			var q request
-			tx.requestOf(&q, r, r.Cost, limit.Consume)
-			if r.Result, err = tx.inFull(r.Key, &q); err != nil {
+			if err = tx.takeAllowed(r); err != nil {
 				// Not reached: it was allowed at this time, and the memory is reserved.
 				return i, err
 			}
-			r.Reason, taken = q.reason(&r.Result), r.Cost
+			taken = r.Cost
 			tx.finish(r.Policy, r.Key, &r.Decision, r.Cost, limit.Consume)
 		default:
 			if r.leavesReceipt() {
@@ -331,6 +328,20 @@ func (tx *Tx) limitAll(all []Request) (at int, err error) {
 		tx.record(r, limit.Consume, taken)
 	}
 	return -1, nil
+}
+
+// takeAllowed takes the cost of a request that peek has allowed.
+func (tx *Tx) takeAllowed(r *Request) (err error) {
+	if p := r.Policy; r.inPlace {
+		return tx.bucket(&r.Result, p.Kind, r.Key, limit.BucketLimitOf(p.Limit), r.Cost, limit.Consume, false)
+	}
+	tx.b.find(tx, r.Key, true)
+	var q request
+	tx.requestOf(&q, r, r.Cost, limit.Consume)
+	if r.Result, err = tx.inFull(r.Key, &q); err == nil {
+		r.Reason = q.reason(&r.Result)
+	}
+	return err
 }
 
 // finishPeek applies the policy's options to an answer that has taken nothing. That of a repeat has them already.
@@ -352,6 +363,7 @@ func (tx *Tx) peek(r *Request) (err error) {
 		return nil // its override has decided
 	}
 	tx.b.find(tx, r.Key, true)
+	r.inPlace = r.Policy.Plain && tx.v.Kind == r.Policy.Kind && tx.v.Limit == r.Policy.Limit
 	var q request
 	tx.requestOf(&q, r, min(r.Cost, limit.MaxUnits), limit.Peek)
 	if q.bans && tx.v.Ban > 0 {

@@ -61,6 +61,11 @@ func (d *direct) unlockKeys(*Tx) {}
 func (l *lockedKeys) lockKeys(*Tx, []Request) { panic("engine: a LimitAll within another") }
 
 func (l *lockedKeys) find(tx *Tx, key []byte, decide bool) {
+	l.read(tx, l.locate(tx, key, decide))
+}
+
+// locate is that of direct, for a key whose stripe is locked.
+func (l *lockedKeys) locate(tx *Tx, key []byte, decide bool) *table.Table {
 	d := l.direct
 	d.hash = d.ks.hash(key)
 	if d.sh = d.ks.shardOf(d.hash); decide {
@@ -71,7 +76,7 @@ func (l *lockedKeys) find(tx *Tx, key []byte, decide bool) {
 	if t != nil {
 		d.ref = t.Find(d.hash, key)
 	}
-	d.read(tx, t)
+	return t
 }
 
 func (l *lockedKeys) release() {

@@ -26,6 +26,7 @@ type Request struct {
 	Decision
 
 	inline  bool // see DecideInline
+	inPlace bool // peek has found a bucket that the policy can charge without a conversion
 	receipt receipt.Name
 }
 
