@@ -26,7 +26,7 @@ func call(number uintptr, fd int, b []byte, flags uintptr) (int, error) {
 	return int(n), nil
 }
 
-// conn makes the system calls itself, and leaves waiting, deadlines and closing to package net.
+// conn makes the system calls itself, and leaves waiting and closing to package net.
 type conn struct {
 	net.Conn
 	raw     syscall.RawConn
@@ -35,6 +35,8 @@ type conn struct {
 
 // transfer is the Read or Write that is under way. A closure in its place would be allocated for each call.
 type transfer struct {
+	deadline deadline
+
 	mu  sync.Mutex
 	try func(fd uintptr) (done bool) // recv or send
 	b   []byte
@@ -49,6 +51,7 @@ func wrap(tcp *net.TCPConn) net.Conn {
 	}
 	c := &conn{Conn: tcp, raw: raw}
 	c.in.try, c.out.try = c.in.recv, c.out.send
+	c.in.deadline.apply, c.out.deadline.apply = tcp.SetReadDeadline, tcp.SetWriteDeadline
 	return c
 }
 
@@ -71,6 +74,7 @@ func (c *conn) Write(b []byte) (int, error) {
 
 func (t *transfer) begin(b []byte) {
 	t.mu.Lock()
+	t.deadline.use(true)
 	t.b, t.n, t.err = b, 0, nil
 }
 
@@ -78,6 +82,7 @@ func (t *transfer) begin(b []byte) {
 // a broken connection from a bad request by their Op.
 func (c *conn) end(t *transfer, op string, waiting error) (int, error) {
 	defer t.mu.Unlock()
+	t.deadline.use(false)
 	t.b = nil
 	if e, ok := errors.AsType[*net.OpError](waiting); ok {
 		e.Op = op

@@ -90,6 +90,31 @@ func TestDeadlinesAndCloseEndAWait(t *testing.T) {
 	}
 }
 
+func TestTheLastDeadlineBeforeACallApplies(t *testing.T) {
+	server, client := pair(t)
+	past, b := time.Unix(1, 0), make([]byte, 1)
+	for _, direction := range []struct {
+		op   string
+		set  func(time.Time) error
+		call func([]byte) (int, error)
+	}{{"read", server.SetReadDeadline, server.Read}, {"write", server.SetWriteDeadline, server.Write}} {
+		for _, later := range []time.Time{{}, time.Now().Add(time.Hour)} {
+			if _, err := client.Write(b); err != nil {
+				t.Fatal(err)
+			}
+			_, _ = direction.set(later), direction.set(past)
+			for range 2 { // even though the socket is ready
+				_, err := direction.call(b)
+				wantError(t, err, direction.op, os.ErrDeadlineExceeded)
+			}
+			_ = direction.set(later)
+			if n, err := direction.call(b); n != 1 || err != nil {
+				t.Errorf("%s until %v: %d, %v", direction.op, later, n, err)
+			}
+		}
+	}
+}
+
 func TestAResetIsAnErrorOfPackageNet(t *testing.T) {
 	server, client := pair(t)
 	if err := errors.Join(client.SetLinger(0), client.Close()); err != nil {
