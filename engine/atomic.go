@@ -245,7 +245,10 @@ func (o *Overlay) apply() {
 		if !h.written {
 			continue
 		}
-		*e = codec.RawEffect{Op: codec.EffectValue, Db: o.keys.db(i), Key: o.keys.key(i), V: h.v, Change: e.Change}
+		change := e.Change
+		*e = codec.RawEffect{} // a literal with values would be built on the stack and copied
+		e.Op, e.Db, e.Key, e.Change = codec.EffectValue, o.keys.db(i), o.keys.key(i), change
+		e.V = h.v
 		var err error
 		switch {
 		case h.v.Kind == limit.None:

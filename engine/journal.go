@@ -49,7 +49,13 @@ type unjournaled struct {
 
 // journal must be called before the locks are released.
 func (d *direct) journal() {
-	if u := &d.pending; d.ks.journal != nil && (len(u.entries) > 0 || u.decided != u.emitted) {
+	if d.ks.journal != nil { // this part is inlined
+		d.emitPending()
+	}
+}
+
+func (d *direct) emitPending() {
+	if u := &d.pending; len(u.entries) > 0 || u.decided != u.emitted {
 		u.entries, u.emitted = d.ks.emit(u.entries), u.decided
 	}
 }

@@ -70,7 +70,7 @@ func (tx *Tx) limit(d *Decision, p *Policy, key []byte, cost int64, m limit.Mode
 			err = tx.enforce(d, p, key, cost, m, id)
 		}
 	}
-	if err != nil || d.Reason != ReasonOK {
+	if err != nil || d.Reason != ReasonOK && p.Ban.After > 0 {
 		if err = tx.denied(d, p, key, cost, m, err); err != nil {
 			return err
 		}
