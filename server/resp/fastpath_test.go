@@ -7,17 +7,22 @@ import (
 	"strconv"
 	"strings"
 	"testing"
+
+	"github.com/tidwall/redcon"
 )
 
-// agreesWithNext checks that a command which Short accepts is what Next and AppendArguments make of b.
+// agreesWithNext checks that a command which Short accepts is what Next and redcon make of b.
 func agreesWithNext(t *testing.T, b []byte, l *Limits) (accepted bool) {
 	t.Helper()
 	args, n := new(Guard).Short(make([][]byte, 0, maxShort), b, l)
 	if n == 0 {
 		return false
 	}
-	if size, v, _ := new(Guard).Next(b, l, true); v != Complete || size != n || !slices.EqualFunc(args, AppendArguments(nil, b[:n]), bytes.Equal) {
+	if size, v, _ := new(Guard).Next(b, l, true); v != Complete || size != n {
 		t.Fatalf("%q under %+v: Short reads %d bytes as %q, Next has verdict %d on %d", b, *l, n, args, v, size)
+	}
+	if _, want, _, _, _ := redcon.ReadNextCommand(b[:n], nil); !slices.EqualFunc(args, want, bytes.Equal) {
+		t.Fatalf("Short reads %q as %q, want %q", b[:n], args, want)
 	}
 	return true
 }

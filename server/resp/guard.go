@@ -96,7 +96,7 @@ func (g *Guard) Next(b []byte, l *Limits, authenticated bool) (n int, v Verdict,
 				return g.done(v), v, err
 			}
 		case '$':
-			// It is the protocol of another database, or the middle of a command.
+			// The parser would mistake it for the protocol of another database.
 			return 0, Bad, errDollar
 		case tlsHandshake:
 			return 0, Bad, ErrTLS
@@ -147,7 +147,7 @@ func (g *Guard) Next(b []byte, l *Limits, authenticated bool) (n int, v Verdict,
 // maxShort is the most arguments, and the length of the longest one, that Short accepts.
 const maxShort = 99
 
-// Short is the fast path of Next and AppendArguments together, for an authenticated client. It accepts a whole, valid
+// Short is the fast path of Next and the parser together, for an authenticated client. It accepts a whole, valid
 // command whose numbers have one or two digits, which is nearly every command, and returns its length. Its arguments
 // are written to room. For anything else, or if they exceed the capacity of room, n is 0, and Next judges the command.
 func (g *Guard) Short(room [][]byte, b []byte, l *Limits) (args [][]byte, n int) {

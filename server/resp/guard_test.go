@@ -4,7 +4,6 @@ import (
 	"bytes"
 	"fmt"
 	"math"
-	"slices"
 	"strings"
 	"testing"
 
@@ -211,7 +210,7 @@ func TestGuardAndParserDoNotAllocate(t *testing.T) {
 		if v != Complete || n != len(in) {
 			t.Fatalf("verdict %d, %d bytes", v, n)
 		}
-		if args = AppendArguments(args[:0], in[:n]); len(args) != 5 {
+		if _, args, _, _, _ = redcon.ReadNextCommand(in[:n], args[:0]); len(args) != 5 {
 			t.Fatalf("%d arguments", len(args))
 		}
 		if _, n := g.Short(args[:0], in, &l); n != len(in) {
@@ -258,9 +257,6 @@ func FuzzGuard(f *testing.F) {
 				}
 				if !done || len(left) != 0 || len(args) != s.args {
 					t.Fatalf("redcon reads %q as %q, done %v, and leaves %q", b[:s.n], args, done, left)
-				}
-				if ours := AppendArguments(nil, b[:s.n]); !slices.EqualFunc(ours, args, bytes.Equal) {
-					t.Fatalf("%q has the arguments %q, want %q", b[:s.n], ours, args)
 				}
 			case Bad:
 				if strings.ContainsAny(s.err, "\r\n") {

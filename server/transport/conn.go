@@ -12,6 +12,7 @@ import (
 	"time"
 
 	"github.com/stint-dev/stint/server/resp"
+	"github.com/tidwall/redcon"
 )
 
 // conn is one connection. Its own goroutine or an event loop (loop_linux.go) serves it. Nobody else uses it,
@@ -334,11 +335,14 @@ func (c *conn) parse(command []byte, wait bool) (args [][]byte, fault error) {
 		command = c.line[begin:]
 	}
 	if c.guard.Args() > 0 {
-		args = resp.AppendArguments(room, command)
+		_, args, _, _, fault = redcon.ReadNextCommand(command, room)
 	} else if words, err := resp.AppendWords(room, command); err != nil {
-		return nil, err
+		fault = err // not assigned directly: a nil pointer would be an error that is not nil
 	} else {
 		args = words
+	}
+	if fault != nil {
+		return nil, fault
 	}
 	c.args = c.args[:used+len(args)]
 	return args[:len(args):len(args)], nil
