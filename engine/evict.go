@@ -103,6 +103,9 @@ func (tx *Tx) evictLater(added int64) {
 // evictReceipts runs after a transaction has added up to so many bytes. It evicts up to twice as many, so that the
 // receipts also follow a bound that was lowered.
 func (tx *Tx) evictReceipts(added int64) {
+	if tx.AbandonProbe() {
+		return // the victims are shared, and the probe would use them up
+	}
 	left := 2 * (added + tx.unevicted)
 	if tx.unevicted = 0; !tx.overBound() {
 		return

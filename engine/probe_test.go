@@ -1,6 +1,7 @@
 package engine
 
 import (
+	"bytes"
 	"reflect"
 	"testing"
 
@@ -50,5 +51,18 @@ func TestAProbeLeavesNoTrace(t *testing.T) {
 	}
 	if p.Count(); ks.Stats(now).Refused != 1 {
 		t.Errorf("it counts %d times", ks.Stats(now).Refused)
+	}
+}
+
+func TestAProbeUsesUpNoVictims(t *testing.T) {
+	s := newSite(t, "replicated", smallMemory)
+	s.setPolicy("fixed-window 1000000 1d")
+	s.flood(0, 2000)
+	victims := len(s.ks.receipts.victims.list)
+	p := s.ks.NewProbe()
+	tx := p.Begin(s.now, FormatLevel, FormatLevel)
+	tx.putMark(bytes.Repeat([]byte("k"), 200), s.now+second) // as a conversion does
+	if left := len(s.ks.receipts.victims.list); victims == 0 || left != victims || p.Denied() {
+		t.Errorf("%d of %d victims are left", left, victims)
 	}
 }
