@@ -78,7 +78,7 @@ func (d *deferredLog) mayDefer(entries []*raft.Log) bool {
 }
 
 func (d *deferredLog) GetLog(index uint64, e *raft.Log) error {
-	if w := d.pending.Load(); w != nil && index >= w.first() && index-w.first() < uint64(len(w.entries)) {
+	if w := d.pending.Load(); w != nil && index >= w.first() && index-w.first() < uint64(len(w.entries)) && d.g.failure() == nil {
 		*e = *w.entries[index-w.first()]
 		return nil
 	}

@@ -4,6 +4,7 @@ import (
 	"fmt"
 	"strings"
 	"sync/atomic"
+	"syscall"
 	"testing"
 	"testing/synctest"
 	"time"
@@ -201,6 +202,18 @@ func TestCloseWaitsForADeferredWrite(t *testing.T) {
 		s.isolate(s.lead)
 		if s.halt(s.lead); !s.synced(s.lead, index) {
 			s.t.Error("the log is closed before its last write has ended")
+		}
+	})
+}
+
+func TestAnEntryWhoseWriteHasFailedIsNotServed(t *testing.T) {
+	inSyncingSim(t, "wal", noBug, func(s *syncingSim) {
+		g := s.node(s.lead)
+		index, _ := s.takeUnsynced()
+		g.fatal(syscall.EIO)
+		var e raft.Log
+		if err := g.deferred.GetLog(index, &e); err != nil || e.Term != 0 {
+			s.t.Errorf("a successor would find its entry of term %d here: %v", e.Term, err)
 		}
 	})
 }
