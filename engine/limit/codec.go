@@ -3,6 +3,7 @@ package limit
 import (
 	"encoding/binary"
 	"fmt"
+	"math/bits"
 )
 
 // A stored value begins with its kind. Kinds up to lastNarrowKind are the low
@@ -186,7 +187,25 @@ func (d *decoder) byte() byte {
 	return c
 }
 
+// int reads a varint. Times and periods have six to nine bytes, and a loop over those took a tenth of a start, so it reads
+// eight at once where it can.
 func (d *decoder) int() int64 {
+	if b := d.b; len(b) > 9 {
+		const more = 0x8080808080808080 // the bits that say that another byte follows
+		w := binary.LittleEndian.Uint64(b)
+		ends := ^w & more
+		if ends != 0 || b[8] < 0x80 {
+			w &= ends ^ (ends - 1) // drop the bytes after the first end, then close the gaps
+			w = w&0x007f007f007f007f | w&0x7f007f007f007f00>>1
+			w = w&0x00003fff00003fff | w&0x3fff00003fff0000>>2
+			w = w&0x000000000fffffff | w&0x0fffffff00000000>>4
+			if ends == 0 {
+				w |= uint64(b[8]) << 56
+			}
+			d.b = b[bits.TrailingZeros64(ends)/8+1:]
+			return int64(w)
+		}
+	}
 	x, n := binary.Uvarint(d.b)
 	if n <= 0 || x > 1<<63-1 {
 		d.bad, d.b = true, nil
