@@ -215,28 +215,35 @@ func (s *segment) removeAt(gap uint32, i int) {
 	}
 }
 
-// gather moves all entries into buf[:n].
-func (s *segment) gather(buf *scratch) (n int) {
-	for i := range s.numBlocks() {
-		for j := range s.blocks[i] {
-			for _, e := range s.blocks[i][j] {
-				if e == 0 {
-					break
-				}
+// gather moves all entries to the front of buf, which has room for one more, and returns their number. Like fill it has
+// no branch that depends on an entry: growth moves each one about seven times, and such a branch is mispredicted
+// for nearly every line.
+func (s *segment) gather(buf []uint64) (n int) {
+	for _, b := range s.blocks[:s.numBlocks()] {
+		for j := range b {
+			for _, e := range &b[j] {
 				buf[n] = e
-				n++
+				n += int((e | -e) >> 63)
 			}
 		}
-		*s.blocks[i] = block{}
+		*b = block{}
 	}
 	s.count = 0
 	return n
 }
 
-func (s *segment) addAll(entries []uint64) {
+// fill adds entries to an empty segment. It counts those of each line instead of searching for its end.
+func (s *segment) fill(entries []uint64) {
+	var used [maxBlocks * blockLines]uint8
 	for _, e := range entries {
-		s.add(e)
+		l := s.home(uint32(e >> 32))
+		for used[l] == lineWords {
+			l = s.following(l)
+		}
+		s.line(l)[used[l]%lineWords] = e
+		used[l]++
 	}
+	s.count = uint32(len(entries))
 }
 
 // first returns the first segment of a hash. next leads to the others.
@@ -327,10 +334,10 @@ func (x *index) shrink(s *segment) {
 // rehash gives a segment n blocks and distributes its entries again.
 func (x *index) rehash(s *segment, n int) {
 	buf := scratches.Get().(*scratch)
-	k := s.gather(buf)
+	k := s.gather(buf[:])
 	x.moved += k
 	s.resize(n)
-	s.addAll(buf[:k])
+	s.fill(buf[:k])
 	scratches.Put(buf)
 }
 
@@ -359,10 +366,11 @@ func (x *index) parts(s *segment) bool {
 
 // ones counts the entries that have the bit of the hash by which a split separates them.
 func (s *segment) ones() (n int) {
+	shift := (63 - s.depth) % 64
 	for i := range s.numBlocks() {
 		for j := range s.blocks[i] {
-			for _, e := range s.blocks[i][j] {
-				n += int(e >> (63 - s.depth) & 1)
+			for _, e := range &s.blocks[i][j] {
+				n += int(e >> shift & 1)
 			}
 		}
 	}
@@ -375,7 +383,6 @@ func blocksFor(n int) int { return min(n/blockFull+1, maxBlocks) }
 // split separates the full segment of a hash by one more bit.
 func (x *index) split(f uint32) bool {
 	s := x.first(f)
-	bit := uint64(1) << (63 - s.depth)
 	ones := s.ones()
 	left, right := blocksFor(int(s.count)-ones), blocksFor(ones)
 	need := segmentBytes + (left+right-maxBlocks)*blockBytes
@@ -392,20 +399,20 @@ func (x *index) split(f uint32) bool {
 
 	buf := scratches.Get().(*scratch)
 	defer scratches.Put(buf)
-	n := s.gather(buf)
+	n := s.gather(buf[:])
 	x.moved += n
+	zeros := 0 // the entries without the bit come first
+	for i, e := range buf[:n] {
+		buf[i], buf[zeros] = buf[zeros], e
+		zeros += int(^e >> (63 - s.depth) & 1)
+	}
 	r := &segment{depth: s.depth + 1}
 	s.depth++
 	copy(r.blocks[:right], s.blocks[min(left, maxBlocks):])
 	s.resize(left)
 	r.resize(right)
-	for _, e := range buf[:n] {
-		if e&bit != 0 {
-			r.add(e)
-		} else {
-			s.add(e)
-		}
-	}
+	s.fill(buf[:zeros])
+	r.fill(buf[zeros:n])
 
 	// The directory entries for s are consecutive. The second half now belongs to r.
 	lo, width := x.run(f, s.depth-1)
@@ -462,14 +469,11 @@ func (x *index) merge(f uint32) {
 		}
 		buf := scratches.Get().(*scratch)
 		have := s.numBlocks() + other.numBlocks()
-		n := s.gather(buf)
+		n := s.gather(buf[:])
+		n += other.gather(buf[n:])
 		x.moved += n
-		s.resize(min(have, maxBlocks))
-		s.addAll(buf[:n])
-		n = other.gather(buf)
-		x.moved += n
-		s.addAll(buf[:n])
-		x.rehash(s, blocksFor(int(s.count)))
+		s.resize(blocksFor(n))
+		s.fill(buf[:n])
 		scratches.Put(buf)
 		x.acct.give(segmentBytes + (have-s.numBlocks())*blockBytes)
 
