@@ -13,11 +13,16 @@ import (
 //
 // Errors wrap ErrDamaged or ErrVersion. The changes before the error are then applied.
 func (ks *Keyspace) Load(chunk []byte) error {
+	latest := ks.Latest()
+	return ks.loadChunk(chunk, func(c *Change) error { return ks.loadChange(c, latest) })
+}
+
+// loadChunk applies a chunk's changes of policies, and passes all others to load.
+func (ks *Keyspace) loadChunk(chunk []byte, load func(*Change) error) error {
 	ks.reaper.mu.Lock() // until the chunk's policies are in place, their overrides look like orphans
 	defer ks.reaper.mu.Unlock()
 	ks.reaper.restart() // the last process may have stopped before it had freed all
 	defer ks.budget.Rebase()
-	latest := ks.Latest()
 	var changed *policy.Set // nil: unchanged
 	defer func() {
 		if changed != nil {
@@ -34,39 +39,52 @@ func (ks *Keyspace) Load(chunk []byte) error {
 			}
 			return codec.ChangePolicies(changed, c.Op, c.Key)
 		}
-		if c.Op == OpFlushDB {
-			ks.lockAll()
-			ks.flush(int(c.DB), int(c.DB))
-			ks.flushed[c.DB] = false
-			ks.unlockAll()
-			return nil
-		}
-		hash := ks.hash(c.Key)
-		sh := ks.shardOf(hash)
-		sh.mu.Lock()
-		defer sh.mu.Unlock()
-		return sh.load(ks, hash, c, latest)
+		return load(c)
 	})
 }
 
-// Replace is Reset, Advance to latest, and Load of each of the chunks. The policies stay until the first chunk replaces
+// loadChange applies a flush, put, patch or delete.
+func (ks *Keyspace) loadChange(c *Change, latest int64) error {
+	if c.Op == OpFlushDB {
+		ks.lockAll()
+		ks.flush(int(c.DB), int(c.DB))
+		ks.flushed[c.DB] = false
+		ks.unlockAll()
+		return nil
+	}
+	hash := ks.hash(c.Key)
+	sh := ks.shardOf(hash)
+	sh.mu.Lock()
+	defer sh.mu.Unlock()
+	if c.Op != OpPatch {
+		return sh.loadValue(ks, hash, c.Op, c.DB, c.Key, &c.Value, latest)
+	}
+	if t := sh.tables[c.DB]; t != nil {
+		return t.LoadPatch(hash, c.Key, c.Steps)
+	}
+	return nil
+}
+
+// Replace is Reset, Advance to latest, and LoadAll. The policies stay until the first chunk replaces
 // them in one step, because gateways read them and their attachments without a lock.
-func (ks *Keyspace) Replace(latest int64, chunks func(load func(chunk []byte) error) error) error {
+func (ks *Keyspace) Replace(latest int64, spawn func(func()), chunks func(load func(chunk []byte) error) error) error {
 	ks.lockAll()
 	ks.resetKeys()
 	ks.unlockAll()
 	ks.Advance(latest)
 	first := codec.AppendHead(nil, OpClearPolicies, 0, nil)
-	err := chunks(func(chunk []byte) error {
-		if first != nil {
-			chunk, first = append(first, chunk...), nil
+	return ks.LoadAll(spawn, func(load func(chunk []byte) error) error {
+		err := chunks(func(chunk []byte) error {
+			if first != nil {
+				chunk, first = append(first, chunk...), nil
+			}
+			return load(chunk)
+		})
+		if err != nil || first == nil {
+			return err
 		}
-		return ks.Load(chunk)
+		return load(first)
 	})
-	if err != nil || first == nil {
-		return err
-	}
-	return ks.Load(first)
 }
 
 // mayBePatched reports whether a later patch may extend the life of a value. If none does, Sweep frees it.
@@ -75,25 +93,21 @@ func mayBePatched(v *limit.Value) bool {
 	return large
 }
 
-// load applies a put, patch or delete. The caller has locked the shard.
-func (sh *shard) load(ks *Keyspace, hash uint64, c *Change, latest int64) error {
-	t := sh.tables[c.DB]
-	if c.Op == OpPut && (c.Value.Expiry() > latest || mayBePatched(&c.Value)) {
+// loadValue applies a put or a delete. The caller has locked the shard.
+func (sh *shard) loadValue(ks *Keyspace, hash uint64, op Op, db uint8, key []byte, v *limit.Value, latest int64) error {
+	t := sh.tables[db]
+	if op == OpPut && (v.Expiry() > latest || mayBePatched(v)) {
 		if t == nil {
-			t = ks.newTable(c.DB)
-			sh.tables[c.DB] = t
+			t = ks.newTable(db)
+			sh.tables[db] = t
 		}
-		ks.receipts.note(&c.Value)
-		return t.Load(hash, c.Key, &c.Value)
+		ks.receipts.note(v)
+		return t.Load(hash, key, v)
 	}
 	if t == nil {
 		return nil
 	}
-	if c.Op == OpPatch {
-		return t.LoadPatch(hash, c.Key, c.Steps)
-	}
-	var v limit.Value
-	if ref := t.Get(hash, c.Key, &v); ref != table.NoRef {
+	if ref := t.Find(hash, key); ref != table.NoRef {
 		t.Delete(hash, ref, false)
 	}
 	return nil

@@ -100,6 +100,10 @@ func (k *fake) Dump() dump {
 	return &fakeDrain{k: k, left: slices.Sorted(maps.Keys(k.vals))}
 }
 
+func (k *fake) LoadAll(_ func(func()), chunks func(load func([]byte) error) error) error {
+	return chunks(k.Load)
+}
+
 func (k *fake) Load(b []byte) error {
 	for len(b) > 0 {
 		n := int(b[0])

@@ -10,7 +10,7 @@ import (
 type keyspace interface {
 	Cut() cut
 	Dump() dump
-	Load(chunk []byte) error
+	LoadAll(spawn func(func()), chunks func(load func(chunk []byte) error) error) error
 	Latest() int64
 	Advance(latest int64)
 	Changed() int64

@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"os"
 	"strings"
+	"sync"
 
 	"github.com/stint-dev/stint/engine"
 	"github.com/stint-dev/stint/persist/internal/boltfile"
@@ -196,7 +197,9 @@ func (r *StateReader) chunks(visit func(changes []byte) error) error {
 // load loads all changes into ks. The time comes first, so that the keyspace can skip what is full again.
 func (r *StateReader) load(ks keyspace) error {
 	ks.Advance(r.hdr.latest)
-	return r.chunks(ks.Load)
+	var helpers sync.WaitGroup
+	defer helpers.Wait()
+	return ks.LoadAll(helpers.Go, r.chunks)
 }
 
 // verify reads everything that counts, as a restart would, and returns the number of changes.

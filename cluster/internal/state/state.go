@@ -341,7 +341,9 @@ func (s *State) restore(r io.Reader) error {
 	}
 	s.ahead.Store(0)
 	s.fenced = Fence{}
-	if err := s.o.Keyspace.Replace(h.Latest, from.each); err != nil {
+	var helpers sync.WaitGroup
+	defer helpers.Wait()
+	if err := s.o.Keyspace.Replace(h.Latest, helpers.Go, from.each); err != nil {
 		return err
 	}
 	s.fence, s.meta, s.config = h.Fence, h.Meta, h.configuration()

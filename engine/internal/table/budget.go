@@ -119,7 +119,7 @@ func (a *account) take(n int) bool {
 
 // must reserves n bytes, even above the limit.
 func (a *account) must(n int) {
-	if a.closed {
+	if a.closed || n == 0 { // each record without an object asks for 0, and all processors share the budget's cache line
 		return
 	}
 	if a.budget.Force(int64(n)); a.spares {

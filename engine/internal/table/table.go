@@ -397,9 +397,7 @@ func (t *Table) free(ref Ref) {
 // unchanged, and may exceed the budget. An object in v then belongs to the table. The only error is ErrKey.
 func (t *Table) Load(hash uint64, key []byte, v *limit.Value) error {
 	t.loading, t.acct.force = true, true
-	ref := t.Get(hash, key, &t.value)
-	t.value = limit.Value{}
-	err := t.Put(hash, key, ref, v)
+	err := t.Put(hash, key, t.Find(hash, key), v)
 	t.loading, t.acct.force = false, false
 	return err
 }
