@@ -3,7 +3,6 @@
 package engine
 
 import (
-	"bytes"
 	"fmt"
 	"math"
 	"math/rand/v2"
@@ -14,29 +13,6 @@ import (
 	"github.com/stint-dev/stint/engine/limit"
 	"github.com/stint-dev/stint/engine/policy"
 )
-
-func lendingPolicy(t testing.TB, spec string) policy.Policy {
-	t.Helper()
-	p, err := policy.Parse([]byte("api"), bytes.Fields([]byte(spec)))
-	if err != nil {
-		t.Fatal(err)
-	}
-	return p
-}
-
-// replayer is a Journal that replays each record at once.
-type replayer struct {
-	t  *testing.T
-	to *Keyspace
-}
-
-func (r replayer) Checkpoint() {}
-
-func (r replayer) Append(record []byte) {
-	if err := r.to.Replay(record); err != nil {
-		r.t.Error(err)
-	}
-}
 
 // drawOnLoans draws a command on keys that may have loans. It returns its reply as text.
 func drawOnLoans(t *testing.T, rng *rand.Rand) func(*Tx) string {

@@ -1,10 +1,12 @@
 package engine
 
 import (
+	"bytes"
 	"strings"
 	"testing"
 
 	"github.com/stint-dev/stint/engine/limit"
+	"github.com/stint-dev/stint/engine/policy"
 )
 
 // newKeyspace makes a keyspace or ends the test.
@@ -149,4 +151,27 @@ func one(b bool) int {
 		return 1
 	}
 	return 0
+}
+
+func lendingPolicy(t testing.TB, spec string) policy.Policy {
+	t.Helper()
+	p, err := policy.Parse([]byte("api"), bytes.Fields([]byte(spec)))
+	if err != nil {
+		t.Fatal(err)
+	}
+	return p
+}
+
+// replayer is a Journal that replays each record at once.
+type replayer struct {
+	t  *testing.T
+	to *Keyspace
+}
+
+func (r replayer) Checkpoint() {}
+
+func (r replayer) Append(record []byte) {
+	if err := r.to.Replay(record); err != nil {
+		r.t.Error(err)
+	}
 }
