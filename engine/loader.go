@@ -13,7 +13,7 @@ import (
 
 const (
 	// roundChanges is how many changes make a round: about a millisecond of work, so that starting helpers and waiting
-	// for them costs little.
+	// for them costs little. A uint16 must be able to number them.
 	roundChanges = 4096
 	// roundBytes ends a round sooner, after so many bytes of chunks, because large values wait in it too.
 	roundBytes = 1 << 20
@@ -43,36 +43,38 @@ type loader struct {
 	helpers  int
 	perRound int // changes
 
-	decoded  []stripeChanges // the round that is being decoded, by stripe
-	changes  int             // in it
-	bytes    int             // of the chunks in it
-	applying []stripeChanges // the round before
-	claimed  atomic.Int32    // how many of its stripes some goroutine has taken
+	decoded  *round       // is being decoded
+	applying *round       // the one before
+	claimed  atomic.Int32 // how many of its stripes some goroutine has taken
 	helping  sync.WaitGroup
+	errs     []error       // the first of each stripe; only a table without any page number left has one
+	sink     atomic.Uint64 // see table.Prefetch
 }
 
-// stripeChanges are the puts and deletes of one round for one stripe.
-type stripeChanges struct {
-	changes []queuedChange
-	keys    []byte
-	err     error  // the first; only a table without any page number left has one
-	sink    uint64 // see table.Prefetch
+// round has puts and deletes. They are stored in the order of the chunks, because writing them to a place for each stripe
+// would miss the cache each time.
+type round struct {
+	changes  []queuedChange
+	keys     []byte
+	byStripe [][]uint16 // indexes of the changes that are not applied yet
+	bytes    int        // of its chunks
 }
 
 // queuedChange is a Change that has outlived its chunk.
 type queuedChange struct {
 	value  limit.Value
 	hash   uint64
-	keyAt  uint32 // in stripeChanges.keys
+	keyAt  uint32 // in round.keys
 	keyLen uint16
 	op     Op
 	db     uint8
 }
 
 func (ks *Keyspace) newLoader(spawn func(func()), helpers, perRound int) *loader {
+	n := len(ks.shards)
 	return &loader{
 		ks: ks, latest: ks.Latest(), spawn: spawn, helpers: helpers, perRound: perRound,
-		decoded: make([]stripeChanges, len(ks.shards)), applying: make([]stripeChanges, len(ks.shards)),
+		decoded: &round{byStripe: make([][]uint16, n)}, applying: &round{byStripe: make([][]uint16, n)}, errs: make([]error, n),
 	}
 }
 
@@ -83,15 +85,12 @@ func (l *loader) run(chunks func(load func(chunk []byte) error) error) error {
 	l.ks.reaper.mu.Lock()
 	l.ks.reaper.restart() // it may have passed a stripe before the last overrides arrived
 	l.ks.reaper.mu.Unlock()
-	for i := range l.decoded {
-		err = cmp.Or(err, l.decoded[i].err, l.applying[i].err)
-	}
-	return err
+	return cmp.Or(err, cmp.Or(l.errs...))
 }
 
 func (l *loader) load(chunk []byte) error {
 	err := l.ks.loadChunk(chunk, l.add)
-	if l.bytes += len(chunk); l.bytes >= roundBytes {
+	if l.decoded.bytes += len(chunk); l.decoded.bytes >= roundBytes {
 		l.startRound()
 	}
 	return err
@@ -104,16 +103,15 @@ func (l *loader) add(c *Change) error {
 		return l.ks.loadChange(c, l.latest)
 	}
 	hash := l.ks.hash(c.Key)
-	stripe := l.ks.numberOf(hash)
-	s := &l.decoded[stripe]
+	r, stripe := l.decoded, l.ks.numberOf(hash)
 	if c.Op == OpPatch {
 		l.finishRound()
-		l.apply(stripe, s)
+		l.apply(r, stripe)
 		return l.ks.loadChange(c, l.latest)
 	}
-	s.changes = append(s.changes, queuedChange{c.Value, hash, uint32(len(s.keys)), uint16(len(c.Key)), c.Op, c.DB})
-	s.keys = append(s.keys, c.Key...)
-	if l.changes++; l.changes == l.perRound {
+	r.byStripe[stripe] = append(r.byStripe[stripe], uint16(len(r.changes)))
+	r.changes = append(r.changes, queuedChange{c.Value, hash, uint32(len(r.keys)), uint16(len(c.Key)), c.Op, c.DB})
+	if r.keys = append(r.keys, c.Key...); len(r.changes) == l.perRound {
 		l.startRound()
 	}
 	return nil
@@ -137,7 +135,9 @@ func (l *loader) startRound() {
 // nextRound finishes the round that is being applied, and puts the decoded one in its place.
 func (l *loader) nextRound() {
 	l.finishRound()
-	l.decoded, l.applying, l.changes, l.bytes = l.applying, l.decoded, 0, 0
+	r := l.applying
+	r.changes, r.keys, r.bytes = r.changes[:0], r.keys[:0], 0
+	l.decoded, l.applying = r, l.decoded
 	l.claimed.Store(0)
 }
 
@@ -153,35 +153,37 @@ func (l *loader) drain() {
 }
 
 func (l *loader) applyUnclaimed() {
-	for n := int32(len(l.applying)); l.claimed.Load() < n; {
+	for n := int32(len(l.ks.shards)); l.claimed.Load() < n; {
 		if stripe := l.claimed.Add(1) - 1; stripe < n {
-			l.apply(int(stripe), &l.applying[stripe])
+			l.apply(l.applying, int(stripe))
 		}
 	}
 }
 
-// apply applies and removes the changes for a stripe.
-func (l *loader) apply(stripe int, s *stripeChanges) {
-	sh := &l.ks.shards[stripe]
+// apply applies what a round has left for a stripe.
+func (l *loader) apply(r *round, stripe int) {
+	sh, changes, keys := &l.ks.shards[stripe], r.changes, r.keys
 	sh.mu.Lock()
 	defer sh.mu.Unlock()
 	var probes [loadAhead]table.Probe
 	var sink uint64
-	for group := range slices.Chunk(s.changes, loadAhead) {
-		for i := range group {
-			probes[i] = table.Probe{Table: sh.tables[group[i].db], Hash: group[i].hash}
+	for group := range slices.Chunk(r.byStripe[stripe], loadAhead) {
+		for i, at := range group {
+			q := &changes[at]
+			probes[i] = table.Probe{Table: sh.tables[q.db], Hash: q.hash}
+			sink += uint64(q.value.Kind) + uint64(keys[q.keyAt]) // another processor has written them
 		}
 		sink += table.Prefetch(probes[:len(group)])
-		for i := range group {
-			q := &group[i]
-			key := s.keys[q.keyAt:][:q.keyLen]
-			if err := sh.loadValue(l.ks, q.hash, q.op, q.db, key, &q.value, l.latest); err != nil {
-				s.err = cmp.Or(s.err, err)
+		for _, at := range group {
+			q := &changes[at]
+			if err := sh.loadValue(l.ks, q.hash, q.op, q.db, keys[q.keyAt:][:q.keyLen], &q.value, l.latest); err != nil {
+				l.errs[stripe] = cmp.Or(l.errs[stripe], err)
 			}
 			if q.value.Object != nil {
 				q.value.Object = nil // a later change may free it
 			}
 		}
 	}
-	s.changes, s.keys, s.sink = s.changes[:0], s.keys[:0], sink
+	r.byStripe[stripe] = r.byStripe[stripe][:0]
+	l.sink.Store(sink)
 }

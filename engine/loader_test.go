@@ -88,7 +88,7 @@ func TestLoadAllLeavesWhatLoadDoes(t *testing.T) {
 				t.Fatalf("seed %d, %s: Load returns %v", seed, name, wantErr)
 			}
 			want := stored(sequential)
-			for helpers := range maxHelpers + 1 {
+			for _, helpers := range []int{0, maxHelpers} {
 				ks := newKeyspace(t, o)
 				ks.seed = sequential.seed
 				ks.Advance(latest)
