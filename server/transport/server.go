@@ -11,6 +11,7 @@ import (
 	"sync/atomic"
 	"time"
 
+	"github.com/stint-dev/stint/server/internal/rawsock"
 	"github.com/stint-dev/stint/server/resp"
 )
 
@@ -152,6 +153,9 @@ func (s *Server) closeListeners() {
 // queue.
 func (s *Server) welcome(nc net.Conn, l net.Listener) {
 	if _, ok := nc.(*tls.Conn); !ok {
+		if s.o.Loops == 0 { // it stays with its goroutine
+			nc = rawsock.Conn(nc)
+		}
 		nc = &socket{Conn: nc, writeTimeout: s.writeTimeout}
 	}
 	refusal := ""

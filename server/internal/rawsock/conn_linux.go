@@ -55,6 +55,9 @@ func wrap(tcp *net.TCPConn) net.Conn {
 	return c
 }
 
+func (c *conn) SyscallConn() (syscall.RawConn, error) { return c.raw, nil }
+func (c *conn) CloseWrite() error                     { return c.Conn.(*net.TCPConn).CloseWrite() }
+
 func (c *conn) Read(b []byte) (int, error) {
 	if len(b) == 0 { // recv would return 0, as at the end of the stream
 		return c.Conn.Read(b)

@@ -14,8 +14,13 @@ type listener struct{ net.Listener }
 
 func (l listener) Accept() (net.Conn, error) {
 	c, err := l.Listener.Accept()
+	return Conn(c), err
+}
+
+// Conn is Listener for one connection. It returns any other than a TCP connection as it is.
+func Conn(c net.Conn) net.Conn {
 	if tcp, ok := c.(*net.TCPConn); ok {
-		c = wrap(tcp)
+		return wrap(tcp)
 	}
-	return c, err
+	return c
 }
