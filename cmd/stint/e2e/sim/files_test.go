@@ -141,7 +141,9 @@ func (s *system) reload(n *harness.Node) {
 		return
 	}
 	s.operators.Go(func() {
-		if err := server.Reload(context.Background()); err == nil {
+		if err := server.Reload(context.Background()); n.Server() != server {
+			return // a process that is killed tells nothing
+		} else if err == nil {
 			confirm()
 		} else if !broken && s.history.isCalm() {
 			s.history.violate(needless, "%s does not reload valid files: %v", n.Name, err)

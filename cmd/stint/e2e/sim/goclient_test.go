@@ -22,7 +22,11 @@ func sendDirect(_ *caller, r *request) error {
 		return err
 	}
 	defer direct.Close()
-	return call(direct, r)
+	if err = call(direct, r); r.node.Server() != server { // a simulated process lives on after a kill, but its disk does not
+		r.effect = harness.Unknown
+		return errors.New("the program has ended meanwhile")
+	}
+	return err
 }
 
 func sendGo(c *caller, r *request) error { return call(c.goClient, r) }

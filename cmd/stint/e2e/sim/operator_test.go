@@ -93,7 +93,7 @@ func (s *system) change(via *harness.Node, e *edition) {
 	}
 	s.operators.Go(func() {
 		c.result, c.err = server.Apply(context.Background(), q)
-		if via.Server() != server && c.err != nil { // a process that is killed tells nothing
+		if via.Server() != server { // a process that is killed tells nothing
 			c.err = embedded.ErrIndeterminate
 		}
 		nothingBefore := e == nil && errors.Is(c.err, embedded.ErrInvalid)
