@@ -351,12 +351,14 @@ func (p *proposer) commit(data []byte, now int64) error {
 			g.answer(t, pending, store.Decided, noReason)
 		}
 	}
-	f := g.raft.Apply(data, enqueueTimeout)
 	if g.bug == bugEarlyDrop {
-		p.dropEarly(f)
+		p.dropEarly(g.raft.Apply(data, enqueueTimeout))
 		return nil
 	}
-	if err := g.await(f); isNotApplied(err) {
+	// Go runs first the goroutine that was made runnable last. If that were await's, Raft would queue behind the
+	// connections that the last round has answered.
+	var f raft.ApplyFuture
+	if err := g.awaitCall(func() error { f = g.raft.Apply(data, enqueueTimeout); return f.Error() }); isNotApplied(err) {
 		return errNotApplied
 	} else if err != nil {
 		return err
@@ -372,9 +374,11 @@ func (p *proposer) commit(data []byte, now int64) error {
 }
 
 // await waits for a future of Raft, but not forever, because some never end after Raft has stopped.
-func (g *Group) await(f raft.Future) error {
+func (g *Group) await(f raft.Future) error { return g.awaitCall(f.Error) }
+
+func (g *Group) awaitCall(wait func() error) error {
 	done := make(chan error, 1)
-	go func() { done <- f.Error() }()
+	go func() { done <- wait() }()
 	select {
 	case err := <-done:
 		if err == nil && g.failure() != nil {
