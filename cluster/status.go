@@ -61,7 +61,7 @@ func (g *Group) status() store.ClusterStatus {
 		Voters: len(voters(config)), LogBytes: g.cfg.Log.Bytes(), FormatLevel: v.Settings.Level, LatestTime: g.cfg.Keyspace.Latest(),
 		SnapshotIndex: g.snapshot.index.Load(), SnapshotBytes: g.snapshot.size.Load(),
 		SnapshotsTaken: g.snapshot.taken.Load(), SnapshotsFailing: g.snapshot.failing.Load(),
-		LogStore: g.logStoreName(), ClockRefused: time.Duration(g.skew.Load()), ClusterCounts: g.count.read(),
+		StaleDenialsEnabled: g.denials != nil, LogStore: g.logStoreName(), ClockRefused: time.Duration(g.skew.Load()), ClusterCounts: g.count.read(),
 		CertificateExpiry: g.certificateExpiry(),
 	}
 	if p := g.cfg.Port; p != nil {

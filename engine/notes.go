@@ -1,6 +1,9 @@
 package engine
 
-import "sync/atomic"
+import (
+	"bytes"
+	"sync/atomic"
+)
 
 // Notes are events that wait for their reader. Decisions never wait: there is room for a few notes, and when
 // it is full, further ones are only counted.
@@ -64,7 +67,10 @@ func (ks *Keyspace) TooCostly() *Notes { return ks.tooCostly }
 // TooCostly notes that a request on key costs more than the capacity, so it can never pass. It is for
 // commands in which that is probably a mistake.
 func (tx *Tx) TooCostly(key []byte, cost, capacity int64) {
-	if !tx.AbandonProbe() {
+	if tx.probe == noProbe {
 		tx.ks.tooCostly.Add(tx.db, key, "", cost, capacity)
+		return
 	}
+	notes, db, kept := tx.ks.tooCostly, tx.db, bytes.Clone(key)
+	tx.After(func() { notes.Add(db, kept, "", cost, capacity) })
 }

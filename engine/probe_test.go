@@ -27,13 +27,13 @@ func TestAProbeLeavesNoTrace(t *testing.T) {
 
 	p, before := ks.NewProbe(), ks.Stats(now)
 	for name, request := range map[string]func(*Tx){
-		"nothing":            func(*Tx) {},
-		"an admission":       func(tx *Tx) { _, _ = tx.Throttle([]byte("new"), perHours(2), 1, limit.Consume) },
-		"an entry of a log":  func(tx *Tx) { _, _ = tx.Window(limit.KindLog, []byte("log"), log, 1, limit.Consume) },
-		"a longer limit":     func(tx *Tx) { _, _ = tx.Throttle(key, perHours(3), 1, limit.Consume) },
-		"a disputed limit":   func(tx *Tx) { _, _ = tx.Throttle(key, perHours(1), 1, limit.Consume) },
-		"a cost to be noted": func(tx *Tx) { deny(tx); tx.TooCostly(key, 2, 1) },
-		"a failure mode":     func(tx *Tx) { tx.CountUndecided(key, policy.FailClosed, 1) },
+		"nothing":           func(*Tx) {},
+		"an admission":      func(tx *Tx) { _, _ = tx.Throttle([]byte("new"), perHours(2), 1, limit.Consume) },
+		"an entry of a log": func(tx *Tx) { _, _ = tx.Window(limit.KindLog, []byte("log"), log, 1, limit.Consume) },
+		"a longer limit":    func(tx *Tx) { _, _ = tx.Throttle(key, perHours(3), 1, limit.Consume) },
+		"a disputed limit":  func(tx *Tx) { _, _ = tx.Throttle(key, perHours(1), 1, limit.Consume) },
+		"a note, then more": func(tx *Tx) { deny(tx); tx.TooCostly(key, 2, 1); tx.AbandonProbe() },
+		"a failure mode":    func(tx *Tx) { tx.CountUndecided(key, policy.FailClosed, 1) },
 	} {
 		for range 10 { // a dispute shows only when it is repeated
 			if request(p.Begin(now, FormatLevel, FormatLevel)); p.Denied() {
@@ -51,6 +51,16 @@ func TestAProbeLeavesNoTrace(t *testing.T) {
 	}
 	if p.Count(); ks.Stats(now).Refused != 1 {
 		t.Errorf("it counts %d times", ks.Stats(now).Refused)
+	}
+
+	tx = p.Begin(now, FormatLevel, FormatLevel)
+	deny(tx)
+	if tx.TooCostly(key, 2, 1); !p.Denied() {
+		t.Fatal("a cost above the capacity is no plain denial")
+	}
+	p.Count()
+	if notes, _ := ks.TooCostly().Take(); len(notes) != 1 {
+		t.Errorf("it leaves the notes %v", notes)
 	}
 }
 

@@ -107,7 +107,7 @@ func TestAWrongOptionIsNamedWithItsSource(t *testing.T) {
 		{name: "negative size", args: "--max-memory -5", want: `--max-memory: "-5" is not a size: want bytes`},
 		{name: "negative size in the file", yaml: "max-memory: -5\n", want: `--max-memory: "-5" is not a size: want bytes`},
 		{name: "negative clients", args: "--max-clients -5", want: "--max-clients: \"-5\" is not a whole number: want decimal digits only\n"},
-		{name: "stale denials without a log", env: "STINT_STALE_DENIALS=true", want: "--stale-denials: no denial waits for a commit with --durability interval"},
+		{name: "stale denials without a log", env: "STINT_STALE_DENIALS=true", want: "--stale-denials: it is for a cluster or --durability strict"},
 		{name: "a flag for a value", args: "--dir --addr :1", want: "--dir: a value is missing after it"},
 		{name: "too little memory", args: "--max-memory 1048575", want: "--max-memory: 1048575 is too small: want at least 1MiB, or 0 for no limit"},
 		{name: "no number", args: "--max-clients many", want: "--max-clients: \"many\" is not a whole number: want decimal digits only\n"},

@@ -17,6 +17,8 @@ type ClusterStatus struct {
 
 	Term, LastIndex, CommitIndex, AppliedIndex uint64
 
+	StaleDenialsEnabled bool // this node has the option, whether it leads or not
+
 	LogStore   string // "bolt" or "wal"
 	LogBytes   int64
 	LogSlowest time.Duration // longest write of the log since the start

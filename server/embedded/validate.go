@@ -105,7 +105,7 @@ func (c *Config) checkRanges() error {
 	case c.Raft.Log != "" && c.Durability != DurabilityStrict:
 		return bad("raft-log", "there is no Raft log with --durability %s", c.Durability)
 	case c.Raft.StaleDenials && c.Durability != DurabilityStrict:
-		return bad("stale-denials", "no denial waits for a commit with --durability %s: leave it out", c.Durability)
+		return bad("stale-denials", "it is for a cluster or --durability strict; this server has --durability %s, so no denial waits for a commit", c.Durability)
 	case *c.SlowlogMaxLen > server.MaxSlowLog:
 		return bad("slowlog-max-len", "%d is out of range: want 0 to %d", *c.SlowlogMaxLen, server.MaxSlowLog)
 	case *c.LatencyThreshold != 0 && *c.LatencyThreshold < time.Millisecond:

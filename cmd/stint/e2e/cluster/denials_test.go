@@ -79,7 +79,7 @@ var denialSteps = []struct {
 	{"LIMIT b {x}k", 0},
 	{"EVAL return(redis.call('THROTTLE',KEYS[1],1,'1/h')) 1 {x}t", 0},
 	{"MULTI; THROTTLE {x}t 1 1/h; EXEC", 0},
-	{"THROTTLE {x}t 1 1/h 2", 0}, // it is noted as too costly
+	{"THROTTLE {x}t 1 1/h 2", 1}, // above the capacity
 	{"THROTTLE {x}t 1 1/2h", 0},  // the denial stores the limit
 	{"THROTTLE {x}t 1 1/2h", 1},  // and the next one does not
 	{"THROTTLE {x}t 1 1/h", 0},   // callers disagree, which must be noticed once
@@ -112,6 +112,9 @@ func TestStaleDenialsChangeNoReplyAndNoCount(t *testing.T) {
 			via := leader
 			if forwarded {
 				via = c.nodes.Without(leader)[0]
+			}
+			if shown := via.Info("INFO", "cluster").Int("raft_stale_denials_enabled"); (shown == 1) != option {
+				t.Errorf("INFO shows %d with the option %t", shown, option)
 			}
 			for _, step := range denialSteps {
 				before := staleDenials(leader)
