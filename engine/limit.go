@@ -70,30 +70,28 @@ func (tx *Tx) limit(d *Decision, p *Policy, key []byte, cost int64, m limit.Mode
 			err = tx.enforce(d, p, key, cost, m, id)
 		}
 	}
-	if err != nil || d.Reason != ReasonOK && p.Ban.After > 0 {
-		if err = tx.denied(d, p, key, cost, m, err); err != nil {
+	if err != nil {
+		if _, ok := err.(banned); !ok {
 			return err
 		}
+		tx.denyBanned(d, key, m)
+	} else if d.Reason != ReasonOK && mayLeadToBan(p, cost, m) {
+		tx.countTowardsBan(p, key, d, 1)
 	}
 	tx.finish(p, key, d, cost, m)
 	return nil
 }
 
-// denied handles a decision that has not allowed: one that a ban has denied, or that may lead to a ban. It returns any
-// other error of the decision.
-func (tx *Tx) denied(d *Decision, p *Policy, key []byte, cost int64, m limit.Mode, err error) error {
-	if err != nil {
-		if _, ok := err.(banned); !ok {
-			return err
-		}
-		if m != limit.Peek {
-			tx.b.count(tx, key, false)
-		}
-		d.Reason = ReasonBanned
-	} else if p.Ban.After > 0 && cost > 0 && m != limit.Peek {
-		tx.countTowardsBan(p, key, d, 1)
+// denyBanned completes a decision that has ended with the error banned.
+func (tx *Tx) denyBanned(d *Decision, key []byte, m limit.Mode) {
+	if d.Reason = ReasonBanned; m != limit.Peek {
+		tx.b.count(tx, key, false)
 	}
-	return nil
+}
+
+// mayLeadToBan reports whether a denial counts towards a ban.
+func mayLeadToBan(p *Policy, cost int64, m limit.Mode) bool {
+	return p.Ban.After > 0 && cost > 0 && m != limit.Peek
 }
 
 // requestUnder makes q, which is zero, the request of a policy for the key that was found. Finding it may have advanced

@@ -110,8 +110,12 @@ func (tx *Tx) decideOne(one []Request, m limit.Mode) (err error) {
 			taken = r.Allowed
 		}
 		taken = max(taken-r.Forgotten, 0)
-	} else if err = tx.denied(&r.Decision, p, r.Key, r.Cost, m, err); err != nil {
+	} else if _, ok := err.(banned); ok {
+		tx.denyBanned(&r.Decision, r.Key, m)
+	} else if err != nil {
 		return err
+	} else if mayLeadToBan(p, r.Cost, m) {
+		tx.countTowardsBan(p, r.Key, &r.Decision, 1)
 	}
 	if !r.inline {
 		tx.finish(p, r.Key, &r.Decision, r.Cost, m)

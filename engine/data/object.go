@@ -103,6 +103,9 @@ func (o *Object) Decode(b []byte) (rest []byte, err error) {
 var errCut = fmt.Errorf("%w: it is cut short", ErrDamaged)
 
 func uvarint(b []byte) (n uint64, rest []byte, ok bool) {
+	if len(b) > 0 && b[0] < 0x80 { // most
+		return uint64(b[0]), b[1:], true
+	}
 	n, w := binary.Uvarint(b)
 	if w <= 0 || n > math.MaxInt64 {
 		return 0, nil, false
