@@ -59,6 +59,14 @@ func TestFilesAreAdoptedByMajority(t *testing.T) {
 			d.restart(firstMap, g[2])
 			d.enforce(firstMap, 1)
 		}},
+		{"a follower's edit is reverted before it has applied its own report", three, false, func(t *testing.T, d *deployment, g harness.Group) {
+			d.lead(g[0])
+			g[2].Disk.SetSyncTime(100 * time.Millisecond)
+			d.reload(renamedMap, g[2])
+			d.reload(firstMap, g[2])
+			d.reload(renamedMap, g[0])
+			d.enforce(firstMap, 1)
+		}},
 		{"a rollout is rolled back after it has a majority", three, false, func(t *testing.T, d *deployment, g harness.Group) {
 			d.block(firstMap)
 			d.restart(renamedMap, g[2], g[1])

@@ -51,6 +51,7 @@ type Controller struct {
 	wake chan struct{}
 
 	reporting chan struct{} // a lock, held while this node reloads or reports its files
+	reported  uint64        // guarded by reporting: the Seq that this node's last report has in the leader's state, or may have
 	adopting  chan struct{} // a lock, held while the leader fetches and adopts files
 	undeliver atomic.Bool   // this node has changed the catalog, and not told the other shards yet
 	unfetched atomic.Bool   // no supporter has sent a file that is pending

@@ -100,11 +100,15 @@ func (c *Controller) report(ctx context.Context) (*storedReport, error) {
 		own.Seq = seq
 		r, err := c.callLeader(ctx, &request{Report: own})
 		switch {
+		case is(err, Unclear):
+			c.reported = seq + 1
+			return nil, err
 		case err != nil:
 			return nil, err
 		case r.Stored == nil:
 			return nil, errUpgrading
 		case r.Stored.OK:
+			c.reported = r.Stored.Seq
 			return r.Stored, nil
 		case ctx.Err() != nil:
 			return nil, errNoLeader
@@ -124,7 +128,9 @@ func (c *Controller) Reload(ctx context.Context, load func()) error {
 		return err
 	}
 	defer unlock()
-	if !news(c.State(), c.own(c.members())) && c.State().Refused == "" {
+	// A copy of the state that lacks the last report would take the revert of an edit for no news.
+	s, own := c.State(), c.own(c.members())
+	if !news(s, own) && s.Refused == "" && s.Reports[own.ID].Seq >= c.reported {
 		return nil
 	}
 	stored, err := c.report(ctx)
