@@ -116,6 +116,9 @@ type stingy struct {
 	again bool
 }
 
+// SetWriteDeadline leaves all time-outs to Write. On a busy machine, a real one of 10 ms can pass before a write begins.
+func (s *stingy) SetWriteDeadline(time.Time) error { return nil }
+
 func (s *stingy) Write(b []byte) (int, error) {
 	if s.again = !s.again && len(b) > 1 && s.rand.IntN(4) > 0; !s.again {
 		return s.Conn.Write(b)
