@@ -2,6 +2,9 @@ module github.com/stint-dev/stint
 
 go 1.26.0
 
+// Some npm packages contain Go files.
+ignore node_modules
+
 require (
 	github.com/anishathalye/porcupine v1.3.0
 	github.com/dunglas/httpsfv v1.1.2
