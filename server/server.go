@@ -24,6 +24,7 @@ import (
 	"github.com/stint-dev/stint/engine/policy"
 	"github.com/stint-dev/stint/engine/share"
 	"github.com/stint-dev/stint/engine/store"
+	"github.com/stint-dev/stint/server/answer"
 	"github.com/stint-dev/stint/server/command"
 	"github.com/stint-dev/stint/server/internal/acl"
 	"github.com/stint-dev/stint/server/internal/audit"
@@ -209,6 +210,7 @@ func New(cfg Config) (*Server, error) {
 	s.info.Latency.From.Store(cfg.LatencyThreshold.Milliseconds())
 	decides := local.New(cfg.Keyspace, s.clock, &command.Executor{Table: s.info.Commands, Rules: cfg.Rules, Failed: s.info.Failed, Debug: cfg.Debug, Log: cfg.Log, MaxOutput: cfg.MaxOutput})
 	asker := &s.info.Asker
+	asker.Fields = answer.RateLimit
 	asker.Store, asker.State, asker.Mode = decides, cfg.Keyspace, cmp.Or(cfg.Fail, policy.FailError)
 	if cfg.Cluster != nil {
 		s.info.Cluster = cfg.Cluster

@@ -14,6 +14,7 @@ import (
 	"github.com/stint-dev/stint/engine/policy"
 	"github.com/stint-dev/stint/engine/share"
 	"github.com/stint-dev/stint/engine/store"
+	"github.com/stint-dev/stint/server/answer"
 	"github.com/stint-dev/stint/server/command"
 	"github.com/stint-dev/stint/server/internal/checkerr"
 	"github.com/stint-dev/stint/server/internal/frame"
@@ -30,6 +31,9 @@ type Asker struct {
 	Failed func(cmd int32, reply []byte)
 	// Took, if not nil, is called with the duration of each call of Limits.
 	Took func(time.Duration)
+
+	// Fields are the headers in the reply of CHECK.
+	Fields answer.Fields
 
 	// The rest is for a cluster or a sidecar, which cannot always decide.
 

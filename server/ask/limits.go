@@ -82,7 +82,7 @@ func (a *Asker) Limits(limits []Limit) (answer.Decision, error) {
 func (a *Asker) limits(limits []Limit, t Terms) (answer.Decision, error) {
 	q := questions.Get().(*question)
 	defer questions.Put(q)
-	q.begin([]byte("LIMITALL"))
+	q.begin(limitAllName)
 	defer q.end()
 	for i := range limits {
 		if l := &limits[i]; l.Apart == Together {
@@ -179,28 +179,9 @@ func (a *Asker) decision(q *question, limits []Limit, together bool) (answer.Dec
 	a.State.BeginInto(&q.tx, 0)
 	defer q.tx.End()
 	if together {
-		fields, err := r.array()
-		if err != nil {
+		if _, err := a.readTogether(&d, &r, &q.tx, limits); err != nil {
 			return answer.Decision{}, err
 		}
-		_, allowed, _ := r.item()
-		r.skip(1)
-		_, waitMs, _ := r.item()
-		d.Allowed, d.Wait = allowed > 0, wait(waitMs)
-		if _, err := r.array(); err != nil {
-			return answer.Decision{}, err
-		}
-		for i := range limits {
-			if limits[i].Apart != Together {
-				continue
-			}
-			w, err := r.row(1) // the policy comes first
-			if err != nil {
-				return answer.Decision{}, err
-			}
-			a.read(&d.Limits[i], &q.tx, &limits[i], &w)
-		}
-		r.skip(fields - 4)
 	}
 	for i := range limits {
 		if limits[i].Apart == Together {
@@ -217,4 +198,32 @@ func (a *Asker) decision(q *question, limits []Limit, together bool) (answer.Dec
 		d.Limits[i].Shadow = d.Limits[i].Shadow || limits[i].Apart.watches()
 	}
 	return d, nil
+}
+
+// readTogether reads the reply of LIMITALL into d, which has room for the limits. It also returns the array of rows as it is.
+func (a *Asker) readTogether(d *answer.Decision, r *replies, tx *engine.Tx, limits []Limit) (rows []byte, _ error) {
+	fields, err := r.array()
+	if err != nil {
+		return nil, err
+	}
+	_, allowed, _ := r.item()
+	r.skip(1)
+	_, waitMs, _ := r.item()
+	d.Allowed, d.Wait, rows = allowed > 0, wait(waitMs), r.rest
+	if _, err := r.array(); err != nil {
+		return nil, err
+	}
+	for i := range limits {
+		if limits[i].Apart != Together {
+			continue
+		}
+		w, err := r.row(1) // the policy comes first
+		if err != nil {
+			return nil, err
+		}
+		a.read(&d.Limits[i], tx, &limits[i], &w)
+	}
+	rows = rows[:len(rows)-len(r.rest)]
+	r.skip(fields - 4)
+	return rows, nil
 }

@@ -40,10 +40,13 @@ var namedCommands = []Command{
 		},
 		Syntax:  "policy key cost [ID id] [policy key cost [ID id] ...] [MAXWAIT period] [TTL period]",
 		Summary: "Checks up to 64 limits atomically; if one denies, none is charged",
-		Reply:   "allowed refused_by wait_ms limits", Rows: "policy " + decisionReply + " reason lease",
+		Reply:   "allowed refused_by wait_ms limits", Rows: limitRows,
 		Run: limitAll,
 	},
 }
+
+// limitRows names the fields of each limit in the replies of LIMITALL and CHECK.
+const limitRows = "policy " + decisionReply + " reason lease"
 
 // MaxLimits is how many limits LIMITALL can check at once.
 const MaxLimits = 64

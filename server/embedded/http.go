@@ -33,8 +33,8 @@ func (c *Config) checkHTTP() error {
 func (s *Server) serveHTTP(ctx context.Context) (err error) {
 	s.catalog.FollowUnless(s.uninformed)
 	h := &gateway.Handler{Asker: &s.info.Asker, Rules: s.rules, Log: s.log, NotServing: s.notServing, Forwarded: s.cfg.ForwardedHeader == "forwarded"}
-	h.Fields, _ = answer.ParseFields(s.cfg.HTTPHeaders) // checkHTTP has read these two
-	h.Proxies, _ = gateway.ParseProxies(s.cfg.TrustedProxies)
+	h.Fields = h.Asker.Fields
+	h.Proxies, _ = gateway.ParseProxies(s.cfg.TrustedProxies) // checkHTTP has read them
 	h.Token.Set([]byte(s.secrets.httpToken))
 	e := &envoy.Handler{Asker: h.Asker, Fields: h.Fields, Rules: s.envoyRules, Log: s.log}
 	s.checks, h.Envoy = h, e

@@ -13,6 +13,7 @@ import (
 	"github.com/stint-dev/stint/engine/policy"
 	"github.com/stint-dev/stint/persist"
 	"github.com/stint-dev/stint/server"
+	"github.com/stint-dev/stint/server/answer"
 	"github.com/stint-dev/stint/server/admin"
 	"github.com/stint-dev/stint/server/internal/direct"
 	"github.com/stint-dev/stint/server/internal/pipe"
@@ -100,6 +101,7 @@ func (s *Server) open(ctx context.Context) (err error) {
 	}
 	s.info = s.redis.Info()
 	s.info.Asker.Errors.Log = s.log
+	s.info.Asker.Fields, _ = answer.ParseFields(s.cfg.HTTPHeaders) // checkHTTP has read them
 	s.info.Sentinel.Dial = s.cfg.dial()
 	s.publishFiles() // before any port opens: requests read s.info without a lock
 	s.publishPolicyFile()

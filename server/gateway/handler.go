@@ -13,6 +13,7 @@ import (
 	"github.com/stint-dev/stint/server/answer"
 	"github.com/stint-dev/stint/server/ask"
 	"github.com/stint-dev/stint/server/internal/httpmatch"
+	"github.com/stint-dev/stint/server/internal/verdict"
 	"github.com/stint-dev/stint/server/introspect"
 	"github.com/stint-dev/stint/server/rules"
 )
@@ -134,12 +135,7 @@ func (h *Handler) healthcheck(w http.ResponseWriter) {
 // setFields sets the header fields that describe a decision.
 func (h *Handler) setFields(header http.Header, d *answer.Decision) {
 	h.Fields.Set(header, d, time.Now())
-	if mode := d.Mode(); mode != "" {
-		header.Set("X-Ratelimit-Mode", mode)
-	}
-	if delay, ok := d.Delay(); ok {
-		header.Set(answer.DelayField, strconv.FormatInt(delay.Milliseconds(), 10))
-	}
+	verdict.Headers(d, header.Set)
 }
 
 // answer writes the decision. With forbid, a refusal has status 403.

@@ -133,6 +133,7 @@ type work struct {
 	checked    int // items before this one are permitted
 	checkedFor *acl.User
 	audits     bool // an item may be an administrative change
+	checks     bool // an item is a CHECK
 
 	load     func(*command.ConnCtx) // runs SCRIPT LOAD
 	loadsEnd int                    // for the items before this one
@@ -161,7 +162,7 @@ func (w *work) free() {
 	clear(w.lines)
 	w.items, w.lines = w.items[:0], w.lines[:0]
 	w.next, w.line, w.fetched, w.late = 0, 0, 0, false
-	w.checkedFor, w.audits, w.stays = nil, false, 0
+	w.checkedFor, w.audits, w.checks, w.stays = nil, false, false, 0
 	w.load, w.loadsEnd = nil, 0
 	w.batch.Requests, w.batch.Out = nil, nil
 	w.ctx = command.ConnCtx{}
@@ -202,6 +203,12 @@ func (s *Session) Command(args [][]byte, wait bool) (taken bool) {
 		return true
 	}
 	cmd, line := s.find.Find(args)
+	isCheck := cmd != nil && cmd.Name == "check"
+	if isCheck {
+		if line = malformedCheck(cmd, args); line != "" {
+			cmd = nil
+		}
+	}
 	if !wait && cmd != nil && !immediate(cmd) && !cmd.GivesUp {
 		return false
 	}
@@ -220,6 +227,7 @@ func (s *Session) Command(args [][]byte, wait bool) (taken bool) {
 	item := store.Request{Args: args, Cmd: refused}
 	if cmd != nil {
 		item.Cmd = cmd.Index()
+		s.work.checks = s.work.checks || isCheck
 		s.work.audits = s.work.audits || s.mayAudit(item.Cmd)
 	} else {
 		s.work.lines = append(s.work.lines, line)
@@ -416,7 +424,13 @@ func (s *Session) runBatch(w *work, requests []store.Request, out []byte) ([]byt
 	}
 	start := introspect.Ticks()
 	s.client.Begin(requests[len(requests)-1].Cmd, start)
-	if s.server.Asker.Ask(b) == store.NotApplied {
+	var outcome store.Outcome
+	if w.checks {
+		outcome = s.server.Asker.AskChecks(b)
+	} else {
+		outcome = s.server.Asker.Ask(b)
+	}
+	if outcome == store.NotApplied {
 		s.pipe.down = command.ErrDown(b.Why)
 	}
 	if w.late = len(b.Requests) == 0; w.late {

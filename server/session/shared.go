@@ -57,7 +57,7 @@ func (s *Session) span(items []store.Request) int {
 		return 0
 	}
 	n := 1
-	for n < len(items) && s.onKeys(&items[n]) && !s.mayAudit(items[n].Cmd) {
+	for n < len(items) && s.onKeys(&items[n]) && !s.mayAudit(items[n].Cmd) && !s.is(&items[n], "check") {
 		n++
 	}
 	if n == len(items) || !s.is(&items[n], "exec") {

@@ -102,6 +102,8 @@ func (s *Session) transact(w *work, item *store.Request, out []byte) ([]byte, bo
 	case cmd.FullName() == "revision|apply", cmd.FullName() == "revision|rollback":
 		// It would run before the keys of WATCH are compared, and stay if EXEC then runs nothing.
 		return s.refuse(item, "ERR REVISION "+strings.ToUpper(cmd.Name)+" inside MULTI is not allowed", out), true
+	case cmd.Name == "check": // only the replies to a batch are rendered, not those within EXEC
+		return s.refuse(item, "ERR CHECK inside MULTI is not allowed: send it in a pipeline without a transaction, or use LIMITALL", out), true
 	default:
 		if refusal := t.hold(sizeOf(item.Args, 64)); refusal != "" {
 			t.broken = true

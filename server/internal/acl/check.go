@@ -6,6 +6,7 @@ import (
 	"github.com/stint-dev/stint/engine"
 	"github.com/stint-dev/stint/engine/policy"
 	"github.com/stint-dev/stint/server/command"
+	"github.com/stint-dev/stint/server/internal/checkargs"
 )
 
 // Reason is what a user lacks.
@@ -106,6 +107,14 @@ func (u *User) checkKeys(cmd *command.Command, t target, args [][]byte, first, r
 			}
 			if len(args) == 4 && (command.EqualFold(args[0], "MAXWAIT") || command.EqualFold(args[0], "TTL")) {
 				break // no limits come to four words
+			}
+		}
+		return nil
+	case checkKeys:
+		a, _ := checkargs.Split(args)
+		for l := a.Limits; len(l) > 0; l = l[3:] {
+			if d := u.checkNamed(l[0], l[1], first); d != nil {
+				return d
 			}
 		}
 		return nil
