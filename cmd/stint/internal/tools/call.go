@@ -3,6 +3,7 @@ package tools
 import (
 	"errors"
 	"fmt"
+	"net/http"
 	"slices"
 	"strconv"
 	"strings"
@@ -152,6 +153,8 @@ func verdict(r resp.Reply, fields []string) (sentence string, passes bool) {
 	case "allowed":
 		// Cost 0 with ATMOST is granted 0 units, and nothing is to be waited for.
 		refused = number("allowed") == 0 && wait != 0
+	case "status": // CHECK
+		refused = number("status") != http.StatusOK
 	case "limited":
 		wait, refused = time.Duration(number("retry_after_s"))*time.Second, number("limited") == 1
 	case "total": // BORROW

@@ -72,6 +72,8 @@ func TestVerdicts(t *testing.T) {
 		{"throttle k 1 1 2", "*5 :0 :1 :1 :-1 :0 ", "refused: waiting will not help", false},
 		{"throttle k 1 1 0 atmost", "*5 :0 :1 :1 :0 :0 ", "", true},
 		{"leak k 1 1", "*5 :1 :1 :0 :1500 :0 ", "allowed: hold the request back for 1.5s", true},
+		{"check p k 1", "*5 :429 *0 +problem :1500 *0 ", "refused: try again in 1.5s", false},
+		{"check p k 1", "*5 :200 *0 + :0 *0 ", "", true},
 		{"limitall p k 1", "*4 :0 :1 :60000 *0 ", "refused: try again in 1m", false},
 		{"cl.throttle k 1 1 1", "*5 :0 :2 :1 :-1 :1 ", "", true},
 		{"cl.throttle k 1 1 1", "*5 :1 :2 :1 :2 :1 ", "refused: try again in 2s", false},
