@@ -9,6 +9,7 @@ import (
 	"unicode/utf16"
 
 	"github.com/stint-dev/stint/server/command"
+	"github.com/stint-dev/stint/server/internal/verdict"
 )
 
 var billingPolicies = []string{"tokens 100 1/d", "budget calendar-window 1000 month HISTORY 3", "jobs concurrency 1 30s", "queue leaky-bucket 5 1/s"}
@@ -43,7 +44,7 @@ func summary(t *testing.T, w *httptest.ResponseRecorder) string {
 	var r struct {
 		Code, Detail string
 		Limits       []struct {
-			state
+			verdict.Limit
 			Settled *bool
 		}
 	}

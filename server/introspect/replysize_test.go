@@ -20,6 +20,7 @@ var largest = map[string]string{
 	"rules|get": "RULES GET @login k", "borrow": "BORROW p0 k x 1",
 	"throttle": "THROTTLE k 9 1", "leak": "LEAK k 9 1", "refund": "REFUND leases 1", "cl.throttle": "CL.THROTTLE k 9 1 1",
 	"window": "WINDOW log 9 1h LOG", "acquire": "ACQUIRE leases 999 1h", "renew": "RENEW leases x 1h", "release": "RELEASE leases x",
+	"check":  "CHECK p0 k 1", // the store never runs it
 	"settle": "SETTLE" + strings.Repeat(" k x 1", command.MaxLimits),
 	"limit":  "LIMIT p0 k", "limitall": "LIMITALL" + strings.Repeat(" p0 k 1", command.MaxLimits), "inspect": "INSPECT leases",
 	"policy|set": "POLICY SET p0 token-bucket 9 1", "policy|get": "POLICY GET p0", "policy|del": "POLICY DEL p1",

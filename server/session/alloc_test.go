@@ -57,3 +57,17 @@ func TestTheClusterPortAllocatesNothing(t *testing.T) {
 		t.Errorf("%v allocations for a pipeline, want 0", n)
 	}
 }
+
+func TestAnAllowedCheckAllocatesOnlyItsHeaders(t *testing.T) {
+	s, out := deciding(t), make([]byte, 0, 4096)
+	check := words("CHECK api a 0")
+	n := testing.AllocsPerRun(100, func() {
+		for range 16 {
+			s.Command(check, true)
+		}
+		out, _, _ = s.Flush(out[:0], false)
+	})
+	if n > 16 {
+		t.Errorf("%v allocations for 16 checks, want one string each", n)
+	}
+}

@@ -109,6 +109,19 @@ func (c *client) limitAll(checks ...check) string {
 	return fmt.Sprint(reply[0], " ", reason)
 }
 
+// checkCommand spells the reply as an HTTP response. In failure mode error CHECK replies an error where HTTP has 503.
+func (c *client) checkCommand(k check) string {
+	reply, err := redis.Values(c.do("CHECK", k))
+	if err != nil {
+		if code := errorCode(err); code != "OOM" && code != "CLUSTERDOWN" {
+			return code
+		}
+		return responses["down"][overHTTP]
+	}
+	headers, _ := redis.StringMap(reply[1], nil)
+	return fmt.Sprint(reply[0], title(reply[2].([]byte)), optional(", mode ", headers["X-Ratelimit-Mode"]))
+}
+
 func (c *client) httpLimit(k check) string {
 	return c.post("/limit/"+k.Policy+"/"+url.PathEscape(k.Key)+optional("?lease=", k.Lease), nil, nil)
 }

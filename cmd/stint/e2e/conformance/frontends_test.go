@@ -44,6 +44,7 @@ var frontEnds = []frontEnd{
 	{name: "LIMIT", protocol: overRESP, from: true, send: viaLimit},
 	{name: "LIMIT @rule", protocol: overRESP, source: inRules, from: true, send: viaLimit},
 	{name: "LIMITALL", protocol: overRESP, send: viaLimitAll},
+	{name: "CHECK", protocol: overHTTP, send: viaCheckCommand}, // it replies an HTTP response
 	{name: "/limit", protocol: overHTTP, send: viaHTTPLimit},
 	{name: "/v1/check", protocol: overHTTP, send: viaV1Check},
 	{name: "/check", protocol: overHTTP, gateway: true, from: true, send: viaCheck},
@@ -61,6 +62,9 @@ func viaLimit(c *cell, user, from string) string {
 }
 
 func viaLimitAll(c *cell, user, from string) string { return c.d.limitAll(c.check(cmp.Or(user, from))) }
+func viaCheckCommand(c *cell, user, from string) string {
+	return c.d.checkCommand(c.check(cmp.Or(user, from)))
+}
 func viaHTTPLimit(c *cell, user, from string) string {
 	return c.d.httpLimit(c.check(cmp.Or(user, from)))
 }
