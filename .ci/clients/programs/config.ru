@@ -1,0 +1,5 @@
+# The application that the Rack middleware of docs/frameworks.md is for.
+require_relative "limited"
+
+use Limited
+run ->(_env) { [200, { "content-type" => "text/plain" }, ["hello"]] }

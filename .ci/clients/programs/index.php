@@ -1,0 +1,16 @@
+<?php
+// The part of a Laravel application that the middleware of docs/frameworks.md needs, from Debian's packages.
+
+require 'Illuminate/autoload.php';
+require 'Limited.php';
+
+$connections = [
+    'stint' => [], // DOCUMENTED
+];
+$app = new Illuminate\Foundation\Application(__DIR__);
+$app->instance('redis', new Illuminate\Redis\RedisManager($app, 'phpredis', $connections));
+$app->instance('log', new Monolog\Logger('app', [new Monolog\Handler\ErrorLogHandler()]));
+Illuminate\Support\Facades\Facade::setFacadeApplication($app);
+
+$app['router']->get('/', fn () => 'hello')->middleware(App\Http\Middleware\Limited::class);
+$app['router']->dispatch(Illuminate\Http\Request::capture())->send();
