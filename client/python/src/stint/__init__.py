@@ -1,0 +1,30 @@
+"""The client of the stint rate limit server. Middleware is in stint.asgi and stint.wsgi."""
+
+from ._calls import Limit
+from ._errors import AuthError, Denied, InvalidRequest, LeaseLost, OutOfMemory, StintError, Unavailable, UnknownPolicy
+from ._http import Request
+from ._limiter import AsyncLimiter, Limiter
+from ._reserve import Lease, Reservation
+from ._result import LimitResult, Period, Result
+
+__version__ = "0.4.0"
+
+__all__ = [
+    "AsyncLimiter",
+    "AuthError",
+    "Denied",
+    "InvalidRequest",
+    "Lease",
+    "LeaseLost",
+    "Limit",
+    "LimitResult",
+    "Limiter",
+    "OutOfMemory",
+    "Period",
+    "Request",
+    "Reservation",
+    "Result",
+    "StintError",
+    "Unavailable",
+    "UnknownPolicy",
+]

@@ -1,0 +1,168 @@
+"""The driver of AsyncLimiter on one event loop: a task for each connection, and a timer that ticks."""
+
+import asyncio
+import contextlib
+import contextvars
+from typing import Any
+
+import redis.asyncio.connection
+from redis.exceptions import ResponseError
+
+from ._driver import Driver, Job, Settings, log
+from ._errors import StintError, Unavailable
+from ._nodes import check_handshake
+from ._session import Call, Link
+
+
+class _Event:
+    def __init__(self, loop: asyncio.AbstractEventLoop) -> None:
+        self._future: asyncio.Future[None] = loop.create_future()
+
+    def set(self) -> None:
+        if not self._future.done():
+            self._future.set_result(None)
+
+    async def wait(self, timeout: float | None = None) -> bool:
+        await asyncio.wait([self._future], timeout=timeout)
+        return self._future.done()
+
+
+class LoopDriver(Driver):
+    def __init__(self, settings: Settings, loop: asyncio.AbstractEventLoop) -> None:
+        super().__init__(settings)
+        self.lock = contextlib.nullcontext()
+        self._loop = loop
+        self._closed = False
+        self._timer: asyncio.TimerHandle | None = None
+        self._jobs: set[asyncio.Task[None]] = set()
+        self._links: dict[Link, asyncio.Task[None]] = {}
+        self._idle: dict[Link, asyncio.Future[None]] = {}
+
+    def send(self, call: Call) -> None:
+        call.waiter = self._loop.create_future()
+        if self._closed:
+            call.waiter.set_result(Unavailable("the limiter was closed"))
+        else:
+            self.session.submit(call)
+
+    async def reply(self, call: Call) -> Any:
+        reply = await call.waiter  # type: ignore[misc]  # send has made it a future
+        if isinstance(reply, StintError):
+            raise reply
+        return reply
+
+    async def sleep(self, seconds: float) -> None:
+        await asyncio.sleep(seconds)
+
+    def event(self) -> _Event:
+        return _Event(self._loop)
+
+    def spawn(self, job: Job[None]) -> asyncio.Task[None]:
+        task = self._task(job)
+        self._jobs.add(task)
+        task.add_done_callback(self._jobs.discard)
+        return task
+
+    async def shield(self, job: Job[None]) -> None:
+        task = self.spawn(job)
+        try:
+            await asyncio.wait([task])
+        except asyncio.CancelledError:
+            task.add_done_callback(_log_failure)
+            raise
+        task.result()
+
+    async def close(self) -> None:
+        for renewal in list(self.renewals):
+            renewal.set()
+        try:
+            while self._jobs:
+                await asyncio.wait(self._jobs)
+        finally:
+            self._closed = True
+            self.session.close()
+            if self._timer is not None:
+                self._timer.cancel()
+        if self._links:
+            await asyncio.wait(self._links.values())
+
+    def dial(self, link: Link) -> None:
+        self._links[link] = self._task(self._serve(link))
+        self._links[link].add_done_callback(lambda task: self._ended(link))
+
+    def wake(self, link: Link) -> None:
+        idle = self._idle.pop(link, None)
+        if idle is not None and not idle.done():
+            idle.set_result(None)
+
+    def hang_up(self, link: Link) -> None:
+        task = self._links.get(link)
+        if task is not None and task is not asyncio.current_task(self._loop):
+            task.cancel()
+
+    def start_ticks(self) -> None:
+        self._timer = self._loop.call_later(self.session.interval, self._tick, context=contextvars.Context())
+
+    def _tick(self) -> None:
+        if not self.forked() and self.session.tick():
+            self.start_ticks()
+
+    def _task(self, job: Job[None]) -> asyncio.Task[None]:
+        # The task outlives the request that starts it, so it gets none of its context. It bypasses the loop's task
+        # factory, because an eager one would enter the session from within.
+        return contextvars.Context().run(lambda: asyncio.Task(job, loop=self._loop, name="stint"))
+
+    def _ended(self, link: Link) -> None:
+        del self._links[link]
+        self._idle.pop(link, None)
+        if not link.closed and not self.forked():
+            # All tasks were cancelled, as at the end of asyncio.run. Those that unwind may still settle, but a
+            # connection that stayed open afterwards would outlive the loop.
+            self.session.linger = False
+            self._loop.call_later(1.0, setattr, self.session, "linger", True)
+            self.session.failed(link, Unavailable(f"{link.node.name}: the connection's task was cancelled"))
+
+    async def _serve(self, link: Link) -> None:
+        node, session, connection = link.node, self.session, None
+        try:
+            connection = node.connection(redis.asyncio.connection, socket_timeout=None, socket_connect_timeout=None)
+            await connection.connect()
+            await connection.send_packed_command(connection.pack_commands(node.handshake))
+            for command in node.handshake:
+                check_handshake(command, await _read(connection))
+            session.connected(link)
+            while not link.closed:
+                commands = session.take(link)
+                if commands:
+                    await connection.send_packed_command(b"".join(connection.pack_commands(commands)))
+                    for _ in commands:
+                        session.replied(link, await _read(connection))
+                elif not link.closed:
+                    await self._wait_for_calls(link, connection)
+        except Exception as error:
+            session.failed(link, node.failure(error, link.connected))
+        finally:
+            if connection is not None and not self.forked() and not self._loop.is_closed():
+                await connection.disconnect(nowait=True)
+
+    async def _wait_for_calls(self, link: Link, connection: Any) -> None:
+        idle = self._idle[link] = self._loop.create_future()
+        await idle
+        # A request without an ID cannot be sent again, so it must not go into a connection that was closed while idle.
+        if not self.settings.request_ids:
+            await asyncio.sleep(0)  # a loop that was blocked has yet to read the socket
+            can_read = getattr(connection, "can_read", None) or connection.can_read_destructive  # before redis-py 8
+            if await can_read():
+                raise ConnectionError("the connection was closed")
+
+
+async def _read(connection: Any) -> Any:
+    try:
+        return await connection.read_response()
+    except ResponseError as error:
+        return error
+
+
+def _log_failure(task: asyncio.Task[None]) -> None:
+    if not task.cancelled() and task.exception() is not None:
+        log.error("stint: %s", task.exception())

@@ -1,0 +1,183 @@
+"""The calls that hold nothing afterwards: limit, throttle, usage and wait."""
+
+import math
+import operator
+from collections.abc import Sequence
+from typing import Any
+
+from ._driver import RECEIPT_MARGIN, Driver, Event, period
+from ._errors import Denied, InvalidRequest
+from ._nodes import Command
+from ._result import Period, Result, decode_period
+from ._session import Call
+
+Key = str | bytes
+Limit = tuple[str, Key] | tuple[str, Key, int]
+Entry = tuple[bytes, bytes, int]  # a limit as it is sent
+
+MAX_COST = 2**53 - 1
+MAX_TEXT = 4096  # bytes
+MAX_LIMITS = 64
+MAX_PERIOD = 365 * 86400.0  # a longer timeout is sent as none
+
+# Arguments are checked before they join a batch. One that cannot be packed, or is so long that the server closes the
+# connection, would fail the calls of others.
+
+
+def encode(what: str, text: object) -> bytes:
+    try:
+        data = text.encode() if isinstance(text, str) else text
+    except UnicodeEncodeError:
+        raise InvalidRequest(f"the {what} is not valid Unicode") from None
+    if not isinstance(data, bytes):
+        raise InvalidRequest(f"the {what} is of type {type(text).__name__}: want a string")
+    if not 0 < len(data) <= MAX_TEXT:
+        raise InvalidRequest(f"the {what} has {len(data)} bytes: want 1 to {MAX_TEXT}")
+    return data
+
+
+def units(what: str, value: Any) -> int:
+    try:
+        number = int(operator.index(value))
+    except TypeError:
+        number = -1
+    if not 0 <= number <= MAX_COST:
+        raise InvalidRequest(f"the {what} is {value!r}: want an integer from 0 to {MAX_COST}")
+    return number
+
+
+def entries_of(policy: str | Sequence[Limit], key: Key | None, cost: int) -> list[Entry]:
+    """Takes the arguments of limit and reserve in either form."""
+    if not isinstance(policy, list | tuple):
+        return [(encode("policy", policy), encode("key", key), units("cost", cost))]
+    if key is not None or cost != 1:
+        raise InvalidRequest("with a list of limits, each has its own key and cost")
+    if not 0 < len(policy) <= MAX_LIMITS:
+        raise InvalidRequest(f"there are {len(policy)} limits: want 1 to {MAX_LIMITS}")
+    if not all(isinstance(limit, list | tuple) and len(limit) in (2, 3) for limit in policy):
+        raise InvalidRequest("each limit must be (policy, key) or (policy, key, cost)")
+    return [
+        (encode("policy", name), encode("key", key), units("cost", rest[0] if rest else 1))
+        for name, key, *rest in policy
+    ]
+
+
+def check_call(entries: list[Entry], options: Command, window: float) -> Call:
+    command: Command = (b"CHECK",)
+    size = 0
+    for entry in entries:
+        command += entry
+        size += len(entry[0]) + len(entry[1]) + 32
+    return Call(command + options, size, window)
+
+
+def receipt(driver: Driver) -> tuple[Command, float]:
+    """Returns the options that make a request count once, and for how long they let it be sent again."""
+    settings = driver.settings
+    if not settings.request_ids:
+        return (), 0.0
+    return (b"ID", driver.new_id(), b"TTL", settings.receipt_ttl), settings.timeout
+
+
+def resend_window(ttl: float) -> float:
+    return max(ttl - RECEIPT_MARGIN, ttl / 2)
+
+
+async def ask(driver: Driver, call: Call) -> Any:
+    driver.send(call)
+    return await driver.reply(call)
+
+
+async def limit(driver: Driver, entries: list[Entry], extra: Command = ()) -> Result:
+    options, window = receipt(driver)
+    call = check_call(entries, options + extra, window)
+    driver.send(call)
+    return Result(await driver.reply(call))
+
+
+async def throttle(driver: Driver, key: Key, capacity: int, rate: str, cost: int) -> Result:
+    options, window = receipt(driver)
+    name, refill = encode("key", key), encode("rate", rate)
+    command = (b"THROTTLE", name, units("capacity", capacity), refill, units("cost", cost), *options)
+    allowed, capacity, remaining, wait_ms, reset_ms, *_ = await ask(driver, Call(command, len(name + refill), window))
+    row = [b"", allowed, capacity, remaining, wait_ms, reset_ms, b"ok" if allowed else b"quota"]
+    return Result([200 if allowed else 429, [], b"", wait_ms, [row]])
+
+
+async def usage(driver: Driver, policy: str, key: Key) -> list[Period]:
+    names = encode("policy", policy), encode("key", key)
+    rows = await ask(driver, Call((b"USAGE", *names), sum(map(len, names)), math.inf))
+    return [decode_period(row) for row in rows]
+
+
+class Line:
+    """The callers that wait for one policy and key. Only the first sends checks."""
+
+    def __init__(self) -> None:
+        self.deadlines: dict[Event, float] = {}  # in the order of arrival
+        self.earliest = math.inf  # no deadline is earlier
+        self.denial: Result | None = None  # the latest
+        self.until = -math.inf  # when the first caller checks again
+
+    def first(self) -> Event:
+        return next(iter(self.deadlines))
+
+    def pause(self, denial: Result, until: float) -> None:
+        """Wakes the callers whose turn cannot come in time, and takes them out of the line."""
+        self.denial, self.until = denial, until
+        if self.earliest < until:
+            for turn in [turn for turn, deadline in self.deadlines.items() if deadline < until]:
+                del self.deadlines[turn]
+                turn.set()
+            self.earliest = min(self.deadlines.values())
+
+
+async def wait(driver: Driver, entry: Entry, timeout: float | None) -> Result:
+    if timeout is not None and not timeout >= 0:
+        raise InvalidRequest(f"the timeout is {timeout!r}: want seconds, or None")
+    deadline = math.inf if timeout is None or timeout > MAX_PERIOD else driver.clock() + timeout
+    name, turn = entry[:2], driver.event()
+    with driver.lock:
+        line = driver.lines.setdefault(name, Line())
+        if line.denial is not None and deadline < line.until:
+            raise Denied(line.denial)
+        line.deadlines[turn], line.earliest = deadline, min(line.earliest, deadline)
+        first = line.first() is turn
+    try:
+        if not first:
+            await turn.wait()
+        if line.denial is not None and turn not in line.deadlines:
+            raise Denied(line.denial)
+        result = await _check_until_allowed(driver, entry, line, deadline)
+    finally:
+        with driver.lock:
+            if turn in line.deadlines:
+                first = line.first() is turn
+                del line.deadlines[turn]
+                if not line.deadlines:
+                    del driver.lines[name]
+                elif first:
+                    line.until = -math.inf
+                    line.first().set()
+    if result.delay:  # the server keeps this caller's place, so the next one need not wait for it
+        await driver.sleep(result.delay)
+    return result
+
+
+async def _check_until_allowed(driver: Driver, entry: Entry, line: Line, deadline: float) -> Result:
+    while True:
+        left = max(deadline - driver.clock(), 0.0)
+        result = await limit(driver, [entry], () if left == math.inf else (b"MAXWAIT", period(left)))
+        if result.allowed:
+            return result
+        # A denial in spite of room is one by MAXWAIT. Waiting shortens the queue and the time that is left alike.
+        too_long = left != math.inf and result.reason == "quota" and result.remaining >= max(entry[2], 1)
+        if result.retry_after is None or too_long:
+            raise Denied(result)
+        pause = max(result.retry_after, 0.001)
+        until = driver.clock() + pause
+        if until > deadline:
+            raise Denied(result)
+        with driver.lock:
+            line.pause(result, until)
+        await driver.sleep(pause)

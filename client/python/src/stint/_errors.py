@@ -1,0 +1,60 @@
+"""The exceptions, and which error reply is which."""
+
+from ._result import Result
+
+
+class StintError(Exception):
+    """The base of this package's exceptions."""
+
+
+class Unavailable(StintError):
+    """No node decided in time. The request may have been charged."""
+
+
+class OutOfMemory(Unavailable):
+    """The server has no memory for the key. Such a call is not retried."""
+
+
+class AuthError(StintError):
+    """The password, a permission or a TLS certificate is wrong."""
+
+
+class UnknownPolicy(StintError):
+    """The server has no policy of that name."""
+
+
+class InvalidRequest(StintError):
+    """The call is wrong, and had no effect."""
+
+
+class LeaseLost(StintError):
+    """A lease ended before its block did, so others may have taken its place."""
+
+
+class Denied(StintError):
+    """A limit denied reserve, lease or wait. `result` has the response to send."""
+
+    def __init__(self, result: Result) -> None:
+        super().__init__(result)
+        self.result = result
+
+    def __str__(self) -> str:
+        wait = self.result.retry_after
+        advice = "waiting does not help" if wait is None else f"retry in {wait:g} s"
+        return f"denied ({self.result.reason}): {advice}"
+
+
+def from_reply(text: str) -> StintError:
+    """Returns the exception for an error reply. Exactly Unavailable means that a retry may succeed."""
+    code = text.partition(" ")[0]
+    if code in ("CLUSTERDOWN", "INDETERMINATE", "LOADING") or text.startswith("ERR max number of clients"):
+        return Unavailable(text)
+    if code == "OOM":
+        return OutOfMemory(text)
+    if code in ("NOAUTH", "WRONGPASS", "NOPERM", "DENIED") or text.startswith("ERR AUTH"):
+        return AuthError(text)
+    if text.startswith("ERR unknown policy"):
+        return UnknownPolicy(text)
+    if text.startswith("ERR unknown command"):  # the rest of the reply can quote keys
+        return InvalidRequest("the server does not know the command: this package needs stint 0.4.0 or later")
+    return InvalidRequest(text)

@@ -1,0 +1,178 @@
+"""What the ASGI and the WSGI middleware share: keys, the decision, and what an error does."""
+
+import hashlib
+import inspect
+import json
+from abc import ABC, abstractmethod
+from collections.abc import Callable, Mapping
+from dataclasses import dataclass
+from typing import Any
+from urllib.parse import parse_qsl
+
+from ._address import address_key
+from ._calls import MAX_TEXT, Entry, entries_of
+from ._driver import Driver, clock, log
+from ._errors import StintError, Unavailable, UnknownPolicy
+from ._reserve import Lease, admit
+from ._result import Result
+
+LOG_INTERVAL = 10.0  # seconds between lines about one kind of error
+
+UNAVAILABLE = Result(
+    [
+        503,
+        [b"Content-Type", b"application/problem+json", b"Retry-After", b"1"],
+        json.dumps(
+            {
+                "type": "about:blank",
+                "title": "Service Unavailable",
+                "status": 503,
+                "detail": "The rate limit cannot be checked. Try again in 1 second.",
+            }
+        ).encode(),
+        1000,
+        [],
+    ]
+)
+UNLIMITED = Result([200, [], b"", 0, []])
+
+
+class Request(ABC):
+    """What the middleware's functions get to see of a request."""
+
+    method: str
+    path: str
+    _peer: str
+    _query: str
+
+    @property
+    @abstractmethod
+    def headers(self) -> Mapping[str, str]:
+        """The header fields. Lookups ignore case."""
+
+    @property
+    def address(self) -> str:
+        """The client's address as a key: an IPv4 address, or the /64 of an IPv6 address."""
+        return address_key(self._peer)
+
+    @property
+    def query(self) -> Mapping[str, str]:
+        """The query parameters, each with its last value."""
+        return dict(parse_qsl(self._query))
+
+
+@dataclass
+class Admission:
+    result: Result
+    lease: Lease | None = None
+
+    def fields(self) -> list[tuple[bytes, bytes]]:
+        """The header fields to add to the application's response, or all those of a denial."""
+        result = self.result
+        fields = list(zip(result._fields[::2], result._fields[1::2], strict=True))
+        return fields if result.allowed else [*fields, (b"Content-Length", b"%d" % len(result._body))]
+
+
+class Gate:
+    def __init__(
+        self,
+        *,
+        policy: object,
+        key: object,
+        cost: object,
+        limits: object,
+        skip: object,
+        fail: str,
+        on_error: Callable[..., object] | None,
+        awaits: bool,
+    ) -> None:
+        if (policy is None) == (limits is None) or (limits is not None and (key is not None or cost != 1)):
+            raise TypeError("the middleware needs either policy, with an optional key and cost, or limits")
+        if fail not in ("open", "closed"):
+            raise ValueError(f'fail is {fail!r}: want "open" or "closed"')
+        functions = {"key": key, "limits": limits, "skip": skip, "on_error": on_error}
+        for name, function in functions.items():
+            if function is not None and not callable(function):
+                raise TypeError(f"{name} must be a function of the request")
+        if not awaits and any(map(inspect.iscoroutinefunction, (policy, cost, *functions.values()))):
+            raise TypeError("the functions of WSGI middleware cannot be async")
+        self._policy, self._key, self._cost, self._limits, self._skip = policy, key, cost, limits, skip
+        self._open, self._on_error = fail == "open", on_error
+        self._log = ErrorLog(clock)
+
+    async def admit(self, driver: Driver, request: Request) -> Admission | None:
+        """Decides a request, or returns None if it is skipped. An admission that is allowed must be ended."""
+        if self._skip is not None and await _value(self._skip, request):
+            return None
+        limits: list[Any]
+        if self._limits is None:
+            limits = [[await _value(option, request) for option in (self._policy, self._key, self._cost)]]
+        else:
+            limits = await _value(self._limits, request)
+        limits = [(policy, _valid_key(key, request), *cost) for policy, key, *cost in limits]
+        try:
+            return Admission(*await admit(driver, _distinct(entries_of(limits, None, 1))))
+        except StintError as error:
+            # Neither a caller nor a wrong password may turn the limit off.
+            passes = self._open and isinstance(error, Unavailable | UnknownPolicy)
+            await self._report(error, request, "requests pass unlimited" if passes else "requests get 503")
+            return Admission(UNLIMITED if passes else UNAVAILABLE)
+
+    async def end(self, admission: Admission, request: Request) -> None:
+        if admission.lease is not None:
+            try:
+                await admission.lease._end(None)
+            except StintError as error:
+                await self._report(error, request, "a concurrency limit may be inexact")
+
+    async def _report(self, error: StintError, request: Request, effect: str) -> None:
+        self._log.write(error, effect)
+        if self._on_error is not None:
+            try:
+                if inspect.isawaitable(outcome := self._on_error(error, request)):
+                    await outcome
+            except Exception as failure:
+                self._log.write(failure, "on_error has failed")
+
+
+async def _value(option: Any, request: Request) -> Any:
+    value = option(request) if callable(option) else option
+    return await value if hasattr(value, "__await__") else value
+
+
+def _valid_key(key: object, request: Request) -> bytes:
+    """Makes a key of whatever a caller has sent, because an error must not be theirs to cause."""
+    if not isinstance(key, bytes):
+        key = b"" if key is None else str(key).encode(errors="surrogatepass")
+    if len(key) > MAX_TEXT:
+        return b"sha256:" + hashlib.sha256(key).hexdigest().encode()
+    return key or request.address.encode()
+
+
+def _distinct(entries: list[Entry]) -> list[Entry]:
+    """Two keys can be equal, as when both fall back to the address. Their counter is charged once."""
+    if len(entries) == 1:
+        return entries
+    costs: dict[tuple[bytes, bytes], int] = {}
+    for policy, key, cost in entries:
+        costs[policy, key] = max(cost, costs.get((policy, key), 0))
+    return [(policy, key, cost) for (policy, key), cost in costs.items()]
+
+
+class ErrorLog:
+    """Logs each kind of error once in a while, because an outage fails every request and would bury its own cause."""
+
+    def __init__(self, now: Callable[[], float]) -> None:
+        self._now = now
+        self._kinds: dict[tuple[type, str], tuple[float, int]] = {}  # the time of the next line, and errors left out
+
+    def write(self, error: Exception, effect: str) -> None:
+        # Without a lock, which a fork could copy while it is held. A race costs a line or a count.
+        kind, now = (type(error), effect), self._now()
+        due, left_out = self._kinds.get(kind, (now, 0))
+        if now < due:
+            self._kinds[kind] = due, left_out + 1
+            return
+        self._kinds[kind] = now + LOG_INTERVAL, 0
+        more = f" ({left_out} more since the last line)" if left_out else ""
+        log.error("stint: %s: %s: %s%s", effect, type(error).__name__, error, more)

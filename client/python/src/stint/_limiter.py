@@ -1,0 +1,158 @@
+"""Limiter and AsyncLimiter. They only choose a driver for the calls, which are the same for both."""
+
+import asyncio
+import os
+from collections.abc import AsyncIterator, Iterable, Iterator, Sequence
+from contextlib import asynccontextmanager, contextmanager
+
+from . import _calls, _reserve
+from ._asyncio import LoopDriver
+from ._calls import Key, Limit, entries_of
+from ._driver import Settings, run
+from ._reserve import Lease, Reservation
+from ._result import Period, Result
+from ._threads import ThreadDriver
+
+
+class Limiter:
+    """A client for threads and greenlets, which share one pipelined connection in each process.
+
+    `urls` names one node or several. `timeout` is for how many seconds calls wait in an outage before they raise
+    Unavailable. Without `request_ids`, a call that may have been applied is not sent again.
+    """
+
+    def __init__(self, urls: str | Iterable[str], timeout: float = 5.0, request_ids: bool = True) -> None:
+        self._settings = Settings(urls, timeout, request_ids)
+        # By process ID, because not every server runs Python's hooks after a fork.
+        self._drivers: dict[int, ThreadDriver] = {}
+
+    def __repr__(self) -> str:
+        return f"Limiter({[node.name for node in self._settings.nodes]})"
+
+    def __enter__(self) -> "Limiter":
+        return self
+
+    def __exit__(self, *exception: object) -> None:
+        self.close()
+
+    def _driver(self) -> ThreadDriver:
+        pid = os.getpid()
+        return self._drivers.get(pid) or self._drivers.setdefault(pid, ThreadDriver(self._settings))
+
+    def limit(self, policy: str | Sequence[Limit], key: Key | None = None, cost: int = 1) -> Result:
+        """Checks and charges one limit, or a list of (policy, key[, cost]) of which all or none are charged."""
+        return run(_calls.limit(self._driver(), entries_of(policy, key, cost)))
+
+    def throttle(self, key: Key, capacity: int, rate: str, cost: int = 1) -> Result:
+        """Checks a token bucket that needs no policy, with a rate like "100/m". The result has no headers."""
+        return run(_calls.throttle(self._driver(), key, capacity, rate, cost))
+
+    def usage(self, policy: str, key: Key) -> list[Period]:
+        """Returns what a key has used of a calendar quota: the current period, and then past ones, newest first."""
+        return run(_calls.usage(self._driver(), policy, key))
+
+    def wait(self, policy: str, key: Key, cost: int = 1, timeout: float | None = None) -> Result:
+        """Returns when the caller may go, in the order of arrival. Raises Denied if that takes over `timeout`."""
+        return run(_calls.wait(self._driver(), entries_of(policy, key, cost)[0], timeout))
+
+    @contextmanager
+    def reserve(
+        self, policy: str | Sequence[Limit], key: Key | None = None, cost: int = 1, ttl: float = 600.0
+    ) -> Iterator[Reservation]:
+        """Charges an estimate or raises Denied. The cost is settled when the block ends, within `ttl` seconds."""
+        reservation = run(_reserve.reserve(self._driver(), entries_of(policy, key, cost), ttl))
+        try:
+            yield reservation
+        except BaseException as error:
+            run(reservation._end(error))
+            raise
+        run(reservation._end(None))
+
+    @contextmanager
+    def lease(self, policy: str, key: Key) -> Iterator[Lease]:
+        """Holds a place under a concurrency policy during the block, or raises Denied."""
+        lease = run(_reserve.lease(self._driver(), entries_of(policy, key, 1)))
+        try:
+            yield lease
+        except BaseException as error:
+            run(lease._end(error))
+            raise
+        run(lease._end(None))
+
+    def close(self) -> None:
+        """Ends this process's connection and threads. A later call connects again."""
+        if driver := self._drivers.pop(os.getpid(), None):
+            driver.close()
+
+
+class AsyncLimiter:
+    """Limiter for asyncio. It can be made outside an event loop, and has one connection in each loop that uses it."""
+
+    def __init__(self, urls: str | Iterable[str], timeout: float = 5.0, request_ids: bool = True) -> None:
+        self._settings = Settings(urls, timeout, request_ids)
+        # A child keeps its parent's drivers. Collecting one would remove its socket from the selector that they share.
+        self._drivers: dict[tuple[int, asyncio.AbstractEventLoop], LoopDriver] = {}
+
+    def __repr__(self) -> str:
+        return f"AsyncLimiter({[node.name for node in self._settings.nodes]})"
+
+    async def __aenter__(self) -> "AsyncLimiter":
+        return self
+
+    async def __aexit__(self, *exception: object) -> None:
+        await self.aclose()
+
+    def _driver(self) -> LoopDriver:
+        here = os.getpid(), asyncio.get_running_loop()
+        driver = self._drivers.get(here)
+        if driver is None:
+            for pid, loop in list(self._drivers):
+                if loop.is_closed():
+                    self._drivers.pop((pid, loop), None)
+            driver = self._drivers[here] = LoopDriver(self._settings, here[1])
+        return driver
+
+    async def limit(self, policy: str | Sequence[Limit], key: Key | None = None, cost: int = 1) -> Result:
+        """Checks and charges one limit, or a list of (policy, key[, cost]) of which all or none are charged."""
+        return await _calls.limit(self._driver(), entries_of(policy, key, cost))
+
+    async def throttle(self, key: Key, capacity: int, rate: str, cost: int = 1) -> Result:
+        """Checks a token bucket that needs no policy, with a rate like "100/m". The result has no headers."""
+        return await _calls.throttle(self._driver(), key, capacity, rate, cost)
+
+    async def usage(self, policy: str, key: Key) -> list[Period]:
+        """Returns what a key has used of a calendar quota: the current period, and then past ones, newest first."""
+        return await _calls.usage(self._driver(), policy, key)
+
+    async def wait(self, policy: str, key: Key, cost: int = 1, timeout: float | None = None) -> Result:
+        """Returns when the caller may go, in the order of arrival. Raises Denied if that takes over `timeout`."""
+        return await _calls.wait(self._driver(), entries_of(policy, key, cost)[0], timeout)
+
+    @asynccontextmanager
+    async def reserve(
+        self, policy: str | Sequence[Limit], key: Key | None = None, cost: int = 1, ttl: float = 600.0
+    ) -> AsyncIterator[Reservation]:
+        """Charges an estimate or raises Denied. The cost is settled when the block ends, within `ttl` seconds."""
+        reservation = await _reserve.reserve(self._driver(), entries_of(policy, key, cost), ttl)
+        try:
+            yield reservation
+        except BaseException as error:
+            await reservation._end(error)
+            raise
+        await reservation._end(None)
+
+    @asynccontextmanager
+    async def lease(self, policy: str, key: Key) -> AsyncIterator[Lease]:
+        """Holds a place under a concurrency policy during the block, or raises Denied."""
+        lease = await _reserve.lease(self._driver(), entries_of(policy, key, 1))
+        try:
+            yield lease
+        except BaseException as error:
+            await lease._end(error)
+            raise
+        await lease._end(None)
+
+    async def aclose(self) -> None:
+        """Waits for settlements that are under way, and ends this loop's connection. A later call connects again."""
+        if driver := self._drivers.pop((os.getpid(), asyncio.get_running_loop()), None):
+            await driver.close()

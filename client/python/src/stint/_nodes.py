@@ -1,0 +1,113 @@
+"""URLs, and how a redis-py connection to a node is set up."""
+
+import os
+import re
+import ssl
+from collections.abc import Iterable
+from dataclasses import dataclass, field
+from typing import Any
+from urllib.parse import parse_qsl, unquote, urlsplit
+
+from redis.exceptions import ResponseError
+
+from ._errors import AuthError, StintError, Unavailable, from_reply
+
+DEFAULT_PORT = 6390
+TLS_FILES = ("ssl_ca_certs", "ssl_certfile", "ssl_keyfile")
+
+Command = tuple[bytes | int, ...]
+
+
+class Refused(Unavailable):
+    """Nothing listens at the node's address."""
+
+
+@dataclass(frozen=True)
+class Node:
+    name: str  # for messages, so without credentials
+    kind: str  # the name of the connection class, in redis and in redis.asyncio
+    options: dict[str, Any]
+    handshake: list[Command] = field(repr=False)
+
+    def connection(self, module: Any, **options: Any) -> Any:
+        """Returns an unconnected connection of redis.connection or redis.asyncio.connection, which never retries."""
+        # Without its table, the parser keeps an error's code and does not take LOADING for a broken connection.
+        parser = type("Parser", (module.DefaultParser,), {"EXCEPTION_CLASSES": {}})
+        kind = getattr(module, self.kind)
+        return kind(protocol=2, parser_class=parser, redis_connect_func=_start_parser, **self.options, **options)
+
+    def failure(self, error: BaseException, connected: bool) -> StintError:
+        """Classifies the exception that ended a connection or its handshake."""
+        if isinstance(error, StintError):
+            return type(error)(f"{self.name}: {error}")
+        cause: BaseException | None = error
+        while cause is not None and not connected:  # redis-py wraps the socket's errors
+            # asyncio merges the errors of a name's several addresses into one text.
+            if isinstance(cause, ConnectionRefusedError | FileNotFoundError) or "Connect call failed" in str(cause):
+                return Refused(f"{self.name}: the connection was refused")
+            if type(cause) in (ssl.SSLError, ssl.SSLCertVerificationError) and "EOF" not in str(cause):
+                return AuthError(f"{self.name}: {cause}")
+            cause = cause.__cause__ or cause.__context__
+        return Unavailable(f"{self.name}: {str(error) or type(error).__name__}")
+
+
+def _start_parser(connection: Any) -> None:
+    """Replaces redis-py's handshake, which takes several round trips and discards the refusal of protected mode."""
+    connection._parser.on_connect(connection)
+
+
+def check_handshake(command: Command, reply: object) -> None:
+    if isinstance(reply, ResponseError):
+        error = from_reply(str(reply))
+        # A server without HELLO FALLBACK is too old, which the first call reports better.
+        if command[0] != b"HELLO" or isinstance(error, AuthError | Unavailable):
+            raise error
+
+
+def parse_urls(urls: str | Iterable[str]) -> list[Node]:
+    if isinstance(urls, str):
+        # A password may have commas, so one in a URL's credentials separates nothing.
+        urls = re.findall(r"\s*(\w+://[^/@]*@[^,]*|[^,]+)", urls)
+    texts = [url.strip() for url in urls if url.strip()]
+    if not texts:
+        raise ValueError("a limiter needs a URL, like redis://localhost:6390")
+    return [_parse_url(text, fallback=len(texts) > 1) for text in texts]
+
+
+def _parse_url(text: str, fallback: bool) -> Node:
+    # No message quotes the URL: if it is malformed, its password can be in any part.
+    try:
+        url = urlsplit(text if "://" in text or text.startswith("unix:/") else "redis://" + text)
+        port = url.port or DEFAULT_PORT
+    except ValueError:
+        raise ValueError("a URL has an invalid host or port: percent-encode its password") from None
+    query = dict(parse_qsl(url.query))
+    db = query.pop("db", "0")
+    options: dict[str, Any]
+    if url.scheme == "unix" and url.path:
+        name, kind, options = unquote(url.path), "UnixDomainSocketConnection", {"path": unquote(url.path)}
+    elif url.scheme in ("redis", "rediss") and url.hostname and not url.fragment:
+        name = f"[{url.hostname}]:{port}" if ":" in url.hostname else f"{url.hostname}:{port}"
+        kind, options, db = "Connection", {"host": url.hostname, "port": port}, url.path.strip("/") or db
+    else:
+        raise ValueError("a URL must be like redis://host:6390, rediss://host:6390, unix:///path or host:6390")
+    if url.scheme == "rediss":
+        files = {option: query.pop(option) for option in TLS_FILES if option in query}
+        for option, path in files.items():
+            if not os.access(path, os.R_OK):  # later it would look like an outage
+                raise ValueError(f"{option}: cannot read {path}")
+        kind, options = "SSLConnection", {**options, **files, "ssl_cert_reqs": "required", "ssl_check_hostname": True}
+    if query:
+        raise ValueError(f"a URL has an unknown option: there are db and, with rediss://, {', '.join(TLS_FILES)}")
+    if not db.isdecimal():
+        raise ValueError("a URL has a database that is not a number")
+
+    handshake: list[Command] = []
+    if url.username or url.password:
+        user = [unquote(url.username).encode()] if url.username else []
+        handshake.append((b"AUTH", *user, unquote(url.password or "").encode()))
+    # HELLO needs no permission. Its reply shows that the node runs: the kernel accepts connections for a frozen one.
+    handshake.append((b"HELLO", 2, b"FALLBACK") if fallback else (b"HELLO", 2))
+    if int(db):
+        handshake.append((b"SELECT", int(db)))
+    return Node(name, kind, options, handshake)

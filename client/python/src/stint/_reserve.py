@@ -1,0 +1,321 @@
+"""Reservations and leases: checks that are settled when their work ends."""
+
+import contextlib
+import enum
+import math
+from dataclasses import dataclass
+from typing import Any
+
+from ._calls import Entry, ask, check_call, limit, resend_window, units
+from ._driver import RECEIPT_MARGIN, Driver, Event, log, period
+from ._errors import Denied, InvalidRequest, LeaseLost, OutOfMemory, StintError, Unavailable
+from ._nodes import Command
+from ._result import ALLOWED, LEASE, REASON, RESET_MS, Result
+from ._session import Call
+
+SETTLED_TTL = 30.0  # for how many seconds the server remembers a SETTLE
+FAILURE_MODES = (b"open", b"closed", b"local")
+
+
+class State(enum.Enum):
+    """What the server has of a limit."""
+
+    ABSENT = enum.auto()  # nothing, and it needs nothing
+    CHARGED = enum.auto()  # a receipt
+    LEASED = enum.auto()
+    OPTIONAL = enum.auto()  # perhaps a receipt or a lease; nothing is lost if it has none
+    UNCERTAIN = enum.auto()  # an attempt may have been applied, or may still arrive
+    RACED = enum.auto()  # perhaps a lease, which its shard granted before another shard denied
+
+
+@dataclass
+class Item:
+    """The limits of a check that share a counter. The server sums their costs."""
+
+    policy: bytes
+    key: bytes
+    state: State
+    cost: int = 0
+    ttl: float = 0.0  # of a lease
+    expires: float = math.inf  # of a lease, at the earliest
+
+    @property
+    def name(self) -> bytes:
+        return self.policy + b":" + self.key
+
+
+class Bill:
+    """One check with an ID, and what it has left on the server."""
+
+    def __init__(self, driver: Driver, entries: list[Entry], ttl: float) -> None:
+        self.driver, self.entries, self.id = driver, entries, driver.new_id()
+        self.call = check_call(entries, (b"ID", self.id, b"TTL", period(ttl)), resend_window(ttl))
+        self.expires = driver.clock() + ttl  # no receipt expires earlier
+        self.items: dict[tuple[bytes, bytes], Item] = {}
+        self._lost = False
+        self._stop: Event | None = None  # of the renewals
+        self._ended = False
+
+    async def check(self) -> Result:
+        """Sends the check. If it is not allowed, what it may have been charged is cancelled in the background."""
+        call = self.call
+        try:
+            result = Result(await ask(self.driver, call))
+        except BaseException as error:
+            # A thread that is interrupted leaves its call in the queue.
+            in_flight = not isinstance(error, StintError) and (call.sent is not None or not call.waiter.done())
+            if call.unknown or in_flight:
+                self.assume(State.UNCERTAIN)
+            elif isinstance(error, OutOfMemory) and len(self.entries) > 1:
+                self.assume(State.OPTIONAL)
+            self.abandon()
+            raise
+        self.record(result)
+        if not result.allowed:
+            self.abandon()
+        return result
+
+    def assume(self, state: State) -> None:
+        self.items = {(policy, key): Item(policy, key, state) for policy, key, _ in self.entries}
+
+    def record(self, result: Result) -> None:
+        """Notes what the reply says of each limit, and starts to renew its leases."""
+        for (policy, key, _), row in zip(self.entries, result._rows, strict=True):
+            item = self.items[policy, key] = Item(policy, key, self._state(result, row))
+            if item.state is State.LEASED and self.call.sent is not None:
+                item.ttl = row[RESET_MS] / 1000
+                item.expires = self.call.sent + item.ttl
+        if leases := [item for item in self.items.values() if item.state is State.LEASED]:
+            self._stop = self.driver.event()
+            self.driver.renewals.add(self._stop)
+            self.driver.spawn(self._renew(leases, self._stop))
+
+    def _state(self, result: Result, row: list[Any]) -> State:
+        concurrency = len(row) > LEASE
+        if row[REASON] in FAILURE_MODES:
+            # The server may have lost an attempt of its own. Without one, there is no lease to end.
+            return State.UNCERTAIN if self.call.unknown or not concurrency else State.ABSENT
+        if result.allowed and concurrency:  # without a lease it is exempt, in shadow, or of cost 0
+            return State.LEASED if row[LEASE] else State.ABSENT
+        if result.allowed:
+            return State.CHARGED
+        if self.call.unknown:
+            return State.UNCERTAIN
+        if row[REASON] == b"repeat":  # it was charged before another shard denied
+            return State.OPTIONAL
+        return State.RACED if concurrency and row[ALLOWED] else State.ABSENT
+
+    @property
+    def lost(self) -> bool:
+        if not self._lost and not self._ended:
+            now = self.driver.clock()
+            self._lost = any(now >= item.expires for item in self.items.values())
+        return self._lost
+
+    async def _renew(self, leases: list[Item], stop: Event) -> None:
+        driver, every = self.driver, min(item.ttl for item in leases) / 3
+        due = min(item.expires - item.ttl for item in leases) + every
+        try:
+            while not await stop.wait(max(due - driver.clock(), 0.0)) and not self.lost and not driver.forked():
+                due = driver.clock() + every
+                calls = [self._send(item, (b"RENEW", item.name, self.id, period(item.ttl))) for item in leases]
+                for item, call in zip(leases, calls, strict=True):
+                    reply = await self._outcome(call)
+                    if reply == 1 and call.sent is not None:
+                        item.expires = call.sent + item.ttl
+                    elif isinstance(reply, Unavailable):
+                        due = min(due, driver.clock() + every / 4)
+                    elif not self._ended:
+                        self._lost = True
+                        if isinstance(reply, StintError):
+                            log.error("stint: a lease cannot be renewed: %s", reply)
+        finally:
+            driver.renewals.discard(stop)
+
+    def abandon(self) -> None:
+        """Cancels the request in the background, because the caller's time may be used up."""
+
+        async def cancel() -> None:
+            try:
+                await self.settle([0] * len(self.entries))
+            except LeaseLost:
+                return
+            except StintError as error:
+                log.warning("stint: a request that did not run may stay charged: %s", error)
+
+        if any(item.state is not State.ABSENT for item in self.items.values()):
+            self.driver.spawn(cancel())
+
+    async def settle(self, costs: list[int]) -> None:
+        """Sets the final costs and ends the leases. Each key has its own SETTLE, so a lost shard stops no other."""
+        lost, self._ended = self.lost, True
+        if self._stop is not None:
+            self._stop.set()
+        for (policy, key, estimate), cost in zip(self.entries, costs, strict=True):
+            item = self.items[policy, key]
+            # If the policy has got another algorithm meanwhile, a lease is a receipt, which 0 would cancel.
+            item.cost += estimate if item.state is State.LEASED else cost
+        # After a failure mode's answer the caller waits no longer than for a check: the mode was chosen for that.
+        patient = all(item.state is not State.UNCERTAIN for item in self.items.values())
+        errors = [await self._claim(item) for item in self.items.values() if item.state is State.UNCERTAIN]
+        items = [item for item in self.items.values() if item.state not in (State.ABSENT, State.UNCERTAIN)]
+        calls = [
+            self._send(item, (b"RELEASE", item.name, self.id))
+            if item.state is State.RACED  # nearly always there is none, which SETTLE would count as a lost receipt
+            else self._send(item, (b"SETTLE", item.name, self.id, item.cost), patient and item.state is State.CHARGED)
+            for item in items
+        ]
+        for item, call in zip(items, calls, strict=True):
+            reply, under = await self._outcome(call), item.policy.decode()
+            if isinstance(reply, Unavailable) and item.state is State.LEASED:
+                log.warning("stint: a lease under %r is left to expire: %s", under, reply)
+            elif isinstance(reply, StintError):
+                errors.append(type(reply)(f"the cost under {under!r} is not settled: {reply}"))
+            elif reply == 0 and item.state is State.CHARGED:
+                errors.append(StintError(f"the receipt under {under!r} is gone, so the estimate stays: raise the ttl"))
+            elif reply == 0 and item.state is State.LEASED:
+                lost = self._lost = True
+        if lost:
+            errors.append(LeaseLost("the lease ended before its work did"))
+        if error := next(filter(None, errors), None):
+            raise error
+
+    async def _claim(self, item: Item) -> StintError | None:
+        """Makes sure of a receipt by a request of cost 0.
+
+        SETTLE can then charge the whole cost, and an attempt that arrives late conflicts with it and charges nothing.
+        """
+        left = self.expires - self.driver.clock()
+        if left <= 0:  # a receipt may have come and gone, and the request would be charged twice
+            item.state = State.CHARGED if item.cost else State.OPTIONAL
+            return None
+        command = (b"LIMIT", item.policy, item.key, 0, b"FORCE", b"ID", self.id, b"TTL", period(max(left, SETTLED_TTL)))
+        reply = await self._outcome(self._send(item, command))
+        if isinstance(reply, list) and reply[REASON - 1] in FAILURE_MODES:
+            reply = Unavailable("a failure mode of the server has answered")
+        if isinstance(reply, InvalidRequest):
+            # It conflicts with the receipt of an attempt, or the algorithm has no FORCE: a lease or a place in a queue
+            # is of no use afterwards.
+            item.state = State.OPTIONAL
+        elif isinstance(reply, StintError):
+            return type(reply)(f"the cost under {item.policy.decode()!r} is not settled: {reply}")
+        else:
+            item.state = State.CHARGED
+        return None
+
+    def _send(self, item: Item, command: Command, patient: bool = False) -> Call:
+        call = Call(command, len(item.name), resend_window(SETTLED_TTL), patient)
+        self.driver.send(call)
+        return call
+
+    async def _outcome(self, call: Call) -> Any:
+        try:
+            return await self.driver.reply(call)
+        except StintError as error:
+            return error
+
+
+class Lease:
+    """A place under a concurrency policy, which is renewed until its block ends."""
+
+    def __init__(self, bill: Bill, result: Result) -> None:
+        self.result = result
+        self._bill = bill
+        self._costs: list[int] | None = None
+        self._ended = False
+
+    @property
+    def lost(self) -> bool:
+        """Whether a lease has ended early. Others may then take its place, so the work should stop."""
+        return self._bill.lost
+
+    async def _end(self, error: BaseException | None) -> None:
+        """Settles after the block, which has raised `error`."""
+        bill = self._bill
+        if self._ended or bill.driver.forked():
+            return
+        self._ended = True
+        # Work that fails costs nothing, but a caller who hangs up still pays.
+        costs = self._costs or [0 if isinstance(error, Exception) else cost for _, _, cost in bill.entries]
+        try:
+            await bill.driver.shield(bill.settle(costs))
+        except StintError as failure:
+            if error is None:
+                raise
+            log.error("stint: %s", failure)
+
+
+class Reservation(Lease):
+    """An allowed request whose final cost is not known yet."""
+
+    def settle(self, /, *costs: int, **by_policy: int) -> None:
+        """Records the final costs: one for each limit, or some by the name of their policy.
+
+        They are sent when the block ends, so a later call replaces an earlier one.
+        """
+        entries = self._bill.entries
+        if self._ended:
+            raise InvalidRequest("the reservation has ended: call settle inside its block")
+        if len(costs) != (0 if by_policy else len(entries)):
+            raise InvalidRequest(f"settle needs a cost for each of the {len(entries)} limits, or costs by policy")
+        policies = [policy.decode() for policy, _, _ in entries]
+        if unknown := by_policy.keys() - policies:
+            raise InvalidRequest(f"the reservation has no policy {min(unknown)!r}")
+        before = costs or self._costs or [cost for _, _, cost in entries]
+        self._costs = [units("cost", by_policy.get(name, cost)) for name, cost in zip(policies, before, strict=True)]
+
+
+async def reserve(driver: Driver, entries: list[Entry], ttl: float) -> Reservation:
+    if not 0 < ttl <= 86400:
+        raise InvalidRequest(f"the ttl is {ttl!r}: want seconds, above 0 and up to a day")
+    bill = Bill(driver, entries, ttl)
+    result = await bill.check()
+    if not result.allowed:
+        raise Denied(result)
+    if result.delay:
+        try:
+            await driver.sleep(result.delay)
+        except BaseException:
+            bill.abandon()
+            raise
+    return Reservation(bill, result)
+
+
+async def lease(driver: Driver, entries: list[Entry]) -> Lease:
+    bill = Bill(driver, entries, max(driver.settings.timeout * 2, SETTLED_TTL))
+    result = await bill.check()
+    row = result._rows[0]
+    if len(row) <= LEASE and row[REASON] not in FAILURE_MODES:
+        if result.allowed:
+            await driver.shield(bill.settle([0]))
+        raise InvalidRequest(f"policy {entries[0][0].decode()!r} is no concurrency policy: use limit or reserve")
+    if not result.allowed:
+        raise Denied(result)
+    return Lease(bill, result)
+
+
+async def admit(driver: Driver, entries: list[Entry]) -> tuple[Result, Lease | None]:
+    """The check of the middleware, which cannot know beforehand whether a policy takes a lease."""
+    if not driver.settings.request_ids and not any(entry[0] in driver.leasing for entry in entries):
+        with contextlib.suppress(InvalidRequest):  # a concurrency policy needs an ID; any other error comes again
+            return await limit(driver, entries), None
+    bill = Bill(driver, entries, driver.settings.timeout + RECEIPT_MARGIN)
+    try:
+        result = Result(await ask(driver, bill.call))
+    except BaseException as error:
+        if not isinstance(error, StintError):  # cancelled: RELEASE ends a lease, and keeps any other charge
+            bill.assume(State.RACED)
+            bill.abandon()
+        raise
+    leasing = {entry[0] for entry, row in zip(entries, result._rows, strict=True) if len(row) > LEASE}
+    if not leasing:
+        return result, None
+    driver.leasing |= leasing
+    bill.record(result)
+    for item in bill.items.values():
+        if item.policy not in leasing:  # its cost is final
+            item.state = State.ABSENT
+    if not result.allowed:
+        bill.abandon()
+        return result, None
+    return result, Lease(bill, result)

@@ -1,0 +1,150 @@
+"""Replies as values. Durations are in seconds."""
+
+from dataclasses import dataclass
+from datetime import datetime, timezone
+from typing import Any
+
+# The columns of a row of CHECK. Only a concurrency policy has LEASE.
+POLICY, ALLOWED, LIMIT, REMAINING, WAIT_MS, RESET_MS, REASON, LEASE = range(8)
+
+
+class Headers(dict[str, str]):
+    """Header fields under lowercase names. Lookups ignore case."""
+
+    def __getitem__(self, name: str) -> str:
+        return super().__getitem__(name.lower())
+
+    def __contains__(self, name: object) -> bool:
+        return isinstance(name, str) and super().__contains__(name.lower())
+
+    def get(self, name: str, default: Any = None, /) -> Any:
+        return super().get(name.lower(), default)
+
+
+@dataclass(frozen=True, slots=True)
+class LimitResult:
+    """What one limit of a check says. The fields are those of Result."""
+
+    policy: str
+    allowed: bool
+    limit: int
+    remaining: int
+    retry_after: float | None
+    delay: float
+    reset: float
+    reason: str
+
+
+class Result:
+    """A decision, which is true if the request is allowed.
+
+    `limit`, `remaining`, `reset` and `reason` are those of the limit that denied, or else of the one with the least
+    remaining.
+    """
+
+    # Fields are decoded on use, because most callers read only `allowed`.
+    __slots__ = ("_body", "_fields", "_rows", "_wait_ms", "allowed", "status")
+
+    def __init__(self, reply: list[Any]) -> None:
+        self.status: int = reply[0]
+        self.allowed: bool = reply[0] == 200
+        self._fields: list[bytes] = reply[1]
+        self._body: bytes = reply[2]
+        self._wait_ms: int = reply[3]
+        self._rows: list[list[Any]] = reply[4]
+
+    def __bool__(self) -> bool:
+        return self.allowed
+
+    def __repr__(self) -> str:
+        names = ("allowed", "limit", "remaining", "retry_after", "reason")
+        return f"Result({', '.join(f'{name}={getattr(self, name)!r}' for name in names)})"
+
+    @property
+    def headers(self) -> dict[str, str]:
+        """The header fields of the HTTP response. Lookups ignore case."""
+        fields = [field.decode("latin-1") for field in self._fields]
+        return Headers(zip(map(str.lower, fields[::2]), fields[1::2], strict=True))
+
+    @property
+    def body(self) -> str:
+        """The problem document of a denial, or else ""."""
+        return self._body.decode()
+
+    @property
+    def retry_after(self) -> float | None:
+        """When the request can pass: 0 if it is allowed, and None if waiting does not help."""
+        return _retry_after(self.allowed, self._wait_ms)
+
+    @property
+    def delay(self) -> float:
+        """How long an allowed request must wait for its turn in a leaky bucket."""
+        return self._wait_ms / 1000 if self.allowed else 0.0
+
+    @property
+    def limits(self) -> list[LimitResult]:
+        """The result of each limit, in the order of the call."""
+        return [_decode(row) for row in self._rows]
+
+    @property
+    def limit(self) -> int:
+        return self._tightest().limit
+
+    @property
+    def remaining(self) -> int:
+        return self._tightest().remaining
+
+    @property
+    def reset(self) -> float:
+        """When the limit has fully refilled."""
+        return self._tightest().reset
+
+    @property
+    def reason(self) -> str:
+        return self._tightest().reason
+
+    def _tightest(self) -> LimitResult:
+        def rank(row: list[Any]) -> tuple[int, int]:
+            if row[ALLOWED]:
+                return 2, row[REMAINING]
+            return row[WAIT_MS] >= 0, -row[WAIT_MS]  # of several denials, the one that lasts longest
+
+        return _decode(min(self._rows, key=rank))
+
+
+def _retry_after(allowed: bool, wait_ms: int) -> float | None:
+    if allowed:
+        return 0.0
+    return None if wait_ms < 0 else wait_ms / 1000
+
+
+def _decode(row: list[Any]) -> LimitResult:
+    allowed, reason = bool(row[ALLOWED]), row[REASON].decode()
+    return LimitResult(
+        policy=row[POLICY].decode(),
+        allowed=allowed,
+        limit=row[LIMIT],
+        remaining=row[REMAINING],
+        retry_after=_retry_after(allowed, row[WAIT_MS]),
+        delay=row[WAIT_MS] / 1000 if allowed else 0.0,
+        reset=row[RESET_MS] / 1000,
+        reason="ok" if reason == "repeat" else reason,  # the caller made one request, however often it was sent
+    )
+
+
+@dataclass(frozen=True, slots=True)
+class Period:
+    """What a key has used of a calendar quota, from `start` until just before `end`."""
+
+    period: str
+    start: datetime
+    end: datetime
+    used: int
+    limit: int
+    remaining: int
+    exempt: int
+
+
+def decode_period(row: list[Any]) -> Period:
+    start, end = (datetime.fromtimestamp(ms / 1000, timezone.utc) for ms in row[1:3])
+    return Period(row[0].decode(), start, end, *row[3:7])

@@ -1,0 +1,360 @@
+"""The rules for retries, failovers and outages, as a state machine without I/O, threads or timers.
+
+A session has one active connection. It carries one batch at a time, and calls that arrive meanwhile form the next. The
+server reads a connection in the same way.
+
+Patience is counted in ticks of the driver's timer. A process that does not run does not tick, so a blocked event loop
+is no outage. Only the life of receipts is measured by the clock, because it passes on the server.
+"""
+
+import math
+from collections import deque
+from collections.abc import Callable
+from typing import Any, Protocol
+
+from redis.exceptions import ResponseError
+
+from ._errors import StintError, Unavailable, from_reply
+from ._nodes import Command, Node, Refused
+
+SOME_KEYS = "only some keys are affected"
+
+# A batch must fit the socket's buffers. Otherwise both sides could block in a write.
+BATCH_BYTES = 48 * 1024
+
+# In seconds:
+REST = 0.1  # between attempts on a node, or on a lost shard
+REST_WHEN_DOWN = 0.25
+DIAL = 2.0  # for a connection and its handshake
+REFUSED = 1.0  # the timeout if nothing listens at any address
+LINGER = 60.0  # without calls, after which the session lets go of its connection and its timer
+
+
+class Waiter(Protocol):
+    """The part of a future that the session needs. One that is done early was cancelled."""
+
+    def done(self) -> bool: ...
+    def set_result(self, result: Any, /) -> None: ...
+
+
+class Call:
+    """A command on its way. Its waiter gets the reply or a StintError."""
+
+    waiter: Waiter
+    sent: float | None = None  # the last attempt, by the clock
+    unknown = False  # an attempt without a reply may have been applied
+    resend_until = math.inf  # by the clock
+    failed_at: int | None = None  # the tick of the first failure
+    why = "no node has replied"
+    fallback: Any = None  # the answer of a server's failure mode
+
+    def __init__(self, command: Command, size: int, window: float, patient: bool = False) -> None:
+        self.command = command
+        self.size = size  # of its arguments that have no fixed length, in bytes
+        self.window = window  # seconds after an attempt in which a second has no further effect
+        self.patient = patient  # it is retried for a whole timeout, even in a long outage
+
+
+class Link:
+    """A connection, from its dial on."""
+
+    def __init__(self, index: int, node: Node) -> None:
+        self.index, self.node = index, node
+        self.connected = False
+        self.closed = False
+        self.proven = False  # it has carried a decision
+        self.failing = False  # its last reply says that the node cannot decide
+        self.quiet = 0  # ticks for which it has owed a reply
+        self.batch: deque[Call] = deque()  # the calls that it owes a reply
+        self.returned: list[Call] = []  # those of the batch that the node could not decide
+
+
+class Transport(Protocol):
+    """What a session needs done. No method blocks or calls the session back before it returns."""
+
+    def dial(self, link: Link) -> None:
+        """Connects, and then serves the link through connected, take, replied and failed."""
+
+    def wake(self, link: Link) -> None:
+        """Has the link call take."""
+
+    def hang_up(self, link: Link) -> None: ...
+
+    def start_ticks(self) -> None:
+        """Calls tick every `interval` seconds until it returns False."""
+
+
+class Session:
+    def __init__(self, nodes: list[Node], timeout: float, transport: Transport, clock: Callable[[], float]) -> None:
+        self._nodes, self._timeout, self._transport, self._clock = nodes, timeout, transport, clock
+        silence = min(1.0, timeout / 2)
+        # Enough ticks for the turns of a busy event loop that a dial takes.
+        self.interval = max(silence / 20, 0.005)
+        self._silence, self._patience = self._ticks(silence), self._ticks(timeout)
+        self.linger = True
+
+        self._queue: deque[Call] = deque()
+        self._parked: list[Call] = []  # to be retried after a rest
+        self._links: list[Link] = []
+        self._active: Link | None = None
+        self._errors: dict[int, StintError] = {}  # of each node since the last decision, the latest last
+        self._tried = [0] * len(nodes)  # when each node was last dialled or failed, as a sequence number
+        self._rests = [0] * len(nodes)  # the tick before which each is not dialled
+
+        self._ticking = False
+        self._ticked = 0.0  # by the clock
+        self._now = 0
+        self._used = 0  # the tick of the last call
+        self._stalled = 0  # ticks for which calls have waited since the last decision
+        self._down = False  # the outage has outlasted the timeout
+
+    def submit(self, call: Call) -> None:
+        self._used = self._now
+        if not self._ticking:
+            self._transport.start_ticks()
+            self._ticking, self._ticked = True, self._clock()
+        if self._down and self._clock() - self._ticked > max(self._timeout, REFUSED):
+            self._recover()  # the process was suspended, so what it knows of the outage is stale
+        if self._down and self._active is None and not self._may_retry(call):
+            self._give_up(call)
+            return
+        self._queue.append(call)
+        if len(self._queue) == 1:
+            self._advance()
+
+    def connected(self, link: Link) -> None:
+        """The handshake is complete. The first link to get here becomes the active one."""
+        if link.closed:
+            return
+        link.connected, self._active = True, link
+        if isinstance(self._errors.get(link.index), Refused) or _is_fatal(self._errors.get(link.index)):
+            del self._errors[link.index]
+        for other in self._links[:]:
+            if other is not link and not other.batch:
+                self._close(other)
+
+    def take(self, link: Link) -> list[Command]:
+        """Returns the next batch to write, which may be empty. The last one must have all its replies."""
+        if link is not self._active:
+            self._close(link)
+            return []
+        if link.failing and not self._down:
+            return []
+        now, room, queue, batch = self._clock(), BATCH_BYTES, self._queue, link.batch
+        while queue:
+            call = queue[0]
+            room -= call.size + 128
+            if room < 0 and batch:
+                break
+            queue.popleft()
+            if now >= call.resend_until:
+                self._give_up(call)
+            elif not call.waiter.done():
+                call.sent = now
+                batch.append(call)
+        link.quiet = 0
+        if not batch and not self.linger:
+            self._close(link)
+        return [call.command for call in batch]
+
+    def replied(self, link: Link, reply: Any) -> None:
+        if link.closed:
+            return
+        link.quiet = 0
+        call = link.batch.popleft()
+        undecided = ""
+        if type(reply) is list and len(reply) == 2 and type(reply[0]) is bytes:  # see HELLO FALLBACK
+            why, reply = reply
+            if not isinstance(reply, ResponseError):
+                undecided, call.fallback = why.decode(errors="replace"), reply
+        if isinstance(reply, ResponseError):
+            reply = from_reply(str(reply))
+            if type(reply) is Unavailable:
+                undecided = str(reply)
+
+        if undecided:
+            self._undecided(link, call, undecided)
+        else:
+            link.proven, link.failing = True, False
+            if self._stalled or self._errors:
+                self._recover()
+            if not call.waiter.done():
+                call.waiter.set_result(reply)
+        if not link.batch and (link.returned or link.failing):
+            self._queue.extendleft(reversed(link.returned))
+            link.returned.clear()
+            self._advance()
+
+    def failed(self, link: Link, error: StintError) -> None:
+        """The link is broken, or its handshake has failed."""
+        if link.closed:
+            return
+        self._blame(link, error)
+        if link.proven and not link.failing:  # perhaps it was only closed for being idle
+            self._rests[link.index] = 0
+        self._queue.extendleft(reversed(self._retried(self._close(link))))
+        fatal = sum(map(_is_fatal, self._errors.values()))
+        if fatal and fatal + self._refusals() == len(self._nodes):
+            self._fail_waiting()
+        if self._down and self._active is None:
+            self._queue = deque(self._retried(list(self._queue)))
+        self._advance()
+
+    def tick(self) -> bool:
+        """Advances the time by one interval, and returns whether to go on ticking."""
+        self._now += 1
+        self._ticked = self._clock()
+        for link in self._links[:]:
+            if link.batch or not link.connected:
+                link.quiet += 1
+                if link.quiet > (self._silence if link.connected else self._ticks(DIAL)):
+                    self.failed(link, Unavailable(f"{link.node.name}: no reply"))
+        if self._parked and self._now % self._ticks(REST) == 0:
+            self._queue.extend(self._retried(self._parked))
+            self._parked = []
+
+        if self._queue or any(link.batch for link in self._links):
+            self._used = self._now
+            self._stalled += 1
+            refused = self._refusals() == len(self._nodes)
+            if not self._down and self._stalled > min(self._patience, self._ticks(REFUSED) if refused else math.inf):
+                self._begin_outage()
+            elif self._down and self._active is None:
+                self._queue = deque(self._retried(list(self._queue)))
+        elif not self._parked and self._now - self._used > (self._ticks(LINGER) if self.linger else 0):
+            self.close()
+            self._ticking = False
+            return False
+        self._advance(stagger=True)
+        return True
+
+    def close(self) -> None:
+        """Fails all calls and closes all links."""
+        self._recover()
+        for link in self._links[:]:
+            self._queue.extend(self._close(link))
+        self._fail_waiting(Unavailable("the limiter was closed"))
+
+    def _advance(self, stagger: bool = False) -> None:
+        """Gets the queue sent, and looks for a better node if need be."""
+        active = self._active
+        if active is not None:
+            if self._queue and not active.batch:
+                self._transport.wake(active)
+            if not active.failing:
+                return
+        if not self._queue and not (self._down and self.linger):
+            return
+        # Each tick adds a dial to those that are under way, so a node that hangs does not hide the others.
+        dialling = {link.index for link in self._links if not link.connected}
+        if dialling and not stagger:
+            return
+        rested = [i for i, until in enumerate(self._rests) if until <= self._now and i not in dialling]
+        if rested:
+            index = min(rested, key=self._tried.__getitem__)
+            self._tried[index] = max(self._tried) + 1
+            self._links.append(Link(index, self._nodes[index]))
+            self._transport.dial(self._links[-1])
+
+    def _undecided(self, link: Link, call: Call, text: str) -> None:
+        if text.startswith("INDETERMINATE"):
+            _mark_unknown(call)
+        call.why = f"{link.node.name}: {text}"
+        if SOME_KEYS in text:  # the node is fine, and so are the other shards
+            link.proven, link.failing = True, False
+            self._recover()
+            self._parked += self._retried([call])
+            return
+        # The link stays until another is connected. In a long outage it brings the answers of failure modes.
+        link.failing = True
+        self._blame(link, Unavailable(call.why))
+        if self._down:
+            self._parked += self._retried([call])
+        else:
+            link.returned += self._retried([call])
+
+    def _blame(self, link: Link, error: StintError) -> None:
+        self._errors.pop(link.index, None)
+        self._errors[link.index] = error
+        self._tried[link.index] = max(self._tried) + 1
+        self._rests[link.index] = self._now + self._ticks(REST_WHEN_DOWN if self._down else REST)
+
+    def _refusals(self) -> int:
+        return sum(isinstance(error, Refused) for error in self._errors.values())
+
+    def _begin_outage(self) -> None:
+        self._down = True
+        for link in self._links:
+            for call in link.batch:
+                if not call.patient:
+                    _mark_unknown(call)
+                    self._give_up(call)
+        self._queue = deque(self._retried(list(self._queue)))
+
+    def _recover(self) -> None:
+        self._stalled, self._down = 0, False
+        self._errors.clear()
+
+    def _retried(self, calls: list[Call]) -> list[Call]:
+        """Returns the calls that get another attempt, and gives the others up."""
+        again = []
+        for call in calls:
+            if self._may_retry(call):
+                again.append(call)
+            else:
+                self._give_up(call)
+        return again
+
+    def _may_retry(self, call: Call) -> bool:
+        if call.failed_at is None:
+            call.failed_at = self._now
+        if self._now - call.failed_at > self._patience or self._clock() >= call.resend_until:
+            return False
+        return call.patient or not self._down
+
+    def _fail_waiting(self, error: StintError | None = None) -> None:
+        for call in (*self._queue, *self._parked):
+            self._give_up(call, error)
+        self._queue.clear()
+        self._parked.clear()
+
+    def _give_up(self, call: Call, error: StintError | None = None) -> None:
+        if call.waiter.done():
+            return
+        errors = list(self._errors.values())
+        error = error or next(filter(_is_fatal, errors), None)
+        # Each call gets an exception of its own, because raising one changes it.
+        if error is not None:
+            call.waiter.set_result(type(error)(*error.args))
+        elif call.fallback is not None:
+            call.waiter.set_result(call.fallback)
+        else:
+            why = "; ".join(map(str, errors)) or call.why
+            charged = " (the request may have been charged)" if call.unknown else ""
+            call.waiter.set_result(Unavailable(f"stint is unavailable: {why}{charged}"))
+
+    def _close(self, link: Link) -> list[Call]:
+        """Returns the calls of the link that are not decided, in their order."""
+        if link.closed:
+            return []
+        link.closed = True
+        self._links.remove(link)
+        if link is self._active:
+            self._active = None
+        self._transport.hang_up(link)
+        for call in link.batch:
+            _mark_unknown(call)
+        return [*link.returned, *link.batch]
+
+    def _ticks(self, seconds: float) -> int:
+        return max(1, round(seconds / self.interval))
+
+
+def _is_fatal(error: StintError | None) -> bool:
+    """Whether a node has rejected the handshake, as for a wrong password. That must not pass for an outage."""
+    return error is not None and not isinstance(error, Unavailable)
+
+
+def _mark_unknown(call: Call) -> None:
+    if not call.unknown and call.sent is not None:
+        call.unknown, call.resend_until = True, call.sent + call.window

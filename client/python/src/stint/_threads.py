@@ -1,0 +1,172 @@
+"""The driver of Limiter: a daemon thread for each connection, and one that ticks.
+
+It looks up everything in threading and time on use, so that gevent can patch them after this module is imported.
+"""
+
+import threading
+import time
+from collections.abc import Callable
+from typing import Any
+
+import redis.connection
+from redis.exceptions import ResponseError
+
+from ._driver import Driver, Job, Settings, run
+from ._errors import StintError, Unavailable
+from ._nodes import check_handshake
+from ._session import Call, Link
+
+# In seconds. The session decides when to give up; these only let an abandoned thread end.
+POLL = 0.05
+SOCKET_TIMEOUT = 10.0
+
+
+class _Waiter:
+    __slots__ = ("_done", "ready", "result")
+
+    def __init__(self) -> None:
+        self._done = False
+        self.ready = threading.Lock()
+        self.ready.acquire()
+
+    def done(self) -> bool:
+        return self._done
+
+    def set_result(self, result: Any, /) -> None:
+        self.result, self._done = result, True
+        self.ready.release()
+
+
+class _Event:
+    def __init__(self) -> None:
+        self._event = threading.Event()
+        self.set = self._event.set
+
+    async def wait(self, timeout: float | None = None) -> bool:
+        return self._event.wait(timeout)
+
+
+class ThreadDriver(Driver):
+    def __init__(self, settings: Settings) -> None:
+        super().__init__(settings)
+        self.lock = threading.Lock()
+        self._work = threading.Condition(self.lock)
+        self._closed = threading.Event()
+        self._jobs: set[threading.Thread] = set()
+        self._threads: set[threading.Thread] = set()
+
+    def send(self, call: Call) -> None:
+        call.waiter = _Waiter()
+        with self.lock:
+            if self._closed.is_set():
+                call.waiter.set_result(Unavailable("the limiter was closed"))
+            else:
+                self.session.submit(call)
+
+    async def reply(self, call: Call) -> Any:
+        waiter = call.waiter
+        assert isinstance(waiter, _Waiter)
+        waiter.ready.acquire()
+        if isinstance(waiter.result, StintError):
+            raise waiter.result
+        return waiter.result
+
+    async def sleep(self, seconds: float) -> None:
+        time.sleep(seconds)
+
+    def event(self) -> _Event:
+        return _Event()
+
+    def spawn(self, job: Job[None]) -> None:
+        self._start(self._jobs, lambda: run(job))
+
+    async def shield(self, job: Job[None]) -> None:
+        await job  # an interrupted thread does not withdraw the calls that it has sent
+
+    def close(self) -> None:
+        for renewal in list(self.renewals):
+            renewal.set()
+        for thread in list(self._jobs):
+            thread.join()
+        with self.lock:
+            self._closed.set()
+            self.session.close()
+        for thread in list(self._threads):
+            thread.join(1.0)  # a dial cannot be interrupted
+
+    def dial(self, link: Link) -> None:
+        try:
+            self._start(self._threads, lambda: self._serve(link))
+        except RuntimeError:  # out of threads: the session gives the link up like one that hangs
+            return
+
+    def wake(self, link: Link) -> None:
+        self._work.notify_all()
+
+    hang_up = wake
+
+    def start_ticks(self) -> None:
+        self._start(self._threads, self._tick)
+
+    def _start(self, group: set[threading.Thread], work: Callable[[], None]) -> None:
+        thread = threading.Thread(target=work, name="stint", daemon=True)
+        thread.start()
+        group.difference_update([other for other in list(group) if not other.is_alive()])
+        group.add(thread)
+
+    def _tick(self) -> None:
+        while not self._closed.wait(self.session.interval) and not self.forked():  # greenlets survive a fork
+            with self.lock:
+                if not self.session.tick():
+                    return
+
+    def _serve(self, link: Link) -> None:
+        node, session, connection = link.node, self.session, None
+        try:
+            connection = node.connection(
+                redis.connection, socket_timeout=SOCKET_TIMEOUT, socket_connect_timeout=SOCKET_TIMEOUT
+            )
+            connection.connect()
+            connection.send_packed_command(connection.pack_commands(node.handshake))
+            for command in node.handshake:
+                check_handshake(command, self._read(link, connection))
+            with self.lock:
+                session.connected(link)
+            while self._exchange(link, connection):
+                pass
+        except Exception as error:
+            if not self.forked():
+                with self.lock:
+                    session.failed(link, node.failure(error, link.connected))
+        finally:
+            if connection is not None:
+                connection.disconnect()  # in a child, redis-py closes only the descriptor
+
+    def _exchange(self, link: Link, connection: Any) -> bool:
+        """Writes a batch and reads its replies, or waits for calls. Returns whether the link is still open."""
+        # A request without an ID cannot be sent again, so it must not go into a connection that was closed while idle.
+        if not self.settings.request_ids and connection.can_read(0):
+            raise ConnectionError("the connection was closed")
+        with self.lock:
+            if link.closed or self.forked():
+                return False
+            commands = self.session.take(link)
+            if not commands:
+                if not link.closed:
+                    self._work.wait()
+                return not link.closed
+        connection.send_packed_command([b"".join(connection.pack_commands(commands))])
+        for _ in commands:
+            reply = self._read(link, connection)
+            with self.lock:
+                self.session.replied(link, reply)
+        return True
+
+    def _read(self, link: Link, connection: Any) -> Any:
+        while not connection.can_read(POLL):
+            if link.closed or self.forked():
+                raise ConnectionError("the connection was given up")
+        try:
+            return connection.read_response()
+        except ResponseError as error:
+            return error
