@@ -153,7 +153,7 @@ class LoopDriver(Driver):
             await asyncio.sleep(0)  # a loop that was blocked has yet to read the socket
             can_read = getattr(connection, "can_read", None) or connection.can_read_destructive  # before redis-py 8
             if await can_read():
-                raise ConnectionError("the connection was closed")
+                raise Unavailable("the connection was closed")
 
 
 async def _read(connection: Any) -> Any:

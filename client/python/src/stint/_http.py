@@ -109,7 +109,7 @@ class Gate:
             limits = [[await _value(option, request) for option in (self._policy, self._key, self._cost)]]
         else:
             limits = await _value(self._limits, request)
-        limits = [(policy, _valid_key(key, request), *cost) for policy, key, *cost in limits]
+        limits = [(policy, _valid_key(policy, key, request), *cost) for policy, key, *cost in limits]
         try:
             return Admission(*await admit(driver, _distinct(entries_of(limits, None, 1))))
         except StintError as error:
@@ -140,11 +140,11 @@ async def _value(option: Any, request: Request) -> Any:
     return await value if hasattr(value, "__await__") else value
 
 
-def _valid_key(key: object, request: Request) -> bytes:
+def _valid_key(policy: object, key: object, request: Request) -> bytes:
     """Makes a key of whatever a caller has sent, because an error must not be theirs to cause."""
     if not isinstance(key, bytes):
         key = b"" if key is None else str(key).encode(errors="surrogatepass")
-    if len(key) > MAX_TEXT:
+    if len(str(policy)) + 1 + len(key) > MAX_TEXT:  # it is stored as policy:key
         return b"sha256:" + hashlib.sha256(key).hexdigest().encode()
     return key or request.address.encode()
 

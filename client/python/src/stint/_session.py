@@ -97,7 +97,7 @@ class Session:
         self._parked: list[Call] = []  # to be retried after a rest
         self._links: list[Link] = []
         self._active: Link | None = None
-        self._errors: dict[int, StintError] = {}  # of each node since the last decision, the latest last
+        self._errors: dict[int, StintError] = {}  # of each node since the last decision
         self._tried = [0] * len(nodes)  # when each node was last dialled or failed, as a sequence number
         self._rests = [0] * len(nodes)  # the tick before which each is not dialled
 
@@ -274,8 +274,9 @@ class Session:
             link.returned += self._retried([call])
 
     def _blame(self, link: Link, error: StintError) -> None:
-        self._errors.pop(link.index, None)
-        self._errors[link.index] = error
+        # A rejection holds until a handshake succeeds: a reset can overtake the reason for the next one.
+        if _is_fatal(error) or not _is_fatal(self._errors.get(link.index)):
+            self._errors[link.index] = error
         self._tried[link.index] = max(self._tried) + 1
         self._rests[link.index] = self._now + self._ticks(REST_WHEN_DOWN if self._down else REST)
 

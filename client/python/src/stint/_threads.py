@@ -146,7 +146,7 @@ class ThreadDriver(Driver):
         """Writes a batch and reads its replies, or waits for calls. Returns whether the link is still open."""
         # A request without an ID cannot be sent again, so it must not go into a connection that was closed while idle.
         if not self.settings.request_ids and connection.can_read(0):
-            raise ConnectionError("the connection was closed")
+            raise Unavailable("the connection was closed")
         with self.lock:
             if link.closed or self.forked():
                 return False
@@ -163,10 +163,19 @@ class ThreadDriver(Driver):
         return True
 
     def _read(self, link: Link, connection: Any) -> Any:
-        while not connection.can_read(POLL):
-            if link.closed or self.forked():
-                raise ConnectionError("the connection was given up")
         try:
-            return connection.read_response()
-        except ResponseError as error:
-            return error
+            ready = False
+            while not ready:
+                ready = connection.can_read(POLL)
+                if link.closed or self.forked():
+                    raise Unavailable("the connection was given up")
+        except redis.ConnectionError:
+            return _reply(connection)  # what a server sends before it closes the connection says why
+        return _reply(connection)
+
+
+def _reply(connection: Any) -> Any:
+    try:
+        return connection.read_response()
+    except ResponseError as error:
+        return error

@@ -1,0 +1,66 @@
+import asyncio
+import contextlib
+import inspect
+from collections.abc import Iterator
+from typing import Any
+
+import pytest
+from harness import Awaited, Proxy, Server, reserved_port, serve
+from virtual import VirtualLoop
+
+import stint
+
+
+@pytest.hookimpl(tryfirst=True)
+def pytest_pyfunc_call(pyfuncitem: pytest.Function) -> bool | None:
+    """Runs a test that is a coroutine, in virtual time if it has that mark."""
+    test = pyfuncitem.obj
+    if not inspect.iscoroutinefunction(test):
+        return None
+    job = test(**{name: pyfuncitem.funcargs[name] for name in inspect.signature(test).parameters})
+    if pyfuncitem.get_closest_marker("virtual"):
+        with contextlib.closing(VirtualLoop()) as loop:
+            loop.run_until_complete(job)
+    else:
+        asyncio.run(asyncio.wait_for(job, 60))
+    return True
+
+
+@pytest.fixture(scope="session")
+def process(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Server]:
+    options = "--enable-debug-command", "--debug-clock", "1893501000000000000"
+    with reserved_port() as port, serve(tmp_path_factory.mktemp("stint"), [f"127.0.0.1:{port}"], *options):
+        server = Server(port)
+        yield server
+        server.connection.disconnect()
+
+
+@pytest.fixture
+def empty(process: Server) -> Server:
+    """A server whose clock stands still."""
+    process.send("DEBUG", "RESET")
+    return process
+
+
+@pytest.fixture
+def server(empty: Server) -> Server:
+    empty.send("POLICY", "SET", "api", 20, "100/m")
+    empty.send("POLICY", "SET", "one", "concurrency", 1, "1m")
+    return empty
+
+
+@pytest.fixture
+def proxy(server: Server) -> Iterator[Proxy]:
+    with contextlib.closing(Proxy(server)) as proxy:
+        yield proxy
+
+
+@pytest.fixture
+def refusing() -> Iterator[str]:
+    with reserved_port() as port:
+        yield f"127.0.0.1:{port}"
+
+
+@pytest.fixture(params=[Awaited, stint.AsyncLimiter], ids=["sync", "async"])
+def limiter_class(request: pytest.FixtureRequest) -> Any:
+    return request.param

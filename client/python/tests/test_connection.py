@@ -1,0 +1,177 @@
+"""Both drivers on real sockets: bursts, faults, forks and event loops."""
+
+import asyncio
+import contextlib
+import socket
+import subprocess
+import sys
+import threading
+from concurrent.futures import ThreadPoolExecutor
+from typing import Any
+
+import pytest
+from harness import Proxy, Server
+
+import stint
+
+
+async def test_a_cold_burst_of_tasks_is_exact(proxy: Proxy) -> None:
+    async with stint.AsyncLimiter(proxy.url) as limiter:
+        results = await asyncio.gather(*(limiter.limit("api", "a") for _ in range(2000)))
+    assert [result.allowed for result in results] == [True] * 20 + [False] * 1980
+    assert proxy.connections == 1
+
+
+def test_a_cold_burst_of_threads_is_exact(proxy: Proxy) -> None:
+    start, before = threading.Barrier(200), set(threading.enumerate())
+
+    def request(_: int) -> bool:
+        start.wait()
+        with pytest.raises(RuntimeError):  # Django refuses queries in a thread with a running loop
+            asyncio.get_running_loop()
+        return limiter.limit("api", "a").allowed
+
+    with stint.Limiter(proxy.url) as limiter, ThreadPoolExecutor(200) as pool:
+        assert sum(pool.map(request, range(400))) == 20
+    assert proxy.connections == 1
+    assert not [thread for thread in set(threading.enumerate()) - before if thread.name == "stint"]
+
+
+@pytest.mark.parametrize("fault", ["close", "swallow"])
+async def test_a_lost_reply_counts_once(fault: str, server: Server, proxy: Proxy, limiter_class: Any) -> None:
+    proxy.faults = [fault]
+    async with limiter_class([proxy.url, server.url], timeout=1) as limiter:
+        result = await limiter.limit("api", "a")
+    assert (result.remaining, result.reason, server.used("api:a")) == (19, "ok", 1)
+
+
+async def test_without_ids_a_lost_reply_is_an_error(server: Server, proxy: Proxy, limiter_class: Any) -> None:
+    proxy.faults = ["close"]
+    async with limiter_class(proxy.url, request_ids=False) as limiter:
+        with pytest.raises(stint.Unavailable, match="may have been charged"):
+            await limiter.limit("api", "a")
+    assert server.used("api:a") == 1
+
+
+@pytest.mark.parametrize("request_ids", [True, False])
+async def test_a_closed_idle_connection_is_no_outage(request_ids: bool, proxy: Proxy, limiter_class: Any) -> None:
+    async with limiter_class(proxy.url, request_ids=request_ids) as limiter:
+        await limiter.limit("api", "a")
+        proxy.disconnect()
+        assert (await limiter.limit("api", "a")).remaining == 18
+
+
+async def test_dead_nodes_are_passed_over(server: Server, refusing: str, limiter_class: Any) -> None:
+    with socket.create_server(("127.0.0.1", 0)) as frozen:
+        async with limiter_class(f"{refusing}, 127.0.0.1:{frozen.getsockname()[1]}, {server.url}") as limiter:
+            assert await limiter.limit("api", "a")
+
+
+async def test_an_outage_raises(refusing: str, limiter_class: Any) -> None:
+    async with limiter_class(f"redis://app:secret@{refusing}", timeout=0.2) as limiter:
+        with pytest.raises(stint.Unavailable, match=f"{refusing}: the connection was refused") as caught:
+            await limiter.limit("api", "a")
+    assert "secret" not in repr(caught.value)
+
+
+async def test_a_blocked_loop_is_no_outage(server: Server) -> None:
+    loop = asyncio.get_running_loop()
+    async with stint.AsyncLimiter(server.url, request_ids=False) as limiter:
+        call, real, turns = asyncio.ensure_future(limiter.limit("api", "a")), loop.time, 0
+        with pytest.MonkeyPatch.context() as patch:
+            # Each turn of the loop takes as long as would let a node be given up.
+            patch.setattr(loop, "time", lambda: real() + 2 * turns)
+            while not call.done():
+                turns += 1
+                server.send("PING")  # meanwhile, the server gets to run
+                await asyncio.sleep(0)
+        assert call.result().remaining == 19
+
+
+async def test_a_cancelled_call_does_not_disturb_the_others(server: Server) -> None:
+    async with stint.AsyncLimiter(server.url) as limiter:
+        for turns in range(12):
+            cancelled = asyncio.ensure_future(limiter.limit("api", "a"))
+            other = asyncio.ensure_future(limiter.limit("api", f"b{turns}", turns))
+            for _ in range(turns):
+                await asyncio.sleep(0)
+            cancelled.cancel()
+            assert (await other).remaining == 20 - turns
+
+
+async def test_a_reservation_that_is_given_up_is_cancelled(server: Server, proxy: Proxy) -> None:
+    proxy.faults = ["swallow"]
+    async with stint.AsyncLimiter(proxy.url, timeout=1) as limiter:
+        entering = asyncio.ensure_future(limiter.reserve([("api", "a", 5), ("one", "a")]).__aenter__())
+        await asyncio.to_thread(proxy.faulted.wait)
+        assert server.used("api:a") == 5
+        entering.cancel()
+        await asyncio.wait([entering])
+    assert (server.used("api:a"), server.used("one:a")) == (0, 0)
+
+
+async def test_a_wrong_argument_does_not_reach_the_batch(server: Server, limiter_class: Any) -> None:
+    wrong = [("api", "\ud800"), ("api", None), ("api", 7), ("api", "a" * 5000), ("api", "a", 1.5), (["api", "a"],)]
+    async with limiter_class(server.url) as limiter:
+        *errors, result = await asyncio.gather(
+            *(limiter.limit(*args) for args in [*wrong, ("api", "a")]), return_exceptions=True
+        )
+    assert [type(error) for error in errors] == [stint.InvalidRequest] * len(wrong)
+    assert isinstance(result, stint.Result) and result.remaining == 19
+
+
+def test_one_limiter_serves_one_loop_after_another(server: Server) -> None:
+    limiter = stint.AsyncLimiter(server.url)
+    assert [asyncio.run(limiter.limit("api", "a")).remaining for _ in range(3)] == [19, 18, 17]
+    assert len(limiter._drivers) == 1
+
+
+def test_the_end_of_the_loop_settles_a_reservation(server: Server) -> None:
+    limiter, tasks = stint.AsyncLimiter(server.url), []
+
+    async def work(entered: asyncio.Event) -> None:
+        async with limiter.reserve("api", "a", 10) as reservation:
+            reservation.settle(3)
+            entered.set()
+            await asyncio.Event().wait()
+
+    async def main() -> None:
+        entered = asyncio.Event()
+        tasks.append(asyncio.create_task(work(entered)))
+        await entered.wait()
+
+    asyncio.run(main())
+    assert server.used("api:a") == 3
+
+
+FORKS = """
+import asyncio, os, sys, stint
+
+sync, aio = stint.Limiter(sys.argv[1]), stint.AsyncLimiter(sys.argv[1])
+with sync.lease("one", "a"):
+    if os.fork() == 0:
+        sys.exit(not sync.limit("api", "a"))
+    assert os.wait()[1] == 0 and sync.limit("api", "a") and not sync.limit("one", "a")
+
+loop = asyncio.new_event_loop()
+assert loop.run_until_complete(aio.limit("api", "a"))
+if os.fork() == 0:
+    os._exit(not asyncio.run(aio.limit("api", "a")))
+assert os.wait()[1] == 0 and loop.run_until_complete(aio.limit("api", "a"))
+loop.run_until_complete(aio.aclose())
+"""
+
+
+def test_a_child_has_its_own_connection_and_ids(server: Server, proxy: Proxy) -> None:
+    # It also shows that a Limiter that is not closed lets the process end.
+    command = [sys.executable, "-W", "ignore::DeprecationWarning", "-c", FORKS, proxy.url]
+    done = subprocess.run(command, capture_output=True, text=True, timeout=60, check=False)
+    assert (done.returncode, done.stderr) == (0, "")
+    assert (server.used("api:a"), proxy.connections) == (5, 4)
+
+
+def test_a_closed_limiter_connects_again(server: Server) -> None:
+    limiter = stint.Limiter(server.url)
+    for remaining in (19, 18):
+        with contextlib.closing(limiter):
+            assert limiter.limit("api", "a").remaining == remaining

@@ -1,0 +1,202 @@
+"""Waiting, leases and settlements, against scripted replies in virtual time."""
+
+import asyncio
+from collections.abc import Callable
+from typing import Any
+
+import pytest
+
+import stint
+from stint._asyncio import LoopDriver
+from stint._http import ErrorLog
+from stint._session import Call
+
+pytestmark = pytest.mark.virtual
+
+
+def now() -> float:
+    return round(asyncio.get_running_loop().time(), 3)
+
+
+def row(allowed: int = 1, wait_ms: int = 0, remaining: int = 0, reason: bytes = b"ok") -> list[Any]:
+    return [b"p", allowed, 10, remaining, wait_ms, 3000, reason]
+
+
+def decision(*rows: list[Any]) -> list[Any]:
+    return [200 if all(row[1] for row in rows) else 429, [], b"", rows[0][4], list(rows)]
+
+
+LEASED = decision([*row(), b"id"])
+
+
+class Scripted(stint.AsyncLimiter):
+    """Each reply takes 10 ms. It is the argument named after the command, or what that function returns."""
+
+    def __init__(self, **replies: Any) -> None:
+        super().__init__("unused")
+        self.sent: list[tuple[Any, ...]] = []
+        loop, sent = asyncio.get_running_loop(), self.sent
+
+        class Driver(LoopDriver):
+            def send(self, call: Call) -> None:
+                sent.append(command := call.command)
+                reply = replies[bytes(command[0]).decode().lower()]
+                reply = reply(call) if callable(reply) else reply
+                waiter = call.waiter = loop.create_future()
+                call.sent = loop.time()
+                loop.call_later(0.01, lambda: None if waiter.done() else waiter.set_result(reply))
+
+        self.driver = Driver(self._settings, loop)
+        self.driver.clock = loop.time
+
+    def _driver(self) -> LoopDriver:
+        return self.driver
+
+    async def names(self) -> list[bytes]:
+        await self.driver.close()
+        return [command[0] for command in self.sent]
+
+
+def one_a_second() -> Callable[[Call], list[Any]]:
+    free = 0.0
+
+    def check(call: Call) -> list[Any]:
+        nonlocal free
+        if now() < free:
+            return decision(row(0, round((free - now()) * 1000), reason=b"quota"))
+        free = now() + 1
+        return decision(row())
+
+    return check
+
+
+async def outcome(limiter: stint.AsyncLimiter, timeout: float | None = None) -> tuple[bool, int]:
+    try:
+        return (await limiter.wait("p", "k", timeout=timeout)).allowed, int(now())
+    except stint.Denied as denied:
+        return denied.result.allowed, int(now())
+
+
+async def test_waiters_go_in_order_and_only_the_first_checks() -> None:
+    limiter = Scripted(check=one_a_second())
+    assert await asyncio.gather(*(outcome(limiter) for _ in range(20))) == [(True, i) for i in range(20)]
+    assert len(limiter.sent) == 39 and not limiter.driver.lines
+
+
+async def test_a_waiter_is_denied_as_soon_as_its_turn_cannot_come() -> None:
+    limiter = Scripted(check=one_a_second())
+    waiters = asyncio.gather(*(outcome(limiter, timeout) for timeout in (9, 9, 9, 1.5, 0.5, 9)))
+    await asyncio.sleep(0.1)
+    assert await outcome(limiter, 0.5) == (False, 0)
+    assert await waiters == [(True, 0), (True, 1), (True, 2), (False, 1), (False, 0), (True, 3)]
+    assert not limiter.driver.lines
+
+
+@pytest.mark.parametrize("cancelled", [[1], [2], [1, 2]])
+async def test_a_cancelled_waiter_does_not_stall_the_line(cancelled: list[int]) -> None:
+    limiter = Scripted(check=one_a_second())
+    waiters = [asyncio.create_task(outcome(limiter)) for _ in range(4)]
+    await asyncio.sleep(0.5)
+    for i in cancelled:
+        waiters[i].cancel()
+    assert await waiters[3] == (True, 3 - len(cancelled))
+
+
+async def test_a_leaky_bucket_takes_one_check_and_a_sleep() -> None:
+    delays = iter([2000, 4000])
+    limiter = Scripted(check=lambda call: decision(row(1, next(delays))))
+    assert await asyncio.gather(outcome(limiter, 30), outcome(limiter, 30)) == [(True, 2), (True, 4)]
+    assert len(limiter.sent) == 2 and limiter.sent[0][-2:] == (b"MAXWAIT", b"30000ms")
+
+
+async def test_a_leaky_bucket_whose_queue_is_too_long_denies_at_once() -> None:
+    limiter = Scripted(check=decision(row(0, 10_000, remaining=5, reason=b"quota")))
+    assert await outcome(limiter, 30) == (False, 0)
+
+
+async def test_a_lease_is_renewed_at_a_third_of_its_ttl() -> None:
+    limiter = Scripted(check=LEASED, renew=1, settle=1)
+    async with limiter.lease("p", "k") as lease:
+        await asyncio.sleep(10.5)
+        assert not lease.lost
+    assert await limiter.names() == [b"CHECK", *[b"RENEW"] * 10, b"SETTLE"]
+    assert (limiter.sent[1][3], limiter.sent[-1][3]) == (b"3000ms", 1)
+
+
+@pytest.mark.parametrize(("renew", "lost_at"), [(0, 1.01), (stint.Unavailable(), 3)])
+async def test_a_lost_lease_shows_and_raises(renew: object, lost_at: float) -> None:
+    limiter = Scripted(check=LEASED, renew=renew, settle=1)
+    with pytest.raises(stint.LeaseLost):
+        async with limiter.lease("p", "k") as lease:
+            await asyncio.sleep(lost_at - 0.1)
+            before = lease.lost
+            await asyncio.sleep(0.2)
+            assert (before, lease.lost) == (False, True)
+    await limiter.names()
+
+
+async def test_a_lease_outlasts_a_short_outage() -> None:
+    limiter = Scripted(check=LEASED, renew=lambda call: 1 if now() > 2.5 else stint.Unavailable(), settle=1)
+    async with limiter.lease("p", "k") as lease:
+        await asyncio.sleep(10)
+    assert not lease.lost
+    await limiter.names()
+
+
+async def reserve(limiter: stint.AsyncLimiter) -> None:
+    async with limiter.reserve("p", "k", 50):
+        await asyncio.sleep(1)
+
+
+@pytest.mark.parametrize(
+    ("at", "cost"), [(0.005, 0), (0.5, 0), (1.5, 50), (2.015, 50)], ids=["check", "delay", "block", "settle"]
+)
+async def test_a_reservation_is_settled_wherever_it_is_cancelled(at: float, cost: int) -> None:
+    limiter = Scripted(check=decision(row(1, 1000)), limit=row()[1:], settle=1)
+    task = asyncio.create_task(reserve(limiter))
+    await asyncio.sleep(at)
+    while not task.done():  # as anyio does
+        task.cancel()
+        await asyncio.sleep(0)
+    assert task.cancelled()
+    assert (await limiter.names()).count(b"SETTLE") == 1 and limiter.sent[-1][3] == cost
+
+
+@pytest.mark.parametrize("settle", [0, stint.Unavailable("down")])
+async def test_a_failed_settlement_is_never_silent(settle: object, caplog: pytest.LogCaptureFixture) -> None:
+    limiter = Scripted(check=decision(row()), settle=settle)
+    with pytest.raises(stint.StintError, match="under 'p'"):
+        await reserve(limiter)
+    with pytest.raises(KeyError):
+        async with limiter.reserve("p", "k"):
+            raise KeyError
+    assert "under 'p'" in caplog.text
+
+
+async def test_what_a_failure_mode_allowed_is_charged_afterwards() -> None:
+    limiter = Scripted(check=decision(row(reason=b"open")), limit=row()[1:], settle=1)
+    await reserve(limiter)
+    assert await limiter.names() == [b"CHECK", b"LIMIT", b"SETTLE"]
+    assert limiter.sent[1][3:5] == (0, b"FORCE") and limiter.sent[2][3] == 50
+
+
+async def test_what_a_shard_charged_before_another_denied_is_given_back() -> None:
+    limiter = Scripted(check=decision(row(reason=b"repeat"), [*row(), None], row(), row(0)), settle=1, release=0)
+    with pytest.raises(stint.Denied):
+        async with limiter.reserve([("p", key) for key in "abcd"]):
+            raise AssertionError
+    assert await limiter.names() == [b"CHECK", b"SETTLE", b"RELEASE"]
+    assert (limiter.sent[1][1], limiter.sent[1][3], limiter.sent[2][1]) == (b"p:a", 0, b"p:b")
+
+
+async def test_each_kind_of_error_is_logged_once_in_a_while(caplog: pytest.LogCaptureFixture) -> None:
+    log = ErrorLog(now)
+    for _ in range(11):
+        log.write(stint.Unavailable("down"), "requests pass")
+        await asyncio.sleep(1)
+    log.write(stint.AuthError("wrong"), "requests fail")
+    assert caplog.messages == [
+        "stint: requests pass: Unavailable: down",
+        "stint: requests pass: Unavailable: down (9 more since the last line)",
+        "stint: requests fail: AuthError: wrong",
+    ]

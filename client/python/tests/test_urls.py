@@ -1,0 +1,109 @@
+"""URLs, users and TLS."""
+
+import subprocess
+import tempfile
+from collections.abc import Iterator
+from pathlib import Path
+from typing import Any
+
+import pytest
+from harness import Server, reserved_port, serve
+
+import stint
+
+INLINE = "token-bucket:5:5/d"
+USERS = """user default on >p,w ~* &* +@all
+user edge on >s@cret ~token-bucket* +check
+user app on >secret ~* +@limiter
+"""
+
+
+@pytest.mark.parametrize(
+    ("urls", "names"),
+    [
+        ("redis://a", ["a:6390"]),
+        ("a:1, b,", ["a:1", "b:6390"]),
+        ("redis://a,redis://u:p,w@b:2/3,rediss://[::1]", ["a:6390", "b:2", "[::1]:6390"]),
+        (["unix:///run/stint.sock?db=1", "unix:/s"], ["/run/stint.sock", "/s"]),
+    ],
+)
+def test_spellings(urls: Any, names: list[str]) -> None:
+    assert repr(stint.Limiter(urls)) == f"Limiter({names})"
+
+
+@pytest.mark.parametrize(
+    "url",
+    [
+        "",
+        "http://u:secret@a",
+        "redis://u:secret",
+        "redis://u:secret/x@a",
+        "redis://:secret@a/x",
+        "redis://a?password=secret",
+        "redis://a?ssl_ca_certs=ca.crt",
+        "rediss://:secret@a?ssl_ca_certs=/no/such/file",
+    ],
+)
+def test_a_wrong_url_is_an_error_without_its_password(url: str) -> None:
+    with pytest.raises(ValueError) as caught:
+        stint.Limiter(url)
+    assert "secret" not in str(caught.value)
+
+
+async def test_databases_are_apart(server: Server, limiter_class: Any) -> None:
+    for db in ("", "/1"):
+        async with limiter_class(server.url + db) as limiter:
+            assert (await limiter.throttle("a", 5, "5/d")).remaining == 4
+
+
+@pytest.fixture(scope="module")
+def secured() -> Iterator[dict[str, str]]:
+    """A server with users, on a Unix socket and with mutual TLS."""
+    with tempfile.TemporaryDirectory() as name, reserved_port() as port:  # pytest's paths are too long for a socket
+        directory = Path(name)
+        cert, key, users = directory / "tls.crt", directory / "tls.key", directory / "users.acl"
+        request = "openssl req -x509 -newkey ec -pkeyopt ec_paramgen_curve:prime256v1 -nodes -subj /CN=stint"
+        request += " -addext subjectAltName=IP:127.0.0.1"
+        subprocess.run([*request.split(), "-keyout", key, "-out", cert], check=True, capture_output=True)
+        users.write_text(USERS)
+        users.chmod(0o600)
+        options = f"--aclfile={users}", f"--tls-cert={cert}", f"--tls-key={key}", f"--tls-ca={cert}"
+        with serve(directory, [f"unix:{name}/sock", f"tls:127.0.0.1:{port}"], *options):
+            yield {
+                "socket": f"{name}/sock",
+                "port": str(port),
+                "ca": f"ssl_ca_certs={cert}",
+                "cert": f"ssl_certfile={cert}&ssl_keyfile={key}",
+            }
+
+
+@pytest.mark.parametrize(
+    "url", ["unix://:p,w@{socket}", "unix://edge:s%40cret@{socket}", "rediss://app:secret@127.0.0.1:{port}?{ca}&{cert}"]
+)
+async def test_logins(url: str, secured: dict[str, str], limiter_class: Any) -> None:
+    async with limiter_class(url.format(**secured)) as limiter:
+        assert await limiter.limit(INLINE, url)
+
+
+@pytest.mark.parametrize(
+    ("url", "why"),
+    [
+        ("unix://{socket}", "NOAUTH"),
+        ("unix://app:wrong@{socket}", "WRONGPASS"),
+        ("unix://edge:s%40cret@{socket}", "NOPERM"),
+        ("rediss://app:secret@127.0.0.1:{port}?{cert}", "CERTIFICATE_VERIFY_FAILED"),
+        ("rediss://app:secret@localhost:{port}?{ca}&{cert}", "mismatch"),
+        ("rediss://app:secret@127.0.0.1:{port}?{ca}", "(?i)certificate.required"),
+    ],
+)
+async def test_refused_logins(url: str, why: str, secured: dict[str, str], limiter_class: Any) -> None:
+    async with limiter_class(url.format(**secured)) as limiter:
+        with pytest.raises(stint.AuthError, match=why):
+            await limiter.throttle("a", 5, "5/d")
+
+
+async def test_the_limiter_category_is_enough(secured: dict[str, str], limiter_class: Any) -> None:
+    async with limiter_class("unix://app:secret@{socket}".format(**secured)) as limiter:
+        async with limiter.reserve([("calendar-window:9:day", "a"), ("concurrency:1:1m", "a")]) as reservation:
+            reservation.settle(0, 1)
+        assert await limiter.throttle(limiter_class.__name__, 5, "5/d")
