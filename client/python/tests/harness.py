@@ -47,7 +47,8 @@ def serve(directory: Path, addresses: list[str], *options: str) -> Iterator[None
 class Server:
     def __init__(self, port: int) -> None:
         self.port, self.url = port, f"redis://127.0.0.1:{port}"
-        self.connection: Any = redis.Connection(host="127.0.0.1", port=port, protocol=2, decode_responses=True)
+        connection: Any = redis.Connection
+        self.connection = connection(host="127.0.0.1", port=port, protocol=2, decode_responses=True)
 
     def send(self, *command: object) -> Any:
         self.connection.send_command(*command)

@@ -54,8 +54,8 @@ async def call(step: dict[str, Any], server: Server, limiter: Any) -> Any:
             return await limiter.throttle(step["key"], step["capacity"], step["rate"])
         case "usage":
             return (await limiter.usage(step["policy"], step["key"]))[0]
-    block = {"reserve": lambda: limiter.reserve(*args), "lease": lambda: limiter.lease(*args[:2])}[step["call"]]
-    async with block() as held:
+    assert step["call"] in ("reserve", "lease")
+    async with limiter.reserve(*args) if step["call"] == "reserve" else limiter.lease(*args[:2]) as held:
         await run_steps(step.get("inside", []), server, limiter)
         if isinstance(step.get("settle"), dict):
             held.settle(**step["settle"])

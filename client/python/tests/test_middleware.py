@@ -236,6 +236,7 @@ def test_wrong_options_fail_at_the_start() -> None:
         return None
 
     app: Any = object()
+    right: dict[str, Any] = {"limiter": stint.Limiter("unused"), "policy": "api"}
     wrong: list[dict[str, Any]] = [
         {"policy": None},
         {"limits": list},
@@ -246,4 +247,4 @@ def test_wrong_options_fail_at_the_start() -> None:
     ]
     for options in wrong:
         with pytest.raises((TypeError, ValueError)):
-            wsgi.RateLimitMiddleware(app, **{"limiter": stint.Limiter("unused"), "policy": "api"} | options)
+            wsgi.RateLimitMiddleware(app, **right | options)

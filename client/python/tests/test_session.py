@@ -83,7 +83,7 @@ class World:
             self.now += self.session.interval
             self.ticking = self.ticking and self.session.tick()
             self.exchange()
-        return self.now - start
+        return round(self.now - start, 6)
 
     def finish(self, future: Future[Any]) -> tuple[Any, float]:
         took = self.run(until=future.done)
@@ -126,7 +126,7 @@ def test_a_failover_keeps_the_order(fault: str, within: float) -> None:
 
 def test_nodes_that_hang_do_not_hide_the_others() -> None:
     world = World("frozen", "frozen", "up")
-    assert world.finish(world.call(7)) == (7, pytest.approx(0.1))
+    assert world.finish(world.call(7)) == (7, 0.1)
     assert len(world.links) == 1
 
 
@@ -202,7 +202,7 @@ def test_a_long_outage_is_quick_and_ends_by_itself(nodes: list[str], patience: f
 
 def test_a_failure_mode_answers_only_if_no_node_decides_in_time() -> None:
     world = World("fallback", "refusing")
-    assert world.finish(world.call()) == ("open", pytest.approx(5, abs=0.2))
+    assert world.finish(world.call()) == ("open", 5.05)
     for _ in range(50):  # also while the session looks for a better node
         assert world.finish(world.call()) == ("open", 0)
         world.run(0.05)

@@ -8,7 +8,7 @@ import pytest
 
 import stint
 from stint._asyncio import LoopDriver
-from stint._http import ErrorLog
+from stint._log import ErrorLog
 from stint._session import Call
 
 pytestmark = pytest.mark.virtual
@@ -105,7 +105,7 @@ async def test_a_cancelled_waiter_does_not_stall_the_line(cancelled: list[int]) 
 async def test_a_leaky_bucket_takes_one_check_and_a_sleep() -> None:
     delays = iter([2000, 4000])
     limiter = Scripted(check=lambda call: decision(row(1, next(delays))))
-    assert await asyncio.gather(outcome(limiter, 30), outcome(limiter, 30)) == [(True, 2), (True, 4)]
+    assert await asyncio.gather(*(outcome(limiter, 30) for _ in range(2))) == [(True, 2), (True, 4)]
     assert len(limiter.sent) == 2 and limiter.sent[0][-2:] == (b"MAXWAIT", b"30000ms")
 
 

@@ -8,8 +8,9 @@ from typing import Any
 import redis.asyncio.connection
 from redis.exceptions import ResponseError
 
-from ._driver import Driver, Job, Settings, log
+from ._driver import Driver, Job, Settings
 from ._errors import StintError, Unavailable
+from ._log import log
 from ._nodes import check_handshake
 from ._session import Call, Link
 
@@ -164,5 +165,7 @@ async def _read(connection: Any) -> Any:
 
 
 def _log_failure(task: asyncio.Task[None]) -> None:
-    if not task.cancelled() and task.exception() is not None:
+    if task.cancelled():
+        log.error("stint: the event loop has ended during a settlement: await aclose() before it does")
+    elif task.exception() is not None:
         log.error("stint: %s", task.exception())

@@ -6,7 +6,6 @@ The calls are written once, as coroutines on a Driver. Those of the thread drive
 
 import functools
 import itertools
-import logging
 import math
 import os
 import secrets
@@ -16,6 +15,7 @@ from collections.abc import Coroutine, Iterable
 from contextlib import AbstractContextManager
 from typing import TYPE_CHECKING, Any, Protocol, TypeVar
 
+from ._log import ErrorLog
 from ._nodes import parse_urls
 from ._session import Call, Link, Session
 
@@ -24,8 +24,6 @@ if TYPE_CHECKING:
 
 T = TypeVar("T")
 Job = Coroutine[Any, Any, T]
-
-log = logging.getLogger("stint")
 
 # Receipts and leases also expire while this machine is suspended.
 clock = time.monotonic
@@ -66,6 +64,7 @@ class Driver(ABC):
         self.settings = settings
         self.clock = clock
         self.session = Session(settings.nodes, settings.timeout, self, lambda: self.clock())
+        self.log = ErrorLog(clock)
         self.pid = os.getpid()
         self.lines: dict[tuple[bytes, bytes], Line] = {}
         self.renewals: set[Event] = set()  # setting one stops the renewal of a lease

@@ -11,12 +11,11 @@ from urllib.parse import parse_qsl
 
 from ._address import address_key
 from ._calls import MAX_TEXT, Entry, entries_of
-from ._driver import Driver, clock, log
+from ._driver import Driver, clock
 from ._errors import StintError, Unavailable, UnknownPolicy
+from ._log import ErrorLog
 from ._reserve import Lease, admit
 from ._result import Result
-
-LOG_INTERVAL = 10.0  # seconds between lines about one kind of error
 
 UNAVAILABLE = Result(
     [
@@ -157,22 +156,3 @@ def _distinct(entries: list[Entry]) -> list[Entry]:
     for policy, key, cost in entries:
         costs[policy, key] = max(cost, costs.get((policy, key), 0))
     return [(policy, key, cost) for (policy, key), cost in costs.items()]
-
-
-class ErrorLog:
-    """Logs each kind of error once in a while, because an outage fails every request and would bury its own cause."""
-
-    def __init__(self, now: Callable[[], float]) -> None:
-        self._now = now
-        self._kinds: dict[tuple[type, str], tuple[float, int]] = {}  # the time of the next line, and errors left out
-
-    def write(self, error: Exception, effect: str) -> None:
-        # Without a lock, which a fork could copy while it is held. A race costs a line or a count.
-        kind, now = (type(error), effect), self._now()
-        due, left_out = self._kinds.get(kind, (now, 0))
-        if now < due:
-            self._kinds[kind] = due, left_out + 1
-            return
-        self._kinds[kind] = now + LOG_INTERVAL, 0
-        more = f" ({left_out} more since the last line)" if left_out else ""
-        log.error("stint: %s: %s: %s%s", effect, type(error).__name__, error, more)

@@ -1,10 +1,12 @@
 """URLs, and how a redis-py connection to a node is set up."""
 
+import errno
 import os
 import re
 import ssl
 from collections.abc import Iterable
 from dataclasses import dataclass, field
+from functools import cache
 from typing import Any
 from urllib.parse import parse_qsl, unquote, urlsplit
 
@@ -14,6 +16,10 @@ from ._errors import AuthError, StintError, Unavailable, from_reply
 
 DEFAULT_PORT = 6390
 TLS_FILES = ("ssl_ca_certs", "ssl_certfile", "ssl_keyfile")
+
+# Nothing listens on a port, at a path, or at ::1 on a host without IPv6. They are looked for in an error's text,
+# because asyncio merges the errors of a name's addresses into one.
+REFUSALS = (errno.ECONNREFUSED, errno.ENOENT, errno.EADDRNOTAVAIL)
 
 Command = tuple[bytes | int, ...]
 
@@ -31,9 +37,7 @@ class Node:
 
     def connection(self, module: Any, **options: Any) -> Any:
         """Returns an unconnected connection of redis.connection or redis.asyncio.connection, which never retries."""
-        # Without its table, the parser keeps an error's code and does not take LOADING for a broken connection.
-        parser = type("Parser", (module.DefaultParser,), {"EXCEPTION_CLASSES": {}})
-        kind = getattr(module, self.kind)
+        kind, parser = _classes(module, self.kind, ssl.SSLContext)
         return kind(protocol=2, parser_class=parser, redis_connect_func=_start_parser, **self.options, **options)
 
     def failure(self, error: BaseException, connected: bool) -> StintError:
@@ -42,13 +46,23 @@ class Node:
             return type(error)(f"{self.name}: {error}")
         cause: BaseException | None = error
         while cause is not None and not connected:  # redis-py wraps the socket's errors
-            # asyncio merges the errors of a name's several addresses into one text.
-            if isinstance(cause, ConnectionRefusedError | FileNotFoundError) or "Connect call failed" in str(cause):
+            if isinstance(cause, OSError) and any(f"[Errno {number}]" in str(cause) for number in REFUSALS):
                 return Refused(f"{self.name}: the connection was refused")
             if type(cause) in (ssl.SSLError, ssl.SSLCertVerificationError) and "EOF" not in str(cause):
                 return AuthError(f"{self.name}: {cause}")
             cause = cause.__cause__ or cause.__context__
         return Unavailable(f"{self.name}: {str(error) or type(error).__name__}")
+
+
+@cache
+def _classes(module: Any, kind: str, ssl_context: type) -> tuple[type, type]:
+    """Returns the classes of a connection and of its parser.
+
+    redis-py shares TLS contexts by connection class, and one from before gevent has replaced SSLContext fails
+    afterwards. So each `ssl_context` gets a class of its own.
+    """
+    # Without its table, the parser keeps an error's code and does not take LOADING for a broken connection.
+    return type(kind, (getattr(module, kind),), {}), type("Parser", (module.DefaultParser,), {"EXCEPTION_CLASSES": {}})
 
 
 def _start_parser(connection: Any) -> None:

@@ -7,8 +7,9 @@ from dataclasses import dataclass
 from typing import Any
 
 from ._calls import Entry, ask, check_call, limit, resend_window, units
-from ._driver import RECEIPT_MARGIN, Driver, Event, log, period
+from ._driver import RECEIPT_MARGIN, Driver, Event, period
 from ._errors import Denied, InvalidRequest, LeaseLost, OutOfMemory, StintError, Unavailable
+from ._log import log
 from ._nodes import Command
 from ._result import ALLOWED, LEASE, REASON, RESET_MS, Result
 from ._session import Call
@@ -128,7 +129,7 @@ class Bill:
                     elif not self._ended:
                         self._lost = True
                         if isinstance(reply, StintError):
-                            log.error("stint: a lease cannot be renewed: %s", reply)
+                            driver.log.write(reply, "a lease cannot be renewed")
         finally:
             driver.renewals.discard(stop)
 
@@ -141,7 +142,7 @@ class Bill:
             except LeaseLost:
                 return
             except StintError as error:
-                log.warning("stint: a request that did not run may stay charged: %s", error)
+                self.driver.log.write(error, "a request that did not run may stay charged")
 
         if any(item.state is not State.ABSENT for item in self.items.values()):
             self.driver.spawn(cancel())
@@ -168,7 +169,7 @@ class Bill:
         for item, call in zip(items, calls, strict=True):
             reply, under = await self._outcome(call), item.policy.decode()
             if isinstance(reply, Unavailable) and item.state is State.LEASED:
-                log.warning("stint: a lease under %r is left to expire: %s", under, reply)
+                self.driver.log.write(reply, "a lease is left to expire")
             elif isinstance(reply, StintError):
                 errors.append(type(reply)(f"the cost under {under!r} is not settled: {reply}"))
             elif reply == 0 and item.state is State.CHARGED:
