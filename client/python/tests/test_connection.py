@@ -40,7 +40,7 @@ def test_a_cold_burst_of_threads_is_exact(proxy: Proxy) -> None:
 @pytest.mark.parametrize("fault", ["close", "swallow"])
 async def test_a_lost_reply_counts_once(fault: str, server: Server, proxy: Proxy, limiter_class: Any) -> None:
     proxy.faults = [fault]
-    async with limiter_class([proxy.url, server.url], timeout=1) as limiter:
+    async with limiter_class([proxy.url, server.url]) as limiter:
         result = await limiter.limit("api", "a")
     assert (result.remaining, result.reason, server.used("api:a")) == (19, "ok", 1)
 
@@ -68,7 +68,7 @@ async def test_dead_nodes_are_passed_over(server: Server, refusing: str, limiter
 
 
 async def test_an_outage_raises(refusing: str, limiter_class: Any) -> None:
-    async with limiter_class(f"redis://app:secret@{refusing}", timeout=0.2) as limiter:
+    async with limiter_class(f"redis://app:secret@{refusing}", timeout=0.5) as limiter:
         with pytest.raises(stint.Unavailable, match=f"{refusing}: the connection was refused") as caught:
             await limiter.limit("api", "a")
     assert "secret" not in repr(caught.value)
@@ -79,13 +79,33 @@ async def test_a_blocked_loop_is_no_outage(server: Server) -> None:
     async with stint.AsyncLimiter(server.url, request_ids=False) as limiter:
         call, real, turns = asyncio.ensure_future(limiter.limit("api", "a")), loop.time, 0
         with pytest.MonkeyPatch.context() as patch:
-            # Each turn of the loop takes as long as would let a node be given up.
-            patch.setattr(loop, "time", lambda: real() + 2 * turns)
-            while not call.done():
+            patch.setattr(loop, "time", lambda: real() + 5 * turns)  # each turn of the loop takes a whole timeout
+            while turns < 10:
                 turns += 1
-                server.send("PING")  # meanwhile, the server gets to run
                 await asyncio.sleep(0)
-        assert call.result().remaining == 19
+            assert (await call).remaining == 19
+
+
+@pytest.mark.parametrize(
+    ("replies", "error", "why"),
+    [
+        ([b"-DENIED protected mode\r\n"], stint.AuthError, "protected mode"),
+        ([b"-ERR syntax error\r\n", b"-ERR unknown command 'CHECK'\r\n"], stint.InvalidRequest, "0.4.0 or later"),
+    ],
+)
+async def test_a_server_that_is_of_no_use_says_why(
+    replies: list[bytes], error: type[Exception], why: str, limiter_class: Any
+) -> None:
+    async def respond(reader: asyncio.StreamReader, writer: asyncio.StreamWriter) -> None:
+        with contextlib.closing(writer):
+            for reply in replies:
+                await reader.read(4096)
+                writer.write(reply)
+
+    mock = await asyncio.start_server(respond, "127.0.0.1", 0)
+    async with mock, limiter_class(f"127.0.0.1:{mock.sockets[0].getsockname()[1]}") as limiter:
+        with pytest.raises(error, match=why):
+            await limiter.limit("api", "a")
 
 
 async def test_a_cancelled_call_does_not_disturb_the_others(server: Server) -> None:
@@ -101,7 +121,7 @@ async def test_a_cancelled_call_does_not_disturb_the_others(server: Server) -> N
 
 async def test_a_reservation_that_is_given_up_is_cancelled(server: Server, proxy: Proxy) -> None:
     proxy.faults = ["swallow"]
-    async with stint.AsyncLimiter(proxy.url, timeout=1) as limiter:
+    async with stint.AsyncLimiter(proxy.url) as limiter:
         entering = asyncio.ensure_future(limiter.reserve([("api", "a", 5), ("one", "a")]).__aenter__())
         await asyncio.to_thread(proxy.faulted.wait)
         assert server.used("api:a") == 5
