@@ -124,10 +124,11 @@ class LoopDriver(Driver):
             self.session.failed(link, Unavailable(f"{link.node.name}: the connection's task was cancelled"))
 
     async def _serve(self, link: Link) -> None:
-        node, session, connection = link.node, self.session, None
+        node, session, connection, transport = link.node, self.session, None, None
         try:
             connection = node.connection(redis.asyncio.connection, socket_timeout=None, socket_connect_timeout=None)
             await connection.connect()
+            transport = connection._writer.transport
             await connection.send_packed_command(connection.pack_commands(node.handshake))
             for command in node.handshake:
                 check_handshake(command, await _read(connection))
@@ -143,7 +144,8 @@ class LoopDriver(Driver):
         except Exception as error:
             session.failed(link, node.failure(error, link.connected))
         finally:
-            if connection is not None and not self.forked() and not self._loop.is_closed():
+            if connection and transport and not self.forked() and not self._loop.is_closed():
+                transport.abort()  # closing would first flush writes and end TLS, which a frozen node never lets finish
                 await connection.disconnect(nowait=True)
 
     async def _wait_for_calls(self, link: Link, connection: Any) -> None:

@@ -61,8 +61,10 @@ def _classes(module: Any, kind: str, ssl_context: type) -> tuple[type, type]:
     redis-py shares TLS contexts by connection class, and one from before gevent has replaced SSLContext fails
     afterwards. So each `ssl_context` gets a class of its own.
     """
+    # If hiredis is missing, the default may be a parser of RESP3, which hangs on the null of RESP2.
+    parser = getattr(module, module.DefaultParser.__name__.replace("RESP3", "RESP2"))
     # Without its table, the parser keeps an error's code and does not take LOADING for a broken connection.
-    return type(kind, (getattr(module, kind),), {}), type("Parser", (module.DefaultParser,), {"EXCEPTION_CLASSES": {}})
+    return type(kind, (getattr(module, kind),), {}), type("Parser", (parser,), {"EXCEPTION_CLASSES": {}})
 
 
 def _start_parser(connection: Any) -> None:
