@@ -179,6 +179,11 @@ func clThrottle(c *Ctx) {
 		return
 	}
 	r, err := c.by.Throttle(c.Args[1], l, quantity, limit.Consume)
+	if err == engine.ErrWrongType && c.Tx != nil {
+		if err = c.Tx.AdoptCell(c.Args[1], l); err == nil {
+			r, err = c.Tx.Throttle(c.Args[1], l, quantity, limit.Consume)
+		}
+	}
 	if err != nil {
 		c.W.Error(ErrEngine(err))
 		return
