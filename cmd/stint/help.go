@@ -4,7 +4,6 @@ package main
 const (
 	about = `stint is a rate limit server that speaks the Redis protocol.
 Usage: stint [<command>] [options]
-
 Commands:
 `
 	examples = `

@@ -23,7 +23,10 @@ import (
 // tlsPrefix begins an address with TLS.
 const tlsPrefix = "tls:"
 
-var errNoListener = errors.New("no server listens")
+var (
+	errNoListener = errors.New("no server listens")
+	errNoTLS      = errors.New("it does not speak TLS: leave tls: out of the address")
+)
 
 // Remote has the options for reaching a running server. They have the same names as those of the server, so a command
 // finds the server through the same environment or config file.
@@ -199,7 +202,7 @@ func dialServer(ctx context.Context, addr string, config *tls.Config) (net.Conn,
 	if err := c.HandshakeContext(ctx); err != nil {
 		_ = nc.Close()
 		if plain := (tls.RecordHeaderError{}); errors.As(err, &plain) {
-			return nil, errors.New("it does not speak TLS: leave tls: out of the address")
+			return nil, errNoTLS
 		}
 		return nil, fmt.Errorf("there is no agreement on TLS: %w", err)
 	}

@@ -29,6 +29,7 @@ func Commands(program *cli.Program) []*cli.Command {
 		resize   resizeCommand
 		backup   backupCommand
 		restore  restoreCommand
+		imports  importCommand
 		inspect  inspectCommand
 	)
 	tool := func(run func(*cli.Process) error) func(*cli.Process) (int, error) {
@@ -41,6 +42,7 @@ func Commands(program *cli.Program) []*cli.Command {
 	}
 	backup.command = cli.New("backup", "Copy the state of a server to FILE and verify the copy.", &backup, tool(backup.run))
 	restore.command = cli.New("restore", "Start a new server or cluster from a backup FILE.", &restore, tool(restore.run))
+	imports.command = operatorCommand("import", "Copy the keys of limiters from a live Redis or Valkey.", &imports, &imports.Operator, cli.ExitFailure, imports.run)
 	return []*cli.Command{
 		cli.New("status", "Check a running server; the exit code is for scripts.", &status, status.run),
 		operatorCommand("why", "Say whether a key is refused, why and until when.", &why, &why.Operator, whyUnanswered, why.run),
@@ -56,6 +58,7 @@ func Commands(program *cli.Program) []*cli.Command {
 		cli.New("call", "Send a command and show the reply.", &call, call.run),
 		backup.command,
 		restore.command,
+		imports.command,
 		cli.New("inspect", "Show what is in a state file or a backup.", &inspect, tool(func(p *cli.Process) error { return inspect.run(p.Stdout) })),
 	}
 }

@@ -1,0 +1,163 @@
+package redisimport
+
+import (
+	"bufio"
+	"errors"
+	"fmt"
+	"net"
+	"os"
+	"strconv"
+	"strings"
+	"time"
+
+	"github.com/stint-dev/stint/server/resp"
+)
+
+// conn sends pipelines to one server. It never retries, because only its caller knows what is safe to repeat: a SCAN
+// cursor, for one, means nothing to a server that has restarted.
+type conn struct {
+	name    string // for errors
+	nc      net.Conn
+	timeout time.Duration
+	r       *bufio.Reader
+	out     resp.Writer
+	queued  int
+	replies []resp.Reply
+}
+
+func newConn(name string, nc net.Conn, timeout time.Duration) *conn {
+	c := &conn{name: name, nc: nc, timeout: timeout}
+	c.r = bufio.NewReaderSize(c, 64<<10)
+	return c
+}
+
+// Read fails after a silence, however long the whole pipeline takes.
+func (c *conn) Read(p []byte) (int, error) {
+	_ = c.nc.SetReadDeadline(time.Now().Add(c.timeout))
+	return c.nc.Read(p)
+}
+
+func (c *conn) close() { _ = c.nc.Close() }
+
+// queue adds a command to the pipeline.
+func (c *conn) queue(words ...string) { c.queueWith(nil, words...) }
+
+// queueWith adds a command whose last arguments are those of rest.
+func (c *conn) queueWith(rest []string, words ...string) {
+	c.out.Array(len(words) + len(rest))
+	for _, word := range words {
+		c.out.BulkString(word)
+	}
+	for _, word := range rest {
+		c.out.BulkString(word)
+	}
+	c.queued++
+}
+
+// flush sends the pipeline. The replies are valid until the next call. Among them may be errors of single commands,
+// but none that says that the server cannot serve now: that is returned as a transient error.
+func (c *conn) flush() ([]resp.Reply, error) {
+	out, n := c.out.B, c.queued
+	c.out.B, c.queued = out[:0], 0
+	clear(c.replies)
+	if c.replies = c.replies[:0]; n == 0 {
+		return nil, nil
+	}
+	// A server may stop reading until its replies are read.
+	sent := make(chan struct{})
+	go func() {
+		defer close(sent)
+		_, _ = c.nc.Write(out) // the read fails too
+	}()
+	err := c.receive(n)
+	if err != nil {
+		c.close()
+	}
+	<-sent
+	return c.replies, err
+}
+
+func (c *conn) receive(n int) error {
+	for range n {
+		r, err := resp.Read(c.r)
+		switch {
+		case errors.Is(err, resp.ErrNoRedis):
+			return fmt.Errorf("%s: %w", c.name, err)
+		case errors.Is(err, os.ErrDeadlineExceeded):
+			return transient{fmt.Errorf("%s has not responded for %v (--timeout)", c.name, c.timeout)}
+		case err != nil:
+			return transient{fmt.Errorf("%s has closed the connection: %w", c.name, err)}
+		}
+		switch code(r) {
+		case "CLUSTERDOWN", "INDETERMINATE", "LOADING", "MASTERDOWN", "BUSY", "TRYAGAIN", "NOSCRIPT":
+			return transient{c.refusal(r)}
+		case "MOVED", "ASK":
+			return transient{fmt.Errorf("%s no longer has some of its slots", c.name)}
+		}
+		c.replies = append(c.replies, r)
+	}
+	return nil
+}
+
+// all is flush for commands that must all succeed.
+func (c *conn) all() ([]resp.Reply, error) {
+	replies, err := c.flush()
+	if err != nil {
+		return nil, err
+	}
+	for _, r := range replies {
+		if r.Kind == '-' {
+			return nil, c.refusal(r)
+		}
+	}
+	return replies, nil
+}
+
+// do runs one command, which must succeed.
+func (c *conn) do(words ...string) (resp.Reply, error) {
+	c.queue(words...)
+	replies, err := c.all()
+	if err != nil {
+		return resp.Reply{}, err
+	}
+	return replies[0], nil
+}
+
+// info returns the fields of INFO.
+func (c *conn) info(section ...string) (map[string]string, error) {
+	r, err := c.do(append([]string{"INFO"}, section...)...)
+	fields := map[string]string{}
+	for line := range strings.Lines(r.Text) {
+		if name, value, ok := strings.Cut(strings.TrimSpace(line), ":"); ok {
+			fields[name] = value
+		}
+	}
+	return fields, err
+}
+
+// Refusal is an error that a server has replied.
+type Refusal struct{ Server, Reply string }
+
+func (r Refusal) Error() string { return r.Server + " replies: " + r.Reply }
+
+func (c *conn) refusal(r resp.Reply) error { return Refusal{c.name, r.Text} }
+
+// code returns the first word of an error, or "" for any other reply.
+func code(r resp.Reply) string {
+	if r.Kind != '-' {
+		return ""
+	}
+	word, _, _ := strings.Cut(r.Text, " ")
+	return word
+}
+
+// number returns 0 for a text that is none.
+func number(text string) int64 {
+	n, _ := strconv.ParseInt(text, 10, 64)
+	return n
+}
+
+func decimal[N int | int64](n N) string { return strconv.FormatInt(int64(n), 10) }
+
+// midway returns the best estimate of when a server ran a pipeline that was sent at begin and has just been answered.
+func midway(begin time.Time) time.Time { return begin.Add(time.Since(begin) / 2) }

@@ -1,0 +1,257 @@
+package redisimport
+
+import (
+	"cmp"
+	"errors"
+	"fmt"
+	"maps"
+	"slices"
+	"strconv"
+	"strings"
+	"sync"
+)
+
+// Report says what became of the keys that matched, or in a dry run what would.
+type Report struct {
+	DryRun   bool `json:"dry_run"`
+	Complete bool `json:"complete"` // no key may be missing through an error
+	Passes   int  `json:"passes"`   // with more than one, a key may count both as written and as unchanged
+
+	Copied    int64 `json:"copied"`
+	Refreshed int64 `json:"refreshed"`
+	Unchanged int64 `json:"unchanged"`
+	Kept      int64 `json:"kept"`
+	Skipped   int64 `json:"skipped"`
+	Expired   int64 `json:"expired"` // or deleted, between the scan and the write
+
+	Reasons   []*Reason `json:"reasons"`            // for keeping and skipping
+	Unmatched []string  `json:"unmatched_patterns"` // they matched no key
+
+	WithoutTTL int64     `json:"without_ttl"` // of those copied
+	Bytes      int64     `json:"bytes"`       // an estimate of the memory that the copied keys take in stint
+	FreeBytes  *int64    `json:"free_bytes"`  // for an import, before this one; nil: no limit
+	Prefixes   []*Prefix `json:"prefixes"`    // the largest among the copied keys
+}
+
+// Reason has the keys that were kept or skipped for one reason.
+type Reason struct {
+	Code     string    `json:"code"`
+	Kept     bool      `json:"kept"`
+	Error    bool      `json:"error"` // the keys should have been imported
+	Text     string    `json:"text"`
+	Keys     int64     `json:"keys"`
+	Examples []Example `json:"examples"`
+}
+
+// Example is a key. It is quoted as in Go, because keys are bytes.
+type Example struct {
+	DB     int    `json:"db"`
+	Key    string `json:"key"`
+	Detail string `json:"detail,omitempty"`
+}
+
+// Prefix has the keys that begin alike. The name is quoted.
+type Prefix struct {
+	Name       string `json:"name"`
+	Keys       int64  `json:"keys"`
+	WithoutTTL int64  `json:"without_ttl"`
+	Bytes      int64  `json:"bytes"`
+}
+
+// outcome is what became of a key.
+type outcome uint8
+
+const (
+	pending outcome = iota
+	copied
+	refreshed
+	unchanged
+	expired
+
+	counted
+	native
+	otherType
+	fieldTTLs
+	keyLength
+	tooLarge
+	noDatabase
+	unadopted
+	unreadable
+	failed
+)
+
+var reasons = map[outcome]Reason{
+	counted:    {Code: "changed", Kept: true, Text: "stint has counted on them, or they are not from an import"},
+	native:     {Code: "limit", Kept: true, Text: "stint has a native limit under the key"},
+	otherType:  {Code: "type", Text: "stint lacks their type"},
+	fieldTTLs:  {Code: "field-ttl", Text: "hashes whose fields expire, which stint lacks"},
+	keyLength:  {Code: "key-length", Text: "the key is empty, or longer than 4096 bytes"},
+	tooLarge:   {Code: "size", Text: "the value is too large for stint"},
+	noDatabase: {Code: "database", Text: "stint lacks their database"},
+	unadopted:  {Code: "redis-cell", Text: "state of redis-cell, on which this release of stint would fail CL.THROTTLE: upgrade it"},
+	unreadable: {Code: "read-error", Error: true, Text: "the source did not return them"},
+	failed:     {Code: "write-error", Error: true, Text: "stint did not accept them"},
+}
+
+const (
+	maxExamples    = 5
+	exampleBytes   = 100
+	maxPrefixes    = 10_000 // further ones are counted together
+	shownPrefixes  = 10
+	maxPrefixBytes = 40
+)
+
+// tally builds the report from several goroutines.
+type tally struct {
+	options     Options
+	patternUsed []bool // belongs to the scanner
+
+	mu       sync.Mutex
+	report   Report
+	reasons  map[outcome]*Reason
+	prefixes map[string]*Prefix
+}
+
+func newTally(o Options) *tally {
+	return &tally{options: o, patternUsed: make([]bool, len(o.Match)), report: Report{DryRun: o.DryRun}}
+}
+
+// beginPass forgets what the next pass will find again.
+func (t *tally) beginPass() {
+	r := &t.report
+	if r.Passes++; r.Passes == 1 || r.DryRun {
+		*r, t.prefixes = Report{DryRun: r.DryRun, Passes: r.Passes}, map[string]*Prefix{}
+	}
+	r.Unchanged, r.Kept, r.Skipped, r.Expired, t.reasons = 0, 0, 0, 0, map[outcome]*Reason{}
+}
+
+// Matched returns the number of keys in the report.
+func (r *Report) Matched() int64 {
+	return r.Copied + r.Refreshed + r.Unchanged + r.Kept + r.Skipped + r.Expired
+}
+
+func (t *tally) matched() int64 {
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	return t.report.Matched()
+}
+
+func (t *tally) vanished() {
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	t.report.Expired++
+}
+
+func (t *tally) skip(db int, key string, why outcome, detail string) {
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	t.explain(db, key, why, detail)
+}
+
+func (t *tally) add(b *batch) {
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	for _, e := range b.entries {
+		switch e.outcome {
+		case pending: // the import ends with an error
+		case copied:
+			t.copied(e)
+		case refreshed:
+			t.report.Refreshed++
+		case unchanged:
+			t.report.Unchanged++
+		case expired:
+			t.report.Expired++
+		default:
+			t.explain(b.db, e.key, e.outcome, e.failure)
+		}
+	}
+}
+
+func (t *tally) copied(e *entry) {
+	name := prefixOf(e.key)
+	if t.prefixes[name] == nil && len(t.prefixes) >= maxPrefixes {
+		name = ""
+	}
+	p := t.prefixes[name]
+	if p == nil {
+		p = &Prefix{Name: strconv.Quote(name + "*")}
+		t.prefixes[name] = p
+	}
+	bytes := e.memory()
+	t.report.Copied++
+	t.report.Bytes += bytes
+	p.Keys++
+	p.Bytes += bytes
+	if e.expires.IsZero() {
+		t.report.WithoutTTL++
+		p.WithoutTTL++
+	}
+}
+
+// prefixOf returns a key up to the separator after its first word, or "" if it has none. Django's keys begin with :1:.
+func prefixOf(key string) string {
+	key = key[:min(len(key), maxPrefixBytes)]
+	word := len(key) - len(strings.TrimLeft(key, ":{0123456789"))
+	if end := strings.IndexAny(key[word:], ":/_.|{"); end > 0 {
+		return key[:word+end+1]
+	}
+	return ""
+}
+
+func (t *tally) explain(db int, key string, why outcome, detail string) {
+	r := t.reasons[why]
+	if r == nil {
+		r = new(reasons[why])
+		t.reasons[why] = r
+	}
+	verb := "skipped"
+	if r.Keys++; r.Kept {
+		verb = "kept"
+		t.report.Kept++
+	} else {
+		t.report.Skipped++
+	}
+	if len(r.Examples) < maxExamples {
+		shown := strconv.Quote(key[:min(len(key), exampleBytes)])
+		if len(key) > exampleBytes {
+			shown += "..."
+		}
+		r.Examples = append(r.Examples, Example{db, shown, detail})
+	}
+	if t.options.List != nil {
+		fmt.Fprintf(t.options.List, "%s\t%s\t%d\t%q\n", verb, r.Code, db, key)
+	}
+}
+
+// finish returns the report, and why it is incomplete. err is that of the last pass.
+func (t *tally) finish(free *int64, err error) (*Report, error) {
+	r := &t.report
+	r.FreeBytes, r.Reasons, r.Unmatched = free, []*Reason{}, []string{}
+	var lost int64
+	for _, why := range slices.Sorted(maps.Keys(t.reasons)) {
+		if r.Reasons = append(r.Reasons, t.reasons[why]); t.reasons[why].Error {
+			lost += t.reasons[why].Keys
+		}
+	}
+	r.Prefixes = slices.AppendSeq([]*Prefix{}, maps.Values(t.prefixes))
+	slices.SortFunc(r.Prefixes, func(a, b *Prefix) int { return cmp.Or(cmp.Compare(b.Bytes, a.Bytes), strings.Compare(a.Name, b.Name)) })
+	r.Prefixes = r.Prefixes[:min(len(r.Prefixes), shownPrefixes)]
+	for i, used := range t.patternUsed {
+		if !used && err == nil {
+			r.Unmatched = append(r.Unmatched, t.options.Match[i])
+		}
+	}
+	switch {
+	case err != nil:
+		err = fmt.Errorf("the import is incomplete, and can be repeated: %w", err)
+	case lost > 0:
+		err = fmt.Errorf("the import is incomplete: errors have left out %d of %d keys", lost, r.Matched())
+	case r.Matched() == 0:
+		err = errors.New("no key of the source matches: check its URL, the database and --match")
+	case r.Matched() == r.Skipped:
+		err = errors.New("every key that matches was skipped")
+	}
+	r.Complete = err == nil
+	return r, err
+}

@@ -1,0 +1,118 @@
+package redisimport
+
+import (
+	"context"
+	"fmt"
+	"maps"
+	"slices"
+	"strings"
+	"time"
+
+	"github.com/stint-dev/stint/engine"
+	"github.com/stint-dev/stint/server/command"
+	"github.com/stint-dev/stint/server/resp"
+)
+
+const (
+	pageKeys = 1000                   // the COUNT of SCAN, for which Redis blocks about a millisecond
+	quietFor = 500 * time.Millisecond // before progress is shown, and between its updates
+)
+
+// scanner walks over all keys of the source.
+type scanner struct {
+	*importer
+	batches        chan<- *batch
+	visited, total int64 // keys, matching or not; both are estimates
+	shown          time.Time
+}
+
+func (im *importer) scan(ctx context.Context, nodes []node, batches chan<- *batch) error {
+	s := &scanner{importer: im, batches: batches, shown: time.Now()}
+	for _, n := range nodes {
+		for _, keys := range n.keys {
+			s.total += keys
+		}
+	}
+	for _, n := range nodes {
+		for _, db := range slices.Sorted(maps.Keys(n.keys)) {
+			if err := s.database(ctx, n.addr, db); err != nil {
+				return err
+			}
+		}
+	}
+	return nil
+}
+
+func (s *scanner) database(ctx context.Context, addr string, db int) error {
+	c, err := s.source.connect(addr)
+	if err != nil {
+		return err
+	}
+	defer c.close()
+	if db != 0 {
+		if _, err := c.do("SELECT", decimal(db)); err != nil {
+			return err
+		}
+	}
+	r := &reader{importer: s.importer, c: c, db: db, emit: func(b *batch) error {
+		select {
+		case s.batches <- b:
+			return nil
+		case <-ctx.Done():
+			return ctx.Err()
+		}
+	}}
+	scan := []string{"SCAN", "0", "COUNT", decimal(pageKeys)}
+	if len(s.Match) == 1 { // several scans would return a key once for each pattern
+		scan = append(scan, "MATCH", s.Match[0])
+	}
+	for ctx.Err() == nil {
+		page, err := c.do(scan...)
+		if err != nil {
+			return err
+		}
+		if len(page.Items) != 2 {
+			return fmt.Errorf("%s: %w", c.name, resp.ErrNoRedis)
+		}
+		if err := r.read(s.wanted(db, page.Items[1].Items)); err != nil {
+			return err
+		}
+		if s.visited += pageKeys; time.Since(s.shown) >= quietFor {
+			s.shown = time.Now()
+			s.Progress.Exported(s.tally.matched(), min(99, 100*s.visited/max(s.total, 1)))
+		}
+		if scan[1] = page.Items[0].Text; scan[1] == "0" {
+			break
+		}
+	}
+	return ctx.Err()
+}
+
+// wanted returns the keys of a page that match, and that stint can have.
+func (s *scanner) wanted(db int, keys []resp.Reply) []*entry {
+	entries := make([]entry, len(keys))
+	wanted := make([]*entry, 0, len(keys))
+	for i, key := range keys {
+		e := &entries[i]
+		switch e.key = key.Text; {
+		case !s.matches(e.key), db == 0 && strings.HasPrefix(e.key, ledgerKey):
+		case db >= s.target.databases:
+			s.tally.skip(db, e.key, noDatabase, "")
+		case e.key == "" || len(e.key) > engine.MaxKey:
+			s.tally.skip(db, e.key, keyLength, "")
+		default:
+			wanted = append(wanted, e)
+		}
+	}
+	return wanted
+}
+
+func (s *scanner) matches(key string) bool {
+	found := len(s.Match) == 0
+	for i, pattern := range s.Match {
+		if len(s.Match) == 1 || command.Match([]byte(pattern), []byte(key)) {
+			s.tally.patternUsed[i], found = true, true
+		}
+	}
+	return found
+}

@@ -1,0 +1,135 @@
+package redisimport
+
+import (
+	"cmp"
+	"errors"
+	"fmt"
+	"sync"
+	"time"
+
+	"github.com/stint-dev/stint/server/resp"
+)
+
+// target is what is known of the stint that gets the keys.
+type target struct {
+	runID       string
+	databases   int
+	maxArgument int
+	free        *int64 // bytes that the import may fill at the node of --addr; nil: it has no limit
+
+	mu         sync.Mutex
+	adoptsCell *bool
+}
+
+// reservedShare is the part of --max-memory that the import leaves free, as a divisor. A full stint would deny new
+// callers their counters.
+const reservedShare = 10
+
+// ErrFull ends an import that stint has no memory for.
+var ErrFull = errors.New("stint is nearly out of memory, and never evicts: raise its --max-memory, or select only the keys of limiters with --match")
+
+func describeTarget(o *Options) (*target, error) {
+	nc, err := o.DialTarget()
+	if err != nil {
+		return nil, err
+	}
+	c := newConn("stint", nc, o.Timeout)
+	defer c.close()
+	info, err := c.info()
+	if err != nil {
+		return nil, err
+	}
+	if info["stint_version"] == "" {
+		return nil, errors.New("the server at --addr is not stint: --addr is the target, and the URL is the source")
+	}
+	t := &target{runID: info["run_id"], free: room(info)}
+	c.queue("CONFIG", "GET", "databases")
+	c.queue("CONFIG", "GET", "proto-max-bulk-len")
+	replies, err := c.flush()
+	if err != nil {
+		return nil, err
+	}
+	setting := func(i, otherwise int) int { // the user may lack CONFIG
+		if len(replies[i].Items) != 2 {
+			return otherwise
+		}
+		return cmp.Or(int(number(replies[i].Items[1].Text)), otherwise)
+	}
+	t.databases, t.maxArgument = setting(0, 16), setting(1, resp.DefaultLimits().MaxArgument)
+	return t, nil
+}
+
+// room returns how many bytes an import may add, or nil for any number.
+func room(info map[string]string) *int64 {
+	most := number(info["maxmemory"])
+	if most == 0 {
+		return nil
+	}
+	return new(max(0, most-most/reservedShare-number(info["used_memory"])))
+}
+
+// checkRoom returns ErrFull if stint has reached the reserve.
+func (t *target) checkRoom(c *conn) error {
+	if t.free == nil {
+		return nil
+	}
+	info, err := c.info("memory")
+	if free := room(info); err == nil && free != nil && *free == 0 {
+		return ErrFull
+	}
+	return err
+}
+
+// cellProbe tries CL.THROTTLE on the state of redis-cell, and leaves nothing behind.
+const cellProbe = `redis.call('SET', KEYS[1], '1000000000000000000', 'PX', 1000)
+local reply = redis.pcall('CL.THROTTLE', KEYS[1], 0, 1, 1, 0)
+redis.call('DEL', KEYS[1])
+return reply.err and 0 or 1`
+
+// takesCell reports whether CL.THROTTLE continues from a string of redis-cell. Older releases reply WRONGTYPE.
+func (t *target) takesCell(c *conn) (bool, error) {
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	if t.adoptsCell == nil {
+		r, err := c.do("EVAL", cellProbe, "1", ledgerKey+"probe")
+		if err != nil {
+			return false, err
+		}
+		t.adoptsCell = new(r.Text == "1")
+	}
+	return *t.adoptsCell, nil
+}
+
+// clock converts this process's time to stint's, so that neither its wall clock nor that of the source matters.
+type clock struct {
+	at time.Time
+	ms int64 // stint's unix time then
+}
+
+// readClock asks through a script, which runs on the leader.
+func readClock(c *conn) (clock, error) {
+	begin := time.Now()
+	r, err := c.do("EVAL", "return redis.call('TIME')", "0")
+	if err != nil {
+		return clock{}, err
+	}
+	if len(r.Items) != 2 {
+		return clock{}, fmt.Errorf("%s: %w", c.name, resp.ErrNoRedis)
+	}
+	return clock{midway(begin), number(r.Items[0].Text)*1000 + number(r.Items[1].Text)/1000}, nil
+}
+
+// The replies of PEXPIRETIME that are no time.
+const (
+	never  = -1
+	absent = -2
+)
+
+// expiry returns when a key expires in stint, as PEXPIRETIME would. It is written as this instant and not as a TTL,
+// which every delay and retry would lengthen.
+func (c clock) expiry(e *entry) int64 {
+	if e.expires.IsZero() {
+		return never
+	}
+	return max(1, c.ms+e.expires.Sub(c.at).Milliseconds())
+}

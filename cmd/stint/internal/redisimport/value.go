@@ -1,0 +1,136 @@
+package redisimport
+
+import (
+	"crypto/sha256"
+	"encoding/binary"
+	"slices"
+	"strconv"
+	"strings"
+	"time"
+
+	"github.com/stint-dev/stint/server/resp"
+)
+
+// kind is a type of Redis that stint has, with its commands.
+type kind struct {
+	name   string
+	length string   // counts its bytes or elements
+	read   string   // returns the whole value
+	args   []string // of read, after the key
+	write  string
+}
+
+var (
+	stringKind = &kind{"string", "STRLEN", "GET", nil, "SET"}
+	hashKind   = &kind{"hash", "HLEN", "HGETALL", nil, "HSET"}
+	listKind   = &kind{"list", "LLEN", "LRANGE", []string{"0", "-1"}, "RPUSH"}
+	setKind    = &kind{"set", "SCARD", "SMEMBERS", nil, "SADD"}
+	zsetKind   = &kind{"zset", "ZCARD", "ZRANGE", []string{"0", "-1", "WITHSCORES"}, "ZADD"}
+
+	kinds = map[string]*kind{"string": stringKind, "hash": hashKind, "list": listKind, "set": setKind, "zset": zsetKind}
+)
+
+// value is what a key holds. It is the same whichever server it was read from.
+type value struct {
+	kind  *kind
+	words []string // the arguments of kind.write
+}
+
+// valueOf converts the reply of k.read.
+func valueOf(k *kind, r resp.Reply) value {
+	words := texts(r)
+	switch k {
+	case setKind:
+		slices.Sort(words)
+	case hashKind:
+		words = slices.Concat(slices.SortedFunc(slices.Chunk(words, 2), func(a, b []string) int { return strings.Compare(a[0], b[0]) })...)
+	case zsetKind:
+		for i := 0; i+1 < len(words); i += 2 {
+			words[i], words[i+1] = shortest(words[i+1]), words[i]
+		}
+	}
+	return value{k, words}
+}
+
+// texts returns a string, or the items of an array.
+func texts(r resp.Reply) []string {
+	if r.Kind == '$' {
+		return []string{r.Text}
+	}
+	words := make([]string, len(r.Items))
+	for i := range words {
+		words[i] = r.Items[i].Text
+	}
+	return words
+}
+
+// shortest spells a score in one way. Servers differ in how many digits they send.
+func shortest(score string) string {
+	f, err := strconv.ParseFloat(score, 64)
+	switch {
+	case err != nil:
+		return score
+	case f == 0: // some keep the sign
+		return "0"
+	}
+	return strconv.FormatFloat(f, 'g', -1, 64)
+}
+
+func (v value) equal(other value) bool {
+	return v.kind == other.kind && slices.Equal(v.words, other.words)
+}
+
+// size returns about how many bytes the value takes in a Raft entry, and the length of its longest word.
+func (v value) size() (bytes, longest int) {
+	for _, word := range v.words {
+		bytes, longest = bytes+len(word)+4, max(longest, len(word))
+	}
+	return bytes, longest
+}
+
+// digest identifies a key with its value. The ledger stores it, so it must not change between releases.
+func (v value) digest(db int, key string) uint64 {
+	b := binary.AppendUvarint(make([]byte, 0, 256), uint64(db))
+	add := func(word string) { b = append(binary.AppendUvarint(b, uint64(len(word))), word...) }
+	add(key)
+	add(v.kind.name)
+	for _, word := range v.words {
+		add(word)
+	}
+	sum := sha256.Sum256(b)
+	return binary.BigEndian.Uint64(sum[:])
+}
+
+// entry is a key of the source on its way to stint.
+type entry struct {
+	key string
+	value
+	expires time.Time // on this process's monotonic clock; zero: never
+	bytes   int       // at the source, if it was measured
+
+	outcome outcome
+	sent    outcome // what an attempt that got no reply would have done
+	failure string  // stint's reply, if the outcome is failed
+}
+
+// memory estimates what the key takes in stint, with its fingerprint.
+func (e *entry) memory() int64 {
+	const perKey, perObject, perWord = 64, 96, 4
+	bytes := perKey + len(e.key)
+	if e.kind != stringKind || decimal(number(e.words[0])) != e.words[0] { // an integer needs no object
+		size, _ := e.size()
+		bytes += perObject + size + perWord*len(e.words)
+	}
+	return int64(bytes)
+}
+
+// likeCell reports whether the key looks like the state of redis-cell: a time in unix nanoseconds, with a TTL.
+func (e *entry) likeCell() bool {
+	return e.kind == stringKind && !e.expires.IsZero() && len(e.words[0]) == 19 && number(e.words[0]) >= 1e18
+}
+
+// batch has keys of one database.
+type batch struct {
+	db      int
+	entries []*entry
+}

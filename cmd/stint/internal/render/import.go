@@ -1,0 +1,65 @@
+package render
+
+import (
+	"fmt"
+
+	"github.com/stint-dev/stint/cmd/stint/internal/redisimport"
+	"github.com/stint-dev/stint/server/health"
+)
+
+// Import writes the summary of an import.
+func (p *Printer) Import(r *redisimport.Report) {
+	if r.DryRun {
+		p.line("Dry run: nothing was written. An import would give:")
+	}
+	p.line("%d copied, %d refreshed, %d unchanged, %d kept, %d skipped, %d expired meanwhile",
+		r.Copied, r.Refreshed, r.Unchanged, r.Kept, r.Skipped, r.Expired)
+	if r.Passes > 1 && !r.DryRun {
+		p.line("The source was read %d times, so a key can count both as written and as unchanged.", r.Passes)
+	}
+	for _, reason := range r.Reasons {
+		p.importReason(reason)
+	}
+	for _, pattern := range r.Unmatched {
+		p.line("\nWarning: no key matches %q.", pattern)
+	}
+	if r.DryRun && r.Copied > 0 {
+		p.importMemory(r)
+	}
+	if r.WithoutTTL > 0 {
+		p.line("\nWarning: %d of the %d new keys have no TTL, and stint never evicts. If they are not a limiter's, narrow --match.", r.WithoutTTL, r.Copied)
+	}
+}
+
+func (p *Printer) importReason(r *redisimport.Reason) {
+	verb := "skipped"
+	if r.Kept {
+		verb = "kept"
+	}
+	p.line("\n%d %s: %s", r.Keys, verb, r.Text)
+	for _, e := range r.Examples {
+		text := fmt.Sprintf("  db %d  %s", e.DB, e.Key)
+		if e.Detail != "" {
+			text += "  " + Printable(e.Detail)
+		}
+		p.line("%s", text)
+	}
+	if more := r.Keys - int64(len(r.Examples)); more > 0 {
+		p.line("  and %d more; --list FILE names all", more)
+	}
+}
+
+func (p *Printer) importMemory(r *redisimport.Report) {
+	p.line("\n%10s  %10s  %10s  %s", "new keys", "no TTL", "memory", "prefix")
+	for _, prefix := range r.Prefixes {
+		p.line("%10d  %10d  %10s  %s", prefix.Keys, prefix.WithoutTTL, health.MiB(prefix.Bytes), prefix.Name)
+	}
+	switch need := "\nThe new keys need about " + health.MiB(r.Bytes); {
+	case r.FreeBytes == nil:
+		p.line("%s. stint has no --max-memory.", need)
+	case r.Bytes <= *r.FreeBytes:
+		p.line("%s, and stint has room for %s.", need, health.MiB(*r.FreeBytes))
+	default:
+		p.line("%s, but stint has room for only %s, or that much on each shard.", need, health.MiB(*r.FreeBytes))
+	}
+}

@@ -1,0 +1,160 @@
+package tools
+
+import (
+	"bufio"
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"net"
+	"net/url"
+	"os"
+	"strings"
+	"time"
+
+	"github.com/stint-dev/stint/cmd/stint/internal/cli"
+	"github.com/stint-dev/stint/cmd/stint/internal/redisimport"
+	"github.com/stint-dev/stint/cmd/stint/internal/render"
+	"github.com/stint-dev/stint/server/command"
+)
+
+// importCommand is `stint import URL`.
+type importCommand struct {
+	Match  []string `whole:"" help:"Only keys that match this pattern, as in SCAN, like 'rl:*'. Repeat it for several. Default: all keys." placeholder:"PATTERN"`
+	DryRun bool     `help:"Write nothing. Show what would be copied, the largest prefixes and the memory that they need."`
+	List   string   `help:"Write every key that is kept or skipped to this file, with the reason." placeholder:"FILE"`
+
+	SourcePasswordFile string `help:"File whose first line is the password of the source." placeholder:"FILE"`
+	SourcePassword     string `help:"Password of the source. Give it as STINT_SOURCE_PASSWORD, because every user of the machine can read the arguments of a process." placeholder:"PASSWORD"`
+	SourceCacert       string `help:"PEM file of the CAs that may have signed the source's certificate. Default: those of the system." placeholder:"FILE"`
+	SourceCert         string `help:"PEM file of a certificate to show to the source." placeholder:"FILE"`
+	SourceKey          string `help:"PEM file of the key of --source-cert." placeholder:"FILE"`
+	SourceSni          string `help:"Name in the source's certificate. Default: the host of each node." placeholder:"NAME"`
+
+	URL string `arg:"" name:"source" example:"redis://localhost:6379" help:"A Redis or Valkey, or any node of a Redis Cluster: redis://[user@]host[:port][/database], or rediss:// for TLS. Without a database, all are copied, each to the same number."`
+
+	Operator
+
+	command  *cli.Command
+	source   *Remote
+	database int
+}
+
+// Help stands in --help below the first line.
+func (*importCommand) Help() string {
+	return "It only reads the source, and writes to the stint at --addr. A repeat refreshes the keys that stint has not changed, and keeps the others. " +
+		"Exit code 0: every key that matches is in stint, or is listed as skipped. 1: keys may be missing through an error, or none was found. 2: the options are wrong. See docs/migration.md.\n" + `
+Examples:
+  stint import redis://10.0.0.5:6379 --dry-run          what is there, and does it fit?
+  stint import redis://10.0.0.5:6379 --match 'rl:*'     copy the keys of one limiter
+`
+}
+
+// Validate checks what a type cannot.
+func (c *importCommand) Validate() error {
+	if c.Match != nil && len(c.Match) == 0 { // a script's unset variable must not import a whole cache
+		return cli.Invalid("match", "the pattern is empty")
+	}
+	for _, pattern := range c.Match {
+		if len(pattern) > command.MaxPattern {
+			return cli.Invalid("match", fmt.Sprintf("a pattern has up to %d bytes", command.MaxPattern))
+		}
+	}
+	switch {
+	case c.SourcePassword != "" && c.SourcePasswordFile != "":
+		return cli.Invalid("source-password-file", "a password is given by --source-password too: give one of them")
+	case (c.SourceCert == "") != (c.SourceKey == ""):
+		return cli.Invalid("source-cert", "--source-cert and --source-key belong together")
+	}
+	if err := c.Remote.Validate(); err != nil {
+		return err
+	}
+	return c.parseSource()
+}
+
+func (c *importCommand) parseSource() error {
+	c.source = &Remote{
+		Addr: []string{c.URL}, Requirepass: c.SourcePassword, RequirepassFile: c.SourcePasswordFile,
+		Cacert: c.SourceCacert, Cert: c.SourceCert, Key: c.SourceKey, Sni: c.SourceSni, Timeout: c.Timeout, hint: "check the URL",
+	}
+	u, err := url.Parse(c.URL)
+	if err != nil || !strings.Contains(c.URL, "://") || c.source.adoptURL() != nil {
+		return fmt.Errorf("the source: %w", errURL)
+	}
+	if c.SourcePassword != "" || c.SourcePasswordFile != "" { // then a single word before the @ is no password
+		c.source.User = u.User.Username()
+	}
+	inURL, inOption := strings.Trim(u.Path, "/") != "", c.DB != 0 || c.command.Given("db")
+	switch c.database = cmp.Or(c.source.DB, c.DB); {
+	case inURL && inOption && c.source.DB != c.DB:
+		return cli.Invalid("db", fmt.Sprintf("database %d of the source cannot go to %d: each keeps its number", c.source.DB, c.DB))
+	case !inURL && !inOption:
+		c.database = redisimport.AllDatabases
+	}
+	c.source.DB, c.DB = 0, 0
+	return nil
+}
+
+func (c *importCommand) run(o *operation) (int, error) {
+	c.source.dial = o.process.Dial
+	progress := &render.Progress{W: o.stderr, Terminal: o.process.Attended}
+	options := redisimport.Options{
+		Source: strings.TrimPrefix(c.source.Addr[0], tlsPrefix), DialSource: c.dialSource, DialTarget: c.Remote.connection,
+		Timeout: c.Timeout, DB: c.database, Match: c.Match, DryRun: c.DryRun, Progress: progress,
+	}
+	closeList := func() error { return nil }
+	if c.List != "" {
+		file, err := os.OpenFile(c.List, os.O_WRONLY|os.O_CREATE|os.O_TRUNC, 0o600) // keys can be credentials
+		if err != nil {
+			return cli.ExitUsage, cli.Invalid("list", err.Error())
+		}
+		list := bufio.NewWriter(file)
+		options.List, closeList = list, func() error { return errors.Join(list.Flush(), file.Close()) }
+	}
+	report, err := redisimport.Run(context.Background(), options)
+	progress.End()
+	if refusal := (redisimport.Refusal{}); errors.As(err, &refusal) && strings.HasPrefix(refusal.Reply, "NOAUTH") {
+		if err = replyError(refusal.Reply); refusal.Server != "stint" {
+			err = errors.New("the source wants a password: give it with --source-password-file or STINT_SOURCE_PASSWORD")
+		}
+	}
+	if err = errors.Join(err, closeList()); report != nil {
+		err = errors.Join(err, o.write(report, func() { o.Import(report) }))
+	}
+	if err != nil {
+		return cli.ExitFailure, err
+	}
+	return cli.ExitOK, nil
+}
+
+// dialSource connects to a node of the source. Its errors do not read as the target's, and never have the password,
+// which a server may quote.
+func (c *importCommand) dialSource(addr string) (net.Conn, error) {
+	node := *c.source
+	if node.Addr = []string{addr}; strings.HasPrefix(c.source.Addr[0], tlsPrefix) {
+		node.Addr[0] = tlsPrefix + addr
+	}
+	nc, err := node.connection()
+	var option cli.OptionError
+	switch {
+	case err == nil:
+		return nc, nil
+	case errors.As(err, &option):
+		name := "source-" + strings.Replace(option.Option(), "requirepass", "password", 1)
+		return nil, cli.Invalid(name, strings.TrimPrefix(err.Error(), "--"+option.Option()+": "))
+	case errorCode(err) != "":
+		return nil, fmt.Errorf("the source at %s does not accept the user and password (%s)", addr, errorCode(err))
+	case errors.Is(err, errNoTLS):
+		return nil, fmt.Errorf("the source at %s does not speak TLS: use redis://", addr)
+	}
+	return nil, errors.New("the source: " + err.Error())
+}
+
+// connection is connect for a caller with its own client.
+func (r *Remote) connection() (net.Conn, error) {
+	q, err := r.connect()
+	if err != nil {
+		return nil, err
+	}
+	return q.nc, q.nc.SetDeadline(time.Time{})
+}
