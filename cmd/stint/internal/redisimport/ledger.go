@@ -4,7 +4,6 @@ import (
 	"encoding/binary"
 	"fmt"
 	"slices"
-	"sync"
 	"time"
 )
 
@@ -15,10 +14,6 @@ import (
 // has the highest N.
 type ledger struct {
 	known []uint64 // sorted; of earlier passes
-
-	mu    sync.Mutex
-	chunk string // the list that is being filled
-	room  int    // bytes left in it
 }
 
 const (
@@ -75,12 +70,22 @@ func (l *ledger) load(c *conn) error {
 	return nil
 }
 
-// add stores fingerprints. It leaves database 0 selected.
-func (l *ledger) add(c *conn, marks []uint64) error {
-	chunk, err := l.reserve(c, 8*len(marks))
-	if err != nil {
-		return err
+// chunk is the list of the ledger that one writer is filling.
+type chunk struct {
+	key  string
+	room int // bytes
+}
+
+// add stores fingerprints, in a new list if need be. It leaves database 0 selected.
+func (k *chunk) add(c *conn, marks []uint64) error {
+	if k.room < 8*len(marks) {
+		n, err := expiring(c, "INCR", ledgerLast, nil)
+		if err != nil {
+			return err
+		}
+		k.key, k.room = ledgerKey+n, chunkBytes
 	}
+	k.room -= 8 * len(marks)
 	var parts []string
 	for part := range slices.Chunk(marks, partPrints) {
 		b := make([]byte, 0, 8*len(part))
@@ -89,23 +94,8 @@ func (l *ledger) add(c *conn, marks []uint64) error {
 		}
 		parts = append(parts, string(b))
 	}
-	_, err = expiring(c, "RPUSH", chunk, parts)
+	_, err := expiring(c, "RPUSH", k.key, parts)
 	return err
-}
-
-// reserve returns a list with room for so many bytes. No other import gets the same number.
-func (l *ledger) reserve(c *conn, bytes int) (string, error) {
-	l.mu.Lock()
-	defer l.mu.Unlock()
-	if l.room < bytes {
-		n, err := expiring(c, "INCR", ledgerLast, nil)
-		if err != nil {
-			return "", err
-		}
-		l.chunk, l.room = ledgerKey+n, chunkBytes
-	}
-	l.room -= bytes
-	return l.chunk, nil
 }
 
 // expiringScript runs a command on a key and renews its TTL.

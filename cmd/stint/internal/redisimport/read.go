@@ -30,17 +30,26 @@ type reader struct {
 	c     *conn
 	db    int
 	emit  func(*batch) error
-	again []*entry // they have changed their type
+	again []*entry // they have another type than was thought
+
+	onlyStrings bool // the last page had no other type
 }
 
 // read passes the keys to emit, or tallies why it does not.
-func (r *reader) read(entries []*entry) error {
-	for range readAttempts {
-		r.again = nil
-		if err := r.readOnce(entries); err != nil {
+func (r *reader) read(entries []*entry) (err error) {
+	if r.onlyStrings {
+		if entries, err = r.readAsStrings(entries); err != nil {
 			return err
 		}
-		entries = r.again
+	}
+	for i := 0; i < readAttempts && len(entries) > 0; i++ {
+		r.onlyStrings = true
+		if entries, err = r.filter(entries, func(e *entry) { r.c.queue("TYPE", e.key) }, r.typed); err != nil {
+			return err
+		}
+		if entries, err = r.readTyped(entries); err != nil {
+			return err
+		}
 	}
 	for _, e := range entries {
 		r.tally.skip(r.db, e.key, unreadable, "its type keeps changing")
@@ -48,11 +57,18 @@ func (r *reader) read(entries []*entry) error {
 	return nil
 }
 
-func (r *reader) readOnce(entries []*entry) error {
-	entries, err := r.filter(entries, func(e *entry) { r.c.queue("TYPE", e.key) }, r.typed)
-	if err != nil {
-		return err
+// readAsStrings saves the source a third of the commands where all keys are counters. It returns the keys that are
+// left. Guessing always would fill the source's error statistics with WRONGTYPE.
+func (r *reader) readAsStrings(entries []*entry) ([]*entry, error) {
+	for _, e := range entries {
+		e.kind = stringKind
 	}
+	return r.readTyped(entries)
+}
+
+// readTyped returns the keys that are not of their kind.
+func (r *reader) readTyped(entries []*entry) (again []*entry, err error) {
+	r.again = nil
 	var short, others []*entry
 	for _, e := range entries {
 		if e.kind == stringKind {
@@ -62,7 +78,7 @@ func (r *reader) readOnce(entries []*entry) error {
 		}
 	}
 	if short, err = r.fetch(short, func(e *entry) { r.c.queue("GETRANGE", e.key, "0", decimal(shortString-1)) }); err != nil {
-		return err
+		return nil, err
 	}
 	short = slices.DeleteFunc(short, func(e *entry) bool {
 		cut := len(e.words[0]) >= shortString
@@ -72,10 +88,10 @@ func (r *reader) readOnce(entries []*entry) error {
 		return cut
 	})
 	if err := r.deliver(short); err != nil {
-		return err
+		return nil, err
 	}
 	if others, err = r.measure(others); err != nil {
-		return err
+		return nil, err
 	}
 	for len(others) > 0 {
 		n := 0
@@ -83,11 +99,11 @@ func (r *reader) readOnce(entries []*entry) error {
 			bytes += others[n].bytes
 		}
 		if err := r.readWhole(others[:n]); err != nil {
-			return err
+			return nil, err
 		}
 		others = others[n:]
 	}
-	return nil
+	return r.again, nil
 }
 
 // filter sends a command for each key, and returns those for whose reply keep is true.
@@ -125,6 +141,7 @@ func (r *reader) typed(e *entry, name resp.Reply) bool {
 	case e.kind == nil:
 		r.tally.skip(r.db, e.key, otherType, name.Text)
 	}
+	r.onlyStrings = r.onlyStrings && (e.kind == stringKind || name.Text == "none")
 	return e.kind != nil
 }
 
@@ -177,16 +194,20 @@ func (r *reader) fetch(entries []*entry, queue func(*entry)) (found []*entry, er
 		r.c.queue("EXEC")
 	}
 	begin := time.Now()
-	replies, err := r.c.all()
+	replies, err := r.c.flush()
 	if err != nil {
 		return nil, err
 	}
 	now := midway(begin)
 	found = make([]*entry, 0, len(entries))
 	for group := range slices.Chunk(entries, perTransaction) {
-		results := replies[1+2*len(group)].Items
-		if replies = replies[2+2*len(group):]; len(results) != 2*len(group) {
-			return nil, fmt.Errorf("%s: %w", r.c.name, resp.ErrNoRedis)
+		own := replies[:2+2*len(group)]
+		results := own[len(own)-1].Items
+		if replies = replies[len(own):]; len(results) != 2*len(group) {
+			if err := r.aborted(group, own); err != nil {
+				return nil, err
+			}
+			continue
 		}
 		for i, e := range group {
 			content, ttl := results[2*i], results[2*i+1]
@@ -206,6 +227,25 @@ func (r *reader) fetch(entries []*entry, queue func(*entry)) (found []*entry, er
 		}
 	}
 	return found, nil
+}
+
+// aborted handles a transaction that has not run. If the user may not read some of its keys, the others are read again.
+func (r *reader) aborted(group []*entry, replies []resp.Reply) error {
+	refused := func(reply resp.Reply) bool { return reply.Kind == '-' }
+	switch exec := replies[len(replies)-1]; {
+	case refused(replies[0]):
+		return r.c.refusal(replies[0])
+	case !refused(exec):
+		return fmt.Errorf("%s: %w", r.c.name, resp.ErrNoRedis)
+	case !slices.ContainsFunc(replies[:len(replies)-1], refused):
+		return r.c.refusal(exec)
+	}
+	for i, e := range group {
+		if r.succeeded(e, replies[1+2*i]) && r.succeeded(e, replies[2+2*i]) {
+			r.again = append(r.again, e)
+		}
+	}
+	return nil
 }
 
 // longestTTL keeps an expiry within the range of unix nanoseconds.

@@ -4,7 +4,6 @@ import (
 	"cmp"
 	"errors"
 	"fmt"
-	"sync"
 	"time"
 
 	"github.com/stint-dev/stint/server/resp"
@@ -16,9 +15,6 @@ type target struct {
 	databases   int
 	maxArgument int
 	free        *int64 // bytes that the import may fill at the node of --addr; nil: it has no limit
-
-	mu         sync.Mutex
-	adoptsCell *bool
 }
 
 // reservedShare is the part of --max-memory that the import leaves free, as a divisor. A full stint would deny new
@@ -84,20 +80,19 @@ func (t *target) checkRoom(c *conn) error {
 const cellProbe = `redis.call('SET', KEYS[1], '1000000000000000000', 'PX', 1000)
 local reply = redis.pcall('CL.THROTTLE', KEYS[1], 0, 1, 1, 0)
 redis.call('DEL', KEYS[1])
-return reply.err and 0 or 1`
+if not reply.err then return 1 end
+return reply.err:find('^WRONGTYPE') and 0 or reply`
 
 // takesCell reports whether CL.THROTTLE continues from a string of redis-cell. Older releases reply WRONGTYPE.
-func (t *target) takesCell(c *conn) (bool, error) {
-	t.mu.Lock()
-	defer t.mu.Unlock()
-	if t.adoptsCell == nil {
-		r, err := c.do("EVAL", cellProbe, "1", ledgerKey+"probe")
+func (w *writer) takesCell() (bool, error) {
+	if w.adoptsCell == nil {
+		r, err := w.c.do("EVAL", cellProbe, "1", ledgerKey+"probe")
 		if err != nil {
 			return false, err
 		}
-		t.adoptsCell = new(r.Text == "1")
+		w.adoptsCell = new(r.Text == "1")
 	}
-	return *t.adoptsCell, nil
+	return *w.adoptsCell, nil
 }
 
 // clock converts this process's time to stint's, so that neither its wall clock nor that of the source matters.

@@ -31,6 +31,9 @@ type writer struct {
 	*importer
 	c      *conn
 	loaded bool // replaceScript, on this connection
+
+	chunk      chunk
+	adoptsCell *bool // nil until it matters
 }
 
 func (w *writer) disconnect() {
@@ -75,7 +78,7 @@ func (w *writer) write(ctx context.Context, b *batch, l *ledger) error {
 			}
 			return nil
 		}
-		return w.apply(b.db, changes, l)
+		return w.apply(b.db, changes)
 	})
 }
 
@@ -107,7 +110,7 @@ func (w *writer) plan(b *batch, l *ledger) ([]change, error) {
 	var entries []*entry
 	for _, e := range b.entries {
 		if e.outcome == pending && w.source.hasCell && e.likeCell() {
-			if takes, err := w.target.takesCell(w.c); err != nil {
+			if takes, err := w.takesCell(); err != nil {
 				return nil, err
 			} else if !takes {
 				e.outcome = unadopted
@@ -226,7 +229,7 @@ func (w *writer) inspectOthers(all []held, keys []string, others []int) error {
 }
 
 // apply writes each key with one command, so that it is whole or absent whatever fails.
-func (w *writer) apply(db int, changes []change, l *ledger) error {
+func (w *writer) apply(db int, changes []change) error {
 	if err := w.target.checkRoom(w.c); err != nil {
 		return err
 	}
@@ -241,7 +244,7 @@ func (w *writer) apply(db int, changes []change, l *ledger) error {
 	for i, c := range changes {
 		marks[i] = fingerprint(c.digest(db, c.key), c.expiry)
 	}
-	if err := l.add(w.c, marks); err != nil {
+	if err := w.chunk.add(w.c, marks); err != nil {
 		return err
 	}
 	if _, err := w.c.do("SELECT", decimal(db)); err != nil { // by itself: if it failed, the keys would go to database 0
