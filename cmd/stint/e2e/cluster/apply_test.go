@@ -4,9 +4,11 @@ package cluster
 
 import (
 	"cmp"
+	"context"
 	"encoding/json"
 	"fmt"
 	"io"
+	"net"
 	"os"
 	"path/filepath"
 	"slices"
@@ -27,6 +29,7 @@ type shell struct {
 	dir      string
 	stdin    io.Reader
 	attended bool
+	tap      func(pipeline []byte) // sees what a command is about to send
 }
 
 func (b *testbed) shell(n *node) *shell { return &shell{b: b, node: n, dir: b.T.TempDir()} }
@@ -48,10 +51,25 @@ func (s *shell) run(args ...string) (code int, stdout, stderr string) {
 	var out, errs strings.Builder
 	code = g.Run(&cli.Process{
 		Args: args, Environ: []string{"STINT_ADDR=" + s.node.Addr()}, Stdin: s.stdin, Stdout: &out, Stderr: &errs,
-		Attended: s.attended, Dial: s.b.Dialer(harness.Operator),
+		Attended: s.attended, Dial: s.dial,
 	})
 	return code, out.String(), errs.String()
 }
+
+func (s *shell) dial(ctx context.Context, network, addr string) (net.Conn, error) {
+	c, err := s.b.Dialer(harness.Operator)(ctx, network, addr)
+	if err != nil || s.tap == nil {
+		return c, err
+	}
+	return tapped{c, s.tap}, nil
+}
+
+type tapped struct {
+	net.Conn
+	tap func([]byte)
+}
+
+func (c tapped) Write(b []byte) (int, error) { c.tap(b); return c.Conn.Write(b) }
 
 // want runs a command, and checks its exit code and a part of its output.
 func (s *shell) want(code int, part string, args ...string) (stdout string) {

@@ -1,0 +1,142 @@
+//go:build integration && unix
+
+package cluster
+
+import (
+	"fmt"
+	"net"
+	"os"
+	"os/exec"
+	"regexp"
+	"strings"
+	"testing"
+
+	"github.com/stint-dev/stint/cmd/stint/e2e/internal/harness"
+	"github.com/stint-dev/stint/engine/slot"
+)
+
+// withRedis returns a testbed of processes and a running stint, or nil if there is no redis-server on PATH.
+func withRedis(t *testing.T) (*testbed, *node) {
+	t.Parallel()
+	if _, err := exec.LookPath("redis-server"); err != nil {
+		t.Log("redis-server is not installed: not tried")
+		return nil, nil
+	}
+	b := &testbed{Cluster: harness.DirectProcesses(t)}
+	return b, b.started("n", nil)
+}
+
+func portOf(addr string) string { _, port, _ := net.SplitHostPort(addr); return port }
+
+func (b *testbed) startRedis(args ...string) *harness.Conn {
+	c := b.Conn(harness.Operator, b.Addr())
+	b.T.Cleanup(c.Close)
+	harness.Launch(b.T, harness.Command{Program: "redis-server", Dir: b.T.TempDir(), Args: append([]string{
+		"--bind", "127.0.0.1", "--port", portOf(c.Addr()), "--save", "", "--repl-diskless-sync", "no",
+	}, args...)})
+	b.awaitReply(c, "PONG", "PING")
+	return c
+}
+
+func (b *testbed) awaitReply(c *harness.Conn, part string, command ...string) {
+	b.T.Helper()
+	b.Eventually(fmt.Sprint(command, " has ", part), func() bool {
+		reply, _ := c.Do(patience, command...)
+		return strings.Contains(fmt.Sprint(reply), part)
+	})
+}
+
+// asReader makes the import log in as the read-only user of the guide.
+func (m *migration) asReader(servers ...*harness.Conn) {
+	guide, err := os.ReadFile("../../../../docs/migration.md")
+	line := regexp.MustCompile(`(?m)^ACL SETUSER importer .*$`).Find(guide)
+	if line == nil {
+		m.b.T.Fatalf("the guide has no user: %v", err)
+	}
+	for _, c := range servers {
+		m.send(c, string(line))
+	}
+	m.url = strings.Replace(m.url, "//", "//importer:PASSWORD@", 1)
+}
+
+func TestImportFromRedis(t *testing.T) {
+	b, target := withRedis(t)
+	if b == nil {
+		return
+	}
+	master := b.startRedis("--databases", "20")
+	m := b.migration(master.Addr(), target)
+	m.asReader(master)
+	m.writeEveryType()
+	m.counters(2500)
+	m.send(master, "XADD stream * a 1", "SET  1", "SET "+strings.Repeat("k", 4097)+" 1", "SETRANGE large 2000000 x", "SELECT 17", "SET far 1", "SELECT 0")
+	skipped := "1 type, 2 key-length, 1 size, 1 database"
+	if _, err := master.Do(patience, "HSETEX", "fields", "EX", "600", "FIELDS", "1", "a", "1"); err == nil { // since Redis 8
+		skipped = strings.Replace(skipped, "type,", "type, 1 field-ttl,", 1)
+	}
+	m.imports(0, "2508 copied, "+skipped)
+	for _, k := range everyType {
+		m.holds(k.read, k.want)
+	}
+	if denied := m.send(master, "ACL LOG"); fmt.Sprint(denied) != "[]" {
+		t.Errorf("the user was denied commands: %v", denied)
+	}
+
+	replica := b.startRedis("--databases", "20", "--replicaof", "127.0.0.1", portOf(master.Addr()))
+	m.changeEveryType(master, "5")
+	b.awaitReply(replica, "5", "ZSCORE", "zset", "a")
+	m.url = "redis://" + replica.Addr()
+	m.asReader(replica)
+	m.imports(0, "6 refreshed, 2502 unchanged, "+skipped)
+
+	m.send(replica, "ACL SETUSER importer resetkeys ~n:*")
+	m.imports(1, "2500 unchanged, 1 read-error", "--db", "0", "--match", "n:*", "--match", "count")
+	m.want(1, "is not stint", "import", "redis://"+target.Addr(), "--addr", master.Addr())
+}
+
+func TestImportFromRedisClusterWhileASlotMoves(t *testing.T) {
+	b, target := withRedis(t)
+	if b == nil {
+		return
+	}
+	var masters []*harness.Conn
+	buses := []string{portOf(b.Addr()), portOf(b.Addr())}
+	for _, bus := range buses {
+		masters = append(masters, b.startRedis("--cluster-enabled", "yes", "--cluster-port", bus))
+	}
+	// The import scans the masters in the order of their addresses.
+	first, second, bus := masters[0], masters[1], buses[1]
+	if first.Addr() > second.Addr() {
+		first, second, bus = second, first, buses[0]
+	}
+	m := b.migration(first.Addr(), target)
+	m.send(first, "CLUSTER SET-CONFIG-EPOCH 1", "CLUSTER ADDSLOTSRANGE 0 8191")
+	m.send(second, "CLUSTER SET-CONFIG-EPOCH 2", "CLUSTER ADDSLOTSRANGE 8192 16383")
+	m.send(first, "CLUSTER MEET 127.0.0.1 "+portOf(second.Addr())+" "+bus)
+	for _, c := range masters {
+		b.awaitReply(c, "cluster_state:ok", "CLUSTER", "INFO")
+	}
+	m.asReader(masters...)
+	for i := range 200 {
+		key := fmt.Sprint("n:", i)
+		m.send([]*harness.Conn{first, second}[slot.Redis([]byte(key))/8192], "SET "+key+" 1 EX 600")
+	}
+	moving := tagOf(slot.Count - 1)
+	m.send(second, "ZADD "+moving+" 1 a")
+
+	// The key goes from the master that is still to be scanned to the one that has been.
+	m.before("SCAN", 2, func() {
+		from, to := m.send(second, "CLUSTER MYID").(string), m.send(first, "CLUSTER MYID").(string)
+		m.send(first, "CLUSTER SETSLOT 16383 IMPORTING "+from)
+		m.send(second, "CLUSTER SETSLOT 16383 MIGRATING "+to)
+		for _, key := range m.send(second, "CLUSTER GETKEYSINSLOT 16383 100").([]any) {
+			m.send(second, fmt.Sprint("MIGRATE 127.0.0.1 ", portOf(first.Addr()), " ", key, " 0 5000"))
+		}
+		m.send(first, "CLUSTER SETSLOT 16383 NODE "+to)
+		m.send(second, "CLUSTER SETSLOT 16383 NODE "+to)
+	})
+	if r := m.imports(0, anyCounts); r.Copied != 201 || r.Passes != 2 {
+		t.Errorf("%+v", r)
+	}
+	m.holds("ZRANGE "+moving+" 0 -1", "[a]")
+}
