@@ -231,6 +231,18 @@ func TestAnImportLosesEveryRaceWithARequest(t *testing.T) {
 			m.before("EVALSHA", 1, func() { m.send(m.target, c.target) })
 			m.imports(0, "1 changed", "--match", c.key)
 		}
+		// A large value is compared after WATCH, and again by EXEC.
+		for _, word := range []string{"WATCH", "DEL"} {
+			m.send(m.source, "RPUSH "+word+"ed"+strings.Repeat(" 1", 3000), "EXPIRE "+word+"ed 600")
+			m.imports(0, "1 copied", "--match", word+"ed")
+			m.send(m.source, "LPUSH "+word+"ed 2")
+			m.imports(0, "1 refreshed", "--match", word+"ed")
+			m.holds("TTL "+word+"ed", "600")
+			m.send(m.source, "LPUSH "+word+"ed 3")
+			m.before(word, 1, func() { m.send(m.target, "LPUSH "+word+"ed 4") })
+			m.imports(0, "1 changed", "--match", word+"ed")
+			m.holds("LRANGE "+word+"ed 0 2", "[4 2 1]")
+		}
 		m.holds("GET count", "8")
 		m.holds("ZSCORE zset a", "5")
 	})
@@ -296,7 +308,7 @@ func TestAValueThatDoesNotFitIsNotImportedInPart(t *testing.T) {
 			m.send(m.source, "RPUSH log"+strings.Repeat(" "+element, 2000))
 		}
 		m.want(1, "stint is nearly out of memory", "import", m.url)
-		m.holds("EXISTS log", "0")
+		m.holds("EXISTS log stint:import:1", "1") // only its fingerprint
 	})
 }
 
@@ -313,6 +325,20 @@ func TestAnImportSkipsLargeValuesWithoutReadingThem(t *testing.T) {
 		m.send(m.source, "SETRANGE fits 4095 x", "HSET wide f "+strings.Repeat("x", 4097))
 		m.imports(0, "1 copied, 1 type, 3 size")
 		m.want(0, `db 0  "\x1b[2J"  bucket`, "import", m.url)
+	})
+}
+
+func TestCLThrottleAdoptsOnlyTheStateOfRedisCell(t *testing.T) {
+	simulate(t, func(t *testing.T, b *testbed) {
+		m := singleMigration(b, nil)
+		m.send(m.target, "SET counter 5 EX 60", "SET lasting 1800000000000000000", "SET text x EX 60", "WINDOW window 1 1h")
+		for _, key := range []string{"counter", "lasting", "text", "window"} {
+			if reply, err := m.target.Do(patience, "CL.THROTTLE", key, "9", "1", "1"); !strings.HasPrefix(fmt.Sprint(err), "WRONGTYPE") {
+				t.Errorf("%s: %v, %v", key, reply, err)
+			}
+		}
+		m.send(m.target, "SET far 1800000000000000000 EX 1000000") // under a limit that has been lowered since
+		m.holds("CL.THROTTLE far 9 1 100", "[1 10 0 100 1000]")
 	})
 }
 

@@ -19,17 +19,7 @@ if write == 'SET' then
   if expiry == '-1' then redis.call('SET', key, ARGV[5]) else redis.call('SET', key, ARGV[5], 'PXAT', expiry) end
   return 1
 end
-
--- An error does not roll a script back, so a part of the value must be removed.
-local function failed(reply)
-  if type(reply) == 'table' and reply.err then
-    redis.call('DEL', key)
-    return reply
-  end
-end
 redis.call('DEL', key)
-for first = 5, #ARGV, 2000 do
-  local err = failed(redis.pcall(write, key, unpack(ARGV, first, math.min(first + 1999, #ARGV))))
-  if err then return err end
-end
-return expiry ~= '-1' and failed(redis.pcall('PEXPIREAT', key, expiry)) or 1
+redis.call(write, key, unpack(ARGV, 5))
+if expiry ~= '-1' then redis.call('PEXPIREAT', key, expiry) end
+return 1

@@ -1,6 +1,7 @@
 package redisimport
 
 import (
+	"cmp"
 	"context"
 	"crypto/sha1"
 	_ "embed"
@@ -23,8 +24,9 @@ func sha1Hex(text string) string {
 	return hex.EncodeToString(sum[:])
 }
 
-// sameExpiry is by how many ms two measurements of one expiry may differ, each with its round trips.
-const sameExpiry = 250
+// scriptWords is the largest value for replace.lua, well within the time limit of scripts. Larger ones take WATCH, which
+// costs round trips and a commit for each key.
+const scriptWords = 2000
 
 // writer has one connection to stint.
 type writer struct {
@@ -82,153 +84,7 @@ func (w *writer) write(ctx context.Context, b *batch, l *ledger) error {
 	})
 }
 
-// held is what stint has under a key.
-type held struct {
-	expiry int64      // or never, or absent
-	kind   *kind      // nil: a native limit
-	reply  resp.Reply // of kind.read
-}
-
-// checksum is that of replace.lua.
-func (h *held) checksum() string {
-	if h.expiry == absent {
-		return ""
-	}
-	return sha1Hex(h.kind.name + "\x00" + strings.Join(texts(h.reply), "\x00"))
-}
-
-// change is a key to be written if stint still holds what it held.
-type change struct {
-	*entry
-	held   *held
-	expiry int64
-	would  outcome
-}
-
-// plan returns the changes for the keys that have no outcome yet, and gives the others theirs.
-func (w *writer) plan(b *batch, l *ledger) ([]change, error) {
-	var entries []*entry
-	for _, e := range b.entries {
-		if e.outcome == pending && w.source.hasCell && e.likeCell() {
-			if takes, err := w.takesCell(); err != nil {
-				return nil, err
-			} else if !takes {
-				e.outcome = unadopted
-			}
-		}
-		if e.outcome == pending {
-			entries = append(entries, e)
-		}
-	}
-	if len(entries) == 0 {
-		return nil, nil
-	}
-	clock, err := readClock(w.c)
-	if err != nil {
-		return nil, err
-	}
-	all, err := w.inspect(b.db, entries)
-	if err != nil {
-		return nil, err
-	}
-	var changes []change
-	for i, e := range entries {
-		c := change{e, &all[i], clock.expiry(e), copied}
-		if c.held.expiry != absent {
-			c.would = c.judge(b.db, l)
-		}
-		switch {
-		case c.would == copied && c.expiry != never && c.expiry < clock.ms:
-			e.outcome = expired
-		case c.would == copied || c.would == refreshed:
-			changes = append(changes, c)
-		case c.would == unchanged && e.sent != pending:
-			e.outcome = e.sent
-		default:
-			e.outcome = c.would
-		}
-	}
-	return changes, nil
-}
-
-// judge decides on a key that stint has.
-func (c *change) judge(db int, l *ledger) outcome {
-	if c.held.kind == nil {
-		return native
-	}
-	v := valueOf(c.held.kind, c.held.reply)
-	switch {
-	case v.equal(c.value) && max(c.expiry-c.held.expiry, c.held.expiry-c.expiry) <= sameExpiry:
-		return unchanged
-	case l.has(v.digest(db, c.key), c.held.expiry):
-		return refreshed
-	}
-	return counted
-}
-
-// inspect returns what stint holds. It needs no transaction, because replace.lua compares again.
-func (w *writer) inspect(db int, entries []*entry) ([]held, error) {
-	all, keys := make([]held, len(entries)), make([]string, len(entries))
-	for i, e := range entries {
-		all[i], keys[i] = held{expiry: absent, kind: e.kind}, e.key
-	}
-	w.c.queue("SELECT", decimal(db))
-	w.c.queueWith(keys, "EXISTS")
-	if replies, err := w.c.all(); err != nil || replies[1].Text == "0" {
-		return all, err
-	}
-	for _, e := range entries {
-		w.c.queue("PEXPIRETIME", e.key)
-		w.c.queueWith(e.kind.args, e.kind.read, e.key)
-	}
-	replies, err := w.c.flush()
-	if err != nil {
-		return nil, err
-	}
-	var others []int // of another type than at the source
-	for i := range all {
-		expiry, content := replies[2*i], replies[2*i+1]
-		switch {
-		case expiry.Kind == '-':
-			return nil, w.c.refusal(expiry)
-		case code(content) == "WRONGTYPE":
-			others = append(others, i)
-		case content.Kind == '-':
-			return nil, w.c.refusal(content)
-		case content.Kind != '$' && len(content.Items) == 0:
-			continue
-		}
-		all[i].expiry, all[i].reply = number(expiry.Text), content
-	}
-	return all, w.inspectOthers(all, keys, others)
-}
-
-// inspectOthers finds the type of keys, and reads those that are no native limits.
-func (w *writer) inspectOthers(all []held, keys []string, others []int) error {
-	for _, i := range others {
-		w.c.queue("TYPE", keys[i])
-	}
-	types, err := w.c.all()
-	if err != nil {
-		return err
-	}
-	var values []int
-	for at, i := range others {
-		if all[i].kind = kinds[types[at].Text]; all[i].kind != nil {
-			w.c.queueWith(all[i].kind.args, all[i].kind.read, keys[i])
-			values = append(values, i)
-		} else if types[at].Text == "none" {
-			all[i].expiry = absent
-		}
-	}
-	contents, err := w.c.flush() // after an error the key has changed again, matches no fingerprint, and is kept
-	for at, content := range contents {
-		all[values[at]].reply = content
-	}
-	return err
-}
-
-// apply writes each key with one command, so that it is whole or absent whatever fails.
+// apply writes each key atomically, so that it is whole or absent whatever fails.
 func (w *writer) apply(db int, changes []change) error {
 	if err := w.target.checkRoom(w.c); err != nil {
 		return err
@@ -250,8 +106,16 @@ func (w *writer) apply(db int, changes []change) error {
 	if _, err := w.c.do("SELECT", decimal(db)); err != nil { // by itself: if it failed, the keys would go to database 0
 		return err
 	}
+	var small []change
 	for _, c := range changes {
-		switch c.sent = c.would; {
+		if c.sent = c.would; max(len(c.words), len(c.held.reply.Items)) <= scriptWords {
+			small = append(small, c)
+		} else if err := w.replaceLarge(c); err != nil {
+			return err
+		}
+	}
+	for _, c := range small {
+		switch {
 		case !plain(c):
 			w.c.queueWith(c.words, "EVALSHA", replaceSHA, "1", c.key, decimal(c.held.expiry), c.held.checksum(), decimal(c.expiry), c.kind.write)
 		case c.expiry == never:
@@ -262,16 +126,70 @@ func (w *writer) apply(db int, changes []change) error {
 	}
 	replies, err := w.c.flush()
 	for i, r := range replies {
-		switch c := changes[i]; {
-		case code(r) == "OOM":
-			err = ErrFull
-		case r.Kind == '-':
-			c.outcome, c.failure = failed, r.Text
-		case r.Kind == '_' || r.Text == "0":
-			c.outcome = counted
-		default:
-			c.outcome = c.would
-		}
+		err = cmp.Or(small[i].settle(r), err)
 	}
 	return err
+}
+
+// replaceLarge does what replace.lua does, in a transaction.
+func (w *writer) replaceLarge(c change) error {
+	w.c.queue("WATCH", c.key)
+	w.c.queue("PEXPIRETIME", c.key)
+	if c.held.expiry != absent {
+		w.c.queueWith(c.held.kind.args, c.held.kind.read, c.key)
+	}
+	replies, err := w.c.flush()
+	if err != nil {
+		return err
+	}
+	if replies[0].Kind == '-' {
+		return w.c.refusal(replies[0])
+	}
+	if expiry := number(replies[1].Text); expiry != absent && (expiry != c.held.expiry || !slices.Equal(texts(replies[2]), texts(c.held.reply))) {
+		c.outcome = counted
+		_, err := w.c.do("UNWATCH")
+		return err
+	}
+	if _, err := w.c.do("MULTI"); err != nil { // by itself: if it failed, the commands would run one by one
+		return err
+	}
+	w.c.queue("DEL", c.key)
+	w.c.queueWith(c.words, c.kind.write, c.key)
+	if c.expiry != never {
+		w.c.queue("PEXPIREAT", c.key, decimal(c.expiry))
+	}
+	w.c.queue("EXEC")
+	if replies, err = w.c.flush(); err != nil {
+		return err
+	}
+	exec := replies[len(replies)-1]
+	for _, r := range slices.Concat(replies, exec.Items) {
+		if r.Kind == '-' {
+			return c.settle(r)
+		}
+	}
+	return c.settle(exec)
+}
+
+// settle gives a key the outcome that the reply to its write tells.
+func (c change) settle(r resp.Reply) error {
+	switch {
+	case code(r) == "OOM":
+		return ErrFull
+	case r.Kind == '-':
+		c.outcome, c.failure = failed, r.Text
+	case r.Kind == '_' || r.Text == "0":
+		c.outcome = counted
+	default:
+		c.outcome = c.would
+	}
+	return nil
+}
+
+// checksum is that of replace.lua.
+func (h *held) checksum() string {
+	if h.expiry == absent {
+		return ""
+	}
+	return sha1Hex(h.kind.name + "\x00" + strings.Join(texts(h.reply), "\x00"))
 }
