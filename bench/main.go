@@ -7,6 +7,7 @@
 //	go run ./bench shards            four shards against one, and a rebalance under load
 //	go run ./bench flood             what one client's flood does to a quiet one
 //	go run ./bench receipts          what request IDs cost; rewrites its tables in docs/benchmarks.md
+//	go run ./bench import            stint import of a million keys; rewrites its table in docs/benchmarks.md
 //	go run ./bench soak              full load for ten minutes: what grows?
 //	go run ./bench profile           the PGO profile for releases
 //
@@ -39,6 +40,8 @@ func main() {
 			command, args = flood, args[1:]
 		case "receipts":
 			command, args = receipts, args[1:]
+		case "import":
+			command, args = imports, args[1:]
 		case "helper":
 			command, args = helper, args[1:]
 		case "profile":
