@@ -1,0 +1,115 @@
+import type { Socket } from "node:net";
+import type { TLSSocket } from "node:tls";
+import { Command, Redis, ReplyError } from "ioredis";
+import type { Endpoint } from "./endpoint.js";
+import { AuthError, InvalidRequest, replyError, StintError, Unavailable } from "./errors.js";
+
+// ioredis only frames and parses. Whatever it would send, queue or repeat by itself is off, because Transport must
+// know of each attempt.
+const OPTIONS = {
+  lazyConnect: true,
+  retryStrategy: () => null,
+  autoResendUnfulfilledCommands: false,
+  enableOfflineQueue: false,
+  enableReadyCheck: false,
+  disableClientInfo: true,
+  maintNotifications: "disabled",
+  protocol: 2,
+  family: 0,
+  connectTimeout: 0, // it would count the time in which the event loop was blocked
+  disconnectTimeout: 0,
+  stringNumbers: true, // the parser of ioredis 5 rounds integers near 2^53
+} as const;
+
+const AS_TEXT = { replyEncoding: "utf8" } as const;
+
+/** Reports whether an error is the server's reply, as opposed to a failure of the connection. */
+export function isReply(error: Error): boolean {
+  return error instanceof ReplyError;
+}
+
+/** One connection to a node. It is never reopened, and does not keep the process alive once it is established. */
+export class Connection {
+  readonly #redis: Redis;
+  readonly #endpoint: Endpoint;
+  readonly #onClose: (error: StintError) => void;
+  #error?: StintError;
+
+  /** Calls onReady when the node has replied to the handshake, and onClose once, whoever closes the connection. */
+  constructor(endpoint: Endpoint, fallback: boolean, onReady: () => void, onClose: (error: StintError) => void) {
+    this.#endpoint = endpoint;
+    this.#onClose = onClose;
+    this.#redis = new Redis({ ...OPTIONS, ...endpoint.socket });
+    this.#redis.on("error", (error) => this.close(error));
+    this.#redis.on("end", () => this.close("the connection was closed"));
+    this.#handshake(fallback).then(
+      () => this.#error ?? onReady(),
+      (error: Error) => this.close(error),
+    );
+    // ioredis makes the socket in a later tick, and listens for its first error only.
+    setImmediate(() => this.#socket?.unref().on("error", () => {}));
+  }
+
+  get #socket(): Socket | undefined {
+    return this.#redis.stream;
+  }
+
+  get connecting(): boolean {
+    return this.#socket?.connecting ?? true;
+  }
+
+  get writable(): boolean {
+    return this.#socket?.writable ?? false;
+  }
+
+  send(name: string, args: string[]): Promise<unknown> {
+    const command = new Command(name, args, AS_TEXT);
+    this.#redis.sendCommand(command);
+    return command.promise;
+  }
+
+  /** Makes one write of the commands that `sendAll` sends. */
+  batch(sendAll: () => void): void {
+    this.#socket?.cork();
+    sendAll();
+    this.#socket?.uncork();
+  }
+
+  /** Closes at once. Outstanding commands are rejected in their order, in a later tick. */
+  close(why: Error | string): void {
+    if (this.#error) return;
+    this.#error = this.#explain(typeof why === "string" ? new Error(why) : why);
+    if (this.#socket) this.#socket.destroy();
+    else this.#redis.disconnect();
+    this.#onClose(this.#error);
+  }
+
+  async #handshake(fallback: boolean): Promise<void> {
+    await this.#redis.connect();
+    const { auth, db } = this.#endpoint;
+    // HELLO is always sent, because the kernel accepts connections for a frozen process too.
+    await Promise.all([
+      auth.length > 0 && this.send("auth", auth),
+      this.send("hello", fallback ? ["2", "FALLBACK"] : ["2"]).catch((error: Error) => {
+        // A server that does not know FALLBACK is used without it.
+        if (!isReply(error) || !(replyError(error.message) instanceof InvalidRequest)) throw error;
+      }),
+      db !== "0" && this.send("select", [db]),
+    ]);
+  }
+
+  #explain(error: NodeJS.ErrnoException): StintError {
+    // A server that turns a client away replies before the first command, which ioredis reports as its own fault.
+    const reply = isReply(error) ? error.message : /Last error: (.*)/.exec(error.message)?.[1];
+    const message = `${this.#endpoint.name}: ${reply ?? (error.message || error.code)}`;
+    if (reply !== undefined) return Object.assign(replyError(reply), { message });
+    const untrusted = (this.#socket as TLSSocket | undefined)?.authorizationError || /^ERR_(OSSL|SSL_.*(CERTIFICATE|UNKNOWN_CA))/.test(error.code ?? "");
+    return new (untrusted ? AuthError : Unavailable)(message, { cause: error });
+  }
+}
+
+/** Reports whether a connection failed because nothing listens at the address. */
+export function isRefusal(error: StintError | undefined): boolean {
+  const cause = error?.cause as (NodeJS.ErrnoException & { errors?: NodeJS.ErrnoException[] }) | undefined;
+  return (cause?.errors ?? [cause]).some((e) => e?.code === "ECONNREFUSED" || e?.code === "ENOENT");
+}

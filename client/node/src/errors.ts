@@ -1,0 +1,72 @@
+import type { Result } from "./result.js";
+
+/** The base of all errors of this package. */
+export class StintError extends Error {
+  override name = "StintError";
+}
+
+/** No node decided in time. The request may have been charged. */
+export class Unavailable extends StintError {
+  override name = "Unavailable";
+}
+
+/** The server has no memory for a new key. The call is not retried. */
+export class OutOfMemory extends Unavailable {
+  override name = "OutOfMemory";
+}
+
+/** A password, a permission or a certificate is missing or wrong. */
+export class AuthError extends StintError {
+  override name = "AuthError";
+}
+
+/** The server has no policy of that name. */
+export class UnknownPolicy extends StintError {
+  override name = "UnknownPolicy";
+}
+
+/** The call is wrong, and a retry would not help. */
+export class InvalidRequest extends StintError {
+  override name = "InvalidRequest";
+}
+
+/** `reserve`, `lease` or `wait` was denied. */
+export class Denied extends StintError {
+  override name = "Denied";
+
+  constructor(readonly result: Result) {
+    const retry = result.retryAfterMs === null ? "waiting does not help" : `retry in ${result.retryAfterMs} ms`;
+    super(`denied (${result.reason}): ${retry}`);
+  }
+}
+
+/** A lease expired or was released while its block ran, so another job may have taken its place. */
+export class LeaseLost extends StintError {
+  override name = "LeaseLost";
+}
+
+/** Reports whether an error reply says that this node cannot decide now, although another node or a later attempt may. */
+export function isOutage(reply: string): boolean {
+  return /^(CLUSTERDOWN|INDETERMINATE|LOADING|TRYAGAIN|ERR max number of clients)/.test(reply);
+}
+
+/** Returns the error for an error reply. */
+export function replyError(reply: string): StintError {
+  if (isOutage(reply)) return new Unavailable(reply);
+  if (reply.startsWith("OOM")) return new OutOfMemory(reply);
+  if (/^(NOAUTH|WRONGPASS|NOPERM|DENIED|ERR AUTH)/.test(reply)) return new AuthError(reply);
+  if (reply.startsWith("ERR unknown policy")) return new UnknownPolicy(reply);
+  // The rest of that reply repeats the arguments, and a key may be a secret.
+  if (/^ERR unknown command .check/i.test(reply)) {
+    return new InvalidRequest("the server has no CHECK command: it is not stint, or is too old and needs an upgrade");
+  }
+  return new InvalidRequest(reply);
+}
+
+/** Throws if there is an option that is not known, because a misspelled one would silently keep its default. */
+export function checkOptions(options: unknown, known: readonly string[]): void {
+  if (typeof options !== "object" || options === null) throw new TypeError(`want an object with the options ${known.join(", ")}`);
+  for (const name of Object.keys(options)) {
+    if (!known.includes(name)) throw new TypeError(`unknown option "${name}": the options are ${known.join(", ")}`);
+  }
+}

@@ -1,0 +1,6 @@
+// The package is CommonJS alone, which `import` loads too. So there is one copy of each class, and instanceof works.
+export { addressKey } from "./address.js";
+export { AuthError, Denied, InvalidRequest, LeaseLost, OutOfMemory, StintError, Unavailable, UnknownPolicy } from "./errors.js";
+export { Limiter, type LimiterOptions, type ReserveOptions, type WaitOptions } from "./limiter.js";
+export type { Costs, Reservation } from "./reservation.js";
+export type { Limit, LimitResult, Period, Result } from "./result.js";

@@ -1,0 +1,17 @@
+const EVERY_MS = 10_000;
+
+/** Writes one line per kind in 10 s at most, because an outage fails every request and would bury its own cause. */
+export class Log {
+  readonly #kinds = new Map<string, { at: number; omitted: number }>();
+
+  error(kind: string, message: string): void {
+    const last = this.#kinds.get(kind);
+    const now = Date.now();
+    if (last && Math.abs(now - last.at) < EVERY_MS) {
+      last.omitted++;
+      return;
+    }
+    this.#kinds.set(kind, { at: now, omitted: 0 });
+    console.error(`stint: ${message}${last?.omitted ? ` (${last.omitted} more since the last such line)` : ""}`);
+  }
+}

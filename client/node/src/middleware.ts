@@ -1,0 +1,156 @@
+import { createHash } from "node:crypto";
+import type { IncomingMessage, ServerResponse } from "node:http";
+import { addressKey } from "./address.js";
+import { checkOptions, StintError, Unavailable, UnknownPolicy } from "./errors.js";
+import { Limiter } from "./limiter.js";
+import { Log } from "./log.js";
+import type { Limit, Result } from "./result.js";
+import { sleep } from "./timers.js";
+
+const MAX_KEY_BYTES = 1024;
+
+type Of<Request, T> = (request: Request) => T | PromiseLike<T>;
+
+/** One limit of a request. */
+export interface LimitOptions<Request> {
+  /** The name of a policy, or a function that chooses one, as for the caller's plan. */
+  policy: string | Of<Request, string>;
+  /** Whose request it is. By default, and if the function returns nothing, the client's address. */
+  key?: Of<Request, string | number | bigint | readonly string[] | null | undefined>;
+  /** By default 1. */
+  cost?: number | Of<Request, number>;
+}
+
+export type MiddlewareOptions<Request> = {
+  limiter: Limiter;
+  /** Lets a request pass without a check. */
+  skip?: Of<Request, boolean>;
+  /** Whether requests pass (the default) or get 503 while stint is unavailable or does not know the policy. */
+  fail?: "open" | "closed";
+  /** Gets every error of stint, in addition to the log. */
+  onError?: (error: StintError, request: Request) => unknown;
+} & (
+  | (LimitOptions<Request> & { limits?: never })
+  | {
+      /** Several limits, in place of `policy`, `key` and `cost`. If one denies, none is charged. */
+      limits: readonly LimitOptions<Request>[];
+      policy?: never;
+      key?: never;
+      cost?: never;
+    }
+);
+
+/** The headers to add, and unless the request is allowed, the response to send. */
+export type Verdict = Pick<Result, "allowed" | "status" | "headers" | "body">;
+
+const PASS: Verdict = { allowed: true, status: 200, headers: {}, body: "" };
+const UNAVAILABLE: Verdict = {
+  allowed: false,
+  status: 503,
+  headers: { "cache-control": "no-store", "content-type": "application/problem+json", "retry-after": "1" },
+  body: `${JSON.stringify({
+    type: "https://iana.org/assignments/http-problem-types#temporary-reduced-capacity",
+    title: "Service unavailable",
+    status: 503,
+    detail: "The service cannot check your limit at the moment. Try again in 1 second.",
+  })}\n`,
+};
+
+/** The part of middleware that is the same in every framework. */
+export class Gate<Request extends { ip?: string }> {
+  readonly #options: MiddlewareOptions<Request>;
+  readonly #limits: readonly LimitOptions<Request>[];
+  readonly #log = new Log();
+
+  constructor(options: MiddlewareOptions<Request>) {
+    checkOptions(options, ["limiter", "skip", "fail", "onError", ...(options?.limits ? ["limits"] : ["policy", "key", "cost"])]);
+    if (!(options.limiter instanceof Limiter)) throw new TypeError("the option limiter must be a Limiter");
+    if (![undefined, "open", "closed"].includes(options.fail)) throw new TypeError('the option fail must be "open" or "closed"');
+    checkType("skip", options.skip, "function", "undefined");
+    checkType("onError", options.onError, "function", "undefined");
+    this.#options = options;
+    this.#limits = options.limits ?? [{ policy: options.policy, key: options.key, cost: options.cost }];
+    if (!(this.#limits.length > 0)) throw new TypeError("the option limits must be an array of one limit or more");
+    for (const limit of this.#limits) {
+      checkOptions(limit, ["policy", "key", "cost"]);
+      checkType("policy", limit.policy, "string", "function");
+      checkType("key", limit.key, "function", "undefined");
+      checkType("cost", limit.cost, "number", "function", "undefined");
+    }
+  }
+
+  /** Decides a request and waits out its delay. It rejects only with an exception of the application's functions. */
+  async decide(request: Request, incoming: IncomingMessage, response: ServerResponse): Promise<Verdict> {
+    const { limiter, skip, fail } = this.#options;
+    const address = request.ip; // it is gone once the caller has hung up
+    if (skip && (await skip(request))) return PASS;
+    const limits: Limit[] = [];
+    for (const limit of this.#limits) {
+      const policy = typeof limit.policy === "function" ? await limit.policy(request) : limit.policy;
+      const key = validKey(limit.key && (await limit.key(request))) || addressKey(address);
+      // A function that returns nothing has a bug, and must not get the default.
+      const cost = typeof limit.cost === "function" ? ((await limit.cost(request)) ?? NaN) : limit.cost;
+      // Two keys can be equal, as when both fall back to the address. Their counter is charged once.
+      if (!limits.some((other) => other.policy === policy && other.key === key)) limits.push({ policy, key, cost });
+    }
+
+    let admission;
+    try {
+      admission = await limiter.admit(limits);
+    } catch (error) {
+      if (!(error instanceof StintError)) throw error;
+      // Other errors never pass, or a caller or a wrong password could turn the limit off.
+      const passes = fail !== "closed" && (error instanceof Unavailable || error instanceof UnknownPolicy);
+      this.#report(error, request, passes ? "requests pass unlimited" : "requests get 503");
+      return passes ? PASS : UNAVAILABLE;
+    }
+    const { result, release } = admission;
+    if (!release && result.delayMs === 0) return result;
+
+    const ended = new AbortController();
+    onEnd(incoming, response, () => {
+      ended.abort();
+      void release?.().then((errors) => errors.forEach((error) => this.#report(error, request, "a lease did not end with its response")));
+    });
+    await sleep(result.delayMs, ended.signal).catch(() => {});
+    // If the handler ran now, callers could skip the queue or exceed the concurrency by hanging up.
+    return ended.signal.aborted ? UNAVAILABLE : result;
+  }
+
+  #report(error: StintError, request: Request, consequence: string): void {
+    this.#log.error(`${error.name} ${consequence}`, `${consequence}: ${String(error)}`);
+    new Promise((resolve) => resolve(this.#options.onError?.(error, request))).catch((thrown: unknown) => {
+      this.#log.error("onError", `onError has failed: ${thrown instanceof Error ? thrown.stack : typeof thrown}`);
+    });
+  }
+}
+
+/** Returns the value of a header to send. RateLimit fields are lists, to which each middleware adds its policies. */
+export function mergeHeader(name: string, earlier: unknown, value: string): string {
+  return typeof earlier === "string" && (name === "ratelimit" || name === "ratelimit-policy") ? `${earlier}, ${value}` : value;
+}
+
+/** Returns a key that the server accepts, or "" for none. */
+function validKey(value: unknown): string {
+  if (value === undefined || value === null) return "";
+  const parts: unknown[] = Array.isArray(value) ? value : [value];
+  for (const part of parts) checkType("key's result", part, "string", "number", "bigint");
+  const key = parts.join(", ");
+  return Buffer.byteLength(key) > MAX_KEY_BYTES ? `sha256:${createHash("sha256").update(key).digest("hex")}` : key;
+}
+
+/** Calls back once, when the response has been sent or its caller has gone. */
+function onEnd({ socket }: IncomingMessage, response: ServerResponse, callback: () => void): void {
+  if (response.writableEnded || response.destroyed || socket.destroyed) return callback();
+  const end = () => {
+    response.off("finish", end).off("close", end);
+    socket.off("close", end);
+    callback();
+  };
+  response.on("finish", end).on("close", end);
+  socket.on("close", end); // a response that waits in an HTTP/1.1 pipeline emits nothing
+}
+
+function checkType(name: string, value: unknown, ...types: string[]): void {
+  if (!types.includes(typeof value)) throw new TypeError(`${name} must be of type ${types.join(" or ")}, not ${typeof value}`);
+}

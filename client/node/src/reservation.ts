@@ -1,0 +1,174 @@
+import { InvalidRequest, LeaseLost, OutOfMemory, StintError, Unavailable } from "./errors.js";
+import { byFailureMode, type Limit, type Result } from "./result.js";
+import { MAX_TIMER_MS } from "./timers.js";
+import { Call, type Transport } from "./transport.js";
+
+/** For how long the server remembers a SETTLE, and a receipt without a TTL. */
+const SETTLED_MS = 30_000;
+
+/** Final costs: that of the only limit, one for each limit in order, or some by the name of their policy. */
+export type Costs = number | readonly number[] | Readonly<Record<string, number>>;
+
+/** What the block of `reserve` gets. */
+export interface Reservation {
+  readonly result: Result;
+  /** Aborted with LeaseLost if a lease among the limits is lost. */
+  readonly signal: AbortSignal;
+  /** Records the final costs, which are sent when the block ends. A later call replaces them. */
+  settle(costs: Costs): void;
+}
+
+/** What the server has of one stored key. */
+interface Entry {
+  policy: string;
+  key: string;
+  /** The positions of the limits with this key, whose costs the server sums. */
+  positions: number[];
+  /** `uncertain`: an attempt may have been applied, or may still arrive. `optional`: nothing is lost if there is no receipt. */
+  state: "receipt" | "lease" | "uncertain" | "optional";
+  /** A lease's next renewal, and its expiry. */
+  renewal?: NodeJS.Timeout;
+  expiry?: NodeJS.Timeout;
+}
+
+/** The receipts and leases that a CHECK with an ID has left on the server. */
+export class Receipts {
+  readonly #transport: Transport;
+  readonly #id: string;
+  readonly #call: Call;
+  readonly #limits: readonly Required<Limit>[];
+  readonly #entries = new Map<string, Entry>();
+  readonly #lost = new AbortController();
+  #final?: number[];
+  #ended = false;
+
+  constructor(transport: Transport, id: string, call: Call, limits: readonly Required<Limit>[]) {
+    this.#transport = transport;
+    this.#id = id;
+    this.#call = call;
+    this.#limits = limits;
+  }
+
+  get signal(): AbortSignal {
+    return this.#lost.signal;
+  }
+
+  get empty(): boolean {
+    return this.#entries.size === 0;
+  }
+
+  /** Takes note of what a decision has left, and starts to renew its leases. */
+  decided(result: Result, leasesOnly = false): void {
+    result.limits.forEach((row, i) => {
+      if (result.allowed && row.lease) this.#keep(this.#add(i, "lease"), row.resetMs, this.#call.sentAt);
+      else if (leasesOnly) return;
+      else if (byFailureMode(row.reason)) this.#add(i, "uncertain");
+      else if (result.allowed) return row.lease === undefined && this.#add(i, "receipt");
+      else if (this.#call.uncertain) this.#add(i, "uncertain");
+      // One shard may have charged its limit before another denied.
+      else if (row.reason === "repeat" || row.lease) this.#add(i, "optional");
+    });
+  }
+
+  /** Takes note of what a check that has ended in an error may have left. */
+  failed(error: unknown): void {
+    if (this.#call.uncertain) this.#limits.forEach((_, i) => this.#add(i, "uncertain"));
+    else if (error instanceof OutOfMemory && this.#limits.length > 1) this.#limits.forEach((_, i) => this.#add(i, "optional"));
+  }
+
+  /** Records final costs. */
+  record(costs: Costs): void {
+    if (this.#ended) throw new InvalidRequest("the block of the reservation has ended: settle before it returns, and await its work");
+    let final: unknown[];
+    if (typeof costs !== "object" || costs === null) final = [costs];
+    else if (Array.isArray(costs)) final = [...(costs as unknown[])];
+    else {
+      const named = new Map<string, unknown>(Object.entries(costs));
+      const unknown = [...named.keys()].find((name) => !this.#limits.some(({ policy }) => policy === name));
+      if (unknown !== undefined) throw new InvalidRequest(`the reservation has no policy "${unknown}"`);
+      final = this.#limits.map(({ policy, cost }, i) => (named.has(policy) ? named.get(policy) : (this.#final?.[i] ?? cost)));
+    }
+    if (final.length !== this.#limits.length) throw new InvalidRequest(`want a cost for each of ${this.#limits.length} limits, got ${final.length}`);
+    this.#final = final.map(checkCost);
+  }
+
+  /** Makes the estimates final, unless other costs are recorded. */
+  keep(): void {
+    this.#final ??= this.#limits.map(({ cost }) => cost);
+  }
+
+  /**
+   * Settles at the recorded costs, or else cancels, and releases the leases. Returns what has failed. Each key gets its
+   * own SETTLE, because an error reply would not say which of several were settled.
+   */
+  async end(patient: boolean): Promise<StintError[]> {
+    this.#ended = true;
+    const outcomes = await Promise.allSettled([...this.#entries].map(([name, entry]) => this.#settle(name, entry, patient)));
+    return outcomes.flatMap((outcome) => (outcome.status === "rejected" ? [outcome.reason as StintError] : []));
+  }
+
+  #add(position: number, state: Entry["state"]): Entry {
+    const { policy, key } = this.#limits[position]!;
+    const entry = this.#entries.get(`${policy}:${key}`) ?? { policy, key, positions: [], state };
+    entry.positions.push(position);
+    this.#entries.set(`${policy}:${key}`, entry);
+    return entry;
+  }
+
+  /** Renews a lease at a third of its TTL, which began at `since` or later. */
+  #keep(entry: Entry, ttlMs: number, since: number): void {
+    const timerMs = Math.min(ttlMs, MAX_TIMER_MS);
+    const renew = async () => {
+      const call = new Call("renew", [`${entry.policy}:${entry.key}`, this.#id, `${ttlMs}ms`], Infinity);
+      const reply = await this.#transport.send(call).catch((error: StintError) => error);
+      if (this.#ended || this.signal.aborted) return;
+      if (reply === "1") this.#keep(entry, ttlMs, call.sentAt);
+      else if (reply instanceof Unavailable) entry.renewal = setTimeout(() => void renew(), timerMs / 10);
+      else this.#lose(entry, reply instanceof Error ? reply.message : "the server no longer has it");
+    };
+    stopTimers(entry);
+    const age = Math.max(0, Date.now() - since);
+    entry.renewal = setTimeout(() => void renew(), Math.max(1, timerMs / 3 - age));
+    entry.expiry = setTimeout(() => this.#lose(entry, "it was not renewed in time"), Math.max(1, timerMs - age));
+  }
+
+  #lose(entry: Entry, why: string): void {
+    stopTimers(entry);
+    this.#lost.abort(new LeaseLost(`the lease of policy "${entry.policy}" is lost: ${why}`));
+  }
+
+  async #settle(name: string, entry: Entry, patient: boolean): Promise<void> {
+    stopTimers(entry);
+    const send = (command: string, ...args: string[]) => this.#transport.send(Object.assign(new Call(command, args, SETTLED_MS), { patient }));
+    if (entry.state === "uncertain" && Date.now() < Math.min(this.#call.expires, this.#call.sentAt + this.#call.repeatMs)) {
+      // A request of cost 0 makes sure that there is a receipt. SETTLE then charges the whole cost, and an attempt that
+      // arrives late is a conflict. After the TTL, a receipt may have come and gone, and this would charge twice.
+      try {
+        const reply = (await send("limit", entry.policy, entry.key, "0", "FORCE", "ID", this.#id)) as string[];
+        if (byFailureMode(reply[5]!)) throw new Unavailable("stint is unavailable: a failure mode of the server has answered");
+      } catch (error) {
+        // That is a conflict with the receipt that is wanted, or the policy is of leases or of places in a queue.
+        if (!(error instanceof InvalidRequest)) throw error;
+        entry.state = "optional";
+      }
+    }
+    // A lease is settled at the cost that it was taken with, in case its policy has got another algorithm.
+    const costs = entry.state === "lease" ? this.#limits.map(({ cost }) => cost) : this.#final;
+    const cost = entry.positions.reduce((sum, i) => sum + (costs?.[i] ?? 0), 0);
+    if ((await send("settle", name, this.#id, String(cost))) === "1" || entry.state === "optional") return;
+    if (entry.state === "lease") this.#lose(entry, "it was over before its block ended");
+    else throw new StintError(`the receipt under policy "${entry.policy}" has expired or was evicted, so the estimate stays charged: raise ttlMs`);
+  }
+}
+
+function stopTimers(entry: Entry): void {
+  clearTimeout(entry.renewal);
+  clearTimeout(entry.expiry);
+}
+
+export function checkCost(cost: unknown): number {
+  if (!Number.isSafeInteger(cost) || (cost as number) < 0) {
+    throw new InvalidRequest(`a cost is an integer from 0 to 2^53 - 1, not ${typeof cost === "number" ? cost : `of type ${typeof cost}`}`);
+  }
+  return cost as number;
+}

@@ -1,0 +1,117 @@
+/** A request's claim on one limit. */
+export interface Limit {
+  /** The name of a policy, or an inline limit such as `token-bucket:20:100/m`. */
+  policy: string;
+  key: string;
+  /** By default 1. */
+  cost?: number;
+}
+
+/** The decision of one limit. */
+export interface LimitResult {
+  readonly policy: string;
+  readonly allowed: boolean;
+  readonly limit: number;
+  readonly remaining: number;
+  /** 0 if allowed, and null if waiting does not help. */
+  readonly retryAfterMs: number | null;
+  /** How long a leaky bucket delays an allowed request. The caller must wait for that long. */
+  readonly delayMs: number;
+  /** The time until the limit has fully refilled. */
+  readonly resetMs: number;
+  /** `ok`, `quota`, `blocked`, or another reason of the server. */
+  readonly reason: string;
+  /** Only under a concurrency policy: the ID of the lease, or null if none was taken. */
+  readonly lease?: string | null;
+}
+
+/** A decision. `limit`, `remaining`, `resetMs` and `reason` are of the limit that denied, or else of the one with the least remaining. */
+export interface Result extends Omit<LimitResult, "policy" | "lease"> {
+  /** The HTTP status for the caller: 200, 429 or 503. */
+  readonly status: number;
+  /** The HTTP headers for the caller, with names in lower case. */
+  readonly headers: Readonly<Record<string, string>>;
+  /** The problem document of a denial, or "". */
+  readonly body: string;
+  /** The decision of each limit, in the order of the call. */
+  readonly limits: readonly LimitResult[];
+}
+
+/** What a key has used of a calendar quota in one period. */
+export interface Period {
+  /** The local date on which the period began, such as `2026-11-01`. */
+  readonly period: string;
+  readonly startMs: number;
+  readonly endMs: number;
+  readonly used: number;
+  readonly limit: number;
+  readonly remaining: number;
+  readonly exempt: number;
+}
+
+// Integers arrive as strings: see Connection.
+type Row = [policy: string, allowed: string, limit: string, remaining: string, wait: string, reset: string, reason: string, lease?: string | null];
+type CheckReply = [status: string, headers: string[], body: string, wait: string, rows: Row[]];
+
+export function parseCheck(reply: unknown): Result {
+  const [status, fields, body, wait, rows] = reply as CheckReply;
+  const headers: Record<string, string> = {};
+  for (let i = 0; i < fields.length; i += 2) headers[fields[i]!.toLowerCase()] = fields[i + 1]!;
+  return summarize(Number(status), headers, body, Number(wait), rows.map(parseRow));
+}
+
+export function parseThrottle(reply: unknown): Result {
+  const [allowed, limit, remaining, wait, reset] = reply as [string, string, string, string, string];
+  const row = parseRow(["", allowed, limit, remaining, wait, reset, allowed === "0" ? "quota" : "ok"]);
+  return summarize(row.allowed ? 200 : 429, {}, "", Number(wait), [row]);
+}
+
+export function parseUsage(reply: unknown): Period[] {
+  return (reply as [string, ...string[]][]).map(([period, start, end, used, limit, remaining, exempt]) => ({
+    period,
+    startMs: Number(start),
+    endMs: Number(end),
+    used: Number(used),
+    limit: Number(limit),
+    remaining: Number(remaining),
+    exempt: Number(exempt),
+  }));
+}
+
+/** Reports whether a reason is that of a server's failure mode, whose answers leave no receipt. */
+export function byFailureMode(reason: string): boolean {
+  return reason === "open" || reason === "closed" || reason === "local";
+}
+
+function parseRow(row: Row): LimitResult {
+  const allowed = row[1] !== "0";
+  const wait = Number(row[4]);
+  const result = {
+    policy: row[0],
+    allowed,
+    limit: Number(row[2]),
+    remaining: Number(row[3]),
+    retryAfterMs: retryAfter(allowed, wait),
+    delayMs: allowed ? wait : 0,
+    resetMs: Number(row[5]),
+    reason: row[6],
+  };
+  return row.length > 7 ? { ...result, lease: row[7] } : result;
+}
+
+function retryAfter(allowed: boolean, wait: number): number | null {
+  return allowed ? 0 : wait < 0 ? null : wait;
+}
+
+function summarize(status: number, headers: Result["headers"], body: string, wait: number, limits: LimitResult[]): Result {
+  const allowed = status === 200;
+  const { limit, remaining, resetMs, reason } = limits.reduce(tighter);
+  const delayMs = allowed ? wait : 0;
+  return { allowed, status, limit, remaining, retryAfterMs: retryAfter(allowed, wait), delayMs, resetMs, reason, headers, body, limits };
+}
+
+function tighter(a: LimitResult, b: LimitResult): LimitResult {
+  if (a.allowed !== b.allowed) return a.allowed ? b : a;
+  if (a.allowed) return b.remaining < a.remaining ? b : a;
+  return (b.retryAfterMs ?? Infinity) > (a.retryAfterMs ?? Infinity) ? b : a;
+}

@@ -1,0 +1,38 @@
+/** The longest delay of setTimeout, which takes a longer one for 1 ms. */
+export const MAX_TIMER_MS = 2 ** 31 - 1;
+
+// Thousands of waiters may share one signal, and Node warns of a leak from its eleventh listener.
+const listeners = new WeakMap<AbortSignal, Set<() => void>>();
+
+function listenersOf(signal: AbortSignal): Set<() => void> {
+  const known = listeners.get(signal);
+  if (known) return known;
+  const all = new Set<() => void>();
+  listeners.set(signal, all);
+  signal.addEventListener("abort", () => all.forEach((listener) => listener()), { once: true });
+  return all;
+}
+
+/** Settles as the promise does, or rejects with the reason of the signal if that is aborted first. */
+export function abortable<T>(promise: Promise<T>, signal?: AbortSignal): Promise<T> {
+  if (!signal) return promise;
+  return new Promise((resolve, reject) => {
+    const abort = () => reject(signal.reason as Error);
+    const all = listenersOf(signal).add(abort);
+    promise.finally(() => all.delete(abort)).then(resolve, reject);
+    if (signal.aborted) abort();
+  });
+}
+
+export async function sleep(ms: number, signal?: AbortSignal): Promise<void> {
+  let timer: NodeJS.Timeout | undefined;
+  let wake = () => {};
+  try {
+    for (; ms > 0; ms -= MAX_TIMER_MS) {
+      await abortable(new Promise<void>((resolve) => (timer = setTimeout((wake = resolve), Math.min(ms, MAX_TIMER_MS)))), signal);
+    }
+  } finally {
+    clearTimeout(timer);
+    wake(); // so that abortable removes its listener
+  }
+}

@@ -1,0 +1,371 @@
+import { Connection, isRefusal, isReply } from "./connection.js";
+import type { Endpoint } from "./endpoint.js";
+import { AuthError, isOutage, replyError, type StintError, Unavailable } from "./errors.js";
+import type { Log } from "./log.js";
+
+/** The most calls in one write. The server decides one batch while this process prepares the next. */
+const BATCH = 32;
+const MAX_SILENCE_MS = 1000;
+const REFUSED_MS = 1000;
+const MAX_REST_MS = 500;
+
+/** A command, and what has become of its attempts. */
+export class Call {
+  /** An attempt got no decision, but may have been applied. */
+  uncertain = false;
+  /** When the last attempt was sent, by the wall clock. */
+  sentAt = 0;
+  /** It waits for a whole timeout of its own, even in an outage that has lasted longer. */
+  patient = false;
+
+  // The rest belongs to Transport.
+  order = 0;
+  /** After this time on the wall clock, a receipt may expire before another attempt arrives. */
+  expires = Infinity;
+  /** Since when it has waited for a retry, and when the next one is due, on the watchdog's clock. */
+  failedAt = Infinity;
+  retryAt = 0;
+  error?: StintError;
+  /** The first answer of a server's failure mode. */
+  fallback?: unknown;
+  resolve!: (reply: unknown) => void;
+  reject!: (error: StintError) => void;
+
+  /** @param repeatMs for how long the server recognizes a repeat: the TTL of the ID, 0 without one, or Infinity for a read. */
+  constructor(readonly name: string, readonly args: string[], readonly repeatMs: number) {}
+}
+
+interface Node {
+  endpoint: Endpoint;
+  /** Why it last failed, unless it has completed a handshake since. */
+  error?: StintError;
+  /** When it may be dialed again, on the watchdog's clock. */
+  restsUntil: number;
+}
+
+interface Link {
+  node: Node;
+  connection: Connection;
+  /** A failed link has replied that its node cannot decide. A retired one has been replaced, and awaits its last replies. */
+  state: "dialing" | "up" | "failed" | "retired";
+  inFlight: number;
+  silentMs: number;
+}
+
+/**
+ * Sends calls on one pipelined connection, and moves them to another node when that one fails.
+ *
+ * Timeouts are measured on the watchdog's clock, which advances by one tick per turn of the event loop at most. So
+ * time in which this process did not run is not held against a node, and replies are read between any two ticks.
+ */
+export class Transport {
+  readonly #nodes: Node[];
+  readonly #timeoutMs: number;
+  readonly #silenceMs: number;
+  readonly #tickMs: number;
+  readonly #log: Log;
+
+  readonly #links = new Set<Link>();
+  #active?: Link;
+  #nextNode = 0;
+
+  #queue: Call[] = [];
+  /** The queue has calls that were sent before, and may be out of order. */
+  #requeued = false;
+  /** Calls that wait for a lost shard. */
+  #parked: Call[] = [];
+  #calls = 0;
+  #outstanding = 0;
+  #flushing = false;
+
+  #watchdog?: NodeJS.Timeout;
+  #now = 0;
+  #callsAtTick = 0;
+  /** For how long calls have got no decision. */
+  #stalledMs = 0;
+  /** The last failure, until the next decision. */
+  #outage?: StintError;
+  /** Since when a shard is lost, on the watchdog's clock, and when it was last missed, on the wall clock. */
+  #lostShard?: { since: number; seenAt: number };
+  #closing?: (() => void)[];
+
+  constructor(endpoints: Endpoint[], timeoutMs: number, log: Log) {
+    this.#nodes = endpoints.map((endpoint) => ({ endpoint, restsUntil: 0 }));
+    this.#timeoutMs = timeoutMs;
+    this.#silenceMs = Math.min(MAX_SILENCE_MS, timeoutMs / 2);
+    this.#tickMs = Math.ceil(this.#silenceMs / 10);
+    this.#log = log;
+  }
+
+  send(call: Call): Promise<unknown> {
+    return new Promise((resolve, reject) => {
+      call.resolve = resolve;
+      call.reject = reject;
+      call.order = ++this.#calls;
+      // The watchdog alone keeps the process alive, and only while there are calls.
+      if (this.#outstanding++ === 0) (this.#watchdog ??= setInterval(() => this.#tick(), this.#tickMs)).ref();
+      if (call.patient) call.failedAt = this.#now;
+      if (!this.#active && !call.patient && this.#isDown()) return this.#giveUp(call);
+      if (this.#queue.push(call) === BATCH && this.#active?.state === "up") this.#flush();
+      else this.#flushSoon();
+    });
+  }
+
+  /** Disconnects when no call is outstanding. A later call connects again, but for itself only. */
+  close(): Promise<void> {
+    return new Promise((resolve) => {
+      (this.#closing ??= []).push(resolve);
+      if (this.#outstanding === 0) this.#idle();
+    });
+  }
+
+  #flushSoon(): void {
+    if (this.#flushing) return;
+    this.#flushing = true;
+    setImmediate(() => {
+      this.#flushing = false;
+      this.#flush();
+    });
+  }
+
+  #flush(): void {
+    if (this.#queue.length === 0) return;
+    const link = this.#active;
+    if (!link) return this.#links.size === 0 ? this.#dial() : undefined;
+    if (!link.connection.writable) return link.connection.close("the connection was closed");
+    // Calls wait for a better node, and behind those that an old connection will hand back.
+    if ((link.state === "failed" || this.#links.size > 1) && !this.#isDown()) return;
+
+    const calls = this.#queue;
+    if (this.#requeued) calls.sort((a, b) => a.order - b.order);
+    this.#queue = [];
+    this.#requeued = false;
+    link.connection.batch(() => {
+      for (const call of calls) {
+        call.sentAt = Date.now();
+        if (call.sentAt >= call.expires) {
+          this.#giveUp(call);
+          continue;
+        }
+        link.inFlight++;
+        link.connection.send(call.name, call.args).then(
+          (reply) => this.#receive(link, call, reply),
+          (error: Error) => this.#receive(link, call, error),
+        );
+      }
+    });
+  }
+
+  #receive(link: Link, call: Call, reply: unknown): void {
+    link.inFlight--;
+    if (link.state !== "retired") link.silentMs = 0;
+    if (reply instanceof Error && !isReply(reply)) {
+      link.connection.close(reply);
+      this.#retry(call, this.#outage ?? new Unavailable(reply.message), true);
+    } else if (reply instanceof Error && isOutage(reply.message)) {
+      this.#undecided(link, call, reply.message);
+    } else if (isFallback(reply)) {
+      call.fallback ??= reply[1];
+      this.#undecided(link, call, reply[0]);
+    } else {
+      this.#working(link);
+      if (call.retryAt > 0) this.#lostShard = undefined;
+      this.#finish(call, reply);
+    }
+    if (link.state === "retired" && link.inFlight === 0) {
+      link.connection.close("replaced");
+      this.#forget(link);
+    }
+  }
+
+  #working(link: Link): void {
+    if (link !== this.#active) return;
+    this.#stalledMs = 0;
+    this.#outage = link.node.error = undefined;
+    if (link.state === "failed") {
+      link.state = "up";
+      this.#stopDialing();
+      this.#flushSoon();
+    }
+  }
+
+  #undecided(link: Link, call: Call, reply: string): void {
+    const error = new Unavailable(`${link.node.endpoint.name}: ${reply}`);
+    const uncertain = reply.startsWith("INDETERMINATE");
+    if (reply.includes("only some keys are affected")) {
+      this.#working(link);
+      const seenAt = Date.now();
+      const since = this.#lostShard && seenAt - this.#lostShard.seenAt < this.#timeoutMs ? this.#lostShard.since : this.#now;
+      this.#lostShard = { since, seenAt };
+      if (!call.patient) call.failedAt = Math.min(call.failedAt, since);
+      call.retryAt = this.#now + this.#restMs(this.#now - since);
+    } else if (link.state === "up") {
+      link.state = "failed";
+      this.#blame(link.node, error);
+      this.#dial();
+    }
+    this.#retry(call, error, uncertain);
+  }
+
+  #retry(call: Call, error: StintError, uncertain: boolean): void {
+    call.error = error;
+    call.failedAt = Math.min(call.failedAt, this.#now);
+    if (uncertain && !call.uncertain) {
+      call.uncertain = true;
+      call.expires = call.sentAt + call.repeatMs - Math.min(1000, call.repeatMs / 2);
+    }
+    if ((uncertain && call.repeatMs === 0) || this.#isOverdue(call, this.#isDown())) return this.#giveUp(call);
+    if (call.retryAt > this.#now) this.#parked.push(call);
+    else this.#requeue(call);
+  }
+
+  #requeue(call: Call): void {
+    this.#queue.push(call);
+    this.#requeued = true;
+    this.#flushSoon();
+  }
+
+  #isOverdue(call: Call, down: boolean): boolean {
+    return (down && !call.patient) || this.#now - call.failedAt >= this.#timeoutMs;
+  }
+
+  /** Reports whether calls have stopped waiting for the outage to end. */
+  #isDown(): boolean {
+    if (this.#stalledMs >= this.#timeoutMs) return true;
+    if (this.#active || !this.#nodes.every(({ error }) => isRefusal(error) || isFatal(error))) return false;
+    return this.#stalledMs >= REFUSED_MS || this.#nodes.some(({ error }) => isFatal(error));
+  }
+
+  #giveUp(call: Call): void {
+    if (call.fallback !== undefined) return this.#finish(call, call.fallback);
+    // A wrong password must not pass for an outage, after which middleware would fail open.
+    const fatal = this.#active ? undefined : this.#nodes.find(({ error }) => isFatal(error))?.error;
+    const why = (call.error ?? this.#outage)?.message ?? `no reply from ${this.#nodes.map((node) => node.endpoint.name).join(", ")}`;
+    call.reject(fatal ?? new Unavailable(`stint is unavailable: ${why}`));
+    if (--this.#outstanding === 0) this.#idle();
+  }
+
+  #finish(call: Call, reply: unknown): void {
+    if (reply instanceof Error) call.reject(replyError(reply.message));
+    else call.resolve(reply);
+    if (--this.#outstanding === 0) this.#idle();
+  }
+
+  #idle(): void {
+    this.#watchdog?.unref();
+    if (!this.#closing) return;
+    for (const link of this.#links) this.#discard(link);
+    this.#stopWatchdog();
+    for (const resolve of this.#closing.splice(0)) resolve();
+  }
+
+  /** Dials the next node that has rested and is not being dialed. The first to complete its handshake is used. */
+  #dial(): void {
+    const count = this.#nodes.length;
+    for (let i = 0; i < count; i++) {
+      const index = (this.#nextNode + i) % count;
+      const node = this.#nodes[index]!;
+      if (node.restsUntil > this.#now || this.#dials().some((link) => link.node === node)) continue;
+      this.#nextNode = index + 1;
+      const connection = new Connection(node.endpoint, count > 1, () => this.#opened(link), (error) => this.#closed(link, error));
+      const link: Link = { node, connection, state: "dialing", inFlight: 0, silentMs: 0 };
+      this.#links.add(link);
+      return;
+    }
+  }
+
+  #dials(): Link[] {
+    return [...this.#links].filter((link) => link.state === "dialing");
+  }
+
+  #stopDialing(): void {
+    for (const link of this.#dials()) this.#discard(link);
+  }
+
+  #opened(link: Link): void {
+    const old = this.#active;
+    this.#active = link;
+    this.#nextNode = this.#nodes.indexOf(link.node) + 1;
+    link.state = "up";
+    link.silentMs = 0;
+    link.node.error = undefined;
+    this.#stopDialing();
+    if (old?.inFlight === 0) this.#discard(old);
+    else if (old) old.state = "retired";
+    this.#flush();
+  }
+
+  /** Closes a link through no fault of its node. */
+  #discard(link: Link): void {
+    link.state = "retired";
+    link.connection.close("no longer needed");
+  }
+
+  #closed(link: Link, error: StintError): void {
+    // Servers and proxies close idle connections, which is no failure.
+    const failed = link.state === "dialing" || (link.state !== "retired" && link.inFlight > 0);
+    if (failed) this.#blame(link.node, error);
+    if (link === this.#active) this.#active = undefined;
+    link.state = "retired";
+    if (link.inFlight === 0) this.#forget(link);
+    if (failed && this.#outstanding > 0 && this.#active?.state !== "up") this.#dial();
+  }
+
+  #forget(link: Link): void {
+    this.#links.delete(link);
+    if (this.#queue.length > 0) this.#flushSoon();
+  }
+
+  #blame(node: Node, error: StintError): void {
+    node.error = this.#outage = error;
+    node.restsUntil = this.#now + this.#restMs(this.#stalledMs);
+    // Calls do not fail while another node works.
+    if (error instanceof AuthError && this.#nodes.length > 1) this.#log.error("node", `a node cannot be used: ${error.message}`);
+  }
+
+  #restMs(outageMs: number): number {
+    return Math.min(MAX_REST_MS, Math.max(this.#tickMs, outageMs / 4));
+  }
+
+  #tick(): void {
+    const wanted = this.#outstanding > 0 || this.#calls !== this.#callsAtTick;
+    const broken = this.#active?.state !== "up";
+    this.#callsAtTick = this.#calls;
+    // In an outage the watchdog stays, so that there is a connection again before a call needs it.
+    if (!wanted && !this.#outage && this.#dials().length === 0) return this.#stopWatchdog();
+    this.#now += this.#tickMs;
+    if (this.#outstanding > 0 || (broken && this.#outage)) this.#stalledMs += this.#tickMs;
+
+    // A socket keeps the process alive while it connects. Without calls, dials leave gaps in which it can end.
+    if (broken && (wanted || !this.#dials().some((link) => link.connection.connecting))) this.#dial();
+    for (const link of this.#links) {
+      if (link.state !== "dialing" && link.inFlight === 0) continue;
+      link.silentMs += this.#tickMs;
+      const limit = link.state === "dialing" ? Math.max(this.#timeoutMs, MAX_SILENCE_MS) : this.#silenceMs;
+      if (link.silentMs > limit) link.connection.close(`no reply for ${limit} ms`);
+    }
+
+    const parked = this.#parked;
+    this.#parked = parked.filter((call) => call.retryAt > this.#now);
+    for (const call of parked) if (call.retryAt <= this.#now) this.#requeue(call);
+    this.#flush();
+    const [waiting, down] = [this.#queue, this.#isDown()];
+    this.#queue = waiting.filter((call) => !this.#isOverdue(call, down));
+    for (const call of waiting) if (this.#isOverdue(call, down)) this.#giveUp(call);
+  }
+
+  #stopWatchdog(): void {
+    clearInterval(this.#watchdog);
+    this.#watchdog = undefined;
+  }
+}
+
+/** Reports whether a node has turned this client away for a reason that waiting does not remove. */
+function isFatal(error: StintError | undefined): boolean {
+  return error !== undefined && !(error instanceof Unavailable);
+}
+
+/** Reports whether a reply is a failure mode's answer, as the server marks it after HELLO FALLBACK. */
+function isFallback(reply: unknown): reply is [string, unknown] {
+  return Array.isArray(reply) && reply.length === 2 && typeof reply[0] === "string" && reply[0].startsWith("CLUSTERDOWN ");
+}
