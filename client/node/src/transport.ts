@@ -25,6 +25,7 @@ export class Call {
   /** Since when it has waited for a retry, and when the next one is due, on the watchdog's clock. */
   failedAt = Infinity;
   retryAt = 0;
+  missedShard = false;
   error?: StintError;
   /** The first answer of a server's failure mode. */
   fallback?: unknown;
@@ -72,7 +73,7 @@ export class Transport {
   #queue: Call[] = [];
   /** The queue has calls that were sent before, and may be out of order. */
   #requeued = false;
-  /** Calls that wait for a lost shard. */
+  /** Calls that wait for their `retryAt`. */
   #parked: Call[] = [];
   #calls = 0;
   #outstanding = 0;
@@ -169,7 +170,7 @@ export class Transport {
       this.#undecided(link, call, reply[0]);
     } else {
       this.#working(link);
-      if (call.retryAt > 0) this.#lostShard = undefined;
+      if (call.missedShard) this.#lostShard = undefined;
       this.#finish(call, reply);
     }
     if (link.state === "retired" && link.inFlight === 0) {
@@ -197,6 +198,7 @@ export class Transport {
       const seenAt = Date.now();
       const since = this.#lostShard && seenAt - this.#lostShard.seenAt < this.#timeoutMs ? this.#lostShard.since : this.#now;
       this.#lostShard = { since, seenAt };
+      call.missedShard = true;
       if (!call.patient) call.failedAt = Math.min(call.failedAt, since);
       call.retryAt = this.#now + this.#restMs(this.#now - since);
     } else if (link.state === "up") {
@@ -214,7 +216,9 @@ export class Transport {
       call.uncertain = true;
       call.expires = call.sentAt + call.repeatMs - Math.min(1000, call.repeatMs / 2);
     }
-    if ((uncertain && call.repeatMs === 0) || this.#isOverdue(call, this.#isDown())) return this.#giveUp(call);
+    const down = this.#isDown();
+    if ((uncertain && call.repeatMs === 0) || this.#isOverdue(call, down)) return this.#giveUp(call);
+    if (down) call.retryAt = this.#now + this.#restMs(this.#stalledMs); // the queue no longer waits for a better node
     if (call.retryAt > this.#now) this.#parked.push(call);
     else this.#requeue(call);
   }

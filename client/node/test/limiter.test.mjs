@@ -1,0 +1,144 @@
+// What the shared cases leave out, against a real server.
+import assert from "node:assert/strict";
+import { once } from "node:events";
+import { after, beforeEach, test } from "node:test";
+import { inspect } from "node:util";
+import { Denied, InvalidRequest, LeaseLost, Limiter, Unavailable } from "stint";
+import { captureLog, newLimiter, startProxy, startServer, turn, until } from "./helpers.mjs";
+
+const server = await startServer();
+after(() => server.stop());
+beforeEach(async () => {
+  await server.send("DEBUG RESET");
+  await server.send("POLICY SET api 20 100/m");
+  await server.send("POLICY SET tokens calendar-window 10000 month");
+  await server.send("POLICY SET jobs concurrency 1 1m");
+});
+
+test("a burst on a cold start is decided exactly, on one connection", async (t) => {
+  const proxy = await startProxy(t, server.port);
+  const limiter = newLimiter(t, proxy.url);
+  const results = await Promise.all(Array.from({ length: 2000 }, () => limiter.limit("api", "alice")));
+  assert.deepEqual(results.flatMap((result, i) => (result.allowed ? [i] : [])), [...Array(20).keys()]);
+  assert.equal(proxy.sockets.size, 1);
+});
+
+test("an event loop that is blocked for longer than the timeout is no outage", async (t) => {
+  const limiter = newLimiter(t, server.url, { timeoutMs: 400, requestIds: false });
+  for (const remaining of [19, 18]) { // while it connects, and while a reply is due
+    const call = limiter.limit("api", "alice");
+    await turn();
+    Atomics.wait(new Int32Array(new SharedArrayBuffer(4)), 0, 0, 450);
+    assert.equal((await call).remaining, remaining);
+  }
+});
+
+test("a request whose reply is lost counts once", async (t) => {
+  const proxy = await startProxy(t, server.port);
+  const limiter = newLimiter(t, proxy.url);
+  proxy.loseReply("check");
+  assert.equal((await limiter.limit("api", "alice")).remaining, 19);
+  proxy.loseReply("throttle");
+  assert.equal((await limiter.throttle("t", 5, "1/s")).remaining, 4);
+  proxy.loseReply("settle");
+  await limiter.reserve("tokens", "acme", 500, (r) => r.settle(70));
+  assert.equal(await server.used("tokens:acme"), 70);
+  proxy.loseReply("check");
+  await assert.rejects(newLimiter(t, proxy.url, { requestIds: false }).limit("api", "alice"), Unavailable);
+  assert.equal(await server.used("api:alice"), 2);
+});
+
+test("an aborted block keeps its estimate, and an aborted delay does not", async (t) => {
+  const limiter = newLimiter(t, server.url);
+  await assert.rejects(limiter.reserve("tokens", "acme", 500, () => AbortSignal.abort().throwIfAborted()), { name: "AbortError" });
+  assert.equal(await server.used("tokens:acme"), 500);
+
+  await server.send("POLICY SET mail leaky-bucket 5 1/h");
+  await limiter.limit("mail", "acme");
+  const abort = new AbortController();
+  const call = limiter.reserve([{ policy: "mail", key: "acme" }, { policy: "tokens", key: "acme", cost: 7 }], { signal: abort.signal }, assert.fail);
+  await until(async () => (await server.used("tokens:acme")) === 507);
+  abort.abort();
+  await assert.rejects(call, { name: "AbortError" });
+  assert.equal(await server.used("tokens:acme"), 500);
+});
+
+test("a reservation sums equal keys, and releases its leases", async (t) => {
+  const limiter = newLimiter(t, server.url, { requestIds: false });
+  const limits = [{ policy: "tokens", key: "acme", cost: 5 }, { policy: "jobs", key: "acme" }, { policy: "tokens", key: "acme", cost: 6 }];
+  await limiter.reserve(limits, { ttlMs: 1000 }, async (r) => {
+    await assert.rejects(limiter.lease("jobs", "acme", assert.fail), Denied);
+    r.settle([1, 1, 2]);
+  });
+  assert.equal(await server.used("tokens:acme"), 3);
+  assert.equal(await limiter.lease("jobs", "acme", () => "free"), "free");
+});
+
+test("wrong and late costs are errors", async (t) => {
+  const r = await newLimiter(t, server.url).reserve("tokens", "acme", 500, (r) => r);
+  assert.throws(() => r.settle(1), /has ended/);
+  await newLimiter(t, server.url).reserve("tokens", "acme", 500, (r) => {
+    for (const costs of [undefined, null, -1, 0.5, "7", [1, 2], { token: 1 }, { tokens: undefined }]) assert.throws(() => r.settle(costs), InvalidRequest);
+  });
+  assert.equal(await server.used("tokens:acme"), 1000);
+});
+
+test("a receipt that is gone is logged", async (t) => {
+  const log = captureLog(t);
+  assert.equal(await newLimiter(t, server.url).reserve("tokens", "acme", 500, () => server.send("DEBUG RESET")), "OK");
+  assert.match(log.join(), /not settled.*expired/);
+});
+
+test("a lease that the server has dropped aborts its block", async (t) => {
+  await server.send("POLICY SET short concurrency 1 600ms");
+  const limiter = newLimiter(t, server.url);
+  await assert.rejects(limiter.lease("short", "acme", (signal) => Promise.all([server.send("DEL short:acme"), once(signal, "abort")])), LeaseLost);
+  await assert.rejects(limiter.lease("jobs", "acme", () => server.send("DEL jobs:acme")), LeaseLost);
+});
+
+test("wait sleeps for a leaky bucket's delay, and knows at once when that is too long", async (t) => {
+  await server.send("POLICY SET mail leaky-bucket 5 1/m");
+  const limiter = newLimiter(t, server.url);
+  await limiter.wait("mail", "a");
+  await assert.rejects(limiter.wait("mail", "a", { timeoutMs: 40_000 }), Denied);
+  const abort = new AbortController();
+  const waiters = Promise.allSettled([1, 2].map(() => limiter.wait("mail", "a", { signal: abort.signal })));
+  await until(async () => (await server.used("mail:a")) === 3);
+  abort.abort("gone");
+  assert.deepEqual((await waiters).map(({ reason }) => reason), ["gone", "gone"]);
+});
+
+test("close lets outstanding calls and blocks end, and refuses new calls", async (t) => {
+  const proxy = await startProxy(t, server.port);
+  const limiter = new Limiter(proxy.url);
+  await limiter.reserve("tokens", "acme", 500, async (r) => {
+    const call = limiter.limit("api", "alice");
+    await limiter.close();
+    assert.equal((await call).allowed, true);
+    r.settle(70);
+  });
+  assert.equal(await server.used("tokens:acme"), 70);
+  await assert.rejects(limiter.limit("api", "alice"), /closed/);
+  await until(() => proxy.sockets.size === 0);
+});
+
+test("wrong arguments and unknown options are errors", async (t) => {
+  const limiter = newLimiter(t, server.url);
+  for (const args of [["api"], [undefined, "a"], ["api", 7], ["api", "a", NaN], ["api", "a", 2 ** 53], ["api", "x".repeat(1e6)], ["api", "名".repeat(2000)]]) {
+    await assert.rejects(limiter.limit(...args), InvalidRequest);
+  }
+  for (const options of [{ timeout: 5 }, { timeoutMs: 0 }, { timeoutMs: "5" }, { requestIds: "no" }, { tls: {} }]) {
+    assert.throws(() => new Limiter(server.url, options), TypeError);
+  }
+  await assert.rejects(limiter.wait("api", "a", { timeout: 30 }), /unknown option "timeout"/);
+  await assert.rejects(limiter.limit([{ policy: "api", key: "a", costs: 2 }]), /unknown option "costs"/);
+  await assert.rejects(limiter.reserve("api", "a", 1), TypeError);
+  assert.equal(await server.used("api:a"), 0);
+});
+
+test("a wrong URL is an error that does not show its password", () => {
+  const wrong = ["", [], undefined, "http://localhost", "redis://", "redis://:hunter2@localhost:x", "redis://:hunter2#@localhost", "redis://a:1/hunter2@localhost",
+    "redis://localhost?password=hunter2", "redis://:hunter2%@localhost", "redis://localhost?ssl_ca_certs=ca.pem", "redis://app:hunter2@"];
+  for (const url of wrong) assert.throws(() => new Limiter(url), (error) => error instanceof TypeError && !inspect(error).includes("hunter2"), String(url));
+  assert.doesNotMatch(inspect(new Limiter("redis://:hunter2@localhost"), { showHidden: true, depth: 9 }), /hunter2/);
+});

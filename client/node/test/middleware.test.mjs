@@ -1,0 +1,190 @@
+import assert from "node:assert/strict";
+import { once } from "node:events";
+import http from "node:http";
+import net from "node:net";
+import { text } from "node:stream/consumers";
+import { after, beforeEach, test } from "node:test";
+import express from "express";
+import Fastify from "fastify";
+import { rateLimit as expressLimit } from "stint/express";
+import { rateLimit as fastifyLimit, rateLimitHook } from "stint/fastify";
+import { captureLog, listen, newLimiter, startServer, turn, until } from "./helpers.mjs";
+
+const server = await startServer();
+after(() => server.stop());
+beforeEach(async () => {
+  await server.send("DEBUG RESET");
+  await server.send("POLICY SET api 2 60/m");
+  await server.send("POLICY SET pro 100 60/m");
+  await server.send("POLICY SET jobs concurrency 1 1m");
+});
+
+// Each makes a server with one middleware for each set of options. `handle` gets Node's response.
+const frameworks = {
+  Express(all, handle) {
+    const app = express().set("env", "test");
+    for (const options of all) app.use(expressLimit(options));
+    return http.createServer(app.get("/", (_, res) => handle(res)));
+  },
+  async Fastify(all, handle) {
+    const app = Fastify();
+    for (const options of all) await app.register(fastifyLimit, options);
+    app.addHook("onSend", async () => void (await turn()));
+    await app.get("/", (_, reply) => void handle({ end: (body) => reply.send(body) })).ready();
+    return app.server;
+  },
+};
+
+async function serve(t, httpServer) {
+  await once(httpServer.listen(0, "127.0.0.1"), "listening");
+  t.after(() => httpServer.close().closeAllConnections());
+  const { port } = httpServer.address();
+  const open = (headers) => http.get({ host: "127.0.0.1", port, headers, agent: false });
+  const get = async (headers) => {
+    const [response] = await once(open(headers), "response");
+    return { status: response.statusCode, headers: response.headers, body: await text(response) };
+  };
+  return { port, open, get };
+}
+
+for (const [name, build] of Object.entries(frameworks)) {
+  const start = async (t, options, handle = (res) => res.end("hello")) => {
+    const all = [options].flat().map((own) => ({ limiter: newLimiter(t, server.url), ...own }));
+    return serve(t, await build(all, handle));
+  };
+
+  test(`${name} copies the server's response`, async (t) => {
+    let handled = 0;
+    const { get } = await start(t, { policy: "api" }, (res) => res.end(`hello ${++handled}`));
+    const [first, , third] = [await get(), await get(), await get()];
+    assert.deepEqual([first.status, first.body, first.headers.ratelimit], [200, "hello 1", '"api";r=1;t=1']);
+    const want = await newLimiter(t, server.url).limit("api", "127.0.0.1");
+    assert.deepEqual([third.status, third.body, handled], [429, want.body, 2]);
+    for (const [header, value] of Object.entries(want.headers)) assert.equal(third.headers[header], value);
+  });
+
+  test(`${name} takes the policy, key and cost from the request`, async (t) => {
+    const { get } = await start(t, {
+      policy: async (req) => req.headers.plan ?? "api",
+      key: async (req) => req.headers.user,
+      cost: (req) => Number(req.headers.cost ?? 1),
+      skip: async (req) => "skip" in req.headers,
+    });
+    await get({ plan: "pro", user: "alice", cost: 7 });
+    await get({ user: "" });
+    assert.equal((await get({ skip: 1 })).headers.ratelimit, undefined);
+    assert.deepEqual([await server.used("pro:alice"), await server.used("api:127.0.0.1")], [7, 1]);
+    for (const [last, status] of [["a", 200], ["a", 429], ["b", 200]]) assert.equal((await get({ user: "é".repeat(5000) + last, cost: 2 })).status, status);
+  });
+
+  test(`${name} checks several limits, and lists those of earlier middleware`, async (t) => {
+    const { get } = await start(t, [{ policy: "pro", key: () => 7 }, { limits: [{ policy: "api" }, { policy: "api", key: () => null }, { policy: "pro", key: () => "\ud800", cost: 5 }] }]);
+    assert.equal((await get()).headers.ratelimit, '"pro";r=99;t=1, "api";r=1;t=1, "pro";r=95;t=1');
+  });
+
+  test(`${name} fails open or closed, and reports each error`, async (t) => {
+    const log = captureLog(t);
+    const frozen = await listen(t, () => {});
+    for (const [options, error, status] of [
+      [{ limiter: newLimiter(t, frozen.url, { timeoutMs: 20 }) }, "Unavailable", 200],
+      [{ limiter: newLimiter(t, frozen.url, { timeoutMs: 20 }), fail: "closed" }, "Unavailable", 503],
+      [{ policy: "nope" }, "UnknownPolicy", 200],
+      [{ policy: "nope", fail: "closed" }, "UnknownPolicy", 503],
+      [{ limiter: newLimiter(t, `redis://:wrong@127.0.0.1:${server.port}`) }, "AuthError", 503],
+      [{ cost: () => -1 }, "InvalidRequest", 503],
+      [{ policy: () => undefined }, "InvalidRequest", 503],
+    ]) {
+      const errors = [];
+      const { get } = await start(t, { policy: "api", onError: (error) => errors.push(error.name), ...options });
+      const [response] = [await get(), await get()];
+      assert.deepEqual([response.status, response.headers["retry-after"], errors], [status, status === 503 ? "1" : undefined, [error, error]]);
+      if (status === 503) assert.equal(JSON.parse(response.body).status, 503);
+      assert.equal(log.length, 1);
+      assert.match(log.pop(), new RegExp(`${status === 200 ? "pass unlimited" : "get 503"}: ${error}`));
+    }
+  });
+
+  test(`${name} survives a callback that throws, and hands other exceptions to the framework`, async (t) => {
+    const log = captureLog(t);
+    for (const onError of [() => assert.fail("oops"), async () => assert.fail("oops")]) {
+      assert.equal((await (await start(t, { policy: "nope", onError })).get()).status, 200);
+      assert.match(log.pop(), /onError has failed.*oops/);
+    }
+    for (const key of [() => assert.fail("oops"), () => Promise.reject(), () => Promise.reject("route"), () => ({})]) {
+      assert.equal((await (await start(t, { policy: "api", key })).get()).status, 500);
+    }
+  });
+
+  for (const requestIds of [true, false]) {
+    test(`${name} holds a lease until the response ends or the caller hangs up (requestIds: ${requestIds})`, async (t) => {
+      const running = [];
+      const free = async () => (await server.used("jobs:127.0.0.1")) === 0;
+      const { get, open } = await start(t, { policy: "jobs", limiter: newLimiter(t, server.url, { requestIds }) }, (res) => running.push(res));
+      const first = get();
+      await until(() => running.length === 1);
+      assert.equal((await get()).status, 429);
+      running[0].end("done");
+      assert.equal((await first).status, 200);
+      await until(free);
+      const second = open().on("error", () => {});
+      await until(() => running.length === 2);
+      second.destroy();
+      await until(free);
+    });
+  }
+
+  test(`${name} releases the leases of pipelined requests`, async (t) => {
+    await server.send("POLICY SET jobs concurrency 5 1m");
+    const { port } = await start(t, { policy: "jobs" }, () => {});
+    const socket = net.connect(port, "127.0.0.1");
+    socket.write("GET / HTTP/1.1\r\nHost: a\r\n\r\n".repeat(3));
+    await until(async () => (await server.used("jobs:127.0.0.1")) === 3);
+    socket.destroy();
+    await until(async () => (await server.used("jobs:127.0.0.1")) === 0);
+  });
+
+  test(`${name} delays a request under a leaky bucket, and drops it if the caller hangs up`, async (t) => {
+    await server.send("POLICY SET mail leaky-bucket 5 1/h");
+    let handled = 0;
+    const { get, open } = await start(t, { policy: "mail" }, (res) => res.end(String(++handled)));
+    await get();
+    t.mock.timers.enable({ apis: ["setTimeout"] });
+    const [leaving, staying] = [open().on("error", () => {}), get()];
+    await until(async () => (await server.used("mail:127.0.0.1")) === 3);
+    leaving.destroy();
+    await get({ expect: "nothing" }); // a round trip, after which the hang-up has been seen
+    assert.equal(handled, 1);
+    t.mock.timers.tick(2 * 3_600_000);
+    assert.deepEqual([(await staying).status, handled], [200, 2]);
+  });
+
+  test(`${name} rejects wrong options`, async (t) => {
+    const wrong = [{}, { policy: "api", keys: () => "" }, { policy: "api", key: "user" }, { policy: "api", fail: "close" }, { policy: "api", limiter: server.url },
+      { limits: [] }, { policy: "api", limits: [{ policy: "api" }] }, { policy: "api", hook: "onSend" }];
+    for (const options of wrong) await assert.rejects(start(t, options), TypeError);
+  });
+}
+
+test("Express limits a WebSocket handshake that is passed on to it", async (t) => {
+  const app = express().use(expressLimit({ limiter: newLimiter(t, server.url), policy: "api", cost: 2 }));
+  app.get("/", (req) => req.socket.end("HTTP/1.1 101 Switching Protocols\r\nConnection: Upgrade\r\nUpgrade: websocket\r\n\r\n"));
+  const httpServer = http.createServer(app).on("upgrade", (req, socket) => {
+    const res = new http.ServerResponse(req);
+    res.shouldKeepAlive = false;
+    res.assignSocket(socket.on("error", () => {}));
+    app(req, res.on("finish", () => socket.destroySoon()));
+  });
+  const { open, get } = await serve(t, httpServer);
+  const handshake = { connection: "Upgrade", upgrade: "websocket" };
+  (await once(open(handshake), "upgrade"))[1].destroy();
+  assert.equal((await get(handshake)).status, 429);
+});
+
+test("Fastify takes the key from an earlier hook, for all routes or for one", async (t) => {
+  const options = { limiter: newLimiter(t, server.url), key: (request) => request.user };
+  const app = Fastify().addHook("preValidation", async (request) => void (request.user = "alice"));
+  app.get("/", { preHandler: rateLimitHook({ ...options, policy: "pro" }) }, () => "hello");
+  await app.register(fastifyLimit, { ...options, policy: "api", hook: "preHandler" });
+  assert.equal((await (await serve(t, (await app.ready()).server)).get()).status, 200);
+  assert.deepEqual([await server.used("api:alice"), await server.used("pro:alice")], [1, 1]);
+});

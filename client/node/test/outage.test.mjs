@@ -1,0 +1,299 @@
+// Failovers and outages against scripted nodes, in virtual time.
+import assert from "node:assert/strict";
+import { test } from "node:test";
+import { AuthError, InvalidRequest, Limiter, OutOfMemory, Unavailable } from "stint";
+import { captureLog, listen, turn, until } from "./helpers.mjs";
+
+const TICK_MS = 100;
+const DOWN = new Error("CLUSTERDOWN no leader");
+const decision = (reason = "ok", allowed = 1) => [allowed ? 200 : 503, [], "", 0, [["api", allowed, 20, 19, 0, 600, reason]]];
+
+function encode(value) {
+  if (value instanceof Error) return `-${value.message}\r\n`;
+  if (Array.isArray(value)) return `*${value.length}\r\n${value.map(encode).join("")}`;
+  return typeof value === "number" ? `:${value}\r\n` : `$${value.length}\r\n${value}\r\n`;
+}
+
+/** A node that replies to each command but HELLO with what `node.reply` returns. After undefined, the connection is silent. */
+async function startNode(t, reply = () => decision(), port = 0) {
+  const node = { reply, hello: [], commands: [], connections: 0 };
+  const serve = (socket) => {
+    node.connections++;
+    let [lines, rest, silent] = [[], "", false];
+    socket.on("data", (data) => {
+      lines = lines.concat((rest + data).split("\r\n"));
+      rest = lines.pop();
+      while (lines.length > 2 * Number(lines[0]?.slice(1))) {
+        const command = lines.splice(0, 1 + 2 * Number(lines[0].slice(1))).filter((_, i) => i > 0 && i % 2 === 0);
+        if (command[0] !== "hello") node.commands.push(command);
+        const answer = command[0] === "hello" ? node.hello : node.reply(command, socket);
+        if (!(silent ||= answer === undefined)) socket.write(encode(answer));
+      }
+    });
+  };
+  return Object.assign(node, await listen(t, serve, port));
+}
+
+/** Returns a limiter, and `pass`, which advances virtual time and lets loopback I/O finish between the ticks. */
+function setUp(t, nodes, options) {
+  t.mock.timers.enable({ apis: ["setInterval", "setTimeout", "Date"], now: 1e12 });
+  const settle = async () => {
+    for (let i = 0; i < 12; i++) await turn();
+  };
+  const pass = async (ms) => {
+    for (await settle(); ms > 0; ms -= TICK_MS) await settle(t.mock.timers.tick(TICK_MS));
+  };
+  return { limiter: new Limiter(nodes.map((node) => node.url), options), pass };
+}
+
+/** Returns an object that gets the promise's `value` or `error`, and the virtual time that it took. */
+function watch(promise) {
+  const [outcome, began] = [{}, Date.now()];
+  promise.then((value) => ({ value }), (error) => ({ error })).then((got) => Object.assign(outcome, got, { ms: Date.now() - began }));
+  return outcome;
+}
+
+function assertOutcome(outcome, want, leastMs, mostMs = leastMs) {
+  if (typeof want === "function") assert.equal(outcome.error?.constructor, want, String(outcome.error));
+  else assert.equal(outcome.value?.reason, want, String(outcome.error));
+  assert.ok(outcome.ms >= leastMs && outcome.ms <= mostMs, `took ${outcome.ms} ms`);
+}
+
+for (const [name, reply, ms] of [
+  ["is silent", () => undefined, 1100],
+  ["hangs up", (_, socket) => void socket.end(), 0],
+  ["has no leader", () => DOWN, 0],
+  ["is loading", () => new Error("LOADING wait"), 0],
+  ["has lost its leader", () => new Error("INDETERMINATE leader lost"), 0],
+]) {
+  test(`when a node ${name}, its calls go to the next, in order and with their IDs`, async (t) => {
+    const [a, b] = [await startNode(t, reply), await startNode(t)];
+    const { limiter, pass } = setUp(t, [a, b]);
+    const calls = ["x", "y", "z"].map((key) => watch(limiter.limit("api", key)));
+    await pass(1200);
+    for (const call of calls) assertOutcome(call, "ok", ms);
+    assert.deepEqual(b.commands, a.commands);
+    assert.deepEqual(b.commands.map((command) => `${command[2]} ${command.at(-1)}`), ["x 7000ms", "y 7000ms", "z 7000ms"]);
+    assert.equal(a.sockets.size, 0);
+  });
+}
+
+test("a frozen node delays the dial of the next by one tick", async (t) => {
+  const [a, b] = [await startNode(t), await startNode(t)];
+  a.hello = undefined;
+  const { limiter, pass } = setUp(t, [a, b]);
+  const call = watch(limiter.limit("api", "x"));
+  await pass(200);
+  assertOutcome(call, "ok", TICK_MS);
+  assert.equal(a.sockets.size, 0);
+});
+
+test("without IDs, only a call that was surely not applied is retried", async (t) => {
+  const replies = { refused: DOWN, unknown: new Error("INDETERMINATE leader lost") };
+  const [a, b] = [await startNode(t, ([, , key]) => replies[key]), await startNode(t)];
+  const { limiter, pass } = setUp(t, [a, b], { requestIds: false });
+  const [refused, unknown, unanswered] = ["refused", "unknown", "unanswered"].map((key) => watch(limiter.limit("api", key)));
+  await pass(1200);
+  assertOutcome(refused, "ok", 0, 1100);
+  assertOutcome(unknown, Unavailable, 0);
+  assertOutcome(unanswered, Unavailable, 1100);
+  assert.deepEqual(b.commands, [["check", "api", "refused", "1"]]);
+});
+
+test("a call is not sent again once its receipt may have expired", async (t) => {
+  const a = await startNode(t, () => undefined);
+  const { limiter, pass } = setUp(t, [a]);
+  const call = watch(limiter.limit("api", "x"));
+  await pass(0);
+  const resumed = Date.now() + 6500; // the process was suspended
+  t.mock.method(Date, "now", () => resumed);
+  a.reply = () => decision();
+  a.hangUp();
+  await pass(300);
+  assert.ok(call.error instanceof Unavailable);
+  assert.equal(a.commands.length, 1);
+});
+
+test("a node that replies slowly to a long pipeline is not given up", async (t) => {
+  const a = await startNode(t, () => undefined);
+  const { limiter, pass } = setUp(t, [a]);
+  const calls = Array.from({ length: 8 }, () => watch(limiter.limit("api", "x")));
+  for (let i = 0; i < calls.length; i++) {
+    await pass(900);
+    for (const socket of a.sockets) socket.write(encode(decision()));
+  }
+  await pass(0);
+  assertOutcome(calls.at(-1), "ok", 7200);
+  assert.equal(a.connections, 1);
+});
+
+test("after the timeout, calls get one attempt, and the first decision ends the outage", async (t) => {
+  const a = await startNode(t, () => DOWN);
+  const { limiter, pass } = setUp(t, [a]);
+  const first = watch(limiter.limit("api", "x"));
+  await pass(3000);
+  const second = watch(limiter.limit("api", "x"));
+  await pass(2000);
+  assertOutcome(first, Unavailable, 5000);
+  assertOutcome(second, Unavailable, 2000);
+  assert.match(first.error.message, /CLUSTERDOWN no leader/);
+  assert.ok(a.connections < 25, `${a.connections} connections`);
+
+  for (const [reply, want, ms] of [[DOWN, Unavailable, 0], [decision(), "ok", 0], [DOWN, Unavailable, 5000]]) {
+    a.reply = () => reply;
+    const call = watch(limiter.limit("api", "x"));
+    await pass(ms);
+    assertOutcome(call, want, ms);
+  }
+});
+
+test("when every address refuses, calls wait for a second, and the nodes are tried in the background", async (t) => {
+  const [a, b] = [await startNode(t), await startNode(t)];
+  a.stop();
+  b.stop();
+  const { limiter, pass } = setUp(t, [a, b]);
+  const first = watch(limiter.limit("api", "x"));
+  await pass(1000);
+  assertOutcome(first, Unavailable, 1000);
+  await assert.rejects(limiter.limit("api", "x"), /ECONNREFUSED/);
+
+  const back = await startNode(t, undefined, b.port);
+  await pass(600);
+  assert.equal(back.connections, 1);
+  assert.equal((await limiter.limit("api", "x")).allowed, true);
+});
+
+test("an idle connection that was closed is no outage, even without IDs", async (t) => {
+  const a = await startNode(t);
+  const { limiter, pass } = setUp(t, [a], { requestIds: false });
+  await limiter.limit("api", "x");
+  await pass(1000);
+  a.hangUp();
+  await pass(6000);
+  assert.equal(a.connections, 1);
+  assert.equal((await limiter.limit("api", "x")).allowed, true);
+});
+
+test("a failure mode's answer is used only if no node decides in time", async (t) => {
+  const fallback = () => [DOWN.message, decision("closed", 0)];
+  const [a, b] = [await startNode(t, fallback), await startNode(t)];
+  const { limiter, pass } = setUp(t, [a, b]);
+  assert.equal((await limiter.limit("api", "x")).reason, "ok");
+
+  b.reply = fallback;
+  const call = watch(limiter.limit("api", "x"));
+  await pass(5000);
+  assertOutcome(call, "closed", 5000);
+  for (let i = 0; i < 10; i++) {
+    const later = watch(limiter.limit("api", "x"));
+    await pass(TICK_MS);
+    assertOutcome(later, "closed", 0);
+  }
+});
+
+test("a lost shard has its own clock, and other keys go on", async (t) => {
+  const lost = new Error("CLUSTERDOWN only some keys are affected: shard 2 has no leader");
+  const a = await startNode(t, ([, , key]) => (key === "lost" ? lost : decision()));
+  const { limiter, pass } = setUp(t, [a]);
+  const first = watch(limiter.limit("api", "lost"));
+  for (let i = 0; i < 6; i++) {
+    assert.equal((await limiter.limit("api", "live")).allowed, true);
+    await pass(1000);
+  }
+  assertOutcome(first, Unavailable, 5000, 5500);
+  await assert.rejects(limiter.limit("api", "lost"), Unavailable);
+  assert.equal(a.connections, 1);
+});
+
+test("errors that no retry helps against are thrown at once", async (t) => {
+  const a = await startNode(t);
+  const { limiter } = setUp(t, [a]);
+  for (const [reply, want] of [["OOM full", OutOfMemory], ["NOPERM no", AuthError], ["ERR unknown command 'check', with args", /too old/], ["WRONGTYPE", InvalidRequest]]) {
+    a.reply = () => new Error(reply);
+    await assert.rejects(limiter.limit("api", "x"), want);
+  }
+  assert.equal(a.commands.length, 4);
+});
+
+test("a server in protected mode is an AuthError, and a web server an outage", async (t) => {
+  const guarded = await listen(t, (socket) => socket.end("-DENIED protected mode\r\n"));
+  const web = await listen(t, (socket) => socket.end("HTTP/1.1 400 Bad Request\r\n\r\n"));
+  const { limiter, pass } = setUp(t, [guarded]);
+  const calls = [watch(limiter.limit("api", "x")), watch(new Limiter(web.url, { timeoutMs: 2000 }).limit("api", "x"))];
+  await pass(2000);
+  assertOutcome(calls[0], AuthError, 0, TICK_MS);
+  assertOutcome(calls[1], Unavailable, 2000);
+});
+
+test("one node with another password is logged, and the next is used", async (t) => {
+  const [a, b] = [await startNode(t), await startNode(t)];
+  a.hello = new Error("NOAUTH Authentication required");
+  const log = captureLog(t);
+  assert.equal((await setUp(t, [a, b]).limiter.limit("api", "x")).allowed, true);
+  assert.match(log.join(), /NOAUTH/);
+});
+
+test("a reservation with an unknown outcome is cancelled when a node is back", async (t) => {
+  const a = await startNode(t, () => new Error("INDETERMINATE leader lost"));
+  const { limiter, pass } = setUp(t, [a]);
+  const call = watch(limiter.reserve("api", "x", 500, assert.fail));
+  await pass(7000);
+  assertOutcome(call, Unavailable, 5000);
+  a.reply = ([name]) => (name === "limit" ? [1, 20, 19, 0, 600, "ok"] : 1);
+  await pass(600);
+  const id = a.commands[0][5];
+  assert.deepEqual(a.commands.slice(-2), [["limit", "api", "x", "0", "FORCE", "ID", id], ["settle", "api:x", id, "0"]]);
+  assert.ok(a.commands.length < 40, `${a.commands.length} commands`);
+});
+
+test("a reservation that a failure mode allowed is charged when it is settled", async (t) => {
+  const a = await startNode(t, ([name]) => ({ check: decision("open"), limit: [1, 20, 19, 0, 600, "ok"], settle: 1 })[name]);
+  await setUp(t, [a]).limiter.reserve("api", "x", 500, (r) => r.settle(70));
+  const id = a.commands[0][5];
+  assert.deepEqual(a.commands.slice(1), [["limit", "api", "x", "0", "FORCE", "ID", id], ["settle", "api:x", id, "70"]]);
+});
+
+test("a SETTLE that fails does not mask the block's exception, and is logged", async (t) => {
+  const a = await startNode(t, ([name]) => (name === "check" ? decision() : DOWN));
+  const { limiter, pass } = setUp(t, [a]);
+  const log = captureLog(t);
+  const call = watch(limiter.reserve("api", "x", 500, () => Promise.reject(new RangeError())));
+  await pass(5200);
+  assertOutcome(call, RangeError, 5000, 5200);
+  assert.match(log.join(), /not settled.*CLUSTERDOWN/);
+});
+
+test("a lease is renewed at a third of its TTL, and is lost a TTL after the last renewal", async (t) => {
+  const a = await startNode(t, ([name, , , , , id]) => (name === "check" ? [200, [], "", 0, [["jobs", 1, 1, 0, 0, 3000, "ok", id]]] : 1));
+  const { limiter, pass } = setUp(t, [a]);
+  let lostAt;
+  const call = watch(limiter.lease("jobs", "x", (signal) => until(() => signal.aborted).then(() => (lostAt = Date.now()))));
+  await pass(4000);
+  assert.deepEqual(a.commands.slice(1), Array(4).fill(["renew", "jobs:x", a.commands[0][5], "3000ms"]));
+  const renewedAt = Date.now();
+  a.reply = ([name]) => (name === "renew" ? DOWN : 0);
+  await pass(3500);
+  assert.equal(lostAt - renewedAt, 3000);
+  assert.equal(call.error?.name, "LeaseLost");
+});
+
+test("waiters go in order, only the head checks, and an abort does not stall the rest", async (t) => {
+  let next = 0;
+  const a = await startNode(t, () => {
+    const wait = next - Date.now();
+    if (wait > 0) return [429, [], "", wait, [["api", 0, 1, 0, wait, wait, "quota"]]];
+    next = Date.now() + 1000;
+    return decision();
+  });
+  const { limiter, pass } = setUp(t, [a]);
+  const [head, queued] = [new AbortController(), new AbortController()];
+  const options = [{}, { signal: head.signal }, { signal: queued.signal }, {}, { timeoutMs: 1500 }, {}];
+  const waiters = options.map((option) => watch(limiter.wait("api", "x", option)));
+  await pass(200);
+  await assert.rejects(limiter.wait("api", "x", { timeoutMs: 500 }), { name: "Denied" });
+  assert.equal(a.commands.length, 2);
+  queued.abort();
+  head.abort();
+  await pass(2000);
+  assert.deepEqual(waiters.map(({ error, ms }) => `${error?.name ?? "ok"} ${ms}`), ["ok 0", "AbortError 200", "AbortError 200", "ok 1000", "Denied 1000", "ok 2000"]);
+});

@@ -1,0 +1,20 @@
+// The application of process.test.mjs. It never closes a limiter.
+const cluster = require("node:cluster");
+const { Limiter } = require("stint");
+
+const [mode, ...urls] = process.argv.slice(2);
+
+if (mode === "once") {
+  const calls = urls.map((url, i) => new Limiter(url, i === 0 ? {} : { timeoutMs: 100 }).limit("api", "once"));
+  Promise.all(calls.map((call) => call.then(() => "allowed", (error) => error.name))).then((outcomes) => console.log(...outcomes));
+} else {
+  const limiter = new Limiter(urls);
+  const burst = async () => (await Promise.all(Array.from({ length: 8 }, () => limiter.limit("api", "all")))).filter((r) => r.allowed).length;
+  burst().then((allowed) => {
+    if (cluster.isWorker) return process.send(allowed, () => cluster.worker.disconnect());
+    cluster.on("message", (_, more) => (allowed += more));
+    process.on("exit", () => console.log(String(allowed)));
+    cluster.fork();
+    cluster.fork();
+  });
+}
