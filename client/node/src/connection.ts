@@ -1,6 +1,7 @@
 import type { Socket } from "node:net";
 import type { TLSSocket } from "node:tls";
 import { Command, Redis, ReplyError } from "ioredis";
+import { version } from "ioredis/package.json";
 import type { Endpoint } from "./endpoint.js";
 import { AuthError, InvalidRequest, replyError, StintError, Unavailable } from "./errors.js";
 
@@ -18,10 +19,11 @@ const OPTIONS = {
   family: 0,
   connectTimeout: 0, // it would count the time in which the event loop was blocked
   disconnectTimeout: 0,
-  stringNumbers: true, // the parser of ioredis 5 rounds integers near 2^53
+  stringNumbers: version.startsWith("5."), // its parser rounds integers near 2^53
 } as const;
 
 const AS_TEXT = { replyEncoding: "utf8" } as const;
+const NO_ARGS: string[] = [];
 
 /** Reports whether an error is the server's reply, as opposed to a failure of the connection. */
 export function isReply(error: Error): boolean {
@@ -33,6 +35,9 @@ export class Connection {
   readonly #redis: Redis;
   readonly #endpoint: Endpoint;
   readonly #onClose: (error: StintError) => void;
+  /** Collects framed commands, as ioredis's Pipeline does, which would hold each reply back until the last has come. */
+  readonly #batch: NonNullable<Parameters<Redis["sendCommand"]>[1]>;
+  #unsent = "";
   #error?: StintError;
 
   /** Calls onReady when the node has replied to the handshake, and onClose once, whoever closes the connection. */
@@ -40,6 +45,7 @@ export class Connection {
     this.#endpoint = endpoint;
     this.#onClose = onClose;
     this.#redis = new Redis({ ...OPTIONS, ...endpoint.socket });
+    this.#batch = { isPipeline: true, destination: { redis: this.#redis }, write: (text: string | Buffer) => (this.#unsent += text as string) };
     this.#redis.on("error", (error) => this.close(error));
     this.#redis.on("end", () => this.close("the connection was closed"));
     this.#handshake(fallback).then(
@@ -62,17 +68,17 @@ export class Connection {
     return this.#socket?.writable ?? false;
   }
 
+  /** Adds a command to the next `flush`. */
   send(name: string, args: string[]): Promise<unknown> {
-    const command = new Command(name, args, AS_TEXT);
-    this.#redis.sendCommand(command);
+    const command = new Command(name, NO_ARGS, AS_TEXT);
+    command.args = args; // the constructor would flatten and convert them, which is slow
+    this.#redis.sendCommand(command, this.#batch);
     return command.promise;
   }
 
-  /** Makes one write of the commands that `sendAll` sends. */
-  batch(sendAll: () => void): void {
-    this.#socket?.cork();
-    sendAll();
-    this.#socket?.uncork();
+  flush(): void {
+    if (this.#unsent !== "") this.#socket?.write(this.#unsent);
+    this.#unsent = "";
   }
 
   /** Closes at once. Outstanding commands are rejected in their order, in a later tick. */
@@ -88,7 +94,7 @@ export class Connection {
     await this.#redis.connect();
     const { auth, db } = this.#endpoint;
     // HELLO is always sent, because the kernel accepts connections for a frozen process too.
-    await Promise.all([
+    const replies = Promise.all([
       auth.length > 0 && this.send("auth", auth),
       this.send("hello", fallback ? ["2", "FALLBACK"] : ["2"]).catch((error: Error) => {
         // A server that does not know FALLBACK is used without it.
@@ -96,6 +102,8 @@ export class Connection {
       }),
       db !== "0" && this.send("select", [db]),
     ]);
+    this.flush();
+    await replies;
   }
 
   #explain(error: NodeJS.ErrnoException): StintError {

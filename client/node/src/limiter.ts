@@ -1,7 +1,7 @@
 import { randomBytes } from "node:crypto";
 import type { ConnectionOptions } from "node:tls";
 import { parseEndpoints } from "./endpoint.js";
-import { checkOptions, Denied, InvalidRequest } from "./errors.js";
+import { checkOptions, Denied, InvalidRequest, Unavailable } from "./errors.js";
 import { Log } from "./log.js";
 import { checkCost, Receipts, type Reservation } from "./reservation.js";
 import { byFailureMode, type Limit, parseCheck, parseThrottle, parseUsage, type Period, type Result } from "./result.js";
@@ -9,7 +9,8 @@ import { MAX_TIMER_MS, sleep } from "./timers.js";
 import { Call, Transport } from "./transport.js";
 import { Waiters } from "./waiters.js";
 
-const MAX_KEY = 4096;
+/** @internal */
+export const MAX_KEY = 4096;
 const MAX_LIMITS = 64;
 const MAX_TIMEOUT_MS = 3_600_000;
 const RESERVATION_TTL_MS = 600_000;
@@ -214,14 +215,21 @@ export class Limiter {
       throw error;
     }
     receipts.keep();
-    await this.#end(receipts, patient);
-    receipts.signal.throwIfAborted();
+    const errors = await receipts.end(patient);
+    // A lease that was not released expires, and costs nothing.
+    const failure = (receipts.signal.reason as Error | undefined) ?? errors.find((error) => !(receipts.onlyLeases && error instanceof Unavailable));
+    this.#logUnsettled(errors.filter((error) => error !== failure));
+    if (failure) throw failure;
     return value;
   }
 
-  /** A failure is logged and not thrown, because the work is done and its caller needs the outcome. */
+  /** Settles where a failure cannot be thrown: in the background, or after another error. */
   async #end(receipts: Receipts, patient: boolean): Promise<void> {
-    for (const error of await receipts.end(patient)) this.#log.error(`settle ${error.name}`, `a reservation or lease was not settled: ${error.message}`);
+    this.#logUnsettled(await receipts.end(patient));
+  }
+
+  #logUnsettled(errors: Error[]): void {
+    for (const error of errors) this.#log.error(`settle ${error.name}`, `a reservation or lease was not settled: ${error.message}`);
   }
 
   #check(limits: Limits, id: string | undefined, ttlMs?: number): Call {

@@ -2,12 +2,10 @@ import { createHash } from "node:crypto";
 import type { IncomingMessage, ServerResponse } from "node:http";
 import { addressKey } from "./address.js";
 import { checkOptions, StintError, Unavailable, UnknownPolicy } from "./errors.js";
-import { Limiter } from "./limiter.js";
+import { Limiter, MAX_KEY } from "./limiter.js";
 import { Log } from "./log.js";
 import type { Limit, Result } from "./result.js";
 import { sleep } from "./timers.js";
-
-const MAX_KEY_BYTES = 1024;
 
 type Of<Request, T> = (request: Request) => T | PromiseLike<T>;
 
@@ -87,7 +85,7 @@ export class Gate<Request extends { ip?: string }> {
     const limits: Limit[] = [];
     for (const limit of this.#limits) {
       const policy = typeof limit.policy === "function" ? await limit.policy(request) : limit.policy;
-      const key = validKey(limit.key && (await limit.key(request))) || addressKey(address);
+      const key = validKey(policy, limit.key && (await limit.key(request))) || addressKey(address);
       // A function that returns nothing has a bug, and must not get the default.
       const cost = typeof limit.cost === "function" ? ((await limit.cost(request)) ?? NaN) : limit.cost;
       // Two keys can be equal, as when both fall back to the address. Their counter is charged once.
@@ -131,12 +129,12 @@ export function mergeHeader(name: string, earlier: unknown, value: string): stri
 }
 
 /** Returns a key that the server accepts, or "" for none. */
-function validKey(value: unknown): string {
+function validKey(policy: string, value: unknown): string {
   if (value === undefined || value === null) return "";
   const parts: unknown[] = Array.isArray(value) ? value : [value];
   for (const part of parts) checkType("key's result", part, "string", "number", "bigint");
   const key = parts.join(", ");
-  return Buffer.byteLength(key) > MAX_KEY_BYTES ? `sha256:${createHash("sha256").update(key).digest("hex")}` : key;
+  return Buffer.byteLength(`${policy}:${key}`) > MAX_KEY ? `sha256:${createHash("sha256").update(key).digest("hex")}` : key;
 }
 
 /** Calls back once, when the response has been sent or its caller has gone. */

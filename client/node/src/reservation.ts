@@ -1,5 +1,5 @@
 import { InvalidRequest, LeaseLost, OutOfMemory, StintError, Unavailable } from "./errors.js";
-import { byFailureMode, type Limit, type Result } from "./result.js";
+import { byFailureMode, type Limit, type LimitResult, type Result } from "./result.js";
 import { MAX_TIMER_MS } from "./timers.js";
 import { Call, type Transport } from "./transport.js";
 
@@ -24,8 +24,11 @@ interface Entry {
   key: string;
   /** The positions of the limits with this key, whose costs the server sums. */
   positions: number[];
-  /** `uncertain`: an attempt may have been applied, or may still arrive. `optional`: nothing is lost if there is no receipt. */
-  state: "receipt" | "lease" | "uncertain" | "optional";
+  /**
+   * `uncertain`: an attempt may have been applied, or may still arrive. `optional`: nothing is lost if there is no
+   * receipt. `raced`: a lease of a denied request, which nearly always was not taken.
+   */
+  state: "receipt" | "lease" | "uncertain" | "optional" | "raced";
   /** A lease's next renewal, and its expiry. */
   renewal?: NodeJS.Timeout;
   expiry?: NodeJS.Timeout;
@@ -57,16 +60,16 @@ export class Receipts {
     return this.#entries.size === 0;
   }
 
+  get onlyLeases(): boolean {
+    return [...this.#entries.values()].every(({ state }) => state === "lease" || state === "optional");
+  }
+
   /** Takes note of what a decision has left, and starts to renew its leases. */
   decided(result: Result, leasesOnly = false): void {
     result.limits.forEach((row, i) => {
-      if (result.allowed && row.lease) this.#keep(this.#add(i, "lease"), row.resetMs, this.#call.sentAt);
-      else if (leasesOnly) return;
-      else if (byFailureMode(row.reason)) this.#add(i, "uncertain");
-      else if (result.allowed) return row.lease === undefined && this.#add(i, "receipt");
-      else if (this.#call.uncertain) this.#add(i, "uncertain");
-      // One shard may have charged its limit before another denied.
-      else if (row.reason === "repeat" || row.lease) this.#add(i, "optional");
+      const state = this.#stateOf(row, result.allowed);
+      if (state === "lease") this.#hold(this.#add(i, state), row.resetMs, this.#call.sentAt);
+      else if (state && !leasesOnly) this.#add(i, state);
     });
   }
 
@@ -107,6 +110,16 @@ export class Receipts {
     return outcomes.flatMap((outcome) => (outcome.status === "rejected" ? [outcome.reason as StintError] : []));
   }
 
+  #stateOf(row: LimitResult, allowed: boolean): Entry["state"] | undefined {
+    if (byFailureMode(row.reason)) return "uncertain"; // the server may have lost an attempt of its own
+    if (allowed && row.lease === null) return undefined; // exempt, in shadow, or of cost 0
+    if (allowed) return row.lease ? "lease" : "receipt";
+    if (this.#call.uncertain) return "uncertain";
+    // One shard may have charged its limit before another denied.
+    if (row.reason === "repeat") return "optional";
+    return row.allowed && row.lease !== undefined ? "raced" : undefined;
+  }
+
   #add(position: number, state: Entry["state"]): Entry {
     const { policy, key } = this.#limits[position]!;
     const entry = this.#entries.get(`${policy}:${key}`) ?? { policy, key, positions: [], state };
@@ -116,13 +129,13 @@ export class Receipts {
   }
 
   /** Renews a lease at a third of its TTL, which began at `since` or later. */
-  #keep(entry: Entry, ttlMs: number, since: number): void {
+  #hold(entry: Entry, ttlMs: number, since: number): void {
     const timerMs = Math.min(ttlMs, MAX_TIMER_MS);
     const renew = async () => {
       const call = new Call("renew", [`${entry.policy}:${entry.key}`, this.#id, `${ttlMs}ms`], Infinity);
       const reply = await this.#transport.send(call).catch((error: StintError) => error);
       if (this.#ended || this.signal.aborted) return;
-      if (reply === "1") this.#keep(entry, ttlMs, call.sentAt);
+      if (Number(reply) === 1) this.#hold(entry, ttlMs, call.sentAt);
       else if (reply instanceof Unavailable) entry.renewal = setTimeout(() => void renew(), timerMs / 10);
       else this.#lose(entry, reply instanceof Error ? reply.message : "the server no longer has it");
     };
@@ -140,6 +153,7 @@ export class Receipts {
   async #settle(name: string, entry: Entry, patient: boolean): Promise<void> {
     stopTimers(entry);
     const send = (command: string, ...args: string[]) => this.#transport.send(Object.assign(new Call(command, args, SETTLED_MS), { patient }));
+    if (entry.state === "raced") return void (await send("release", name, this.#id)); // SETTLE would count as a lost receipt
     if (entry.state === "uncertain" && Date.now() < Math.min(this.#call.expires, this.#call.sentAt + this.#call.repeatMs)) {
       // A request of cost 0 makes sure that there is a receipt. SETTLE then charges the whole cost, and an attempt that
       // arrives late is a conflict. After the TTL, a receipt may have come and gone, and this would charge twice.
@@ -155,7 +169,7 @@ export class Receipts {
     // A lease is settled at the cost that it was taken with, in case its policy has got another algorithm.
     const costs = entry.state === "lease" ? this.#limits.map(({ cost }) => cost) : this.#final;
     const cost = entry.positions.reduce((sum, i) => sum + (costs?.[i] ?? 0), 0);
-    if ((await send("settle", name, this.#id, String(cost))) === "1" || entry.state === "optional") return;
+    if (Number(await send("settle", name, this.#id, String(cost))) === 1 || entry.state === "optional") return;
     if (entry.state === "lease") this.#lose(entry, "it was over before its block ended");
     else throw new StintError(`the receipt under policy "${entry.policy}" has expired or was evicted, so the estimate stays charged: raise ttlMs`);
   }

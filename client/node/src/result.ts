@@ -49,25 +49,26 @@ export interface Period {
   readonly exempt: number;
 }
 
-// Integers arrive as strings: see Connection.
-type Row = [policy: string, allowed: string, limit: string, remaining: string, wait: string, reset: string, reason: string, lease?: string | null];
-type CheckReply = [status: string, headers: string[], body: string, wait: string, rows: Row[]];
+/** With ioredis 5, integers arrive as strings. */
+type Int = number | string;
+type Row = [policy: string, allowed: Int, limit: Int, remaining: Int, wait: Int, reset: Int, reason: string, lease?: string | null];
+type CheckReply = [status: Int, headers: string[], body: string, wait: Int, rows: Row[]];
 
 export function parseCheck(reply: unknown): Result {
   const [status, fields, body, wait, rows] = reply as CheckReply;
   const headers: Record<string, string> = {};
-  for (let i = 0; i < fields.length; i += 2) headers[fields[i]!.toLowerCase()] = fields[i + 1]!;
+  for (let i = 0; i < fields.length; i += 2) headers[lowerCase(fields[i]!)] = fields[i + 1]!;
   return summarize(Number(status), headers, body, Number(wait), rows.map(parseRow));
 }
 
 export function parseThrottle(reply: unknown): Result {
-  const [allowed, limit, remaining, wait, reset] = reply as [string, string, string, string, string];
-  const row = parseRow(["", allowed, limit, remaining, wait, reset, allowed === "0" ? "quota" : "ok"]);
+  const [allowed, limit, remaining, wait, reset] = reply as [Int, Int, Int, Int, Int];
+  const row = parseRow(["", allowed, limit, remaining, wait, reset, Number(allowed) === 0 ? "quota" : "ok"]);
   return summarize(row.allowed ? 200 : 429, {}, "", Number(wait), [row]);
 }
 
 export function parseUsage(reply: unknown): Period[] {
-  return (reply as [string, ...string[]][]).map(([period, start, end, used, limit, remaining, exempt]) => ({
+  return (reply as [string, ...Int[]][]).map(([period, start, end, used, limit, remaining, exempt]) => ({
     period,
     startMs: Number(start),
     endMs: Number(end),
@@ -83,8 +84,17 @@ export function byFailureMode(reason: string): boolean {
   return reason === "open" || reason === "closed" || reason === "local";
 }
 
+/** The server has a handful of header names. A string that has been a property name before is much faster as one. */
+const headerNames = new Map<string, string>();
+
+function lowerCase(name: string): string {
+  let lower = headerNames.get(name);
+  if (lower === undefined) headerNames.set(name, (lower = name.toLowerCase()));
+  return lower;
+}
+
 function parseRow(row: Row): LimitResult {
-  const allowed = row[1] !== "0";
+  const allowed = Number(row[1]) !== 0;
   const wait = Number(row[4]);
   const result = {
     policy: row[0],

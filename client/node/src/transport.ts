@@ -141,20 +141,18 @@ export class Transport {
     if (this.#requeued) calls.sort((a, b) => a.order - b.order);
     this.#queue = [];
     this.#requeued = false;
-    link.connection.batch(() => {
-      for (const call of calls) {
-        call.sentAt = Date.now();
-        if (call.sentAt >= call.expires) {
-          this.#giveUp(call);
-          continue;
-        }
-        link.inFlight++;
-        link.connection.send(call.name, call.args).then(
-          (reply) => this.#receive(link, call, reply),
-          (error: Error) => this.#receive(link, call, error),
-        );
+    const now = Date.now();
+    for (const call of calls) {
+      if (now >= call.expires) {
+        this.#giveUp(call);
+        continue;
       }
-    });
+      call.sentAt = now;
+      const receive = (reply: unknown) => this.#receive(link, call, reply);
+      link.connection.send(call.name, call.args).then(receive, receive);
+      link.inFlight++;
+    }
+    link.connection.flush();
   }
 
   #receive(link: Link, call: Call, reply: unknown): void {

@@ -4,7 +4,7 @@ import { once } from "node:events";
 import { after, beforeEach, test } from "node:test";
 import { inspect } from "node:util";
 import { Denied, InvalidRequest, LeaseLost, Limiter, Unavailable } from "stint";
-import { captureLog, newLimiter, startProxy, startServer, turn, until } from "./helpers.mjs";
+import { newLimiter, startProxy, startServer, turn, until } from "./helpers.mjs";
 
 const server = await startServer();
 after(() => server.stop());
@@ -83,10 +83,8 @@ test("wrong and late costs are errors", async (t) => {
   assert.equal(await server.used("tokens:acme"), 1000);
 });
 
-test("a receipt that is gone is logged", async (t) => {
-  const log = captureLog(t);
-  assert.equal(await newLimiter(t, server.url).reserve("tokens", "acme", 500, () => server.send("DEBUG RESET")), "OK");
-  assert.match(log.join(), /not settled.*expired/);
+test("a receipt that is gone is an error", async (t) => {
+  await assert.rejects(newLimiter(t, server.url).reserve("tokens", "acme", 500, () => server.send("DEBUG RESET")), /receipt.*expired/);
 });
 
 test("a lease that the server has dropped aborts its block", async (t) => {
