@@ -10,7 +10,8 @@ export function rateLimit(options: RateLimitOptions): RequestHandler {
     gate
       .decide(req, req, res)
       .then(({ allowed, status, headers, body }) => {
-        if (res.headersSent) return; // other middleware has responded meanwhile, as after a timeout
+        // Earlier middleware has begun a stream, or has responded after a timeout.
+        if (res.headersSent) return allowed ? next() : void res.end();
         for (const [name, value] of Object.entries(headers)) res.setHeader(name, mergeHeader(name, res.getHeader(name), value));
         if (allowed) next();
         else res.status(status).end(body);

@@ -229,7 +229,7 @@ export class Limiter {
   }
 
   #logUnsettled(errors: Error[]): void {
-    for (const error of errors) this.#log.error(`settle ${error.name}`, `a reservation or lease was not settled: ${error.message}`);
+    for (const error of errors) this.#log.error(`settle ${error.name}`, error.message);
   }
 
   #check(limits: Limits, id: string | undefined, ttlMs?: number): Call {

@@ -106,8 +106,14 @@ export class Receipts {
    */
   async end(patient: boolean): Promise<StintError[]> {
     this.#ended = true;
-    const outcomes = await Promise.allSettled([...this.#entries].map(([name, entry]) => this.#settle(name, entry, patient)));
-    return outcomes.flatMap((outcome) => (outcome.status === "rejected" ? [outcome.reason as StintError] : []));
+    const errors: StintError[] = [];
+    const settling = [...this.#entries].map(([name, entry]) =>
+      this.#settle(name, entry, patient).catch((error: StintError) => {
+        errors.push(new (error.constructor as typeof StintError)(`the request under policy "${entry.policy}" is not settled: ${error.message}`));
+      }),
+    );
+    await Promise.all(settling);
+    return errors;
   }
 
   #stateOf(row: LimitResult, allowed: boolean): Entry["state"] | undefined {
@@ -159,7 +165,7 @@ export class Receipts {
       // arrives late is a conflict. After the TTL, a receipt may have come and gone, and this would charge twice.
       try {
         const reply = (await send("limit", entry.policy, entry.key, "0", "FORCE", "ID", this.#id)) as string[];
-        if (byFailureMode(reply[5]!)) throw new Unavailable("stint is unavailable: a failure mode of the server has answered");
+        if (byFailureMode(reply[5]!)) throw new Unavailable("a failure mode of the server has answered");
       } catch (error) {
         // That is a conflict with the receipt that is wanted, or the policy is of leases or of places in a queue.
         if (!(error instanceof InvalidRequest)) throw error;
@@ -171,7 +177,7 @@ export class Receipts {
     const cost = entry.positions.reduce((sum, i) => sum + (costs?.[i] ?? 0), 0);
     if (Number(await send("settle", name, this.#id, String(cost))) === 1 || entry.state === "optional") return;
     if (entry.state === "lease") this.#lose(entry, "it was over before its block ended");
-    else throw new StintError(`the receipt under policy "${entry.policy}" has expired or was evicted, so the estimate stays charged: raise ttlMs`);
+    else throw new StintError("its receipt has expired or was evicted, so the estimate stays charged: raise ttlMs");
   }
 }
 

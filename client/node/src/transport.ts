@@ -307,6 +307,7 @@ export class Transport {
     // Servers and proxies close idle connections, which is no failure.
     const failed = link.state === "dialing" || (link.state !== "retired" && link.inFlight > 0);
     if (failed) this.#blame(link.node, error);
+    else if (link.state === "up") this.#nextNode = this.#nodes.indexOf(link.node);
     if (link === this.#active) this.#active = undefined;
     link.state = "retired";
     if (link.inFlight === 0) this.#forget(link);

@@ -4,7 +4,7 @@ import { once } from "node:events";
 import { after, beforeEach, test } from "node:test";
 import { inspect } from "node:util";
 import { Denied, InvalidRequest, LeaseLost, Limiter, Unavailable } from "stint";
-import { newLimiter, startProxy, startServer, turn, until } from "./helpers.mjs";
+import { newLimiter, startProxy, startServer, until } from "./helpers.mjs";
 
 const server = await startServer();
 after(() => server.stop());
@@ -21,16 +21,6 @@ test("a burst on a cold start is decided exactly, on one connection", async (t) 
   const results = await Promise.all(Array.from({ length: 2000 }, () => limiter.limit("api", "alice")));
   assert.deepEqual(results.flatMap((result, i) => (result.allowed ? [i] : [])), [...Array(20).keys()]);
   assert.equal(proxy.sockets.size, 1);
-});
-
-test("an event loop that is blocked for longer than the timeout is no outage", async (t) => {
-  const limiter = newLimiter(t, server.url, { timeoutMs: 400, requestIds: false });
-  for (const remaining of [19, 18]) { // while it connects, and while a reply is due
-    const call = limiter.limit("api", "alice");
-    await turn();
-    Atomics.wait(new Int32Array(new SharedArrayBuffer(4)), 0, 0, 450);
-    assert.equal((await call).remaining, remaining);
-  }
 });
 
 test("a request whose reply is lost counts once", async (t) => {

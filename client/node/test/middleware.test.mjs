@@ -165,6 +165,12 @@ for (const [name, build] of Object.entries(frameworks)) {
   });
 }
 
+test("Express still limits a response whose headers have been sent", async (t) => {
+  const app = express().use((_, res, next) => next(res.flushHeaders()), expressLimit({ limiter: newLimiter(t, server.url), policy: "api", cost: 2 }));
+  const { get } = await serve(t, http.createServer(app.get("/", (_, res) => res.end("hello"))));
+  assert.deepEqual([(await get()).body, (await get()).body], ["hello", ""]);
+});
+
 test("Express limits a WebSocket handshake that is passed on to it", async (t) => {
   const app = express().use(expressLimit({ limiter: newLimiter(t, server.url), policy: "api", cost: 2 }));
   app.get("/", (req) => req.socket.end("HTTP/1.1 101 Switching Protocols\r\nConnection: Upgrade\r\nUpgrade: websocket\r\n\r\n"));

@@ -127,6 +127,19 @@ test("a node that replies slowly to a long pipeline is not given up", async (t) 
   assert.equal(a.connections, 1);
 });
 
+test("an event loop that is blocked for longer than the timeout is no outage", async (t) => {
+  const a = await startNode(t);
+  const limiter = new Limiter(a.url, { timeoutMs: 50, requestIds: false });
+  for (const during of ["the dial", "the wait for a reply"]) {
+    const call = limiter.limit("api", "x");
+    await turn();
+    Atomics.wait(new Int32Array(new SharedArrayBuffer(4)), 0, 0, 100);
+    assert.equal((await call).allowed, true, during);
+  }
+  await limiter.close();
+  assert.equal(a.connections, 1);
+});
+
 test("after the timeout, calls get one attempt, and the first decision ends the outage", async (t) => {
   const a = await startNode(t, () => DOWN);
   const { limiter, pass } = setUp(t, [a]);
@@ -165,13 +178,14 @@ test("when every address refuses, calls wait for a second, and the nodes are tri
 
 test("an idle connection that was closed is no outage, even without IDs", async (t) => {
   const a = await startNode(t);
-  const { limiter, pass } = setUp(t, [a], { requestIds: false });
+  const { limiter, pass } = setUp(t, [a, await startNode(t, assert.fail)], { requestIds: false });
   await limiter.limit("api", "x");
   await pass(1000);
   a.hangUp();
   await pass(6000);
   assert.equal(a.connections, 1);
   assert.equal((await limiter.limit("api", "x")).allowed, true);
+  assert.equal(a.connections, 2);
 });
 
 test("a failure mode's answer is used only if no node decides in time", async (t) => {
