@@ -1,0 +1,1 @@
+"""The checks of .ci/packages. bench/clients shares their installs and servers."""
