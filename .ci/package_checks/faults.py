@@ -2,6 +2,7 @@
 
 import contextlib
 import signal
+import time
 from collections.abc import Callable, Iterator
 from typing import NamedTuple
 
@@ -11,6 +12,7 @@ from .install import Workspace
 from .scene import PROGRAMS, Scene
 
 WORKERS = 16  # of each client
+RECEIPT_TTL = 7  # seconds, of a first attempt with default settings
 
 
 class Tally(NamedTuple):
@@ -76,6 +78,13 @@ def frozen(load: Load, node: Node) -> Iterator[None]:
     node.process.send_signal(signal.SIGCONT)
 
 
+@contextlib.contextmanager
+def outlasting_receipts(load: Load, node: Node) -> Iterator[None]:
+    with frozen(load, node):
+        yield
+        time.sleep(RECEIPT_TTL + 1)
+
+
 def survive(fault: Callable[[Load, Node], contextlib.AbstractContextManager[None]], leader: bool, workspace: Workspace, scene: Scene) -> str:
     """The fault hits each node in turn, as the leader or as a follower, so each client loses the node that it is connected to.
 
@@ -89,7 +98,7 @@ def survive(fault: Callable[[Load, Node], contextlib.AbstractContextManager[None
         load.progress()
         with fault(load, node):
             load.progress()
-        if turn >= 2 and (fault is frozen or any(load.tally(name).repeats for name in load.clients)):
+        if turn >= 2 and (fault is not killed or any(load.tally(name).repeats for name in load.clients)):
             break
     load.elect(node)  # by now it has read whatever was sent to it
     return load.audit()
