@@ -1,6 +1,10 @@
 package server
 
-import "time"
+import (
+	"time"
+
+	"github.com/stint-dev/stint/server/introspect"
+)
 
 // Limits of upkeep: every upkeepEvery it removes full buckets in steps of sweepSteps, with pauses of at most
 // sweepRest between them, and works for sweepFor at most. So it never uses more than a tenth of a processor.
@@ -31,6 +35,7 @@ func (s *Server) upkeep() {
 			return
 		case <-ticker.C:
 		}
+		s.info.Pauses.Beat(introspect.Ticks())
 		begun := time.Now()
 		s.info.NoteEvent("pause", begun.Sub(ended)-upkeepEvery)
 		s.sweep()

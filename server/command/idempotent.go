@@ -4,6 +4,7 @@ import (
 	"time"
 
 	"github.com/stint-dev/stint/engine"
+	"github.com/stint-dev/stint/server/internal/checkargs"
 )
 
 // IdempotentFor returns for how long after a command was applied it can be sent again without counting twice. That is
@@ -17,6 +18,9 @@ func IdempotentFor(cmd *Command, args [][]byte) time.Duration {
 		options = args[3:]
 	case "throttle", "leak", "window", "acquire":
 		options = args[4:]
+	case "check":
+		a, _ := checkargs.Split(args)
+		options = args[1+len(a.Limits):]
 	case "limitall":
 		all := true
 		EachLimit(cmd, args, func(l LimitWords) {

@@ -20,6 +20,7 @@ import (
 	"github.com/stint-dev/stint/server/internal/acl"
 	"github.com/stint-dev/stint/server/internal/audit"
 	"github.com/stint-dev/stint/server/internal/discovery"
+	"github.com/stint-dev/stint/server/internal/pause"
 	"github.com/stint-dev/stint/server/internal/revision/control"
 	"github.com/stint-dev/stint/server/internal/revision/drift"
 	"github.com/stint-dev/stint/server/internal/revision/respapi"
@@ -53,6 +54,7 @@ type Server struct {
 	Counters Counters
 	Slowlog  SlowLog
 	Latency  SlowEvents
+	Pauses   pause.Watch         // in Ticks
 	Scripts  *scripts.Library    // made by Init, unless it is that of another Server
 	Messages *pubsub.Hub         // made by Init if it is nil
 	Sentinel *discovery.Sentinel // answers SENTINEL; made by Init

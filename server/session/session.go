@@ -51,7 +51,8 @@ type Session struct {
 	// for a pipeline.
 	work *work
 
-	maxOutput int // bytes, 0: no limit
+	maxOutput int   // bytes, 0: no limit
+	accepted  int64 // Ticks
 
 	access   access
 	via      string
@@ -105,6 +106,7 @@ func New(server *introspect.Server, info Info) *Session {
 		find:   command.Finder{Table: server.Commands},
 
 		maxOutput: info.MaxOutput,
+		accepted:  introspect.Ticks(),
 		via:       info.Via,
 	}
 	s.identify(users)
@@ -125,6 +127,7 @@ type work struct {
 	line  int             // lines before this one are in the replies
 	brief bool            // commands that would take long must give up
 	late  bool            // the command at next has given up
+	stale bool            // and that is for errStale
 	batch *ask.Batch
 	ctx   command.ConnCtx
 
@@ -161,7 +164,7 @@ func (w *work) free() {
 	clear(w.items)
 	clear(w.lines)
 	w.items, w.lines = w.items[:0], w.lines[:0]
-	w.next, w.line, w.fetched, w.late = 0, 0, 0, false
+	w.next, w.line, w.fetched, w.late, w.stale = 0, 0, 0, false, false
 	w.checkedFor, w.audits, w.checks, w.stays = nil, false, false, 0
 	w.load, w.loadsEnd = nil, 0
 	w.batch.Requests, w.batch.Out = nil, nil
@@ -268,7 +271,9 @@ func (s *Session) Flush(out []byte, cut bool) (reply []byte, more bool, end erro
 		s.work = w
 		return out, true, nil
 	}
-	if w.late {
+	if w.stale {
+		end = errStale
+	} else if w.late {
 		end = lateError(w.next)
 		s.pipe.cut = true
 		w.free()
@@ -423,6 +428,10 @@ func (s *Session) runBatch(w *work, requests []store.Request, out []byte) ([]byt
 		audited = s.auditLines(requests)
 	}
 	start := introspect.Ticks()
+	if s.stale(requests, start) {
+		w.late, w.stale = true, true
+		return out, 0
+	}
 	s.client.Begin(requests[len(requests)-1].Cmd, start)
 	var outcome store.Outcome
 	if w.checks {
