@@ -26,7 +26,7 @@ SHARDS       ?=
 KUBE_CONTEXT ?=
 KUBE_BUILDER ?= $(if $(filter kind-%,$(KUBE_CONTEXT)),$(CURDIR)/.ci/kubernetes/kind-image.sh $(KUBE_CONTEXT:kind-%=%))
 
-.PHONY: help build run cluster test test-integration test-slow test-kubernetes overload compat compat-seeded check lint race race-compile fuzz bench bench-compare bench-cluster bench-cloud bench-shards bench-flood bench-receipts pgo soak diff interop browser gateways docs dist clean
+.PHONY: help build run cluster test test-integration test-slow test-kubernetes overload compat compat-seeded check lint race race-compile fuzz bench bench-compare bench-cluster bench-cloud bench-shards bench-flood bench-receipts bench-clients bench-import pgo soak diff interop browser gateways docs dist clean
 
 help: ## List the targets
 	@awk -F ':.*## ' '/^[a-z-]+:.*## / { printf "make %-17s %s\n", $$1, $$2 }' $(MAKEFILE_LIST)
@@ -155,6 +155,12 @@ bench-flood: ## Measure what one client's flood does to a quiet one, about 6 min
 
 bench-receipts: ## Measure what request IDs cost, and rewrite those tables, about 3 minutes after the builds
 	go run ./bench receipts $(ARGS)
+
+bench-clients: ## Compare the Python and Node packages with libraries on Redis, and rewrite that table, about 3 minutes
+	bench/clients $(ARGS)
+
+bench-import: ## Import a million keys from Redis, and rewrite that table, about 6 minutes
+	go run ./bench import $(ARGS)
 
 bench-compare: ## Measure the server here beside that of another commit, about 10 minutes: REF=main
 	go run ./bench -ref $(REF) $(ARGS)

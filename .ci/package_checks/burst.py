@@ -25,10 +25,10 @@ def allow_connections() -> None:
     resource.setrlimit(resource.RLIMIT_NOFILE, (max(soft, min(hard, 5 * REQUESTS)), hard))
 
 
-def burst(port: int) -> None:
-    """Opens all connections, then sends all requests, and only then reads a response."""
+def burst(port: int, requests: int = REQUESTS, window: str = ";w=12") -> None:
+    """Opens all connections, then sends all requests, and only then reads a response. window is a pattern for the end of RateLimit-Policy."""
     with contextlib.ExitStack() as cleanup:
-        connections = [cleanup.enter_context(socket.create_connection(("127.0.0.1", port), DEADLINE)) for _ in range(REQUESTS)]
+        connections = [cleanup.enter_context(socket.create_connection(("127.0.0.1", port), DEADLINE)) for _ in range(requests)]
         for connection in connections:
             connection.sendall(b"GET / HTTP/1.1\r\nHost: localhost\r\nConnection: close\r\n\r\n")
         responses = []
@@ -38,12 +38,12 @@ def burst(port: int) -> None:
                 responses.append((response.status, response.headers, response.read()))
 
     statuses = collections.Counter(status for status, _, _ in responses)
-    if statuses != {200: LIMIT, 429: REQUESTS - LIMIT}:
+    if statuses != {200: LIMIT, 429: requests - LIMIT}:
         raise Failure(f"the statuses are {dict(statuses)}, want 200 for exactly {LIMIT} and 429 for the rest")
     remaining = []
     for status, headers, body in responses:
         state = re.fullmatch(r'"api";r=(\d+);t=\d+', headers.get("RateLimit", ""))
-        if not state or headers["RateLimit-Policy"] != f'"api";q={LIMIT};w=12':
+        if not state or not re.fullmatch(f'"api";q={LIMIT}{window}', headers.get("RateLimit-Policy", "")):
             raise Failure(f"a response with status {status} lacks the RateLimit headers:\n{headers}")
         if status == 200:
             remaining.append(int(state[1]))
