@@ -20,31 +20,38 @@ type Watch struct {
 	last atomic.Pointer[span]
 }
 
-type span struct{ from, to int64 }
+// span is a pause. first is the start of the earliest one since which the sockets may not have been read.
+type span struct{ first, from, to int64 }
 
 // Beat must be called by one goroutine, several times in Shortest.
 func (w *Watch) Beat(now int64) {
-	if before := w.beat.Load(); before != 0 && now-before >= int64(Shortest) {
-		if p := w.last.Load(); p != nil && before-p.to < int64(drain) { // the sockets may not have been read in between
-			before = p.from
-		}
-		w.last.Store(&span{before, now})
+	if p, ok := w.ending(now); ok {
+		w.last.Store(new(p))
 	}
 	w.beat.Store(now) // after last, so that Age sees the pause in one of them
+}
+
+// ending returns the pause since the latest beat, if there is one.
+func (w *Watch) ending(now int64) (span, bool) {
+	beat := w.beat.Load()
+	if beat == 0 || now-beat < int64(Shortest) {
+		return span{}, false
+	}
+	if p := w.last.Load(); p != nil && beat-p.to < int64(drain) {
+		return span{p.first, beat, now}, true
+	}
+	return span{beat, beat, now}, true
 }
 
 // Age returns how long a request may have waited for a pause to end, on a connection that was accepted at that time.
 // It is 0 without a recent pause. It does not rely on Beat to run first after one.
 func (w *Watch) Age(accepted, now int64) time.Duration {
-	from := w.beat.Load()
-	if from == 0 {
+	p, ok := w.ending(now)
+	if last := w.last.Load(); !ok && last != nil && now-last.to < int64(drain) {
+		p, ok = *last, true
+	}
+	if !ok || accepted-p.from >= int64(Shortest) {
 		return 0
 	}
-	if p := w.last.Load(); p != nil && from-p.to < int64(drain) && accepted-p.from < int64(Shortest) {
-		from = p.from
-	}
-	if now-from < int64(Shortest) || accepted-from >= int64(Shortest) {
-		return 0
-	}
-	return time.Duration(now - from)
+	return time.Duration(now - max(p.first, accepted))
 }
