@@ -44,7 +44,8 @@ export class Connection {
   constructor(endpoint: Endpoint, fallback: boolean, onReady: () => void, onClose: (error: StintError) => void) {
     this.#endpoint = endpoint;
     this.#onClose = onClose;
-    this.#redis = new Redis({ ...OPTIONS, ...endpoint.socket });
+    // Inferring the type argument takes the compiler many seconds.
+    this.#redis = new Redis<"legacy">({ ...OPTIONS, ...endpoint.socket });
     this.#batch = { isPipeline: true, destination: { redis: this.#redis }, write: (text: string | Buffer) => (this.#unsent += text as string) };
     this.#redis.on("error", (error) => this.close(error));
     this.#redis.on("end", () => this.close("the connection was closed"));
