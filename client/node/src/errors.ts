@@ -70,3 +70,7 @@ export function checkOptions(options: unknown, known: readonly string[]): void {
     if (!known.includes(name)) throw new TypeError(`unknown option "${name}": the options are ${known.join(", ")}`);
   }
 }
+
+export function checkMs(name: string, ms: unknown, least: number, most: number): void {
+  if (typeof ms !== "number" || !(ms >= least && ms <= most)) throw new TypeError(`${name} must be a number from ${least} to ${most}, not ${String(ms)}`);
+}

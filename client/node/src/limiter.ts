@@ -1,7 +1,7 @@
 import { randomBytes } from "node:crypto";
 import type { ConnectionOptions } from "node:tls";
 import { parseEndpoints } from "./endpoint.js";
-import { checkOptions, Denied, InvalidRequest, Unavailable } from "./errors.js";
+import { checkMs, checkOptions, Denied, InvalidRequest, Unavailable } from "./errors.js";
 import { Log } from "./log.js";
 import { checkCost, Receipts, type Reservation } from "./reservation.js";
 import { byFailureMode, type Limit, parseCheck, parseThrottle, parseUsage, type Period, type Result } from "./result.js";
@@ -272,10 +272,6 @@ function checkName(what: string, name: unknown): string {
   if (typeof name !== "string") throw new InvalidRequest(`a ${what} is a string, not of type ${typeof name}`);
   if (name === "" || name.length > MAX_KEY) throw new InvalidRequest(`a ${what} has 1 to ${MAX_KEY} bytes, not ${Buffer.byteLength(name)}`);
   return name;
-}
-
-function checkMs(name: string, ms: unknown, least: number, most: number): void {
-  if (typeof ms !== "number" || !(ms >= least && ms <= most)) throw new TypeError(`${name} must be a number from ${least} to ${most}, not ${String(ms)}`);
 }
 
 function checkBlock<F>(block: F): F {

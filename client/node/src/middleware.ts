@@ -1,11 +1,12 @@
 import { createHash } from "node:crypto";
 import type { IncomingMessage, ServerResponse } from "node:http";
 import { addressKey } from "./address.js";
-import { checkOptions, StintError, Unavailable, UnknownPolicy } from "./errors.js";
+import { checkMs, checkOptions, LeaseLost, StintError, Unavailable, UnknownPolicy } from "./errors.js";
 import { Limiter, MAX_KEY } from "./limiter.js";
 import { Log } from "./log.js";
+import { handled, onClosed } from "./response.js";
 import type { Limit, Result } from "./result.js";
-import { sleep } from "./timers.js";
+import { MAX_TIMER_MS, sleep } from "./timers.js";
 
 type Of<Request, T> = (request: Request) => T | PromiseLike<T>;
 
@@ -27,6 +28,8 @@ export type MiddlewareOptions<Request> = {
   fail?: "open" | "closed";
   /** Gets every error of stint, in addition to the log. */
   onError?: (error: StintError, request: Request) => unknown;
+  /** For how long a handler keeps its lease after the caller has hung up, unless it ends the response. By default a minute. */
+  holdMs?: number;
 } & (
   | (LimitOptions<Request> & { limits?: never })
   | {
@@ -41,6 +44,7 @@ export type MiddlewareOptions<Request> = {
 /** The headers to add, and unless the request is allowed, the response to send. */
 export type Verdict = Pick<Result, "allowed" | "status" | "headers" | "body">;
 
+const HOLD_MS = 60_000;
 const PASS: Verdict = { allowed: true, status: 200, headers: {}, body: "" };
 const UNAVAILABLE: Verdict = {
   allowed: false,
@@ -58,14 +62,17 @@ const UNAVAILABLE: Verdict = {
 export class Gate<Request extends { ip?: string }> {
   readonly #options: MiddlewareOptions<Request>;
   readonly #limits: readonly LimitOptions<Request>[];
+  readonly #holdMs: number;
   readonly #log = new Log();
 
   constructor(options: MiddlewareOptions<Request>) {
-    checkOptions(options, ["limiter", "skip", "fail", "onError", ...(options?.limits ? ["limits"] : ["policy", "key", "cost"])]);
+    checkOptions(options, ["limiter", "skip", "fail", "onError", "holdMs", ...(options?.limits ? ["limits"] : ["policy", "key", "cost"])]);
     if (!(options.limiter instanceof Limiter)) throw new TypeError("the option limiter must be a Limiter");
     if (![undefined, "open", "closed"].includes(options.fail)) throw new TypeError('the option fail must be "open" or "closed"');
     checkType("skip", options.skip, "function", "undefined");
     checkType("onError", options.onError, "function", "undefined");
+    this.#holdMs = options.holdMs ?? HOLD_MS;
+    checkMs("holdMs", this.#holdMs, 0, MAX_TIMER_MS);
     this.#options = options;
     this.#limits = options.limits ?? [{ policy: options.policy, key: options.key, cost: options.cost }];
     if (!(this.#limits.length > 0)) throw new TypeError("the option limits must be an array of one limit or more");
@@ -105,14 +112,21 @@ export class Gate<Request extends { ip?: string }> {
     const { result, release } = admission;
     if (!release && result.delayMs === 0) return result;
 
-    const ended = new AbortController();
-    onEnd(incoming, response, () => {
-      ended.abort();
-      void release?.().then((errors) => errors.forEach((error) => this.#report(error, request, "a lease did not end with its response")));
-    });
-    await sleep(result.delayMs, ended.signal).catch(() => {});
-    // If the handler ran now, callers could skip the queue or exceed the concurrency by hanging up.
-    return ended.signal.aborted ? UNAVAILABLE : result;
+    const closed = new AbortController();
+    onClosed(incoming, response, () => closed.abort());
+    await sleep(result.delayMs, closed.signal).catch(() => {});
+    // If the handler ran now, callers could skip the queue by hanging up.
+    const runs = !closed.signal.aborted;
+    if (release) void this.#hold(request, !runs || handled(incoming, response, this.#holdMs), release);
+    return runs ? result : UNAVAILABLE;
+  }
+
+  async #hold(request: Request, done: boolean | Promise<boolean>, release: () => Promise<Error[]>): Promise<void> {
+    const errors: Error[] = [];
+    if (!(await done)) {
+      errors.push(new LeaseLost(`a handler has not ended its response ${this.#holdMs} ms after the caller hung up: end it, or raise holdMs`));
+    }
+    for (const error of [...errors, ...(await release())]) this.#report(error, request, "a concurrency limit may be inexact");
   }
 
   #report(error: StintError, request: Request, consequence: string): void {
@@ -135,18 +149,6 @@ function validKey(policy: string, value: unknown): string {
   for (const part of parts) checkType("key's result", part, "string", "number", "bigint");
   const key = parts.join(", ");
   return Buffer.byteLength(`${policy}:${key}`) > MAX_KEY ? `sha256:${createHash("sha256").update(key).digest("hex")}` : key;
-}
-
-/** Calls back once, when the response has been sent or its caller has gone. */
-function onEnd({ socket }: IncomingMessage, response: ServerResponse, callback: () => void): void {
-  if (response.writableEnded || response.destroyed || socket.destroyed) return callback();
-  const end = () => {
-    response.off("finish", end).off("close", end);
-    socket.off("close", end);
-    callback();
-  };
-  response.on("finish", end).on("close", end);
-  socket.on("close", end); // a response that waits in an HTTP/1.1 pipeline emits nothing
 }
 
 function checkType(name: string, value: unknown, ...types: string[]): void {

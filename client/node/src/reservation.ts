@@ -44,6 +44,8 @@ export class Receipts {
   readonly #lost = new AbortController();
   #final?: number[];
   #ended = false;
+  /** Whether a lease keeps the process alive. */
+  #ref = true;
 
   constructor(transport: Transport, id: string, call: Call, limits: readonly Required<Limit>[]) {
     this.#transport = transport;
@@ -66,6 +68,7 @@ export class Receipts {
 
   /** Takes note of what a decision has left, and starts to renew its leases. */
   decided(result: Result, leasesOnly = false): void {
+    this.#ref = !leasesOnly; // a request's lease can outlast the HTTP server, and must not delay the exit
     result.limits.forEach((row, i) => {
       const state = this.#stateOf(row, result.allowed);
       if (state === "lease") this.#hold(this.#add(i, state), row.resetMs, this.#call.sentAt);
@@ -142,13 +145,18 @@ export class Receipts {
       const reply = await this.#transport.send(call).catch((error: StintError) => error);
       if (this.#ended || this.signal.aborted) return;
       if (Number(reply) === 1) this.#hold(entry, ttlMs, call.sentAt);
-      else if (reply instanceof Unavailable) entry.renewal = setTimeout(() => void renew(), timerMs / 10);
+      else if (reply instanceof Unavailable) entry.renewal = this.#after(timerMs / 10, () => void renew());
       else this.#lose(entry, reply instanceof Error ? reply.message : "the server no longer has it");
     };
     stopTimers(entry);
     const age = Math.max(0, Date.now() - since);
-    entry.renewal = setTimeout(() => void renew(), Math.max(1, timerMs / 3 - age));
-    entry.expiry = setTimeout(() => this.#lose(entry, "it was not renewed in time"), Math.max(1, timerMs - age));
+    entry.renewal = this.#after(timerMs / 3 - age, () => void renew());
+    entry.expiry = this.#after(timerMs - age, () => this.#lose(entry, "it was not renewed in time"));
+  }
+
+  #after(ms: number, callback: () => void): NodeJS.Timeout {
+    const timer = setTimeout(callback, Math.max(1, ms));
+    return this.#ref ? timer : timer.unref();
   }
 
   #lose(entry: Entry, why: string): void {

@@ -2,6 +2,7 @@ import assert from "node:assert/strict";
 import { once } from "node:events";
 import http from "node:http";
 import net from "node:net";
+import { PassThrough } from "node:stream";
 import { text } from "node:stream/consumers";
 import { after, beforeEach, test } from "node:test";
 import express from "express";
@@ -19,18 +20,18 @@ beforeEach(async () => {
   await server.send("POLICY SET jobs concurrency 1 1m");
 });
 
-// Each makes a server with one middleware for each set of options. `handle` gets Node's response.
+// Each makes a server with one middleware for each set of options. `handle` gets a way to respond, and Node's response.
 const frameworks = {
   Express(all, handle) {
     const app = express().set("env", "test");
     for (const options of all) app.use(expressLimit(options));
-    return http.createServer(app.get("/", (_, res) => handle(res)));
+    return http.createServer(app.get("/", (_, res) => handle({ end: (body) => (body?.pipe ? body.pipe(res) : res.end(body)) }, res)));
   },
   async Fastify(all, handle) {
     const app = Fastify();
     for (const options of all) await app.register(fastifyLimit, options);
     app.addHook("onSend", async () => void (await turn()));
-    await app.get("/", (_, reply) => void handle({ end: (body) => reply.send(body) })).ready();
+    await app.get("/", (_, reply) => void handle({ end: (body) => reply.send(body) }, reply.raw)).ready();
     return app.server;
   },
 };
@@ -116,10 +117,10 @@ for (const [name, build] of Object.entries(frameworks)) {
   });
 
   for (const requestIds of [true, false]) {
-    test(`${name} holds a lease until the response ends or the caller hangs up (requestIds: ${requestIds})`, async (t) => {
+    test(`${name} holds a lease until the handler ends the response, also after a hang-up (requestIds: ${requestIds})`, async (t) => {
       const running = [];
       const free = async () => (await server.used("jobs:127.0.0.1")) === 0;
-      const { get, open } = await start(t, { policy: "jobs", limiter: newLimiter(t, server.url, { requestIds }) }, (res) => running.push(res));
+      const { get, open } = await start(t, { policy: "jobs", limiter: newLimiter(t, server.url, { requestIds }) }, (res, raw) => running.push({ ...res, raw }));
       const first = get();
       await until(() => running.length === 1);
       assert.equal((await get()).status, 429);
@@ -129,13 +130,48 @@ for (const [name, build] of Object.entries(frameworks)) {
       const second = open().on("error", () => {});
       await until(() => running.length === 2);
       second.destroy();
+      await once(running[1].raw, "close");
+      assert.equal((await get()).status, 429);
+      running[1].end("too late");
       await until(free);
     });
   }
 
+  for (const when of ["before", "after"]) {
+    test(`${name} releases the lease of a stream that was piped ${when} the caller hung up`, async (t) => {
+      const { open } = await start(t, { policy: "jobs" }, async (res, raw) => {
+        const stream = new PassThrough();
+        stream.write("part");
+        raw.on("pipe", () => request.destroy());
+        if (when === "after") await Promise.all([once(raw, "close"), request.destroy()]);
+        res.end(stream);
+      });
+      const request = open().on("error", () => {});
+      await new Promise((resolve) => request.on("close", resolve));
+      await until(async () => (await server.used("jobs:127.0.0.1")) === 0);
+    });
+  }
+
+  test(`${name} releases the lease of a handler that never ends, and says so`, async (t) => {
+    const log = captureLog(t);
+    let response;
+    const { open, get } = await start(t, { policy: "jobs", holdMs: 5000 }, (_, raw) => (response = raw));
+    const request = open().on("error", () => {});
+    await until(() => response);
+    t.mock.timers.enable({ apis: ["setTimeout"] });
+    request.destroy();
+    await once(response, "close");
+    t.mock.timers.tick(4999);
+    assert.equal((await get()).status, 429);
+    t.mock.timers.tick(1);
+    await until(() => log.length > 0);
+    assert.match(log[0], /LeaseLost.*raise holdMs/);
+    assert.equal(await server.used("jobs:127.0.0.1"), 0);
+  });
+
   test(`${name} releases the leases of pipelined requests`, async (t) => {
     await server.send("POLICY SET jobs concurrency 5 1m");
-    const { port } = await start(t, { policy: "jobs" }, () => {});
+    const { port } = await start(t, { policy: "jobs" }, (res, raw) => raw.req.socket.on("close", () => res.end("too late")));
     const socket = net.connect(port, "127.0.0.1");
     socket.write("GET / HTTP/1.1\r\nHost: a\r\n\r\n".repeat(3));
     await until(async () => (await server.used("jobs:127.0.0.1")) === 3);
@@ -160,7 +196,7 @@ for (const [name, build] of Object.entries(frameworks)) {
 
   test(`${name} rejects wrong options`, async (t) => {
     const wrong = [{}, { policy: "api", keys: () => "" }, { policy: "api", key: "user" }, { policy: "api", fail: "close" }, { policy: "api", limiter: server.url },
-      { limits: [] }, { policy: "api", limits: [{ policy: "api" }] }, { policy: "api", hook: "onSend" }];
+      { limits: [] }, { policy: "api", limits: [{ policy: "api" }] }, { policy: "api", hook: "onSend" }, { policy: "api", holdMs: Infinity }];
     for (const options of wrong) await assert.rejects(start(t, options), TypeError);
   });
 }
@@ -172,7 +208,7 @@ test("Express still limits a response whose headers have been sent", async (t) =
 });
 
 test("Express limits a WebSocket handshake that is passed on to it", async (t) => {
-  const app = express().use(expressLimit({ limiter: newLimiter(t, server.url), policy: "api", cost: 2 }));
+  const app = express().use(expressLimit({ limiter: newLimiter(t, server.url), limits: [{ policy: "api", cost: 2 }, { policy: "jobs" }] }));
   app.get("/", (req) => req.socket.end("HTTP/1.1 101 Switching Protocols\r\nConnection: Upgrade\r\nUpgrade: websocket\r\n\r\n"));
   const httpServer = http.createServer(app).on("upgrade", (req, socket) => {
     const res = new http.ServerResponse(req);
@@ -183,6 +219,7 @@ test("Express limits a WebSocket handshake that is passed on to it", async (t) =
   const { open, get } = await serve(t, httpServer);
   const handshake = { connection: "Upgrade", upgrade: "websocket" };
   (await once(open(handshake), "upgrade"))[1].destroy();
+  await until(async () => (await server.used("jobs:127.0.0.1")) === 0);
   assert.equal((await get(handshake)).status, 429);
 });
 

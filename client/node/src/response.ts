@@ -1,0 +1,48 @@
+import type { IncomingMessage, ServerResponse } from "node:http";
+
+/** Calls back once, when the response has been sent or its caller has gone. */
+export function onClosed({ socket }: IncomingMessage, response: ServerResponse, callback: () => void): void {
+  if (response.writableEnded || response.destroyed || socket.destroyed) return callback();
+  const close = () => {
+    response.off("finish", close).off("close", close);
+    socket.off("close", close);
+    callback();
+  };
+  response.on("finish", close).on("close", close);
+  socket.on("close", close); // a response that waits in an HTTP/1.1 pipeline emits nothing
+}
+
+/**
+ * Resolves to true when the response has closed and the handler, which is about to run, is done with it. A handler
+ * goes on after its caller has hung up. Resolves to false if it is still not done `holdMs` after that.
+ */
+export function handled(incoming: IncomingMessage & { upgrade?: boolean }, response: ServerResponse, holdMs: number): Promise<boolean> {
+  return new Promise((resolve) => {
+    let [ended, closed] = [response.writableEnded, false];
+    let timer: NodeJS.Timeout | undefined;
+    const end = () => {
+      ended = true;
+      if (!closed) return;
+      clearTimeout(timer);
+      resolve(true);
+    };
+    // Once the caller has gone, no event tells of these calls.
+    for (const method of ["end", "destroy"] as const) {
+      const original = response[method].bind(response) as (...args: unknown[]) => ServerResponse;
+      response[method] = (...args: unknown[]) => (end(), original(...args));
+    }
+    // A stream that is piped to a closed response stalls, and never ends it.
+    let pipes = 0;
+    response.on("pipe", () => (closed ? end() : pipes++)).on("unpipe", () => (closed ? end() : pipes--));
+
+    const { socket, upgrade } = incoming;
+    const written = upgrade ? socket.bytesWritten : 0;
+    onClosed(incoming, response, () => {
+      closed = true;
+      // A WebSocket takes over the socket, and leaves the response unused.
+      const upgraded = upgrade && !response.headersSent && socket.bytesWritten > written;
+      if (ended || pipes > 0 || upgraded) end();
+      else timer = setTimeout(resolve, holdMs, false).unref();
+    });
+  });
+}
