@@ -36,7 +36,7 @@ export interface ReserveOptions {
 export interface WaitOptions {
   /** By default 1. */
   cost?: number;
-  /** The longest wait for a turn. By default there is no bound. */
+  /** The longest wait for a turn, also in an outage. By default there is no bound. */
   timeoutMs?: number;
   signal?: AbortSignal;
 }
@@ -50,7 +50,7 @@ export class Limiter {
   readonly #requestIds: boolean;
   readonly #ttlMs: number;
   readonly #log = new Log();
-  readonly #waiters = new Waiters();
+  readonly #waiters: Waiters;
   readonly #background = new Set<Promise<void>>();
   /** The policies that have turned out to need an ID for their leases. */
   readonly #leasing = new Set<string>();
@@ -65,6 +65,7 @@ export class Limiter {
     checkMs("timeoutMs", timeoutMs, 1, MAX_TIMEOUT_MS);
     if (typeof requestIds !== "boolean") throw new TypeError("requestIds must be true or false");
     this.#transport = new Transport(parseEndpoints(urls, tls), timeoutMs, this.#log);
+    this.#waiters = new Waiters(this.#transport);
     this.#requestIds = requestIds;
     this.#ttlMs = Math.ceil(timeoutMs) + 2000;
   }
@@ -96,10 +97,10 @@ export class Limiter {
     const { cost = 1, timeoutMs = Infinity, signal } = options;
     checkMs("timeoutMs", timeoutMs, 0, Infinity);
     const limits = toLimits(policy, key, cost);
-    const result = await this.#waiters.take(`${policy}:${key}`, cost, timeoutMs, signal, async (leftMs) => {
+    const result = await this.#waiters.take(`${policy}:${key}`, cost, timeoutMs, signal, (leftMs) => {
       const call = this.#check(limits, this.#optionalId());
       if (leftMs < Infinity) call.args.push("MAXWAIT", `${Math.floor(Math.min(leftMs, MAX_TIMER_MS))}ms`);
-      return parseCheck(await this.#transport.send(call));
+      return call;
     });
     await sleep(result.delayMs, signal);
     return result;

@@ -6,6 +6,8 @@ import type { Log } from "./log.js";
 /** The most calls in one write. The server decides one batch while this process prepares the next. */
 const BATCH = 32;
 const MAX_SILENCE_MS = 1000;
+/** After this long without a decision, a caller whose own time is up stops waiting. */
+const STALLED_MS = 300;
 const REFUSED_MS = 1000;
 const MAX_REST_MS = 500;
 
@@ -17,18 +19,18 @@ export class Call {
   sentAt = 0;
   /** It waits for a whole timeout of its own, even in an outage that has lasted longer. */
   patient = false;
+  /** After this time on the wall clock it is not sent again, as when a receipt may expire before the attempt arrives. */
+  expires = Infinity;
+  /** The first answer of a server's failure mode. */
+  fallback?: unknown;
 
   // The rest belongs to Transport.
   order = 0;
-  /** After this time on the wall clock, a receipt may expire before another attempt arrives. */
-  expires = Infinity;
   /** Since when it has waited for a retry, and when the next one is due, on the watchdog's clock. */
   failedAt = Infinity;
   retryAt = 0;
   missedShard = false;
   error?: StintError;
-  /** The first answer of a server's failure mode. */
-  fallback?: unknown;
   resolve!: (reply: unknown) => void;
   reject!: (error: StintError) => void;
 
@@ -118,6 +120,19 @@ export class Transport {
       (this.#closing ??= []).push(resolve);
       if (this.#outstanding === 0) this.#idle();
     });
+  }
+
+  /** Reports whether an outstanding call is held up by an outage, as opposed to a burst or a busy process. */
+  isStalled(call: Call): boolean {
+    return this.#stalledMs >= STALLED_MS || this.#now - call.failedAt >= STALLED_MS;
+  }
+
+  /** Returns why a call has got no decision. */
+  failure(call: Call): StintError {
+    // A wrong password must not pass for an outage, after which middleware would fail open.
+    const fatal = this.#active ? undefined : this.#nodes.find(({ error }) => isFatal(error))?.error;
+    const why = (call.error ?? this.#outage)?.message ?? `no reply from ${this.#nodes.map((node) => node.endpoint.name).join(", ")}`;
+    return fatal ?? new Unavailable(`stint is unavailable: ${why}`);
   }
 
   #flushSoon(): void {
@@ -212,7 +227,7 @@ export class Transport {
     call.failedAt = Math.min(call.failedAt, this.#now);
     if (uncertain && !call.uncertain) {
       call.uncertain = true;
-      call.expires = call.sentAt + call.repeatMs - Math.min(1000, call.repeatMs / 2);
+      call.expires = Math.min(call.expires, call.sentAt + call.repeatMs - Math.min(1000, call.repeatMs / 2));
     }
     const down = this.#isDown();
     if ((uncertain && call.repeatMs === 0) || this.#isOverdue(call, down)) return this.#giveUp(call);
@@ -228,7 +243,7 @@ export class Transport {
   }
 
   #isOverdue(call: Call, down: boolean): boolean {
-    return (down && !call.patient) || this.#now - call.failedAt >= this.#timeoutMs;
+    return call.expires === 0 || (down && !call.patient) || this.#now - call.failedAt >= this.#timeoutMs;
   }
 
   /** Reports whether calls have stopped waiting for the outage to end. */
@@ -240,10 +255,7 @@ export class Transport {
 
   #giveUp(call: Call): void {
     if (call.fallback !== undefined) return this.#finish(call, call.fallback);
-    // A wrong password must not pass for an outage, after which middleware would fail open.
-    const fatal = this.#active ? undefined : this.#nodes.find(({ error }) => isFatal(error))?.error;
-    const why = (call.error ?? this.#outage)?.message ?? `no reply from ${this.#nodes.map((node) => node.endpoint.name).join(", ")}`;
-    call.reject(fatal ?? new Unavailable(`stint is unavailable: ${why}`));
+    call.reject(this.failure(call));
     if (--this.#outstanding === 0) this.#idle();
   }
 

@@ -1,11 +1,15 @@
-import { Denied } from "./errors.js";
-import type { Result } from "./result.js";
+import { Denied, type StintError } from "./errors.js";
+import { parseCheck, type Result } from "./result.js";
 import { abortable, sleep } from "./timers.js";
+import type { Call, Transport } from "./transport.js";
+
+/** How often the deadlines are looked at while a check is outstanding. */
+const POLL_MS = 50;
 
 interface Waiter {
   deadline: number;
   start: () => void;
-  deny: (error: Denied) => void;
+  fail: (error: StintError) => void;
 }
 
 interface Queue {
@@ -18,9 +22,14 @@ interface Queue {
 /** The callers of `wait`, in one FIFO queue per limit and key. Only the head of a queue sends checks. */
 export class Waiters {
   readonly #queues = new Map<string, Queue>();
+  readonly #transport: Transport;
+
+  constructor(transport: Transport) {
+    this.#transport = transport;
+  }
 
   /** Returns the first result that is allowed, without waiting out its delay. `check` gets the time that is left. */
-  async take(name: string, cost: number, timeoutMs: number, signal: AbortSignal | undefined, check: (leftMs: number) => Promise<Result>): Promise<Result> {
+  async take(name: string, cost: number, timeoutMs: number, signal: AbortSignal | undefined, check: (leftMs: number) => Call): Promise<Result> {
     signal?.throwIfAborted();
     const deadline = Date.now() + timeoutMs;
     const queue = this.#queues.get(name) ?? { waiters: new Set() };
@@ -28,11 +37,11 @@ export class Waiters {
     this.#queues.set(name, queue);
 
     let waiter!: Waiter;
-    const turn = new Promise<void>((start, deny) => queue.waiters.add((waiter = { deadline, start, deny })));
+    const turn = new Promise<void>((start, fail) => queue.waiters.add((waiter = { deadline, start, fail })));
     try {
       if (queue.waiters.size > 1) await abortable(turn, signal);
       for (;;) {
-        const result = await abortable(check(Math.max(0, deadline - Date.now())), signal);
+        const result = await this.#send(check(Math.max(0, deadline - Date.now())), waiter, queue, signal);
         if (result.allowed) return result;
         // A leaky bucket with room denies only because the delay would be too long, and it would end no sooner later on.
         const tooSlow = deadline < Infinity && result.reason === "quota" && result.remaining >= cost && cost > 0;
@@ -41,7 +50,7 @@ export class Waiters {
         const until = Date.now() + pause;
         if (until > deadline) throw new Denied(result);
         queue.denial = { result, until };
-        for (const other of queue.waiters) if (other.deadline < until) other.deny(new Denied(result));
+        for (const other of queue.waiters) if (other.deadline < until) other.fail(new Denied(result));
         await sleep(pause, signal).finally(() => (queue.denial = undefined));
       }
     } finally {
@@ -50,6 +59,33 @@ export class Waiters {
       const [head] = queue.waiters;
       if (head) head.start();
       else this.#queues.delete(name);
+    }
+  }
+
+  /**
+   * Sends the head's check. In an outage, each waiter fails at its own deadline. The deadline alone is not enough,
+   * because a timeout of 0 must allow for a round trip, and a blocked event loop is no outage.
+   */
+  async #send(call: Call, head: Waiter, queue: Queue, signal?: AbortSignal): Promise<Result> {
+    let poll: NodeJS.Timeout | undefined;
+    const reply = new Promise((resolve, reject) => {
+      this.#transport.send(call).then(resolve, reject);
+      poll = setInterval(() => {
+        if (!this.#transport.isStalled(call)) return;
+        const now = Date.now();
+        for (const waiter of queue.waiters) {
+          if (waiter.deadline > now) continue;
+          if (waiter !== head) waiter.fail(this.#transport.failure(call));
+          else if (call.fallback === undefined) reject(this.#transport.failure(call));
+          else resolve(call.fallback);
+        }
+      }, POLL_MS);
+    });
+    try {
+      return parseCheck(await abortable(reply, signal));
+    } finally {
+      clearInterval(poll);
+      call.expires = 0; // a waiter that has left must not be charged when the outage ends
     }
   }
 }

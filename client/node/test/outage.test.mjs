@@ -311,3 +311,20 @@ test("waiters go in order, only the head checks, and an abort does not stall the
   await pass(2000);
   assert.deepEqual(waiters.map(({ error, ms }) => `${error?.name ?? "ok"} ${ms}`), ["ok 0", "AbortError 200", "AbortError 200", "ok 1000", "Denied 1000", "ok 2000"]);
 });
+
+for (const [name, reply] of [["silent", () => undefined], ["without a leader", () => DOWN]]) {
+  test(`each waiter keeps its own timeout while the node is ${name}, and is not charged afterwards`, async (t) => {
+    const a = await startNode(t, reply);
+    const { limiter, pass } = setUp(t, [a]);
+    const [head, last, soon, now] = [2000, 4000, 500, 0].map((timeoutMs) => watch(limiter.wait("api", "x", { timeoutMs })));
+    await pass(2500);
+    assertOutcome(now, Unavailable, 300, 400);
+    assertOutcome(soon, Unavailable, 500);
+    assertOutcome(head, Unavailable, 2000);
+    a.commands = [];
+    a.reply = () => decision();
+    await pass(1500);
+    assertOutcome(last, "ok", 2500, 4000);
+    assert.equal(a.commands.length, 1);
+  });
+}
