@@ -242,8 +242,9 @@ export class Limiter {
   #call(name: string, args: string[], id: string | undefined, ttlMs = this.#ttlMs): Call {
     this.#checkOpen();
     if (id === undefined) return new Call(name, args, 0);
-    args.push("ID", id, "TTL", `${ttlMs}ms`);
-    return new Call(name, args, ttlMs);
+    const call = new Call(name, args, ttlMs);
+    call.ttlAt = args.push("ID", id, "TTL", `${ttlMs}ms`) - 1;
+    return call;
   }
 
   #checkOpen(): void {

@@ -10,6 +10,8 @@ const MAX_SILENCE_MS = 1000;
 const STALLED_MS = 300;
 const REFUSED_MS = 1000;
 const MAX_REST_MS = 500;
+/** The least TTL of an ID that is sent again. A frozen node applies the abandoned attempt whenever it wakes. */
+const RESENT_TTL_MS = 600_000;
 
 /** A command, and what has become of its attempts. */
 export class Call {
@@ -19,6 +21,8 @@ export class Call {
   sentAt = 0;
   /** It waits for a whole timeout of its own, even in an outage that has lasted longer. */
   patient = false;
+  /** The position of the ID's TTL in the arguments, if there is one. */
+  ttlAt = 0;
   /** After this time on the wall clock it is not sent again, as when a receipt may expire before the attempt arrives. */
   expires = Infinity;
   /** The first answer of a server's failure mode. */
@@ -228,6 +232,7 @@ export class Transport {
     if (uncertain && !call.uncertain) {
       call.uncertain = true;
       call.expires = Math.min(call.expires, call.sentAt + call.repeatMs - Math.min(1000, call.repeatMs / 2));
+      if (call.ttlAt > 0) call.args[call.ttlAt] = `${Math.max(call.repeatMs, RESENT_TTL_MS)}ms`;
     }
     const down = this.#isDown();
     if ((uncertain && call.repeatMs === 0) || this.#isOverdue(call, down)) return this.#giveUp(call);

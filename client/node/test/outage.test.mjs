@@ -59,12 +59,13 @@ function assertOutcome(outcome, want, leastMs, mostMs = leastMs) {
   assert.ok(outcome.ms >= leastMs && outcome.ms <= mostMs, `took ${outcome.ms} ms`);
 }
 
-for (const [name, reply, ms] of [
-  ["is silent", () => undefined, 1100],
-  ["hangs up", (_, socket) => void socket.end(), 0],
-  ["has no leader", () => DOWN, 0],
-  ["is loading", () => new Error("LOADING wait"), 0],
-  ["has lost its leader", () => new Error("INDETERMINATE leader lost"), 0],
+// A call that may yet be applied needs a receipt that lasts.
+for (const [name, reply, ms, ttl] of [
+  ["is silent", () => undefined, 1100, "600000ms"],
+  ["hangs up", (_, socket) => void socket.end(), 0, "600000ms"],
+  ["has no leader", () => DOWN, 0, "7000ms"],
+  ["is loading", () => new Error("LOADING wait"), 0, "7000ms"],
+  ["has lost its leader", () => new Error("INDETERMINATE leader lost"), 0, "600000ms"],
 ]) {
   test(`when a node ${name}, its calls go to the next, in order and with their IDs`, async (t) => {
     const [a, b] = [await startNode(t, reply), await startNode(t)];
@@ -72,8 +73,8 @@ for (const [name, reply, ms] of [
     const calls = ["x", "y", "z"].map((key) => watch(limiter.limit("api", key)));
     await pass(1200);
     for (const call of calls) assertOutcome(call, "ok", ms);
-    assert.deepEqual(b.commands, a.commands);
-    assert.deepEqual(b.commands.map((command) => `${command[2]} ${command.at(-1)}`), ["x 7000ms", "y 7000ms", "z 7000ms"]);
+    assert.deepEqual(b.commands, a.commands.map((command) => command.with(-1, ttl)));
+    assert.deepEqual(a.commands.map((command) => `${command[2]} ${command.at(-1)}`), ["x 7000ms", "y 7000ms", "z 7000ms"]);
     assert.equal(a.sockets.size, 0);
   });
 }
