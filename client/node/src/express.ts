@@ -20,3 +20,6 @@ export function rateLimit(options: RateLimitOptions): RequestHandler {
       .catch((error: unknown) => next(typeof error === "object" && error ? error : new Error(String(error))));
   };
 }
+
+// As in index.ts.
+export * as default from "./express.js";

@@ -36,3 +36,6 @@ export function rateLimit(app: FastifyInstance, { hook = "onRequest", ...options
 
 // Without this, the hook would apply only to routes that the plugin itself adds.
 Object.assign(rateLimit, { [Symbol.for("skip-override")]: true, [Symbol.for("fastify.display-name")]: "stint" });
+
+// As in index.ts.
+export * as default from "./fastify.js";

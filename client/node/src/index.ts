@@ -4,3 +4,5 @@ export { AuthError, Denied, InvalidRequest, LeaseLost, OutOfMemory, StintError, 
 export { Limiter, type LimiterOptions, type ReserveOptions, type WaitOptions } from "./limiter.js";
 export type { Costs, Reservation } from "./reservation.js";
 export type { Limit, LimitResult, Period, Result } from "./result.js";
+// Compilers to CommonJS accept a default import, and look for it here.
+export * as default from "./index.js";

@@ -30,7 +30,8 @@ test("cluster workers share a limit, and no IDs", async () => {
 test("import and require give the same classes and functions", async () => {
   for (const name of ["stint", "stint/express", "stint/fastify"]) {
     const [imported, required] = [await import(name), createRequire(import.meta.url)(name)];
-    assert.ok(Object.keys(required).length > 0);
+    assert.ok(Object.keys(required).length > 1);
+    assert.equal(required.default, required);
     for (const [member, value] of Object.entries(required)) assert.equal(imported[member], value, member);
   }
 });
