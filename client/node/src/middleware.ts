@@ -95,8 +95,10 @@ export class Gate<Request extends { ip?: string }> {
       const key = validKey(policy, limit.key && (await limit.key(request))) || addressKey(address);
       // A function that returns nothing has a bug, and must not get the default.
       const cost = typeof limit.cost === "function" ? ((await limit.cost(request)) ?? NaN) : limit.cost;
-      // Two keys can be equal, as when both fall back to the address. Their counter is charged once.
-      if (!limits.some((other) => other.policy === policy && other.key === key)) limits.push({ policy, key, cost });
+      // Two keys can be equal, as when both fall back to the address. Their counter is charged once, the higher cost.
+      const same = limits.find((other) => other.policy === policy && other.key === key);
+      if (same) same.cost = Math.max(same.cost ?? 1, cost ?? 1);
+      else limits.push({ policy, key, cost });
     }
 
     let admission;

@@ -83,6 +83,12 @@ for (const [name, build] of Object.entries(frameworks)) {
     assert.equal((await get()).headers.ratelimit, '"pro";r=99;t=1, "api";r=1;t=1, "pro";r=95;t=1');
   });
 
+  test(`${name} charges equal limits once, at the higher cost`, async (t) => {
+    const { get } = await start(t, { limits: [{ policy: "pro", cost: 0 }, { policy: "pro", key: () => undefined, cost: 5 }, { policy: "pro" }] });
+    await get();
+    assert.equal(await server.used("pro:127.0.0.1"), 5);
+  });
+
   test(`${name} fails open or closed, and reports each error`, async (t) => {
     const log = captureLog(t);
     const frozen = await listen(t, () => {});
