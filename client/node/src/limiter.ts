@@ -260,12 +260,13 @@ export class Limiter {
   }
 }
 
-function toLimits(policy: unknown, key?: unknown, cost: unknown = 1): Limits {
-  if (!Array.isArray(policy)) return [{ policy: checkName("policy", policy), key: checkName("key", key), cost: checkCost(cost) }];
+function toLimits(policy: unknown, key?: unknown, cost?: unknown): Limits {
+  if (!Array.isArray(policy)) return [{ policy: checkName("policy", policy), key: checkName("key", key), cost: checkCost(cost === undefined ? 1 : cost) }];
+  if (key !== undefined || cost !== undefined) throw new InvalidRequest("with an array of limits, each has its own key and cost");
   if (policy.length < 1 || policy.length > MAX_LIMITS) throw new InvalidRequest(`want 1 to ${MAX_LIMITS} limits, got ${policy.length}`);
   return policy.map((limit: Limit) => {
     checkOptions(limit, ["policy", "key", "cost"]);
-    return { policy: checkName("policy", limit.policy), key: checkName("key", limit.key), cost: checkCost(limit.cost ?? 1) };
+    return { policy: checkName("policy", limit.policy), key: checkName("key", limit.key), cost: checkCost(limit.cost === undefined ? 1 : limit.cost) };
   });
 }
 

@@ -120,6 +120,8 @@ test("wrong arguments and unknown options are errors", async (t) => {
   }
   await assert.rejects(limiter.wait("api", "a", { timeout: 30 }), /unknown option "timeout"/);
   await assert.rejects(limiter.limit([{ policy: "api", key: "a", costs: 2 }]), /unknown option "costs"/);
+  await assert.rejects(limiter.limit([{ policy: "api", key: "a" }], 5), InvalidRequest);
+  await assert.rejects(limiter.limit([{ policy: "api", key: "a", cost: null }]), InvalidRequest);
   await assert.rejects(limiter.reserve("api", "a", 1), TypeError);
   assert.equal(await server.used("api:a"), 0);
 });
