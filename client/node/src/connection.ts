@@ -110,9 +110,9 @@ export class Connection {
   #explain(error: NodeJS.ErrnoException): StintError {
     // A server that turns a client away replies before the first command, which ioredis reports as its own fault.
     const reply = isReply(error) ? error.message : /Last error: (.*)/.exec(error.message)?.[1];
-    const message = `${this.#endpoint.name}: ${reply ?? (error.message || error.code)}`;
+    const message = `${this.#endpoint.name}: ${reply ?? (error.message.trim() || error.code)}`;
     if (reply !== undefined) return Object.assign(replyError(reply), { message });
-    const untrusted = (this.#socket as TLSSocket | undefined)?.authorizationError || /^ERR_(OSSL|SSL_.*(CERTIFICATE|UNKNOWN_CA))/.test(error.code ?? "");
+    const untrusted = (this.#socket as TLSSocket | undefined)?.authorizationError || /^ERR_(OSSL|SSL_.*(CERTIFICATE|UNKNOWN_CA|WRONG_VERSION|HANDSHAKE_FAILURE|PROTOCOL_VERSION))/.test(error.code ?? "");
     return new (untrusted ? AuthError : Unavailable)(message, { cause: error });
   }
 }

@@ -56,6 +56,7 @@ for (const [name, url] of [
   ["no password", plain],
   ["a wrong password", `redis://app:hunter2@${plain}`],
   ["a certificate of an unknown CA", `rediss://:hunter2@${secure}`],
+  ["TLS to a port without it", `rediss://:hunter2@${plain}`],
   ["no client certificate", `rediss://:admin@${secure}?ssl_ca_certs=${cert}`],
 ]) {
   test(`${name} is an AuthError, each time`, async (t) => {
