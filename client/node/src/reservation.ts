@@ -120,7 +120,8 @@ export class Receipts {
   }
 
   #stateOf(row: LimitResult, allowed: boolean): Entry["state"] | undefined {
-    if (byFailureMode(row.reason)) return "uncertain"; // the server may have lost an attempt of its own
+    // The server may have lost an attempt of its own. Without one of ours, there is no lease to end.
+    if (byFailureMode(row.reason)) return this.#call.uncertain || row.lease === undefined ? "uncertain" : undefined;
     if (allowed && row.lease === null) return undefined; // exempt, in shadow, or of cost 0
     if (allowed) return row.lease ? "lease" : "receipt";
     if (this.#call.uncertain) return "uncertain";

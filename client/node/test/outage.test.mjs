@@ -9,6 +9,7 @@ const DOWN = new Error("CLUSTERDOWN no leader");
 const decision = (reason = "ok", allowed = 1) => [allowed ? 200 : 503, [], "", 0, [["api", allowed, 20, 19, 0, 600, reason]]];
 
 function encode(value) {
+  if (value === null) return "$-1\r\n";
   if (value instanceof Error) return `-${value.message}\r\n`;
   if (Array.isArray(value)) return `*${value.length}\r\n${value.map(encode).join("")}`;
   return typeof value === "number" ? `:${value}\r\n` : `$${value.length}\r\n${value}\r\n`;
@@ -266,6 +267,12 @@ test("a reservation that a failure mode allowed is charged when it is settled", 
   await setUp(t, [a]).limiter.reserve("api", "x", 500, (r) => r.settle(70));
   const id = a.commands[0][5];
   assert.deepEqual(a.commands.slice(1), [["limit", "api", "x", "0", "FORCE", "ID", id], ["settle", "api:x", id, "70"]]);
+});
+
+test("a lease that a failure mode allowed has nothing to settle", async (t) => {
+  const a = await startNode(t, ([name]) => (name === "check" ? [200, [], "", 0, [["jobs", 1, 1, 0, 0, 0, "open", null]]] : [1, 1, 0, 0, 0, "open"]));
+  assert.equal(await setUp(t, [a]).limiter.lease("jobs", "x", () => "done"), "done");
+  assert.equal(a.commands.length, 1);
 });
 
 test("a SETTLE that fails does not mask the block's exception, and is logged", async (t) => {
