@@ -164,9 +164,13 @@ export class Limiter {
       this.#leasing.add(policy);
       return this.admit(limits);
     }
-    if (id === undefined || !result.allowed || !result.limits.some((row) => row.lease)) return { result };
+    if (id === undefined || result.limits.every((row) => row.lease === undefined)) return { result };
     const receipts = new Receipts(this.#transport, id, call, limits);
     receipts.decided(result, true);
+    if (!result.allowed || !result.limits.some((row) => row.lease)) {
+      this.#abandon(receipts); // one shard may have granted a lease before another denied
+      return { result };
+    }
     const release = async () => [...(await receipts.end(true)), ...(receipts.signal.aborted ? [receipts.signal.reason as Error] : [])];
     return { result, release };
   }

@@ -72,7 +72,7 @@ export class Receipts {
     result.limits.forEach((row, i) => {
       const state = this.#stateOf(row, result.allowed);
       if (state === "lease") this.#hold(this.#add(i, state), row.resetMs, this.#call.sentAt);
-      else if (state && !leasesOnly) this.#add(i, state);
+      else if (state && (!leasesOnly || row.lease !== undefined)) this.#add(i, state);
     });
   }
 

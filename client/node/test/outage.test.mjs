@@ -275,6 +275,15 @@ test("a lease that a failure mode allowed has nothing to settle", async (t) => {
   assert.equal(a.commands.length, 1);
 });
 
+test("middleware releases a lease that one shard may have granted before another denied", async (t) => {
+  const rows = [["jobs", 1, 1, 0, 0, 3000, "ok", null], ["api", 0, 20, 0, 600, 600, "quota"]];
+  const a = await startNode(t, ([name]) => (name === "check" ? [429, [], "", 600, rows] : 1));
+  const { limiter } = setUp(t, [a]);
+  await limiter.admit([{ policy: "jobs", key: "x" }, { policy: "api", key: "x" }]);
+  await limiter.close();
+  assert.deepEqual(a.commands.slice(1), [["release", "jobs:x", a.commands[0][8]]]);
+});
+
 test("a SETTLE that fails does not mask the block's exception, and is logged", async (t) => {
   const a = await startNode(t, ([name]) => (name === "check" ? decision() : DOWN));
   const { limiter, pass } = setUp(t, [a]);
