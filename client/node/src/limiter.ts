@@ -70,7 +70,7 @@ export class Limiter {
     this.#ttlMs = Math.ceil(timeoutMs) + 2000;
   }
 
-  /** Checks a request against a policy, and charges it if it is allowed. A denial is no error. */
+  /** Checks a request against a policy, and charges it if it is allowed. A denial is no error: test `allowed`. */
   limit(policy: string, key: string, cost?: number): Promise<Result>;
   /** Checks a request against up to 64 limits. If one denies, none is charged. */
   limit(limits: readonly Limit[]): Promise<Result>;
