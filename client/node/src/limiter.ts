@@ -29,7 +29,7 @@ export interface LimiterOptions {
 export interface ReserveOptions {
   /** The time within which the block must end for its cost to be settled. By default 10 minutes. */
   ttlMs?: number;
-  /** Ends the delay of a leaky bucket, and cancels the reservation. It has no effect once the block runs. */
+  /** Ends the delay of a leaky bucket, and cancels the reservation. A block that throws after the abort pays the estimate. */
   signal?: AbortSignal;
 }
 
@@ -213,7 +213,7 @@ export class Limiter {
       const lost = receipts.signal.reason as Error | undefined;
       const interrupted = lost !== undefined && (error === lost || (error as Error | undefined)?.cause === lost);
       // A caller who hangs up still pays.
-      if (started && (interrupted || (error as Error | undefined)?.name === "AbortError")) receipts.keep();
+      if (started && (interrupted || signal?.aborted || isAbort(error))) receipts.keep();
       await this.#end(receipts, patient);
       if (interrupted) throw lost;
       if (receipts.signal.aborted) this.#log.error("lease", (receipts.signal.reason as Error).message);
@@ -279,6 +279,12 @@ function checkName(what: string, name: unknown): string {
   if (typeof name !== "string") throw new InvalidRequest(`a ${what} is a string, not of type ${typeof name}`);
   if (name === "" || name.length > MAX_KEY) throw new InvalidRequest(`a ${what} has 1 to ${MAX_KEY} bytes, not ${Buffer.byteLength(name)}`);
   return name;
+}
+
+/** `pipeline` throws the second kind when the caller of a streamed response hangs up. */
+function isAbort(error: unknown): boolean {
+  const { name, code } = (error ?? {}) as NodeJS.ErrnoException;
+  return name === "AbortError" || code === "ERR_STREAM_PREMATURE_CLOSE";
 }
 
 function checkBlock<F>(block: F): F {

@@ -1,6 +1,8 @@
 // What the shared cases leave out, against a real server.
 import assert from "node:assert/strict";
 import { once } from "node:events";
+import { PassThrough } from "node:stream";
+import { pipeline } from "node:stream/promises";
 import { after, beforeEach, test } from "node:test";
 import { inspect } from "node:util";
 import { Denied, InvalidRequest, LeaseLost, Limiter, Unavailable } from "stint";
@@ -51,6 +53,17 @@ test("an aborted block keeps its estimate, and an aborted delay does not", async
   abort.abort();
   await assert.rejects(call, { name: "AbortError" });
   assert.equal(await server.used("tokens:acme"), 500);
+});
+
+test("a hang-up keeps the estimate, whichever error it causes", async (t) => {
+  const limiter = newLimiter(t, server.url);
+  const abort = new AbortController();
+  const sdk = () => (abort.abort(), Promise.reject(new Error("request was aborted")));
+  await assert.rejects(limiter.reserve("tokens", "acme", 500, { signal: abort.signal }, sdk), /request was aborted/);
+  const response = new PassThrough();
+  const stream = () => Promise.all([pipeline(new PassThrough(), response), response.destroy()]);
+  await assert.rejects(limiter.reserve("tokens", "acme", 7, stream), { code: "ERR_STREAM_PREMATURE_CLOSE" });
+  assert.equal(await server.used("tokens:acme"), 507);
 });
 
 test("a reservation sums equal keys, and releases its leases", async (t) => {
