@@ -34,6 +34,8 @@ export function handled(incoming: IncomingMessage & { upgrade?: boolean }, respo
     // A stream that is piped to a closed response stalls, and never ends it.
     let pipes = 0;
     response.on("pipe", () => (closed ? end() : pipes++)).on("unpipe", () => (closed ? end() : pipes--));
+    // Nor does `pipeline` with a generator or a web stream, which only stops listening.
+    response.on("removeListener", (event) => closed && event === "drain" && end());
 
     const { socket, upgrade } = incoming;
     const written = upgrade ? socket.bytesWritten : 0;

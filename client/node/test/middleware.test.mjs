@@ -4,6 +4,7 @@ import http from "node:http";
 import net from "node:net";
 import { PassThrough } from "node:stream";
 import { text } from "node:stream/consumers";
+import { pipeline } from "node:stream/promises";
 import { after, beforeEach, test } from "node:test";
 import express from "express";
 import Fastify from "fastify";
@@ -206,6 +207,21 @@ for (const [name, build] of Object.entries(frameworks)) {
     for (const options of wrong) await assert.rejects(start(t, options), TypeError);
   });
 }
+
+test("Express holds the lease of a generator until its pipeline has stopped", async (t) => {
+  const parts = new PassThrough().on("error", () => {});
+  let response;
+  const app = express().use(expressLimit({ limiter: newLimiter(t, server.url), policy: "jobs" }));
+  app.get("/", (_, res) => pipeline(parts[Symbol.asyncIterator](), (response = res)).catch(() => {}));
+  const { open, get } = await serve(t, http.createServer(app));
+  const request = open().on("error", () => {});
+  await until(() => response);
+  request.destroy();
+  await once(response, "close");
+  assert.equal((await get()).status, 429);
+  parts.write("too late");
+  await until(async () => (await server.used("jobs:127.0.0.1")) === 0);
+});
 
 test("Express still limits a response whose headers have been sent", async (t) => {
   const app = express().use((_, res, next) => next(res.flushHeaders()), expressLimit({ limiter: newLimiter(t, server.url), policy: "api", cost: 2 }));
