@@ -1,4 +1,4 @@
-import type { FastifyInstance, FastifyReply, FastifyRequest, HookHandlerDoneFunction } from "fastify";
+import type { FastifyInstance, FastifyReply, FastifyRequest, HookHandlerDoneFunction, RouteHandlerMethod } from "fastify";
 import { Gate, mergeHeader, type MiddlewareOptions } from "./middleware.js";
 
 const HOOKS = ["onRequest", "preValidation", "preHandler"] as const;
@@ -30,8 +30,21 @@ export function rateLimit(app: FastifyInstance, { hook = "onRequest", ...options
   return new Promise((resolve) => {
     if (!HOOKS.includes(hook)) throw new TypeError(`the option hook must be one of ${HOOKS.join(", ")}`);
     app.addHook(hook as "onRequest", rateLimitHook(options)); // all three take the same function
+    app.addHook("onRoute", (route) => void (route.handler = closing(route.handler)));
     resolve();
   });
+}
+
+/** Fastify leaves the response open if an async handler returns nothing to a caller who has gone, and so its lease would stay. */
+function closing(handler: RouteHandlerMethod): RouteHandlerMethod {
+  return function (request, reply) {
+    const result: unknown = handler.call(this, request, reply);
+    if (result instanceof Promise) {
+      const close = (value: unknown) => value === undefined && (request.raw.aborted || request.socket.destroyed) && reply.raw.destroy();
+      result.then(close, () => {}); // Fastify handles the error
+    }
+    return result;
+  };
 }
 
 // Without this, the hook would apply only to routes that the plugin itself adds.

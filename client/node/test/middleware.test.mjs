@@ -253,3 +253,12 @@ test("Fastify takes the key from an earlier hook, for all routes or for one", as
   assert.equal((await (await serve(t, (await app.ready()).server)).get()).status, 200);
   assert.deepEqual([await server.used("api:alice"), await server.used("pro:alice")], [1, 1]);
 });
+
+test("Fastify releases the lease of an async handler that returns nothing after a hang-up", async (t) => {
+  const app = Fastify();
+  await app.register(fastifyLimit, { limiter: newLimiter(t, server.url), policy: "jobs" });
+  app.get("/", async (_, reply) => void (await Promise.all([once(reply.raw, "close"), request.destroy()])));
+  const request = (await serve(t, (await app.ready()).server)).open().on("error", () => {});
+  await new Promise((resolve) => request.on("close", resolve));
+  await until(async () => (await server.used("jobs:127.0.0.1")) === 0);
+});
