@@ -110,7 +110,7 @@ func (a *Asker) render(c *checks, w *resp.Writer, r *store.Request, reply []byte
 	c.limits = c.limits[:0]
 	for l := range slices.Chunk(args.Limits, 3) {
 		cost, _ := limit.ParseUnits(l[2])
-		c.limits = append(c.limits, Limit{Policy: l[0], Key: l[1], Cost: cost})
+		c.limits = append(c.limits, Limit{Policy: l[0], Key: l[1], Cost: cost, db: r.DB})
 	}
 	d, from := &c.decision, replies{rest: reply}
 	d.Limits = slices.Grow(d.Limits[:0], len(c.limits))[:len(c.limits)]
@@ -122,7 +122,7 @@ func (a *Asker) render(c *checks, w *resp.Writer, r *store.Request, reply []byte
 	case err == nil:
 		a.respond(c, w, d, "")
 		w.B = append(w.B, rows...)
-	case IsFull(err) && a.FailMode(c.limits) != policy.FailError && a.despiteFull(c, w, r, &args):
+	case IsFull(err) && a.FailMode(c.limits) != policy.FailError && a.despiteFull(c, w, &args):
 	case reply[0] == '-':
 		w.B = append(w.B, reply...)
 	default:
@@ -155,10 +155,7 @@ func (a *Asker) respond(c *checks, w *resp.Writer, d *answer.Decision, code chec
 
 // despiteFull decides a CHECK again that got no memory, and reports whether it has replied. LIMITALL knows nothing of
 // --fail, and after its error a middleware that fails open would enforce none of the request's limits.
-func (a *Asker) despiteFull(c *checks, w *resp.Writer, r *store.Request, args *checkargs.Args) bool {
-	if r.DB != 0 { // Check has no other database
-		return false
-	}
+func (a *Asker) despiteFull(c *checks, w *resp.Writer, args *checkargs.Args) bool {
 	d, _, cause := a.Check(c.limits, Terms{ID: string(args.ID), TTL: string(args.TTL), MaxWait: string(args.MaxWait)})
 	var code checkerr.Code
 	if e, ok := errors.AsType[*Error](cause); ok && !e.Down {

@@ -55,6 +55,7 @@ func (a *Asker) encode(q *question, limits []Limit) error {
 	q.args = append(q.args, q.word(cmp.Or(a.Mode, policy.FailError).String()))
 	for i := range limits {
 		l := &limits[i]
+		q.db = l.db
 		var from []byte
 		if l.From.IsValid() {
 			begin := len(q.text)
@@ -128,6 +129,7 @@ var errUndecided error = &Error{Text: "a limit in failure mode error was not dec
 func (a *Asker) enforced(q *question, limits []Limit, r *replies) (d answer.Decision, ok bool, cause error) {
 	d = answer.Decision{Allowed: true, Limits: make([]answer.Limit, len(limits))}
 	a.State.BeginInto(&q.tx, 0)
+	q.tx.Select(q.db)
 	defer q.tx.End()
 	failed := false
 	for i := range limits {
@@ -199,7 +201,7 @@ func (a *Asker) Undecided(limits []Limit, err error) (d answer.Decision, ok bool
 	for i := range limits {
 		of := &limits[i]
 		l := answer.Limit{Name: string(of.Policy), Allowed: true, Reason: mode.String(), Shadow: of.Apart.watches() || mode == policy.FailError}
-		if s, ok := a.standingOf(0, of); ok {
+		if s, ok := a.standingOf(of.db, of); ok {
 			l.Allowed, l.Reason, l.Shadow = s.Allowed > 0, s.Reason.String(), of.Apart.watches()
 			l.Quota, l.Remaining, l.Wait, l.Reset = s.Limit, s.Remaining, wait(s.WaitMs), wait(s.ResetMs)
 		} else if mode == policy.FailClosed && a.FailMode(limits[i:i+1]) != policy.FailOpen {

@@ -24,6 +24,8 @@ type Limit struct {
 	// Only Enforce reads these two.
 	Counter []byte       // the stored key of a rule's inline limit, such as @login:ip=192.0.2.7; nil: Policy:Key
 	From    netip.Prefix // the caller's address, for overrides of addresses and networks
+
+	db uint8 // the same for all limits of a request; only CHECK has another than 0
 }
 
 // Stored returns the key under which Enforce counts.
@@ -54,6 +56,7 @@ func (a Apart) watches() bool { return a == Alone || a == Shadow || a == ShadowF
 // question is a LIMITALL that is being built or decided, with the commands for separate limits.
 type question struct {
 	batch *Batch
+	db    uint8
 	args  [][]byte
 	text  []byte // of the arguments that are made here
 	modes []policy.FailMode
@@ -85,6 +88,7 @@ func (a *Asker) limits(limits []Limit, t Terms) (answer.Decision, error) {
 	q.begin(limitAllName)
 	defer q.end()
 	for i := range limits {
+		q.db = limits[i].db
 		if l := &limits[i]; l.Apart == Together {
 			q.args = append(q.args, l.Policy, l.Key, q.decimal(l.Cost))
 			q.id(l, t)
@@ -136,7 +140,7 @@ func (a *Asker) askTimed(q *question) {
 
 // begin starts a batch with the name of its first command.
 func (q *question) begin(name []byte) *Batch {
-	q.args, q.text, q.modes = append(q.args[:0], name), q.text[:0], q.modes[:0]
+	q.args, q.text, q.modes, q.db = append(q.args[:0], name), q.text[:0], q.modes[:0], 0
 	b := q.batch
 	b.Requests, b.Modes, b.Out, b.Applied, b.Why = b.Requests[:0], b.Modes[:0], q.reply[:0], false, ""
 	return b
@@ -168,7 +172,7 @@ func (a *Asker) request(q *question, begin, mode int) error {
 	if wrong != "" {
 		return &Error{Text: wrong}
 	}
-	q.batch.Requests = append(q.batch.Requests, store.Request{Args: args, Cmd: cmd.Index(), Proto: 2})
+	q.batch.Requests = append(q.batch.Requests, store.Request{Args: args, Cmd: cmd.Index(), DB: q.db, Proto: 2})
 	q.batch.Modes = append(q.batch.Modes, q.modes[mode:])
 	return nil
 }
@@ -177,6 +181,7 @@ func (a *Asker) request(q *question, begin, mode int) error {
 func (a *Asker) decision(q *question, limits []Limit, together bool) (answer.Decision, error) {
 	d, r := answer.Decision{Allowed: true, Limits: make([]answer.Limit, len(limits))}, replies{rest: q.reply}
 	a.State.BeginInto(&q.tx, 0)
+	q.tx.Select(q.db)
 	defer q.tx.End()
 	if together {
 		if _, err := a.readTogether(&d, &r, &q.tx, limits); err != nil {

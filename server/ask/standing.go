@@ -71,7 +71,7 @@ func (l *Limit) ofRule() bool { return policy.IsInline(l.Policy) && policy.IsRul
 // denied reports whether a block or a ban denies a request with these limits.
 func (a *Asker) denied(limits []Limit) bool {
 	for i := range limits {
-		if d, _ := a.standingOf(0, &limits[i]); d.Reason.Refuses() && !limits[i].Apart.watches() {
+		if d, _ := a.standingOf(limits[i].db, &limits[i]); d.Reason.Refuses() && !limits[i].Apart.watches() {
 			return true
 		}
 	}

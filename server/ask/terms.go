@@ -239,6 +239,7 @@ func (a *Asker) decideSome(all []*single) (rest []*single, _ error) {
 	a.askTimed(q)
 	r, ran := replies{rest: q.reply}, len(q.batch.Requests)
 	a.State.BeginInto(&q.tx, 0)
+	q.tx.Select(q.db)
 	defer q.tx.End()
 	for _, s := range all[:ran] {
 		var w row
@@ -258,6 +259,7 @@ func (a *Asker) decideSome(all []*single) (rest []*single, _ error) {
 // requestOne adds a LIMIT to the batch.
 func (a *Asker) requestOne(q *question, l *Limit, t Terms) error {
 	begin := len(q.args)
+	q.db = l.db
 	q.args, q.modes = append(q.args, q.word("LIMIT"), l.Policy, l.Key, q.decimal(l.Cost)), append(q.modes, l.Fail)
 	if t.Mode != limit.Consume {
 		q.args = append(q.args, q.word(modeWords[t.Mode]))

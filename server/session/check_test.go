@@ -104,6 +104,29 @@ func TestChecksInAnOutage(t *testing.T) {
 	}
 }
 
+func TestChecksWithFullMemoryFollowTheFailureModeInEveryDatabase(t *testing.T) {
+	fresh := "CHECK api " + strings.Repeat("n", 100) + " 1 "
+	for _, db := range []string{"0", "1"} {
+		for _, id := range []string{"", " ID x"} {
+			for mode, status := range map[policy.FailMode]string{policy.FailOpen: "200", policy.FailClosed: "503"} {
+				s := deciding(t)
+				s.server.Asker.Mode = mode
+				send(s, "SELECT "+db, "CHECK api spent 2", "CHECK api half 1", "SET ballast "+strings.Repeat("x", 2<<20))
+				s.server.Asker.State.SetMaxMemory(1 << 20)
+				if got, _ := send(s, fresh+"api half 1"+id); !strings.HasPrefix(got, "*5\r\n:"+status) || !strings.Contains(got, "+"+mode.String()) {
+					t.Errorf("database %s, mode %v%s: %q", db, mode, id, got)
+				}
+				if got, _ := send(s, fresh+"api spent 1"+id); !strings.HasPrefix(got, "*5\r\n:429") {
+					t.Errorf("database %s, mode %v%s, with a limit that is spent: %q", db, mode, id, got)
+				}
+				if got, _ := send(s, "CHECK api half 1"); strings.HasPrefix(got, "*5\r\n:429") != (mode == policy.FailOpen) {
+					t.Errorf("database %s, mode %v: the other limit is charged only if the request passes: %q", db, mode, got)
+				}
+			}
+		}
+	}
+}
+
 // Whatever the words, CHECK has one reply, and it charges no key that the ACL is not told of.
 func FuzzCheck(f *testing.F) {
 	for _, seed := range []string{"api a 1", "api a 1 ID x TTL 1s MAXWAIT 0", "ttl ttl 1 TTL 1s ID x", "api a 1 ttl id 1", "jobs a 1 maxwait 1 id id", "api a 9"} {
