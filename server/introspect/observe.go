@@ -54,6 +54,9 @@ func (s *Server) Replied(c *command.Conn, b *store.Batch, from int) {
 		if remote && reply[0] == '-' && !bytes.HasPrefix(reply, []byte("-CLUSTERDOWN ")) && !bytes.HasPrefix(reply, []byte("-INDETERMINATE ")) {
 			s.Failed(cmd, reply)
 		}
+		if reply[0] == '-' && s.failsByReply(cmd) {
+			s.usage[cmd].Failed.Add(1)
+		}
 		s.Asker.Errors.Reply(s.Commands.All[cmd], reply, c.Addr)
 	}
 }
@@ -76,9 +79,16 @@ func (s *Server) ObserveConn(client *Client, c *command.ConnCtx, reply []byte, s
 // Failed counts a command that has replied an error. reply begins with the sign of an error.
 func (s *Server) Failed(cmd int32, reply []byte) {
 	s.errors.add(string(reply[1:]))
-	if uint(cmd) < uint(len(s.usage)) {
+	if uint(cmd) < uint(len(s.usage)) && !s.failsByReply(cmd) {
 		s.usage[cmd].Failed.Add(1)
 	}
+}
+
+// failsByReply reports whether Replied counts the failed calls of a command instead of Failed. A store gets CHECK as
+// LIMITALL, so it cannot tell which of them has failed.
+func (s *Server) failsByReply(cmd int32) bool {
+	name := s.Commands.All[cmd].Name
+	return name == "check" || name == "limitall"
 }
 
 // Refused counts a command that a session has refused with this error line and not run: unknown, with wrong

@@ -7,6 +7,7 @@ import (
 	"io"
 	"net/http"
 	"reflect"
+	"regexp"
 	"strings"
 	"testing"
 )
@@ -57,5 +58,19 @@ func TestCheckRepliesWhatHTTPSends(t *testing.T) {
 	}
 	if len(seen) != 3 {
 		t.Errorf("statuses %v, want 200, 429 and 503", seen)
+	}
+}
+
+func TestErrorsOfCheckCountUnderItsName(t *testing.T) {
+	t.Parallel()
+	conn := start(t, "--durability", "none").Dial()
+	for _, name := range []string{"CHECK", "CHECK", "LIMITALL"} {
+		expectError(t, conn.Do(name, "nope", "a", "1"), "ERR unknown policy")
+	}
+	info := fmt.Sprint(conn.Do("INFO", "commandstats", "errorstats"))
+	for _, line := range []string{`cmdstat_check:calls=2,.*failed_calls=2\r`, `cmdstat_limitall:calls=1,.*failed_calls=1\r`, `errorstat_ERR:count=3\r`} {
+		if !regexp.MustCompile(line).MatchString(info) {
+			t.Errorf("no %s in:\n%s", line, info)
+		}
 	}
 }
