@@ -353,6 +353,9 @@ func TestImportSelectsKeys(t *testing.T) {
 		m.want(1, "no key of the source matches", "import", m.url, "--match", "typo*")
 		m.want(2, "the pattern is empty", "import", m.url, "--match", "")
 		m.want(2, "each keeps its number", "import", m.url+"/2", "--db", "3")
+		m.want(2, "database 2 of the source cannot go to 0", "import", m.url+"/2", "--addr", "redis://"+m.node.Addr()+"/0")
+		m.imports(0, "5 copied", "--dry-run", "--addr", "redis://"+m.node.Addr()+"/0")
+		m.want(0, "as with /2 in its URL", "import", m.url, "--dry-run")
 		m.want(1, "the same server", "import", "redis://"+m.node.Addr())
 		m.url += "/2"
 		m.imports(0, "1 copied")

@@ -26,6 +26,7 @@ type Report struct {
 
 	Reasons   []*Reason `json:"reasons"`            // for keeping and skipping
 	Unmatched []string  `json:"unmatched_patterns"` // they matched no key
+	Databases []int     `json:"databases"`          // of the keys that are copied, refreshed or unchanged
 
 	WithoutTTL int64     `json:"without_ttl"` // of those copied
 	Bytes      int64     `json:"bytes"`       // an estimate of the memory that the copied keys take in stint
@@ -110,10 +111,11 @@ type tally struct {
 	report   Report
 	reasons  map[outcome]*Reason
 	prefixes map[string]*Prefix
+	filled   map[int]bool // databases
 }
 
 func newTally(o Options) *tally {
-	return &tally{options: o, patternUsed: make([]bool, len(o.Match)), report: Report{DryRun: o.DryRun}}
+	return &tally{options: o, patternUsed: make([]bool, len(o.Match)), filled: map[int]bool{}, report: Report{DryRun: o.DryRun}}
 }
 
 // beginPass forgets what the next pass will find again.
@@ -152,6 +154,9 @@ func (t *tally) add(b *batch) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	for _, e := range b.entries {
+		if e.outcome == copied || e.outcome == refreshed || e.outcome == unchanged {
+			t.filled[b.db] = true
+		}
 		switch e.outcome {
 		case pending: // the import ends with an error
 		case copied:
@@ -228,6 +233,8 @@ func (t *tally) explain(db int, key string, why outcome, detail string) {
 func (t *tally) finish(free *int64, err error) (*Report, error) {
 	r := &t.report
 	r.FreeBytes, r.Reasons, r.Unmatched = free, []*Reason{}, []string{}
+	r.Databases = slices.AppendSeq([]int{}, maps.Keys(t.filled))
+	slices.Sort(r.Databases)
 	var lost int64
 	for _, why := range slices.Sorted(maps.Keys(t.reasons)) {
 		if r.Reasons = append(r.Reasons, t.reasons[why]); t.reasons[why].Error {

@@ -17,6 +17,11 @@ func (p *Printer) Import(r *redisimport.Report) {
 	if r.Passes > 1 && !r.DryRun {
 		p.line("The source was read %d times, so a key can count both as written and as unchanged.", r.Passes)
 	}
+	for _, db := range r.Databases {
+		if db != 0 {
+			p.line("Keys of database %d stay in that database: their limiter must select it on stint too, as with /%[1]d in its URL.", db)
+		}
+	}
 	for _, reason := range r.Reasons {
 		p.importReason(reason)
 	}

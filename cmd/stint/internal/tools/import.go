@@ -66,13 +66,21 @@ func (c *importCommand) Validate() error {
 	case (c.SourceCert == "") != (c.SourceKey == ""):
 		return cli.Invalid("source-cert", "--source-cert and --source-key belong together")
 	}
+	inAddr := len(c.Addr) > 0 && namesDatabase(c.Addr[0]) // before Validate takes the URL apart
 	if err := c.Remote.Validate(); err != nil {
 		return err
 	}
-	return c.parseSource()
+	return c.parseSource(inAddr)
 }
 
-func (c *importCommand) parseSource() error {
+// namesDatabase reports whether an address is a URL with a database, which may be 0.
+func namesDatabase(addr string) bool {
+	u, err := url.Parse(addr)
+	return err == nil && u.Host != "" && strings.Trim(u.Path, "/") != ""
+}
+
+// parseSource reads the URL. inAddr says that --addr has named a database.
+func (c *importCommand) parseSource(inAddr bool) error {
 	c.source = &Remote{
 		Addr: []string{c.URL}, Requirepass: c.SourcePassword, RequirepassFile: c.SourcePasswordFile,
 		Cacert: c.SourceCacert, Cert: c.SourceCert, Key: c.SourceKey, Sni: c.SourceSni, Timeout: c.Timeout, hint: "check the URL",
@@ -84,9 +92,9 @@ func (c *importCommand) parseSource() error {
 	if c.SourcePassword != "" || c.SourcePasswordFile != "" { // then a single word before the @ is no password
 		c.source.User = u.User.Username()
 	}
-	inURL, inOption := strings.Trim(u.Path, "/") != "", c.DB != 0 || c.command.Given("db")
+	inURL, inOption := namesDatabase(c.URL), c.DB != 0 || c.command.Given("db")
 	switch c.database = cmp.Or(c.source.DB, c.DB); {
-	case inURL && inOption && c.source.DB != c.DB:
+	case inURL && (inOption || inAddr) && c.source.DB != c.DB:
 		return cli.Invalid("db", fmt.Sprintf("database %d of the source cannot go to %d: each keeps its number", c.source.DB, c.DB))
 	case !inURL && !inOption:
 		c.database = redisimport.AllDatabases
