@@ -362,6 +362,20 @@ func TestImportSelectsKeys(t *testing.T) {
 	})
 }
 
+func TestImportWarnsOfKeysThatBreakAPolicy(t *testing.T) {
+	simulate(t, func(t *testing.T, b *testbed) {
+		m := singleMigration(b, nil)
+		m.send(m.target, "POLICY SET api 1 1/h", "POLICY SET login 1 1/h")
+		m.send(m.source, "MSET api:alice 1 login 1 logins:alice 1")
+		m.want(0, `the counters of stint's policy "api"`, "import", m.url, "--dry-run")
+		for _, want := range []string{"3 copied", "3 unchanged"} {
+			if r := m.imports(0, want); !slices.Equal(r.Policies, []string{"api"}) {
+				t.Errorf("%s: policies %q", want, r.Policies)
+			}
+		}
+	})
+}
+
 func TestImportNeverShowsThePasswordOfTheSource(t *testing.T) {
 	simulate(t, func(t *testing.T, b *testbed) {
 		source := b.started("redis", func(n *node) { n.Config.Password = "hunter2" })

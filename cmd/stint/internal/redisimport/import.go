@@ -82,7 +82,7 @@ type importer struct {
 
 // Run imports. The report is nil if nothing was begun. With an error, keys may be missing.
 func Run(ctx context.Context, o Options) (*Report, error) {
-	im := &importer{Options: o, tally: newTally(o)}
+	im := &importer{Options: o}
 	var err error
 	if im.target, err = describeTarget(&o); err != nil {
 		return nil, err
@@ -93,6 +93,7 @@ func Run(ctx context.Context, o Options) (*Report, error) {
 	if im.source.runID != "" && im.source.runID == im.target.runID {
 		return nil, errors.New("the source and the target are the same server: give stint's address with --addr")
 	}
+	im.tally = newTally(o, im.target.policies)
 	said := ""
 	err = persevere(ctx, func() error {
 		err := im.pass(ctx)

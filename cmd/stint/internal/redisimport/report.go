@@ -27,6 +27,7 @@ type Report struct {
 	Reasons   []*Reason `json:"reasons"`            // for keeping and skipping
 	Unmatched []string  `json:"unmatched_patterns"` // they matched no key
 	Databases []int     `json:"databases"`          // of the keys that are copied, refreshed or unchanged
+	Policies  []string  `json:"clashing_policies"`  // such a key begins like their counters, on which a check fails
 
 	WithoutTTL int64     `json:"without_ttl"` // of those copied
 	Bytes      int64     `json:"bytes"`       // an estimate of the memory that the copied keys take in stint
@@ -111,11 +112,17 @@ type tally struct {
 	report   Report
 	reasons  map[outcome]*Reason
 	prefixes map[string]*Prefix
-	filled   map[int]bool // databases
+	filled   map[int]bool    // databases
+	clashes  map[string]bool // for each policy of stint, whether a key has the name of one of its counters
 }
 
-func newTally(o Options) *tally {
-	return &tally{options: o, patternUsed: make([]bool, len(o.Match)), filled: map[int]bool{}, report: Report{DryRun: o.DryRun}}
+func newTally(o Options, policies []string) *tally {
+	t := &tally{options: o, patternUsed: make([]bool, len(o.Match)), filled: map[int]bool{}, clashes: map[string]bool{}}
+	for _, name := range policies {
+		t.clashes[name] = false
+	}
+	t.report.DryRun = o.DryRun
+	return t
 }
 
 // beginPass forgets what the next pass will find again.
@@ -155,7 +162,7 @@ func (t *tally) add(b *batch) {
 	defer t.mu.Unlock()
 	for _, e := range b.entries {
 		if e.outcome == copied || e.outcome == refreshed || e.outcome == unchanged {
-			t.filled[b.db] = true
+			t.present(b.db, e.key)
 		}
 		switch e.outcome {
 		case pending: // the import ends with an error
@@ -170,6 +177,15 @@ func (t *tally) add(b *batch) {
 		default:
 			t.explain(b.db, e.key, e.outcome, e.failure)
 		}
+	}
+}
+
+// present notes a key that stint has from the source.
+func (t *tally) present(db int, key string) {
+	t.filled[db] = true
+	name, _, named := strings.Cut(key, ":")
+	if clashes, exists := t.clashes[name]; named && exists && !clashes {
+		t.clashes[name] = true
 	}
 }
 
@@ -235,6 +251,12 @@ func (t *tally) finish(free *int64, err error) (*Report, error) {
 	r.FreeBytes, r.Reasons, r.Unmatched = free, []*Reason{}, []string{}
 	r.Databases = slices.AppendSeq([]int{}, maps.Keys(t.filled))
 	slices.Sort(r.Databases)
+	r.Policies = []string{}
+	for _, name := range slices.Sorted(maps.Keys(t.clashes)) {
+		if t.clashes[name] {
+			r.Policies = append(r.Policies, name)
+		}
+	}
 	var lost int64
 	for _, why := range slices.Sorted(maps.Keys(t.reasons)) {
 		if r.Reasons = append(r.Reasons, t.reasons[why]); t.reasons[why].Error {

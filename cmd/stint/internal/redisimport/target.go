@@ -14,7 +14,8 @@ type target struct {
 	runID       string
 	databases   int
 	maxArgument int
-	free        *int64 // bytes that the import may fill at the node of --addr; nil: it has no limit
+	policies    []string // their names
+	free        *int64   // bytes that the import may fill at the node of --addr; nil: it has no limit
 }
 
 // reservedShare is the part of --max-memory that the import leaves free, as a divisor. A full stint would deny new
@@ -41,6 +42,7 @@ func describeTarget(o *Options) (*target, error) {
 	t := &target{runID: info["run_id"], free: room(info)}
 	c.queue("CONFIG", "GET", "databases")
 	c.queue("CONFIG", "GET", "proto-max-bulk-len")
+	c.queue("POLICY", "LIST")
 	replies, err := c.flush()
 	if err != nil {
 		return nil, err
@@ -52,6 +54,11 @@ func describeTarget(o *Options) (*target, error) {
 		return cmp.Or(int(number(replies[i].Items[1].Text)), otherwise)
 	}
 	t.databases, t.maxArgument = setting(0, 16), setting(1, resp.DefaultLimits().MaxArgument)
+	for _, fields := range replies[2].Items {
+		if len(fields.Items) >= 2 {
+			t.policies = append(t.policies, fields.Items[1].Text)
+		}
+	}
 	return t, nil
 }
 

@@ -28,6 +28,10 @@ func (p *Printer) Import(r *redisimport.Report) {
 	for _, pattern := range r.Unmatched {
 		p.line("\nWarning: no key matches %q.", pattern)
 	}
+	for _, name := range r.Policies {
+		p.line("\nWarning: keys begin with %q, as do the counters of stint's policy %q. A check of such a key fails with WRONGTYPE, "+
+			"and may then pass unlimited. Narrow --match and delete any copies, or rename the policy.", name+":", name)
+	}
 	if r.DryRun && r.Copied > 0 {
 		p.importMemory(r)
 	}
