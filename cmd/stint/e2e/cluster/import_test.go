@@ -208,6 +208,17 @@ func TestARepeatedImportKeepsWhatStintHasCounted(t *testing.T) {
 	})
 }
 
+func TestAKeyOnWhichBothServersHaveCountedAlikeIsReportedAsKept(t *testing.T) {
+	simulate(t, func(t *testing.T, b *testbed) {
+		m := singleMigration(b, nil)
+		m.send(m.source, "SET count 5 EX 600")
+		m.imports(0, "1 copied")
+		m.send(m.source, "INCR count")
+		m.send(m.target, "INCR count")
+		m.imports(0, "1 changed")
+	})
+}
+
 func TestAnImportLosesEveryRaceWithARequest(t *testing.T) {
 	simulate(t, func(t *testing.T, b *testbed) {
 		m := singleMigration(b, nil)

@@ -72,10 +72,12 @@ func (c *change) judge(db int, l *ledger) outcome {
 		return native
 	}
 	v := valueOf(c.held.kind, c.held.reply)
+	imported := l.has(v.digest(db, c.key), c.held.expiry)
+	same := v.equal(c.value) && max(c.expiry-c.held.expiry, c.held.expiry-c.expiry) <= sameExpiry
 	switch {
-	case v.equal(c.value) && max(c.expiry-c.held.expiry, c.held.expiry-c.expiry) <= sameExpiry:
+	case same && (imported || c.sent != pending): // otherwise both servers have counted, and stint lacks the source's share
 		return unchanged
-	case l.has(v.digest(db, c.key), c.held.expiry):
+	case imported:
 		return refreshed
 	}
 	return counted
