@@ -387,6 +387,14 @@ func TestImportWarnsOfKeysThatBreakAPolicy(t *testing.T) {
 	})
 }
 
+func TestImportRefusesTheClusterPortAtOnce(t *testing.T) {
+	simulate(t, func(t *testing.T, b *testbed) {
+		port := b.Addr()
+		m := singleMigration(b, func(n *node) { n.Config.ClusterAddr = port })
+		m.want(1, "stint's port for Redis Cluster clients", "import", m.url, "--addr", port)
+	})
+}
+
 func TestImportNeverShowsThePasswordOfTheSource(t *testing.T) {
 	simulate(t, func(t *testing.T, b *testbed) {
 		source := b.started("redis", func(n *node) { n.Config.Password = "hunter2" })

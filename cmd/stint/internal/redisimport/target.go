@@ -39,6 +39,9 @@ func describeTarget(o *Options) (*target, error) {
 	if info["stint_version"] == "" {
 		return nil, errors.New("the server at --addr is not stint: --addr is the target, and the URL is the source")
 	}
+	if info["cluster_enabled"] == "1" { // it redirects, and has one database
+		return nil, errors.New("--addr is stint's port for Redis Cluster clients: give that of the node's own --addr, which reaches all shards")
+	}
 	t := &target{runID: info["run_id"], free: room(info)}
 	c.queue("CONFIG", "GET", "databases")
 	c.queue("CONFIG", "GET", "proto-max-bulk-len")
