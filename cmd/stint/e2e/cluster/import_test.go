@@ -368,6 +368,9 @@ func TestImportSelectsKeys(t *testing.T) {
 		m.imports(0, "5 copied", "--dry-run", "--addr", "redis://"+m.node.Addr()+"/0")
 		m.want(0, "as with /2 in its URL", "import", m.url, "--dry-run")
 		m.want(1, "the same server", "import", "redis://"+m.node.Addr())
+		for _, scheme := range []string{"", "valkey://", "redis+cluster://"} {
+			m.want(0, "\n1 copied", "import", scheme+m.source.Addr()+"/2", "--dry-run")
+		}
 		m.url += "/2"
 		m.imports(0, "1 copied")
 	})

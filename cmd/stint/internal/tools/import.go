@@ -9,6 +9,7 @@ import (
 	"net"
 	"net/url"
 	"os"
+	"regexp"
 	"strings"
 	"time"
 
@@ -79,8 +80,28 @@ func namesDatabase(addr string) bool {
 	return err == nil && u.Host != "" && strings.Trim(u.Path, "/") != ""
 }
 
+// hostAndPort is a source without a scheme. The port tells it from a stray word, which may be part of a password.
+var hostAndPort = regexp.MustCompile(`^([\w.-]+|\[[[:xdigit:]:.]+\]):\d+(/\d*)?$`)
+
+// redisURL converts the other spellings that applications have in their settings: those of Valkey's clients, of
+// Flask-Limiter for a Cluster, and host:port.
+func redisURL(source string) string {
+	if hostAndPort.MatchString(source) {
+		return "redis://" + source
+	}
+	scheme, rest, _ := strings.Cut(source, "://")
+	switch strings.TrimSuffix(scheme, "+cluster") {
+	case "redis", "valkey":
+		return "redis://" + rest
+	case "rediss", "valkeys":
+		return "rediss://" + rest
+	}
+	return source
+}
+
 // parseSource reads the URL. inAddr says that --addr has named a database.
 func (c *importCommand) parseSource(inAddr bool) error {
+	c.URL = redisURL(c.URL)
 	c.source = &Remote{
 		Addr: []string{c.URL}, Requirepass: c.SourcePassword, RequirepassFile: c.SourcePasswordFile,
 		Cacert: c.SourceCacert, Cert: c.SourceCert, Key: c.SourceKey, Sni: c.SourceSni, Timeout: c.Timeout, hint: "check the URL",
