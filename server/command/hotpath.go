@@ -204,6 +204,11 @@ func throttle(c *Ctx) {
 		return
 	}
 	r, err := c.Tx.Throttle(c.Args[1], l, cost, opts.mode()) // c.by is the same, but this is inlined
+	if err == engine.ErrWrongType {
+		if err = c.adoptCell(l, opts.mode()); err == nil {
+			r, err = c.Tx.Throttle(c.Args[1], l, cost, opts.mode())
+		}
+	}
 	if r.WaitMs < 0 && len(c.Args) == 5 {
 		// Clients of throttlecrab send THROTTLE key 10 100 60, and mean 60 as the period.
 		c.Tx.TooCostly(c.Args[1], cost, l.Capacity)

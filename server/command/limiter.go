@@ -179,8 +179,8 @@ func clThrottle(c *Ctx) {
 		return
 	}
 	r, err := c.by.Throttle(c.Args[1], l, quantity, limit.Consume)
-	if err == engine.ErrWrongType && c.Tx != nil {
-		if err = c.Tx.AdoptCell(c.Args[1], l); err == nil {
+	if err == engine.ErrWrongType {
+		if err = c.adoptCell(l, limit.Consume); err == nil {
 			r, err = c.Tx.Throttle(c.Args[1], l, quantity, limit.Consume)
 		}
 	}
@@ -193,6 +193,15 @@ func clThrottle(c *Ctx) {
 		retry = ceilSeconds(r.WaitMs)
 	}
 	c.W.Ints5(1-r.Allowed, r.Limit, r.Remaining, retry, ceilSeconds(r.ResetMs))
+}
+
+// adoptCell makes a token bucket of the command's key, if it has the state of redis-cell. A peek and a failure mode
+// change nothing, so for them the key stays of the wrong type.
+func (c *Ctx) adoptCell(l limit.BucketLimit, m limit.Mode) error {
+	if c.Tx == nil || m == limit.Peek {
+		return engine.ErrWrongType
+	}
+	return c.Tx.AdoptCell(c.Args[1], l)
 }
 
 // ceilSeconds rounds up to seconds. The milliseconds were rounded up already, which does not change the

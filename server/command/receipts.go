@@ -105,7 +105,13 @@ func (c *Ctx) inlineOnTerms(kind limit.Kind, l limit.Params, cost int64, m limit
 	if t.given() == 0 || c.Tx == nil && t.maxWait == 0 {
 		return false
 	}
-	c.decision(c.decideInline(kind, l, cost, m, t))
+	r, err := c.decideInline(kind, l, cost, m, t)
+	if err == engine.ErrWrongType && kind == limit.KindBucket {
+		if err = c.adoptCell(limit.BucketLimitOf(l), m); err == nil {
+			r, err = c.decideInline(kind, l, cost, m, t)
+		}
+	}
+	c.decision(r, err)
 	return true
 }
 

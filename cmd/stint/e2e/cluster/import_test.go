@@ -353,6 +353,23 @@ func TestCLThrottleAdoptsOnlyTheStateOfRedisCell(t *testing.T) {
 	})
 }
 
+func TestThrottleContinuesFromTheStateOfRedisCell(t *testing.T) {
+	simulate(t, func(t *testing.T, b *testbed) {
+		m := singleMigration(b, nil)
+		for _, option := range []string{"", " ID x"} {
+			m.send(m.target, "SET cell 1800000000000000000 EX 350") // four of ten units are missing
+			if _, err := m.target.Do(patience, "THROTTLE", "cell", "10", "1/100s", "PEEK"); !strings.HasPrefix(fmt.Sprint(err), "WRONGTYPE") {
+				t.Errorf("PEEK: %v", err)
+			}
+			m.holds("TYPE cell", "string")
+			if got := fmt.Sprint(m.send(m.target, "THROTTLE cell 10 1/100s"+option)); !strings.HasPrefix(got, "[1 10 5 0 ") {
+				t.Errorf("THROTTLE%s: %s, want 5 remaining", option, got)
+			}
+			m.send(m.target, "DEL cell")
+		}
+	})
+}
+
 func TestImportSelectsKeys(t *testing.T) {
 	simulate(t, func(t *testing.T, b *testbed) {
 		m := singleMigration(b, nil)
