@@ -3,6 +3,8 @@
 import asyncio
 import contextlib
 import json
+import subprocess
+import sys
 from collections.abc import AsyncIterator, Callable, Iterator
 from dataclasses import dataclass
 from typing import Any
@@ -160,6 +162,20 @@ async def test_errors_are_never_silent(
     assert responses[0].headers.get("retry-after") == ("1" if status == 503 else None)
     logged, callback = caplog.messages
     assert error.__name__ in logged and ("pass unlimited" in logged) == (status == 201) and "on_error" in callback
+
+
+CONFIGURES_LOGGING = """
+import logging.config, sys, stint.wsgi
+
+logging.config.dictConfig({"version": 1})
+stint.wsgi.RateLimitMiddleware(lambda *args: [], stint.Limiter(sys.argv[1]), "nope")({}, print)
+"""
+
+
+def test_logging_that_is_configured_after_the_import_does_not_hide_errors(server: Server) -> None:
+    command = [sys.executable, "-c", CONFIGURES_LOGGING, server.url]
+    done = subprocess.run(command, capture_output=True, text=True, timeout=60, check=True)
+    assert "requests pass unlimited: UnknownPolicy" in done.stderr
 
 
 async def test_an_exception_of_a_function_goes_to_the_framework(site: Any) -> None:

@@ -168,6 +168,6 @@ async def _read(connection: Any) -> Any:
 
 def _log_failure(task: asyncio.Task[None]) -> None:
     if task.cancelled():
-        log.error("stint: the event loop has ended during a settlement: await aclose() before it does")
+        log("the event loop has ended during a settlement: await aclose() before it does")
     elif task.exception() is not None:
-        log.error("stint: %s", task.exception())
+        log(task.exception())

@@ -3,9 +3,12 @@
 import logging
 from collections.abc import Callable
 
-log = logging.getLogger("stint")
-
 LOG_INTERVAL = 10.0  # seconds between lines about one kind of error
+
+
+def log(message: object) -> None:
+    # Not looked up on import: dictConfig and fileConfig disable the loggers that exist, and Django runs them later.
+    logging.getLogger("stint").error("stint: %s", message)
 
 
 class ErrorLog:
@@ -24,4 +27,4 @@ class ErrorLog:
             return
         self._kinds[kind] = now + LOG_INTERVAL, 0
         more = f" ({left_out} more since the last line)" if left_out else ""
-        log.error("stint: %s: %s: %s%s", effect, type(error).__name__, error, more)
+        log(f"{effect}: {type(error).__name__}: {error}{more}")

@@ -243,7 +243,7 @@ class Lease:
         except StintError as failure:
             if error is None:
                 raise
-            log.error("stint: %s", failure)
+            log(failure)
 
 
 class Reservation(Lease):
