@@ -86,6 +86,17 @@ async def test_a_blocked_loop_is_no_outage(server: Server) -> None:
             assert (await call).remaining == 19
 
 
+async def test_a_full_executor_is_no_outage(server: Server) -> None:
+    loop, release = asyncio.get_running_loop(), threading.Event()
+    loop.set_default_executor(ThreadPoolExecutor(1))
+    loop.run_in_executor(None, release.wait)
+    try:
+        async with stint.AsyncLimiter(f"localhost:{server.port}") as limiter:
+            assert await limiter.limit("api", "a")
+    finally:
+        release.set()
+
+
 @pytest.mark.parametrize(
     ("replies", "error", "why"),
     [

@@ -3,12 +3,15 @@
 import asyncio
 import contextlib
 import contextvars
+import socket
+import threading
+from concurrent.futures import Future
 from typing import Any
 
 import redis.asyncio.connection
 from redis.exceptions import ResponseError
 
-from ._driver import Driver, Job, Settings
+from ._driver import SOCKET_TIMEOUT, Driver, Job, Settings
 from ._errors import StintError, Unavailable
 from ._log import log
 from ._nodes import check_handshake
@@ -127,7 +130,7 @@ class LoopDriver(Driver):
         node, session, connection, transport = link.node, self.session, None, None
         try:
             connection = node.connection(redis.asyncio.connection, socket_timeout=None, socket_connect_timeout=None)
-            await connection.connect()
+            await _connect(connection)
             transport = connection._writer.transport
             await connection.send_packed_command(connection.pack_commands(node.handshake))
             for command in node.handshake:
@@ -157,6 +160,40 @@ class LoopDriver(Driver):
             can_read = getattr(connection, "can_read", None) or connection.can_read_destructive  # before redis-py 8
             if await can_read():
                 raise Unavailable("the connection was closed")
+
+
+async def _connect(connection: Any) -> None:
+    if isinstance(connection, redis.asyncio.connection.Connection):  # not a Unix socket
+        arguments = dict(connection._connection_arguments())
+        host, port = arguments.pop("host"), arguments.pop("port")
+        if "ssl" in arguments:
+            arguments["server_hostname"] = host
+        arguments["sock"] = await _open_socket(host, port)
+        vars(connection)["_connection_arguments"] = lambda: arguments
+    await connection.connect()
+
+
+async def _open_socket(host: str, port: int) -> socket.socket:
+    """Dials in a thread of its own. asyncio resolves names in the default executor, which handlers can keep full."""
+    opened: Future[socket.socket] = Future()
+    opened.set_running_or_notify_cancel()
+
+    def dial() -> None:
+        try:
+            opened.set_result(socket.create_connection((host, port), SOCKET_TIMEOUT))
+        except Exception as error:
+            opened.set_exception(error)
+
+    def discard(_: object) -> None:
+        if opened.exception() is None:
+            opened.result().close()
+
+    threading.Thread(target=dial, name="stint", daemon=True).start()
+    try:
+        return await asyncio.wrap_future(opened)
+    except asyncio.CancelledError:
+        opened.add_done_callback(discard)
+        raise
 
 
 async def _read(connection: Any) -> Any:

@@ -33,6 +33,8 @@ if hasattr(time, "CLOCK_BOOTTIME"):
 # How much longer a receipt lives than its request is sent again, in seconds. The last attempt has that long to arrive.
 RECEIPT_MARGIN = 2.0
 
+SOCKET_TIMEOUT = 10.0  # seconds; the session decides when to give up, and this only lets an abandoned thread end
+
 
 class Settings:
     def __init__(self, urls: str | Iterable[str], timeout: float, request_ids: bool) -> None:

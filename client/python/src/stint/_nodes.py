@@ -17,8 +17,7 @@ from ._errors import AuthError, StintError, Unavailable, from_reply
 DEFAULT_PORT = 6390
 TLS_FILES = ("ssl_ca_certs", "ssl_certfile", "ssl_keyfile")
 
-# Nothing listens on a port, at a path, or at ::1 on a host without IPv6. They are looked for in an error's text,
-# because asyncio merges the errors of a name's addresses into one.
+# Nothing listens on a port, at a path, or at ::1 on a host without IPv6.
 REFUSALS = (errno.ECONNREFUSED, errno.ENOENT, errno.EADDRNOTAVAIL)
 
 Command = tuple[bytes | int, ...]
@@ -46,7 +45,7 @@ class Node:
             return type(error)(f"{self.name}: {error}")
         cause: BaseException | None = error
         while cause is not None and not connected:  # redis-py wraps the socket's errors
-            if isinstance(cause, OSError) and any(f"[Errno {number}]" in str(cause) for number in REFUSALS):
+            if isinstance(cause, OSError) and cause.errno in REFUSALS:
                 return Refused(f"{self.name}: the connection was refused")
             if type(cause) in (ssl.SSLError, ssl.SSLCertVerificationError) and "EOF" not in str(cause):
                 return AuthError(f"{self.name}: {cause}")

@@ -11,14 +11,12 @@ from typing import Any
 import redis.connection
 from redis.exceptions import ResponseError
 
-from ._driver import Driver, Job, Settings, run
+from ._driver import SOCKET_TIMEOUT, Driver, Job, Settings, run
 from ._errors import StintError, Unavailable
 from ._nodes import check_handshake
 from ._session import Call, Link
 
-# In seconds. The session decides when to give up; these only let an abandoned thread end.
-POLL = 0.05
-SOCKET_TIMEOUT = 10.0
+POLL = 0.05  # seconds after which a thread that reads notices that its link was given up
 
 
 class _Waiter:
