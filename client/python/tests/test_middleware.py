@@ -8,6 +8,7 @@ import sys
 from collections.abc import AsyncIterator, Callable, Iterator
 from dataclasses import dataclass
 from typing import Any
+from uuid import UUID
 from wsgiref.util import setup_testing_defaults
 from wsgiref.validate import validator
 
@@ -117,11 +118,19 @@ async def test_functions_choose_the_limit(site: Any, server: Server) -> None:
     assert (server.used("pro:acme"), server.used("api:192.0.2.1")) == (3, 6)
 
 
-@pytest.mark.parametrize("key", ["a" * 4093, "a" * 100_000, "\ud800", b"\xff", 0], ids=lambda key: ascii(key)[:9])
+@pytest.mark.parametrize(
+    "key", ["a" * 4093, "a" * 100_000, "\ud800", b"\xff", 0, UUID(int=1)], ids=lambda key: ascii(key)[:9]
+)
 async def test_any_key_is_limited(key: object, site: Any, server: Server) -> None:
     async with site(policy="api", key=lambda request: key, cost=20) as get:
         assert [(await get()).status for _ in range(2)] == [201, 429]
     assert server.used("api:192.0.2.1") == 0
+
+
+async def test_an_object_is_no_key(site: Any) -> None:
+    async with site(policy="api", key=lambda request: request) as get:
+        with pytest.raises(TypeError, match="of type Request"):
+            await get()
 
 
 async def test_several_limits_charge_a_counter_once(site: Any, server: Server) -> None:

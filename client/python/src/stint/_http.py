@@ -4,10 +4,11 @@ import hashlib
 import inspect
 import json
 from abc import ABC, abstractmethod
-from collections.abc import Callable, Mapping
+from collections.abc import Callable, Mapping, Sequence
 from dataclasses import dataclass
 from typing import Any
 from urllib.parse import parse_qsl
+from uuid import UUID
 
 from ._address import address_key
 from ._calls import MAX_TEXT, Entry, entries_of
@@ -16,6 +17,9 @@ from ._errors import StintError, Unavailable, UnknownPolicy
 from ._log import ErrorLog
 from ._reserve import Lease, admit
 from ._result import Result
+
+RequestKey = str | bytes | int | UUID | None
+RequestLimits = Sequence[tuple[str, RequestKey] | tuple[str, RequestKey, int]]
 
 UNAVAILABLE = Result(
     [
@@ -141,8 +145,12 @@ async def _value(option: Any, request: Request) -> Any:
 
 def _valid_key(policy: object, key: object, request: Request) -> bytes:
     """Makes a key of whatever a caller has sent, because an error must not be theirs to cause."""
-    if not isinstance(key, bytes):
-        key = b"" if key is None else str(key).encode(errors="surrogatepass")
+    if isinstance(key, str):
+        key = key.encode(errors="surrogatepass")
+    elif key is None or isinstance(key, int | UUID):
+        key = b"" if key is None else str(key).encode()
+    elif not isinstance(key, bytes):  # its text may have its address in memory, and so differ for each request
+        raise TypeError(f"a key is of type {type(key).__name__}: want str, bytes, int, UUID or None")
     if len(str(policy)) + 1 + len(key) > MAX_TEXT:  # it is stored as policy:key
         return b"sha256:" + hashlib.sha256(key).hexdigest().encode()
     return key or request.address.encode()

@@ -1,6 +1,6 @@
 """Rate limiting for FastAPI, Starlette and any other ASGI application."""
 
-from collections.abc import Awaitable, Callable, Mapping, MutableMapping, Sequence
+from collections.abc import Awaitable, Callable, Mapping, MutableMapping
 from typing import Any, Literal, TypeVar
 
 from . import _http
@@ -55,9 +55,9 @@ class RateLimitMiddleware:
         limiter: AsyncLimiter,
         policy: str | _Function[str] | None = None,
         *,
-        key: _Function[object] | None = None,
+        key: _Function[_http.RequestKey] | None = None,
         cost: int | _Function[int] = 1,
-        limits: _Function[Sequence[tuple[str, object] | tuple[str, object, int]]] | None = None,
+        limits: _Function[_http.RequestLimits] | None = None,
         skip: _Function[bool] | None = None,
         fail: Literal["open", "closed"] = "open",
         on_error: Callable[[StintError, Request], object] | None = None,

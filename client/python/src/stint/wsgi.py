@@ -1,7 +1,7 @@
 """Rate limiting for Flask, Django and any other WSGI application."""
 
 import time
-from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
+from collections.abc import Callable, Iterable, Iterator, Mapping
 from http import HTTPStatus
 from typing import Any, Literal
 
@@ -50,9 +50,9 @@ class RateLimitMiddleware:
         limiter: Limiter,
         policy: str | Callable[[Request], str] | None = None,
         *,
-        key: Callable[[Request], object] | None = None,
+        key: Callable[[Request], _http.RequestKey] | None = None,
         cost: int | Callable[[Request], int] = 1,
-        limits: Callable[[Request], Sequence[tuple[str, object] | tuple[str, object, int]]] | None = None,
+        limits: Callable[[Request], _http.RequestLimits] | None = None,
         skip: Callable[[Request], bool] | None = None,
         fail: Literal["open", "closed"] = "open",
         on_error: Callable[[StintError, Request], object] | None = None,
