@@ -7,7 +7,6 @@ from abc import ABC, abstractmethod
 from collections.abc import Callable, Mapping, Sequence
 from dataclasses import dataclass
 from typing import Any
-from urllib.parse import parse_qsl
 from uuid import UUID
 
 from ._address import address_key
@@ -46,7 +45,6 @@ class Request(ABC):
     method: str
     path: str
     _peer: str
-    _query: str
 
     @property
     @abstractmethod
@@ -57,11 +55,6 @@ class Request(ABC):
     def address(self) -> str:
         """The client's address as a key: an IPv4 address, or the /64 of an IPv6 address."""
         return address_key(self._peer)
-
-    @property
-    def query(self) -> Mapping[str, str]:
-        """The query parameters, each with its last value."""
-        return dict(parse_qsl(self._query))
 
 
 @dataclass

@@ -26,7 +26,6 @@ class Request(_http.Request):
         self.method = scope.get("method", "GET")
         self.path = scope["path"]
         self._peer = (scope.get("client") or ("",))[0] or ""
-        self._query = scope.get("query_string", b"").decode("latin-1")
         self._headers: Headers | None = None
 
     @property

@@ -22,7 +22,6 @@ class Request(_http.Request):
         self.method = environ.get("REQUEST_METHOD", "GET")
         self.path = environ.get("PATH_INFO", "").encode("latin-1", "replace").decode(errors="replace")
         self._peer = environ.get("REMOTE_ADDR") or ""
-        self._query = environ.get("QUERY_STRING", "")
         self._headers: Headers | None = None
 
     @property
