@@ -243,6 +243,32 @@ def test_a_lost_shard_fails_only_its_keys() -> None:
     assert world.dials == 1
 
 
+def test_the_long_outage_of_a_shard_is_quick() -> None:
+    world = World("up")
+    world.special[0] = ResponseError(SOME_KEYS)
+    assert world.finish(world.call(0))[1] > 5
+    for _ in range(20):
+        error, took = world.finish(world.call(0))
+        assert isinstance(error, Unavailable) and took == 0
+        assert world.finish(world.call(1)) == (1, 0)
+        world.run(1)
+    assert world.finish(world.call(0, patient=True))[1] > 5
+
+
+@pytest.mark.parametrize("pause", [0, 6])
+def test_each_failover_of_a_shard_is_waited_for(pause: float) -> None:
+    world = World("up")
+    for _ in range(3):
+        world.special[0] = ResponseError(SOME_KEYS)
+        if pause:
+            world.finish(world.call(0))
+            world.run(pause)
+        call = world.call(0)
+        world.run(3)
+        world.special.clear()
+        assert world.finish(call)[0] == 0
+
+
 def test_full_memory_is_not_retried() -> None:
     world = World("OOM no memory", "up")
     assert isinstance(world.finish(world.call())[0], OutOfMemory)

@@ -45,6 +45,7 @@ class Call:
     unknown = False  # an attempt without a reply may have been applied
     resend_until = math.inf  # by the clock
     failed_at: int | None = None  # the tick of the first failure
+    missed_shard = False
     why = "no node has replied"
     fallback: Any = None  # the answer of a server's failure mode
 
@@ -107,6 +108,7 @@ class Session:
         self._used = 0  # the tick of the last call
         self._stalled = 0  # ticks for which calls have waited since the last decision
         self._down = False  # the outage has outlasted the timeout
+        self._shard_lost: tuple[int, int] | None = None  # the first and the last tick at which a call missed a shard
 
     def submit(self, call: Call) -> None:
         self._used = self._now
@@ -178,6 +180,8 @@ class Session:
             link.proven, link.failing = True, False
             if self._stalled or self._errors:
                 self._recover()
+            if call.missed_shard:
+                self._shard_lost = None
             if not call.waiter.done():
                 call.waiter.set_result(reply)
         if not link.batch and (link.returned or link.failing):
@@ -231,6 +235,7 @@ class Session:
     def close(self) -> None:
         """Fails all calls and closes all links."""
         self._recover()
+        self._shard_lost = None
         for link in self._links[:]:
             self._queue.extend(self._close(link))
         self._fail_waiting(Unavailable("the limiter was closed"))
@@ -263,6 +268,7 @@ class Session:
         if SOME_KEYS in text:  # the node is fine, and so are the other shards
             link.proven, link.failing = True, False
             self._recover()
+            self._miss_shard(call)
             self._parked += self._retried([call])
             return
         # The link stays until another is connected. In a long outage it brings the answers of failure modes.
@@ -272,6 +278,15 @@ class Session:
             self._parked += self._retried([call])
         else:
             link.returned += self._retried([call])
+
+    def _miss_shard(self, call: Call) -> None:
+        """Counts the call's patience from the loss of the shard. Otherwise such calls would hold all workers."""
+        first, last = self._shard_lost or (self._now, self._now)
+        if self._now - last > self._patience:
+            first = self._now
+        self._shard_lost, call.missed_shard = (first, self._now), True
+        if not call.patient:
+            call.failed_at = first if call.failed_at is None else min(call.failed_at, first)
 
     def _blame(self, link: Link, error: StintError) -> None:
         # A rejection holds until a handshake succeeds: a reset can overtake the reason for the next one.
