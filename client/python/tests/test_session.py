@@ -283,9 +283,10 @@ def test_a_wrong_password_never_passes_for_an_outage(other: str, within: float) 
         assert isinstance(error, AuthError) and took <= within + 0.01
 
 
-def test_one_node_with_another_password_is_left() -> None:
+def test_one_node_with_another_password_is_left(caplog: pytest.LogCaptureFixture) -> None:
     world = World("locked", "up")
     assert world.finish(world.call(1)) == (1, 0)
+    assert caplog.messages == ["stint: a node cannot be used: AuthError: WRONGPASS"]
 
 
 def test_a_cancelled_call_is_not_sent() -> None:

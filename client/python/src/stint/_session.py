@@ -15,6 +15,7 @@ from typing import Any, Protocol
 from redis.exceptions import ResponseError
 
 from ._errors import StintError, Unavailable, from_reply
+from ._log import ErrorLog
 from ._nodes import Command, Node, Refused
 
 SOME_KEYS = "only some keys are affected"
@@ -93,6 +94,7 @@ class Session:
         self.interval = max(silence / 20, 0.005)
         self._silence, self._patience = self._ticks(silence), self._ticks(timeout)
         self.linger = True
+        self._log = ErrorLog(clock)
 
         self._queue: deque[Call] = deque()
         self._parked: list[Call] = []  # to be retried after a rest
@@ -194,6 +196,8 @@ class Session:
         if link.closed:
             return
         self._blame(link, error)
+        if _is_fatal(error) and len(self._nodes) > 1:  # no call fails while another node works
+            self._log.write(error, "a node cannot be used")
         if link.proven and not link.failing:  # perhaps it was only closed for being idle
             self._rests[link.index] = 0
         self._queue.extendleft(reversed(self._retried(self._close(link))))
