@@ -24,6 +24,7 @@ user app on >secret ~* +@limiter
         ("redis://a", ["a:6390"]),
         ("a:1, b,", ["a:1", "b:6390"]),
         ("redis://a,redis://u:p,w@b:2/3,rediss://[::1]", ["a:6390", "b:2", "[::1]:6390"]),
+        ("redis://:p@ss,word@a,redis://:p@ss,word@b,/s", ["a:6390", "b:6390", "/s"]),
         (["unix:///run/stint.sock?db=1", "unix:/s"], ["/run/stint.sock", "/s"]),
     ],
 )
@@ -38,6 +39,9 @@ def test_spellings(urls: Any, names: list[str]) -> None:
         "http://u:secret@a",
         "redis://u:secret",
         "redis://u:secret/x@a",
+        "redis://u:123?secret@a",
+        "redis://u:123/x,secret@a",
+        "unix://run/stint.sock",
         "redis://:secret@a/x",
         "redis://a?password=secret",
         "redis://a?ssl_ca_certs=ca.crt",

@@ -8,7 +8,7 @@ from collections.abc import Iterable
 from dataclasses import dataclass, field
 from functools import cache
 from typing import Any
-from urllib.parse import parse_qsl, unquote, urlsplit
+from urllib.parse import parse_qsl, unquote, unquote_to_bytes, urlsplit
 
 from redis.exceptions import ResponseError
 
@@ -81,8 +81,8 @@ def check_handshake(command: Command, reply: object) -> None:
 
 def parse_urls(urls: str | Iterable[str]) -> list[Node]:
     if isinstance(urls, str):
-        # A password may have commas, so one in a URL's credentials separates nothing.
-        urls = re.findall(r"\s*(\w+://[^/@]*@[^,]*|[^,]+)", urls)
+        # A password may have commas, so those before the last @ of a URL separate nothing.
+        urls = re.findall(r"\s*(\w+://(?:(?!,\s*\w+://).)*@[^,]*|[^,]+)", urls)
     texts = [url.strip() for url in urls if url.strip()]
     if not texts:
         raise ValueError("a limiter needs a URL, like redis://localhost:6390")
@@ -92,14 +92,15 @@ def parse_urls(urls: str | Iterable[str]) -> list[Node]:
 def _parse_url(text: str, fallback: bool) -> Node:
     # No message quotes the URL: if it is malformed, its password can be in any part.
     try:
-        url = urlsplit(text if "://" in text or text.startswith("unix:/") else "redis://" + text)
+        scheme = "" if "://" in text or text.startswith("unix:/") else "unix://" if text[0] == "/" else "redis://"
+        url = urlsplit(scheme + text)
         port = url.port or DEFAULT_PORT
     except ValueError:
         raise ValueError("a URL has an invalid host or port: percent-encode its password") from None
-    query = dict(parse_qsl(url.query))
+    query = dict(parse_qsl(url.query, keep_blank_values=True))
     db = query.pop("db", "0")
     options: dict[str, Any]
-    if url.scheme == "unix" and url.path:
+    if url.scheme == "unix" and url.path and not url.hostname:
         name, kind, options = unquote(url.path), "UnixDomainSocketConnection", {"path": unquote(url.path)}
     elif url.scheme in ("redis", "rediss") and url.hostname and not url.fragment:
         name = f"[{url.hostname}]:{port}" if ":" in url.hostname else f"{url.hostname}:{port}"
@@ -119,8 +120,8 @@ def _parse_url(text: str, fallback: bool) -> Node:
 
     handshake: list[Command] = []
     if url.username or url.password:
-        user = [unquote(url.username).encode()] if url.username else []
-        handshake.append((b"AUTH", *user, unquote(url.password or "").encode()))
+        user = [unquote_to_bytes(url.username)] if url.username else []
+        handshake.append((b"AUTH", *user, unquote_to_bytes(url.password or "")))
     # HELLO needs no permission. Its reply shows that the node runs: the kernel accepts connections for a frozen one.
     handshake.append((b"HELLO", 2, b"FALLBACK") if fallback else (b"HELLO", 2))
     if int(db):
