@@ -2,6 +2,7 @@
 
 import asyncio
 import contextlib
+import pickle
 import socket
 import subprocess
 import sys
@@ -206,3 +207,15 @@ def test_a_closed_limiter_connects_again(server: Server) -> None:
     for remaining in (19, 18):
         with contextlib.closing(limiter):
             assert limiter.limit("api", "a").remaining == remaining
+
+
+async def test_a_limiter_in_use_can_be_sent_to_another_process(server: Server, limiter_class: Any) -> None:
+    async with limiter_class(server.url) as limiter:
+        await limiter.limit("api", "a")
+        if isinstance(limiter, stint.AsyncLimiter):
+            async with pickle.loads(pickle.dumps(limiter)) as copy:
+                result = await copy.limit("api", "a")
+        else:
+            with pickle.loads(pickle.dumps(limiter._limiter)) as copy:
+                result = copy.limit("api", "a")
+    assert result.remaining == 18

@@ -29,6 +29,9 @@ class Limiter:
     def __repr__(self) -> str:
         return f"Limiter({[node.name for node in self._settings.nodes]})"
 
+    def __getstate__(self) -> dict[str, object]:
+        return {**vars(self), "_drivers": {}}  # a copy, as for multiprocessing, makes its own connection
+
     def __enter__(self) -> "Limiter":
         return self
 
@@ -95,6 +98,9 @@ class AsyncLimiter:
 
     def __repr__(self) -> str:
         return f"AsyncLimiter({[node.name for node in self._settings.nodes]})"
+
+    def __getstate__(self) -> dict[str, object]:
+        return {**vars(self), "_drivers": {}}
 
     async def __aenter__(self) -> "AsyncLimiter":
         return self
