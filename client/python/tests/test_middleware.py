@@ -169,6 +169,9 @@ async def test_errors_are_never_silent(
         responses = [await get(), await get()]
     assert [response.status for response in responses] == [status] * 2 and seen == [error] * 2
     assert responses[0].headers.get("retry-after") == ("1" if status == 503 else None)
+    if status == 503:
+        assert responses[0].headers["cache-control"] == "no-store"
+        assert json.loads(responses[0].body)["type"].endswith("#temporary-reduced-capacity")
     logged, callback = caplog.messages
     assert error.__name__ in logged and ("pass unlimited" in logged) == (status == 201) and "on_error" in callback
 

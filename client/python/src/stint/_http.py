@@ -23,13 +23,13 @@ RequestLimits = Sequence[tuple[str, RequestKey] | tuple[str, RequestKey, int]]
 UNAVAILABLE = Result(
     [
         503,
-        [b"Content-Type", b"application/problem+json", b"Retry-After", b"1"],
+        [b"Cache-Control", b"no-store", b"Content-Type", b"application/problem+json", b"Retry-After", b"1"],
         json.dumps(
             {
-                "type": "about:blank",
-                "title": "Service Unavailable",
+                "type": "https://iana.org/assignments/http-problem-types#temporary-reduced-capacity",
+                "title": "Service unavailable",
                 "status": 503,
-                "detail": "The rate limit cannot be checked. Try again in 1 second.",
+                "detail": "The service cannot check your limit at the moment. Try again in 1 second.",
             }
         ).encode(),
         1000,
