@@ -219,3 +219,23 @@ async def test_a_limiter_in_use_can_be_sent_to_another_process(server: Server, l
             with pickle.loads(pickle.dumps(limiter._limiter)) as copy:
                 result = copy.limit("api", "a")
     assert result.remaining == 18
+
+
+EXITS = """
+import asyncio, sys, stint
+
+def stream():
+    with stint.Limiter(sys.argv[1]) as limiter, limiter.reserve("api", "a", 5):
+        yield
+
+unfinished = stream()
+next(unfinished)
+asyncio.new_event_loop().run_until_complete(stint.AsyncLimiter(sys.argv[1]).limit("api", "a"))
+"""
+
+
+def test_a_process_ends_with_an_open_block_and_an_open_loop(server: Server) -> None:
+    command = [sys.executable, "-c", EXITS, server.url]
+    done = subprocess.run(command, capture_output=True, text=True, timeout=60, check=True)
+    assert done.stderr == "stint: the cost under 'api' is not settled: the interpreter is exiting\n"
+    assert server.used("api:a") == 6

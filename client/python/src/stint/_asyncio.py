@@ -91,8 +91,9 @@ class LoopDriver(Driver):
             await asyncio.wait(self._links.values())
 
     def dial(self, link: Link) -> None:
-        self._links[link] = self._task(self._serve(link))
-        self._links[link].add_done_callback(lambda task: self._ended(link))
+        task = self._links[link] = self._task(self._serve(link))
+        task.add_done_callback(lambda _: self._ended(link))
+        task._log_destroy_pending = False  # type: ignore[attr-defined]  # a loop may end with an idle connection
 
     def wake(self, link: Link) -> None:
         idle = self._idle.pop(link, None)

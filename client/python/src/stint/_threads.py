@@ -3,6 +3,7 @@
 It looks up everything in threading and time on use, so that gevent can patch them after this module is imported.
 """
 
+import sys
 import threading
 import time
 from collections.abc import Callable
@@ -55,6 +56,8 @@ class ThreadDriver(Driver):
 
     def send(self, call: Call) -> None:
         call.waiter = _Waiter()
+        if sys.is_finalizing():  # the other threads have stopped, perhaps with the lock
+            return call.waiter.set_result(Unavailable("the interpreter is exiting"))
         with self.lock:
             if self._closed.is_set():
                 call.waiter.set_result(Unavailable("the limiter was closed"))
@@ -82,6 +85,8 @@ class ThreadDriver(Driver):
         await job  # an interrupted thread does not withdraw the calls that it has sent
 
     def close(self) -> None:
+        if sys.is_finalizing():
+            return
         for renewal in list(self.renewals):
             renewal.set()
         for thread in list(self._jobs):
