@@ -7,6 +7,7 @@ import socket
 import subprocess
 import sys
 import threading
+from collections.abc import Generator
 from concurrent.futures import ThreadPoolExecutor
 from typing import Any
 
@@ -239,3 +240,31 @@ def test_a_process_ends_with_an_open_block_and_an_open_loop(server: Server) -> N
     done = subprocess.run(command, capture_output=True, text=True, timeout=60, check=True)
     assert done.stderr == "stint: the cost under 'api' is not settled: the interpreter is exiting\n"
     assert server.used("api:a") == 6
+
+
+@pytest.mark.parametrize("where", ["submit", "take", "_read"], ids=["caller with lock", "link with lock", "link"])
+def test_an_abandoned_generator_is_settled_wherever_it_is_collected(
+    where: str, server: Server, proxy: Proxy, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    def stream() -> Generator[None, None, None]:
+        with limiter.reserve("api", "a", 5) as reservation:
+            reservation.settle(2)
+            yield
+
+    def collect(*args: Any) -> Any:
+        if garbage:
+            garbage.pop().close()
+        return original(*args)
+
+    limiter = stint.Limiter(proxy.url)
+    garbage, driver = [stream()], limiter._driver()
+    next(garbage[0])
+    owner = driver if where == "_read" else driver.session
+    original = getattr(owner, where)
+    monkeypatch.setattr(owner, where, collect)
+    caller = threading.Thread(target=limiter.limit, args=("api", "b"), daemon=True)
+    caller.start()
+    caller.join(30)
+    assert not caller.is_alive()
+    limiter.close()
+    assert (server.used("api:a"), server.used("api:b"), proxy.connections) == (2, 1, 1)
