@@ -158,8 +158,7 @@ class LoopDriver(Driver):
         # A request without an ID cannot be sent again, so it must not go into a connection that was closed while idle.
         if not self.settings.request_ids:
             await asyncio.sleep(0)  # a loop that was blocked has yet to read the socket
-            can_read = getattr(connection, "can_read", None) or connection.can_read_destructive  # before redis-py 8
-            if await can_read():
+            if connection._reader.at_eof() or connection._writer.is_closing():
                 raise Unavailable("the connection was closed")
 
 
