@@ -148,7 +148,7 @@ class LoopDriver(Driver):
         except Exception as error:
             session.failed(link, node.failure(error, link.connected))
         finally:
-            if connection and transport and not self.forked() and not self._loop.is_closed():
+            if connection and transport and not self.forked() and self._loop.is_running():
                 transport.abort()  # closing would first flush writes and end TLS, which a frozen node never lets finish
                 await connection.disconnect(nowait=True)
 
