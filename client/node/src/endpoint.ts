@@ -21,13 +21,19 @@ export function parseEndpoints(urls: string | readonly string[], tls?: Connectio
   if (!Array.isArray(list) || list.length === 0 || !list.every((url) => typeof url === "string")) {
     throw new TypeError("want a URL such as redis://localhost:6390, or a list of them");
   }
-  return list.map((url, i) => {
+  const endpoints = list.map((url, i) => {
     try {
       return parseEndpoint(url.trim(), tls);
     } catch (error) {
       throw new TypeError(`URL ${i + 1} is invalid: ${(error as Error).message}`);
     }
   });
+  // Both mistakes would show only after a failover, and the first as a fresh quota for everybody.
+  if (new Set(endpoints.map(({ db }) => Number(db))).size > 1) throw new TypeError("the URLs name different databases: give each the same one");
+  if (list.some((url) => !url.includes("/")) && list.some((url) => url.includes("@") || (!tls && url.includes("rediss:")))) {
+    throw new TypeError("a host without a scheme gets no password or TLS from another URL: give each node a whole URL");
+  }
+  return endpoints;
 }
 
 /** Splits at commas, except for those in a password. */

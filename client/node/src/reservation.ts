@@ -85,6 +85,7 @@ export class Receipts {
   /** Records final costs. */
   record(costs: Costs): void {
     if (this.#ended) throw new InvalidRequest("the block of the reservation has ended: settle before it returns, and await its work");
+    this.keep(); // the work is done, so the error for an invalid cost must not cancel the reservation
     let final: unknown[];
     if (typeof costs !== "object" || costs === null) final = [costs];
     else if (Array.isArray(costs)) final = [...(costs as unknown[])];

@@ -141,7 +141,8 @@ test("wrong arguments and unknown options are errors", async (t) => {
 
 test("a wrong URL is an error that does not show its password", () => {
   const wrong = ["", [], undefined, "http://localhost", "redis://", "redis://:hunter2@localhost:x", "redis://:hunter2#@localhost", "redis://a:1/hunter2@localhost",
-    "redis://localhost?password=hunter2", "redis://:hunter2%@localhost", "redis://localhost?ssl_ca_certs=ca.pem", "redis://app:hunter2@"];
+    "redis://localhost?password=hunter2", "redis://:hunter2%@localhost", "redis://localhost?ssl_ca_certs=ca.pem", "redis://app:hunter2@",
+    "redis://:hunter2@a,b", "rediss://a,b:6390", "redis://:hunter2@a/1,redis://:hunter2@b"];
   for (const url of wrong) assert.throws(() => new Limiter(url), (error) => error instanceof TypeError && !inspect(error).includes("hunter2"), String(url));
   assert.doesNotMatch(inspect(new Limiter("redis://:hunter2@localhost"), { showHidden: true, depth: 9 }), /hunter2/);
 });

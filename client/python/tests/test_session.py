@@ -145,6 +145,27 @@ def test_without_an_id_what_was_not_applied_is_sent_again(fault: str) -> None:
     assert world.finish(world.call(1, window=0))[0] == 1
 
 
+def test_a_check_that_is_sent_again_gets_a_long_receipt() -> None:
+    world = World("closing", "up")
+    call = Call((0, b"ID", b"x", b"TTL", b"7000ms"), 0, 5.0)
+    future = call.waiter = Future[Any]()
+    world.session.submit(call)
+    assert world.finish(future)[0] == 0
+    assert call.command == (0, b"ID", b"x", b"TTL", b"600s")
+
+
+@pytest.mark.parametrize(("node", "deadline", "ends"), [("frozen", 1, 1), ("mute", 0, 0.35), (SOME_KEYS, 2, 2)])
+def test_a_deadline_ends_a_stalled_call(node: str, deadline: float, ends: float) -> None:
+    world = World(node)
+    call = Call((0,), 0, 5.0)
+    future = call.waiter = Future[Any]()
+    call.deadline = deadline
+    world.session.submit(call)
+    error, took = world.finish(future)
+    assert isinstance(error, Unavailable)
+    assert took == pytest.approx(ends, abs=0.06)
+
+
 def test_a_pause_of_the_process_is_no_outage() -> None:
     world = World("mute")
     call = world.call()

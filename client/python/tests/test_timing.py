@@ -102,11 +102,29 @@ async def test_a_cancelled_waiter_does_not_stall_the_line(cancelled: list[int]) 
     assert await waiters[3] == (True, 3 - len(cancelled))
 
 
+async def test_in_an_outage_each_waiter_leaves_at_its_own_timeout() -> None:
+    class Undialled(LoopDriver):
+        def dial(self, link: object) -> None:
+            """No node ever accepts."""
+
+    limiter, loop = Scripted(), asyncio.get_running_loop()
+    limiter.driver = Undialled(limiter._settings, loop)
+    limiter.driver.clock = loop.time
+
+    async def leaves(timeout: float) -> float:
+        with pytest.raises(stint.Unavailable):
+            await limiter.wait("p", "k", timeout=timeout)
+        return now()
+
+    assert list(await asyncio.gather(leaves(3), leaves(1), leaves(2))) == pytest.approx([3, 1, 2], abs=0.06)
+    await limiter.driver.close()
+
+
 async def test_a_leaky_bucket_takes_one_check_and_a_sleep() -> None:
     delays = iter([2000, 4000])
     limiter = Scripted(check=lambda call: decision(row(1, next(delays))))
     assert await asyncio.gather(*(outcome(limiter, 30) for _ in range(2))) == [(True, 2), (True, 4)]
-    assert len(limiter.sent) == 2 and limiter.sent[0][-2:] == (b"MAXWAIT", b"30000ms")
+    assert len(limiter.sent) == 2 and limiter.sent[0][4:6] == (b"MAXWAIT", b"30000ms")
 
 
 async def test_a_leaky_bucket_whose_queue_is_too_long_denies_at_once() -> None:

@@ -23,9 +23,9 @@ user app on >secret ~* +@limiter
     [
         ("redis://a", ["a:6390"]),
         ("a:1, b,", ["a:1", "b:6390"]),
-        ("redis://a,redis://u:p,w@b:2/3,rediss://[::1]", ["a:6390", "b:2", "[::1]:6390"]),
+        ("redis://a/3,redis://u:p,w@b:2/3,rediss://[::1]/3", ["a:6390", "b:2", "[::1]:6390"]),
         ("redis://:p@ss,word@a,redis://:p@ss,word@b,/s", ["a:6390", "b:6390", "/s"]),
-        (["unix:///run/stint.sock?db=1", "unix:/s"], ["/run/stint.sock", "/s"]),
+        (["unix:///run/stint.sock?db=1", "unix:/s?db=1"], ["/run/stint.sock", "/s"]),
     ],
 )
 def test_spellings(urls: Any, names: list[str]) -> None:
@@ -42,6 +42,9 @@ def test_spellings(urls: Any, names: list[str]) -> None:
         "redis://u:123?secret@a",
         "redis://u:123/x,secret@a",
         "unix://run/stint.sock",
+        "redis://:secret@a,b",
+        "rediss://a,b:6390",
+        "redis://:secret@a/1,redis://:secret@b",
         "redis://:secret@a/x",
         "redis://a?password=secret",
         "redis://a?ssl_ca_certs=ca.crt",

@@ -6,10 +6,10 @@ from collections.abc import Sequence
 from typing import Any
 
 from ._driver import RECEIPT_MARGIN, Driver, Event, period
-from ._errors import Denied, InvalidRequest
+from ._errors import Denied, InvalidRequest, Unavailable
 from ._nodes import Command
 from ._result import Period, Result, decode_period
-from ._session import Call
+from ._session import STALLED, Call
 
 Key = str | bytes
 Limit = tuple[str, Key] | tuple[str, Key, int]
@@ -88,9 +88,8 @@ async def ask(driver: Driver, call: Call) -> Any:
     return await driver.reply(call)
 
 
-async def limit(driver: Driver, entries: list[Entry], extra: Command = ()) -> Result:
-    options, window = receipt(driver)
-    call = check_call(entries, options + extra, window)
+async def limit(driver: Driver, entries: list[Entry]) -> Result:
+    call = check_call(entries, *receipt(driver))
     driver.send(call)
     return Result(await driver.reply(call))
 
@@ -116,6 +115,7 @@ class Line:
     def __init__(self) -> None:
         self.deadlines: dict[Event, float] = {}  # in the order of arrival
         self.earliest = math.inf  # no deadline is earlier
+        self.call: Call | None = None  # the first caller's latest
         self.denial: Result | None = None  # the latest
         self.until = -math.inf  # when the first caller checks again
 
@@ -144,8 +144,12 @@ async def wait(driver: Driver, entry: Entry, timeout: float | None) -> Result:
         line.deadlines[turn], line.earliest = deadline, min(line.earliest, deadline)
         first = line.first() is turn
     try:
-        if not first:
-            await turn.wait()
+        while not first:
+            if await turn.wait(None if deadline == math.inf else max(deadline - driver.clock(), STALLED)):
+                break
+            with driver.lock:
+                if line.call is not None and not line.call.waiter.done() and driver.session.is_stalled(line.call):
+                    raise Unavailable(f"stint is unavailable: {line.call.why}")
         if line.denial is not None and turn not in line.deadlines:
             raise Denied(line.denial)
         result = await _check_until_allowed(driver, entry, line, deadline)
@@ -167,7 +171,12 @@ async def wait(driver: Driver, entry: Entry, timeout: float | None) -> Result:
 async def _check_until_allowed(driver: Driver, entry: Entry, line: Line, deadline: float) -> Result:
     while True:
         left = max(deadline - driver.clock(), 0.0)
-        result = await limit(driver, [entry], () if left == math.inf else (b"MAXWAIT", period(left)))
+        options, window = receipt(driver)
+        call = check_call([entry], options if left == math.inf else (b"MAXWAIT", period(left), *options), window)
+        call.deadline = deadline
+        driver.send(call)
+        line.call = call
+        result = Result(await driver.reply(call))
         if result.allowed:
             return result
         # A denial in spite of room is one by MAXWAIT. Waiting shortens the queue and the time that is left alike.

@@ -86,7 +86,13 @@ def parse_urls(urls: str | Iterable[str]) -> list[Node]:
     texts = [url.strip() for url in urls if url.strip()]
     if not texts:
         raise ValueError("a limiter needs a URL, like redis://localhost:6390")
-    return [_parse_url(text, fallback=len(texts) > 1) for text in texts]
+    nodes = [_parse_url(text, fallback=len(texts) > 1) for text in texts]
+    # Both mistakes would show only after a failover, and the first as a fresh quota for everybody.
+    if len({tuple(command for command in node.handshake if command[0] == b"SELECT") for node in nodes}) > 1:
+        raise ValueError("the URLs name different databases: give each the same one")
+    if any("/" not in text for text in texts) and any("@" in text or "rediss:" in text for text in texts):
+        raise ValueError("a host without a scheme gets no password or TLS from another URL: give each node a whole URL")
+    return nodes
 
 
 def _parse_url(text: str, fallback: bool) -> Node:

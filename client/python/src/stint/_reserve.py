@@ -257,12 +257,14 @@ class Reservation(Lease):
         entries = self._bill.entries
         if self._ended:
             raise InvalidRequest("the reservation has ended: call settle inside its block")
+        # The work is done, so the exception for an invalid cost must not cancel the reservation.
+        self._costs = self._costs or [cost for _, _, cost in entries]
         if len(costs) != (0 if by_policy else len(entries)):
             raise InvalidRequest(f"settle needs a cost for each of the {len(entries)} limits, or costs by policy")
         policies = [policy.decode() for policy, _, _ in entries]
         if unknown := by_policy.keys() - policies:
             raise InvalidRequest(f"the reservation has no policy {min(unknown)!r}")
-        before = costs or self._costs or [cost for _, _, cost in entries]
+        before = costs or self._costs
         self._costs = [units("cost", by_policy.get(name, cost)) for name, cost in zip(policies, before, strict=True)]
 
 

@@ -28,6 +28,8 @@ REST = 0.1  # between attempts on a node, or on a lost shard
 REST_WHEN_DOWN = 0.25
 DIAL = 2.0  # for a connection and its handshake
 REFUSED = 1.0  # the timeout if nothing listens at any address
+RESENT_TTL = 600  # of the receipt of a check that is sent again
+STALLED = 0.3  # without a decision, after which a caller whose own time is up stops waiting
 LINGER = 60.0  # without calls, after which the session lets go of its connection and its timer
 
 
@@ -48,6 +50,7 @@ class Call:
     failed_at: int | None = None  # the tick of the first failure
     missed_shard = False
     why = "no node has replied"
+    deadline = math.inf  # by the clock; it counts only while the call is stalled
     fallback: Any = None  # the answer of a server's failure mode
 
     def __init__(self, command: Command, size: int, window: float, patient: bool = False) -> None:
@@ -98,6 +101,7 @@ class Session:
 
         self._queue: deque[Call] = deque()
         self._parked: list[Call] = []  # to be retried after a rest
+        self._timed: list[Call] = []  # those with a deadline, wherever they are
         self._links: list[Link] = []
         self._active: Link | None = None
         self._errors: dict[int, StintError] = {}  # of each node since the last decision
@@ -122,6 +126,8 @@ class Session:
         if self._down and self._active is None and not self._may_retry(call):
             self._give_up(call)
             return
+        if call.deadline < math.inf:
+            self._timed.append(call)
         self._queue.append(call)
         if len(self._queue) == 1:
             self._advance()
@@ -212,6 +218,10 @@ class Session:
         """Advances the time by one interval, and returns whether to go on ticking."""
         self._now += 1
         self._ticked = self._clock()
+        self._timed = [call for call in self._timed if not call.waiter.done()]
+        for call in self._timed:
+            if self._ticked >= call.deadline and self.is_stalled(call):
+                self._give_up(call)
         for link in self._links[:]:
             if link.batch or not link.connected:
                 link.quiet += 1
@@ -235,6 +245,11 @@ class Session:
             return False
         self._advance(stagger=True)
         return True
+
+    def is_stalled(self, call: Call) -> bool:
+        """Whether an outstanding call is held up by an outage, as opposed to a burst or a busy process."""
+        failing = 0 if call.failed_at is None else self._now - call.failed_at
+        return max(self._stalled, failing) >= self._ticks(STALLED)
 
     def close(self) -> None:
         """Fails all calls and closes all links."""
@@ -378,3 +393,6 @@ def _is_fatal(error: StintError | None) -> bool:
 def _mark_unknown(call: Call) -> None:
     if not call.unknown and call.sent is not None:
         call.unknown, call.resend_until = True, call.sent + call.window
+        # The attempt may still arrive, from a network that heals. The receipt of the next one must be there by then.
+        if call.command[-4:-1:2] == (b"ID", b"TTL") and 0 < call.window < RESENT_TTL / 2:
+            call.command = (*call.command[:-1], b"%ds" % RESENT_TTL)
