@@ -30,7 +30,7 @@ export function parseEndpoints(urls: string | readonly string[], tls?: Connectio
   });
   // Both mistakes would show only after a failover, and the first as a fresh quota for everybody.
   if (new Set(endpoints.map(({ db }) => Number(db))).size > 1) throw new TypeError("the URLs name different databases: give each the same one");
-  if (list.some((url) => !url.includes("/")) && list.some((url) => url.includes("@") || (!tls && url.includes("rediss:")))) {
+  if (list.some((url) => !/[/@]/.test(url)) && list.some((url) => url.includes("@") || (!tls && url.includes("rediss:")))) {
     throw new TypeError("a host without a scheme gets no password or TLS from another URL: give each node a whole URL");
   }
   return endpoints;

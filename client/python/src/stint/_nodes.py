@@ -90,7 +90,8 @@ def parse_urls(urls: str | Iterable[str]) -> list[Node]:
     # Both mistakes would show only after a failover, and the first as a fresh quota for everybody.
     if len({tuple(command for command in node.handshake if command[0] == b"SELECT") for node in nodes}) > 1:
         raise ValueError("the URLs name different databases: give each the same one")
-    if any("/" not in text for text in texts) and any("@" in text or "rediss:" in text for text in texts):
+    bare = any("/" not in text and "@" not in text for text in texts)
+    if bare and any("@" in text or "rediss:" in text for text in texts):
         raise ValueError("a host without a scheme gets no password or TLS from another URL: give each node a whole URL")
     return nodes
 
