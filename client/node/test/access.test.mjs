@@ -28,7 +28,7 @@ test("each spelling of an address connects", async (t) => {
   const urls = [
     `redis://app:s%40c%2Cret@${plain}`,
     `redis://app:s@c,ret@${plain}, redis://:admin@${plain}/0,`,
-    `:admin@${plain},:admin@${plain}`,
+    [`:admin@${plain}`, `:admin@${plain}`],
     `unix://:admin@${socket}`,
     `rediss://:admin@${secure}?ssl_ca_certs=${cert}&ssl_certfile=${cert}&ssl_keyfile=${key}`,
   ];
