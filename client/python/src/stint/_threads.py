@@ -154,12 +154,13 @@ class ThreadDriver(Driver):
 
     def _exchange(self, link: Link, connection: Any) -> bool:
         """Writes a batch and reads its replies, or waits for calls. Returns whether the link is still open."""
-        # A request without an ID cannot be sent again, so it must not go into a connection that was closed while idle.
-        if not self.settings.request_ids and connection.can_read(0):
-            raise Unavailable("the connection was closed")
         with self.lock:
             if link.closed or self.forked():
                 return False
+            # A request without an ID cannot be sent again, so it must not go into a connection that was closed while
+            # idle. Under the lock, the look at the socket comes after every call that is taken.
+            if not self.settings.request_ids and connection.can_read(0):
+                raise Unavailable("the connection was closed")
             commands = self.session.take(link)
             if not commands:
                 if not link.closed:
