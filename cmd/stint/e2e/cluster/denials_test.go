@@ -148,6 +148,7 @@ func TestAStaleDenialIsJudgedAtTheCurrentTime(t *testing.T) {
 	simulate(t, func(t *testing.T, b *testbed) {
 		leader := b.startCluster(3, withStaleDenials).nodes.AwaitLeader()
 		const check = "THROTTLE k 1 2/s"
+		during(time.Second) // decisions wait for what a new leader commits first
 		begun := time.Now()
 		b.pipe(leader, check)
 		b.pipe(leader, check)

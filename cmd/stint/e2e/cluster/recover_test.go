@@ -154,6 +154,8 @@ func TestRecoverKeepsSeveralSurvivors(t *testing.T) {
 		o.g.AwaitServing()
 		o.count()
 		o.lose(o.g[2:]...)
+		ahead.Stop() // if it has led, a replication that is backing off would still bring the other up to date
+		ahead.Start()
 		behind.Start()
 		o.recover(behind, "--yes", "", 1, "has a longer log than this node: run stint recover there")
 		o.recover(behind, "n2 --yes", "", 1, "has a longer log")
