@@ -78,7 +78,7 @@ test-slow: ## Run the tests tagged slow, SEEDS (2000) seeds of the whole-system 
 # The tests wait for pods most of the time, so three installations run at once.
 test-kubernetes: ## Install, scale, break and restore the Helm chart under load: KUBE_CONTEXT=kind-stint; needs kubectl, helm and git
 	$(if $(KUBE_CONTEXT),,$(error name the cluster to test in, such as KUBE_CONTEXT=kind-stint. The current context is never used))
-	$(if $(KUBE_BUILDER),,$(error $(KUBE_CONTEXT) is not a cluster of kind: set KUBE_BUILDER as in docs/testing.md))
+	$(if $(KUBE_BUILDER),,$(error $(KUBE_CONTEXT) is not a cluster of kind: set KUBE_BUILDER as in docs/internals/testing.md))
 	KUBE_CONTEXT='$(KUBE_CONTEXT)' KUBE_BUILDER='$(KUBE_BUILDER)' \
 	go test -vet=off -tags kubernetes -v -count 1 -timeout 3600s -parallel 3 ./cmd/stint/e2e/kubernetes $(TESTFLAGS)
 
@@ -171,7 +171,7 @@ pgo: ## Profile the server under load, for the compiler: cmd/stint/default.pgo
 soak: ## Full load for 10 minutes, to see what grows; ARGS='-d 1h' for longer
 	go run ./bench soak $(ARGS)
 
-docs: ## Write the generated documents: docs/commands.md, docs/options.md, and pictures
+docs: ## Write the generated documents: docs/reference/commands.md, docs/reference/options.md, and pictures
 	go test ./cmd/stint ./server/introspect ./engine -run Document -count 1 -update
 	go test ./cmd/stint/e2e -run DocumentedNight -count 1 -update
 

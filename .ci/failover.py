@@ -20,7 +20,7 @@ from typing import IO
 
 SCRIPT = Path(sys.argv[0]).resolve()
 ROOT = SCRIPT.parent.parent
-STINT, DOCUMENT = ROOT / "bin/stint", ROOT / "docs/clients.md"
+STINT, DOCUMENT = ROOT / "bin/stint", ROOT / "docs/reference/clients.md"
 PASSWORD = "failover-test"
 BURST = 100
 DEADLINE = 60  # seconds for any one wait; only a failure takes it

@@ -10,12 +10,12 @@ import (
 
 // Status is the former name of [store.ClusterStatus].
 //
-// Deprecated: Use store.ClusterStatus. Some fields have changed: see docs/upgrading.md.
+// Deprecated: Use store.ClusterStatus. Some fields have changed: see docs/reference/compatibility.md.
 type Status = store.ClusterStatus
 
 // Server is the former name of [store.ClusterNode].
 //
-// Deprecated: Use store.ClusterNode. Some fields have changed: see docs/upgrading.md.
+// Deprecated: Use store.ClusterNode. Some fields have changed: see docs/reference/compatibility.md.
 type Server = store.ClusterNode
 
 // Member is the replicated record of a node.
@@ -40,7 +40,7 @@ var ErrNotLeader = store.ErrNotLeader
 
 // RecoverFile is the name of the peers file for recovery from quorum loss.
 //
-// Deprecated: Operators write this file: see docs/cluster.md.
+// Deprecated: Operators write this file: see docs/operate/clusters.md.
 const RecoverFile = recoverFile
 
 // ErrStream is wrapped by the errors for a damaged snapshot or backup.

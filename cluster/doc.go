@@ -7,7 +7,7 @@
 // changes on disk. A batch that changes nothing writes nothing, but waits until it is certain that this node
 // is still the leader.
 //
-// docs/cluster.md says what is guaranteed, and how it works. There are no globals, so several Groups can live
+// docs/operate/clusters.md says what is guaranteed, and how it works. There are no globals, so several Groups can live
 // in one process. A Group without a port is a cluster of one node, which is how a single server keeps every
 // decision.
 //

@@ -13,7 +13,7 @@ import (
 	"github.com/stint-dev/stint/engine/store"
 )
 
-// TestOneNodeGoesOnWithoutTheLostMajority follows docs/cluster.md: what the node knew is kept, an empty node can take
+// TestOneNodeGoesOnWithoutTheLostMajority follows docs/operate/clusters.md: what the node knew is kept, an empty node can take
 // the place of a lost one, and a lost one that comes back with its folder is refused.
 func TestOneNodeGoesOnWithoutTheLostMajority(t *testing.T) {
 	testnet.Bubble(t, func(t *testing.T, network *testnet.Network) {

@@ -131,7 +131,7 @@ func (s *lending) checkedBorrow(q Borrowing) Grant {
 	return g
 }
 
-// borrower is one process. It follows the rules of docs/borrowing.md, and otherwise does as it likes.
+// borrower is one process. It follows the rules of docs/guides/hot-keys.md, and otherwise does as it likes.
 type borrower struct {
 	id              string
 	total, deadline int64
@@ -253,7 +253,7 @@ func (s *lending) run(withPlain bool) {
 	}
 }
 
-// The six invariants are listed in docs/borrowing.md.
+// The six invariants are listed in docs/guides/hot-keys.md.
 func TestInvariantsOfLoans(t *testing.T) {
 	const seeds = 150
 	ran, uses, expired := 0, 0, int64(0)

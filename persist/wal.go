@@ -21,7 +21,7 @@ const (
 )
 
 // wal stores Raft entries in the segment files of hashicorp/raft-wal, with one write and one sync per append.
-// The manifest in raft.db says which entries of which files are the log. docs/persist.md says why this type
+// The manifest in raft.db says which entries of which files are the log. docs/internals/formats.md says why this type
 // stands in for raft-wal's root package.
 //
 // After a failed write, memory may be ahead of the disk, so nothing more is written.

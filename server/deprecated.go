@@ -28,7 +28,7 @@ type Certificates = transport.Certificates
 
 // PersistInfo is the former name of [store.SaveStatus].
 //
-// Deprecated: Use store.SaveStatus. Some fields have changed: see docs/upgrading.md.
+// Deprecated: Use store.SaveStatus. Some fields have changed: see docs/reference/compatibility.md.
 type PersistInfo = store.SaveStatus
 
 // Persister is the former name of [introspect.Persister].

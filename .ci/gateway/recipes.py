@@ -49,7 +49,7 @@ def documented(pattern, indent=0):
     """The lines that the README tells to add to a file."""
     found = re.search(pattern, (FILES / "README.md").read_text(), flags=re.DOTALL)
     if not found:
-        raise Failure(f"docs/gateways/README.md lacks {pattern!r}")
+        raise Failure(f"docs/guides/gateways.md lacks {pattern!r}")
     return textwrap.indent(found[1], " " * indent)
 
 

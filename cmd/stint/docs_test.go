@@ -32,10 +32,10 @@ func readRoot(t *testing.T, name string) string {
 	return string(data)
 }
 
-// TestConfigurationDocumentIsCurrent holds the tables in docs/options.md to the
+// TestConfigurationDocumentIsCurrent holds the tables in docs/reference/options.md to the
 // options of the server and the settings of CONFIG. With -update it writes them.
 func TestConfigurationDocumentIsCurrent(t *testing.T) {
-	doc := readRoot(t, "docs/options.md")
+	doc := readRoot(t, "docs/reference/options.md")
 	tables := map[string]string{"options": optionTables(), "settings": settingsTable()}
 	want := regexp.MustCompile(`(?s)<!-- (\w+): written by make docs -->\n.*?<!-- end -->`).ReplaceAllStringFunc(doc, func(part string) string {
 		begin, _, _ := strings.Cut(part, "\n")
@@ -45,16 +45,16 @@ func TestConfigurationDocumentIsCurrent(t *testing.T) {
 		return begin + "\n" + table + "<!-- end -->"
 	})
 	if len(tables) > 0 {
-		t.Errorf("docs/options.md has no place for %v", slices.Collect(maps.Keys(tables)))
+		t.Errorf("docs/reference/options.md has no place for %v", slices.Collect(maps.Keys(tables)))
 	}
 	if *update {
-		if err := os.WriteFile(filepath.Join(root, "docs", "options.md"), []byte(want), 0o644); err != nil {
+		if err := os.WriteFile(filepath.Join(root, "docs", "reference", "options.md"), []byte(want), 0o644); err != nil {
 			t.Fatal(err)
 		}
 		doc = want
 	}
 	if doc != want {
-		t.Error("docs/options.md is not what the options are: run make docs")
+		t.Error("docs/reference/options.md is not what the options are: run make docs")
 	}
 	for _, o := range program(new(serveOptions)).Commands[0].Options {
 		if o.Tag.Get("help") == "" || o.Tag.Get("group") == "" || (o.Tag.Get("placeholder") == "" && !o.IsSwitch()) {
@@ -115,9 +115,9 @@ func TestSettingsNameOptionsThatExist(t *testing.T) {
 }
 
 func TestExampleFileOfTheDocumentIsAccepted(t *testing.T) {
-	_, rest, ok := strings.Cut(readRoot(t, "docs/options.md"), "```yaml\n")
+	_, rest, ok := strings.Cut(readRoot(t, "docs/reference/options.md"), "```yaml\n")
 	if !ok {
-		t.Fatal("docs/options.md has no example")
+		t.Fatal("docs/reference/options.md has no example")
 	}
 	text, _, _ := strings.Cut(rest, "```")
 	if _, err := parse(t, nil, "--config", file(t, "s.yaml", text), "--requirepass-file", file(t, "password", "x")); err != nil {

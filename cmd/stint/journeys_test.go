@@ -10,10 +10,10 @@ import (
 	"testing"
 )
 
-// TestJourneysLeadThroughTheCode fails when docs/journeys.md names a function that is no longer
+// TestJourneysLeadThroughTheCode fails when docs/internals/architecture.md names a function that is no longer
 // in the file beside it.
 func TestJourneysLeadThroughTheCode(t *testing.T) {
-	steps := regexp.MustCompile("`?([a-z][a-z_/]*/[a-z_]+\\.go)`? +`?([A-Za-z]+)").FindAllStringSubmatch(readRoot(t, "docs/journeys.md"), -1)
+	steps := regexp.MustCompile("`?([a-z][a-z_/]*/[a-z_]+\\.go)`? +`?([A-Za-z]+)").FindAllStringSubmatch(readRoot(t, "docs/internals/architecture.md"), -1)
 	if len(steps) < 30 {
 		t.Fatalf("only %d steps are found", len(steps))
 	}

@@ -404,10 +404,10 @@ func TestOneBadMetricDoesNotHideTheOthers(t *testing.T) {
 	}
 }
 
-// TestDocumentListsEveryMetric compares docs/metrics.md with what is there, in
+// TestDocumentListsEveryMetric compares docs/reference/metrics.md with what is there, in
 // both directions, types included.
 func TestDocumentListsEveryMetric(t *testing.T) {
-	doc, err := os.ReadFile("../../docs/metrics.md")
+	doc, err := os.ReadFile("../../docs/reference/metrics.md")
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -425,12 +425,12 @@ func TestDocumentListsEveryMetric(t *testing.T) {
 	}
 	for _, name := range slices.Sorted(maps.Keys(shown)) {
 		if documented[name] != shown[name] {
-			t.Errorf("docs/metrics.md says of %s (a %s): %q", name, shown[name], documented[name])
+			t.Errorf("docs/reference/metrics.md says of %s (a %s): %q", name, shown[name], documented[name])
 		}
 	}
 	for name := range documented {
 		if shown[name] == "" {
-			t.Errorf("docs/metrics.md has %s, which does not exist", name)
+			t.Errorf("docs/reference/metrics.md has %s, which does not exist", name)
 		}
 	}
 }

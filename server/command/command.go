@@ -1,6 +1,6 @@
 // Package command has the table of commands, and the commands on keys. A row of the table has the name of a
 // command, its number of arguments, where its keys are, and the function that runs it. The checks of the
-// arguments, the replies of COMMAND and docs/commands.md all come from it.
+// arguments, the replies of COMMAND and docs/reference/commands.md all come from it.
 //
 // Applications should not import it: it is a part of the server, which package embedded runs.
 //

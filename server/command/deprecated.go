@@ -16,7 +16,7 @@ type FailMode = policy.FailMode
 
 // The failure modes.
 //
-// Deprecated: Use those of package policy. Their numbers have changed: see docs/upgrading.md.
+// Deprecated: Use those of package policy. Their numbers have changed: see docs/reference/compatibility.md.
 const (
 	FailError  = policy.FailError
 	FailOpen   = policy.FailOpen
@@ -26,17 +26,17 @@ const (
 
 // ClusterStatus is the former name of [store.ClusterStatus].
 //
-// Deprecated: Use store.ClusterStatus. Some fields have changed: see docs/upgrading.md.
+// Deprecated: Use store.ClusterStatus. Some fields have changed: see docs/reference/compatibility.md.
 type ClusterStatus = store.ClusterStatus
 
 // ClusterNode is the former name of [store.ClusterNode].
 //
-// Deprecated: Use store.ClusterNode. Some fields have changed: see docs/upgrading.md.
+// Deprecated: Use store.ClusterNode. Some fields have changed: see docs/reference/compatibility.md.
 type ClusterNode = store.ClusterNode
 
 // PersistInfo is the former name of [store.SaveStatus].
 //
-// Deprecated: Use store.SaveStatus. Some fields have changed: see docs/upgrading.md.
+// Deprecated: Use store.SaveStatus. Some fields have changed: see docs/reference/compatibility.md.
 type PersistInfo = store.SaveStatus
 
 // ConnTraffic is the former name of [transport.Traffic].

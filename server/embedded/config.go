@@ -9,7 +9,7 @@ import (
 
 // Config has the options of a server. The zero Config is valid: state in memory, and no port.
 //
-// Each field is a flag of the stint command, whose help and docs/options.md are generated from the tags. A zero
+// Each field is a flag of the stint command, whose help and docs/reference/options.md are generated from the tags. A zero
 // or nil field selects its tag "default"; the tag "cmd" is a default of the command alone. Sizes are bytes.
 type Config struct {
 	// Network. Without Addrs there is no Redis port.

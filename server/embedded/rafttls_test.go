@@ -147,7 +147,7 @@ func TestClusterOutlivesItsFirstRaftCertificate(t *testing.T) {
 	})
 }
 
-// TestRaftCARotation follows docs/security.md.
+// TestRaftCARotation follows docs/operate/security.md.
 func TestRaftCARotation(t *testing.T) {
 	testnet.Bubble(t, func(t *testing.T, sim *testnet.Network) {
 		oldCA, newCA := issue(t, nil, inDays(900)), issue(t, nil, inDays(900))

@@ -313,12 +313,12 @@ func TestSidecarRefusesToBeAnUpstream(t *testing.T) {
 	})
 }
 
-// sidecarRights is the line of docs/sidecar.md.
+// sidecarRights is the line of docs/guides/hot-keys.md.
 func sidecarRights(t *testing.T) string {
-	page, err := os.ReadFile("../../docs/sidecar.md")
+	page, err := os.ReadFile("../../docs/guides/hot-keys.md")
 	_, line, found := strings.Cut(string(page), "\nuser sidecar on >a-long-password ")
 	if err != nil || !found {
-		t.Fatalf("docs/sidecar.md has no user: %v", err)
+		t.Fatalf("docs/guides/hot-keys.md has no user: %v", err)
 	}
 	line, _, _ = strings.Cut(line, "\n")
 	return line

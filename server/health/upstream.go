@@ -17,6 +17,6 @@ func (j *judge) upstream() {
 		j.bad("upstream_rules", "This sidecar does not enforce the rules of its upstream", "%s", text)
 	}
 	if text := j.Info["upstream_recent_error"]; text != "" {
-		j.bad("upstream_error", "This sidecar had an error from its upstream in the last minute", "%s. docs/sidecar.md lists the rights that its user needs", text)
+		j.bad("upstream_error", "This sidecar had an error from its upstream in the last minute", "%s. docs/guides/hot-keys.md lists the rights that its user needs", text)
 	}
 }

@@ -14,7 +14,7 @@ import (
 // ofRedis are the groups whose commands work as in Redis: their names are enough.
 var ofRedis = []string{"strings", "hashes", "lists", "sets", "sorted sets", "keys", "scripts", "transactions", "messages", "connection"}
 
-// documentation is docs/commands.md.
+// documentation is docs/reference/commands.md.
 func documentation(t *command.Table) string {
 	var b strings.Builder
 	b.WriteString("# Commands\n\n" +
@@ -57,9 +57,9 @@ func shown(c *command.Command) string {
 	return strings.ToUpper(strings.ReplaceAll(c.FullName(), "|", " "))
 }
 
-var update = flag.Bool("update", false, "write docs/commands.md anew from the table")
+var update = flag.Bool("update", false, "write docs/reference/commands.md anew from the table")
 
-const documented = "../../docs/commands.md"
+const documented = "../../docs/reference/commands.md"
 
 // The documentation is made from the table. When this fails, run
 // go test ./server/introspect -run Documentation -update

@@ -10,7 +10,7 @@ import (
 	"github.com/stint-dev/stint/server/resp"
 )
 
-// latencyCommands is LATENCY: what was slow. docs/info.md explains each event.
+// latencyCommands is LATENCY: what was slow. docs/reference/info.md explains each event.
 func (s *Server) latencyCommands() []command.Command {
 	return []command.Command{{
 		Name: "latency", Group: "server", Since: "0.1.0",

@@ -22,24 +22,24 @@ func exampleOf(t *testing.T, document string) []byte {
 }
 
 func TestTheDocumentedFilesAreAccepted(t *testing.T) {
-	f, err := parsePolicies("docs/policies.md", exampleOf(t, "policies.md"))
+	f, err := parsePolicies("docs/reference/policies.md", exampleOf(t, "policies.md"))
 	if err != nil || len(f.All) < 3 {
 		t.Errorf("%v, %+v", err, f)
 	}
 	if e, err := parseEnvoy(string(exampleOf(t, "envoy.md"))); err != nil || !e.Has([]byte("shop")) {
-		t.Errorf("docs/envoy.md: %v", err)
+		t.Errorf("docs/reference/envoy.md: %v", err)
 	}
-	doc, err := os.ReadFile("../../docs/http.md")
+	doc, err := os.ReadFile("../../docs/reference/http.md")
 	if err != nil {
 		t.Fatal(err)
 	}
 	for _, after := range strings.Split(string(doc), "```yaml\nrules:")[1:] {
 		text, _, _ := strings.Cut(after, "```")
-		if _, f, err := decodeRequests("docs/http.md", []byte("rules:"+text)); err != nil || len(f.warnings) > 0 {
+		if _, f, err := decodeRequests("docs/reference/http.md", []byte("rules:"+text)); err != nil || len(f.warnings) > 0 {
 			t.Errorf("%s: %v, %v", text, err, f)
 		}
 	}
-	all, err := parseRequests("docs/http.md", exampleOf(t, "http.md"))
+	all, err := parseRequests("docs/reference/http.md", exampleOf(t, "http.md"))
 	if err != nil || len(all) < 2 {
 		t.Errorf("%v, %+v", err, all)
 	}

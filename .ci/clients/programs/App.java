@@ -1,4 +1,4 @@
-// The application that the Spring filter of docs/frameworks.md is for.
+// The application that the Spring filter of docs/reference/frameworks.md is for.
 import org.springframework.boot.SpringApplication;
 import org.springframework.boot.autoconfigure.EnableAutoConfiguration;
 import org.springframework.context.annotation.Import;

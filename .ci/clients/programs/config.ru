@@ -1,4 +1,4 @@
-# The application that the Rack middleware of docs/frameworks.md is for.
+# The application that the Rack middleware of docs/reference/frameworks.md is for.
 require_relative "limited"
 
 use Limited

@@ -1,5 +1,5 @@
 <?php
-// The part of a Laravel application that the middleware of docs/frameworks.md needs, from Debian's packages.
+// The part of a Laravel application that the middleware of docs/reference/frameworks.md needs, from Debian's packages.
 
 require 'Illuminate/autoload.php';
 require 'Limited.php';

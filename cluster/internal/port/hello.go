@@ -24,7 +24,7 @@ import (
 // Later versions may add fields at the end, which are skipped.
 //
 // The version covers the frames and the payloads of all calls. Any change that an older node would misread needs
-// a new one, and a line in docs/compatibility.md. See Version1 for what happened without.
+// a new one, and a line in docs/reference/compatibility.md. See Version1 for what happened without.
 const (
 	classRaft  = 'R'
 	classCalls = 'C'

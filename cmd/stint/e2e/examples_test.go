@@ -3,10 +3,13 @@
 package e2e
 
 import (
+	"flag"
 	"fmt"
+	"path/filepath"
 	"regexp"
 	"slices"
 	"strings"
+	"sync/atomic"
 	"testing"
 	"time"
 )
@@ -23,7 +26,21 @@ var (
 // is sent at that time. All others are sent 10 seconds after the line before, as by a reader who types them.
 func TestDocumentedExamples(t *testing.T) {
 	t.Parallel()
-	for doc, least := range map[string]int{"docs/policies.md": 35, "docs/limits.md": 18, "docs/receipts.md": 14, "docs/redis.md": 3} {
+	pages, err := filepath.Glob("../../../docs/*/*.md")
+	if err != nil {
+		t.Fatal(err)
+	}
+	var sent atomic.Int64
+	t.Cleanup(func() {
+		if sent.Load() < 70 && !t.Failed() && !strings.Contains(flag.Lookup("test.run").Value.String(), "/") {
+			t.Errorf("%d commands were sent, want at least 70", sent.Load())
+		}
+	})
+	for _, page := range pages {
+		doc := strings.TrimPrefix(page, "../../../")
+		if !exampleBlock.MatchString(document(t, doc)) {
+			continue
+		}
 		t.Run(doc, func(t *testing.T) {
 			t.Parallel()
 			now := time.Date(2030, 1, 1, 12, 0, 0, 0, time.UTC)
@@ -38,7 +55,7 @@ func TestDocumentedExamples(t *testing.T) {
 				}
 				return shown
 			}
-			commands, clock := 0, s.Dial()
+			clock := s.Dial()
 			for _, block := range exampleBlock.FindAllStringSubmatch(document(t, doc), -1) {
 				for line := range strings.Lines(block[1]) {
 					m := exampleLine.FindStringSubmatch(strings.TrimSpace(line))
@@ -56,11 +73,8 @@ func TestDocumentedExamples(t *testing.T) {
 							t.Errorf("%s\nreplies\n%s", line, strings.Join(shown, "\n"))
 						}
 					}
-					commands++
+					sent.Add(1)
 				}
-			}
-			if commands < least {
-				t.Errorf("%d commands were sent, want at least %d", commands, least)
 			}
 		})
 	}

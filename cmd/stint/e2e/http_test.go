@@ -131,7 +131,7 @@ func TestRulesAreReadAgain(t *testing.T) {
 	}
 }
 
-// TestDocumentedHTTP runs the questions of docs/http.md that have an answer there, 10 seconds after one another,
+// TestDocumentedHTTP runs the questions of docs/reference/http.md that have an answer there, 10 seconds after one another,
 // as a reader types them, with curl and without it.
 func TestDocumentedHTTP(t *testing.T) {
 	t.Parallel()
@@ -141,7 +141,7 @@ func TestDocumentedHTTP(t *testing.T) {
 		expect(t, s.Dial().Do("POLICY", "SET", "api", "20", "100/m"), "OK")
 		expect(t, s.Dial().Do("POLICY", "SET", "budget", "calendar-window", "1000000", "month", "HISTORY", "12"), "OK")
 		addr := strings.TrimPrefix(s.HTTP(), "http://")
-		all, compared := blocks(t, "docs/http.md"), 0
+		all, compared := blocks(t, "docs/reference/http.md"), 0
 		for i, b := range all[:len(all)-1] {
 			if answer := all[i+1]; b[1] == "sh" && answer[1] == "text" {
 				now = now.Add(10 * time.Second)

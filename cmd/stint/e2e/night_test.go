@@ -18,7 +18,7 @@ import (
 	"github.com/stint-dev/stint/cmd/stint/e2e/testnet"
 )
 
-var update = flag.Bool("update", false, "write what docs/operations.md shows instead of comparing it")
+var update = flag.Bool("update", false, "write what docs/operate/on-call.md shows instead of comparing it")
 
 // night is a server whose clock the test sets, and the commands of who is woken.
 type night struct {
@@ -188,7 +188,7 @@ func TestWasHeRefusedAt(t *testing.T) {
 	n.says(2, "api:acme at Tue 1 Jan 21:30 UTC: not known. The server remembers the refusals since Tue 1 Jan 22:00 UTC.\n", "why", "acme", "--at", "2030-01-01 21:30")
 }
 
-// TestDocumentedNight runs the commands that docs/operations.md shows for a blocked customer, and compares every line.
+// TestDocumentedNight runs the commands that docs/operate/on-call.md shows for a blocked customer, and compares every line.
 // With -update it writes them.
 func TestDocumentedNight(t *testing.T) {
 	t.Parallel()
@@ -203,7 +203,7 @@ func TestDocumentedNight(t *testing.T) {
 	n.clock("2030-01-02 03:00:00")
 	refuse(310)
 	n.clock("2030-01-02 03:04:00")
-	path := filepath.Join("../../..", "docs/operations.md")
+	path := filepath.Join("../../..", "docs/operate/on-call.md")
 	doc, err := os.ReadFile(path)
 	if err != nil {
 		t.Fatal(err)
@@ -233,6 +233,6 @@ func TestDocumentedNight(t *testing.T) {
 			t.Fatal(err)
 		}
 	} else if got != section {
-		t.Errorf("docs/operations.md shows\n%s\nbut it is\n%s", section, got)
+		t.Errorf("docs/operate/on-call.md shows\n%s\nbut it is\n%s", section, got)
 	}
 }

@@ -41,7 +41,7 @@ systemctl() {
 }
 `
 
-// TestDocumentedOperations runs every sh block of docs/operations.md in order
+// TestDocumentedOperations runs every sh block of docs/operate/on-call.md in order
 // against one server: the backup is made and restored, and what was decided
 // before it is there again.
 func TestDocumentedOperations(t *testing.T) {
@@ -71,7 +71,7 @@ func TestDocumentedOperations(t *testing.T) {
 	do("systemctl start stint")
 	spend(running(), "before", 10, 7)
 	restored := false
-	list := blocks(t, "docs/operations.md")
+	list := blocks(t, "docs/operate/on-call.md")
 	ran, compared := runBlocks(t, list, shows, func(text string) string {
 		if strings.Contains(text, "state.db.old") {
 			spend(running(), "after", 10, 7)
@@ -95,13 +95,13 @@ func TestDocumentedAlertsAreFields(t *testing.T) {
 	if !ok {
 		t.Fatal("INFO replies no text")
 	}
-	fields := regexp.MustCompile("(?m)^\\| `([a-z_]+)` \\|").FindAllStringSubmatch(document(t, "docs/operations.md"), -1)
+	fields := regexp.MustCompile("(?m)^\\| `([a-z_]+)` \\|").FindAllStringSubmatch(document(t, "docs/operate/on-call.md"), -1)
 	if len(fields) < 15 {
 		t.Errorf("%d fields are in the tables, want at least 15", len(fields))
 	}
 	for _, f := range fields {
 		// Fields of TLS are there with an address that begins with tls: only.
-		if strings.HasPrefix(f[1], "tls_") && strings.Contains(document(t, "docs/info.md"), "`"+f[1]+"`") {
+		if strings.HasPrefix(f[1], "tls_") && strings.Contains(document(t, "docs/reference/info.md"), "`"+f[1]+"`") {
 			continue
 		}
 		if !strings.Contains(info, "\n"+f[1]+":") {
@@ -127,7 +127,7 @@ func TestDocumentedLogLinesAreLogged(t *testing.T) {
 			t.Fatal(err)
 		}
 	}
-	lines := regexp.MustCompile("(?m)^\\| (ERROR|WARN|INFO) `([^`]+)` \\|").FindAllStringSubmatch(document(t, "docs/operations.md"), -1)
+	lines := regexp.MustCompile("(?m)^\\| (ERROR|WARN|INFO) `([^`]+)` \\|").FindAllStringSubmatch(document(t, "docs/operate/on-call.md"), -1)
 	if len(lines) < 12 {
 		t.Errorf("%d lines are in the table, want at least 12", len(lines))
 	}

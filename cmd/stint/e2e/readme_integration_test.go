@@ -21,7 +21,7 @@ import (
 const getIt = "git clone https://github.com/stint-dev/stint\ncd stint\n"
 
 // TestReadme does what the README says: it starts the server with make run, sends
-// the commands to it, and protects an API with the Go program of docs/frameworks.md.
+// the commands to it, and protects an API with the Go program of docs/reference/frameworks.md.
 func TestReadme(t *testing.T) {
 	addr, web, api := testnet.Addr(t), testnet.Addr(t), testnet.Addr(t)
 	_, port, _ := net.SplitHostPort(addr)
@@ -55,7 +55,7 @@ func TestReadme(t *testing.T) {
 	}
 
 	program := filepath.Join(t.TempDir(), "api")
-	for _, b := range blocks(t, "docs/frameworks.md") {
+	for _, b := range blocks(t, "docs/reference/frameworks.md") {
 		if b[1] == "go" {
 			// With more time, no request passes for want of a decision on a busy machine.
 			text := strings.NewReplacer("127.0.0.1:6390", addr, "127.0.0.1:8000", api, "50 * time.Millisecond", "time.Minute").Replace(b[2])
@@ -107,9 +107,9 @@ func TestDocumentedPrograms(t *testing.T) {
 		least int
 	}{
 		{"README.md", 1},
-		{"docs/frameworks.md", 1},
-		{"docs/clients.md", 1},
-		{"docs/engine.md", 1},
+		{"docs/reference/frameworks.md", 1},
+		{"docs/reference/clients.md", 1},
+		{"docs/internals/architecture.md", 1},
 	} {
 		n := 0
 		for _, b := range blocks(t, c.doc) {

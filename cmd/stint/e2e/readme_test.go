@@ -150,11 +150,11 @@ func runBlocks(t *testing.T, list [][]string, equal func(shown, output string) b
 	return ran, compared
 }
 
-// TestDocumentedInfoFields looks up each field of the tables of docs/info.md in
+// TestDocumentedInfoFields looks up each field of the tables of docs/reference/info.md in
 // what the server replies.
 func TestDocumentedInfoFields(t *testing.T) {
 	t.Parallel()
-	data, err := os.ReadFile("../../../docs/info.md")
+	data, err := os.ReadFile("../../../docs/reference/info.md")
 	if err != nil {
 		t.Fatal(err)
 	}

@@ -10,10 +10,10 @@ import (
 	"testing"
 )
 
-// TestTheDocumentedUsersCanDoWhatIsSaid runs the CLI as each user of docs/users.md.
+// TestTheDocumentedUsersCanDoWhatIsSaid runs the CLI as each user of docs/reference/users.md.
 func TestTheDocumentedUsersCanDoWhatIsSaid(t *testing.T) {
 	t.Parallel()
-	doc, err := os.ReadFile("../../../docs/users.md")
+	doc, err := os.ReadFile("../../../docs/reference/users.md")
 	if err != nil {
 		t.Fatal(err)
 	}

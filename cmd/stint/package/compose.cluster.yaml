@@ -5,7 +5,7 @@
 #   redis-cli -p 6393 THROTTLE alice 20 1/m
 #   docker compose -f compose.cluster.yaml kill n1
 #
-# To survive the loss of a machine, run each node on its own: docs/cluster.md.
+# To survive the loss of a machine, run each node on its own: docs/operate/clusters.md.
 
 name: stint-cluster
 

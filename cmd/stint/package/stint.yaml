@@ -5,7 +5,7 @@
 # every option. If there is an error, stint does not start, and names the line.
 
 # Where to listen: host:port, tls:host:port for TLS, or unix:/path. Set a
-# password before you let other machines in: docs/security.md.
+# password before you let other machines in: docs/operate/security.md.
 addr:
   - 127.0.0.1:6390
 
@@ -34,7 +34,7 @@ addr:
 # (mode 0400, owner stint). If it must belong to root, use password.conf.
 #requirepass-file: /etc/stint/password
 
-# Users and their permissions: docs/users.md. Mode 0400, owner stint.
+# Users and their permissions: docs/reference/users.md. Mode 0400, owner stint.
 #aclfile: /etc/stint/users.acl
 
 # Without a password, refuse clients from other machines.
@@ -57,12 +57,12 @@ dir: /var/lib/stint
 #interval: 1s
 #journal: on
 
-# Most memory for keys; 0 is no limit. docs/operations.md says how much a key
+# Most memory for keys; 0 is no limit. docs/operate/on-call.md says how much a key
 # needs. Give the unit a MemoryMax= of twice this plus 256 MiB. Without this
 # line, the server derives it from that cap by the same rule.
 #max-memory: 0
 
-# A cluster: docs/cluster.md. Every node has the same join list.
+# A cluster: docs/operate/clusters.md. Every node has the same join list.
 #node-id: n1
 #raft-addr: 10.0.0.1:7390
 #raft-advertise: 10.0.0.1:7390
@@ -83,13 +83,13 @@ dir: /var/lib/stint
 #election-timeout: 1s
 #decision-timeout: 500ms
 
-# The leader answers plain denials without a quorum: see docs/cluster.md.
+# The leader answers plain denials without a quorum: see docs/operate/clusters.md.
 #stale-denials: false
 
 # Converts the Raft log at startup: wal or bolt. New data directories use wal.
 #raft-log: wal
 
-# Runs as a sidecar of these nodes, without state: see docs/sidecar.md. Set dir to "".
+# Runs as a sidecar of these nodes, without state: see docs/guides/hot-keys.md. Set dir to "".
 #upstream: [10.0.0.1:6390, 10.0.0.2:6390, 10.0.0.3:6390]
 #upstream-user: sidecar
 #upstream-password-file: /etc/stint/upstream-password
@@ -101,14 +101,14 @@ dir: /var/lib/stint
 # The failure mode, when no decision can be made: error, open, closed or local.
 #fail: error
 
-# Policies: docs/policies.md. After a change, run "systemctl reload stint".
+# Policies: docs/reference/policies.md. After a change, run "systemctl reload stint".
 #policies: /etc/stint/policies.yaml
 
 # Reload policies, rules, users, secrets and certificates when their files
 # change, without "systemctl reload stint".
 #watch: false
 
-# The HTTP API and Envoy: docs/http.md and docs/envoy.md. If other
+# The HTTP API and Envoy: docs/reference/http.md and docs/reference/envoy.md. If other
 # machines can reach the address, set a token. After a change of these files,
 # run "systemctl reload stint".
 #http-addr: 127.0.0.1:6380

@@ -34,7 +34,7 @@ var causes = [numCauses]struct{ label, advice string }{
 	invalid:        {"invalid", "correct the request"},
 	invalidKey:     {"invalid_key", "a key has 1 to 4096 bytes, with the name of its policy; reject an empty one, and hash a long one"},
 	unknownPolicy:  {"unknown_policy", "create the policy with POLICY SET or --policies, or correct its name"},
-	unknownCommand: {"unknown_command", "stint lacks the command; docs/redis.md lists those that it has"},
+	unknownCommand: {"unknown_command", "stint lacks the command; docs/reference/redis.md lists those that it has"},
 	wrongType:      {"wrong_type", "the key holds another kind of value; give each limiter its own prefix"},
 	memory:         {"memory", "nothing more can be stored; raise --max-memory, or wait for keys to expire"},
 	script:         {"script", "a script has failed; its message is not logged, because it may contain a secret"},

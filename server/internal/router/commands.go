@@ -20,8 +20,8 @@ type Node struct {
 }
 
 const (
-	errNoLog  = "ERR this server cannot have shards: it has no Raft log. Restart it with --raft-addr; see docs/sharding.md"
-	errNoPort = "ERR this server cannot have shards: it has no Raft port, at which they reach each other. Restart it with --raft-addr; see docs/sharding.md"
+	errNoLog  = "ERR this server cannot have shards: it has no Raft log. Restart it with --raft-addr; see docs/operate/clusters.md"
+	errNoPort = "ERR this server cannot have shards: it has no Raft port, at which they reach each other. Restart it with --raft-addr; see docs/operate/clusters.md"
 
 	// noPort is the Raft address of a node that has a log, but no port.
 	noPort = "local"

@@ -29,13 +29,13 @@ func TestEachCauseWarnsOnceAMinute(t *testing.T) {
 }
 
 func TestDocumentListsEveryCause(t *testing.T) {
-	doc, err := os.ReadFile("../../../docs/gateways/README.md")
+	doc, err := os.ReadFile("../../../docs/guides/gateways.md")
 	if err != nil {
 		t.Fatal(err)
 	}
 	for label := range new(Errors).All() {
 		if !strings.Contains(string(doc), "`"+label+"`") {
-			t.Errorf("docs/gateways/README.md does not explain %s", label)
+			t.Errorf("docs/guides/gateways.md does not explain %s", label)
 		}
 	}
 }

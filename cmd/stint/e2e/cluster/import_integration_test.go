@@ -48,7 +48,7 @@ func (b *testbed) awaitReply(c *harness.Conn, part string, command ...string) {
 
 // asReader makes the import log in as the read-only user of the guide.
 func (m *migration) asReader(servers ...*harness.Conn) {
-	guide, err := os.ReadFile("../../../../docs/migration.md")
+	guide, err := os.ReadFile("../../../../docs/guides/migration.md")
 	line := regexp.MustCompile(`(?m)^ACL SETUSER importer .*$`).Find(guide)
 	if line == nil {
 		m.b.T.Fatalf("the guide has no user: %v", err)

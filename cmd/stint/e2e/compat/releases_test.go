@@ -1,7 +1,7 @@
 //go:build compat && unix
 
 // Package compat checks the working tree against the releases, which it builds from git history: make compat.
-// docs/compatibility.md states what is promised.
+// docs/reference/compatibility.md states what is promised.
 package compat
 
 import (

@@ -19,16 +19,16 @@ descriptors:
 - {key: spent, policy: spent}
 `
 
-// fromSidecarPage returns the groups of a pattern in docs/sidecar.md.
+// fromSidecarPage returns the groups of a pattern in docs/guides/hot-keys.md.
 func fromSidecarPage(t *testing.T, pattern string) []string {
 	t.Helper()
-	page, err := os.ReadFile(filepath.Join(root, "docs/sidecar.md"))
+	page, err := os.ReadFile(filepath.Join(root, "docs/guides/hot-keys.md"))
 	if err != nil {
 		t.Fatal(err)
 	}
 	found := regexp.MustCompile(pattern).FindStringSubmatch(string(page))
 	if found == nil {
-		t.Fatalf("docs/sidecar.md has nothing like %s", pattern)
+		t.Fatalf("docs/guides/hot-keys.md has nothing like %s", pattern)
 	}
 	return found[1:]
 }

@@ -1,7 +1,7 @@
 //go:build kubernetes
 
 // Package kubernetes runs the Helm chart in the cluster that KUBE_CONTEXT names, under load through the Service.
-// Run it with "make test-kubernetes"; docs/testing.md describes it.
+// Run it with "make test-kubernetes"; docs/internals/testing.md describes it.
 //
 // Each test makes its own namespaces and touches nothing else. Its subtests share one installation, and each can run alone.
 package kubernetes

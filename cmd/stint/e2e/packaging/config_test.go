@@ -18,7 +18,7 @@ import (
 	"time"
 )
 
-// documented finds the rows of docs/options.md, which is made from the
+// documented finds the rows of docs/reference/options.md, which is made from the
 // struct of the options: name and default of each.
 var documented = regexp.MustCompile("(?m)^\\| `--([a-z-]+)[^|]*(?:\\\\\\|[^|]*)*\\| (?:`([^`]*)`|–) \\|")
 
@@ -29,7 +29,7 @@ var option = regexp.MustCompile(`(?m)^(#?)([a-z-]+):(?: (.*))?$`)
 // the options.
 func TestTheExampleShowsEveryOptionWithItsDefault(t *testing.T) {
 	defaults := map[string]string{}
-	for _, m := range documented.FindAllStringSubmatch(read(t, "docs/options.md"), -1) {
+	for _, m := range documented.FindAllStringSubmatch(read(t, "docs/reference/options.md"), -1) {
 		defaults[m[1]] = m[2]
 	}
 	if len(defaults) < 15 {

@@ -46,9 +46,9 @@ func TestTheUnitLetsTheServerStop(t *testing.T) {
 	if strings.Contains(read(t, "cmd/stint/package/stint.service"), "\nProcSubset=pid") {
 		t.Error("ProcSubset=pid hides /proc/sys/net/core/somaxconn from the server")
 	}
-	maxClients := regexp.MustCompile("`--max-clients N` .*? `(\\d+)` \\|").FindStringSubmatch(read(t, "docs/options.md"))
+	maxClients := regexp.MustCompile("`--max-clients N` .*? `(\\d+)` \\|").FindStringSubmatch(read(t, "docs/reference/options.md"))
 	if maxClients == nil {
-		t.Fatal("docs/options.md has no default of --max-clients")
+		t.Fatal("docs/reference/options.md has no default of --max-clients")
 	}
 	clients, err1 := strconv.Atoi(maxClients[1])
 	files, err2 := strconv.Atoi(setting(t, "LimitNOFILE"))

@@ -4,7 +4,7 @@ import "regexp"
 
 // foreignFormats are files of other programs, by a line that none of ours has.
 var foreignFormats = []struct{ line, advice string }{
-	{`\A(REDIS|VALKEY)\d{3}`, "a Redis RDB file, which stint does not read: load it into a Redis, and copy the keys with stint import (docs/migration.md)"},
+	{`\A(REDIS|VALKEY)\d{3}`, "a Redis RDB file, which stint does not read: load it into a Redis, and copy the keys with stint import (docs/guides/migration.md)"},
 	{`\A-----BEGIN `, "a PEM file: name it in tls-cert, tls-key or tls-ca of a config file, and check that"},
 	{`^sentinel +monitor `, "a sentinel.conf of Redis: stint needs none, because every node answers SENTINEL itself"},
 	{`^(port|bind|maxmemory(-policy)?|requirepass|appendonly|save|daemonize|protected-mode|aclfile|dir)[ \t]+([^\s:]|::)`,

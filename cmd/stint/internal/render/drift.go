@@ -10,7 +10,7 @@ type Revision struct {
 	Source string `json:"source"` // files, apply or rollback
 }
 
-// Drift is a finding about the configuration in a Status. docs/info.md lists the causes.
+// Drift is a finding about the configuration in a Status. docs/reference/info.md lists the causes.
 type Drift struct {
 	Cause   string   `json:"cause"`
 	Option  string   `json:"option,omitempty"`

@@ -24,7 +24,7 @@ type callCommand struct {
 	Remote
 
 	// Flags after the command's name belong to the command.
-	Command []string `arg:"" optional:"" name:"command [argument…]" help:"A command of docs/commands.md and its arguments. Put options of stint before it."`
+	Command []string `arg:"" optional:"" name:"command [argument…]" help:"A command of docs/reference/commands.md and its arguments. Put options of stint before it."`
 }
 
 // callExamples show how to begin.
@@ -46,7 +46,7 @@ func (*callCommand) Help() string {
 func (c *callCommand) run(p *cli.Process) (code int, err error) {
 	if len(c.Command) == 0 {
 		fmt.Fprint(p.Stderr, "Usage: stint call [options] COMMAND [ARGUMENT…]\n"+callExamples+
-			"\nstint call --help shows the options, docs/commands.md all commands.\n")
+			"\nstint call --help shows the options, docs/reference/commands.md all commands.\n")
 		return cli.ExitUsage, nil
 	}
 	r, err := c.ask()

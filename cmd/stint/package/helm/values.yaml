@@ -8,13 +8,13 @@ imagePullSecrets: []
 replicas: 3
 
 # Clusters of that many pods, each with a share of the keys. A new one decides nothing until you
-# add it with the commands that Helm prints, so raise this without --wait. To lower it, see docs/kubernetes.md.
+# add it with the commands that Helm prints, so raise this without --wait. To lower it, see docs/operate/kubernetes.md.
 shards: 1
 
 # Serve Redis Cluster clients at port 6392. It has TLS if the port "redis" has.
 clusterPort: false
 
-# Any option of docs/options.md. It overrides the chart and the image, which set
+# Any option of docs/reference/options.md. It overrides the chart and the image, which set
 # addresses, files, "watch: true" and "shutdown-delay: 5s". A change restarts the pods.
 options: {}
 
@@ -31,13 +31,13 @@ storageClass: ""
 # Give policies, rules and envoyRules as text, with --set-file or as a block after "|". As YAML
 # values, Helm rewrites what is not in quotes: 1.10 to 1.1, 007 to 7, yes and on to true.
 
-# Limits that POLICY SET cannot change, as in docs/policies.md: the text of a whole file,
+# Limits that POLICY SET cannot change, as in docs/reference/policies.md: the text of a whole file,
 # --set-file policies=policies.yaml, which begins with "policies:", or YAML without that line. Example:
 #   api:
 #     token-bucket: {capacity: 20, rate: 100/m}
 policies: {}
 
-# Rules for nginx, Caddy, HAProxy and Traefik, as in docs/http.md: the text of a whole file,
+# Rules for nginx, Caddy, HAProxy and Traefik, as in docs/reference/http.md: the text of a whole file,
 # --set-file rules=limits.yaml, or YAML. Example:
 #   - {name: address, key: ip, limit: token-bucket 200 1000/m}
 rules: []
@@ -64,7 +64,7 @@ httpToken:
   existingSecret: ""
   key: http-token
 
-# A Secret with an ACL file, as in docs/users.md. The password remains that of the user
+# A Secret with an ACL file, as in docs/reference/users.md. The password remains that of the user
 # "default". If the file defines that user, also set options.requirepass-file to "".
 users:
   existingSecret: ""
