@@ -30,18 +30,7 @@ var (
 
 // admit sees the headers of each call, before it has a goroutine and before its message is read. It checks the
 // token, reports wiring errors, and bounds how long the call may wait for its message. It must not block.
-//
-// A refusal is left to guarded: after an error from here, grpc-go keeps the call's timer until a deadline that the
-// client has chosen.
 func (s *Server) admit(ctx context.Context, call *tap.Info) (context.Context, error) {
-	ctx, err := s.check(ctx, call)
-	if err != nil {
-		ctx = context.WithValue(ctx, refusal{}, err)
-	}
-	return ctx, nil
-}
-
-func (s *Server) check(ctx context.Context, call *tap.Info) (context.Context, error) {
 	p, _ := peer.FromContext(ctx)
 	c, path, token := p.AuthInfo.(*conn), call.FullMethodName, ""
 	if values := call.Header[tokenKey]; len(values) > 0 {

@@ -3,55 +3,24 @@ package rls
 import (
 	"context"
 	"runtime/debug"
-	"slices"
 
 	"google.golang.org/grpc"
 	"google.golang.org/grpc/codes"
 	"google.golang.org/grpc/status"
 )
 
-// refusal is the key of the error with which admit has refused a call.
-type refusal struct{}
-
 var errPanic = status.Error(codes.Internal, "the call has failed: the log of the server says why")
 
-// guarded registers services whose methods return a refusal before they read anything, and in which a panic ends only
-// that call. A unary interceptor would run after the message is read.
-type guarded struct {
-	server *grpc.Server
-	s      *Service
+// guardUnary lets a panic in a health check end only that call.
+func (s *Service) guardUnary(ctx context.Context, request any, _ *grpc.UnaryServerInfo, next grpc.UnaryHandler) (_ any, err error) {
+	defer s.survive(&err)
+	return next(ctx, request)
 }
 
-func (g guarded) RegisterService(original *grpc.ServiceDesc, implementation any) {
-	d := *original
-	d.Methods, d.Streams = slices.Clone(d.Methods), slices.Clone(d.Streams)
-	for i := range d.Methods {
-		d.Methods[i].Handler = g.s.guardMethod(d.Methods[i].Handler)
-	}
-	for i := range d.Streams {
-		d.Streams[i].Handler = g.s.guardStream(d.Streams[i].Handler)
-	}
-	g.server.RegisterService(&d, implementation)
-}
-
-func (s *Service) guardMethod(next grpc.MethodHandler) grpc.MethodHandler {
-	return func(implementation any, ctx context.Context, receive func(any) error, _ grpc.UnaryServerInterceptor) (_ any, err error) {
-		if err, ok := ctx.Value(refusal{}).(error); ok {
-			return nil, err
-		}
-		defer s.survive(&err)
-		return next(implementation, ctx, receive, nil)
-	}
-}
-
-func (s *Service) guardStream(next grpc.StreamHandler) grpc.StreamHandler {
-	return func(implementation any, stream grpc.ServerStream) (err error) {
-		if err, ok := stream.Context().Value(refusal{}).(error); ok {
-			return err
-		}
-		defer s.survive(&err)
-		return next(implementation, stream)
-	}
+// guardStream does the same for watches and reflection.
+func (s *Service) guardStream(implementation any, stream grpc.ServerStream, _ *grpc.StreamServerInfo, next grpc.StreamHandler) (err error) {
+	defer s.survive(&err)
+	return next(implementation, stream)
 }
 
 // survive, when deferred, turns a panic into an error.

@@ -43,7 +43,7 @@ func (h *handler) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 	call := &http.Request{
 		Method: http.MethodPost, URL: methodURL, Header: plainCall, RemoteAddr: r.RemoteAddr,
 		ProtoMajor: 2, // HTTP/1.1 works too if the client reads trailers
-		Body:       &body{ReadCloser: r.Body, left: prefix + MaxMessage + prefix},
+		Body:       body{r.Body},
 	}
 	if !strings.HasSuffix(r.URL.Path, "/"+methodName) {
 		call.URL = unknownURL
@@ -67,33 +67,13 @@ func growStack(i int) byte {
 	return room[i]
 }
 
-// prefix is how many bytes stand before a gRPC message: whether it is compressed, and its length.
-const prefix = 5
+// body reports each failed read as a cancellation. grpc-go would take some resets for malformed messages.
+type body struct{ io.ReadCloser }
 
-// body bounds the memory of a call. grpc-go reads an http.Request without flow control, and keeps a buffer of 16 KiB
-// for each Read, however little that returns.
-type body struct {
-	io.ReadCloser
-	left  int // bytes
-	begun bool
-}
-
-func (b *body) Read(p []byte) (n int, err error) {
-	if b.left == 0 {
-		return 0, io.EOF
-	}
-	p = p[:min(len(p), b.left)]
-	least := len(p)
-	if !b.begun { // so that a length that is too large is refused at once
-		b.begun, least = true, min(prefix, least)
-	}
-	for n < least && err == nil {
-		var more int
-		more, err = b.ReadCloser.Read(p[n:])
-		n += more
-	}
-	if b.left -= n; err != nil && err != io.EOF {
-		err = context.Canceled // grpc-go would take some resets for malformed messages
+func (b body) Read(p []byte) (int, error) {
+	n, err := b.ReadCloser.Read(p)
+	if err != nil && err != io.EOF {
+		err = context.Canceled
 	}
 	return n, err
 }

@@ -85,11 +85,10 @@ func ServeOn(l net.Listener, secure *port.TLS, o Options) *Server {
 		// connection_keepalive does both, and the calls in flight would pass unlimited.
 		grpc.KeepaliveEnforcementPolicy(keepalive.EnforcementPolicy{MinTime: time.Nanosecond, PermitWithoutStream: true}),
 	)
-	services := guarded{s.grpc, &s.Service}
-	healthpb.RegisterHealthServer(services, health{s: s})
+	healthpb.RegisterHealthServer(s.grpc, health{s: s})
 	describe := reflection.ServerOptions{Services: s.grpc, DescriptorResolver: schema(), ExtensionResolver: new(protoregistry.Types)}
-	reflectionpb.RegisterServerReflectionServer(services, reflection.NewServerV1(describe))
-	oldreflectionpb.RegisterServerReflectionServer(services, reflection.NewServer(describe))
+	reflectionpb.RegisterServerReflectionServer(s.grpc, reflection.NewServerV1(describe))
+	oldreflectionpb.RegisterServerReflectionServer(s.grpc, reflection.NewServer(describe))
 	go func() {
 		defer close(s.ended)
 		if err := s.grpc.Serve(s.conns); err != nil && s.stopping.Err() == nil {

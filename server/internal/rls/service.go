@@ -54,9 +54,11 @@ func (s *Service) server(options ...grpc.ServerOption) *grpc.Server {
 		// Without a decompressor, grpc-go would refuse the call where no wiring error can be reported.
 		//lint:ignore SA1019 the replacement is global
 		grpc.RPCDecompressor(grpc.NewGZIPDecompressor()),
-		grpc.UnknownServiceHandler(s.guardStream(func(any, grpc.ServerStream) error { return errUnknown })),
+		grpc.UnknownServiceHandler(func(any, grpc.ServerStream) error { return errUnknown }),
+		grpc.UnaryInterceptor(s.guardUnary),
+		grpc.StreamInterceptor(s.guardStream),
 	)...)
-	guarded{g, s}.RegisterService(&grpc.ServiceDesc{
+	g.RegisterService(&grpc.ServiceDesc{
 		ServiceName: serviceName,
 		Methods:     []grpc.MethodDesc{{MethodName: methodName, Handler: s.handle}},
 		Metadata:    "envoy/service/ratelimit/v3/rls.proto",
@@ -65,11 +67,11 @@ func (s *Service) server(options ...grpc.ServerOption) *grpc.Server {
 }
 
 // handle answers one call.
-func (s *Service) handle(_ any, ctx context.Context, receive func(any) error, _ grpc.UnaryServerInterceptor) (any, error) {
+func (s *Service) handle(_ any, ctx context.Context, receive func(any) error, _ grpc.UnaryServerInterceptor) (_ any, err error) {
+	defer s.survive(&err)
 	growStack(0)
 	m := new(encoded)
-	err := receive(m)
-	if err != nil {
+	if err := receive(m); err != nil {
 		switch status.Code(err) {
 		case codes.ResourceExhausted:
 			s.report(ctx, wiring.EnvoyTooLarge, "error", err)
