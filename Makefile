@@ -26,7 +26,7 @@ SHARDS       ?=
 KUBE_CONTEXT ?=
 KUBE_BUILDER ?= $(if $(filter kind-%,$(KUBE_CONTEXT)),$(CURDIR)/.ci/kubernetes/kind-image.sh $(KUBE_CONTEXT:kind-%=%))
 
-.PHONY: help build run cluster test test-integration test-slow test-kubernetes overload compat compat-seeded check lint race race-compile fuzz bench bench-compare bench-cluster bench-cloud bench-shards bench-flood bench-receipts bench-clients bench-import pgo soak diff interop browser gateways docs dist clean
+.PHONY: help build run cluster test test-integration test-slow test-kubernetes overload compat compat-seeded check lint race race-compile fuzz bench bench-compare pgo soak diff interop browser gateways docs dist clean
 
 help: ## List the targets
 	@awk -F ':.*## ' '/^[a-z-]+:.*## / { printf "make %-17s %s\n", $$1, $$2 }' $(MAKEFILE_LIST)
@@ -138,29 +138,8 @@ browser: ## Try the admin UI in Chromium, which must be installed; needs Node.js
 gateways: ## Run five gateways with the files of docs/gateways, and the Helm chart; .ci/gateways --help says what it needs
 	.ci/gateways
 
-bench: ## Compare with Redis by redis-benchmark and rewrite docs/benchmarks.md, about 20 minutes; needs strace; ARGS='-peer PATH' picks the server
+bench: ## Compare with Redis by redis-benchmark and rewrite docs/benchmarks.md, about 40 minutes; ARGS='-only failover' for one table; the page says what it needs
 	go run ./bench $(ARGS)
-
-bench-cluster: ## Compare three nodes with replicated Redis, measure failover, and rewrite those tables, about 2 minutes
-	go run ./bench -only cluster,failover $(ARGS)
-
-bench-cloud: ## Measure three nodes and their denials with a slow disk and network, and rewrite those tables, about 5 minutes; needs strace
-	go run ./bench -only cloud,denials,stale $(ARGS)
-
-bench-shards: ## Measure four shards against one, and the pause of a moving key, about 5 minutes
-	go run ./bench shards $(ARGS)
-
-bench-flood: ## Measure what one client's flood does to a quiet one, about 6 minutes
-	go run ./bench flood $(ARGS)
-
-bench-receipts: ## Measure what request IDs cost, and rewrite those tables, about 3 minutes after the builds
-	go run ./bench receipts $(ARGS)
-
-bench-clients: ## Compare the Python and Node packages with libraries on Redis, and rewrite that table, about 3 minutes
-	bench/clients $(ARGS)
-
-bench-import: ## Import a million keys from Redis, and rewrite that table, about 6 minutes
-	go run ./bench import $(ARGS)
 
 bench-compare: ## Measure the server here beside that of another commit, about 10 minutes: REF=main
 	go run ./bench -ref $(REF) $(ARGS)

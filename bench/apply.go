@@ -14,7 +14,7 @@ import (
 // apply times `stint apply` on a follower of the second shard, which is furthest from the catalog. The command returns when
 // every node enforces the revision. The second one changes every policy and every rule.
 func (r *shardRun) apply() part {
-	p := part{table: r.report.table("apply")}
+	p := part{table: r.report.table("apply"), rounds: 5}
 	for _, size := range []struct{ policies, rules int }{{10, 10}, {9990, 1000}} {
 		row := fmt.Sprintf("%d policies, %d rules", size.policies, size.rules)
 		r.planBalanced(&p, row, 2, func(ctx context.Context, set shardSet, _ *slotMap) error {

@@ -8,7 +8,6 @@ import (
 	"fmt"
 	"log"
 	"os"
-	"path/filepath"
 	"regexp"
 	"slices"
 	"strings"
@@ -19,7 +18,7 @@ import (
 type options struct {
 	server, ref, newer, flags string
 	only                      *regexp.Regexp
-	tables                    []string // that -only names in whole; nil: all, or a choice of rows
+	tables                    []string // published ones that -only names in whole; nil: all, or another choice
 	rounds                    int      // 0: each table's own number
 	duration                  time.Duration
 	settle                    time.Duration // before memory is read
@@ -33,7 +32,6 @@ type run struct {
 	dir      string             // of all servers
 	cloudDir string             // of those in the cloud profile
 	kept     map[string]*server // by subject, until the end of the part
-	release  program
 	peer     peer
 	ratio    string // names what is divided by what
 	report   report
@@ -45,7 +43,7 @@ func parseOptions(args []string) (options, error) {
 	f.StringVar(&o.server, "peer", "redis-server", "the redis-server or valkey-server `program` to compare with")
 	f.StringVar(&o.ref, "ref", "", "compare with this `commit` instead of a peer")
 	f.StringVar(&o.newer, "new", "", "measure this `commit` instead of the working tree")
-	only := f.String("only", "", "measure only these `tables`, separated by commas: "+strings.Join(partNames, ", ")+"; or the rows where 'table: row' matches a regexp. -ref has results, durability, failover, commands, limiters, zset and memory, and also start and engine")
+	only := f.String("only", "", "measure only these `tables`, separated by commas: "+strings.Join(partNames, ", ")+", or those that are not published: "+strings.Join(extraNames, ", ")+"; or the rows where 'table: row' matches a regexp. -ref has results, durability, failover, commands, limiters, zset and memory, and also start and engine")
 	f.IntVar(&o.rounds, "rounds", 0, "rounds of every table (default: each has its own)")
 	f.DurationVar(&o.duration, "d", 400*time.Millisecond, "duration of one measurement of results; the other tables scale with it")
 	f.StringVar(&o.flags, "flags", "", "more flags for stint, separated by spaces")
@@ -55,8 +53,19 @@ func parseOptions(args []string) (options, error) {
 	if err != nil {
 		return o, err
 	}
-	if names := strings.Split(*only, ","); !slices.ContainsFunc(names, func(name string) bool { return !slices.Contains(partNames, name) }) {
-		o.tables, *only = names, "^("+strings.Join(names, "|")+"):"
+	names := strings.Split(*only, ",")
+	among := func(known []string) bool {
+		return !slices.ContainsFunc(names, func(name string) bool { return !slices.Contains(known, name) })
+	}
+	whole := *only == "" || among(partNames)
+	switch {
+	case *only == "":
+		*only = "^(" + strings.Join(slices.Concat(partNames, commitNames), "|") + "):"
+	case whole:
+		o.tables = names
+		fallthrough
+	case among(slices.Concat(partNames, extraNames)):
+		*only = "^(" + strings.Join(names, "|") + "):"
 	}
 	if o.only, err = regexp.Compile(*only); err != nil {
 		return o, fmt.Errorf("-only: %w", err)
@@ -65,7 +74,6 @@ func parseOptions(args []string) (options, error) {
 	if *short {
 		o.rounds, o.duration, o.settle, o.fills = cmp.Or(o.rounds, 1), shortest, shortest, []int64{20_000, 100_000}
 	}
-	whole := *only == "" || o.tables != nil
 	standard := whole
 	f.Visit(func(f *flag.Flag) { standard = standard && (f.Name == "peer" || f.Name == "out" || f.Name == "only") })
 	switch {
@@ -98,7 +106,7 @@ func sideBySide(ctx context.Context, args []string) error {
 	if err != nil {
 		return err
 	}
-	r := &run{options: o, release: program{name: release}, report: report{only: o.tables}}
+	r := &run{options: o, report: report{only: o.tables}}
 	if r.out != "" { // find a damaged page now, not after the run
 		if _, err := r.report.page(); err != nil {
 			return err
@@ -129,15 +137,16 @@ func (r *run) prepare(ctx context.Context) ([]part, error) {
 		err = r.peer.identify(ctx, r)
 	}
 	if err == nil && r.ref == "" && r.wantsCloud() {
-		if err = r.prepareCloud(ctx); err == nil {
-			r.release, err = build(ctx, r.dir, release)
-			r.release.name = release // however long git would abbreviate it
-		}
+		err = r.prepareCloud(ctx)
 	}
 	if err != nil {
 		return nil, err
 	}
 	r.describe()
+	if r.out == published && !r.report.fitsPage() {
+		log.Printf("%s is of another commit or machine, so these tables are only printed", pageName)
+		r.out = ""
+	}
 	p, err := build(ctx, r.dir, r.newer)
 	if err != nil {
 		return nil, err
@@ -149,50 +158,39 @@ func (r *run) prepare(ctx context.Context) ([]part, error) {
 	return r.againstPeer(p), nil
 }
 
-// wantsCloud tells whether a row of the cloud profile is to be measured. Those need strace and a build of the release.
+// wantsCloud tells whether a row of the cloud profile is to be measured. Those need strace.
 func (r *run) wantsCloud() bool {
-	trial := run{options: r.options, peer: r.peer, release: r.release}
+	trial := run{options: r.options, peer: r.peer}
 	return len(trial.cloud(program{}).steps)+len(trial.denials(program{}).steps) > 0
 }
 
-// setUp prepares a run of one program, which is built unless it has a binary. The caller removes r.dir.
-func (r *run) setUp(ctx context.Context, only string, p *program) (err error) {
-	if r.only, err = regexp.Compile(only); err != nil {
-		return fmt.Errorf("-only: %w", err)
-	}
-	if r.dir, err = os.MkdirTemp(cmp.Or(os.Getenv("TMPDIR"), "/var/tmp"), "stint-bench-"); err != nil {
-		return err
-	}
-	if p.binary == "" {
-		*p, err = build(ctx, r.dir, "")
-	} else {
-		p.binary, err = filepath.Abs(p.binary)
-	}
-	p.flags = strings.Fields(r.flags)
-	return err
-}
-
-// complete measures all parts, prints the report, and publishes it if nothing is missing.
+// complete measures all parts, prints the report, and publishes it. A table that fails does not end the run, since the
+// others have taken long: it is published as missing, and -only can fill it in.
 func (r *run) complete(ctx context.Context, parts []part) error {
 	parts = slices.DeleteFunc(parts, func(p part) bool { return len(p.steps) == 0 })
 	if len(parts) == 0 {
 		return fmt.Errorf("-only %q matches no row; -h lists the tables", r.only)
 	}
 	defer func() { fmt.Print(r.report.text()) }() // of an interrupted run too: what there is may be enough
+	var failed error
 	for _, p := range parts {
 		err := p.measure(ctx, cmp.Or(r.rounds, p.rounds))
 		for _, s := range r.kept {
 			s.kill()
 		}
-		if clear(r.kept); err != nil {
-			return fmt.Errorf("%s: %w", p.name, err)
+		if clear(r.kept); ctx.Err() != nil {
+			return ctx.Err()
+		}
+		if err != nil {
+			log.Printf("%s: %v", p.name, err)
+			p.failed, failed = true, errors.Join(failed, fmt.Errorf("%s: %w", p.name, err))
 		}
 	}
 	if r.out == "" {
-		return nil
+		return failed
 	}
 	log.Printf("write the page and charts to %s", r.out)
-	return r.report.publish(r.out)
+	return errors.Join(failed, r.report.publish(r.out))
 }
 
 // measure runs the steps forwards and backwards in turn, so that drift favours none.

@@ -139,14 +139,13 @@ func (r *run) delays(cloud part) part {
 	return p
 }
 
-// cloud compares three nodes with the release, replicated Redis and the floor, with the delays and without them.
+// cloud compares three nodes with replicated Redis and the floor, with the delays and without them.
 func (r *run) cloud(p program) part {
 	allowed := throttle.builtIn("")
 	limiter := r.peerLimiters("", r.peer.side("always", 3), "")[0]
 	limiter.request = limiter.builtIn("WAIT 1 0")
 	sides := []subject{
-		{name: r.release.name, side: r.release.side("strict", 3), request: allowed},
-		{name: "stint", side: p.side("strict", 3), request: allowed}, // between the two that it is divided by
+		{name: "stint", side: p.side("strict", 3), request: allowed},
 		limiter,
 		{name: floorName, side: floor, request: allowed},
 	}
@@ -163,13 +162,11 @@ func (r *run) cloud(p program) part {
 	paced, saturating := atRate(3000), pipelines(1)[0]
 	part := r.requests("cloud", 5, fewKeys, 3*r.duration, []shape{paced, saturating}, subjects)
 	for _, profile := range profiles {
-		for _, other := range []string{r.release.name, limiter.name} {
-			divide := func(s shape, name, column string) ratio {
-				row := s.row(profile + other)
-				return ratio{at: cell{row, name + ", stint ÷ row"}, of: cell{s.row(profile + "stint"), column}, to: cell{row, column}}
-			}
-			part.ratios = append(part.ratios, divide(paced, "p50", p50Column), divide(paced, "CPU", cpuColumn), divide(saturating, "requests/s", rateColumn))
+		divide := func(s shape, name, column string) ratio {
+			row := s.row(profile + limiter.name)
+			return ratio{at: cell{row, name + ", stint ÷ row"}, of: cell{s.row(profile + "stint"), column}, to: cell{row, column}}
 		}
+		part.ratios = append(part.ratios, divide(paced, "p50", p50Column), divide(paced, "CPU", cpuColumn), divide(saturating, "requests/s", rateColumn))
 	}
 	return part
 }

@@ -24,7 +24,7 @@ func TestEveryHopInTheCloudPassesTheProxy(t *testing.T) {
 }
 
 func TestOnlyTheCloudProfileNeedsStrace(t *testing.T) {
-	for only, want := range map[string]bool{"": true, "cloud": true, "denials:.*stale": true, "results,stale,neighbours,memory,check": false} {
+	for only, want := range map[string]bool{"": true, "cloud": true, "denials:.*stale": true, "results,stale,neighbours,memory,check,shards": false} {
 		o, err := parseOptions([]string{"-only", only})
 		if got := (&run{options: o}).wantsCloud(); err != nil || got != want {
 			t.Errorf("-only %q: %v, %v", only, got, err)
@@ -36,11 +36,11 @@ func TestOnlyTheCloudProfileNeedsStrace(t *testing.T) {
 	}
 }
 
-func TestDenialsAreComparedWithTheReleaseOnTheSamePath(t *testing.T) {
+func TestDenialsAreComparedWithTheDefaultOnTheSamePath(t *testing.T) {
 	o, _ := parseOptions(nil)
-	p := (&run{options: o, release: program{name: release}}).denials(program{})
+	p := (&run{options: o}).denials(program{})
 	const stale = "stint " + staleFlag
-	for row, ms := range map[string]float64{release: 10, stale: 1, release + nearRow: 8, stale + nearRow: 0.2} {
+	for row, ms := range map[string]float64{"stint": 10, stale: 1, "stint" + nearRow: 8, stale + nearRow: 0.2} {
 		p.add(row, p50Column, ms)
 		p.add(row, peakColumn, 100/ms)
 	}

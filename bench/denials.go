@@ -21,20 +21,15 @@ const (
 func (r *run) denials(p program) part {
 	subjects := []subject{
 		{name: "stint", side: p.side("strict", 3).inCloud()},
-		{name: r.release.name, side: r.release.side("strict", 3).inCloud()},
 		{name: "stint " + staleFlag, side: p.side("strict", 3, staleFlag).inCloud()},
 	}
 	part := r.each("denials", 3, measureDenials, subjects...)
 	for _, hop := range []string{"", nearRow} {
-		base := r.release.name + hop
-		part.rows = append(part.rows, base)
-		for _, name := range []string{subjects[0].name, subjects[2].name} {
-			row := name + hop
-			part.rows = append(part.rows, row)
-			part.ratios = append(part.ratios,
-				ratio{at: cell{row, "p50 ÷ " + r.release.name}, of: cell{row, p50Column}, to: cell{base, p50Column}},
-				ratio{at: cell{row, "peak ÷ " + r.release.name}, of: cell{row, peakColumn}, to: cell{base, peakColumn}})
-		}
+		base, row := subjects[0].name+hop, subjects[1].name+hop
+		part.rows = append(part.rows, base, row)
+		part.ratios = append(part.ratios,
+			ratio{at: cell{row, "p50 ÷ default"}, of: cell{row, p50Column}, to: cell{base, p50Column}},
+			ratio{at: cell{row, "peak ÷ default"}, of: cell{row, peakColumn}, to: cell{base, peakColumn}})
 	}
 	return part
 }

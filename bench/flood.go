@@ -4,9 +4,6 @@ import (
 	"cmp"
 	"context"
 	"errors"
-	"flag"
-	"fmt"
-	"os"
 	"slices"
 	"sync"
 	"syscall"
@@ -19,34 +16,16 @@ import (
 
 // floodRun measures what one client's flood does to the others.
 type floodRun struct {
-	run
+	*run
 	stint program
 }
 
 // floodTargets chooses the node that is flooded and the one of the quiet clients.
 type floodTargets func(leader, follower, sidecar *process) (flooded, quiet *process)
 
-// flood prints the table of docs/benchmarks.md about floods.
-func flood(ctx context.Context, args []string) (err error) {
-	var r floodRun
-	f := flag.NewFlagSet("bench flood", flag.ContinueOnError)
-	f.IntVar(&r.rounds, "rounds", 3, "number of rounds")
-	f.DurationVar(&r.duration, "d", 10*time.Second, "duration of a flood")
-	f.StringVar(&r.stint.binary, "program", "", "measure this stint `program` instead of building the working tree")
-	f.StringVar(&r.flags, "flags", "", "more flags for stint, separated by spaces")
-	only := f.String("only", "", "measure only the rows that match a `regexp`")
-	if err := parse(f, args); err != nil {
-		return err
-	}
-	if r.rounds < 1 || r.duration <= 0 {
-		return fmt.Errorf("-rounds %d and -d %v: want at least 1 round, and a duration above 0", r.rounds, r.duration)
-	}
-	err = r.setUp(ctx, *only, &r.stint)
-	defer os.RemoveAll(r.dir)
-	if err != nil {
-		return err
-	}
-	p := part{table: r.report.table("flood")}
+// plan is the table about floods.
+func (r floodRun) plan() part {
+	p := part{table: r.report.table("flood"), rounds: 3}
 	p.format = series.worst
 	add := func(name string, s side, load shape, choose floodTargets) {
 		if row := load.row(name); r.wants(p.name, row) {
@@ -59,17 +38,15 @@ func flood(ctx context.Context, args []string) (err error) {
 	atLeader := func(leader, _, _ *process) (*process, *process) { return leader, leader }
 	atFollower := func(_, follower, _ *process) (*process, *process) { return follower, follower }
 	add("one node", single, shape{conns: 9000, depth: 256}, atLeader)
-	add("one node, no event loop", r.stint.side("interval", 1, "--fail", "open", "--event-loops", "0"), shape{conns: 9000, depth: 256}, atLeader)
 	add("leader", cluster, shape{conns: 4000, depth: 64}, atLeader)
 	add("follower", cluster, shape{conns: 4000, depth: 64}, atFollower)
-	add("follower", cluster, shape{conns: 9000, depth: 256}, atFollower)
 	add("sidecar", cluster, shape{conns: 4000, depth: 64}, func(_, _, sidecar *process) (*process, *process) { return sidecar, sidecar })
 	add("leader, quiet through a sidecar", cluster, shape{conns: 4000, depth: 64}, func(leader, _, sidecar *process) (*process, *process) { return leader, sidecar })
-	return r.complete(ctx, []part{p})
+	return p
 }
 
 // measure floods one node, while quiet clients ask for a key that is spent.
-func (r *floodRun) measure(ctx context.Context, t *table, row string, on *server, s shape, choose floodTargets) error {
+func (r floodRun) measure(ctx context.Context, t *table, row string, on *server, s shape, choose floodTargets) error {
 	addrs, err := freeAddresses(1)
 	if err != nil {
 		return err
@@ -90,7 +67,7 @@ func (r *floodRun) measure(ctx context.Context, t *table, row string, on *server
 		seen     quietResult
 	)
 	watching.Go(func() { seen = watchQuietly(during, quiet) })
-	m, err := load.Run(ctx, load.Config{Addr: flooded.addr, Command: throttle.command, Conns: s.conns, Pipeline: s.depth, Keys: manyKeys, Duration: r.duration})
+	m, err := load.Run(ctx, load.Config{Addr: flooded.addr, Command: throttle.command, Conns: s.conns, Pipeline: s.depth, Keys: manyKeys, Duration: 5 * r.flushCycle()})
 	over()
 	watching.Wait()
 	if errors.As(err, new(*load.ServerError)) {
@@ -113,7 +90,7 @@ func (r *floodRun) measure(ctx context.Context, t *table, row string, on *server
 	t.add(row, "quiet p99, ms", 1000*seen.trips[len(seen.trips)*99/100].Seconds())
 	t.add(row, "quiet, longest, ms", 1000*seen.trips[len(seen.trips)-1].Seconds())
 	t.add(row, "quiet, not denied", float64(seen.notDenied))
-	t.add(row, "answers by the failure mode", undecided)
+	t.add(row, "decided by the failure mode", undecided)
 	return nil
 }
 

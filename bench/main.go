@@ -1,13 +1,9 @@
 // Command bench measures stint beside Redis, or beside another commit of itself.
 //
-//	go run ./bench                   against Redis; rewrites docs/benchmarks.md and its charts
-//	go run ./bench -only durability  measures and rewrites one table
+//	go run ./bench                   against Redis; rewrites docs/benchmarks.md, its charts and bench/commands
+//	go run ./bench -only durability  measures one table
 //	go run ./bench -ref main         against the commit main
-//	go run ./bench gateways          behind Envoy and nginx, against the last release
-//	go run ./bench shards            four shards against one, and a rebalance under load
-//	go run ./bench flood             what one client's flood does to a quiet one
-//	go run ./bench receipts          what request IDs cost; rewrites its tables in docs/benchmarks.md
-//	go run ./bench import            stint import of a million keys; rewrites its table in docs/benchmarks.md
+//	go run ./bench gateways          behind Envoy and nginx, against another commit
 //	go run ./bench soak              full load for ten minutes: what grows?
 //	go run ./bench profile           the PGO profile for releases
 //
@@ -34,14 +30,6 @@ func main() {
 			command, args = soak, args[1:]
 		case "gateways":
 			command, args = gateways, args[1:]
-		case "shards":
-			command, args = shards, args[1:]
-		case "flood":
-			command, args = flood, args[1:]
-		case "receipts":
-			command, args = receipts, args[1:]
-		case "import":
-			command, args = imports, args[1:]
 		case "helper":
 			command, args = helper, args[1:]
 		case "profile":

@@ -1,7 +1,9 @@
 package main
 
 import (
+	"cmp"
 	"context"
+	"fmt"
 	"slices"
 	"time"
 )
@@ -20,9 +22,6 @@ const (
 	stintCluster   = "stint three nodes"
 	floorName      = "floor"
 )
-
-// release is the commit that the tables of the cloud profile compare with.
-const release = "4ffeba1"
 
 // subject is a server under one kind of request.
 type subject struct {
@@ -45,7 +44,7 @@ type step struct {
 	measure  func(context.Context) error
 }
 
-// againstPeer plans the published comparison.
+// againstPeer plans the published comparison, and the tables that only -only asks for.
 func (r *run) againstPeer(p program) []part {
 	r.ratio = "stint ÷ " + r.peer.name
 	stint, redis := p.side("none", 1), r.peer.side("", 1)
@@ -61,7 +60,7 @@ func (r *run) againstPeer(p program) []part {
 		row := shape.row(floorName)
 		results.ratios = append(results.ratios, ratio{at: cell{row, "CPU, floor ÷ INCR"}, of: cell{row, cpuColumn}, to: cell{shape.row(headline[1].name), cpuColumn}})
 	}
-	cloud := r.cloud(p)
+	cloud, shards := r.cloud(p), shardRun{r, p, r.fills[0]}
 	pairs := func(list []pair) (subjects []subject) {
 		for _, q := range list {
 			subjects = append(subjects, subject{name: q.name + ", stint", side: stint, request: q.stint})
@@ -92,6 +91,22 @@ func (r *run) againstPeer(p program) []part {
 		r.zset(5, subject{name: "stint", side: stint}, subject{name: r.peer.name, side: redis}),
 		r.memory(p),
 		r.check(p),
+		floodRun{r, p}.plan(),
+		shards.loads(),
+		shards.limitAll(),
+		shards.move(),
+		shards.idle(),
+		shards.apply(),
+		r.receipts(p),
+		r.imports(p),
+		r.goBenchmark("receipt-memory", 3, "./engine", "Receipts", map[string]string{"bytes/receipt": "bytes a receipt", "log-bytes/op": "Raft log bytes a request"}),
+		r.goBenchmark("export", 1, "./cmd/stint/e2e/cluster", "UsageExport", map[string]string{"ns/op": "seconds", "peak-MiB": "peak resident set, MiB"}),
+		r.goBenchmark("embedded", 7, "./server/embedded", "Decision", map[string]string{"ns/op": "ns a call", "allocs/op": "allocations"}),
+		r.goBenchmark("loan", 7, "./server/embedded", "Loan", map[string]string{"ns/Allow": "x/time/rate, ns", "ns/Limit": "from a loan, ns", "ratio": "ratio"}),
+		r.goBenchmark("hot-key", 5, "./cmd/stint/e2e/cluster", "HotKey", map[string]string{"decisions/s": "decisions/s", "%local": "decided locally, %"}),
+		r.printed("borrowers", "go", "test", "-vet=off", "-tags", "slow", "-count", "1", "-v", "-run", "Figures", "./client/borrow"),
+		r.printed("gateways", ".ci/gateways", "--measure"),
+		r.printed("clients", "bench/clients", "--peer", r.peer.server, "--seconds", fmt.Sprint(r.flushCycle().Seconds()), "--rounds", fmt.Sprint(cmp.Or(r.rounds, 7))),
 	}
 }
 
@@ -229,7 +244,7 @@ func (r *run) againstCommit(old, p program) []part {
 	allowed := throttle.builtIn("")
 	return []part{
 		r.requests("results", 36, manyKeys, r.duration, pipelines(1, 16, 64), both("none", 1, pair{name: "THROTTLE", stint: allowed})),
-		r.requests("durability", 5, manyKeys, 3*r.duration, pipelines(1, 16), both("strict", 3, pair{name: "three nodes", stint: allowed}, pair{name: "three nodes refused", stint: refusal})),
+		r.requests("durability", 5, manyKeys, 3*r.duration, pipelines(1, 16), both("strict", 3, pair{name: "three nodes", stint: allowed}, pair{name: "three nodes denied", stint: refusal})),
 		r.faults("failover", 7, measureFailover, both("strict", 3, pair{name: "three nodes"})...),
 		r.requests("commands", 10, fewKeys, r.duration, pipelines(16), both("none", 1, commands...)),
 		r.requests("limiters", 5, fewKeys, r.duration, pipelines(16), both("none", 1, libraries...)),

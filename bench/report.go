@@ -16,8 +16,21 @@ import (
 // The published page, relative to the repository's root.
 const published, pageName = "docs", "benchmarks.md"
 
-// partNames each have a marked part of the page, as have "setup" and the companions.
-var partNames = []string{"results", "durability", "journal", "crash", "neighbours", "cluster", "cloud", "denials", "stale", "failover", "commands", "limiters", "users", "zset", "memory", "check"}
+var (
+	// partNames each have a marked part of the page, as have "setup" and the companions.
+	partNames = []string{"results", "durability", "crash", "neighbours", "cluster", "cloud", "denials", "failover", "commands", "limiters", "zset", "memory", "check",
+		"flood", "shards", "limitall", "move", "receipts", "import", "receipt-memory", "export", "embedded", "loan", "hot-key", "borrowers", "gateways", "clients"}
+	// extraNames are measured on request, when their code has changed.
+	extraNames = []string{"journal", "stale", "users", "idle", "apply"}
+	// commitNames exist only with -ref.
+	commitNames = []string{"start", "engine"}
+)
+
+// commandsDir has a file with the command lines of each published table.
+const commandsDir = "bench/commands"
+
+// missing begins the part of a table whose measurement has failed.
+const missing = "Not measured."
 
 // companions are tables that are measured with another one.
 var companions = map[string]string{"slowdown": "durability", "delays": "cloud"}
@@ -28,12 +41,18 @@ type report struct {
 	title, caption string // of the chart
 	tables         []*table
 	only           []string // the parts that were measured; nil: all
-	origin         string   // setup in one line, for a table that was measured without the others
 }
 
 // covers reports whether the run has measured a table.
 func (r *report) covers(name string) bool {
 	return r.only == nil || slices.Contains(r.only, cmp.Or(companions[name], name))
+}
+
+// fitsPage reports whether the run may write to the published page, all of whose tables are of one commit and machine.
+func (r *report) fitsPage() bool {
+	page, _ := os.ReadFile(filepath.Join(published, pageName))
+	_, undated, _ := strings.Cut(r.setup, "\n")
+	return r.only == nil || strings.Contains(string(page), undated)
 }
 
 // table returns the table of that name, which it creates if necessary.
@@ -74,11 +93,8 @@ func (r *report) page() (string, error) {
 	for _, name := range append(slices.Sorted(maps.Keys(companions)), partNames...) {
 		t := r.table(name)
 		parts[name] = t.text()
-		if r.only != nil {
-			parts[name] += "\nMeasured separately: " + r.origin + ".\n"
-		}
-		if len(t.commands) > 0 {
-			parts[name] += "\n<details><summary>Command lines</summary>\n\n```text\n" + strings.Join(t.commands, "\n") + "\n```\n\n</details>\n"
+		if r.table(cmp.Or(companions[name], name)).failed || t.failed {
+			parts[name] = missing + " Run `make bench ARGS='-only " + cmp.Or(companions[name], name) + "'`.\n"
 		}
 	}
 	page := string(old)
@@ -105,32 +121,41 @@ func replacePart(page, name, text string) (string, error) {
 	return head + begin + "\n\n" + text + "\n" + end + tail, nil
 }
 
-// publish writes the page and the charts of the measured tables to dir.
+// publish writes the page, and the charts and command lines of the measured tables, to dir.
 func (r *report) publish(dir string) error {
 	page, err := r.page()
 	if err != nil {
 		return err
 	}
-	if err := os.MkdirAll(dir, 0o755); err != nil {
+	commands := filepath.Join(dir, "commands")
+	if dir == published {
+		commands = commandsDir
+	}
+	if err := os.MkdirAll(commands, 0o755); err != nil {
 		return err
 	}
-	files := map[string]string{pageName: page}
-	if r.covers("results") {
-		files["benchmarks.svg"] = chart(r.table("results"), r.title, r.caption)
+	files := map[string]string{filepath.Join(dir, pageName): page}
+	measured := func(name string) bool { return r.covers(name) && !r.table(name).failed }
+	if measured("results") {
+		files[filepath.Join(dir, "benchmarks.svg")] = chart(r.table("results"), r.title, r.caption)
 	}
-	if r.covers("failover") {
-		files["failover.svg"] = failoverChart(r.table("failover").series(stintCluster, killedColumn).median())
+	if measured("failover") {
+		files[filepath.Join(dir, "failover.svg")] = failoverChart(r.table("failover").series(stintCluster, killedColumn).median())
+	}
+	for _, name := range partNames {
+		if lines := r.table(name).commands; measured(name) && len(lines) > 0 {
+			files[filepath.Join(commands, name+".txt")] = strings.Join(lines, "\n") + "\n"
+		}
 	}
 	// All are written before one is replaced, so a full disk damages none.
-	for name, text := range files {
-		path := filepath.Join(dir, name+".new")
-		defer os.Remove(path)
-		if err := os.WriteFile(path, []byte(text), 0o644); err != nil {
+	for path, text := range files {
+		defer os.Remove(path + ".new")
+		if err := os.WriteFile(path+".new", []byte(text), 0o644); err != nil {
 			return err
 		}
 	}
-	for name := range files {
-		if err := os.Rename(filepath.Join(dir, name+".new"), filepath.Join(dir, name)); err != nil {
+	for path := range files {
+		if err := os.Rename(path+".new", path); err != nil {
 			return err
 		}
 	}
@@ -141,7 +166,10 @@ func (r *report) publish(dir string) error {
 func (r *run) describe() {
 	cpu, _ := os.ReadFile("/proc/cpuinfo")
 	memory, _ := os.ReadFile("/proc/meminfo")
-	commit := said("git", "describe", "--always", "--dirty")
+	commit := said("git", "describe", "--always")
+	if said("git", "status", "--porcelain", "--", ".", ":!docs", ":!*.md", ":!"+commandsDir) != "" {
+		commit += "-dirty"
+	}
 	if r.newer != "" {
 		commit = said("git", "describe", "--always", r.newer)
 	}
@@ -152,14 +180,13 @@ func (r *run) describe() {
 		peer := r.peer.name + " " + r.peer.version
 		tool, _, _ := strings.Cut(said(r.peer.benchmark, "--version"), " (")
 		setup += ", " + peer + ", " + tool
-		r.report.origin = fmt.Sprintf("%s, stint %s, %s, %s, %d cores", time.Now().UTC().Format(time.DateOnly), commit, peer, fieldOf(string(cpu), "model name"), runtime.NumCPU())
 		if !r.peer.increx {
 			setup += "\n- " + peer + " has no `INCREX`, so those rows are left out"
 		}
 		r.report.title = "stint and " + peer + ", one node, no persistence"
 		r.report.caption = fmt.Sprintf("%s, %d connections, %s keys, %d shared cores.", filepath.Base(r.peer.benchmark), conns, number(manyKeys), runtime.NumCPU())
 	}
-	r.report.setup = setup + fmt.Sprintf("\n- Load: %d connections over loopback, about %v per measurement (%v for durability), unless a section says otherwise\n", conns, r.duration, 3*r.duration)
+	r.report.setup = setup + fmt.Sprintf("\n- Load: %d connections over loopback, about %v per measurement, unless a section says otherwise\n", conns, r.duration)
 }
 
 // said is what a program prints, "" if it cannot be run.

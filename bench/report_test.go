@@ -7,6 +7,7 @@ import (
 	"fmt"
 	"os"
 	"path/filepath"
+	"regexp"
 	"strings"
 	"testing"
 )
@@ -33,7 +34,8 @@ func measured(t *testing.T) *run {
 	if err != nil {
 		t.Fatal(err)
 	}
-	r := &run{options: o, peer: peer{name: "Redis"}, release: program{name: release}, report: report{setup: "- an abacus\n", title: "a <b> & c"}}
+	r := &run{options: o, peer: peer{name: "Redis"}, report: report{setup: "- today\n- an abacus\n", title: "a <b> & c"}}
+	r.only = regexp.MustCompile("") // the unpublished tables too
 	for _, p := range r.againstPeer(program{}) {
 		p.commands = []string{commandLine(r.peer.side("", 1).args(0, shownAddrs))}
 		for _, row := range p.rows {
@@ -63,17 +65,25 @@ func TestPublishRewritesTheMarkedPartsAndTheCharts(t *testing.T) {
 	}
 	page := read(t, pageName)
 	for _, want := range []string{"- an abacus", "| Redis INCR -P 16 | 500 | 2.00 | 0.50 |", "| stint three nodes -P 1 | 4.00 | 4.00 |",
-		"| stint default -P 16 | +25.0 % | -20.0 % |", "| Redis Lua bucket -c 1 -P 1 | 500 | 2.00 | 2.00 |", "| 32 (max 32) |",
-		"| floor -P 16 | 2k | 0.50 | – | 0.25 |", "| cloud, Redis Lua bucket at 3k/s | 500 | 2.00 | – | 0.50 | – |", "| loopback, Redis Lua bucket -P 1 | 500 | 2.00 | – | – | 2.00 |",
-		"--port 7001 --save ''"} {
+		"| Redis Lua bucket -c 1 -P 1 | 500 | 2.00 | 2.00 |", "| 32 (max 32) |",
+		"| floor -P 16 | 2k | 0.50 | – | 0.25 |", "| cloud, Redis Lua bucket at 3k/s | 500 | 2.00 | – | 0.50 | – |", "| loopback, Redis Lua bucket -P 1 | 500 | 2.00 | – | – | 2.00 |"} {
 		if !strings.Contains(strings.Join(strings.Fields(page), " "), want) {
 			t.Errorf("the page lacks %q", want)
 		}
 	}
+	if lines, err := os.ReadFile(commandsDir + "/results.txt"); err != nil || !strings.Contains(string(lines), "--port 7001 --save ''") {
+		t.Errorf("command lines: %s, %v", lines, err)
+	}
+	if cost := strings.Join(strings.Fields(r.report.table("journal").text()), " "); !strings.Contains(cost, "| stint default -P 16 | +25.0 % | -20.0 % |") {
+		t.Error(cost)
+	}
 	if strings.Contains(page, "INCREX -P") {
 		t.Error("the page has rows for a command that the peer lacks")
 	}
-	if again, err := r.report.page(); err != nil || again != page || !strings.HasSuffix(page, old[strings.Index(old, "<!-- end: check"):]) {
+	if r.report.only, r.report.setup = []string{"zset"}, "- tomorrow\n- an abacus\n"; !r.report.fitsPage() {
+		t.Error("a table of the same machine cannot be added")
+	}
+	if again, err := r.report.page(); err != nil || again != page || !strings.HasSuffix(page, old[strings.LastIndex(old, "<!-- end: "):]) {
 		t.Errorf("more than the marked parts changed (%v)", err)
 	}
 	var svg struct {
@@ -100,11 +110,11 @@ func TestPublishRewritesTheMarkedPartsAndTheCharts(t *testing.T) {
 	}
 }
 
-func TestOnlyACompleteStandardRunIsPublished(t *testing.T) {
+func TestOnlyAStandardRunIsPublished(t *testing.T) {
 	r := measured(t)
 	for args, want := range map[string]string{
 		"": published, "-peer x": published, "-short -out x": "x", "-only crash,zset": published,
-		"-short": "", "-only results:.*INCR": "", "-only crash -short": "", "-rounds 1": "", "-d 1s": "", "-ref main": "", "-new main": "", "-flags x": "",
+		"-short": "", "-only journal": "", "-only crash,users": "", "-only results:.*INCR": "", "-only crash -short": "", "-rounds 1": "", "-d 1s": "", "-ref main": "", "-new main": "", "-flags x": "",
 	} {
 		if o, err := parseOptions(strings.Fields(args)); err != nil || o.out != want {
 			t.Errorf("%q writes to %q, %v", args, o.out, err)
@@ -116,9 +126,10 @@ func TestOnlyACompleteStandardRunIsPublished(t *testing.T) {
 		}
 	}
 	old := read(t, pageName)
-	for _, end := range []string{"failed", "interrupted", "complete"} {
+	for _, end := range []string{"interrupted", "failed", "complete"} {
+		r.report.table("zset").failed = false
 		ctx, cancel := context.WithCancel(t.Context())
-		err := r.complete(ctx, []part{{&table{}, 1, []step{{measure: func(context.Context) error {
+		err := r.complete(ctx, []part{{r.report.table("zset"), 1, []step{{measure: func(context.Context) error {
 			switch end {
 			case "failed":
 				return errors.New(end)
@@ -128,8 +139,9 @@ func TestOnlyACompleteStandardRunIsPublished(t *testing.T) {
 			return nil
 		}}}}})
 		cancel()
-		if want, written := end == "complete", read(t, pageName) != old; written != want || (err == nil) != want {
-			t.Errorf("%s run: page written: %v, error: %v", end, written, err)
+		page := read(t, pageName)
+		if written, gap := page != old, strings.Contains(page, missing); written != (end != "interrupted") || written && gap != (end == "failed") || (err == nil) != (end == "complete") {
+			t.Errorf("%s run: page written: %v, with a table missing: %v, error: %v", end, written, gap, err)
 		}
 	}
 }
@@ -145,7 +157,10 @@ func TestAPartRewritesOnlyItself(t *testing.T) {
 				}
 			}
 			old := strings.Split(read(t, pageName), "<!-- ")
-			r.report.only, r.report.origin = r.tables, "an abacus"
+			r.report.only = r.tables
+			if r.report.fitsPage() {
+				t.Error("a table of another machine would be published")
+			}
 			if err := r.report.publish(published); err != nil {
 				t.Fatal(err)
 			}
@@ -153,7 +168,7 @@ func TestAPartRewritesOnlyItself(t *testing.T) {
 				marker, _, _ := strings.Cut(text, " -->")
 				table, marked := strings.CutPrefix(marker, "make bench: ")
 				own := marked && (table == name || companions[table] == name)
-				if own != (text != old[i]) || own != strings.Contains(text, "an abacus") {
+				if own != (text != old[i]) {
 					t.Errorf("rewritten: %v: %.100s", !own, text)
 				}
 			}
@@ -162,6 +177,32 @@ func TestAPartRewritesOnlyItself(t *testing.T) {
 				t.Errorf("charts: %v", charts)
 			}
 		})
+	}
+}
+
+func TestEveryPublishedTableIsMeasured(t *testing.T) {
+	t.Chdir("..")
+	parts := regexp.MustCompile(`(?s)<!-- make bench: (\S+) -->(.*?)<!-- end`).FindAllStringSubmatch(read(t, pageName), -1)
+	if want := 1 + len(partNames) + len(companions); len(parts) != want {
+		t.Errorf("the page has %d parts, want %d", len(parts), want)
+	}
+	for _, m := range parts {
+		if m[1] == "setup" && strings.Contains(m[2], "-dirty") || m[1] != "setup" && !strings.Contains(m[2], "\n| ") {
+			t.Errorf("%s: %s", m[1], m[2])
+		}
+	}
+}
+
+func TestGoBenchmarksBecomeRows(t *testing.T) {
+	rows, columns := new(report).table("x"), map[string]string{"ns/op": "seconds", "peak-MiB": "MiB"}
+	if err := rows.addBenchmarks("goos: linux\nBenchmarkExport/one_node-2 \t 1 \t 4900000000 ns/op \t 33.5 peak-MiB \t 7 B/op\nPASS\n", "Export", columns); err != nil {
+		t.Fatal(err)
+	}
+	if got := strings.Join(strings.Fields(rows.text()), " "); !strings.HasSuffix(got, "| one node | 4.90 | 33.5 |") {
+		t.Error(got)
+	}
+	if rows.addBenchmarks("PASS\n", "Export", columns) == nil {
+		t.Error("a benchmark that has not run passes")
 	}
 }
 

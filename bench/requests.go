@@ -68,7 +68,7 @@ func same(name, command string) pair {
 
 // commands are stint's own, beside THROTTLE.
 var commands = []pair{
-	{"THROTTLE refused", refusal, request{command: bucket + "1 k:# 1 1 3600000000 1", refused: true}},
+	{"THROTTLE denied", refusal, request{command: bucket + "1 k:# 1 1 3600000000 1", refused: true}},
 	{"LIMIT", request{command: "LIMIT p1 u:#"}, luaBucket.builtIn("")},
 	{"LIMITALL of 3", request{command: "LIMITALL p1 u:# 1 p2 u:# 1 p3 u:# 1"}, request{command: buckets + "3 p1:# p2:# p3:#" + strings.Repeat(plenty, 3)}},
 	{name: "WINDOW", stint: request{command: "WINDOW w:# 1000000 1h"}},

@@ -21,7 +21,7 @@ import (
 
 // move fills one shard, and rebalances it with a second under load.
 func (r *shardRun) move() part {
-	p := part{table: r.report.table("move")}
+	p := part{table: r.report.table("move"), rounds: 3}
 	column := number(float64(r.keys)) + " keys, 1 shard to 2"
 	r.plan(&p, column, 2, func(ctx context.Context, set shardSet) error {
 		source := set.first()

@@ -3,41 +3,15 @@ package main
 import (
 	"cmp"
 	"context"
-	"flag"
 	"fmt"
-	"os"
 	"time"
 )
 
 // shardRun measures what shards save and cost, for fixed work: on few cores throughput cannot grow.
 type shardRun struct {
-	run
+	*run
 	stint program
 	keys  int64 // of the largest load
-}
-
-// shards prints the tables of docs/benchmarks.md about shards.
-func shards(ctx context.Context, args []string) (err error) {
-	var r shardRun
-	f := flag.NewFlagSet("bench shards", flag.ContinueOnError)
-	f.IntVar(&r.rounds, "rounds", 3, "number of rounds")
-	f.Int64Var(&r.keys, "keys", 1_000_000, "keys before the rebalance; the other loads scale with it")
-	f.DurationVar(&r.duration, "d", 10*time.Second, "duration of a measurement of idle nodes")
-	f.StringVar(&r.stint.binary, "program", "", "measure this stint `program` instead of building the working tree")
-	f.StringVar(&r.flags, "flags", "", "more flags for stint, separated by spaces")
-	only := f.String("only", "", "measure only the rows where 'table: row' matches a `regexp`; the tables are load, limitall, idle, move and apply")
-	if err := parse(f, args); err != nil {
-		return err
-	}
-	if r.rounds < 1 || r.keys < 10_000 || r.duration <= 0 {
-		return fmt.Errorf("-rounds %d, -keys %d and -d %v: want at least 1 round, 10000 keys, and a duration above 0", r.rounds, r.keys, r.duration)
-	}
-	err = r.setUp(ctx, *only, &r.stint)
-	defer os.RemoveAll(r.dir)
-	if err != nil {
-		return err
-	}
-	return r.complete(ctx, []part{r.loads(), r.limitAll(), r.idle(), r.move(), r.apply()})
 }
 
 // plan adds a row that is measured on n new shards.
@@ -74,39 +48,38 @@ const (
 
 // loads sends one THROTTLE for each of many new keys.
 func (r *shardRun) loads() part {
-	p := part{table: r.report.table("load")}
-	for _, depth := range []int{1, 16} {
-		keys := r.keys * map[int]int64{1: 12, 16: 48}[depth] / 100
-		add := func(name string, n, conns int, routed bool) (row string) {
-			row = fmt.Sprintf("%s -c %d -P %d", name, conns, depth)
-			r.planBalanced(&p, row, n, func(ctx context.Context, set shardSet, owners *slotMap) error {
-				work, nodes := map[*process][]int64{}, set.nodes()
-				for key := range keys {
-					to := nodes[key%int64(len(nodes))]
-					if routed {
-						to = owners[slotOf("k:#", key)]
-					}
-					work[to] = append(work[to], key)
+	p := part{table: r.report.table("shards"), rounds: 3}
+	const depth = 16
+	keys := r.keys * 24 / 100
+	add := func(name string, n, conns int, routed bool) (row string) {
+		row = fmt.Sprintf("%s -c %d -P %d", name, conns, depth)
+		r.planBalanced(&p, row, n, func(ctx context.Context, set shardSet, owners *slotMap) error {
+			work, nodes := map[*process][]int64{}, set.nodes()
+			for key := range keys {
+				to := nodes[key%int64(len(nodes))]
+				if routed {
+					to = owners[slotOf("k:#", key)]
 				}
-				used, err := set.footprintOf(ctx, func() error { return sendEach(ctx, throttle.command, shape{conns: conns, depth: depth}, work) })
-				if err != nil || used.keys != keys {
-					return cmp.Or(err, fmt.Errorf("the shards have %d keys instead of %d", used.keys, keys))
-				}
-				p.add(row, busiestColumn, used.busiest)
-				p.add(row, totalColumn, used.total)
-				p.add(row, memoryColumn, used.keyMemory/1e6)
-				return nil
-			})
-			return row
-		}
-		one := add("1 shard", 1, shardConns, true)
-		for _, conns := range []int{shardConns, 4 * shardConns} {
-			routed, plain := add("4 shards, routed", 4, conns, true), add("4 shards, any node", 4, conns, false)
-			p.ratios = append(p.ratios,
-				ratio{cell{routed, "busiest × 1 shard"}, cell{routed, busiestColumn}, cell{one, busiestColumn}},
-				ratio{cell{routed, "memory × 1 shard"}, cell{routed, memoryColumn}, cell{one, memoryColumn}},
-				ratio{cell{plain, "all × routed"}, cell{plain, totalColumn}, cell{routed, totalColumn}})
-		}
+				work[to] = append(work[to], key)
+			}
+			used, err := set.footprintOf(ctx, func() error { return sendEach(ctx, throttle.command, shape{conns: conns, depth: depth}, work) })
+			if err != nil || used.keys != keys {
+				return cmp.Or(err, fmt.Errorf("the shards have %d keys instead of %d", used.keys, keys))
+			}
+			p.add(row, busiestColumn, used.busiest)
+			p.add(row, totalColumn, used.total)
+			p.add(row, memoryColumn, used.keyMemory/1e6)
+			return nil
+		})
+		return row
+	}
+	one := add("1 shard", 1, shardConns, true)
+	for _, conns := range []int{shardConns, 4 * shardConns} {
+		routed, plain := add("4 shards, routed", 4, conns, true), add("4 shards, any node", 4, conns, false)
+		p.ratios = append(p.ratios,
+			ratio{cell{routed, "busiest × 1 shard"}, cell{routed, busiestColumn}, cell{one, busiestColumn}},
+			ratio{cell{routed, "memory × 1 shard"}, cell{routed, memoryColumn}, cell{one, memoryColumn}},
+			ratio{cell{plain, "all × routed"}, cell{plain, totalColumn}, cell{routed, totalColumn}})
 	}
 	return p
 }
@@ -114,47 +87,47 @@ func (r *shardRun) loads() part {
 // limitAll sends LIMITALL of two limits to the leader that has the first.
 func (r *shardRun) limitAll() part {
 	const within, across, cpuColumn, rateColumn = "within a shard", "across two shards", "all processes, CPU µs a request", "requests a second"
-	p := part{table: r.report.table("limitall")}
-	for _, depth := range []int{1, 16} {
-		name := func(where string) string { return fmt.Sprintf("%s -P %d", where, depth) }
-		for _, where := range []string{within, across} {
-			row, requests := name(where), r.keys/25
-			r.planBalanced(&p, row, 4, func(ctx context.Context, set shardSet, owners *slotMap) error {
-				work := map[*process][]int64{}
-				for key, n := int64(0), int64(0); n < requests; key++ {
-					if to := owners[slotOf("p1:u:#", key)]; (to == owners[slotOf("p2:#:team", key)]) == (where == within) {
-						work[to] = append(work[to], key)
-						n++
-					}
+	p := part{table: r.report.table("limitall"), rounds: 3}
+	const depth = 16
+	name := func(where string) string { return fmt.Sprintf("%s -P %d", where, depth) }
+	for _, where := range []string{within, across} {
+		row, requests := name(where), r.keys/50
+		r.planBalanced(&p, row, 4, func(ctx context.Context, set shardSet, owners *slotMap) error {
+			work := map[*process][]int64{}
+			for key, n := int64(0), int64(0); n < requests; key++ {
+				if to := owners[slotOf("p1:u:#", key)]; (to == owners[slotOf("p2:#:team", key)]) == (where == within) {
+					work[to] = append(work[to], key)
+					n++
 				}
-				var took time.Duration
-				used, err := set.footprintOf(ctx, func() error {
-					defer func(begun time.Time) { took = time.Since(begun) }(time.Now())
-					return sendEach(ctx, "LIMITALL p1 u:# 1 p2 #:team 1", shape{conns: shardConns, depth: depth}, work)
-				})
-				if err != nil || used.keys != 2*requests {
-					return cmp.Or(err, fmt.Errorf("the shards have %d keys instead of %d", used.keys, 2*requests))
-				}
-				p.add(row, cpuColumn, 1e6*used.total/float64(requests))
-				p.add(row, rateColumn, float64(requests)/took.Seconds())
-				return nil
+			}
+			var took time.Duration
+			used, err := set.footprintOf(ctx, func() error {
+				defer func(begun time.Time) { took = time.Since(begun) }(time.Now())
+				return sendEach(ctx, "LIMITALL p1 u:# 1 p2 #:team 1", shape{conns: shardConns, depth: depth}, work)
 			})
-		}
-		p.ratios = append(p.ratios, ratio{cell{name(across), "CPU × within"}, cell{name(across), cpuColumn}, cell{name(within), cpuColumn}})
+			if err != nil || used.keys != 2*requests {
+				return cmp.Or(err, fmt.Errorf("the shards have %d keys instead of %d", used.keys, 2*requests))
+			}
+			p.add(row, cpuColumn, 1e6*used.total/float64(requests))
+			p.add(row, rateColumn, float64(requests)/took.Seconds())
+			return nil
+		})
 	}
+	p.ratios = append(p.ratios, ratio{cell{name(across), "CPU × within"}, cell{name(across), cpuColumn}, cell{name(within), cpuColumn}})
 	return p
 }
 
 // idle measures nodes without clients.
 func (r *shardRun) idle() part {
-	p := part{table: r.report.table("idle")}
+	p := part{table: r.report.table("idle"), rounds: 3}
+	length := 10 * r.flushCycle()
 	for _, n := range []int{1, 4} {
 		row := fmt.Sprint("shards: ", n)
 		r.planBalanced(&p, row, n, func(ctx context.Context, set shardSet, _ *slotMap) error {
-			used, err := set.footprintOf(ctx, func() error { return wait(ctx, r.duration) })
+			used, err := set.footprintOf(ctx, func() error { return wait(ctx, length) })
 			if err == nil {
-				p.add(row, "mean node, % of a core", 100*used.total/float64(len(set.nodes()))/r.duration.Seconds())
-				p.add(row, "busiest node, % of a core", 100*used.busiest/r.duration.Seconds())
+				p.add(row, "mean node, % of a core", 100*used.total/float64(len(set.nodes()))/length.Seconds())
+				p.add(row, "busiest node, % of a core", 100*used.busiest/length.Seconds())
 			}
 			return err
 		})

@@ -15,8 +15,10 @@ type table struct {
 	rows, columns []string
 	values        map[cell]map[int]float64 // by round
 	ratios        []ratio
+	printed       string   // the table as another program has printed it, instead of values
 	notes         []string // why a row is missing
 	commands      []string // that were run
+	failed        bool     // its measurement has ended with an error
 	round         int      // the current one
 
 	format     func(series) string // of a measured cell; nil: median and quartiles
@@ -158,7 +160,7 @@ func (t *table) text() string {
 			lines, rounds = append(lines, line), max(rounds, measured)
 		}
 	}
-	text := ""
+	text := t.printed
 	if rounds > 0 {
 		text = markdown(append([]string{fmt.Sprintf("rounds: %d", rounds)}, columns...), lines)
 	}

@@ -3,15 +3,17 @@
 package borrow
 
 import (
+	"fmt"
 	"testing"
 	"time"
 )
 
-// TestFigures prints the table of docs/benchmarks.md: go test -tags slow -v -run Figures ./client/borrow
+// TestFigures prints a table of docs/benchmarks.md, for make bench.
 func TestFigures(t *testing.T) {
 	const length = 20 * time.Second
 	skewed := steady(80, length)
 	skewed[0].skewed, skewed[1].skewed = true, true
+	fmt.Println("| load, of the rate | decided locally | commands per 100 requests | wrong denials | used, of the rate |\n| --- | --- | --- | --- | --- |")
 	for _, c := range []struct {
 		name, options string
 		borrowers     int
@@ -28,6 +30,9 @@ func TestFigures(t *testing.T) {
 		{"80 %, 10 borrowers", "", 10, steady(80, length)},
 		{"80 %, 1000 borrowers", "", 1000, steady(80, length)},
 	} {
-		t.Run(c.name, func(t *testing.T) { simulate(t, c.borrowers, c.options, c.phases...) })
+		t.Run(c.name, func(t *testing.T) {
+			f := simulate(t, c.borrowers, c.options, c.phases...)
+			fmt.Printf("| %s | %.1f %% | %.1f | %.2f %% | %.1f %% |\n", c.name, f.Local, f.Commands, f.Wrong, f.Used)
+		})
 	}
 }

@@ -32,8 +32,8 @@ func BenchmarkDecision(b *testing.B) {
 		})
 	}
 	one := rate.NewLimiter(1, burst)
-	run("rate/one-limiter", func(string) bool { return one.Allow() })
-	run("rate/map", func(key string) bool {
+	run("x/time/rate, one limiter", func(string) bool { return one.Allow() })
+	run("x/time/rate, by key in a map", func(key string) bool {
 		mu.Lock()
 		l := limiters[key]
 		mu.Unlock()
@@ -44,11 +44,11 @@ func BenchmarkDecision(b *testing.B) {
 	do(b, redisOf(b, s), "POLICY", "SET", "api", burst, "1/s")
 	direct, dialed := clientOf(b, client.Options{Direct: s}), clientOf(b, client.Options{Dial: s.Dial})
 	allowed := func(r client.Result, _ error) bool { return r.Allowed }
-	run("direct/Throttle", func(key string) bool { return allowed(direct.Throttle(ctx, key, burst, "1/s")) })
-	run("direct/Limit", func(key string) bool { return allowed(direct.Limit(ctx, "api", key)) })
-	run("direct/Cost", func(key string) bool { return allowed(direct.Limit(ctx, "api", key, client.Cost(2))) })
-	run("direct/Peek", func(key string) bool { return allowed(direct.Limit(ctx, "api", key, client.Peek())) })
-	run("dial/Throttle", func(key string) bool { return allowed(dialed.Throttle(ctx, key, burst, "1/s")) })
+	run("Direct, Throttle", func(key string) bool { return allowed(direct.Throttle(ctx, key, burst, "1/s")) })
+	run("Direct, Limit", func(key string) bool { return allowed(direct.Limit(ctx, "api", key)) })
+	run("Direct, Limit with Cost", func(key string) bool { return allowed(direct.Limit(ctx, "api", key, client.Cost(2))) })
+	run("Direct, Limit with Peek", func(key string) bool { return allowed(direct.Limit(ctx, "api", key, client.Peek())) })
+	run("Dial, Throttle", func(key string) bool { return allowed(dialed.Throttle(ctx, key, burst, "1/s")) })
 }
 
 // BenchmarkLoan compares a decision from a loan, by the names of policy and key, with x/time/rate's Allow on a limiter at hand.

@@ -1,0 +1,92 @@
+package main
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"os"
+	"os/exec"
+	"path/filepath"
+	"strconv"
+	"strings"
+)
+
+// The tables of this file are measured by other programs of the repository.
+
+// goBenchmark is a table with a row for each case of a Go benchmark. columns gives a heading for each unit to show.
+func (r *run) goBenchmark(name string, rounds int, pkg, benchmark string, columns map[string]string) part {
+	binary := filepath.Join(r.dir, filepath.Base(pkg)+".test")
+	compile := []string{"go", "test", "-vet=off", "-tags", "integration,slow,stintbugs", "-c", "-o", binary, pkg}
+	flags := []string{"-test.run", "^$", "-test.bench", "^Benchmark" + benchmark + "$", "-test.benchtime", r.duration.String()}
+	return r.each(name, rounds, func(ctx context.Context, r *run, t *table, _ subject) error {
+		t.commands = []string{commandLine(append([]string{"go", "test", "-tags", compile[4], pkg}, flags...))}
+		if _, err := os.Stat(binary); err != nil {
+			if _, err := r.output(ctx, ".", compile); err != nil {
+				return err
+			}
+		}
+		text, err := r.output(ctx, pkg, append([]string{binary}, flags...))
+		if err == nil {
+			err = t.addBenchmarks(text, benchmark, columns)
+		}
+		return err
+	}, subject{name: benchmark})
+}
+
+// addBenchmarks reads lines such as "BenchmarkDecision/direct/Limit-2  1000000  915 ns/op  0 allocs/op".
+func (t *table) addBenchmarks(text, benchmark string, columns map[string]string) error {
+	found := false
+	for line := range strings.Lines(text) {
+		fields := strings.Fields(line)
+		for i := 3; i < len(fields) && strings.HasPrefix(line, "Benchmark"+benchmark); i += 2 {
+			value, err := strconv.ParseFloat(fields[i-1], 64)
+			column := columns[fields[i]]
+			if err != nil || column == "" {
+				continue
+			}
+			if column == "seconds" {
+				value /= 1e9
+			}
+			row, _, _ := strings.Cut(strings.TrimPrefix(fields[0], "Benchmark"), "-") // GOMAXPROCS follows
+			t.add(strings.ReplaceAll(strings.TrimPrefix(row, benchmark+"/"), "_", " "), column, value)
+			found = true
+		}
+	}
+	if !found {
+		return fmt.Errorf("Benchmark%s has printed no result:\n%s", benchmark, text)
+	}
+	return nil
+}
+
+// printed is a table that a command prints in Markdown, with all its rounds, and perhaps a line of versions.
+func (r *run) printed(name string, command ...string) part {
+	return r.each(name, 1, func(ctx context.Context, r *run, t *table, _ subject) error {
+		if t.printed != "" { // -rounds has asked for more
+			return nil
+		}
+		t.commands = []string{strings.ReplaceAll(strings.Join(command, " "), r.peer.server, filepath.Base(r.peer.server))}
+		text, err := r.output(ctx, ".", command)
+		for line := range strings.Lines(text) {
+			if strings.HasPrefix(line, "| ") || strings.HasPrefix(line, "Versions: ") {
+				t.printed += strings.Replace(line, "Versions: ", "\nVersions: ", 1)
+			}
+		}
+		if err == nil && t.printed == "" {
+			err = errors.New("it has printed no table:\n" + text)
+		}
+		return err
+	}, subject{name: name})
+}
+
+// output runs a command, for which the peer is the redis-server on PATH.
+func (r *run) output(ctx context.Context, dir string, args []string) (string, error) {
+	cmd := exec.CommandContext(ctx, args[0], args[1:]...)
+	cmd.Dir = dir
+	cmd.Env = append(cmd.Environ(), "PATH="+filepath.Dir(r.peer.server)+string(os.PathListSeparator)+os.Getenv("PATH"))
+	cmd.Cancel = func() error { return cmd.Process.Signal(os.Interrupt) } // so that it ends its servers
+	text, err := cmd.CombinedOutput()
+	if err != nil {
+		return "", fmt.Errorf("%s: %w\n%s", commandLine(args), err, text)
+	}
+	return string(text), nil
+}
