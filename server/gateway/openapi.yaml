@@ -1,4 +1,5 @@
 # Served as /openapi.json. openapi_test.go checks it against the routes and their responses.
+# make docs writes the tables of docs/reference/http.md from the summaries and descriptions.
 openapi: 3.1.0
 info:
   title: stint
@@ -103,10 +104,13 @@ paths:
 
   /limit/{policy}/{key}:
     parameters:
-    - {name: policy, in: path, required: true, schema: *text, example: tokens, description: A policy or an inline limit.}
-    - {name: key, in: path, required: true, schema: *text, example: acme}
-    - {name: cost, in: query, schema: &units {type: integer, format: int64, minimum: 0, maximum: 9007199254740991}, description: The default is 1.}
-    - {name: lease, in: query, schema: {type: string, minLength: 1, maxLength: 128}, description: Only for a policy that limits concurrency.}
+    - {name: policy, in: path, required: true, schema: *text, example: tokens,
+      description: "A policy, or an inline limit such as `token-bucket:20:100%2Fm`, where `%2F` is a slash."}
+    - {name: key, in: path, required: true, schema: *text, example: acme, description: "Who is limited, such as a user or an address."}
+    - {name: cost, in: query, schema: &units {type: integer, format: int64, minimum: 0, maximum: 9007199254740991},
+      description: The units to charge. The default is 1.}
+    - {name: lease, in: query, schema: {type: string, minLength: 1, maxLength: 128},
+      description: "The name of the lease under a concurrency policy. The lease lasts for its TTL, or until you settle it."}
     get: &limit
       operationId: limitByGet
       summary: Check one limit
@@ -121,7 +125,9 @@ paths:
     get:
       operationId: forwardAuth
       summary: Check a gateway's request by the rules
-      description: Any method works. Rules may read any header. The query and the body are ignored.
+      description: >-
+        `X-Forwarded-Method`, `X-Forwarded-Uri` and `X-Forwarded-Host` describe the original request, and rules may read any other header.
+        Any method works. The query and the body of the check are ignored.
       parameters: &forwarded
       - &for {name: X-Forwarded-For, in: header, schema: {type: string}}
       - &rfc7239 {name: Forwarded, in: header, schema: {type: string}, description: Only with `--forwarded-header forwarded`.}
@@ -143,8 +149,10 @@ paths:
   /check/{path}:
     get:
       operationId: forwardAuthByPath
-      summary: Check this request by the rules, without the prefix /check
-      description: Any method works. The method, the query and the host are taken for those of the original request.
+      summary: Check this request by the rules, without the prefix `/check`
+      description: >-
+        The method, the query and the host are taken for those of the original request. Any method works.
+        Paths are not cleaned before routing, so `/check/../v1/settle` is a check like any other.
       parameters:
       - {name: path, in: path, required: true, schema: {type: string}, description: "The original path, which may have slashes."}
       - *for
@@ -154,7 +162,8 @@ paths:
   /check403:
     get:
       operationId: forwardAuth403
-      summary: The same as /check for nginx, which does not accept 429
+      summary: The same as `/check`, but a denial has status 403
+      description: This is for nginx, whose `auth_request` does not accept 429. `X-Error-Status` and `X-Error-Body` hold the response for the caller.
       parameters: *forwarded
       responses:
         "200": *passed
@@ -173,6 +182,7 @@ paths:
     post:
       operationId: shouldRateLimitJSON
       summary: Envoy's rate limit service, as JSON
+      description: The body may have 64 KiB. The status is 200 or 429, and 400 after any error, as with envoyproxy/ratelimit.
       requestBody:
         required: true
         content:
@@ -208,6 +218,7 @@ paths:
     get:
       operationId: healthcheck
       summary: Tell a load balancer whether to use this node
+      description: The status is 200 or 500. This route never needs the token.
       security: []
       responses:
         "200": {description: It should get requests., content: *plain}
@@ -216,7 +227,7 @@ paths:
   /openapi.json:
     get:
       operationId: openapi
-      summary: This document
+      summary: Describe all routes in OpenAPI 3.1
       responses:
         "200": {description: The document., content: {application/json: {schema: {type: object}}}}
         "401": *unauthorized
@@ -236,19 +247,26 @@ components:
     certificate: {type: mutualTLS, description: Required on a TLS address with `--tls-ca`.}
 
   headers:
-    RateLimit: {description: "For each limit, the units left (`r`) and the seconds until there are more (`t`).", schema: {type: string}}
+    RateLimit:
+      description: >-
+        For each limit, the units left (`r`) and the seconds until there are more (`t`). Under a sliding window or log, a node that lacks
+        the state of the decision, such as a follower, gives an allowed request the time until the whole limit is back.
+      schema: {type: string}
     RateLimit-Policy: {description: "For each limit, the rate: `q` units in `w` seconds.", schema: {type: string}}
     Limit: {description: "The burst of the scarcest limit, if `--http-headers` says so.", schema: {type: integer}}
     Remaining: {description: "The units left of the scarcest limit, if `--http-headers` says so.", schema: {type: integer}}
     Reset: {description: "When the scarcest limit has more, in seconds or as a Unix time, as `--http-headers` says.", schema: {type: integer}}
-    Mode: {description: The failure mode that has answered., schema: {type: string, enum: [open, closed, local]}}
+    Mode: {description: The failure mode that has decided., schema: {type: string, enum: [open, closed, local]}}
     Retry-After: {description: "Seconds to wait. If it is missing, waiting does not help.", schema: {type: integer, minimum: 1}}
 
   responses:
-    Passed: {description: Allowed., headers: *allowedHeaders}
-    TooManyRequests: {description: Denied., headers: *deniedHeaders, content: *problem}
-    Undecided: {description: "Not decided, or denied by a limit that is scaled down.", headers: *deniedHeaders, content: *problem}
-    Invalid: {description: "The request is invalid, or its body is over 64 KiB.", content: *problem}
+    Passed: {description: "Allowed. Under a leaky bucket, hold the request for `X-RateLimit-Delay-Ms` milliseconds.", headers: *allowedHeaders}
+    TooManyRequests: {description: "Denied. Try again after `Retry-After` seconds. If that header is missing, waiting does not help.", headers: *deniedHeaders, content: *problem}
+    Undecided:
+      description: stint cannot decide and the failure mode is `error` or `closed`, or a limit that is scaled down has denied the request.
+      headers: *deniedHeaders
+      content: *problem
+    Invalid: {description: "The request is invalid, or its body is over 64 KiB. The response says why.", content: *problem}
     Unauthorized:
       description: The token is missing or wrong.
       headers: {WWW-Authenticate: {required: true, schema: {type: string}}}
@@ -276,59 +294,87 @@ components:
           type: [string, "null"]
           minLength: 1
           maxLength: 128
-          description: Up to 128 bytes of valid UTF-8 that name this request. A repeat is charged nothing, so never take it from your own callers.
-        ttl: {type: [string, "null"], examples: [10m], description: "How long the ID is remembered, up to `24h`. The default is `30s`."}
+          description: >-
+            The request ID, 1 to 128 bytes of valid UTF-8. With it, the request can be sent again without counting twice, and it can be settled.
+            A repeat is charged nothing, so never take the ID from your own callers.
+        ttl:
+          type: [string, "null"]
+          examples: [10m]
+          description: How long the ID is remembered, up to `24h`. The default is `30s`. After settling, it is remembered for 30 more seconds.
         mode:
           type: [string, "null"]
           enum: [consume, peek, force, at_most, null]
           description: >-
             The default is `consume`. `peek` charges nothing, `force` charges even beyond the limit, and `at_most` grants as much of
-            the cost of a single check as there is.
-        max_wait: {type: [string, "null"], examples: [500ms, "0"], description: Denies a request that a leaky bucket would delay for longer.}
-        checks: {type: array, minItems: 1, maxItems: 64, items: {$ref: "#/components/schemas/Check"}}
+            the cost of a single check as there is. Leaky buckets and concurrency policies have neither `force` nor `at_most`.
+
+            `peek` and `force` decide each limit by itself, so in an outage `force` may charge only some. Give it an `id`, and send it again
+            until the response has no `code`.
+
+            `force` validates all limits before it charges any, so a 400 or 409 charges nothing. Only a concurrent request with the same ID,
+            a policy edit, or a conflict among blocked or banned keys can leave a partial charge.
+        max_wait:
+          type: [string, "null"]
+          examples: [500ms, "0"]
+          description: Denies a request that a leaky bucket would delay for longer than this, such as `500ms` or `0`. Other algorithms ignore it.
+        checks:
+          type: array
+          minItems: 1
+          maxItems: 64
+          items: {$ref: "#/components/schemas/Check"}
+          description: >-
+            From 1 to 64 limits. A body that repeats this member is rejected, unless it is a check without other members.
+            Then all lists apply, so that a caller who fails open after an error stays limited.
     Check:
       type: object
       required: [policy, key]
       additionalProperties: false
       properties:
         policy: {<<: *text, description: "A policy, or an inline limit like `token-bucket:20:100/m`."}
-        key: {<<: *text, description: "Valid UTF-8. Only a check with no member but `checks` takes other bytes and lone surrogates, as U+FFFD."}
-        cost: {<<: *units, type: [integer, "null"], description: "In a check the default is 1. Settling requires it, except for a lease."}
-        lease: {type: [string, "null"], maxLength: 128, description: "Valid UTF-8, and only for a policy that limits concurrency. The default is the `id`."}
+        key:
+          <<: *text
+          description: >-
+            Who is limited, in valid UTF-8. Only a check whose body has no member but `checks` accepts other bytes and lone surrogates.
+            It reads them as U+FFFD, so such keys share a limit.
+        cost:
+          <<: *units
+          type: [integer, "null"]
+          description: A whole number of units, such as `3200`, `3200.0` or `3.2e3`. In a check the default is 1. Settling requires it, except for a lease.
+        lease: {type: [string, "null"], maxLength: 128, description: "The name of the lease under a concurrency policy, in valid UTF-8. The default is the `id`."}
 
     Allowed:
       type: object
       required: [allowed, limits]
       properties:
-        allowed: {type: boolean, const: true}
+        allowed: {type: boolean, const: true, description: Whether the request may go ahead.}
         delay_ms: {<<: &int {type: integer, format: int64}, description: "Under a leaky bucket, how long to hold the request."}
-        code: &code {$ref: "#/components/schemas/Code"}
+        code: &code {$ref: "#/components/schemas/Code", description: "An error code, where the status does not say enough."}
         limits: &limits
           type: array
-          description: In the order of the checks. It may be empty if nothing was decided.
+          description: The result of each check, in their order. The list may be empty if nothing was decided.
           items: {$ref: "#/components/schemas/Limit"}
     Limit:
       type: object
       required: [policy, limit, remaining, reset_ms, granted, reason]
       properties:
-        policy: {type: string}
-        limit: *int
-        remaining: {<<: *int, description: It is negative for a key in debt.}
-        reset_ms: {<<: *int, description: "Until the whole limit is back, or -1 for never."}
+        policy: {type: string, description: "The policy, or the algorithm of an inline limit."}
+        limit: {<<: *int, description: The burst or the quota.}
+        remaining: {<<: *int, description: The units that are left. It is negative for a key in debt.}
+        reset_ms: {<<: *int, description: "The time until the whole limit is back, or -1 for never."}
         granted: {<<: *units, description: "The units that the request may use, which is 0 for a denial or a peek."}
         reason:
           type: string
           description: >-
             `ok`, `repeat`, `exempt` or `shadow` if this limit allows; `quota`, `reduced`, `banned` or `blocked` if it denies;
-            `open`, `closed`, `local` or `error` if that failure mode has answered.
+            `open`, `closed`, `local` or `error` if that failure mode has decided.
     Code:
       type: string
       description: |
-        - `unavailable`: a limit was not decided.
-        - `outcome_unknown`: the request may have been applied. With an ID, send it again or settle it.
-        - `cost_mismatch`: the ID is that of a request with another cost.
-        - `already_settled`: the cost of the ID is final.
-        - `not_upgraded`: a node is too old for the request.
+        - `cost_mismatch` (409): The ID belongs to a request with another cost. Repeat that request unchanged, or use a new ID.
+        - `already_settled` (409): The cost of this ID is final, so use a new ID. `/v1/settle` has still settled the other checks.
+        - `not_upgraded` (501): A node of the cluster, or the upstream of a sidecar, is too old for the request. Finish the upgrade.
+        - `unavailable` (503): A limit was not decided, because of an outage or full memory. Try again after `Retry-After`.
+        - `outcome_unknown` (503): The request may have been applied. If it has an ID, send it again, or settle it at 0 to give up.
     Problem:
       type: object
       description: A problem document of RFC 9457.
@@ -354,20 +400,20 @@ components:
       required: [settled, limits]
       properties:
         settled: {type: boolean, description: Whether every limit has settled the request.}
-        limits: {type: array, description: In the order of the checks., items: {$ref: "#/components/schemas/SettledLimit"}}
+        limits: {type: array, description: "The result of each check, in their order.", items: {$ref: "#/components/schemas/SettledLimit"}}
     SettledLimit:
       type: object
       required: [policy, settled]
       properties:
-        policy: {type: string}
-        settled: {type: boolean, description: "If false, the ID is unknown under this policy and key, or expired, and nothing has changed."}
+        policy: {type: string, description: The policy of the check.}
+        settled: {type: boolean, description: "If false, the ID is unknown under this policy and key, or has expired, and this limit is unchanged."}
 
     Usage:
       type: object
       required: [policy, key, periods]
       properties:
-        policy: {type: string}
-        key: {type: string}
+        policy: {type: string, description: The policy of the query.}
+        key: {type: string, description: The key of the query.}
         periods:
           type: array
           minItems: 1
@@ -377,12 +423,12 @@ components:
       type: object
       required: [period, start_ms, end_ms, used, limit, remaining, exempt]
       properties:
-        period: {type: string, description: Its start in the time zone of the policy.}
-        start_ms: &time {<<: *int, description: Unix time.}
-        end_ms: *time
-        used: *int
-        limit: *int
-        remaining: *int
+        period: {type: string, description: "The start of the period, in the time zone of the policy."}
+        start_ms: {<<: *int, description: Its start as a Unix time.}
+        end_ms: {<<: *int, description: Its end as a Unix time.}
+        used: {<<: *int, description: The units that were charged.}
+        limit: {<<: *int, description: The quota.}
+        remaining: {<<: *int, description: The units that are left.}
         exempt: {<<: *int, description: The part of `used` that an override has let pass.}
 
     EnvoyRequest:
