@@ -153,6 +153,7 @@ soak: ## Full load for 10 minutes, to see what grows; ARGS='-d 1h' for longer
 docs: ## Write the generated documents: docs/reference/commands.md, docs/reference/options.md, and pictures
 	go test ./cmd/stint ./server/introspect ./engine -run Document -count 1 -update
 	go test ./cmd/stint/e2e -run DocumentedNight -count 1 -update
+	go test ./server/gateway -run Document -count 1 -update
 
 # The same commit and version of Go give the same bytes.
 dist: ## Build the archives of a release into ./dist; TARGETS='linux/arm64 …' for others

@@ -1,4 +1,4 @@
-"""Every gateway in front of a cluster that loses its quorum, with the README's lines for CORS."""
+"""Every gateway in front of a cluster that loses its quorum, with the guide's lines for CORS."""
 
 import subprocess
 

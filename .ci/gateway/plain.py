@@ -1,6 +1,7 @@
 """Every gateway in front of one stint on loopback, which then hangs and then is gone."""
 
 import signal
+import subprocess
 
 from .checks import (
     BALANCER,
@@ -11,8 +12,16 @@ from .checks import (
     check_no_answer,
     check_refusal,
 )
-from .recipes import ENVOY_ON_HTTP, GATEWAYS, start_gateway
-from .servers import CLOCK, FILES, start_api, start_stint
+from .recipes import ENVOY_ON_HTTP, GATEWAYS, documented, start_gateway
+from .servers import CLOCK, FILES, Failure, start_api, start_stint
+
+
+def check_guide(port):
+    """The loop at the top of the guide prints what the guide shows."""
+    loop = documented(r"```sh\n(for .*?)```").replace("localhost:8080", f"127.0.0.1:{port}")
+    printed = subprocess.run(["bash", "-ec", loop], check=True, capture_output=True, text=True).stdout
+    if printed != documented(r"```text\n(.*?)```"):
+        raise Failure(f"the loop prints\n{printed}")
 
 
 def test(stack, folder, report):
@@ -37,6 +46,7 @@ def test(stack, folder, report):
         callers.append(Balanced(title, callers[-1].port, callers[-1].burst, len(callers) + 1, True))
 
     check_limits(report, api, callers)
+    report("the guide's example ends in a 429", check_guide, next(caller.port for caller in callers if caller.name == "Caddy"))
     report("no file causes a warning", check_causes, folder / "log", [])
     http1 = start_gateway(stack, "Envoy", [*ENVOY_ON_HTTP, ("http2_protocol_options", "http_protocol_options")], ports, folder)
     Caller("Envoy", http1, 0, 100).ask()

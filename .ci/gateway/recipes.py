@@ -6,13 +6,13 @@ import textwrap
 from typing import NamedTuple
 
 from .checks import BALANCER, Caller
-from .servers import FILES, Failure, eventually, free_port, start
+from .servers import FILES, ROOT, Failure, eventually, free_port, start
 
 
 class Gateway(NamedTuple):
     file: str
     listen: tuple  # what makes it listen on every address, and on 127.0.0.1 alone
-    closed: tuple  # what lets requests pass while stint does not answer, and what refuses them
+    closed: tuple  # what lets requests pass while stint does not answer, and what denies them
     burst: int  # how many requests an API key may send at once
     command: str
 
@@ -46,8 +46,8 @@ def replace(text, old, new):
 
 
 def documented(pattern, indent=0):
-    """The lines that the README tells to add to a file."""
-    found = re.search(pattern, (FILES / "README.md").read_text(), flags=re.DOTALL)
+    """The lines that the guide tells to add to a file."""
+    found = re.search(pattern, (ROOT / "docs/guides/gateways.md").read_text(), flags=re.DOTALL)
     if not found:
         raise Failure(f"docs/guides/gateways.md lacks {pattern!r}")
     return textwrap.indent(found[1], " " * indent)

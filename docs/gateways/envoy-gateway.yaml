@@ -5,7 +5,7 @@
 #     --from-literal=password="$(kubectl -n default get secret stint -o jsonpath='{.data.password}' | base64 -d)"
 #   helm upgrade eg oci://docker.io/envoyproxy/gateway-helm -n envoy-gateway-system --reuse-values -f envoy-gateway.yaml
 #
-# The limits are in BackendTrafficPolicy objects, as always.
+# The limits are in BackendTrafficPolicy objects.
 config:
   envoyGateway:
     rateLimit:

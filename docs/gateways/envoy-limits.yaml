@@ -1,5 +1,5 @@
 # stint --grpc-addr 127.0.0.1:6382 --envoy-rules envoy-limits.yaml
-# All limits that fit a request must let it pass.
+# A request is allowed only if every limit that matches it allows it.
 domain: api
 descriptors:
 - key: api_key

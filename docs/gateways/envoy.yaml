@@ -1,4 +1,5 @@
 # Envoy checks every request with stint, through its rate limit service. The limits are in envoy-limits.yaml.
+# Behind a load balancer, add xff_num_trusted_hops: 1 next to use_remote_address.
 static_resources:
   clusters:
   - name: api
@@ -17,7 +18,7 @@ static_resources:
       endpoints:
       - lb_endpoints:
         - endpoint: {address: {socket_address: {address: 127.0.0.1, port_value: 6382}}} # --grpc-addr
-    health_checks: # a node that is stopping or cannot answer gets no requests
+    health_checks: # a node that is stopping or cannot decide gets no requests
     - grpc_health_check: {}
       interval: 1s
       no_traffic_interval: 1s

@@ -1,5 +1,5 @@
 # stint --http-addr 127.0.0.1:6380 --rules limits.yaml
-# All rules that match a request must let it pass.
+# A request is allowed only if every rule that matches it allows it.
 rules:
 - name: key
   key: header:X-Api-Key

@@ -16,18 +16,18 @@ core.register_action("stint", {"http-req"}, function(txn)
   headers["x-forwarded-method"] = {txn.f:method()}
   headers["x-forwarded-uri"] = {txn.f:pathq()}
 
-  local answer = core.httpclient():get({url = "http://stint/check", dst = "abns@stint", headers = headers})
-  if answer.status < 300 then
+  local response = core.httpclient():get({url = "http://stint/check", dst = "abns@stint", headers = headers})
+  if response.status < 300 then
     for _, name in ipairs({"ratelimit", "ratelimit-policy"}) do
-      if answer.headers[name] then
-        txn:set_var("txn." .. name:gsub("-", "_"), answer.headers[name][0])
+      if response.headers[name] then
+        txn:set_var("txn." .. name:gsub("-", "_"), response.headers[name][0])
       end
     end
     return
   end
 
-  local reply = txn:reply({status = answer.status, body = answer.body})
-  for name, values in pairs(answer.headers) do
+  local reply = txn:reply({status = response.status, body = response.body})
+  for name, values in pairs(response.headers) do
     if name ~= "connection" and name ~= "content-length" and name ~= "transfer-encoding" then
       for i = 0, #values do
         reply:add_header(name, values[i])

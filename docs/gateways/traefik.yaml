@@ -1,4 +1,7 @@
-# Traefik checks every request with stint. This is a file for its file provider.
+# Traefik checks every request with stint. This is a file for its file provider, and the limits are in limits.yaml.
+#
+# Traefik adds the token to the caller's request, and removes it after the check. A denied request keeps it, so put no
+# errors middleware before stint, and keep X-Stint-Token out of access logs.
 #
 # Behind a load balancer, list its addresses twice, or all callers share one limit:
 #
@@ -19,6 +22,7 @@ http:
         customRequestHeaders:
           X-Stint-Token: SECRET # what is in stint's --http-token-file, if it has one
           # Removed, because a load balancer passes them on from callers, who could escape a rule.
+          # Your API must therefore read Host instead of X-Forwarded-Host.
           X-Forwarded-Host: ""
           X-Forwarded-Method: ""
           X-Forwarded-Uri: ""

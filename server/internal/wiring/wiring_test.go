@@ -2,7 +2,6 @@ package wiring
 
 import (
 	"log/slog"
-	"os"
 	"strings"
 	"testing"
 	"testing/synctest"
@@ -26,16 +25,4 @@ func TestEachCauseWarnsOnceAMinute(t *testing.T) {
 			}
 		}
 	})
-}
-
-func TestDocumentListsEveryCause(t *testing.T) {
-	doc, err := os.ReadFile("../../../docs/guides/gateways.md")
-	if err != nil {
-		t.Fatal(err)
-	}
-	for label := range new(Errors).All() {
-		if !strings.Contains(string(doc), "`"+label+"`") {
-			t.Errorf("docs/guides/gateways.md does not explain %s", label)
-		}
-	}
 }
