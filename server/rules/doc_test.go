@@ -26,20 +26,20 @@ func TestTheDocumentedFilesAreAccepted(t *testing.T) {
 	if err != nil || len(f.All) < 3 {
 		t.Errorf("%v, %+v", err, f)
 	}
-	if e, err := parseEnvoy(string(exampleOf(t, "envoy.md"))); err != nil || !e.Has([]byte("shop")) {
+	if e, err := parseEnvoy(string(exampleOf(t, "reference/envoy.md"))); err != nil || !e.Has([]byte("shop")) {
 		t.Errorf("docs/reference/envoy.md: %v", err)
 	}
-	doc, err := os.ReadFile("../../docs/reference/http.md")
+	doc, err := os.ReadFile("../../docs/reference/rules.md")
 	if err != nil {
 		t.Fatal(err)
 	}
 	for _, after := range strings.Split(string(doc), "```yaml\nrules:")[1:] {
 		text, _, _ := strings.Cut(after, "```")
-		if _, f, err := decodeRequests("docs/reference/http.md", []byte("rules:"+text)); err != nil || len(f.warnings) > 0 {
+		if _, f, err := decodeRequests("docs/reference/rules.md", []byte("rules:"+text)); err != nil || len(f.warnings) > 0 {
 			t.Errorf("%s: %v, %v", text, err, f)
 		}
 	}
-	all, err := parseRequests("docs/reference/http.md", exampleOf(t, "http.md"))
+	all, err := parseRequests("docs/reference/rules.md", exampleOf(t, "reference/rules.md"))
 	if err != nil || len(all) < 2 {
 		t.Errorf("%v, %+v", err, all)
 	}

@@ -37,7 +37,7 @@ storageClass: ""
 #     token-bucket: {capacity: 20, rate: 100/m}
 policies: {}
 
-# Rules for nginx, Caddy, HAProxy and Traefik, as in docs/reference/http.md: the text of a whole file,
+# Rules for nginx, Caddy, HAProxy and Traefik, as in docs/reference/rules.md: the text of a whole file,
 # --set-file rules=limits.yaml, or YAML. Example:
 #   - {name: address, key: ip, limit: token-bucket 200 1000/m}
 rules: []
