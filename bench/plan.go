@@ -60,7 +60,7 @@ func (r *run) againstPeer(p program) []part {
 		row := shape.row(floorName)
 		results.ratios = append(results.ratios, ratio{at: cell{row, "CPU, floor ÷ INCR"}, of: cell{row, cpuColumn}, to: cell{shape.row(headline[1].name), cpuColumn}})
 	}
-	cloud, shards := r.cloud(p), shardRun{r, p, r.fills[0]}
+	cloud, shards := r.cloud(p), shardRun{r, p, max(r.fills[0], 200_000)} // fewer keys move too fast to be watched
 	pairs := func(list []pair) (subjects []subject) {
 		for _, q := range list {
 			subjects = append(subjects, subject{name: q.name + ", stint", side: stint, request: q.stint})

@@ -131,7 +131,7 @@ func followMove(ctx context.Context, set shardSet) (pauses series, err error) {
 		}
 	}
 	if err == nil && len(pauses) < len(watches)/2 {
-		err = fmt.Errorf("only %d of %d keys were watched while they moved: use more -keys", len(pauses), len(watches))
+		err = fmt.Errorf("only %d of %d keys were watched while they moved", len(pauses), len(watches))
 	}
 	slices.Sort(pauses)
 	return pauses, err
