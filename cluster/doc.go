@@ -7,9 +7,9 @@
 // changes on disk. A batch that changes nothing writes nothing, but waits until it is certain that this node
 // is still the leader.
 //
-// docs/operate/clusters.md says what is guaranteed, and how it works. There are no globals, so several Groups can live
-// in one process. A Group without a port is a cluster of one node, which is how a single server keeps every
-// decision.
+// docs/operate/failures.md says what is guaranteed, and docs/internals/invariants.md why that holds.
+// There are no globals, so several Groups can live in one process. A Group without a port is a cluster of
+// one node, which is how a single server keeps every decision.
 //
 // The package knows no commands and talks to no clients: the store.Executor that it gets runs the commands.
 package cluster

@@ -5,7 +5,7 @@
 // request only to look up a route. The ownership fence is not here: the proposer of package cluster checks each request
 // against the committed slots, so a stale routing map delays a request but never misplaces it.
 //
-// docs/operate/clusters.md describes the protocol.
+// docs/internals/invariants.md describes the protocol.
 package shard
 
 import (
