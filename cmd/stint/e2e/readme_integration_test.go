@@ -109,6 +109,7 @@ func TestDocumentedPrograms(t *testing.T) {
 		{"README.md", 1},
 		{"docs/reference/frameworks.md", 1},
 		{"docs/reference/clients.md", 1},
+		{"docs/guides/embedding.md", 1},
 		{"docs/internals/architecture.md", 1},
 	} {
 		n := 0
