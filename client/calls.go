@@ -92,11 +92,11 @@ func (c *Client) Refund(ctx context.Context, key string, units int64, options ..
 	return (&question{}).read(reply, 0)
 }
 
-// Acquire asks for a lease, of which up to limit units are held at a time. It runs out
+// Acquire requests a lease, of which up to limit units are held at a time. It runs out
 // after ttl, in whole milliseconds, unless Renew or Hold renews it: so a program that
 // crashes frees its place. Options: Cost, ID.
 //
-// If the answer is lost, the place may be taken until the lease runs out.
+// If the reply is lost, the place may be taken until the lease runs out.
 func (c *Client) Acquire(ctx context.Context, key string, limit int64, ttl time.Duration, options ...Option) (Result, error) {
 	q := question{algorithm: "concurrency", size: limit, per: ttl, timed: true, key: key}
 	return c.ask(ctx, "ACQUIRE", &q, options)
@@ -114,6 +114,9 @@ func (c *Client) Renew(ctx context.Context, key, lease string, ttl time.Duration
 
 // Release ends a lease. It returns false if the lease has run out already. The key is
 // that of Renew. For an empty lease it returns true.
+//
+// If Options.Retry got the lease after a lost attempt, Release ends it with SETTLE, so that the lost attempt cannot
+// arrive late and take it again. It falls back to RELEASE if the server is too old or the user lacks +settle.
 func (c *Client) Release(ctx context.Context, key, lease string) (bool, error) {
 	if lease == "" || c.local.release(key, lease) {
 		return true, nil
@@ -160,7 +163,7 @@ func (c *Client) Limit(ctx context.Context, policy, key string, options ...Optio
 }
 
 // NextUnit returns how long it is until a request of cost 1 can pass under a policy: 0 if it can now, or
-// Never. It takes nothing, and is no decision in Stats. Of the modes, only Local answers without the server.
+// Never. It takes nothing, and is no decision in Stats. Of the modes, only Local works without the server.
 func (c *Client) NextUnit(ctx context.Context, policy, key string) (time.Duration, error) {
 	q := question{policy: policy, key: key}
 	q.apply([]Option{Peek()})
@@ -186,11 +189,11 @@ func For(policy, key string, options ...Option) Request {
 	return r
 }
 
-// LimitAll takes from all limits or, if one refuses, from none. It takes at most 64
+// LimitAll takes from all limits or, if one denies, from none. It takes at most 64
 // requests. With Options.Borrow it is decided in this process if all its limits have loans.
 //
 // The first Result is about all together. If they are allowed, its Delay is the longest.
-// If not, it is the Result of the first request that was refused, with the RetryAfter
+// If not, it is the Result of the first request that was denied, with the RetryAfter
 // after which all would pass. The others are the Results of the requests, in their order.
 // Allowed is true where a request's own limit would allow it, even if nothing was taken.
 func (c *Client) LimitAll(ctx context.Context, requests ...Request) (Result, []Result, error) {

@@ -10,12 +10,12 @@
 //	}
 //	defer limits.Close()
 //
-//	answer, err := limits.Throttle(ctx, "alice", 20, "100/m")
+//	result, err := limits.Throttle(ctx, "alice", 20, "100/m")
 //	switch {
 //	case err != nil:
 //		return err // the call is wrong, or ctx is over
-//	case !answer.Allowed:
-//		return fmt.Errorf("too many requests: try again in %v", answer.RetryAfter)
+//	case !result.Allowed:
+//		return fmt.Errorf("too many requests: try again in %v", result.RetryAfter)
 //	}
 //
 // Package httplimit is HTTP middleware on top of it.
@@ -55,7 +55,7 @@ import (
 type Options struct {
 	// Addrs are where the server listens: host:port, or unix:/path. Of a cluster
 	// name all nodes: a call that one cannot decide goes to the next, and a
-	// node's failure mode answers only if no node decides within Timeout.
+	// node's failure mode applies only if no node decides within Timeout.
 	//
 	// Without an address, in mode Local, there is no server: this process decides everything
 	// by Policies. It forgets all counts when it ends.
@@ -70,6 +70,7 @@ type Options struct {
 
 	// Direct is an *embedded.Server to call without a connection, in place of all other ways
 	// to reach a server. With it, a Timeout of 0 leaves the bound to the server's DecisionTimeout.
+	// A single node without strict durability cannot lose a reply, so it needs no Retry.
 	Direct interface{ Direct() any }
 
 	// Redis takes the place of Addrs, Password, TLS and Dial, for settings that they do not
@@ -83,20 +84,24 @@ type Options struct {
 
 	// Retry, if not 0, gives each check a random ID, and sends it again after a lost connection, a timeout or an
 	// outage until so much time has passed since the call began: 5 s outlast a failover. The server counts it once.
-	// Timeout then bounds each attempt, and Mode answers after the last. Retries also end at the deadline of the
+	// Timeout then bounds each attempt, and Mode applies after the last. Retries also end at the deadline of the
 	// context, and after half of the receipt's TTL, so by default after 15 s. Refund is never sent again.
 	//
 	// The server keeps a receipt for each such check that it allows. Checks that are decided from loans need none. With a
 	// server that is too old for IDs, checks are sent once and without: see Stats.WithoutID.
+	//
+	// The ID also names a lease, so a retry takes no second place. Renew, Release, Usage and Peek are retried too. The
+	// circuit breaker counts calls, not attempts, so checks wait at the start of a long outage and fail fast after that.
+	// A decision by the server's own failure mode is not retried.
 	Retry time.Duration
 
 	// Borrow lets Limit and LimitAll decide hot keys of token buckets in this process, from tokens that the server
-	// lends, and never above the limit. The price: near the limit, a request can be refused while another process
+	// lends, and never above the limit. The price: near the limit, a request can be denied while another process
 	// holds tokens, and overrides and policy changes take up to a second. Call Close, which returns what is left.
 	// With a server that cannot lend, nothing changes.
 	Borrow bool
 
-	// Mode answers calls when the server does not. The zero Mode is Error.
+	// Mode is the failure mode, for when the server makes no decision. The zero Mode is Error.
 	Mode Mode
 	// Instances is how many processes share the limits, for mode Local: each admits its
 	// part. 0 is 1.
@@ -107,18 +112,17 @@ type Options struct {
 	// time/tzdata.
 	Policies map[string]string
 
-	// After so many Failures in a row the server is not asked for a Pause. Then one call
-	// tries it again. 0 is 5 failures, and 1 s.
+	// After this many consecutive Failures, the circuit breaker opens for a Pause. Then one call
+	// tries the server again. The defaults are 5 failures and 1 s.
 	Failures int
 	Pause    time.Duration
 
-	// OnChange is called when the server is not asked any more, and when it is asked again:
-	// one call at a time and in order. A caller of the client waits for it, so it should be
-	// quick.
+	// OnChange is called when the circuit breaker opens and when it closes, one call at a time
+	// and in order. A caller of the client waits for it, so it should be quick.
 	OnChange func(Change)
 }
 
-// Change says that the mode begins to answer every call, or that it has ended.
+// Change says that the circuit breaker has opened, so that the failure mode applies to every call, or that it has closed.
 type Change struct {
 	Active   bool
 	Mode     Mode
@@ -134,7 +138,7 @@ func (c Change) String() string {
 	return fmt.Sprintf("stint decides again; %d calls had no decision", c.Answered)
 }
 
-// Client asks one server, or the nodes of one cluster. Make it with New.
+// Client calls one server, or the nodes of one cluster. Make it with New.
 type Client struct {
 	nodes   []redis.UniversalClient
 	at      atomic.Uint32 // which node is asked, modulo their number
@@ -262,7 +266,7 @@ func endsInTime(r redis.UniversalClient) bool {
 	return true
 }
 
-// Close returns borrowed tokens, and ends all connections and all work in the background. The mode answers calls that
+// Close returns borrowed tokens, and ends all connections and all work in the background. The mode applies to calls that
 // are under way or come later. Close may be called again.
 func (c *Client) Close() error {
 	c.endRetries()

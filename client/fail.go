@@ -16,17 +16,16 @@ import (
 	"github.com/stint-dev/stint/engine/store"
 )
 
-// Mode answers a call when the server makes no decision: it cannot be reached, answers
-// too late, or says that it cannot decide.
+// Mode is a failure mode. It applies when the server makes no decision, because it cannot be reached, replies too late,
+// or says that it cannot decide.
 //
-// In every mode, a key stays denied while a block or a ban lasts that the server has replied to this client.
+// In every mode, a key that the server has reported to this client as blocked or banned stays denied while that lasts.
 //
-// If a reply was late or lost, the server may have counted the request although the mode
-// answered: see Stats.Unknown.
+// If a reply was late or lost, the server may have counted the request although the mode applied: see Stats.Unknown.
 //
-// A mode does not replace errors that the caller has to know: wrong arguments, a key of
-// another kind, an unknown policy, a missing permission, a server without memory. It does answer when the
-// server refuses the password, which may have changed while the program runs.
+// A mode does not hide errors that the caller has to know: wrong arguments, a key of another kind, an unknown policy, a
+// missing permission, or a server without memory. It does apply when the server rejects the password, which may have
+// changed while the program runs.
 type Mode uint8
 
 const (
@@ -34,12 +33,12 @@ const (
 	Error Mode = iota
 	// Open allows, with the reason "open".
 	Open
-	// Closed refuses, with the reason "closed" and a wait of 1 s.
+	// Closed denies, with the reason "closed" and a wait of 1 s.
 	Closed
 	// Local decides in this process, with the reason "local", by each limit divided by
 	// Options.Instances, but at least 1. Limit and Remaining are of that share. SHADOW,
-	// JITTER, BAN and SCALE of a policy hold. Under a policy that is not known yet, or when
-	// 64 MiB are used up, it answers as Open.
+	// JITTER, BAN and SCALE of a policy hold, but overrides do not. Under a policy that is not known yet, or when
+	// 64 MiB are used up, it acts as Open.
 	Local
 )
 

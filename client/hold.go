@@ -14,11 +14,11 @@ var ErrLeaseLost = errors.New("client: the lease is lost")
 // ttl, and releases it when work returns or panics. The key is that of Renew, and ttl is
 // at least 3 ms.
 //
-//	answer, err := limits.Acquire(ctx, "reports", 3, 30*time.Second)
-//	if err != nil || !answer.Allowed {
+//	result, err := limits.Acquire(ctx, "reports", 3, 30*time.Second)
+//	if err != nil || !result.Allowed {
 //		return err
 //	}
-//	err = limits.Hold(ctx, "reports", answer.Lease, 30*time.Second, report)
+//	err = limits.Hold(ctx, "reports", result.Lease, 30*time.Second, report)
 //
 // If the lease is lost, work's context ends with the cause ErrLeaseLost, because others may
 // take the place then. If the server cannot be reached, Hold keeps trying, and the lease is

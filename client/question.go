@@ -8,7 +8,7 @@ import (
 	"github.com/stint-dev/stint/engine/limit"
 )
 
-// Option changes how a question is asked. The server returns an error for an option that
+// Option changes how a check is made. The server returns an error for an option that
 // the command does not have, and for two that do not go together.
 type Option func(*question)
 
@@ -16,7 +16,7 @@ type Option func(*question)
 // tells the state.
 func Cost(units int64) Option { return func(q *question) { q.cost = units } }
 
-// Peek tells what the answer would be, and takes nothing.
+// Peek returns what the decision would be, and takes nothing.
 func Peek() Option { return inMode(limit.Peek, "PEEK") }
 
 // Force takes the cost even beyond the limit, for a cost that is known only afterwards.
@@ -35,7 +35,7 @@ func inMode(m limit.Mode, word string) Option {
 // and charged nothing, with the reason "repeat" under a policy, and Client.Settle can correct its cost. So never take an
 // ID from the caller that you limit. Such a request is not decided from a loan.
 //
-// For a concurrency limit it names the lease, and asking again renews that. Without this option the server names it.
+// For a concurrency limit it names the lease, and a repeated check renews it. Without this option the server names it.
 func ID(id string) Option {
 	return func(q *question) {
 		if id != "" {
@@ -71,7 +71,7 @@ func inWindow(algorithm, word string) Option {
 
 // Of tells Refund the Result of the request that took the units, so that units which have
 // refilled since are not given back again. Refund gives nothing back if the request took
-// nothing: it was refused, or only a failure mode or a shadow policy let it pass.
+// nothing: it was denied, or only a failure mode or a shadow policy let it pass.
 func Of(r Result) Option {
 	return func(q *question) {
 		// If the age were too short, units that have refilled would be given back. So it counts

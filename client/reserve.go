@@ -169,12 +169,16 @@ func (s *settlement) spansSlots() bool {
 }
 
 // Settle sets the final costs, one for each request in their order. A lower cost gives back what has not refilled
-// already, and a higher one is charged even beyond the limit. A lease is released, whatever its cost. If a failure mode
-// allowed the request, Settle charges it now.
+// already, and a higher one is charged even beyond the limit. A lease is released, whatever its cost. Until then it
+// keeps the TTL of its policy, so for longer work call Client.Renew with the reservation's ID.
 //
-// It retries and returns errors as Client.Settle does, but after a failure mode's answer it waits no longer than a
-// check would. After ErrUnavailable it may be called again: the limits that the server has confirmed are not sent
-// again, and another cost for one of them is ErrConflict.
+// It retries and returns errors as Client.Settle does. While a shard is down, it settles the limits on the other shards
+// and returns ErrUnavailable. It may then be called again: the limits that the server has confirmed are not sent again,
+// and another cost for one of them is ErrConflict.
+//
+// If a failure mode allowed the request, Settle charges the final cost now, provided that the server is back within the
+// TTL. It leaves out leaky buckets and leases, because the work is over, and it waits no longer than a check would.
+// Mode Local also corrects its own share.
 func (r *Reservation) Settle(ctx context.Context, costs ...int64) error {
 	if r == nil || !r.Allowed {
 		return fmt.Errorf("client: %w: the reservation was not allowed", ErrNoReceipt)

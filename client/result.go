@@ -12,13 +12,13 @@ import (
 // help.
 const Never time.Duration = -1
 
-// Result is the answer to a question. Its times are whole milliseconds, rounded up, so
+// Result is the decision on a check. Its times are whole milliseconds, rounded up, so
 // that waiting that long is enough.
 type Result struct {
 	// Allowed: go on.
 	Allowed bool
 	// Granted is how many units were allowed: the cost, or with AtMost as much of it as
-	// there was; 0 if refused.
+	// there was; 0 if denied.
 	Granted int64
 	// Limit is the limit that was applied, units; 0 if it is not known.
 	Limit int64
@@ -33,12 +33,12 @@ type Result struct {
 	// ResetAfter is how long until the limit is as new if no other request comes.
 	ResetAfter time.Duration
 	// Reason is ok or quota, and under a policy also reduced, banned, blocked, exempt, shadow, or repeat for an ID of
-	// yours that was allowed before. It is open, closed or local if a failure mode answered, the server's or this client's.
+	// yours that was allowed before. It is open, closed or local if a failure mode applied, the server's or this client's.
 	Reason string
 	// Lease is the id of the lease that a concurrency limit granted, else empty.
 	Lease string
 	// Local says that this process decided, from a loan: see Options.Borrow. Remaining, RetryAfter and ResetAfter
-	// are estimates then. It is false if a failure mode answered, even the mode Local.
+	// are estimates then. It is false if a failure mode applied, even the mode Local.
 	Local bool
 
 	// For Of: how many units the server took, and when the request was about to be sent.

@@ -74,7 +74,7 @@ func entriesOf(requests []Request) []entry {
 // Settle retries for 10 s or until the deadline of ctx, also without Options.Retry. It ignores the cancellation of ctx
 // and always makes one attempt, so that a caller who hangs up pays all the same.
 //
-// No mode answers it. Errors: ErrUnavailable, after which it may be called again; ErrNoReceipt and ErrConflict, after
+// No failure mode applies. Errors: ErrUnavailable, after which it may be called again; ErrNoReceipt and ErrConflict, after
 // which the other limits are settled; ErrUnsupported.
 func (c *Client) Settle(ctx context.Context, id string, requests ...Request) error {
 	if len(requests) == 0 || slices.ContainsFunc(requests, func(r Request) bool { return !r.q.plain() || r.q.ttl != 0 }) {

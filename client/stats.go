@@ -29,9 +29,9 @@ type Stats struct {
 	// Stranded are the reservations that were not allowed, may have been charged, and could not be cancelled.
 	Stranded int64
 
-	// Undecided are the questions that the mode answered, if only with an error.
+	// Undecided are the checks to which the failure mode applied, including mode Error.
 	Undecided int64
-	// Active: the server is not asked now, and the mode answers every question.
+	// Active: the circuit breaker is open, so the failure mode applies to every check.
 	Active bool
 
 	// Loans is about Options.Borrow.

@@ -20,7 +20,7 @@ type Period struct {
 }
 
 // Usage returns what a key has used of a calendar-window policy: the current period, and then the past ones that the
-// policy's HISTORY keeps, newest first. It needs a server, and no mode answers it.
+// policy's HISTORY keeps, newest first. It needs a server, and no failure mode applies.
 func (c *Client) Usage(ctx context.Context, policy, key string) ([]Period, error) {
 	o := c.doIdempotent(ctx, "USAGE", policy, key)
 	if o.err != nil {

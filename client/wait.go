@@ -6,18 +6,17 @@ import (
 	"time"
 )
 
-// Wait asks until the answer is yes. In between it waits as long as the answer says, and up
-// to a tenth longer, so that not all callers come back at once.
+// Wait repeats a check until it is allowed. In between it waits for Result.RetryAfter, and up to a tenth longer, so
+// that callers do not all come back at once.
 //
-//	answer, err := client.Wait(ctx, time.Minute, func(ctx context.Context) (client.Result, error) {
+//	result, err := client.Wait(ctx, time.Minute, func(ctx context.Context) (client.Result, error) {
 //		return limits.Throttle(ctx, "imports", 10, "100/m")
 //	})
 //
-// It returns a refusal at once if the next try would come after longest (0: no bound) or
-// after the context's deadline, or if the answer is Never. It returns an error if ask does
-// or if the context is cancelled.
+// It returns the denial at once if RetryAfter is Never, or if the next try would come after longest (0: no bound) or
+// after the context's deadline. It returns an error if ask does, or if the context is cancelled.
 //
-// A refused request takes nothing, so asking again does no harm.
+// A denied request takes nothing, so checking again does no harm.
 func Wait(ctx context.Context, longest time.Duration, ask func(context.Context) (Result, error)) (Result, error) {
 	end, bounded := ctx.Deadline()
 	if longest > 0 {

@@ -2,7 +2,7 @@
 //
 //	limits, err := client.New(client.Options{
 //		Addrs: []string{"127.0.0.1:6390"},
-//		Mode:  client.Open, // while the server does not answer, requests pass
+//		Mode:  client.Open, // while the server is unreachable, requests pass
 //	})
 //	if err != nil {
 //		log.Fatal(err)

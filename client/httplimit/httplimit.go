@@ -15,14 +15,14 @@ import (
 	"github.com/stint-dev/stint/server/answer"
 )
 
-// Decision has Allowed, the Wait until a refused request can pass, and for each policy one of Limits with
+// Decision has Allowed, the Wait until a denied request can pass, and for each policy one of Limits with
 // Name, Remaining and Reason. Its method Mode returns open, closed or local if the server did not decide.
 type Decision = answer.Decision
 
 // Option changes what New does by default.
 type Option func(*middleware)
 
-// And adds a policy. A request passes if all policies allow it. If one refuses, nothing is taken from any.
+// And adds a policy. A request passes if all policies allow it. If one denies, nothing is taken from any.
 func And(policy string, key Key) Option {
 	return func(m *middleware) { m.limits = append(m.limits, limit{policy: policy, key: key.speller()}) }
 }
@@ -57,7 +57,7 @@ const (
 // Fields chooses header fields, such as RateLimit|XRateLimit, or 0 for none. By default it is RateLimit.
 func Fields(f answer.Fields) Option { return func(m *middleware) { m.fields = f } }
 
-// Refuse writes the response to a refused request, in place of a problem document. The header fields are
+// Refuse writes the response to a denied request, in place of a problem document. The header fields are
 // set already, and d.Status() is the status to send. Content-Type is application/problem+json: set it to
 // what you write.
 func Refuse(refuse func(w http.ResponseWriter, r *http.Request, d *Decision)) Option {
@@ -94,7 +94,7 @@ type middleware struct {
 // token-bucket:20:100/m. Requests with equal keys share the limit.
 //
 // Under a policy of concurrency a request counts for as long as its handler runs. Choose a short time to live,
-// such as 10 s: the middleware renews the place of a long request, and refused callers are told to come back
+// such as 10 s: the middleware renews the place of a long request, and denied callers are told to come back
 // after that time.
 func New(limits *client.Client, policy string, key Key, options ...Option) func(http.Handler) http.Handler {
 	m := &middleware{client: limits, limits: []limit{{policy: policy, key: key.speller()}}, fields: RateLimit, refuse: refuse, observe: new(errorLog).observe}

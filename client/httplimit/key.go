@@ -26,7 +26,7 @@ type Key func(*http.Request) string
 // "bearer t" counts as "Bearer t". In a field with a name like X-Real-Ip or CF-Connecting-IP, which your proxy must
 // set, an address counts as with Address.
 //
-// A caller who makes up a new value for each request is never refused. So let the middleware come after
+// A caller who makes up a new value for each request is never denied. So let the middleware come after
 // the check of the value, or limit addresses too, with And.
 func Header(name string) Key {
 	namesAddress := caller.NamesAddress(name)

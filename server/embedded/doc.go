@@ -14,8 +14,33 @@
 //
 // With [Config.Raft], the replicas of an application form their own limiter cluster.
 //
-// The package does not exit, handle signals or tune the Go runtime, and a process can run several servers. A server
-// that cannot go on stops and closes [Server.Done]: watch that channel.
+// A server that cannot go on stops and closes [Server.Done], so watch that channel. A single node at the default
+// durability outlives a full disk: it decides from memory, and reports the failing flushes in its log and metrics.
+//
+// # Direct calls
+//
+// Direct calls need no password, and users do not apply to them. They count in the metrics, INFO and the admin UI, but
+// their durations are sampled, and SLOWLOG may omit their arguments.
+//
+// # Testing
+//
+// [Config.Now] lets a test refill a bucket without waiting. With a [Network] in memory, whole clusters run in the
+// virtual time of [testing/synctest].
+//
+// # Effects on the process
+//
+// The package does not exit, handle signals or tune the Go runtime, and a process can run several servers. These things
+// are shared with the application:
+//
+//   - Keys live on the Go heap, so GOGC and GOMEMLIMIT govern their overhead.
+//   - The Prometheus client imports expvar, which registers /debug/vars on [net/http.DefaultServeMux]. grpc-go registers
+//     /debug/requests and /debug/events there, unless the program is built with -tags grpcnotrace. Do not serve that
+//     mux in public.
+//   - time/tzdata is linked in, so that calendar quotas work without the system's time zones.
+//   - Raft reports to the global sink of go-metrics, if the application sets one.
+//   - The go_* and process_* metrics, the heap and RSS in INFO, and the bound on MULTI queues cover the whole process.
+//
+// No gRPC codec, compressor or Envoy message is registered, so the application can use any version of go-control-plane.
 package embedded
 
 import _ "time/tzdata" // stored calendar windows must open on every node, also in an image without time zones

@@ -10,8 +10,10 @@ import (
 // Network carries a server's TCP traffic: its ports, and its connections to other nodes and to an upstream. It can be
 // an overlay network, a proxy, or a simulation. The server adds TLS itself; unix sockets and Server.Dial bypass it.
 //
-// Protected mode takes a client for local only if its address is a loopback IP address and a port. A dial to a closed
-// port should fail instead of hanging: that tells a crashed leader from a slow one.
+// Protected mode takes a client for local only if its address is a loopback IP address and a port. The HTTP, gRPC
+// and pprof ports are judged by their configured address, so Listen must keep a loopback address private.
+//
+// A dial to a closed port should fail instead of hanging, because that tells a crashed leader from a slow one.
 type Network interface {
 	// Listen is like net.ListenConfig.Listen. Its network is "tcp".
 	Listen(ctx context.Context, network, addr string) (net.Listener, error)
