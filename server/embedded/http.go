@@ -76,7 +76,7 @@ func (s *Server) notServing() string {
 // /healthcheck and Envoy's service. Mount it at the root or with http.StripPrefix. After a stop it responds with
 // status 503.
 //
-// Without Config.HTTPTokenFile, /limit/ and /v1/check reject a Host other than localhost or an IP address, against DNS
+// Without Config.HTTPTokenFile, /limit/, /v1/ and /json reject a Host other than localhost or an IP address, against DNS
 // rebinding.
 //
 // Whoever reaches it can use up the limits of others: set Config.HTTPTokenFile, or keep it off public ports.
