@@ -131,7 +131,7 @@ func (s *lending) checkedBorrow(q Borrowing) Grant {
 	return g
 }
 
-// borrower is one process. It follows the rules of docs/guides/hot-keys.md, and otherwise does as it likes.
+// borrower is one process. It follows the rules of BORROW in docs/reference/commands.md, and otherwise does as it likes.
 type borrower struct {
 	id              string
 	total, deadline int64
