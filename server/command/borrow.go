@@ -8,7 +8,7 @@ import (
 
 // BORROW has no Policies, because no failure mode may make up tokens.
 var borrowCommands = []Command{{
-	Name: "borrow", Group: "limits", Since: "0.1.0", Arity: -5,
+	Name: "borrow", Group: "limits", Since: "0.3.0", Arity: -5,
 	Flags: Write | DenyOOM | Fast, FirstKey: 2, LastKey: 2, Step: 1,
 	Syntax:  "policy key id want [USED n] [BACK n] [ALLOWED n] [REFUSED n] [BANNED n] [TTL period] [FROM address] [COUNTER name]",
 	Summary: "Lends tokens of a token bucket, for a client that decides a hot key itself",

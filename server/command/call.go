@@ -41,23 +41,23 @@ func (c *Ctx) Call(cmd *Command, args [][]byte, db uint8, w resp.Writer) []byte 
 
 var transactionCommands = []Command{
 	{
-		Name: "multi", Group: "transactions", Since: "0.1.0", Arity: 1, Flags: Fast,
+		Name: "multi", Group: "transactions", Since: "0.2.0", Arity: 1, Flags: Fast,
 		Summary: "Begins a transaction: commands are queued until EXEC", Conn: func(c *ConnCtx) { c.W.OK() },
 	},
 	{
-		Name: "discard", Group: "transactions", Since: "0.1.0", Arity: 1, Flags: Fast,
+		Name: "discard", Group: "transactions", Since: "0.2.0", Arity: 1, Flags: Fast,
 		Summary: "Ends a transaction and runs none of its commands", Conn: func(c *ConnCtx) { c.W.OK() },
 	},
 	{
-		Name: "unwatch", Group: "transactions", Since: "0.1.0", Arity: 1, Flags: Fast,
+		Name: "unwatch", Group: "transactions", Since: "0.2.0", Arity: 1, Flags: Fast,
 		Summary: "Forgets the keys of WATCH", Conn: func(c *ConnCtx) { c.W.OK() },
 	},
 	{
-		Name: "watch", Group: "transactions", Since: "0.1.0", Arity: -2, Flags: ReadOnly | Fast, FirstKey: 1, LastKey: -1, Step: 1,
+		Name: "watch", Group: "transactions", Since: "0.2.0", Arity: -2, Flags: ReadOnly | Fast, FirstKey: 1, LastKey: -1, Step: 1,
 		Syntax: "key [key ...]", Summary: "Makes the next EXEC run nothing if one of these keys has changed by then", Run: watch,
 	},
 	{
-		Name: "exec", Group: "transactions", Since: "0.1.0", Arity: 1, Flags: Write | Atomic | Slow,
+		Name: "exec", Group: "transactions", Since: "0.2.0", Arity: 1, Flags: Write | Atomic | Slow,
 		Summary: "Runs the queued commands as one: at one time, with nobody in between", Run: exec, GivesUp: true,
 	},
 }

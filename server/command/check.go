@@ -5,7 +5,7 @@ import "github.com/stint-dev/stint/server/internal/checkargs"
 // CHECK never reaches a store. The node that receives it sends LIMITALL in its place and renders the reply (see
 // ask.Asker.AskChecks), so its own --http-headers apply, and a leader or an upstream may be of a release without CHECK.
 var checkCommands = []Command{{
-	Name: "check", Group: "limits", Since: "0.1.0", Arity: -4,
+	Name: "check", Group: "limits", Since: "0.4.0", Arity: -4,
 	Flags: Write | DenyOOM | Fast, FirstKey: 2, LastKey: -2, Step: 3, // if there is no option
 	Keys: func(args [][]byte) [][]byte {
 		a, _ := checkargs.Split(args)

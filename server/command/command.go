@@ -31,7 +31,7 @@ type Command struct {
 	Group   string // one of Groups
 	Syntax  string // the arguments after the name as in the documentation: key capacity [cost] [PEEK | FORCE]
 	Summary string // one sentence without a full stop
-	Since   string // first version of this server that has it
+	Since   string // first release of stint in which it works; for a subcommand, empty if that is its container's
 
 	// Names for the elements of an array that the command replies, and for those of each array within it.
 	// Empty if the reply explains itself.

@@ -14,7 +14,7 @@ import (
 // never fails as a whole because of one limit, since gateways usually let a request pass after an error.
 // ask.Asker.Enforce writes it and reads the reply.
 var enforceCommands = []Command{{
-	Name: "enforce", Group: "limits", Since: "0.1.0", Arity: -(2 + enforceWords), Flags: Write | DenyOOM,
+	Name: "enforce", Group: "limits", Since: "0.3.0", Arity: -(2 + enforceWords), Flags: Write | DenyOOM,
 	FirstKey: 4, LastKey: -6, Step: enforceWords,
 	Syntax:  "default-fail how policy key cost fail counter address id [how policy key cost fail counter address id ...]",
 	Summary: "Decides a gateway's request; nodes send it to their leader and sidecars to their upstream, and applications use LIMITALL",

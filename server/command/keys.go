@@ -21,7 +21,7 @@ var keyCommands = []Command{
 		Run:     deleteKeys,
 	},
 	{
-		Name: "unban", Group: "keys", Since: "0.1.0", Arity: 2,
+		Name: "unban", Group: "keys", Since: "0.4.0", Arity: 2,
 		Flags: Write | Fast, FirstKey: 1, LastKey: 1, Step: 1,
 		Syntax:  "key",
 		Summary: "Ends the ban of a key and keeps its usage; replies 0 if it had none",
@@ -35,7 +35,7 @@ var keyCommands = []Command{
 		Run:     countKeys((*engine.Tx).Exists),
 	},
 	{
-		Name: "touch", Group: "keys", Since: "0.1.0", Arity: -2,
+		Name: "touch", Group: "keys", Since: "0.2.0", Arity: -2,
 		Flags: ReadOnly | Fast, FirstKey: 1, LastKey: -1, Step: 1,
 		Syntax:  "key [key ...]",
 		Summary: "Does what EXISTS does",

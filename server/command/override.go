@@ -17,7 +17,7 @@ import (
 // overrideCommands manage exceptions for single keys of a policy.
 var overrideCommands = []Command{
 	{
-		Name: "override", Group: "policies", Since: "0.1.0", Arity: -2,
+		Name: "override", Group: "policies", Since: "0.2.0", Arity: -2,
 		Syntax:  "<SET | GET | DEL | LIST | FIND | SCAN> [argument ...]",
 		Summary: "Manages overrides for single keys of a policy",
 		Sub: []Command{
@@ -52,7 +52,7 @@ var overrideCommands = []Command{
 				Run:     overrideFind,
 			},
 			{
-				Name: "scan", Arity: -3, Flags: ReadOnly | Slow,
+				Name: "scan", Since: "0.4.0", Arity: -3, Flags: ReadOnly | Slow,
 				Syntax:  "cursor [MATCH pattern] [COUNT count]",
 				Summary: "Shows the overrides of all policies in steps, as SCAN does keys; use it if there are many",
 				Reply:   "cursor overrides",

@@ -22,7 +22,7 @@ type Rules interface {
 }
 
 var rulesCommands = []Command{{
-	Name: "rules", Group: "policies", Since: "0.1.0", Arity: -2,
+	Name: "rules", Group: "policies", Since: "0.3.0", Arity: -2,
 	Syntax:  "<LIST | GET | KEYS | FORMS> [argument ...]",
 	Summary: "Shows the limits and keys of --rules and --envoy-rules",
 	Sub: []Command{

@@ -20,14 +20,14 @@ var scanCommands = []Command{
 		Run:     scan,
 	},
 	{
-		Name: "keys", Group: "keys", Since: "0.1.0", Arity: 2,
+		Name: "keys", Group: "keys", Since: "0.2.0", Arity: 2,
 		Flags:   ReadOnly | Slow,
 		Syntax:  "pattern",
 		Summary: "Lists all keys that match, at once; use SCAN if there are many",
 		Run:     allKeys,
 	},
 	{
-		Name: "randomkey", Group: "keys", Since: "0.1.0", Arity: 1,
+		Name: "randomkey", Group: "keys", Since: "0.2.0", Arity: 1,
 		Flags:   ReadOnly | Slow,
 		Summary: "Replies one of the keys",
 		Run:     randomKey,

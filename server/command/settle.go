@@ -9,7 +9,7 @@ import (
 
 // A request with an ID leaves a receipt: a repeat is charged nothing, and SETTLE sets the final cost.
 var receiptCommands = []Command{{
-	Name: "settle", Group: "limits", Since: "0.1.0", Arity: -(1 + settleWords),
+	Name: "settle", Group: "limits", Since: "0.4.0", Arity: -(1 + settleWords),
 	Flags: Write | DenyOOM | Fast, FirstKey: 1, LastKey: -settleWords, Step: settleWords,
 	Syntax:  "key id cost [key id cost ...]",
 	Summary: "Sets the final cost of a request with an ID, once; replies 1, or 0 if the ID is unknown or expired, and an array of these for several",

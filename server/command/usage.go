@@ -12,14 +12,14 @@ import (
 
 // usageCommands report what keys have used of a calendar quota, for invoices.
 var usageCommands = []Command{{
-	Name: "usage", Group: "limits", Since: "0.1.0", Arity: 3,
+	Name: "usage", Group: "limits", Since: "0.4.0", Arity: 3,
 	Flags: ReadOnly | Slow, FirstKey: 2, LastKey: 2, Step: 1,
 	Syntax:  "policy key",
 	Summary: "Shows what a key has used of a calendar quota: the current period, then the past ones that HISTORY keeps",
 	Rows:    "period start_ms end_ms used limit remaining exempt",
 	Run:     usage,
 }, {
-	Name: "usagescan", Group: "policies", Since: "0.1.0", Arity: -3,
+	Name: "usagescan", Group: "policies", Since: "0.4.0", Arity: -3,
 	Flags:   ReadOnly | Slow,
 	Syntax:  "policy cursor [PERIOD date [ENDED]] [OVER percent] [PARTIAL] [READABLE] [COUNT count]",
 	Summary: "Shows the usage of all keys of a calendar quota in steps, each key once, for which `stint usage` is easier",

@@ -47,7 +47,7 @@ func (s *Server) clockCommands() []command.Command {
 					Arity:   3, Flags: command.Admin, Conn: s.debugClock,
 				},
 				{
-					Name: "stamp", Since: "0.1.0",
+					Name:    "stamp",
 					Summary: "Shows the time of the current decisions, in Unix nanoseconds",
 					Arity:   2, Flags: command.Admin | command.Fast | command.ReadOnly,
 					Run: func(c *command.Ctx) {

@@ -36,7 +36,7 @@ func (s *Server) countCommands() []command.Command {
 			Conn:    s.stats,
 		},
 		{
-			Name: "refusals", Group: "policies", Since: "0.1.0", Arity: -2, Flags: command.ReadOnly | command.Slow,
+			Name: "refusals", Group: "policies", Since: "0.2.0", Arity: -2, Flags: command.ReadOnly | command.Slow,
 			Syntax:  "<key [COUNT count] | FIND part>",
 			Summary: "Shows a key's denials by minute, or finds recently denied keys that contain part. A restart clears the history",
 			Reply:   "since minutes missing",

@@ -70,13 +70,13 @@ func (s *Server) raftCommands() []command.Command {
 				Arity:   -2, Flags: command.Admin | command.Slow, Conn: s.raftBackup,
 			},
 			{
-				Name: "restore", Syntax: "[WRITE part [part ...] | COMMIT]",
+				Name: "restore", Since: "0.4.0", Syntax: "[WRITE part [part ...] | COMMIT]",
 				Summary: "Receives a backup in parts on a node with --await-restore, as stint restore sends it",
 				Arity:   -2, Flags: command.Admin | command.Slow, Conn: s.raftRestore,
 				Secret: func(_ [][]byte, i int) bool { return i > 2 },
 			},
 			{
-				Name: "recover", Syntax: "<PLAN | CONFIRM> [node ...]",
+				Name: "recover", Since: "0.4.0", Syntax: "<PLAN | CONFIRM> [node ...]",
 				Summary: "Cuts a cluster that has lost its quorum down to the survivors, as stint recover needs it",
 				Arity:   -3, Flags: command.Admin | command.Slow, Conn: s.raft(s.raftRecover),
 			},

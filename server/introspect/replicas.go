@@ -26,7 +26,7 @@ func replicaCommands() []command.Command {
 			Arity:   1, Flags: command.Fast, Conn: ok,
 		},
 		{
-			Name: "asking", Group: "connection", Since: "0.1.0",
+			Name: "asking", Group: "connection", Since: "0.3.0",
 			Summary: "Replies OK on the Cluster port: there are no ASK redirects",
 			Arity:   1, Flags: command.Fast, Conn: refuse,
 		},
@@ -53,7 +53,7 @@ func replicaCommands() []command.Command {
 		},
 		{
 			// Clients look for these words to find out that there are no slots.
-			Name: "cluster", Group: "cluster", Since: "0.1.0",
+			Name: "cluster", Group: "cluster", Since: "0.3.0",
 			Syntax:  "subcommand [argument ...]",
 			Summary: "Describes the shards to Redis Cluster clients on the port of --cluster-addr, and replies an error on others",
 			Arity:   -2, Flags: command.Fast,

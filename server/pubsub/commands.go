@@ -15,7 +15,7 @@ func (h *Hub) Commands() []command.Command {
 			arity = -2
 		}
 		return command.Command{
-			Name: name, Group: "messages", Since: "0.1.0", Arity: arity, Syntax: syntax, Summary: summary,
+			Name: name, Group: "messages", Since: "0.2.0", Arity: arity, Syntax: syntax, Summary: summary,
 			Conn: func(c *command.ConnCtx) {
 				h.of(c.Conn).change(&c.W, name, c.Args[1:], add, patterns)
 			},
@@ -27,12 +27,12 @@ func (h *Hub) Commands() []command.Command {
 		change("psubscribe", "pattern [pattern ...]", "Subscribes to all channels whose names match a pattern", true, true),
 		change("punsubscribe", "[pattern [pattern ...]]", "Ends subscriptions to patterns, to all if none is named", false, true),
 		{
-			Name: "publish", Group: "messages", Since: "0.1.0", Arity: 3, Flags: command.Fast, Syntax: "channel message",
+			Name: "publish", Group: "messages", Since: "0.2.0", Arity: 3, Flags: command.Fast, Syntax: "channel message",
 			Summary: "Sends a message to all subscribers, and replies how many of them are connected to this server",
 			Conn:    func(c *command.ConnCtx) { c.W.Int(int64(h.Publish(c.Args[1], c.Args[2]))) },
 		},
 		{
-			Name: "pubsub", Group: "messages", Since: "0.1.0", Arity: -2, Summary: "Shows subscriptions",
+			Name: "pubsub", Group: "messages", Since: "0.2.0", Arity: -2, Summary: "Shows subscriptions",
 			Sub: []command.Command{
 				{Name: "channels", Arity: -2, Syntax: "[pattern]", Summary: "Lists the channels with subscribers", Conn: h.list},
 				{Name: "numsub", Arity: -2, Syntax: "[channel [channel ...]]", Summary: "Counts the subscribers of channels", Conn: h.count},

@@ -112,7 +112,7 @@ func (l *Library) Commands() []command.Command {
 	const flags = command.Write | command.Atomic
 	row := func(name, syntax, summary string, run func(*command.Ctx), flags command.Flags) command.Command {
 		return command.Command{
-			Name: name, Group: "scripts", Since: "0.1.0", Arity: -3, Flags: flags, Keys: declaredKeys,
+			Name: name, Group: "scripts", Since: "0.2.0", Arity: -3, Flags: flags, Keys: declaredKeys,
 			Syntax: syntax + " numkeys [key [key ...]] [arg [arg ...]]", Summary: summary, Run: run, GivesUp: true,
 		}
 	}
@@ -122,7 +122,7 @@ func (l *Library) Commands() []command.Command {
 		row("eval_ro", "script", "Runs a script in Lua that only reads", func(c *command.Ctx) { l.eval(c, true) }, command.ReadOnly|command.Atomic),
 		row("evalsha_ro", "sha1", "Runs a script that the server knows and that only reads", func(c *command.Ctx) { l.evalSHA(c, true) }, command.ReadOnly|command.Atomic),
 		{
-			Name: "script", Group: "scripts", Since: "0.1.0", Summary: "Loads, finds, forgets and stops scripts", Arity: -2,
+			Name: "script", Group: "scripts", Since: "0.2.0", Summary: "Loads, finds, forgets and stops scripts", Arity: -2,
 			Sub: []command.Command{
 				{Name: "load", Arity: 3, Syntax: "script", Summary: "Compiles a script and replies its SHA-1", Conn: l.load},
 				{Name: "exists", Arity: -3, Flags: command.Fast, Syntax: "sha1 [sha1 ...]", Summary: "Tells which scripts the server knows", Conn: l.exists},

@@ -8,14 +8,14 @@ import (
 // objectCommands describe values for tools.
 var objectCommands = []command.Command{
 	{
-		Name: "object", Group: "keys", Since: "0.1.0", Summary: "Tells how a value is held", Arity: -2,
+		Name: "object", Group: "keys", Since: "0.2.0", Summary: "Tells how a value is held", Arity: -2,
 		Sub: []command.Command{{
 			Name: "encoding", Arity: 3, Flags: read, FirstKey: 2, LastKey: 2, Step: 1, Syntax: "key",
 			Summary: "Replies what Redis would call the form of a value in memory", Run: encoding,
 		}},
 	},
 	{
-		Name: "memory", Group: "keys", Since: "0.1.0", Summary: "Tells what memory a key takes", Arity: -2,
+		Name: "memory", Group: "keys", Since: "0.2.0", Summary: "Tells what memory a key takes", Arity: -2,
 		Sub: []command.Command{{
 			Name: "usage", Arity: -3, Flags: read, FirstKey: 2, LastKey: 2, Step: 1, Syntax: "key [SAMPLES count]",
 			Summary: "Replies about how many bytes a key and its value take", Run: usage,

@@ -60,7 +60,7 @@ const (
 func family(group string, rows []row) (list []command.Command) {
 	for _, r := range rows {
 		c := command.Command{
-			Name: r.name, Group: group, Since: "0.1.0", Arity: r.arity, Flags: r.flags,
+			Name: r.name, Group: group, Since: "0.2.0", Arity: r.arity, Flags: r.flags,
 			Syntax: r.syntax, Summary: r.summary, Run: r.run, FirstKey: 1, LastKey: 1, Step: 1,
 		}
 		switch r.keys {

@@ -15,7 +15,7 @@ import (
 // Commands returns ACL. us may be nil for a table that is only read.
 func (us *Users) Commands() []command.Command {
 	return []command.Command{{
-		Name: "acl", Group: "server", Since: "0.1.0", Arity: -2,
+		Name: "acl", Group: "server", Since: "0.3.0", Arity: -2,
 		Syntax:  "subcommand [argument ...]",
 		Summary: "Shows and reloads the users of --aclfile",
 		Conn:    unknownSubcommand,

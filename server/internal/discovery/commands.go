@@ -33,7 +33,7 @@ func (s *Sentinel) Commands() []command.Command {
 	}
 	none := func(c *command.ConnCtx) { c.W.Array(0) }
 	return []command.Command{{
-		Name: "sentinel", Group: "cluster", Since: "0.1.0", Arity: -2,
+		Name: "sentinel", Group: "cluster", Since: "0.3.0", Arity: -2,
 		Syntax: "subcommand [argument ...]", Summary: "Lets Redis Sentinel clients find the leader",
 		Conn:   unsupported,
 		Secret: func(_ [][]byte, i int) bool { return i > 1 }, // SET and CONFIG SET carry passwords

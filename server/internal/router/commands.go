@@ -37,7 +37,7 @@ const (
 func (n Node) Commands() []command.Command {
 	const flags = command.Admin | command.Slow
 	return []command.Command{{
-		Name: "shards", Group: "cluster", Since: "0.1.0", Arity: -2,
+		Name: "shards", Group: "cluster", Since: "0.3.0", Arity: -2,
 		Syntax:  "<LIST | ADD | REBALANCE | REMOVE | STOP> [argument ...]",
 		Summary: "Shows and changes the shards, for which `stint shards` is easier",
 		Sub: []command.Command{

@@ -28,7 +28,7 @@ func Commands(controller func() *control.Controller) []command.Command {
 		return func(c *command.ConnCtx) { run(controller(), h, c) }
 	}
 	return []command.Command{{
-		Name: "revision", Group: "policies", Since: "0.1.0", Arity: -2,
+		Name: "revision", Group: "policies", Since: "0.4.0", Arity: -2,
 		Syntax:  "<APPLY | ROLLBACK | LIST | GET | DIFF> [argument ...]",
 		Summary: "Shows and changes the configuration, for which `stint apply` and `stint config` are easier",
 		Sub: []command.Command{
