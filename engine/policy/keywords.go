@@ -55,7 +55,7 @@ var options = [...]option{
 	{word: "jitter", params: []string{"percent"}, parse: parseJitter, words: func(p *Policy) []string {
 		return unless(p.Jitter == 0, strconv.Itoa(int(p.Jitter)))
 	}},
-	{word: "ban", params: []string{"refusals", "period", "duration"}, keys: []string{"after", "within", "for"}, parse: parseBan, words: func(p *Policy) []string {
+	{word: "ban", params: []string{"denials", "period", "duration"}, keys: []string{"after", "within", "for"}, parse: parseBan, words: func(p *Policy) []string {
 		return unless(p.Ban == Ban{}, strconv.FormatInt(p.Ban.After, 10), limit.PeriodString(p.Ban.Within), limit.PeriodString(p.Ban.For))
 	}},
 	{word: "scale", params: []string{"percent"}, parse: parseScale, words: func(p *Policy) []string {

@@ -122,7 +122,7 @@ func parseScale(p *Policy, args [][]byte) *Error {
 func parseBan(p *Policy, args [][]byte) *Error {
 	after, ok := limit.ParseUnits(args[0])
 	if !ok || after == 0 {
-		return invalid(0, "ban refusals", args[0], wantUnits)
+		return invalid(0, "ban denials", args[0], wantUnits)
 	}
 	within, ok := limit.ParsePeriod(args[1])
 	if !ok {

@@ -17,7 +17,7 @@ var enforceCommands = []Command{{
 	Name: "enforce", Group: "limits", Since: "0.3.0", Arity: -(2 + enforceWords), Flags: Write | DenyOOM,
 	FirstKey: 4, LastKey: -6, Step: enforceWords,
 	Syntax:  "default-fail how policy key cost fail counter address id [how policy key cost fail counter address id ...]",
-	Summary: "Decides a gateway's request; nodes send it to their leader and sidecars to their upstream, and applications use LIMITALL",
+	Summary: "Decides a gateway's request. Nodes send it to their leader and sidecars to their upstream; applications use LIMITALL",
 	Rows:    decisionReply + " reason error",
 	Policies: func(args [][]byte) (names [][]byte) {
 		for i := 3; i < len(args); i += enforceWords {

@@ -24,7 +24,7 @@ var keyCommands = []Command{
 		Name: "unban", Group: "keys", Since: "0.4.0", Arity: 2,
 		Flags: Write | Fast, FirstKey: 1, LastKey: 1, Step: 1,
 		Syntax:  "key",
-		Summary: "Ends the ban of a key and keeps its usage; replies 0 if it had none",
+		Summary: "Ends the ban of a key and keeps its usage",
 		Run:     unban,
 	},
 	{

@@ -14,7 +14,7 @@ import (
 	"github.com/stint-dev/stint/server/resp"
 )
 
-// overrideCommands manage exceptions for single keys of a policy.
+// overrideCommands manage overrides for single keys of a policy.
 var overrideCommands = []Command{
 	{
 		Name: "override", Group: "policies", Since: "0.2.0", Arity: -2,
@@ -24,7 +24,7 @@ var overrideCommands = []Command{
 			{
 				Name: "set", Arity: -5, Flags: Write | DenyOOM,
 				Syntax:  "policy key <limit | OPEN | BLOCK | DAY day> [FOR period] [NOTE text] [TZ zone] [DAY day] [IF override]",
-				Summary: "Gives a key, an address or a network another limit, or always allows or blocks it, or gives a key its billing day",
+				Summary: "Gives a key, an address or a network another limit, exempts it or blocks it. It also sets the billing day of a key",
 				Run:     overrideSet,
 			},
 			{
@@ -281,7 +281,7 @@ func overrideFind(c *Ctx) {
 	c.showOverrides(nil, c.Args[2], most)
 }
 
-// showOverrides replies at most so many exceptions, of the policy that prefix begins with, or of all. A pattern is
+// showOverrides replies at most so many overrides, of the policy that prefix begins with, or of all. A pattern is
 // compared with what follows the prefix.
 func (c *Ctx) showOverrides(prefix, pattern []byte, most int64) {
 	if len(pattern) > MaxPattern {
@@ -336,7 +336,7 @@ func (c *Ctx) writeOverrides(keys [][]byte, prefix []byte, most int64) {
 	for _, key := range keys {
 		p := c.policyOfKey(key)
 		if p == nil {
-			continue // it was deleted, and its exceptions soon will be
+			continue // it was deleted, and its overrides soon will be
 		}
 		o, ok := c.Tx.Override(p, key)
 		if !ok {

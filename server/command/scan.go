@@ -23,7 +23,7 @@ var scanCommands = []Command{
 		Name: "keys", Group: "keys", Since: "0.2.0", Arity: 2,
 		Flags:   ReadOnly | Slow,
 		Syntax:  "pattern",
-		Summary: "Lists all keys that match, at once; use SCAN if there are many",
+		Summary: "Lists all keys that match in one reply; use SCAN if there are many",
 		Run:     allKeys,
 	},
 	{

@@ -12,7 +12,7 @@ var receiptCommands = []Command{{
 	Name: "settle", Group: "limits", Since: "0.4.0", Arity: -(1 + settleWords),
 	Flags: Write | DenyOOM | Fast, FirstKey: 1, LastKey: -settleWords, Step: settleWords,
 	Syntax:  "key id cost [key id cost ...]",
-	Summary: "Sets the final cost of a request with an ID, once; replies 1, or 0 if the ID is unknown or expired, and an array of these for several",
+	Summary: "Replaces the estimated cost of a request that has an ID with its final cost",
 	Run:     settle,
 }}
 

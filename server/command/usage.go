@@ -22,7 +22,7 @@ var usageCommands = []Command{{
 	Name: "usagescan", Group: "policies", Since: "0.4.0", Arity: -3,
 	Flags:   ReadOnly | Slow,
 	Syntax:  "policy cursor [PERIOD date [ENDED]] [OVER percent] [PARTIAL] [READABLE] [COUNT count]",
-	Summary: "Shows the usage of all keys of a calendar quota in steps, each key once, for which `stint usage` is easier",
+	Summary: "Shows the usage of all keys of a calendar quota in steps, each key once",
 	Reply:   "cursor percent rows",
 	Run:     usageScan,
 }}

@@ -77,7 +77,7 @@ func (s *Server) clientCommands() []command.Command {
 			},
 			{
 				Name: "caching", Syntax: "<YES | NO>",
-				Summary: "YES is refused: what a limiter replies must not be cached", Arity: 3, Flags: command.Fast, Conn: clientCaching,
+				Summary: "Rejects YES, because the replies of a limiter must not be cached", Arity: 3, Flags: command.Fast, Conn: clientCaching,
 			},
 		},
 	}}

@@ -18,7 +18,7 @@ func (s *Server) connectionCommands() []command.Command {
 		{
 			Name: "hello", Group: "connection", Since: "0.1.0",
 			Syntax:  "[protover [AUTH username password] [SETNAME clientname] [FALLBACK]]",
-			Summary: "Chooses the version of the protocol, and can give the password and a name. With FALLBACK, the answer of a failure mode comes in an array after the text of its CLUSTERDOWN error",
+			Summary: "Chooses the version of the protocol, and can give the password and a name. With FALLBACK, the reply of a failure mode comes in an array after the text of its CLUSTERDOWN error",
 			Arity:   -1, Flags: command.Fast | command.NoAuth, Conn: s.hello, Secret: helloSecret,
 		},
 		{

@@ -25,20 +25,20 @@ func (s *Server) countCommands() []command.Command {
 		{
 			Name: "top", Group: "policies", Since: "0.1.0", Arity: -2, Flags: command.ReadOnly | command.Slow,
 			Syntax:  "<DENIED | BUSY> [count]",
-			Summary: "Shows the most denied or the hottest keys of the last minutes. In a cluster, a last row with zeros names each node that did not respond",
+			Summary: "Shows the most denied or the hottest keys of the last minutes",
 			Rows:    "key estimate bound",
 			Conn:    s.top,
 		},
 		{
 			Name: "stats", Group: "policies", Since: "0.1.0", Arity: -1, Flags: command.ReadOnly | command.Slow,
 			Syntax:  "[policy]",
-			Summary: "Shows how many requests each policy has allowed and denied since the start. In a cluster, an entry with zeros names each node that did not respond",
+			Summary: "Shows how many requests each policy has allowed and denied since the server started",
 			Conn:    s.stats,
 		},
 		{
 			Name: "refusals", Group: "policies", Since: "0.2.0", Arity: -2, Flags: command.ReadOnly | command.Slow,
 			Syntax:  "<key [COUNT count] | FIND part>",
-			Summary: "Shows a key's denials by minute, or finds recently denied keys that contain part. A restart clears the history",
+			Summary: "Shows a key's denials by minute, or finds recently denied keys that contain part",
 			Reply:   "since minutes missing",
 			Conn:    s.refusals,
 		},

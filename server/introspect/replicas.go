@@ -39,7 +39,7 @@ func replicaCommands() []command.Command {
 		{
 			Name: "wait", Group: "server", Since: "0.1.0",
 			Syntax:  "numreplicas timeout",
-			Summary: "Replies 0 at once: there are no replicas",
+			Summary: "Replies 0 immediately: there are no replicas",
 			Arity:   3,
 			Conn: func(c *command.ConnCtx) {
 				for _, arg := range c.Args[1:] {

@@ -18,7 +18,7 @@ func (s *Server) saveCommands() []command.Command {
 		{
 			Name: "bgsave", Group: "server", Since: "0.1.0",
 			Syntax:  "[SCHEDULE]",
-			Summary: "Writes the state file, and replies at once",
+			Summary: "Starts to write the state file, and replies without waiting for it",
 			Arity:   -1, Flags: command.Admin,
 			Conn: func(c *command.ConnCtx) {
 				if len(c.Args) > 2 || len(c.Args) == 2 && !command.EqualFold(c.Args[1], "SCHEDULE") {

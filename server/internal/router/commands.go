@@ -55,7 +55,7 @@ func (n Node) Commands() []command.Command {
 			},
 			{
 				Name: "remove", Syntax: "id [LOST] [TOKEN token]", Arity: -3, Flags: flags, Conn: n.change(n.remove),
-				Summary: "Is a rebalance that empties a shard and removes it. LOST gives up the keys of one that does not answer",
+				Summary: "Moves all slots off a shard and removes it. LOST gives up the keys of a shard that does not respond",
 			},
 			{
 				Name: "stop", Arity: 2, Flags: flags, Conn: n.change(n.stop),

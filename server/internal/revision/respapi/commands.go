@@ -34,9 +34,8 @@ func Commands(controller func() *control.Controller) []command.Command {
 		Sub: []command.Command{
 			{
 				Name: "apply", Syntax: options + " [REMOVE kind] [FILE kind name text [MORE text]]", Arity: -2, Flags: flags, Conn: serve(change),
-				Summary: "Makes a revision in which files replace the documents of their kinds: policies, rules or envoy-rules. " +
-					"REMOVE, FILE and MORE can be repeated, and MORE continues a text that is too long for one argument. Its errors begin with INVALID, CONFLICT, UNCONFIRMED, UPGRADING, CLUSTERDOWN or INDETERMINATE",
-				Secret: func(_ [][]byte, i int) bool { return i > 1 }, // rules have the values of headers
+				Summary: "Makes a revision in which files replace the documents of their kinds: policies, rules or envoy-rules",
+				Secret:  func(_ [][]byte, i int) bool { return i > 1 }, // rules have the values of headers
 			},
 			{
 				Name: "rollback", Syntax: "[revision] " + options, Arity: -2, Flags: flags, Conn: serve(change),
