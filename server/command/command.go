@@ -1,6 +1,7 @@
 // Package command has the table of commands, and the commands on keys. A row of the table has the name of a
 // command, its number of arguments, where its keys are, and the function that runs it. The checks of the
-// arguments, the replies of COMMAND and docs/reference/commands.md all come from it.
+// arguments, the replies of COMMAND and docs/reference/commands.md all come from it. The details and examples of that page
+// are in reference.md.in, beside this file.
 //
 // Applications should not import it: it is a part of the server, which package embedded runs.
 //
@@ -121,7 +122,7 @@ type Flags uint16
 const (
 	Write    Flags = 1 << iota // may change the keyspace
 	ReadOnly                   // reads the keyspace
-	DenyOOM                    // may need memory: refused at the memory limit
+	DenyOOM                    // may need memory: rejected at the memory limit
 	Admin                      // changes or saves the server
 	Fast                       // constant time, or nearly, and a small reply
 	NoAuth                     // runs before authentication
@@ -133,7 +134,7 @@ const (
 var FlagWords = []struct{ Word, Means string }{
 	{"write", "may change what a key holds"},
 	{"readonly", "only reads keys"},
-	{"denyoom", "may need memory, and is refused with OOM when it does and `--max-memory` leaves none"},
+	{"denyoom", "may need memory, and is rejected with OOM when it does and `--max-memory` leaves none"},
 	{"admin", "is about the server as a whole, not about a key"},
 	{"fast", "takes the same short time however many keys there are"},
 	{"no_auth", "runs before the connection has given its password"},
