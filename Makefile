@@ -150,10 +150,9 @@ pgo: ## Profile the server under load, for the compiler: cmd/stint/default.pgo
 soak: ## Full load for 10 minutes, to see what grows; ARGS='-d 1h' for longer
 	go run ./bench soak $(ARGS)
 
-docs: ## Write the generated documents: docs/reference/commands.md, docs/reference/options.md, and pictures
-	go test ./cmd/stint ./server/introspect ./engine -run Document -count 1 -update
-	go test ./cmd/stint/e2e -run DocumentedNight -count 1 -update
-	go test ./server/gateway -run Document -count 1 -update
+docs: ## Write the generated documents: the reference in docs/reference, shown output, and pictures
+	go test ./cmd/stint ./server/admin ./server/gateway ./server/introspect ./engine -run Document -count 1 -update
+	go test ./cmd/stint/e2e -run 'Documented(Night|Revisions)' -count 1 -update
 
 # The same commit and version of Go give the same bytes.
 dist: ## Build the archives of a release into ./dist; TARGETS='linux/arm64 …' for others

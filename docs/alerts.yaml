@@ -1,4 +1,5 @@
-# Prometheus alert rules; see metrics.md. They assume one scrape job per cluster, with all its shards.
+# Prometheus alert rules. make docs copies their annotations to reference/metrics.md.
+# They assume one scrape job per cluster, with all its shards.
 # Its name begins with "stint", or its targets have the label container="stint", as the Prometheus Operator sets it.
 # Outside Kubernetes there is no label namespace, which does no harm. Severity is page (urgent) or ticket.
 groups:
@@ -18,7 +19,7 @@ groups:
         labels: {severity: page}
         annotations:
           summary: "{{ $labels.instance }} is not ready"
-          description: "The node cannot decide, is catching up or is not yet a voter: do not stop another node until it is ready. For the reason: curl http://{{ $labels.instance }}/readyz"
+          description: "The node cannot decide, is catching up or is not yet a voter. Do not stop another node until it is ready. For the reason, run curl http://{{ $labels.instance }}/readyz."
 
       - alert: StintFailModeActive
         expr: stint_fail_mode_active == 1
@@ -26,14 +27,14 @@ groups:
         labels: {severity: page}
         annotations:
           summary: "{{ $labels.instance }} is in failure mode {{ $labels.mode }}"
-          description: "The mode comes from --fail or the policy {{ $labels.policy }}. open: nothing is limited. closed: everything is denied. local: each node enforces its share. error: callers get CLUSTERDOWN."
+          description: "The mode comes from --fail or from the policy {{ $labels.policy }}. With open nothing is limited, and with closed everything is denied. With local each node enforces its share, and with error callers get CLUSTERDOWN. Restore the quorum, or a sidecar's upstream."
 
       - alert: StintDecisionsFailed
         expr: increase(stint_failed_decisions_total[10m]) > 0
         labels: {severity: ticket}
         annotations:
           summary: "{{ $labels.instance }} has used failure mode {{ $labels.mode }}"
-          description: "{{ $value | humanize }} decisions in 10 minutes fell back to it. A failover causes some; otherwise check the log."
+          description: "{{ $value | humanize }} decisions in 10 minutes fell back to it. A failover causes some. If there was none, check the log."
 
       - alert: StintUpstreamDegraded
         expr: stint_upstream_degraded == 1
@@ -41,7 +42,7 @@ groups:
         labels: {severity: page}
         annotations:
           summary: "The upstream of {{ $labels.instance }} leaves some limits undecided"
-          description: "It lacks memory, a policy or a shard, so failure modes answer for those limits. stint status at the sidecar names the cause."
+          description: "It lacks memory, a policy or a shard, so failure modes decide those limits. stint status at the sidecar names the cause."
 
       # StintAccessDenied and StintFailModeActive cover the other causes.
       - alert: StintChecksFailing
@@ -49,7 +50,7 @@ groups:
         for: 5m
         labels: {severity: ticket}
         annotations:
-          summary: "checks at {{ $labels.instance }} keep getting errors: {{ $labels.cause }}"
+          summary: "Checks at {{ $labels.instance }} keep getting errors: {{ $labels.cause }}"
           description: "A caller that fails open does not limit those requests. The warning with check_error={{ $labels.cause }} in the log names the client and the fix."
 
       - alert: StintPoliciesFailing
@@ -89,7 +90,7 @@ groups:
         for: 5m
         labels: {severity: page}
         annotations:
-          summary: "a gateway of {{ $labels.instance }} is misconfigured: {{ $labels.cause }}"
+          summary: "A gateway of {{ $labels.instance }} is misconfigured: {{ $labels.cause }}"
           description: "Its requests are not limited as intended, and a gateway that fails open lets them all pass. The warning with cause={{ $labels.cause }} in the log names the fix."
 
       - alert: StintAccessDenied
@@ -97,7 +98,7 @@ groups:
         for: 5m
         labels: {severity: ticket}
         annotations:
-          summary: "clients of {{ $labels.instance }} keep being denied access"
+          summary: "Clients of {{ $labels.instance }} keep being denied access"
           description: "They have a wrong password or lack a permission, and those that fail open limit nothing. ACL LOG names the user, the address and the cause."
 
       - alert: StintWrongPort
@@ -125,7 +126,7 @@ groups:
         labels: {severity: ticket}
         annotations:
           summary: "{{ with $labels.namespace }}{{ . }}/{{ end }}{{ $labels.job }} denies far more than a day ago"
-          description: "An attack, a client that retries without backoff, or a limit that is too low. TOP DENIED names the keys, INSPECT shows one."
+          description: "The share of denials exceeds three times that of a day ago by 10 percentage points. The cause is an attack, a client that retries without backoff, or a limit that is too low. stint top names the keys, and stint why explains one."
 
       - alert: StintFlushFailing
         expr: stint_flush_failing > 0
@@ -133,7 +134,7 @@ groups:
         labels: {severity: page}
         annotations:
           summary: "{{ $labels.instance }} cannot write its state"
-          description: "A crash can now lose all decisions since the last flush that succeeded. Do not restart: free space or repair the disk, and the next flush catches up. flush_last_error in INFO says what is wrong."
+          description: "A crash can now lose all decisions since the last successful flush. Do not restart. Free space or repair the disk, and the next flush catches up. flush_last_error in INFO has the cause."
 
       - alert: StintJournalFailing
         expr: stint_journal_failing > 0 or increase(stint_journal_failures_total[10m]) > 1
@@ -141,7 +142,7 @@ groups:
         labels: {severity: ticket}
         annotations:
           summary: "{{ $labels.instance }} cannot keep its journal"
-          description: "While it is stopped, a process crash loses the decisions since the last flush. Free space or repair the disk, and it restarts by itself. journal_last_error in INFO says what is wrong."
+          description: "The journal is stopped, or stops repeatedly. Meanwhile a process crash loses the decisions since the last flush. Free space or repair the disk, and it restarts by itself. journal_last_error in INFO has the cause."
 
       - alert: StintFlushLate
         expr: >-
@@ -152,15 +153,15 @@ groups:
         labels: {severity: page}
         annotations:
           summary: "{{ $labels.instance }} has {{ $value | humanize }} unflushed changes"
-          description: "A flush is stalled: the disk hangs or is too slow. A host crash loses everything since the last one."
+          description: "No flush has succeeded for a minute and ten intervals, so the disk hangs or is too slow. A host crash loses everything since the last flush. Check the disk, and do not restart."
 
       - alert: StintMemoryNearlyFull
         expr: stint_memory_bytes > 0.9 * stint_memory_limit_bytes and stint_memory_limit_bytes > 0
         for: 1m
         labels: {severity: page}
         annotations:
-          summary: "{{ $labels.instance }} is near --max-memory"
-          description: "At the limit, new keys get OOM. CONFIG SET maxmemory raises it; redis-cli --scan lists the keys."
+          summary: "{{ $labels.instance }} uses more than 90 % of --max-memory"
+          description: "At the limit, new keys get OOM or their failure mode. CONFIG SET maxmemory raises the limit immediately. redis-cli --scan shows which keys take the room."
 
       - alert: StintReceiptsEvicted
         expr: sum without (state) (rate(stint_receipts_evicted_total[5m])) > 0
@@ -175,22 +176,22 @@ groups:
         for: 1m
         labels: {severity: page}
         annotations:
-          summary: "{{ $labels.instance }} is near --max-clients"
-          description: "At the limit, connections are rejected. CLIENT LIST shows their sources; CONFIG SET maxclients raises it."
+          summary: "{{ $labels.instance }} uses more than 90 % of --max-clients"
+          description: "At the limit, connections are rejected, including yours. CLIENT LIST shows their sources, and CONFIG SET maxclients raises the limit."
 
       - alert: StintClockAhead
         expr: abs(stint_clock_ahead_seconds) > 5
         for: 1m
         labels: {severity: ticket}
         annotations:
-          summary: "the time of decisions on {{ $labels.instance }} is {{ $value | humanizeDuration }} off the wall clock"
-          description: "Check NTP. If the wall clock is right, stint status says how to remove the offset."
+          summary: "The time of decisions on {{ $labels.instance }} is {{ $value | humanizeDuration }} off the wall clock"
+          description: "An offset of more than 5 s means that the wall clock was stepped. Check NTP. If the wall clock is right, stint status says how to remove the offset."
 
       - alert: StintPanic
         expr: increase(stint_connections_closed_total{reason="panic"}[15m]) > 0
         labels: {severity: ticket}
         annotations:
-          summary: "a panic closed a connection of {{ $labels.instance }}"
+          summary: "A panic closed a connection of {{ $labels.instance }}"
           description: "This is a bug: report it with the log."
 
       - alert: StintRestarts
@@ -205,8 +206,8 @@ groups:
         for: 1h
         labels: {severity: ticket}
         annotations:
-          summary: "the certificate of {{ $labels.instance }} expires in {{ $value | humanizeDuration }}"
-          description: "Clients will reject it then. Replace the files and send SIGHUP."
+          summary: "The certificate of {{ $labels.instance }} expires in {{ $value | humanizeDuration }}"
+          description: "Less than 14 days are left, and clients will reject it then. Replace the files. Without --watch, then send SIGHUP."
 
   - name: stint cluster
     rules:
@@ -238,14 +239,14 @@ groups:
         expr: increase(stint_raft_indeterminate_batches_total[10m]) > 0
         labels: {severity: ticket}
         annotations:
-          summary: "callers of {{ $labels.instance }} got INDETERMINATE"
-          description: "Their commands may or may not have been applied. A leader crash causes some; otherwise check disk and network latency."
+          summary: "Callers of {{ $labels.instance }} got INDETERMINATE"
+          description: "Their commands may or may not have been applied. A leader crash causes some. If there was none, check disk and network latency."
 
       - alert: StintElections
         expr: max by (namespace, job) (changes(stint_raft_term[15m])) > 3
         labels: {severity: ticket}
         annotations:
-          summary: "{{ with $labels.namespace }}{{ . }}/{{ end }}{{ $labels.job }} has frequent elections"
+          summary: "{{ with $labels.namespace }}{{ . }}/{{ end }}{{ $labels.job }} has had more than 3 elections in 15 minutes"
           description: "Decisions pause with each election. Check for slow fsyncs, CPU saturation and packet loss."
 
       - alert: StintFollowerBehind
@@ -254,15 +255,15 @@ groups:
         labels: {severity: ticket}
         annotations:
           summary: "{{ $labels.instance }} is {{ $value | humanize }} entries behind"
-          description: "The node cannot take over promptly. Check its disk and network."
+          description: "With a lag of more than 10,000 entries, the node cannot take over promptly. Check its disk and network."
 
       - alert: StintClockRefused
         expr: stint_raft_clock_ahead_seconds > 0
         for: 1m
         labels: {severity: page}
         annotations:
-          summary: "the clock of {{ $labels.instance }} is {{ $value | humanizeDuration }} ahead of its cluster"
-          description: "The cluster ignores that clock and keeps its own time. Check NTP on that host."
+          summary: "The clock of {{ $labels.instance }} is {{ $value | humanizeDuration }} ahead of its cluster"
+          description: "The cluster ignores a clock that is more than 5 s ahead, and keeps its own time. Check NTP on that host."
 
       - alert: StintSnapshotsFail
         expr: stint_raft_snapshots_failing > 0
@@ -276,23 +277,23 @@ groups:
         expr: increase(stint_raft_forwards_lost_total[10m]) > 0
         labels: {severity: ticket}
         annotations:
-          summary: "responses from the leader to {{ $labels.instance }} were lost"
-          description: "The connection to the leader broke, or the leader stopped, with batches in flight. Their callers got INDETERMINATE."
+          summary: "Responses from the leader to {{ $labels.instance }} were lost"
+          description: "The connection to the leader broke, or the leader stopped, with batches in flight. Their callers got INDETERMINATE. If there was no failover, check the network."
 
       - alert: StintRaftCertificateEnds
         expr: stint_raft_tls_certificate_expiry_timestamp_seconds - time() < 14 * 86400
         for: 1h
         labels: {severity: ticket}
         annotations:
-          summary: "the Raft certificate of {{ $labels.instance }} or its CA expires in {{ $value | humanizeDuration }}"
-          description: "Other nodes will reject it then. Replace the files and send SIGHUP."
+          summary: "The Raft certificate of {{ $labels.instance }} or its CA expires in {{ $value | humanizeDuration }}"
+          description: "Less than 14 days are left, and other nodes will reject it then. Replace the files. Without --watch, then send SIGHUP."
 
       - alert: StintRaftCertificateExpired
         expr: stint_raft_tls_certificate_expiry_timestamp_seconds - time() < 0
         labels: {severity: page}
         annotations:
-          summary: "the Raft certificate of {{ $labels.instance }} or its CA has expired"
-          description: "Only open connections still work, so a restart or an election can stop the cluster. Replace the files and send SIGHUP."
+          summary: "The Raft certificate of {{ $labels.instance }} or its CA has expired"
+          description: "Only open connections still work, so a restart or an election can stop the cluster. Replace the files. Without --watch, then send SIGHUP."
 
   - name: stint shards
     rules:
@@ -309,7 +310,7 @@ groups:
         for: 2m
         labels: {severity: page}
         annotations:
-          summary: "shard {{ $labels.shard }} of {{ with $labels.namespace }}{{ . }}/{{ end }}{{ $labels.job }} lacks a change of the policies, network overrides or scripts"
+          summary: "Shard {{ $labels.shard }} of {{ with $labels.namespace }}{{ . }}/{{ end }}{{ $labels.job }} lacks a change of the policies, network overrides or scripts"
           description: "It decides by old limits, and a blocked network may pass there. Check that its leader reaches the Raft ports of shard 1."
 
       - alert: StintRebalanceStalled
@@ -317,7 +318,7 @@ groups:
         for: 5m
         labels: {severity: ticket}
         annotations:
-          summary: "the slots of shard {{ $labels.shard }} of {{ with $labels.namespace }}{{ . }}/{{ end }}{{ $labels.job }} do not move"
+          summary: "The slots of shard {{ $labels.shard }} of {{ with $labels.namespace }}{{ . }}/{{ end }}{{ $labels.job }} do not move"
           description: "stint shards list says why, such as a target that is down or full. The rebalance keeps trying; stint shards rebalance --stop ends it."
 
       - alert: StintShardRemoved
@@ -333,5 +334,5 @@ groups:
         for: 5m
         labels: {severity: ticket}
         annotations:
-          summary: "clients of {{ $labels.instance }} keep getting CROSSSLOT"
+          summary: "Clients of {{ $labels.instance }} keep getting CROSSSLOT"
           description: "Their scripts or transactions use keys of several slots, and a library that fails open limits nothing. Give those keys one hash tag, such as {alice}."

@@ -117,18 +117,4 @@ func TestAlertsAreComplete(t *testing.T) {
 			}
 		}
 	}
-	doc, err := os.ReadFile("../../docs/reference/metrics.md")
-	if err != nil {
-		t.Fatal(err)
-	}
-	for name := range seen {
-		if !strings.Contains(string(doc), "`"+name+"`") {
-			t.Errorf("docs/reference/metrics.md does not explain %s", name)
-		}
-	}
-	for _, m := range regexp.MustCompile("`(Stint[A-Za-z]+)`").FindAllStringSubmatch(string(doc), -1) {
-		if !seen[m[1]] {
-			t.Errorf("docs/reference/metrics.md explains %s, which does not exist", m[1])
-		}
-	}
 }

@@ -19,12 +19,12 @@ func (m metrics) cluster(c *store.ClusterStatus, ofShard []string) {
 		states = append(slices.Clone(states), c.State)
 	}
 	for _, state := range states {
-		m.gauge("raft_state", "1 for the current state of this node, and 0 for the others.", state == c.State, "state", state)
+		m.gauge("raft_state", "1 for the current state of this node, and 0 for the others. The state is leader, follower, candidate, joining or stopped.", state == c.State, "state", state)
 	}
 	leads := c.State == "leader"
 	m.gauge("raft_is_leader", "1 if this node is the leader. A leader that loses its connections notices it after a moment.", leads, ofShard...)
 	m.gauge("raft_leader_known", "1 if this node knows the leader.", c.Leader != nil)
-	m.gauge("raft_term", "Grows with each election. If it keeps growing, elections fail.", c.Term)
+	m.gauge("raft_term", "The Raft term, which grows with each election. If it keeps growing, elections fail.", c.Term)
 	voters, unreachable := 0, 0
 	for _, n := range c.Nodes {
 		if n.Voter {
@@ -34,10 +34,10 @@ func (m metrics) cluster(c *store.ClusterStatus, ofShard []string) {
 			}
 		}
 	}
-	m.gauge("raft_voters", "Nodes with a vote.", voters)
-	m.gauge("raft_nonvoters", "Nodes without a vote.", len(c.Nodes)-voters)
+	m.gauge("raft_voters", "Voters of the cluster.", voters)
+	m.gauge("raft_nonvoters", "Members of the cluster that do not vote.", len(c.Nodes)-voters)
 	if leads {
-		m.gauge("raft_voters_unreachable", "Nodes with a vote that do not answer. Only the leader has this metric.", unreachable)
+		m.gauge("raft_voters_unreachable", "Voters that do not respond. Only the leader has this metric.", unreachable)
 	}
 	contact := time.Duration(0)
 	if !leads && c.Leader != nil {
@@ -45,7 +45,7 @@ func (m metrics) cluster(c *store.ClusterStatus, ofShard []string) {
 	}
 	m.gauge("raft_last_contact_seconds", "Time since this node last heard from the leader. 0 on the leader.", contact)
 	m.gauge("raft_format_level", "Version of the format of the log and snapshots. It rises when all nodes are upgraded.", c.FormatLevel)
-	m.gauge("raft_clock_ahead_seconds", "How far the clock of this node was ahead when the cluster ignored it. 0: it is in use.", c.ClockRefused)
+	m.gauge("raft_clock_ahead_seconds", "How far the clock of this node was ahead when the cluster ignored it, or 0 if that clock is in use.", c.ClockRefused)
 	if c.CertificateExpiry != 0 {
 		m.gauge("raft_tls_certificate_expiry_timestamp_seconds", "Unix time when the Raft certificate of this node, its chain or its CA expires.", c.CertificateExpiry)
 	}
@@ -69,13 +69,13 @@ func (m metrics) cluster(c *store.ClusterStatus, ofShard []string) {
 	m.counter("raft_entries_total", "Log entries that this node wrote as the leader.", c.Entries)
 	m.counter("raft_entry_bytes_total", "Bytes of the log entries that this node wrote as the leader.", c.EntryBytes)
 	m.counter("raft_confirmations_total", "How often the leader checked that it still leads, for batches that wrote nothing.", c.Confirmed)
-	m.counter("raft_stale_denials_total", "Denials that this node answered as the leader from its applied state, without a quorum.", c.StaleDenials)
-	m.counter("raft_fenced_entries_total", "Entries of a former leader that were ignored.", c.Fenced)
+	m.counter("raft_stale_denials_total", "Denials that this node, as the leader, decided from its applied state without a quorum. See --stale-denials.", c.StaleDenials)
+	m.counter("raft_fenced_entries_total", "Entries of a former leader that the term fence dropped.", c.Fenced)
 	m.gauge("raft_waiting_batches", "Batches that wait to be run or forwarded.", c.Waiting)
 
 	m.counter("raft_forwarded_batches_total", "Batches that this node sent to the leader.", c.Forwarded)
-	m.counter("raft_forwards_lost_total", "Batches that this node sent to the leader without getting an answer.", c.ForwardsLost)
+	m.counter("raft_forwards_lost_total", "Batches that this node sent to the leader without getting a response.", c.ForwardsLost)
 	m.counter("raft_relayed_batches_total", "Batches that this node received from others as the leader.", c.Relayed)
-	m.counter("raft_not_applied_batches_total", "Batches that were certainly not applied.", c.NotApplied)
+	m.counter("raft_not_applied_batches_total", "Batches that were certainly not applied. They got CLUSTERDOWN, or a failure mode decided them.", c.NotApplied)
 	m.counter("raft_indeterminate_batches_total", "Batches that may have been applied. Their replies were INDETERMINATE.", c.Indeterminate)
 }

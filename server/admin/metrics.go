@@ -22,7 +22,7 @@ func (c *collector) Describe(chan<- *prometheus.Desc) {}
 // Collect implements prometheus.Collector.
 func (c *collector) Collect(ch chan<- prometheus.Metric) {
 	m := metrics(ch)
-	m.gauge("ready", "1 if /readyz says 200.", c.notReady() == "")
+	m.gauge("ready", "1 if /readyz responds with 200.", c.notReady() == "")
 	m.keysOrUpstream(c.node)
 	m.policies(c.node)
 	m.commands(c.node)

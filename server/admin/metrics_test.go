@@ -3,8 +3,6 @@ package admin
 import (
 	"maps"
 	"math"
-	"os"
-	"regexp"
 	"slices"
 	"strings"
 	"testing"
@@ -401,36 +399,5 @@ func TestOneBadMetricDoesNotHideTheOthers(t *testing.T) {
 	}
 	if n := series(t, fetch(h, "/metrics"))[`promhttp_metric_handler_errors_total{cause="gathering"}`]; n < 2 {
 		t.Errorf("errors are counted as %v", n)
-	}
-}
-
-// TestDocumentListsEveryMetric compares docs/reference/metrics.md with what is there, in
-// both directions, types included.
-func TestDocumentListsEveryMetric(t *testing.T) {
-	doc, err := os.ReadFile("../../docs/reference/metrics.md")
-	if err != nil {
-		t.Fatal(err)
-	}
-	documented := map[string]string{}
-	for _, m := range regexp.MustCompile("(?m)^\\| `(stint_[a-z_]+)(?:\\{[a-z, ]+\\})?` \\| (gauge|counter|histogram) \\|").FindAllStringSubmatch(string(doc), -1) {
-		documented[m[1]] = m[2]
-	}
-	_, body := get(t, sharded(3), "/metrics")
-	shown := map[string]string{}
-	for _, m := range regexp.MustCompile(`(?m)^# TYPE (stint_[a-z_]+) (\w+)$`).FindAllStringSubmatch(body, -1) {
-		shown[m[1]] = m[2]
-	}
-	if len(shown) < 50 {
-		t.Fatalf("only %d metrics are shown", len(shown))
-	}
-	for _, name := range slices.Sorted(maps.Keys(shown)) {
-		if documented[name] != shown[name] {
-			t.Errorf("docs/reference/metrics.md says of %s (a %s): %q", name, shown[name], documented[name])
-		}
-	}
-	for name := range documented {
-		if shown[name] == "" {
-			t.Errorf("docs/reference/metrics.md has %s, which does not exist", name)
-		}
 	}
 }

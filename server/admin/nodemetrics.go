@@ -21,15 +21,16 @@ func (m metrics) keys(s *introspect.Server) {
 	for _, n := range k.Keys {
 		buckets += n
 	}
-	m.gauge("buckets", "Keys in all databases. A key is removed when its limit is full again.", buckets)
-	m.counter("expired_buckets_total", "Keys that were removed because their limit was full again.", k.Expired)
-	m.gauge("memory_bytes", "Memory of the keys, which --max-memory limits.", k.Memory)
-	m.gauge("memory_limit_bytes", "The value of --max-memory. 0: no limit.", k.MaxMemory)
-	m.counter("forgotten_units_total", "Units that FORCE could not charge, because a key cannot owe that much.", k.Forgotten)
+	m.gauge("buckets", "Keys in all databases. A key expires when its limit has refilled.", buckets)
+	m.counter("expired_buckets_total", "Keys that expired because their limit had refilled or their TTL had ended.", k.Expired)
+	m.gauge("memory_bytes", "Memory of the keys, which --max-memory limits. The memory of the whole process is process_resident_memory_bytes.", k.Memory)
+	m.gauge("memory_limit_bytes", "The value of --max-memory, or 0 for no limit.", k.MaxMemory)
+	m.counter("forgotten_units_total", "Units that FORCE could not charge, because a key cannot owe that much. Above 0, a caller sends impossible costs.", k.Forgotten)
 	m.counter("disputed_requests_total", "Requests with a shorter window than other callers of their key keep sending.", k.Disputed)
 	m.counter("leases_expired_total", "Leases that expired because nobody released or renewed them.", k.Ended)
 	m.receipts(&k.Receipts)
-	const decisions = "Decisions of this node. PEEK does not count, and cost 0 counts only if it was refused."
+	const decisions = "Decisions of this node. The result is allowed, refused (denied by the limit), banned, reduced (denied only by SCALE) or shadow (allowed only by shadow mode). " +
+		"The policy is empty without one, and is the algorithm for an inline limit. PEEK does not count, and cost 0 counts only if it is denied."
 	m.counter("decisions_total", decisions, k.Unnamed[0], "policy", "", "result", "allowed")
 	m.counter("decisions_total", decisions, k.Unnamed[1], "policy", "", "result", "refused")
 	for _, p := range s.Policies() {
@@ -47,18 +48,20 @@ func (m metrics) keys(s *introspect.Server) {
 	if s.ClockAhead != nil {
 		ahead = s.ClockAhead()
 	}
-	m.gauge("clock_ahead_seconds", "How far the time of decisions is ahead of the wall clock, in a cluster that of a majority. Negative: it is behind.", ahead)
+	m.gauge("clock_ahead_seconds", "How far the time of decisions is ahead of the wall clock after that was stepped, or negative if it is behind. "+
+		"In a cluster, the wall clock is that of a majority.", ahead)
 }
 
 func (m metrics) receipts(r *engine.ReceiptStats) {
-	m.gauge("receipts", "Stored receipts of requests with an ID.", r.Stored)
-	m.gauge("receipts_memory_bytes", "Memory of the receipts, which is no part of stint_memory_bytes.", r.Size)
-	m.gauge("receipts_memory_limit_bytes", "An eighth of --max-memory. 0: no limit.", r.MaxSize)
-	m.counter("repeated_requests_total", "Requests that were answered from their receipt and charged nothing.", r.Repeats)
-	const settles = "Entries of SETTLE, without retries. For an unknown or expired ID, the estimate stays charged."
+	m.gauge("receipts", "Stored receipts of requests with an ID, including expired ones that are not swept yet. Every node stores all receipts of its shard.", r.Stored)
+	m.gauge("receipts_memory_bytes", "Memory of the receipts, which is not part of stint_memory_bytes.", r.Size)
+	m.gauge("receipts_memory_limit_bytes", "An eighth of --max-memory, or 0 for no limit.", r.MaxSize)
+	m.counter("repeated_requests_total", "Retries that got their reply from a receipt and were not charged. They are not part of stint_decisions_total.", r.Repeats)
+	const settles = "Entries of SETTLE, without retries. The result is settled, or unknown for an ID without a receipt. " +
+		"If the receipt has expired, the estimate stays charged, so raise its TTL."
 	m.counter("settles_total", settles, r.Settled, "result", "settled")
 	m.counter("settles_total", settles, r.Unknown, "result", "unknown")
-	const evicted = "Receipts that were evicted before their time, because their memory was full."
+	const evicted = "Receipts that were evicted early because their memory was full. Those in the state settled go first, then the oldest in the state open."
 	m.counter("receipts_evicted_total", evicted, r.EvictedOpen, "state", "open")
 	m.counter("receipts_evicted_total", evicted, r.EvictedSettled, "state", "settled")
 }
@@ -69,10 +72,11 @@ func (m metrics) loans(name string, n *engine.PolicyCounts) {
 	if max(n.Lent, n.Spent, n.Returned, n.Local, n.Lost) == 0 {
 		return
 	}
-	m.counter("borrower_decisions_total", "Decisions that borrowers made and reported. They are part of stint_decisions_total.", n.Local, "policy", name)
+	m.counter("borrower_decisions_total", "Decisions that borrowers made, which are part of stint_decisions_total. "+
+		"They are reported one horizon late, and a killed borrower never reports its last ones.", n.Local, "policy", name)
 	m.counter("borrows_total", "BORROW commands.", n.Borrows, "policy", name)
-	m.counter("loans_lost_total", "BORROW commands for a loan that had expired or was deleted.", n.Lost, "policy", name)
-	m.counter("tokens_lent_total", "Tokens that were lent.", n.Lent, "policy", name)
+	m.counter("loans_lost_total", "BORROW commands for a loan that had expired or was deleted, because the borrower was paused or cut off, or the key was reset.", n.Lost, "policy", name)
+	m.counter("tokens_lent_total", "Tokens that were lent. Those that are neither spent nor returned are on loan, or were when the loan expired or was deleted.", n.Lent, "policy", name)
 	m.counter("tokens_spent_total", "Lent tokens that borrowers reported used. They are part of stint_units_total.", n.Spent, "policy", name)
 	m.counter("tokens_returned_total", "Lent tokens that borrowers returned.", n.Returned, "policy", name)
 }
@@ -84,22 +88,25 @@ func (m metrics) policies(s *introspect.Server) {
 		read, failing = s.PolicyFile()
 	}
 	failing = failing || s.PolicyMismatch != nil && s.PolicyMismatch()
-	m.gauge("policies_read_timestamp_seconds", "Unix time when the policies file was last read without a mistake. 0: there is no file.", read)
+	m.gauge("policies_read_timestamp_seconds", "Unix time when the policies file was last loaded, or 0 if there is no file.", read)
 	m.gauge("policies_failing", "1 if the policies file has failed to reload, or has differed from the one in force for 5 minutes.", failing)
 	m.revision(s)
 	for option, state := range s.RuleFiles {
 		read, failing := state()
-		m.gauge("rules_reload_success_timestamp_seconds", "Unix time when the file of an option was last loaded: rules, users, secrets or certificates.", read, "option", option)
-		m.gauge("rules_failing", "1 if the file of an option has failed to reload, so its previous content is in use.", failing, "option", option)
+		m.gauge("rules_reload_success_timestamp_seconds", "Unix time when the file of an option was last loaded. The options are those of stint_rules_failing.", read, "option", option)
+		m.gauge("rules_failing", "1 if the file of an option has failed to reload, so its previous content is in use. "+
+			"The option is rules, envoy-rules, aclfile, requirepass-file, http-token-file, members, tls-cert or raft-tls-cert. The last two include the key and the CAs.", failing, "option", option)
 	}
 	for option, matches := range s.RuleMatches {
 		matches(func(name, match string, n int64) {
-			m.counter("rule_matches_total", "Requests or Envoy descriptors that each rule has matched on this node.", n, "option", option, "rule", name, "match", match)
+			m.counter("rule_matches_total", "Requests or Envoy descriptors that each rule has matched on this node, without those that its except excludes. "+
+				"A count survives a reload while rule and match stay the same. Envoy limits after the first 1,000 share the rule (other).", n, "option", option, "rule", name, "match", match)
 		})
 	}
 	m.failed(modeCounts(s), s.Asker.State)
 	for cause, n := range s.Asker.Errors.All() {
-		m.counter("check_errors_total", "Checks that got an error, by cause. A caller that fails open has not limited them.", n, "cause", cause)
+		m.counter("check_errors_total", "Checks that got an error, which a caller that fails open has not limited. "+
+			"The cause is invalid, invalid_key, unknown_policy, unknown_command, wrong_type, memory, script, no_auth, denied or unavailable. The log warns once a minute for each cause, with the field check_error.", n, "cause", cause)
 	}
 	for cause, n := range s.Asker.Wiring.All() {
 		m.counter("gateway_errors_total", "Requests that show a misconfigured gateway, by cause. The log names the fix.", n, "cause", cause)
@@ -119,20 +126,21 @@ func (m metrics) failed(all []ask.ModeCount, state *engine.Keyspace) {
 		if a.Policy == "" && state != nil {
 			a.Answered += state.Undecided(a.Mode)
 		}
-		m.counter("failed_decisions_total", "Requests that a failure mode answered, because no decision could be made.", a.Answered, "policy", a.Policy, "mode", a.Mode.String())
-		m.gauge("fail_mode_active", "1 while this failure mode answers, because no decision can be made.", a.Active, "policy", a.Policy, "mode", a.Mode.String())
+		m.counter("failed_decisions_total", "Requests that a failure mode decided. "+
+			"Limits that lacked memory or their policy count with an empty policy.", a.Answered, "policy", a.Policy, "mode", a.Mode.String())
+		m.gauge("fail_mode_active", "1 while this failure mode decides, because no regular decision can be made.", a.Active, "policy", a.Policy, "mode", a.Mode.String())
 	}
 }
 
 func (m metrics) commands(s *introspect.Server) {
 	m.gauge("build_info", "Always 1. The label has the version of stint.", 1, "version", s.Version)
 	m.counter("commands_total", "Commands, including those that replied with an error.", s.Counters.Commands.Load())
-	m.counter("auth_failures_total", "Wrong passwords.", s.Counters.AuthFailures.Load())
+	m.counter("auth_failures_total", "Failed logins. They come from an outdated password or a brute-force attempt.", s.Counters.AuthFailures.Load())
 	for _, why := range []acl.Reason{acl.NoCommand, acl.NoKey, acl.NoChannel} {
-		m.counter("acl_denied_total", "Commands that a user had no permission for, by what it lacked.", s.Users.Log.Count(why), "reason", why.String())
+		m.counter("acl_denied_total", "Commands that a user had no permission for. The reason is command, key or channel.", s.Users.Log.Count(why), "reason", why.String())
 	}
 	for word, n := range errorWords(s.Errors()) {
-		m.counter("error_replies_total", "Error replies by their first word.", n, "error", word)
+		m.counter("error_replies_total", "Error replies by their first word, such as OOM.", n, "error", word)
 	}
 	for name, u := range s.Usage() {
 		m.counter("commands_failed_total", "Commands that replied with an error.", u.Failed.Load(), "command", name)
@@ -178,21 +186,22 @@ func (m metrics) connections(s *introspect.Server) {
 	m.gauge("connections", "Open connections of clients.", t.Current)
 	m.gauge("connections_limit", "The value of --max-clients.", t.MaxClients)
 	m.counter("connections_accepted_total", "Accepted connections.", t.Accepted)
-	m.counter("connections_refused_total", "Connections that were refused, because there were too many or because of protected mode.", t.Rejected)
+	m.counter("connections_refused_total", "Connections that were rejected by --max-clients or by protected mode.", t.Rejected)
 	for reason, n := range map[string]uint64{
 		"http": t.HTTPClosed, "idle": t.IdleClosed, "output": t.SlowClosed, "panic": t.Panics,
 		"protocol": t.ProtocolErrors, "tls_handshake": t.TLSFailed, "tls_on_plain_port": t.TLSClosed,
 	} {
-		m.counter("connections_closed_total", "Connections that stint closed, by reason.", n, "reason", reason)
+		m.counter("connections_closed_total", "Connections that stint closed. "+
+			"The reason is idle, output (a slow consumer), protocol (invalid RESP), http, tls_on_plain_port, tls_handshake or panic (a bug in stint).", n, "reason", reason)
 	}
-	m.counter("accept_errors_total", "Connections that the system could not accept, usually because too many files were open.", t.AcceptErrors)
+	m.counter("accept_errors_total", "Connections that the system could not accept, usually because the limit on open files is too low.", t.AcceptErrors)
 	m.counter("received_bytes_total", "Bytes received from clients.", t.BytesIn)
 	m.counter("sent_bytes_total", "Bytes sent to clients.", t.BytesOut)
 	const held = "Memory of large commands that are incomplete (input), and of replies that clients have not read (output)."
 	m.gauge("held_bytes", held, t.Held, "direction", "input")
 	m.gauge("held_bytes", held, t.HeldReplies, "direction", "output")
 	if s.TLS != nil {
-		m.gauge("tls_certificate_expiry_timestamp_seconds", "Unix time when the TLS certificate expires.", s.TLS().NotAfter)
+		m.gauge("tls_certificate_expiry_timestamp_seconds", "Unix time when the TLS certificate or its chain expires.", s.TLS().NotAfter)
 	}
 }
 
@@ -200,9 +209,9 @@ func (m metrics) flushes(i store.SaveStatus) {
 	m.gauge("flush_interval_seconds", "The value of --interval, the time between two flushes.", i.Interval)
 	m.counter("flushes_total", "Flushes that wrote something.", i.Flushes)
 	m.counter("flush_failures_total", "Flushes that failed.", i.Failures)
-	m.gauge("flush_failing", "Flushes that failed since the last success. Above 0, a crash loses everything since then.", i.Failing)
-	m.gauge("flush_last_success_timestamp_seconds", "Unix time of the last flush that succeeded. 0: none has.", i.LastSave)
-	m.gauge("flush_last_duration_seconds", "Time that the last successful flush took.", i.LastDuration)
+	m.gauge("flush_failing", "Flushes that failed since the last success. Above 0, a host crash can lose everything since then, and so can a process crash if the journal is stopped.", i.Failing)
+	m.gauge("flush_last_success_timestamp_seconds", "Unix time of the last successful flush, or 0 if there was none.", i.LastSave)
+	m.gauge("flush_last_duration_seconds", "Duration of the last successful flush. If it exceeds half of --interval, use a faster disk or a longer interval.", i.LastDuration)
 	m.gauge("flush_last_keys", "Keys in the last successful flush.", i.LastKeys)
 	m.gauge("flush_last_bytes", "Bytes in the last successful flush.", i.LastBytes)
 	m.gauge("unflushed_changes", "Roughly how many changes are not on disk yet.", i.Changed)
@@ -211,6 +220,6 @@ func (m metrics) flushes(i store.SaveStatus) {
 	m.counter("journal_failures_total", "How often the journal has stopped.", i.JournalFailures)
 	m.gauge("journal_file_bytes", "Size of the journal.", i.JournalBytes)
 	m.gauge("state_file_bytes", "Size of the state file.", i.FileBytes)
-	m.counter("compactions_total", "How often the whole state was written again.", i.Compactions)
-	m.gauge("compacting", "1 while the whole state is written again.", i.Compacting)
+	m.counter("compactions_total", "Compactions, each of which rewrites the whole state.", i.Compactions)
+	m.gauge("compacting", "1 during a compaction.", i.Compacting)
 }

@@ -10,7 +10,7 @@ func (m metrics) revision(s *introspect.Server) {
 	if s.Drift != nil {
 		status = s.Drift()
 	}
-	m.gauge("revision", "Number of the revision of the configuration in force. 0: there is none.", int64(status.Revision.Number))
+	m.gauge("revision", "Number of the configuration revision in force, or 0 if there is none.", int64(status.Revision.Number))
 	m.gauge("rules_without_policy", "Rules in force whose policy does not exist, was dropped by a revision, or limits concurrency.", status.RulesWithoutPolicy)
 	problems := map[drift.Cause]int{}
 	for _, f := range status.Findings {

@@ -26,13 +26,13 @@ func (m metrics) shards(all *store.ShardMap, r *router.Router) {
 	c := &r.Counts
 	m.counter("shard_routed_commands_total", "Commands that this node sent to another shard.", c.Routed.Load())
 	m.counter("shard_rerouted_batches_total", "Batches that this node sent again because a slot was moving or had moved.", c.Rerouted.Load())
-	m.counter("shard_spanning_requests_total", "Requests whose limits are all or nothing, and were on several shards.", c.Spanning.Load())
-	m.counter("shard_kept_requests_total", "Such requests that were not allowed but may have kept units.", c.Kept.Load())
-	m.counter("shard_crossslot_commands_total", "Commands that were refused with CROSSSLOT.", c.CrossSlot.Load())
+	m.counter("shard_spanning_requests_total", "All-or-nothing requests, from LIMITALL or rules, whose limits were on several shards.", c.Spanning.Load())
+	m.counter("shard_kept_requests_total", "Requests that spanned shards and were not allowed, but may have kept units after a lost race or a failure. Hash tags avoid them.", c.Kept.Load())
+	m.counter("shard_crossslot_commands_total", "Commands that were rejected with CROSSSLOT.", c.CrossSlot.Load())
 
 	moves := r.MoveCounts()
 	m.counter("shard_moved_slots_total", "Slots that this node gave away as the leader.", moves.Slots)
-	m.counter("shard_moved_keys_total", "Keys in those slots.", moves.Keys)
-	m.counter("shard_move_pauses_total", "Groups in which those slots moved. Each was paused once.", moves.Pauses)
-	m.counter("shard_move_pause_seconds_total", "How long those groups were paused, in all.", time.Duration(moves.PauseNanos))
+	m.counter("shard_moved_keys_total", "Keys in the slots that this node gave away.", moves.Keys)
+	m.counter("shard_move_pauses_total", "Groups of slots that this node gave away. Each group was paused once.", moves.Pauses)
+	m.counter("shard_move_pause_seconds_total", "Total time for which moving groups of slots were paused.", time.Duration(moves.PauseNanos))
 }
