@@ -9,7 +9,7 @@ Commands:
 	examples = `
 Examples:
   stint --addr 127.0.0.1:6390 --dir ./state       run a server
-  stint call LIMIT token-bucket:20:100/m alice    may alice go on?
+  stint call LIMIT token-bucket:20:100/m alice    check a request of alice
 Options of the server: stint help serve. Options of a command: stint help <command>.
 `
 )
@@ -28,7 +28,7 @@ a unit: 250ms, 30s, 1h; a plain number is seconds. Every option can be set by th
 named after it, or as a key of the --config file: --max-clients is STINT_MAX_CLIENTS, and
 max-clients: 100 in the file.
 
-SIGTERM or SIGINT (Ctrl-C) stops the server in order, within 10 s: clients are answered, the
+SIGTERM or SIGINT (Ctrl-C) stops the server in order, within 10 s: requests are drained, the
 state is flushed. Any --shutdown-delay comes first; a second signal skips only that.
 SIGHUP reads the files with certificates, passwords, policies, rules and members again.
 
