@@ -32,30 +32,33 @@ func readRoot(t *testing.T, name string) string {
 	return string(data)
 }
 
-// TestConfigurationDocumentIsCurrent holds the tables in docs/reference/options.md to the
-// options of the server and the settings of CONFIG. With -update it writes them.
-func TestConfigurationDocumentIsCurrent(t *testing.T) {
-	doc := readRoot(t, "docs/reference/options.md")
-	tables := map[string]string{"options": optionTables(), "settings": settingsTable()}
+// generate compares the marked parts of a document with the texts of those names. With -update it writes them.
+func generate(t *testing.T, path string, parts map[string]string) {
+	t.Helper()
+	doc := readRoot(t, path)
 	want := regexp.MustCompile(`(?s)<!-- (\w+): written by make docs -->\n.*?<!-- end -->`).ReplaceAllStringFunc(doc, func(part string) string {
 		begin, _, _ := strings.Cut(part, "\n")
 		name := strings.Trim(strings.Fields(begin)[1], ":")
-		table := tables[name]
-		delete(tables, name)
-		return begin + "\n" + table + "<!-- end -->"
+		text := parts[name]
+		delete(parts, name)
+		return begin + "\n" + text + "<!-- end -->"
 	})
-	if len(tables) > 0 {
-		t.Errorf("docs/reference/options.md has no place for %v", slices.Collect(maps.Keys(tables)))
+	if len(parts) > 0 {
+		t.Errorf("%s has no place for %v", path, slices.Collect(maps.Keys(parts)))
 	}
 	if *update {
-		if err := os.WriteFile(filepath.Join(root, "docs", "reference", "options.md"), []byte(want), 0o644); err != nil {
+		if err := os.WriteFile(filepath.Join(root, path), []byte(want), 0o644); err != nil {
 			t.Fatal(err)
 		}
-		doc = want
+	} else if doc != want {
+		t.Errorf("%s is not current: run make docs", path)
 	}
-	if doc != want {
-		t.Error("docs/reference/options.md is not what the options are: run make docs")
-	}
+}
+
+// TestConfigurationDocumentIsCurrent holds the tables in docs/reference/options.md to the
+// options of the server and the settings of CONFIG. With -update it writes them.
+func TestConfigurationDocumentIsCurrent(t *testing.T) {
+	generate(t, "docs/reference/options.md", map[string]string{"options": optionTables(), "settings": settingsTable()})
 	for _, o := range program(new(serveOptions)).Commands[0].Options {
 		if o.Tag.Get("help") == "" || o.Tag.Get("group") == "" || (o.Tag.Get("placeholder") == "" && !o.IsSwitch()) {
 			t.Errorf("--%s lacks a help, a group or a placeholder", o.Name)
@@ -115,9 +118,9 @@ func TestSettingsNameOptionsThatExist(t *testing.T) {
 }
 
 func TestExampleFileOfTheDocumentIsAccepted(t *testing.T) {
-	_, rest, ok := strings.Cut(readRoot(t, "docs/reference/options.md"), "```yaml\n")
+	_, rest, ok := strings.Cut(readRoot(t, "docs/operate/configuration.md"), "```yaml\n")
 	if !ok {
-		t.Fatal("docs/reference/options.md has no example")
+		t.Fatal("docs/operate/configuration.md has no example")
 	}
 	text, _, _ := strings.Cut(rest, "```")
 	if _, err := parse(t, nil, "--config", file(t, "s.yaml", text), "--requirepass-file", file(t, "password", "x")); err != nil {

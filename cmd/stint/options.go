@@ -33,7 +33,7 @@ var defaultDir = func() string {
 	return dir.Tag.Get("cmd")
 }()
 
-// Validate checks these options, and refuses a Config that only an application could use. embedded.Start checks the rest.
+// Validate checks these options, and rejects a Config that only an application could use. embedded.Start checks the rest.
 func (c *serveOptions) Validate() error {
 	for _, choice := range []struct {
 		flag    string

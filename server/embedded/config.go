@@ -49,7 +49,7 @@ type Config struct {
 	HTTPAddr        string   `name:"http-addr" help:"Serve rate limit checks over HTTP at this host:port or tls:host:port. Addresses other than loopback need --http-token-file, mutual TLS or --protected-mode no. At most 4096 connections. Default: off." placeholder:"ADDR" group:"HTTP"`
 	GRPCAddr        string   `name:"grpc-addr" help:"Serve Envoy's rate limit service, gRPC health checks and reflection at this host:port or tls:host:port. It takes less CPU than --http-addr, and is protected in the same way. Default: off." placeholder:"ADDR" group:"HTTP"`
 	HTTPTokenFile   string   `name:"http-token-file" help:"File whose first line HTTP requests must send in the header X-Stint-Token. SIGHUP reloads it." placeholder:"FILE" group:"HTTP"`
-	HTTPHeaders     []string `name:"http-headers" default:"ratelimit" help:"Rate limit response headers, also those of CHECK: ratelimit (the IETF draft), ratelimit-draft-6 (formerly ratelimit-draft-7), x-ratelimit, x-ratelimit-epoch, retry-after-ms; or none." placeholder:"NAME,…" group:"HTTP"`
+	HTTPHeaders     []string `name:"http-headers" default:"ratelimit" help:"Rate limit response headers, also those of CHECK: ratelimit (the IETF draft), ratelimit-draft-6 (also named ratelimit-draft-7), x-ratelimit, x-ratelimit-epoch, retry-after-ms; or none." placeholder:"NAME,…" group:"HTTP"`
 	EnvoyRulesPath  string   `name:"envoy-rules" help:"Serve Envoy's rate limit service at --grpc-addr and --http-addr, from this YAML file of envoyproxy/ratelimit or a directory of them. SIGHUP reloads them; after an error the old limits stay in use." placeholder:"FILE|DIR" group:"HTTP"`
 	RulesFile       string   `name:"rules" help:"YAML file that maps the requests of gateways to limits. SIGHUP reloads it; after an error the old rules stay in use. A cluster adopts it once most voters have it." placeholder:"FILE" group:"HTTP"`
 	TrustedProxies  []string `name:"trusted-proxies" help:"Addresses or networks of proxies in front of the gateway, whose X-Forwarded-For or Forwarded entries are trusted." placeholder:"ADDR,…" group:"HTTP"`
@@ -57,8 +57,8 @@ type Config struct {
 
 	// Replication. Raft needs Dir.
 	Raft            Raft
-	Fail            FailMode      `name:"fail" default:"error" help:"Failure mode, when no decision can be made: error (CLUSTERDOWN), open (allow), closed (deny), or local (this node decides alone, with its share of the limit)." placeholder:"error|open|closed|local" group:"Cluster"`
-	DecisionTimeout time.Duration `name:"decision-timeout" default:"500ms" help:"How long a command waits without a leader or a quorum if durability is strict, or a sidecar for a silent upstream, 10ms to 1m." placeholder:"DURATION" group:"Cluster"`
+	Fail            FailMode      `name:"fail" default:"error" help:"What a check gets when no decision can be made: error (CLUSTERDOWN), open (allow), closed (deny), or local (this node decides alone, with its share of the limit)." placeholder:"error|open|closed|local" group:"Cluster"`
+	DecisionTimeout time.Duration `name:"decision-timeout" default:"500ms" help:"How long a command waits for a leader or a quorum if durability is strict, 10ms to 1m. A sidecar waits this long for a silent upstream." placeholder:"DURATION" group:"Cluster"`
 	SentinelName    string        `name:"sentinel-name" default:"mymaster" help:"Master name under which Redis Sentinel clients find the leader. Must be the same on all nodes." placeholder:"NAME" group:"Cluster"`
 
 	// Upstream excludes Dir, PoliciesFile and Raft. Fail and DecisionTimeout apply to it.
@@ -68,7 +68,7 @@ type Config struct {
 	SlowlogSlowerThan *time.Duration `name:"slowlog-slower-than" default:"10ms" help:"SLOWLOG lists commands that took at least this long. 0: every command." placeholder:"DURATION" group:"Monitoring"`
 	SlowlogMaxLen     *int           `name:"slowlog-max-len" default:"128" help:"How many commands SLOWLOG keeps. 0: none." placeholder:"N" group:"Monitoring"`
 	LatencyThreshold  *time.Duration `name:"latency-threshold" default:"100ms" help:"LATENCY lists commands, flushes and pauses that took at least this long. 0: none." placeholder:"DURATION" group:"Monitoring"`
-	AdminAddr         string         `name:"admin-addr" help:"Serve the admin UI, /metrics, /healthz and /readyz over HTTP at this host:port or tls:host:port. Only keys in the UI need a password, or without one a browser on this machine. Default: off." placeholder:"ADDR" group:"Monitoring"`
+	AdminAddr         string         `name:"admin-addr" help:"Serve the admin UI, /metrics, /healthz and /readyz over HTTP at this host:port or tls:host:port. Viewing keys in the UI needs the password, or a browser on this machine if there is none. The rest is open. Default: off." placeholder:"ADDR" group:"Monitoring"`
 	PprofAddr         string         `name:"pprof-addr" help:"Serve profiles for go tool pprof at this host:port. Loopback addresses only, because there is no password. Default: off." placeholder:"ADDR" group:"Monitoring"`
 
 	// Testing.
@@ -97,16 +97,16 @@ type Raft struct {
 	Join            []string      `name:"join" help:"Raft addresses of the nodes. Give every node the same list. Once the node is a member, it only helps to find nodes whose address has changed." placeholder:"ADDR,…" group:"Cluster"`
 	BootstrapExpect int           `name:"bootstrap-expect" default:"0" help:"Bootstrap a new cluster when this many nodes are up: as many as --join lists. Ignored once there is a cluster. 0: only join an existing one." placeholder:"N" group:"Cluster"`
 	MembersFile     string        `name:"members" help:"File with the Raft addresses of all nodes, one a line, in place of --join and --bootstrap-expect. It is reloaded when it changes. Listed nodes join, and the leader removes a node that most voters' files omit." placeholder:"FILE" group:"Cluster"`
-	AwaitShard      bool          `name:"await-shard" help:"This cluster is meant to be a shard: until stint shards add has added it, it is not ready and serves no clients. For a load balancer that is in front of all shards from their start." group:"Cluster"`
+	AwaitShard      bool          `name:"await-shard" help:"This cluster is meant to be a shard: until stint shards add has added it, it is not ready and serves no clients. Use it if a load balancer is in front of all shards from their start." group:"Cluster"`
 	AwaitRestore    bool          `name:"await-restore" help:"Do not bootstrap a new cluster empty: wait for a backup from stint restore --to. Until then the node is not ready and serves no clients. Ignored once there is a cluster." group:"Cluster"`
 	ClientAdvertise []string      `name:"client-advertise" help:"Addresses of this node that SENTINEL and RAFT LEADER tell clients: host:port or tls:host:port. Default: --addr." placeholder:"ADDR,…" group:"Cluster"`
 	TLSCert         string        `name:"raft-tls-cert" help:"PEM file of this node's certificate for the Raft port. SIGHUP reloads it, with --raft-tls-key and --raft-tls-ca." placeholder:"FILE" group:"Cluster"`
 	TLSKey          string        `name:"raft-tls-key" help:"PEM file of the private key of --raft-tls-cert." placeholder:"FILE" group:"Cluster"`
 	TLSCA           string        `name:"raft-tls-ca" help:"PEM file of the CAs that sign the nodes' certificates." placeholder:"FILE" group:"Cluster"`
 	Insecure        bool          `name:"raft-insecure" help:"Allow a Raft port without TLS on an address other than loopback. Anybody who can reach it can change every limit." group:"Cluster"`
-	ElectionTimeout time.Duration `name:"election-timeout" default:"1s" help:"Raft election timeout, 100ms to 1m. A silent leader is replaced after three quarters of it, one whose process has crashed at once. Must be the same on all nodes." placeholder:"DURATION" group:"Cluster"`
-	Log             string        `name:"raft-log" help:"Store of the Raft log if durability is strict: wal (one fsync per append) or bolt (two; older versions read only this one). An existing log is converted at startup. Default: that of the data directory, or wal for a new one." placeholder:"bolt|wal" group:"Cluster"`
-	StaleDenials    bool          `name:"stale-denials" help:"As the leader, answer plain denials from the applied state, without waiting for a commit or a quorum. It never admits too much, but a deposed leader may miss a reset or refund for a quarter of --election-timeout. Needs durability strict." group:"Cluster"`
+	ElectionTimeout time.Duration `name:"election-timeout" default:"1s" help:"Raft election timeout, 100ms to 1m. A silent leader is replaced after three quarters of it. A leader whose process has crashed is replaced immediately. Must be the same on all nodes." placeholder:"DURATION" group:"Cluster"`
+	Log             string        `name:"raft-log" help:"Store of the Raft log if durability is strict: wal (one fsync per append) or bolt (two; versions before 0.3 read only this one). An existing log is converted at startup. Default: that of the data directory, or wal for a new one." placeholder:"bolt|wal" group:"Cluster"`
+	StaleDenials    bool          `name:"stale-denials" help:"As the leader, decide plain denials from the applied state, without waiting for a commit or a quorum. It never admits too much, but a deposed leader may miss a reset or refund for a quarter of --election-timeout. Needs durability strict." group:"Cluster"`
 }
 
 // Upstream makes the server a sidecar of another one. Addrs is required.
