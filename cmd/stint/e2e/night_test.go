@@ -18,7 +18,7 @@ import (
 	"github.com/stint-dev/stint/cmd/stint/e2e/testnet"
 )
 
-var update = flag.Bool("update", false, "write what docs/operate/on-call.md shows instead of comparing it")
+var update = flag.Bool("update", false, "write the output that the documents show instead of comparing it")
 
 // night is a server whose clock the test sets, and the commands of who is woken.
 type night struct {
@@ -188,7 +188,7 @@ func TestWasHeRefusedAt(t *testing.T) {
 	n.says(2, "api:acme at Tue 1 Jan 21:30 UTC: not known. The server remembers the refusals since Tue 1 Jan 22:00 UTC.\n", "why", "acme", "--at", "2030-01-01 21:30")
 }
 
-// TestDocumentedNight runs the commands that docs/operate/on-call.md shows for a blocked customer, and compares every line.
+// TestDocumentedNight runs the commands that docs/operate/on-call.md shows for a denied customer, and compares every line.
 // With -update it writes them.
 func TestDocumentedNight(t *testing.T) {
 	t.Parallel()
@@ -203,36 +203,58 @@ func TestDocumentedNight(t *testing.T) {
 	n.clock("2030-01-02 03:00:00")
 	refuse(310)
 	n.clock("2030-01-02 03:04:00")
-	path := filepath.Join("../../..", "docs/operate/on-call.md")
-	doc, err := os.ReadFile(path)
-	if err != nil {
-		t.Fatal(err)
+	n.Do("LIMIT", "api", "globex")
+	n.transcript("docs/operate/on-call.md", t.TempDir(), 5)
+}
+
+// TestDocumentedRevisions applies and rolls back the policies file of docs/operate/configuration.md, and compares every
+// line. With -update it writes them.
+func TestDocumentedRevisions(t *testing.T) {
+	t.Parallel()
+	const page = "docs/operate/configuration.md"
+	n := newNight(t, "2030-01-07 09:12:40")
+	dir := t.TempDir()
+	write := func(text string) string {
+		path := filepath.Join(dir, "policies.yaml")
+		if err := os.WriteFile(path, []byte(text), 0o600); err != nil {
+			t.Fatal(err)
+		}
+		return path
 	}
-	before, rest, _ := strings.Cut(string(doc), "## Blocked customers\n")
-	section, after, found := strings.Cut(rest, "\n## ")
-	if !found {
-		t.Fatal("the section is missing")
-	}
-	ran := 0
-	got := regexp.MustCompile("(?ms)^```console\n.*?^```$").ReplaceAllStringFunc(section, func(block string) string {
+	first := write("policies:\n  api:\n    token-bucket: {capacity: 20, rate: 100/m}\n  login:\n    fixed-window: {limit: 5, period: 1m}\n")
+	n.says(0, "", "apply", first, "--author", "ci")
+	write(regexp.MustCompile("# policies.yaml[^`]*").FindString(document(t, page)))
+	n.transcript(page, dir, 3)
+}
+
+// transcript runs the commands of a page's console blocks in dir, which must be at least so many, and holds the blocks
+// to their output.
+func (n *night) transcript(page, dir string, least int) {
+	t := n.t
+	t.Helper()
+	doc, ran := document(t, page), 0
+	got := regexp.MustCompile("(?ms)^```console\n.*?^```$").ReplaceAllStringFunc(doc, func(block string) string {
 		out := "```console\n"
 		for _, command := range regexp.MustCompile("(?m)^\\$ (.*)\n").FindAllStringSubmatch(block, -1) {
 			cmd := exec.Command("sh", "-c", command[1])
-			cmd.Env = append(harness.Environ(), "TZ=UTC", "STINT_TIMEOUT=1m", "STINT_ADDR="+n.Addr, pathToServer(t))
+			cmd.Dir, cmd.Env = dir, append(harness.Environ(), "TZ=UTC", "STINT_TIMEOUT=1m", "STINT_ADDR="+n.Addr, pathToServer(t))
 			text, _ := cmd.CombinedOutput()
+			if strings.HasPrefix(string(text), "stint: ") {
+				t.Errorf("%s fails: %s", command[1], text)
+			}
 			out += command[0] + string(text)
 			ran++
 		}
 		return out + "```"
 	})
-	if ran < 4 {
-		t.Errorf("%d commands were run", ran)
+	if ran < least {
+		t.Errorf("%d commands were run, want at least %d", ran, least)
 	}
 	if *update {
-		if err := os.WriteFile(path, []byte(before+"## Blocked customers\n"+got+"\n## "+after), 0o644); err != nil {
+		if err := os.WriteFile(filepath.Join("../../..", page), []byte(got), 0o644); err != nil {
 			t.Fatal(err)
 		}
-	} else if got != section {
-		t.Errorf("docs/operate/on-call.md shows\n%s\nbut it is\n%s", section, got)
+	} else if got != doc {
+		t.Errorf("%s is not current: run make docs. It should be\n%s", page, got)
 	}
 }

@@ -57,7 +57,7 @@ dir: /var/lib/stint
 #interval: 1s
 #journal: on
 
-# Most memory for keys; 0 is no limit. docs/operate/on-call.md says how much a key
+# Most memory for keys; 0 is no limit. docs/operate/deploy.md says how much a key
 # needs. Give the unit a MemoryMax= of twice this plus 256 MiB. Without this
 # line, the server derives it from that cap by the same rule.
 #max-memory: 0
