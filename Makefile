@@ -44,7 +44,7 @@ run: build ## Build and run the server on port 6390, 6380 for HTTP and 6381 for 
 	@echo "  ./bin/stint call POLICY SET api 20 100/m"
 	@echo "  ./bin/stint call LIMIT api alice"
 	@echo "  curl -i localhost:6380/limit/api/alice"
-	@echo "To see who is refused, and why, open http://127.0.0.1:6381/ in a browser."
+	@echo "To see who is denied, and why, open http://127.0.0.1:6381/ in a browser."
 	@echo "If a port is in use, choose others, here and in the commands above:"
 	@echo "  make run ARGS='--addr 127.0.0.1:7390 --http-addr 127.0.0.1:7380 --admin-addr 127.0.0.1:7381'"
 	@exec ./bin/stint --http-addr 127.0.0.1:6380 --admin-addr 127.0.0.1:6381 $(ARGS)

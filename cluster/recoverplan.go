@@ -93,7 +93,7 @@ func (r *recovery) plan(ctx context.Context, keep []string) (*recoveryRequest, [
 	return request, lines, nil
 }
 
-// survey returns the nodes that answer. unclear is not nil if a node runs but cannot be asked: it may have a quorum.
+// survey returns the nodes that answer. unclear is not nil if a node runs but cannot be contacted: it may have a quorum.
 func (r *recovery) survey(ctx context.Context) (others []responder, unclear error) {
 	if r.calls == nil {
 		return nil, errNoOthers
@@ -116,7 +116,7 @@ func (r *recovery) survey(ctx context.Context) (others []responder, unclear erro
 	for i, n := range all {
 		switch {
 		case rejectsHandshake(errs[i]):
-			unclear = refuse("a node runs at %s, but cannot be asked: correct --raft-tls-cert, --raft-tls-key and --raft-tls-ca, or stop that node: %v", addrs[i], errs[i])
+			unclear = refuse("a node runs at %s, but cannot be contacted: correct --raft-tls-cert, --raft-tls-key and --raft-tls-ca, or stop that node: %v", addrs[i], errs[i])
 		case n.ID != "" && n.ID != r.id && !slices.ContainsFunc(others, func(o responder) bool { return o.ID == n.ID }):
 			others = append(others, n)
 		}
@@ -168,7 +168,7 @@ func (r *recovery) checkMember(others []responder) error {
 	}
 	members := slices.DeleteFunc(slices.Clone(others), func(n responder) bool { return !n.lists(n.ID) })
 	if len(members) == 0 {
-		return refuse("%s, and no member answers: run stint recover on one that has its data, or restore a backup", why)
+		return refuse("%s, and no member responds: run stint recover on one that has its data, or restore a backup", why)
 	}
 	if i := slices.IndexFunc(members, func(n responder) bool { return n.Leader != "" }); i >= 0 {
 		return errHasLeader(members[i].Leader)
@@ -264,9 +264,9 @@ func (r *recovery) checkSurvivors(request *recoveryRequest, others []responder, 
 	all := strings.Join(sortedSet(survivors), " ")
 	switch best := slices.MaxFunc(dropped, func(a, b responder) int { return a.log.compare(b.log) }); {
 	case best.log.compare(request.Log) > 0:
-		return refuse("%s at %s answers, and has a longer log than this node: run stint recover there, or keep it too by running stint recover %s on each of these nodes", best.Node, best.Addr, all)
+		return refuse("%s at %s responds, and has a longer log than this node: run stint recover there, or keep it too by running stint recover %s on each of these nodes", best.Node, best.Addr, all)
 	case !named:
-		return refuse("%s at %s answers, and has its data too: keep it by running stint recover %s on each of these nodes, or drop it with stint recover %s", best.Node, best.Addr, all, nodeOf(r.id))
+		return refuse("%s at %s responds, and has its data too: keep it by running stint recover %s on each of these nodes, or drop it with stint recover %s", best.Node, best.Addr, all, nodeOf(r.id))
 	}
 	return nil
 }
@@ -280,11 +280,11 @@ func (r *recovery) describe(id string, request *recoveryRequest, others []respon
 	case i >= 0 && others[i].Cluster == request.Cluster:
 		return "it has recovered already"
 	case i >= 0:
-		return fmt.Sprintf("it answers, and its log ends with entry %d", others[i].log.Index)
+		return fmt.Sprintf("it responds, and its log ends with entry %d", others[i].log.Index)
 	case slices.ContainsFunc(others, func(n responder) bool { return n.Node == nodeOf(id) }):
 		return "it has lost its data"
 	}
-	return "it does not answer"
+	return "it does not respond"
 }
 
 // newestSnapshot is zero if there is none.

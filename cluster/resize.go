@@ -73,10 +73,10 @@ func (r resizer) round(ctx context.Context) error {
 		single := len(r.Members) == 1 && (errors.Is(first, io.EOF) || errors.Is(first, syscall.ECONNRESET))
 		for _, addr := range r.Join {
 			if err := failed[addr]; err != nil && !isUnresolved(err) && !r.stays(addr) && !(single && errors.Is(err, syscall.ECONNREFUSED)) {
-				return fmt.Errorf("%s may be a voter, and no node of the cluster answers: repair the cluster before you shrink it: %w", addr, err)
+				return fmt.Errorf("%s may be a voter, and no node of the cluster responds: repair the cluster before you shrink it: %w", addr, err)
 			}
 		}
-		r.Report("no cluster answers, and no node is to leave")
+		r.Report("no cluster responds, and no node is to leave")
 		return nil
 	}
 	// A node that has left may remember old members, so those that stay count first.
@@ -110,7 +110,7 @@ func (r resizer) round(ctx context.Context) error {
 		}
 	}
 	if slices.ContainsFunc(leader.Servers, leaves) && 2*len(fit) <= staying {
-		return fmt.Errorf("only %d of the %d voters that are to stay answer, which is no quorum: start the others first. The list is %s",
+		return fmt.Errorf("only %d of the %d voters that are to stay respond, which is no quorum: start the others first. The list is %s",
 			len(fit), staying, strings.Join(r.Members, ", "))
 	}
 	if !r.stays(leader.Addr) {

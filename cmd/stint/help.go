@@ -28,7 +28,7 @@ a unit: 250ms, 30s, 1h; a plain number is seconds. Every option can be set by th
 named after it, or as a key of the --config file: --max-clients is STINT_MAX_CLIENTS, and
 max-clients: 100 in the file.
 
-SIGTERM or SIGINT (Ctrl-C) stops the server in order, within 10 s: requests are drained, the
+SIGTERM or SIGINT (Ctrl-C) stops the server in order, within 10 s: clients get their replies, the
 state is flushed. Any --shutdown-delay comes first; a second signal skips only that.
 SIGHUP reads the files with certificates, passwords, policies, rules and members again.
 

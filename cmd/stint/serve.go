@@ -103,7 +103,7 @@ func (p *runner) serve(c *serveOptions, restart <-chan struct{}) (code int, err 
 		manager.Reload(func() { _ = srv.Reload(context.Background()) }) // it logs its errors
 	})
 
-	hurried, status := p.hurried, []string{"STOPPING=1", "STATUS=stopping: what has arrived is answered, then the last flush is written"}
+	hurried, status := p.hurried, []string{"STOPPING=1", "STATUS=stopping: requests that have arrived get their replies, then the last flush is written"}
 	select {
 	case <-p.asked.Done():
 	case <-srv.Done():

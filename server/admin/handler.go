@@ -19,11 +19,11 @@ import (
 )
 
 // index is the answer at / for clients that do not ask for HTML.
-const index = `stint, for operators: open this address in a browser, or ask for
+const index = `stint, for operators: open this address in a browser, or request
 
 /metrics          figures for Prometheus
 /readyz           200 if this node decides and has its vote, else 503 and why
-/readyz?serving   for load balancers: also 200 while --fail open or local answers
+/readyz?serving   for load balancers: also 200 while --fail open or local decides
 /readyz?rollout   for Kubernetes: the same once it has been ready, and 200 while a quorum is not running
 /healthz          200 while the process runs
 `

@@ -45,9 +45,9 @@ func TestRecoveryDoesNotTakeATLSErrorForALostNode(t *testing.T) {
 			want string
 		}{
 			"the right files":     {config(own, own), "needs no recovery"},
-			"no TLS":              {nil, "cannot be asked"},
-			"another CA":          {config(own, other), "cannot be asked"},
-			"another certificate": {config(other, own), "cannot be asked"},
+			"no TLS":              {nil, "cannot be contacted"},
+			"another CA":          {config(own, other), "cannot be contacted"},
+			"another certificate": {config(other, own), "cannot be contacted"},
 		} {
 			port := &cluster.PortConfig{Dial: c.configs[0].dial(), ClientTLS: try.tls}
 			_, err := cluster.RecoverStopped(t.Context(), cluster.Config{Log: log, Snapshots: snapshots, Port: port}, nil, true)

@@ -86,7 +86,7 @@ func (j *judge) warn(name, title, format string, args ...any) {
 // failureModes reports answers of failure modes that no problem so far explains.
 func (j *judge) failureModes() {
 	if j.Info["fail_mode_recent"] == "1" && !slices.ContainsFunc(j.problems, func(p Problem) bool { return p.Bad }) {
-		j.bad("fail_mode", "A failure mode has answered within the last second",
+		j.bad("fail_mode", "A failure mode has decided within the last second",
 			"some requests got no decision in time, as during a failover or on a slow network. The log says why")
 	}
 }
@@ -116,7 +116,7 @@ func (j *judge) room() {
 		j.warn("memory", "Memory is nearly full", "%s of %s are used. When it is full, new keys get the error OOM: raise --max-memory, or CONFIG SET maxmemory", MiB(used), MiB(most))
 	}
 	if now, most := j.Number("connected_clients"), j.Number("maxclients"); most > 0 && now*100 > most*fullPercent {
-		j.warn("clients", "Nearly all connections are in use", "%d of %d clients are connected, and more are refused: raise --max-clients, or CONFIG SET maxclients", now, most)
+		j.warn("clients", "Nearly all connections are in use", "%d of %d clients are connected, and more are rejected: raise --max-clients, or CONFIG SET maxclients", now, most)
 	}
 }
 
@@ -174,7 +174,7 @@ func (j *judge) certificate() {
 	day := until.UTC().Format(time.RFC3339)
 	switch left := until.Sub(j.Now()); {
 	case left <= 0:
-		j.bad("certificate", "The TLS certificate has expired", "it ended on %s, and clients refuse it: replace the file and "+reload, day)
+		j.bad("certificate", "The TLS certificate has expired", "it ended on %s, and clients reject it: replace the file and "+reload, day)
 	case left < CertificateNotice:
 		j.warn("certificate", "The TLS certificate expires soon", "it ends on %s: replace the file and "+reload, day)
 	}
@@ -216,7 +216,7 @@ func (j *judge) cluster() {
 	if j.Info["raft_serving"] == "0" {
 		meanwhile := ""
 		if mode := j.Info["fail_mode"]; j.Info["fail_mode_active"] == "1" && mode != "" && mode != "error" {
-			meanwhile = ". Meanwhile --fail " + mode + " answers, unless a policy says otherwise"
+			meanwhile = ". Meanwhile --fail " + mode + " decides, unless a policy says otherwise"
 		}
 		title := "No decision can be made through this node"
 		if id := j.Info["shard_id"]; id != "" {
@@ -239,11 +239,11 @@ func (j *judge) node(name string, n Node) {
 	case n["role"] == "joining":
 		j.warn("vote", name+" has no vote yet", "do not stop or replace another node until the one at %s has its vote", n["raft"])
 	case n["alive"] == "0":
-		j.warn("node", name+" does not answer", "the leader cannot reach it at %s", n["raft"])
+		j.warn("node", name+" does not respond", "the leader cannot reach it at %s", n["raft"])
 	case n["catching_up"] == "1":
 		j.warn("behind", name+" is catching up", "do not stop or replace another node until the one at %s has all committed entries", n["raft"])
 	case n["alive"] == "unknown":
-		j.warn("node", name+" may not be alive", "nobody knows yet whether it answers at %s: ask again in a moment", n["raft"])
+		j.warn("node", name+" may not be alive", "nobody knows yet whether it responds at %s: try again in a moment", n["raft"])
 	}
 }
 

@@ -5,7 +5,7 @@ import "strings"
 // upstream judges a sidecar.
 func (j *judge) upstream() {
 	if j.Info["upstream_up"] == "0" {
-		j.bad("upstream", "This sidecar cannot reach its upstream", "%s. Meanwhile --fail %s answers, unless a policy or a rule says otherwise", strings.TrimSuffix(j.Info["upstream_why_down"], "."), j.Info["fail_mode"])
+		j.bad("upstream", "This sidecar cannot reach its upstream", "%s. Meanwhile --fail %s decides, unless a policy or a rule says otherwise", strings.TrimSuffix(j.Info["upstream_why_down"], "."), j.Info["fail_mode"])
 	}
 	if text := j.Info["upstream_why_degraded"]; text != "" {
 		j.bad("upstream_degraded", "The upstream of this sidecar does not decide all limits", "%s. Run stint status against %s", strings.TrimSuffix(text, "."), j.Info["upstream"])

@@ -142,7 +142,7 @@ func TestHealthReadsTheShardsInInfo(t *testing.T) {
 	}
 	want := []string{
 		"shard: Shard 3 is down", "rebalance: The slots of shard 1 do not move", "catalog: Shard 4 is behind",
-		"memory: The memory of shard 4 is nearly full", "node: Node n2 of shard 4 does not answer",
+		"memory: The memory of shard 4 is nearly full", "node: Node n2 of shard 4 does not respond",
 	}
 	if got := problems(); !reflect.DeepEqual(got, want) {
 		t.Errorf("%q\nwant %q", got, want)

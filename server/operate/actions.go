@@ -51,7 +51,7 @@ func (k *look) actions() {
 			then = then.billedBy(k.override)
 		}
 		k.Actions = append(k.Actions, Action{
-			ID: "end", Label: "End the exception", Effect: "The policy's own limit holds again: " + then.text() + ".",
+			ID: "end", Label: "End the override", Effect: "The policy's own limit holds again: " + then.text() + ".",
 			Command: "stint override " + word + " --end", do: k.end,
 		})
 	}
@@ -71,7 +71,7 @@ func (k *look) actions() {
 			as = strings.Join(more.words(), " ")
 		}
 		if !k.Allowed && !k.onLoan && k.held.number("used") < 10*k.admit {
-			also = " It keeps its usage, and may go on at once."
+			also = " It keeps its usage, and may go on immediately."
 		}
 		k.Actions = append(k.Actions, Action{
 			ID: "raise", Label: "Raise …", Limit: as, Effect: fmt.Sprintf("Gives %s %s, for 12 hours.%s", each, more.text(), also),
@@ -84,7 +84,7 @@ func (k *look) actions() {
 	}
 	if k.Reason != "blocked" || slices.ContainsFunc(k.Counters, func(c Counter) bool { return c.Allowed }) {
 		k.Actions = append(k.Actions, Action{
-			ID: "block", Label: "Block …", Danger: true, Effect: "Refuses every request of " + who + " until somebody ends the block.",
+			ID: "block", Label: "Block …", Danger: true, Effect: "Denies every request of " + who + " until somebody ends the block.",
 			Command: "stint block " + word, do: set("", "BLOCK"),
 		})
 	}

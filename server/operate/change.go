@@ -14,7 +14,7 @@ import (
 )
 
 // ErrNoPolicy says that a key can have no exception.
-var ErrNoPolicy = errors.New("the key belongs to no policy, and only those of policies can have exceptions: its limit is in the callers' requests")
+var ErrNoPolicy = errors.New("the key belongs to no policy, and only those of policies can have overrides: its limit is in the callers' requests")
 
 // Except sets the override of a key, a caller, an address or a network, in place of the one there is. It is an
 // error if that can change no decision.

@@ -6,13 +6,13 @@ import (
 	"strings"
 )
 
-// text is the limit in words: 20 at once, then 100 a minute.
+// text is the limit in words: a burst of 20, then 100 a minute.
 func (s spec) text() string {
 	n := number(s.limit())
 	count, ms := s.rate()
 	switch s.algorithm {
 	case "token-bucket":
-		return fmt.Sprintf("%s at once, then %s %s", n, number(count), per(ms))
+		return fmt.Sprintf("a burst of %s, then %s %s", n, number(count), per(ms))
 	case "leaky-bucket":
 		return fmt.Sprintf("%s %s, evenly spaced, and up to %s waiting", number(count), per(ms), n)
 	case "sliding-log":
@@ -30,7 +30,7 @@ func (s spec) text() string {
 
 // text is a line of what happened.
 func (r refusals) text() string {
-	text := "Refused " + times(r.count)
+	text := "Denied " + times(r.count)
 	switch r.reason {
 	case "banned":
 		text += ", banned"
@@ -41,7 +41,7 @@ func (r refusals) text() string {
 	case "closed", "local":
 		text += ", no decision could be made"
 	case "shadow":
-		return "Would have been refused " + times(r.count)
+		return "Would have been denied " + times(r.count)
 	}
 	switch {
 	case r.wait < 0:
@@ -73,7 +73,7 @@ func (k *look) explain() {
 	case "banned":
 		k.explainBan(say)
 	case "shadow":
-		say("Policy %s only watches: it would refuse now, and lets everybody pass.", k.Policy)
+		say("Policy %s only watches: it would deny now, and lets everybody pass.", k.Policy)
 	case "quota", "reduced":
 		k.explainQuota(say)
 		if len(k.runs) > 0 && k.runs[0].reason == "shadow" {
@@ -95,16 +95,16 @@ func (k *look) explain() {
 			say("Nothing is used: all %s are left.", number(k.Limit))
 		}
 		if len(k.runs) > 0 && k.runs[0].reason == "quota" && k.runs[0].wait < 0 && k.runs[0].minute*1000 > k.TimeMs-2*minuteMs {
-			say("A request that costs more than the whole limit was refused: it can never pass.")
+			say("A request that costs more than the whole limit was denied: it can never pass.")
 		}
 	default: // open, closed, local
-		say("The server cannot decide now, and answers everybody alike.")
+		say("The server cannot decide now, and treats everybody alike.")
 	}
 	if k.Lent > 0 && !k.onLoan {
 		say("%s.", k.lentText(""))
 	}
 	if n := k.refusedSince(k.TimeMs - 2*minuteMs); n > 1 && k.Reason != "banned" && k.Reason != "blocked" {
-		say("It was refused %s in the last two minutes.", times(n))
+		say("It was denied %s in the last two minutes.", times(n))
 	}
 	if x := k.Exception; x != nil {
 		if onlyDay(k.override) {
@@ -137,11 +137,11 @@ func (k *look) refusedSince(ms int64) (n int64) {
 func (k *look) explainBan(say func(string, ...any)) {
 	words := strings.Fields(k.policy.text("ban"))
 	if len(words) != 3 {
-		say("Policy %s has banned it for being refused too often.", k.Policy)
+		say("Policy %s has banned it for being denied too often.", k.Policy)
 		return
 	}
 	length := limitMs(words[2])
-	say("Refused %s times within %s, so policy %s banned it for %s.", words[0], period(limitMs(words[1])), k.Policy, period(length))
+	say("Denied %s times within %s, so policy %s banned it for %s.", words[0], period(limitMs(words[1])), k.Policy, period(length))
 	// The minute in which the ban began has the refusals that led to it.
 	before, _ := strconv.ParseInt(words[0], 10, 64)
 	if more := k.refusedSince(k.TimeMs+k.held.number("banned_ms")-length-minuteMs) - before; more > 0 {

@@ -156,7 +156,7 @@ func (q *question) leftAt(points []Point, in int64) int64 {
 func (q *question) until(points []Point, ends int64) []Point {
 	left := q.leftAt(points, ends)
 	i := slices.IndexFunc(points, func(p Point) bool { return p.InMs >= ends })
-	return append(points[:i], Point{InMs: ends, Left: left, Label: "exception ends"})
+	return append(points[:i], Point{InMs: ends, Left: left, Label: "override ends"})
 }
 
 // replace changes the beginning of a forecast: until in ms have passed, left units pass whatever the limit says.

@@ -307,7 +307,7 @@ func (k *look) hold(points []Point, inspected fields, exception []string) {
 		fallthrough
 	case "blocked":
 		if ends > 0 {
-			points = k.replace(points, ends, left, "exception ends")
+			points = k.replace(points, ends, left, "override ends")
 		} else {
 			points = []Point{{Left: left, Label: "now"}}
 		}

@@ -30,17 +30,17 @@ func TestWhy(t *testing.T) {
 		{"POLICY SET p sliding-log 5 15m\nLIMIT p k 5", "p:k", "quota", 900_000, "All 5 are used. Each comes back 15 minutes after it was taken."},
 		{"POLICY SET p concurrency 2 30s\nLIMIT p k 2 ID job", "p:k", "quota", 30_000,
 			"All 2 places are taken. One is free when a job ends, or when its lease runs out."},
-		{"POLICY SET p 20 100/m\nLIMIT p k 30", "p:k", "ok", 0, "Nothing is used: all 20 are left. A request that costs more than the whole limit was refused: it can never pass."},
+		{"POLICY SET p 20 100/m\nLIMIT p k 30", "p:k", "ok", 0, "Nothing is used: all 20 are left. A request that costs more than the whole limit was denied: it can never pass."},
 		{"POLICY SET p concurrency 1 30s\nLIMIT p k 1 ID job", "p:k", "quota", 30_000, "The only place is taken. One is free when a job ends, or when its lease runs out."},
 		{"POLICY SET p 1 1/m\nLIMIT p k", "p:k", "quota", 60_000, "The only one is used. One more passes every minute."},
 		{"POLICY SET p 20 100/m SCALE 50\nLIMIT p k 10", "p:k", "reduced", 1200,
 			"All 10 are used. One more passes every 1 s. Policy p admits 50 % of its limit now."},
 		{"POLICY SET p 1 1/m BAN 2 1m 10m\nLIMIT p k\nLIMIT p k\nLIMIT p k", "p:k", "banned", 600_000,
-			"Refused 2 times within a minute, so policy p banned it for 10 minutes."},
+			"Denied 2 times within a minute, so policy p banned it for 10 minutes."},
 		{"POLICY SET p 1 1/m BAN 2 1m 10m" + strings.Repeat("\nLIMIT p k", 9), "p:k", "banned", 600_000,
-			"Refused 2 times within a minute, so policy p banned it for 10 minutes. It has sent at least 6 more requests since: the caller ignores the wait it is told."},
-		{"POLICY SET p 20 100/m\nLIMIT p k 6\nLIMIT p k 15\nLIMIT p k 15", "p:k", "ok", 0, "14 of 20 are left. It was refused twice in the last two minutes."},
-		{"POLICY SET p 1 1/m SHADOW\nLIMIT p k", "p:k", "shadow", 0, "Policy p only watches: it would refuse now, and lets everybody pass."},
+			"Denied 2 times within a minute, so policy p banned it for 10 minutes. It has sent at least 6 more requests since: the caller ignores the wait it is told."},
+		{"POLICY SET p 20 100/m\nLIMIT p k 6\nLIMIT p k 15\nLIMIT p k 15", "p:k", "ok", 0, "14 of 20 are left. It was denied twice in the last two minutes."},
+		{"POLICY SET p 1 1/m SHADOW\nLIMIT p k", "p:k", "shadow", 0, "Policy p only watches: it would deny now, and lets everybody pass."},
 		{"POLICY SET p 1 1/m\nLIMIT p k SHADOW\nLIMIT p k SHADOW", "p:k", "quota", 60_000,
 			"The only one is used. One more passes every minute. Its last request above the limit still passed, because of SHADOW."},
 		{"POLICY SET p 1 1/m\nOVERRIDE SET p k BLOCK FOR 1h NOTE spam", "p:k", "blocked", 3_600_000, "An operator has blocked this key. Note: spam."},
@@ -97,7 +97,7 @@ func TestActions(t *testing.T) {
 				t.Fatal(err)
 			}
 			if k := n.look("p:k"); k.Exception != nil || k.Limit != 1 {
-				t.Errorf("the exception is not over: %+v", k)
+				t.Errorf("the override is not over: %+v", k)
 			}
 		}
 	}
@@ -201,7 +201,7 @@ func TestSearchAndTop(t *testing.T) {
 	if all, _, err := Exceptions(t.Context(), n, "zoned"); err != nil || len(all) != 1 || all[0].Text != "5 a day" {
 		t.Errorf("%+v, %v", all, err)
 	}
-	if want := (Exception{"api:partner", "200 at once, then 1,000 a minute", "launch", start + 3_600_000}); len(top.Exceptions) != 1 || top.Exceptions[0] != want {
+	if want := (Exception{"api:partner", "a burst of 200, then 1,000 a minute", "launch", start + 3_600_000}); len(top.Exceptions) != 1 || top.Exceptions[0] != want {
 		t.Errorf("%+v, want %+v", top.Exceptions, want)
 	}
 }

@@ -88,7 +88,7 @@ func (k *look) warnOfReach() {
 		k.warn("An override of %s does not apply to keys of several values (%s): give such a key whole.", caller, composite)
 	}
 	if k.blocked && k.Reason == "shadow" {
-		k.warn("%s is in shadow mode, so the block refuses nobody.", k.Policy)
+		k.warn("%s is in shadow mode, so the block denies nobody.", k.Policy)
 	}
 	if k.blocked && !k.inherited() && k.network.Bits() == 128 {
 		switch counted := network(rulekey.Address(k.network.Addr())); {

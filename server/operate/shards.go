@@ -49,7 +49,7 @@ func survivorsAfter(ctx context.Context, s Server, err error) *survivors {
 	left := &survivors{Server: s, shardOf: info.ShardOf(), shards: info.Shards()}
 	for _, shard := range left.shards {
 		if shard.Down != "" {
-			left.missing = append(left.missing, fmt.Sprintf("(shard %d is down, so its keys and the list of exceptions are missing)", shard.ID))
+			left.missing = append(left.missing, fmt.Sprintf("(shard %d is down, so its keys and the list of overrides are missing)", shard.ID))
 		}
 	}
 	if len(left.missing) == 0 || len(left.missing) == len(left.shards) {

@@ -25,7 +25,7 @@ func Lift(ctx context.Context, s Server, key string, reset bool) (forgot int64, 
 	}
 	found, err := k.look.lift(ctx, s, reset)
 	if err == nil && !found && !k.Known() {
-		err = fmt.Errorf("%s is not refused, and has used nothing: is it the right key? stint why searches for a part of one", k.Key)
+		err = fmt.Errorf("%s is not denied, and has used nothing: is it the right key? stint why searches for a part of one", k.Key)
 	}
 	return k.Forgot, err
 }

@@ -57,19 +57,19 @@ func TestBlockReachesGateways(t *testing.T) {
 		{"shop:[2001:DB8::1]:443", "@shop:2001:db8::1", "@shop:shop,remote_address=2001:db8::/64", "2001:db8::1", envoy("remote_address")},
 		{"api:alice", "api:alice", "api:shop,api_key=alice", "alice", envoy("api_key")},
 	} {
-		n.says(0, c.key+" is refused", "block", c.typed)
+		n.says(0, c.key+" is denied", "block", c.typed)
 		expect(t, c.passes(c.caller), false)
 		n.says(0, c.key+" passes now", "unblock", c.typed)
 		expect(t, c.passes(c.caller), true)
-		if text := n.says(1, c.key+" is refused", "why", c.typed); !strings.Contains(text, c.counter+"  refused") {
+		if text := n.says(1, c.key+" is denied", "why", c.typed); !strings.Contains(text, c.counter+"  denied") {
 			t.Error(text)
 		}
 		n.says(0, c.key+" now has", "override", c.typed, "x10")
 		expect(t, c.passes(c.caller), true)
 	}
 	n.says(1, "stint: invalid address 198.51.100.*: write 198.51.100.0/24\n", "block", "api:198.51.100.*")
-	n.says(0, "api:198.51.100.0/24 is refused", "block", "api:198.51.100.1/24")
-	n.says(1, "api:198.51.100.7 is refused until somebody changes it. An operator has blocked api:198.51.100.0/24.", "why", "198.51.100.7")
+	n.says(0, "api:198.51.100.0/24 is denied", "block", "api:198.51.100.1/24")
+	n.says(1, "api:198.51.100.7 is denied until somebody changes it. An operator has blocked api:198.51.100.0/24.", "why", "198.51.100.7")
 	n.says(1, "stint: api:198.51.100.7 is still blocked, by the block of api:198.51.100.0/24.", "unblock", "api:198.51.100.7")
 	n.says(0, "api:198.51.100.7 now has", "override", "api:198.51.100.7", "open")
 	expect(t, check("198.51.100.7"), true)

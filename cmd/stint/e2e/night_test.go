@@ -60,15 +60,15 @@ func (n *night) says(code int, want string, args ...string) string {
 func TestACustomerSaysThatHeIsBlocked(t *testing.T) {
 	t.Parallel()
 	n := newNight(t, "2030-01-02 02:59:00")
-	n.says(2, "stint: no key contains acme: none is in use now, and refusals are known only since 02:59 UTC\n", "why", "acme")
+	n.says(2, "stint: no key contains acme: none is in use now, and denials are known only since 02:59 UTC\n", "why", "acme")
 	expect(t, n.Do("POLICY", "SET", "api", "20", "100/m", "BAN", "5", "1m", "10m"), "OK")
 	n.Do("LIMIT", "api", "other")
-	n.says(2, "stint: no key contains acme: all keys in use were searched (1), and refusals are known only since 02:59 UTC; keys here look like api:other\n", "why", "acme")
+	n.says(2, "stint: no key contains acme: all keys in use were searched (1), and denials are known only since 02:59 UTC; keys here look like api:other\n", "why", "acme")
 	for i := range 50 {
 		n.Do("LIMIT", "api", fmt.Sprint("a", i))
 	}
 	n.Do("LIMIT", "api", "a99", "20")
-	if list := n.says(1, "At least 20 keys contain api:a; refused now: 1.\n\n  api:a99  refused now, for another 600 ms: all 20 are used\n", "why", "api:a"); strings.Count(list, "\n") != 25 {
+	if list := n.says(1, "At least 20 keys contain api:a; denied now: 1.\n\n  api:a99  denied now, for another 600 ms: all 20 are used\n", "why", "api:a"); strings.Count(list, "\n") != 25 {
 		t.Error(list)
 	}
 	n.clock("2030-01-02 03:00:00")
@@ -76,41 +76,41 @@ func TestACustomerSaysThatHeIsBlocked(t *testing.T) {
 		n.Do("LIMIT", "api", "acme-corp")
 	}
 	n.clock("2030-01-02 03:04:00")
-	n.says(1, `api:acme-corp is refused until 03:10:00 UTC (in 6 min). Refused 5 times within a minute, so policy api banned it for 10 minutes. It has sent at least 5 more requests since: the caller ignores the wait it is told.
+	n.says(1, `api:acme-corp is denied until 03:10:00 UTC (in 6 min). Denied 5 times within a minute, so policy api banned it for 10 minutes. It has sent at least 5 more requests since: the caller ignores the wait it is told.
 
-Limit of policy api: 20 at once, then 100 a minute.
+Limit of policy api: a burst of 20, then 100 a minute.
 
-Refusals since 02:59 UTC, the latest first:
-  03:00  Refused 10 times, banned, told to wait 10 min
+Denials since 02:59 UTC, the latest first:
+  03:00  Denied 10 times, banned, told to wait 10 min
 
 What you can do:
   stint unblock api:acme-corp
       Ends the ban. Its usage stays, unless it is over its limit: then that is forgotten. If the caller goes on like this, it is banned again.
   stint override api:acme-corp x10 --for 12h
-      Gives this key alone 200 at once, then 1,000 a minute, for 12 hours. It keeps its usage, and may go on at once.
+      Gives this key alone a burst of 200, then 1,000 a minute, for 12 hours. It keeps its usage, and may go on immediately.
 `, "why", "ACME")
-	n.says(0, "Refused most, a minute:\n  api:acme-corp  ", "top")
+	n.says(0, "Denied most, a minute:\n  api:acme-corp  ", "top")
 	n.says(1, "stint: say which key; nothing was changed. It can be api:acme, api:acme-corp\n", "unblock", "acme")
 	n.says(0, "api:acme-corp passes now. Nothing is used: all 20 are left.", "unblock", "acme-corp")
 	expect(t, fmt.Sprint(n.Do("LIMIT", "api", "acme-corp", "20")), "[1 20 0 0 12000 ok]")
 
 	// Raised for a day of many requests, which ends by itself.
-	n.says(0, `api:acme-corp now has an exception: 200 at once, then 1,000 a minute, until 15:04 UTC (in 12 h). Note: launch day.
+	n.says(0, `api:acme-corp now has an override: a burst of 200, then 1,000 a minute, until 15:04 UTC (in 12 h). Note: launch day.
 To end it: stint override api:acme-corp --end
 `, "override", "acme-corp", "200", "1000/m", "--for", "12h", "--note", "launch day")
 	expect(t, fmt.Sprint(n.Do("LIMIT", "api", "acme-corp", "180")), "[1 200 0 0 12000 ok]")
-	n.says(0, "Exceptions:\n  api:acme-corp  200 at once, then 1,000 a minute, until 15:04 UTC (in 12 h): launch day\n", "override")
+	n.says(0, "Overrides:\n  api:acme-corp  a burst of 200, then 1,000 a minute, until 15:04 UTC (in 12 h): launch day\n", "override")
 	n.clock("2030-01-02 15:03:59")
 	expect(t, fmt.Sprint(n.Do("LIMIT", "api", "acme-corp", "200", "PEEK")), "[1 200 200 0 0 ok]")
 	n.clock("2030-01-02 15:04:00")
 	n.says(0, "api:acme-corp passes now. Nothing is used: all 20 are left.\n", "why", "acme-corp")
-	n.says(0, "There are no exceptions.\n", "override")
+	n.says(0, "There are no overrides.\n", "override")
 
 	// Blocked by hand, and let go.
-	n.says(0, "api:acme-corp is refused until 16:04 UTC (in 1 h). An operator has blocked this key. Note: spam.\nTo end it: stint unblock api:acme-corp\n", "block", "acme-corp", "--for", "1h", "--note", "spam")
-	n.says(1, "api:acme-corp is refused until 16:04 UTC (in 1 h). An operator has blocked this key.", "why", "corp")
+	n.says(0, "api:acme-corp is denied until 16:04 UTC (in 1 h). An operator has blocked this key. Note: spam.\nTo end it: stint unblock api:acme-corp\n", "block", "acme-corp", "--for", "1h", "--note", "spam")
+	n.says(1, "api:acme-corp is denied until 16:04 UTC (in 1 h). An operator has blocked this key.", "why", "corp")
 	n.says(0, "api:acme-corp passes now.", "unblock", "api:acme-corp")
-	n.says(1, "stint: api:acme is not refused, and has used nothing: is it the right key?", "unblock", "api:acme")
+	n.says(1, "stint: api:acme is not denied, and has used nothing: is it the right key?", "unblock", "api:acme")
 }
 
 // TestAHealthyCustomerIsChanged names a customer by a part of the key when his whole limit is free again.
@@ -121,13 +121,13 @@ func TestAHealthyCustomerIsChanged(t *testing.T) {
 	n.Do("LIMIT", "api", "fred")
 	n.Do("LIMIT", "api", "freddy")
 	n.clock("2030-01-02 03:00:02")
-	if text := n.says(0, "api:freddy passes now. All 20 are left: its earlier requests no longer count.\n", "why", "freddy"); strings.Contains(text, "Nobody has asked") {
+	if text := n.says(0, "api:freddy passes now. All 20 are left: its earlier requests no longer count.\n", "why", "freddy"); strings.Contains(text, "This key has had no request") {
 		t.Error(text)
 	}
-	n.says(0, "api:fred now has an exception: 200 at once, then 1,000 a minute, until 15:00 UTC", "override", "fred", "200", "1000/m", "--for", "12h")
+	n.says(0, "api:fred now has an override: a burst of 200, then 1,000 a minute, until 15:00 UTC", "override", "fred", "200", "1000/m", "--for", "12h")
 	n.Do("LIMIT", "api", "fred", "200")
-	n.says(0, "api:fred passes now. All 200 are left: its earlier requests no longer count. An operator has given it a limit of its own. Its usage of 200 was forgotten.\nIts exception stays. To end it: stint override api:fred --end\n", "unblock", "fred")
-	n.says(0, "api:freddy is refused until", "block", "freddy")
+	n.says(0, "api:fred passes now. All 200 are left: its earlier requests no longer count. An operator has given it a limit of its own. Its usage of 200 was forgotten.\nIts override stays. To end it: stint override api:fred --end\n", "unblock", "fred")
+	n.says(0, "api:freddy is denied until", "block", "freddy")
 }
 
 // TestErrorsAtNight says what to do next, whatever goes wrong first.
@@ -142,8 +142,8 @@ func TestErrorsAtNight(t *testing.T) {
 	c := n.Dial()
 	c.Do("AUTH", "secret")
 	c.Do("THROTTLE", "acme", "1", "1/h")
-	n.says(1, "acme is refused until ", "why", "acme", "--requirepass", "secret")
-	n.says(1, "stint: the key belongs to no policy, and only those of policies can have exceptions", "block", "acme", "--requirepass", "secret")
+	n.says(1, "acme is denied until ", "why", "acme", "--requirepass", "secret")
+	n.says(1, "stint: the key belongs to no policy, and only those of policies can have overrides", "block", "acme", "--requirepass", "secret")
 	n.says(1, "{\n  \"keys\": [\n    {\n      \"key\": \"acme\",\n", "why", "acme", "--json", "--requirepass", "secret")
 	c.Do("POLICY", "SET", "api", "20", "100/m")
 	n.says(1, "stint: ERR invalid override 'many': want OPEN, BLOCK, or capacity and rate", "override", "api:x", "many", "100/m", "--requirepass", "secret")
@@ -167,25 +167,25 @@ func TestWasHeRefusedAt(t *testing.T) {
 		}
 	}
 	n.clock("2030-01-02 01:50:00")
-	if text := n.says(0, "api:acme passes now.", "why", "CM"); !strings.Contains(text, "\n  01:38 to 01:41  Refused 12 times, limit reached, told to wait 30 s\n") {
+	if text := n.says(0, "api:acme passes now.", "why", "CM"); !strings.Contains(text, "\n  01:38 to 01:41  Denied 12 times, limit reached, told to wait 30 s\n") {
 		t.Error(text)
 	}
 	n.Do("THROTTLE", "bare", "1", "1/m")
 	n.Do("THROTTLE", "bare", "1", "1/m")
 	n.clock("2030-01-02 01:55:00")
-	n.says(0, "bare passes now. It has used nothing of its limit, which is in the callers' requests.\n\nRefusals since Tue 1 Jan 22:00 UTC, the latest first:\n  01:50  Refused once, limit reached, told to wait 1 min\n", "why", "bar")
+	n.says(0, "bare passes now. It has used nothing of its limit, which is in the callers' requests.\n\nDenials since Tue 1 Jan 22:00 UTC, the latest first:\n  01:50  Denied once, limit reached, told to wait 1 min\n", "why", "bar")
 	n.Do("THROTTLE", "barrel", "5", "1/m")
-	n.says(0, "2 keys contain bar; refused now: 0.\n\n  bare    passes now: it has used nothing of its limit, which is in the callers' requests; last denied 01:50 UTC\n  barrel  passes now: 4 of 5 are left\n", "why", "bar")
+	n.says(0, "2 keys contain bar; denied now: 0.\n\n  bare    passes now: it has used nothing of its limit, which is in the callers' requests; last denied 01:50 UTC\n  barrel  passes now: 4 of 5 are left\n", "why", "bar")
 	for i := range 200 { // more than REFUSALS usually tells of
 		n.clock(time.Date(2030, 1, 2, 2, 2*i, 0, 0, time.UTC).Format(time.DateTime))
 		n.Do("LIMIT", "api", "acme", "3")
 	}
 	n.clock("2030-01-02 09:12:00")
 	expect(t, n.Do("DBSIZE"), int64(0))
-	n.says(1, "api:acme at 01:40 UTC: refused 3 times, limit reached, told to wait 30 s.\n", "why", "acme", "--at", "01:40")
-	n.says(0, "api:acme at 01:42 UTC: not refused.\n", "why", "acme", "--at", "01:42")
-	n.says(0, "api:acme at Tue 1 Jan 22:30 UTC: not refused.\n", "why", "acme", "--at", "22:30")
-	n.says(2, "api:acme at Tue 1 Jan 21:30 UTC: not known. The server remembers the refusals since Tue 1 Jan 22:00 UTC.\n", "why", "acme", "--at", "2030-01-01 21:30")
+	n.says(1, "api:acme at 01:40 UTC: denied 3 times, limit reached, told to wait 30 s.\n", "why", "acme", "--at", "01:40")
+	n.says(0, "api:acme at 01:42 UTC: not denied.\n", "why", "acme", "--at", "01:42")
+	n.says(0, "api:acme at Tue 1 Jan 22:30 UTC: not denied.\n", "why", "acme", "--at", "22:30")
+	n.says(2, "api:acme at Tue 1 Jan 21:30 UTC: not known. The server remembers the denials since Tue 1 Jan 22:00 UTC.\n", "why", "acme", "--at", "2030-01-01 21:30")
 }
 
 // TestDocumentedNight runs the commands that docs/operate/on-call.md shows for a denied customer, and compares every line.

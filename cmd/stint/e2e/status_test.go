@@ -58,7 +58,7 @@ func TestStatusOfAHealthyServer(t *testing.T) {
 		t.Errorf("got %+v", got)
 	}
 	code, text, stderr := tool(t, "status", "--addr", s.Addr)
-	for _, want := range []string{": healthy\n", "\nclients     2 of at most 10000\n", "\nkeys        2: db0 1, db3 1\n", "\ndurability  interval, every 1s; ", "\ndecisions   3 allowed, 1 refused since the start\n"} {
+	for _, want := range []string{": healthy\n", "\nclients     2 of at most 10000\n", "\nkeys        2: db0 1, db3 1\n", "\ndurability  interval, every 1s; ", "\ndecisions   3 allowed, 1 denied since the start\n"} {
 		if code != 0 || stderr != "" || !strings.Contains(text, want) {
 			t.Errorf("exit code %d, stderr %q, want %q in\n%s", code, stderr, want, text)
 		}

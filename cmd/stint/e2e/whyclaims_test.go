@@ -14,7 +14,7 @@ func TestWhyAfterLoweredLimit(t *testing.T) {
 	n.Do("LIMIT", "api", "k", "3")
 	n.Do("POLICY", "SET", "api", "fixed-window", "2", "1d")
 	n.Do("LIMIT", "api", "k")
-	if text := n.says(1, "api:k is refused", "why", "api:k"); !strings.Contains(text, "the limit was lowered") {
+	if text := n.says(1, "api:k is denied", "why", "api:k"); !strings.Contains(text, "the limit was lowered") {
 		t.Error(text)
 	}
 }
@@ -27,7 +27,7 @@ func TestWhyOfRefusedNetwork(t *testing.T) {
 	n.says(0, network, "block", network)
 	n.clock("2030-01-01 22:05:10")
 	n.Do("LIMIT", "api", "198.51.100.1")
-	if text := n.says(1, network, "why", network); strings.Contains(text, "Not refused") {
+	if text := n.says(1, network, "why", network); strings.Contains(text, "Not denied") {
 		t.Error(text)
 	}
 	n.says(2, network+" at 22:05 UTC: not known", "why", network, "--at", "22:05")

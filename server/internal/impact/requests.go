@@ -215,7 +215,7 @@ func (e *effects) reach(old, r *rule) {
 	case r.Pass:
 		e.note("requests without the key are not limited")
 	case r.Refuse:
-		e.note("requests without the key are refused")
+		e.note("requests without the key are denied")
 	case !old.countsKeyless():
 		e.note("requests without the key are counted by " + r.noKey())
 	}

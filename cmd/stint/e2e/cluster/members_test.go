@@ -277,12 +277,12 @@ func TestResizeRefusesWhatWouldCostTheQuorum(t *testing.T) {
 		}
 		g[0].Kill()
 		g[1:].AwaitServing()
-		refuses("only 0 of the 1 voters that are to stay answer")
+		refuses("only 0 of the 1 voters that are to stay respond")
 		keepsRoles(c, g[1], "n0 n1 n2")
 		g[2].Kill()
 		c.Eventually("the leader is gone", func() bool { return g[1].Info("RAFT", "INFO")["leader_id"] == "" })
 		refuses("the cluster has no leader")
 		g[1].Kill()
-		refuses("no node of the cluster answers")
+		refuses("no node of the cluster responds")
 	})
 }

@@ -32,10 +32,10 @@ func TestAnOperatorNeedsNotTheLeader(t *testing.T) {
 			t.Errorf("stint %q: exit code %d, want %d and %q in\n%s", args, got, code, want, out)
 		}
 	}
-	says(1, "Refused 3 times within a minute, so policy api banned it for 2 hours. It has sent at least ", "why", "cme")
+	says(1, "Denied 3 times within a minute, so policy api banned it for 2 hours. It has sent at least ", "why", "cme")
 	says(0, "api:acme-corp  ", "top")
 	says(0, "api:acme-corp passes now. Nothing is used: all 5 are left.", "unblock", "acme-corp")
-	says(0, "api:acme-corp now has an exception: 50 at once, then 50 an hour, until ", "override", "acme-corp", "x10", "--for", "12h")
+	says(0, "api:acme-corp now has an override: a burst of 50, then 50 an hour, until ", "override", "acme-corp", "x10", "--for", "12h")
 
 	leader.Kill()
 	c.nodes.AwaitLeader(leader)

@@ -6,7 +6,7 @@ import "regexp"
 var foreignFormats = []struct{ line, advice string }{
 	{`\A(REDIS|VALKEY)\d{3}`, "a Redis RDB file, which stint does not read: load it into a Redis, and copy the keys with stint import (docs/guides/migration.md)"},
 	{`\A-----BEGIN `, "a PEM file: name it in tls-cert, tls-key or tls-ca of a config file, and check that"},
-	{`^sentinel +monitor `, "a sentinel.conf of Redis: stint needs none, because every node answers SENTINEL itself"},
+	{`^sentinel +monitor `, "a sentinel.conf of Redis: stint needs none, because every node serves SENTINEL itself"},
 	{`^(port|bind|maxmemory(-policy)?|requirepass|appendonly|save|daemonize|protected-mode|aclfile|dir)[ \t]+([^\s:]|::)`,
 		"a redis.conf, which stint does not read: its config file is YAML with its own options, such as --addr for bind and port, and --max-memory for maxmemory"},
 	{`^\s*(limit_req_zone|auth_request|proxy_pass|worker_processes) .*;`, "a configuration of nginx: check it with nginx -t"},

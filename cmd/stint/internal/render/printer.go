@@ -72,11 +72,11 @@ func (p *Printer) state(k *operate.Key) string {
 	case k.Allowed:
 		return "passes now"
 	case k.UntilMs == 0:
-		return "refused until somebody changes it"
+		return "denied until somebody changes it"
 	case in < 10_000:
-		return "refused now, for another " + operate.Span(in)
+		return "denied now, for another " + operate.Span(in)
 	}
-	return "refused " + p.until(k.UntilMs, k.TimeMs)
+	return "denied " + p.until(k.UntilMs, k.TimeMs)
 }
 
 // sentence says of a key whether it is refused and why.
@@ -106,7 +106,7 @@ func (p *Printer) Key(k *operate.Key) {
 			from = "of policy " + k.Policy
 		}
 		if x := k.Exception; x != nil && x.Text == limit {
-			from = "by an exception"
+			from = "by an override"
 			if x.UntilMs > 0 {
 				from += " " + p.until(x.UntilMs, k.TimeMs)
 			}
@@ -116,7 +116,7 @@ func (p *Printer) Key(k *operate.Key) {
 	p.holders(k)
 	p.refusals(k)
 	if !k.Known() {
-		p.line("\nNobody has asked for this key lately: is it the right one?")
+		p.line("\nThis key has had no request lately: is it the right one?")
 	}
 	switch {
 	case len(k.Actions) == 0:
@@ -136,7 +136,7 @@ func (p *Printer) Key(k *operate.Key) {
 func (p *Printer) scope(k *operate.Key) {
 	var names, texts []string
 	for _, c := range k.Counters {
-		text := "refused"
+		text := "denied"
 		if c.Allowed {
 			text = fmt.Sprintf("%d of %d left", c.Remaining, c.Limit)
 		}
@@ -188,10 +188,10 @@ func (p *Printer) refusals(k *operate.Key) {
 	since := p.Moment(k.RememberedMs(), k.TimeMs)
 	periods := k.Refusals()
 	if len(periods) == 0 {
-		p.line("\nNot refused since %s.", since)
+		p.line("\nNot denied since %s.", since)
 		return
 	}
-	p.line("\nRefusals since %s, the latest first:", since)
+	p.line("\nDenials since %s, the latest first:", since)
 	var times, texts []string
 	for _, r := range periods[:min(len(periods), most)] {
 		text := p.moment(r.FromMs, k.TimeMs)
@@ -202,7 +202,7 @@ func (p *Printer) refusals(k *operate.Key) {
 	}
 	p.columns(times, texts)
 	if more := len(periods) - most; more > 0 {
-		p.line("  and %d times before. To ask about one moment: %s", more, p.command("stint why "+operate.Word(k.Key)+" --at 01:40"))
+		p.line("  and %d times before. To look at one moment: %s", more, p.command("stint why "+operate.Word(k.Key)+" --at 01:40"))
 	}
 }
 
@@ -221,11 +221,11 @@ func (p *Printer) At(k *operate.Key, ms int64) {
 	case event != nil:
 		p.line("%s at %s: %s.", k.Key, when, lowerFirst(event.Text))
 	case known:
-		p.line("%s at %s: not refused.", k.Key, when)
+		p.line("%s at %s: not denied.", k.Key, when)
 	case k.Since == 0:
-		p.line("%s at %s: not known, because this server does not remember its refusals.", k.Key, when)
+		p.line("%s at %s: not known, because this server does not remember its denials.", k.Key, when)
 	default:
-		p.line("%s at %s: not known. The server remembers the refusals since %s.", k.Key, when, p.Moment(k.RememberedMs(), k.TimeMs))
+		p.line("%s at %s: not known. The server remembers the denials since %s.", k.Key, when, p.Moment(k.RememberedMs(), k.TimeMs))
 	}
 }
 
@@ -286,7 +286,7 @@ func (p *Printer) Keys(keys []*operate.Key, part string, all bool) {
 	if !all {
 		count = "At least " + count
 	}
-	p.line("%s keys contain %s; refused now: %d.\n", count, operate.Escape(operate.Unescape(part)), refused)
+	p.line("%s keys contain %s; denied now: %d.\n", count, operate.Escape(operate.Unescape(part)), refused)
 	p.columns(names, texts)
 	if !all {
 		p.line("  … Give more of the key to see others.")
@@ -300,7 +300,7 @@ func (p *Printer) Top(t *operate.TopKeys) {
 	for _, list := range []struct {
 		title, none string
 		rates       []operate.Rate
-	}{{"Refused most, a minute:", "Nobody is refused.", t.Denied}, {"Asked for most, a minute:", "Nobody asks.", t.Busy}} {
+	}{{"Denied most, a minute:", "Nobody is denied.", t.Denied}, {"Checked most, a minute:", "There are no requests.", t.Busy}} {
 		if len(list.rates) == 0 {
 			p.line("%s\n", list.none)
 			continue
@@ -313,7 +313,7 @@ func (p *Printer) Top(t *operate.TopKeys) {
 			}
 			text := fmt.Sprint(r.PerMinute)
 			if r.BlockedUntilMs > 0 {
-				text += "  blocked " + p.until(r.BlockedUntilMs, t.TimeMs)
+				text += "  denied " + p.until(r.BlockedUntilMs, t.TimeMs)
 			}
 			names, texts = append(names, r.Key), append(texts, text)
 			example = cmp.Or(example, r.Key)
@@ -328,7 +328,7 @@ func (p *Printer) Top(t *operate.TopKeys) {
 	if t.Exceptions != nil {
 		p.Exceptions(t.Exceptions, t.TimeMs)
 	} else {
-		p.line("The exceptions are not known while a shard is down: stint status says which.")
+		p.line("The overrides are not known while a shard is down: stint status says which.")
 	}
 	if example != "" {
 		p.line("\nMore of one: %s", p.command("stint why "+operate.Word(example)))
@@ -338,10 +338,10 @@ func (p *Printer) Top(t *operate.TopKeys) {
 // Exceptions writes a line for each exception.
 func (p *Printer) Exceptions(all []operate.Exception, nowMs int64) {
 	if len(all) == 0 {
-		p.line("There are no exceptions.")
+		p.line("There are no overrides.")
 		return
 	}
-	p.line("Exceptions:")
+	p.line("Overrides:")
 	var names, texts []string
 	for _, x := range all {
 		text := x.Text
@@ -366,7 +366,7 @@ func (p *Printer) Changed(k *operate.Key, end string) {
 		if x.Note != "" {
 			note = " Note: " + strings.TrimSuffix(x.Note, ".") + "."
 		}
-		p.line("%s now has an exception: %s%s.%s", k.Key, x.Text, until, note)
+		p.line("%s now has an override: %s%s.%s", k.Key, x.Text, until, note)
 	} else {
 		p.sentence(k)
 	}
@@ -377,6 +377,6 @@ func (p *Printer) Changed(k *operate.Key, end string) {
 	case k.Inherited:
 		p.line("The override of %s stays. To end it: %s", k.Exception.Key, p.command("stint override "+operate.Word(k.Exception.Key)+" --end"))
 	case k.Exception != nil:
-		p.line("Its exception stays. To end it: %s", p.command("stint override "+operate.Word(k.Key)+" --end"))
+		p.line("Its override stays. To end it: %s", p.command("stint override "+operate.Word(k.Key)+" --end"))
 	}
 }

@@ -15,7 +15,7 @@ func (r *Status) sidecarRows(row func(what, format string, args ...any)) bool {
 	if kinds := i["sidecar_follows"]; kinds != "" {
 		row("follows", "the upstream's %s", strings.ReplaceAll(kinds, ",", " and "))
 	}
-	row("decisions", "%d allowed and %d refused here, %d forwarded, %d by a failure mode since the start",
+	row("decisions", "%d allowed and %d denied here, %d forwarded, %d by a failure mode since the start",
 		i.Number("sidecar_local_allowed"), i.Number("sidecar_local_refused"), i.Number("sidecar_forwarded"), i.Number("commands_not_decided"))
 	row("loans", "%d, with %d tokens left", i.Number("sidecar_loan_keys"), i.Number("sidecar_loan_tokens"))
 	return true

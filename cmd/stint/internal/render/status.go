@@ -141,9 +141,9 @@ func (r *Status) Text() string {
 	for _, line := range shards {
 		row("shard", "%s", line)
 	}
-	row("decisions", "%d allowed, %d refused since the start", i.Number("decisions_allowed"), i.Number("decisions_refused"))
+	row("decisions", "%d allowed, %d denied since the start", i.Number("decisions_allowed"), i.Number("decisions_refused"))
 	if r.Rate != nil {
-		row("a second", "%.1f allowed, %.1f refused, %.1f commands, measured for %.1f s", r.Rate.Allowed, r.Rate.Refused, r.Rate.Commands, r.Rate.Seconds)
+		row("a second", "%.1f allowed, %.1f denied, %.1f commands, measured for %.1f s", r.Rate.Allowed, r.Rate.Refused, r.Rate.Commands, r.Rate.Seconds)
 	}
 	if until := i.Number("tls_certificate_valid_until"); until > 0 {
 		row("TLS", "certificate valid until %s, %s handshakes failed", time.Unix(until, 0).UTC().Format(time.RFC3339), i["tls_handshakes_failed"])
@@ -172,7 +172,7 @@ func (r *Status) keysText() string {
 func durabilityOf(i health.Info) string {
 	switch i["durability"] {
 	case "strict":
-		return fmt.Sprintf("strict: what was answered is on disk; the log has %s, the last snapshot %s", health.MiB(i.Number("raft_log_bytes")), health.MiB(i.Number("raft_snapshot_bytes")))
+		return fmt.Sprintf("strict: every decision is on disk before its reply; the log has %s, the last snapshot %s", health.MiB(i.Number("raft_log_bytes")), health.MiB(i.Number("raft_snapshot_bytes")))
 	case "none":
 		return "none: a stop or a crash loses everything"
 	}

@@ -39,8 +39,8 @@ clients     3 of at most 100
 keys        10: db0 7, db9 1, db10 2
 memory      1.0 MiB for keys, of at most 10.0 MiB, 10 %; 20.0 MiB resident
 durability  interval, every 1s; all up to 1m0s ago is on disk, about 5 changes since; 2 flushes failed since the start
-decisions   10 allowed, 20 refused since the start
-a second    2.5 allowed, 50.0 refused, 100.0 commands, measured for 2.0 s
+decisions   10 allowed, 20 denied since the start
+a second    2.5 allowed, 50.0 denied, 100.0 commands, measured for 2.0 s
 TLS         certificate valid until 2033-05-18T03:33:19Z, 4 handshakes failed
 faults      2 connections were closed by a fault of stint: the log has it, please report it
 `, "\n")

@@ -31,7 +31,7 @@ type applyCommand struct {
 // Changing has the options of the commands that make a revision.
 type Changing struct {
 	DryRun     bool   `help:"Show the difference and its consequences, and change nothing."`
-	Yes        bool   `help:"Do not ask, although the change drops a policy, ends a limit or resets counters."`
+	Yes        bool   `help:"Skip the confirmation, although the change drops a policy, ends a limit or resets counters."`
 	IfRevision *int64 `help:"Fail unless this revision is in force; 0: unless there is none." placeholder:"N"`
 	Author     string `help:"Who makes the change. The history shows it after the ACL user. Default: user@host." placeholder:"NAME"`
 }
@@ -46,7 +46,7 @@ Exit code 0: done, or there is nothing to do. 1: not done. 2: the options are wr
 Examples:
   stint apply policies.yaml rules.yaml     both take effect in one step
   stint apply --dry-run policies.yaml      only show what would change
-  stint apply --yes ./ratelimit            a directory of Envoy files, without a question
+  stint apply --yes ./ratelimit            a directory of Envoy files, without a confirmation
   stint apply --remove rules               drop the HTTP rules
 `
 }
@@ -155,7 +155,7 @@ func (o *operation) confirm(remote *Remote) error {
 	fmt.Fprint(o.stderr, "Make this change? [y/N] ")
 	line, _ := bufio.NewReader(o.process.Stdin).ReadString('\n')
 	if answer := strings.ToLower(strings.TrimSpace(line)); answer != "y" && answer != "yes" {
-		return errors.New("nothing is changed: answer yes, or give --yes")
+		return errors.New("nothing is changed: type yes, or give --yes")
 	}
 	q, err := remote.connect()
 	if err == nil {

@@ -15,7 +15,7 @@ import (
 	"github.com/stint-dev/stint/server/resp"
 )
 
-// exitRefused is the exit code of `stint call` when a limit refuses, so that a
+// exitRefused is the exit code of `stint call` when a limit denies the request, so that a
 // script can say `stint call LIMIT … && work`.
 const exitRefused = 3
 
@@ -30,15 +30,15 @@ type callCommand struct {
 // callExamples show how to begin.
 const callExamples = `
 Examples:
-  stint call POLICY SET api 20 100/m      20 at once, and 100 a minute
+  stint call POLICY SET api 20 100/m      a burst of 20, then 100 a minute
   stint call LIMIT api alice              may alice go on?
 `
 
 // Help stands in --help below the first line.
 func (*callCommand) Help() string {
-	return "It names the numbers of a reply, and says in a sentence what to do when a limit refuses. " +
+	return "It names the numbers of a reply, and says in a sentence what to do when a limit denies the request. " +
 		"Exit code 0: the server replied. 1: it replied an error, or there was no reply. 2: the options are wrong. " +
-		"3: a limit refused, so that `stint call LIMIT api alice && work` works only if the limit allows it.\n" + callExamples
+		"3: a limit denied the request, so that `stint call LIMIT api alice && work` works only if the limit allows it.\n" + callExamples
 }
 
 // run sends the command and shows the reply. The error is for people; code is
@@ -167,9 +167,9 @@ func verdict(r resp.Reply, fields []string) (sentence string, passes bool) {
 	}
 	switch {
 	case refused && wait < 0:
-		return "refused: waiting will not help", false
+		return "denied: waiting will not help", false
 	case refused:
-		return "refused: try again in " + server.FormatDuration(wait), false
+		return "denied: try again in " + server.FormatDuration(wait), false
 	case wait > 0:
 		return "allowed: hold the request back for " + server.FormatDuration(wait), true
 	}

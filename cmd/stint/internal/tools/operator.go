@@ -91,7 +91,7 @@ func operatorCommand(name, help string, fields any, o *Operator, failed int, run
 		case refused != "" || errors.As(err, &refused):
 			err = errors.New(render.Printable(refused.withAdvice()))
 		case errors.Is(err, errLate):
-			err = fmt.Errorf("%s has not answered within %v: --timeout waits longer", o.Addr[0], server.FormatDuration(o.Timeout))
+			err = fmt.Errorf("%s has not responded within %v: --timeout waits longer", o.Addr[0], server.FormatDuration(o.Timeout))
 		}
 		return failed, err
 	})

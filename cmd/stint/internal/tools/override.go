@@ -63,7 +63,7 @@ type blockCommand struct {
 
 // Help stands in --help below the first line.
 func (*blockCommand) Help() string {
-	return "It refuses every request of the key.\n" + keyHelp + changeCodes + `
+	return "It denies every request of the key.\n" + keyHelp + changeCodes + `
 Examples:
   stint block api:scraper --for 1d --note "reads the whole catalogue"
   stint block login:203.0.113.9
@@ -77,9 +77,9 @@ func (c *blockCommand) run(o *operation) (int, error) {
 
 // overrideCommand is `stint override KEY LIMIT`.
 type overrideCommand struct {
-	For  string `help:"End the exception by itself after this time: 12h, 7d. Default: --end ends it." placeholder:"PERIOD"`
+	For  string `help:"End the override by itself after this time: 12h, 7d. Default: --end ends it." placeholder:"PERIOD"`
 	Note string `help:"Why, for whoever looks at the key next." placeholder:"TEXT"`
-	End  bool   `help:"End the exception of the key: the limit of its policy holds again. A billing day ends last, with another --end."`
+	End  bool   `help:"End the override of the key: the limit of its policy holds again. A billing day ends last, with another --end."`
 
 	Name  string   `arg:"" optional:"" name:"key" help:"A key, address or network: api:acme, api:198.51.100.0/24, or acme if only one policy knows it."`
 	Limit []string `arg:"" optional:"" name:"limit…" help:"A limit as in the policy: 200 1000/m. x10 is ten times the policy's, +500 adds to the key's present one, open lets every request pass, day 15 is a billing day."`
@@ -89,7 +89,7 @@ type overrideCommand struct {
 
 // Help stands in --help below the first line.
 func (*overrideCommand) Help() string {
-	return "It gives one key of a policy another limit. Without a LIMIT it lists the exceptions, all or those of keys that contain KEY.\n" + keyHelp + changeCodes + `
+	return "It gives one key of a policy another limit. Without a LIMIT it lists the overrides, all or those of keys that contain KEY.\n" + keyHelp + changeCodes + `
 Examples:
   stint override acme 200 1000/m --for 12h --note "launch day"
   stint override acme x10 --for 12h
@@ -128,7 +128,7 @@ func (c *overrideCommand) end(o *operation) (int, error) {
 	case err != nil:
 		return 0, err
 	case k.Exception == nil:
-		return 0, fmt.Errorf("%s has no exception: stint override lists those there are", key)
+		return 0, fmt.Errorf("%s has no override: stint override lists those there are", key)
 	}
 	if err := operate.End(context.Background(), o, key); err != nil {
 		return 0, err

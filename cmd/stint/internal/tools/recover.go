@@ -23,7 +23,7 @@ const surveyTime = 3 * time.Second
 type recoverCommand struct {
 	Nodes []string `arg:"" optional:"" mixed:"" name:"[node…]" help:"If several nodes survive, the --node-id of each. Default: only this node."`
 
-	Yes bool   `help:"Do not ask for a confirmation."`
+	Yes bool   `help:"Skip the confirmation."`
 	Dir string `help:"Data directory of a stopped node. If a server is using it, that is reached at --addr." default:"./stint-data" placeholder:"DIR"`
 
 	Join        []string `help:"For a stopped node, as for the server: more Raft addresses at which to look for other nodes." placeholder:"ADDR,…"`
@@ -57,7 +57,7 @@ func Recover() *cli.Command {
 
 // Help implements the long help.
 func (*recoverCommand) Help() string {
-	return `Run it on a node that has its data, when most voters are lost for good. It refuses while there is a leader or a quorum. ` +
+	return `Run it on a node that has its data, when most voters are lost for good. It fails while there is a leader or a quorum. ` +
 		`A running node then exits with code 1, and recovers when its service manager starts it again. Empty nodes join by themselves.
 
 Examples:
@@ -107,7 +107,7 @@ func confirmRecovery(p *cli.Process) error {
 	fmt.Fprint(p.Stderr, "Recover the cluster? [y/N] ")
 	line, _ := bufio.NewReader(p.Stdin).ReadString('\n')
 	if answer := strings.ToLower(strings.TrimSpace(line)); answer != "y" && answer != "yes" {
-		return errors.New("nothing is changed: answer yes, or give --yes")
+		return errors.New("nothing is changed: type yes, or give --yes")
 	}
 	return nil
 }

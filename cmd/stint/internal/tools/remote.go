@@ -41,9 +41,9 @@ type Remote struct {
 	Cert     string `help:"PEM file of a certificate to show to the server, if it has --tls-ca." placeholder:"FILE"`
 	Key      string `help:"PEM file of the key of --cert." placeholder:"FILE"`
 	Sni      string `help:"Name in the server's certificate. Default: the host of --addr." placeholder:"NAME"`
-	Insecure bool   `help:"Do not check the server's certificate. Anybody who answers gets the password."`
+	Insecure bool   `help:"Do not check the server's certificate. Anybody who poses as the server gets the password."`
 
-	Timeout time.Duration `help:"How long to wait for an answer." default:"3s" placeholder:"DURATION"`
+	Timeout time.Duration `help:"How long to wait for a reply." default:"3s" placeholder:"DURATION"`
 	Config  string        `help:"YAML file of the server, to read --addr and the password from." placeholder:"FILE"`
 
 	dial func(ctx context.Context, network, addr string) (net.Conn, error) // see cli.Process.Dial

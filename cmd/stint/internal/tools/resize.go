@@ -15,7 +15,7 @@ import (
 // resizeCommand is `stint resize`.
 type resizeCommand struct {
 	Members string   `help:"The new members file." placeholder:"FILE"`
-	Join    []string `help:"Raft addresses of nodes that may be about to leave. If no cluster answers, the command fails unless their names are unknown." placeholder:"ADDR,…"`
+	Join    []string `help:"Raft addresses of nodes that may be about to leave. If no cluster responds, the command fails unless their names are unknown." placeholder:"ADDR,…"`
 
 	RaftTLSCert string `name:"raft-tls-cert" help:"PEM file of a node's certificate for the Raft port." placeholder:"FILE"`
 	RaftTLSKey  string `name:"raft-tls-key" help:"PEM file of the private key of --raft-tls-cert." placeholder:"FILE"`
@@ -67,7 +67,7 @@ func (c *resizeCommand) run(p *cli.Process) (int, error) {
 	if c.RaftTLSCert != "" {
 		// Before a first installation there are neither certificates nor nodes, so only a handshake fails without them.
 		if cfg.TLS, err = RaftTLS(embedded.Raft{TLSCA: c.RaftTLSCA, TLSCert: c.RaftTLSCert, TLSKey: c.RaftTLSKey}); err != nil {
-			fmt.Fprintf(p.Stderr, "warning: no node can be asked without --raft-tls-cert, --raft-tls-key and --raft-tls-ca: %v\n", err)
+			fmt.Fprintf(p.Stderr, "warning: no node can be contacted without --raft-tls-cert, --raft-tls-key and --raft-tls-ca: %v\n", err)
 			cfg.TLS = &tls.Config{MinVersion: tls.VersionTLS13}
 		}
 	}

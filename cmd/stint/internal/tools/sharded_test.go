@@ -93,14 +93,14 @@ func TestToolsAndAdminUICoverAllShards(t *testing.T) {
 	first.tool("shards rebalance", "spread evenly", "exit 0")
 	for _, n := range []node{first, second} {
 		n.tool("status", "1 in this shard", "up, slots 8192", "exit 0")
-		n.tool("why api:acme1", "is refused", "Shard 2 has it", "exit 1")
+		n.tool("why api:acme1", "is denied", "Shard 2 has it", "exit 1")
 		n.tool("why acme --json", `"shard": 1`, `"shard": 2`)
 		n.tool("top", "api:acme1", "api:acme2")
 		n.page("/api/key?key=api:acme1", `"shard":2`)
 	}
 	first.tool("block acme1", "blocked", "exit 0")
 	second.tool("override acme2 x10", "exit 0")
-	second.tool("override", "api:acme1  blocked", "api:acme2  10 at once")
+	second.tool("override", "api:acme1  blocked", "api:acme2  a burst of 10")
 	first.tool("call LIMIT api acme2", "allowed    1")
 
 	if err := second.Shutdown(t.Context()); err != nil {
@@ -110,7 +110,7 @@ func TestToolsAndAdminUICoverAllShards(t *testing.T) {
 	first.tool("shards list", "Shard 2 is down", "exit 1")
 	first.tool("why api:acme2", "passes now", "exit 0")
 	first.tool("why acme", "api:acme2 passes", "shard 2 is down", "exit 2")
-	first.tool("top", "api:acme2", "shard 2 is down", "exceptions are not known", "exit 0")
+	first.tool("top", "api:acme2", "shard 2 is down", "overrides are not known", "exit 0")
 	first.page("/readyz", "ok\n")
 	first.page("/metrics", `stint_shard_up{shard="2"} 0`)
 	first.page("/api/status", `"deciding":true`, `"title":"Shard 2 is down"`, `"id":2,"self":false,"state":"down"`)

@@ -24,17 +24,17 @@ const (
 type statusCommand struct {
 	Remote
 
-	Alive bool          `help:"Exit code 0 as long as the server answers, even if it has a problem. For checks that restart it, because a restart solves none."`
+	Alive bool          `help:"Exit code 0 as long as the server responds, even if it has a problem. For checks that restart it, because a restart solves none."`
 	For   time.Duration `help:"Also measure decisions a second for this long, up to 1h. 0: do not." default:"0" placeholder:"DURATION"`
 	JSON  bool          `name:"json" help:"Write one JSON object, with times in unix seconds, durations in seconds and sizes in bytes."`
 }
 
 // Help stands in --help below the first line.
 func (*statusCommand) Help() string {
-	return "Exit code 0: healthy. 1: it answers and has a problem: flushes fail or are far behind, more than " +
+	return "Exit code 0: healthy. 1: it responds and has a problem: flushes fail or are far behind, more than " +
 		"90 % of memory or clients are used, the clock was set back, the TLS certificate or a node's Raft certificate ends within 14 days, a shard is down or behind, " +
 		"a rebalance stalls, this node's shard was removed, a rule lacks its policy, a node's file is invalid, its files or users have differed for 5 minutes, or it " +
-		"answers with an error. 2: it does not answer, or the options are wrong."
+		"replies with an error. 2: it does not respond, or the options are wrong."
 }
 
 // Validate checks what a type cannot.

@@ -45,10 +45,10 @@ func Commands(program *cli.Program) []*cli.Command {
 	imports.command = operatorCommand("import", "Copy the keys of limiters from a live Redis or Valkey.", &imports, &imports.Operator, cli.ExitFailure, imports.run)
 	return []*cli.Command{
 		cli.New("status", "Check a running server; the exit code is for scripts.", &status, status.run),
-		operatorCommand("why", "Say whether a key is refused, why and until when.", &why, &why.Operator, whyUnanswered, why.run),
-		operatorCommand("top", "Show the keys that are refused most, and the hot keys.", &top, &top.Operator, cli.ExitFailure, top.run),
-		operatorCommand("unblock", "Let a refused key pass again.", &unblock, &unblock.Operator, cli.ExitFailure, unblock.run),
-		operatorCommand("block", "Refuse every request of a key.", &block, &block.Operator, cli.ExitFailure, block.run),
+		operatorCommand("why", "Say whether a key is denied, why and until when.", &why, &why.Operator, whyUnanswered, why.run),
+		operatorCommand("top", "Show the keys that are denied most, and the hot keys.", &top, &top.Operator, cli.ExitFailure, top.run),
+		operatorCommand("unblock", "Let a denied key pass again.", &unblock, &unblock.Operator, cli.ExitFailure, unblock.run),
+		operatorCommand("block", "Deny every request of a key.", &block, &block.Operator, cli.ExitFailure, block.run),
 		operatorCommand("override", "Give one key another limit, or list such overrides.", &override, &override.Operator, cli.ExitFailure, override.run),
 		operatorCommand("usage", "Export what each key has used of a calendar quota.", &usage, &usage.Operator, cli.ExitFailure, usage.run),
 		operatorCommand("apply", "Put policies and rules in force on all nodes, as one revision.", &apply, &apply.Operator, cli.ExitFailure, apply.run),

@@ -23,7 +23,7 @@ const (
 
 // whyCommand is `stint why KEY`.
 type whyCommand struct {
-	At string `help:"Only say whether the key was refused at this time of this machine's clock: 01:40, or '2026-12-24 01:40'." placeholder:"TIME"`
+	At string `help:"Only say whether the key was denied at this time of this machine's clock: 01:40, or '2026-12-24 01:40'." placeholder:"TIME"`
 
 	Name string `arg:"" name:"key" example:"acme" help:"A key, an address or a network, or a part of a key in upper or lower case."`
 
@@ -34,12 +34,13 @@ type whyCommand struct {
 
 // Help stands in --help below the first line.
 func (*whyCommand) Help() string {
-	return "It says whether a key is refused now, why and until when, in which minutes it was refused, and by which commands you can " +
-		"change that. If several keys contain KEY, it lists them, the recently denied first. Exit code 0: the key passes now. 1: it is refused, or one of several is. " +
-		"2: there is no answer or no such key, or the options are wrong.\n" + keyHelp + `
+	return "It says whether a key is denied now, why and until when, in which minutes it was denied, and by which commands you can " +
+		"change that. If several keys contain KEY, it lists them, the recently denied first. " +
+		"Exit code 0: the key passes now, as does an unused key of a policy. 1: it is denied, or one of several is. " +
+		"2: the key is unknown, the server or a shard does not respond, the server does not remember the time of --at, or the options are wrong.\n" + keyHelp + `
 Examples:
-  stint why acme                 a customer says that he is blocked
-  stint why acme --at 01:40      was he refused last night?
+  stint why acme                 a customer reports errors with status 429
+  stint why acme --at 01:40      was the customer denied last night?
   stint why api:203.0.113.9      the counters and override of an address
 `
 }
@@ -204,7 +205,7 @@ func (w *whyCommand) find(o *operation) (keys []*operate.Key, all bool, err erro
 	if found.Total > 0 {
 		searched = fmt.Sprintf("all keys in use were searched (%d)", found.Total)
 	}
-	text := fmt.Sprintf("no key contains %s: %s, and refusals are known only since %s", whole.Key, searched, o.Moment(found.SinceMs, whole.TimeMs))
+	text := fmt.Sprintf("no key contains %s: %s, and denials are known only since %s", whole.Key, searched, o.Moment(found.SinceMs, whole.TimeMs))
 	if like, err := operate.Some(ctx, o); err == nil && like != "" {
 		text += "; keys here look like " + like
 	}
@@ -253,7 +254,7 @@ type topCommand struct{ Operator }
 
 // Help stands in --help below the first line.
 func (*topCommand) Help() string {
-	return "It shows the keys that are refused most, those that are asked for most, and the exceptions that operators have made.\n" + changeCodes
+	return "It shows the keys that are denied most, those that are checked most, and the overrides that operators have made.\n" + changeCodes
 }
 
 func (*topCommand) run(o *operation) (int, error) {

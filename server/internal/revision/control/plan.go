@@ -81,8 +81,8 @@ const volatile = "this server stores nothing on disk, so a restart forgets the r
 
 // withoutRules has the warnings for a change that leaves no document of a kind, which is not the same as an empty one.
 var withoutRules = map[revision.Kind]string{
-	revision.Rules:      `without rules, /check answers 404, so a gateway that still calls it refuses every request: to let all pass, apply a file with "rules: []" instead`,
-	revision.EnvoyRules: `without Envoy rules, Envoy's calls get an error, so with failure_mode_deny it refuses every request: to let all pass, apply a domain with "descriptors: []" instead`,
+	revision.Rules:      `without rules, /check answers 404, so a gateway that still calls it denies every request: to let all pass, apply a file with "rules: []" instead`,
+	revision.EnvoyRules: `without Envoy rules, Envoy's calls get an error, so with failure_mode_deny it denies every request: to let all pass, apply a domain with "descriptors: []" instead`,
 }
 
 // addRetired adds what a change does to policies that earlier revisions have dropped: it brings one back, or pushes one

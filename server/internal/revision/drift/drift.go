@@ -236,7 +236,7 @@ func (c *check) state() {
 	}
 	if s.Refused != "" {
 		c.Findings = append(c.Findings, Finding{
-			Cause: Refused, Option: string(revision.Policies), Problem: true, Self: true, Count: 1, Detail: Printable(s.Refused), Title: "The leader refuses the files of the majority",
+			Cause: Refused, Option: string(revision.Policies), Problem: true, Self: true, Count: 1, Detail: Printable(s.Refused), Title: "The leader rejects the files of the majority",
 			Text: "the configuration stays as it was. Correct the files on most voters, or use stint apply. " + reload,
 		})
 	}
