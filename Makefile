@@ -78,7 +78,7 @@ test-slow: ## Run the tests tagged slow, SEEDS (2000) seeds of the whole-system 
 # The tests wait for pods most of the time, so three installations run at once.
 test-kubernetes: ## Install, scale, break and restore the Helm chart under load: KUBE_CONTEXT=kind-stint; needs kubectl, helm and git
 	$(if $(KUBE_CONTEXT),,$(error name the cluster to test in, such as KUBE_CONTEXT=kind-stint. The current context is never used))
-	$(if $(KUBE_BUILDER),,$(error $(KUBE_CONTEXT) is not a cluster of kind: set KUBE_BUILDER as in docs/internals/testing.md))
+	$(if $(KUBE_BUILDER),,$(error $(KUBE_CONTEXT) is not a cluster of kind: set KUBE_BUILDER as in CONTRIBUTING.md))
 	KUBE_CONTEXT='$(KUBE_CONTEXT)' KUBE_BUILDER='$(KUBE_BUILDER)' \
 	go test -vet=off -tags kubernetes -v -count 1 -timeout 3600s -parallel 3 ./cmd/stint/e2e/kubernetes $(TESTFLAGS)
 

@@ -100,7 +100,7 @@ type Config struct {
 }
 
 // Group is one node's part of a replicated keyspace. Its methods may be called
-// from any goroutine. docs/operate/clusters.md lists its goroutines and the order of its locks.
+// from any goroutine. The package comment lists its goroutines and the order of its locks.
 type Group struct {
 	cfg   Config
 	log   *slog.Logger

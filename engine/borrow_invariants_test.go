@@ -253,7 +253,7 @@ func (s *lending) run(withPlain bool) {
 	}
 }
 
-// The six invariants are listed in docs/guides/hot-keys.md.
+// The six invariants are listed in docs/internals/invariants.md.
 func TestInvariantsOfLoans(t *testing.T) {
 	const seeds = 150
 	ran, uses, expired := 0, 0, int64(0)

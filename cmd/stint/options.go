@@ -79,7 +79,7 @@ func (c *serveOptions) Validate() error {
 }
 
 // eventLoops is the number of event loops to start. With one for every two CPUs, the other half is for the kernel, for
-// flushes and for connections that have to wait: docs/internals/architecture.md.
+// flushes and for connections that have to wait.
 func (c *serveOptions) eventLoops() int {
 	switch {
 	case c.Raft.Addr != "" || c.has(embedded.DurabilityStrict) || c.sidecar():

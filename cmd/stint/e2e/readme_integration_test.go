@@ -110,7 +110,6 @@ func TestDocumentedPrograms(t *testing.T) {
 		{"docs/reference/frameworks.md", 1},
 		{"docs/reference/clients.md", 1},
 		{"docs/guides/embedding.md", 1},
-		{"docs/internals/architecture.md", 1},
 	} {
 		n := 0
 		for _, b := range blocks(t, c.doc) {
