@@ -7,9 +7,92 @@
 // changes on disk. A batch that changes nothing writes nothing, but waits until it is certain that this node
 // is still the leader.
 //
-// docs/operate/failures.md says what is guaranteed, and docs/internals/invariants.md why that holds.
-// There are no globals, so several Groups can live in one process. A Group without a port is a cluster of
-// one node, which is how a single server keeps every decision.
+// docs/internals/invariants.md lists the rules that make this safe. There are no globals, so several Groups can live
+// in one process. A Group without a port is a cluster of one node, which is how a single server keeps every
+// decision.
 //
 // The package knows no commands and talks to no clients: the store.Executor that it gets runs the commands.
+//
+// # The write path
+//
+// Group.Run (queue.go) takes a batch, and a follower forwards it (forward.go). The leader's proposer (proposer.go) runs
+// all queued batches on an overlay of the committed state, and proposes the write set as one entry.
+//
+//   - The leader syncs an entry while it replicates it, so a commit takes one sync and one round trip (deferred.go).
+//     Changes of the members, barriers and all entries of a bbolt log are synced before they are sent.
+//   - For denials the leader only confirms its leadership, and appends at most one entry a second to advance the time.
+//     It does not use Raft's VerifyLeader, which also counts responses to requests from before the batch arrived.
+//   - A run ends after 10 ms, and the rest goes into the next entry in a fair order (fair.go), so that one client
+//     cannot starve the others. Entries grow only while their commits are quick. Slow reads such as SCAN run
+//     concurrently.
+//   - A batch times out only if its leader makes no progress (deadline.go).
+//
+// A batch that is not decided has a store.Reason: a cause that programs branch on, and a text for people. Only the text
+// travels between nodes, and other releases match it. So package store alone formats and parses it.
+//
+// # The life of a node
+//
+// A new node probes the nodes of --join (join.go). If all are new, one of them bootstraps the cluster. Otherwise the
+// leader adds the node as a non-voter, and promotes it when it has kept up for 5 seconds (members.go). A server ID has
+// a random part that is created with the data directory, and the handshake names the cluster, the sender and the
+// receiver. Each node reports to the leader four times a second (report.go).
+//
+// A follower has caught up if it had every committed entry within the last two election timeouts, and since it was last
+// unreachable. It gets up to 256 entries or 4 MiB for each round trip. A node so distant that the quorum commits more
+// in that time stays behind and is never ready; at 80 ms, that is 3,200 entries a second.
+//
+// At a restart, the node applies its log up to the last proposal but one (replay.go). A leader has one entry in flight,
+// so each proposal proves that its predecessor is committed. An empty entry follows each election and each change of a
+// policy or an override, so that such a change does not stay the last.
+//
+// A leader that stops pauses its proposer between two entries, and transfers the leadership to a voter that has them
+// all (transfer.go). Then it tells its peers to stop forwarding, and closes its port when they have all their replies.
+// They send the batches that it did not accept to the new leader.
+//
+// A snapshot starts between two entries, when the log has grown by half the size of the last snapshot and by at least
+// Config.SnapshotBytes.
+//
+// # Time
+//
+// A new leader starts from its wall clock, unless that is more than 5 s ahead of what the log and its peers' clocks
+// suggest. From then on it uses only its monotonic clock. A reply that is more than a second past the log's latest time
+// waits until that time is committed.
+//
+// Each node reads the voters' wall clocks every second, and a new leader does so before it decides. A node's offset
+// between the wall clock and the time of decisions changes only if a majority contradicts it. The offset converts unix
+// times and calendar windows, and is not in the log.
+//
+// # Goroutines
+//
+// These run as long as Raft does:
+//
+//	watchLeader         tracks the leader, and starts and stops leading
+//	keepInTouch         reports to the leader, or looks for peers
+//	detectFailure       probes the leader and polls the voters (failover.go, poll.go)
+//	membership.watch    finds out whether this node was removed
+//	supersession.watch  finds out whether the cluster was recovered without this node
+//	reconciler.run      brings the members in line with --members
+//	forkGuard.pass      compares incoming entries with committed ones
+//	deferredLog.flush   writes and syncs the leader's entries
+//	takeSnapshots       takes snapshots
+//
+// These run while the node leads:
+//
+//	lead                is the proposer
+//	tendMembers         promotes non-voters and removes departed nodes
+//	progress.watch      resigns if nothing is committed
+//
+// join runs until the node is a member. Slow reads and slow responses to peers get a goroutine each. Raft, the
+// transport and the shard coordinator have their own.
+//
+// # Locks
+//
+//	lock           protects                                  may be held while locking
+//	freeze         one snapshot or hash at a time            state
+//	state          the state, while entries or batches run   state.Applied, the engine's stripes, peers.mu
+//	state.Applied  the state, against stale denials          the engine's stripes, peers.mu
+//	peers.mu       the coordinator's polls and routing map   its spawnMu
+//	mu             the known leader and the queued batches   nothing
+//	failover.mu    what this node says in a poll             nothing
+//	changing       one change of the members at a time       nothing
 package cluster

@@ -103,7 +103,8 @@ func (f uploadFile) Close() error {
 }
 
 // admit checks that a backup would become the state of the cluster. Every node must answer, because a silent one may
-// be the survivor of a cluster, or have a backup of its own.
+// be the survivor of a cluster, or have a backup of its own. A node announces its own restore before it probes the
+// others, so of two concurrent restores at most one is installed.
 func (w *restoreWait) admit() error {
 	own := w.g.describe()
 	found, missing := []nodeInfo{own}, map[string]error(nil)

@@ -1,10 +1,3 @@
-// Package engine is the in-memory keyspace: it stores rate limit state and Redis values, and decides requests by
-// token bucket, leaky bucket, window and concurrency limits.
-//
-// Applications may import it, to limit within one process without a server. It has no clock, goroutines, I/O or log:
-// every transaction gets its time from the caller (unix nanoseconds). The caller must also call Sweep regularly, and
-// Cut to save the changes if the state should outlive the process. Any number of goroutines may use a Keyspace; each
-// Tx, Cut and Dump belongs to one.
 package engine
 
 import (

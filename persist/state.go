@@ -1,31 +1,3 @@
-// Package persist is the storage layer: the state file and journal of a single node, and the Raft log of a cluster
-// node.
-//
-// Applications should not import it: it is a part of the server, which package embedded runs.
-//
-// The engine remembers which keys have changed. Each interval, a Flusher takes one consistent cut of them and
-// writes it to a bbolt file in a few large chunks. A key that was decided on a million times is written once,
-// and ten million keys take some thousands of sequential writes. A restart loads the last dump of all keys
-// (the base) and the cuts since then (the deltas). When the deltas outgrow the base, a new base is written
-// while flushing goes on. docs/internals/formats.md explains why.
-//
-// A power loss costs at most the last interval and the time of one flush, and so does a crash of the process
-// without Options.Journal. A clean Close loses nothing. A damaged file is refused with a sentence that says
-// what to do, and is not changed.
-//
-// Use it in this order:
-//
-//	st, err := persist.Open(dir, persist.Options{…})
-//	info, err := st.Load(keyspace)
-//	fl, err := st.Start()
-//	…
-//	err = fl.Close(ctx)
-//
-// A State belongs to one goroutine; Start passes it to that of the Flusher. Any goroutine may call the
-// methods of a Flusher. Backup and Inspect are for files that no server is using.
-//
-// A node of a cluster uses Log and Snapshots, which are for Raft, and LockDir for their folder. They do not
-// know what they contain.
 package persist
 
 import (

@@ -21,8 +21,16 @@ const (
 )
 
 // wal stores Raft entries in the segment files of hashicorp/raft-wal, with one write and one sync per append.
-// The manifest in raft.db says which entries of which files are the log. docs/internals/formats.md says why this type
-// stands in for raft-wal's root package.
+// The manifest in raft.db says which entries of which files are the log.
+//
+// This type stands in for the root package of raft-wal v0.4.0, which:
+//
+//   - imports coreos/pkg/capnslog, and so redirects the standard log of every program that embeds stint;
+//   - cannot read the rest of a segment after a suffix truncation and a restart;
+//   - accepts no append after a crash between filling a segment and rotating it;
+//   - recreates a missing last segment as an empty one;
+//   - allows no gaps, so Raft must empty the log when it installs a snapshot, even of acknowledged entries after that
+//     snapshot. Here a gap starts a new segment.
 //
 // After a failed write, memory may be ahead of the disk, so nothing more is written.
 type wal struct {

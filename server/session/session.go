@@ -6,6 +6,9 @@
 // Commands that arrive together are collected, and then decided by Flush. Neighbouring commands on keys
 // become one store.Batch. Commands about the connection run between the batches. Replies keep the order of
 // the commands.
+//
+// A batch ends after store.ReplyBytes of replies, which bounds what a small request can make the server buffer. Slow
+// commands and those with large replies run alone.
 package session
 
 import (

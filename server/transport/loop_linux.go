@@ -28,6 +28,7 @@ import (
 //
 // A loop gives up the processor only where it blocks in epoll_wait. Yielding before that would wake another
 // thread each time, which finds nothing to do. That costs futex calls and twice the epoll waits, and is why this is not gnet.
+// gnet also stops when file descriptors run out, and its buffers have no bound.
 
 // mayMove reports whether an event loop may take the connection now.
 func (c *conn) mayMove() bool {

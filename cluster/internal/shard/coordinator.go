@@ -1,11 +1,3 @@
-// Package shard coordinates the Raft groups of a sharded deployment. It adds shards, replicates the catalog, polls the
-// other shards for the routing map, plans and runs slot moves, repairs ownership after a quorum loss, and takes backups.
-//
-// Each node has one Coordinator. It changes replicated state only through [Host.EditShard], and is on the path of a
-// request only to look up a route. The ownership fence is not here: the proposer of package cluster checks each request
-// against the committed slots, so a stale routing map delays a request but never misplaces it.
-//
-// docs/internals/invariants.md describes the protocol.
 package shard
 
 import (

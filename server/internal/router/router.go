@@ -1,5 +1,5 @@
 // Package router sends each command to the shard that has its keys. It is the store.Store of every node with a Raft
-// log, and passes batches through unchanged until a second shard is added. docs/operate/failures.md has the guarantees.
+// log, and passes batches through unchanged until a second shard is added. docs/internals/invariants.md has its rules.
 package router
 
 import (

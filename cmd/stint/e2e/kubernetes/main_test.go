@@ -1,9 +1,21 @@
 //go:build kubernetes
 
 // Package kubernetes runs the Helm chart in the cluster that KUBE_CONTEXT names, under load through the Service.
-// Run it with "make test-kubernetes"; docs/internals/testing.md describes it.
+// Run it with "make test-kubernetes"; CONTRIBUTING.md says what that needs.
 //
 // Each test makes its own namespaces and touches nothing else. Its subtests share one installation, and each can run alone.
+//
+// A failure prints the pods, the events and the ends of the logs, and -keep leaves its namespace for you to inspect.
+// The cluster of .ci/kubernetes/test.sh accepts a NetworkPolicy without enforcing it.
+//
+// The client runs in a pod and sends 60 requests a second, half of them on new connections. Each of its callers has a
+// key of its own, and checks every reply:
+//
+//   - No unit is lost or doubled. Half of the callers retry with request IDs, so their counts must be exact.
+//   - No request passes the limit. Every second request is for a spent limit, which an outage with fail=open would
+//     allow.
+//   - A planned operation causes no error but closed connections. While the only pod of a release restarts, connections
+//     may also fail to open.
 package kubernetes
 
 import (

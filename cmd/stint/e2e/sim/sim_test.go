@@ -1,7 +1,5 @@
 //go:build unix
 
-// Package sim is the seeded whole-system test. Each seed is a random topology, with requests on every front end, under
-// a random schedule of faults and operator actions, in virtual time. docs/internals/testing.md says how to extend it.
 package sim
 
 import (

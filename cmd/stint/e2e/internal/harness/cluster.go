@@ -3,6 +3,29 @@
 // Package harness runs whole stint nodes for tests. A Cluster is the same to a test whether its nodes are simulated in
 // virtual time (Simulate) or are real processes. Prefer the simulation: it is faster, and a busy machine cannot make it
 // fail. Processes are for what only they show: kill -9, fsync, signals, flags, real clients and releases.
+//
+// Node.Do sends a command once. Must repeats it until it is decided, so use Do for a command that counts, such as
+// THROTTLE.
+//
+// # Faults
+//
+// SetFault applies a testnet.Fault to one direction between two machines, and Heal ends all of them.
+//
+//	Fault{Delay: d}        a slow link: bytes arrive later, in order
+//	Fault{Hold: true}      a silent peer: bytes arrive when the fault ends, and dials hang
+//	Fault{Drop: true}      a partition: bytes are lost, and the connection is reset when the fault ends
+//	Fault{Refuse: true}    a closed port
+//	Node.Kill              a crash: the next start finds the directory as it was at that instant
+//	Node.Disk.SetSyncTime  a slow disk: a crash during an append loses it three times in four
+//	Node.Clock.Step        the wall clock jumps, and the monotonic clock runs on
+//
+// The simulation has no disk errors or torn writes, and cannot pause a process. Tests with real processes cover those.
+//
+// # Rules of a simulated test
+//
+// It must not be parallel, because global pools keep channels that belong to one simulation. And the holder of a
+// sync.Mutex must not wait for time or the network, in stint or in the test: a goroutine that waits for that mutex
+// would stop the time. Use a channel as the lock. If it happens, the test ends with the stacks of such goroutines.
 package harness
 
 import (

@@ -1,0 +1,46 @@
+// Package sim is the seeded whole-system test. Each seed is a random topology, with requests on every front end, under
+// a random schedule of faults, operator actions and edits of the configuration, in virtual time.
+//
+// A failure prints the seed, the schedule, the last requests for the key, and where the nodes' logs are.
+// CONTRIBUTING.md has the commands to run more seeds, or one again.
+//
+// # What it checks
+//
+// No limit refills during a run, so each response tells how many units a key has been charged.
+//
+//   - No acknowledged unit is lost or doubled. A key that lends tokens is checked only for losses, because a loan that
+//     is not returned counts as used.
+//   - Requests with IDs count exactly once, although their callers retry every error on any node. In the end, each
+//     customer's counters and history equal the sum of the settled costs.
+//   - Only a failure mode passes a limit or a block, and the node says so in its status and metrics. A Go client's own
+//     mode must show in its Stats.
+//   - Only an outage makes a failure mode decide. Every sixth seed has floods, clock steps and actions but no failure,
+//     and each of its requests must be decided. If it removes a running node, that node must allow nothing.
+//   - A denial is stale only with --stale-denials, which every fourth seed sets. It must then have been right within a
+//     quarter of the election timeout before its request.
+//   - Each denial has a cause, no edit of a limit is lost, and a key's time never runs backwards.
+//   - No request meets a rule without its revision's policy, and files that have only changed together are never
+//     adopted apart.
+//   - No revision appears without an edit, and the history has every acknowledged apply. The test judges that by what
+//     it has written and when, not by the nodes' reports.
+//   - No block is lost. The last edit brings back every policy that there ever was, and each must have its blocks,
+//     overrides and counts. That edit must be in force 0.5 s after the deciding reload, and on sidecars without files
+//     after 3 s.
+//   - Service resumes within 20 seconds of the last fault. The nodes of a shard then have the same state.
+//
+// TestSeededBugsAreFound runs the same test on servers with a deliberate bug, and must find each. It checks the test
+// and not the server, so it is in the slow tier:
+//
+//	go test -tags integration,slow,stintbugs -run TestSeededBugsAreFound ./cmd/stint/e2e/sim
+//
+// # Adding a feature
+//
+//   - A fault or an operator action is a function in the list of actions_test.go.
+//   - A way to change the configuration is a function in the list of edits_test.go. Directed scenarios for it are in
+//     adoption_test.go and retired_test.go of cmd/stint/e2e/cluster.
+//   - A front end is an entry in frontends_test.go.
+//   - An option or a kind of node goes into newPlan and deploy.
+//   - A promise goes into judge in invariants_test.go, with a history that breaks it in TestEachInvariantCanFail.
+//   - A promise about revisions goes into checkRevisions in explain_test.go, with a history in
+//     TestEachInvariantOfRevisionsCanFail.
+package sim

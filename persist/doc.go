@@ -1,0 +1,90 @@
+// Package persist is the storage layer: the state file and journal of a single node, and the Raft log of a cluster
+// node.
+//
+// Applications should not import it: it is a part of the server, which package embedded runs.
+//
+// The engine remembers which keys have changed. Each interval, a Flusher takes one consistent cut of them and
+// writes it to a bbolt file in a few large chunks. A key that was decided on a million times is written once,
+// and ten million keys take some thousands of sequential writes. A restart loads the last dump of all keys
+// (the base) and the cuts since then (the deltas). When the deltas outgrow the base, a new base is written
+// while flushing goes on. docs/internals/formats.md gives an overview of the files.
+//
+// A power loss costs at most the last interval and the time of one flush, and so does a crash of the process
+// without Options.Journal. A clean Close loses nothing. A damaged file is rejected with a sentence that says
+// what to do, and is not changed.
+//
+// Use it in this order:
+//
+//	st, err := persist.Open(dir, persist.Options{…})
+//	info, err := st.Load(keyspace)
+//	fl, err := st.Start()
+//	…
+//	err = fl.Close(ctx)
+//
+// A State belongs to one goroutine; Start passes it to that of the Flusher. Any goroutine may call the
+// methods of a Flusher. Backup and Inspect are for files that no server is using.
+//
+// A node of a cluster uses Log and Snapshots, which are for Raft, and LockDir for their folder. They do not
+// know what they contain.
+//
+// # Why bbolt
+//
+// bbolt offers atomic transactions in one file, a stable format and well-known behaviour in a crash. It has no
+// checksums of the data and panics on a corrupt file, so this package adds checksums, verifies the structure first and
+// turns panics into errors. Chunks instead of one bbolt key for each change keep the I/O sequential, at the price of
+// compaction.
+//
+// # Flushes
+//
+// flush.go has the loop and drain.go the steps. A flush writes its chunks in transactions of 2 MiB, which bounds its
+// memory, and the last transaction writes the header. After a failed write, the changes are kept and retried before the
+// next checkpoint. Decisions never wait for the state file, and go on if the disk fails.
+//
+// Before each transaction, presence.go checks that the path still names the open file, so that flushes cannot go to an
+// unlinked one. A missing file is rewritten in full. A foreign file is left alone, and flushes fail until it is moved
+// away.
+//
+// The Flusher's goroutine does all I/O on the state file. Its mutex guards only the statistics and the callers that
+// wait for a save, and is never held during I/O or a call of the engine. Each snapshot has a goroutine, which Close or
+// Cancel ends. Both pause between chunks, but run at normal priority: the flusher takes locks that decisions need, so
+// at a lower priority it would delay them on a busy host.
+//
+// # The journal
+//
+// Records are encoded and checksummed concurrently, and one mutex covers the copy into the file. Blocks are reused
+// after a flush, and the file shrinks when the load falls. Without Options.Journal, the journal that a crash has left
+// is still replayed.
+//
+// The journal stops if the disk is full or fails, if it reaches its limit, or if its file is deleted or truncated.
+// Decisions go on. A flush is then tried every second, and its success starts a new journal. If flushes fail for lack
+// of space too, the stopped journal is emptied to make room.
+//
+// # The Raft log
+//
+// raft.db is raft-boltdb's file, with these changes:
+//
+//   - Each entry has a checksum, and all are verified at startup, because a node that forgot its vote could vote twice.
+//   - An empty or truncated log is rejected. A new log is renamed into place only when it is complete, so such a file
+//     has lost data.
+//   - With entries in bbolt, at most 256 entries or 1 MiB are deleted at a time, because a deletion blocks appends.
+//   - With entries in bbolt, the freelist is not synced, because after a snapshot it takes longer to write than an
+//     entry. bbolt then scans the file for free pages right after it was verified, and a read error at that moment
+//     crashes the process. The state file does sync its freelist.
+//
+// An append to the WAL is one pwrite and one fdatasync. Segments are zero-filled in the background, so the sync writes
+// no metadata. They grow from 256 KiB to 4 MiB and are deleted whole, so the first, the last and the next segment add
+// up to 12 MiB to the log. Rotation and truncation are one update of the manifest, and entries are never overwritten.
+//
+// OpenLog drops an incomplete last append as a torn write. It rejects a WAL in these cases:
+//
+//   - A segment is missing, empty, truncated, zeroed or of another log.
+//   - There are segments without raft.db, or a written segment is newer than the manifest.
+//   - A bad entry is one that the manifest counts. After a clean shutdown, that is every entry.
+//   - A bad entry is followed by the header of a later append.
+//
+// Telling corruption within the last append from a torn write would take a second sync for each append.
+//
+// A conversion between the two stores writes and verifies a copy, and then renames the copy's raft.db over the old one.
+// The next start deletes the remains of the other log. A snapshot's writer is throttled, because the log shares the
+// disk.
+package persist
