@@ -17,7 +17,7 @@ import (
 func (r *run) goBenchmark(name string, rounds int, pkg, benchmark string, columns map[string]string) part {
 	binary := filepath.Join(r.dir, filepath.Base(pkg)+".test")
 	compile := []string{"go", "test", "-vet=off", "-tags", "integration,slow,stintbugs", "-c", "-o", binary, pkg}
-	flags := []string{"-test.run", "^$", "-test.bench", "^Benchmark" + benchmark + "$", "-test.benchtime", r.duration.String()}
+	flags := []string{"-test.run", "^$", "-test.bench", "^Benchmark" + benchmark + "$", "-test.benchtime", r.flushCycle().String()}
 	return r.each(name, rounds, func(ctx context.Context, r *run, t *table, _ subject) error {
 		t.commands = []string{commandLine(append([]string{"go", "test", "-tags", compile[4], pkg}, flags...))}
 		if _, err := os.Stat(binary); err != nil {

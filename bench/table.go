@@ -129,6 +129,8 @@ func number(v float64) string {
 		return fmt.Sprintf("%.0f", v)
 	case v >= 9.995:
 		return fmt.Sprintf("%.1f", v)
+	case v == 0:
+		return "0"
 	case v > 0 && v < 0.0995:
 		return fmt.Sprintf("%.3f", v)
 	}

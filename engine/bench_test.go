@@ -93,7 +93,7 @@ func BenchmarkOverrides(b *testing.B) {
 func BenchmarkReceipts(b *testing.B) {
 	const batch, apart = 16, 1000 // requests, ns
 	for _, live := range []int64{100, 100_000, 1_000_000} {
-		b.Run(fmt.Sprint(live), func(b *testing.B) {
+		b.Run(fmt.Sprint(live, " live receipts"), func(b *testing.B) {
 			ks := newKeyspace(b, Options{})
 			p := NewPolicy(policy.Policy{Kind: limit.KindBucket, Limit: limit.Params{A: 1 << 40, B: 1000, C: second}, Scale: 100})
 			r := Request{Policy: &p, Key: []byte("tokens:acme"), Cost: 1, ID: make([]byte, 16), TTL: live * apart}
