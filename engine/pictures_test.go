@@ -83,7 +83,7 @@ text{font:14px system-ui,-apple-system,"Segoe UI",sans-serif;fill:#1f2328}.name{
 @media (prefers-color-scheme:dark){text{fill:#f0f6fc}.back{fill:#212830}path{stroke:#58a6ff}.grid{stroke:#4d5662}}
 </style>
 <rect class="back" width="800" height="490" rx="8"/>
-<text x="16" y="28" class="name">Limit: 10 a minute</text><text x="180" y="28" class="name">20 requests at once, three times</text><text x="500" y="28" class="name">A request every 3 seconds</text>
+<text x="16" y="28" class="name">Limit: 10 a minute</text><text x="180" y="28" class="name">A burst of 20, three times</text><text x="500" y="28" class="name">A request every 3 seconds</text>
 `)
 	for row, a := range algorithms {
 		bottom := 108 + row*86
