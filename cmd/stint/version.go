@@ -8,12 +8,11 @@ import (
 	"github.com/stint-dev/stint/server/introspect"
 )
 
-// version is set by the linker for releases and by `make build`
-// (-X main.version=…). Without it buildVersion asks the build information.
+// version is set by the linker (-X main.version=…) to the output of package/version.sh, because releases are built
+// without Go's stamp from git.
 var version string
 
-// buildVersion returns the version of this binary: what the linker was told,
-// else the module's version, else "dev".
+// buildVersion returns the version of this binary.
 func buildVersion() string { return cmp.Or(version, introspect.BuildVersion()) }
 
 // versionLine is what stint version shows.

@@ -2,12 +2,18 @@ package introspect
 
 import (
 	"cmp"
+	"regexp"
 	"runtime/debug"
+	"slices"
 )
 
 const modulePath = "github.com/stint-dev/stint"
 
-// BuildVersion is the version of the stint module in this program, as main module or dependency, or else "dev".
+// release is the version of this source tree. cmd/stint/package/version.sh reads this line.
+const release = "0.4.0"
+
+// BuildVersion is the version of stint in this program, as main module or dependency, such as "0.4.0". A build from a
+// known commit other than the release's tag adds that commit, as in "0.4.0+1a2b3c4", and ".dirty" if files were changed.
 func BuildVersion() string {
 	info, _ := debug.ReadBuildInfo()
 	return moduleVersion(info)
@@ -15,12 +21,33 @@ func BuildVersion() string {
 
 func moduleVersion(info *debug.BuildInfo) string {
 	if info == nil {
-		return "dev"
+		return release
 	}
-	for _, m := range append([]*debug.Module{&info.Main}, info.Deps...) {
-		if v := cmp.Or(m.Replace, m).Version; m.Path == modulePath && v != "" && v != "(devel)" {
-			return v
+	modules := append([]*debug.Module{&info.Main}, info.Deps...)
+	i := slices.IndexFunc(modules, func(m *debug.Module) bool { return m.Path == modulePath })
+	if i < 0 {
+		return release
+	}
+	version := cmp.Or(modules[i].Replace, modules[i]).Version
+	if version == "v"+release {
+		return release
+	}
+	var commit, dirty string
+	// Go gives an untagged commit a pseudo-version, which ends with a time and 12 digits of the commit.
+	if m := regexp.MustCompile(`\d{14}-([0-9a-f]{12})`).FindStringSubmatch(version); m != nil {
+		commit = m[1]
+	}
+	if i == 0 { // the settings describe the main module's repository
+		for _, s := range info.Settings {
+			if s.Key == "vcs.revision" {
+				commit = s.Value
+			} else if s.Key == "vcs.modified" && s.Value == "true" {
+				dirty = ".dirty"
+			}
 		}
 	}
-	return "dev"
+	if len(commit) < 7 {
+		return release
+	}
+	return release + "+" + commit[:7] + dirty
 }
