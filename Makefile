@@ -4,7 +4,7 @@ SHELL       := bash
 .SHELLFLAGS := -eu -o pipefail -c
 .DEFAULT_GOAL := help
 
-VERSION     ?= $(shell git describe --tags --always --dirty 2>/dev/null || echo dev)
+VERSION     ?= $(shell cmd/stint/package/version.sh)
 STATICCHECK := honnef.co/go/tools/cmd/staticcheck@v0.8.2
 FUZZTIME    ?= 30s
 SEEDS       ?= 2000
@@ -154,9 +154,9 @@ docs: ## Write the generated documents: the reference in docs/reference, shown o
 	go test ./cmd/stint ./server/admin ./server/gateway ./server/introspect ./engine -run Document -count 1 -update
 	go test ./cmd/stint/e2e -run 'Documented(Night|Revisions)' -count 1 -update
 
-# The same commit and version of Go give the same bytes.
-dist: ## Build the archives of a release into ./dist; TARGETS='linux/arm64 …' for others
-	go run ./cmd/stint/package/dist -version '$(VERSION)' $(if $(TARGETS),-targets '$(TARGETS)')
+# The same commit and versions of Go and GoReleaser give the same bytes.
+dist: ## Build the archives, deb and rpm packages of a release into ./dist; needs GoReleaser; TARGETS='linux/arm64 …' for others
+	VERSION='$(VERSION)' cmd/stint/package/release.sh snapshot $(TARGETS)
 
 clean: ## Remove what the other targets made, but no state
 	rm -rf bin dist

@@ -4,7 +4,7 @@
 #   redis-cli -p 6390 LIMIT token-bucket:20:100/m alice
 #   curl -i localhost:6380/limit/token-bucket:20:100%2Fm/alice
 #
-# http://localhost:6381 shows whether all is well, and who is refused.
+# http://localhost:6381 shows whether all is well, and who is denied.
 #
 # Only this machine can connect. To let others in, create a file .env here with the line
 # STINT_REQUIREPASS=a-long-password, and remove 127.0.0.1: from the first port. The

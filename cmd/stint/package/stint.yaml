@@ -37,7 +37,7 @@ addr:
 # Users and their permissions: docs/reference/users.md. Mode 0400, owner stint.
 #aclfile: /etc/stint/users.acl
 
-# Without a password, refuse clients from other machines.
+# Without a password, reject clients from other machines.
 #protected-mode: yes
 
 # For addresses that begin with tls: the certificate and its key (mode 0400,

@@ -19,16 +19,16 @@ var link = regexp.MustCompile(`\]\(([^():#\s]+)`)
 // relink has the links of the page at from, a path in the repository, lead on from the
 // page's place in an archive: to what is packed, which names the place of each file,
 // and to the repository for all else.
-func (r *release) relink(page []byte, from string, packed map[string]string) []byte {
+func relink(page []byte, from string, packed map[string]string, commit string) []byte {
 	here := path.Dir(packed[from])
 	return link.ReplaceAllFunc(page, func(found []byte) []byte {
 		to := path.Join(path.Dir(from), strings.TrimPrefix(string(found), "]("))
-		if _, err := os.Stat(filepath.Join(r.root, filepath.FromSlash(to))); err != nil {
+		if _, err := os.Stat(to); err != nil {
 			return found // no link, but a program's text
 		}
 		place, ok := packed[to]
 		if !ok {
-			return []byte("](" + repository + r.version + "/" + to)
+			return []byte("](" + repository + commit + "/" + to)
 		}
 		relative, err := filepath.Rel(filepath.FromSlash(here), filepath.FromSlash(place))
 		if err != nil {

@@ -1,0 +1,66 @@
+#!/usr/bin/env bash
+# Runs GoReleaser with goreleaser.yaml, in an environment that depends on the commit alone.
+#
+#   release.sh snapshot [OS/ARCH…]   build archives, packages and SHA256SUMS into ./dist; make dist runs this
+#   release.sh publish TAG           build them and the image, and publish all; the release workflow runs this
+#   release.sh goreleaser-version    print the version of GoReleaser that releases are built with
+set -euo pipefail
+cd "$(dirname "$0")/../../.."
+here=cmd/stint/package goreleaser=2.11.2
+released=(linux/amd64 linux/arm64 darwin/amd64 darwin/arm64)
+targets=("${released[@]}")
+
+case ${1-} in
+snapshot)
+  shift
+  if [ $# -gt 0 ]; then read -ra targets <<<"${*//,/ }"; fi
+  VERSION=${VERSION:-$($here/version.sh)}
+  flags=(--snapshot --skip docker)
+  if [[ ${targets[*]} != *linux/* ]]; then flags+=(--skip nfpm); fi
+  ;;
+publish)
+  VERSION=$($here/version.sh)
+  if [ "${2-}" != "v$VERSION" ]; then
+    echo "the tag is '${2-}', but this tree is $VERSION: tag a clean commit whose server/introspect/version.go has that version" >&2
+    exit 1
+  fi
+  export GORELEASER_CURRENT_TAG=$2
+  flags=(--release-notes bin/stage/notes.md)
+  ;;
+goreleaser-version) echo $goreleaser; exit ;;
+*) echo "usage: release.sh snapshot [OS/ARCH…] | publish TAG | goreleaser-version" >&2; exit 2 ;;
+esac
+
+if ! [[ $VERSION =~ ^[0-9][0-9A-Za-z.+-]*$ ]]; then
+  echo "'$VERSION' cannot be the version of a package: want a digit, then letters, digits and . + -" >&2
+  exit 2
+fi
+for target in "${targets[@]}"; do
+  if ! go tool dist list | grep -Fx -- "$target" >/dev/null; then
+    echo "'$target' is no target: 'go tool dist list' names them" >&2
+    exit 2
+  fi
+done
+if ! command -v goreleaser >/dev/null; then
+  echo "GoReleaser is not on PATH. Install it with: go install github.com/goreleaser/goreleaser/v2@v$goreleaser" >&2
+  exit 1
+fi
+
+# Settings of this machine's Go would change the binary.
+unset GOEXPERIMENT GOFIPS140 GOOS GOARCH
+export GOENV=off GOFLAGS='' GOWORK=off
+COMMIT=$(git rev-parse HEAD)
+SOURCE_DATE_EPOCH=$(git log -1 --format=%ct)
+DATE=$(TZ=UTC git log -1 --format=%cd --date=format-local:%Y-%m-%dT%H:%M:%SZ)
+export VERSION COMMIT SOURCE_DATE_EPOCH DATE
+umask 022
+
+rm -rf bin/stage
+# The licences cover every released target, so that an archive is the same whichever others are built with it.
+go run ./$here/stage bin/stage "$COMMIT" "${released[@]}" "${targets[@]}"
+# The notes of a release are the first section of the changelog.
+awk '/^## / { n++; next } n == 1' bin/stage/archive/CHANGELOG.md >bin/stage/notes.md
+# GoReleaser takes neither a flag nor a template for the targets.
+list=$(IFS=,; echo "${targets[*]}")
+sed "s/^    targets: .*/    targets: [${list//\//_}]/" $here/goreleaser.yaml >bin/stage/goreleaser.yaml
+exec goreleaser release --clean --timeout 2h --config bin/stage/goreleaser.yaml "${flags[@]}"

@@ -1,0 +1,78 @@
+package main
+
+import (
+	"bytes"
+	"fmt"
+	"maps"
+	"os"
+	"os/exec"
+	"path/filepath"
+	"regexp"
+	"runtime"
+	"slices"
+	"strings"
+)
+
+// licenceFile matches the names of files that a module asks to be kept with
+// what is made of it.
+var licenceFile = regexp.MustCompile(`^(?i:licen[cs]e|copying|notice|patents)([._-].*)?$`)
+
+// licences is the text of the licences of all that is in the binaries for targets: Go's runtime and library, and each
+// module that the server imports. All of them require that it goes with the binary.
+func licences(targets []string) ([]byte, error) {
+	goroot, err := exec.Command("go", "env", "GOROOT").Output()
+	if err != nil {
+		return nil, fmt.Errorf("go env GOROOT: %w", err)
+	}
+	var b bytes.Buffer
+	b.WriteString("stint is published under the licence in LICENSE. The binary contains the following\nas well, under theirs.\n")
+	if err := appendLicences(&b, "The Go runtime and standard library, "+runtime.Version(), strings.TrimSpace(string(goroot))); err != nil {
+		return nil, err
+	}
+	folders := map[string]string{} // by module and version
+	for _, target := range targets {
+		system, arch, _ := strings.Cut(target, "/")
+		cmd := exec.Command("go", "list", "-pgo=off", "-buildvcs=false", "-deps", "-f",
+			"{{with .Module}}{{if not .Main}}{{.Path}} {{.Version}}\t{{.Dir}}{{end}}{{end}}", "./cmd/stint")
+		cmd.Env, cmd.Stderr = append(os.Environ(), "CGO_ENABLED=0", "GOOS="+system, "GOARCH="+arch), os.Stderr
+		out, err := cmd.Output()
+		if err != nil {
+			return nil, fmt.Errorf("list the modules of %s: %w", target, err)
+		}
+		for line := range strings.Lines(string(out)) {
+			if module, folder, ok := strings.Cut(strings.TrimSpace(line), "\t"); ok {
+				folders[module] = folder
+			}
+		}
+	}
+	for _, module := range slices.Sorted(maps.Keys(folders)) {
+		if err := appendLicences(&b, module, folders[module]); err != nil {
+			return nil, err
+		}
+	}
+	return b.Bytes(), nil
+}
+
+// appendLicences appends the licence files of one folder under a heading. A
+// folder without one is an error: what may not be passed on is not packed.
+func appendLicences(b *bytes.Buffer, what, folder string) error {
+	list, err := os.ReadDir(folder)
+	if err != nil {
+		return fmt.Errorf("look for the licence of %s: %w", what, err)
+	}
+	list = slices.DeleteFunc(list, func(e os.DirEntry) bool {
+		return e.IsDir() || strings.HasSuffix(e.Name(), ".go") || !licenceFile.MatchString(e.Name())
+	})
+	if len(list) == 0 {
+		return fmt.Errorf("%s has no licence file in %s: find out under which terms it may be passed on", what, folder)
+	}
+	for _, e := range list {
+		data, err := os.ReadFile(filepath.Join(folder, e.Name()))
+		if err != nil {
+			return fmt.Errorf("read the licence of %s: %w", what, err)
+		}
+		title := what + " (" + e.Name() + ")"
+		fmt.Fprintf(b, "\n%s\n%s\n%s\n\n%s\n", strings.Repeat("=", 80), title, strings.Repeat("=", 80), bytes.TrimSpace(bytes.ReplaceAll(data, []byte("\r\n"), []byte("\n"))))
+	}
+	return nil
+}

@@ -1,0 +1,97 @@
+// Command stage writes what a release holds besides the binary into a folder, for GoReleaser to pack: the manual with
+// links that work there, the service files, the chart, the licences, and the image's Containerfile.
+//
+//	go run ./cmd/stint/package/stage FOLDER COMMIT OS/ARCH…
+//
+// It runs at the root of the repository, where release.sh starts it.
+package main
+
+import (
+	"errors"
+	"fmt"
+	"os"
+	"os/exec"
+	"path"
+	"path/filepath"
+	"strings"
+)
+
+func main() {
+	if len(os.Args) < 4 {
+		fmt.Fprintln(os.Stderr, "usage: stage FOLDER COMMIT OS/ARCH…")
+		os.Exit(2)
+	}
+	if err := stage(os.Args[1], os.Args[2], os.Args[3:]); err != nil {
+		fmt.Fprintln(os.Stderr, "stage:", err)
+		os.Exit(1)
+	}
+}
+
+// stage writes the contents of an archive to dir/archive, and the image's definition to dir/Containerfile.
+func stage(dir, commit string, targets []string) error {
+	files, err := documents(commit)
+	if err != nil {
+		return err
+	}
+	if files["THIRD-PARTY-LICENSES"], err = licences(targets); err != nil {
+		return err
+	}
+	for name, data := range files {
+		to := filepath.Join(dir, "archive", name)
+		if err := errors.Join(os.MkdirAll(filepath.Dir(to), 0o755), os.WriteFile(to, data, 0o644)); err != nil {
+			return err
+		}
+	}
+	image, err := containerfile()
+	if err != nil {
+		return err
+	}
+	return os.WriteFile(filepath.Join(dir, "Containerfile"), image, 0o644)
+}
+
+// documents returns the files that come from the repository, by their names in an archive.
+func documents(commit string) (map[string][]byte, error) {
+	const packaging = "cmd/stint/package/"
+	list, err := exec.Command("git", "ls-files", "-coz", "--exclude-standard", "LICENSE", "CHANGELOG.md", "docs",
+		packaging+"stint.yaml", packaging+"stint.service", packaging+"*.conf", packaging+"helm").Output()
+	if err != nil {
+		return nil, fmt.Errorf("git ls-files: %w", err)
+	}
+	packed := map[string]string{} // path in the repository: name in the archive
+	for from := range strings.SplitSeq(strings.TrimSuffix(string(list), "\x00"), "\x00") {
+		packed[from] = strings.TrimPrefix(from, "cmd/stint/")
+	}
+	// The manual's index stands in for the repository's README, which begins with make.
+	packed["docs/README.md"] = "README.md"
+
+	files := map[string][]byte{}
+	for from, name := range packed {
+		data, err := os.ReadFile(from)
+		if err != nil {
+			return nil, err
+		}
+		if path.Ext(name) == ".md" {
+			data = relink(data, from, packed, commit)
+		}
+		files[name] = data
+	}
+	return files, nil
+}
+
+// containerfile is the repository's Containerfile with a first stage that copies the released binary instead of
+// compiling one, so that both images have one definition.
+func containerfile() ([]byte, error) {
+	const last = "\nFROM scratch\n"
+	text, err := os.ReadFile("cmd/stint/package/Containerfile")
+	if err != nil {
+		return nil, err
+	}
+	_, rest, ok := strings.Cut(string(text), last)
+	if !ok {
+		return nil, errors.New("the Containerfile has no stage FROM scratch")
+	}
+	return []byte(`FROM --platform=$BUILDPLATFORM docker.io/library/busybox:1 AS build
+COPY stint /out/stint
+RUN mkdir -m 0700 /out/state
+` + last + rest + "COPY bin/stage/archive/THIRD-PARTY-LICENSES /usr/share/doc/stint/\n"), nil
+}

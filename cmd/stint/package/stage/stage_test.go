@@ -1,0 +1,113 @@
+package main
+
+import (
+	"bytes"
+	"os"
+	"path"
+	"path/filepath"
+	"regexp"
+	"strings"
+	"testing"
+)
+
+// root is the repository, seen from this package's tests.
+const root = "../../../.."
+
+func TestWhatIsStaged(t *testing.T) {
+	dir := t.TempDir()
+	t.Chdir(root)
+	if err := stage(dir, "v1.2.3", []string{"linux/amd64"}); err != nil {
+		t.Fatal(err)
+	}
+	for name, wants := range map[string][]string{
+		"archive/LICENSE":                                 {"MIT"},
+		"archive/CHANGELOG.md":                            nil,
+		"archive/docs/alerts.yaml":                        nil,
+		"archive/docs/gateways/nginx.conf":                nil,
+		"archive/docs/operate/deploy.md":                  nil,
+		"archive/package/stint.yaml":                      nil,
+		"archive/package/stint.service":                   nil,
+		"archive/package/sysusers.conf":                   nil,
+		"archive/package/password.conf":                   nil,
+		"archive/package/helm/templates/statefulset.yaml": nil,
+		"archive/THIRD-PARTY-LICENSES":                    {"Go runtime", "github.com/tidwall/redcon v", "go.etcd.io/bbolt v", "go.yaml.in/yaml/v3 v", "golang.org/x/sys v"},
+		"Containerfile":                                   {"COPY stint /out/stint\n", "COPY --from=build /out/stint ", "\nUSER ", "\nENTRYPOINT "},
+	} {
+		data, err := os.ReadFile(filepath.Join(dir, name))
+		if len(data) == 0 {
+			t.Errorf("%s is missing or empty: %v", name, err)
+		}
+		for _, want := range wants {
+			if !bytes.Contains(data, []byte(want)) {
+				t.Errorf("%s lacks %q", name, want)
+			}
+		}
+	}
+}
+
+// TestAModuleWithoutALicenceIsNotPacked makes a folder like a module's.
+func TestAModuleWithoutALicenceIsNotPacked(t *testing.T) {
+	dir := t.TempDir()
+	for _, name := range []string{"license.go", "README.md", "licences.txt.bak"} {
+		if err := os.WriteFile(filepath.Join(dir, name), []byte("no"), 0o600); err != nil {
+			t.Fatal(err)
+		}
+	}
+	var b bytes.Buffer
+	if err := appendLicences(&b, "m v1", dir); err == nil || !strings.Contains(err.Error(), "m v1") || b.Len() > 0 {
+		t.Errorf("%v, %q", err, b.String())
+	}
+	for _, name := range []string{"LICENSE", "Licence.txt", "COPYING", "NOTICE-x"} {
+		if err := os.WriteFile(filepath.Join(dir, name), []byte("terms of "+name+"\r\nand so on\r\n"), 0o600); err != nil {
+			t.Fatal(err)
+		}
+	}
+	if err := appendLicences(&b, "m v1", dir); err != nil {
+		t.Fatal(err)
+	}
+	for _, want := range []string{"m v1 (LICENSE)", "terms of LICENSE\nand so on\n", "m v1 (Licence.txt)", "terms of COPYING", "terms of NOTICE-x"} {
+		if !strings.Contains(b.String(), want) {
+			t.Errorf("no %q in\n%s", want, b.String())
+		}
+	}
+	if strings.Contains(b.String(), "no\n") {
+		t.Errorf("a file that is no licence is among them:\n%s", b.String())
+	}
+}
+
+// TestEveryLinkInAnArchiveLeads finds relative links to what is not packed.
+func TestEveryLinkInAnArchiveLeads(t *testing.T) {
+	t.Chdir(root)
+	all, err := documents("v1.2.3")
+	if err != nil {
+		t.Fatal(err)
+	}
+	if readme := all["README.md"]; len(readme) == 0 || bytes.Contains(readme, []byte("make ")) {
+		t.Error("the archive's README is missing, or tells its reader to run make without a Makefile")
+	}
+	fenced := regexp.MustCompile("(?ms)^ *```.*?^ *```$")
+	within, elsewhere := 0, 0
+	for name, data := range all {
+		if path.Ext(name) != ".md" {
+			continue
+		}
+		for _, m := range regexp.MustCompile(`\]\(([^)#]+)`).FindAllStringSubmatch(fenced.ReplaceAllString(string(data), ""), -1) {
+			switch {
+			case strings.HasPrefix(m[1], repository+"v1.2.3/"):
+				elsewhere++
+				if _, err := os.Stat(strings.TrimPrefix(m[1], repository+"v1.2.3/")); err != nil {
+					t.Errorf("%s links to %s, which the repository does not have", name, m[1])
+				}
+			case strings.Contains(m[1], ":"):
+			default:
+				within++
+				if all[path.Join(path.Dir(name), m[1])] == nil {
+					t.Errorf("%s links to %s, which is not in the archive", name, m[1])
+				}
+			}
+		}
+	}
+	if within < 40 || elsewhere < 3 {
+		t.Errorf("%d links within the archive and %d to the repository: the test sees too little", within, elsewhere)
+	}
+}
