@@ -1,0 +1,60 @@
+# The proofs that are too long for every change.
+name: nightly
+
+on:
+  schedule:
+    - cron: "17 2 * * *"
+  workflow_dispatch:
+
+permissions:
+  contents: read
+
+jobs:
+  proof:
+    strategy:
+      fail-fast: false
+      matrix:
+        target: [test-integration, race, test-slow, compat, compat-seeded, fuzz]
+    runs-on: ubuntu-24.04
+    timeout-minutes: 120
+    container: {image: "golang:1.26-bookworm", options: --init}
+    steps:
+      - uses: actions/checkout@v4
+        with: {fetch-depth: 0, persist-credentials: false}
+      - uses: ./.github/actions/setup
+      - run: make ${{ matrix.target }}
+
+  # These two need namespaces and Docker, so they run outside a container.
+  packages:
+    runs-on: ubuntu-24.04
+    timeout-minutes: 90
+    steps:
+      - uses: actions/checkout@v4
+        with: {fetch-depth: 0, persist-credentials: false}
+      - uses: actions/setup-go@v5
+        with: {go-version: "1.26", check-latest: true}
+      - run: go install "github.com/goreleaser/goreleaser/v2@v$(cmd/stint/package/release.sh goreleaser-version)"
+      - run: .ci/dist
+      - run: sudo apt-get update -q && sudo apt-get install -y -q rpm
+      - run: sudo env "PATH=$PATH" .ci/deb
+
+  kubernetes:
+    runs-on: ubuntu-24.04
+    timeout-minutes: 90
+    steps:
+      - uses: actions/checkout@v4
+        with: {fetch-depth: 0, persist-credentials: false}
+      - uses: actions/setup-go@v5
+        with: {go-version: "1.26", check-latest: true}
+      - run: kind create cluster --name stint
+      - run: make test-kubernetes KUBE_CONTEXT=kind-stint
+
+  govulncheck:
+    runs-on: ubuntu-24.04
+    timeout-minutes: 15
+    steps:
+      - uses: actions/checkout@v4
+        with: {persist-credentials: false}
+      - uses: actions/setup-go@v5
+        with: {go-version: "1.26", check-latest: true}
+      - run: go run golang.org/x/vuln/cmd/govulncheck@v1.11.0 ./...

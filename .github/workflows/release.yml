@@ -1,0 +1,46 @@
+# Publishes the archives and packages as a release of this repository, and the image in its container registry.
+name: release
+
+on:
+  push:
+    tags: ["v*"]
+
+permissions: {}
+
+jobs:
+  test:
+    runs-on: ubuntu-24.04
+    timeout-minutes: 30
+    permissions:
+      contents: read
+    steps:
+      - uses: actions/checkout@v4
+        with: {fetch-depth: 0, persist-credentials: false}
+      - name: The tag is the version in the source
+        run: |
+          want=v$(cmd/stint/package/version.sh)
+          [ "$GITHUB_REF_NAME" = "$want" ] || { echo "the tag is $GITHUB_REF_NAME, but the source says ${want%%+*}"; exit 1; }
+      - uses: actions/setup-go@v5
+        with: {go-version: "1.26", check-latest: true, cache: false}
+      - run: make test compat
+
+  publish:
+    needs: test
+    runs-on: ubuntu-24.04
+    timeout-minutes: 60
+    permissions:
+      contents: write
+      packages: write
+    steps:
+      - uses: actions/checkout@v4
+        with: {fetch-depth: 0, persist-credentials: false}
+      - uses: actions/setup-go@v5
+        with: {go-version: "1.26", check-latest: true, cache: false}
+      - run: go install "github.com/goreleaser/goreleaser/v2@v$(cmd/stint/package/release.sh goreleaser-version)"
+      - name: Build and publish
+        env:
+          GITHUB_TOKEN: ${{ secrets.GITHUB_TOKEN }}
+          REPOSITORY: ${{ github.repository }}
+        run: |
+          docker login ghcr.io --username "$GITHUB_ACTOR" --password-stdin <<<"$GITHUB_TOKEN"
+          IMAGE=ghcr.io/${REPOSITORY,,} cmd/stint/package/release.sh publish "$GITHUB_REF_NAME"
