@@ -10,12 +10,12 @@ import (
 
 // Status is the former name of [store.ClusterStatus].
 //
-// Deprecated: Use store.ClusterStatus. Some fields have changed: see docs/reference/compatibility.md.
+// Deprecated: Use store.ClusterStatus. Some fields have changed: see the end of cluster/deprecated.go.
 type Status = store.ClusterStatus
 
 // Server is the former name of [store.ClusterNode].
 //
-// Deprecated: Use store.ClusterNode. Some fields have changed: see docs/reference/compatibility.md.
+// Deprecated: Use store.ClusterNode. Some fields have changed: see the end of cluster/deprecated.go.
 type Server = store.ClusterNode
 
 // Member is the replicated record of a node.
@@ -84,3 +84,14 @@ func (g *Group) Moved(why string) bool {
 	}
 	return r.Cause == store.CauseMoved
 }
+
+// The status types of 0.1 are aliases of those in package store, with other fields. A program must change these:
+//
+//   - Node, ID, Level of a cluster's status or node → NodeID, ServerID, FormatLevel
+//   - Cluster, Servers, Latest → ClusterID, Nodes, LatestTime
+//   - Snapshots, SnapshotFailures → SnapshotsTaken, SnapshotsFailing
+//   - ForwardLost, Unknown, FencedOff → ForwardsLost, Indeterminate, Fenced; all counters are in the embedded
+//     ClusterCounts
+//   - Ready, Alone, LastContact → derive them from State and Nodes
+//   - ClusterNode.Client → Clients
+//   - PersistInfo.Durability → server.Config.Durability

@@ -30,6 +30,9 @@ func init() { runtime.LockOSThread() }
 //
 // Threads inherit the slack, and sysmon starts before main. Changing that of another thread takes CAP_SYS_NICE, and
 // syscall.AllThreadsSyscall refuses in a build with cgo, which is go install's default.
+//
+// The server keeps the slack that it was given if prctl or execve is denied, /proc is missing, or argv[0] does not lead
+// to its binary. An embedded server never changes it. /proc/PID/timerslack_ns shows the result.
 func setTimerSlack(wanted func() bool) {
 	defer runtime.UnlockOSThread()
 	if timerSlack() != kernelSlack || !wanted() {

@@ -26,17 +26,17 @@ const (
 
 // ClusterStatus is the former name of [store.ClusterStatus].
 //
-// Deprecated: Use store.ClusterStatus. Some fields have changed: see docs/reference/compatibility.md.
+// Deprecated: Use store.ClusterStatus. Some fields have changed: see the end of cluster/deprecated.go.
 type ClusterStatus = store.ClusterStatus
 
 // ClusterNode is the former name of [store.ClusterNode].
 //
-// Deprecated: Use store.ClusterNode. Some fields have changed: see docs/reference/compatibility.md.
+// Deprecated: Use store.ClusterNode. Some fields have changed: see the end of cluster/deprecated.go.
 type ClusterNode = store.ClusterNode
 
 // PersistInfo is the former name of [store.SaveStatus].
 //
-// Deprecated: Use store.SaveStatus. Some fields have changed: see docs/reference/compatibility.md.
+// Deprecated: Use store.SaveStatus. Some fields have changed: see the end of cluster/deprecated.go.
 type PersistInfo = store.SaveStatus
 
 // ConnTraffic is the former name of [transport.Traffic].

@@ -25,6 +25,14 @@ import (
 //
 // The version covers the frames and the payloads of all calls. Any change that an older node would misread needs
 // a new one, and a line in docs/reference/compatibility.md. See Version1 for what happened without.
+//
+//	2  the encoding of forwarded replies that 0.2 has, under a number of its own
+//	3  polls, draining, and the status of a catch-up
+//	4  calls between shards, and rejections for moved slots
+//	5  a call that sets maxmemory
+//	6  calls about revisions, the revision in batches for other shards, digests of users, counts of used policies
+//	7  the caller's address in the hello, the peers' IPs in replies to reports and probes, and in replies to probes
+//	   the members file, a demotion, a stop and the wait for a backup
 const (
 	classRaft  = 'R'
 	classCalls = 'C'

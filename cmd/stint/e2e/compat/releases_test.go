@@ -2,6 +2,9 @@
 
 // Package compat checks the working tree against the releases, which it builds from git history: make compat.
 // docs/reference/compatibility.md states what is promised.
+//
+// A new release gets a line in releases, with its format level. State that must survive every kind of upgrade goes into
+// stateCases, and a request to a mixed cluster into pipelines or frontEnds.
 package compat
 
 import (
