@@ -1,0 +1,73 @@
+package main
+
+import (
+	"io/fs"
+	"os"
+	"path/filepath"
+	"regexp"
+	"slices"
+	"strings"
+	"testing"
+)
+
+// sources lists the repository's files whose names match, relative to its root.
+func sources(t *testing.T, name string) (files []string) {
+	t.Helper()
+	wanted := regexp.MustCompile(name)
+	// What a build or a server has left behind is no source.
+	leftover := regexp.MustCompile(`^(\.git|bin|dist|stint-data|stint-cluster)$|(^|/)(node_modules|testdata|\.?venv)$`)
+	err := fs.WalkDir(os.DirFS(root), ".", func(path string, d fs.DirEntry, err error) error {
+		switch {
+		case leftover.MatchString(path) && d.IsDir():
+			return fs.SkipDir
+		case err == nil && d.Type().IsRegular() && wanted.MatchString(path):
+			files = append(files, path)
+		}
+		return nil // a folder that cannot be read is a server's
+	})
+	if err != nil || len(files) == 0 {
+		t.Fatalf("%s: %d files, %v", name, len(files), err)
+	}
+	return files
+}
+
+// TestPagesThatTheCodeNamesExist checks the pages and headings to which messages, comments and scripts send the reader.
+func TestPagesThatTheCodeNamesExist(t *testing.T) {
+	named := regexp.MustCompile(`\bdocs/([\w/-]+\.md)(?:#([\w-]+))?`)
+	for _, file := range sources(t, `\.(go|ya?ml|json|py|ts|js|sh|conf|cfg|lua|txt|tpl|service|toml)$|(^|/)[\w-]+$`) {
+		for _, m := range named.FindAllStringSubmatch(readRoot(t, file), -1) {
+			page := filepath.Join(root, "docs", m[1])
+			if _, err := os.Stat(page); err != nil {
+				t.Errorf("%s names %s, which is not there", file, m[0])
+			} else if m[2] != "" && !slices.Contains(anchors(prose(t, page)), m[2]) {
+				t.Errorf("%s names %s, but there is no such heading", file, m[0])
+			}
+		}
+	}
+}
+
+func TestTheIndexOfTheManualHasEveryPage(t *testing.T) {
+	index := readRoot(t, "docs/README.md")
+	for _, page := range sources(t, `^docs/.*\.md$`) {
+		if page != "docs/README.md" && !strings.Contains(index, "]("+strings.TrimPrefix(page, "docs/")+")") {
+			t.Errorf("docs/README.md has no link to %s", page)
+		}
+	}
+}
+
+// TestTheManualNamesVersionsNotCommits leaves commits to the table of versions and to the setup of the benchmarks.
+func TestTheManualNamesVersionsNotCommits(t *testing.T) {
+	words, hash := regexp.MustCompile(`[\w-]+`), regexp.MustCompile(`^[0-9a-f]{7,8}$`)
+	for _, page := range sources(t, `\.md$`) {
+		for line := range strings.Lines(prose(t, filepath.Join(root, page))) {
+			if page == "docs/reference/compatibility.md" && strings.HasPrefix(line, "|") || strings.HasPrefix(line, "- Versions: stint") {
+				continue
+			}
+			for _, word := range words.FindAllString(line, -1) {
+				if hash.MatchString(word) && strings.ContainsAny(word, "abcdef") && strings.ContainsAny(word, "0123456789") {
+					t.Errorf("%s names the commit %s: give the version", page, word)
+				}
+			}
+		}
+	}
+}
