@@ -51,7 +51,8 @@ func (t *transport) note(id raft.ServerID, sent time.Time, req *raft.AppendEntri
 
 var errMuted = errors.New("nothing is sent while this node resigns, or its disk hangs or has failed")
 
-// SetHeartbeatHandler ignores the handler: heartbeats go the way of all requests.
+// SetHeartbeatHandler ignores the handler, so heartbeats go the way of all requests. On its fast path, Raft would
+// change its term and state outside its main loop.
 func (t *transport) SetHeartbeatHandler(func(raft.RPC)) {}
 
 func (t *transport) RequestVote(id raft.ServerID, target raft.ServerAddress, args *raft.RequestVoteRequest, resp *raft.RequestVoteResponse) error {
