@@ -7,7 +7,8 @@
 {{- end }}
 {{- $claim := $backup.existingClaim | default (print .Release.Name "-backup") }}
 {{- $volumes := dict "/backup" (dict "name" "backup" "persistentVolumeClaim" (dict "claimName" $claim)) }}
-{{- $args := list "backup" "/backup" (printf "--keep=%d" ($backup.keep | default 7 | int)) (printf "--from=%s%s:6390" $client.scheme .Release.Name) }}
+{{- $keep := $backup.keep | default 7 | int }}
+{{- $args := list "backup" "/backup" (printf "--keep=%d" $keep) (printf "--from=%s%s:6390" $client.scheme .Release.Name) }}
 apiVersion: batch/v1
 kind: CronJob
 metadata:
@@ -16,6 +17,8 @@ metadata:
 spec:
   schedule: {{ quote $backup.schedule }}
   concurrencyPolicy: Forbid
+  # The image cannot list the claim, so the Jobs' logs name the backups in it.
+  successfulJobsHistoryLimit: {{ $keep }}
   jobTemplate:
     spec:
       backoffLimit: 3
