@@ -4,8 +4,9 @@
 version: 2
 project_name: stint
 
+# Only the deb and rpm carry this version. The binary and the archives have VERSION.
 snapshot:
-  version_template: "{{ .Env.VERSION }}"
+  version_template: "{{ .Env.PACKAGE_VERSION }}"
 
 builds:
   - main: ./cmd/stint
@@ -13,11 +14,11 @@ builds:
     env: [CGO_ENABLED=0]
     flags: [-trimpath, -buildvcs=false, -pgo=cmd/stint/default.pgo]
     # Symbols stay in, for profilers.
-    ldflags: ["-X main.version={{ .Version }}"]
+    ldflags: ["-X main.version={{ .Env.VERSION }}"]
     mod_timestamp: "{{ .Env.SOURCE_DATE_EPOCH }}"
 
 archives:
-  - name_template: "stint-{{ .Version }}-{{ .Os }}-{{ .Arch }}"
+  - name_template: "stint-{{ .Env.VERSION }}-{{ .Os }}-{{ .Arch }}"
     wrap_in_directory: true
     builds_info: {owner: root, group: root, mode: 0755}
     files:

@@ -41,6 +41,10 @@ for target in "${targets[@]}"; do
     exit 2
   fi
 done
+if ! [ -e .git ]; then
+  echo "a release takes its date and its list of files from git: build it in a clone, or run 'make build' for the binary alone" >&2
+  exit 1
+fi
 if ! command -v goreleaser >/dev/null; then
   echo "GoReleaser is not on PATH. Install it with: go install github.com/goreleaser/goreleaser/v2@v$goreleaser" >&2
   exit 1
@@ -52,7 +56,18 @@ export GOENV=off GOFLAGS='' GOWORK=off
 COMMIT=$(git rev-parse HEAD)
 SOURCE_DATE_EPOCH=$(git log -1 --format=%ct)
 DATE=$(TZ=UTC git log -1 --format=%cd --date=format-local:%Y-%m-%dT%H:%M:%SZ)
-export VERSION COMMIT SOURCE_DATE_EPOCH DATE
+# dpkg and rpm would order snapshots by their hashes, and put all of them after the release. So a snapshot's package has the
+# commit's time, and is a prerelease until its history has the tag. nfpm writes that "-" as "~", which sorts first.
+PACKAGE_VERSION=$VERSION
+if [[ $VERSION == *+* ]]; then
+  release=${VERSION%%+*} time=${DATE//[^0-9]/}
+  if [ -n "$(git tag --merged HEAD "v$release")" ]; then
+    PACKAGE_VERSION=$release+$time.${VERSION#*+}
+  else
+    PACKAGE_VERSION=$release-$time+${VERSION#*+}
+  fi
+fi
+export VERSION PACKAGE_VERSION SOURCE_DATE_EPOCH DATE
 umask 022
 
 rm -rf bin/stage
