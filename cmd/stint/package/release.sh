@@ -24,6 +24,11 @@ publish)
     echo "the tag is '${2-}', but this tree is $VERSION: tag a clean commit whose server/introspect/version.go has that version" >&2
     exit 1
   fi
+  heading=$(grep -m 1 '^## ' CHANGELOG.md)
+  if [[ "$heading " != "## $VERSION "* || $heading == *unreleased* ]]; then
+    echo "CHANGELOG.md begins with '$heading': want the section of $VERSION, no longer marked as unreleased" >&2
+    exit 1
+  fi
   export GORELEASER_CURRENT_TAG=$2
   flags=(--release-notes bin/stage/notes.md)
   ;;
@@ -73,8 +78,6 @@ umask 022
 rm -rf bin/stage
 # The licences cover every released target, so that an archive is the same whichever others are built with it.
 go run ./$here/stage bin/stage "$COMMIT" "${released[@]}" "${targets[@]}"
-# The notes of a release are the first section of the changelog.
-awk '/^## / { n++; next } n == 1' bin/stage/archive/CHANGELOG.md >bin/stage/notes.md
 # GoReleaser takes neither a flag nor a template for the targets.
 list=$(IFS=,; echo "${targets[*]}")
 sed "s/^    targets: .*/    targets: [${list//\//_}]/" $here/goreleaser.yaml >bin/stage/goreleaser.yaml

@@ -74,6 +74,12 @@ func TestOnlyTheTagGivesAPlainVersion(t *testing.T) {
 
 	sh("git tag v" + release)
 	version("at the tag", release)
+	sh("mkdir -p .git/info; echo CHANGELOG.md >.git/info/exclude")
+	for _, heading := range []string{"## 0.0.1", "## " + release + " (unreleased)"} {
+		if out := sh("echo '" + heading + "' >CHANGELOG.md; ! cmd/stint/package/release.sh publish v" + release); !strings.Contains(out, heading) {
+			t.Errorf("publishing with the notes of %q says %q", heading, out)
+		}
+	}
 	sh("touch new.go")
 	version("with a new file", untagged+".dirty")
 }

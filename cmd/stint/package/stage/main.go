@@ -1,5 +1,5 @@
 // Command stage writes what a release holds besides the binary into a folder, for GoReleaser to pack: the manual with
-// links that work there, the service files, the chart, the licences, and the image's Containerfile.
+// links that work there, the service files, the chart, the licences, the release notes and the image's Containerfile.
 //
 //	go run ./cmd/stint/package/stage FOLDER COMMIT OS/ARCH…
 //
@@ -27,7 +27,8 @@ func main() {
 	}
 }
 
-// stage writes the contents of an archive to dir/archive, and the image's definition to dir/Containerfile.
+// stage writes the contents of an archive to dir/archive, the release notes to dir/notes.md, and the image's definition
+// to dir/Containerfile.
 func stage(dir, commit string, targets []string) error {
 	files, err := documents(commit)
 	if err != nil {
@@ -41,6 +42,13 @@ func stage(dir, commit string, targets []string) error {
 		if err := errors.Join(os.MkdirAll(filepath.Dir(to), 0o755), os.WriteFile(to, data, 0o644)); err != nil {
 			return err
 		}
+	}
+	changelog, err := os.ReadFile("CHANGELOG.md")
+	if err != nil {
+		return err
+	}
+	if err := os.WriteFile(filepath.Join(dir, "notes.md"), notes(string(changelog), commit), 0o644); err != nil {
+		return err
 	}
 	image, err := containerfile()
 	if err != nil {
@@ -76,6 +84,15 @@ func documents(commit string) (map[string][]byte, error) {
 		files[name] = data
 	}
 	return files, nil
+}
+
+// notes is the first section of the changelog, without its heading. It is shown on a page of its own, so every link
+// leads to the repository.
+func notes(changelog, commit string) []byte {
+	_, section, _ := strings.Cut(changelog, "\n## ")
+	section, _, _ = strings.Cut(section, "\n## ")
+	_, section, _ = strings.Cut(section, "\n")
+	return relink([]byte(section), "CHANGELOG.md", nil, commit)
 }
 
 // containerfile is the repository's Containerfile with a first stage that copies the released binary instead of

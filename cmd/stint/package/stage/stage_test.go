@@ -31,6 +31,7 @@ func TestWhatIsStaged(t *testing.T) {
 		"archive/package/password.conf":                   nil,
 		"archive/package/helm/templates/statefulset.yaml": nil,
 		"archive/THIRD-PARTY-LICENSES":                    {"Go runtime", "github.com/tidwall/redcon v", "go.etcd.io/bbolt v", "go.yaml.in/yaml/v3 v", "golang.org/x/sys v"},
+		"notes.md":                                        nil,
 		"Containerfile":                                   {"COPY stint /out/stint\n", "COPY --from=build /out/stint ", "\nUSER ", "\nENTRYPOINT "},
 	} {
 		data, err := os.ReadFile(filepath.Join(dir, name))
@@ -42,6 +43,14 @@ func TestWhatIsStaged(t *testing.T) {
 				t.Errorf("%s lacks %q", name, want)
 			}
 		}
+	}
+}
+
+func TestNotesAreTheFirstSectionWithAbsoluteLinks(t *testing.T) {
+	t.Chdir(root)
+	got := string(notes("# Changelog\n\nIntro.\n\n## 1.2.3\n\nA [manual](docs/README.md#start).\n\n## 1.2.2\n\nOlder.\n", "v1.2.3"))
+	if want := "\nA [manual](" + repository + "v1.2.3/docs/README.md#start).\n"; got != want {
+		t.Errorf("got %q, want %q", got, want)
 	}
 }
 
