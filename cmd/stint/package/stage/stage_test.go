@@ -3,6 +3,7 @@ package main
 import (
 	"bytes"
 	"os"
+	"os/exec"
 	"path"
 	"path/filepath"
 	"regexp"
@@ -13,9 +14,20 @@ import (
 // root is the repository, seen from this package's tests.
 const root = "../../../.."
 
+// enterClone moves to the root and shows it to git as an empty repository, because the sources may have come without .git.
+func enterClone(t *testing.T) {
+	t.Helper()
+	t.Chdir(root)
+	t.Setenv("GIT_DIR", t.TempDir())
+	t.Setenv("GIT_WORK_TREE", ".")
+	if out, err := exec.CommandContext(t.Context(), "git", "init", "--quiet").CombinedOutput(); err != nil {
+		t.Fatalf("git init: %v\n%s", err, out)
+	}
+}
+
 func TestWhatIsStaged(t *testing.T) {
 	dir := t.TempDir()
-	t.Chdir(root)
+	enterClone(t)
 	if err := stage(dir, "v1.2.3", []string{"linux/amd64"}); err != nil {
 		t.Fatal(err)
 	}
@@ -86,7 +98,7 @@ func TestAModuleWithoutALicenceIsNotPacked(t *testing.T) {
 
 // TestEveryLinkInAnArchiveLeads finds relative links to what is not packed.
 func TestEveryLinkInAnArchiveLeads(t *testing.T) {
-	t.Chdir(root)
+	enterClone(t)
 	all, err := documents("v1.2.3")
 	if err != nil {
 		t.Fatal(err)
