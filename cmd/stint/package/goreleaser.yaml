@@ -39,7 +39,7 @@ nfpms:
     mtime: "{{ .Env.DATE }}"
     rpm: {buildhost: localhost}
     overrides:
-      deb: {dependencies: [procps]} # /bin/kill, for systemctl reload
+      deb: {dependencies: [procps, passwd]} # kill for systemctl reload, and useradd where there is no systemd
     # No package owns /var/lib/stint, so none can delete it. systemd creates it.
     contents:
       - src: cmd/stint/package/stint.yaml

@@ -15,13 +15,21 @@ if [ -f /etc/systemd/system/stint.service ] && ! [ -L /etc/systemd/system/stint.
   echo "(systemctl edit stint), delete that file, and run: systemctl reenable stint && systemctl restart stint" >&2
 fi
 
-if [ -d /run/systemd/system ]; then
-  systemctl daemon-reload
+[ -d /run/systemd/system ] || exit 0
+systemctl daemon-reload || true
+case $(systemctl show --value --property ActiveState stint.service) in
+active | activating | reloading)
+  # dpkg has given up an upgrade or a removal, and the running binary is still the installed one.
+  case ${1-} in abort-*) exit 0 ;; esac
+  if [ "$(systemctl show --value --property LoadState stint.service)" = masked ]; then
+    echo "stint: the service is masked, so it still runs the previous binary. Run: systemctl unmask stint && systemctl restart stint" >&2
   # Debian's wrapper obeys policy-rc.d. A first installation restarts too: it may have replaced a binary installed by hand.
-  invoke=$(command -v deb-systemd-invoke || echo systemctl)
-  if systemctl is-active --quiet stint.service; then
-    "$invoke" restart stint.service || echo "stint: the service did not restart. See: journalctl -u stint" >&2
-  else
-    echo "To start stint now and at every boot: systemctl enable --now stint"
+  elif ! "$(command -v deb-systemd-invoke || echo systemctl)" restart stint.service; then
+    # Nobody reads the output of an unattended upgrade that succeeds.
+    echo "stint: the service did not restart. See: journalctl -u stint" >&2
+    exit 1
   fi
-fi
+  ;;
+failed) echo "stint: the service has failed and is not running. See: journalctl -u stint" >&2 ;;
+*) echo "stint is not running. To start it now and at every boot: systemctl enable --now stint" ;;
+esac
