@@ -19,7 +19,7 @@ jobs:
     timeout-minutes: 120
     container: {image: "golang:1.26-bookworm", options: --init}
     steps:
-      - uses: actions/checkout@v4
+      - uses: actions/checkout@v6
         with: {fetch-depth: 0, persist-credentials: false}
       - uses: ./.github/actions/setup
       - run: make ${{ matrix.target }}
@@ -29,9 +29,9 @@ jobs:
     runs-on: ubuntu-24.04
     timeout-minutes: 90
     steps:
-      - uses: actions/checkout@v4
+      - uses: actions/checkout@v6
         with: {fetch-depth: 0, persist-credentials: false}
-      - uses: actions/setup-go@v5
+      - uses: actions/setup-go@v6
         with: {go-version: "1.26", check-latest: true}
       - run: go install "github.com/goreleaser/goreleaser/v2@v$(cmd/stint/package/release.sh goreleaser-version)"
       - run: .ci/dist
@@ -42,9 +42,9 @@ jobs:
     runs-on: ubuntu-24.04
     timeout-minutes: 90
     steps:
-      - uses: actions/checkout@v4
+      - uses: actions/checkout@v6
         with: {fetch-depth: 0, persist-credentials: false}
-      - uses: actions/setup-go@v5
+      - uses: actions/setup-go@v6
         with: {go-version: "1.26", check-latest: true}
       - run: kind create cluster --name stint
       - run: make test-kubernetes KUBE_CONTEXT=kind-stint
@@ -53,8 +53,8 @@ jobs:
     runs-on: ubuntu-24.04
     timeout-minutes: 15
     steps:
-      - uses: actions/checkout@v4
+      - uses: actions/checkout@v6
         with: {persist-credentials: false}
-      - uses: actions/setup-go@v5
+      - uses: actions/setup-go@v6
         with: {go-version: "1.26", check-latest: true}
       - run: go run golang.org/x/vuln/cmd/govulncheck@v1.11.0 ./...

@@ -14,13 +14,13 @@ jobs:
     permissions:
       contents: read
     steps:
-      - uses: actions/checkout@v4
+      - uses: actions/checkout@v6
         with: {fetch-depth: 0, persist-credentials: false}
       - name: The tag is the version in the source
         run: |
           want=v$(cmd/stint/package/version.sh)
           [ "$GITHUB_REF_NAME" = "$want" ] || { echo "the tag is $GITHUB_REF_NAME, but the source says ${want%%+*}"; exit 1; }
-      - uses: actions/setup-go@v5
+      - uses: actions/setup-go@v6
         with: {go-version: "1.26", check-latest: true, cache: false}
       - run: make test compat
 
@@ -32,9 +32,9 @@ jobs:
       contents: write
       packages: write
     steps:
-      - uses: actions/checkout@v4
+      - uses: actions/checkout@v6
         with: {fetch-depth: 0, persist-credentials: false}
-      - uses: actions/setup-go@v5
+      - uses: actions/setup-go@v6
         with: {go-version: "1.26", check-latest: true, cache: false}
       - run: go install "github.com/goreleaser/goreleaser/v2@v$(cmd/stint/package/release.sh goreleaser-version)"
       - name: Build and publish

@@ -19,7 +19,7 @@ jobs:
     # .ci/run installs Debian's packages.
     container: {image: "golang:1.26-bookworm", options: --init --shm-size 1g}
     steps:
-      - uses: actions/checkout@v4
+      - uses: actions/checkout@v6
         with: {fetch-depth: 0, persist-credentials: false} # make compat builds the releases from the history
       - uses: ./.github/actions/setup
       - run: .ci/run

@@ -8,8 +8,11 @@ runs:
       shell: bash
     - run: apt-get update -q && apt-get install -y -q --no-install-recommends bzip2 redis-server strace systemd
       shell: bash
-    - uses: actions/setup-node@v4
+    - uses: actions/setup-node@v6
       with: {node-version: 20}
     # For Helm and Traefik, which Debian lacks.
-    - uses: mamba-org/setup-micromamba@v2
+    - uses: mamba-org/setup-micromamba@v3
       with: {init-shell: none}
+    # Without Helm, make test-integration and make test-slow would not try the chart.
+    - run: micromamba create -y -q -p /opt/helm -c conda-forge kubernetes-helm && ln -s /opt/helm/bin/helm /usr/local/bin/helm
+      shell: bash
