@@ -258,3 +258,32 @@ func (n *night) transcript(page, dir string, least int) {
 		t.Errorf("%s is not current: run make docs. It should be\n%s", page, got)
 	}
 }
+
+func TestAnOverrideSaysThatItEndsABlock(t *testing.T) {
+	t.Parallel()
+	n := newNight(t, "2030-01-02 03:00:00")
+	expect(t, n.Do("POLICY", "SET", "api", "20", "100/m"), "OK")
+	const warning = "This has ended the key's block"
+	for _, c := range []struct {
+		args  []string
+		warns bool
+	}{
+		{[]string{"override", "api:acme", "x10"}, true},
+		{[]string{"override", "api:acme", "open", "--for", "1h"}, true},
+		{[]string{"block", "api:acme", "--for", "2h"}, false},
+	} {
+		n.says(0, "", "block", "api:acme", "--for", "1d")
+		if said := n.says(0, "", c.args...); strings.Contains(said, warning) != c.warns {
+			t.Errorf("stint %q says\n%s", c.args, said)
+		}
+	}
+}
+
+func TestKeysInUseAreSuggestedFirst(t *testing.T) {
+	t.Parallel()
+	n := newNight(t, "2030-01-02 03:00:00")
+	expect(t, n.Do("POLICY", "SET", "api", "20", "100/m"), "OK")
+	expect(t, n.Do("POLICY", "SET", "quota", "calendar-window", "1000", "month"), "OK")
+	n.Do("LIMIT", "quota", "initech-llc")
+	n.says(1, "stint: say which key; nothing was changed. It can be quota:initech-llc, api:Initech, quota:Initech\n", "override", "Initech", "x10")
+}

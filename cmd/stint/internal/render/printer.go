@@ -188,7 +188,7 @@ func (p *Printer) refusals(k *operate.Key) {
 	since := p.Moment(k.RememberedMs(), k.TimeMs)
 	periods := k.Refusals()
 	if len(periods) == 0 {
-		p.line("\nNot denied since %s.", since)
+		p.line("\nNo denial is on record since %s.", since)
 		return
 	}
 	p.line("\nDenials since %s, the latest first:", since)

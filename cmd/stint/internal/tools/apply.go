@@ -47,7 +47,7 @@ Examples:
   stint apply policies.yaml rules.yaml     both take effect in one step
   stint apply --dry-run policies.yaml      only show what would change
   stint apply --yes ./ratelimit            a directory of Envoy files, without a confirmation
-  stint apply --remove rules               drop the HTTP rules
+  stint apply --remove rules               drop the request rules
 `
 }
 

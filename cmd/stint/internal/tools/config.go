@@ -30,7 +30,7 @@ type configCommand struct {
 
 // Help stands in --help below the first line.
 func (*configCommand) Help() string {
-	return "Policies, HTTP rules and Envoy rules form one numbered revision. A rollback makes a new revision with the documents of an earlier one, " +
+	return "Policies, request rules and Envoy rules form one numbered revision. A rollback makes a new revision with the documents of an earlier one, " +
 		"and takes --dry-run, --yes, --if-revision and --author as stint apply does." + `
 
 Exit code 0: done. 1: not done. 2: the options are wrong.

@@ -164,7 +164,11 @@ func (o *operation) except(name string, r operate.Rule) (int, error) {
 
 // replaced warns that r has ended a key's own override, if its author may expect that to come back.
 func replaced(k *operate.Key, r operate.Rule) string {
-	temporary := r.For != "" || strings.EqualFold(r.Words[0], "BLOCK")
+	blocks := strings.EqualFold(r.Words[0], "BLOCK")
+	if k.Reason == "blocked" && k.Exception != nil && !k.Inherited && !blocks && !r.OnlyDay() {
+		return "This has ended the key's block, which does not come back afterwards. To block it again: stint block " + operate.Word(k.Key)
+	}
+	temporary := r.For != "" || blocks
 	if old := k.Exception; temporary && !strings.HasPrefix(r.Words[0], "+") && old != nil && !k.Inherited && old.UntilMs == 0 && !strings.HasPrefix(old.Text, "billing day") {
 		return "This has replaced the key's permanent override (" + old.Text + "), which does not come back afterwards."
 	}
@@ -198,6 +202,17 @@ func (o *operation) whole(name string) (string, error) {
 		for _, k := range like.Keys {
 			keys = append(keys, k.Key)
 		}
+	default:
+		// Each policy could have a key of that name. Those in use are likelier to be meant.
+		like, err := operate.Search(ctx, o, name, "")
+		if err != nil {
+			break
+		}
+		var used []string
+		for _, k := range like.Keys {
+			used = append(used, k.Key)
+		}
+		keys = append(used, slices.DeleteFunc(keys, func(key string) bool { return slices.Contains(used, key) })...)
 	}
 	if len(keys) > 5 {
 		keys = append(keys[:5], "…")
