@@ -53,7 +53,7 @@ func (m metrics) keys(s *introspect.Server) {
 }
 
 func (m metrics) receipts(r *engine.ReceiptStats) {
-	m.gauge("receipts", "Stored receipts of requests with an ID, including expired ones that are not swept yet. Every node stores all receipts of its shard.", r.Stored)
+	m.gauge("receipts", "Stored receipts of requests with an ID, including expired ones that are not swept yet. Every node stores all receipts of its Raft group.", r.Stored)
 	m.gauge("receipts_memory_bytes", "Memory of the receipts, which is not part of stint_memory_bytes.", r.Size)
 	m.gauge("receipts_memory_limit_bytes", "An eighth of --max-memory, or 0 for no limit.", r.MaxSize)
 	m.counter("repeated_requests_total", "Retries that got their reply from a receipt and were not charged. They are not part of stint_decisions_total.", r.Repeats)
