@@ -108,7 +108,7 @@ func TestHabitsOfRedisGetAHint(t *testing.T) {
 		}
 	}
 	// The page that each names is there, and its heading.
-	pages := regexp.MustCompile(`see (docs/[a-z]+\.md)(?:#([a-z-]+))?`)
+	pages := regexp.MustCompile(`see (docs/[a-z/]+\.md)(?:#([a-z-]+))?`)
 	for name, text := range unknownHints {
 		m := pages.FindStringSubmatch(text)
 		if m == nil {
