@@ -53,7 +53,7 @@ func (t *table) addBenchmarks(text, benchmark string, columns map[string]string)
 		}
 	}
 	if !found {
-		return fmt.Errorf("Benchmark%s has printed no result:\n%s", benchmark, text)
+		return fmt.Errorf("the benchmark %s has printed no result:\n%s", benchmark, text)
 	}
 	return nil
 }

@@ -167,10 +167,7 @@ func TestShardsReplyLikeOneClusterWhileTheyGrowAndShrink(t *testing.T) {
 		many()
 
 		keys := want.Keys(t.Context(), "*").Val()
-		var scanned []string
-		for it := nodes[1].Scan(t.Context(), 0, "", 7).Iterator(); it.Next(t.Context()); {
-			scanned = append(scanned, it.Val())
-		}
+		scanned := slices.Collect(nodes[1].Scan(t.Context(), 0, "", 7).Iterator().Vals(t.Context()))
 		for _, got := range [][]string{scanned, nodes[2].Keys(t.Context(), "*").Val()} {
 			if slices.Sort(got); !slices.Equal(got, slices.Sorted(slices.Values(keys))) {
 				t.Errorf("keys: got %v, want %v", got, keys)

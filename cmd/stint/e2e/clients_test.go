@@ -4,6 +4,7 @@ package e2e
 
 import (
 	"fmt"
+	"slices"
 	"strings"
 	"testing"
 	"time"
@@ -83,10 +84,7 @@ func TestGoRedis(t *testing.T) {
 			if ttl, err := c.PTTL(t.Context(), "p").Result(); err != nil || ttl < 59*time.Hour || ttl > 60*time.Hour {
 				t.Errorf("PTTL of a bucket that fills in 60 h is %v, %v", ttl, err)
 			}
-			var keys []string
-			for it := c.Scan(t.Context(), 0, "p*", 10).Iterator(); it.Next(t.Context()); {
-				keys = append(keys, it.Val())
-			}
+			keys := slices.Collect(c.Scan(t.Context(), 0, "p*", 10).Iterator().Vals(t.Context()))
 			if fmt.Sprint(keys) != "[p]" {
 				t.Errorf("SCAN finds %v, want [p]", keys)
 			}
