@@ -45,9 +45,10 @@ type Reservation struct {
 //	if err != nil || !r.Allowed {
 //		return …
 //	}
-//	defer r.Cancel()
-//	…
-//	return r.Settle(ctx, 1, tokens)
+//	tokens, err := generate(ctx, prompt) // 0 if it fails
+//	return errors.Join(err, r.Settle(context.WithoutCancel(ctx), 1, tokens))
+//
+// Settle after failed work too, as here. Cancel would give the request back as well, and retries would have no limit.
 //
 // Options: ID, which is random by default; TTL, within which to settle, by default 10 minutes; and MaxWait. A single
 // request may have Force or AtMost. Reserve never uses loans, and is retried under Options.Retry. A server without

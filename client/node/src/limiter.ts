@@ -108,7 +108,8 @@ export class Limiter {
 
   /**
    * Charges an estimate, runs the block, and then settles the cost that the block has recorded. Without one, the
-   * estimate stays if the block returns or is aborted, and is given back if it throws. Throws Denied instead of running it.
+   * estimate stays if the block returns or is aborted, and is given back if it throws. In an array, a limit without a cost
+   * counts the attempt even then. Throws Denied instead of running the block.
    */
   reserve<T>(policy: string, key: string, cost: number, block: Block<T>): Promise<T>;
   reserve<T>(policy: string, key: string, cost: number, options: ReserveOptions, block: Block<T>): Promise<T>;
@@ -117,6 +118,7 @@ export class Limiter {
   async reserve<T>(first: string | readonly Limit[], ...rest: unknown[]): Promise<T> {
     const block = checkBlock(rest.pop() as Block<T>);
     const limits = Array.isArray(first) ? toLimits(first) : toLimits(first, rest.shift(), rest.shift());
+    const onFailure = typeof first === "string" ? [0] : first.map(({ cost }) => (cost === undefined ? 1 : 0));
     const options = (rest[0] ?? {}) as ReserveOptions;
     checkOptions(options, ["ttlMs", "signal"]);
     const { ttlMs = RESERVATION_TTL_MS, signal } = options;
@@ -125,7 +127,8 @@ export class Limiter {
 
     const { result, receipts } = await this.#acquire(limits, Math.ceil(ttlMs));
     if (!result.allowed) throw new Denied(result);
-    return this.#run(result, receipts, signal, () => block({ result, signal: receipts.signal, settle: (costs) => receipts.record(costs) }));
+    const reservation: Reservation = { result, signal: receipts.signal, settle: (costs) => receipts.record(costs) };
+    return this.#run(result, receipts, signal, () => block(reservation), onFailure);
   }
 
   /**
@@ -199,7 +202,7 @@ export class Limiter {
     this.#background.add(done);
   }
 
-  async #run<T>(result: Result, receipts: Receipts, signal: AbortSignal | undefined, block: () => T | PromiseLike<T>): Promise<T> {
+  async #run<T>(result: Result, receipts: Receipts, signal: AbortSignal | undefined, block: () => T | PromiseLike<T>, onFailure?: number[]): Promise<T> {
     // A failure mode was chosen so that requests need not wait, and it allows any number of them.
     const patient = !result.limits.some((row) => byFailureMode(row.reason));
     let started = false;
@@ -214,6 +217,7 @@ export class Limiter {
       const interrupted = lost !== undefined && (error === lost || (error as Error | undefined)?.cause === lost);
       // A caller who hangs up still pays.
       if (started && (interrupted || signal?.aborted || isAbort(error))) receipts.keep();
+      else if (started) receipts.fallBackTo(onFailure);
       await this.#end(receipts, patient);
       if (interrupted) throw lost;
       if (receipts.signal.aborted) this.#log.error("lease", (receipts.signal.reason as Error).message);

@@ -104,6 +104,11 @@ export class Receipts {
     this.#final ??= this.#limits.map(({ cost }) => cost);
   }
 
+  /** Makes these costs final, unless others are recorded. */
+  fallBackTo(costs: number[] | undefined): void {
+    this.#final ??= costs;
+  }
+
   /**
    * Settles at the recorded costs, or else cancels, and releases the leases. Returns what has failed. Each key gets its
    * own SETTLE, because an error reply would not say which of several were settled.

@@ -62,6 +62,11 @@ def entries_of(policy: str | Sequence[Limit], key: Key | None, cost: int) -> lis
     ]
 
 
+def costs_on_failure(policy: str | Sequence[Limit]) -> list[int]:
+    """Returns what a reservation costs if its work fails. In a list, a limit without a cost counts the attempt."""
+    return [int(len(limit) == 2) for limit in policy] if isinstance(policy, list | tuple) else [0]
+
+
 def check_call(entries: list[Entry], options: Command, window: float) -> Call:
     command: Command = (b"CHECK",)
     size = 0

@@ -7,7 +7,7 @@ from contextlib import asynccontextmanager, contextmanager
 
 from . import _calls, _reserve
 from ._asyncio import LoopDriver
-from ._calls import Key, Limit, entries_of
+from ._calls import Key, Limit, costs_on_failure, entries_of
 from ._driver import Settings, run
 from ._reserve import Lease, Reservation
 from ._result import Period, Result
@@ -63,7 +63,8 @@ class Limiter:
         self, policy: str | Sequence[Limit], key: Key | None = None, cost: int = 1, ttl: float = 600.0
     ) -> Iterator[Reservation]:
         """Charges an estimate or raises Denied. The cost is settled when the block ends, within `ttl` seconds."""
-        reservation = run(_reserve.reserve(self._driver(), entries_of(policy, key, cost), ttl))
+        entries = entries_of(policy, key, cost)
+        reservation = run(_reserve.reserve(self._driver(), entries, costs_on_failure(policy), ttl))
         try:
             yield reservation
         except BaseException as error:
@@ -139,7 +140,8 @@ class AsyncLimiter:
         self, policy: str | Sequence[Limit], key: Key | None = None, cost: int = 1, ttl: float = 600.0
     ) -> AsyncIterator[Reservation]:
         """Charges an estimate or raises Denied. The cost is settled when the block ends, within `ttl` seconds."""
-        reservation = await _reserve.reserve(self._driver(), entries_of(policy, key, cost), ttl)
+        entries = entries_of(policy, key, cost)
+        reservation = await _reserve.reserve(self._driver(), entries, costs_on_failure(policy), ttl)
         try:
             yield reservation
         except BaseException as error:

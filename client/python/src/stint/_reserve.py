@@ -219,9 +219,10 @@ class Bill:
 class Lease:
     """A place under a concurrency policy, which is renewed until its block ends."""
 
-    def __init__(self, bill: Bill, result: Result) -> None:
+    def __init__(self, bill: Bill, result: Result, on_failure: list[int] | None = None) -> None:
         self.result = result
         self._bill = bill
+        self._on_failure = on_failure or [0] * len(bill.entries)
         self._costs: list[int] | None = None
         self._ended = False
 
@@ -236,8 +237,9 @@ class Lease:
         if self._ended or bill.driver.forked():
             return
         self._ended = True
-        # Work that fails costs nothing, but a caller who hangs up still pays.
-        costs = self._costs or [0 if isinstance(error, Exception) else cost for _, _, cost in bill.entries]
+        # Work that fails gets its estimates back, but a caller who hangs up still pays.
+        estimates = [cost for _, _, cost in bill.entries]
+        costs = self._costs or (self._on_failure if isinstance(error, Exception) else estimates)
         try:
             await bill.driver.shield(bill.settle(costs))
         except StintError as failure:
@@ -268,7 +270,7 @@ class Reservation(Lease):
         self._costs = [units("cost", by_policy.get(name, cost)) for name, cost in zip(policies, before, strict=True)]
 
 
-async def reserve(driver: Driver, entries: list[Entry], ttl: float) -> Reservation:
+async def reserve(driver: Driver, entries: list[Entry], on_failure: list[int], ttl: float) -> Reservation:
     if not 0 < ttl <= 86400:
         raise InvalidRequest(f"the ttl is {ttl!r}: want seconds, above 0 and up to a day")
     bill = Bill(driver, entries, ttl)
@@ -281,7 +283,7 @@ async def reserve(driver: Driver, entries: list[Entry], ttl: float) -> Reservati
         except BaseException:
             bill.abandon()
             raise
-    return Reservation(bill, result)
+    return Reservation(bill, result, on_failure)
 
 
 async def lease(driver: Driver, entries: list[Entry]) -> Lease:
