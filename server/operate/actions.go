@@ -65,6 +65,10 @@ func (k *look) actions() {
 	if k.wide() {
 		who, each = "this network", "each caller in this network"
 	}
+	replaces := ""
+	if x := k.Exception; x != nil && !k.Inherited && !onlyDay(k.override) {
+		replaces = " It replaces the present override (" + x.Text + "), which does not come back by itself."
+	}
 	if k.Reason != "exempt" && k.liftable() {
 		more, as, also := k.spec.raised(10), "x10", ""
 		if k.spec != k.own.billedBy(k.override) { // x10 is ten times the policy's limit, which the exception may be already
@@ -74,20 +78,35 @@ func (k *look) actions() {
 			also = " It keeps its usage, and may go on immediately."
 		}
 		k.Actions = append(k.Actions, Action{
-			ID: "raise", Label: "Raise …", Limit: as, Effect: fmt.Sprintf("Gives %s %s, for 12 hours.%s", each, more.text(), also),
+			ID: "raise", Label: "Raise …", Limit: as, Effect: fmt.Sprintf("Gives %s %s, for 12 hours.%s", each, more.text(), also+replaces),
 			Command: fmt.Sprintf("stint override %s %s --for 12h", word, as), do: set("12h", as),
 		})
 		k.Actions = append(k.Actions, Action{
-			ID: "exempt", Label: "Exempt for 1 h", Effect: "Lets every request of " + who + " pass for an hour. They show in the statistics, but use none of the limit.",
+			ID: "exempt", Label: "Exempt for 1 h", Effect: "Lets every request of " + who + " pass for an hour. They show in the statistics, but use none of the limit." + replaces,
 			Command: fmt.Sprintf("stint override %s open --for 1h", word), do: set("1h", "OPEN"),
 		})
 	}
 	if k.Reason != "blocked" || slices.ContainsFunc(k.Counters, func(c Counter) bool { return c.Allowed }) {
 		k.Actions = append(k.Actions, Action{
-			ID: "block", Label: "Block …", Danger: true, Effect: "Denies every request of " + who + " until somebody ends the block.",
+			ID: "block", Label: "Block …", Danger: true, Effect: "Denies every request of " + who + " until somebody ends the block." + replaces,
 			Command: "stint block " + word, do: set("", "BLOCK"),
 		})
 	}
+}
+
+// restoreCommand returns the command that sets the key's present override, without an end.
+func (k *look) restoreCommand() string {
+	command := "stint override " + shell(k.id) + " " + strings.Join(k.spec.words(), " ")
+	switch k.override.text("override") {
+	case "BLOCK":
+		command = "stint block " + shell(k.id)
+	case "OPEN":
+		command = "stint override " + shell(k.id) + " open"
+	}
+	if note := k.Exception.Note; note != "" {
+		command += " --note=" + Quote(note)
+	}
+	return command
 }
 
 // Raise is the action raise with any limit, written as in a Rule, and for any period. Without one it does not end.

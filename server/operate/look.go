@@ -293,6 +293,8 @@ func (k *look) hold(points []Point, inspected fields, exception []string) {
 		k.Exception = &Exception{Key: Escape(k.under), Text: exceptionText(k.own, inspected), Note: Escape(inspected.text("note"))}
 		if ends > 0 {
 			k.Exception.UntilMs = k.TimeMs + ends
+		} else if !k.Inherited && !onlyDay(inspected) {
+			k.Restore = k.restoreCommand()
 		}
 		if len(exception) > 1 && ends > 0 && points[len(points)-1].InMs > ends {
 			points = k.until(points, ends)

@@ -30,6 +30,33 @@ func TestATopUpTakesNothingAway(t *testing.T) {
 		want("late", "101 month DAY 15")
 		want("new", "101 month override_ms -1")
 		want("thief", "BLOCK")
-		s.want(0, "does not come back", "override", "plan:big", "x2", "--for", "1h")
+	})
+}
+
+// Whoever follows what the CLI prints gets a paid quota, an exemption or a block back after a temporary change.
+func TestThePrintedCommandRestoresAReplacedOverride(t *testing.T) {
+	simulate(t, func(t *testing.T, b *testbed) {
+		s := calendarShell(b)
+		s.script("POLICY SET plan calendar-window 100 month")
+		get := func() string { return fmt.Sprint(s.node.Must("OVERRIDE", "GET", "plan", "k")) }
+		for _, old := range []string{"5000 month NOTE -contract", "5000 month TZ Asia/Tokyo DAY 15", "50 day", "OPEN", "BLOCK NOTE unpaid"} {
+			for _, change := range []string{"override plan:k x2 --for 1h", "override plan:k open --for 1h", "block plan:k --for 1h"} {
+				s.script("OVERRIDE DEL plan k", "OVERRIDE SET plan k "+old)
+				want := get()
+				if _, out, _ := s.run("why", "plan:k"); !strings.Contains(out, "It replaces the present override") {
+					t.Errorf("why does not say what its remedies replace:\n%s", out)
+				}
+				_, end, _ := strings.Cut(s.want(0, "does not come back", strings.Fields(change)...), "To end it: stint ")
+				s.want(0, "", strings.Fields(end)...)
+				if got := get(); got != want {
+					t.Errorf("after %q and %q the key has %s, want %s", change, end, got, want)
+				}
+			}
+		}
+		s.script("OVERRIDE SET plan long BLOCK FOR 1d", "OVERRIDE SET plan short 200 month FOR 1h")
+		s.want(0, "does not come back", "block", "plan:long", "--for", "1h")
+		if out := s.want(0, "--end", "override", "plan:short", "x3", "--for", "2h"); strings.Contains(out, "Warning") {
+			t.Errorf("a longer override loses nothing:\n%s", out)
+		}
 	})
 }

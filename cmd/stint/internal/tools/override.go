@@ -1,6 +1,7 @@
 package tools
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -8,6 +9,7 @@ import (
 	"strings"
 
 	"github.com/stint-dev/stint/cmd/stint/internal/cli"
+	"github.com/stint-dev/stint/engine/limit"
 	"github.com/stint-dev/stint/server/operate"
 )
 
@@ -159,20 +161,27 @@ func (o *operation) except(name string, r operate.Rule) (int, error) {
 	} else if r.OnlyDay() {
 		end = "" // --end would first end a block or a limit that the key has kept
 	}
-	return o.changed(key, end, 0, warning, replaced(before, r))
+	lost, restore := replaced(before, r)
+	return o.changed(key, cmp.Or(restore, end), 0, warning, lost)
 }
 
-// replaced warns that r has ended a key's own override, if its author may expect that to come back.
-func replaced(k *operate.Key, r operate.Rule) string {
-	blocks := strings.EqualFold(r.Words[0], "BLOCK")
-	if k.Reason == "blocked" && k.Exception != nil && !k.Inherited && !blocks && !r.OnlyDay() {
-		return "This has ended the key's block, which does not come back afterwards. To block it again: stint block " + operate.Word(k.Key)
+// replaced warns that r has ended a key's own override, if its author may expect that to come back. restore is the
+// command that takes r back by setting a permanent override again.
+func replaced(k *operate.Key, r operate.Rule) (warning, restore string) {
+	old, blocks := k.Exception, strings.EqualFold(r.Words[0], "BLOCK")
+	if old == nil || k.Inherited || r.OnlyDay() || strings.HasPrefix(r.Words[0], "+") || strings.HasPrefix(old.Text, "billing day") {
+		return "", ""
 	}
-	temporary := r.For != "" || blocks
-	if old := k.Exception; temporary && !strings.HasPrefix(r.Words[0], "+") && old != nil && !k.Inherited && old.UntilMs == 0 && !strings.HasPrefix(old.Text, "billing day") {
-		return "This has replaced the key's permanent override (" + old.Text + "), which does not come back afterwards."
+	blocked := old.Text == "blocked"
+	length, temporary := limit.ParsePeriod([]byte(r.For))
+	endsSooner := temporary && (old.UntilMs == 0 || k.TimeMs+length/1e6 < old.UntilMs)
+	switch {
+	case blocked && !blocks:
+		return "This has ended the key's block, which does not come back by itself.", k.Restore
+	case endsSooner, blocks && !blocked:
+		return "This has replaced the key's override (" + old.Text + "), which does not come back by itself.", k.Restore
 	}
-	return ""
+	return "", ""
 }
 
 // whole is the key that is to be changed. Doubt is an error, because a key that is only like the name may belong to
