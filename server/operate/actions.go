@@ -6,6 +6,7 @@ import (
 	"slices"
 	"strconv"
 	"strings"
+	"time"
 )
 
 // Rule is an exception to be made for a key.
@@ -15,7 +16,7 @@ type Rule struct {
 	Note  string
 }
 
-const usageAfterUnblock = "Its usage stays, unless it is over its limit: then that is forgotten."
+const usageAfterUnblock = "Its usage stays, unless it has nothing left: then that is forgotten."
 
 // actions says what an operator can do about the key. It offers nothing that would have no effect.
 func (k *look) actions() {
@@ -66,8 +67,8 @@ func (k *look) actions() {
 		who, each = "this network", "each caller in this network"
 	}
 	replaces := ""
-	if x := k.Exception; x != nil && !k.Inherited && !onlyDay(k.override) {
-		replaces = " It replaces the present override (" + x.Text + "), which does not come back by itself."
+	if k.Restore != "" {
+		replaces = " It replaces the present override (" + k.Exception.Text + "), which does not come back by itself."
 	}
 	if k.Reason != "exempt" && k.liftable() {
 		more, as, also := k.spec.raised(10), "x10", ""
@@ -94,7 +95,7 @@ func (k *look) actions() {
 	}
 }
 
-// restoreCommand returns the command that sets the key's present override, without an end.
+// restoreCommand returns the command that sets the key's present override.
 func (k *look) restoreCommand() string {
 	command := "stint override " + shell(k.id) + " " + strings.Join(k.spec.words(), " ")
 	switch k.override.text("override") {
@@ -102,6 +103,9 @@ func (k *look) restoreCommand() string {
 		command = "stint block " + shell(k.id)
 	case "OPEN":
 		command = "stint override " + shell(k.id) + " open"
+	}
+	if end := k.Exception.UntilMs; end > 0 {
+		command += " --until " + time.UnixMilli(end+999).UTC().Format(time.RFC3339)
 	}
 	if note := k.Exception.Note; note != "" {
 		command += " --note=" + Quote(note)

@@ -239,7 +239,11 @@ func (k *look) decide(ctx context.Context, s Server) error {
 		return err
 	}
 	k.TimeMs = moment(now[0])
-	k.debt = max(0, k.held.number("used")-k.held.number("lent")-k.held.number("limit"))
+	allowance := k.held.number("limit")
+	if k.Policy != "" && k.spec.window() > 0 { // a window keeps its count under another limit, which it may not have met yet
+		allowance = k.admit
+	}
+	k.debt = max(0, k.held.number("used")-k.held.number("lent")-allowance)
 	k.Remaining, k.Allowed, k.Reason = points[0].Left, points[0].Left > 0, "ok"
 	if k.Policy != "" {
 		k.Allowed, k.Reason = integer(at(replies[1], 0)) > 0, at(replies[1], 5).Text
@@ -293,7 +297,8 @@ func (k *look) hold(points []Point, inspected fields, exception []string) {
 		k.Exception = &Exception{Key: Escape(k.under), Text: exceptionText(k.own, inspected), Note: Escape(inspected.text("note"))}
 		if ends > 0 {
 			k.Exception.UntilMs = k.TimeMs + ends
-		} else if !k.Inherited && !onlyDay(inspected) {
+		}
+		if !k.Inherited && !onlyDay(inspected) {
 			k.Restore = k.restoreCommand()
 		}
 		if len(exception) > 1 && ends > 0 && points[len(points)-1].InMs > ends {

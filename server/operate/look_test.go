@@ -286,3 +286,21 @@ func FuzzKeysAreWrittenForPeople(f *testing.F) {
 		}
 	})
 }
+
+func TestAWindowsDebtIsAgainstThePresentLimit(t *testing.T) {
+	for _, window := range []string{"calendar-window 10 day", "fixed-window 10 1d", "sliding-window 10 1d", "sliding-log 10 1d"} {
+		n, period := newNode(t), strings.Fields(window)[2]
+		n.do("POLICY SET p " + window)
+		n.do("OVERRIDE SET p k 60 " + period)
+		n.do("LIMIT p k 60")
+		n.do("OVERRIDE DEL p k")
+		if why := n.look("p:k").Why; !strings.Contains(why, "50 more than its limit of 10") {
+			t.Errorf("%s, lowered: %s", window, why)
+		}
+		n.do("LIMIT p k")
+		n.do("OVERRIDE SET p k 60 " + period)
+		if why := n.look("p:k").Why; !strings.Contains(why, "All 60") {
+			t.Errorf("%s, raised again: %s", window, why)
+		}
+	}
+}

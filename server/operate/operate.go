@@ -54,7 +54,7 @@ type Key struct {
 	Holders   []Holder   `json:"holders,omitempty"`
 	Exception *Exception `json:"exception,omitempty"`
 	Inherited bool       `json:"inherited,omitempty"` // Exception was set for another key, such as the network of an address
-	Restore   string     `json:"restore,omitempty"`   // the command that sets Exception again, if it is the key's own and has no end
+	Restore   string     `json:"restore,omitempty"`   // the command that sets Exception again, if it is the key's own
 	Events    []Event    `json:"events"`
 	Since     int64      `json:"events_since_ms,omitempty"` // every refusal after this moment is in Events, if there are fewer than the most it has
 	Missing   []string   `json:"missing,omitempty"`         // nodes of a cluster that have not said what they know of Events

@@ -39,7 +39,7 @@ func TestThePrintedCommandRestoresAReplacedOverride(t *testing.T) {
 		s := calendarShell(b)
 		s.script("POLICY SET plan calendar-window 100 month")
 		get := func() string { return fmt.Sprint(s.node.Must("OVERRIDE", "GET", "plan", "k")) }
-		for _, old := range []string{"5000 month NOTE -contract", "5000 month TZ Asia/Tokyo DAY 15", "50 day", "OPEN", "BLOCK NOTE unpaid"} {
+		for _, old := range []string{"5000 month NOTE -contract", "5000 month TZ Asia/Tokyo DAY 15", "50 day", "OPEN", "BLOCK NOTE unpaid", "BLOCK FOR 3d", "600 month FOR 3d"} {
 			for _, change := range []string{"override plan:k x2 --for 1h", "override plan:k open --for 1h", "block plan:k --for 1h"} {
 				s.script("OVERRIDE DEL plan k", "OVERRIDE SET plan k "+old)
 				want := get()
@@ -53,6 +53,9 @@ func TestThePrintedCommandRestoresAReplacedOverride(t *testing.T) {
 				}
 			}
 		}
+		s.want(2, "is over", "block", "plan:k", "--until", "2030-01-01")
+		s.want(2, "is no time", "block", "plan:k", "--until", "Friday")
+		s.want(2, "either", "override", "plan:k", "x2", "--until", "2030-02-01", "--for", "1h")
 		s.script("OVERRIDE SET plan long BLOCK FOR 1d", "OVERRIDE SET plan short 200 month FOR 1h")
 		s.want(0, "does not come back", "block", "plan:long", "--for", "1h")
 		if out := s.want(0, "--end", "override", "plan:short", "x3", "--for", "2h"); strings.Contains(out, "Warning") {

@@ -7,6 +7,7 @@ import (
 	"fmt"
 	"slices"
 	"strings"
+	"time"
 
 	"github.com/stint-dev/stint/cmd/stint/internal/cli"
 	"github.com/stint-dev/stint/engine/limit"
@@ -34,7 +35,7 @@ type unblockCommand struct {
 
 // Help stands in --help below the first line.
 func (*unblockCommand) Help() string {
-	return "It ends a block or a ban. If the key is over its limit, it forgets the usage and says how much. The limit stays.\nIt fails for an address whose network stays blocked.\n" + keyHelp + changeCodes
+	return "It ends a block or a ban. If the key has nothing left, it forgets the usage and says how much. The limit stays.\nIt fails for an address whose network stays blocked.\n" + keyHelp + changeCodes
 }
 
 func (c *unblockCommand) run(o *operation) (int, error) {
@@ -55,8 +56,9 @@ func (c *unblockCommand) run(o *operation) (int, error) {
 
 // blockCommand is `stint block KEY`.
 type blockCommand struct {
-	For  string `help:"End the block by itself after this time: 1h, 7d. Default: unblock ends it." placeholder:"PERIOD"`
-	Note string `help:"Why, for whoever looks at the key next." placeholder:"TEXT"`
+	For   string `help:"End the block by itself after this time: 1h, 7d. Default: unblock ends it." placeholder:"PERIOD"`
+	Until string `help:"End it at this time instead: 2030-02-01, or '2030-02-01 09:00', in your time zone." placeholder:"TIME"`
+	Note  string `help:"Why, for whoever looks at the key next." placeholder:"TEXT"`
 
 	Name string `arg:"" name:"key" example:"api:acme" help:"A key, address or network: api:acme, api:198.51.100.0/24, or acme if only one policy knows it."`
 
@@ -74,14 +76,15 @@ Examples:
 }
 
 func (c *blockCommand) run(o *operation) (int, error) {
-	return o.except(c.Name, operate.Rule{Words: []string{"BLOCK"}, For: c.For, Note: c.Note})
+	return o.except(c.Name, c.Until, operate.Rule{Words: []string{"BLOCK"}, For: c.For, Note: c.Note})
 }
 
 // overrideCommand is `stint override KEY LIMIT`.
 type overrideCommand struct {
-	For  string `help:"End the override by itself after this time: 12h, 7d. Default: --end ends it." placeholder:"PERIOD"`
-	Note string `help:"Why, for whoever looks at the key next." placeholder:"TEXT"`
-	End  bool   `help:"End the override of the key: the limit of its policy holds again. A billing day ends last, with another --end."`
+	For   string `help:"End the override by itself after this time: 12h, 7d. Default: --end ends it." placeholder:"PERIOD"`
+	Until string `help:"End it at this time instead: 2030-02-01, or '2030-02-01 09:00', in your time zone." placeholder:"TIME"`
+	Note  string `help:"Why, for whoever looks at the key next." placeholder:"TEXT"`
+	End   bool   `help:"End the override of the key: the limit of its policy holds again. A billing day ends last, with another --end."`
 
 	Name  string   `arg:"" optional:"" name:"key" help:"A key, address or network: api:acme, api:198.51.100.0/24, or acme if only one policy knows it."`
 	Limit []string `arg:"" optional:"" name:"limit…" help:"A limit as in the policy: 200 1000/m. x10 is ten times the policy's, +500 adds to the key's present one, open lets every request pass, day 15 is a billing day."`
@@ -104,13 +107,13 @@ Examples:
 
 func (c *overrideCommand) run(o *operation) (int, error) {
 	switch {
-	case c.End && (c.Name == "" || len(c.Limit) > 0 || c.For != "" || c.Note != ""):
+	case c.End && (c.Name == "" || len(c.Limit) > 0 || c.For != "" || c.Until != "" || c.Note != ""):
 		return 0, cli.Invalid("end", "it wants the key and nothing else: stint override api:acme --end")
 	case c.End:
 		return c.end(o)
 	case len(c.Limit) > 0:
-		return o.except(c.Name, operate.Rule{Words: c.Limit, For: c.For, Note: c.Note})
-	case c.For != "" || c.Note != "":
+		return o.except(c.Name, c.Until, operate.Rule{Words: c.Limit, For: c.For, Note: c.Note})
+	case c.For != "" || c.Until != "" || c.Note != "":
 		return 0, cli.Invalid("for", "a limit is missing: stint override api:acme 200 1000/m --for 12h")
 	}
 	all, now, err := operate.Exceptions(context.Background(), o, c.Name)
@@ -138,8 +141,8 @@ func (c *overrideCommand) end(o *operation) (int, error) {
 	return o.changed(key, "", 0)
 }
 
-// except makes an exception and says how the key is then.
-func (o *operation) except(name string, r operate.Rule) (int, error) {
+// except makes an exception and says how the key is then. until, if given, takes the place of r.For.
+func (o *operation) except(name, until string, r operate.Rule) (int, error) {
 	key, err := o.whole(name)
 	if err != nil {
 		return 0, err
@@ -151,6 +154,14 @@ func (o *operation) except(name string, r operate.Rule) (int, error) {
 	before, err := operate.Glance(context.Background(), o, key)
 	if err != nil {
 		return 0, err
+	}
+	if until != "" {
+		if r.For != "" {
+			return 0, cli.Invalid("until", "give either --for or --until")
+		}
+		if r.For, err = periodUntil(until, time.UnixMilli(before.TimeMs).In(o.Zone)); err != nil {
+			return 0, err
+		}
 	}
 	if err := operate.Except(context.Background(), o, key, r); err != nil {
 		return 0, err
@@ -165,11 +176,26 @@ func (o *operation) except(name string, r operate.Rule) (int, error) {
 	return o.changed(key, cmp.Or(restore, end), 0, warning, lost)
 }
 
+// periodUntil returns the period from now to the time of --until.
+func periodUntil(text string, now time.Time) (string, error) {
+	end, ok := dateOf(text, now.Location())
+	if !ok {
+		end, ok = dateOf(text+" 00:00", now.Location())
+	}
+	switch {
+	case !ok:
+		return "", cli.Invalid("until", fmt.Sprintf("%q is no time: want 2030-02-01, or '2030-02-01 09:00'", text))
+	case !end.After(now):
+		return "", cli.Invalid("until", fmt.Sprintf("%s is over, by the server's clock: nothing was changed", text))
+	}
+	return fmt.Sprint(end.UnixMilli()-now.UnixMilli(), "ms"), nil
+}
+
 // replaced warns that r has ended a key's own override, if its author may expect that to come back. restore is the
-// command that takes r back by setting a permanent override again.
+// command that takes r back by setting that override again.
 func replaced(k *operate.Key, r operate.Rule) (warning, restore string) {
 	old, blocks := k.Exception, strings.EqualFold(r.Words[0], "BLOCK")
-	if old == nil || k.Inherited || r.OnlyDay() || strings.HasPrefix(r.Words[0], "+") || strings.HasPrefix(old.Text, "billing day") {
+	if k.Restore == "" || r.OnlyDay() || strings.HasPrefix(r.Words[0], "+") {
 		return "", ""
 	}
 	blocked := old.Text == "blocked"

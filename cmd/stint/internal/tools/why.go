@@ -65,12 +65,20 @@ func momentOf(text string, now time.Time) (time.Time, error) {
 		}
 		return t, nil
 	}
-	for _, layout := range []string{"2006-01-02 15:04", "2006-01-02T15:04", time.RFC3339} {
-		if t, err := time.ParseInLocation(layout, text, now.Location()); err == nil {
-			return t, nil
-		}
+	if t, ok := dateOf(text, now.Location()); ok {
+		return t, nil
 	}
 	return now, cli.Invalid("at", fmt.Sprintf("%q is no time: want 01:40, or '2026-12-24 01:40'", text))
+}
+
+// dateOf reads a date with a time of day.
+func dateOf(text string, zone *time.Location) (time.Time, bool) {
+	for _, layout := range []string{"2006-01-02 15:04", "2006-01-02T15:04", time.RFC3339} {
+		if t, err := time.ParseInLocation(layout, text, zone); err == nil {
+			return t, true
+		}
+	}
+	return time.Time{}, false
 }
 
 func (w *whyCommand) run(o *operation) (int, error) {
