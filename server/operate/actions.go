@@ -104,8 +104,8 @@ func (k *look) restoreCommand() string {
 	case "OPEN":
 		command = "stint override " + shell(k.id) + " open"
 	}
-	if end := k.Exception.UntilMs; end > 0 {
-		command += " --until " + time.UnixMilli(end+999).UTC().Format(time.RFC3339)
+	if end := k.Exception.UntilMs; end > 0 { // it is a little late, so rounding down finds the second that was given
+		command += " --until " + time.UnixMilli(end).UTC().Format(time.RFC3339)
 	}
 	if note := k.Exception.Note; note != "" {
 		command += " --note=" + Quote(note)

@@ -47,12 +47,18 @@ func TestThePrintedCommandRestoresAReplacedOverride(t *testing.T) {
 					t.Errorf("why does not say what its remedies replace:\n%s", out)
 				}
 				_, end, _ := strings.Cut(s.want(0, "does not come back", strings.Fields(change)...), "To end it: stint ")
-				s.want(0, "", strings.Fields(end)...)
+				if out := s.want(0, "", strings.Fields(end)...); strings.Contains(out, "(always allowed)") {
+					t.Errorf("%q warns of ending the temporary exemption:\n%s", end, out)
+				}
 				if got := get(); got != want {
 					t.Errorf("after %q and %q the key has %s, want %s", change, end, got, want)
 				}
 			}
 		}
+		s.script("OVERRIDE SET plan pass OPEN FOR 1h")
+		s.want(0, "The exemption lasts until", "why", "plan:pass")
+		s.script("DEBUG CLOCK 1894233600005000000", "OVERRIDE SET plan pass 600 month FOR 1d") // 5 ms later
+		s.want(0, "--until 2030-01-11T00:00:00Z", "block", "plan:pass")
 		s.want(2, "is over", "block", "plan:k", "--until", "2030-01-01")
 		s.want(2, "is no time", "block", "plan:k", "--until", "Friday")
 		s.want(2, "either", "override", "plan:k", "x2", "--until", "2030-02-01", "--for", "1h")

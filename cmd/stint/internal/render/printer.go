@@ -97,6 +97,9 @@ const most = 8
 // Key writes all there is to say of one key.
 func (p *Printer) Key(k *operate.Key) {
 	p.sentence(k)
+	if x := k.Exception; k.Reason == "exempt" && x != nil && x.UntilMs > 0 {
+		p.line("The exemption lasts %s.", p.until(x.UntilMs, k.TimeMs))
+	}
 	p.scope(k)
 	if limit := k.LimitText(); limit != "" {
 		from := "that the callers send"

@@ -202,6 +202,7 @@ func replaced(k *operate.Key, r operate.Rule) (warning, restore string) {
 	length, temporary := limit.ParsePeriod([]byte(r.For))
 	endsSooner := temporary && (old.UntilMs == 0 || k.TimeMs+length/1e6 < old.UntilMs)
 	switch {
+	case blocks && k.Reason == "exempt" && old.UntilMs > 0: // a temporary pass is being taken back
 	case blocked && !blocks:
 		return "This has ended the key's block, which does not come back by itself.", k.Restore
 	case endsSooner, blocks && !blocked:
