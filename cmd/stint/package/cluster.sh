@@ -74,4 +74,5 @@ To kill node 1:          kill -9 $($stint status --addr "${client}1" | sed -n 's
 To bring it back:        make cluster, in another terminal
 Logs are in $CLUSTER_DIR/*.log. Ctrl-C stops the nodes started here; rm -r $CLUSTER_DIR forgets everything.
 END
-wait 2>/dev/null
+exec 2>/dev/null # bash would report a node that was killed as advised, also while it handles Ctrl-C
+wait
