@@ -9,6 +9,7 @@ import (
 	"net"
 	"path/filepath"
 	"strings"
+	"sync"
 	"testing"
 	"testing/synctest"
 	"time"
@@ -242,9 +243,14 @@ func TestProtectedMode(t *testing.T) {
 func TestSettingsThatChangeTakeEffect(t *testing.T) {
 	var level slog.LevelVar
 	var log bytes.Buffer
+	var mu sync.Mutex
 	s := start(t, func(c *Config) {
 		c.LogLevel = &level
-		c.Log = slog.New(slog.NewTextHandler(&log, &slog.HandlerOptions{Level: &level}))
+		c.Log = slog.New(slog.NewTextHandler(writerFunc(func(b []byte) (int, error) {
+			mu.Lock()
+			defer mu.Unlock()
+			return log.Write(b)
+		}), &slog.HandlerOptions{Level: &level}))
 	})
 	c := dial(t, s.Addrs()[0])
 	get := func(name string) string {
@@ -296,6 +302,8 @@ func TestSettingsThatChangeTakeEffect(t *testing.T) {
 	if got := get("maxclients"); got != "7" {
 		t.Errorf("a refused CONFIG SET left maxclients %s", got)
 	}
+	mu.Lock()
+	defer mu.Unlock()
 	if strings.Contains(log.String(), "secret") {
 		t.Error("the password is in the log")
 	}

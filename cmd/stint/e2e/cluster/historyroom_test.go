@@ -27,7 +27,9 @@ func TestAHistoryThatDoesNotFitIsRefused(t *testing.T) {
 			write("policies:\n  other:\n    fixed-window: {limit: 9, period: 1h}\n")
 			n.Start()
 			n.Must("POLICY", "SET", "plan", "calendar-window", "9", "month")
-			n.Must("EVAL", "for i = 1, 20000 do redis.call('LIMIT', 'plan', i) end", "0")
+			for first := 1; first <= 20000; first += 200 { // a script's time limit is real CPU time
+				n.Must("EVAL", fmt.Sprintf("for i = %d, %d do redis.call('LIMIT', 'plan', i) end", first, first+199), "0")
+			}
 			room := func(bytes int64) {
 				n.Must("CONFIG", "SET", "maxmemory", fmt.Sprint(n.Info("INFO").Int("used_memory")+bytes))
 			}
