@@ -14,6 +14,7 @@ type memSnapshots struct {
 	mu          sync.Mutex
 	newest      *raft.InmemSnapshotStore
 	index, term uint64
+	latest      *raft.InmemSnapshotStore // completed last; a leader can send one that is not the newest
 }
 
 func newMemSnapshots() *memSnapshots { return &memSnapshots{newest: raft.NewInmemSnapshotStore()} }
@@ -24,7 +25,7 @@ func (m *memSnapshots) Create(v raft.SnapshotVersion, index, term uint64, c raft
 	return &memSink{SnapshotSink: sink, publish: func() {
 		m.mu.Lock()
 		defer m.mu.Unlock()
-		if term > m.term || term == m.term && index >= m.index {
+		if m.latest = store; term > m.term || term == m.term && index >= m.index {
 			m.newest, m.index, m.term = store, index, term
 		}
 	}}, err
@@ -39,6 +40,11 @@ func (m *memSnapshots) List() ([]*raft.SnapshotMeta, error) {
 func (m *memSnapshots) Open(id string) (*raft.SnapshotMeta, io.ReadCloser, error) {
 	m.mu.Lock()
 	defer m.mu.Unlock()
+	if m.latest != nil {
+		if meta, r, err := m.latest.Open(id); err == nil {
+			return meta, r, nil
+		}
+	}
 	return m.newest.Open(id)
 }
 

@@ -207,8 +207,9 @@ func (s *Snapshots) Check(log *Log) error {
 	return nil
 }
 
-// reap removes all snapshots that are older than the newest usable ones.
-func (s *Snapshots) reap() {
+// reap removes all snapshots that are older than the newest usable ones, but not stored, which was just completed.
+// If a leader has sent it, Raft opens it next, and the follower may have newer ones from an earlier leader.
+func (s *Snapshots) reap(stored snapshotName) {
 	names, err := s.names()
 	if err != nil {
 		s.o.Logger.Warn("old snapshots could not be removed", "error", err)
@@ -221,6 +222,8 @@ func (s *Snapshots) reap() {
 			if s.head(n) != nil {
 				kept++
 			}
+		} else if n == stored {
+			continue
 		} else if err := os.Remove(s.path(n)); err != nil && !errors.Is(err, fs.ErrNotExist) {
 			s.o.Logger.Warn("an old snapshot could not be removed", "error", err)
 		}

@@ -402,3 +402,18 @@ func TestASnapshotTakesLittleMemory(t *testing.T) {
 		must(t, sink.Close())
 	})
 }
+
+// A leader can send a snapshot that is older than those of its follower, which opens it after it has stored it.
+func TestTheSnapshotThatWasJustStoredCanBeOpened(t *testing.T) {
+	dir := t.TempDir()
+	s := newSnapshots(t, dir, SnapshotOptions{})
+	writeSnapshot(t, s, 20, 100)
+	writeSnapshot(t, s, 30, 100)
+	if meta, _, err := readSnapshot(s, writeSnapshot(t, s, 10, 100)); err != nil || meta.Index != 10 {
+		t.Fatalf("%+v, %v", meta, err)
+	}
+	writeSnapshot(t, s, 40, 100)
+	if got := files(t, dir); len(got) != 2 {
+		t.Errorf("after the next snapshot, the folder has %q", got)
+	}
+}

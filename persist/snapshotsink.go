@@ -106,7 +106,7 @@ func (k *snapshotSink) complete() error {
 		}
 		return fmt.Errorf("name the snapshot %s: %w", k.path, err)
 	}
-	k.s.reap()
+	k.s.reap(k.head.name)
 	return nil
 }
 
