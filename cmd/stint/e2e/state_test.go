@@ -288,12 +288,10 @@ func TestADamagedOrForeignFileIsRefusedAndNotTouched(t *testing.T) {
 		"empty head":  change(func(b []byte) []byte { clear(b[:8192]); return b }),
 		"cut off":     change(func(b []byte) []byte { return b[:len(b)/2] }),
 		"a byte in the middle of the chunks": change(func(b []byte) []byte {
-			i := bytes.Index(b, []byte("a:1234"))
-			if i < 0 {
+			if !bytes.Contains(b, []byte("a:1234")) {
 				t.Fatal("the keys are not in the file as they are")
 			}
-			b[i+5] ^= 1
-			return b
+			return bytes.ReplaceAll(b, []byte("a:1234"), []byte("a:1235")) // each copy: an earlier flush can leave one in a free page
 		}),
 	} {
 		t.Run(name, func(t *testing.T) {
