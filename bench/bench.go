@@ -67,7 +67,8 @@ func parseOptions(args []string) (options, error) {
 	case among(slices.Concat(partNames, extraNames)):
 		*only = "^(" + strings.Join(names, "|") + "):"
 	}
-	if o.only, err = regexp.Compile(*only); err != nil {
+	o.only, err = regexp.Compile(*only)
+	if err != nil {
 		return o, fmt.Errorf("-only: %w", err)
 	}
 	const shortest = 100 * time.Millisecond
@@ -113,7 +114,8 @@ func sideBySide(ctx context.Context, args []string) error {
 		}
 	}
 	// Not /tmp, which is often in memory, where fsync costs nothing.
-	if r.dir, err = os.MkdirTemp(cmp.Or(os.Getenv("TMPDIR"), "/var/tmp"), "stint-bench-"); err != nil {
+	r.dir, err = os.MkdirTemp(cmp.Or(os.Getenv("TMPDIR"), "/var/tmp"), "stint-bench-")
+	if err != nil {
 		return err
 	}
 	defer func() { _, _ = os.RemoveAll(r.dir), os.RemoveAll(r.cloudDir) }()
@@ -133,8 +135,11 @@ func (r *run) prepare(ctx context.Context) ([]part, error) {
 	var err error
 	if r.ref != "" {
 		old, err = build(ctx, r.dir, r.ref)
-	} else if r.peer, err = findPeer(r.server); err == nil {
-		err = r.peer.identify(ctx, r)
+	} else {
+		r.peer, err = findPeer(r.server)
+		if err == nil {
+			err = r.peer.identify(ctx, r)
+		}
 	}
 	if err == nil && r.ref == "" && r.wantsCloud() {
 		err = r.prepareCloud(ctx)
@@ -178,7 +183,8 @@ func (r *run) complete(ctx context.Context, parts []part) error {
 		for _, s := range r.kept {
 			s.kill()
 		}
-		if clear(r.kept); ctx.Err() != nil {
+		clear(r.kept)
+		if ctx.Err() != nil {
 			return ctx.Err()
 		}
 		if err != nil {

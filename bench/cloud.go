@@ -77,7 +77,8 @@ func (r *run) prepareCloud(ctx context.Context) (err error) {
 		log.Printf("%s is no tmpfs with 1 GiB free, so the syncs of the cloud profile include the disk's", dir)
 		dir = r.dir
 	}
-	if r.cloudDir, err = os.MkdirTemp(dir, "stint-bench-"); err != nil {
+	r.cloudDir, err = os.MkdirTemp(dir, "stint-bench-")
+	if err != nil {
 		return err
 	}
 	_, err = r.timeSync(ctx, floor.inCloud())
@@ -153,7 +154,8 @@ func (r *run) cloud(p program) part {
 	var subjects []subject
 	for i, profile := range profiles {
 		for _, s := range sides {
-			if s.name = profile + s.name; i == 0 {
+			s.name = profile + s.name
+			if i == 0 {
 				s.side = s.inCloud()
 			}
 			subjects = append(subjects, s)

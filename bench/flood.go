@@ -127,7 +127,8 @@ func watchQuietly(ctx context.Context, p *process) (r quietResult) {
 			took := time.Since(begun)
 			mu.Lock()
 			defer mu.Unlock()
-			if r.trips = append(r.trips, took); !denied {
+			r.trips = append(r.trips, took)
+			if !denied {
 				r.notDenied++
 			}
 			if !errors.As(err, new(redis.Error)) {

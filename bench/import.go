@@ -51,7 +51,7 @@ func measureImport(ctx context.Context, t *table, name string, p program, source
 		if err := json.Unmarshal(stdout.Bytes(), &report); err != nil {
 			return err
 		}
-		if i == 0 && report.Copied != keys || i > 0 && (report.Refreshed < keys/step.every || report.Refreshed+report.Unchanged != keys) {
+		if (i == 0 && report.Copied != keys) || (i > 0 && (report.Refreshed < keys/step.every || report.Refreshed+report.Unchanged != keys)) {
 			return fmt.Errorf("%s of %d keys has not done its work:\n%s", step.row, keys, &stdout)
 		}
 		t.add(name+", "+step.row, "seconds", took.Seconds())

@@ -82,7 +82,8 @@ func (r *run) measureSubject(ctx context.Context, t *table, s subject, on *serve
 		j := &jobs[i]
 		if j.counter != "" && j.n == 0 {
 			var err error
-			if j.n, err = j.calibrate(ctx, r.peer.benchmark, addr); err != nil {
+			j.n, err = j.calibrate(ctx, r.peer.benchmark, addr)
+			if err != nil {
 				return err
 			}
 			t.commands = append(t.commands, commandLine(j.args(r.peer.benchmark, shownAddrs[0])))
@@ -132,7 +133,7 @@ func commandLine(args []string) string {
 	for i, arg := range args {
 		if arg == "" {
 			args[i] = "''"
-		} else if i == 0 || args[0] == slowSyncs[0] && i == len(slowSyncs) {
+		} else if i == 0 || (args[0] == slowSyncs[0] && i == len(slowSyncs)) {
 			args[i] = filepath.Base(arg)
 		}
 	}

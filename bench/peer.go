@@ -51,7 +51,8 @@ func (p *peer) identify(ctx context.Context, r *run) error {
 			p.name = "Valkey"
 		}
 		_, err = s.nodes[0].ask("INCREX", "k")
-		if p.increx = err == nil; p.increx || strings.Contains(err.Error(), "unknown command") {
+		p.increx = err == nil
+		if p.increx || strings.Contains(err.Error(), "unknown command") {
 			return nil
 		}
 		return err

@@ -112,7 +112,8 @@ func TestScriptIsLimitAll(t *testing.T) {
 		want := []int64{1, int64(first), 0}
 		for _, q := range all {
 			want = append(want, q.Allowed, q.Limit, q.Remaining, hours(q.WaitMs), hours(q.ResetMs))
-			if want[2] = max(want[2], hours(q.WaitMs)); first >= 0 {
+			want[2] = max(want[2], hours(q.WaitMs))
+			if first >= 0 {
 				want[0] = 0
 			}
 		}

@@ -80,7 +80,8 @@ func TestPublishRewritesTheMarkedPartsAndTheCharts(t *testing.T) {
 	if strings.Contains(page, "INCREX -P") {
 		t.Error("the page has rows for a command that the peer lacks")
 	}
-	if r.report.only, r.report.setup = []string{"zset"}, "- tomorrow\n- an abacus\n"; !r.report.fitsPage() {
+	r.report.only, r.report.setup = []string{"zset"}, "- tomorrow\n- an abacus\n"
+	if !r.report.fitsPage() {
 		t.Error("a table of the same machine cannot be added")
 	}
 	if again, err := r.report.page(); err != nil || again != page || !strings.HasSuffix(page, old[strings.LastIndex(old, "<!-- end: "):]) {
@@ -140,7 +141,7 @@ func TestOnlyAStandardRunIsPublished(t *testing.T) {
 		}}}}})
 		cancel()
 		page := read(t, pageName)
-		if written, gap := page != old, strings.Contains(page, missing); written != (end != "interrupted") || written && gap != (end == "failed") || (err == nil) != (end == "complete") {
+		if written, gap := page != old, strings.Contains(page, missing); written != (end != "interrupted") || (written && gap != (end == "failed")) || (err == nil) != (end == "complete") {
 			t.Errorf("%s run: page written: %v, with a table missing: %v, error: %v", end, written, gap, err)
 		}
 	}
@@ -187,7 +188,7 @@ func TestEveryPublishedTableIsMeasured(t *testing.T) {
 		t.Errorf("the page has %d parts, want %d", len(parts), want)
 	}
 	for _, m := range parts {
-		if m[1] == "setup" && strings.Contains(m[2], "-dirty") || m[1] != "setup" && !strings.Contains(m[2], "\n| ") {
+		if (m[1] == "setup" && strings.Contains(m[2], "-dirty")) || (m[1] != "setup" && !strings.Contains(m[2], "\n| ")) {
 			t.Errorf("%s: %s", m[1], m[2])
 		}
 	}

@@ -81,7 +81,8 @@ func build(ctx context.Context, dir, ref string) (program, error) {
 	}
 	p := program{name: "here", binary: filepath.Join(dir, "stint"), source: "."}
 	if ref != "" {
-		if p.name, err = run(".", "git", "rev-parse", "--verify", "--short", ref+"^{commit}"); err != nil {
+		p.name, err = run(".", "git", "rev-parse", "--verify", "--short", ref+"^{commit}")
+		if err != nil {
 			return program{}, err
 		}
 		archive := filepath.Join(dir, "source.tar")
@@ -134,7 +135,8 @@ func startEmpty(ctx context.Context, dir string, s side) (*server, error) {
 	}
 	r := &server{side: s, addrs: addrs}
 	if s.cloud {
-		if r.proxy, err = s.startProxy(ctx, dir, addrs); err != nil {
+		r.proxy, err = s.startProxy(ctx, dir, addrs)
+		if err != nil {
 			return nil, err
 		}
 	}

@@ -117,7 +117,8 @@ func followMove(ctx context.Context, set shardSet) (pauses series, err error) {
 		for ; sealed < started && owners[watches[sealed].slot] != source; sealed++ {
 			watches[sealed].sealed.Store(true)
 		}
-		if _ = wait(ctx, 50*time.Millisecond); last {
+		_ = wait(ctx, 50*time.Millisecond)
+		if last {
 			break
 		}
 	}
@@ -126,7 +127,8 @@ func followMove(ctx context.Context, set shardSet) (pauses series, err error) {
 	}
 	all.Wait()
 	for _, w := range watches {
-		if err = cmp.Or(err, w.err); w.inTime && owners[w.slot] != source {
+		err = cmp.Or(err, w.err)
+		if w.inTime && owners[w.slot] != source {
 			pauses = append(pauses, 1000*w.longest.Seconds())
 		}
 	}
@@ -186,7 +188,8 @@ func (p *process) pauses(ctx context.Context) (groups, seconds float64, err erro
 		v, _ := strconv.ParseFloat(line, 64)
 		return v
 	}
-	if groups = metric("stint_shard_move_pauses_total"); err == nil && groups == 0 {
+	groups = metric("stint_shard_move_pauses_total")
+	if err == nil && groups == 0 {
 		err = errors.New("the source's metrics count no pause")
 	}
 	return groups, metric("stint_shard_move_pause_seconds_total"), err

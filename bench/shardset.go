@@ -231,7 +231,8 @@ func (set shardSet) infos(ctx context.Context) (map[*process]string, error) {
 		for _, p := range s.nodes {
 			if err := retry(ctx, func() (err error) {
 				keys := func(p *process) string { keys, _, _ := strings.Cut(fieldOf(all[p], "db0"), ","); return keys }
-				if all[p], err = p.info(); err == nil && keys(p) != keys(s.nodes[0]) {
+				all[p], err = p.info()
+				if err == nil && keys(p) != keys(s.nodes[0]) {
 					return errors.New("a follower lacks keys")
 				}
 				return err

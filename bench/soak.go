@@ -46,7 +46,8 @@ type sample struct {
 }
 
 func (p *process) sample() (s sample, err error) {
-	if s.resident, _, err = p.memory(); err != nil {
+	s.resident, _, err = p.memory()
+	if err != nil {
 		return s, err
 	}
 	files, err := os.ReadDir(fmt.Sprintf("/proc/%d/fd", p.cmd.Process.Pid))

@@ -107,7 +107,8 @@ func (s series) change() string {
 	percent := func(ratio float64) string { return fmt.Sprintf("%+.1f", 100*(ratio-1)) }
 	n, rank := len(s), 0
 	for tail, logP := 0.0, -float64(n)*math.Ln2; ; rank++ { // P: exactly rank values are below the true median
-		if tail += math.Exp(logP); tail > 0.025 {
+		tail += math.Exp(logP)
+		if tail > 0.025 {
 			break
 		}
 		logP += math.Log(float64(n-rank) / float64(rank+1))

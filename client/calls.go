@@ -137,7 +137,7 @@ func (c *Client) yes(ctx context.Context, args ...any) (bool, error) {
 	if !ok {
 		return false, errReply
 	}
-	return n == 1 || o.unknown && args[0] == "RELEASE", nil // by the attempt whose reply was lost
+	return n == 1 || (o.unknown && args[0] == "RELEASE"), nil // by the attempt whose reply was lost
 }
 
 // Limit decides under a policy: one that the server knows by name, or one written out
@@ -242,14 +242,15 @@ func parseAll(requests []Request, reply any, asked time.Time) (Result, []Result,
 		return Result{}, nil, errReply
 	}
 	entries, ok := rest[0].([]any)
-	if !ok || len(entries) != len(requests) || n[1] >= int64(len(requests)) || n[0] != 1 && n[1] < 0 {
+	if !ok || len(entries) != len(requests) || n[1] >= int64(len(requests)) || (n[0] != 1 && n[1] < 0) {
 		return Result{}, nil, errReply
 	}
 	each := make([]Result, len(requests))
 	for i := range each {
 		q := requests[i].q
 		q.asked = asked
-		if each[i], err = q.read(entries[i], 1); err != nil {
+		each[i], err = q.read(entries[i], 1)
+		if err != nil {
 			return Result{}, nil, err
 		}
 		if n[0] != 1 {

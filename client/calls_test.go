@@ -145,7 +145,7 @@ func TestARefundSaysWhatWasTakenAndWhen(t *testing.T) {
 				}
 				sent, age := f.took()[0], 0
 				want := fmt.Sprintf("REFUND k 600 AGE %%dms OF %d", test.taken)
-				if _, err := fmt.Sscanf(sent, want, &age); err != nil || test.taken > 0 && age != 4031 || age < 1 {
+				if _, err := fmt.Sscanf(sent, want, &age); err != nil || (test.taken > 0 && age != 4031) || age < 1 {
 					t.Errorf("sent %q, want %q with an age of 4031", sent, want)
 				}
 			})

@@ -203,7 +203,8 @@ func open(o Options, dial dialFunc) (*Client, error) {
 	c.stop = stop
 	if o.Mode == Local {
 		var err error
-		if c.local, err = newLocal(o.Instances, o.Policies); err != nil {
+		c.local, err = newLocal(o.Instances, o.Policies)
+		if err != nil {
 			stop()
 			return nil, err
 		}
@@ -336,7 +337,8 @@ func (c *Client) try(ctx context.Context, args []any) (any, verdict, error) {
 	defer cancel()
 	a := c.send(limited, int(at)%len(c.nodes), args)
 	if len(c.nodes) > 1 && a.repeatable() {
-		if a = c.failover(limited, a, args); c.at.CompareAndSwap(at, uint32(a.node)) {
+		a = c.failover(limited, a, args)
+		if c.at.CompareAndSwap(at, uint32(a.node)) {
 			at = uint32(a.node)
 		}
 	}
@@ -344,7 +346,7 @@ func (c *Client) try(ctx context.Context, args []any) (any, verdict, error) {
 		return a.reply, fine, nil
 	}
 	v, err := c.judge(ctx, a.err, time.Since(began))
-	if v == failed || v == fine && errors.Is(err, ErrUnavailable) { // another node may reach the shard
+	if v == failed || (v == fine && errors.Is(err, ErrUnavailable)) { // another node may reach the shard
 		// Of all calls that fail on this node now, the first moves on to the next node.
 		c.at.CompareAndSwap(at, at+1)
 	}

@@ -10,7 +10,7 @@ import (
 
 // note remembers a block or a ban in the server's result for a key, or its end.
 func (c *Client) note(policy, key string, mode limit.Mode, r *Result) {
-	if policy == "" || mode == limit.Force || c.denials.Empty() && r.Reason != "blocked" && r.Reason != "banned" {
+	if policy == "" || mode == limit.Force || (c.denials.Empty() && r.Reason != "blocked" && r.Reason != "banned") {
 		return
 	}
 	waitMs := r.RetryAfter.Milliseconds()

@@ -134,7 +134,7 @@ func (d *dialer) close() {
 // unsent says whether err is from before anything could be sent.
 func unsent(err error) bool {
 	var network *net.OpError
-	return errors.As(err, &network) && network.Op == "dial" || errors.Is(err, redis.ErrClosed) ||
+	return (errors.As(err, &network) && network.Op == "dial") || errors.Is(err, redis.ErrClosed) ||
 		errors.Is(err, redis.ErrPoolTimeout) || errors.Is(err, redis.ErrPoolExhausted)
 }
 

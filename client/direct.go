@@ -51,7 +51,8 @@ var exchanges = sync.Pool{New: func() any { return new(exchange) }}
 const maxKept = 16 << 10
 
 func (x *exchange) free() {
-	if x.args, x.text = x.args[:0], x.text[:0]; cap(x.text) <= maxKept {
+	x.args, x.text = x.args[:0], x.text[:0]
+	if cap(x.text) <= maxKept {
 		exchanges.Put(x)
 	}
 }
@@ -82,7 +83,8 @@ func (c *Client) askDirect(ctx context.Context, command string, asked *question,
 	*q = *asked
 	q.apply(options)
 	q.asked = c.direct.now()
-	if x.word(command); command == "LIMIT" {
+	x.word(command)
+	if command == "LIMIT" {
 		x.word(q.policy)
 		x.word(q.key)
 	} else {
@@ -141,7 +143,8 @@ func (c *Client) exec(ctx context.Context, x *exchange) (v verdict, err error) {
 		limited, cancel = context.WithTimeout(ctx, c.timeout)
 		defer cancel()
 	}
-	if err = redis.ErrClosed; !c.direct.closed.Load() {
+	err = redis.ErrClosed
+	if !c.direct.closed.Load() {
 		x.reply, err = c.direct.server.Exec(limited, x.reply[:0], x.args...)
 	}
 	switch {
@@ -151,7 +154,8 @@ func (c *Client) exec(ctx context.Context, x *exchange) (v verdict, err error) {
 	case err == nil:
 	case errors.Is(err, limited.Err()):
 		// Without a Timeout the deadline is the caller's, which says nothing about the server.
-		if v, err = c.judge(ctx, err, time.Since(x.q.asked)); c.timeout == 0 {
+		v, err = c.judge(ctx, err, time.Since(x.q.asked))
+		if c.timeout == 0 {
 			v = neither
 		}
 	default:

@@ -47,7 +47,7 @@ func TestModes(t *testing.T) {
 					if took := time.Since(began); took != reason.took {
 						t.Errorf("took %v", took)
 					}
-					if got != want || (err != nil) != (mode == Error) || err != nil && !errors.Is(err, ErrUnavailable) {
+					if got != want || (err != nil) != (mode == Error) || (err != nil && !errors.Is(err, ErrUnavailable)) {
 						t.Errorf("got %+v, %v, want %+v", got, err, want)
 					}
 					time.Sleep(time.Minute) // whatever would resend has done so
@@ -105,7 +105,7 @@ func TestCallersFaultIsAnError(t *testing.T) {
 			t.Run(text[:6]+mode.String(), func(t *testing.T) {
 				bubble(t, Options{Mode: mode, Failures: 1}, always(failure(text)), func(t *testing.T, _ *fake, c *Client) {
 					for range 3 {
-						if r, err := throttle(t, c); err == nil || err.Error() != text || r != (Result{}) || is != nil && !errors.Is(err, is) {
+						if r, err := throttle(t, c); err == nil || err.Error() != text || r != (Result{}) || (is != nil && !errors.Is(err, is)) {
 							t.Errorf("got %+v, %v", r, err)
 						}
 					}

@@ -37,7 +37,8 @@ func markFallbacks(ctx context.Context, conn *redis.Conn) error {
 func (c *Client) send(ctx context.Context, node int, args []any) attempt {
 	cmd := redis.NewCmd(ctx, args...)
 	a := attempt{node: node, err: c.nodes[node].Process(ctx, once{cmd})}
-	if a.reply = cmd.Val(); errors.Is(a.err, redis.Nil) { // a null reply
+	a.reply = cmd.Val()
+	if errors.Is(a.err, redis.Nil) { // a null reply
 		a.err = nil
 	}
 	if pair, _ := a.reply.([]any); len(pair) == 2 {

@@ -92,7 +92,8 @@ func TestHoldTellsWhenTheLeaseIsLost(t *testing.T) {
 func TestHoldOutlastsAFailure(t *testing.T) {
 	asked := 0
 	answer := func([]string) any {
-		if asked++; asked%2 != 0 {
+		asked++
+		if asked%2 != 0 {
 			return failure("CLUSTERDOWN x")
 		}
 		return 1

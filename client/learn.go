@@ -39,7 +39,7 @@ func (l *local) used(name string) {
 	defer l.learn.mu.Unlock()
 	now := time.Now()
 	next, known := l.learn.next[name]
-	if now.Before(next) || !known && len(l.learn.next) >= engine.MaxPolicies {
+	if now.Before(next) || (!known && len(l.learn.next) >= engine.MaxPolicies) {
 		return
 	}
 	select {

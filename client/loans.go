@@ -42,7 +42,8 @@ func (c *Client) limitByLoan(ctx context.Context, r *Result, policy, key string,
 // fromLoan fills a zero Result.
 func (r *Result) fromLoan(q *borrow.Request) {
 	r.set(&q.Result, q.Cost, limit.Consume)
-	if r.Local = true; !r.Allowed {
+	r.Local = true
+	if !r.Allowed {
 		r.Reason = q.Reason.String()
 	}
 	r.taken, r.asked, r.policyLen = r.Granted, q.At, len(q.Policy)
@@ -80,7 +81,8 @@ func (c *Client) limitAllByLoans(ctx context.Context, requests []Request) (Resul
 	each, wait := make([]Result, len(all)), time.Duration(0)
 	for i := range each {
 		r := &each[i]
-		if r.fromLoan(&all[i]); first >= 0 {
+		r.fromLoan(&all[i])
+		if first >= 0 {
 			r.taken = 0
 		}
 		c.note(all[i].Policy, all[i].Key.Key, limit.Consume, r)
@@ -113,7 +115,8 @@ func (c *Client) sendLoans(ctx context.Context, commands [][]string) []any {
 	_, _ = pipe.Exec(ctx) // each command has its own error
 	for i, cmd := range sent {
 		var reply redis.Error
-		if replies[i] = cmd.Val(); errors.As(cmd.Err(), &reply) {
+		replies[i] = cmd.Val()
+		if errors.As(cmd.Err(), &reply) {
 			replies[i] = refusal(reply.Error())
 		}
 	}

@@ -119,7 +119,8 @@ func (l *local) decideAll(requests []Request) (Result, []Result, error) {
 			return Result{}, nil, err
 		}
 		key := q.name()
-		if of[i] = slices.IndexFunc(all, func(r engine.Request) bool { return bytes.Equal(r.Key, key) }); of[i] < 0 {
+		of[i] = slices.IndexFunc(all, func(r engine.Request) bool { return bytes.Equal(r.Key, key) })
+		if of[i] < 0 {
 			of[i] = len(all)
 			all = append(all, engine.Request{Policy: p, Key: key, ID: q.lease(), TTL: q.receiptTTL(t.ttl), MaxWait: int64(t.maxWait)})
 		}
@@ -166,7 +167,8 @@ func (q *question) receiptTTL(ttl time.Duration) int64 {
 func (l *local) settle(s *settlement) (err error) {
 	costs := make(map[string]int64) // entries with the same key were one request
 	for _, e := range s.entries {
-		if costs[e.name] += e.cost; costs[e.name] > limit.MaxUnits {
+		costs[e.name] += e.cost
+		if costs[e.name] > limit.MaxUnits {
 			return errCost
 		}
 	}
@@ -219,7 +221,8 @@ func (l *local) result(q *question, d *engine.Request, err error) Result {
 	if l.alone && d.Reason == engine.ReasonOK && q.mode != limit.Peek { // a server can give nothing back of it
 		r.taken, r.asked = r.Granted, q.asked
 	}
-	if r.Reason = "local"; l.alone && d.Reason == policy.ReasonRepeat {
+	r.Reason = "local"
+	if l.alone && d.Reason == policy.ReasonRepeat {
 		r.Reason = "repeat"
 	}
 	return r

@@ -52,7 +52,8 @@ func TTL(d time.Duration) Option { return func(q *question) { q.ttl = d } }
 // MaxWait has a leaky bucket deny a request whose Delay would be longer than d, rounded down to milliseconds. With 0
 // or less, a request is allowed only if it need not wait. Policies of other algorithms delay nothing, and ignore it.
 func MaxWait(d time.Duration) Option {
-	if d = whole(min(d, limit.MaxPeriod)); d <= 0 {
+	d = whole(min(d, limit.MaxPeriod))
+	if d <= 0 {
 		d = limit.NoWait
 	}
 	return func(q *question) { q.maxWait = d }

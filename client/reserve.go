@@ -79,7 +79,7 @@ func (c *Client) Reserve(ctx context.Context, requests []Request, options ...Opt
 	r.bill.local = c.local != nil && o.err != nil && r.Allowed
 	for i := range requests {
 		r.bill.entries[i].state = r.stateOf(i, &requests[i].q, &o, rows)
-		r.bill.hurried = r.bill.hurried || r.Each != nil && byFailureMode(r.Each[i].Reason) && !o.unknown
+		r.bill.hurried = r.bill.hurried || (r.Each != nil && byFailureMode(r.Each[i].Reason) && !o.unknown)
 	}
 	if !r.Allowed && given.id == "" {
 		c.abandon(r.bill)
@@ -116,14 +116,16 @@ func (r *Reservation) check(ctx context.Context, requests []Request) (o outcome,
 	c, q := r.client, &requests[0].q
 	if len(requests) == 1 {
 		o = c.doFor(ctx, c.retryWindow(q.ttl), q.command("LIMIT")...)
-		if r.Result, err = c.result(q, o.reply, o.err); err == nil && o.err == nil {
+		r.Result, err = c.result(q, o.reply, o.err)
+		if err == nil && o.err == nil {
 			rows = []any{o.reply}
 		}
 		r.Each = []Result{r.Result}
 		return o, rows, err
 	}
 	o = c.doFor(ctx, c.retryWindow(q.ttl), commandFor("LIMITALL", requests)...)
-	if r.Result, r.Each, err = c.results(requests, q.asked, o.reply, o.err); err == nil && o.err == nil {
+	r.Result, r.Each, err = c.results(requests, q.asked, o.reply, o.err)
+	if err == nil && o.err == nil {
 		for _, row := range o.reply.([]any)[3].([]any) { // parseAll has checked the shape
 			rows = append(rows, row.([]any)[1:])
 		}
@@ -186,7 +188,8 @@ func (r *Reservation) Settle(ctx context.Context, costs ...int64) error {
 	}
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	if r.settled = true; len(costs) != len(r.bill.entries) {
+	r.settled = true
+	if len(costs) != len(r.bill.entries) {
 		return fmt.Errorf("client: Settle needs a cost for each of the %d requests, and got %d", len(r.bill.entries), len(costs))
 	}
 	return r.finish(ctx, slices.Clone(costs))

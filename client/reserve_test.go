@@ -117,7 +117,8 @@ func TestAReservationThatCannotBeCancelledIsCounted(t *testing.T) {
 		if _, err := c.Reserve(t.Context(), []Request{For("p", "k")}); !errors.Is(err, ErrUnavailable) || time.Since(began) > 0 {
 			t.Errorf("Reserve = %v after %v", err, time.Since(began))
 		}
-		if time.Sleep(settleWindow); c.Stats().Stranded != 1 {
+		time.Sleep(settleWindow)
+		if c.Stats().Stranded != 1 {
 			t.Errorf("%+v", c.Stats())
 		}
 	})

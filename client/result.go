@@ -58,7 +58,8 @@ func integers(reply any, at, n int) ([]any, []int64, error) {
 	}
 	ints := make([]int64, n)
 	for i := range ints {
-		if ints[i], ok = list[at+i].(int64); !ok {
+		ints[i], ok = list[at+i].(int64)
+		if !ok {
 			return nil, nil, errReply
 		}
 	}
@@ -113,11 +114,13 @@ func byFailureMode(reason string) bool {
 // fromServer adds what only a server's decision has. reason is empty without a policy.
 func (r *Result) fromServer(asked time.Time, mode limit.Mode, reason, lease string) {
 	if reason != "" {
-		if r.Reason = reason; reason != "ok" { // a failure mode or a shadow policy let it pass: nothing is kept of it
+		r.Reason = reason
+		if reason != "ok" { // a failure mode or a shadow policy let it pass: nothing is kept of it
 			return
 		}
 	}
-	if r.Lease = lease; mode != limit.Peek && r.ResetAfter > 0 { // 0: a failure mode of the server answered, and took nothing
+	r.Lease = lease
+	if mode != limit.Peek && r.ResetAfter > 0 { // 0: a failure mode of the server answered, and took nothing
 		r.taken, r.asked = r.Granted, asked
 	}
 }

@@ -144,7 +144,8 @@ func TestIDsPauseForAnOldServer(t *testing.T) {
 				t.Errorf("%s: sent %q, %+v", text, sent, c.Stats())
 			}
 			f.set(false, always(hangUp{}))
-			if _, _ = throttle(t, c); len(f.took()) != 1 {
+			_, _ = throttle(t, c)
+			if len(f.took()) != 1 {
 				t.Errorf("%s: a check without an ID was sent again", text)
 			}
 			f.set(false, old)

@@ -168,7 +168,8 @@ func (c *Client) settleBatch(ctx context.Context, s *settlement, batch []*entry)
 		if errors.Is(err, ErrUnavailable) {
 			return v, err
 		}
-		if why = cmp.Or(why, err); e.needsServer() {
+		why = cmp.Or(why, err)
+		if e.needsServer() {
 			args, sent = append(args, e.name, s.id, e.cost), append(sent, e)
 		}
 	}
@@ -209,7 +210,7 @@ func (c *Client) prepare(ctx context.Context, s *settlement, e *entry) (verdict,
 	switch {
 	case e.state == raced:
 		return c.probe(ctx, s.id, e)
-	case (e.state == uncertain || e.state == uncharged && e.cost > 0) && time.Now().Before(s.expires):
+	case (e.state == uncertain || (e.state == uncharged && e.cost > 0)) && time.Now().Before(s.expires):
 		// Later, a receipt may have come and gone, and the request would be charged twice.
 		return c.claim(ctx, s, e)
 	}

@@ -37,7 +37,8 @@ func (a *absence) note(found []nodeInfo, failed map[string]error, addrs []string
 		} else if !errors.Is(failed[addr], syscall.ECONNREFUSED) {
 			continue
 		}
-		if since[addr] = a.since[addr]; since[addr].IsZero() {
+		since[addr] = a.since[addr]
+		if since[addr].IsZero() {
 			since[addr] = now
 		}
 		if now.Sub(since[addr]) >= wait {

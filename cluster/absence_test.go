@@ -28,7 +28,8 @@ func TestOnlyCertainFailuresMakeANodeCountAsStopped(t *testing.T) {
 			var a absence
 			err, begun := fmt.Errorf("connect: %w", tc.err), time.Now()
 			for ; time.Since(begun) < never; time.Sleep(time.Second) {
-				if a.note(nil, map[string]error{"a": err, "b": err}, []string{"a", "b", "c"}, 2); a.quorumStopped() {
+				a.note(nil, map[string]error{"a": err, "b": err}, []string{"a", "b", "c"}, 2)
+				if a.quorumStopped() {
 					break
 				}
 			}

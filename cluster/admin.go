@@ -145,7 +145,7 @@ func (g *Group) canSpare(s raft.Server, config raft.Configuration) error {
 			continue
 		}
 		others++
-		if id == g.id || !g.silent(id) && !g.acks.of(id).lost {
+		if id == g.id || (!g.silent(id) && !g.acks.of(id).lost) {
 			alive++
 		}
 	}

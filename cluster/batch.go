@@ -118,8 +118,11 @@ func (g *Group) parseBatch(payload []byte) (*store.Batch, error) {
 		var ok bool
 		if n == 1 && isScriptOp(r.Args) {
 			r.Cmd = scriptCmd
-		} else if r.Cmd, ok = g.cfg.Lookup(r.Args); !ok {
-			return nil, unknownCommand(fmt.Sprintf("%.64q", r.Args[0]))
+		} else {
+			r.Cmd, ok = g.cfg.Lookup(r.Args)
+			if !ok {
+				return nil, unknownCommand(fmt.Sprintf("%.64q", r.Args[0]))
+			}
 		}
 		b.Requests = append(b.Requests, r)
 	}

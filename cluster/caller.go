@@ -35,7 +35,8 @@ func (g *Group) takeCaller(r *store.Request) (err error) {
 	}
 	r.Caller, r.Args = &store.Caller{User: string(words[1]), Addr: string(words[2])}, words[callerWords:]
 	if len(words[3]) > 0 {
-		if r.Caller.Rights, err = g.cfg.Rights(r.Caller.User, string(words[3])); err != nil {
+		r.Caller.Rights, err = g.cfg.Rights(r.Caller.User, string(words[3]))
+		if err != nil {
 			return unknownCommand(fmt.Sprintf("%q with these rules (%v)", callerWord, err))
 		}
 	}

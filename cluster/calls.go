@@ -45,7 +45,8 @@ const (
 func (g *Group) openPort() {
 	switch {
 	case g.cfg.transport != nil:
-		if g.calls = g.cfg.calls; g.cfg.Slots != nil {
+		g.calls = g.cfg.calls
+		if g.cfg.Slots != nil {
 			g.siblings = g.calls
 		}
 		g.failover.probe = func(ctx context.Context, addr, id string) ([]byte, error) {

@@ -21,7 +21,8 @@ const (
 func fitting(entries []*raft.Log) int {
 	size := 0
 	for i, e := range entries {
-		if size += len(e.Data); size > maxAppendBytes && i > 0 {
+		size += len(e.Data)
+		if size > maxAppendBytes && i > 0 {
 			return i
 		}
 	}

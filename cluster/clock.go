@@ -133,7 +133,8 @@ func (g *Group) leaderClock(ctx context.Context, term uint64) (*leaderClock, err
 		if ctx.Err() != nil || g.raft.CurrentTerm() != term || g.raft.State() != raft.Leader {
 			return nil, errDeposed
 		}
-		if samples = g.askClocks(ctx, config, need-1); len(samples)+1 < need {
+		samples = g.askClocks(ctx, config, need-1)
+		if len(samples)+1 < need {
 			select {
 			case <-ctx.Done():
 			case <-time.After(leadPause):

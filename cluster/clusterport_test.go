@@ -53,7 +53,8 @@ func TestClusterAddrsWaitForTheFormatLevel(t *testing.T) {
 		}
 		g.SetClusterAddr("a:1")
 		shared := func() bool { return g.state.View().Members[string(g.id)].ClusterAddr != "" }
-		if time.Sleep(5 * time.Second); shared() {
+		time.Sleep(5 * time.Second)
+		if shared() {
 			t.Errorf("the address is in the log at level %d", g.state.Level())
 		}
 		s.start(old)

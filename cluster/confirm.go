@@ -56,7 +56,7 @@ func (a *acks) note(id raft.ServerID, sent time.Time, req *raft.AppendEntriesReq
 	case back && !isHeartbeat(req) && lagAfter(req) == 0:
 		was.caughtUp = sent
 	}
-	if resp.Success && resp.Term == req.Term && (req.Term > was.term || req.Term == was.term && sent.After(was.sent)) {
+	if resp.Success && resp.Term == req.Term && (req.Term > was.term || (req.Term == was.term && sent.After(was.sent))) {
 		was.term, was.sent = req.Term, sent
 		close(a.news)
 		a.news = make(chan struct{})

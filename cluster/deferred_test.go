@@ -62,7 +62,8 @@ func (s *syncingSim) takeUnsynced() (index uint64, outcome <-chan store.Outcome)
 	go func() { _, o := do(g, "take k 1"); done <- o }()
 	synctest.Wait()
 	s.disks[s.lead].sync.Store(0)
-	if index = g.raft.LastIndex(); s.synced(s.lead, index) || !s.synced(s.first, index) {
+	index = g.raft.LastIndex()
+	if s.synced(s.lead, index) || !s.synced(s.first, index) {
 		s.t.Fatalf("entry %d is not replicated while the leader syncs it", index)
 	}
 	return index, done
@@ -200,7 +201,8 @@ func TestCloseWaitsForADeferredWrite(t *testing.T) {
 	inSyncingSim(t, "wal", noBug, func(s *syncingSim) {
 		index, _ := s.takeUnsynced()
 		s.isolate(s.lead)
-		if s.halt(s.lead); !s.synced(s.lead, index) {
+		s.halt(s.lead)
+		if !s.synced(s.lead, index) {
 			s.t.Error("the log is closed before its last write has ended")
 		}
 	})

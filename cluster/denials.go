@@ -92,7 +92,8 @@ func (d *staleDenials) expect(b *store.Batch, slots *[]uint16) {
 
 // slotsOf returns the slots of a batch's first request, which stands for the others.
 func (d *staleDenials) slotsOf(b *store.Batch, slots *[]uint16) []uint16 {
-	if *slots = (*slots)[:0]; d.g.cfg.Slots != nil {
+	*slots = (*slots)[:0]
+	if d.g.cfg.Slots != nil {
 		*slots, _ = d.g.cfg.Slots(&b.Requests[0], false, *slots)
 	}
 	return *slots
@@ -106,7 +107,8 @@ func (d *staleDenials) eligible(b *store.Batch) bool {
 	words := 0
 	for i := range b.Requests {
 		r := &b.Requests[i]
-		if words += len(r.Args); words > maxDenialWords || r.Atomic || r.Cmd == scriptCmd || !d.g.cfg.StaleDenials(r.Cmd) {
+		words += len(r.Args)
+		if words > maxDenialWords || r.Atomic || r.Cmd == scriptCmd || !d.g.cfg.StaleDenials(r.Cmd) {
 			return false
 		}
 	}
@@ -164,7 +166,8 @@ func (d *staleDenials) run(p *denialProbe, b *store.Batch, revision uint64) (out
 	tx.Confine(shard.Ownership())
 	out = b.Out
 	for i := range b.Requests {
-		if out, _ = g.cfg.Executor.Execute(tx, b.Requests[i:i+1], out); !p.Denied() {
+		out, _ = g.cfg.Executor.Execute(tx, b.Requests[i:i+1], out)
+		if !p.Denied() {
 			return nil, false
 		}
 	}

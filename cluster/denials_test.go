@@ -42,7 +42,8 @@ func inDenialSim(t *testing.T, conf func(*Config), f func(t *testing.T, s *denia
 		s.old = s.leader()
 		s.g, s.log = s.node(s.old), logs[s.old]
 		got, _ := do(s.g, "take k 999999")
-		if do(s.g, tooMuch); got != "1 1;" || !s.denies() {
+		do(s.g, tooMuch)
+		if got != "1 1;" || !s.denies() {
 			t.Fatalf("the leader replies %q, or denies nothing alone", got)
 		}
 		f(t, s)
@@ -90,10 +91,12 @@ func TestLateAnswersRenewNoLease(t *testing.T) {
 		answer := func(sent time.Time) {
 			s.g.acks.note(s.node(s.after(s.old)).id, sent, &raft.AppendEntriesRequest{Term: term}, &raft.AppendEntriesResponse{Term: term, Success: true})
 		}
-		if answer(sent); s.denies() {
+		answer(sent)
+		if s.denies() {
 			t.Error("an answer to an old request renews the lease")
 		}
-		if answer(time.Now()); !s.denies() {
+		answer(time.Now())
+		if !s.denies() {
 			t.Error("an answer to a new request does not renew it")
 		}
 	})
@@ -137,7 +140,8 @@ func TestNoStaleDenialsBeforeTheBarrier(t *testing.T) {
 		for range 300 {
 			time.Sleep(time.Millisecond)
 			for _, n := range others {
-				if led = led || n.raft.State() == raft.Leader; n.denials.answer(batchOf(tooMuch), 0) {
+				led = led || n.raft.State() == raft.Leader
+				if n.denials.answer(batchOf(tooMuch), 0) {
 					t.Fatalf("%s denies alone as a %v", n.name, n.raft.State())
 				}
 			}
@@ -153,15 +157,18 @@ func TestNoStaleDenialsWhileTheDiskHangs(t *testing.T) {
 		gate := make(chan struct{})
 		s.log.hang.Store(&gate)
 		go do(s.g, "take other 1")
-		if synctest.Wait(); !s.denies() {
+		synctest.Wait()
+		if !s.denies() {
 			t.Error("a denial waits for the commit of another key")
 		}
 		// It ends before a failure mode answers for the first request, and long before the watchdog notices.
-		if time.Sleep(s.g.cfg.DecisionTimeout / 2); s.denies() {
+		time.Sleep(s.g.cfg.DecisionTimeout / 2)
+		if s.denies() {
 			t.Error("a leader that cannot commit denies alone")
 		}
 		close(gate)
-		if time.Sleep(10 * time.Millisecond); !s.denies() {
+		time.Sleep(10 * time.Millisecond)
+		if !s.denies() {
 			t.Error("it does not deny alone when its disk is back")
 		}
 		s.g.trans.muted.Add(1) // as for a write that no request waits for
@@ -174,7 +181,8 @@ func TestNoStaleDenialsWhileTheDiskHangs(t *testing.T) {
 
 func TestNoStaleDenialsAfterAFailure(t *testing.T) {
 	inDenialSim(t, func(c *Config) { c.Fatal = func(error) {} }, func(t *testing.T, s *denialSim) {
-		if s.g.fatal(errors.New("the disk has failed")); s.denies() {
+		s.g.fatal(errors.New("the disk has failed"))
+		if s.denies() {
 			t.Error("a failed node denies alone")
 		}
 	})
@@ -212,12 +220,14 @@ func slotsByLength(c *Config) {
 
 func TestOnlySlotsWithARecentDenialAreProbed(t *testing.T) {
 	inDenialSim(t, slotsByLength, func(t *testing.T, s *denialSim) {
-		if do(s.g, "take kk 999999"); s.g.denials.answer(batchOf("take kk 2"), 0) {
+		do(s.g, "take kk 999999")
+		if s.g.denials.answer(batchOf("take kk 2"), 0) {
 			t.Error("a slot without a denial is probed")
 		}
 		for i, pause := range []time.Duration{hintSeconds - 1, hintSeconds - 1, hintSeconds} {
 			time.Sleep(pause * time.Second)
-			if do(s.g, "take kk 0"); s.denies() != (pause < hintSeconds) { // the first commits the time
+			do(s.g, "take kk 0")
+			if s.denies() != (pause < hintSeconds) { // the first commits the time
 				t.Errorf("pause %d of %d s: probed is %t", i, pause, pause >= hintSeconds)
 			}
 		}

@@ -96,7 +96,8 @@ func TestANodeIsSilentUntilItsLastHungWriteEnds(t *testing.T) {
 		time.Sleep(2 * time.Second)
 		for _, want := range []bool{true, false} {
 			gate <- nil
-			if synctest.Wait(); n.trans.silent() != want {
+			synctest.Wait()
+			if n.trans.silent() != want {
 				t.Errorf("silent is not %v", want)
 			}
 		}

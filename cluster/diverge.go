@@ -71,7 +71,7 @@ func (f *forkGuard) inspect(req *raft.AppendEntriesRequest) {
 		if e.Index <= snapshot.Index && e.Term > snapshot.Term {
 			f.suspect = req.Term
 		}
-		if e.Index <= snapshot.Index && stale || g.cfg.Log.GetLog(e.Index, &own) != nil {
+		if (e.Index <= snapshot.Index && stale) || g.cfg.Log.GetLog(e.Index, &own) != nil {
 			continue
 		}
 		if own.Term != e.Term {

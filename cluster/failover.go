@@ -82,7 +82,7 @@ func (g *Group) probeLeader() {
 	defer cancel()
 	reply, err := g.failover.probe(ctx, leader.addr, string(leader.peer))
 	var n nodeInfo
-	if errors.Is(err, port.ErrDown) || err == nil && json.Unmarshal(reply, &n) == nil && n.Leader == "" {
+	if errors.Is(err, port.ErrDown) || (err == nil && json.Unmarshal(reply, &n) == nil && n.Leader == "") {
 		g.failover.mu.Lock()
 		g.failover.down = begun
 		g.failover.mu.Unlock()

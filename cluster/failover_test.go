@@ -257,7 +257,7 @@ func TestEveryNodeKnowsWhoIsCatchingUp(t *testing.T) {
 		}
 		for _, want := range []bool{true, false} {
 			for by := range s.nodes {
-				if got := s.seen(by, away).CatchingUp; got != want || by != away && !isReady(s.node(by)) {
+				if got := s.seen(by, away).CatchingUp; got != want || (by != away && !isReady(s.node(by))) {
 					t.Errorf("n%d says catching up %v, want %v; ready itself %v", by, got, want, isReady(s.node(by)))
 				}
 			}

@@ -86,7 +86,7 @@ func TestADiskFailureStopsOnlyTheNode(t *testing.T) {
 						t.Errorf("Fatal was called %d times", n)
 					}
 					got, _ := do(other.Group, "take k 1")
-					if !(got == "1 999998;" && outcome != store.NotApplied || got == "1 999999;" && outcome != store.Decided) {
+					if !((got == "1 999998;" && outcome != store.NotApplied) || (got == "1 999999;" && outcome != store.Decided)) {
 						t.Errorf("after a write with outcome %v the others answer %q", outcome, got)
 					}
 					s.halt((victim + 2) % 3)

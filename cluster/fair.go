@@ -31,7 +31,8 @@ const (
 func (s *scheduler) order(tasks []*ticket) (first, later []*ticket) {
 	backlog := false // an earlier round has left tickets waiting
 	for _, t := range tasks {
-		if backlog = backlog || t.arrival != 0; t.arrival == 0 {
+		backlog = backlog || t.arrival != 0
+		if t.arrival == 0 {
 			s.arrivals++
 			t.arrival = s.arrivals
 		}
@@ -85,7 +86,8 @@ func (s *scheduler) interleave(byAge []*ticket) []*ticket {
 			from, why = &byAge, oldest
 		}
 		t := (*from)[0]
-		if *from = (*from)[1:]; t.lane == noLane {
+		*from = (*from)[1:]
+		if t.lane == noLane {
 			t.lane, all = why, append(all, t)
 			credit = why.charge(credit, t.work)
 		}
@@ -106,7 +108,8 @@ func (l lane) charge(credit, work int64) int64 {
 
 // ran records how long a ticket took, and reports whether that was a slow script.
 func (s *scheduler) ran(t *ticket, took time.Duration) (slow bool) {
-	if slow = t.scripted && took > runTime; !slow {
+	slow = t.scripted && took > runTime
+	if !slow {
 		s.credit = t.lane.charge(s.credit, int64(t.ran))
 		if t.scripted {
 			delete(s.slow, t.script)

@@ -221,7 +221,8 @@ func TestFairOrder(t *testing.T) {
 		}
 		for queue, _ = s.order(queue); len(queue) > 0; queue = queue[2:] {
 			check := pipeline(1)
-			if queue, _ = s.order(append(queue, check)); !slices.Contains(queue[:2], check) {
+			queue, _ = s.order(append(queue, check))
+			if !slices.Contains(queue[:2], check) {
 				t.Fatalf("it is number %d of %d", slices.Index(queue, check), len(queue))
 			}
 			s.ran(queue[0], 0)
@@ -236,7 +237,8 @@ func TestFairOrder(t *testing.T) {
 				queue = append(queue, pipeline(1))
 			}
 			queue, _ = s.order(queue)
-			if s.ran(queue[0], 0); n > 3*1000 {
+			s.ran(queue[0], 0)
+			if n > 3*1000 {
 				t.Fatal("it still waits")
 			}
 			queue = queue[1:]
@@ -251,7 +253,8 @@ func TestFairOrder(t *testing.T) {
 			if first[0] == slow {
 				break
 			}
-			if s.ran(first[0], 0); n > 20_000/100 {
+			s.ran(first[0], 0)
+			if n > 20_000/100 {
 				t.Fatal("it still waits after the others have had as much time as it took")
 			}
 		}

@@ -24,7 +24,8 @@ func (g *Group) forward(t *ticket, leader route) {
 // send sends a ticket that the caller has claimed, and makes it pending.
 func (g *Group) send(t *ticket, to remote, leader route) {
 	d := g.deadlines.deciderAt(to)
-	if t.alone = t.alone || len(t.batch.Requests) == 1; t.alone {
+	t.alone = t.alone || len(t.batch.Requests) == 1
+	if t.alone {
 		t.batch.Requests = t.batch.Requests[:1]
 	}
 	var payload []byte
@@ -95,7 +96,8 @@ func (g *Group) notApplied(t *ticket, leader route, why store.Reason) {
 	case t.undo():
 		// An older leader refuses all of a batch for one command that it does not know. The failure mode would
 		// then answer the checks before that command, so they go one by one.
-		if t.alone = true; t.shard != 0 {
+		t.alone = true
+		if t.shard != 0 {
 			g.sendToShard(t)
 		} else {
 			g.enter(t)

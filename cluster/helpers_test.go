@@ -170,7 +170,8 @@ func (n *node) start() {
 	if n.conf != nil {
 		n.conf(&c)
 	}
-	if n.Group, err = Open(c); err != nil {
+	n.Group, err = Open(c)
+	if err != nil {
 		n.t.Fatal(err)
 	}
 	n.live.Store(n.Group)

@@ -64,7 +64,7 @@ type recentLines struct {
 }
 
 func (r *recentLines) repeats(message string, args []any) bool {
-	if len(args) < 2 || args[0] != "peer" && args[0] != "target" {
+	if len(args) < 2 || (args[0] != "peer" && args[0] != "target") {
 		return false
 	}
 	line := fmt.Sprint(message, args[1])

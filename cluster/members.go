@@ -250,7 +250,7 @@ func (g *Group) relocate(ctx context.Context, s raft.Server, addr string) error 
 			return refuse("the leader does not reach node %s at %s: is --raft-advertise right, and the port open? %v", node, addr, err)
 		}
 		n, err := g.probeNode(ctx, g.addressOf(s), s.ID)
-		if err == nil && n.Addr != addr || err != nil && !g.silent(s.ID) {
+		if (err == nil && n.Addr != addr) || (err != nil && !g.silent(s.ID)) {
 			return refuse("node %s was alive at %s a moment ago: it cannot move to %s while it is; if its folder was copied, only one of the two may run", node, g.addressOf(s), addr)
 		}
 	}

@@ -50,7 +50,7 @@ func isRaftAddr(addr string) bool {
 	}
 	n, err := strconv.ParseUint(port, 10, 16)
 	foreign := func(c rune) bool {
-		return c > unicode.MaxASCII || !unicode.IsLetter(c) && !unicode.IsDigit(c) && !strings.ContainsRune(".-_:%", c)
+		return c > unicode.MaxASCII || (!unicode.IsLetter(c) && !unicode.IsDigit(c) && !strings.ContainsRune(".-_:%", c))
 	}
 	return err == nil && n > 0 && port == strconv.FormatUint(n, 10) && !strings.ContainsFunc(host, foreign)
 }

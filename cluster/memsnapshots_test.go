@@ -25,7 +25,8 @@ func (m *memSnapshots) Create(v raft.SnapshotVersion, index, term uint64, c raft
 	return &memSink{SnapshotSink: sink, publish: func() {
 		m.mu.Lock()
 		defer m.mu.Unlock()
-		if m.latest = store; term > m.term || term == m.term && index >= m.index {
+		m.latest = store
+		if term > m.term || (term == m.term && index >= m.index) {
 			m.newest, m.index, m.term = store, index, term
 		}
 	}}, err

@@ -31,7 +31,8 @@ func TestARefusalUpdatesTheRoutingMap(t *testing.T) {
 		movedTo2 := func(n uint16) store.Reason { return store.SlotRecord{First: n, Last: n, Epoch: 9, Shard: 2}.Reason() }
 		seen := uint16(0)
 		b := &store.Batch{Done: func(*store.Batch) { seen = g.Shards().Owner[7] }}
-		if g.finish(&ticket{batch: b}, store.NotApplied, movedTo2(7)); seen != 2 {
+		g.finish(&ticket{batch: b}, store.NotApplied, movedTo2(7))
+		if seen != 2 {
 			t.Errorf("the router retries on shard %d", seen)
 		}
 		if !g.Moved(movedTo2(8).String()) || g.Shards().Owner[8] != 2 || g.Moved(whyStopped.String()) {

@@ -51,7 +51,7 @@ func (b ballot) wins(others []ballot, quorum int) bool {
 		}
 		if o.supports(b) {
 			votes++
-			open = open || o.Standing && o.Term == b.Term && o.compareLog(b) < 0
+			open = open || (o.Standing && o.Term == b.Term && o.compareLog(b) < 0)
 		}
 	}
 	return open && votes >= quorum
@@ -98,7 +98,8 @@ func (g *Group) answerPoll(request []byte) ballot {
 	if own.ID == "" || json.Unmarshal(request, &other) != nil {
 		return ballot{}
 	}
-	if own = g.withLog(own); other.outranks(own) {
+	own = g.withLog(own)
+	if other.outranks(own) {
 		f.yielded = true
 	} else {
 		signal(f.changed)

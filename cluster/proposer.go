@@ -86,7 +86,8 @@ func (p *proposer) serve(ctx context.Context) error {
 			}
 		case <-g.work:
 			p.taken = slices.DeleteFunc(g.takeWaiting(p.taken[:0]), func(t *ticket) bool {
-				if t.waitFor(&g.deadlines.self); t.slow {
+				t.waitFor(&g.deadlines.self)
+				if t.slow {
 					g.readers.Go(func() { g.read(t) })
 				}
 				return t.slow
@@ -177,11 +178,11 @@ func (p *proposer) run(tasks []*ticket) (data []byte, now int64, rest []*ticket)
 		begun := g.cfg.Now()
 		end := begun.Add(runTime)
 		for i, t := range tasks {
-			if p.full(tx) || i > 0 && !begun.Before(end) {
+			if p.full(tx) || (i > 0 && !begun.Before(end)) {
 				rest = tasks[i:]
 				break
 			}
-			if t == nil || t.state.Load() != running && !t.claim() {
+			if t == nil || (t.state.Load() != running && !t.claim()) {
 				continue // its time was over
 			}
 			if shard != nil {
@@ -201,7 +202,8 @@ func (p *proposer) run(tasks []*ticket) (data []byte, now int64, rest []*ticket)
 				again = true
 				break
 			}
-			if t.effects = p.writes() != writes; !t.effects && p.overlay.Decisions() > decisions {
+			t.effects = p.writes() != writes
+			if !t.effects && p.overlay.Decisions() > decisions {
 				g.denials.expect(t.batch, &p.slots)
 			}
 			ended := g.cfg.Now()
@@ -251,7 +253,8 @@ func (p *proposer) full(tx *engine.Tx) bool {
 // resize lets entries grow only while their commits are quick, like TCP's slow start. Over a slow link or disk, the large
 // entries of a flood would otherwise take longer than the time for a decision.
 func (p *proposer) resize(committed int, took time.Duration) {
-	if p.room = committed / 2; took < p.g.cfg.DecisionTimeout/4 {
+	p.room = committed / 2
+	if took < p.g.cfg.DecisionTimeout/4 {
 		p.room = min(2*committed, entryBytes)
 	}
 }
@@ -289,8 +292,8 @@ func (g *Group) runOne(tx *engine.Tx, t *ticket, end time.Time, p *proposer) (ok
 			b.Out, ran = g.cfg.Executor.Execute(tx, step, b.Out)
 		}
 		t.ran += ran
-		full := ran == 0 || p != nil && p.full(tx)
-		more = t.ran < len(b.Requests) && (b.Atomic || !full && len(b.Out)-t.before < store.ReplyBytes && g.cfg.Now().Before(end))
+		full := ran == 0 || (p != nil && p.full(tx))
+		more = t.ran < len(b.Requests) && (b.Atomic || (!full && len(b.Out)-t.before < store.ReplyBytes && g.cfg.Now().Before(end)))
 	}
 	g.count.add(&g.count.Commands, t.ran)
 	return true

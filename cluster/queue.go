@@ -212,7 +212,7 @@ func (g *Group) wakeProposer() { signal(g.work) }
 
 // mayLead reports whether this node decides, or is elected and about to.
 func (g *Group) mayLead(r route) bool {
-	return r.self || r.peer == "" && g.isReady() && g.raft.State() == raft.Leader
+	return r.self || (r.peer == "" && g.isReady() && g.raft.State() == raft.Leader)
 }
 
 // leader returns where batches are decided now.

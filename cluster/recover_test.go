@@ -24,7 +24,8 @@ func TestOneNodeGoesOnWithoutTheLostMajority(t *testing.T) {
 		}
 		var lost []*node
 		for _, n := range nodes {
-			if n.stop(); n != left {
+			n.stop()
+			if n != left {
 				lost = append(lost, n)
 			}
 		}

@@ -132,7 +132,8 @@ func (r *recovery) probe(ctx context.Context, addr string) (n responder, err err
 		if err = askBy(ctx, r.calls, addr, "", callProbe, nil, &n.nodeInfo); err == nil {
 			err = askBy(ctx, r.calls, addr, "", callPoll, ballot{}, &b)
 		}
-		if n.log = (position{b.LastTerm, b.LastIndex}); err == nil || attempt == surveyAttempts {
+		n.log = (position{b.LastTerm, b.LastIndex})
+		if err == nil || attempt == surveyAttempts {
 			return n, err
 		}
 		select {
@@ -146,7 +147,7 @@ func (r *recovery) probe(ctx context.Context, addr string) (n responder, err err
 // rejectsHandshake reports whether a call has failed although there is a node at the address.
 func rejectsHandshake(err error) bool {
 	alert, _ := errors.AsType[*net.OpError](err)
-	return alert != nil && alert.Op == "remote error" || errors.As(err, new(*port.RefusedError)) ||
+	return (alert != nil && alert.Op == "remote error") || errors.As(err, new(*port.RefusedError)) ||
 		errors.As(err, new(*tls.CertificateVerificationError)) || errors.As(err, new(tls.RecordHeaderError))
 }
 
@@ -159,7 +160,7 @@ func (r *recovery) suffrage(id string) (member, voter bool) {
 // checkMember refuses a node that is empty or was removed, and names the member with the longest log.
 func (r *recovery) checkMember(others []responder) error {
 	removed, err := getMark(r.log, keyRemoved)
-	if member, _ := r.suffrage(r.id); err != nil || member && removed == "" {
+	if member, _ := r.suffrage(r.id); err != nil || (member && removed == "") {
 		return err
 	}
 	why := "this node is no member of the cluster"

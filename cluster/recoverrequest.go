@@ -157,7 +157,8 @@ func (r *recovery) recheck(ctx context.Context, request *recoveryRequest) (err e
 	if r.now().Sub(request.At).Abs() > requestHolds {
 		return fmt.Errorf("it was made at %s, and holds for %v", request.At.Format(time.RFC3339), requestHolds)
 	}
-	if r.config, err = storedConfiguration(r.log, r.snapshots); err != nil {
+	r.config, err = storedConfiguration(r.log, r.snapshots)
+	if err != nil {
 		return err
 	}
 	var keep []string

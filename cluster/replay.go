@@ -52,7 +52,8 @@ func (g *Group) provenCommitted(after uint64) (uint64, error) {
 	for proposals := 0; index > after && err == nil; index-- {
 		var e raft.Log
 		if err = g.cfg.Log.GetLog(index, &e); err == nil && state.IsProposal(&e) {
-			if proposals++; proposals == 2 {
+			proposals++
+			if proposals == 2 {
 				return index, nil
 			}
 		}

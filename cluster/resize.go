@@ -97,7 +97,7 @@ func (r resizer) round(ctx context.Context) error {
 	staying := 0
 	for _, s := range leader.Servers {
 		i := slices.IndexFunc(members, func(n nodeInfo) bool { return n.ID == s.ID && n.Leader == leader.ID })
-		if !r.stays(s.Addr) || !s.Voter && (i < 0 || !members[i].Demoted) {
+		if !r.stays(s.Addr) || (!s.Voter && (i < 0 || !members[i].Demoted)) {
 			continue
 		}
 		if !s.Voter {
@@ -105,7 +105,8 @@ func (r resizer) round(ctx context.Context) error {
 				return err
 			}
 		}
-		if staying++; i >= 0 {
+		staying++
+		if i >= 0 {
 			fit = append(fit, s)
 		}
 	}

@@ -69,7 +69,7 @@ func isScriptOp(args [][]byte) bool {
 		return false
 	}
 	op := store.ScriptOp(args[1])
-	return op == store.ScriptLoad && len(args) == 3 || op == store.ScriptExists || op == store.ScriptFlush
+	return (op == store.ScriptLoad && len(args) == 3) || op == store.ScriptExists || op == store.ScriptFlush
 }
 
 // runScriptOp appends the result of a request of Script to out.

@@ -21,7 +21,8 @@ func TestSnapshotsStayOpenAsLongAsTheirBackup(t *testing.T) {
 			t.Fatal(err)
 		}
 		time.Sleep(shard.ExportIdle + time.Second)
-		if s.finish(r); s.second() == leader || s.openExports() != 0 {
+		s.finish(r)
+		if s.second() == leader || s.openExports() != 0 {
 			t.Errorf("node %d leads after node %d, and %d snapshots stay open", s.second(), leader, s.openExports())
 		}
 

@@ -158,7 +158,8 @@ func TestNoSlotMovesDuringASlowSnapshot(t *testing.T) {
 		s.hooks[0].Store(new(func() { firstBegun.Store(true) }))
 		s.hooks[s.second()].Store(new(func() {
 			s.rebalance()
-			if time.Sleep(2 * adminTimeout); firstBegun.Load() {
+			time.Sleep(2 * adminTimeout)
+			if firstBegun.Load() {
 				t.Error("the catalog of the first shard may be older than that of the second")
 			}
 		}))

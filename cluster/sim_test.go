@@ -315,7 +315,8 @@ func simulate(t *testing.T, seed uint64) {
 	var left string
 	for range 100 {
 		var o store.Outcome
-		if left, o = do(s.nodes[0].Group, "peek k"); o == store.Decided {
+		left, o = do(s.nodes[0].Group, "peek k")
+		if o == store.Decided {
 			break
 		}
 		time.Sleep(time.Second)

@@ -62,7 +62,7 @@ func (c *simPort) Go(addr, to string, kind uint8, payload []byte, done func([]by
 			return
 		}
 		n := c.s.node(j)
-		if c.s.isCut(c.i, j) || n == nil || addr != string(c.s.addr(j)) || to != "" && string(n.id) != to {
+		if c.s.isCut(c.i, j) || n == nil || addr != string(c.s.addr(j)) || (to != "" && string(n.id) != to) {
 			done(nil, port.ErrNotSent)
 			return
 		}

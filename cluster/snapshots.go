@@ -123,7 +123,7 @@ func (g *Group) StateHash() (hash string, index uint64) {
 	h := &g.hash
 	h.mu.Lock()
 	defer h.mu.Unlock()
-	if h.text != "" && (h.index == g.state.Index() || time.Now().Before(h.next)) || !g.freeze.TryLock() {
+	if (h.text != "" && (h.index == g.state.Index() || time.Now().Before(h.next))) || !g.freeze.TryLock() {
 		return h.text, h.index
 	}
 	defer g.freeze.Unlock()

@@ -98,7 +98,8 @@ func (g *Group) awaitSuccessor(ctx context.Context, node string, fits func(ack) 
 // successor is the named voter, or the one with the most entries. It is never one that is unreachable.
 func (g *Group) successor(node string) (best raft.Server, err error) {
 	if node != "" {
-		switch best, err = g.member(node); {
+		best, err = g.member(node)
+		switch {
 		case err != nil || best.ID == g.id:
 		case best.Suffrage != raft.Voter:
 			err = refuse("%s does not vote and cannot lead: see RAFT SERVER PROMOTE", node)

@@ -71,7 +71,8 @@ func TestNoFollowerThatCatchesUpIsChosenAsSuccessor(t *testing.T) {
 			t.Errorf("the transfer: %v", err)
 		}
 		begun := time.Now()
-		if g.HandOver(t.Context()); time.Since(begun) >= g.cfg.ElectionTimeout {
+		g.HandOver(t.Context())
+		if time.Since(begun) >= g.cfg.ElectionTimeout {
 			t.Errorf("a stop has waited %v for the follower", time.Since(begun))
 		}
 		// Its only partner for a quorum makes progress, so a leader that commits nothing meanwhile must not resign.

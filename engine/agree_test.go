@@ -207,7 +207,8 @@ func (s *script) keyStep(t *rapid.T, where string) (what string, run func(*Tx) s
 	case 6:
 		h := s.find(where + key)
 		banned := h != nil && h.ban > s.now
-		if delete(s.refusals, where+key); banned {
+		delete(s.refusals, where+key)
+		if banned {
 			h.ban = 0
 		}
 		return "UNBAN " + key, func(tx *Tx) string { return reply(tx.Unban(k)) }, reply(banned, nil)

@@ -174,10 +174,12 @@ func TestAnAnnouncedKeyStaysLockedForItsSecondUse(t *testing.T) {
 	tx := ks.Begin(1)
 	tx.Ahead(keys)
 	tx.Exists(keys[0])
-	if tx.direct.announced(keys[0]); ks.shardOf(ks.hash(keys[0])).mu.TryLock() {
+	tx.direct.announced(keys[0])
+	if ks.shardOf(ks.hash(keys[0])).mu.TryLock() {
 		t.Fatal("others can write between the two")
 	}
-	if tx.End(); !free(ks) {
+	tx.End()
+	if !free(ks) {
 		t.Error("a lock is held after the end")
 	}
 }

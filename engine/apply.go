@@ -30,7 +30,7 @@ func (ks *Keyspace) applyEffects(now int64, effects []byte) error {
 	var changed *policy.Set // nil: unchanged
 	for {
 		ok, err := r.Next(&e)
-		if e.Op != codec.EffectPolicy && changed != nil || !ok && changed != nil {
+		if (e.Op != codec.EffectPolicy && changed != nil) || (!ok && changed != nil) {
 			// They come first, and are applied together.
 			ks.setPolicies(changed)
 			changed = nil

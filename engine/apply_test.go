@@ -136,7 +136,7 @@ func TestApplyRefusesWhatNoOverlayWrites(t *testing.T) {
 		}
 		// Who only looks at them may lack what they are about, but is not to panic.
 		err := VisitEffects(now, effects, func(*Effect) error { return nil })
-		if of := effects[0] & codec.HeadOp; err != nil && !errors.Is(err, ErrDamaged) || err == nil && of == codec.EffectPolicy {
+		if of := effects[0] & codec.HeadOp; (err != nil && !errors.Is(err, ErrDamaged)) || (err == nil && of == codec.EffectPolicy) {
 			t.Errorf("%s: looked at, error %v", what, err)
 		}
 		tx = ks.Begin(now)

@@ -35,7 +35,8 @@ func (ks *Keyspace) Atomic(o *Overlay, now int64, f func(*Tx) bool) (kept bool) 
 		o.seen, o.again = o.seen[:0], false
 		kept = f(o.Begin(now))
 		if o.commit(kept) {
-			if o.leave(); kept {
+			o.leave()
+			if kept {
 				o.RunAfter()
 			}
 			return kept

@@ -167,7 +167,8 @@ func TestRefusalsOfOthersCountTowardsABan(t *testing.T) {
 	runs, got := 0, ReasonOK
 	ks.Atomic(ks.NewOverlay(), t0, func(tx *Tx) bool {
 		got = ask(tx)
-		if runs++; runs == 1 {
+		runs++
+		if runs == 1 {
 			at(ks, t0, func(tx *Tx) { ask(tx) })
 		}
 		return true
@@ -185,7 +186,8 @@ func TestATransactionOnOneObjectRunsOnce(t *testing.T) {
 	for own, want := range map[string]int{"k": 1, "other": 2} {
 		runs, now := 0, int64(0)
 		ks.Atomic(ks.NewOverlay(), t0, func(tx *Tx) bool {
-			if runs++; runs == 1 {
+			runs++
+			if runs == 1 {
 				ks.Advance(t0 + second)
 			}
 			if own != "k" {
@@ -211,7 +213,8 @@ func TestAtomicKnowsWhatASweepForgot(t *testing.T) {
 	var r limit.Result
 	runs := 0
 	ks.Atomic(ks.NewOverlay(), t0, func(tx *Tx) bool {
-		if runs++; runs == 1 {
+		runs++
+		if runs == 1 {
 			ks.Advance(t0 + 2*second)
 			ks.Sweep(1)
 		}

@@ -136,7 +136,8 @@ func TestABannedCallerPassesAfterItsWait(t *testing.T) {
 							now += 100_000_000
 							run(now, func(tx *Tx) {
 								d := ask(tx, "2", 2, m)
-								if wait = d.WaitMs; d.Reason != ReasonBanned || wait <= 1000 {
+								wait = d.WaitMs
+								if d.Reason != ReasonBanned || wait <= 1000 {
 									t.Errorf("%+v, want a ban, and the wait of the limit", d)
 								}
 								// A cost above the limit never passes, ban or not.

@@ -109,7 +109,8 @@ func BenchmarkReceipts(b *testing.B) {
 					return
 				}
 				effects = o.Append(effects[:0])
-				if logged += len(effects); ks.Apply(o.Now(), effects) != nil {
+				logged += len(effects)
+				if ks.Apply(o.Now(), effects) != nil {
 					b.Fatal("the effects do not apply")
 				}
 				for o.AddCounts(); sent%(1000*batch) == 0 && ks.Sweep(DefaultShards); {

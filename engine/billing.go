@@ -24,7 +24,8 @@ func (tx *Tx) markDays(p *Policy) error {
 // oldDay is the day that the key had, or 0 for the policy's.
 func (tx *Tx) moveMonth(p *Policy, key []byte, oldDay uint8, o *Override) {
 	by := p.Policy
-	if o.Apply(&by); by.BillingDay() == 0 {
+	o.Apply(&by)
+	if by.BillingDay() == 0 {
 		return
 	}
 	tx.b.find(tx, key, true)
@@ -33,7 +34,8 @@ func (tx *Tx) moveMonth(p *Policy, key []byte, oldDay uint8, o *Override) {
 		return
 	}
 	old, month := limit.CalendarLimitOf(v.Limit), tx.calendarAt(&by, tx.now)
-	if month.Limit = old.Limit; month == old {
+	month.Limit = old.Limit
+	if month == old {
 		return
 	}
 	mark := tx.markForConversion(v.Kind, month.Params())

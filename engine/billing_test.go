@@ -44,7 +44,8 @@ func overrideAcme(t fataler, tx *Tx, words string) {
 	if wrong != nil {
 		t.Fatalf("%s: %v", words, wrong)
 	}
-	if o.Until = Forever; length > 0 {
+	o.Until = Forever
+	if length > 0 {
 		o.Until = tx.Now() + length
 	}
 	if err := tx.SetOverride(p, acmeKey, o); err != nil {
@@ -54,7 +55,7 @@ func overrideAcme(t fataler, tx *Tx, words string) {
 
 // isBillingDay is the definition, without the arithmetic of package calendar.
 func isBillingDay(date time.Time, day int) bool {
-	return date.Day() == day || date.Day() < day && date.AddDate(0, 0, 1).Day() == 1
+	return date.Day() == day || (date.Day() < day && date.AddDate(0, 0, 1).Day() == 1)
 }
 
 // Whatever happens to the policy and the override, a count ends at the start of the billing day that holds then, and
@@ -124,7 +125,8 @@ func TestACountEndsOnTheBillingDayOnly(t *testing.T) {
 				}
 			})
 			for range rapid.SampledFrom([]int{0, 0, 1, 3, 10, 27}).Draw(r, "days") {
-				if date, now = date.AddDate(0, 0, 1), now+24*3600*second; isBillingDay(date, day()) {
+				date, now = date.AddDate(0, 0, 1), now+24*3600*second
+				if isBillingDay(date, day()) {
 					used = 0
 				}
 			}
@@ -193,7 +195,8 @@ func TestBillingDaysNeedTheirLevel(t *testing.T) {
 	} {
 		at(ks, t0, c.change)
 		d := ks.Dump()
-		if d.Append(nil, 1<<20); d.Level() != c.level {
+		d.Append(nil, 1<<20)
+		if d.Level() != c.level {
 			t.Errorf("after %s a dump has level %d, want %d", c.what, d.Level(), c.level)
 		}
 	}
@@ -235,7 +238,8 @@ func TestAnotherDayInAnotherZoneKeepsTheCount(t *testing.T) {
 		{"DAY 3", "", "DAY 3 TZ Pacific/Kiritimati", 100}, // the same day, which has begun there
 	} {
 		at(newKeyspace(t, Options{}), now, func(tx *Tx) {
-			if setPro(t, tx, "100 month "+c.policy); c.before != "" {
+			setPro(t, tx, "100 month "+c.policy)
+			if c.before != "" {
 				overrideAcme(t, tx, c.before)
 			}
 			if _, err := tx.Limit(tx.Policy(proName), acmeKey, 100, limit.Consume, nil); err != nil {

@@ -118,7 +118,8 @@ func (tx *Tx) borrow(p *Policy, key []byte, q *Borrowing) (g Grant, err error) {
 	}
 	if !overruled {
 		granted := g.Allowed
-		if g.Result = w.Look(one.Admit); short {
+		g.Result = w.Look(one.Admit)
+		if short {
 			g.Result, _ = w.Decide(&one.Request)
 			g.Reason = one.reason(&g.Result)
 		}
@@ -217,7 +218,8 @@ func (tx *Tx) storeLoans(key []byte, w *loans.View, p limit.Params) error {
 
 // Loans returns the loans of key that have tokens, at most count. The first to expire comes first.
 func (tx *Tx) Loans(key []byte, count int) (all []Loan) {
-	if tx.b.find(tx, key, false); tx.v.Kind != limit.KindLoans {
+	tx.b.find(tx, key, false)
+	if tx.v.Kind != limit.KindLoans {
 		return nil
 	}
 	w := loans.Open(&tx.v, tx.v.Limit, tx.now)

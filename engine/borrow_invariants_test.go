@@ -110,16 +110,17 @@ func (s *lending) checkedBorrow(q Borrowing) Grant {
 		s.t.Fatal(err)
 	}
 	l := cmp.Or(s.loans[string(q.ID)], &Loan{ID: string(q.ID)})
-	if lost := max(l.Used, q.Used)+max(l.Back, q.Back) > l.Granted; g.Lost != lost || lost && g.Total != 0 {
+	if lost := max(l.Used, q.Used)+max(l.Back, q.Back) > l.Granted; g.Lost != lost || (lost && g.Total != 0) {
 		s.t.Fatalf("%+v for %+v: %+v", q, l, g)
 	}
 	if !g.Lost {
 		s.used, _ = s.l.Decide(s.used, max(q.Used-l.Used, 0), limit.Force, s.now)
 		l.Used, l.Back, l.Expiry = max(l.Used, q.Used), max(l.Back, q.Back), max(l.Expiry, s.now+q.TTL)
-		if asked := max(q.Want-l.Tokens(), 0); g.Total < l.Granted || g.Total-l.Granted > asked || g.Total-l.Granted < asked && g.Remaining > 0 {
+		if asked := max(q.Want-l.Tokens(), 0); g.Total < l.Granted || g.Total-l.Granted > asked || (g.Total-l.Granted < asked && g.Remaining > 0) {
 			s.t.Fatalf("invariant 3: %+v for %+v: %+v", q, l, g)
 		}
-		if l.Granted = g.Total; g.Total > 0 {
+		l.Granted = g.Total
+		if g.Total > 0 {
 			s.loans[l.ID] = l
 		}
 	}
@@ -222,7 +223,8 @@ func (s *lending) plainly(end int64) {
 		}
 	}
 	s.check(tx)
-	if tx.End(); d.WaitMs > 0 {
+	tx.End()
+	if d.WaitMs > 0 {
 		passes := func(afterMs int64) bool {
 			d, _ := s.ks.NewOverlay().Begin(s.now+afterMs*loanMs).Limit(s.p, lentKey, cost, limit.Peek, nil)
 			return d.Allowed > 0
@@ -260,7 +262,8 @@ func TestInvariantsOfLoans(t *testing.T) {
 	for seed := range uint64(seeds) {
 		t.Run(fmt.Sprint("seed", seed), func(t *testing.T) {
 			s := newLending(t, seed)
-			if s.run(true); s.over > 0 {
+			s.run(true)
+			if s.over > 0 {
 				t.Fatalf("invariant 2: %d of %d uses were above the limit", s.over, s.uses)
 			}
 			tx := s.ks.Begin(s.now + s.ttl + s.l.FillNs())

@@ -101,7 +101,8 @@ func TestLoansAreTheSameOnEveryPath(t *testing.T) {
 			if err := leader.Apply(now, effects); err != nil || replica.Apply(now, effects) != nil {
 				t.Fatalf("seed %d, batch %d: %v", seed, batch, err)
 			}
-			if o.AddCounts(); batch%10 > 0 {
+			o.AddCounts()
+			if batch%10 > 0 {
 				continue
 			}
 			replica.Sweep(1000)
@@ -112,7 +113,8 @@ func TestLoansAreTheSameOnEveryPath(t *testing.T) {
 			copied := restore(t, now, [][]byte{snapshot})
 			direct.Advance(now)
 			for name, ks := range map[string]*Keyspace{"journal": journal, "atomic": atomic, "leader": leader, "replica": replica, "file": file, "copy": copied} {
-				if ks.Advance(now); contents(t, ks) != contents(t, direct) {
+				ks.Advance(now)
+				if contents(t, ks) != contents(t, direct) {
 					t.Fatalf("seed %d, batch %d: the %s has\n%s, want\n%s", seed, batch, name, contents(t, ks), contents(t, direct))
 				}
 			}
@@ -218,7 +220,8 @@ func TestEveryCopyKnowsOfOverridesOfAddresses(t *testing.T) {
 			}
 			tx := ks.Begin(at)
 			g, err := tx.Borrow(tx.Policy([]byte("api")), lentKey, &Borrowing{ID: []byte("a"), Want: 1, AnyCaller: true})
-			if tx.End(); err != nil || g.Total != int64(one(at > now)) {
+			tx.End()
+			if err != nil || g.Total != int64(one(at > now)) {
 				t.Errorf("%s, %d ns after the block began: %+v, %v", name, at-now, g, err)
 			}
 		}

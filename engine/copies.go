@@ -32,7 +32,8 @@ func (c *copyPool) copy(k limit.Kind, from limit.Object) limit.Object {
 		o.all = append(o.all, k.NewObject())
 	}
 	to := o.all[o.used]
-	if o.used++; largeCopy(k, from) {
+	o.used++
+	if largeCopy(k, from) {
 		to = k.NewObject()
 	}
 	return copyObject(to, from)
@@ -54,7 +55,8 @@ func largeCopy(k limit.Kind, o limit.Object) bool { return k != limit.KindLog &&
 // change changes a copy, and lets go of it if it becomes large.
 func (c copyPool) change(k limit.Kind, copied limit.Object, change *limit.Change) {
 	was := largeCopy(k, copied)
-	if copied.Change(change); was || !largeCopy(k, copied) {
+	copied.Change(change)
+	if was || !largeCopy(k, copied) {
 		return
 	}
 	for _, o := range c {
@@ -72,7 +74,8 @@ func (c copyPool) reset() (any bool) {
 		for ; o.used > 0; o.used-- {
 			// A copy must not keep a committed object in memory by sharing parts with it.
 			old := o.all[o.used-1]
-			if new(limit.Value).ObjectOf(o.kind).CopyTo(old); old.Bytes() > keptBytes {
+			new(limit.Value).ObjectOf(o.kind).CopyTo(old)
+			if old.Bytes() > keptBytes {
 				o.all[o.used-1] = o.kind.NewObject()
 			}
 		}

@@ -211,7 +211,8 @@ func (d *Dump) Append(dst []byte, max int) (out []byte, more bool) {
 		large = nil
 		if done {
 			d.at = 0
-			if d.db++; d.db == codec.Spaces {
+			d.db++
+			if d.db == codec.Spaces {
 				d.db = 0
 				d.shard++
 			}

@@ -215,7 +215,8 @@ func (tx *Tx) decideOther(key []byte, q *request) (limit.Result, error) {
 	}
 	ban := v.Ban
 	r, store, err := q.Replace(v, &tx.change, tx.now)
-	if tx.b.startEmpty(); err != nil || !store {
+	tx.b.startEmpty()
+	if err != nil || !store {
 		return r, err
 	}
 	if err = tx.store(key, q.Kind, q.Limit); err == nil && ban > 0 && q.Mode == limit.Force {
@@ -229,7 +230,8 @@ func (tx *Tx) decideOther(key []byte, q *request) (limit.Result, error) {
 
 // banAgain restores the ban of a key that has just got another kind, because a table drops it then.
 func (tx *Tx) banAgain(key []byte, until int64) error {
-	if tx.b.find(tx, key, true); tx.v.Kind == limit.None || until <= tx.now {
+	tx.b.find(tx, key, true)
+	if tx.v.Kind == limit.None || until <= tx.now {
 		return nil
 	}
 	tx.v.Ban = until

@@ -31,7 +31,7 @@ func (tx *Tx) outranked(key []byte, q *request) bool {
 	if tx.AbandonProbe() {
 		return false
 	}
-	look := q.Mode == limit.Peek || q.Cost == 0 && !q.CostFollows
+	look := q.Mode == limit.Peek || (q.Cost == 0 && !q.CostFollows)
 	holds, again := ks.disputes.Shorten(tx.disputeKey(key), q.Kind, v.Limit, look, tx.now)
 	if again && !look {
 		ks.disagreed.Add(1)
@@ -46,14 +46,16 @@ func (tx *Tx) decideOutranked(key []byte, q *request) (limit.Result, error) {
 	id, longer, own := tx.disputeKey(key), *q, q.Request
 	longer.Limit, longer.Admit = tx.v.Limit, tx.v.Limit.A
 	if q.Mode != limit.Force {
-		if own.Mode = limit.Peek; q.Mode == limit.AtMost {
+		own.Mode = limit.Peek
+		if q.Mode == limit.AtMost {
 			own.Cost = min(q.Cost, 1)
 		}
 		first := tx.ks.disputes.Decide(id, longer.Limit, own, tx.now)
 		if first.Refused() {
 			longer.Mode, longer.Cost = limit.Peek, own.Cost
 			r, err := tx.inFull(key, &longer)
-			if r = tighter(first, r); err == nil && limit.Counts(q.Cost, q.Mode, true) {
+			r = tighter(first, r)
+			if err == nil && limit.Counts(q.Cost, q.Mode, true) {
 				tx.b.count(tx, key, false)
 				tx.b.refused(tx, key, ReasonQuota, r.WaitMs)
 			}
@@ -67,7 +69,8 @@ func (tx *Tx) decideOutranked(key []byte, q *request) (limit.Result, error) {
 	if err != nil {
 		return r, err
 	}
-	if own = q.Request; r.Refused() {
+	own = q.Request
+	if r.Refused() {
 		own.Mode, own.Cost = limit.Peek, 0
 	} else if q.Mode == limit.AtMost {
 		own.Cost = r.Allowed

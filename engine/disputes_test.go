@@ -110,7 +110,8 @@ func TestTheShorterLimitStillAppliesInADispute(t *testing.T) {
 		}
 		q.now += refused.WaitMs*1e6 - 1e6
 		early := q.passing(short, 1)
-		if q.now += 1e6; early != 0 || q.passing(short, 1) != 1 {
+		q.now += 1e6
+		if early != 0 || q.passing(short, 1) != 1 {
 			q.Errorf("the wait of %+v is not exact", refused)
 		}
 
@@ -170,7 +171,8 @@ func TestEditsOfAnInlineLimitAreNoDispute(t *testing.T) {
 		for i := range 20 {
 			q.passing(long, 10)
 			q.passing(short, 1)
-			if q.now += 2 * second; q.passing(short, 20) != 10 {
+			q.now += 2 * second
+			if q.passing(short, 20) != 10 {
 				q.Fatalf("edit %d does not apply", i)
 			}
 			q.now += 3600 * second

@@ -237,7 +237,8 @@ func (ks *Keyspace) flush(first, last int) {
 				sh.strikes[db].Reset()
 			}
 		}
-		if ks.flushed[db] = true; db >= codec.Receipts && db < codec.Ledgers {
+		ks.flushed[db] = true
+		if db >= codec.Receipts && db < codec.Ledgers {
 			ks.receipts.flush(db)
 		}
 	}
@@ -263,7 +264,8 @@ func (ks *Keyspace) Reset() {
 
 // resetKeys is Reset without the policies. The caller holds all locks.
 func (ks *Keyspace) resetKeys() {
-	if ks.flush(0, codec.Overrides); ks.accounts.Swap(false) {
+	ks.flush(0, codec.Overrides)
+	if ks.accounts.Swap(false) {
 		ks.flush(codec.Receipts, codec.Spaces-1)
 	}
 	ks.receipts.until.Store(0)
@@ -445,7 +447,8 @@ func (ks *Keyspace) Stats(now int64) Stats {
 		s.Ended += sh.ended
 		for db, t := range sh.tables {
 			if t != nil && keys && db > codec.Overrides {
-				if s.Changed += int64(t.Dirty()); db >= codec.Ledgers {
+				s.Changed += int64(t.Dirty())
+				if db >= codec.Ledgers {
 					s.Histories += int64(t.CountLive(now))
 				}
 			} else if t != nil && keys {

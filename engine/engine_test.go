@@ -272,7 +272,8 @@ func TestScanShowsEveryKeyThatStays(t *testing.T) {
 		if cursor == 0 {
 			break
 		}
-		if calls++; calls > 5000 {
+		calls++
+		if calls > 5000 {
 			t.Fatal("the scan does not end")
 		}
 		i := calls % 500 * 4
@@ -486,7 +487,8 @@ func TestScanTakesFewSteps(t *testing.T) {
 		seen, steps, cursor := 0, 0, uint64(0)
 		for {
 			steps++
-			if cursor = tx.Scan(cursor, 10, func([]byte, string) { seen++ }); cursor == 0 {
+			cursor = tx.Scan(cursor, 10, func([]byte, string) { seen++ })
+			if cursor == 0 {
 				break
 			}
 		}

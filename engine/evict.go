@@ -107,7 +107,8 @@ func (tx *Tx) evictReceipts(added int64) {
 		return // the victims are shared, and the probe would use them up
 	}
 	left := 2 * (added + tx.unevicted)
-	if tx.unevicted = 0; !tx.overBound() {
+	tx.unevicted = 0
+	if !tx.overBound() {
 		return
 	}
 	o, held := tx.b.(*Overlay)
@@ -159,7 +160,8 @@ func (tx *Tx) evict(v victim) (freed int64) {
 	case live:
 		tx.tallyReceipts(receiptTally{evictedOpen: 1})
 	}
-	if freed = tx.removeIn(codec.Receipts, name.Key()); v.elsewhere {
+	freed = tx.removeIn(codec.Receipts, name.Key())
+	if v.elsewhere {
 		freed += tx.dropNetwork(name)
 	}
 	return freed
@@ -197,7 +199,8 @@ func (s *victims) search(tx *Tx) {
 	seen, db := 0, uint8(0)
 	visit := func(key []byte, value *limit.Value) {
 		v, ok := victimOf(db, value, tx.now)
-		if seen++; !ok || v.rank >= worst || !tx.mayEvict(db, key) || held && o.keys.find(ks.hash(key), db, key) >= 0 {
+		seen++
+		if !ok || v.rank >= worst || !tx.mayEvict(db, key) || (held && o.keys.find(ks.hash(key), db, key) >= 0) {
 			return
 		}
 		if db >= codec.Resets {
@@ -215,7 +218,8 @@ func (s *victims) search(tx *Tx) {
 		for db = codec.Receipts; db < codec.Ledgers; db++ {
 			for cursor, done := uint64(0), false; !done && sh.tables[db] != nil; sh.mu.Lock() {
 				cursor, done = sh.tables[db].Scan(cursor, scanStep, visit)
-				if sh.mu.Unlock(); len(s.list) >= 2*want {
+				sh.mu.Unlock()
+				if len(s.list) >= 2*want {
 					keepBest()
 				}
 			}

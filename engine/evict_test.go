@@ -74,7 +74,8 @@ func TestReceiptsWorkWithFullMemory(t *testing.T) {
 		s.settle(fresh, "a", 1, false)
 		s.flood(0, 1500)
 		s.take("k", "1499", 1, ReasonRepeat)
-		if s.wantUsed("k", 1501); s.ks.UsedMemory() != used {
+		s.wantUsed("k", 1501)
+		if s.ks.UsedMemory() != used {
 			s.t.Fatalf("the keys have %d bytes, and had %d before the receipts", s.ks.UsedMemory(), used)
 		}
 		s.take(fresh, "b", 0, ReasonOK)
@@ -145,7 +146,8 @@ func TestAnEvictedMarkStillHolds(t *testing.T) {
 		s.now += second
 		s.take("k", "after", 80, ReasonOK)
 		freed := int64(0)
-		if s.do(func(tx *Tx) { freed = tx.evict(victim{key: apiKey("k"), at: midnight}) }); freed == 0 {
+		s.do(func(tx *Tx) { freed = tx.evict(victim{key: apiKey("k"), at: midnight}) })
+		if freed == 0 {
 			s.t.Fatal("the mark is still there")
 		}
 		s.settle("k", "before", 0, true)
@@ -174,7 +176,8 @@ func TestAShardEvictsOnlyItsOwnReceipts(t *testing.T) {
 func TestOneTransactionLeavesBoundedReceipts(t *testing.T) {
 	for way, want := range map[string]error{"atomic": errReceipts, "replicated": ErrTooLarge} {
 		s := newSite(t, way, smallMemory)
-		if s.setPolicy("fixed-window 100 1d"); want == ErrTooLarge {
+		s.setPolicy("fixed-window 100 1d")
+		if want == ErrTooLarge {
 			s.o.MaxSize = 64 << 10
 		}
 		s.do(func(tx *Tx) {
@@ -207,7 +210,8 @@ func TestConcurrentEvictions(t *testing.T) {
 	workers.Wait()
 	s.now += second
 	s.flood(0, 300) // marks of the latest instant could not be evicted
-	if s.wantUsed("k", 3100); s.ks.ReceiptStats().Size > smallMemory/8 {
+	s.wantUsed("k", 3100)
+	if s.ks.ReceiptStats().Size > smallMemory/8 {
 		t.Errorf("%+v", s.ks.ReceiptStats())
 	}
 }

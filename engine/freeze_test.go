@@ -441,7 +441,7 @@ func TestAViewIsOfOneInstantWhileOthersWrite(t *testing.T) {
 			}
 			lowest, highest = min(lowest, used), max(highest, used)
 		}
-		if highest-lowest > 1 || last && lowest != rounds {
+		if highest-lowest > 1 || (last && lowest != rounds) {
 			t.Fatalf("keys from %d to %d", lowest, highest)
 		}
 	}

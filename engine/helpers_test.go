@@ -126,7 +126,8 @@ func command(t testing.TB, tx *Tx, args []string) any {
 	case "WINDOW":
 		l := limit.WindowLimit{Limit: number()}
 		var ok bool
-		if l.Period, ok = limit.ParsePeriod([]byte(args[0])); !ok {
+		l.Period, ok = limit.ParsePeriod([]byte(args[0]))
+		if !ok {
 			t.Fatalf("%q is no period", args[0])
 		}
 		args = args[1:]

@@ -111,7 +111,8 @@ func (tx *Tx) Delete(key []byte) bool {
 // held anything.
 func (tx *Tx) DeleteAll(keys [][]byte) (n int64) {
 	if d, ok := tx.b.(*direct); ok && len(keys) > 1 {
-		if d.release(); len(keys) > scanStep {
+		d.release()
+		if len(keys) > scanStep {
 			// The same key a million times must not block its neighbours.
 			keys = slices.CompactFunc(slices.SortedFunc(slices.Values(keys), bytes.Compare), bytes.Equal)
 		}
@@ -179,7 +180,8 @@ func (tx *Tx) Count() int64 {
 func (tx *Tx) RandomKey(intN func(n int) int) (key []byte) {
 	total := 0
 	if tx.walkOwned(func(k []byte, _ string) {
-		if total++; intN(total) == 0 {
+		total++
+		if intN(total) == 0 {
 			key = append(key[:0], k...)
 		}
 	}) {

@@ -16,7 +16,7 @@ func TestKeySetAgainstAMap(t *testing.T) {
 			db, key := uint8(rapid.IntRange(0, 1).Draw(t, "db")), fmt.Append(nil, rapid.IntRange(0, 200).Draw(t, "key"))
 			hash := uint64(len(key)) << 20
 			n := s.find(hash, db, key)
-			if want, ok := numbers[name(db, key)]; ok != (n >= 0) || ok && n != want {
+			if want, ok := numbers[name(db, key)]; ok != (n >= 0) || (ok && n != want) {
 				t.Fatalf("%s has number %d, want %d, %v", name(db, key), n, want, ok)
 			}
 			switch k := rapid.IntRange(0, 60).Draw(t, "call"); {

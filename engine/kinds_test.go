@@ -59,7 +59,8 @@ func texts(ks *Keyspace) map[string]string {
 	tx := ks.Begin(0)
 	defer tx.End()
 	for cursor := uint64(0); ; {
-		if cursor = tx.Scan(cursor, 100, func(key []byte, _ string) { all[string(key)] = "" }); cursor == 0 {
+		cursor = tx.Scan(cursor, 100, func(key []byte, _ string) { all[string(key)] = "" })
+		if cursor == 0 {
 			break
 		}
 	}
@@ -101,7 +102,8 @@ func TestANewKindNeedsOnlyItsMethods(t *testing.T) {
 					t.Fatalf("%s is of kind %s", key, got)
 				}
 			}
-			if next[key] += more; remove {
+			next[key] += more
+			if remove {
 				delete(next, key)
 			}
 		}
@@ -121,7 +123,7 @@ func TestANewKindNeedsOnlyItsMethods(t *testing.T) {
 		}
 		cut := leader.Cut()
 		chunk, _ := cut.Append(nil, math.MaxInt)
-		if err := file.Load(chunk); err != nil || cut.Level() != kindText.Level() && cut.Keys() > 0 {
+		if err := file.Load(chunk); err != nil || (cut.Level() != kindText.Level() && cut.Keys() > 0) {
 			t.Fatalf("%v, a cut of level %d", err, cut.Level())
 		}
 		snapshot, _ := freeze(t, leader).Append(nil, math.MaxInt)
@@ -138,7 +140,8 @@ func TestANewKindNeedsOnlyItsMethods(t *testing.T) {
 	for key := range want {
 		tx := direct.Begin(now)
 		_, err := tx.Throttle([]byte(key), limit.BucketLimit{Capacity: 1, Rate: rate(t, "1/d")}, 1, limit.Consume)
-		if tx.End(); err != ErrWrongType {
+		tx.End()
+		if err != ErrWrongType {
 			t.Errorf("a decision on a text: %v", err)
 		}
 	}

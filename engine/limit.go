@@ -84,7 +84,8 @@ func (tx *Tx) limit(d *Decision, p *Policy, key []byte, cost int64, m limit.Mode
 
 // denyBanned completes a decision that has ended with the error banned.
 func (tx *Tx) denyBanned(d *Decision, key []byte, m limit.Mode) {
-	if d.Reason = ReasonBanned; m != limit.Peek {
+	d.Reason = ReasonBanned
+	if m != limit.Peek {
 		tx.b.count(tx, key, false)
 	}
 }
@@ -115,7 +116,8 @@ func (tx *Tx) enforce(d *Decision, p *Policy, key []byte, cost int64, m limit.Mo
 	tx.b.find(tx, key, true)
 	var q request
 	tx.requestUnder(&q, p, cost, m, id)
-	if d.Result, err = tx.inFull(key, &q); err == nil {
+	d.Result, err = tx.inFull(key, &q)
+	if err == nil {
 		d.Reason = q.reason(&d.Result)
 	}
 	return err
@@ -183,7 +185,8 @@ func (tx *Tx) Unban(key []byte) (bool, error) {
 	if v.Ban == 0 {
 		return false, nil
 	}
-	if v.Ban = 0; v.Expiry() <= tx.now {
+	v.Ban = 0
+	if v.Expiry() <= tx.now {
 		tx.b.remove(tx, key)
 		return true, nil
 	}
@@ -262,7 +265,8 @@ func (tx *Tx) limitAll(all []Request) (at int, err error) {
 		}
 		if r.Reason == ReasonOK && r.Cost > 0 {
 			bytes := tx.b.memoryFor(tx, r, len(all))
-			if need += bytes; bytes > 0 && (needy < 0 || tx.v.Kind == limit.None) {
+			need += bytes
+			if bytes > 0 && (needy < 0 || tx.v.Kind == limit.None) {
 				needy = i
 			}
 		}
@@ -336,7 +340,8 @@ func (tx *Tx) takeAllowed(r *Request) (err error) {
 	tx.b.find(tx, r.Key, true)
 	var q request
 	tx.requestOf(&q, r, r.Cost, limit.Consume)
-	if r.Result, err = tx.inFull(r.Key, &q); err == nil {
+	r.Result, err = tx.inFull(r.Key, &q)
+	if err == nil {
 		r.Reason = q.reason(&r.Result)
 	}
 	return err
@@ -371,7 +376,8 @@ func (tx *Tx) peek(r *Request) (err error) {
 		}
 		return nil
 	}
-	if r.Result, err = tx.inFull(r.Key, &q); err != nil {
+	r.Result, err = tx.inFull(r.Key, &q)
+	if err != nil {
 		return err
 	}
 	if r.Cost > limit.MaxUnits {

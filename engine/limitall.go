@@ -17,10 +17,12 @@ func (d *direct) lockKeys(tx *Tx, all []Request) {
 	l := d.beginLocking(tx)
 	for i := range all {
 		r := &all[i]
-		if l.add(r.Key); r.receipt == (receipt.Name{}) {
+		l.add(r.Key)
+		if r.receipt == (receipt.Name{}) {
 			continue
 		}
-		if l.add(r.receipt.Key()); r.Caller != nil {
+		l.add(r.receipt.Key())
+		if r.Caller != nil {
 			l.add(r.receipt.Network())
 		}
 		if r.Policy == nil { // it is being settled
@@ -68,7 +70,8 @@ func (l *lockedKeys) find(tx *Tx, key []byte, decide bool) {
 func (l *lockedKeys) locate(tx *Tx, key []byte, decide bool) *table.Table {
 	d := l.direct
 	d.hash = d.ks.hash(key)
-	if d.sh = d.ks.shardOf(d.hash); decide {
+	d.sh = d.ks.shardOf(d.hash)
+	if decide {
 		d.sh.latest = tx.now // or an Atomic of an earlier time could mark a reset before this decision
 	}
 	t := d.sh.tables[tx.db]
@@ -119,7 +122,8 @@ func (tx *Tx) objectNeed(r *Request) int64 {
 
 func (d *direct) reserve(need int64) error {
 	b, forNew := d.ks.budget, d.forNew
-	if d.forNew = 0; !b.Fits(forNew, 0) || !b.Fits(need, b.Above(stepsToGrow)) {
+	d.forNew = 0
+	if !b.Fits(forNew, 0) || !b.Fits(need, b.Above(stepsToGrow)) {
 		return ErrOOM
 	}
 	d.reserved = true

@@ -67,7 +67,8 @@ func TestALimitAllAtTheMemoryLimitIsAllOrNothing(t *testing.T) {
 				if err == nil && at < 0 {
 					continue
 				}
-				if refused++; !errors.Is(err, ErrOOM) || at < 0 || at >= len(policies) {
+				refused++
+				if !errors.Is(err, ErrOOM) || at < 0 || at >= len(policies) {
 					t.Fatalf("%d, %v, want ErrOOM and a request that needs memory", at, err)
 				}
 			}
@@ -176,7 +177,7 @@ func TestAPolicyOfAnotherKindAtTheMemoryLimit(t *testing.T) {
 			d, err := tx.Limit(next, []byte("k"), 1, limit.Consume, []byte("id"))
 			if got := inspect(tx, "k"); err == ErrOOM && got != want {
 				t.Errorf("%v after %v: no memory, and the key holds %s, held %s", next.Kind, old.Kind, got, want)
-			} else if err != nil && err != ErrOOM || err == nil && (d.Remaining != left || tx.Kind([]byte("k")) != next.Kind) {
+			} else if (err != nil && err != ErrOOM) || (err == nil && (d.Remaining != left || tx.Kind([]byte("k")) != next.Kind)) {
 				t.Errorf("%v after %v: %+v, %v, holds %s", next.Kind, old.Kind, d, err, got)
 			}
 			tx.End()

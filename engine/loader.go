@@ -90,7 +90,8 @@ func (l *loader) run(chunks func(load func(chunk []byte) error) error) error {
 
 func (l *loader) load(chunk []byte) error {
 	err := l.ks.loadChunk(chunk, l.add)
-	if l.decoded.bytes += len(chunk); l.decoded.bytes >= roundBytes {
+	l.decoded.bytes += len(chunk)
+	if l.decoded.bytes >= roundBytes {
 		l.startRound()
 	}
 	return err
@@ -111,7 +112,8 @@ func (l *loader) add(c *Change) error {
 	}
 	r.byStripe[stripe] = append(r.byStripe[stripe], uint16(len(r.changes)))
 	r.changes = append(r.changes, queuedChange{c.Value, hash, uint32(len(r.keys)), uint16(len(c.Key)), c.Op, c.DB})
-	if r.keys = append(r.keys, c.Key...); len(r.changes) == l.perRound {
+	r.keys = append(r.keys, c.Key...)
+	if len(r.changes) == l.perRound {
 		l.startRound()
 	}
 	return nil

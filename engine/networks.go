@@ -49,7 +49,8 @@ func (ks *Keyspace) addressOverridesOf(key []byte) (_ *atomic.Int32, rest []byte
 // Applying returns the override that decides for a key of p, and the key under which that is stored: the key
 // itself, or that of an address or a network. under is nil if there is none.
 func (tx *Tx) Applying(p *Policy, key []byte) (o Override, under []byte) {
-	if _, under = tx.applying(p, key, false); under == nil {
+	_, under = tx.applying(p, key, false)
+	if under == nil {
 		return o, nil
 	}
 	o, ok := tx.Override(p, under)
@@ -74,7 +75,8 @@ func (tx *Tx) CounterFor(p *Policy, key []byte) []byte {
 		o, _, _ = tx.findOverride(p, under, false) // without the key's billing day, which holds for all its callers
 	}
 	by := p.Policy
-	if o.Apply(&by); by.Window(tx.now) == p.Window(tx.now) && by.Zone == p.Zone {
+	o.Apply(&by)
+	if by.Window(tx.now) == p.Window(tx.now) && by.Zone == p.Zone {
 		return key
 	}
 	name := bytes.IndexByte(key, ':') + 1
@@ -133,7 +135,7 @@ func (tx *Tx) applying(p *Policy, key []byte, decide bool) (o Override, under []
 	if o.Until <= tx.now { // the last lookup may have advanced the time
 		o, under = Override{}, nil
 	}
-	if ok && (under == nil || !final && own.Rule != policy.SameLimit) {
+	if ok && (under == nil || (!final && own.Rule != policy.SameLimit)) {
 		return own, key
 	}
 	if own.Day != 0 { // also under a block, for a cost that is forced past it

@@ -101,7 +101,8 @@ func TestAMovedCounterGoesOnLikeOneThatStayed(t *testing.T) {
 						keys = [][]byte{key("a"), key("b")}
 						tx.ks.SetMaxMemory(1)
 						n, err := tx.MoveCounter(key("old"), append(keys, key("stays"))...)
-						if tx.ks.SetMaxMemory(0); n < 2 || err != nil || tx.Exists(key("old")) {
+						tx.ks.SetMaxMemory(0)
+						if n < 2 || err != nil || tx.Exists(key("old")) {
 							t.Fatalf("%s: %d, %v", p.Algorithm(), n, err)
 						}
 					}

@@ -15,7 +15,8 @@ func TestAFloodNeitherLengthensATakeNorLosesCount(t *testing.T) {
 	}()
 	for seen := int64(0); seen != events; runtime.Gosched() {
 		taken, more := n.Take()
-		if seen += int64(len(taken)) + more; len(taken) > 2 || seen > events {
+		seen += int64(len(taken)) + more
+		if len(taken) > 2 || seen > events {
 			t.Fatalf("%d notes at once, %d events in all", len(taken), seen)
 		}
 	}

@@ -50,20 +50,23 @@ func (o *oracle) under(p *policy.Policy, key string, cost int64, m limit.Mode) (
 	}
 	old := o.find(key)
 	if old == nil || old.kind != p.Kind {
-		if h = fresh(p.Kind, l); old == nil || old.empty(o.now) || old.kind == limit.KindLeases || p.Kind == limit.KindLeases {
+		h = fresh(p.Kind, l)
+		if old == nil || old.empty(o.now) || old.kind == limit.KindLeases || p.Kind == limit.KindLeases {
 			return h, false
 		}
 		h.take(min(up(old.usage(o.now), 1).Num().Int64(), l.A), "", o.now)
 		return h, true
 	}
-	if h = old.clone(); h.isBucket() {
+	h = old.clone()
+	if h.isBucket() {
 		if m == limit.AtMost {
 			cost = min(cost, 1)
 		}
 		faster := h.limit.A == l.A && h.limit.B*l.C > l.B*h.limit.C
 		if p.Scale < 100 && faster && m != limit.Force && up(h.usage(o.now), 1).Num().Int64()+cost > admits(p) {
 			// Until the request fits it drains as fast as before, but no faster than without a scale.
-			if l = h.limit; l.B*p.Limit.C > p.Limit.B*l.C {
+			l = h.limit
+			if l.B*p.Limit.C > p.Limit.B*l.C {
 				l = p.Limit
 			}
 		}
@@ -89,7 +92,8 @@ func (o *oracle) ban(p *policy.Policy, key string, cost int64, m limit.Mode, id 
 		whole = fresh(p.Kind, p.At(o.now))
 	}
 	if r, passed, err := whole.decide(d.Limit, cost, m, id, o.now); err == nil && !passed {
-		if d.WaitMs = max(d.WaitMs, r.WaitMs); r.WaitMs < 0 {
+		d.WaitMs = max(d.WaitMs, r.WaitMs)
+		if r.WaitMs < 0 {
 			d.WaitMs = -1
 		}
 	}
@@ -110,7 +114,7 @@ func (o *oracle) decide(p *policy.Policy, key string, cost int64, m limit.Mode, 
 	if err != nil {
 		return Decision{}, err
 	}
-	if m != limit.Peek && (passed && cost > 0 || !passed && kept) {
+	if m != limit.Peek && ((passed && cost > 0) || (!passed && kept)) {
 		o.keys[key] = h // a conversion is stored with a refusal too
 	}
 	d := Decision{Result: r}
@@ -152,7 +156,7 @@ func (o *oracle) refuse(p *policy.Policy, key string, cost int64, m limit.Mode, 
 
 // shadow is the answer of a policy that only watches.
 func shadow(p *policy.Policy, d *Decision, cost int64, m limit.Mode) {
-	if p.Shadow && d.Reason != ReasonExempt && (d.Reason != ReasonOK || m == limit.AtMost && d.Allowed < cost) {
+	if p.Shadow && d.Reason != ReasonExempt && (d.Reason != ReasonOK || (m == limit.AtMost && d.Allowed < cost)) {
 		d.Allowed, d.WaitMs, d.Reason = 1, 0, ReasonShadow
 		if m == limit.AtMost {
 			d.Allowed = cost
@@ -185,7 +189,8 @@ func (o *oracle) override(p *policy.Policy, key string, cost int64, m limit.Mode
 	switch x.Rule {
 	case policy.OtherLimit:
 		other := *p
-		if other.Limit = x.Limit; x.Zone != nil {
+		other.Limit = x.Limit
+		if x.Zone != nil {
 			other.Zone = x.Zone
 		}
 		return &other, nil
@@ -247,7 +252,8 @@ func (o *oracle) limitAll(all []ask) (first int, out []Decision, err error) {
 	for i := range all {
 		a := &all[i]
 		var answer *Decision
-		if a.p, answer = o.override(a.p, a.key, a.cost, limit.Consume); answer == nil {
+		a.p, answer = o.override(a.p, a.key, a.cost, limit.Consume)
+		if answer == nil {
 			d, err := o.decide(a.p, a.key, a.cost, limit.Peek, a.id)
 			if err != nil {
 				return i, nil, err

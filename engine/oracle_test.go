@@ -61,7 +61,8 @@ func (h *holding) usage(now int64) *big.Rat {
 	switch {
 	case h.isBucket():
 		flown := new(big.Rat).Mul(big.NewRat(h.limit.B, h.limit.C), big.NewRat(now-h.at, 1))
-		if sum.Sub(h.used, flown); sum.Sign() < 0 {
+		sum.Sub(h.used, flown)
+		if sum.Sign() < 0 {
 			return new(big.Rat)
 		}
 	case h.kind == limit.KindLeases:
@@ -105,7 +106,8 @@ func (h *holding) convert(p limit.Params, now int64) {
 		}
 	} else if h.kind == limit.KindCalendar {
 		// Another zone or unit: the count stays, but not in the next window.
-		if h.prune(now); p.B > (old.B+old.C)/2 && p.C > old.C && (old.C-old.B)/2 < p.C-p.B && (p.C-p.B)/2 < old.C-old.B {
+		h.prune(now)
+		if p.B > (old.B+old.C)/2 && p.C > old.C && (old.C-old.B)/2 < p.C-p.B && (p.C-p.B)/2 < old.C-old.B {
 			h.taken = nil
 		}
 	} else if h.kind != limit.KindLeases && p.C != old.C {
@@ -163,7 +165,7 @@ func (h *holding) giveBack(units int64, of limit.Taken, now int64) {
 		t := &h.taken[i]
 		switch {
 		case !known:
-		case h.kind == limit.KindLog && (h.weight(sent, now).Sign() == 0 || t.at >= sent && i != own),
+		case h.kind == limit.KindLog && (h.weight(sent, now).Sign() == 0 || (t.at >= sent && i != own)),
 			h.kind == limit.KindCalendar && sent < h.limit.B,
 			h.kind < limit.KindLog && t.at/h.limit.C != sent/h.limit.C:
 			continue
@@ -219,7 +221,8 @@ func (h *holding) decide(most, cost int64, m limit.Mode, id string, now int64) (
 	case m == limit.AtMost:
 		for allowed = 0; allowed < cost && fits(allowed+1)(now); allowed++ {
 		}
-		if units = allowed; allowed == 0 && !fits(min(cost, 1))(now) {
+		units = allowed
+		if allowed == 0 && !fits(min(cost, 1))(now) {
 			wait = soonest(now, fits(min(cost, 1)))
 		}
 	case fits(cost)(now):
@@ -228,7 +231,8 @@ func (h *holding) decide(most, cost int64, m limit.Mode, id string, now int64) (
 		}
 	default:
 		allowed = 0
-		if wait = -1; cost <= most {
+		wait = -1
+		if cost <= most {
 			wait = soonest(now, fits(cost))
 		}
 	}
@@ -245,7 +249,8 @@ func (h *holding) decide(most, cost int64, m limit.Mode, id string, now int64) (
 func (h *holding) inspect(now int64) Info {
 	r := h.look(h.limit.A, now)
 	i := Info{Kind: h.kind, Limit: h.limit, Used: r.Limit - r.Remaining, Remaining: r.Remaining, ResetMs: r.ResetMs}
-	if h.prune(now); h.kind == limit.KindLog {
+	h.prune(now)
+	if h.kind == limit.KindLog {
 		i.Entries = len(h.taken)
 	}
 	for _, l := range h.held {

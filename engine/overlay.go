@@ -221,7 +221,8 @@ func (o *Overlay) find(tx *Tx, key []byte, decide bool) {
 		o.ks.Advance(tx.now)
 	}
 	o.hash = o.ks.hash(key)
-	if o.at = o.keys.find(o.hash, tx.db, key); o.at >= 0 {
+	o.at = o.keys.find(o.hash, tx.db, key)
+	if o.at >= 0 {
 		tx.v = o.held[o.at].v
 	} else if o.flushed[tx.db] {
 		tx.v = limit.Value{}
@@ -230,7 +231,7 @@ func (o *Overlay) find(tx *Tx, key []byte, decide bool) {
 	}
 	tx.dropExpired()
 	o.found = tx.v.Kind != limit.None
-	o.exists = o.found || o.at >= 0 && o.held[o.at].existed
+	o.exists = o.found || (o.at >= 0 && o.held[o.at].existed)
 }
 
 // read reads the committed value.
@@ -295,7 +296,8 @@ func (o *Overlay) changeObject(tx *Tx, key []byte, k limit.Kind, p limit.Params,
 			h.done, o.spare = o.spare[n-1], o.spare[:n-1]
 		}
 		was := len(h.done)
-		if h.done = codec.AppendChange(h.done, k, c, tx.now); len(h.done) > was {
+		h.done = codec.AppendChange(h.done, k, c, tx.now)
+		if len(h.done) > was {
 			h.changes++
 			o.size += len(h.done) - was
 		}
@@ -355,7 +357,8 @@ func (o *Overlay) memoryFor(tx *Tx, r *Request, _ int) int64 {
 
 func (o *Overlay) reserve(need int64) error {
 	b, forNew := o.ks.budget, o.forNew
-	if o.forNew = 0; forNew > 0 && !b.Fits(o.grow+forNew, o.tx.allowance(false)) {
+	o.forNew = 0
+	if forNew > 0 && !b.Fits(o.grow+forNew, o.tx.allowance(false)) {
 		return ErrOOM
 	}
 	if err := o.take(need, b.Above(stepsToGrow)); err != nil {
@@ -367,7 +370,7 @@ func (o *Overlay) reserve(need int64) error {
 
 // recordNeed is the memory that the last key that was found will need. If it has a record, that is 0.
 func (o *Overlay) recordNeed(tx *Tx, key []byte) int64 {
-	if o.found || o.at >= 0 && o.held[o.at].written {
+	if o.found || (o.at >= 0 && o.held[o.at].written) {
 		return 0
 	}
 	if sh := o.lock(o.ks.numberOf(o.hash)); sh != nil {

@@ -39,7 +39,7 @@ func (tx *Tx) SetOverride(p *Policy, key []byte, o Override) error {
 
 // replaceOverride stores o as it is. old matters for its billing day only.
 func (tx *Tx) replaceOverride(p *Policy, key []byte, old, o Override) error {
-	if !tx.hasCatalog() && (p.Overrides == 0 || o.Day != 0 && !p.HasDays()) {
+	if !tx.hasCatalog() && (p.Overrides == 0 || (o.Day != 0 && !p.HasDays())) {
 		return ErrCatalog
 	}
 	expiry := o.Until
@@ -181,7 +181,8 @@ func (tx *Tx) findOverride(p *Policy, key []byte, decide bool) (o Override, note
 	}
 	v := &tx.scratch().value
 	d.Open(v)
-	switch note, ok = o.Decode(v.Text(), &p.Policy); {
+	note, ok = o.Decode(v.Text(), &p.Policy)
+	switch {
 	case !ok:
 		return Override{}, nil, false
 	case o.Day == 0:
@@ -196,7 +197,7 @@ func (tx *Tx) findOverride(p *Policy, key []byte, decide bool) (o Override, note
 // there is one.
 func (tx *Tx) Holding(p *Policy, key []byte) *Policy {
 	o, under := tx.applying(p, key, false)
-	if under == nil || o.Rule.Decides() && o.Day == 0 {
+	if under == nil || (o.Rule.Decides() && o.Day == 0) {
 		return p
 	}
 	by := *p.Usual
@@ -221,7 +222,8 @@ func (tx *Tx) override(d *Decision, p *Policy, key []byte, cost int64, m limit.M
 		return by, false
 	case o.Rule == policy.Open:
 		d.Result = limit.Result{Allowed: 1, Limit: p.Admits(), Remaining: p.Admits()}
-		if d.Reason = ReasonExempt; m == limit.AtMost {
+		d.Reason = ReasonExempt
+		if m == limit.AtMost {
 			d.Allowed = cost
 		}
 	default:

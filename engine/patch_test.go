@@ -78,7 +78,8 @@ type markedValue struct {
 }
 
 func marked(tx *Tx, name string) (m markedValue) {
-	if m.mark = tx.Mark([]byte(name)); tx.v.Kind != limit.None {
+	m.mark = tx.Mark([]byte(name))
+	if tx.v.Kind != limit.None {
 		m.bytes = string(limit.AppendValue(nil, &tx.v))
 	}
 	return m
@@ -129,7 +130,8 @@ func TestPatchesRestoreEveryCut(t *testing.T) {
 			i, add, what := random.IntN(400), random.IntN(3) > 0, random.IntN(100)
 			var m markedValue
 			change := func(tx *Tx) bool {
-				if m = marked(tx, name); m.mark != 0 {
+				m = marked(tx, name)
+				if m.mark != 0 {
 					changeLarge(t, tx, name, i, add)
 					m = marked(tx, name)
 				}
@@ -160,7 +162,7 @@ func TestPatchesRestoreEveryCut(t *testing.T) {
 				}
 			}
 			for _, m := range []markedValue{m, allMarked(ks)[slices.Index(largeKeys, name)]} {
-				if value, ok := values[m.mark]; ok && value != m.bytes || !ok && marks[m.bytes] != 0 {
+				if value, ok := values[m.mark]; (ok && value != m.bytes) || (!ok && marks[m.bytes] != 0) {
 					t.Fatalf("seed %d: the mark of %s does not follow its value", seed, name)
 				}
 				values[m.mark], marks[m.bytes] = m.bytes, m.mark
@@ -174,7 +176,8 @@ func TestPatchesRestoreEveryCut(t *testing.T) {
 			}
 			dumping := dump != nil
 			for range 12 {
-				if write(); dumping && random.IntN(3) == 0 {
+				write()
+				if dumping && random.IntN(3) == 0 {
 					var chunk []byte
 					chunk, dumping = dump.Append(nil, 1)
 					base = append(base, chunk)
@@ -185,7 +188,8 @@ func TestPatchesRestoreEveryCut(t *testing.T) {
 			for more := true; more; write() {
 				delta, more = cut.Append(delta, len(delta)+1)
 			}
-			if file, era = append(file, delta), append(era, delta); dump != nil && !dumping {
+			file, era = append(file, delta), append(era, delta)
+			if dump != nil && !dumping {
 				file, dump = append(base, era...), nil
 			}
 			restored := restore(t, cut.Latest(), file)
@@ -218,7 +222,8 @@ func TestPatchesAreCountedAndBounded(t *testing.T) {
 		t.Errorf("a patch of %d bytes counts as %d, and leaves %d", n, held, ks.UsedMemory()-idle)
 	}
 	for range 50 { // as while flushes fail
-		if fillLarge(t, ks, "hash", 200); ks.UsedMemory() > idle*4/3 {
+		fillLarge(t, ks, "hash", 200)
+		if ks.UsedMemory() > idle*4/3 {
 			t.Fatalf("memory grows from %d to %d", idle, ks.UsedMemory())
 		}
 	}
@@ -310,7 +315,8 @@ func TestAPatchRefundsALogNearItsLargestSum(t *testing.T) {
 	fillLarge(t, ks, "log", 300)
 	tx := ks.Begin(ks.Latest() + 1)
 	_, err := tx.Window(limit.KindLog, key, limit.WindowLimit{Limit: 900_000, Period: largeLife}, limit.MaxUnits, limit.Force)
-	if tx.End(); err != nil {
+	tx.End()
+	if err != nil {
 		t.Fatal(err)
 	}
 	chunks := drain(ks.Cut(), 1<<20)

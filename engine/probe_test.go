@@ -36,7 +36,8 @@ func TestAProbeLeavesNoTrace(t *testing.T) {
 		"a failure mode":    func(tx *Tx) { tx.CountUndecided(key, policy.FailClosed, 1) },
 	} {
 		for range 10 { // a dispute shows only when it is repeated
-			if request(p.Begin(now, FormatLevel, FormatLevel)); p.Denied() {
+			request(p.Begin(now, FormatLevel, FormatLevel))
+			if p.Denied() {
 				t.Fatalf("%s is a plain denial", name)
 			}
 		}
@@ -46,16 +47,19 @@ func TestAProbeLeavesNoTrace(t *testing.T) {
 		}
 	}
 
-	if deny(p.Begin(now, FormatLevel, FormatLevel)); !p.Denied() || ks.Stats(now).Refused != 0 {
+	deny(p.Begin(now, FormatLevel, FormatLevel))
+	if !p.Denied() || ks.Stats(now).Refused != 0 {
 		t.Fatal("a denial is not plain, or counts before it is used")
 	}
-	if p.Count(); ks.Stats(now).Refused != 1 {
+	p.Count()
+	if ks.Stats(now).Refused != 1 {
 		t.Errorf("it counts %d times", ks.Stats(now).Refused)
 	}
 
 	tx = p.Begin(now, FormatLevel, FormatLevel)
 	deny(tx)
-	if tx.TooCostly(key, 2, 1); !p.Denied() {
+	tx.TooCostly(key, 2, 1)
+	if !p.Denied() {
 		t.Fatal("a cost above the capacity is no plain denial")
 	}
 	p.Count()

@@ -192,7 +192,8 @@ func (tx *Tx) canFile() error {
 
 // findReceipt returns the receipt with that name, if there is one.
 func (tx *Tx) findReceipt(name *receipt.Name) (r receipt.Receipt, ok bool) {
-	if tx.findIn(codec.Receipts, name.Key()); tx.v.Kind != limit.KindReceipt {
+	tx.findIn(codec.Receipts, name.Key())
+	if tx.v.Kind != limit.KindReceipt {
 		return r, false
 	}
 	return receipt.Of(&tx.v), true
@@ -213,7 +214,7 @@ func (tx *Tx) putReceipt(name *receipt.Name, r *receipt.Receipt) {
 // decision, which denies it.
 func (tx *Tx) repeat(r *Request, m limit.Mode) (bool, error) {
 	p := r.Policy
-	if !r.mayHaveReceipt() || p.Usual != nil && r.Reason == ReasonBlocked && !p.Shadow {
+	if !r.mayHaveReceipt() || (p.Usual != nil && r.Reason == ReasonBlocked && !p.Shadow) {
 		return false, nil
 	}
 	was, ok := tx.findReceipt(&r.receipt)
@@ -261,7 +262,8 @@ func (tx *Tx) leaveReceipt(r *Request, granted, taken int64) {
 		At: tx.now, Until: tx.now + min(r.TTL, MaxReceiptTTL), Kind: p.Kind,
 		Cost: min(r.Cost, limit.MaxUnits), Taken: taken, DelayMs: r.WaitMs,
 	}
-	if tx.b.find(tx, r.Key, true); taken > 0 && tx.v.Kind != limit.None {
+	tx.b.find(tx, r.Key, true)
+	if taken > 0 && tx.v.Kind != limit.None {
 		is.Limit = tx.v.Limit // another caller's may have held
 	} else {
 		var q request
@@ -295,7 +297,8 @@ func (tx *Tx) dropReceipt(key, id []byte) bool {
 	if !ok || r.Flags&receipt.Settled != 0 {
 		return false
 	}
-	if tx.removeIn(codec.Receipts, name.Key()); r.Flags&receipt.Elsewhere != 0 {
+	tx.removeIn(codec.Receipts, name.Key())
+	if r.Flags&receipt.Elsewhere != 0 {
 		tx.dropNetwork(name)
 	}
 	return true

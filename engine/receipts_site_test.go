@@ -32,7 +32,8 @@ func newSite(t *testing.T, way string, maxMemory int64) *site {
 }
 
 func (s *site) use(ks, copy *Keyspace) {
-	if s.ks, s.copy, s.o = ks, copy, ks.NewOverlay(); s.way != "replicated" {
+	s.ks, s.copy, s.o = ks, copy, ks.NewOverlay()
+	if s.way != "replicated" {
 		copy.SetJournal(nil)
 		ks.SetJournal(replayer{s.t, copy})
 	}
@@ -53,7 +54,8 @@ func eachSite(t *testing.T, maxMemory int64, test func(s *site)) {
 
 func (s *site) checkCopy() {
 	s.t.Helper()
-	if s.copy.Advance(s.ks.Latest()); hashOfState(s.t, s.ks) != hashOfState(s.t, s.copy) {
+	s.copy.Advance(s.ks.Latest())
+	if hashOfState(s.t, s.ks) != hashOfState(s.t, s.copy) {
 		s.t.Fatal("the copy differs")
 	}
 }
@@ -76,7 +78,8 @@ func (s *site) do(f func(tx *Tx)) {
 func (s *site) must(f func(tx *Tx) error) {
 	s.t.Helper()
 	var err error
-	if s.do(func(tx *Tx) { err = f(tx) }); err != nil {
+	s.do(func(tx *Tx) { err = f(tx) })
+	if err != nil {
 		s.t.Fatal(err)
 	}
 }
@@ -104,7 +107,8 @@ func (s *site) override(key, words string) {
 		if wrong != nil {
 			return wrong
 		}
-		if o.Until = Forever; length > 0 {
+		o.Until = Forever
+		if length > 0 {
 			o.Until = s.now + length
 		}
 		if n, err := netip.ParsePrefix(key); err == nil {

@@ -36,7 +36,8 @@ func TestReceiptsAreStored(t *testing.T) {
 	shifted := func(by int64) func(s *site) [][]byte {
 		return func(s *site) [][]byte {
 			chunk, err := ShiftChunk(nil, bytes.Join(dumped(s.ks, 1<<20), nil), s.now, s.now+by)
-			if s.now += by; err != nil {
+			s.now += by
+			if err != nil {
 				s.t.Fatal(err)
 			}
 			return [][]byte{chunk}

@@ -13,7 +13,8 @@ import (
 
 func (s *site) wantError(want error) func(any, error) {
 	return func(got any, err error) {
-		if s.t.Helper(); err != want {
+		s.t.Helper()
+		if err != want {
 			s.t.Fatalf("%+v, %v, want %v", got, err, want)
 		}
 	}
@@ -279,7 +280,8 @@ func TestBelowTheLevelOfReceipts(t *testing.T) {
 	})
 	s.do((*Tx).FlushAll)
 	cut := s.copy.Cut()
-	if drain(cut, 1<<20); cut.n.Level >= policy.ReceiptsLevel {
+	drain(cut, 1<<20)
+	if cut.n.Level >= policy.ReceiptsLevel {
 		t.Fatalf("the changes need level %d", cut.n.Level)
 	}
 }
@@ -311,7 +313,8 @@ func TestLimitAllCompletesARequest(t *testing.T) {
 			s.do(func(tx *Tx) {
 				all := []Request{s.request(tx, "y", "a", y), s.request(tx, "x", "a", x)}
 				at, err := tx.LimitAll(all)
-				if got = fmt.Sprint(at, all[0].Reason, all[1].Reason); err != nil {
+				got = fmt.Sprint(at, all[0].Reason, all[1].Reason)
+				if err != nil {
 					got = err.Error()
 				}
 			})
@@ -345,7 +348,8 @@ func TestASavepointUndoesReceipts(t *testing.T) {
 		})
 		s.take("k", "b", 10, ReasonOK)
 		s.settle("k", "a", 5, true)
-		if s.wantUsed("k", 15); s.ks.ReceiptStats().Settled != 1 {
+		s.wantUsed("k", 15)
+		if s.ks.ReceiptStats().Settled != 1 {
 			t.Errorf("%s: %+v", way, s.ks.ReceiptStats())
 		}
 	}
@@ -407,7 +411,7 @@ func TestConcurrentRetriesCountOnce(t *testing.T) {
 				own.now++
 				_, err := own.decide("k", strconv.Itoa(i), 10, limit.Consume)
 				known, failed := own.trySettle("k", strconv.Itoa(i), int64(3+i%2*10))
-				if err != nil && err != ErrSettled || !known {
+				if (err != nil && err != ErrSettled) || !known {
 					t.Error(i, err, failed)
 				}
 			}

@@ -86,7 +86,7 @@ func TestRefusalsAreRememberedWithTheirReason(t *testing.T) {
 				for _, r := range all {
 					got += fmt.Sprint(r.Refused, " ", r.Reason, " ", r.WaitMs)
 				}
-				if got != want || since != at-7 || all != nil && all[0].Minute != at-40*second {
+				if got != want || since != at-7 || (all != nil && all[0].Minute != at-40*second) {
 					t.Errorf("%s: %q since %d, %+v, want %q", key, got, since, all, want)
 				}
 			}
@@ -94,7 +94,8 @@ func TestRefusalsAreRememberedWithTheirReason(t *testing.T) {
 			if len(last) != 2 || string(last[0].Key) != "window:k" || last[0].Refused != 3 || string(last[1].Key) != "plain window" || since != at-7 {
 				t.Errorf("since %d, keys with window are %+v", since, last)
 			}
-			if last, _ = tx.FindRefused([]byte("window"), 1); len(last) != 1 {
+			last, _ = tx.FindRefused([]byte("window"), 1)
+			if len(last) != 1 {
 				t.Errorf("one key was asked for: %+v", last)
 			}
 			tx.Select(1)
@@ -163,10 +164,12 @@ func TestAnotherStateKeepsTheRefusals(t *testing.T) {
 		t.Fatal(err)
 	}
 	tx.End()
-	if ks.Reset(); refused() != 2 {
+	ks.Reset()
+	if refused() != 2 {
 		t.Error("the refusals are gone with the state")
 	}
-	if ks.BeginRefusals(t0); refused() != 0 {
+	ks.BeginRefusals(t0)
+	if refused() != 0 {
 		t.Error("the refusals should be gone")
 	}
 }

@@ -73,7 +73,8 @@ func (tx *Tx) decideRequest(r *Request, m limit.Mode) error {
 		err = tx.decideOne(one, m)
 	}
 	r.Policy, r.Decision = one[0].Policy, one[0].Decision
-	if one[0] = (Request{}); r.leavesReceipt() {
+	one[0] = (Request{})
+	if r.leavesReceipt() {
 		tx.evictReceipts(requestBytes)
 	}
 	return err
@@ -105,8 +106,10 @@ func (tx *Tx) decideOne(one []Request, m limit.Mode) (err error) {
 	} else {
 		r.Result, err = tx.inFull(r.Key, &q)
 	}
-	if r.Reason = q.reason(&r.Result); err == nil && r.Reason == ReasonOK {
-		if taken = r.Cost; m == limit.AtMost {
+	r.Reason = q.reason(&r.Result)
+	if err == nil && r.Reason == ReasonOK {
+		taken = r.Cost
+		if m == limit.AtMost {
 			taken = r.Allowed
 		}
 		taken = max(taken-r.Forgotten, 0)
@@ -135,7 +138,8 @@ func (tx *Tx) requestOf(q *request, r *Request, cost int64, m limit.Mode) {
 func (tx *Tx) resolve(all []Request, m limit.Mode) {
 	for i := range all {
 		r := &all[i]
-		if r.receipt = (receipt.Name{}); r.mayHaveReceipt() {
+		r.receipt = (receipt.Name{})
+		if r.mayHaveReceipt() {
 			key := r.Key
 			if r.Caller != nil {
 				key = r.Caller

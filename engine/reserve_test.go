@@ -33,7 +33,8 @@ func eachWayToWrite(t *testing.T, test func(t *testing.T, k *fullKeyspace)) {
 }
 
 func (k *fullKeyspace) run(f func(tx *Tx) error) (err error) {
-	switch k.now++; k.way {
+	k.now++
+	switch k.way {
 	case "direct":
 		at(k.Keyspace, k.now, func(tx *Tx) { err = f(tx) })
 	case "atomic":

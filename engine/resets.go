@@ -37,7 +37,8 @@ func (tx *Tx) refundableUntil() int64 {
 // markForConversion returns how long a mark must live if the value that was found gets another algorithm or limit, unix
 // ns, or 0 if it keeps all units for at least as long as before.
 func (tx *Tx) markForConversion(k limit.Kind, to limit.Params) (until int64) {
-	if until = tx.refundableUntil(); until == 0 || tx.v.Kind.Algorithm() != k {
+	until = tx.refundableUntil()
+	if until == 0 || tx.v.Kind.Algorithm() != k {
 		return until
 	}
 	from, keeps := tx.v.Limit, false

@@ -99,7 +99,7 @@ func TestRetiredPoliciesAndAttachmentsReplicate(t *testing.T) {
 			slots := map[uint32]bool{}
 			for _, name := range []string{"a", "b", "c"} {
 				p, retired := read.Policy([]byte(name)), read.RetiredPolicy([]byte(name))
-				if (retired != nil) != (retiredBy[name] > 0) || p != nil && retired != nil {
+				if (retired != nil) != (retiredBy[name] > 0) || (p != nil && retired != nil) {
 					t.Fatalf("%s: in force %v, retired %v; want it retired by %d", name, p, retired, retiredBy[name])
 				}
 				if p == nil {

@@ -57,18 +57,20 @@ func (tx *Tx) MoveCounter(from []byte, to ...[]byte) (written int, err error) {
 	if v.Kind == limit.KindLoans { // its borrowers know only the old key
 		w := loans.Open(&v, v.Limit, tx.now)
 		v.Kind, v.Object = limit.KindBucket, nil
-		if v.SetBucket(w.WriteOff()); v.Expiry() <= tx.now {
+		v.SetBucket(w.WriteOff())
+		if v.Expiry() <= tx.now {
 			return 0, nil
 		}
 	}
-	if v.Kind == limit.None || v.Kind > limit.KindLog && v.Kind != limit.KindCalendar {
+	if v.Kind == limit.None || (v.Kind > limit.KindLog && v.Kind != limit.KindCalendar) {
 		return 0, nil
 	}
 	if err := tx.b.reserve(0); err != nil {
 		return 0, err
 	}
 	for _, key := range to {
-		if tx.b.find(tx, key, true); tx.v.Kind != limit.None {
+		tx.b.find(tx, key, true)
+		if tx.v.Kind != limit.None {
 			continue
 		}
 		if err := tx.putCopy(key, &v); err != nil {

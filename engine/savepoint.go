@@ -16,11 +16,13 @@ func (tx *Tx) Savepoint(f func() bool) (kept bool) {
 		o.save.old = outer.old // reuse its memory
 	}
 	o.counted.Save()
-	if kept = f(); kept {
+	kept = f()
+	if kept {
 		o.counted.Merge(&was.counted)
 		for _, old := range o.save.old {
 			h := &o.held[old.at]
-			if h.saved = old.saved; old.at < outer.held && old.saved < outer.depth {
+			h.saved = old.saved
+			if old.at < outer.held && old.saved < outer.depth {
 				outer.old, h.saved = append(outer.old, old), outer.depth
 			}
 		}

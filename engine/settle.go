@@ -28,14 +28,16 @@ func (tx *Tx) Settle(key, id []byte, cost int64) (known bool, err error) {
 	known, err = tx.settle(one)
 	if err == errElsewhere {
 		one[0].Caller, one[0].Key = key, tx.counterName(key, &one[0].receipt)
-		if known, err = false, nil; one[0].Key != nil {
+		known, err = false, nil
+		if one[0].Key != nil {
 			known, err = tx.settle(one)
 		}
 	}
 	if err == ErrOOM && tx.reclaim() {
 		known, err = tx.settle(one)
 	}
-	if one[0] = (Request{}); known {
+	one[0] = (Request{})
+	if known {
 		tx.evictReceipts(requestBytes) // that of a lease is new
 	} else if err == nil {
 		tx.tallyReceipts(receiptTally{unknown: 1})
@@ -50,7 +52,8 @@ var errElsewhere = errors.New("the receipt is of another counter")
 func (tx *Tx) counterName(key []byte, name *receipt.Name) []byte {
 	tx.db += codec.Receipts
 	v, found, err := tx.Open(name.Network(), data.String)
-	if tx.db -= codec.Receipts; !found || err != nil {
+	tx.db -= codec.Receipts
+	if !found || err != nil {
 		return nil
 	}
 	return withNetwork(key, v.Text())
@@ -60,7 +63,8 @@ func (tx *Tx) settle(one []Request) (known bool, err error) {
 	tx.b.lockKeys(tx, one)
 	defer func() { tx.b.unlockKeys(tx) }() // lockKeys may have changed tx.b
 	r := &one[0]
-	if tx.b.find(tx, r.Key, true); tx.v.Kind == limit.KindLeases {
+	tx.b.find(tx, r.Key, true)
+	if tx.v.Kind == limit.KindLeases {
 		lease := receipt.Receipt{At: tx.now, Kind: limit.KindLeases, Limit: tx.v.Limit}
 		if released, err := tx.releaseLease(r.Key, r.ID); err != nil {
 			return false, err
@@ -116,7 +120,8 @@ func (tx *Tx) close(r *Request, is *receipt.Receipt) {
 func (tx *Tx) stillInWindow(key []byte, r receipt.Receipt) bool {
 	tx.b.find(tx, key, true)
 	old, oldKind := r.Limit, r.Kind
-	switch r.Kind, r.Limit = tx.v.Kind, tx.v.Limit; r.Kind {
+	r.Kind, r.Limit = tx.v.Kind, tx.v.Limit
+	switch r.Kind {
 	case limit.KindFixed, limit.KindSliding, limit.KindLog:
 		return !r.WindowEnded(tx.now)
 	case limit.KindCalendar:

@@ -130,7 +130,8 @@ func settleExactly(t *testing.T, seeds int) {
 
 func settleOneRun(s *site, algorithm string, rng *rand.Rand) {
 	e := &exact{algorithm: algorithm, limit: oneOf[int64](rng, 7, 100, 999_983, 1<<45+1), period: oneOf[int64](rng, 1, 7, 60) * second}
-	switch e.count = e.limit/oneOf[int64](rng, 1, 3, 7) + 1; algorithm {
+	e.count = e.limit/oneOf[int64](rng, 1, 3, 7) + 1
+	switch algorithm {
 	case "calendar-window":
 		e.period = dayNs
 	case "sliding-log":
@@ -154,15 +155,19 @@ func settleOneRun(s *site, algorithm string, rng *rand.Rand) {
 			remaining, delay := e.limit-ceilOf(e.used(s.now)), int64(0)
 			if algorithm == "leaky-bucket" {
 				delay = e.drainMs(s.now)
-			} else if r.mode = oneOf(rng, limit.Consume, limit.Force, limit.AtMost); r.mode == limit.AtMost {
-				r.units = min(cost, max(remaining, 1))
+			} else {
+				r.mode = oneOf(rng, limit.Consume, limit.Force, limit.AtMost)
+				if r.mode == limit.AtMost {
+					r.units = min(cost, max(remaining, 1))
+				}
 			}
 			allowed := r.mode == limit.Force || r.units <= remaining
 			d, err := s.decide("k", strconv.Itoa(len(all)), cost, r.mode, func(q *Request) { q.TTL = r.until - s.now })
-			if err != nil || (d.Reason == ReasonOK) != allowed || allowed && d.WaitMs != delay {
+			if err != nil || (d.Reason == ReasonOK) != allowed || (allowed && d.WaitMs != delay) {
 				s.t.Fatalf("step %d: %+v with %d remaining and a delay of %d ms: %+v, %v", step, r, remaining, delay, d, err)
 			}
-			if r.first = d; allowed { // the next request has the ID of one that was denied
+			r.first = d
+			if allowed { // the next request has the ID of one that was denied
 				all = append(all, r)
 				e.charge(s.now, r.units)
 			}
@@ -170,7 +175,7 @@ func settleOneRun(s *site, algorithm string, rng *rand.Rand) {
 			r := all[i]
 			d, err := s.decide("k", strconv.Itoa(i), r.cost, r.mode)
 			delay := max(ceilOf(big.NewRat(r.at+r.first.WaitMs*millisecondNs-s.now, millisecondNs)), 0)
-			if r.settled != (err == ErrSettled) || !r.settled && (d.Reason != ReasonRepeat || d.Allowed != r.first.Allowed || d.WaitMs != delay) {
+			if r.settled != (err == ErrSettled) || (!r.settled && (d.Reason != ReasonRepeat || d.Allowed != r.first.Allowed || d.WaitMs != delay)) {
 				s.t.Fatalf("step %d: a repeat of %+v: %+v, %v", step, r, d, err)
 			}
 		case what < 18:
@@ -178,8 +183,10 @@ func settleOneRun(s *site, algorithm string, rng *rand.Rand) {
 			if r.settled {
 				cost = r.cost
 			}
-			if s.settle("k", strconv.Itoa(i), cost, r.until > s.now); r.until > s.now && !r.settled {
-				if r.settled, r.cost, r.until = true, cost, s.now+30*second; !r.counterReset || cost > r.units {
+			s.settle("k", strconv.Itoa(i), cost, r.until > s.now)
+			if r.until > s.now && !r.settled {
+				r.settled, r.cost, r.until = true, cost, s.now+30*second
+				if !r.counterReset || cost > r.units {
 					e.settle(r.taking, cost, s.now)
 				}
 			}
@@ -193,7 +200,7 @@ func settleOneRun(s *site, algorithm string, rng *rand.Rand) {
 			s.failOver()
 			s.ks.Sweep(4)
 		}
-		if is, want := s.inspect("k"), e.used(s.now); is.Used != ceilOf(want) || e.isBucket() && is.ResetMs != e.drainMs(s.now) {
+		if is, want := s.inspect("k"), e.used(s.now); is.Used != ceilOf(want) || (e.isBucket() && is.ResetMs != e.drainMs(s.now)) {
 			s.t.Fatalf("step %d under %s: %+v, want %s used", step, e.spec(), is, want.FloatString(6))
 		}
 	}

@@ -83,7 +83,8 @@ func (s shift) value(db uint8, v *limit.Value) {
 		// The next decision aligns it with the calendar again.
 		s.window(&v.Limit)
 	case limit.KindNumber:
-		if v.W[0] = s.at(v.W[0]); db > codec.Overrides {
+		v.W[0] = s.at(v.W[0])
+		if db > codec.Overrides {
 			// A reset mark. Requests move with their windows, so it must cover all of them for all their lives.
 			v.W[0], v.W[1] = s.to+MaxReceiptTTL, max(s.at(v.W[1]), s.to)
 		}

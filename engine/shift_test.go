@@ -84,7 +84,8 @@ func remains(ks *engine.Keyspace, names []string, now int64, times bool) map[str
 		if found && end != engine.Forever {
 			end -= now
 		}
-		if all[name] = i.Used; times || i.Kind != limit.KindFixed && i.Kind != limit.KindSliding {
+		all[name] = i.Used
+		if times || (i.Kind != limit.KindFixed && i.Kind != limit.KindSliding) {
 			all[name] = fmt.Sprint(i.Kind, i.Used, i.BanMs, i.Entries, i.Leases, end, found)
 		}
 	}

@@ -347,7 +347,8 @@ func TestAValueDoesNotExpireBetweenTwoLookups(t *testing.T) {
 				if until, found := tx.Expiry(key); !exists || !found || until != t0+second {
 					t.Errorf("%q, pipelined %v: exists %v, then found %v until %d", value, pipelined, exists, found, until)
 				}
-				if tx.End(); tx.Exists(key) {
+				tx.End()
+				if tx.Exists(key) {
 					t.Errorf("%q, pipelined %v: it outlives the lock", value, pipelined)
 				}
 			})

@@ -145,7 +145,8 @@ func (tx *Tx) Select(db uint8) { tx.db = db }
 
 // End releases the locks. The Tx can still be used, and then locks again.
 func (tx *Tx) End() {
-	if tx.b.release(); tx.unevicted > 0 && tx.b == backing(&tx.direct) {
+	tx.b.release()
+	if tx.unevicted > 0 && tx.b == backing(&tx.direct) {
 		tx.evictReceipts(0)
 	}
 }
@@ -197,7 +198,7 @@ func (d *direct) locate(tx *Tx, key []byte, decide bool) *table.Table {
 	// locked, because Sweep removes what is full by then.
 	if latest := ks.latest.Load(); latest > tx.now {
 		// A command may look up a Redis value several times, and it must not expire in between.
-		if again := held == sh && last == d.hash; !again || tx.v.Kind != limit.KindNumber && tx.v.Kind != limit.KindData {
+		if again := held == sh && last == d.hash; !again || (tx.v.Kind != limit.KindNumber && tx.v.Kind != limit.KindData) {
 			tx.now = latest
 		}
 	} else if decide && latest < tx.now {

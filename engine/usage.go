@@ -56,10 +56,11 @@ func (tx *Tx) putLedger(key []byte, h *ledger.Head) {
 // ledger in any case, because an error would hand a limit that works to its failure mode. So the ledgers above the
 // memory limit are bounded by the counters below it.
 func (tx *Tx) ledgerNeed(r *Request) int64 {
-	if r.Policy.History == 0 || tx.ks.budget.Max() == 0 || r.Cost == 0 && !r.leavesReceipt() || r.Reason.Refuses() && !r.Policy.Shadow {
+	if r.Policy.History == 0 || tx.ks.budget.Max() == 0 || (r.Cost == 0 && !r.leavesReceipt()) || (r.Reason.Refuses() && !r.Policy.Shadow) {
 		return 0
 	}
-	if tx.b.find(tx, r.Key, true); tx.v.Kind != limit.None || tx.ledgerOf(r.Key).Period != (Period{}) {
+	tx.b.find(tx, r.Key, true)
+	if tx.v.Kind != limit.None || tx.ledgerOf(r.Key).Period != (Period{}) {
 		return 0
 	}
 	return ledgerBytes(r.Key)
@@ -93,7 +94,8 @@ func (tx *Tx) billed(p *Policy) (by policy.Policy, own *Policy) {
 	if by.History == 0 {
 		return by, p // only the counter tells the usage
 	}
-	if own = cmp.Or(set.Get([]byte(p.Name)), set.Retired([]byte(p.Name))); own == nil || own.Kind != limit.KindCalendar {
+	own = cmp.Or(set.Get([]byte(p.Name)), set.Retired([]byte(p.Name)))
+	if own == nil || own.Kind != limit.KindCalendar {
 		return by, p
 	}
 	by.Limit.C = own.Limit.C
@@ -131,14 +133,16 @@ func (tx *Tx) advance(p *Policy, key []byte, l *ledger.Ledger, taken int64) ledg
 		missed -= recorded
 	}
 	today, fresh := own.Today(wall), false
-	if h.Period, fresh = l.Current(w, wall, today); fresh || h.Period.End != l.Period.End {
+	h.Period, fresh = l.Current(w, wall, today)
+	if fresh || h.Period.End != l.Period.End {
 		h.Period.LastDay = max(own.Zone.Date(h.Period.End-1), today)
 	}
 	if fresh {
 		kept, _ := l.After(wall - retention(&by))
 		kept = max(kept, int64(by.History)) // or an edit from months to days would drop all months at once
 		h.Period.Date, h.Keep = by.Zone.Date(h.Period.Start), min(kept, ledger.MaxKeep)
-		if h.Opened = tx.now; !recordsUnder(l, p) {
+		h.Opened = tx.now
+		if !recordsUnder(l, p) {
 			h.Opened = h.Period.Start + shift // earlier requests may still be settled
 		}
 	}
@@ -168,7 +172,8 @@ func (tx *Tx) counted(p *Policy, key []byte) int64 {
 func (tx *Tx) addUsage(p *Policy, key []byte, units, taken int64, exempt bool) {
 	l := tx.ledgerOf(key)
 	h := tx.advance(p, key, &l, taken)
-	if ledger.Add(&h.Period, units, exempt); h != l.Head {
+	ledger.Add(&h.Period, units, exempt)
+	if h != l.Head {
 		tx.putLedger(key, &h)
 	}
 }
@@ -246,7 +251,8 @@ func (tx *Tx) backfilled(p *Policy, key []byte) (h ledger.Head, changed bool) {
 		return h, false
 	}
 	l := tx.ledgerOf(key)
-	if h = l.Head; !recordsUnder(&l, p) && tx.counted(p, key) > 0 {
+	h = l.Head
+	if !recordsUnder(&l, p) && tx.counted(p, key) > 0 {
 		h = tx.advance(p, key, &l, 0)
 	} else if h.Period != (Period{}) {
 		by, _ := tx.billed(p)

@@ -35,7 +35,8 @@ func newBooks(t fataler, at, spec string) *books {
 }
 
 func (b *books) check(err error) {
-	if b.t.Helper(); err != nil {
+	b.t.Helper()
+	if err != nil {
 		b.t.Fatalf("%v", err)
 	}
 }
@@ -149,8 +150,8 @@ func TestEachUnitIsBilledOnce(t *testing.T) {
 			}
 			year, month, day := b.now.In(place).Date()
 			for d := time.Date(year, month, day, 0, 0, 0, 0, time.UTC); ; d = d.AddDate(0, 0, -1) {
-				if period == "day" || period == "week" && d.Weekday() == time.Monday || period == "year" && d.YearDay() == 1 ||
-					period == "month" && d.Day() == 1 || period == "month DAY 15" && d.Day() == 15 || period == "month DAY 31" && isBillingDay(d, 31) {
+				if period == "day" || (period == "week" && d.Weekday() == time.Monday) || (period == "year" && d.YearDay() == 1) ||
+					(period == "month" && d.Day() == 1) || (period == "month DAY 15" && d.Day() == 15) || (period == "month DAY 31" && isBillingDay(d, 31)) {
 					return d.Format(time.DateOnly)
 				}
 			}
@@ -214,7 +215,7 @@ func TestEachUnitIsBilledOnce(t *testing.T) {
 			"": func(*rapid.T) {
 				got, all := map[line]int64{}, b.periods()
 				for i, p := range all {
-					if p.Start >= p.End || i > 0 && p.End > all[i-1].Start {
+					if p.Start >= p.End || (i > 0 && p.End > all[i-1].Start) {
 						r.Fatalf("periods overlap: %+v", all)
 					}
 					got[line{p.Date.String(), true}] += p.Exempt
@@ -239,7 +240,8 @@ func TestEachUnitIsBilledOnce(t *testing.T) {
 					r.Fatalf("the invoices before %v had %v, and now have %v", today, invoiced, still)
 				}
 				b.do(func(tx *Tx, p *Policy) { today = max(today, p.Zone.Date(tx.CalendarNow())) })
-				if invoiced = before(today); all[0].LastDay < today {
+				invoiced = before(today)
+				if all[0].LastDay < today {
 					r.Fatalf("on %v, requests count in %+v", today, all[0])
 				}
 			},
@@ -396,7 +398,8 @@ func TestFullMemoryAllowsNothingUnrecorded(t *testing.T) {
 		for _, key := range [][]byte{[]byte("pro:new"), exempt} {
 			var u Usage
 			_, err := tx.Limit(p, key, 1, limit.Consume, nil)
-			if tx.Usage(p, key, &u); err != ErrOOM || u.Counted+u.Current.Used != 0 {
+			tx.Usage(p, key, &u)
+			if err != ErrOOM || u.Counted+u.Current.Used != 0 {
 				t.Errorf("%s: %v, %+v", key, err, u)
 			}
 		}
@@ -445,12 +448,13 @@ func TestScanUsageShowsEachKeyOnce(t *testing.T) {
 			}
 		}
 		for i := range 2 * keys {
-			if n := seen[string(key(i))]; n > 1 || n == 0 && i < keys {
+			if n := seen[string(key(i))]; n > 1 || (n == 0 && i < keys) {
 				t.Fatalf("%d stripes: key %d was shown %d times", stripes, i, n)
 			}
 			delete(seen, string(key(i)))
 		}
-		if tx.End(); len(seen) > 0 {
+		tx.End()
+		if len(seen) > 0 {
 			t.Errorf("%d keys without the prefix were shown", len(seen))
 		}
 	}

@@ -151,7 +151,8 @@ const writeLevel = 5
 func (tx *Tx) SaveRange(key []byte, offset int, part []byte) error {
 	s := tx.redis
 	if o, ok := tx.v.Object.(*data.Object); ok && tx.Level() >= writeLevel {
-		if s.change, ok = o.AppendWrite(s.change[:0], offset, part); ok {
+		s.change, ok = o.AppendWrite(s.change[:0], offset, part)
+		if ok {
 			return tx.storeData(key)
 		}
 	}

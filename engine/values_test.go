@@ -130,7 +130,8 @@ func TestRunsAreSmallEffects(t *testing.T) {
 				}
 			}
 			effects := o.Append(nil)
-			if size = len(effects); size > o.Size() {
+			size = len(effects)
+			if size > o.Size() {
 				t.Errorf("%d bytes of effects, Size said %d", size, o.Size())
 			}
 			for _, ks := range []*Keyspace{leader, follower} {
@@ -142,10 +143,11 @@ func TestRunsAreSmallEffects(t *testing.T) {
 		}
 		push(1, 1)
 		all := 200 * 5000 * len(element)
-		if size := push(200, 5000); level == data.RunsLevel && size > 200_000 || level < data.RunsLevel && size < all {
+		if size := push(200, 5000); (level == data.RunsLevel && size > 200_000) || (level < data.RunsLevel && size < all) {
 			t.Errorf("at level %d: %d bytes of effects for %d bytes of elements", level, size, all)
 		}
-		if hashes[i] = freeze(t, leader).Hash(); freeze(t, follower).Hash() != hashes[i] {
+		hashes[i] = freeze(t, leader).Hash()
+		if freeze(t, follower).Hash() != hashes[i] {
 			t.Errorf("at level %d the follower has another state", level)
 		}
 	}

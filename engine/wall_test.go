@@ -26,7 +26,8 @@ func newWallHost(t *testing.T, now, period string) *wallHost {
 		t.Fatal(err)
 	}
 	h := &wallHost{t: t, ks: ks}
-	if h.now, err = time.Parse(time.DateTime, now); err != nil {
+	h.now, err = time.Parse(time.DateTime, now)
+	if err != nil {
 		t.Fatal(err)
 	}
 	h.setPeriod(period)
@@ -101,7 +102,8 @@ func TestAChangingOffsetDoesNotRenewACalendarQuota(t *testing.T) {
 		h.take()
 		for i := range 10 {
 			h.now = h.now.Add(time.Minute)
-			if h.ks.SetAhead(int64(back * time.Duration((i+1)%2))); h.take().Allowed > 0 {
+			h.ks.SetAhead(int64(back * time.Duration((i+1)%2)))
+			if h.take().Allowed > 0 {
 				t.Fatalf("an offset of %v has renewed the quota at change %d", back, i)
 			}
 		}

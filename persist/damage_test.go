@@ -61,7 +61,7 @@ func damageFile(t *testing.T, headEvery, every int) {
 		}
 	}
 	for at := range b {
-		if at%pageSize < 48 && at%headEvery == 0 || at%every == 0 {
+		if (at%pageSize < 48 && at%headEvery == 0) || at%every == 0 {
 			put(at, []byte{b[at] ^ byte(1<<(at%8))})
 			try("a bit flipped", at)
 			if at%3 == 0 {
@@ -131,7 +131,7 @@ func TestADamagedLogIsRefusedOrRight(t *testing.T) {
 		must(t, os.WriteFile(path, b, 0o600))
 		l, err := OpenLog(path, LogOptions{})
 		if err != nil {
-			if !errors.Is(err, ErrDamaged) && !errors.Is(err, ErrForeign) || !refused(err, path) {
+			if (!errors.Is(err, ErrDamaged) && !errors.Is(err, ErrForeign)) || !refused(err, path) {
 				t.Fatalf("round %d: %v", i, err)
 			}
 			if now, err := os.ReadFile(path); err != nil || !bytes.Equal(now, b) {
@@ -234,7 +234,8 @@ func TestReadStateRefusesDamage(t *testing.T) {
 		if got, err := readState(t, dir); err == nil && got != want {
 			t.Fatalf("round %d: another state is given", i)
 		} else if err != nil {
-			if bad++; !errors.Is(err, ErrDamaged) && !errors.Is(err, ErrForeign) || !refused(err, path) {
+			bad++
+			if (!errors.Is(err, ErrDamaged) && !errors.Is(err, ErrForeign)) || !refused(err, path) {
 				t.Fatalf("round %d: %v", i, err)
 			}
 		}

@@ -31,7 +31,8 @@ func (st *State) Latest() int64 { return st.hdr.latest }
 func Holds(dir string) (state, log bool, err error) {
 	for name, there := range map[string]*bool{FileName: &state, LogFileName: &log} {
 		_, err := os.Lstat(filepath.Join(dir, name))
-		if *there = err == nil; err != nil && !errors.Is(err, fs.ErrNotExist) {
+		*there = err == nil
+		if err != nil && !errors.Is(err, fs.ErrNotExist) {
 			return false, false, err
 		}
 	}

@@ -27,16 +27,19 @@ func ScanDir(dir string) (c Contents, err error) {
 	}
 	for name, there := range map[string]*bool{FileName: &c.State, LogFileName: &c.RaftLog, importFile: &c.Import} {
 		_, err := os.Lstat(filepath.Join(dir, name))
-		if *there = err == nil; err != nil && !errors.Is(err, fs.ErrNotExist) {
+		*there = err == nil
+		if err != nil && !errors.Is(err, fs.ErrNotExist) {
 			return c, fmt.Errorf("read the data directory: %w", err)
 		}
 	}
 	segments, err := segmentNames(walDir(filepath.Join(dir, LogFileName)))
-	if c.RaftLog = c.RaftLog || len(segments) > 0; err != nil {
+	c.RaftLog = c.RaftLog || len(segments) > 0
+	if err != nil {
 		return c, fmt.Errorf("read the data directory: %w", err)
 	}
 	snapshots, err := os.ReadDir(filepath.Join(dir, SnapshotDir))
-	if c.Snapshots = len(snapshots) > 0; err != nil && !errors.Is(err, fs.ErrNotExist) {
+	c.Snapshots = len(snapshots) > 0
+	if err != nil && !errors.Is(err, fs.ErrNotExist) {
 		return c, fmt.Errorf("read the data directory: %w", err)
 	}
 	return c, nil

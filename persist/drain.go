@@ -182,7 +182,8 @@ func (d *drain) writeCut(pace func(worked time.Duration)) error {
 		for _, c := range d.work.chunks() {
 			era.add(c)
 		}
-		if last = !d.more; last {
+		last = !d.more
+		if last {
 			hdr = before.clone()
 			*hdr.era() = era
 			hdr.sequence++

@@ -138,7 +138,8 @@ func (d *fakeDrain) Append(dst []byte, max int) ([]byte, bool) {
 	}
 	d.k.mu.Lock()
 	defer d.k.mu.Unlock()
-	if d.idle = !d.idle; d.idle {
+	d.idle = !d.idle
+	if d.idle {
 		return dst, true // nothing this time: drains may do so
 	}
 	vals := d.vals

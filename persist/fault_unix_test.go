@@ -130,7 +130,8 @@ func copyOf(t *testing.T, path string) string {
 func bounded() {
 	for range time.Tick(5 * time.Millisecond) {
 		var m runtime.MemStats
-		if runtime.ReadMemStats(&m); m.Sys > 1<<30 {
+		runtime.ReadMemStats(&m)
+		if m.Sys > 1<<30 {
 			fmt.Println("too much memory is taken:", m.Sys)
 			os.Exit(1)
 		}

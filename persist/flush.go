@@ -196,7 +196,8 @@ func (f *Flusher) flushed() {
 	f.info.LastSave, f.err = f.st.o.now(), nil
 	f.mu.Unlock()
 	f.writeFails = false
-	if f.dumpFails = f.dumpFails && f.job.dumping(); !f.dumpFails {
+	f.dumpFails = f.dumpFails && f.job.dumping()
+	if !f.dumpFails {
 		f.recovered()
 	}
 }

@@ -463,7 +463,8 @@ func TestAFailedTickNeverShowsHalfOfIt(t *testing.T) {
 	o := small()
 	o.compact = 1 << 30
 	o.commit = func(do func() error) error {
-		if calls++; calls == 5 { // creation, start, tick, tick of several transactions
+		calls++
+		if calls == 5 { // creation, start, tick, tick of several transactions
 			return errDisk
 		}
 		return do()

@@ -152,7 +152,8 @@ func parseHeader(b []byte) (*header, error) {
 	if h.format == 0 || h.format > FormatVersion {
 		return nil, fmt.Errorf("%w: %w", ErrFormat, fmt.Errorf("is of format %d, written by stint %q, and this program reads up to format %d", h.format, writer, FormatVersion))
 	}
-	if h.createdBy, b, ok = parseText(b); !ok || len(b) < 40+groupSize+4 {
+	h.createdBy, b, ok = parseText(b)
+	if !ok || len(b) < 40+groupSize+4 {
 		return nil, damaged("its header is cut short")
 	}
 	h.tx, h.sequence = order.Uint64(b), order.Uint64(b[8:])

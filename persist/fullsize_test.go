@@ -47,10 +47,10 @@ func TestACrashWhileEntriesAreDeletedLeavesNoGap(t *testing.T) {
 				if first != 0 && !image.holds(first, last) && c.lo != c.hi {
 					t.Errorf("after step %d there is a gap between %d and %d", steps, first, last)
 				}
-				if c.top && first > 1 || !c.top && last != n {
+				if (c.top && first > 1) || (!c.top && last != n) {
 					t.Errorf("after step %d entries %d to %d are left", steps, first, last)
 				}
-				if gone := left - len(image.entries); gone > deleteEntries || gone < 1 || gone > 1 && gone*c.size > deleteBytes {
+				if gone := left - len(image.entries); gone > deleteEntries || gone < 1 || (gone > 1 && gone*c.size > deleteBytes) {
 					t.Errorf("step %d has deleted %d entries", steps, gone)
 				}
 				left = len(image.entries)
@@ -137,7 +137,8 @@ func TestADiskThatFailsLeavesNoSnapshot(t *testing.T) {
 	for at := 1; ; at++ {
 		n := 0
 		step := func() error {
-			if n++; n == at {
+			n++
+			if n == at {
 				return full
 			}
 			return nil

@@ -76,7 +76,8 @@ func TestABaseThatFailsIsFailing(t *testing.T) {
 			t.Fatalf("well, but for the base: %+v", i)
 		}
 		// It is tried once after each flush, and not all the time.
-		if asked++; i.Failures > seen+asked {
+		asked++
+		if i.Failures > seen+asked {
 			t.Fatalf("%d more failures after %d saves", i.Failures-seen, asked-1)
 		}
 		return i.Failures > seen+5

@@ -50,7 +50,8 @@ func (j *journaler) Append(record []byte) { j.writer.Load().Append(record) }
 
 // Checkpoint implements engine.Journal.
 func (j *journaler) Checkpoint() {
-	if j.mark = (journal.Position{}); j.wanted {
+	j.mark = (journal.Position{})
+	if j.wanted {
 		j.mark = j.writer.Load().Mark()
 	}
 }
@@ -60,7 +61,7 @@ func (j *journaler) path() string { return j.st.path + JournalSuffix }
 // check returns an error unless a restart would replay every change so far.
 func (j *journaler) check() error {
 	if w := j.writer.Load(); w != nil {
-		if err := w.Check(); err != nil || !j.orphan && w.Stream() == j.st.hdr.journal.Stream {
+		if err := w.Check(); err != nil || (!j.orphan && w.Stream() == j.st.hdr.journal.Stream) {
 			return err
 		}
 	}

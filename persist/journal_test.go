@@ -158,7 +158,8 @@ func TestACrashedDirectory(t *testing.T) {
 			image, o, log := killedCopy(t, dir), journaling(), new(bytes.Buffer)
 			o.Logger = slog.New(slog.NewTextHandler(log, nil))
 			must(t, c.do(filepath.Join(image, FileName)))
-			if restarts(t, image, o, c.want); !strings.Contains(log.String(), c.log) {
+			restarts(t, image, o, c.want)
+			if !strings.Contains(log.String(), c.log) {
 				t.Errorf("the log:\n%s", log)
 			}
 		})

@@ -80,7 +80,7 @@ func lockFolder(dir string, create bool) (*DirLock, error) {
 // sign writes the number of this process into the lock file, for people and for the error above. If the file
 // contains anything else, it stays as it is.
 func (l *DirLock) sign() {
-	if info, err := l.file.Stat(); err != nil || info.Size() > 0 && readPid(l.file) <= 0 {
+	if info, err := l.file.Stat(); err != nil || (info.Size() > 0 && readPid(l.file) <= 0) {
 		return
 	}
 	if err := l.file.Truncate(0); err == nil {

@@ -78,12 +78,14 @@ func TestGarbageIsCollectedByHowMuchIsWritten(t *testing.T) {
 	if most < leastGarbage {
 		t.Fatalf("a limit of %d bytes", most)
 	}
-	if g.add(most - 1); g.giveBack() {
+	g.add(most - 1)
+	if g.giveBack() {
 		t.Error("memory was given back after little was written")
 	}
 	// The limit follows what is live, so more than it was before.
 	before := collections()
-	if g.add(most); collections() == before {
+	g.add(most)
+	if collections() == before {
 		t.Error("nothing was collected after much was written")
 	}
 	if !g.giveBack() {

@@ -116,7 +116,8 @@ func TestPatchesSurviveRetriesAndCompaction(t *testing.T) {
 		}
 		fault.Store(0)
 		must(t, f.Close(context.Background()))
-		if compactions += f.Info().Compactions; round == 100 {
+		compactions += f.Info().Compactions
+		if round == 100 {
 			t.Fatal("no compaction")
 		}
 	}

@@ -52,7 +52,7 @@ func (st *State) check() error {
 	}
 	// Somebody may have copied a backup over the content of the file.
 	f, err := boltfile.Open(st.pin, ours.Size())
-	if errors.Is(err, boltfile.ErrNotBolt) || errors.Is(err, boltfile.ErrDamaged) || err == nil && f.Transaction() != st.tx {
+	if errors.Is(err, boltfile.ErrNotBolt) || errors.Is(err, boltfile.ErrDamaged) || (err == nil && f.Transaction() != st.tx) {
 		return replaced(st.path)
 	}
 	return err
@@ -61,7 +61,7 @@ func (st *State) check() error {
 // recognize returns an error unless r reads our file, as the last write or a failed one has left it.
 func (st *State) recognize(r *StateReader) error {
 	found := r.hdr.append(nil)
-	if !sameFile(r.file, st.pin) || !bytes.Equal(found, st.known) && !bytes.Equal(found, st.tried) {
+	if !sameFile(r.file, st.pin) || (!bytes.Equal(found, st.known) && !bytes.Equal(found, st.tried)) {
 		return replaced(st.path)
 	}
 	st.known, st.tried, st.tx = found, nil, r.hdr.tx

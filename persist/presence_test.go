@@ -197,7 +197,7 @@ func TestWhatTakesThePlaceOfTheStateIsNotTouched(t *testing.T) {
 					if err == nil {
 						t.Fatal("a save to what is not the state file says it succeeded")
 					}
-					if c.keep && (!errors.Is(err, ErrReplaced) && !errors.Is(err, ErrForeign) && !errors.Is(err, ErrDamaged) || !strings.Contains(err.Error(), path) || !strings.Contains(err.Error(), "move")) {
+					if c.keep && ((!errors.Is(err, ErrReplaced) && !errors.Is(err, ErrForeign) && !errors.Is(err, ErrDamaged)) || !strings.Contains(err.Error(), path) || !strings.Contains(err.Error(), "move")) {
 						t.Fatalf("no sentence with advice: %v", err)
 					}
 					if got := f.Info(); c.keep && !failed && got.Changed < k.Count() {

@@ -111,7 +111,8 @@ func sinkFault(t *testing.T, dir string, ruin func(path string, size int64) erro
 	n := 0
 	var path string
 	o := SnapshotOptions{commit: func(do func() error) error {
-		if n++; n == 4 {
+		n++
+		if n == 4 {
 			must(t, ruin(path, sizeOf(t, path)))
 		}
 		return do()

@@ -475,7 +475,8 @@ func unseal(index uint64, e *raft.Log) error {
 		return damaged("it has no checksum")
 	}
 	sum := order.Uint32(e.Extensions[n:])
-	if e.Extensions = e.Extensions[:n]; n == 0 {
+	e.Extensions = e.Extensions[:n]
+	if n == 0 {
 		e.Extensions = nil
 	}
 	if e.Index != index || entrySum(e) != sum {

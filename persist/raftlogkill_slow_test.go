@@ -46,7 +46,8 @@ func TestLogSurvivesKills(t *testing.T) {
 		begun, begunVote, phase := maps.Clone(want), vote, ""
 		for line := range bytes.Lines(out) {
 			var e killEvent
-			switch must(t, json.Unmarshal(line, &e)); {
+			must(t, json.Unmarshal(line, &e))
+			switch {
 			case e.Phase != "":
 				phase = e.Phase
 			case e.Done:
@@ -96,7 +97,8 @@ func workUntilKilled(t *testing.T, seed uint64, path string) {
 			took = time.Since(since)
 		}
 		tell(killEvent{Phase: next})
-		if phase, since = next, time.Now(); phase == target && took > 0 {
+		phase, since = next, time.Now()
+		if phase == target && took > 0 {
 			at := since.Add(took * time.Duration(rng.IntN(1000)) / 1000)
 			running := make(chan struct{})
 			go func() {
@@ -138,7 +140,8 @@ func workUntilKilled(t *testing.T, seed uint64, path string) {
 		}
 		enter("close")
 		must(t, l.Close())
-		if o.Store = LogWAL; l.Store() == LogWAL {
+		o.Store = LogWAL
+		if l.Store() == LogWAL {
 			o.Store = LogBolt
 		}
 		enter("to " + o.Store)

@@ -113,7 +113,8 @@ func resumeLog(path string, o LogOptions) (*Log, error) {
 // loadLog checks an existing log and opens it.
 func loadLog(path, walDir string, o LogOptions) (_ *Log, err error) {
 	l := &Log{path: path, walDir: walDir, commit: o.commit}
-	if l.keys, err = l.examine(); err == nil {
+	l.keys, err = l.examine()
+	if err == nil {
 		err = l.open(true, 0, o)
 	}
 	if err == nil {

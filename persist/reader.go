@@ -83,7 +83,8 @@ func openReader(path string, shared bool) (r *StateReader, err error) {
 		// A state file gets its name when it is complete, so stint never leaves an empty one.
 		return nil, foreign("it is empty")
 	}
-	if r.bolt, err = boltfile.Open(f, r.size); err != nil {
+	r.bolt, err = boltfile.Open(f, r.size)
+	if err != nil {
 		return nil, err
 	}
 	if err := r.readHeader(); err != nil {
@@ -132,7 +133,8 @@ func (r *StateReader) readHeader() error {
 	if others {
 		return damaged("it holds a bucket %q, which no stint wrote", stray)
 	}
-	if r.hdr, err = parseHeader(raw); err != nil {
+	r.hdr, err = parseHeader(raw)
+	if err != nil {
 		return err
 	}
 	if r.hdr.tx != r.bolt.Transaction() {
@@ -172,7 +174,8 @@ func (r *StateReader) chunks(visit func(changes []byte) error) error {
 		}
 		g.seen.add(buf)
 		r.level = max(r.level, chunkLevel(buf))
-		switch err = visit(changes); {
+		err = visit(changes)
+		switch {
 		case errors.Is(err, engine.ErrDamaged):
 			return damaged("chunk %d of %s: %w", index, g.place, err)
 		case errors.Is(err, engine.ErrVersion):

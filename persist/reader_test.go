@@ -93,7 +93,8 @@ func TestReadStatesCallerIsNotTheFile(t *testing.T) {
 	defer r.Close()
 	n := 0
 	err = r.Each(func([]byte) error {
-		if n++; n == 2 {
+		n++
+		if n == 2 {
 			return own
 		}
 		return nil

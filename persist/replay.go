@@ -108,7 +108,8 @@ func (r *StateReader) merge() error {
 func (r *StateReader) eachMerged(use func(changes []byte) error) (err error) {
 	var chunk []byte
 	for all, more := r.merged.Dump(), true; more && err == nil; {
-		if chunk, more = all.Append(chunk[:0], chunkBytes); len(chunk) > 0 {
+		chunk, more = all.Append(chunk[:0], chunkBytes)
+		if len(chunk) > 0 {
 			err = use(chunk)
 		}
 	}

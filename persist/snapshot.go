@@ -142,7 +142,8 @@ func (s *Snapshots) List() (list []*raft.SnapshotMeta, err error) {
 	// Newer snapshots may replace all that were in the directory before they are opened.
 	for {
 		reaps := s.reaps.Load()
-		if list, err = s.list(); s.reaps.Load() == reaps {
+		list, err = s.list()
+		if s.reaps.Load() == reaps {
 			return list, err
 		}
 	}

@@ -357,7 +357,7 @@ func TestSnapshotsAreReadWhileOthersAreMade(t *testing.T) {
 					return
 				}
 				m, b, err := readSnapshot(s, list[0].ID)
-				if err != nil && !errors.Is(err, os.ErrNotExist) || err == nil && !bytes.Equal(b, randomBytes(m.Index, size)) {
+				if (err != nil && !errors.Is(err, os.ErrNotExist)) || (err == nil && !bytes.Equal(b, randomBytes(m.Index, size))) {
 					t.Errorf("%d bytes, %v", len(b), err)
 					return
 				}

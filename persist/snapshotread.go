@@ -33,7 +33,8 @@ func openSnapshot(path string, name snapshotName) (_ *snapshotReader, err error)
 			err = snapshotKind.refuse(path, err)
 		}
 	}()
-	if r.file, r.bolt, err = openDatabase(path); err != nil {
+	r.file, r.bolt, err = openDatabase(path)
+	if err != nil {
 		return nil, err
 	}
 	var meta boltfile.Value
@@ -60,7 +61,8 @@ func openSnapshot(path string, name snapshotName) (_ *snapshotReader, err error)
 	if err != nil {
 		return nil, err
 	}
-	if r.head, err = parseSnapshotHead(b); err != nil {
+	r.head, err = parseSnapshotHead(b)
+	if err != nil {
 		return nil, err
 	}
 	switch {
@@ -92,7 +94,8 @@ func (r *snapshotReader) Read(b []byte) (int, error) {
 }
 
 func (r *snapshotReader) chunk() (err error) {
-	if r.buf, err = r.bolt.Read(r.values[r.next], r.buf); err != nil {
+	r.buf, err = r.bolt.Read(r.values[r.next], r.buf)
+	if err != nil {
 		return err
 	}
 	payload, err := openSnapshotChunk(r.buf, r.head.name.random, uint64(r.next))

@@ -55,7 +55,8 @@ func newSnapshotSink(s *Snapshots, head snapshotHead) (*snapshotSink, error) {
 	}
 	go func() {
 		defer close(k.done)
-		if k.err = k.write(r); k.err != nil {
+		k.err = k.write(r)
+		if k.err != nil {
 			k.abandon()
 			_ = os.Remove(k.tmp) // if this fails, the next start tries again
 			k.err = fmt.Errorf("write the snapshot %s: %w", k.path, k.err)
@@ -135,7 +136,8 @@ func (k *snapshotSink) write(from io.Reader) error {
 			}
 			b := bufs[n][:snapshotChunkHeader+snapshotChunk]
 			got, err := io.ReadFull(from, b[snapshotChunkHeader:])
-			if more = err == nil; !more && err != io.EOF && err != io.ErrUnexpectedEOF {
+			more = err == nil
+			if !more && err != io.EOF && err != io.ErrUnexpectedEOF {
 				return err
 			}
 			if got == 0 {
@@ -172,7 +174,8 @@ func (k *snapshotSink) write(from io.Reader) error {
 		if err != nil {
 			return err
 		}
-		if since += size; since >= k.s.o.every || !more {
+		since += size
+		if since >= k.s.o.every || !more {
 			if err := k.s.o.disk.sync(k.file); err != nil {
 				return err
 			}

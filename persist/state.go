@@ -114,7 +114,8 @@ func Open(dir string, o Options) (_ *State, err error) {
 	if err := makeFolder(dir, st.o.disk); err != nil {
 		return nil, err
 	}
-	if st.lock, err = lockFolder(dir, true); err != nil {
+	st.lock, err = lockFolder(dir, true)
+	if err != nil {
 		return nil, err
 	}
 	defer func() {
@@ -135,7 +136,8 @@ func Open(dir string, o Options) (_ *State, err error) {
 	}
 	defer r.Close()
 	if st.pin == nil {
-		if st.pin, err = openRegular(st.path); err != nil {
+		st.pin, err = openRegular(st.path)
+		if err != nil {
 			return nil, refuse(st.path, err)
 		}
 		st.known = r.hdr.append(nil)

@@ -128,7 +128,8 @@ func (w *wal) write(es []*raft.Log) error {
 func (w *wal) seal(indexStart uint64) (err error) {
 	s := *w.last()
 	s.IndexStart = indexStart
-	if s.reader, err = w.openSegment(s.segmentMeta); err != nil {
+	s.reader, err = w.openSegment(s.segmentMeta)
+	if err != nil {
 		return err
 	}
 	w.mu.Lock()

@@ -114,7 +114,7 @@ func TestWALAgainstAModel(t *testing.T) {
 				want.check(t, l)
 				names, err := segmentNames(l.walDir)
 				ok(err)
-				if l.wal == nil && len(names) > 0 || l.wal != nil && len(names) != len(l.wal.segments) || len(names) > len(want)+1 {
+				if (l.wal == nil && len(names) > 0) || (l.wal != nil && len(names) != len(l.wal.segments)) || len(names) > len(want)+1 {
 					t.Fatalf("segments are left over: %q", names)
 				}
 			},
@@ -229,7 +229,8 @@ func FuzzWALFormat(f *testing.F) {
 	f.Fuzz(func(t *testing.T, b []byte) {
 		_, _, _ = parseManifest(b)
 		latestAppend(b, 7)
-		if b = bytes.Clone(b); len(b) >= recordHeader {
+		b = bytes.Clone(b)
+		if len(b) >= recordHeader {
 			order.PutUint32(b[20:], checksum(b[24:]))
 		}
 		var e raft.Log

@@ -39,7 +39,8 @@ func (m logImage) write(t *testing.T) string {
 
 // with replaces a file, or with nil removes it.
 func (m logImage) with(name string, b []byte) logImage {
-	if m = maps.Clone(m); b == nil {
+	m = maps.Clone(m)
+	if b == nil {
 		delete(m, name)
 	} else {
 		m[name] = b
@@ -108,7 +109,8 @@ func TestLogSurvivesTornWrites(t *testing.T) {
 				}
 				for range 6 {
 					torn, at := make([]byte, len(after)), 0
-					if copy(torn, before[name]); store == LogBolt {
+					copy(torn, before[name])
+					if store == LogBolt {
 						at = 2 * pageSize // its meta page follows a sync
 					}
 					for ; at < len(after); at += sector {
@@ -185,7 +187,8 @@ func TestWALDamageIsNoTornWrite(t *testing.T) {
 				continue
 			}
 			b, image := bytes.Clone(whole), crashed
-			if b[at] ^= 1 << (at % 7); lastAppend > 0 && at >= lastAppend {
+			b[at] ^= 1 << (at % 7)
+			if lastAppend > 0 && at >= lastAppend {
 				image = closed // after a crash, this cannot be told from a torn write
 			}
 			image.with(name, b).refused(t, want)
@@ -200,7 +203,8 @@ func TestLogFailsAtEveryStep(t *testing.T) {
 		path, steps := filepath.Join(t.TempDir(), LogFileName), 0
 		var crashed logImage
 		o := LogOptions{Store: LogWAL, segmentSize: 1024, step: func(string) error {
-			if steps++; steps != failAt {
+			steps++
+			if steps != failAt {
 				return nil
 			}
 			crashed = readLogImage(t, path)

@@ -181,7 +181,7 @@ func (f *segmentFile) Sync() error {
 func (f *segmentFile) ReadAt(b []byte, at int64) (int, error) {
 	const readAhead, enough = 64 << 10, 2 << 10
 	if len(b) == readAhead && !f.files.scanning {
-		if n, err := f.File.ReadAt(b[:enough], at); err != nil || frameSize(b) <= enough && !marked(b) {
+		if n, err := f.File.ReadAt(b[:enough], at); err != nil || (frameSize(b) <= enough && !marked(b)) {
 			return n, cmp.Or(err, io.EOF)
 		}
 	}

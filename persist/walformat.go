@@ -76,7 +76,8 @@ func latestAppend(b []byte, id uint64) (first uint64) {
 		if at < 0 {
 			return first
 		}
-		if b = b[at:]; marked(b) {
+		b = b[at:]
+		if marked(b) {
 			first = max(first, order.Uint64(b[8:]))
 		}
 	}

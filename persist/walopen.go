@@ -76,7 +76,8 @@ func (w *wal) loadSegment(s *walSegment, tail bool, each func(*raft.Log)) error 
 	case !info.Mode().IsRegular() || uint64(info.Size()) < s.Size:
 		return damaged("it has %d bytes of %d", info.Size(), s.Size)
 	}
-	if s.reader, err = w.openSegment(s.segmentMeta); err != nil {
+	s.reader, err = w.openSegment(s.segmentMeta)
+	if err != nil {
 		return err
 	}
 	if writer, ok := s.reader.(*segment.Writer); ok && tail {

@@ -85,7 +85,8 @@ func (b *backfill) plan(shards *store.ShardMap) {
 			continue
 		}
 		h := historyOf{p.Name, p.HistoryEpoch(), p.Limit.C, p.History}
-		if b.known[h] = true; !old[h] {
+		b.known[h] = true
+		if !old[h] {
 			b.left = engine.Databases + int(min(b.cursor, 1))
 		}
 	}
@@ -108,7 +109,8 @@ func (b *backfill) run(ctx context.Context) error {
 				return err
 			}
 		}
-		if b.cursor = next; next == 0 {
+		b.cursor = next
+		if next == 0 {
 			b.db, b.left = (b.db+1)%engine.Databases, b.left-1
 		}
 	}

@@ -65,7 +65,8 @@ func value(t *testing.T, r *bufio.Reader) []byte {
 		t.Fatal(err)
 	}
 	n := 0
-	switch _, _ = fmt.Sscanf(string(line[1:]), "%d", &n); line[0] {
+	_, _ = fmt.Sscanf(string(line[1:]), "%d", &n)
+	switch line[0] {
 	case '$':
 		text := make([]byte, n+2)
 		if _, err := io.ReadFull(r, text); err != nil {

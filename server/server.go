@@ -147,7 +147,7 @@ func New(cfg Config) (*Server, error) {
 	if (cfg.Cluster != nil || cfg.Upstream != nil) && cfg.EventLoops != 0 {
 		return nil, errors.New("server: event loops need decisions at once, which a cluster cannot make, nor a sidecar")
 	}
-	if cfg.Keyspace == nil || cfg.Log == nil || len(cfg.Addrs) == 0 && cfg.Listener == nil {
+	if cfg.Keyspace == nil || cfg.Log == nil || (len(cfg.Addrs) == 0 && cfg.Listener == nil) {
 		return nil, errors.New("server: Keyspace, Log and Addrs are required")
 	}
 	id := make([]byte, 20)
@@ -198,7 +198,8 @@ func New(cfg Config) (*Server, error) {
 		s.info.Keyspace = func() engine.Stats { return cfg.Keyspace.Stats(cfg.Keyspace.Latest()) }
 	}
 	s.info.Messages, s.info.Scripts = cfg.Messages, cfg.Scripts
-	if s.info.Users = cfg.Users; cfg.Users == nil {
+	s.info.Users = cfg.Users
+	if cfg.Users == nil {
 		s.info.Users = acl.New(introspect.NewTable(nil), cfg.Log)
 	}
 	s.info.Init()

@@ -179,7 +179,7 @@ func (s *Server) params() []introspect.Param {
 			Get: func() string { return strconv.FormatInt(s.cfg.Keyspace.MaxMemory(), 10) },
 			Set: func(v string) (func(), error) {
 				n, err := parseSize(v, redisUnits)
-				if err != nil || n != 0 && n < MinMaxMemory {
+				if err != nil || (n != 0 && n < MinMaxMemory) {
 					return nil, errors.New("argument must be a memory value of at least 1MiB, such as 512MiB, 512mb or 2GiB, or 0 for no limit")
 				}
 				if s.cfg.Upstream != nil {

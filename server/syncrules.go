@@ -22,7 +22,8 @@ func (s *Server) syncRules() {
 			return
 		case <-time.After(pause):
 		}
-		if pause = syncEvery; !s.syncRulesOnce(ctx) {
+		pause = syncEvery
+		if !s.syncRulesOnce(ctx) {
 			pause = syncRetry
 		}
 	}

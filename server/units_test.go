@@ -56,7 +56,7 @@ func FuzzParseUnits(f *testing.F) {
 	}
 	f.Fuzz(func(t *testing.T, text string) {
 		got, err := ParseDuration(text)
-		if want, wrong := time.ParseDuration(text); got < 0 || wrong == nil && want >= 0 && text[0] != '+' && (err != nil || got != want) {
+		if want, wrong := time.ParseDuration(text); got < 0 || (wrong == nil && want >= 0 && text[0] != '+' && (err != nil || got != want)) {
 			t.Errorf("%q is %v, %v; Go reads %v", text, got, err, want)
 		}
 		size, err := ParseSize(text)

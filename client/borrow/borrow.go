@@ -188,7 +188,7 @@ func takeShares(shares []share, now int64) (decided, urgent bool) {
 	for i := range shares {
 		s := &shares[i]
 		s.mu.Lock()
-		if !s.open() && (coldest == nil || s.declined.Load() || !coldest.declined.Load() && s.seen.Load() < coldest.seen.Load()) {
+		if !s.open() && (coldest == nil || s.declined.Load() || (!coldest.declined.Load() && s.seen.Load() < coldest.seen.Load())) {
 			coldest = s
 		}
 	}

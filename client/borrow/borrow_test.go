@@ -67,10 +67,11 @@ func TestChangesArriveWithinAHorizon(t *testing.T) {
 				warm(t, b, hot)
 				w.must(c.change)
 				r, local := ask(b, hot, horizon+2*trip)
-				if local != c.local || local && (r.Allowed != 0 || r.WaitMs == 0) || b.Stats().Tokens != 0 {
+				if local != c.local || (local && (r.Allowed != 0 || r.WaitMs == 0)) || b.Stats().Tokens != 0 {
 					t.Fatalf("%+v, local %v, %+v", r, local, b.Stats())
 				}
-				if r, _ = ask(b, hot, 2*horizon); r.Reason != c.reason && c.local {
+				r, _ = ask(b, hot, 2*horizon)
+				if r.Reason != c.reason && c.local {
 					t.Errorf("the reason is %v", r.Reason)
 				}
 				w.must(c.undo)
@@ -122,7 +123,8 @@ func TestEitherClockEndsALoan(t *testing.T) {
 		}
 		l := fresh()
 		before := l.answer(use, 0)
-		if <-time.After(10 * time.Millisecond); !before || l.answer(use, awake) {
+		<-time.After(10 * time.Millisecond)
+		if !before || l.answer(use, awake) {
 			t.Error("the wall clock does not end it")
 		}
 	})
@@ -228,7 +230,8 @@ func TestColdKeysCostNothingAndHotOnesAreBounded(t *testing.T) {
 			}
 		}
 		ask(b, Key{Policy: "api", Key: strings.Repeat("k", 1<<20)}, 20*time.Millisecond)
-		if synctest.Wait(); len(b.snapshot()) != maxKeys {
+		synctest.Wait()
+		if len(b.snapshot()) != maxKeys {
 			t.Errorf("%d keys are known", len(b.snapshot()))
 		}
 	}, api)
@@ -310,7 +313,8 @@ func TestConcurrentRequestsSpendEachTokenOnce(t *testing.T) {
 					if b.TakeAll(all) && all[0].Allowed+all[1].Allowed == 2 {
 						allowed.Add(1)
 					}
-					if runtime.Gosched(); i%10 == 0 {
+					runtime.Gosched()
+					if i%10 == 0 {
 						<-time.After(10 * time.Millisecond)
 					}
 				}
@@ -319,7 +323,8 @@ func TestConcurrentRequestsSpendEachTokenOnce(t *testing.T) {
 		for range 8 {
 			<-done
 		}
-		if b.Close(); allowed.Load() != 5000 || w.inspect("api:k").Used != 5000 {
+		b.Close()
+		if allowed.Load() != 5000 || w.inspect("api:k").Used != 5000 {
 			t.Errorf("%d were allowed: %+v", allowed.Load(), w.inspect("api:k"))
 		}
 	}, "POLICY SET api 5000 1/h BORROW 100ms")

@@ -77,7 +77,8 @@ func TestNoFaultOfTheNetworkExceedsTheLimit(t *testing.T) {
 			for range 6 {
 				p := phase{length: 700 * time.Millisecond, perSecond: float64(l.Rate.Count) * 2 * rng.ExpFloat64(), maxCost: 1 + rng.Int64N(3)}
 				o := w.drive(fleet, ref, rng, p)
-				if local += o.local; o.over > 0 {
+				local += o.local
+				if o.over > 0 {
 					t.Fatalf("seed %d: %d tokens above the limit", seed, o.over)
 				}
 				<-time.After(time.Duration(rng.IntN(3)) * 300 * time.Millisecond) // the bucket refills, and loans lie idle

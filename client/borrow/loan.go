@@ -71,7 +71,7 @@ func newLoan(k *Key, hash, serial uint64, now int64) *loan {
 func (l *loan) open() bool { return l.id != "" }
 
 // suits reports whether a cost is for a loan. A large one would leave much of the capacity idle in loans.
-func (l *loan) suits(cost int64) bool { return cost == 1 || cost > 0 && cost <= l.limit/10 }
+func (l *loan) suits(cost int64) bool { return cost == 1 || (cost > 0 && cost <= l.limit/10) }
 
 // demand notes a request for the size of the next loan.
 func (l *loan) demand(cost int64) {
@@ -110,7 +110,8 @@ func (l *loan) answer(r *Request, now int64) bool {
 		r.Remaining += max(l.free, 0)
 		return true
 	}
-	if r.Reason, r.WaitMs = l.refusal, msUntil(l.retryAt, now); r.WaitMs > 0 && r.Reason < policy.ReasonBanned {
+	r.Reason, r.WaitMs = l.refusal, msUntil(l.retryAt, now)
+	if r.WaitMs > 0 && r.Reason < policy.ReasonBanned {
 		r.WaitMs += (r.Cost - l.stock - 1) * l.perToken / 1_000_000
 	}
 	return l.refusal != policy.ReasonOK
@@ -173,7 +174,8 @@ func (l *loan) urgent(cost int64, decided bool) bool {
 func (l *loan) addTo(s *Stats) {
 	s.Refused += l.decided[0]
 	s.Allowed += l.decided[1]
-	if s.Tokens += l.stock; l.open() {
+	s.Tokens += l.stock
+	if l.open() {
 		s.Keys++
 	}
 }

@@ -58,10 +58,12 @@ func (l *loan) plan(now, rtt int64, closing bool) (o order, words []string, gone
 			lasts = max(lasts, 2*rtt) // with a distant server, a loan must last for this trip and the next
 		}
 		l.measure(now, lasts, l.size)
-		if l.size = 0; !closing && l.hot(lasts, l.open()) {
+		l.size = 0
+		if !closing && l.hot(lasts, l.open()) {
 			l.size = l.usage.want(lasts, l.limit)
 		}
-		if o.want, o.closing = l.size, l.size == 0; l.stock > 2*l.size {
+		o.want, o.closing = l.size, l.size == 0
+		if l.stock > 2*l.size {
 			l.giveBack(l.stock - l.size)
 		}
 	}
@@ -149,7 +151,8 @@ func (o *order) settle(reply any, sent instant, now, rtt int64) {
 		return
 	}
 	g, ok := readGrant(reply)
-	if l.horizon = 0; ok {
+	l.horizon = 0
+	if ok {
 		l.take(&g, now)
 	}
 	l.probeAt = now + askAgain
@@ -238,7 +241,8 @@ func (l *loan) renewed(o *order, g *grant, got, sent, now, rtt int64) {
 		l.low = max(1, min(max(held/8, l.reserve(rtt)), held/2))
 	}
 	l.due.Store(l.renewAt)
-	if l.returning = surplus > 0; l.returning {
+	l.returning = surplus > 0
+	if l.returning {
 		l.giveBack(surplus)
 		l.due.Store(0)
 	} else if l.stock < l.low {

@@ -113,7 +113,8 @@ func TestARefundIsLocalUntilItsTokensAreReported(t *testing.T) {
 		if b.Refund(&early) || !b.Refund(&late) || late.Limit != 10_000 {
 			t.Fatalf("%+v, %+v", early, late)
 		}
-		if late.Cost = 1000; b.Refund(&late) {
+		late.Cost = 1000
+		if b.Refund(&late) {
 			t.Error("more is given back than was taken")
 		}
 		b.Close()

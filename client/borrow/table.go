@@ -35,7 +35,8 @@ func (t *table) init() { t.seed = maphash.MakeSeed() }
 func (t *table) find(k *Key) (l *loan, from string, hash uint64) {
 	hash = maphash.String(t.seed, k.Key) ^ bits.RotateLeft64(maphash.String(t.seed, k.Policy), 21)
 	if k.From != "" {
-		if l = t.lookUp(k, anyCaller, hash); l == nil || !l.declined.Load() {
+		l = t.lookUp(k, anyCaller, hash)
+		if l == nil || !l.declined.Load() {
 			return l, anyCaller, hash
 		}
 		hash ^= bits.RotateLeft64(maphash.String(t.seed, k.From), 42)

@@ -175,13 +175,15 @@ type reference struct {
 func (ref *reference) record(cost int64, allowed, local bool) {
 	ref.mu.Lock()
 	defer ref.mu.Unlock()
-	if ref.requests++; local {
+	ref.requests++
+	if local {
 		ref.local++
 	}
 	now := time.Now().UnixNano()
 	var r limit.Result
 	ref.exact, r = ref.limit.Decide(ref.exact, cost, limit.Consume, now)
-	if ref.wrong += r.Allowed; !allowed {
+	ref.wrong += r.Allowed
+	if !allowed {
 		return
 	}
 	ref.wrong--

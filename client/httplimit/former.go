@@ -56,7 +56,7 @@ func (f *formerKeys) choose(ctx context.Context, policy string, s spelling) stri
 	}
 	theirs := f.claim(ctx, policy+":"+s.former)
 	// A shared key is often a proxy's address, and the exemption of the proxy's network is not meant for its callers.
-	if theirs == unused || s.shared && theirs < overridden {
+	if theirs == unused || (s.shared && theirs < overridden) {
 		return s.key
 	}
 	if ours := f.claim(ctx, policy+":"+s.key); ours >= theirs && ours != unknown {
@@ -73,7 +73,8 @@ func (f *formerKeys) claim(ctx context.Context, name string) claim {
 	slot := &f.known[maphash.String(seed, name)%uint64(len(f.known))]
 	c := unknown
 	if last := slot.Load(); last != nil && last.name == name {
-		if c = last.claim; time.Now().Before(last.until) {
+		c = last.claim
+		if time.Now().Before(last.until) {
 			return c
 		}
 	}

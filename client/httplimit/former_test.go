@@ -144,7 +144,8 @@ func TestALaterBlockOfAFormerKeyHoldsAlsoInAnOutage(t *testing.T) {
 		got += u.passes(token("bearer t"), token("Bearer t"))
 		_ = u.server.Shutdown(t.Context())
 		time.Sleep(claimLasts)
-		if got += u.passes(token("bearer t")); got != "ynyn" {
+		got += u.passes(token("bearer t"))
+		if got != "ynyn" {
 			t.Errorf("passed: %s", got)
 		}
 	})

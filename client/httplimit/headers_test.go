@@ -48,7 +48,8 @@ func TestHangingUpDoesNotSkipTheDelay(t *testing.T) {
 		defer cancel()
 		w := httptest.NewRecorder()
 		h.ServeHTTP(w, httptest.NewRequestWithContext(ctx, "GET", "/", nil))
-		if wantStatus(t, w, http.StatusServiceUnavailable); runs != 1 {
+		wantStatus(t, w, http.StatusServiceUnavailable)
+		if runs != 1 {
 			t.Errorf("the handler ran %d times within a second, at a rate of 1/m", runs)
 		}
 	})

@@ -103,7 +103,8 @@ func parseProxies(proxies []string) []netip.Prefix {
 	trusted := make([]netip.Prefix, len(proxies))
 	for i, p := range proxies {
 		var err error
-		if trusted[i], err = parsePrefix(p); err != nil {
+		trusted[i], err = parsePrefix(p)
+		if err != nil {
 			panic(fmt.Sprintf("httplimit: the proxies %q are neither an address nor a range like 10.0.0.0/8", p))
 		}
 	}

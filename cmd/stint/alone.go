@@ -29,7 +29,7 @@ func (c *serveOptions) alone() bool {
 	}
 	// Any error is reported by the start as a node.
 	holds, err := persist.ScanDir(c.Dir)
-	if err != nil || holds.RaftLog || holds.Import || r.AwaitRestore && !holds.State {
+	if err != nil || holds.RaftLog || holds.Import || (r.AwaitRestore && !holds.State) {
 		return false
 	}
 	members, err := r.Members()

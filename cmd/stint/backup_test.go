@@ -116,7 +116,8 @@ func TestKeepDeletesOnlyOldBackupsAfterANewOne(t *testing.T) {
 		t.Fatal(err)
 	}
 	wantTool(t, cli.ExitOK, []string{"backup", dir, "--keep", "1", "--dir", state}, "deleted "+filepath.Join(dir, future))
-	if made = others(); len(made) != 1 {
+	made = others()
+	if len(made) != 1 {
 		t.Fatalf("--keep 1 leaves %q", made)
 	}
 	if err := os.WriteFile(filepath.Join(dir, old), nil, 0o600); err != nil {

@@ -88,7 +88,7 @@ descriptors:
 		}
 		var r struct{ OK bool }
 		code = run(&process{args: append(args, "--json"), stdout: &data, stderr: &data})
-		if err := json.Unmarshal([]byte(data.String()), &r); code != c.code || code != cli.ExitUsage && (err != nil || r.OK != (code == cli.ExitOK)) {
+		if err := json.Unmarshal([]byte(data.String()), &r); code != c.code || (code != cli.ExitUsage && (err != nil || r.OK != (code == cli.ExitOK))) {
 			t.Errorf("%s --json: exit code %d, %v:\n%s", c.args, code, err, &data)
 		}
 	}

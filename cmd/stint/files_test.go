@@ -19,7 +19,7 @@ func TestMoreClientsThanFilesAreRefused(t *testing.T) {
 		{34, 1, 2, "at least 35 are needed"}, {33, 1, 2, "at least 35 are needed"},
 	} {
 		err := enoughFiles(x.most, x.clients, x.listeners)
-		if (err != nil) != (x.want != "") || err != nil && (!strings.Contains(err.Error(), x.want) || !strings.Contains(err.Error(), "ulimit -n")) {
+		if (err != nil) != (x.want != "") || (err != nil && (!strings.Contains(err.Error(), x.want) || !strings.Contains(err.Error(), "ulimit -n"))) {
 			t.Errorf("%d files for %d clients and %d listeners: %v, want %q", x.most, x.clients, x.listeners, err, x.want)
 		}
 	}

@@ -22,7 +22,8 @@ func keepHeapRoom(was int) {
 	live := []metrics.Sample{{Name: "/gc/heap/live:bytes"}, {Name: "/gc/scan/stack:bytes"}, {Name: "/gc/scan/globals:bytes"}}
 	metrics.Read(live)
 	percent := gcPercent(live[0].Value.Uint64() + live[1].Value.Uint64() + live[2].Value.Uint64())
-	if percent -= percent % 25; percent != was { // in steps, because a change stops all goroutines for a moment
+	percent -= percent % 25
+	if percent != was { // in steps, because a change stops all goroutines for a moment
 		debug.SetGCPercent(percent)
 	}
 	runtime.AddCleanup(new(*byte), keepHeapRoom, percent) // garbage that the next collection finds

@@ -60,7 +60,7 @@ func TestTheManualNamesVersionsNotCommits(t *testing.T) {
 	words, hash := regexp.MustCompile(`[\w-]+`), regexp.MustCompile(`^[0-9a-f]{7,8}$`)
 	for _, page := range sources(t, `\.md$`) {
 		for line := range strings.Lines(prose(t, filepath.Join(root, page))) {
-			if page == "docs/reference/compatibility.md" && strings.HasPrefix(line, "|") || strings.HasPrefix(line, "- Versions: stint") {
+			if (page == "docs/reference/compatibility.md" && strings.HasPrefix(line, "|")) || strings.HasPrefix(line, "- Versions: stint") {
 				continue
 			}
 			for _, word := range words.FindAllString(line, -1) {

@@ -54,7 +54,8 @@ func TestABuildWithCgoWarnsUnderAUlimit(t *testing.T) {
 	}{{"RLIMIT_AS", true, true}, {"RLIMIT_DATA", true, true}, {"RLIMIT_AS", false, false}, {"/sys/fs/cgroup/memory.max", true, false}} {
 		b, log := budgetOf(t, true, 0)
 		b.cap.Source, b.cgo = c.source, c.cgo
-		if b.loaded(b.keys); strings.Contains(log.String(), "CGO_ENABLED=0") != c.warns {
+		b.loaded(b.keys)
+		if strings.Contains(log.String(), "CGO_ENABLED=0") != c.warns {
 			t.Errorf("%+v: %s", c, log)
 		}
 	}

@@ -44,7 +44,8 @@ func (c *serveOptions) Validate() error {
 		{"log-level", &c.LogLevel, []string{"debug", "info", "warn", "error"}},
 	} {
 		given := *choice.value
-		if *choice.value = strings.ToLower(given); !slices.Contains(choice.allowed, *choice.value) {
+		*choice.value = strings.ToLower(given)
+		if !slices.Contains(choice.allowed, *choice.value) {
 			return cli.Invalid(choice.flag, fmt.Sprintf("%q is not one of %s", given, strings.Join(choice.allowed, ", ")))
 		}
 	}

@@ -43,7 +43,8 @@ func serveForBackup(t *testing.T, c embedded.Config) *backedUp {
 	}
 	n := &backedUp{Server: s, t: t, addr: s.Addrs().Redis[0].String(), raft: c.Raft.Addr}
 	t.Cleanup(n.stop)
-	if n.conn, err = redis.Dial("tcp", n.addr); err != nil {
+	n.conn, err = redis.Dial("tcp", n.addr)
+	if err != nil {
 		t.Fatal(err)
 	}
 	t.Cleanup(func() { n.conn.Close() })

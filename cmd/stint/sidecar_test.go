@@ -31,7 +31,7 @@ func TestASidecarHasNoDirectoryAndNoEventLoops(t *testing.T) {
 		if err == nil {
 			err = serve.Explain(c.Config.Validate())
 		}
-		if want == "" && (err != nil || c.Dir != "" || c.eventLoops() != 0) || !strings.Contains(fmt.Sprint(err), want) {
+		if (want == "" && (err != nil || c.Dir != "" || c.eventLoops() != 0)) || !strings.Contains(fmt.Sprint(err), want) {
 			t.Errorf("%s: %v, with directory %q; want %q", line, err, c.Dir, want)
 		}
 	}

@@ -34,7 +34,7 @@ func TestOptionsOfTLSBelongTogether(t *testing.T) {
 		{"--pprof-addr unix:/x", "--pprof-addr: "},
 	} {
 		_, err := parse(t, nil, strings.Fields(x.args)...)
-		if (err == nil) != (x.want == "") || err != nil && !strings.Contains(err.Error(), x.want) {
+		if (err == nil) != (x.want == "") || (err != nil && !strings.Contains(err.Error(), x.want)) {
 			t.Errorf("%s: %v, want %q", x.args, err, x.want)
 		}
 	}

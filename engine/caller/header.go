@@ -28,7 +28,7 @@ func appendScheme(dst []byte, scheme string) []byte {
 	}
 	for i := range len(scheme) {
 		c := scheme[i]
-		if i == 0 && c-'a' < 26 || i > 0 && c-'A' < 26 {
+		if (i == 0 && c-'a' < 26) || (i > 0 && c-'A' < 26) {
 			c ^= 'a' - 'A'
 		}
 		dst = append(dst, c)

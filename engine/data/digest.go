@@ -28,7 +28,8 @@ func (o *Object) Digest() (digest uint64, large bool) {
 }
 
 func (s shape) digest(p *node) (sum uint64) {
-	if sum = p.digest.Load(); sum != 0 {
+	sum = p.digest.Load()
+	if sum != 0 {
 		return sum &^ known
 	}
 	for b := p.b; len(b) > 0; {
@@ -46,7 +47,8 @@ func (s shape) digest(p *node) (sum uint64) {
 func mulAdd(a, b, c uint64) uint64 {
 	hi, lo := bits.Mul64(a, b)
 	x := (hi<<3 | lo>>61) + lo&prime + c
-	if x = x>>61 + x&prime; x >= prime {
+	x = x>>61 + x&prime
+	if x >= prime {
 		x -= prime
 	}
 	return x

@@ -12,12 +12,13 @@ func ParseInt(b []byte) (n int64, ok bool) {
 	if len(b) > 0 && b[0] == '-' {
 		digits = b[1:]
 	}
-	if len(digits) == 0 || len(digits) > 19 || digits[0] == '0' && len(b) > 1 {
+	if len(digits) == 0 || len(digits) > 19 || (digits[0] == '0' && len(b) > 1) {
 		return 0, false
 	}
 	u := uint64(0)
 	for _, c := range digits {
-		if c -= '0'; c > 9 {
+		c -= '0'
+		if c > 9 {
 			return 0, false
 		}
 		u = u*10 + uint64(c)

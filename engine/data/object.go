@@ -207,7 +207,8 @@ func (o *Object) Change(c *limit.Change) (ended int) {
 func (o *Object) set(until int64, typ Type, b []byte) {
 	o.until, o.typ = until, typ
 	if len(b) <= pageBytes {
-		if o.large = nil; cap(o.small) < len(b) || cap(o.small) > 2*len(b)+16 {
+		o.large = nil
+		if cap(o.small) < len(b) || cap(o.small) > 2*len(b)+16 {
 			o.small = make([]byte, len(b))
 		}
 		o.small = append(o.small[:0], b...)

@@ -96,7 +96,8 @@ func (s shape) skip(b []byte, n int) int {
 		if s.score {
 			rest = rest[8:]
 		}
-		if _, rest = text(rest); s.value {
+		_, rest = text(rest)
+		if s.value {
 			_, rest = text(rest)
 		}
 	}
@@ -130,7 +131,7 @@ func (s shape) check(b []byte) (n int, err error) {
 				break
 			}
 			size, w := binary.Uvarint(b)
-			if w <= 0 || size > uint64(len(b)-w) || w > 1 && size>>(7*(w-1)) == 0 {
+			if w <= 0 || size > uint64(len(b)-w) || (w > 1 && size>>(7*(w-1)) == 0) {
 				return 0, fmt.Errorf("%w: the length of a text", errRows)
 			}
 			*to, b = b[w:w+int(size)], b[w+int(size):]

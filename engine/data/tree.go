@@ -148,7 +148,8 @@ func (r *rows) find(want *Row) (s spot, found bool) {
 			for first.children != nil {
 				first = first.children[0].node
 			}
-			if r.shape.next(first.b, &row); r.shape.compare(&row, want) <= 0 {
+			r.shape.next(first.b, &row)
+			if r.shape.compare(&row, want) <= 0 {
 				low = middle
 			} else {
 				high = middle - 1
@@ -223,7 +224,8 @@ func (r *rows) insert(s spot, n int, b []byte, times int) {
 		n, b, times = n*times, bytes.Repeat(b, times), 1
 	}
 	if r.node == nil {
-		if r.node = r.single; r.node == nil {
+		r.node = r.single
+		if r.node == nil {
 			r.node = new(node)
 		}
 		*r.node = node{}
@@ -246,7 +248,8 @@ func (r *rows) insertBelow(t *tree, rank int, in *insertion) (parts []tree) {
 		i, within := t.child(rank)
 		r.own(t, 0)
 		t.n += in.n * in.times
-		if parts = r.insertBelow(&t.children[i], within, in); parts != nil {
+		parts = r.insertBelow(&t.children[i], within, in)
+		if parts != nil {
 			t.children = slices.Replace(t.children, i, i+1, parts...)
 		}
 		if len(t.children) > 2*fanout {
@@ -350,7 +353,8 @@ func (r *rows) removeBelow(t *tree, rank, at, n int) {
 	for i := first; n > 0; rank = 0 {
 		c := &t.children[i]
 		here := min(n, c.n-rank)
-		if n -= here; here == c.n {
+		n -= here
+		if here == c.n {
 			c.pages(func(b []byte) { r.size -= len(b) })
 			t.children = slices.Delete(t.children, i, i+1)
 		} else {

@@ -17,7 +17,7 @@ func checkTree(t rapid.TB, r *rows) (levels int) {
 	size := 0
 	var walk func(p tree, level int)
 	walk = func(p tree, level int) {
-		if p.n == 0 || p.n != total(p.children)+r.shape.count(p.b) || len(p.children) > 2*fanout || p.n > 1 && len(p.b) > pageBytes {
+		if p.n == 0 || p.n != total(p.children)+r.shape.count(p.b) || len(p.children) > 2*fanout || (p.n > 1 && len(p.b) > pageBytes) {
 			t.Fatalf("a node of %d rows has %d children and %d bytes", p.n, len(p.children), len(p.b))
 		}
 		if p.children == nil {

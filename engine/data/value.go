@@ -94,7 +94,8 @@ func (v *Value) Open(t Type, b []byte) {
 		return
 	}
 	v.text = nil
-	if v.rows.open(shapes[t], b); v.rows.branched() {
+	v.rows.open(shapes[t], b)
+	if v.rows.branched() {
 		v.reindex()
 	}
 }
@@ -272,13 +273,15 @@ func (v *Value) Put(row *Row) (added bool) {
 	v.settle()
 	var was Row
 	if v.Type == SortedSet {
-		if was, added = v.Get(row.Text); added {
+		was, added = v.Get(row.Text)
+		if added {
 			if was.Score == row.Score {
 				return false
 			}
 			s, _ := v.rows.find(&was)
 			to, _ := v.rows.find(row)
-			if v.splice(s, 1, 0, nil); v.later.waits {
+			v.splice(s, 1, 0, nil)
+			if v.later.waits {
 				if to.rank > s.rank {
 					to.rank--
 				}
@@ -516,7 +519,8 @@ type change struct {
 func splitChange(changes []byte) (c change, rest []byte, ok bool) {
 	var numbers [3]uint64
 	for i := range numbers {
-		if numbers[i], changes, ok = uvarint(changes); !ok {
+		numbers[i], changes, ok = uvarint(changes)
+		if !ok {
 			return c, nil, false
 		}
 	}

@@ -120,7 +120,8 @@ func TestModel(t *testing.T) {
 				if !bytes.Equal(b, follower.Append(nil)) {
 					t.Fatal("the changes make another value")
 				}
-				if v.Open(m.typ, b); len(b) > 0 && rapid.Bool().Draw(t, "kept by a table") {
+				v.Open(m.typ, b)
+				if len(b) > 0 && rapid.Bool().Draw(t, "kept by a table") {
 					var o Object
 					o.set(math.MaxInt64, m.typ, b)
 					o.Open(&v)
@@ -186,7 +187,7 @@ func TestModel(t *testing.T) {
 				text := texts.Draw(t, "wanted")
 				want := m.find(text)
 				rank, ok := v.Rank([]byte(text))
-				if ok != (want >= 0) || ok && rank != want {
+				if ok != (want >= 0) || (ok && rank != want) {
 					t.Fatalf("Rank(%q) = %d, %v, want %d", text, rank, ok, want)
 				}
 			}
@@ -194,7 +195,7 @@ func TestModel(t *testing.T) {
 				score, equal := scores.Draw(t, "below"), rapid.Bool().Draw(t, "equal")
 				want := 0
 				for _, r := range m.rows {
-					if r.Score < score || equal && r.Score == score {
+					if r.Score < score || (equal && r.Score == score) {
 						want++
 					}
 				}
@@ -264,7 +265,8 @@ func TestOneChangeNeedsNoPages(t *testing.T) {
 		} else {
 			v.Put(&Row{Text: []byte("row:7"), Score: 3})
 		}
-		if v.Len(); !v.borrowed {
+		v.Len()
+		if !v.borrowed {
 			t.Errorf("%v: the pages were copied", typ)
 		}
 	}
@@ -380,7 +382,8 @@ func TestGrowBy(t *testing.T) {
 			}
 			c := limit.Change{Data: AppendChange(nil, &v, Forever)}
 			before, most := o.Bytes(), o.GrowBy(&c)
-			if o.Change(&c); o.Bytes()-before > most {
+			o.Change(&c)
+			if o.Bytes()-before > most {
 				t.Fatalf("%d bytes became %d, GrowBy said %d", before, o.Bytes(), most)
 			}
 			if removes && most > 0 {

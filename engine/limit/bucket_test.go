@@ -101,7 +101,8 @@ func TestFullBucketIsNone(t *testing.T) {
 		if got != c.want || res != c.res {
 			t.Errorf("at %d: %+v, %+v", c.now, got, res)
 		}
-		if got, _ = l.Convert(b, l, c.now); got != c.want {
+		got, _ = l.Convert(b, l, c.now)
+		if got != c.want {
 			t.Errorf("converted at %d: %+v", c.now, got)
 		}
 	}
@@ -126,7 +127,8 @@ func TestLeakHolds(t *testing.T) {
 		{0, 3, 0, 100, 300, 0},
 	} {
 		var got Result
-		if b, got = l.DecideLeak(b, 1, Consume, 7); got != want {
+		b, got = l.DecideLeak(b, 1, Consume, 7)
+		if got != want {
 			t.Errorf("request %d: %+v, want %+v", i, got, want)
 		}
 	}

@@ -51,7 +51,7 @@ func (l CalendarLimit) Convert(count int64, old CalendarLimit, now int64) int64 
 	early := old.End - l.Start
 	next := l.End > old.End && l.Start-old.Start > early
 	shorter, longer := min(l.End-l.Start, old.End-old.Start), max(l.End-l.Start, old.End-old.Start)
-	if shorter >= shortestMonth && early >= shortestDay || longer/2 > shorter {
+	if (shorter >= shortestMonth && early >= shortestDay) || longer/2 > shorter {
 		next = false
 	}
 	if now >= old.End || next {
@@ -82,7 +82,7 @@ func (q *Request) calendar(v *Value, now int64) (Result, bool) {
 		_, full := l.Decide(count, q.Cost, q.Mode, now)
 		q.Reduced = !full.Refused()
 	}
-	if q.looks(&r) || next == v.W[0] && !q.converts(v) {
+	if q.looks(&r) || (next == v.W[0] && !q.converts(v)) {
 		return r, false
 	}
 	v.Kind, v.Limit, v.W = q.Kind, q.Limit, [3]int64{next}

@@ -48,11 +48,13 @@ func (d *decoder) kind() (k Kind, flags byte, err error) {
 	case flags >= 2*valueWide:
 		return 0, 0, fmt.Errorf("a value of format %d, which is unknown: %w", flags>>4, ErrVersion)
 	case flags&valueWide != 0:
-		if k = Kind(d.byte()); k <= lastNarrowKind {
+		k = Kind(d.byte())
+		if k <= lastNarrowKind {
 			d.bad = true
 		}
 	default:
-		if k = Kind(flags &^ valueBanned); k == None || k > lastNarrowKind {
+		k = Kind(flags &^ valueBanned)
+		if k == None || k > lastNarrowKind {
 			d.bad = true
 		}
 	}
@@ -123,7 +125,8 @@ func DecodeValue(b []byte) (v Value, rest []byte, err error) {
 	}
 	v.Kind = kind
 	if flags&valueBanned != 0 {
-		if v.Ban = d.int(); v.Ban == 0 {
+		v.Ban = d.int()
+		if v.Ban == 0 {
 			d.bad = true
 		}
 	}
@@ -156,7 +159,8 @@ func DecodeValue(b []byte) (v Value, rest []byte, err error) {
 		}
 		v.Limit.C = d.int()
 		v.Object = kind.NewObject()
-		if d.b, err = v.Object.Decode(d.b); err != nil {
+		d.b, err = v.Object.Decode(d.b)
+		if err != nil {
 			return Value{}, nil, err
 		}
 	}

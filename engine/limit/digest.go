@@ -17,11 +17,13 @@ const (
 func (v *Value) Digest() (digest uint64, large bool) {
 	switch o := v.Object.(type) {
 	case *Log:
-		if large = o.Len() > largeLog; large {
+		large = o.Len() > largeLog
+		if large {
 			digest = o.digest
 		}
 	case *Leases:
-		if large = o.Len() > largeLeases; large {
+		large = o.Len() > largeLeases
+		if large {
 			digest = o.digest
 		}
 	case interface{ Digest() (uint64, bool) }:

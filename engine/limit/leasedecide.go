@@ -102,14 +102,16 @@ func (g *Leases) frees(first int, units, room int64) int64 {
 	if units-room <= room {
 		for i := first; ; i++ {
 			c := g.at(i)
-			if units -= c.cost(); units <= room {
+			units -= c.cost()
+			if units <= room {
 				return c.expiry()
 			}
 		}
 	}
 	for i := g.Len() - 1; ; i-- {
 		c := g.at(i)
-		if room -= c.cost(); room < 0 {
+		room -= c.cost()
+		if room < 0 {
 			return c.expiry()
 		}
 	}

@@ -123,7 +123,8 @@ func (g *Leases) CopyTo(to Object) {
 		*dst = Leases{mem: mem}
 		return
 	}
-	if *dst = *g; g.view != nil {
+	*dst = *g
+	if g.view != nil {
 		dst.view = g.view.clone()
 		return
 	}
@@ -149,7 +150,7 @@ func (c leaseCell) setID(id []byte) {
 
 // leaseBefore is the canonical order: by expiry, then by id.
 func leaseBefore(expiry int64, id []byte, expiry2 int64, id2 []byte) bool {
-	return expiry < expiry2 || expiry == expiry2 && bytes.Compare(id, id2) < 0
+	return expiry < expiry2 || (expiry == expiry2 && bytes.Compare(id, id2) < 0)
 }
 
 func (g *Leases) cell(s int) leaseCell {

@@ -129,7 +129,7 @@ func applyLeases(t *rapid.T, g *Leases, c LeaseChange) int {
 	before, room, grows := g.Bytes(), g.room, g.GrowBytes(c)
 	expired := g.Apply(c)
 	// Where there is less room afterwards, most of it stood empty.
-	if added := g.Bytes() - before; added > grows || g.room >= room && max(added, 0) != grows {
+	if added := g.Bytes() - before; added > grows || (g.room >= room && max(added, 0) != grows) {
 		t.Fatalf("%+v added %d bytes, GrowBytes said %d", c, added, grows)
 	}
 	clear(c.ID)
@@ -242,7 +242,7 @@ func TestAcquireEqualsModel(t *testing.T) {
 			applyLeases(t, g, c)
 			m.check(t, g)
 			m.check(t, replica)
-			if found, ok := g.Find([]byte(name), now); ok != m.live(name, now) || ok && found != m[name] {
+			if found, ok := g.Find([]byte(name), now); ok != m.live(name, now) || (ok && found != m[name]) {
 				t.Fatalf("found %+v, %v at %d in %+v", found, ok, now, m)
 			}
 		}

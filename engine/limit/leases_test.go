@@ -14,7 +14,8 @@ func appendLeases(dst []byte, g *Leases) []byte { return g.Append(dst) }
 func (d *decoder) leases() *Leases {
 	g := new(Leases)
 	rest, err := g.Decode(d.b)
-	if d.b, d.bad = rest, err != nil; d.bad {
+	d.b, d.bad = rest, err != nil
+	if d.bad {
 		return nil
 	}
 	return g
@@ -100,12 +101,14 @@ func TestRenewAndRelease(t *testing.T) {
 	} {
 		g := leasesOf(three...)
 		change, ok := Renew(g, []byte(c.id), 15, c.now)
-		if g.Apply(change); ok != (c.renewed != nil) || ok && !slices.Equal(leasesIn(g), c.renewed) {
+		g.Apply(change)
+		if ok != (c.renewed != nil) || (ok && !slices.Equal(leasesIn(g), c.renewed)) {
 			t.Errorf("%q renewed at %d: %v, %+v", c.id, c.now, ok, leasesIn(g))
 		}
 		g = leasesOf(three...)
 		change, ok = Release(g, []byte(c.id), c.now)
-		if g.Apply(change); ok != (c.released != nil) || ok && !slices.Equal(leasesIn(g), c.released) {
+		g.Apply(change)
+		if ok != (c.released != nil) || (ok && !slices.Equal(leasesIn(g), c.released)) {
 			t.Errorf("%q released at %d: %v, %+v", c.id, c.now, ok, leasesIn(g))
 		}
 	}

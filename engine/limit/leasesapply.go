@@ -64,7 +64,7 @@ func (g *Leases) GrowBytes(c LeaseChange) int {
 		n-- // at least this one makes room
 	}
 	room, width := g.fit(n, c.ID)
-	if room == int(g.room) && width == int(g.width) || g.find(c.ID) >= 0 {
+	if (room == int(g.room) && width == int(g.width)) || g.find(c.ID) >= 0 {
 		return 0
 	}
 	return max(0, leaseBlock(room, width)-cap(g.mem))

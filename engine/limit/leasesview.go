@@ -94,7 +94,8 @@ func (g *Leases) applyToView(c LeaseChange) (expired int) {
 	cell.setID(c.ID)
 	w.changes = append(w.changes, LeaseChange{c.Now, cell.id(), c.Cost, c.Expiry})
 	expired, _ = g.live(c.Now)
-	if g.hide(0, expired); len(c.ID) == 0 {
+	g.hide(0, expired)
+	if len(c.ID) == 0 {
 		return expired
 	}
 	if s := g.find(c.ID); s >= 0 {

@@ -134,7 +134,7 @@ func (g *Log) GrowBytes(c LogChange) int {
 		return 0
 	}
 	left := g.n - c.Drop - c.Pop
-	if c.Cost == 0 || left < len(g.ring) || left > 0 && g.entry(c.Drop+left-1).At >= c.At {
+	if c.Cost == 0 || left < len(g.ring) || (left > 0 && g.entry(c.Drop+left-1).At >= c.At) {
 		return 0
 	}
 	return (grown(len(g.ring)) - len(g.ring)) * entryBytes
@@ -175,7 +175,8 @@ func (g *Log) drop(k int) {
 	g.digest -= g.digestOf(0, k)
 	g.base = g.entry(k - 1).Sum
 	g.n -= k
-	if g.head += k; g.head >= len(g.ring) {
+	g.head += k
+	if g.head >= len(g.ring) {
 		g.head -= len(g.ring)
 	}
 }

@@ -28,7 +28,8 @@ func TestLogEqualsSlice(t *testing.T) {
 				c.Trim = rapid.Int64Range(1, model[n-1].cost-1).Draw(t, "Trim")
 				model[n-1].cost -= c.Trim
 			}
-			if c.Cost = rapid.Int64Range(0, 5).Draw(t, "Cost"); c.Cost > 0 {
+			c.Cost = rapid.Int64Range(0, 5).Draw(t, "Cost")
+			if c.Cost > 0 {
 				c.At = now
 				if n := len(model); n > 0 && model[n-1].at == now {
 					model[n-1].cost += c.Cost
@@ -148,7 +149,8 @@ func TestLogBounds(t *testing.T) {
 	if g.Total() != MaxLogLimit+MaxUnits || res.Forgotten != MaxUnits-MaxLogLimit || res.Remaining != -MaxUnits {
 		t.Errorf("total %d, %+v", g.Total(), res)
 	}
-	if c, res, _ = l.DecideLog(g, 7, Force, start+2); c != (LogChange{}) || res.Forgotten != 7 {
+	c, res, _ = l.DecideLog(g, 7, Force, start+2)
+	if c != (LogChange{}) || res.Forgotten != 7 {
 		t.Errorf("at the bound: %+v, %+v", c, res)
 	}
 	if l.LiveLog(g, start+l.Period-1) != 2 || l.LiveLog(g, start+l.Period) != 1 || l.LiveLog(g, start+l.Period+1) != 0 {
@@ -191,7 +193,7 @@ func TestSearchIsShort(t *testing.T) {
 		if got != want {
 			t.Errorf("found %d, want %d", got, want)
 		}
-		if looks > 45 || want <= 1 && looks > 3 {
+		if looks > 45 || (want <= 1 && looks > 3) {
 			t.Errorf("%d looks for entry %d", looks, want)
 		}
 	}

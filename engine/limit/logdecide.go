@@ -100,7 +100,8 @@ func (l WindowLimit) RefundLog(g *Log, units int64, of Taken, now int64) (LogCha
 			end++
 		}
 		most = g.Between(first, end)
-		if units = min(units, of.Units); of.Age >= l.Period || g.n-end > maxLogMoved {
+		units = min(units, of.Units)
+		if of.Age >= l.Period || g.n-end > maxLogMoved {
 			units = 0
 		}
 	}

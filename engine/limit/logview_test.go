@@ -103,7 +103,8 @@ func TestAViewForgetsALongTail(t *testing.T) {
 	}
 	g.View(&v)
 	v.Apply(LogChange{Keep: 2*keptTail - 1, Trim: 1})
-	if g.View(&v); cap(v.tail) > keptTail {
+	g.View(&v)
+	if cap(v.tail) > keptTail {
 		t.Errorf("room for %d entries is kept", cap(v.tail))
 	}
 }

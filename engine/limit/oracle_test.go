@@ -289,7 +289,8 @@ func (o *oracle) refund(units int64, of Taken, now int64) (*oracle, Result) {
 		if back.Sign() < 0 {
 			break
 		}
-		if o.used = difference(o.used, back); o.used.Sign() < 0 {
+		o.used = difference(o.used, back)
+		if o.used.Sign() < 0 {
 			o.used = new(big.Rat)
 		}
 	case o.kind == KindLog:
@@ -314,7 +315,8 @@ func (o *oracle) refund(units int64, of Taken, now int64) (*oracle, Result) {
 		if !known || sent >= o.start {
 			cut := min(o.cur, units)
 			o.cur -= cut
-			if units -= cut; known {
+			units -= cut
+			if known {
 				units = 0
 			}
 		}

@@ -99,7 +99,7 @@ func TestParseUnits(t *testing.T) {
 		{"0x1", -1}, {"a", -1}, {"1/", -1}, {"1:", -1},
 	} {
 		got, ok := ParseUnits([]byte(c.in))
-		if ok != (c.want >= 0) || ok && got != c.want {
+		if ok != (c.want >= 0) || (ok && got != c.want) {
 			t.Errorf("ParseUnits(%q) = %d, %v, want %d", c.in, got, ok, c.want)
 		}
 	}

@@ -31,7 +31,8 @@ func (v *Value) As(k Kind, p Params, now int64) Value {
 // too, so that its wait is right. Afterwards v has no object, so c is a change to an empty one, and without store v
 // is no value.
 func (q *Request) Replace(v *Value, c *Change, now int64) (r Result, store bool, err error) {
-	if *v = v.As(q.Kind, q.Limit, now); v.Kind == None {
+	*v = v.As(q.Kind, q.Limit, now)
+	if v.Kind == None {
 		return q.Decide(v, c, now)
 	}
 	r, store, err = q.Decide(v, c, now)

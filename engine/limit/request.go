@@ -69,7 +69,7 @@ func (q *Request) atMost(v *Value, c *Change, now int64) (r Result, store bool, 
 
 // looks reports whether the request, with the answer r, leaves the value as it is.
 func (q *Request) looks(r *Result) bool {
-	return q.Mode == Peek || q.Cost == 0 && !q.CostFollows && !(q.ByPolicy && r.Refused())
+	return q.Mode == Peek || (q.Cost == 0 && !q.CostFollows && !(q.ByPolicy && r.Refused()))
 }
 
 // converts says whether v was decided on under another limit.
@@ -113,7 +113,8 @@ func (q *Request) bucket(v *Value, now int64) (Result, bool) {
 		if late > 0 {
 			wait := against.WaitMs(before, q.Cost, now)
 			b, r = before, against.Look(before, now)
-			if r.Allowed, r.WaitMs = 0, max(wait, millis(late)); wait < 0 {
+			r.Allowed, r.WaitMs = 0, max(wait, millis(late))
+			if wait < 0 {
 				r.WaitMs = wait
 			}
 		}
@@ -230,7 +231,7 @@ func (q *Request) leases(v *Value, c *Change, now int64) (Result, bool, error) {
 		_, full, err := l.Acquire(v.Leases(), q.ID, q.Cost, Peek, now)
 		q.Reduced = err == nil && full.Allowed > 0
 	}
-	if q.looks(&r) || r.Allowed == 0 && !q.converts(v) {
+	if q.looks(&r) || (r.Allowed == 0 && !q.converts(v)) {
 		return r, false, nil
 	}
 	c.Lease = change

@@ -23,7 +23,7 @@ func TestTheSharesTogetherAreNoMoreThanTheLimit(t *testing.T) {
 		if s.Capacity > max(1, l.Capacity/n) || s.Capacity*n > max(l.Capacity, n) {
 			t.Fatalf("%d shares of %d are %d each", n, l.Capacity, s.Capacity)
 		}
-		if s.Rate.Count != l.Rate.Count || s.Rate.Period != l.Rate.Period*n && s.Rate != l.Rate {
+		if s.Rate.Count != l.Rate.Count || (s.Rate.Period != l.Rate.Period*n && s.Rate != l.Rate) {
 			t.Fatalf("the rate %+v becomes %+v", l.Rate, s.Rate)
 		}
 		w := WindowLimit{Limit: l.Capacity, Period: 1e9}.Share(n)

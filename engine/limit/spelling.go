@@ -34,7 +34,8 @@ func ParseDuration(b []byte) (int64, bool) {
 		if fraction != 0 || ns > 1<<63-1-sum {
 			return 0, false
 		}
-		if sum += ns; len(rest) == 0 {
+		sum += ns
+		if len(rest) == 0 {
 			return int64(sum), true
 		}
 		b, previous = skipSpaces(rest), unit
@@ -148,11 +149,13 @@ func cutDecimal(b []byte) (n, scale uint64, rest []byte, ok bool) {
 	if whole <= 0 {
 		return 0, 0, nil, false
 	}
-	if scale, rest = 1, b[whole:]; len(rest) == 0 || rest[0] != '.' {
+	scale, rest = 1, b[whole:]
+	if len(rest) == 0 || rest[0] != '.' {
 		return n, scale, rest, true
 	}
 	for rest = rest[1:]; len(rest) > 0 && isDigit(rest[0]); rest = rest[1:] {
-		if n, scale = n*10+uint64(rest[0]-'0'), scale*10; n > MaxUnits || scale > 1e9 {
+		n, scale = n*10+uint64(rest[0]-'0'), scale*10
+		if n > MaxUnits || scale > 1e9 {
 			return 0, 0, nil, false
 		}
 	}

@@ -17,7 +17,7 @@ func TestSpellings(t *testing.T) {
 		"100 minute": "", "100 per": "", "100 per 60": "", "1/1.5ms": "", "9007199254741k/s": "",
 	} {
 		b := []byte(text)
-		if got, ok := ParseRate(b); ok != (want != "") || ok && got.String() != want {
+		if got, ok := ParseRate(b); ok != (want != "") || (ok && got.String() != want) {
 			t.Errorf("rate %q is %v, %v; want %q", text, got, ok, want)
 		}
 		if n := testing.AllocsPerRun(10, func() { ParseRate(b) }); n > 0 {
@@ -29,7 +29,7 @@ func TestSpellings(t *testing.T) {
 
 		"1M": "", "1h30": "", "1m1h": "", "1m1m": "", "minutes": "", "3.600s": "", "1500us": "", "1.5": "",
 	} {
-		if got, ok := ParsePeriod([]byte(text)); ok != (want != "") || ok && PeriodString(got) != want {
+		if got, ok := ParsePeriod([]byte(text)); ok != (want != "") || (ok && PeriodString(got) != want) {
 			t.Errorf("period %q is %v, %v; want %q", text, got, ok, want)
 		}
 	}

@@ -51,7 +51,7 @@ func (k Kind) Algorithm() Kind {
 
 // known says whether this program has the kind.
 func (k Kind) known() bool {
-	return k > None && (k <= KindSliding || k == KindNumber || k == KindCalendar || k == KindReceipt || k <= MaxKind && k.HasObject())
+	return k > None && (k <= KindSliding || k == KindNumber || k == KindCalendar || k == KindReceipt || (k <= MaxKind && k.HasObject()))
 }
 
 // String is the kind's name as the command TYPE replies it.
@@ -204,7 +204,7 @@ func (v *Value) Valid() error {
 	case v.Kind == KindReceipt:
 		// It has the limit of a counter, whose kind is above the units of W[1].
 		of := Value{Kind: Kind(v.W[1] >> 53 & 15), Limit: v.Limit}
-		if v.Ban == 0 || v.W[0] > MaxTime || v.W[0]|v.W[1]|v.W[2] < 0 || of.Kind > KindLeases && of.Kind != KindCalendar {
+		if v.Ban == 0 || v.W[0] > MaxTime || v.W[0]|v.W[1]|v.W[2] < 0 || (of.Kind > KindLeases && of.Kind != KindCalendar) {
 			return fmt.Errorf("%w: a receipt of %v", ErrDamaged, v.W)
 		}
 		return of.Valid()

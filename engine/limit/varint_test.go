@@ -13,14 +13,15 @@ func TestDecoderReadsWhatUvarintDoes(t *testing.T) {
 		b := make([]byte, random.IntN(13))
 		continued := random.IntN(12)
 		for i := range b {
-			if b[i] = byte(random.Uint32() >> random.IntN(32)); i < continued {
+			b[i] = byte(random.Uint32() >> random.IntN(32))
+			if i < continued {
 				b[i] |= 0x80
 			}
 		}
 		want, n := binary.Uvarint(b)
 		d := decoder{b: b}
 		got := d.int()
-		if bad := n <= 0 || want > math.MaxInt64; d.bad != bad || !bad && (got != int64(want) || len(d.b) != len(b)-n) {
+		if bad := n <= 0 || want > math.MaxInt64; d.bad != bad || (!bad && (got != int64(want) || len(d.b) != len(b)-n)) {
 			t.Fatalf("%x is %d with %d bytes left (bad: %v), want %d of %d bytes", b, got, len(d.b), d.bad, want, n)
 		}
 	}

@@ -31,7 +31,7 @@ func (w wide) minus(v wide) wide {
 }
 
 func (w wide) more(v wide) bool {
-	return w.hi > v.hi || w.hi == v.hi && w.lo > v.lo
+	return w.hi > v.hi || (w.hi == v.hi && w.lo > v.lo)
 }
 
 func (w wide) zero() bool { return w.hi|w.lo == 0 }

@@ -31,7 +31,8 @@ func TestFixedByHand(t *testing.T) {
 		{1000, 5, Force, Result{1, 10, -MaxUnits, 0, 1000, 5}},
 	} {
 		var got Result
-		if w, got = l.DecideFixed(w, c.cost, c.mode, t0+c.ms*millisecond); got != c.want {
+		w, got = l.DecideFixed(w, c.cost, c.mode, t0+c.ms*millisecond)
+		if got != c.want {
 			t.Errorf("step %d at %d ms: %+v, want %+v", i, c.ms, got, c.want)
 		}
 		if w.Count == 0 && w != (Fixed{}) {
@@ -105,7 +106,8 @@ func TestSlidingByHand(t *testing.T) {
 		{5000, 0, Consume, Result{1, 10, 10, 0, 0, 0}},
 	} {
 		var got Result
-		if w, got = l.DecideSliding(w, c.cost, c.mode, t0+c.ms*millisecond); got != c.want {
+		w, got = l.DecideSliding(w, c.cost, c.mode, t0+c.ms*millisecond)
+		if got != c.want {
 			t.Errorf("step %d at %d ms: %+v, want %+v", i, c.ms, got, c.want)
 		}
 	}

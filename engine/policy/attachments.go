@@ -58,10 +58,12 @@ func (s *Set) Attach(name, data string) {
 	if s.attachments != nil {
 		next = maps.Clone(s.attachments.byName)
 	}
-	if next[name] = data; data == "" {
+	next[name] = data
+	if data == "" {
 		delete(next, name)
 	}
-	if s.attachments = (&Attachments{next}); len(next) == 0 {
+	s.attachments = (&Attachments{next})
+	if len(next) == 0 {
 		s.attachments = nil
 	}
 	s.edits += 2 + (len(name)+len(data))/editBytes

@@ -32,7 +32,8 @@ func (p *Policy) BillingDay() int {
 
 // parseDay reads the argument of DAY for a policy. The 1st is the default, which older releases can read.
 func parseDay(p *Policy, args [][]byte) (err *Error) {
-	if p.Day, err = dayFor(p.Kind, p.Limit, 0, args[0]); p.Day == 1 {
+	p.Day, err = dayFor(p.Kind, p.Limit, 0, args[0])
+	if p.Day == 1 {
 		p.Day = 0
 	}
 	return err
@@ -139,7 +140,8 @@ func (o *Override) decodeWithDay(b []byte, p *Policy) (note []byte, ok bool) {
 	switch o.Rule {
 	case Open, Block, SameLimit:
 	case OtherLimit:
-		if b = o.decodeLimit(b); checkLimit(limit.KindCalendar, o.Limit) != nil {
+		b = o.decodeLimit(b)
+		if checkLimit(limit.KindCalendar, o.Limit) != nil {
 			return nil, false
 		}
 		if p.Kind != limit.KindCalendar {

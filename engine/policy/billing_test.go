@@ -104,7 +104,8 @@ func TestEncodingOfDaysStays(t *testing.T) {
 	for want, o := range storedOverrides() {
 		var got Override
 		note, ok := got.Decode([]byte(want), &marked)
-		if got.Note = string(note); !ok || got != o || string(o.Append(nil, 7)) != want || !marked.Owns([]byte(want)) {
+		got.Note = string(note)
+		if !ok || got != o || string(o.Append(nil, 7)) != want || !marked.Owns([]byte(want)) {
 			t.Errorf("%+v is read as %+v, %v, and written as %q", o, got, ok, o.Append(nil, 7))
 		}
 		for n := range len(want) - len(o.Note) {
@@ -140,7 +141,8 @@ func FuzzDecodeOverride(f *testing.F) {
 		}
 		o.Note = string(note)
 		note, ok = again.Decode(o.Append(nil, 7), &p)
-		if again.Note = string(note); !ok || again != o {
+		again.Note = string(note)
+		if !ok || again != o {
 			t.Fatalf("%+v is read back as %+v, %v", o, again, ok)
 		}
 		const now = 1_800_000_000 * second

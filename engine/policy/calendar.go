@@ -49,7 +49,8 @@ func parseZone(p *Policy, args [][]byte) (err *Error) {
 	if p.Kind != limit.KindCalendar {
 		return &Error{Text: "TZ is for calendar-window only: " + p.Algorithm() + " does not begin with a local day", Index: -1}
 	}
-	if p.Zone, err = findZone(0, args[0]); p.Zone.String() == "UTC" {
+	p.Zone, err = findZone(0, args[0])
+	if p.Zone.String() == "UTC" {
 		p.Zone = nil
 	}
 	return err

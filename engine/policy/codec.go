@@ -162,14 +162,16 @@ func Decode(b []byte) (Policy, error) {
 		p.recording.epoch, rest = number(rest)
 		for _, date := range p.recording.dates() {
 			var n int64
-			if n, rest = number(rest); rest == nil || n > int64(calendar.MaxDate) {
+			n, rest = number(rest)
+			if rest == nil || n > int64(calendar.MaxDate) {
 				return Policy{}, fmt.Errorf("%w: the beginning of its history", ErrDamaged)
 			}
 			*date = calendar.Date(n)
 		}
 	}
 	if b[4]&flagZone != 0 {
-		if p.Zone, rest = storedZone(rest); p.Zone == nil {
+		p.Zone, rest = storedZone(rest)
+		if p.Zone == nil {
 			return Policy{}, fmt.Errorf("%w: the name of a time zone", ErrDamaged)
 		}
 	}

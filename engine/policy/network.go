@@ -52,7 +52,7 @@ func likeAddress(text []byte) bool {
 			return false
 		}
 	}
-	return dots == 3 && (colons == 0 || colons == 6) || colons == 7 || colons > 1 && bytes.Contains(text, []byte("::"))
+	return (dots == 3 && (colons == 0 || colons == 6)) || colons == 7 || (colons > 1 && bytes.Contains(text, []byte("::")))
 }
 
 // prefixLength reads one to three digits, or returns −1.
@@ -136,7 +136,8 @@ func (s *Set) MarkNetwork(name string, n netip.Prefix) bool {
 		return false
 	}
 	p := old.Policy
-	if p.lengths.add(n); p == old.Policy {
+	p.lengths.add(n)
+	if p == old.Policy {
 		return false
 	}
 	s.put(p)
@@ -156,7 +157,7 @@ func (p *Policy) HasNetworks(n netip.Prefix) bool {
 // override is for the key alone, as is that of what a rule counts by: ip= with an IPv4 address or an IPv6 /64.
 func SharedNetwork(key []byte) netip.Prefix {
 	n, _ := ParseNetwork(key)
-	if counted := n.Addr().Is4() && n.IsSingleIP() || n.Bits() == 64; counted && string(key) == "ip="+string(AppendNetwork(nil, n)) {
+	if counted := (n.Addr().Is4() && n.IsSingleIP()) || n.Bits() == 64; counted && string(key) == "ip="+string(AppendNetwork(nil, n)) {
 		return netip.Prefix{}
 	}
 	return n

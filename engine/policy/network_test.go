@@ -16,7 +16,7 @@ var networkSpellings = map[string]string{
 
 func TestParseNetwork(t *testing.T) {
 	for text, want := range networkSpellings {
-		if n, ok := ParseNetwork([]byte(text)); ok != (want != "") || ok && string(AppendNetwork(nil, n)) != want {
+		if n, ok := ParseNetwork([]byte(text)); ok != (want != "") || (ok && string(AppendNetwork(nil, n)) != want) {
 			t.Errorf("%q: %v %v, want %q", text, n, ok, want)
 		}
 	}

@@ -72,7 +72,7 @@ func (o *Override) Append(dst []byte, mark int64) []byte {
 // Decode reads what Append wrote for a key of p, but for the note, which it returns. It is
 // false for an override that does not count: p was deleted since, or its limit is none of p's algorithm.
 func (o *Override) Decode(b []byte, p *Policy) (note []byte, ok bool) {
-	if len(b) < 2 || b[0] != overrideFormat && b[0] != overrideFormat2 {
+	if len(b) < 2 || (b[0] != overrideFormat && b[0] != overrideFormat2) {
 		return nil, false
 	}
 	format := b[0]
@@ -88,9 +88,11 @@ func (o *Override) Decode(b []byte, p *Policy) (note []byte, ok bool) {
 	case Open, Block:
 		return b, true
 	case OtherLimit, otherZone:
-		if b = o.decodeLimit(b); o.Rule == otherZone {
+		b = o.decodeLimit(b)
+		if o.Rule == otherZone {
 			o.Rule = OtherLimit
-			if o.Zone, b = storedZone(b); p.Kind != limit.KindCalendar {
+			o.Zone, b = storedZone(b)
+			if p.Kind != limit.KindCalendar {
 				return nil, false
 			}
 		}
@@ -150,7 +152,7 @@ func ParseOverride(p *Policy, args [][]byte) (o Override, length int64, err *Err
 		o.Rule = Block
 	case isWord(args[0], "day"):
 		o.Rule, at = SameLimit, 0
-	case findAlgorithm(args[0]) != nil || len(args[0]) > 0 && args[0][0] >= 'A':
+	case findAlgorithm(args[0]) != nil || (len(args[0]) > 0 && args[0][0] >= 'A'):
 		words := "OPEN, BLOCK"
 		if monthly(p.Kind, p.Limit) {
 			words += ", DAY"
@@ -158,7 +160,8 @@ func ParseOverride(p *Policy, args [][]byte) (o Override, length int64, err *Err
 		return o, 0, invalid(0, "override", args[0], fmt.Sprintf("%s, or %s and %s as for %s", words, a.params[0], a.params[1], a.word))
 	default:
 		o.Rule = OtherLimit
-		if o.Limit, at, err = a.parsePhrase(args); err != nil {
+		o.Limit, at, err = a.parsePhrase(args)
+		if err != nil {
 			return o, 0, err
 		}
 		if at == 0 {
@@ -166,7 +169,7 @@ func ParseOverride(p *Policy, args [][]byte) (o Override, length int64, err *Err
 		}
 	}
 	options, want := [][]string{{"FOR", "period"}, {"NOTE", "text"}, {"TZ", "zone"}, {"DAY", "day"}}, "FOR, NOTE, TZ or DAY"
-	if o.Rule.Decides() || o.Rule == OtherLimit && p.Kind != limit.KindCalendar {
+	if o.Rule.Decides() || (o.Rule == OtherLimit && p.Kind != limit.KindCalendar) {
 		options, want = options[:2], "FOR or NOTE"
 	}
 	for seen := [4]bool{}; at < len(args); at += 2 {
@@ -195,13 +198,15 @@ func ParseOverride(p *Policy, args [][]byte) (o Override, length int64, err *Err
 			}
 			o.Note = string(value)
 		case "TZ":
-			if o.Zone, err = findZone(at+1, value); err != nil {
+			o.Zone, err = findZone(at+1, value)
+			if err != nil {
 				return o, 0, err
 			}
 		case "DAY":
 			by := *p
 			o.Apply(&by)
-			if o.Day, err = dayFor(by.Kind, by.Limit, at+1, value); err != nil {
+			o.Day, err = dayFor(by.Kind, by.Limit, at+1, value)
+			if err != nil {
 				return o, 0, err
 			}
 		}

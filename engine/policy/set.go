@@ -263,7 +263,8 @@ func (s *Set) Delete(name string) bool {
 		return false
 	}
 	s.edits++
-	if delete(s.byName, name); IsRule(name) {
+	delete(s.byName, name)
+	if IsRule(name) {
 		s.rules--
 	}
 	return true

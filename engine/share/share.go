@@ -106,7 +106,8 @@ func (tx *Tx) LimitAll(all []engine.Request) (refused int, err error) {
 	for i := range parts {
 		r := &parts[i]
 		r.Policy, r.Key = tx.holding(r.Policy, r.Key)
-		if all[i].Policy = r.Policy; r.Policy.Kind == limit.None {
+		all[i].Policy = r.Policy
+		if r.Policy.Kind == limit.None {
 			r.Policy, r.Cost = &anyLimit, 0 // every limit allows this
 		} else {
 			r.Policy = tx.policy(r.Policy, r.Key, r.ID)
@@ -115,7 +116,8 @@ func (tx *Tx) LimitAll(all []engine.Request) (refused int, err error) {
 	refused, err = tx.Tx.LimitAll(parts)
 	for i := range all {
 		r := &all[i]
-		if r.Decision = parts[i].Decision; r.Policy.Kind == limit.None {
+		r.Decision = parts[i].Decision
+		if r.Policy.Kind == limit.None {
 			r.Decision = allowed
 		}
 		r.Result = notNever(r.Result, r.Cost, r.Policy.Limit.A)

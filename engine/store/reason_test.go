@@ -35,7 +35,8 @@ var wireTexts = map[string]Reason{
 func TestReasonsKeepTheirWireText(t *testing.T) {
 	pinned := map[Cause]bool{}
 	for text, r := range wireTexts {
-		if pinned[r.Cause] = true; r.String() != text || ParseReason(text) != r {
+		pinned[r.Cause] = true
+		if r.String() != text || ParseReason(text) != r {
 			t.Errorf("%q: formatted as %#v, parsed as %#v", text, r, ParseReason(text))
 		}
 	}
@@ -71,7 +72,7 @@ func TestParseReply(t *testing.T) {
 		"INDETERMINATE outcome unknown: only some keys are affected: this node is stopping":       CauseSomeKeys,
 		down + "upstream 10.0.0.1:6390: " + down + "only some keys are affected: shard 2 is down": CauseSomeKeys,
 	} {
-		if got := ParseReply(reply); got.Cause != want || want == CauseOther && got.String() != reply {
+		if got := ParseReply(reply); got.Cause != want || (want == CauseOther && got.String() != reply) {
 			t.Errorf("%q: %#v, want cause %d", reply, got, want)
 		}
 	}
@@ -81,10 +82,12 @@ func TestABatchsReasonFollowsWhy(t *testing.T) {
 	var b Batch
 	moved := SlotRecord{1, 2, 3, 4, 2}.Reason()
 	for text, want := range wireTexts {
-		if b.SetReason(moved); b.Why != moved.String() || b.Reason() != moved {
+		b.SetReason(moved)
+		if b.Why != moved.String() || b.Reason() != moved {
 			t.Fatalf("after SetReason: %q, %#v", b.Why, b.Reason())
 		}
-		if b.Why = text; b.Reason() != want {
+		b.Why = text
+		if b.Reason() != want {
 			t.Errorf("a store sets only Why to %q: %#v", text, b.Reason())
 		}
 	}
@@ -123,7 +126,7 @@ func FuzzParseReason(f *testing.F) {
 			t.Fatalf("%q has the record %+v; Sscanf reads %+v, %v", text, r.Slots, old, err)
 		}
 		for _, code := range []string{"ERR ", "CLUSTERDOWN no decision can be made: "} {
-			if got := ParseReply(code + text); r.Cause != CauseOther && got != r || !strings.HasSuffix(code+text, got.String()) {
+			if got := ParseReply(code + text); (r.Cause != CauseOther && got != r) || !strings.HasSuffix(code+text, got.String()) {
 				t.Fatalf("%q is parsed as %#v", code+text, got)
 			}
 		}

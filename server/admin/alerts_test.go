@@ -110,8 +110,8 @@ func TestAlertsAreComplete(t *testing.T) {
 		// What a sum by job leaves is the job and its namespace.
 		for _, text := range r.Annotations {
 			for _, m := range label.FindAllStringSubmatch(text, -1) {
-				byJob := strings.HasPrefix(r.Expr, "sum by (namespace, job)") || strings.HasPrefix(r.Expr, "max by (namespace, job)") && !strings.Contains(r.Expr, "group_right")
-				if byJob && m[1] != "job" && m[1] != "namespace" || !slices.Contains([]string{"namespace", "job", "instance", "mode", "policy", "cause", "option", "shard"}, m[1]) {
+				byJob := strings.HasPrefix(r.Expr, "sum by (namespace, job)") || (strings.HasPrefix(r.Expr, "max by (namespace, job)") && !strings.Contains(r.Expr, "group_right"))
+				if (byJob && m[1] != "job" && m[1] != "namespace") || !slices.Contains([]string{"namespace", "job", "instance", "mode", "policy", "cause", "option", "shard"}, m[1]) {
 					t.Errorf("%s speaks of $labels.%s, which its result has not", r.Alert, m[1])
 				}
 			}

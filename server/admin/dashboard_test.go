@@ -48,7 +48,7 @@ func TestDashboardUsesMetricsThatExist(t *testing.T) {
 			t.Errorf("%q has the id of another panel", p.Title)
 		}
 		ids[p.ID] = true
-		if g := p.GridPos; g.X < right && g.Y < bottom || g.X+g.W > 24 {
+		if g := p.GridPos; (g.X < right && g.Y < bottom) || g.X+g.W > 24 {
 			t.Errorf("%q lies over another panel, or beyond the edge", p.Title)
 		} else {
 			right, bottom = g.X+g.W, g.Y+g.H

@@ -73,7 +73,8 @@ func (all metricLabels) check(t *testing.T, where, expr string) (labels []string
 	}
 	for _, m := range groupedBy.FindAllStringSubmatch(expr, -1) {
 		for name := range strings.SplitSeq(m[1], ",") {
-			if name = strings.TrimSpace(name); name != "" && !slices.Contains(labels, name) {
+			name = strings.TrimSpace(name)
+			if name != "" && !slices.Contains(labels, name) {
 				t.Errorf("%s groups by %s, which no metric in it has: %s", where, name, expr)
 			}
 		}

@@ -63,7 +63,7 @@ func TestPaths(t *testing.T) {
 			if resp.StatusCode != tc.status {
 				t.Errorf("status %d, want %d", resp.StatusCode, tc.status)
 			}
-			if begin, cut := strings.CutSuffix(tc.body, "…"); cut && !strings.HasPrefix(body, begin) || !cut && body != tc.body {
+			if begin, cut := strings.CutSuffix(tc.body, "…"); (cut && !strings.HasPrefix(body, begin)) || (!cut && body != tc.body) {
 				t.Errorf("body %q, want %q", body, tc.body)
 			}
 			if resp.Header.Get("Cache-Control") != "no-store" {

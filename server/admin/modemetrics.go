@@ -10,7 +10,7 @@ import (
 // so a node that can have outages counts every mode of every policy and algorithm from 0: a rule may choose any.
 func modeCounts(s *introspect.Server) []ask.ModeCount {
 	all := s.Asker.Counts()
-	if s.Cluster == nil && s.Sidecar == nil || s.Asker.State == nil {
+	if (s.Cluster == nil && s.Sidecar == nil) || s.Asker.State == nil {
 		return all
 	}
 	known := make(map[ask.ModeCount]bool, len(all))

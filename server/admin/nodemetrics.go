@@ -87,7 +87,7 @@ func (m metrics) policies(s *introspect.Server) {
 	if s.PolicyFile != nil {
 		read, failing = s.PolicyFile()
 	}
-	failing = failing || s.PolicyMismatch != nil && s.PolicyMismatch()
+	failing = failing || (s.PolicyMismatch != nil && s.PolicyMismatch())
 	m.gauge("policies_read_timestamp_seconds", "Unix time when the policies file was last loaded, or 0 if there is no file.", read)
 	m.gauge("policies_failing", "1 if the policies file has failed to reload, or has differed from the one in force for 5 minutes.", failing)
 	m.revision(s)

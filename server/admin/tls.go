@@ -13,7 +13,7 @@ import (
 // needCertificate is mutual TLS for all paths but the probes, because a kubelet cannot present a certificate.
 func needCertificate(next http.Handler, node *introspect.Server, log *slog.Logger) http.Handler {
 	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
-		if r.TLS != nil && len(r.TLS.VerifiedChains) > 0 || r.URL.Path == "/healthz" || r.URL.Path == "/readyz" {
+		if (r.TLS != nil && len(r.TLS.VerifiedChains) > 0) || r.URL.Path == "/healthz" || r.URL.Path == "/readyz" {
 			next.ServeHTTP(w, r)
 			return
 		}
@@ -29,7 +29,8 @@ type quietHandshakes struct{ slog.Handler }
 
 func (h quietHandshakes) Handle(ctx context.Context, r slog.Record) error {
 	if strings.HasPrefix(r.Message, "http: TLS handshake error") {
-		if r.Level = slog.LevelDebug; !h.Enabled(ctx, r.Level) {
+		r.Level = slog.LevelDebug
+		if !h.Enabled(ctx, r.Level) {
 			return nil
 		}
 	}

@@ -131,7 +131,8 @@ func TestAllowed(t *testing.T) {
 		{Name: "a", Quota: 5, Allowed: true, Reason: "open"},
 		{Name: "b", Quota: 5, Allowed: true, Reason: "shadow", Shadow: true},
 	}
-	if every.Set(h, &d, time.Now()); len(h) > 0 {
+	every.Set(h, &d, time.Now())
+	if len(h) > 0 {
 		t.Errorf("the header is %v, want none", h)
 	}
 }

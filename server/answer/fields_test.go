@@ -79,7 +79,8 @@ var someLimit = rapid.Custom(func(t *rapid.T) Limit {
 	}
 	if !l.Allowed {
 		l.Reason = rapid.SampledFrom([]string{"quota", "reduced", "banned", "local"}).Draw(t, "reason")
-		if l.Wait = times.Draw(t, "wait"); rapid.Bool().Draw(t, "never") {
+		l.Wait = times.Draw(t, "wait")
+		if rapid.Bool().Draw(t, "never") {
 			l.Wait = Never
 		}
 	}
@@ -92,7 +93,8 @@ func together(limits []Limit) Decision {
 	for _, l := range limits {
 		d.Allowed = d.Allowed && l.Allowed
 		if d.Wait != Never {
-			if d.Wait = max(d.Wait, l.Wait); l.Wait == Never {
+			d.Wait = max(d.Wait, l.Wait)
+			if l.Wait == Never {
 				d.Wait = Never
 			}
 		}
@@ -197,7 +199,7 @@ func TestNobodyIsToldToComeTooEarly(t *testing.T) {
 				end := now.Add(rest)
 				whole, rest = whole+end.Unix(), time.Duration(end.Nanosecond())
 			}
-			if n < whole || n == whole && rest > 0 || n > whole+2 {
+			if n < whole || (n == whole && rest > 0) || n > whole+2 {
 				t.Fatalf("%s is %d, but the wait is %v from %v on", name, n, d.Wait, now)
 			}
 		}

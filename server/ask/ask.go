@@ -137,7 +137,8 @@ func (a *Asker) Ask(b *Batch) store.Outcome {
 		return a.settle(b)
 	}
 	sent := time.Now()
-	if a.run(b); b.Outcome == store.Unknown || b.Outcome == store.Decided && b.Why != "" {
+	a.run(b)
+	if b.Outcome == store.Unknown || (b.Outcome == store.Decided && b.Why != "") {
 		a.resend(b, sent)
 	}
 	return a.settle(b)
@@ -172,7 +173,8 @@ func (a *Asker) settle(b *Batch) store.Outcome {
 		if a.Told != nil {
 			a.listen(b)
 		}
-		if b.Applied = true; a.Partial && b.Why != "" {
+		b.Applied = true
+		if a.Partial && b.Why != "" {
 			return a.settlePart(b)
 		}
 		a.decided()
@@ -262,7 +264,8 @@ func (a *Asker) settlePart(b *Batch) store.Outcome {
 	b.Out = b.Out[:b.start]
 	for i := range b.Requests {
 		reply := replies[:frame.Size(replies)]
-		switch replies = replies[len(reply):]; outcomeOf(reply) {
+		replies = replies[len(reply):]
+		switch outcomeOf(reply) {
 		case store.NotApplied:
 			a.begin(b.Why)
 			outcome = a.standIn(b, i, outcome)
@@ -291,7 +294,8 @@ func (a *Asker) fail(b *Batch, i int, line string) {
 	before := len(b.Out)
 	w := resp.Writer{B: b.Out}
 	w.Error(line)
-	if b.Out = w.B; a.Failed != nil {
+	b.Out = w.B
+	if a.Failed != nil {
 		a.Failed(b.Requests[i].Cmd, b.Out[before:])
 	}
 }

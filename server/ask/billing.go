@@ -60,7 +60,8 @@ func (a *Asker) Usage(name, key string, f func(period string, fields [6]int64)) 
 		for i := range fields {
 			_, fields[i], _ = r.item()
 		}
-		if r.skip(n - 7); n < 7 || r.damaged {
+		r.skip(n - 7)
+		if n < 7 || r.damaged {
 			return errReply
 		}
 		f(string(period), fields)

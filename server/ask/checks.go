@@ -57,7 +57,8 @@ func (a *Asker) AskChecks(b *Batch) store.Outcome {
 		if i < len(b.Requests)-1 { // the last reply is truncated if it is too large
 			reply = rest[:frame.Size(rest)]
 		}
-		if rest, w.Proto = rest[len(reply):], r.Proto; r.Cmd == c.requests[i].Cmd {
+		rest, w.Proto = rest[len(reply):], r.Proto
+		if r.Cmd == c.requests[i].Cmd {
 			w.B = append(w.B, reply...)
 		} else {
 			a.render(c, &w, r, reply)
@@ -180,7 +181,8 @@ func (a *Asker) despiteFull(c *checks, w *resp.Writer, args *checkargs.Args) boo
 		for _, n := range [...]int64{allowed, l.Quota, l.Remaining, verdict.Millis(l.Wait), verdict.Millis(l.Reset)} {
 			w.Int(n)
 		}
-		if w.Simple(l.Reason); leases && d.Allowed && l.Reason == "ok" && c.limits[i].Cost > 0 {
+		w.Simple(l.Reason)
+		if leases && d.Allowed && l.Reason == "ok" && c.limits[i].Cost > 0 {
 			w.Bulk(args.ID)
 		} else if leases {
 			w.Null()

@@ -17,7 +17,7 @@ func (a *Asker) read(l *answer.Limit, tx *engine.Tx, of *Limit, w *row) {
 		l.Reason = string(w.reason)
 	}
 	a.describe(l, tx, of)
-	l.Shadow = l.Shadow && l.Allowed || l.Reason == "shadow" // a follower may not know of an edit yet
+	l.Shadow = (l.Shadow && l.Allowed) || l.Reason == "shadow" // a follower may not know of an edit yet
 }
 
 // describe adds what is known of the limit's policy.

@@ -37,7 +37,8 @@ func (a *Asker) Enforce(limits []Limit) (d answer.Decision, ok bool, cause error
 	if a.Provisional != nil {
 		refusal = a.Provisional()
 	}
-	if a.runUnless(b, refusal); b.Outcome == store.NotApplied && b.Reason().Cause == store.CauseUnknownCommand {
+	a.runUnless(b, refusal)
+	if b.Outcome == store.NotApplied && b.Reason().Cause == store.CauseUnknownCommand {
 		return a.enforceByLimits(limits) // a leader from before format level 4 lacks ENFORCE
 	}
 	if a.Took != nil {
@@ -183,7 +184,8 @@ func (a *Asker) Undecided(limits []Limit, err error) (d answer.Decision, ok bool
 	}
 	switch mode {
 	case policy.FailError, policy.FailDefault:
-		if mode = policy.FailError; !a.denied(limits) {
+		mode = policy.FailError
+		if !a.denied(limits) {
 			return answer.Decision{Wait: time.Second}, false, err
 		}
 	case policy.FailLocal:
@@ -209,7 +211,8 @@ func (a *Asker) Undecided(limits []Limit, err error) (d answer.Decision, ok bool
 		} else if mode == policy.FailClosed {
 			l.Reason = policy.FailOpen.String()
 		}
-		if d.Limits = append(d.Limits, l); !l.Allowed && (!l.Shadow || l.Reason == mode.String()) {
+		d.Limits = append(d.Limits, l)
+		if !l.Allowed && (!l.Shadow || l.Reason == mode.String()) {
 			d.Allowed, d.Wait = false, time.Duration(max(uint64(d.Wait), uint64(l.Wait))) // Never, which is −1, is the longest
 		}
 	}

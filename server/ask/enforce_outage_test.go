@@ -68,14 +68,17 @@ func TestAModeThatAnswersForALostDecisionIsCountedAndShown(t *testing.T) {
 func TestAModeIsFailingForASecondAfterItsAnswer(t *testing.T) {
 	n := newNode(t, policy.FailOpen, "POLICY SET strict 9 1/h FAIL error")
 	synctest.Test(t, func(t *testing.T) {
-		if n.ask(t, "LIMIT strict k"); n.Failing() {
+		n.ask(t, "LIMIT strict k")
+		if n.Failing() {
 			t.Error("after an error, which its caller sees")
 		}
 		n.ask(t, "THROTTLE k 9 1")
-		if <-time.After(time.Second - 1); !n.Failing() {
+		<-time.After(time.Second - 1)
+		if !n.Failing() {
 			t.Error("not for a whole second")
 		}
-		if <-time.After(1); n.Failing() {
+		<-time.After(1)
+		if n.Failing() {
 			t.Error("for longer than a second")
 		}
 	})

@@ -34,10 +34,12 @@ func TestLimits(t *testing.T) {
 	if !equal(got, want) {
 		t.Errorf("allowed:\n got %+v\nwant %+v", got, want)
 	}
-	if got = ask(5); got.Allowed || got.Wait != 3*time.Second || got.Limits[0].Reason != "quota" || got.Limits[1].Remaining != 2 {
+	got = ask(5)
+	if got.Allowed || got.Wait != 3*time.Second || got.Limits[0].Reason != "quota" || got.Limits[1].Remaining != 2 {
 		t.Errorf("refused: %+v", got)
 	}
-	if got = ask(21); got.Allowed || got.Wait != answer.Never {
+	got = ask(21)
+	if got.Allowed || got.Wait != answer.Never {
 		t.Errorf("never: %+v", got)
 	}
 
@@ -48,7 +50,8 @@ func TestLimits(t *testing.T) {
 	}
 
 	n.cut = true
-	if got = ask(20); !got.Allowed || got.Mode() != "open" || got.Status() != http.StatusOK {
+	got = ask(20)
+	if !got.Allowed || got.Mode() != "open" || got.Status() != http.StatusOK {
 		t.Errorf("answered by mode open: %+v", got)
 	}
 	n.Mode = policy.FailError
@@ -91,7 +94,8 @@ func TestLimitsApartDoNotDependOnTheOthers(t *testing.T) {
 	if d.Limits[3].Allowed || d.Limits[3].Reason != "quota" || d.Limits[3].Wait != time.Minute || !d.Limits[3].Shadow {
 		t.Errorf("trial refuses for itself: %+v", d.Limits[3])
 	}
-	if d = ask(6, 0, 0, 1); !d.Allowed || d.Limits[3].Allowed {
+	d = ask(6, 0, 0, 1)
+	if !d.Allowed || d.Limits[3].Allowed {
 		t.Errorf("trial refuses, and api allows: %+v", d)
 	}
 	d, err := n.Limits([]Limit{{Policy: []byte("api"), Key: []byte("new"), Cost: 1, Apart: Refund}})

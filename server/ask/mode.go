@@ -24,7 +24,7 @@ type answering struct {
 func (a *Asker) how(r *store.Request, modes []policy.FailMode) answering {
 	policies := a.Table.All[r.Cmd].Policies
 	// An ENFORCE without modes comes from a sidecar, which has the rules and applies their modes itself.
-	if policies == nil || len(modes) == 0 && a.Table.All[r.Cmd].Name == "enforce" {
+	if policies == nil || (len(modes) == 0 && a.Table.All[r.Cmd].Name == "enforce") {
 		return answering{mode: policy.FailError}
 	}
 	how := answering{mode: a.Mode, decision: true}
@@ -61,7 +61,7 @@ func (a *Asker) strictest(limits []Limit) answering {
 	how := answering{mode: policy.FailOpen}
 	for i := range limits {
 		l := &limits[i]
-		if h := a.under(l.Policy, a.ownMode(l)); strictness[h.mode] > strictness[how.mode] || h.mode == how.mode && !how.decision {
+		if h := a.under(l.Policy, a.ownMode(l)); strictness[h.mode] > strictness[how.mode] || (h.mode == how.mode && !how.decision) {
 			how = h
 		}
 	}
@@ -162,7 +162,7 @@ func (a *Asker) now() int64 {
 // policyOrUnknown is policy, but returns share.Unknown for a name that only the other nodes may know.
 func (a *Asker) policyOrUnknown(name []byte) *engine.Policy {
 	p := a.policy(name)
-	if p == nil && (policy.CheckName(name) == nil || policy.IsRule(name) && a.countsUnderRules()) {
+	if p == nil && (policy.CheckName(name) == nil || (policy.IsRule(name) && a.countsUnderRules())) {
 		return &share.Unknown
 	}
 	return p

@@ -53,7 +53,7 @@ func (a *Asker) decided() {
 	if !o.active.Load() {
 		return
 	}
-	if a.recent() || a.Troubled != nil && a.Troubled() || !o.active.Swap(false) {
+	if a.recent() || (a.Troubled != nil && a.Troubled()) || !o.active.Swap(false) {
 		return
 	}
 	o.mu.Lock()

@@ -270,7 +270,8 @@ func TestAnOutageLeavesNothingBehind(t *testing.T) {
 		}
 		node.now += 3_600_000_000_000
 		node.cut = false
-		if node.ask(t, "DBSIZE"); node.Outage() {
+		node.ask(t, "DBSIZE")
+		if node.Outage() {
 			t.Fatal("the outage goes on")
 		}
 		node.cut = true

@@ -37,7 +37,8 @@ func TestFailureModesReportWhomTheyRefuse(t *testing.T) {
 				}
 				got += fmt.Sprintf("%s %d", key, waitMs)
 			}
-			if n.ask(t, c.line); got != want {
+			n.ask(t, c.line)
+			if got != want {
 				t.Errorf("--fail %s, %s: %q is reported, want %q", mode, c.line, got, want)
 			}
 		}

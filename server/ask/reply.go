@@ -80,7 +80,8 @@ func (r *replies) row(front int64) (w row, err error) {
 	if err != nil {
 		return w, err
 	}
-	if n -= front; n < 5 {
+	n -= front
+	if n < 5 {
 		r.damaged = true
 	}
 	r.skip(front)
@@ -93,7 +94,8 @@ func (r *replies) row(front int64) (w row, err error) {
 	if n > 6 {
 		_, _, w.problem = r.item()
 	}
-	if r.skip(n - 7); r.damaged {
+	r.skip(n - 7)
+	if r.damaged {
 		return row{}, errReply
 	}
 	return w, nil

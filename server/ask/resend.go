@@ -46,11 +46,13 @@ func (a *Asker) resend(b *Batch, sent time.Time) {
 	again, deadline := NewBatch(), time.Now().Add(window)
 	again.Resent = true
 	for {
-		if left = slices.DeleteFunc(left, func(d doubtful) bool { return time.Now().After(d.until) }); len(left) == 0 {
+		left = slices.DeleteFunc(left, func(d doubtful) bool { return time.Now().After(d.until) })
+		if len(left) == 0 {
 			break
 		}
 		before := len(left)
-		if left = a.attempt(again, b, left, replies); len(left) < before {
+		left = a.attempt(again, b, left, replies)
+		if len(left) < before {
 			still := a.doubtful(b, replies, sent) // those that were just decided may have overtaken others
 			left = slices.DeleteFunc(left, func(d doubtful) bool { return !slices.Contains(still, d) })
 			continue
@@ -77,7 +79,8 @@ func (a *Asker) attempt(again, b *Batch, requests []doubtful, replies [][]byte) 
 	for _, d := range requests {
 		again.Requests = append(again.Requests, b.Requests[d.index])
 	}
-	if a.run(again); again.Outcome != store.Decided {
+	a.run(again)
+	if again.Outcome != store.Decided {
 		return requests
 	}
 	for k, reply := range again.replies() {
@@ -153,5 +156,5 @@ func settlesAny(cmd *command.Command, args [][]byte, ids map[string]bool) bool {
 // mayOvertake reports whether a command that was decided is independent of earlier requests: it is a check, or a SETTLE
 // that has found all its receipts.
 func mayOvertake(cmd *command.Command, reply []byte) bool {
-	return cmd.Policies != nil || cmd.Name == "settle" && !bytes.Contains(reply, []byte(":0\r\n"))
+	return cmd.Policies != nil || (cmd.Name == "settle" && !bytes.Contains(reply, []byte(":0\r\n")))
 }

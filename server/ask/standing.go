@@ -94,7 +94,8 @@ func (u *upholder) standing(p *engine.Policy, key []byte, cost int64, m limit.Mo
 	if !d.Reason.Refuses() {
 		return d, ok
 	}
-	if u.denied = true; m != limit.Peek && u.asker.Refused != nil {
+	u.denied = true
+	if m != limit.Peek && u.asker.Refused != nil {
 		tx := u.asker.State.Begin(u.asker.now())
 		defer tx.End()
 		tx.Select(u.db)
@@ -117,7 +118,8 @@ func (u *upholder) LimitAll(all []engine.Request) (refused int, err error) {
 	for i := range all {
 		r := &all[i]
 		var ok bool
-		if r.Decision, ok = u.standing(r.Policy, r.Key, r.Cost, limit.Consume); !ok {
+		r.Decision, ok = u.standing(r.Policy, r.Key, r.Cost, limit.Consume)
+		if !ok {
 			rest, at = append(rest, *r), append(at, i)
 		}
 		denied = denied || r.Reason.Refuses()
@@ -125,7 +127,8 @@ func (u *upholder) LimitAll(all []engine.Request) (refused int, err error) {
 	if denied { // nothing is charged
 		for i := range rest {
 			r := &rest[i]
-			if r.Decision, err = u.Decider.Limit(r.Policy, r.Key, min(r.Cost, limit.MaxUnits), limit.Peek, r.ID); err != nil {
+			r.Decision, err = u.Decider.Limit(r.Policy, r.Key, min(r.Cost, limit.MaxUnits), limit.Peek, r.ID)
+			if err != nil {
 				return at[i], err
 			}
 		}

@@ -80,7 +80,8 @@ func (a *Asker) check(limits []Limit, t Terms) (d answer.Decision, granted []int
 	if t.Mode != limit.Consume {
 		return a.separately(limits, t)
 	}
-	switch d, err = a.limits(limits, t); {
+	d, err = a.limits(limits, t)
+	switch {
 	case !isDown(err):
 	case !IsFull(err) || a.FailMode(limits) == policy.FailError:
 		d, _, _ = a.Undecided(limits, err)
@@ -94,7 +95,8 @@ func (a *Asker) check(limits []Limit, t Terms) (d answer.Decision, granted []int
 		// ENFORCE would charge without receipts, and mode open for all would turn off the limits that need no memory.
 		peek := t
 		peek.Mode = limit.Peek
-		if d, granted, err = a.separately(limits, peek); d.Allowed {
+		d, granted, err = a.separately(limits, peek)
+		if d.Allowed {
 			return a.separately(limits, t)
 		}
 	}
@@ -131,19 +133,22 @@ func (a *Asker) separately(limits []Limit, t Terms) (d answer.Decision, granted 
 	var first []*single
 	rest := all
 	if t.Mode == limit.Force && len(all) > 1 {
-		if first, rest, cause = a.probe(all); cause != nil {
+		first, rest, cause = a.probe(all)
+		if cause != nil {
 			return d, nil, cause
 		}
 	}
 	for _, part := range [...][]*single{first, rest} {
-		if cause = a.decideEach(part); cause != nil {
+		cause = a.decideEach(part)
+		if cause != nil {
 			return d, nil, cause
 		}
 	}
 	failed, cause := a.answerUndecided(all, t.Mode)
 	d.Allowed, granted = true, make([]int64, len(limits))
 	for i, s := range of {
-		if d.Limits = append(d.Limits, s.decision); !s.decision.Allowed {
+		d.Limits = append(d.Limits, s.decision)
+		if !s.decision.Allowed {
 			d.Allowed, d.Wait = false, time.Duration(max(uint64(d.Wait), uint64(s.decision.Wait))) // Never, which is −1, is the longest
 		}
 		granted[i] = min(s.granted, limits[i].Cost)
@@ -193,15 +198,19 @@ func (a *Asker) answerUndecided(all []*single, m limit.Mode) (failed bool, cause
 		}
 		cause, lost = cmp.Or(cause, s.err), lost || e.lost
 		d, ok, _ := a.Undecided([]Limit{s.Limit}, e)
-		if denied = denied || !d.Allowed; !ok {
+		denied = denied || !d.Allowed
+		if !ok {
 			s.decision, failed = answer.Limit{Name: string(s.Policy), Allowed: true, Shadow: true, Reason: "error"}, true
-		} else if s.decision = d.Limits[0]; d.Allowed {
-			s.grant(policy.FailOpen.Result(a.limitOf(&s.Limit).Limit.A, s.Cost, m).Allowed, m)
+		} else {
+			s.decision = d.Limits[0]
+			if d.Allowed {
+				s.grant(policy.FailOpen.Result(a.limitOf(&s.Limit).Limit.A, s.Cost, m).Allowed, m)
+			}
 		}
 	}
 	if e, ok := errors.AsType[*Error](cause); ok {
 		own := *e
-		own.lost = m != limit.Peek && (lost || charged && denied) // the caller must not take it for unapplied
+		own.lost = m != limit.Peek && (lost || (charged && denied)) // the caller must not take it for unapplied
 		cause = &own
 	}
 	return failed, cause
@@ -243,12 +252,14 @@ func (a *Asker) decideSome(all []*single) (rest []*single, _ error) {
 	defer q.tx.End()
 	for _, s := range all[:ran] {
 		var w row
-		if w, s.err = r.row(0); isDown(s.err) {
+		w, s.err = r.row(0)
+		if isDown(s.err) {
 			continue
 		} else if s.err != nil {
 			return nil, s.err
 		}
-		if s.grant(w.allowed, s.terms.Mode); s.terms.Mode == limit.AtMost && w.waitMs == 0 {
+		s.grant(w.allowed, s.terms.Mode)
+		if s.terms.Mode == limit.AtMost && w.waitMs == 0 {
 			w.allowed = 1 // also if no unit was wanted
 		}
 		a.read(&s.decision, &q.tx, &s.Limit, &w)

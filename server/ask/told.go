@@ -23,7 +23,8 @@ func (a *Asker) listen(b *Batch) {
 	for i := 0; i < len(b.Requests) && len(out) > 0; i++ {
 		request, size := &b.Requests[i], frame.Size(out)
 		r, front := replies{rest: out[:size]}, int64(0)
-		switch out = out[size:]; a.Table.All[request.Cmd].Name {
+		out = out[size:]
+		switch a.Table.All[request.Cmd].Name {
 		case "limitall":
 			_, _ = r.array() // after an error reply, reading the rows fails too
 			r.skip(3)
@@ -64,7 +65,8 @@ func (a *Asker) eachLimit(r *store.Request, f func(Limit)) {
 	case "enforce":
 		command.EachLimit(cmd, r.Args, func(w command.LimitWords) {
 			l := Limit{Policy: w.Words[1], Key: w.Words[2], Counter: w.Words[5]}
-			if l.From, _ = policy.ParseNetwork(w.Words[6]); slices.Equal(w.Words[0], []byte(apartWords[Refund])) {
+			l.From, _ = policy.ParseNetwork(w.Words[6])
+			if slices.Equal(w.Words[0], []byte(apartWords[Refund])) {
 				l.Apart = Refund
 			}
 			f(l)

@@ -20,7 +20,8 @@ func (a *Asker) WithoutRules(why string) (d answer.Decision, ok bool, cause erro
 		a.begin(why)
 		a.count(answering{mode: mode, decision: true})
 	}
-	if d.Allowed = mode == policy.FailOpen; !d.Allowed {
+	d.Allowed = mode == policy.FailOpen
+	if !d.Allowed {
 		d.Wait = time.Second
 	}
 	if ok = mode != policy.FailError; ok {

@@ -50,7 +50,8 @@ func borrow(c *Ctx) {
 		return
 	}
 	q := c.borrowing(&values)
-	if p, key = c.borrowedFrom(p, key, &values); c.refused() {
+	p, key = c.borrowedFrom(p, key, &values)
+	if c.refused() {
 		return
 	}
 	g, err := c.Tx.Borrow(p, key, &q)
@@ -117,7 +118,8 @@ func (c *Ctx) borrowing(values *borrowValues) engine.Borrowing {
 	q.Used, q.Back, q.Refused, q.Banned = total(borrowUsed, 0), total(borrowBack, 0), total(borrowRefused, 0), total(borrowBanned, 0)
 	q.Allowed, q.AnyCaller = total(borrowAllowed, q.Used), string(values[borrowFrom]) == anyCaller
 	if ttl := values[borrowTTL]; ttl != nil {
-		if q.TTL = c.period("TTL", ttl); q.TTL > engine.MaxLoanTTL {
+		q.TTL = c.period("TTL", ttl)
+		if q.TTL > engine.MaxLoanTTL {
 			c.refuse("TTL", ttl, "at most 1h")
 		}
 	}
@@ -128,7 +130,7 @@ func (c *Ctx) borrowing(values *borrowValues) engine.Borrowing {
 // before using them.
 func (c *Ctx) borrowedFrom(p *engine.Policy, key []byte, values *borrowValues) (*engine.Policy, []byte) {
 	counter, from := values[borrowCounter], values[borrowFrom]
-	if c.wrong || counter == nil && from == nil {
+	if c.wrong || (counter == nil && from == nil) {
 		return p, key
 	}
 	own := &c.names().from
@@ -147,7 +149,8 @@ func (c *Ctx) borrowedFrom(p *engine.Policy, key []byte, values *borrowValues) (
 	}
 	if from != nil && string(from) != anyCaller {
 		var ok bool
-		if own.From, ok = policy.ParseNetwork(from); !ok {
+		own.From, ok = policy.ParseNetwork(from)
+		if !ok {
 			c.refuse("address", from, "one like 203.0.113.9 or 2001:db8::1, or *")
 		}
 		key = c.Tx.CounterFor(own, key)

@@ -189,7 +189,7 @@ func FuzzBorrow(f *testing.F) {
 		for _, words := range []string{"a 100", first, second} {
 			replies := texts(t, r.do(strings.Split("BORROW token-bucket:1000:1/s k "+words, " ")...))
 			var total, most, free int64
-			if n, _ := fmt.Sscanf(replies[0], "[:%d :%d :%d", &total, &most, &free); len(replies) != 1 || n == 3 && (free < 0 || free > 1000) {
+			if n, _ := fmt.Sscanf(replies[0], "[:%d :%d :%d", &total, &most, &free); len(replies) != 1 || (n == 3 && (free < 0 || free > 1000)) {
 				t.Fatalf("%s: %q", words, replies)
 			}
 			id, _, _ := strings.Cut(words, " ")

@@ -26,7 +26,8 @@ func (c *Ctx) Call(cmd *Command, args [][]byte, db uint8, w resp.Writer) []byte 
 	i.Tx, i.by, i.Debug, i.ScriptTime, i.Log, i.table, i.rules = c.Tx, c.by, c.Debug, c.ScriptTime, c.Log, c.table, c.rules
 	i.disputes = c.disputes
 	i.cmd, i.Args, i.DB, i.W, i.named, i.inner, i.Caller = cmd, args, db, w, named, inner, c.Caller
-	if i.pin = c.pin; i.named != nil {
+	i.pin = c.pin
+	if i.named != nil {
 		i.named.forget()
 	}
 	c.Tx.Select(db)

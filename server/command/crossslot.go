@@ -61,7 +61,8 @@ func (c *Ctx) pinTo(noted *CrossSlot) {
 	}
 	p := c.pin
 	p.noted, p.slot = noted, -1
-	if p.slots, _ = c.table.Slots(c.cmd, c.Args, c.hasPolicy, p.slots[:0]); len(p.slots) > 0 {
+	p.slots, _ = c.table.Slots(c.cmd, c.Args, c.hasPolicy, p.slots[:0])
+	if len(p.slots) > 0 {
 		p.slot = int(p.slots[0])
 	}
 	if !OneSlot(p.slots) {
@@ -75,7 +76,8 @@ func (c *Ctx) hasPolicy(name []byte) bool { return c.Tx.Policy(name) != nil }
 func (c *Ctx) strays(cmd *Command, args [][]byte) (line string) {
 	p := c.pin
 	var place Place
-	switch p.slots, place = c.table.Slots(cmd, args, c.hasPolicy, p.slots[:0]); {
+	p.slots, place = c.table.Slots(cmd, args, c.hasPolicy, p.slots[:0])
+	switch {
 	case place > BySlot:
 		line = ErrNotAtomic
 	case place == BySlot && (int(p.slots[0]) != p.slot || !OneSlot(p.slots)):

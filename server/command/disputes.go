@@ -63,7 +63,7 @@ func (c *Ctx) underDispute(p *engine.Policy, counter []byte) *engine.Policy {
 	kind, stored := c.Tx.StoredLimit(counter)
 	now := c.Tx.Now()
 	changes := kind != limit.None && (kind != p.Kind || windowOf(kind, stored) != p.Window(now))
-	if !changes && c.disputes.ends.Load() <= now || changes && c.Tx.AbandonProbe() {
+	if (!changes && c.disputes.ends.Load() <= now) || (changes && c.Tx.AbandonProbe()) {
 		return p
 	}
 	name, _, _ := bytes.Cut(counter, []byte(":"))
@@ -119,12 +119,14 @@ func (all *disputes) settle(id uint64, p *policy.Policy, changes bool, now int64
 	default:
 		d.until = 0
 	}
-	if d.kind, d.limit = p.Kind, p.Limit; order != 0 {
+	d.kind, d.limit = p.Kind, p.Limit
+	if order != 0 {
 		d.forget = now + disputeLife
 		all.ends.Store(max(all.ends.Load(), d.forget))
 	}
 	all.counters[id] = d
-	if warn = held && now-all.warned >= int64(time.Minute); warn {
+	warn = held && now-all.warned >= int64(time.Minute)
+	if warn {
 		all.warned = now
 	}
 	return held, warn

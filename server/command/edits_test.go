@@ -151,7 +151,8 @@ func TestAnOverrideWithAShorterPeriodIsLogged(t *testing.T) {
 	r, log := newRoom(t), new(strings.Builder)
 	r.exec.Log = slog.New(slog.NewTextHandler(log, nil))
 	r.pipe(t, "POLICY SET p calendar-window 1000 month", "POLICY SET b 10 1/h", "OVERRIDE SET p a 10 month", "OVERRIDE SET p b BLOCK", "OVERRIDE SET b c 10 1/s")
-	if r.pipe(t, "OVERRIDE SET p d 10 day FOR 1h"); strings.Count(log.String(), "shorter period") != 1 {
+	r.pipe(t, "OVERRIDE SET p d 10 day FOR 1h")
+	if strings.Count(log.String(), "shorter period") != 1 {
 		t.Errorf("want one warning: %s", log)
 	}
 }

@@ -90,10 +90,12 @@ func enforce(c *Ctx) {
 // readEnforced reads the words of a limit, and answers it at once if it cannot be decided.
 func (c *Ctx) readEnforced(l *enforced, words [][]byte, fallback policy.FailMode) (ok bool) {
 	name, key, counter := words[1], words[2], words[5]
-	if l.handling, ok = handlings[string(words[0])]; !ok {
+	l.handling, ok = handlings[string(words[0])]
+	if !ok {
 		return false
 	}
-	if l.Cost, ok = limit.ParseUnits(words[3]); !ok || len(words[7]) > limit.MaxLeaseID {
+	l.Cost, ok = limit.ParseUnits(words[3])
+	if !ok || len(words[7]) > limit.MaxLeaseID {
 		return false
 	}
 	if len(words[7]) > 0 {
@@ -107,7 +109,8 @@ func (c *Ctx) readEnforced(l *enforced, words [][]byte, fallback policy.FailMode
 	l.fail, _ = policy.ParseFailMode(words[4])
 	p, wrong := c.findPolicy(name, &l.own)
 	if p == nil && c.Tx != nil { // the rule may be of the revision before the one that has dropped its policy
-		if p = c.Tx.RetiredPolicy(name); p != nil {
+		p = c.Tx.RetiredPolicy(name)
+		if p != nil {
 			wrong = ""
 		}
 	}
@@ -117,7 +120,8 @@ func (c *Ctx) readEnforced(l *enforced, words [][]byte, fallback policy.FailMode
 		}
 		if p.Usual != nil || c.fail != policy.FailDefault { // a sidecar knows of blocks that its copy of p does not show
 			l.own, p = *p, &l.own
-			if p.From, _ = policy.ParseNetwork(words[6]); c.Tx != nil {
+			p.From, _ = policy.ParseNetwork(words[6])
+			if c.Tx != nil {
 				l.Key = c.Tx.CounterFor(p, l.Key)
 			}
 		}
@@ -129,7 +133,8 @@ func (c *Ctx) readEnforced(l *enforced, words [][]byte, fallback policy.FailMode
 		}
 		l.Policy, l.fail, l.shadow = p, cmp.Or(l.fail, p.Fail), p.Shadow
 	}
-	if l.fail = modeInStore(cmp.Or(l.fail, fallback), l.shadow); wrong != "" {
+	l.fail = modeInStore(cmp.Or(l.fail, fallback), l.shadow)
+	if wrong != "" {
 		c.giveUp(l, wrong)
 	}
 	return true
@@ -165,16 +170,19 @@ func (c *Ctx) enforceTogether(limits []enforced) {
 	all, closed := c.names().all[:0], false
 	for i := range limits {
 		l := &limits[i]
-		if l.at = -1; !l.together || l.failed.text != "" {
-			closed = closed || l.together && l.failed.mode == policy.FailClosed
+		l.at = -1
+		if !l.together || l.failed.text != "" {
+			closed = closed || (l.together && l.failed.mode == policy.FailClosed)
 			continue
 		}
-		if l.at = slices.IndexFunc(all, func(r engine.Request) bool { return bytes.Equal(r.Key, l.Key) }); l.at < 0 {
+		l.at = slices.IndexFunc(all, func(r engine.Request) bool { return bytes.Equal(r.Key, l.Key) })
+		if l.at < 0 {
 			l.at, all = len(all), append(all, l.Request)
 			continue
 		}
 		r := &all[l.at]
-		if r.Cost += l.Cost; l.Policy.Limit.A < r.Policy.Limit.A {
+		r.Cost += l.Cost
+		if l.Policy.Limit.A < r.Policy.Limit.A {
 			r.Policy, r.ID = l.Policy, l.ID
 		}
 	}
@@ -195,7 +203,8 @@ func (c *Ctx) enforceTogether(limits []enforced) {
 	}
 	for i := range limits {
 		if l := &limits[i]; l.at >= 0 {
-			if l.Decision = all[l.at].Decision; failed != nil {
+			l.Decision = all[l.at].Decision
+			if failed != nil {
 				l.failed = failed[l.at]
 			}
 		}
@@ -226,7 +235,8 @@ func (c *Ctx) enforceApart(l *enforced) {
 func (c *Ctx) owe(l *enforced) {
 	cost, mode := l.Cost, limit.Force
 	if l.Policy.Kind == limit.KindLeak { // it has no debt, so it is filled
-		if cost, mode = min(cost, l.Remaining), limit.Consume; cost <= 0 {
+		cost, mode = min(cost, l.Remaining), limit.Consume
+		if cost <= 0 {
 			return
 		}
 	}

@@ -18,7 +18,8 @@ func TestReusedLeaseIDsCountAfterAnEditToAnotherAlgorithm(t *testing.T) {
 		r := newRoom(t)
 		run := func(lines string) (last string) {
 			for line := range strings.SplitSeq(lines, ";") {
-				if last = r.do(strings.Split(line, " ")...); last[0] == '-' {
+				last = r.do(strings.Split(line, " ")...)
+				if last[0] == '-' {
 					t.Errorf("%s: %q", line, last)
 				}
 			}

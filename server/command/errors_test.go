@@ -117,7 +117,7 @@ func TestHabitsOfRedisGetAHint(t *testing.T) {
 		}
 		page, err := os.ReadFile("../../" + m[1])
 		headings := strings.ReplaceAll(strings.ToLower(string(page)), " ", "-")
-		if err != nil || m[2] != "" && !strings.Contains(headings, "\n##-"+m[2]+"\n") {
+		if err != nil || (m[2] != "" && !strings.Contains(headings, "\n##-"+m[2]+"\n")) {
 			t.Errorf("%s: %q names a page that is not there: %v", name, text, err)
 		}
 	}

@@ -40,7 +40,8 @@ func TestOneOfConcurrentGuardedOverridesIsSet(t *testing.T) {
 					}
 				})
 			}
-			if all.Wait(); set.Load() != 1 {
+			all.Wait()
+			if set.Load() != 1 {
 				t.Fatalf("%d overrides of %s have replaced %q", set.Load(), key, was)
 			}
 		}

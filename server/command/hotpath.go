@@ -119,7 +119,8 @@ func (e *Executor) Execute(tx *engine.Tx, requests []store.Request, out []byte) 
 		c.Args, c.DB, c.W.Proto, c.Brief, c.Caller = r.Args, r.DB, r.Proto, r.Brief, r.Caller
 		if uint(r.Cmd) < uint(len(commands)) && commands[r.Cmd].Run != nil {
 			tx.Select(r.DB)
-			if c.cmd = commands[r.Cmd]; e.CrossSlot != nil && c.cmd.Flags&Atomic != 0 {
+			c.cmd = commands[r.Cmd]
+			if e.CrossSlot != nil && c.cmd.Flags&Atomic != 0 {
 				c.pinTo(e.CrossSlot)
 			}
 			c.cmd.Run(c)
@@ -169,7 +170,8 @@ func (c *Ctx) announce(commands []*Command, requests []store.Request) int {
 		}
 		keys[n] = r.Args[1]
 		if commands[r.Cmd].FirstKey == 2 {
-			if keys[n] = c.announceNamed(n, r.Args); keys[n] == nil {
+			keys[n] = c.announceNamed(n, r.Args)
+			if keys[n] == nil {
 				break
 			}
 		}
@@ -231,11 +233,13 @@ func (c *Ctx) bucketLimit(capacity, rate []byte) (l limit.BucketLimit, ok bool) 
 	if c.bucket.Capacity > 0 && string(capacity) == string(c.capacity) && string(rate) == string(c.rate) {
 		return c.bucket, true
 	}
-	if l.Capacity, ok = limit.ParseUnits(capacity); !ok || l.Capacity == 0 {
+	l.Capacity, ok = limit.ParseUnits(capacity)
+	if !ok || l.Capacity == 0 {
 		c.W.Error(ErrInvalid("capacity", capacity, wantNumber(1, limit.MaxUnits)))
 		return l, false
 	}
-	if l.Rate, ok = limit.ParseRate(rate); !ok {
+	l.Rate, ok = limit.ParseRate(rate)
+	if !ok {
 		c.W.Error(ErrInvalid("rate", rate, policy.WantRate(rate)))
 		return l, false
 	}

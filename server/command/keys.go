@@ -177,7 +177,7 @@ const ErrMoving = "ERR keys cannot be flushed while slots are moving: wait for t
 
 // flush runs one of the two. It needs no background work, because tables are replaced by empty ones.
 func flush(c *Ctx, all func()) {
-	if len(c.Args) > 2 || len(c.Args) == 2 && !EqualFold(c.Args[1], "ASYNC") && !EqualFold(c.Args[1], "SYNC") {
+	if len(c.Args) > 2 || (len(c.Args) == 2 && !EqualFold(c.Args[1], "ASYNC") && !EqualFold(c.Args[1], "SYNC")) {
 		c.W.Error(ErrSyntax)
 		return
 	}

@@ -46,7 +46,8 @@ func acquire(c *Ctx) {
 	switch len(args) {
 	case 0:
 	case 1:
-		if cost = c.number("cost", args[0], 0, limit.MaxUnits); c.refused() {
+		cost = c.number("cost", args[0], 0, limit.MaxUnits)
+		if c.refused() {
 			return
 		}
 	default:

@@ -130,7 +130,8 @@ func (c *Ctx) findPolicy(arg []byte, inline *engine.Policy) (p *engine.Policy, w
 		*inline = engine.NewPolicy(q)
 		return inline, ""
 	}
-	if p = c.by.Policy(arg); p == nil {
+	p = c.by.Policy(arg)
+	if p == nil {
 		return nil, "ERR unknown policy " + policy.Quote(arg) + ": create it with POLICY SET, or give a limit in its place, like token-bucket:20:100/m"
 	}
 	return p, ""
@@ -231,7 +232,8 @@ func limitOne(c *Ctx) {
 		}
 	}
 	if key == nil {
-		if key = c.blockedAddress(p, opts.mode()); key == nil {
+		key = c.blockedAddress(p, opts.mode())
+		if key == nil {
 			c.W.Error(ErrNamedKey(c.Args[1], c.Args[2]))
 			return
 		}
@@ -253,7 +255,8 @@ func limitOne(c *Ctx) {
 	}
 	by := policy.FailDefault
 	if err != nil {
-		if by = explicitMode(p, err); by == policy.FailDefault {
+		by = explicitMode(p, err)
+		if by == policy.FailDefault {
 			c.W.Error(ErrEngine(err))
 			return
 		}
@@ -272,7 +275,7 @@ func limitOne(c *Ctx) {
 // holdsLeases reports whether the reply has a lease. In an outage the policy may be unknown, and then an id may be
 // that of one.
 func holdsLeases(p *engine.Policy, id []byte) bool {
-	return p.Kind == limit.KindLeases || p.Kind == limit.None && id != nil
+	return p.Kind == limit.KindLeases || (p.Kind == limit.None && id != nil)
 }
 
 // blockedAddress returns the key of the address of FROM if a block denies that, or else nil. It stands in for an
@@ -297,7 +300,8 @@ func (c *Ctx) withFrom(args [][]byte, p *engine.Policy) (rest [][]byte, _ *engin
 		}
 		own := &c.names().from
 		*own = *p
-		if own.From, ok = policy.ParseNetwork(args[i+1]); !ok {
+		own.From, ok = policy.ParseNetwork(args[i+1])
+		if !ok {
 			c.W.Error(ErrInvalid("address", args[i+1], "one like 203.0.113.9 or 2001:db8::1"))
 		}
 		return append(args[:i:i], args[i+2:]...), own, ok
@@ -347,7 +351,8 @@ func limitsOf(args [][]byte) (limits, tail [][]byte) {
 		return args[1:], nil
 	}
 	for tail = args[1:]; len(tail) >= 3; {
-		if _, tail = nextLimit(tail); (len(tail) == 2 || len(tail) == 4) && beginsTail(tail[0]) {
+		_, tail = nextLimit(tail)
+		if (len(tail) == 2 || len(tail) == 4) && beginsTail(tail[0]) {
 			return args[1 : n-len(tail)], tail
 		}
 	}
@@ -382,7 +387,8 @@ func (c *Ctx) tailTerms(limits, tail [][]byte) (t terms, ok bool) {
 		default:
 			t.ttl = c.receiptTTL(tail[1])
 		}
-		if seen = opt; c.refused() {
+		seen = opt
+		if c.refused() {
 			return t, false
 		}
 	}
@@ -433,7 +439,8 @@ func (c *Ctx) entries() (all []engine.Request, of [MaxLimits]uint8, n int, ok bo
 			c.W.Error(ErrNamedKey(name, key))
 			return all, of, n, false
 		}
-		if r.Cost, found = limit.ParseUnits(l.cost); !found {
+		r.Cost, found = limit.ParseUnits(l.cost)
+		if !found {
 			c.W.Error(ErrInvalid("cost", l.cost, wantNumber(0, limit.MaxUnits)+" after each policy and key"))
 			return all, of, n, false
 		}
@@ -449,14 +456,16 @@ func (c *Ctx) entries() (all []engine.Request, of [MaxLimits]uint8, n int, ok bo
 		}
 		begin := len(names.room) // earlier keys stay where they are, even if the memory has to grow
 		names.room = engine.NamedKey(names.room, name, key)
-		if r.Key = names.room[begin:len(names.room):len(names.room)]; policy.IsRule(name) {
+		r.Key = names.room[begin:len(names.room):len(names.room)]
+		if policy.IsRule(name) {
 			r.Policy = c.underDispute(p, r.Key)
 		}
 		at := 0
 		for at < len(all) && string(all[at].Key) != string(r.Key) {
 			at++
 		}
-		if of[n] = uint8(at); at == len(all) {
+		of[n] = uint8(at)
+		if at == len(all) {
 			all = append(all, r)
 			continue
 		}

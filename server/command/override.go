@@ -73,7 +73,8 @@ type overridden struct {
 // overridden reads the policy or rule that a subcommand names, and the key if there is one. It replies errors
 // itself.
 func (c *Ctx) overridden() (t overridden, ok bool) {
-	if t.name = c.Args[2]; policy.IsInline(t.name) {
+	t.name = c.Args[2]
+	if policy.IsInline(t.name) {
 		c.W.Error("ERR a limit that is written out has no overrides: make a policy of it with POLICY SET, or name its rule as RULES LIST does")
 		return t, false
 	}
@@ -84,7 +85,8 @@ func (c *Ctx) overridden() (t overridden, ok bool) {
 	if rule := append([]byte{'@'}, t.name...); c.Tx.Policy(t.name) == nil && c.storedPolicy(rule, key) != nil && c.mayAbbreviate(rule, key) {
 		t.name = rule
 	}
-	if t.policy, ok = c.policy(t.name, key); !ok || c.cmd.Name == "list" {
+	t.policy, ok = c.policy(t.name, key)
+	if !ok || c.cmd.Name == "list" {
 		return t, ok
 	}
 	t.network = policy.SharedNetwork(key)
@@ -98,7 +100,7 @@ func (c *Ctx) mayAbbreviate(rule, key []byte) bool {
 		return true
 	}
 	stored := engine.NamedKey(nil, rule, key)
-	return c.cmd.Name == "get" && c.sees(stored) || c.Caller.Rights.MayWrite(stored)
+	return (c.cmd.Name == "get" && c.sees(stored)) || c.Caller.Rights.MayWrite(stored)
 }
 
 // stored returns the key under which OVERRIDE SET stores the override. Before format level 4 that was always t.key.
@@ -165,7 +167,8 @@ func overrideSet(c *Ctx) {
 			return
 		}
 	}
-	if o.Until = engine.Forever; length > 0 {
+	o.Until = engine.Forever
+	if length > 0 {
 		o.Until = c.Tx.Now() + length
 	}
 	if guarded && !c.Tx.Preparing() && !c.overrideIs(&t, o, expected) {
@@ -186,13 +189,15 @@ func overrideSet(c *Ctx) {
 func (c *Ctx) overrideIs(t *overridden, next engine.Override, expected []byte) bool {
 	c.Tx.Prepare(true)
 	err := c.setOverride(t, next)
-	if c.Tx.Prepare(false); err != nil {
+	c.Tx.Prepare(false)
+	if err != nil {
 		c.W.Error(ErrEngine(err))
 		return false
 	}
 	c.names().forget()
 	var ok bool
-	if t.policy, ok = c.policy(t.name, c.Args[3]); !ok {
+	t.policy, ok = c.policy(t.name, c.Args[3])
+	if !ok {
 		return false
 	}
 	is := ""
@@ -274,7 +279,8 @@ func overrideFind(c *Ctx) {
 		c.W.Error(ErrArity(c.cmd))
 		return
 	default:
-		if most = c.number("count", c.Args[4], 1, limit.MaxUnits); c.refused() {
+		most = c.number("count", c.Args[4], 1, limit.MaxUnits)
+		if c.refused() {
 			return
 		}
 	}
@@ -309,12 +315,14 @@ func overrideScan(c *Ctx) {
 	for opts := c.Args[3:]; len(opts) > 0; opts = opts[2:] {
 		switch {
 		case len(opts) > 1 && EqualFold(opts[0], "MATCH"):
-			if pattern = opts[1]; len(pattern) > MaxPattern {
+			pattern = opts[1]
+			if len(pattern) > MaxPattern {
 				c.W.Error(ErrPattern(pattern))
 				return
 			}
 		case len(opts) > 1 && EqualFold(opts[0], "COUNT"):
-			if count = c.number("count", opts[1], 1, limit.MaxUnits); c.refused() {
+			count = c.number("count", opts[1], 1, limit.MaxUnits)
+			if c.refused() {
 				return
 			}
 		default:
@@ -324,7 +332,7 @@ func overrideScan(c *Ctx) {
 	}
 	var keys [][]byte
 	cursor = c.Tx.ScanOverrides(cursor, int(min(count, maxOverrideScan)), func(key []byte) { keys = append(keys, bytes.Clone(key)) })
-	keys = slices.DeleteFunc(keys, func(key []byte) bool { return pattern != nil && !Match(pattern, key) || !c.sees(key) })
+	keys = slices.DeleteFunc(keys, func(key []byte) bool { return (pattern != nil && !Match(pattern, key)) || !c.sees(key) })
 	c.W.Array(2)
 	c.W.BulkString(strconv.FormatUint(cursor, 10))
 	c.writeOverrides(keys, nil, math.MaxInt64)
@@ -347,7 +355,8 @@ func (c *Ctx) writeOverrides(keys [][]byte, prefix []byte, most int64) {
 			one = append(one, "algorithm", p.Algorithm())
 		}
 		found.Value(append(one, c.describeOverride(p, &o)...))
-		if n++; n == most {
+		n++
+		if n == most {
 			break
 		}
 	}
@@ -364,7 +373,8 @@ func (c *Ctx) describeOverride(p *engine.Policy, o *engine.Override) resp.Map {
 	}
 	all := resp.Map{"override", strings.Join(o.Words(&p.Policy), " "), "override_ms", left, "note", o.Note}
 	if o.Day != 0 {
-		if all = append(all, "override_day", int(o.Day)); o.Zone != nil {
+		all = append(all, "override_day", int(o.Day))
+		if o.Zone != nil {
 			all = append(all, "override_tz", o.Zone.String())
 		}
 	}
@@ -380,7 +390,8 @@ func (c *Ctx) inspectOverride() (all resp.Map) {
 	}
 	o, under := c.Tx.Applying(p, c.Args[1])
 	if under != nil {
-		if all = c.describeOverride(p, &o); !bytes.Equal(under, c.Args[1]) {
+		all = c.describeOverride(p, &o)
+		if !bytes.Equal(under, c.Args[1]) {
 			all = append(all, "override_key", string(under))
 		}
 	}

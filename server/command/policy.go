@@ -183,7 +183,8 @@ func describePolicy(p *engine.Policy) resp.Map {
 		all = append(all, "borrow", limit.PeriodString(p.Horizon))
 	}
 	deciding := p.Policy
-	if deciding.History = 0; p.History > 0 {
+	deciding.History = 0
+	if p.History > 0 {
 		all = append(all, "history", int64(p.History), "full_spec", strings.Join(p.Words(), " "))
 	}
 	return append(all,

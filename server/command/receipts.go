@@ -46,7 +46,8 @@ func (c *Ctx) withTerms(args [][]byte, known option) (rest [][]byte, t terms, ok
 			c.W.Error("ERR " + opt.word() + " must be followed by a period, such as 30s")
 			return nil, t, false
 		}
-		switch seen, args = seen|opt, args[1:]; {
+		seen, args = seen|opt, args[1:]
+		switch {
 		case opt == optTTL:
 			t.ttl = c.receiptTTL(args[0])
 		case opt == optMaxWait:
@@ -84,7 +85,7 @@ func (c *Ctx) receiptTTL(arg []byte) int64 {
 // decideOnTerms decides a request that has terms. inline says that the command spells out the limit as THROTTLE does.
 // Without the store it leaves no receipt.
 func (c *Ctx) decideOnTerms(p *engine.Policy, key, caller []byte, cost int64, m limit.Mode, t terms, inline bool) (engine.Decision, error) {
-	if c.Tx == nil || p.Kind == limit.KindLeases && t.ttl == 0 { // a lease whose ID the server has made
+	if c.Tx == nil || (p.Kind == limit.KindLeases && t.ttl == 0) { // a lease whose ID the server has made
 		return c.limitWithin(p, key, cost, m, t)
 	}
 	r := engine.Request{Policy: p, Key: key, Cost: cost, ID: t.id, TTL: t.ttl, MaxWait: t.maxWait}
@@ -102,7 +103,7 @@ func (c *Ctx) decideOnTerms(p *engine.Policy, key, caller []byte, cost int64, m 
 
 // inlineOnTerms runs THROTTLE, LEAK or WINDOW if it has terms that can be kept now, and reports whether it has.
 func (c *Ctx) inlineOnTerms(kind limit.Kind, l limit.Params, cost int64, m limit.Mode, t terms) bool {
-	if t.given() == 0 || c.Tx == nil && t.maxWait == 0 {
+	if t.given() == 0 || (c.Tx == nil && t.maxWait == 0) {
 		return false
 	}
 	r, err := c.decideInline(kind, l, cost, m, t)

@@ -72,7 +72,8 @@ func scan(c *Ctx) {
 		case EqualFold(opts[0], "TYPE"):
 			kind = arg
 		case EqualFold(opts[0], "COUNT"):
-			if count = c.number("count", arg, 1, limit.MaxUnits); c.refused() {
+			count = c.number("count", arg, 1, limit.MaxUnits)
+			if c.refused() {
 				return
 			}
 		default:
@@ -108,7 +109,8 @@ func allKeys(c *Ctx) {
 	}
 	found := scanFound{pattern: c.Args[1], w: resp.Writer{Proto: c.W.Proto, Max: c.W.Max}}
 	for cursor := found.step(c.Tx, 0, scanStep); ; cursor = found.step(c.Tx, cursor, scanStep) {
-		if found.match(c); cursor == 0 {
+		found.match(c)
+		if cursor == 0 {
 			break
 		}
 	}
@@ -134,7 +136,8 @@ func randomSeen(c *Ctx) (chosen []byte) {
 	for cursor, more := uint64(0), true; more; more = cursor != 0 {
 		cursor = c.Tx.Scan(cursor, scanStep, func(key []byte, _ string) {
 			if c.sees(key) {
-				if n++; rand.IntN(n) == 0 {
+				n++
+				if rand.IntN(n) == 0 {
 					chosen = append(chosen[:0], key...)
 				}
 			}

@@ -145,7 +145,8 @@ func TestScanComparesWithoutTheLock(t *testing.T) {
 func TestScanPastEmptyPlacesIsWork(t *testing.T) {
 	s := newScanner(t)
 	var found scanFound
-	if found.step(s.ks.Begin(1), 0, 1); found.work != scanEmptyWork {
+	found.step(s.ks.Begin(1), 0, 1)
+	if found.work != scanEmptyWork {
 		t.Errorf("a step past nothing counts as %d, want %d", found.work, scanEmptyWork)
 	}
 }

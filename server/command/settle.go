@@ -28,7 +28,8 @@ type settlement struct {
 // read replies errors itself.
 func (s *settlement) read(c *Ctx) bool {
 	args := c.Args[1:]
-	switch s.n = len(args) / settleWords; {
+	s.n = len(args) / settleWords
+	switch {
 	case len(args)%settleWords != 0:
 		c.W.Error(ErrArity(c.cmd))
 		return false
@@ -46,7 +47,8 @@ func (s *settlement) read(c *Ctx) bool {
 			at++
 		}
 		s.first[i] = uint8(at)
-		if s.costs[at] += c.number("cost", word, 0, limit.MaxUnits-s.costs[at]); c.refused() {
+		s.costs[at] += c.number("cost", word, 0, limit.MaxUnits-s.costs[at])
+		if c.refused() {
 			return false
 		}
 	}

@@ -59,7 +59,7 @@ type spender struct {
 
 func (s *spender) answer(r *store.Request, out []byte) ([]byte, bool) {
 	cmd := s.table.All[r.Cmd]
-	if r.DB != 0 || cmd.Name != "limit" && cmd.Name != "limitall" && cmd.Name != "enforce" {
+	if r.DB != 0 || (cmd.Name != "limit" && cmd.Name != "limitall" && cmd.Name != "enforce") {
 		return out, false
 	}
 	c := &s.ctx
@@ -67,7 +67,8 @@ func (s *spender) answer(r *store.Request, out []byte) ([]byte, bool) {
 	cmd.Run(c)
 	reply, named := c.W.B, c.names()
 	named.forget()
-	if *c = (Ctx{named: named}); !s.taken {
+	*c = (Ctx{named: named})
+	if !s.taken {
 		return reply[:len(out)], false
 	}
 	return reply, true
@@ -108,12 +109,14 @@ func (s *spender) LimitAll(all []engine.Request) (refused int, err error) {
 func (s *spender) spend(requests []engine.Request) {
 	all := s.limits(requests[0].Policy)
 	defer clear(all)
-	if s.all = all; len(all) != len(requests) {
+	s.all = all
+	if len(all) != len(requests) {
 		return
 	}
 	for i := range requests {
 		r := &requests[i]
-		if all[i].Cost = r.Cost; r.Policy.Kind != limit.KindBucket || r.Policy.Shadow || r.Cost < 1 || r.ID != nil {
+		all[i].Cost = r.Cost
+		if r.Policy.Kind != limit.KindBucket || r.Policy.Shadow || r.Cost < 1 || r.ID != nil {
 			return
 		}
 	}
@@ -129,7 +132,8 @@ func (s *spender) limits(first *engine.Policy) []Spending {
 	c, all := &s.ctx, s.all[:0]
 	switch c.cmd.Name {
 	case "limit":
-		if s.from = s.from[:0]; first.From.IsValid() {
+		s.from = s.from[:0]
+		if first.From.IsValid() {
 			s.from = policy.AppendNetwork(s.from, first.From)
 		}
 		all = append(all, Spending{Policy: c.Args[1], Key: c.Args[2], From: s.from})

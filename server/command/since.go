@@ -50,7 +50,8 @@ func policiesSince(c *Ctx) {
 	token := r.Token()
 	fields := []string{"token", token}
 	if token != theirs {
-		if policies = first || r.Number >= revision.NumberOf(theirs); policies {
+		policies = first || r.Number >= revision.NumberOf(theirs)
+		if policies {
 			fields = append(fields, "time", r.Time.UTC().Format(time.RFC3339Nano), "author", r.Author, "source", string(r.Source))
 			for _, k := range revision.RuleKinds {
 				fields = append(fields, string(k), state.Packed(k, r.Documents[k]))

@@ -73,7 +73,8 @@ func (c *Ctx) decideRest(all []engine.Request, at int, err error, modeOf func(i 
 				continue
 			}
 		}
-		if failed[i] = (failure{modeOf(i, err), ErrEngine(err)}); failed[i].mode == policy.FailDefault {
+		failed[i] = (failure{modeOf(i, err), ErrEngine(err)})
+		if failed[i].mode == policy.FailDefault {
 			return -1, nil, err
 		}
 		rest, index, err = slices.Delete(rest, at, at+1), slices.Delete(index, at, at+1), nil
@@ -111,7 +112,8 @@ func (c *Ctx) peekAll(all []engine.Request) {
 	for i := range all {
 		r := &all[i]
 		var err error
-		if r.Decision, err = c.by.Limit(r.Policy, r.Key, min(r.Cost, limit.MaxUnits), limit.Peek, r.ID); err != nil {
+		r.Decision, err = c.by.Limit(r.Policy, r.Key, min(r.Cost, limit.MaxUnits), limit.Peek, r.ID)
+		if err != nil {
 			r.Decision = engine.Decision{Result: policy.FailOpen.Result(r.Policy.Limit.A, r.Cost, limit.Peek)}
 		}
 	}

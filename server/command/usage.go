@@ -104,7 +104,8 @@ func usageScan(c *Ctx) {
 		n++
 		rows.Array(usageFields + 2)
 		rows.Bulk(key[len(p.Name)+1:])
-		if writeUsage(&rows, r); r.Ended {
+		writeUsage(&rows, r)
+		if r.Ended {
 			rows.Int(1)
 		} else {
 			rows.Int(0)
@@ -137,7 +138,8 @@ func (c *Ctx) usageQuery(opts [][]byte) (q usagescan.Query, readable, ok bool) {
 		case EqualFold(opts[0], "READABLE"):
 			readable, words = true, 1
 		case len(opts) > 1 && EqualFold(opts[0], "PERIOD"):
-			if q.Dates, ok = usagescan.ParseDates(opts[1]); !ok {
+			q.Dates, ok = usagescan.ParseDates(opts[1])
+			if !ok {
 				c.W.Error(ErrInvalid("period", opts[1], "a year, month or day, like 2026, 2026-11 or 2026-11-15"))
 				return q, false, false
 			}
@@ -149,7 +151,8 @@ func (c *Ctx) usageQuery(opts [][]byte) (q usagescan.Query, readable, ok bool) {
 			c.W.Error(ErrSyntax)
 			return q, false, false
 		}
-		if opts = opts[words:]; c.refused() {
+		opts = opts[words:]
+		if c.refused() {
 			return q, false, false
 		}
 	}

@@ -21,7 +21,7 @@ func EqualFold(arg []byte, word string) bool {
 // ParseNumber reads a number that a client has chosen or was given: decimal digits up to max, without a sign
 // or leading zeros.
 func ParseNumber(arg []byte, max uint64) (n uint64, ok bool) {
-	if len(arg) == 0 || len(arg) > 1 && arg[0] == '0' {
+	if len(arg) == 0 || (len(arg) > 1 && arg[0] == '0') {
 		return 0, false
 	}
 	for _, b := range arg {
@@ -62,7 +62,8 @@ func globMatch(pattern, s []byte) (ok bool, work int) {
 		work++
 		if p < len(pattern) {
 			if pattern[p] == '*' {
-				if p++; p == len(pattern) {
+				p++
+				if p == len(pattern) {
 					return true, work
 				}
 				star, from = p, i
@@ -122,7 +123,7 @@ func globClass(pattern []byte, p int, b byte) (next int, ok bool) {
 			if low > high {
 				low, high = high, low
 			}
-			ok = ok || low <= b && b <= high
+			ok = ok || (low <= b && b <= high)
 			p += 2
 		default:
 			ok = ok || pattern[p] == b

@@ -79,7 +79,7 @@ func checkPprofAddr(a string) error {
 
 func loopback(host string) bool {
 	ip := net.ParseIP(host)
-	return host == "localhost" || ip != nil && ip.IsLoopback()
+	return host == "localhost" || (ip != nil && ip.IsLoopback())
 }
 
 // listenError adds a way out to the error of a listener. flag is the option that chose the

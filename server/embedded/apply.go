@@ -154,7 +154,8 @@ func (s *Server) Apply(ctx context.Context, c Change) (result ChangeResult, err 
 		if err == nil {
 			r, err = s.revisions.Change(ctx, q)
 		}
-		if s.revisions.Audit(audit.Line{Via: "Apply"}, &q, r, err); err != nil {
+		s.revisions.Audit(audit.Line{Via: "Apply"}, &q, r, err)
+		if err != nil {
 			return err
 		}
 		result = ChangeResult{Base: r.Base, Restores: r.Restores, Changed: kindsOf(r.Changed), Differences: differencesOf(r.Changes),

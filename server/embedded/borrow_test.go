@@ -45,7 +45,8 @@ func TestTheGoClientBorrows(t *testing.T) {
 				// The tokens go back to the loan, unless a renewal has just reported them.
 				for back := (client.Result{}); !back.Local; single++ {
 					r, _ := c.Limit(ctx, name, "k", client.Cost(3))
-					if back, _ = c.Refund(ctx, name+":k", 3, client.Of(r)); !r.Allowed || !back.Allowed {
+					back, _ = c.Refund(ctx, name+":k", 3, client.Of(r))
+					if !r.Allowed || !back.Allowed {
 						t.Fatalf("%+v is refunded with %+v", r, back)
 					}
 				}

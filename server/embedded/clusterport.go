@@ -34,7 +34,7 @@ func (c *Config) checkClusterPort() error {
 	switch ip := net.ParseIP(host); {
 	case transport.CheckHostPort(public) != nil, len(host) > maxHost, strings.ContainsFunc(host, func(r rune) bool { return r <= ' ' || r == ',' || r == '@' }):
 		return bad("cluster-advertise", "%.300q is not an address: want one host:port, like stint-0.example.com:7390", c.ClusterAdvertise)
-	case host == "" || ip != nil && ip.IsUnspecified() || port == "0":
+	case host == "" || (ip != nil && ip.IsUnspecified()) || port == "0":
 		return bad("cluster-advertise", "clients cannot connect to %s: give the host and port at which they reach this node", public)
 	case claimsTLS && !secure:
 		return bad("cluster-advertise", "%s has TLS, and --cluster-addr %s has none: want host:port", c.ClusterAdvertise, c.ClusterAddr)

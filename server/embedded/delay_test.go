@@ -36,7 +36,8 @@ func TestEverythingIsServedDuringTheShutdownDelay(t *testing.T) {
 			}
 		}
 		end := time.Now().Add(time.Second)
-		if <-s.Done(); s.Err() != nil || time.Now().After(end) {
+		<-s.Done()
+		if s.Err() != nil || time.Now().After(end) {
 			t.Errorf("%v, %v late", s.Err(), time.Since(end))
 		}
 		if n := take(t, clientOf(t, client.Options{Direct: start(t, cfg)}), "k"); n != 5 {

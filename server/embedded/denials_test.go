@@ -39,7 +39,8 @@ func repeater(s *Server, command string) func() []byte {
 		Done:     func(*store.Batch) { done <- struct{}{} },
 	}
 	return func() []byte {
-		if b.Out = b.Out[:0]; !s.group.Run(b) {
+		b.Out = b.Out[:0]
+		if !s.group.Run(b) {
 			<-done
 		}
 		return b.Out

@@ -138,7 +138,7 @@ func TestAStateIsUsedOrRefusedNeverIgnored(t *testing.T) {
 					if err == nil && strings.Join(have, " ") == want && start != "none" {
 						return
 					}
-					if err != nil && (want == "" || !strings.Contains(err.Error(), want) || !strings.Contains(err.Error(), dir)) || err == nil && len(have) > 0 {
+					if (err != nil && (want == "" || !strings.Contains(err.Error(), want) || !strings.Contains(err.Error(), dir))) || (err == nil && len(have) > 0) {
 						t.Errorf("%v, %q; want %q", err, have, want)
 					}
 					if !maps.Equal(files(t, dir), before) {

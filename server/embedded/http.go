@@ -41,13 +41,15 @@ func (s *Server) serveHTTP(ctx context.Context) (err error) {
 	s.info.RuleMatches = map[string]func(func(name, match string, n int64)){"rules": s.rules.Matches, "envoy-rules": s.envoyRules.Matches}
 	service := rls.Service{Call: e.Call, HasRules: e.HasRules, Wiring: &h.Asker.Wiring, Log: s.log}
 	if s.cfg.HTTPAddr != "" {
-		if s.http, err = gateway.ServeTLS(ctx, s.cfg.HTTPAddr, s.secrets.certs, h, s.log); err != nil {
+		s.http, err = gateway.ServeTLS(ctx, s.cfg.HTTPAddr, s.secrets.certs, h, s.log)
+		if err != nil {
 			return listenError(err, "http-addr")
 		}
 	}
 	if s.cfg.GRPCAddr != "" {
 		o := rls.Options{Service: service, Token: &h.Token, NotServing: s.notServing, Excluded: s.info.Asker.Excluded, Certificates: s.secrets.certs, MaxConns: gateway.MaxConns}
-		if s.grpc, err = rls.Serve(ctx, s.cfg.GRPCAddr, o); err != nil {
+		s.grpc, err = rls.Serve(ctx, s.cfg.GRPCAddr, o)
+		if err != nil {
 			return listenError(err, "grpc-addr")
 		}
 	}

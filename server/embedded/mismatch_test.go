@@ -102,12 +102,14 @@ func TestALastingMismatchOfPoliciesFilesIsReported(t *testing.T) {
 		w.wantMismatch(false, 0)
 		w.pass(time.Minute)
 		w.wantMismatch(true, 1)
-		if all[1].wantDrift("differs! n0"); infoOf(all[1].s)["policies_mismatch"] != "0" {
+		all[1].wantDrift("differs! n0")
+		if infoOf(all[1].s)["policies_mismatch"] != "0" {
 			t.Error("a node with the right file has a mismatch")
 		}
 		reload(7, w)
 		w.wantMismatch(false, 1)
-		if w.pass(lookAtPolicies); strings.Count(w.log.String(), "matches the one in force again") != 1 {
+		w.pass(lookAtPolicies)
+		if strings.Count(w.log.String(), "matches the one in force again") != 1 {
 			t.Errorf("the log:\n%s", &w.log)
 		}
 	})
@@ -141,7 +143,8 @@ func TestANodeWithoutThePoliciesFileIsReported(t *testing.T) {
 		w.wantMismatch(true, 1)
 		agree()
 		w.wantMismatch(false, 1)
-		if w.pass(lookAtPolicies); strings.Count(w.log.String(), "matches the one in force again") != 1 {
+		w.pass(lookAtPolicies)
+		if strings.Count(w.log.String(), "matches the one in force again") != 1 {
 			t.Errorf("the log:\n%s", &w.log)
 		}
 		w.replicate(policiesWith(10))
@@ -162,7 +165,8 @@ func TestARuleWithoutItsPolicyIsAProblemAtOnce(t *testing.T) {
 			}
 		}
 		reload := func(path, text string) {
-			if w.edit(path, text); w.s.Reload(t.Context()) != nil {
+			w.edit(path, text)
+			if w.s.Reload(t.Context()) != nil {
 				t.Fatal(w.log.String())
 			}
 		}

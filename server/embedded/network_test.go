@@ -224,7 +224,8 @@ func testAllTraffic(t *testing.T, host func(name string) Network, addr func() st
 	upstream.Addrs = a.Addrs
 	ofSidecar := &recording{Network: host("sidecar")}
 	sidecar := startReady(t, Config{Network: ofSidecar, Upstream: upstream})
-	if wantIn(t, pipelined(t, sidecar, "THROTTLE k 100 1/d"), "[1 100 96 "); !ofSidecar.saw("dial", a.Addrs...) {
+	wantIn(t, pipelined(t, sidecar, "THROTTLE k 100 1/d"), "[1 100 96 ")
+	if !ofSidecar.saw("dial", a.Addrs...) {
 		t.Error("the sidecar does not dial on the network")
 	}
 

@@ -49,7 +49,8 @@ func (o option) complete() (err error) {
 	}
 	switch p := v.Addr().Interface().(type) {
 	case *[]string:
-		if *p = slices.Clone(*p); unset {
+		*p = slices.Clone(*p)
+		if unset {
 			*p = []string{text}
 		}
 	case *time.Duration:

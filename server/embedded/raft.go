@@ -26,7 +26,8 @@ import (
 // openRaft locks the data directory, starts this node's part of the Raft group, and adds that to front.
 func (s *Server) openRaft(ctx context.Context, front *server.Config) (err error) {
 	c := &s.cfg
-	if s.lock, err = persist.LockDir(c.Dir); err != nil {
+	s.lock, err = persist.LockDir(c.Dir)
+	if err != nil {
 		return err
 	}
 	holds, err := c.checkDirectory()

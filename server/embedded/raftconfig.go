@@ -68,7 +68,7 @@ func (c *Config) checkRaft() error {
 		return bad("raft-advertise", "%v", err)
 	}
 	host, port, _ := net.SplitHostPort(c.advertised())
-	if ip := net.ParseIP(host); host == "" || ip != nil && ip.IsUnspecified() {
+	if ip := net.ParseIP(host); host == "" || (ip != nil && ip.IsUnspecified()) {
 		return bad("raft-advertise", "%s stands for all addresses of this machine, which others cannot connect to: give the one at which they reach it", c.advertised())
 	}
 	if port == "0" {

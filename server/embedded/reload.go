@@ -86,7 +86,7 @@ func (s *Server) publishPolicyFile() {
 		s.info.PolicyFile = func() (time.Time, bool) {
 			read, rejected := s.policies.State()
 			err := f.Err()
-			return read, rejected || err != nil && !s.appliedSince(err) || s.view.State().Refused != ""
+			return read, rejected || (err != nil && !s.appliedSince(err)) || s.view.State().Refused != ""
 		}
 	}
 }

@@ -62,7 +62,7 @@ func (s *Server) openFiles() error {
 // not, because whoever starts it is there to see the error.
 func (s *Server) outlastsBadFile() bool {
 	c := &s.cfg
-	if !c.clustered() && !c.Watch || c.sidecar() || c.Durability == DurabilityNone {
+	if (!c.clustered() && !c.Watch) || c.sidecar() || c.Durability == DurabilityNone {
 		return false
 	}
 	holds, _ := persist.ScanDir(c.Dir)
@@ -144,7 +144,7 @@ func (c *configuration) loaded(k revision.Kind) *rules.Parsed {
 // logReload says what has become of a file that was reloaded without an error.
 func (s *Server) logReload(k revision.Kind, trigger watch.Trigger) {
 	own, f, state := s.loaded(k), s.fileOf(string(k)), s.view.State()
-	if own == nil || f.Err() != nil || k == revision.Policies && !state.Manages(k) { // rules.Source has logged that
+	if own == nil || f.Err() != nil || (k == revision.Policies && !state.Manages(k)) { // rules.Source has logged that
 		return
 	}
 	read, counts, where := "the rules are read again", " and count", []any{"path", f.Path}
@@ -219,7 +219,7 @@ func (s *Server) publishRevisions() {
 	s.info.PolicyAt = func(name string) string {
 		state := s.view.State()
 		inForce, own := state.Current.Documents[revision.Policies], s.policies.Loaded()
-		if inForce.ID == "" || own != nil && own.Digest == inForce.Digest {
+		if inForce.ID == "" || (own != nil && own.Digest == inForce.Digest) {
 			return s.policies.Where(name)
 		}
 		return fmt.Sprint("revision ", state.Current.Number)

@@ -169,7 +169,8 @@ func TestShardsReplyLikeOneClusterWhileTheyGrowAndShrink(t *testing.T) {
 		keys := want.Keys(t.Context(), "*").Val()
 		scanned := slices.Collect(nodes[1].Scan(t.Context(), 0, "", 7).Iterator().Vals(t.Context()))
 		for _, got := range [][]string{scanned, nodes[2].Keys(t.Context(), "*").Val()} {
-			if slices.Sort(got); !slices.Equal(got, slices.Sorted(slices.Values(keys))) {
+			slices.Sort(got)
+			if !slices.Equal(got, slices.Sorted(slices.Values(keys))) {
 				t.Errorf("keys: got %v, want %v", got, keys)
 			}
 		}
@@ -310,7 +311,8 @@ func TestALostShardAffectsOnlyItsLimitsAndCatchesUp(t *testing.T) {
 		}
 		pipe := r.Pipeline()
 		slow, behind := pipe.Do(t.Context(), "HGETALL", "open:"+keyOn(first, 2, "open")), pipe.Do(t.Context(), "LIMIT", "live", live, "PEEK")
-		if _, _ = pipe.Exec(t.Context()); !strings.HasPrefix(replyOf(slow), "error INDETERMINATE") || !strings.HasSuffix(replyOf(behind), "quota]") {
+		_, _ = pipe.Exec(t.Context())
+		if !strings.HasPrefix(replyOf(slow), "error INDETERMINATE") || !strings.HasSuffix(replyOf(behind), "quota]") {
 			t.Errorf("a live key behind a lost one: %s, %s", replyOf(slow), replyOf(behind))
 		}
 		if kept := first.info.Router.Counts.Kept.Load(); kept != 0 {
@@ -459,7 +461,8 @@ func (g *outdated) RunOn(shard int, b *store.Batch, since time.Time) {
 }
 
 func (g *outdated) Shards() *store.ShardMap {
-	if g.skip--; g.skip == -1 {
+	g.skip--
+	if g.skip == -1 {
 		return g.before
 	}
 	return g.Group.Shards()

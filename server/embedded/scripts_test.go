@@ -30,7 +30,8 @@ func pipelined(t *testing.T, s *Server, commands string) string {
 	go c.Write([]byte(strings.Join(lines, "\r\n") + "\r\n"))
 	replies, r := make([]resp.Reply, len(lines)), bufio.NewReader(c)
 	for i := range replies {
-		if replies[i], err = resp.Read(r); err != nil {
+		replies[i], err = resp.Read(r)
+		if err != nil {
 			t.Fatalf("reply %d to %.80s: %v", i, commands, err)
 		}
 	}

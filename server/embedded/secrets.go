@@ -28,22 +28,28 @@ type secrets struct {
 }
 
 func (c *Config) secrets() (with secrets, err error) {
-	if with.password, err = c.password(); err != nil {
+	with.password, err = c.password()
+	if err != nil {
 		return with, err
 	}
-	if with.users, err = c.users(c.logger()); err != nil {
+	with.users, err = c.users(c.logger())
+	if err != nil {
 		return with, err
 	}
-	if with.httpToken, err = c.httpToken(); err != nil {
+	with.httpToken, err = c.httpToken()
+	if err != nil {
 		return with, err
 	}
-	if with.certs, err = c.certificates(); err != nil {
+	with.certs, err = c.certificates()
+	if err != nil {
 		return with, err
 	}
-	if with.upstreamPassword, err = c.upstreamPassword(); err != nil {
+	with.upstreamPassword, err = c.upstreamPassword()
+	if err != nil {
 		return with, err
 	}
-	if with.upstreamTLS, err = c.upstreamTLS(); err != nil {
+	with.upstreamTLS, err = c.upstreamTLS()
+	if err != nil {
 		return with, err
 	}
 	with.raft, err = c.raftTLS()
@@ -89,7 +95,8 @@ func (c *Config) httpToken() (string, error) {
 	if err != nil {
 		return "", bad("http-token-file", "%v", err)
 	}
-	if token = strings.Trim(token, " \t\r"); token == "" {
+	token = strings.Trim(token, " \t\r")
+	if token == "" {
 		return "", bad("http-token-file", "the first line of %s is blank: it must hold the token", c.HTTPTokenFile)
 	}
 	return token, nil
@@ -155,7 +162,7 @@ func (s *Server) reloadToken(_ context.Context, a watch.Attempt) error {
 // could guess. A generated secret may begin with #, but has no space.
 func placeholder(a watch.Attempt, flag, path, secret string) error {
 	line := strings.TrimSpace(secret)
-	if a.Trigger == watch.Change && (strings.Trim(line, "#") == "" || line[0] == '#' && strings.ContainsAny(line, " \t")) {
+	if a.Trigger == watch.Change && (strings.Trim(line, "#") == "" || (line[0] == '#' && strings.ContainsAny(line, " \t"))) {
 		return bad(flag, "the first line of %s is blank or a comment: it must hold the secret", path)
 	}
 	return nil

@@ -49,7 +49,8 @@ func withRules(t *testing.T, c Config) Config {
 // startUpstream starts a server on a port, with a stopped clock and the policy api.
 func startUpstream(t *testing.T, sim *testnet.Network, c Config) *Server {
 	c.Network = sim.Host("upstream")
-	if c.DebugClock = new(int64(1e18)); c.Addrs == nil {
+	c.DebugClock = new(int64(1e18))
+	if c.Addrs == nil {
 		c.Addrs = []string{"127.0.0.1:0"}
 	}
 	s := start(t, c)
@@ -62,7 +63,8 @@ func startUpstream(t *testing.T, sim *testnet.Network, c Config) *Server {
 func addrOf(s *Server) string { return s.Addrs().Redis[0].String() }
 
 func startSidecar(t *testing.T, sim *testnet.Network, c Config, addrs ...string) *Server {
-	if c.Upstream.Addrs = addrs; c.Network == nil {
+	c.Upstream.Addrs = addrs
+	if c.Network == nil {
 		c.Network = sim.Host("sidecar")
 	}
 	return start(t, withRules(t, c))
@@ -225,7 +227,8 @@ func TestSidecarNamesItsUpstreamForAllElse(t *testing.T) {
 			wantIn(t, get(sidecar.AdminHandler(), path).Body.String(), "This is a sidecar", addrOf(up))
 		}
 		metrics := get(sidecar.AdminHandler(), "/metrics").Body.String()
-		if wantIn(t, metrics, `stint_upstream_up{upstream="`+addrOf(up)+`"} 1`, "stint_sidecar_forwarded_total 3"); strings.Contains(metrics, "stint_buckets") {
+		wantIn(t, metrics, `stint_upstream_up{upstream="`+addrOf(up)+`"} 1`, "stint_sidecar_forwarded_total 3")
+		if strings.Contains(metrics, "stint_buckets") {
 			t.Error("the metrics count the sidecar's keys")
 		}
 		if r, err := clientOf(t, client.Options{Direct: sidecar}).Limit(t.Context(), "api", "k"); err != nil || r.Remaining != 1 {

@@ -28,7 +28,8 @@ func TestSidecarKeepsItsShareWhileTheUpstreamIsTroubled(t *testing.T) {
 			w.send("LIMIT api k")
 			time.Sleep(10 * time.Millisecond)
 		}
-		if take(); passed != 4 {
+		take()
+		if passed != 4 {
 			t.Errorf("%d have passed a share of 4 a day", passed)
 		}
 	})

@@ -23,7 +23,8 @@ func TestAClusterAndItsSidecarsOnRealSockets(t *testing.T) {
 	awaitDown(t, sidecars[2], "dial unix")
 
 	for i, c := range clusterAt(t, testnet.Addr(t), testnet.Addr(t), testnet.Addr(t)) {
-		if c.Addrs = upstreams[i : i+1]; strings.HasPrefix(upstreams[i], "tls:") {
+		c.Addrs = upstreams[i : i+1]
+		if strings.HasPrefix(upstreams[i], "tls:") {
 			c = p.mutual(c)
 		}
 		s := start(t, c)

@@ -72,20 +72,23 @@ func Start(ctx context.Context, cfg Config) (*Server, error) {
 // open starts from the inside out: files, the state, the listeners. Nobody can connect before the state is loaded.
 func (s *Server) open(ctx context.Context) (err error) {
 	s.listFiles()
-	if s.secrets, err = s.cfg.secrets(); err != nil {
+	s.secrets, err = s.cfg.secrets()
+	if err != nil {
 		return err
 	}
 	s.filePassword = s.secrets.password
 	s.warn()
 	if s.cfg.PprofAddr != "" { // first, so that a slow start can be profiled
-		if s.profiles, err = admin.ServeProfiles(ctx, s.cfg.PprofAddr, s.log); err != nil {
+		s.profiles, err = admin.ServeProfiles(ctx, s.cfg.PprofAddr, s.log)
+		if err != nil {
 			return listenError(err, "pprof-addr")
 		}
 	}
 	if err := s.openFiles(); err != nil {
 		return err
 	}
-	if s.ks, err = engine.New(engine.Options{MaxMemory: s.cfg.MaxMemory, Track: s.cfg.Durability == DurabilityInterval}); err != nil {
+	s.ks, err = engine.New(engine.Options{MaxMemory: s.cfg.MaxMemory, Track: s.cfg.Durability == DurabilityInterval})
+	if err != nil {
 		return err
 	}
 	s.openRevisions()
@@ -96,7 +99,8 @@ func (s *Server) open(ctx context.Context) (err error) {
 	if s.process.Loaded != nil {
 		s.process.Loaded(s.ks)
 	}
-	if s.redis, err = server.New(conf); err != nil {
+	s.redis, err = server.New(conf)
+	if err != nil {
 		return err
 	}
 	s.info = s.redis.Info()
@@ -187,7 +191,8 @@ func (s *Server) load(ctx context.Context, conf *server.Config) (err error) {
 	if err := s.applyPolicies(); err != nil {
 		return err
 	}
-	if s.flusher, err = s.file.Start(); err != nil {
+	s.flusher, err = s.file.Start()
+	if err != nil {
 		return err
 	}
 	conf.Persist, conf.Backup = s.flusher, s.backupIn(s.cfg.Dir)
@@ -225,7 +230,8 @@ func (s *Server) openFile() (err error) {
 	if _, err := s.cfg.checkDirectory(); err != nil {
 		return err
 	}
-	if s.file, err = persist.Open(dir, s.fileOptions()); err != nil {
+	s.file, err = persist.Open(dir, s.fileOptions())
+	if err != nil {
 		return err
 	}
 	i, err := s.file.Load(s.ks)

@@ -62,7 +62,8 @@ func TestAFailureDuringShutdownIsReported(t *testing.T) {
 		synctest.Wait()
 		s.fail(full) // as Raft does
 		finish()
-		if <-s.Done(); !errors.Is(s.Err(), full) || !strings.Contains(log.String(), full.Error()) {
+		<-s.Done()
+		if !errors.Is(s.Err(), full) || !strings.Contains(log.String(), full.Error()) {
 			t.Errorf("%v\n%s", s.Err(), &log)
 		}
 	})
@@ -87,7 +88,8 @@ func TestShutdownFromTheLoggerReturns(t *testing.T) {
 		s = start(t, Config{Logger: slog.New(slog.NewTextHandler(onError, &slog.HandlerOptions{Level: slog.LevelError}))})
 		begun := time.Now()
 		s.pipes.Close() // a listener fails
-		if <-s.Done(); s.Err() == nil || time.Since(begun) > 10*time.Second {
+		<-s.Done()
+		if s.Err() == nil || time.Since(begun) > 10*time.Second {
 			t.Errorf("%v after %v", s.Err(), time.Since(begun))
 		}
 	})

@@ -78,7 +78,8 @@ func wantCause(t *testing.T, s *Server, cause string, send func()) {
 	send()
 	testnet.Eventually(t, "the cause "+cause, func() bool { return maps.Collect(s.info.Asker.Wiring.All())[cause] > want[cause] })
 	got := maps.Collect(s.info.Asker.Wiring.All())
-	if want[cause] = got[cause]; !maps.Equal(got, want) {
+	want[cause] = got[cause]
+	if !maps.Equal(got, want) {
 		t.Errorf("%s: the counts are %v, want %v", cause, got, want)
 	}
 }
@@ -155,7 +156,7 @@ func TestOnlyProbesOfTheAdminPortNeedNoCertificate(t *testing.T) {
 	for path, without := range map[string]int{"/healthz": 200, "/readyz?a=b": 200, "/metrics": 403, "/": 403, "/healthz/../metrics": 403, "/metrics?/healthz": 403} {
 		for _, h2 := range []bool{false, true} {
 			resp, body, err := fetchTLS(url+path, p.client(nil), h2)
-			if err != nil || resp.StatusCode != without || without == 403 && !strings.Contains(body, "needs a client certificate") {
+			if err != nil || resp.StatusCode != without || (without == 403 && !strings.Contains(body, "needs a client certificate")) {
 				t.Errorf("%s without a certificate: %v %s %v", path, resp, body, err)
 			}
 		}
@@ -188,7 +189,7 @@ func TestMutualTLSProtectsACheckPort(t *testing.T) {
 		{Config{GRPCAddr: "unix:/a"}, "want host:port or tls:host:port"},
 		{Config{GRPCAddr: "tls:1"}, "want tls:host:port"},
 	} {
-		if err := c.Validate(); (err == nil) != (c.want == "") || err != nil && !strings.Contains(err.Error(), c.want) {
+		if err := c.Validate(); (err == nil) != (c.want == "") || (err != nil && !strings.Contains(err.Error(), c.want)) {
 			t.Errorf("%s %s: %v, want %s", c.HTTPAddr, c.GRPCAddr, err, cmp.Or(c.want, "no error"))
 		}
 	}

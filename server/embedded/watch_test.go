@@ -103,7 +103,8 @@ func TestWatchReloadsOnlyWhatHasChanged(t *testing.T) {
 		w.edit(second, envoyDomain("b"))
 		added := len(w.s.envoyRules.Origins())
 		os.Remove(second)
-		if w.pass(3 * time.Second); added != 2 || len(w.s.envoyRules.Origins()) != 1 {
+		w.pass(3 * time.Second)
+		if added != 2 || len(w.s.envoyRules.Origins()) != 1 {
 			t.Errorf("%d Envoy limits, then %d", added, len(w.s.envoyRules.Origins()))
 		}
 		w.edit(w.cfg.PasswordFile, "")
@@ -111,7 +112,8 @@ func TestWatchReloadsOnlyWhatHasChanged(t *testing.T) {
 		if !w.hasPassword("by-command") {
 			t.Error("CONFIG SET requirepass is undone")
 		}
-		if w.edit(w.cfg.PasswordFile, "#new\n"); !w.hasPassword("#new") {
+		w.edit(w.cfg.PasswordFile, "#new\n")
+		if !w.hasPassword("#new") {
 			t.Error("the password is not reloaded")
 		}
 		w.wantFailing()
@@ -184,7 +186,8 @@ func TestWatchOutlastsALostQuorum(t *testing.T) {
 		all[1].stop()
 		all[2].stop()
 		w.edit(w.cfg.PoliciesFile, policiesWith(7))
-		if w.edit(w.cfg.PasswordFile, "new\n"); !w.hasPassword("new") {
+		w.edit(w.cfg.PasswordFile, "new\n")
+		if !w.hasPassword("new") {
 			t.Error("the password waits for the policies")
 		}
 		w.wantDrift("unreported", "no_majority n0")
@@ -225,7 +228,8 @@ func TestALaterLeaderClearsAFailedReload(t *testing.T) {
 		all[2].restart(sim)
 		w.pass(20 * time.Second)
 		w.wantFailing()
-		if w.wantDrift(); infoOf(w.s)["revision"] != "2" {
+		w.wantDrift()
+		if infoOf(w.s)["revision"] != "2" {
 			t.Errorf("the file is not adopted:\n%s", &w.log)
 		}
 	})
@@ -249,7 +253,8 @@ func TestWithoutRevisionsALaterLeaderClearsAFailedReload(t *testing.T) {
 		if err = source.TryReload(t.Context(), noQuorum{}); err == nil || unreadable(err) != nil || w.s.appliedSince(err) {
 			t.Fatalf("without a quorum: %v", err)
 		}
-		if w.replicate(policiesWith(7)); !w.s.appliedSince(err) {
+		w.replicate(policiesWith(7))
+		if !w.s.appliedSince(err) {
 			t.Error("the reload still counts as failed")
 		}
 	})

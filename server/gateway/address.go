@@ -39,7 +39,8 @@ type origin struct {
 // invented by the stranger. It reports whether to go on.
 func (o *origin) walk(text string, proxies []netip.Prefix) bool {
 	a, ok := caller.ParseAddress(text)
-	if o.sure = ok; !ok {
+	o.sure = ok
+	if !ok {
 		return false
 	}
 	o.client = a

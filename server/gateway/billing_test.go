@@ -248,7 +248,7 @@ func FuzzBody(f *testing.F) {
 			limits, terms, err := parseBody([]byte(strings.ReplaceAll(body, "'", `"`)), path == "/v1/settle")
 			w := h.send(path, body)
 			got := summary(t, w)
-			if w.Code >= 500 || err != nil && w.Code != 400 || len(limits) > command.MaxLimits || w.Code == 200 && terms.ID == "" && strings.Contains(got, "repeat") {
+			if w.Code >= 500 || (err != nil && w.Code != 400) || len(limits) > command.MaxLimits || (w.Code == 200 && terms.ID == "" && strings.Contains(got, "repeat")) {
 				t.Errorf("%s %s: %d %s", path, body, w.Code, w.Body)
 			}
 		}

@@ -127,7 +127,8 @@ func parseBody(text []byte, settling bool) (limits []ask.Limit, t ask.Terms, err
 			return nil, t, errors.New("the id is missing: give the one that /v1/check got, or a lease in each check")
 		case c.Cost != nil:
 			var want string
-			if l.Cost, want = wholeCost(string(*c.Cost)); want != "" {
+			l.Cost, want = wholeCost(string(*c.Cost))
+			if want != "" {
 				return nil, t, fmt.Errorf("invalid cost %s in checks[%d]: want %s", policy.Quote(*c.Cost), i, want)
 			}
 		case settling:
@@ -172,7 +173,8 @@ func (b *body) terms() (t ask.Terms, err error) {
 		if b.ID.flaw != "" { // merged IDs would be repeats of one another
 			return t, b.ID.invalid("id")
 		}
-		if t.ID = b.ID.text; t.ID == "" || len(t.ID) > limit.MaxLeaseID {
+		t.ID = b.ID.text
+		if t.ID == "" || len(t.ID) > limit.MaxLeaseID {
 			return invalid("id", t.ID, "1 to 128 bytes")
 		}
 	}
@@ -195,7 +197,8 @@ func (b *body) terms() (t ask.Terms, err error) {
 	}
 	if b.Mode != nil {
 		var ok bool
-		if t.Mode, ok = modes[*b.Mode]; !ok {
+		t.Mode, ok = modes[*b.Mode]
+		if !ok {
 			return invalid("mode", *b.Mode, "consume, peek, force or at_most")
 		}
 	}

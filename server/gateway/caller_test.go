@@ -178,7 +178,8 @@ func TestAFormerKeyThatIsBlockedLaterHolds(t *testing.T) {
 			time.Sleep(time.Second)
 			got += " " + h.statuses("X-Real-IP", "2001:db8:1::1")
 			h.command(t, "OVERRIDE SET api header:X-Real-Ip=2001:db8:1::/64 OPEN", false) // it lifts no block
-			if got += " " + h.statuses("X-Real-IP", "2001:db8:1::1", "2001:db8:1::2"); got != "200 429 429 200" {
+			got += " " + h.statuses("X-Real-IP", "2001:db8:1::1", "2001:db8:1::2")
+			if got != "200 429 429 200" {
 				t.Errorf("partial %v: %s", partial, got)
 			}
 		})

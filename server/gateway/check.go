@@ -63,7 +63,8 @@ func (h *Handler) check(w http.ResponseWriter, r *http.Request, below string, fo
 func (h *Handler) withoutRules(w http.ResponseWriter, r *http.Request, why string) {
 	d, _, cause := h.Asker.WithoutRules(why)
 	h.Asker.Errors.Request(h.Log, cause, "http", r.RemoteAddr)
-	if h.setFields(w.Header(), &d); !d.Allowed {
+	h.setFields(w.Header(), &d)
+	if !d.Allowed {
 		refuse(w, http.StatusServiceUnavailable, "The rate limiter does not know its rules yet. Try again in a second.")
 	}
 }

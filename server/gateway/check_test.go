@@ -28,7 +28,8 @@ func withRules(t testing.TB, h *Handler, text string) *Handler {
 		t.Fatal(err)
 	}
 	var err error
-	if h.Rules, err = rules.OpenRequests(path, slog.New(slog.DiscardHandler)); err != nil {
+	h.Rules, err = rules.OpenRequests(path, slog.New(slog.DiscardHandler))
+	if err != nil {
 		t.Fatal(err)
 	}
 	return h
@@ -101,7 +102,8 @@ func TestNginxTakesTheHeaders(t *testing.T) {
 	h := withRules(t, newHandler(t, "p fixed-window 1 1h UNIT content-bytes"), text.String())
 	var all strings.Builder
 	w := h.ask("GET /check403")
-	if _ = w.Header().Write(&all); w.Code != 403 || all.Len() > 3500 {
+	_ = w.Header().Write(&all)
+	if w.Code != 403 || all.Len() > 3500 {
 		t.Errorf("%d with %d bytes of header fields", w.Code, all.Len())
 	}
 }
@@ -352,7 +354,8 @@ func TestSeveral(t *testing.T) {
 	if want := `{"allowed":true,"limits":[{"policy":"a","limit":3,"remaining":2,"reset_ms":`; w.Code != 200 || !strings.HasPrefix(w.Body.String(), want) {
 		t.Errorf("%d %s", w.Code, w.Body)
 	}
-	if w = post(`{"checks": [{"policy": "a", "key": "x"}, {"policy": "b", "key": "x"}]}`); w.Code != 429 || !strings.Contains(w.Header().Get("RateLimit"), `"a";r=2`) {
+	w = post(`{"checks": [{"policy": "a", "key": "x"}, {"policy": "b", "key": "x"}]}`)
+	if w.Code != 429 || !strings.Contains(w.Header().Get("RateLimit"), `"a";r=2`) {
 		t.Errorf("%d %v", w.Code, w.Header())
 	}
 	for body, want := range map[string]string{
@@ -379,7 +382,7 @@ func FuzzCheck(f *testing.F) {
 	f.Add("http://%zz", "[::1]:80", "", "::ffff:1.2.3.4%x,[", "\x00\xff", "=;", "-9223372036854775809")
 	f.Fuzz(func(t *testing.T, uri, host, method, forwarded, key, cookie, cost string) {
 		fields := []string{"X-Forwarded-Uri", uri, "X-Forwarded-Host", host, "X-Forwarded-Method", method, "X-Forwarded-For", forwarded, "X-Api-Key", key, "Cookie", cookie, "X-Cost", cost}
-		if w := h.ask("GET /check", fields...); w.Code != 200 && w.Code != 429 || len(w.Header()["Ratelimit"]) != 1 {
+		if w := h.ask("GET /check", fields...); (w.Code != 200 && w.Code != 429) || len(w.Header()["Ratelimit"]) != 1 {
 			t.Errorf("%d %v %s", w.Code, w.Header(), w.Body)
 		}
 	})

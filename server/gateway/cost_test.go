@@ -34,7 +34,8 @@ func FuzzParseCost(f *testing.F) {
 			return
 		}
 		want := new(big.Int).Neg(exact.Num())
-		if want.Neg(want.Div(want, exact.Denom())); want.Cmp(big.NewInt(limit.MaxUnits)) > 0 { // rounded up
+		want.Neg(want.Div(want, exact.Denom()))
+		if want.Cmp(big.NewInt(limit.MaxUnits)) > 0 { // rounded up
 			want.SetInt64(limit.MaxUnits)
 		}
 		if got != want.Int64() {
@@ -77,7 +78,7 @@ func FuzzWholeCost(f *testing.F) {
 			return
 		}
 		valid := exact.IsInt() && exact.Sign() >= 0 && exact.Num().Cmp(big.NewInt(limit.MaxUnits)) <= 0
-		if valid != (want == "") || valid && got != exact.Num().Int64() {
+		if valid != (want == "") || (valid && got != exact.Num().Int64()) {
 			t.Errorf("%s costs %d, or should be %q", value, got, want)
 		}
 	})

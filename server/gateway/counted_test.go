@@ -92,7 +92,8 @@ func (h *Handler) command(t *testing.T, line string, atomic bool) {
 	b := ask.NewBatch()
 	b.Atomic = atomic || args[0][0] == 'E'
 	b.Requests = []store.Request{{Args: args, Cmd: cmd.Index(), Proto: 2}}
-	if h.Asker.Ask(b); b.Out[0] == '-' {
+	h.Asker.Ask(b)
+	if b.Out[0] == '-' {
 		t.Fatalf("%s: %s", line, b.Out)
 	}
 }

@@ -123,7 +123,7 @@ func (c *rawClient) read() {
 			c.ends["GOAWAY"]++
 		case *http2.MetaHeadersFrame:
 			for _, field := range frame.Fields {
-				if field.Name == "grpc-status" || field.Name == ":status" && field.Value != "200" {
+				if field.Name == "grpc-status" || (field.Name == ":status" && field.Value != "200") {
 					c.ends[field.Value]++
 				}
 			}
@@ -217,7 +217,8 @@ func TestAMessageInTinyFramesTakesLittleMemory(t *testing.T) {
 			synctest.Wait()
 		}
 		f.wantHeapBelow(2048)
-		if _ = c.WriteData(c.last, true, []byte{0}); c.ended("0") != 1 {
+		_ = c.WriteData(c.last, true, []byte{0})
+		if c.ended("0") != 1 {
 			f.Errorf("the call ends with %v", c.ends)
 		}
 	})
@@ -239,7 +240,8 @@ func TestStreamsThatNeverSendAreLimitedAndExpire(t *testing.T) {
 		if n := c.ended("4", "14"); n != maxStream {
 			f.Errorf("%d streams have expired, want %d: %v", n, maxStream, c.ends)
 		}
-		if _ = c.call(callPath); c.ended("0") != 1 {
+		_ = c.call(callPath)
+		if c.ended("0") != 1 {
 			f.Errorf("the next call: %v", c.ends)
 		}
 	})
@@ -313,7 +315,8 @@ func TestKeepalivePingsAreWelcome(t *testing.T) {
 			_ = c.WritePing(false, [8]byte{})
 			<-time.After(time.Millisecond)
 		}
-		if _ = c.call(callPath); c.ended("0") != 1 {
+		_ = c.call(callPath)
+		if c.ended("0") != 1 {
 			f.Errorf("after the pings: %v, closed: %v", c.ends, c.closed)
 		}
 	})
@@ -332,7 +335,8 @@ func TestIdleGRPCConnectionsMakeRoom(t *testing.T) {
 		if !idle.isClosed() || busy.isClosed() {
 			f.Errorf("closed: the idle one %v, the busy one %v", idle.closed, busy.closed)
 		}
-		if f.wantServed(); time.Since(begun) > 2*time.Second {
+		f.wantServed()
+		if time.Since(begun) > 2*time.Second {
 			f.Errorf("a client has waited %v", time.Since(begun))
 		}
 	})
@@ -343,7 +347,8 @@ func TestAPanicFailsOneCall(t *testing.T) {
 		f.decide = sync.OnceFunc(func() { panic("a fault") })
 		c := f.connect("secret")
 		defer c.conn.Close()
-		if _ = c.call(callPath); c.ended("13") != 1 {
+		_ = c.call(callPath)
+		if c.ended("13") != 1 {
 			f.Errorf("%v", c.ends)
 		}
 		f.decide = func() {}

@@ -15,7 +15,8 @@ func readForwarded(lines []string, proxies []netip.Prefix) (o origin) {
 	for _, line := range slices.Backward(lines) {
 		for more := true; more; {
 			var e element
-			if e, line, more = cutLastElement(line); e.host != "" {
+			e, line, more = cutLastElement(line)
+			if e.host != "" {
 				o.host = e.host
 			}
 			if !o.walk(withoutObfuscatedPort(e.node), proxies) {
@@ -39,7 +40,8 @@ func cutLastElement(line string) (e element, before string, more bool) {
 			return e, strings.TrimSuffix(line, ","), line != ""
 		}
 		rest, name, value, ok := cutLastPair(line)
-		switch line = rest; {
+		line = rest
+		switch {
 		case strings.EqualFold(name, "for"):
 			ok, hasNode, e.node = ok && !hasNode, true, value
 		case strings.EqualFold(name, "host"):

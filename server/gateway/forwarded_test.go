@@ -50,7 +50,8 @@ func TestForwarded(t *testing.T) {
 		if !o.sure {
 			got += "?"
 		}
-		if got = strings.TrimSpace(got + " " + o.host); got != want {
+		got = strings.TrimSpace(got + " " + o.host)
+		if got != want {
 			t.Errorf("%s: %s, want %s", lines, got, want)
 		}
 	}

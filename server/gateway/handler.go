@@ -141,7 +141,8 @@ func (h *Handler) setFields(header http.Header, d *answer.Decision) {
 // answer writes the decision. With forbid, a refusal has status 403.
 func (h *Handler) answer(w http.ResponseWriter, d *answer.Decision, forbid bool) {
 	header := w.Header()
-	if h.setFields(header, d); d.Allowed {
+	h.setFields(header, d)
+	if d.Allowed {
 		return // 200
 	}
 	status := d.Status()

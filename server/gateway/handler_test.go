@@ -125,7 +125,7 @@ func TestLimit(t *testing.T) {
 		if w.Code != http.StatusOK {
 			got = detail(t, w)
 		}
-		if w.Code != c.status || !strings.Contains(got, c.says) || w.Code == http.StatusOK && got != c.says {
+		if w.Code != c.status || !strings.Contains(got, c.says) || (w.Code == http.StatusOK && got != c.says) {
 			t.Errorf("%.80s: %d %s, want %d %s", c.request, w.Code, got, c.status, c.says)
 		}
 	}

@@ -38,7 +38,8 @@ func (h *Handler) limit(w http.ResponseWriter, r *http.Request, path string) {
 		value, ok := []byte(values[0]), true
 		switch parameter {
 		case "cost":
-			if l.Cost, ok = limit.ParseUnits(value); !ok {
+			l.Cost, ok = limit.ParseUnits(value)
+			if !ok {
 				h.malformed(w, r, "The cost is "+policy.Quote(value)+": want a whole number.")
 				return
 			}

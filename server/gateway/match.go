@@ -65,7 +65,8 @@ func (q *request) chooseLimit(m *Match) {
 	rule, l := m.Rule, &m.Limit
 	var s spelling
 	parts := rule.Key
-	if l.Key, l.Counter, m.Missing, m.Ambiguous = q.keysOf(rule, parts, &s); m.Missing != nil {
+	l.Key, l.Counter, m.Missing, m.Ambiguous = q.keysOf(rule, parts, &s)
+	if m.Missing != nil {
 		if rule.Pass || rule.Refuse || m.Ambiguous {
 			return
 		}
@@ -91,10 +92,12 @@ func (q *request) keysOf(rule *rules.Request, parts []rules.Part, s *spelling) (
 		q.keys = append(append(q.keys, rule.Scope...), ' ')
 	}
 	scope := len(q.keys) - begin
-	if missing, ambiguous = q.appendKey(rule, parts, s); missing != nil {
+	missing, ambiguous = q.appendKey(rule, parts, s)
+	if missing != nil {
 		return nil, nil, missing, ambiguous
 	}
-	if key = q.since(begin); rule.Counter != "" {
+	key = q.since(begin)
+	if rule.Counter != "" {
 		begin = len(q.keys)
 		q.keys = append(append(append(q.keys, rule.Counter...), ':'), key[scope:]...)
 		counter = q.since(begin)
@@ -111,7 +114,7 @@ func chargeOnce(earlier []Match, m *Match) {
 		if e.Cost == 0 || !bytes.Equal(e.Policy, l.Policy) || !bytes.Equal(e.Key, l.Key) {
 			continue
 		}
-		if e.Apart == l.Apart && e.Cost < l.Cost || e.Apart != l.Apart && e.Apart == ask.Shadow {
+		if (e.Apart == l.Apart && e.Cost < l.Cost) || (e.Apart != l.Apart && e.Apart == ask.Shadow) {
 			l = e
 		}
 		l.Cost = 0

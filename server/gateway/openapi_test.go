@@ -121,7 +121,9 @@ func TestOpenAPIHasEveryRoute(t *testing.T) {
 		}
 	}
 	for route := range routes {
-		if !slices.ContainsFunc(paths, func(p string) bool { return p == route || strings.HasSuffix(route, "/") && strings.HasPrefix(p, route) }) {
+		if !slices.ContainsFunc(paths, func(p string) bool {
+			return p == route || (strings.HasSuffix(route, "/") && strings.HasPrefix(p, route))
+		}) {
 			t.Errorf("openapi.yaml lacks %s", route)
 		}
 	}
@@ -195,7 +197,8 @@ func TestResponsesAgreeWithOpenAPI(t *testing.T) {
 						change(h, r)
 						h.ServeHTTP(w, r)
 						described := s.at(operation, "responses", strconv.Itoa(w.Code))
-						if delete(unseen, strconv.Itoa(w.Code)); described == nil {
+						delete(unseen, strconv.Itoa(w.Code))
+						if described == nil {
 							t.Fatalf("status %d is not described: %s", w.Code, w.Body)
 						}
 						s.checkResponse(t, described, w)

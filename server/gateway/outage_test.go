@@ -18,7 +18,8 @@ type broken struct {
 }
 
 func (s broken) Run(b *store.Batch) bool {
-	if b.Outcome = s.outcome; s.outcome == store.Decided {
+	b.Outcome = s.outcome
+	if s.outcome == store.Decided {
 		b.Out = append(b.Out, strings.Repeat("-"+s.reply+"\r\n", len(b.Requests))...)
 	}
 	return true

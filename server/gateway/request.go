@@ -54,7 +54,8 @@ func (h *Handler) describe(q *request, r *http.Request, below string) {
 // take sets a part of the request from the lines of its header. Of several, one may be the caller's.
 func (q *request) take(part *string, fact httpmatch.Facts, lines []string) {
 	if first(lines) != "" {
-		if *part = lines[0]; len(lines) == 1 {
+		*part = lines[0]
+		if len(lines) == 1 {
 			q.Known |= fact
 		}
 	}
@@ -100,7 +101,8 @@ func (q *request) appendKey(rule *rules.Request, parts []rules.Part, s *spelling
 			q.value = rule.Prefix.AppendValue(q.value[:0], p.Name, value)
 			value, s.changed = q.spelled(), s.changed || q.spelled() != value
 		}
-		if q.keys = append(q.keys, p.From...); p.Name != "" {
+		q.keys = append(q.keys, p.From...)
+		if p.Name != "" {
 			q.keys = append(q.keys, ':')
 			if value == "" && missing == nil {
 				missing = p

@@ -222,7 +222,8 @@ func TestAPathBelowCheckMatchesAsItWasSent(t *testing.T) {
 	}
 	r, w := httptest.NewRequest("GET", "/other/a%2Fb", nil), httptest.NewRecorder()
 	r.URL.Path = "/check/f/a/x" // RawPath is stale
-	if h.ServeHTTP(w, r); w.Header().Get("RateLimit") == "" {
+	h.ServeHTTP(w, r)
+	if w.Header().Get("RateLimit") == "" {
 		t.Errorf("a rewritten path: %d %s", w.Code, w.Body)
 	}
 }

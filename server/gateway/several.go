@@ -31,7 +31,8 @@ func (h *Handler) several(w http.ResponseWriter, r *http.Request) {
 			b.Limits[i].Granted = limits[i].Cost
 		}
 	}
-	if h.setFields(w.Header(), &d); d.Allowed {
+	h.setFields(w.Header(), &d)
+	if d.Allowed {
 		respond(w, &b)
 		return
 	}

@@ -99,7 +99,8 @@ func killFilter(args [][]byte, users *acl.Set) (f clientFilter, line string) {
 		case command.EqualFold(name, "LADDR"):
 			f.laddr, f.nobody = string(arg), f.nobody || len(arg) == 0
 		case command.EqualFold(name, "USER"):
-			if f.user = string(arg); f.user == "" || users.Find(f.user) == nil {
+			f.user = string(arg)
+			if f.user == "" || users.Find(f.user) == nil {
 				return f, "ERR No such user " + policy.Quote(arg)
 			}
 		case command.EqualFold(name, "SKIPME"):

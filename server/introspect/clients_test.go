@@ -220,7 +220,8 @@ func TestSubscribersAreListedAndKilled(t *testing.T) {
 	if got := callFlat(t, s, me, "CLIENT", "LIST", "TYPE", "normal"); !strings.Contains(got, "id=5 ") {
 		t.Errorf("TYPE normal must match everybody: %q", got)
 	}
-	if call(t, s, me, "CLIENT", "KILL", "TYPE", "pubsub"); fmt.Sprint(*killed) != "[5]" {
+	call(t, s, me, "CLIENT", "KILL", "TYPE", "pubsub")
+	if fmt.Sprint(*killed) != "[5]" {
 		t.Errorf("killed %v, want 5", *killed)
 	}
 }

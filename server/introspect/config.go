@@ -54,7 +54,7 @@ func (s *Server) configCommands() []command.Command {
 						return false
 					}
 					p := s.findParam(args[i-i%2])
-					return p == nil || p.Secret && i%2 == 1
+					return p == nil || (p.Secret && i%2 == 1)
 				},
 			},
 			{
@@ -67,7 +67,8 @@ func (s *Server) configCommands() []command.Command {
 func (s *Server) configGet(c *command.ConnCtx) {
 	left := command.MaxPattern
 	for _, pattern := range c.Args[2:] {
-		if left -= max(len(pattern), 1); left < 0 {
+		left -= max(len(pattern), 1)
+		if left < 0 {
 			c.W.Error(command.ErrPattern(pattern))
 			return
 		}

@@ -171,7 +171,7 @@ func redisMode(cluster bool) string {
 func helloSecret(args [][]byte, i int) bool {
 	isAuth := func(arg []byte) bool { return command.EqualFold(arg, "AUTH") }
 	version := i == 1 && len(args[i]) == 1
-	return !version && !isAuth(args[i]) && !command.EqualFold(args[i], "SETNAME") || slices.ContainsFunc(args[1:i], isAuth)
+	return (!version && !isAuth(args[i]) && !command.EqualFold(args[i], "SETNAME")) || slices.ContainsFunc(args[1:i], isAuth)
 }
 
 func (s *Server) auth(c *command.ConnCtx) {
@@ -196,7 +196,7 @@ func selectDB(c *command.ConnCtx) {
 	digits, negative := bytes.CutPrefix(c.Args[1], []byte("-"))
 	n, ok := command.ParseNumber(digits, math.MaxInt64)
 	switch {
-	case !ok || negative && n == 0:
+	case !ok || (negative && n == 0):
 		c.W.Error(errNotInteger)
 	case negative || n >= engine.Databases:
 		c.W.Error(errDBIndex)
@@ -207,7 +207,8 @@ func selectDB(c *command.ConnCtx) {
 }
 
 func (s *Server) ping(c *command.ConnCtx) {
-	if c.NotApplied = s.Asker.Exclusion(); c.NotApplied != "" {
+	c.NotApplied = s.Asker.Exclusion()
+	if c.NotApplied != "" {
 		return
 	}
 	if in := c.Conn.Inbox; in != nil && in.Count() > 0 && c.W.Proto == resp.RESP2 && len(c.Args) < 3 {

@@ -82,7 +82,8 @@ func TestResetIsLikeANewConnection(t *testing.T) {
 	if !reflect.DeepEqual(conn, fresh) {
 		t.Errorf("after RESET %+v, want %+v", *conn, *fresh)
 	}
-	if call(t, s, conn, "QUIT"); !conn.Closing {
+	call(t, s, conn, "QUIT")
+	if !conn.Closing {
 		t.Error("QUIT does not close")
 	}
 }

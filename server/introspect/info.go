@@ -92,7 +92,7 @@ func (s *Server) info(sections [][]byte, clusterPort bool) string {
 	}
 	w := infoWriter{clusterPort: clusterPort}
 	for _, section := range infoSections {
-		wanted := all || usual && !section.asked
+		wanted := all || (usual && !section.asked)
 		for i := 0; !wanted && i < len(sections); i++ {
 			wanted = command.EqualFold(sections[i], section.title)
 		}

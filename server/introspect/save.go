@@ -21,7 +21,7 @@ func (s *Server) saveCommands() []command.Command {
 			Summary: "Starts to write the state file, and replies without waiting for it",
 			Arity:   -1, Flags: command.Admin,
 			Conn: func(c *command.ConnCtx) {
-				if len(c.Args) > 2 || len(c.Args) == 2 && !command.EqualFold(c.Args[1], "SCHEDULE") {
+				if len(c.Args) > 2 || (len(c.Args) == 2 && !command.EqualFold(c.Args[1], "SCHEDULE")) {
 					c.W.Error(command.ErrSyntax)
 					return
 				}

@@ -116,7 +116,8 @@ func TestHealthReadsTheShardsInInfo(t *testing.T) {
 	if info := s.Info(nil); strings.Contains(info, "shard") || problems() != nil {
 		t.Errorf("without shards: %q\n%s", problems(), info)
 	}
-	if s.AwaitShard = true; fmt.Sprint(problems()) != "[shard_awaited: This cluster waits to become a shard]" {
+	s.AwaitShard = true
+	if fmt.Sprint(problems()) != "[shard_awaited: This cluster waits to become a shard]" {
 		t.Errorf("before it is added: %q", problems())
 	}
 
@@ -147,7 +148,8 @@ func TestHealthReadsTheShardsInInfo(t *testing.T) {
 	if got := problems(); !reflect.DeepEqual(got, want) {
 		t.Errorf("%q\nwant %q", got, want)
 	}
-	if f.all.Self = 2; fmt.Sprint(problems()) != "[shard_removed: The shard of this node has been removed]" {
+	f.all.Self = 2
+	if fmt.Sprint(problems()) != "[shard_removed: The shard of this node has been removed]" {
 		t.Errorf("removed: %q", problems())
 	}
 }

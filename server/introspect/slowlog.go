@@ -126,7 +126,8 @@ func (s *Server) slowlogGet(c *command.ConnCtx) {
 	for _, e := range s.Slowlog.latest(int(n)) {
 		args := make([]any, len(e.args))
 		for i, arg := range e.args {
-			if args[i] = arg; hidden && i > 0 {
+			args[i] = arg
+			if hidden && i > 0 {
 				args[i] = "(redacted)"
 			}
 		}

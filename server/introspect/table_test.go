@@ -33,7 +33,7 @@ func TestEveryCommandIsDescribed(t *testing.T) {
 		if c.Run != nil && c.Flags&(command.Write|command.ReadOnly) == 0 {
 			t.Errorf("%s: a store command either writes or only reads", c.FullName())
 		}
-		if c.Flags&command.Write != 0 && c.Flags&command.ReadOnly != 0 || c.Flags&command.DenyOOM != 0 && c.Flags&command.Write == 0 {
+		if (c.Flags&command.Write != 0 && c.Flags&command.ReadOnly != 0) || (c.Flags&command.DenyOOM != 0 && c.Flags&command.Write == 0) {
 			t.Errorf("%s: flags %v contradict each other", c.FullName(), c.Flags.Names())
 		}
 		if (c.FirstKey == 0) != (c.Step == 0) || (c.FirstKey == 0) != (c.LastKey == 0) {

@@ -126,7 +126,8 @@ func (t *Times) Quantile(q float64) int64 {
 	}
 	rank := max(int64(q*float64(calls)+0.999999), 1)
 	for b, n := range t {
-		if rank -= n; n > 0 && rank <= 0 {
+		rank -= n
+		if n > 0 && rank <= 0 {
 			return bucketEnd(b)
 		}
 	}

@@ -7,7 +7,8 @@ import (
 
 func TestAnEmptyVersionIsThatOfTheModule(t *testing.T) {
 	var s Server
-	if s.Init(); s.Version == "" {
+	s.Init()
+	if s.Version == "" {
 		t.Error("a server without a version is not recognised as stint")
 	}
 	host := debug.Module{Path: "example.com/host", Version: "v9.0.0"}

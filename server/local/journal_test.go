@@ -185,7 +185,8 @@ func TestReplayAfterConcurrentCommands(t *testing.T) {
 				for step := range 60 {
 					j.FreezeClock(max(epoch, j.ks.Latest()) + 1e7)
 					j.run(r, r.IntN(4) == 0, pick(r, 4)...)
-					if j.ks.Sweep(1); client == 0 && step == 20 {
+					j.ks.Sweep(1)
+					if client == 0 && step == 20 {
 						j.flush()
 					}
 				}
@@ -205,7 +206,7 @@ func TestACrashLeavesNoOverrideThatIsListedButNotEnforced(t *testing.T) {
 		j.records, more = j.records[:n], n < len(j.records)
 		j.restart()
 		reply := j.run(r, false, "OVERRIDE LIST p", "LIMIT p k FROM 10.1.1.1")
-		if listed, blocked := strings.Contains(reply, "10.0.0.0/8"), strings.Contains(reply, "blocked"); listed != blocked || !more && !blocked {
+		if listed, blocked := strings.Contains(reply, "10.0.0.0/8"), strings.Contains(reply, "blocked"); listed != blocked || (!more && !blocked) {
 			t.Errorf("after %d records: %q", n, reply)
 		}
 	}
@@ -244,7 +245,8 @@ func FuzzReplay(f *testing.F) {
 	}
 	f.Fuzz(func(t *testing.T, record []byte) {
 		crashed := &journaled{t: t, chunks: j.chunks[:len(j.chunks):len(j.chunks)], latest: j.latest}
-		if crashed.ks = crashed.recovered(0); crashed.ks.Replay(record) == nil {
+		crashed.ks = crashed.recovered(0)
+		if crashed.ks.Replay(record) == nil {
 			crashed.flush()
 			crashed.recovered(0)
 		}

@@ -70,7 +70,7 @@ func TestReplayGivesTheLiveState(t *testing.T) {
 				worked[lines[0]] = true
 			}
 			// An override may follow a mark on its policy, which alone changes no decision.
-			if whole := atomic || len(lines) == 1 && !strings.HasPrefix(lines[0], "OVERRIDE"); whole {
+			if whole := atomic || (len(lines) == 1 && !strings.HasPrefix(lines[0], "OVERRIDE")); whole {
 				for n := before + 1; n < len(j.records); n++ {
 					if h := j.hash(j.recovered(n), now); h != j.hash(j.recovered(before), now) && h != j.hash(j.recovered(len(j.records)), now) {
 						t.Fatalf("seed %d, step %d: a crash leaves a part of %q", seed, step, lines)

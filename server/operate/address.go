@@ -122,5 +122,5 @@ func bareAddress(key string) bool {
 	_, rest, _ := strings.Cut(key, ":")
 	whole, _ := parseAddress(key)
 	after, _ := parseAddress(rest)
-	return whole.IsValid() && (!after.IsValid() || assigned(whole) && !assigned(after))
+	return whole.IsValid() && (!after.IsValid() || (assigned(whole) && !assigned(after)))
 }

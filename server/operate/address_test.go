@@ -26,7 +26,7 @@ var misspellings = map[string]string{
 
 func TestParseAddress(t *testing.T) {
 	for typed, want := range spellings {
-		if n, err := parseAddress(typed); err != nil || n.IsValid() != (want != "") || n.IsValid() && spell(n) != want {
+		if n, err := parseAddress(typed); err != nil || n.IsValid() != (want != "") || (n.IsValid() && spell(n) != want) {
 			t.Errorf("%q: %v, %v; want %q", typed, n, err, want)
 		}
 	}

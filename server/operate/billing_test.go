@@ -23,7 +23,7 @@ func TestABillingDayIsShown(t *testing.T) {
 			n.do("OVERRIDE SET p k " + c.override)
 		}
 		k := n.look("p:k")
-		if k.LimitText() != c.limit || k.Why != c.why || k.BillingDay != 15 || k.UntilMs != start+untilThe15th || c.override != "" && k.Exception.Text != c.exception {
+		if k.LimitText() != c.limit || k.Why != c.why || k.BillingDay != 15 || k.UntilMs != start+untilThe15th || (c.override != "" && k.Exception.Text != c.exception) {
 			t.Errorf("%+v: %s, %+v, %+v", c, k.LimitText(), k, k.Exception)
 		}
 		if f := fieldsOf(n.do("INSPECT p:k")); f.number("day") != 15 || f.number("reset_ms") != untilThe15th {
@@ -97,7 +97,8 @@ func TestABillingDayKeepsTheException(t *testing.T) {
 			if f.text("override") != want || f.number("override_ms") != left || f.text("note") != "unpaid" || f.number("override_day") != 15 {
 				t.Errorf("%s%s: %v", rule, length, f)
 			}
-			if n.at(2 * 3_600_000); length == "" {
+			n.at(2 * 3_600_000)
+			if length == "" {
 				if err := End(t.Context(), n, "p:k"); err != nil {
 					t.Fatal(err)
 				}

@@ -63,7 +63,7 @@ func (t *target) counts(key string) bool {
 		}
 		a := t.forms.address(rest)
 		counted, whole := rulekey.Network(prefix, t.network)
-		return within(a, t.network) || whole && a == network(counted)
+		return within(a, t.network) || (whole && a == network(counted))
 	}
 	for i, p := range parts {
 		value := rulekey.Value(string(p.Key), t.caller)
@@ -122,7 +122,8 @@ func (k *look) candidates(ctx context.Context, s Server, events bool) ([]string,
 		return k.listed(), nil
 	}
 	found, complete, err := k.scan(ctx, s, lookSteps)
-	if k.partial = !complete; err == nil && events {
+	k.partial = !complete
+	if err == nil && events {
 		var refused []string
 		refused, err = refusedWith(ctx, s, k.needle())
 		found = append(k.among(refused), found...)
@@ -135,7 +136,8 @@ func (k *look) candidates(ctx context.Context, s Server, events bool) ([]string,
 // choose finds the target's counters, and makes the one that is closest to refusing the key to be described.
 func (k *look) choose(ctx context.Context, s Server, events bool) error {
 	keys, err := k.candidates(ctx, s, events)
-	if k.key, k.counters = k.id, []string{k.id}; err != nil || slices.Equal(keys, k.counters) {
+	k.key, k.counters = k.id, []string{k.id}
+	if err != nil || slices.Equal(keys, k.counters) {
 		return err
 	}
 	var commands [][]string
@@ -160,7 +162,7 @@ func (k *look) choose(ctx context.Context, s Server, events bool) error {
 		}
 		// A key that only might be counted is left out until it has something to show.
 		maybe := (key == k.id) != k.legacy
-		if d.Kind != '-' && (!maybe || idle[c.Key] == 0 || hasOwnOverride(state) && (k.legacy || !k.network.IsValid())) {
+		if d.Kind != '-' && (!maybe || idle[c.Key] == 0 || (hasOwnOverride(state) && (k.legacy || !k.network.IsValid()))) {
 			k.Counters = append(k.Counters, c)
 		}
 	}
@@ -173,7 +175,8 @@ func (k *look) choose(ctx context.Context, s Server, events bool) error {
 		k.key = Unescape(c.Key)
 		k.counters = append(k.counters, k.key)
 	}
-	if k.counters = distinct(k.counters); len(k.counters) == 1 {
+	k.counters = distinct(k.counters)
+	if len(k.counters) == 1 {
 		k.Counters = nil
 	}
 	return nil

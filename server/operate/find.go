@@ -109,7 +109,7 @@ func Exceptions(ctx context.Context, s Server, part string) (all []Exception, no
 func scanOverrides(ctx context.Context, s Server, part string, most int) (all resp.Reply, err error) {
 	for cursor := "0"; ; {
 		r, err := ask(ctx, s, []string{"OVERRIDE", "SCAN", cursor, "MATCH", containing(part), "COUNT", "2000"})
-		if denied := Error(""); err == nil && r[0].Kind == '-' || errors.As(err, &denied) && strings.HasPrefix(string(denied), "NOPERM") {
+		if denied := Error(""); (err == nil && r[0].Kind == '-') || (errors.As(err, &denied) && strings.HasPrefix(string(denied), "NOPERM")) {
 			// An older release lacks the command, and a user from then may lack the permission.
 			if r, err = run(ctx, s, []string{"OVERRIDE", "FIND", containing(part), "COUNT", strconv.Itoa(most)}); err == nil {
 				return r[0], nil
@@ -119,7 +119,8 @@ func scanOverrides(ctx context.Context, s Server, part string, most int) (all re
 			return all, err
 		}
 		all.Items = append(all.Items, at(r[0], 1).Items...)
-		if cursor = at(r[0], 0).Text; cursor == "0" || len(all.Items) >= most {
+		cursor = at(r[0], 0).Text
+		if cursor == "0" || len(all.Items) >= most {
 			break
 		}
 	}
@@ -263,7 +264,8 @@ func search(ctx context.Context, s Server, part, from string) (*Found, error) {
 		found.SinceMs = integer(at(r[0], 0)) * 1000
 		for _, item := range at(r[0], 1).Items {
 			f := fieldsOf(item)
-			if names = append(names, f.text("key")); f.text("reason") != "shadow" {
+			names = append(names, f.text("key"))
+			if f.text("reason") != "shadow" {
 				deniedMs[f.text("key")] = f.number("minute") * 1000
 			}
 		}
@@ -282,7 +284,8 @@ func search(ctx context.Context, s Server, part, from string) (*Found, error) {
 		if len(at(r[0], 1).Items) == 0 {
 			count = min(2*count, scanMost)
 		}
-		if cursor = at(r[0], 0).Text; cursor == "0" {
+		cursor = at(r[0], 0).Text
+		if cursor == "0" {
 			found.Searched = found.Total
 			break
 		}
@@ -304,14 +307,14 @@ func search(ctx context.Context, s Server, part, from string) (*Found, error) {
 			k.BlockedUntilMs, k.Remaining = now+ms, 0
 		}
 		exception := f.text("override")
-		k.Refused = exception == "BLOCK" || k.Remaining == 0 && k.Limit > 0 && exception != "OPEN"
+		k.Refused = exception == "BLOCK" || (k.Remaining == 0 && k.Limit > 0 && exception != "OPEN")
 		found.Keys = append(found.Keys, k)
 	}
 	if err = found.markBlocked(ctx, s); err == nil && from == "" {
 		err = found.addTargets(ctx, s, part)
 	}
 	// What is malformed as an address can still be a part of keys.
-	if err != nil && (!errors.Is(err, ErrAddress) || len(found.Keys) == 0 && found.Next == "") {
+	if err != nil && (!errors.Is(err, ErrAddress) || (len(found.Keys) == 0 && found.Next == "")) {
 		return nil, err
 	}
 	return found, nil

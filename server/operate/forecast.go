@@ -74,7 +74,7 @@ func (q *question) forecast(ctx context.Context, s Server) ([]Point, error) {
 // Only LIMIT converts those as the next request will, so the points come from its reply. It is nil for other keys.
 func (q *question) converting(stored string, decision resp.Reply) []Point {
 	otherBucket := q.spec.bucket() && q.scale > 0 && q.held.text("rate") != q.spec.slowed(q.scale).second
-	if reason := at(decision, 5).Text; len(q.held) == 0 || stored == q.spec.algorithm && !otherBucket || reason != "ok" && reason != "quota" && reason != "reduced" {
+	if reason := at(decision, 5).Text; len(q.held) == 0 || (stored == q.spec.algorithm && !otherBucket) || (reason != "ok" && reason != "quota" && reason != "reduced") {
 		return nil
 	}
 	points := []Point{{Left: max(integer(at(decision, 2)), 0), Label: "now"}}

@@ -30,7 +30,7 @@ func passesWhenItIsSaidTo(t *testing.T, steps int) {
 			other := words[1][:1] + " " + words[2] // less at once
 			n, now, refused := newNode(t), int64(0), 0
 			n.do("POLICY SET p " + spec)
-			for step := 0; step < steps || refused < 4 && step < 1200; step++ {
+			for step := 0; step < steps || (refused < 4 && step < 1200); step++ {
 				now += random.Int64N(20_000)
 				n.at(now)
 				if exception := random.IntN(12); exception < 4 {
@@ -57,7 +57,7 @@ func passesWhenItIsSaidTo(t *testing.T, steps int) {
 				n.at(now)
 				// After an exception the policy's limit holds, and may refuse too.
 				ended := k.Exception != nil && k.Exception.UntilMs <= k.UntilMs && k.Reason != "blocked"
-				if before || !passes() && !ended {
+				if before || (!passes() && !ended) {
 					t.Fatalf("it passes just before: %v, and then: %v, want %+v", before, passes(), k)
 				}
 			}
@@ -87,7 +87,8 @@ func TestForecastIsWhatPeekSaysThen(t *testing.T) {
 					n.at(now)
 					n.do(fmt.Sprintf("LIMIT p k %d", 1+random.Int64N(1+k.Limit/3)))
 				}
-				if n.agrees(now, "p:k"); t.Failed() {
+				n.agrees(now, "p:k")
+				if t.Failed() {
 					return
 				}
 			}
@@ -103,7 +104,7 @@ func (n *node) agrees(now int64, key string) {
 		n.t.Fatalf("at %d ms: %+v", now, k)
 	}
 	last := k.Forecast[len(k.Forecast)-1]
-	if k.Exception == nil && (last.Left != k.Limit || k.Remaining < k.Limit && last.Label == "") {
+	if k.Exception == nil && (last.Left != k.Limit || (k.Remaining < k.Limit && last.Label == "")) {
 		n.t.Fatalf("at %d ms the forecast does not end with the whole limit: %+v", now, k)
 	}
 	name, rest, _ := strings.Cut(key, ":")

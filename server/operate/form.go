@@ -82,7 +82,7 @@ func (f form) match(key string) (parts []part) {
 		if !last {
 			value = strings.TrimSuffix(value, " ")
 		}
-		if string(p.Key) == "ip" && !p.isCounted(value) || value != rulekey.Value(string(p.Key), value) {
+		if (string(p.Key) == "ip" && !p.isCounted(value)) || value != rulekey.Value(string(p.Key), value) {
 			return nil
 		}
 		parts, key = append(parts, part{p.Key, []byte(value)}), string(rest)

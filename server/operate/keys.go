@@ -67,7 +67,7 @@ func Word(key string) string {
 // Quote writes a text as one word of a shell.
 func Quote(text string) string {
 	special := func(r rune) bool {
-		return !(r >= 'a' && r <= 'z' || r >= 'A' && r <= 'Z' || r >= '0' && r <= '9' || strings.ContainsRune("_-.:/@,+=%", r))
+		return !((r >= 'a' && r <= 'z') || (r >= 'A' && r <= 'Z') || (r >= '0' && r <= '9') || strings.ContainsRune("_-.:/@,+=%", r))
 	}
 	if text != "" && !strings.ContainsFunc(text, special) {
 		return text

@@ -76,7 +76,8 @@ func lookAt(ctx context.Context, s Server, key string, events bool) (*Key, error
 		return nil, Error(first[1].Text)
 	}
 	k.TimeMs = moment(first[0])
-	if k.Type = first[1].Text; k.Type == "none" {
+	k.Type = first[1].Text
+	if k.Type == "none" {
 		k.Type = ""
 	}
 	if events {
@@ -84,7 +85,8 @@ func lookAt(ctx context.Context, s Server, key string, events bool) (*Key, error
 			return nil, err
 		}
 		if k.Type == "" && len(k.Events) == 0 {
-			if k.seen, err = busy(ctx, s, k.counters...); err != nil {
+			k.seen, err = busy(ctx, s, k.counters...)
+			if err != nil {
 				return nil, err
 			}
 		}
@@ -218,7 +220,8 @@ func (k *look) decide(ctx context.Context, s Server) error {
 		k.admit, k.scale = max(1, k.admit/100*scale+k.admit%100*scale/100), scale
 	}
 	k.Algorithm, k.Limit = k.spec.algorithm, k.admit
-	if k.Rate, k.PeriodMs = k.spec.slowed(k.scale).rate(); k.PeriodMs == 0 {
+	k.Rate, k.PeriodMs = k.spec.slowed(k.scale).rate()
+	if k.PeriodMs == 0 {
 		k.Period, k.BillingDay = k.spec.second, k.spec.billingDay()
 	}
 	if decision := at(replies[len(replies)-1], 5).Text; k.Policy != "" && k.Period != "" && len(k.held) > 0 && (decision == "ok" || decision == "quota" || decision == "reduced") {
@@ -324,7 +327,8 @@ func (k *look) hold(points []Point, inspected fields, exception []string) {
 	for i := range points {
 		p := &points[i]
 		if p.Left > 0 && !passes {
-			if passes = true; i > 0 && !k.Allowed {
+			passes = true
+			if i > 0 && !k.Allowed {
 				k.UntilMs = k.TimeMs + p.InMs
 				p.Label = cmp.Or(p.Label, "it passes")
 			}

@@ -280,7 +280,7 @@ func FuzzKeysAreWrittenForPeople(f *testing.F) {
 			t.Errorf("%q is written %s and read as %q", key, text, Unescape(text))
 		}
 		if strings.ContainsFunc(text, func(r rune) bool {
-			return r < ' ' || r == '\u007f' || r == '\ufffd' || r >= '\u0080' && r < '\u00a1' || r == '\u202e'
+			return r < ' ' || r == '\u007f' || r == '\ufffd' || (r >= '\u0080' && r < '\u00a1') || r == '\u202e'
 		}) && !strings.Contains(key, "\ufffd") {
 			t.Errorf("%q is written as %q", key, text)
 		}

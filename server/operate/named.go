@@ -58,7 +58,7 @@ func respelled(ctx context.Context, s Server, key string, literal []string) (all
 		return choices(ctx, s, spell(n))
 	case wrong != nil:
 		return nil, nil, wrong
-	case len(literal) > 0 && (after.IsValid() || wrongAfter != nil || policy.IsRule(name) && rest != ""):
+	case len(literal) > 0 && (after.IsValid() || wrongAfter != nil || (policy.IsRule(name) && rest != "")):
 		// More likely a mistyped name than a key of the only policy.
 		if all, _, err = choices(ctx, s, rest); err != nil {
 			return nil, nil, err
@@ -83,7 +83,8 @@ func choices(ctx context.Context, s Server, caller string) (all, known []string,
 	for _, p := range replies[0].Items {
 		names = append(names, fieldsOf(p).text("name"))
 	}
-	if names = append(names, texts(rules[0])...); len(names) == 0 {
+	names = append(names, texts(rules[0])...)
+	if len(names) == 0 {
 		return nil, nil, nil
 	}
 	var commands [][]string
@@ -115,13 +116,15 @@ func choices(ctx context.Context, s Server, caller string) (all, known []string,
 
 // Elsewhere returns a warning if an address was given without a name, so that Named chose one of several, or "".
 func Elsewhere(ctx context.Context, s Server, name, chosen string) (string, error) {
-	if name = Unescape(name); !bareAddress(name) {
+	name = Unescape(name)
+	if !bareAddress(name) {
 		return "", nil
 	}
 	n, _ := parseAddress(name)
 	all, _, err := choices(ctx, s, spell(n))
 	prefix, _, _ := strings.Cut(chosen, ":")
-	if all = slices.DeleteFunc(all, func(key string) bool { return strings.HasPrefix(key, prefix+":") }); len(all) == 0 {
+	all = slices.DeleteFunc(all, func(key string) bool { return strings.HasPrefix(key, prefix+":") })
+	if len(all) == 0 {
 		return "", err
 	}
 	return fmt.Sprintf("This applies only under %s. Unchanged: %s.", prefix, list(all)), err
@@ -149,13 +152,13 @@ func (f *Found) addTargets(ctx context.Context, s Server, text string) error {
 	}
 	for _, key := range keys[:min(len(keys), counterCount)] {
 		k, err := Glance(ctx, s, Escape(key))
-		if refused := Error(""); errors.As(err, &refused) && policy.IsRule(key) && t.name == "" || refused == errForeignKey {
+		if refused := Error(""); (errors.As(err, &refused) && policy.IsRule(key) && t.name == "") || refused == errForeignKey {
 			continue // during an upgrade, rules cannot be named yet; and a user may read only some keys
 		} else if err != nil {
 			return err
 		}
 		same := func(found FoundKey) bool {
-			return found.Key == k.Key || found.Key == Escape(k.look.key) && found.Refused != k.Allowed
+			return found.Key == k.Key || (found.Key == Escape(k.look.key) && found.Refused != k.Allowed)
 		}
 		if !slices.ContainsFunc(f.Keys, same) {
 			found := FoundKey{Key: k.Key, Refused: !k.Allowed, Unused: !k.Known()}

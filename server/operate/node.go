@@ -56,7 +56,8 @@ func (n Node) Do(ctx context.Context, commands ...[]string) ([]resp.Reply, error
 	var out []byte
 	for more := true; more; {
 		var end error
-		if out, more, end = s.Flush(out, false); end != nil {
+		out, more, end = s.Flush(out, false)
+		if end != nil {
 			return nil, end
 		}
 	}

@@ -69,7 +69,8 @@ func (s *survivors) Do(ctx context.Context, commands ...[]string) ([]resp.Reply,
 	var sent [][]string
 	var places []int
 	for i, c := range commands {
-		if replies[i] = s.standIn(c); replies[i].Kind == 0 {
+		replies[i] = s.standIn(c)
+		if replies[i].Kind == 0 {
 			sent, places = append(sent, c), append(places, i)
 		}
 	}

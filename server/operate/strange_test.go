@@ -43,7 +43,8 @@ func (s strange) fields() (r resp.Reply) {
 func (s strange) Do(_ context.Context, commands ...[]string) ([]resp.Reply, error) {
 	all := make([]resp.Reply, len(commands))
 	for i, c := range commands {
-		switch all[i] = s.reply(3); {
+		all[i] = s.reply(3)
+		switch {
 		case s.IntN(8) == 0:
 		case c[0] == "TYPE":
 			all[i] = resp.Reply{Kind: '+', Text: strangeWords[9+s.IntN(9)]}

@@ -58,7 +58,8 @@ func resolve(ctx context.Context, s Server, typed string) (target, error) {
 		literal = t
 	}
 	if isRule && rule != name {
-		if literal.twin = rule; isPolicy {
+		literal.twin = rule
+		if isPolicy {
 			t.twin = rule
 		}
 	}

@@ -32,7 +32,8 @@ func Lift(ctx context.Context, s Server, key string, reset bool) (forgot int64, 
 
 // SayForgotten adds to the explanation of a key that a change has just forgotten so many used units.
 func (k *Key) SayForgotten(units int64) {
-	if k.Forgot = units; units > 0 {
+	k.Forgot = units
+	if units > 0 {
 		k.Why = strings.TrimSpace(k.Why + " Its usage of " + number(units) + " was forgotten.")
 	}
 }
@@ -88,7 +89,8 @@ func (k *look) lift(ctx context.Context, s Server, reset bool) (found bool, err 
 func (k *look) unban(ctx context.Context, s Server, freeLeases bool) (keys []string, err error) {
 	var banned []string
 	err = k.eachStored(ctx, s, k.key, func(key string, f fields) {
-		if keys = append(keys, key); f.number("banned_ms") > 0 {
+		keys = append(keys, key)
+		if f.number("banned_ms") > 0 {
 			banned = append(banned, key)
 		}
 	})
@@ -96,7 +98,7 @@ func (k *look) unban(ctx context.Context, s Server, freeLeases bool) (keys []str
 		_, err = run(ctx, s, []string{"UNBAN", banned[i]})
 		var refused Error
 		switch {
-		case !errors.As(err, &refused) || !strings.HasPrefix(string(refused), "ERR ") && !strings.HasPrefix(string(refused), "NOPERM"):
+		case !errors.As(err, &refused) || (!strings.HasPrefix(string(refused), "ERR ") && !strings.HasPrefix(string(refused), "NOPERM")):
 		case k.Algorithm != "concurrency":
 			err = k.recreate(ctx, s, banned[i])
 		case freeLeases:

@@ -25,7 +25,8 @@ func (p *Page) serveKeys(w http.ResponseWriter, r *http.Request, who visitor) {
 	query := r.URL.Query()
 	var v any
 	var err error
-	if server.DB, err = strconv.Atoi(cmp.Or(query.Get("db"), "0")); err != nil {
+	server.DB, err = strconv.Atoi(cmp.Or(query.Get("db"), "0"))
+	if err != nil {
 		fail(w, http.StatusBadRequest, "The database must be a number.")
 		return
 	}

@@ -208,7 +208,8 @@ func (s *shared) get(ask func() (any, error)) ([]byte, error) {
 	if err != nil {
 		return nil, err
 	}
-	if s.body, err = json.Marshal(v); err != nil {
+	s.body, err = json.Marshal(v)
+	if err != nil {
 		return nil, err
 	}
 	s.till = time.Now().Add(max(fresh, 10*time.Since(begun)))

@@ -47,7 +47,7 @@ func (p *Page) addShards(s *status) {
 				one.Leader = n.NodeID
 			}
 		}
-		s.Deciding = s.Deciding || of.Down == "" && of.Slots > 0
+		s.Deciding = s.Deciding || (of.Down == "" && of.Slots > 0)
 		s.Shards = append(s.Shards, one)
 	}
 }

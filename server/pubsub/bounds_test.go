@@ -23,7 +23,8 @@ func TestSubscriptionsAreBounded(t *testing.T) {
 		}
 	}
 	a.Inbox.Leave()
-	if b.Inbox.Leave(); h.bytes != others {
+	b.Inbox.Leave()
+	if h.bytes != others {
 		t.Errorf("%d bytes are still counted", h.bytes-others)
 	}
 }

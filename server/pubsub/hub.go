@@ -46,7 +46,8 @@ func (s *subscriptions) add(name string, who *Subscriber) {
 }
 
 func (s subscriptions) remove(name string, who *Subscriber) {
-	if delete(s[name], who); len(s[name]) == 0 {
+	delete(s[name], who)
+	if len(s[name]) == 0 {
 		delete(s, name)
 	}
 }
@@ -209,7 +210,7 @@ func (s *Subscriber) send(kind string, parts ...[]byte) {
 	if s.killed {
 		return
 	}
-	if len(s.pending) > maxPending || len(s.pending)+sizeOf(parts) > smallClient && s.hub.pending.Load() > maxAllPending {
+	if len(s.pending) > maxPending || (len(s.pending)+sizeOf(parts) > smallClient && s.hub.pending.Load() > maxAllPending) {
 		s.kill()
 		return
 	}
@@ -238,7 +239,8 @@ func (s *Subscriber) Take(out []byte) []byte {
 // dropPending forgets the messages that wait. The caller holds s.mu.
 func (s *Subscriber) dropPending() {
 	s.hub.pending.Add(-int64(len(s.pending)))
-	if s.pending = s.pending[:0]; cap(s.pending) > 64<<10 {
+	s.pending = s.pending[:0]
+	if cap(s.pending) > 64<<10 {
 		s.pending = nil
 	}
 }

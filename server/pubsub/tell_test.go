@@ -13,7 +13,8 @@ func TestSetTellWhileAScriptPublishes(t *testing.T) {
 	last := ""
 	h.SetTell(func(m []byte) { last = string(m) })
 	script.Wait()
-	if h.Publish([]byte("c"), []byte("late")); last != "\x01clate" {
+	h.Publish([]byte("c"), []byte("late"))
+	if last != "\x01clate" {
 		t.Errorf("the other nodes were last told %q", last)
 	}
 }

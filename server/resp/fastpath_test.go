@@ -80,7 +80,8 @@ func TestInts5AgreesWithStrconv(t *testing.T) {
 			want += ":" + strconv.FormatInt(x, 10) + "\r\n"
 		}
 		var w Writer
-		if w.Ints5(n[0], n[1], n[2], n[3], n[4]); string(w.B) != want {
+		w.Ints5(n[0], n[1], n[2], n[3], n[4])
+		if string(w.B) != want {
 			t.Fatalf("got %q, want %q", w.B, want)
 		}
 	}

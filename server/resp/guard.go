@@ -92,7 +92,8 @@ func (g *Guard) Next(b []byte, l *Limits, authenticated bool) (n int, v Verdict,
 		}
 		switch b[0] {
 		case '*':
-			if v, err = g.first(b, l, authenticated); v != Complete {
+			v, err = g.first(b, l, authenticated)
+			if v != Complete {
 				return g.done(v), v, err
 			}
 		case '$':
@@ -131,7 +132,7 @@ func (g *Guard) Next(b []byte, l *Limits, authenticated bool) (n int, v Verdict,
 		}
 		// Differences of lengths that were checked, so nothing can overflow.
 		rest := b[g.pos:]
-		if len(rest) > g.size && rest[g.size] != '\r' || len(rest) > g.size+1 && rest[g.size+1] != '\n' {
+		if (len(rest) > g.size && rest[g.size] != '\r') || (len(rest) > g.size+1 && rest[g.size+1] != '\n') {
 			return 0, Bad, errNoCRLF
 		}
 		if len(rest) < g.size+2 {
@@ -240,7 +241,7 @@ func (g *Guard) line(b []byte, l *Limits) (int, Verdict, *ProtocolError) {
 	at := bytes.IndexByte(b[g.pos:], '\n')
 	if at < 0 {
 		// The line may end with two bytes, and the first may already be here.
-		if len(b) > l.MaxInline+1 || len(b) == l.MaxInline+1 && b[l.MaxInline] != '\r' {
+		if len(b) > l.MaxInline+1 || (len(b) == l.MaxInline+1 && b[l.MaxInline] != '\r') {
 			return 0, Bad, errInline
 		}
 		g.pos = len(b)
@@ -286,7 +287,7 @@ func number(b []byte, i, max int) (n, end int, v Verdict) {
 		if c == '\r' {
 			break
 		}
-		if c < '0' || c > '9' || i > start && n == 0 {
+		if c < '0' || c > '9' || (i > start && n == 0) {
 			return 0, 0, Bad
 		}
 		d := int(c - '0')

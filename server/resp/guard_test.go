@@ -154,7 +154,8 @@ func TestGuardCountsArguments(t *testing.T) {
 	if v != Complete || g.Args() != 3 {
 		t.Fatalf("verdict %d with %d arguments, want a complete command of 3", v, g.Args())
 	}
-	if _, v, _ = g.Next(in[n:], &l, true); v != Complete || g.Args() != 0 {
+	_, v, _ = g.Next(in[n:], &l, true)
+	if v != Complete || g.Args() != 0 {
 		t.Fatalf("verdict %d with %d arguments, want a complete line with none counted", v, g.Args())
 	}
 }
@@ -210,7 +211,8 @@ func TestGuardAndParserDoNotAllocate(t *testing.T) {
 		if v != Complete || n != len(in) {
 			t.Fatalf("verdict %d, %d bytes", v, n)
 		}
-		if _, args, _, _, _ = redcon.ReadNextCommand(in[:n], args[:0]); len(args) != 5 {
+		_, args, _, _, _ = redcon.ReadNextCommand(in[:n], args[:0])
+		if len(args) != 5 {
 			t.Fatalf("%d arguments", len(args))
 		}
 		if _, n := g.Short(args[:0], in, &l); n != len(in) {

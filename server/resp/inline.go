@@ -27,7 +27,8 @@ func AppendWords(dst [][]byte, line []byte) ([][]byte, *ProtocolError) {
 				w++
 				continue
 			}
-			if i, w = unquote(line, i, w, c); i < 0 {
+			i, w = unquote(line, i, w, c)
+			if i < 0 {
 				return dst, errQuotes
 			}
 			break

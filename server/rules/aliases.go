@@ -51,13 +51,15 @@ func (r *resolver) resolve(n *yaml.Node) (_ *yaml.Node, size int) {
 			continue // never read, except through an alias
 		}
 		more := 0
-		if n.Content[i], more = r.resolve(child); more == 0 {
+		n.Content[i], more = r.resolve(child)
+		if more == 0 {
 			return nil, 0
 		}
 		size += more
 	}
 	if written := len(n.Content); n.Kind == yaml.MappingNode {
-		if r.merge(n); !r.expand(n, max(len(n.Content)-written, 0)) {
+		r.merge(n)
+		if !r.expand(n, max(len(n.Content)-written, 0)) {
 			return nil, 0
 		}
 	}
@@ -66,7 +68,8 @@ func (r *resolver) resolve(n *yaml.Node) (_ *yaml.Node, size int) {
 
 // expand counts the nodes that n adds, and reports whether the file is still within its bound.
 func (r *resolver) expand(n *yaml.Node, nodes int) bool {
-	if r.expanded += nodes; r.expanded > maxExpansion {
+	r.expanded += nodes
+	if r.expanded > maxExpansion {
 		r.fail(n, "aliases expand to more than %d nodes: nest fewer of them", maxExpansion)
 	}
 	return r.expanded <= maxExpansion

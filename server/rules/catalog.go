@@ -86,7 +86,8 @@ func (e *Envoy) index() {
 		}
 		e.domains[domain].eachLimit(nil, func(path []*descriptor) {
 			l, spec := limitPath{text, slices.Clone(path)}, path[len(path)-1].limit.Policy
-			if e.counted[string(spec)] = append(e.counted[string(spec)], l); policy.IsInline(spec) {
+			e.counted[string(spec)] = append(e.counted[string(spec)], l)
+			if policy.IsInline(spec) {
 				e.counted[name] = append(e.counted[name], l)
 			}
 		})
@@ -98,7 +99,7 @@ func (d *descriptors) typical() []byte {
 	var best *descriptor
 	forAddresses := func(d *descriptor) bool { return d.value == "" && rulekey.NamesAddress(d.key) }
 	d.eachLimit(nil, func(path []*descriptor) {
-		if d := path[len(path)-1]; policy.IsInline(d.limit.Policy) && (best == nil || forAddresses(d) && !forAddresses(best)) {
+		if d := path[len(path)-1]; policy.IsInline(d.limit.Policy) && (best == nil || (forAddresses(d) && !forAddresses(best))) {
 			best = d
 		}
 	})
@@ -186,7 +187,8 @@ func (c *Catalog) Forms(name []byte) (forms []string) {
 			for _, parts := range r.keyForms() {
 				var words []string
 				for _, p := range parts {
-					if words = append(words, p.String()+"=*"); p.isAddress() {
+					words = append(words, p.String()+"=*")
+					if p.isAddress() {
 						words[len(words)-1] += rulekey.FormatPrefix(r.Prefix)
 					}
 				}
@@ -220,7 +222,7 @@ type limitPath struct {
 
 // countsUnder reports whether keys of the rule begin with the name of a policy or an inline limit.
 func (r *Request) countsUnder(name string) bool {
-	return r.Counter == name && name != "" || slices.Contains(r.Origin.policies, name)
+	return (r.Counter == name && name != "") || slices.Contains(r.Origin.policies, name)
 }
 
 // keyForms returns the parts of each kind of key that the rule counts by.
@@ -237,8 +239,8 @@ func entriesFor(path []*descriptor, caller []byte, isAddress bool) (entries []En
 	uses := 0
 	for _, d := range path {
 		value := []byte(d.value)
-		switch open := d.value == "" || d.parts != nil && !d.shared; {
-		case open && (isAddress != rulekey.NamesAddress(d.key) || d.parts != nil && !matches(d.parts, caller)):
+		switch open := d.value == "" || (d.parts != nil && !d.shared); {
+		case open && (isAddress != rulekey.NamesAddress(d.key) || (d.parts != nil && !matches(d.parts, caller))):
 			return nil
 		case open, d.value == string(caller):
 			value = caller

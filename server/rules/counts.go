@@ -30,11 +30,15 @@ func (old counters) carry(all []*Origin) counters {
 		l := labels{o.Name, o.Match}
 		if i >= maxSeries {
 			l = labels{name: "(other)"}
-		} else if seen[l]++; seen[l] > 1 {
-			l.name += "#" + strconv.Itoa(seen[l])
+		} else {
+			seen[l]++
+			if seen[l] > 1 {
+				l.name += "#" + strconv.Itoa(seen[l])
+			}
 		}
 		if now[l] == nil {
-			if now[l] = old[l]; now[l] == nil {
+			now[l] = old[l]
+			if now[l] == nil {
 				now[l] = new(atomic.Int64)
 			}
 		}

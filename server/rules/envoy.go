@@ -345,7 +345,8 @@ func (f *envoyFile) descriptor(n *yaml.Node, parent string) *descriptor {
 		}
 	}
 	d.shadow, d.quota = l.Shadow, l.Quota
-	if d.wildKey = strings.Contains(d.key, "*"); d.wildKey {
+	d.wildKey = strings.Contains(d.key, "*")
+	if d.wildKey {
 		d.parts = strings.Split(d.join(), "*")
 	} else if parts := strings.Split(d.value, "*"); len(parts) > 1 {
 		d.parts = parts
@@ -389,7 +390,8 @@ func (f *envoyFile) rateLimit(n *yaml.Node, l *EnvoyLimit) {
 			requests = f.requests(p.value)
 		case "unlimited":
 		case "name":
-			if l.Name = f.text(p); l.Name != "" {
+			l.Name = f.text(p)
+			if l.Name != "" {
 				l.Title = l.Name
 			}
 		case "replaces":

@@ -46,7 +46,8 @@ func (f *envoyFile) files(dir string) ([]string, error) {
 	var paths, others []string
 	walked := 0
 	search := func(path string, e fs.DirEntry, err error) error {
-		switch walked++; {
+		walked++
+		switch {
 		case walked > maxWalked:
 			return fmt.Errorf("it has more than %d entries", maxWalked)
 		case err != nil:

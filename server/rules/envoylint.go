@@ -76,7 +76,7 @@ func (f *envoyFile) lintPlace(list *descriptors, d *descriptor) {
 		if !exempts {
 			f.add(d.origin.warning("the descriptor limits nothing: give it a rate_limit, or \"rate_limit: {unlimited: true}\" if that is meant"))
 		}
-	case slices.ContainsFunc(d.below.all, func(c *descriptor) bool { return d.shadow && !c.shadow || d.quota && !c.quota }):
+	case slices.ContainsFunc(d.below.all, func(c *descriptor) bool { return (d.shadow && !c.shadow) || (d.quota && !c.quota) }):
 		f.add(d.origin.warning("shadow_mode and quota_mode do not apply to nested descriptors: put them beside each rate_limit"))
 	}
 }

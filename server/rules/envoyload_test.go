@@ -97,7 +97,7 @@ func TestUpstreamFilesLoad(t *testing.T) {
 		}
 		w := f.warnings
 		if got := limitOf(e, "a"); got != c.limit || len(w) != min(len(c.warning), 1) ||
-			len(w) > 0 && !strings.HasPrefix(fmt.Sprintf("%d: %s", w[0].Line, w[0].Text), c.warning) {
+			(len(w) > 0 && !strings.HasPrefix(fmt.Sprintf("%d: %s", w[0].Line, w[0].Text), c.warning)) {
 			t.Errorf("%s\n got %s, %v\nwant %s, %s", c.text, got, w, c.limit, c.warning)
 		}
 	}
@@ -154,7 +154,8 @@ func TestManyRulesHaveBoundedCountersAndLog(t *testing.T) {
 	}
 	series := map[int64]int{}
 	l.Matches(func(_, match string, n int64) {
-		if series[n]++; len(match) > maxLabel || strings.ToValidUTF8(match, "") != match {
+		series[n]++
+		if len(match) > maxLabel || strings.ToValidUTF8(match, "") != match {
 			t.Fatalf("label %q", match)
 		}
 	})

@@ -13,7 +13,8 @@ import (
 func (f *requestsFile) except(r *Request, p pair) []*yaml.Node {
 	nodes := []*yaml.Node{p.value}
 	if p.value.Kind == yaml.SequenceNode {
-		if nodes = p.value.Content; !f.plain(p.value) || f.tooMany(p, len(nodes)) {
+		nodes = p.value.Content
+		if !f.plain(p.value) || f.tooMany(p, len(nodes)) {
 			return nil
 		}
 	}

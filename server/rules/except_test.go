@@ -108,7 +108,7 @@ func TestWarningsOfMatchesAndExclusions(t *testing.T) {
 		_, f, err := decodeRequests("f", []byte("rules:\n- {policy: p, "+rule+"}"))
 		if err != nil {
 			t.Errorf("%s: %v", rule, err)
-		} else if w := f.warnings; len(w) != min(len(want), 1) || want != "" && (w[0].Line != 2 || !strings.Contains(w[0].Text, want)) {
+		} else if w := f.warnings; len(w) != min(len(want), 1) || (want != "" && (w[0].Line != 2 || !strings.Contains(w[0].Text, want))) {
 			t.Errorf("%s: %v, want %q", rule, w, want)
 		}
 	}

@@ -89,7 +89,8 @@ func (l *Live[T]) inUse() *inUse[T] {
 	if next.parsed != old.parsed {
 		l.warnRemoved(old.parsed, next.parsed)
 	}
-	if next.rules = l.of(next.parsed); next.parsed == nil {
+	next.rules = l.of(next.parsed)
+	if next.parsed == nil {
 		next.counters = nil
 	} else if next.parsed != old.parsed {
 		next.counters = old.counters.carry(next.parsed.file.origins)
@@ -101,7 +102,8 @@ func (l *Live[T]) inUse() *inUse[T] {
 // choose returns u with the rules that count now.
 func (l *Live[T]) choose(u inUse[T]) inUse[T] {
 	var own *Parsed
-	if u.own = l.last.Load(); u.own != nil {
+	u.own = l.last.Load()
+	if u.own != nil {
 		own = u.own.Parsed
 	}
 	if l.view != nil {
@@ -112,7 +114,8 @@ func (l *Live[T]) choose(u inUse[T]) inUse[T] {
 		return u
 	}
 	was, ref := u.id, u.state.Current.Documents[l.kind]
-	switch u.id = ref.ID; {
+	u.id = ref.ID
+	switch {
 	case ref.ID == "":
 		u.parsed, u.trouble = nil, nil
 	case own != nil && own.Digest == ref.Digest: // messages then have this node's path and lines
@@ -125,7 +128,8 @@ func (l *Live[T]) choose(u inUse[T]) inUse[T] {
 		if err == nil {
 			stored, err = Parse(l.kind, files)
 		}
-		if u.trouble = nil; err == nil {
+		u.trouble = nil
+		if err == nil {
 			u.parsed = stored
 			break
 		}

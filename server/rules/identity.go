@@ -39,11 +39,15 @@ func (f *requestsFile) identify(nodes []*yaml.Node) {
 		name := r.Name
 		if policy.CheckName([]byte(name)) != nil { // the default, an algorithm
 			name = p.Algorithm() + "-" + shape
-		} else if first[name] = cmp.Or(first[name], shape); first[name] != shape {
-			f.warn(nodes[i], "an earlier rule with an inline limit is named %s too, so reordering them resets their counters: write \"name: %s\" here, which keeps them", quote(name), suffixed(name, shape))
-			name = suffixed(name, shape)
+		} else {
+			first[name] = cmp.Or(first[name], shape)
+			if first[name] != shape {
+				f.warn(nodes[i], "an earlier rule with an inline limit is named %s too, so reordering them resets their counters: write \"name: %s\" here, which keeps them", quote(name), suffixed(name, shape))
+				name = suffixed(name, shape)
+			}
 		}
-		if alike[name] = append(alike[name], i); len(alike[name]) == 1 {
+		alike[name] = append(alike[name], i)
+		if len(alike[name]) == 1 {
 			names = append(names, name)
 		}
 	}
@@ -55,7 +59,8 @@ func (f *requestsFile) identify(nodes []*yaml.Node) {
 			for n := rank + 1; rank > 0 && (alike[own] != nil || taken[own]); n++ {
 				own = suffixed(name, strconv.Itoa(n))
 			}
-			if f.all[i].Counter, taken[own] = "@"+own, true; rank > 0 {
+			f.all[i].Counter, taken[own] = "@"+own, true
+			if rank > 0 {
 				f.warn(nodes[i], "this rule has the algorithm, key, methods, and first host, path and header name of the one on line %d, so adding or removing such a rule can reset counters: add \"name: %s\" here and \"name: %s\" there, which keeps them", nodes[alike[name][0]].Line, own, name)
 			}
 		}

@@ -52,7 +52,7 @@ func TestGroupedRateWarns(t *testing.T) {
 func TestMoreLeasesThanAKeyHoldsWarn(t *testing.T) {
 	for limit, want := range map[string]int{"65536": 0, "65537": 1} {
 		p, err := parsePolicies("f", []byte("policies:\n a:\n  concurrency: {limit: "+limit+", ttl: 1d}"))
-		if err != nil || len(p.Warnings) != want || want > 0 && p.Warnings[0].Line != 3 {
+		if err != nil || len(p.Warnings) != want || (want > 0 && p.Warnings[0].Line != 3) {
 			t.Errorf("policies with %s: %+v, %v", limit, p, err)
 		}
 	}

@@ -141,7 +141,7 @@ func (f *requestsFile) headerValue(n *yaml.Node, exact bool) httpmatch.Pattern {
 	expr, marked := cutRegexp(n.Value)
 	if !marked {
 		f.checkHeaderValue(n)
-		if strings.Contains(n.Value, "|") || strings.Contains(n.Value, ".*") && !strings.Contains(n.Value, "/") || strings.HasPrefix(n.Value, "!") {
+		if strings.Contains(n.Value, "|") || (strings.Contains(n.Value, ".*") && !strings.Contains(n.Value, "/")) || strings.HasPrefix(n.Value, "!") {
 			f.warn(n, "%s is not read as a regular expression: write a list like [a, b], * for any text, or an expression that begins with ^", quote(n.Value))
 		}
 		if !strings.Contains(n.Value, "*") {
@@ -150,7 +150,8 @@ func (f *requestsFile) headerValue(n *yaml.Node, exact bool) httpmatch.Pattern {
 		expr = "^" + globExpr(n.Value) + "$"
 	}
 	var err error
-	if p.Regexp, err = compileCase(expr, exact); err != nil {
+	p.Regexp, err = compileCase(expr, exact)
+	if err != nil {
 		f.fail(n, "invalid value %s: %v", quote(n.Value), err)
 	}
 	return p
@@ -256,13 +257,15 @@ func (f *requestsFile) host(n *yaml.Node) (p httpmatch.Pattern) {
 			}
 			exprs = append(exprs, hostExpr(name))
 		}
-		if expr = strings.Join(exprs, "|"); expr == globExpr(p.Glob) {
+		expr = strings.Join(exprs, "|")
+		if expr == globExpr(p.Glob) {
 			return p
 		}
 		expr = "^(?:" + expr + ")$"
 	}
 	var err error
-	if p.Regexp, err = compile(expr); err != nil {
+	p.Regexp, err = compile(expr)
+	if err != nil {
 		report(n, "invalid host %s: %v", quote(n.Value), err)
 	}
 	return p

@@ -71,7 +71,7 @@ func (m *migration) pass(exact bool) error {
 				moves = append(moves, append([][]byte{bytes.Clone(key)}, to...))
 			}
 		})
-		for done = cursor == 0; len(moves) >= keysPerStep || done && len(moves) > 0; {
+		for done = cursor == 0; len(moves) >= keysPerStep || (done && len(moves) > 0); {
 			n, err := m.move(moves[:min(len(moves), keysPerStep)])
 			if err != nil {
 				return err
@@ -118,7 +118,8 @@ func (m *migration) targets(former []byte, exact bool) (to [][]byte) {
 	if !ok {
 		return nil
 	}
-	if to = m.envoyTargets(spec, key, exact); to == nil {
+	to = m.envoyTargets(spec, key, exact)
+	if to == nil {
 		to = m.requestTargets(&p, spec, key, exact)
 	}
 	m.others = m.others || to == nil
@@ -143,7 +144,7 @@ func (m *migration) envoyTargets(spec, key []byte, exact bool) [][]byte {
 		return nil
 	}
 	to := [][]byte{rulekey.EnvoyCounter(domain, key, spec, inFile)}
-	if plain := rulekey.EnvoyCounter(domain, key, spec, spec); !bytes.Equal(plain, to[0]) && (!whole || m.upgrade && policy.IsInline(inFile)) {
+	if plain := rulekey.EnvoyCounter(domain, key, spec, spec); !bytes.Equal(plain, to[0]) && (!whole || (m.upgrade && policy.IsInline(inFile))) {
 		to = append(to, plain) // the period may have been the file's
 	}
 	return to
@@ -155,7 +156,7 @@ func (m *migration) requestTargets(p *policy.Policy, spec, key []byte, exact boo
 	var otherPeriod [][]byte
 	for i := range m.requests {
 		r := &m.requests[i]
-		if exact != (r.Policy == string(spec)) || !exact && (!m.upgrade || m.found[r.Counter]) || !m.migrates(r.Counter) {
+		if exact != (r.Policy == string(spec)) || (!exact && (!m.upgrade || m.found[r.Counter])) || !m.migrates(r.Counter) {
 			continue
 		}
 		rest, ok := r.cutScope(key)

@@ -56,7 +56,8 @@ func (s *synced) sync(requests, descriptors string) *Catalog {
 	c, quiet, clock := new(Catalog), slog.New(slog.DiscardHandler), local.NewClock(0)
 	clock.Freeze(syncTime)
 	var err error
-	if c.Requests, err = OpenRequests(write("rules: ["+requests+"]"), quiet); err == nil {
+	c.Requests, err = OpenRequests(write("rules: ["+requests+"]"), quiet)
+	if err == nil {
 		c.Envoy, err = OpenEnvoy(write("{domain: d, descriptors: ["+descriptors+"]}"), quiet)
 	}
 	for i := 0; i < 2 && err == nil; i++ { // the second has nothing to do
@@ -149,7 +150,8 @@ func TestEditsThatResetCountersAreLogged(t *testing.T) {
 		if p := tx.Policy([]byte("@b")); p != nil {
 			_ = tx.SetOverride(p, []byte("@b:192.0.2.1"), engine.Override{Rule: policy.Block, Until: engine.Forever})
 		}
-		if tx.End(); len(tx.Policies()) > 0 {
+		tx.End()
+		if len(tx.Policies()) > 0 {
 			t.Errorf("rules are listed as policies: %v", tx.Policies())
 		}
 	}

@@ -23,7 +23,7 @@ type Parsed struct {
 
 // Parse reads the files of a document. Errors are like those of ReadPolicies.
 func Parse(kind revision.Kind, files []revision.File) (*Parsed, error) {
-	if len(files) == 0 || len(files) > 1 && kind != revision.EnvoyRules {
+	if len(files) == 0 || (len(files) > 1 && kind != revision.EnvoyRules) {
 		return nil, fmt.Errorf("there are %d files of %s: want one", len(files), kind)
 	}
 	for _, f := range files {

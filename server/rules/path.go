@@ -30,7 +30,8 @@ var (
 // path reads a path with wildcards, a route template or a regular expression. With exact, case matters.
 func (f *requestsFile) path(n *yaml.Node, exact bool) (p httpmatch.Pattern) {
 	text := n.Value
-	if p.Glob = strings.TrimSuffix(text, "/"); text == "/" {
+	p.Glob = strings.TrimSuffix(text, "/")
+	if text == "/" {
 		p.Glob = text
 	}
 	if !exact {
@@ -47,7 +48,8 @@ func (f *requestsFile) path(n *yaml.Node, exact bool) (p httpmatch.Pattern) {
 	expr, marked := cutRegexp(text)
 	if !marked {
 		var sample string
-		if expr, sample, _ = templateExpr(text, ""); !isClean(sample) {
+		expr, sample, _ = templateExpr(text, "")
+		if !isClean(sample) {
 			report(n, "no path is like %s: want one as it is when it is decoded, without . or .. or // or ;, like /v1/users or /v1/*", quote(text))
 			return p
 		}
@@ -60,7 +62,8 @@ func (f *requestsFile) path(n *yaml.Node, exact bool) (p httpmatch.Pattern) {
 		f.warn(n, "%s is compared with a decoded path that begins with / and has no query: write one like ^/users/[0-9]+$", quote(text))
 	}
 	var err error
-	if p.Regexp, err = compileCase(expr, exact); err != nil {
+	p.Regexp, err = compileCase(expr, exact)
+	if err != nil {
 		report(n, "invalid path %s: %v", quote(text), err)
 	}
 	return p
@@ -99,7 +102,7 @@ func asRegexp(text string) string {
 
 // isClean reports whether a pattern can match a cleaned path.
 func isClean(pattern string) bool {
-	if strings.ContainsAny(pattern, "?#%;") || pattern == "" || pattern[0] != '/' && pattern[0] != '*' {
+	if strings.ContainsAny(pattern, "?#%;") || pattern == "" || (pattern[0] != '/' && pattern[0] != '*') {
 		return false
 	}
 	return pattern == "/" || path.Clean(pattern) == strings.TrimSuffix(pattern, "/")

@@ -57,13 +57,15 @@ func (f *requestsFile) plans(r *Request, n *yaml.Node) {
 			if !f.single(p) {
 				continue
 			}
-			if r.plans.header = http.CanonicalHeaderKey(p.value.Value); !isToken(r.plans.header) {
+			r.plans.header = http.CanonicalHeaderKey(p.value.Value)
+			if !isToken(r.plans.header) {
 				f.fail(p.value, "invalid header %s: want the name of a field, like X-Plan", quote(p.value.Value))
 			}
 			f.checkName(p.value, Part{"header", p.value.Value})
 		case "map":
 			for _, plan := range f.pairs(p.value, `the header's values with their policies, like "{pro: api-pro}"`) {
-				if f.checkHeaderValue(plan.key); strings.ContainsAny(plan.key.Value, "*|") || strings.HasPrefix(plan.key.Value, "^") {
+				f.checkHeaderValue(plan.key)
+				if strings.ContainsAny(plan.key.Value, "*|") || strings.HasPrefix(plan.key.Value, "^") {
 					f.warn(plan.key, "%s is compared literally: write each value, and default for all others", quote(plan.key.Value))
 				}
 				r.plans.policies[plan.key.Value] = f.policyName(plan)

@@ -44,5 +44,5 @@ func (f *requestsFile) checkPrefix(r *Request, n *yaml.Node) {
 }
 
 func (p Part) isAddress() bool {
-	return p.From == "ip" || p.From == "header" && rulekey.NamesAddress(p.Name)
+	return p.From == "ip" || (p.From == "header" && rulekey.NamesAddress(p.Name))
 }

@@ -85,7 +85,8 @@ func (l *Live[T]) read(a watch.Attempt) error {
 	if last := l.Loaded(); err == nil && a.Trigger == watch.Change && last != nil {
 		err = emptied(last, p)
 	}
-	if l.failing.Store(err != nil); err != nil {
+	l.failing.Store(err != nil)
+	if err != nil {
 		return err
 	}
 	l.last.Store(&reading{p, time.Now()})
@@ -140,7 +141,8 @@ func (l *Live[T]) Load(a watch.Attempt) error {
 		a.Failed("the rules are not taken over, the ones from before stay in use", l.log, err)
 		return err
 	}
-	if l.inUse(); l.view == nil { // otherwise it is not known yet whether they count
+	l.inUse()
+	if l.view == nil { // otherwise it is not known yet whether they count
 		l.log.Info(a.Say("the rules are read again and count"), "path", l.path)
 	}
 	return nil

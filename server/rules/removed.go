@@ -68,7 +68,8 @@ func removed(before, now []*Origin, envoy bool) (names []string) {
 	}
 	for _, o := range before {
 		id := identify(o)
-		if left[id]--; left[id] < 0 {
+		left[id]--
+		if left[id] < 0 {
 			names = append(names, id)
 		}
 	}

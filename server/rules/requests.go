@@ -186,7 +186,8 @@ func (f *requestsFile) rule(n *yaml.Node) {
 			if limited {
 				f.fail(p.key, "a rule has one policy or one limit")
 			}
-			if limited = true; p.key.Value == "policy" && p.value.Kind == yaml.MappingNode {
+			limited = true
+			if p.key.Value == "policy" && p.value.Kind == yaml.MappingNode {
 				f.plans(&r, p.value)
 				continue
 			}
@@ -202,28 +203,34 @@ func (f *requestsFile) rule(n *yaml.Node) {
 			}
 			r.Name = text
 		case "policy", "limit":
-			if r.Policy = text; p.key.Value == "limit" {
-				if r.Policy = f.inlineLimit(p.value); r.Policy == "" {
+			r.Policy = text
+			if p.key.Value == "limit" {
+				r.Policy = f.inlineLimit(p.value)
+				if r.Policy == "" {
 					continue
 				}
 			}
 			f.limit(&r, p)
 		case "cost":
-			if r.CostFrom, ok = strings.CutPrefix(text, "header:"); ok && isToken(r.CostFrom) {
+			r.CostFrom, ok = strings.CutPrefix(text, "header:")
+			if ok && isToken(r.CostFrom) {
 				f.checkName(p.value, Part{"header", r.CostFrom})
 				r.costHeader = http.CanonicalHeaderKey(r.CostFrom)
 				continue
 			}
-			if r.Cost, ok = limit.ParseUnits([]byte(text)); !ok || r.Cost == 0 {
+			r.Cost, ok = limit.ParseUnits([]byte(text))
+			if !ok || r.Cost == 0 {
 				f.fail(p.value, "invalid cost %s: want a whole number from 1 on, or header:NAME", quote(text))
 			}
 			r.CostFrom = ""
 		case "fail":
-			if r.Fail, ok = policy.ParseFailMode([]byte(text)); !ok {
+			r.Fail, ok = policy.ParseFailMode([]byte(text))
+			if !ok {
 				f.fail(p.value, "invalid fail %s: want error, open, closed or local", quote(text))
 			}
 		case "shadow":
-			if r.Shadow, ok = input.Bool(text); !ok {
+			r.Shadow, ok = input.Bool(text)
+			if !ok {
 				f.fail(p.value, "invalid shadow %s: want true or false", quote(text))
 			}
 		default:
@@ -240,12 +247,14 @@ func (f *requestsFile) rule(n *yaml.Node) {
 	}
 	kind, _, written := strings.Cut(r.Policy, ":")
 	if r.Name == "" {
-		if r.Name = kind; r.plans != nil {
+		r.Name = kind
+		if r.plans != nil {
 			r.plans.unnamed = true
 		}
 	}
 	r.Origin = f.origin(n)
-	if r.Origin.Match = shorten(match.label); written {
+	r.Origin.Match = shorten(match.label)
+	if written {
 		r.Scope = match.scope
 	} else {
 		r.Origin.policies = r.policies()
@@ -306,7 +315,8 @@ func (f *requestsFile) parts(key *yaml.Node, values []*yaml.Node, want string) (
 		}
 		f.checkName(v, Part{from, name})
 		if from == "header" {
-			if name = http.CanonicalHeaderKey(name); name == "X-Forwarded-For" || name == "Forwarded" {
+			name = http.CanonicalHeaderKey(name)
+			if name == "X-Forwarded-For" || name == "Forwarded" {
 				f.warn(v, "callers can put any text before their address in %s, and get a new counter for each: write ip, which reads it from the right", name)
 			}
 		}

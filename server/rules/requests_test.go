@@ -50,7 +50,8 @@ func TestParseRequests(t *testing.T) {
 	}
 	for i, line := range []int{3, 10, 13, 14} {
 		want[i].Selector = got[i].Selector // the gateway's tests ask it
-		if want[i].Origin = got[i].Origin; got[i].Origin.Line != line {
+		want[i].Origin = got[i].Origin
+		if got[i].Origin.Line != line {
 			t.Errorf("rule %d: %+v, want line %d", i, got[i].Origin, line)
 		}
 	}
@@ -149,7 +150,7 @@ func FuzzRequests(f *testing.F) {
 			return
 		}
 		for _, r := range all {
-			if r.Name == "" || r.Policy == "" || r.Cost < 1 || len(r.Key) == 0 || len(r.NoKey) == 0 && !r.Pass && !r.Refuse {
+			if r.Name == "" || r.Policy == "" || r.Cost < 1 || len(r.Key) == 0 || (len(r.NoKey) == 0 && !r.Pass && !r.Refuse) {
 				t.Errorf("%+v", r)
 			}
 		}

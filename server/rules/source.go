@@ -233,7 +233,8 @@ func (s *Source) Load(ctx context.Context, a watch.Attempt, decides store.Store)
 	var failure error // of the last run, because only that one counts
 	var differs bool
 	switch err := decides.Update(ctx, func(tx *engine.Tx) {
-		if failure = nil; !revised(tx) {
+		failure = nil
+		if !revised(tx) {
 			failure = s.apply(tx, s.alone || s.insist.Load())
 		}
 		differs = s.Differs(tx)

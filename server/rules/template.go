@@ -71,7 +71,7 @@ func templateExpr(text, capture string) (expr, sample string, segment int) {
 	for i := 0; i < len(text); {
 		first := i > 0 && text[i-1] == '/'
 		begins = begins || first
-		part, size := parameter(text[i:], first || begins && (text[i-1] == '-' || text[i-1] == '.'))
+		part, size := parameter(text[i:], first || (begins && (text[i-1] == '-' || text[i-1] == '.')))
 		group := part
 		if size > 0 && capture != "" && nameOf(text[i:i+size]) == capture {
 			group, capture = "(?P<"+captured+">"+part+")", ""
@@ -79,7 +79,7 @@ func templateExpr(text, capture string) (expr, sample string, segment int) {
 				segment = strings.Count(shown.String(), "/")
 			}
 		}
-		fixed = fixed && (size == 0 && text[i] != '*' || isSegment(part))
+		fixed = fixed && ((size == 0 && text[i] != '*') || isSegment(part))
 		switch {
 		case size == 0:
 			begins = begins && !first
@@ -123,7 +123,7 @@ func parameter(text string, begins bool) (expr string, size int) {
 	}
 	for _, p := range parameterForms {
 		found := p.form.FindStringSubmatch(text)
-		if found == nil || p.begins && !begins || strings.HasPrefix(text[len(found[0]):], "+") { // [abc]+ is none
+		if found == nil || (p.begins && !begins) || strings.HasPrefix(text[len(found[0]):], "+") { // [abc]+ is none
 			continue
 		}
 		return p.expr(found[len(found)-1]), len(found[0])

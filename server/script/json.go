@@ -39,7 +39,8 @@ func jsonLibrary() lua.Library {
 				d := decoder{m: m, settings: s, text: text}
 				d.next()
 				v := d.value()
-				if d.next(); d.token != jsonEnd {
+				d.next()
+				if d.token != jsonEnd {
 					d.expected("the end")
 				}
 				m.Give(from, v)
@@ -79,7 +80,8 @@ func (s *jsonSettings) encode(m *lua.Machine, out []byte, v lua.Value, depth int
 	case lua.KindString:
 		return appendJSONString(m, out, m.Bytes(v))
 	case lua.KindTable:
-		if depth++; depth > min(s[encodeDepth], maxJSONDepth) {
+		depth++
+		if depth > min(s[encodeDepth], maxJSONDepth) {
 			m.Fail(m.At, "Cannot serialise, excessive nesting (%d)", depth)
 		}
 		return s.encodeTable(m, out, v, depth)
@@ -118,7 +120,8 @@ func (s *jsonSettings) encodeTable(m *lua.Machine, out []byte, v lua.Value, dept
 	out = append(out, '{')
 	for place, first := 0, true; ; first = false {
 		var k, val lua.Value
-		if k, val, place = t.From(place); k.Kind == lua.KindNil {
+		k, val, place = t.From(place)
+		if k.Kind == lua.KindNil {
 			return append(out, '}')
 		}
 		if !first {
@@ -141,7 +144,8 @@ func (s *jsonSettings) jsonLength(m *lua.Machine, t *lua.Table, v lua.Value) int
 	most, n := 0.0, 0
 	for place := 0; ; n++ {
 		var k lua.Value
-		if k, _, place = t.From(place); k.Kind == lua.KindNil {
+		k, _, place = t.From(place)
+		if k.Kind == lua.KindNil {
 			break
 		}
 		f := k.Float()
@@ -380,7 +384,8 @@ func (d *decoder) value() lua.Value {
 		d.expected("value")
 	}
 	list := d.token == jsonArray
-	if d.depth++; d.depth > min(d.settings[decodeDepth], maxJSONDepth) {
+	d.depth++
+	if d.depth > min(d.settings[decodeDepth], maxJSONDepth) {
 		d.m.Fail(d.m.At, "Found too many nested data structures (%d) at character %d", d.depth, d.at)
 	}
 	o := d.m.NewTable(0, 0)
@@ -388,7 +393,8 @@ func (d *decoder) value() lua.Value {
 	if list {
 		end, name = jsonArrayEnd, "comma or array end"
 	}
-	if d.next(); d.token == end {
+	d.next()
+	if d.token == end {
 		d.depth--
 		return o
 	}
@@ -399,7 +405,8 @@ func (d *decoder) value() lua.Value {
 				d.expected("object key string")
 			}
 			key = d.is
-			if d.next(); d.token != jsonColon {
+			d.next()
+			if d.token != jsonColon {
 				d.expected("colon")
 			}
 			d.next()

@@ -116,7 +116,8 @@ func packTable(m *lua.Machine, out []byte, v lua.Value, depth int) []byte {
 	n, most, list := 0, 0.0, true
 	for place := 0; ; n++ {
 		var k lua.Value
-		if k, _, place = t.From(place); k.Kind == lua.KindNil {
+		k, _, place = t.From(place)
+		if k.Kind == lua.KindNil {
 			break
 		}
 		f := k.Float()
@@ -133,7 +134,8 @@ func packTable(m *lua.Machine, out []byte, v lua.Value, depth int) []byte {
 	out = packHead(out, n, 16, 0x80, 0xde, 0xdf)
 	for place := 0; ; {
 		var k, v lua.Value
-		if k, v, place = t.From(place); k.Kind == lua.KindNil {
+		k, v, place = t.From(place)
+		if k.Kind == lua.KindNil {
 			return out
 		}
 		out = pack(m, pack(m, out, k, depth), v, depth)

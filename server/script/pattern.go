@@ -31,7 +31,8 @@ func (p *matcher) fail(message string) { p.m.Fail(p.m.At, "%s", message) }
 // match matches the pattern from p.pattern[at] on against the text from s on. It returns where the match
 // ends, or -1.
 func (p *matcher) match(s, at int) int {
-	if p.depth++; p.depth > lua.MaxNested {
+	p.depth++
+	if p.depth > lua.MaxNested {
 		p.fail("pattern too complex")
 	}
 	defer func() { p.depth-- }()
@@ -51,7 +52,8 @@ func (p *matcher) match(s, at int) int {
 			}
 			return -1
 		case c == '%' && at+1 < len(p.pattern) && p.pattern[at+1] == 'b':
-			if s = p.balance(s, at+2); s < 0 {
+			s = p.balance(s, at+2)
+			if s < 0 {
 				return -1
 			}
 			at += 4
@@ -76,7 +78,8 @@ func (p *matcher) match(s, at int) int {
 			continue
 		case c == '%' && at+1 < len(p.pattern) && syntax.IsDigit(p.pattern[at+1]):
 			n := p.finished(p.pattern[at+1])
-			if p.m.Work(n.size >> 3); len(p.text)-s < n.size || string(p.text[n.from:n.from+n.size]) != string(p.text[s:s+n.size]) {
+			p.m.Work(n.size >> 3)
+			if len(p.text)-s < n.size || string(p.text[n.from:n.from+n.size]) != string(p.text[s:s+n.size]) {
 				return -1
 			}
 			s += n.size
@@ -193,7 +196,8 @@ func (p *matcher) balance(s, at int) int {
 		p.m.Work(1)
 		switch p.text[i] {
 		case end:
-			if depth--; depth == 0 {
+			depth--
+			if depth == 0 {
 				return i + 1
 			}
 		case open:
@@ -223,7 +227,8 @@ func (p *matcher) itemEnd(at int) int {
 		if at >= len(p.pattern) {
 			p.fail("malformed pattern (missing ']')")
 		}
-		if c = p.pattern[at]; c == '%' && at+1 < len(p.pattern) {
+		c = p.pattern[at]
+		if c == '%' && at+1 < len(p.pattern) {
 			at++
 		}
 		at++
@@ -249,7 +254,8 @@ func (p *matcher) one(s, at, end int) bool {
 func (p *matcher) inSet(c byte, at, end int) bool {
 	p.m.Work((end - at) >> 3)
 	in := true
-	if at++; p.pattern[at] == '^' {
+	at++
+	if p.pattern[at] == '^' {
 		in = false
 		at++
 	}

@@ -119,7 +119,7 @@ func TestErrorsOfDeepThings(t *testing.T) {
 		"local t = setmetatable({}, {__index = function(t, k) return t[k] end}) return t.x": "stack overflow",
 	} {
 		got, err := run(t, &m, source)
-		if err != nil || want != "nil" && (got[0] != '-' || !strings.Contains(got, want)) {
+		if err != nil || (want != "nil" && (got[0] != '-' || !strings.Contains(got, want))) {
 			t.Errorf("%.60s: %.200q, %v, want %s", source, got, err, want)
 		}
 	}

@@ -447,17 +447,20 @@ func (l *layout) unsigned(out []byte, f float64, form byte) []byte {
 	s, prefix := "", ""
 	switch form {
 	case 'o':
-		if s = l.digits(n, 8); l.has('#') && (s == "" || s[0] != '0') {
+		s = l.digits(n, 8)
+		if l.has('#') && (s == "" || s[0] != '0') {
 			s = "0" + s
 		}
 	case 'u':
 		s = l.digits(n, 10)
 	default:
-		if s = l.digits(n, 16); l.has('#') && n != 0 {
+		s = l.digits(n, 16)
+		if l.has('#') && n != 0 {
 			prefix = "0x"
 		}
 	}
-	if s = prefix + s; form == 'X' {
+	s = prefix + s
+	if form == 'X' {
 		s = strings.ToUpper(s)
 	}
 	return l.pad(out, []byte(s), l.precision < 0)

@@ -54,7 +54,8 @@ func (f *structFormat) next(total int) bool {
 			f.big = f.option == '>'
 			continue
 		case '!':
-			if f.align = f.number(8); f.align <= 0 || f.align&(f.align-1) != 0 {
+			f.align = f.number(8)
+			if f.align <= 0 || f.align&(f.align-1) != 0 {
 				f.m.Fail(f.m.At, "alignment %d is not a power of 2", f.align)
 			}
 			continue
@@ -73,7 +74,8 @@ func (f *structFormat) next(total int) bool {
 			f.size = f.number(1)
 			return true // never aligned
 		case 'i', 'I':
-			if f.size = f.number(4); f.size > 32 {
+			f.size = f.number(4)
+			if f.size > 32 {
 				f.m.Fail(f.m.At, "integral size %d is larger than limit of %d", f.size, 32)
 			} else if f.size <= 0 || f.size&(f.size-1) != 0 {
 				f.m.Fail(f.m.At, "integral size %d is not a power of 2", f.size)

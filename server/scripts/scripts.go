@@ -81,7 +81,8 @@ func (l *Library) Usage() (scripts, bytes int) {
 	defer l.mu.RUnlock()
 	scripts, bytes = len(l.bySHA), l.bytes+l.pinned
 	for sha, text := range l.shared {
-		if bytes += len(text) + entryBytes; l.bySHA[sha] == nil {
+		bytes += len(text) + entryBytes
+		if l.bySHA[sha] == nil {
 			scripts++
 		}
 	}
@@ -138,7 +139,8 @@ func (l *Library) known(text []byte) (k *known, hash uint64) {
 	hash = maphash.Bytes(l.seed, text)
 	l.mu.RLock()
 	defer l.mu.RUnlock()
-	if k = l.byText[hash]; k != nil && !bytes.Equal(k.text, text) {
+	k = l.byText[hash]
+	if k != nil && !bytes.Equal(k.text, text) {
 		k = nil
 	}
 	return k, hash
@@ -162,12 +164,14 @@ func (l *Library) add(text []byte, load bool) (k *known, line string) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	if cached := l.bySHA[k.SHA()]; cached != nil {
-		if k = cached; k.loaded {
+		k = cached
+		if k.loaded {
 			return k, ""
 		}
 		l.bytes -= k.size() // it is counted again below
 	}
-	if k.loaded = load && l.pinned+k.size() <= maxPinned; k.loaded {
+	k.loaded = load && l.pinned+k.size() <= maxPinned
+	if k.loaded {
 		l.pinned += k.size()
 	} else {
 		if l.bytes+k.size() > maxBytes {
@@ -208,11 +212,13 @@ func (l *Library) WithText(r *store.Request) {
 func (l *Library) eval(c *command.Ctx, reads bool) {
 	k, _ := l.known(c.Args[1])
 	if k == nil {
-		if c.GaveUp = c.Brief; c.GaveUp {
+		c.GaveUp = c.Brief
+		if c.GaveUp {
 			return // compiling may take long
 		}
 		line := ""
-		if k, line = l.add(c.Args[1], false); k == nil {
+		k, line = l.add(c.Args[1], false)
+		if k == nil {
 			c.W.Error(line)
 			return
 		}
@@ -224,7 +230,8 @@ func (l *Library) evalSHA(c *command.Ctx, reads bool) {
 	k := l.sha(c.Args[1])
 	if k == nil {
 		line := ""
-		if k, line = l.compileShared(c.Args[1]); k == nil {
+		k, line = l.compileShared(c.Args[1])
+		if k == nil {
 			c.W.Error(line)
 			return
 		}
@@ -398,12 +405,14 @@ const exclusiveTime = 250 * time.Millisecond
 func (r *runner) Continue() int {
 	if !r.started {
 		// Most scripts end within these steps, and need no system call for their CPU time.
-		if r.started = true; !r.ctx.Brief {
+		r.started = true
+		if !r.ctx.Brief {
 			r.begun = time.Now()
 		}
 		return briefSteps
 	}
-	if r.ctx.GaveUp = r.ctx.Brief; r.ctx.GaveUp {
+	r.ctx.GaveUp = r.ctx.Brief
+	if r.ctx.GaveUp {
 		return 0
 	}
 	now := time.Now()
@@ -481,7 +490,7 @@ func (l *Library) exists(c *command.ConnCtx) {
 		var found bool
 		if len(onLeader) == len(shas) {
 			k := l.sha(sha)
-			found = onLeader[i] == 1 || k != nil && k.local.Load()
+			found = onLeader[i] == 1 || (k != nil && k.local.Load())
 		} else {
 			found = l.Has(strings.ToLower(string(sha)))
 		}
@@ -494,7 +503,7 @@ func (l *Library) exists(c *command.ConnCtx) {
 }
 
 func (l *Library) flush(c *command.ConnCtx) {
-	if len(c.Args) > 3 || len(c.Args) == 3 && !command.EqualFold(c.Args[2], "ASYNC") && !command.EqualFold(c.Args[2], "SYNC") {
+	if len(c.Args) > 3 || (len(c.Args) == 3 && !command.EqualFold(c.Args[2], "ASYNC") && !command.EqualFold(c.Args[2], "SYNC")) {
 		c.W.Error("ERR SCRIPT FLUSH only support SYNC|ASYNC option")
 		return
 	}

@@ -45,7 +45,8 @@ func TestWaitingIsNoWork(t *testing.T) {
 	if r.Continue() <= 0 {
 		t.Error(r.why)
 	}
-	if r.before -= 10 * exclusiveTime; r.Continue() > 0 {
+	r.before -= 10 * exclusiveTime
+	if r.Continue() > 0 {
 		t.Error("a script that has worked for long goes on")
 	}
 }

@@ -49,7 +49,8 @@ func TestChecksShareABatchWithOtherCommands(t *testing.T) {
 		t.Errorf("batches %q, want %q", r.batches, batch)
 	}
 	const want = `*5 :200 *4 $16 RateLimit-Policy $13 "api";q=2;w=2 $9 RateLimit $13 "api";r=1;t=1 $0  :0 *1 *7 $3 api :1 :2 :1 :0 :1000 +ok :1 -ERR unknown policy 'nope'`
-	if got = strings.ReplaceAll(got, "\r\n", " "); !strings.HasPrefix(got, want) || !strings.HasSuffix(got, "*8 $4 jobs :1 :1 :0 :0 :60000 +ok $1 y ") {
+	got = strings.ReplaceAll(got, "\r\n", " ")
+	if !strings.HasPrefix(got, want) || !strings.HasSuffix(got, "*8 $4 jobs :1 :1 :0 :0 :60000 +ok $1 y ") {
 		t.Errorf("replies %s", got)
 	}
 }
@@ -159,7 +160,8 @@ func BenchmarkCheck(b *testing.B) {
 		b.Run(line, func(b *testing.B) {
 			s, args, out := deciding(b), words(line), []byte(nil)
 			for i := 0; b.Loop(); i++ {
-				if s.Command(args, true); i%16 == 15 {
+				s.Command(args, true)
+				if i%16 == 15 {
 					out, _ = flush(s, out[:0])
 				}
 			}

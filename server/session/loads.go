@@ -24,7 +24,8 @@ func (s *Session) runLoads(w *work, loads []store.Request, out []byte) []byte {
 			if !s.is(&r, "script|load") {
 				continue
 			}
-			if room -= len(r.Args[2]); room < 0 || len(texts) == maxLoads {
+			room -= len(r.Args[2])
+			if room < 0 || len(texts) == maxLoads {
 				break
 			}
 			texts = append(texts, r.Args[2])
@@ -61,7 +62,7 @@ func (s *Session) leadingLoads(items []store.Request) []store.Request {
 // onlyLoads reports whether the transaction does nothing but load scripts, as bottleneck's do on every new connection.
 func (t *transaction) onlyLoads(s *Session) bool {
 	return len(t.queue) > 0 && len(t.watched) == 0 && !slices.ContainsFunc(t.queue, func(r store.Request) bool {
-		return !s.is(&r, "script|load") || s.access.rights != nil && s.access.rights.Check(s.command(r.Cmd), r.Args) != nil
+		return !s.is(&r, "script|load") || (s.access.rights != nil && s.access.rights.Check(s.command(r.Cmd), r.Args) != nil)
 	})
 }
 

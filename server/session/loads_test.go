@@ -64,7 +64,8 @@ func TestPipelinedLoadsAreReplicatedTogether(t *testing.T) {
 		}
 		for _, text := range []string{"a=1", "a=0"} {
 			r := store.Request{Args: words("EVALSHA " + script.SHA([]byte(text)) + " 0"), Cmd: server.Commands.Named([]byte("evalsha")).Index()}
-			if server.Scripts.WithText(&r); strings.Contains(c.lines, text) && (string(r.Args[1]) == text) != (text == "a=0") {
+			server.Scripts.WithText(&r)
+			if strings.Contains(c.lines, text) && (string(r.Args[1]) == text) != (text == "a=0") {
 				t.Errorf("after loading %s, the leader gets %q", text, r.Args)
 			}
 		}

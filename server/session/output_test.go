@@ -28,14 +28,15 @@ func TestRepliesOfAPipelineComeInPieces(t *testing.T) {
 	for more := true; more; calls++ {
 		var out []byte
 		var end error
-		if out, more, end = s.Flush([]byte("before"), false); end != nil {
+		out, more, end = s.Flush([]byte("before"), false)
+		if end != nil {
 			t.Fatal(end)
 		}
 		got += strings.TrimPrefix(string(out), "before")
 		if len(out) > resp.FlushBytes+len(text)+20 {
 			t.Fatalf("a piece of %d bytes", len(out))
 		}
-		if ran := server.Counters.Commands.Load(); calls == 0 && ran != 4 || more && len(f.batches) == n {
+		if ran := server.Counters.Commands.Load(); (calls == 0 && ran != 4) || (more && len(f.batches) == n) {
 			t.Fatalf("%d commands and %d batches are run after %d pieces", ran, len(f.batches), calls+1)
 		}
 	}
@@ -145,7 +146,8 @@ func TestOutputBoundIsOfOneReply(t *testing.T) {
 	}
 	server := &introspect.Server{}
 	server.Init()
-	if s = New(server, Info{MaxOutput: 5}); s.maxOutput != 5 {
+	s = New(server, Info{MaxOutput: 5})
+	if s.maxOutput != 5 {
 		t.Error("the bound is not taken over")
 	}
 }

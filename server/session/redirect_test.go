@@ -158,7 +158,8 @@ func TestThePortsDoNotAffectEachOther(t *testing.T) {
 		}
 	}
 	for _, s := range []*Session{cluster, ordinary} {
-		if send(s, "DBSIZE"); r.ownShard != (s == cluster) {
+		send(s, "DBSIZE")
+		if r.ownShard != (s == cluster) {
 			t.Errorf("OwnShard is %v", r.ownShard)
 		}
 	}

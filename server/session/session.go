@@ -211,7 +211,8 @@ func (s *Session) Command(args [][]byte, wait bool) (taken bool) {
 	cmd, line := s.find.Find(args)
 	isCheck := cmd != nil && cmd.Name == "check"
 	if isCheck {
-		if line = malformedCheck(cmd, args); line != "" {
+		line = malformedCheck(cmd, args)
+		if line != "" {
 			cmd = nil
 		}
 	}
@@ -332,7 +333,8 @@ func (s *Session) run(w *work, out []byte) ([]byte, error) {
 			before, n = len(out), 0 // it has checked the replies and counted the commands
 		case s.tx != nil && s.tx.open, s.command(item.Cmd).Group == "transactions":
 			var done bool
-			if out, done = s.transact(w, item, out); !done {
+			out, done = s.transact(w, item, out)
+			if !done {
 				out = s.runConn(w, s.command(item.Cmd), item.Args, out)
 			}
 		case s.command(item.Cmd).Store():
@@ -349,7 +351,7 @@ func (s *Session) run(w *work, out []byte) ([]byte, error) {
 		}
 		w.next += n
 		// A batch ends at ReplyBytes, so only its last reply can be larger.
-		if size := len(out) - before; s.maxOutput > 0 && (n == 1 && size > s.maxOutput || size > s.maxOutput+store.ReplyBytes) {
+		if size := len(out) - before; s.maxOutput > 0 && ((n == 1 && size > s.maxOutput) || size > s.maxOutput+store.ReplyBytes) {
 			item, name := &w.items[w.next-1], "a command that was refused"
 			if item.Cmd != refused {
 				name = s.command(item.Cmd).FullName()
@@ -404,7 +406,7 @@ func (s *Session) batch(items []store.Request, brief bool) int {
 		}
 		cmd := s.command(items[n].Cmd)
 		slow := cmd.Flags&(command.Slow|command.Atomic) != 0
-		if !cmd.Store() || slow && n > 0 || cmd.Group == "transactions" {
+		if !cmd.Store() || (slow && n > 0) || cmd.Group == "transactions" {
 			return n
 		}
 		items[n].DB, items[n].Proto, items[n].Brief = s.conn.DB, s.conn.Proto, brief && cmd.GivesUp
@@ -445,7 +447,8 @@ func (s *Session) runBatch(w *work, requests []store.Request, out []byte) ([]byt
 	if outcome == store.NotApplied {
 		s.pipe.down = command.ErrDown(b.Why)
 	}
-	if w.late = len(b.Requests) == 0; w.late {
+	w.late = len(b.Requests) == 0
+	if w.late {
 		return b.Out, 0
 	}
 	s.pipe.applied = b.Applied

@@ -53,7 +53,7 @@ func (s *Session) span(items []store.Request) int {
 	if s.onKeys(&items[0]) && s.command(items[0].Cmd).Flags&command.Slow == 0 {
 		return 1
 	}
-	if !s.is(&items[0], "multi") || s.tx != nil && len(s.tx.watched) > 0 {
+	if !s.is(&items[0], "multi") || (s.tx != nil && len(s.tx.watched) > 0) {
 		return 0
 	}
 	n := 1
@@ -68,7 +68,7 @@ func (s *Session) span(items []store.Request) int {
 
 // planShared fills w.shared from items, the next commands, and reports whether that saves a commit.
 func (s *Session) planShared(w *work, items []store.Request) bool {
-	if !s.server.Scripts.Replicated() || s.tx != nil && s.tx.open {
+	if !s.server.Scripts.Replicated() || (s.tx != nil && s.tx.open) {
 		return false
 	}
 	plain := 0
@@ -99,7 +99,8 @@ func (s *Session) planShared(w *work, items []store.Request) bool {
 			// All transactions append to b.exec, whose first word is EXEC.
 			from, first := len(b.exec.Args()), len(b.words)
 			for _, q := range items[1 : n-1] {
-				if q = prepare(q); room >= 0 {
+				q = prepare(q)
+				if room >= 0 {
 					b.exec.Queued(q.DB, q.Proto, q.Args, q.Cmd)
 					r.Caller = cmp.Or(r.Caller, q.Caller)
 				}

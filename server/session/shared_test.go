@@ -73,7 +73,8 @@ func TestAScriptThatIsNotReplicatedTravelsAsText(t *testing.T) {
 	}
 	for _, want := range []string{"return", sha} {
 		r := store.Request{Args: words("EVALSHA " + sha + " 0"), Cmd: server.Commands.Named([]byte("evalsha")).Index()}
-		if server.Scripts.WithText(&r); string(r.Args[1]) != want {
+		server.Scripts.WithText(&r)
+		if string(r.Args[1]) != want {
 			t.Errorf("the leader gets %q, want %q", r.Args, want)
 		}
 		server.Scripts.Pin(sha, "return")

@@ -36,7 +36,8 @@ func (s *Session) endTransaction() {
 	if t == nil {
 		return
 	}
-	if t.release(); cap(t.queue) > maxSpare/16 || len(t.watched) > maxSpare/16 || cap(t.text) > maxSpare || cap(t.words) > maxSpare/16 {
+	t.release()
+	if cap(t.queue) > maxSpare/16 || len(t.watched) > maxSpare/16 || cap(t.text) > maxSpare || cap(t.words) > maxSpare/16 {
 		return
 	}
 	clear(t.queue)
@@ -162,7 +163,8 @@ func (s *Session) watch(w *work, item *store.Request, out []byte) []byte {
 
 // exec runs the queue: first the commands on the connection, then those on keys, which the store runs as one.
 func (s *Session) exec(w *work, item *store.Request, out []byte) []byte {
-	if w.late = w.brief && !s.tx.brief(s); w.late {
+	w.late = w.brief && !s.tx.brief(s)
+	if w.late {
 		return out
 	}
 	t, db, before := s.tx, s.conn.DB, len(out)

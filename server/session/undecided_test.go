@@ -26,7 +26,8 @@ func (f *fateStore) Run(b *store.Batch) bool {
 	if len(f.fates) > 0 {
 		o, f.fates = f.fates[0], f.fates[1:]
 	}
-	if b.Outcome = o; o != store.Decided {
+	b.Outcome = o
+	if o != store.Decided {
 		b.Why = "a test"
 		return true
 	}
@@ -169,11 +170,13 @@ func TestFailureModesAnswerDecisions(t *testing.T) {
 		if !server.Asker.Outage() {
 			t.Errorf("%v: no failure mode is active", c.mode)
 		}
-		if send(s, "TTL a"); !server.Asker.Outage() {
+		send(s, "TTL a")
+		if !server.Asker.Outage() {
 			t.Errorf("%v: one decision ends the failure mode", c.mode)
 		}
 		server.Asker.Clock = func() int64 { return 1e18 + 1e9 }
-		if send(s, "TTL a"); server.Asker.Outage() {
+		send(s, "TTL a")
+		if server.Asker.Outage() {
 			t.Errorf("%v: the failure mode is still active after a second without", c.mode)
 		}
 	}

@@ -89,7 +89,8 @@ func (c *conn) drive() (move bool) {
 		if !c.armed && c.silent() {
 			return false
 		}
-		if c.out, c.listens = c.sess.Messages(c.out); !c.flush() {
+		c.out, c.listens = c.sess.Messages(c.out)
+		if !c.flush() {
 			return false
 		}
 		switch {
@@ -300,7 +301,8 @@ func (c *conn) collect(in []byte, enough int, wait bool) (used, count int, n nex
 // empty command or a line of blanks has no arguments.
 func (c *conn) nextCommand(in []byte, authenticated, wait bool) (args [][]byte, size int, fault error) {
 	if authenticated {
-		if args, size = c.guard.Short(c.args[len(c.args):], in, &c.s.o.Limits); size > 0 {
+		args, size = c.guard.Short(c.args[len(c.args):], in, &c.s.o.Limits)
+		if size > 0 {
 			c.args = c.args[:len(c.args)+len(args)]
 			return args, size, nil
 		}

@@ -47,7 +47,8 @@ func TestAFullListenerAsksForRoomUntilThereIsSome(t *testing.T) {
 		var first net.Conn
 		asked := 0
 		l := LimitListener(inner, 1, func() {
-			if asked++; asked == 3 {
+			asked++
+			if asked == 3 {
 				_ = first.Close()
 			}
 		})

@@ -47,7 +47,8 @@ func (c *conn) mayMove() bool {
 // ended.
 func (ls *loops) adopt(c *conn) {
 	c.args, c.out = nil, nil
-	if c.w -= c.r; c.w == 0 {
+	c.w -= c.r
+	if c.w == 0 {
 		c.buf = nil
 	} else {
 		c.buf = append(make([]byte, 0, bufSmall), c.buf[c.r:c.r+c.w]...)
@@ -185,7 +186,8 @@ func (l *loop) traffic(c *conn, in []byte) {
 			for more := true; more; {
 				// Commands that are served here have small replies, so a batch needs no write of its own.
 				var end error
-				if c.out, more, end = c.sess.Flush(c.out, n != nothing || len(in) > 0); end != nil {
+				c.out, more, end = c.sess.Flush(c.out, n != nothing || len(in) > 0)
+				if end != nil {
 					var late interface{ Late() int }
 					if errors.As(end, &late) {
 						c.commands.Add(uint64(late.Late() - count))
@@ -252,7 +254,8 @@ func (l *loop) pay() {
 	}
 	clear(l.owing)
 	l.owing = l.owing[:0]
-	if l.out = l.out[:0]; cap(l.out) > loopKeeps {
+	l.out = l.out[:0]
+	if cap(l.out) > loopKeeps {
 		l.out = make([]byte, 0, bufLarge)
 	}
 }

@@ -59,7 +59,7 @@ func (c *conn) silent() (tooLong bool) {
 	}
 	// A client cannot see that an idle pipe was closed, so its next command would fail.
 	mayIdle := c.listens || c.info.Local.Network() == pipe.Network
-	if idle := time.Duration(c.s.idleTimeout.Load()); idle > 0 && !mayIdle && due(c.heard, idle) || c.w > bufSmall && due(c.moved, stallTimeout) {
+	if idle := time.Duration(c.s.idleTimeout.Load()); (idle > 0 && !mayIdle && due(c.heard, idle)) || (c.w > bufSmall && due(c.moved, stallTimeout)) {
 		c.idle()
 		return true
 	}

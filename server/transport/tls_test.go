@@ -120,7 +120,8 @@ type stingy struct {
 func (s *stingy) SetWriteDeadline(time.Time) error { return nil }
 
 func (s *stingy) Write(b []byte) (int, error) {
-	if s.again = !s.again && len(b) > 1 && s.rand.IntN(4) > 0; !s.again {
+	s.again = !s.again && len(b) > 1 && s.rand.IntN(4) > 0
+	if !s.again {
 		return s.Conn.Write(b)
 	}
 	s.cuts++
@@ -307,7 +308,8 @@ func TestAReloadHoldsForNewConnections(t *testing.T) {
 	old := dialTLS(t, addr, config)
 	old.ping()
 	again := dialTLS(t, addr, config)
-	if again.ping(); !again.Conn.(*tls.Conn).ConnectionState().DidResume {
+	again.ping()
+	if !again.Conn.(*tls.Conn).ConnectionState().DidResume {
 		t.Error("a session is not resumed, so that the rest of this test says nothing")
 	}
 	a.renew(files, "stint.test", "new.test")

@@ -99,7 +99,8 @@ func (t *turns) watchLater() {
 			t.epoch, t.taken = t.epoch+1, 0
 			t.admit()
 		}
-		if t.watched = false; len(t.waiting) > 0 {
+		t.watched = false
+		if len(t.waiting) > 0 {
 			t.watchLater()
 		}
 	})

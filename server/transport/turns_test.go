@@ -53,10 +53,12 @@ func TestABlockedCommandDoesNotKeepItsTurn(t *testing.T) {
 		if waited := time.Since(begun); waited != turnLasts {
 			t.Errorf("waited %v", waited)
 		}
-		if gate.giveBack(&blocked); gate.taken != 1 {
+		gate.giveBack(&blocked)
+		if gate.taken != 1 {
 			t.Errorf("%d turns are taken after a stale one was given back", gate.taken)
 		}
-		if gate.giveBack(&next); gate.taken != 0 {
+		gate.giveBack(&next)
+		if gate.taken != 0 {
 			t.Errorf("%d turns are taken at the end", gate.taken)
 		}
 	})
@@ -117,7 +119,8 @@ func TestConnectionsThatWaitShareTheirMemory(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		s := newServer(t, Options{FlushWaits: true})
 		for waiting, want := range map[int64]int{0: batchBytes, 50: batchBytes, 4095: 1025, 1 << 30: 1} {
-			if s.flushing.Store(waiting); s.share() != want {
+			s.flushing.Store(waiting)
+			if s.share() != want {
 				t.Errorf("beside %d others a batch has %d bytes, want %d", waiting, s.share(), want)
 			}
 		}

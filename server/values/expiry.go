@@ -106,7 +106,7 @@ func expire(c *command.Ctx, u unit, absolute bool) {
 	}
 	now, found := c.Tx.Expiry(key)
 	forever := now == engine.Forever
-	if !found || nx && !forever || xx && forever || gt && until <= now || lt && until >= now {
+	if !found || (nx && !forever) || (xx && forever) || (gt && until <= now) || (lt && until >= now) {
 		c.W.Int(0)
 		return
 	}

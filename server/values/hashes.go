@@ -229,7 +229,7 @@ func random(c *command.Ctx, t data.Type, with string) {
 		}
 	}
 	both := len(c.Args) == 4 && with != "" && is(c.Args[3], with)
-	if len(c.Args) > 4 || len(c.Args) == 4 && !both {
+	if len(c.Args) > 4 || (len(c.Args) == 4 && !both) {
 		c.W.Error(command.ErrSyntax)
 		return
 	}
@@ -337,7 +337,8 @@ func scan(c *command.Ctx, t data.Type) {
 	for opts := c.Args[3:]; len(opts) > 0; opts = opts[2:] {
 		switch {
 		case len(opts) > 1 && is(opts[0], "MATCH"):
-			if pattern = opts[1]; len(pattern) > command.MaxPattern {
+			pattern = opts[1]
+			if len(pattern) > command.MaxPattern {
 				c.W.Error(command.ErrPattern(pattern))
 				return
 			}

@@ -96,7 +96,8 @@ func lindex(c *command.Ctx) {
 	if !ok {
 		return
 	}
-	if i = place(i, v.Len()); i < 0 || i >= int64(v.Len()) {
+	i = place(i, v.Len())
+	if i < 0 || i >= int64(v.Len()) {
 		c.W.Null()
 		return
 	}
@@ -155,7 +156,8 @@ func lset(c *command.Ctx) {
 	if !ok {
 		return
 	}
-	if i = place(i, v.Len()); i < 0 || i >= int64(v.Len()) {
+	i = place(i, v.Len())
+	if i < 0 || i >= int64(v.Len()) {
 		c.W.Error(errIndex)
 		return
 	}
@@ -299,7 +301,8 @@ func lpos(c *command.Ctx) {
 func lmove(c *command.Ctx) {
 	var left [2]bool
 	for i, word := range c.Args[3:5] {
-		if left[i] = is(word, "LEFT"); !left[i] && !is(word, "RIGHT") {
+		left[i] = is(word, "LEFT")
+		if !left[i] && !is(word, "RIGHT") {
 			c.W.Error(command.ErrSyntax)
 			return
 		}

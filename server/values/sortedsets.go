@@ -70,7 +70,7 @@ options:
 	case nx && xx:
 		c.W.Error("ERR XX and NX options at the same time are not compatible")
 		return
-	case gt && lt || nx && (gt || lt):
+	case (gt && lt) || (nx && (gt || lt)):
 		c.W.Error("ERR GT, LT, and/or NX options at the same time are not compatible")
 		return
 	case incr && len(rest) > 2:
@@ -92,16 +92,17 @@ options:
 	for i := 0; i < len(rest); i += 2 {
 		score, _ = float(rest[i])
 		was, there := v.Get(rest[i+1])
-		if there && nx || !there && xx {
+		if (there && nx) || (!there && xx) {
 			continue
 		}
 		if incr && there {
-			if score += was.Score; math.IsNaN(score) {
+			score += was.Score
+			if math.IsNaN(score) {
 				c.W.Error(errScoreNaN)
 				return
 			}
 		}
-		if there && (gt && score <= was.Score || lt && score >= was.Score) {
+		if there && ((gt && score <= was.Score) || (lt && score >= was.Score)) {
 			continue
 		}
 		done = true
@@ -109,7 +110,8 @@ options:
 			continue
 		}
 		v.Put(&data.Row{Score: score, Text: rest[i+1]})
-		if changed++; !there {
+		changed++
+		if !there {
 			added++
 		}
 	}
@@ -213,7 +215,8 @@ func bounds(c *command.Ctx, by by, min, max []byte) (r zrangeOf, ok bool) {
 	r.by = by
 	switch by {
 	case byPlace:
-		if r.first, ok = number(c, min); ok {
+		r.first, ok = number(c, min)
+		if ok {
 			r.last, ok = number(c, max)
 		}
 		return r, ok
@@ -228,7 +231,8 @@ func bounds(c *command.Ctx, by by, min, max []byte) (r zrangeOf, ok bool) {
 			if len(b.arg) == 0 {
 				continue // 0, as strtod has it
 			}
-			if *b.to, ok = float(b.arg); !ok {
+			*b.to, ok = float(b.arg)
+			if !ok {
 				c.W.Error("ERR min or max is not a float")
 				return r, false
 			}
@@ -369,10 +373,13 @@ func zrange(c *command.Ctx, q zquery) {
 	}
 	if skip := int(clamp(offset, n)); offset < 0 {
 		n = 0
-	} else if n -= skip; q.back {
-		from -= skip
 	} else {
-		from += skip
+		n -= skip
+		if q.back {
+			from -= skip
+		} else {
+			from += skip
+		}
 	}
 	if count >= 0 {
 		n = int(clamp(count, n))

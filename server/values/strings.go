@@ -557,11 +557,13 @@ func sumWithin(text, by, lower, upper []byte, saturate bool) (sum, added []byte,
 	}
 	after := n + more
 	if over := more > 0 && after < n; over || after > high {
-		if after = high; !saturate {
+		after = high
+		if !saturate {
 			return text, nil, ""
 		}
 	} else if under := more < 0 && after > n; under || after < low {
-		if after = low; !saturate {
+		after = low
+		if !saturate {
 			return text, nil, ""
 		}
 	}
@@ -597,7 +599,8 @@ func sumWithinFloat(text, by, lower, upper []byte, saturate bool) (sum, added []
 		sign int
 	}{{low, -1}, {high, 1}} {
 		if bound.at != nil && after.Cmp(bound.at) == bound.sign {
-			if after = bound.at; !saturate {
+			after = bound.at
+			if !saturate {
 				return textOf(n), nil, ""
 			}
 		}

@@ -15,7 +15,8 @@ func TestScheduleIsAPoissonProcess(t *testing.T) {
 	longer := 0
 	for range n {
 		before := s.due
-		if s.advance(); s.due.Sub(before) > time.Second/rate {
+		s.advance()
+		if s.due.Sub(before) > time.Second/rate {
 			longer++
 		}
 	}

@@ -54,7 +54,8 @@ var serial atomic.Int64
 
 // setKey writes a key number into request i, and the next serial number.
 func (p *pipeline) setKey(i int, key int64) {
-	if p.write(i, p.slots, key); p.serials != nil {
+	p.write(i, p.slots, key)
+	if p.serials != nil {
 		p.write(i, p.serials, serial.Add(1))
 	}
 }
@@ -89,7 +90,8 @@ func nextReply(b []byte, commands int) (size int, refused bool, err error) {
 		case '-':
 			return 0, false, &ServerError{Text: string(text)}
 		case ':':
-			if integers++; integers == 1 {
+			integers++
+			if integers == 1 {
 				refused = string(text) == "0"
 			}
 		case '$', '*':
@@ -100,7 +102,8 @@ func nextReply(b []byte, commands int) (size int, refused bool, err error) {
 			if kind == '*' {
 				open += n
 			} else if text[0] != '-' { // $-1 is a string that is not there
-				if size += n + 2; size > len(b) {
+				size += n + 2
+				if size > len(b) {
 					return 0, false, nil
 				}
 			}

@@ -106,12 +106,14 @@ func (p *poller) serve(s *socket, received func([]byte)) error {
 			if err == unix.EAGAIN {
 				break
 			}
-			if ended = n <= 0; ended {
+			ended = n <= 0
+			if ended {
 				received(nil)
 				break
 			}
 			// A short read has emptied the socket, but an end that came with the data gets no event of its own.
-			if received(p.buffer[:n]); n < len(p.buffer) && events&unix.EPOLLRDHUP == 0 {
+			received(p.buffer[:n])
+			if n < len(p.buffer) && events&unix.EPOLLRDHUP == 0 {
 				break
 			}
 		}

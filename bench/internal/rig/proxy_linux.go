@@ -32,7 +32,8 @@ func runProxy(ctx context.Context, roundTrip time.Duration, routes []Route) erro
 	}
 	defer poll.close()
 	p := &proxy{poller: poll, delay: roundTrip / 2}
-	if p.timer, err = unix.TimerfdCreate(unix.CLOCK_MONOTONIC, unix.TFD_CLOEXEC); err != nil {
+	p.timer, err = unix.TimerfdCreate(unix.CLOCK_MONOTONIC, unix.TFD_CLOEXEC)
+	if err != nil {
 		return fmt.Errorf("create a timer: %w", err)
 	}
 	if err := p.watch(p.timer, func(uint32) error { return nil }); err != nil {

@@ -197,7 +197,8 @@ func (l *link) read(c *conn) error {
 		if err != nil {
 			return err
 		}
-		if buf = f.payload; cap(buf) > keepBuffer {
+		buf = f.payload
+		if cap(buf) > keepBuffer {
 			buf = nil
 		}
 		if f.kind != kindReply && f.kind != kindTooLarge && f.kind != kindDrain {

@@ -46,7 +46,8 @@ func TestAReplyStaysAsItIs(t *testing.T) {
 	for i := range kept {
 		replies[i] = strings.Repeat(fmt.Sprint(i), 500)
 		var err error
-		if kept[i], err = a.Call(t.Context(), addr, "b.2", 1, []byte(replies[i])); err != nil {
+		kept[i], err = a.Call(t.Context(), addr, "b.2", 1, []byte(replies[i]))
+		if err != nil {
 			t.Fatal(err)
 		}
 	}
@@ -68,7 +69,8 @@ func TestManyCallsShareOneConnectionInOrder(t *testing.T) {
 		order = append(order, binary.LittleEndian.Uint32(payload))
 		// No call is answered before all are there, the last one first, with
 		// payloads as they came.
-		if later = append(later, func() { reply(payload) }); len(later) == calls {
+		later = append(later, func() { reply(payload) })
+		if len(later) == calls {
 			for i := range later {
 				later[calls-1-i]()
 			}
@@ -178,7 +180,8 @@ func TestCloseEndsEveryCallOnceAndTruthfully(t *testing.T) {
 	_, addr := open(t, Options{Self: self("c", "b.2"), Serve: func(_ uint8, payload []byte, reply func([]byte)) {
 		mu.Lock()
 		defer mu.Unlock()
-		if served[string(payload)] = true; len(served)%2 == 0 {
+		served[string(payload)] = true
+		if len(served)%2 == 0 {
 			reply(payload)
 		}
 	}})

@@ -132,7 +132,8 @@ func TestACutAtAnyByteIsToldTruthfully(t *testing.T) {
 				}
 			})
 			// Saying that all is lost would be true as well.
-			if t.Logf("%d replies, %d lost, %d not sent", replied, lost, not); replied == 0 || lost == 0 || not == 0 {
+			t.Logf("%d replies, %d lost, %d not sent", replied, lost, not)
+			if replied == 0 || lost == 0 || not == 0 {
 				t.Error("one of the ends was never seen")
 			}
 		})

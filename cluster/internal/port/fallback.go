@@ -33,7 +33,8 @@ func (p *Port) dialName(ctx context.Context, addr string, h hello) dialed {
 	nameEnded := make(chan struct{})
 	go func() {
 		defer close(nameEnded)
-		if byName = p.dial(ctx, addr, addr, h); byName.err == nil {
+		byName = p.dial(ctx, addr, addr, h)
+		if byName.err == nil {
 			cancel()
 		}
 	}()
@@ -108,5 +109,5 @@ func (p *Port) dialHints(ctx context.Context, addr string, h hello, nameEnded <-
 // answered reports whether the node that was meant has answered, if only with a refusal.
 func (d dialed) answered() bool {
 	refused, ok := errors.AsType[*RefusedError](d.err)
-	return d.conn != nil || ok && refused.Code != WrongReceiver
+	return d.conn != nil || (ok && refused.Code != WrongReceiver)
 }

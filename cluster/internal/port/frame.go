@@ -131,7 +131,8 @@ func (o *outbox) write(c net.Conn) error {
 		b := o.buf
 		o.buf, o.sent = spare[:0], o.last
 		o.mu.Unlock()
-		if spare = b; cap(spare) > keepBuffer {
+		spare = b
+		if cap(spare) > keepBuffer {
 			spare = nil
 		}
 		if len(b) > 0 {

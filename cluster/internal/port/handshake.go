@@ -103,7 +103,8 @@ func (p *Port) greet(ctx context.Context, c *conn, addr string, h hello) (versio
 		c.Conn = t
 	}
 	self := p.o.Self() // after track, because AcceptRaft closes connections with an old one
-	if h.Cluster, h.From = self.Cluster, self.ID; h.foreign {
+	h.Cluster, h.From = self.Cluster, self.ID
+	if h.foreign {
 		h.Cluster = ""
 	}
 	if len(p.o.Advertise) <= nameMost {

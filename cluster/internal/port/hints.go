@@ -142,7 +142,8 @@ func (p *Port) distrust(h Hint) {
 	defer t.mu.Unlock()
 	if k := t.known[h.Addr]; k.Hint == h {
 		k.failing = true
-		if t.known[h.Addr] = k; !p.startCheck(h) {
+		t.known[h.Addr] = k
+		if !p.startCheck(h) {
 			delete(t.known, h.Addr)
 		}
 	}

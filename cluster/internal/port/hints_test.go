@@ -147,7 +147,8 @@ func TestAStaleNameFallsBackToTheIPOfTheCaller(t *testing.T) {
 				<-time.After(checkFor + settle)
 				before := a.dials.Load()
 				<-time.After(time.Minute)
-				if _, _ = a.reach(b, hello{To: b.ID}); a.dials.Load() != before+1 {
+				_, _ = a.reach(b, hello{To: b.ID})
+				if a.dials.Load() != before+1 {
 					t.Error("the IP is not forgotten")
 				}
 			})

@@ -221,11 +221,13 @@ func TestCloseWaitsForServe(t *testing.T) {
 			_ = b.Close()
 			closed.Store(true)
 		}()
-		if synctest.Wait(); closed.Load() {
+		synctest.Wait()
+		if closed.Load() {
 			t.Error("Close has returned while Serve runs")
 		}
 		close(release)
-		if synctest.Wait(); !closed.Load() {
+		synctest.Wait()
+		if !closed.Load() {
 			t.Error("Close still waits after Serve has returned")
 		}
 	})

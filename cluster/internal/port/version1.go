@@ -40,7 +40,8 @@ func (p *Port) verify(ctx context.Context, version uint8, addr, id string) error
 
 // verifyCaller is verify for an incoming connection.
 func (p *Port) verifyCaller(c *conn, h hello) error {
-	if c.verified = h.Version > 1; c.verified {
+	c.verified = h.Version > 1
+	if c.verified {
 		return nil
 	}
 	addr, err := p.o.Version1.Locate(h.From)

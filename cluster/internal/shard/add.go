@@ -183,7 +183,8 @@ func (co *Coordinator) addMember(ctx context.Context, target *report, leader sta
 func (co *Coordinator) initialSlots() *state.Table {
 	t, m := new(state.Table), co.Map()
 	for n := range t {
-		if t[n].Owner = store.FirstShard; m != nil {
+		t[n].Owner = store.FirstShard
+		if m != nil {
 			t[n].Owner = m.Owner[n]
 		}
 	}

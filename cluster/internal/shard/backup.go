@@ -112,7 +112,8 @@ func (s *backupSource) snapshot() error {
 		if err := s.b.call(s.shard, opExport, s.token, status); err != nil {
 			return err
 		}
-		if s.export.Store(status); status.Bytes > 0 {
+		s.export.Store(status)
+		if status.Bytes > 0 {
 			return nil
 		}
 	}

@@ -123,7 +123,8 @@ var errOldRelease = errors.New("it runs a release without shards")
 
 // callNode makes a call to one node of any cluster. One without an address is this node.
 func (co *Coordinator) callNode(ctx context.Context, node state.Server, c request, req, resp any) (err error) {
-	if c.Body, err = json.Marshal(req); err != nil {
+	c.Body, err = json.Marshal(req)
+	if err != nil {
 		return err
 	}
 	payload, err := json.Marshal(c)
@@ -168,7 +169,8 @@ func (co *Coordinator) callLeader(ctx context.Context, id int, op string, req, r
 		} else if to.named {
 			err = downError{err, id}
 		}
-		if co.peers.suspect(id); to.Down || !sleep(ctx, retryDelay) {
+		co.peers.suspect(id)
+		if to.Down || !sleep(ctx, retryDelay) {
 			return err
 		}
 	}

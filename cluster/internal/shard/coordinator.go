@@ -142,7 +142,8 @@ func (co *Coordinator) Wait() {
 func (co *Coordinator) spawn(f func()) (started bool) {
 	co.spawnMu.Lock()
 	defer co.spawnMu.Unlock()
-	if started = !co.stopped; started {
+	started = !co.stopped
+	if started {
 		co.wg.Go(f)
 	}
 	return started

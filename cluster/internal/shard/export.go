@@ -95,7 +95,8 @@ func (co *Coordinator) beginExport(token string) (*export, error) {
 // runExport is the goroutine that takes a snapshot, and closes it when it is no longer wanted.
 func (co *Coordinator) runExport(ctx context.Context, e *export) {
 	var stream io.ReadCloser
-	if e.err = co.awaitSettled(ctx); e.err == nil {
+	e.err = co.awaitSettled(ctx)
+	if e.err == nil {
 		stream, e.size, e.err = co.host.OpenSnapshot()
 	}
 	e.setStream(stream)
@@ -152,7 +153,8 @@ func (co *Coordinator) serveFetch(_ context.Context, q fetchRequest) ([]byte, er
 		return nil, gone
 	}
 	e := found.(*export)
-	if signal(e.used); q.End {
+	signal(e.used)
+	if q.End {
 		e.end()
 	}
 	if q.Bytes <= 0 {

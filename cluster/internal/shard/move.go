@@ -61,7 +61,8 @@ func (co *Coordinator) moveLoop(ctx context.Context) {
 	co.mover.stalled.Store(nil)
 	for wait := time.Duration(0); sleep(ctx, wait); {
 		s := co.state.Shard()
-		if wait = co.pollInterval(); s == nil || s.Unverified || !s.Ownership().Moving {
+		wait = co.pollInterval()
+		if s == nil || s.Unverified || !s.Ownership().Moving {
 			co.mover.stalled.Store(nil)
 			continue
 		}
@@ -114,7 +115,8 @@ func (co *Coordinator) moveSome(ctx context.Context, s *state.Shard) (moved bool
 				for len(slots) > 0 {
 					var group []uint16
 					var bytes int
-					if group, slots, bytes = co.nextGroup(slots, keys, &skipped); len(group) == 0 {
+					group, slots, bytes = co.nextGroup(slots, keys, &skipped)
+					if len(group) == 0 {
 						continue
 					}
 					if done, err := co.move(ctx, int(to), group, keys, bytes); !done {
@@ -142,7 +144,8 @@ next:
 	for ; len(slots) > 0 && bytes < moveBytes; slots = slots[1:] {
 		size := 0
 		for _, key := range keys.of(slots[0]) {
-			if value = co.cfg.Keyspace.Export(value[:0], key[0], key[1:]); len(value) > co.cfg.MaxEntryBytes {
+			value = co.cfg.Keyspace.Export(value[:0], key[0], key[1:])
+			if len(value) > co.cfg.MaxEntryBytes {
 				*skipped = rpc.Errorf("slot %d cannot move: key %s of database %d has %d bytes, and %d is the most; shorten or delete it",
 					slots[0], policy.Quote(key[1:]), key[0], len(value), co.cfg.MaxEntryBytes)
 				continue next
@@ -220,7 +223,8 @@ func (co *Coordinator) handOff(ctx context.Context, to int, slots []uint16, keys
 		}
 		call, cancel := context.WithTimeout(ctx, rpc.Timeout)
 		err := co.callLeader(call, to, opCopy, q, &reached)
-		if cancel(); err != nil {
+		cancel()
+		if err != nil {
 			return rpc.Errorf("slots %d to %d wait for shard %d: %v", sealed[0].First, sealed[len(sealed)-1].Last, to, err)
 		}
 		if !q.Own {

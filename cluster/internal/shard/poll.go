@@ -106,7 +106,7 @@ func (p *peers) refresh() {
 		return
 	}
 	for id, pr := range p.byID {
-		if s.Set != p.set || s.ID != p.self || s.Catalog.Member(id) == nil && id != s.ID {
+		if s.Set != p.set || s.ID != p.self || (s.Catalog.Member(id) == nil && id != s.ID) {
 			pr.stop()
 			delete(p.byID, id)
 		}
@@ -208,11 +208,13 @@ func (co *Coordinator) findLeader(ctx context.Context, timeout time.Duration, no
 	results, polled := make(chan result, len(nodes)), map[state.Server]bool{{}: true}
 	for _, n := range nodes {
 		// Whichever node is there: the call says which shard is meant, and one that was wiped should hear of it.
-		if n = (state.Server{Addr: n.Addr}); !polled[n] {
+		n = (state.Server{Addr: n.Addr})
+		if !polled[n] {
 			polled[n] = true
 			polling.Go(func() {
 				a := result{from: n}
-				if a.err = co.callNode(ctx, n, c, q, &a.report); a.err == nil && a.Recoveries < recoveries {
+				a.err = co.callNode(ctx, n, c, q, &a.report)
+				if a.err == nil && a.Recoveries < recoveries {
 					a.err = rpc.Errorf("the node at %s was lost in a quorum recovery, and must be stopped", n.Addr)
 				}
 				results <- a
@@ -251,7 +253,8 @@ func (p *peers) record(id int, pr *peer, r report, leader state.Server, polled t
 	case err == nil && pr.why != "" && known && time.Since(pr.polled) > p.co.cfg.ElectionTimeout:
 		p.co.log.Info("a shard can be reached", "shard", id)
 	}
-	if pr.leader, pr.why = leader, ""; err == nil {
+	pr.leader, pr.why = leader, ""
+	if err == nil {
 		pr.polled = polled
 	} else if leader.Addr == "" {
 		pr.why = err.Error()

@@ -95,7 +95,7 @@ func (co *Coordinator) serveRebalance(ctx context.Context, r store.Rebalance) (p
 		return store.Progress{Moved: c.Moves, Total: c.Moves, Done: true}, nil
 	case r.Remove == store.FirstShard:
 		return p, errRemoveFirst
-	case r.Remove < 0 || r.Remove > c.LastID || r.Remove == 0 && r.Lost:
+	case r.Remove < 0 || r.Remove > c.LastID || (r.Remove == 0 && r.Lost):
 		return p, rpc.Errorf("there is no shard %d: stint shards list shows them", r.Remove)
 	case r.Remove != 0 && c.Member(r.Remove) == nil: // removed already, so a retry succeeds
 		return store.Progress{Done: true}, nil
@@ -147,7 +147,8 @@ func (co *Coordinator) startPlan(ctx context.Context, remove int, token string) 
 	var staying []uint16
 	var used int64
 	for _, r := range reports {
-		if used += r.Memory; r.ID != remove {
+		used += r.Memory
+		if r.ID != remove {
 			staying = append(staying, uint16(r.ID))
 		}
 	}

@@ -24,17 +24,20 @@ func TestAPlanIsEvenAndMovesOnlyWhatItMust(t *testing.T) {
 		plan, gains := balance(now, shards)
 		has, gives := map[uint16]int{}, map[uint16]int{}
 		for n, want := range plan.All {
-			if has[want.Owner]++; now[n].Owner != want.Owner {
+			has[want.Owner]++
+			if now[n].Owner != want.Owner {
 				gives[now[n].Owner]++
 			}
 		}
 		total := 0
 		for _, id := range shards {
-			if total += has[id]; has[id]-slot.Count/len(shards) > 1 || has[id] < slot.Count/len(shards) || gives[id] > 0 && gains[id] > 0 {
+			total += has[id]
+			if has[id]-slot.Count/len(shards) > 1 || has[id] < slot.Count/len(shards) || (gives[id] > 0 && gains[id] > 0) {
 				t.Fatalf("shard %d of %v has %d slots, gives %d and gets %d", id, shards, has[id], gives[id], gains[id])
 			}
 		}
-		if now.Set(plan); total != slot.Count || misplaced(plan, now) != 0 {
+		now.Set(plan)
+		if total != slot.Count || misplaced(plan, now) != 0 {
 			t.Fatalf("%v have %d slots", shards, total)
 		}
 	}
@@ -70,7 +73,8 @@ func TestWhatShard2RepairsAfterARecovery(t *testing.T) {
 		all.Set(state.Runs{{Last: slot.Count - 1, Slot: record(1, 1, state.Owned)}})
 		s.Slots[7], all[7] = c.own, c.newest
 		e, got := repairs(s, all), new(state.Table)
-		if got.Set(e.Slots); got[7] != c.want || e.Verified == c.waits {
+		got.Set(e.Slots)
+		if got[7] != c.want || e.Verified == c.waits {
 			t.Errorf("%s: got %+v", name, e)
 		}
 	}

@@ -27,12 +27,13 @@ func (co *Coordinator) reconcile(ctx context.Context) {
 			co.finishPlan(round, s)
 		} else if co.peers.leaderOf(store.FirstShard).Why == "" {
 			was := failing
-			if failing = co.pullCatalog(round, co.peers.reportOf(store.FirstShard).Version); failing != nil && was == nil && ctx.Err() == nil {
+			failing = co.pullCatalog(round, co.peers.reportOf(store.FirstShard).Version)
+			if failing != nil && was == nil && ctx.Err() == nil {
 				co.log.Warn("this shard lacks changes of the policies; it keeps trying", "error", failing)
 			}
 		}
 		// After a recovery, shards that the first one has forgotten get time to call.
-		if all := co.peers.table(); s.Unverified && (!s.First() || time.Since(begun) > co.deliveryTimeout()) || !s.Unverified && all != checked {
+		if all := co.peers.table(); (s.Unverified && (!s.First() || time.Since(begun) > co.deliveryTimeout())) || (!s.Unverified && all != checked) {
 			if co.repairSlots(round) {
 				checked = all
 			}
@@ -82,7 +83,8 @@ func (co *Coordinator) repairSlots(ctx context.Context) (clean bool) {
 	var e state.ShardEdit
 	err := co.host.EditShard(ctx, func(s *state.Shard, _ Entry) (*state.ShardEdit, error) {
 		// A newer catalog may list shards that were not polled, so it voids the verification.
-		if e = repairs(s, all); e.Slots == nil && !e.Verified || s.Unverified && s.Catalog.Version != polled {
+		e = repairs(s, all)
+		if (e.Slots == nil && !e.Verified) || (s.Unverified && s.Catalog.Version != polled) {
 			e = state.ShardEdit{}
 			return nil, nil
 		}
@@ -122,7 +124,7 @@ func repairs(s *state.Shard, all *state.Table) (e state.ShardEdit) {
 			e.Slots.Add(uint16(n), best)
 		case is.Hold == state.Absent, mine && is.Hold == state.Incoming:
 			// This shard does not decide on the slot. If it is the target, the source still has the keys and repeats the copy.
-		case !mine && (best.Settled() || best.Hold == state.Incoming && is.Hold == state.Owned && best.Epoch == is.Epoch+1):
+		case !mine && (best.Settled() || (best.Hold == state.Incoming && is.Hold == state.Owned && best.Epoch == is.Epoch+1)):
 			// This shard has forgotten a seal: another one owns the slot, or is receiving it from here. Sealing again
 			// stops the decisions here. The move loop does the rest, and a target that decides already ignores the copy.
 			best.Hold = state.Sealed

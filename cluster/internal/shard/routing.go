@@ -15,7 +15,7 @@ var progress = [...]int{state.Incoming: 0, state.Sealed: 1, state.Owned: 2, stat
 
 // newer reports whether a is a later record of a slot than b.
 func newer(a, b state.Slot) bool {
-	return a.Epoch > b.Epoch || a.Epoch == b.Epoch && progress[a.Hold] > progress[b.Hold]
+	return a.Epoch > b.Epoch || (a.Epoch == b.Epoch && progress[a.Hold] > progress[b.Hold])
 }
 
 // merge keeps the later record of each slot in t.
@@ -33,7 +33,7 @@ func (co *Coordinator) Hint(told store.SlotRecord) {
 	r := state.Run{First: told.First, Last: told.Last, Slot: state.Slot{Epoch: told.Epoch, Owner: told.Shard, Hold: state.Hold(told.State)}}
 	p.mu.Lock()
 	defer p.mu.Unlock()
-	if p.merged == nil || r.Hold > state.Incoming || !newer(r.Slot, p.merged[r.First]) && !newer(r.Slot, p.merged[r.Last]) {
+	if p.merged == nil || r.Hold > state.Incoming || (!newer(r.Slot, p.merged[r.First]) && !newer(r.Slot, p.merged[r.Last])) {
 		return
 	}
 	p.hints, p.own = append(p.hints, r), nil
@@ -66,7 +66,8 @@ func (p *peers) publish(reported bool) {
 		}
 		merge(p.merged, p.hints)
 		for n, is := range p.merged {
-			if m.Owner[n] = cmp.Or(is.Owner, store.FirstShard); !is.Settled() {
+			m.Owner[n] = cmp.Or(is.Owner, store.FirstShard)
+			if !is.Settled() {
 				m.Unsettled.Add(uint16(n))
 			}
 			if p.co.cfg.NoSeal && s.Slots[n].Hold == state.Sealed {

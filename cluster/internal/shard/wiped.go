@@ -32,7 +32,7 @@ func (co *Coordinator) noteExpected(shard int) {
 func (co *Coordinator) Wiped() string {
 	e := co.expected.Load()
 	// A follower of a shard that was just added may be polled before it has applied that.
-	if e == nil || co.state.Shard() != nil || co.host.Term() == 0 && time.Since(e.since) < co.cfg.ElectionTimeout {
+	if e == nil || co.state.Shard() != nil || (co.host.Term() == 0 && time.Since(e.since) < co.cfg.ElectionTimeout) {
 		return ""
 	}
 	return e.why

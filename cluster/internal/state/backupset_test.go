@@ -149,7 +149,7 @@ func TestRestoreTakesEachKeyFromItsOwnerAndTheCatalogFromTheFirstShard(t *testin
 			t.Errorf("shard %d has %d keys and the catalog %s, want %s", id, found, catalog, want)
 		}
 		info, err := CheckBackup(bytes.NewReader(file))
-		if err != nil || info.Shard != id || (s.Shard() == nil) != (id == 0) || id == 0 && (info.Keys != whole.Keys || info.Bytes != whole.Bytes) {
+		if err != nil || info.Shard != id || (s.Shard() == nil) != (id == 0) || (id == 0 && (info.Keys != whole.Keys || info.Bytes != whole.Bytes)) {
 			t.Errorf("shard %d: %+v, %v from %+v", id, info, err, whole)
 		}
 		if bytes.Contains(file, []byte("production")) {
@@ -281,7 +281,7 @@ func FuzzBackupOfShards(f *testing.F) {
 				t.Fatal(err)
 			}
 			got, err := CheckBackup(&out)
-			if err != nil || got.Slots != s.Slots || s.Shard == 0 && got.Keys != info.Keys {
+			if err != nil || got.Slots != s.Slots || (s.Shard == 0 && got.Keys != info.Keys) {
 				t.Fatalf("%+v becomes %+v, %v", s, got, err)
 			}
 			slots += got.Slots

@@ -48,7 +48,7 @@ func TestEachShardIsRewoundByItsOwnOffset(t *testing.T) {
 		tx := s.o.Keyspace.Begin(0)
 		for owner, key := range keys {
 			end, found := tx.Expiry(key)
-			if want := id == 0 || id == owner; found != want || found && end != now+hour || tx.Now() != now {
+			if want := id == 0 || id == owner; found != want || (found && end != now+hour) || tx.Now() != now {
 				t.Errorf("shard %d is %v ahead, and the key of shard %d ends in %v (found: %t)", id, time.Duration(tx.Now()-now), owner, time.Duration(end-now), found)
 			}
 		}

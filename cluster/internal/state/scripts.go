@@ -92,7 +92,7 @@ func (e *ScriptEdit) Flush() {
 // Has reports whether this node can run a script once the edit is committed.
 func (e *ScriptEdit) Has(sha string) bool {
 	cache := e.s.o.Scripts
-	return e.added.has(sha) || !e.flushed && (e.s.scripts.has(sha) || cache != nil && cache.Has(sha))
+	return e.added.has(sha) || (!e.flushed && (e.s.scripts.has(sha) || (cache != nil && cache.Has(sha))))
 }
 
 // Size is roughly how many bytes Append writes.

@@ -48,7 +48,8 @@ func TestScriptsReachANodeBySnapshotAndBackup(t *testing.T) {
 	e.Load([]byte("return 3"))
 	e.Flush()
 	e.Load([]byte(second))
-	if commitScripts(leader, &e); used(leader) != 2 {
+	commitScripts(leader, &e)
+	if used(leader) != 2 {
 		t.Errorf("%d units were taken beside the scripts", used(leader))
 	}
 	want := mapCache{shaOf([]byte(second)): second}
@@ -76,7 +77,8 @@ func TestScriptsAreBounded(t *testing.T) {
 	if !e.Load(text(0)) || e.Writes != 0 {
 		t.Error("a known script needs room or a write")
 	}
-	if e.Flush(); e.Has(shaOf(text(0))) || !e.Load(text(3)) {
+	e.Flush()
+	if e.Has(shaOf(text(0))) || !e.Load(text(3)) {
 		t.Error("a flush has made no room")
 	}
 }

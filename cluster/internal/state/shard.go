@@ -108,7 +108,8 @@ func (s *State) setShard(sh *Shard) {
 func (s *Shard) recovered() *Shard {
 	next := *s
 	next.Recoveries++
-	if next.Unverified = true; s.First() {
+	next.Unverified = true
+	if s.First() {
 		next.Catalog.Version += 1 << 32
 	}
 	return &next

@@ -273,7 +273,8 @@ func (s *State) head() head {
 	if s.o.Rename != "" {
 		h.Meta.Settings.ClusterID, h.Servers = s.o.Rename, s.o.Survivors
 	}
-	if h.Shard = s.Shard(); h.Shard != nil && s.o.Rename != "" {
+	h.Shard = s.Shard()
+	if h.Shard != nil && s.o.Rename != "" {
 		h.Shard = h.Shard.recovered()
 	}
 	return h

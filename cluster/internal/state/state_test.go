@@ -58,7 +58,8 @@ func fenceHolds(t *testing.T, noFence bool) bool {
 		{Index: 9, Term: 4, Data: taking(f, 4, 2)}, // not the first of its term
 	} {
 		f.o.Keyspace.Reset()
-		if f.Apply(&late); used(f) != 0 {
+		f.Apply(&late)
+		if used(f) != 0 {
 			return false
 		}
 	}

@@ -210,7 +210,7 @@ func (s *streamReader) each(f func(changes []byte) error) error {
 			if s.tail.Bytes != size {
 				return fmt.Errorf("%w: it has %d bytes of keys where %d were written", ErrStream, size, s.tail.Bytes)
 			}
-			if n, err := s.r.Read(make([]byte, 1)); n > 0 || err != nil && err != io.EOF {
+			if n, err := s.r.Read(make([]byte, 1)); n > 0 || (err != nil && err != io.EOF) {
 				return fmt.Errorf("%w: something follows its end", ErrStream)
 			}
 			return nil

@@ -47,7 +47,8 @@ func TestCheckRepliesWhatHTTPSends(t *testing.T) {
 			r.Body.Close()
 			r.Header.Del("Date")
 			r.Header.Del("Content-Length")
-			if seen[r.StatusCode] = true; r.StatusCode == http.StatusOK { // then the application writes the body
+			seen[r.StatusCode] = true
+			if r.StatusCode == http.StatusOK { // then the application writes the body
 				r.Header.Del("Content-Type")
 				body = nil
 			}

@@ -26,7 +26,7 @@ func TestToolsEscapeUsersText(t *testing.T) {
 		_, stdout, stderr := tool(t, args...)
 		out := stdout + stderr
 		for line := range strings.Lines(out) {
-			if strings.Contains(line, "forged") && !strings.Contains(line, "one") || strings.ContainsAny(line, "\x1b\u202e") {
+			if (strings.Contains(line, "forged") && !strings.Contains(line, "one")) || strings.ContainsAny(line, "\x1b\u202e") {
 				t.Errorf("%q prints %q", args, line)
 			}
 		}

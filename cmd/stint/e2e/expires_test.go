@@ -38,7 +38,8 @@ func TestInfoCountsOnlyKeysWithATTLAsExpiring(t *testing.T) {
 				live, expires, want := 0, 0, ""
 				for _, key := range keys {
 					if ttl := c.Do("TTL", key).(int64); ttl != -2 {
-						if live++; ttl >= 0 {
+						live++
+						if ttl >= 0 {
 							expires++
 						}
 						want = fmt.Sprintf("keys=%d,expires=%d,avg_ttl=0", live, expires)

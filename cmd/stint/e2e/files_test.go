@@ -37,7 +37,7 @@ func TestTooFewOpenFilesAreRefused(t *testing.T) {
 			{"--addr", "127.0.0.1:0", "--durability", "none", "--requirepass-file", filepath.Join(dir, "none")},
 			{"inspect", dir}, {"backup", "--dir", dir, filepath.Join(dir, "b")},
 		} {
-			if limit == "-n 32" && (args[0] == "inspect" || args[0] == "backup" || len(args) == 6 && args[4] == "--config") {
+			if limit == "-n 32" && (args[0] == "inspect" || args[0] == "backup" || (len(args) == 6 && args[4] == "--config")) {
 				continue // they are refused for another reason
 			}
 			code, output := limited(t, limit, args...)

@@ -165,7 +165,7 @@ func (l *load) check(outages int) client.Stats {
 	}
 	begun, ended := (len(l.changes)+1)/2, len(l.changes)/2
 	if ended < outages || int64(begun)*inARow > s.Late+s.Failed || s.Active != (begun > ended) ||
-		!s.Active && answered < s.Skipped || answered > s.Undecided {
+		(!s.Active && answered < s.Skipped) || answered > s.Undecided {
 		l.t.Errorf("%v: told %+v, counted %+v", l.mode, l.changes, s)
 	}
 	return s

@@ -96,7 +96,8 @@ func killUnderLoad(t *testing.T, kills int) {
 		for _, y := range clients {
 			y.verify(c, kill)
 		}
-		if c.Close(); kill >= kills {
+		c.Close()
+		if kill >= kills {
 			return
 		}
 		var begun, ended sync.WaitGroup

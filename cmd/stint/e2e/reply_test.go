@@ -64,7 +64,8 @@ func readReply(r *bufio.Reader) (any, error) {
 		}
 		items := make([]any, n)
 		for i := range items {
-			if items[i], err = readReply(r); err != nil {
+			items[i], err = readReply(r)
+			if err != nil {
 				return nil, err
 			}
 		}

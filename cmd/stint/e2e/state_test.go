@@ -144,7 +144,8 @@ func killed(t *testing.T, dir string, round int) {
 	for flushes() < since+2 {
 		write()
 	}
-	if write(); journal == "on" {
+	write()
+	if journal == "on" {
 		safe = written
 	}
 	s.Kill()
@@ -340,7 +341,8 @@ func TestBackupAndInspect(t *testing.T) {
 	if code != 0 || !strings.Contains(stdout, "300") || !strings.Contains(stdout, "bucket") || strings.Contains(stdout, "a:17") {
 		t.Errorf("exit code %d, %s\n%s", code, stdout, stderr)
 	}
-	if code, stdout, stderr = tool(t, "inspect", "--keys", saved); code != 0 || !strings.Contains(stdout, `db0 "a:17" bucket limit=1000 rate=1/h used=7 `) {
+	code, stdout, stderr = tool(t, "inspect", "--keys", saved)
+	if code != 0 || !strings.Contains(stdout, `db0 "a:17" bucket limit=1000 rate=1/h used=7 `) {
 		t.Errorf("exit code %d, %s\n%s", code, stdout, stderr)
 	}
 	// A backup is a state file: it is restored by putting it in place.
@@ -418,7 +420,8 @@ func TestAStopUnderLoadKeepsEveryAnswer(t *testing.T) {
 				if all, ok := r.([]any); !ok || all[0] != int64(1) {
 					break
 				}
-				if n++; n == 100 {
+				n++
+				if n == 100 {
 					running <- struct{}{}
 				}
 			}

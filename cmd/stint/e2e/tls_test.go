@@ -126,7 +126,7 @@ func TestClientCertificates(t *testing.T) {
 		}{{clients, true}, {strangers, false}, {nil, false}} {
 			c := goredis.NewClient(&goredis.Options{Addr: addr, Protocol: proto, TLSConfig: a.Client(x.who), MaxRetries: -1, DialerRetries: 1})
 			err := c.Do(t.Context(), "THROTTLE", "k", 1000, "1/h").Err()
-			if (err == nil) != x.ok || err != nil && !strings.Contains(err.Error(), "tls: ") {
+			if (err == nil) != x.ok || (err != nil && !strings.Contains(err.Error(), "tls: ")) {
 				t.Errorf("RESP%d, accepted %v: %v", proto, x.ok, err)
 			}
 			c.Close()

@@ -122,7 +122,7 @@ func decodeChange(b []byte, c *Change) (rest []byte, err error) {
 		return b, nil
 	}
 	n, w := binary.Uvarint(b)
-	if w <= 0 || n < 1 && c.Op != OpClearPolicies || n > uint64(c.Op.maxKey()) || n > uint64(len(b)-w) {
+	if w <= 0 || (n < 1 && c.Op != OpClearPolicies) || n > uint64(c.Op.maxKey()) || n > uint64(len(b)-w) {
 		return nil, fmt.Errorf("%w: the length of a key", ErrDamaged)
 	}
 	c.Key, b = b[w:w+int(n)], b[w+int(n):]

@@ -279,18 +279,19 @@ func (r *EffectReader) Next(e *RawEffect) (ok bool, err error) {
 	head := r.byte()
 	*e = RawEffect{Op: head & HeadOp, Anew: head&HeadAnew != 0, Change: e.Change}
 	object := e.Op == EffectLog || e.Op == EffectLeases || e.Op == EffectObject
-	if e.Anew && !object || head&(HeadBan|HeadLimit) != 0 && !object && e.Op < EffectPut {
+	if (e.Anew && !object) || (head&(HeadBan|HeadLimit) != 0 && !object && e.Op < EffectPut) {
 		return false, fmt.Errorf("%w: unknown flags of operation %d", ErrDamaged, e.Op)
 	}
 	if head&HeadDB != 0 {
-		if r.db = r.byte(); r.db >= Spaces {
+		r.db = r.byte()
+		if r.db >= Spaces {
 			return false, fmt.Errorf("%w: database %d", ErrDamaged, r.db)
 		}
 	}
 	e.Db = r.db
 	if e.Op != EffectFlush {
 		n := r.uint()
-		if n < 1 || n > int64(len(r.B)) || n > MaxKey && (e.Op != EffectPolicy || n > 1+int64(Op(r.B[0]).maxKey())) {
+		if n < 1 || n > int64(len(r.B)) || (n > MaxKey && (e.Op != EffectPolicy || n > 1+int64(Op(r.B[0]).maxKey()))) {
 			return false, fmt.Errorf("%w: the length of a key", ErrDamaged)
 		}
 		e.Key, r.B = r.B[:n], r.B[n:]
@@ -310,7 +311,8 @@ func (r *EffectReader) Next(e *RawEffect) (ok bool, err error) {
 		return true, nil
 	}
 	if head&HeadBan != 0 {
-		if e.V.Ban = r.later(); e.V.Ban <= r.Now {
+		e.V.Ban = r.later()
+		if e.V.Ban <= r.Now {
 			return false, fmt.Errorf("%w: a ban that is over", ErrDamaged)
 		}
 	}
@@ -352,7 +354,8 @@ func (r *EffectReader) object(e *RawEffect) (ok bool, err error) {
 	case EffectLeases:
 		e.V.Kind = limit.KindLeases
 	default:
-		if e.V.Kind = limit.Kind(r.byte()); e.V.Kind <= limit.KindLeases {
+		e.V.Kind = limit.Kind(r.byte())
+		if e.V.Kind <= limit.KindLeases {
 			r.bad = true
 		} else if !e.V.Kind.HasObject() {
 			return false, fmt.Errorf("a value of kind %d, which is unknown: %w", e.V.Kind, ErrVersion)
@@ -367,7 +370,8 @@ func (r *EffectReader) object(e *RawEffect) (ok bool, err error) {
 	}
 	begin := r.B
 	for range count {
-		if r.Change(e.V.Kind); r.bad {
+		r.Change(e.V.Kind)
+		if r.bad {
 			return false, errEffect
 		}
 	}
@@ -403,11 +407,13 @@ func (r *EffectReader) lease() limit.LeaseChange {
 		return c
 	}
 	c.ID, r.B = r.B[:n], r.B[n:]
-	if c.Cost = r.uint(); c.Cost > limit.MaxUnits {
+	c.Cost = r.uint()
+	if c.Cost > limit.MaxUnits {
 		r.bad = true
 	}
 	if c.Cost > 0 {
-		if c.Expiry = r.later(); c.Expiry <= r.Now {
+		c.Expiry = r.later()
+		if c.Expiry <= r.Now {
 			r.bad = true
 		}
 	}

@@ -33,7 +33,8 @@ func isGuard(b []byte) bool { return len(b) >= guardBytes && b[0] == 0 }
 // decodePatch splits off a patch, which follows its length, and checks what it can without the value.
 func decodePatch(b []byte) (patch, rest []byte, err error) {
 	r := EffectReader{B: b}
-	if patch = r.sized(len(b)); !isGuard(patch) {
+	patch = r.sized(len(b))
+	if !isGuard(patch) {
 		return nil, nil, errPatch
 	}
 	return patch, r.B, ApplyPatch(patch, new(limit.Value), nil)
@@ -50,7 +51,8 @@ func ApplyPatch(patch []byte, v *limit.Value, change func(limit.Params, *limit.C
 			matches, r.B = large && digest == binary.LittleEndian.Uint64(r.B[1:]), r.B[guardBytes:]
 			continue
 		}
-		if r.entryPatch(&e); r.bad || matches && e.Value.Kind != v.Kind {
+		r.entryPatch(&e)
+		if r.bad || (matches && e.Value.Kind != v.Kind) {
 			return errPatch
 		}
 		if !matches {

@@ -121,7 +121,8 @@ func (r *EffectReader) upTo(most int64) int64 {
 
 func (r *EffectReader) sized(most int) (b []byte) {
 	n := r.upTo(int64(most))
-	if r.bad = r.bad || n > int64(len(r.B)); !r.bad {
+	r.bad = r.bad || n > int64(len(r.B))
+	if !r.bad {
 		b, r.B = r.B[:n], r.B[n:]
 	}
 	return b
@@ -160,7 +161,7 @@ func (e *Entry) CanPatch(o limit.Object) error {
 	// Log.CanChange knows only the changes of write sets, which neither trim an entry nor add to one.
 	c := &e.Patch.Log
 	end := g.Len() - c.Keep - c.Pop
-	fits := end >= c.Drop && (c.Trim == 0 || end > c.Drop && c.Trim < g.Between(end-1, end))
+	fits := end >= c.Drop && (c.Trim == 0 || (end > c.Drop && c.Trim < g.Between(end-1, end)))
 	if left := g.Len() - c.Drop; fits && c.Cost > 0 && left > 0 {
 		last, _ := g.At(g.Len() - 1)
 		sum := g.Between(c.Drop, g.Len()) - g.Between(end, end+c.Pop) - c.Trim

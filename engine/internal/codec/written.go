@@ -13,7 +13,8 @@ type Written struct {
 
 // Count counts a change in a database.
 func (w *Written) Count(db uint8) {
-	if w.Keys++; db > Overrides {
+	w.Keys++
+	if db > Overrides {
 		w.Level = max(w.Level, policy.ReceiptsLevel)
 	}
 }

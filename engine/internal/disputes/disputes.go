@@ -82,14 +82,17 @@ func (t *Table) Shorten(key uint64, k limit.Kind, longer limit.Params, look bool
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	d, found := s.all[of]
-	if holds = d.hold > 0 && now-d.seen < d.hold; holds || look {
+	holds = d.hold > 0 && now-d.seen < d.hold
+	if holds || look {
 		return holds, holds
 	}
 	// A sliding window counts for two periods, and a hold that was as long as the window must not be forgotten.
-	if again = found && (now-d.seen)/2 < window; !again {
+	again = found && (now-d.seen)/2 < window
+	if !again {
 		d = dispute{}
 	}
-	if d.replaced = min(d.replaced+1, patience); d.replaced == patience {
+	d.replaced = min(d.replaced+1, patience)
+	if d.replaced == patience {
 		d.hold = min(max(firstHold, 2*min(d.hold, window/2+1)), window)
 	}
 	if !found {
@@ -134,7 +137,8 @@ func (t *Table) Reset() {
 // put stores a dispute as seen now. The stripe is locked.
 func (t *Table) put(s *stripe, of subject, d dispute, now int64) {
 	d.seen = max(d.seen, now)
-	if s.all[of] = d; d.hold == 0 {
+	s.all[of] = d
+	if d.hold == 0 {
 		return
 	}
 	until := d.seen + d.hold
@@ -157,7 +161,8 @@ func (s *stripe) makeRoom() {
 		if d.seen < seen {
 			oldest, seen = of, d.seen
 		}
-		if n++; n == 4 {
+		n++
+		if n == 4 {
 			break
 		}
 	}

@@ -19,7 +19,8 @@ func TestARolloutOnManyKeysIsBoundedAndDisplacesNoActiveDispute(t *testing.T) {
 	if holds, _ := table.Shorten(0, limit.KindFixed, longer, true, 1e9); !holds || len(table.stripes[0].all) != perStripe {
 		t.Errorf("holds %v, among %d", holds, len(table.stripes[0].all))
 	}
-	if table.Reset(); table.Holding(1e9) || len(table.stripes[0].all) != 0 {
+	table.Reset()
+	if table.Holding(1e9) || len(table.stripes[0].all) != 0 {
 		t.Error("Reset has left a dispute")
 	}
 }

@@ -20,7 +20,8 @@ func TestWatchThatIsOffLooksAtNothing(t *testing.T) {
 		if w.left != math.MaxInt32-999 || w.Bytes() != 0 || len(top(t, &w, start, false)) != 0 || len(top(t, &w, start, true)) != 0 {
 			t.Fatalf("%s: %+v", again, w)
 		}
-		if w.left = 0; again == "counted down" {
+		w.left = 0
+		if again == "counted down" {
 			w.Reset()
 		}
 	}

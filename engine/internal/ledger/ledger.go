@@ -33,7 +33,8 @@ type Period struct {
 
 // Add adds units, which may be negative, to the exempt usage of p or to the rest. Neither falls below 0.
 func Add(p *Period, units int64, exempt bool) {
-	if units = min(units, MaxUsed-p.Used); exempt {
+	units = min(units, MaxUsed-p.Used)
+	if exempt {
 		units = max(units, -p.Exempt)
 		p.Exempt += units
 	}
@@ -41,7 +42,7 @@ func Add(p *Period, units int64, exempt bool) {
 }
 
 func (p *Period) valid() bool {
-	return *p == Period{} || p.Start < p.End && p.Limit >= 1 && p.Limit <= limit.MaxUnits && p.Used <= MaxUsed && p.Exempt <= p.Used
+	return *p == Period{} || (p.Start < p.End && p.Limit >= 1 && p.Limit <= limit.MaxUnits && p.Used <= MaxUsed && p.Exempt <= p.Used)
 }
 
 // Head is a ledger without its past, and also a change to one: it replaces the fields, and the period with the same
@@ -101,7 +102,8 @@ func (l *Ledger) At(decided, wall int64) (p Period, ok bool) {
 func (l *Ledger) After(t int64) (periods, units int64) {
 	for i, p := len(l.past), l.Period; p.End > max(t, 0); p = l.past[i] {
 		periods, units = periods+1, units+min(p.Used-p.Exempt, MaxUsed-units)
-		if i--; i < 0 {
+		i--
+		if i < 0 {
 			break
 		}
 	}
@@ -187,7 +189,8 @@ func (l *Ledger) Change(c *limit.Change) (ended int) {
 // CanChange is that of limit.Object.
 func (l *Ledger) CanChange(c *limit.Change) error {
 	r := reader{b: c.Data}
-	if r.head(); len(c.Data) > 0 && (r.bad || len(r.b) > 0) {
+	r.head()
+	if len(c.Data) > 0 && (r.bad || len(r.b) > 0) {
 		return errDamaged
 	}
 	return nil

@@ -66,10 +66,12 @@ func TestRewindForgetsTheFuture(t *testing.T) {
 
 func TestUsageStaysInBounds(t *testing.T) {
 	p := Period{Used: MaxUsed - 1, Exempt: 5}
-	if Add(&p, limit.MaxUnits, true); p != (Period{Used: MaxUsed, Exempt: 6}) {
+	Add(&p, limit.MaxUnits, true)
+	if p != (Period{Used: MaxUsed, Exempt: 6}) {
 		t.Errorf("above: %+v", p)
 	}
-	if Add(&p, -MaxUsed, false); p != (Period{Used: 6, Exempt: 6}) {
+	Add(&p, -MaxUsed, false)
+	if p != (Period{Used: 6, Exempt: 6}) {
 		t.Errorf("below: %+v", p)
 	}
 }

@@ -112,7 +112,8 @@ func (b *Bucket) Decode(data []byte) (rest []byte, err error) {
 	b.resize(n)
 	for i := range n {
 		id, l := r.loan()
-		if l.ID = string(id); r.bad || i > 0 && compare(b.loans[i-1], l) >= 0 || l.Tokens() > limit.MaxUnits-b.lent {
+		l.ID = string(id)
+		if r.bad || (i > 0 && compare(b.loans[i-1], l) >= 0) || l.Tokens() > limit.MaxUnits-b.lent {
 			return nil, errLoans
 		}
 		b.add(l)

@@ -52,7 +52,7 @@ func FuzzDecode(f *testing.F) {
 			return
 		}
 		w := Open(&v, params, now&limit.MaxTime)
-		if r, _ := w.Decide(&limit.Request{Admit: 1000, Cost: 500}); r.Allowed == 0 && r.WaitMs < 1 || v.Expiry() < 0 || w.HorizonMs(1000, 0) < 0 {
+		if r, _ := w.Decide(&limit.Request{Admit: 1000, Cost: 500}); (r.Allowed == 0 && r.WaitMs < 1) || v.Expiry() < 0 || w.HorizonMs(1000, 0) < 0 {
 			t.Fatalf("%+v, expiry %d", r, v.Expiry())
 		}
 		c := &limit.Change{Data: data}
@@ -60,7 +60,8 @@ func FuzzDecode(f *testing.F) {
 			return
 		}
 		most := v.Object.Bytes() + v.Object.GrowBy(c)
-		if v.Object.Change(c); v.Object.Bytes() > most {
+		v.Object.Change(c)
+		if v.Object.Bytes() > most {
 			t.Fatalf("%d bytes, announced were %d", v.Object.Bytes(), most)
 		}
 		again, stored := new(Bucket), v.Object.Append(nil)

@@ -126,7 +126,7 @@ func (w *View) Decide(q *limit.Request) (r limit.Result, store bool) {
 	forgotten := w.use(take)
 	r = w.Look(q.Admit)
 	r.Allowed, r.Forgotten = allowed, forgotten
-	return r, take > 0 || w.dirty && q.CostFollows && q.Mode != limit.Peek
+	return r, take > 0 || (w.dirty && q.CostFollows && q.Mode != limit.Peek)
 }
 
 // Refund is limit.BucketLimit.Refund. It never gives back what is on loan.
@@ -192,7 +192,7 @@ func (w *View) Lend(want, admit int64) (granted int64) {
 func (w *View) Renew(ttl int64) (Loan, error) {
 	w.loan.Expiry = max(w.loan.Expiry, w.now+ttl)
 	switch {
-	case w.fresh && (ttl == 0 || w.loan.Granted == 0 && w.loan.Totals == Totals{}):
+	case w.fresh && (ttl == 0 || (w.loan.Granted == 0 && w.loan.Totals == Totals{})):
 		w.id = nil
 	case w.fresh && len(w.live) == Max:
 		return Loan{}, ErrFull

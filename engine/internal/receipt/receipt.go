@@ -133,7 +133,8 @@ func Of(v *limit.Value) Receipt {
 		Taken: v.W[2] & limit.MaxUnits, Seq: v.W[2] >> unitBits,
 	}
 	if r.Kind == limit.KindLeak {
-		if r.DelayMs, r.Taken = r.Taken, r.Cost; r.Flags&Waived != 0 {
+		r.DelayMs, r.Taken = r.Taken, r.Cost
+		if r.Flags&Waived != 0 {
 			r.Taken = 0
 		}
 	}

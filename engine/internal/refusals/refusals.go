@@ -196,7 +196,8 @@ func (m *Memory) before(p int) int {
 	if back == 0 || age+back >= len(m.runs) {
 		return -1 // overwritten
 	}
-	if p -= back; p < 0 {
+	p -= back
+	if p < 0 {
 		p += len(m.runs)
 	}
 	return p

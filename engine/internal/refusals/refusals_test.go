@@ -73,7 +73,7 @@ func TestWhatIsRememberedIsWhatWasRefused(t *testing.T) {
 							key := string(keyOf(id))
 							fits := db(id) == in && strings.Contains(strings.ToLower(key), strings.ToLower(part))
 							got, there := found[key]
-							if there && !(fits && got == m.Of(uint64(id), 1)[0]) || fits && !there && len(runsOf(all, id, since)) > 0 {
+							if (there && !(fits && got == m.Of(uint64(id), 1)[0])) || (fits && !there && len(runsOf(all, id, since)) > 0) {
 								t.Fatalf("%q in database %d: found %q %v %+v, since %d", part, in, key, there, got, since)
 							}
 						}
@@ -96,7 +96,8 @@ func TestWhatIsRememberedIsWhatWasRefused(t *testing.T) {
 							if n := got.Refused; n < max(1, least[got.Minute].Refused) || n > want.Refused {
 								t.Fatalf("id %x: %+v, want %+v", id, got, want)
 							}
-							if want.Refused = got.Refused; got != want || got.Minute >= last {
+							want.Refused = got.Refused
+							if got != want || got.Minute >= last {
 								t.Fatalf("id %x: %+v after a run at %d, want %+v", id, got, last, want)
 							}
 							last = got.Minute
@@ -137,7 +138,8 @@ func TestAFloodOfKeysStaysWithinTheBound(t *testing.T) {
 	if got := m.bytes(); got > 600 {
 		t.Errorf("one refusal takes %d bytes", got)
 	}
-	if m.Reset(); m.bytes() != 0 || m.Of(1, 10) != nil {
+	m.Reset()
+	if m.bytes() != 0 || m.Of(1, 10) != nil {
 		t.Error("a reset leaves something")
 	}
 }

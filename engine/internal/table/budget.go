@@ -122,7 +122,8 @@ func (a *account) must(n int) {
 	if a.closed || n == 0 { // each record without an object asks for 0, and all processors share the budget's cache line
 		return
 	}
-	if a.budget.Force(int64(n)); a.spares {
+	a.budget.Force(int64(n))
+	if a.spares {
 		a.budget.shiftBase(int64(n))
 	}
 	a.bytes += int64(n)

@@ -51,7 +51,7 @@ func (t *Table) check() error {
 				}
 			}
 			if d := &t.dirt; rec[offFlags]&d.cur != 0 {
-				if done := rec[offFlags]&flagRound == d.round; done && !behind[ref] || !done && (behind[ref] || !ahead[ref]) {
+				if done := rec[offFlags]&flagRound == d.round; (done && !behind[ref]) || (!done && (behind[ref] || !ahead[ref])) {
 					return fmt.Errorf("%x stands on the wrong side of the round's end", ref)
 				}
 			}
@@ -59,7 +59,7 @@ func (t *Table) check() error {
 				continue
 			}
 			used++
-			if f := &t.frozen; rec[offFlags]&flagFrozen != f.seen && (!f.on || i < f.page || i == f.page && at < f.slot) {
+			if f := &t.frozen; rec[offFlags]&flagFrozen != f.seen && (!f.on || i < f.page || (i == f.page && at < f.slot)) {
 				return fmt.Errorf("%x is not seen, and no walk will come to it", ref)
 			}
 			users[limitOf(rec)]++

@@ -295,7 +295,8 @@ func (l *refList) pop(a *account) Ref {
 	c.from++
 	l.n--
 	if c.from == c.end {
-		if l.head = c.next; l.head == nil {
+		l.head = c.next
+		if l.head == nil {
 			l.tail = nil
 		}
 		refChunks.Put(c)
@@ -399,7 +400,8 @@ func (l *recordLog) drop(a *account) {
 	_, c.from = c.field(c.from)
 	l.n--
 	if c.from == len(c.data) {
-		if l.head = c.next; l.head == nil {
+		l.head = c.next
+		if l.head == nil {
 			l.tail = nil
 		}
 		a.give(cap(c.data) + logChunkBytes - logChunkRoom)

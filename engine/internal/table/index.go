@@ -116,7 +116,8 @@ func (s *segment) line(l uint32) *line {
 
 // following returns the line after l. The last one is followed by the first.
 func (s *segment) following(l uint32) uint32 {
-	if l++; l == s.lines {
+	l++
+	if l == s.lines {
 		return 0
 	}
 	return l

@@ -65,7 +65,8 @@ func TestIndexUnderAnyHashes(t *testing.T) {
 		if acct.bytes != empty {
 			t.Fatalf("%d bytes for an empty index, %d segments; was %d", acct.bytes, x.segments, empty)
 		}
-		if x.close(); acct.bytes != 0 {
+		x.close()
+		if acct.bytes != 0 {
 			t.Fatalf("%d bytes reserved after close", acct.bytes)
 		}
 	})
@@ -132,7 +133,7 @@ func TestIndexDirectoryStaysSmall(t *testing.T) {
 			f := hash(rnd.Uint32())
 			x.reserve(f)
 			x.insert(f, Ref(i+1))
-			if len(x.dir) > 16*x.segments+64 || name == "equal" && x.segments > 1 {
+			if len(x.dir) > 16*x.segments+64 || (name == "equal" && x.segments > 1) {
 				t.Fatalf("%s: a directory of %d for %d segments at %d entries", name, len(x.dir), x.segments, i+1)
 			}
 		}

@@ -62,7 +62,8 @@ func (l *limits) intern(p limit.Params) (uint32, bool) {
 	}
 	f := uint32(0)
 	if l.index != nil {
-		if f = l.hashOf(p); !l.index.reserve(f) {
+		f = l.hashOf(p)
+		if !l.index.reserve(f) {
 			return 0, false
 		}
 	}
@@ -137,10 +138,12 @@ func (l *limits) take() uint32 {
 	c := l.chunks[n-1]
 	at := uint32(c.free) - 1
 	c.used++
-	if l.used++; l.count != nil {
+	l.used++
+	if l.count != nil {
 		l.count(+1)
 	}
-	if c.free = c.after[at]; c.free == 0 {
+	c.free = c.after[at]
+	if c.free == 0 {
 		l.unlink(n)
 	}
 	return (n-1)*limitChunk + at
@@ -149,7 +152,8 @@ func (l *limits) take() uint32 {
 // release removes one user of a limit.
 func (l *limits) release(i uint32) {
 	users := l.users(i)
-	if *users--; *users > 0 {
+	*users--
+	if *users > 0 {
 		return
 	}
 	if l.index != nil {
@@ -162,7 +166,8 @@ func (l *limits) release(i uint32) {
 	}
 	c.after[at], c.free = c.free, uint8(at)+1
 	c.used--
-	if l.used--; l.count != nil {
+	l.used--
+	if l.count != nil {
 		l.count(-1)
 	}
 	if c.used == 0 {

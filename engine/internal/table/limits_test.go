@@ -22,7 +22,8 @@ func TestLimitsComeBackBesideOneThatStays(t *testing.T) {
 					continue
 				}
 				var ok bool
-				if numbers[i], ok = l.intern(limit.Params{A: int64(i + 1)}); !ok {
+				numbers[i], ok = l.intern(limit.Params{A: int64(i + 1)})
+				if !ok {
 					t.Fatal("refused")
 				}
 			}
@@ -79,7 +80,8 @@ func TestExpiredLimitsGiveTheirMemoryBack(t *testing.T) {
 	var before int64
 	for i := range 40_000 {
 		v := bucketAt(second)
-		if v.Limit.A += int64(i); i == 20_000 {
+		v.Limit.A += int64(i)
+		if i == 20_000 {
 			v.W[0] = 9 * second
 			before = b.Used()
 		}
@@ -122,7 +124,7 @@ func TestLimitsUnderRandomUse(t *testing.T) {
 			if len(held) == 0 || rnd.IntN(10) < 8 == grow {
 				a := rnd.Int64N(700)
 				i, ok := l.intern(limit.Params{A: a})
-				if is, known := number[a]; !ok || known && users[is] > 0 && is != i || *l.at(i) != (limit.Params{A: a}) {
+				if is, known := number[a]; !ok || (known && users[is] > 0 && is != i) || *l.at(i) != (limit.Params{A: a}) {
 					t.Fatalf("limit %d has the number %d, had %d", a, i, is)
 				}
 				number[a] = i
@@ -134,7 +136,8 @@ func TestLimitsUnderRandomUse(t *testing.T) {
 				held[k] = held[len(held)-1]
 				held = held[:len(held)-1]
 				l.release(number[a])
-				if users[number[a]]--; users[number[a]] == 0 {
+				users[number[a]]--
+				if users[number[a]] == 0 {
 					delete(users, number[a])
 					delete(number, a)
 				}

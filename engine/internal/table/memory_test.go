@@ -40,7 +40,7 @@ func TestMemoryPerRecordAtEveryCount(t *testing.T) {
 			}
 		}
 		t.Logf("track %v: at most %.1f bytes a record", track, worst)
-		if bound := 56.0; !track && worst > bound || worst > bound+4 {
+		if bound := 56.0; (!track && worst > bound) || worst > bound+4 {
 			t.Errorf("track %v: %.1f bytes a record, want at most %.0f and 4 for tracking", track, worst, bound)
 		}
 		runtime.GC()

@@ -122,7 +122,8 @@ func (m *model) drawChange(t *rapid.T, v *limit.Value) *limit.Change {
 		c.Lease = limit.LeaseChange{Now: m.now}
 		if id := rapid.IntRange(0, 9).Draw(t, "id"); id > 0 {
 			c.Lease.ID = []byte(strings.Repeat(string(rune('a'+id)), id*id))
-			if c.Lease.Cost = rapid.Int64Range(0, 3).Draw(t, "cost"); c.Lease.Cost > 0 {
+			c.Lease.Cost = rapid.Int64Range(0, 3).Draw(t, "cost")
+			if c.Lease.Cost > 0 {
 				c.Lease.Expiry = m.now + rapid.Int64Range(1, 3*second).Draw(t, "lives")
 			}
 		}
@@ -171,7 +172,7 @@ func (m *model) get(t *rapid.T, key string) Ref {
 	was, ok := m.live[key]
 	switch {
 	case v.Kind == limit.None:
-		if ref != NoRef || ok && was.expiry > m.now {
+		if ref != NoRef || (ok && was.expiry > m.now) {
 			t.Fatalf("%.20q is lost", key)
 		}
 		delete(m.live, key)
@@ -390,7 +391,8 @@ func againstModel(t *testing.T, check func(rapid.TB, func(*rapid.T))) {
 				m := &model{now: 1000 * second, live: map[string]state{}, file: map[string]string{}}
 				m.Table = New(Options{Budget: NewBudget(0), Track: true, Hash: hash})
 				m.SetNow(m.now)
-				if m.most = 3000; name == "equal" {
+				m.most = 3000
+				if name == "equal" {
 					m.most = segmentFull * 5 / 4 // every search takes as long
 				}
 				budget := m.acct.budget

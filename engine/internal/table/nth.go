@@ -17,8 +17,10 @@ func (t *Table) NthLive(now int64, n int) []byte {
 			if kindOf(rec) == limit.None {
 				continue
 			}
-			if t.read(rec, &v); v.Expiry() > now {
-				if n--; n < 0 {
+			t.read(rec, &v)
+			if v.Expiry() > now {
+				n--
+				if n < 0 {
 					return keyOf(rec)
 				}
 			}

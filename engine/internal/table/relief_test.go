@@ -95,7 +95,8 @@ func TestRefusedInsertMakesNoGarbage(t *testing.T) {
 	for come() != nil {
 		// Just enough for its page, and for the index and the list of pages where they
 		// have to grow: that depends on the hashes.
-		if b.SetMax(b.Max() + 128); b.Max() > 1<<20 {
+		b.SetMax(b.Max() + 128)
+		if b.Max() > 1<<20 {
 			t.Fatal("there is memory for a key, and it is refused")
 		}
 	}

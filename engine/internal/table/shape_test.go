@@ -39,7 +39,8 @@ func TestEveryShapeFitsUnderAnyKey(t *testing.T) {
 						t.Fatal(err)
 					}
 					var got limit.Value
-					if tab.Get(tab.hash(key), key, &got); stateOf(&got) != want {
+					tab.Get(tab.hash(key), key, &got)
+					if stateOf(&got) != want {
 						t.Fatalf("%d bytes: %+v comes back as %+v", n, v, got)
 					}
 				}

@@ -116,7 +116,8 @@ func (s *slab) slot(ref Ref) []byte {
 func (s *slab) alloc(class uint8) (Ref, bool) {
 	n := s.room[class]
 	if n == 0 {
-		if n = s.newPage(class); n == 0 {
+		n = s.newPage(class)
+		if n == 0 {
 			return NoRef, false
 		}
 	}
@@ -148,7 +149,8 @@ func (s *slab) release(ref Ref) {
 	slot[offKind] = uint8(limit.None)
 	binary.LittleEndian.PutUint16(slot, p.free)
 	p.free = uint16(ref&offsetMask) + 1
-	if p.used--; p.used == 0 {
+	p.used--
+	if p.used == 0 {
 		s.releasePage(n)
 	}
 }
@@ -182,7 +184,7 @@ func (s *slab) newPage(class uint8) uint32 {
 	data := s.spare[shift]
 	if data == nil {
 		size := 1 << (minPageShift + shift)
-		if len(s.unused) == 0 && len(s.pages) == maxPages || !s.acct.take(size) {
+		if (len(s.unused) == 0 && len(s.pages) == maxPages) || !s.acct.take(size) {
 			return 0
 		}
 		data = make([]byte, size)

@@ -23,7 +23,8 @@ func (t *Table) SweepPage(now int64) (freed int) {
 		if n == 0 {
 			return 0
 		}
-		if freed = t.sweep(n, now, NoRef); freed > 0 {
+		freed = t.sweep(n, now, NoRef)
+		if freed > 0 {
 			return freed
 		}
 	}
@@ -73,7 +74,8 @@ func (t *Table) due(now int64) uint32 {
 	}
 	least := int64(math.MaxInt64)
 	for range len(s.pages) {
-		if s.hand++; s.hand >= len(s.pages) {
+		s.hand++
+		if s.hand >= len(s.pages) {
 			s.hand = 0
 		}
 		if p := &s.pages[s.hand]; p.data != nil {
@@ -203,7 +205,8 @@ func (t *Table) walk(cursor uint64, slots int, flags uint8, f func(key []byte, v
 			}
 			slots--
 			if rec := p.data[at:]; kindOf(rec) != limit.None {
-				if rec[offFlags] |= flags; flags&flagPersisted != 0 {
+				rec[offFlags] |= flags
+				if flags&flagPersisted != 0 {
 					t.noteDump(rec)
 				}
 				t.read(rec, &t.value)

@@ -275,7 +275,8 @@ func (t *Table) insert(hash uint64, key []byte, v *limit.Value, c *limit.Change)
 				t.index.insert(f, ref)
 				rec := t.slab.slot(ref)
 				rec[offFlags] = t.fresh(rec[offFlags])
-				if t.n++; t.count != nil {
+				t.n++
+				if t.count != nil {
 					t.count(key, +1)
 				}
 				t.touch(ref, rec)
@@ -373,7 +374,8 @@ func (t *Table) Delete(hash uint64, ref Ref, tombstone bool) {
 	}
 	t.bury(t.slab.slot(ref), tombstone)
 	t.index.remove(uint32(hash), ref)
-	if t.n--; t.count != nil {
+	t.n--
+	if t.count != nil {
 		t.count(keyOf(t.slab.slot(ref)), -1)
 	}
 	t.free(ref)

@@ -58,7 +58,7 @@ func TestOneKeyComingAndGoing(t *testing.T) {
 		if n > 0 {
 			t.Errorf("%s: %v allocations", what, n)
 		}
-		if what == "beside another" && tab.Dirty() > 2 || tab.Dirty() > pruneSlack+4 {
+		if (what == "beside another" && tab.Dirty() > 2) || tab.Dirty() > pruneSlack+4 {
 			t.Errorf("%d changes listed for two keys", tab.Dirty())
 		}
 		var o limit.Value
@@ -146,7 +146,8 @@ func TestKeysOfEveryLengthAndKind(t *testing.T) {
 				continue
 			}
 			var got limit.Value
-			if tab.Get(tab.hash(key[:n]), key[:n], &got); err != nil || got != v {
+			tab.Get(tab.hash(key[:n]), key[:n], &got)
+			if err != nil || got != v {
 				t.Fatalf("a key of %d bytes: %v %v, want %v", n, err, got, v)
 			}
 		}
@@ -188,7 +189,8 @@ func TestBudgetBound(t *testing.T) {
 		t.Fatalf("%v after %d records, %d bytes", err, n, b.Used())
 	}
 	mustCheck(t, tab)
-	if b.SetMax(1); b.Reserve(1) || !b.Reserve(0) {
+	b.SetMax(1)
+	if b.Reserve(1) || !b.Reserve(0) {
 		t.Error("the budget is passed, or refuses nothing at all")
 	}
 	// What is there is decided on, also under another limit.
@@ -204,7 +206,7 @@ func TestBudgetBound(t *testing.T) {
 	for i := 0; err == nil && i < 1000; i++ {
 		before, n := b.Used(), tab.Len()
 		err = store(tab, fmt.Appendf(nil, "new-%d", i), v)
-		if b.Used() != before || err != nil && tab.Len() != n {
+		if b.Used() != before || (err != nil && tab.Len() != n) {
 			t.Fatal("a refused record left something behind:", err, b.Used()-before)
 		}
 	}
@@ -356,7 +358,8 @@ func TestRefusedGrowthChangesNothing(t *testing.T) {
 			if err == nil {
 				break
 			}
-			if refused++; refused%7 == 0 {
+			refused++
+			if refused%7 == 0 {
 				mustCheck(t, tab)
 			}
 			if tab.Len() != i {
@@ -368,7 +371,8 @@ func TestRefusedGrowthChangesNothing(t *testing.T) {
 	var v limit.Value
 	for i := range 6000 {
 		key := fmt.Appendf(nil, "key-%d", i)
-		if tab.Get(tab.hash(key), key, &v); v.Limit.A != int64(i%500+1) {
+		tab.Get(tab.hash(key), key, &v)
+		if v.Limit.A != int64(i%500+1) {
 			t.Fatalf("record %d is lost", i)
 		}
 	}
@@ -414,7 +418,8 @@ func TestLogGrowthIsBounded(t *testing.T) {
 	drained := 0
 	show := func(_, value []byte) {
 		v, rest, err := limit.DecodeValue(value)
-		if drained += v.Log().Len(); err != nil || len(rest) > 0 {
+		drained += v.Log().Len()
+		if err != nil || len(rest) > 0 {
 			t.Error(err, len(rest))
 		}
 	}

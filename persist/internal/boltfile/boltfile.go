@@ -102,7 +102,8 @@ func Open(r io.ReaderAt, size int64) (_ *File, err error) {
 	}
 	f := &File{r: r, meta: m}
 	if m.freelist != noFreelist {
-		if f.free, err = f.openFreelist(); err != nil {
+		f.free, err = f.openFreelist()
+		if err != nil {
 			return nil, err
 		}
 	}

@@ -43,7 +43,7 @@ func TestALostElementIsNoticed(t *testing.T) {
 		pages := 0
 		for id := uint64(2); id < f.pages; id++ {
 			page := b[id*uint64(f.pageSize):]
-			if flags := native.Uint16(page[8:]); native.Uint64(page) != id || flags != flagLeaf && flags != flagBranch {
+			if flags := native.Uint16(page[8:]); native.Uint64(page) != id || (flags != flagLeaf && flags != flagBranch) {
 				continue
 			}
 			count := native.Uint16(page[10:])
@@ -120,7 +120,7 @@ func damage(t *testing.T, name string, lists bool, shape func(tx *bolt.Tx, i int
 	// others, about 1,000 places a file, of which one in sample is tried.
 	step := 1 + len(b)/100_000
 	for at := rng.IntN(step); at < len(b); at += step {
-		if at%4096 > 64 && rng.IntN(1+len(b)/step/300) > 0 || rng.IntN(sample) > 0 {
+		if (at%4096 > 64 && rng.IntN(1+len(b)/step/300) > 0) || rng.IntN(sample) > 0 {
 			continue
 		}
 		was := b[at]

@@ -178,7 +178,7 @@ func (s *scan) key(p page, pos int64, ksize, vsize uint32, leaf bool) error {
 	} else if _, err := s.f.r.ReadAt(key, p.off+pos); err != nil {
 		return fmt.Errorf("read a key of %s: %w", p.name, err)
 	}
-	if c := bytes.Compare(s.last, key); c > 0 || c == 0 && s.leaf {
+	if c := bytes.Compare(s.last, key); c > 0 || (c == 0 && s.leaf) {
 		return fmt.Errorf("%w: %s: keys out of order", ErrDamaged, p.name)
 	}
 	s.last, s.leaf = append(s.last[:0], key...), leaf

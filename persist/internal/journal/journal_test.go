@@ -34,7 +34,8 @@ func image(t testing.TB, w *Writer) []byte {
 func prefix(t *testing.T, file []byte, from Position, want [][]byte) (n int) {
 	t.Helper()
 	must(t, Read(bytes.NewReader(file), int64(len(file)), from, 3, func(record []byte) error {
-		if n++; n > len(want) || !bytes.Equal(record, want[n-1]) {
+		n++
+		if n > len(want) || !bytes.Equal(record, want[n-1]) {
 			t.Fatalf("record %d of %d is not the one that was written", n, len(want))
 		}
 		return nil
@@ -61,7 +62,8 @@ func TestACrashLeavesAllAndAPowerLossAPrefix(t *testing.T) {
 		for range 20 {
 			write()
 			next, saved := w.Mark(), len(want)
-			if write(); r.IntN(4) > 0 {
+			write()
+			if r.IntN(4) > 0 {
 				from, want = next, want[saved:]
 				w.Release(from)
 			}

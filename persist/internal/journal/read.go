@@ -40,7 +40,8 @@ func Read(file io.ReaderAt, size int64, from Position, level uint16, use func(re
 			return err
 		}
 		n := int64(order.Uint32(head[:]))
-		if left -= frameHeader + n; n == 0 || left < 0 {
+		left -= frameHeader + n
+		if n == 0 || left < 0 {
 			break
 		}
 		record = slices.Grow(record[:0], int(n))[:n]

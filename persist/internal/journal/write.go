@@ -213,7 +213,7 @@ func (w *Writer) Check() error {
 	ours, err := w.stat()
 	if err == nil {
 		var there os.FileInfo
-		if there, err = os.Stat(w.file.Name()); errors.Is(err, os.ErrNotExist) || err == nil && !os.SameFile(ours, there) {
+		if there, err = os.Stat(w.file.Name()); errors.Is(err, os.ErrNotExist) || (err == nil && !os.SameFile(ours, there)) {
 			err = errGone
 		}
 	}

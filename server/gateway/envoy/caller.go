@@ -16,7 +16,8 @@ import (
 // for the spelling that was sent: two limits must not share a counter.
 func (r *request) respell(x *descriptor, all *rules.Envoy) {
 	for i, e := range x.entries {
-		if r.value = (caller.Prefix{}).AppendValue(r.value[:0], view(e.Key), view(e.Value)); !bytes.Equal(r.value, e.Value) {
+		r.value = (caller.Prefix{}).AppendValue(r.value[:0], view(e.Key), view(e.Value))
+		if !bytes.Equal(r.value, e.Value) {
 			if x.spelled == nil {
 				x.spelled = slices.Clone(x.entries)
 			}
@@ -33,7 +34,8 @@ func view(b []byte) string { return unsafe.String(unsafe.SliceData(b), len(b)) }
 // countRespelled moves a limit from the key that was sent to the respelled one. With an Asker, the former stays if it is in use.
 func (x *descriptor) countRespelled(a *ask.Asker, l *ask.Limit, domain []byte) {
 	old := former.Key{Key: l.Key, Counter: l.Counter}
-	if l.Key = rulekey.Descriptor(domain, x.spelled); l.Counter != nil {
+	l.Key = rulekey.Descriptor(domain, x.spelled)
+	if l.Counter != nil {
 		l.Counter = rulekey.EnvoyCounter(domain, l.Key, l.Policy, x.inFile)
 	}
 	if a != nil {

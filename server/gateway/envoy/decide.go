@@ -49,7 +49,8 @@ func (h *Handler) decide(ctx context.Context, r *request) (d answer.Decision, er
 		}
 	}
 	// A refusal outranks an error, and only settle knows whether the limits in quota mode refuse.
-	if r.settle(&d); d.Allowed && slices.ContainsFunc(d.Limits, func(l answer.Limit) bool { return l.Reason == "error" }) {
+	r.settle(&d)
+	if d.Allowed && slices.ContainsFunc(d.Limits, func(l answer.Limit) bool { return l.Reason == "error" }) {
 		return d, failed(err)
 	}
 	return d, nil
@@ -95,10 +96,13 @@ func (r *request) find(all *rules.Envoy) (err error) {
 		x := &r.descriptors[i]
 		if x.override == nil {
 			x.limit = all.Find(r.domain, x.entries)
-		} else if x.limit, err = x.override.limit(x.entries); err != nil {
-			return err
-		} else if l := all.Find(r.domain, slices.Clone(x.entries)); l != nil {
-			x.inFile = l.Policy
+		} else {
+			x.limit, err = x.override.limit(x.entries)
+			if err != nil {
+				return err
+			} else if l := all.Find(r.domain, slices.Clone(x.entries)); l != nil {
+				x.inFile = l.Policy
+			}
 		}
 		if x.limit != nil {
 			r.respell(x, all)
@@ -177,8 +181,9 @@ func (x *descriptor) setCost(hits uint32) {
 	switch {
 	case x.refund:
 		x.apart = ask.Refund
-	case x.limit.Force && (x.cost > 1 || x.own && x.cost > 0): // every request has one hit
-		if x.apart = ask.Force; x.limit.Shadow {
+	case x.limit.Force && (x.cost > 1 || (x.own && x.cost > 0)): // every request has one hit
+		x.apart = ask.Force
+		if x.limit.Shadow {
 			x.apart = ask.ShadowForce
 		}
 	case x.limit.Shadow:

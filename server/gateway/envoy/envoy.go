@@ -79,7 +79,8 @@ func (h *Handler) HasRules() bool {
 // withoutRules answers a request by the failure mode. The response names the mode, because its statuses have no limit.
 func (h *Handler) withoutRules(ctx context.Context, r *request, why string) ([]byte, error) {
 	d, ok, cause := h.Asker.WithoutRules(why)
-	if h.Asker.Errors.Request(h.Log, cause, "envoy", rls.Client(ctx)); !ok {
+	h.Asker.Errors.Request(h.Log, cause, "envoy", rls.Client(ctx))
+	if !ok {
 		return nil, failed(cause)
 	}
 	for i := range r.descriptors {

@@ -79,7 +79,8 @@ func newService(t testing.TB, text string, policies ...string) *service {
 	s := &service{Handler: new(Handler), path: path, log: new(logBuffer), now: 1_893_501_000_000_000_000} // 12:30 UTC
 	s.Log = slog.New(slog.NewTextHandler(s.log, nil))
 	var err error
-	if s.Rules, err = rules.OpenEnvoy(path, s.Log); err != nil {
+	s.Rules, err = rules.OpenEnvoy(path, s.Log)
+	if err != nil {
 		t.Fatal(err)
 	}
 	ks, err := engine.New(engine.Options{Shards: 4})

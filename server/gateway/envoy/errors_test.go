@@ -203,14 +203,16 @@ func TestReload(t *testing.T) {
 	}
 	ask()
 	write("domain: shop\ndescriptors:\n- kee: user\n")
-	if s.Rules.Reload(); !strings.Contains(s.log.String(), s.path+":3:3: unknown key 'kee'") {
+	s.Rules.Reload()
+	if !strings.Contains(s.log.String(), s.path+":3:3: unknown key 'kee'") {
 		t.Errorf("the log after a typo:\n%s", s.log)
 	}
 	if got := ask(); got != "over" {
 		t.Errorf("after a typo: %s, want the rules from before", got)
 	}
 	write("domain: shop\n")
-	if s.Rules.Reload(); ask() != "ok" {
+	s.Rules.Reload()
+	if ask() != "ok" {
 		t.Errorf("without rules: %s", ask())
 	}
 }

@@ -254,7 +254,8 @@ func (x *descriptor) status(b []byte) []byte {
 	b = appendMessage(b, 2, func(b []byte) []byte {
 		quota, unit, times := perUnit(l)
 		b = appendNumber(b, 1, uint64(min(quota, math.MaxUint32)))
-		if b = appendText(appendNumber(b, 2, unit), 3, l.Name); times > 1 {
+		b = appendText(appendNumber(b, 2, unit), 3, l.Name)
+		if times > 1 {
 			b = appendMessage(b, 4, func(b []byte) []byte { return appendNumber(b, 1, times) })
 		}
 		return b

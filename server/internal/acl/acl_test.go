@@ -274,7 +274,8 @@ func TestClientsWithAnOutdatedPasswordDelayNobody(t *testing.T) {
 		}
 		stale.Wait()
 		set, _ := us.Parse("user a on >stale1")
-		if us.Use(set); login(us, "a", "stale1", "10.0.0.1:1") != nil {
+		us.Use(set)
+		if login(us, "a", "stale1", "10.0.0.1:1") != nil {
 			t.Error("a password that was sent too early stays wrong")
 		}
 	})

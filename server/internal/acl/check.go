@@ -48,7 +48,7 @@ func (d *Denial) Text() string {
 
 // NeededBy reports whether a store command must get the user's rights with its request.
 func (u *User) NeededBy(cmd *command.Command) bool {
-	seesAll := u.allKeys || u.readsAll && cmd.Flags&command.Write == 0
+	seesAll := u.allKeys || (u.readsAll && cmd.Flags&command.Write == 0)
 	return u.of.catalog[cmd.Index()].whileRun && (cmd.Group == "scripts" || !seesAll)
 }
 
@@ -76,7 +76,7 @@ func (u *User) Check(cmd *command.Command, args [][]byte) *Denial {
 func peeks(cmd *command.Command, args [][]byte) bool {
 	options := args[-cmd.Arity:]
 	for i, word := range options {
-		if command.EqualFold(word, "PEEK") && (i == 0 || !command.EqualFold(options[i-1], "ID") && !command.EqualFold(options[i-1], "FROM")) {
+		if command.EqualFold(word, "PEEK") && (i == 0 || (!command.EqualFold(options[i-1], "ID") && !command.EqualFold(options[i-1], "FROM"))) {
 			return true
 		}
 	}
@@ -102,7 +102,8 @@ func (u *User) checkKeys(cmd *command.Command, t target, args [][]byte, first, r
 			if d := u.checkNamed(args[0], args[1], first); d != nil {
 				return d
 			}
-			if args = args[3:]; len(args) >= 2 && command.EqualFold(args[0], "ID") {
+			args = args[3:]
+			if len(args) >= 2 && command.EqualFold(args[0], "ID") {
 				args = args[2:]
 			}
 			if len(args) == 4 && (command.EqualFold(args[0], "MAXWAIT") || command.EqualFold(args[0], "TTL")) {
@@ -194,7 +195,7 @@ func (u *User) checkChannels(t target, names [][]byte) *Denial {
 		names = names[:1]
 	}
 	for _, name := range names {
-		if t == channelGlobs && !slices.Contains(u.channels, string(name)) || t != channelGlobs && !u.mayUse(name) {
+		if (t == channelGlobs && !slices.Contains(u.channels, string(name))) || (t != channelGlobs && !u.mayUse(name)) {
 			return u.deny(NoChannel, name)
 		}
 	}

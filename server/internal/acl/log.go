@@ -91,7 +91,8 @@ func (l *Log) record(e logEntry) (count int64, warn bool) {
 		return 0, false // libraries send it on every connection, and ignore the error
 	}
 	l.counts[e.Reason]++
-	if warn = e.last.Sub(l.warned[e.Reason]) >= warnEvery; warn {
+	warn = e.last.Sub(l.warned[e.Reason]) >= warnEvery
+	if warn {
 		l.warned[e.Reason] = e.last
 	}
 	return l.counts[e.Reason], warn

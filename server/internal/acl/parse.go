@@ -29,7 +29,8 @@ func (us *Users) parse(data []byte) (map[string]*User, error) {
 	users, lines, n := map[string]*User{}, map[string]int{}, 0
 	for line := range strings.SplitSeq(lineEnds.Replace(string(input.Text(data))), "\n") {
 		n++
-		if line = strings.Trim(line, " \t"); line == "" || line[0] == '#' {
+		line = strings.Trim(line, " \t")
+		if line == "" || line[0] == '#' {
 			continue
 		}
 		u, err := us.parseLine(line)
@@ -136,7 +137,8 @@ func (u *User) applyPassword(sign byte, text string) error {
 	case add && sum == sha256.Sum256(nil):
 		return errors.New("the password is empty, as if a variable was not set: write nopass to need none")
 	case add:
-		if u.noPass = false; at < 0 {
+		u.noPass = false
+		if at < 0 {
 			u.passwords = append(u.passwords, sum)
 		}
 	case at < 0:
@@ -165,7 +167,8 @@ func (u *User) applyKeys(rule string) error {
 	if at < 0 {
 		at, u.keys = len(u.keys), append(u.keys, newKeyPattern(glob, 0))
 	}
-	if u.keys[at].grant |= grant; glob == "*" && u.keys[at].grant == readWrite {
+	u.keys[at].grant |= grant
+	if glob == "*" && u.keys[at].grant == readWrite {
 		return u.applyKeys("~*")
 	}
 	return nil
@@ -208,7 +211,7 @@ func (u *User) applyCommands(rule string) error {
 			return errors.New(shown + "there is no such category: ACL CAT lists them")
 		}
 		covers = func(e *entry) bool {
-			return slices.Contains(e.categories, name) || !allow && name == "@write" && deniedWithWrite[e.name]
+			return slices.Contains(e.categories, name) || (!allow && name == "@write" && deniedWithWrite[e.name])
 		}
 	case u.of.table.Named([]byte(name)) != nil:
 	case isSub && u.of.table.Named([]byte(outer)) != nil && u.of.table.Named([]byte(outer)).Sub == nil:

@@ -65,7 +65,8 @@ func (t *throttle) try(source string, user, password []byte, check func() bool) 
 func (t *throttle) join(i uint16, attempt uint64) (s *slot, repeated bool) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
-	if s = t.slots[i]; s == nil {
+	s = t.slots[i]
+	if s == nil {
 		if t.slots == nil {
 			t.slots = map[uint16]*slot{}
 		}
@@ -87,7 +88,8 @@ func (t *throttle) join(i uint16, attempt uint64) (s *slot, repeated bool) {
 func (t *throttle) inTurn(s *slot, attempt uint64, check func() bool) (ok, compared bool) {
 	s.turn <- struct{}{}
 	defer func() { <-s.turn }()
-	if compared = !slices.Contains(s.wrong[:], attempt); compared {
+	compared = !slices.Contains(s.wrong[:], attempt)
+	if compared {
 		time.Sleep(time.Until(s.due.Add(-freeGuess)))
 		ok = check()
 	}

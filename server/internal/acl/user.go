@@ -69,7 +69,7 @@ func newKeyPattern(glob string, grant access) keyPattern {
 func (p *keyPattern) matches(key []byte) bool {
 	if p.simple {
 		n := len(p.prefix) // the first byte saves a call for most patterns that do not match
-		return n == 0 || len(key) >= n && key[0] == p.prefix[0] && string(key[:n]) == p.prefix
+		return n == 0 || (len(key) >= n && key[0] == p.prefix[0] && string(key[:n]) == p.prefix)
 	}
 	return command.Match(p.glob, key)
 }

@@ -78,7 +78,7 @@ func (s *Set) Find(name string) *User {
 // Enabled returns the user of set with that name if it is on, or else nil.
 func (us *Users) Enabled(set *Set, name string) *User {
 	u := set.Find(name)
-	if u == nil || !u.on || u.implicit && set.FromFile() && !us.Password.Required() {
+	if u == nil || !u.on || (u.implicit && set.FromFile() && !us.Password.Required()) {
 		return nil
 	}
 	return u
@@ -150,7 +150,8 @@ const (
 func (us *Users) Login(name, password []byte, source string, by Client) (*User, error) {
 	var u *User
 	err := us.guesses.try(source, name, password, func() bool {
-		if u = us.Enabled(us.Current(), string(name)); u == us.implicit {
+		u = us.Enabled(us.Current(), string(name))
+		if u == us.implicit {
 			return len(name) > 0 && us.Password.Check(password)
 		}
 		return cmp.Or(u, &User{}).accepts(password) && len(name) > 0 // as slow for a name that is not there

@@ -99,7 +99,8 @@ func (l *Log) Write(line Line, reply []byte) {
 	if line.Action == "" {
 		return
 	}
-	if line.Result = Result(reply); l.polls == nil || !l.polls.repeats(line, reply) {
+	line.Result = Result(reply)
+	if l.polls == nil || !l.polls.repeats(line, reply) {
 		Write(l.log, line)
 	}
 }

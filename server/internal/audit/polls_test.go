@@ -36,7 +36,8 @@ func TestARebalanceGetsOneLine(t *testing.T) {
 		} {
 			time.Sleep(step.pause)
 			out.Reset()
-			if log.Write(Line{User: "u", Client: step.client, Action: step.action}, []byte(step.reply)); (out.Len() > 0) != step.logged {
+			log.Write(Line{User: "u", Client: step.client, Action: step.action}, []byte(step.reply))
+			if (out.Len() > 0) != step.logged {
 				t.Errorf("step %d, %s, logs %q", i, step.action, &out)
 			}
 		}

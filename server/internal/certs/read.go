@@ -49,7 +49,8 @@ func (f Files) Read() (*Set, error) {
 	if err != nil {
 		return nil, &Error{"cert", fmt.Errorf("the certificate cannot be read: %w", err)}
 	}
-	if s.chain, err = s.parse("cert", f.Cert, chain); err != nil {
+	s.chain, err = s.parse("cert", f.Cert, chain)
+	if err != nil {
 		return nil, err
 	}
 	key, err := readPEM(f.Key)
@@ -59,7 +60,8 @@ func (f Files) Read() (*Set, error) {
 	if err := checkKey(f.Key, key); err != nil {
 		return nil, cmp.Or[error](s.Damaged, &Error{"key", err})
 	}
-	if s.Pair, err = tls.X509KeyPair(chain, key); err != nil {
+	s.Pair, err = tls.X509KeyPair(chain, key)
+	if err != nil {
 		return nil, cmp.Or[error](s.Damaged, &Error{"key", fmt.Errorf("the key in %s cannot be used with the certificate in %s: %w", f.Key, f.Cert, err)})
 	}
 	if f.CA != "" {
@@ -67,7 +69,8 @@ func (f Files) Read() (*Set, error) {
 		if err != nil {
 			return nil, &Error{"ca", fmt.Errorf("the CA certificates cannot be read: %w", err)}
 		}
-		if s.CAs, err = s.parse("ca", f.CA, data); err != nil {
+		s.CAs, err = s.parse("ca", f.CA, data)
+		if err != nil {
 			return nil, err
 		}
 	}
@@ -129,7 +132,8 @@ func (s *Set) parse(role, file string, data []byte) (all []*x509.Certificate, da
 func checkKey(file string, data []byte) error {
 	for rest := data; ; {
 		var block *pem.Block
-		if block, rest = pem.Decode(rest); block == nil {
+		block, rest = pem.Decode(rest)
+		if block == nil {
 			break
 		}
 		switch {

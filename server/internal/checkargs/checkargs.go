@@ -22,7 +22,8 @@ func Split(words [][]byte) (a Args, ok bool) {
 		if value == nil || *value != nil {
 			return a, false
 		}
-		if *value = rest[1]; rest[1] == nil {
+		*value = rest[1]
+		if rest[1] == nil {
 			*value = []byte{}
 		}
 	}

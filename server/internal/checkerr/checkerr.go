@@ -82,7 +82,7 @@ type Errors struct {
 func (e *Errors) count(to *slog.Logger, c cause) *slog.Logger {
 	of := &e.of[c]
 	n, last := of.count.Add(1), of.warned.Load()
-	if to == nil || causes[c].advice == "" || last != nil && time.Since(*last) < warnEvery {
+	if to == nil || causes[c].advice == "" || (last != nil && time.Since(*last) < warnEvery) {
 		return nil
 	}
 	if now := time.Now(); !of.warned.CompareAndSwap(last, &now) {

@@ -17,7 +17,8 @@ func MayHave(replies []byte) bool {
 		if i < 0 {
 			return false
 		}
-		if at += i; at == 0 || replies[at-1] == '\n' {
+		at += i
+		if at == 0 || replies[at-1] == '\n' {
 			return true
 		}
 	}

@@ -132,7 +132,8 @@ func (s *Caller) panicked(v any) {
 func (s *Caller) oversized(args [][]byte) string {
 	size := 0
 	for _, arg := range args {
-		if size += len(arg); len(arg) > s.cfg.MaxArgument {
+		size += len(arg)
+		if len(arg) > s.cfg.MaxArgument {
 			return "ERR an argument is larger than MaxArgument"
 		}
 	}

@@ -23,7 +23,8 @@ func (s *Caller) Throttle(now time.Time, key string, capacity int64, rate string
 	defer s.end(c)
 	if rate != c.rate || capacity != c.bucket.Capacity {
 		l := limit.BucketLimit{Capacity: capacity}
-		if l.Rate, ok = limit.ParseRate([]byte(rate)); !ok || l.Check() != nil {
+		l.Rate, ok = limit.ParseRate([]byte(rate))
+		if !ok || l.Check() != nil {
 			return r, false
 		}
 		c.rate, c.bucket = rate, l

@@ -66,7 +66,7 @@ func (s *Sentinel) view(status store.ClusterStatus, localAddr string) (v view, o
 	for _, addr := range s.Advertise {
 		if e, ok := parseEndpoint(addr); ok {
 			v.mappedLoopback = v.mappedLoopback || e.loopback()
-			v.omitsPrefix = v.omitsPrefix || !e.tls && servesTLS(bound, e.port)
+			v.omitsPrefix = v.omitsPrefix || (!e.tls && servesTLS(bound, e.port))
 		}
 	}
 	v.local, ok = entrance(bound, localAddr)
@@ -116,14 +116,15 @@ func (v *view) reach(n *store.ClusterNode) (best endpoint, found bool) {
 	bestRank := 0
 	for _, addr := range addrs {
 		e, ok := parseEndpoint(addr)
-		if e.tls = e.tls || v.omitsPrefix && servesTLS(v.bound, e.port); !ok || e.tls != v.local.tls {
+		e.tls = e.tls || (v.omitsPrefix && servesTLS(v.bound, e.port))
+		if !ok || e.tls != v.local.tls {
 			continue
 		}
 		if e.wildcard() && hasRaft {
 			e.host = raft.host
 		}
 		sameMachine := v.local.loopback() && (self || raft.loopback())
-		if e.wildcard() || e.loopback() && !sameMachine && !v.mappedLoopback {
+		if e.wildcard() || (e.loopback() && !sameMachine && !v.mappedLoopback) {
 			continue
 		}
 		if rank := v.rank(e); !found || rank > bestRank {

@@ -32,7 +32,7 @@ func PublicAddr(bound net.Addr, advertise, raftAddr string) string {
 	if e.wildcard() {
 		e.host = raft.host
 	}
-	if !ok || e.wildcard() || advertise == "" && e.loopback() && hasRaft && !raft.loopback() {
+	if !ok || e.wildcard() || (advertise == "" && e.loopback() && hasRaft && !raft.loopback()) {
 		return ""
 	}
 	if bound.Network() == "tls" {
@@ -141,7 +141,7 @@ func (c *Cluster) add(g *group, n *store.ClusterNode, leads bool) {
 		return
 	}
 	at, down := len(g.nodes), knownDown(n)
-	if !down && (leads || at > 0 && g.nodes[0].down) {
+	if !down && (leads || (at > 0 && g.nodes[0].down)) {
 		at = 0
 	}
 	g.nodes = slices.Insert(g.nodes, at, node{endpoint: e, id: runID(n.ServerID), down: down})

@@ -49,7 +49,8 @@ func (w *world) elect(leader int) {
 	w.status.Leader = nil
 	for i := range w.status.Nodes {
 		n := &w.status.Nodes[i]
-		if n.Leader = i == leader; n.Leader {
+		n.Leader = i == leader
+		if n.Leader {
 			w.status.Leader = n
 		}
 	}
@@ -124,7 +125,7 @@ func TestSlotsAndRedirectsNameOnlyNodesThatServe(t *testing.T) {
 				short = append(short, word)
 			}
 		}
-		if c.slots == "" && !strings.Contains(got, errNoTopology) || c.slots != "" && strings.Join(short, " ") != c.slots {
+		if (c.slots == "" && !strings.Contains(got, errNoTopology)) || (c.slots != "" && strings.Join(short, " ") != c.slots) {
 			t.Errorf("%s: slots %s, want %s", c.name, got, c.slots)
 		}
 		cl := w.NewClient()

@@ -149,7 +149,8 @@ func (t *topology) nodes(w *resp.Writer) {
 
 func appendRanges(text []byte, ranges []slotRange) []byte {
 	for _, r := range ranges {
-		if text = fmt.Appendf(text, " %d", r.first); r.last > r.first {
+		text = fmt.Appendf(text, " %d", r.first)
+		if r.last > r.first {
 			text = fmt.Appendf(text, "-%d", r.last)
 		}
 	}

@@ -40,10 +40,11 @@ func (r Redirect) Line() string { return fmt.Sprintf("MOVED %d %s:%s", r.slot, r
 func (cl *Client) Redirect(cmd *command.Command, args [][]byte) (r Redirect, ok bool) {
 	m := cl.routes.shards
 	// Clients do not know the keys of stint's own commands, and some fail on MOVED for commands that they do not know.
-	if m == nil && cl.routes.leads || !cmd.Store() || cmd.Group == "limits" || cmd.Group == "policies" {
+	if (m == nil && cl.routes.leads) || !cmd.Store() || cmd.Group == "limits" || cmd.Group == "policies" {
 		return r, false
 	}
-	if r.slot, ok = slotOf(cmd, args); !ok || m != nil && m.Unsettled.Has(r.slot) {
+	r.slot, ok = slotOf(cmd, args)
+	if !ok || (m != nil && m.Unsettled.Has(r.slot)) {
 		return r, false
 	}
 	switch {
@@ -89,7 +90,7 @@ func slotOf(cmd *command.Command, args [][]byte) (at uint16, ok bool) {
 	}
 	for i := 0; i < len(keys); i += step {
 		own := slot.Redis(keys[i])
-		if i > 0 && own != at || own != slot.Of(keys[i]) {
+		if (i > 0 && own != at) || own != slot.Of(keys[i]) {
 			return 0, false
 		}
 		at = own

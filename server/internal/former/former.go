@@ -65,7 +65,7 @@ func Choose(a *ask.Asker, l *ask.Limit, old Key) {
 		return
 	}
 	theirs, asked := m.claim(a, key)
-	if theirs == unused || theirs < overridden && old.Shared {
+	if theirs == unused || (theirs < overridden && old.Shared) {
 		if asked {
 			slot.Store(hash)
 		}

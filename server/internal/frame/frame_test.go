@@ -37,7 +37,7 @@ func FuzzAppend(f *testing.F) {
 		"$9223372036854775807|": ErrTooLarge, "%4611686018427387904|": ErrTooLarge, strings.Repeat("*1|", 20): ErrTooLarge,
 	} {
 		reply = strings.ReplaceAll(reply, "|", "\r\n")
-		if got, err := read([]byte(reply)); !errors.Is(err, want) || err == nil && string(got) != "before"+reply {
+		if got, err := read([]byte(reply)); !errors.Is(err, want) || (err == nil && string(got) != "before"+reply) {
 			f.Errorf("%q: %q, %v, want %v", reply, got, err, want)
 		}
 		f.Add([]byte(reply))

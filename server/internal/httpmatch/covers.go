@@ -28,9 +28,9 @@ func (c *Condition) Covers(m *Condition) bool {
 
 // covers reports whether each of inner is within one of outer. An empty list stands for everything.
 func covers[T any](outer, inner []T, within func(outer, inner T) bool) bool {
-	return outer == nil || inner != nil && !slices.ContainsFunc(inner, func(i T) bool {
+	return outer == nil || (inner != nil && !slices.ContainsFunc(inner, func(i T) bool {
 		return !slices.ContainsFunc(outer, func(o T) bool { return within(o, i) })
-	})
+	}))
 }
 
 func patterns(paths []Path) (all []Pattern) {
@@ -46,7 +46,7 @@ const maxWork = 1 << 18
 // includes reports whether every text, or every path, that fits one of inner also fits one of outer. An empty list
 // stands for everything. It is false if the patterns are too complex to tell.
 func includes(outer, inner []Pattern, paths bool) bool {
-	if outer == nil || paths && slices.Contains(outer, Pattern{Glob: "/*"}) {
+	if outer == nil || (paths && slices.Contains(outer, Pattern{Glob: "/*"})) {
 		return true
 	}
 	if inner == nil {
@@ -60,7 +60,8 @@ func includes(outer, inner []Pattern, paths bool) bool {
 		if s.outer == nil {
 			s.outer = program(outer...)
 		}
-		if s.inner = program(p); s.outer == nil || s.inner == nil || s.escapesAt(p.Glob) || s.escapes() {
+		s.inner = program(p)
+		if s.outer == nil || s.inner == nil || s.escapesAt(p.Glob) || s.escapes() {
 			return false
 		}
 	}
@@ -107,7 +108,7 @@ const edge = -1
 func (s *search) escapesAt(glob string) bool {
 	text := strings.ReplaceAll(strings.ToLower(glob), "*", "a")
 	if text == "" || strings.ContainsFunc(text, func(c rune) bool { return c < ' ' || c > '~' }) ||
-		s.paths && (text[0] != '/' || strings.HasSuffix(text, "/") || strings.Contains(text, "//")) {
+		(s.paths && (text[0] != '/' || strings.HasSuffix(text, "/") || strings.Contains(text, "//"))) {
 		return false
 	}
 	defer func(work int) { s.work = work }(s.work) // the bound is for escapes
@@ -132,7 +133,7 @@ func (s *search) escapes() bool {
 	for ; len(queue) > 0; queue = queue[1:] {
 		from := queue[0]
 		for _, c := range letters {
-			if s.paths && (from.last == edge && c != '/' || from.last == '/' && c == '/') {
+			if s.paths && ((from.last == edge && c != '/') || (from.last == '/' && c == '/')) {
 				continue
 			}
 			to := state{s.step(s.outer, from.outer, from.last, c), s.step(s.inner, from.inner, from.last, c), c}
@@ -177,12 +178,13 @@ func (s *search) alphabet() []rune {
 // fits reports whether a text that has led to the instructions at pcs may end there.
 func (s *search) fits(prog *syntax.Prog, pcs []uint32, last rune) bool {
 	return s.step(prog, pcs, last, edge) != nil ||
-		s.paths && last != '/' && s.step(prog, s.step(prog, pcs, last, '/'), '/', edge) != nil
+		(s.paths && last != '/' && s.step(prog, s.step(prog, pcs, last, '/'), '/', edge) != nil)
 }
 
 // step returns the sorted instructions that follow pcs when c follows last. At the edge, those are the matches.
 func (s *search) step(prog *syntax.Prog, pcs []uint32, last, c rune) (next []uint32) {
-	if s.steps++; len(s.visited) < len(prog.Inst) {
+	s.steps++
+	if len(s.visited) < len(prog.Inst) {
 		s.visited = make([]int, len(prog.Inst))
 	}
 	var visit func(pc uint32)

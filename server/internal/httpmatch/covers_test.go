@@ -24,7 +24,8 @@ func TestShortcutAgreesWithSearch(t *testing.T) {
 				if !s.escapesAt(inner.Glob) {
 					continue
 				}
-				if taken++; s.work != 0 || !s.escapes() {
+				taken++
+				if s.work != 0 || !s.escapes() {
 					t.Errorf("%q within %q, paths %v: only the shortcut finds a text", inner.Glob, outer.Glob, paths)
 				}
 			}

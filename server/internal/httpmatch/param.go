@@ -19,11 +19,12 @@ func (s *Selector) ParamValue(r *Request, name string) (value string, ok bool) {
 	value, found := s.Match.param(r, r.Path(), name)
 	for _, other := range r.otherPaths() {
 		v, matches := s.Match.param(r, other, name)
-		switch v = r.withSlashes(v); {
+		v = r.withSlashes(v)
+		switch {
 		case !matches:
 		case !found:
 			value, found = v, true
-		case !strings.HasPrefix(v, value) || v != value && v[len(value)] != '/': // group%2Fproject may be counted as group
+		case !strings.HasPrefix(v, value) || (v != value && v[len(value)] != '/'): // group%2Fproject may be counted as group
 			return "", false
 		}
 	}
@@ -70,7 +71,8 @@ func (r *Request) withSlashes(value string) string {
 	begin := len(r.text)
 	for {
 		before, after, found := strings.Cut(value, "%2f")
-		if r.text = append(r.text, before...); !found {
+		r.text = append(r.text, before...)
+		if !found {
 			return r.since(begin)
 		}
 		r.text, value = append(r.text, '/'), after

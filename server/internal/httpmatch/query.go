@@ -25,12 +25,13 @@ func (r *Request) QueryValue(name string) (value string, ok bool) {
 		got := r.decode(rawName)
 		exact := got == name
 		alike := exact || mayMean(got, name)
-		if r.text = r.text[:begin]; alike {
+		r.text = r.text[:begin]
+		if alike {
 			v, valid := r.canonical(r.decode(raw))
-			if !valid || end != '&' || found && v != value {
+			if !valid || end != '&' || (found && v != value) {
 				return "", false
 			}
-			value, found, certain = v, true, certain || exact && !hidden && !ended
+			value, found, certain = v, true, certain || (exact && !hidden && !ended)
 		}
 		hidden, ended = end == ';', ended || end == '#'
 	}
@@ -54,7 +55,7 @@ func mayMean(got, name string) bool {
 		}
 	}
 	rest := got[len(name):]
-	return rest == "" || rest[0] == 0 || rest[0] == ']' || len(rest) > 1 && rest[0] == '[' && (rest[1] == ']' || rest[1]-'0' < 10)
+	return rest == "" || rest[0] == 0 || rest[0] == ']' || (len(rest) > 1 && rest[0] == '[' && (rest[1] == ']' || rest[1]-'0' < 10))
 }
 
 // canonical returns a decoded value as keys spell it. ok is false if it has a NUL, where some backends stop.

@@ -47,7 +47,8 @@ type Request struct {
 
 // Reset empties the request, and keeps its memory for the next one.
 func (r *Request) Reset() {
-	if *r = (Request{text: r.text[:0]}); cap(r.text) > maxKept {
+	*r = (Request{text: r.text[:0]})
+	if cap(r.text) > maxKept {
 		r.text = nil
 	}
 }
@@ -142,7 +143,7 @@ func SentPath(u *url.URL) string {
 	raw, decoded := u.RawPath, u.Path
 	for raw != "" && decoded != "" {
 		c, size := unescape(raw)
-		if c != decoded[0] || c == '%' && size == 1 {
+		if c != decoded[0] || (c == '%' && size == 1) {
 			break
 		}
 		raw, decoded = raw[size:], decoded[1:]
@@ -166,7 +167,8 @@ func (r *Request) decodePath(keepSlashes bool) string {
 		c, size := unescape(raw)
 		switch {
 		case raw[0] == ';':
-			if size = strings.IndexByte(raw, '/'); size < 0 {
+			size = strings.IndexByte(raw, '/')
+			if size < 0 {
 				size = len(raw)
 			}
 		case c == '/' && keepSlashes:

@@ -31,7 +31,8 @@ func FuzzPath(f *testing.F) {
 			s, _ = url.PathUnescape(s)
 			return s
 		})
-		if want = path.Clean("/" + strings.ToLower(want)); r.Path() != want {
+		want = path.Clean("/" + strings.ToLower(want))
+		if r.Path() != want {
 			t.Errorf("%q is cleaned to %q, want %q", uri, r.Path(), want)
 		}
 	})

@@ -45,8 +45,8 @@ type Header struct {
 // Matches reports whether the request fits Match in any reading that a backend may have.
 func (s *Selector) Matches(r *Request) bool {
 	c := &s.Match
-	if c.Methods != nil && !slices.ContainsFunc(c.Methods, func(m string) bool { return strings.EqualFold(m, r.Method) }) ||
-		c.Hosts != nil && !c.hasHost(r.Host()) || c.Networks != nil && !slices.ContainsFunc(c.Networks, func(n netip.Prefix) bool { return caller.In(n, r.Client) }) {
+	if (c.Methods != nil && !slices.ContainsFunc(c.Methods, func(m string) bool { return strings.EqualFold(m, r.Method) })) ||
+		(c.Hosts != nil && !c.hasHost(r.Host())) || (c.Networks != nil && !slices.ContainsFunc(c.Networks, func(n netip.Prefix) bool { return caller.In(n, r.Client) })) {
 		return false
 	}
 	for i := range c.Headers {
@@ -83,8 +83,8 @@ func (s *Selector) Excludes(r *Request) bool {
 }
 
 func (c *Condition) excludes(r *Request) bool {
-	if c.needs()&^r.Known != 0 || c.Methods != nil && !slices.Contains(c.Methods, r.Method) ||
-		c.Hosts != nil && !(isPlainHost(r.Host()) && c.hasHost(r.Host())) || c.Networks != nil && !c.hasAddress(r.Client) {
+	if c.needs()&^r.Known != 0 || (c.Methods != nil && !slices.Contains(c.Methods, r.Method)) ||
+		(c.Hosts != nil && !(isPlainHost(r.Host()) && c.hasHost(r.Host()))) || (c.Networks != nil && !c.hasAddress(r.Client)) {
 		return false
 	}
 	for i := range c.Headers {
@@ -134,7 +134,7 @@ func (c *Condition) needs() (all Facts) {
 }
 
 func (c *Condition) hasHost(host string) bool {
-	return slices.ContainsFunc(c.Hosts, func(p Pattern) bool { return like(p.Glob, host) || p.Regexp != nil && p.Regexp.MatchString(host) })
+	return slices.ContainsFunc(c.Hosts, func(p Pattern) bool { return like(p.Glob, host) || (p.Regexp != nil && p.Regexp.MatchString(host)) })
 }
 
 func (c *Condition) hasAddress(a netip.Addr) bool {
@@ -144,7 +144,7 @@ func (c *Condition) hasAddress(a netip.Addr) bool {
 // path returns the first pattern that fits a path, with a trailing slash or without, or nil.
 func (c *Condition) path(r *Request, bare string) *Path {
 	for i := range c.Paths {
-		if p := &c.Paths[i]; p.globs(bare) || p.Regexp != nil && (p.Regexp.MatchString(bare) || p.Regexp.MatchString(r.slashed(bare))) {
+		if p := &c.Paths[i]; p.globs(bare) || (p.Regexp != nil && (p.Regexp.MatchString(bare) || p.Regexp.MatchString(r.slashed(bare)))) {
 			return p
 		}
 	}
@@ -153,7 +153,7 @@ func (c *Condition) path(r *Request, bare string) *Path {
 
 // globs reports whether Glob fits a path. /v1/* also fits /v1.
 func (p *Path) globs(bare string) bool {
-	return like(p.Glob, bare) || strings.HasSuffix(p.Glob, "/*") && like(p.Glob[:len(p.Glob)-2], bare)
+	return like(p.Glob, bare) || (strings.HasSuffix(p.Glob, "/*") && like(p.Glob[:len(p.Glob)-2], bare))
 }
 
 // like reports whether s matches a pattern, in which * means any characters.
@@ -162,7 +162,8 @@ func like(pattern, s string) bool {
 	s, ok := strings.CutPrefix(s, begin)
 	for found && ok {
 		var part string
-		if part, rest, found = strings.Cut(rest, "*"); !found {
+		part, rest, found = strings.Cut(rest, "*")
+		if !found {
 			return strings.HasSuffix(s, part)
 		}
 		_, s, ok = strings.Cut(s, part)
@@ -195,7 +196,7 @@ func (h *Header) among(lines []string) bool {
 // resembles reports whether a value fits in any case, with its ;parameters or without.
 func (h *Header) resembles(value string) bool {
 	bare, _, found := strings.Cut(value, ";")
-	return h.has(value, strings.EqualFold) || found && h.has(strings.TrimRight(bare, " \t"), strings.EqualFold)
+	return h.has(value, strings.EqualFold) || (found && h.has(strings.TrimRight(bare, " \t"), strings.EqualFold))
 }
 
 // exactly reports whether the header has one line, which fits. A second one may be the caller's.
@@ -205,7 +206,7 @@ func (h *Header) exactly(lines []string) bool {
 
 func (h *Header) has(value string, equal func(a, b string) bool) bool {
 	for _, p := range h.Values {
-		if p.Regexp == nil && equal(p.Glob, value) || p.Regexp != nil && p.Regexp.MatchString(value) {
+		if (p.Regexp == nil && equal(p.Glob, value)) || (p.Regexp != nil && p.Regexp.MatchString(value)) {
 			return true
 		}
 	}
@@ -215,7 +216,7 @@ func (h *Header) has(value string, equal func(a, b string) bool) bool {
 // isPlainHost reports whether a host is one name or address, and not a list or a URL that ends like one.
 func isPlainHost(host string) bool {
 	return !strings.ContainsFunc(host, func(c rune) bool {
-		return c > '~' || !isUnreserved(byte(c)) && (host[0] != '[' || !strings.ContainsRune("[:]", c))
+		return c > '~' || (!isUnreserved(byte(c)) && (host[0] != '[' || !strings.ContainsRune("[:]", c)))
 	})
 }
 
@@ -232,7 +233,7 @@ func isPlainPath(raw string) bool {
 	}
 	for raw != "" {
 		c, size := unescape(raw)
-		if c < ' ' || strings.IndexByte(`%;\`, c) >= 0 || size > 1 && (isUnreserved(c) || strings.IndexByte("/?#", c) >= 0) {
+		if c < ' ' || strings.IndexByte(`%;\`, c) >= 0 || (size > 1 && (isUnreserved(c) || strings.IndexByte("/?#", c) >= 0)) {
 			return false
 		}
 		raw = raw[size:]

@@ -38,10 +38,11 @@ func compareEnvoy(before, after *rules.Envoy) (all []Change) {
 		if old.meant() == now.meant() && bytes.Equal(old.key, now.key) {
 			return
 		}
-		switch c.Before, c.After = old.line(), now.line(); {
-		case now.EnvoyLimit == nil || old.own && !now.own:
+		c.Before, c.After = old.line(), now.line()
+		switch {
+		case now.EnvoyLimit == nil || (old.own && !now.own):
 			c.Action = removed
-		case old.EnvoyLimit == nil || now.own && !old.own:
+		case old.EnvoyLimit == nil || (now.own && !old.own):
 			c.Action = added
 		default:
 			c.Action = changed
@@ -63,7 +64,8 @@ type found struct {
 
 func find(all *rules.Envoy, class, domain string, sample []rules.EnvoyEntry) (f found) {
 	entries := slices.Clone(sample)
-	if f.EnvoyLimit = all.Find([]byte(domain), entries); f.EnvoyLimit == nil {
+	f.EnvoyLimit = all.Find([]byte(domain), entries)
+	if f.EnvoyLimit == nil {
 		return f
 	}
 	f.own = f.Origin.Match == class
@@ -152,7 +154,7 @@ func (e *effects) envoy(old, now *found, action string) {
 	was, wasInline := inline(old.Policy)
 	p, isInline := inline(now.Policy)
 	switch {
-	case wasInline != isInline || !isInline && !bytes.Equal(old.Policy, now.Policy):
+	case wasInline != isInline || (!isInline && !bytes.Equal(old.Policy, now.Policy)):
 		e.confirm("counters start from zero, and overrides and blocks of the old limit no longer apply")
 	case !bytes.Equal(old.key, now.key):
 		e.confirm("counters start from zero under another key, and overrides and blocks of the old keys no longer apply")

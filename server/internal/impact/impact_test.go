@@ -61,7 +61,8 @@ func shop(t testing.TB, list string) *rules.Envoy {
 func summary(all []impact.Change) string {
 	var words []string
 	for _, c := range all {
-		if words = append(words, c.Action); c.Confirm {
+		words = append(words, c.Action)
+		if c.Confirm {
 			words[len(words)-1] += "!"
 		}
 	}
@@ -216,8 +217,8 @@ func TestRulesAgainstGateway(t *testing.T) {
 		moved := false
 		for i := range 4 {
 			old, now := keys(before, i), keys(after, i)
-			moved = moved || len(now) > 0 && len(old) > 0 && !slices.Contains(now, old[0])
-			moved = moved || len(now) > len(old) && len(old) > 0 && now[0] != old[0] // the new rule has its key
+			moved = moved || (len(now) > 0 && len(old) > 0 && !slices.Contains(now, old[0]))
+			moved = moved || (len(now) > len(old) && len(old) > 0 && now[0] != old[0]) // the new rule has its key
 		}
 		if !strings.Contains(c.want, "removed") && moved != resets(got) {
 			t.Errorf("%s → %s: keys move: %v, but %+v", c.before, c.after, moved, got)
@@ -288,8 +289,8 @@ func TestEnvoyAgainstGateway(t *testing.T) {
 			for n := range requests {
 				a, b := old[n].Limit, now[n].Limit
 				differs = differs || !reflect.DeepEqual(a, b) || (old[n].Rule == nil) != (now[n].Rule == nil)
-				moved = moved || a.Policy != nil && b.Policy != nil && string(a.Stored()) != string(b.Stored())
-				ended = ended || a.Policy != nil && b.Policy == nil
+				moved = moved || (a.Policy != nil && b.Policy != nil && string(a.Stored()) != string(b.Stored()))
+				ended = ended || (a.Policy != nil && b.Policy == nil)
 			}
 			got := impact.Compare(impact.Config{Envoy: before}, impact.Config{Envoy: after})
 			confirms := strings.Contains(summary(got), "!")

@@ -133,7 +133,7 @@ func leftBehind(counter string, has map[string]bool) string {
 func (e *effects) counters(old, r *rule, had, has map[string]bool) {
 	differs := func(part int) bool { return old.meant[part] != r.meant[part] }
 	switch {
-	case old.Counter != r.Counter || r.Counter == "" && old.Policy != r.Policy && old.onePolicy() && r.onePolicy():
+	case old.Counter != r.Counter || (r.Counter == "" && old.Policy != r.Policy && old.onePolicy() && r.onePolicy()):
 		switch {
 		case r.Counter == "":
 			e.confirm("counters start from zero, unless the new policy already counts the same keys")
@@ -160,7 +160,7 @@ func (e *effects) counters(old, r *rule, had, has map[string]bool) {
 	}
 	if old.countsKeyless() && r.countsKeyless() && differs(partNoKey) {
 		e.confirm("the counters of requests without the key start from zero")
-	} else if differs(partPrefix) && (hasAddress(r.Key) || old.countsKeyless() && r.countsKeyless()) {
+	} else if differs(partPrefix) && (hasAddress(r.Key) || (old.countsKeyless() && r.countsKeyless())) {
 		family := ""
 		if old.Prefix.IPv4 == r.Prefix.IPv4 {
 			family = "IPv6 "

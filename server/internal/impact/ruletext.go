@@ -92,7 +92,8 @@ func describe(q *rules.Request) *rule {
 func (r *rule) plans() (header string, policies map[string]string) {
 	header, policies = r.Plans()
 	policies = maps.Clone(policies)
-	if maps.DeleteFunc(policies, func(_, name string) bool { return name == r.Policy }); len(policies) == 0 {
+	maps.DeleteFunc(policies, func(_, name string) bool { return name == r.Policy })
+	if len(policies) == 0 {
 		return "", nil
 	}
 	return header, policies
@@ -120,14 +121,14 @@ func (r *rule) noKey() string {
 
 // prefix returns the rule's Prefix, if it counts by an address.
 func (r *rule) prefix() caller.Prefix {
-	if hasAddress(r.Key) || r.countsKeyless() && hasAddress(r.NoKey) {
+	if hasAddress(r.Key) || (r.countsKeyless() && hasAddress(r.NoKey)) {
 		return r.Prefix
 	}
 	return caller.Prefix{}
 }
 
 func hasAddress(key []rules.Part) bool {
-	return slices.ContainsFunc(key, func(p rules.Part) bool { return p.From == "ip" || p.From == "header" && rulekey.NamesAddress(p.Name) })
+	return slices.ContainsFunc(key, func(p rules.Part) bool { return p.From == "ip" || (p.From == "header" && rulekey.NamesAddress(p.Name)) })
 }
 
 func keyText(key []rules.Part) string {

@@ -41,7 +41,7 @@ func decodeUTF16(data []byte) ([]byte, bool) {
 
 func fromUTF16(data []byte, order binary.ByteOrder) ([]byte, bool) {
 	ascii := func(at int) bool { return at < len(data) && order.Uint16(data[at:])-1 < 0x7f }
-	if len(data) == 0 || len(data)%2 != 0 || order.Uint16(data) != 0xfeff && !(ascii(0) && ascii(2)) {
+	if len(data) == 0 || len(data)%2 != 0 || (order.Uint16(data) != 0xfeff && !(ascii(0) && ascii(2))) {
 		return nil, false
 	}
 	units := make([]uint16, len(data)/2)

@@ -123,7 +123,8 @@ func (s *stream) change(f func()) {
 }
 
 func (e *end) close() {
-	if e.closed = true; e.timer != nil {
+	e.closed = true
+	if e.timer != nil {
 		e.timer.Stop()
 	}
 }

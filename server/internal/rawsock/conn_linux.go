@@ -98,7 +98,8 @@ func (c *conn) end(t *transfer, op string, waiting error) (int, error) {
 
 func (t *transfer) recv(fd uintptr) (done bool) {
 	for {
-		if t.n, t.err = Recv(int(fd), t.b); t.err != unix.EINTR {
+		t.n, t.err = Recv(int(fd), t.b)
+		if t.err != unix.EINTR {
 			return t.err != unix.EAGAIN
 		}
 	}
@@ -107,7 +108,8 @@ func (t *transfer) recv(fd uintptr) (done bool) {
 func (t *transfer) send(fd uintptr) (done bool) {
 	for t.n < len(t.b) {
 		var n int
-		if n, t.err = Send(int(fd), t.b[t.n:]); t.err != nil && t.err != unix.EINTR {
+		n, t.err = Send(int(fd), t.b[t.n:])
+		if t.err != nil && t.err != unix.EINTR {
 			return t.err != unix.EAGAIN
 		}
 		t.n += n

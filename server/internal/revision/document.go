@@ -76,11 +76,12 @@ func (d *Document) Check() error {
 	}
 	size := 0
 	for _, f := range d.Files {
-		if size += len(f.Name) + len(f.Text) + 2*binary.MaxVarintLen64; len(f.Text) > MaxFile {
+		size += len(f.Name) + len(f.Text) + 2*binary.MaxVarintLen64
+		if len(f.Text) > MaxFile {
 			return fmt.Errorf("%s has %d bytes in UTF-8, too many for a revision: want at most 4 MiB", f.Name, len(f.Text))
 		}
 	}
-	if size > maxText || size > maxPacked/2 && len(d.Packed()) > maxPacked {
+	if size > maxText || (size > maxPacked/2 && len(d.Packed()) > maxPacked) {
 		return fmt.Errorf("the files of %s have %d bytes together, too many for a revision: want at most 32 MiB, and 4 MiB after compression", d.Kind, size)
 	}
 	return nil

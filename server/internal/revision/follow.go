@@ -53,7 +53,8 @@ func Mirror(set *policy.Set, r Revision, packed map[Kind]string) {
 		if len(doc) > maxPacked { // it may not fit an attachment, and Unpack refuses this as well
 			doc = "\x00"
 		}
-		if set.Attach(docPrefix+string(k), doc); doc != "" {
+		set.Attach(docPrefix+string(k), doc)
+		if doc != "" {
 			r.Documents[k] = Ref{ID: idOf(doc), Source: r.Source}
 		}
 	}

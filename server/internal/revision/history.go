@@ -92,7 +92,8 @@ func (s *State) Commit(set *policy.Set, d *Draft) error {
 			continue
 		}
 		next.Changed = append(next.Changed, k)
-		if delete(next.Documents, k); doc != nil {
+		delete(next.Documents, k)
+		if doc != nil {
 			id := doc.id()
 			next.Documents[k], packed[id] = Ref{doc.Digest, id, d.Source}, doc.Packed()
 		}

@@ -49,12 +49,14 @@ func (r Report) after(old Report, now time.Time) Report {
 		if f.Digest == "" { // it has started with an invalid file, whose repair may be no edit
 			f.Digest = was.Digest
 		}
-		if f.Changed, f.Since = was.Changed, was.Since; f.Digest != was.Digest {
+		f.Changed, f.Since = was.Changed, was.Since
+		if f.Digest != was.Digest {
 			f.Changed, f.Since = true, now
 		}
 		r.Files[k] = f
 	}
-	if r.UsersSince = old.UsersSince; r.Users != old.Users || old.Seq == 0 {
+	r.UsersSince = old.UsersSince
+	if r.Users != old.Users || old.Seq == 0 {
 		r.UsersSince = now
 	}
 	return r
@@ -116,7 +118,8 @@ func (s *State) Pending(voters []string) map[Kind]string {
 func (s *State) Adopt(k Kind, digest string, now time.Time) (changes bool) {
 	inForce := s.Current.Documents[k]
 	if digest == "" {
-		if s.Adopted[k] = (Adoption{s.Adopted[k].Digest, true}); inForce.ID == "" || inForce.Source == FromFiles {
+		s.Adopted[k] = (Adoption{s.Adopted[k].Digest, true})
+		if inForce.ID == "" || inForce.Source == FromFiles {
 			delete(s.Adopted, k)
 		}
 		return inForce.Source == FromFiles
@@ -125,7 +128,8 @@ func (s *State) Adopt(k Kind, digest string, now time.Time) (changes bool) {
 	s.Adopted[k] = Adoption{Digest: digest}
 	for _, r := range s.Reports {
 		if f, has := r.Files[k]; has {
-			if f.Changed = false; f.Digest == last || f.Digest == inForce.Digest {
+			f.Changed = false
+			if f.Digest == last || f.Digest == inForce.Digest {
 				f.Since = now // a file that has differed before keeps its time, however often others are adopted
 			}
 			r.Files[k] = f

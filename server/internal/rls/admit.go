@@ -55,7 +55,7 @@ func (s *Server) admit(ctx context.Context, call *tap.Info) (context.Context, er
 
 	// Every sign of a misconfigured Envoy is reported, so that one look at the log shows all there is to fix.
 	var err error
-	if s.Call == nil || s.HasRules != nil && !s.HasRules() {
+	if s.Call == nil || (s.HasRules != nil && !s.HasRules()) {
 		s.report(ctx, wiring.EnvoyNoRules)
 		err = errNoRules
 	}
@@ -72,7 +72,7 @@ func (s *Server) admit(ctx context.Context, call *tap.Info) (context.Context, er
 		s.report(ctx, wiring.EnvoyWrongToken)
 		err = errToken
 	}
-	if deadline, ok := ctx.Deadline(); err != nil || ok && time.Until(deadline) <= readTimeout { // as Envoy's is
+	if deadline, ok := ctx.Deadline(); err != nil || (ok && time.Until(deadline) <= readTimeout) { // as Envoy's is
 		return ctx, err
 	}
 	ctx, cancel := context.WithTimeout(ctx, readTimeout) // only reading heeds it

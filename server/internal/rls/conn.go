@@ -102,7 +102,8 @@ func (c *conn) Read(b []byte) (int, error) {
 	if period := time.Since(c.accepted) / readTimeout; period != c.period {
 		c.period, c.read = period, 0
 	}
-	if c.read += n; c.read > anonymousBytes {
+	c.read += n
+	if c.read > anonymousBytes {
 		return 0, errAnonymous
 	}
 	return n, err
@@ -141,11 +142,13 @@ func (h handshaker) ServerHandshake(raw net.Conn) (net.Conn, credentials.AuthInf
 	first, n := make([]byte, len(preface)), 0
 	for n < len(preface) && strings.HasPrefix(preface, string(first[:n])) {
 		more, err := c.Read(first[n:])
-		if n += more; err != nil {
+		n += more
+		if err != nil {
 			return nil, nil, err
 		}
 	}
-	switch first = first[:n]; {
+	first = first[:n]
+	switch {
 	case string(first) == preface:
 		raw.(*conn).greeted.Store(true)
 		return &replay{c, io.MultiReader(bytes.NewReader(first), c)}, raw.(*conn), nil

@@ -115,7 +115,8 @@ func (c *call) onShardsOf(m *store.ShardMap, r *store.Request, own bool) result 
 	}
 	var ids []int
 	for _, s := range m.Shards {
-		if ids = append(ids, s.ID); cmd.Flags&command.Write != 0 && s.Down != "" {
+		ids = append(ids, s.ID)
+		if cmd.Flags&command.Write != 0 && s.Down != "" {
 			return result{outcome: store.NotApplied, why: store.CauseSomeKeys.Reason("shard " + strconv.Itoa(s.ID) + " is down: " + s.Down)}
 		}
 	}
@@ -125,7 +126,8 @@ func (c *call) onShardsOf(m *store.ShardMap, r *store.Request, own bool) result 
 			return errorResult(command.ErrMoving)
 		}
 		// The first shard knows first of a rebalance, during which keys would escape a flush.
-		if results = c.runOn(m, r, ids[0]); !results[0].ok() {
+		results = c.runOn(m, r, ids[0])
+		if !results[0].ok() {
 			return results[0]
 		}
 		ids = ids[1:]
@@ -210,7 +212,8 @@ func (c *call) scan(m *store.ShardMap, r *store.Request) result {
 	if at < 0 {
 		return result{reply: []byte("*2\r\n$1\r\n0\r\n*0\r\n")}
 	}
-	if cursor &= 1<<cursorBits - 1; id != 0 && m.Shards[at].ID != id {
+	cursor &= 1<<cursorBits - 1
+	if id != 0 && m.Shards[at].ID != id {
 		cursor = 0
 	}
 	step := *r

@@ -74,7 +74,8 @@ func (c *call) independent(requests []store.Request, unrelated bool) (n int) {
 	var used slot.Set
 	for ; n < min(len(requests), maxIndependent); n++ {
 		name := c.Table.All[requests[n].Cmd].Name
-		if c.classify(&requests[n]); len(c.keys) == 0 || name != "enforce" && name != "limitall" && name != "settle" {
+		c.classify(&requests[n])
+		if len(c.keys) == 0 || (name != "enforce" && name != "limitall" && name != "settle") {
 			break
 		}
 		if (name != "enforce" || !unrelated) && slices.ContainsFunc(c.keys, used.Has) {
@@ -164,7 +165,8 @@ func (s *spanning) checkAndTake(together []int) {
 	left := slices.DeleteFunc(slices.Clone(together), func(i int) bool { return s.rows[i].fields == nil })
 	slices.SortStableFunc(left, func(a, b int) int { return cmp.Compare(s.requestsLeft(a), s.requestsLeft(b)) })
 	for len(left) > 0 {
-		if s.standIn(); s.failed() || slices.ContainsFunc(together, s.refuses) {
+		s.standIn()
+		if s.failed() || slices.ContainsFunc(together, s.refuses) {
 			return
 		}
 		var next []int
@@ -183,7 +185,8 @@ func (s *spanning) check(limits []int) {
 			var first []int
 			first, limits = s.onShardOf(slices.Concat(limits[at:at+1], limits[:at], limits[at+1:]))
 			slices.Sort(first)
-			if s.run(first, true); s.failed() {
+			s.run(first, true)
+			if s.failed() {
 				return
 			}
 		}
@@ -240,7 +243,8 @@ func (s *spanning) read(limits []int, r result) {
 		rows = elements(element(rows, 3))
 	}
 	if len(rows) != len(limits) {
-		if s.failure = r; r.ok() {
+		s.failure = r
+		if r.ok() {
 			s.failure = errorResult(command.ErrInternal)
 		}
 		return
@@ -254,7 +258,7 @@ func (s *spanning) read(limits []int, r result) {
 // If no shard has answered, the request fails as it would without shards.
 func (s *spanning) standIn() {
 	for i := range s.rows {
-		if down := s.rows[i].down; !s.decided || s.resent || down.outcome == store.Unknown && !s.enforce {
+		if down := s.rows[i].down; !s.decided || s.resent || (down.outcome == store.Unknown && !s.enforce) {
 			if down.outcome > s.failure.outcome {
 				s.failure = down
 			}

@@ -119,7 +119,8 @@ func (c *call) run(b *store.Batch) {
 	for n < len(b.Requests) && len(w.B)-len(b.Out) < store.ReplyBytes {
 		c.since, c.excuses = time.Now(), maxExcuses
 		for _, r := range c.next(b, n) {
-			switch n++; r.outcome {
+			n++
+			switch r.outcome {
 			case store.Decided:
 				w.B = append(w.B, r.reply...)
 			case store.NotApplied:
@@ -127,14 +128,16 @@ func (c *call) run(b *store.Batch) {
 			case store.Unknown:
 				w.Error(command.ErrIndeterminate(r.why.String()))
 			}
-			if counts[r.outcome]++; r.outcome != store.Decided {
+			counts[r.outcome]++
+			if r.outcome != store.Decided {
 				b.SetReason(r.why)
 			}
 		}
 	}
 	// After CLUSTERDOWN the rest of a pipeline is refused, which must not hit the keys of other shards.
 	goesOn := (b.Continued || n < len(b.Requests)) && b.Reason().Cause == store.CauseSomeKeys
-	switch b.Requests = b.Requests[:n]; {
+	b.Requests = b.Requests[:n]
+	switch {
 	case counts[store.NotApplied] == n && !goesOn:
 		b.Outcome = store.NotApplied
 	case counts[store.Unknown] == n:

@@ -49,7 +49,8 @@ func (c *call) send(m *store.ShardMap, f flags) []*part {
 	c.used = 0
 	c.left.Store(int32(len(parts)))
 	for _, p := range parts {
-		if p.Atomic, p.Prepare = f.atomic, f.prepare; p.shard != m.Self {
+		p.Atomic, p.Prepare = f.atomic, f.prepare
+		if p.shard != m.Self {
 			c.Counts.Routed.Add(int64(len(p.Requests)))
 		}
 		c.RunOn(p.shard, &p.Batch, c.since)
@@ -67,7 +68,7 @@ func (c *call) send(m *store.ShardMap, f flags) []*part {
 		others := func(s store.Shard) bool { return s.ID != p.shard && s.Down == "" }
 		p.moved = p.Outcome == store.NotApplied && p.Reason().Cause == store.CauseMoved
 		p.behind = p.Outcome == store.NotApplied && p.Reason().Cause == store.CauseBehind
-		if p.behind || p.Outcome != store.Decided && slices.ContainsFunc(c.Shards().Shards, others) {
+		if p.behind || (p.Outcome != store.Decided && slices.ContainsFunc(c.Shards().Shards, others)) {
 			p.SetReason(store.CauseSomeKeys.Reason(p.Why))
 		}
 	}

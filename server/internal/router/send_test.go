@@ -26,7 +26,8 @@ func (olderLeader) DecisionTimeout() time.Duration { return time.Second }
 
 // RunOn runs only the first request, as a cluster.Group does once the leader has refused a batch.
 func (olderLeader) RunOn(_ int, b *store.Batch, _ time.Time) {
-	if b.Requests = b.Requests[:1]; string(b.Requests[0].Args[0]) == "LEAK" {
+	b.Requests = b.Requests[:1]
+	if string(b.Requests[0].Args[0]) == "LEAK" {
 		b.Outcome = store.NotApplied
 		b.SetReason(whyLacksLeak)
 	} else {
@@ -62,7 +63,8 @@ func TestACommandUnknownToAShardsLeaderIsNoOutage(t *testing.T) {
 			}
 			b.Requests = append(b.Requests, store.Request{Args: args, Cmd: cmd.Index(), Proto: 2})
 		}
-		if a.Ask(b); string(b.Out) != want || a.Outage() {
+		a.Ask(b)
+		if string(b.Out) != want || a.Outage() {
 			t.Errorf("%s: outage %t, replies %q, want %q", pipeline, a.Outage(), b.Out, want)
 		}
 	}

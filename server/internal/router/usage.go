@@ -25,10 +25,12 @@ func (c *call) usageScan(m *store.ShardMap, r *store.Request) result {
 		return got
 	}
 	replied := text(element(elements(got.reply), 0))
-	if cursor, _ = usagescan.ParseCursor(replied); cursor == (usagescan.Cursor{}) {
+	cursor, _ = usagescan.ParseCursor(replied)
+	if cursor == (usagescan.Cursor{}) {
 		return got
 	}
-	if cursor.Shard = uint16(m.Shards[at].ID); cursor.Position == 0 {
+	cursor.Shard = uint16(m.Shards[at].ID)
+	if cursor.Position == 0 {
 		cursor.Shard++
 	}
 	return result{reply: bytes.Replace(got.reply, replied, []byte(cursor.String()), 1)} // cursors have one length

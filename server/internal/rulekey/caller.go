@@ -19,7 +19,7 @@ func NamesAddress(name string) bool { return caller.NamesAddress(name) && !FromU
 // Network returns the network in which all addresses of n are counted. ok is false if they are counted apart.
 func Network(p caller.Prefix, n netip.Prefix) (network string, ok bool) {
 	counted := p.Of(n.Addr())
-	return string(p.Append(nil, n.Addr())), n.IsSingleIP() || counted.Contains(n.Addr()) && counted.Bits() <= n.Bits()
+	return string(p.Append(nil, n.Addr())), n.IsSingleIP() || (counted.Contains(n.Addr()) && counted.Bits() <= n.Bits())
 }
 
 // Spellings returns the values under which a header or a descriptor's entry of this name counts what an operator has

@@ -82,7 +82,7 @@ func CutPart(key []byte, part string, last bool) (rest []byte, ok bool) {
 		return nil, false
 	}
 	if last {
-		return nil, length == "" || length == hashed && len(rest) == 2*sha256.Size
+		return nil, length == "" || (length == hashed && len(rest) == 2*sha256.Size)
 	}
 	n, err := strconv.ParseUint(strings.Trim(length, "()"), 10, 8)
 	if length == hashed {

@@ -94,13 +94,15 @@ func (c *conn) send(call *call) error {
 	case c.retired:
 		return errRetired
 	}
-	if call.next = nil; c.first == nil {
+	call.next = nil
+	if c.first == nil {
 		c.first = call
 		_ = c.nc.SetReadDeadline(c.patience.begin()) // if it fails, so does the read
 	} else {
 		c.last.next = call
 	}
-	if c.last, c.out = call, append(c.out, call.commands...); c.unsent == nil {
+	c.last, c.out = call, append(c.out, call.commands...)
+	if c.unsent == nil {
 		c.unsent = call
 	}
 	select {
@@ -131,7 +133,8 @@ func (c *conn) write(retire <-chan struct{}) {
 		case <-c.wake:
 		}
 		c.mu.Lock()
-		if c.retired = retire == nil; c.retired && c.first == nil {
+		c.retired = retire == nil
+		if c.retired && c.first == nil {
 			c.closeLocked(errRetired)
 		}
 		if c.err != nil {
@@ -214,14 +217,16 @@ func (c *conn) readCall(r *bufio.Reader) (err error) {
 		return errors.New("it sends " + policy.Quote(text) + " without being asked")
 	}
 	for len(call.ends) < call.count {
-		if call.replies, err = frame.Append(call.replies, r, maxReply); err != nil {
+		call.replies, err = frame.Append(call.replies, r, maxReply)
+		if err != nil {
 			return err
 		}
 		call.ends = append(call.ends, len(call.replies))
 	}
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	if c.finish(nil); c.first != nil {
+	c.finish(nil)
+	if c.first != nil {
 		return c.nc.SetReadDeadline(c.patience.begin())
 	}
 	if c.retired {
@@ -233,7 +238,8 @@ func (c *conn) readCall(r *bufio.Reader) (err error) {
 // finish hands the first call back to its owner.
 func (c *conn) finish(err error) {
 	call := c.first
-	if c.first, call.err = call.next, err; c.first == nil {
+	c.first, call.err = call.next, err
+	if c.first == nil {
 		c.last = nil
 	}
 	call.done <- struct{}{}

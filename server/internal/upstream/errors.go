@@ -80,7 +80,8 @@ func (s *Store) report(err error) {
 	s.errors.Add(1)
 	old, p := s.problem.Load(), &problem{text: err.Error(), at: time.Now()}
 	logs := p.at.Sub(old.logged) >= recently
-	if p.logged = old.logged; logs {
+	p.logged = old.logged
+	if logs {
 		p.logged = p.at
 	}
 	if s.problem.CompareAndSwap(old, p) && logs {
@@ -92,5 +93,5 @@ func (s *Store) report(err error) {
 // Other requests may succeed meanwhile, which must not give mode local a new share.
 func (s *Store) Troubled() bool {
 	at := s.deniedAt.Load()
-	return s.route.Load().node == nil || at != nil && time.Since(*at) < recently
+	return s.route.Load().node == nil || (at != nil && time.Since(*at) < recently)
 }

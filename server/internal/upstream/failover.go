@@ -46,7 +46,8 @@ func (s *Store) failover(w *work, b *store.Batch, n *node) {
 		if !isDown(why) || g.first != g.last || causeOf(why) == store.CauseSomeKeys {
 			continue
 		}
-		if s.giveUp(n, why); len(s.o.Addrs) > 1 {
+		s.giveUp(n, why)
+		if len(s.o.Addrs) > 1 {
 			if again == nil {
 				again = newCall()
 			}

@@ -23,7 +23,8 @@ func TestARequestThatANodeHasNotAppliedGoesToTheNext(t *testing.T) {
 				return map[string]string{"a": c.a, "b": c.b}[node]
 			})
 			b := m.batch("LIMIT p k")
-			if m.Run(b); string(b.Out) != c.want {
+			m.Run(b)
+			if string(b.Out) != c.want {
 				t.Errorf("after %q and %q: %q, want %q", c.a, c.b, b.Out, c.want)
 			}
 		})
@@ -43,7 +44,8 @@ func TestNoFailureModeAnswersAPartOfAResentRequest(t *testing.T) {
 			for _, resent := range []bool{false, true} {
 				b := m.batch("LIMITALL p j 1 ID a p k 1 ID a")
 				b.Resent = resent
-				if m.Run(b); (b.Outcome == store.Decided) != (!resent || reason == "repeat") {
+				m.Run(b)
+				if (b.Outcome == store.Decided) != (!resent || reason == "repeat") {
 					t.Errorf("%s, resent %t: outcome %d", reason, resent, b.Outcome)
 				}
 			}

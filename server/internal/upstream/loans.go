@@ -21,7 +21,8 @@ func (s *Store) take(w *work, all []command.Spending) (taken bool) {
 		key := borrow.Key{Policy: view(l.Policy), Key: view(l.Key), Counter: view(l.Counter), From: view(l.From)}
 		requests = append(requests, borrow.Request{Key: key, Cost: l.Cost})
 	}
-	if w.requests = requests; len(requests) == 1 {
+	w.requests = requests
+	if len(requests) == 1 {
 		taken = s.borrower.Take(&requests[0])
 	} else {
 		taken = s.borrower.TakeAll(requests)

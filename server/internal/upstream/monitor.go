@@ -28,7 +28,8 @@ type route struct {
 
 // reroute replaces the route, unless another goroutine has replaced old before.
 func (s *Store) reroute(old *route, next route) {
-	if next.replaced = make(chan struct{}); s.route.CompareAndSwap(old, &next) {
+	next.replaced = make(chan struct{})
+	if s.route.CompareAndSwap(old, &next) {
 		close(old.replaced)
 	}
 }
@@ -71,12 +72,14 @@ func (s *Store) monitor() {
 			s.reroute(s.route.Load(), route{node: n})
 			s.o.Log.Info("connected to the upstream", "node", n.addr)
 			s.giveUp(n, s.follow(n))
-			if pause, logged = firstRetry, (time.Time{}); s.ctx.Err() == nil {
+			pause, logged = firstRetry, (time.Time{})
+			if s.ctx.Err() == nil {
 				s.o.Log.Warn("a node of the upstream has failed; the sidecar looks for one that answers", "node", n.addr, "error", context.Cause(n.ctx))
 			}
 		} else if s.ctx.Err() == nil {
 			s.reroute(s.route.Load(), route{why: err})
-			if pause = min(2*pause, lastRetry); time.Since(logged) >= recently {
+			pause = min(2*pause, lastRetry)
+			if time.Since(logged) >= recently {
 				s.o.Log.Error("no node of the upstream answers, so failure modes do; this is logged once a minute", "error", err)
 				logged = time.Now()
 			}
@@ -110,7 +113,8 @@ func (s *Store) search() (found *node, p *polled, err error) {
 		}()
 		started := s.spawn(func() {
 			r := result{at: i}
-			if n.control, r.err = s.dial(n, 0, resp.RESP2, max(s.o.Timeout, controlTimeout), func(why error) { s.giveUp(n, why) }); r.err == nil {
+			n.control, r.err = s.dial(n, 0, resp.RESP2, max(s.o.Timeout, controlTimeout), func(why error) { s.giveUp(n, why) })
+			if r.err == nil {
 				r.p, r.err = s.poll(n, false)
 			}
 			results <- r

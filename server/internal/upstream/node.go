@@ -100,7 +100,8 @@ func (s *Store) dial(n *node, db, proto uint8, timeout time.Duration, lost func(
 	defer cancel()
 	c := &conn{patience: patience{timeout: timeout}, lost: lost, wake: make(chan struct{}, 1), closed: make(chan struct{})}
 	var err error
-	if c.nc, c.socket, err = s.connect(ctx, n.addr); err != nil {
+	c.nc, c.socket, err = s.connect(ctx, n.addr)
+	if err != nil {
 		return nil, err
 	}
 	started := s.spawn(func() {
@@ -118,7 +119,8 @@ func (s *Store) dial(n *node, db, proto uint8, timeout time.Duration, lost func(
 	if password := *s.password.Load(); password != "" || s.o.User != "" {
 		hello = append(hello, "AUTH", cmp.Or(s.o.User, "default"), password)
 	}
-	if add(call, hello...); db != 0 {
+	add(call, hello...)
+	if db != 0 {
 		add(call, "SELECT", strconv.Itoa(int(db)))
 	}
 	add(call, "HELLO", strconv.Itoa(int(proto)), "FALLBACK") // an older release refuses it, and is used without
@@ -158,7 +160,8 @@ func (s *Store) exchange(call *call, db, proto uint8) (n *node) {
 	s.unanswered.Add(size)
 	defer s.unanswered.Add(-size)
 	for {
-		if n, call.err = s.await(deadline); n == nil {
+		n, call.err = s.await(deadline)
+		if n == nil {
 			return nil
 		}
 		c, err := s.lane(n, db, proto)
@@ -168,7 +171,8 @@ func (s *Store) exchange(call *call, db, proto uint8) (n *node) {
 		if err == nil {
 			return n
 		}
-		if call.err = n.blame(err); call.sent {
+		call.err = n.blame(err)
+		if call.sent {
 			return n
 		}
 		if isDenial(err) || time.Now().After(deadline) {

@@ -44,7 +44,8 @@ func (s *Store) mirror(p *polled) {
 	if p.lacksKeys && p.err == nil && s.following.Load().number > 0 {
 		p.err = errors.New("the user no longer has all keys, so this sidecar keeps its rules and follows no new revision")
 	}
-	if s.denied.Store(p.lacksKeys || isDenial(p.err)); p.err != nil {
+	s.denied.Store(p.lacksKeys || isDenial(p.err))
+	if p.err != nil {
 		s.report(p.err)
 	} else if s.listErr != nil && p.list != nil {
 		s.report(s.listErr)

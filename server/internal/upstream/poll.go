@@ -139,7 +139,7 @@ func readSince(raw []byte, ours string, follows []revision.Kind) *polled {
 	fields := fieldsOf(&reply)
 	p := &polled{token: fields["token"].Text, raw: raw}
 	number := revision.NumberOf(p.token)
-	if len(p.token) > maxToken || number == 0 && p.token != revision.NoToken {
+	if len(p.token) > maxToken || (number == 0 && p.token != revision.NoToken) {
 		return wrong("token")
 	}
 	_, whole := fields["time"]
@@ -155,7 +155,8 @@ func readSince(raw []byte, ours string, follows []revision.Kind) *polled {
 		return p
 	}
 	at, err := time.Parse(time.RFC3339Nano, fields["time"].Text)
-	if at = at.UTC(); err != nil || at.Year() < 0 || at.Year() > 9999 { // JSON has no others
+	at = at.UTC()
+	if err != nil || at.Year() < 0 || at.Year() > 9999 { // JSON has no others
 		return wrong("time")
 	}
 	p.revision = &revision.Revision{Number: number, Time: at, Author: printable(fields["author"].Text), Source: revision.Source(printable(fields["source"].Text))}

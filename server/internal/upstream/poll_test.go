@@ -94,7 +94,8 @@ func TestBadRepliesKeepTheRules(t *testing.T) {
 		} {
 			before := m.Status().Errors
 			m.always(reply)
-			if m.wantRule(t, "good", 2); m.Status().Errors == before || m.Down() != "" {
+			m.wantRule(t, "good", 2)
+			if m.Status().Errors == before || m.Down() != "" {
 				t.Errorf("%.60q is no error, or the node is given up: %s", reply, m.Down())
 			}
 		}
@@ -128,7 +129,8 @@ func TestOnlyTheFirstShardTakesASidecarBack(t *testing.T) {
 		}
 		for _, first := range []string{sinceReply(-1, "token", "5-a"), "-CLUSTERDOWN shard 1 is down"} {
 			lagging(first)
-			if m.wantRule(t, "new", 5); m.Status().Errors != 0 || m.Down() != "" {
+			m.wantRule(t, "new", 5)
+			if m.Status().Errors != 0 || m.Down() != "" {
 				t.Errorf("%+v", m.Status())
 			}
 		}
@@ -152,10 +154,12 @@ func TestALongListOfPoliciesDelaysNoRevision(t *testing.T) {
 		at("1-a", "first")
 		time.Sleep(10 * time.Second)
 		at("2-a", "second")
-		if m.wantRule(t, "second", 2); lists.Load() != 2 {
+		m.wantRule(t, "second", 2)
+		if lists.Load() != 2 {
 			t.Errorf("2 MiB of policies were read %d times", lists.Load())
 		}
-		if time.Sleep(31 * time.Second); lists.Load() != 3 {
+		time.Sleep(31 * time.Second)
+		if lists.Load() != 3 {
 			t.Errorf("they were read %d times", lists.Load())
 		}
 	}, followsRules)
@@ -185,7 +189,8 @@ func TestAnOlderUpstreamIsAskedOnce(t *testing.T) {
 		serve("")
 		time.Sleep(time.Minute)
 		m.want(t, enforce, store.Decided, "+open|", 0)
-		if m.wantRule(t, "kept", 7); asked.Load() != 1 || m.Status().Errors != 0 || time.Since(m.Status().PoliciesRead) > pollEvery {
+		m.wantRule(t, "kept", 7)
+		if asked.Load() != 1 || m.Status().Errors != 0 || time.Since(m.Status().PoliciesRead) > pollEvery {
 			t.Errorf("asked %d times; %+v", asked.Load(), m.Status())
 		}
 	}, followsRules)

@@ -84,7 +84,8 @@ func (s *Store) Run(b *store.Batch) bool {
 func (s *Store) place(w *work, b *store.Batch, i, start int) {
 	r, first := &b.Requests[i], w.call.count
 	var answered bool
-	if b.Out, answered = w.spend(r, b.Out); answered {
+	b.Out, answered = w.spend(r, b.Out)
+	if answered {
 		return
 	}
 	refusal := s.Refusal(s.table.All[r.Cmd], r.Args, false)
@@ -108,20 +109,25 @@ func (s *Store) fill(w *work, b *store.Batch, start int) {
 	for _, g := range w.gaps {
 		b.Out, done = append(b.Out, w.local[done:g.at]...), g.at
 		outcome, why := s.judge(g, b)
-		if outcomes[outcome]++; outcome == store.Decided {
+		outcomes[outcome]++
+		if outcome == store.Decided {
 			reply, why := splitFallback(g.call.reply(g.last))
 			if why != nil {
 				s.avoid(g.node, why)
 			} else {
 				s.observe(reply)
 			}
-			if b.Out = append(b.Out, reply...); reply[0] == '-' {
+			b.Out = append(b.Out, reply...)
+			if reply[0] == '-' {
 				s.failed(b.Requests[g.request].Cmd, reply)
 			}
-		} else if b.SetReason(why); outcome == store.NotApplied {
-			b.Out = appendError(b.Out, command.ErrDown(b.Why))
 		} else {
-			b.Out = appendError(b.Out, command.ErrIndeterminate(b.Why))
+			b.SetReason(why)
+			if outcome == store.NotApplied {
+				b.Out = appendError(b.Out, command.ErrDown(b.Why))
+			} else {
+				b.Out = appendError(b.Out, command.ErrIndeterminate(b.Why))
+			}
 		}
 	}
 	b.Out = append(b.Out, w.local[done:]...)

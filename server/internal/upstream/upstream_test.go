@@ -234,7 +234,8 @@ func (m *mock) lend(t *testing.T, commands string) (last *atomic.Pointer[string]
 	})
 	for range 100 {
 		b := m.batch(commands)
-		if m.Run(b); !strings.Contains(string(b.Out), "+a\r\n") {
+		m.Run(b)
+		if !strings.Contains(string(b.Out), "+a\r\n") {
 			return last
 		}
 		time.Sleep(time.Millisecond)
@@ -263,7 +264,8 @@ func TestLoansOutlastAHungUpstream(t *testing.T) {
 func TestCloseReturnsTheLoans(t *testing.T) {
 	inBubble(t, func(t *testing.T, m *mock) {
 		last := m.lend(t, "LIMIT "+hot+" k")
-		if m.Close(); !strings.HasSuffix(*last.Load(), " USED 1 BACK 99") {
+		m.Close()
+		if !strings.HasSuffix(*last.Load(), " USED 1 BACK 99") {
 			t.Errorf("the last command is %s", *last.Load())
 		}
 	})
@@ -293,7 +295,8 @@ func TestOnlyWholePlainRequestsAreLocal(t *testing.T) {
 		}
 		b := m.batch(local[0])
 		b.Requests[0].DB = 1
-		if m.Run(b); string(b.Out) != "+a\r\n" || m.Status().Tokens != before.Tokens {
+		m.Run(b)
+		if string(b.Out) != "+a\r\n" || m.Status().Tokens != before.Tokens {
 			t.Errorf("database 1: %q; %d tokens are left of %d", b.Out, m.Status().Tokens, before.Tokens)
 		}
 	})

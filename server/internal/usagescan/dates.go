@@ -49,12 +49,13 @@ func hasOwnDays(p *engine.Policy) bool { return p.HasDays() && p.BillingDay() !=
 
 // checkBegun returns an error unless a period of p has begun on one of the dates by now.
 func (d Dates) checkBegun(p *engine.Policy, now int64) error {
-	if hasOwnDays(p) && d.first <= p.Zone.Date(now) || d.first <= p.CalendarEdited() {
+	if (hasOwnDays(p) && d.first <= p.Zone.Date(now)) || d.first <= p.CalendarEdited() {
 		return nil
 	}
 	var date calendar.Date
 	for _, before := range [...]time.Duration{0, 18 * time.Hour} { // in every zone, one of these is on the last day
-		if date = p.Zone.Date(startOf(&p.Policy, min(d.end-1-int64(before), now))); d.has(date) {
+		date = p.Zone.Date(startOf(&p.Policy, min(d.end-1-int64(before), now)))
+		if d.has(date) {
 			return nil
 		}
 	}

@@ -58,7 +58,7 @@ func Past(p engine.Period) Row {
 func (r *Row) reaches(percent int64) bool {
 	usedHi, usedLo := bits.Mul64(uint64(r.counted), 100)
 	hi, lo := bits.Mul64(uint64(r.Limit), uint64(percent))
-	return usedHi > hi || usedHi == hi && usedLo >= lo
+	return usedHi > hi || (usedHi == hi && usedLo >= lo)
 }
 
 // Step shows the next keys of the calendar window p and advances c. It returns how much of the scan is done, in percent.
@@ -92,7 +92,8 @@ func (q *Query) Step(tx *engine.Tx, p *engine.Policy, c *Cursor, show func(key [
 		err = cmp.Or(q.Dates.checkBegun(p, now), q.Dates.checkKept(p, now))
 	}
 	if c.Position == 0 {
-		if c.Done += c.Slots; c.Done == allSlots() {
+		c.Done += c.Slots
+		if c.Done == allSlots() {
 			*c = Cursor{}
 			return 100, err
 		}
@@ -127,7 +128,8 @@ func (q *Query) rowOf(u *engine.Usage, began, now int64) (sum Row, ok bool) {
 		if r.Used == 0 {
 			return
 		}
-		if ok = ok || r.reaches(q.Over); sum.Used == 0 {
+		ok = ok || r.reaches(q.Over)
+		if sum.Used == 0 {
 			sum = r
 			return
 		}

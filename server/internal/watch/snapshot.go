@@ -34,12 +34,13 @@ func look(paths []string, previous snapshot) snapshot {
 	s, before := make(snapshot, len(paths)), previous.byPath()
 	for i, path := range paths {
 		e := entry{path: path}
-		if e.data, e.info, e.err = read(path); e.err != nil {
+		e.data, e.info, e.err = read(path)
+		if e.err != nil {
 			if cause := new(fs.PathError); errors.As(e.err, &cause) {
 				e.err = cause.Err
 			}
 		} else if old := before[path]; old.info != nil {
-			e.replaced = !os.SameFile(old.info, e.info) || old.replaced && bytes.Equal(old.data, e.data)
+			e.replaced = !os.SameFile(old.info, e.info) || (old.replaced && bytes.Equal(old.data, e.data))
 		}
 		s[i] = e
 	}

@@ -73,12 +73,13 @@ func truncated(old, now []byte, replaced bool) string {
 // endsLine also accepts the end of a PEM block, which needs no newline to be complete.
 func endsLine(text []byte) bool {
 	last := text[bytes.LastIndexAny(text, "\r\n")+1:]
-	return len(last) == 0 || bytes.HasPrefix(last, []byte("-----END ")) && bytes.HasSuffix(last, []byte("-----"))
+	return len(last) == 0 || (bytes.HasPrefix(last, []byte("-----END ")) && bytes.HasSuffix(last, []byte("-----")))
 }
 
 func onlyComments(text []byte) bool {
 	for line := range bytes.Lines(text) {
-		if line = bytes.TrimSpace(line); len(line) > 0 && line[0] != '#' {
+		line = bytes.TrimSpace(line)
+		if len(line) > 0 && line[0] != '#' {
 			return false
 		}
 	}

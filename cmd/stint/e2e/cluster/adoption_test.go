@@ -102,7 +102,8 @@ func TestFilesAreAdoptedByMajority(t *testing.T) {
 			d.mount(renamedMap, n)
 			n.Start()
 			for i := 0; d.check(n, fmt.Sprint(i)) != "200 1000"; i++ {
-				if during(10 * time.Millisecond); i == 1000 {
+				during(10 * time.Millisecond)
+				if i == 1000 {
 					t.Fatal("it does not decide")
 				}
 			}
@@ -129,7 +130,8 @@ func TestFilesAreAdoptedByMajority(t *testing.T) {
 			d.Isolate(g[1].Name, g.Names()...)
 			g[1].Kill()
 			begun := time.Now()
-			if d.reload(renamedMap, g[3]); time.Since(begun) > adoptionTime {
+			d.reload(renamedMap, g[3])
+			if time.Since(begun) > adoptionTime {
 				t.Errorf("the deciding reload takes %v", time.Since(begun))
 			}
 			d.enforce(renamedMap, 2)
@@ -247,14 +249,15 @@ func TestStartWithAnInvalidFile(t *testing.T) {
 				}
 				d.block(firstMap)
 				for _, n := range d.Nodes {
-					if n.Stop(); c.wiped {
+					n.Stop()
+					if c.wiped {
 						n.Wipe()
 					}
 				}
 				for _, n := range d.Nodes {
 					d.write(n.Config.PoliciesFile, strings.TrimSuffix(lowerMap.policies(), "}\n"))
 					d.write(n.Config.RulesFile, "")
-					if err := n.TryStart(); (err == nil) != c.starts || err != nil && !strings.Contains(err.Error(), n.Config.PoliciesFile) {
+					if err := n.TryStart(); (err == nil) != c.starts || (err != nil && !strings.Contains(err.Error(), n.Config.PoliciesFile)) {
 						t.Fatalf("%s: %v", n.Name, err)
 					}
 				}

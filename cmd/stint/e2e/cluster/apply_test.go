@@ -250,7 +250,8 @@ func TestAppliesOnTwoShards(t *testing.T) {
 			path := s.file("p.yaml", apiPolicy(20+i)+loginPolicy)
 			racing.Go(func() { codes[i], _, _ = s.run("apply", path, "--if-revision", "1") })
 		}
-		if racing.Wait(); codes[0]+codes[1] != 1 {
+		racing.Wait()
+		if codes[0]+codes[1] != 1 {
 			t.Fatalf("the exit codes are %v", codes)
 		}
 		wantCapacity(t, int64(20+slices.Index(codes[:], 0)), all...)

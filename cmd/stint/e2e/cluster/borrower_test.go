@@ -109,7 +109,8 @@ func (b *borrower) record(d decided) {
 	}
 	b.mu.Lock()
 	defer b.mu.Unlock()
-	if b.uses = append(b.uses, d.use); d.local {
+	b.uses = append(b.uses, d.use)
+	if d.local {
 		b.local.Add(1)
 	}
 }

@@ -100,7 +100,7 @@ func (c call) part() (string, porcupine.Model) {
 
 // counts says whether the reply is a number, and not a decision.
 func (c call) counts() bool {
-	return c.verb == remove || c.verb == exists || c.verb == give && c.on.kind == leases
+	return c.verb == remove || c.verb == exists || (c.verb == give && c.on.kind == leases)
 }
 
 // result is its output: the reply, and the time at which it was decided. If it is
@@ -142,7 +142,8 @@ func parse(c call, replies []any) (r result, ok bool) {
 		return r, false
 	}
 	r.known = true
-	if r.stamp, ok = replies[1].(int64); !ok {
+	r.stamp, ok = replies[1].(int64)
+	if !ok {
 		return r, false
 	}
 	if c.counts() {
@@ -164,7 +165,8 @@ func five(list []any) (n [5]int64, ok bool) {
 		return n, false
 	}
 	for i, v := range list {
-		if n[i], ok = v.(int64); !ok {
+		n[i], ok = v.(int64)
+		if !ok {
 			return n, false
 		}
 	}

@@ -20,7 +20,8 @@ func search(model porcupine.Model, ops []porcupine.Operation) (porcupine.CheckRe
 	steps, step := 0, model.Step
 	model.Partition = nil
 	model.Step = func(state, in, out any) (bool, any) {
-		if steps++; steps > maxSteps {
+		steps++
+		if steps > maxSteps {
 			return false, state
 		}
 		return step(state, in, out)

@@ -67,7 +67,7 @@ func (o *round) compareClocks(t *testing.T, behind bool) {
 		}
 		called, returned := o.h.begun.Add(time.Duration(op.Call)), o.h.begun.Add(time.Duration(op.Return))
 		early, late := called.Sub(time.Unix(0, r.stamp)), time.Unix(0, r.stamp).Sub(returned)
-		if late > clockError || early > clockError && !behind {
+		if late > clockError || (early > clockError && !behind) {
 			t.Errorf("%s: decided at a time that is %v ahead of the clock", describe(op.Input, op.Output), late)
 			return
 		}

@@ -119,7 +119,7 @@ func TestStaleDenialsChangeNoReplyAndNoCount(t *testing.T) {
 			for _, step := range denialSteps {
 				before := staleDenials(leader)
 				lines = append(lines, step.pipeline+": "+b.pipe(via, step.pipeline))
-				if got := staleDenials(leader) - before; option && got != step.stale || !option && got != 0 {
+				if got := staleDenials(leader) - before; (option && got != step.stale) || (!option && got != 0) {
 					t.Errorf("%s: %d stale denials with the option %t", lines[len(lines)-1], got, option)
 				}
 			}
@@ -174,7 +174,8 @@ func TestEveryFrontEndGetsStaleDenials(t *testing.T) {
 				k := charge{"p", n.Name + front.name}
 				got := []verdict{front.send(k), front.send(k)}
 				before := staleDenials(leader)
-				if got = append(got, front.send(k)); !slices.Equal(got, []verdict{allowed, denied, denied}) || staleDenials(leader) != before+1 {
+				got = append(got, front.send(k))
+				if !slices.Equal(got, []verdict{allowed, denied, denied}) || staleDenials(leader) != before+1 {
 					t.Errorf("%s at %s: %v, with %d stale denials", front.name, n.Name, got, staleDenials(leader)-before)
 				}
 			}
@@ -246,8 +247,11 @@ func TestADeposedLeaderDeniesForAQuarterOfTheElectionTimeout(t *testing.T) {
 			asked := time.Since(reset)
 			if reply, err := old.Do(check...); harness.OutcomeOf(err) != harness.Decided {
 				break
-			} else if stale++; asked > electionTimeout/4 {
-				t.Fatalf("%v after the reset: %v, %v", asked, reply, err)
+			} else {
+				stale++
+				if asked > electionTimeout/4 {
+					t.Fatalf("%v after the reset: %v, %v", asked, reply, err)
+				}
 			}
 			during(5 * time.Millisecond)
 		}

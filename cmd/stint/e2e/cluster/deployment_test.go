@@ -84,7 +84,8 @@ func inDeployment(t *testing.T, sizes []int, watch bool, f func(t *testing.T, d 
 func (d *deployment) start() {
 	for i, g := range d.shards {
 		g.Start()
-		if d.serve(g); i > 0 {
+		d.serve(g)
+		if i > 0 {
 			d.shards[0].AddShard(g)
 		}
 	}

@@ -21,7 +21,8 @@ import (
 func failingBy(c *harness.Cluster, mode embedded.FailMode, change func(*embedded.Config)) harness.Group {
 	g := c.AddGroup("n", 3)
 	for _, n := range g {
-		if n.Config.Fail = mode; change != nil {
+		n.Config.Fail = mode
+		if change != nil {
 			change(&n.Config)
 		}
 	}

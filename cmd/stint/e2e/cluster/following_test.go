@@ -42,7 +42,8 @@ func TestASidecarIsAheadOfItsShard(t *testing.T) {
 				for i := 0; tag == ""; i++ { // one of the second shard
 					before := second[0].Info("INFO", "keyspace")["db0"]
 					second[0].Must("SET", fmt.Sprintf("{%d}", i), "1")
-					if time.Sleep(time.Second); second[0].Info("INFO", "keyspace")["db0"] != before {
+					time.Sleep(time.Second)
+					if second[0].Info("INFO", "keyspace")["db0"] != before {
 						tag = fmt.Sprintf("{%d}", i)
 					}
 				}

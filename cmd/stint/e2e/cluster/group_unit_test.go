@@ -113,7 +113,8 @@ func TestTheGroupModelAgreesWithTheServer(t *testing.T) {
 				out := op.Output.(result)
 				out.n ^= 1
 				out.five[r.IntN(5)]++
-				if out.each = slices.Clone(out.each); out.each != nil {
+				out.each = slices.Clone(out.each)
+				if out.each != nil {
 					out.each[r.IntN(len(out.each))][r.IntN(5)]++
 				}
 				op.Output = out

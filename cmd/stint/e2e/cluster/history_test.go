@@ -50,7 +50,7 @@ func (h *history) do(client int, w *harness.Conn, c input) (o harness.Outcome) {
 	h.mu.Lock()
 	defer h.mu.Unlock()
 	h.count[o]++
-	if o == harness.NotApplied || o == harness.Unknown && looks(c) {
+	if o == harness.NotApplied || (o == harness.Unknown && looks(c)) {
 		return o
 	}
 	h.ops = append(h.ops, op)

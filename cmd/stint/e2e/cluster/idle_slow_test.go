@@ -35,7 +35,8 @@ func TestFilesThatAreNotAdoptedMakeNoEntriesOrLogLines(t *testing.T) {
 			return all
 		}
 		before := fmt.Sprint(written())
-		if during(5 * time.Second); fmt.Sprint(written()) != before {
+		during(5 * time.Second)
+		if fmt.Sprint(written()) != before {
 			t.Errorf("%s, then %s:\n%s", before, written(), g[0].LogTail())
 		}
 	})

@@ -76,7 +76,7 @@ func (m *migration) imports(code int, want string, args ...string) *redisimport.
 	for _, reason := range r.Reasons {
 		got = append(got, fmt.Sprint(reason.Keys, " ", reason.Code))
 	}
-	if want != anyCounts && strings.Join(got, ", ") != want || r.Complete != (code == 0) {
+	if (want != anyCounts && strings.Join(got, ", ") != want) || r.Complete != (code == 0) {
 		m.b.T.Fatalf("got %q, want %q:\n%s", got, want, out)
 	}
 	return &r

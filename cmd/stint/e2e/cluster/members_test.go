@@ -167,7 +167,8 @@ func TestAClusterShrinksAndGrowsWithoutAFailedRequest(t *testing.T) {
 					for _, n := range leave {
 						n.Kill()
 					}
-					if time.Sleep(5 * time.Second); len(health.Judge(health.Info(g[0].Info("INFO")))) > 0 {
+					time.Sleep(5 * time.Second)
+					if len(health.Judge(health.Info(g[0].Info("INFO")))) > 0 {
 						t.Errorf("nodes that have left are a problem: %v", health.Judge(health.Info(g[0].Info("INFO"))))
 					}
 					if removed {
@@ -235,10 +236,12 @@ func TestALastingDifferenceFromTheListIsAProblem(t *testing.T) {
 		all := declaredGroup(c, 1, embedded.FailError)
 		problems := func() string { return fmt.Sprint(health.Judge(health.Info(all[0].Info("INFO")))) }
 		declare(c, all, all[:2].RaftAddrs())
-		if time.Sleep(4 * time.Minute); problems() != "[]" {
+		time.Sleep(4 * time.Minute)
+		if problems() != "[]" {
 			t.Errorf("while files may still be on their way: %s", problems())
 		}
-		if time.Sleep(time.Minute + time.Second); !strings.Contains(problems(), all[1:].RaftAddrs()[0]+" is listed, but no member") {
+		time.Sleep(time.Minute + time.Second)
+		if !strings.Contains(problems(), all[1:].RaftAddrs()[0]+" is listed, but no member") {
 			t.Errorf("later: %s", problems())
 		}
 		all[1].Start()

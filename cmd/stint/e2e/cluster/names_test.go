@@ -128,7 +128,8 @@ func TestAnEmptyNodeFindsALeaderWithAStaleName(t *testing.T) {
 		for _, n := range (harness.Group{moved, empty}) {
 			n.Stop()
 			staleNames["no such host"](p, n, nil)
-			if p.move(n); n == empty {
+			p.move(n)
+			if n == empty {
 				n.Wipe()
 			}
 			n.Start()

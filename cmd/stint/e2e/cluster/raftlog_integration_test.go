@@ -32,7 +32,8 @@ func TestKillsAndConversionsLoseNoUnit(t *testing.T) {
 		}
 		n.Start()
 		n.Must("EXISTS", "units")
-		if store = cmp.Or(flag, store); raftInfo(n)["log_store"] != store {
+		store = cmp.Or(flag, store)
+		if raftInfo(n)["log_store"] != store {
 			t.Fatalf("with --raft-log=%s, want %s: %v", flag, store, raftInfo(n))
 		}
 		w, killed := b.connect(n), make(chan struct{})
@@ -49,7 +50,8 @@ func TestKillsAndConversionsLoseNoUnit(t *testing.T) {
 			if taken < acknowledged || taken > acknowledged+unknown {
 				t.Fatalf("on %s, %d units are taken, and %d were acknowledged", store, taken, acknowledged)
 			}
-			if acknowledged, unknown = taken, 0; i == 0 {
+			acknowledged, unknown = taken, 0
+			if i == 0 {
 				time.AfterFunc(time.Duration(r.Int64N(int64(250*time.Millisecond))), func() { n.Kill(); close(killed) })
 			}
 		}

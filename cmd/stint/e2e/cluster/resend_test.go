@@ -84,8 +84,11 @@ func TestAFailoverIsHiddenFromRequestsWithIDs(t *testing.T) {
 					b.SetFault(leader.Name, entry.Name, testnet.Fault{Drop: true})
 					if end == "silence" {
 						b.Isolate(leader.Name, harness.Group(b.Nodes).Names()...)
-					} else if leader.Kill(); end == "lost quorum" {
-						others[1].Kill()
+					} else {
+						leader.Kill()
+						if end == "lost quorum" {
+							others[1].Kill()
+						}
 					}
 					callers.Wait()
 					b.Heal()

@@ -33,7 +33,8 @@ type reserver struct {
 
 func startForReserving(nodes ...*harness.Node) {
 	g := harness.Group(nodes)
-	if g.Start(); g[0].Config.Raft.Addr != "" {
+	g.Start()
+	if g[0].Config.Raft.Addr != "" {
 		g.AwaitServing()
 		time.Sleep(3 * time.Second) // the format level rises
 	}
@@ -110,7 +111,8 @@ func TestReservations(t *testing.T) {
 				c.holds("cancelled", 0, 0)
 
 				c.reserve("named", goclient.ID("job"))
-				if r = c.reserve("named", goclient.ID("job")); r.Reason != "repeat" {
+				r = c.reserve("named", goclient.ID("job"))
+				if r.Reason != "repeat" {
 					t.Errorf("a repeat is %+v", r.Result)
 				}
 				_, err := c.Limit(ctx, "budget", "named", goclient.ID("job"))
@@ -187,7 +189,8 @@ func TestReservationsInAnOutage(t *testing.T) {
 				if len(allowed) > 0 {
 					began := time.Now()
 					c.is(allowed[1].Settle(t.Context(), 20, 1), goclient.ErrUnavailable)
-					if c.is(allowed[1].Cancel(), nil); time.Since(began) > 0 {
+					c.is(allowed[1].Cancel(), nil)
+					if time.Since(began) > 0 {
 						t.Errorf("%s: Settle waits in spite of the failure mode", key)
 					}
 				}
@@ -200,7 +203,8 @@ func TestReservationsInAnOutage(t *testing.T) {
 				for _, r := range allowed {
 					c.is(r.Settle(t.Context(), 20, 1), nil)
 				}
-				if c.holds(key, 1+20*int64(len(allowed)), 0); c.Stats().Stranded != 0 {
+				c.holds(key, 1+20*int64(len(allowed)), 0)
+				if c.Stats().Stranded != 0 {
 					t.Errorf("%s: %+v", key, c.Stats())
 				}
 			}
@@ -225,7 +229,8 @@ func TestRetriedChecksCountOnceInAFailover(t *testing.T) {
 					}
 					time.Sleep(20 * time.Millisecond)
 				}
-				if c.holds(key, 9*500, 9); c.Stats().Unknown == 0 {
+				c.holds(key, 9*500, 9)
+				if c.Stats().Unknown == 0 {
 					t.Errorf("%s: no reply was lost: %+v", key, c.Stats())
 				}
 			})
@@ -312,7 +317,8 @@ func TestReservationsThatRaceBetweenShards(t *testing.T) {
 					}
 				})
 			}
-			if callers.Wait(); denied.Load() != 2 {
+			callers.Wait()
+			if denied.Load() != 2 {
 				t.Fatalf("%s: %d are denied, so there was no race", policy, denied.Load())
 			}
 		}
@@ -342,7 +348,8 @@ func TestIDsBypassLoans(t *testing.T) {
 		}
 		ttl := goclient.TTL(5 * time.Second)
 		all, _, err := c.LimitAll(t.Context(), goclient.For(hot, "k", ttl))
-		if c.is(err, nil); !all.Local || !local(ttl) || local(ttl, goclient.ID("b")) || local(ttl, goclient.Peek()) {
+		c.is(err, nil)
+		if !all.Local || !local(ttl) || local(ttl, goclient.ID("b")) || local(ttl, goclient.Peek()) {
 			t.Errorf("a TTL should not change which checks are decided from a loan: %+v", c.Stats())
 		}
 		if _, err := c.Limit(t.Context(), hot, "k", goclient.TTL(-time.Second)); err == nil {

@@ -84,7 +84,8 @@ func restoreBackup(merged bool) func(*testing.T, *deployment) {
 			n.Stop()
 		}
 		old := d.shards
-		if d.shards = nil; merged {
+		d.shards = nil
+		if merged {
 			old = old[:1]
 		}
 		for i, was := range old {
@@ -95,7 +96,8 @@ func restoreBackup(merged bool) func(*testing.T, *deployment) {
 			} else {
 				g = d.AddGroup(name, len(was))
 			}
-			if state = new(bytes.Buffer); merged {
+			state = new(bytes.Buffer)
+			if merged {
 				err = raftcluster.WriteRestored(state, bytes.NewReader(backup.Bytes()), 0)
 			} else if len(old) > 1 {
 				err = raftcluster.WriteRestored(state, bytes.NewReader(backup.Bytes()), i+1)

@@ -173,7 +173,7 @@ func (c *cluster) suffer(s scenario, r *rand.Rand, load time.Duration) (wrong []
 	// A round in which the cluster was mostly away proves little: then there are
 	// more of them.
 	calls := 0
-	for i := 0; len(wrong) == 0 && (i < 2 || time.Since(begun) < load || calls < leastCalls && i < 8); i++ {
+	for i := 0; len(wrong) == 0 && (i < 2 || time.Since(begun) < load || (calls < leastCalls && i < 8)); i++ {
 		name := fmt.Sprintf("%s-%d-%d", s.name, i, r.Uint32())
 		o := newRound(c, r, name, i%2 == 0)
 		o.pinned = s.pinned

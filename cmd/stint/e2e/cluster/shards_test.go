@@ -106,7 +106,8 @@ func (s *sharded) tagOn(via *node, id int) (tag string) {
 	s.Eventually(fmt.Sprintf("node %s knows a slot of shard %d", via.Name, id), func() bool {
 		owner := s.owners(via)
 		for i := range 100 {
-			if tag = fmt.Sprintf("{%d}", i); owner[slot.Of([]byte(tag))] == id {
+			tag = fmt.Sprintf("{%d}", i)
+			if owner[slot.Of([]byte(tag))] == id {
 				return true
 			}
 		}

@@ -71,7 +71,8 @@ func (h *history) pipelines(t *testing.T, id int, w *harness.Conn, g *group, r *
 		for k := range 1 + r.IntN(deepest) {
 			in := g.choose(r)
 			ops = append(ops, porcupine.Operation{ClientId: id, Input: queued{in, id, place + k}, Metadata: w.Addr()})
-			if commands = append(commands, in.command()); !g.frozen {
+			commands = append(commands, in.command())
+			if !g.frozen {
 				commands = append(commands, []string{"DEBUG", "STAMP"})
 			}
 		}

@@ -55,7 +55,8 @@ func TestLimitsAcrossShardsNeverOverAdmit(t *testing.T) {
 					r.Shuffle(2, func(i, j int) { request[i], request[j] = request[j], request[i] })
 					got := entries[r.IntN(len(entries))][front].send(request...)
 					mu.Lock()
-					if verdicts[got]++; got == allowed {
+					verdicts[got]++
+					if got == allowed {
 						pair := [2]counter{{front, request[0]}, {front, request[1]}}
 						granted[pair[0]]++
 						granted[pair[1]]++

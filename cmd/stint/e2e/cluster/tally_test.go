@@ -71,7 +71,7 @@ func (s tally) step(a access) (bool, tally) {
 	if a.verb == counts {
 		shown--
 	}
-	if shown < 0 || shown > s.pending || s.left != 0 && a.left > s.left {
+	if shown < 0 || shown > s.pending || (s.left != 0 && a.left > s.left) {
 		return false, s
 	}
 	return true, tally{a.n, s.pending - shown, a.left, s.added &^ a.bit}

@@ -163,7 +163,8 @@ func (tr *traffic) send(client int, w *harness.Conn, pipeline ...request) (open 
 			tr.wrong = append(tr.wrong, fmt.Sprintf("%s of %v at %s after %v: unexpected reply %q", q.verb, q.key, w.Addr(), returned, fmt.Sprint(replies[replyAt[i]])))
 			continue
 		}
-		if a.unknown = o == harness.Unknown; o != harness.NotApplied && !q.key.constant() {
+		a.unknown = o == harness.Unknown
+		if o != harness.NotApplied && !q.key.constant() {
 			q.key.ops = append(q.key.ops, porcupine.Operation{ClientId: client, Input: a, Call: int64(called), Return: int64(returned), Metadata: w.Addr()})
 		}
 	}
@@ -182,8 +183,11 @@ func (k *tracked) take(a *access, reply any) (ok bool) {
 	if k.number != nil {
 		a.n, ok = k.number(reply)
 		text = fmt.Sprint(a.n)
-	} else if a.n, ok = whole(reply); k.constant() {
-		ok = reply != nil
+	} else {
+		a.n, ok = whole(reply)
+		if k.constant() {
+			ok = reply != nil
+		}
 	}
 	if !k.constant() {
 		return ok

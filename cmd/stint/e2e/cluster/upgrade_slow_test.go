@@ -102,7 +102,8 @@ func TestAPoliciesFileWaitsForTheLastNode(t *testing.T) {
 	}
 	c := processes(t).startCluster(3, func(i int, n *node) {
 		n.Program = harness.Binary(t, "stintbugs")
-		if n.Config.PoliciesFile = file; i == 2 {
+		n.Config.PoliciesFile = file
+		if i == 2 {
 			n.Config.PoliciesFile, n.Env = "", []string{"STINT_TEST_LEVEL=2"}
 		}
 	})

@@ -54,7 +54,8 @@ func BenchmarkUsageExport(b *testing.B) {
 			for b.Loop() {
 				var lines lineCounter
 				p := harness.Launch(b, harness.Command{Args: []string{"usage", "plan", "--csv", "--addr", s.node.Addr()}, Stdout: &lines})
-				if b.ReportMetric(peakMiB(p), "peak-MiB"); p.ExitCode() != 0 || lines != 1+keys {
+				b.ReportMetric(peakMiB(p), "peak-MiB")
+				if p.ExitCode() != 0 || lines != 1+keys {
 					b.Fatalf("%d lines: %s", lines, p.Log())
 				}
 			}

@@ -70,7 +70,8 @@ func (s *shell) addCustomers(n int) (rows []string) {
 	var batch [][]string
 	for i := range n {
 		key := fmt.Sprintf("customer-%07d", i)
-		if rows, batch = append(rows, key+":1"), append(batch, []string{"LIMIT", "plan", key}); len(batch) == 1000 || i == n-1 {
+		rows, batch = append(rows, key+":1"), append(batch, []string{"LIMIT", "plan", key})
+		if len(batch) == 1000 || i == n-1 {
 			if _, _, err := exchange(conn, patience, batch...); err != nil {
 				s.b.T.Fatal(err)
 			}
@@ -91,7 +92,8 @@ func (s *shell) scanAround(event func()) (rows []string, err error) {
 		for _, row := range page[2].([]any) {
 			rows = append(rows, fmt.Sprint(row.([]any)[0], ":", row.([]any)[4]))
 		}
-		if cursor = page[0].(string); step == 0 {
+		cursor = page[0].(string)
+		if step == 0 {
 			event()
 		}
 	}

@@ -34,7 +34,8 @@ func noneRejected(t *testing.T, what string, mentioned func(old *build) []string
 			if _, tried := accepted[name]; !tried {
 				accepted[name] = accepts(current, name)
 			}
-			if some = some || accepted[name]; !accepted[name] && accepts(old, name) {
+			some = some || accepted[name]
+			if !accepted[name] && accepts(old, name) {
 				lost = append(lost, name)
 			}
 		}

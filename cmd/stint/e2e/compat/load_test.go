@@ -73,7 +73,8 @@ func (p *probe) check(reply any) error {
 		used = loadLimit - decision[2].(int64)
 	}
 	before, unsure := p.used, p.unsure
-	if p.used, p.unsure = used, 0; used < before+1 || used > before+1+unsure {
+	p.used, p.unsure = used, 0
+	if used < before+1 || used > before+1+unsure {
 		return fmt.Errorf("%s has counted %d after %d and %d failed requests", p.command, used, before, unsure)
 	}
 	return nil
@@ -148,7 +149,8 @@ func (l *load) during(phase string, through deployment, failures bool, f func())
 				if err != nil {
 					l.t.Errorf("%s, through %s: %s: %v", phase, addr, p.command, err)
 				}
-				if replies.Add(1); late {
+				replies.Add(1)
+				if late {
 					last++
 				}
 				ready()

@@ -158,7 +158,7 @@ var jsonArguments = map[string][]string{
 func cliJSONNames(n *node, role string) (names []string) {
 	for _, sub := range newest.subcommands(n.t) {
 		// Only nodes of clusters have shards, and check needs no server, so one role is enough for it.
-		if !strings.Contains(newest.helpOf(n.t, sub), "\n  --json") || sub == "shards" && role == "single" || sub == "check" && role != "single" {
+		if !strings.Contains(newest.helpOf(n.t, sub), "\n  --json") || (sub == "shards" && role == "single") || (sub == "check" && role != "single") {
 			continue
 		}
 		calls := jsonArguments[sub]

@@ -45,7 +45,8 @@ func TestReceiptsData(t *testing.T) {
 		parallel(t, mode, func(t *testing.T) {
 			d, backup, level := modes[mode](t), filepath.Join(t.TempDir(), "backup"), policy.ReceiptsLevel
 			n, inspected := d[0], "receipts: 3 usage histories: 1 db0: 1 keys"
-			if n.withoutRules = true; mode == "single" {
+			n.withoutRules = true
+			if mode == "single" {
 				n.flags = []string{"--interval", "1h"} // after SAVE, only the journal has the changes
 				d.start(current)[0].do(firstRequests + "; SAVE; " + laterRequests)
 				n.kill()
@@ -90,7 +91,8 @@ func TestReceiptsRollback(t *testing.T) {
 		parallel(t, name, func(t *testing.T) {
 			n := newNode(t, "single", noRules...).start(current)
 			n.do("POLICY SET p calendar-window 1000 month; " + x.begin + "; LIMIT p other 10")
-			if n.stop(); x.end != "" {
+			n.stop()
+			if x.end != "" {
 				for _, old := range without {
 					n.refusedBy(old, needsLevel(policy.ReceiptsLevel))
 				}
@@ -176,7 +178,8 @@ func TestReceiptsBesideAnOlderShard(t *testing.T) {
 		second.withoutRules = true
 		second.start(current)
 		first.mustShards("rebalance")
-		if sendAll("repeat"); second.info()["receipts"] == "0" {
+		sendAll("repeat")
+		if second.info()["receipts"] == "0" {
 			t.Error("no receipt has moved")
 		}
 		first.do(firstRequests + "; " + laterRequests)

@@ -129,7 +129,8 @@ func (b *build) fromHistory() error {
 	if b.level >= loansLevel {
 		name += fmt.Sprintf("-%.4x", sha256.Sum256(borrower))
 	}
-	if b.dir, err = filepath.Abs(filepath.Join(root, "bin", "compat", name)); err != nil {
+	b.dir, err = filepath.Abs(filepath.Join(root, "bin", "compat", name))
+	if err != nil {
 		return err
 	}
 	if _, err := os.Stat(b.dir); err == nil {

@@ -74,7 +74,8 @@ func kept(writes string, reads ...string) func(*node) func(*node) {
 		}
 		old.do(writes)
 		for i, read := range reads {
-			if want = append(want, fmt.Sprint(old.do(read))); want[i] == before[i] {
+			want = append(want, fmt.Sprint(old.do(read)))
+			if want[i] == before[i] {
 				old.t.Fatalf("%s cannot detect a loss: it replies %s without the state too", read, want[i])
 			}
 		}

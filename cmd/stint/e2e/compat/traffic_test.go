@@ -85,7 +85,8 @@ func recordTraffic(leader *node) *traffic {
 	tr := &traffic{release: leader.build, want: map[pipelineIn]string{}}
 	for _, commands := range pipelines {
 		for _, p := range []pipelineIn{{2, commands}, {3, commands}} {
-			if tr.want[p] = tr.send(leader, p); tr.want[p] == "" || strings.Contains(tr.want[p], "-ERR") {
+			tr.want[p] = tr.send(leader, p)
+			if tr.want[p] == "" || strings.Contains(tr.want[p], "-ERR") {
 				leader.t.Fatalf("%s: %s: %.300q", leader, commands, tr.want[p])
 			}
 		}

@@ -88,7 +88,8 @@ func expect(t *testing.T, name string, p protocol, want string, send func() stri
 func runs(all []string) (short []string) {
 	n := 0
 	for i, s := range all {
-		if n++; i+1 == len(all) || all[i+1] != s {
+		n++
+		if i+1 == len(all) || all[i+1] != s {
 			short, n = append(short, fmt.Sprint(n, "*", s)), 0
 		}
 	}

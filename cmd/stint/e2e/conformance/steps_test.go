@@ -113,7 +113,8 @@ func command(words func(*cell) []any) *step {
 // edit runs POLICY SET, or changes a file for the next reload or restart, or what Envoy sends.
 func edit(l limit) *step {
 	return &step{action: func(c *cell) (err error) {
-		if c.limit = l; c.source == inPolicy && !l.file {
+		c.limit = l
+		if c.source == inPolicy && !l.file {
 			parameters, _ := l.parameters(c.algorithm)
 			options, _ := l.options()
 			_, err = c.d.do("POLICY SET", c.id, c.algorithm, parameters, options)

@@ -35,7 +35,7 @@ func (r *release) members() (map[string]member, error) {
 
 func (r *release) membersAsDeclared() error {
 	members, err := r.members()
-	if err != nil || r.replicas == 1 && len(members) == 0 {
+	if err != nil || (r.replicas == 1 && len(members) == 0) {
 		return err
 	}
 	for ordinal := range r.replicas {

@@ -70,7 +70,8 @@ func run(t *testing.T, containers ...*container) {
 		p := harness.Launch(t, harness.Command{Args: args, Env: c.variables})
 		c.process = p
 		t.Cleanup(func() {
-			if p.Stop(); t.Failed() {
+			p.Stop()
+			if t.Failed() {
 				t.Logf("the log of %s:\n%s", c.host, p.Log())
 			}
 		})

@@ -156,7 +156,8 @@ func (c *conn) read(group int) (string, error) {
 		}
 		items := make([]string, max(n, 0))
 		for i := range items {
-			if items[i], err = c.read(0); err != nil {
+			items[i], err = c.read(0)
+			if err != nil {
 				return "", err
 			}
 		}

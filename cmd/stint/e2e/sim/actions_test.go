@@ -175,7 +175,7 @@ func slowNetwork(s *scheduler) bool {
 // flood sends a node more than its shard can commit within the time for a decision. Virtual time stands still while a
 // node computes, so it takes a slow network and long keys.
 func flood(s *scheduler) bool {
-	if s.calm && s.once["transfer"] || !s.first("flood") {
+	if (s.calm && s.once["transfer"]) || !s.first("flood") {
 		return false
 	}
 	t := s.anyNode()
@@ -263,7 +263,7 @@ func block(s *scheduler) bool {
 
 func transfer(s *scheduler) bool {
 	via := s.replica()
-	if via == nil || s.calm && s.once["flood"] { // on its slow network, an election may outlast the time for a decision
+	if via == nil || (s.calm && s.once["flood"]) { // on its slow network, an election may outlast the time for a decision
 		return false
 	}
 	s.once["transfer"] = true
@@ -313,7 +313,7 @@ func removeNode(s *scheduler) bool {
 
 func removeRunningNode(s *scheduler) bool {
 	t := s.replica()
-	if t == nil || s.calm && s.once["flood"] || !s.first("members of "+prefix(t.shard)) {
+	if t == nil || (s.calm && s.once["flood"]) || !s.first("members of "+prefix(t.shard)) {
 		return false
 	}
 	s.once["transfer"] = true // if it leads
@@ -331,7 +331,8 @@ func moveSlots(s *scheduler) bool {
 	if s.rebalance {
 		command = []string{"SHARDS", "REMOVE", fmt.Sprint(len(s.shards))}
 	}
-	if s.addsShard = !s.rebalance && s.oneIn(2); s.addsShard {
+	s.addsShard = !s.rebalance && s.oneIn(2)
+	if s.addsShard {
 		s.then(0, (*system).addLastShard, "add the last shard")
 	}
 	s.then(0, func(s *system) { s.move(via.in(s), slices.Concat(command, []string{"TOKEN", "sim"})) }, "%v through %v", command, via)

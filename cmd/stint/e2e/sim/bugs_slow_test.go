@@ -36,7 +36,7 @@ func TestSeededBugsAreFound(t *testing.T) {
 				p := newPlan(seed)
 				// With earlydrop several entries are uncommitted at once, so a node that restarts may stop, which ends the search.
 				// So would a slow disk, on which the shards cannot even be set up.
-				if !p.hasStep(b.step) || b.bug == "earlydrop" && (p.hasStep("start ") || p.hasStep("it is back")) {
+				if !p.hasStep(b.step) || (b.bug == "earlydrop" && (p.hasStep("start ") || p.hasStep("it is back"))) {
 					continue
 				}
 				tried++

@@ -58,7 +58,8 @@ func (c coverage) missing() []string {
 	for _, via := range slices.Concat(wireFrontEnds, goFrontEnds) {
 		want = append(want, "allowed by "+via.name)
 	}
-	if want = slices.DeleteFunc(want, func(what string) bool { return c[what] > 0 }); len(want) == 0 {
+	want = slices.DeleteFunc(want, func(what string) bool { return c[what] > 0 })
+	if len(want) == 0 {
 		return nil
 	}
 	return want

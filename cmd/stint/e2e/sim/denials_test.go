@@ -18,7 +18,8 @@ const deniedAlone = "denied without a quorum"
 
 // planStaleDenials gives every fourth seed the option. It has dice of its own, so it changes no other part of a plan.
 func (p *plan) planStaleDenials() {
-	if p.staleDenials = p.seed%4 == 2 && len(p.shards) > 0; !p.staleDenials || p.calm {
+	p.staleDenials = p.seed%4 == 2 && len(p.shards) > 0
+	if !p.staleDenials || p.calm {
 		return
 	}
 	s := &scheduler{plan: p, dice: newDice(p.seed, 46)}
@@ -44,7 +45,8 @@ func deposeWhileDenying(s *scheduler, t *target) {
 				c := s.newCaller(harness.Operator, via)
 				defer c.close()
 				for end := time.Now().Add(repeatFor); ; <-time.After(20 * time.Millisecond) {
-					if c.send(&request{via: viaThrottle, node: via, cost: cost, keys: []key{{throttle, byHeader, 60 + i}}}); !time.Now().Before(end) {
+					c.send(&request{via: viaThrottle, node: via, cost: cost, keys: []key{{throttle, byHeader, 60 + i}}})
+					if !time.Now().Before(end) {
 						return
 					}
 				}

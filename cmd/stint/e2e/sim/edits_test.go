@@ -62,7 +62,8 @@ func (s *scheduler) deliver(e edition, way string, to ...*target) {
 			if way == "restart" {
 				t.in(s).Stop()
 			}
-			if s.edit(t.in(s), e); way == "reload" {
+			s.edit(t.in(s), e)
+			if way == "reload" {
 				s.reload(t.in(s))
 			}
 		}, "give %v the files %v, by %s", t, e, way)
@@ -171,7 +172,8 @@ func breakFile(s *scheduler) bool {
 	restarts, repaired := s.oneIn(2), s.oneIn(2)
 	for _, t := range reached[:1+s.IntN(len(reached))] {
 		s.then(s.between(0, 300*time.Millisecond), func(s *system) {
-			if s.damage(t.in(s), k, how); restarts {
+			s.damage(t.in(s), k, how)
+			if restarts {
 				t.in(s).Kill()
 			} else if !s.plan.watch {
 				s.reload(t.in(s))
@@ -228,7 +230,8 @@ func dropAndRestore(s *scheduler) bool {
 	raised := key{site, byHeader + byDescriptor - blocked.family, blocked.number}
 	s.then(0, func(s *system) { s.overrideSite(via.in(s), blocked, raised) }, "block %v and raise the limit of %v through %v", blocked, raised, via)
 	e := s.nextEdition()
-	if e.keeps = 0; s.oneIn(2) {
+	e.keeps = 0
+	if s.oneIn(2) {
 		way, all := s.way(), s.fleet()
 		s.deliver(e, way, all...)
 		s.deliver(edition{}, way, all...)

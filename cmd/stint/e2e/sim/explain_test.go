@@ -168,7 +168,7 @@ func (h *history) explainChange(r revision) (why string) {
 		return fmt.Sprintf("the operator was told of revision %d and the error %v", c.result.Revision, c.err)
 	}
 	for _, k := range kinds {
-		if c.edition != nil && r.texts[k] != h.plan.text(k, *c.edition) || c.edition == nil && (r.Number < 3 || r.texts[k] != h.revisions[r.Number-3].texts[k]) {
+		if (c.edition != nil && r.texts[k] != h.plan.text(k, *c.edition)) || (c.edition == nil && (r.Number < 3 || r.texts[k] != h.revisions[r.Number-3].texts[k])) {
 			return fmt.Sprintf("its %s are not those that were asked for", k)
 		}
 	}

@@ -70,7 +70,7 @@ func (p *plan) text(k embedded.Kind, e edition) string {
 		b.WriteString(p.billedPolicies())
 	}
 	for n := range maxVersions {
-		if n == e.version || k == embedded.Policies && e.has(n) {
+		if n == e.version || (k == embedded.Policies && e.has(n)) {
 			add(version(n))
 		}
 	}

@@ -22,7 +22,8 @@ func sendDirect(_ *caller, r *request) error {
 		return err
 	}
 	defer direct.Close()
-	if err = call(direct, r); r.node.Server() != server { // a simulated process lives on after a kill, but its disk does not
+	err = call(direct, r)
+	if r.node.Server() != server { // a simulated process lives on after a kill, but its disk does not
 		r.effect = harness.Unknown
 		return errors.New("the program has ended meanwhile")
 	}

@@ -60,12 +60,14 @@ func (c *caller) post(r *request, path, body string, header map[string]string) e
 	if mode != "" || resp.StatusCode == http.StatusServiceUnavailable {
 		r.effect = harness.Unknown // failure modes also answer for decisions that were lost
 	}
-	if r.allowed = resp.StatusCode == http.StatusOK; !r.allowed && resp.StatusCode != http.StatusTooManyRequests {
+	r.allowed = resp.StatusCode == http.StatusOK
+	if !r.allowed && resp.StatusCode != http.StatusTooManyRequests {
 		return fmt.Errorf("%s: %s", resp.Status, text)
 	}
 	w := rowOfHeader(r, resp.Header)
 	w.reason = cmp.Or(mode, w.reason)
-	if r.rows = []row{w}; len(r.keys) > 1 { // the header describes only one of them
+	r.rows = []row{w}
+	if len(r.keys) > 1 { // the header describes only one of them
 		w = row{reason: mode}
 		r.rows = []row{w, w}
 	}

@@ -92,7 +92,7 @@ func (h *history) charge(k key, r *request) (certain, possible int64) {
 
 // count returns the key's count after a request, if the response tells it. Borrowers only estimate it.
 func (r *request) count(k key) (n int64, told bool) {
-	if r.err != nil || len(r.keys) > 1 && !r.allowed || k.policy.name == hot && !r.final {
+	if r.err != nil || (len(r.keys) > 1 && !r.allowed) || (k.policy.name == hot && !r.final) {
 		return 0, false
 	}
 	w := r.row(k)

@@ -81,7 +81,8 @@ func TestEachInvariantOfRevisionsCanFail(t *testing.T) {
 	revise := func(source, author string, policies, rules edition) {
 		r := revision{embedded.Revision{Number: uint64(len(h.revisions) + 1), Time: h.start.Add(now), Source: source, Author: author}, map[embedded.Kind]string{}}
 		for k, e := range map[embedded.Kind]edition{embedded.Policies: policies, embedded.Rules: rules, embedded.EnvoyRules: rules} {
-			if r.texts[k] = h.plan.text(k, e); r.Number == 1 || r.texts[k] != h.revisions[r.Number-2].texts[k] {
+			r.texts[k] = h.plan.text(k, e)
+			if r.Number == 1 || r.texts[k] != h.revisions[r.Number-2].texts[k] {
 				r.Changed = append(r.Changed, k)
 			}
 		}

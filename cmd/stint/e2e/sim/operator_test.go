@@ -97,7 +97,7 @@ func (s *system) change(via *harness.Node, e *edition) {
 			c.err = embedded.ErrIndeterminate
 		}
 		nothingBefore := e == nil && errors.Is(c.err, embedded.ErrInvalid)
-		if s.history.isCalm() && (c.err != nil && !nothingBefore || c.result.Behind != nil) {
+		if s.history.isCalm() && ((c.err != nil && !nothingBefore) || c.result.Behind != nil) {
 			s.history.violate(needless, "%s through %s: %v, and %v are behind", c.author, via.Name, c.err, c.result.Behind)
 		}
 	})
@@ -129,7 +129,8 @@ func (s *system) block(via *harness.Node, k key, lift time.Duration) {
 		if !s.insist(via, "OVERRIDE", "SET", k.policy.name, name, "BLOCK") {
 			return
 		}
-		if s.history.mark(&b.acknowledged); lift > 0 {
+		s.history.mark(&b.acknowledged)
+		if lift > 0 {
 			<-time.After(lift)
 			s.history.mark(&b.lifted)
 			s.insist(via, "OVERRIDE", "DEL", k.policy.name, name)

@@ -125,7 +125,8 @@ func newPlan(seed uint64) *plan {
 
 	s := &scheduler{plan: p, dice: d, once: map[string]bool{}}
 	choices, editChoices := actions, edits
-	if p.calm = seed%6 == 0; p.calm {
+	p.calm = seed%6 == 0
+	if p.calm {
 		choices, editChoices = harmless, harmlessEdits
 	}
 	for range d.IntN(9) {

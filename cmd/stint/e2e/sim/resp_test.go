@@ -105,7 +105,8 @@ func counted(r *request, reply any, err error) error {
 	if e, ok := reply.(harness.ReplyError); ok {
 		err = e
 	}
-	if r.effect = harness.OutcomeOf(err); err == nil {
+	r.effect = harness.OutcomeOf(err)
+	if err == nil {
 		r.allowed, r.rows = true, []row{{limit: incr.limit, remaining: incr.limit - reply.(int64)}}
 	}
 	return err
@@ -134,7 +135,8 @@ func sendToClusterPort(c *caller, r *request) error {
 		if moved.Code() != "MOVED" {
 			return counted(r, reply, err)
 		}
-		if addr = strings.Fields(string(moved))[2]; hops == 3 {
+		addr = strings.Fields(string(moved))[2]
+		if hops == 3 {
 			r.effect = harness.NotApplied
 			return err
 		}

@@ -87,7 +87,8 @@ func (s *system) editLast() {
 			c := s.newCaller(harness.Operator, n)
 			for f, via := range viaRule {
 				r := &request{via: via, node: n, keys: []key{{site, family(f), 300 + i}}, cost: 1}
-				if c.send(r); !r.decided() || r.rows[0].limit != version(e.version).limit {
+				c.send(r)
+				if !r.decided() || r.rows[0].limit != version(e.version).limit {
 					s.history.violate(late, "%v after the deciding reload of %v: %v", within, e, r)
 				}
 			}

@@ -71,7 +71,8 @@ func deploy(c *harness.Cluster, p *plan) *system {
 	s.members().Start()
 	for i, sidecar := range p.sidecars {
 		n := c.AddSidecar(fmt.Sprint("sidecar", i+1), s.shards[0])
-		if s.serve(n, sidecar.fail); !sidecar.follows {
+		s.serve(n, sidecar.fail)
+		if !sidecar.follows {
 			s.giveFiles(n)
 		}
 		n.Config.Upstream.Sidecars = 2

@@ -211,7 +211,8 @@ func (s *system) awaitService() (resumed bool) {
 				if via.peeks {
 					r.cost = 0
 				}
-				if c.send(r); r.decided() {
+				c.send(r)
+				if r.decided() {
 					return ""
 				}
 				return fmt.Sprint("there is no decision: ", r)
@@ -254,7 +255,8 @@ func (s *system) readAll() {
 		case incr:
 			r.via = viaIncr
 		}
-		if c.send(r); !r.decided() {
+		c.send(r)
+		if !r.decided() {
 			s.history.violate(stuck, "a healthy system makes no decision: %v", r)
 		}
 	}

@@ -84,8 +84,11 @@ func watch(test string, beats *atomic.Int64, ended <-chan struct{}) {
 		// One look could meet a mutex whose holder is outside the bubble, such as that of a pool.
 		if stacks := lockedOut(); stacks == "" {
 			suspicions = 0
-		} else if suspicions++; suspicions == 3 {
-			panic(test + ": virtual time stands still, because these goroutines wait for a mutex:\n\n" + stacks)
+		} else {
+			suspicions++
+			if suspicions == 3 {
+				panic(test + ": virtual time stands still, because these goroutines wait for a mutex:\n\n" + stacks)
+			}
 		}
 	}
 }

@@ -77,7 +77,7 @@ func (s *stream) send(data []byte) {
 // deliver hands the reader what is due and may pass, in order, and sets the timer for the rest.
 func (s *stream) deliver() {
 	f, back := s.fault(), s.reverse.fault()
-	if f.Refuse || back.Refuse || (s.torn || s.reverse.torn) && !f.Drop && !back.Drop {
+	if f.Refuse || back.Refuse || ((s.torn || s.reverse.torn) && !f.Drop && !back.Drop) {
 		s.reset, s.reverse.reset, s.inFlight = true, true, nil
 		s.changed.Broadcast()
 		s.reverse.changed.Broadcast()

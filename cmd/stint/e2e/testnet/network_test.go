@@ -62,7 +62,8 @@ func TestFaults(t *testing.T) {
 			send(t, a, "one")
 			n.Heal()
 			send(t, a, "two")
-			if receive(t, b, "onetwo", nil); time.Since(sent) != 80*time.Millisecond+Latency {
+			receive(t, b, "onetwo", nil)
+			if time.Since(sent) != 80*time.Millisecond+Latency {
 				t.Errorf("took %v", time.Since(sent))
 			}
 		},

@@ -34,7 +34,8 @@ func TestAReservedPortServesAgainAndGoesToNobodyElse(t *testing.T) {
 		if err != nil {
 			t.Fatal(err)
 		}
-		if l.Close(); held[l.Addr().String()] {
+		l.Close()
+		if held[l.Addr().String()] {
 			t.Fatalf("%s was given away", l.Addr())
 		}
 	}

@@ -86,7 +86,8 @@ func (c *checkCommand) run(p *cli.Process) (int, error) {
 		return cli.ExitUsage, cli.Invalid("descriptor", err.Error())
 	}
 	r := &checkReport{OK: true, Matches: []checkMatch{}, Unmatched: []string{}}
-	if c.load(p, r); len(r.Files) == 0 {
+	c.load(p, r)
+	if len(r.Files) == 0 {
 		return cli.ExitUsage, errors.New("check wants a FILE: stint check ./rules.yaml")
 	}
 	proxies, err := gateway.ParseProxies(c.TrustedProxies)

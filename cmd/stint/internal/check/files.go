@@ -112,17 +112,20 @@ func (c *checkCommand) load(p *cli.Process, r *checkReport) {
 				err = errors.New(strings.TrimPrefix(err.Error(), "--aclfile: "))
 			}
 		case kindPolicies:
-			if f.policies, err = rules.ReadPolicies(f.Path); err == nil {
+			f.policies, err = rules.ReadPolicies(f.Path)
+			if err == nil {
 				f.Count = len(f.policies.All)
 				f.warn(f.policies.Warnings...)
 			}
 		case kindRules:
-			if f.requests, err = rules.OpenRequests(f.Path, quiet); err == nil {
+			f.requests, err = rules.OpenRequests(f.Path, quiet)
+			if err == nil {
 				f.Count = len(f.requests.Origins())
 				f.warn(f.requests.Warnings()...)
 			}
 		case kindEnvoy:
-			if f.envoy, err = rules.OpenEnvoy(f.Path, quiet); err == nil {
+			f.envoy, err = rules.OpenEnvoy(f.Path, quiet)
+			if err == nil {
 				f.Count = len(f.envoy.Origins())
 				f.warn(f.envoy.Warnings()...)
 			}

@@ -37,7 +37,7 @@ func (r *checkReport) matched(input string, o *rules.Origin, l *ask.Limit) *chec
 	m := checkMatch{Input: input, Rule: o.Name, File: o.File, Line: o.Line, Action: "pass"}
 	if l.Policy != nil {
 		m.Action, m.Limit, m.Key, m.Cost = "limit", string(l.Policy), string(l.Stored()), l.Cost
-		if l.Apart == ask.Shadow || r.policies[m.Limit] != nil && r.policies[m.Limit].Shadow {
+		if l.Apart == ask.Shadow || (r.policies[m.Limit] != nil && r.policies[m.Limit].Shadow) {
 			m.Action = "shadow"
 		}
 	}
@@ -59,7 +59,7 @@ func (c *checkCommand) request() (*http.Request, error) {
 	}
 	r := &http.Request{Method: http.MethodGet, Host: "localhost", Header: http.Header{}, RemoteAddr: netip.AddrPortFrom(client, 0).String()}
 	words := strings.Fields(c.Request)
-	if len(words) == 2 || len(words) == 3 && strings.HasPrefix(words[2], "HTTP/") { // as in an access log
+	if len(words) == 2 || (len(words) == 3 && strings.HasPrefix(words[2], "HTTP/")) { // as in an access log
 		r.Method, words = strings.ToUpper(words[0]), words[1:2]
 	}
 	target := strings.Join(words, " ")
@@ -96,7 +96,8 @@ func (r *checkReport) matchRequest(input string, request *http.Request, h *gatew
 	}
 	var all []gateway.Match
 	for _, f := range r.Files {
-		if h.Rules = f.requests; h.Rules != nil {
+		h.Rules = f.requests
+		if h.Rules != nil {
 			all = append(all, h.Matches(request)...)
 		}
 	}
@@ -164,7 +165,8 @@ func (r *checkReport) matchDescriptors(inputs []string, domain string, descripto
 			case found.Replaced:
 				m.Action = "replaced"
 			case found.Rule.Blocked: // its limit and cost are stand-ins for 0
-				if m.Limit, m.Key, m.Cost = "", "", 0; !found.Rule.Shadow {
+				m.Limit, m.Key, m.Cost = "", "", 0
+				if !found.Rule.Shadow {
 					m.Action = "refuse"
 				}
 			}

@@ -38,7 +38,8 @@ func TestARequestIsSentAsByAGateway(t *testing.T) {
 				err = report.matchRequest(request, r, &gateway.Handler{Forwarded: forwarded})
 			}
 			var out strings.Builder
-			if report.write(&out); err != nil || !strings.Contains(out.String(), want) {
+			report.write(&out)
+			if err != nil || !strings.Contains(out.String(), want) {
 				t.Errorf("%s, Forwarded %v: %v\n%s\nwant %s", request, forwarded, err, &out, want)
 			}
 		}
@@ -65,7 +66,8 @@ func TestAnUnreadableCostIsShown(t *testing.T) {
 			err = report.matchRequest("/", r, new(gateway.Handler))
 		}
 		var out strings.Builder
-		if report.write(&out); err != nil || !strings.HasSuffix(out.String(), want) {
+		report.write(&out)
+		if err != nil || !strings.HasSuffix(out.String(), want) {
 			t.Errorf("%s: %v\n%s\nwant %s", cost, err, &out, want)
 		}
 	}

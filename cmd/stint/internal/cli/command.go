@@ -164,8 +164,8 @@ func (c *Command) unknown(line []string, text string) error {
 
 // mentionsPassword reports whether text contains the name of an option for the password, or a URL with one.
 func mentionsPassword(text string) bool {
-	return strings.Contains(strings.ToLower(text), "requirepass") || strings.Contains(text, "source-password") && !strings.Contains(text, "source-password-file") ||
-		strings.Contains(text, "://") && strings.Contains(text, "@")
+	return strings.Contains(strings.ToLower(text), "requirepass") || (strings.Contains(text, "source-password") && !strings.Contains(text, "source-password-file")) ||
+		(strings.Contains(text, "://") && strings.Contains(text, "@"))
 }
 
 // like suggests an option with a similar name, if there is one.

@@ -121,7 +121,8 @@ func scalars(n *yaml.Node) (v fileValue, err error) {
 		n = n.Alias
 	}
 	items := []*yaml.Node{n}
-	if v.list = n.Kind == yaml.SequenceNode; v.list {
+	v.list = n.Kind == yaml.SequenceNode
+	if v.list {
 		items = n.Content
 	}
 	for _, item := range items {

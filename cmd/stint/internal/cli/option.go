@@ -128,7 +128,8 @@ func (o *Option) decode() error {
 		return nil
 	case reflect.Bool:
 		on, err := server.ParseBool(text)
-		if v.SetBool(on != o.has("negated")); err != nil && !o.IsSwitch() {
+		v.SetBool(on != o.has("negated"))
+		if err != nil && !o.IsSwitch() {
 			return fmt.Errorf("%q is not one of yes, no", text)
 		}
 		return err

@@ -95,7 +95,7 @@ func ancestors(mountinfo, fsType, cgroup string) (dirs []string) {
 	for line := range strings.Lines(mountinfo) {
 		before, after, _ := strings.Cut(line, " - ")
 		mount, system := strings.Fields(before), strings.Fields(after) // see proc_pid_mountinfo(5)
-		if len(mount) < 5 || len(system) < 3 || system[0] != fsType || fsType == "cgroup" && !hasMemory(system[2]) {
+		if len(mount) < 5 || len(system) < 3 || system[0] != fsType || (fsType == "cgroup" && !hasMemory(system[2])) {
 			continue
 		}
 		subtree, point := unescape.Replace(mount[3]), unescape.Replace(mount[4])

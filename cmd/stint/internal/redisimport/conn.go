@@ -60,7 +60,8 @@ func (c *conn) flush() ([]resp.Reply, error) {
 	out, n := c.out.B, c.queued
 	c.out.B, c.queued = out[:0], 0
 	clear(c.replies)
-	if c.replies = c.replies[:0]; n == 0 {
+	c.replies = c.replies[:0]
+	if n == 0 {
 		return nil, nil
 	}
 	// A server may stop reading until its replies are read.

@@ -84,10 +84,12 @@ type importer struct {
 func Run(ctx context.Context, o Options) (*Report, error) {
 	im := &importer{Options: o}
 	var err error
-	if im.target, err = describeTarget(&o); err != nil {
+	im.target, err = describeTarget(&o)
+	if err != nil {
 		return nil, err
 	}
-	if im.source, err = describeSource(&o); err != nil {
+	im.source, err = describeSource(&o)
+	if err != nil {
 		return nil, err
 	}
 	if im.source.runID != "" && im.source.runID == im.target.runID {

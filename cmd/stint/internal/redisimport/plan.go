@@ -131,7 +131,8 @@ func (w *writer) inspectOthers(all []held, keys []string, others []int) error {
 	}
 	var values []int
 	for at, i := range others {
-		if all[i].kind = kinds[types[at].Text]; all[i].kind != nil {
+		all[i].kind = kinds[types[at].Text]
+		if all[i].kind != nil {
 			w.c.queueWith(all[i].kind.args, all[i].kind.read, keys[i])
 			values = append(values, i)
 		} else if types[at].Text == "none" {

@@ -135,7 +135,8 @@ func (r *reader) succeeded(e *entry, reply resp.Reply) bool {
 }
 
 func (r *reader) typed(e *entry, name resp.Reply) bool {
-	switch e.kind = kinds[name.Text]; {
+	e.kind = kinds[name.Text]
+	switch {
 	case name.Text == "none":
 		r.tally.vanished()
 	case e.kind == nil:
@@ -149,7 +150,8 @@ func (r *reader) typed(e *entry, name resp.Reply) bool {
 // each of them.
 func (r *reader) measure(entries []*entry) ([]*entry, error) {
 	within := func(e *entry, n int64, most int) bool {
-		if e.bytes = int(n); n > int64(most) {
+		e.bytes = int(n)
+		if n > int64(most) {
 			r.tally.skip(r.db, e.key, tooLarge, "")
 		}
 		return n <= int64(most)
@@ -203,7 +205,8 @@ func (r *reader) fetch(entries []*entry, queue func(*entry)) (found []*entry, er
 	for group := range slices.Chunk(entries, perTransaction) {
 		own := replies[:2+2*len(group)]
 		results := own[len(own)-1].Items
-		if replies = replies[len(own):]; len(results) != 2*len(group) {
+		replies = replies[len(own):]
+		if len(results) != 2*len(group) {
 			if err := r.aborted(group, own); err != nil {
 				return nil, err
 			}
@@ -269,7 +272,8 @@ func (r *reader) withoutFieldTTLs(entries []*entry) (kept []*entry, err error) {
 	for _, e := range entries {
 		if e.kind == hashKind {
 			ttls := replies[0]
-			switch replies = replies[1:]; {
+			replies = replies[1:]
+			switch {
 			case strings.HasPrefix(ttls.Text, "ERR unknown command"):
 				r.source.fieldTTL = false
 			case !r.succeeded(e, ttls):

@@ -128,7 +128,8 @@ func newTally(o Options, policies []string) *tally {
 // beginPass forgets what the next pass will find again.
 func (t *tally) beginPass() {
 	r := &t.report
-	if r.Passes++; r.Passes == 1 || r.DryRun {
+	r.Passes++
+	if r.Passes == 1 || r.DryRun {
 		*r, t.prefixes = Report{DryRun: r.DryRun, Passes: r.Passes}, map[string]*Prefix{}
 	}
 	r.Unchanged, r.Kept, r.Skipped, r.Expired, t.reasons = 0, 0, 0, 0, map[outcome]*Reason{}
@@ -227,7 +228,8 @@ func (t *tally) explain(db int, key string, why outcome, detail string) {
 		t.reasons[why] = r
 	}
 	verb := "skipped"
-	if r.Keys++; r.Kept {
+	r.Keys++
+	if r.Kept {
 		verb = "kept"
 		t.report.Kept++
 	} else {
@@ -259,7 +261,8 @@ func (t *tally) finish(free *int64, err error) (*Report, error) {
 	}
 	var lost int64
 	for _, why := range slices.Sorted(maps.Keys(t.reasons)) {
-		if r.Reasons = append(r.Reasons, t.reasons[why]); t.reasons[why].Error {
+		r.Reasons = append(r.Reasons, t.reasons[why])
+		if t.reasons[why].Error {
 			lost += t.reasons[why].Keys
 		}
 	}

@@ -77,11 +77,13 @@ func (s *scanner) database(ctx context.Context, addr string, db int) error {
 		if err := r.read(s.wanted(db, page.Items[1].Items)); err != nil {
 			return err
 		}
-		if s.visited += pageKeys; time.Since(s.shown) >= quietFor {
+		s.visited += pageKeys
+		if time.Since(s.shown) >= quietFor {
 			s.shown = time.Now()
 			s.Progress.Exported(s.tally.matched(), min(99, 100*s.visited/max(s.total, 1)))
 		}
-		if scan[1] = page.Items[0].Text; scan[1] == "0" {
+		scan[1] = page.Items[0].Text
+		if scan[1] == "0" {
 			break
 		}
 	}
@@ -94,7 +96,8 @@ func (s *scanner) wanted(db int, keys []resp.Reply) []*entry {
 	wanted := make([]*entry, 0, len(keys))
 	for i, key := range keys {
 		e := &entries[i]
-		switch e.key = key.Text; {
+		e.key = key.Text
+		switch {
 		case !s.matches(e.key), db == 0 && strings.HasPrefix(e.key, ledgerKey):
 		case db >= s.target.databases:
 			s.tally.skip(db, e.key, noDatabase, "")

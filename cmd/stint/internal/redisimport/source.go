@@ -81,7 +81,8 @@ func (s *source) topology() ([]node, error) {
 	var covered slot.Set
 	for i, addr := range addrs {
 		var err error
-		if nodes[i], err = s.describe(addr, &covered); err != nil {
+		nodes[i], err = s.describe(addr, &covered)
+		if err != nil {
 			return nil, err
 		}
 	}
@@ -108,7 +109,8 @@ func (s *source) masters() (addrs []string, err error) {
 			continue
 		}
 		ranges, failed := c.do("CLUSTER", "SLOTS")
-		if c.close(); failed != nil {
+		c.close()
+		if failed != nil {
 			err = failed
 			continue
 		}

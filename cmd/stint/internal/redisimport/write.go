@@ -108,7 +108,8 @@ func (w *writer) apply(db int, changes []change) error {
 	}
 	var small []change
 	for _, c := range changes {
-		if c.sent = c.would; max(len(c.words), len(c.held.reply.Items)) <= scriptWords {
+		c.sent = c.would
+		if max(len(c.words), len(c.held.reply.Items)) <= scriptWords {
 			small = append(small, c)
 		} else if err := w.replaceLarge(c); err != nil {
 			return err

@@ -30,7 +30,8 @@ func (p *Progress) Show(moved, total int64, waiting string) {
 		p.Say("waiting: %s", waiting)
 	}
 	resumed := waiting == "" && p.waiting != ""
-	if p.waiting = waiting; total <= 0 {
+	p.waiting = waiting
+	if total <= 0 {
 		return
 	}
 	moved = min(max(moved, 0), total)

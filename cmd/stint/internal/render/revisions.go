@@ -109,7 +109,8 @@ func (p *Printer) summary(all []Difference) {
 	count := map[string]int{}
 	var marked []string
 	for _, d := range all {
-		if count[d.Action]++; d.Confirm {
+		count[d.Action]++
+		if d.Confirm {
 			marked = append(marked, d.Name)
 		}
 	}
@@ -188,7 +189,8 @@ func (p *Printer) Applied(o *Outcome) {
 }
 
 func (p *Printer) made(r *KeptRevision) (when, how string) {
-	if how = r.Source; r.Restores > 0 {
+	how = r.Source
+	if r.Restores > 0 {
 		how += fmt.Sprint(" to ", r.Restores)
 	}
 	return time.UnixMilli(r.TimeMs).In(p.Zone).Format(time.DateTime) + p.zone(), how

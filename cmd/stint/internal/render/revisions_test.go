@@ -25,13 +25,15 @@ func TestWhatNeedsAConfirmationIsNotLostInALongDifference(t *testing.T) {
 	var out strings.Builder
 	p := Printer{W: &out}
 	c := Comparison{Changed: []string{"rules"}, Changes: []Difference{{Kind: "policies", Name: "login", Action: "removed", Confirm: true}}}
-	if p.Comparison(&c); !strings.Contains(out.String(), "policies:\n  - login") || strings.Contains(out.String(), "In all") {
+	p.Comparison(&c)
+	if !strings.Contains(out.String(), "policies:\n  - login") || strings.Contains(out.String(), "In all") {
 		t.Error(out.String())
 	}
 	for i := range screenful {
 		c.Changes = append(c.Changes, Difference{Kind: "rules", Name: fmt.Sprint("r", i), Action: "added"})
 	}
-	if p.Comparison(&c); !strings.HasSuffix(out.String(), "In all: 10 added, 0 changed, 1 removed. Marked with !: login.\n") {
+	p.Comparison(&c)
+	if !strings.HasSuffix(out.String(), "In all: 10 added, 0 changed, 1 removed. Marked with !: login.\n") {
 		t.Error(out.String())
 	}
 }

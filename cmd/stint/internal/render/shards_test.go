@@ -39,7 +39,8 @@ func TestProgressRedrawsOnlyATerminal(t *testing.T) {
 			p.Show(1, 100, "")
 			p.Show(2, 100, "")
 			p.Show(50, 100, "full")
-			if p.End(); out.String() != want {
+			p.End()
+			if out.String() != want {
 				t.Errorf("terminal %v: %q, want %q", terminal, &out, want)
 			}
 		})

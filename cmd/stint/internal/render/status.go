@@ -196,7 +196,7 @@ func journalOf(i health.Info) string {
 // clusterRows returns the lines about the cluster. A single server has none.
 func (r *Status) clusterRows() (rows []string) {
 	nodes := r.Info.Nodes()
-	if r.Info["raft_state"] == "" || len(nodes) == 1 && nodes[0]["raft"] == "local" {
+	if r.Info["raft_state"] == "" || (len(nodes) == 1 && nodes[0]["raft"] == "local") {
 		return nil
 	}
 	rows = append(rows, fmt.Sprintf("node %s is %s in term %s; the leader is %s; log to %s, applied to %s",

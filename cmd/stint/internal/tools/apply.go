@@ -102,7 +102,8 @@ func (c *Changing) change(o *operation, remote *Remote, words []string, d *docum
 	if c.DryRun || len(plan.Changed) == 0 {
 		return o.write(plan, func() { o.NotApplied(plan) })
 	}
-	if words = append(words, "IF", fmt.Sprint(plan.From)); plan.NeedsConfirmation {
+	words = append(words, "IF", fmt.Sprint(plan.From))
+	if plan.NeedsConfirmation {
 		if o.json || d.piped || !o.process.Attended {
 			return errors.Join(o.write(plan, func() {}), errors.New("nothing is changed, because this needs a confirmation: give --yes"))
 		}

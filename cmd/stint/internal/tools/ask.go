@@ -89,7 +89,8 @@ func (a *asker) Do(_ context.Context, commands ...[]string) ([]resp.Reply, error
 	all := make([]resp.Reply, len(commands))
 	for i := range all {
 		var err error
-		if all[i], err = resp.Read(a.r); errors.Is(err, resp.ErrNoRedis) {
+		all[i], err = resp.Read(a.r)
+		if errors.Is(err, resp.ErrNoRedis) {
 			return nil, fmt.Errorf("%w: this may be --http-addr or --admin-addr; clients use --addr, which is port 6390 by default", err)
 		} else if err != nil {
 			return nil, readReason(errors.Join(err, sent))

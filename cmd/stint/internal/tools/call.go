@@ -161,7 +161,8 @@ func verdict(r resp.Reply, fields []string) (sentence string, passes bool) {
 		if i := slices.Index(fields, "reason"); i < len(r.Items) && r.Items[i].Text == "lost" {
 			return "lost: the key has no such loan, so drop its tokens and use a new id", false
 		}
-		if refused = wait != 0; !refused && number("horizon_ms") == 0 {
+		refused = wait != 0
+		if !refused && number("horizon_ms") == 0 {
 			return "this key lends nothing: use LIMIT", false
 		}
 	}

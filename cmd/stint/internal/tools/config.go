@@ -65,7 +65,8 @@ func (c *configCommand) Validate() error {
 	}
 	for i, arg := range c.Args {
 		n, err := strconv.ParseUint(arg, 10, 63)
-		if c.Args[i] = fmt.Sprint(n); err != nil || n == 0 {
+		c.Args[i] = fmt.Sprint(n)
+		if err != nil || n == 0 {
 			return fmt.Errorf("config %s wants a revision from stint config history, not %q", c.Action, arg)
 		}
 	}

@@ -83,7 +83,8 @@ func (d *documents) readFile(path string, stdin io.Reader) (name string, data []
 		name, r = path, f
 	}
 	d.piped = d.piped || path == "-"
-	switch data, err = io.ReadAll(io.LimitReader(r, check.MaxFile+1)); {
+	data, err = io.ReadAll(io.LimitReader(r, check.MaxFile+1))
+	switch {
 	case err != nil:
 		err = fmt.Errorf("%s: the file cannot be read: %w", name, cmp.Or(errors.Unwrap(err), err))
 	case len(data) > check.MaxFile:

@@ -114,7 +114,8 @@ func (c *importCommand) parseSource(inAddr bool) error {
 		c.source.User = u.User.Username()
 	}
 	inURL, inOption := namesDatabase(c.URL), c.DB != 0 || c.command.Given("db")
-	switch c.database = cmp.Or(c.source.DB, c.DB); {
+	c.database = cmp.Or(c.source.DB, c.DB)
+	switch {
 	case inURL && (inOption || inAddr) && c.source.DB != c.DB:
 		return cli.Invalid("db", fmt.Sprintf("database %d of the source cannot go to %d: each keeps its number", c.source.DB, c.DB))
 	case !inURL && !inOption:
@@ -143,11 +144,13 @@ func (c *importCommand) run(o *operation) (int, error) {
 	report, err := redisimport.Run(context.Background(), options)
 	progress.End()
 	if refusal := (redisimport.Refusal{}); errors.As(err, &refusal) && strings.HasPrefix(refusal.Reply, "NOAUTH") {
-		if err = replyError(refusal.Reply); refusal.Server != "stint" {
+		err = replyError(refusal.Reply)
+		if refusal.Server != "stint" {
 			err = errors.New("the source wants a password: give it with --source-password-file or STINT_SOURCE_PASSWORD")
 		}
 	}
-	if err = errors.Join(err, closeList()); report != nil {
+	err = errors.Join(err, closeList())
+	if report != nil {
 		err = errors.Join(err, o.write(report, func() { o.Import(report) }))
 	}
 	if err != nil {
@@ -160,7 +163,8 @@ func (c *importCommand) run(o *operation) (int, error) {
 // which a server may quote.
 func (c *importCommand) dialSource(addr string) (net.Conn, error) {
 	node := *c.source
-	if node.Addr = []string{addr}; strings.HasPrefix(c.source.Addr[0], tlsPrefix) {
+	node.Addr = []string{addr}
+	if strings.HasPrefix(c.source.Addr[0], tlsPrefix) {
 		node.Addr[0] = tlsPrefix + addr
 	}
 	nc, err := node.connection()

@@ -159,7 +159,8 @@ func (o *operation) except(name, until string, r operate.Rule) (int, error) {
 		if r.For != "" {
 			return 0, cli.Invalid("until", "give either --for or --until")
 		}
-		if r.For, err = periodUntil(until, time.UnixMilli(before.TimeMs).In(o.Zone)); err != nil {
+		r.For, err = periodUntil(until, time.UnixMilli(before.TimeMs).In(o.Zone))
+		if err != nil {
 			return 0, err
 		}
 	}

@@ -75,7 +75,7 @@ func mangled(path string) string {
 func onlyCRLF(r io.ByteReader) (found bool) {
 	for last := byte(0); ; {
 		b, err := r.ReadByte()
-		if err != nil || b == '\n' && last != '\r' {
+		if err != nil || (b == '\n' && last != '\r') {
 			return found && err == io.EOF
 		}
 		found, last = found || b == '\n', b

@@ -55,7 +55,8 @@ func (c *shardsCommand) move(o *operation, shards render.Shards) error {
 		m.words, again = append(m.words, "LOST"), again+" --lost"
 	}
 	m.words = append(m.words, "TOKEN", rand.Text())
-	if m.progress.W = o.W; o.json {
+	m.progress.W = o.W
+	if o.json {
 		m.progress.W = o.stderr
 	}
 	m.progress.Terminal = isTerminal(m.progress.W)
@@ -129,11 +130,12 @@ func (m *mover) watch(ctx context.Context) error {
 		case isRefusal(err) && cause == store.CauseRebalanceStopped: // asking again would begin a new one
 			return errStopped
 		case isRefusal(err):
-			if answered = time.Now(); refused.IsZero() {
+			answered = time.Now()
+			if refused.IsZero() {
 				refused = answered
 			}
 			busy := cause == store.CauseRebalanceBusy || cause == store.CauseShardsBusy
-			if !busy && !m.accepted || time.Since(refused) > takeOver {
+			if (!busy && !m.accepted) || time.Since(refused) > takeOver {
 				return err
 			}
 		case time.Since(answered) > giveUp:

@@ -166,7 +166,8 @@ func (c *recoverCommand) requestOfStopped(confirmed bool) (plan []string, err er
 		return nil, fmt.Errorf("the files in %s belong to another user: run the command as that user, such as with sudo -u stint", c.Dir)
 	}
 	port := &cluster.PortConfig{Join: c.Join, Dial: c.dial}
-	if port.ClientTLS, err = c.raftTLS(); err != nil {
+	port.ClientTLS, err = c.raftTLS()
+	if err != nil {
 		return nil, err
 	}
 	snapshots, err := persist.OpenSnapshots(filepath.Join(c.Dir, persist.SnapshotDir), persist.SnapshotOptions{})

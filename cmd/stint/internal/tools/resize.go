@@ -66,7 +66,8 @@ func (c *resizeCommand) run(p *cli.Process) (int, error) {
 	cfg := cluster.ResizeConfig{Members: members, Join: c.Join, Dial: p.Dial, Report: func(step string) { fmt.Fprintln(p.Stdout, step) }}
 	if c.RaftTLSCert != "" {
 		// Before a first installation there are neither certificates nor nodes, so only a handshake fails without them.
-		if cfg.TLS, err = RaftTLS(embedded.Raft{TLSCA: c.RaftTLSCA, TLSCert: c.RaftTLSCert, TLSKey: c.RaftTLSKey}); err != nil {
+		cfg.TLS, err = RaftTLS(embedded.Raft{TLSCA: c.RaftTLSCA, TLSCert: c.RaftTLSCert, TLSKey: c.RaftTLSKey})
+		if err != nil {
 			fmt.Fprintf(p.Stderr, "warning: no node can be contacted without --raft-tls-cert, --raft-tls-key and --raft-tls-ca: %v\n", err)
 			cfg.TLS = &tls.Config{MinVersion: tls.VersionTLS13}
 		}

@@ -105,7 +105,8 @@ func (c *restoreCommand) load(stdin io.Reader) (err error) {
 	if err != nil {
 		return err
 	}
-	if c.backup, err = verify(c.path, io.Discard, false); err != nil && c.File == standardStream {
+	c.backup, err = verify(c.path, io.Discard, false)
+	if err != nil && c.File == standardStream {
 		// The message is about the temporary copy, and so is the advice at its end.
 		fact, _, _ := strings.Cut(err.Error(), "; it was not touched")
 		return errors.New(strings.NewReplacer("the state file "+c.path, c.name, c.path, c.name).Replace(fact))
@@ -135,7 +136,8 @@ func (c *restoreCommand) spool(stdin io.Reader) (err error) {
 // temporary writes a file that lasts until the command ends, and returns its path.
 func (c *restoreCommand) temporary(name string, write func(io.Writer) error) (path string, err error) {
 	if c.scratch == "" {
-		if c.scratch, err = newScratch(c.Dir); err != nil {
+		c.scratch, err = newScratch(c.Dir)
+		if err != nil {
 			return "", err
 		}
 	}

@@ -64,7 +64,8 @@ func (c *shardsCommand) Validate() error {
 		}
 	case "remove":
 		id, err := strconv.ParseUint(c.Target, 10, 16)
-		if c.id = int(id); err != nil || id == 0 {
+		c.id = int(id)
+		if err != nil || id == 0 {
 			return fmt.Errorf("shards remove wants an ID from stint shards list, not %q: stint shards remove 2", c.Target)
 		}
 	default:

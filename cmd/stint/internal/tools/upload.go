@@ -169,7 +169,7 @@ func (w *waiter) retry(step func() error) error {
 		err := step()
 		code, option := errorCode(err), cli.OptionError(nil)
 		late := !time.Now().Before(w.until) && (code != "NOTYET" || time.Since(begun) >= w.forPeers)
-		if err == nil || code != "" && code != "NOTYET" || errors.As(err, &option) || errors.As(err, new(final)) || late {
+		if err == nil || (code != "" && code != "NOTYET") || errors.As(err, &option) || errors.As(err, new(final)) || late {
 			return err
 		}
 		if why := render.Printable(err.Error()); attempt > 1 && why != w.told {

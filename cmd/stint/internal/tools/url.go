@@ -19,7 +19,7 @@ func (r *Remote) adoptURL() error {
 		return nil
 	}
 	u, err := url.Parse(r.Addr[0])
-	if err != nil || u.Scheme != "redis" && u.Scheme != "rediss" || u.Hostname() == "" || strings.ContainsAny(r.Addr[0], "?#") ||
+	if err != nil || (u.Scheme != "redis" && u.Scheme != "rediss") || u.Hostname() == "" || strings.ContainsAny(r.Addr[0], "?#") ||
 		strings.Contains(strings.Join(r.Addr[1:], ""), "@") { // a comma in the password has split the list
 		return errURL
 	}

@@ -88,7 +88,8 @@ func (u *usageCommand) run(o *operation) (int, error) {
 			return 0, err
 		}
 		for i := range page.rows {
-			if keys++; !page.rows[i].Ended {
+			keys++
+			if !page.rows[i].Ended {
 				running++
 			}
 		}

@@ -34,7 +34,8 @@ func stage(dir, commit string, targets []string) error {
 	if err != nil {
 		return err
 	}
-	if files["THIRD-PARTY-LICENSES"], err = licences(targets); err != nil {
+	files["THIRD-PARTY-LICENSES"], err = licences(targets)
+	if err != nil {
 		return err
 	}
 	for name, data := range files {

@@ -59,7 +59,8 @@ func (c *Controller) settle(ctx context.Context, r *nodeReport) (stored *storedR
 		var m members
 		var lacking []wanted
 		err := c.update(ctx, func(e *edit) error {
-			if m = c.members(); !m.has(m.self) {
+			m = c.members()
+			if !m.has(m.self) {
 				return errNoLeader
 			}
 			if r != nil && !m.has(r.ID) {
@@ -78,7 +79,8 @@ func (c *Controller) settle(ctx context.Context, r *nodeReport) (stored *storedR
 			return nil, err
 		}
 		for _, w := range lacking {
-			if fetched[w] = c.fetch(ctx, m, w); fetched[w] == nil {
+			fetched[w] = c.fetch(ctx, m, w)
+			if fetched[w] == nil {
 				c.unfetched.Store(true)
 			}
 		}
@@ -151,7 +153,7 @@ func (e *edit) awaitsPolicies(p *rules.Parsed, m members) bool {
 	hasBoth := func(id string) bool {
 		files := e.Reports[id].Files
 		next := files[revision.Policies].Supports()
-		edited := next != "" && next != e.Adopted[revision.Policies].Digest || files[revision.Policies].Error != ""
+		edited := (next != "" && next != e.Adopted[revision.Policies].Digest) || files[revision.Policies].Error != ""
 		return files[p.Kind].Supports() == p.Digest && edited
 	}
 	return slices.ContainsFunc(m.voters, hasBoth) && len(p.PolicyWarnings(e.policy)) > 0
@@ -169,7 +171,8 @@ func (e *edit) commitFiles(pending map[revision.Kind]string, parsed map[revision
 		case p == nil:
 			d.Documents[k], d.Release = nil, d.Release || k == revision.Policies
 		default:
-			if d.Documents[k] = p.Document; k == revision.Policies {
+			d.Documents[k] = p.Document
+			if k == revision.Policies {
 				d.Policies = p.Policies.All
 			}
 		}
@@ -200,7 +203,8 @@ func supporters(s *revision.State, m members, pending map[revision.Kind]string) 
 		}
 	}
 	var authors []string
-	if slices.Sort(names); len(names) > 0 && len(m.voters) > 1 {
+	slices.Sort(names)
+	if len(names) > 0 && len(m.voters) > 1 {
 		authors = append(authors, "files of "+strings.Join(slices.Compact(names), ", "))
 	} else if len(names) > 0 || len(gone) == 0 {
 		authors = append(authors, "files")

@@ -89,7 +89,8 @@ func refusedFile(t *testing.T) single {
 		}
 		return err
 	})
-	if s.withFiles(policies("a", "b")); err != nil || s.State().Refused == "" {
+	s.withFiles(policies("a", "b"))
+	if err != nil || s.State().Refused == "" {
 		t.Fatalf("the file is not refused: %v", err)
 	}
 	return s
@@ -117,7 +118,8 @@ func TestAnApplyOutlastsFilesThatWereHeldBack(t *testing.T) {
 	if err := s.step(t.Context()); err != nil || s.State().Current.Number != 1 || s.State().Refused != "" {
 		t.Fatalf("without an edit: %+v, %q, %v", s.State().Current, s.State().Refused, err)
 	}
-	if s.withFiles(policies("a", "c")); s.State().Current.Number != 2 {
+	s.withFiles(policies("a", "c"))
+	if s.State().Current.Number != 2 {
 		t.Errorf("after an edit: %+v", s.State().Current)
 	}
 }
@@ -132,7 +134,8 @@ func TestTheHistoryNamesAnOptionThatIsGone(t *testing.T) {
 		{[]string{policies("a", "b"), ruleOf("a")}, "files and the removal of --envoy-rules"},
 		{nil, "removal of --policies, --rules"},
 	} {
-		if s.withFiles(c.texts...); s.State().Current.Author != c.author {
+		s.withFiles(c.texts...)
+		if s.State().Current.Author != c.author {
 			t.Errorf("%+v, want %q", s.State().Current, c.author)
 		}
 	}
@@ -150,7 +153,8 @@ func TestAPolicyThatAFileDropsAtTheStartIsLogged(t *testing.T) {
 		restarted, tx := New(o), o.Keyspace.Begin(0)
 		err := restarted.Begin(tx)
 		tx.End()
-		if restarted.activate(); err != nil || strings.Count(log.String(), "policies=[login]") != want {
+		restarted.activate()
+		if err != nil || strings.Count(log.String(), "policies=[login]") != want {
 			t.Errorf("%v, want %d warnings in\n%s", err, want, &log)
 		}
 	}

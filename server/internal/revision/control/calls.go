@@ -99,7 +99,8 @@ func (c *Controller) callLeader(ctx context.Context, q *request) (r response, er
 		}
 	}
 	for end := time.Now().Add(electionWait); ; {
-		if err = errNoLeader; c.upgrading() {
+		err = errNoLeader
+		if c.upgrading() {
 			return r, errUpgrading
 		}
 		if m := c.members(); m.leader != "" {

@@ -78,13 +78,15 @@ func (q *Change) check() (err error) {
 	for k, files := range q.Files {
 		err = errors.Join(err, k.Check())
 		for _, f := range files {
-			if size += len(f.Name) + len(f.Text); len(f.Name) > maxName {
+			size += len(f.Name) + len(f.Text)
+			if len(f.Name) > maxName {
 				return fmt.Errorf("the name of a file has %d bytes: want at most %d", len(f.Name), maxName)
 			}
 		}
 	}
 	for _, k := range q.Remove {
-		if err = errors.Join(err, k.Check()); q.Files[k] != nil {
+		err = errors.Join(err, k.Check())
+		if q.Files[k] != nil {
 			return fmt.Errorf("%s are both given and removed: want one of the two", k)
 		}
 	}

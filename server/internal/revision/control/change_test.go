@@ -59,7 +59,8 @@ func (s single) makes(q Change, number uint64, want string) *Result {
 	}
 	var got []string
 	for _, p := range s.o.Keyspace.Begin(0).Policies() {
-		if got = append(got, p.Name); !p.File {
+		got = append(got, p.Name)
+		if !p.File {
 			got[len(got)-1] += fmt.Sprint("=", p.Limit.A)
 		}
 	}

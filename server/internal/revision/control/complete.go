@@ -16,7 +16,8 @@ import (
 func (p *plan) checkComplete(old, next *revision.Document) error {
 	var before []revision.File
 	if old != nil {
-		if before = old.Files; old.Digest == next.Digest {
+		before = old.Files
+		if old.Digest == next.Digest {
 			return nil
 		}
 	}

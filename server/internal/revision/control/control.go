@@ -111,7 +111,7 @@ func (c *Controller) Run(ctx context.Context) {
 		var retry <-chan time.Time
 		if is(err, Upgrading) {
 			retry = time.After(upgradeEvery)
-		} else if err != nil || !single && !c.State().Empty() {
+		} else if err != nil || (!single && !c.State().Empty()) {
 			retry = time.After(retryEvery)
 		}
 		select {
@@ -134,11 +134,12 @@ func (c *Controller) step(ctx context.Context) error {
 		return nil
 	}
 	news := c.unfetched.Swap(false) || set != c.settledSet || !slices.Equal(m.voters, c.settledVoters)
-	if s := c.State(); !m.anyLeft(s) && (!news || len(s.Pending(m.voters)) == 0 && s.Refused == "") {
+	if s := c.State(); !m.anyLeft(s) && (!news || (len(s.Pending(m.voters)) == 0 && s.Refused == "")) {
 		return nil
 	}
 	_, err := c.settle(ctx, nil)
-	if c.settledSet, c.settledVoters = set, m.voters; err != nil {
+	c.settledSet, c.settledVoters = set, m.voters
+	if err != nil {
 		c.settledSet = nil
 	}
 	return err

@@ -34,7 +34,8 @@ func (c *Controller) Get(ctx context.Context, number uint64) (*Content, error) {
 	}
 	content := &Content{r.Revisions[0], map[revision.Kind][]revision.File{}}
 	for k, packed := range r.Packed {
-		if content.Files[k], err = revision.Unpack(string(packed)); err != nil {
+		content.Files[k], err = revision.Unpack(string(packed))
+		if err != nil {
 			return nil, invalid(err)
 		}
 	}
@@ -56,7 +57,8 @@ func (c *Controller) Diff(ctx context.Context, from, to uint64) (d Comparison, e
 	if err != nil {
 		return d, err
 	}
-	if d.From, d.To = cmp.Or(from, after.Number-1), after.Number; d.From > 0 {
+	d.From, d.To = cmp.Or(from, after.Number-1), after.Number
+	if d.From > 0 {
 		if before, err = c.Get(ctx, d.From); err != nil {
 			return d, err
 		}

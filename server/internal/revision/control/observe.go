@@ -51,7 +51,8 @@ func (c *Controller) Observe() Observation {
 		if m.unknown[store.FirstShard] && n.Shard == store.FirstShard { // most nodes are voters
 			o.Voters = append(o.Voters, n.ID)
 		}
-		if n.Votes = slices.Contains(o.Voters, n.ID); len(m.byID) > 1 || len(m.unknown) > 1 {
+		n.Votes = slices.Contains(o.Voters, n.ID)
+		if len(m.byID) > 1 || len(m.unknown) > 1 {
 			n.Name = NodeName(n.Node, n.Shard, len(m.unknown) > 1)
 		}
 	}

@@ -41,11 +41,15 @@ func (c *Controller) plan(q *Change, s *revision.State, set *policy.Set) (*plan,
 				return nil, err
 			}
 		}
-		if changes = changes && differs(s.Current.Documents[k], next, q.Rollback); !changes {
+		changes = changes && differs(s.Current.Documents[k], next, q.Rollback)
+		if !changes {
 			next = old
-		} else if p.Changed, p.draft.Documents[k] = append(p.Changed, k), nil; next != nil {
-			p.draft.Documents[k] = next.Document
-			p.warn(next.Warnings())
+		} else {
+			p.Changed, p.draft.Documents[k] = append(p.Changed, k), nil
+			if next != nil {
+				p.draft.Documents[k] = next.Document
+				p.warn(next.Warnings())
+			}
 		}
 		if next != nil && k != revision.Policies {
 			p.rules = append(p.rules, next)
@@ -123,7 +127,8 @@ func (p *plan) read(q *Change, s *revision.State) (given map[revision.Kind]*rule
 	for i, k := range revision.Kinds {
 		if files, ok := q.Files[k]; ok {
 			parsing.Go(func() {
-				if parsed[i], errs[i] = rules.Parse(k, files); errs[i] == nil {
+				parsed[i], errs[i] = rules.Parse(k, files)
+				if errs[i] == nil {
 					errs[i] = parsed[i].Check()
 				}
 			})
@@ -140,7 +145,8 @@ func (p *plan) read(q *Change, s *revision.State) (given map[revision.Kind]*rule
 
 func (p *plan) readRevision(number uint64, s *revision.State, into map[revision.Kind]*rules.Parsed) error {
 	if number == 0 {
-		if number = s.Current.Number - 1; number == 0 {
+		number = s.Current.Number - 1
+		if number == 0 {
 			return errors.New("revision 1 is the first, so there is none to go back to")
 		}
 	}
@@ -164,7 +170,7 @@ func differs(inForce revision.Ref, next *rules.Parsed, rollback bool) bool {
 	if next == nil {
 		return inForce.ID != ""
 	}
-	return next.Digest != inForce.Digest || inForce.Source == revision.FromFiles && !rollback
+	return next.Digest != inForce.Digest || (inForce.Source == revision.FromFiles && !rollback)
 }
 
 // policies returns the policies that a change of their document touches, before and after it. A rollback also gives back
@@ -189,7 +195,8 @@ func (p *plan) policies(s *revision.State, set *policy.Set) (before, after []pol
 		}
 		before = append(before, old.Policy)
 		if !old.File {
-			if taken++; taken <= maxNamed {
+			taken++
+			if taken <= maxNamed {
 				p.Warnings = append(p.Warnings, fmt.Sprintf("the policy %q of POLICY SET becomes part of the configuration, with its counters and overrides; a rollback gives it back", old.Name))
 			}
 		}

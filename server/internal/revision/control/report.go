@@ -124,7 +124,8 @@ func (c *Controller) Reload(ctx context.Context, load func()) error {
 	defer cancel()
 	defer c.Wake()
 	unlock, err := lock(ctx, c.reporting)
-	if load(); err != nil {
+	load()
+	if err != nil {
 		return err
 	}
 	defer unlock()
@@ -134,7 +135,8 @@ func (c *Controller) Reload(ctx context.Context, load func()) error {
 		return nil
 	}
 	stored, err := c.report(ctx)
-	switch c.activate(); {
+	c.activate()
+	switch {
 	case is(err, Upgrading): // the node uses its own files
 		return nil
 	case err != nil:

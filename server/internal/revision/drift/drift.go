@@ -128,7 +128,8 @@ func (c *check) since(n *control.Node, option, digest string, stored ...time.Tim
 	if !known || first.After(c.Now) {
 		first = c.Now
 	}
-	if c.seen[d] = first; stored[0].IsZero() || first.Before(latest) {
+	c.seen[d] = first
+	if stored[0].IsZero() || first.Before(latest) {
 		return first
 	}
 	return latest
@@ -154,10 +155,12 @@ func (g *group) add(c *check, n *control.Node, f Finding, byDetail bool) {
 		i, *g = len(*g), append(*g, f)
 	}
 	to := &(*g)[i]
-	if to.Count++; n.Name != "" && len(to.Nodes) < maxListed {
+	to.Count++
+	if n.Name != "" && len(to.Nodes) < maxListed {
 		to.Nodes = append(to.Nodes, Printable(n.Name))
 	}
-	if to.Self = to.Self || n.ID == c.Nodes[0].ID; f.Since.Before(to.Since) {
+	to.Self = to.Self || n.ID == c.Nodes[0].ID
+	if f.Since.Before(to.Since) {
 		to.Since = f.Since
 	}
 }

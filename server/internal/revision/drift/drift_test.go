@@ -31,7 +31,8 @@ func observe(adopted, inForce, nodes string) control.Observation {
 	for word := range strings.FieldsSeq(nodes) {
 		name, file, _ := strings.Cut(word, "=")
 		n := control.Node{ID: name, Name: name, Votes: name[0] >= 'a', Report: revision.Report{Seq: 1, UsersSince: start}}
-		if file, n.Users, _ = strings.Cut(file, "/"); file != "" {
+		file, n.Users, _ = strings.Cut(file, "/")
+		if file != "" {
 			f := revision.FileReport{Path: "r.yaml", Digest: file[:1], Changed: strings.Contains(file, "*"), Since: start}
 			if strings.Contains(file, "!") {
 				f.Error = "r.yaml:1: wrong"
@@ -147,7 +148,8 @@ func TestTheOutputIsBoundedAndPrintable(t *testing.T) {
 	o.State.Current.Author = hostile
 	for _, n := range o.Nodes {
 		f := n.Files[revision.Rules]
-		if f.Path = hostile; f.Error != "" {
+		f.Path = hostile
+		if f.Error != "" {
 			f.Error = n.Name + hostile
 		}
 		n.Files[revision.Rules] = f

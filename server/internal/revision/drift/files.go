@@ -28,7 +28,7 @@ func (c *check) files(k revision.Kind) {
 	}
 	// If no voter has the option, nothing will be adopted. That does no harm if a document was applied, or if the other nodes
 	// agree on their rules, which they then use.
-	harmless := !voted && (adopted.Digest == "" || adopted.Ended) && (s.Manages(k) || k != revision.Policies && len(digests) == 1)
+	harmless := !voted && (adopted.Digest == "" || adopted.Ended) && (s.Manages(k) || (k != revision.Policies && len(digests) == 1))
 
 	var invalid, different group
 	for i := range c.Nodes {

@@ -73,7 +73,8 @@ func (r *references) compare(doc *rules.Parsed, set *policy.Set) {
 				continue
 			}
 			lacks = append(lacks, l)
-			if counts[l]++; counts[l] <= maxNamed {
+			counts[l]++
+			if counts[l] <= maxNamed {
 				named[l] = append(named[l], Printable(fmt.Sprintf("%s:%d (policy %q)", o.File, o.Line, name)))
 			}
 		}

@@ -55,7 +55,7 @@ func (c *check) users() {
 	var other, none group
 	for i := range c.Nodes {
 		n, to := &c.Nodes[i], &other
-		if found && n.Users == common || !found && !n.Votes {
+		if (found && n.Users == common) || (!found && !n.Votes) {
 			continue
 		}
 		if found && n.Users == "" {

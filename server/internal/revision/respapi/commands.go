@@ -87,7 +87,8 @@ func change(ctx context.Context, ctl *control.Controller, c *command.ConnCtx) (a
 	if err == nil {
 		r, err = ctl.Change(ctx, q)
 	}
-	if ctl.Audit(audit.Line{User: user, Client: c.Conn.Addr, Via: "resp"}, &q, r, err); err != nil {
+	ctl.Audit(audit.Line{User: user, Client: c.Conn.Addr, Via: "resp"}, &q, r, err)
+	if err != nil {
 		return nil, err
 	}
 	var made uint64

@@ -40,7 +40,7 @@ func parseChange(rollback bool, args [][]byte) (q control.Change, err error) {
 		word := strings.ToUpper(string(args[0][:min(len(args[0]), 16)]))
 		o, known := changeOptions[word]
 		switch {
-		case !known || o.applies && rollback:
+		case !known || (o.applies && rollback):
 			return q, fmt.Errorf("unknown option %s: want %s", policy.Quote(args[0]), want)
 		case len(args) <= o.values:
 			return q, fmt.Errorf("%s has %d values: want %d", word, len(args)-1, o.values)
@@ -91,7 +91,8 @@ func parseNumbers(c *command.ConnCtx, most int) (numbers []uint64, err error) {
 	}
 	numbers = make([]uint64, most)
 	for i, word := range c.Args[2:] {
-		if numbers[i], err = parseNumber(word, 1); err != nil {
+		numbers[i], err = parseNumber(word, 1)
+		if err != nil {
 			return nil, err
 		}
 	}

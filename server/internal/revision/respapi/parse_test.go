@@ -44,7 +44,7 @@ func FuzzParseChange(f *testing.F) {
 	f.Add(true, []byte("3 DRYRUN AUTHOR a"))
 	f.Fuzz(func(t *testing.T, rollback bool, line []byte) {
 		q, err := parseChange(rollback, bytes.Split(line, []byte(" ")))
-		if err == nil && (rollback && len(q.Files)+len(q.Remove) > 0 || !rollback && q.To > 0) {
+		if err == nil && ((rollback && len(q.Files)+len(q.Remove) > 0) || (!rollback && q.To > 0)) {
 			t.Errorf("%+v", q)
 		}
 	})

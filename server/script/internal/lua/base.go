@@ -50,7 +50,7 @@ func baseFunctions() []Builtin {
 			var text strings.Builder
 			for {
 				part := m.CallBack(f)
-				if part.Kind == KindNil || part.Kind == KindString && part.Size() == 0 {
+				if part.Kind == KindNil || (part.Kind == KindString && part.Size() == 0) {
 					break
 				}
 				if part.Kind != KindString {
@@ -134,7 +134,7 @@ func baseFunctions() []Builtin {
 		}},
 		{"setmetatable", func(m *Machine, from int) {
 			t, meta := m.tableArgument(from, 0), m.Result(from, 1)
-			if len(m.Stack)-from < 2 || meta.Kind != KindNil && meta.Kind != KindTable {
+			if len(m.Stack)-from < 2 || (meta.Kind != KindNil && meta.Kind != KindTable) {
 				m.FailArg(1, "nil or table expected")
 			}
 			if m.metamethod(t, "__metatable").Kind != KindNil {
@@ -223,8 +223,11 @@ func toNumberFunction(m *Machine, from int) {
 		d := uint64(36)
 		if c := digits[i]; syntax.IsDigit(c) {
 			d = uint64(c - '0')
-		} else if c |= 0x20; c-'a' < 26 {
-			d = uint64(c-'a') + 10
+		} else {
+			c |= 0x20
+			if c-'a' < 26 {
+				d = uint64(c-'a') + 10
+			}
 		}
 		if d >= uint64(base) {
 			break
@@ -237,7 +240,7 @@ func toNumberFunction(m *Machine, from int) {
 		n = n*uint64(base) + d
 	}
 	rest := strings.TrimLeft(digits[i:], syntax.Blanks)
-	if i == 0 || rest != "" && rest[0] != 0 {
+	if i == 0 || (rest != "" && rest[0] != 0) {
 		m.Give(from, Value{})
 		return
 	}

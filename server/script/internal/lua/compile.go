@@ -70,7 +70,8 @@ const (
 
 // enter bounds the depth of the syntax tree; leave undoes it.
 func (c *compiler) enter() {
-	if c.depth++; c.depth > maxDepth {
+	c.depth++
+	if c.depth > maxDepth {
 		panic(sentence(c.chunkID + ": chunk has too many syntax levels"))
 	}
 	c.deepest = max(c.deepest, c.depth)
@@ -159,7 +160,7 @@ func (c *compiler) place(line int, e any) *place {
 	case syntax.BinaryExpr:
 		// The original leaves out the condition if it is a constant.
 		a, constant := constantOf(e.A)
-		if _, text := e.A.(string); e.Op == syntax.TokenAnd && (text || constant && a.Truth()) {
+		if _, text := e.A.(string); e.Op == syntax.TokenAnd && (text || (constant && a.Truth())) {
 			return c.place(line, e.B)
 		}
 	}

@@ -4,7 +4,8 @@ package lua
 // instance, or the global ones. Only cjson has any. Each of its functions must call this first, and once.
 func Settings(m *Machine) *any {
 	s := m.instance
-	if m.instance = nil; s == nil {
+	m.instance = nil
+	if s == nil {
 		return &m.settings
 	}
 	return s

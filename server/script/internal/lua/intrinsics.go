@@ -21,7 +21,8 @@ func (c *compiler) intrinsic(e syntax.CallExpr) expression {
 		a, at := c.expression(e.Args[0]), c.place(e.Line, e.Of)
 		return func(m *Machine) Value {
 			x, ok := m.toNumber(a(m))
-			if m.At = at; !ok {
+			m.At = at
+			if !ok {
 				return Value{}
 			}
 			return Number(x)
@@ -30,7 +31,8 @@ func (c *compiler) intrinsic(e syntax.CallExpr) expression {
 		a, at, up := c.expression(e.Args[0]), c.place(e.Line, e.Of), f == lib["ceil"]
 		return func(m *Machine) Value {
 			x := a(m)
-			switch m.At = at; {
+			m.At = at
+			switch {
 			case x.Kind != KindNumber || math.IsNaN(x.Float()):
 				return m.callLibrary(f, x)
 			case up:
@@ -42,7 +44,8 @@ func (c *compiler) intrinsic(e syntax.CallExpr) expression {
 		a, b, at, up := c.expression(e.Args[0]), c.expression(e.Args[1]), c.place(e.Line, e.Of), f == lib["max"]
 		return func(m *Machine) Value {
 			x, y := a(m), b(m)
-			switch m.At = at; {
+			m.At = at
+			switch {
 			case x.Kind != KindNumber || y.Kind != KindNumber:
 				return m.callLibrary(f, x, y)
 			case up && y.Float() > x.Float(), !up && y.Float() < x.Float():

@@ -119,8 +119,10 @@ func (m *Machine) FailArg(i int, why string) {
 	if m.At == nil {
 		name = "?" // not called by the script itself
 	}
-	if i++; m.At != nil && m.At.what == "method" {
-		if i--; i == 0 {
+	i++
+	if m.At != nil && m.At.what == "method" {
+		i--
+		if i == 0 {
 			m.Fail(m.At, "calling '%s' on bad self (%s)", name, why)
 		}
 	}

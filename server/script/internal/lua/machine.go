@@ -92,7 +92,8 @@ func Stop() { panic(ended{ErrStopped}) }
 // Work takes steps: about one for each turn of a loop, each call, and each dozen bytes or values that a
 // function of the libraries reads.
 func (m *Machine) Work(steps int) {
-	if m.steps -= steps; m.steps < 0 {
+	m.steps -= steps
+	if m.steps < 0 {
 		m.askHost()
 	}
 }
@@ -116,7 +117,8 @@ const (
 
 // workOfCommand takes steps for the time of commands.
 func (m *Machine) workOfCommand() {
-	if m.calls++; m.calls%timedCalls > 0 {
+	m.calls++
+	if m.calls%timedCalls > 0 {
 		return
 	}
 	now := time.Now()
@@ -128,7 +130,8 @@ func (m *Machine) workOfCommand() {
 
 // Take uses memory.
 func (m *Machine) Take(bytes int) {
-	if m.Room -= bytes; m.Room < 0 {
+	m.Room -= bytes
+	if m.Room < 0 {
 		OutOfMemory()
 	}
 }
@@ -202,7 +205,8 @@ func (m *Machine) callable(v Value, from int) Value {
 func (m *Machine) enter(c *Closure, from int) {
 	m.Work(1)
 	f := c.Function
-	if m.depth += f.weight; m.depth > maxCalls {
+	m.depth += f.weight
+	if m.depth > maxCalls {
 		m.Fail(m.At, "stack overflow")
 	}
 	if len(m.Stack)*valueBytes > m.Room { // each call in progress may have many arguments there
@@ -275,7 +279,8 @@ func (m *Machine) CallBack(f Value, args ...Value) Value {
 // nest limits how deep libraries may call functions that call libraries.
 func (m *Machine) nest() {
 	m.At = nil
-	if m.nested++; m.nested > MaxNested {
+	m.nested++
+	if m.nested > MaxNested {
 		m.Fail(nil, "stack overflow")
 	}
 }

@@ -32,7 +32,8 @@ func MathLibrary() Library {
 		return Builtin{name, func(m *Machine, from int) {
 			x := m.FloatArgument(from, 0)
 			if x == x {
-				if x = f(x); x != x {
+				x = f(x)
+				if x != x {
 					x = math.Abs(x)
 				}
 			}
@@ -106,7 +107,8 @@ func random(m *Machine, from int) {
 		m.Give(from, Number(f))
 		return
 	case 1:
-		if high = m.IntArgument(from, 0); high < 1 {
+		high = m.IntArgument(from, 0)
+		if high < 1 {
 			m.FailArg(0, "interval is empty")
 		}
 	case 2:

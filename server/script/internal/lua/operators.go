@@ -50,11 +50,15 @@ func (m *Machine) Index(o, k Value, at *place) Value {
 			if v := m.get(t, k); v.Kind != KindNil || t.meta.Kind == KindNil {
 				return v
 			}
-			if handler = m.metamethod(o, "__index"); handler.Kind == KindNil {
+			handler = m.metamethod(o, "__index")
+			if handler.Kind == KindNil {
 				return Value{}
 			}
-		} else if handler = m.metamethod(o, "__index"); handler.Kind == KindNil {
-			m.failType(at, "index", o)
+		} else {
+			handler = m.metamethod(o, "__index")
+			if handler.Kind == KindNil {
+				m.failType(at, "index", o)
+			}
 		}
 		if handler.Kind == KindFunction {
 			m.At = at
@@ -83,12 +87,16 @@ func (m *Machine) setIndex(o, k, v Value, at *place) {
 				m.SetNew(o, k, v, at)
 				return
 			}
-			if handler = m.metamethod(o, "__newindex"); handler.Kind == KindNil {
+			handler = m.metamethod(o, "__newindex")
+			if handler.Kind == KindNil {
 				m.SetNew(o, k, v, at)
 				return
 			}
-		} else if handler = m.metamethod(o, "__newindex"); handler.Kind == KindNil {
-			m.failType(at, "index", o)
+		} else {
+			handler = m.metamethod(o, "__newindex")
+			if handler.Kind == KindNil {
+				m.failType(at, "index", o)
+			}
 		}
 		if handler.Kind == KindFunction {
 			m.At = at

@@ -94,7 +94,8 @@ const maxReply = 1000
 
 // reply writes a value as a reply.
 func (m *Machine) reply(w *resp.Writer, v Value, depth int) {
-	switch m.Work(1); v.Kind {
+	m.Work(1)
+	switch v.Kind {
 	case KindString:
 		w.Bulk(m.Bytes(v))
 	case KindNumber:
@@ -181,7 +182,8 @@ func (m *Machine) replySpecial(w *resp.Writer, t *Table, depth int) bool {
 func (m *Machine) each(o Value, f func(k, v Value)) {
 	for place := 0; ; {
 		var k, v Value
-		if k, v, place = m.Tables[o.Bits].From(place); k.Kind == KindNil {
+		k, v, place = m.Tables[o.Bits].From(place)
+		if k.Kind == KindNil {
 			return
 		}
 		f(k, v)

@@ -69,7 +69,8 @@ func Compile(source []byte, resolve func(name []byte) int32) (*Script, error) {
 	if err != nil {
 		return nil, err
 	}
-	if s.Bytes = loadBytes + len(source) - len(text) + syntax.CompiledSize(text); s.Bytes > DefaultMemory {
+	s.Bytes = loadBytes + len(source) - len(text) + syntax.CompiledSize(text)
+	if s.Bytes > DefaultMemory {
 		return nil, sentence("Error compiling script (new function): it would take more than 64 MiB of memory")
 	}
 	c := compiler{resolve: resolve, strings: map[string]Value{}, base: len(Libraries.text)}

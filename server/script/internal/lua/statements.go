@@ -262,7 +262,7 @@ func (c *compiler) count(s syntax.CountStat) Statement {
 			m.Fail(at, "'for' step must be a number")
 		}
 		// One step back first, as Lua does: it rounds the same.
-		for i := first - d + d; d > 0 && i <= last || !(d > 0) && last <= i; i += d {
+		for i := first - d + d; (d > 0 && i <= last) || (!(d > 0) && last <= i); i += d {
 			m.Work(1)
 			set(m, Number(i))
 			if x := m.run(body); x == breaks {
@@ -293,7 +293,8 @@ func (c *compiler) each(s syntax.EachStat) Statement {
 			if quick {
 				// pairs: the place in the table spares a search for the key.
 				var k, v Value
-				if k, v, place = m.Tables[state.Bits].From(place); k.Kind == KindNil {
+				k, v, place = m.Tables[state.Bits].From(place)
+				if k.Kind == KindNil {
 					return GoOn
 				}
 				m.Stack = append(m.Stack, k, v)
@@ -301,7 +302,8 @@ func (c *compiler) each(s syntax.EachStat) Statement {
 				m.Stack = append(m.Stack, state, control)
 				m.At = at
 				m.call(f, from)
-				if control = m.Result(from, 0); control.Kind == KindNil {
+				control = m.Result(from, 0)
+				if control.Kind == KindNil {
 					m.Stack = m.Stack[:from]
 					return GoOn
 				}

@@ -9,7 +9,8 @@ func TableLibrary() Library {
 				t, f := m.tableArgument(from, 0), m.functionArgument(from, 1)
 				for place := 0; ; {
 					var k, v Value
-					if k, v, place = m.Tables[t.Bits].From(place); k.Kind == KindNil {
+					k, v, place = m.Tables[t.Bits].From(place)
+					if k.Kind == KindNil {
 						m.Give(from)
 						return
 					}
@@ -39,7 +40,8 @@ func TableLibrary() Library {
 				m.Work(len(t.list) + len(t.nodes))
 				for place := 0; ; {
 					var k Value
-					if k, _, place = t.From(place); k.Kind == KindNil {
+					k, _, place = t.From(place)
+					if k.Kind == KindNil {
 						break
 					}
 					if k.Kind == KindNumber {

@@ -313,7 +313,8 @@ func (l *lexer) number() {
 		l.at++
 	}
 	ok := false
-	if l.num, ok = ParseNumber([]byte(l.text[l.from:l.at])); !ok {
+	l.num, ok = ParseNumber([]byte(l.text[l.from:l.at]))
+	if !ok {
 		l.fail("malformed number", l.text[l.from:l.at])
 	}
 	l.token = tokenNumber

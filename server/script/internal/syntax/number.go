@@ -83,7 +83,7 @@ func NumberLength(s string) int {
 		return i + 3
 	}
 	digit, exponent := IsDigit, byte('e')
-	if len(word) > 2 && word[:2] == "0x" && (IsHex(word[2]) || word[2] == '.' && len(word) > 3 && IsHex(word[3])) {
+	if len(word) > 2 && word[:2] == "0x" && (IsHex(word[2]) || (word[2] == '.' && len(word) > 3 && IsHex(word[3]))) {
 		i += 2
 		digit, exponent = IsHex, 'p'
 	}
@@ -97,7 +97,8 @@ func NumberLength(s string) int {
 		for fraction < len(s) && digit(s[fraction]) {
 			fraction++
 		}
-		if count += fraction - i - 1; count > 0 {
+		count += fraction - i - 1
+		if count > 0 {
 			i = fraction
 		}
 	}

@@ -200,7 +200,8 @@ func (p *parser) nameToken() string {
 
 // enter bounds recursion; leave undoes it.
 func (p *parser) enter() {
-	if p.depth++; p.depth > maxNesting {
+	p.depth++
+	if p.depth > maxNesting {
 		p.fail("chunk has too many syntax levels", "")
 	}
 }
@@ -243,8 +244,11 @@ func (p *parser) upvalue(s *scope, name string) int {
 	if i := s.outer.find(name); i >= 0 {
 		s.outer.active[i].Captured = true
 		up.Local, up.Slot = true, i
-	} else if up.Index = p.upvalue(s.outer, name); up.Index < 0 {
-		return -1
+	} else {
+		up.Index = p.upvalue(s.outer, name)
+		if up.Index < 0 {
+			return -1
+		}
 	}
 	if len(s.upvalues) == maxUpvalues {
 		p.fail(fmt.Sprintf("function has more than %d upvalues", maxUpvalues), "")

@@ -19,7 +19,8 @@ func CompiledSize(text string) (bytes int) {
 	bytes = len(text) // names point into it
 	l := lexer{text: text}
 	for l.next(); l.token != tokenEOF; l.next() {
-		switch bytes += tokenBytes; l.token {
+		bytes += tokenBytes
+		switch l.token {
 		case tokenFunction:
 			bytes += functionBytes
 		case tokenString:

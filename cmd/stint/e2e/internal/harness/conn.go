@@ -157,7 +157,8 @@ func readReply(r *bufio.Reader) (any, error) {
 		}
 		list := make([]any, n)
 		for i := range list {
-			if list[i], err = readReply(r); err != nil {
+			list[i], err = readReply(r)
+			if err != nil {
 				return nil, err
 			}
 		}

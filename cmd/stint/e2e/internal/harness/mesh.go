@@ -103,7 +103,7 @@ func (m *mesh) change(f func()) {
 // resets reports whether a connection must end now. The caller holds m.mu.
 func (m *mesh) resets(s *link) bool {
 	there, back := m.faults[direction{s.from, s.to}], m.faults[direction{s.to, s.from}]
-	return m.closed || there.Refuse || s.torn && !there.Drop && !back.Drop
+	return m.closed || there.Refuse || (s.torn && !there.Drop && !back.Drop)
 }
 
 // link is one connection between two nodes.
@@ -213,7 +213,8 @@ func (m *mesh) pump(s *link, w direction, response bool, src, dst net.Conn, hell
 			}
 		}
 		n, err := src.Read(buf)
-		if next = bytes.Clone(buf[:n]); err != nil && n == 0 {
+		next = bytes.Clone(buf[:n])
+		if err != nil && n == 0 {
 			return
 		}
 	}
@@ -239,7 +240,7 @@ func (m *mesh) await(s *link, w direction, response bool, due time.Time) bool {
 		m.mu.Lock()
 		f, changed := m.faults[w], m.changed
 		m.mu.Unlock()
-		if !f.Hold || f.RequestsOnly && response {
+		if !f.Hold || (f.RequestsOnly && response) {
 			return true
 		}
 		select {

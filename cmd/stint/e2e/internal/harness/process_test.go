@@ -24,7 +24,8 @@ func TestOnlyAnUnrequestedExitIsACrash(t *testing.T) {
 	if !killed.Running() || killed.Crashed() {
 		t.Error("a running process counts as ended")
 	}
-	if killed.Kill(); killed.Running() || killed.Crashed() || killed.ExitCode() != -1 {
+	killed.Kill()
+	if killed.Running() || killed.Crashed() || killed.ExitCode() != -1 {
 		t.Errorf("after Kill: running %v, crashed %v, exit code %d", killed.Running(), killed.Crashed(), killed.ExitCode())
 	}
 
@@ -33,7 +34,8 @@ func TestOnlyAnUnrequestedExitIsACrash(t *testing.T) {
 	c.Output = &output
 	ended := Launch(t, c)
 	ended.Wait()
-	if ended.Kill(); !ended.Crashed() || output.String() != "last words\n" {
+	ended.Kill()
+	if !ended.Crashed() || output.String() != "last words\n" {
 		t.Errorf("after its own exit: crashed %v, output %q", ended.Crashed(), output.String())
 	}
 }
@@ -41,7 +43,8 @@ func TestOnlyAnUnrequestedExitIsACrash(t *testing.T) {
 func TestTheServerStartsAndStops(t *testing.T) {
 	p := Launch(t, Command{Args: []string{"--addr", "127.0.0.1:0", "--dir", t.TempDir()}})
 	p.AwaitLog("msg=listening")
-	if p.Stop(); p.Running() || p.Crashed() {
+	p.Stop()
+	if p.Running() || p.Crashed() {
 		t.Errorf("after Stop: running %v, crashed %v", p.Running(), p.Crashed())
 	}
 }

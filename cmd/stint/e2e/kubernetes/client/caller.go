@@ -32,7 +32,8 @@ func (c *caller) prove(when string) {
 			c.rec.violated(c.key, fmt.Sprintf("no steady decisions for %v %s", proofTime, when))
 			return
 		}
-		if good++; !c.round() {
+		good++
+		if !c.round() {
 			good = 0
 		}
 	}
