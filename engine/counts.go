@@ -3,18 +3,18 @@ package engine
 import (
 	"github.com/stint-dev/stint/engine/internal/codec"
 	"github.com/stint-dev/stint/engine/internal/strikes"
-	"github.com/stint-dev/stint/engine/internal/tally"
+	"github.com/stint-dev/stint/engine/internal/txstats"
 	"github.com/stint-dev/stint/engine/policy"
 )
 
 func (o *Overlay) count(tx *Tx, key []byte, allowed bool) {
-	o.counted.Decide(tally.Decision{Hash: o.hash, DB: tx.db, Allowed: allowed, ByPolicy: tx.byPolicy}, key)
+	o.counted.Decide(txstats.Decision{Hash: o.hash, DB: tx.db, Allowed: allowed, ByPolicy: tx.byPolicy}, key)
 }
 
 func (o *Overlay) refused(_ *Tx, _ []byte, why Reason, waitMs int64) { o.counted.Refuse(why, waitMs) }
 
 func (o *Overlay) reported(tx *Tx, key []byte, allowed, refused int64, why Reason, waitMs int64) {
-	o.counted.Report(tally.Report{Hash: o.hash, DB: tx.db, Allowed: allowed, Refused: refused, Why: why, WaitMs: waitMs}, key)
+	o.counted.Report(txstats.Report{Hash: o.hash, DB: tx.db, Allowed: allowed, Refused: refused, Why: why, WaitMs: waitMs}, key)
 }
 
 func (o *Overlay) policyCounts(p *Policy) *PolicyCounts { return o.counted.Of(p) }
@@ -66,7 +66,7 @@ func (o *Overlay) AddCounts() {
 		sh := o.lock(o.ks.numberOf(d.Hash))
 		sh.count(o.tx.now, d.DB, d.Hash, t.KeyOf(d), d.Allowed, d.ByPolicy)
 		if d.Refused != ReasonOK {
-			sh.refusals.Add(tally.ID(d.Hash, d.DB), d.DB, t.KeyOf(d), o.tx.now, d.Refused, d.WaitMs)
+			sh.refusals.Add(txstats.ID(d.Hash, d.DB), d.DB, t.KeyOf(d), o.tx.now, d.Refused, d.WaitMs)
 		}
 		o.unlock(sh)
 	}
@@ -129,9 +129,9 @@ func (sh *shard) count(now int64, db uint8, hash uint64, key []byte, allowed, el
 }
 
 // report counts the decisions of a borrower. The caller has locked the shard.
-func (sh *shard) report(now int64, key []byte, r *tally.Report) {
+func (sh *shard) report(now int64, key []byte, r *txstats.Report) {
 	sh.watch.Add(now, r.DB, r.Hash, key, r.Allowed+r.Refused, r.Refused)
-	sh.refusals.AddMany(tally.ID(r.Hash, r.DB), r.DB, key, now, r.Why, r.WaitMs, r.Refused)
+	sh.refusals.AddMany(txstats.ID(r.Hash, r.DB), r.DB, key, now, r.Why, r.WaitMs, r.Refused)
 }
 
 // CountUndecided counts a limit that a failure mode has answered after an error such as ErrOOM. Refusals knows

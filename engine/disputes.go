@@ -3,7 +3,7 @@ package engine
 import (
 	"hash/maphash"
 
-	"github.com/stint-dev/stint/engine/internal/disputes"
+	"github.com/stint-dev/stint/engine/internal/limitconflict"
 	"github.com/stint-dev/stint/engine/limit"
 )
 
@@ -18,14 +18,14 @@ func (tx *Tx) noteSent(key []byte, p limit.Params, m limit.Mode) {
 }
 
 // outranked reports whether the counter that was found keeps its limit against the inline one of q, because their
-// callers keep disagreeing: see package disputes.
+// callers keep disagreeing: see package limitconflict.
 func (tx *Tx) outranked(key []byte, q *request) bool {
 	v, ks := &tx.v, tx.ks
 	if ks.disputes.Holding(tx.now) {
 		tx.noteSent(key, q.Limit, q.Mode)
 	}
 	if v.Limit == q.Limit || v.Kind != q.Kind || q.Kind == limit.KindLeases || tx.byPolicy || ks.unwatched ||
-		disputes.Window(q.Kind, q.Limit) >= disputes.Window(q.Kind, v.Limit) {
+		limitconflict.Window(q.Kind, q.Limit) >= limitconflict.Window(q.Kind, v.Limit) {
 		return false
 	}
 	if tx.AbandonProbe() {

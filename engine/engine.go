@@ -9,11 +9,11 @@ import (
 	"sync/atomic"
 
 	"github.com/stint-dev/stint/engine/internal/codec"
-	"github.com/stint-dev/stint/engine/internal/disputes"
-	"github.com/stint-dev/stint/engine/internal/heavy"
-	"github.com/stint-dev/stint/engine/internal/refusals"
+	"github.com/stint-dev/stint/engine/internal/deniallog"
+	"github.com/stint-dev/stint/engine/internal/limitconflict"
 	"github.com/stint-dev/stint/engine/internal/strikes"
 	"github.com/stint-dev/stint/engine/internal/table"
+	"github.com/stint-dev/stint/engine/internal/topk"
 	"github.com/stint-dev/stint/engine/policy"
 )
 
@@ -88,7 +88,7 @@ type Keyspace struct {
 	sweepAt   atomic.Uint32
 	reaper    reaper
 
-	disputes  disputes.Table
+	disputes  limitconflict.Table
 	disagreed atomic.Int64 // see Stats.Disputed
 	disputed  *Notes
 
@@ -109,8 +109,8 @@ type shard struct {
 	// How many decisions allowed and refused, without those under policies. See limit.Counts. They are counted
 	// here because the lock is held anyway.
 	allowed, refused int64
-	latest           int64       // time of the latest decision here, unix ns
-	watch            heavy.Watch // finds the busiest keys
+	latest           int64      // time of the latest decision here, unix ns
+	watch            topk.Watch // finds the busiest keys
 
 	tables [codec.Spaces]*table.Table // the first ones share the lock's cache line
 
@@ -119,7 +119,7 @@ type shard struct {
 	strikes        *[codec.Spaces]strikes.Counts // refusals of keys, for policies that ban; nil: there were none
 	expired, ended int64                         // swept keys and expired leases, of tables that were flushed since
 
-	refusals refusals.Memory
+	refusals deniallog.Memory
 
 	_ [56]byte // separates the locks of neighbours in the cache
 }
@@ -155,9 +155,9 @@ func New(o Options) (*Keyspace, error) {
 	for i := range ks.shards {
 		sh := &ks.shards[i]
 		if o.Unwatched {
-			sh.watch = heavy.Off()
+			sh.watch = topk.Off()
 		} else {
-			sh.watch, sh.refusals = heavy.New(n), refusals.New(n)
+			sh.watch, sh.refusals = topk.New(n), deniallog.New(n)
 		}
 	}
 	return ks, nil

@@ -4,7 +4,7 @@ import (
 	"github.com/stint-dev/stint/engine/calendar"
 	"github.com/stint-dev/stint/engine/internal/codec"
 	"github.com/stint-dev/stint/engine/internal/table"
-	"github.com/stint-dev/stint/engine/internal/tally"
+	"github.com/stint-dev/stint/engine/internal/txstats"
 	"github.com/stint-dev/stint/engine/limit"
 	"github.com/stint-dev/stint/engine/policy"
 )
@@ -57,7 +57,7 @@ type state struct {
 	held    []held
 	flushed [codec.Spaces]bool
 	edited  *policy.Set // nil: unchanged
-	counted tally.Tally
+	counted txstats.Tally
 
 	writes  uint64
 	written int   // keys

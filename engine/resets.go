@@ -2,7 +2,7 @@ package engine
 
 import (
 	"github.com/stint-dev/stint/engine/internal/codec"
-	"github.com/stint-dev/stint/engine/internal/disputes"
+	"github.com/stint-dev/stint/engine/internal/limitconflict"
 	"github.com/stint-dev/stint/engine/internal/receipt"
 	"github.com/stint-dev/stint/engine/limit"
 )
@@ -48,7 +48,7 @@ func (tx *Tx) markForConversion(k limit.Kind, to limit.Params) (until int64) {
 	case limit.KindCalendar:
 		keeps = to.C >= min(until, from.C) && limit.CalendarLimitOf(to).Convert(1, limit.CalendarLimitOf(from), tx.now) == 1
 	default:
-		keeps = disputes.Window(k, to) >= disputes.Window(k, from)
+		keeps = limitconflict.Window(k, to) >= limitconflict.Window(k, from)
 	}
 	if keeps {
 		return 0

@@ -7,9 +7,9 @@ import (
 
 	"github.com/stint-dev/stint/engine/data"
 	"github.com/stint-dev/stint/engine/internal/codec"
-	"github.com/stint-dev/stint/engine/internal/ledger"
 	"github.com/stint-dev/stint/engine/internal/loans"
 	"github.com/stint-dev/stint/engine/internal/receipt"
+	"github.com/stint-dev/stint/engine/internal/usagehistory"
 	"github.com/stint-dev/stint/engine/limit"
 	"github.com/stint-dev/stint/engine/policy"
 )
@@ -89,7 +89,7 @@ func (s shift) value(db uint8, v *limit.Value) {
 			v.W[0], v.W[1] = s.to+MaxReceiptTTL, max(s.at(v.W[1]), s.to)
 		}
 	case limit.KindLedger:
-		l := v.Object.(*ledger.Ledger)
+		l := v.Object.(*usagehistory.Ledger)
 		l.Shift(func(t int64) int64 { return min(s.at(t), limit.MaxBan) })
 		l.Rewind(s.to + 24*60*minuteNs) // a period that begins within a day can wait for the clock
 	case limit.KindReceipt:

@@ -4,8 +4,8 @@ import (
 	"cmp"
 	"slices"
 
-	"github.com/stint-dev/stint/engine/internal/refusals"
-	"github.com/stint-dev/stint/engine/internal/tally"
+	"github.com/stint-dev/stint/engine/internal/deniallog"
+	"github.com/stint-dev/stint/engine/internal/txstats"
 )
 
 // Heavy is a key with many decisions.
@@ -13,7 +13,7 @@ type Heavy struct {
 	Key []byte // its first 256 bytes
 	// Estimate is the number of recent decisions. Each counts half as much after a minute, a quarter after
 	// two, and so on. The error is at most Bound. For very busy keyspaces, where only a sample is counted,
-	// see package heavy.
+	// see package topk.
 	Estimate, Bound int64
 }
 
@@ -37,7 +37,7 @@ func (tx *Tx) Top(denied bool, count int) []Heavy {
 }
 
 // Refusals says how often and why a key was refused in one minute.
-type Refusals = refusals.Run
+type Refusals = deniallog.Run
 
 // Refusals returns the latest minutes in which a key was refused, the newest first, at most count. They
 // include refusals that a policy in SHADOW only counts. For a key under a policy see NamedKey.
@@ -49,7 +49,7 @@ func (tx *Tx) Refusals(key []byte, count int) (all []Refusals, since int64) {
 	tx.End()
 	since = tx.ks.begun.Load()
 	if sh := tx.b.lock(tx.ks.numberOf(hash)); sh != nil {
-		all, since = sh.refusals.Of(tally.ID(hash, tx.db), count), max(since, sh.refusals.Since())
+		all, since = sh.refusals.Of(txstats.ID(hash, tx.db), count), max(since, sh.refusals.Since())
 		tx.b.unlock(sh)
 	}
 	for i := range all {
@@ -64,7 +64,7 @@ func (tx *Tx) AddRefusal(key []byte, why Reason, waitMs int64) {
 	tx.End()
 	if sh := tx.b.lock(tx.ks.numberOf(hash)); sh != nil {
 		sh.count(tx.now, tx.db, hash, key, false, true)
-		sh.refusals.Add(tally.ID(hash, tx.db), tx.db, key, tx.now, why, waitMs)
+		sh.refusals.Add(txstats.ID(hash, tx.db), tx.db, key, tx.now, why, waitMs)
 		tx.b.unlock(sh)
 	}
 }
@@ -81,7 +81,7 @@ type Refused struct {
 func (tx *Tx) FindRefused(part []byte, count int) (all []Refused, since int64) {
 	since = tx.ks.begun.Load()
 	tx.End()
-	var m refusals.Memory
+	var m deniallog.Memory
 	for i := range tx.ks.shards {
 		sh := tx.b.lock(i)
 		if sh == nil {

@@ -3,7 +3,7 @@ package engine
 import (
 	"github.com/stint-dev/stint/engine/internal/codec"
 	"github.com/stint-dev/stint/engine/internal/table"
-	"github.com/stint-dev/stint/engine/internal/tally"
+	"github.com/stint-dev/stint/engine/internal/txstats"
 	"github.com/stint-dev/stint/engine/limit"
 	"github.com/stint-dev/stint/engine/policy"
 	"github.com/stint-dev/stint/engine/slot"
@@ -332,11 +332,11 @@ func (d *direct) count(tx *Tx, key []byte, allowed bool) {
 }
 
 func (d *direct) refused(tx *Tx, key []byte, why Reason, waitMs int64) {
-	d.sh.refusals.Add(tally.ID(d.hash, tx.db), tx.db, key, tx.now, why, waitMs)
+	d.sh.refusals.Add(txstats.ID(d.hash, tx.db), tx.db, key, tx.now, why, waitMs)
 }
 
 func (d *direct) reported(tx *Tx, key []byte, allowed, refused int64, why Reason, waitMs int64) {
-	d.sh.report(tx.now, key, &tally.Report{Hash: d.hash, DB: tx.db, Allowed: allowed, Refused: refused, Why: why, WaitMs: waitMs})
+	d.sh.report(tx.now, key, &txstats.Report{Hash: d.hash, DB: tx.db, Allowed: allowed, Refused: refused, Why: why, WaitMs: waitMs})
 }
 
 func (d *direct) policyCounts(p *Policy) *PolicyCounts { return d.sh.countsOf(p.Slot) }

@@ -6,7 +6,7 @@ import (
 	"unsafe"
 
 	"github.com/stint-dev/stint/engine/internal/codec"
-	"github.com/stint-dev/stint/engine/internal/ledger"
+	"github.com/stint-dev/stint/engine/internal/usagehistory"
 	"github.com/stint-dev/stint/engine/limit"
 	"github.com/stint-dev/stint/engine/policy"
 )
@@ -15,7 +15,7 @@ import (
 // It counts the current period too. A counter could not do that: it expires, is reset, and never sees exempt requests.
 
 // Period is the usage of a key in one calendar window.
-type Period = ledger.Period
+type Period = usagehistory.Period
 
 // useAccounts must run before a receipt or a ledger is written.
 func (ks *Keyspace) useAccounts() {
@@ -25,19 +25,19 @@ func (ks *Keyspace) useAccounts() {
 }
 
 // ledgerOf returns the ledger of a key, or an empty one.
-func (tx *Tx) ledgerOf(key []byte) (l ledger.Ledger) {
+func (tx *Tx) ledgerOf(key []byte) (l usagehistory.Ledger) {
 	if !tx.ks.accounts.Load() {
 		return l
 	}
 	tx.findIn(codec.Ledgers, key)
-	if stored, ok := tx.v.Object.(*ledger.Ledger); ok {
+	if stored, ok := tx.v.Object.(*usagehistory.Ledger); ok {
 		return *stored
 	}
 	return l
 }
 
 // putLedger applies a change to the ledger of a key. It cannot fail: see affordLedger.
-func (tx *Tx) putLedger(key []byte, h *ledger.Head) {
+func (tx *Tx) putLedger(key []byte, h *usagehistory.Head) {
 	tx.ks.useAccounts()
 	tx.findIn(codec.Ledgers, key)
 	tx.db += codec.Ledgers
@@ -68,7 +68,7 @@ func (tx *Tx) ledgerNeed(r *Request) int64 {
 
 // ledgerBytes is the memory of a new ledger.
 func ledgerBytes(key []byte) int64 {
-	return int64(recordBytes + len(key) + int(unsafe.Sizeof(ledger.Ledger{})))
+	return int64(recordBytes + len(key) + int(unsafe.Sizeof(usagehistory.Ledger{})))
 }
 
 // affordLedger returns ErrOOM if there is no memory to record the request.
@@ -118,7 +118,7 @@ func (tx *Tx) ledgerExpiry(by *policy.Policy, end int64) int64 {
 
 // advance returns the head of l with the period of now. taken are units that the counter was just charged, which are
 // left to the caller.
-func (tx *Tx) advance(p *Policy, key []byte, l *ledger.Ledger, taken int64) ledger.Head {
+func (tx *Tx) advance(p *Policy, key []byte, l *usagehistory.Ledger, taken int64) usagehistory.Head {
 	by, own := tx.billed(p)
 	h, missed := l.Head, int64(0)
 	// The counter has what was used before HISTORY was set, or while it was off. One of a longer period cannot say when.
@@ -140,13 +140,13 @@ func (tx *Tx) advance(p *Policy, key []byte, l *ledger.Ledger, taken int64) ledg
 	if fresh {
 		kept, _ := l.After(wall - retention(&by))
 		kept = max(kept, int64(by.History)) // or an edit from months to days would drop all months at once
-		h.Period.Date, h.Keep = by.Zone.Date(h.Period.Start), min(kept, ledger.MaxKeep)
+		h.Period.Date, h.Keep = by.Zone.Date(h.Period.Start), min(kept, usagehistory.MaxKeep)
 		h.Opened = tx.now
 		if !recordsUnder(l, p) {
 			h.Opened = h.Period.Start + shift // earlier requests may still be settled
 		}
 	}
-	ledger.Add(&h.Period, max(missed, 0), false)
+	usagehistory.Add(&h.Period, max(missed, 0), false)
 	h.Epoch, h.Expires = p.HistoryEpoch(), max(h.Expires, tx.ledgerExpiry(&by, h.Period.End))
 	if p.Limit.C > by.Limit.C { // a counter that outlived its ledger would be recorded again
 		h.Expires = max(h.Expires, min(tx.calendarAt(&p.Policy, tx.now).End, limit.MaxBan))
@@ -155,7 +155,7 @@ func (tx *Tx) advance(p *Policy, key []byte, l *ledger.Ledger, taken int64) ledg
 }
 
 // recordsUnder reports whether l has seen every request since p got its History.
-func recordsUnder(l *ledger.Ledger, p *Policy) bool {
+func recordsUnder(l *usagehistory.Ledger, p *Policy) bool {
 	return l.Period.End != 0 && l.Epoch == p.HistoryEpoch()
 }
 
@@ -172,7 +172,7 @@ func (tx *Tx) counted(p *Policy, key []byte) int64 {
 func (tx *Tx) addUsage(p *Policy, key []byte, units, taken int64, exempt bool) {
 	l := tx.ledgerOf(key)
 	h := tx.advance(p, key, &l, taken)
-	ledger.Add(&h.Period, units, exempt)
+	usagehistory.Add(&h.Period, units, exempt)
 	if h != l.Head {
 		tx.putLedger(key, &h)
 	}
@@ -186,7 +186,7 @@ func (tx *Tx) correctUsage(key []byte, at, units int64, exempt bool) {
 	}
 	l := tx.ledgerOf(key)
 	if period, ok := l.At(at, at-tx.calendarShift()); ok {
-		ledger.Add(&period, units, exempt)
+		usagehistory.Add(&period, units, exempt)
 		l.Period = period
 		tx.putLedger(key, &l.Head)
 	}
@@ -207,7 +207,7 @@ func (tx *Tx) CalendarNow() int64 { return tx.now - tx.calendarShift() }
 // must be a calendar window. Without History, the counter alone tells the current period.
 func (tx *Tx) Usage(p *Policy, key []byte, u *Usage) {
 	p = tx.Holding(p, key)
-	var l ledger.Ledger
+	var l usagehistory.Ledger
 	if p.History > 0 {
 		l = tx.ledgerOf(key)
 	}
@@ -246,7 +246,7 @@ func (tx *Tx) Backfill(p *Policy, key []byte) {
 	}
 }
 
-func (tx *Tx) backfilled(p *Policy, key []byte) (h ledger.Head, changed bool) {
+func (tx *Tx) backfilled(p *Policy, key []byte) (h usagehistory.Head, changed bool) {
 	if p.History == 0 {
 		return h, false
 	}

@@ -12,7 +12,7 @@ import (
 	"github.com/stint-dev/stint/client/internal/inspect"
 )
 
-// claim is how strongly a stored key claims a request. The order is that of server/internal/former, so that rules and
+// claim is how strongly a stored key claims a request. The order is that of server/internal/legacykey, so that rules and
 // the middleware choose alike.
 type claim uint8
 

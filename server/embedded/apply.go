@@ -9,7 +9,7 @@ import (
 	"time"
 
 	"github.com/stint-dev/stint/server/internal/audit"
-	"github.com/stint-dev/stint/server/internal/impact"
+	"github.com/stint-dev/stint/server/internal/configdiff"
 	"github.com/stint-dev/stint/server/internal/revision"
 	"github.com/stint-dev/stint/server/internal/revision/control"
 	"github.com/stint-dev/stint/server/rules"
@@ -240,7 +240,7 @@ func kindsOf(all []revision.Kind) (kinds []Kind) {
 	return kinds
 }
 
-func differencesOf(changes []impact.Change) (all []Difference) {
+func differencesOf(changes []configdiff.Change) (all []Difference) {
 	for _, c := range changes {
 		all = append(all, Difference{Kind(c.Kind), c.Name, c.Action, c.Before, c.After, c.Consequence, c.Confirm})
 	}

@@ -6,7 +6,7 @@ import (
 
 	"github.com/stint-dev/stint/engine/caller"
 	"github.com/stint-dev/stint/server/ask"
-	"github.com/stint-dev/stint/server/internal/former"
+	"github.com/stint-dev/stint/server/internal/legacykey"
 	"github.com/stint-dev/stint/server/internal/wiring"
 	"github.com/stint-dev/stint/server/rules"
 )
@@ -21,7 +21,7 @@ type Match struct {
 	Limit     ask.Limit   // what is checked; without a Policy if the rule passes or refuses the request
 	BadCost   bool        // the header that has the cost is no number
 
-	former former.Key
+	former legacykey.Key
 }
 
 // Refuses reports whether the rule refuses the request for lack of its key. No limit is checked then.
@@ -49,7 +49,7 @@ func (q *request) appendMatches(to []Match, all []rules.Request) []Match {
 		if m := &to[len(to)-1]; !m.Excluded {
 			q.chooseLimit(m)
 			if h := q.checker; h != nil {
-				former.Choose(h.Asker, &m.Limit, m.former)
+				legacykey.Choose(h.Asker, &m.Limit, m.former)
 				if m.BadCost {
 					h.Asker.Wiring.Report(h.Log, wiring.BadCost, "rule", rule.Name, "header", rule.CostFrom)
 				}

@@ -7,7 +7,7 @@ import (
 
 	"github.com/stint-dev/stint/engine/caller"
 	"github.com/stint-dev/stint/server/ask"
-	"github.com/stint-dev/stint/server/internal/former"
+	"github.com/stint-dev/stint/server/internal/legacykey"
 	"github.com/stint-dev/stint/server/internal/rulekey"
 	"github.com/stint-dev/stint/server/rules"
 )
@@ -33,12 +33,12 @@ func view(b []byte) string { return unsafe.String(unsafe.SliceData(b), len(b)) }
 
 // countRespelled moves a limit from the key that was sent to the respelled one. With an Asker, the former stays if it is in use.
 func (x *descriptor) countRespelled(a *ask.Asker, l *ask.Limit, domain []byte) {
-	old := former.Key{Key: l.Key, Counter: l.Counter}
+	old := legacykey.Key{Key: l.Key, Counter: l.Counter}
 	l.Key = rulekey.Descriptor(domain, x.spelled)
 	if l.Counter != nil {
 		l.Counter = rulekey.EnvoyCounter(domain, l.Key, l.Policy, x.inFile)
 	}
 	if a != nil {
-		former.Choose(a, l, old)
+		legacykey.Choose(a, l, old)
 	}
 }

@@ -23,7 +23,7 @@ func Network(p caller.Prefix, n netip.Prefix) (network string, ok bool) {
 }
 
 // Spellings returns the values under which a header or a descriptor's entry of this name counts what an operator has
-// typed: today's, and that of package former if it differs. It is empty if the name is for another kind of value.
+// typed: today's, and that of package legacykey if it differs. It is empty if the name is for another kind of value.
 func Spellings(p caller.Prefix, name, typed string) (values []string) {
 	n, isAddress := policy.ParseNetwork([]byte(typed))
 	switch network, ok := Network(p, n); {

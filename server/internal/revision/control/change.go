@@ -8,7 +8,7 @@ import (
 	"strings"
 	"time"
 
-	"github.com/stint-dev/stint/server/internal/impact"
+	"github.com/stint-dev/stint/server/internal/configdiff"
 	"github.com/stint-dev/stint/server/internal/revision"
 )
 
@@ -30,12 +30,12 @@ type Change struct {
 
 // Result is what a Change has done, or would do.
 type Result struct {
-	Base     uint64          `json:"base"`               // the revision that it is compared with, for Change.If
-	Restores uint64          `json:"restores,omitempty"` // the revision that a rollback goes back to
-	Changed  []revision.Kind `json:"changed"`            // empty: there is nothing to do
-	Changes  []impact.Change `json:"changes"`            // may be empty although Changed is not, as when files are applied as they are
-	Warnings []string        `json:"warnings"`
-	Cut      bool            `json:"cut,omitempty"` // a file is one in force without its last lines, which Warnings says
+	Base     uint64              `json:"base"`               // the revision that it is compared with, for Change.If
+	Restores uint64              `json:"restores,omitempty"` // the revision that a rollback goes back to
+	Changed  []revision.Kind     `json:"changed"`            // empty: there is nothing to do
+	Changes  []configdiff.Change `json:"changes"`            // may be empty although Changed is not, as when files are applied as they are
+	Warnings []string            `json:"warnings"`
+	Cut      bool                `json:"cut,omitempty"` // a file is one in force without its last lines, which Warnings says
 
 	Revision *revision.Revision `json:"revision,omitempty"` // the new one; nil: none was made
 	Behind   []string           `json:"behind,omitempty"`   // nodes that have not confirmed it; they enforce it once they catch up
@@ -43,7 +43,7 @@ type Result struct {
 
 // NeedsConfirmation reports whether the change is refused without Change.Confirmed.
 func (r *Result) NeedsConfirmation() bool {
-	return r.Cut || slices.ContainsFunc(r.Changes, func(c impact.Change) bool { return c.Confirm })
+	return r.Cut || slices.ContainsFunc(r.Changes, func(c configdiff.Change) bool { return c.Confirm })
 }
 
 // Bounds of a Change, which must fit a call between nodes.
@@ -154,7 +154,7 @@ func conflict(want uint64, now revision.Revision) error {
 	return &Error{Conflict, fmt.Sprintf("the change is for revision %d, but revision %d by %q is in force: look at the difference again", want, now.Number, now.Author)}
 }
 
-func unconfirmed(all []impact.Change) error {
+func unconfirmed(all []configdiff.Change) error {
 	var names []string
 	for _, c := range all {
 		if c.Confirm && len(names) < maxNamed {

@@ -6,7 +6,7 @@ import (
 
 	"github.com/stint-dev/stint/engine"
 	"github.com/stint-dev/stint/engine/policy"
-	"github.com/stint-dev/stint/server/internal/impact"
+	"github.com/stint-dev/stint/server/internal/configdiff"
 	"github.com/stint-dev/stint/server/internal/revision"
 	"github.com/stint-dev/stint/server/rules"
 )
@@ -46,7 +46,7 @@ func (c *Controller) Get(ctx context.Context, number uint64) (*Content, error) {
 type Comparison struct {
 	From, To uint64
 	Changed  []revision.Kind // whose documents differ in more than comments and layout
-	Changes  []impact.Change
+	Changes  []configdiff.Change
 }
 
 // Diff compares two kept revisions. As to, 0 is the current one. As from, it is the one before to, and before the first
@@ -63,7 +63,7 @@ func (c *Controller) Diff(ctx context.Context, from, to uint64) (d Comparison, e
 			return d, err
 		}
 	}
-	var configs [2]impact.Config
+	var configs [2]configdiff.Config
 	for _, k := range revision.Kinds {
 		if before.Documents[k].Digest == after.Documents[k].Digest {
 			continue
@@ -79,12 +79,12 @@ func (c *Controller) Diff(ctx context.Context, from, to uint64) (d Comparison, e
 			}
 		}
 	}
-	d.Changes = impact.Compare(configs[0], configs[1])
+	d.Changes = configdiff.Compare(configs[0], configs[1])
 	return d, nil
 }
 
 // include adds a document, or nil, to a configuration.
-func include(to *impact.Config, p *rules.Parsed) {
+func include(to *configdiff.Config, p *rules.Parsed) {
 	switch {
 	case p == nil:
 	case p.Kind == revision.Policies:

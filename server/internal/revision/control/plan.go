@@ -9,7 +9,7 @@ import (
 	"sync"
 
 	"github.com/stint-dev/stint/engine/policy"
-	"github.com/stint-dev/stint/server/internal/impact"
+	"github.com/stint-dev/stint/server/internal/configdiff"
 	"github.com/stint-dev/stint/server/internal/revision"
 	"github.com/stint-dev/stint/server/rules"
 )
@@ -29,7 +29,7 @@ func (c *Controller) plan(q *Change, s *revision.State, set *policy.Set) (*plan,
 		return nil, err
 	}
 	p.draft.Author, p.draft.Documents = strings.ToValidUTF8(q.Author, "?"), map[revision.Kind]*revision.Document{}
-	var before, after impact.Config
+	var before, after configdiff.Config
 	for _, k := range revision.Kinds {
 		old := c.o.Rules.InUse(k)
 		next, changes := given[k]
@@ -66,7 +66,7 @@ func (c *Controller) plan(q *Change, s *revision.State, set *policy.Set) (*plan,
 		p.draft.Policies = after.Policies
 		before.Policies, after.Policies = p.policies(s, set)
 	}
-	p.Changes = impact.Compare(before, after)
+	p.Changes = configdiff.Compare(before, after)
 	if len(p.Changed) == 0 {
 		return p, nil
 	}
@@ -104,7 +104,7 @@ func (p *plan) addRetired(after *policy.Set) {
 				old := p.before.Retired([]byte(name))
 				if old != nil && !seen[name] && after.Get([]byte(name)) == nil && after.Retired([]byte(name)) == nil {
 					seen[name] = true
-					p.Changes = append(p.Changes, impact.Forgotten(&old.Policy))
+					p.Changes = append(p.Changes, configdiff.Forgotten(&old.Policy))
 				}
 			}
 		}

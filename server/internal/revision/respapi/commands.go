@@ -9,7 +9,7 @@ import (
 	"github.com/stint-dev/stint/server/command"
 	"github.com/stint-dev/stint/server/internal/acl"
 	"github.com/stint-dev/stint/server/internal/audit"
-	"github.com/stint-dev/stint/server/internal/impact"
+	"github.com/stint-dev/stint/server/internal/configdiff"
 	"github.com/stint-dev/stint/server/internal/revision"
 	"github.com/stint-dev/stint/server/internal/revision/control"
 	"github.com/stint-dev/stint/server/resp"
@@ -144,7 +144,7 @@ func describe(r revision.Revision) resp.Map {
 	}
 }
 
-func changes(all []impact.Change) []any {
+func changes(all []configdiff.Change) []any {
 	rows := make([]any, len(all))
 	for i, c := range all {
 		rows[i] = resp.Map{

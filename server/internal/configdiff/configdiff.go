@@ -1,6 +1,6 @@
-// Package impact compares two configurations, and says what replacing one with the other does to limits, counters and
+// Package configdiff compares two configurations, and says what replacing one with the other does to limits, counters and
 // overrides. It reads no stored state, so a consequence is what can happen to a key that is in use.
-package impact
+package configdiff
 
 import (
 	"slices"

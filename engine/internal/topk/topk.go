@@ -1,4 +1,4 @@
-// Package heavy finds heavy hitters in constant memory: the keys with most decisions and most denials. Each lock
+// Package topk finds heavy hitters in constant memory: the keys with most decisions and most denials. Each lock
 // stripe (shard) of a keyspace has a Watch, which is told of every decision and samples them.
 //
 // The *count* of a key is the number of its decisions (or refusals). Each counts half as much after every
@@ -15,7 +15,7 @@
 //
 // A Watch is not safe for concurrent use: the caller holds the lock of its shard. Nothing here reads a clock.
 // Times are unix ns.
-package heavy
+package topk
 
 import (
 	"math"

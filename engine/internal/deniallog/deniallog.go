@@ -1,4 +1,4 @@
-// Package refusals keeps a bounded history of when each key was denied, for REFUSALS and `stint why`.
+// Package deniallog keeps a bounded history of when each key was denied, for REFUSALS and `stint why`.
 //
 // It keeps one run for each key and minute, with a count. So a key that is refused a million times a minute
 // takes one place and displaces nobody. The memory is limited: when it is full, a new run replaces the
@@ -6,7 +6,7 @@
 //
 // Each shard of a keyspace has a Memory. It is not safe for concurrent use: the caller holds the lock of the
 // shard. Nothing here reads a clock. Times are unix ns.
-package refusals
+package deniallog
 
 import (
 	"bytes"

@@ -1,5 +1,5 @@
-// Package ledger is what a keyspace remembers of a counter beyond its life: the usage of past periods.
-package ledger
+// Package usagehistory is what a keyspace remembers of a counter beyond its life: the usage of past periods.
+package usagehistory
 
 import (
 	"encoding/binary"

@@ -1,4 +1,4 @@
-// Package disputes finds counters whose callers keep sending different inline limits.
+// Package limitconflict finds counters whose callers keep sending different inline limits.
 //
 // A counter is converted to the limit of each request, so that an edit applies at once. If callers alternate, it
 // refills at the pace of the shorter window and is spent at the size of the larger limit. So after a longer limit has
@@ -6,7 +6,7 @@
 // room in the counter and in one of their own, which is kept here.
 //
 // Nothing here is stored or replicated: after a restart or a failover, a dispute must be found again.
-package disputes
+package limitconflict
 
 import (
 	"sync"

@@ -1,4 +1,4 @@
-package impact_test
+package configdiff_test
 
 import (
 	"fmt"
@@ -17,8 +17,8 @@ import (
 	"github.com/stint-dev/stint/engine/policy"
 	"github.com/stint-dev/stint/server/gateway"
 	"github.com/stint-dev/stint/server/gateway/envoy"
+	"github.com/stint-dev/stint/server/internal/configdiff"
 	"github.com/stint-dev/stint/server/internal/httpmatch"
-	"github.com/stint-dev/stint/server/internal/impact"
 	"github.com/stint-dev/stint/server/rules"
 )
 
@@ -58,7 +58,7 @@ func shop(t testing.TB, list string) *rules.Envoy {
 }
 
 // summary is like "added, changed!", with ! for Confirm.
-func summary(all []impact.Change) string {
+func summary(all []configdiff.Change) string {
 	var words []string
 	for _, c := range all {
 		words = append(words, c.Action)
@@ -69,13 +69,13 @@ func summary(all []impact.Change) string {
 	return strings.Join(words, ", ")
 }
 
-func says(all []impact.Change, phrases ...string) bool {
-	return slices.ContainsFunc(all, func(c impact.Change) bool {
+func says(all []configdiff.Change, phrases ...string) bool {
+	return slices.ContainsFunc(all, func(c configdiff.Change) bool {
 		return slices.ContainsFunc(phrases, func(p string) bool { return strings.Contains(c.Consequence, p) })
 	})
 }
 
-func resets(all []impact.Change) bool { return says(all, "from zero", "loses its counters") }
+func resets(all []configdiff.Change) bool { return says(all, "from zero", "loses its counters") }
 
 // TestPoliciesAgainstEngine edits each policy into each other one, at instants around the end of a month.
 func TestPoliciesAgainstEngine(t *testing.T) {
@@ -108,7 +108,7 @@ func TestPoliciesAgainstEngine(t *testing.T) {
 	for _, a := range texts {
 		for _, b := range texts {
 			old, p := parse("api", a), parse("api", b)
-			got := impact.Compare(impact.Config{Policies: []policy.Policy{old}}, impact.Config{Policies: []policy.Policy{p}})
+			got := configdiff.Compare(configdiff.Config{Policies: []policy.Policy{old}}, configdiff.Config{Policies: []policy.Policy{p}})
 			if a == b != (got == nil) {
 				t.Fatalf("%s → %s: %+v", a, b, got)
 			}
@@ -207,11 +207,11 @@ func TestRulesAgainstGateway(t *testing.T) {
 		{"{name: a, " + log + "}, {name: a, key: path, " + log + "}", "{name: a, key: path, " + log + "}, {name: a, " + log + "}", "changed!, changed!"},
 	} {
 		before, after := handler(t, c.before), handler(t, c.after)
-		got := impact.Compare(impact.Config{Requests: before.Rules.Rules()}, impact.Config{Requests: after.Rules.Rules()})
+		got := configdiff.Compare(configdiff.Config{Requests: before.Rules.Rules()}, configdiff.Config{Requests: after.Rules.Rules()})
 		if summary(got) != c.want {
 			t.Errorf("%s → %s: want %q, got %+v", c.before, c.after, c.want, got)
 		}
-		if slices.ContainsFunc(got, func(c impact.Change) bool { return c.Before == c.After }) {
+		if slices.ContainsFunc(got, func(c configdiff.Change) bool { return c.Before == c.After }) {
 			t.Errorf("%s → %s shows no difference: %+v", c.before, c.after, got)
 		}
 		moved := false
@@ -292,7 +292,7 @@ func TestEnvoyAgainstGateway(t *testing.T) {
 				moved = moved || (a.Policy != nil && b.Policy != nil && string(a.Stored()) != string(b.Stored()))
 				ended = ended || (a.Policy != nil && b.Policy == nil)
 			}
-			got := impact.Compare(impact.Config{Envoy: before}, impact.Config{Envoy: after})
+			got := configdiff.Compare(configdiff.Config{Envoy: before}, configdiff.Config{Envoy: after})
 			confirms := strings.Contains(summary(got), "!")
 			if differs != (got != nil) || moved != resets(got) || ended != says(got, "no longer limited") ||
 				confirms != (moved || ended || says(got, "shadow mode it denies nothing", "limit ends")) {
@@ -316,8 +316,8 @@ func TestEveryFieldIsCompared(t *testing.T) {
 	inTables := strings.Fields(`Policy.Kind Policy.Limit Policy.Zone Policy.Ban Request.Selector Request.Key Request.NoKey Request.Prefix Request.plans
 		EnvoyLimit.Policy Selector.Match Selector.Except Condition.Methods Condition.Hosts Condition.Paths Condition.Headers Condition.Networks
 		Pattern.Glob Pattern.Regexp Path.Pattern Path.Params Param.Regexp Header.Name Header.Values`)
-	config := func() (impact.Config, []any) {
-		c := impact.Config{
+	config := func() (configdiff.Config, []any) {
+		c := configdiff.Config{
 			Policies: []policy.Policy{parse("api", "calendar-window 5 month DAY 5 SCALE 50")},
 			Requests: handler(t, "{policy: api, key: 'header:X-User'}").Rules.Rules(),
 			Envoy:    shop(t, "{key: a, policy: api}, {key: b, rate_limit: {unit: day, requests_per_unit: 1}}"),
@@ -349,7 +349,7 @@ func TestEveryFieldIsCompared(t *testing.T) {
 			case f.Type() == reflect.TypeFor[[]string]():
 				f.Set(reflect.ValueOf([]string{"x"}))
 			}
-			seen[name] = seen[name] || impact.Compare(before, after) != nil
+			seen[name] = seen[name] || configdiff.Compare(before, after) != nil
 		}
 	}
 	for name, ok := range seen {
@@ -360,8 +360,8 @@ func TestEveryFieldIsCompared(t *testing.T) {
 }
 
 func TestLosingHistoryNeedsAConfirmation(t *testing.T) {
-	quota := func(text string) impact.Config {
-		return impact.Config{Policies: []policy.Policy{parse("plan", "calendar-window "+text)}}
+	quota := func(text string) configdiff.Config {
+		return configdiff.Config{Policies: []policy.Policy{parse("plan", "calendar-window "+text)}}
 	}
 	for _, c := range []struct{ before, after, summary, phrase string }{
 		{"5 month", "5 month HISTORY 3", "changed", "begins with the current period"},
@@ -371,25 +371,25 @@ func TestLosingHistoryNeedsAConfirmation(t *testing.T) {
 		{"5 month HISTORY 3", "5 day HISTORY 30", "changed!", "the last 30 days is dropped"},
 		{"5 month HISTORY 3", "5 month", "changed!", "no longer recorded"},
 	} {
-		if got := impact.Compare(quota(c.before), quota(c.after)); summary(got) != c.summary || !says(got, c.phrase) {
+		if got := configdiff.Compare(quota(c.before), quota(c.after)); summary(got) != c.summary || !says(got, c.phrase) {
 			t.Errorf("%+v: %+v", c, got)
 		}
 	}
 }
 
 func TestWording(t *testing.T) {
-	before := impact.Config{
+	before := configdiff.Config{
 		Policies: []policy.Policy{parse("old", "5 1/s"), parse("api", "fixed-window 5 1h")},
 		Requests: handler(t, "{name: login, match: {method: POST, path: /login}, limit: sliding-log 5 1m}").Rules.Rules(),
 		Envoy:    shop(t, "{key: plan, descriptors: [{key: user, policy: api}]}"),
 	}
-	after := impact.Config{
+	after := configdiff.Config{
 		Policies: []policy.Policy{parse("api", "fixed-window 9 1h FAIL open")},
 		Requests: handler(t, `{name: signin, match: {method: POST, path: /login}, limit: sliding-log 5 1m},
   {policy: api, key: 'query:id', no-key: pass, match: {header: {X-App: "a\nb"}}}`).Rules.Rules(),
 		Envoy: shop(t, "{key: plan, descriptors: [{key: user, policy: api}]}, {key: plan, value: gold}"),
 	}
-	want := []impact.Change{
+	want := []configdiff.Change{
 		{"policies", "api", "changed", "fixed-window 5 1h", "fixed-window 9 1h FAIL open", "Each key keeps its count; in an outage, requests are allowed.", false},
 		{"policies", "old", "removed", "token-bucket 5 1/s", "",
 			"It limits nothing any more, but keeps its counters until they expire, and its overrides and blocks for as long as a rollback can restore them.", true},
@@ -399,20 +399,20 @@ func TestWording(t *testing.T) {
 		{"envoy-rules", "shop,plan=gold,user", "removed", "policy api (from shop,plan,user)", "",
 			"These requests are no longer limited, and overrides and blocks no longer apply to them.", true},
 	}
-	if got := impact.Compare(before, after); !slices.Equal(got, want) {
+	if got := configdiff.Compare(before, after); !slices.Equal(got, want) {
 		t.Errorf("got  %+v\nwant %+v", got, want)
 	}
-	if got := summary(impact.Compare(before, impact.Config{})); got != "removed!, removed!, removed!, removed!, removed!" {
+	if got := summary(configdiff.Compare(before, configdiff.Config{})); got != "removed!, removed!, removed!, removed!, removed!" {
 		t.Errorf("to nothing: %s", got)
 	}
-	if got := summary(impact.Compare(impact.Config{}, before)); got != "added, added, added, added, added" {
+	if got := summary(configdiff.Compare(configdiff.Config{}, before)); got != "added, added, added, added, added" {
 		t.Errorf("from nothing: %s", got)
 	}
 }
 
 // BenchmarkCompare changes each of 10,000 policies, 1,000 rules and 10,000 Envoy limits.
 func BenchmarkCompare(b *testing.B) {
-	var configs [2]impact.Config
+	var configs [2]configdiff.Config
 	for n := range configs {
 		var requests, descriptors strings.Builder
 		for i := range 10_000 {
@@ -425,7 +425,7 @@ func BenchmarkCompare(b *testing.B) {
 		configs[n].Requests, configs[n].Envoy = handler(b, requests.String()).Rules.Rules(), shop(b, descriptors.String())
 	}
 	for b.Loop() {
-		if n := len(impact.Compare(configs[0], configs[1])); n != 21_000 {
+		if n := len(configdiff.Compare(configs[0], configs[1])); n != 21_000 {
 			b.Fatalf("%d changes", n)
 		}
 	}

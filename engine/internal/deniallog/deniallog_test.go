@@ -1,4 +1,4 @@
-package refusals
+package deniallog
 
 import (
 	"fmt"

@@ -1,6 +1,6 @@
-// Package tally buffers the statistics of an overlay's transactions until they commit. So a batch that runs twice,
+// Package txstats buffers the statistics of an overlay's transactions until they commit. So a batch that runs twice,
 // because its entry was not applied, counts once.
-package tally
+package txstats
 
 import (
 	"maps"

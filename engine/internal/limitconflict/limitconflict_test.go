@@ -1,4 +1,4 @@
-package disputes
+package limitconflict
 
 import (
 	"testing"

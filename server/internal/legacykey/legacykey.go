@@ -1,9 +1,9 @@
-// Package former keeps the usage and the overrides of keys that earlier releases stored as the caller spelled them,
+// Package legacykey keeps the usage and the overrides of keys that earlier releases stored as the caller spelled them,
 // such as "bearer t1" or a whole IPv6 address.
 //
 // Such a key cannot be renamed: long values are stored as hashes, its successor may be on another shard, and older
 // nodes still write it during an upgrade. So its caller goes on counting there until it expires.
-package former
+package legacykey
 
 import (
 	"bytes"
