@@ -7,7 +7,7 @@ from ._limiter import AsyncLimiter, Limiter
 from ._reserve import Lease, Reservation
 from ._result import LimitResult, Period, Result
 
-__version__ = "0.4.0"
+__version__ = "0.5.0"
 
 __all__ = [
     "AsyncLimiter",
