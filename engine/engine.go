@@ -294,11 +294,13 @@ func (ks *Keyspace) SetMaxMemory(bytes int64) { ks.budget.SetMax(bytes) }
 // see whether a full bucket was swept.
 func (ks *Keyspace) Sweep(steps int) (more bool) {
 	ks.budget.Settle()
-	now := ks.Latest()
 	for range steps {
 		i := int(ks.sweepAt.Add(1)) & (len(ks.shards) - 1)
 		sh := &ks.shards[i]
 		sh.mu.Lock()
+		// Read under the lock: Reset and Replace move the latest time back, and by an older reading the keys
+		// written since then would look expired.
+		now := ks.Latest()
 		for _, t := range &sh.tables {
 			if t != nil && t.SweepPage(now) > 0 {
 				more = true

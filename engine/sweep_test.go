@@ -1,0 +1,46 @@
+package engine
+
+import (
+	"fmt"
+	"runtime"
+	"sync"
+	"testing"
+
+	"github.com/stint-dev/stint/engine/limit"
+)
+
+func TestSweepKeepsKeysWrittenAfterAConcurrentReset(t *testing.T) {
+	ks := newKeyspace(t, Options{Shards: 2})
+	first, last := &ks.shards[1], &ks.shards[0] // in the order of the sweep
+	var key []byte
+	for i := 0; key == nil || ks.shardOf(ks.hash(key)) != last; i++ {
+		key = fmt.Append(nil, i)
+	}
+	ks.Advance(t0 + 3600*second)
+
+	// The sweep starts before the reset, and waits for its first stripe until the key is in the other one.
+	ks.lockAll()
+	var sweep sync.WaitGroup
+	sweep.Go(func() { ks.Sweep(2) })
+	for ks.sweepAt.Load() == 0 {
+		runtime.Gosched()
+	}
+	ks.resetKeys()
+	last.mu.Unlock()
+	takeToken := func() int64 {
+		tx := ks.Begin(t0)
+		defer tx.End()
+		r, err := tx.Throttle(key, bucket(1, 1, second), 1, limit.Consume)
+		if err != nil {
+			t.Error(err)
+		}
+		return r.Allowed
+	}
+	before := takeToken()
+	first.mu.Unlock()
+	sweep.Wait()
+
+	if after := takeToken(); before != 1 || after != 0 {
+		t.Errorf("a bucket of 1 allowed %d before the sweep and %d after it, want 1 and 0", before, after)
+	}
+}
