@@ -37,7 +37,7 @@
 //
 //   - A fault or an operator action is a function in the list of actions_test.go.
 //   - A way to change the configuration is a function in the list of edits_test.go. Directed scenarios for it are in
-//     adoption_test.go and retired_test.go of cmd/stint/e2e/cluster.
+//     adoption_integration_test.go and retired_integration_test.go of cmd/stint/e2e/cluster.
 //   - A front end is an entry in frontends_test.go.
 //   - An option or a kind of node goes into newPlan and deploy.
 //   - A promise goes into judge in invariants_test.go, with a history that breaks it in TestEachInvariantCanFail.

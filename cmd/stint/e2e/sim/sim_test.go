@@ -13,6 +13,11 @@ import (
 	"github.com/stint-dev/stint/cmd/stint/e2e/internal/harness"
 )
 
+const (
+	quickSeeds    = 3  // about a second each
+	coveringSeeds = 18 // so many must show every feature and fault between them
+)
+
 // TestSystem runs the first few seeds, or those of STINT_TEST_SEED, such as 1234 or 1-500. With STINT_TEST_SEEDS it
 // runs that many on all cores.
 func TestSystem(t *testing.T) {
@@ -36,6 +41,10 @@ func TestSystem(t *testing.T) {
 		spread(t, seeds)
 		return
 	}
+	runSeeds(t, first, last)
+}
+
+func runSeeds(t *testing.T, first, last uint64) {
 	seen := coverage{}
 	for seed := first; seed <= last; seed++ {
 		t.Run(fmt.Sprint(seed), func(t *testing.T) {
@@ -59,7 +68,7 @@ func TestSystem(t *testing.T) {
 		})
 	}
 	t.Log(seen)
-	if missing := seen.missing(); seen["seeds"] >= 18 && missing != nil {
+	if missing := seen.missing(); seen["seeds"] >= coveringSeeds && missing != nil {
 		t.Errorf("so many seeds prove too little: they have not seen %q", missing)
 	}
 }
