@@ -53,14 +53,20 @@ cluster: build ## Build and run a cluster of three nodes on this machine, client
 	@SHARDS='$(SHARDS)' CLUSTER_DIR='$(CLUSTER_DIR)' CLUSTER_PORT=$(CLUSTER_PORT) RAFT_PORT=$(RAFT_PORT) ADMIN_PORT=$(ADMIN_PORT) SLOTS_PORT=$(SLOTS_PORT) \
 	  exec cmd/stint/package/cluster.sh $(ARGS)
 
-test test-integration test-slow test-kubernetes overload compat compat-seeded lint race race-compile fuzz diff docs: export GOFLAGS = $(shell go env GOFLAGS) -pgo=off
+# Large libraries that tests import and the server does not. Without optimization they compile three times as fast.
+TEST_LIBRARIES := github.com/redis github.com/envoyproxy github.com/cncf github.com/felixge github.com/santhosh-tekuri
+TEST_GOFLAGS   := -pgo=off $(foreach library,$(TEST_LIBRARIES),'-gcflags=$(library)/...=-N -l -dwarf=false')
+
+test test-compile test-integration test-slow test-kubernetes overload compat compat-seeded race race-compile fuzz diff docs: export GOFLAGS = $(shell go env GOFLAGS) $(TEST_GOFLAGS)
+lint: export GOFLAGS = $(shell go env GOFLAGS) -pgo=off
 
 # Property tests try the same inputs in every run, so that none fails by chance. make test-slow tries new ones.
 test test-integration race: export RAPID_SEED ?= 1
 
 # make lint runs vet. One package more than there are cores uses the time in which another waits.
-test: ## Run the tests without a build tag; Go alone, 1 to 2 minutes on 2 cores once they are compiled
-	go test -vet=off -p $$(($$(getconf _NPROCESSORS_ONLN) + 1)) -timeout 300s $(TESTFLAGS) ./...
+# At Go's default, garbage collection is a quarter of the compiler's time. The tests themselves keep the default.
+test: ## Run the tests without a build tag; Go alone, about 2 minutes on 2 cores the first time
+	go test -vet=off -toolexec 'env GOGC=400' -p $$(($$(getconf _NPROCESSORS_ONLN) + 1)) -timeout 300s $(TESTFLAGS) ./...
 	@echo "All tests have passed."
 
 test-integration: ## Run the tests tagged integration: real processes under faults, heavy checks; needs redis-server, strace and git
@@ -151,8 +157,8 @@ soak: ## Full load for 10 minutes, to see what grows; ARGS='-d 1h' for longer
 	go run ./bench soak $(ARGS)
 
 docs: ## Write the generated documents: the reference in docs/reference, shown output, and pictures
-	go test ./cmd/stint ./server/admin ./server/gateway ./server/introspect ./engine -run Document -count 1 -update
-	go test ./cmd/stint/e2e -run 'Documented(Night|Revisions)' -count 1 -update
+	go test -tags integration ./cmd/stint ./server/admin ./server/gateway ./server/introspect ./engine -run Document -count 1 -update
+	go test -tags integration ./cmd/stint/e2e -run 'Documented(Night|Revisions)' -count 1 -update
 
 # The same commit and versions of Go and GoReleaser give the same bytes.
 dist: ## Build the archives, deb and rpm packages of a release into ./dist; needs GoReleaser; TARGETS='linux/arm64 …' for others

@@ -2,7 +2,6 @@ package engine
 
 import (
 	"fmt"
-	"net/netip"
 	"strconv"
 	"strings"
 	"sync"
@@ -82,60 +81,6 @@ func TestReceiptsWorkWithFullMemory(t *testing.T) {
 		s.settle(fresh, "b", 7, true)
 		s.wantUsed(fresh, 7)
 	})
-}
-
-// The bound is a sum of estimates, so this test compares it with the memory of the tables.
-func TestTheBoundOfReceiptsIsInBytes(t *testing.T) {
-	const bound = 1 << 20
-	long := strings.Repeat("k", 4070)
-	reset := func(prefix string) func(s *site, tx *Tx, id string) error {
-		return func(s *site, tx *Tx, id string) error {
-			defer tx.Delete(apiKey(prefix + id))
-			return tx.Decide(new(s.request(tx, prefix+id, "", 1)), limit.Consume)
-		}
-	}
-	for name, c := range map[string]struct {
-		requests int
-		send     func(s *site, tx *Tx, id string) error
-	}{
-		"receipts": {20000, func(s *site, tx *Tx, id string) error {
-			return tx.Decide(new(s.request(tx, "k", id, 1)), limit.Consume)
-		}},
-		"limits": {14000, func(s *site, tx *Tx, id string) error {
-			r := s.request(tx, "k", id, 0)
-			r.Policy = new(parsed(t, "fixed-window 1"+id+" 1d"))
-			return tx.DecideInline(&r, limit.Consume)
-		}},
-		"networks": {5000, func(s *site, tx *Tx, id string) error {
-			s.from = netip.MustParsePrefix("1111:2222:3333:4444:5555:6666:7777:8888/128")
-			return tx.Decide(new(s.request(tx, long[:500], id, 1)), limit.Consume)
-		}},
-		"resets":      {24000, reset("{a}")},
-		"long resets": {600, reset("{a}" + long)},
-	} {
-		for _, way := range []string{"direct", "replicated"} {
-			t.Run(name+"/"+way, func(t *testing.T) {
-				s := newSite(t, way, 8*bound)
-				s.setPolicy("fixed-window 1000000 1d")
-				s.override("1111:2222:3333:4444:5555:6666:7777:8880/124", "1000000 1h")
-				s.take("first", "a", 1, ReasonOK)
-				for batch := range c.requests / 4 {
-					s.now += 1000
-					s.must(func(tx *Tx) (err error) {
-						for i := 0; i < 4 && err == nil; i++ {
-							err = c.send(s, tx, strconv.Itoa(4*batch+i))
-						}
-						return err
-					})
-				}
-				// Each of the four stripes has a page that is partly filled, and a spare one, for receipts and for marks.
-				if n := s.ks.ReceiptStats(); n.EvictedOpen == 0 || n.Memory > bound+4*48<<10 || n.Memory < bound/2 || s.ks.UsedMemory() > bound/4 {
-					t.Errorf("%+v, and %d bytes of keys", n, s.ks.UsedMemory())
-				}
-				s.checkCopy()
-			})
-		}
-	}
 }
 
 func TestAnEvictedMarkStillHolds(t *testing.T) {

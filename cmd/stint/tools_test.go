@@ -13,10 +13,32 @@ import (
 	"time"
 
 	"github.com/stint-dev/stint/cluster"
+	"github.com/stint-dev/stint/cmd/stint/e2e/testnet"
 	"github.com/stint-dev/stint/cmd/stint/internal/cli"
 	"github.com/stint-dev/stint/engine"
 	"github.com/stint-dev/stint/persist"
 )
+
+// awaitText repeats f until its result contains a text. On a busy machine, a shard can seem down for a moment.
+func awaitText(t *testing.T, want string, f func() string) {
+	t.Helper()
+	var got string
+	if !testnet.Await(testnet.Patience, func() bool { got = f(); return strings.Contains(got, want) }) {
+		t.Fatalf("%.600s, want %.200s", got, want)
+	}
+}
+
+// wantTool runs a command of the CLI, and wants its exit code and texts in its output.
+func wantTool(t *testing.T, code int, args []string, want ...string) {
+	t.Helper()
+	var out bytes.Buffer
+	got := run(&process{args, nil, &out, &out})
+	for _, text := range want {
+		if got != code || !strings.Contains(out.String(), text) {
+			t.Fatalf("%q: exit code %d, want %d and %q:\n%s", args, got, code, text, &out)
+		}
+	}
+}
 
 // stateFolder makes a folder with an empty state in it.
 func stateFolder(t *testing.T) string {

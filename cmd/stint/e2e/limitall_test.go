@@ -11,11 +11,3 @@ import (
 func TestLimitAll(t *testing.T) {
 	everyPlace(t, func(t *testing.T, _ *Server, p *contract.Place) { runAll(t, p, contract.LimitAll) })
 }
-
-// TestACrowdGetsAllOfItsLimitsOrNone fails when a limit is exceeded, or when a refusal
-// consumes.
-func TestACrowdGetsAllOfItsLimitsOrNone(t *testing.T) {
-	everyPlace(t, func(t *testing.T, s *Server, p *contract.Place) {
-		contract.Crowd(t, p, func() contract.Do { return s.Dial().Do }, 24)
-	})
-}

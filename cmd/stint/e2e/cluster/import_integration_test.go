@@ -15,6 +15,22 @@ import (
 	"github.com/stint-dev/stint/engine/slot"
 )
 
+func TestAnImportStopsBeforeStintIsFull(t *testing.T) {
+	simulate(t, func(t *testing.T, b *testbed) {
+		m := singleMigration(b, func(n *node) { n.Config.MaxMemory = 16 << 20 })
+		for i := range 200 {
+			m.send(m.source, fmt.Sprintf("SETRANGE cache:%d 100000 x", i))
+		}
+		m.counters(3)
+		out := m.want(0, "but stint has room for only 14.4 MiB", "import", m.url, "--dry-run")
+		if !strings.Contains(out, `200         200    19.1 MiB  "cache:*"`) || !strings.Contains(out, "200 of the 203 new keys have no TTL") {
+			t.Errorf("the dry run says:\n%s", out)
+		}
+		m.want(1, "stint is nearly out of memory", "import", m.url)
+		m.holds("THROTTLE new 1 1/h", "[1 1 0 0 3600000]")
+	})
+}
+
 // withRedis returns a testbed of processes and a running stint, or nil if there is no redis-server on PATH.
 func withRedis(t *testing.T) (*testbed, *node) {
 	t.Parallel()

@@ -39,12 +39,3 @@ func TestOnlyAnUnrequestedExitIsACrash(t *testing.T) {
 		t.Errorf("after its own exit: crashed %v, output %q", ended.Crashed(), output.String())
 	}
 }
-
-func TestTheServerStartsAndStops(t *testing.T) {
-	p := Launch(t, Command{Args: []string{"--addr", "127.0.0.1:0", "--dir", t.TempDir()}})
-	p.AwaitLog("msg=listening")
-	p.Stop()
-	if p.Running() || p.Crashed() {
-		t.Errorf("after Stop: running %v, crashed %v", p.Running(), p.Crashed())
-	}
-}

@@ -1,0 +1,71 @@
+//go:build integration && unix
+
+package cluster
+
+import (
+	"fmt"
+	"strings"
+	"testing"
+)
+
+func TestATopUpTakesNothingAway(t *testing.T) {
+	simulate(t, func(t *testing.T, b *testbed) {
+		s := calendarShell(b)
+		want := func(key, override string) {
+			t.Helper()
+			if got := fmt.Sprint(s.node.Must("OVERRIDE", "GET", "plan", key)); !strings.Contains(got, override) {
+				t.Errorf("%s has %s, want %s", key, got, override)
+			}
+		}
+		s.script("POLICY SET plan calendar-window 100 month", "OVERRIDE SET plan big 5000 month NOTE contract",
+			"OVERRIDE SET plan trial 200 month FOR 1h", "OVERRIDE SET plan thief BLOCK", "OVERRIDE SET plan free OPEN", "OVERRIDE SET plan late DAY 15")
+		s.want(1, "would end with the addition", "override", "plan:big", "+500", "--for", "1h")
+		s.want(1, "is blocked", "override", "plan:thief", "+1")
+		s.want(1, "is exempt", "override", "plan:free", "+1")
+		for _, key := range []string{"big", "trial", "late", "new"} {
+			s.want(0, "", "override", "plan:"+key, "+1")
+		}
+		want("big", "5001 month override_ms -1 note contract")
+		want("trial", "201 month override_ms 3600000")
+		want("late", "101 month DAY 15")
+		want("new", "101 month override_ms -1")
+		want("thief", "BLOCK")
+	})
+}
+
+// Whoever follows what the CLI prints gets a paid quota, an exemption or a block back after a temporary change.
+func TestThePrintedCommandRestoresAReplacedOverride(t *testing.T) {
+	simulate(t, func(t *testing.T, b *testbed) {
+		s := calendarShell(b)
+		s.script("POLICY SET plan calendar-window 100 month")
+		get := func() string { return fmt.Sprint(s.node.Must("OVERRIDE", "GET", "plan", "k")) }
+		for _, old := range []string{"5000 month NOTE -contract", "5000 month TZ Asia/Tokyo DAY 15", "50 day", "OPEN", "BLOCK NOTE unpaid", "BLOCK FOR 3d", "600 month FOR 3d"} {
+			for _, change := range []string{"override plan:k x2 --for 1h", "override plan:k open --for 1h", "block plan:k --for 1h"} {
+				s.script("OVERRIDE DEL plan k", "OVERRIDE SET plan k "+old)
+				want := get()
+				if _, out, _ := s.run("why", "plan:k"); !strings.Contains(out, "It replaces the present override") {
+					t.Errorf("why does not say what its remedies replace:\n%s", out)
+				}
+				_, end, _ := strings.Cut(s.want(0, "does not come back", strings.Fields(change)...), "To end it: stint ")
+				if out := s.want(0, "", strings.Fields(end)...); strings.Contains(out, "(always allowed)") {
+					t.Errorf("%q warns of ending the temporary exemption:\n%s", end, out)
+				}
+				if got := get(); got != want {
+					t.Errorf("after %q and %q the key has %s, want %s", change, end, got, want)
+				}
+			}
+		}
+		s.script("OVERRIDE SET plan pass OPEN FOR 1h")
+		s.want(0, "The exemption lasts until", "why", "plan:pass")
+		s.script("DEBUG CLOCK 1894233600005000000", "OVERRIDE SET plan pass 600 month FOR 1d") // 5 ms later
+		s.want(0, "--until 2030-01-11T00:00:00Z", "block", "plan:pass")
+		s.want(2, "is over", "block", "plan:k", "--until", "2030-01-01")
+		s.want(2, "is no time", "block", "plan:k", "--until", "Friday")
+		s.want(2, "either", "override", "plan:k", "x2", "--until", "2030-02-01", "--for", "1h")
+		s.script("OVERRIDE SET plan long BLOCK FOR 1d", "OVERRIDE SET plan short 200 month FOR 1h")
+		s.want(0, "does not come back", "block", "plan:long", "--for", "1h")
+		if out := s.want(0, "--end", "override", "plan:short", "x3", "--for", "2h"); strings.Contains(out, "Warning") {
+			t.Errorf("a longer override loses nothing:\n%s", out)
+		}
+	})
+}

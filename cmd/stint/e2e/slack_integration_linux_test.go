@@ -1,0 +1,102 @@
+//go:build integration
+
+package e2e
+
+import (
+	"fmt"
+	"os"
+	"path/filepath"
+	"strconv"
+	"strings"
+	"testing"
+
+	"github.com/stint-dev/stint/cmd/stint/e2e/internal/harness"
+)
+
+// procFile reads a file of a process or thread.
+func procFile(t *testing.T, id any, name string) string {
+	t.Helper()
+	b, err := os.ReadFile(fmt.Sprint("/proc/", id, "/", name))
+	if err != nil {
+		t.Fatal(err)
+	}
+	return strings.TrimSuffix(string(b), "\n")
+}
+
+// slackShell is a wrapper that gives itself a timer slack and then runs script, in which "$@" is the server's command line.
+func slackShell(ns int, script string) []string {
+	return []string{"bash", "-c", fmt.Sprintf("echo %d >/proc/self/timerslack_ns; %s", ns, script), "bash"}
+}
+
+func TestEveryThreadOfAServerHasTheTimerSlack(t *testing.T) {
+	t.Parallel()
+	for name, c := range map[string]struct {
+		script       string
+		before, want int
+	}{
+		"the kernel's default":  {`exec "$@"`, 50_000, 1_000_000},
+		"found in PATH":         {`PATH=${1%/*}; exec "${1##*/}" serve "${@:2}"`, 50_000, 1_000_000},
+		"the operator's choice": {`exec "$@"`, 20_000, 20_000},
+		"argv[0] is no program": {`exec -a limiter "$@"`, 50_000, 50_000},
+		"argv[0] is another":    {`exec -a false "$@"`, 50_000, 50_000},
+	} {
+		t.Run(name, func(t *testing.T) {
+			s := launchBy(t, slackShell(c.before, c.script))
+			s.awaitListening()
+			spend(s.Dial(), "key", 10, 7)
+			threads, err := os.ReadDir(fmt.Sprint("/proc/", s.Pid(), "/task"))
+			if err != nil || len(threads) < 3 {
+				t.Fatalf("%d threads (%v), want the first, sysmon and more", len(threads), err)
+			}
+			for _, thread := range threads {
+				slack, err := os.ReadFile("/proc/" + thread.Name() + "/timerslack_ns")
+				if os.IsPermission(err) {
+					t.Log("reading the slack of another process takes CAP_SYS_NICE: not tried")
+					return
+				}
+				if got := strings.TrimSpace(string(slack)); got != strconv.Itoa(c.want) {
+					t.Errorf("thread %s has a slack of %s ns (%v), want %d", thread.Name(), got, err, c.want)
+				}
+			}
+		})
+	}
+}
+
+// TestTheTimerSlackChangesNothingElse compares a server that executes itself again with one that does not.
+func TestTheTimerSlackChangesNothingElse(t *testing.T) {
+	t.Parallel()
+	link, dir := filepath.Join(t.TempDir(), "a-link-with-a-long-name"), t.TempDir()
+	if err := os.Symlink(harness.Binary(t), link); err != nil {
+		t.Fatal(err)
+	}
+	// A pipe can be read only once.
+	script := `trap '' TSTP; ulimit -Sn 256; exec 7</dev/zero 8< <(echo 'max-clients: 77'); exec ` + link + ` "${@:2}"`
+	look := func(slack int) []string {
+		s := launchBy(t, slackShell(slack, script), "--dir", dir, "--config", "/dev/fd/8")
+		s.awaitListening()
+		defer s.Stop()
+		if _, out, _ := tool(t, "call", "--addr", s.Addr, "CONFIG", "GET", "maxclients"); !strings.Contains(out, "77") {
+			t.Errorf("with a slack of %d ns, the config file was not read: %s", slack, out)
+		}
+		inherited, err := os.Readlink(fmt.Sprint("/proc/", s.Pid(), "/fd/7"))
+		if err != nil {
+			t.Fatal(err)
+		}
+		seen := []string{inherited}
+		for _, name := range []string{"comm", "cmdline", "environ", "limits"} {
+			seen = append(seen, procFile(t, s.Pid(), name))
+		}
+		for line := range strings.Lines(procFile(t, s.Pid(), "status")) {
+			if strings.HasPrefix(line, "SigIgn:") {
+				seen = append(seen, line)
+			}
+		}
+		return seen
+	}
+	got, want := look(50_000), look(20_000)
+	for i := range got {
+		if got[i] != want[i] {
+			t.Errorf("after the second exec: %q\nwithout: %q", got[i], want[i])
+		}
+	}
+}
