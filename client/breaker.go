@@ -11,6 +11,9 @@ import (
 // breaker keeps callers from waiting for a server that does not answer. After most
 // failures in a row it opens: the server is not asked. After each pause one call, the
 // trial, asks it again. When the server decides a trial the breaker closes.
+//
+// A server that replies that it cannot decide one request may still deny the next, by the failure mode of a policy. So in
+// a mode that fails open, an open breaker holds no call back for as long as the server replies.
 type breaker struct {
 	most     int
 	pause    time.Duration
@@ -22,6 +25,7 @@ type breaker struct {
 	mu      sync.Mutex
 	row     int       // failures in a row
 	why     error     // open: what callers are told; nil: closed
+	replies bool      // the last failure was a reply of a node without a quorum
 	trying  bool      // a trial is under way
 	next    time.Time // open: when the next may begin
 	without int64     // open: calls without a decision, the one that opened it included
@@ -41,6 +45,9 @@ func (b *breaker) enter() (trial bool, err error) {
 		return false, nil
 	}
 	if b.trying || time.Now().Before(b.next) {
+		if b.replies && b.mode.failsOpen() {
+			return false, nil
+		}
 		b.without++
 		return false, b.why
 	}
@@ -55,6 +62,9 @@ func (b *breaker) leave(trial bool, v verdict, err error) {
 	}
 	b.mu.Lock()
 	defer b.mu.Unlock()
+	if v == failed {
+		b.replies = repliedWith(err, "CLUSTERDOWN", "INDETERMINATE")
+	}
 	switch {
 	case trial:
 		b.trying = false
@@ -63,7 +73,7 @@ func (b *breaker) leave(trial bool, v verdict, err error) {
 			b.row, b.why = 0, nil
 			b.changes = append(b.changes, Change{Mode: b.mode, Answered: b.without})
 		}
-	case b.why != nil: // it began before the breaker opened, and tells nothing new
+	case b.why != nil: // only a trial closes it, so that mixed replies cause few changes
 	case v == fine:
 		b.row = 0
 	case v == failed:

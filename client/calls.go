@@ -49,9 +49,12 @@ func (c *Client) ask(ctx context.Context, command string, asked *question, optio
 	q.apply(options)
 	q.asked = time.Now()
 	if c.retry > 0 {
-		o := c.checkWithIDs(ctx, command, []Request{{*q}})
+		o := c.checkWithIDs(ctx, command, []Request{{*q}}, "")
 		r, err := c.result(q, o.reply, o.err)
 		c.retriedLeases.note(&o, q, &r)
+		if !r.Allowed {
+			c.cancelCheck(&o)
+		}
 		return r, err
 	}
 	reply, err := c.do(ctx, q.command(command)...)
@@ -204,10 +207,13 @@ func (c *Client) LimitAll(ctx context.Context, requests ...Request) (Result, []R
 	}
 	asked := time.Now()
 	if c.retry > 0 {
-		o := c.checkWithIDs(ctx, "LIMITALL", requests)
+		o := c.checkWithIDs(ctx, "LIMITALL", requests, "")
 		all, each, err := c.results(requests, asked, o.reply, o.err)
 		for i := range each {
 			c.retriedLeases.note(&o, &requests[i].q, &each[i])
+		}
+		if !all.Allowed {
+			c.cancelCheck(&o)
 		}
 		return all, each, err
 	}

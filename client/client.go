@@ -87,6 +87,8 @@ type Options struct {
 	// Timeout then bounds each attempt, and Mode applies after the last. Retries also end at the deadline of the
 	// context, and after half of the receipt's TTL, so by default after 15 s. Refund is never sent again.
 	//
+	// If a check that may have been applied ends in an error or a denial, the client cancels it in the background.
+	//
 	// The server keeps a receipt for each such check that it allows. Checks that are decided from loans need none. With a
 	// server that is too old for IDs, checks are sent once and without: see Stats.WithoutID.
 	//
@@ -113,7 +115,8 @@ type Options struct {
 	Policies map[string]string
 
 	// After this many consecutive Failures, the circuit breaker opens for a Pause. Then one call
-	// tries the server again. The defaults are 5 failures and 1 s.
+	// tries the server again. The defaults are 5 failures and 1 s. In the modes Open and Local, all calls still go to a
+	// server that replies that it has no quorum, because a policy's FAIL may deny them.
 	Failures int
 	Pause    time.Duration
 
@@ -154,6 +157,7 @@ type Client struct {
 
 	retry         time.Duration
 	noIDsUntil    atomic.Int64 // the server is taken to be too old for IDs until then, ns since epoch
+	noCheckUntil  atomic.Int64 // the same for CHECK, which the user may also lack
 	abandoned     abandoned
 	retriedLeases retriedLeases
 	closing       chan struct{} // closed by Close, before the connections
@@ -346,7 +350,9 @@ func (c *Client) try(ctx context.Context, args []any) (any, verdict, error) {
 		return a.reply, fine, nil
 	}
 	v, err := c.judge(ctx, a.err, time.Since(began))
-	if v == failed || (v == fine && errors.Is(err, ErrUnavailable)) { // another node may reach the shard
+	// A node that replies CLUSTERDOWN still counts and denies by failure modes, and the next may be dead. So calls stay
+	// with it, and failover looks for a better one.
+	if v == failed && !repliedWith(err, "CLUSTERDOWN") {
 		// Of all calls that fail on this node now, the first moves on to the next node.
 		c.at.CompareAndSwap(at, at+1)
 	}

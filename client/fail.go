@@ -50,6 +50,9 @@ func (m Mode) String() string {
 	return policy.FailModes[m].String()
 }
 
+// failsOpen reports whether the mode can allow a request that the server has not decided.
+func (m Mode) failsOpen() bool { return m == Open || m == Local }
+
 // ErrUnavailable: the server made no decision. The error beside it says why. Decisions
 // return it only in mode Error; Refund, Renew, Release, Settle and Usage return it in every mode.
 var ErrUnavailable = errors.New("no decision to be had")
@@ -86,7 +89,7 @@ func tooOld(text string) bool {
 		return !strings.Contains(valid, "TTL") && valid != "want ID"
 	}
 	return beginsWith(text, "ERR option ID does not ", "ERR unknown policy 'MAXWAIT'",
-		"ERR unknown command 'SETTLE'", "ERR unknown command 'USAGE'", "ERR "+engine.ErrLevel.Error()) ||
+		"ERR unknown command 'SETTLE'", "ERR unknown command 'USAGE'", "ERR unknown command 'CHECK'", "ERR "+engine.ErrLevel.Error()) ||
 		store.ParseReply(text).Cause == store.CauseUnknownCommand
 }
 
@@ -117,6 +120,12 @@ var cannot = append([]string{
 
 // unauthorized are those of them that no retry helps against.
 var unauthorized = []string{"NOAUTH", "WRONGPASS", "DENIED"}
+
+// repliedWith reports whether an error is a reply of the server with one of these codes.
+func repliedWith(err error, codes ...string) bool {
+	reply, ok := errors.AsType[redis.Error](err)
+	return ok && beginsWith(reply.Error(), codes...)
+}
 
 // judge says what an error of go-redis means for a call that took so long.
 func (c *Client) judge(ctx context.Context, err error, took time.Duration) (verdict, error) {

@@ -72,7 +72,7 @@ func (a *attempt) decided() bool {
 }
 
 // failover repeats a command on the other nodes until one decides or may have. Without a decision it returns the
-// first answer of a node's failure mode, which knows more than this client's.
+// first answer of a node's failure mode, which knows more than this client's, or else that of a node that can be reached.
 func (c *Client) failover(ctx context.Context, first attempt, args []any) attempt {
 	began, best := time.Since(c.epoch), first
 	c.failedAt[first.node].Store(int64(began))
@@ -88,7 +88,8 @@ func (c *Client) failover(ctx context.Context, first attempt, args []any) attemp
 		c.failedAt[node].Store(int64(time.Since(c.epoch)))
 		switch {
 		case a.repeatable():
-			if a.fallback && !best.fallback {
+			replied := repliedWith(a.err, "CLUSTERDOWN") && unsent(best.err)
+			if replied || (a.fallback && !best.fallback) {
 				best = a
 			}
 		case !best.fallback:

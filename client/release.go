@@ -2,26 +2,14 @@ package client
 
 import (
 	"context"
-	"crypto/rand"
 	"errors"
 	"sync"
 
 	"github.com/redis/go-redis/v9"
-
-	"github.com/stint-dev/stint/client/internal/randomid"
 )
 
 // maxRetriedLeases bounds retriedLeases, which keeps those that expire or are released by another process.
 const maxRetriedLeases = 1 << 14
-
-func init() {
-	randomid.Option = func() any {
-		return Option(func(q *question) {
-			ID(rand.Text())(q)
-			q.randomID = true
-		})
-	}
-}
 
 type leaseName struct{ key, id string }
 

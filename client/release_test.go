@@ -2,14 +2,13 @@ package client
 
 import (
 	"context"
+	"crypto/rand"
 	"errors"
 	"slices"
 	"strconv"
 	"strings"
 	"testing"
 	"time"
-
-	"github.com/stint-dev/stint/client/internal/randomid"
 )
 
 // leaseGrant is a reply of LIMIT that grants the lease x.
@@ -33,7 +32,7 @@ func TestARetriedLeaseIsEndedBySettle(t *testing.T) {
 		"Acquire":         {acquire, []any{silence{}, []any{1, 9, 8, 0, 600, "x"}}, "SETTLE p:k x 0"},
 		"Limit":           {limit(), []any{silence{}, leaseGrant}, "SETTLE p:k x 0"},
 		"LimitAll":        {all(), []any{hangUp{}, allGrant}, "SETTLE p:k x 0"},
-		"the middleware":  {all(randomid.Option().(Option)), []any{hangUp{}, allGrant}, "SETTLE p:k x 0"},
+		"the middleware":  {all(func(q *question) { q.setRandomID(rand.Text()) }), []any{hangUp{}, allGrant}, "SETTLE p:k x 0"},
 		"one attempt":     {limit(), []any{leaseGrant}, "RELEASE p:k x"},
 		"the caller's ID": {limit(ID("x")), []any{silence{}, leaseGrant}, "RELEASE p:k x"},
 	} {

@@ -149,8 +149,10 @@ func (r *Reservation) stateOf(i int, q *question, o *outcome, rows []any) entryS
 		return absent
 	}
 	switch own := &r.Each[i]; {
-	case byFailureMode(own.Reason): // the server may have lost an attempt of its own
+	case byFailureMode(own.Reason) && (r.Allowed || o.unknown): // the server may have lost an attempt of its own
 		return uncertain
+	case byFailureMode(own.Reason):
+		return absent
 	case r.Allowed && isLease(rows[i]) && own.Lease == "": // exempt, in shadow, or of cost 0
 		return absent
 	case r.Allowed:

@@ -34,6 +34,7 @@ type Result struct {
 	ResetAfter time.Duration
 	// Reason is ok or quota, and under a policy also reduced, banned, blocked, exempt, shadow, or repeat for an ID of
 	// yours that was allowed before. It is open, closed or local if a failure mode applied, the server's or this client's.
+	// It is error for a limit in that mode which was not decided, while another limit denied the request.
 	Reason string
 	// Lease is the id of the lease that a concurrency limit granted, else empty.
 	Lease string
@@ -106,9 +107,10 @@ func isLease(reply any) bool {
 	return len(fields) > 6
 }
 
-// byFailureMode reports whether a reason is that of a failure mode.
+// byFailureMode reports whether a reason is that of a failure mode. A limit in mode error has a row only if another
+// limit denies the request.
 func byFailureMode(reason string) bool {
-	return reason == "open" || reason == "closed" || reason == "local"
+	return reason == "open" || reason == "closed" || reason == "local" || reason == "error"
 }
 
 // fromServer adds what only a server's decision has. reason is empty without a policy.

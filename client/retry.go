@@ -21,7 +21,7 @@ const (
 	minBackoff = 4 * time.Millisecond
 	maxBackoff = 250 * time.Millisecond
 
-	// probeIDs is for how long calls go without IDs after a server has rejected one.
+	// probeIDs is for how long calls go without IDs, or without CHECK, after a server has rejected one.
 	probeIDs = 10 * time.Second
 )
 
@@ -31,6 +31,11 @@ type outcome struct {
 	err     error // as that of do
 	verdict verdict
 	unknown bool // an attempt that failed may have been applied
+
+	// Of a check:
+	sent    []Request // with the IDs that the client has given them
+	rows    []any     // of a reply of LIMITALL or CHECK
+	partial bool      // some limits may be charged in spite of the error
 }
 
 // repeat makes attempts until one gets a decision, ctx ends, or window has passed. The first has all of Timeout.
@@ -119,14 +124,28 @@ func (c *Client) retryWindow(ttl time.Duration) time.Duration {
 	return min(c.retry, cmp.Or(ttl, time.Duration(engine.DefaultReceiptTTL))/2)
 }
 
-// checkWithIDs sends a check under Options.Retry. Requests that have no ID get one, if the server takes IDs.
-func (c *Client) checkWithIDs(ctx context.Context, command string, requests []Request) outcome {
+// sendCheck is doFor for a check.
+func (c *Client) sendCheck(ctx context.Context, window time.Duration, command string, requests []Request) outcome {
+	o := c.doFor(ctx, window, commandFor(command, requests)...)
+	o.sent = requests
+	if fields, _ := o.reply.([]any); command == "LIMITALL" && len(fields) > 3 {
+		o.rows, _ = fields[3].([]any)
+	}
+	return o
+}
+
+// checkWithIDs sends a check, and retries it under Options.Retry. Requests that have no ID get id, or a new one if that is
+// empty, provided that the server takes IDs.
+func (c *Client) checkWithIDs(ctx context.Context, command string, requests []Request, id string) outcome {
 	window := c.retryWindow(termsOf(requests).ttl)
 	if !slices.ContainsFunc(requests, func(r Request) bool { return r.q.id == "" && r.q.mode != limit.Peek }) {
-		return c.doFor(ctx, window, commandFor(command, requests)...)
+		return c.sendCheck(ctx, window, command, requests)
 	}
 	if command == "ACQUIRE" || time.Since(c.epoch) >= time.Duration(c.noIDsUntil.Load()) { // every release has lease IDs
-		o := c.doFor(ctx, window, commandFor(command, withID(requests, rand.Text()))...)
+		if id == "" {
+			id = rand.Text()
+		}
+		o := c.sendCheck(ctx, window, command, withID(requests, id))
 		if command == "ACQUIRE" || !errors.Is(o.err, ErrUnsupported) {
 			return o
 		}
@@ -134,25 +153,31 @@ func (c *Client) checkWithIDs(ctx context.Context, command string, requests []Re
 		// lets it pass unchecked.
 		c.noIDsUntil.Store(int64(time.Since(c.epoch) + probeIDs))
 	}
-	c.counts.withoutID.Add(1)
+	if c.retry > 0 {
+		c.counts.withoutID.Add(1)
+	}
 	requests = slices.Clone(requests)
 	for i := range requests {
 		if q := &requests[i].q; q.id == "" {
 			q.ttl = 0
 		}
 	}
-	reply, err := c.do(ctx, commandFor(command, requests)...)
-	return outcome{reply: reply, err: err}
+	return c.sendCheck(ctx, 0, command, requests)
 }
 
-// withID returns a copy of requests in which those without an ID have id.
+// withID returns a copy of requests in which those without an ID have id, which the client has made.
 func withID(requests []Request, id string) []Request {
 	requests = slices.Clone(requests)
 	for i := range requests {
 		if q := &requests[i].q; q.id == "" {
 			q.options = slices.Clip(q.options) // other goroutines may use the original
-			ID(id)(q)
+			q.setRandomID(id)
 		}
 	}
 	return requests
+}
+
+func (q *question) setRandomID(id string) {
+	ID(id)(q)
+	q.randomID = true
 }

@@ -14,14 +14,9 @@ import (
 	"github.com/stint-dev/stint/engine/limit"
 )
 
-const (
-	// settleWindow is for how long SETTLE is sent again: longer than a failover, and well within the 30 s for which the
-	// server remembers it.
-	settleWindow = 10 * time.Second
-
-	// maxAbandoned bounds the goroutines that cancel reservations in the background.
-	maxAbandoned = 1024
-)
+// settleWindow is for how long SETTLE is sent again: longer than a failover, and well within the 30 s for which the
+// server remembers it.
+const settleWindow = 10 * time.Second
 
 var errFailureMode = fmt.Errorf("%w: a failure mode of the server has answered", ErrUnavailable)
 
@@ -54,8 +49,9 @@ const (
 	absent                      // nothing, and it needs nothing
 	uncharged                   // nothing, although the request was allowed
 	uncertain                   // an attempt may have been applied, or may still arrive
-	raced                       // its shard may have charged it before another shard denied
+	raced                       // it may have been charged before another limit denied or failed
 	optional                    // perhaps a receipt or a lease; nothing is lost if it has none
+	leased                      // perhaps a lease, which is to end; any other charge stays
 	confirmed                   // its final cost; the server forgets that after 30 s, so it is not sent again
 )
 
@@ -210,6 +206,12 @@ func (c *Client) prepare(ctx context.Context, s *settlement, e *entry) (verdict,
 	switch {
 	case e.state == raced:
 		return c.probe(ctx, s.id, e)
+	case e.state == leased:
+		_, v, err := c.try(ctx, []any{"RELEASE", e.name, s.id})
+		if errors.Is(err, ErrUnavailable) {
+			return v, err
+		}
+		e.state = absent // after any other error too: the key is of another algorithm
 	case (e.state == uncertain || (e.state == uncharged && e.cost > 0)) && time.Now().Before(s.expires):
 		// Later, a receipt may have come and gone, and the request would be charged twice.
 		return c.claim(ctx, s, e)
@@ -266,51 +268,4 @@ func (e *entry) reason(reply any) (string, error) {
 		err = errFailureMode
 	}
 	return r.Reason, err
-}
-
-// abandoned are the reservations that are being cancelled in the background.
-type abandoned struct {
-	mu      sync.Mutex
-	n       int
-	closed  bool
-	running sync.WaitGroup
-}
-
-// abandon cancels what a reservation that was not allowed may have been charged. Its caller's time may be used up.
-func (c *Client) abandon(s settlement) {
-	s.hurried = false
-	for i := range s.entries {
-		s.entries[i].cost = 0
-	}
-	if !s.needsServer() {
-		return
-	}
-	a := &c.abandoned
-	a.mu.Lock()
-	defer a.mu.Unlock()
-	if a.closed || a.n == maxAbandoned {
-		c.counts.stranded.Add(1)
-		return
-	}
-	a.n++
-	a.running.Go(func() {
-		if c.settle(context.Background(), &s) != nil {
-			c.counts.stranded.Add(1)
-		}
-		a.mu.Lock()
-		defer a.mu.Unlock()
-		a.n--
-	})
-}
-
-// endRetries has all calls end with their current attempt, and waits for those in the background.
-func (c *Client) endRetries() {
-	a := &c.abandoned
-	a.mu.Lock()
-	if !a.closed {
-		a.closed = true
-		close(c.closing)
-	}
-	a.mu.Unlock()
-	a.running.Wait()
 }

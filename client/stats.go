@@ -26,7 +26,8 @@ type Stats struct {
 	// WithoutID are the checks that had no ID and no retries in spite of Options.Retry, because the server or a node of
 	// its cluster is too old. The client tries IDs again every 10 s.
 	WithoutID int64
-	// Stranded are the reservations that were not allowed, may have been charged, and could not be cancelled.
+	// Stranded are the requests that were not allowed, may have been charged, and could not be cancelled. The leases that
+	// the middleware may hold after an error count too, if they could not be released.
 	Stranded int64
 
 	// Undecided are the checks to which the failure mode applied, including mode Error.

@@ -47,6 +47,9 @@ func (p *part) describe() answer.Limit {
 		l.Describe(p.inline, time.Now().UnixNano())
 		l.Leaky = false // the middleware waits, so its user has no delay to apply
 	}
+	if r.Reason == "error" { // it was not decided, so the header fields have nothing to tell of it
+		l.Quota = 0
+	}
 	if p.running {
 		l.Unit = policy.ConcurrentRequests
 	}

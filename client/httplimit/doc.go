@@ -60,6 +60,11 @@
 // If the policy does not exist or the server has no memory left, requests pass in the modes Open and Local and get
 // status 503 in the others, and the log says why. If the user lacks a permission, they get 503 in every mode.
 //
+// While the server replies, its failure modes come first: a limit that can be decided, or whose policy has FAIL closed or
+// FAIL local, still denies. After full memory, a lost shard or a lost reply, the middleware gets that decision with CHECK,
+// in a second round trip with its own Timeout. It applies only the client's mode if the user lacks +check, if the server is
+// older than 0.4, and with [client.Options.Direct]. A request that does not run is cancelled if it has an ID.
+//
 // # Without a server
 //
 // A client without an address decides by itself, which is enough for one process, and for tests:

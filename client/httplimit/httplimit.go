@@ -2,7 +2,6 @@ package httplimit
 
 import (
 	"context"
-	"errors"
 	"net/http"
 	"slices"
 	"time"
@@ -10,7 +9,7 @@ import (
 	"github.com/felixge/httpsnoop"
 
 	"github.com/stint-dev/stint/client"
-	"github.com/stint-dev/stint/client/internal/randomid"
+	"github.com/stint-dev/stint/client/internal/admit"
 	"github.com/stint-dev/stint/engine/policy"
 	"github.com/stint-dev/stint/server/answer"
 )
@@ -133,10 +132,13 @@ func (m *middleware) serve(w http.ResponseWriter, r *http.Request, next http.Han
 		return
 	}
 	parts := m.parts(r)
-	all, err := m.ask(r.Context(), parts)
+	all, release, err := m.check(r.Context(), parts)
+	if release != nil {
+		defer release()
+	}
 	d := m.decision(r.Context(), &all, parts)
 	if err != nil {
-		d = Decision{Wait: time.Second, Allowed: m.passes(err)}
+		d = Decision{Wait: time.Second, Allowed: all.Allowed}
 	}
 	m.observe(r, &d, err)
 	m.fields.Set(w.Header(), &d, time.Now())
@@ -151,14 +153,6 @@ func (m *middleware) serve(w http.ResponseWriter, r *http.Request, next http.Han
 		}
 		m.run(w, r, next, parts)
 	})
-}
-
-// passes says whether a request passes although there was an error. In the modes Open and Local neither a deleted
-// policy nor a server without memory stops requests. An error that a request can cause, such as a wrong cost, always
-// does, or callers could get around the limit that way.
-func (m *middleware) passes(err error) bool {
-	open := m.client.Mode() == client.Open || m.client.Mode() == client.Local
-	return open && (errors.Is(err, client.ErrUnknownPolicy) || errors.Is(err, client.ErrOOM))
 }
 
 func (m *middleware) parts(r *http.Request) []part {
@@ -178,30 +172,22 @@ func (m *middleware) parts(r *http.Request) []part {
 	return parts
 }
 
-// ask fills in the results of the parts, and returns that of all together.
-func (m *middleware) ask(ctx context.Context, parts []part) (all client.Result, err error) {
-	if p := &parts[0]; len(parts) == 1 && !p.running {
-		if p.cost == 1 { // a direct call is faster without options
-			p.result, err = m.client.Limit(ctx, p.policy, p.id)
-		} else {
-			p.result, err = m.client.Limit(ctx, p.policy, p.id, client.Cost(p.cost))
-		}
-		return p.result, err
-	}
-	requests := make([]client.Request, len(parts))
+// admitRequest is the client's check for middleware, which is no part of its API.
+var admitRequest = admit.Func.(func(*client.Client, context.Context, []admit.Limit) (client.Result, []client.Result, func(), error))
+
+// check fills in the results of the parts, and returns that of all together, which says whether the request runs even if
+// there is an error. release, unless it is nil, ends the leases that the request may hold after an error.
+func (m *middleware) check(ctx context.Context, parts []part) (all client.Result, release func(), err error) {
+	limits := make([]admit.Limit, len(parts))
 	for i := range parts {
 		p := &parts[i]
-		option := client.Cost(p.cost)
-		if p.running {
-			option = randomid.Option().(client.Option)
-		}
-		requests[i] = client.For(p.policy, p.id, option)
+		limits[i] = admit.Limit{Policy: p.policy, Key: p.id, Cost: p.cost, Running: p.running}
 	}
-	all, each, err := m.client.LimitAll(ctx, requests...)
+	all, each, release, err := admitRequest(m.client, ctx, limits)
 	for i := range each {
 		parts[i].result = each[i]
 	}
-	return all, err
+	return all, release, err
 }
 
 // hold keeps the leases of the parts until work returns or panics.

@@ -1,0 +1,253 @@
+package client
+
+import (
+	"context"
+	"crypto/rand"
+	"encoding/json"
+	"errors"
+	"net/http"
+	"slices"
+	"strings"
+	"time"
+
+	"github.com/redis/go-redis/v9"
+
+	"github.com/stint-dev/stint/client/internal/admit"
+	"github.com/stint-dev/stint/engine/store"
+)
+
+// admitMargin is for how much longer than its two attempts the receipts of the middleware's check live. It covers the
+// server's own resending, and a cancellation.
+const admitMargin = 5 * time.Second
+
+func init() { admit.Func = (*Client).admit }
+
+// admit is the check of the middleware. all.Allowed says whether the request runs, even if there is an error. If it does
+// not, whatever it was charged is cancelled. If it does, the charges stay, or a limit that could be decided would stop
+// counting; release, unless it is nil, must then be called when the handler ends.
+func (c *Client) admit(ctx context.Context, limits []admit.Limit) (all Result, each []Result, release func(), err error) {
+	if c.direct != nil || len(c.nodes) == 0 {
+		all, each, err = c.admitInProcess(ctx, limits)
+	} else {
+		all, each, release, err = c.admitRemote(ctx, limits)
+	}
+	all.Allowed = all.Allowed || c.passesDespite(err)
+	return all, each, release, err
+}
+
+// passesDespite reports whether a request runs although its check has ended in an error. In the modes Open and Local
+// neither a deleted policy nor a server without memory stops requests. An error that a request can cause, such as a wrong
+// cost, always does, or callers could get around the limit that way.
+func (c *Client) passesDespite(err error) bool {
+	return c.mode.failsOpen() && (errors.Is(err, ErrUnknownPolicy) || errors.Is(err, ErrOOM))
+}
+
+// requestsOf returns the command for the limits, its requests, and the ID of their leases, or "".
+func requestsOf(limits []admit.Limit) (command string, requests []Request, id string) {
+	command, requests = "LIMIT", make([]Request, len(limits))
+	for i, l := range limits {
+		q := &requests[i].q
+		q.policy, q.key, q.cost = l.Policy, l.Key, l.Cost
+		if l.Running {
+			if id == "" {
+				id = rand.Text()
+			}
+			q.cost = 1
+			q.setRandomID(id)
+		}
+	}
+	if len(limits) > 1 || id != "" {
+		command = "LIMITALL"
+	}
+	return command, requests, id
+}
+
+func (c *Client) admitInProcess(ctx context.Context, limits []admit.Limit) (all Result, each []Result, err error) {
+	switch l := &limits[0]; {
+	case len(limits) > 1 || l.Running:
+		_, requests, _ := requestsOf(limits)
+		return c.LimitAll(ctx, requests...)
+	case l.Cost == 1: // a direct call is faster without options
+		all, err = c.Limit(ctx, l.Policy, l.Key)
+	default:
+		all, err = c.Limit(ctx, l.Policy, l.Key, Cost(l.Cost))
+	}
+	return all, []Result{all}, err
+}
+
+func (c *Client) admitRemote(ctx context.Context, limits []admit.Limit) (all Result, each []Result, release func(), err error) {
+	command, requests, id := requestsOf(limits)
+	if c.loans != nil {
+		all, each = c.limitAllByLoans(ctx, requests)
+	}
+	asked, o := time.Now(), outcome{}
+	if each == nil {
+		o = c.sendAdmission(ctx, command, requests, id)
+		if o.rows == nil && o.err == nil { // the reply of LIMIT
+			requests[0].q.asked = asked
+			all, err = c.result(&requests[0].q, o.reply, nil)
+			each = []Result{all}
+		} else {
+			all, each, err = c.results(requests, asked, o.reply, o.err)
+		}
+	}
+	if len(limits) == 1 && each != nil {
+		all = each[0]
+	}
+	if !all.Allowed && !c.passesDespite(err) {
+		c.cancelCheck(&o)
+		return all, each, nil, err
+	}
+	for i := range each {
+		c.retriedLeases.note(&o, &requests[i].q, &each[i])
+	}
+	return all, each, c.unknownLeases(&o, limits, each), err
+}
+
+// sendAdmission sends LIMIT or LIMITALL, and then CHECK if their error has left limits out.
+func (c *Client) sendAdmission(ctx context.Context, command string, requests []Request, id string) (o outcome) {
+	var ttl time.Duration // retries need the default
+	if c.retry == 0 {
+		ttl = whole(2*c.timeout) + admitMargin
+	}
+	// A request whose reply is lost can be decided again only with an ID. A single limit at a single address goes
+	// without, because that is how hot keys reach a sidecar, which decides no request with an ID from its loans.
+	resendable := c.mode.failsOpen() && (len(requests) > 1 || len(c.nodes) > 1)
+	if resendable || c.retry > 0 {
+		o = c.checkWithIDs(ctx, command, withTTL(requests, ttl), id)
+	} else {
+		o = c.sendCheck(ctx, 0, command, requests)
+	}
+	if !c.needsCheck(&o) {
+		return o
+	}
+	if o.unknown && slices.ContainsFunc(o.sent, func(r Request) bool { return r.q.id == "" }) {
+		// The request may be charged already. At no cost, it still learns whether a limit fails closed.
+		probe := c.sendCHECK(ctx, withID(withTTL(withoutCost(requests), ttl), rand.Text()))
+		if probe.err == nil && probe.denied() {
+			o.reply, o.rows, o.err = probe.reply, probe.rows, nil
+		}
+		return o
+	}
+	if id == "" {
+		id = rand.Text()
+	}
+	again := c.sendCHECK(ctx, withID(withTTL(o.sent, ttl), id))
+	if errors.Is(again.err, ErrUnsupported) {
+		return o
+	}
+	again.unknown = again.unknown || o.unknown
+	return again
+}
+
+// needsCheck reports whether CHECK may deny or count a request for which LIMIT or LIMITALL has got an error reply.
+func (c *Client) needsCheck(o *outcome) bool {
+	reply, replied := errors.AsType[redis.Error](o.err)
+	if !replied || o.verdict == neither { // an open breaker repeats an earlier error
+		return false
+	}
+	if strings.HasPrefix(reply.Error(), "INDETERMINATE") {
+		return c.mode.failsOpen()
+	}
+	lostShard := store.ParseReply(reply.Error()).Cause == store.CauseSomeKeys
+	return errors.Is(o.err, ErrOOM) || (lostShard && len(o.sent) > 1)
+}
+
+// sendCHECK makes one attempt for requests that share an ID. The reply has the form of LIMITALL's. The error is
+// ErrUnsupported if the server is too old or the user lacks the permission; neither is then asked again for a while.
+func (c *Client) sendCHECK(ctx context.Context, requests []Request) outcome {
+	if time.Since(c.epoch) < time.Duration(c.noCheckUntil.Load()) {
+		return outcome{err: ErrUnsupported}
+	}
+	args := []any{"CHECK"}
+	for i := range requests {
+		q := &requests[i].q
+		args = append(args, q.policy, q.key, q.cost)
+	}
+	o := c.doFor(ctx, 0, termsOf(requests).appendTerms(append(args, "ID", requests[0].q.id))...)
+	if errors.Is(o.err, ErrUnsupported) || errors.Is(o.err, ErrNoPermission) {
+		c.noCheckUntil.Store(int64(time.Since(c.epoch) + probeIDs))
+		return outcome{err: ErrUnsupported}
+	}
+	o.sent = requests
+	o.partial = errors.Is(o.err, ErrOOM) && len(requests) > 1
+	if o.err == nil {
+		o.err = o.decodeCHECK()
+	}
+	return o
+}
+
+// decodeCHECK replaces a reply of CHECK by the reply of LIMITALL with the same decision.
+func (o *outcome) decodeCHECK() error {
+	fields, _ := o.reply.([]any)
+	if len(fields) < 5 {
+		return errReply
+	}
+	status, _ := fields[0].(int64)
+	o.rows, _ = fields[4].([]any)
+	if o.rows == nil {
+		return errReply
+	}
+	allowed, firstDenied := int64(1), -1
+	if status != http.StatusOK {
+		allowed, firstDenied = 0, slices.IndexFunc(o.rows, rowDenies)
+	}
+	o.reply = []any{allowed, int64(firstDenied), fields[3], o.rows}
+	if body, _ := fields[2].(string); status == http.StatusServiceUnavailable {
+		var problem struct{ Code string }
+		_ = json.Unmarshal([]byte(body), &problem) // the denial stands, whatever its body
+		o.unknown = problem.Code == "outcome_unknown"
+	}
+	return nil
+}
+
+func (o *outcome) denied() bool { return slices.ContainsFunc(o.rows, rowDenies) }
+
+func rowDenies(row any) bool {
+	_, allowed, err := integers(row, 1, 1)
+	return err == nil && allowed[0] == 0
+}
+
+// withTTL returns a copy of requests in which those that have no ID yet have ttl. Leases need none, and older servers
+// take none.
+func withTTL(requests []Request, ttl time.Duration) []Request {
+	requests = slices.Clone(requests)
+	for i := range requests {
+		if q := &requests[i].q; q.id == "" {
+			q.ttl = ttl
+		}
+	}
+	return requests
+}
+
+// withoutCost returns requests of cost 0 for the same limits, without IDs.
+func withoutCost(requests []Request) []Request {
+	free := make([]Request, len(requests))
+	for i := range requests {
+		q := &requests[i].q
+		free[i] = For(q.policy, q.key, Cost(0))
+	}
+	return free
+}
+
+// unknownLeases returns a function that releases the leases which the server may have granted without saying so, or nil
+// if there can be none.
+func (c *Client) unknownLeases(o *outcome, limits []admit.Limit, each []Result) func() {
+	if !o.unknown && !o.partial {
+		return nil
+	}
+	var s settlement
+	for i, e := range entriesOf(o.sent) {
+		q := &o.sent[i].q
+		mayLease := limits[i].Running || len(limits) == 1 // LIMIT takes a lease without being told
+		decided := o.err == nil && each != nil && !byFailureMode(each[i].Reason)
+		if mayLease && q.randomID && !decided {
+			e.state = leased
+			s.id, s.entries = q.id, append(s.entries, e)
+		}
+	}
+	if s.entries == nil {
+		return nil
+	}
+	return func() { c.abandon(s) }
+}
