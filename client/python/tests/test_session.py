@@ -341,3 +341,27 @@ def test_under_random_faults_each_call_ends_with_its_own_reply(seed: int) -> Non
     world.run(12)
     for name, (call, _) in enumerate(calls):
         assert call.result(0) in (name, "open") or isinstance(call.result(0), Unavailable | AuthError)
+
+
+def test_a_call_that_is_on_its_way_at_its_deadline_may_have_been_charged() -> None:
+    world, call = World("mute"), Call((0,), 0, 5.0)
+    future = call.waiter = Future[Any]()
+    call.deadline = 0.5
+    world.session.submit(call)
+    assert isinstance(world.finish(future)[0], Unavailable) and call.unknown
+
+
+@pytest.mark.parametrize("nodes", [1, 2])
+def test_without_a_quorum_every_call_reaches_a_node_and_denials_do_not_restart_the_wait(nodes: int) -> None:
+    world = World(*["up"] * nodes)
+    denial = [429, [], b"", 1000, [[b"p", 0, 5, 0, 1000, 1000, b"local"], [b"q", 1, 0, 0, 0, 0, b"error"]]]
+    world.special = {0: ResponseError("CLUSTERDOWN no leader")}
+    world.special[b"CHECK"] = denial if nodes == 1 else [b"CLUSTERDOWN no leader", denial]
+    fresh, spent = [], []
+    for _ in range(200):
+        fresh.append(world.call(0))
+        world.exchange()
+        spent.append(world.call(b"CHECK"))  # type: ignore[arg-type]
+        world.run(0.04)
+    assert all(call.result(0) == denial for call in spent)
+    assert all(isinstance(call.result(0), Unavailable) for call in fresh)

@@ -67,21 +67,24 @@ def costs_on_failure(policy: str | Sequence[Limit]) -> list[int]:
     return [int(len(limit) == 2) for limit in policy] if isinstance(policy, list | tuple) else [0]
 
 
-def check_call(entries: list[Entry], options: Command, window: float) -> Call:
+def check_call(entries: list[Entry], options: Command, window: float, id: bytes | None) -> Call:
     command: Command = (b"CHECK",)
     size = 0
     for entry in entries:
         command += entry
         size += len(entry[0]) + len(entry[1]) + 32
-    return Call(command + options, size, window)
+    call = Call(command + options, size, window)
+    call.id = id
+    return call
 
 
-def receipt(driver: Driver) -> tuple[Command, float]:
-    """Returns the options that make a request count once, and for how long they let it be sent again."""
+def receipt(driver: Driver) -> tuple[Command, float, bytes | None]:
+    """Returns the options that make a request count once, for how long they let it be sent again, and its ID."""
     settings = driver.settings
     if not settings.request_ids:
-        return (), 0.0
-    return (b"ID", driver.new_id(), b"TTL", settings.receipt_ttl), settings.timeout
+        return (), 0.0, None
+    id = driver.new_id()
+    return (b"ID", id, b"TTL", settings.receipt_ttl), settings.timeout, id
 
 
 def resend_window(ttl: float) -> float:
@@ -93,17 +96,34 @@ async def ask(driver: Driver, call: Call) -> Any:
     return await driver.reply(call)
 
 
+async def await_decision(driver: Driver, call: Call, entries: list[Entry]) -> Result:
+    """Waits for a CHECK. Unless it is allowed, what it may have been charged is cancelled in the background."""
+    try:
+        result = Result(await driver.reply(call))
+    except BaseException as error:
+        driver.canceller.cancel(call, entries, error)
+        raise
+    if not result.allowed:
+        driver.canceller.cancel(call, entries, result)
+    return result
+
+
 async def limit(driver: Driver, entries: list[Entry]) -> Result:
     call = check_call(entries, *receipt(driver))
     driver.send(call)
-    return Result(await driver.reply(call))
+    return await await_decision(driver, call, entries)
 
 
 async def throttle(driver: Driver, key: Key, capacity: int, rate: str, cost: int) -> Result:
-    options, window = receipt(driver)
+    options, window, id = receipt(driver)
     name, refill = encode("key", key), encode("rate", rate)
     command = (b"THROTTLE", name, units("capacity", capacity), refill, units("cost", cost), *options)
-    allowed, capacity, remaining, wait_ms, reset_ms, *_ = await ask(driver, Call(command, len(name + refill), window))
+    call, allowed = Call(command, len(name + refill), window), False
+    try:
+        allowed, capacity, remaining, wait_ms, reset_ms, *_ = await ask(driver, call)
+    finally:
+        if id is not None and call.unknown and not allowed:
+            driver.canceller.send([(b"SETTLE", name, id, 0)])
     row = [b"", allowed, capacity, remaining, wait_ms, reset_ms, b"ok" if allowed else b"quota"]
     return Result([200 if allowed else 429, [], b"", wait_ms, [row]])
 
@@ -176,12 +196,14 @@ async def wait(driver: Driver, entry: Entry, timeout: float | None) -> Result:
 async def _check_until_allowed(driver: Driver, entry: Entry, line: Line, deadline: float) -> Result:
     while True:
         left = max(deadline - driver.clock(), 0.0)
-        options, window = receipt(driver)
-        call = check_call([entry], options if left == math.inf else (b"MAXWAIT", period(left), *options), window)
+        options, window, id = receipt(driver)
+        if left != math.inf:
+            options = (b"MAXWAIT", period(left), *options)
+        call = check_call([entry], options, window, id)
         call.deadline = deadline
         driver.send(call)
         line.call = call
-        result = Result(await driver.reply(call))
+        result = await await_decision(driver, call, [entry])
         if result.allowed:
             return result
         # A denial in spite of room is one by MAXWAIT. Waiting shortens the queue and the time that is left alike.

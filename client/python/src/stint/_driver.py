@@ -15,6 +15,7 @@ from collections.abc import Coroutine, Iterable
 from contextlib import AbstractContextManager
 from typing import TYPE_CHECKING, Any, Protocol, TypeVar
 
+from ._cancel import Canceller
 from ._log import ErrorLog
 from ._nodes import parse_urls
 from ._session import Call, Link, Session
@@ -71,6 +72,8 @@ class Driver(ABC):
         self.lines: dict[tuple[bytes, bytes], Line] = {}
         self.renewals: set[Event] = set()  # setting one stops the renewal of a lease
         self.leasing: set[bytes] = set()  # the policies that the middleware has found to be of concurrency
+        self.seen: set[bytes] = set()  # those of which it has seen a row, and so knows whether they are
+        self.canceller = Canceller(self)
         self._prefix = secrets.token_urlsafe(12).encode()
         self._counter = itertools.count()
 

@@ -8,7 +8,7 @@ class StintError(Exception):
 
 
 class Unavailable(StintError):
-    """No node decided in time. The request may have been charged."""
+    """No node decided in time. The request may stay charged, if it cannot be cancelled."""
 
 
 class OutOfMemory(Unavailable):

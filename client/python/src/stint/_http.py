@@ -14,7 +14,7 @@ from ._calls import MAX_TEXT, Entry, entries_of
 from ._driver import Driver, clock
 from ._errors import StintError, Unavailable, UnknownPolicy
 from ._log import ErrorLog
-from ._reserve import Lease, admit
+from ._reserve import Lease, UnknownLeases, admit
 from ._result import Result
 
 RequestKey = str | bytes | int | UUID | None
@@ -60,7 +60,7 @@ class Request(ABC):
 @dataclass
 class Admission:
     result: Result
-    lease: Lease | None = None
+    lease: Lease | UnknownLeases | None = None
 
     def fields(self) -> list[tuple[bytes, bytes]]:
         """The header fields to add to the application's response, or all those of a denial."""
@@ -107,12 +107,18 @@ class Gate:
             limits = await _value(self._limits, request)
         limits = [(policy, _valid_key(policy, key, request), *cost) for policy, key, *cost in limits]
         try:
-            return Admission(*await admit(driver, _distinct(entries_of(limits, None, 1))))
+            outcome, lease = await admit(driver, _distinct(entries_of(limits, None, 1)), self._passes)
         except StintError as error:
-            # Neither a caller nor a wrong password may turn the limit off.
-            passes = self._open and isinstance(error, Unavailable | UnknownPolicy)
-            await self._report(error, request, "requests pass unlimited" if passes else "requests get 503")
-            return Admission(UNLIMITED if passes else UNAVAILABLE)
+            outcome, lease = error, None
+        if isinstance(outcome, Result):
+            return Admission(outcome, lease)
+        passes = self._passes(outcome)
+        await self._report(outcome, request, "requests pass unlimited" if passes else "requests get 503")
+        return Admission(UNLIMITED if passes else UNAVAILABLE, lease)
+
+    def _passes(self, error: StintError) -> bool:
+        """Neither a caller nor a wrong password may turn the limit off."""
+        return self._open and isinstance(error, Unavailable | UnknownPolicy)
 
     async def end(self, admission: Admission, request: Request) -> None:
         if admission.lease is not None:

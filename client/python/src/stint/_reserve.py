@@ -3,19 +3,21 @@
 import contextlib
 import enum
 import math
+from collections.abc import Callable
 from dataclasses import dataclass
 from typing import Any
 
-from ._calls import Entry, ask, check_call, limit, resend_window, units
+from ._calls import Entry, ask, await_decision, check_call, limit, resend_window, units
+from ._cancel import may_be_charged
 from ._driver import RECEIPT_MARGIN, Driver, Event, period
-from ._errors import Denied, InvalidRequest, LeaseLost, OutOfMemory, StintError, Unavailable
+from ._errors import Denied, InvalidRequest, LeaseLost, StintError, Unavailable
 from ._log import log
 from ._nodes import Command
-from ._result import ALLOWED, LEASE, REASON, RESET_MS, Result
+from ._result import FAILURE_MODES, LEASE, REASON, RESET_MS, Result
 from ._session import Call
 
 SETTLED_TTL = 30.0  # for how many seconds the server remembers a SETTLE
-FAILURE_MODES = (b"open", b"closed", b"local")
+MAX_SEEN = 4096  # bounds Driver.seen, because a function of the request can write out any number of policies
 
 
 class State(enum.Enum):
@@ -26,7 +28,6 @@ class State(enum.Enum):
     LEASED = enum.auto()
     OPTIONAL = enum.auto()  # perhaps a receipt or a lease; nothing is lost if it has none
     UNCERTAIN = enum.auto()  # an attempt may have been applied, or may still arrive
-    RACED = enum.auto()  # perhaps a lease, which its shard granted before another shard denied
 
 
 @dataclass
@@ -50,7 +51,7 @@ class Bill:
 
     def __init__(self, driver: Driver, entries: list[Entry], ttl: float) -> None:
         self.driver, self.entries, self.id = driver, entries, driver.new_id()
-        self.call = check_call(entries, (b"ID", self.id, b"TTL", period(ttl)), resend_window(ttl))
+        self.call = check_call(entries, (b"ID", self.id, b"TTL", period(ttl)), resend_window(ttl), self.id)
         self.expires = driver.clock() + ttl  # no receipt expires earlier
         self.items: dict[tuple[bytes, bytes], Item] = {}
         self._lost = False
@@ -59,30 +60,16 @@ class Bill:
 
     async def check(self) -> Result:
         """Sends the check. If it is not allowed, what it may have been charged is cancelled in the background."""
-        call = self.call
-        try:
-            result = Result(await ask(self.driver, call))
-        except BaseException as error:
-            # A thread that is interrupted leaves its call in the queue.
-            in_flight = not isinstance(error, StintError) and (call.sent is not None or not call.waiter.done())
-            if call.unknown or in_flight:
-                self.assume(State.UNCERTAIN)
-            elif isinstance(error, OutOfMemory) and len(self.entries) > 1:
-                self.assume(State.OPTIONAL)
-            self.abandon()
-            raise
-        self.record(result)
-        if not result.allowed:
-            self.abandon()
+        self.driver.send(self.call)
+        result = await await_decision(self.driver, self.call, self.entries)
+        if result.allowed:
+            self.record(result)
         return result
 
-    def assume(self, state: State) -> None:
-        self.items = {(policy, key): Item(policy, key, state) for policy, key, _ in self.entries}
-
     def record(self, result: Result) -> None:
-        """Notes what the reply says of each limit, and starts to renew its leases."""
+        """Notes what an allowed check has left of each limit, and starts to renew its leases."""
         for (policy, key, _), row in zip(self.entries, result._rows, strict=True):
-            item = self.items[policy, key] = Item(policy, key, self._state(result, row))
+            item = self.items[policy, key] = Item(policy, key, self._state(row))
             if item.state is State.LEASED and self.call.sent is not None:
                 item.ttl = row[RESET_MS] / 1000
                 item.expires = self.call.sent + item.ttl
@@ -91,20 +78,14 @@ class Bill:
             self.driver.renewals.add(self._stop)
             self.driver.spawn(self._renew(leases, self._stop))
 
-    def _state(self, result: Result, row: list[Any]) -> State:
+    def _state(self, row: list[Any]) -> State:
         concurrency = len(row) > LEASE
         if row[REASON] in FAILURE_MODES:
             # The server may have lost an attempt of its own. Without one, there is no lease to end.
             return State.UNCERTAIN if self.call.unknown or not concurrency else State.ABSENT
-        if result.allowed and concurrency:  # without a lease it is exempt, in shadow, or of cost 0
+        if concurrency:  # without a lease it is exempt, in shadow, or of cost 0
             return State.LEASED if row[LEASE] else State.ABSENT
-        if result.allowed:
-            return State.CHARGED
-        if self.call.unknown:
-            return State.UNCERTAIN
-        if row[REASON] == b"repeat":  # it was charged before another shard denied
-            return State.OPTIONAL
-        return State.RACED if concurrency and row[ALLOWED] else State.ABSENT
+        return State.CHARGED
 
     @property
     def lost(self) -> bool:
@@ -134,7 +115,7 @@ class Bill:
             driver.renewals.discard(stop)
 
     def abandon(self) -> None:
-        """Cancels the request in the background, because the caller's time may be used up."""
+        """Cancels an allowed request in the background, because the caller's time may be used up."""
 
         async def cancel() -> None:
             try:
@@ -161,9 +142,7 @@ class Bill:
         errors = [await self._claim(item) for item in self.items.values() if item.state is State.UNCERTAIN]
         items = [item for item in self.items.values() if item.state not in (State.ABSENT, State.UNCERTAIN)]
         calls = [
-            self._send(item, (b"RELEASE", item.name, self.id))
-            if item.state is State.RACED  # nearly always there is none, which SETTLE would count as a lost receipt
-            else self._send(item, (b"SETTLE", item.name, self.id, item.cost), patient and item.state is State.CHARGED)
+            self._send(item, (b"SETTLE", item.name, self.id, item.cost), patient and item.state is State.CHARGED)
             for item in items
         ]
         for item, call in zip(items, calls, strict=True):
@@ -299,28 +278,56 @@ async def lease(driver: Driver, entries: list[Entry]) -> Lease:
     return Lease(bill, result)
 
 
-async def admit(driver: Driver, entries: list[Entry]) -> tuple[Result, Lease | None]:
-    """The check of the middleware, which cannot know beforehand whether a policy takes a lease."""
+class UnknownLeases:
+    """The leases that a check may have taken although it ended in an error. They are not renewed."""
+
+    def __init__(self, bill: Bill) -> None:
+        self._driver = driver = bill.driver
+        self.releases: list[Command] = [  # RELEASE keeps any other charge
+            (b"RELEASE", policy + b":" + key, bill.id)
+            for policy, key, _ in bill.entries
+            if policy in driver.leasing or policy not in driver.seen
+        ]
+
+    async def _end(self, error: BaseException | None) -> None:
+        releases, self.releases = self.releases, []
+        if not self._driver.forked():
+            self._driver.canceller.send(releases)
+
+
+async def admit(
+    driver: Driver, entries: list[Entry], passes: Callable[[StintError], bool]
+) -> tuple[Result | StintError, Lease | UnknownLeases | None]:
+    """The check of the middleware, which cannot know beforehand whether a policy takes a lease.
+
+    A request that `passes` after an error keeps its charges, or the limits that can be decided would stop counting.
+    """
     if not driver.settings.request_ids and not any(entry[0] in driver.leasing for entry in entries):
         with contextlib.suppress(InvalidRequest):  # a concurrency policy needs an ID; any other error comes again
             return await limit(driver, entries), None
     bill = Bill(driver, entries, driver.settings.timeout + RECEIPT_MARGIN)
     try:
         result = Result(await ask(driver, bill.call))
-    except BaseException as error:
-        if not isinstance(error, StintError):  # cancelled: RELEASE ends a lease, and keeps any other charge
-            bill.assume(State.RACED)
-            bill.abandon()
+    except StintError as error:
+        if not passes(error):
+            driver.canceller.cancel(bill.call, entries, error)
+        elif may_be_charged(bill.call, entries, error):
+            leases = UnknownLeases(bill)
+            return error, leases if leases.releases else None
+        return error, None
+    except BaseException as error:  # a caller who hangs up still pays
+        await UnknownLeases(bill)._end(error)
         raise
+    if len(driver.seen) < MAX_SEEN:
+        driver.seen.update(entry[0] for entry in entries)
     leasing = {entry[0] for entry, row in zip(entries, result._rows, strict=True) if len(row) > LEASE}
-    if not leasing:
-        return result, None
     driver.leasing |= leasing
+    if not result.allowed:
+        driver.canceller.cancel(bill.call, entries, result)
+    if not result.allowed or not leasing:
+        return result, None
     bill.record(result)
     for item in bill.items.values():
         if item.policy not in leasing:  # its cost is final
             item.state = State.ABSENT
-    if not result.allowed:
-        bill.abandon()
-        return result, None
     return result, Lease(bill, result)

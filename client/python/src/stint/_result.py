@@ -7,6 +7,9 @@ from typing import Any
 # The columns of a row of CHECK. Only a concurrency policy has LEASE.
 POLICY, ALLOWED, LIMIT, REMAINING, WAIT_MS, RESET_MS, REASON, LEASE = range(8)
 
+# The reasons of a limit that was not decided. One in mode error has a row only if another limit denies the request.
+FAILURE_MODES = (b"open", b"closed", b"local", b"error")
+
 
 class Headers(dict[str, str]):
     """Header fields under lowercase names. Lookups ignore case."""

@@ -17,6 +17,7 @@ from redis.exceptions import ResponseError
 from ._errors import StintError, Unavailable, from_reply
 from ._log import ErrorLog
 from ._nodes import Command, Node, Refused
+from ._result import FAILURE_MODES, REASON
 
 SOME_KEYS = "only some keys are affected"
 
@@ -44,6 +45,7 @@ class Call:
     """A command on its way. Its waiter gets the reply or a StintError."""
 
     waiter: Waiter
+    id: bytes | None = None  # of a check that has one
     sent: float | None = None  # the last attempt, by the clock
     unknown = False  # an attempt without a reply may have been applied
     resend_until = math.inf  # by the clock
@@ -114,6 +116,7 @@ class Session:
         self._used = 0  # the tick of the last call
         self._stalled = 0  # ticks for which calls have waited since the last decision
         self._down = False  # the outage has outlasted the timeout
+        self._replying = False  # a node has said that it cannot decide, and no connection has broken since
         self._shard_lost: tuple[int, int] | None = None  # the first and the last tick at which a call missed a shard
 
     def submit(self, call: Call) -> None:
@@ -186,7 +189,8 @@ class Session:
             self._undecided(link, call, undecided)
         else:
             link.proven, link.failing = True, False
-            if self._stalled or self._errors:
+            # A failure mode's reply does not end an outage, or each undecided call after it would wait anew.
+            if (self._stalled or self._errors) and not (self._replying and _by_failure_mode(call, reply)):
                 self._recover()
             if call.missed_shard:
                 self._shard_lost = None
@@ -202,6 +206,8 @@ class Session:
         if link.closed:
             return
         self._blame(link, error)
+        if link.connected:
+            self._replying = False
         if _is_fatal(error) and len(self._nodes) > 1:  # no call fails while another node works
             self._log.write(error, "a node cannot be used")
         if link.proven and not link.failing:  # perhaps it was only closed for being idle
@@ -221,6 +227,8 @@ class Session:
         self._timed = [call for call in self._timed if not call.waiter.done()]
         for call in self._timed:
             if self._ticked >= call.deadline and self.is_stalled(call):
+                if any(call in link.batch for link in self._links):
+                    _mark_unknown(call)
                 self._give_up(call)
         for link in self._links[:]:
             if link.batch or not link.connected:
@@ -291,7 +299,7 @@ class Session:
             self._parked += self._retried([call])
             return
         # The link stays until another is connected. In a long outage it brings the answers of failure modes.
-        link.failing = True
+        link.failing = self._replying = True
         self._blame(link, Unavailable(call.why))
         if self._down:
             self._parked += self._retried([call])
@@ -319,6 +327,8 @@ class Session:
 
     def _begin_outage(self) -> None:
         self._down = True
+        if self._replying and self._active is not None:
+            return  # a failure mode may deny any call, so each gets its attempt
         for link in self._links:
             for call in link.batch:
                 if not call.patient:
@@ -327,7 +337,7 @@ class Session:
         self._queue = deque(self._retried(list(self._queue)))
 
     def _recover(self) -> None:
-        self._stalled, self._down = 0, False
+        self._stalled, self._down, self._replying = 0, False, False
         self._errors.clear()
 
     def _retried(self, calls: list[Call]) -> list[Call]:
@@ -388,6 +398,10 @@ class Session:
 def _is_fatal(error: StintError | None) -> bool:
     """Whether a node has rejected the handshake, as for a wrong password. That must not pass for an outage."""
     return error is not None and not isinstance(error, Unavailable)
+
+
+def _by_failure_mode(call: Call, reply: Any) -> bool:
+    return call.command[0] == b"CHECK" and type(reply) is list and any(row[REASON] in FAILURE_MODES for row in reply[4])
 
 
 def _mark_unknown(call: Call) -> None:

@@ -1,0 +1,141 @@
+"""What is cancelled after an error or a denial, against scripted replies in virtual time."""
+
+import asyncio
+import contextlib
+import json
+from typing import Any
+
+import pytest
+from test_middleware import messages, scope_of
+from test_timing import Scripted, decision, row
+
+import stint
+from stint import asgi
+from stint._cancel import MAX_HURRIED, MAX_PATIENT
+from stint._session import Call
+
+pytestmark = pytest.mark.virtual
+
+BOTH = [("ip", "x"), ("key", "x")]
+SETTLES = ["SETTLE ip:x id 0", "SETTLE key:x id 0"]
+CLAIMS = ["LIMIT ip x 0 FORCE ID id", SETTLES[0], "LIMIT key x 0 FORCE ID id", SETTLES[1]]
+CLOSED, ERROR = row(0, 1000, reason=b"closed"), row(reason=b"error")
+
+
+def lose(call: Call) -> stint.Unavailable:
+    call.unknown = True
+    return stint.Unavailable("INDETERMINATE")
+
+
+def unavailable(*rows: list[Any], **problem: str) -> list[Any]:
+    return [503, [], json.dumps(problem).encode(), 1000, list(rows)]
+
+
+def scripted(check: object, **replies: object) -> Scripted:
+    return Scripted(**{"check": check, "limit": row()[1:], "settle": 1, "release": 0, **replies})
+
+
+def cancellations(limiter: Scripted) -> list[str]:
+    """The commands after the last check, with "id" for its ID."""
+    at = max(i for i, command in enumerate(limiter.sent) if command[0] in (b"CHECK", b"THROTTLE"))
+    check, *rest = limiter.sent[at:]
+    names = {check[check.index(b"ID") + 1]: b"id", 0: b"0"}
+    return [b" ".join(names.get(word, word) for word in command).decode() for command in rest]
+
+
+async def request(limiter: Scripted, during: Any = lambda: None, **options: Any) -> int:
+    async def app(scope: Any, receive: Any, send: Any) -> None:
+        await asyncio.sleep(1)
+        during()
+        await send({"type": "http.response.start", "status": 200})
+
+    limited = asgi.RateLimitMiddleware(app, limiter, limits=lambda request: BOTH, **options)
+    return int((await messages(limited, scope_of()))[0]["status"])
+
+
+async def by_limit(limiter: Scripted) -> None:
+    with contextlib.suppress(stint.Unavailable):
+        assert not await limiter.limit(BOTH)
+
+
+async def by_reserve(limiter: Scripted) -> None:
+    with pytest.raises((stint.Unavailable, stint.Denied)):
+        async with limiter.reserve(BOTH):
+            raise AssertionError
+
+
+async def by_closed_middleware(limiter: Scripted) -> None:
+    assert await request(limiter, fail="closed") in (429, 503)
+
+
+@pytest.mark.parametrize("caller", [by_limit, by_reserve, by_closed_middleware])
+@pytest.mark.parametrize(
+    ("reply", "want"),
+    [
+        pytest.param(stint.OutOfMemory(), SETTLES, id="full memory"),
+        pytest.param(lose, CLAIMS, id="lost reply or shard"),
+        pytest.param(unavailable(CLOSED, ERROR, code="outcome_unknown"), CLAIMS, id="denial after a lost reply"),
+        pytest.param(decision(row(reason=b"repeat"), row(0)), SETTLES[:1], id="denial after a charge"),
+        pytest.param(decision(row(), row(0)), [], id="ordinary denial"),
+        pytest.param(unavailable(CLOSED, [*ERROR, None]), [], id="denial without a quorum"),
+        pytest.param(stint.Unavailable("CLUSTERDOWN"), [], id="no quorum"),
+    ],
+)
+async def test_a_request_that_does_not_run_is_cancelled(caller: Any, reply: object, want: list[str]) -> None:
+    limiter = scripted(reply)
+    await caller(limiter)
+    await limiter.names()
+    assert cancellations(limiter) == want
+
+
+@pytest.mark.parametrize(("request_ids", "limits"), [(False, BOTH), (True, BOTH[:1])])
+async def test_nothing_is_cancelled_without_an_id_or_a_second_limit(request_ids: bool, limits: Any) -> None:
+    limiter = scripted(stint.OutOfMemory())
+    limiter._settings.request_ids = request_ids
+    with pytest.raises(stint.OutOfMemory):
+        await limiter.limit(limits)
+    assert await limiter.names() == [b"CHECK"]
+
+
+async def test_wait_lease_and_throttle_are_cancelled_after_a_lost_reply() -> None:
+    limiter = scripted(lose, throttle=lose)
+    for call, want in [
+        (limiter.wait("ip", "x"), CLAIMS[:2]),
+        (limiter.lease("ip", "x").__aenter__(), CLAIMS[:2]),
+        (limiter.throttle("ip:x", 5, "1/s"), SETTLES[:1]),
+    ]:
+        with pytest.raises(stint.Unavailable):
+            await call
+        assert cancellations(limiter) == want
+    await limiter.names()
+
+
+async def test_a_limit_in_mode_error_does_not_hide_the_limit_that_denied() -> None:
+    result = await scripted(unavailable(ERROR, CLOSED)).limit(BOTH)
+    assert (result.allowed, result.reason, result.limits[0].reason) == (False, "closed", "error")
+
+
+@pytest.mark.parametrize("error", [lambda call: stint.OutOfMemory(), lose])
+@pytest.mark.parametrize("seen", [True, False])
+async def test_middleware_that_fails_open_keeps_its_charges_and_releases_at_the_end(error: Any, seen: bool) -> None:
+    replies = iter([lambda call: decision([*row(0), None], row())] * seen + [error])
+    limiter = scripted(lambda call: next(replies)(call))
+    if seen:
+        assert await request(limiter) == 429
+    during: list[list[str]] = []
+    assert await request(limiter, lambda: during.append(cancellations(limiter))) == 200
+    await limiter.names()
+    assert during == [[]]
+    assert cancellations(limiter) == ["RELEASE ip:x id"] + ([] if seen else ["RELEASE key:x id"])
+
+
+async def test_a_flood_causes_bounded_work(caplog: pytest.LogCaptureFixture) -> None:
+    patient: list[bool] = []
+    limiter = scripted(stint.OutOfMemory(), settle=lambda call: patient.append(call.patient) or 1)
+    await asyncio.gather(*(by_limit(limiter) for _ in range(2200)))
+    assert len(limiter.driver._jobs) == 2 and "too many" in caplog.text
+    assert patient == [True] * MAX_PATIENT + [False] * MAX_HURRIED
+    await asyncio.sleep(1)
+    await by_limit(limiter)
+    await limiter.names()
+    assert cancellations(limiter) == SETTLES
