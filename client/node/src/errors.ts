@@ -5,7 +5,7 @@ export class StintError extends Error {
   override name = "StintError";
 }
 
-/** No node decided in time. The request may have been charged. */
+/** No node decided in time. The request may stay charged, if it cannot be cancelled. */
 export class Unavailable extends StintError {
   override name = "Unavailable";
 }

@@ -1,7 +1,8 @@
 import { randomBytes } from "node:crypto";
 import type { ConnectionOptions } from "node:tls";
+import { Canceller, mayBeCharged } from "./cancel.js";
 import { parseEndpoints } from "./endpoint.js";
-import { checkMs, checkOptions, Denied, InvalidRequest, Unavailable } from "./errors.js";
+import { checkMs, checkOptions, Denied, InvalidRequest, StintError, Unavailable } from "./errors.js";
 import { Log } from "./log.js";
 import { checkCost, Receipts, type Reservation } from "./reservation.js";
 import { byFailureMode, type Limit, parseCheck, parseThrottle, parseUsage, type Period, type Result } from "./result.js";
@@ -14,8 +15,8 @@ export const MAX_KEY = 4096;
 const MAX_LIMITS = 64;
 const MAX_TIMEOUT_MS = 3_600_000;
 const RESERVATION_TTL_MS = 600_000;
-/** Bounds the reservations that are being cancelled in the background. */
-const MAX_ABANDONED = 1024;
+/** Bounds the policies that the middleware remembers, because a function of the request can write out any number. */
+const MAX_SEEN = 4096;
 
 export interface LimiterOptions {
   /** For how long calls wait in an outage. By default 5000. */
@@ -44,6 +45,13 @@ export interface WaitOptions {
 type Block<T> = (reservation: Reservation) => T | PromiseLike<T>;
 type Limits = readonly Required<Limit>[];
 
+/** @internal */
+export interface Admission {
+  outcome: Result | StintError;
+  /** Ends the leases that the request may hold, and returns what has failed. */
+  release?: () => Promise<Error[]>;
+}
+
 /** A client of stint. Make one for the process and share it. It connects at the first call. */
 export class Limiter {
   readonly #transport: Transport;
@@ -51,9 +59,11 @@ export class Limiter {
   readonly #ttlMs: number;
   readonly #log = new Log();
   readonly #waiters: Waiters;
-  readonly #background = new Set<Promise<void>>();
+  readonly #canceller: Canceller;
   /** The policies that have turned out to need an ID for their leases. */
   readonly #leasing = new Set<string>();
+  /** The policies of which the middleware has seen a row, and so knows whether they are among those. */
+  readonly #seen = new Set<string>();
   readonly #idPrefix = randomBytes(12).toString("base64url");
   #ids = 0;
   #closed = false;
@@ -66,6 +76,7 @@ export class Limiter {
     if (typeof requestIds !== "boolean") throw new TypeError("requestIds must be true or false");
     this.#transport = new Transport(parseEndpoints(urls, tls), timeoutMs, this.#log);
     this.#waiters = new Waiters(this.#transport);
+    this.#canceller = new Canceller(this.#transport, this.#log);
     this.#requestIds = requestIds;
     this.#ttlMs = Math.ceil(timeoutMs) + 2000;
   }
@@ -75,14 +86,21 @@ export class Limiter {
   /** Checks a request against up to 64 limits. If one denies, none is charged. */
   limit(limits: readonly Limit[]): Promise<Result>;
   async limit(policy: string | readonly Limit[], key?: string, cost?: number): Promise<Result> {
-    const call = this.#check(toLimits(policy, key, cost), this.#optionalId());
-    return parseCheck(await this.#transport.send(call));
+    const limits = toLimits(policy, key, cost);
+    return this.#decide(this.#check(limits, this.#optionalId()), limits);
   }
 
   /** Checks a request against a token bucket without a policy, as in `throttle("alice", 20, "100/m")`. The result has no headers. */
   async throttle(key: string, capacity: number, rate: string | number, cost = 1): Promise<Result> {
     const args = [checkName("key", key), String(capacity), checkName("rate", String(rate)), String(checkCost(cost))];
-    return parseThrottle(await this.#transport.send(this.#call("throttle", args, this.#optionalId())));
+    const call = this.#call("throttle", args, this.#optionalId());
+    let result: Result | undefined;
+    try {
+      result = parseThrottle(await this.#transport.send(call));
+      return result;
+    } finally {
+      if (call.id !== undefined && call.uncertain && !result?.allowed) this.#canceller.send([["settle", key, call.id, "0"]]);
+    }
   }
 
   /** Returns what a key has used of a calendar quota: the current period, and then those of its history. */
@@ -97,10 +115,13 @@ export class Limiter {
     const { cost = 1, timeoutMs = Infinity, signal } = options;
     checkMs("timeoutMs", timeoutMs, 0, Infinity);
     const limits = toLimits(policy, key, cost);
-    const result = await this.#waiters.take(`${policy}:${key}`, cost, timeoutMs, signal, (leftMs) => {
-      const call = this.#check(limits, this.#optionalId());
-      if (leftMs < Infinity) call.args.push("MAXWAIT", `${Math.floor(Math.min(leftMs, MAX_TIMER_MS))}ms`);
-      return call;
+    const result = await this.#waiters.take(`${policy}:${key}`, cost, timeoutMs, signal, {
+      make: (leftMs) => {
+        const call = this.#check(limits, this.#optionalId());
+        if (leftMs < Infinity) call.args.push("MAXWAIT", `${Math.floor(Math.min(leftMs, MAX_TIMER_MS))}ms`);
+        return call;
+      },
+      cancel: (call, outcome) => this.#canceller.cancel(call, limits, outcome),
     });
     await sleep(result.delayMs, signal);
     return result;
@@ -149,57 +170,86 @@ export class Limiter {
   /** Waits for the outstanding calls, and disconnects. Blocks that still run are settled when they end. */
   async close(): Promise<void> {
     this.#closed = true;
-    await Promise.all(this.#background);
+    await this.#canceller.drain();
     await this.#transport.close();
   }
 
-  /** @internal Is `limit` for middleware. If the request has taken leases, they are renewed until `release` is called. */
-  async admit(given: readonly Limit[]): Promise<{ result: Result; release?: () => Promise<Error[]> }> {
-    const limits = toLimits(given);
-    const id = this.#requestIds || limits.some(({ policy }) => this.#leasing.has(policy)) ? this.#newId() : undefined;
-    const call = this.#check(limits, id);
+  /**
+   * @internal Is `limit` for middleware. If the request has taken leases, they are renewed until `release` is called. One that
+   * `passes` after an error keeps its charges, or the limits that can be decided would stop counting.
+   */
+  async admit(given: readonly Limit[], passes: (error: StintError) => boolean): Promise<Admission> {
+    let limits: Limits;
+    let call: Call;
+    try {
+      limits = toLimits(given);
+      const needsId = this.#requestIds || limits.some(({ policy }) => this.#leasing.has(policy));
+      call = this.#check(limits, needsId ? this.#newId() : undefined);
+    } catch (error) {
+      if (error instanceof StintError) return { outcome: error };
+      throw error;
+    }
     let result: Result;
     try {
       result = parseCheck(await this.#transport.send(call));
     } catch (error) {
-      const policy = id === undefined ? /^ERR policy '(.*)' limits concurrency/.exec((error as Error).message)?.[1] : undefined;
-      if (policy === undefined || !limits.some((limit) => limit.policy === policy)) throw error;
-      this.#leasing.add(policy);
-      return this.admit(limits);
+      if (error instanceof StintError) return this.#admitAfterError(call, limits, error, passes);
+      throw error;
     }
-    if (id === undefined || result.limits.every((row) => row.lease === undefined)) return { result };
-    const receipts = new Receipts(this.#transport, id, call, limits);
+    limits.forEach(({ policy }, i) => {
+      if (result.limits[i]?.lease !== undefined) this.#leasing.add(policy);
+      if (this.#seen.size < MAX_SEEN) this.#seen.add(policy);
+    });
+    if (!result.allowed) this.#canceller.cancel(call, limits, result);
+    const mayHoldLease = result.limits.some((row) => row.lease || (row.lease === null && call.uncertain));
+    if (!result.allowed || call.id === undefined || !mayHoldLease) return { outcome: result };
+    const receipts = new Receipts(this.#transport, call.id, call, limits);
     receipts.decided(result, true);
-    if (!result.allowed || !result.limits.some((row) => row.lease)) {
-      this.#abandon(receipts); // one shard may have granted a lease before another denied
-      return { result };
-    }
     const release = async () => [...(await receipts.end(true)), ...(receipts.signal.aborted ? [receipts.signal.reason as Error] : [])];
-    return { result, release };
+    return { outcome: result, release };
   }
 
-  /** Sends a check with an ID. If it is not allowed, whatever it may have left is cancelled in the background. */
-  async #acquire(limits: Limits, ttlMs: number): Promise<{ result: Result; receipts: Receipts }> {
-    const id = this.#newId();
-    const call = this.#check(limits, id, ttlMs);
-    const receipts = new Receipts(this.#transport, id, call, limits);
+  async #admitAfterError(call: Call, limits: Limits, error: StintError, passes: (error: StintError) => boolean): Promise<Admission> {
+    const { id } = call;
+    if (id === undefined) {
+      const policy = /^ERR policy '(.*)' limits concurrency/.exec(error.message)?.[1];
+      if (policy === undefined || !limits.some((limit) => limit.policy === policy)) return { outcome: error };
+      this.#leasing.add(policy);
+      return this.admit(limits, passes);
+    }
+    if (!passes(error)) {
+      this.#canceller.cancel(call, limits, error);
+      return { outcome: error };
+    }
+    const leases = limits.filter(({ policy }) => this.#leasing.has(policy) || !this.#seen.has(policy));
+    if (leases.length === 0 || !mayBeCharged(call, limits, error)) return { outcome: error };
+    const release = () => {
+      this.#canceller.send(leases.map(({ policy, key }) => ["release", `${policy}:${key}`, id])); // RELEASE keeps any other charge
+      return Promise.resolve([]);
+    };
+    return { outcome: error, release };
+  }
+
+  /** Sends a CHECK. Unless it is allowed, what it may have been charged is cancelled in the background. */
+  async #decide(call: Call, limits: Limits): Promise<Result> {
     try {
       const result = parseCheck(await this.#transport.send(call));
-      receipts.decided(result);
-      if (!result.allowed) this.#abandon(receipts);
-      return { result, receipts };
+      if (!result.allowed) this.#canceller.cancel(call, limits, result);
+      return result;
     } catch (error) {
-      receipts.failed(error);
-      this.#abandon(receipts);
+      this.#canceller.cancel(call, limits, error as Error);
       throw error;
     }
   }
 
-  #abandon(receipts: Receipts): void {
-    if (receipts.empty) return;
-    if (this.#background.size >= MAX_ABANDONED) return this.#log.error("abandon", "a failed reservation may stay charged: too many are being cancelled");
-    const done: Promise<void> = this.#end(receipts, true).finally(() => this.#background.delete(done));
-    this.#background.add(done);
+  /** Sends a check with an ID, and keeps track of its receipts and leases if it is allowed. */
+  async #acquire(limits: Limits, ttlMs: number): Promise<{ result: Result; receipts: Receipts }> {
+    const id = this.#newId();
+    const call = this.#check(limits, id, ttlMs);
+    const receipts = new Receipts(this.#transport, id, call, limits);
+    const result = await this.#decide(call, limits);
+    if (result.allowed) receipts.decided(result);
+    return { result, receipts };
   }
 
   async #run<T>(result: Result, receipts: Receipts, signal: AbortSignal | undefined, block: () => T | PromiseLike<T>, onFailure?: number[]): Promise<T> {
@@ -232,7 +282,7 @@ export class Limiter {
     return value;
   }
 
-  /** Settles where a failure cannot be thrown: in the background, or after another error. */
+  /** Settles where a failure cannot be thrown, because another error is. */
   async #end(receipts: Receipts, patient: boolean): Promise<void> {
     this.#logUnsettled(await receipts.end(patient));
   }
@@ -251,6 +301,7 @@ export class Limiter {
     this.#checkOpen();
     if (id === undefined) return new Call(name, args, 0);
     const call = new Call(name, args, ttlMs);
+    call.id = id;
     call.ttlAt = args.push("ID", id, "TTL", `${ttlMs}ms`) - 1;
     return call;
   }

@@ -86,7 +86,7 @@ export class Gate<Request extends { ip?: string }> {
 
   /** Decides a request and waits out its delay. It rejects only with an exception of the application's functions. */
   async decide(request: Request, incoming: IncomingMessage, response: ServerResponse): Promise<Verdict> {
-    const { limiter, skip, fail } = this.#options;
+    const { limiter, skip } = this.#options;
     const address = request.ip; // it is gone once the caller has hung up
     if (skip && (await skip(request))) return PASS;
     const limits: Limit[] = [];
@@ -101,17 +101,14 @@ export class Gate<Request extends { ip?: string }> {
       else limits.push({ policy, key, cost });
     }
 
-    let admission;
-    try {
-      admission = await limiter.admit(limits);
-    } catch (error) {
-      if (!(error instanceof StintError)) throw error;
-      // Other errors never pass, or a caller or a wrong password could turn the limit off.
-      const passes = fail !== "closed" && (error instanceof Unavailable || error instanceof UnknownPolicy);
-      this.#report(error, request, passes ? "requests pass unlimited" : "requests get 503");
+    const { outcome, release } = await limiter.admit(limits, (error) => this.#passes(error));
+    if (outcome instanceof StintError) {
+      const passes = this.#passes(outcome);
+      this.#report(outcome, request, passes ? "requests pass unlimited" : "requests get 503");
+      if (release) void this.#hold(request, handled(incoming, response, this.#holdMs), release);
       return passes ? PASS : UNAVAILABLE;
     }
-    const { result, release } = admission;
+    const result = outcome;
     if (!release && result.delayMs === 0) return result;
 
     const closed = new AbortController();
@@ -121,6 +118,11 @@ export class Gate<Request extends { ip?: string }> {
     const runs = !closed.signal.aborted;
     if (release) void this.#hold(request, !runs || handled(incoming, response, this.#holdMs), release);
     return runs ? result : UNAVAILABLE;
+  }
+
+  /** Other errors never pass, or a caller or a wrong password could turn the limit off. */
+  #passes(error: StintError): boolean {
+    return this.#options.fail !== "closed" && (error instanceof Unavailable || error instanceof UnknownPolicy);
   }
 
   async #hold(request: Request, done: boolean | Promise<boolean>, release: () => Promise<Error[]>): Promise<void> {

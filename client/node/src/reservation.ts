@@ -1,10 +1,10 @@
-import { InvalidRequest, LeaseLost, OutOfMemory, StintError, Unavailable } from "./errors.js";
+import { InvalidRequest, LeaseLost, StintError, Unavailable } from "./errors.js";
 import { byFailureMode, type Limit, type LimitResult, type Result } from "./result.js";
 import { MAX_TIMER_MS } from "./timers.js";
 import { Call, type Transport } from "./transport.js";
 
 /** For how long the server remembers a SETTLE, and a receipt without a TTL. */
-const SETTLED_MS = 30_000;
+export const SETTLED_MS = 30_000;
 
 /** Final costs: that of the only limit, one for each limit in order, or some by the name of their policy. */
 export type Costs = number | readonly number[] | Readonly<Record<string, number>>;
@@ -26,15 +26,15 @@ interface Entry {
   positions: number[];
   /**
    * `uncertain`: an attempt may have been applied, or may still arrive. `optional`: nothing is lost if there is no
-   * receipt. `raced`: a lease of a denied request, which nearly always was not taken.
+   * receipt.
    */
-  state: "receipt" | "lease" | "uncertain" | "optional" | "raced";
+  state: "receipt" | "lease" | "uncertain" | "optional";
   /** A lease's next renewal, and its expiry. */
   renewal?: NodeJS.Timeout;
   expiry?: NodeJS.Timeout;
 }
 
-/** The receipts and leases that a CHECK with an ID has left on the server. */
+/** The receipts and leases that an allowed CHECK with an ID has left on the server. */
 export class Receipts {
   readonly #transport: Transport;
   readonly #id: string;
@@ -58,10 +58,6 @@ export class Receipts {
     return this.#lost.signal;
   }
 
-  get empty(): boolean {
-    return this.#entries.size === 0;
-  }
-
   get onlyLeases(): boolean {
     return [...this.#entries.values()].every(({ state }) => state === "lease" || state === "optional");
   }
@@ -70,16 +66,10 @@ export class Receipts {
   decided(result: Result, leasesOnly = false): void {
     this.#ref = !leasesOnly; // a request's lease can outlast the HTTP server, and must not delay the exit
     result.limits.forEach((row, i) => {
-      const state = this.#stateOf(row, result.allowed);
+      const state = this.#stateOf(row);
       if (state === "lease") this.#hold(this.#add(i, state), row.resetMs, this.#call.sentAt);
       else if (state && (!leasesOnly || row.lease !== undefined)) this.#add(i, state);
     });
-  }
-
-  /** Takes note of what a check that has ended in an error may have left. */
-  failed(error: unknown): void {
-    if (this.#call.uncertain) this.#limits.forEach((_, i) => this.#add(i, "uncertain"));
-    else if (error instanceof OutOfMemory && this.#limits.length > 1) this.#limits.forEach((_, i) => this.#add(i, "optional"));
   }
 
   /** Records final costs. */
@@ -125,15 +115,11 @@ export class Receipts {
     return errors;
   }
 
-  #stateOf(row: LimitResult, allowed: boolean): Entry["state"] | undefined {
+  #stateOf(row: LimitResult): Entry["state"] | undefined {
     // The server may have lost an attempt of its own. Without one of ours, there is no lease to end.
     if (byFailureMode(row.reason)) return this.#call.uncertain || row.lease === undefined ? "uncertain" : undefined;
-    if (allowed && row.lease === null) return undefined; // exempt, in shadow, or of cost 0
-    if (allowed) return row.lease ? "lease" : "receipt";
-    if (this.#call.uncertain) return "uncertain";
-    // One shard may have charged its limit before another denied.
-    if (row.reason === "repeat") return "optional";
-    return row.allowed && row.lease !== undefined ? "raced" : undefined;
+    if (row.lease === null) return undefined; // exempt, in shadow, or of cost 0
+    return row.lease ? "lease" : "receipt";
   }
 
   #add(position: number, state: Entry["state"]): Entry {
@@ -174,7 +160,6 @@ export class Receipts {
   async #settle(name: string, entry: Entry, patient: boolean): Promise<void> {
     stopTimers(entry);
     const send = (command: string, ...args: string[]) => this.#transport.send(Object.assign(new Call(command, args, SETTLED_MS), { patient }));
-    if (entry.state === "raced") return void (await send("release", name, this.#id)); // SETTLE would count as a lost receipt
     if (entry.state === "uncertain" && Date.now() < Math.min(this.#call.expires, this.#call.sentAt + this.#call.repeatMs)) {
       // A request of cost 0 makes sure that there is a receipt. SETTLE then charges the whole cost, and an attempt that
       // arrives late is a conflict. After the TTL, a receipt may have come and gone, and this would charge twice.

@@ -79,9 +79,9 @@ export function parseUsage(reply: unknown): Period[] {
   }));
 }
 
-/** Reports whether a reason is that of a server's failure mode, whose answers leave no receipt. */
+/** Reports whether a reason is that of a server's failure mode, whose answers leave no receipt. `error` comes only in a denial by another limit. */
 export function byFailureMode(reason: string): boolean {
-  return reason === "open" || reason === "closed" || reason === "local";
+  return reason === "open" || reason === "closed" || reason === "local" || reason === "error";
 }
 
 /** The server has a handful of header names. A string that has been a property name before is much faster as one. */

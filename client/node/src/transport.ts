@@ -2,6 +2,7 @@ import { Connection, isRefusal, isReply } from "./connection.js";
 import type { Endpoint } from "./endpoint.js";
 import { AuthError, isOutage, replyError, type StintError, Unavailable } from "./errors.js";
 import type { Log } from "./log.js";
+import { byFailureMode, parseCheck } from "./result.js";
 
 /** The most calls in one write. The server decides one batch while this process prepares the next. */
 const BATCH = 32;
@@ -21,6 +22,8 @@ export class Call {
   sentAt = 0;
   /** It waits for a whole timeout of its own, even in an outage that has lasted longer. */
   patient = false;
+  /** The ID of a check that has one. */
+  id?: string;
   /** The position of the ID's TTL in the arguments, if there is one. */
   ttlAt = 0;
   /** After this time on the wall clock it is not sent again, as when a receipt may expire before the attempt arrives. */
@@ -186,7 +189,8 @@ export class Transport {
       call.fallback ??= reply[1];
       this.#undecided(link, call, reply[0]);
     } else {
-      this.#working(link);
+      // A failure mode's reply does not end an outage, or each undecided call after it would wait anew.
+      this.#working(link, this.#outage === undefined || !isByFailureMode(call, reply));
       if (call.missedShard) this.#lostShard = undefined;
       this.#finish(call, reply);
     }
@@ -196,10 +200,12 @@ export class Transport {
     }
   }
 
-  #working(link: Link): void {
+  #working(link: Link, endsOutage = true): void {
     if (link !== this.#active) return;
-    this.#stalledMs = 0;
-    this.#outage = link.node.error = undefined;
+    if (endsOutage) {
+      this.#stalledMs = 0;
+      this.#outage = link.node.error = undefined;
+    }
     if (link.state === "failed") {
       link.state = "up";
       this.#stopDialing();
@@ -383,6 +389,10 @@ export class Transport {
 /** Reports whether a node has turned this client away for a reason that waiting does not remove. */
 function isFatal(error: StintError | undefined): boolean {
   return error !== undefined && !(error instanceof Unavailable);
+}
+
+function isByFailureMode(call: Call, reply: unknown): boolean {
+  return call.name === "check" && Array.isArray(reply) && parseCheck(reply).limits.some((row) => byFailureMode(row.reason));
 }
 
 /** Reports whether a reply is a failure mode's answer, as the server marks it after HELLO FALLBACK. */

@@ -12,6 +12,14 @@ interface Waiter {
   fail: (error: StintError) => void;
 }
 
+/** What the head of a queue needs done. */
+interface Checks {
+  /** Makes a check, given the time that is left. */
+  make(leftMs: number): Call;
+  /** Gets the outcome of a check whose request does not run. */
+  cancel(call: Call, outcome: Result | Error): void;
+}
+
 interface Queue {
   /** In order of arrival. */
   waiters: Set<Waiter>;
@@ -28,8 +36,8 @@ export class Waiters {
     this.#transport = transport;
   }
 
-  /** Returns the first result that is allowed, without waiting out its delay. `check` gets the time that is left. */
-  async take(name: string, cost: number, timeoutMs: number, signal: AbortSignal | undefined, check: (leftMs: number) => Call): Promise<Result> {
+  /** Returns the first result that is allowed, without waiting out its delay. */
+  async take(name: string, cost: number, timeoutMs: number, signal: AbortSignal | undefined, checks: Checks): Promise<Result> {
     signal?.throwIfAborted();
     const deadline = Date.now() + timeoutMs;
     const queue = this.#queues.get(name) ?? { waiters: new Set() };
@@ -41,7 +49,7 @@ export class Waiters {
     try {
       if (queue.waiters.size > 1) await abortable(turn, signal);
       for (;;) {
-        const result = await this.#send(check(Math.max(0, deadline - Date.now())), waiter, queue, signal);
+        const result = await this.#send(checks, waiter, queue, signal);
         if (result.allowed) return result;
         // A leaky bucket with room denies only because the delay would be too long, and it would end no sooner later on.
         const tooSlow = deadline < Infinity && result.reason === "quota" && result.remaining >= cost && cost > 0;
@@ -66,10 +74,13 @@ export class Waiters {
    * Sends the head's check. In an outage, each waiter fails at its own deadline. The deadline alone is not enough,
    * because a timeout of 0 must allow for a round trip, and a blocked event loop is no outage.
    */
-  async #send(call: Call, head: Waiter, queue: Queue, signal?: AbortSignal): Promise<Result> {
+  async #send(checks: Checks, head: Waiter, queue: Queue, signal?: AbortSignal): Promise<Result> {
+    const call = checks.make(Math.max(0, head.deadline - Date.now()));
+    const sent = this.#transport.send(call);
+    let result: Result | undefined;
     let poll: NodeJS.Timeout | undefined;
     const reply = new Promise((resolve, reject) => {
-      this.#transport.send(call).then(resolve, reject);
+      sent.then(resolve, reject);
       poll = setInterval(() => {
         if (!this.#transport.isStalled(call)) return;
         const now = Date.now();
@@ -82,10 +93,14 @@ export class Waiters {
       }, POLL_MS);
     });
     try {
-      return parseCheck(await abortable(reply, signal));
+      result = parseCheck(await abortable(reply, signal));
+      return result;
     } finally {
       clearInterval(poll);
       call.expires = 0; // a waiter that has left must not be charged when the outage ends
+      // An attempt that is on its way may still be allowed.
+      const cancel = (outcome: Result | Error) => checks.cancel(call, outcome);
+      if (!result?.allowed) void sent.then(parseCheck).then(cancel, cancel);
     }
   }
 }

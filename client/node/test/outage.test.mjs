@@ -1,7 +1,9 @@
 // Failovers and outages against scripted nodes, in virtual time.
 import assert from "node:assert/strict";
+import { EventEmitter } from "node:events";
 import { test } from "node:test";
 import { AuthError, InvalidRequest, Limiter, OutOfMemory, Unavailable } from "stint";
+import { rateLimit } from "stint/express";
 import { captureLog, listen, turn, until } from "./helpers.mjs";
 
 const TICK_MS = 100;
@@ -113,7 +115,7 @@ test("a call is not sent again once its receipt may have expired", async (t) => 
   a.hangUp();
   await pass(300);
   assert.ok(call.error instanceof Unavailable);
-  assert.equal(a.commands.length, 1);
+  assert.deepEqual(a.commands.map(([name]) => name), ["check", "limit", "settle"]);
 });
 
 test("a node that replies slowly to a long pipeline is not given up", async (t) => {
@@ -279,7 +281,7 @@ test("middleware releases a lease that one shard may have granted before another
   const rows = [["jobs", 1, 1, 0, 0, 3000, "ok", null], ["api", 0, 20, 0, 600, 600, "quota"]];
   const a = await startNode(t, ([name]) => (name === "check" ? [429, [], "", 600, rows] : 1));
   const { limiter } = setUp(t, [a]);
-  await limiter.admit([{ policy: "jobs", key: "x" }, { policy: "api", key: "x" }]);
+  await limiter.admit([{ policy: "jobs", key: "x" }, { policy: "api", key: "x" }], () => true);
   await limiter.close();
   assert.deepEqual(a.commands.slice(1), [["release", "jobs:x", a.commands[0][8]]]);
 });
@@ -342,6 +344,143 @@ for (const [name, reply] of [["silent", () => undefined], ["without a leader", (
     a.reply = () => decision();
     await pass(1500);
     assertOutcome(last, "ok", 2500, 4000);
-    assert.equal(a.commands.length, 1);
+    assert.deepEqual(a.commands.map(([name]) => name), ["check", ...(reply() ? [] : ["limit", "settle"])]);
+  });
+}
+
+const BOTH = [{ policy: "ip", key: "x" }, { policy: "key", key: "x" }];
+const FULL = new Error("OOM full");
+const SHARD_LOST = new Error("INDETERMINATE only some keys are affected: shard 2 is down");
+const row = (reason, allowed = 1, ...lease) => ["p", allowed, 5, 0, allowed ? 0 : 1000, 1000, reason, ...lease];
+const denial = (status, rows, code) => [status, [], JSON.stringify({ status, code }), 1000, rows];
+const SETTLES = ["settle ip:x id 0", "settle key:x id 0"];
+const CLAIMS = ["limit ip x 0 FORCE ID id", SETTLES[0], "limit key x 0 FORCE ID id", SETTLES[1]];
+
+/** A node that replies to each CHECK with `reply`, and to all else with 1. */
+const startChecking = (t, reply) => startNode(t, ([name]) => (name === "check" ? reply : 1));
+
+/** Returns the commands other than CHECK, with "id" for the ID of the last CHECK. */
+function cancellations(node) {
+  const check = node.commands.findLast(([name]) => name === "check");
+  const id = check[check.indexOf("ID") + 1];
+  return node.commands.filter(([name]) => name !== "check").map((command) => command.map((word) => (word === id ? "id" : word)).join(" "));
+}
+
+/** Passes a request to middleware with both limits. The result gets the response's `status`, or `ran`. */
+function request(limiter, options) {
+  const outcome = Object.assign(new EventEmitter(), { setHeader() {}, getHeader() {}, destroy() {}, end: () => outcome.emit("finish") });
+  outcome.status = (status) => Object.assign(outcome, { status });
+  const limits = BOTH.map(({ policy, key }) => ({ policy, key: () => key }));
+  rateLimit({ limiter, limits, ...options })({ socket: new EventEmitter() }, outcome, () => (outcome.ran = true));
+  return outcome;
+}
+
+for (const [name, reply, want] of [
+  ["full memory", FULL, SETTLES],
+  ["a lost shard", SHARD_LOST, CLAIMS],
+  ["a denial after a lost reply", denial(503, [row("closed", 0), row("error")], "outcome_unknown"), CLAIMS],
+  ["a denial after a charge", denial(429, [row("repeat"), row("quota", 0)]), [SETTLES[0]]],
+  ["an ordinary denial", denial(429, [row("ok"), row("quota", 0)]), []],
+  ["a denial without a quorum", denial(503, [row("closed", 0), row("error", 1, null)]), []],
+  ["no quorum", DOWN, []],
+]) {
+  for (const [caller, call] of Object.entries({
+    limit: (limiter) => watch(limiter.limit(BOTH)),
+    reserve: (limiter) => watch(limiter.reserve(BOTH, assert.fail)),
+    "middleware that fails closed": (limiter) => request(limiter, { fail: "closed" }),
+  })) {
+    test(`after ${name}, ${caller} sends ${want.length} commands to cancel`, async (t) => {
+      const a = await startChecking(t, reply);
+      const { limiter, pass } = setUp(t, [a], { timeoutMs: 500 });
+      captureLog(t);
+      const outcome = call(limiter);
+      await pass(1000);
+      assert.ok(outcome.error || outcome.value?.allowed === false || outcome.status >= 429);
+      assert.deepEqual(cancellations(a), want);
+    });
+  }
+}
+
+test("nothing is cancelled without an ID, or after full memory with one limit", async (t) => {
+  const a = await startChecking(t, FULL);
+  for (const [requestIds, limits] of [[false, BOTH], [true, [BOTH[0]]]]) {
+    const limiter = new Limiter(a.url, { requestIds });
+    await assert.rejects(limiter.limit(limits), OutOfMemory);
+    await limiter.close();
+  }
+  assert.equal(a.commands.length, 2);
+});
+
+test("a limit in mode error does not hide the limit that denied", async (t) => {
+  const a = await startChecking(t, denial(503, [row("error"), row("closed", 0)]));
+  const result = await setUp(t, [a]).limiter.limit(BOTH);
+  assert.deepEqual([result.allowed, result.reason, result.limits[0].reason], [false, "closed", "error"]);
+});
+
+test("a throttle whose reply is lost is cancelled", async (t) => {
+  const a = await startNode(t, ([name]) => (name === "throttle" ? SHARD_LOST : 1));
+  const { limiter, pass } = setUp(t, [a], { timeoutMs: 500 });
+  const call = watch(limiter.throttle("k", 5, "1/s"));
+  await pass(1000);
+  assert.ok(call.error instanceof Unavailable);
+  assert.deepEqual(a.commands.at(-1), ["settle", "k", a.commands[0][6], "0"]);
+});
+
+test("a check that is allowed after its waiter has left is cancelled", async (t) => {
+  const a = await startNode(t, () => undefined);
+  const { limiter, pass } = setUp(t, [a]);
+  const call = watch(limiter.wait("api", "x", { timeoutMs: 400 }));
+  await pass(500);
+  assert.ok(call.error instanceof Unavailable);
+  for (const socket of a.sockets) socket.write(encode(decision()));
+  await pass(0);
+  assert.deepEqual(cancellations(a), ["settle api:x id 0"]);
+});
+
+for (const reply of [FULL, SHARD_LOST]) {
+  test(`middleware that fails open keeps its charges after ${reply.message}, and releases its lease at the end`, async (t) => {
+    const a = await startChecking(t, denial(429, [row("quota", 0, null), row("ok")]));
+    const { limiter, pass } = setUp(t, [a], { timeoutMs: 500 });
+    captureLog(t);
+    request(limiter); // it learns which policy takes a lease
+    await pass(0);
+    a.reply = ([name]) => (name === "check" ? reply : 1);
+    const response = request(limiter);
+    await pass(1000);
+    assert.deepEqual([response.ran, cancellations(a)], [true, []]);
+    response.end();
+    await pass(0);
+    assert.deepEqual(cancellations(a), ["release ip:x id"]);
+  });
+}
+
+test("a flood causes a bounded number of cancellations, which a lost shard does not hold up", async (t) => {
+  const lost = new Error("CLUSTERDOWN only some keys are affected: shard 2 is down");
+  const a = await startNode(t, ([name, key]) => (name === "check" ? FULL : key === "key:x" ? lost : 1));
+  const { limiter, pass } = setUp(t, [a], { timeoutMs: 500 });
+  const log = captureLog(t);
+  const flood = (n) => Promise.allSettled(Array.from({ length: n }, () => limiter.limit(BOTH)));
+  const settled = () => a.commands.filter(([, key]) => key === "ip:x").length;
+  await flood(4200);
+  await until(() => settled() === 4096);
+  assert.match(log.join(), /too many/);
+  const closed = watch(limiter.close());
+  while (closed.ms === undefined) await pass(TICK_MS);
+  assert.equal(settled(), 4096);
+});
+
+for (const count of [1, 2]) {
+  test(`with ${count} URLs and no quorum, every call reaches a node, and denials do not restart the wait`, async (t) => {
+    const local = denial(429, [row("local", 0), row("error")]);
+    const reply = ([, , key]) => (key === "fresh" ? DOWN : count > 1 ? [DOWN.message, local] : local);
+    const { limiter, pass } = setUp(t, await Promise.all(Array.from({ length: count }, () => startNode(t, reply))), { timeoutMs: 1000 });
+    const [fresh, spent] = [[], []];
+    for (let i = 0; i < 30; i++) {
+      fresh.push(watch(limiter.limit("api", "fresh")));
+      spent.push(watch(limiter.limit("api", "spent")));
+      await pass(TICK_MS);
+    }
+    for (const call of spent) assertOutcome(call, "local", 0, 1000);
+    for (const call of fresh.slice(15)) assertOutcome(call, Unavailable, 0);
   });
 }
