@@ -3,6 +3,7 @@
 package compat
 
 import (
+	"os"
 	"path/filepath"
 	"regexp"
 	"slices"
@@ -23,9 +24,12 @@ var newFormatLevel = regexp.MustCompile(`^\./(engine|cluster)\.(FormatLevel|Enco
 // inCommand matches the names of the binary's package main, which Go lets no program import, and the packages of its tests.
 var inCommand = regexp.MustCompile(`^(\.|package ` + module + `)/cmd/stint[./]`)
 
-// formerAlias matches two types that 4ffeba1 has as aliases into an internal package, and the methods that return one.
-// apidiff takes them for new types, but no program could name the old ones. docs/api.txt holds their fields and methods.
-var formerAlias = regexp.MustCompile(`^\./engine\.(Notes?: changed from \S+/internal/notes\.Notes? to Notes?|\(\*Keyspace\)\.(Bans|TooCostly): changed from func\(\) \*Notes to func\(\) \*Notes)$`)
+// movedAlias matches two aliases whose internal packages have other names in b62fc2e, and the fields and methods that
+// use them. apidiff takes them for new types, but no program could name the old ones.
+var movedAlias = regexp.MustCompile(`^\./engine(\.(Period|Refusals|Refused\.Refusals|Usage\.(Current|Past)|\(\*Tx\)\.Refusals)|/store\.NodeCounts\.Refusals): changed from `)
+
+// usesMovedAlias matches the lines of docs/api.txt that declare what movedAlias matches, with the fields of the two types.
+const usesMovedAlias = `(?m)^(engine\b.*\b(Period|Refusals)\b.*)`
 
 // TestGoAPI allows no break of the newest release's Go API.
 func TestGoAPI(t *testing.T) {
@@ -35,9 +39,15 @@ func TestGoAPI(t *testing.T) {
 	report, err := tool(root, nil, "go", "run", apidiff, "-m", "-incompatible", filepath.Join(newest.dir, "api"), api)
 	must(t, err)
 	breaks := slices.DeleteFunc(matches(`(?m)^- (.+)`, report), func(change string) bool {
-		return inCommand.MatchString(change) || newFormatLevel.MatchString(change) || formerAlias.MatchString(change)
+		return inCommand.MatchString(change) || newFormatLevel.MatchString(change) || movedAlias.MatchString(change)
 	})
 	if len(breaks) > 0 {
 		t.Errorf("breaks of the Go API of %s:\n- %s", newest.name, strings.Join(breaks, "\n- "))
 	}
+
+	released, err := tool(root, nil, "git", "show", newest.name+":docs/api.txt")
+	must(t, err)
+	listed, err := os.ReadFile(filepath.Join(root, "docs", "api.txt"))
+	must(t, err)
+	noneLost(t, "declarations with moved aliases", matches(usesMovedAlias, released), matches(usesMovedAlias, string(listed)))
 }

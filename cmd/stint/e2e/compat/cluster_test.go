@@ -28,6 +28,7 @@ func testRolling(t *testing.T, old *build) {
 	d := newCluster(t).start(old)
 	d.lead(d[0])
 	verify, traffic := d.fill(), recordTraffic(d[0])
+	traffic.startSidecars(d)
 	under := func(leaders ...*node) {
 		for _, leader := range leaders {
 			t.Logf("%v, led by %s", d, leader.name)

@@ -152,6 +152,9 @@ var jsonArguments = map[string][]string{
 	"check":    {"--rules testdata/rules.yaml --envoy-rules testdata/envoy.yaml"},
 	"unblock":  {"three:scraper"},
 	"override": {"", "three:ann 9 9/h --for 1h --note trial", "three:ann --end"},
+	"usage":    {"pro"},
+	"apply":    {"testdata/policies.yaml --dry-run"},
+	"config":   {"history", "show", "diff", "rollback --dry-run"},
 }
 
 // cliJSONNames returns the fields of every subcommand that has --json in the newest release.
@@ -162,6 +165,9 @@ func cliJSONNames(n *node, role string) (names []string) {
 			continue
 		}
 		calls := jsonArguments[sub]
+		if sub == "import" {
+			calls = []string{"redis://" + newImportSource(n.t).addr}
+		}
 		if calls == nil {
 			calls = []string{""}
 		}
@@ -182,6 +188,13 @@ func cliJSONNames(n *node, role string) (names []string) {
 		}
 	}
 	return names
+}
+
+// newImportSource starts a server that stands in for Redis. stint import copies one of its keys and skips the other.
+func newImportSource(t *testing.T) *node {
+	n := newNode(t, "source", noRules...).start(newest)
+	n.do("SET imported:number 1; THROTTLE imported:bucket 1 1/h")
+	return n
 }
 
 // jsonNames returns the path of each field in a decoded value, and its type unless it is null.

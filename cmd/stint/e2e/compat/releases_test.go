@@ -4,7 +4,7 @@
 // docs/reference/compatibility.md states what is promised.
 //
 // A new release gets a line in releases, with its format level. State that must survive every kind of upgrade goes into
-// stateCases, and a request to a mixed cluster into pipelines or frontEnds.
+// stateCases, and a request to a mixed cluster into pipelines, checkPipelines or frontEnds.
 package compat
 
 import (
@@ -30,6 +30,7 @@ var releases = []*build{
 	{name: "2191c07", level: 1, fullStop: true},
 	{name: "f81e6cd", level: 3},
 	{name: "4ffeba1", level: 8},
+	{name: "b62fc2e", level: 10},
 }
 
 // newest has every name of the releases before it, because it passed these tests. So names are compared with it alone.
@@ -47,6 +48,8 @@ const (
 	shardsLevel  = 8
 	// The WAL and the journal are no format levels, but were released together with this one.
 	walLevel, journalLevel = 8, 8
+	// Nor are CHECK and the Python and Node packages, which were released with receipts.
+	checkLevel, packagesLevel = policy.ReceiptsLevel, policy.ReceiptsLevel
 )
 
 // build is one version of stint.
@@ -141,11 +144,7 @@ func (b *build) fromHistory() error {
 		return err
 	}
 	defer os.RemoveAll(source)
-	archive := filepath.Join(source, "source.tar")
-	if _, err := tool(root, nil, "git", "archive", "-o", archive, b.name); err != nil {
-		return err
-	}
-	if _, err := tool(source, nil, "tar", "-xf", archive); err != nil {
+	if err := extract(b.name, source); err != nil {
 		return err
 	}
 	// The directory gets its name last, so an interrupted build does not count as cached.
@@ -153,6 +152,16 @@ func (b *build) fromHistory() error {
 		return err
 	}
 	return os.Rename(b.dir+".tmp", b.dir)
+}
+
+// extract writes a commit, or a directory of one such as v0.5.0:client, into dir.
+func extract(tree, dir string) error {
+	archive := filepath.Join(dir, "source.tar")
+	if _, err := tool(root, nil, "git", "archive", "-o", archive, tree); err != nil {
+		return err
+	}
+	_, err := tool(dir, nil, "tar", "-xf", archive)
+	return err
 }
 
 // compile builds the programs of a release, and exports its API if it is the newest.

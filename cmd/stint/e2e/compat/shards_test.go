@@ -134,7 +134,8 @@ func TestShardsUpgrade(t *testing.T) {
 	eachRelease(t, from(shardsLevel), func(t *testing.T, old *build) {
 		d, second := newCluster(t).start(old), newShard(t, "second", old)
 		d.lead(d[0])
-		verify, load, traffic := d.fill(), newLoad(d[0]), &traffic{release: old}
+		verify, load, traffic := d.fill(), newLoad(d[0]), recordTraffic(d[0])
+		traffic.startSidecars(d)
 		if store := d[0].info()["raft_log_store"]; store != "wal" {
 			t.Fatalf("%s keeps its log in %s, want a WAL", d[0], store)
 		}

@@ -50,6 +50,16 @@ var stateCases = []stateCase{
 	{"BORROW", kept("OVERRIDE SET billed acme DAY 20; LIMIT billed acme 3", "OVERRIDE GET billed acme", "LIMIT billed acme PEEK")},
 	{"BORROW", kept("OVERRIDE SET three 192.0.2.0/24 BLOCK", "LIMIT three 192.0.2.7 PEEK")},
 
+	// Repeating a request with an ID consumes nothing, unless its receipt is lost.
+	{"SETTLE", keptPolicy("fixed", "fixed-window 5 1d")},
+	{"SETTLE", keptPolicy("metered", "calendar-window 100 day HISTORY 2")},
+	{"SETTLE", kept(firstRequests+"; "+laterRequests, "POLICY GET pro", "LIMIT pro acme 20 ID open", "USAGE pro acme")},
+	{"SETTLE", kept("LIMIT three settled 3 ID a; SETTLE three:settled a 1", "SETTLE three:settled a 1", "LIMIT three settled PEEK")},
+	{"SETTLE", keptReceipt("CHECK three held 1 leaky held 2 smooth held 3 exact held 4 fixed held 5 jobs held 1 ID a TTL 1h")},
+
+	{"REVISION", kept(applyPolicy("first")+"; LIMIT first ann 2; "+applyPolicy("second")+"; REVISION ROLLBACK CONFIRM AUTHOR bob",
+		"REVISION LIST", "REVISION GET", "REVISION GET 3", "REVISION DIFF", "LIMIT first ann PEEK")},
+
 	{"INCRBY", kept("INCRBY number 41; EXPIRE number 500", "GET number", "PTTL number")},
 	{"SET", kept("SET string text EX 900; SET long "+repeat(2000, "#,"), "GET string", "PTTL string", "GET long")},
 	{"SETRANGE", kept("SETRANGE longer 40000 x; SETRANGE longer 5 y", "GET longer")},
@@ -105,6 +115,23 @@ func keptPolicy(name, spec string) func(*node) func(*node) {
 			counter(n)
 		}
 	}
+}
+
+// keptReceipt is a case in which a CHECK with an ID stays a repeat.
+func keptReceipt(check string) func(*node) func(*node) {
+	return func(old *node) func(*node) {
+		old.do(check)
+		want := fmt.Sprint(old.do(check))
+		if !strings.Contains(want, " repeat]") {
+			old.t.Fatalf("%s leaves no receipt: %s", check, want)
+		}
+		return func(n *node) { n.expect(check, want) }
+	}
+}
+
+// applyPolicy returns a command that makes a revision whose policies file has one policy.
+func applyPolicy(name string) string {
+	return fmt.Sprintf(`REVISION APPLY CONFIRM AUTHOR ann FILE policies p.yaml {"policies":{%q:{"capacity":7,"rate":"1/d"}}}`, name)
 }
 
 // usedUp is a case in which a limit of 3 is used up and stays so. request returns an HTTP status.

@@ -6,6 +6,7 @@ import (
 	"crypto/sha1"
 	"fmt"
 	"net/http"
+	"slices"
 	"strings"
 
 	"github.com/gomodule/redigo/redis"
@@ -63,6 +64,9 @@ type traffic struct {
 	keys    int
 	want    map[pipelineIn]string
 	usedUp  []func(*node) // verify the limits that this and earlier steps have used up
+
+	unsettled []func(*node) // settle the receipts of the last step
+	sidecars  deployment
 }
 
 type pipelineIn struct {
@@ -83,7 +87,7 @@ func (tr *traffic) send(n *node, p pipelineIn) string {
 // recordTraffic takes the expected replies from a leader, which forwards nothing.
 func recordTraffic(leader *node) *traffic {
 	tr := &traffic{release: leader.build, want: map[pipelineIn]string{}}
-	for _, commands := range pipelines {
+	for _, commands := range slices.Concat(pipelines, tr.checks()) {
 		for _, p := range []pipelineIn{{2, commands}, {3, commands}} {
 			tr.want[p] = tr.send(leader, p)
 			if tr.want[p] == "" || strings.Contains(tr.want[p], "-ERR") {
@@ -94,20 +98,38 @@ func recordTraffic(leader *node) *traffic {
 	return tr
 }
 
+// checks returns the checkPipelines if the release can run them.
+func (tr *traffic) checks() []string {
+	if tr.release.level < checkLevel {
+		return nil
+	}
+	return checkPipelines
+}
+
 func (tr *traffic) run(d deployment) {
+	tr.compareReplies(d, pipelines)
+	tr.acrossNodes(d)
+}
+
+// compareReplies sends recorded pipelines through every node.
+func (tr *traffic) compareReplies(d deployment, recorded []string) {
 	for _, n := range d {
-		for p, want := range tr.want {
-			if got := tr.send(n, p); got != want {
-				n.t.Fatalf("wrong reply from %s in RESP%d to %s\n got %.400q\nwant %.400q", n, p.proto, p.commands, got, want)
+		for _, commands := range recorded {
+			for _, p := range []pipelineIn{{2, commands}, {3, commands}} {
+				if got := tr.send(n, p); got != tr.want[p] {
+					n.t.Fatalf("wrong reply from %s in RESP%d to %s\n got %.2000q\nwant %.2000q", n, p.proto, p.commands, got, tr.want[p])
+				}
 			}
 		}
 	}
-	tr.acrossNodes(d)
 }
 
 // acrossNodes checks what three nodes must have in common, also if they are of different shards.
 func (tr *traffic) acrossNodes(d deployment) {
+	tr.compareReplies(d, tr.checks())
+	tr.throughSidecars(d[0])
 	tr.shareLimits(d)
+	tr.shareReceipts(d)
 	tr.shareCounts(d)
 	tr.shareMessages(d)
 	tr.operate(d)

@@ -1,0 +1,155 @@
+//go:build compat && unix
+
+package compat
+
+import (
+	"crypto/sha256"
+	"fmt"
+	"os"
+	"path/filepath"
+	"strings"
+	"testing"
+)
+
+// A language has a client package, and two scripts in testdata/packages: program, which is written against the oldest
+// release with that package, and names, which prints what the package exports.
+type language struct {
+	source    string   // the package's directory in the repository
+	manifests []string // its files beside src
+	extension string   // of the scripts
+
+	// install puts the package's dependencies into dir, which holds the manifests of the working tree.
+	install func(dir string) error
+	// prepare makes the package in source importable. It returns a function that runs a script of app, and returns its stdout.
+	prepare func(t *testing.T, dependencies, source, app string) runScript
+}
+
+type runScript func(args ...string) (string, error)
+
+var languages = map[string]language{
+	"Python": {"client/python", []string{"pyproject.toml"}, ".py", installPython, preparePython},
+	"Node":   {"client/node", []string{"package.json", "package-lock.json", "tsconfig.json"}, ".mjs", installNode, prepareNode},
+}
+
+// TestPackages runs each language's program with the release's package and the current one, each against both servers,
+// and allows no exported name to be lost. The release's own pair shows that the program needs nothing newer.
+func TestPackages(t *testing.T) {
+	eachRelease(t, from(packagesLevel), func(t *testing.T, old *build) {
+		for name, l := range languages {
+			parallel(t, name, func(t *testing.T) {
+				dependencies := l.installDependencies(t)
+				names := map[*build][]string{}
+				for _, client := range []*build{old, current} {
+					run := l.preparePackage(t, client, dependencies)
+					out, err := run("names" + l.extension)
+					must(t, err)
+					names[client] = strings.Split(strings.TrimSpace(out), "\n")
+
+					for _, server := range []*build{old, current} {
+						n := newNode(t, "single", noRules...).start(server)
+						n.do(programPolicies)
+						if _, err := run("program"+l.extension, n.addr); err != nil {
+							t.Errorf("the package of %s with %s: %v", client.name, n, err)
+						}
+						n.stop()
+					}
+				}
+				noneLost(t, "names of the "+name+" package", names[old], names[current])
+			})
+		}
+	})
+}
+
+// programPolicies are those that the programs use.
+const programPolicies = "POLICY SET api 3 1/h; POLICY SET tokens calendar-window 1000 month HISTORY 2; " +
+	"POLICY SET paced leaky-bucket 5 100/s; POLICY SET jobs concurrency 1 1h; OVERRIDE SET api scraper BLOCK"
+
+// installDependencies installs the dependencies of the working tree's package into bin/compat, unless an earlier run has.
+// The releases' packages use them too.
+func (l language) installDependencies(t *testing.T) (dir string) {
+	digest := sha256.New()
+	for _, name := range l.manifests {
+		text, err := os.ReadFile(filepath.Join(root, l.source, name))
+		must(t, err)
+		digest.Write(text)
+	}
+	cache, err := filepath.Abs(filepath.Join(root, "bin", "compat"))
+	must(t, err)
+	dir = filepath.Join(cache, fmt.Sprintf("%s-%.4x", filepath.Base(l.source), digest.Sum(nil)))
+	if _, err := os.Stat(dir); err == nil {
+		return dir
+	}
+	// The directory gets its name last, so an interrupted install does not count as cached.
+	partial, err := os.MkdirTemp(cache, "install-")
+	must(t, err)
+	defer os.RemoveAll(partial)
+	l.copyManifests(t, partial)
+	must(t, l.install(partial))
+	if err := os.Rename(partial, dir); !os.IsExist(err) { // the test of another release may have been first
+		must(t, err)
+	}
+	return dir
+}
+
+func (l language) copyManifests(t *testing.T, to string) {
+	for _, name := range l.manifests {
+		text, err := os.ReadFile(filepath.Join(root, l.source, name))
+		must(t, err)
+		must(t, os.WriteFile(filepath.Join(to, name), text, 0o644))
+	}
+}
+
+// preparePackage copies the scripts and a build's package out of the repository, where nothing else can be imported.
+func (l language) preparePackage(t *testing.T, b *build, dependencies string) runScript {
+	dir := t.TempDir()
+	source, app := filepath.Join(dir, "source"), filepath.Join(dir, "app")
+	must(t, os.CopyFS(app, os.DirFS("testdata/packages")))
+	must(t, os.Mkdir(source, 0o755))
+	if b == current {
+		l.copyManifests(t, source)
+		must(t, os.CopyFS(filepath.Join(source, "src"), os.DirFS(filepath.Join(root, l.source, "src"))))
+	} else {
+		must(t, extract(b.name+":"+l.source, source))
+	}
+	return l.prepare(t, dependencies, source, app)
+}
+
+func installPython(dir string) error {
+	manifest, err := os.ReadFile(filepath.Join(dir, "pyproject.toml"))
+	if err != nil {
+		return err
+	}
+	list := strings.Join(matches(`(?ms)^dependencies = \[(.*?)\]$`, string(manifest)), "")
+	python := "python3"
+	if _, err := tool(dir, nil, python, "-c", "import pip"); err != nil { // Debian has pip only in a venv
+		if _, err := tool(dir, nil, python, "-m", "venv", "venv"); err != nil {
+			return err
+		}
+		python = filepath.Join(dir, "venv", "bin", "python")
+	}
+	args := []string{"-m", "pip", "install", "--quiet", "--disable-pip-version-check", "--target", "lib"}
+	_, err = tool(dir, nil, python, append(args, matches(`"([^"]+)"`, list)...)...)
+	return err
+}
+
+func preparePython(_ *testing.T, dependencies, source, app string) runScript {
+	// PYTHONOPTIMIZE would remove the program's assertions.
+	env := []string{"PYTHONPATH=" + filepath.Join(source, "src") + ":" + filepath.Join(dependencies, "lib"), "PYTHONOPTIMIZE="}
+	return func(args ...string) (string, error) { return tool(app, env, "python3", args...) }
+}
+
+func installNode(dir string) error {
+	_, err := tool(dir, nil, "npm", "ci", "--ignore-scripts", "--no-audit", "--no-fund", "--prefer-offline")
+	return err
+}
+
+func prepareNode(t *testing.T, dependencies, source, app string) runScript {
+	modules := filepath.Join(dependencies, "node_modules")
+	must(t, os.Symlink(modules, filepath.Join(filepath.Dir(app), "node_modules")))
+	// The package's own checks prove its types. Without that and the types of its dependencies, tsc is several times faster.
+	_, err := tool(source, nil, "node", filepath.Join(modules, "typescript", "bin", "tsc"), "--noCheck", "--noResolve")
+	must(t, err)
+	must(t, os.Mkdir(filepath.Join(app, "node_modules"), 0o755))
+	must(t, os.Symlink(source, filepath.Join(app, "node_modules", "stint")))
+	return func(args ...string) (string, error) { return tool(app, nil, "node", args...) }
+}
