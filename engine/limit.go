@@ -250,7 +250,25 @@ func (tx *Tx) LimitAll(all []Request) (at int, err error) {
 	return at, err
 }
 
+// limitSingle is limitAll for one request with a usual cost. No other limit can deny it, so it needs no peek first.
+func (tx *Tx) limitSingle(one []Request) (at int, err error) {
+	r := &one[0]
+	if len(r.Key) < 1 || len(r.Key) > MaxKey {
+		return 0, ErrKey
+	}
+	r.Decision = Decision{}
+	if err = tx.decideOne(one, limit.Consume); err != nil || r.Refused() {
+		return 0, err
+	}
+	return -1, nil
+}
+
 func (tx *Tx) limitAll(all []Request) (at int, err error) {
+	if len(all) == 1 && all[0].Cost > 0 && all[0].Cost <= limit.MaxUnits && !tx.preparing {
+		if at, err = tx.limitSingle(all); err != ErrOOM { // the reservation below may still find room
+			return at, err
+		}
+	}
 	tx.resolve(all, limit.Peek)
 	tx.b.lockKeys(tx, all)
 	defer func() { tx.b.unlockKeys(tx) }() // lockKeys may have changed tx.b

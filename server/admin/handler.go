@@ -12,8 +12,8 @@ import (
 	"github.com/prometheus/client_golang/prometheus/collectors"
 	"github.com/prometheus/client_golang/prometheus/promhttp"
 
+	"github.com/stint-dev/stint/server/internal/check"
 	"github.com/stint-dev/stint/server/internal/probe"
-	"github.com/stint-dev/stint/server/internal/wiring"
 	"github.com/stint-dev/stint/server/introspect"
 	"github.com/stint-dev/stint/server/page"
 )
@@ -59,7 +59,7 @@ func (h *handler) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 	header.Set("Cache-Control", "no-store")
 	header.Set("X-Content-Type-Options", "nosniff")
 	if isCheck(r) {
-		h.node.Asker.Wiring.Report(h.log, wiring.AdminPort, "client", r.RemoteAddr)
+		h.node.Asker.Wiring.Report(h.log, check.WiringAdminPort, "client", r.RemoteAddr)
 	}
 	if h.node.Sidecar != nil && (page.Has(r) || r.URL.Path == "/") {
 		h.sidecarIndex(w, r)

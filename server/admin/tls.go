@@ -6,7 +6,7 @@ import (
 	"net/http"
 	"strings"
 
-	"github.com/stint-dev/stint/server/internal/wiring"
+	"github.com/stint-dev/stint/server/internal/check"
 	"github.com/stint-dev/stint/server/introspect"
 )
 
@@ -18,7 +18,7 @@ func needCertificate(next http.Handler, node *introspect.Server, log *slog.Logge
 			return
 		}
 		if isCheck(r) {
-			node.Asker.Wiring.Report(log, wiring.AdminPort, "client", r.RemoteAddr)
+			node.Asker.Wiring.Report(log, check.WiringAdminPort, "client", r.RemoteAddr)
 		}
 		answer(w, http.StatusForbidden, "this path needs a client certificate that --tls-ca accepts: only /healthz and /readyz answer without one\n")
 	})

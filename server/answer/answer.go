@@ -6,11 +6,7 @@
 package answer
 
 import (
-	"cmp"
-	"encoding/json"
-	"math"
 	"net/http"
-	"slices"
 	"time"
 
 	"github.com/stint-dev/stint/engine/limit"
@@ -59,81 +55,13 @@ func (d *Decision) Delay() (delay time.Duration, ok bool) {
 	return delay, ok
 }
 
-// refusal is a kind of refusal, a problem type of draft-ietf-httpapi-ratelimit-headers.
-type refusal struct {
-	kind, title string
-	status      int
-	detail      string // comes before the sentence that says when to try again
-}
-
-var (
-	quota   = refusal{"quota-exceeded", "Too many requests", http.StatusTooManyRequests, "You have reached your limit."}
-	costly  = refusal{"quota-exceeded", "Too large a request", http.StatusTooManyRequests, "This request alone costs more than the whole limit."}
-	banned  = refusal{"abnormal-usage-detected", "Blocked for a while", http.StatusTooManyRequests, "You were refused too often and are blocked for a while."}
-	blocked = refusal{"abnormal-usage-detected", "Blocked", http.StatusTooManyRequests, "You are blocked."}
-	reduced = refusal{"temporary-reduced-capacity", "Temporarily reduced capacity", http.StatusServiceUnavailable, "The service allows fewer requests than usual at the moment."}
-	down    = refusal{"temporary-reduced-capacity", "Service unavailable", http.StatusServiceUnavailable, "The service cannot check your limit at the moment."}
-)
-
-// refusal returns why the request is refused: the reason of the limit with the longest wait.
-func (d *Decision) refusal() refusal {
-	limits := d.told(make([]Limit, 0, usual))
-	if len(limits) == 0 {
-		return down
-	}
-	first := &limits[0]
-	switch {
-	case first.Allowed, first.Reason == "closed": // nothing was decided
-		return down
-	case first.Reason == "reduced":
-		return reduced
-	case first.Reason == "blocked":
-		return blocked
-	case d.Wait == Never:
-		return costly
-	case first.Reason == "banned":
-		return banned
-	}
-	return quota
-}
-
-// usual is how many limits of a request are sorted on the stack.
-const usual = 4
-
-// told returns the limits that callers may hear of, the most urgent first. They are written to room if they fit.
-func (d *Decision) told(room []Limit) []Limit {
-	limits := d.named(room)
-	slices.SortStableFunc(limits, byUrgency)
-	return limits
-}
-
-// byUrgency sorts limits by what a caller must know first: limits that refuse, with the longest wait first,
-// then limits that allow, with the smallest remaining share first. Of those that this request has spent, the one that
-// will deny the next request for longest is first.
-func byUrgency(a, b Limit) int {
-	if a.Allowed && b.Allowed && a.Remaining <= 0 && b.Remaining <= 0 {
-		return cmp.Compare(b.seconds(), a.seconds())
-	}
-	return cmp.Compare(a.urgency(), b.urgency())
-}
-
-func (l *Limit) urgency() float64 {
-	switch {
-	case l.Allowed:
-		return float64(max(0, l.Remaining)) / float64(max(1, l.Quota))
-	case l.Wait == Never:
-		return math.Inf(-1)
-	}
-	return -1 - float64(l.Wait)
-}
-
 // Status is 200 if the request may pass. Otherwise it is 429 Too Many Requests, or 503 Service Unavailable if
 // the caller has not sent too many.
 func (d *Decision) Status() int {
 	if d.Allowed {
 		return http.StatusOK
 	}
-	return d.refusal().status
+	return d.denial().status
 }
 
 // Mode is the failure mode that answered: open, closed or local. It is empty if there was a decision.
@@ -147,32 +75,4 @@ func (d *Decision) Mode() string {
 		}
 	}
 	return ""
-}
-
-// problem is a problem document of RFC 9457.
-type problem struct {
-	Type     string   `json:"type"`
-	Title    string   `json:"title"`
-	Status   int      `json:"status"`
-	Detail   string   `json:"detail"`
-	Violated []string `json:"violated-policies,omitempty"`
-}
-
-// Problem returns the body for a refused request, of type application/problem+json. status is the one that
-// the caller gets.
-func (d *Decision) Problem(status int) []byte {
-	why := d.refusal()
-	p := problem{
-		Type:   "https://iana.org/assignments/http-problem-types#" + why.kind,
-		Title:  why.title,
-		Status: status,
-		Detail: why.detail + " " + when(d.Wait),
-	}
-	for _, l := range d.named(make([]Limit, 0, usual)) {
-		if !l.Allowed && len(p.Violated) < most {
-			p.Violated = append(p.Violated, l.Name)
-		}
-	}
-	text, _ := json.Marshal(&p) // strings and a number
-	return append(text, '\n')
 }

@@ -92,7 +92,7 @@ func TestRefusalOfSeveralLimits(t *testing.T) {
 	} {
 		for range limits {
 			d := Decision{Wait: time.Hour, Limits: limits}
-			if got := d.refusal().title; got != title {
+			if got := d.denial().title; got != title {
 				t.Errorf("%v: %s, want %s", limits, got, title)
 			}
 			limits = append(limits[1:len(limits):len(limits)], limits[0])
@@ -145,7 +145,7 @@ func TestWhen(t *testing.T) {
 	} {
 		var n time.Duration
 		var unit string
-		sentence := when(wait)
+		sentence := string(appendRetryAdvice(nil, wait))
 		if _, err := fmt.Sscanf(strings.TrimSuffix(sentence, "."), "Try again in %d %s", &n, &unit); err != nil {
 			t.Fatalf("%q: %v", sentence, err)
 		}
@@ -154,4 +154,13 @@ func TestWhen(t *testing.T) {
 			t.Errorf("%v: %s", wait, sentence)
 		}
 	}
+}
+
+// problem is a problem document as a caller decodes it.
+type problem struct {
+	Type     string   `json:"type"`
+	Title    string   `json:"title"`
+	Status   int      `json:"status"`
+	Detail   string   `json:"detail"`
+	Violated []string `json:"violated-policies,omitempty"`
 }

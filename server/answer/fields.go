@@ -53,77 +53,99 @@ func ParseFields(names []string) (f Fields, err error) {
 // most is how many limits a caller hears of. nginx accepts 4 kB of header fields, with the problem document.
 const most = 8
 
-// Set sets the header fields for a caller. If the request is refused, they also say when to try again, and
+// Set sets the header fields for a caller. If the request is denied, they also say when to try again, and
 // that the answer must not be cached. Problem returns its body.
 func (f Fields) Set(h http.Header, d *Decision, now time.Time) {
-	var policies string
-	f.Each(d, now, func(name, value string) {
+	r := renderers.Get().(*Renderer)
+	defer renderers.Put(r)
+	policies := make([]byte, 0, 128) // on the stack
+	r.EachField(f, d, now, func(name string, value []byte) {
 		switch name { // the usual pair, which Header.Set would respell and allocate one by one
 		case "RateLimit-Policy":
-			policies = value
+			policies = append(policies, value...)
 		case "RateLimit":
-			pair := []string{policies, value}
+			both := string(policies) + string(value)
+			pair := []string{both[:len(policies)], both[len(policies):]}
 			h["Ratelimit-Policy"], h["Ratelimit"] = pair[:1:1], pair[1:]
 		default:
-			h.Set(name, value)
+			h.Set(name, string(value))
 		}
 	})
 }
 
 // Each calls set with each of these fields.
 func (f Fields) Each(d *Decision, now time.Time, set func(name, value string)) {
+	r := renderers.Get().(*Renderer)
+	defer renderers.Put(r)
+	r.EachField(f, d, now, func(name string, value []byte) { set(name, string(value)) })
+}
+
+// EachField is f.Each with values that are valid only during the call of set.
+func (r *Renderer) EachField(f Fields, d *Decision, now time.Time, set func(name string, value []byte)) {
 	if !d.Allowed {
-		set("Cache-Control", "no-store")
-		set("Content-Type", "application/problem+json")
+		set("Cache-Control", r.text("no-store"))
+		set("Content-Type", r.text("application/problem+json"))
 		if d.Wait != Never {
-			set("Retry-After", decimal(Seconds(d.Wait)))
+			set("Retry-After", r.number(Seconds(d.Wait)))
 			if f&RetryAfterMs != 0 {
-				set("Retry-After-Ms", decimal(ceil(d.Wait, time.Millisecond)))
+				set("Retry-After-Ms", r.number(ceil(d.Wait, time.Millisecond)))
 			}
 		}
 	}
-	limits := slices.DeleteFunc(d.told(make([]Limit, 0, usual)), func(l Limit) bool { // without those that a failure mode has answered
-		return l.Quota <= 0 || l.Reason == "open" || l.Reason == "closed"
-	})
+	limits := r.advertisedLimits(d)
 	if len(limits) == 0 {
 		return
 	}
-	limits = limits[:min(len(limits), most)]
 	if f&RateLimit != 0 {
-		policies, states := make([]byte, 0, 128), make([]byte, 0, 128) // on the stack
-		for i := range limits {
-			policies, states = limits[i].appendPolicy(policies), limits[i].appendState(states)
+		r.value = r.value[:0]
+		for _, l := range limits {
+			r.value = d.Limits[l.index].appendPolicy(appendMember(r.value, r.name(l)))
 		}
-		both := string(policies) + string(states) // one allocation
-		set("RateLimit-Policy", both[:len(policies)])
-		set("RateLimit", both[len(policies):])
+		set("RateLimit-Policy", r.value)
+		r.value = r.value[:0]
+		for _, l := range limits {
+			r.value = d.Limits[l.index].appendState(appendMember(r.value, r.name(l)))
+		}
+		set("RateLimit", r.value)
 	}
-	first := &limits[0]
-	three := func(prefix string, reset int64) {
-		set(prefix+"Limit", decimal(first.Quota))
-		set(prefix+"Remaining", decimal(max(0, first.Remaining)))
+	first := &d.Limits[limits[0].index]
+	setThree := func(limit, remaining, reset string, resetValue int64) {
+		set(limit, r.number(first.Quota))
+		set(remaining, r.number(max(0, first.Remaining)))
 		if first.Reset != Never { // as for a caller who is blocked forever
-			set(prefix+"Reset", decimal(reset))
+			set(reset, r.number(resetValue))
 		}
 	}
 	if f&RateLimitDraft6 != 0 {
-		three("RateLimit-", first.seconds())
+		setThree("RateLimit-Limit", "RateLimit-Remaining", "RateLimit-Reset", first.seconds())
 	}
 	if f&XRateLimit != 0 {
-		three("X-RateLimit-", first.seconds())
+		setThree("X-RateLimit-Limit", "X-RateLimit-Remaining", "X-RateLimit-Reset", first.seconds())
 	}
 	if f&XRateLimitEpoch != 0 {
-		three("X-RateLimit-", now.Add(time.Second-1).Unix()+first.seconds())
+		setThree("X-RateLimit-Limit", "X-RateLimit-Remaining", "X-RateLimit-Reset", now.Add(time.Second-1).Unix()+first.seconds())
 	}
+}
+
+// text returns s as the value of a field.
+func (r *Renderer) text(s string) []byte {
+	r.value = append(r.value[:0], s...)
+	return r.value
+}
+
+// number returns n as the value of a field.
+func (r *Renderer) number(n int64) []byte {
+	r.value = strconv.AppendInt(r.value[:0], min(n, maxInteger), 10)
+	return r.value
 }
 
 // maxInteger is the largest integer of a structured field (RFC 9651).
 const maxInteger = 999_999_999_999_999
 
-// appendPolicy appends "name";q=20;w=12 to a list.
+// appendPolicy appends ;q=20;w=12 to the name of the limit.
 func (l *Limit) appendPolicy(b []byte) []byte {
 	quota, window := l.Advertised()
-	b = appendParameter(l.appendName(b), 'q', quota)
+	b = appendParameter(b, 'q', quota)
 	switch l.Unit {
 	case policy.ContentBytes, policy.ConcurrentRequests:
 		b = append(append(append(b, `;qu="`...), l.Unit.String()...), '"')
@@ -134,21 +156,21 @@ func (l *Limit) appendPolicy(b []byte) []byte {
 	return b
 }
 
-// appendState appends "name";r=19;t=1 to a list.
+// appendState appends ;r=19;t=1 to the name of the limit.
 func (l *Limit) appendState(b []byte) []byte {
-	b = appendParameter(l.appendName(b), 'r', max(0, l.Remaining))
+	b = appendParameter(b, 'r', max(0, l.Remaining))
 	if l.Allowed || l.Wait != Never {
 		b = appendParameter(b, 't', l.seconds())
 	}
 	return b
 }
 
-// appendName appends the name of the limit, which named has made printable, as a string.
-func (l *Limit) appendName(b []byte) []byte {
+// appendMember begins a member of a list with a printable name.
+func appendMember(b, name []byte) []byte {
 	if len(b) > 0 {
 		b = append(b, ", "...)
 	}
-	return append(append(append(b, '"'), l.Name...), '"')
+	return append(append(append(b, '"'), name...), '"')
 }
 
 func appendParameter(b []byte, name byte, value int64) []byte {
@@ -173,27 +195,3 @@ func (l *Limit) seconds() int64 {
 func Seconds(d time.Duration) int64 { return ceil(d, time.Second) }
 
 func ceil(d, unit time.Duration) int64 { return max(1, int64(d/unit)+min(1, int64(d%unit))) }
-
-// decimal writes n for a header field.
-func decimal(n int64) string { return strconv.FormatInt(min(n, maxInteger), 10) }
-
-// when returns a sentence that says how long to wait.
-func when(wait time.Duration) string {
-	if wait == Never {
-		return "Waiting does not help."
-	}
-	n, unit := Seconds(wait), "second"
-	for _, larger := range []struct {
-		name    string
-		seconds int64
-	}{{"day", 24 * 60 * 60}, {"hour", 60 * 60}, {"minute", 60}} {
-		if n > 2*larger.seconds {
-			n, unit = (n+larger.seconds-1)/larger.seconds, larger.name
-			break
-		}
-	}
-	if n != 1 {
-		unit += "s"
-	}
-	return fmt.Sprintf("Try again in %d %s.", n, unit)
-}

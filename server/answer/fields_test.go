@@ -111,14 +111,15 @@ func TestStructuredFields(t *testing.T) {
 		h := http.Header{}
 		RateLimit.Set(h, &d, time.Now())
 		policies, states := list(t, h, "Ratelimit-Policy"), list(t, h, "Ratelimit")
-		limits := d.told(nil)
+		var renderer Renderer
+		limits := renderer.advertisedLimits(&d)
 		if len(policies) != len(d.Limits) || len(states) != len(d.Limits) || len(limits) != len(d.Limits) {
 			t.Fatalf("%d limits are told as %v", len(d.Limits), h)
 		}
 		for i := range limits {
-			l := &limits[i]
+			l := &d.Limits[limits[i].index]
 			name := ""
-			for _, c := range []byte(l.Name) {
+			for _, c := range renderer.name(limits[i]) {
 				name += unprintable.ReplaceAllString(string(rune(c)), "_")
 			}
 			if policies[i].Value != name || states[i].Value != name {

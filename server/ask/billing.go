@@ -3,78 +3,80 @@ package ask
 import (
 	"github.com/stint-dev/stint/engine/limit"
 	"github.com/stint-dev/stint/engine/policy"
+	"github.com/stint-dev/stint/server/internal/check"
 )
 
 // Settle makes the costs of the request with that ID final, and releases its leases, as SETTLE does. known tells for
 // each limit whether it had the request. A negative Cost is a missing one, which only a lease may have. An error is
 // an *Error.
 func (a *Asker) Settle(limits []Limit, id string) (known []bool, err error) {
-	q := questions.Get().(*question)
-	defer questions.Put(q)
-	q.begin([]byte("SETTLE"))
-	defer q.end()
+	q := newQuery(a, 0)
+	defer q.free()
+	args := [][]byte{q.encoder.Word("SETTLE")}
 	for _, l := range limits {
 		if l.Cost < 0 {
-			if kind := a.limitOf(&l).Kind; kind != limit.KindLeases && (kind != limit.None || l.Lease == nil) {
+			if kind := a.policies().resolvePolicy(l.Policy).Kind; kind != limit.KindLeases && (kind != limit.None || l.Lease == nil) {
 				return nil, &Error{Text: "the final cost under policy " + policy.Quote(l.Policy) + " is missing: give it, or leave that check out to keep what it was charged"}
 			}
 			l.Cost = 1
 		}
 		if l.Lease == nil {
-			l.Lease = q.word(id)
+			l.Lease = q.encoder.Word(id)
 		}
-		q.args = append(q.args, l.Stored(), l.Lease, q.decimal(l.Cost))
+		args = append(args, l.Stored(), l.Lease, q.encoder.Number(l.Cost))
 	}
-	r, err := a.askOne(q)
-	if err == nil && len(limits) > 1 {
-		_, err = r.array()
+	reply, wrong := q.askCommand(args)
+	if wrong != nil {
+		return nil, wrong
+	}
+	if len(limits) > 1 {
+		_, err = reply.Array()
 	}
 	for err == nil && len(known) < len(limits) {
 		var n int64
-		n, err = r.number()
+		n, err = reply.Number()
 		known = append(known, n > 0)
 	}
-	return known, err
+	if err != nil {
+		return known, readError(err)
+	}
+	return known, nil
 }
 
 // Usage calls f with each row of USAGE: the name of a period, and its start_ms, end_ms, used, limit, remaining and
 // exempt. An error is an *Error.
 func (a *Asker) Usage(name, key string, f func(period string, fields [6]int64)) error {
-	q := questions.Get().(*question)
-	defer questions.Put(q)
-	q.begin([]byte("USAGE"))
-	defer q.end()
-	q.args = append(q.args, q.word(name), q.word(key))
-	r, err := a.askOne(q)
-	if err != nil {
-		return err
+	q := newQuery(a, 0)
+	defer q.free()
+	reply, wrong := q.askCommand([][]byte{q.encoder.Word("USAGE"), q.encoder.Word(name), q.encoder.Word(key)})
+	if wrong != nil {
+		return wrong
 	}
-	rows, err := r.array()
-	if e, ok := err.(*Error); ok && e.lost {
-		e.lost = false // it only reads
+	rows, err := reply.Array()
+	if err != nil {
+		return readError(err).withOutcome(false) // it only reads
 	}
 	for range rows {
 		var fields [6]int64
-		n, _ := r.array()
-		_, _, period := r.item()
+		n, _ := reply.Array()
+		period := reply.Text()
 		for i := range fields {
-			_, fields[i], _ = r.item()
+			fields[i] = reply.Field()
 		}
-		r.skip(n - 7)
-		if n < 7 || r.damaged {
-			return errReply
+		reply.Skip(n - 7)
+		if n < 7 || reply.Err() != nil {
+			return errDamaged
 		}
 		f(string(period), fields)
 	}
-	return err
+	return nil
 }
 
-// askOne sends the arguments as one command.
-func (a *Asker) askOne(q *question) (replies, error) {
-	if err := a.request(q, 0, 0); err != nil {
-		return replies{}, err
+// askCommand sends one command as the first batch of the query, and returns a reader of its reply.
+func (q *query) askCommand(args [][]byte) (check.Reader, *Error) {
+	if err := q.addRequest(args); err != nil {
+		return check.Reader{}, err
 	}
-	a.Ask(q.batch)
-	q.reply = q.batch.Out
-	return replies{rest: q.reply}, nil
+	q.asker.Ask(q.batch)
+	return check.NewReader(q.batch.Out), nil
 }

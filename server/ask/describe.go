@@ -8,65 +8,90 @@ import (
 	"github.com/stint-dev/stint/engine/limit"
 	"github.com/stint-dev/stint/engine/policy"
 	"github.com/stint-dev/stint/server/answer"
+	"github.com/stint-dev/stint/server/internal/check"
 )
 
-// read turns a row into the decision on a limit.
-func (a *Asker) read(l *answer.Limit, tx *engine.Tx, of *Limit, w *row) {
-	*l = answer.Limit{Allowed: w.allowed > 0, Quota: w.quota, Remaining: w.remaining, Wait: wait(w.waitMs), Reset: wait(w.resetMs), Reason: "ok"}
-	if string(w.reason) != l.Reason { // the usual one is not copied
-		l.Reason = string(w.reason)
-	}
-	a.describe(l, tx, of)
-	l.Shadow = (l.Shadow && l.Allowed) || l.Reason == "shadow" // a follower may not know of an edit yet
+// describer turns rows into what HTTP callers are told, by adding what this node knows of their policies. It has the
+// memory for that, so it allocates nothing.
+type describer struct {
+	asker *Asker
+	tx    engine.Tx
+	own   engine.Policy // an inline limit, or a copy with the caller's address
+	bare  engine.Policy // without options
+	key   []byte
 }
 
-// describe adds what is known of the limit's policy.
-func (a *Asker) describe(l *answer.Limit, tx *engine.Tx, of *Limit) {
-	p := tx.Policy(of.Policy)
-	if p == nil {
-		p = tx.RetiredPolicy(of.Policy)
+// begin starts to read the state of a database. end must follow before the store is asked again.
+func (d *describer) begin(a *Asker, db uint8) {
+	d.asker = a
+	a.State.BeginInto(&d.tx, 0)
+	d.tx.Select(db)
+}
+
+func (d *describer) end() { d.tx.End() }
+
+// describeRow makes l the decision in a row.
+func (d *describer) describeRow(l *answer.Limit, of *check.Limit, row *check.Row) {
+	*l = answer.Limit{
+		Allowed: row.Allowed > 0, Quota: row.Limit, Remaining: row.Remaining,
+		Wait: check.Duration(row.WaitMs), Reset: check.Duration(row.ResetMs), Reason: string(row.Reason),
 	}
-	var inline policy.Policy
-	if p == nil && policy.IsInline(of.Policy) && policy.ParseInline(of.Policy, &inline) == nil {
-		rule, _, _ := bytes.Cut(of.Counter, []byte(":"))
-		p = new(policy.ForRule(inline, tx.Policy(rule)))
-	}
+	d.describePolicy(l, of)
+	inShadow := (l.Shadow && l.Allowed) || row.Reason == check.ReasonShadow // a follower may not know of an edit yet
+	l.Shadow = inShadow || of.Handling.OnlyObserves() || row.Reason == check.ReasonError
+}
+
+// describePolicy adds what is known of the limit's policy.
+func (d *describer) describePolicy(l *answer.Limit, of *check.Limit) {
+	p := d.findPolicy(of)
 	if p == nil { // deleted meanwhile, or only in the policies file
 		l.Name = string(of.Policy)
 		return
 	}
 	if p.Usual != nil {
-		own := *p
-		own.From = of.From
-		p = tx.Holding(&own, of.Stored())
+		d.own = *p
+		d.own.From = of.From()
+		p = d.tx.Holding(&d.own, d.storedKey(of))
 	}
-	by := p.Policy
-	if l.Reason == "local" && (by.Kind == limit.KindBucket || by.Kind == limit.KindLeak) { // at this node's share of the rate
-		tx.End() // Nodes waits for the log entry that is being applied, which may need this shard
-		by.Limit = limit.BucketLimitOf(by.Limit).Share(int64(a.Nodes())).Params()
+	by, reason := &p.Policy, check.Reason(l.Reason)
+	if reason == check.ReasonLocal && (by.Kind == limit.KindBucket || by.Kind == limit.KindLeak) { // at this node's share of the rate
+		d.bare.Policy, by = *by, &d.bare.Policy
+		d.tx.End() // Nodes waits for the log entry that is being applied, which may need this stripe
+		by.Limit = limit.BucketLimitOf(by.Limit).Share(int64(d.asker.Nodes())).Params()
 	}
-	l.Describe(&by, tx.Wall(tx.Now()))
-	if l.Reason == "ok" && (by.Kind == limit.KindSliding || by.Kind == limit.KindLog) {
-		l.Next = nextInWindow(l, tx, &by, of.Stored())
+	l.Describe(by, d.tx.Wall(d.tx.Now()))
+	if reason == check.ReasonOK && (by.Kind == limit.KindSliding || by.Kind == limit.KindLog) {
+		l.Next = d.nextInWindow(l, by, d.storedKey(of))
 	}
+}
+
+func (d *describer) findPolicy(of *check.Limit) *engine.Policy {
+	if p := d.tx.Policy(of.Policy); p != nil {
+		return p
+	}
+	if p := d.tx.RetiredPolicy(of.Policy); p != nil {
+		return p
+	}
+	if !policy.IsInline(of.Policy) || policy.ParseInline(of.Policy, &d.bare.Policy) != nil {
+		return nil
+	}
+	rule, _, _ := bytes.Cut(of.Counter, []byte(":"))
+	d.own = policy.ForRule(d.bare.Policy, d.tx.Policy(rule))
+	return &d.own
+}
+
+func (d *describer) storedKey(of *check.Limit) []byte {
+	d.key = of.AppendStoredKey(d.key[:0])
+	return d.key
 }
 
 // nextInWindow returns the time until a sliding window or log has one more unit. The reply does not tell, so it
 // peeks at this node's state. It returns 0 if that differs from the reply, as on a follower that lags.
-func nextInWindow(l *answer.Limit, tx *engine.Tx, p *policy.Policy, key []byte) time.Duration {
-	bare := engine.NewPolicy(policy.Policy{Kind: p.Kind, Limit: p.Limit, Scale: p.Scale})
-	d, err := tx.Limit(&bare, key, max(0, l.Remaining)+1, limit.Peek, nil)
-	if err != nil || d.Remaining != l.Remaining || d.WaitMs < 0 {
+func (d *describer) nextInWindow(l *answer.Limit, p *policy.Policy, key []byte) time.Duration {
+	d.bare = engine.NewPolicy(policy.Policy{Kind: p.Kind, Limit: p.Limit, Scale: p.Scale})
+	next, err := d.tx.Limit(&d.bare, key, max(0, l.Remaining)+1, limit.Peek, nil)
+	if err != nil || next.Remaining != l.Remaining || next.WaitMs < 0 {
 		return 0
 	}
-	return min(wait(d.WaitMs), l.Reset)
-}
-
-// wait converts a time of a reply, in which −1 means never.
-func wait(ms int64) time.Duration {
-	const most = int64(1<<63-1) / int64(time.Millisecond)
-	if ms < 0 {
-		return answer.Never
-	}
-	return time.Duration(min(ms, most)) * time.Millisecond
+	return min(check.Duration(next.WaitMs), l.Reset)
 }

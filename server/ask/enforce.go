@@ -2,226 +2,159 @@ package ask
 
 import (
 	"cmp"
-	"errors"
 	"slices"
-	"strings"
 	"time"
 
 	"github.com/stint-dev/stint/engine/policy"
 	"github.com/stint-dev/stint/engine/store"
 	"github.com/stint-dev/stint/server/answer"
 	"github.com/stint-dev/stint/server/command"
+	"github.com/stint-dev/stint/server/internal/check"
 )
 
-// Words of ENFORCE.
-var (
-	enforceName = []byte("ENFORCE")
-	apartWords  = [...]string{Together: "together", Alone: "alone", Shadow: "shadow", Force: "force", Refund: "refund", ShadowForce: "shadow-force"}
-)
+// errUndecided is the cause if an upstream has answered a limit in mode error without saying why.
+var errUndecided = &Error{Text: "a limit in failure mode error was not decided", Down: true}
 
-// Enforce decides on the limits that rules have chosen for a gateway's request. It differs from Limits where a
-// limit cannot be decided, as with full memory or a missing policy: that one follows its failure mode, and the
-// others are still enforced and charged.
-//
-// cause is an *Error that says why a limit was not decided, or nil. ok is false if the failure mode is error and
-// no other limit refuses; there is no decision then, but d.Limits has what is known of each limit, or is empty.
-func (a *Asker) Enforce(limits []Limit) (d answer.Decision, ok bool, cause error) {
-	q := questions.Get().(*question)
-	defer questions.Put(q)
-	defer q.end()
-	if err := a.encode(q, limits); err != nil {
-		return a.Undecided(limits, err)
+// enforceLimits decides a check by one ENFORCE, or by failure modes.
+func (q *query) enforceLimits(c *check.Check) result {
+	if err := q.addEnforce(c); err != nil {
+		return failWith(err)
 	}
-	b, begun := q.batch, time.Now()
-	var refusal string
+	a, b, begun := q.asker, q.batch, time.Now()
+	var rejection string
 	if a.Provisional != nil {
-		refusal = a.Provisional()
+		rejection = a.Provisional()
 	}
-	a.runUnless(b, refusal)
+	d := dispatcher{a, b}
+	d.submit(rejection)
 	if b.Outcome == store.NotApplied && b.Reason().Cause == store.CauseUnknownCommand {
-		return a.enforceByLimits(limits) // a leader from before format level 4 lacks ENFORCE
+		return q.enforceByOlderCommands(c) // a leader from before format level 4 lacks ENFORCE
 	}
-	if a.Took != nil {
-		a.Took(time.Since(begun))
+	q.reportDuration(begun)
+	if b.Outcome == store.NotApplied {
+		return q.answerOutage(c, b.Why)
 	}
-	if b.Outcome != store.Decided {
-		return a.enforceInOutage(q, limits)
+	d.completeReplies()
+	r := q.readEnforced(c, b.Out)
+	if len(r.Limits) == 0 {
+		return q.answerError(c, r.cause)
 	}
-	return a.conclude(q, limits)
+	return r
 }
 
-// encode makes ENFORCE the batch's only command.
-func (a *Asker) encode(q *question, limits []Limit) error {
-	q.begin(enforceName)
-	q.args = append(q.args, q.word(cmp.Or(a.Mode, policy.FailError).String()))
-	for i := range limits {
-		l := &limits[i]
-		q.db = l.db
-		var from []byte
-		if l.From.IsValid() {
-			begin := len(q.text)
-			q.text = policy.AppendNetwork(q.text, l.From)
-			from = slices.Clip(q.text[begin:])
-		}
-		q.modes = append(q.modes, a.ownMode(l))
-		q.args = append(q.args, q.word(apartWords[l.Apart]), l.Policy, l.Key, q.decimal(l.Cost), q.word(q.modes[i].String()), l.Counter, from, l.Lease)
+// addEnforce makes ENFORCE the batch's only command.
+func (q *query) addEnforce(c *check.Check) *Error {
+	q.resetBatch()
+	var room [8]policy.FailMode
+	modes, policies := room[:0], q.asker.policies()
+	for i := range c.Limits {
+		l := &c.Limits[i]
+		l.Fail = policies.chosenMode(l)
+		modes = append(modes, l.Fail)
 	}
-	return a.request(q, 0, 0)
+	c.DefaultFail = cmp.Or(q.asker.Mode, policy.FailError)
+	return q.addRequest(q.encoder.Enforce(c), modes...)
 }
 
-// conclude returns the store's decision on a batch that has run, or that of the strictest failure mode.
-func (a *Asker) conclude(q *question, limits []Limit) (answer.Decision, bool, error) {
-	a.settle(q.batch)
-	q.reply = q.batch.Out
-	r := replies{rest: q.reply}
-	if n, err := r.array(); err != nil || n != int64(len(limits)) {
-		return a.Undecided(limits, cmp.Or(err, errReply))
-	}
-	return a.enforced(q, limits, &r)
-}
-
-// enforceInOutage sets the limits in mode error aside. That mode is the strictest for an application, but a
-// gateway may pass the request after it, which would turn off the limits in modes closed and local.
-func (a *Asker) enforceInOutage(q *question, limits []Limit) (answer.Decision, bool, error) {
-	var rest []Limit
-	var aside []int
-	for i := range limits {
-		if a.FailMode(limits[i:i+1]) == policy.FailError {
-			aside = append(aside, i)
-		} else {
-			rest = append(rest, limits[i])
-		}
-	}
-	if len(aside) == 0 || a.FailMode(rest) == policy.FailOpen || a.denied(limits) {
-		return a.conclude(q, limits)
-	}
-	why := q.batch.Reason()
-	q.end()
-	if err := a.encode(q, rest); err != nil {
-		return a.Undecided(limits, err)
-	}
-	q.batch.SetReason(why)
-	d, _, cause := a.conclude(q, rest)
-	if len(d.Limits) != len(rest) { // a policy has changed meanwhile
-		return d, false, cause
-	}
-	for _, i := range aside {
-		d.Limits = slices.Insert(d.Limits, i, answer.Limit{Name: string(limits[i].Policy), Allowed: true, Shadow: true, Reason: "error"})
-	}
-	if cause == nil {
-		cause = errorOf([]byte(command.ErrDown(why.String())))
-	}
-	return despiteError(d, cause)
-}
-
-// despiteError is the result of Enforce when a limit has failed in mode error: only a refusal stands.
-func despiteError(d answer.Decision, cause error) (answer.Decision, bool, error) {
-	refused := slices.ContainsFunc(d.Limits, func(l answer.Limit) bool { return !l.Allowed && !l.Shadow })
-	if !refused {
-		d.Allowed, d.Wait = false, time.Second
-	}
-	return d, refused, cause
-}
-
-// errUndecided is the cause for the other limits of a request that a block or a ban has denied in mode error.
-var errUndecided error = &Error{Text: "a limit in failure mode error was not decided", Down: true}
-
-// enforced reads the rows of ENFORCE.
-func (a *Asker) enforced(q *question, limits []Limit, r *replies) (d answer.Decision, ok bool, cause error) {
-	d = answer.Decision{Allowed: true, Limits: make([]answer.Limit, len(limits))}
-	a.State.BeginInto(&q.tx, 0)
-	q.tx.Select(q.db)
-	defer q.tx.End()
-	failed := false
-	for i := range limits {
-		w, err := r.row(0)
-		if err != nil {
-			q.tx.End()
-			return a.Undecided(limits, err)
-		}
-		l, of := &d.Limits[i], &limits[i]
-		a.read(l, &q.tx, of, &w)
-		if len(w.problem) > 0 && !failed {
-			cause = errorOf(w.problem)
-		}
-		undecided := l.Reason == "error"
-		l.Shadow = l.Shadow || of.Apart.watches() || undecided
-		failed = failed || undecided
-		if !l.Allowed && of.Apart == Together {
-			d.Allowed, d.Wait = false, time.Duration(max(uint64(d.Wait), uint64(l.Wait))) // Never, which is −1, is the longest
-		}
-	}
-	if failed {
-		return despiteError(d, cmp.Or(cause, errUndecided))
-	}
-	return d, true, cause
-}
-
-// enforceByLimits is Enforce during an upgrade, with the commands that the older leader has. Counters are still
-// under their former keys then.
-func (a *Asker) enforceByLimits(limits []Limit) (answer.Decision, bool, error) {
-	d, err := a.Limits(limits)
+// readEnforced reads the reply to ENFORCE. After an error the result has no limits.
+func (q *query) readEnforced(c *check.Check, reply []byte) (r result) {
+	reader := check.NewReader(reply)
+	rows, err := q.readRows(&reader, check.CmdEnforce, len(c.Limits))
 	if err != nil {
-		return a.Undecided(limits, err)
+		return failWith(err)
 	}
-	for i := range limits {
-		if l := &d.Limits[i]; limits[i].Apart == Force && l.Remaining < 0 {
-			l.Allowed, l.Wait, l.Reason = false, l.Reset, "quota"
-			if limits[i].Cost > l.Quota {
+	r.Limits = make([]answer.Limit, len(rows))
+	q.describer.begin(q.asker, q.db)
+	defer q.describer.end()
+	undecided := false
+	for i := range rows {
+		row := &rows[i]
+		q.describer.describeRow(&r.Limits[i], &c.Limits[i], row)
+		if row.Error != "" && !undecided { // the first limit in mode error explains the result best
+			r.cause = parseError(row.Error)
+		}
+		undecided = undecided || row.Reason == check.ReasonError
+	}
+	if undecided {
+		r.cause = cmp.Or(r.cause, errUndecided)
+	}
+	r.concludeFromLimits(c)
+	return r
+}
+
+// answerOutage applies failure modes to the ENFORCE in the batch, which the store has not applied for that reason.
+func (q *query) answerOutage(c *check.Check, why string) result {
+	cause, outages := parseError(command.ErrDown(why)), q.asker.outages()
+	outages.recordFailure(why)
+	r, by := q.applyFailureModes(c, check.NotApplied, cause)
+	outages.countAnswer(by)
+	if r.failed && q.asker.Failed != nil {
+		q.asker.Failed(q.batch.Requests[0].Cmd, []byte("-"+command.ErrDown(why)+"\r\n"))
+	}
+	return r
+}
+
+// answerError applies failure modes to a check whose command has replied an error.
+func (q *query) answerError(c *check.Check, cause *Error) result {
+	if cause.notApplied && q.asker.Exclusion() == "" { // they have had their turn, and may have charged local shares
+		return failWith(cause)
+	}
+	if q.addEnforce(c) != nil {
+		return failWith(cause)
+	}
+	failure := check.NoRoom
+	if cause.lost {
+		failure = check.LostReply
+	}
+	r, by := q.applyFailureModes(c, failure, cause)
+	if cause.lost && !r.failed { // the dispatcher counts only what was not applied
+		q.asker.outages().recordAnswer(cause.Text, by)
+	}
+	r.cause = cause
+	return r
+}
+
+// applyFailureModes lets a fallback decide the ENFORCE in the batch, and also returns the mode to count.
+func (q *query) applyFailureModes(c *check.Check, failure check.Failure, cause *Error) (result, appliedMode) {
+	f := newFallback(q.asker, &q.batch.Requests[0], nil, failureOf(q.asker, failure))
+	defer f.free()
+	reply, verdict := f.appendReply(q.batch.Out[:0])
+	q.batch.Out = reply
+	r := q.readEnforced(c, reply)
+	// Envoy combines the denials of limits that only observe, so it needs the limits even if the check has failed.
+	denies := slices.ContainsFunc(r.Limits, func(l answer.Limit) bool { return !l.Allowed })
+	if len(r.Limits) == 0 || (!denies && (verdict == check.Fail || q.asker.Exclusion() != "")) {
+		f.strictest.mode = policy.FailError
+		return failWith(cause), f.strictest
+	}
+	if f.fails() {
+		r.cause = cause
+	}
+	return r, f.answeringMode()
+}
+
+// failureOf returns the failure that applies on this node, which is another one if it is excluded.
+func failureOf(a *Asker, failure check.Failure) check.Failure {
+	if a.Exclusion() != "" {
+		return check.Excluded
+	}
+	return failure
+}
+
+// enforceByOlderCommands is enforceLimits during an upgrade, with the commands that the older leader has. Counters are
+// still under their former keys then.
+func (q *query) enforceByOlderCommands(c *check.Check) result {
+	r := q.decideTogether(c)
+	if r.cause != nil {
+		return q.answerError(c, r.cause)
+	}
+	for i := range c.Limits {
+		if l := &r.Limits[i]; c.Limits[i].Handling == check.Force && l.Remaining < 0 {
+			l.Allowed, l.Wait, l.Reason = false, l.Reset, string(check.ReasonQuota)
+			if c.Limits[i].Cost > l.Quota {
 				l.Wait = answer.Never
 			}
 		}
 	}
-	return d, true, nil
-}
-
-// Undecided answers limits after Limits has failed with err, and returns what Enforce does. In mode open a request
-// passes even if it may have been counted. Blocks, bans and exemptions hold.
-func (a *Asker) Undecided(limits []Limit, err error) (d answer.Decision, ok bool, cause error) {
-	mode := a.FailMode(limits)
-	if mode == policy.FailOpen && a.Exclusion() != "" {
-		mode = policy.FailError // the other modes still deny, because a gateway may fail open after an error
-	}
-	switch mode {
-	case policy.FailError, policy.FailDefault:
-		mode = policy.FailError
-		if !a.denied(limits) {
-			return answer.Decision{Wait: time.Second}, false, err
-		}
-	case policy.FailLocal:
-		mode = policy.FailClosed
-	}
-	// Ask has counted only what was not applied. A single node has no Clock and no outages: it loses a decision only
-	// after it has stopped.
-	if e, ok := errors.AsType[*Error](err); ok && e.lost && a.Clock != nil {
-		a.begin(e.Text)
-		how := a.strictest(limits)
-		how.mode = mode
-		a.count(how)
-	}
-	d.Allowed = true
-	for i := range limits {
-		of := &limits[i]
-		l := answer.Limit{Name: string(of.Policy), Allowed: true, Reason: mode.String(), Shadow: of.Apart.watches() || mode == policy.FailError}
-		if s, ok := a.standingOf(of.db, of); ok {
-			l.Allowed, l.Reason, l.Shadow = s.Allowed > 0, s.Reason.String(), of.Apart.watches()
-			l.Quota, l.Remaining, l.Wait, l.Reset = s.Limit, s.Remaining, wait(s.WaitMs), wait(s.ResetMs)
-		} else if mode == policy.FailClosed && a.FailMode(limits[i:i+1]) != policy.FailOpen {
-			l.Allowed, l.Wait = false, time.Second
-		} else if mode == policy.FailClosed {
-			l.Reason = policy.FailOpen.String()
-		}
-		d.Limits = append(d.Limits, l)
-		if !l.Allowed && (!l.Shadow || l.Reason == mode.String()) {
-			d.Allowed, d.Wait = false, time.Duration(max(uint64(d.Wait), uint64(l.Wait))) // Never, which is −1, is the longest
-		}
-	}
-	return d, true, err
-}
-
-// IsFull reports whether an error of Limits says that memory is lacking. Nothing was charged then, so Enforce may
-// follow.
-func IsFull(err error) bool {
-	var e *Error
-	return errors.As(err, &e) && strings.HasPrefix(e.Text, "OOM ")
+	return r
 }

@@ -47,7 +47,7 @@ func FuzzEnforce(f *testing.F) {
 			"POLICY SET api 2 1/m BAN 2 1m 1m", "POLICY SET jobs concurrency 2 1m FAIL local", "POLICY SET log sliding-log 3 1m SHADOW",
 			"OVERRIDE SET api 192.0.2.0/24 BLOCK", "OVERRIDE SET api 2001:db8::/32 9 1/s", "OVERRIDE SET jobs 198.51.100.0/24 OPEN")
 		for len(picks) > 0 {
-			args := [][]byte{enforceName, []byte(n.Mode.String())}
+			args := [][]byte{[]byte("ENFORCE"), []byte(n.Mode.String())}
 			for range 1 + pick(4) {
 				for _, choices := range enforceChoices {
 					if i := pick(256); i == 255 {

@@ -1,65 +1,107 @@
 package ask
 
 import (
+	"errors"
 	"strings"
 
 	"github.com/stint-dev/stint/engine"
 	"github.com/stint-dev/stint/engine/store"
 	"github.com/stint-dev/stint/server/command"
-	"github.com/stint-dev/stint/server/internal/checkerr"
+	"github.com/stint-dev/stint/server/internal/check"
 )
 
 // Error is the reason why nothing was decided, as a command would reply it.
 type Error struct {
 	Text string
-	// Down: the question is valid, but the server cannot decide now.
+	// Down: the check is valid, but the server cannot decide now.
 	Down bool
 
-	lost bool          // the request was sent, and its outcome is unknown
-	code checkerr.Code // empty: the other fields tell it
+	// partial says that only some limits are the cause, for lack of memory or of their shard. Nothing was charged.
+	partial bool
+	// notApplied says that the fallback has had the request, and found no denial that outranks this error.
+	notApplied bool
+
+	lost bool       // the request was sent, and its outcome is unknown
+	code check.Code // empty: the other fields tell it
 }
 
 func (e *Error) Error() string { return e.Text }
 
 // Code classifies the error for programs.
-func (e *Error) Code() checkerr.Code {
+func (e *Error) Code() check.Code {
 	switch {
 	case e.lost:
-		return checkerr.OutcomeUnknown
+		return check.CodeOutcomeUnknown
 	case e.code != "":
 		return e.code
 	case e.Down:
-		return checkerr.Unavailable
+		return check.CodeUnavailable
 	}
-	return checkerr.Invalid
+	return check.CodeInvalid
 }
 
-// refusals are the beginnings of the errors that have a code of their own. Between nodes an error is only its line.
-var refusals = []struct {
+// errorCodes are the beginnings of the errors that have a code of their own. Between nodes an error is only its line.
+var errorCodes = []struct {
 	line string
-	code checkerr.Code
+	code check.Code
 }{
-	{command.ErrEngine(engine.ErrRepeatCost), checkerr.CostMismatch},
-	{command.ErrLeaseCost, checkerr.CostMismatch},
-	{command.ErrEngine(engine.ErrSettled), checkerr.AlreadySettled},
-	{command.ErrEngine(engine.ErrFinalCost), checkerr.AlreadySettled},
-	{command.ErrEngine(engine.ErrLevel), checkerr.NotUpgraded},
+	{command.ErrEngine(engine.ErrRepeatCost), check.CodeCostMismatch},
+	{command.ErrLeaseCost, check.CodeCostMismatch},
+	{command.ErrEngine(engine.ErrSettled), check.CodeAlreadySettled},
+	{command.ErrEngine(engine.ErrFinalCost), check.CodeAlreadySettled},
+	{command.ErrEngine(engine.ErrLevel), check.CodeNotUpgraded},
 	// This package sends only well-formed commands, so these come from a leader or an upstream of an older release.
-	{"ERR " + store.CauseUnknownCommand.Reason("").String(), checkerr.NotUpgraded},
-	{"ERR unknown command ", checkerr.NotUpgraded},
-	{"ERR wrong number of arguments ", checkerr.NotUpgraded},
-	{"ERR invalid option ", checkerr.NotUpgraded},
-	{"ERR option ID does not work ", checkerr.NotUpgraded},
+	{"ERR " + store.CauseUnknownCommand.Reason("").String(), check.CodeNotUpgraded},
+	{"ERR unknown command ", check.CodeNotUpgraded},
+	{"ERR wrong number of arguments ", check.CodeNotUpgraded},
+	{"ERR invalid option ", check.CodeNotUpgraded},
+	{"ERR option ID does not work ", check.CodeNotUpgraded},
 }
 
-// errorOf reads the line of an error reply.
-func errorOf(line []byte) *Error {
-	text := string(line)
-	for _, r := range refusals {
-		if strings.HasPrefix(text, r.line) {
-			return &Error{Text: strings.TrimPrefix(text, "ERR "), code: r.code}
+// errDamaged needs a node with a bug.
+var errDamaged = &Error{Text: check.ErrDamaged.Error(), Down: true}
+
+// parseError reads the line of an error reply.
+func parseError(line string) *Error {
+	e := &Error{Text: strings.TrimPrefix(line, "ERR ")}
+	for _, known := range errorCodes {
+		if strings.HasPrefix(line, known.line) {
+			e.code = known.code
+			return e
 		}
 	}
-	code, _, _ := strings.Cut(text, " ")
-	return &Error{Text: strings.TrimPrefix(text, "ERR "), Down: code != "ERR" && code != "WRONGTYPE", lost: code == "INDETERMINATE"}
+	word, _, _ := strings.Cut(line, " ")
+	e.Down = word != "ERR" && word != "WRONGTYPE"
+	e.partial, e.notApplied, e.lost = word == "OOM", word == "CLUSTERDOWN", word == "INDETERMINATE"
+	return e
+}
+
+// readError converts an error of a check.Reader.
+func readError(err error) *Error {
+	if line, ok := errors.AsType[check.ErrorReply](err); ok {
+		return parseError(string(line))
+	}
+	return errDamaged
+}
+
+// withOutcome returns a copy of the error that says whether the request may have been applied.
+func (e *Error) withOutcome(unknown bool) *Error {
+	own := *e
+	own.lost = unknown
+	return &own
+}
+
+// orNil keeps a nil *Error from becoming an error that is not nil.
+func (e *Error) orNil() error {
+	if e == nil {
+		return nil
+	}
+	return e
+}
+
+// IsFull reports whether an error of Limits says that memory is lacking. Nothing was charged then, so Enforce may
+// follow.
+func IsFull(err error) bool {
+	e, ok := errors.AsType[*Error](err)
+	return ok && strings.HasPrefix(e.Text, "OOM ")
 }

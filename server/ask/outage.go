@@ -11,74 +11,136 @@ import (
 	"github.com/stint-dev/stint/engine/share"
 )
 
-// outage is a time in which the store cannot decide. It counts what the modes have answered.
-type outage struct {
-	active atomic.Bool
-	last   atomic.Int64 // when a batch was last not decided, unix ns
+// outageState describes the current or the last outage: a time in which the store cannot decide.
+type outageState struct {
+	active      atomic.Bool
+	lastFailure atomic.Int64 // when a batch was last not decided, unix ns
 
-	mu      sync.Mutex
-	number  uint64 // of this outage, or of the last one; from 1
-	before  int64  // how many commands were not decided before it began
-	share   *share.Share
-	counts  map[ModeCount]*modeCount
-	stoodIn time.Time // when a mode other than error has last answered
+	mu              sync.Mutex
+	number          uint64 // of this outage, or of the last one; from 1
+	undecidedBefore int64  // how many commands were not decided before it began
+	share           *share.Share
+	counts          map[ModeCount]*modeCount
+	lastFallback    time.Time // when a mode other than error has last answered
 }
 
-// calm is how long the store must decide everything before an outage is over, ns. Under too much load it
-// decides only some batches. Without calm, each of the others would be an outage of its own, with its own
-// line in the log and a new share of every limit.
-const calm = int64(time.Second)
+// recoveryPeriod is how long the store must decide everything before an outage is over. Under too much load it decides
+// only some batches. Without this period, each of the others would be an outage of its own, with its own line in the log
+// and a new share of every limit.
+const recoveryPeriod = time.Second
 
-// begin records that a batch was not decided.
-func (a *Asker) begin(why string) {
-	o := &a.outage
-	o.last.Store(a.Clock())
+// localMemory limits the memory for local decisions in an outage, bytes. The state needs its own memory meanwhile.
+const localMemory = 256 << 20
+
+// outageTracker records when outages begin and end, and what failure modes have answered.
+type outageTracker struct {
+	*outageState
+	asker *Asker
+}
+
+func (a *Asker) outages() outageTracker { return outageTracker{&a.outage, a} }
+
+// recordFailure records that a batch was not decided, which begins an outage.
+func (o outageTracker) recordFailure(why string) {
+	o.lastFailure.Store(o.asker.Clock())
 	if o.active.Swap(true) {
 		return
 	}
 	o.mu.Lock()
-	o.before = a.NotDecided()
+	o.undecidedBefore = o.asker.NotDecided()
 	o.number++
 	o.share = nil // an answer may have made a new one since the last outage
 	o.mu.Unlock()
-	if a.Changed != nil {
-		a.Changed(true, why, 0)
+	if o.asker.Changed != nil {
+		o.asker.Changed(true, why, 0)
 	}
 }
 
-// decided records that a batch was decided, which ends an outage after a time. When there is none, it costs a
-// comparison.
-func (a *Asker) decided() {
-	o := &a.outage
+// recordSuccess records that a batch was decided, which ends an outage after the recovery period. Without an outage it
+// costs a comparison.
+func (o outageTracker) recordSuccess() {
 	if !o.active.Load() {
 		return
 	}
-	if a.recent() || (a.Troubled != nil && a.Troubled()) || !o.active.Swap(false) {
+	troubled := o.asker.Troubled
+	if o.failedRecently() || (troubled != nil && troubled()) || !o.active.Swap(false) {
 		return
 	}
 	o.mu.Lock()
-	answered := a.NotDecided() - o.before
+	answered := o.asker.NotDecided() - o.undecidedBefore
 	o.share = nil
 	o.mu.Unlock()
-	if a.Changed != nil {
-		a.Changed(false, "", answered)
+	if o.asker.Changed != nil {
+		o.asker.Changed(false, "", answered)
+	}
+}
+
+// failedRecently reports whether a batch was not decided within the recovery period.
+func (o outageTracker) failedRecently() bool {
+	since := time.Duration(o.asker.Clock() - o.lastFailure.Load())
+	return since >= 0 && since < recoveryPeriod
+}
+
+// localShare returns this node's share of all limits in this outage.
+func (o outageTracker) localShare() *share.Share {
+	o.mu.Lock()
+	defer o.mu.Unlock()
+	if o.share == nil {
+		most := int64(localMemory)
+		if configured := o.asker.State.MaxMemory(); configured > 0 {
+			most = min(most, configured)
+		}
+		o.share = share.New(int64(o.asker.Nodes()), most, o.asker.State)
+	}
+	return o.share
+}
+
+// countAnswer counts a command that a failure mode has answered.
+func (o outageTracker) countAnswer(by appliedMode) {
+	o.asker.Answered[by.mode].Add(1)
+	if !by.isCheck {
+		return
+	}
+	o.mu.Lock()
+	defer o.mu.Unlock()
+	if by.mode != policy.FailError {
+		o.lastFallback = time.Now()
+	}
+	of := ModeCount{Policy: by.policy, Mode: by.mode}
+	n := o.counts[of]
+	if n == nil {
+		if o.counts == nil {
+			o.counts = make(map[ModeCount]*modeCount)
+		}
+		n = new(modeCount)
+		o.counts[of] = n
+	}
+	n.answered++
+	if n.outage != o.number {
+		n.outage = o.number
+		if by.mode != o.asker.Mode && by.policy != "" && o.asker.Differs != nil {
+			o.asker.Differs(by.policy, by.mode)
+		}
+	}
+}
+
+// recordAnswer is recordFailure and countAnswer for a request that the dispatcher has not counted. A single node has no
+// Clock and no outages: it loses a decision only after it has stopped.
+func (o outageTracker) recordAnswer(why string, by appliedMode) {
+	if o.asker.Clock != nil {
+		o.recordFailure(why)
+		o.countAnswer(by)
 	}
 }
 
 // Outage reports whether failure modes answer now.
 func (a *Asker) Outage() bool {
-	o := &a.outage
+	o := a.outages()
 	if !o.active.Load() || a.Serving == nil || !a.Serving() {
 		return o.active.Load()
 	}
-	a.decided() // an idle node has no decision that would end it
-	return o.active.Load() && a.recent()
-}
-
-// recent reports whether a batch was not decided within calm.
-func (a *Asker) recent() bool {
-	since := a.Clock() - a.outage.last.Load()
-	return since >= 0 && since < calm
+	o.recordSuccess() // an idle node has no decision that would end it
+	return o.active.Load() && o.failedRecently()
 }
 
 // Failing reports whether a mode other than error has answered within the last second. Such an answer looks like a
@@ -87,26 +149,7 @@ func (a *Asker) Failing() bool {
 	o := &a.outage
 	o.mu.Lock()
 	defer o.mu.Unlock()
-	return time.Since(o.stoodIn) < time.Duration(calm)
-}
-
-// localMemory limits the memory for local decisions in an outage, bytes. The state needs its own memory
-// meanwhile.
-const localMemory = 256 << 20
-
-// share returns this node's share of all limits in this outage.
-func (a *Asker) share() *share.Share {
-	o := &a.outage
-	o.mu.Lock()
-	defer o.mu.Unlock()
-	if o.share == nil {
-		most := int64(localMemory)
-		if max := a.State.MaxMemory(); max > 0 {
-			most = min(most, max)
-		}
-		o.share = share.New(int64(a.Nodes()), most, a.State)
-	}
-	return o.share
+	return time.Since(o.lastFallback) < recoveryPeriod
 }
 
 // NotDecided counts commands that a failure mode has answered, errors included.
@@ -128,36 +171,6 @@ type ModeCount struct {
 type modeCount struct {
 	answered int64
 	outage   uint64 // the last outage in which it answered
-}
-
-// count counts an answer.
-func (a *Asker) count(how answering) {
-	a.Answered[how.mode].Add(1)
-	if !how.decision {
-		return
-	}
-	o := &a.outage
-	o.mu.Lock()
-	defer o.mu.Unlock()
-	if how.mode != policy.FailError {
-		o.stoodIn = time.Now()
-	}
-	of := ModeCount{Policy: how.policy, Mode: how.mode}
-	n := o.counts[of]
-	if n == nil {
-		if o.counts == nil {
-			o.counts = make(map[ModeCount]*modeCount)
-		}
-		n = new(modeCount)
-		o.counts[of] = n
-	}
-	n.answered++
-	if n.outage != o.number {
-		n.outage = o.number
-		if how.mode != a.Mode && how.policy != "" && a.Differs != nil {
-			a.Differs(how.policy, how.mode)
-		}
-	}
 }
 
 // Counts returns the answers of failure modes by policy and mode.

@@ -124,31 +124,43 @@ func TestAPolicysFailureModeComesBeforeTheServers(t *testing.T) {
 	}
 }
 
-// TestTheStrictestModeAnswersSeveralLimits tries every pair in both orders, with a lease
-// in between, whose ID has to be passed over.
-func TestTheStrictestModeAnswersSeveralLimits(t *testing.T) {
-	order := []string{"open", "local", "closed", "error"} // what lets least pass is last
+// TestEachLimitFollowsItsOwnMode tries every pair in both orders, with a lease in between, whose ID has to be passed over.
+func TestEachLimitFollowsItsOwnMode(t *testing.T) {
+	modes := []string{"open", "local", "closed", "error"}
 	c := newNode(t, policy.FailOpen, append(onePolicyOfEachMode, "POLICY SET jobs concurrency 9 30 FAIL open")...)
-	for i, a := range order {
-		for j, b := range order {
-			got := c.ask(t, fmt.Sprintf("LIMITALL %s %d-%d 1 jobs %d-%d 1 ID id %s %d-%d 1", a, i, j, i, j, b, i, j))
-			want := map[string]string{
-				"open":   "[:1 :-1 :0 [[%s :1 :9 :0 :0 :0 +open] [jobs :1 :9 :0 :0 :0 +open nil] [%s :1 :9 :0 :0 :0 +open]]]",
-				"local":  "[:1 :-1 :0 [[%s :1 :3 :2 :0 :3000 +local] [jobs :1 :3 :2 :0 :30000 +local id] [%s :1 :3 :2 :0 :3000 +local]]]",
-				"closed": "[:0 :0 :1000 [[%s :0 :9 :0 :1000 :0 +closed] [jobs :0 :9 :0 :1000 :0 +closed nil] [%s :0 :9 :0 :1000 :0 +closed]]]",
-			}[order[max(i, j)]]
-			switch {
-			case want == "":
-				want = "error"
-			case a == b && a == "local":
-				want = "[:1 :-1 :0 [[local :1 :3 :1 :0 :6000 +local] [jobs :1 :3 :2 :0 :30000 +local id] [local :1 :3 :1 :0 :6000 +local]]]"
-			default:
-				want = fmt.Sprintf(want, a, b)
+	for _, a := range modes {
+		for _, b := range modes {
+			rows := map[string]string{
+				"open": "[open :1 :9 :0 :0 :0 +open]", "local": "[local :1 :3 :2 :0 :3000 +local]",
+				"closed": "[closed :0 :9 :0 :1000 :0 +closed]", "error": "[error :1 :9 :0 :0 :0 +error]",
 			}
-			if got != want {
+			head := ":1 :-1 :0"
+			if a == "closed" || b == "closed" {
+				head, rows["local"] = ":0 :2 :1000", "[local :1 :3 :3 :0 :0 +local]" // the share is not charged
+			}
+			if a == "closed" {
+				head = ":0 :0 :1000"
+			}
+			want := fmt.Sprintf("[%s [%s [jobs :1 :9 :0 :0 :0 +open nil] %s]]", head, rows[a], rows[b])
+			if (a == "error" || b == "error") && a != "closed" && b != "closed" {
+				want = "error"
+			}
+			if got := c.ask(t, fmt.Sprintf("LIMITALL %[1]s first-%[2]s 1 jobs k 1 ID id %[2]s second-%[1]s 1", a, b)); got != want {
 				t.Errorf("%s and %s:\n got %s\nwant %s", a, b, got, want)
 			}
 		}
+	}
+}
+
+func TestALocalShareDeniesBesideALimitInModeError(t *testing.T) {
+	c := newNode(t, policy.FailOpen, onePolicyOfEachMode...)
+	for range 3 {
+		if got := c.ask(t, "LIMITALL error k 1 local k 1"); got != "error" {
+			t.Fatalf("within the share: %s", got)
+		}
+	}
+	if got, want := c.ask(t, "LIMITALL error k 1 local k 1"), "[:0 :1 :3000 [[error :1 :9 :0 :0 :0 +error] [local :0 :3 :0 :3000 :9000 +local]]]"; got != want {
+		t.Errorf("beyond the share:\n got %s\nwant %s", got, want)
 	}
 }
 

@@ -1,19 +1,15 @@
 package ask
 
 import (
-	"bytes"
 	"slices"
+	"sync/atomic"
 	"time"
 
 	"github.com/stint-dev/stint/engine/slot"
 	"github.com/stint-dev/stint/engine/store"
 	"github.com/stint-dev/stint/server/command"
-	"github.com/stint-dev/stint/server/internal/frame"
-	"github.com/stint-dev/stint/server/resp"
+	"github.com/stint-dev/stint/server/internal/check"
 )
-
-// A request with an ID counts once however often it is sent, so a failover need not end in INDETERMINATE. Only a decision
-// replaces that error. CLUSTERDOWN, another error or a failure mode would tell the caller that nothing was charged.
 
 // In multiples of Asker.Timeout.
 const (
@@ -24,112 +20,115 @@ const (
 // resendPause keeps a store that fails at once from being called in a tight loop.
 const resendPause = 25 * time.Millisecond
 
-// doubtful is a request whose outcome is unknown, and which can be sent again.
-type doubtful struct {
-	index int       // in its batch
-	until time.Time // a later attempt could arrive after the receipt has expired
+// resendState is what the resenders of all batches share.
+type resendState struct {
+	gaveUpAt atomic.Pointer[time.Time] // when one last ran out of time
 }
 
-// resend sends the idempotent requests of a batch again whose outcome is unknown. It may leave the batch
+// resender sends requests with IDs again. They count once however often they are sent, so a failover need not end in
+// INDETERMINATE. Only a decision replaces that error. CLUSTERDOWN, another error or a failure mode would tell the caller
+// that nothing was charged.
+type resender struct {
+	*resendState
+	asker *Asker
+}
+
+func (a *Asker) resender() resender { return resender{&a.resend, a} }
+
+// retryableRequest is a request whose outcome is unknown, and which can be sent again.
+type retryableRequest struct {
+	index    int       // in its batch
+	deadline time.Time // a later attempt could arrive after the receipt has expired
+}
+
+// resendUnknown sends the idempotent requests of a batch again whose outcome is unknown. It may leave the batch
 // decided in part, as a Partial store does. sent is a time before the first attempt.
-func (a *Asker) resend(b *Batch, sent time.Time) {
-	replies := b.replies()
-	left := a.doubtful(b, replies, sent)
+func (r resender) resendUnknown(b *Batch, sent time.Time) {
+	replies := b.splitReplies()
+	left := r.retryableRequests(b, replies, sent)
 	if len(left) == 0 {
 		return
 	}
 	// In a long outage, such as that of one shard, each request would hold up the rest of its pipeline.
-	window := resendTimeouts * a.Timeout
-	if at := a.resentInVain.Load(); at != nil && time.Since(*at) < window {
+	window := resendTimeouts * r.asker.Timeout
+	if at := r.gaveUpAt.Load(); at != nil && time.Since(*at) < window {
 		window = 0
 	}
-	again, deadline := NewBatch(), time.Now().Add(window)
-	again.Resent = true
+	retry, deadline := NewBatch(), time.Now().Add(window)
+	retry.Resent = true
 	for {
-		left = slices.DeleteFunc(left, func(d doubtful) bool { return time.Now().After(d.until) })
+		left = slices.DeleteFunc(left, func(q retryableRequest) bool { return time.Now().After(q.deadline) })
 		if len(left) == 0 {
 			break
 		}
 		before := len(left)
-		left = a.attempt(again, b, left, replies)
+		left = r.sendAttempt(retry, b, left, replies)
 		if len(left) < before {
-			still := a.doubtful(b, replies, sent) // those that were just decided may have overtaken others
-			left = slices.DeleteFunc(left, func(d doubtful) bool { return !slices.Contains(still, d) })
+			still := r.retryableRequests(b, replies, sent) // those that were just decided may have overtaken others
+			left = slices.DeleteFunc(left, func(q retryableRequest) bool { return !slices.Contains(still, q) })
 			continue
 		}
-		if cause := again.Reason().Cause; cause == store.CauseStopping || cause == store.CauseFailed || a.Exclusion() != "" {
+		if cause := retry.Reason().Cause; cause == store.CauseStopping || cause == store.CauseFailed || r.asker.Exclusion() != "" {
 			break
 		}
 		if !time.Now().Before(deadline) {
-			a.resentInVain.Store(new(time.Now()))
+			r.gaveUpAt.Store(new(time.Now()))
 			break
 		}
 		time.Sleep(resendPause)
 	}
-	if !slices.ContainsFunc(replies, func(reply []byte) bool { return outcomeOf(reply) != store.Decided }) {
+	if !slices.ContainsFunc(replies, func(reply []byte) bool { return check.OutcomeOf(reply) != store.Decided }) {
 		b.Why = ""
 	}
 	b.Outcome, b.Out = store.Decided, append(b.Out[:b.start], slices.Concat(replies...)...)
 }
 
-// attempt sends some requests of b in the batch again, puts their decisions into replies, and returns those that the
-// store has not answered.
-func (a *Asker) attempt(again, b *Batch, requests []doubtful, replies [][]byte) (left []doubtful) {
-	again.Requests, again.Out = again.Requests[:0], nil // replies keeps parts of the last Out
-	for _, d := range requests {
-		again.Requests = append(again.Requests, b.Requests[d.index])
+// sendAttempt sends some requests of b in the batch retry, puts their decisions into replies, and returns those that
+// the store has not answered.
+func (r resender) sendAttempt(retry, b *Batch, requests []retryableRequest, replies [][]byte) (left []retryableRequest) {
+	retry.Requests, retry.Out = retry.Requests[:0], nil // replies keeps parts of the last Out
+	for _, q := range requests {
+		retry.Requests = append(retry.Requests, b.Requests[q.index])
 	}
-	a.run(again)
-	if again.Outcome != store.Decided {
+	dispatcher{r.asker, retry}.submit("")
+	if retry.Outcome != store.Decided {
 		return requests
 	}
-	for k, reply := range again.replies() {
-		if outcomeOf(reply) != store.Decided {
+	for k, reply := range retry.splitReplies() {
+		if check.OutcomeOf(reply) != store.Decided {
 			left = append(left, requests[k])
 		} else if len(reply) > 0 && reply[0] != '-' {
 			replies[requests[k].index] = reply
-			a.Resent.Add(1)
+			r.asker.Resent.Add(1)
 		}
 	}
-	return append(left, requests[len(again.Requests):]...)
+	return append(left, requests[len(retry.Requests):]...)
 }
 
-// replies returns the reply to each request of a batch that is Decided or Unknown. They share the memory of Out.
-func (b *Batch) replies() [][]byte {
-	if b.Outcome == store.Unknown {
-		var w resp.Writer
-		w.Error(command.ErrIndeterminate(b.Why))
-		return slices.Repeat([][]byte{w.B}, len(b.Requests))
-	}
-	all, rest := make([][]byte, len(b.Requests)), b.Out[b.start:]
-	for i := range all {
-		size := frame.Size(rest)
-		all[i], rest = rest[:size], rest[size:]
-	}
-	return all
-}
-
-// doubtful returns the requests to send again, in their order. It leaves out those that would take effect after a
-// later command of the pipeline that depends on them.
-func (a *Asker) doubtful(b *Batch, replies [][]byte, sent time.Time) (all []doubtful) {
+// retryableRequests returns the requests to send again, in their order. It leaves out those that would take effect after
+// a later command of the pipeline that depends on them.
+func (r resender) retryableRequests(b *Batch, replies [][]byte, sent time.Time) (all []retryableRequest) {
 	var overtaken slot.Set
-	reused := map[string]bool{} // IDs of later checks; an earlier SETTLE would release their leases
-	hasPolicy := func(name []byte) bool { return a.policy(name) != nil }
-	for i, r := range slices.Backward(b.Requests) {
-		cmd := a.Table.All[r.Cmd]
-		slots, place := a.Table.Slots(cmd, r.Args, hasPolicy, nil)
-		outcome := outcomeOf(replies[i])
-		if outcome == store.Unknown && !slices.ContainsFunc(slots, overtaken.Has) && !settlesAny(cmd, r.Args, reused) {
-			if ttl := command.IdempotentFor(cmd, r.Args); ttl > 0 {
-				all = append(all, doubtful{i, sent.Add(ttl - attemptTimeouts*a.Timeout)})
+	laterIDs := map[string]bool{} // of checks that were decided; an earlier SETTLE would release their leases
+	table, policies := r.asker.Table, r.asker.policies()
+	hasPolicy := func(name []byte) bool { return policies.findPolicy(name) != nil }
+	for i, request := range slices.Backward(b.Requests) {
+		cmd := table.All[request.Cmd]
+		slots, place := table.Slots(cmd, request.Args, hasPolicy, nil)
+		outcome := check.OutcomeOf(replies[i])
+		if outcome == store.Unknown && !slices.ContainsFunc(slots, overtaken.Has) && !settlesAny(cmd, request.Args, laterIDs) {
+			if ttl := command.IdempotentFor(cmd, request.Args); ttl > 0 {
+				all = append(all, retryableRequest{i, sent.Add(ttl - attemptTimeouts*r.asker.Timeout)})
 			}
 		}
-		for at := 1; outcome == store.Decided && cmd.Policies != nil && at < len(r.Args); at++ {
-			if command.EqualFold(r.Args[at-1], "ID") {
-				reused[string(r.Args[at])] = true
-			}
+		if outcome != store.Decided {
+			continue
 		}
-		if outcome != store.Decided || mayOvertake(cmd, replies[i]) {
+		if cmd.Policies != nil { // a check is independent of earlier requests
+			collectIDs(laterIDs, cmd, request.Args)
+			continue
+		}
+		if cmd.Name == "settle" && foundAllReceipts(replies[i]) {
 			continue
 		}
 		if place > command.BySlot {
@@ -143,6 +142,22 @@ func (a *Asker) doubtful(b *Batch, replies [][]byte, sent time.Time) (all []doub
 	return all
 }
 
+// collectIDs adds the IDs of a check, a THROTTLE or its kin.
+func collectIDs(ids map[string]bool, cmd *command.Command, args [][]byte) {
+	kind := check.CommandNamed(cmd.Name)
+	if kind == check.NoCommand {
+		var o check.Options
+		_ = o.Parse(args[4:], check.OptAll) // it has been decided, and the last words of CL.THROTTLE are no options
+		ids[string(o.ID)] = true
+		return
+	}
+	c := check.Parse(kind, args)
+	defer c.Free()
+	for i := range c.Limits {
+		ids[string(c.IDOf(&c.Limits[i]))] = true
+	}
+}
+
 // settlesAny reports whether a command is a SETTLE of one of these IDs.
 func settlesAny(cmd *command.Command, args [][]byte, ids map[string]bool) bool {
 	for at := 2; cmd.Name == "settle" && at < len(args); at += cmd.Step {
@@ -153,8 +168,16 @@ func settlesAny(cmd *command.Command, args [][]byte, ids map[string]bool) bool {
 	return false
 }
 
-// mayOvertake reports whether a command that was decided is independent of earlier requests: it is a check, or a SETTLE
-// that has found all its receipts.
-func mayOvertake(cmd *command.Command, reply []byte) bool {
-	return cmd.Policies != nil || (cmd.Name == "settle" && !bytes.Contains(reply, []byte(":0\r\n")))
+// foundAllReceipts reports whether the reply to a SETTLE has no 0, so that no earlier request can still change it.
+func foundAllReceipts(reply []byte) bool {
+	reader, count := check.NewReader(reply), int64(1)
+	if len(reply) > 0 && reply[0] == '*' {
+		count, _ = reader.Array()
+	}
+	for range count {
+		if known, err := reader.Number(); err == nil && known == 0 {
+			return false
+		}
+	}
+	return true
 }

@@ -22,6 +22,7 @@ import (
 	"github.com/stint-dev/stint/engine/limit"
 	"github.com/stint-dev/stint/engine/policy"
 	"github.com/stint-dev/stint/engine/store"
+	"github.com/stint-dev/stint/server/internal/check"
 	"github.com/stint-dev/stint/server/resp"
 )
 
@@ -70,6 +71,7 @@ type Command struct {
 	index  int32    // position in the table's list
 	outer  *Command // the container of a subcommand
 	keying keying
+	check  check.Command
 }
 
 // FullName is the name in errors and replies of COMMAND: client|setname.
@@ -185,6 +187,9 @@ type Ctx struct {
 	by   Decider         // decides on limits: Tx, except in an outage
 	fail policy.FailMode // the failure mode with which by answers, or FailDefault
 
+	// modes has, in an outage, the failure mode of each limit of a check. One that is missing is fail.
+	modes []policy.FailMode
+
 	table *Table // of all commands
 	rules Rules  // nil: there are none
 	inner *Ctx   // used by Call
@@ -193,8 +198,6 @@ type Ctx struct {
 	at    int    // number of the request in its batch
 	named *named // what is remembered of policies; nil: nothing yet
 	pin   *pin   // nil: there is no Raft log, so there are no slots
-
-	words [6][]byte // memory of withTerms
 
 	disputes *disputes // nil: in an outage
 

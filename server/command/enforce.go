@@ -8,136 +8,81 @@ import (
 	"github.com/stint-dev/stint/engine"
 	"github.com/stint-dev/stint/engine/limit"
 	"github.com/stint-dev/stint/engine/policy"
+	"github.com/stint-dev/stint/server/internal/check"
 )
-
-// ENFORCE is how /check and Envoy's service reach the store, and so the leader of a cluster. Unlike LIMITALL it
-// never fails as a whole because of one limit, since gateways usually let a request pass after an error.
-// ask.Asker.Enforce writes it and reads the reply.
-var enforceCommands = []Command{{
-	Name: "enforce", Group: "limits", Since: "0.3.0", Arity: -(2 + enforceWords), Flags: Write | DenyOOM,
-	FirstKey: 4, LastKey: -6, Step: enforceWords,
-	Syntax:  "default-fail how policy key cost fail counter address id [how policy key cost fail counter address id ...]",
-	Summary: "Decides a gateway's request. Nodes send it to their leader and sidecars to their upstream; applications use LIMITALL",
-	Rows:    decisionReply + " reason error",
-	Policies: func(args [][]byte) (names [][]byte) {
-		for i := 3; i < len(args); i += enforceWords {
-			names = append(names, args[i])
-		}
-		return names
-	},
-	Run: enforce,
-}}
-
-const (
-	enforceWords = 8    // of each limit; the last four may be empty
-	maxEnforced  = 1024 // limits; a request may match all rules of a file
-)
-
-// handling says what ENFORCE does with a limit.
-type handling struct {
-	together bool // all or nothing with the others that have this
-	shadow   bool
-	owed     bool // the cost is charged even if the limit refuses
-	refund   bool
-}
-
-var handlings = map[string]handling{
-	"together": {together: true}, "alone": {}, "shadow": {shadow: true},
-	"force": {owed: true}, "shadow-force": {shadow: true, owed: true}, "refund": {refund: true},
-}
 
 // enforced is one limit of ENFORCE.
 type enforced struct {
 	engine.Request // without a Policy if there is none of that name
-	handling
-	fail   policy.FailMode
-	failed failure
-	own    engine.Policy // Policy may point here
-	at     int           // among the requests that are decided together
+	handling       check.Handling
+	fail           policy.FailMode // answers it if the store is available but cannot decide it
+	failed         failure
+	own            engine.Policy // Policy may point here
+	at             int           // among the requests that are decided together, or −1
 }
 
-func enforce(c *Ctx) {
-	n := (len(c.Args) - 2) / enforceWords
-	fallback, _, ok := ParseDefaultFail(c.Args[1])
-	if !ok || n > maxEnforced || len(c.Args) != 2+n*enforceWords {
-		c.W.Error(ErrSyntax)
+// runEnforce runs ENFORCE.
+func runEnforce(c *Ctx) {
+	parsed, names := c.parseCheck(), c.names()
+	if !c.accept(parsed.Err, false) {
 		return
 	}
-	names := c.names()
+	n := len(parsed.Limits)
 	names.room, names.n = names.room[:0], 0
 	names.enforced = slices.Grow(names.enforced[:0], n)[:n]
+	names.rows = slices.Grow(names.rows[:0], n)[:n]
 	all := names.enforced
 	defer clear(all)
 	for i := range all {
-		if !c.readEnforced(&all[i], c.Args[2+i*enforceWords:], fallback) {
-			c.W.Error(ErrSyntax)
-			return
-		}
+		c.resolveEnforced(&all[i], parsed, i)
 	}
 	c.enforceTogether(all)
-	c.W.Array(n)
 	for i := range all {
 		l := &all[i]
-		if !l.together && l.failed.text == "" {
+		if l.handling != check.Together && l.failed.text == "" {
 			c.enforceApart(l)
 		}
-		c.W.Ints5And(2, l.Allowed, l.Limit, l.Remaining, l.WaitMs, l.ResetMs)
-		c.W.Simple(c.why(l.Reason, l.failed.mode))
-		c.W.BulkString(l.failed.text)
+		names.rows[i] = check.Row{Result: l.Result, Reason: c.reasonFor(l.Policy, l.Reason, l.failed.mode), Error: l.failed.text}
 	}
+	check.WriteEnforceReply(&c.W, names.rows)
 }
 
-// readEnforced reads the words of a limit, and answers it at once if it cannot be decided.
-func (c *Ctx) readEnforced(l *enforced, words [][]byte, fallback policy.FailMode) (ok bool) {
-	name, key, counter := words[1], words[2], words[5]
-	l.handling, ok = handlings[string(words[0])]
-	if !ok {
-		return false
-	}
-	l.Cost, ok = limit.ParseUnits(words[3])
-	if !ok || len(words[7]) > limit.MaxLeaseID {
-		return false
-	}
-	if len(words[7]) > 0 {
-		l.ID = words[7]
-	}
-	names := c.names()
-	begin := len(names.room) // earlier keys stay where they are, even if the memory has to grow
-	names.room = engine.NamedKey(names.room, name, key)
-	l.Key = slices.Clip(names.room[begin:])
-
-	l.fail, _ = policy.ParseFailMode(words[4])
-	p, wrong := c.findPolicy(name, &l.own)
+// resolveEnforced finds the policy and the counter of limit i, and answers it at once if it cannot be decided.
+func (c *Ctx) resolveEnforced(l *enforced, parsed *check.Check, i int) {
+	of, outage := &parsed.Limits[i], c.fail != policy.FailDefault
+	l.handling, l.Cost, l.ID = of.Handling, of.Cost, of.ID
+	l.Key = c.names().appendNamedKey(of.Policy, of.Key)
+	chosen, shadow := of.Fail, of.Handling.InShadow()
+	p, wrong := c.findPolicy(of.Policy, &l.own)
 	if p == nil && c.Tx != nil { // the rule may be of the revision before the one that has dropped its policy
-		p = c.Tx.RetiredPolicy(name)
+		p = c.Tx.RetiredPolicy(of.Policy)
 		if p != nil {
 			wrong = ""
 		}
 	}
 	if p != nil {
-		if p == &l.own && policy.IsRule(counter) {
-			wrong = c.countUnderRule(l, counter)
+		if of.CountsUnderRule() {
+			wrong = c.countUnderRule(l, of.Counter)
 		}
-		if p.Usual != nil || c.fail != policy.FailDefault { // a sidecar knows of blocks that its copy of p does not show
+		if p.Usual != nil || outage { // a sidecar knows of blocks that its copy of p does not show
 			l.own, p = *p, &l.own
-			p.From, _ = policy.ParseNetwork(words[6])
+			p.From = of.From()
 			if c.Tx != nil {
 				l.Key = c.Tx.CounterFor(p, l.Key)
 			}
 		}
-		if l.shadow {
+		if shadow {
 			p = p.InShadow()
 		}
 		if p.Kind == limit.KindLeases && l.ID == nil {
-			wrong = "ERR policy " + policy.Quote(name) + " limits concurrency, which needs the id of a lease"
+			wrong = "ERR policy " + policy.Quote(of.Policy) + " limits concurrency, which needs the id of a lease"
 		}
-		l.Policy, l.fail, l.shadow = p, cmp.Or(l.fail, p.Fail), p.Shadow
+		l.Policy, chosen, shadow = c.withFailureMode(p, i), cmp.Or(chosen, p.Fail), p.Shadow
 	}
-	l.fail = modeInStore(cmp.Or(l.fail, fallback), l.shadow)
+	l.fail = check.NoRoom.Mode(cmp.Or(chosen, parsed.DefaultFail), shadow)
 	if wrong != "" {
 		c.giveUp(l, wrong)
 	}
-	return true
 }
 
 // countUnderRule gives an inline limit the overrides and the counter of its rule. The former key, which has the
@@ -171,8 +116,9 @@ func (c *Ctx) enforceTogether(limits []enforced) {
 	for i := range limits {
 		l := &limits[i]
 		l.at = -1
-		if !l.together || l.failed.text != "" {
-			closed = closed || (l.together && l.failed.mode == policy.FailClosed)
+		together := l.handling == check.Together
+		if !together || l.failed.text != "" {
+			closed = closed || (together && l.failed.mode == policy.FailClosed)
 			continue
 		}
 		l.at = slices.IndexFunc(all, func(r engine.Request) bool { return bytes.Equal(r.Key, l.Key) })
@@ -182,8 +128,12 @@ func (c *Ctx) enforceTogether(limits []enforced) {
 		}
 		r := &all[l.at]
 		r.Cost += l.Cost
+		outageMode := check.HigherMode(r.Policy.Fail, l.Policy.Fail)
 		if l.Policy.Limit.A < r.Policy.Limit.A {
 			r.Policy, r.ID = l.Policy, l.ID
+		}
+		if c.fail != policy.FailDefault { // the policy is a copy then
+			r.Policy.Fail = outageMode
 		}
 	}
 	c.names().all = all[:0]
@@ -194,8 +144,8 @@ func (c *Ctx) enforceTogether(limits []enforced) {
 		_, failed, _ = c.decideRest(all, at, err, func(at int, _ error) policy.FailMode { // never FailDefault
 			mode := policy.FailOpen
 			for i := range limits {
-				if l := &limits[i]; l.at == at && l.fail != policy.FailOpen && mode != policy.FailClosed {
-					mode = l.fail
+				if l := &limits[i]; l.at == at {
+					mode = check.HigherMode(mode, l.fail)
 				}
 			}
 			return mode
@@ -203,7 +153,7 @@ func (c *Ctx) enforceTogether(limits []enforced) {
 	}
 	for i := range limits {
 		if l := &limits[i]; l.at >= 0 {
-			l.Decision = all[l.at].Decision
+			l.Policy, l.Decision = all[l.at].Policy, all[l.at].Decision
 			if failed != nil {
 				l.failed = failed[l.at]
 			}
@@ -214,15 +164,15 @@ func (c *Ctx) enforceTogether(limits []enforced) {
 // enforceApart decides a limit that does not depend on the others.
 func (c *Ctx) enforceApart(l *enforced) {
 	var err error
-	switch {
-	case (l.refund || l.owed) && c.Tx != nil && c.Tx.AbandonProbe():
-	case l.refund && c.Tx == nil:
+	switch refund := l.handling == check.Refund; {
+	case (refund || l.handling.Forces()) && c.Tx != nil && c.Tx.AbandonProbe():
+	case refund && c.Tx == nil:
 		l.Allowed = 1 // an outage gives nothing back
-	case l.refund:
+	case refund:
 		l.Result, err = c.Tx.Refund(l.Key, l.Cost, limit.Taken{})
 	default:
 		l.Decision, err = c.by.Limit(l.Policy, l.Key, l.Cost, limit.Consume, l.ID)
-		if err == nil && l.owed && l.Reason.Refuses() && l.Policy.Kind != limit.KindLeases {
+		if err == nil && l.handling.Forces() && l.Reason.Refuses() && l.Policy.Kind != limit.KindLeases {
 			c.owe(l)
 		}
 	}

@@ -8,6 +8,7 @@ import (
 	"github.com/stint-dev/stint/engine"
 	"github.com/stint-dev/stint/engine/limit"
 	"github.com/stint-dev/stint/engine/policy"
+	"github.com/stint-dev/stint/server/internal/check"
 )
 
 // This file has errors that several commands use or that programs match. An error is one line. Its first word
@@ -18,13 +19,13 @@ import (
 
 // Errors without arguments.
 const (
-	ErrSyntax     = "ERR syntax error"
+	ErrSyntax     = check.ErrSyntax
 	ErrInternal   = "ERR internal error: the command was not run"
 	ErrWrongType  = "WRONGTYPE the key already holds another kind of limiter: use another key, or DEL this one first"
 	ErrNoRefund   = "WRONGTYPE the key holds leases, which REFUND cannot give back: use RELEASE"
 	ErrOOM        = "OOM the memory limit is reached: nothing new can be stored until keys expire or --max-memory is raised"
 	ErrLeaseCost  = "ERR the lease with this id has another cost: renew it with the same cost, or use a new id"
-	ErrIDMissing  = "ERR ID must be followed by the id of a lease"
+	ErrIDMissing  = check.ErrLeaseIDMissing
 	ErrNoAuth     = "NOAUTH Authentication required."
 	ErrWrongPass  = "WRONGPASS invalid username-password pair or user is disabled."
 	ErrNoProto    = "NOPROTO unsupported protocol version"
@@ -89,7 +90,7 @@ func ErrUnknownSub(container string, arg []byte) string {
 
 // ErrInvalid is the error for a wrong argument. what names it, and want says what is allowed.
 func ErrInvalid(what string, arg []byte, want string) string {
-	return "ERR invalid " + what + " " + policy.Quote(arg) + ": want " + want
+	return check.ErrInvalid(what, arg, want)
 }
 
 // ErrFill is the error for a capacity and a rate that are valid, but together take too long to fill.
@@ -126,11 +127,11 @@ func ErrPattern(arg []byte) string {
 func ErrOption(arg []byte, want string) string { return ErrInvalid("option", arg, want) }
 
 // ErrOptionTwice is the error for an option given more than once.
-func ErrOptionTwice(option string) string { return "ERR option " + option + " is given twice" }
+func ErrOptionTwice(option string) string { return check.ErrOptionTwice(option) }
 
 // ErrOptionsExclude is the error for two options that exclude each other.
 func ErrOptionsExclude(a, b string) string {
-	return "ERR options " + a + " and " + b + " cannot be used together"
+	return check.ErrOptionsExclude(a, b)
 }
 
 // ErrEngine is the error for an error of the engine.

@@ -9,6 +9,7 @@ import (
 	"github.com/stint-dev/stint/engine/limit"
 	"github.com/stint-dev/stint/engine/policy"
 	"github.com/stint-dev/stint/engine/store"
+	"github.com/stint-dev/stint/server/internal/check"
 	"github.com/stint-dev/stint/server/resp"
 )
 
@@ -148,11 +149,15 @@ func (e *Executor) Execute(tx *engine.Tx, requests []store.Request, out []byte) 
 
 // Answer runs one request that the store could not decide, with by in place of the store, and appends the
 // reply. LIMIT and LIMITALL reply the mode as the reason. The command must have Policies. If by has a method
-// Rules, commands see those rules.
+// Rules, commands see those rules. If it has a method FailureModes, each limit of a check has its own mode: by gets
+// it in the field Fail of the policy.
 func (t *Table) Answer(r *store.Request, by Decider, mode policy.FailMode, out []byte) []byte {
 	c := &Ctx{by: by, fail: mode, cmd: t.All[r.Cmd], Args: r.Args, DB: r.DB, W: resp.Writer{B: out, Proto: r.Proto}}
 	if by, ok := by.(interface{ Rules() Rules }); ok {
 		c.rules = by.Rules()
+	}
+	if by, ok := by.(interface{ FailureModes() []policy.FailMode }); ok {
+		c.modes = by.FailureModes()
 	}
 	c.cmd.Run(c)
 	return c.W.B
@@ -176,8 +181,10 @@ func (c *Ctx) announce(commands []*Command, requests []store.Request) int {
 			}
 		}
 	}
-	if n < 2 {
-		return max(n, 1)
+	if n == 0 {
+		return c.prefetchLimitAll(commands, requests)
+	} else if n == 1 {
+		return 1
 	}
 	c.Tx.Select(requests[0].DB)
 	return c.Tx.Ahead(keys[:n])
@@ -191,24 +198,25 @@ func throttle(c *Ctx) {
 	if !ok {
 		return
 	}
-	cost, opts, ok := int64(1), option(0), true
+	cost, mode := int64(1), limit.Consume
 	if len(c.Args) == 5 {
 		cost, ok = limit.ParseUnits(c.Args[4]) // usually a cost, so the options need not be searched
 	}
 	if !ok || len(c.Args) > 5 {
-		var t terms
-		if cost, opts, t, ok = c.options(c.Args[4:], optModes|optReceipt); !ok || c.inlineOnTerms(limit.KindBucket, l.Params(), cost, opts.mode(), t) {
+		var o check.Options
+		if !c.parseOptions(&o, c.Args[4:], check.OptModes|check.OptReceipt) || c.runWithTerms(limit.KindBucket, l.Params(), &o) {
 			return
 		}
+		cost, mode = o.Cost, o.Mode()
 	}
 	if c.fail != policy.FailDefault {
-		c.decision(c.by.Throttle(c.Args[1], l, cost, opts.mode()))
+		c.decision(c.by.Throttle(c.Args[1], l, cost, mode))
 		return
 	}
-	r, err := c.Tx.Throttle(c.Args[1], l, cost, opts.mode()) // c.by is the same, but this is inlined
+	r, err := c.Tx.Throttle(c.Args[1], l, cost, mode) // c.by is the same, but this is inlined
 	if err == engine.ErrWrongType {
-		if err = c.adoptCell(l, opts.mode()); err == nil {
-			r, err = c.Tx.Throttle(c.Args[1], l, cost, opts.mode())
+		if err = c.adoptCell(l, mode); err == nil {
+			r, err = c.Tx.Throttle(c.Args[1], l, cost, mode)
 		}
 	}
 	if r.WaitMs < 0 && len(c.Args) == 5 {

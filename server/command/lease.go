@@ -1,7 +1,10 @@
 package command
 
 import (
+	"crypto/rand"
+
 	"github.com/stint-dev/stint/engine/limit"
+	"github.com/stint-dev/stint/server/internal/check"
 )
 
 // leaseCommands limit how much is held at a time.
@@ -38,11 +41,13 @@ func acquire(c *Ctx) {
 	if c.refused() {
 		return
 	}
-	args, t, ok := c.withTerms(c.Args[4:], optID|optLease)
-	if !ok {
+	var o check.Options
+	var room [2][]byte
+	args, wrong := o.CutTerms(room[:0], c.Args[4:], check.OptID)
+	if !c.accept(wrong, true) {
 		return
 	}
-	cost, id := int64(1), t.id
+	cost, id := int64(1), o.ID
 	switch len(args) {
 	case 0:
 	case 1:
@@ -59,8 +64,9 @@ func acquire(c *Ctx) {
 	}
 	var r limit.Result
 	var err error
-	if t.id != nil && c.Tx != nil { // it may have been settled
-		r, err = c.decideInline(limit.KindLeases, l.Params(), cost, limit.Consume, t)
+	if o.ID != nil && c.Tx != nil { // it may have been settled
+		o.Cost = cost
+		r, err = c.decideInline(limit.KindLeases, l.Params(), &o)
 	} else {
 		r, err = c.by.Acquire(c.Args[1], l, cost, limit.Consume, id)
 	}
@@ -69,8 +75,19 @@ func acquire(c *Ctx) {
 		return
 	}
 	c.W.Ints5And(1, r.Allowed, r.Limit, r.Remaining, r.WaitMs, r.ResetMs)
-	c.lease(id, holds(&r, cost))
+	if holdsLease(&r, cost) {
+		c.W.Bulk(id)
+	} else {
+		c.W.Null()
+	}
 }
+
+// newID makes the id of a lease, which nobody can guess: 26 characters of 5 bits.
+func newID() []byte { return []byte(rand.Text()) }
+
+// holdsLease reports whether a lease is held after a decision on cost units. If a failure mode let it pass without
+// a decision, it is not: then ResetMs is 0.
+func holdsLease(r *limit.Result, cost int64) bool { return r.Allowed > 0 && cost > 0 && r.ResetMs > 0 }
 
 func renew(c *Ctx) {
 	if !c.Key(c.Args[1]) || !c.validID(c.Args[2], true) {

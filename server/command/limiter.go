@@ -4,6 +4,7 @@ import (
 	"github.com/stint-dev/stint/engine"
 	"github.com/stint-dev/stint/engine/limit"
 	"github.com/stint-dev/stint/engine/policy"
+	"github.com/stint-dev/stint/server/internal/check"
 	"github.com/stint-dev/stint/server/resp"
 )
 
@@ -70,11 +71,11 @@ func leak(c *Ctx) {
 	if !ok {
 		return
 	}
-	cost, opts, t, ok := c.options(c.Args[4:], optPeek|optTerms)
-	if !ok || c.inlineOnTerms(limit.KindLeak, l.Params(), cost, opts.mode(), t) {
+	var o check.Options
+	if !c.parseOptions(&o, c.Args[4:], check.OptPeek|check.OptTerms) || c.runWithTerms(limit.KindLeak, l.Params(), &o) {
 		return
 	}
-	r, err := c.by.Leak(c.Args[1], l, cost, opts.mode())
+	r, err := c.by.Leak(c.Args[1], l, o.Cost, o.Mode())
 	c.decision(r, err)
 }
 
@@ -86,17 +87,17 @@ func window(c *Ctx) {
 	if c.refused() {
 		return
 	}
-	cost, opts, t, ok := c.options(c.Args[4:], optWindows|optModes|optReceipt)
-	if !ok {
+	var o check.Options
+	if !c.parseOptions(&o, c.Args[4:], check.OptWindows|check.OptModes|check.OptReceipt) {
 		return
 	}
-	kind := opts.kind()
+	kind := o.Window()
 	if kind == limit.KindLog && l.Limit > limit.MaxLogLimit {
 		c.W.Error(ErrInvalid("limit", c.Args[2], wantNumber(1, limit.MaxLogLimit)+" for LOG"))
 		return
 	}
-	if !c.inlineOnTerms(kind, l.Params(), cost, opts.mode(), t) {
-		c.decision(c.by.Window(kind, c.Args[1], l, cost, opts.mode()))
+	if !c.runWithTerms(kind, l.Params(), &o) {
+		c.decision(c.by.Window(kind, c.Args[1], l, o.Cost, o.Mode()))
 	}
 }
 

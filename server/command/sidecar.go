@@ -7,6 +7,7 @@ import (
 	"github.com/stint-dev/stint/engine/limit"
 	"github.com/stint-dev/stint/engine/policy"
 	"github.com/stint-dev/stint/engine/store"
+	"github.com/stint-dev/stint/server/internal/check"
 	"github.com/stint-dev/stint/server/resp"
 )
 
@@ -59,7 +60,7 @@ type spender struct {
 
 func (s *spender) answer(r *store.Request, out []byte) ([]byte, bool) {
 	cmd := s.table.All[r.Cmd]
-	if r.DB != 0 || (cmd.Name != "limit" && cmd.Name != "limitall" && cmd.Name != "enforce") {
+	if r.DB != 0 || cmd.check == check.NoCommand || cmd.check == check.CmdCheck {
 		return out, false
 	}
 	c := &s.ctx
@@ -129,33 +130,21 @@ func (s *spender) spend(requests []engine.Request) {
 // limits returns the limits of the current command, whose words are valid, or none if a cost is owed. first is the
 // policy of the first one.
 func (s *spender) limits(first *engine.Policy) []Spending {
-	c, all := &s.ctx, s.all[:0]
-	switch c.cmd.Name {
-	case "limit":
-		s.from = s.from[:0]
-		if first.From.IsValid() {
-			s.from = policy.AppendNetwork(s.from, first.From)
+	parsed, all := &s.ctx.named.check, s.all[:0]
+	for i := range parsed.Limits {
+		l := &parsed.Limits[i]
+		if l.Handling.Forces() {
+			clear(all)
+			return all[:0]
 		}
-		all = append(all, Spending{Policy: c.Args[1], Key: c.Args[2], From: s.from})
-	case "limitall":
-		for args, _ := limitsOf(c.Args); len(args) > 0; {
-			var l limitArgs
-			l, args = nextLimit(args)
-			all = append(all, Spending{Policy: l.policy, Key: l.key})
+		all = append(all, Spending{Policy: l.Policy, Key: l.Key, From: l.Address})
+		if l.CountsUnderRule() {
+			all[i].Counter = l.Counter
 		}
-	default:
-		for i := range c.named.enforced {
-			if c.named.enforced[i].owed {
-				clear(all)
-				return all[:0]
-			}
-			words := c.Args[2+i*enforceWords:]
-			l := Spending{Policy: words[1], Key: words[2], From: words[6]}
-			if policy.IsInline(l.Policy) && policy.IsRule(words[5]) {
-				l.Counter = words[5]
-			}
-			all = append(all, l)
-		}
+	}
+	if s.ctx.cmd.check == check.CmdLimit && first.From.IsValid() { // one spelling, so that an address has one loan
+		s.from = policy.AppendNetwork(s.from[:0], first.From)
+		all[0].From = s.from
 	}
 	return all
 }

@@ -1,11 +1,10 @@
 package command
 
 import (
-	"bytes"
-	"strconv"
 	"time"
 
 	"github.com/stint-dev/stint/engine/policy"
+	"github.com/stint-dev/stint/server/internal/check"
 	"github.com/stint-dev/stint/server/internal/revision"
 )
 
@@ -72,30 +71,20 @@ func policiesSince(c *Ctx) {
 	}
 }
 
-// A sidecar adds the number of its revision to the first argument of ENFORCE, as in open@17. It is in the request, not
-// in the connection, because a load balancer may send each connection to another node, and any of them may lag.
-
-// AppendDefaultFail appends that argument.
+// AppendDefaultFail appends the first argument of a sidecar's ENFORCE: its failure mode and the number of its revision,
+// as in open@17.
 func AppendDefaultFail(dst, mode []byte, number uint64) []byte {
-	return strconv.AppendUint(append(append(dst, mode...), '@'), number, 10)
+	return check.AppendRevision(append(dst, mode...), number)
 }
 
 // ParseDefaultFail reads that argument. Without a revision, number is 0.
 func ParseDefaultFail(word []byte) (mode policy.FailMode, number uint64, ok bool) {
-	if at := bytes.IndexByte(word, '@'); at >= 0 {
-		var err error
-		if number, err = strconv.ParseUint(string(word[at+1:]), 10, 63); err != nil {
-			return mode, 0, false
-		}
-		word = word[:at]
-	}
-	mode, ok = policy.ParseFailMode(word)
-	return mode, number, ok
+	return check.ParseDefaultFail(word)
 }
 
 // MatchedUnder returns the number of the revision under which a sidecar has matched a request, or 0.
 func MatchedUnder(c *Command, args [][]byte) (number uint64) {
-	if c.keying == byLimits && c.Name == "enforce" {
+	if c.check == check.CmdEnforce {
 		_, number, _ = ParseDefaultFail(args[1])
 	}
 	return number

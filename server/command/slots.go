@@ -7,6 +7,7 @@ import (
 	"github.com/stint-dev/stint/engine"
 	"github.com/stint-dev/stint/engine/policy"
 	"github.com/stint-dev/stint/engine/slot"
+	"github.com/stint-dev/stint/server/internal/check"
 )
 
 // This file says where a command runs when there are shards. The router and the shard that decides use the same
@@ -67,7 +68,7 @@ func (t *Table) Slots(c *Command, args [][]byte, state Policies, dst []uint16) (
 	case byPolicy:
 		dst = append(dst, slot.OfNamed(args[1], args[2]))
 	case byLimits:
-		EachLimit(c, args, func(l LimitWords) { dst = append(dst, l.Slot) })
+		dst = appendLimitSlots(dst, c.check, args)
 	case byBorrow:
 		n := slot.OfNamed(args[1], args[2])
 		for i := 5; i+1 < len(args); i += 2 {
@@ -151,70 +152,18 @@ func OneSlot(slots []uint16) bool {
 	return !slices.ContainsFunc(slots, func(n uint16) bool { return n != slots[0] })
 }
 
-// LimitWords is one limit of LIMITALL or ENFORCE.
-type LimitWords struct {
-	Words    [][]byte // the same command with only some of these after its head is valid too
-	CostAt   int      // in Words
-	Slot     uint16
-	Together bool // all or nothing with the others that have this
-}
-
-// EachLimit calls f with the limits of LIMITALL or ENFORCE, or with none if the command will refuse their number or
-// form. It returns the words before the first.
-func EachLimit(c *Command, args [][]byte, f func(LimitWords)) (head [][]byte) {
-	if c.Name == "enforce" {
-		all := args[2:]
-		if len(all)%enforceWords == 0 && len(all) <= maxEnforced*enforceWords {
-			for w := range slices.Chunk(all, enforceWords) {
-				l := LimitWords{Words: w, CostAt: 3, Together: string(w[0]) == "together"}
-				if policy.IsInline(w[1]) && policy.IsRule(w[5]) {
-					l.Slot = slot.Of(w[5])
-				} else {
-					l.Slot = slot.OfNamed(w[1], w[2])
-				}
-				f(l)
-			}
-		}
-		return args[:2]
+// appendLimitSlots appends the slots of the limits of a check, or none if the command will reject their number or form.
+func appendLimitSlots(dst []uint16, cmd check.Command, args [][]byte) []uint16 {
+	c := check.Parse(cmd, args)
+	defer c.Free()
+	for i := 0; i < len(c.Limits) && !c.Malformed; i++ {
+		dst = append(dst, c.Limits[i].Slot())
 	}
-	limits, _ := limitsOf(args)
-	n, rest := 0, limits
-	for ; len(rest) >= 3; n++ {
-		_, rest = nextLimit(rest)
-	}
-	valid := len(rest) == 0 && n <= MaxLimits
-	for rest = limits; valid && len(rest) > 0; {
-		l, next := nextLimit(rest)
-		f(LimitWords{Words: rest[:len(rest)-len(next)], CostAt: 2, Slot: slot.OfNamed(l.policy, l.key), Together: true})
-		rest = next
-	}
-	return args[:1]
-}
-
-// AppendLimitsTail completes part, which is the LIMITALL or ENFORCE in args with only some of its limits, with the words
-// that hold for all of them. A TTL that is for the IDs of other parts is left out, because it would be an error.
-// An invalid tail stays whole, so that every part is refused.
-func AppendLimitsTail(part [][]byte, c *Command, args [][]byte) [][]byte {
-	if c.Name != "limitall" {
-		return part
-	}
-	limits, tail := limitsOf(args)
-	forOthers := tail != nil && hasID(limits) && !hasID(part[1:])
-	if forOthers {
-		_, forOthers = new(Ctx).tailTerms(limits, tail)
-	}
-	for option := range slices.Chunk(tail, 2) {
-		if !forOthers || !EqualFold(option[0], "TTL") {
-			part = append(part, option...)
-		}
-	}
-	return part
+	return dst
 }
 
 // RejectedLimit returns the first limit of LIMITALL that is an error under the policies of state, or −1.
 func RejectedLimit(c *Command, args [][]byte, state *engine.Tx) int {
-	if _, _, n, ok := (&Ctx{cmd: c, Args: args, by: state}).entries(); !ok {
-		return n
-	}
-	return -1
+	ctx := &Ctx{cmd: c, Args: args, by: state}
+	return ctx.buildRequests(ctx.parseCheck(), new([MaxLimits]uint8))
 }

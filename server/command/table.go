@@ -4,6 +4,8 @@ import (
 	"cmp"
 	"slices"
 	"strings"
+
+	"github.com/stint-dev/stint/server/internal/check"
 )
 
 // Table finds commands by name. It never changes.
@@ -51,7 +53,7 @@ func (t *Table) add(c, outer *Command) {
 		panic("command: the name is taken or too long: " + c.full)
 	}
 	t.All = append(t.All, c)
-	c.keying = keyings[c.full]
+	c.keying, c.check = keyings[c.full], check.CommandNamed(c.full)
 	t.byName[c.full] = c
 }
 

@@ -7,6 +7,7 @@ import (
 	"github.com/stint-dev/stint/engine"
 	"github.com/stint-dev/stint/engine/limit"
 	"github.com/stint-dev/stint/engine/policy"
+	"github.com/stint-dev/stint/server/internal/check"
 )
 
 // The store can be available and still unable to decide one limit, usually for lack of memory for a new key.
@@ -19,22 +20,10 @@ type failure struct {
 	text string
 }
 
-// modeInStore returns how a limit with this failure mode is answered while the store is available. A share of
-// the limit needs the memory that is lacking, so local is closed.
-func modeInStore(mode policy.FailMode, shadow bool) policy.FailMode {
-	switch {
-	case shadow:
-		return policy.FailOpen
-	case mode == policy.FailLocal:
-		return policy.FailClosed
-	}
-	return mode
-}
-
 // explicitMode returns the mode with which LIMIT and LIMITALL answer after an error of the engine, or
 // FailDefault if they reply the error.
 func explicitMode(p *engine.Policy, err error) policy.FailMode {
-	mode := modeInStore(p.Fail, p.Shadow)
+	mode := check.NoRoom.Mode(p.Fail, p.Shadow)
 	if mode != policy.FailError && errors.Is(err, engine.ErrOOM) {
 		return mode
 	}
@@ -119,15 +108,34 @@ func (c *Ctx) peekAll(all []engine.Request) {
 	}
 }
 
-// why returns the word that explains an answer: the failure mode that gave it, or else the reason. by is the
-// mode that has answered this limit alone, or FailDefault.
-func (c *Ctx) why(r engine.Reason, by policy.FailMode) string {
+// withFailureMode returns, in an outage, a copy of p that tells the Decider the failure mode of limit i.
+func (c *Ctx) withFailureMode(p *engine.Policy, i int) *engine.Policy {
+	if c.fail == policy.FailDefault {
+		return p
+	}
+	own := *p
+	own.Fail = c.failureMode(i)
+	return &own
+}
+
+// failureMode returns the mode of limit i in an outage.
+func (c *Ctx) failureMode(i int) policy.FailMode {
+	if i < len(c.modes) {
+		return c.modes[i]
+	}
+	return c.fail
+}
+
+// reasonFor explains the decision under p: by the failure mode that gave it, or else by its own reason. by is the mode
+// that has answered although the store is available, or FailDefault.
+func (c *Ctx) reasonFor(p *engine.Policy, r engine.Reason, by policy.FailMode) check.Reason {
 	switch {
 	case by != policy.FailDefault:
-		return by.String()
+		return check.ReasonOfMode(by)
+	case c.fail == policy.FailDefault:
 	case r == engine.ReasonBlocked, r == engine.ReasonBanned, r == engine.ReasonExempt: // these hold in an outage too
-	case c.fail != policy.FailDefault:
-		return c.fail.String()
+	default:
+		return check.ReasonOfMode(p.Fail)
 	}
-	return r.String()
+	return check.Reason(r.String())
 }

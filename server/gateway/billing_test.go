@@ -9,7 +9,6 @@ import (
 	"unicode/utf16"
 
 	"github.com/stint-dev/stint/server/command"
-	"github.com/stint-dev/stint/server/internal/verdict"
 )
 
 var billingPolicies = []string{"tokens 100 1/d", "budget calendar-window 1000 month HISTORY 3", "jobs concurrency 1 30s", "queue leaky-bucket 5 1/s"}
@@ -44,8 +43,9 @@ func summary(t *testing.T, w *httptest.ResponseRecorder) string {
 	var r struct {
 		Code, Detail string
 		Limits       []struct {
-			verdict.Limit
-			Settled *bool
+			Reason             string
+			Granted, Remaining int64
+			Settled            *bool
 		}
 	}
 	if err := json.Unmarshal(w.Body.Bytes(), &r); err != nil {

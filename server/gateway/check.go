@@ -63,7 +63,7 @@ func (h *Handler) check(w http.ResponseWriter, r *http.Request, below string, fo
 func (h *Handler) withoutRules(w http.ResponseWriter, r *http.Request, why string) {
 	d, _, cause := h.Asker.WithoutRules(why)
 	h.Asker.Errors.Request(h.Log, cause, "http", r.RemoteAddr)
-	h.setFields(w.Header(), &d)
+	h.setFields(w.Header(), &d, new(response))
 	if !d.Allowed {
 		refuse(w, http.StatusServiceUnavailable, "The rate limiter does not know its rules yet. Try again in a second.")
 	}

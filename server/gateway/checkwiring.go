@@ -4,8 +4,8 @@ import (
 	"net/http"
 	"slices"
 
+	"github.com/stint-dev/stint/server/internal/check"
 	"github.com/stint-dev/stint/server/internal/httpmatch"
-	"github.com/stint-dev/stint/server/internal/wiring"
 	"github.com/stint-dev/stint/server/rules"
 )
 
@@ -14,21 +14,21 @@ type forwardedHeader struct {
 	name    string
 	fact    httpmatch.Facts
 	parts   []string // of keys, that come from it
-	missing wiring.Cause
+	missing check.WiringCause
 }
 
 var forwarded = [...]forwardedHeader{
-	{"X-Forwarded-For", httpmatch.Client, []string{"ip"}, wiring.NoForwardedFor},
-	{"X-Forwarded-Uri", httpmatch.URI, []string{"path", "query"}, wiring.NoForwardedURI},
-	{"X-Forwarded-Method", httpmatch.Method, []string{"method"}, wiring.NoForwardedMethod},
-	{"X-Forwarded-Host", httpmatch.Host, []string{"host"}, wiring.NoForwardedHost},
+	{"X-Forwarded-For", httpmatch.Client, []string{"ip"}, check.WiringNoForwardedFor},
+	{"X-Forwarded-Uri", httpmatch.URI, []string{"path", "query"}, check.WiringNoForwardedURI},
+	{"X-Forwarded-Method", httpmatch.Method, []string{"method"}, check.WiringNoForwardedMethod},
+	{"X-Forwarded-Host", httpmatch.Host, []string{"host"}, check.WiringNoForwardedHost},
 }
 
 // auditCheck reports a missing header only if a rule needs it.
 func (h *Handler) auditCheck(r *http.Request, headers []forwardedHeader) {
 	if missing, unknown := h.Rules.Missing(); missing {
 		if unknown == "" {
-			h.report(r, wiring.NoRules)
+			h.report(r, check.WiringNoRules)
 		}
 		return
 	}

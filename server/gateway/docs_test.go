@@ -15,7 +15,7 @@ import (
 
 	"go.yaml.in/yaml/v3"
 
-	"github.com/stint-dev/stint/server/internal/wiring"
+	"github.com/stint-dev/stint/server/internal/check"
 )
 
 var update = flag.Bool("update", false, "write the generated tables of the documents instead of comparing them")
@@ -55,11 +55,11 @@ func TestHTTPDocumentIsCurrent(t *testing.T) {
 // TestGatewaysDocumentIsCurrent holds the table of misconfigurations to the warnings that the server logs.
 func TestGatewaysDocumentIsCurrent(t *testing.T) {
 	names := regexp.MustCompile(`--[a-z-]+|\b[Xx]-[\w-]+|\b\w+_\w+`)
-	var counts wiring.Errors
+	var counts check.WiringErrors
 	var rows [][]string
 	for label := range counts.All() {
 		var line bytes.Buffer
-		counts.Report(slog.New(slog.NewJSONHandler(&line, nil)), wiring.Cause(len(rows)))
+		counts.Report(slog.New(slog.NewJSONHandler(&line, nil)), check.WiringCause(len(rows)))
 		var warning struct{ Msg string }
 		if err := json.Unmarshal(line.Bytes(), &warning); err != nil {
 			t.Fatal(err)

@@ -8,12 +8,13 @@ import (
 	"runtime/debug"
 	"strconv"
 	"strings"
+	"sync"
 	"time"
 
 	"github.com/stint-dev/stint/server/answer"
 	"github.com/stint-dev/stint/server/ask"
+	"github.com/stint-dev/stint/server/internal/check"
 	"github.com/stint-dev/stint/server/internal/httpmatch"
-	"github.com/stint-dev/stint/server/internal/verdict"
 	"github.com/stint-dev/stint/server/introspect"
 	"github.com/stint-dev/stint/server/rules"
 )
@@ -132,26 +133,35 @@ func (h *Handler) healthcheck(w http.ResponseWriter) {
 	_, _ = w.Write([]byte("OK"))
 }
 
-// setFields sets the header fields that describe a decision.
-func (h *Handler) setFields(header http.Header, d *answer.Decision) {
-	h.Fields.Set(header, d, time.Now())
-	verdict.Headers(d, header.Set)
+// response is the memory for rendering one decision.
+type response struct {
+	check.Responder
+	body []byte
 }
 
-// answer writes the decision. With forbid, a refusal has status 403.
+var responses = sync.Pool{New: func() any { return new(response) }}
+
+// setFields sets the header fields that describe a decision.
+func (h *Handler) setFields(header http.Header, d *answer.Decision, res *response) {
+	h.Fields.Set(header, d, time.Now())
+	res.ServerFields(d, func(name string, value []byte) { header.Set(name, string(value)) })
+}
+
+// answer writes the decision. With forbid, a denial has status 403.
 func (h *Handler) answer(w http.ResponseWriter, d *answer.Decision, forbid bool) {
-	header := w.Header()
-	h.setFields(header, d)
+	header, res := w.Header(), responses.Get().(*response)
+	defer responses.Put(res)
+	h.setFields(header, d, res)
 	if d.Allowed {
 		return // 200
 	}
 	status := d.Status()
-	body := d.Problem(status)
+	res.body = res.AppendProblem(res.body[:0], d, status)
 	if forbid {
 		header.Set("X-Error-Status", strconv.Itoa(status))
-		header.Set("X-Error-Body", strings.TrimSpace(string(body)))
+		header.Set("X-Error-Body", strings.TrimSpace(string(res.body)))
 		status = http.StatusForbidden
 	}
 	w.WriteHeader(status)
-	_, _ = w.Write(body) // if the client has gone, it needs no answer
+	_, _ = w.Write(res.body) // if the client has gone, it needs no answer
 }

@@ -4,8 +4,8 @@ import (
 	"bytes"
 	"net"
 
+	"github.com/stint-dev/stint/server/internal/check"
 	"github.com/stint-dev/stint/server/internal/port"
-	"github.com/stint-dev/stint/server/internal/wiring"
 )
 
 // auditListener reports the requests that net/http refuses by itself. It calls no handler for them and logs
@@ -43,7 +43,7 @@ func (c *auditConn) Read(b []byte) (int, error) {
 		if n == 0 || b[0] != port.TLSRecord {
 			return n, err
 		}
-		c.report(wiring.TLS)
+		c.report(check.WiringTLS)
 	}
 	_ = c.Close()
 	return 0, net.ErrClosed
@@ -54,13 +54,13 @@ func (c *auditConn) Write(b []byte) (int, error) {
 	switch {
 	case err != nil:
 	case bytes.HasPrefix(b, []byte("HTTP/1.1 431 ")):
-		c.report(wiring.TooLarge)
+		c.report(check.WiringTooLarge)
 	case bytes.HasPrefix(b, []byte("HTTP/1.1 400 ")) && !bytes.Contains(b, []byte("application/problem+json")): // not the handler's
-		c.report(wiring.Malformed)
+		c.report(check.WiringMalformed)
 	}
 	return n, err
 }
 
-func (c *auditConn) report(cause wiring.Cause, args ...any) {
+func (c *auditConn) report(cause check.WiringCause, args ...any) {
 	c.h.Asker.Wiring.Report(c.h.Log, cause, append(args, "client", c.RemoteAddr().String())...)
 }

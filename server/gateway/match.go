@@ -6,8 +6,8 @@ import (
 
 	"github.com/stint-dev/stint/engine/caller"
 	"github.com/stint-dev/stint/server/ask"
+	"github.com/stint-dev/stint/server/internal/check"
 	"github.com/stint-dev/stint/server/internal/legacykey"
-	"github.com/stint-dev/stint/server/internal/wiring"
 	"github.com/stint-dev/stint/server/rules"
 )
 
@@ -51,7 +51,7 @@ func (q *request) appendMatches(to []Match, all []rules.Request) []Match {
 			if h := q.checker; h != nil {
 				legacykey.Choose(h.Asker, &m.Limit, m.former)
 				if m.BadCost {
-					h.Asker.Wiring.Report(h.Log, wiring.BadCost, "rule", rule.Name, "header", rule.CostFrom)
+					h.Asker.Wiring.Report(h.Log, check.WiringBadCost, "rule", rule.Name, "header", rule.CostFrom)
 				}
 			}
 			chargeOnce(to[:len(to)-1], m)

@@ -111,7 +111,9 @@ func TestWithFullMemoryKnownKeysAreLimitedAndLeaveReceipts(t *testing.T) {
 		fail           policy.FailMode
 		path, id, want string
 	}{
-		{policy.FailError, "check", "a", "503 unavailable"},
+		{policy.FailError, "check", "failed", "503 outcome_unknown ok:50:40 error:0:0"}, // the caller may fail open
+		{policy.FailError, "check", "spent", "429 quota:0:40 ok:0:100"},
+		{policy.FailError, "settle", "failed", "200 true false"},
 		{policy.FailClosed, "check", "a", "503 unavailable closed:0:0 closed:0:0"},
 		{policy.FailOpen, "check", "a", "200 unavailable ok:50:40 open:1:0"},
 		{policy.FailOpen, "check", "a", "200 unavailable repeat:50:40 open:1:0"},
@@ -120,6 +122,9 @@ func TestWithFullMemoryKnownKeysAreLimitedAndLeaveReceipts(t *testing.T) {
 	} {
 		h.Asker.Mode = c.fail
 		body := "{'id':'" + c.id + "','checks':[{'policy':'tokens','key':'k','cost':50},{'policy':'tokens','key':'" + long + "new','cost':1}]}"
+		if c.id == "failed" && c.path == "settle" { // this caller cancels
+			body = strings.Replace(body, "'cost':50", "'cost':0", 1)
+		}
 		if got := summary(t, h.send("/v1/"+c.path, body)); got != c.want {
 			t.Errorf("%+v: %s", c, got)
 		}

@@ -8,7 +8,7 @@ import (
 	"strings"
 
 	"github.com/stint-dev/stint/server/ask"
-	"github.com/stint-dev/stint/server/internal/checkerr"
+	"github.com/stint-dev/stint/server/internal/check"
 )
 
 // respond sends v as JSON, with status 200.
@@ -52,11 +52,11 @@ func (h *Handler) malformed(w http.ResponseWriter, r *http.Request, detail strin
 func fail(w http.ResponseWriter, err error) {
 	e, _ := errors.AsType[*ask.Error](err)
 	switch code := e.Code(); code {
-	case checkerr.CostMismatch, checkerr.AlreadySettled:
+	case check.CodeCostMismatch, check.CodeAlreadySettled:
 		writeProblem(w, http.StatusConflict, code, e.Text)
-	case checkerr.NotUpgraded:
+	case check.CodeNotUpgraded:
 		writeProblem(w, http.StatusNotImplemented, code, "A node runs a release that is too old for this request: upgrade all of them. The error was: "+e.Text)
-	case checkerr.Unavailable, checkerr.OutcomeUnknown:
+	case check.CodeUnavailable, check.CodeOutcomeUnknown:
 		w.Header().Set("Retry-After", "1")
 		writeProblem(w, http.StatusServiceUnavailable, code, "Send the same request again. The error was: "+e.Text)
 	default:
@@ -68,12 +68,12 @@ func fail(w http.ResponseWriter, err error) {
 func refuse(w http.ResponseWriter, status int, detail string) { writeProblem(w, status, "", detail) }
 
 // writeProblem sends a problem document of RFC 9457.
-func writeProblem(w http.ResponseWriter, status int, code checkerr.Code, detail string) {
+func writeProblem(w http.ResponseWriter, status int, code check.Code, detail string) {
 	text, _ := json.Marshal(struct { // strings and a number
-		Title  string        `json:"title"`
-		Status int           `json:"status"`
-		Detail string        `json:"detail"`
-		Code   checkerr.Code `json:"code,omitempty"`
+		Title  string     `json:"title"`
+		Status int        `json:"status"`
+		Detail string     `json:"detail"`
+		Code   check.Code `json:"code,omitempty"`
 	}{http.StatusText(status), status, detail, code})
 	w.Header().Set("Cache-Control", "no-store")
 	w.Header().Set("Content-Type", "application/problem+json")

@@ -5,8 +5,7 @@ import (
 	"net/http"
 
 	"github.com/stint-dev/stint/server/ask"
-	"github.com/stint-dev/stint/server/internal/checkerr"
-	"github.com/stint-dev/stint/server/internal/verdict"
+	"github.com/stint-dev/stint/server/internal/check"
 )
 
 // several answers POST /v1/check.
@@ -19,23 +18,23 @@ func (h *Handler) several(w http.ResponseWriter, r *http.Request) {
 	if h.rejected(w, r, cause, t) {
 		return
 	}
-	var code checkerr.Code
+	var code check.Code
 	if e, ok := errors.AsType[*ask.Error](cause); ok {
 		code = e.Code()
 	}
-	b := verdict.NewBody(&d, code)
-	for i := range b.Limits {
-		if granted != nil {
-			b.Limits[i].Granted = granted[i]
-		} else if d.Allowed {
-			b.Limits[i].Granted = limits[i].Cost
+	if granted == nil && d.Allowed {
+		granted = make([]int64, len(limits))
+		for i := range limits {
+			granted[i] = limits[i].Cost
 		}
 	}
-	h.setFields(w.Header(), &d)
+	res := responses.Get().(*response)
+	defer responses.Put(res)
+	h.setFields(w.Header(), &d, res)
 	if d.Allowed {
-		respond(w, &b)
-		return
+		w.Header().Set("Content-Type", "application/json")
 	}
+	res.body = res.AppendBody(res.body[:0], &d, code, granted)
 	w.WriteHeader(d.Status())
-	_, _ = w.Write(b.Problem(&d))
+	_, _ = w.Write(res.body) // if the client has gone, it needs no answer
 }

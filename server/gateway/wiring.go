@@ -4,13 +4,13 @@ import (
 	"net/http"
 	"strings"
 
-	"github.com/stint-dev/stint/server/internal/wiring"
+	"github.com/stint-dev/stint/server/internal/check"
 )
 
 // audit reports every sign of a misconfigured gateway in a request, and not just the one that decides the
 // response, so that one look at the log shows all there is to fix.
 func (h *Handler) audit(r *http.Request, path string, authorized bool) {
-	noToken, wrongToken := wiring.NoToken, wiring.WrongToken
+	noToken, wrongToken := check.WiringNoToken, check.WiringWrongToken
 	switch {
 	case path == "/check", path == "/check403":
 		h.auditCheck(r, forwarded[:])
@@ -19,12 +19,12 @@ func (h *Handler) audit(r *http.Request, path string, authorized bool) {
 	case path == "/v1/check", path == "/v1/settle", path == "/v1/usage", strings.HasPrefix(path, "/limit/"):
 	case path == "/json":
 		if !h.servesEnvoy() {
-			h.report(r, wiring.EnvoyNoRules)
+			h.report(r, check.WiringEnvoyNoRules)
 		}
 	case strings.HasPrefix(path, "/grpc."): // health checks and reflection
 		return
 	case strings.HasPrefix(path, EnvoyPath), strings.HasPrefix(r.Header.Get("Content-Type"), "application/grpc"):
-		noToken, wrongToken = wiring.EnvoyNoToken, wiring.EnvoyWrongToken
+		noToken, wrongToken = check.WiringEnvoyNoToken, check.WiringEnvoyWrongToken
 		h.auditEnvoy(r, path)
 	default: // a browser or a probe
 		return
@@ -38,18 +38,18 @@ func (h *Handler) audit(r *http.Request, path string, authorized bool) {
 	}
 }
 
-func (h *Handler) report(r *http.Request, c wiring.Cause, args ...any) {
+func (h *Handler) report(r *http.Request, c check.WiringCause, args ...any) {
 	h.Asker.Wiring.Report(h.Log, c, append(args, "client", r.RemoteAddr)...)
 }
 
 func (h *Handler) auditEnvoy(r *http.Request, path string) {
 	if r.ProtoMajor < 2 {
-		h.report(r, wiring.EnvoyHTTP1)
+		h.report(r, check.WiringEnvoyHTTP1)
 	}
 	if path != EnvoyPath+"ShouldRateLimit" {
-		h.report(r, wiring.EnvoyUnknownService, "path", wiring.Clip(path))
+		h.report(r, check.WiringEnvoyUnknownService, "path", check.Clip(path))
 	}
 	if !h.servesEnvoy() {
-		h.report(r, wiring.EnvoyNoRules)
+		h.report(r, check.WiringEnvoyNoRules)
 	}
 }

@@ -6,8 +6,8 @@ import (
 
 	"github.com/stint-dev/stint/engine/store"
 	"github.com/stint-dev/stint/server/command"
+	"github.com/stint-dev/stint/server/internal/check"
 	"github.com/stint-dev/stint/server/internal/checkerr"
-	"github.com/stint-dev/stint/server/internal/frame"
 )
 
 // A command takes a fraction of a microsecond, so reading the clock for each would be too expensive. We
@@ -48,7 +48,7 @@ func (s *Server) Replied(c *command.Conn, b *store.Batch, from int) {
 	for i := 0; i < len(b.Requests) && len(replies) > 0; i++ {
 		cmd, reply := b.Requests[i].Cmd, replies
 		if i < len(b.Requests)-1 { // a script or EXEC is a batch of its own, and its reply need not be read
-			reply = replies[:frame.Size(replies)]
+			reply = replies[:check.ReplySize(replies)]
 		}
 		replies = replies[len(reply):]
 		if remote && reply[0] == '-' && !bytes.HasPrefix(reply, []byte("-CLUSTERDOWN ")) && !bytes.HasPrefix(reply, []byte("-INDETERMINATE ")) {

@@ -5,7 +5,11 @@
 
 package session
 
-import "testing"
+import (
+	"bytes"
+	"strings"
+	"testing"
+)
 
 func TestPipelineAllocatesNothing(t *testing.T) {
 	s, f, _ := newSession("")
@@ -58,16 +62,30 @@ func TestTheClusterPortAllocatesNothing(t *testing.T) {
 	}
 }
 
-func TestAnAllowedCheckAllocatesOnlyItsHeaders(t *testing.T) {
-	s, out := deciding(t), make([]byte, 0, 4096)
-	check := words("CHECK api a 0")
-	n := testing.AllocsPerRun(100, func() {
-		for range 16 {
-			s.Command(check, true)
+func TestACheckAllocatesNothing(t *testing.T) {
+	s, out := deciding(t), make([]byte, 0, 64<<10)
+	run := func(args [][]byte) {
+		for range 4 {
+			s.Command(args, true)
 		}
 		out, _, _ = s.Flush(out[:0], false)
-	})
-	if n > 16 {
-		t.Errorf("%v allocations for 16 checks, want one string each", n)
+	}
+	var several string
+	for _, algorithm := range []string{
+		"token-bucket:1:1/d", "leaky-bucket:1:1/d", "fixed-window:1:1d", "sliding-window:1:1d", "sliding-log:1:1d", "calendar-window:1:month",
+		"concurrency:1:1d",
+	} {
+		name, _, _ := strings.Cut(algorithm, ":")
+		run(words("POLICY SET " + name + " " + strings.ReplaceAll(algorithm, ":", " ")))
+		several += " " + algorithm + " k COST " + name + " k COST " + name + " other COST"
+	}
+	for _, limits := range []string{" api k COST", several, strings.Repeat(" api k COST", 64)} {
+		for cost, status := range map[string]string{"0": ":200", "1000": ":429"} {
+			check := words("CHECK" + strings.ReplaceAll(limits, "COST", cost) + " ID id" + cost + " TTL 1h")
+			n := testing.AllocsPerRun(20, func() { run(check) })
+			if n != 0 || !bytes.HasPrefix(out, []byte("*5\r\n"+status)) {
+				t.Errorf("%.60q: %v allocations for %.60q, want none and %s", check, n, out, status)
+			}
+		}
 	}
 }

@@ -7,7 +7,7 @@ import (
 	"github.com/stint-dev/stint/engine/store"
 	"github.com/stint-dev/stint/server/internal/acl"
 	"github.com/stint-dev/stint/server/internal/audit"
-	"github.com/stint-dev/stint/server/internal/frame"
+	"github.com/stint-dev/stint/server/internal/check"
 	"github.com/stint-dev/stint/server/internal/upstream"
 )
 
@@ -56,7 +56,7 @@ func (s *Session) auditLines(requests []store.Request) (lines []audit.Line) {
 func (s *Session) auditBatch(lines []audit.Line, replies []byte) {
 	for i := 0; i < len(lines) && len(replies) > 0; i++ {
 		s.server.Audit.Write(lines[i], replies)
-		replies = replies[frame.Size(replies):]
+		replies = replies[check.ReplySize(replies):]
 	}
 }
 

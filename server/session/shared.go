@@ -6,7 +6,7 @@ import (
 
 	"github.com/stint-dev/stint/engine/store"
 	"github.com/stint-dev/stint/server/command"
-	"github.com/stint-dev/stint/server/internal/frame"
+	"github.com/stint-dev/stint/server/internal/check"
 )
 
 // With Raft every batch waits for a commit. So neighbouring scripts, transactions and plain commands of a pipeline
@@ -142,7 +142,7 @@ func (s *Session) runShared(w *work, out []byte) ([]byte, error) {
 		w.next += span
 		size := len(replies) // the last reply is truncated if it is too large
 		if i < ran-1 {
-			size = frame.Size(replies)
+			size = check.ReplySize(replies)
 		}
 		if s.maxOutput > 0 && size > s.maxOutput {
 			return out, &overError{s.command(b.requests[i].Cmd).FullName(), size, s.maxOutput}

@@ -14,9 +14,9 @@ import (
 	"github.com/stint-dev/stint/engine/policy"
 	"github.com/stint-dev/stint/server/answer"
 	"github.com/stint-dev/stint/server/ask"
+	"github.com/stint-dev/stint/server/internal/check"
 	"github.com/stint-dev/stint/server/internal/rls"
 	"github.com/stint-dev/stint/server/internal/rulekey"
-	"github.com/stint-dev/stint/server/internal/wiring"
 	"github.com/stint-dev/stint/server/rules"
 )
 
@@ -48,10 +48,11 @@ func (h *Handler) decide(ctx context.Context, r *request) (d answer.Decision, er
 			return d, failed(err)
 		}
 	}
-	// A refusal outranks an error, and only settle knows whether the limits in quota mode refuse.
-	r.settle(&d)
-	if d.Allowed && slices.ContainsFunc(d.Limits, func(l answer.Limit) bool { return l.Reason == "error" }) {
-		return d, failed(err)
+	r.combineDescriptors(&d) // only this knows whether the limits in quota mode deny
+	for i := range d.Limits {
+		if check.VerdictOf(!d.Allowed, check.Reason(d.Limits[i].Reason)) == check.Fail {
+			return d, failed(err)
+		}
 	}
 	return d, nil
 }
@@ -84,7 +85,7 @@ func failed(err error) error {
 func (h *Handler) find(r *request) error {
 	all := h.Rules.Rules()
 	if !all.Has(r.domain) {
-		h.Asker.Wiring.Report(h.Log, wiring.EnvoyUnknownDomain, "domain", wiring.Clip(r.domain))
+		h.Asker.Wiring.Report(h.Log, check.WiringEnvoyUnknownDomain, "domain", check.Clip(r.domain))
 		return nil
 	}
 	return r.find(all)
@@ -196,8 +197,8 @@ func (x *descriptor) setCost(hits uint32) {
 	}
 }
 
-// settle gives each descriptor its part of the answer, and makes d the decision on the whole request.
-func (r *request) settle(d *answer.Decision) {
+// combineDescriptors gives each descriptor its part of the answer, and makes d the decision on the whole request.
+func (r *request) combineDescriptors(d *answer.Decision) {
 	quotas, spent, limits := 0, 0, d.Limits
 	d.Allowed = true
 	for i := range r.descriptors {

@@ -14,8 +14,8 @@ import (
 
 	"github.com/stint-dev/stint/server/answer"
 	"github.com/stint-dev/stint/server/ask"
+	"github.com/stint-dev/stint/server/internal/check"
 	"github.com/stint-dev/stint/server/internal/rls"
-	"github.com/stint-dev/stint/server/internal/wiring"
 	"github.com/stint-dev/stint/server/rules"
 )
 
@@ -53,9 +53,9 @@ func (h *Handler) Call(ctx context.Context, message []byte) ([]byte, error) {
 	}
 	switch {
 	case err == errMany, err == errManyLimits:
-		h.Asker.Wiring.Report(h.Log, wiring.EnvoyTooLarge, "error", err, "client", rls.Client(ctx))
+		h.Asker.Wiring.Report(h.Log, check.WiringEnvoyTooLarge, "error", err, "client", rls.Client(ctx))
 	case status.Code(err) == codes.InvalidArgument:
-		h.Asker.Wiring.Report(h.Log, wiring.EnvoyMalformed, "error", err, "client", rls.Client(ctx))
+		h.Asker.Wiring.Report(h.Log, check.WiringEnvoyMalformed, "error", err, "client", rls.Client(ctx))
 	}
 	return nil, err
 }

@@ -25,7 +25,6 @@ const (
 	setKey                      // the same; the option GET reads it
 	policyKey                   // policy key
 	policyKeys                  // those of LIMITALL
-	checkKeys                   // those of CHECK
 	borrowedKey                 // policy key, and that of COUNTER
 	overrideKey                 // subcommand policy key, where the key may be a network
 	wholePolicy                 // subcommand policy
@@ -38,7 +37,7 @@ const (
 )
 
 var targets = map[string]target{
-	"set": setKey, "limit": policyKey, "usage": policyKey, "limitall": policyKeys, "check": checkKeys, "borrow": borrowedKey, "refusals": refusalsKey,
+	"set": setKey, "limit": policyKey, "usage": policyKey, "limitall": policyKeys, "check": policyKeys, "borrow": borrowedKey, "refusals": refusalsKey,
 	"override|set": overrideKey, "override|get": overrideKey, "override|del": overrideKey,
 	"policy|set": wholePolicy, "policy|del": wholePolicy, "policy|list": everyKeySince,
 	"publish": oneChannel, "subscribe": allChannels, "psubscribe": channelGlobs,

@@ -6,7 +6,7 @@ import (
 	"github.com/stint-dev/stint/engine"
 	"github.com/stint-dev/stint/engine/policy"
 	"github.com/stint-dev/stint/server/command"
-	"github.com/stint-dev/stint/server/internal/checkargs"
+	"github.com/stint-dev/stint/server/internal/check"
 )
 
 // Reason is what a user lacks.
@@ -72,15 +72,11 @@ func (u *User) Check(cmd *command.Command, args [][]byte) *Denial {
 	return u.checkKeys(cmd, e.target, args, e.first, e.rest)
 }
 
-// peeks reports whether the words have the option PEEK. One that may be the value of another option does not count.
+// peeks reports whether the words have the option PEEK. One that is the value of another option does not count.
 func peeks(cmd *command.Command, args [][]byte) bool {
-	options := args[-cmd.Arity:]
-	for i, word := range options {
-		if command.EqualFold(word, "PEEK") && (i == 0 || (!command.EqualFold(options[i-1], "ID") && !command.EqualFold(options[i-1], "FROM"))) {
-			return true
-		}
-	}
-	return false
+	var o check.Options
+	_ = o.Parse(args[-cmd.Arity:], check.OptAll) // the command rejects such words, and changes nothing either
+	return o.Given&check.OptPeek != 0
 }
 
 func (u *User) checkKeys(cmd *command.Command, t target, args [][]byte, first, rest access) *Denial {
@@ -98,27 +94,7 @@ func (u *User) checkKeys(cmd *command.Command, t target, args [][]byte, first, r
 		}
 		return u.checkNamed(args[1], args[2], first)
 	case policyKeys:
-		for args = args[1:]; len(args) >= 3; {
-			if d := u.checkNamed(args[0], args[1], first); d != nil {
-				return d
-			}
-			args = args[3:]
-			if len(args) >= 2 && command.EqualFold(args[0], "ID") {
-				args = args[2:]
-			}
-			if len(args) == 4 && (command.EqualFold(args[0], "MAXWAIT") || command.EqualFold(args[0], "TTL")) {
-				break // no limits come to four words
-			}
-		}
-		return nil
-	case checkKeys:
-		a, _ := checkargs.Split(args)
-		for l := a.Limits; len(l) > 0; l = l[3:] {
-			if d := u.checkNamed(l[0], l[1], first); d != nil {
-				return d
-			}
-		}
-		return nil
+		return u.checkLimits(check.CommandNamed(cmd.Name), args, first)
 	case overrideKey:
 		if _, network := policy.ParseNetwork(args[3]); network && first&write != 0 { // it applies to many keys
 			return u.checkAll(engine.NamedKey(nil, args[2], nil), first)
@@ -154,6 +130,18 @@ func (u *User) checkKeys(cmd *command.Command, t target, args [][]byte, first, r
 	}
 	for i, need := 0, first; i < len(keys); i, need = i+step, rest {
 		if d := u.checkKey(keys[i], need); d != nil {
+			return d
+		}
+	}
+	return nil
+}
+
+// checkLimits checks the key of each limit of LIMITALL or CHECK.
+func (u *User) checkLimits(cmd check.Command, args [][]byte, need access) *Denial {
+	c := check.Parse(cmd, args)
+	defer c.Free()
+	for i := range c.Limits {
+		if d := u.checkNamed(c.Limits[i].Policy, c.Limits[i].Key, need); d != nil {
 			return d
 		}
 	}

@@ -6,7 +6,7 @@ import (
 	"strings"
 
 	"github.com/stint-dev/stint/server/command"
-	"github.com/stint-dev/stint/server/internal/frame"
+	"github.com/stint-dev/stint/server/internal/check"
 	"github.com/stint-dev/stint/server/internal/redisnames"
 )
 
@@ -29,7 +29,7 @@ func (e *Errors) Reply(cmd *command.Command, reply []byte, client string) {
 	if len(reply) > 0 && reply[0] == '*' && cmd.Name == "exec" {
 		_, reply, _ = bytes.Cut(reply, []byte("\n"))
 		for len(reply) > 0 && reply[0] != '-' {
-			reply = reply[frame.Size(reply):]
+			reply = reply[check.ReplySize(reply):]
 		}
 	}
 	if len(reply) > 0 && reply[0] == '-' {

@@ -7,7 +7,7 @@ import (
 
 	"github.com/stint-dev/stint/engine/store"
 	"github.com/stint-dev/stint/server/command"
-	"github.com/stint-dev/stint/server/internal/wiring"
+	"github.com/stint-dev/stint/server/internal/check"
 	"github.com/stint-dev/stint/server/resp"
 )
 
@@ -69,7 +69,7 @@ func (s *Sentinel) knows(c *command.ConnCtx) bool {
 	s.mu.Unlock()
 	if warn {
 		s.Log.Warn("a Sentinel client asks for an unknown master and cannot connect: its master name must match --sentinel-name",
-			"name", wiring.Clip(c.Args[2]), "want", s.Name, "client", c.Conn.Addr)
+			"name", check.Clip(c.Args[2]), "want", s.Name, "client", c.Conn.Addr)
 	}
 	return false
 }

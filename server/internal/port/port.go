@@ -16,8 +16,8 @@ import (
 	"time"
 
 	"github.com/stint-dev/stint/server/internal/certs"
+	"github.com/stint-dev/stint/server/internal/check"
 	"github.com/stint-dev/stint/server/internal/network"
-	"github.com/stint-dev/stint/server/internal/wiring"
 	"github.com/stint-dev/stint/server/transport"
 )
 
@@ -95,7 +95,7 @@ func (t *TLS) Server(c net.Conn) net.Conn {
 
 // Handshake does the handshake of c, if it has TLS. It reports a failure, unless the client has said nothing, as a
 // TCP probe does.
-func Handshake(c net.Conn, report func(wiring.Cause, ...any)) error {
+func Handshake(c net.Conn, report func(check.WiringCause, ...any)) error {
 	t, ok := c.(*tls.Conn)
 	if !ok {
 		return nil
@@ -109,10 +109,10 @@ func Handshake(c net.Conn, report func(wiring.Cause, ...any)) error {
 	case errors.Is(err, net.ErrClosed): // by the server
 	case t.ConnectionState().Version == 0 && (errors.Is(err, io.EOF) || errors.Is(err, syscall.ECONNRESET) || errors.Is(err, os.ErrDeadlineExceeded)):
 	case errors.As(err, &plain) && plain.Conn != nil:
-		report(wiring.Plaintext)
+		report(check.WiringPlaintext)
 		Refuse(plain.Conn, "This port speaks TLS: use https://.")
 	default:
-		report(wiring.Handshake, "why", certs.WhyHandshake(err, HandshakeTimeout), "error", wiring.Clip(err.Error()))
+		report(check.WiringHandshake, "why", certs.WhyHandshake(err, HandshakeTimeout), "error", check.Clip(err.Error()))
 		linger(t.NetConn())
 	}
 	return err

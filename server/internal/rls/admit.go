@@ -11,7 +11,7 @@ import (
 	"google.golang.org/grpc/status"
 	"google.golang.org/grpc/tap"
 
-	"github.com/stint-dev/stint/server/internal/wiring"
+	"github.com/stint-dev/stint/server/internal/check"
 )
 
 const (
@@ -56,20 +56,20 @@ func (s *Server) admit(ctx context.Context, call *tap.Info) (context.Context, er
 	// Every sign of a misconfigured Envoy is reported, so that one look at the log shows all there is to fix.
 	var err error
 	if s.Call == nil || (s.HasRules != nil && !s.HasRules()) {
-		s.report(ctx, wiring.EnvoyNoRules)
+		s.report(ctx, check.WiringEnvoyNoRules)
 		err = errNoRules
 	}
 	if path != methodPath {
-		s.report(ctx, wiring.EnvoyUnknownService, "path", wiring.Clip(path))
+		s.report(ctx, check.WiringEnvoyUnknownService, "path", check.Clip(path))
 		err = errUnknown
 	}
 	switch {
 	case authorized:
 	case token == "":
-		s.report(ctx, wiring.EnvoyNoToken)
+		s.report(ctx, check.WiringEnvoyNoToken)
 		err = errToken
 	default:
-		s.report(ctx, wiring.EnvoyWrongToken)
+		s.report(ctx, check.WiringEnvoyWrongToken)
 		err = errToken
 	}
 	if deadline, ok := ctx.Deadline(); err != nil || (ok && time.Until(deadline) <= readTimeout) { // as Envoy's is

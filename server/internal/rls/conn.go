@@ -12,8 +12,8 @@ import (
 
 	"google.golang.org/grpc/credentials"
 
+	"github.com/stint-dev/stint/server/internal/check"
 	"github.com/stint-dev/stint/server/internal/port"
-	"github.com/stint-dev/stint/server/internal/wiring"
 	"github.com/stint-dev/stint/server/transport"
 )
 
@@ -129,7 +129,7 @@ const preface = "PRI * HTTP/2.0\r\n\r\nSM\r\n\r\n"
 var errNotHTTP2 = errors.New("the client does not speak HTTP/2")
 
 func (h handshaker) ServerHandshake(raw net.Conn) (net.Conn, credentials.AuthInfo, error) {
-	report := func(cause wiring.Cause, args ...any) {
+	report := func(cause check.WiringCause, args ...any) {
 		h.s.Wiring.Report(h.s.Log, cause, append(args, "client", raw.RemoteAddr().String())...)
 	}
 	if err := h.s.stopping.Err(); err != nil {
@@ -153,12 +153,12 @@ func (h handshaker) ServerHandshake(raw net.Conn) (net.Conn, credentials.AuthInf
 		raw.(*conn).greeted.Store(true)
 		return &replay{c, io.MultiReader(bytes.NewReader(first), c)}, raw.(*conn), nil
 	case first[0] == port.TLSRecord:
-		report(wiring.TLS)
+		report(check.WiringTLS)
 		return nil, nil, errNotHTTP2
 	case bytes.HasPrefix(first, []byte("POST /envoy.")):
-		report(wiring.EnvoyHTTP1)
+		report(check.WiringEnvoyHTTP1)
 	default:
-		report(wiring.GRPCPort)
+		report(check.WiringGRPCPort)
 	}
 	port.Refuse(c, "This port speaks gRPC over HTTP/2. HTTP checks belong on --http-addr.")
 	return nil, nil, errNotHTTP2

@@ -9,7 +9,7 @@ import (
 
 	"google.golang.org/grpc"
 
-	"github.com/stint-dev/stint/server/internal/wiring"
+	"github.com/stint-dev/stint/server/internal/check"
 )
 
 // Handler returns the service for net/http: gRPC, and JSON at /json. The caller checks the token and reports unknown
@@ -33,7 +33,7 @@ func (h *handler) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 		return
 	}
 	if r.Method != http.MethodPost || !strings.HasPrefix(r.Header.Get("Content-Type"), "application/grpc") {
-		h.Wiring.Report(h.Log, wiring.EnvoyMalformed, "error", "the request is not gRPC", "client", r.RemoteAddr)
+		h.Wiring.Report(h.Log, check.WiringEnvoyMalformed, "error", "the request is not gRPC", "client", r.RemoteAddr)
 		http.Error(w, "This path is for Envoy, which calls it by gRPC.", http.StatusUnsupportedMediaType)
 		return
 	}
@@ -54,7 +54,7 @@ func (h *handler) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 	}
 	h.grpc.ServeHTTP(&unflushed{ResponseWriter: w}, call)
 	if encoding != nil && call.URL == methodURL && w.Header().Get("Grpc-Status") == "12" {
-		h.Wiring.Report(h.Log, wiring.EnvoyMalformed, "error", "unknown grpc-encoding "+wiring.Clip(encoding[0]), "client", r.RemoteAddr)
+		h.Wiring.Report(h.Log, check.WiringEnvoyMalformed, "error", "unknown grpc-encoding "+check.Clip(encoding[0]), "client", r.RemoteAddr)
 	}
 }
 

@@ -11,7 +11,7 @@ import (
 	"google.golang.org/protobuf/proto"
 	"google.golang.org/protobuf/types/dynamicpb"
 
-	"github.com/stint-dev/stint/server/internal/wiring"
+	"github.com/stint-dev/stint/server/internal/check"
 )
 
 // maxJSON is the largest body of /json, in bytes. Decoded, it can take a hundred times as much.
@@ -30,14 +30,14 @@ func (s *Service) serveJSON(w http.ResponseWriter, r *http.Request) {
 		return
 	}
 	if len(text) > maxJSON {
-		s.report(ctx, wiring.EnvoyTooLarge, "error", "the body of /json is larger than 64 KiB")
+		s.report(ctx, check.WiringEnvoyTooLarge, "error", "the body of /json is larger than 64 KiB")
 		w.Header().Set("Connection", "close")
 		refuse("the body is larger than 64 KiB")
 		return
 	}
 	request, response := dynamicpb.NewMessage(method().Input()), dynamicpb.NewMessage(method().Output())
 	if err := protojson.Unmarshal(text, request); err != nil {
-		s.report(ctx, wiring.EnvoyMalformed, "error", "the body of /json is no RateLimitRequest") // err may quote a key
+		s.report(ctx, check.WiringEnvoyMalformed, "error", "the body of /json is no RateLimitRequest") // err may quote a key
 		refuse(`want {"domain": "shop", "descriptors": [{"entries": [{"key": "user", "value": "alice"}]}]}: ` + err.Error())
 		return
 	}

@@ -16,7 +16,7 @@ import (
 	"google.golang.org/grpc/status"
 	"google.golang.org/protobuf/proto"
 
-	"github.com/stint-dev/stint/server/internal/wiring"
+	"github.com/stint-dev/stint/server/internal/check"
 )
 
 const (
@@ -37,7 +37,7 @@ type Service struct {
 	// HasRules reports whether Call has any now; nil: always.
 	HasRules func() bool
 
-	Wiring *wiring.Errors
+	Wiring *check.WiringErrors
 	Log    *slog.Logger
 }
 
@@ -74,9 +74,9 @@ func (s *Service) handle(_ any, ctx context.Context, receive func(any) error, _ 
 	if err := receive(m); err != nil {
 		switch status.Code(err) {
 		case codes.ResourceExhausted:
-			s.report(ctx, wiring.EnvoyTooLarge, "error", err)
+			s.report(ctx, check.WiringEnvoyTooLarge, "error", err)
 		case codes.Internal, codes.Unimplemented:
-			s.report(ctx, wiring.EnvoyMalformed, "error", err)
+			s.report(ctx, check.WiringEnvoyMalformed, "error", err)
 		} // otherwise it was cut off: Envoy cancels a call when its caller hangs up
 		return nil, err
 	}
@@ -84,7 +84,7 @@ func (s *Service) handle(_ any, ctx context.Context, receive func(any) error, _ 
 	return m, err
 }
 
-func (s *Service) report(ctx context.Context, c wiring.Cause, args ...any) {
+func (s *Service) report(ctx context.Context, c check.WiringCause, args ...any) {
 	s.Wiring.Report(s.Log, c, append(args, "client", Client(ctx))...)
 }
 

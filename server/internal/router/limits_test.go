@@ -7,8 +7,10 @@ import (
 
 	"github.com/stint-dev/stint/engine"
 	"github.com/stint-dev/stint/engine/policy"
+	"github.com/stint-dev/stint/engine/store"
 	"github.com/stint-dev/stint/server/ask"
 	"github.com/stint-dev/stint/server/command"
+	"github.com/stint-dev/stint/server/internal/check"
 )
 
 func TestADroppedPolicyKeepsItsFailureModeForASidecar(t *testing.T) {
@@ -18,9 +20,19 @@ func TestADroppedPolicyKeepsItsFailureModeForASidecar(t *testing.T) {
 	err := ks.Begin(0).EditPolicies(func(s *policy.Set) error {
 		return errors.Join(s.Revise([]policy.Policy{p}, "", 1), s.Revise(nil, "", 2))
 	})
-	s := spanning{call: &call{Router: &Router{Asker: &ask.Asker{State: ks}}}, enforce: true, head: words("ENFORCE open@1")}
-	s.limits = []command.LimitWords{{Words: words("1 login alice 1 ")}}
-	if got := s.modeOf(0); err != nil || got[0] != policy.FailClosed {
-		t.Errorf("the mode is %v: %v", got, err)
+	if err != nil {
+		t.Fatal(err)
+	}
+	table := command.NewTable(command.StoreCommands()...)
+	args := words("ENFORCE open@1 together login alice 1    ")
+	s := spanning{
+		call:    &call{Router: &Router{Asker: &ask.Asker{State: ks, Table: table, Clock: func() int64 { return 0 }}}},
+		request: &store.Request{Args: args, Cmd: table.Named(args[0]).Index()},
+		command: check.CmdEnforce, check: check.Parse(check.CmdEnforce, args),
+		rows: []row{{down: result{outcome: store.NotApplied}}}, decided: true,
+	}
+	s.answerLostShards()
+	if got := s.rows[0].Row; s.failed() || got.Reason != check.ReasonClosed || got.Allowed != 0 {
+		t.Errorf("the limit is answered with %+v, %+v", got, s.failure)
 	}
 }

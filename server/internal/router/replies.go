@@ -4,7 +4,7 @@ import (
 	"bytes"
 	"strconv"
 
-	"github.com/stint-dev/stint/server/internal/frame"
+	"github.com/stint-dev/stint/server/internal/check"
 	"github.com/stint-dev/stint/server/resp"
 )
 
@@ -14,7 +14,7 @@ import (
 func elements(reply []byte) (all [][]byte) {
 	_, rest, _ := bytes.Cut(reply, []byte("\r\n"))
 	for len(rest) > 0 && (reply[0] == '*' || reply[0] == '%') {
-		size := frame.Size(rest)
+		size := check.ReplySize(rest)
 		all, rest = append(all, rest[:size]), rest[size:]
 	}
 	return all

@@ -6,7 +6,7 @@ import (
 	"time"
 
 	"github.com/stint-dev/stint/engine/store"
-	"github.com/stint-dev/stint/server/internal/frame"
+	"github.com/stint-dev/stint/server/internal/check"
 )
 
 // Requests go out in rounds, one part for each shard. A part is sent again only if its shard has refused it because of
@@ -216,7 +216,7 @@ func (c *call) collect(p *part) int {
 	for k, i := range p.items[:len(p.Requests)] {
 		size := len(rest) // the last reply is truncated if it is too large
 		if k < len(p.Requests)-1 {
-			size = frame.Size(rest)
+			size = check.ReplySize(rest)
 		}
 		c.results[i], rest = result{reply: rest[:size]}, rest[size:]
 	}

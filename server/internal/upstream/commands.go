@@ -8,6 +8,7 @@ import (
 	"github.com/stint-dev/stint/engine"
 	"github.com/stint-dev/stint/engine/store"
 	"github.com/stint-dev/stint/server/command"
+	"github.com/stint-dev/stint/server/internal/check"
 	"github.com/stint-dev/stint/server/resp"
 )
 
@@ -43,8 +44,12 @@ func (s *Store) Refusal(c *command.Command, args [][]byte, inMulti bool) string 
 // cutKey shortens the oversized key of a LIMIT with FROM, because only the upstream knows whether that address is
 // blocked. The key stays too long for any policy, so it is never counted.
 func cutKey(args [][]byte) [][]byte {
-	isFrom := func(arg []byte) bool { return command.EqualFold(arg, "FROM") }
-	if len(args) < 5 || len(args[2]) <= engine.MaxKey || !command.EqualFold(args[0], "LIMIT") || !slices.ContainsFunc(args[3:], isFrom) {
+	if len(args) < 5 || len(args[2]) <= engine.MaxKey || !command.EqualFold(args[0], "LIMIT") {
+		return args
+	}
+	c := check.Parse(check.CmdLimit, args)
+	defer c.Free()
+	if c.Limits[0].Address == nil {
 		return args
 	}
 	args = slices.Clone(args)

@@ -11,7 +11,7 @@ import (
 	"time"
 
 	"github.com/stint-dev/stint/engine/policy"
-	"github.com/stint-dev/stint/server/internal/frame"
+	"github.com/stint-dev/stint/server/internal/check"
 	"github.com/stint-dev/stint/server/resp"
 )
 
@@ -217,7 +217,7 @@ func (c *conn) readCall(r *bufio.Reader) (err error) {
 		return errors.New("it sends " + policy.Quote(text) + " without being asked")
 	}
 	for len(call.ends) < call.count {
-		call.replies, err = frame.Append(call.replies, r, maxReply)
+		call.replies, err = check.ReadReply(call.replies, r, maxReply)
 		if err != nil {
 			return err
 		}

@@ -1,32 +1,28 @@
 package upstream
 
 import (
-	"bytes"
 	"slices"
 
-	"github.com/stint-dev/stint/engine/policy"
 	"github.com/stint-dev/stint/engine/store"
+	"github.com/stint-dev/stint/server/internal/check"
 )
-
-// fallbackHead begins a reply that ask.Batch.Fallback has marked.
-const fallbackHead = "*2\r\n"
 
 // splitFallback returns the answer of a node's failure mode and the error that it stands in for, or else the reply
 // and nil.
 func splitFallback(reply []byte) (answer []byte, why error) {
-	if !bytes.HasPrefix(reply, []byte(fallbackHead+"+CLUSTERDOWN ")) {
+	line, answer := check.CutFallbackMark(reply)
+	if line == nil {
 		return reply, nil
 	}
-	line, answer, _ := bytes.Cut(reply[len(fallbackHead)+1:], []byte("\r\n"))
 	return answer, replyError(line[:min(len(line), maxError)])
 }
 
-// hasFailureMode reports whether a failure mode has answered one of the limits of a reply. A node that lacks only some
-// of their shards does not mark that as a fallback.
+// hasFailureMode reports whether a failure mode has answered one of the limits in the reply to LIMITALL. A node that
+// lacks only some of their shards does not mark that as a fallback.
 func hasFailureMode(reply []byte) bool {
-	return slices.ContainsFunc([]policy.FailMode{policy.FailOpen, policy.FailClosed, policy.FailLocal}, func(m policy.FailMode) bool {
-		return bytes.Contains(reply, []byte("\n+"+m.String()+"\r\n"))
-	})
+	reader := check.NewReader(reply)
+	rows, _ := reader.Rows(check.CmdLimitAll, nil) // an error has none
+	return slices.ContainsFunc(rows, func(r check.Row) bool { return r.Reason.IsFailureMode() })
 }
 
 // failover gives up a node that cannot decide, and repeats on the next one the requests that it has not applied.

@@ -1,4 +1,4 @@
-package wiring
+package check
 
 import (
 	"log/slog"
@@ -10,11 +10,11 @@ import (
 
 func TestEachCauseWarnsOnceAMinute(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		var e Errors
+		var e WiringErrors
 		var out strings.Builder
 		log := slog.New(slog.NewTextHandler(&out, nil))
 		for range 121 {
-			for c := range numCauses {
+			for c := range numWiringCauses {
 				e.Report(log, c)
 			}
 			<-time.After(time.Second)

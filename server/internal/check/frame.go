@@ -1,5 +1,4 @@
-// Package frame finds the boundaries of RESP2 and RESP3 replies, so that they can be forwarded without decoding.
-package frame
+package check
 
 import (
 	"bufio"
@@ -12,8 +11,10 @@ import (
 	"github.com/stint-dev/stint/server/resp"
 )
 
-// Size returns the length of the first reply in b, in RESP2 or RESP3, or len(b) if that is incomplete.
-func Size(b []byte) (size int) {
+// The functions of this file find the boundaries of replies, so that those can be forwarded without decoding.
+
+// ReplySize returns the length of the first reply in b, in RESP2 or RESP3, or len(b) if that is incomplete.
+func ReplySize(b []byte) (size int) {
 	for left := 1; left > 0; left-- {
 		end := bytes.IndexByte(b[size:], '\n')
 		if end < 2 {
@@ -41,12 +42,12 @@ func Size(b []byte) (size int) {
 	return size
 }
 
-// ErrTooLarge is the error of Append for a reply above its bound.
-var ErrTooLarge = errors.New("a reply is too large")
+// ErrReplyTooLarge is the error of ReadReply for a reply above its bound.
+var ErrReplyTooLarge = errors.New("a reply is too large")
 
-// Append reads one reply of at most so many bytes, and appends it to dst. After an error dst is unchanged. Anything
+// ReadReply reads one reply of at most so many bytes, and appends it to dst. After an error dst is unchanged. Anything
 // but the types that limiter commands reply is resp.ErrNoRedis.
-func Append(dst []byte, r *bufio.Reader, most int) ([]byte, error) {
+func ReadReply(dst []byte, r *bufio.Reader, most int) ([]byte, error) {
 	out, end := dst, len(dst)+most
 	for left := 1; left > 0; left-- {
 		line, err := r.ReadSlice('\n')
@@ -56,7 +57,7 @@ func Append(dst []byte, r *bufio.Reader, most int) ([]byte, error) {
 		case err != nil:
 			return dst, err
 		case len(out)+len(line) > end:
-			return dst, ErrTooLarge
+			return dst, ErrReplyTooLarge
 		}
 		out = append(out, line...)
 		kind := line[0]
@@ -72,7 +73,7 @@ func Append(dst []byte, r *bufio.Reader, most int) ([]byte, error) {
 			return dst, resp.ErrNoRedis
 		case n == -1: // null
 		case n > end-len(out)-2 && (n > 0 || kind == '$' || kind == '='):
-			return dst, ErrTooLarge
+			return dst, ErrReplyTooLarge
 		case kind == '$', kind == '=':
 			out = slices.Grow(out, n+2)[:len(out)+n+2]
 			if _, err := io.ReadFull(r, out[len(out)-n-2:]); err != nil {

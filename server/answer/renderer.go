@@ -1,0 +1,112 @@
+package answer
+
+import (
+	"bytes"
+	"cmp"
+	"math"
+	"slices"
+	"strconv"
+	"sync"
+)
+
+// Renderer writes header fields and problem documents like Fields.Each and Decision.Problem, but in memory that it
+// reuses, so that it allocates nothing for a request. The zero value is ready. It is for one goroutine at a time.
+type Renderer struct {
+	shown []shownLimit
+	names []byte
+	value []byte // of the current field
+}
+
+var renderers = sync.Pool{New: func() any { return new(Renderer) }}
+
+// shownLimit is a limit that callers may hear of.
+type shownLimit struct {
+	index      int // in Decision.Limits
+	begin, end int // of its name in Renderer.names
+}
+
+func (r *Renderer) name(l shownLimit) []byte { return r.names[l.begin:l.end] }
+
+// nameLimits returns the limits that callers may hear of, in the order of the request, under their names in
+// headers. Clients pair RateLimit with RateLimit-Policy by name, so a repeated name gets a number: api, api-2.
+func (r *Renderer) nameLimits(d *Decision) []shownLimit {
+	r.shown, r.names = r.shown[:0], r.names[:0]
+	for i := range d.Limits {
+		if l := &d.Limits[i]; !l.Shadow {
+			begin := len(r.names)
+			r.names = appendPrintable(r.names, l.Name)
+			r.shown = append(r.shown, shownLimit{i, begin, len(r.names)})
+		}
+	}
+	for i := len(r.shown) - 1; i > 0; i-- { // backwards, so that the earlier ones still have their own names
+		l := &r.shown[i]
+		for n := r.countNamed(r.shown[:i], r.name(*l)) + 1; n > 1; n++ {
+			begin := len(r.names)
+			r.names = strconv.AppendInt(append(append(r.names, r.name(*l)...), '-'), int64(n), 10)
+			if r.countNamed(r.shown, r.names[begin:]) == 0 {
+				l.begin, l.end = begin, len(r.names)
+				break
+			}
+			r.names = r.names[:begin]
+		}
+	}
+	return r.shown
+}
+
+func (r *Renderer) countNamed(limits []shownLimit, name []byte) (n int) {
+	for _, l := range limits {
+		if l.end-l.begin == len(name) && bytes.EqualFold(r.name(l), name) {
+			n++
+		}
+	}
+	return n
+}
+
+// appendPrintable replaces the bytes that a string in a structured field cannot have unescaped. Names of policies
+// have none of them.
+func appendPrintable(dst []byte, name string) []byte {
+	for _, c := range []byte(name) {
+		if c < ' ' || c > '~' || c == '"' || c == '\\' {
+			c = '_'
+		}
+		dst = append(dst, c)
+	}
+	return dst
+}
+
+// advertisedLimits returns the limits for the RateLimit fields, the most urgent first. Those that a failure mode has
+// answered have no numbers to show.
+func (r *Renderer) advertisedLimits(d *Decision) []shownLimit {
+	limits := r.nameLimits(d)
+	if len(limits) > 1 {
+		slices.SortStableFunc(limits, func(a, b shownLimit) int { return byUrgency(&d.Limits[a.index], &d.Limits[b.index]) })
+	}
+	kept := limits[:0]
+	for _, shown := range limits {
+		l := &d.Limits[shown.index]
+		if l.Quota > 0 && l.Reason != "open" && l.Reason != "closed" && len(kept) < most {
+			kept = append(kept, shown)
+		}
+	}
+	return kept
+}
+
+// byUrgency sorts limits by what a caller must know first: limits that deny, with the longest wait first,
+// then limits that allow, with the smallest remaining share first. Of those that this request has spent, the one that
+// will deny the next request for longest is first.
+func byUrgency(a, b *Limit) int {
+	if a.Allowed && b.Allowed && a.Remaining <= 0 && b.Remaining <= 0 {
+		return cmp.Compare(b.seconds(), a.seconds())
+	}
+	return cmp.Compare(a.urgency(), b.urgency())
+}
+
+func (l *Limit) urgency() float64 {
+	switch {
+	case l.Allowed:
+		return float64(max(0, l.Remaining)) / float64(max(1, l.Quota))
+	case l.Wait == Never:
+		return math.Inf(-1)
+	}
+	return -1 - float64(l.Wait)
+}

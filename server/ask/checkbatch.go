@@ -1,0 +1,207 @@
+package ask
+
+import (
+	"slices"
+	"strings"
+	"sync"
+	"time"
+
+	"github.com/stint-dev/stint/engine/limit"
+	"github.com/stint-dev/stint/engine/store"
+	"github.com/stint-dev/stint/server/answer"
+	"github.com/stint-dev/stint/server/command"
+	"github.com/stint-dev/stint/server/internal/check"
+	"github.com/stint-dev/stint/server/resp"
+)
+
+var checkName, limitAllName = []byte("CHECK"), []byte("LIMITALL")
+
+// AskChecks is Ask for a batch that may have CHECK commands, which must have the form of one. Each is decided as a
+// LIMITALL in the same batch, so a pipeline shares one commit.
+func (a *Asker) AskChecks(b *Batch) store.Outcome {
+	c := checkBatches.Get().(*checkBatch)
+	c.asker, c.batch = a, b
+	sent, start := b.Requests, len(b.Out)
+	c.encodeChecks(sent)
+	b.Requests, b.fromCheck = c.requests, c.fromCheck
+	outcome := a.Ask(b)
+	b.Requests, b.fromCheck = sent[:len(b.Requests)], nil
+	c.renderReplies(start)
+	if c.charged && outcome == store.NotApplied {
+		c.retractClusterDown(start)
+		b.Applied, outcome = true, store.Unknown
+	}
+	c.free()
+	return outcome
+}
+
+// checkBatch decides the CHECK commands of one batch. Each is parsed once and rendered once.
+type checkBatch struct {
+	asker *Asker
+	batch *Batch
+
+	// By request.
+	requests  []store.Request // as the store gets them
+	fromCheck []bool
+	checks    []check.Check
+
+	encoder check.Encoder
+	replies []byte // of the store
+	charged bool   // a check has been charged after the store's reply
+	now     time.Time
+
+	// Of the CHECK that is being rendered.
+	rows      []check.Row
+	decision  answer.Decision
+	describer describer
+	responder check.Responder
+}
+
+var checkBatches = sync.Pool{New: func() any { return new(checkBatch) }}
+
+// free returns the memory to the pool, without anything that belongs to a client.
+func (c *checkBatch) free() {
+	limits := 0
+	for i := range c.checks {
+		limits += cap(c.checks[i].Limits)
+		c.checks[i].Reset()
+	}
+	const maxKeptLimits = 4096
+	if cap(c.replies) > 4*store.ReplyBytes || limits > maxKeptLimits {
+		return
+	}
+	clear(c.requests)
+	c.encoder.Reset()
+	c.batch, c.charged = nil, false
+	checkBatches.Put(c)
+}
+
+// encodeChecks fills requests with those that were sent, and a LIMITALL in place of each CHECK.
+func (c *checkBatch) encodeChecks(sent []store.Request) {
+	table, n := c.asker.Table, len(sent)
+	checkIndex, limitAllIndex := table.Named(checkName).Index(), table.Named(limitAllName).Index()
+	c.requests = append(c.requests[:0], sent...)
+	c.fromCheck = slices.Grow(c.fromCheck[:0], n)[:n]
+	c.checks = slices.Grow(c.checks[:0], n)[:n]
+	for i := range c.requests {
+		r := &c.requests[i]
+		c.fromCheck[i] = r.Cmd == checkIndex
+		if c.fromCheck[i] {
+			c.checks[i].Parse(check.CmdCheck, r.Args)
+			r.Cmd, r.Args = limitAllIndex, c.encoder.LimitAll(&c.checks[i])
+		}
+	}
+}
+
+// renderReplies replaces the store's replies, which begin at start, with those for the client.
+func (c *checkBatch) renderReplies(start int) {
+	b := c.batch
+	c.replies, c.now = append(c.replies[:0], b.Out[start:]...), time.Now()
+	rest, w := c.replies, resp.Writer{B: b.Out[:start]}
+	for i := range b.Requests {
+		w.Proto = b.Requests[i].Proto
+		if c.fromCheck[i] {
+			rest = c.renderCheck(&w, i, rest)
+			continue
+		}
+		size := check.ReplySize(rest) // all of the last reply, if that was truncated for its size
+		w.B, rest = append(w.B, rest[:size]...), rest[size:]
+	}
+	b.Out = w.B
+}
+
+// renderCheck writes the reply to request i from that to its LIMITALL, which replies begins with. It returns the rest.
+func (c *checkBatch) renderCheck(w *resp.Writer, i int, replies []byte) (rest []byte) {
+	if line, answer := check.CutFallbackMark(replies); line != nil {
+		check.WriteFallbackMark(w, string(line))
+		replies = answer
+	}
+	parsed, reader := &c.checks[i], check.NewReader(replies)
+	rows, encodedRows, err := reader.RowsAndBytes(check.CmdLimitAll, c.rows[:0])
+	c.rows = rows
+	if err != nil || len(rows) != len(parsed.Limits) {
+		size := check.ReplySize(replies)
+		c.renderError(w, i, readError(err), replies[:size])
+		return replies[size:]
+	}
+	d := &c.decision
+	d.Allowed, d.Wait = check.FirstDenied(rows) < 0, check.Duration(check.WaitMs(rows))
+	d.Limits = slices.Grow(d.Limits[:0], len(rows))[:len(rows)]
+	c.describer.begin(c.asker, c.requests[i].DB)
+	for n := range rows {
+		c.describer.describeRow(&d.Limits[n], &parsed.Limits[n], &rows[n])
+	}
+	c.describer.end()
+	var code check.Code
+	if c.batch.notes != nil && c.batch.notes[i] == noteReplyLost {
+		code = check.CodeOutcomeUnknown
+	}
+	c.responder.WriteCheckReply(w, c.asker.Fields, d, code, c.now)
+	w.B = append(w.B, encodedRows...)
+	return reader.Rest()
+}
+
+// renderError writes the reply to request i, whose LIMITALL has replied an error.
+func (c *checkBatch) renderError(w *resp.Writer, i int, cause *Error, reply []byte) {
+	if cause == errDamaged {
+		w.Error("ERR " + cause.Text)
+		return
+	}
+	if !cause.partial && c.batch.notes[i] != noteShardLost {
+		w.B = append(w.B, reply...)
+		return
+	}
+	q := newQuery(c.asker, c.requests[i].DB)
+	defer q.free()
+	r := q.decideRemaining(&c.checks[i], cause)
+	c.charged = c.charged || r.Allowed || r.isChargedInVain()
+	if r.failed || r.isInvalid() {
+		w.B = append(w.B, reply...)
+		return
+	}
+	var code check.Code
+	if r.cause != nil {
+		code = r.cause.Code()
+		c.asker.Errors.Request(c.asker.Errors.Log, r.cause, "resp", "")
+	}
+	c.responder.WriteCheckReply(w, c.asker.Fields, &r.Decision, code, c.now)
+	check.WriteRows(w, c.rowsOfResult(&c.checks[i], &r))
+}
+
+// rowsOfResult returns the rows that a LIMITALL would have replied.
+func (c *checkBatch) rowsOfResult(parsed *check.Check, r *result) []check.Row {
+	rows := make([]check.Row, len(r.Limits))
+	for i, l := range r.Limits {
+		row, of := &rows[i], &parsed.Limits[i]
+		row.Policy, row.Reason = of.Policy, check.Reason(l.Reason)
+		row.Limit, row.Remaining, row.WaitMs, row.ResetMs = l.Quota, l.Remaining, check.Millis(l.Wait), check.Millis(l.Reset)
+		if l.Allowed {
+			row.Allowed = 1
+		}
+		row.HasLease = c.asker.policies().resolvePolicy(of.Policy).Kind == limit.KindLeases
+		granted := r.granted != nil && r.granted[i] > 0 && !row.Reason.IsFailureMode()
+		switch {
+		case row.HasLease && r.Allowed && row.Reason == check.ReasonOK && of.Cost > 0:
+			row.Lease = parsed.ID
+		case !row.HasLease && !r.Allowed && granted && parsed.ID != nil:
+			row.Reason = check.ReasonRepeat // as a retry would say, so that the caller cancels it
+		}
+	}
+	return rows
+}
+
+// retractClusterDown turns each CLUSTERDOWN among the replies from start on into INDETERMINATE. The first promises that
+// nothing of the pipeline was applied, which no longer holds.
+func (c *checkBatch) retractClusterDown(start int) {
+	b := c.batch
+	c.replies = append(c.replies[:0], b.Out[start:]...)
+	w := resp.Writer{B: b.Out[:start]}
+	for _, reply := range splitReplies(c.replies, len(b.Requests)) {
+		if line, _ := check.ErrorOf(reply); check.OutcomeOf(reply) == store.NotApplied {
+			w.Error(command.ErrIndeterminate(strings.TrimPrefix(string(line), command.ErrDown(""))))
+		} else {
+			w.B = append(w.B, reply...)
+		}
+	}
+	b.Out = w.B
+}

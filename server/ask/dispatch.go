@@ -1,0 +1,203 @@
+package ask
+
+import (
+	"bytes"
+	"cmp"
+	"time"
+
+	"github.com/stint-dev/stint/engine/policy"
+	"github.com/stint-dev/stint/engine/store"
+	"github.com/stint-dev/stint/server/command"
+	"github.com/stint-dev/stint/server/internal/check"
+	"github.com/stint-dev/stint/server/resp"
+)
+
+// Ask passes the batch to the store and waits for the decision. Then b.Out has a reply to each of b.Requests,
+// which may be fewer than before. The outcome is about all of them:
+//
+//   - Decided: each has an answer, from the store or a failure mode.
+//   - NotApplied: some replies are the error CLUSTERDOWN. Nothing was applied, so all may be sent again.
+//   - Unknown: some replies are the error INDETERMINATE. Only requests with IDs may be sent again.
+func (a *Asker) Ask(b *Batch) store.Outcome {
+	d := dispatcher{a, b}
+	// A sidecar resends for itself. Here, all of its callers would wait for one of them.
+	if a.Timeout == 0 || b.Unrelated {
+		d.submit("")
+		return d.completeReplies()
+	}
+	sent := time.Now()
+	d.submit("")
+	partial := b.Outcome == store.Decided && b.Why != ""
+	if b.Outcome == store.Unknown || partial {
+		a.resender().resendUnknown(b, sent)
+	}
+	return d.completeReplies()
+}
+
+// dispatcher passes one batch to the store, and answers the requests that the store has not decided.
+type dispatcher struct {
+	asker *Asker
+	batch *Batch
+}
+
+// submit passes the batch to the store and waits for it. With a rejection, the batch is not applied, for that reason.
+func (d dispatcher) submit(rejection string) {
+	b := d.batch
+	b.Outcome, b.Why, b.start, b.Batch.Modes, b.notes = store.Decided, "", len(b.Out), b.Modes, nil
+	if why := cmp.Or(d.asker.Exclusion(), rejection); why != "" {
+		b.Outcome = store.NotApplied
+		b.SetReason(store.CauseOther.Reason(why))
+	} else if !d.asker.Store.Run(&b.Batch) {
+		<-b.done
+	}
+}
+
+// completeReplies gives each request of a submitted batch a reply, and returns the outcome for Ask.
+func (d dispatcher) completeReplies() store.Outcome {
+	a, b := d.asker, d.batch
+	outcome := store.Decided
+	switch b.Outcome {
+	case store.Decided:
+		if a.Told != nil {
+			blockCache{a.Told, a.Table}.cacheBlocks(b, a.decisionTime)
+		}
+		b.Applied = true
+		if a.Partial && b.Why != "" {
+			return d.completePartialReplies()
+		}
+		a.outages().recordSuccess()
+	case store.NotApplied:
+		if len(b.Requests) == 1 && b.Reason().Cause == store.CauseUnknownCommand {
+			// No outage: the cluster is being upgraded, and decides the rest of the pipeline.
+			d.writeError(0, "ERR "+b.Why)
+			return store.Decided
+		}
+		a.outages().recordFailure(b.Why)
+		for i := range b.Requests {
+			outcome = d.answerNotApplied(i, command.ErrDown(b.Why), outcome)
+		}
+	default:
+		b.Applied = true
+		for i := range b.Requests {
+			outcome = d.answerLost(i, command.ErrIndeterminate(b.Why), outcome)
+		}
+	}
+	return outcome
+}
+
+// completePartialReplies answers the requests that a Partial store has not decided, and keeps the other replies.
+func (d dispatcher) completePartialReplies() store.Outcome {
+	b, outcome := d.batch, store.Decided
+	replies := splitReplies(bytes.Clone(b.Out[b.start:]), len(b.Requests))
+	b.Out = b.Out[:b.start]
+	for i, reply := range replies {
+		line, _ := check.ErrorOf(reply)
+		switch check.OutcomeOf(reply) {
+		case store.NotApplied:
+			d.asker.outages().recordFailure(b.Why)
+			outcome = d.answerNotApplied(i, string(line), outcome)
+		case store.Unknown:
+			outcome = d.answerLost(i, string(line), outcome)
+		default:
+			b.Out = append(b.Out, reply...)
+		}
+	}
+	return outcome
+}
+
+// answerNotApplied answers request i, which the store has not applied for the reason in the error line. It takes and
+// returns the outcome of the batch so far.
+func (d dispatcher) answerNotApplied(i int, line string, outcome store.Outcome) store.Outcome {
+	a, b := d.asker, d.batch
+	f := newFallback(a, &b.Requests[i], b.chosenModes(i), check.NotApplied)
+	defer f.free()
+	switch {
+	case f.command == check.CmdEnforce && !b.isQuery(): // a sidecar has the rules, and applies their modes itself
+		f.useOnlyOverrides()
+		f.strictest.isCheck = false
+	case f.fails() && f.check.SpansSlots() && store.ParseReply(line).Cause == store.CauseSomeKeys:
+		// The router has applied the modes of the lost shard's limits. Those of the others must not answer.
+		f.useOnlyOverrides()
+		b.noteFailure(i, noteShardLost)
+	}
+	// Some clients send a pipeline again after CLUSTERDOWN, so the requests that follow get that error too. The callers
+	// of CHECK and of queries may fail open instead, which would let one request turn off the limits of the next.
+	answerable := outcome != store.NotApplied || b.isFromCheck(i) || b.isQuery()
+	if answerable && a.Exclusion() == "" && d.writeFallback(f) {
+		a.outages().countAnswer(f.answeringMode())
+		return outcome
+	}
+	failed := f.strictest
+	failed.mode = policy.FailError
+	a.outages().countAnswer(failed)
+	switch {
+	case b.Unrelated && b.Reason().Cause == store.CauseSomeKeys:
+		d.writeError(i, command.ErrDown(b.Why))
+		return outcome
+	case b.Applied:
+		d.writeError(i, command.ErrIndeterminate(b.Why))
+		return store.Unknown
+	}
+	d.writeError(i, command.ErrDown(b.Why))
+	return store.NotApplied
+}
+
+// writeFallback appends the reply of a fallback, and reports whether it has one that is no failure.
+func (d dispatcher) writeFallback(f *fallback) bool {
+	b := d.batch
+	w := resp.Writer{B: b.Out}
+	if b.Fallback {
+		check.WriteFallbackMark(&w, command.ErrDown(b.Why))
+	}
+	out, verdict := f.appendReply(w.B)
+	if verdict == check.Fail {
+		return false
+	}
+	b.Out = out
+	return true
+}
+
+// answerLost answers request i, which may have been applied, with the error line unless a denial outranks that. It takes
+// and returns the outcome of the batch so far.
+func (d dispatcher) answerLost(i int, line string, outcome store.Outcome) store.Outcome {
+	d.asker.Unknown.Add(1)
+	if !d.batch.isQuery() && d.writeDenialOfLost(i, line) { // a query applies the modes itself
+		return outcome
+	}
+	d.writeError(i, line)
+	return store.Unknown
+}
+
+// writeDenialOfLost appends the denial of a request whose reply was lost, and reports whether there is one. A denied
+// LIMIT or LIMITALL promises that nothing was charged, which only a block or a ban can keep. CHECK says in its body
+// that the outcome is unknown, so failure modes deny it too, unless its caller can get the decision from another node.
+func (d dispatcher) writeDenialOfLost(i int, line string) bool {
+	b := d.batch
+	f := newFallback(d.asker, &b.Requests[i], nil, check.LostReply)
+	defer f.free()
+	if !b.isFromCheck(i) || b.Fallback {
+		f.useOnlyOverrides()
+	}
+	out, verdict := f.appendReply(b.Out)
+	if verdict != check.Deny {
+		return false
+	}
+	b.Out = out
+	if by := f.answeringMode(); by.mode == policy.FailClosed {
+		d.asker.outages().recordAnswer(line, by)
+		b.noteFailure(i, noteReplyLost)
+	}
+	return true
+}
+
+// writeError replies an error to request i.
+func (d dispatcher) writeError(i int, line string) {
+	b := d.batch
+	before := len(b.Out)
+	w := resp.Writer{B: b.Out}
+	w.Error(line)
+	b.Out = w.B
+	if d.asker.Failed != nil {
+		d.asker.Failed(b.Requests[i].Cmd, b.Out[before:])
+	}
+}

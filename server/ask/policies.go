@@ -1,0 +1,178 @@
+package ask
+
+import (
+	"bytes"
+	"cmp"
+
+	"github.com/stint-dev/stint/engine"
+	"github.com/stint-dev/stint/engine/limit"
+	"github.com/stint-dev/stint/engine/policy"
+	"github.com/stint-dev/stint/engine/share"
+	"github.com/stint-dev/stint/server/command"
+	"github.com/stint-dev/stint/server/internal/check"
+)
+
+// policyLookup finds policies and overrides without the store: as all nodes last agreed on them, or in this node's files.
+// It changes nothing, because the state is the cluster's. The fields are those of Asker.
+type policyLookup struct {
+	state  *engine.Keyspace
+	rules  command.Rules
+	older  func() bool
+	file   func(name []byte) *engine.Policy
+	blocks *share.Denials
+}
+
+func (a *Asker) policies() policyLookup {
+	return policyLookup{state: a.State, rules: a.Rules, older: a.Older, file: a.File, blocks: a.Told}
+}
+
+// findPolicy returns a named policy or the record of a rule, or nil.
+func (l policyLookup) findPolicy(name []byte) *engine.Policy {
+	tx := l.state.Begin(0)
+	defer tx.End()
+	switch p := tx.Policy(name); {
+	case p != nil:
+		return p
+	case policy.IsRule(name):
+		tx.End()
+		return l.findUnstoredRule(name)
+	case tx.RetiredPolicy(name) != nil: // a rule of the revision before may name it
+		return tx.RetiredPolicy(name)
+	case l.file != nil:
+		return l.file(name)
+	}
+	return nil
+}
+
+// findUnstoredRule stands for the record of a rule that the leader has not stored yet; nil if this node has no such rule.
+func (l policyLookup) findUnstoredRule(name []byte) *engine.Policy {
+	if l.rules == nil || !l.countsUnderRules() {
+		return nil
+	}
+	p, ok := l.rules.Limit(name, nil)
+	if !ok {
+		return nil
+	}
+	p.Name = string(name)
+	return new(engine.NewPolicy(p))
+}
+
+// countsUnderRules is false while the counters of rules are under their former keys, as older nodes need them.
+func (l policyLookup) countsUnderRules() bool { return l.older == nil || !l.older() }
+
+// findPolicyOrUnknown is findPolicy, but returns share.Unknown for a name that only the other nodes may know.
+func (l policyLookup) findPolicyOrUnknown(name []byte) *engine.Policy {
+	if p := l.findPolicy(name); p != nil {
+		return p
+	}
+	if policy.CheckName(name) == nil || (policy.IsRule(name) && l.countsUnderRules()) {
+		return &share.Unknown
+	}
+	return nil
+}
+
+// resolvePolicy returns the policy that a word names or spells out, or one of kind None.
+func (l policyLookup) resolvePolicy(word []byte) (p policy.Policy) {
+	if named := l.findPolicy(word); named != nil {
+		return named.Policy
+	}
+	if !policy.IsInline(word) || policy.ParseInline(word, &p) != nil {
+		return policy.Policy{}
+	}
+	return p
+}
+
+// isMissing reports whether name is the name of a policy that does not exist. One that a revision has dropped still
+// decides for rules.
+func (l policyLookup) isMissing(name []byte) bool {
+	if policy.CheckName(name) != nil {
+		return false
+	}
+	tx := l.state.Begin(0)
+	defer tx.End()
+	return tx.Policy(name) == nil && tx.RetiredPolicy(name) == nil
+}
+
+// chosenMode returns the failure mode that replaces that of a limit's policy, or FailDefault. A limit that denies
+// nothing by itself does not when it fails either, unless its policy has a FAIL and it is no shadow.
+func (l policyLookup) chosenMode(of *check.Limit) policy.FailMode {
+	switch of.Handling {
+	case check.Together, check.Force:
+		return of.Fail
+	case check.Alone:
+		if p := l.findPolicy(of.Policy); p != nil && p.Fail != policy.FailDefault {
+			return of.Fail
+		}
+	}
+	return policy.FailOpen
+}
+
+// appliedMode is the failure mode of one limit or command, as it is counted.
+type appliedMode struct {
+	mode    policy.FailMode
+	policy  string // its name, or the algorithm of an inline limit; empty: the command has none, or it is unknown
+	isCheck bool   // false: failure modes do not apply to this command, so it gets an error
+}
+
+// resolveMode returns the failure mode of a limit under the policy that word names: the one that its caller has chosen,
+// else that of the policy, else that of the server.
+func (l policyLookup) resolveMode(word []byte, chosen, server policy.FailMode, failure check.Failure) appliedMode {
+	p := l.resolvePolicy(word)
+	mode := cmp.Or(chosen, p.Fail, server, policy.FailError)
+	if p.Kind == limit.None && !policy.IsInline(word) {
+		if mode == policy.FailLocal { // without a limit, there is no share of it
+			mode = policy.FailError
+		}
+		return appliedMode{failure.Mode(mode, false), "", true}
+	}
+	return appliedMode{failure.Mode(mode, p.Shadow), p.Title(), true}
+}
+
+// decideByOverride returns the decision on a key that is blocked, banned or exempt. That needs no counter, so the node
+// can make it alone.
+func (l policyLookup) decideByOverride(now int64, db uint8, p *engine.Policy, key []byte, cost int64, m limit.Mode) (d engine.Decision, ok bool) {
+	tx := l.state.Begin(now)
+	defer tx.End()
+	tx.Select(db)
+	switch o, under := tx.Applying(p, key); {
+	case under != nil && o.Rule == policy.Open:
+		return exemptDecision(p, cost, m), true
+	case m == limit.Force || p.Shadow:
+	case under != nil && o.Rule == policy.Block:
+		d, ok = share.Denial(engine.ReasonBlocked, p.Admits(), tx.Now(), o.Until), true
+	case l.blocks != nil:
+		d, ok = l.blocks.Find(tx.Now(), share.Caller{DB: db, Key: key, From: p.From})
+	case p.Bans(m):
+		if i, _ := tx.Inspect(tx.CounterFor(p, key)); i.BanMs > 0 {
+			d, ok = engine.Decision{Result: limit.Result{Limit: p.Admits(), WaitMs: i.BanMs, ResetMs: i.ResetMs}, Reason: engine.ReasonBanned}, true
+		}
+	}
+	if ok {
+		p.Finish(&d, cost, m)
+	}
+	return d, ok
+}
+
+func exemptDecision(p *engine.Policy, cost int64, m limit.Mode) engine.Decision {
+	r := limit.Result{Allowed: 1, Limit: p.Admits(), Remaining: p.Admits()}
+	if m == limit.AtMost {
+		r.Allowed = cost
+	}
+	return engine.Decision{Result: r, Reason: engine.ReasonExempt}
+}
+
+// isExempt reports whether an override exempts the key of a limit.
+func (l policyLookup) isExempt(now int64, db uint8, of *check.Limit) bool {
+	name := of.Policy
+	if of.CountsUnderRule() {
+		name, _, _ = bytes.Cut(of.Counter, []byte(":"))
+	}
+	p := l.findPolicy(name)
+	if p == nil || p.Usual == nil { // it has no overrides
+		return false
+	}
+	own := *p
+	own.From = of.From()
+	d, _ := l.decideByOverride(now, db, &own, of.AppendStoredKey(nil), of.Cost, limit.Consume)
+	return d.Reason == engine.ReasonExempt
+}

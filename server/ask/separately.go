@@ -1,0 +1,167 @@
+package ask
+
+import (
+	"bytes"
+	"cmp"
+	"slices"
+
+	"github.com/stint-dev/stint/engine/limit"
+	"github.com/stint-dev/stint/engine/policy"
+	"github.com/stint-dev/stint/server/answer"
+	"github.com/stint-dev/stint/server/internal/check"
+)
+
+// singleCheck is a check of one counter, which one LIMIT decides.
+type singleCheck struct {
+	check.Check
+	decision answer.Limit
+	granted  int64
+	err      *Error
+}
+
+func (s *singleCheck) limit() *check.Limit { return &s.Limits[0] }
+
+// recordGrant notes the units that the first field of a reply grants.
+func (s *singleCheck) recordGrant(allowed int64) {
+	switch {
+	case s.Mode == limit.AtMost:
+		s.granted = allowed
+	case s.Mode != limit.Peek && allowed > 0:
+		s.granted = s.limit().Cost
+	}
+}
+
+// splitByCounter returns a check for each counter of c, and which of them has each limit. Costs are summed as in LIMITALL,
+// or the second request would be a repeat of the first.
+func splitByCounter(c *check.Check) (all, ofLimit []*singleCheck) {
+	for i := range c.Limits {
+		l := &c.Limits[i]
+		at := slices.IndexFunc(all, func(s *singleCheck) bool {
+			return bytes.Equal(s.limit().Policy, l.Policy) && bytes.Equal(s.limit().Key, l.Key)
+		})
+		if at >= 0 {
+			all[at].limit().AddCost(l.Cost)
+		} else {
+			at, all = len(all), append(all, &singleCheck{Check: *c.Subset([]int{i})})
+			all[at].limit().Address = nil // only ENFORCE reads it
+		}
+		ofLimit = append(ofLimit, all[at])
+	}
+	return all, ofLimit
+}
+
+// decideSeparately decides a check with a LIMIT for each counter. One that is not decided follows its own failure mode.
+func (q *query) decideSeparately(c *check.Check) (r result) {
+	all, ofLimit := splitByCounter(c)
+	rounds := [2][]*singleCheck{all}
+	if c.Mode == limit.Force && len(all) > 1 {
+		if rounds, r.cause = q.orderForForce(all); r.cause != nil {
+			return r
+		}
+	}
+	for _, round := range rounds {
+		if err := q.decideEach(round); err != nil {
+			return result{cause: err}
+		}
+	}
+	r.cause = q.answerUndecided(all, c.Mode)
+	r.granted = make([]int64, len(c.Limits))
+	for i, s := range ofLimit {
+		r.Limits = append(r.Limits, s.decision)
+		r.granted[i] = min(s.granted, c.Limits[i].Cost)
+		s.granted -= r.granted[i]
+	}
+	r.concludeFromLimits(c)
+	return r
+}
+
+// orderForForce returns the error that forcing one of the limits would end in, before any is charged. It asks the store,
+// because this node may lack the receipts, and its copy of the policies may lag.
+//
+// A block or a ban hides the receipt from PEEK, but not from FORCE. Such limits may still fail, so they are the first round.
+func (q *query) orderForForce(all []*singleCheck) (rounds [2][]*singleCheck, _ *Error) {
+	var probes []*singleCheck
+	for _, s := range all {
+		l := s.limit()
+		// The first probe fails if the algorithm has no FORCE, and the second if the cost is invalid or conflicts with the receipt.
+		free := check.Check{Limits: []check.Limit{{Policy: l.Policy, Key: l.Key, Fail: l.Fail}}, Mode: limit.Force}
+		peek := s.Check
+		peek.Mode = limit.Peek
+		probes = append(probes, &singleCheck{Check: free}, &singleCheck{Check: peek})
+	}
+	if err := q.decideEach(probes); err != nil {
+		return rounds, err
+	}
+	for i, s := range all {
+		if peek := probes[2*i+1]; check.Reason(peek.decision.Reason).IsBlockOrBan() {
+			rounds[0] = append(rounds[0], s)
+		} else {
+			rounds[1] = append(rounds[1], s)
+		}
+	}
+	return rounds, nil
+}
+
+// answerUndecided applies the failure modes of the checks that have an error, and returns the cause for the request.
+func (q *query) answerUndecided(all []*singleCheck, m limit.Mode) (cause *Error) {
+	lost, charged, denied := false, false, false
+	for _, s := range all {
+		if s.err == nil {
+			charged = charged || s.granted > 0
+			continue
+		}
+		cause, lost = cmp.Or(cause, s.err), lost || s.err.lost
+		r, l := q.answerError(&s.Check, s.err), s.limit()
+		denied = denied || !r.Allowed
+		if r.failed {
+			s.decision = answer.Limit{Name: string(l.Policy), Allowed: true, Shadow: true, Reason: string(check.ReasonError)}
+			continue
+		}
+		s.decision = r.Limits[0]
+		if r.Allowed {
+			s.recordGrant(policy.FailOpen.Result(q.asker.policies().resolvePolicy(l.Policy).Limit.A, l.Cost, m).Allowed)
+		}
+	}
+	if cause == nil {
+		return nil
+	}
+	return cause.withOutcome(m != limit.Peek && (lost || (charged && denied))) // the caller must not take it for unapplied
+}
+
+// decideEach sends the checks in as many batches as the store needs. It returns the first error that is no outage.
+func (q *query) decideEach(all []*singleCheck) (err *Error) {
+	for len(all) > 0 && err == nil {
+		all, err = q.decideInOneBatch(all)
+	}
+	return err
+}
+
+// decideInOneBatch returns the checks that the store has left for another batch, or the first error that is no outage.
+func (q *query) decideInOneBatch(all []*singleCheck) (rest []*singleCheck, _ *Error) {
+	q.resetBatch()
+	for _, s := range all {
+		if err := q.addRequest(q.encoder.Limit(&s.Check, s.limit()), s.limit().Fail); err != nil {
+			return nil, err
+		}
+	}
+	replies := q.askTimed()
+	ran := len(q.batch.Requests)
+	q.describer.begin(q.asker, q.db)
+	defer q.describer.end()
+	for _, s := range all[:ran] {
+		var rows []check.Row
+		rows, s.err = q.readRows(&replies, check.CmdLimit, 1)
+		if s.err != nil && !s.err.Down {
+			return nil, s.err
+		} else if s.err != nil {
+			continue
+		}
+		row := &rows[0]
+		s.recordGrant(row.Allowed)
+		if s.Mode == limit.AtMost && row.WaitMs == 0 {
+			row.Allowed = 1 // also if no unit was wanted
+		}
+		q.describer.describeRow(&s.decision, s.limit(), row)
+	}
+	return all[ran:], nil
+}

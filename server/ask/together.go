@@ -1,0 +1,182 @@
+package ask
+
+import (
+	"github.com/stint-dev/stint/engine/limit"
+	"github.com/stint-dev/stint/engine/policy"
+	"github.com/stint-dev/stint/server/answer"
+	"github.com/stint-dev/stint/server/internal/check"
+)
+
+// decideCheck decides an application's request, and applies failure modes.
+func (q *query) decideCheck(c *check.Check) result {
+	if c.Mode != limit.Consume {
+		return q.decideSeparately(c)
+	}
+	r := q.decideTogether(c)
+	switch {
+	case r.cause == nil || r.isInvalid():
+		return r
+	case r.cause.partial:
+		return q.decideRemaining(c, r.cause)
+	}
+	return q.answerError(c, r.cause)
+}
+
+// decideTogether sends a LIMITALL, and a command for each separate limit. After an error there is no decision.
+func (q *query) decideTogether(c *check.Check) result {
+	together, err := q.addRequestsFor(c)
+	if err != nil {
+		return result{cause: err}
+	}
+	replies := q.askTimed()
+	d := answer.Decision{Allowed: true, Limits: make([]answer.Limit, len(c.Limits))}
+	q.describer.begin(q.asker, q.db)
+	defer q.describer.end()
+	if together > 0 {
+		rows, err := q.readRows(&replies, check.CmdLimitAll, together)
+		if err != nil {
+			if q.batch.notes[0] == noteShardLost {
+				err.partial = true
+			}
+			return result{cause: err}
+		}
+		d.Allowed, d.Wait = check.FirstDenied(rows) < 0, check.Duration(check.WaitMs(rows))
+		for i := range c.Limits {
+			if l := &c.Limits[i]; l.Handling == check.Together {
+				q.describer.describeRow(&d.Limits[i], l, &rows[0])
+				rows = rows[1:]
+			}
+		}
+	}
+	for i := range c.Limits {
+		l := &c.Limits[i]
+		if l.Handling == check.Together {
+			continue
+		}
+		switch rows, err := q.readRows(&replies, check.CmdLimit, 1); {
+		case err == nil:
+			q.describer.describeRow(&d.Limits[i], l, &rows[0])
+		case l.Handling.OnlyObserves():
+			d.Limits[i] = answer.Limit{Allowed: true, Shadow: true} // it must not deny
+		default:
+			return result{cause: err}
+		}
+	}
+	return result{Decision: d}
+}
+
+// addRequestsFor fills the batch for decideTogether, and returns the number of limits in its LIMITALL.
+func (q *query) addRequestsFor(c *check.Check) (together int, err *Error) {
+	q.resetBatch()
+	var room [8]policy.FailMode
+	modes := room[:0]
+	for i := range c.Limits {
+		if l := &c.Limits[i]; l.Handling == check.Together {
+			modes = append(modes, l.Fail)
+		}
+	}
+	if len(modes) > 0 {
+		err = q.addRequest(q.encoder.LimitAll(c), modes...)
+	}
+	for i := 0; i < len(c.Limits) && err == nil; i++ {
+		if l := &c.Limits[i]; l.Handling != check.Together {
+			err = q.addRequest(q.encodeSeparate(l), q.asker.policies().chosenMode(l))
+		}
+	}
+	return len(modes), err
+}
+
+// encodeSeparate returns the LIMIT or REFUND that does what the limit's handling says.
+func (q *query) encodeSeparate(l *check.Limit) [][]byte {
+	plain := check.Limit{Policy: l.Policy, Key: l.Key, Cost: l.Cost}
+	switch {
+	case l.Handling == check.Refund:
+		return [][]byte{q.encoder.Word("REFUND"), plain.AppendStoredKey(nil), q.encoder.Number(l.Cost)}
+	case l.Handling.Forces():
+		return q.encoder.Limit(&check.Check{Mode: limit.Force}, &plain)
+	}
+	return q.encoder.Limit(&check.Check{Shadow: l.Handling == check.Shadow}, &plain)
+}
+
+// decideRemaining decides a check whose LIMITALL has failed because of some of its limits, and has charged nothing. The
+// caller may fail open, so the other limits must count, or they would never deny. LIMITALL also knows nothing of --fail.
+func (q *query) decideRemaining(c *check.Check, cause *Error) (r result) {
+	if c.ID == nil && c.MaxWait.Word == nil { // ENFORCE does all of this atomically, but knows no terms
+		r = q.enforceLimits(c)
+		if r.isInvalid() {
+			r.cause = &Error{Text: r.cause.Text, Down: true} // a failure mode has answered that too
+		}
+	} else {
+		r = q.decideInTwoGroups(c, cause)
+	}
+	if r.cause != nil && r.isChargedInVain() {
+		r.cause = r.cause.withOutcome(true) // the caller must not take the request for unapplied
+	}
+	return r
+}
+
+// isChargedInVain reports whether the store has charged a limit although the request is not allowed.
+func (r *result) isChargedInVain() bool {
+	for i := range r.Limits {
+		decided := !check.Reason(r.Limits[i].Reason).IsFailureMode()
+		if decided && !r.Allowed && (r.failed || (r.granted != nil && r.granted[i] > 0)) {
+			return true
+		}
+	}
+	return false
+}
+
+// decideInTwoGroups first decides the limits whose failure mode can deny, together, so that such a denial charges
+// nothing. Then it decides each of the others by itself. The failed LIMITALL has shown that no counter denies, so only a
+// race can leave a denied request charged.
+func (q *query) decideInTwoGroups(c *check.Check, cause *Error) result {
+	var strict, lenient []int
+	for i := range c.Limits {
+		if mode := q.resolveMode(&c.Limits[i]).mode; mode == policy.FailClosed || mode == policy.FailLocal {
+			strict = append(strict, i)
+		} else {
+			lenient = append(lenient, i)
+		}
+	}
+	if len(lenient) == 0 || len(c.Limits) == 1 {
+		return q.answerError(c, cause)
+	}
+	r := result{Decision: answer.Decision{Limits: make([]answer.Limit, len(c.Limits))}, granted: make([]int64, len(c.Limits))}
+	rest := c.Subset(lenient)
+	if len(strict) > 0 {
+		part := c.Subset(strict)
+		first := q.decideTogether(part)
+		if first.cause != nil && !first.isInvalid() {
+			first = q.answerError(part, first.cause)
+		}
+		if len(first.Limits) == 0 {
+			return first
+		}
+		r.mergePart(&first, part, strict)
+		if !first.Allowed {
+			rest.Mode = limit.Peek
+		}
+	}
+	second := q.decideSeparately(rest)
+	if second.isInvalid() {
+		return second
+	}
+	r.mergePart(&second, rest, lenient)
+	r.concludeFromLimits(c)
+	return r
+}
+
+// mergePart copies the result of the limits at these indexes, which are those of the check part.
+func (r *result) mergePart(from *result, part *check.Check, indexes []int) {
+	for n, i := range indexes {
+		r.Limits[i] = from.Limits[n]
+		if from.granted != nil {
+			r.granted[i] = from.granted[n]
+		} else if from.Allowed {
+			r.granted[i] = part.Limits[n].Cost
+		}
+	}
+	if r.cause == nil {
+		r.cause = from.cause
+	}
+}

@@ -1,0 +1,120 @@
+package command
+
+import (
+	"github.com/stint-dev/stint/engine"
+	"github.com/stint-dev/stint/engine/limit"
+	"github.com/stint-dev/stint/engine/policy"
+	"github.com/stint-dev/stint/server/internal/check"
+)
+
+// runLimit runs LIMIT.
+func runLimit(c *Ctx) {
+	parsed := c.parseCheck()
+	l := &parsed.Limits[0]
+	p, ok := c.policy(l.Policy, l.Key)
+	if !ok || !c.accept(parsed.Err, p.Kind == limit.KindLeases) {
+		return
+	}
+	r := engine.Request{Policy: p, Cost: l.Cost, ID: l.ID, TTL: parsed.TTL.Nanos}
+	if validNamedKey(l.Policy, l.Key) {
+		r.Key, _ = c.namedKey(l.Policy, l.Key)
+	}
+	hasOptions := len(c.Args) > 3
+	if hasOptions && !c.applyOptions(&r, parsed) {
+		return
+	}
+	r.Policy = c.withFailureMode(r.Policy, 0)
+	if r.Key == nil {
+		r.Key = c.blockedAddress(r.Policy, parsed.Mode)
+		if r.Key == nil {
+			c.W.Error(ErrNamedKey(l.Policy, l.Key))
+			return
+		}
+	}
+	if policy.IsRule(r.Key) && parsed.Mode != limit.Peek {
+		r.Policy = c.underDispute(r.Policy, r.Key)
+	}
+	if p.Kind == limit.KindLeases && r.ID == nil {
+		r.ID = newID()
+	}
+	p = r.Policy // the engine may replace that of the request
+	var err error
+	if r.ID == nil && r.MaxWait == 0 {
+		r.Decision, err = c.by.Limit(p, r.Key, r.Cost, parsed.Mode, nil)
+	} else {
+		err = c.decideWithTerms(&r, parsed.Mode, false)
+	}
+	failedBy := policy.FailDefault
+	if err != nil {
+		failedBy = explicitMode(p, err)
+		if failedBy == policy.FailDefault {
+			c.W.Error(ErrEngine(err))
+			return
+		}
+		r.Decision = c.answerBy(failedBy, p, r.Key, r.Cost, parsed.Mode)
+	}
+	row := check.Row{Result: r.Result, Reason: c.reasonFor(p, r.Reason, failedBy), HasLease: hasLeaseField(p, r.ID)}
+	if row.HasLease && parsed.Mode != limit.Peek {
+		row.Lease = grantedLease(&r)
+	}
+	check.WriteLimitReply(&c.W, &row)
+}
+
+// applyOptions adapts the request of a LIMIT to FROM, MAXWAIT and SHADOW. It replies errors itself.
+func (c *Ctx) applyOptions(r *engine.Request, parsed *check.Check) bool {
+	p := r.Policy
+	if l := &parsed.Limits[0]; l.Address != nil {
+		own := &c.names().from
+		*own = *p
+		own.From, p = l.From(), own
+		if c.Tx != nil && r.Key != nil {
+			counter := c.Tx.CounterFor(p, r.Key)
+			if len(counter) != len(r.Key) {
+				r.Caller = r.Key
+			}
+			r.Key = counter
+		}
+	}
+	// Other algorithms delay nothing, and ignore MAXWAIT. An error would turn the limit off for callers that fail open,
+	// once the policy is edited.
+	if p.Kind == limit.KindLeak {
+		r.MaxWait = parsed.MaxWait.Nanos
+	}
+	takesPartsOrDebt := parsed.Mode == limit.Force || parsed.Mode == limit.AtMost
+	if takesPartsOrDebt && (p.Kind == limit.KindLeak || p.Kind == limit.KindLeases) {
+		c.W.Error(ErrModeOf(check.ModeOption(parsed.Mode).String(), p.Algorithm()))
+		return false
+	}
+	if parsed.Shadow {
+		p = p.InShadow()
+	}
+	r.Policy = p
+	return true
+}
+
+// blockedAddress returns the key of the address of FROM if a block denies that, or else nil. It stands in for an
+// invalid key, whose error would let a blocked client pass a caller that fails open.
+func (c *Ctx) blockedAddress(p *engine.Policy, m limit.Mode) []byte {
+	if !p.From.IsValid() || m == limit.Force {
+		return nil
+	}
+	key := policy.AppendNetwork(engine.NamedKey(nil, c.Args[1], nil), p.From)
+	if d, err := c.by.Limit(p, key, 1, limit.Peek, nil); err != nil || d.Reason != engine.ReasonBlocked {
+		return nil
+	}
+	return key
+}
+
+// hasLeaseField reports whether the reply has a lease. In an outage the policy may be unknown, and then an id may be
+// that of one.
+func hasLeaseField(p *engine.Policy, id []byte) bool {
+	return p.Kind == limit.KindLeases || (p.Kind == limit.None && id != nil)
+}
+
+// grantedLease returns the id of the lease that a request holds after its decision, or nil.
+func grantedLease(r *engine.Request) []byte {
+	if r.Reason == engine.ReasonOK && holdsLease(&r.Result, r.Cost) {
+		return r.ID
+	}
+	return nil
+}

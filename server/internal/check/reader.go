@@ -1,0 +1,253 @@
+package check
+
+import (
+	"bytes"
+	"errors"
+	"slices"
+
+	"github.com/stint-dev/stint/engine/store"
+	"github.com/stint-dev/stint/server/resp"
+)
+
+// ErrDamaged is the error for a reply that ends early, is no RESP or has another form than its command's. It may come
+// from another node.
+var ErrDamaged = errors.New("the reply of the store has another form than expected")
+
+// ErrorReply is the line of an error that stands in place of a reply.
+type ErrorReply string
+
+func (e ErrorReply) Error() string { return string(e) }
+
+// Reader decodes replies in one pass. A general parser would read each row again for each array around it.
+type Reader struct {
+	rest    []byte
+	damaged bool
+}
+
+// NewReader returns a reader of replies in RESP2 or RESP3. The texts that it returns share their memory.
+func NewReader(replies []byte) Reader { return Reader{rest: replies} }
+
+// Rest returns what has not been read.
+func (r *Reader) Rest() []byte { return r.rest }
+
+// Err returns ErrDamaged if anything could not be read so far.
+func (r *Reader) Err() error {
+	if r.damaged {
+		return ErrDamaged
+	}
+	return nil
+}
+
+// header reads a line with a number: an integer, or the length of an array or a string. kind is its first byte, or 0 if
+// the replies are damaged.
+func (r *Reader) header() (kind byte, n int64) {
+	line := r.rest
+	if len(line) < len(":0\r\n") {
+		return r.fail(), 0
+	}
+	at := 1
+	negative := line[at] == '-'
+	if negative {
+		at++
+	}
+	for ; at < len(line) && line[at]-'0' <= 9; at++ {
+		n = 10*n + int64(line[at]-'0')
+	}
+	if at+2 > len(line) || line[at] != '\r' {
+		return r.fail(), 0
+	}
+	r.rest = line[at+2:]
+	if negative {
+		return line[0], -n
+	}
+	return line[0], n
+}
+
+// fail marks the replies as damaged, and returns the kind for that.
+func (r *Reader) fail() byte {
+	r.rest, r.damaged = nil, true
+	return 0
+}
+
+// next reads one value, or only the length of an array. A null is of kind '_'.
+func (r *Reader) next() (kind byte, n int64, text []byte) {
+	if len(r.rest) == 0 {
+		return r.fail(), 0, nil
+	}
+	kind = r.rest[0]
+	if kind == '+' || kind == '-' || kind == '_' {
+		end := bytes.IndexByte(r.rest, '\r')
+		if end < 0 || end+2 > len(r.rest) {
+			return r.fail(), 0, nil
+		}
+		text, r.rest = r.rest[1:end], r.rest[end+2:]
+		return kind, 0, text
+	}
+	kind, n = r.header()
+	switch {
+	case kind == ':', kind == '*':
+		return kind, n, nil
+	case kind == '$' && n < 0:
+		return '_', 0, nil
+	case kind == '$' && n <= int64(len(r.rest))-2:
+		text, r.rest = r.rest[:n], r.rest[n+2:]
+		return kind, 0, text
+	}
+	return r.fail(), 0, nil
+}
+
+// Skip reads n values, with all that is in them.
+func (r *Reader) Skip(n int64) {
+	for ; n > 0 && !r.damaged; n-- {
+		if kind, length, _ := r.next(); kind == '*' {
+			n += min(max(length, 0), int64(len(r.rest))+1)
+		}
+	}
+}
+
+// Field reads an integer within an array. Err reports any other value.
+func (r *Reader) Field() int64 {
+	kind, n := r.header()
+	if kind != ':' {
+		r.fail()
+	}
+	return n
+}
+
+// Text reads a string within an array. It returns nil for a null.
+func (r *Reader) Text() []byte {
+	kind, _, text := r.next()
+	if kind == '_' {
+		return nil
+	}
+	return text
+}
+
+// Array reads the length of an array. An error is an ErrorReply or ErrDamaged.
+func (r *Reader) Array() (int64, error) { return r.expect('*') }
+
+// Number reads an integer. An error is an ErrorReply or ErrDamaged.
+func (r *Reader) Number() (int64, error) { return r.expect(':') }
+
+func (r *Reader) expect(want byte) (int64, error) {
+	switch kind, n, text := r.next(); kind {
+	case want:
+		return n, nil
+	case '-':
+		return 0, ErrorReply(text)
+	}
+	r.fail()
+	return 0, ErrDamaged
+}
+
+// Rows reads the reply to a LIMIT, LIMITALL or ENFORCE, and appends its rows to dst. A reply of five integers, such as
+// that of REFUND, reads as one of LIMIT without a reason. An error is an ErrorReply or ErrDamaged.
+func (r *Reader) Rows(cmd Command, dst []Row) ([]Row, error) {
+	dst, _, err := r.RowsAndBytes(cmd, dst)
+	return dst, err
+}
+
+// RowsAndBytes is Rows, and also returns the array of rows as it came, for a reply that repeats it.
+func (r *Reader) RowsAndBytes(cmd Command, dst []Row) (rows []Row, encoded []byte, err error) {
+	count, extra := int64(1), int64(0)
+	if cmd == CmdLimitAll {
+		fields, err := r.Array()
+		if err != nil {
+			return dst, nil, err
+		}
+		extra = fields - 4
+		r.Field() // allowed, refused_by and wait_ms follow from the rows
+		r.Field()
+		r.Field()
+	}
+	encoded, rows = r.rest, dst
+	if cmd != CmdLimit {
+		count, err = r.Array()
+	}
+	for ; count > 0 && err == nil; count-- {
+		rows = slices.Grow(rows, 1)[:len(rows)+1]
+		err = r.readRow(cmd, &rows[len(rows)-1])
+	}
+	encoded = encoded[:len(encoded)-len(r.rest)]
+	r.Skip(extra)
+	if err == nil {
+		err = r.Err()
+	}
+	if err != nil {
+		return dst, nil, err
+	}
+	return rows, encoded, nil
+}
+
+// readRow skips any fields that a later release adds at the end.
+func (r *Reader) readRow(cmd Command, row *Row) error {
+	fields, err := r.Array()
+	if err != nil {
+		return err
+	}
+	*row = Row{}
+	if cmd == CmdLimitAll {
+		row.Policy = r.Text()
+		fields--
+	}
+	if fields < 5 {
+		r.fail()
+	}
+	row.Allowed = r.Field()
+	row.Limit = r.Field()
+	row.Remaining = r.Field()
+	row.WaitMs = r.Field()
+	row.ResetMs = r.Field()
+	if fields > 5 {
+		row.Reason = reasonOf(r.Text())
+	}
+	if fields > 6 && cmd == CmdEnforce {
+		row.Error = string(r.Text())
+	} else if fields > 6 {
+		row.HasLease, row.Lease = true, r.Text()
+	}
+	if fields > 7 {
+		r.Skip(fields - 7)
+	}
+	return r.Err()
+}
+
+// ErrorOf returns the line of a reply that is an error.
+func ErrorOf(reply []byte) (line ErrorReply, ok bool) {
+	if len(reply) == 0 || reply[0] != '-' {
+		return "", false
+	}
+	text, _, _ := bytes.Cut(reply[1:], []byte("\r"))
+	return ErrorReply(text), true
+}
+
+// OutcomeOf returns what has become of a request with this reply. The first word of an error says it.
+func OutcomeOf(reply []byte) store.Outcome {
+	switch {
+	case bytes.HasPrefix(reply, []byte("-CLUSTERDOWN ")):
+		return store.NotApplied
+	case bytes.HasPrefix(reply, []byte("-INDETERMINATE ")):
+		return store.Unknown
+	}
+	return store.Decided
+}
+
+// After HELLO FALLBACK, the answer of a failure mode is the second element of an array. The first is the text of the
+// CLUSTERDOWN that it stands in for. That is no error, because some clients stop reading an array at one.
+const fallbackMark = "*2\r\n+"
+
+// WriteFallbackMark writes what comes before such an answer.
+func WriteFallbackMark(w *resp.Writer, line string) {
+	w.Array(2)
+	w.Simple(line)
+}
+
+// CutFallbackMark returns the line in the mark at the beginning of replies, and what follows it. Without a mark, line is nil.
+func CutFallbackMark(replies []byte) (line, rest []byte) {
+	const head = fallbackMark + "CLUSTERDOWN "
+	if len(replies) < len(head) || string(replies[:len(head)]) != head {
+		return nil, replies
+	}
+	line, rest, _ = bytes.Cut(replies[len(fallbackMark):], []byte("\r\n"))
+	return line, rest
+}

@@ -1,0 +1,114 @@
+package check
+
+import (
+	"strconv"
+	"time"
+
+	"github.com/stint-dev/stint/server/answer"
+	"github.com/stint-dev/stint/server/internal/input"
+	"github.com/stint-dev/stint/server/resp"
+)
+
+// Responder renders decisions for HTTP callers. /v1/check and CHECK share it, so both respond alike. One that is reused
+// allocates nothing. The zero value is ready.
+type Responder struct {
+	answer.Renderer
+	text   []byte // the fields or the body of CHECK
+	number [20]byte
+}
+
+// ServerFields calls set with the header fields that follow those of answer.Fields: the failure mode, and the delay of a
+// leaky bucket. value is valid during the call.
+func (r *Responder) ServerFields(d *answer.Decision, set func(name string, value []byte)) {
+	if mode := d.Mode(); mode != "" {
+		set("X-Ratelimit-Mode", append(r.number[:0], mode...))
+	}
+	if delay, ok := d.Delay(); ok {
+		set(answer.DelayField, strconv.AppendInt(r.number[:0], delay.Milliseconds(), 10))
+	}
+}
+
+// AppendBody appends the JSON response to a check, which for a denial is a problem document. code is that of the error
+// that a failure mode has answered, if any. granted has the units of each limit, or is nil if there are none.
+func (r *Responder) AppendBody(dst []byte, d *answer.Decision, code Code, granted []int64) []byte {
+	if d.Allowed {
+		dst = append(dst, `{"allowed":true`...)
+	} else {
+		dst = r.AppendProblem(dst, d, d.Status())
+		dst = append(dst[:len(dst)-len("}\n")], `,"allowed":false`...)
+	}
+	if delay, ok := d.Delay(); ok {
+		dst = strconv.AppendInt(append(dst, `,"delay_ms":`...), delay.Milliseconds(), 10)
+	}
+	if code == "" && d.Mode() != "" {
+		code = CodeUnavailable
+	}
+	if code != "" {
+		dst = input.AppendJSON(append(dst, `,"code":`...), code)
+	}
+	dst = append(dst, `,"limits":[`...)
+	for i := range d.Limits {
+		units := int64(0)
+		if granted != nil {
+			units = granted[i]
+		}
+		if i > 0 {
+			dst = append(dst, ',')
+		}
+		dst = appendLimit(dst, &d.Limits[i], units)
+	}
+	return append(dst, "]}\n"...)
+}
+
+func appendLimit(dst []byte, l *answer.Limit, granted int64) []byte {
+	dst = input.AppendJSON(append(dst, `{"policy":`...), l.Name)
+	dst = strconv.AppendInt(append(dst, `,"limit":`...), l.Quota, 10)
+	dst = strconv.AppendInt(append(dst, `,"remaining":`...), l.Remaining, 10)
+	dst = strconv.AppendInt(append(dst, `,"reset_ms":`...), Millis(l.Reset), 10)
+	dst = strconv.AppendInt(append(dst, `,"granted":`...), granted, 10)
+	dst = input.AppendJSON(append(dst, `,"reason":`...), l.Reason)
+	return append(dst, '}')
+}
+
+// WriteCheckReply writes the reply to CHECK up to its rows, which must follow.
+func (r *Responder) WriteCheckReply(w *resp.Writer, f answer.Fields, d *answer.Decision, code Code, now time.Time) {
+	fields, words := resp.Writer{B: r.text[:0]}, 0
+	add := func(name string, value []byte) {
+		fields.BulkString(name)
+		fields.Bulk(value)
+		words += 2
+	}
+	r.EachField(f, d, now, add)
+	r.ServerFields(d, add)
+	w.Array(5)
+	w.Int(int64(d.Status()))
+	w.Array(words)
+	w.B = append(w.B, fields.B...)
+	r.text = fields.B[:0]
+	if d.Allowed {
+		delay, _ := d.Delay()
+		w.Bulk(nil)
+		w.Int(max(delay, d.Wait).Milliseconds()) // Wait has it even if this node does not know the policy yet
+		return
+	}
+	r.text = r.AppendBody(r.text, d, code, nil)
+	w.Bulk(r.text)
+	w.Int(Millis(d.Wait))
+}
+
+// Millis converts a wait for a reply, in which −1 means never.
+func Millis(d time.Duration) int64 {
+	if d == answer.Never {
+		return -1
+	}
+	return d.Milliseconds()
+}
+
+// Duration is the inverse of Millis.
+func Duration(ms int64) time.Duration {
+	const most = int64(1<<63-1) / int64(time.Millisecond)
+	if ms < 0 {
+		return answer.Never
+	}
+	return time.Duration(min(ms, most)) * time.Millisecond
+}

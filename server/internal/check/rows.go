@@ -1,0 +1,160 @@
+package check
+
+import (
+	"github.com/stint-dev/stint/engine/limit"
+	"github.com/stint-dev/stint/engine/policy"
+	"github.com/stint-dev/stint/server/resp"
+)
+
+// Reason is the word that explains a row: a policy.Reason, or the failure mode that has answered. A later release may
+// send others.
+type Reason string
+
+// The reasons that the server acts on.
+const (
+	ReasonOK      Reason = "ok"
+	ReasonQuota   Reason = "quota"
+	ReasonReduced Reason = "reduced"
+	ReasonBanned  Reason = "banned"
+	ReasonExempt  Reason = "exempt"
+	ReasonBlocked Reason = "blocked"
+	ReasonShadow  Reason = "shadow"
+	ReasonRepeat  Reason = "repeat"
+
+	ReasonOpen   Reason = "open"
+	ReasonClosed Reason = "closed"
+	ReasonLocal  Reason = "local"
+	ReasonError  Reason = "error" // the limit was not decided, and neither allows nor denies
+)
+
+var reasons = [...]Reason{
+	ReasonOK, ReasonQuota, ReasonReduced, ReasonBanned, ReasonExempt, ReasonBlocked, ReasonShadow, ReasonRepeat,
+	ReasonOpen, ReasonClosed, ReasonLocal, ReasonError,
+}
+
+// reasonOf allocates only for a word that this release does not know.
+func reasonOf(word []byte) Reason {
+	for _, r := range &reasons {
+		if string(word) == string(r) {
+			return r
+		}
+	}
+	return Reason(word)
+}
+
+// ReasonOfMode returns the reason of a limit that a failure mode has answered.
+func ReasonOfMode(mode policy.FailMode) Reason { return Reason(mode.String()) }
+
+// IsFailureMode reports whether the store has not decided the limit.
+func (r Reason) IsFailureMode() bool {
+	return r == ReasonOpen || r == ReasonClosed || r == ReasonLocal || r == ReasonError
+}
+
+// IsBlockOrBan reports whether the key is denied whatever its counter says.
+func (r Reason) IsBlockOrBan() bool { return r == ReasonBlocked || r == ReasonBanned }
+
+// Row is the result of one limit.
+type Row struct {
+	limit.Result
+	Reason Reason
+
+	Policy []byte // only in LIMITALL and CHECK
+
+	// Not in ENFORCE.
+	HasLease bool   // the policy limits concurrency, so the row has the field
+	Lease    []byte // nil: none is held
+
+	Error string // only in ENFORCE: the error reply that says why the limit was not decided
+}
+
+// FirstDenied returns the index of the first row that denies, or −1.
+func FirstDenied(rows []Row) int {
+	for i := range rows {
+		if rows[i].Allowed == 0 {
+			return i
+		}
+	}
+	return -1
+}
+
+// WaitMs returns the wait of a check whose limits are all or nothing: until all that deny would allow, or −1 for never.
+// If none denies, it is the longest delay.
+func WaitMs(rows []Row) int64 {
+	allowed := FirstDenied(rows) < 0
+	longest := uint64(0) // unsigned, so that −1 is the longest
+	for i := range rows {
+		if allowed || rows[i].Allowed == 0 {
+			longest = max(longest, uint64(rows[i].WaitMs))
+		}
+	}
+	return int64(longest)
+}
+
+// WriteLimitReply writes the reply to LIMIT.
+func WriteLimitReply(w *resp.Writer, r *Row) {
+	more := 1
+	if r.HasLease {
+		more++
+	}
+	w.Ints5And(more, r.Allowed, r.Limit, r.Remaining, r.WaitMs, r.ResetMs)
+	r.writeReasonAndLease(w)
+}
+
+// WriteLimitAllReply writes the reply to LIMITALL.
+func WriteLimitAllReply(w *resp.Writer, rows []Row) {
+	if denied := FirstDenied(rows); denied < 0 {
+		w.B = append(w.B, "*4\r\n:1\r\n:-1\r\n"...)
+	} else {
+		w.B = append(w.B, "*4\r\n:0\r\n"...)
+		w.Int(int64(denied))
+	}
+	w.Int(WaitMs(rows))
+	WriteRows(w, rows)
+}
+
+// WriteRows writes the last field of the replies to LIMITALL and CHECK.
+func WriteRows(w *resp.Writer, rows []Row) {
+	w.Array(len(rows))
+	for i := range rows {
+		r := &rows[i]
+		if r.HasLease {
+			w.Array(8)
+		} else {
+			w.Array(7)
+		}
+		w.Bulk(r.Policy)
+		w.Int(r.Allowed)
+		w.Int(r.Limit)
+		w.Int(r.Remaining)
+		w.Int(r.WaitMs)
+		w.Int(r.ResetMs)
+		r.writeReasonAndLease(w)
+	}
+}
+
+// WriteEnforceReply writes the reply to ENFORCE.
+func WriteEnforceReply(w *resp.Writer, rows []Row) {
+	w.Array(len(rows))
+	for i := range rows {
+		r := &rows[i]
+		w.Ints5And(2, r.Allowed, r.Limit, r.Remaining, r.WaitMs, r.ResetMs)
+		r.writeReason(w)
+		w.BulkString(r.Error)
+	}
+}
+
+// writeReason skips the search for line breaks of Writer.Simple, since a reason is one word.
+func (r *Row) writeReason(w *resp.Writer) {
+	w.B = append(append(append(w.B, '+'), r.Reason...), '\r', '\n')
+}
+
+func (r *Row) writeReasonAndLease(w *resp.Writer) {
+	r.writeReason(w)
+	switch {
+	case !r.HasLease:
+	case r.Lease == nil:
+		w.Null()
+	default:
+		w.Bulk(r.Lease)
+	}
+}

@@ -1,0 +1,112 @@
+package check
+
+import (
+	"iter"
+	"log/slog"
+	"sync/atomic"
+	"time"
+)
+
+// WiringCause is a way in which a gateway is misconfigured.
+type WiringCause uint8
+
+// The causes.
+const (
+	WiringEnvoyHTTP1 WiringCause = iota
+	WiringEnvoyNoToken
+	WiringEnvoyWrongToken
+	WiringEnvoyNoRules
+	WiringEnvoyUnknownDomain
+	WiringEnvoyUnknownService
+	WiringEnvoyMalformed
+	WiringEnvoyTooLarge
+	WiringNoToken
+	WiringWrongToken
+	WiringNoRules
+	WiringNoForwardedURI
+	WiringNoForwardedMethod
+	WiringNoForwardedHost
+	WiringNoForwardedFor
+	WiringUnknownPolicy
+	WiringDelay
+	WiringMalformed
+	WiringTooLarge
+	WiringTLS
+	WiringAdminPort
+	WiringPlaintext
+	WiringHandshake
+	WiringGRPCPort
+	WiringBadCost
+	numWiringCauses
+)
+
+const failsOpen = "; unless failure_mode_deny is set, requests pass unlimited"
+
+// wiringCauses has the label of each cause in metrics, and a warning that names the fix.
+var wiringCauses = [numWiringCauses]struct{ label, warning string }{
+	WiringEnvoyHTTP1:          {"envoy_http1", "Envoy calls over HTTP/1.1, where it drops the gRPC status: set http2_protocol_options on its cluster for stint" + failsOpen},
+	WiringEnvoyNoToken:        {"envoy_no_token", "Envoy sends no token: add x-stint-token to initial_metadata of its grpc_service" + failsOpen},
+	WiringEnvoyWrongToken:     {"envoy_wrong_token", "Envoy sends a wrong token: x-stint-token in initial_metadata must match --http-token-file" + failsOpen},
+	WiringEnvoyNoRules:        {"envoy_no_rules", "Envoy calls, but there are no rules for it: start stint with --envoy-rules, or give them with stint apply" + failsOpen},
+	WiringEnvoyUnknownDomain:  {"envoy_unknown_domain", "Envoy names an unknown domain: the filter's domain must match one in --envoy-rules; requests pass unlimited"},
+	WiringEnvoyUnknownService: {"envoy_unknown_service", "a gRPC call is for a service or method that stint lacks: use Envoy's ratelimit filter with transport_api_version: V3" + failsOpen},
+	WiringEnvoyMalformed:      {"envoy_malformed", "a call of the rate limit service is invalid: send one message, uncompressed or in gzip, with a domain and descriptors" + failsOpen},
+	WiringEnvoyTooLarge:       {"envoy_too_large", "a call of the rate limit service is too large: give the route fewer rate_limits, or shorter values" + failsOpen},
+	WiringNoToken:             {"no_token", "an HTTP check has no token and gets 401: send the token of --http-token-file in X-Stint-Token"},
+	WiringWrongToken:          {"wrong_token", "an HTTP check has a wrong token and gets 401: X-Stint-Token must match --http-token-file"},
+	WiringNoRules:             {"no_rules", "a gateway calls /check, but there are no rules, and it gets 404: start stint with --rules, or give them with stint apply"},
+	WiringNoForwardedURI:      {"no_forwarded_uri", "a rule needs the path, but every request looks like /: make the gateway set X-Forwarded-Uri"},
+	WiringNoForwardedMethod:   {"no_forwarded_method", "a rule needs the method, but sees that of the check: make the gateway set X-Forwarded-Method"},
+	WiringNoForwardedHost:     {"no_forwarded_host", "a rule needs the host, but sees that of the check: make the gateway set X-Forwarded-Host, or with --forwarded-header forwarded, host= in Forwarded"},
+	WiringNoForwardedFor:      {"no_forwarded_for", "a rule needs the caller's address, but sees only the gateway's: make the gateway set X-Forwarded-For, or with --forwarded-header forwarded, for= in Forwarded"},
+	WiringUnknownPolicy:       {"unknown_policy", "a rule names a policy that does not exist, so it limits nothing: create it with POLICY SET or --policies, or correct the rule"},
+	WiringDelay:               {"delay", "a leaky bucket delays a request, but gateways forward it at once: use token-bucket, or make the gateway or backend wait for X-RateLimit-Delay-Ms"},
+	WiringMalformed:           {"malformed", "a request to --http-addr is not valid HTTP: Redis clients belong on --addr, Envoy needs http2_protocol_options, and the PROXY protocol must be off"},
+	WiringTooLarge:            {"too_large", "a request to --http-addr has more than 32 KiB of headers and gets 431: make the gateway forward only those that rules need"},
+	WiringTLS:                 {"tls", "a client starts TLS on --http-addr or --grpc-addr, which has none: begin the address with tls:, or use http:// and remove transport_socket from Envoy's cluster for stint"},
+	WiringAdminPort:           {"admin_port", "a check or gRPC call arrives at --admin-addr, which decides nothing: point the gateway at --http-addr, or Envoy at --grpc-addr"},
+	WiringPlaintext:           {"plaintext", "a client speaks without TLS to a tls: address of --http-addr or --grpc-addr: use https://, or add a transport_socket to Envoy's cluster for stint"},
+	WiringHandshake:           {"tls_handshake", "a TLS handshake on --http-addr or --grpc-addr fails: the gateway must trust --tls-cert, and with --tls-ca present a certificate that it accepts"},
+	WiringGRPCPort:            {"grpc_port", "a request to --grpc-addr is not HTTP/2: HTTP checks belong on --http-addr, Redis clients on --addr, and the PROXY protocol must be off"},
+	WiringBadCost:             {"bad_cost", "the header with a rule's cost is no number, so the request costs 1: make the gateway send one like 900"},
+}
+
+// warnEvery is the least time between two warnings for one cause.
+const warnEvery = time.Minute
+
+// WiringErrors counts and logs the requests that show a misconfigured gateway. Most gateways fail open, so without it a
+// wrong address or token would turn all limits off unnoticed. The zero value is ready, and safe for concurrent use.
+type WiringErrors struct {
+	of [numWiringCauses]struct {
+		count  atomic.Int64
+		warned atomic.Pointer[time.Time]
+	}
+}
+
+// Report counts a request, and warns with args as attributes. Each cause has its own rate limit, so that a
+// frequent one hides no other.
+func (e *WiringErrors) Report(log *slog.Logger, c WiringCause, args ...any) {
+	of := &e.of[c]
+	n := of.count.Add(1)
+	last := of.warned.Load()
+	if last != nil && time.Since(*last) < warnEvery {
+		return
+	}
+	if now := time.Now(); of.warned.CompareAndSwap(last, &now) {
+		log.With("cause", wiringCauses[c].label, "count", n).Warn(wiringCauses[c].warning, args...)
+	}
+}
+
+// All yields the label and the count of every cause, also if that is 0.
+func (e *WiringErrors) All() iter.Seq2[string, int64] {
+	return func(yield func(string, int64) bool) {
+		for c := range wiringCauses {
+			if !yield(wiringCauses[c].label, e.of[c].count.Load()) {
+				return
+			}
+		}
+	}
+}
+
+// Clip bounds a client's text for the log.
+func Clip[T string | []byte](text T) string { return string(text[:min(len(text), 100)]) }

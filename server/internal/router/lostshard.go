@@ -1,0 +1,84 @@
+package router
+
+import (
+	"slices"
+
+	"github.com/stint-dev/stint/engine/policy"
+	"github.com/stint-dev/stint/engine/store"
+	"github.com/stint-dev/stint/server/ask"
+	"github.com/stint-dev/stint/server/command"
+	"github.com/stint-dev/stint/server/internal/check"
+)
+
+// answerLostShards answers the limits of shards that are down by their failure modes, so that the others are still
+// enforced.
+func (s *spanning) answerLostShards() {
+	var lost []int
+	var worst result
+	for i := range s.rows {
+		if down := s.rows[i].down; down.outcome != store.Decided {
+			lost = append(lost, i)
+			if down.outcome > worst.outcome {
+				worst = down
+			}
+		}
+	}
+	if len(lost) == 0 {
+		return
+	}
+	if s.failsAsWhole(worst) && worst.outcome > s.failure.outcome {
+		s.failure = worst
+	}
+	if s.failed() {
+		return
+	}
+	part := *s.request
+	part.Args = s.encodeLimits(lost)
+	reply, failed := s.Asker.AnswerLostShard(&part, s.chosenModes(lost), worst.why.String(), s.isDenied())
+	if failed && s.command == check.CmdLimitAll {
+		s.failure = worst
+		return
+	}
+	s.readRows(lost, result{reply: reply})
+	for _, i := range lost {
+		if r := &s.rows[i]; r.Reason == check.ReasonError { // ENFORCE says why, as for any limit that fails in that mode
+			r.Error = command.ErrDown(worst.why.String())
+		}
+	}
+}
+
+// failsAsWhole reports whether the request gets the outcome of its worst shard, as it would without shards. ask.Asker
+// then applies the failure modes, and marks its answer for a client that can try another node.
+func (s *spanning) failsAsWhole(worst result) bool {
+	limitAll := s.command == check.CmdLimitAll
+	switch {
+	case s.resent, limitAll && worst.outcome == store.Unknown:
+		return true
+	case s.decided:
+		return false
+	}
+	// The Asker cannot tell whether any shard has answered. Beside a limit in mode error it leaves the modes to the router.
+	return !limitAll || worst.why.Cause != store.CauseSomeKeys || !s.hasModeError()
+}
+
+func (s *spanning) hasModeError() bool {
+	limits := make([]ask.Limit, len(s.check.Limits))
+	for i := range limits {
+		limits[i].Policy = s.check.Limits[i].Policy
+		if i < len(s.modes) {
+			limits[i].Fail = s.modes[i]
+		}
+	}
+	return s.Asker.FailMode(limits) == policy.FailError
+}
+
+// chosenModes returns the failure modes that the caller chose for some limits. A sidecar's are in the words of ENFORCE.
+func (s *spanning) chosenModes(limits []int) (modes []policy.FailMode) {
+	if len(s.modes) <= slices.Max(limits) {
+		return nil
+	}
+	for _, i := range limits {
+		modes = append(modes, s.modes[i])
+	}
+	return modes
+}
