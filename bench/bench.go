@@ -33,7 +33,8 @@ type run struct {
 	cloudDir string             // of those in the cloud profile
 	kept     map[string]*server // by subject, until the end of the part
 	peer     peer
-	ratio    string // names what is divided by what
+	baseline program // the release that check costs are compared with
+	ratio    string  // names what is divided by what
 	report   report
 }
 
@@ -43,7 +44,7 @@ func parseOptions(args []string) (options, error) {
 	f.StringVar(&o.server, "peer", "redis-server", "the redis-server or valkey-server `program` to compare with")
 	f.StringVar(&o.ref, "ref", "", "compare with this `commit` instead of a peer")
 	f.StringVar(&o.newer, "new", "", "measure this `commit` instead of the working tree")
-	only := f.String("only", "", "measure only these `tables`, separated by commas: "+strings.Join(partNames, ", ")+", or those that are not published: "+strings.Join(extraNames, ", ")+"; or the rows where 'table: row' matches a regexp. -ref has results, durability, failover, commands, limiters, zset and memory, and also start and engine")
+	only := f.String("only", "", "measure only these `tables`, separated by commas: "+strings.Join(partNames, ", ")+", or those that are not published: "+strings.Join(extraNames, ", ")+"; or the rows where 'table: row' matches a regexp. -ref has results, durability, failover, commands, limiters, check-cost, zset and memory, and also instructions, start and engine")
 	f.IntVar(&o.rounds, "rounds", 0, "rounds of every table (default: each has its own)")
 	f.DurationVar(&o.duration, "d", 400*time.Millisecond, "duration of one measurement of results; the other tables scale with it")
 	f.StringVar(&o.flags, "flags", "", "more flags for stint, separated by spaces")
@@ -64,7 +65,7 @@ func parseOptions(args []string) (options, error) {
 	case whole:
 		o.tables = names
 		fallthrough
-	case among(slices.Concat(partNames, extraNames)):
+	case among(slices.Concat(partNames, extraNames, commitNames)):
 		*only = "^(" + strings.Join(names, "|") + "):"
 	}
 	o.only, err = regexp.Compile(*only)
@@ -131,11 +132,16 @@ func sideBySide(ctx context.Context, args []string) error {
 
 // prepare finds and builds the servers, and plans the run.
 func (r *run) prepare(ctx context.Context) ([]part, error) {
+	if r.wantsCounts() {
+		if err := findValgrind(); err != nil {
+			return nil, err
+		}
+	}
 	var old program
 	var err error
 	if r.ref != "" {
 		old, err = build(ctx, r.dir, r.ref)
-	} else {
+	} else if r.wantsPeer() {
 		r.peer, err = findPeer(r.server)
 		if err == nil {
 			err = r.peer.identify(ctx, r)
@@ -143,6 +149,10 @@ func (r *run) prepare(ctx context.Context) ([]part, error) {
 	}
 	if err == nil && r.ref == "" && r.wantsCloud() {
 		err = r.prepareCloud(ctx)
+	}
+	if err == nil && r.wantsBaseline() {
+		r.baseline, err = build(ctx, r.dir, baselineCommit)
+		r.baseline.name, r.baseline.flags = baselineName, strings.Fields(r.flags)
 	}
 	if err != nil {
 		return nil, err
@@ -161,6 +171,22 @@ func (r *run) prepare(ctx context.Context) ([]part, error) {
 		return r.againstCommit(old, p), nil
 	}
 	return r.againstPeer(p), nil
+}
+
+// wantsPeer tells whether the run needs Redis or Valkey.
+func (r *run) wantsPeer() bool { return r.ref == "" && !r.report.onlyCheckCost() }
+
+// wantsBaseline tells whether a row is to be compared with the baseline release.
+func (r *run) wantsBaseline() bool { return r.ref == "" && r.wantsCounts() }
+
+// wantsCounts tells whether instructions are to be counted. That needs valgrind.
+func (r *run) wantsCounts() bool {
+	trial := run{options: r.options}
+	if r.ref == "" {
+		return len(trial.checkCost(program{name: "stint"}, program{name: baselineName}).steps) > 0
+	}
+	p, old := program{name: cmp.Or(r.newer, "here")}, program{name: r.ref}
+	return len(trial.checkCost(p, old).steps)+len(trial.instructions(p, old).steps) > 0
 }
 
 // wantsCloud tells whether a row of the cloud profile is to be measured. Those need strace.

@@ -51,7 +51,7 @@ type job struct {
 	keys     int64
 	duration time.Duration
 	round    int   // seeds an open loop, so that all subjects of a round get the same schedule
-	n        int64 // requests for redis-benchmark, which cannot run for a duration
+	n        int64 // requests for redis-benchmark, which cannot run for a duration, or under callgrind
 }
 
 // outcome is what a generator reports.
@@ -63,19 +63,27 @@ type outcome struct {
 
 // runBuiltIn sends the job with package load.
 func (j job) runBuiltIn(ctx context.Context, addr string) (outcome, error) {
-	m, err := load.Run(ctx, load.Config{Addr: addr, Command: j.command, Trailer: j.trailer, Conns: j.conns, Pipeline: j.depth, Keys: j.keys, Duration: j.duration,
+	m, err := load.Run(ctx, load.Config{Addr: addr, Command: j.command, Trailer: j.trailer, Denial: j.denial, Conns: j.conns, Pipeline: j.depth, Keys: j.keys, Duration: j.duration,
 		Rate: float64(j.rate), Seed: uint64(j.rate<<16 + j.round)})
 	if err != nil {
 		return outcome{}, err
 	}
+	if err := j.verifyReplies(m); err != nil {
+		return outcome{}, err
+	}
+	return outcome{m.Requests, m.Rate(), 1000 * m.Latency(50).Seconds(), 1000 * m.Latency(99).Seconds()}, nil
+}
+
+// verifyReplies checks that all requests were denied, or none, as the job intends.
+func (j job) verifyReplies(m *load.Result) error {
 	var want int64
 	if j.refused {
 		want = m.Requests
 	}
 	if m.Refused != want {
-		return outcome{}, fmt.Errorf("%d of %d requests were refused instead of %d", m.Refused, m.Requests, want)
+		return fmt.Errorf("%d of %d requests were denied instead of %d", m.Refused, m.Requests, want)
 	}
-	return outcome{m.Requests, m.Rate(), 1000 * m.Latency(50).Seconds(), 1000 * m.Latency(99).Seconds()}, nil
+	return nil
 }
 
 // args is the command line of redis-benchmark. It has no --threads: with that, a
@@ -135,14 +143,24 @@ func parseCSV(text string) (outcome, error) {
 	return outcome{rate: v[0], p50: v[1], p99: v[2]}, nil
 }
 
-// verify checks by the server's INFO before and after a job that it did the work.
-func (j job) verify(before, after string) error {
+// verify checks by the server's INFO before and after a job of n requests that it did the work.
+func (j job) verify(before, after string, n int64) error {
 	rise := func(name string) int64 { return counterOf(after, name) - counterOf(before, name) }
-	if n := rise("total_error_replies"); n != 0 {
-		return fmt.Errorf("the server sent %d error replies", n)
+	if failed := rise("total_error_replies"); failed != 0 {
+		return fmt.Errorf("the server sent %d error replies", failed)
 	}
-	if j.counter != "" && rise(j.counter) != j.n {
-		return fmt.Errorf("%d requests were to be allowed, but %s rose by %d", j.n, j.counter, rise(j.counter))
+	if repeats := rise("receipts_repeats"); repeats != 0 {
+		return fmt.Errorf("%d requests repeated an ID", repeats)
+	}
+	if j.counter != "" && rise(j.counter) != n {
+		return fmt.Errorf("%d requests were to be allowed, but %s rose by %d", n, j.counter, rise(j.counter))
+	}
+	decided := "decisions_allowed"
+	if j.refused {
+		decided = "decisions_refused"
+	}
+	if j.decisions > 0 && rise(decided) != n*j.decisions {
+		return fmt.Errorf("%d decisions were due, but %s rose by %d", n*j.decisions, decided, rise(decided))
 	}
 	return nil
 }

@@ -48,9 +48,27 @@ func TestLoadMustHaveDoneItsWork(t *testing.T) {
 			info(111, 3): "rose by 101",
 			info(110, 5): "2 error replies",
 		} {
-			if err := (job{request: q, n: 100}).verify(info(10, 3), after); !strings.Contains(fmt.Sprint(err), want) {
+			if err := (job{request: q}).verify(info(10, 3), after, 100); !strings.Contains(fmt.Sprint(err), want) {
 				t.Errorf("%s: %v, want %s", q.command, err, want)
 			}
+		}
+	}
+}
+
+func TestChecksMustBeDecidedAsIntended(t *testing.T) {
+	two, denied := request{decisions: 2}, request{decisions: 1, refused: true}
+	for _, c := range []struct {
+		request
+		info, want string
+	}{
+		{two, "decisions_allowed:200", "<nil>"},
+		{two, "decisions_allowed:198", "rose by 198"},
+		{two, "decisions_allowed:200\nreceipts_repeats:1", "1 requests repeated an ID"},
+		{denied, "decisions_refused:100", "<nil>"},
+		{denied, "decisions_allowed:100", "decisions_refused rose by 0"},
+	} {
+		if err := (job{request: c.request}).verify("", c.info, 100); !strings.Contains(fmt.Sprint(err), c.want) {
+			t.Errorf("%q: %v, want %s", c.info, err, c.want)
 		}
 	}
 }

@@ -114,7 +114,7 @@ func (r *run) measureJob(ctx context.Context, t *table, row string, on *server, 
 	if err != nil {
 		return err
 	}
-	if err := j.verify(before, after); err != nil {
+	if err := j.verify(before, after, o.requests); err != nil {
 		return err
 	}
 	if cpuAfter <= cpuBefore {
@@ -133,7 +133,7 @@ func commandLine(args []string) string {
 	for i, arg := range args {
 		if arg == "" {
 			args[i] = "''"
-		} else if i == 0 || (args[0] == slowSyncs[0] && i == len(slowSyncs)) {
+		} else if i == 0 || (args[0] == slowSyncs[0] && i == len(slowSyncs)) || (args[0] == callgrindCommand[0] && i == len(callgrindCommand)) {
 			args[i] = filepath.Base(arg)
 		}
 	}

@@ -61,6 +61,8 @@ func (r *run) againstPeer(p program) []part {
 		results.ratios = append(results.ratios, ratio{at: cell{row, "CPU, floor ÷ INCR"}, of: cell{row, cpuColumn}, to: cell{shape.row(headline[1].name), cpuColumn}})
 	}
 	cloud, shards := r.cloud(p), shardRun{r, p, max(r.fills[0], 200_000)} // fewer keys move too fast to be watched
+	current := p
+	current.name = "stint"
 	pairs := func(list []pair) (subjects []subject) {
 		for _, q := range list {
 			subjects = append(subjects, subject{name: q.name + ", stint", side: stint, request: q.stint})
@@ -98,6 +100,7 @@ func (r *run) againstPeer(p program) []part {
 		shards.idle(),
 		shards.apply(),
 		r.receipts(p),
+		r.checkCost(current, r.baseline),
 		r.imports(p),
 		r.goBenchmark("receipt-memory", 1, "./engine", "Receipts", map[string]string{"bytes/receipt": "bytes a receipt", "log-bytes/op": "Raft log bytes a request"}),
 		r.goBenchmark("export", 1, "./cmd/stint/e2e/cluster", "UsageExport", map[string]string{"ns/op": "seconds", "peak-MiB": "peak resident set, MiB"}),
@@ -248,6 +251,8 @@ func (r *run) againstCommit(old, p program) []part {
 		r.faults("failover", 7, measureFailover, both("strict", 3, pair{name: "three nodes"})...),
 		r.requests("commands", 10, fewKeys, r.duration, pipelines(16), both("none", 1, commands...)),
 		r.requests("limiters", 5, fewKeys, r.duration, pipelines(16), both("none", 1, libraries...)),
+		r.checkCost(p, old),
+		r.instructions(p, old),
 		r.zset(5, subject{name: p.name, side: p.side("none", 1)}, subject{name: old.name, side: old.side("none", 1)}),
 		r.each("memory", 2, measureMemory, both("interval", 1, pair{name: "THROTTLE", stint: throttle})...),
 		r.startPart(p, old),

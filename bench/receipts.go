@@ -2,7 +2,6 @@ package main
 
 import (
 	"context"
-	"errors"
 	"fmt"
 )
 
@@ -30,13 +29,6 @@ func measureIDs(ctx context.Context, r *run, t *table, s subject) error {
 			return fmt.Errorf("create the keys: %w", err)
 		}
 		j.duration = 3 * r.flushCycle() // long enough that receipts expire
-		if err := r.measureJob(ctx, t, s.name, on, j); err != nil {
-			return err
-		}
-		after, err := on.nodes[0].info()
-		if numberOf(after, "receipts_repeats") > 0 {
-			return errors.New("an ID was sent twice")
-		}
-		return err
+		return r.measureJob(ctx, t, s.name, on, j)
 	})
 }

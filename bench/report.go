@@ -19,11 +19,11 @@ const published, pageName = "docs", "benchmarks.md"
 var (
 	// partNames each have a marked part of the page, as have "setup" and the companions.
 	partNames = []string{"results", "durability", "crash", "neighbours", "cluster", "cloud", "denials", "failover", "commands", "limiters", "zset", "memory", "check",
-		"flood", "shards", "limitall", "move", "receipts", "import", "receipt-memory", "export", "embedded", "loan", "hot-key", "borrowers", "gateways", "clients"}
+		"flood", "shards", "limitall", "move", "receipts", checkCostTable, "import", "receipt-memory", "export", "embedded", "loan", "hot-key", "borrowers", "gateways", "clients"}
 	// extraNames are measured on request, when their code has changed.
 	extraNames = []string{"journal", "stale", "users", "idle", "apply"}
 	// commitNames exist only with -ref.
-	commitNames = []string{"start", "engine"}
+	commitNames = []string{"start", "engine", instructionsTable}
 )
 
 // commandsDir has a file with the command lines of each published table.
@@ -48,11 +48,14 @@ func (r *report) covers(name string) bool {
 	return r.only == nil || slices.Contains(r.only, cmp.Or(companions[name], name))
 }
 
-// fitsPage reports whether the run may write to the published page, all of whose tables are of one commit and machine.
+// onlyCheckCost reports whether the run measures no other table. That one needs no peer, and states its own setup.
+func (r *report) onlyCheckCost() bool { return slices.Equal(r.only, []string{checkCostTable}) }
+
+// fitsPage reports whether the run may write to the published page, whose other tables are of one commit and machine.
 func (r *report) fitsPage() bool {
 	page, _ := os.ReadFile(filepath.Join(published, pageName))
 	_, undated, _ := strings.Cut(r.setup, "\n")
-	return r.only == nil || strings.Contains(string(page), undated)
+	return r.only == nil || r.onlyCheckCost() || strings.Contains(string(page), undated)
 }
 
 // table returns the table of that name, which it creates if necessary.
@@ -93,6 +96,9 @@ func (r *report) page() (string, error) {
 	for _, name := range append(slices.Sorted(maps.Keys(companions)), partNames...) {
 		t := r.table(name)
 		parts[name] = t.text()
+		if t.setup != "" {
+			parts[name] += "\n" + t.setup
+		}
 		if r.table(cmp.Or(companions[name], name)).failed || t.failed {
 			parts[name] = missing + " Run `make bench ARGS='-only " + cmp.Or(companions[name], name) + "'`.\n"
 		}
@@ -176,7 +182,10 @@ func (r *run) describe() {
 	setup := fmt.Sprintf("- Date: %s\n- Hardware: %s, %d cores, %.0f GiB, %s, data on %s\n- Versions: stint %s (%s, PGO)",
 		time.Now().UTC().Format(time.DateOnly), fieldOf(string(cpu), "model name"), runtime.NumCPU(), numberOf(string(memory), "MemTotal")/(1<<20),
 		said("uname", "-srm"), strings.TrimPrefix(said("df", "--output=fstype", r.dir), "Type\n"), commit, runtime.Version())
-	if r.ref == "" {
+	if r.wantsBaseline() {
+		r.report.table(checkCostTable).setup = setup + ", and " + baselineName + " (" + baselineCommit + "), built alike\n"
+	}
+	if r.wantsPeer() {
 		peer := r.peer.name + " " + r.peer.version
 		tool, _, _ := strings.Cut(said(r.peer.benchmark, "--version"), " (")
 		setup += ", " + peer + ", " + tool

@@ -159,8 +159,8 @@ func TestAPartRewritesOnlyItself(t *testing.T) {
 			}
 			old := strings.Split(read(t, pageName), "<!-- ")
 			r.report.only = r.tables
-			if r.report.fitsPage() {
-				t.Error("a table of another machine would be published")
+			if fits := r.report.fitsPage(); fits != (name == checkCostTable) {
+				t.Errorf("published from another machine: %v", fits)
 			}
 			if err := r.report.publish(published); err != nil {
 				t.Fatal(err)

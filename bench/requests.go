@@ -4,6 +4,7 @@ import (
 	"crypto/sha1"
 	"embed"
 	"fmt"
+	"net/http"
 	"strings"
 )
 
@@ -12,6 +13,10 @@ type request struct {
 	command string // as in load.Config
 	trailer string // as in load.Config
 	refused bool   // every measured request must be refused; otherwise none may be
+	denial  int    // as in load.Config
+
+	// decisions, if not 0, is how many INFO must count for each request. A reply by a failure mode is not among them.
+	decisions int64
 
 	// counter is the INFO field that rises by one for each allowed request. A request
 	// that has one is sent by redis-benchmark, which does not look into replies. The
@@ -77,6 +82,21 @@ var commands = []pair{
 	{name: "CL.THROTTLE", stint: request{command: "CL.THROTTLE c:# 1000000 1 3600", refused: true}},
 }
 
+// receiptTTL and requestID are what the Python and Node.js packages add to a check, with a timeout of one second.
+// The ID has 22 bytes, as theirs have.
+const (
+	receiptTTL = "TTL 3000ms"
+	requestID  = " ID request-id% " + receiptTTL
+)
+
+// checks are what the packages send, and THROTTLE as the cheapest check. The warm-up empties the buckets of "single".
+var checks = []pair{
+	{name: "CHECK", stint: request{command: "CHECK p1 u:# 1" + requestID, denial: http.StatusTooManyRequests, decisions: 1}},
+	{name: "CHECK denied", stint: request{command: "CHECK single u:# 1" + requestID, denial: http.StatusTooManyRequests, decisions: 1, refused: true}},
+	{name: "CHECK of 2", stint: request{command: "CHECK p1 u:# 1 monthly u:# 1" + requestID, denial: http.StatusTooManyRequests, decisions: 2}},
+	{name: "THROTTLE", stint: request{command: throttle.command, decisions: 1}},
+}
+
 // libraries are what limiter libraries for Redis send: a script for each family of
 // them, and the commands of those that need none.
 var libraries = []pair{
@@ -114,5 +134,7 @@ func setup() [][]any {
 	for _, name := range []string{"p1", "p2", "p3"} {
 		list = append(list, []any{"POLICY", "SET", name, "token-bucket", 1000000, "1/h"})
 	}
-	return list
+	return append(list,
+		[]any{"POLICY", "SET", "single", "token-bucket", 1, "1/h"},
+		[]any{"POLICY", "SET", "monthly", "calendar-window", 1000000, "month"})
 }

@@ -17,6 +17,7 @@ type table struct {
 	ratios        []ratio
 	printed       string   // the table as another program has printed it, instead of values
 	notes         []string // why a row is missing
+	setup         string   // as in report, for a table that can be published alone
 	commands      []string // that were run
 	failed        bool     // its measurement has ended with an error
 	round         int      // the current one

@@ -100,7 +100,7 @@ func measureSet(on *server, commands string, members int, duration time.Duration
 	}
 	size, errSize := redis.Int(c.Do("ZCARD", key))
 	recent, errRecent := redis.Int(c.Do("ZCOUNT", key, now-members+1, now))
-	if err := errors.Join(errSize, errRecent, job{}.verify(before, after)); err != nil {
+	if err := errors.Join(errSize, errRecent, job{}.verify(before, after, 0)); err != nil {
 		return 0, err
 	}
 	if size != members || recent != members {

@@ -33,6 +33,9 @@ type Config struct {
 	// awaited, but it does not count as a request.
 	Trailer string
 
+	// Denial is the first integer in the reply to a denied request, such as CHECK's status 429.
+	Denial int
+
 	// Duration is how long random keys are asked for. If it is 0, the run ends
 	// when each key was asked for once.
 	Duration time.Duration
@@ -47,7 +50,7 @@ type Config struct {
 // Result is what a run measured.
 type Result struct {
 	Requests int64 // that were answered
-	Refused  int64 // those in whose reply the first integer is 0, as a limiter refuses
+	Refused  int64 // those in whose reply the first integer is Config.Denial
 	Elapsed  time.Duration
 	trips    []time.Duration // from when each pipeline was due to having its last reply
 }

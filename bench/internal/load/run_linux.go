@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"math/rand/v2"
 	"net"
+	"strconv"
 	"syscall"
 	"time"
 )
@@ -16,6 +17,7 @@ import (
 type generator struct {
 	Config
 	trailer pipeline // empty if there is none
+	denial  string   // Config.Denial in decimal
 	epoll   int
 	conns   []*conn
 	next    int64     // key, when each is asked for once
@@ -47,7 +49,7 @@ func run(ctx context.Context, c Config) (*Result, error) {
 	if c.Rate <= 0 {
 		c.Seed = rand.Uint64() // so that loads which run side by side ask for different keys
 	}
-	g := &generator{Config: c, epoll: epoll, random: rand.New(rand.NewPCG(c.Seed, 0))}
+	g := &generator{Config: c, denial: strconv.Itoa(c.Denial), epoll: epoll, random: rand.New(rand.NewPCG(c.Seed, 0))}
 	if c.Trailer != "" {
 		g.trailer = *encode(c.Trailer, 1)
 	}
@@ -238,7 +240,7 @@ func (g *generator) count(c *conn) error {
 		if c.waiting == 1 {
 			commands += g.trailer.commands
 		}
-		size, refused, err := nextReply(c.in[from:c.filled], commands)
+		size, refused, err := nextReply(c.in[from:c.filled], commands, g.denial)
 		if err != nil {
 			return err
 		}

@@ -71,9 +71,9 @@ func (p *pipeline) write(i int, slots []int, n int64) {
 }
 
 // nextReply measures the reply to a request of so many commands at the start of b: its
-// length, 0 if it is not complete, and whether the first integer in it is 0. It does not
+// length, 0 if it is not complete, and whether the first integer in it is denial. It does not
 // allocate.
-func nextReply(b []byte, commands int) (size int, refused bool, err error) {
+func nextReply(b []byte, commands int, denial string) (size int, refused bool, err error) {
 	integers := 0
 	for open := commands; open > 0; open-- { // values still to come: an array adds its elements
 		end := bytes.IndexByte(b[size:], '\n')
@@ -92,7 +92,7 @@ func nextReply(b []byte, commands int) (size int, refused bool, err error) {
 		case ':':
 			integers++
 			if integers == 1 {
-				refused = string(text) == "0"
+				refused = string(text) == denial
 			}
 		case '$', '*':
 			n, ok := length(text)

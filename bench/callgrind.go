@@ -1,0 +1,158 @@
+package main
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"io/fs"
+	"os"
+	"os/exec"
+	"path/filepath"
+	"slices"
+	"strconv"
+	"strings"
+
+	"github.com/stint-dev/stint/bench/internal/load"
+)
+
+const (
+	instructionsColumn = "instructions"
+
+	// callgrindOutput and vgdbPrefix are in the server's directory.
+	callgrindOutput = "callgrind.out"
+	vgdbPrefix      = "--vgdb-prefix=./vgdb"
+)
+
+// callgrindCommand precedes a server's command line. Callgrind cannot follow the signals with which Go preempts
+// goroutines. Garbage collection is off, because when it runs, and for how long its workers spin, changes a count by
+// 10 %. Counting starts later, which leaves out the start and the creation of keys.
+var callgrindCommand = []string{"env", "GODEBUG=asyncpreemptoff=1", "GOGC=off", "valgrind", "--tool=callgrind", "--instr-atstart=no", vgdbPrefix, "--callgrind-out-file=" + callgrindOutput}
+
+// findValgrind returns an error if instructions cannot be counted on this machine.
+func findValgrind() error {
+	for _, name := range []string{"valgrind", "vgdb"} {
+		if _, err := exec.LookPath(name); err != nil {
+			return fmt.Errorf("counting instructions needs %s on PATH: install the package valgrind, or use -only to choose tables other than %s and %s", name, checkCostTable, instructionsTable)
+		}
+	}
+	return nil
+}
+
+// underCallgrind returns the subject, which must be a single node, as its instructions are counted.
+//
+// Callgrind slows the server about 50 times, but not its clock. Flushes and the expiry of receipts would therefore
+// weigh that much more per request, and more still on a busy machine. So both are put off until after the count.
+func (s subject) underCallgrind() subject {
+	native := s.args
+	var flags []string
+	if s.persists {
+		flags = []string{"--interval", "1h"}
+	}
+	s.args = func(i int, addrs []string) []string { return slices.Concat(callgrindCommand, native(i, addrs), flags) }
+	s.command = strings.Replace(s.command, receiptTTL, "TTL 600000ms", 1)
+	return s
+}
+
+// countStep returns a step that counts the instructions of n requests, and adds the count per request to a table.
+// It runs only in the first round, because counts vary far less than times.
+func (r *run) countStep(t *table, s subject, shape shape, n int64) step {
+	s = s.underCallgrind()
+	row := shape.row(s.name)
+	return step{row + ", under callgrind", s.optional, func(ctx context.Context) error {
+		if t.round > 0 {
+			return nil
+		}
+		t.commands = append(t.commands, "# "+row+", instructions", commandLine(s.args(0, shownAddrs)), fmt.Sprintf("#   built-in generator, %d times: %s", n, s.command))
+		return r.with(ctx, s.side, func(on *server) error {
+			count, err := countInstructions(ctx, on, job{request: s.request, shape: shape, keys: min(fewKeys, n/2), n: n})
+			if err == nil {
+				t.add(row, instructionsColumn, count)
+			}
+			return err
+		})
+	}}
+}
+
+// countInstructions creates the job's keys on a server under callgrind, and returns the instructions per request of all
+// its threads. That is the difference between two loads that differ by j.n requests, so what a load costs once, such as
+// opening its connections, cancels out.
+func countInstructions(ctx context.Context, on *server, j job) (float64, error) {
+	node := on.nodes[0]
+	if _, err := load.Run(ctx, load.Config{Addr: node.addr, Command: j.command, Conns: j.conns, Pipeline: j.depth, Keys: j.keys}); err != nil {
+		return 0, fmt.Errorf("create the keys: %w", err)
+	}
+	if err := node.controlCallgrind(ctx, "instrumentation", "on"); err != nil {
+		return 0, err
+	}
+	base := int64(j.conns * j.depth) // one pipeline on each connection
+	short, err := countLoad(ctx, node, j, base)
+	if err != nil {
+		return 0, err
+	}
+	long, err := countLoad(ctx, node, j, base+j.n)
+	if err != nil {
+		return 0, err
+	}
+	if long <= short {
+		return 0, fmt.Errorf("callgrind counted %.0f instructions for %d requests, and %.0f for %d", short, base, long, base+j.n)
+	}
+	return (long - short) / float64(j.n), nil
+}
+
+// countLoad sends n requests of a job, verifies them, and returns the instructions that they took in all.
+func countLoad(ctx context.Context, node *process, j job, n int64) (float64, error) {
+	// A load without a duration asks once for each of its numbers, so these repeat the keys.
+	numbers := make([]int64, n)
+	for i := range numbers {
+		numbers[i] = int64(i) % j.keys
+	}
+	before, err := node.info()
+	if err != nil {
+		return 0, err
+	}
+	if err := node.controlCallgrind(ctx, "zero"); err != nil {
+		return 0, err
+	}
+	result, err := load.Run(ctx, load.Config{Addr: node.addr, Command: j.command, Denial: j.denial, Conns: j.conns, Pipeline: j.depth, Keys: n, Numbers: numbers})
+	if err != nil {
+		return 0, err
+	}
+	total, err := node.dumpInstructions(ctx)
+	if err != nil {
+		return 0, err
+	}
+	after, err := node.info()
+	if err != nil {
+		return 0, err
+	}
+	return total, errors.Join(j.verifyReplies(result), j.verify(before, after, n))
+}
+
+// dumpInstructions returns the instructions of the process since callgrind's counters were last zeroed.
+func (p *process) dumpInstructions(ctx context.Context) (float64, error) {
+	if err := p.controlCallgrind(ctx, "dump"); err != nil {
+		return 0, err
+	}
+	// Callgrind numbers its dumps. Each is removed once it is read, so there is one.
+	paths, err := fs.Glob(os.DirFS(p.dir), callgrindOutput+".*")
+	if err != nil || len(paths) != 1 {
+		return 0, fmt.Errorf("expected one dump of callgrind in %s, found %q", p.dir, paths)
+	}
+	path := filepath.Join(p.dir, paths[0])
+	dump, err := os.ReadFile(path)
+	if err != nil {
+		return 0, err
+	}
+	return numberOf(string(dump), "totals"), os.Remove(path)
+}
+
+// controlCallgrind sends a monitor command to the callgrind that runs the process, and waits until it is done.
+func (p *process) controlCallgrind(ctx context.Context, command ...string) error {
+	cmd := exec.CommandContext(ctx, "vgdb", append([]string{vgdbPrefix, "--pid=" + strconv.Itoa(p.cmd.Process.Pid)}, command...)...)
+	cmd.Dir = p.dir
+	output, err := cmd.CombinedOutput()
+	if err != nil {
+		return fmt.Errorf("vgdb %s: %w\n%s", strings.Join(command, " "), err, output)
+	}
+	return nil
+}
