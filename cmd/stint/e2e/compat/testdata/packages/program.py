@@ -7,7 +7,7 @@ import asyncio
 import json
 import sys
 from contextlib import contextmanager
-from datetime import datetime, timezone
+from datetime import datetime
 
 import stint
 import stint.asgi
@@ -66,7 +66,7 @@ def check_reservations(limiter):
         raise ZeroDivisionError
     with raises(stint.Denied), limiter.reserve("tokens", "acme", 900):
         pass
-    june, july = (datetime(2020, month, 1, tzinfo=timezone.utc) for month in (6, 7))
+    june, july = (datetime.fromisoformat(f"2020-{month}-01T00:00+00:00") for month in ("06", "07"))
     equal(limiter.usage("tokens", "acme"), [stint.Period("2020-06-01", june, july, 150, 1000, 850, 0)])
     equal(limiter.limit("api", "acme").remaining, 0)
 
