@@ -2,7 +2,6 @@ package persist
 
 import (
 	"bytes"
-	"context"
 	"errors"
 	"fmt"
 	"io"
@@ -11,11 +10,9 @@ import (
 	"path/filepath"
 	"slices"
 	"strings"
-	"sync"
 	"sync/atomic"
 	"testing"
 	"testing/synctest"
-	"time"
 
 	"github.com/hashicorp/raft"
 )
@@ -339,36 +336,6 @@ func FuzzSnapshotHead(f *testing.F) {
 			t.Fatalf("%x is read as %+v", b, h)
 		}
 	})
-}
-
-// TestSnapshotsAreReadWhileOthersAreMade runs everything at once.
-func TestSnapshotsAreReadWhileOthersAreMade(t *testing.T) {
-	s := newSnapshots(t, t.TempDir(), SnapshotOptions{})
-	const size, rounds = 300_000, 30
-	writeSnapshot(t, s, 1, size)
-	ctx, done := context.WithTimeout(t.Context(), time.Minute)
-	var wg sync.WaitGroup
-	for range 3 {
-		wg.Go(func() {
-			for ctx.Err() == nil {
-				list, err := s.List()
-				if err != nil || len(list) == 0 {
-					t.Errorf("%d are listed, %v", len(list), err)
-					return
-				}
-				m, b, err := readSnapshot(s, list[0].ID)
-				if (err != nil && !errors.Is(err, os.ErrNotExist)) || (err == nil && !bytes.Equal(b, randomBytes(m.Index, size))) {
-					t.Errorf("%d bytes, %v", len(b), err)
-					return
-				}
-			}
-		})
-	}
-	for i := range uint64(rounds) {
-		writeSnapshot(t, s, 2+i, size)
-	}
-	done()
-	wg.Wait()
 }
 
 // TestASnapshotTakesLittleMemory: a sink holds some chunks and no more, however

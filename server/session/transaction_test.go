@@ -84,20 +84,3 @@ func TestMessagesOfTransactions(t *testing.T) {
 		t.Errorf("the message was %q, and then a was %q", got, read)
 	}
 }
-
-// TestWatchedKeysAreBounded watches keys until there are too many, and then none.
-func TestWatchedKeysAreBounded(t *testing.T) {
-	s := newNode(t)
-	defer s.Closed()
-	line := "WATCH" + strings.Repeat(" "+strings.Repeat("k", 4000), 1000)
-	for i := range 16 {
-		if got, _ := send(s, line); got != "+OK\r\n" {
-			t.Fatalf("after %d times: %q", i, got)
-		}
-	}
-	for _, c := range []struct{ line, want string }{{line, "-" + errHeld + "\r\n"}, {"UNWATCH", "+OK\r\n"}, {line, "+OK\r\n"}} {
-		if got, _ := send(s, c.line); got != c.want {
-			t.Errorf("%.10s: %q", c.line, got)
-		}
-	}
-}

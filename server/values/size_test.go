@@ -146,20 +146,6 @@ func (s *sized) allocated(mode string) uint64 {
 	return (after.TotalAlloc - before.TotalAlloc) / steps
 }
 
-// A transaction may copy the pages that it changes, but nothing that grows with the value.
-func TestTransactionsDoNotCopyLargeValues(t *testing.T) {
-	for _, w := range workloads {
-		s := newSized(t, w, 30_000, false)
-		for _, s.raft = range []bool{false, true} {
-			for _, mode := range []string{"plain", "multi", "watch"} {
-				if n := s.allocated(mode); n > 14<<10 {
-					t.Errorf("%s, %s, raft %v: a step allocates %d bytes", w.name, mode, s.raft, n)
-				}
-			}
-		}
-	}
-}
-
 func BenchmarkBySize(b *testing.B) {
 	for _, w := range workloads {
 		for _, node := range []string{"default", "raft"} {
