@@ -26,7 +26,7 @@ SHARDS       ?=
 KUBE_CONTEXT ?=
 KUBE_BUILDER ?= $(if $(filter kind-%,$(KUBE_CONTEXT)),$(CURDIR)/.ci/kubernetes/kind-image.sh $(KUBE_CONTEXT:kind-%=%))
 
-.PHONY: help build run cluster test test-integration test-slow test-kubernetes overload compat compat-seeded check lint race race-compile fuzz bench bench-compare pgo soak diff interop browser gateways docs dist clean
+.PHONY: help build run cluster test test-integration test-slow test-kubernetes overload compat compat-seeded check lint race test-compile race-compile fuzz bench bench-compare pgo soak diff interop browser gateways docs dist clean
 
 help: ## List the targets
 	@awk -F ':.*## ' '/^[a-z-]+:.*## / { printf "make %-17s %s\n", $$1, $$2 }' $(MAKEFILE_LIST)
@@ -53,24 +53,31 @@ cluster: build ## Build and run a cluster of three nodes on this machine, client
 	@SHARDS='$(SHARDS)' CLUSTER_DIR='$(CLUSTER_DIR)' CLUSTER_PORT=$(CLUSTER_PORT) RAFT_PORT=$(RAFT_PORT) ADMIN_PORT=$(ADMIN_PORT) SLOTS_PORT=$(SLOTS_PORT) \
 	  exec cmd/stint/package/cluster.sh $(ARGS)
 
-# Large libraries that tests import and the server does not. Without optimization they compile three times as fast.
-TEST_LIBRARIES := github.com/redis github.com/envoyproxy github.com/cncf github.com/felixge github.com/santhosh-tekuri
-TEST_GOFLAGS   := -pgo=off $(foreach library,$(TEST_LIBRARIES),'-gcflags=$(library)/...=-N -l -dwarf=false')
+# Without optimization, a package compiles in a third of the time. That suits the large libraries that tests import and the
+# server does not, and in make test also the packages that only drive the server.
+unoptimized     = $(foreach prefix,$(1),'-gcflags=github.com/$(prefix)/...=-N -l -dwarf=false')
+TEST_LIBRARIES := redis envoyproxy cncf felixge santhosh-tekuri
+TEST_DRIVERS   := stint-dev/stint/bench stint-dev/stint/cmd/stint/e2e
+TEST_GOFLAGS    = $(shell go env GOFLAGS) -pgo=off $(call unoptimized,$(TEST_LIBRARIES))
 
-test test-compile test-integration test-slow test-kubernetes overload compat compat-seeded race race-compile fuzz diff docs: export GOFLAGS = $(shell go env GOFLAGS) $(TEST_GOFLAGS)
+test test-compile: export GOFLAGS = $(TEST_GOFLAGS) $(call unoptimized,$(TEST_DRIVERS))
+test-integration test-slow test-kubernetes overload compat compat-seeded race race-compile fuzz diff docs: export GOFLAGS = $(TEST_GOFLAGS)
 lint: export GOFLAGS = $(shell go env GOFLAGS) -pgo=off
 
 # Property tests try the same inputs in every run, so that none fails by chance. make test-slow tries new ones.
 test test-integration race: export RAPID_SEED ?= 1
 
+# With a compiler on every core, one thread each and fewer garbage collections save a third of the processor time.
+COMPILER_ENV := GOMAXPROCS=1 GOGC=400
+CORES         = $$(getconf _NPROCESSORS_ONLN)
+
 # make lint runs vet. One package more than there are cores uses the time in which another waits.
-# At Go's default, garbage collection is a quarter of the compiler's time. The tests themselves keep the default.
-test: ## Run the tests without a build tag; Go alone, about 2 minutes on 2 cores the first time
-	go test -vet=off -toolexec 'env GOGC=400' -p $$(($$(getconf _NPROCESSORS_ONLN) + 1)) -timeout 300s $(TESTFLAGS) ./...
+test: ## Run the tests without a build tag; Go alone, about 2 minutes on 2 cores after make build
+	$(COMPILER_ENV) go test -vet=off -p $$(($(CORES) + 1)) -exec 'env -u GOMAXPROCS -u GOGC' -timeout 300s $(TESTFLAGS) ./...
 	@echo "All tests have passed."
 
-test-integration: ## Run the tests tagged integration: real processes under faults, heavy checks; needs redis-server, strace and git
-	.ci/tier integration -timeout 600s $(TESTFLAGS)
+test-integration: ## Run the tests tagged integration: real processes, cluster scenarios, full sizes; needs redis-server, strace and git
+	.ci/tier integration -timeout 1200s $(TESTFLAGS)
 
 # After the tier, untagged tests run in other ways: against servers with the race detector, with more
 # seeds, and with new inputs for every property. TMPDIR keeps the files of persist on a real disk.
@@ -114,9 +121,12 @@ race: ## Run the untagged tests with the race detector, except for files tagged 
 	STINT_TEST_RACE=1 GORACE="suppressions='$(CURDIR)/cluster/testdata/race-suppressions.txt'" \
 	go test -vet=off -race -timeout 600s $(TESTFLAGS) $(RACE_PACKAGES)
 
-# .ci/run compiles for make race while other tests wait.
+# .ci/run compiles for make test and make race while other steps wait.
+test-compile:
+	$(COMPILER_ENV) go list -p $(CORES) -test -export ./... >/dev/null
+
 race-compile:
-	go list -race -test -export $(RACE_PACKAGES) >/dev/null
+	$(COMPILER_ENV) go list -p $(CORES) -race -test -export $(RACE_PACKAGES) >/dev/null
 
 # When the time is over in the middle of an execution, Go's fuzzer sometimes
 # calls that a failure of the target. It has found nothing then: no input is

@@ -23,13 +23,3 @@ jobs:
         with: {fetch-depth: 0, persist-credentials: false} # make compat builds the releases from the history
       - uses: ./.github/actions/setup
       - run: .ci/run
-
-  race:
-    runs-on: ubuntu-24.04
-    timeout-minutes: 60
-    container: {image: "golang:1.26-bookworm", options: --init --shm-size 1g}
-    steps:
-      - uses: actions/checkout@v6
-        with: {fetch-depth: 0, persist-credentials: false}
-      - uses: ./.github/actions/setup
-      - run: make race
