@@ -111,7 +111,27 @@ func AppendValue(dst []byte, v *Value) []byte {
 	return dst
 }
 
-func appendInt(dst []byte, x int64) []byte { return binary.AppendUvarint(dst, uint64(x)) }
+// appendInt is binary.AppendUvarint. Most words of a value are times, which that would append in up to nine steps. Here the
+// groups of 7 bits are spread over the bytes of one word at once (SWAR).
+func appendInt(dst []byte, x int64) []byte {
+	const more = 0x80808080_80808080 // the bits that say that a byte follows
+	n := uint64(x)
+	switch {
+	case n < 1<<7:
+		return append(dst, byte(n))
+	case x < 0:
+		return binary.AppendUvarint(dst, n)
+	}
+	groups := n&0x0fffffff | n<<4&0x0fffffff_00000000
+	groups = groups&0x00003fff_00003fff | groups<<2&0x3fff0000_3fff0000
+	groups = groups&0x007f007f_007f007f | groups<<1&0x7f007f00_7f007f00
+	if n >= 1<<56 {
+		return append(binary.LittleEndian.AppendUint64(dst, groups|more), byte(n>>56))
+	}
+	unused := bits.LeadingZeros64(groups) / 8
+	dst = binary.LittleEndian.AppendUint64(dst, groups|more>>(8*unused+8))
+	return dst[:len(dst)-unused]
+}
 
 // DecodeValue reads a value that AppendValue wrote and returns the bytes after
 // it. It accepts nothing that is not Valid, so that no decision on it can

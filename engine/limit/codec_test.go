@@ -332,3 +332,15 @@ func FuzzDecodeValue(f *testing.F) {
 		decideAnything(t, v, r, now&MaxTime)
 	})
 }
+
+func FuzzAppendIntIsUvarint(f *testing.F) {
+	for bit := range 64 {
+		f.Add(int64(1) << bit)
+		f.Add(int64(1)<<bit - 1)
+	}
+	f.Fuzz(func(t *testing.T, x int64) {
+		if got, want := appendInt([]byte{7}, x), binary.AppendUvarint([]byte{7}, uint64(x)); string(got) != string(want) {
+			t.Errorf("%d is %x, want %x", x, got, want)
+		}
+	})
+}

@@ -5,11 +5,11 @@ import (
 	"fmt"
 	"net/http"
 	"slices"
-	"strconv"
 	"strings"
 	"time"
 
 	"github.com/stint-dev/stint/engine/policy"
+	"github.com/stint-dev/stint/server/internal/format"
 )
 
 // Fields says which header fields tell callers about their limits. The zero value sends none.
@@ -135,7 +135,7 @@ func (r *Renderer) text(s string) []byte {
 
 // number returns n as the value of a field.
 func (r *Renderer) number(n int64) []byte {
-	r.value = strconv.AppendInt(r.value[:0], min(n, maxInteger), 10)
+	r.value = format.AppendInt(r.value[:0], min(n, maxInteger))
 	return r.value
 }
 
@@ -174,7 +174,7 @@ func appendMember(b, name []byte) []byte {
 }
 
 func appendParameter(b []byte, name byte, value int64) []byte {
-	return strconv.AppendInt(append(b, ';', name, '='), min(value, maxInteger), 10)
+	return format.AppendInt(append(b, ';', name, '='), min(value, maxInteger))
 }
 
 // seconds returns for how long no more than Remaining can be used. For a refused request, that is until it

@@ -2,10 +2,9 @@ package answer
 
 import (
 	"net/http"
-	"strconv"
 	"time"
 
-	"github.com/stint-dev/stint/server/internal/input"
+	"github.com/stint-dev/stint/server/internal/format"
 )
 
 // denial is a kind of denial, a problem type of draft-ietf-httpapi-ratelimit-headers. No text needs a JSON escape.
@@ -61,7 +60,7 @@ func (r *Renderer) AppendProblem(dst []byte, d *Decision, status int) []byte {
 	why := d.denial()
 	dst = append(append(dst, `{"type":"https://iana.org/assignments/http-problem-types#`...), why.kind...)
 	dst = append(append(dst, `","title":"`...), why.title...)
-	dst = strconv.AppendInt(append(dst, `","status":`...), int64(status), 10)
+	dst = format.AppendInt(append(dst, `","status":`...), int64(status))
 	dst = append(append(dst, `,"detail":"`...), why.detail...)
 	dst = append(appendRetryAdvice(append(dst, ' '), d.Wait), '"')
 	violated := 0
@@ -74,7 +73,7 @@ func (r *Renderer) AppendProblem(dst []byte, d *Decision, status int) []byte {
 		} else {
 			dst = append(dst, ',')
 		}
-		dst = input.AppendJSON(dst, r.name(l))
+		dst = format.AppendJSON(dst, r.name(l))
 		violated++
 	}
 	if violated > 0 {
@@ -100,7 +99,7 @@ func appendRetryAdvice(dst []byte, wait time.Duration) []byte {
 			break
 		}
 	}
-	dst = strconv.AppendInt(append(dst, "Try again in "...), n, 10)
+	dst = format.AppendInt(append(dst, "Try again in "...), n)
 	dst = append(append(dst, ' '), unit...)
 	if n != 1 {
 		dst = append(dst, 's')

@@ -60,9 +60,7 @@ func (a *Asker) Usage(name, key string, f func(period string, fields [6]int64)) 
 		var fields [6]int64
 		n, _ := reply.Array()
 		period := reply.Text()
-		for i := range fields {
-			fields[i] = reply.Field()
-		}
+		reply.Integers(fields[:])
 		reply.Skip(n - 7)
 		if n < 7 || reply.Err() != nil {
 			return errDamaged

@@ -35,7 +35,7 @@ func (a *Asker) AskChecks(b *Batch) store.Outcome {
 	return outcome
 }
 
-// checkBatch decides the CHECK commands of one batch. Each is parsed once and rendered once.
+// checkBatch decides the CHECK commands of one batch.
 type checkBatch struct {
 	asker *Asker
 	batch *Batch
@@ -87,7 +87,7 @@ func (c *checkBatch) encodeChecks(sent []store.Request) {
 		r := &c.requests[i]
 		c.fromCheck[i] = r.Cmd == checkIndex
 		if c.fromCheck[i] {
-			c.checks[i].Parse(check.CmdCheck, r.Args)
+			c.checks[i].SplitCheck(r.Args)
 			r.Cmd, r.Args = limitAllIndex, c.encoder.LimitAll(&c.checks[i])
 		}
 	}
@@ -153,6 +153,7 @@ func (c *checkBatch) renderError(w *resp.Writer, i int, cause *Error, reply []by
 	}
 	q := newQuery(c.asker, c.requests[i].DB)
 	defer q.free()
+	c.checks[i].Parse(check.CmdCheck, c.batch.Requests[i].Args) // for the costs
 	r := q.decideRemaining(&c.checks[i], cause)
 	c.charged = c.charged || r.Allowed || r.isChargedInVain()
 	if r.failed || r.isInvalid() {

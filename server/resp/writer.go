@@ -1,12 +1,12 @@
 package resp
 
 import (
-	"encoding/binary"
 	"math"
-	"math/bits"
 	"strconv"
 
 	"github.com/tidwall/redcon"
+
+	"github.com/stint-dev/stint/server/internal/format"
 )
 
 // Writer appends replies to B in the version of the protocol that Proto names. Everything except RESP3 (also
@@ -30,9 +30,9 @@ func (w *Writer) Int(n int64) {
 	case uint64(n) < 10:
 		w.B = append(w.B, ':', byte('0'+n), '\r', '\n')
 	case uint64(n) < 1e8:
-		w.B = append(appendDigits(append(w.B, ':'), uint64(n)), '\r', '\n')
+		w.B = append(format.AppendDigits(append(w.B, ':'), uint64(n)), '\r', '\n')
 	default:
-		w.B = redcon.AppendInt(w.B, n)
+		w.B = append(format.AppendInt(append(w.B, ':'), n), '\r', '\n')
 	}
 }
 
@@ -50,39 +50,12 @@ func (w *Writer) Ints5And(more int, a, b, c, d, e int64) {
 		case uint64(n) < 100:
 			out = append(out, ':', byte('0'+n/10), byte('0'+n%10), '\r', '\n')
 		case uint64(n) < 1e8:
-			out = append(appendDigits(append(out, ':'), uint64(n)), '\r', '\n')
-		case uint64(n) < 1e16: // a reset that is more than 28 hours away, in ms
-			out = appendDigits(append(out, ':'), uint64(n)/1e8)
-			out = append(binary.LittleEndian.AppendUint64(out, eightDigits(uint64(n)%1e8)|zeroDigits), '\r', '\n')
+			out = append(format.AppendDigits(append(out, ':'), uint64(n)), '\r', '\n')
 		default:
-			out = append(out, ':')
-			out = strconv.AppendInt(out, n, 10)
-			out = append(out, '\r', '\n')
+			out = append(format.AppendInt(append(out, ':'), n), '\r', '\n')
 		}
 	}
 	w.B = out
-}
-
-// appendDigits appends n, 1 to 99,999,999, in decimal. Unlike strconv it neither copies nor branches on the number of
-// digits.
-func appendDigits(dst []byte, n uint64) []byte {
-	digits := eightDigits(n)
-	zeros := bits.TrailingZeros64(digits) / 8
-	dst = binary.LittleEndian.AppendUint64(dst, (digits|zeroDigits)>>(8*zeros))
-	return dst[:len(dst)-zeros]
-}
-
-// zeroDigits is "00000000".
-const zeroDigits = 0x30303030_30303030
-
-// eightDigits returns the value of each decimal digit of n, the first in the lowest byte. It divides all lanes of a word
-// at once (SWAR).
-func eightDigits(n uint64) uint64 {
-	fours := n/1e4 | n%1e4<<32
-	hundreds := fours * 10486 >> 20 & 0x0000007f_0000007f // each lane / 100
-	twos := hundreds | (fours-100*hundreds)<<16
-	tens := twos * 103 >> 10 & 0x000f_000f_000f_000f // each lane / 10
-	return tens | (twos-10*tens)<<8
 }
 
 // Bulk writes a string of any bytes. A nil slice is the empty string; Null writes a missing value.
@@ -93,11 +66,13 @@ func (w *Writer) Bulk(s []byte) {
 		}
 		s = s[:min(len(s), w.Max)] // B then exceeds Max all the same
 	}
-	w.B = redcon.AppendBulk(w.B, s)
+	w.B = append(append(appendHeader(w.B, '$', len(s)), s...), '\r', '\n')
 }
 
 // BulkString writes a string of any bytes.
-func (w *Writer) BulkString(s string) { w.B = redcon.AppendBulkString(w.B, s) }
+func (w *Writer) BulkString(s string) {
+	w.B = append(append(appendHeader(w.B, '$', len(s)), s...), '\r', '\n')
+}
 
 // BulkInt writes an integer as a string, where Redis does that.
 func (w *Writer) BulkInt(n int64) {
@@ -136,7 +111,7 @@ func (w *Writer) NullArray() {
 }
 
 // Array begins an array of n elements, which the caller writes next.
-func (w *Writer) Array(n int) { w.B = redcon.AppendArray(w.B, n) }
+func (w *Writer) Array(n int) { w.header('*', n) }
 
 // Map begins a map of n pairs. The caller writes n times a key and its value. RESP2 gets an array of 2n
 // elements.
@@ -230,10 +205,17 @@ func (w *Writer) Verbatim(format, text string) {
 }
 
 // header writes the line that begins a value of the given kind and length.
-func (w *Writer) header(kind byte, n int) {
-	w.B = append(w.B, kind)
-	w.B = strconv.AppendInt(w.B, int64(n), 10)
-	w.B = append(w.B, '\r', '\n')
+func (w *Writer) header(kind byte, n int) { w.B = appendHeader(w.B, kind, n) }
+
+// appendHeader appends the line with the length of a string or an aggregate.
+func appendHeader(dst []byte, kind byte, n int) []byte {
+	switch {
+	case uint(n) < 10:
+		return append(dst, kind, byte('0'+n), '\r', '\n')
+	case uint(n) < 100:
+		return append(dst, kind, byte('0'+n/10), byte('0'+n%10), '\r', '\n')
+	}
+	return append(format.AppendInt(append(dst, kind), int64(n)), '\r', '\n')
 }
 
 // appendDouble appends f as RESP3 spells it: inf, -inf and nan are words.

@@ -75,7 +75,7 @@ func TestACheckAllocatesNothing(t *testing.T) {
 		"token-bucket:1:1/d", "leaky-bucket:1:1/d", "fixed-window:1:1d", "sliding-window:1:1d", "sliding-log:1:1d", "calendar-window:1:month",
 		"concurrency:1:1d",
 	} {
-		name, _, _ := strings.Cut(algorithm, ":")
+		name, _, _ := strings.Cut("my-"+algorithm, ":")
 		run(words("POLICY SET " + name + " " + strings.ReplaceAll(algorithm, ":", " ")))
 		several += " " + algorithm + " k COST " + name + " k COST " + name + " other COST"
 	}
@@ -84,7 +84,7 @@ func TestACheckAllocatesNothing(t *testing.T) {
 			check := words("CHECK" + strings.ReplaceAll(limits, "COST", cost) + " ID id" + cost + " TTL 1h")
 			n := testing.AllocsPerRun(20, func() { run(check) })
 			if n != 0 || !bytes.HasPrefix(out, []byte("*5\r\n"+status)) {
-				t.Errorf("%.60q: %v allocations for %.60q, want none and %s", check, n, out, status)
+				t.Errorf("%.60s: %v allocations for %.60q, want none and %s", limits, n, out, status)
 			}
 		}
 	}

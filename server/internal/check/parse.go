@@ -56,7 +56,7 @@ func (c *Check) addLimit(policyWord, key []byte) *Limit {
 func (c *Check) addLimitWithCost(words [][]byte) *Limit {
 	l := c.addLimit(words[0], words[1])
 	cost, ok := limit.ParseUnits(words[2])
-	l.Cost, l.costWord = cost, words[2]
+	l.Cost, l.costWord = cost, notNil(words[2])
 	if !ok {
 		c.reject(len(c.Limits)-1, errInvalid("cost", words[2], wantCost+" after each policy and key"))
 	}
@@ -182,6 +182,16 @@ func (c *Check) parseCheck(words [][]byte) {
 	} else if len(limits) > 0 {
 		c.Err = nil
 		c.rejectTooMany("CHECK")
+	}
+}
+
+// SplitCheck is Parse for a CHECK that HasCheckForm, without reading its values. That suffices to encode its LIMITALL,
+// which the store parses, and to describe the rows of the reply.
+func (c *Check) SplitCheck(args [][]byte) {
+	c.Reset()
+	limits, _ := c.cutCheckOptions(args[1:])
+	for ; len(limits) > 0; limits = limits[3:] {
+		c.addLimit(limits[0], limits[1]).costWord = notNil(limits[2])
 	}
 }
 

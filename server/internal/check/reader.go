@@ -20,15 +20,16 @@ func (e ErrorReply) Error() string { return string(e) }
 
 // Reader decodes replies in one pass. A general parser would read each row again for each array around it.
 type Reader struct {
-	rest    []byte
+	replies []byte
+	at      int // what is before this has been read
 	damaged bool
 }
 
 // NewReader returns a reader of replies in RESP2 or RESP3. The texts that it returns share their memory.
-func NewReader(replies []byte) Reader { return Reader{rest: replies} }
+func NewReader(replies []byte) Reader { return Reader{replies: replies} }
 
 // Rest returns what has not been read.
-func (r *Reader) Rest() []byte { return r.rest }
+func (r *Reader) Rest() []byte { return r.replies[r.at:] }
 
 // Err returns ErrDamaged if anything could not be read so far.
 func (r *Reader) Err() error {
@@ -38,60 +39,58 @@ func (r *Reader) Err() error {
 	return nil
 }
 
-// header reads a line with a number: an integer, or the length of an array or a string. kind is its first byte, or 0 if
-// the replies are damaged.
-func (r *Reader) header() (kind byte, n int64) {
-	line := r.rest
-	if len(line) < len(":0\r\n") {
-		return r.fail(), 0
+// parseNumber reads the rest of a line with an integer or a length, which begins at. next is the position after the
+// line, or −1 if it has no such form.
+func parseNumber(b []byte, at int) (n int64, next int) {
+	sign := int64(1)
+	for ; at < len(b); at++ {
+		switch c := b[at]; {
+		case c-'0' <= 9:
+			n = 10*n + int64(c-'0')
+		case c == '-':
+			sign = -1
+		case c == '\r' && at+2 <= len(b):
+			return sign * n, at + 2
+		default:
+			return 0, -1
+		}
 	}
-	at := 1
-	negative := line[at] == '-'
-	if negative {
-		at++
-	}
-	for ; at < len(line) && line[at]-'0' <= 9; at++ {
-		n = 10*n + int64(line[at]-'0')
-	}
-	if at+2 > len(line) || line[at] != '\r' {
-		return r.fail(), 0
-	}
-	r.rest = line[at+2:]
-	if negative {
-		return line[0], -n
-	}
-	return line[0], n
+	return 0, -1
 }
 
-// fail marks the replies as damaged, and returns the kind for that.
+// fail marks the replies as damaged, and returns the kind of value for that.
 func (r *Reader) fail() byte {
-	r.rest, r.damaged = nil, true
+	r.at, r.damaged = len(r.replies), true
 	return 0
 }
 
-// next reads one value, or only the length of an array. A null is of kind '_'.
+// next reads one value, or only the length of an array. kind is its first byte, '_' for any null, or 0 if the replies
+// are damaged.
 func (r *Reader) next() (kind byte, n int64, text []byte) {
-	if len(r.rest) == 0 {
+	b, at := r.replies, r.at
+	if at >= len(b) {
 		return r.fail(), 0, nil
 	}
-	kind = r.rest[0]
+	kind = b[at]
 	if kind == '+' || kind == '-' || kind == '_' {
-		end := bytes.IndexByte(r.rest, '\r')
-		if end < 0 || end+2 > len(r.rest) {
+		end := at + bytes.IndexByte(b[at:], '\r')
+		if end < at || end+2 > len(b) {
 			return r.fail(), 0, nil
 		}
-		text, r.rest = r.rest[1:end], r.rest[end+2:]
-		return kind, 0, text
+		r.at = end + 2
+		return kind, 0, b[at+1 : end]
 	}
-	kind, n = r.header()
+	n, at = parseNumber(b, at+1)
+	r.at = at
 	switch {
+	case at < 0:
 	case kind == ':', kind == '*':
 		return kind, n, nil
 	case kind == '$' && n < 0:
 		return '_', 0, nil
-	case kind == '$' && n <= int64(len(r.rest))-2:
-		text, r.rest = r.rest[:n], r.rest[n+2:]
-		return kind, 0, text
+	case kind == '$' && n <= int64(len(b)-at)-2:
+		r.at += int(n) + 2
+		return kind, 0, b[at : at+int(n)]
 	}
 	return r.fail(), 0, nil
 }
@@ -100,18 +99,25 @@ func (r *Reader) next() (kind byte, n int64, text []byte) {
 func (r *Reader) Skip(n int64) {
 	for ; n > 0 && !r.damaged; n-- {
 		if kind, length, _ := r.next(); kind == '*' {
-			n += min(max(length, 0), int64(len(r.rest))+1)
+			n += min(max(length, 0), int64(len(r.replies))+1)
 		}
 	}
 }
 
-// Field reads an integer within an array. Err reports any other value.
-func (r *Reader) Field() int64 {
-	kind, n := r.header()
-	if kind != ':' {
+// Integers fills dst with the next values. Err reports any that is no integer.
+func (r *Reader) Integers(dst []int64) {
+	b, at := r.replies, r.at
+	for i := range dst {
+		if uint(at) >= uint(len(b)) || b[at] != ':' {
+			at = -1
+			break
+		}
+		dst[i], at = parseNumber(b, at+1)
+	}
+	r.at = at
+	if at < 0 {
 		r.fail()
 	}
-	return n
 }
 
 // Text reads a string within an array. It returns nil for a null.
@@ -156,11 +162,11 @@ func (r *Reader) RowsAndBytes(cmd Command, dst []Row) (rows []Row, encoded []byt
 			return dst, nil, err
 		}
 		extra = fields - 4
-		r.Field() // allowed, refused_by and wait_ms follow from the rows
-		r.Field()
-		r.Field()
+		var summary [3]int64 // allowed, refused_by and wait_ms follow from the rows
+		r.Integers(summary[:])
 	}
-	encoded, rows = r.rest, dst
+	begin := r.at
+	rows = dst
 	if cmd != CmdLimit {
 		count, err = r.Array()
 	}
@@ -168,7 +174,7 @@ func (r *Reader) RowsAndBytes(cmd Command, dst []Row) (rows []Row, encoded []byt
 		rows = slices.Grow(rows, 1)[:len(rows)+1]
 		err = r.readRow(cmd, &rows[len(rows)-1])
 	}
-	encoded = encoded[:len(encoded)-len(r.rest)]
+	encoded = r.replies[begin:r.at]
 	r.Skip(extra)
 	if err == nil {
 		err = r.Err()
@@ -193,11 +199,9 @@ func (r *Reader) readRow(cmd Command, row *Row) error {
 	if fields < 5 {
 		r.fail()
 	}
-	row.Allowed = r.Field()
-	row.Limit = r.Field()
-	row.Remaining = r.Field()
-	row.WaitMs = r.Field()
-	row.ResetMs = r.Field()
+	var n [5]int64
+	r.Integers(n[:])
+	row.Allowed, row.Limit, row.Remaining, row.WaitMs, row.ResetMs = n[0], n[1], n[2], n[3], n[4]
 	if fields > 5 {
 		row.Reason = reasonOf(r.Text())
 	}

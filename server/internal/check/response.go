@@ -1,11 +1,10 @@
 package check
 
 import (
-	"strconv"
 	"time"
 
 	"github.com/stint-dev/stint/server/answer"
-	"github.com/stint-dev/stint/server/internal/input"
+	"github.com/stint-dev/stint/server/internal/format"
 	"github.com/stint-dev/stint/server/resp"
 )
 
@@ -24,7 +23,7 @@ func (r *Responder) ServerFields(d *answer.Decision, set func(name string, value
 		set("X-Ratelimit-Mode", append(r.number[:0], mode...))
 	}
 	if delay, ok := d.Delay(); ok {
-		set(answer.DelayField, strconv.AppendInt(r.number[:0], delay.Milliseconds(), 10))
+		set(answer.DelayField, format.AppendInt(r.number[:0], delay.Milliseconds()))
 	}
 }
 
@@ -38,13 +37,13 @@ func (r *Responder) AppendBody(dst []byte, d *answer.Decision, code Code, grante
 		dst = append(dst[:len(dst)-len("}\n")], `,"allowed":false`...)
 	}
 	if delay, ok := d.Delay(); ok {
-		dst = strconv.AppendInt(append(dst, `,"delay_ms":`...), delay.Milliseconds(), 10)
+		dst = format.AppendInt(append(dst, `,"delay_ms":`...), delay.Milliseconds())
 	}
 	if code == "" && d.Mode() != "" {
 		code = CodeUnavailable
 	}
 	if code != "" {
-		dst = input.AppendJSON(append(dst, `,"code":`...), code)
+		dst = format.AppendJSON(append(dst, `,"code":`...), code)
 	}
 	dst = append(dst, `,"limits":[`...)
 	for i := range d.Limits {
@@ -61,12 +60,12 @@ func (r *Responder) AppendBody(dst []byte, d *answer.Decision, code Code, grante
 }
 
 func appendLimit(dst []byte, l *answer.Limit, granted int64) []byte {
-	dst = input.AppendJSON(append(dst, `{"policy":`...), l.Name)
-	dst = strconv.AppendInt(append(dst, `,"limit":`...), l.Quota, 10)
-	dst = strconv.AppendInt(append(dst, `,"remaining":`...), l.Remaining, 10)
-	dst = strconv.AppendInt(append(dst, `,"reset_ms":`...), Millis(l.Reset), 10)
-	dst = strconv.AppendInt(append(dst, `,"granted":`...), granted, 10)
-	dst = input.AppendJSON(append(dst, `,"reason":`...), l.Reason)
+	dst = format.AppendJSON(append(dst, `{"policy":`...), l.Name)
+	dst = format.AppendInt(append(dst, `,"limit":`...), l.Quota)
+	dst = format.AppendInt(append(dst, `,"remaining":`...), l.Remaining)
+	dst = format.AppendInt(append(dst, `,"reset_ms":`...), Millis(l.Reset))
+	dst = format.AppendInt(append(dst, `,"granted":`...), granted)
+	dst = format.AppendJSON(append(dst, `,"reason":`...), l.Reason)
 	return append(dst, '}')
 }
 

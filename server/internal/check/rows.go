@@ -123,11 +123,9 @@ func WriteRows(w *resp.Writer, rows []Row) {
 			w.Array(7)
 		}
 		w.Bulk(r.Policy)
-		w.Int(r.Allowed)
-		w.Int(r.Limit)
-		w.Int(r.Remaining)
-		w.Int(r.WaitMs)
-		w.Int(r.ResetMs)
+		for _, n := range [...]int64{r.Allowed, r.Limit, r.Remaining, r.WaitMs, r.ResetMs} {
+			w.Int(n)
+		}
 		r.writeReasonAndLease(w)
 	}
 }

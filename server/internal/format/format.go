@@ -1,0 +1,44 @@
+// Package format appends numbers and JSON strings to replies, header fields and problem documents. It is for hot paths:
+// the results are those of strconv and encoding/json, without their copies and allocations.
+package format
+
+import (
+	"encoding/binary"
+	"math/bits"
+	"strconv"
+)
+
+// AppendInt appends n in decimal.
+func AppendInt(dst []byte, n int64) []byte {
+	switch {
+	case uint64(n) < 10:
+		return append(dst, byte('0'+n))
+	case uint64(n) < 1e8:
+		return AppendDigits(dst, uint64(n))
+	case uint64(n) < 1e16: // as a reset that is more than 28 hours away, in ms
+		dst = AppendDigits(dst, uint64(n)/1e8)
+		return binary.LittleEndian.AppendUint64(dst, eightDigits(uint64(n)%1e8)|zeroDigits)
+	}
+	return strconv.AppendInt(dst, n, 10)
+}
+
+// AppendDigits appends n, 1 to 99,999,999, in decimal. It does not branch on the number of digits.
+func AppendDigits(dst []byte, n uint64) []byte {
+	digits := eightDigits(n)
+	zeros := bits.TrailingZeros64(digits) / 8
+	dst = binary.LittleEndian.AppendUint64(dst, (digits|zeroDigits)>>(8*zeros))
+	return dst[:len(dst)-zeros]
+}
+
+// zeroDigits is "00000000".
+const zeroDigits = 0x30303030_30303030
+
+// eightDigits returns the value of each decimal digit of n, the first in the lowest byte. It divides all lanes of a word
+// at once (SWAR).
+func eightDigits(n uint64) uint64 {
+	fours := n/1e4 | n%1e4<<32
+	hundreds := fours * 10486 >> 20 & 0x0000007f_0000007f // each lane / 100
+	twos := hundreds | (fours-100*hundreds)<<16
+	tens := twos * 103 >> 10 & 0x000f_000f_000f_000f // each lane / 10
+	return tens | (twos-10*tens)<<8
+}
