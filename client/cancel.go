@@ -83,7 +83,7 @@ func (c *Client) abandon(s settlement) {
 	s.hurried = a.n >= maxPatient
 	a.n++
 	a.running.Go(func() {
-		if c.settle(context.Background(), &s) != nil {
+		if c.sendSettlement(context.Background(), &s) != nil {
 			c.counts.stranded.Add(1)
 		}
 		a.mu.Lock()

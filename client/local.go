@@ -163,8 +163,8 @@ func (q *question) receiptTTL(ttl time.Duration) int64 {
 	return cmp.Or(int64(ttl), engine.DefaultReceiptTTL)
 }
 
-// settle settles the receipts and leases that were granted here.
-func (l *local) settle(s *settlement) (err error) {
+// settleLocally settles the receipts and leases that were granted here.
+func (l *local) settleLocally(s *settlement) (err error) {
 	costs := make(map[string]int64) // entries with the same key were one request
 	for _, e := range s.entries {
 		costs[e.name] += e.cost

@@ -226,7 +226,7 @@ func (r *Reservation) finish(ctx context.Context, costs []int64) error {
 			conflict = fmt.Errorf("client: %w: %q is settled at %d, which is final", ErrConflict, e.name, e.cost)
 		}
 	}
-	err := r.client.settle(ctx, &r.bill)
+	err := r.client.sendSettlement(ctx, &r.bill)
 	if conflict != nil {
 		return errors.Join(conflict, err)
 	}

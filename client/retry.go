@@ -38,8 +38,8 @@ type outcome struct {
 	partial bool      // some limits may be charged in spite of the error
 }
 
-// repeat makes attempts until one gets a decision, ctx ends, or window has passed. The first has all of Timeout.
-func (c *Client) repeat(ctx context.Context, window time.Duration, try func(context.Context) (any, verdict, error)) (o outcome) {
+// retryUntilDecided makes attempts until one gets a decision, ctx ends, or window has passed. The first has all of Timeout.
+func (c *Client) retryUntilDecided(ctx context.Context, window time.Duration, try func(context.Context) (any, verdict, error)) (o outcome) {
 	end := time.Now().Add(window)
 	if window > 0 {
 		var cancel context.CancelFunc
@@ -101,7 +101,7 @@ func (c *Client) guarded(ctx context.Context, window time.Duration, try func(con
 		return outcome{err: err}
 	}
 	defer func() { c.breaker.leave(trial, o.verdict, o.err) }()
-	return c.repeat(ctx, window, try)
+	return c.retryUntilDecided(ctx, window, try)
 }
 
 // doFor is do for a command that may be sent again for the time of window.

@@ -76,15 +76,15 @@ func (c *Client) Settle(ctx context.Context, id string, requests ...Request) err
 	if len(requests) == 0 || slices.ContainsFunc(requests, func(r Request) bool { return !r.q.plain() || r.q.ttl != 0 }) {
 		return errors.New("client: Settle needs one request or more, with no option but Cost")
 	}
-	return c.settle(ctx, &settlement{id: id, entries: entriesOf(requests), local: c.local != nil})
+	return c.sendSettlement(ctx, &settlement{id: id, entries: entriesOf(requests), local: c.local != nil})
 }
 
-func (c *Client) settle(ctx context.Context, s *settlement) error {
+func (c *Client) sendSettlement(ctx context.Context, s *settlement) error {
 	if slices.ContainsFunc(s.entries, func(e entry) bool { return e.cost < 0 || e.cost > limit.MaxUnits }) {
 		return errCost
 	}
 	if s.local {
-		if err := c.local.settle(s); c.local.alone {
+		if err := c.local.settleLocally(s); c.local.alone {
 			return err
 		}
 	}
@@ -103,7 +103,7 @@ func (c *Client) settle(ctx context.Context, s *settlement) error {
 	if s.hurried {
 		return c.counts.rejected(c.guarded(ctx, min(window, c.retry), try).err)
 	}
-	return c.counts.rejected(c.repeat(ctx, window, try).err)
+	return c.counts.rejected(c.retryUntilDecided(ctx, window, try).err)
 }
 
 func (s *settlement) needsServer() bool { return slices.ContainsFunc(s.entries, entry.needsServer) }

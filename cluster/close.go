@@ -74,7 +74,7 @@ func (g *Group) shutDown(ctx context.Context) error {
 	g.readers.Wait()
 	g.shards.Wait()
 	for _, t := range g.takeWaiting(nil) {
-		g.answer(t, queued, store.NotApplied, whyStopped)
+		g.completeTicket(t, queued, store.NotApplied, whyStopped)
 	}
 	return errors.Join(err, g.cfg.Log.Close())
 }

@@ -151,7 +151,7 @@ func (d *deadlines) checkTicket(t *ticket, now time.Time) {
 func (g *Group) overdue(t *ticket) {
 	switch t.state.Load() {
 	case queued:
-		g.answer(t, queued, store.NotApplied, g.whyOverdue(t))
+		g.completeTicket(t, queued, store.NotApplied, g.whyOverdue(t))
 	case pending:
 		g.giveUp(t, whyCommit)
 	}

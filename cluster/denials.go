@@ -177,5 +177,5 @@ func (d *staleDenials) run(p *denialProbe, b *store.Batch, revision uint64) (out
 // owns reports whether this shard decides all requests of a batch.
 func (d *staleDenials) owns(shard *state.Shard, b *store.Batch, revision uint64, slots *[]uint16) bool {
 	part := store.Batch{Requests: b.Requests} // admit may cut it
-	return d.g.admit(shard, &ticket{batch: &part, revision: revision}, slots) == noReason && len(part.Requests) == len(b.Requests)
+	return d.g.cutAtForeignSlot(shard, &ticket{batch: &part, revision: revision}, slots) == noReason && len(part.Requests) == len(b.Requests)
 }

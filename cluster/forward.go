@@ -9,8 +9,8 @@ import (
 	"github.com/stint-dev/stint/engine/store"
 )
 
-// forward sends a batch to the leader. It is sent again only if it was certainly not applied.
-func (g *Group) forward(t *ticket, leader route) {
+// forwardToLeader sends a batch to the leader. It is sent again only if it was certainly not applied.
+func (g *Group) forwardToLeader(t *ticket, leader route) {
 	if g.leaderStalls() && t.state.Load() == queued {
 		g.retry(t, leader)
 		return
@@ -43,7 +43,7 @@ func (g *Group) send(t *ticket, to remote, leader route) {
 		} else if err == nil && len(reply) > 0 && store.Outcome(reply[0]) == store.Decided {
 			d.noteProgress()
 		}
-		g.forwarded(t, leader, reply, err)
+		g.handleLeaderReply(t, leader, reply, err)
 	})
 }
 
@@ -51,11 +51,11 @@ func (g *Group) send(t *ticket, to remote, leader route) {
 // requests were run (4 bytes, big endian). After an outcome other than Decided, the reason follows directly.
 const replyHead = 5
 
-// forwarded handles the leader's answer to a batch.
-func (g *Group) forwarded(t *ticket, leader route, reply []byte, err error) {
+// handleLeaderReply handles the leader's answer to a batch.
+func (g *Group) handleLeaderReply(t *ticket, leader route, reply []byte, err error) {
 	switch {
 	case errors.Is(err, port.ErrNotSent) && errors.Is(err, port.ErrTooLarge):
-		g.answer(t, pending, store.NotApplied, whyTooLarge)
+		g.completeTicket(t, pending, store.NotApplied, whyTooLarge)
 	case errors.Is(err, port.ErrNotSent):
 		// The leader was not reached. It may come back soon, or another one leads.
 		if t.undo() {
@@ -70,7 +70,7 @@ func (g *Group) forwarded(t *ticket, leader route, reply []byte, err error) {
 		if t.state.CompareAndSwap(pending, running) {
 			t.ran = min(int(binary.BigEndian.Uint32(reply[1:])), len(t.batch.Requests))
 			t.batch.Out = append(t.batch.Out[:t.before], reply[replyHead:]...)
-			g.answer(t, running, store.Decided, noReason)
+			g.completeTicket(t, running, store.Decided, noReason)
 		}
 	case len(reply) > 0 && store.Outcome(reply[0]) == store.NotApplied:
 		g.notApplied(t, leader, store.ParseReason(string(reply[1:])))
@@ -92,7 +92,7 @@ func (g *Group) notApplied(t *ticket, leader route, why store.Reason) {
 			g.retry(t, leader)
 		}
 	case t.alone, t.atomic, c != store.CauseUnknownCommand:
-		g.answer(t, pending, store.NotApplied, why)
+		g.completeTicket(t, pending, store.NotApplied, why)
 	case t.undo():
 		// An older leader refuses all of a batch for one command that it does not know. The failure mode would
 		// then answer the checks before that command, so they go one by one.

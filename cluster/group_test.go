@@ -48,7 +48,7 @@ func TestAReplyTooLargeToForward(t *testing.T) {
 	b.Done = func(*store.Batch) {}
 	sent := &ticket{batch: b, effects: true}
 	sent.state.Store(pending)
-	new(Group).forwarded(sent, route{}, nil, fmt.Errorf("%w: the reply is %w", port.ErrLost, port.ErrTooLarge))
+	new(Group).handleLeaderReply(sent, route{}, nil, fmt.Errorf("%w: the reply is %w", port.ErrLost, port.ErrTooLarge))
 	if b.Outcome != store.Unknown || !strings.Contains(b.Why, "ask for less") {
 		t.Errorf("%v: %s", b.Outcome, b.Why)
 	}

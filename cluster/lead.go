@@ -93,7 +93,7 @@ func (g *Group) leadOnce(ctx context.Context) error {
 	}
 	if g.cfg.Begin != nil && g.state.Shard().First() {
 		first := &ticket{batch: &store.Batch{Done: func(*store.Batch) {}}, run: g.cfg.Begin, arrived: time.Now()}
-		if _, err := p.round(ctx, []*ticket{first}); err != nil {
+		if _, err := p.runRound(ctx, []*ticket{first}); err != nil {
 			return err
 		}
 	}

@@ -21,9 +21,9 @@ var (
 	whyBehind     = store.CauseBehind.Reason("")
 )
 
-// admit cuts a batch off before the first request that another shard must decide. If nothing is left, it returns why.
+// cutAtForeignSlot cuts a batch off before the first request that another shard must decide. If nothing is left, it returns why.
 // slots is memory to reuse.
-func (g *Group) admit(s *state.Shard, t *ticket, slots *[]uint16) (why store.Reason) {
+func (g *Group) cutAtForeignSlot(s *state.Shard, t *ticket, slots *[]uint16) (why store.Reason) {
 	b := t.batch
 	if t.run != nil && !s.First() {
 		return whyNoCatalog
@@ -60,7 +60,7 @@ func (g *Group) admit(s *state.Shard, t *ticket, slots *[]uint16) (why store.Rea
 // this shard's all the time.
 func (g *Group) admitRead(before, after *state.Shard, t *ticket) (why store.Reason) {
 	var slots []uint16
-	if why := g.admit(after, t, &slots); why != noReason || before == nil {
+	if why := g.cutAtForeignSlot(after, t, &slots); why != noReason || before == nil {
 		return why
 	}
 	for _, n := range slots {
@@ -138,7 +138,7 @@ func (p *proposer) runStep(step shardStep) error {
 		return nil
 	}
 	commit := func(data []byte) error {
-		err := p.commit(data, now)
+		err := p.commitEntry(data, now)
 		if err == nil { // steps go before requests, whose time must not run out behind a series of them
 			g.deadlines.self.noteProgress()
 		}

@@ -96,7 +96,7 @@ func (p *proposer) serve(ctx context.Context) error {
 				continue
 			}
 			first, later := p.fair.order(p.taken)
-			rest, err := p.round(ctx, first)
+			rest, err := p.runRound(ctx, first)
 			g.putBack(slices.Concat(rest, later))
 			if err != nil {
 				return err
@@ -105,12 +105,12 @@ func (p *proposer) serve(ctx context.Context) error {
 	}
 }
 
-// round runs tickets in order, commits their effects or confirms the leadership, and answers them. It returns
+// runRound runs tickets in order, commits their effects or confirms the leadership, and answers them. It returns
 // those that it did not reach, and those that were certainly not applied, for the next round.
-func (p *proposer) round(ctx context.Context, tasks []*ticket) (rest []*ticket, err error) {
+func (p *proposer) runRound(ctx context.Context, tasks []*ticket) (rest []*ticket, err error) {
 	g := p.g
 	begun := time.Now()
-	data, now, rest := p.run(tasks)
+	data, now, rest := p.runOnOverlay(tasks)
 	defer func() {
 		clear(p.ran)
 		p.ran = p.ran[:0]
@@ -119,11 +119,11 @@ func (p *proposer) round(ctx context.Context, tasks []*ticket) (rest []*ticket, 
 	switch {
 	case data != nil:
 		ran := time.Now()
-		err = p.commit(data, now)
+		err = p.commitEntry(data, now)
 		p.resize(len(data), time.Since(ran))
 	case now > p.logged+timeLag:
 		// The next leader must not decide before what was answered here.
-		err = p.commit(p.entry(state.Effects, now, nil), now)
+		err = p.commitEntry(p.entry(state.Effects, now, nil), now)
 	default:
 		if !g.confirm(ctx, p.term, begun) {
 			err = errDeposed
@@ -135,12 +135,12 @@ func (p *proposer) round(ctx context.Context, tasks []*ticket) (rest []*ticket, 
 		g.deadlines.self.noteProgress()
 		p.overlay.AddCounts()
 		for _, t := range p.ran {
-			g.answer(t, pending, store.Decided, noReason)
+			g.completeTicket(t, pending, store.Decided, noReason)
 		}
 		p.overlay.RunAfter()
 		if g.calls != nil && p.overlay.ChangesPolicies() {
 			// A node that restarts alone knows an entry to be committed only by the next one: see replay.
-			err = p.commit(p.entry(state.Effects, now, nil), now)
+			err = p.commitEntry(p.entry(state.Effects, now, nil), now)
 		}
 	default:
 		again := make([]*ticket, 0, len(p.ran)+len(rest))
@@ -156,10 +156,10 @@ func (p *proposer) round(ctx context.Context, tasks []*ticket) (rest []*ticket, 
 	return rest, err
 }
 
-// run runs tickets on the overlay, all at the same time of the clock, until their effects fill an entry or
+// runOnOverlay runs tickets on the overlay, all at the same time of the clock, until their effects fill an entry or
 // runTime is over. Afterwards p.ran has the tickets that were run, rest the others, and data the entry, or
 // nil if there are no effects.
-func (p *proposer) run(tasks []*ticket) (data []byte, now int64, rest []*ticket) {
+func (p *proposer) runOnOverlay(tasks []*ticket) (data []byte, now int64, rest []*ticket) {
 	g := p.g
 	g.state.Lock()
 	defer g.state.Unlock()
@@ -186,8 +186,8 @@ func (p *proposer) run(tasks []*ticket) (data []byte, now int64, rest []*ticket)
 				continue // its time was over
 			}
 			if shard != nil {
-				if why := g.admit(shard, t, &p.slots); why != noReason {
-					g.answer(t, running, store.NotApplied, why)
+				if why := g.cutAtForeignSlot(shard, t, &p.slots); why != noReason {
+					g.completeTicket(t, running, store.NotApplied, why)
 					tasks[i] = nil
 					continue
 				}
@@ -197,7 +197,7 @@ func (p *proposer) run(tasks []*ticket) (data []byte, now int64, rest []*ticket)
 			if !g.runOne(tx, t, end, p) {
 				// Nobody knows what a command has changed before it panicked. So the overlay is dropped, and
 				// the others run again.
-				g.answer(t, running, store.NotApplied, whyPanic)
+				g.completeTicket(t, running, store.NotApplied, whyPanic)
 				tasks[i] = nil
 				again = true
 				break
@@ -345,13 +345,13 @@ func isNotApplied(err error) bool {
 		errors.Is(err, raft.ErrLeadershipTransferInProgress) || errors.Is(err, raft.ErrEnqueueTimeout)
 }
 
-// commit proposes an entry and waits until this node has applied it. After an error other than errNotApplied,
+// commitEntry proposes an entry and waits until this node has applied it. After an error other than errNotApplied,
 // nobody knows whether it was applied or will be.
-func (p *proposer) commit(data []byte, now int64) error {
+func (p *proposer) commitEntry(data []byte, now int64) error {
 	g := p.g
 	if g.bug == bugEarlyReply {
 		for _, t := range p.ran {
-			g.answer(t, pending, store.Decided, noReason)
+			g.completeTicket(t, pending, store.Decided, noReason)
 		}
 	}
 	if g.bug == bugEarlyDrop {
@@ -401,7 +401,7 @@ func (p *proposer) dropEarly(f raft.ApplyFuture) {
 	go func() {
 		if f.Error() == nil {
 			for _, t := range set {
-				p.g.answer(t, pending, store.Decided, noReason)
+				p.g.completeTicket(t, pending, store.Decided, noReason)
 			}
 		}
 	}()
@@ -450,7 +450,7 @@ func (p *proposer) propose(kind state.Kind, value any) (err error) {
 	p.g.state.Lock()
 	now := p.clock.now(p.g.cfg.Keyspace.Latest())
 	p.g.state.Unlock()
-	err = p.commit(append(p.entry(kind, now, nil), payload...), now)
+	err = p.commitEntry(append(p.entry(kind, now, nil), payload...), now)
 	if kind == state.ResetAll && err == nil {
 		p.logged = 0
 		p.clock.reset()
@@ -480,7 +480,7 @@ func (g *Group) read(t *ticket) {
 	<-g.slowRead
 	if after := g.state.Shard(); after != nil && ok {
 		if why := g.admitRead(shard, after, t); why != noReason {
-			g.answer(t, running, store.NotApplied, why)
+			g.completeTicket(t, running, store.NotApplied, why)
 			return
 		}
 	}
@@ -492,7 +492,7 @@ func (g *Group) read(t *ticket) {
 	ctx, cancel := context.WithTimeout(g.ctx, g.cfg.DecisionTimeout)
 	defer cancel()
 	if ok && g.term.Load() == term && g.confirm(ctx, term, begun) {
-		g.answer(t, pending, store.Decided, noReason)
+		g.completeTicket(t, pending, store.Decided, noReason)
 		return
 	}
 	if t.undo() {

@@ -87,8 +87,8 @@ var (
 	noReason store.Reason
 )
 
-// answer ends a ticket that is in state from. It returns false if it no longer is.
-func (g *Group) answer(t *ticket, from int32, o store.Outcome, why store.Reason) bool {
+// completeTicket ends a ticket that is in state from. It returns false if it no longer is.
+func (g *Group) completeTicket(t *ticket, from int32, o store.Outcome, why store.Reason) bool {
 	if !t.state.CompareAndSwap(from, done) {
 		return false
 	}
@@ -197,12 +197,12 @@ func (g *Group) enter(t *ticket) {
 	}
 	g.mu.Unlock()
 	if refused != noReason {
-		g.answer(t, queued, store.NotApplied, refused)
+		g.completeTicket(t, queued, store.NotApplied, refused)
 		return
 	}
 	g.deadlines.add(t)
 	if r.peer != "" {
-		g.forward(t, r)
+		g.forwardToLeader(t, r)
 	} else {
 		g.wakeProposer()
 	}
@@ -267,9 +267,9 @@ func (g *Group) dispatch() {
 	g.wakeProposer()
 	for _, t := range leaving {
 		if t.relayed {
-			g.answer(t, queued, store.NotApplied, whyForwarded)
+			g.completeTicket(t, queued, store.NotApplied, whyForwarded)
 		} else {
-			g.forward(t, r)
+			g.forwardToLeader(t, r)
 		}
 	}
 }

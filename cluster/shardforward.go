@@ -31,11 +31,11 @@ func (g *Group) RunOn(shard int, b *store.Batch, since time.Time) {
 func (g *Group) sendToShard(t *ticket) {
 	switch to := g.shards.PeerLeader(t.shard); {
 	case g.ctx.Err() != nil:
-		g.answer(t, queued, store.NotApplied, whyStopped)
+		g.completeTicket(t, queued, store.NotApplied, whyStopped)
 	case to.Unlisted: // the router chooses again, with a newer map
-		g.answer(t, queued, store.NotApplied, store.CauseMoved.Reason(": "+to.Why))
+		g.completeTicket(t, queued, store.NotApplied, store.CauseMoved.Reason(": "+to.Why))
 	case to.Down:
-		g.answer(t, queued, store.NotApplied, store.CauseOther.Reason(to.Why))
+		g.completeTicket(t, queued, store.NotApplied, store.CauseOther.Reason(to.Why))
 	case to.Why != "":
 		g.retry(t, route{})
 	case t.claim():

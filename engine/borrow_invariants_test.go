@@ -69,8 +69,8 @@ func (s *lending) use(cost int64) {
 	s.over += int(1 - r.Allowed)
 }
 
-// settle lets the loans of the model expire, in order.
-func (s *lending) settle() {
+// expireLoans lets the loans of the model expire, in order.
+func (s *lending) expireLoans() {
 	for _, l := range slices.SortedFunc(maps.Values(s.loans), func(a, b *Loan) int { return cmp.Compare(a.Expiry, b.Expiry) }) {
 		if l.Expiry <= s.now {
 			s.used, _ = s.l.Decide(s.used, l.Tokens(), limit.Force, l.Expiry)
@@ -104,7 +104,7 @@ func (s *lending) check(tx *Tx) {
 func (s *lending) checkedBorrow(q Borrowing) Grant {
 	tx := s.ks.Begin(s.now)
 	defer tx.End()
-	s.settle()
+	s.expireLoans()
 	g, err := tx.Borrow(s.p, lentKey, &q)
 	if err != nil {
 		s.t.Fatal(err)
@@ -207,7 +207,7 @@ func (s *lending) plainly(end int64) {
 	if got != want || tx.Memory(plainKey) != control.Memory(plainKey) {
 		s.t.Fatalf("invariant 5: %+v, want %+v", got, want)
 	}
-	s.settle()
+	s.expireLoans()
 	d, err := tx.Limit(s.p, lentKey, cost, mode, nil)
 	if err != nil {
 		s.t.Fatal(err)

@@ -14,21 +14,21 @@ import (
 //
 // Errors: ErrWrongType, ErrOOM, ErrKey. After an error nothing has changed.
 func (tx *Tx) Throttle(key []byte, l limit.BucketLimit, cost int64, m limit.Mode) (r limit.Result, err error) {
-	err = tx.bucket(&r, limit.KindBucket, key, l, cost, m, false)
+	err = tx.decideBucket(&r, limit.KindBucket, key, l, cost, m, false)
 	return r, err
 }
 
 // Leak decides on a leaky bucket as a queue. The arithmetic is that of Throttle, but WaitMs of an allowed
 // request says how long to delay it. Modes: Consume and Peek.
 func (tx *Tx) Leak(key []byte, l limit.BucketLimit, cost int64, m limit.Mode) (r limit.Result, err error) {
-	err = tx.bucket(&r, limit.KindLeak, key, l, cost, m, false)
+	err = tx.decideBucket(&r, limit.KindLeak, key, l, cost, m, false)
 	return r, err
 }
 
-// bucket decides on a token or leaky bucket. Nearly always the bucket already exists under this limit, and is
+// decideBucket decides on a token or leaky bucket. Nearly always the bucket already exists under this limit, and is
 // changed in place: two words are read and written, without a Value. All others go through inFull. bans is as
 // in request.
-func (tx *Tx) bucket(r *limit.Result, kind limit.Kind, key []byte, l limit.BucketLimit, cost int64, m limit.Mode, bans bool) (err error) {
+func (tx *Tx) decideBucket(r *limit.Result, kind limit.Kind, key []byte, l limit.BucketLimit, cost int64, m limit.Mode, bans bool) (err error) {
 	var t *table.Table
 	d, ok := tx.b.(*direct)
 	if ok {

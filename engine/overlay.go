@@ -109,7 +109,7 @@ func (ks *Keyspace) NewOverlay() *Overlay {
 // Apply does. Scan and Count of the transaction show only the committed state.
 func (o *Overlay) Begin(now int64) *Tx {
 	o.empty()
-	o.tx = Tx{b: o, ks: o.ks, now: min(max(now, o.ks.Latest(), 0), limit.MaxTime), ahead: o.ks.ahead.Load(), redis: o.tx.redis.again()}
+	o.tx = Tx{b: o, ks: o.ks, now: min(max(now, o.ks.Latest(), 0), limit.MaxTime), ahead: o.ks.ahead.Load(), redis: o.tx.redis.resetForReuse()}
 	return &o.tx
 }
 

@@ -210,9 +210,9 @@ func (tx *Tx) putReceipt(name *receipt.Name, r *receipt.Receipt) {
 	tx.putIn(codec.Receipts, name.Key())
 }
 
-// repeat answers a request from its receipt, and reports whether it has. A block or a ban leaves it to the usual
+// answerFromReceipt answers a request from its receipt, and reports whether it has. A block or a ban leaves it to the usual
 // decision, which denies it.
-func (tx *Tx) repeat(r *Request, m limit.Mode) (bool, error) {
+func (tx *Tx) answerFromReceipt(r *Request, m limit.Mode) (bool, error) {
 	p := r.Policy
 	if !r.mayHaveReceipt() || (p.Usual != nil && r.Reason == ReasonBlocked && !p.Shadow) {
 		return false, nil

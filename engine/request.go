@@ -86,7 +86,7 @@ func (tx *Tx) decideOne(one []Request, m limit.Mode) (err error) {
 	tx.b.lockKeys(tx, one)
 	defer func() { tx.b.unlockKeys(tx) }() // lockKeys may have changed tx.b
 	r := &one[0]
-	if repeat, err := tx.repeat(r, m); repeat || err != nil {
+	if repeat, err := tx.answerFromReceipt(r, m); repeat || err != nil {
 		return err
 	}
 	if err := tx.affordLedger(r, m); err != nil {

@@ -25,16 +25,16 @@ func (tx *Tx) Settle(key, id []byte, cost int64) (known bool, err error) {
 	}
 	one := tx.scratch().one[:]
 	one[0] = Request{Key: key, ID: id, Cost: cost, receipt: receipt.NameOf(key, id)}
-	known, err = tx.settle(one)
+	known, err = tx.settleReceipt(one)
 	if err == errElsewhere {
 		one[0].Caller, one[0].Key = key, tx.counterName(key, &one[0].receipt)
 		known, err = false, nil
 		if one[0].Key != nil {
-			known, err = tx.settle(one)
+			known, err = tx.settleReceipt(one)
 		}
 	}
 	if err == ErrOOM && tx.reclaim() {
-		known, err = tx.settle(one)
+		known, err = tx.settleReceipt(one)
 	}
 	one[0] = (Request{})
 	if known {
@@ -59,7 +59,7 @@ func (tx *Tx) counterName(key []byte, name *receipt.Name) []byte {
 	return withNetwork(key, v.Text())
 }
 
-func (tx *Tx) settle(one []Request) (known bool, err error) {
+func (tx *Tx) settleReceipt(one []Request) (known bool, err error) {
 	tx.b.lockKeys(tx, one)
 	defer func() { tx.b.unlockKeys(tx) }() // lockKeys may have changed tx.b
 	r := &one[0]

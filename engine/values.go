@@ -50,8 +50,8 @@ func (tx *Tx) scratch() *scratch {
 // keptScratch is how many bytes of a scratch the next transaction reuses.
 const keptScratch = 64 << 10
 
-// again returns the scratch for the next transaction.
-func (s *scratch) again() *scratch {
+// resetForReuse returns the scratch for the next transaction.
+func (s *scratch) resetForReuse() *scratch {
 	if s == nil || cap(s.value.Changes) > keptScratch || cap(s.change) > keptScratch {
 		return nil
 	}

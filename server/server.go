@@ -177,7 +177,7 @@ func New(cfg Config) (*Server, error) {
 		AskNodes: func(_ context.Context, q store.Query) []store.NodeCounts {
 			return []store.NodeCounts{q.Answer(cfg.Keyspace, s.clock.Now())}
 		},
-		Traffic:      s.traffic,
+		Traffic:      s.transportStats,
 		ResetTraffic: func() { t := s.transport.Stats(); s.base.Store(&t) },
 		ConnTraffic:  func(id uint64) (transport.Traffic, bool) { return s.transport.Traffic(id) },
 		Kill:         func(id uint64) bool { return s.transport.Kill(id) },
@@ -356,8 +356,8 @@ func (s *Server) admit(nc net.Conn) string {
 	return "" // also for a unix socket and Config.Listener
 }
 
-// traffic returns the counts of the transport since the last CONFIG RESETSTAT.
-func (s *Server) traffic() transport.Stats {
+// transportStats returns the counts of the transport since the last CONFIG RESETSTAT.
+func (s *Server) transportStats() transport.Stats {
 	t, base := s.transport.Stats(), s.base.Load()
 	t.Accepted -= base.Accepted
 	t.Rejected -= base.Rejected

@@ -361,11 +361,11 @@ func TestResetstatBeginsCountingAnew(t *testing.T) {
 	}
 	c := dial(t, s.Addrs()[0])
 	c.expect("PING", "+PONG")
-	if got := s.traffic(); got.Accepted != 4 || got.Current < 1 || got.BytesIn == 0 {
+	if got := s.transportStats(); got.Accepted != 4 || got.Current < 1 || got.BytesIn == 0 {
 		t.Errorf("%+v, want 4 accepted", got)
 	}
 	c.expect("CONFIG RESETSTAT", "+OK")
-	if got := s.traffic(); got.Accepted != 0 || got.Current < 1 || got.MaxClients != 100 {
+	if got := s.transportStats(); got.Accepted != 0 || got.Current < 1 || got.MaxClients != 100 {
 		t.Errorf("after RESETSTAT: %+v", got)
 	}
 }

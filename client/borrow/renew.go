@@ -143,8 +143,8 @@ func readGrant(reply any) (g grant, ok bool) {
 	return g, g.total >= 0 && g.total <= maxTotal && g.limit > 0 && g.limit <= maxTotal && g.horizonMs >= 0 && g.horizonMs*3 <= engine.MaxLoanTTL/ms
 }
 
-// settle takes the reply to an order that was sent at sent. Requests have gone on using the stock meanwhile.
-func (o *order) settle(reply any, sent instant, now, rtt int64) {
+// applyReply takes the reply to an order that was sent at sent. Requests have gone on using the stock meanwhile.
+func (o *order) applyReply(reply any, sent instant, now, rtt int64) {
 	l := o.loan
 	if reply == nil {
 		l.unanswered(o.closing, now)

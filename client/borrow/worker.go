@@ -80,7 +80,7 @@ func (b *Borrower) trip(ctx context.Context, orders []order, commands [][]string
 	for i := range orders {
 		o := &orders[i]
 		o.mu.Lock()
-		o.settle(replies[i], sent, now, b.rtt)
+		o.applyReply(replies[i], sent, now, b.rtt)
 		o.mu.Unlock()
 	}
 }

@@ -69,8 +69,8 @@ type later struct {
 	n, size int // how many rows and bytes they will add
 }
 
-// settle makes the changes that wait in later.
-func (v *Value) settle() {
+// applyDeferredChanges makes the changes that wait in later.
+func (v *Value) applyDeferredChanges() {
 	if !v.later.waits {
 		return
 	}
@@ -120,7 +120,7 @@ func Check(t Type, b []byte) error {
 
 // Append appends the value in the form that Open reads. Equal values have equal bytes.
 func (v *Value) Append(dst []byte) []byte {
-	v.settle()
+	v.applyDeferredChanges()
 	if v.Type == String {
 		return append(dst, v.text...)
 	}
@@ -139,7 +139,7 @@ func (v *Value) Size() int {
 // Copy returns a copy, which stays valid when v's bytes do not. Large values are cheap to copy, because both share the
 // pages until one of them changes.
 func (v *Value) Copy() *Value {
-	v.settle()
+	v.applyDeferredChanges()
 	if v.Type == String {
 		return &Value{Type: String, text: slices.Clone(v.text)}
 	}
@@ -163,7 +163,7 @@ func (v *Value) SetText(s []byte) { v.text = s }
 
 // Each calls f with count rows, beginning at a rank. With back, it goes towards the front.
 func (v *Value) Each(rank, count int, back bool, f func(*Row)) {
-	v.settle()
+	v.applyDeferredChanges()
 	switch {
 	case v.Type == String || rank < 0 || rank >= v.rows.n || count <= 0:
 	case back:
@@ -175,7 +175,7 @@ func (v *Value) Each(rank, count int, back bool, f func(*Row)) {
 
 // At returns the row at a rank.
 func (v *Value) At(rank int) (row Row) {
-	v.settle()
+	v.applyDeferredChanges()
 	s := v.rows.seek(rank)
 	v.rows.shape.next(s.page[s.at:], &row)
 	return row
@@ -183,7 +183,7 @@ func (v *Value) At(rank int) (row Row) {
 
 // Pick calls f with the rows at some ranks, which must ascend.
 func (v *Value) Pick(ranks []int, f func(*Row)) {
-	v.settle()
+	v.applyDeferredChanges()
 	for _, rank := range ranks {
 		v.rows.each(rank, 1, f)
 	}
@@ -191,7 +191,7 @@ func (v *Value) Pick(ranks []int, f func(*Row)) {
 
 // Get finds a member or a field. It is not for lists.
 func (v *Value) Get(text []byte) (row Row, ok bool) {
-	v.settle()
+	v.applyDeferredChanges()
 	row.Text = text
 	if r := v.byText(); r != nil {
 		s, found := r.find(&row)
@@ -244,7 +244,7 @@ func (v *Value) Rank(text []byte) (rank int, ok bool) {
 
 // Below returns how many rows of a sorted set have a lower score. With equal, an equal score counts too.
 func (v *Value) Below(score float64, equal bool) int {
-	v.settle()
+	v.applyDeferredChanges()
 	if equal {
 		if math.IsInf(score, 1) {
 			return v.rows.n
@@ -257,7 +257,7 @@ func (v *Value) Below(score float64, equal bool) int {
 
 // BelowText is Below for texts. All scores of the sorted set must be equal.
 func (v *Value) BelowText(text []byte, equal bool) int {
-	v.settle()
+	v.applyDeferredChanges()
 	if v.rows.n == 0 {
 		return 0
 	}
@@ -270,7 +270,7 @@ func (v *Value) BelowText(text []byte, equal bool) int {
 
 // Put adds a row to a set, hash or sorted set, or changes the row that has the same text.
 func (v *Value) Put(row *Row) (added bool) {
-	v.settle()
+	v.applyDeferredChanges()
 	var was Row
 	if v.Type == SortedSet {
 		was, added = v.Get(row.Text)
@@ -309,7 +309,7 @@ func (v *Value) Put(row *Row) (added bool) {
 
 // Insert adds an element to a list before the one at a rank. Len is the rank of the end.
 func (v *Value) Insert(rank int, text []byte) {
-	v.settle()
+	v.applyDeferredChanges()
 	v.insert(v.rows.seek(rank), 0, &Row{Text: text})
 }
 
@@ -318,7 +318,7 @@ func (v *Value) Push(left bool, texts ...[]byte) {
 	if len(texts) == 0 {
 		return // splitChange would read an empty change as a run
 	}
-	v.settle()
+	v.applyDeferredChanges()
 	var s spot
 	if !left {
 		s = v.rows.seek(v.rows.n)
@@ -350,13 +350,13 @@ func isRun(texts [][]byte) bool {
 
 // Replace changes an element of a list.
 func (v *Value) Replace(rank int, text []byte) {
-	v.settle()
+	v.applyDeferredChanges()
 	v.insert(v.rows.seek(rank), 1, &Row{Text: text})
 }
 
 // Remove removes n rows, beginning at a rank.
 func (v *Value) Remove(rank, n int) {
-	v.settle()
+	v.applyDeferredChanges()
 	if n > 0 {
 		v.splice(v.rows.seek(rank), n, 0, nil)
 	}
@@ -365,7 +365,7 @@ func (v *Value) Remove(rank, n int) {
 // RemoveAll removes the rows at some ranks, which must ascend. If they are more than an eighth, it writes the
 // remaining rows again, which is faster.
 func (v *Value) RemoveAll(ranks []int) {
-	v.settle()
+	v.applyDeferredChanges()
 	if len(ranks) <= v.rows.n/8 {
 		for _, rank := range slices.Backward(ranks) {
 			v.Remove(rank, 1)
@@ -485,7 +485,7 @@ func (v *Value) Apply(changes []byte) {
 
 // CanApply reports whether Apply can make the changes. Errors wrap ErrDamaged.
 func (v *Value) CanApply(changes []byte) error {
-	v.settle()
+	v.applyDeferredChanges()
 	have := v.rows.n
 	for len(changes) > 0 {
 		c, rest, ok := splitChange(changes)

@@ -51,7 +51,7 @@ func (m *model) check(t rapid.TB, v *Value) {
 	if v.Len() != len(m.rows) {
 		t.Fatalf("%d rows, want %d", v.Len(), len(m.rows))
 	}
-	v.settle()
+	v.applyDeferredChanges()
 	checkTree(t, &v.rows)
 	checkTree(t, &v.index)
 	i := 0

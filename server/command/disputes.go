@@ -72,7 +72,7 @@ func (c *Ctx) underDispute(p *engine.Policy, counter []byte) *engine.Policy {
 		id.kind, id.limit = record.Kind, record.Limit
 	}
 	own := p.Policy
-	held, warn := c.disputes.settle(maphash.Comparable(disputeSeed, id), &own, changes, now)
+	held, warn := c.disputes.resolveConflict(maphash.Comparable(disputeSeed, id), &own, changes, now)
 	if !held {
 		return p
 	}
@@ -95,9 +95,9 @@ func windowOf(kind limit.Kind, stored limit.Params) int64 {
 	return (&policy.Policy{Kind: kind, Limit: stored}).Window(0)
 }
 
-// settle notes a request of p on a counter. changes says that the counter has another algorithm or window. If another
+// resolveConflict notes a request of p on a counter. changes says that the counter has another algorithm or window. If another
 // limit holds, settle puts it into p. warn is true at most once a minute.
-func (all *disputes) settle(id uint64, p *policy.Policy, changes bool, now int64) (held, warn bool) {
+func (all *disputes) resolveConflict(id uint64, p *policy.Policy, changes bool, now int64) (held, warn bool) {
 	all.mu.Lock()
 	defer all.mu.Unlock()
 	d := all.counters[id]

@@ -190,7 +190,7 @@ func (c *Ctx) announce(commands []*Command, requests []store.Request) int {
 	return c.Tx.Ahead(keys[:n])
 }
 
-func throttle(c *Ctx) {
+func runThrottle(c *Ctx) {
 	if !c.Key(c.Args[1]) {
 		return
 	}

@@ -16,7 +16,7 @@ var limiterCommands = []Command{
 		Syntax:   "key capacity rate [cost] [PEEK | FORCE | ATMOST] [ID id [TTL period]]",
 		Summary:  "Checks a request against a token bucket",
 		Reply:    decisionReply,
-		Policies: noPolicies, Run: throttle,
+		Policies: noPolicies, Run: runThrottle,
 	},
 	{
 		Name: "leak", Group: "limits", Since: "0.1.0", Arity: -4,

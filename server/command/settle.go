@@ -13,7 +13,7 @@ var receiptCommands = []Command{{
 	Flags: Write | DenyOOM | Fast, FirstKey: 1, LastKey: -settleWords, Step: settleWords,
 	Syntax:  "key id cost [key id cost ...]",
 	Summary: "Replaces the estimated cost of a request that has an ID with its final cost",
-	Run:     settle,
+	Run:     runSettle,
 }}
 
 const settleWords = 3 // of each request
@@ -55,8 +55,8 @@ func (s *settlement) read(c *Ctx) bool {
 	return true
 }
 
-// settle settles all that it can, even if one is an error. Each is settled once, so the command can be sent again.
-func settle(c *Ctx) {
+// runSettle settles all that it can, even if one is an error. Each is settled once, so the command can be sent again.
+func runSettle(c *Ctx) {
 	var s settlement
 	if !s.read(c) {
 		return

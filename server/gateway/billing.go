@@ -6,8 +6,8 @@ import (
 	"slices"
 )
 
-// settle answers POST /v1/settle.
-func (h *Handler) settle(w http.ResponseWriter, r *http.Request) {
+// serveSettle answers POST /v1/settle.
+func (h *Handler) serveSettle(w http.ResponseWriter, r *http.Request) {
 	limits, t, ok := h.readBody(w, r, true)
 	if !ok {
 		return

@@ -60,7 +60,7 @@ func TestOneCallerHasOneCounter(t *testing.T) {
 			if n := testing.AllocsPerRun(10, func() {
 				q.Reset()
 				q.keys = q.keys[:0]
-				h.describe(&q, r, "")
+				h.readOriginalRequest(&q, r, "")
 				matches = q.appendMatches(matches[:0], h.Rules.Rules())
 			}); n > 0 {
 				t.Errorf("choosing the limit allocates %v times", n)

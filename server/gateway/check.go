@@ -24,12 +24,12 @@ func (c *checking) reset() {
 	c.keys, c.matches, c.limits, c.names = c.keys[:0], c.matches[:0], c.limits[:0], c.names[:0]
 }
 
-// check answers whether the request that a gateway asks about is within all limits whose rules it matches.
+// serveGatewayCheck answers whether the request that a gateway asks about is within all limits whose rules it matches.
 // below is the rest of the path after /check, if that describes the request. With forbid, a refusal has
 // status 403 instead of 429 and the whole answer is in header fields, for nginx.
 //
 // The query of the URL sets no options, because gateways pass on the one that their caller chose.
-func (h *Handler) check(w http.ResponseWriter, r *http.Request, below string, forbid bool) {
+func (h *Handler) serveGatewayCheck(w http.ResponseWriter, r *http.Request, below string, forbid bool) {
 	if missing, unknown := h.Rules.Missing(); unknown != "" {
 		h.withoutRules(w, r, unknown)
 		return
@@ -56,7 +56,7 @@ func (h *Handler) check(w http.ResponseWriter, r *http.Request, below string, fo
 		d.Limits[i].Name = c.names[i]
 	}
 	h.Asker.Errors.Request(h.Log, cause, "http", r.RemoteAddr)
-	h.answer(w, &d, forbid && ok && d.Mode() != "closed") // an outage is nobody's fault, so it stays 503
+	h.writeDecision(w, &d, forbid && ok && d.Mode() != "closed") // an outage is nobody's fault, so it stays 503
 }
 
 // withoutRules answers by the failure mode. The reason is for the log, because gateways show the body to their callers.
@@ -71,7 +71,7 @@ func (h *Handler) withoutRules(w http.ResponseWriter, r *http.Request, why strin
 
 // collect finds the limits of a request and counts its rules. It returns the first rule that refuses it, or nil.
 func (h *Handler) collect(c *checking, r *http.Request, below string) (refusing *Match) {
-	h.describe(&c.request, r, below)
+	h.readOriginalRequest(&c.request, r, below)
 	c.matches = c.appendMatches(c.matches, h.Rules.Rules())
 	for i := range c.matches {
 		m := &c.matches[i]

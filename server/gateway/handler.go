@@ -92,15 +92,15 @@ func (h *Handler) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 		w.Header().Set("WWW-Authenticate", tokenField+` realm="stint"`)
 		refuse(w, http.StatusUnauthorized, "The request needs the server's token in the header field "+tokenField+".")
 	case path == "/check":
-		h.check(w, r, "", false)
+		h.serveGatewayCheck(w, r, "", false)
 	case strings.HasPrefix(path, "/check/"):
-		h.check(w, r, path[len("/check"):], false)
+		h.serveGatewayCheck(w, r, path[len("/check"):], false)
 	case path == "/check403":
-		h.check(w, r, "", true)
+		h.serveGatewayCheck(w, r, "", true)
 	case path == "/v1/check":
-		h.several(w, r)
+		h.serveV1Check(w, r)
 	case path == "/v1/settle":
-		h.settle(w, r)
+		h.serveSettle(w, r)
 	case path == "/v1/usage":
 		h.usage(w, r)
 	case strings.HasPrefix(path, "/limit/"):
@@ -147,8 +147,8 @@ func (h *Handler) setFields(header http.Header, d *answer.Decision, res *respons
 	res.ServerFields(d, func(name string, value []byte) { header.Set(name, string(value)) })
 }
 
-// answer writes the decision. With forbid, a denial has status 403.
-func (h *Handler) answer(w http.ResponseWriter, d *answer.Decision, forbid bool) {
+// writeDecision writes the decision. With forbid, a denial has status 403.
+func (h *Handler) writeDecision(w http.ResponseWriter, d *answer.Decision, forbid bool) {
 	header, res := w.Header(), responses.Get().(*response)
 	defer responses.Put(res)
 	h.setFields(header, d, res)

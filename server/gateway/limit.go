@@ -51,7 +51,7 @@ func (h *Handler) limit(w http.ResponseWriter, r *http.Request, path string) {
 		}
 	}
 	if d, _, cause := h.Asker.Check([]ask.Limit{l}, ask.Terms{}); !h.rejected(w, r, cause, ask.Terms{}) {
-		h.answer(w, &d, false)
+		h.writeDecision(w, &d, false)
 	}
 }
 

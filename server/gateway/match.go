@@ -33,7 +33,7 @@ func (m *Match) Refuses() bool {
 // needs only Rules, Proxies and Forwarded.
 func (h *Handler) Matches(r *http.Request) []Match {
 	q := new(request)
-	h.describe(q, r, "")
+	h.readOriginalRequest(q, r, "")
 	q.checker = nil
 	return q.appendMatches(nil, h.Rules.Rules())
 }

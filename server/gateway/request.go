@@ -21,10 +21,10 @@ type request struct {
 	checker *Handler // nil: the request is only matched, without a store
 }
 
-// describe fills in the request that a gateway asks about. If the path is exactly /check, its description is
+// readOriginalRequest fills in the request that a gateway asks about. If the path is exactly /check, its description is
 // in header fields. Below /check/, the request itself is meant, and such fields would come from the caller,
 // so they are ignored.
-func (h *Handler) describe(q *request, r *http.Request, below string) {
+func (h *Handler) readOriginalRequest(q *request, r *http.Request, below string) {
 	o := h.origin(r)
 	q.checker = h
 	q.Method, q.RawHost, q.Header, q.Client = r.Method, r.Host, r.Header, o.address(r)

@@ -49,7 +49,7 @@ func (old counters) carry(all []*Origin) counters {
 
 // Matches calls each with the number of requests that each rule in use has matched on this node.
 func (l *Live[T]) Matches(each func(name, match string, n int64)) {
-	for labels, n := range l.inUse().counters {
+	for labels, n := range l.rulesInUse().counters {
 		each(labels.name, labels.match, n.Load())
 	}
 }

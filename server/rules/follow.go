@@ -37,7 +37,7 @@ func (l *Live[T]) Missing() (missing bool, unknown string) {
 	if l.uninformed != nil {
 		unknown = l.uninformed()
 	}
-	switch u := l.inUse(); { // again, because the node gets the rules before it knows that it has
+	switch u := l.rulesInUse(); { // again, because the node gets the rules before it knows that it has
 	case u.parsed != nil:
 		return false, ""
 	case u.trouble != nil:
@@ -50,19 +50,19 @@ func (l *Live[T]) Missing() (missing bool, unknown string) {
 func (c *Catalog) InUse(k revision.Kind) *Parsed {
 	switch k {
 	case revision.Rules:
-		return c.Requests.inUse().parsed
+		return c.Requests.rulesInUse().parsed
 	case revision.EnvoyRules:
-		return c.Envoy.inUse().parsed
+		return c.Envoy.rulesInUse().parsed
 	}
 	return nil
 }
 
 // Trouble returns why this node does not enforce the rules of the revision in force, or nil.
 func (c *Catalog) Trouble() error {
-	return errors.Join(c.Requests.inUse().trouble, c.Envoy.inUse().trouble)
+	return errors.Join(c.Requests.rulesInUse().trouble, c.Envoy.rulesInUse().trouble)
 }
 
-// forRequest is inUse, but keeps the earlier rules while another goroutine parses the next. That takes tenths of a second
+// forRequest is rulesInUse, but keeps the earlier rules while another goroutine parses the next. That takes tenths of a second
 // for large files, and gateways that time out let requests pass. Policies that the earlier rules name are still retired.
 func (l *Live[T]) forRequest() *inUse[T] {
 	if l.parsing.Load() {
@@ -70,12 +70,12 @@ func (l *Live[T]) forRequest() *inUse[T] {
 			return u
 		}
 	}
-	return l.inUse()
+	return l.rulesInUse()
 }
 
-// inUse looks at the stored state for every request. So rules change together with the policies of their
+// rulesInUse looks at the stored state for every request. So rules change together with the policies of their
 // revision, and a node that has restarted is never ready with others.
-func (l *Live[T]) inUse() *inUse[T] {
+func (l *Live[T]) rulesInUse() *inUse[T] {
 	if u := l.used.Load(); u != nil && u.own == l.last.Load() && (l.view == nil || u.state == l.view.State()) {
 		return u
 	}

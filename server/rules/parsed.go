@@ -46,8 +46,8 @@ func Parse(kind revision.Kind, files []revision.File) (*Parsed, error) {
 	return nil, kind.Check()
 }
 
-// readOption reads the file of an option, or the directory of --envoy-rules.
-func readOption(kind revision.Kind, path string) (*Parsed, error) {
+// readOptionFile reads the file of an option, or the directory of --envoy-rules.
+func readOptionFile(kind revision.Kind, path string) (*Parsed, error) {
 	if kind == revision.EnvoyRules {
 		return parsedEnvoy(loadEnvoy(path))
 	}

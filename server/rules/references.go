@@ -62,7 +62,7 @@ func (l *Live[T]) LogWarningsAgainst(set *policy.Set) {
 }
 
 func (l *Live[T]) logPolicyWarnings(find func(name string) *policy.Policy, explain func(name string) string) {
-	now := loggedWarnings{l.inUse().parsed, l.fileInUse().policyWarnings(find, explain)}
+	now := loggedWarnings{l.rulesInUse().parsed, l.fileInUse().policyWarnings(find, explain)}
 	if was := l.logged.Swap(&now); was == nil || was.of != now.of || !slices.Equal(was.all, now.all) {
 		logWarnings(l.log, now.all)
 	}

@@ -78,7 +78,7 @@ func live[T any](kind revision.Kind, path string, log *slog.Logger, of func(*Par
 }
 
 func (l *Live[T]) read(a watch.Attempt) error {
-	p, err := readOption(l.kind, l.path)
+	p, err := readOptionFile(l.kind, l.path)
 	if changed := a.Confirm(); changed != nil {
 		return changed
 	}
@@ -136,12 +136,12 @@ func (l *Live[T]) TryReload() error { return l.Load(watch.Attempt{Trigger: watch
 
 // Load is TryReload for package embedded, which has other triggers than SIGHUP.
 func (l *Live[T]) Load(a watch.Attempt) error {
-	l.inUse() // the rules before, so that the log names those that are removed
+	l.rulesInUse() // the rules before, so that the log names those that are removed
 	if err := l.read(a); err != nil {
 		a.Failed("the rules are not taken over, the ones from before stay in use", l.log, err)
 		return err
 	}
-	l.inUse()
+	l.rulesInUse()
 	if l.view == nil { // otherwise it is not known yet whether they count
 		l.log.Info(a.Say("the rules are read again and count"), "path", l.path)
 	}
@@ -155,7 +155,7 @@ func (l *Live[T]) Warnings() []Warning { return l.fileInUse().warnings }
 func (l *Live[T]) Origins() []*Origin { return l.fileInUse().origins }
 
 func (l *Live[T]) fileInUse() *file {
-	if p := l.inUse().parsed; p != nil {
+	if p := l.rulesInUse().parsed; p != nil {
 		return p.file
 	}
 	return new(file)

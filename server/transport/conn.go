@@ -190,7 +190,7 @@ func (c *conn) batch() (more, ok bool, fault error) {
 	if work := min(c.w-c.r, enough); work > lightBytes && c.s.turns.size > 0 {
 		mine = c.s.turns.take(work)
 	}
-	used, count, next, fault := c.collect(c.buf[c.r:c.w], enough, true)
+	used, count, next, fault := c.collectCommands(c.buf[c.r:c.w], enough, true)
 	if c.s.o.FlushWaits {
 		c.s.flushing.Add(1)
 		defer c.s.flushing.Add(-1)
@@ -268,10 +268,10 @@ const (
 	garbage             // not a command
 )
 
-// collect passes commands to the session until they have enough bytes for a Flush. It returns how many bytes of in
+// collectCommands passes commands to the session until they have enough bytes for a Flush. It returns how many bytes of in
 // and how many commands these were, and what follows. fault says why that is garbage. wait allows commands that
 // take long.
-func (c *conn) collect(in []byte, enough int, wait bool) (used, count int, n next, fault error) {
+func (c *conn) collectCommands(in []byte, enough int, wait bool) (used, count int, n next, fault error) {
 	authenticated := c.sess.Authenticated()
 	for count < batchCommands && used < enough {
 		args, size, fault := c.nextCommand(in[used:], authenticated, wait)

@@ -194,10 +194,10 @@ func (l *loop) run() {
 				l.ready(c)
 			}
 			if len(l.out) >= payFrom {
-				l.pay()
+				l.flushReplies()
 			}
 		}
-		l.pay()
+		l.flushReplies()
 		if woken {
 			var count [8]byte
 			_, _ = unix.Read(l.wake, count[:])

@@ -163,7 +163,7 @@ func (l *loop) ready(c *conn) {
 		}
 		l.served += int64(n)
 		c.servedAt = l.served
-		l.traffic(c, l.in[:kept+n])
+		l.serveInput(c, l.in[:kept+n])
 	case err == nil:
 		l.end(c, nil) // the client has closed its side
 	case !errors.Is(err, unix.EAGAIN) && !errors.Is(err, unix.EINTR):
@@ -171,15 +171,15 @@ func (l *loop) ready(c *conn) {
 	}
 }
 
-// traffic decides what has arrived, batch after batch. The replies are written after all ready connections
+// serveInput decides what has arrived, batch after batch. The replies are written after all ready connections
 // have been served. So clients are woken together and send together, and the next wait finds more work.
-func (l *loop) traffic(c *conn, in []byte) {
+func (l *loop) serveInput(c *conn, in []byte) {
 	start := len(l.out) // replies to earlier connections end here
 	c.args, c.out = l.args[:0], l.out
 	for {
 		batch := in
 		c.line = c.line[:0]
-		used, count, n, fault := c.collect(in, batchBytes, false)
+		used, count, n, fault := c.collectCommands(in, batchBytes, false)
 		in = in[used:]
 		if count > 0 {
 			c.commands.Add(uint64(count))
@@ -241,8 +241,8 @@ type owing struct {
 	end int
 }
 
-// pay writes the replies to all connections that were served.
-func (l *loop) pay() {
+// flushReplies writes the replies to all connections that were served.
+func (l *loop) flushReplies() {
 	from := 0
 	for _, o := range l.owing {
 		if rest, err := l.write(o.c, l.out[from:o.end]); err != nil {

@@ -83,7 +83,7 @@ func pop(left bool) func(*command.Ctx) {
 			v.Each(v.Len()-1, n, true, func(row *data.Row) { c.W.Bulk(row.Text) })
 		}
 		v.Remove(from, n)
-		settle(c, v, before)
+		saveAfterReply(c, v, before)
 	}
 }
 

@@ -74,11 +74,11 @@ func spop(c *command.Ctx) {
 	ranks := distinct(n, v.Len())
 	v.Pick(ranks, func(row *data.Row) { c.W.Bulk(row.Text) })
 	v.RemoveAll(ranks)
-	settle(c, v, before)
+	saveAfterReply(c, v, before)
 }
 
-// settle saves a value whose changes were already replied. If saving fails, its error replaces the reply.
-func settle(c *command.Ctx, v *data.Value, before int) {
+// saveAfterReply saves a value whose changes were already replied. If saving fails, its error replaces the reply.
+func saveAfterReply(c *command.Ctx, v *data.Value, before int) {
 	end := len(c.W.B)
 	if !save(c, c.Args[1], v) {
 		c.W.B = append(c.W.B[:before], c.W.B[end:]...)

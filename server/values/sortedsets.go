@@ -422,5 +422,5 @@ func zpop(c *command.Ctx, highest bool) {
 		}
 	})
 	v.Remove(from, n)
-	settle(c, v, before)
+	saveAfterReply(c, v, before)
 }

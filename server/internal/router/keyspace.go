@@ -171,7 +171,7 @@ func (c *call) runOn(m *store.ShardMap, r *store.Request, shards ...int) (result
 		p := c.partFor(id)
 		p.Requests = append(p.Requests, *r)
 	}
-	for _, p := range c.send(m, flags{}) {
+	for _, p := range c.sendParts(m, flags{}) {
 		results = append(results, p.result())
 	}
 	return results

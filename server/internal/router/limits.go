@@ -64,7 +64,7 @@ func (c *call) independent(requests []store.Request, unrelated bool) (n int) {
 	var used slot.Set
 	for ; n < min(len(requests), maxIndependent); n++ {
 		name := c.Table.All[requests[n].Cmd].Name
-		c.classify(&requests[n])
+		c.classifyRequest(&requests[n])
 		if len(c.keys) == 0 || (name != "enforce" && name != "limitall" && name != "settle") {
 			break
 		}

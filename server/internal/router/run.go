@@ -168,7 +168,7 @@ const (
 	firstSlot = -2
 )
 
-func (c *call) classify(r *store.Request) (route, int) {
+func (c *call) classifyRequest(r *store.Request) (route, int) {
 	cmd := c.Table.All[r.Cmd]
 	var place command.Place
 	c.keys, place = c.Table.Slots(cmd, r.Args, c.hasPolicy, c.keys[:0])
@@ -202,13 +202,13 @@ func (r *Router) hasPolicy(name []byte) bool { return r.Asker.State.Begin(0).Pol
 // are valid until the next call.
 func (c *call) next(b *store.Batch, at int) []result {
 	requests := b.Requests[at:]
-	how, slot := c.classify(&requests[0])
+	how, slot := c.classifyRequest(&requests[0])
 	if how == byLimits {
 		return c.spanAll(requests[:c.independent(requests, b.Unrelated)], b.Modes[min(at, len(b.Modes)):], b.Resent)
 	}
 	c.slots = append(c.slots[:0], slot)
 	for i := 1; how < byKeys && i < len(requests); i++ {
-		same, slot := c.classify(&requests[i])
+		same, slot := c.classifyRequest(&requests[i])
 		if same != how {
 			break
 		}
@@ -218,9 +218,9 @@ func (c *call) next(b *store.Batch, at int) []result {
 	var one result
 	switch r := &requests[0]; how {
 	case toOwner:
-		return c.pipeline(requests, flags{atomic: b.Atomic})
+		return c.runPipeline(requests, flags{atomic: b.Atomic})
 	case toCatalog:
-		return c.deliver(c.pipeline(requests, flags{}))
+		return c.deliver(c.runPipeline(requests, flags{}))
 	case toOverride:
 		return c.overrides(requests)
 	case byKeys:
@@ -257,7 +257,7 @@ var errUnprepared = string(errorResult(command.ErrEngine(engine.ErrCatalog)).rep
 // overrides runs OVERRIDE SETs. The first for a policy changes that policy, which the key's shard cannot do. So the
 // first shard does that part, and the commands are repeated from there, which keeps their order.
 func (c *call) overrides(requests []store.Request) []result {
-	results := c.pipeline(requests, flags{})
+	results := c.runPipeline(requests, flags{})
 	at := slices.IndexFunc(results, func(r result) bool { return string(r.reply) == errUnprepared })
 	switch {
 	case at < 0:
@@ -268,14 +268,14 @@ func (c *call) overrides(requests []store.Request) []result {
 		return results[:at]
 	}
 	c.since, c.slots[0] = time.Now(), firstSlot
-	prepared := c.pipeline(requests[:1], flags{prepare: true})
+	prepared := c.runPipeline(requests[:1], flags{prepare: true})
 	if !prepared[0].ok() {
 		return prepared
 	}
 	_ = c.DeliverCatalog(context.Background()) // only the key's shard matters, and it tells
 	c.since = time.Now()
-	_, c.slots[0] = c.classify(&requests[0])
-	return unprepared(c.pipeline(requests[:1], flags{}))
+	_, c.slots[0] = c.classifyRequest(&requests[0])
+	return unprepared(c.runPipeline(requests[:1], flags{}))
 }
 
 // unprepared turns those errors into outcomes.

@@ -43,8 +43,8 @@ func (c *call) partFor(shard int) *part {
 	return p
 }
 
-// send sends this round's parts at once, and returns them when all have ended.
-func (c *call) send(m *store.ShardMap, f flags) []*part {
+// sendParts sends this round's parts at once, and returns them when all have ended.
+func (c *call) sendParts(m *store.ShardMap, f flags) []*part {
 	parts, begun := c.parts[:c.used], time.Now()
 	c.used = 0
 	c.left.Store(int32(len(parts)))
@@ -87,9 +87,9 @@ func (p *part) result() result {
 	return result{reply: slices.Clone(p.Out)}
 }
 
-// again reports whether a part was refused for a slot that is elsewhere, or for a revision that is on its way, and
+// shouldRetry reports whether a part was refused for a slot that is elsewhere, or for a revision that is on its way, and
 // there is time left.
-func (c *call) again(p *part) bool {
+func (c *call) shouldRetry(p *part) bool {
 	if p.behind {
 		return c.awaitsRevision()
 	}
@@ -138,9 +138,9 @@ func shardOf(m *store.ShardMap, slot int) int {
 // maxReplies bounds the replies that wait for those of earlier requests, in bytes.
 const maxReplies = 64 << 20
 
-// pipeline runs requests whose slots are in c.slots. It returns the results of the first ones: of all, unless their
+// runPipeline runs requests whose slots are in c.slots. It returns the results of the first ones: of all, unless their
 // replies are large.
-func (c *call) pipeline(requests []store.Request, f flags) []result {
+func (c *call) runPipeline(requests []store.Request, f flags) []result {
 	c.results = slices.Grow(c.results[:0], len(requests))[:len(requests)]
 	c.pending, c.waiting, c.replies = c.pending[:0], c.waiting[:0], c.replies[:0]
 	for i := range requests {
@@ -155,15 +155,15 @@ func (c *call) pipeline(requests []store.Request, f flags) []result {
 		}
 		c.pending = c.pending[:0]
 		ended, stuck := false, true
-		for _, p := range c.send(m, f) {
-			if c.again(p) {
+		for _, p := range c.sendParts(m, f) {
+			if c.shouldRetry(p) {
 				if slot := c.slots[p.items[0]]; !slices.Contains(c.waiting, slot) {
 					c.waiting, stuck = append(c.waiting, slot), false
 				}
 				c.pending = append(c.pending, p.items...)
 				continue
 			}
-			n := c.collect(p)
+			n := c.collectResults(p)
 			ended, last, c.pending = true, max(last, slices.Max(p.items[:n])), append(c.pending, p.items[n:]...)
 		}
 		if len(c.replies) >= store.ReplyBytes {
@@ -181,7 +181,7 @@ func (c *call) pipeline(requests []store.Request, f flags) []result {
 			c.awaitMove()
 			for _, i := range c.pending { // that of an override depends on this node's copy of the policies
 				if c.slots[i] >= 0 {
-					_, c.slots[i] = c.classify(&requests[i])
+					_, c.slots[i] = c.classifyRequest(&requests[i])
 				}
 			}
 		}
@@ -198,8 +198,8 @@ func (c *call) lateness(request int) int {
 	return 0
 }
 
-// collect stores the results of a part, and returns for how many of its items there is one.
-func (c *call) collect(p *part) int {
+// collectResults stores the results of a part, and returns for how many of its items there is one.
+func (c *call) collectResults(p *part) int {
 	if p.behind && !p.Atomic { // the shard may have the policies of the others
 		c.results[p.items[0]] = p.result()
 		return 1
@@ -241,8 +241,8 @@ func (c *call) spread(r *store.Request, slots []uint16, items []int, f flags, wo
 			p.Requests[0].Args = words(p.items)
 		}
 		items = nil
-		for _, p := range c.send(m, f) {
-			if c.again(p) {
+		for _, p := range c.sendParts(m, f) {
+			if c.shouldRetry(p) {
 				items = append(items, p.items...)
 			} else {
 				got(p.items, p.result())

@@ -71,13 +71,13 @@ func (f *fleet) crashRounds(crash func()) []lendingRound {
 func (f *fleet) lendThrough(rounds ...lendingRound) {
 	defer f.check() // also if a round gives up
 	for _, i := range f.r.Perm(len(rounds)) {
-		f.settle()
+		f.awaitLoans()
 		f.awaitFull(int64(len(f.borrowing)))
 		f.T.Logf("%s: %s", time.Now().Format(time.StampMilli), rounds[i].name)
 		rounds[i].run()
 		f.drain(f.all)
 	}
-	f.settle()
+	f.awaitLoans()
 }
 
 func (b sharedBucket) define(options ...string) []string {
@@ -114,8 +114,8 @@ func (f *fleet) restartOne() {
 	b.start()
 }
 
-// settle lowers the load below the limits, and waits until every borrower allows requests from a loan.
-func (f *fleet) settle() {
+// awaitLoans lowers the load below the limits, and waits until every borrower allows requests from a loan.
+func (f *fleet) awaitLoans() {
 	for _, b := range f.all {
 		b.set(calm)
 	}

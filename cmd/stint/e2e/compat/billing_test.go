@@ -43,7 +43,7 @@ func TestBillingDayData(t *testing.T) {
 				d.stop()
 				current.run(t, "backup", backup, "--dir", d[0].dir)
 			} else {
-				d.settle()
+				d.awaitConvergence()
 				d[0].do("RAFT SNAPSHOT")
 				current.run(t, "backup", backup, "--from", d[0].addr)
 				d.stop()
@@ -114,7 +114,7 @@ func TestBillingDayUpgrade(t *testing.T) {
 		d[0].do("OVERRIDE SET three header:X-Api-Key=acme DAY 21")
 		d.lead(d[2])
 		d[2].kill()
-		d[:2].settle()
+		d[:2].awaitConvergence()
 		verify(d[:2])
 		for _, n := range d[:2] {
 			resp, _ := n.request(n.http+"/check", "", "X-Forwarded-Method", "GET", "X-Forwarded-Host", "example.com", "X-Forwarded-Uri", "/policy", "X-Api-Key", "acme")

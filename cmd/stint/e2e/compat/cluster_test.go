@@ -71,10 +71,10 @@ func testFailover(t *testing.T, old *build) {
 	crash := func(leader *node, survivors deployment) {
 		d.lead(leader)
 		leader.kill()
-		survivors.settle()
+		survivors.awaitConvergence()
 		verify(survivors)
 		leader.start(leader.build)
-		d.settle()
+		d.awaitConvergence()
 	}
 	d.replace(d[2], current)
 	crash(d[2], d[:2])
@@ -114,7 +114,7 @@ func testRefused(t *testing.T, old *build) {
 	d.lead(d[0])
 	verify := d.fill()
 	refused := func(minority *node, majority deployment) {
-		majority.settle()
+		majority.awaitConvergence()
 		if got, err := minority.try("THROTTLE a 100 1/d"); !strings.Contains(fmt.Sprint(err), "CLUSTERDOWN") {
 			t.Fatalf("%s beside %v replies %v, %v; want CLUSTERDOWN", minority, majority, got, err)
 		}

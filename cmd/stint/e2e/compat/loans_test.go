@@ -73,7 +73,7 @@ func TestLoansData(t *testing.T) {
 			} else {
 				d.start(current).awaitFormatLevel()
 				d[0].do(loanPolicies + firstReports)
-				d.settle()
+				d.awaitConvergence()
 				for _, n := range d {
 					n.do("RAFT SNAPSHOT")
 				}
@@ -95,7 +95,7 @@ func TestLoansData(t *testing.T) {
 				d.lead(d[0])
 				d[0].kill()
 				d = d[1:]
-				d.settle()
+				d.awaitConvergence()
 				verifyLoans(d)
 			}
 			d.stop()

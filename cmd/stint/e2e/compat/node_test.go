@@ -138,7 +138,7 @@ func (d deployment) start(b *build) deployment {
 	for _, n := range d {
 		n.start(b)
 	}
-	d.settle()
+	d.awaitConvergence()
 	return d
 }
 
@@ -152,8 +152,8 @@ func (d deployment) stop() {
 
 func (n *node) leads() bool { return n.info()["raft_state"] == "leader" }
 
-// settle waits until every node reaches the leader and has applied the whole log.
-func (d deployment) settle() {
+// awaitConvergence waits until every node reaches the leader and has applied the whole log.
+func (d deployment) awaitConvergence() {
 	d[0].t.Helper()
 	testnet.Eventually(d[0].t, fmt.Sprint(d, " serve and agree"), func() bool {
 		views := map[[3]string]bool{}
@@ -174,7 +174,7 @@ func (d deployment) settle() {
 func (d deployment) replace(n *node, b *build) {
 	n.stop()
 	n.start(b)
-	d.settle()
+	d.awaitConvergence()
 }
 
 // lead makes a node the leader. The transfer is requested through that node, so it crosses versions too.
@@ -184,7 +184,7 @@ func (d deployment) lead(n *node) {
 			_, _ = n.try("RAFT TRANSFER " + n.name) // fails during an election
 			return false
 		}
-		d.settle() // accepts any leader, and a busy machine can cause an election
+		d.awaitConvergence() // accepts any leader, and a busy machine can cause an election
 		return n.leads()
 	})
 }

@@ -88,7 +88,7 @@ func TestRollbackFromWAL(t *testing.T) {
 			n.flags = append(flags, "--raft-log", store)
 			n.start(current)
 			n.flags = flags
-			d.settle()
+			d.awaitConvergence()
 		}
 		n.stop()
 		startOn(persist.LogWAL)

@@ -147,7 +147,7 @@ func TestReceiptsUpgrade(t *testing.T) {
 		d.lead(d[2])
 		d[0].do(firstRequests + "; " + laterRequests)
 		d[2].kill()
-		d[:2].settle()
+		d[:2].awaitConvergence()
 		verifyReceipts(d[:2])
 	})
 }

@@ -167,7 +167,7 @@ func (d deployment) fill() (verify func(deployment)) {
 			checks = append(checks, c.write(d[0]))
 		}
 	}
-	d.settle()
+	d.awaitConvergence()
 	verify = func(d deployment) {
 		for _, n := range d {
 			for _, check := range checks {

@@ -127,7 +127,7 @@ func (w *writer) apply(db int, changes []change) error {
 	}
 	replies, err := w.c.flush()
 	for i, r := range replies {
-		err = cmp.Or(small[i].settle(r), err)
+		err = cmp.Or(small[i].recordOutcome(r), err)
 	}
 	return err
 }
@@ -166,14 +166,14 @@ func (w *writer) replaceLarge(c change) error {
 	exec := replies[len(replies)-1]
 	for _, r := range slices.Concat(replies, exec.Items) {
 		if r.Kind == '-' {
-			return c.settle(r)
+			return c.recordOutcome(r)
 		}
 	}
-	return c.settle(exec)
+	return c.recordOutcome(exec)
 }
 
-// settle gives a key the outcome that the reply to its write tells.
-func (c change) settle(r resp.Reply) error {
+// recordOutcome gives a key the outcome that the reply to its write tells.
+func (c change) recordOutcome(r resp.Reply) error {
 	switch {
 	case code(r) == "OOM":
 		return ErrFull

@@ -47,8 +47,8 @@ func (c *Controller) Begin(tx *engine.Tx) error {
 
 func (c *Controller) now() time.Time { return c.o.Now().UTC().Truncate(time.Millisecond) }
 
-// settle records a report, if there is one, and adopts the files that a majority then supports.
-func (c *Controller) settle(ctx context.Context, r *nodeReport) (stored *storedReport, err error) {
+// adoptReportedFiles records a report, if there is one, and adopts the files that a majority then supports.
+func (c *Controller) adoptReportedFiles(ctx context.Context, r *nodeReport) (stored *storedReport, err error) {
 	unlock, err := lock(ctx, c.adopting)
 	if err != nil {
 		return nil, err

@@ -48,7 +48,7 @@ func TestNewRulesWaitForThePoliciesThatCameWithThem(t *testing.T) {
 			r.Files[k] = revision.FileReport{Digest: p.Digest}
 			cluster.files[id] = append(cluster.files[id], File{Kind: k, Loaded: func() (*rules.Parsed, error) { return p, nil }})
 		}
-		_, err := s.settle(t.Context(), &nodeReport{id, r})
+		_, err := s.adoptReportedFiles(t.Context(), &nodeReport{id, r})
 		if now := s.State().Current; err != nil || fmt.Sprint(now.Number, now.Changed, now.Author) != want {
 			t.Fatalf("%s has %q: %+v, %v; want %s", id, texts, now, err, want)
 		}

@@ -48,7 +48,7 @@ func (c *Controller) Serve(ctx context.Context, payload []byte) []byte {
 func (c *Controller) serve(ctx context.Context, q *request) (r response, err error) {
 	switch {
 	case q.Report != nil:
-		r.Stored, err = c.settle(ctx, q.Report)
+		r.Stored, err = c.adoptReportedFiles(ctx, q.Report)
 	case q.Change != nil:
 		r.Result, err = c.serveChange(ctx, q.Change)
 	case q.History:

@@ -137,7 +137,7 @@ func (c *Controller) step(ctx context.Context) error {
 	if s := c.State(); !m.anyLeft(s) && (!news || (len(s.Pending(m.voters)) == 0 && s.Refused == "")) {
 		return nil
 	}
-	_, err := c.settle(ctx, nil)
+	_, err := c.adoptReportedFiles(ctx, nil)
 	c.settledSet, c.settledVoters = set, m.voters
 	if err != nil {
 		c.settledSet = nil

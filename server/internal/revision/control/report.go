@@ -89,12 +89,12 @@ func (c *Controller) reportIfChanged(ctx context.Context) error {
 		return err
 	}
 	defer unlock()
-	_, err = c.report(ctx)
+	_, err = c.sendReport(ctx)
 	return err
 }
 
-// report sends this node's report to the leader. The caller holds c.reporting.
-func (c *Controller) report(ctx context.Context) (*storedReport, error) {
+// sendReport sends this node's report to the leader. The caller holds c.reporting.
+func (c *Controller) sendReport(ctx context.Context) (*storedReport, error) {
 	for seq := c.State().Reports[c.members().self].Seq; ; {
 		own := c.own(c.members())
 		own.Seq = seq
@@ -134,7 +134,7 @@ func (c *Controller) Reload(ctx context.Context, load func()) error {
 	if !news(s, own) && s.Refused == "" && s.Reports[own.ID].Seq >= c.reported {
 		return nil
 	}
-	stored, err := c.report(ctx)
+	stored, err := c.sendReport(ctx)
 	c.activate()
 	switch {
 	case is(err, Upgrading): // the node uses its own files

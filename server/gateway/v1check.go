@@ -8,8 +8,8 @@ import (
 	"github.com/stint-dev/stint/server/internal/check"
 )
 
-// several answers POST /v1/check.
-func (h *Handler) several(w http.ResponseWriter, r *http.Request) {
+// serveV1Check answers POST /v1/check.
+func (h *Handler) serveV1Check(w http.ResponseWriter, r *http.Request) {
 	limits, t, ok := h.readBody(w, r, false)
 	if !ok {
 		return
