@@ -31,6 +31,9 @@ var movedAlias = regexp.MustCompile(`^\./engine(\.(Period|Refusals|Refused\.Refu
 // usesMovedAlias matches the lines of docs/api.txt that declare what movedAlias matches, with the fields of the two types.
 const usesMovedAlias = `(?m)^(engine\b.*\b(Period|Refusals)\b.*)`
 
+// movedInternal matches a method and a field whose types are internal, and were in other packages in b62fc2e.
+var movedInternal = regexp.MustCompile(`^\./server/ask\.(\(\*Error\)\.Code: changed from func\(\) \S+/checkerr\.Code to func\(\) \S+/check\.Code|Asker\.Wiring: changed from \S+/wiring\.Errors to \S+/check\.WiringErrors)$`)
+
 // TestGoAPI allows no break of the newest release's Go API.
 func TestGoAPI(t *testing.T) {
 	t.Parallel()
@@ -39,7 +42,7 @@ func TestGoAPI(t *testing.T) {
 	report, err := tool(root, nil, "go", "run", apidiff, "-m", "-incompatible", filepath.Join(newest.dir, "api"), api)
 	must(t, err)
 	breaks := slices.DeleteFunc(matches(`(?m)^- (.+)`, report), func(change string) bool {
-		return inCommand.MatchString(change) || newFormatLevel.MatchString(change) || movedAlias.MatchString(change)
+		return inCommand.MatchString(change) || newFormatLevel.MatchString(change) || movedAlias.MatchString(change) || movedInternal.MatchString(change)
 	})
 	if len(breaks) > 0 {
 		t.Errorf("breaks of the Go API of %s:\n- %s", newest.name, strings.Join(breaks, "\n- "))
