@@ -107,7 +107,8 @@ func (q *query) answerUndecided(all []*singleCheck, m limit.Mode) (cause *Error)
 	lost, charged, denied := false, false, false
 	for _, s := range all {
 		if s.err == nil {
-			charged = charged || s.granted > 0
+			decided := !check.Reason(s.decision.Reason).IsFailureMode() // the store itself applies modes to some keys
+			charged = charged || (decided && s.granted > 0)
 			continue
 		}
 		cause, lost = cmp.Or(cause, s.err), lost || s.err.lost
