@@ -13,6 +13,7 @@ import (
 	"github.com/redis/go-redis/v9"
 
 	"github.com/stint-dev/stint/client/internal/admit"
+	"github.com/stint-dev/stint/engine/slot"
 	"github.com/stint-dev/stint/engine/store"
 )
 
@@ -150,7 +151,14 @@ func (c *Client) needsCheck(o *outcome) bool {
 		return c.mode.failsOpen()
 	}
 	lostShard := store.ParseReply(reply.Error()).Cause == store.CauseSomeKeys
-	return errors.Is(o.err, ErrOOM) || (lostShard && len(o.sent) > 1)
+	return errors.Is(o.err, ErrOOM) || (lostShard && spansSlots(o.sent))
+}
+
+// spansSlots reports whether requests may be on several shards. Otherwise LIMITALL has applied the failure modes of all
+// of them, and CHECK would charge a local share a second time.
+func spansSlots(requests []Request) bool {
+	first := slot.Of(requests[0].q.name())
+	return slices.ContainsFunc(requests[1:], func(r Request) bool { return slot.Of(r.q.name()) != first })
 }
 
 // sendCHECK makes one attempt for requests that share an ID. The reply has the form of LIMITALL's. The error is

@@ -25,6 +25,7 @@ const (
 var (
 	oneLimit  = []admit.Limit{{Policy: "ip", Key: "k", Cost: 1}}
 	twoLimits = []admit.Limit{oneLimit[0], {Policy: "key", Key: "k", Cost: 1}}
+	oneSlot   = []admit.Limit{{Policy: "ip", Key: "{k}", Cost: 1}, {Policy: "key", Key: "{k}", Cost: 1}}
 	randomIDs = regexp.MustCompile(`\b[A-Z2-7]{26}\b`)
 )
 
@@ -80,6 +81,7 @@ func TestAdmitReachesTheFailureRule(t *testing.T) {
 		"lost shard, fails closed":   {Closed, twoLimits, lostShard, partlyLost, false, "closed", plain + check + claims},
 		"lost shard, none charged":   {Closed, twoLimits, lostShard, lostShard, false, "closed", plain + check},
 		"lost shard, one limit":      {Open, oneLimit, lostShard, nil, true, "open", "LIMIT ip k 1"},
+		"lost shard, one slot":       {Closed, oneSlot, lostShard, nil, false, "closed", "LIMITALL ip {k} 1 key {k} 1"},
 		"lost reply, decided":        {Open, twoLimits, lostReply, checkReply(200, "", limitRow(1, "repeat"), ok), true, "ok", withIDs + check},
 		"lost reply, closed limit":   {Open, twoLimits, lostReply, unknown, false, "closed", withIDs + check + claims},
 		"lost reply, fails open":     {Open, twoLimits, lostReply, lostReply, true, "open", withIDs + check},
