@@ -7,6 +7,8 @@ import "testing"
 // A real process differs in its flags, SIGHUP and kill -9, and serves the Redis port from event loops.
 func TestTheBinary(t *testing.T) { runAll(t, topology{size: 1, process: true}) }
 
+func TestAFollower(t *testing.T) { runAll(t, topology{size: 3}) }
+
 func TestShards(t *testing.T) { runAll(t, topology{size: 3, sharded: true}) }
 
 func runAll(t *testing.T, on topology) {
