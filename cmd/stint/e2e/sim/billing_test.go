@@ -163,8 +163,7 @@ func reserveRESP(c *caller, n *harness.Node, j *job) (reasons []string, err erro
 	if err != nil {
 		return nil, err
 	}
-	for _, fields := range reply.([]any)[3].([]any) {
-		_, w := rowOf(fields.([]any)[1:])
+	for _, w := range rowsOf(reply.([]any)[3]) {
 		reasons = append(reasons, w.reason)
 	}
 	return reasons, nil

@@ -26,6 +26,8 @@ func (c coverage) add(h *history) {
 	for k, requests := range h.requests {
 		for _, r := range requests {
 			switch {
+			case k.isMixed():
+				c.addMixed(k, r)
 			case r.err != nil:
 				c["error, "+r.effect.String()]++
 			case r.row(k).failed():
@@ -45,6 +47,53 @@ func (c coverage) add(h *history) {
 	}
 }
 
+// The cases of the failure rule.
+const (
+	closedDenies   = "closed denies beside error"
+	closedCounts   = "closed counts beside error"
+	closedSpent    = "closed is spent beside error"
+	localCounts    = "local counts beside error"
+	localDenies    = "local denies beside error"
+	closedOverOpen = "closed denies beside open"
+	openPasses     = "open passes beside closed"
+	closedOnLoss   = "closed denies a lost reply"
+)
+
+// addMixed counts a request that the failure rule binds, under the key of its limit in mode closed or local.
+func (c coverage) addMixed(k key, r *request) {
+	if r.final || r.uninformed || r.excluded || r.isUnanswered() {
+		return
+	}
+	var what string
+	deniedByMode := r.err == nil && !r.allowed && r.row(k).reason == k.fail
+	switch besideError := r.hasLimitIn("error"); {
+	case k.policy == failClosed && besideError && deniedByMode:
+		what = closedDenies
+	case k.policy == failClosed && besideError && r.errorReply && r.runs():
+		what = closedCounts
+	case k.policy == failClosed && besideError && r.err == nil && !r.allowed && r.mode() == "error":
+		what = closedSpent
+	case k.policy == failLocal && besideError && deniedByMode:
+		what = localDenies
+	case k.policy == failLocal && besideError && r.errorReply:
+		what = localCounts
+	case k.policy == failClosed && r.hasLimitIn("open") && deniedByMode:
+		what = closedOverOpen
+	case k.policy == failClosed && r.allowed && r.mode() == "open":
+		what = openPasses
+	default:
+		return
+	}
+	c[what]++
+	c[what+" by "+r.via.name]++
+	if isSidecar(r.node) {
+		c[what+" by a sidecar"]++
+	}
+	if deniedByMode && r.row(k).reason == "closed" && r.via.several && r.effect == harness.Unknown { // its body has that code
+		c[closedOnLoss]++
+	}
+}
+
 func (c coverage) missing() []string {
 	want := []string{
 		"error, " + harness.NotApplied.String(), "error, " + harness.Unknown.String(),
@@ -52,6 +101,17 @@ func (c coverage) missing() []string {
 		"revision by files", "revision by apply", "revision by rollback", "blocked under a renamed policy",
 	}
 	want = append(want, repeatAfterFault, lostAppend, deniedAlone)
+	for _, what := range []string{closedDenies, closedCounts, localDenies, localCounts, closedOverOpen, openPasses} {
+		want = append(want, what+" by a sidecar")
+		for _, via := range mixedFrontEnds {
+			// LIMITALL charges nothing beside a lost shard's error, and Envoy does not say that a mode has allowed.
+			hidden := (via == viaLimitAll && what == closedCounts) || (via == viaRule[byDescriptor] && what == openPasses)
+			if !hidden {
+				want = append(want, what+" by "+via.name)
+			}
+		}
+	}
+	want = append(want, closedSpent, closedOnLoss)
 	for _, via := range billingFrontEnds {
 		want = append(want, "settled by "+via.name)
 	}

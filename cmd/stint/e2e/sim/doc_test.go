@@ -16,6 +16,10 @@
 //     mode must show in its Stats.
 //   - Only an outage makes a failure mode decide. Every sixth seed has floods, clock steps and actions but no failure,
 //     and each of its requests must be decided. If it removes a running node, that node must allow nothing.
+//   - Each limit of a request follows its own failure mode, and a denial outranks an error. A caller that fails open
+//     runs no more than the store has charged to a limit in mode closed, and in mode local only the shares beyond that.
+//     The exceptions are a node that does not respond, is excluded or has yet to learn the policies, and the errors of
+//     LIMITALL after a lost reply or beside a lost shard.
 //   - A denial is stale only with --stale-denials, which every fourth seed sets. It must then have been right within a
 //     quarter of the election timeout before its request.
 //   - Each denial has a cause, no edit of a limit is lost, and a key's time never runs backwards.
@@ -41,6 +45,7 @@
 //   - A front end is an entry in frontends_test.go.
 //   - An option or a kind of node goes into newPlan and deploy.
 //   - A promise goes into judge in invariants_test.go, with a history that breaks it in TestEachInvariantCanFail.
+//   - A promise about failure modes goes into failurerule_test.go, and its requests into mixed_test.go.
 //   - A promise about revisions goes into checkRevisions in explain_test.go, with a history in
 //     TestEachInvariantOfRevisionsCanFail.
 package sim

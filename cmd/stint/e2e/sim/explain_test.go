@@ -94,7 +94,11 @@ func (h *history) beginReload(n *harness.Node) (confirm func()) {
 }
 
 // mayJoin notes that a node may join the cluster anew at any time from now on. It then supports the files that it has.
-func (h *history) mayJoin(n *harness.Node) { h.joins[n] = h.now() }
+func (h *history) mayJoin(n *harness.Node) {
+	h.mu.Lock()
+	defer h.mu.Unlock()
+	h.joins[n] = h.now()
+}
 
 func (h *history) beginChange(e *edition) *change {
 	if e != nil {

@@ -61,13 +61,19 @@ func (p *plan) text(k embedded.Kind, e edition) string {
 			}
 		case p.algorithm == "concurrency":
 		case k == embedded.Rules:
-			fmt.Fprintf(&b, "- {name: %s, match: {host: %[1]s}, key: 'header:X-User', cost: 'header:X-Cost', policy: %s}\n", p.rule(), p.name)
+			fmt.Fprintf(&b, "- {name: %s, match: {header: X-Rule-%[1]s}, key: 'header:X-User', cost: 'header:X-Cost', policy: %s}\n", p.rule(), p.name)
 		default:
 			fmt.Fprintf(&b, "- {key: %s, policy: %s}\n", p.rule(), p.name)
 		}
 	}
 	if k == embedded.Policies {
 		b.WriteString(p.billedPolicies())
+	}
+	for _, mixed := range mixedPolicies {
+		if p.isDefaultMode(mixed.fail) {
+			mixed.fail = ""
+		}
+		add(mixed)
 	}
 	for n := range maxVersions {
 		if n == e.version || (k == embedded.Policies && e.has(n)) {

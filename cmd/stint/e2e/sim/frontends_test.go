@@ -3,6 +3,7 @@
 package sim
 
 import (
+	"fmt"
 	"net/http"
 	"strings"
 	"time"
@@ -74,6 +75,9 @@ func (c *caller) send(r *request) {
 	r.caller, r.begin, r.effect = c.name, h.now(), harness.Decided
 	r.err = r.via.send(c, r)
 	r.end = h.now()
+	if r.keys[0].isMixed() && !r.final {
+		r.standing = c.system.standingOf(r.node)
+	}
 	if r.allowed && r.mode() != "" && !r.ownMode {
 		nodes := harness.Group{r.node}
 		if c.goClient != nil || isSidecar(r.node) { // they pass on what the failure mode of a node answers
@@ -84,13 +88,17 @@ func (c *caller) send(r *request) {
 	h.add(r)
 }
 
+// uniqueID returns an ID for the request, because no two begin at the same time.
+func (r *request) uniqueID() string { return fmt.Sprint("r", int64(r.begin)) }
+
 // frontEnd is one way to make a request.
 type frontEnd struct {
-	name    string
-	several bool // it takes more than one key
-	peeks   bool
-	roams   bool // it may go on to another node
-	reaches func(key, *harness.Node) bool
+	name      string
+	several   bool // it takes more than one key
+	peeks     bool
+	roams     bool // it may go on to another node
+	failsOpen bool // its callers may run a request after an error
+	reaches   func(key, *harness.Node) bool
 	// send fills in the response. After an error it must have set the request's effect.
 	send func(*caller, *request) error
 }
@@ -117,9 +125,12 @@ var (
 	viaPeek     = &frontEnd{name: "LIMIT PEEK", peeks: true, reaches: underPolicy, send: sendLimit}
 	viaThrottle = &frontEnd{name: "THROTTLE", reaches: func(k key, _ *harness.Node) bool { return k.policy == throttle }, send: sendThrottle}
 	viaIncr     = &frontEnd{name: "INCRBY", reaches: counters, send: sendIncr()}
+	viaLimitAll = &frontEnd{name: "LIMITALL", several: true, reaches: withoutLease, send: sendLimitAll}
+	viaCheck    = &frontEnd{name: "CHECK", several: true, failsOpen: true, reaches: withoutLease, send: sendRESPCheck(false)}
+	viaV1Check  = &frontEnd{name: "/v1/check", several: true, failsOpen: true, reaches: withoutLease, send: sendV1Check(false)}
 	viaRule     = []*frontEnd{
-		byHeader:     {name: "/check", reaches: only(byHeader), send: sendCheck},
-		byDescriptor: {name: "Envoy", reaches: only(byDescriptor), send: sendEnvoy},
+		byHeader:     {name: "/check", failsOpen: true, reaches: only(byHeader), send: sendCheck},
+		byDescriptor: {name: "Envoy", failsOpen: true, reaches: only(byDescriptor), send: sendEnvoy},
 	}
 
 	wireFrontEnds = []*frontEnd{
@@ -128,10 +139,14 @@ var (
 		{name: "MULTI", reaches: counters, send: sendMulti},
 		{name: "the Cluster port", roams: true, reaches: counters, send: sendToClusterPort},
 		{name: "a direct call", reaches: underPolicy, send: sendDirect},
-		{name: "LIMITALL", several: true, reaches: withoutLease, send: sendLimitAll},
 		{name: "/limit", reaches: withoutLease, send: sendHTTPLimit},
-		{name: "/v1/check", several: true, reaches: withoutLease, send: sendV1Check},
-		viaRule[byHeader], viaRule[byDescriptor],
+		viaLimitAll, viaV1Check, viaRule[byHeader], viaRule[byDescriptor],
+	}
+	// These take the two limits of a series.
+	mixedFrontEnds = []*frontEnd{
+		viaLimitAll, viaCheck, viaV1Check, viaRule[byHeader], viaRule[byDescriptor],
+		{name: "CHECK ID", several: true, failsOpen: true, reaches: withoutLease, send: sendRESPCheck(true)},
+		{name: "/v1/check id", several: true, failsOpen: true, reaches: withoutLease, send: sendV1Check(true)},
 	}
 	goFrontEnds = []*frontEnd{
 		{name: "Client.Limit", roams: true, reaches: underPolicy, send: sendGo},

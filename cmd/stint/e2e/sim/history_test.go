@@ -33,6 +33,8 @@ type request struct {
 	fromLoan    bool   // a Go client has decided it
 	ownMode     bool   // a Go client's failure mode has answered, and its Stats count that
 	unexplained string // what the node did not show when its failure mode allowed the request
+	errorReply  bool   // err is the node's reply, and no failure to reach it
+	standing           // only with mixedPolicies
 }
 
 // row is what a response says about one key. Zero values are what it does not say.
@@ -42,12 +44,17 @@ type row struct {
 	reset            time.Duration
 }
 
-func (w row) failed() bool { return w.reason == "open" || w.reason == "closed" || w.reason == "local" }
+// failureModes begins with the strictest answer, which is the one that a node counts for a request.
+var failureModes = []string{"closed", "local", "open", "error"}
 
-// mode returns the failure mode that has answered for a key, or "".
+func (w row) failed() bool { return slices.Contains(failureModes, w.reason) }
+
+// mode returns the strictest failure mode that has answered for a key, or "".
 func (r *request) mode() string {
-	if i := slices.IndexFunc(r.rows, row.failed); i >= 0 {
-		return r.rows[i].reason
+	for _, mode := range failureModes {
+		if slices.ContainsFunc(r.rows, func(w row) bool { return w.reason == mode }) {
+			return mode
+		}
 	}
 	return ""
 }
@@ -169,6 +176,14 @@ func (h *history) beginRemoval(n *harness.Node) *blocking {
 	defer h.mu.Unlock()
 	h.removals[n] = &blocking{h.now(), never, never}
 	return h.removals[n]
+}
+
+// mayHaveLeft reports whether a node has been removed or has lost its disk.
+func (h *history) mayHaveLeft(n *harness.Node) bool {
+	h.mu.Lock()
+	defer h.mu.Unlock()
+	_, left := h.joins[n]
+	return left
 }
 
 // calmAt reports whether nothing has failed, and no node has been removed, up to a time.

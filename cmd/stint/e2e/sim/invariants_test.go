@@ -22,6 +22,8 @@ const (
 	exceeded   invariant = "a limit is exceeded without a failure mode"
 	unblocked  invariant = "a blocked key passes without a failure mode"
 	misjudged  invariant = "a request is denied without a cause"
+	failedOpen invariant = "a caller that fails open gets past a limit in mode closed or local"
+	wrongMode  invariant = "a limit does not follow its own failure mode"
 	silent     invariant = "a failure mode allows, and the node does not show it"
 	needless   invariant = "a request is not decided although nothing has failed"
 	mistimed   invariant = "an absolute time does not follow the wall clock"
@@ -117,6 +119,12 @@ func (h *history) limitAt(k key, at time.Duration) (limit, certain int64) {
 // judge compares the response for one key with the requests that had ended before it began, and with those that had
 // begun when it ended. For a counter that only grows, these bounds are nearly all of linearizability.
 func (h *history) judge(k key, r *request) (broken invariant, why string) {
+	if k.isMixed() {
+		broken, why = h.judgeFailureRule(k, r)
+		if broken != "" {
+			return broken, why
+		}
+	}
 	switch gone := h.removals[r.node]; {
 	case r.err != nil && r.effect == harness.Decided:
 		return unexpected, r.err.Error()

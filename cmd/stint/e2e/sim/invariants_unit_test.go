@@ -3,7 +3,9 @@
 package sim
 
 import (
+	"cmp"
 	"errors"
+	"slices"
 	"testing"
 	"time"
 
@@ -25,8 +27,26 @@ func TestEachInvariantCanFail(t *testing.T) {
 	timedOut := request{err: errors.New("timeout"), effect: harness.Unknown}
 	refused := request{err: errors.New("CLUSTERDOWN"), effect: harness.NotApplied}
 
+	// These are for requests with a pair of limits. The final read is of the first.
+	closedError, localError, closedOpen := []policy{failClosed, failError}, []policy{failLocal, failError}, []policy{failClosed, failOpen}
+	answered := func(allowed bool, first, second string) request {
+		return request{via: viaCheck, allowed: allowed, rows: []row{{reason: first}, {reason: second}}}
+	}
+	failed := func(via *frontEnd, effect harness.Outcome) request {
+		return request{via: via, err: errors.New("an outage"), errorReply: true, effect: effect}
+	}
+	counted := func(n int64) request {
+		return request{final: true, allowed: true, rows: []row{{"ok", mixedLimit, mixedLimit - n, time.Hour}}}
+	}
+	down, partly := failed(viaCheck, harness.NotApplied), failed(viaCheck, harness.Unknown)
+	sentAway, lostLocal, lostOpen := down, answered(false, "closed", "error"), answered(true, "ok", "open")
+	sentAway.excluded, lostLocal.effect, lostOpen.effect = true, harness.Unknown, harness.Unknown
+	share := slices.Repeat([]request{down}, mixedLimit)
+
 	for name, c := range map[string]struct {
 		requests []request
+		pair     []policy
+		sharded  bool
 		block    *blocking
 		calm     bool
 		want     invariant
@@ -47,12 +67,39 @@ func TestEachInvariantCanFail(t *testing.T) {
 		"a failure mode hides":              {requests: []request{hidden}, want: silent},
 		"a decision is before the last":     {requests: []request{granted(2), earlier}, want: backwards},
 		"an error is not that of an outage": {requests: []request{{err: errors.New("ERR")}}, want: unexpected},
+
+		"closed outranks error":              {pair: closedError, requests: []request{answered(false, "closed", "error"), counted(0)}},
+		"closed counts beside a lost shard":  {pair: closedError, sharded: true, requests: []request{partly, partly, counted(2)}},
+		"LIMITALL has lost its reply":        {pair: closedOpen, requests: []request{failed(viaLimitAll, harness.Unknown), counted(0)}},
+		"LIMITALL meets a lost shard":        {pair: closedError, sharded: true, requests: []request{failed(viaLimitAll, harness.NotApplied), counted(0)}},
+		"an excluded or silent node":         {pair: closedError, requests: []request{sentAway, timedOut, counted(0)}},
+		"a share is used up":                 {pair: localError, requests: append(share, answered(false, "local", "error"), counted(0))},
+		"local denies a lost reply":          {pair: localError, requests: []request{lostLocal}},
+		"error outranks closed":              {pair: closedError, requests: []request{failed(viaLimitAll, harness.NotApplied)}, want: failedOpen},
+		"CHECK gives up beside a lost shard": {pair: closedError, sharded: true, requests: []request{down}, want: failedOpen},
+		"closed is not charged for an error": {pair: closedError, sharded: true, requests: []request{partly, partly, counted(1)}, want: failedOpen},
+		"closed is not charged beside open":  {pair: closedOpen, sharded: true, requests: []request{lostOpen, counted(0)}, want: failedOpen},
+		"a share is not charged for errors":  {pair: localError, requests: append(share, down, counted(0)), want: failedOpen},
+		"one mode answers both limits":       {pair: closedOpen, requests: []request{answered(false, "closed", "closed")}, want: wrongMode},
+		"local denies without its share":     {pair: localError, requests: []request{answered(false, "closed", "error")}, want: wrongMode},
+		"mode error allows":                  {pair: closedError, requests: []request{answered(true, "ok", "error")}, want: wrongMode},
+		"an error has no mode":               {pair: closedOpen, requests: []request{partly}, want: wrongMode},
+		"mode open denies":                   {pair: closedOpen, requests: []request{answered(false, "ok", "open")}, want: misjudged},
 	} {
 		h := newHistory(&plan{calm: c.calm})
+		if c.sharded {
+			h.plan.shards = []int{1, 1}
+		}
 		h.blocks[k] = c.block
 		for i, r := range c.requests {
-			r.via, r.node, r.keys, r.cost = viaLimit, new(harness.Node), []key{k}, 1
+			r.via, r.node, r.keys, r.cost = cmp.Or(r.via, viaLimit), new(harness.Node), []key{k}, 1
 			r.begin = time.Duration(i+1) * time.Second
+			if c.pair != nil {
+				r.keys, r.begin = []key{{policy: c.pair[0]}, {policy: c.pair[1]}}, r.begin/10 // within shareLife
+				if r.final {
+					r.keys, r.cost = r.keys[:1], 0
+				}
+			}
 			r.end = r.begin + time.Millisecond
 			h.add(&r)
 		}

@@ -3,8 +3,10 @@
 package sim
 
 import (
+	"encoding/json"
 	"errors"
 	"fmt"
+	"net/http"
 	"strings"
 	"time"
 
@@ -21,6 +23,7 @@ func (c *caller) conn(addr string) *harness.Conn {
 func (c *caller) do(r *request, command ...string) (any, error) {
 	reply, err := c.conn(r.node.Addr()).Do(timeout, command...)
 	r.effect = harness.OutcomeOf(err)
+	_, r.errorReply = errors.AsType[harness.ReplyError](err)
 	return reply, err
 }
 
@@ -47,21 +50,55 @@ func sendLimit(c *caller, r *request) error {
 	return err
 }
 
-func sendLimitAll(c *caller, r *request) error {
-	command := []string{"LIMITALL"}
+// commandFor returns a LIMITALL or a CHECK.
+func commandFor(name string, r *request) []string {
+	command := []string{name}
 	for _, k := range r.keys {
 		command = append(command, k.policy.name, k.name(), fmt.Sprint(r.cost))
 	}
-	reply, err := c.do(r, command...)
+	return command
+}
+
+// rowsOf reads the limits of a reply to LIMITALL or CHECK.
+func rowsOf(limits any) (rows []row) {
+	for _, fields := range limits.([]any) {
+		_, w := rowOf(fields.([]any)[1:])
+		rows = append(rows, w)
+	}
+	return rows
+}
+
+func sendLimitAll(c *caller, r *request) error {
+	reply, err := c.do(r, commandFor("LIMITALL", r)...)
 	if err != nil {
 		return err
 	}
-	r.allowed = reply.([]any)[0].(int64) > 0
-	for _, fields := range reply.([]any)[3].([]any) {
-		_, w := rowOf(fields.([]any)[1:])
-		r.rows = append(r.rows, w)
-	}
+	r.allowed, r.rows = reply.([]any)[0].(int64) > 0, rowsOf(reply.([]any)[3])
 	return nil
+}
+
+func sendRESPCheck(withID bool) func(*caller, *request) error {
+	return func(c *caller, r *request) error {
+		command := commandFor("CHECK", r)
+		if withID {
+			command = append(command, "ID", r.uniqueID())
+		}
+		reply, err := c.do(r, command...)
+		if err != nil {
+			return err
+		}
+		fields := reply.([]any)
+		r.allowed, r.rows = fields[0] == int64(http.StatusOK), rowsOf(fields[4])
+		if r.allowed {
+			return nil
+		}
+		var body checkBody
+		err = json.Unmarshal([]byte(fields[2].(string)), &body)
+		if body.Code == outcomeUnknown {
+			r.effect = harness.Unknown
+		}
+		return err
+	}
 }
 
 // unlabelledMode recognises a failure mode in a response that has no field for it. Mode local shows a share of the

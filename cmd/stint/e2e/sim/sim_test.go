@@ -95,11 +95,12 @@ func run(c *harness.Cluster, p *plan) *history {
 	stop := s.startTraffic()
 	defer stop()
 	s.startBilling()
+	s.startMixedTraffic()
 	s.follow(p.schedule)
 	stop()
 	s.repair()
 	s.settleFiles()
-	if s.awaitService() {
+	if s.awaitService() && s.loseShard() {
 		s.editLast()
 		s.readRevisions()
 		s.readAll()

@@ -34,6 +34,9 @@ type system struct {
 	lullUntil atomic.Int64 // the callers send nothing before this time of the history
 	disturbed atomic.Bool  // a fault has held or delayed traffic to a caller or a sidecar
 
+	seriesCount atomic.Int64 // numbers the keys of mixedPolicies
+	recovered   bool         // service has resumed after the schedule
+
 	removed harness.Group
 	moving  []string // the command that has begun to move slots, or nil
 }
@@ -91,7 +94,7 @@ func deploy(c *harness.Cluster, p *plan) *system {
 		s.shards[0].AddShard(g)
 	}
 	if p.sharded() && p.rebalance {
-		c.Eventually("the slots are spread", func() bool { return done(s.shards[0][0].Do("SHARDS", "REBALANCE", "TOKEN", "sim")) })
+		s.rebalance()
 	}
 	for _, n := range s.voters() { // or a sidecar that asks it has no rules for a second
 		c.Eventually(n.Name+" has the first revision", func() bool { return n.Info("INFO", "revision").Int("revision") == 1 })
@@ -104,6 +107,10 @@ func deploy(c *harness.Cluster, p *plan) *system {
 	s.history.voters = s.voters()
 	s.monitor = &monitor{system: s, seen: map[sighting]time.Time{}}
 	return s
+}
+
+func (s *system) rebalance() {
+	s.Eventually("the slots are spread", func() bool { return done(s.shards[0][0].Do("SHARDS", "REBALANCE", "TOKEN", "sim")) })
 }
 
 // serve gives a node all front ends.
