@@ -178,6 +178,7 @@ func (f *fallback) chargeShares(all []engine.Request, indexes []int) (at int, er
 	local := make([]engine.Request, len(indexes))
 	for n, i := range indexes {
 		local[n] = all[i]
+		local[n].TTL = f.shareReceiptTTL()
 	}
 	if at, err = f.lockShare().LimitAll(local); err != nil {
 		return indexes[at], err
@@ -193,12 +194,23 @@ func (f *fallback) chargeShares(all []engine.Request, indexes []int) (at int, er
 func (f *fallback) peekShares(all []engine.Request, indexes []int) (at int, err error) {
 	for _, i := range indexes {
 		r := &all[i]
-		r.Decision, err = f.decideByMode(r.Policy, r.Key, min(r.Cost, limit.MaxUnits), limit.Peek, r.ID)
-		if err != nil {
+		peek := engine.Request{Policy: r.Policy, Key: r.Key, Cost: min(r.Cost, limit.MaxUnits), ID: r.ID, TTL: f.shareReceiptTTL()}
+		if err = f.lockShare().Decide(&peek, limit.Peek); err != nil {
 			return i, err
 		}
+		r.Decision = peek.Decision
+		f.recordDenial(r.Key, &r.Result, policy.FailLocal, limit.Peek)
 	}
 	return -1, nil
+}
+
+// shareReceiptTTL returns for how long the local share remembers the request's IDs, ns. A client resends a check that
+// another limit has failed, and would otherwise use up the share with one request.
+func (f *fallback) shareReceiptTTL() int64 {
+	if f.command != check.CmdLimitAll {
+		return 0
+	}
+	return f.check.TTL.Nanos
 }
 
 // modeOf returns the failure mode of a limit. The policy of LEAK with MAXWAIT has none.

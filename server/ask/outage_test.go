@@ -164,6 +164,18 @@ func TestALocalShareDeniesBesideALimitInModeError(t *testing.T) {
 	}
 }
 
+func TestAResentCheckTakesOneUnitOfAShare(t *testing.T) {
+	c := newNode(t, policy.FailOpen, onePolicyOfEachMode...)
+	for range 5 {
+		if got := c.ask(t, "LIMITALL error k 1 ID x local k 1 ID x"); got != "error" {
+			t.Fatalf("a resend: %s", got)
+		}
+	}
+	if got, want := c.ask(t, "LIMITALL local k 1 ID x"), "[:1 :-1 :0 [[local :1 :3 :2 :0 :3000 +local]]]"; got != want {
+		t.Errorf("after five attempts:\n got %s\nwant %s", got, want)
+	}
+}
+
 // TestEveryDecisionHasAnAnswerInEveryMode fixes the answers of the modes open and closed.
 func TestEveryDecisionHasAnAnswerInEveryMode(t *testing.T) {
 	for _, c := range []struct{ line, open, closed string }{
