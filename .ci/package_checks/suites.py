@@ -3,10 +3,10 @@
 import shutil
 from pathlib import Path
 
-from failover import STINT, run
+from failover import ROOT, STINT, run
 
 from .install import Workspace
-from .scene import Scene
+from .scene import PROGRAMS, Scene
 
 
 def ruff(workspace: Workspace, scene: Scene) -> None:
@@ -44,3 +44,11 @@ def node_test(workspace: Workspace, scene: Scene) -> None:
     shutil.copy(workspace.node_sources / "package.json", directory)
     run(directory, "npm", "pkg", "set", "name=tests")  # a package imports itself by its own name
     run(directory, "env", f"STINT_BIN={STINT}", "npm", "test", "--ignore-scripts")
+
+
+def failure_rule(workspace: Workspace, scene: Scene) -> None:
+    """The table, its model and its faults are those of the other front ends, so the test is in Go."""
+    for program in "failures.py", "failures.mjs":
+        scene.copy(PROGRAMS / program)
+    settings = f"STINT_TEST_PROGRAM={STINT}", f"STINT_TEST_PYTHON={workspace.bin / 'python'}", f"STINT_TEST_APPS={scene.directory}"
+    run(ROOT, "env", *settings, "go", "test", "-vet=off", "-count=1", "-tags=packages", "-run=OfThePackages", "./cmd/stint/e2e/conformance")

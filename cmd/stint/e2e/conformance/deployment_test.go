@@ -1,7 +1,8 @@
 //go:build unix
 
 // Package conformance checks that all front ends enforce a limit alike: on a single node and through a follower.
-// Start with table_test.go. The nodes are simulated. The tag integration adds shards, and the real binary.
+// Start with table_test.go, and for two limits under a failure with failure_table_test.go. The nodes are simulated.
+// The tag integration adds a cluster, shards, and the real binary.
 package conformance
 
 import (
@@ -26,12 +27,13 @@ type topology struct {
 	size    int
 	sharded bool
 	process bool // real instead of simulated
+	lossy   bool // each Raft port is behind a lossyProxy
 }
 
 func (on topology) replicated() bool { return on.size > 1 && !on.sharded }
 
 // topologies are named after what clients connect to.
-var topologies = map[string]topology{"single": {size: 1}, "follower": {size: 3}}
+var topologies = map[string]topology{"single": {size: 1}}
 
 // files is the configuration of all nodes.
 type files struct {
@@ -49,6 +51,7 @@ type deployment struct {
 	nodes   harness.Group
 	entry   *harness.Node
 	version int // of the files
+	proxies map[*harness.Node]*lossyProxy
 }
 
 // deploy starts the nodes and calls test, whose t cannot run subtests.
@@ -70,6 +73,9 @@ func (on topology) deploy(t *testing.T, f files, fail string, test func(t *testi
 			cfg := &n.Config
 			cfg.HTTPAddr, cfg.DebugClock, cfg.Fail = c.Addr(), &now, embedded.FailMode(fail)
 			cfg.PoliciesFile, cfg.RulesFile, cfg.EnvoyRulesPath = d.path("policies.yaml"), d.path("rules.yaml"), d.path("envoy")
+		}
+		if on.lossy {
+			d.addProxies()
 		}
 		d.start(f)
 		if on.sharded {
@@ -204,10 +210,14 @@ func (d *deployment) loseQuorum() {
 	for _, n := range d.nodes.Without(d.entry) {
 		n.Kill()
 	}
+	d.awaitClusterDown("k")
+}
+
+func (d *deployment) awaitClusterDown(key string) {
 	c := d.cluster.Conn(harness.Operator, d.entry.Addr())
 	defer c.Close()
-	d.cluster.Eventually("the follower replies CLUSTERDOWN at once", func() bool {
-		_, err := c.Do(250*time.Millisecond, "DEL", "k")
+	d.cluster.Eventually("the node replies CLUSTERDOWN at once", func() bool {
+		_, err := c.Do(250*time.Millisecond, "DEL", key)
 		return err != nil && strings.HasPrefix(err.Error(), "CLUSTERDOWN")
 	})
 }

@@ -102,7 +102,9 @@ func filesOf(cells []*cell) files {
 	return f
 }
 
-func each(cells []*cell, f func(*cell)) {
+func each[C any](cells []C, f func(C)) { eachBy(workers, cells, f) }
+
+func eachBy[C any](workers int, cells []C, f func(C)) {
 	var all sync.WaitGroup
 	for w := range workers {
 		all.Go(func() {
