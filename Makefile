@@ -67,13 +67,11 @@ lint: export GOFLAGS = $(shell go env GOFLAGS) -pgo=off
 # Property tests try the same inputs in every run, so that none fails by chance. make test-slow tries new ones.
 test test-integration race: export RAPID_SEED ?= 1
 
-# With a compiler on every core, one thread each and fewer garbage collections save a third of the processor time.
-COMPILER_ENV := GOMAXPROCS=1 GOGC=400
-CORES         = $$(getconf _NPROCESSORS_ONLN)
+TOOLEXEC := -toolexec "'$(CURDIR)/.ci/toolexec'"
 
 # make lint runs vet. One package more than there are cores uses the time in which another waits.
 test: ## Run the tests without a build tag; Go alone, about 2 minutes on 2 cores after make build
-	$(COMPILER_ENV) go test -vet=off -p $$(($(CORES) + 1)) -exec 'env -u GOMAXPROCS -u GOGC' -timeout 300s $(TESTFLAGS) ./...
+	go test -vet=off $(TOOLEXEC) -p $$(($$(getconf _NPROCESSORS_ONLN) + 1)) -timeout 300s $(TESTFLAGS) ./...
 	@echo "All tests have passed."
 
 test-integration: ## Run the tests tagged integration: real processes, cluster scenarios, full sizes; needs redis-server, strace and git
@@ -123,10 +121,10 @@ race: ## Run the untagged tests with the race detector, except for files tagged 
 
 # .ci/run compiles for make test and make race while other steps wait.
 test-compile:
-	$(COMPILER_ENV) go list -p $(CORES) -test -export ./... >/dev/null
+	go list $(TOOLEXEC) -test -export ./... >/dev/null
 
 race-compile:
-	$(COMPILER_ENV) go list -p $(CORES) -race -test -export $(RACE_PACKAGES) >/dev/null
+	go list $(TOOLEXEC) -race -test -export $(RACE_PACKAGES) >/dev/null
 
 # When the time is over in the middle of an execution, Go's fuzzer sometimes
 # calls that a failure of the target. It has found nothing then: no input is
