@@ -51,7 +51,7 @@ func send(ctx context.Context, addr string, mix []mixed) int64 {
 	return failed.Load()
 }
 
-// usual is what a server mostly does: single commands, pipelines, and a little
+// usual is what a server mostly does: single commands, pipelines, the checks of the packages, and a little
 // of each other kind of limiter. The first two are what redis-benchmark sends for
 // the published results.
 var usual = []mixed{
@@ -61,6 +61,10 @@ var usual = []mixed{
 	{25, 16, 1_000_000, "THROTTLE b:# 100 100/m"},
 	{4, 64, 100_000, "THROTTLE b:# 10 20 1"},
 	{4, 16, 100_000, "THROTTLE r:# 1000 1000/m 1 ID req-% TTL 1s"},
+	{10, 16, 100_000, "CHECK p1 u:# 1" + requestID},
+	{5, 16, 1_000, "CHECK single u:# 1" + requestID},
+	{5, 16, 100_000, "CHECK p1 u:# 1 monthly u:# 1" + requestID},
+	{4, 16, 100_000, "LIMIT p1 u:#"},
 	{2, 4, 100_000, "CL.THROTTLE c:# 14 30 60"},
 	{2, 4, 100_000, "WINDOW s:# 100 10s 1 SLIDING"},
 	{2, 4, 100_000, "WINDOW f:# 100 10s 1"},
