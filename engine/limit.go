@@ -384,7 +384,7 @@ func (tx *Tx) peek(r *Request) (err error) {
 		return nil // its override has decided
 	}
 	tx.b.find(tx, r.Key, true)
-	r.inPlace = r.Policy.Plain && tx.v.Kind == r.Policy.Kind && tx.v.Limit == r.Policy.Limit
+	r.inPlace = tx.foundPlainBucketOf(r.Policy)
 	var q request
 	tx.requestOf(&q, r, min(r.Cost, limit.MaxUnits), limit.Peek)
 	if q.bans && tx.v.Ban > 0 {

@@ -262,14 +262,7 @@ func (tx *Tx) leaveReceipt(r *Request, granted, taken int64) {
 		At: tx.now, Until: tx.now + min(r.TTL, MaxReceiptTTL), Kind: p.Kind,
 		Cost: min(r.Cost, limit.MaxUnits), Taken: taken, DelayMs: r.WaitMs,
 	}
-	tx.b.find(tx, r.Key, true)
-	if taken > 0 && tx.v.Kind != limit.None {
-		is.Limit = tx.v.Limit // another caller's may have held
-	} else {
-		var q request
-		tx.requestUnder(&q, p, 0, limit.Peek, nil)
-		is.Limit = q.Limit
-	}
+	is.Limit = tx.chargedLimit(r, taken)
 	if r.Reason == ReasonExempt {
 		is.Flags |= receipt.Exempt | receipt.Waived
 	} else if taken < granted || r.Reason == ReasonShadow {
@@ -284,6 +277,20 @@ func (tx *Tx) leaveReceipt(r *Request, granted, taken int64) {
 		tx.tallyReceipts(receiptTally{added: networkBytes})
 	}
 	tx.putReceipt(&r.receipt, &is)
+}
+
+// chargedLimit returns the limit under which a request has just taken units.
+func (tx *Tx) chargedLimit(r *Request, taken int64) limit.Params {
+	if taken > 0 && r.inPlace {
+		return r.Policy.Limit
+	}
+	tx.b.find(tx, r.Key, true)
+	if taken > 0 && tx.v.Kind != limit.None {
+		return tx.v.Limit // another caller's may have held
+	}
+	var q request
+	tx.requestUnder(&q, r.Policy, 0, limit.Peek, nil)
+	return q.Limit
 }
 
 // dropReceipt removes an unsettled receipt, and reports whether there was one.

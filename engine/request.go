@@ -26,7 +26,7 @@ type Request struct {
 	Decision
 
 	inline  bool // see DecideInline
-	inPlace bool // peek has found a bucket that the policy can charge without a conversion
+	inPlace bool // the counter is a bucket that the policy can charge without a conversion
 	receipt receipt.Name
 }
 
@@ -99,6 +99,7 @@ func (tx *Tx) decideOne(one []Request, m limit.Mode) (err error) {
 		tx.record(r, m, 0)
 		return nil
 	}
+	r.inPlace = tx.foundPlainBucketOf(p)
 	var q request
 	tx.requestOf(&q, r, r.Cost, m)
 	if r.inline {
@@ -125,6 +126,11 @@ func (tx *Tx) decideOne(one []Request, m limit.Mode) (err error) {
 	}
 	tx.record(r, m, taken)
 	return nil
+}
+
+// foundPlainBucketOf reports whether the key that was found last has a bucket with exactly the limit of p.
+func (tx *Tx) foundPlainBucketOf(p *Policy) bool {
+	return p.Plain && tx.v.Kind == p.Kind && tx.v.Limit == p.Limit
 }
 
 // requestOf is requestUnder with the options of r.

@@ -12,7 +12,9 @@ func (s *stripeSet) has(n int) bool {
 }
 
 func (s *stripeSet) add(n int) {
-	if at, found := slices.BinarySearch(*s, uint16(n)); !found {
+	if last := len(*s) - 1; last < 0 || (*s)[last] < uint16(n) {
+		*s = append(*s, uint16(n))
+	} else if at, found := slices.BinarySearch(*s, uint16(n)); !found {
 		*s = slices.Insert(*s, at, uint16(n))
 	}
 }

@@ -8,6 +8,7 @@ import (
 	"strings"
 	"time"
 
+	"github.com/stint-dev/stint/engine/limit"
 	"github.com/stint-dev/stint/engine/policy"
 	"github.com/stint-dev/stint/server/internal/format"
 )
@@ -99,7 +100,7 @@ func (r *Renderer) EachField(f Fields, d *Decision, now time.Time, set func(name
 	if f&RateLimit != 0 {
 		r.value = r.value[:0]
 		for _, l := range limits {
-			r.value = d.Limits[l.index].appendPolicy(appendMember(r.value, r.name(l)))
+			r.value = append(appendMember(r.value, r.name(l)), r.policyParameters(d, l.index)...)
 		}
 		set("RateLimit-Policy", r.value)
 		r.value = r.value[:0]
@@ -109,8 +110,8 @@ func (r *Renderer) EachField(f Fields, d *Decision, now time.Time, set func(name
 		set("RateLimit", r.value)
 	}
 	first := &d.Limits[limits[0].index]
-	setThree := func(limit, remaining, reset string, resetValue int64) {
-		set(limit, r.number(first.Quota))
+	setThree := func(quota, remaining, reset string, resetValue int64) {
+		set(quota, r.number(first.Quota))
 		set(remaining, r.number(max(0, first.Remaining)))
 		if first.Reset != Never { // as for a caller who is blocked forever
 			set(reset, r.number(resetValue))
@@ -125,6 +126,24 @@ func (r *Renderer) EachField(f Fields, d *Decision, now time.Time, set func(name
 	if f&XRateLimitEpoch != 0 {
 		setThree("X-RateLimit-Limit", "X-RateLimit-Remaining", "X-RateLimit-Reset", now.Add(time.Second-1).Unix()+first.seconds())
 	}
+}
+
+// policyKey is all that the parameters of RateLimit-Policy depend on.
+type policyKey struct {
+	quota  int64
+	window time.Duration
+	rate   limit.Rate
+	unit   policy.Unit
+}
+
+// policyParameters returns the parameters of limit i. They take several divisions, and one request usually has the
+// policies of the last.
+func (r *Renderer) policyParameters(d *Decision, i int) []byte {
+	l, last := &d.Limits[i], &r.lastPolicies[i%len(r.lastPolicies)]
+	if key := (policyKey{l.Quota, l.Window, l.Rate, l.Unit}); key != last.key { // Quota is never 0
+		last.key, last.parameters = key, l.appendPolicy(last.parameters[:0])
+	}
+	return last.parameters
 }
 
 // text returns s as the value of a field.

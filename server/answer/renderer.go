@@ -15,6 +15,11 @@ type Renderer struct {
 	shown []shownLimit
 	names []byte
 	value []byte // of the current field
+
+	lastPolicies [4]struct {
+		key        policyKey
+		parameters []byte
+	}
 }
 
 var renderers = sync.Pool{New: func() any { return new(Renderer) }}
@@ -84,7 +89,7 @@ func (r *Renderer) advertisedLimits(d *Decision) []shownLimit {
 	kept := limits[:0]
 	for _, shown := range limits {
 		l := &d.Limits[shown.index]
-		if l.Quota > 0 && l.Reason != "open" && l.Reason != "closed" && len(kept) < most {
+		if l.Quota > 0 && l.Reason != "open" && l.Reason != "closed" && l.Reason != "error" && len(kept) < most {
 			kept = append(kept, shown)
 		}
 	}

@@ -59,9 +59,6 @@ func isWord(word []byte, name string) bool {
 	if len(word) != len(name) {
 		return false
 	}
-	if string(word) == name { // as the clients write it; the compiler makes one comparison of this
-		return true
-	}
 	for i := range len(name) {
 		if word[i]&^0x20 != name[i] {
 			return false

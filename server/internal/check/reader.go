@@ -42,20 +42,20 @@ func (r *Reader) Err() error {
 // parseNumber reads the rest of a line with an integer or a length, which begins at. next is the position after the
 // line, or −1 if it has no such form.
 func parseNumber(b []byte, at int) (n int64, next int) {
-	sign := int64(1)
-	for ; at < len(b); at++ {
-		switch c := b[at]; {
-		case c-'0' <= 9:
-			n = 10*n + int64(c-'0')
-		case c == '-':
-			sign = -1
-		case c == '\r' && at+2 <= len(b):
-			return sign * n, at + 2
-		default:
-			return 0, -1
-		}
+	negative := at < len(b) && b[at] == '-'
+	if negative {
+		at++
 	}
-	return 0, -1
+	for ; uint(at) < uint(len(b)) && b[at]-'0' <= 9; at++ {
+		n = 10*n + int64(b[at]-'0')
+	}
+	if at+2 > len(b) || b[at] != '\r' {
+		return 0, -1
+	}
+	if negative {
+		n = -n
+	}
+	return n, at + 2
 }
 
 // fail marks the replies as damaged, and returns the kind of value for that.
@@ -130,7 +130,13 @@ func (r *Reader) Text() []byte {
 }
 
 // Array reads the length of an array. An error is an ErrorReply or ErrDamaged.
-func (r *Reader) Array() (int64, error) { return r.expect('*') }
+func (r *Reader) Array() (int64, error) {
+	if b := r.Rest(); len(b) >= 4 && b[0] == '*' && b[1]-'0' <= 9 && b[2] == '\r' { // nearly all are short
+		r.at += 4
+		return int64(b[1] - '0'), nil
+	}
+	return r.expect('*')
+}
 
 // Number reads an integer. An error is an ErrorReply or ErrDamaged.
 func (r *Reader) Number() (int64, error) { return r.expect(':') }
@@ -162,8 +168,7 @@ func (r *Reader) RowsAndBytes(cmd Command, dst []Row) (rows []Row, encoded []byt
 			return dst, nil, err
 		}
 		extra = fields - 4
-		var summary [3]int64 // allowed, refused_by and wait_ms follow from the rows
-		r.Integers(summary[:])
+		r.skipSummary()
 	}
 	begin := r.at
 	rows = dst
@@ -183,6 +188,19 @@ func (r *Reader) RowsAndBytes(cmd Command, dst []Row) (rows []Row, encoded []byt
 		return dst, nil, err
 	}
 	return rows, encoded, nil
+}
+
+// allowedAtOnce is the summary of nearly every reply to LIMITALL.
+const allowedAtOnce = ":1\r\n:-1\r\n:0\r\n"
+
+// skipSummary reads allowed, refused_by and wait_ms of LIMITALL, which follow from its rows.
+func (r *Reader) skipSummary() {
+	if b := r.Rest(); len(b) >= len(allowedAtOnce) && string(b[:len(allowedAtOnce)]) == allowedAtOnce {
+		r.at += len(allowedAtOnce)
+		return
+	}
+	var summary [3]int64
+	r.Integers(summary[:])
 }
 
 // readRow skips any fields that a later release adds at the end.

@@ -79,14 +79,14 @@ func (r *Responder) WriteCheckReply(w *resp.Writer, f answer.Fields, d *answer.D
 	}
 	r.EachField(f, d, now, add)
 	r.ServerFields(d, add)
-	w.Array(5)
+	w.B = append(w.B, "*5\r\n"...)
 	w.Int(int64(d.Status()))
 	w.Array(words)
 	w.B = append(w.B, fields.B...)
 	r.text = fields.B[:0]
 	if d.Allowed {
 		delay, _ := d.Delay()
-		w.Bulk(nil)
+		w.B = append(w.B, "$0\r\n\r\n"...) // no body
 		w.Int(max(delay, d.Wait).Milliseconds()) // Wait has it even if this node does not know the policy yet
 		return
 	}

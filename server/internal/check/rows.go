@@ -3,6 +3,7 @@ package check
 import (
 	"github.com/stint-dev/stint/engine/limit"
 	"github.com/stint-dev/stint/engine/policy"
+	"github.com/stint-dev/stint/server/internal/format"
 	"github.com/stint-dev/stint/server/resp"
 )
 
@@ -117,15 +118,21 @@ func WriteRows(w *resp.Writer, rows []Row) {
 	w.Array(len(rows))
 	for i := range rows {
 		r := &rows[i]
+		fields := byte('7')
 		if r.HasLease {
-			w.Array(8)
-		} else {
-			w.Array(7)
+			fields++
 		}
+		w.B = append(w.B, '*', fields, '\r', '\n')
 		w.Bulk(r.Policy)
+		out := w.B
 		for _, n := range [...]int64{r.Allowed, r.Limit, r.Remaining, r.WaitMs, r.ResetMs} {
-			w.Int(n)
+			if uint64(n) < 10 {
+				out = append(out, ':', byte('0'+n), '\r', '\n')
+			} else {
+				out = append(format.AppendInt(append(out, ':'), n), '\r', '\n')
+			}
 		}
+		w.B = out
 		r.writeReasonAndLease(w)
 	}
 }
