@@ -170,12 +170,12 @@ func (d dispatcher) answerLost(i int, line string, outcome store.Outcome) store.
 
 // writeDenialOfLost appends the denial of a request whose reply was lost, and reports whether there is one. A denied
 // LIMIT or LIMITALL promises that nothing was charged, which only a block or a ban can keep. CHECK says in its body
-// that the outcome is unknown, so failure modes deny it too, unless its caller can get the decision from another node.
+// that the outcome is unknown, so failure modes deny it too.
 func (d dispatcher) writeDenialOfLost(i int, line string) bool {
 	b := d.batch
 	f := newFallback(d.asker, &b.Requests[i], nil, check.LostReply)
 	defer f.free()
-	if !b.isFromCheck(i) || b.Fallback {
+	if !b.isFromCheck(i) {
 		f.useOnlyOverrides()
 	}
 	out, verdict := f.appendReply(b.Out)
