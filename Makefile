@@ -97,7 +97,7 @@ overload: ## Show that ten minutes with 20 busy processes a core cause no electi
 	go test -v -count 1 -timeout 900s -tags integration,slow,overload -run CPUOverload ./cmd/stint/e2e/cluster
 
 # Most of these tests wait for elections, so more of them than cores run at once.
-compat: ## Check data, mixed clusters, the Go API and all names against the releases; needs the git history
+compat: ## Check data, mixed clusters, the Go API and all names against the releases; needs the git history, Python and Node.js
 	go test -vet=off -tags compat -count 1 -timeout 600s -parallel 6 $(TESTFLAGS) ./cmd/stint/e2e/compat
 
 compat-seeded: ## Show that make compat fails on seeded breaks, such as a removed flag or a changed forwarded reply
@@ -108,8 +108,8 @@ check: lint race ## Check format, go vet, staticcheck, and run the tests with th
 lint: ## Check format, go vet and staticcheck
 	@unformatted=$$(gofmt -l $$(git ls-files -co --exclude-standard '*.go')); \
 	if [ -n "$$unformatted" ]; then echo "not formatted by gofmt: $$unformatted"; exit 1; fi
-	go vet -tags integration,slow,compat,overload,kubernetes,stintbugs ./... ./.ci/clients/...
-	go run $(STATICCHECK) -tags integration,slow,compat,overload,kubernetes,stintbugs ./... ./.ci/clients/...
+	go vet -tags integration,slow,compat,overload,kubernetes,packages,stintbugs ./... ./.ci/clients/...
+	go run $(STATICCHECK) -tags integration,slow,compat,overload,kubernetes,packages,stintbugs ./... ./.ci/clients/...
 
 # Package boltfile and those below engine are used by one goroutine at a time; the tests of their callers would find
 # their races. Of those below cmd/stint, these four run nodes within the test's process.
@@ -152,10 +152,10 @@ browser: ## Try the admin UI in Chromium, which must be installed; needs Node.js
 gateways: ## Run five gateways with the files of docs/gateways, and the Helm chart; .ci/gateways --help says what it needs
 	.ci/gateways
 
-bench: ## Compare with Redis by redis-benchmark and rewrite docs/benchmarks.md, about 40 minutes; ARGS='-only failover' for one table; the page says what it needs
+bench: ## Compare with Redis by redis-benchmark and rewrite docs/benchmarks.md, about 45 minutes; ARGS='-only failover' for one table; the page says what it needs
 	go run ./bench $(ARGS)
 
-bench-compare: ## Measure the server here beside that of another commit, about 10 minutes: REF=main
+bench-compare: ## Measure the server here beside that of another commit, by time and by instructions; needs valgrind: REF=main
 	go run ./bench -ref $(REF) $(ARGS)
 
 pgo: ## Profile the server under load, for the compiler: cmd/stint/default.pgo

@@ -111,11 +111,10 @@ func (c *Client) sendAdmission(ctx context.Context, command string, requests []R
 	if c.retry == 0 {
 		ttl = whole(2*c.timeout) + admitMargin
 	}
-	// A request whose reply is lost can be decided again only with an ID. A single limit at a single address goes
-	// without, because that is how hot keys reach a sidecar, which decides no request with an ID from its loans.
-	resendable := c.mode.failsOpen() && (len(requests) > 1 || len(c.nodes) > 1)
-	if resendable || c.retry > 0 {
-		o = c.checkWithIDs(ctx, command, withTTL(requests, ttl), id)
+	// Only Retry adds IDs to the first attempt. Their receipts cost the server several times the check, and a sidecar
+	// decides no request with an ID from its loans.
+	if c.retry > 0 {
+		o = c.checkWithIDs(ctx, command, requests, id)
 	} else {
 		o = c.sendCheck(ctx, 0, command, requests)
 	}

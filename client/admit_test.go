@@ -51,11 +51,11 @@ func commandsOf(t *testing.T, f *fake, n int) string {
 
 func TestAdmitReachesTheFailureRule(t *testing.T) {
 	const (
-		plain   = "LIMITALL ip k 1 key k 1"
-		withIDs = "LIMITALL ip k 1 ID x key k 1 ID x TTL 5100ms"
-		check   = "; CHECK ip k 1 key k 1 ID x TTL 5100ms"
-		claims  = "; LIMIT ip k 0 FORCE ID x TTL 30000ms; LIMIT key k 0 FORCE ID x TTL 30000ms; SETTLE ip:k x 0; SETTLE key:k x 0"
-		probe   = "LIMIT ip k 1; CHECK ip k 0 ID x TTL 5100ms"
+		plain  = "LIMITALL ip k 1 key k 1"
+		probes = "; CHECK ip k 0 key k 0 ID x TTL 5100ms"
+		check  = "; CHECK ip k 1 key k 1 ID x TTL 5100ms"
+		claims = "; LIMIT ip k 0 FORCE ID x TTL 30000ms; LIMIT key k 0 FORCE ID x TTL 30000ms; SETTLE ip:k x 0; SETTLE key:k x 0"
+		probe  = "LIMIT ip k 1; CHECK ip k 0 ID x TTL 5100ms"
 	)
 	ok, undecided, closed, spent := limitRow(1, "ok"), limitRow(1, "error"), limitRow(0, "closed"), limitRow(0, "quota")
 	denial, unknown := checkReply(429, "{}", spent, undecided), checkReply(503, `{"code":"outcome_unknown"}`, closed, undecided)
@@ -66,25 +66,25 @@ func TestAdmitReachesTheFailureRule(t *testing.T) {
 		runs         bool
 		reason, sent string
 	}{
-		"allowed":                    {Open, twoLimits, []any{1, -1, 0, []any{ok, ok}}, nil, true, "ok", withIDs},
-		"ordinary denial":            {Open, twoLimits, []any{0, 1, 0, []any{ok, spent}}, nil, false, "quota", withIDs},
-		"denial after a charge":      {Open, twoLimits, []any{0, 1, 0, []any{limitRow(1, "repeat"), spent}}, nil, false, "quota", withIDs + "; SETTLE ip:k x 0"},
-		"denial without a quorum":    {Open, twoLimits, []any{0, 1, 0, []any{undecided, closed}}, nil, false, "closed", withIDs},
+		"allowed":                    {Open, twoLimits, []any{1, -1, 0, []any{ok, ok}}, nil, true, "ok", plain},
+		"ordinary denial":            {Open, twoLimits, []any{0, 1, 0, []any{ok, spent}}, nil, false, "quota", plain},
+		"denial after a charge":      {Open, twoLimits, full, checkReply(429, "{}", limitRow(1, "repeat"), spent), false, "quota", plain + check + "; SETTLE ip:k x 0"},
+		"denial without a quorum":    {Open, twoLimits, []any{0, 1, 0, []any{undecided, closed}}, nil, false, "closed", plain},
 		"no quorum":                  {Closed, twoLimits, noQuorum, nil, false, "closed", plain},
-		"full memory, spent":         {Open, twoLimits, full, denial, false, "quota", withIDs + check},
+		"full memory, spent":         {Open, twoLimits, full, denial, false, "quota", plain + check},
 		"full memory, allowed":       {Error, twoLimits, full, checkReply(200, "", ok, limitRow(1, "open")), true, "open", plain + check},
-		"full memory, fails open":    {Open, twoLimits, full, full, true, "", withIDs + check},
+		"full memory, fails open":    {Open, twoLimits, full, full, true, "", plain + check},
 		"full memory, fails closed":  {Error, twoLimits, full, full, false, "", plain + check + "; LIMIT ip k 0 PEEK ID x; LIMIT key k 0 PEEK ID x; SETTLE ip:k x 0"},
 		"full memory, one limit":     {Error, oneLimit, full, full, false, "", "LIMIT ip k 1; CHECK ip k 1 ID x TTL 5100ms"},
-		"lost shard, spent":          {Open, twoLimits, lostShard, denial, false, "quota", withIDs + check},
-		"lost shard, fails open":     {Open, twoLimits, lostShard, partlyLost, true, "open", withIDs + check},
+		"lost shard, spent":          {Open, twoLimits, lostShard, denial, false, "quota", plain + check},
+		"lost shard, fails open":     {Open, twoLimits, lostShard, partlyLost, true, "open", plain + check},
 		"lost shard, fails closed":   {Closed, twoLimits, lostShard, partlyLost, false, "closed", plain + check + claims},
 		"lost shard, none charged":   {Closed, twoLimits, lostShard, lostShard, false, "closed", plain + check},
 		"lost shard, one limit":      {Open, oneLimit, lostShard, nil, true, "open", "LIMIT ip k 1"},
 		"lost shard, one slot":       {Closed, oneSlot, lostShard, nil, false, "closed", "LIMITALL ip {k} 1 key {k} 1"},
-		"lost reply, decided":        {Open, twoLimits, lostReply, checkReply(200, "", limitRow(1, "repeat"), ok), true, "ok", withIDs + check},
-		"lost reply, closed limit":   {Open, twoLimits, lostReply, unknown, false, "closed", withIDs + check + claims},
-		"lost reply, fails open":     {Open, twoLimits, lostReply, lostReply, true, "open", withIDs + check},
+		"lost reply, decided":        {Open, twoLimits, lostReply, checkReply(200, "", ok, ok), true, "open", plain + probes},
+		"lost reply, closed limit":   {Open, twoLimits, lostReply, unknown, false, "closed", plain + probes},
+		"lost reply, fails open":     {Open, twoLimits, lostReply, lostReply, true, "open", plain + probes},
 		"lost reply, fails closed":   {Closed, twoLimits, lostReply, nil, false, "closed", plain},
 		"lost reply, no ID, closed":  {Open, oneLimit, lostReply, checkReply(503, "{}", closed), false, "closed", probe},
 		"lost reply, no ID, decided": {Open, oneLimit, lostReply, checkReply(200, "", ok), true, "open", probe},
@@ -136,7 +136,7 @@ func TestAdmitDoesWithoutCheck(t *testing.T) {
 func TestAdmitDoesWithoutIDs(t *testing.T) {
 	ok := limitRow(1, "ok")
 	replies := inTurn(failure("ERR option ID does not work with this policy"), []any{1, -1, 0, []any{ok, ok}})
-	bubble(t, Options{Mode: Open}, replies, func(t *testing.T, f *fake, c *Client) {
+	bubble(t, Options{Mode: Open, Retry: time.Second}, replies, func(t *testing.T, f *fake, c *Client) {
 		all, _, _, err := c.admit(t.Context(), twoLimits)
 		if sent := f.took(); err != nil || all.Reason != "ok" || sent[1] != "LIMITALL ip k 1 key k 1" {
 			t.Errorf("admit = %+v, %v, and sent %q", all, err, sent)

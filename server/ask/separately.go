@@ -55,7 +55,8 @@ func (q *query) decideSeparately(c *check.Check) (r result) {
 	all, ofLimit := splitByCounter(c)
 	rounds := [2][]*singleCheck{all}
 	if c.Mode == limit.Force && len(all) > 1 {
-		if rounds, r.cause = q.orderForForce(all); r.cause != nil {
+		rounds, r.cause = q.orderForForce(all)
+		if r.cause != nil {
 			return r
 		}
 	}

@@ -61,7 +61,8 @@ func TestPoliciesSayWhatHoldsWithoutAMajority(t *testing.T) {
 			{"LIMIT jobs k 4 ID a", "[0 3 3 1000 0 local nil]"},
 			{"LIMIT jobs k 3 ID a", "[1 3 0 0 3600000 local a]"},
 			{"LIMITALL open a 1 open b 1", "[1 -1 0 [[open 1 9 0 0 0 open] [open 1 9 0 0 0 open]]]"},
-			{"LIMITALL open a 1 closed b 1", "[0 0 1000 [[open 0 9 0 1000 0 closed] [closed 0 9 0 1000 0 closed]]]"},
+			{"LIMITALL open a 1 closed b 1", "[0 1 1000 [[open 1 9 0 0 0 open] [closed 0 9 0 1000 0 closed]]]"},
+			{"LIMITALL error a 1 closed b 1", "[0 1 1000 [[error 1 9 0 0 0 error] [closed 0 9 0 1000 0 closed]]]"},
 		} {
 			if got := contract.Text(c.reply(last, strings.Fields(q.line)...)); !strings.HasPrefix(got, q.want) {
 				t.Errorf("%s: %s, want %s", q.line, got, q.want)

@@ -49,8 +49,8 @@ var pairFrontEnds = []pairFrontEnd{
 	{name: "/v1/check with an ID", behaviour: ofV1Check, batched: true, send: sendV1Check(withID)},
 	{name: "/check", send: sendGatewayCheck, keyPrefix: func(policy string) string { return "header:" + keyHeader(policy) + "=" }},
 	{name: "Envoy", send: sendEnvoy, keyPrefix: func(policy string) string { return "pairs," + policy + "=" }},
-	{name: "Go middleware", behaviour: behaviour{resp: true, cancels: true, firstAttemptOnly: true}, send: sendGoMiddleware(stint.Error)},
-	{name: "Go middleware in mode Open", behaviour: ofFailOpen, send: sendGoMiddleware(stint.Open)},
+	{name: "Go middleware", behaviour: behaviour{resp: true, cancels: true, firstWithoutID: true}, send: sendGoMiddleware(stint.Error)},
+	{name: "Go middleware in mode Open", behaviour: behaviour{resp: true, failsOpen: true, cancels: true, firstWithoutID: true}, send: sendGoMiddleware(stint.Open)},
 	{name: "Go Reserve", behaviour: behaviour{atomic: true, cancels: true}, send: sendGoReserve, pairs: chargedInVain},
 }
 

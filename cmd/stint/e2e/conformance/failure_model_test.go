@@ -37,8 +37,9 @@ type behaviour struct {
 	tellsUnsure bool // an error says whether something may be charged
 	failsOpen   bool // the request runs after an error
 	cancels     bool // a request that does not run is cancelled by its ID
-	// firstAttemptOnly: after a lost reply the caller has only the error of a LIMITALL without an ID.
-	firstAttemptOnly bool
+	// firstWithoutID: the first attempt is a LIMITALL without an ID, so after a lost reply it cannot be cancelled. Only a
+	// caller that fails open then asks whether a failure mode denies.
+	firstWithoutID bool
 }
 
 // modelLimit is one of the two limits of a request.
@@ -106,7 +107,7 @@ func (m *model) request() outcome {
 // requestWithLostReply: the store decides each request exactly once, however often it is sent, and nobody learns how.
 func (m *model) requestWithLostReply(closed, fails bool) (o outcome) {
 	switch {
-	case m.atomic || m.firstAttemptOnly:
+	case m.atomic || (m.firstWithoutID && !m.failsOpen):
 		o = m.fail(true)
 	case closed:
 		o = deniedClosed
@@ -116,7 +117,7 @@ func (m *model) requestWithLostReply(closed, fails bool) (o outcome) {
 		o = passed
 	}
 	fits := m.limits[0].charged < m.limits[0].size && m.limits[1].charged < m.limits[1].size
-	cancelled := m.cancels && !m.firstAttemptOnly && o != passed
+	cancelled := m.cancels && !m.firstWithoutID && o != passed
 	if fits && !cancelled {
 		m.limits[0].charged++
 		m.limits[1].charged++
