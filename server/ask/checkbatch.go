@@ -1,6 +1,7 @@
 package ask
 
 import (
+	"hash/maphash"
 	"slices"
 	"strings"
 	"sync"
@@ -23,6 +24,9 @@ func (a *Asker) AskChecks(b *Batch) store.Outcome {
 	c.asker, c.batch = a, b
 	sent, start := b.Requests, len(b.Out)
 	c.encodeChecks(sent)
+	if n := c.endBeforeSettlement(); n < len(sent) {
+		c.requests, b.Continued = c.requests[:n], true
+	}
 	b.Requests, b.fromCheck = c.requests, c.fromCheck
 	outcome := a.Ask(b)
 	b.Requests, b.fromCheck = sent[:len(b.Requests)], nil
@@ -45,6 +49,7 @@ type checkBatch struct {
 	fromCheck []bool
 	checks    []check.Check
 
+	ids     map[uint64]bool // of endBeforeSettlement
 	encoder check.Encoder
 	replies []byte // of the store
 	charged bool   // a check has been charged after the store's reply
@@ -57,7 +62,7 @@ type checkBatch struct {
 	responder check.Responder
 }
 
-var checkBatches = sync.Pool{New: func() any { return new(checkBatch) }}
+var checkBatches = sync.Pool{New: func() any { return &checkBatch{ids: map[uint64]bool{}} }}
 
 // free returns the memory to the pool, without anything that belongs to a client.
 func (c *checkBatch) free() {
@@ -91,6 +96,35 @@ func (c *checkBatch) encodeChecks(sent []store.Request) {
 			r.Cmd, r.Args = limitAllIndex, c.encoder.LimitAll(&c.checks[i])
 		}
 	}
+}
+
+var idSeed = maphash.MakeSeed()
+
+// endBeforeSettlement returns how many requests can share the batch. A CHECK of several limits may be charged only after
+// the batch, by renderError. A SETTLE or RELEASE of its ID must wait for that, or it would find nothing to end.
+func (c *checkBatch) endBeforeSettlement() int {
+	defer clear(c.ids)
+	hashed := 0 // the IDs of the requests before this one are in ids; most batches need none
+	for i := range c.requests {
+		if c.fromCheck[i] {
+			continue
+		}
+		r := &c.requests[i]
+		if name := c.asker.Table.All[r.Cmd].Name; name != "settle" && name != "release" {
+			continue
+		}
+		for ; hashed < i; hashed++ {
+			if earlier := &c.checks[hashed]; c.fromCheck[hashed] && len(earlier.Limits) > 1 && earlier.ID != nil {
+				c.ids[maphash.Bytes(idSeed, earlier.ID)] = true
+			}
+		}
+		for at := 2; at < len(r.Args); at += 3 {
+			if c.ids[maphash.Bytes(idSeed, r.Args[at])] {
+				return i
+			}
+		}
+	}
+	return len(c.requests)
 }
 
 // renderReplies replaces the store's replies, which begin at start, with those for the client.
@@ -153,9 +187,15 @@ func (c *checkBatch) renderError(w *resp.Writer, i int, cause *Error, reply []by
 	}
 	q := newQuery(c.asker, c.requests[i].DB)
 	defer q.free()
-	c.checks[i].Parse(check.CmdCheck, c.batch.Requests[i].Args) // for the costs
-	r := q.decideRemaining(&c.checks[i], cause)
-	c.charged = c.charged || r.Allowed || r.isChargedInVain()
+	parsed := &c.checks[i]
+	parsed.Parse(check.CmdCheck, c.batch.Requests[i].Args) // for the costs
+	var r result
+	if len(c.batch.Requests) > 1 && len(parsed.Limits) > 1 && hasTerms(parsed) {
+		r = q.decideCheck(parsed) // the other requests of the batch may have spent a limit since its LIMITALL
+	} else {
+		r = q.decideRemaining(parsed, cause)
+	}
+	c.charged = c.charged || r.Allowed || r.isChargedInVain() || (r.cause != nil && r.cause.lost)
 	if r.failed || r.isInvalid() {
 		w.B = append(w.B, reply...)
 		return
@@ -166,7 +206,7 @@ func (c *checkBatch) renderError(w *resp.Writer, i int, cause *Error, reply []by
 		c.asker.Errors.Request(c.asker.Errors.Log, r.cause, "resp", "")
 	}
 	c.responder.WriteCheckReply(w, c.asker.Fields, &r.Decision, code, c.now)
-	check.WriteRows(w, c.rowsOfResult(&c.checks[i], &r))
+	check.WriteRows(w, c.rowsOfResult(parsed, &r))
 }
 
 // rowsOfResult returns the rows that a LIMITALL would have replied.

@@ -110,8 +110,23 @@ func (q *query) answerError(c *check.Check, cause *Error) result {
 	if cause.lost && !r.failed { // the dispatcher counts only what was not applied
 		q.asker.outages().recordAnswer(cause.Text, by)
 	}
+	if failure == check.NoRoom {
+		q.countWithoutRoom(c, r.Limits)
+	}
 	r.cause = cause
 	return r
+}
+
+// countWithoutRoom counts the limits that a failure mode has answered outside an outage, as the store does for ENFORCE.
+func (q *query) countWithoutRoom(c *check.Check, limits []answer.Limit) {
+	tx := q.asker.State.Begin(q.asker.decisionTime())
+	defer tx.End()
+	tx.Select(q.db)
+	for i := range limits {
+		if mode, ok := policy.ParseFailMode([]byte(limits[i].Reason)); ok {
+			tx.CountUndecided(c.Limits[i].AppendStoredKey(nil), mode, check.Millis(limits[i].Wait))
+		}
+	}
 }
 
 // applyFailureModes lets a fallback decide the ENFORCE in the batch, and also returns the mode to count.

@@ -21,6 +21,7 @@ type fallback struct {
 	policies policyLookup
 	request  *store.Request
 	command  check.Command
+	failure  check.Failure
 	check    *check.Check // without limits for THROTTLE and its kin
 
 	modes           []policy.FailMode // of each limit
@@ -45,7 +46,7 @@ func stricterMode(a, b appliedMode) appliedMode {
 // newFallback finds the failure modes of a request. chosen has those that the caller chose for its limits, and may be
 // shorter. Call free afterwards.
 func newFallback(a *Asker, r *store.Request, chosen []policy.FailMode, failure check.Failure) *fallback {
-	f := &fallback{asker: a, policies: a.policies(), request: r, command: checkCommandOf(a.Table, r)}
+	f := &fallback{asker: a, policies: a.policies(), request: r, command: checkCommandOf(a.Table, r), failure: failure}
 	f.check = check.Parse(f.command, r.Args)
 	server := cmp.Or(f.check.DefaultFail, a.Mode, policy.FailError)
 	switch {
@@ -195,8 +196,11 @@ func (f *fallback) peekShares(all []engine.Request, indexes []int) (at int, err 
 	for _, i := range indexes {
 		r := &all[i]
 		peek := engine.Request{Policy: r.Policy, Key: r.Key, Cost: min(r.Cost, limit.MaxUnits), ID: r.ID, TTL: f.shareReceiptTTL()}
-		if err = f.lockShare().Decide(&peek, limit.Peek); err != nil {
+		err = f.lockShare().Decide(&peek, limit.Peek)
+		if err != nil && !f.denied {
 			return i, err
+		} else if err != nil { // a denial outranks this error too
+			peek.Decision = engine.Decision{Result: policy.FailOpen.Result(r.Policy.Limit.A, r.Cost, limit.Peek)}
 		}
 		r.Decision = peek.Decision
 		f.recordDenial(r.Key, &r.Result, policy.FailLocal, limit.Peek)
@@ -268,7 +272,7 @@ func (f *fallback) recordDenial(key []byte, r *limit.Result, mode policy.FailMod
 		return
 	}
 	f.denied = true
-	if m != limit.Peek && f.asker.Refused != nil {
+	if m != limit.Peek && f.asker.Refused != nil && f.failure != check.NoRoom { // see countWithoutRoom
 		f.asker.Refused(f.request.DB, key, mode, r.WaitMs)
 	}
 }

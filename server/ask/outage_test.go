@@ -152,6 +152,14 @@ func TestEachLimitFollowsItsOwnMode(t *testing.T) {
 	}
 }
 
+func TestADenialOutranksAConflictOfIDsInALocalShare(t *testing.T) {
+	c := newNode(t, policy.FailOpen, onePolicyOfEachMode...)
+	c.ask(t, "LIMITALL local k 1 ID x")
+	if got := c.ask(t, "LIMITALL local k 2 ID x closed k 1 ID x"); !strings.HasPrefix(got, "[:0 :1 :1000 ") {
+		t.Errorf("%s, want a denial by the second limit", got)
+	}
+}
+
 func TestALocalShareDeniesBesideALimitInModeError(t *testing.T) {
 	c := newNode(t, policy.FailOpen, onePolicyOfEachMode...)
 	for range 3 {

@@ -24,6 +24,7 @@ func (a *Asker) AnswerLostShard(r *store.Request, modes []policy.FailMode, why s
 }
 
 // StandIn is AnswerLostShard for a request that no other part has denied. The reply is nil if it has failed.
+// The server does not call it; it remains because it was released.
 func (a *Asker) StandIn(r *store.Request, modes []policy.FailMode, why string) []byte {
 	reply, failed := a.AnswerLostShard(r, modes, why, false)
 	if failed {

@@ -101,7 +101,7 @@ func (q *query) encodeSeparate(l *check.Limit) [][]byte {
 // decideRemaining decides a check whose LIMITALL has failed because of some of its limits, and has charged nothing. The
 // caller may fail open, so the other limits must count, or they would never deny. LIMITALL also knows nothing of --fail.
 func (q *query) decideRemaining(c *check.Check, cause *Error) (r result) {
-	if c.ID == nil && c.MaxWait.Word == nil { // ENFORCE does all of this atomically, but knows no terms
+	if !hasTerms(c) { // ENFORCE does all of this atomically
 		r = q.enforceLimits(c)
 		if r.isInvalid() {
 			r.cause = &Error{Text: r.cause.Text, Down: true} // a failure mode has answered that too
@@ -115,6 +115,9 @@ func (q *query) decideRemaining(c *check.Check, cause *Error) (r result) {
 	return r
 }
 
+// hasTerms reports whether a check has options that ENFORCE lacks.
+func hasTerms(c *check.Check) bool { return c.ID != nil || c.MaxWait.Word != nil }
+
 // isChargedInVain reports whether the store has charged a limit although the request is not allowed.
 func (r *result) isChargedInVain() bool {
 	for i := range r.Limits {
@@ -127,7 +130,7 @@ func (r *result) isChargedInVain() bool {
 }
 
 // decideInTwoGroups first decides the limits whose failure mode can deny, together, so that such a denial charges
-// nothing. Then it decides each of the others by itself. The failed LIMITALL has shown that no counter denies, so only a
+// nothing. Then it decides each of the others by itself. The LIMITALL has just shown that no counter denies, so only a
 // race can leave a denied request charged.
 func (q *query) decideInTwoGroups(c *check.Check, cause *Error) result {
 	var strict, lenient []int

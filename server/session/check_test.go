@@ -96,6 +96,8 @@ func TestChecksInAnOutage(t *testing.T) {
 		{policy.FailOpen, store.NotApplied, false, open},
 		{policy.FailOpen, store.NotApplied, true, "*2\r\n+" + down[1:] + open},
 		{policy.FailClosed, store.NotApplied, false, "*5\r\n:503\r\n"},
+		{policy.FailClosed, store.Unknown, false, "*5\r\n:503\r\n"},
+		{policy.FailLocal, store.Unknown, true, "*5\r\n:503\r\n"},
 	} {
 		s, _, _ := fated(t, c.mode, c.fate)
 		s.conn.Fallback = c.fallback
@@ -123,6 +125,52 @@ func TestChecksWithFullMemoryFollowTheFailureModeInEveryDatabase(t *testing.T) {
 				if got, _ := send(s, "CHECK api half 1"); strings.HasPrefix(got, "*5\r\n:429") != (mode == policy.FailOpen) {
 					t.Errorf("database %s, mode %v: the other limit is charged only if the request passes: %q", db, mode, got)
 				}
+			}
+		}
+	}
+}
+
+// withoutRoom returns a session whose memory is full, and a limit with a key that does not fit. wide:u and narrow:u exist.
+func withoutRoom(t *testing.T, mode policy.FailMode) (s *Session, fresh string) {
+	s = deciding(t)
+	s.server.Asker.Mode = mode
+	send(s, "POLICY SET wide 100 1/d", "POLICY SET narrow 3 1/d", "CHECK wide u 1 narrow u 1", "SET ballast "+strings.Repeat("x", 2<<20))
+	s.server.Asker.State.SetMaxMemory(1 << 20)
+	return s, " api " + strings.Repeat("n", 100) + " 1"
+}
+
+func TestDeniedChecksOfAPipelineChargeNothingWithFullMemory(t *testing.T) {
+	for _, mode := range []policy.FailMode{policy.FailError, policy.FailOpen} {
+		for _, terms := range []string{"", " ID request-#", " MAXWAIT 1s"} {
+			s, fresh := withoutRoom(t, mode)
+			var pipeline []string
+			for i := range 20 {
+				pipeline = append(pipeline, "CHECK wide u 1 narrow u 1"+fresh+strings.ReplaceAll(terms, "#", fmt.Sprint(i)))
+			}
+			replies, _ := send(s, pipeline...)
+			left, _ := send(s, "LIMIT wide u PEEK")
+			if denials := strings.Count(replies, "*5\r\n:429"); denials != 18 || !strings.Contains(left, ":100\r\n:97\r\n") {
+				t.Errorf("--fail %v%s: %d denials and then %q, want 18 and 97 left", mode, terms, denials, left)
+			}
+		}
+	}
+}
+
+func TestACancellationInTheSamePipelineFindsWhatFullMemoryHasLeft(t *testing.T) {
+	s, fresh := withoutRoom(t, policy.FailError)
+	got, _ := send(s, "CHECK narrow u 1"+fresh+" ID x", "SETTLE narrow:u x 0", "LIMIT narrow u PEEK")
+	if !strings.HasPrefix(got, "-OOM ") || !strings.Contains(got, "\r\n:1\r\n*6\r\n:1\r\n:3\r\n:2\r\n") {
+		t.Errorf("%q, want OOM, a receipt that is found, and 2 left", got)
+	}
+}
+
+func TestAModeThatAnswersForFullMemoryIsCounted(t *testing.T) {
+	for _, mode := range []policy.FailMode{policy.FailOpen, policy.FailClosed} {
+		for _, id := range []string{"", " ID x"} {
+			s, fresh := withoutRoom(t, mode)
+			send(s, "CHECK"+fresh+id)
+			if n := s.server.Asker.State.Undecided(mode); n != 1 {
+				t.Errorf("--fail %v%s: counted %d times", mode, id, n)
 			}
 		}
 	}

@@ -86,7 +86,7 @@ func (r *Responder) WriteCheckReply(w *resp.Writer, f answer.Fields, d *answer.D
 	r.text = fields.B[:0]
 	if d.Allowed {
 		delay, _ := d.Delay()
-		w.B = append(w.B, "$0\r\n\r\n"...) // no body
+		w.B = append(w.B, "$0\r\n\r\n"...)       // no body
 		w.Int(max(delay, d.Wait).Milliseconds()) // Wait has it even if this node does not know the policy yet
 		return
 	}
