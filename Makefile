@@ -61,8 +61,7 @@ TEST_DRIVERS   := stint-dev/stint/bench stint-dev/stint/cmd/stint/e2e
 TEST_GOFLAGS    = $(shell go env GOFLAGS) -pgo=off $(call unoptimized,$(TEST_LIBRARIES))
 
 test test-compile: export GOFLAGS = $(TEST_GOFLAGS) $(call unoptimized,$(TEST_DRIVERS))
-test-integration test-slow test-kubernetes overload compat compat-seeded race race-compile fuzz diff docs: export GOFLAGS = $(TEST_GOFLAGS)
-lint: export GOFLAGS = $(shell go env GOFLAGS) -pgo=off
+test-integration test-slow test-kubernetes overload compat compat-seeded lint race race-compile fuzz diff docs: export GOFLAGS = $(TEST_GOFLAGS)
 
 # Property tests try the same inputs in every run, so that none fails by chance. make test-slow tries new ones.
 test test-integration race: export RAPID_SEED ?= 1
