@@ -131,7 +131,7 @@ func (d dispatcher) answerNotApplied(i int, line string, outcome store.Outcome) 
 	failed.mode = policy.FailError
 	a.outages().countAnswer(failed)
 	switch {
-	case b.Unrelated && b.Reason().Cause == store.CauseSomeKeys:
+	case b.isQuery(), b.Unrelated && b.Reason().Cause == store.CauseSomeKeys: // nobody resends these as a whole
 		d.writeError(i, command.ErrDown(b.Why))
 		return outcome
 	case b.Applied:

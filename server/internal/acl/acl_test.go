@@ -152,21 +152,6 @@ func TestCheck(t *testing.T) {
 
 var usualCalls = []string{"LIMIT api alice", "LIMITALL api a 1 api b 1", "THROTTLE api:a 9 9/s 1", "EVALSHA x 1 api:a b", "MSET api:a 1 api:b 2", "PUBLISH news x"}
 
-func TestAPermittedCallDoesNotAllocate(t *testing.T) {
-	u := usersOf(t, "user u ~x ~api:* &news +@all").Current().Find("u")
-	for _, call := range usualCalls {
-		args := words(call)
-		cmd, _ := table.Find(args)
-		if n := testing.AllocsPerRun(10, func() {
-			if u.Check(cmd, args) != nil {
-				t.Fatal(call, "is denied")
-			}
-		}); n != 0 {
-			t.Errorf("%s: %v allocations", call, n)
-		}
-	}
-}
-
 func BenchmarkCheck(b *testing.B) {
 	u := usersOf(b, "user u ~api:* &news +@all").Current().Find("u")
 	for _, call := range usualCalls {

@@ -30,6 +30,7 @@ var checkPipelines = []string{
 	`ENFORCE open together three @a 2 "" "" "" "" together metered @b 1 closed "" 203.0.113.9 "" alone jobs @c 1 "" "" "" x`,
 	`ENFORCE error together three {@} 4 "" "" "" "" together exact {@} 1 "" "" "" "" alone smooth {@} 1 "" "" "" ""`,
 	`ENFORCE closed force three @a 5 "" "" "" "" shadow exact @b 9 "" "" "" "" shadow-force smooth @c 9 "" "" "" ""; ` +
+		"LIMIT three @a PEEK; " + // shards run the neighbouring ENFORCEs of a sidecar in any order
 		`ENFORCE closed refund three @a 3 "" "" "" "" alone three @d 1 "" "" 192.0.2.7 ""; LIMIT three @a PEEK`,
 }
 

@@ -46,7 +46,7 @@ var pairFrontEnds = []pairFrontEnd{
 	{name: "pipelined CHECK", behaviour: ofCheck, batched: true, send: sendCommands("CHECK", withoutID, requestsPerCell)},
 	{name: "pipelined CHECK with an ID", behaviour: ofCheck, batched: true, send: sendCommands("CHECK", withID, requestsPerCell)},
 	{name: "/v1/check", behaviour: ofV1Check, send: sendV1Check(withoutID)},
-	{name: "/v1/check with an ID", behaviour: ofV1Check, batched: true, send: sendV1Check(withID)},
+	{name: "/v1/check with an ID", behaviour: ofV1Check, send: sendV1Check(withID)},
 	{name: "/check", send: sendGatewayCheck, keyPrefix: func(policy string) string { return "header:" + keyHeader(policy) + "=" }},
 	{name: "Envoy", send: sendEnvoy, keyPrefix: func(policy string) string { return "pairs," + policy + "=" }},
 	{name: "Go middleware", behaviour: behaviour{resp: true, cancels: true, firstWithoutID: true}, send: sendGoMiddleware(stint.Error)},
