@@ -231,6 +231,7 @@ def stream():
 
 unfinished = stream()
 next(unfinished)
+del asyncio.BaseEventLoop.__del__  # it raises if the collector happens to finalize the loop's own sockets first
 asyncio.new_event_loop().run_until_complete(stint.AsyncLimiter(sys.argv[1]).limit("api", "a"))
 """
 
