@@ -109,6 +109,8 @@ func (p *proposer) serve(ctx context.Context) error {
 // those that it did not reach, and those that were certainly not applied, for the next round.
 func (p *proposer) runRound(ctx context.Context, tasks []*ticket) (rest []*ticket, err error) {
 	g := p.g
+	g.progress.beginRound()
+	defer g.progress.endRound()
 	begun := time.Now()
 	data, now, rest := p.runOnOverlay(tasks)
 	defer func() {
@@ -437,6 +439,8 @@ func (g *Group) propose(ctx context.Context, kind state.Kind, value any) error {
 }
 
 func (p *proposer) propose(kind state.Kind, value any) (err error) {
+	p.g.progress.beginRound()
+	defer p.g.progress.endRound()
 	var payload []byte
 	switch v := value.(type) {
 	case nil:

@@ -7,8 +7,9 @@ import (
 )
 
 // Raft keeps a leader as long as its heartbeats are answered, even if it can commit nothing: its barrier may be refused
-// for a transfer that never ends, or its entries be lost on a path that drops large packets. hashicorp/raft has no call
-// to step down, so such a leader falls silent until the others have elected another.
+// for a transfer that never ends, its entries be lost on a path that drops large packets, or Raft's main loop be blocked,
+// which the heartbeats bypass. hashicorp/raft has no call to step down, so such a leader falls silent until the others
+// have elected another.
 
 // resignFor is for how many election timeouts a leader that resigns sends nothing. An election takes up to three.
 const resignFor = 3
@@ -21,6 +22,18 @@ type progress struct {
 	resigned   atomic.Bool   // nothing is sent
 	replicated atomic.Uint64 // requests with entries that followers have accepted
 	installing atomic.Int32  // snapshots that are being sent
+	rounds     atomic.Uint64 // grows when the proposer begins a round and when it ends one: odd while requests wait for it
+}
+
+// beginRound and endRound enclose all that the proposer does for some requests. A leader whose log is wholly committed
+// is idle only between rounds. Within one, it may be unable to append or to apply.
+func (p *progress) beginRound() { p.rounds.Add(1) }
+func (p *progress) endRound()   { p.rounds.Add(1) }
+
+// isHeldUp reports whether the proposer is still in the round that an earlier look saw. Commands have time limits of
+// their own, and an import rightly occupies Raft's main loop.
+func isHeldUp(g *Group, round, earlier uint64) bool {
+	return round%2 == 1 && round == earlier && !g.deadlines.self.executing.Load() && !g.importing.Load()
 }
 
 // watch runs until ctx, which is that of one leadership, ends. A leader that brings a follower up to date or applies a
@@ -29,7 +42,7 @@ func (p *progress) watch(ctx context.Context, g *Group) {
 	defer p.stuck.Store(false)
 	ticker := time.NewTicker(g.cfg.ElectionTimeout / 4)
 	defer ticker.Stop()
-	var committed, steps uint64
+	var committed, steps, rounds uint64
 	for decided, moved := time.Now(), time.Now(); ; {
 		select {
 		case <-ctx.Done():
@@ -37,13 +50,15 @@ func (p *progress) watch(ctx context.Context, g *Group) {
 		case <-ticker.C:
 		}
 		now, commit, step := time.Now(), g.raft.CommitIndex(), p.replicated.Load()+g.state.Index()
-		if g.term.Load() != 0 && (commit != committed || commit >= g.raft.LastIndex()) {
+		round := p.rounds.Load()
+		idle := commit >= g.raft.LastIndex() && !isHeldUp(g, round, rounds)
+		if g.term.Load() != 0 && (commit != committed || idle) {
 			decided, moved = now, now
 		}
 		if step != steps || p.installing.Load() > 0 {
 			moved = now
 		}
-		committed, steps = commit, step
+		committed, steps, rounds = commit, step, round
 		p.stuck.Store(now.Sub(decided) >= g.patience())
 		if now.Sub(moved) >= electionsWaited*g.cfg.ElectionTimeout && len(voters(g.config())) > 1 {
 			g.log.Error("this leader makes no progress and resigns, so that the others elect another", "for", now.Sub(moved).Round(time.Millisecond))
