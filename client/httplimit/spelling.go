@@ -7,7 +7,7 @@ import (
 	"log/slog"
 	"net/http"
 	"reflect"
-	"sync"
+	"sync/atomic"
 )
 
 // spelling is the key of a request, and the one that earlier releases gave it.
@@ -26,7 +26,7 @@ func (s speller) asKey() Key { return (&wrapped{speller: s}).former }
 
 type wrapped struct {
 	speller
-	warn sync.Once
+	warned atomic.Bool // not a sync.Once, behind which all requests would wait for a stalled log
 }
 
 // unwrap is the key of the context with which Key.speller asks for the speller.
@@ -40,10 +40,12 @@ func (w *wrapped) former(r *http.Request) string {
 		return ""
 	}
 	s := w.speller(r)
-	if s.key != s.former {
-		w.warn.Do(func() {
-			slog.WarnContext(r.Context(), "a key of httplimit is called by another function, so one caller may count under several keys, or several under one: pass it to New, And, Or or Combine itself")
-		})
+	if s.key == s.former {
+		return s.former
+	}
+	warned := w.warned.Swap(true)
+	if !warned {
+		slog.WarnContext(r.Context(), "a key of httplimit is called by another function, so one caller may count under several keys, or several under one: pass it to New, And, Or or Combine itself")
 	}
 	return s.former
 }
