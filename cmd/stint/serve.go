@@ -24,7 +24,8 @@ func (c *serveOptions) run(p *cli.Process, misspelled []string) (code int, err e
 	if err := enoughFiles(openFiles(), 0, len(c.Addrs)); err != nil {
 		return cli.ExitFailure, err
 	}
-	log, level := newLogger(p.Stderr, c)
+	log, level, flushLog := openLog(p, c)
+	defer flushLog()
 	for _, name := range misspelled {
 		log.Warn("an environment variable looks like an option but is none; it is ignored", "name", name)
 	}

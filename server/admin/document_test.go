@@ -29,7 +29,7 @@ var metricTables = []struct{ name, pattern string }{
 	{"loans", `borrow|loans_|tokens_`},
 	{"flushes", `flush|unflushed_|journal_|state_file_|compact`},
 	{"memory", `buckets|expired_buckets_|memory_`},
-	{"configuration", `policies_|revision|drift_|rules?_|build_`},
+	{"configuration", `policies_|revision|drift_|rules?_|build_|log_`},
 	{"commands", `command|error_replies_|auth_|acl_`},
 	{"connections", `connections|accept_|received_|sent_|held_|tls_`},
 	{"decisions", ``},

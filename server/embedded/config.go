@@ -83,6 +83,7 @@ type Config struct {
 	Network Network
 
 	// Logger receives the log, and the audit lines whatever its level. If it is nil, warnings and errors go to slog.Default.
+	// Its handler is called from a goroutine of the server and may block: lines are queued, and dropped when the queue is full.
 	Logger *slog.Logger
 
 	// Standalone is nil in an application.

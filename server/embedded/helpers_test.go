@@ -17,6 +17,7 @@ import (
 
 	"github.com/stint-dev/stint/client"
 	"github.com/stint-dev/stint/cmd/stint/e2e/testnet"
+	"github.com/stint-dev/stint/server/internal/logqueue"
 )
 
 func TestMain(m *testing.M) { goleak.VerifyTestMain(m) }
@@ -27,6 +28,9 @@ const patience = testnet.Patience
 type logBuffer struct {
 	mu   sync.Mutex
 	text strings.Builder
+
+	queued sync.Once
+	log    *slog.Logger
 }
 
 func (l *logBuffer) Write(b []byte) (int, error) {
@@ -35,13 +39,18 @@ func (l *logBuffer) Write(b []byte) (int, error) {
 	return l.text.Write(b)
 }
 
+// String includes the lines that are still queued.
 func (l *logBuffer) String() string {
+	logqueue.Of(l.logger()).Flush(patience)
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	return l.text.String()
 }
 
-func (l *logBuffer) logger() *slog.Logger { return slog.New(slog.NewTextHandler(l, nil)) }
+func (l *logBuffer) logger() *slog.Logger {
+	l.queued.Do(func() { l.log, _ = QueueLog(slog.NewTextHandler(l, nil)) })
+	return l.log
+}
 
 func waitReady(t testing.TB, s *Server) {
 	t.Helper()

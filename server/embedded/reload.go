@@ -113,6 +113,7 @@ func (s *Server) Reload(ctx context.Context) error {
 	if closed(s.stopping) {
 		return ErrClosed
 	}
+	defer s.flushLog(flushOnReturn)
 	trigger := watch.Signal
 	if s.cfg.Standalone == nil {
 		trigger = "Reload"
@@ -155,7 +156,7 @@ func (s *Server) reloaded(_ context.Context, r watch.Result) {
 		line.Result = "ERR"
 	}
 	if r.Trigger != aclLoad {
-		audit.Write(s.log, line)
+		audit.Post(s.log, line)
 	}
 	if r.Trigger == watch.Change {
 		s.logReload(revision.Kind(r.Option), r.Trigger)

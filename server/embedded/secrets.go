@@ -27,12 +27,12 @@ type secrets struct {
 	upstreamTLS      *tls.Config // for its addresses with tls:
 }
 
-func (c *Config) secrets() (with secrets, err error) {
+func (c *Config) secrets(log *slog.Logger) (with secrets, err error) {
 	with.password, err = c.password()
 	if err != nil {
 		return with, err
 	}
-	with.users, err = c.users(c.logger())
+	with.users, err = c.users(log)
 	if err != nil {
 		return with, err
 	}

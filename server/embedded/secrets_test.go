@@ -66,11 +66,11 @@ func TestThePasswordFileIsReadAsFarAsItsPasswordGoes(t *testing.T) {
 // TestFilesOfTLSAreNamedByTheirOption reads them as the start does.
 func TestFilesOfTLSAreNamedByTheirOption(t *testing.T) {
 	c := &Config{TLSCert: "/none", TLSKey: "/none"}
-	if _, err := c.secrets(); err == nil || !strings.HasPrefix(err.Error(), "--tls-cert: the certificate cannot be read: ") {
+	if _, err := c.secrets(slog.New(slog.DiscardHandler)); err == nil || !strings.HasPrefix(err.Error(), "--tls-cert: the certificate cannot be read: ") {
 		t.Errorf("got %v", err)
 	}
 	c = &Config{}
-	if with, err := c.secrets(); err != nil || with.certs != nil || with.password != "" {
+	if with, err := c.secrets(slog.New(slog.DiscardHandler)); err != nil || with.certs != nil || with.password != "" {
 		t.Errorf("got %v, %v without any file", with, err)
 	}
 }

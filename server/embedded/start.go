@@ -30,12 +30,10 @@ func Start(ctx context.Context, cfg Config) (*Server, error) {
 		return nil, cfg.reword(err)
 	}
 	s := &Server{
-		cfg: cfg, log: cfg.logger(), pipes: pipe.Listen(),
+		cfg: cfg, pipes: pipe.Listen(),
 		stopping: make(chan struct{}), done: make(chan struct{}), failed: make(chan struct{}),
 	}
-	if cfg.Watch {
-		s.log = slog.New(watchedLog{s.log.Handler()})
-	}
+	s.log = slog.New(cfg.queueLog(s.stopping))
 	if cfg.Standalone != nil {
 		s.process = *cfg.Standalone
 	}
@@ -66,13 +64,14 @@ func Start(ctx context.Context, cfg Config) (*Server, error) {
 			return nil, errors.Join(err, s.Shutdown(ctx))
 		}
 	}
+	s.flushLog(flushOnReturn)
 	return s, nil
 }
 
 // open starts from the inside out: files, the state, the listeners. Nobody can connect before the state is loaded.
 func (s *Server) open(ctx context.Context) (err error) {
 	s.listFiles()
-	s.secrets, err = s.cfg.secrets()
+	s.secrets, err = s.cfg.secrets(s.log)
 	if err != nil {
 		return err
 	}

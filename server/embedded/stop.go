@@ -15,6 +15,7 @@ const (
 	stopFlush   = 4500 * time.Millisecond // the final flush; it is retried if it fails
 	stopAdmin   = 500 * time.Millisecond  // profiles that are being made, and responses to operators
 	stopLimit   = 9500 * time.Millisecond // all of it
+	stopLog     = 9900 * time.Millisecond // and the flush of the log after that
 )
 
 // Shutdown hands over the leadership, answers the requests in flight, flushes the state and releases the data
@@ -47,8 +48,8 @@ func (s *Server) supervise() {
 	}
 }
 
-// stop runs tearDown once, after the delay, and waits for it, but no longer than stopLimit: the host's logger may block,
-// or be the caller. startErr is why Start has failed, or nil.
+// stop runs tearDown once, after the delay, and waits for it, but no longer than stopLimit, because the disk may hang.
+// startErr is why Start has failed, or nil.
 func (s *Server) stop(ctx context.Context, startErr error) {
 	if !s.stopBegun.CompareAndSwap(false, true) {
 		<-s.done
@@ -77,16 +78,18 @@ func (s *Server) stop(ctx context.Context, startErr error) {
 		}
 	}
 	close(s.stopping)
+	begun := time.Now()
 	var err error
 	select {
 	case err = <-result:
 	case <-time.After(stopLimit):
-		err = errors.New("the shutdown is blocked by the disk or the logger, and goes on in the background: decisions since the last flush may be lost")
+		err = errors.New("the shutdown is blocked by the disk, and goes on in the background: decisions since the last flush may be lost")
 	}
 	if failure := s.failure.Load(); failure != nil {
 		err = errors.Join(*failure, err)
 	}
 	s.err = s.cfg.reword(errors.Join(startErr, err))
+	s.flushLog(min(flushAtExit, stopLog-time.Since(begun)))
 }
 
 // tearDown ends whatever has been started, each step for the next one's sake:

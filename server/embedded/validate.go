@@ -2,6 +2,7 @@ package embedded
 
 import (
 	"cmp"
+	"log/slog"
 	"path/filepath"
 	"slices"
 	"strings"
@@ -33,8 +34,11 @@ func (c Config) Validate() error {
 	if err := c.skipMissingSecrets(); err != nil {
 		return c.reword(err)
 	}
-	with, err := c.secrets()
-	with.warn(c.logger())
+	queue := c.queueLog(nil)
+	defer queue.Flush(flushAtExit)
+	log := slog.New(queue)
+	with, err := c.secrets(log)
+	with.warn(log)
 	return c.reword(err)
 }
 

@@ -48,17 +48,6 @@ type hostError struct{ err error }
 func (e hostError) Error() string { return "stint: " + inGoTerms(e.err.Error()) }
 func (e hostError) Unwrap() error { return e.err }
 
-// logger returns the logger of the server.
-func (c *Config) logger() *slog.Logger {
-	switch {
-	case c.Logger == nil:
-		return slog.New(hostLog{slog.Default().With("component", "stint").Handler(), slog.LevelWarn})
-	case c.Standalone == nil:
-		return slog.New(hostLog{c.Logger.Handler(), slog.LevelDebug})
-	}
-	return c.Logger
-}
-
 // hostLog rewords messages, and drops those below a level.
 type hostLog struct {
 	next  slog.Handler

@@ -294,6 +294,7 @@ func infoStats(w *infoWriter, s *Server) {
 		total += n
 	}
 	w.line("total_error_replies", total)
+	w.line("log_lines_dropped", s.Audit.DroppedLines())
 	w.line("slowlog_len", s.Slowlog.len())
 	w.line("latency_events", len(s.Latency.list()))
 	w.line("http_connections_closed", t.HTTPClosed)

@@ -25,6 +25,14 @@ func (r *runner) Permits(args [][]byte) (permitted, valid bool) {
 	return r.rights == nil || r.rights.Check(c, args) == nil, true
 }
 
+const errAuditStalled = "ERR the server's log is stalled and has no room for the audit line of this change: see who reads its standard error"
+
+// cannotAudit reports whether a call would need an audit line that the log has no room for. A script cannot wait for
+// the log, because other requests wait for the script.
+func (r *runner) cannotAudit(c *command.Command, args [][]byte) bool {
+	return audit.May(c) && audit.Action(c, args, r.ctx.Tx) != "" && audit.Congested(r.ctx.Log)
+}
+
 // audit logs an administrative change once the script's changes are applied. reply is that of the call.
 func (r *runner) audit(c *command.Command, args [][]byte, reply []byte) {
 	action := audit.Action(c, args, r.ctx.Tx)
@@ -38,5 +46,5 @@ func (r *runner) audit(c *command.Command, args [][]byte, reply []byte) {
 	}
 	r.hold(len(line.Action), "its audit lines took more than 64 MiB")
 	log := r.ctx.Log
-	r.ctx.Tx.After(func() { audit.Write(log, line) })
+	r.ctx.Tx.After(func() { audit.Post(log, line) })
 }

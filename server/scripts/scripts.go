@@ -370,6 +370,8 @@ func (r *runner) Call(cmd int32, args [][]byte, proto uint8, out []byte) []byte 
 	case r.ctx.Brief && c.Flags&command.Slow != 0:
 		r.ctx.GaveUp = true
 		script.Stop()
+	case r.cannotAudit(c, args):
+		w.Error(errAuditStalled)
 	default:
 		w.Max = script.DefaultMemory // a longer reply ends the script
 		w.B = r.ctx.Call(c, args, r.db, w)

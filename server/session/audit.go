@@ -3,6 +3,7 @@ package session
 import (
 	"bytes"
 	"cmp"
+	"slices"
 
 	"github.com/stint-dev/stint/engine/store"
 	"github.com/stint-dev/stint/server/internal/acl"
@@ -23,7 +24,8 @@ func (s *Session) auditLine(cmd int32, args [][]byte) audit.Line {
 	if !s.mayAudit(cmd) {
 		return audit.Line{}
 	}
-	if s.conn.Name == upstream.ClientName && s.command(cmd).Name == "enforce" {
+	decision := s.conn.Name == upstream.ClientName && s.command(cmd).Name == "enforce"
+	if decision {
 		// A sidecar sends one for each request of a gateway. Anybody can take its name, so the first is logged.
 		if s.enforces {
 			return audit.Line{}
@@ -34,7 +36,22 @@ func (s *Session) auditLine(cmd int32, args [][]byte) audit.Line {
 	if s.tx != nil && s.tx.open {
 		via = "multi"
 	}
-	return audit.Line{User: acl.ClientOf(&s.conn).User, Client: s.conn.Addr, Via: cmp.Or(s.via, via), Action: s.server.Audit.Action(s.command(cmd), args)}
+	return audit.Line{
+		User: acl.ClientOf(&s.conn).User, Client: s.conn.Addr, Via: cmp.Or(s.via, via),
+		Action: s.server.Audit.Action(s.command(cmd), args), Decision: decision,
+	}
+}
+
+// waitsForLog reports whether the reply to a command waits for an audit line. An event loop must not run it, because
+// its other connections would wait too.
+func (s *Session) waitsForLog(cmd int32, args [][]byte) bool {
+	if s.mayAudit(cmd) {
+		return s.server.Audit.Action(s.command(cmd), args) != ""
+	}
+	if s.tx == nil || s.command(cmd).Name != "exec" {
+		return false
+	}
+	return slices.ContainsFunc(s.tx.queue, func(r store.Request) bool { return s.mayAudit(r.Cmd) && s.waitsForLog(r.Cmd, r.Args) })
 }
 
 // auditLines returns a line for each request to the store, or nil if none needs one.

@@ -219,6 +219,10 @@ func (s *Session) Command(args [][]byte, wait bool) (taken bool) {
 	if !wait && cmd != nil && !immediate(cmd) && !cmd.GivesUp {
 		return false
 	}
+	audits := cmd != nil && s.mayAudit(cmd.Index())
+	if !wait && cmd != nil && (audits || s.tx != nil) && s.waitsForLog(cmd.Index(), args) {
+		return false
+	}
 	if cmd == nil && speaksHTTP(args[0]) {
 		s.end = resp.ErrHTTP
 		return true
@@ -235,7 +239,7 @@ func (s *Session) Command(args [][]byte, wait bool) (taken bool) {
 	if cmd != nil {
 		item.Cmd = cmd.Index()
 		s.work.checks = s.work.checks || isCheck
-		s.work.audits = s.work.audits || s.mayAudit(item.Cmd)
+		s.work.audits = s.work.audits || audits
 	} else {
 		s.work.lines = append(s.work.lines, line)
 	}

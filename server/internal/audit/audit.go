@@ -13,6 +13,7 @@ import (
 	"github.com/stint-dev/stint/engine"
 	"github.com/stint-dev/stint/engine/policy"
 	"github.com/stint-dev/stint/server/command"
+	"github.com/stint-dev/stint/server/internal/logqueue"
 )
 
 // Line describes one change.
@@ -22,13 +23,34 @@ type Line struct {
 	Action       string
 	Result       string // see Result
 	Revision     uint64 // of the configuration, if the change has made one
+
+	Decision bool // a sidecar waits for the reply, so the line is an ordinary one, which a stalled log may drop
 }
 
-// Write logs a line, unless log is nil. It ignores the log level, which a client can raise with CONFIG SET.
-func Write(log *slog.Logger, l Line) {
+// Write logs a line, unless log is nil, and waits until it is written: see logqueue.Handler.Audit. Only the goroutine of
+// the client that has made the change may call it.
+func Write(log *slog.Logger, l Line) { write(log, l, (*logqueue.Handler).Audit) }
+
+// Post is Write for a goroutine that others depend on. It never waits, so its caller bounds the lines: see Congested.
+func Post(log *slog.Logger, l Line) { write(log, l, (*logqueue.Handler).Keep) }
+
+// Congested reports whether a stalled log has no room for the lines of more changes.
+func Congested(log *slog.Logger) bool { return logqueue.Of(log).Congested() }
+
+// write ignores the log level, which a client can raise with CONFIG SET.
+func write(log *slog.Logger, l Line, enqueue func(*logqueue.Handler, slog.Record)) {
 	if log == nil {
 		return
 	}
+	queue := logqueue.Of(log)
+	if queue == nil || l.Decision {
+		_ = log.Handler().Handle(context.Background(), l.record()) // as with any log line, there is nobody to tell
+		return
+	}
+	enqueue(queue, l.record())
+}
+
+func (l Line) record() slog.Record {
 	r := slog.NewRecord(time.Now(), slog.LevelInfo, "audit", 0)
 	if l.User != "" {
 		r.AddAttrs(slog.String("user", l.User), slog.String("client", l.Client))
@@ -37,7 +59,7 @@ func Write(log *slog.Logger, l Line) {
 	if l.Revision > 0 {
 		r.AddAttrs(slog.Uint64("revision", l.Revision))
 	}
-	_ = log.Handler().Handle(context.Background(), r) // as with any log line, there is nobody to tell
+	return r
 }
 
 // changes lists the commands that are administrative changes. The function, if any, tells from the words whether
@@ -82,6 +104,9 @@ func NewLog(log *slog.Logger, t *command.Table, state *engine.Keyspace) Log {
 	}
 	return l
 }
+
+// DroppedLines counts the lines that the server's log has lost, audit lines or not.
+func (l *Log) DroppedLines() int64 { return logqueue.Of(l.log).Dropped() }
 
 // May is the function May, by the index of a command.
 func (l *Log) May(cmd int32) bool { return int(cmd) < len(l.may) && l.may[cmd] }

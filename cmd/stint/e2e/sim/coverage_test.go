@@ -100,7 +100,7 @@ func (c coverage) missing() []string {
 		"mode open", "mode closed", "mode local", "blocked", "from a loan", "denied",
 		"revision by files", "revision by apply", "revision by rollback", "blocked under a renamed policy",
 	}
-	want = append(want, repeatAfterFault, lostAppend, deniedAlone)
+	want = append(want, repeatAfterFault, lostAppend, deniedAlone, heldLine)
 	for _, what := range []string{closedDenies, closedCounts, localDenies, localCounts, closedOverOpen, openPasses} {
 		want = append(want, what+" by a sidecar")
 		for _, via := range mixedFrontEnds {

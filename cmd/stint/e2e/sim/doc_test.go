@@ -14,8 +14,8 @@
 //     customer's counters and history equal the sum of the settled costs.
 //   - Only a failure mode passes a limit or a block, and the node says so in its status and metrics. A Go client's own
 //     mode must show in its Stats.
-//   - Only an outage makes a failure mode decide. Every sixth seed has floods, clock steps and actions but no failure,
-//     and each of its requests must be decided. If it removes a running node, that node must allow nothing.
+//   - Only an outage makes a failure mode decide. Every sixth seed has floods, clock steps, stalled logs and actions but
+//     no failure, and each of its requests must be decided. If it removes a running node, that node must allow nothing.
 //   - Each limit of a request follows its own failure mode, and a denial outranks an error. A caller that fails open
 //     runs no more than the store has charged to a limit in mode closed, and in mode local only the shares beyond that.
 //     The exceptions are a node that does not respond, is excluded or has yet to learn the policies, and the errors of

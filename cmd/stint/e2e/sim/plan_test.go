@@ -141,6 +141,7 @@ func newPlan(seed uint64) *plan {
 		}
 	}
 	planDisks(&scheduler{plan: p, dice: newDice(seed, 1<<32)})
+	planLogs(&scheduler{plan: p, dice: newDice(seed, 1<<40)})
 	p.planStaleDenials()
 	slices.SortStableFunc(p.schedule, func(a, b step) int { return cmp.Compare(a.at, b.at) })
 	return p

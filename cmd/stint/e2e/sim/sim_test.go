@@ -59,6 +59,7 @@ func runSeeds(t *testing.T, first, last uint64) {
 				seen.add(h)
 				for _, n := range c.Nodes {
 					seen[lostAppend] += n.Disk.Lost()
+					seen[heldLine] += n.HeldLines()
 				}
 				violations := h.check()
 				for _, v := range violations[:min(len(violations), 5)] {

@@ -34,13 +34,15 @@ type Node struct {
 	Args    []string // after the flags of Config
 	Env     []string // added to Environ
 
-	cluster *Cluster
-	paused  atomic.Bool
+	cluster   *Cluster
+	paused    atomic.Bool
+	heldLines atomic.Int64
 
 	mu       sync.Mutex
 	instance instance // nil after Kill and Stop
 	started  time.Time
 	log      bytes.Buffer
+	logRead  chan struct{} // closed when the log is read again; nil: it is
 }
 
 // Addr returns the address of the node's Redis port.
@@ -139,6 +141,9 @@ func (n *Node) Write(b []byte) (int, error) {
 
 // Log returns what the node has logged in all its runs.
 func (n *Node) Log() string {
+	if _, ok := n.current().(*simulated); ok {
+		time.Sleep(time.Nanosecond) // virtual time moves only once the server's queue of lines is written, or stalled
+	}
 	n.mu.Lock()
 	defer n.mu.Unlock()
 	return n.log.String()

@@ -27,6 +27,7 @@ type Command struct {
 	Dir     string   // the working directory; empty: the test's
 	Stdin   io.Reader
 	Stdout  io.Writer // takes the standard output instead of the log
+	Stderr  io.Writer // the same for the standard error
 	Output  io.Writer // also gets the log
 	Group   bool      // signals reach its children too, as those of a terminal do
 }
@@ -51,7 +52,7 @@ func Launch(t testing.TB, c Command) *Process {
 	p := &Process{t: t, cmd: exec.Command(c.Program, c.Args...), done: make(chan struct{})}
 	p.log.also = c.Output
 	p.cmd.Env, p.cmd.Dir, p.cmd.Stdin = append(Environ(), c.Env...), c.Dir, c.Stdin
-	p.cmd.Stdout, p.cmd.Stderr = cmp.Or[io.Writer](c.Stdout, &p.log), &p.log
+	p.cmd.Stdout, p.cmd.Stderr = cmp.Or[io.Writer](c.Stdout, &p.log), cmp.Or[io.Writer](c.Stderr, &p.log)
 	p.cmd.SysProcAttr = &syscall.SysProcAttr{Setpgid: c.Group}
 	// A child of the process may outlive it and keep its output open.
 	p.cmd.WaitDelay = testnet.Patience / 2
@@ -212,7 +213,7 @@ type processLog struct {
 
 func (l *processLog) Write(b []byte) (int, error) {
 	if l.also != nil {
-		_, _ = l.also.Write(b) // an error would close the pipe, and SIGPIPE would end the process
+		_, _ = l.also.Write(b) // an error would close the pipe
 	}
 	l.mu.Lock()
 	defer l.mu.Unlock()

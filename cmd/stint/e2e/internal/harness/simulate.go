@@ -77,6 +77,7 @@ func (n *Node) Server() *embedded.Server {
 
 // Write passes the log on until the node is killed.
 func (i *simulated) Write(b []byte) (int, error) {
+	i.node.awaitLogReader()
 	if i.dead.Load() {
 		return io.Discard.Write(b)
 	}

@@ -1,0 +1,94 @@
+package logqueue
+
+import (
+	"bytes"
+	"encoding"
+	"encoding/json"
+	"fmt"
+	"log/slog"
+	"reflect"
+	"slices"
+	"strings"
+)
+
+// What a line takes in the queue beyond its texts, in bytes.
+const (
+	lineOverhead = 384
+	attrOverhead = 48
+)
+
+// freezeRecord returns a copy of a record that shares no mutable memory with its caller, and the size of that copy. A
+// record is formatted later and on another goroutine, when a buffer or a struct that it points to may have changed.
+func freezeRecord(r slog.Record) (frozen slog.Record, size int) {
+	frozen = slog.NewRecord(r.Time, r.Level, r.Message, r.PC)
+	size = lineOverhead + len(r.Message)
+	for attr := range r.Attrs {
+		value, bytes := freezeValue(attr.Value)
+		frozen.AddAttrs(slog.Attr{Key: attr.Key, Value: value})
+		size += attrOverhead + bytes
+	}
+	return frozen, size
+}
+
+func freezeValue(v slog.Value) (frozen slog.Value, size int) {
+	v = v.Resolve()
+	switch v.Kind() {
+	case slog.KindString:
+		return slog.StringValue(strings.Clone(v.String())), len(v.String()) // a substring would keep its whole string alive
+	case slog.KindGroup:
+		attrs := slices.Clone(v.Group())
+		for i := range attrs {
+			value, bytes := freezeValue(attrs[i].Value)
+			attrs[i].Value = value
+			size += attrOverhead + bytes
+		}
+		return slog.GroupValue(attrs...), size
+	case slog.KindAny:
+		return freezeAny(v.Any())
+	}
+	return v, 0
+}
+
+// freezeAny keeps the type of a value where it can, because an embedder's handler may look at it.
+func freezeAny(value any) (frozen slog.Value, size int) {
+	if b, isBytes := value.([]byte); isBytes {
+		return slog.AnyValue(bytes.Clone(b)), len(b)
+	}
+	text := formatText(value)
+	_, isError := value.(error) // immutable by convention
+	if isError || isScalar(reflect.ValueOf(value).Kind()) {
+		return slog.AnyValue(value), len(text)
+	}
+	if words, isList := value.([]string); isList {
+		return slog.AnyValue(slices.Clone(words)), len(text)
+	}
+	document, err := json.Marshal(value)
+	return slog.AnyValue(rendered{text, document, err}), len(text) + len(document)
+}
+
+// isScalar is also true of nil, whose kind is the first.
+func isScalar(kind reflect.Kind) bool { return kind <= reflect.Complex128 || kind == reflect.String }
+
+// formatText formats a value as slog.TextHandler does.
+func formatText(value any) string {
+	marshaler, marshals := value.(encoding.TextMarshaler)
+	v := reflect.ValueOf(value)
+	isNil := v.Kind() == reflect.Pointer && v.IsNil() // fmt survives the panic of a method on nil
+	if marshals && !isNil {
+		text, err := marshaler.MarshalText()
+		if err == nil {
+			return string(text)
+		}
+	}
+	return fmt.Sprintf("%+v", value)
+}
+
+// rendered is a value in the two forms that handlers ask for.
+type rendered struct {
+	text     string
+	document []byte
+	err      error // of the JSON document
+}
+
+func (r rendered) String() string               { return r.text }
+func (r rendered) MarshalJSON() ([]byte, error) { return r.document, r.err }
