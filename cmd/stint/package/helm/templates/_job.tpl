@@ -1,5 +1,5 @@
 {{- /*
-"job.pod" is the metadata and spec of a pod that runs to its end. It takes a dict:
+"stint.job.pod" is the metadata and spec of a pod that runs to its end. It takes a dict:
 
   root, s         the root and the settings
   component       its label
@@ -10,14 +10,14 @@
   hook            it may run before the release's Secrets exist
   name            and annotations, for a Pod of its own
 */}}
-{{- define "job.pod" -}}
+{{- define "stint.job.pod" -}}
 {{- $files := .files | default dict -}}
 metadata:
   {{- with .name }}
   name: {{ . }}
   {{- end }}
   labels:
-    {{- include "job.labels" .root | nindent 4 }}
+    {{- include "stint.job.labels" .root | nindent 4 }}
     app.kubernetes.io/component: {{ .component }}
     {{- /* A mesh's sidecar would never end. */}}
     sidecar.istio.io/inject: "false"
@@ -31,7 +31,7 @@ metadata:
     {{- end }}
 spec:
   restartPolicy: Never
-  {{- include "pod.spec" .root | nindent 2 }}
+  {{- include "stint.pod.spec" .root | nindent 2 }}
   {{- /* With the servers' anti-affinity, it would fit on no machine that has one. */}}
   {{- with (.root.Values.affinity | default dict).nodeAffinity }}
   affinity: {nodeAffinity: {{ toJson . }}}
@@ -40,31 +40,31 @@ spec:
   {{ $field }}:
     {{- range $containers }}
     - {{ toYaml . | indent 6 | trim }}
-      {{- include "pod.container" $.root | nindent 6 }}
+      {{- include "stint.pod.container" $.root | nindent 6 }}
       resources:
         requests: {cpu: 10m, memory: 32Mi}
         limits: {{ pick $.s.resources.limits "cpu" "memory" | toJson }}
       volumeMounts:
-        {{- include "pod.mounts" (list $.root $.s) | nindent 8 }}
+        {{- include "stint.pod.mounts" (list $.root $.s) | nindent 8 }}
         {{- range $path, $volume := $.volumes }}
         - {name: {{ $volume.name }}, mountPath: {{ $path }}}
         {{- end }}
     {{- end }}
   {{- end }}
   volumes:
-    {{- include "pod.volumes" (list .root .s (keys $files | sortAlpha) .hook) | nindent 4 }}
+    {{- include "stint.pod.volumes" (list .root .s (keys $files | sortAlpha) .hook) | nindent 4 }}
     {{- range .volumes }}
     - {{ toJson . }}
     {{- end }}
 {{- end }}
 
-{{- /* "job.hook" is a hook's Job. Its dict also has events, weight and seconds, fewer than the 300 that Helm waits. */}}
-{{- define "job.hook" -}}
+{{- /* "stint.job.hook" is a hook's Job. Its dict also has events, weight and seconds, fewer than the 300 that Helm waits. */}}
+{{- define "stint.job.hook" -}}
 apiVersion: batch/v1
 kind: Job
 metadata:
   name: {{ .root.Release.Name }}-{{ .component }}
-  labels: {{- include "job.labels" .root | nindent 4 }}
+  labels: {{- include "stint.job.labels" .root | nindent 4 }}
   annotations:
     helm.sh/hook: {{ .events }}
     helm.sh/hook-weight: {{ quote .weight }}
@@ -74,15 +74,15 @@ spec:
   backoffLimit: 0
   activeDeadlineSeconds: {{ .seconds }}
   ttlSecondsAfterFinished: 3600
-  template: {{- set . "hook" true | include "job.pod" | nindent 4 }}
+  template: {{- set . "hook" true | include "stint.job.pod" | nindent 4 }}
 {{- end }}
 
 {{- /*
-"job.plain" is a Job of the release. Its template cannot change, so its name changes with it. One that does
-the same work and has not failed stays as it is, or a rollback after a refused upgrade would fail: see "live.ours".
+"stint.job.plain" is a Job of the release. Its template cannot change, so its name changes with it. One that does
+the same work and has not failed stays as it is, or a rollback after a refused upgrade would fail: see "stint.live.ours".
 */}}
-{{- define "job.plain" -}}
-{{- $template := include "job.pod" . }}
+{{- define "stint.job.plain" -}}
+{{- $template := include "stint.job.pod" . }}
 {{- $work := print .root.Release.Name (toJson .containers) (toJson .volumes) | sha256sum | trunc 16 }}
 {{- range (lookup "batch/v1" "Job" .root.Release.Namespace "").items }}
   {{- if and (eq (dig "metadata" "annotations" "stint/work" "" .) $work) (not (dig "status" "failed" 0 .)) }}
@@ -93,7 +93,7 @@ apiVersion: batch/v1
 kind: Job
 metadata:
   name: {{ trunc 45 .root.Release.Name }}-{{ .component }}-{{ sha256sum $template | trunc 8 }}
-  labels: {{- include "job.labels" .root | nindent 4 }}
+  labels: {{- include "stint.job.labels" .root | nindent 4 }}
   annotations: {stint/work: {{ quote $work }}, stint/template: {{ toJson $template }}}
 spec:
   backoffLimit: 2
@@ -101,10 +101,10 @@ spec:
 {{- end }}
 
 {{- /*
-"job.client" is how a Job reaches the port "redis" as the user "default", as JSON: the scheme of the
-address, args, files for "job.pod", and a problem if it cannot. It takes the root and the settings.
+"stint.job.client" is how a Job reaches the port "redis" as the user "default", as JSON: the scheme of the
+address, args, files for "stint.job.pod", and a problem if it cannot. It takes the root and the settings.
 */}}
-{{- define "job.client" -}}
+{{- define "stint.job.client" -}}
 {{- $release := (first .).Release }}
 {{- $s := last . }}
 {{- $client := dict "scheme" (ternary "tls:" "" $s.ports.redis.tls) "files" dict }}

@@ -1,10 +1,10 @@
 {{- /* These look at what is installed. Tools that only render the chart find nothing. */}}
 
-{{- /* "live.refuse" fails on changes that would lose keys or leave pods crashing. It takes the root and the settings. */}}
-{{- define "live.refuse" -}}
+{{- /* "stint.live.refuse" fails on changes that would lose keys or leave pods crashing. It takes the root and the settings. */}}
+{{- define "stint.live.refuse" -}}
 {{- $root := first . }}
 {{- $s := last . }}
-{{- $surplus := include "shard.name" (list $root (add1 $s.shards)) }}
+{{- $surplus := include "stint.shard.name" (list $root (add1 $s.shards)) }}
 {{- if lookup "apps/v1" "StatefulSet" $root.Release.Namespace $surplus }}
   {{- fail (printf "shards: %s is too few while the StatefulSet %s exists, whose keys would be lost. First run \"stint shards remove ID\" for it and any later one, then delete them and their volume claims" $s.shards $surplus) }}
 {{- end }}
@@ -13,7 +13,7 @@
   {{- if and (not $raft) $s.own.members (gt (int $root.Values.replicas) 1) }}
     {{- fail "replicas: the running pod has no members file, so it would not join the new ones. First upgrade with --set replicas=1,options.durability=\"\", wait for the pod, and then raise replicas" }}
   {{- end }}
-  {{- if and (include "live.clustered" .) (not $s.ports.raft) (hasKey $s.given "durability") }}
+  {{- if and (include "stint.live.clustered" .) (not $s.ports.raft) (hasKey $s.given "durability") }}
     {{- fail "options.durability: the volume holds the state of a cluster, which one pod can only continue as a cluster of one. Add --set options.durability=\"\". For a single server, take a backup and restore it into a new data directory" }}
   {{- end }}
 {{- else }}
@@ -26,29 +26,29 @@
 {{- end }}
 
 {{- /*
-"live.ours" is not empty if the release has an object of this kind and name. A kept object must stay in
+"stint.live.ours" is not empty if the release has an object of this kind and name. A kept object must stay in
 the manifest: Helm before 4.2 refuses to roll back to a revision that has it from one that does not.
 */}}
-{{- define "live.ours" -}}
+{{- define "stint.live.ours" -}}
 {{- $release := (first .).Release }}
 {{- $found := lookup "v1" (index . 1) $release.Namespace (last .) }}
 {{- if and (eq (dig "metadata" "annotations" "meta.helm.sh/release-name" "" $found) $release.Name) (eq (dig "metadata" "labels" "app.kubernetes.io/instance" "" $found) $release.Name) (hasPrefix "stint" (dig "metadata" "labels" "app.kubernetes.io/name" "" $found)) }}true{{ end }}
 {{- end }}
 
-{{- /* "live.clustered" is not empty if a StatefulSet has, or once had, several pods. */}}
-{{- define "live.clustered" -}}
+{{- /* "stint.live.clustered" is not empty if a StatefulSet has, or once had, several pods. */}}
+{{- define "stint.live.clustered" -}}
 {{- if or (gt (dig "spec" "replicas" 1 . | int) 1) (dig "metadata" "annotations" "stint/clustered" "" .) }}true{{ end }}
 {{- end }}
 
 {{- /*
-"live.data" is the data of a ConfigMap, as JSON, if pods of an earlier revision may still need a path
+"stint.live.data" is the data of a ConfigMap, as JSON, if pods of an earlier revision may still need a path
 in it: they could restart during the rollout. It takes the root, the settings, the name and the path.
 */}}
-{{- define "live.data" -}}
+{{- define "stint.live.data" -}}
 {{- $root := first . }}
 {{- $data := dict }}
 {{- range $number := untilStep 1 (add1 (index . 1).shards | int) 1 }}
-  {{- with lookup "apps/v1" "StatefulSet" $root.Release.Namespace (include "shard.name" (list $root $number)) }}
+  {{- with lookup "apps/v1" "StatefulSet" $root.Release.Namespace (include "stint.shard.name" (list $root $number)) }}
     {{- if or (ne (dig "status" "currentRevision" "" .) (dig "status" "updateRevision" "" .)) (toJson .spec.template | contains (last $)) }}
       {{- $data = (lookup "v1" "ConfigMap" $root.Release.Namespace (index $ 2)).data | default dict }}
     {{- end }}
@@ -58,10 +58,10 @@ in it: they could restart during the rollout. It takes the root, the settings, t
 {{- end }}
 
 {{- /*
-"certifiesShortNames" is not empty if the certificate for clients names the pods without their
+"stint.certifiesShortNames" is not empty if the certificate for clients names the pods without their
 namespace only. In DER, a name is its length and then its ASCII. It takes the root and the settings.
 */}}
-{{- define "certifiesShortNames" -}}
+{{- define "stint.certifiesShortNames" -}}
 {{- $release := (first .).Release }}
 {{- $s := last . }}
 {{- if and $s.ports.redis.tls $s.secrets.tls }}

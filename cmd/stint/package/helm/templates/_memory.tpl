@@ -1,23 +1,23 @@
-{{- /* "memory" is .Values.options and .Values.resources, as JSON, once max-memory and the memory limit agree. */}}
-{{- define "memory" -}}
-{{- $options := include "present" .Values.options | fromJson }}
+{{- /* "stint.memory" is .Values.options and .Values.resources, as JSON, once max-memory and the memory limit agree. */}}
+{{- define "stint.memory" -}}
+{{- $options := include "stint.present" .Values.options | fromJson }}
 {{- /* "helm upgrade --reuse-values" cannot remove a value, so an empty one stands for none. */}}
 {{- range $option := list "max-memory" "durability" }}
   {{- if eq (get $options $option | toString) "" }}
     {{- $_ := unset $options $option }}
   {{- end }}
 {{- end }}
-{{- $resources := include "present" .Values.resources | fromJson }}
-{{- $requests := include "present" $resources.requests | fromJson }}
-{{- $limits := include "present" $resources.limits | fromJson }}
-{{- $limit := include "bytes" $limits.memory | int64 }}
+{{- $resources := include "stint.present" .Values.resources | fromJson }}
+{{- $requests := include "stint.present" $resources.requests | fromJson }}
+{{- $limits := include "stint.present" $resources.limits | fromJson }}
+{{- $limit := include "stint.bytes" $limits.memory | int64 }}
 
 {{- /* Values that are reused from a chart before 0.4.0 lack these keys, and have that chart's defaults. */}}
 {{- if and $limit (not (and (hasKey .Values "restore") (hasKey .Values "networkPolicy") (hasKey .Values "extraEnv"))) }}
   {{- if eq (get $options "max-memory" | toString) "384MiB" }}
     {{- $_ := unset $options "max-memory" }}
   {{- end }}
-  {{- if and (eq (toString $requests.memory) "1Gi") (lt $limit (include "bytes" "1Gi" | int64)) }}
+  {{- if and (eq (toString $requests.memory) "1Gi") (lt $limit (include "stint.bytes" "1Gi" | int64)) }}
     {{- $_ := unset $requests "memory" }}
   {{- end }}
 {{- end }}
@@ -26,14 +26,14 @@
   {{- if not (hasKey $options "max-memory") }}
     {{- $_ := set $options "max-memory" "384MiB" }}
   {{- end }}
-{{- else if ge (get $options "max-memory" | include "bytes" | int64) $limit }}
+{{- else if ge (get $options "max-memory" | include "stint.bytes" | int64) $limit }}
   {{- fail (printf "options.max-memory: %v is not below resources.limits.memory, %v: want limit = 2 x max-memory + 256Mi, or set options.max-memory=\"\", and it follows the limit" (get $options "max-memory") $limits.memory) }}
 {{- end }}
 {{- dict "options" $options "resources" (set (set $resources "requests" $requests) "limits" $limits) | toJson }}
 {{- end }}
 
-{{- /* "bytes" reads a size of stint or of Kubernetes. Anything else is 0, and is left for them to refuse. */}}
-{{- define "bytes" -}}
+{{- /* "stint.bytes" reads a size of stint or of Kubernetes. Anything else is 0, and is left for them to refuse. */}}
+{{- define "stint.bytes" -}}
 {{- $size := toString . | lower | nospace }}
 {{- $number := regexFind "^[0-9.]+(e\\+?[0-9]+)?" $size }}
 {{- $unit := trimPrefix $number $size }}

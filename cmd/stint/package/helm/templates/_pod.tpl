@@ -1,6 +1,6 @@
 {{- /* These are what the servers' pods share with those of the Jobs. */}}
 
-{{- define "pod.spec" -}}
+{{- define "stint.pod.spec" -}}
 automountServiceAccountToken: false
 enableServiceLinks: false
 securityContext:
@@ -15,11 +15,11 @@ securityContext:
 {{- end }}
 {{- end }}
 {{- with .Values.nodeSelector }}
-nodeSelector: {{- include "strings" . | nindent 2 }}
+nodeSelector: {{- include "stint.strings" . | nindent 2 }}
 {{- end }}
 {{- end }}
 
-{{- define "pod.container" -}}
+{{- define "stint.pod.container" -}}
 image: {{ required "image: name the image that you have built and pushed, such as --set image=registry.example.com/stint:1" .Values.image }}
 {{- with .Values.imagePullPolicy }}
 imagePullPolicy: {{ . }}
@@ -31,8 +31,8 @@ securityContext:
   capabilities: {drop: [ALL]}
 {{- end }}
 
-{{- /* "pod.mounts" takes the root and the settings. No subPath: Kubernetes does not update such files. */}}
-{{- define "pod.mounts" -}}
+{{- /* "stint.pod.mounts" takes the root and the settings. No subPath: Kubernetes does not update such files. */}}
+{{- define "stint.pod.mounts" -}}
 - {name: tmp, mountPath: /tmp}
 - {name: pod, mountPath: /etc/pod, readOnly: true}
 {{- range $volume, $_ := (last .).secrets }}
@@ -44,11 +44,11 @@ securityContext:
 {{- end }}
 
 {{- /*
-"pod.volumes" takes the root, the settings, the names of the files in /etc/pod, and whether Secrets
+"stint.pod.volumes" takes the root, the settings, the names of the files in /etc/pod, and whether Secrets
 may be missing. Each of those files is the pod's annotation stint/NAME, so it belongs to the pod's
 revision: no later upgrade changes or deletes it.
 */}}
-{{- define "pod.volumes" -}}
+{{- define "stint.pod.volumes" -}}
 {{- $optional := last . -}}
 - {name: tmp, emptyDir: {}}
 - name: pod

@@ -1,8 +1,8 @@
 {{- /*
-"settings" works out, as JSON, what the other templates share:
+"stint.settings" works out, as JSON, what the other templates share:
 
   given      the options of stint.yaml, from .Values.options
-  own        the options that the chart sets, except for those. "shard.variables" completes them
+  own        the options that the chart sets, except for those. "stint.shard.variables" completes them
   options    all options in effect
   ports      by name: the number in the pod, and whether it has TLS
   resources  those of a pod
@@ -12,9 +12,9 @@
 Values that are newer than chart 0.1.0 have their defaults here too, because
 "helm upgrade --reuse-values" does not read the new values.yaml.
 */}}
-{{- define "settings" -}}
+{{- define "stint.settings" -}}
 {{- $name := .Release.Name }}
-{{- $memory := include "memory" . | fromJson }}
+{{- $memory := include "stint.memory" . | fromJson }}
 {{- $given := $memory.options }}
 {{- $token := .Values.httpToken | default dict }}
 {{- $users := .Values.users | default dict }}
@@ -147,8 +147,8 @@ Values that are newer than chart 0.1.0 have their defaults here too, because
 {{- dict "given" $given "own" $own "options" $options "ports" $ports "resources" $memory.resources "secrets" $secrets "shards" $shards | toJson }}
 {{- end }}
 
-{{- /* "seconds" is the shutdown delay, rounded down. As for stint, a plain number is seconds. */}}
-{{- define "seconds" -}}
+{{- /* "stint.seconds" is the shutdown delay, rounded down. As for stint, a plain number is seconds. */}}
+{{- define "stint.seconds" -}}
 {{- $delay := toString . }}
 {{- if not (regexMatch "^([0-9.]+|([0-9.]+(ms|s|m|h))+)$" $delay) }}
   {{- fail (printf "options.shutdown-delay: %q is not a duration such as 5s or 1m30s" $delay) }}

@@ -2,44 +2,44 @@
 These take a list of the root and the number of a shard's StatefulSet, from 1. The first has the
 names and labels that a release without shards has, because its selector cannot change.
 */}}
-{{- define "shard.name" -}}
+{{- define "stint.shard.name" -}}
 {{ (first .).Release.Name }}{{ if gt (last .) 1 }}-shard{{ last . }}{{ end }}
 {{- end }}
 
-{{- define "shard.labels" -}}
-{{ include "labels" (first .) }}
+{{- define "stint.shard.labels" -}}
+{{ include "stint.labels" (first .) }}
 {{- if gt (last .) 1 }}
 app.kubernetes.io/component: shard{{ last . }}
 {{- end }}
 {{- end }}
 
-{{- /* "shard.selector" selects the pods of this shard alone. */}}
-{{- define "shard.selector" -}}
-matchLabels: {{- include "shard.labels" . | nindent 2 }}
+{{- /* "stint.shard.selector" selects the pods of this shard alone. */}}
+{{- define "stint.shard.selector" -}}
+matchLabels: {{- include "stint.shard.labels" . | nindent 2 }}
 {{- if and (eq (last .) 1) (gt (int (first .).Values.shards) 1) }}
 matchExpressions: [{key: app.kubernetes.io/component, operator: DoesNotExist}]
 {{- end }}
 {{- end }}
 
-{{- /* "shard.node" is the Raft address of a pod. It takes the shard, the settings and the pod's ordinal. */}}
-{{- define "shard.node" -}}
-{{ include "shard.name" (first .) }}-{{ last . }}.{{ (first (first .)).Release.Name }}-nodes:{{ (index . 1).ports.raft.number }}
+{{- /* "stint.shard.node" is the Raft address of a pod. It takes the shard, the settings and the pod's ordinal. */}}
+{{- define "stint.shard.node" -}}
+{{ include "stint.shard.name" (first .) }}-{{ last . }}.{{ (first (first .)).Release.Name }}-nodes:{{ (index . 1).ports.raft.number }}
 {{- end }}
 
-{{- /* "shard.members" is the members file. It takes the shard and the settings, as does the next. */}}
-{{- define "shard.members" -}}
+{{- /* "stint.shard.members" is the members file. It takes the shard and the settings, as does the next. */}}
+{{- define "stint.shard.members" -}}
 {{- range until (int (first (first .)).Values.replicas) }}
-  {{- include "shard.node" (append $ .) | println }}
+  {{- include "stint.shard.node" (append $ .) | println }}
 {{- end }}
 {{- end }}
 
-{{- /* "shard.variables" has the chart's options. Unlike arguments, they also reach "kubectl exec … -- stint". */}}
-{{- define "shard.variables" -}}
+{{- /* "stint.shard.variables" has the chart's options. Unlike arguments, they also reach "kubectl exec … -- stint". */}}
+{{- define "stint.shard.variables" -}}
 {{- $root := first (first .) }}
 {{- $s := last . }}
 {{- $own := deepCopy $s.own }}
 {{- if $own.join }}
-  {{- $_ := set $own "join" (include "shard.members" . | trim | replace "\n" ",") }}
+  {{- $_ := set $own "join" (include "stint.shard.members" . | trim | replace "\n" ",") }}
 {{- end }}
 {{- if gt (last (first .)) 1 }}
   {{- /* The Services have these pods from their start, and until they are added they would be a second limiter. */}}
@@ -48,7 +48,7 @@ matchExpressions: [{key: app.kubernetes.io/component, operator: DoesNotExist}]
     {{- $_ := set $own "members" "/etc/shard/members" }}
   {{- end }}
 {{- end }}
-{{- if and (get $own "client-advertise") (include "certifiesShortNames" (list $root $s)) }}
+{{- if and (get $own "client-advertise") (include "stint.certifiesShortNames" (list $root $s)) }}
   {{- $_ := set $own "client-advertise" (get $own "client-advertise" | replace (printf ".%s.svc:" $root.Release.Namespace) ":") }}
 {{- end }}
 {{- /* The image's variables would override stint.yaml. An empty one counts as unset. */}}

@@ -1,7 +1,7 @@
 {{- $backup := .Values.backup | default dict }}
 {{- if $backup.schedule }}
-{{- $s := include "settings" . | fromJson }}
-{{- $client := include "job.client" (list . $s) | fromJson }}
+{{- $s := include "stint.settings" . | fromJson }}
+{{- $client := include "stint.job.client" (list . $s) | fromJson }}
 {{- with $client.problem }}
   {{- fail (print "backup.schedule: " .) }}
 {{- end }}
@@ -13,7 +13,7 @@ apiVersion: batch/v1
 kind: CronJob
 metadata:
   name: {{ trunc 45 .Release.Name }}-backup
-  labels: {{- include "job.labels" . | nindent 4 }}
+  labels: {{- include "stint.job.labels" . | nindent 4 }}
 spec:
   schedule: {{ quote $backup.schedule }}
   concurrencyPolicy: Forbid
@@ -25,17 +25,17 @@ spec:
       # A Job that cannot start would otherwise prevent all later ones.
       activeDeadlineSeconds: 3600
       template:
-        {{- include "job.pod" (dict "root" . "s" $s "component" "backup" "files" $client.files "volumes" $volumes
+        {{- include "stint.job.pod" (dict "root" . "s" $s "component" "backup" "files" $client.files "volumes" $volumes
           "containers" (list (dict "name" "backup" "args" (concat $args $client.args)))) | nindent 8 }}
 {{- if not $backup.existingClaim }}
 ---
 # "helm --wait" waits until the claim is bound, and most storage classes bind it only for a pod.
-{{ include "job.plain" (dict "root" . "s" $s "component" "bind" "volumes" $volumes
+{{ include "stint.job.plain" (dict "root" . "s" $s "component" "bind" "volumes" $volumes
   "containers" (list (dict "name" "bind" "args" (list "--version")))) }}
 {{- end }}
 {{- end }}
 {{- $own := print .Release.Name "-backup" }}
-{{- if or (and $backup.schedule (not $backup.existingClaim)) (include "live.ours" (list . "PersistentVolumeClaim" $own)) }}
+{{- if or (and $backup.schedule (not $backup.existingClaim)) (include "stint.live.ours" (list . "PersistentVolumeClaim" $own)) }}
 {{- /* The spec of a claim cannot shrink or change its class, so one that is only kept stays as it was rendered. */}}
 {{- $live := lookup "v1" "PersistentVolumeClaim" .Release.Namespace $own }}
 {{- if and $live (or (not $backup.schedule) $backup.existingClaim) }}
@@ -46,8 +46,8 @@ apiVersion: v1
 kind: PersistentVolumeClaim
 metadata:
   name: {{ $own }}
-  labels: {{- include "job.labels" . | nindent 4 }}
-  annotations: {{- include "keep" . | nindent 4 }}
+  labels: {{- include "stint.job.labels" . | nindent 4 }}
+  annotations: {{- include "stint.keep" . | nindent 4 }}
     stint/class: {{ $backup.storageClass | default "" | quote }}
 spec:
   accessModes: [ReadWriteOnce]

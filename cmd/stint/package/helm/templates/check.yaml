@@ -1,9 +1,9 @@
 {{- /* Invalid options or files fail an installation or upgrade before it changes anything. Helm keeps the refused revision, so a rollback checks too. */}}
-{{- $s := include "settings" . | fromJson }}
+{{- $s := include "stint.settings" . | fromJson }}
 {{- $name := printf "%s-check" .Release.Name }}
-{{- $maps := dict "stint" (include "files" (list . $s)) }}
+{{- $maps := dict "stint" (include "stint.files" (list . $s)) }}
 {{- if .Values.envoyRules }}
-  {{- $_ := set $maps "envoy-rules" (include "envoyFiles" . | trim) }}
+  {{- $_ := set $maps "envoy-rules" (include "stint.envoyFiles" . | trim) }}
 {{- end }}
 {{- $volumes := dict }}
 {{- range $directory, $data := $maps }}
@@ -12,7 +12,7 @@ apiVersion: v1
 kind: ConfigMap
 metadata:
   name: {{ $name }}-{{ $directory }}
-  labels: {{- include "job.labels" $ | nindent 4 }}
+  labels: {{- include "stint.job.labels" $ | nindent 4 }}
   annotations:
     helm.sh/hook: pre-install,pre-upgrade,pre-rollback
     helm.sh/hook-weight: "0"
@@ -25,7 +25,7 @@ data: {{- nindent 2 $data }}
 {{- if or .Release.IsInstall (not (or .Values.existingSecret (lookup "v1" "Secret" .Release.Namespace .Release.Name))) }}
   {{- $args = append $args "--allow-missing-secrets" }}
 {{- end }}
-{{- $env := prepend (include "shard.variables" (list (list . 1) $s) | fromYamlArray) (dict "name" "POD" "value" (print .Release.Name "-0")) }}
-{{ include "job.hook" (dict "root" . "s" $s "component" "check" "events" "pre-install,pre-upgrade,pre-rollback" "weight" 1 "seconds" 180
+{{- $env := prepend (include "stint.shard.variables" (list (list . 1) $s) | fromYamlArray) (dict "name" "POD" "value" (print .Release.Name "-0")) }}
+{{ include "stint.job.hook" (dict "root" . "s" $s "component" "check" "events" "pre-install,pre-upgrade,pre-rollback" "weight" 1 "seconds" 180
   "containers" (list (dict "name" "check" "args" $args "env" $env))
-  "files" (dict "stint.yaml" (include "optionsFile" (list . $s))) "volumes" $volumes) }}
+  "files" (dict "stint.yaml" (include "stint.optionsFile" (list . $s))) "volumes" $volumes) }}

@@ -1,13 +1,13 @@
 {{- if .Values.serviceMonitor }}
-{{- $s := include "settings" . | fromJson }}
+{{- $s := include "stint.settings" . | fromJson }}
 apiVersion: monitoring.coreos.com/v1
 kind: ServiceMonitor
 metadata:
   name: {{ .Release.Name }}
-  labels: {{- merge (include "labels" . | fromYaml) (.Values.serviceMonitorLabels | default dict) | include "strings" | nindent 4 }}
+  labels: {{- merge (include "stint.labels" . | fromYaml) (.Values.serviceMonitorLabels | default dict) | include "stint.strings" | nindent 4 }}
 spec:
   selector:
-    matchLabels: {{- include "labels" . | nindent 6 }}
+    matchLabels: {{- include "stint.labels" . | nindent 6 }}
   endpoints:
     - port: metrics
       {{- if $s.ports.admin.tls }}

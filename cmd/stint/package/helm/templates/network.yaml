@@ -4,19 +4,19 @@ apiVersion: networking.k8s.io/v1
 kind: NetworkPolicy
 metadata:
   name: {{ .Release.Name }}
-  labels: {{- include "labels" . | nindent 4 }}
+  labels: {{- include "stint.labels" . | nindent 4 }}
 spec:
   podSelector:
-    matchLabels: {{- include "labels" . | nindent 6 }}
+    matchLabels: {{- include "stint.labels" . | nindent 6 }}
   policyTypes: [Ingress]
   ingress:
     - from:
         - podSelector:
-            matchLabels: {{- include "labels" . | nindent 14 }}
+            matchLabels: {{- include "stint.labels" . | nindent 14 }}
         - podSelector:
-            matchLabels: {{- include "job.labels" . | nindent 14 }}
+            matchLabels: {{- include "stint.job.labels" . | nindent 14 }}
     - ports:
-        {{- range omit (include "settings" . | fromJson).ports "raft" }}
+        {{- range omit (include "stint.settings" . | fromJson).ports "raft" }}
         - {port: {{ .number }}}
         {{- end }}
       {{- with $policy.from }}

@@ -1,11 +1,11 @@
-{{- if or (not .Values.existingSecret) (include "live.ours" (list . "Secret" .Release.Name)) }}
+{{- if or (not .Values.existingSecret) (include "stint.live.ours" (list . "Secret" .Release.Name)) }}
 apiVersion: v1
 kind: Secret
 metadata:
   name: {{ .Release.Name }}
-  labels: {{- include "labels" . | nindent 4 }}
+  labels: {{- include "stint.labels" . | nindent 4 }}
   # It lives as long as the volumes. The next installation of this name adopts both.
-  annotations: {{- include "keep" . | nindent 4 }}
+  annotations: {{- include "stint.keep" . | nindent 4 }}
 data:
 {{- with lookup "v1" "Secret" .Release.Namespace .Release.Name }}
   {{- toYaml .data | nindent 2 }}

@@ -1,20 +1,20 @@
-{{- $ports := (include "settings" . | fromJson).ports -}}
+{{- $ports := (include "stint.settings" . | fromJson).ports -}}
 {{- $service := .Values.service | default dict -}}
 # For clients. Its ports stay the same if options move those of the pods.
 apiVersion: v1
 kind: Service
 metadata:
   name: {{ .Release.Name }}
-  labels: {{- include "labels" . | nindent 4 }}
+  labels: {{- include "stint.labels" . | nindent 4 }}
   {{- with $service.annotations }}
-  annotations: {{- include "strings" . | nindent 4 }}
+  annotations: {{- include "stint.strings" . | nindent 4 }}
   {{- end }}
 spec:
   type: {{ $service.type | default "ClusterIP" }}
   {{- if and (eq (toString $service.type) "LoadBalancer") $service.loadBalancerSourceRanges }}
   loadBalancerSourceRanges: {{ toJson $service.loadBalancerSourceRanges }}
   {{- end }}
-  selector: {{- include "labels" . | nindent 4 }}
+  selector: {{- include "stint.labels" . | nindent 4 }}
   ports:
     - {name: redis, port: 6390, targetPort: redis}
     {{- if $ports.cluster }}
@@ -33,11 +33,11 @@ apiVersion: v1
 kind: Service
 metadata:
   name: {{ .Release.Name }}-nodes
-  labels: {{- include "labels" . | nindent 4 }}
+  labels: {{- include "stint.labels" . | nindent 4 }}
 spec:
   clusterIP: None
   publishNotReadyAddresses: true
-  selector: {{- include "labels" . | nindent 4 }}
+  selector: {{- include "stint.labels" . | nindent 4 }}
   ports:
     - {name: raft, port: {{ dig "raft" "number" 7390 $ports }}}
     - {name: metrics, port: {{ $ports.admin.number }}}

@@ -1,12 +1,12 @@
 {{- $name := .Release.Name }}
 {{- $replicas := int .Values.replicas }}
-{{- $s := include "settings" . | fromJson }}
+{{- $s := include "stint.settings" . | fromJson }}
 {{- $scheme := ternary "HTTPS" "HTTP" $s.ports.admin.tls }}
-{{- include "live.refuse" (list . $s) }}
-{{- $annotations := dict "stint/stint.yaml" (include "optionsFile" (list . $s)) }}
+{{- include "stint.live.refuse" (list . $s) }}
+{{- $annotations := dict "stint/stint.yaml" (include "stint.optionsFile" (list . $s)) }}
 {{- if not (has (toString $s.options.watch | lower) (list "true" "yes" "on" "1")) }}
   {{- /* Only the members reload, so a change of the other files restarts the pods. */}}
-  {{- $_ := set $annotations "checksum/config" (print (omit (include "files" (list . $s) | fromYaml) "members" | toJson) (include "envoyFiles" .) | sha256sum) }}
+  {{- $_ := set $annotations "checksum/config" (print (omit (include "stint.files" (list . $s) | fromYaml) "members" | toJson) (include "stint.envoyFiles" .) | sha256sum) }}
 {{- end }}
 {{- range $number := untilStep 1 (add1 $s.shards | int) 1 }}
 {{- $shard := list $ $number }}
@@ -16,12 +16,12 @@
 apiVersion: apps/v1
 kind: StatefulSet
 metadata:
-  name: {{ include "shard.name" $shard }}
-  labels: {{- include "shard.labels" $shard | nindent 4 }}
+  name: {{ include "stint.shard.name" $shard }}
+  labels: {{- include "stint.shard.labels" $shard | nindent 4 }}
   {{- if gt $number 1 }}
   # Neither a rollback nor a tool that only renders the chart may drop a shard that has slots.
-  annotations: {{- include "keep" . | nindent 4 }}
-  {{- else if or (gt $replicas 1) (lookup "apps/v1" "StatefulSet" .Release.Namespace $name | include "live.clustered") }}
+  annotations: {{- include "stint.keep" . | nindent 4 }}
+  {{- else if or (gt $replicas 1) (lookup "apps/v1" "StatefulSet" .Release.Namespace $name | include "stint.live.clustered") }}
   annotations: {stint/clustered: "true"}
   {{- end }}
 spec:
@@ -32,32 +32,32 @@ spec:
   # Gateways find a new pod before a rollout stops the next one.
   minReadySeconds: 10
   selector:
-    matchLabels: {{- include "shard.labels" $shard | nindent 6 }}
+    matchLabels: {{- include "stint.shard.labels" $shard | nindent 6 }}
   # Nothing in here depends on replicas, so scaling restarts no pod.
   template:
     metadata:
       {{- /* The first shard's pods are those without a component. */}}
       {{- $labels := omit (.Values.podLabels | default dict) "app.kubernetes.io/component" }}
-      labels: {{- merge (include "shard.labels" $shard | fromYaml) $labels | include "strings" | nindent 8 }}
-      annotations: {{- merge $annotations (.Values.podAnnotations | default dict) | include "strings" | nindent 8 }}
+      labels: {{- merge (include "stint.shard.labels" $shard | fromYaml) $labels | include "stint.strings" | nindent 8 }}
+      annotations: {{- merge $annotations (.Values.podAnnotations | default dict) | include "stint.strings" | nindent 8 }}
     spec:
-      {{- include "pod.spec" . | nindent 6 }}
+      {{- include "stint.pod.spec" . | nindent 6 }}
       # After its delay, a stop takes up to 10 s.
-      terminationGracePeriodSeconds: {{ get $s.options "shutdown-delay" | include "seconds" | add 15 }}
+      terminationGracePeriodSeconds: {{ get $s.options "shutdown-delay" | include "stint.seconds" | add 15 }}
       {{- with .Values.affinity }}
       affinity: {{ toJson . }}
       {{- end }}
       topologySpreadConstraints:
         {{- range .Values.topologySpreadConstraints | default (list (dict "maxSkew" 1 "topologyKey" "kubernetes.io/hostname" "whenUnsatisfiable" "ScheduleAnyway")) }}
-        - {{ set (deepCopy .) "labelSelector" (.labelSelector | default (include "shard.selector" $shard | fromYaml)) | toJson }}
+        - {{ set (deepCopy .) "labelSelector" (.labelSelector | default (include "stint.shard.selector" $shard | fromYaml)) | toJson }}
         {{- end }}
       containers:
         - name: stint
-          {{- include "pod.container" . | nindent 10 }}
+          {{- include "stint.pod.container" . | nindent 10 }}
           env:
             - name: POD
               valueFrom: {fieldRef: {fieldPath: metadata.name}}
-            {{- include "shard.variables" (list $shard $s) | nindent 12 }}
+            {{- include "stint.shard.variables" (list $shard $s) | nindent 12 }}
           ports:
             {{- range $port, $at := $s.ports }}
             - {name: {{ ternary "metrics" $port (eq $port "admin") }}, containerPort: {{ $at.number }}}
@@ -85,19 +85,19 @@ spec:
             {{- if .Values.envoyRules }}
             - {name: envoy-rules, mountPath: /etc/envoy-rules, readOnly: true}
             {{- end }}
-            {{- include "pod.mounts" (list . $s) | nindent 12 }}
+            {{- include "stint.pod.mounts" (list . $s) | nindent 12 }}
       volumes:
         - name: config
           configMap: {name: {{ $name }}}
         {{- if $members }}
         - name: shard
-          configMap: {name: {{ include "shard.name" $shard }}}
+          configMap: {name: {{ include "stint.shard.name" $shard }}}
         {{- end }}
         {{- if .Values.envoyRules }}
         - name: envoy-rules
           configMap: {name: {{ $name }}-envoy-rules}
         {{- end }}
-        {{- include "pod.volumes" (list . $s (list "stint.yaml") false) | nindent 8 }}
+        {{- include "stint.pod.volumes" (list . $s (list "stint.yaml") false) | nindent 8 }}
   volumeClaimTemplates:
     - metadata:
         name: state
