@@ -88,7 +88,7 @@ func (r *release) underLoadVia(via route, tolerated tolerance, operation func())
 	r.t.Helper()
 	accounts, err := json.Marshal(r.ledger)
 	r.must("", err)
-	ids := r.image != oldImage && via.protocol != "envoy"
+	ids := via.protocol != "envoy"
 	argv := via.command("load", "-ledger="+string(accounts), fmt.Sprint("-ids=", ids))
 	cmd := exec.Command(argv[0], argv[1:]...)
 	var stderr bytes.Buffer

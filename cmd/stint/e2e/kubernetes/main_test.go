@@ -42,8 +42,8 @@ const (
 	root      = "../../../.."
 	chartPath = "cmd/stint/package/helm"
 
-	// oldRelease is the release whose installations must upgrade.
-	oldRelease = "4ffeba1"
+	// oldRelease is the release whose installations must upgrade: 0.4.
+	oldRelease = "b62fc2e"
 	oldImage   = "localhost/stint:" + oldRelease
 )
 
