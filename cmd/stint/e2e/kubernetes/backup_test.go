@@ -85,7 +85,7 @@ func TestBackup(t *testing.T) {
 	// The claim is kept, and its spec is immutable.
 	r.step("ScheduleOffAndOn", func(t *testing.T) {
 		kept := r.backups()
-		r.upgrade("backup.schedule=")
+		r.upgrade("backup.schedule=", "confirmRemoval=backup.schedule")
 		r.helm("rollback", r.name)
 		r.kubectl("get", "cronjob", "stint-backup")
 		if now := r.backups(); !slices.Equal(now, kept) {

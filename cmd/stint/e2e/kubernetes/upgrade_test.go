@@ -17,11 +17,16 @@ func testUpgrade(t *testing.T, replicas int, tolerated tolerance) {
 
 	// The load keeps the old password, and its renewed connections show that it still works.
 	r.underLoad(tolerated, func() { r.upgrade("image=" + *image) })
-	r.image = *image
+	r.wantUpgraded()
+}
+
+// wantUpgraded checks that all pods run the new image, with the counts of the old one.
+func (r *release) wantUpgraded() {
+	r.t.Helper()
 	r.wantNoCrash()
 	for name, p := range r.pods() {
 		if got := p.Spec.Containers[0].Image; got != *image {
-			t.Errorf("%s runs %s, want %s", name, got, *image)
+			r.t.Errorf("%s runs %s, want %s", name, got, *image)
 		}
 	}
 	r.wantCounts()

@@ -79,6 +79,13 @@ func TestValues(t *testing.T) {
 		r.wantUndisturbed(before)
 	})
 
+	r.step("ForgottenFlag", func(t *testing.T) {
+		forgetful := slices.Concat([]string{"upgrade", r.name, *chart}, set("image="+r.image, failOpen))
+		r.wantRefused("--set-file policies=FILE", func() (string, error) { return r.tryHelm(forgetful...) })
+		r.helm(append(forgetful, "--dry-run=server", "--set", "confirmRemoval={policies}")...)
+		r.wantRefused("empty volumes", func() (string, error) { return r.tryUpgrade(set("fullnameOverride=other")...) })
+	})
+
 	// Helm keeps a refused revision, and a plain rollback goes to the one before the last, whatever became of it.
 	r.step("NoRollbackToARefusedRevision", func(t *testing.T) {
 		r.wantRefused("tokn-bucket", func() (string, error) { return r.tryUpgrade(r.mistakes()["tokn-bucket"]...) })

@@ -60,6 +60,8 @@ type podSpec struct {
 	NodeSelector   map[string]string `yaml:"nodeSelector"`
 	Affinity       map[string]any
 	Volumes        []map[string]any
+	Security       map[string]any `yaml:"securityContext"`
+	RuntimeClass   string         `yaml:"runtimeClassName"`
 }
 
 // pod is the pod that an object runs. It has no containers if there is none.
@@ -90,9 +92,10 @@ type containerSpec struct {
 		Number string `yaml:"containerPort"`
 	}
 	Resources struct{ Requests, Limits map[string]string }
-	Startup   probe `yaml:"startupProbe"`
-	Liveness  probe `yaml:"livenessProbe"`
-	Readiness probe `yaml:"readinessProbe"`
+	Security  map[string]any `yaml:"securityContext"`
+	Startup   probe          `yaml:"startupProbe"`
+	Liveness  probe          `yaml:"livenessProbe"`
+	Readiness probe          `yaml:"readinessProbe"`
 }
 
 func (c containerSpec) port(name string) string {
@@ -115,6 +118,13 @@ func (c containerSpec) variable(name string) string {
 
 type probe struct {
 	HTTP struct{ Scheme, Port, Path string } `yaml:"httpGet"`
+}
+
+func write(t *testing.T, path, text string) {
+	t.Helper()
+	if err := os.WriteFile(path, []byte(text), 0o600); err != nil {
+		t.Fatal(err)
+	}
 }
 
 func hasHelm(t *testing.T) bool {
@@ -216,10 +226,14 @@ func TestOnlyFilesThatDoNotReloadRestartThePods(t *testing.T) {
 	}
 }
 
+// reusedFrom04 takes away the values that chart 0.4.0 has not had.
+const reusedFrom04 = "fullnameOverride=null,confirmRemoval=null,runtimeClassName=null,podSecurityContext=null,securityContext=null,jobs=null"
+
 // reused is what --reuse-values makes of the first chart's defaults.
 const reused = "options.max-memory=384MiB,resources.requests.memory=1Gi,rules=null,envoyRules=null,httpToken=null,users=null,tls=null,shards=null,clusterPort=null," +
 	"imagePullPolicy=null,serviceMonitorLabels=null,service=null,networkPolicy=null,backup=null,restore=null,nodeSelector=null,tolerations=null,affinity=null," +
-	"priorityClassName=null,serviceAccountName=null,extraVolumes=null,extraVolumeMounts=null,extraEnv=null,podLabels=null,podAnnotations=null,topologySpreadConstraints=null"
+	"priorityClassName=null,serviceAccountName=null,extraVolumes=null,extraVolumeMounts=null,extraEnv=null,podLabels=null,podAnnotations=null,topologySpreadConstraints=null," +
+	reusedFrom04
 
 // "helm upgrade --reuse-values" gives the templates none of the values that the installed chart has not had.
 func TestTheValuesOfTheFirstChartAreEnough(t *testing.T) {
@@ -278,6 +292,24 @@ func TestTheChartTakesTheTypesThatToolsGiveIt(t *testing.T) {
 	}
 }
 
+func TestTheChartReadsSwitchesThatComeAsText(t *testing.T) {
+	if !hasHelm(t) {
+		return
+	}
+	const switches = "clusterPort=%[1]s,serviceMonitor=%[1]s,httpToken.enabled=%[1]s,tls.mutual=%[1]s"
+	for text, want := range map[string]bool{"false": false, "No": false, "0": false, "true": true, "On": true} {
+		objects := render(t, "existingSecret=mine,tls.existingSecret=tls", "--set-string="+fmt.Sprintf(switches, text))
+		if _, got := objects["ServiceMonitor/stint"]; got != want {
+			t.Errorf("with %q, there is a ServiceMonitor: %v", text, got)
+		}
+		for _, name := range []string{"STINT_CLUSTER_ADDR", "STINT_HTTP_TOKEN_FILE", "STINT_TLS_CA"} {
+			if got := objects["StatefulSet/stint"].pod().Spec.Containers[0].variable(name); (got != "") != want {
+				t.Errorf("with %q, %s is %q", text, name, got)
+			}
+		}
+	}
+}
+
 func TestTheChartRefusesValuesThatCannotWork(t *testing.T) {
 	if !hasHelm(t) {
 		return
@@ -287,6 +319,13 @@ func TestTheChartRefusesValuesThatCannotWork(t *testing.T) {
 		"tls.existingSecret=tls,tls.ports={ui}": `"ui" is not one of`,
 		"options.admin-addr=127.0.0.1:6381":     `options.admin-addr: "127.0.0.1:6381" cannot be reached`,
 		"options.shutdown-delay=long":           `"long" is not a duration`,
+
+		"clusterPort=maybe":                        `clusterPort: "maybe" is neither true nor false`,
+		"--set-string=enabled=false":               `enabled: "false" is text`,
+		"--set-string=networkPolicy.enabled=false": "boolean",
+		"--set-string=restore.enabled=false":       "boolean",
+		"fullnameOverride=Limits":                  `fullnameOverride: "Limits" cannot name`,
+		"policies.a.x=1,confirmRemoval=policies":   "policies is set, so take it off",
 
 		"replicaCount=3":          "replicaCount",
 		"tls.enabled=true":        "enabled",

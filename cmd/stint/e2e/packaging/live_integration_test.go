@@ -30,14 +30,13 @@ const (
 // upgrade renders an upgrade against an API server that has these objects, by path, and nothing else.
 func upgrade(t *testing.T, live map[string]string, settings string) ([]byte, error) {
 	t.Helper()
-	replies := map[string]string{
-		"/version":        `{"major":"1","minor":"34","gitVersion":"v1.34.0"}`,
-		"/api":            `{"kind":"APIVersions","versions":["v1"]}`,
-		"/api/v1":         `{"groupVersion":"v1","resources":[{"name":"services","namespaced":true,"kind":"Service"},{"name":"configmaps","namespaced":true,"kind":"ConfigMap"},{"name":"secrets","namespaced":true,"kind":"Secret"}]}`,
-		"/apis/policy/v1": `{"groupVersion":"policy/v1","resources":[{"name":"poddisruptionbudgets","namespaced":true,"kind":"PodDisruptionBudget"}]}`,
-		"/apis":           `{"kind":"APIGroupList","groups":[{"name":"apps","versions":[{"groupVersion":"apps/v1","version":"v1"}]},{"name":"policy","versions":[{"groupVersion":"policy/v1","version":"v1"}]}]}`,
-		"/apis/apps/v1":   `{"kind":"APIResourceList","groupVersion":"apps/v1","resources":[{"name":"statefulsets","namespaced":true,"kind":"StatefulSet"}]}`,
-	}
+	return upgradeRelease(t, live, "stint", chart, "--set=image=stint,existingSecret=mine,"+settings)
+}
+
+// upgradeRelease is upgrade for any arguments of "helm template". Without live objects, it renders as Argo CD does.
+func upgradeRelease(t *testing.T, live map[string]string, args ...string) ([]byte, error) {
+	t.Helper()
+	replies := discovery()
 	maps.Copy(replies, live)
 	api := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		if replies[r.URL.Path] == "" {
@@ -53,7 +52,10 @@ func upgrade(t *testing.T, live map[string]string, settings string) ([]byte, err
 	if err := os.WriteFile(filepath.Join(dir, "config"), []byte(config), 0o600); err != nil {
 		t.Fatal(err)
 	}
-	cmd := exec.CommandContext(t.Context(), "helm", "template", "stint", chart, "--dry-run=server", "--disable-openapi-validation", "--is-upgrade", "--set", "image=stint,existingSecret=mine,"+settings)
+	if live != nil {
+		args = append(args, "--dry-run=server", "--disable-openapi-validation", "--is-upgrade")
+	}
+	cmd := exec.CommandContext(t.Context(), "helm", append([]string{"template"}, args...)...)
 	cmd.Env = []string{"HOME=" + dir, "KUBECONFIG=" + filepath.Join(dir, "config")}
 	return cmd.CombinedOutput()
 }
@@ -97,7 +99,7 @@ func TestTheChartKeepsFilesWhileOldPodsNeedThem(t *testing.T) {
 			liveSets + "stint":             set,
 			liveMaps + "stint":             `{"apiVersion":"v1","kind":"ConfigMap","data":{"stint.yaml":"a","rules.yaml":"b"}}`,
 			liveMaps + "stint-envoy-rules": `{"apiVersion":"v1","kind":"ConfigMap","data":{"api.yaml":"c"}}`,
-		}, "options.fail=open")
+		}, "confirmRemoval={rules,envoyRules.api}")
 		if err != nil {
 			t.Fatalf("%v\n%s", err, out)
 		}

@@ -1,7 +1,7 @@
 # docs/operate/kubernetes.md shows how to install, back up and restore. Helm rejects values that are not
 # listed here. "helm upgrade --reuse-values" cannot remove a value, so prefer a values file.
 #
-# Before each change, the Job RELEASE-check runs "stint check" on the new options and files. If it fails,
+# Before each change, the Job NAME-check runs "stint check" on the new options and files. If it fails,
 # its log stays for an hour. After a failed rollback, Helm reports "another operation is in progress" until
 # you roll back to a good revision. Nothing checks a Secret when you edit it.
 
@@ -10,6 +10,16 @@
 image: ""
 imagePullPolicy: ""
 imagePullSecrets: []
+
+# NAME, which begins the name of every object and is its label app.kubernetes.io/instance: at most 45
+# characters. Empty: the release's name. Set it under a parent chart, whose objects may have that name too,
+# and for each alias. It cannot change after the installation, because the volumes are named after it.
+fullnameOverride: ""
+
+# An upgrade fails if it would remove all policies, all rules, a file of envoyRules, a credential, TLS, a network
+# restriction or the backups, because that is what a forgotten flag looks like. To remove one on purpose, list the
+# value that the error names, such as [rules, tls.mutual]. Take it off the list when you set that value again.
+confirmRemoval: []
 
 # 1, or a cluster of 3 or 5 pods that survives the loss of 1 or 2. A change restarts no pod,
 # and keeps all counters. The volume claims of departed pods stay until you delete them.
@@ -23,7 +33,7 @@ replicas: 3
 # Clusters of that many pods, each with a share of the keys. A new one decides nothing until you
 # add it with the commands that Helm prints, so raise this without --wait. To lower it, see docs/operate/kubernetes.md.
 # - Several shards need 3 or 5 replicas. Going from one to two restarts the first shard's pods, one by one.
-# - The StatefulSets are RELEASE, RELEASE-shard2 and so on. Once a shard has been removed, the IDs of
+# - The StatefulSets are NAME, NAME-shard2 and so on. Once a shard has been removed, the IDs of
 #   "stint shards list" can differ from the numbers in those names.
 # - A rollback, an uninstall and Argo CD's pruning leave the shards after the first running.
 shards: 1
@@ -77,7 +87,7 @@ envoyRules: {}
 # the nodes, and keeps it, even at uninstall. Tools that only render the chart, such as Argo CD,
 # would make new ones each time: create the Secret yourself for them, with the keys password,
 # http-token, ca.crt, tls.crt and tls.key. The certificate is for the Raft port. It needs the name
-# *.RELEASE-nodes, and the usages "server auth" and "client auth".
+# *.NAME-nodes, and the usages "server auth" and "client auth".
 existingSecret: ""
 
 # The token that HTTP and gRPC checks must send.
@@ -102,9 +112,9 @@ users:
 # The chart's Jobs have no sidecar, so the mesh must let them reach the ports 6390 and 7390.
 tls:
   # A Secret with tls.crt and tls.key, as cert-manager makes it. Mutual TLS and the
-  # ServiceMonitor need its ca.crt too. The certificate needs the name RELEASE.NAMESPACE.svc, and any
-  # other that clients use. Sentinel and Redis Cluster clients need *.RELEASE-nodes.NAMESPACE.svc.
-  # With only *.RELEASE-nodes, Sentinel clients work in this namespace alone.
+  # ServiceMonitor need its ca.crt too. The certificate needs the name NAME.NAMESPACE.svc, and any
+  # other that clients use. Sentinel and Redis Cluster clients need *.NAME-nodes.NAMESPACE.svc.
+  # With only *.NAME-nodes, Sentinel clients work in this namespace alone.
   existingSecret: ""
   # Clients must present a certificate that ca.crt has signed. Probes need none.
   # Every such certificate gets in, so use a CA for stint alone. Browsers need one too, unless "ports"
@@ -155,6 +165,20 @@ nodeSelector: {}
 tolerations: []
 affinity: {}
 priorityClassName: ""
+runtimeClassName: ""
+# A field that you set to null or "" is left out. OpenShift assigns the three IDs itself, so leave them
+# out there. Elsewhere the pods need an fsGroup to read their Secrets.
+podSecurityContext:
+  runAsNonRoot: true
+  runAsUser: 65532
+  runAsGroup: 65532
+  fsGroup: 65532
+  seccompProfile: {type: RuntimeDefault}
+# That of each container.
+securityContext:
+  allowPrivilegeEscalation: false
+  readOnlyRootFilesystem: true
+  capabilities: {drop: [ALL]}
 # An existing account. stint needs no rights, so its token is not mounted.
 serviceAccountName: ""
 # For files that options name. Set options in "options", not by variables.
@@ -168,3 +192,10 @@ podAnnotations: {}
 # By default, the pods of a shard prefer different machines. A constraint without a
 # labelSelector gets that of the shard.
 topologySpreadConstraints: []
+
+# These are for the pods of the chart's Jobs alone.
+jobs:
+  podLabels: {}
+  podAnnotations: {}
+  # Without requests: 10m of CPU and 32Mi. Without limits: those of the servers.
+  resources: {}

@@ -11,23 +11,20 @@
   name            and annotations, for a Pod of its own
 */}}
 {{- define "stint.job.pod" -}}
-{{- $files := .files | default dict -}}
+{{- $files := .files | default dict }}
+{{- $jobs := .root.Values.jobs | default dict }}
+{{- /* A mesh's sidecar would never end. */}}
+{{- $labels := merge (include "stint.job.labels" .root | fromYaml) (dict "app.kubernetes.io/component" .component "sidecar.istio.io/inject" "false") }}
+{{- $annotations := merge (dict "linkerd.io/inject" "disabled") (.annotations | default dict) -}}
 metadata:
   {{- with .name }}
   name: {{ . }}
   {{- end }}
-  labels:
-    {{- include "stint.job.labels" .root | nindent 4 }}
-    app.kubernetes.io/component: {{ .component }}
-    {{- /* A mesh's sidecar would never end. */}}
-    sidecar.istio.io/inject: "false"
+  labels: {{- merge $labels ($jobs.podLabels | default dict) | include "stint.strings" | nindent 4 }}
   annotations:
-    linkerd.io/inject: disabled
+    {{- merge $annotations ($jobs.podAnnotations | default dict) | include "stint.strings" | nindent 4 }}
     {{- range $name, $text := $files }}
     stint/{{ $name }}: {{ toJson $text }}
-    {{- end }}
-    {{- with .annotations }}
-    {{- toYaml . | nindent 4 }}
     {{- end }}
 spec:
   restartPolicy: Never
@@ -42,8 +39,8 @@ spec:
     - {{ toYaml . | indent 6 | trim }}
       {{- include "stint.pod.container" $.root | nindent 6 }}
       resources:
-        requests: {cpu: 10m, memory: 32Mi}
-        limits: {{ pick $.s.resources.limits "cpu" "memory" | toJson }}
+        requests: {{ ($jobs.resources).requests | default (dict "cpu" "10m" "memory" "32Mi") | toJson }}
+        limits: {{ ($jobs.resources).limits | default (pick $.s.resources.limits "cpu" "memory") | toJson }}
       volumeMounts:
         {{- include "stint.pod.mounts" (list $.root $.s) | nindent 8 }}
         {{- range $path, $volume := $.volumes }}
@@ -63,7 +60,7 @@ spec:
 apiVersion: batch/v1
 kind: Job
 metadata:
-  name: {{ .root.Release.Name }}-{{ .component }}
+  name: {{ include "stint.name" .root }}-{{ .component }}
   labels: {{- include "stint.job.labels" .root | nindent 4 }}
   annotations:
     helm.sh/hook: {{ .events }}
@@ -83,7 +80,7 @@ the same work and has not failed stays as it is, or a rollback after a refused u
 */}}
 {{- define "stint.job.plain" -}}
 {{- $template := include "stint.job.pod" . }}
-{{- $work := print .root.Release.Name (toJson .containers) (toJson .volumes) | sha256sum | trunc 16 }}
+{{- $work := print (include "stint.name" .root) (toJson .containers) (toJson .volumes) | sha256sum | trunc 16 }}
 {{- range (lookup "batch/v1" "Job" .root.Release.Namespace "").items }}
   {{- if and (eq (dig "metadata" "annotations" "stint/work" "" .) $work) (not (dig "status" "failed" 0 .)) }}
     {{- $template = dig "metadata" "annotations" "stint/template" "" . }}
@@ -92,7 +89,7 @@ the same work and has not failed stays as it is, or a rollback after a refused u
 apiVersion: batch/v1
 kind: Job
 metadata:
-  name: {{ trunc 45 .root.Release.Name }}-{{ .component }}-{{ sha256sum $template | trunc 8 }}
+  name: {{ include "stint.name" .root | trunc 45 }}-{{ .component }}-{{ sha256sum $template | trunc 8 }}
   labels: {{- include "stint.job.labels" .root | nindent 4 }}
   annotations: {stint/work: {{ quote $work }}, stint/template: {{ toJson $template }}}
 spec:
@@ -121,7 +118,7 @@ address, args, files for "stint.job.pod", and a problem if it cannot. It takes t
 {{- if $s.ports.redis.tls }}
   {{- $cert := get $s.options "tls-cert" }}
   {{- /* Without mutual TLS the Secret may lack ca.crt, so the server's own certificate is the one to trust. */}}
-  {{- $args = concat $args (list (printf "--sni=%s.%s.svc" $release.Name $release.Namespace) (print "--cacert=" (get $s.options "tls-ca" | default $cert))) }}
+  {{- $args = concat $args (list (printf "--sni=%s.%s.svc" (include "stint.name" (first .)) $release.Namespace) (print "--cacert=" (get $s.options "tls-ca" | default $cert))) }}
   {{- if get $s.options "tls-ca" }}
     {{- $args = concat $args (list (print "--cert=" $cert) (print "--key=" (get $s.options "tls-key"))) }}
   {{- end }}

@@ -4,11 +4,12 @@
 {{- define "stint.live.refuse" -}}
 {{- $root := first . }}
 {{- $s := last . }}
+{{- $name := include "stint.name" $root }}
 {{- $surplus := include "stint.shard.name" (list $root (add1 $s.shards)) }}
 {{- if lookup "apps/v1" "StatefulSet" $root.Release.Namespace $surplus }}
   {{- fail (printf "shards: %s is too few while the StatefulSet %s exists, whose keys would be lost. First run \"stint shards remove ID\" for it and any later one, then delete them and their volume claims" $s.shards $surplus) }}
 {{- end }}
-{{- with lookup "apps/v1" "StatefulSet" $root.Release.Namespace $root.Release.Name }}
+{{- with lookup "apps/v1" "StatefulSet" $root.Release.Namespace $name }}
   {{- $raft := toJson (first .spec.template.spec.containers).ports | contains "\"raft\"" }}
   {{- if and (not $raft) $s.own.members (gt (int $root.Values.replicas) 1) }}
     {{- fail "replicas: the running pod has no members file, so it would not join the new ones. First upgrade with --set replicas=1,options.durability=\"\", wait for the pod, and then raise replicas" }}
@@ -18,7 +19,7 @@
   {{- end }}
 {{- else }}
   {{- /* An earlier installation may have had so many voters that the new pods are no quorum of them. */}}
-  {{- $claim := printf "state-%s-%d" $root.Release.Name (sub (mul 2 (int $root.Values.replicas)) 1) }}
+  {{- $claim := printf "state-%s-%d" $name (sub (mul 2 (int $root.Values.replicas)) 1) }}
   {{- if lookup "v1" "PersistentVolumeClaim" $root.Release.Namespace $claim }}
     {{- fail (printf "replicas: %v may be too few for a quorum of the earlier installation, whose volume claim %s exists. Install with as many replicas as that had, and scale down afterwards. If it was scaled down already, delete the claims of the departed pods" $root.Values.replicas $claim) }}
   {{- end }}
@@ -30,9 +31,15 @@
 the manifest: Helm before 4.2 refuses to roll back to a revision that has it from one that does not.
 */}}
 {{- define "stint.live.ours" -}}
-{{- $release := (first .).Release }}
-{{- $found := lookup "v1" (index . 1) $release.Namespace (last .) }}
-{{- if and (eq (dig "metadata" "annotations" "meta.helm.sh/release-name" "" $found) $release.Name) (eq (dig "metadata" "labels" "app.kubernetes.io/instance" "" $found) $release.Name) (hasPrefix "stint" (dig "metadata" "labels" "app.kubernetes.io/name" "" $found)) }}true{{ end }}
+{{ include "stint.live.owns" (list (first .) (lookup "v1" (index . 1) (first .).Release.Namespace (last .))) }}
+{{- end }}
+
+{{- /* "stint.live.owns" is not empty if this chart has made an object for this release. It takes the root and the object. */}}
+{{- define "stint.live.owns" -}}
+{{- $labels := dig "metadata" "labels" dict (last .) }}
+{{- $inRelease := eq (dig "metadata" "annotations" "meta.helm.sh/release-name" "" (last .)) (first .).Release.Name }}
+{{- $hasName := eq (get $labels "app.kubernetes.io/instance") (include "stint.name" (first .)) }}
+{{- if and $inRelease $hasName (hasPrefix "stint" (get $labels "app.kubernetes.io/name")) }}true{{ end }}
 {{- end }}
 
 {{- /* "stint.live.clustered" is not empty if a StatefulSet has, or once had, several pods. */}}
@@ -63,14 +70,15 @@ namespace only. In DER, a name is its length and then its ASCII. It takes the ro
 */}}
 {{- define "stint.certifiesShortNames" -}}
 {{- $release := (first .).Release }}
+{{- $fullname := include "stint.name" (first .) }}
 {{- $s := last . }}
 {{- if and $s.ports.redis.tls $s.secrets.tls }}
   {{- $pem := lookup "v1" "Secret" $release.Namespace (toString $s.secrets.tls) | dig "data" "tls.crt" "" | b64dec }}
   {{- $der := regexFind "BEGIN CERTIFICATE-----[^-]+" $pem | trimPrefix "BEGIN CERTIFICATE-----" | nospace | b64dec }}
   {{- $has := dict }}
   {{- range $kind, $suffix := dict "short" "" "qualified" (printf ".%s.svc" $release.Namespace) }}
-    {{- range list "*" (print $release.Name "-0") }}
-      {{- $name := printf "%s.%s-nodes%s" . $release.Name $suffix }}
+    {{- range list "*" (print $fullname "-0") }}
+      {{- $name := printf "%s.%s-nodes%s" . $fullname $suffix }}
       {{- if contains (printf "%c%s" (len $name) $name) $der }}
         {{- $_ := set $has $kind true }}
       {{- end }}

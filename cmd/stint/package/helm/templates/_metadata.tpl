@@ -1,12 +1,13 @@
+{{- /* The instance is the name, not the release, so that two aliases of this chart select different pods. */}}
 {{- define "stint.labels" -}}
 app.kubernetes.io/name: stint
-app.kubernetes.io/instance: {{ .Release.Name }}
+app.kubernetes.io/instance: {{ include "stint.name" . }}
 {{- end }}
 
 {{- /* "stint.job.labels" has another name, so that no selector of the servers matches a Job's pod. */}}
 {{- define "stint.job.labels" -}}
 app.kubernetes.io/name: stint-job
-app.kubernetes.io/instance: {{ .Release.Name }}
+app.kubernetes.io/instance: {{ include "stint.name" . }}
 {{- end }}
 
 {{- /* "stint.keep" annotates what must outlive an uninstall, a rollback and Argo CD's pruning. */}}

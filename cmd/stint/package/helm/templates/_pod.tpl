@@ -3,13 +3,9 @@
 {{- define "stint.pod.spec" -}}
 automountServiceAccountToken: false
 enableServiceLinks: false
-securityContext:
-  runAsNonRoot: true
-  runAsUser: 65532
-  runAsGroup: 65532
-  fsGroup: 65532
-  seccompProfile: {type: RuntimeDefault}
-{{- range $field := list "imagePullSecrets" "priorityClassName" "serviceAccountName" "tolerations" }}
+{{- $defaults := dict "runAsNonRoot" true "runAsUser" 65532 "runAsGroup" 65532 "fsGroup" 65532 "seccompProfile" (dict "type" "RuntimeDefault") }}
+securityContext: {{ include "stint.pod.securityContext" (list . "podSecurityContext" $defaults) }}
+{{- range $field := list "imagePullSecrets" "priorityClassName" "runtimeClassName" "serviceAccountName" "tolerations" }}
 {{- with get $.Values $field }}
 {{ $field }}: {{ toJson . }}
 {{- end }}
@@ -25,10 +21,29 @@ image: {{ required "image: name the image that you have built and pushed, such a
 imagePullPolicy: {{ . }}
 {{- end }}
 terminationMessagePolicy: FallbackToLogsOnError
-securityContext:
-  allowPrivilegeEscalation: false
-  readOnlyRootFilesystem: true
-  capabilities: {drop: [ALL]}
+{{- $defaults := dict "allowPrivilegeEscalation" false "readOnlyRootFilesystem" true "capabilities" (dict "drop" (list "ALL")) }}
+securityContext: {{ include "stint.pod.securityContext" (list . "securityContext" $defaults) }}
+{{- end }}
+
+{{- /*
+"stint.pod.securityContext" is a security context, as JSON, without its null and empty fields. It takes the
+root, the value's name, and the defaults of values.yaml. Values that are reused from a chart before 0.5.0
+lack those defaults. Helm removes a field that is set to null in the same way, so other keys tell the two apart.
+*/}}
+{{- define "stint.pod.securityContext" -}}
+{{- $values := (first .).Values }}
+{{- $reused := not (and (hasKey $values "runtimeClassName") (eq (len ($values.jobs | default dict)) 3)) }}
+{{- $fields := ternary (last .) dict $reused }}
+{{- range $field, $value := get $values (index . 1) | default dict }}
+  {{- $_ := set $fields $field $value }}
+  {{- if or (kindIs "invalid" $value) (eq (toString $value) "") }}
+    {{- $_ := unset $fields $field }}
+  {{- else if regexMatch "^(true|false|0|[1-9][0-9]*)$" (toString $value) }}
+    {{- /* Kubernetes rejects an ID or a boolean that has come as text. */}}
+    {{- $_ := set $fields $field (printf "[%v]" $value | fromJsonArray | first) }}
+  {{- end }}
+{{- end }}
+{{- toJson $fields }}
 {{- end }}
 
 {{- /* "stint.pod.mounts" takes the root and the settings. No subPath: Kubernetes does not update such files. */}}

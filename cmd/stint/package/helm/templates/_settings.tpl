@@ -13,12 +13,13 @@ Values that are newer than chart 0.1.0 have their defaults here too, because
 "helm upgrade --reuse-values" does not read the new values.yaml.
 */}}
 {{- define "stint.settings" -}}
-{{- $name := .Release.Name }}
+{{- $name := include "stint.name" . }}
 {{- $memory := include "stint.memory" . | fromJson }}
 {{- $given := $memory.options }}
 {{- $token := .Values.httpToken | default dict }}
 {{- $users := .Values.users | default dict }}
 {{- $tls := .Values.tls | default dict }}
+{{- $mutual := include "stint.switch" (list "tls.mutual" $tls.mutual) }}
 {{- $secrets := dict "secret" (.Values.existingSecret | default $name) }}
 {{- $own := dict "policies" "/etc/stint/policies.yaml" "watch" "true" "shutdown-delay" "5s" }}
 
@@ -31,7 +32,7 @@ Values that are newer than chart 0.1.0 have their defaults here too, because
 {{- if not (hasKey $given "requirepass") }}
   {{- $_ := set $own "requirepass-file" "/etc/secret/password" }}
 {{- end }}
-{{- if dig "enabled" true $token }}
+{{- if or (kindIs "invalid" $token.enabled) (include "stint.switch" (list "httpToken.enabled" $token.enabled)) }}
   {{- $volume := ternary "secret" "token" (empty $token.existingSecret) }}
   {{- $_ := set $secrets $volume ($token.existingSecret | default $secrets.secret) }}
   {{- $_ := set $own "http-token-file" (printf "/etc/%s/%s" $volume ($token.key | default "http-token")) }}
@@ -46,7 +47,7 @@ Values that are newer than chart 0.1.0 have their defaults here too, because
 {{- if $tls.existingSecret }}
   {{- $_ := set $secrets "tls" $tls.existingSecret }}
   {{- $_ := merge $own (dict "tls-cert" "/etc/tls/tls.crt" "tls-key" "/etc/tls/tls.key") }}
-  {{- if $tls.mutual }}
+  {{- if $mutual }}
     {{- $_ := set $own "tls-ca" "/etc/tls/ca.crt" }}
   {{- end }}
   {{- range $tls.ports | default (keys $flags) | uniq }}
@@ -60,11 +61,11 @@ Values that are newer than chart 0.1.0 have their defaults here too, because
     {{- /* "kubectl exec … -- stint call" uses the first address, and has no certificate. */}}
     {{- $_ := set $own $flag (printf "%stls:%s" (ternary "127.0.0.1:6389," "" (eq . "redis")) (get $own $flag)) }}
   {{- end }}
-{{- else if $tls.mutual }}
+{{- else if $mutual }}
   {{- fail "tls.mutual: name a Secret with tls.crt, tls.key and ca.crt in tls.existingSecret" }}
 {{- end }}
 
-{{- if or .Values.clusterPort (get $given "cluster-addr") }}
+{{- if or (include "stint.switch" (list "clusterPort" .Values.clusterPort)) (get $given "cluster-addr") }}
   {{- $secure := contains "tls:" (get $own "addr") }}
   {{- with get $given "cluster-addr" }}
     {{- if and $secure (not (hasPrefix "tls:" .)) }}
@@ -145,6 +146,18 @@ Values that are newer than chart 0.1.0 have their defaults here too, because
   {{- $_ := set $options $option $value }}
 {{- end }}
 {{- dict "given" $given "own" $own "options" $options "ports" $ports "resources" $memory.resources "secrets" $secrets "shards" $shards | toJson }}
+{{- end }}
+
+{{- /*
+"stint.switch" is not empty if a value is on. It takes the value's name and the value. Terraform, Argo CD
+and --set-string deliver booleans as text, and a template takes any text for true.
+*/}}
+{{- define "stint.switch" -}}
+{{- $text := last . | default "" | toString | trim | lower }}
+{{- if has $text (list "true" "yes" "on" "1") }}true
+{{- else if not (has $text (list "false" "no" "off" "0" "")) }}
+  {{- fail (printf "%s: %q is neither true nor false" (first .) (toString (last .))) }}
+{{- end }}
 {{- end }}
 
 {{- /* "stint.seconds" is the shutdown delay, rounded down. As for stint, a plain number is seconds. */}}

@@ -3,7 +3,7 @@ These take a list of the root and the number of a shard's StatefulSet, from 1. T
 names and labels that a release without shards has, because its selector cannot change.
 */}}
 {{- define "stint.shard.name" -}}
-{{ (first .).Release.Name }}{{ if gt (last .) 1 }}-shard{{ last . }}{{ end }}
+{{ include "stint.name" (first .) }}{{ if gt (last .) 1 }}-shard{{ last . }}{{ end }}
 {{- end }}
 
 {{- define "stint.shard.labels" -}}
@@ -23,7 +23,7 @@ matchExpressions: [{key: app.kubernetes.io/component, operator: DoesNotExist}]
 
 {{- /* "stint.shard.node" is the Raft address of a pod. It takes the shard, the settings and the pod's ordinal. */}}
 {{- define "stint.shard.node" -}}
-{{ include "stint.shard.name" (first .) }}-{{ last . }}.{{ (first (first .)).Release.Name }}-nodes:{{ (index . 1).ports.raft.number }}
+{{ include "stint.shard.name" (first .) }}-{{ last . }}.{{ include "stint.name" (first (first .)) }}-nodes:{{ (index . 1).ports.raft.number }}
 {{- end }}
 
 {{- /* "stint.shard.members" is the members file. It takes the shard and the settings, as does the next. */}}

@@ -1,3 +1,4 @@
+{{- $name := include "stint.name" . }}
 {{- $backup := .Values.backup | default dict }}
 {{- if $backup.schedule }}
 {{- $s := include "stint.settings" . | fromJson }}
@@ -5,14 +6,14 @@
 {{- with $client.problem }}
   {{- fail (print "backup.schedule: " .) }}
 {{- end }}
-{{- $claim := $backup.existingClaim | default (print .Release.Name "-backup") }}
+{{- $claim := $backup.existingClaim | default (print $name "-backup") }}
 {{- $volumes := dict "/backup" (dict "name" "backup" "persistentVolumeClaim" (dict "claimName" $claim)) }}
 {{- $keep := $backup.keep | default 7 | int }}
-{{- $args := list "backup" "/backup" (printf "--keep=%d" $keep) (printf "--from=%s%s:6390" $client.scheme .Release.Name) }}
+{{- $args := list "backup" "/backup" (printf "--keep=%d" $keep) (printf "--from=%s%s:6390" $client.scheme $name) }}
 apiVersion: batch/v1
 kind: CronJob
 metadata:
-  name: {{ trunc 45 .Release.Name }}-backup
+  name: {{ trunc 45 $name }}-backup
   labels: {{- include "stint.job.labels" . | nindent 4 }}
 spec:
   schedule: {{ quote $backup.schedule }}
@@ -34,7 +35,7 @@ spec:
   "containers" (list (dict "name" "bind" "args" (list "--version")))) }}
 {{- end }}
 {{- end }}
-{{- $own := print .Release.Name "-backup" }}
+{{- $own := print $name "-backup" }}
 {{- if or (and $backup.schedule (not $backup.existingClaim)) (include "stint.live.ours" (list . "PersistentVolumeClaim" $own)) }}
 {{- /* The spec of a claim cannot shrink or change its class, so one that is only kept stays as it was rendered. */}}
 {{- $live := lookup "v1" "PersistentVolumeClaim" .Release.Namespace $own }}

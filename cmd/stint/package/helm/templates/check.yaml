@@ -1,6 +1,7 @@
 {{- /* Invalid options or files fail an installation or upgrade before it changes anything. Helm keeps the refused revision, so a rollback checks too. */}}
 {{- $s := include "stint.settings" . | fromJson }}
-{{- $name := printf "%s-check" .Release.Name }}
+{{- $fullname := include "stint.name" . }}
+{{- $name := printf "%s-check" $fullname }}
 {{- $maps := dict "stint" (include "stint.files" (list . $s)) }}
 {{- if .Values.envoyRules }}
   {{- $_ := set $maps "envoy-rules" (include "stint.envoyFiles" . | trim) }}
@@ -22,10 +23,10 @@ data: {{- nindent 2 $data }}
 {{- end }}
 {{- $args := list "check" "--config=/etc/pod/stint.yaml" "--allow-warnings" }}
 {{- /* The chart's own Secret is also missing after an installation that has failed this check. */}}
-{{- if or .Release.IsInstall (not (or .Values.existingSecret (lookup "v1" "Secret" .Release.Namespace .Release.Name))) }}
+{{- if or .Release.IsInstall (not (or .Values.existingSecret (lookup "v1" "Secret" .Release.Namespace $fullname))) }}
   {{- $args = append $args "--allow-missing-secrets" }}
 {{- end }}
-{{- $env := prepend (include "stint.shard.variables" (list (list . 1) $s) | fromYamlArray) (dict "name" "POD" "value" (print .Release.Name "-0")) }}
+{{- $env := prepend (include "stint.shard.variables" (list (list . 1) $s) | fromYamlArray) (dict "name" "POD" "value" (print $fullname "-0")) }}
 {{ include "stint.job.hook" (dict "root" . "s" $s "component" "check" "events" "pre-install,pre-upgrade,pre-rollback" "weight" 1 "seconds" 180
   "containers" (list (dict "name" "check" "args" $args "env" $env))
   "files" (dict "stint.yaml" (include "stint.optionsFile" (list . $s))) "volumes" $volumes) }}

@@ -1,24 +1,25 @@
+{{- $name := include "stint.name" . }}
 {{- $s := include "stint.settings" . | fromJson -}}
 apiVersion: v1
 kind: ConfigMap
 metadata:
-  name: {{ .Release.Name }}
+  name: {{ $name }}
   labels: {{- include "stint.labels" . | nindent 4 }}
 data:
   {{- include "stint.files" (list . $s) | nindent 2 }}
   {{- /* What an upgrade removes stays until the next one. Charts before 0.4.0 had stint.yaml here. */}}
   {{- range $file := empty .Values.rules | ternary (list "stint.yaml" "rules.yaml") (list "stint.yaml") }}
-  {{- with get (include "stint.live.data" (list $ $s $.Release.Name (print "/etc/stint/" $file)) | fromJson) $file }}
+  {{- with get (include "stint.live.data" (list $ $s $name (print "/etc/stint/" $file)) | fromJson) $file }}
   {{ $file }}: {{ toJson . }}
   {{- end }}
   {{- end }}
 {{- $envoy := include "stint.envoyFiles" . | fromYaml }}
-{{- with or $envoy (include "stint.live.data" (list . $s (print .Release.Name "-envoy-rules") "/etc/envoy-rules") | fromJson) }}
+{{- with or $envoy (include "stint.live.data" (list . $s (print $name "-envoy-rules") "/etc/envoy-rules") | fromJson) }}
 ---
 apiVersion: v1
 kind: ConfigMap
 metadata:
-  name: {{ $.Release.Name }}-envoy-rules
+  name: {{ $name }}-envoy-rules
   labels: {{- include "stint.labels" $ | nindent 4 }}
 data: {{ toJson . }}
 {{- end }}

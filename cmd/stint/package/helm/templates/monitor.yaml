@@ -1,9 +1,10 @@
-{{- if .Values.serviceMonitor }}
+{{- $name := include "stint.name" . }}
+{{- if include "stint.switch" (list "serviceMonitor" .Values.serviceMonitor) }}
 {{- $s := include "stint.settings" . | fromJson }}
 apiVersion: monitoring.coreos.com/v1
 kind: ServiceMonitor
 metadata:
-  name: {{ .Release.Name }}
+  name: {{ $name }}
   labels: {{- merge (include "stint.labels" . | fromYaml) (.Values.serviceMonitorLabels | default dict) | include "stint.strings" | nindent 4 }}
 spec:
   selector:
@@ -14,7 +15,7 @@ spec:
       {{- $secret := $s.secrets.tls | default $s.secrets.secret }}
       scheme: https
       tlsConfig:
-        serverName: {{ .Release.Name }}.{{ .Release.Namespace }}.svc
+        serverName: {{ $name }}.{{ .Release.Namespace }}.svc
         ca: {secret: {name: {{ $secret }}, key: ca.crt}}
         {{- if get $s.options "tls-ca" }}
         cert: {secret: {name: {{ $secret }}, key: tls.crt}}

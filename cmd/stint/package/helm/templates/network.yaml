@@ -1,9 +1,10 @@
+{{- $name := include "stint.name" . }}
 {{- $policy := .Values.networkPolicy | default dict }}
 {{- if $policy.enabled }}
 apiVersion: networking.k8s.io/v1
 kind: NetworkPolicy
 metadata:
-  name: {{ .Release.Name }}
+  name: {{ $name }}
   labels: {{- include "stint.labels" . | nindent 4 }}
 spec:
   podSelector:

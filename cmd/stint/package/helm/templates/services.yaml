@@ -1,10 +1,11 @@
+{{- $name := include "stint.name" . }}
 {{- $ports := (include "stint.settings" . | fromJson).ports -}}
 {{- $service := .Values.service | default dict -}}
 # For clients. Its ports stay the same if options move those of the pods.
 apiVersion: v1
 kind: Service
 metadata:
-  name: {{ .Release.Name }}
+  name: {{ $name }}
   labels: {{- include "stint.labels" . | nindent 4 }}
   {{- with $service.annotations }}
   annotations: {{- include "stint.strings" . | nindent 4 }}
@@ -32,7 +33,7 @@ spec:
 apiVersion: v1
 kind: Service
 metadata:
-  name: {{ .Release.Name }}-nodes
+  name: {{ $name }}-nodes
   labels: {{- include "stint.labels" . | nindent 4 }}
 spec:
   clusterIP: None

@@ -1,8 +1,11 @@
-{{- $name := .Release.Name }}
+{{- $name := include "stint.name" . }}
 {{- $replicas := int .Values.replicas }}
 {{- $s := include "stint.settings" . | fromJson }}
 {{- $scheme := ternary "HTTPS" "HTTP" $s.ports.admin.tls }}
+{{- include "stint.name.check" (list . $s) }}
+{{- include "stint.name.refuseChange" (list . $s) }}
 {{- include "stint.live.refuse" (list . $s) }}
+{{- include "stint.removal.refuse" (list . $s) }}
 {{- $annotations := dict "stint/stint.yaml" (include "stint.optionsFile" (list . $s)) }}
 {{- if not (has (toString $s.options.watch | lower) (list "true" "yes" "on" "1")) }}
   {{- /* Only the members reload, so a change of the other files restarts the pods. */}}
@@ -18,11 +21,18 @@ kind: StatefulSet
 metadata:
   name: {{ include "stint.shard.name" $shard }}
   labels: {{- include "stint.shard.labels" $shard | nindent 4 }}
+  {{- $marks := dict }}
   {{- if gt $number 1 }}
-  # Neither a rollback nor a tool that only renders the chart may drop a shard that has slots.
-  annotations: {{- include "stint.keep" . | nindent 4 }}
+    {{- /* Neither a rollback nor a tool that only renders the chart may drop a shard that has slots. */}}
+    {{- $marks = include "stint.keep" . | fromYaml }}
   {{- else if or (gt $replicas 1) (lookup "apps/v1" "StatefulSet" .Release.Namespace $name | include "stint.live.clustered") }}
-  annotations: {stint/clustered: "true"}
+    {{- $_ := set $marks "stint/clustered" "true" }}
+  {{- end }}
+  {{- with include "stint.name.dependency" . }}
+    {{- $_ := set $marks "stint/dependency" . }}
+  {{- end }}
+  {{- with $marks }}
+  annotations: {{- toYaml . | nindent 4 }}
   {{- end }}
 spec:
   replicas: {{ $replicas }}

@@ -1,0 +1,100 @@
+//go:build integration && unix && !race
+
+package packaging
+
+import (
+	"regexp"
+	"strings"
+	"testing"
+)
+
+const (
+	limits      = "policies.api.x=1,rules[0].name=a,envoyRules.api.domain=api,envoyRules.web.domain=web"
+	protections = "users.existingSecret=users,tls.existingSecret=tls,tls.mutual=true,httpToken.existingSecret=token,options.requirepass-file=/etc/own," +
+		"networkPolicy.enabled=true,networkPolicy.from[0].podSelector.matchLabels.app=shop,backup.schedule=@daily," +
+		"service.type=LoadBalancer,service.loadBalancerSourceRanges={10.0.0.0/8}"
+)
+
+func installWith(t *testing.T, settings string) map[string]string {
+	t.Helper()
+	return install(t, "stint", chart, "--set=image=stint,existingSecret=mine,"+settings)
+}
+
+func TestTheChartNamesEachForgottenFlagAndTheWayToRemoveIt(t *testing.T) {
+	if !hasHelm(t) {
+		return
+	}
+	live := installWith(t, limits+","+protections)
+	out, err := upgrade(t, live, limits+","+protections)
+	wantOutcome(t, "the same values", out, err)
+
+	const forgetful = "existingSecret=,service.type=LoadBalancer"
+	out, err = upgrade(t, live, forgetful)
+	wantOutcome(t, "no values", out, err, "all policies (--set-file policies=FILE)", "all rules (--set-file rules=FILE)",
+		"--set-file envoyRules.api=FILE", "--set-file envoyRules.web=FILE", "--set users.existingSecret", "--set tls.existingSecret", "--set tls.mutual",
+		"--set existingSecret", "--set httpToken.existingSecret", "--set options.requirepass-file", "--set networkPolicy.enabled", "--set networkPolicy.from",
+		"--set service.loadBalancerSourceRanges", "--set backup.schedule")
+	advice := regexp.MustCompile(`add --set '(.*)'`).FindSubmatch(out)
+	if advice == nil {
+		t.Fatalf("there is no way out in\n%s", out)
+	}
+	out, err = upgrade(t, live, forgetful+","+string(advice[1]))
+	wantOutcome(t, string(advice[1]), out, err)
+}
+
+func TestTheChartTellsARemovalFromAnEdit(t *testing.T) {
+	if !hasHelm(t) {
+		return
+	}
+	const ownFiles = "options.policies=/own/policies.yaml,options.rules=/own/rules.yaml,options.envoy-rules=/own/envoy"
+	for installed, upgrades := range map[string]map[string][]string{
+		limits: {
+			"policies.b.x=1,rules[0].name=b,envoyRules.renamed.domain=api,envoyRules.web.domain=edited": nil,
+			limits + ",options.requirepass=a-long-password":                                             nil,
+			ownFiles + ",confirmRemoval={envoyRules.api,envoyRules.web}":                                nil,
+
+			"policies=policies: {} # none,rules=rules: [],envoyRules.api.domain=api":   {"confirmRemoval={policies,rules,envoyRules.web}"},
+			"envoyRules.api.domain=api,envoyRules.web.domain=web,confirmRemoval=rules": {"remove:\n  all policies (--set-file policies=FILE)\nIf", "={rules,policies}"},
+			limits + ",options.requirepass=,httpToken.enabled=":                        {"an empty options.requirepass", "={httpToken.enabled,password}"},
+		},
+		ownFiles + ",options.aclfile=/own/users.acl,options.requirepass=a-long-password": {
+			"replicas=3": {"={options.policies,options.rules,options.envoy-rules,options.requirepass,options.aclfile}"},
+		},
+	} {
+		live := installWith(t, installed)
+		for settings, refusal := range upgrades {
+			out, err := upgrade(t, live, settings)
+			wantOutcome(t, settings, out, err, refusal...)
+			if err != nil && strings.Contains(string(out), "a-long-password") {
+				t.Errorf("%s: the refusal shows the password:\n%s", settings, out)
+			}
+		}
+	}
+}
+
+// The ConfigMaps keep removed rules until the next upgrade, which must not need a second confirmation.
+func TestTheChartAsksForAConfirmationOnce(t *testing.T) {
+	if !hasHelm(t) {
+		return
+	}
+	out, err := upgrade(t, installWith(t, limits), "confirmRemoval={policies,rules,envoyRules.api,envoyRules.web}")
+	if err != nil || decode(t, out)["ConfigMap/stint"].Data["rules.yaml"] == "" {
+		t.Fatalf("%v, want the old pods' rules in\n%s", err, out)
+	}
+	out, err = upgrade(t, liveObjects(t, "stint", out), "replicas=3")
+	wantOutcome(t, "the next upgrade", out, err)
+}
+
+func TestTheChartGuardsLimitsWithoutItsStatefulSet(t *testing.T) {
+	if !hasHelm(t) {
+		return
+	}
+	live := installWith(t, limits)
+	delete(live, liveSets+"stint")
+	out, err := upgrade(t, live, "replicas=3")
+	wantOutcome(t, "no pods", out, err, "={policies,rules,envoyRules.api,envoyRules.web}")
+
+	live["/api/v1/namespaces/default/pods/stint-0"] = `{"apiVersion":"v1","kind":"Pod","spec":{"containers":[{"args":["--aclfile=/etc/users/users.acl"]}]}}`
+	out, err = upgrade(t, live, limits)
+	wantOutcome(t, "an orphaned pod of chart 0.3.0", out, err, "={users.existingSecret}")
+}

@@ -1,0 +1,72 @@
+{{- /*
+"stint.name" begins the name of every object. A dependency has the release's name by default too: a tool that
+only renders the chart cannot see an installation, so another default would give that one empty volumes.
+*/}}
+{{- define "stint.name" -}}
+{{ .Values.fullnameOverride | default .Release.Name }}
+{{- end }}
+
+{{- /* "stint.name.dependency" is this chart's place below its parents, such as "limits" or "api/stint". It is empty without a parent. */}}
+{{- define "stint.name.dependency" -}}
+{{ .Template.BasePath | trimSuffix "/templates" | splitList "/charts/" | rest | join "/" }}
+{{- end }}
+
+{{- /* "stint.name.check" fails if the objects cannot or should not exist under this name. It takes the root and the settings. */}}
+{{- define "stint.name.check" -}}
+{{- $root := first . }}
+{{- $name := include "stint.name" $root }}
+{{- /* Helm ignores a dependency's condition unless it is a boolean. */}}
+{{- if and (kindIs "string" $root.Values.enabled) $root.Values.enabled (not (include "stint.switch" (list "enabled" $root.Values.enabled))) }}
+  {{- fail (printf "enabled: %q is text, so Helm would install this chart: give the boolean false" $root.Values.enabled) }}
+{{- end }}
+{{- /* The names of Jobs keep 45 characters. Two longer names could become one there. */}}
+{{- if and (ne $name $root.Release.Name) (not (regexMatch "^[a-z]([-a-z0-9]{0,43}[a-z0-9])?$" $name)) }}
+  {{- fail (printf "fullnameOverride: %q cannot name the objects: want at most 45 lowercase letters, digits and hyphens, beginning with a letter and not ending with a hyphen" $name) }}
+{{- end }}
+{{- /* Kubernetes accepts such a StatefulSet, but not the label of its pods: the name and a hash of up to 11 characters, within 63. */}}
+{{- $longest := include "stint.shard.name" (list $root (int (last .).shards)) }}
+{{- if and (gt (len $longest) 52) (not (lookup "apps/v1" "StatefulSet" $root.Release.Namespace $longest)) }}
+  {{- fail (printf "the StatefulSet %s would get no pods, because its name is longer than 52 characters: install with a shorter fullnameOverride" $longest) }}
+{{- end }}
+{{- /* .Release is the only map that all charts of a release share. */}}
+{{- $key := print "stint/" $name }}
+{{- $here := include "stint.name.dependency" $root }}
+{{- if and (hasKey $root.Release $key) (ne (get $root.Release $key) $here) }}
+  {{- fail (printf "fullnameOverride: the dependencies %s and %s would both name their objects %q: set it for the one that is not installed yet" $here (get $root.Release $key) $name) }}
+{{- end }}
+{{- $_ := set $root.Release $key $here }}
+{{- end }}
+
+{{- /*
+"stint.name.refuseChange" fails if the installed StatefulSets have another name, and so other volumes, or another selector.
+Kubernetes rejects a new selector only after Helm has changed the Services. It takes the root and the settings.
+*/}}
+{{- define "stint.name.refuseChange" -}}
+{{- $root := first . }}
+{{- $name := include "stint.name" $root }}
+{{- $here := include "stint.name.dependency" $root }}
+{{- range (lookup "apps/v1" "StatefulSet" $root.Release.Namespace "").items }}
+  {{- $annotations := .metadata.annotations | default dict }}
+  {{- /* A parent chart may have replaced the labels of a chart before 0.5.0, so they do not identify it. */}}
+  {{- $isStint := and (hasSuffix "-nodes" (.spec.serviceName | default "")) (toJson .spec.template.spec.containers | contains "\"mountPath\":\"/var/lib/stint\"") }}
+  {{- $dependency := get $annotations "stint/dependency" }}
+  {{- $isSibling := and $here $dependency (ne $here $dependency) }}
+  {{- if and $isStint (not $isSibling) (eq (get $annotations "meta.helm.sh/release-name") $root.Release.Name) }}
+    {{- $installed := trimSuffix "-nodes" .spec.serviceName }}
+    {{- if ne $installed $name }}
+      {{- $advice := ternary ". If that is another alias's, first upgrade without this one" "" (and (ne $here "") (eq $dependency "")) }}
+      {{- fail (printf "fullnameOverride: stint is installed as %q, and as %q it would start with empty volumes and a new password. Set fullnameOverride to %q. To rename it, take a backup, delete the StatefulSet %s, and restore under the new name%s" $installed $name $installed .metadata.name $advice) }}
+    {{- end }}
+    {{- $selector := .spec.selector.matchLabels | default dict }}
+    {{- if ne (omit $selector "app.kubernetes.io/component" | toJson) (include "stint.labels" $root | fromYaml | toJson) }}
+      {{- $pods := list }}
+      {{- $set := .metadata.name }}
+      {{- range until (int .spec.replicas) }}
+        {{- $pods = append $pods (printf "%s-%d" $set .) }}
+      {{- end }}
+      {{- $kubectl := print "kubectl -n " $root.Release.Namespace }}
+      {{- fail (printf "the StatefulSet %s has a parent chart's selector, %s, and a selector cannot change. Run these commands, which keep the pods and their volumes, and upgrade again at once:\n  %s delete statefulset %s --cascade=orphan\n  %s label pod %s --overwrite app.kubernetes.io/name=stint app.kubernetes.io/instance=%s" $set (toJson $selector) $kubectl $set $kubectl (join " " $pods) $name) }}
+    {{- end }}
+  {{- end }}
+{{- end }}
+{{- end }}

@@ -1,0 +1,186 @@
+{{- /*
+An upgrade takes only the values that it is given, so a forgotten flag removes a limit or a protection, and the
+result is still valid. These compare the new values with what is installed. Tools that only render the chart find nothing.
+*/}}
+
+{{- /* "stint.removal.refuse" fails on each removal that confirmRemoval does not list. It takes the root and the settings. */}}
+{{- define "stint.removal.refuse" -}}
+{{- $root := first . }}
+{{- $prefix := "" }}
+{{- with include "stint.name.dependency" $root }}
+  {{- $prefix = print (replace "/" "." .) "." }}
+{{- end }}
+{{- $confirmed := $root.Values.confirmRemoval | default list | join "," | nospace | splitList "," | compact }}
+{{- $planned := include "stint.removal.planned" . | fromJson }}
+{{- $kept := include "stint.removal.protections" $planned | fromJson }}
+{{- range $confirmed }}
+  {{- /* A confirmation that stayed in a values file would let the next accident pass. */}}
+  {{- if has . (values $kept) }}
+    {{- fail (printf "confirmRemoval: %s is set, so take it off this list. With --reuse-values, add --set %sconfirmRemoval=\"\"" . $prefix) }}
+  {{- end }}
+{{- end }}
+{{- $lines := list }}
+{{- $removed := list }}
+{{- $installed := include "stint.removal.installed" (list $root $planned) | fromJson }}
+{{- range $what, $value := include "stint.removal.protections" $installed | fromJson }}
+  {{- $isMoved := hasKey $kept $what }}
+  {{- $isEdited := has $value (values $kept) }}
+  {{- if not (or $isMoved $isEdited (has $value $confirmed)) }}
+    {{- $flag := printf "--set %s%s" $prefix $value }}
+    {{- if regexMatch "^(policies|rules|envoyRules\\..*)$" $value }}
+      {{- $flag = printf "--set-file %s%s=FILE" $prefix $value }}
+    {{- else if eq $value "password" }}
+      {{- $flag = printf "an empty %soptions.requirepass or %soptions.requirepass-file" $prefix $prefix }}
+    {{- end }}
+    {{- $lines = append $lines (printf "\n  %s (%s)" $what $flag) }}
+    {{- $removed = append $removed $value }}
+  {{- end }}
+{{- end }}
+{{- if $removed }}
+  {{- fail (printf "this upgrade would remove:%s\nIf you forgot a flag or a values file (-f), repeat it; \"helm get values %s\" shows the installed values. To remove this on purpose, add --set '%sconfirmRemoval={%s}'"
+    (join "" $lines) $root.Release.Name $prefix (concat $confirmed $removed | uniq | join ",")) }}
+{{- end }}
+{{- end }}
+
+{{- /*
+"stint.removal.protections" is what a revision limits and protects, as JSON: by description, the name of the value
+that provides it. It takes what "stint.removal.planned" and "stint.removal.installed" return:
+
+  name                           as of "stint.name"
+  given, options, secrets        as in the settings
+  files, envoy                   the data of the two ConfigMaps
+  service, networkPolicy         their specs
+  backup                         whether there is a CronJob
+*/}}
+{{- define "stint.removal.protections" -}}
+{{- $options := .options }}
+{{- $given := .given }}
+{{- $all := dict }}
+
+{{- range $option := list "policies" "rules" }}
+  {{- $own := eq (get $options $option | toString) (printf "/etc/stint/%s.yaml" $option) }}
+  {{- /* A file that Helm cannot parse has the key Error, so it counts, and "stint check" reports the mistake. */}}
+  {{- if and $own (get $.files (print $option ".yaml") | fromYaml | values | compact) }}
+    {{- $_ := set $all (print "all " $option) $option }}
+  {{- else if and (not $own) (get $options $option) }}
+    {{- $_ := set $all (print "all " $option) (print "options." $option) }}
+  {{- end }}
+{{- end }}
+{{- if get $given "envoy-rules" }}
+  {{- $_ := set $all "the Envoy rules in your own volume" "options.envoy-rules" }}
+{{- else if get $options "envoy-rules" }}
+  {{- /* Each file has a flag of its own. It is known by its domain, so that it can be renamed. */}}
+  {{- range $file, $text := .envoy }}
+    {{- $domain := fromYaml $text | dig "domain" $file }}
+    {{- $_ := set $all (printf "the Envoy rules of the domain %v" $domain) (print "envoyRules." (trimSuffix ".yaml" $file)) }}
+  {{- end }}
+{{- end }}
+
+{{- range $option, $pair := dict
+  "aclfile" (list "the users" "users.existingSecret")
+  "tls-cert" (list "TLS" "tls.existingSecret")
+  "tls-ca" (list "mutual TLS" "tls.mutual")
+  "http-token-file" (list "the HTTP token" "httpToken.enabled") }}
+  {{- if get $options $option }}
+    {{- $_ := set $all (first $pair) (ternary (print "options." $option) (last $pair) (hasKey $given $option)) }}
+  {{- end }}
+{{- end }}
+{{- /* A users file may define the password. Without one, the image lets everybody in. */}}
+{{- if or $options.requirepass (get $options "requirepass-file") $options.aclfile }}
+  {{- $_ := set $all "the password" "password" }}
+{{- end }}
+
+{{- /* The chart would put generated credentials in the place of these, and a gateway that it then rejects may fail open. */}}
+{{- $external := ne (toString .secrets.secret) .name }}
+{{- if and .secrets.secret $external }}
+  {{- $_ := set $all "your Secret with the credentials" "existingSecret" }}
+{{- end }}
+{{- if .secrets.token }}
+  {{- $_ := set $all "your Secret with the HTTP token" "httpToken.existingSecret" }}
+{{- end }}
+{{- if or $given.requirepass (get $given "requirepass-file") }}
+  {{- $_ := set $all "the password in your options" (ternary "options.requirepass-file" "options.requirepass" (empty $given.requirepass)) }}
+{{- end }}
+
+{{- if .networkPolicy }}
+  {{- $_ := set $all "the NetworkPolicy" "networkPolicy.enabled" }}
+  {{- if (.networkPolicy.ingress | default (list dict) | last).from }}
+    {{- $_ := set $all "the NetworkPolicy's list of clients" "networkPolicy.from" }}
+  {{- end }}
+{{- end }}
+{{- if .service.loadBalancerSourceRanges }}
+  {{- $_ := set $all "the load balancer's source ranges" "service.loadBalancerSourceRanges" }}
+{{- end }}
+{{- if .backup }}
+  {{- $_ := set $all "the scheduled backups" "backup.schedule" }}
+{{- end }}
+{{- toJson $all }}
+{{- end }}
+
+{{- /* "stint.removal.planned" describes the new revision. It takes the root and the settings. */}}
+{{- define "stint.removal.planned" -}}
+{{- $root := first . }}
+{{- $revision := pick (last .) "given" "options" "secrets" }}
+{{- $_ := set $revision "name" (include "stint.name" $root) }}
+{{- $_ := set $revision "files" (include "stint.files" . | fromYaml) }}
+{{- $_ := set $revision "envoy" (include "stint.envoyFiles" $root | fromYaml) }}
+{{- $_ := set $revision "service" ($root.Values.service | default dict) }}
+{{- $_ := set $revision "backup" ($root.Values.backup).schedule }}
+{{- if ($root.Values.networkPolicy).enabled }}
+  {{- $_ := set $revision "networkPolicy" (dict "ingress" (list $root.Values.networkPolicy)) }}
+{{- end }}
+{{- toJson $revision }}
+{{- end }}
+
+{{- /* "stint.removal.installed" describes the installed revision. It takes the root and the new revision. */}}
+{{- define "stint.removal.installed" -}}
+{{- $root := first . }}
+{{- $planned := last . }}
+{{- $namespace := $root.Release.Namespace }}
+{{- $name := $planned.name }}
+{{- $revision := dict "name" $name "secrets" dict "service" dict }}
+{{- $files := (lookup "v1" "ConfigMap" $namespace $name).data | default dict }}
+{{- /* The first pod stands in for a StatefulSet that was deleted to change an immutable field. */}}
+{{- $pod := lookup "apps/v1" "StatefulSet" $namespace $name | dig "spec" "template" dict }}
+{{- if and $files (not $pod) }}
+  {{- $pod = lookup "v1" "Pod" $namespace (print $name "-0") }}
+{{- end }}
+
+{{- /* Charts before 0.4.0 had stint.yaml in the ConfigMap, and most of their own options in arguments. */}}
+{{- $given := dig "metadata" "annotations" "stint/stint.yaml" (get $files "stint.yaml") $pod | fromYaml }}
+{{- $options := merge (deepCopy $given) (dict "policies" "/etc/stint/policies.yaml") }}
+{{- range dig "spec" "containers" list $pod }}
+  {{- range .env }}
+    {{- if and .value (hasPrefix "STINT_" .name) }}
+      {{- $_ := set $options (trimPrefix "STINT_" .name | lower | replace "_" "-") .value }}
+    {{- end }}
+  {{- end }}
+  {{- range .args }}
+    {{- $parts := trimPrefix "--" . | splitn "=" 2 }}
+    {{- $_ := set $options $parts._0 $parts._1 }}
+  {{- end }}
+{{- else }}
+  {{- /* The ConfigMaps keep removed rules for a while, so their files alone count only if there is no pod to ask. */}}
+  {{- $_ := merge $options (dict "rules" "/etc/stint/rules.yaml" "envoy-rules" "/etc/envoy-rules") }}
+{{- end }}
+{{- range dig "spec" "volumes" list $pod }}
+  {{- $_ := set $revision.secrets .name (.secret).secretName }}
+{{- end }}
+{{- $_ := merge $revision (dict "given" $given "options" $options "files" $files) }}
+
+{{- if $files }}
+  {{- $_ := set $revision "envoy" (lookup "v1" "ConfigMap" $namespace (print $name "-envoy-rules")).data }}
+  {{- /* Without a load balancer, the ranges protect nothing. */}}
+  {{- if eq (toString $planned.service.type) "LoadBalancer" }}
+    {{- $_ := set $revision "service" (lookup "v1" "Service" $namespace $name | dig "spec" dict) }}
+  {{- end }}
+  {{- /* A parent chart may have objects of these kinds and names too. */}}
+  {{- $policy := lookup "networking.k8s.io/v1" "NetworkPolicy" $namespace $name }}
+  {{- if include "stint.live.owns" (list $root $policy) }}
+    {{- $_ := set $revision "networkPolicy" $policy.spec }}
+  {{- end }}
+  {{- $cronJob := lookup "batch/v1" "CronJob" $namespace (print (trunc 45 $name) "-backup") }}
+  {{- $_ := set $revision "backup" (include "stint.live.owns" (list $root $cronJob)) }}
+{{- end }}
+{{- toJson $revision }}
+{{- end }}
