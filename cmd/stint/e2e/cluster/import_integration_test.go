@@ -31,6 +31,33 @@ func TestAnImportStopsBeforeStintIsFull(t *testing.T) {
 	})
 }
 
+func TestImportBoundsValuesThatItCannotMeasure(t *testing.T) {
+	element := bulkString(strings.Repeat("x", 1<<20))
+	huge := "*2\r\n" + bulkString("0") + "*17\r\n" + strings.Repeat(element, 17)
+	simulate(t, func(t *testing.T, b *testbed) {
+		m := singleMigration(b, nil)
+		m.send(m.source, "SADD few a", "SADD fits a", "SADD many a", "RPUSH log"+strings.Repeat(" 1", 600))
+		m.throughProxy(func(command []string) string {
+			switch strings.Join(command[:min(2, len(command))], " ") {
+			case "MEMORY USAGE", "MULTI":
+				return unknownCommand
+			case "SCARD many":
+				return ":1000\r\n"
+			case "SSCAN many":
+				return huge
+			case "SMEMBERS many":
+				t.Error("a set was read whole although its first page was too large")
+			case "SMEMBERS few": // the reply never ends, so an import without a bound would time out
+				return "*99\r\n" + huge
+			}
+			return ""
+		})
+		m.imports(0, "2 copied, 2 size")
+		m.holds("LLEN log", "600")
+		m.holds("SMEMBERS fits", "[a]")
+	})
+}
+
 // withRedis returns a testbed of processes and a running stint, or nil if there is no redis-server on PATH.
 func withRedis(t *testing.T) (*testbed, *node) {
 	t.Parallel()
@@ -110,6 +137,29 @@ func TestImportFromRedis(t *testing.T) {
 	m.want(1, "is not stint", "import", "redis://"+target.Addr(), "--addr", master.Addr())
 }
 
+func TestImportFromARestrictedRedis(t *testing.T) {
+	for name, c := range map[string]struct {
+		args  []string
+		after string
+	}{
+		"at maxmemory":      {nil, "CONFIG SET maxmemory 1"},
+		"a read-only user":  {nil, "ACL SETUSER default -@all +@read -memory -getrange -strlen"},
+		"with EXEC renamed": {[]string{"--rename-command", "EXEC", "", "--rename-command", "MEMORY", "", "--rename-command", "INFO", ""}, "PING"},
+	} {
+		t.Run(name, func(t *testing.T) {
+			b, target := withRedis(t)
+			if b == nil {
+				return
+			}
+			m := b.migration(b.startRedis(c.args...).Addr(), target)
+			m.writeEveryType()
+			m.send(m.source, c.after)
+			m.imports(0, "8 copied")
+			m.holdsEveryType()
+		})
+	}
+}
+
 func TestImportFromRedisClusterWhileASlotMoves(t *testing.T) {
 	b, target := withRedis(t)
 	if b == nil {
@@ -155,4 +205,12 @@ func TestImportFromRedisClusterWhileASlotMoves(t *testing.T) {
 		t.Errorf("%+v", r)
 	}
 	m.holds("ZRANGE "+moving+" 0 -1", "[a]")
+
+	// One master must not pass for the whole source, whichever commands the user lacks.
+	for _, c := range masters {
+		m.send(c, "ACL SETUSER importer -info -cluster|nodes")
+	}
+	m.want(0, "201 unchanged", "import", m.url)
+	m.send(first, "ACL SETUSER importer -cluster|slots")
+	m.want(1, "whose masters the import finds with CLUSTER SLOTS", "import", m.url)
 }

@@ -23,7 +23,17 @@ type conn struct {
 	out     resp.Writer
 	queued  int
 	replies []resp.Reply
+
+	maxReceived, received int // bytes of the replies to one pipeline; a maximum of 0 is none
 }
+
+var (
+	// ErrClosed means that a server has closed the connection.
+	ErrClosed = errors.New("has closed the connection")
+
+	errOversized  = errors.New("the replies are too large")
+	errRedirected = errors.New("no longer has some of its slots")
+)
 
 func newConn(name string, nc net.Conn, timeout time.Duration) *conn {
 	c := &conn{name: name, nc: nc, timeout: timeout}
@@ -33,8 +43,13 @@ func newConn(name string, nc net.Conn, timeout time.Duration) *conn {
 
 // Read fails after a silence, however long the whole pipeline takes.
 func (c *conn) Read(p []byte) (int, error) {
+	if c.maxReceived > 0 && c.received > c.maxReceived {
+		return 0, errOversized
+	}
 	_ = c.nc.SetReadDeadline(time.Now().Add(c.timeout))
-	return c.nc.Read(p)
+	n, err := c.nc.Read(p)
+	c.received += n
+	return n, err
 }
 
 func (c *conn) close() { _ = c.nc.Close() }
@@ -58,7 +73,7 @@ func (c *conn) queueWith(rest []string, words ...string) {
 // but none that says that the server cannot serve now: that is returned as a transient error.
 func (c *conn) flush() ([]resp.Reply, error) {
 	out, n := c.out.B, c.queued
-	c.out.B, c.queued = out[:0], 0
+	c.out.B, c.queued, c.received = out[:0], 0, 0
 	clear(c.replies)
 	c.replies = c.replies[:0]
 	if n == 0 {
@@ -82,18 +97,18 @@ func (c *conn) receive(n int) error {
 	for range n {
 		r, err := resp.Read(c.r)
 		switch {
-		case errors.Is(err, resp.ErrNoRedis):
+		case errors.Is(err, resp.ErrNoRedis), errors.Is(err, errOversized):
 			return fmt.Errorf("%s: %w", c.name, err)
 		case errors.Is(err, os.ErrDeadlineExceeded):
 			return transient{fmt.Errorf("%s has not responded for %v (--timeout)", c.name, c.timeout)}
 		case err != nil:
-			return transient{fmt.Errorf("%s has closed the connection: %w", c.name, err)}
+			return transient{fmt.Errorf("%s %w: %w", c.name, ErrClosed, err)}
 		}
 		switch code(r) {
 		case "CLUSTERDOWN", "INDETERMINATE", "LOADING", "MASTERDOWN", "BUSY", "TRYAGAIN", "NOSCRIPT":
 			return transient{c.refusal(r)}
 		case "MOVED", "ASK":
-			return transient{fmt.Errorf("%s no longer has some of its slots", c.name)}
+			return transient{fmt.Errorf("%s %w", c.name, errRedirected)}
 		}
 		c.replies = append(c.replies, r)
 	}
@@ -142,6 +157,11 @@ type Refusal struct{ Server, Reply string }
 func (r Refusal) Error() string { return r.Server + " replies: " + r.Reply }
 
 func (c *conn) refusal(r resp.Reply) error { return Refusal{c.name, r.Text} }
+
+// isRefusal reports whether an error is a server's reply to one command, after which the connection is still usable.
+func isRefusal(err error) bool {
+	return errors.As(err, new(Refusal)) && !errors.As(err, new(transient))
+}
 
 // code returns the first word of an error, or "" for any other reply.
 func code(r resp.Reply) string {

@@ -3,7 +3,8 @@
 // A pass scans every master and database of the source, and hands batches of keys to a few writers. A writer copies
 // the keys that stint lacks, and refreshes those that are still as an earlier import left them, which the ledger
 // tells. Every step can be repeated, so each disturbance has the same remedy: a writer repeats its batch, and a pass
-// during which the source changed its topology is run again.
+// during which the source changed its topology is run again. After the last pass, the counters of envoyproxy/ratelimit
+// are also converted into those of stint's rules.
 package redisimport
 
 import (
@@ -30,7 +31,9 @@ type Options struct {
 	Match  []string // glob patterns, of which a key must match one; none: all keys
 	DryRun bool
 
-	List     io.Writer // gets a line for each key that is kept or skipped
+	EnvoyKeyPrefix string // CACHE_KEY_PREFIX of envoyproxy/ratelimit
+
+	List     io.Writer // gets a line for each key that is kept, skipped, ambiguous or not converted
 	Progress Progress
 }
 
@@ -78,6 +81,7 @@ type importer struct {
 	source *source
 	target *target
 	tally  *tally
+	envoy  envoyKeys // of this pass
 }
 
 // Run imports. The report is nil if nothing was begun. With an error, keys may be missing.
@@ -105,7 +109,10 @@ func Run(ctx context.Context, o Options) (*Report, error) {
 		}
 		return err
 	})
-	return im.tally.finish(im.target.free, err)
+	if err == nil {
+		err = im.convertEnvoyKeys(ctx)
+	}
+	return im.tally.finish(im.target.free, im.source.warnings, err)
 }
 
 // pass reads the whole source once.
@@ -124,6 +131,7 @@ func (im *importer) pass(ctx context.Context) error {
 		return err
 	}
 	im.tally.beginPass()
+	im.envoy = envoyKeys{}
 
 	ctx, cancel := context.WithCancelCause(ctx)
 	defer cancel(nil)

@@ -1,10 +1,8 @@
 package redisimport
 
 import (
-	"fmt"
+	"errors"
 	"slices"
-	"strings"
-	"time"
 
 	"github.com/stint-dev/stint/server/resp"
 )
@@ -19,20 +17,38 @@ const (
 	// maxValueBytes leaves a margin below the 4 MiB that a cluster commits at once.
 	maxValueBytes = 3 << 20
 
-	batchBytes      = 1 << 20 // a batch ends with the value that reaches this
-	transactionKeys = 100     // Redis serves nobody else during a transaction
-	readAttempts    = 3       // for a key that changes its type between two commands
+	batchBytes   = 1 << 20 // a batch ends with the value that reaches this
+	readAttempts = 3       // for a key that changes its type or gains a TTL between two commands
 )
 
 // reader fetches the values of one database of one node. It sends no command that writes.
 type reader struct {
 	*importer
-	c     *conn
+	c     *conn // not that of SCAN, whose cursor may not outlive its connection
+	addr  string
 	db    int
 	emit  func(*batch) error
-	again []*entry // they have another type than was thought
+	again []*entry // they have changed while they were read
 
 	onlyStrings bool // the last page had no other type
+}
+
+// reconnect replaces the connection. Its replies are bounded, because a value may be larger than it was measured, or
+// not measured at all.
+func (r *reader) reconnect() error {
+	c, err := r.source.connectDatabase(r.addr, r.db)
+	if err != nil {
+		return err
+	}
+	r.disconnect()
+	r.c, c.maxReceived = c, maxSourceBytes
+	return nil
+}
+
+func (r *reader) disconnect() {
+	if r.c != nil {
+		r.c.close()
+	}
 }
 
 // read passes the keys to emit, or tallies why it does not.
@@ -52,7 +68,7 @@ func (r *reader) read(entries []*entry) (err error) {
 		}
 	}
 	for _, e := range entries {
-		r.tally.skip(r.db, e.key, unreadable, "its type keeps changing")
+		r.tally.skip(r.db, e.key, unreadable, "it keeps changing")
 	}
 	return nil
 }
@@ -77,15 +93,17 @@ func (r *reader) readTyped(entries []*entry) (again []*entry, err error) {
 			others = append(others, e)
 		}
 	}
-	if short, err = r.fetch(short, func(e *entry) { r.c.queue("GETRANGE", e.key, "0", decimal(shortString-1)) }); err != nil {
+	short, rejected, err := r.fetch(short, func(e *entry) { r.c.queue("GETRANGE", e.key, "0", decimal(shortString-1)) })
+	if err != nil {
 		return nil, err
 	}
+	others = append(others, rejected...) // the source may lack GETRANGE
 	short = slices.DeleteFunc(short, func(e *entry) bool {
-		cut := len(e.words[0]) >= shortString
-		if cut {
+		needsGet := len(e.words[0]) >= shortString || e.words[0] == "" // GETRANGE also returns "" for a key that is gone
+		if needsGet {
 			others = append(others, e)
 		}
-		return cut
+		return needsGet
 	})
 	if err := r.deliver(short); err != nil {
 		return nil, err
@@ -146,113 +164,40 @@ func (r *reader) typed(e *entry, name resp.Reply) bool {
 	return e.kind != nil
 }
 
-// measure returns the keys that are small enough to be read. Elements are counted first, because MEMORY USAGE visits
-// each of them.
-func (r *reader) measure(entries []*entry) ([]*entry, error) {
-	within := func(e *entry, n int64, most int) bool {
-		e.bytes = int(n)
-		if n > int64(most) {
-			r.tally.skip(r.db, e.key, tooLarge, "")
-		}
-		return n <= int64(most)
-	}
-	entries, err := r.filter(entries, func(e *entry) { r.c.queue(e.kind.length, e.key) }, func(e *entry, length resp.Reply) bool {
-		if e.kind == stringKind {
-			return within(e, number(length.Text), min(r.target.maxArgument, maxValueBytes))
-		}
-		return within(e, number(length.Text), maxElements)
-	})
-	if err != nil {
-		return nil, err
-	}
-	return r.filter(entries, func(e *entry) { r.c.queue("MEMORY", "USAGE", e.key, "SAMPLES", "0") }, func(e *entry, bytes resp.Reply) bool {
-		return within(e, number(bytes.Text), maxSourceBytes)
-	})
-}
-
+// readWhole reads values in one pipeline, or one by one if they turn out to be too large for that.
 func (r *reader) readWhole(entries []*entry) error {
-	entries, err := r.fetch(entries, func(e *entry) { r.c.queueWith(e.kind.args, e.kind.read, e.key) })
+	found, rejected, err := r.fetch(entries, func(e *entry) { r.c.queueWith(e.kind.args, e.kind.read, e.key) })
+	if errors.Is(err, errOversized) {
+		return r.readSingly(entries)
+	}
+	for _, e := range rejected {
+		r.tally.skip(r.db, e.key, unreadable, e.failure)
+	}
 	if err == nil && r.source.fieldTTL {
-		entries, err = r.withoutFieldTTLs(entries)
+		found, err = r.withoutFieldTTLs(found)
 	}
 	if err != nil {
 		return err
 	}
-	return r.deliver(entries)
+	return r.deliver(found)
 }
 
-// fetch reads each value in one transaction with its TTL, and returns the keys that still exist.
-func (r *reader) fetch(entries []*entry, queue func(*entry)) (found []*entry, err error) {
-	perTransaction := transactionKeys
-	if r.source.cluster { // it must stay in one slot
-		perTransaction = 1
+// readSingly finds the values that have overflowed a pipeline, and reads the others.
+func (r *reader) readSingly(entries []*entry) error {
+	if err := r.reconnect(); err != nil {
+		return err
 	}
-	for group := range slices.Chunk(entries, perTransaction) {
-		r.c.queue("MULTI")
-		for _, e := range group {
-			queue(e)
-			r.c.queue("PTTL", e.key)
-		}
-		r.c.queue("EXEC")
+	if len(entries) == 1 {
+		r.tally.skip(r.db, entries[0].key, tooLarge, "")
+		return nil
 	}
-	begin := time.Now()
-	replies, err := r.c.flush()
-	if err != nil {
-		return nil, err
-	}
-	now := midway(begin)
-	found = make([]*entry, 0, len(entries))
-	for group := range slices.Chunk(entries, perTransaction) {
-		own := replies[:2+2*len(group)]
-		results := own[len(own)-1].Items
-		replies = replies[len(own):]
-		if len(results) != 2*len(group) {
-			if err := r.aborted(group, own); err != nil {
-				return nil, err
-			}
-			continue
-		}
-		for i, e := range group {
-			content, ttl := results[2*i], results[2*i+1]
-			if !r.succeeded(e, content) || !r.succeeded(e, ttl) {
-				continue
-			}
-			e.value, e.expires = valueOf(e.kind, content), time.Time{}
-			ms := number(ttl.Text)
-			if ms == -2 || len(e.words) == 0 {
-				r.tally.vanished()
-				continue
-			}
-			if ms >= 0 {
-				e.expires = now.Add(time.Duration(min(ms, longestTTL.Milliseconds())) * time.Millisecond)
-			}
-			found = append(found, e)
-		}
-	}
-	return found, nil
-}
-
-// aborted handles a transaction that has not run. If the user may not read some of its keys, the others are read again.
-func (r *reader) aborted(group []*entry, replies []resp.Reply) error {
-	refused := func(reply resp.Reply) bool { return reply.Kind == '-' }
-	switch exec := replies[len(replies)-1]; {
-	case refused(replies[0]):
-		return r.c.refusal(replies[0])
-	case !refused(exec):
-		return fmt.Errorf("%s: %w", r.c.name, resp.ErrNoRedis)
-	case !slices.ContainsFunc(replies[:len(replies)-1], refused):
-		return r.c.refusal(exec)
-	}
-	for i, e := range group {
-		if r.succeeded(e, replies[1+2*i]) && r.succeeded(e, replies[2+2*i]) {
-			r.again = append(r.again, e)
+	for one := range slices.Chunk(entries, 1) {
+		if err := r.readWhole(one); err != nil {
+			return err
 		}
 	}
 	return nil
 }
-
-// longestTTL keeps an expiry within the range of unix nanoseconds.
-const longestTTL = 150 * 365 * 24 * time.Hour
 
 // withoutFieldTTLs leaves out hashes whose fields expire. In stint they would stay, and could deny for ever.
 func (r *reader) withoutFieldTTLs(entries []*entry) (kept []*entry, err error) {
@@ -274,7 +219,7 @@ func (r *reader) withoutFieldTTLs(entries []*entry) (kept []*entry, err error) {
 			ttls := replies[0]
 			replies = replies[1:]
 			switch {
-			case strings.HasPrefix(ttls.Text, "ERR unknown command"):
+			case code(ttls) == "ERR": // proxies have their own words for an unknown command; after NOPERM, fields may expire
 				r.source.fieldTTL = false
 			case !r.succeeded(e, ttls):
 				continue
@@ -294,7 +239,8 @@ func (r *reader) deliver(entries []*entry) error {
 	b := &batch{db: r.db, entries: make([]*entry, 0, len(entries))}
 	for i, e := range entries {
 		copies[i], e.words = *e, nil
-		if bytes, longest := copies[i].size(); bytes > maxValueBytes || longest > r.target.maxArgument {
+		bytes, longest := copies[i].size()
+		if bytes > maxValueBytes || longest > r.target.maxArgument || len(copies[i].words) > 2*maxElements {
 			r.tally.skip(r.db, e.key, tooLarge, "")
 		} else {
 			b.entries = append(b.entries, &copies[i])

@@ -33,6 +33,19 @@ type Report struct {
 	Bytes      int64     `json:"bytes"`       // an estimate of the memory that the copied keys take in stint
 	FreeBytes  *int64    `json:"free_bytes"`  // for an import, before this one; nil: no limit
 	Prefixes   []*Prefix `json:"prefixes"`    // the largest among the copied keys
+
+	Warnings []string     `json:"warnings"`        // of keys that the source may have hidden
+	Envoy    *EnvoyReport `json:"envoy,omitempty"` // nil: no key looks like a counter of envoyproxy/ratelimit
+}
+
+// EnvoyReport says what became of the keys that look like counters of envoyproxy/ratelimit, besides being copied.
+type EnvoyReport struct {
+	Converted   int64 `json:"converted"` // stint's rules have counted at least as much
+	Ended       int64 `json:"ended"`     // their window is over
+	Unconverted int64 `json:"unconverted"`
+	Raised      int64 `json:"raised"` // counters of stint that were lower
+
+	Reasons []*Reason `json:"reasons"`
 }
 
 // Reason has the keys that were kept or skipped for one reason.
@@ -80,7 +93,20 @@ const (
 	unadopted
 	unreadable
 	failed
+
+	// These and all later ones are about the conversion of a counter of envoyproxy/ratelimit.
+	envoyAmbiguous
+	envoyNoRules
+	envoyUnreadableRules
+	envoyNoMatch
+	envoyOtherWindow
+	envoyPolicy
+	envoyUndecidable
+	envoyFailed
 )
+
+// EnvoyAmbiguous is the code of the only reason in an EnvoyReport whose keys were converted.
+const EnvoyAmbiguous = "envoy-ambiguous"
 
 var reasons = map[outcome]Reason{
 	counted:    {Code: "changed", Kept: true, Text: "stint has counted on them, or they are not from an import"},
@@ -93,6 +119,17 @@ var reasons = map[outcome]Reason{
 	unadopted:  {Code: "redis-cell", Text: "state of redis-cell, on which this release of stint would fail CL.THROTTLE: upgrade it"},
 	unreadable: {Code: "read-error", Error: true, Text: "the source did not return them"},
 	failed:     {Code: "write-error", Error: true, Text: "stint did not accept them"},
+
+	envoyAmbiguous: {Code: EnvoyAmbiguous, Text: "several descriptors have this key. They shared its count, so each of them continues from it"},
+	envoyNoRules: {Code: "envoy-no-rules", Text: "stint has no Envoy rules, or is older than 0.4. If it replaces envoyproxy/ratelimit, and not only its Redis, " +
+		"their quotas start again: load the rules and import again"},
+	envoyUnreadableRules: {Code: "envoy-rules-error", Error: true, Text: "stint's Envoy rules cannot be read with REVISION GET"},
+	envoyNoMatch: {Code: "envoy-no-match", Error: true, Text: "no descriptor of stint's Envoy rules matches them: load their rules, " +
+		"give CACHE_KEY_PREFIX as --envoy-key-prefix, or leave them out with --match"},
+	envoyOtherWindow: {Code: "envoy-window", Error: true, Text: "their window is not that of their rule: the unit was edited, the request brought a limit, or a clock is wrong"},
+	envoyPolicy:      {Code: "envoy-policy", Error: true, Text: "their descriptor has a policy in place of rate_limit"},
+	envoyUndecidable: {Code: "envoy-undecidable", Error: true, Text: "they are too ambiguous"},
+	envoyFailed:      {Code: "envoy-write-error", Error: true, Text: "stint did not accept their counters"},
 }
 
 const (
@@ -229,10 +266,16 @@ func (t *tally) explain(db int, key string, why outcome, detail string) {
 	}
 	verb := "skipped"
 	r.Keys++
-	if r.Kept {
+	switch {
+	case why == envoyAmbiguous:
+		verb = "converted"
+	case why > envoyAmbiguous:
+		verb = "unconverted"
+		t.report.Envoy.Unconverted++
+	case r.Kept:
 		verb = "kept"
 		t.report.Kept++
-	} else {
+	default:
 		t.report.Skipped++
 	}
 	if len(r.Examples) < maxExamples {
@@ -248,9 +291,10 @@ func (t *tally) explain(db int, key string, why outcome, detail string) {
 }
 
 // finish returns the report, and why it is incomplete. err is that of the last pass.
-func (t *tally) finish(free *int64, err error) (*Report, error) {
+func (t *tally) finish(free *int64, warnings []string, err error) (*Report, error) {
 	r := &t.report
 	r.FreeBytes, r.Reasons, r.Unmatched = free, []*Reason{}, []string{}
+	r.Warnings = append([]string{}, warnings...)
 	r.Databases = slices.AppendSeq([]int{}, maps.Keys(t.filled))
 	slices.Sort(r.Databases)
 	r.Policies = []string{}
@@ -259,11 +303,16 @@ func (t *tally) finish(free *int64, err error) (*Report, error) {
 			r.Policies = append(r.Policies, name)
 		}
 	}
-	var lost int64
+	var lost, unconverted int64
 	for _, why := range slices.Sorted(maps.Keys(t.reasons)) {
-		r.Reasons = append(r.Reasons, t.reasons[why])
-		if t.reasons[why].Error {
-			lost += t.reasons[why].Keys
+		reason := t.reasons[why]
+		list, errs := &r.Reasons, &lost
+		if why >= envoyAmbiguous {
+			list, errs = &r.Envoy.Reasons, &unconverted
+		}
+		*list = append(*list, reason)
+		if reason.Error {
+			*errs += reason.Keys
 		}
 	}
 	r.Prefixes = slices.AppendSeq([]*Prefix{}, maps.Values(t.prefixes))
@@ -279,10 +328,14 @@ func (t *tally) finish(free *int64, err error) (*Report, error) {
 		err = fmt.Errorf("the import is incomplete, and can be repeated: %w", err)
 	case lost > 0:
 		err = fmt.Errorf("the import is incomplete: errors have left out %d of %d keys", lost, r.Matched())
+	case unconverted > 0:
+		err = fmt.Errorf("the import is incomplete: %d counters of envoyproxy/ratelimit were not converted, so their quotas start again", unconverted)
 	case r.Matched() == 0:
 		err = errors.New("no key of the source matches: check its URL, the database and --match")
 	case r.Matched() == r.Skipped:
 		err = errors.New("every key that matches was skipped")
+	case r.Matched() == r.Skipped+r.Expired:
+		err = errors.New("nothing was copied: every key that matches has expired meanwhile, or was skipped")
 	}
 	r.Complete = err == nil
 	return r, err

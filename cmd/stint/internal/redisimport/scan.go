@@ -44,17 +44,13 @@ func (im *importer) scan(ctx context.Context, nodes []node, batches chan<- *batc
 }
 
 func (s *scanner) database(ctx context.Context, addr string, db int) error {
-	c, err := s.source.connect(addr)
+	c, err := s.source.connectDatabase(addr, db)
 	if err != nil {
 		return err
 	}
 	defer c.close()
-	if db != 0 {
-		if _, err := c.do("SELECT", decimal(db)); err != nil {
-			return err
-		}
-	}
-	r := &reader{importer: s.importer, c: c, db: db, emit: func(b *batch) error {
+	r := &reader{importer: s.importer, addr: addr, db: db, emit: func(b *batch) error {
+		s.envoy.collect(b)
 		select {
 		case s.batches <- b:
 			return nil
@@ -62,6 +58,10 @@ func (s *scanner) database(ctx context.Context, addr string, db int) error {
 			return ctx.Err()
 		}
 	}}
+	if err := r.reconnect(); err != nil {
+		return err
+	}
+	defer r.disconnect()
 	scan := []string{"SCAN", "0", "COUNT", decimal(pageKeys)}
 	if len(s.Match) == 1 { // several scans would return a key once for each pattern
 		scan = append(scan, "MATCH", s.Match[0])
@@ -80,7 +80,7 @@ func (s *scanner) database(ctx context.Context, addr string, db int) error {
 		s.visited += pageKeys
 		if time.Since(s.shown) >= quietFor {
 			s.shown = time.Now()
-			s.Progress.Exported(s.tally.matched(), min(99, 100*s.visited/max(s.total, 1)))
+			s.Progress.Exported(s.tally.matched(), s.estimatePercent())
 		}
 		scan[1] = page.Items[0].Text
 		if scan[1] == "0" {
@@ -88,6 +88,14 @@ func (s *scanner) database(ctx context.Context, addr string, db int) error {
 		}
 	}
 	return ctx.Err()
+}
+
+// estimatePercent returns 0 if the source does not say how many keys it has.
+func (s *scanner) estimatePercent() int64 {
+	if s.total == 0 {
+		return 0
+	}
+	return min(99, 100*s.visited/s.total)
 }
 
 // wanted returns the keys of a page that match, and that stint can have.

@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"errors"
 	"fmt"
+	"maps"
 	"net"
 	"slices"
 	"strconv"
@@ -12,7 +13,8 @@ import (
 	"github.com/stint-dev/stint/engine/slot"
 )
 
-// source is a Redis or Valkey, standalone or Cluster.
+// source is a Redis or Valkey, standalone or Cluster. Managed services lack, rename or deny many commands, so the
+// import depends only on SCAN, TYPE, PTTL and those that read a value.
 type source struct {
 	*Options
 	runID    string
@@ -20,6 +22,10 @@ type source struct {
 	hasCell  bool     // it may run redis-cell
 	fieldTTL bool     // it has HPTTL
 	seeds    []string // addresses at which to ask for the topology
+
+	noInfo, noMemory, noTransactions bool // it has rejected INFO, MEMORY USAGE, or reads in MULTI
+
+	warnings []string // of keys that the import may have missed for want of a command
 }
 
 // node is a server whose keys are read.
@@ -37,26 +43,64 @@ func describeSource(o *Options) (*source, error) {
 	}
 	c := newConn("the source", nc, o.Timeout)
 	defer c.close()
-	info, err := c.info()
-	if err != nil {
-		return nil, err
+	info, rejection := c.info()
+	s.noInfo = rejection != nil
+	if s.noInfo && !isRefusal(rejection) {
+		return nil, rejection
 	}
-	s.runID, s.cluster = info["run_id"], info["cluster_enabled"] == "1"
-	switch {
-	case info["redis_mode"] == "sentinel" || info["server_mode"] == "sentinel":
+	if info["redis_mode"] == "sentinel" || info["server_mode"] == "sentinel" {
 		return nil, errors.New("the source is a Sentinel: give the address of its master or of a replica")
-	case s.cluster && o.DB > 0:
-		return nil, fmt.Errorf("the source is a Redis Cluster: leave database %d out of its URL", o.DB)
 	}
 	c.queue("COMMAND", "INFO", "cl.throttle")
 	c.queue("COMMAND", "INFO", "hpttl")
 	replies, err := c.flush()
 	if err != nil {
-		return nil, err
+		return nil, cmp.Or(rejection, err) // a server that rejects a client says why, and closes the connection
+	}
+	if code(replies[0]) == "NOAUTH" {
+		return nil, c.refusal(replies[0])
 	}
 	mayHave := func(i int) bool { return len(replies[i].Items) != 1 || replies[i].Items[0].Kind != '_' }
-	s.hasCell, s.fieldTTL = mayHave(0), mayHave(1)
-	return s, nil
+	s.runID, s.hasCell, s.fieldTTL = info["run_id"], mayHave(0), mayHave(1)
+	s.cluster, err = s.detectCluster(c, info["cluster_enabled"])
+	if s.cluster && o.DB > 0 {
+		return nil, fmt.Errorf("the source is a Redis Cluster: leave database %d out of its URL", o.DB)
+	}
+	return s, err
+}
+
+// slotProbes is the number of keys by which a node shows whether it serves all slots. A node with half of them
+// passes with a probability of 2^-64.
+const slotProbes = 64
+
+// detectCluster reports whether the keys must be read from the masters in CLUSTER SLOTS. enabled is the field
+// cluster_enabled of INFO, or "". A scan of one node of a cluster would look complete.
+func (s *source) detectCluster(c *conn, enabled string) (bool, error) {
+	if enabled == "0" {
+		return false, nil
+	}
+	_, rejection := c.do("CLUSTER", "SLOTS")
+	if !isRefusal(rejection) {
+		return rejection == nil, rejection
+	}
+	for i := range slotProbes {
+		c.queue("PTTL", ledgerKey+decimal(i))
+	}
+	_, err := c.all()
+	switch {
+	case errors.Is(err, errRedirected), isRefusal(err) && enabled == "1":
+		return false, fmt.Errorf("the source is a Redis Cluster, whose masters the import finds with CLUSTER SLOTS: %s", rejection.Error())
+	case isRefusal(err):
+		s.warn("The source does not say whether it is a Redis Cluster. If it is, only this node was read: allow INFO and CLUSTER SLOTS.")
+		return false, nil
+	}
+	return false, err
+}
+
+func (s *source) warn(text string) {
+	if !slices.Contains(s.warnings, text) {
+		s.warnings = append(s.warnings, text)
+	}
 }
 
 // connect reaches a node after the source was reached once, so a failure may be a restart or a failover.
@@ -68,23 +112,34 @@ func (s *source) connect(addr string) (*conn, error) {
 	return newConn("the source at "+addr, nc, s.Timeout), nil
 }
 
-// topology returns the nodes that have all keys between them. It fails while slots are moving.
-func (s *source) topology() ([]node, error) {
-	addrs := []string{s.Source}
-	if s.cluster {
-		var err error
-		if addrs, err = s.masters(); err != nil {
-			return nil, err
-		}
+func (s *source) connectDatabase(addr string, db int) (*conn, error) {
+	c, err := s.connect(addr)
+	if err != nil || db == 0 {
+		return c, err
 	}
-	nodes := make([]node, len(addrs))
-	var covered slot.Set
-	for i, addr := range addrs {
-		var err error
-		nodes[i], err = s.describe(addr, &covered)
+	if _, err := c.do("SELECT", decimal(db)); err != nil {
+		c.close()
+		return nil, err
+	}
+	return c, nil
+}
+
+// topology returns the nodes that have all keys between them. It fails while slots are moving.
+func (s *source) topology() (nodes []node, err error) {
+	masters := map[string][]string{s.Source: nil}
+	if s.cluster {
+		masters, err = s.masters()
 		if err != nil {
 			return nil, err
 		}
+	}
+	var covered slot.Set
+	for _, addr := range slices.Sorted(maps.Keys(masters)) {
+		n, err := s.describe(addr, masters[addr], &covered)
+		if err != nil {
+			return nil, err
+		}
+		nodes = append(nodes, n)
 	}
 	if s.cluster && covered.Len() != slot.Count {
 		return nil, transient{fmt.Errorf("the masters of the source have only %d of %d slots", covered.Len(), slot.Count)}
@@ -101,8 +156,10 @@ func (s *source) unchangedSince(before []node) error {
 	return err
 }
 
-// masters returns the sorted addresses of a cluster's masters, from the first seed that responds.
-func (s *source) masters() (addrs []string, err error) {
+// masters returns the slots of a cluster's masters by their addresses, as spans like "0-8191", from the first seed
+// that responds.
+func (s *source) masters() (spans map[string][]string, err error) {
+	spans = map[string][]string{}
 	for _, seed := range s.seeds {
 		var c *conn
 		if c, err = s.connect(seed); err != nil {
@@ -122,64 +179,98 @@ func (s *source) masters() (addrs []string, err error) {
 				seedHost, _, _ := net.SplitHostPort(seed) // for a node that does not know its own
 				addr := net.JoinHostPort(cmp.Or(n.Items[0].Text, seedHost), n.Items[1].Text)
 				if i == 0 {
-					addrs = append(addrs, addr)
+					spans[addr] = append(spans[addr], r.Items[0].Text+"-"+r.Items[1].Text)
 				}
 				if !slices.Contains(s.seeds, addr) {
 					s.seeds = append(s.seeds, addr)
 				}
 			}
 		}
-		slices.Sort(addrs)
-		return slices.Compact(addrs), nil
+		return spans, nil
 	}
 	return nil, err
 }
 
-// describe asks a node about itself, and adds its slots to covered.
-func (s *source) describe(addr string, covered *slot.Set) (node, error) {
-	n := node{addr: addr, keys: map[int]int64{}}
+// describe asks a node about itself, and adds its slots to covered. spans are its slots according to CLUSTER SLOTS.
+func (s *source) describe(addr string, spans []string, covered *slot.Set) (node, error) {
+	n := node{addr: addr}
 	c, err := s.connect(addr)
 	if err != nil {
 		return n, err
 	}
 	defer c.close()
-	info, err := c.info()
-	if err != nil {
-		return n, err
+	var info map[string]string
+	if !s.noInfo {
+		info, err = c.info()
+		if err != nil {
+			return n, err
+		}
 	}
 	if info["master_link_status"] == "down" {
 		return n, transient{fmt.Errorf("%s is a replica that is not in sync with its master", c.name)}
 	}
-	for name, value := range info {
-		if digits, ok := strings.CutPrefix(name, "db"); ok {
-			if db, err := strconv.Atoi(digits); err == nil && (s.DB == AllDatabases || db == s.DB) {
-				count, _, _ := strings.Cut(strings.TrimPrefix(value, "keys="), ",")
-				n.keys[db] = number(count)
-			}
-		}
-	}
+	n.keys = s.selectDatabases(info)
 	n.state = info["run_id"] + " " + info["role"] + " " + info["master_replid"]
 	if !s.cluster {
 		return n, nil
 	}
 	// Only a node's own line shows the slots that it is migrating, and it does not lag as gossip does.
 	lines, err := c.do("CLUSTER", "NODES")
-	for line := range strings.Lines(lines.Text) {
-		const flags, epoch, slots = 2, 6, 8
-		fields := strings.Fields(line)
-		if len(fields) < slots || !strings.Contains(fields[flags], "myself") {
-			continue
+	if err != nil && !isRefusal(err) {
+		return n, err
+	}
+	epoch, own, found := parseOwnLine(lines.Text)
+	if found {
+		spans = own
+	} else {
+		s.warn("The source does not describe itself in CLUSTER NODES. If it was resharding, keys may be missing: import again afterwards.")
+	}
+	slices.Sort(spans)
+	n.state += fmt.Sprint(" ", epoch, spans)
+	for _, span := range spans {
+		if span[0] == '[' {
+			return n, transient{errors.New("the source is resharding: let that end, or close its open slots with redis-cli --cluster fix")}
 		}
-		n.state += fmt.Sprint(" ", fields[epoch], fields[slots:])
-		for _, span := range fields[slots:] {
-			if span[0] == '[' {
-				return n, transient{errors.New("the source is resharding: let that end, or close its open slots with redis-cli --cluster fix")}
-			}
-			first, last, _ := strings.Cut(span, "-")
-			for at := max(number(first), 0); at <= min(number(cmp.Or(last, first)), slot.Count-1); at++ {
-				covered.Add(uint16(at))
-			}
+		first, last, _ := strings.Cut(span, "-")
+		for at := max(number(first), 0); at <= min(number(cmp.Or(last, first)), slot.Count-1); at++ {
+			covered.Add(uint16(at))
 		}
 	}
-	return n, err
+	return n, nil
+}
+
+// parseOwnLine returns the epoch and the slots of the node that has replied to CLUSTER NODES.
+func parseOwnLine(nodes string) (epoch string, spans []string, found bool) {
+	const flagsField, epochField, slotsField = 2, 6, 8
+	for line := range strings.Lines(nodes) {
+		fields := strings.Fields(line)
+		if len(fields) >= slotsField && strings.Contains(fields[flagsField], "myself") {
+			return fields[epochField], fields[slotsField:], true
+		}
+	}
+	return "", nil, false
+}
+
+// selectDatabases returns the databases to scan, with their numbers of keys if INFO has them.
+//
+// Databases that INFO does not list are not probed, because a proxy may accept SELECT and ignore it.
+func (s *source) selectDatabases(info map[string]string) map[int]int64 {
+	keys := map[int]int64{}
+	for name, value := range info {
+		digits, named := strings.CutPrefix(name, "db")
+		db, err := strconv.Atoi(digits)
+		if named && err == nil {
+			count, _, _ := strings.Cut(strings.TrimPrefix(value, "keys="), ",")
+			keys[db] = number(count)
+		}
+	}
+	switch {
+	case s.DB != AllDatabases:
+		return map[int]int64{s.DB: keys[s.DB]}
+	case len(keys) > 0:
+		return keys
+	case !s.cluster:
+		s.warn("The source lists no databases in INFO, so only database 0 was read. For another one, end the URL with its number, as in /1.")
+	}
+	return map[int]int64{0: 0}
 }

@@ -18,14 +18,15 @@ type kind struct {
 	read   string   // returns the whole value
 	args   []string // of read, after the key
 	write  string
+	scan   string // returns a page of it; "": read takes a range
 }
 
 var (
-	stringKind = &kind{"string", "STRLEN", "GET", nil, "SET"}
-	hashKind   = &kind{"hash", "HLEN", "HGETALL", nil, "HSET"}
-	listKind   = &kind{"list", "LLEN", "LRANGE", []string{"0", "-1"}, "RPUSH"}
-	setKind    = &kind{"set", "SCARD", "SMEMBERS", nil, "SADD"}
-	zsetKind   = &kind{"zset", "ZCARD", "ZRANGE", []string{"0", "-1", "WITHSCORES"}, "ZADD"}
+	stringKind = &kind{"string", "STRLEN", "GET", nil, "SET", ""}
+	hashKind   = &kind{"hash", "HLEN", "HGETALL", nil, "HSET", "HSCAN"}
+	listKind   = &kind{"list", "LLEN", "LRANGE", []string{"0", "-1"}, "RPUSH", ""}
+	setKind    = &kind{"set", "SCARD", "SMEMBERS", nil, "SADD", "SSCAN"}
+	zsetKind   = &kind{"zset", "ZCARD", "ZRANGE", []string{"0", "-1", "WITHSCORES"}, "ZADD", "ZSCAN"}
 
 	kinds = map[string]*kind{"string": stringKind, "hash": hashKind, "list": listKind, "set": setKind, "zset": zsetKind}
 )
@@ -106,11 +107,11 @@ type entry struct {
 	key string
 	value
 	expires time.Time // on this process's monotonic clock; zero: never
-	bytes   int       // at the source, if it was measured
+	bytes   int       // an estimate of its size at the source, for batching
 
 	outcome outcome
 	sent    outcome // what an attempt that got no reply would have done
-	failure string  // stint's reply, if the outcome is failed
+	failure string  // the error that a server has replied for it
 }
 
 // memory estimates what the key takes in stint, with its fingerprint.

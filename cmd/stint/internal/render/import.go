@@ -23,7 +23,17 @@ func (p *Printer) Import(r *redisimport.Report) {
 		}
 	}
 	for _, reason := range r.Reasons {
-		p.importReason(reason)
+		verb := "skipped"
+		if reason.Kept {
+			verb = "kept"
+		}
+		p.importReason(verb, reason)
+	}
+	if r.Envoy != nil {
+		p.importEnvoy(r.Envoy)
+	}
+	for _, warning := range r.Warnings {
+		p.line("\nWarning: %s", warning)
 	}
 	for _, pattern := range r.Unmatched {
 		p.line("\nWarning: no key matches %q.", pattern)
@@ -38,13 +48,27 @@ func (p *Printer) Import(r *redisimport.Report) {
 	if r.WithoutTTL > 0 {
 		p.line("\nWarning: %d of the %d new keys have no TTL, and stint never evicts. If they are not a limiter's, narrow --match.", r.WithoutTTL, r.Copied)
 	}
+	if r.Skipped > 0 {
+		p.line("\nWarning: %d of %d keys are left out. A limiter that uses one of them starts it afresh.", r.Skipped, r.Matched())
+	}
 }
 
-func (p *Printer) importReason(r *redisimport.Reason) {
-	verb := "skipped"
-	if r.Kept {
-		verb = "kept"
+func (p *Printer) importEnvoy(r *redisimport.EnvoyReport) {
+	p.line("\nCounters of envoyproxy/ratelimit: %d converted, %d not converted, %d of past windows; %d raised in stint",
+		r.Converted, r.Unconverted, r.Ended, r.Raised)
+	for _, reason := range r.Reasons {
+		verb := "not converted"
+		if reason.Code == redisimport.EnvoyAmbiguous {
+			verb = "ambiguous"
+		}
+		p.importReason(verb, reason)
 	}
+	if r.Unconverted > 0 {
+		p.line("\nWarning: stint's Envoy service does not see %d of these counters.", r.Unconverted)
+	}
+}
+
+func (p *Printer) importReason(verb string, r *redisimport.Reason) {
 	p.line("\n%d %s: %s", r.Keys, verb, r.Text)
 	for _, e := range r.Examples {
 		text := fmt.Sprintf("  db %d  %s", e.DB, e.Key)

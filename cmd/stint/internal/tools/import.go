@@ -4,12 +4,12 @@ import (
 	"bufio"
 	"cmp"
 	"context"
+	"crypto/tls"
 	"errors"
 	"fmt"
 	"net"
 	"net/url"
 	"os"
-	"regexp"
 	"strings"
 	"time"
 
@@ -23,7 +23,9 @@ import (
 type importCommand struct {
 	Match  []string `whole:"" help:"Only keys that match this pattern, as in SCAN, like 'rl:*'. Repeat it for several. Default: all keys." placeholder:"PATTERN"`
 	DryRun bool     `help:"Write nothing. Show what would be copied, the largest prefixes and the memory that they need."`
-	List   string   `help:"Write every key that is kept or skipped to this file, with the reason." placeholder:"FILE"`
+	List   string   `help:"Write every key that is kept, skipped, ambiguous or not converted to this file, with the reason." placeholder:"FILE"`
+
+	EnvoyKeyPrefix string `help:"CACHE_KEY_PREFIX of envoyproxy/ratelimit, whose counters become those of stint's Envoy rules." placeholder:"PREFIX"`
 
 	SourcePasswordFile string `help:"File whose first line is the password of the source." placeholder:"FILE"`
 	SourcePassword     string `help:"Password of the source. Give it as STINT_SOURCE_PASSWORD, because every user of the machine can read the arguments of a process." placeholder:"PASSWORD"`
@@ -31,20 +33,22 @@ type importCommand struct {
 	SourceCert         string `help:"PEM file of a certificate to show to the source." placeholder:"FILE"`
 	SourceKey          string `help:"PEM file of the key of --source-cert." placeholder:"FILE"`
 	SourceSni          string `help:"Name in the source's certificate. Default: the host of each node." placeholder:"NAME"`
+	SourceInsecure     bool   `help:"Do not check the source's certificate. Anybody who poses as the source gets its password."`
 
-	URL string `arg:"" name:"source" example:"redis://localhost:6379" help:"A Redis or Valkey, or any node of a Redis Cluster: redis://[user@]host[:port][/database], or rediss:// for TLS. Without a database, all are copied, each to the same number."`
+	URL string `arg:"" name:"source" example:"redis://localhost:6379" help:"A Redis or Valkey, or any node of a Redis Cluster: redis://[user@]host[:port][/database][?parameters], rediss:// for TLS, or unix:///path. Without a database, all are copied, each to the same number."`
 
 	Operator
 
-	command  *cli.Command
-	source   *Remote
-	database int
+	command       *cli.Command
+	source        *Remote
+	database      int
+	sourceReached bool // the target is asked first, so until then errors are about the target
 }
 
 // Help stands in --help below the first line.
 func (*importCommand) Help() string {
 	return "It only reads the source, and writes to the stint at --addr. A repeat refreshes the keys that stint has not changed, and keeps the others. " +
-		"Exit code 0: every key that matches is in stint, or is listed as skipped. 1: keys may be missing through an error, or none was found. 2: the options are wrong. See docs/guides/migration.md.\n" + `
+		"Exit code 0: every key that matches is in stint, or is listed as skipped. 1: keys may be missing through an error, none was copied, or counters of envoyproxy/ratelimit do not fit the Envoy rules. 2: the options are wrong. See docs/guides/migration.md.\n" + `
 Examples:
   stint import redis://10.0.0.5:6379 --dry-run          what is there, and does it fit?
   stint import redis://10.0.0.5:6379 --match 'rl:*'     copy the keys of one limiter
@@ -80,40 +84,25 @@ func namesDatabase(addr string) bool {
 	return err == nil && u.Host != "" && strings.Trim(u.Path, "/") != ""
 }
 
-// hostAndPort is a source without a scheme. The port tells it from a stray word, which may be part of a password.
-var hostAndPort = regexp.MustCompile(`^([\w.-]+|\[[[:xdigit:]:.]+\]):\d+(/\d*)?$`)
-
-// redisURL converts the other spellings that applications have in their settings: those of Valkey's clients, of
-// Flask-Limiter for a Cluster, and host:port.
-func redisURL(source string) string {
-	if hostAndPort.MatchString(source) {
-		return "redis://" + source
-	}
-	scheme, rest, _ := strings.Cut(source, "://")
-	switch strings.TrimSuffix(scheme, "+cluster") {
-	case "redis", "valkey":
-		return "redis://" + rest
-	case "rediss", "valkeys":
-		return "rediss://" + rest
-	}
-	return source
-}
-
-// parseSource reads the URL. inAddr says that --addr has named a database.
+// parseSource reads the URL. Options that were given come first. inAddr says that --addr has named a database.
 func (c *importCommand) parseSource(inAddr bool) error {
-	c.URL = redisURL(c.URL)
-	c.source = &Remote{
-		Addr: []string{c.URL}, Requirepass: c.SourcePassword, RequirepassFile: c.SourcePasswordFile,
-		Cacert: c.SourceCacert, Cert: c.SourceCert, Key: c.SourceKey, Sni: c.SourceSni, Timeout: c.Timeout, hint: "check the URL",
+	ownPassword := c.SourcePassword != "" || c.SourcePasswordFile != ""
+	u, err := parseSourceURL(c.URL, ownPassword)
+	if err != nil {
+		return fmt.Errorf("the source: %w", err)
 	}
-	u, err := url.Parse(c.URL)
-	if err != nil || !strings.Contains(c.URL, "://") || c.source.adoptURL() != nil {
-		return fmt.Errorf("the source: %w", errURL)
+	c.source = &u.Remote
+	s := c.source
+	if ownPassword {
+		s.Requirepass, s.RequirepassFile = c.SourcePassword, c.SourcePasswordFile
 	}
-	if c.SourcePassword != "" || c.SourcePasswordFile != "" { // then a single word before the @ is no password
-		c.source.User = u.User.Username()
+	if c.SourceCert != "" {
+		s.Cert, s.Key = c.SourceCert, c.SourceKey
 	}
-	inURL, inOption := namesDatabase(c.URL), c.DB != 0 || c.command.Given("db")
+	s.Insecure = c.SourceInsecure || (s.Insecure && c.SourceCacert == "")
+	s.Cacert, s.Sni = cmp.Or(c.SourceCacert, s.Cacert), cmp.Or(c.SourceSni, s.Sni)
+	s.Timeout, s.hint = c.Timeout, "check the URL"
+	inURL, inOption := u.hasDB, c.DB != 0 || c.command.Given("db")
 	c.database = cmp.Or(c.source.DB, c.DB)
 	switch {
 	case inURL && (inOption || inAddr) && c.source.DB != c.DB:
@@ -130,7 +119,7 @@ func (c *importCommand) run(o *operation) (int, error) {
 	progress := &render.Progress{W: o.stderr, Terminal: o.process.Attended}
 	options := redisimport.Options{
 		Source: strings.TrimPrefix(c.source.Addr[0], tlsPrefix), DialSource: c.dialSource, DialTarget: c.Remote.connection,
-		Timeout: c.Timeout, DB: c.database, Match: c.Match, DryRun: c.DryRun, Progress: progress,
+		Timeout: c.Timeout, DB: c.database, Match: c.Match, DryRun: c.DryRun, EnvoyKeyPrefix: c.EnvoyKeyPrefix, Progress: progress,
 	}
 	closeList := func() error { return nil }
 	if c.List != "" {
@@ -148,6 +137,9 @@ func (c *importCommand) run(o *operation) (int, error) {
 		if refusal.Server != "stint" {
 			err = errors.New("the source wants a password: give it with --source-password-file or STINT_SOURCE_PASSWORD")
 		}
+	}
+	if report == nil && errors.Is(err, redisimport.ErrClosed) && c.sourceReached {
+		err = c.adviseOnTLS(err)
 	}
 	err = errors.Join(err, closeList())
 	if report != nil {
@@ -171,16 +163,52 @@ func (c *importCommand) dialSource(addr string) (net.Conn, error) {
 	var option cli.OptionError
 	switch {
 	case err == nil:
+		c.sourceReached = true
 		return nc, nil
 	case errors.As(err, &option):
 		name := "source-" + strings.Replace(option.Option(), "requirepass", "password", 1)
 		return nil, cli.Invalid(name, strings.TrimPrefix(err.Error(), "--"+option.Option()+": "))
 	case errorCode(err) != "":
-		return nil, fmt.Errorf("the source at %s does not accept the user and password (%s)", addr, errorCode(err))
+		return nil, fmt.Errorf("the source at %s %s", addr, explainAuthError(err))
 	case errors.Is(err, errNoTLS):
 		return nil, fmt.Errorf("the source at %s does not speak TLS: use redis://", addr)
 	}
-	return nil, errors.New("the source: " + err.Error())
+	return nil, errors.New("the source: " + c.adviseOnTLS(err).Error())
+}
+
+// explainAuthError says why the source has replied an error to AUTH. It never quotes the reply, because that to an
+// unknown command repeats the arguments.
+func explainAuthError(err error) string {
+	reply := err.Error()
+	switch {
+	case errorCode(err) == "WRONGPASS", strings.HasPrefix(reply, "ERR invalid password"):
+		return "does not accept the user and password (" + errorCode(err) + ")"
+	case errorCode(err) == "DENIED":
+		return "is in protected mode, and serves only its own machine"
+	case strings.HasPrefix(reply, "ERR max number of clients"):
+		return "has reached its maxclients"
+	case strings.HasPrefix(reply, "ERR wrong number of arguments"):
+		return "has no users: leave the user out of the URL"
+	case strings.Contains(reply, "without any password configured"), strings.Contains(reply, "no password is set"):
+		return "wants no password: leave it out"
+	}
+	return "has replied an error to AUTH (" + errorCode(err) + ")"
+}
+
+// adviseOnTLS adds the way out to an error of a new connection to the source.
+func (c *importCommand) adviseOnTLS(err error) error {
+	secure := strings.HasPrefix(c.source.Addr[0], tlsPrefix)
+	network, _ := errors.AsType[*net.OpError](err)
+	alert := network != nil && network.Op == "remote error" // crypto/tls has no type for it
+	switch {
+	case errors.As(err, new(*tls.CertificateVerificationError)):
+		return fmt.Errorf("%w; give its CA with --source-cacert and its name with --source-sni, or skip the check with --source-insecure", err)
+	case alert:
+		return fmt.Errorf("%w; if it wants a client certificate, give one that it trusts with --source-cert and --source-key", err)
+	case !secure && errors.Is(err, redisimport.ErrClosed):
+		return fmt.Errorf("%w; if it speaks TLS, use rediss://", err)
+	}
+	return errors.New(strings.Replace(err.Error(), "(tls:host:port)", "(rediss://)", 1))
 }
 
 // connection is connect for a caller with its own client.

@@ -1,0 +1,211 @@
+//go:build unix
+
+package cluster
+
+import (
+	"encoding/json"
+	"fmt"
+	"net/http"
+	"os"
+	"path/filepath"
+	"strings"
+	"testing"
+	"time"
+
+	"github.com/stint-dev/stint/cmd/stint/e2e/internal/harness"
+)
+
+const shopRules = `
+domain: my_shop
+descriptors:
+- key: api_key
+  rate_limit: {unit: month, requests_per_unit: 100}
+  descriptors:
+  - {key: path, rate_limit: {unit: month, requests_per_unit: 100}}
+- key: plan
+  value: gold_plus
+  descriptors:
+  - {key: user_id, rate_limit: {unit: week, requests_per_unit: 100}}
+- {key: file, value: "/a_b/*", share_threshold: true, rate_limit: {unit: year, requests_per_unit: 100}}
+- {key: file, value: "/c/*", rate_limit: {unit: day, requests_per_unit: 100}}
+- {key: remote_address, rate_limit: {unit: day, requests_per_unit: 100}}
+- {key: login, rate_limit: {unit: minute, requests_per_unit: 100}}
+- {key: named, policy: api}
+`
+
+const (
+	envoyDay   = 24 * 60 * 60 // seconds, as all units of envoyproxy/ratelimit
+	envoyMonth = 30 * envoyDay
+)
+
+// envoyMigration is a migration to a stint with shopRules.
+type envoyMigration struct{ *migration }
+
+func (b *testbed) envoyMigration(target *node) envoyMigration {
+	m := envoyMigration{b.migration(b.started("redis", nil).Addr(), target)}
+	m.want(0, "", "apply", "--yes", m.file("policies.yaml", apiPolicy(5)), m.file("shop.yaml", shopRules))
+	return m
+}
+
+func (b *testbed) singleEnvoyMigration() envoyMigration {
+	return b.envoyMigration(b.started("n", func(n *node) { n.Config.HTTPAddr = b.Addr() }))
+}
+
+// hit counts as envoyproxy/ratelimit does, and returns the key.
+func (m envoyMigration) hit(joined string, unit int64, hits int) string {
+	key := fmt.Sprint(joined, "_", time.Now().Unix()/unit*unit)
+	m.send(m.source, fmt.Sprint("INCRBY ", key, " ", hits), fmt.Sprint("EXPIRE ", key, " ", unit+123))
+	return key
+}
+
+// leaves sends one hit to Envoy's service, and checks what remains after it. -1 is a denial.
+func (m envoyMigration) leaves(want int, keysAndValues ...string) {
+	m.b.T.Helper()
+	var entries []string
+	for i := 0; i < len(keysAndValues); i += 2 {
+		entries = append(entries, fmt.Sprintf(`{"key": %q, "value": %q}`, keysAndValues[i], keysAndValues[i+1]))
+	}
+	web := &http.Client{Transport: &http.Transport{DialContext: m.b.Dialer(harness.Operator), DisableKeepAlives: true}}
+	body := `{"domain": "my_shop", "descriptors": [{"entries": [` + strings.Join(entries, ",") + `]}]}`
+	response, err := web.Post("http://"+m.node.Config.HTTPAddr+"/json", "application/json", strings.NewReader(body))
+	if err != nil {
+		m.b.T.Fatal(err)
+	}
+	defer response.Body.Close()
+	var decision struct {
+		OverallCode string
+		Statuses    []struct{ LimitRemaining int }
+	}
+	if err := json.NewDecoder(response.Body).Decode(&decision); err != nil || len(decision.Statuses) != 1 {
+		m.b.T.Fatalf("%+v, %v", decision, err)
+	}
+	got := decision.Statuses[0].LimitRemaining
+	if decision.OverallCode != "OK" {
+		got = -1
+	}
+	if got != want {
+		m.b.T.Errorf("%q: %d remain, want %d", keysAndValues, got, want)
+	}
+}
+
+func TestEnvoyRulesContinueFromImportedCounters(t *testing.T) {
+	for name, start := range map[string]func(*testbed) envoyMigration{
+		"one node": (*testbed).singleEnvoyMigration,
+		"shards": func(b *testbed) envoyMigration {
+			s := b.startShards([]int{1, 1}, func(_ int, n *node) { n.Config.HTTPAddr = b.Addr() })
+			s.finish(s.nodes[0], rebalance)
+			return b.envoyMigration(s.nodes[1])
+		},
+	} {
+		t.Run(name, func(t *testing.T) {
+			simulate(t, func(t *testing.T, b *testbed) {
+				m := start(b)
+				m.hit("my_shop_login_eve", 60, 90)
+				during(time.Minute)
+				alice := m.hit("my_shop_api_key_sk_live_alice", envoyMonth, 80)
+				m.hit("my_shop_api_key_a,b=c", envoyMonth, 5000) // denied hits count there
+				m.hit("my_shop_plan_gold_plus_user_id_7", 7*envoyDay, 10)
+				m.hit("my_shop_file_/a_b/*", 365*envoyDay, 20)
+				m.hit("my_shop_file_/c/d_e", envoyDay, 30)
+				m.hit("my_shop_remote_address_2001:db8::1", envoyDay, 40)
+				m.hit("my_shop_remote_address_2001:db8::2", envoyDay, 2)
+
+				const counts = "7 converted, 0 not converted, 1 of past windows; "
+				m.want(0, counts+"6 raised", "import", m.url, "--dry-run")
+				m.holds("KEYS @*", "[]")
+				m.want(0, counts+"6 raised", "import", m.url)
+				m.want(0, counts+"0 raised", "import", m.url)
+				m.leaves(19, "api_key", "sk_live_alice")
+				m.leaves(-1, "api_key", "a,b=c")
+				m.leaves(89, "plan", "gold_plus", "user_id", "7")
+				m.leaves(79, "file", "/a_b/any")
+				m.leaves(69, "file", "/c/d_e")
+				m.leaves(57, "remote_address", "2001:db8::3")
+				m.leaves(99, "login", "eve")
+				m.holds("GET "+alice, "80") // for a service that has only moved its Redis
+
+				// The higher count wins, on either side.
+				m.hit("my_shop_api_key_sk_live_alice", envoyMonth, 10)
+				m.want(0, counts+"1 raised", "import", m.url)
+				m.leaves(9, "api_key", "sk_live_alice")
+				m.leaves(68, "file", "/c/d_e")
+			})
+		})
+	}
+}
+
+func TestAnAmbiguousEnvoyCounterIsListedAndCountsForEachDescriptor(t *testing.T) {
+	simulate(t, func(t *testing.T, b *testbed) {
+		m := b.singleEnvoyMigration()
+		key := m.hit("my_shop_api_key_bob_path_/x", envoyMonth, 50)
+		list := filepath.Join(m.dir, "list")
+		m.want(0, "1 ambiguous", "import", m.url, "--list", list)
+		if text, _ := os.ReadFile(list); string(text) != fmt.Sprintf("converted\tenvoy-ambiguous\t0\t%q\n", key) {
+			t.Errorf("--list has written:\n%s", text)
+		}
+		m.leaves(49, "api_key", "bob", "path", "/x")
+		m.leaves(49, "api_key", "bob_path_/x")
+		m.leaves(99, "api_key", "bob")
+	})
+}
+
+func TestAnEnvoyCounterThatIsNotConvertedFailsTheImport(t *testing.T) {
+	simulate(t, func(t *testing.T, b *testbed) {
+		m := b.singleEnvoyMigration()
+		during(2 * time.Minute) // past the minute that begins with the day
+		for _, c := range []struct {
+			joined string
+			unit   int64
+			want   string
+		}{
+			{"other_api_key_a", envoyMonth, "no descriptor of stint's Envoy rules matches"},
+			{"prod:my_shop_api_key_a", envoyMonth, `it matches with --envoy-key-prefix "prod:"`},
+			{"my_shop_api_key_a", envoyDay, "their window is not that of their rule"},
+			{"my_shop_login_a", envoyDay, "their window is not that of their rule"},
+			{"my_shop_named_a", envoyDay, "has a policy in place of rate_limit"},
+			{"my_shop_api_key_a" + strings.Repeat("_path_a", 20), envoyMonth, "too many ways"},
+		} {
+			key := m.hit(c.joined, c.unit, 50)
+			m.want(1, c.want, "import", m.url, "--match", key)
+		}
+		m.holds("KEYS @*", "[]")
+
+		m.send(m.source, "SET sms_to_phone_5551234567 3 EX 60")
+		m.imports(0, "1 copied", "--match", "sms*")
+
+		m.want(0, "1 converted", "import", m.url, "--match", "prod:*", "--envoy-key-prefix", "prod:")
+		m.leaves(49, "api_key", "a")
+
+		key := m.hit("my_shop_api_key_twice", envoyMonth, 50)
+		m.send(m.source, "SELECT 1")
+		m.hit("my_shop_api_key_twice", envoyMonth, 50)
+		m.want(1, "several databases have this counter", "import", m.url, "--match", key)
+		m.send(m.target, "SET @my_shop:my_shop,api_key=twice text")
+		m.want(1, "WRONGTYPE", "import", m.url+"/1")
+	})
+}
+
+func TestImportWarnsOfEnvoyCountersWithoutRules(t *testing.T) {
+	simulate(t, func(t *testing.T, b *testbed) {
+		m := envoyMigration{singleMigration(b, nil)}
+		key := m.hit("my_shop_api_key_a", envoyMonth, 50)
+		m.want(0, "load the rules and import again", "import", m.url)
+		m.holds("GET "+key, "50")
+	})
+}
+
+func TestImportConvertsEnvoyCountersAsTheUserOfTheGuide(t *testing.T) {
+	guide, err := os.ReadFile("../../../../docs/guides/migration.md")
+	_, rest, found := strings.Cut(string(guide), "\nuser importer ")
+	if !found {
+		t.Fatalf("the guide has no user: %v", err)
+	}
+	rights, _, _ := strings.Cut(rest, "\n")
+	simulate(t, func(t *testing.T, b *testbed) {
+		users := "user default on nopass ~* +@all\nuser importer " + rights + "\nuser older " + rights + " -revision\n"
+		m := b.envoyMigration(b.started("n", func(n *node) { n.Config.ACLFile = b.shell(n).file("users.acl", users) }))
+		m.hit("my_shop_api_key_a", envoyMonth, 50)
+		m.want(1, "cannot be read with REVISION GET", "import", m.url, "--user", "older", "--requirepass", "PASSWORD")
+		m.want(0, "1 raised", "import", m.url, "--user", "importer", "--requirepass", "PASSWORD")
+	})
+}

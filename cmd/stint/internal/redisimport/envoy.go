@@ -1,0 +1,192 @@
+package redisimport
+
+import (
+	"cmp"
+	"context"
+	_ "embed"
+	"maps"
+	"slices"
+	"strings"
+
+	"github.com/stint-dev/stint/engine/limit"
+	"github.com/stint-dev/stint/server/resp"
+	"github.com/stint-dev/stint/server/rules"
+)
+
+var (
+	//go:embed raise.lua
+	raiseScript string
+	raiseSHA    = sha1Hex(raiseScript)
+)
+
+// counterBytes estimates the memory of a fixed window in stint, without its key.
+const counterBytes = 80
+
+// conversion is a counter of stint with the keys that add up to it. There are several if stint spells callers in one
+// way, as it does the addresses of an IPv6 /64.
+type conversion struct {
+	window
+	keys []*envoyKey
+
+	done, raised bool
+}
+
+// convertEnvoyKeys raises the counters of stint's Envoy rules to those of envoyproxy/ratelimit. The keys themselves
+// have been copied too, because that service may go on running with stint as its Redis.
+//
+// Counts above the limit are kept, since an override or a limit that the request brings may be higher than the file's.
+func (im *importer) convertEnvoyKeys(ctx context.Context) error {
+	if len(im.envoy) == 0 {
+		return nil
+	}
+	w := &writer{importer: im}
+	defer w.disconnect()
+	resolver := &envoyResolver{prefix: im.EnvoyKeyPrefix}
+	if err := w.connected(ctx, resolver.load); err != nil {
+		return err
+	}
+	keys := slices.SortedFunc(maps.Values(im.envoy), func(a, b *envoyKey) int {
+		return cmp.Or(strings.Compare(a.name, b.name), cmp.Compare(a.db, b.db))
+	})
+	keys = slices.DeleteFunc(keys, func(k *envoyKey) bool { return !resolver.hasPlausibleStart(k) })
+	if len(keys) == 0 {
+		return nil
+	}
+	conversions := planConversions(resolver, keys)
+	for page := range slices.Chunk(conversions, pageKeys) {
+		err := w.connected(ctx, func(*conn) error { return w.raiseCounters(page) })
+		if err != nil {
+			return err
+		}
+	}
+	im.tally.addConversions(keys, conversions)
+	return nil
+}
+
+// load reads stint's clock, and the Envoy rules of the revision in force.
+func (r *envoyResolver) load(c *conn) (err error) {
+	r.clock, err = readClock(c)
+	if err != nil {
+		return err
+	}
+	c.queue("REVISION", "GET")
+	replies, err := c.flush()
+	if err != nil {
+		return err
+	}
+	revision := replies[0]
+	var files [][]byte
+	for _, file := range field(revision, "files").Items {
+		if field(file, "kind").Text == "envoy-rules" {
+			files = append(files, []byte(field(file, "text").Text))
+		}
+	}
+	noRevision := code(revision) == "INVALID" || strings.HasPrefix(revision.Text, "ERR unknown command")
+	switch {
+	case revision.Kind == '-' && !noRevision:
+		r.noRules, r.failure = envoyUnreadableRules, revision.Text
+	case len(files) == 0:
+		r.noRules = envoyNoRules
+	default:
+		r.rules, err = rules.ParseEnvoy(files...)
+		if err != nil { // the server is of a later release
+			r.noRules, r.failure = envoyUnreadableRules, err.Error()
+		}
+	}
+	return nil
+}
+
+// field returns a value of a map.
+func field(r resp.Reply, name string) resp.Reply {
+	for i := 0; i+1 < len(r.Items); i += 2 {
+		if r.Items[i].Text == name {
+			return r.Items[i+1]
+		}
+	}
+	return resp.Reply{}
+}
+
+// planConversions groups keys by their counters, and gives those without one their outcome.
+func planConversions(r *envoyResolver, keys []*envoyKey) (all []*conversion) {
+	byKey := map[string]*conversion{}
+	for _, k := range keys {
+		for _, w := range r.resolve(k) {
+			c := byKey[w.key]
+			if c == nil {
+				c = &conversion{window: w}
+				byKey[w.key], all = c, append(all, c)
+			}
+			c.keys = append(c.keys, k)
+		}
+	}
+	return slices.DeleteFunc(all, func(c *conversion) bool {
+		mixed := slices.ContainsFunc(c.keys, func(k *envoyKey) bool { return k.db != c.keys[0].db })
+		if mixed { // they are of different deployments
+			c.fail(envoyUndecidable, "several databases have this counter: name one in the URL")
+		}
+		return mixed
+	})
+}
+
+func (c *conversion) fail(why outcome, detail string) {
+	for _, k := range c.keys {
+		k.outcome, k.detail = why, detail
+	}
+}
+
+// raiseCounters runs raise.lua for the conversions that have had no reply yet.
+func (w *writer) raiseCounters(page []*conversion) error {
+	dryRun := "1"
+	if !w.DryRun {
+		dryRun = "0"
+		if err := w.target.checkRoom(w.c); err != nil {
+			return err
+		}
+	}
+	if _, err := w.c.do("SCRIPT", "LOAD", raiseScript); err != nil {
+		return err
+	}
+	page = slices.DeleteFunc(slices.Clone(page), func(c *conversion) bool { return c.done })
+	for _, c := range page {
+		var count int64
+		for _, k := range c.keys {
+			count = min(count+k.count, limit.MaxUnits)
+		}
+		w.c.queue("EVALSHA", raiseSHA, "1", c.key, decimal(c.limit), decimal(c.period), decimal(c.keys[0].start), decimal(count), dryRun)
+	}
+	replies, err := w.c.flush()
+	for i, r := range replies {
+		c := page[i]
+		c.done, c.raised = true, r.Text == "1"
+		if code(r) == "OOM" {
+			return ErrFull
+		} else if r.Kind == '-' {
+			c.fail(envoyFailed, r.Text)
+		}
+	}
+	return err
+}
+
+// addConversions is called when the writers have ended.
+func (t *tally) addConversions(keys []*envoyKey, conversions []*conversion) {
+	report := &EnvoyReport{Reasons: []*Reason{}}
+	t.report.Envoy = report
+	for _, k := range keys {
+		switch k.outcome {
+		case expired:
+			report.Ended++
+			continue
+		case pending, envoyAmbiguous:
+			report.Converted++
+		}
+		if k.outcome != pending {
+			t.explain(k.db, k.name, k.outcome, k.detail)
+		}
+	}
+	for _, c := range conversions {
+		if c.raised {
+			report.Raised++
+			t.report.Bytes += int64(counterBytes + len(c.key))
+		}
+	}
+}

@@ -1,0 +1,119 @@
+package redisimport
+
+import (
+	"errors"
+	"slices"
+	"time"
+
+	"github.com/stint-dev/stint/server/resp"
+)
+
+const (
+	transactionKeys = 100 // Redis serves nobody else during a transaction
+
+	// longestTTL keeps an expiry within the range of unix nanoseconds.
+	longestTTL = 150 * 365 * 24 * time.Hour
+)
+
+// fetch reads each value with its TTL. It returns the keys that still exist, and those for which the source has replied
+// an error.
+//
+// Outside a transaction, a key may expire and start again between the two commands. The TTL is therefore read first:
+// a new value with the old TTL expires at once, while an old count with the new TTL would deny for another window.
+func (r *reader) fetch(entries []*entry, queueRead func(*entry)) (found, rejected []*entry, err error) {
+	replies, now, err := r.readPairs(entries, func(e *entry) {
+		r.c.queue("PTTL", e.key)
+		queueRead(e)
+	})
+	if err != nil {
+		return nil, nil, err
+	}
+	found = make([]*entry, 0, len(entries))
+	var lasting []*entry
+	for i, e := range entries {
+		ttl, content := replies[2*i], replies[2*i+1]
+		ms := number(ttl.Text)
+		e.value, e.expires = valueOf(e.kind, content), time.Time{}
+		switch {
+		case code(content) == "WRONGTYPE":
+			r.again = append(r.again, e)
+		case content.Kind == '-':
+			e.failure, rejected = content.Text, append(rejected, e)
+		case ttl.Kind != ':':
+			e.failure, rejected = ttl.Text, append(rejected, e)
+		case ms == absent || len(e.words) == 0:
+			r.tally.vanished()
+		case ms == never:
+			lasting = append(lasting, e)
+		default:
+			e.expires = now.Add(time.Duration(min(ms, longestTTL.Milliseconds())) * time.Millisecond)
+			found = append(found, e)
+		}
+	}
+	lasting, err = r.confirmNoTTL(lasting)
+	return append(found, lasting...), rejected, err
+}
+
+// confirmNoTTL returns the keys that still have no TTL a round trip later, and has the others read again. Many limiters
+// send EXPIRE after INCR, and a copy from between the two would deny for ever. No transaction of ours prevents that.
+func (r *reader) confirmNoTTL(entries []*entry) ([]*entry, error) {
+	return r.filter(entries, func(e *entry) { r.c.queue("PTTL", e.key) }, func(e *entry, ttl resp.Reply) bool {
+		if number(ttl.Text) != never {
+			r.again = append(r.again, e)
+		}
+		return number(ttl.Text) == never
+	})
+}
+
+// readPairs sends two commands for each key, and returns their replies and when the source ran them.
+//
+// It uses transactions until one fails: Redis 7.0 at maxmemory queues no command, shards behind one address reply
+// CROSSSLOT, and a user may lack MULTI or EXEC. A plain pipeline also tells which keys an error is about.
+func (r *reader) readPairs(entries []*entry, queuePair func(*entry)) ([]resp.Reply, time.Time, error) {
+	if !r.source.noTransactions {
+		begin := time.Now()
+		replies, ok, err := r.readInTransactions(entries, queuePair)
+		if ok || (err != nil && !errors.Is(err, ErrClosed)) { // some proxies answer MULTI by closing the connection
+			return replies, midway(begin), err
+		}
+		r.source.noTransactions = true
+		if err := r.reconnect(); err != nil { // after an unknown EXEC, the old connection is still in its transaction
+			return nil, time.Time{}, err
+		}
+	}
+	for _, e := range entries {
+		queuePair(e)
+	}
+	begin := time.Now()
+	replies, err := r.c.flush()
+	return replies, midway(begin), err
+}
+
+// readInTransactions is not ok if any command has failed for another reason than the type of its key.
+func (r *reader) readInTransactions(entries []*entry, queuePair func(*entry)) (results []resp.Reply, ok bool, err error) {
+	perTransaction := transactionKeys
+	if r.source.cluster { // it must stay in one slot
+		perTransaction = 1
+	}
+	for group := range slices.Chunk(entries, perTransaction) {
+		r.c.queue("MULTI")
+		for _, e := range group {
+			queuePair(e)
+		}
+		r.c.queue("EXEC")
+	}
+	replies, err := r.c.flush()
+	if err != nil {
+		return nil, false, err
+	}
+	results = make([]resp.Reply, 0, 2*len(entries))
+	for group := range slices.Chunk(entries, perTransaction) {
+		exec := 1 + 2*len(group)
+		if len(replies[exec].Items) != 2*len(group) {
+			return nil, false, nil
+		}
+		results, replies = append(results, replies[exec].Items...), replies[exec+1:]
+	}
+	isFailure := func(reply resp.Reply) bool { return reply.Kind == '-' && code(reply) != "WRONGTYPE" }
+	return results, !slices.ContainsFunc(results, isFailure), nil
+}

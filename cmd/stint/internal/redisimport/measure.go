@@ -1,0 +1,128 @@
+package redisimport
+
+import (
+	"errors"
+	"slices"
+
+	"github.com/stint-dev/stint/server/resp"
+)
+
+const (
+	pageElements = 256 // of one page of a collection
+	elementBytes = 64  // is assumed of a collection that is too short to be measured
+)
+
+// measure returns the keys that are not known to be too large, so that the source is spared huge replies. Sizes are only
+// hints: a key for which a command fails is still read, within the bound of the connection.
+func (r *reader) measure(entries []*entry) ([]*entry, error) {
+	// Elements are counted first, because MEMORY USAGE visits each of them.
+	lengths, err := r.askNumbers(entries, func(e *entry) { r.c.queue(e.kind.length, e.key) })
+	if err != nil {
+		return nil, err
+	}
+	var collections []*entry
+	for i, e := range entries {
+		length := lengths[i]
+		switch {
+		case e.kind == stringKind:
+			e.bytes = max(length, shortString)
+		case length > maxElements:
+			e.bytes = maxSourceBytes + 1
+		case length < 0:
+			e.bytes, collections = (pageElements+1)*elementBytes, append(collections, e)
+		default:
+			e.bytes, collections = length*elementBytes, append(collections, e)
+		}
+	}
+	if err := r.measureCollections(collections); err != nil {
+		return nil, err
+	}
+	return slices.DeleteFunc(entries, func(e *entry) bool {
+		most := maxSourceBytes
+		if e.kind == stringKind {
+			most = min(r.target.maxArgument, maxValueBytes)
+		}
+		if e.bytes > most {
+			r.tally.skip(r.db, e.key, tooLarge, "")
+		}
+		return e.bytes > most
+	}), nil
+}
+
+// askNumbers sends a command for each key, and returns its replies, with -1 for an error.
+func (r *reader) askNumbers(entries []*entry, queue func(*entry)) ([]int, error) {
+	for _, e := range entries {
+		queue(e)
+	}
+	replies, err := r.c.flush()
+	numbers := make([]int, len(replies))
+	for i, reply := range replies {
+		numbers[i] = int(number(reply.Text))
+		if reply.Kind == '-' {
+			numbers[i] = -1
+		}
+	}
+	return numbers, err
+}
+
+// measureCollections improves the estimates that were made from the number of elements.
+func (r *reader) measureCollections(entries []*entry) error {
+	if !r.source.noMemory {
+		sizes, err := r.askNumbers(entries, func(e *entry) { r.c.queue("MEMORY", "USAGE", e.key, "SAMPLES", "0") })
+		if err != nil {
+			return err
+		}
+		r.source.noMemory = slices.Contains(sizes, -1)
+		if !r.source.noMemory {
+			for i, e := range entries {
+				e.bytes = sizes[i]
+			}
+			return nil
+		}
+	}
+	for _, e := range entries {
+		if e.bytes <= pageElements*elementBytes {
+			continue
+		}
+		err := r.measureByPages(e)
+		if errors.Is(err, errOversized) {
+			e.bytes = maxSourceBytes + 1
+			err = r.reconnect()
+		}
+		if err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+// measureByPages adds up the words of a collection, until they are too many. The pages are no consistent copy.
+func (r *reader) measureByPages(e *entry) error {
+	bytes, cursor := 0, "0"
+	for first := 0; bytes <= maxSourceBytes && first <= maxElements; first += pageElements {
+		var page resp.Reply
+		var err error
+		if e.kind.scan == "" {
+			page, err = r.c.do(e.kind.read, e.key, decimal(first), decimal(first+pageElements-1))
+		} else {
+			page, err = r.c.do(e.kind.scan, e.key, cursor, "COUNT", decimal(pageElements))
+		}
+		if isRefusal(err) {
+			break
+		} else if err != nil {
+			return err
+		}
+		last := len(page.Items) < pageElements
+		if e.kind.scan != "" && len(page.Items) == 2 {
+			cursor, page = page.Items[0].Text, page.Items[1]
+			last = cursor == "0"
+		}
+		size, _ := value{words: texts(page)}.size()
+		bytes += size
+		if last {
+			break
+		}
+	}
+	e.bytes = max(e.bytes, bytes)
+	return nil
+}

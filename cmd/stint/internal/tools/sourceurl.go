@@ -1,0 +1,223 @@
+package tools
+
+import (
+	"cmp"
+	"errors"
+	"fmt"
+	"net"
+	"net/url"
+	"regexp"
+	"strconv"
+	"strings"
+)
+
+// sourceURL is what the URL of stint import says. It takes the URLs that applications have in their settings.
+// No error quotes a part that could belong to a password.
+type sourceURL struct {
+	Remote
+	hasDB, secure bool
+}
+
+var (
+	errSourceForm     = errors.New("the URL is not redis://[[user]:password@]host[:port][/database][?parameters], or the same with rediss://")
+	errSourcePassword = fmt.Errorf("%w; percent-encode special characters of the password, such as / ? # & and %%", errSourceForm)
+
+	// hostAndPort is a source without a scheme. The port tells it from a stray word, which may be part of a password.
+	hostAndPort = regexp.MustCompile(`^([\w.-]+|\[[[:xdigit:]:.]+\]):\d+(/\d*)?(\?.*)?$`)
+	// moreHosts matches the further nodes of a cluster, which the import finds by itself.
+	moreHosts = regexp.MustCompile(`^([^?#]*:\d+)(?:,[\w.:\[\]-]+)+((?:/\d*)?(?:[?#].*)?)$`)
+)
+
+// parseSourceURL reads a URL. ownPassword says that an option has the password, so that a single word before the @ is a user.
+func parseSourceURL(text string, ownPassword bool) (*sourceURL, error) {
+	if hostAndPort.MatchString(text) {
+		text = "redis://" + text
+	}
+	s := new(sourceURL)
+	scheme, rest, _ := strings.Cut(text, "://")
+	socket := false
+	switch scheme = strings.TrimSuffix(strings.TrimPrefix(strings.ToLower(scheme), "async+"), "+cluster"); scheme {
+	case "redis", "valkey":
+	case "rediss", "valkeys":
+		s.secure = true
+	case "unix", "redis+unix", "valkey+unix", "redis-socket", "redis+socket":
+		socket = true
+	case "sentinel", "redis+sentinel", "redis-sentinel", "rediss+sentinel", "rediss-sentinel":
+		return nil, errors.New("the URL names Sentinels: give the address of their master or of a replica")
+	default:
+		return nil, errSourceForm
+	}
+	u, ok := parseAfterScheme(rest, socket)
+	if !ok {
+		at := strings.LastIndexByte(rest, '@')
+		if _, okWithoutPassword := parseAfterScheme(rest[at+1:], socket); okWithoutPassword {
+			return nil, errSourcePassword
+		}
+		return nil, errSourceForm
+	}
+	password, both := u.User.Password()
+	s.User, s.Requirepass = u.User.Username(), password
+	if !socket && len(u.Path) > 1 {
+		s.DB, _ = strconv.Atoi(u.Path[1:])
+		s.hasDB = true
+	}
+	s.Insecure = u.Fragment == "insecure" // of redis-rs
+	if err := s.adoptQuery(u.RawQuery); err != nil {
+		return nil, err
+	}
+	if !both && !ownPassword && s.Requirepass == "" && s.User == u.User.Username() { // as in redis-cli, a single word is the password
+		s.User, s.Requirepass = "", s.User
+	}
+	addr := net.JoinHostPort(u.Hostname(), cmp.Or(u.Port(), "6379"))
+	switch {
+	case (s.Cert == "") != (s.Key == ""):
+		return nil, errors.New("the URL's parameters ssl_certfile and ssl_keyfile belong together")
+	case socket:
+		addr = "unix:" + u.Path
+	case s.secure:
+		addr = tlsPrefix + addr
+	}
+	s.Addr = []string{addr}
+	return s, nil
+}
+
+// parseAfterScheme is not ok unless the text has a host and at most a database, or else the path of a socket.
+func parseAfterScheme(text string, socket bool) (u *url.URL, ok bool) {
+	u, err := url.Parse("redis://" + moreHosts.ReplaceAllString(text, "$1$2"))
+	if err != nil || (u.Fragment != "" && u.Fragment != "insecure") {
+		return nil, false
+	}
+	if socket {
+		return u, u.Host == "" && len(u.Path) > 1
+	}
+	_, err = strconv.ParseUint(cmp.Or(strings.TrimPrefix(u.Path, "/"), "0"), 10, 31)
+	return u, err == nil && u.Hostname() != ""
+}
+
+// adoptQuery takes the parameters of redis-py, ioredis, go-redis, Lettuce and Ruby's clients.
+func (s *sourceURL) adoptQuery(query string) error {
+	afterPassword := false
+	for pair := range strings.SplitSeq(query, "&") {
+		written, value, _ := strings.Cut(pair, "=")
+		name := normalizeParameter(written)
+		if pair == "" {
+			continue
+		}
+		value, badEscape := url.QueryUnescape(value)
+		err := s.adoptParameter(name, value)
+		unknown := errors.Is(err, errUnknownParameter)
+		switch {
+		case strings.Contains(written, "@"), unknown && strings.Contains(pair, "@"): // a ? in the password has begun the query
+			return errSourcePassword
+		case unknown && afterPassword:
+			return errors.New("a parameter after the URL's password is unknown: remove it, or write an & of the password as %26")
+		case badEscape != nil:
+			return fmt.Errorf("the URL's parameter %.64q has a %% that begins no escape: write it as %%25", written)
+		case err != nil:
+			return fmt.Errorf("the URL's parameter %.64q %w", written, err)
+		}
+		afterPassword = afterPassword || name == "password"
+	}
+	return nil
+}
+
+// normalizeParameter keeps the letters and digits of a name, so that client_name is clientName, and tls[ca] is tls.ca.
+func normalizeParameter(name string) string {
+	name, _ = url.QueryUnescape(name)
+	return strings.Map(func(c rune) rune {
+		if ('a' <= c && c <= 'z') || ('0' <= c && c <= '9') {
+			return c
+		}
+		return -1
+	}, strings.ToLower(name))
+}
+
+var (
+	errUnknownParameter = errors.New("is unknown: remove it, since it may change which server or keys are meant")
+	errContradiction    = errors.New("contradicts another part of the URL: remove one of them")
+
+	// harmlessParameter matches the normalized names of those that only tune a client. Verification of the host's name
+	// is among them: it stays on, and its error names the way out.
+	harmlessParameter = regexp.MustCompile(`timeout|pool|retr(y|ies)|idle|conn|keepalive|buffer|healthcheck|redirect|identity|^route|^enable|^auto|^lib|` +
+		`^(protocol|unstableresp3|clientname|name|id|family|addr|readonly|decoderesponses|encoding(errors)?|charset|nodelay|driver|persistent|` +
+		`maxconcurrentdials|dropbuffersupport|stringnumbers|showfriendlyerrorstack|sslcheckhostname|sslminversion|sslciphers)$`)
+)
+
+// adoptParameter takes one parameter. Its error continues a sentence that begins with the name.
+func (s *sourceURL) adoptParameter(name, value string) error {
+	setOnce := func(field *string) error {
+		if *field != "" && *field != value {
+			return errContradiction
+		}
+		*field = value
+		return nil
+	}
+	switch name {
+	case "db", "database":
+		db, err := strconv.ParseUint(value, 10, 31)
+		if err != nil {
+			return errors.New("is not the number of a database")
+		}
+		if s.hasDB && s.DB != int(db) { // clients disagree on which one wins
+			return errContradiction
+		}
+		s.DB, s.hasDB = int(db), true
+	case "username", "user":
+		return setOnce(&s.User)
+	case "password":
+		return setOnce(&s.Requirepass)
+	case "sslcacerts", "sslparamscafile":
+		return setOnce(&s.Cacert)
+	case "sslcertfile":
+		return setOnce(&s.Cert)
+	case "sslkeyfile":
+		return setOnce(&s.Key)
+	case "tlsservername", "sni":
+		return setOnce(&s.Sni)
+	case "ssl", "tls":
+		on, err := parseSwitch(value)
+		s.secure = s.secure || on
+		return err
+	case "skipverify", "insecure", "insecureskipverify":
+		on, err := parseSwitch(value)
+		s.Insecure = on
+		return err
+	case "sslcertreqs", "verifypeer", "sslverifypeer", "sslverify", "rejectunauthorized", "tlsrejectunauthorized", "verifymode", "sslparamsverifymode":
+		verify, err := parseVerification(value)
+		s.Insecure = !verify
+		return err
+	case "keyprefix", "prefix", "namespace":
+		return errors.New("selects no keys here: remove it, and give the prefix with --match")
+	default:
+		if !harmlessParameter.MatchString(name) {
+			return errUnknownParameter
+		}
+	}
+	return nil
+}
+
+func parseSwitch(value string) (bool, error) {
+	switch strings.ToLower(value) {
+	case "true", "t", "yes", "y", "on", "1":
+		return true, nil
+	case "false", "f", "no", "n", "off", "0":
+		return false, nil
+	}
+	return false, errors.New("is neither true nor false")
+}
+
+// parseVerification reads a mode such as none, CERT_REQUIRED or OpenSSL::SSL::VERIFY_PEER, and reports whether it verifies.
+func parseVerification(value string) (bool, error) {
+	mode := strings.ToLower(value[strings.LastIndexByte(value, '_')+1:])
+	switch mode {
+	case "none":
+		return false, nil
+	case "required", "optional", "peer", "full", "ca", "2":
+		return true, nil
+	}
+	verify, err := parseSwitch(mode)
+	if err != nil {
+		return true, errors.New("is neither none nor required")
+	}
+	return verify, nil
+}
