@@ -73,6 +73,13 @@ func TestImportTakesTheURLsOfApplications(t *testing.T) {
 	}
 }
 
+func TestAddrDoesNotBlameThePasswordForAQuery(t *testing.T) {
+	r := Remote{Addr: []string{"rediss://:s3cret@host?ssl_cert_reqs=none"}}
+	if said := fmt.Sprint(r.Validate()); !strings.Contains(said, "has parameters") || strings.Contains(said, "s3cret") {
+		t.Error(said)
+	}
+}
+
 // FuzzSourceURL puts text before a password that was not escaped. The password is then read whole, or not shown.
 func FuzzSourceURL(f *testing.F) {
 	for _, seed := range []string{"", "1?", "1?a=", "1#", "1/", "@a?", "%", "1,"} {

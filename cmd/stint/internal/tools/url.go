@@ -18,6 +18,9 @@ func (r *Remote) adoptURL() error {
 	if !strings.Contains(r.Addr[0], "://") {
 		return nil
 	}
+	if _, query, has := strings.Cut(strings.Join(r.Addr, ","), "?"); has && !strings.Contains(query, "@") {
+		return errors.New("the URL has parameters: remove the ? and what follows it, and give options such as --db and --insecure")
+	}
 	u, err := url.Parse(r.Addr[0])
 	if err != nil || (u.Scheme != "redis" && u.Scheme != "rediss") || u.Hostname() == "" || strings.ContainsAny(r.Addr[0], "?#") ||
 		strings.Contains(strings.Join(r.Addr[1:], ""), "@") { // a comma in the password has split the list
