@@ -23,7 +23,6 @@ func TestImportOverTLS(t *testing.T) {
 		{1, "or skip the check with --source-insecure", []string{"rediss://" + addr}},
 		{1, "--source-insecure", []string{"rediss://" + addr + "?ssl_cert_reqs=none", "--source-cacert", a.File, "--source-sni", "other.test"}},
 		{1, "with --source-cert and --source-key", []string{"rediss://" + addr, "--source-insecure"}},
-		{1, "rediss://", []string{"redis://" + addr}},
 		{1, "does not speak TLS", []string{"rediss://" + source.Addr}},
 		{0, "1 copied", []string{"rediss://" + addr, "--source-cacert", a.File, "--source-cert", cert, "--source-key", key}},
 		{0, "1 unchanged", []string{"rediss://" + addr, "--source-insecure", "--source-cert", cert, "--source-key", key}},

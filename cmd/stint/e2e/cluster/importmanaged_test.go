@@ -225,3 +225,12 @@ func TestImportBlamesThePasswordOnlyIfItIsWrong(t *testing.T) {
 		}
 	})
 }
+
+func TestImportSuggestsTLSIfTheSourceHangsUpAtOnce(t *testing.T) {
+	simulate(t, func(t *testing.T, b *testbed) {
+		m := singleMigration(b, nil)
+		m.throughProxy(replying(hangUp, "INFO AUTH"))
+		m.want(1, "rediss://", "import", m.url)
+		m.want(1, "rediss://", "import", m.url, "--source-password", "x")
+	})
+}
