@@ -88,8 +88,8 @@ func (c *Command) read(line []string) error {
 		case flag == "--":
 			return c.take(append(words, line[i+1:]...), line)
 		case !strings.HasPrefix(flag, "-"), line[i] == "-" && len(c.args) > 0 && c.args[len(c.args)-1].has("stdin"):
-			if len(c.args) > 0 && c.args[0].isList() && !c.args[0].has("mixed") { // the rest belongs to the argument, even if it looks like an option
-				return c.take(line[i:], line)
+			if len(c.args) > 0 && c.args[0].isList() && !c.args[0].has("mixed") {
+				return c.takeVerbatim(line[i:], line)
 			}
 			words = append(words, line[i])
 			continue
@@ -110,6 +110,25 @@ func (c *Command) read(line []string) error {
 		}
 		o.set(text, "")
 		o.typed = name
+	}
+	return c.take(words, line)
+}
+
+// takeVerbatim sets a list of arguments that takes the rest of the line, including words like -1 and --x. One of the
+// command's own options is rejected there, unless -- precedes it. As an argument, a misplaced --addr would send a DEL to
+// the wrong server. As an option, a key that a script has from a stranger could choose the server, or turn a denial into
+// the exit code 0 of --help.
+func (c *Command) takeVerbatim(words, line []string) error {
+	for i, word := range words {
+		if word == "--" && i+1 < len(words) { // as the last word it has nothing to escape, so it is an argument
+			return c.take(slices.Concat(words[:i], words[i+1:]), line)
+		}
+		flag, _, _ := strings.Cut(word, "=") // the value may be a password
+		name, long := strings.CutPrefix(flag, "--")
+		builtIn := slices.Contains([]string{"--help", "-h", "--version", "-v"}, word)
+		if builtIn || (long && c.option(name) != nil) {
+			return fmt.Errorf("%s is an option of stint, so nothing was sent: put it right after \"stint %s\", or write -- before it if it is an argument", flag, c.Name)
+		}
 	}
 	return c.take(words, line)
 }
