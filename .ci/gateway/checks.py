@@ -38,10 +38,10 @@ class Caller:
         self.address = f"127.0.1.{number}"
         self.key = {"X-Api-Key": f"key-{number}"}
 
-    def ask(self, path="/", method="GET", headers=None, source=None):
+    def ask(self, path="/", method="GET", headers=None, source=None, body=None):
         connection = http.client.HTTPConnection("127.0.0.1", self.port, DEADLINE, (source or self.address, 0))
         with contextlib.closing(connection):
-            connection.request(method, path, headers=headers or {})
+            connection.request(method, path, body, headers or {})
             answer = connection.getresponse()
             answer.text = answer.read().decode()
             return answer

@@ -25,11 +25,21 @@ class API(http.server.BaseHTTPRequestHandler):
 
     def do_GET(self):
         self.server.requests.append(self.headers)
+        self.read_body()
         self.send_response(200)
         self.send_header("Content-Length", "0")
         self.end_headers()
 
     do_POST = do_GET
+
+    def read_body(self):
+        """Closing a connection with unread data would reset it, and the gateway could lose the response."""
+        if self.headers["Transfer-Encoding"] != "chunked":
+            self.rfile.read(int(self.headers["Content-Length"] or 0))
+            return
+        while size := int(self.rfile.readline(), 16):
+            self.rfile.read(size + 2)
+        self.rfile.readline()
 
     def log_message(self, *_):
         pass

@@ -7,6 +7,7 @@ core.register_action("stint", {"http-req"}, function(txn)
       table.insert(headers[name], values[i])
     end
   end
+  headers["x-forwarded-content-length"] = headers["transfer-encoding"] or headers["content-length"] -- a number, or "chunked"
   for _, name in ipairs({"connection", "content-length", "expect", "transfer-encoding", "upgrade"}) do
     headers[name] = nil
   end

@@ -26,10 +26,15 @@ http:
           X-Forwarded-Host: ""
           X-Forwarded-Method: ""
           X-Forwarded-Uri: ""
+          X-Forwarded-Content-Length: ""
     stint-check:
       forwardAuth:
         address: http://127.0.0.1:6380/check
         trustForwardHeader: true # only from trustedIPs: the entry point drops the X-Forwarded-For of others
+        # If a rule has "cost: header:Content-Length", add these lines. Traefik tells the length only by sending the body,
+        # which it holds in memory. It rejects a body of more than maxBodySize bytes.
+        #     forwardBody: true
+        #     maxBodySize: 10485760
     stint-after:
       headers:
         customRequestHeaders:

@@ -20,6 +20,7 @@ var checkings = sync.Pool{New: func() any { return new(checking) }}
 // reset lets go of the request and the rules.
 func (c *checking) reset() {
 	c.Reset()
+	c.body = nil
 	clear(c.matches)
 	c.keys, c.matches, c.limits, c.names = c.keys[:0], c.matches[:0], c.limits[:0], c.names[:0]
 }

@@ -1,25 +1,63 @@
 package gateway
 
 import (
+	"io"
+	"net/http"
 	"strconv"
 	"strings"
 
 	"github.com/stint-dev/stint/engine/limit"
+	"github.com/stint-dev/stint/server/internal/check"
+	"github.com/stint-dev/stint/server/internal/httpmatch"
 	"github.com/stint-dev/stint/server/rules"
 )
 
-// cost returns what the request costs under a rule: at least 1, because no request is free. Of a repeated header the
-// largest value counts, since one may be the caller's. ok is false if a value is no number.
-func (q *request) cost(r *rules.Request) (cost int64, ok bool) {
+// forwardedLength is the header in which a gateway passes on the Content-Length of its caller's request. A check
+// usually has no body, so it cannot have that header itself.
+const forwardedLength = "X-Forwarded-Content-Length"
+
+// cost returns what the request costs under a rule: at least 1, because no request is free. ok is false if the header
+// with the cost is missing or unusable, and cause then says which.
+func (q *request) cost(r *rules.Request) (cost int64, cause check.WiringCause, ok bool) {
 	if r.CostFrom == "" {
-		return r.Cost, true
+		return r.Cost, 0, true
 	}
-	cost, ok = 1, true
-	for _, line := range r.CostsIn(q.Header) {
-		n, readable := parseCost(line)
-		cost, ok = max(cost, n), ok && (readable || line == "")
+	cost, found, readable := largestCost(r.CostsIn(q.Header))
+	switch {
+	case !readable:
+		return max(cost, 1), check.WiringBadCost, false
+	case strings.EqualFold(r.CostFrom, "Content-Length"):
+		cost, ok = q.contentLength(cost)
+		return max(cost, 1), check.WiringNoContentLength, ok
 	}
-	return cost, ok
+	return max(cost, 1), check.WiringNoCost, found
+}
+
+// contentLength returns the length of the caller's body. own is the Content-Length of the check, for a gateway that
+// forwards the body. The larger one counts, because the forwarded header may be the caller's forgery. An own length of
+// 0 says nothing: gateways send it with checks that have no body.
+func (q *request) contentLength(own int64) (length int64, known bool) {
+	if q.body != nil { // Traefik can only forward the body, and does so in chunks
+		q.bodyLength, _ = io.Copy(io.Discard, q.body) // readTimeout bounds it; after an error, what has arrived counts
+		q.body = nil
+	}
+	own = max(own, q.bodyLength)
+	length, found, readable := largestCost(q.Header[forwardedLength])
+	bodyless := q.Known&httpmatch.Method != 0 && q.Method != http.MethodPost && q.Method != http.MethodPut && q.Method != http.MethodPatch
+	return max(length, own), own > 0 || (readable && (found || bodyless))
+}
+
+// largestCost reads the lines of a header. The largest value counts, since one may be the caller's. found says that a
+// line is not empty, and readable that all of those are numbers.
+func largestCost(lines []string) (cost int64, found, readable bool) {
+	readable = true
+	for _, line := range lines {
+		if line != "" {
+			n, ok := parseCost(line)
+			cost, found, readable = max(cost, n), true, readable && ok
+		}
+	}
+	return cost, found, readable
 }
 
 // parseCost reads a number as programs print it, like 900, 900.0 or 9e+02. It rounds up, to at most limit.MaxUnits.

@@ -21,7 +21,9 @@ type Match struct {
 	Limit     ask.Limit   // what is checked; without a Policy if the rule passes or refuses the request
 	BadCost   bool        // the header that has the cost is no number
 
-	former legacykey.Key
+	former      legacykey.Key
+	costUnknown bool              // the header that has the cost is missing or unusable
+	costCause   check.WiringCause // why, if costUnknown
 }
 
 // Refuses reports whether the rule refuses the request for lack of its key. No limit is checked then.
@@ -50,8 +52,8 @@ func (q *request) appendMatches(to []Match, all []rules.Request) []Match {
 			q.chooseLimit(m)
 			if h := q.checker; h != nil {
 				legacykey.Choose(h.Asker, &m.Limit, m.former)
-				if m.BadCost {
-					h.Asker.Wiring.Report(h.Log, check.WiringBadCost, "rule", rule.Name, "header", rule.CostFrom)
+				if m.costUnknown {
+					h.Asker.Wiring.Report(h.Log, m.costCause, "rule", rule.Name, "header", rule.CostFrom)
 				}
 			}
 			chargeOnce(to[:len(to)-1], m)
@@ -78,8 +80,9 @@ func (q *request) chooseLimit(m *Match) {
 		m.former.Key, m.former.Counter, _, _ = q.keysOf(rule, parts, &s)
 	}
 	spec, name := rule.PolicyFor(q.Header)
-	cost, readable := q.cost(rule)
-	m.Name, m.BadCost, l.Policy, l.Cost, l.Fail, l.From = name, !readable, q.keep(spec), cost, rule.Fail, q.from(rule)
+	cost, cause, known := q.cost(rule)
+	m.costUnknown, m.costCause, m.BadCost = !known, cause, !known && cause == check.WiringBadCost
+	m.Name, l.Policy, l.Cost, l.Fail, l.From = name, q.keep(spec), cost, rule.Fail, q.from(rule)
 	if rule.Shadow {
 		l.Apart = ask.Shadow
 	}

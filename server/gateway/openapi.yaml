@@ -127,13 +127,14 @@ paths:
       summary: Check a gateway's request by the rules
       description: >-
         `X-Forwarded-Method`, `X-Forwarded-Uri` and `X-Forwarded-Host` describe the original request, and rules may read any other header.
-        Any method works. The query and the body of the check are ignored.
+        Any method works. The query of the check is ignored, and of its body only the length can count.
       parameters: &forwarded
       - &for {name: X-Forwarded-For, in: header, schema: {type: string}}
       - &rfc7239 {name: Forwarded, in: header, schema: {type: string}, description: Only with `--forwarded-header forwarded`.}
       - {name: X-Forwarded-Method, in: header, schema: {type: string}}
       - {name: X-Forwarded-Host, in: header, schema: {type: string}}
       - {name: X-Forwarded-Uri, in: header, schema: {type: string}}
+      - {name: X-Forwarded-Content-Length, in: header, schema: {type: string}, description: "For rules with `cost: header:Content-Length`."}
       responses: &byRules
         "200": *passed
         "401": *unauthorized

@@ -1,6 +1,7 @@
 package gateway
 
 import (
+	"io"
 	"net/http"
 	"net/netip"
 	"strings"
@@ -18,6 +19,9 @@ type request struct {
 	keys  []byte // memory of the limits that rules choose for it
 	value []byte // memory of the part of a key that is being spelled
 
+	body       io.Reader // of the check, if its length is unknown and it has not been read
+	bodyLength int64     // what was read of it, bytes
+
 	checker *Handler // nil: the request is only matched, without a store
 }
 
@@ -26,7 +30,10 @@ type request struct {
 // so they are ignored.
 func (h *Handler) readOriginalRequest(q *request, r *http.Request, below string) {
 	o := h.origin(r)
-	q.checker = h
+	q.checker, q.body, q.bodyLength = h, nil, 0
+	if r.ContentLength < 0 {
+		q.body = r.Body
+	}
 	q.Method, q.RawHost, q.Header, q.Client = r.Method, r.Host, r.Header, o.address(r)
 	if o.sure {
 		q.Known |= httpmatch.Client

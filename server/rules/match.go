@@ -312,6 +312,8 @@ func (f *requestsFile) checkName(n *yaml.Node, p Part) {
 	case p.From != "header":
 	case name == "host":
 		f.warn(n, "header:Host always counts as missing: write \"key: host\"")
+	case name == "content-length":
+		f.warn(n, "a gateway's check has no body, so rules do not see the caller's Content-Length: write X-Forwarded-Content-Length")
 	case name == "transfer-encoding":
 		f.warn(n, "Transfer-Encoding is a hop-by-hop header, which rules never see: have the gateway copy it to another header")
 	}

@@ -214,8 +214,10 @@ func (f *requestsFile) rule(n *yaml.Node) {
 		case "cost":
 			r.CostFrom, ok = strings.CutPrefix(text, "header:")
 			if ok && isToken(r.CostFrom) {
-				f.checkName(p.value, Part{"header", r.CostFrom})
 				r.costHeader = http.CanonicalHeaderKey(r.CostFrom)
+				if r.costHeader != "Content-Length" { // for a cost, the forwarded one is read too
+					f.checkName(p.value, Part{"header", r.CostFrom})
+				}
 				continue
 			}
 			r.Cost, ok = limit.ParseUnits([]byte(text))

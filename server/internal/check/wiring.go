@@ -37,6 +37,8 @@ const (
 	WiringHandshake
 	WiringGRPCPort
 	WiringBadCost
+	WiringNoCost
+	WiringNoContentLength
 	numWiringCauses
 )
 
@@ -69,6 +71,8 @@ var wiringCauses = [numWiringCauses]struct{ label, warning string }{
 	WiringHandshake:           {"tls_handshake", "a TLS handshake on --http-addr or --grpc-addr fails: the gateway must trust --tls-cert, and with --tls-ca present a certificate that it accepts"},
 	WiringGRPCPort:            {"grpc_port", "a request to --grpc-addr is not HTTP/2: HTTP checks belong on --http-addr, Redis clients on --addr, and the PROXY protocol must be off"},
 	WiringBadCost:             {"bad_cost", "the header with a rule's cost is no number, so the request costs 1: make the gateway send one like 900"},
+	WiringNoCost:              {"no_cost", "the header with a rule's cost is missing, so the request costs 1: make the gateway send it with every request, or match the rule only where it does"},
+	WiringNoContentLength:     {"no_content_length", "a rule's cost is Content-Length, but the length of a request is unknown, so it costs 1: make the gateway set X-Forwarded-Content-Length, and reject uploads without a length, such as chunked ones, with 411; Traefik needs forwardBody instead"},
 }
 
 // warnEvery is the least time between two warnings for one cause.
