@@ -6,7 +6,6 @@ import (
 	"github.com/stint-dev/stint/engine/limit"
 	"github.com/stint-dev/stint/engine/policy"
 	"github.com/stint-dev/stint/server/internal/check"
-	"github.com/stint-dev/stint/server/internal/input"
 )
 
 // This file reads the arguments of commands on limits, and replies what is wrong with them.
@@ -68,17 +67,4 @@ func (c *Ctx) accept(err *check.SyntaxError, lease bool) bool {
 		c.W.Error(err.Line(lease))
 	}
 	return false
-}
-
-// warnLimit logs a warning if a limit that was just stored allows less than its words suggest, like the rate 1.000/h.
-func (c *Ctx) warnLimit(p *policy.Policy, words [][]byte) {
-	warn := func(text string) {
-		if text != "" && c.Log != nil {
-			c.Log.Warn("a limit may be lower than was meant", "policy", p.Name, "warning", text)
-		}
-	}
-	warn(p.Warning())
-	for _, word := range words {
-		warn(input.RateWarning(string(word)))
-	}
 }

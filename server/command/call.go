@@ -24,7 +24,7 @@ func (c *Ctx) Call(cmd *Command, args [][]byte, db uint8, w resp.Writer) []byte 
 	named, inner := i.named, i.inner
 	*i = Ctx{} // a literal with values would be built on the stack and copied
 	i.Tx, i.by, i.Debug, i.ScriptTime, i.Log, i.table, i.rules = c.Tx, c.by, c.Debug, c.ScriptTime, c.Log, c.table, c.rules
-	i.disputes = c.disputes
+	i.disputes, i.nextInlineWarning = c.disputes, c.nextInlineWarning
 	i.cmd, i.Args, i.DB, i.W, i.named, i.inner, i.Caller = cmd, args, db, w, named, inner, c.Caller
 	i.pin = c.pin
 	if i.named != nil {

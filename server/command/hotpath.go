@@ -3,6 +3,7 @@ package command
 import (
 	"log/slog"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	"github.com/stint-dev/stint/engine"
@@ -90,7 +91,8 @@ type Executor struct {
 	// for each batch.
 	pool sync.Pool
 
-	disputes disputes
+	disputes          disputes
+	nextInlineWarning atomic.Int64 // when warnOfInlineWindow may log again, Unix ns
 }
 
 var _ store.Executor = (*Executor)(nil)
@@ -104,7 +106,7 @@ func (e *Executor) Execute(tx *engine.Tx, requests []store.Request, out []byte) 
 		c = new(Ctx)
 	}
 	c.Tx, c.by, c.W.B, c.Debug, c.ScriptTime, c.Log, c.table = tx, tx, out, e.Debug, e.ScriptTime, e.Log, e.Table
-	c.rules, c.disputes = e.Rules, &e.disputes
+	c.rules, c.disputes, c.nextInlineWarning = e.Rules, &e.disputes, &e.nextInlineWarning
 	commands := e.Table.All
 	ahead := 0 // requests before this one were announced, if that is useful
 	enough := len(out) + store.ReplyBytes

@@ -96,6 +96,9 @@ func window(c *Ctx) {
 		c.W.Error(ErrInvalid("limit", c.Args[2], wantNumber(1, limit.MaxLogLimit)+" for LOG"))
 		return
 	}
+	if o.Mode() != limit.Peek { // stint why peeks at the keys of policies this way
+		c.warnOfInlineWindow(kind, l.Params())
+	}
 	if !c.runWithTerms(kind, l.Params(), &o) {
 		c.decision(c.by.Window(kind, c.Args[1], l, o.Cost, o.Mode()))
 	}

@@ -74,6 +74,9 @@ func (c *Ctx) policy(arg, key []byte) (*engine.Policy, bool) {
 		c.W.Error(wrong)
 		return nil, false
 	}
+	if p == &n.inline {
+		c.warnOfInlineWindow(p.Kind, p.Limit)
+	}
 	n.arg, n.policy = arg, p
 	return p, true
 }

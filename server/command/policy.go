@@ -85,6 +85,9 @@ func policySet(c *Ctx) {
 			log.Warn("a policy keeps less usage history, or none: if that is a mistake, set it back now, and export with stint usage --partial", "policy", old.Name)
 		})
 	}
+	if old != nil {
+		c.warnOfDroppedOptions(&old.Policy, &p)
+	}
 	c.warnLimit(&p, c.Args[3:])
 	c.W.OK()
 }

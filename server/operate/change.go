@@ -11,6 +11,7 @@ import (
 
 	"github.com/stint-dev/stint/engine/limit"
 	"github.com/stint-dev/stint/engine/policy"
+	"github.com/stint-dev/stint/server/internal/policylint"
 )
 
 // ErrNoPolicy says that a key can have no exception.
@@ -204,10 +205,13 @@ func (k *look) warnOfShorterPeriod() {
 	}
 }
 
-// warnOfLimit says why the key's limit may allow less than it states.
+// warnOfLimit says why the key's limit may not do what its numbers suggest.
 func (k *look) warnOfLimit() {
 	var p policy.Policy
-	if policy.ParseInline([]byte(k.spec.inline()), &p) == nil && p.Warning() != "" {
-		k.warn("Its limit may be lower than was meant: %s.", p.Warning())
+	if policy.ParseInline([]byte(k.spec.inline()), &p) != nil {
+		return
+	}
+	if text := policylint.Warning(&p, k.TimeMs*1_000_000); text != "" {
+		k.warn("Its limit may not do what was meant: %s.", text)
 	}
 }

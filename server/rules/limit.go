@@ -4,11 +4,13 @@ import (
 	"bytes"
 	"regexp"
 	"strings"
+	"time"
 
 	"go.yaml.in/yaml/v3"
 
 	"github.com/stint-dev/stint/engine/policy"
 	"github.com/stint-dev/stint/server/internal/input"
+	"github.com/stint-dev/stint/server/internal/policylint"
 )
 
 // inlineLimit reads the limit of a rule, written as in POLICY SET, and returns it as an inline policy. After an error
@@ -29,6 +31,7 @@ func (f *file) inlineLimit(n *yaml.Node) string {
 	for _, word := range words {
 		f.warnRate(n, string(word))
 	}
+	f.warnLimit(n, &p)
 	if verbatim.MatchString(written) {
 		return written
 	}
@@ -42,6 +45,13 @@ var verbatim = regexp.MustCompile(`^(?:(?i:calendar-window:[0-9]+:(?:day|week|mo
 	`[A-Za-z-]+:[0-9]+:(?:[0-9]+|` + verbatimPeriod + `))$`)
 
 const verbatimPeriod = `[0-9]*(?:ms|s|sec|second|m|min|minute|h|hour|d|day|w|week)`
+
+// warnLimit warns if a valid limit may not do what its numbers suggest.
+func (f *file) warnLimit(n *yaml.Node, p *policy.Policy) {
+	if text := policylint.Warning(p, time.Now().UnixNano()); text != "" {
+		f.warn(n, "%s", text)
+	}
+}
 
 // warnRate warns if a word of a valid limit is a rate like 1.000/h.
 func (f *file) warnRate(n *yaml.Node, word string) {

@@ -222,9 +222,7 @@ func (f *policiesFile) policy(name, n *yaml.Node) {
 	for _, w := range algorithm {
 		f.warnRate(w, w.Value)
 	}
-	if text := made.Warning(); text != "" {
-		f.warn(algorithm[1], "%s", text)
-	}
+	f.warnLimit(algorithm[1], &made)
 	made.File = true
 	f.all, f.lines[made.Name] = append(f.all, made), name.Line
 }

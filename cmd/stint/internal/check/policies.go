@@ -20,6 +20,9 @@ func (c *policiesCommand) run(p *cli.Process) int {
 		fmt.Fprintln(p.Stderr, err)
 		return cli.ExitFailure
 	}
+	for _, w := range f.Warnings {
+		fmt.Fprintln(p.Stderr, "warning:", printable(w.String()))
+	}
 	for i := range f.All {
 		fmt.Fprintf(p.Stdout, "%s %s\n", f.All[i].Name, strings.Join(f.All[i].Words(), " "))
 	}

@@ -1,6 +1,7 @@
 package tools
 
 import (
+	"context"
 	"errors"
 	"fmt"
 	"net/http"
@@ -12,6 +13,7 @@ import (
 	"github.com/stint-dev/stint/cmd/stint/internal/cli"
 	"github.com/stint-dev/stint/cmd/stint/internal/render"
 	"github.com/stint-dev/stint/server"
+	"github.com/stint-dev/stint/server/operate"
 	"github.com/stint-dev/stint/server/resp"
 )
 
@@ -23,8 +25,7 @@ const exitRefused = 3
 type callCommand struct {
 	Remote
 
-	// Flags after the command's name belong to the command.
-	Command []string `arg:"" optional:"" name:"command [argument…]" help:"A command of docs/reference/commands.md and its arguments. Put options of stint before it."`
+	Command []string `arg:"" optional:"" name:"command [argument…]" help:"A command of docs/reference/commands.md and its arguments. Put options of stint before it. An argument that is spelled like one of them needs -- before it."`
 }
 
 // callExamples show how to begin.
@@ -32,6 +33,7 @@ const callExamples = `
 Examples:
   stint call POLICY SET api 20 100/m      a burst of 20, then 100 a minute
   stint call LIMIT api alice              may alice go on?
+  stint call --db 1 -- GET "$key"         after --, no word is an option
 `
 
 // Help stands in --help below the first line.
@@ -49,7 +51,7 @@ func (c *callCommand) run(p *cli.Process) (code int, err error) {
 			"\nstint call --help shows the options, docs/reference/commands.md all commands.\n")
 		return cli.ExitUsage, nil
 	}
-	r, err := c.ask()
+	r, warnings, err := c.ask()
 	var refused replyError
 	var option cli.OptionError
 	switch {
@@ -59,6 +61,9 @@ func (c *callCommand) run(p *cli.Process) (code int, err error) {
 		return cli.ExitFailure, errors.New(render.Printable(refused.withAdvice()))
 	case err != nil:
 		return cli.ExitFailure, err
+	}
+	for _, text := range warnings {
+		fmt.Fprintln(p.Stderr, "warning:", render.Printable(text))
 	}
 	args := make([][]byte, len(c.Command))
 	for i, arg := range c.Command {
@@ -114,16 +119,16 @@ func replyNames(args [][]byte) (fields, rows []string) {
 }
 
 // ask connects and has the server run the command.
-func (c *callCommand) ask() (resp.Reply, error) {
+func (c *callCommand) ask() (r resp.Reply, warnings []string, err error) {
 	q, err := c.connect()
 	if err != nil {
-		return resp.Reply{}, err
+		return r, nil, err
 	}
 	defer q.nc.Close()
 	// Only RESP3 tells names and values from a list.
-	r, err := q.ask("HELLO", "3")
+	r, err = q.ask("HELLO", "3")
 	if err == nil {
-		r, err = q.ask(c.Command...)
+		r, warnings, err = c.send(q)
 		if errors.Is(err, errLate) {
 			err = fmt.Errorf("no reply within %v: the command may have been run or not; --timeout waits longer", server.FormatDuration(c.Timeout))
 		}
@@ -131,7 +136,21 @@ func (c *callCommand) ask() (resp.Reply, error) {
 	if refused := replyError(""); err != nil && !errors.As(err, &refused) {
 		err = fmt.Errorf("%s: %w", c.Addr[0], err)
 	}
-	return r, err
+	return r, warnings, err
+}
+
+// send sends the command. The reply to POLICY SET is only OK, so its warnings are worked out here.
+func (c *callCommand) send(q *asker) (r resp.Reply, warnings []string, err error) {
+	setsPolicy := len(c.Command) > 2 && strings.EqualFold(c.Command[0], "POLICY") && strings.EqualFold(c.Command[1], "SET")
+	if !setsPolicy {
+		r, err = q.ask(c.Command...)
+		return r, nil, err
+	}
+	r, warnings, err = operate.SetPolicy(context.Background(), q, c.Command)
+	if r.Kind == '-' {
+		err = replyError(r.Text)
+	}
+	return r, warnings, err
 }
 
 // verdict says what the caller has to do after a decision, nothing if it may go

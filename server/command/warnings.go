@@ -1,0 +1,49 @@
+package command
+
+import (
+	"strings"
+	"time"
+
+	"github.com/stint-dev/stint/engine/limit"
+	"github.com/stint-dev/stint/engine/policy"
+	"github.com/stint-dev/stint/server/internal/policylint"
+)
+
+// This file logs what a valid command probably did not mean. Programs compare the replies, so those cannot say it.
+
+// inlineWarningEvery is the least time between two warnings of an inline limit, which comes with every check, ns.
+const inlineWarningEvery = int64(time.Hour)
+
+// warnLimit logs a warning if a limit that was just stored does not do what its words suggest, like the rate 1.000/h.
+func (c *Ctx) warnLimit(p *policy.Policy, words [][]byte) {
+	if c.Log == nil {
+		return
+	}
+	for _, text := range policylint.Warnings(p, words, c.Tx.Now()) {
+		c.Log.Warn("a limit may not do what was meant", "policy", p.Name, "warning", text)
+	}
+}
+
+// warnOfDroppedOptions logs the options of old that a POLICY SET has left out, and the words that restore them.
+func (c *Ctx) warnOfDroppedOptions(old, next *policy.Policy) {
+	log, dropped := c.Log, policylint.DroppedOptions(old, next, c.Args[3:])
+	if log == nil || dropped == "" {
+		return
+	}
+	c.Tx.After(func() {
+		log.Warn("POLICY SET has dropped the options that it left out: if that is a mistake, set the policy again with them",
+			"policy", old.Name, "dropped", dropped, "was", strings.Join(old.Words(), " "))
+	})
+}
+
+// warnOfInlineWindow logs a very long window that a check spells out.
+func (c *Ctx) warnOfInlineWindow(kind limit.Kind, l limit.Params) {
+	if !policylint.IsLongWindow(kind, l.C) || c.Log == nil || c.nextInlineWarning == nil {
+		return
+	}
+	now, due := c.Tx.Now(), c.nextInlineWarning.Load()
+	if now < due || !c.nextInlineWarning.CompareAndSwap(due, now+inlineWarningEvery) {
+		return
+	}
+	c.Log.Warn("an inline limit may not do what was meant", "command", c.cmd.Name, "warning", policylint.Warning(&policy.Policy{Kind: kind, Limit: l}, now))
+}

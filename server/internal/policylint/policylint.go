@@ -1,0 +1,69 @@
+// Package policylint finds valid policies, and edits of them, that probably do not do what their author meant. Files,
+// commands, the CLI and the admin UI share it, so all of them warn in the same words.
+package policylint
+
+import (
+	"fmt"
+	"slices"
+	"strings"
+	"time"
+
+	"github.com/stint-dev/stint/engine/limit"
+	"github.com/stint-dev/stint/engine/policy"
+	"github.com/stint-dev/stint/server/internal/input"
+)
+
+// longestUsualWindow is the longest month, ns. A longer window is usually meant to run from a key's first request.
+const longestUsualWindow = int64(31 * 24 * time.Hour)
+
+// IsLongWindow reports whether a limit is a window that is aligned to the Unix epoch, and longer than any month. It is
+// cheap enough for the path of a check.
+func IsLongWindow(kind limit.Kind, period int64) bool {
+	return period > longestUsualWindow && (kind == limit.KindFixed || kind == limit.KindSliding)
+}
+
+// Warning says why a limit may not do what its numbers suggest, or returns "". now is Unix time, ns.
+func Warning(p *policy.Policy, now int64) string {
+	period := p.Limit.C
+	if !IsLongWindow(p.Kind, period) {
+		return p.Warning()
+	}
+	refill := "every key gets its whole limit back"
+	if p.Kind == limit.KindSliding {
+		refill = "the usage of every key begins to come back"
+	}
+	length := limit.PeriodString(period)
+	perKey := fmt.Sprintf("sliding-log %d %s", p.Limit.A, length)
+	if p.Limit.A > limit.MaxLogLimit {
+		perKey = fmt.Sprintf("token-bucket %d %[1]d/%s", p.Limit.A, length)
+	}
+	end := time.Unix(0, now-now%period+period).UTC()
+	return fmt.Sprintf("a %s of %s is aligned to 1970, not to a key's first request, so %s on %s UTC: "+
+		"use %s to count from each request, or calendar-window for a month or a year",
+		p.Algorithm(), length, refill, end.Format("2006-01-02 at 15:04"), perKey)
+}
+
+// Warnings returns the Warning of a limit, and those about the words in which it was written.
+func Warnings(p *policy.Policy, words [][]byte, now int64) []string {
+	all := []string{Warning(p, now)}
+	for _, word := range words {
+		all = append(all, input.RateWarning(string(word)))
+	}
+	return slices.DeleteFunc(all, func(text string) bool { return text == "" })
+}
+
+// DroppedOptions returns the options, with their values, that a POLICY SET of these words takes from the policy old by
+// leaving them out. An option that the words set to its default is not among them. It returns "" if there are none.
+func DroppedOptions(old, next *policy.Policy, words [][]byte) string {
+	var dropped []string
+	had, has := old.Words(), next.Words()
+	for _, option := range policy.Options() {
+		name := strings.ToUpper(option.Word)
+		at := slices.Index(had, name)
+		given := slices.ContainsFunc(words, func(word []byte) bool { return strings.EqualFold(string(word), name) })
+		if at >= 0 && !given && !slices.Contains(has, name) {
+			dropped = append(dropped, strings.Join(had[at:at+1+len(option.Params)], " "))
+		}
+	}
+	return strings.Join(dropped, ", ")
+}

@@ -1,0 +1,57 @@
+package operate
+
+import (
+	"cmp"
+	"context"
+	"fmt"
+	"strings"
+	"time"
+
+	"github.com/stint-dev/stint/engine/policy"
+	"github.com/stint-dev/stint/server/internal/policylint"
+	"github.com/stint-dev/stint/server/resp"
+)
+
+// SetPolicy sends a POLICY SET, which must have at least the policy's name, and returns its reply. If that is no error,
+// warnings has what the server only logs, such as the options that the policy has lost. A user who may not read the
+// policy is not told of those.
+func SetPolicy(ctx context.Context, s Server, command []string) (reply resp.Reply, warnings []string, err error) {
+	name := command[2]
+	replies, err := s.Do(ctx, []string{"TIME"}, []string{"POLICY", "GET", name}, command)
+	if err != nil {
+		return reply, nil, err
+	}
+	reply = replies[2]
+	words := bytesOf(command[3:])
+	next, invalid := policy.Parse([]byte(name), words)
+	if reply.Kind == '-' || invalid != nil {
+		return reply, nil, nil
+	}
+	now := time.Now().UnixNano()
+	if replies[0].Kind != '-' {
+		now = moment(replies[0]) * int64(time.Millisecond)
+	}
+	warnings = policylint.Warnings(&next, words, now)
+
+	described := fieldsOf(replies[1])
+	was := cmp.Or(described.text("full_spec"), described.text("spec"))
+	old, invalid := policy.Parse([]byte(name), bytesOf(strings.Fields(was)))
+	if invalid != nil { // the policy is new
+		return reply, warnings, nil
+	}
+	if old.Kind == next.Kind {
+		next.History = old.History // the one option that stays if it is left out
+	}
+	if dropped := policylint.DroppedOptions(&old, &next, words); dropped != "" {
+		warnings = append(warnings, fmt.Sprintf("policy %s no longer has %s, because POLICY SET drops the options that it leaves out. It was: %s", name, dropped, was))
+	}
+	return reply, warnings, nil
+}
+
+func bytesOf(words []string) [][]byte {
+	all := make([][]byte, len(words))
+	for i, word := range words {
+		all[i] = []byte(word)
+	}
+	return all
+}

@@ -1,0 +1,26 @@
+package operate
+
+import (
+	"strings"
+	"testing"
+)
+
+func TestSetPolicyWarns(t *testing.T) {
+	n := newNode(t)
+	for _, step := range [][2]string{
+		{"calendar-window 5 month FAIL closed HISTORY 3", ""},
+		{"calendar-window 6 month", "no longer has FAIL closed, because POLICY SET drops the options that it leaves out. It was: calendar-window 5 month FAIL closed HISTORY 3"},
+		{"calendar-window 7 month", ""},
+		{"fixed-window 7 soon", ""},
+		{"fixed-window 7 1d", "no longer has HISTORY 3,"},
+		{"fixed-window 7 3650d", "on 2039-12-15 at 00:00 UTC"}, // by the server's clock
+	} {
+		reply, warnings, err := SetPolicy(t.Context(), n, strings.Fields("POLICY SET p "+step[0]))
+		n.ok(err)
+		got := strings.Join(warnings, "\n")
+		if !strings.Contains(got, step[1]) || (got == "") != (step[1] == "") || (reply.Text == "OK") == strings.HasSuffix(step[0], "soon") {
+			t.Errorf("%s: %s, %q, want %q", step[0], reply.Text, got, step[1])
+		}
+	}
+	n.has(n.look("p:k").Warnings, "aligned to 1970")
+}
