@@ -76,9 +76,6 @@ func (k *look) explain() {
 		say("Policy %s only watches: it would deny now, and lets everybody pass.", k.Policy)
 	case "quota", "reduced":
 		k.explainQuota(say)
-		if len(k.runs) > 0 && k.runs[0].reason == "shadow" {
-			say("Its last request above the limit still passed, because of SHADOW.")
-		}
 	case "ok":
 		switch {
 		case k.Remaining < k.Limit:
@@ -92,13 +89,16 @@ func (k *look) explain() {
 		case k.seen:
 			say("All %s are left: its earlier requests no longer count.", number(k.Limit))
 		default:
-			say("Nothing is used: all %s are left.", number(k.Limit))
+			say("%s: all %s are left.", nothingUsed, number(k.Limit))
 		}
 		if len(k.runs) > 0 && k.runs[0].reason == "quota" && k.runs[0].wait < 0 && k.runs[0].minute*1000 > k.TimeMs-2*minuteMs {
 			say("A request that costs more than the whole limit was denied: it can never pass.")
 		}
 	default: // open, closed, local
 		say("The server cannot decide now, and treats everybody alike.")
+	}
+	if k.Shadow && !k.Allowed {
+		say("Its last request above the limit passed in shadow mode; one outside that mode would be denied.")
 	}
 	if k.Lent > 0 && !k.onLoan {
 		say("%s.", k.lentText(""))
@@ -123,6 +123,9 @@ func (k *look) explain() {
 }
 
 const minuteMs = 60_000
+
+// nothingUsed begins the sentence about an unused key. It holds only for one database.
+const nothingUsed = "Nothing is used"
 
 // refusedSince counts the refusals of all minutes that began after a moment.
 func (k *look) refusedSince(ms int64) (n int64) {

@@ -15,7 +15,8 @@ import (
 // TopKeys are the keys to look at first.
 type TopKeys struct {
 	TimeMs     int64       `json:"time_ms"`
-	Denied     []Rate      `json:"denied"`            // refused most
+	Denied     []Rate      `json:"denied"`            // refused most, or would be: see Rate.Shadow
+	Cut        bool        `json:"cut,omitempty"`     // keys that are refused less often were not looked at
 	Busy       []Rate      `json:"busy"`              // asked for most
 	Exceptions []Exception `json:"exceptions"`        // made by operators; nil: not known
 	Missing    []string    `json:"missing,omitempty"` // nodes of a cluster that have not said what they know of
@@ -27,11 +28,14 @@ type Rate struct {
 	PerMinute      int64  `json:"per_minute"`
 	ErrorPerMinute int64  `json:"error_per_minute"`
 	BlockedUntilMs int64  `json:"blocked_until_ms,omitempty"`
+	Shadow         bool   `json:"shadow,omitempty"` // the key is in shadow mode, so it is not denied
 }
 
-// topCount is how many keys each list of Top has, exceptionCount how many exceptions.
+// topCount is how many keys each list of Top has, and exceptionCount how many exceptions. The denied keys and those in
+// shadow mode are topCount each, from among the first deniedCount.
 const (
 	topCount       = 20
+	deniedCount    = 100
 	exceptionCount = 100
 )
 
@@ -48,8 +52,7 @@ func Top(ctx context.Context, s Server) (*TopKeys, error) {
 }
 
 func topOf(ctx context.Context, s Server) (*TopKeys, error) {
-	n := strconv.Itoa(topCount)
-	replies, err := run(ctx, s, []string{"TIME"}, []string{"TOP", "DENIED", n}, []string{"TOP", "BUSY", n})
+	replies, err := run(ctx, s, []string{"TIME"}, []string{"TOP", "DENIED", strconv.Itoa(deniedCount)}, []string{"TOP", "BUSY", strconv.Itoa(topCount)})
 	if err != nil {
 		return nil, err
 	}
@@ -59,36 +62,71 @@ func topOf(ctx context.Context, s Server) (*TopKeys, error) {
 	}
 	now := moment(replies[0])
 	top := &TopKeys{TimeMs: now}
-	for i, list := range []*[]Rate{&top.Denied, &top.Busy} {
-		var names []string
-		*list = []Rate{}
-		top.Missing = nil
-		for _, row := range replies[1+i].Items {
-			if integer(at(row, 1)) == 0 { // a node that has not answered
-				top.Missing = append(top.Missing, Escape(at(row, 0).Text))
-				continue
-			}
-			name := at(row, 0).Text
-			if len(name) >= topName { // else nobody could look at it
-				if whole, err := refusedWith(ctx, s, name); err == nil && len(whole) > 0 {
-					name = whole[0]
-				}
-			}
-			names = append(names, name)
-			*list = append(*list, Rate{Key: Escape(name), PerMinute: aMinute(at(row, 1)), ErrorPerMinute: aMinute(at(row, 2))})
-		}
-		states, err := inspect(ctx, s, names)
-		if err != nil {
+	top.Denied, top.Missing = ratesOf(replies[1])
+	top.Cut = len(top.Denied) == deniedCount
+	top.Denied, err = splitDenied(ctx, s, top.Denied, top.Missing != nil)
+	if err != nil {
+		return nil, err
+	}
+	top.Busy, top.Missing = ratesOf(replies[2])
+	if err := completeKeys(ctx, s, top.Busy); err != nil {
+		return nil, err
+	}
+	for _, rates := range [][]Rate{top.Denied, top.Busy} {
+		if err := markBlockedRates(ctx, s, rates, now); err != nil {
 			return nil, err
-		}
-		for j, f := range states {
-			if ms := blockedMs(f); ms > 0 {
-				(*list)[j].BlockedUntilMs = now + ms
-			}
 		}
 	}
 	top.Exceptions = exceptionsOf(overrides, now)
 	return top, nil
+}
+
+// ratesOf reads a reply of TOP. missing are the nodes that have not answered.
+func ratesOf(r resp.Reply) (rates []Rate, missing []string) {
+	rates = []Rate{}
+	for _, row := range r.Items {
+		name := Escape(at(row, 0).Text)
+		if integer(at(row, 1)) == 0 {
+			missing = append(missing, name)
+		} else {
+			rates = append(rates, Rate{Key: name, PerMinute: aMinute(at(row, 1)), ErrorPerMinute: aMinute(at(row, 2))})
+		}
+	}
+	return rates, missing
+}
+
+// completeKeys restores the keys that TOP has cut off, and marks those whose policy or rule is in shadow mode.
+func completeKeys(ctx context.Context, s Server, rates []Rate) error {
+	keys := make([]string, len(rates))
+	for i := range rates {
+		keys[i] = Unescape(rates[i].Key)
+		if len(keys[i]) < topName {
+			continue
+		}
+		if whole, err := refusedWith(ctx, s, keys[i]); err == nil && len(whole) > 0 { // else nobody could look at it
+			keys[i], rates[i].Key = whole[0], Escape(whole[0])
+		}
+	}
+	shadow, err := inShadowByPolicy(ctx, s, keys)
+	for i, key := range keys {
+		rates[i].Shadow = shadow[key]
+	}
+	return err
+}
+
+// markBlockedRates notes until when keys are banned or blocked. In shadow mode neither denies a key.
+func markBlockedRates(ctx context.Context, s Server, rates []Rate, nowMs int64) error {
+	keys := make([]string, len(rates))
+	for i, r := range rates {
+		keys[i] = Unescape(r.Key)
+	}
+	states, err := inspect(ctx, s, keys)
+	for i, f := range states {
+		if ms := blockedMs(f); ms > 0 && !rates[i].Shadow {
+			rates[i].BlockedUntilMs = nowMs + ms
+		}
+	}
+	return err
 }
 
 // Exceptions are those that operators have made for keys that contain part. nowMs is the server's clock.
@@ -199,6 +237,7 @@ type FoundKey struct {
 	Remaining      int64  `json:"remaining"`
 	Refused        bool   `json:"refused,omitempty"`   // now
 	DeniedMs       int64  `json:"denied_ms,omitempty"` // the minute of its last denial. Only the first call says so
+	Shadow         bool   `json:"shadow,omitempty"`    // it would be refused, but passes in shadow mode
 	Value          bool   `json:"value,omitempty"`     // it holds no limit but a value of Redis
 	Unused         bool   `json:"unused,omitempty"`    // nothing is known of it: it is listed so that it can be given an override
 	BlockedUntilMs int64  `json:"blocked_until_ms,omitempty"`
@@ -252,7 +291,7 @@ func search(ctx context.Context, s Server, part, from string) (*Found, error) {
 	cursor, searched, _ := strings.Cut(from, "-")
 	found.Searched, _ = strconv.ParseInt(searched, 10, 64)
 	var names []string
-	deniedMs := map[string]int64{}
+	deniedMs, passedInShadow := map[string]int64{}, map[string]bool{}
 	if from == "" {
 		if names, err = likely(ctx, s, part); err != nil {
 			return nil, err
@@ -265,7 +304,9 @@ func search(ctx context.Context, s Server, part, from string) (*Found, error) {
 		for _, item := range at(r[0], 1).Items {
 			f := fieldsOf(item)
 			names = append(names, f.text("key"))
-			if f.text("reason") != "shadow" {
+			if f.text("reason") == "shadow" {
+				passedInShadow[f.text("key")] = true
+			} else {
 				deniedMs[f.text("key")] = f.number("minute") * 1000
 			}
 		}
@@ -315,6 +356,9 @@ func search(ctx context.Context, s Server, part, from string) (*Found, error) {
 	}
 	// What is malformed as an address can still be a part of keys.
 	if err != nil && (!errors.Is(err, ErrAddress) || (len(found.Keys) == 0 && found.Next == "")) {
+		return nil, err
+	}
+	if err := found.markShadow(ctx, s, passedInShadow); err != nil {
 		return nil, err
 	}
 	return found, nil

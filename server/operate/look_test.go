@@ -42,7 +42,7 @@ func TestWhy(t *testing.T) {
 		{"POLICY SET p 20 100/m\nLIMIT p k 6\nLIMIT p k 15\nLIMIT p k 15", "p:k", "ok", 0, "14 of 20 are left. It was denied twice in the last two minutes."},
 		{"POLICY SET p 1 1/m SHADOW\nLIMIT p k", "p:k", "shadow", 0, "Policy p only watches: it would deny now, and lets everybody pass."},
 		{"POLICY SET p 1 1/m\nLIMIT p k SHADOW\nLIMIT p k SHADOW", "p:k", "quota", 60_000,
-			"The only one is used. One more passes every minute. Its last request above the limit still passed, because of SHADOW."},
+			"The only one is used. One more passes every minute. Its last request above the limit passed in shadow mode; one outside that mode would be denied."},
 		{"POLICY SET p 1 1/m\nOVERRIDE SET p k BLOCK FOR 1h NOTE spam", "p:k", "blocked", 3_600_000, "An operator has blocked this key. Note: spam."},
 		{"POLICY SET p 1 1/m\nOVERRIDE SET p k BLOCK", "p:k", "blocked", 0, "An operator has blocked this key."},
 		{"POLICY SET p 1 1/m\nOVERRIDE SET p k OPEN", "p:k", "exempt", 0, "An operator lets every request of this key pass."},
@@ -193,7 +193,7 @@ func TestSearchAndTop(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	if len(top.Denied) != 1 || top.Denied[0] != (Rate{"api:Acme-Corp", 1, 0, start + 600_000}) || len(top.Busy) != 4 {
+	if len(top.Denied) != 1 || top.Denied[0] != (Rate{"api:Acme-Corp", 1, 0, start + 600_000, false}) || len(top.Busy) != 4 {
 		t.Errorf("%+v", top)
 	}
 	n.do("POLICY SET zoned calendar-window 1000 month TZ Europe/Berlin")

@@ -66,7 +66,7 @@ func (n Node) Do(ctx context.Context, commands ...[]string) ([]resp.Reply, error
 	for i := range skip + len(commands) {
 		reply, err := resp.Read(r)
 		if err != nil {
-			return nil, errors.Join(errors.New("the server has not replied to every command"), err)
+			return nil, errors.Join(errMissingReply, err)
 		}
 		if i >= skip {
 			replies = append(replies, reply)

@@ -41,6 +41,7 @@ type Key struct {
 	Loans int64 `json:"loans,omitempty"` // how many borrowers have them. Holders lists up to 100
 
 	Allowed bool   `json:"allowed"`            // a request of one unit would pass now
+	Shadow  bool   `json:"shadow,omitempty"`   // its limit would deny it, but it passes in shadow mode: see Denied
 	Reason  string `json:"reason,omitempty"`   // the word of LIMIT
 	UntilMs int64  `json:"until_ms,omitempty"` // when a request of one unit passes again, or the exception ends that refuses it; 0: at once, or never by itself
 	Why     string `json:"why,omitempty"`
@@ -64,6 +65,8 @@ type Key struct {
 	// which is the closest to refusing. Empty: Key itself is the only one.
 	Counters []Counter `json:"counters,omitempty"`
 	Warnings []string  `json:"warnings,omitempty"` // which requests an override or a ban of Key misses, or may miss
+
+	OtherDatabases []int `json:"other_databases,omitempty"` // that have usage of the key too, after LookInOtherDatabases
 
 	Shard int `json:"shard,omitempty"` // that has the counter which is described; 0 without shards, and before Locate
 
@@ -156,6 +159,8 @@ func ask(ctx context.Context, s Server, commands ...[]string) ([]resp.Reply, err
 	return replies, err
 }
 
+var errMissingReply = errors.New("the server has not replied to every command")
+
 const errForeignKey = "NOPERM No permissions to access a key"
 
 // probe is ask for keys that were guessed, some of which the user may not read.
@@ -165,7 +170,7 @@ func probe(ctx context.Context, s Server, commands ...[]string) ([]resp.Reply, e
 		return nil, err
 	}
 	if len(replies) != len(commands) {
-		return nil, errors.New("the server has not replied to every command")
+		return nil, errMissingReply
 	}
 	for _, r := range replies {
 		switch word, _, _ := strings.Cut(r.Text, " "); word {

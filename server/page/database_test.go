@@ -1,6 +1,11 @@
 package page
 
-import "testing"
+import (
+	"slices"
+	"testing"
+
+	"github.com/stint-dev/stint/server/operate"
+)
 
 func TestKeysOfAnotherDatabase(t *testing.T) {
 	x := newTester(t)
@@ -9,5 +14,14 @@ func TestKeysOfAnotherDatabase(t *testing.T) {
 		if got := get[struct{ Keys []any }](x, path); len(got.Keys) != want {
 			t.Errorf("%s finds %v, want %d keys", path, got.Keys, want)
 		}
+	}
+}
+
+func TestAKeyThatIsSpentInAnotherDatabase(t *testing.T) {
+	x := newTester(t)
+	x.do("POLICY SET api 1 1/h\nEVAL redis.call('SELECT',3);return(redis.call('LIMIT','api','alice')) 0")
+	k := get[operate.Key](x, "/api/key?key=api:alice&db=1")
+	if !slices.Equal(k.OtherDatabases, []int{3}) || k.Why != "It has no usage in database 1: all 1 are left." || len(k.Warnings) != 1 {
+		t.Errorf("%+v", k)
 	}
 }

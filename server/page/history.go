@@ -61,7 +61,7 @@ type point struct {
 
 // series has what a policy did in each of the last minutes. Minute n is at n modulo 15.
 type series struct {
-	allowed, refused, near, bans [minutes]int64
+	allowed, refused, shadowed, near, bans [minutes]int64
 }
 
 func newHistory(now time.Time) *history {
@@ -110,7 +110,7 @@ func (h *history) next() {
 	}
 	m := h.minute()
 	for name, s := range h.policies {
-		s.allowed[m], s.refused[m], s.near[m], s.bans[m] = 0, 0, 0, 0
+		s.allowed[m], s.refused[m], s.shadowed[m], s.near[m], s.bans[m] = 0, 0, 0, 0, 0
 		if *s == (series{}) {
 			delete(h.policies, name)
 		}
@@ -148,6 +148,7 @@ func (h *history) count(p *point, at time.Time, now *store.NodeCounts) {
 		}
 		s.allowed[m] += d.Allowed
 		s.refused[m] += refused + d.Shadowed
+		s.shadowed[m] += d.Shadowed
 		s.near[m] += d.Near
 		s.bans[m] += d.Bans
 	}

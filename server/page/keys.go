@@ -49,6 +49,7 @@ func (p *Page) serveKeys(w http.ResponseWriter, r *http.Request, who visitor) {
 		if k, err = operate.Look(r.Context(), server, query.Get("key")); err == nil {
 			p.locate(k)
 			nameDatabase(k, server.DB)
+			p.lookInOtherDatabases(r.Context(), k, server, who)
 			v = shownKey{k, !p.mayChange(who, k.Key)}
 		}
 	}
@@ -77,6 +78,14 @@ func (p *Page) serveKeys(w http.ResponseWriter, r *http.Request, who visitor) {
 type shownKey struct {
 	*operate.Key
 	ReadOnly bool `json:"read_only,omitempty"`
+}
+
+// lookInOtherDatabases skips a visitor who lacks the commands for it, because the page asks every second and would fill
+// the ACL log.
+func (p *Page) lookInOtherDatabases(ctx context.Context, k *operate.Key, server operate.Node, who visitor) {
+	if who.Runs(p.node.Commands.Named([]byte("info"))) && who.Runs(p.node.Commands.Named([]byte("select"))) {
+		k.LookInOtherDatabases(ctx, server, server.DB)
+	}
 }
 
 // mayChange reports whether the buttons of a key can be of use to the visitor.

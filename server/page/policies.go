@@ -9,6 +9,7 @@ import (
 
 	"github.com/stint-dev/stint/engine"
 	"github.com/stint-dev/stint/engine/limit"
+	"github.com/stint-dev/stint/server/internal/policylint"
 )
 
 // policyList is what the page shows of the policies.
@@ -28,10 +29,12 @@ type shownPolicy struct {
 	PeriodMs  int64  `json:"period_ms"`      // of the rate, the window or the lease
 	Unit      string `json:"unit"`
 	Shadow    bool   `json:"shadow,omitempty"`
-	Source    string `json:"source"` // file:line, or POLICY SET
+	Source    string `json:"source"`            // file:line, or POLICY SET
+	Warning   string `json:"warning,omitempty"` // why the limit may not do what was meant
 
 	Allowed   []int64 `json:"allowed"`
-	Refused   []int64 `json:"refused"` // under shadow: what would have been
+	Refused   []int64 `json:"refused"`  // under shadow: what would have been
+	Shadowed  []int64 `json:"shadowed"` // those of Refused that passed in shadow mode, which a single check can ask for too
 	NearLimit int64   `json:"near_limit"`
 	Bans      int64   `json:"bans"`
 }
@@ -103,6 +106,7 @@ func (p *Page) shown(of *engine.Policy) shownPolicy {
 	s := shownPolicy{
 		Name: of.Name, Algorithm: of.Algorithm(), Spec: strings.Join(of.Words(), " "), Limit: of.Limit.A, PeriodMs: of.Limit.C / int64(time.Millisecond),
 		Unit: of.Unit.String(), Shadow: of.Shadow, Source: "POLICY SET", Allowed: make([]int64, minutes), Refused: make([]int64, minutes),
+		Shadowed: make([]int64, minutes), Warning: policylint.Warning(&of.Policy, p.now().UnixNano()),
 	}
 	if of.Kind == limit.KindBucket || of.Kind == limit.KindLeak {
 		s.Rate = of.Limit.B
@@ -117,6 +121,7 @@ func (p *Page) shown(of *engine.Policy) shownPolicy {
 		first := p.history.minute() + 1 // the oldest stands behind the newest
 		for i := range minutes {
 			s.Allowed[i], s.Refused[i] = counts.allowed[(first+i)%minutes], counts.refused[(first+i)%minutes]
+			s.Shadowed[i] = counts.shadowed[(first+i)%minutes]
 		}
 		s.NearLimit, s.Bans = sum(counts.near[:]), sum(counts.bans[:])
 	}

@@ -69,6 +69,8 @@ func (p *Printer) until(ms, nowMs int64) string {
 func (p *Printer) state(k *operate.Key) string {
 	in := k.UntilMs - k.TimeMs
 	switch {
+	case k.Shadow && !k.Allowed:
+		return "passes in shadow mode"
 	case k.Allowed:
 		return "passes now"
 	case k.UntilMs == 0:
@@ -84,7 +86,7 @@ func (p *Printer) sentence(k *operate.Key) {
 	switch {
 	case k.Reason == "": // a value of Redis
 		p.line("%s: %s", k.Key, k.Why)
-	case k.Allowed:
+	case !k.Denied():
 		p.line("%s %s. %s", k.Key, p.state(k), k.Why)
 	default:
 		p.line("%s is %s. %s", k.Key, p.state(k), k.Why)
@@ -118,7 +120,7 @@ func (p *Printer) Key(k *operate.Key) {
 	}
 	p.holders(k)
 	p.refusals(k)
-	if !k.Known() {
+	if !k.Known() && k.OtherDatabases == nil {
 		p.line("\nThis key has had no request lately: is it the right one?")
 	}
 	switch {
@@ -142,6 +144,8 @@ func (p *Printer) scope(k *operate.Key) {
 		text := "denied"
 		if c.Allowed {
 			text = fmt.Sprintf("%d of %d left", c.Remaining, c.Limit)
+		} else if c.Shadow {
+			text = "passes in shadow mode"
 		}
 		if c.Shard != 0 {
 			text += fmt.Sprint(", on shard ", c.Shard)
@@ -194,7 +198,11 @@ func (p *Printer) refusals(k *operate.Key) {
 		p.line("\nNo denial is on record since %s.", since)
 		return
 	}
-	p.line("\nDenials since %s, the latest first:", since)
+	if slices.ContainsFunc(k.Events, func(e operate.Event) bool { return e.Reason != "shadow" }) {
+		p.line("\nDenials since %s, the latest first:", since)
+	} else {
+		p.line("\nNo denial is on record since %s. In shadow mode, the latest first:", since)
+	}
 	var times, texts []string
 	for _, r := range periods[:min(len(periods), most)] {
 		text := p.moment(r.FromMs, k.TimeMs)
@@ -261,9 +269,9 @@ func (p *Printer) columns(names, texts []string) {
 // all says whether there are no more.
 func (p *Printer) Keys(keys []*operate.Key, part string, all bool) {
 	slices.SortStableFunc(keys, func(a, b *operate.Key) int {
-		if a.Allowed == b.Allowed {
+		if a.Denied() == b.Denied() {
 			return 0
-		} else if b.Allowed {
+		} else if a.Denied() {
 			return -1
 		}
 		return 1
@@ -271,7 +279,7 @@ func (p *Printer) Keys(keys []*operate.Key, part string, all bool) {
 	refused := 0
 	var names, texts []string
 	for _, k := range keys {
-		if !k.Allowed {
+		if k.Denied() {
 			refused++
 		}
 		names = append(names, k.Key)
@@ -280,7 +288,7 @@ func (p *Printer) Keys(keys []*operate.Key, part string, all bool) {
 		if k.Reason != "" { // else it is a value of Redis
 			text = p.state(k) + ": " + text
 		}
-		if k.Allowed && k.DeniedMs > 0 {
+		if !k.Denied() && k.DeniedMs > 0 {
 			text += "; last denied " + p.Moment(k.DeniedMs, k.TimeMs)
 		}
 		texts = append(texts, text)
@@ -299,13 +307,25 @@ func (p *Printer) Keys(keys []*operate.Key, part string, all bool) {
 
 // Top writes which keys are refused and asked for most, and the exceptions.
 func (p *Printer) Top(t *operate.TopKeys) {
+	denied := slices.DeleteFunc(slices.Clone(t.Denied), func(r operate.Rate) bool { return r.Shadow })
+	shadowed := slices.DeleteFunc(slices.Clone(t.Denied), func(r operate.Rate) bool { return !r.Shadow })
+	nobody := "Nobody is denied."
+	if t.Cut {
+		nobody = "No key is denied as often as those in shadow mode would be."
+	}
 	example := ""
 	for _, list := range []struct {
 		title, none string
 		rates       []operate.Rate
-	}{{"Denied most, a minute:", "Nobody is denied.", t.Denied}, {"Checked most, a minute:", "There are no requests.", t.Busy}} {
+	}{
+		{"Denied most, a minute:", nobody, denied},
+		{"Over the limit but allowed in shadow mode, a minute:", "", shadowed},
+		{"Checked most, a minute:", "There are no requests.", t.Busy},
+	} {
 		if len(list.rates) == 0 {
-			p.line("%s\n", list.none)
+			if list.none != "" {
+				p.line("%s\n", list.none)
+			}
 			continue
 		}
 		p.line("%s", list.title)

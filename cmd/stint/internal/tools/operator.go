@@ -28,6 +28,7 @@ type Operator struct {
 type operation struct {
 	render.Printer
 	*asker
+	db      int           // that is selected
 	timeout time.Duration // of each answer
 	json    bool
 	stderr  io.Writer
@@ -70,7 +71,7 @@ func operatorCommand(name, help string, fields any, o *Operator, failed int, run
 			defer q.nc.Close()
 			var code int
 			printer := render.Printer{W: p.Stdout, Zone: time.Local, Reach: reach(c), Password: passwordTyped(c)}
-			code, err = run(&operation{printer, q, o.Timeout, o.JSON, p.Stderr, p})
+			code, err = run(&operation{printer, q, o.DB, o.Timeout, o.JSON, p.Stderr, p})
 			if err == nil {
 				return code, nil
 			}

@@ -48,6 +48,12 @@ func (c *unblockCommand) run(o *operation) (int, error) {
 		return 0, err
 	}
 	forgot, err := operate.Lift(context.Background(), o, key, c.Reset)
+	if err != nil && !before.Known() {
+		before.LookInOtherDatabases(context.Background(), o, o.db)
+		if others := before.OtherDatabases; others != nil {
+			err = fmt.Errorf("%s has no usage in database %d, but in database %d: to unblock it there, use --db %[3]d", key, o.db, others[0])
+		}
+	}
 	if err != nil {
 		return 0, err
 	}
@@ -265,6 +271,7 @@ func (o *operation) changed(key, end string, forgot int64, warnings ...string) (
 		return 0, fmt.Errorf("it is done, but how the key is now is not known: %w", err)
 	}
 	k.SayForgotten(forgot)
+	k.LookInOtherDatabases(context.Background(), o, o.db)
 	for _, w := range append(warnings, k.LoansWarning()) {
 		if w != "" && !slices.Contains(k.Warnings, w) {
 			k.Warnings = append(k.Warnings, w)

@@ -36,7 +36,7 @@ type whyCommand struct {
 func (*whyCommand) Help() string {
 	return "It says whether a key is denied now, why and until when, in which minutes it was denied, and by which commands you can " +
 		"change that. If several keys contain KEY, it lists them, the recently denied first. " +
-		"Exit code 0: the key passes now, as does an unused key of a policy. 1: it is denied, or one of several is. " +
+		"Exit code 0: the key passes now, as does an unused key of a policy, and one in shadow mode. 1: it is denied, or one of several is. " +
 		"2: the key is unknown, the server or a shard does not respond, the server does not remember the time of --at, or the options are wrong.\n" + keyHelp + `
 Examples:
   stint why acme                 a customer reports errors with status 429
@@ -90,15 +90,21 @@ func (w *whyCommand) run(o *operation) (int, error) {
 		fmt.Fprintln(o.stderr, "stint: other keys may contain it too", shard)
 	}
 	if w.At != "" {
+		noteOtherDatabases(o)
 		return w.at(o, keys)
 	}
 	locate(o, keys)
+	if len(keys) == 1 {
+		keys[0].LookInOtherDatabases(context.Background(), o, o.db)
+	} else {
+		noteOtherDatabases(o)
+	}
 	code := whyPasses
 	if w.missing != nil { // the key that is meant may be there
 		code = whyUnanswered
 	}
 	for _, k := range keys {
-		if !k.Allowed {
+		if k.Denied() {
 			code = whyRefused
 		}
 	}
@@ -186,8 +192,8 @@ func (w *whyCommand) find(o *operation) (keys []*operate.Key, all bool, err erro
 	}
 	for _, match := range matches[:min(len(matches), listed)] {
 		k, err := look(ctx, o, match.Key)
-		if err == nil && !k.Known() && k.Policy == "" {
-			k, err = operate.Look(ctx, o, match.Key) // was it refused, or asked for?
+		if err == nil && ((!k.Known() && k.Policy == "") || (k.Denied() && match.DeniedMs == 0)) {
+			k, err = operate.Look(ctx, o, match.Key) // was it refused, let pass in shadow mode, or asked for?
 		}
 		if err != nil {
 			return nil, false, err
@@ -217,11 +223,25 @@ func (w *whyCommand) find(o *operation) (keys []*operate.Key, all bool, err erro
 	if like, err := operate.Some(ctx, o); err == nil && like != "" {
 		text += "; keys here look like " + like
 	}
-	info, err := o.Do(ctx, []string{"INFO", "keyspace"})
-	if err == nil && strings.Contains(strings.ReplaceAll(info[0].Text, fmt.Sprintf("db%d:", w.DB), ""), "db") {
-		text += fmt.Sprintf("; only database %d was searched, and others have keys too: choose one with --db", w.DB)
+	if note := otherDatabasesNote(o); note != "" {
+		text += "; " + note
 	}
 	return nil, false, errors.New(text)
+}
+
+// otherDatabasesNote says that an answer leaves out the keys of other databases. It is empty if there are none.
+func otherDatabasesNote(o *operation) string {
+	if operate.OtherDatabases(context.Background(), o, o.db) == nil {
+		return ""
+	}
+	return fmt.Sprintf("only database %d was searched, and others have keys too: choose one with --db", o.db)
+}
+
+// noteOtherDatabases writes that note to stderr, so that JSON stays intact.
+func noteOtherDatabases(o *operation) {
+	if note := otherDatabasesNote(o); note != "" {
+		fmt.Fprintln(o.stderr, "stint:", note)
+	}
 }
 
 // search returns the keys that contain the word, if there are many only some. It ends after --timeout.
@@ -262,7 +282,7 @@ type topCommand struct{ Operator }
 
 // Help stands in --help below the first line.
 func (*topCommand) Help() string {
-	return "It shows the keys that are denied most, those that are checked most, and the overrides that operators have made.\n" + changeCodes
+	return "It shows the keys that are denied most, those that shadow mode would deny, those that are checked most, and the overrides that operators have made.\n" + changeCodes
 }
 
 func (*topCommand) run(o *operation) (int, error) {
@@ -270,5 +290,6 @@ func (*topCommand) run(o *operation) (int, error) {
 	if err != nil {
 		return 0, err
 	}
+	noteOtherDatabases(o)
 	return cli.ExitOK, o.write(top, func() { o.Top(top) })
 }

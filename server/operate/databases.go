@@ -1,0 +1,61 @@
+package operate
+
+import (
+	"context"
+	"fmt"
+	"slices"
+	"strconv"
+	"strings"
+
+	"github.com/stint-dev/stint/server/resp"
+)
+
+// OtherDatabases returns the databases besides db that have keys. It returns none if the server does not tell.
+func OtherDatabases(ctx context.Context, s Server, db int) (others []int) {
+	replies, err := askOptional(ctx, s, []string{"INFO", "keyspace"})
+	if err != nil {
+		return nil
+	}
+	for line := range strings.Lines(replies[0].Text) {
+		var n int
+		if _, err := fmt.Sscanf(line, "db%d:", &n); err == nil && n != db {
+			others = append(others, n)
+		}
+	}
+	return others
+}
+
+// LookInOtherDatabases warns of each database that has usage of the key too. Policies hold in all databases, but each
+// has its own counters, so a key can look unused in db, where it was looked at, while its caller is denied.
+func (k *Key) LookInOtherDatabases(ctx context.Context, s Server, db int) {
+	for _, other := range OtherDatabases(ctx, s, db) {
+		there, err := Glance(ctx, inDatabase{s, other, db}, k.Key)
+		if err != nil || there.Type == "" { // a user may lack the permission to SELECT
+			continue
+		}
+		k.OtherDatabases = append(k.OtherDatabases, other)
+		k.look.warn("Database %d counts this key separately, and has usage of it: %s To see it, use --db %[1]d.", other, there.Why)
+	}
+	if k.OtherDatabases != nil {
+		k.Why = strings.Replace(k.Why, nothingUsed, fmt.Sprintf("It has no usage in database %d", db), 1)
+	}
+}
+
+// inDatabase is a Server whose commands run in db. It leaves the connection in home.
+type inDatabase struct {
+	Server
+	db, home int
+}
+
+// Do implements Server.
+func (s inDatabase) Do(ctx context.Context, commands ...[]string) ([]resp.Reply, error) {
+	enter, leave := [][]string{{"SELECT", strconv.Itoa(s.db)}}, [][]string{{"SELECT", strconv.Itoa(s.home)}}
+	replies, err := askOptional(ctx, s.Server, slices.Concat(enter, commands, leave)...)
+	if err != nil {
+		return nil, err
+	}
+	if replies[0].Kind == '-' {
+		return nil, Error(replies[0].Text)
+	}
+	return replies[1 : len(replies)-1], nil
+}
