@@ -18,7 +18,8 @@ func OtherDatabases(ctx context.Context, s Server, db int) (others []int) {
 	}
 	for line := range strings.Lines(replies[0].Text) {
 		var n int
-		if _, err := fmt.Sscanf(line, "db%d:", &n); err == nil && n != db {
+		_, err := fmt.Sscanf(line, "db%d:", &n)
+		if err == nil && n != db {
 			others = append(others, n)
 		}
 	}
