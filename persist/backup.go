@@ -1,6 +1,7 @@
 package persist
 
 import (
+	"cmp"
 	"errors"
 	"fmt"
 	"io"
@@ -171,7 +172,7 @@ func stateFile(path string) (string, error) {
 	info, err := os.Stat(path)
 	switch {
 	case errors.Is(err, fs.ErrNotExist):
-		return "", worded{"there is no file or folder " + path, fs.ErrNotExist}
+		return "", cmp.Or(forTool(refuseOrphanJournal(path)), error(worded{"there is no file or folder " + path, fs.ErrNotExist}))
 	case err != nil:
 		return "", fmt.Errorf("look for the state: %w", err)
 	case !info.IsDir():
@@ -179,6 +180,9 @@ func stateFile(path string) (string, error) {
 	}
 	file := filepath.Join(path, FileName)
 	if _, err := os.Lstat(file); errors.Is(err, fs.ErrNotExist) {
+		if err := refuseOrphanJournal(file); err != nil {
+			return "", forTool(err)
+		}
 		return "", worded{fmt.Sprintf("the folder %s holds no %s: no server has kept its state there", path, FileName), fs.ErrNotExist}
 	}
 	return file, nil

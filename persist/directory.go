@@ -61,10 +61,29 @@ func refuseRaftState(dir string) error {
 	return nil
 }
 
-// refuseStateFile returns an error if dir has a state file, beside which a new Raft log would start empty.
+// refuseOrphanJournal returns an error if the missing state file at path has left its journal. No crash does that: a
+// journal is created after its state file is on disk, and the conversion to a cluster's state writes importFile first.
+func refuseOrphanJournal(path string) error {
+	journal := path + JournalSuffix
+	if _, err := os.Lstat(journal); err != nil {
+		return nil // any other error comes again when the directory is used
+	}
+	return &fileError{
+		fact:   fmt.Sprintf("the state file %s is missing, although its journal %s is there, which has only the last changes; it was not touched", path, journal),
+		advice: "put the file back, restore a backup with stint restore, or move the journal away to begin with no state",
+		tool:   "put the file back, or use a backup",
+		kind:   ErrDamaged, cause: fs.ErrNotExist,
+	}
+}
+
+// refuseStateFile returns an error if dir has a state file or has lost one, so that a new Raft log would start empty.
 func refuseStateFile(dir string) error {
-	if holds, _ := ScanDir(dir); !holds.State {
+	holds, _ := ScanDir(dir)
+	if !holds.State && holds.Import {
 		return nil
+	}
+	if !holds.State {
+		return refuseOrphanJournal(filepath.Join(dir, FileName))
 	}
 	return &fileError{
 		fact:   fmt.Sprintf("the directory %s holds %s of a single server; it was not touched", dir, FileName),

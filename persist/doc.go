@@ -11,7 +11,8 @@
 //
 // A power loss costs at most the last interval and the time of one flush, and so does a crash of the process
 // without Options.Journal. A clean Close loses nothing. A damaged file is rejected with a sentence that says
-// what to do, and is not changed.
+// what to do, and is not changed. So is a journal without its state file. A state file without its journal is loaded with
+// a warning, because the journal is never synced and a power loss may take it.
 //
 // Use it in this order:
 //

@@ -71,8 +71,8 @@ const replaceNode = "remove the node from the cluster, move its directory away a
 var (
 	stateKind = fileKind{
 		name: "state file", article: "a state file of stint",
-		newer:   "use that version, or move the file away to begin with no state",
-		damaged: "restore a backup, or move the file away to begin with no state",
+		newer:   "use that version, or move the file away, with its journal if it has one, to begin with no state",
+		damaged: "restore a backup, or move the file away, with its journal if it has one, to begin with no state",
 	}
 	logKind = fileKind{
 		name: "log", article: "the log of a stint",

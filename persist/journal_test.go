@@ -111,7 +111,6 @@ func TestACrashedDirectory(t *testing.T) {
 	dir := t.TempDir()
 	f, ks := begin(t, dir, journaling())
 	defer closed(t, f)
-	empty := content(ks)
 	decide(t, ks, 20, 0)
 	must(t, f.Save())
 	saved := content(ks)
@@ -149,7 +148,6 @@ func TestACrashedDirectory(t *testing.T) {
 		want, log string
 	}{
 		"with a restored backup": {func(state string) error { return os.Rename(backup, state) }, saved, "is discarded"},
-		"without the state file": {os.Remove, empty, "is discarded"},
 		"without the journal":    {func(state string) error { return os.Remove(state + JournalSuffix) }, saved, "is missing"},
 		"with a cut journal":     {func(state string) error { return os.Truncate(state+JournalSuffix, 36) }, saved, `level=WARN msg="the last stop was not clean: the journal is replayed up to`},
 		"with an empty journal":  {func(state string) error { return os.Truncate(state+JournalSuffix, 0) }, saved, "are lost"},

@@ -103,7 +103,7 @@ type State struct {
 
 // Open locks the folder, creates it and its state file if they are missing, and checks the structure of the
 // file. Load checks the content. Until Start, an existing file is only read. The directory of a Raft node
-// is refused.
+// is refused, and so is a journal without its state file.
 //
 // Errors wrap ErrLocked, ErrForeign, ErrDamaged or ErrFormat, or come from the system.
 func Open(dir string, o Options) (_ *State, err error) {
@@ -124,6 +124,9 @@ func Open(dir string, o Options) (_ *State, err error) {
 		}
 	}()
 	if _, err := os.Lstat(st.path); errors.Is(err, fs.ErrNotExist) {
+		if err := refuseOrphanJournal(st.path); err != nil {
+			return nil, err
+		}
 		if err := st.create(nil, 0); err != nil {
 			return nil, fmt.Errorf("create the state file: %w", err)
 		}

@@ -36,9 +36,9 @@ func usable(c persist.Contents, dir string, durability Durability) error {
 	const other = "choose another directory with --dir"
 	switch {
 	case c.State && (c.RaftLog || c.Snapshots):
-		return fmt.Errorf("the directory %s holds two states, %s of a single server and %s of a node with durability strict: move one of them away", dir, persist.FileName, persist.LogFileName)
+		return fmt.Errorf("the directory %s holds two states, %s of a single server and %s of a node with durability strict: decide which to keep, and move the other away", dir, persist.FileName, persist.LogFileName)
 	case c.State && c.Import:
-		return fmt.Errorf("the directory %s holds two states, %s of a single server and %s, the backup of a cluster: move one of them away", dir, persist.FileName, cluster.ImportFile)
+		return fmt.Errorf("the directory %s holds two states, %s of a single server and %s, the backup of a cluster or an interrupted conversion of %[2]s: move %[3]s away to keep the server's state, or %[2]s to begin with the other", dir, persist.FileName, cluster.ImportFile)
 	case c.Snapshots && !c.RaftLog:
 		return fmt.Errorf("the directory %s holds snapshots of a node with durability strict, but not its log %s: put that back, or move the directory away and restore a backup or join the cluster again", dir, persist.LogFileName)
 	case durability == DurabilityStrict:
@@ -67,6 +67,11 @@ func bringState(dir string, log *slog.Logger) error {
 	file := filepath.Join(dir, persist.FileName)
 	if err := writeImport(file, dest, log); err != nil {
 		return err
+	}
+	// After a power loss, the state file must not be gone while the import has no name yet.
+	if d, err := os.Open(dir); err == nil {
+		_ = d.Sync() // not every system can
+		_ = d.Close()
 	}
 	if err := os.Rename(file, file+".imported"); err != nil {
 		return errors.Join(fmt.Errorf("put the state file aside: %w", err), os.Remove(dest))
