@@ -168,7 +168,9 @@ func (g *Group) addByName(ctx context.Context, node, addr string) error {
 	case n.Node != node:
 		return refuse("the node at %s is %s, not %s", addr, n.Node, node)
 	case n.Cluster != "" && n.Cluster != g.cluster():
-		return refuse("node %s is part of another cluster: it needs an empty folder", node)
+		return refuse("node %s at %s is part of another cluster: check the address. Only a node without data can be added", node, addr)
+	case n.Import:
+		return refuse("node %s at %s has a state of its own: check the address. Only a node without data can be added", node, addr)
 	}
 	return g.addNode(ctx, joinRequest{n.ID, n.Node, addr, n.Level, n.Durability})
 }

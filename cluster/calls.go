@@ -69,6 +69,7 @@ func (g *Group) openPort() {
 		MaxFrame:  mostForwarded,
 		Log:       g.log,
 
+		Misdirected:  g.rivals.noteCaller,
 		GetClientTLS: g.cfg.Port.GetClientTLS,
 		Dial:         g.cfg.Port.Dial,
 	})

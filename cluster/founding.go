@@ -15,7 +15,7 @@ func CheckFounders(ctx context.Context, p PortConfig) error {
 		case err != nil:
 			return fmt.Errorf("%s does not answer yet: %w", addr, err)
 		case n.Cluster != "" || n.Import:
-			return fmt.Errorf("node %s has the state of another cluster: start it with an empty data directory", n.Node)
+			return fmt.Errorf("node %s at %s has the state of another cluster, and the two cannot be merged: stint status shows which side has the majority", n.Node, addr)
 		case n.Stopping:
 			return fmt.Errorf("node %s is stopping", n.Node)
 		}

@@ -169,6 +169,7 @@ type Group struct {
 	reconciler  reconciler
 	absence     absence
 	superseded  supersession
+	rivals      rivalWatch
 	stopping    atomic.Bool // see HandOver
 	restoreWait restoreWait
 	caughtUp    atomic.Bool                // see noteProgress
@@ -253,6 +254,9 @@ func Open(cfg Config) (g *Group, err error) {
 	if err := g.begin(); err != nil {
 		g.cancel()
 		return nil, errors.Join(err, g.cfg.transport.Close())
+	}
+	if p, ok := g.calls.(*port.Port); ok {
+		g.wg.Go(func() { g.rivals.run(g.ctx, p, func() side { return sideOf(g) }, cfg.ElectionTimeout, g.log) })
 	}
 	context.AfterFunc(g.healthy, g.afterFailure)
 	return g, nil

@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"context"
 	"crypto/tls"
+	"errors"
 	"fmt"
 	"maps"
 	"net"
@@ -68,7 +69,7 @@ func (g *Group) begin() error {
 		if begun, err := getString(g.cfg.Log, keyImport); err != nil {
 			return err
 		} else if begun == "" {
-			return fmt.Errorf("the folder %s holds two states, a node's own and %s, which only a new cluster can begin with: move one of them away", g.cfg.Dir, ImportFile)
+			return fmt.Errorf("the folder %s holds two states, a node's own and %s, which only a new cluster can begin with: move %[2]s away to keep the node's own, or restore into another directory", g.cfg.Dir, ImportFile)
 		}
 	}
 	g.restoreWait.begin(g, member)
@@ -161,7 +162,7 @@ func (g *Group) tryToJoin() (joined bool, why string, err error) {
 	g.restoreWait.observe(found)
 	members := slices.DeleteFunc(slices.Clone(found), func(n nodeInfo) bool { return !n.Member })
 	for _, n := range members {
-		if n.lists(string(g.id)) {
+		if n.lists(string(g.id)) && !g.hasImport() { // as the leader, it would replace the cluster's state with its own
 			return true, "", g.setCluster(n.Cluster)
 		}
 	}
@@ -169,7 +170,11 @@ func (g *Group) tryToJoin() (joined bool, why string, err error) {
 	case g.cfg.Port.omits(g.addr()):
 		return false, "its own address " + g.addr() + " is not in its members file", nil
 	case len(members) > 0 && g.hasImport():
-		return false, "", fmt.Errorf("this node brings a state along, but there is a cluster already at %s: to join it, begin with an empty folder", members[0].Addr)
+		why = fmt.Sprintf("this node brings a state along, but there is a cluster already at %s: to join it without that state, move this node's data directory away", members[0].Addr)
+		if g.cfg.Port.declared() != nil { // the file may change; until then rivalWatch excludes the node
+			return false, why, nil
+		}
+		return false, "", errors.New(why)
 	case len(members) > 0:
 		leader, addr := leaderAmong(members)
 		if leader == "" {
@@ -232,7 +237,7 @@ func (g *Group) foundCluster(found []nodeInfo) (founded bool, why string, err er
 	}
 	switch {
 	case imports > 1:
-		return false, "more than one node brings a state along: a cluster can begin with one; empty the data directories of the others", nil
+		return false, "more than one node brings a state along: a cluster can begin with only one, so decide whose to keep, and move the data directories of the others away", nil
 	case imports == 0 && awaitsRestore(found):
 		return false, whyAwaitsRestore, nil
 	case !listed:

@@ -21,6 +21,9 @@ func (g *Group) Excluded() (kind store.Exclusion, why string) {
 	if why := g.superseded.why.Load(); why != nil {
 		return store.ExcludedRemoved, *why
 	}
+	if v := g.rivals.current(); v.outvoted {
+		return store.ExcludedOutvoted, v.text
+	}
 	if why := g.restoreWait.why(); why != "" {
 		return store.ExcludedRestore, why
 	}

@@ -204,7 +204,9 @@ func (g *Group) noMajority(all []nodeInfo, unanswered map[string]error) string {
 		case slices.ContainsFunc(all, func(n nodeInfo) bool { return n.Node == node && !n.Member }):
 			why = "has lost its folder"
 		case errors.As(unanswered[g.addressOf(s)], &refused) && refused.Code == port.WrongCluster:
-			why = "is part of another cluster, which this node can join with an empty folder"
+			why = "is part of another cluster"
+		case errors.As(unanswered[g.addressOf(s)], &refused) && refused.Code == port.SingleServer:
+			why = "runs as a single server"
 		}
 		missing = append(missing, fmt.Sprintf("%s at %s %s", node, g.addressOf(s), why))
 	}

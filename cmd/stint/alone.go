@@ -2,11 +2,12 @@ package main
 
 import (
 	"context"
+	"crypto/tls"
+	"crypto/x509"
 	"errors"
 	"log/slog"
 	"net"
 	"slices"
-	"sync"
 	"time"
 
 	"github.com/stint-dev/stint/cluster"
@@ -50,31 +51,61 @@ func advertised(r embedded.Raft) string {
 	return r.Addr
 }
 
-// awaitOthers returns true when the members file lists other nodes and all of them run empty, or false when ctx ends. Until
-// then a restart as a node would be an outage. Meanwhile the Raft port accepts connections and closes them, which tells
-// the others that this node is not down.
-func awaitOthers(ctx context.Context, node embedded.Config, log *slog.Logger) bool {
-	r := node.Raft
-	node.Logger = slog.New(slog.DiscardHandler)
-	var accepting sync.WaitGroup
-	defer accepting.Wait()
-	if l, err := net.Listen("tcp", r.Addr); err != nil {
+// openLookout opens the Raft port of a server that is alone. That tells the other nodes that it is not down.
+func openLookout(r embedded.Raft, log *slog.Logger) *cluster.Lookout {
+	var members []string // the last valid list; only the lookout's goroutine uses it
+	port := cluster.PortConfig{Advertise: advertised(r), Members: func() []string {
+		if list, err := r.Members(); err == nil { // awaitOthers logs the error
+			members = list
+		}
+		return members
+	}}
+	var err error
+	port.Listener, err = net.Listen("tcp", r.Addr)
+	if err != nil {
 		log.Warn("the Raft port cannot be opened, which this server needs once its members file lists other nodes", "error", err)
-	} else {
-		defer l.Close()
-		accepting.Go(func() {
-			for c, err := l.Accept(); err == nil; c, err = l.Accept() {
-				_ = c.Close()
-			}
-		})
 	}
+	if r.TLSCert != "" {
+		secureLookout(&port, r)
+	}
+	return cluster.OpenLookout(r.NodeID, port, log)
+}
+
+// secureLookout reads the Raft certificates for each handshake, because a single server may get them only later. Without
+// them it trusts no peer.
+func secureLookout(port *cluster.PortConfig, r embedded.Raft) {
+	load := func() *tls.Config {
+		config, err := tools.RaftTLS(r)
+		if err != nil || config.RootCAs == nil {
+			config = &tls.Config{RootCAs: x509.NewCertPool()}
+		}
+		config.MinVersion, config.SessionTicketsDisabled = tls.VersionTLS13, true
+		config.ClientCAs, config.ClientAuth = config.RootCAs, tls.RequireAndVerifyClientCert
+		return config
+	}
+	port.GetClientTLS = load
+	port.ServerTLS = &tls.Config{GetConfigForClient: func(*tls.ClientHelloInfo) (*tls.Config, error) { return load(), nil }}
+}
+
+func describeSecondLimiter(lookout *cluster.Lookout) string {
+	text, _ := lookout.SecondLimiter()
+	return text
+}
+
+// awaitOthers returns true when the server is to restart as a node, or false when ctx ends, and closes the lookout. Until
+// all listed nodes run empty, a restart would be an outage. A server that is outvoted restarts too: a node serves no
+// clients while another cluster has the majority, and founds one with its state if that goes away.
+func awaitOthers(ctx context.Context, node embedded.Config, lookout *cluster.Lookout, log *slog.Logger) bool {
+	defer lookout.Close()
+	node.Logger = slog.New(slog.DiscardHandler)
 	for logged := (time.Time{}); ; {
 		select {
 		case <-ctx.Done():
 			return false
 		case <-time.After(lookForOthers):
 		}
-		grows, err := canGrow(ctx, node)
+		_, outvoted := lookout.SecondLimiter()
+		grows, err := canGrow(ctx, node, outvoted)
 		if grows {
 			return true
 		}
@@ -85,8 +116,8 @@ func awaitOthers(ctx context.Context, node embedded.Config, log *slog.Logger) bo
 	}
 }
 
-// canGrow reports whether other nodes are listed, and the server could found a cluster with them now.
-func canGrow(ctx context.Context, node embedded.Config) (bool, error) {
+// canGrow reports whether other nodes are listed, and the server could found a cluster with them now or is outvoted.
+func canGrow(ctx context.Context, node embedded.Config, outvoted bool) (bool, error) {
 	members, err := node.Raft.Members()
 	if err != nil {
 		return false, err
@@ -102,7 +133,7 @@ func canGrow(ctx context.Context, node embedded.Config) (bool, error) {
 		return false, err
 	}
 	config, err := tools.RaftTLS(node.Raft)
-	if err == nil {
+	if err == nil && !outvoted {
 		err = cluster.CheckFounders(ctx, cluster.PortConfig{Join: slices.Delete(members, own, own+1), ClientTLS: config})
 	}
 	return err == nil, err

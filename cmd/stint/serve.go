@@ -42,8 +42,10 @@ func (c *serveOptions) run(p *cli.Process, misspelled []string) (code int, err e
 	var waiting sync.WaitGroup
 	node := c.Config
 	node.Standalone = new(embedded.Standalone) // for errors that name flags
+	lookout := openLookout(node.Raft, log)
+	host.secondLimiter = func() string { return describeSecondLimiter(lookout) }
 	waiting.Go(func() {
-		if awaitOthers(ctx, node, log) {
+		if awaitOthers(ctx, node, lookout, log) {
 			close(grown)
 		}
 	})
@@ -65,6 +67,7 @@ type runner struct {
 	hup            <-chan os.Signal
 	asked, hurried context.Context // see signals
 	heapRoom       sync.Once
+	secondLimiter  func() string // of the single server
 }
 
 // serve runs one server until it is told to stop, fails, or restart is closed.
@@ -72,7 +75,8 @@ func (p *runner) serve(c *serveOptions, restart <-chan struct{}) (code int, err 
 	log, manager := p.log, p.manager
 	c.Logger, c.Standalone = log, &embedded.Standalone{
 		Version: buildVersion(), EventLoops: c.eventLoops(), LogFormat: c.LogFormat, LogLevel: p.level,
-		CheckClients: func(n int) error { return enoughFiles(openFiles(), n, sockets(&c.Config)) },
+		CheckClients:  func(n int) error { return enoughFiles(openFiles(), n, sockets(&c.Config)) },
+		SecondLimiter: p.secondLimiter,
 	}
 	defer roomForLoops(c.Standalone.EventLoops)()
 	memory := newMemoryBudget(p.Process, memcap.Find(), c.defaultMemory, log)
@@ -109,7 +113,7 @@ func (p *runner) serve(c *serveOptions, restart <-chan struct{}) (code int, err 
 	case <-p.asked.Done():
 	case <-srv.Done():
 	case <-restart:
-		log.Info("the other nodes of the members file run, so this server restarts as their founder, with its state")
+		log.Info("the other nodes of the members file run, so this server restarts as a node, with its state")
 		var hurry context.CancelFunc
 		hurried, hurry = context.WithCancel(hurried)
 		hurry() // no shutdown delay: a load balancer has no other node yet

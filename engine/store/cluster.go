@@ -24,6 +24,8 @@ type ClusterStatus struct {
 	MembersDeclared int
 	// MembersDrift says how the members have differed from this node's members file for minutes; empty: they have not.
 	MembersDrift string
+	// SecondLimiter describes the nodes with another state that this node lists, or that list it; empty: there are none.
+	SecondLimiter string
 
 	Term, LastIndex, CommitIndex, AppliedIndex uint64
 
@@ -65,6 +67,8 @@ const (
 	ExcludedRemoved Exclusion = "removed" // it is no longer a member of its Raft group
 	ExcludedWiped   Exclusion = "wiped"   // it is where other shards expect one, and lacks that shard's state
 	ExcludedRestore Exclusion = "restore" // it waits for the backup that its cluster is to begin with
+
+	ExcludedOutvoted Exclusion = "outvoted" // another cluster has the majority of the nodes that it lists
 )
 
 // Why a node refuses a backup.

@@ -155,6 +155,8 @@ type Standalone struct {
 	CheckClients func(n int) error
 	// Loaded, if not nil, gets the keys after they are loaded and before a port opens, to set their memory limit.
 	Loaded func(*engine.Keyspace)
+	// SecondLimiter, if not nil, describes for INFO the cluster that takes this single server for a member, or returns "".
+	SecondLimiter func() string
 	// MissingSecret, if not nil, makes Config.Validate skip the secret files that do not exist, and gets their paths.
 	// Start ignores it.
 	MissingSecret func(path string)

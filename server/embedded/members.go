@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"github.com/stint-dev/stint/cluster"
+	"github.com/stint-dev/stint/engine/store"
 	"github.com/stint-dev/stint/persist"
 	"github.com/stint-dev/stint/server/internal/input"
 	"github.com/stint-dev/stint/server/internal/watch"
@@ -98,6 +99,9 @@ func (s *Server) reloadMembers(_ context.Context, a watch.Attempt) error {
 // there, and a failure mode would answer them.
 func (s *Server) awaitImport(ctx context.Context) {
 	for end := time.Now().Add(importWait); !s.group.Serving() && s.failure.Load() == nil && time.Now().Before(end); {
+		if excluded, _ := s.group.Excluded(); excluded == store.ExcludedOutvoted { // no failure mode allows a request then
+			return
+		}
 		select {
 		case <-ctx.Done():
 			return

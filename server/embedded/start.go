@@ -110,6 +110,7 @@ func (s *Server) open(ctx context.Context) (err error) {
 	s.publishPolicyFile()
 	s.publishRevisions()
 	s.info.AwaitShard = s.cfg.Raft.AwaitShard
+	s.info.SecondLimiter = s.process.SecondLimiter
 	if s.upstream != nil {
 		s.upstream.Start(s.info.Commands, s.info.Failed)
 	}

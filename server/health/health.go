@@ -206,6 +206,12 @@ func (j *judge) raftCertificate(node string, expiry int64) {
 }
 
 func (j *judge) cluster() {
+	if text := j.Info["raft_second_limiter"]; text != "" { // a single server has this field too
+		j.bad("second_limiter", "There is a second limiter", "%s", text)
+		if j.Info["raft_excluded"] == "outvoted" { // the text says that
+			return
+		}
+	}
 	if j.Info["raft_state"] == "" {
 		return
 	}
@@ -229,7 +235,7 @@ func (j *judge) cluster() {
 		j.node("Node "+n["node"], n)
 	}
 	if drift := j.Info["raft_members_drift"]; drift != "" {
-		j.warn("members", "The members differ from this node's members file", "%s. Give all nodes the same file and start the listed ones; stint resize with that file gives them their votes", drift)
+		j.warn("members", "The members differ from this node's members file", "%s. Check the addresses, give all nodes the same file and start the listed ones; stint resize with that file gives them their votes", drift)
 	}
 }
 

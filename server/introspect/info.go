@@ -334,6 +334,7 @@ func infoCPU(w *infoWriter, _ *Server) {
 func infoCluster(w *infoWriter, s *Server) {
 	w.line("cluster_enabled", w.clusterPort) // Redis Cluster
 	w.sidecar(s)
+	w.secondLimiter(s)
 	if s.Cluster == nil {
 		return
 	}

@@ -139,6 +139,7 @@ func (w *infoWriter) cluster(prefix string, s store.ClusterStatus) {
 		"state", s.State, "serving", s.Serving, "why_not_serving", s.Why, "excluded", string(s.Excluded),
 		"term", s.Term, "leader_id", leader.NodeID, "leader_raft_addr", leader.Addr, "leader_client_addr", strings.Join(leader.Clients, ","),
 		"nodes", len(s.Nodes), "voters", s.Voters, "members_declared", s.MembersDeclared, "members_drift", s.MembersDrift,
+		"second_limiter", s.SecondLimiter,
 		"last_log_index", s.LastIndex, "commit_index", s.CommitIndex, "applied_index", s.AppliedIndex,
 		"log_store", s.LogStore, "log_bytes", s.LogBytes, "log_slowest_write_ms", s.LogSlowest.Milliseconds(),
 		"snapshot_index", s.SnapshotIndex, "snapshot_bytes", s.SnapshotBytes, "snapshots_taken", s.SnapshotsTaken, "snapshots_failing", s.SnapshotsFailing,
@@ -153,6 +154,13 @@ func (w *infoWriter) cluster(prefix string, s store.ClusterStatus) {
 		w.line(prefix+pair[0].(string), pair[1])
 	}
 	w.nodes(prefix, s.Nodes)
+}
+
+// secondLimiter writes the one line of RAFT INFO that a single server with a members file has too.
+func (w *infoWriter) secondLimiter(s *Server) {
+	if s.Cluster == nil && s.SecondLimiter != nil {
+		w.line("raft_second_limiter", s.SecondLimiter())
+	}
 }
 
 // nodes writes a line for each node.

@@ -94,6 +94,9 @@ type Server struct {
 	// AwaitShard says that the cluster is meant to be added as a shard, and must decide nothing by itself.
 	AwaitShard bool
 
+	// SecondLimiter is that field of store.ClusterStatus for a single server with a members file; nil for others.
+	SecondLimiter func() string
+
 	// PolicyMismatch reports whether this node's policies file has differed from the one in force for minutes; nil: no.
 	PolicyMismatch func() bool
 

@@ -140,6 +140,7 @@ func (p *Port) welcome(c *conn) (h hello, err error) {
 	h, err = readHello(c)
 	if err == nil {
 		err = p.check(h)
+		p.reportMisdirected(h, err)
 	}
 	if err == nil {
 		// Without a verdict the peer is let in, unverified.
@@ -160,7 +161,15 @@ func (p *Port) welcome(c *conn) (h hello, err error) {
 	return h, c.SetDeadline(time.Time{})
 }
 
-// check returns a *RefusedError if a node must be refused.
+// reportMisdirected passes on a caller that check has found at the wrong node.
+func (p *Port) reportMisdirected(h hello, err error) {
+	refused, ok := errors.AsType[*RefusedError](err)
+	if ok && refused.Code != NotServing && p.o.Misdirected != nil {
+		p.o.Misdirected(h.Addr)
+	}
+}
+
+// check returns an error if a node must not be let in. It is a *RefusedError if the node is to be told why.
 func (p *Port) check(h hello) error {
 	p.mu.Lock()
 	raft := p.raft
@@ -169,6 +178,10 @@ func (p *Port) check(h hello) error {
 	switch {
 	case h.To != "" && h.To != self.ID:
 		return &RefusedError{WrongReceiver, fmt.Sprintf("%s is meant, and this is %s", h.To, self.ID)}
+	case p.o.Single && h.Cluster == "":
+		return net.ErrClosed
+	case p.o.Single:
+		return &RefusedError{SingleServer, fmt.Sprintf("%s runs as a single server", self.ID)}
 	case h.Cluster != "" && self.Cluster != "" && h.Cluster != self.Cluster:
 		return &RefusedError{WrongCluster, fmt.Sprintf("%s belongs to cluster %s, and this is cluster %s", h.From, h.Cluster, self.Cluster)}
 	case h.Raft && !raft:

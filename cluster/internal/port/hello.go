@@ -73,6 +73,7 @@ const (
 	WrongReceiver Code = 2 // another node answers here than the one that was meant
 	NotServing    Code = 3 // the node does not accept such connections (yet)
 	WrongVersion  Code = 4 // the nodes have no version of the protocol in common
+	SingleServer  Code = 5 // a single server holds the port; to a node that does not know the code, it is a refusal like any other
 )
 
 // RefusedError is a refusal by the other side, with a sentence for people.

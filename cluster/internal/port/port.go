@@ -29,7 +29,7 @@ const (
 	logEvery        = 10 * time.Second // between two log lines about the same thing
 )
 
-// Options of a Port. All but TLS, Lost and Dial are required.
+// Options of a Port. All but TLS, Lost, Misdirected, Single and Dial are required.
 type Options struct {
 	Listener  net.Listener // the Port closes it
 	Advertise string       // host:port at which other nodes reach this one
@@ -50,6 +50,13 @@ type Options struct {
 
 	// Lost is told when a connection for calls to a node has ended or could not be made. It must not wait.
 	Lost func(id string)
+
+	// Misdirected is told the address that a caller advertises, if it has meant another node or cluster. It must not wait.
+	Misdirected func(addr string)
+
+	// Single makes this the port of a single server, which lets nobody in and needs no Serve. A caller without a cluster
+	// gets no answer: new nodes and stint resize take a closed connection for a single server.
+	Single bool
 
 	Version1 Version1
 

@@ -123,7 +123,7 @@ func (co *Coordinator) addMember(ctx context.Context, target *report, leader sta
 	case target.Cluster == own.Cluster:
 		return 0, rpc.Errorf("it is this cluster")
 	case target.Set != "" && target.Set != set:
-		return 0, rpc.Errorf("it is shard %d of another cluster: it needs empty directories", target.ID)
+		return 0, rpc.Errorf("it is shard %d of another cluster: check the address. A new shard needs empty directories", target.ID)
 	case target.Set == "" || known == nil:
 		// It is new, or has an ID that was never listed or was removed. It gets a new one if it is empty.
 	case co.peers.leaderOf(target.ID).Why == "" && known.Cluster == target.Cluster:
@@ -247,7 +247,7 @@ func (co *Coordinator) serveAdopt(ctx context.Context, q adoptRequest) (none, er
 // checkEmpty returns an error if becoming a shard of set would lose slots, keys or policies.
 func (co *Coordinator) checkEmpty(s *state.Shard, set string) error {
 	if s != nil && (s.Set != set || slices.ContainsFunc(s.Slots[:], func(is state.Slot) bool { return is.Hold != state.Absent })) {
-		return rpc.Errorf("it is not empty: it has slots as shard %d; start it with empty directories", s.ID)
+		return rpc.Errorf("it is not empty: it has slots as shard %d. Check the address: a new shard needs empty directories", s.ID)
 	}
 	keys := 0
 	co.cfg.Keyspace.Walk(func(db uint8, key []byte) {
@@ -256,7 +256,7 @@ func (co *Coordinator) checkEmpty(s *state.Shard, set string) error {
 		}
 	})
 	if keys > 0 {
-		return rpc.Errorf("it is not empty: it has %d keys and overrides; start it with empty directories and --await-shard", keys)
+		return rpc.Errorf("it is not empty: it has %d keys and overrides. Check the address: a new shard needs empty directories and --await-shard", keys)
 	}
 	for _, p := range co.cfg.Keyspace.Begin(0).Policies() {
 		if s == nil && !p.File {

@@ -32,7 +32,7 @@ type statusCommand struct {
 // Help stands in --help below the first line.
 func (*statusCommand) Help() string {
 	return "Exit code 0: healthy. 1: it responds and has a problem: flushes fail or are far behind, more than " +
-		"90 % of memory or clients are used, the clock was set back, the TLS certificate or a node's Raft certificate ends within 14 days, a shard is down or behind, " +
+		"90 % of memory or clients are used, the clock was set back, there is a second limiter, the TLS certificate or a node's Raft certificate ends within 14 days, a shard is down or behind, " +
 		"a rebalance stalls, this node's shard was removed, a rule lacks its policy, a node's file is invalid, its files or users have differed for 5 minutes, or it " +
 		"replies with an error. 2: it does not respond, or the options are wrong."
 }
@@ -48,6 +48,7 @@ func (c *statusCommand) Validate() error {
 // run asks the server, shows what it says and returns the exit code. An error is about
 // the options, not about the server.
 func (c *statusCommand) run(p *cli.Process) (code int, err error) {
+	c.dial = p.Dial
 	r, err := c.ask()
 	if err != nil {
 		return cli.ExitUsage, err

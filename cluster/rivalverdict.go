@@ -1,0 +1,129 @@
+package cluster
+
+import (
+	"fmt"
+	"slices"
+	"strings"
+
+	"github.com/stint-dev/stint/cluster/internal/state"
+)
+
+// side is one node's cluster, or a single server, as that node knows it.
+type side struct {
+	addr    string         // of this node
+	listed  []string       // the addresses at which its cluster is to be
+	cluster string         // empty: it has none
+	members []state.Server // a single server is its own member
+	alive   []string       // the addresses of the members that respond
+	waiting bool           // it has no cluster yet, but a state for a new one
+}
+
+// rivalVerdict is what a node makes of its rivals. The zero value means that it has none.
+type rivalVerdict struct {
+	text     string // for operators
+	outvoted bool   // this node must decide nothing
+}
+
+// hasState is false for an empty node, which joins any cluster.
+func (s side) hasState() bool { return s.waiting || len(s.members) > 0 }
+
+func (s side) memberAddrs() []string { return addrsOf(s.members) }
+
+func addrsOf(servers []state.Server) (addrs []string) {
+	for _, server := range servers {
+		addrs = append(addrs, server.Addr)
+	}
+	return addrs
+}
+
+// isRival reports whether a node has another state, and one of the two sides expects the other as a member.
+func (s side) isRival(n nodeInfo) bool {
+	if !s.hasState() || n.Addr != n.at { // a stale name has led to an unrelated node
+		return false
+	}
+	foreign := n.Cluster != "" && n.Cluster != s.cluster
+	imports := n.Cluster == "" && n.Import && !s.waiting
+	expectsThis := slices.Contains(n.Declared, s.addr) || slices.Contains(addrsOf(n.Servers), s.addr)
+	return (foreign || imports) && (s.expects(n) || expectsThis)
+}
+
+func (s side) expects(n nodeInfo) bool {
+	return slices.Contains(s.listed, n.at) || slices.Contains(s.memberAddrs(), n.at)
+}
+
+// sharesHistory reports whether a rival knows a member of this side by its ID. Only a recovery gives an ID another
+// cluster. The survivors are then a minority by design, and the dropped nodes exclude themselves: see supersession.
+func (s side) sharesHistory(n nodeInfo) bool {
+	return slices.ContainsFunc(s.members, func(m state.Server) bool { return n.lists(m.ID) })
+}
+
+// isMajority reports whether addrs has most of the listed addresses.
+func (s side) isMajority(addrs []string) bool {
+	count := 0
+	for _, addr := range s.listed {
+		if slices.Contains(addrs, addr) {
+			count++
+		}
+	}
+	return 2*count > len(s.listed)
+}
+
+// judgeRivals decides whether this side goes on. It does while it has a majority of the listed addresses. It also does
+// if no other side has one, as when a single server grows and one new node has a stale directory: otherwise nobody would
+// decide. Only a rival at a listed address can outvote it. The text advises emptying only the side without the majority.
+func (s side) judgeRivals(rivals []nodeInfo) rivalVerdict {
+	if len(rivals) == 0 {
+		return rivalVerdict{}
+	}
+	held := slices.DeleteFunc(s.memberAddrs(), func(addr string) bool {
+		return slices.ContainsFunc(rivals, func(n nodeInfo) bool { return n.at == addr })
+	})
+	hasMajority := s.isMajority(held)
+	listed := slices.DeleteFunc(slices.Clone(rivals), func(n nodeInfo) bool { return !slices.Contains(s.listed, n.at) })
+	if !slices.Contains(s.listed, s.addr) { // such a list may be another cluster's, deployed here by mistake
+		listed = nil
+	}
+	outvotes := func(n nodeInfo) bool { return !s.sharesHistory(n) && (s.waiting || s.isMajority(addrsOf(n.Servers))) }
+
+	who := describeRivals(rivals)
+	switch {
+	case !hasMajority && slices.ContainsFunc(listed, outvotes):
+		return rivalVerdict{outvoted: true, text: who + ". This node lacks a majority of the listed nodes, so it decides nothing. " +
+			"If the list is wrong, correct it. To join that cluster, stop this node, move its data directory away and start it again; its usage is not carried over"}
+	case slices.ContainsFunc(rivals, s.sharesHistory):
+		return rivalVerdict{text: who + ". A quorum recovery has separated the two sides: run stint recover on each node that was to be kept. " +
+			"stint status on a dropped node says how to back it up"}
+	case hasMajority && len(listed) > 0:
+		return rivalVerdict{text: who + ". This node's cluster has a majority of the listed nodes, and goes on. If the list is right, " +
+			"stop " + joinAddrs(listed) + ", move the data directory there away, and start it with this node's list"}
+	case len(listed) == 0:
+		return rivalVerdict{text: who + ". The two sides disagree about the members, and each grants the full limit: " +
+			"compare their lists, correct the wrong one, and run stint status again"}
+	}
+	return rivalVerdict{text: who + ". No side has a majority of the listed nodes, and each grants the full limit: " +
+		"correct the list, or back up all sides and decide whose data to keep"}
+}
+
+// describeRivals has a clause for each rival.
+func describeRivals(rivals []nodeInfo) string {
+	var clauses []string
+	for _, n := range rivals {
+		switch n.Cluster {
+		case singleServerCluster:
+			clauses = append(clauses, fmt.Sprintf("the node at %s runs as a single server", n.at))
+		case "":
+			clauses = append(clauses, fmt.Sprintf("node %.64s at %s has a state of its own", n.Node, n.at))
+		default:
+			clauses = append(clauses, fmt.Sprintf("node %.64s at %s is in another cluster, %.64s", n.Node, n.at, n.Cluster))
+		}
+	}
+	return strings.Join(clauses, "; ")
+}
+
+func joinAddrs(nodes []nodeInfo) string {
+	var names []string
+	for _, n := range nodes {
+		names = append(names, "the node at "+n.at)
+	}
+	return strings.Join(names, " and ")
+}

@@ -1,0 +1,54 @@
+package cluster
+
+import (
+	"slices"
+	"strings"
+	"testing"
+
+	"github.com/stint-dev/stint/cluster/internal/state"
+)
+
+func TestWhichSideGoesOn(t *testing.T) {
+	// A letter is an address, and with the name of its cluster an ID.
+	servers := func(cluster, addrs string) (list []state.Server) {
+		for _, addr := range strings.Fields(addrs) {
+			list = append(list, state.Server{ID: addr + "." + cluster, Addr: addr})
+		}
+		return list
+	}
+	own := func(members, listed string) side {
+		return side{addr: "a", cluster: "own", members: servers("own", members), listed: strings.Fields(listed)}
+	}
+	other := func(addr, members string) nodeInfo {
+		return nodeInfo{Node: addr, Addr: addr, at: addr, Cluster: "other", Servers: servers("other", members)}
+	}
+	dropped, renamed := other("b", ""), other("b", "a b c")
+	dropped.Servers, renamed.Addr = servers("own", "a b c"), "x"
+	const emptyThis, emptyThat = "stop this node", "stop the node at b"
+	for name, c := range map[string]struct {
+		side     side
+		found    nodeInfo
+		want     string // a part of the text; empty: there is none
+		outvoted bool
+	}{
+		"a stray at a member's address":    {own("a b c", "a b c"), other("b", "b"), emptyThat, false},
+		"a stray that lists only itself":   {own("a", "a"), other("b", "a b c"), "disagree about the members", false},
+		"a stray with the whole list":      {own("a", "a b c"), other("b", "a b c"), emptyThis, true},
+		"the last node of an old cluster":  {own("a b", "a b"), other("b", "a b"), emptyThis, true},
+		"a state that waits for founders":  {side{addr: "a", waiting: true, listed: []string{"a", "b", "c"}}, other("b", "b"), emptyThis, true},
+		"growth beside a stale directory":  {own("a", "a b c"), other("b", "b"), "No side has a majority", false},
+		"the survivor of a recovery":       {own("a", "a b c"), dropped, "quorum recovery", false},
+		"the list of another cluster":      {own("a x y", "b c d"), other("b", "b c d"), "disagree about the members", false},
+		"an unlisted caller that lists us": {own("a", "a b c"), other("x", "a b c x"), "disagree about the members", false},
+		"an unrelated caller":              {own("a", "a b c"), other("x", "x y z"), "", false},
+		"a stale name":                     {own("a", "a b c"), renamed, "", false},
+		"an empty node":                    {own("a", "a b c"), nodeInfo{Addr: "b", at: "b"}, "", false},
+		"this node is empty":               {own("", "a b c"), other("b", "a b c"), "", false},
+	} {
+		v := c.side.judgeRivals(slices.DeleteFunc([]nodeInfo{c.found}, func(n nodeInfo) bool { return !c.side.isRival(n) }))
+		advisesEmptying := c.want == emptyThis || c.want == emptyThat
+		if v.outvoted != c.outvoted || !strings.Contains(v.text, c.want) || (v.text == "") != (c.want == "") || strings.Contains(v.text, "directory") != advisesEmptying {
+			t.Errorf("%s: %+v", name, v)
+		}
+	}
+}
