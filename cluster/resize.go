@@ -23,6 +23,8 @@ type ResizeConfig struct {
 	// Join has addresses of nodes that may be about to leave. If no cluster answers, Resize succeeds only if none of
 	// them exists: its name does not resolve, or it has no state.
 	Join []string
+	// MustRespond makes Resize fail if no listed node responds, because all addresses may be misspelled.
+	MustRespond bool
 
 	TLS    *tls.Config                                                       // as PortConfig.ClientTLS
 	Dial   func(ctx context.Context, network, addr string) (net.Conn, error) // as PortConfig.Dial
@@ -32,6 +34,8 @@ type ResizeConfig struct {
 // Resize prepares a running cluster for a new list of members, through its Raft ports. It demotes the members that the
 // list omits, so that they can stop all at once, and promotes listed ones that are demoted. Demoted nodes go on serving
 // clients. Resize retries until ctx ends. It needs no leader if no voter is to leave.
+//
+// It fails immediately, and changes nothing, if a member is to leave while a listed address may be a misspelling of its own.
 func Resize(ctx context.Context, cfg ResizeConfig) error {
 	if len(cfg.Members) == 0 {
 		return fmt.Errorf("%w: Members is required", ErrConfig)
@@ -44,6 +48,9 @@ func Resize(ctx context.Context, cfg ResizeConfig) error {
 		err := r.round(ctx)
 		if err == nil && ctx.Err() == nil {
 			return nil
+		}
+		if errors.Is(err, errDoubtfulList) && ctx.Err() == nil {
+			return err
 		}
 		if ctx.Err() == nil { // otherwise it says only that
 			last = err
@@ -61,7 +68,10 @@ type resizer struct {
 	calls Calls
 }
 
-var errHandedOver = errors.New("the leader was to leave, and its successor has not taken over yet")
+var (
+	errHandedOver   = errors.New("the leader was to leave, and its successor has not taken over yet")
+	errDoubtfulList = errors.New("nothing is changed")
+)
 
 // round looks at the cluster and makes the changes. Each is safe to repeat.
 func (r resizer) round(ctx context.Context) error {
@@ -76,6 +86,9 @@ func (r resizer) round(ctx context.Context) error {
 				return fmt.Errorf("%s may be a voter, and no node of the cluster responds: repair the cluster before you shrink it: %w", addr, err)
 			}
 		}
+		if r.MustRespond && len(found) == 0 && !single {
+			return fmt.Errorf("no node responds at %s: check that these are Raft addresses, and that the nodes run: %w", strings.Join(r.Members, ", "), first)
+		}
 		r.Report("no cluster responds, and no node is to leave")
 		return nil
 	}
@@ -84,14 +97,21 @@ func (r resizer) round(ctx context.Context) error {
 		members = staying
 	}
 	leaves := func(s state.Server) bool { return s.Voter && !r.stays(s.Addr) }
+	omitsVoter := slices.ContainsFunc(members, func(n nodeInfo) bool { return slices.ContainsFunc(n.Servers, leaves) })
+	if i := slices.IndexFunc(members, func(n nodeInfo) bool { return n.Cluster != members[0].Cluster }); i >= 0 && omitsVoter {
+		return fmt.Errorf("%w: %s and %s are in different clusters. Correct the list, or see stint status there", errDoubtfulList, members[0].at, members[i].at)
+	}
 	id, addr := leaderAmong(members)
 	leader, err := probeBy(ctx, r.calls, addr, id)
 	if err != nil || leader.Leader != leader.ID {
-		if slices.ContainsFunc(members, func(n nodeInfo) bool { return slices.ContainsFunc(n.Servers, leaves) }) {
+		if omitsVoter {
 			return errors.New("voters are to leave, and the cluster has no leader: repair it before you shrink it")
 		}
 		r.Report("the cluster has no leader, and no voter is to leave")
 		return nil
+	}
+	if err := r.checkList(ctx, leader, found); err != nil {
+		return err
 	}
 	var fit []state.Server // voters that stay and follow this leader
 	staying := 0
@@ -129,6 +149,44 @@ func (r resizer) round(ctx context.Context) error {
 		}
 	}
 	return errors.Join(errs...)
+}
+
+// checkList returns an error if the list omits a member and has an address of no known node, which is what a misspelling
+// looks like. Either alone is an ordinary change of size, and so is a replacement that runs already.
+func (r resizer) checkList(ctx context.Context, leader nodeInfo, found []nodeInfo) error {
+	var unknown []string
+	for _, addr := range r.Members {
+		i := slices.IndexFunc(found, func(n nodeInfo) bool { return n.at == addr })
+		switch {
+		case slices.Contains(addrsOf(leader.Servers), addr):
+		case i < 0:
+			unknown = append(unknown, addr+" is no member, and no node responds there")
+		case found[i].Addr != addr:
+			unknown = append(unknown, fmt.Sprintf("%s is node %s, which must be listed as %s", addr, found[i].Node, found[i].Addr))
+		case found[i].Import || (found[i].Cluster != "" && found[i].Cluster != leader.Cluster):
+			unknown = append(unknown, fmt.Sprintf("%s is node %s, which has the state of another cluster", addr, found[i].Node))
+		}
+	}
+	if len(unknown) == 0 {
+		return nil
+	}
+	var omitted []string
+	for _, s := range leader.Servers {
+		// One without a vote that is down has left already.
+		if !r.stays(s.Addr) && (s.Voter || r.responds(ctx, s)) {
+			omitted = append(omitted, s.Name()+" at "+s.Addr)
+		}
+	}
+	if len(omitted) == 0 {
+		return nil
+	}
+	return fmt.Errorf("%w: the list omits %s, but %s. Correct the address, or start the new node first",
+		errDoubtfulList, strings.Join(omitted, " and "), strings.Join(unknown, "; "))
+}
+
+func (r resizer) responds(ctx context.Context, s state.Server) bool {
+	_, err := probeBy(ctx, r.calls, s.Addr, s.ID)
+	return err == nil
 }
 
 func (r resizer) stays(addr string) bool { return slices.Contains(r.Members, addr) }

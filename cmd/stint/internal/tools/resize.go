@@ -15,7 +15,7 @@ import (
 // resizeCommand is `stint resize`.
 type resizeCommand struct {
 	Members string   `help:"The new members file." placeholder:"FILE"`
-	Join    []string `help:"Raft addresses of nodes that may be about to leave. If no cluster responds, the command fails unless their names are unknown." placeholder:"ADDR,…"`
+	Join    []string `help:"Raft addresses of nodes that may be about to leave. If no cluster responds, the command fails unless these are given and their names are unknown." placeholder:"ADDR,…"`
 
 	RaftTLSCert string `name:"raft-tls-cert" help:"PEM file of a node's certificate for the Raft port." placeholder:"FILE"`
 	RaftTLSKey  string `name:"raft-tls-key" help:"PEM file of the private key of --raft-tls-cert." placeholder:"FILE"`
@@ -29,6 +29,7 @@ type resizeCommand struct {
 func (*resizeCommand) Help() string {
 	return "Run it before you stop several nodes for good. It demotes the members that the file omits, so that the quorum no longer depends on them, " +
 		"and promotes listed ones that are demoted. Demoted nodes serve clients until they stop. It connects to the Raft ports. " +
+		"It changes nothing if the file omits a member and lists an address of no known node, as after a misspelling. " +
 		"Exit code 0: the omitted nodes may stop. 1: they must not."
 }
 
@@ -64,6 +65,7 @@ func (c *resizeCommand) run(p *cli.Process) (int, error) {
 		return cli.ExitUsage, err
 	}
 	cfg := cluster.ResizeConfig{Members: members, Join: c.Join, Dial: p.Dial, Report: func(step string) { fmt.Fprintln(p.Stdout, step) }}
+	cfg.MustRespond = len(c.Join) == 0 // --join is for a hook, which also runs before there is a cluster
 	if c.RaftTLSCert != "" {
 		// Before a first installation there are neither certificates nor nodes, so only a handshake fails without them.
 		cfg.TLS, err = RaftTLS(embedded.Raft{TLSCA: c.RaftTLSCA, TLSCert: c.RaftTLSCert, TLSKey: c.RaftTLSKey})
