@@ -24,9 +24,15 @@ const ImportFile = "import.stint"
 //
 // With shards it has a snapshot of each, from different instants, and needs WriteRestored. If one of them fails
 // later, so does the reader.
+//
+// A node that a recovery has dropped returns what it has itself, also without a leader, and of shards only its own.
 func (g *Group) Backup() (io.ReadCloser, error) {
 	if !g.isReady() {
 		return nil, errNotReady
+	}
+	// With a leader, the usual snapshot has the entries of all dropped nodes and needs no second state in memory.
+	if g.superseded.why.Load() != nil && (g.leader() == route{} || g.state.Shard() != nil) {
+		return backUpDropped(g)
 	}
 	if g.state.Shard() == nil {
 		r, _, err := g.openSnapshot()

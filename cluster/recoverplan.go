@@ -249,7 +249,7 @@ func (r *recovery) checkSurvivors(request *recoveryRequest, others []responder, 
 		namesake := slices.ContainsFunc(r.config.Servers, func(s raft.Server) bool { return nodeOf(string(s.ID)) == n.Node })
 		switch {
 		case namesake && n.Cluster != "" && n.Cluster != r.cluster && n.Cluster != request.Cluster:
-			return refuse("%s is in another cluster, as after a recovery with other survivors: if this node was dropped, start it with an empty data directory; otherwise name the same survivors, or stop that node", n.Node)
+			return refuse("%s is in another cluster, as after a recovery with other survivors: if this node was dropped, stint status on it says how to back it up and rejoin; otherwise name the same survivors, or stop %[1]s", n.Node)
 		case !member && slices.ContainsFunc(request.Keep, func(p peer) bool { return nodeOf(p.ID) == n.Node }):
 			return refuse("%s has lost its data, so it cannot be kept: leave it out, and it joins afterwards", n.Node)
 		case member && !request.keeps(n.ID):

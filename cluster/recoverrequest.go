@@ -147,7 +147,7 @@ func (g *Group) recoverByRequest() error {
 	if err := g.cutDown(request.Keep, request.Cluster); err != nil {
 		return fmt.Errorf("recover the cluster: %w", err)
 	}
-	g.log.Warn("the cluster is recovered from the loss of its quorum: what only the dropped nodes had is lost, and they can join again only with empty data directories",
+	g.log.Warn("the cluster is recovered from the loss of its quorum: it lacks what only the dropped nodes had. If one returns, stint status on it says how to back it up and rejoin",
 		"nodes", len(request.Keep), "cluster", request.Cluster)
 	return g.cfg.Log.Set(keyRecovery, nil)
 }

@@ -12,7 +12,7 @@ import (
 // keeps no commit index on disk and applies nothing until a leader tells it one. A node that restarts without a
 // quorum would run its failure modes on the policies and overrides of its last snapshot, which may be months old.
 func (g *Group) replay() error {
-	from, err := g.loadSnapshot()
+	from, err := loadSnapshot(g.state, g.cfg.Snapshots)
 	if err != nil {
 		return err
 	}
@@ -33,17 +33,17 @@ func (g *Group) replay() error {
 }
 
 // loadSnapshot restores the snapshot that Raft starts from, and returns its index; 0: there is none.
-func (g *Group) loadSnapshot() (uint64, error) {
-	list, err := g.cfg.Snapshots.List()
+func loadSnapshot(s *state.State, snapshots raft.SnapshotStore) (uint64, error) {
+	list, err := snapshots.List()
 	if err != nil || len(list) == 0 {
 		return 0, err
 	}
-	_, r, err := g.cfg.Snapshots.Open(list[0].ID)
+	_, r, err := snapshots.Open(list[0].ID)
 	if err != nil {
 		return 0, err
 	}
 	defer r.Close()
-	return list[0].Index, g.state.Restore(r)
+	return list[0].Index, s.Restore(r)
 }
 
 // provenCommitted returns the index of the last proposal but one, if both come after the entry at index after.

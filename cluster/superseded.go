@@ -36,7 +36,7 @@ func (s *supersession) watch(g *Group, calls port.Foreign) {
 		found, _ := probeAll(addrs, func(addr string) (nodeInfo, error) { return probeBy(g.ctx, calls, addr, ids[addr]) })
 		recovered := func(n nodeInfo) bool { return n.Member && n.Cluster != g.cluster() && !n.lists(string(g.id)) }
 		if i := slices.IndexFunc(found, recovered); i >= 0 {
-			why := fmt.Sprintf("node %s has recovered the cluster from a quorum loss without this node: stop it, and start it with an empty data directory", found[i].Node)
+			why := whyDropped(found[i].Node, g.cfg.NodeID, g.cfg.Clients)
 			s.why.Store(&why)
 			g.log.Error("this node serves no clients any more", "why", why)
 			g.signalChange()
@@ -48,4 +48,15 @@ func (s *supersession) watch(g *Group, calls port.Foreign) {
 		case <-time.After(g.cfg.ElectionTimeout):
 		}
 	}
+}
+
+// whyDropped puts the backup first: a survivor that has lagged lacks usage which only the dropped nodes have.
+func whyDropped(survivor, node string, clients []string) string {
+	from := "ADDR"
+	if len(clients) > 0 {
+		from = clients[0]
+	}
+	return fmt.Sprintf("node %[1]s has recovered the cluster from a quorum loss without this node, %[2]s, which may have usage that %[1]s lacks. "+
+		"First back it up: stint backup %[2]s.backup --from %[3]s. Then either restore that as a new cluster, or keep the recovered one: "+
+		"stop %[2]s, move its data directory away and start it again", survivor, node, from)
 }

@@ -134,6 +134,20 @@ func WriteImport(w io.Writer, latest int64, changes func(write func([]byte) erro
 	})
 }
 
+// WriteBackup writes the state as the backup of a cluster without shards. Of a shard, that has only its own keys.
+func (s *State) WriteBackup(w io.Writer) error {
+	s.Lock()
+	h := s.head()
+	frozen, err := s.o.Keyspace.Freeze()
+	s.Unlock()
+	if err != nil {
+		return fmt.Errorf("freeze the state: %w", err)
+	}
+	defer frozen.Close()
+	h.Shard = nil
+	return (&snapshot{h, frozen}).write(w)
+}
+
 // Adopt turns a backup into a snapshot of this cluster, which needs a different head. It returns the snapshot
 // and its size.
 func (s *State) Adopt(backup io.ReadSeeker) (snapshot io.Reader, size int64, err error) {

@@ -286,9 +286,8 @@ type snapshot struct {
 	frozen *engine.Frozen
 }
 
-// Persist writes the snapshot.
-func (s *snapshot) Persist(sink raft.SnapshotSink) error {
-	err := writeStream(sink, s.head, func(write func([]byte) error) (int, error) {
+func (s *snapshot) write(w io.Writer) error {
+	return writeStream(w, s.head, func(write func([]byte) error) (int, error) {
 		var buf []byte
 		for more := true; more; {
 			buf, more = s.frozen.Append(buf[:0], streamChunk)
@@ -301,6 +300,11 @@ func (s *snapshot) Persist(sink raft.SnapshotSink) error {
 		}
 		return s.frozen.Keys(), nil
 	})
+}
+
+// Persist writes the snapshot.
+func (s *snapshot) Persist(sink raft.SnapshotSink) error {
+	err := s.write(sink)
 	if err == nil {
 		err = sink.Close()
 	} else {

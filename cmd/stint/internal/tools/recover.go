@@ -84,7 +84,8 @@ func (c *recoverCommand) run(p *cli.Process) error {
 	for _, line := range plan {
 		fmt.Fprintln(p.Stdout, render.Printable(line))
 	}
-	fmt.Fprintln(p.Stdout, "\nUsage that only the dropped nodes have recorded is lost. Make sure that they never start with their data: together they could form a second cluster.")
+	fmt.Fprintln(p.Stdout, "\nUsage that only the dropped nodes have recorded is lost. If they can come back, wait for them instead.\n"+
+		"Keep clients away from any that return with their data: together they could form a second cluster. Back them up before you empty them.")
 	if !c.Yes {
 		if err := confirmRecovery(p); err != nil {
 			return err
