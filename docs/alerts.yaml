@@ -233,7 +233,7 @@ groups:
         labels: {severity: page}
         annotations:
           summary: "{{ $value }} of the voters of {{ with $labels.namespace }}{{ . }}/{{ end }}{{ $labels.job }} are unreachable"
-          description: "Decisions continue while there is a quorum. RAFT SERVER LIST names the unreachable voters: restart or replace them."
+          description: "Decisions continue while there is a quorum. stint status names the unreachable voters, and a second limiter at the address of one. Restart or replace them."
 
       - alert: StintIndeterminate
         expr: increase(stint_raft_indeterminate_batches_total[10m]) > 0
