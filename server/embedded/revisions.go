@@ -14,6 +14,7 @@ import (
 	"github.com/stint-dev/stint/engine/store"
 	"github.com/stint-dev/stint/persist"
 	"github.com/stint-dev/stint/server/command"
+	"github.com/stint-dev/stint/server/internal/memlimit"
 	"github.com/stint-dev/stint/server/internal/revision"
 	"github.com/stint-dev/stint/server/internal/revision/control"
 	"github.com/stint-dev/stint/server/internal/watch"
@@ -49,7 +50,7 @@ func (s *Server) openFiles() error {
 		if errs[i] == nil {
 			continue
 		}
-		if !s.outlastsBadFile() {
+		if !s.outlastsBadFile(errs[i]) {
 			return bad(string(k), "%v", errs[i])
 		}
 		s.rejected[k] = errs[i]
@@ -59,10 +60,11 @@ func (s *Server) openFiles() error {
 }
 
 // outlastsBadFile reports whether the node may start from a stored revision. A single server that is started by hand does
-// not, because whoever starts it is there to see the error.
-func (s *Server) outlastsBadFile() bool {
+// not, because whoever starts it is there to see the error. A file that only lacks memory may well be the stored one.
+func (s *Server) outlastsBadFile(err error) bool {
 	c := &s.cfg
-	if (!c.clustered() && !c.Watch) || c.sidecar() || c.Durability == DurabilityNone {
+	_, tooLarge := errors.AsType[*memlimit.Error](err)
+	if (!c.clustered() && !c.Watch && !tooLarge) || c.sidecar() || c.Durability == DurabilityNone {
 		return false
 	}
 	holds, _ := persist.ScanDir(c.Dir)

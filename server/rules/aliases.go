@@ -2,6 +2,7 @@ package rules
 
 import (
 	"encoding/base64"
+	"slices"
 
 	"go.yaml.in/yaml/v3"
 )
@@ -15,6 +16,11 @@ type resolver struct {
 	*file
 	sizes    map[*yaml.Node]int // of the nodes that had an anchor, when expanded; 0: it is being resolved
 	expanded int
+}
+
+// hasAlias reports whether there is an alias in or below n.
+func hasAlias(n *yaml.Node) bool {
+	return n.Kind == yaml.AliasNode || slices.ContainsFunc(n.Content, hasAlias)
 }
 
 // resolve returns what n stands for and its size, or nil after an error.
@@ -72,7 +78,7 @@ func (r *resolver) expand(n *yaml.Node, nodes int) bool {
 	if r.expanded > maxExpansion {
 		r.fail(n, "aliases expand to more than %d nodes: nest fewer of them", maxExpansion)
 	}
-	return r.expanded <= maxExpansion
+	return r.expanded <= maxExpansion && r.charge(expansionBytes*int64(nodes))
 }
 
 // merge replaces each << with the pairs that it names, in an order in which the last of equal keys wins. Unlike the

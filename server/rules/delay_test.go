@@ -6,7 +6,7 @@ import (
 )
 
 func TestALeakyBucketWarnsOfItsDelay(t *testing.T) {
-	all, f, err := decodeRequests("r.yaml", []byte("rules:\n- limit: token-bucket 5 1/m\n- limit: leaky-bucket 5 1/m\n"))
+	all, f, err := decodeRequests("r.yaml", []byte("rules:\n- limit: token-bucket 5 1/m\n- limit: leaky-bucket 5 1/m\n"), nil)
 	if err != nil || len(all) != 2 {
 		t.Fatal(all, err)
 	}

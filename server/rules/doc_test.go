@@ -35,7 +35,7 @@ func TestTheDocumentedFilesAreAccepted(t *testing.T) {
 	}
 	for _, after := range strings.Split(string(doc), "```yaml\nrules:")[1:] {
 		text, _, _ := strings.Cut(after, "```")
-		if _, f, err := decodeRequests("docs/reference/rules.md", []byte("rules:"+text)); err != nil || len(f.warnings) > 0 {
+		if _, f, err := decodeRequests("docs/reference/rules.md", []byte("rules:"+text), nil); err != nil || len(f.warnings) > 0 {
 			t.Errorf("%s: %v, %v", text, err, f)
 		}
 	}

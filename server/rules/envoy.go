@@ -12,6 +12,8 @@ import (
 	"github.com/stint-dev/stint/engine/limit"
 	"github.com/stint-dev/stint/engine/policy"
 	"github.com/stint-dev/stint/server/internal/input"
+	"github.com/stint-dev/stint/server/internal/memlimit"
+	"github.com/stint-dev/stint/server/internal/revision"
 )
 
 // Envoy has the content of the files of --envoy-rules. They are in the format of envoyproxy/ratelimit:
@@ -188,32 +190,34 @@ func (l *EnvoyLimit) FixedWindow(requests uint32, period time.Duration) {
 // ReadEnvoy reads the file at path, or all files in a folder whose names end in .yaml or .yml. An error has
 // one to ten lines, like that of ReadPolicies.
 func ReadEnvoy(path string) (*Envoy, error) {
-	e, _, err := loadEnvoy(path)
+	e, _, err := loadEnvoy(path, nil)
 	return e, err
 }
 
-func loadEnvoy(path string) (*Envoy, *file, error) {
+func loadEnvoy(path string, budget *memlimit.Budget) (*Envoy, *file, error) {
 	files, skipped, err := ReadFiles(path, true)
 	if err != nil {
 		return nil, nil, err
 	}
-	f := newEnvoyFile()
+	return decodeEnvoy(files, skipped, budget)
+}
+
+func decodeEnvoy(files []revision.File, skipped []Warning, budget *memlimit.Budget) (*Envoy, *file, error) {
+	f := &envoyFile{file: file{budget: budget}, rules: Envoy{domains: map[string]*descriptors{}}}
 	for _, w := range skipped {
 		f.add(w)
 	}
 	for _, file := range files {
 		f.parse(file.Name, file.Text)
+		f.charge(-f.tree)
 	}
-	return f.finish()
-}
-
-func newEnvoyFile() *envoyFile { return &envoyFile{rules: Envoy{domains: map[string]*descriptors{}}} }
-
-func (f *envoyFile) finish() (*Envoy, *file, error) {
 	if err := f.err(); err != nil {
 		return nil, nil, err
 	}
 	f.lint()
+	if f.tooLarge != nil { // for its warnings
+		return nil, nil, f.tooLarge
+	}
 	f.rules.index()
 	return &f.rules, &f.file, nil
 }
@@ -221,7 +225,8 @@ func (f *envoyFile) finish() (*Envoy, *file, error) {
 // envoyFile collects the rules of one file after another.
 type envoyFile struct {
 	file
-	rules Envoy
+	rules  Envoy
+	shared bool // the current file has aliases, so a node may be read again
 }
 
 // parse reads every document of a file. envoyproxy/ratelimit drops all but the first without a word.
@@ -233,6 +238,7 @@ func (f *envoyFile) parse(path string, data []byte) {
 		f.fail(&yaml.Node{Line: 1, Column: 1}, "the file is empty: want a domain and descriptors")
 	}
 	r := resolver{file: &f.file, sizes: map[*yaml.Node]int{}}
+	f.shared = slices.ContainsFunc(all, hasAlias)
 	for _, document := range all {
 		n, _ := r.resolve(document.Content[0])
 		if n == nil {
@@ -274,8 +280,17 @@ func (f *envoyFile) descriptors(list *descriptors, n *yaml.Node, parent string) 
 		f.fail(n, "want a list of descriptors, like \"- key: remote_address\"")
 		return
 	}
+	if !f.charge(listBytes) {
+		return
+	}
 	for _, item := range n.Content {
 		d := f.descriptor(item, parent)
+		if f.tooLarge != nil {
+			return
+		}
+		if !f.shared {
+			f.dropNodes(item)
+		}
 		if d == nil {
 			continue
 		}
@@ -301,6 +316,10 @@ func (f *envoyFile) descriptor(n *yaml.Node, parent string) *descriptor {
 	}
 	if d.key == "" {
 		f.fail(n, "the descriptor has no key")
+	}
+	// The title is a copy of the keys above, and the index has a pointer for each of them.
+	if !f.charge(descriptorBytes + textCopies*int64(len(parent)+len(d.key))) {
+		return nil
 	}
 	title := strings.TrimPrefix(parent+"."+d.key, ".")
 	l := &EnvoyLimit{Title: title, Origin: d.origin}
@@ -343,6 +362,11 @@ func (f *envoyFile) descriptor(n *yaml.Node, parent string) *descriptor {
 		default:
 			f.stray(p.key, wantDescriptor)
 		}
+	}
+	const partBytes = 16 // a string
+	stars := strings.Count(d.key, "*") + strings.Count(d.value, "*")
+	if !f.charge(textCopies*int64(len(d.value)+len(l.Name)) + partBytes*int64(stars)) {
+		return nil
 	}
 	d.shadow, d.quota = l.Shadow, l.Quota
 	d.wildKey = strings.Contains(d.key, "*")

@@ -90,7 +90,7 @@ func TestUpstreamFilesLoad(t *testing.T) {
 		{d + "- {key: masked_remote_address, value: 10.0.0.1, policy: p}", "none", "3: masked_remote_address always has"},
 		{d + "- {key: masked_remote_address, value: 10.0.0.1/8, policy: p}", "none", "3: Envoy never sends '10.0.0.1/8': write 10.0.0.0/8"},
 	} {
-		e, f, err := loadEnvoy(tree(t, t.TempDir(), "f.yaml", c.text))
+		e, f, err := loadEnvoy(tree(t, t.TempDir(), "f.yaml", c.text), nil)
 		if err != nil {
 			t.Errorf("%s\n%v", c.text, err)
 			continue
@@ -133,7 +133,7 @@ func TestDomainInSeveralFiles(t *testing.T) {
 		{"a.yaml", "old/b.yaml", "none", 1},
 		{"a.yaml", "..data/b.yaml", "none", 0},
 	} {
-		e, f, err := loadEnvoy(tree(t, t.TempDir(), c.a, limitedA, c.b, limitedB, "README", "text"))
+		e, f, err := loadEnvoy(tree(t, t.TempDir(), c.a, limitedA, c.b, limitedB, "README", "text"), nil)
 		if err != nil || limitOf(e, "a") != "2:1d" || limitOf(e, "b") != c.limit || len(f.warnings) != c.warnings {
 			t.Errorf("%+v: %v, %+v", c, err, f)
 		}

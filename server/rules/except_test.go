@@ -105,7 +105,7 @@ func TestWarningsOfMatchesAndExclusions(t *testing.T) {
 		"except: {host: '{x}.a.test'}, match: {host: '*.a.test'}":     "",
 		"except: {path: '~a.{40}$|b'}, match: {path: '~a.{40}b'}":     "", // too complex to tell
 	} {
-		_, f, err := decodeRequests("f", []byte("rules:\n- {policy: p, "+rule+"}"))
+		_, f, err := decodeRequests("f", []byte("rules:\n- {policy: p, "+rule+"}"), nil)
 		if err != nil {
 			t.Errorf("%s: %v", rule, err)
 		} else if w := f.warnings; len(w) != min(len(want), 1) || (want != "" && (w[0].Line != 2 || !strings.Contains(w[0].Text, want))) {

@@ -3,9 +3,10 @@
 //
 // Applications should not import it: name the files in embedded.Config, and validate them with `stint check`.
 //
-// file.go reads any such file. policies.go reads that of --policies, and source.go applies it
-// while no revision has policies; follow.go takes the rules from the revision in force. Values are
-// what the file says, not what YAML makes of it: quotes do not matter, and 1e3 is not a number.
+// file.go reads any such file, within the memory that memory.go accounts for.
+// policies.go reads that of --policies, and source.go applies it while no revision has policies; follow.go
+// takes the rules from the revision in force. Values are what the file says, not what YAML makes of it:
+// quotes do not matter, and 1e3 is not a number.
 //
 // If a file has a mistake, nothing of it is used. The same is true for an empty file, because a failed write
 // leaves one behind. To replace a file while a server runs, write a new one and rename it.
@@ -28,6 +29,7 @@ import (
 
 	"github.com/stint-dev/stint/engine/policy"
 	"github.com/stint-dev/stint/server/internal/input"
+	"github.com/stint-dev/stint/server/internal/memlimit"
 	"github.com/stint-dev/stint/server/internal/revision"
 )
 
@@ -77,12 +79,18 @@ type file struct {
 
 	texts  []revision.File // all that were parsed
 	digest [sha256.Size]byte
+
+	budget   *memlimit.Budget // nil: any size is parsed
+	tree     int64            // bytes that are charged for the nodes of the current text
+	tooLarge error            // the budget is used up
 }
 
 // fail adds an error at the position of n.
 func (f *file) fail(n *yaml.Node, format string, args ...any) {
 	if len(f.errs) >= maxErrors {
-		f.errs = append(f.errs, "") // only counted: aliases can repeat an error very often
+		if f.charge(errorBytes) {
+			f.errs = append(f.errs, "") // only counted: aliases can repeat an error very often
+		}
 		return
 	}
 	f.errs = append(f.errs, fmt.Sprintf("%s:%d:%d: ", f.name, n.Line, n.Column)+fmt.Sprintf(format, args...))
@@ -90,6 +98,9 @@ func (f *file) fail(n *yaml.Node, format string, args ...any) {
 
 // err returns the first errors as lines of text.
 func (f *file) err() error {
+	if f.tooLarge != nil { // the other errors may only be its consequences
+		return f.tooLarge
+	}
 	if len(f.errs) == 0 {
 		return nil
 	}
@@ -116,6 +127,9 @@ func (f *file) document(data []byte) *yaml.Node {
 func (f *file) documents(data []byte) (all []*yaml.Node, ok bool) {
 	text := lines{data: input.Text(data)}
 	f.texts = append(f.texts, revision.File{Name: f.name, Text: text.data})
+	if !f.chargeTree(text.data) {
+		return nil, false
+	}
 	decoder := yaml.NewDecoder(&text)
 	for {
 		n := new(yaml.Node)
@@ -184,7 +198,11 @@ func (l *lines) mistake(err error) (at *yaml.Node, problem string) {
 			line = min(line, named)
 		}
 	}
-	text := bytes.SplitAfterN(l.data, []byte("\n"), line+1)[line-1]
+	text := l.data
+	for range line - 1 {
+		_, text, _ = bytes.Cut(text, []byte("\n"))
+	}
+	text, _, _ = bytes.Cut(text, []byte("\n"))
 	if unquoted.Match(text) {
 		problem += "; put a value with *, { or [ into quotes"
 	}
@@ -229,7 +247,7 @@ func (f *file) pairs(n *yaml.Node, what string) []pair {
 		f.fail(n, "want %s", what)
 		return nil
 	}
-	lines := make(map[string]int, len(n.Content)/2) // of the keys
+	lines := make(map[string]int, min(len(n.Content)/2, maxPolicies)) // of the keys
 	var pairs []pair
 	for i := 0; i+1 < len(n.Content); i += 2 {
 		key := n.Content[i]

@@ -39,7 +39,7 @@ func TestLimitSpellings(t *testing.T) {
 
 func TestGroupedRateWarns(t *testing.T) {
 	const want = ": rate '1.000/h' means 1/h, not 1000/h: write one of these]"
-	_, r, err := decodeRequests("f", []byte("rules:\n- limit: 20 1.000/h"))
+	_, r, err := decodeRequests("f", []byte("rules:\n- limit: 20 1.000/h"), nil)
 	if err != nil || fmt.Sprint(r.warnings) != "[f:2:10"+want {
 		t.Errorf("rules: %+v, %v", r, err)
 	}

@@ -150,7 +150,7 @@ func (f *requestsFile) headerValue(n *yaml.Node, exact bool) httpmatch.Pattern {
 		expr = "^" + globExpr(n.Value) + "$"
 	}
 	var err error
-	p.Regexp, err = compileCase(expr, exact)
+	p.Regexp, err = f.compileCharged(expr, exact)
 	if err != nil {
 		f.fail(n, "invalid value %s: %v", quote(n.Value), err)
 	}
@@ -264,7 +264,7 @@ func (f *requestsFile) host(n *yaml.Node) (p httpmatch.Pattern) {
 		expr = "^(?:" + expr + ")$"
 	}
 	var err error
-	p.Regexp, err = compile(expr)
+	p.Regexp, err = f.compileCharged(expr, false)
 	if err != nil {
 		report(n, "invalid host %s: %v", quote(n.Value), err)
 	}

@@ -40,7 +40,7 @@ func TestRuleWarnings(t *testing.T) {
 		`key: cookie:session*`:               "one exact name",
 		`cost: header:HTTP_X_COST`:           "write X-Cost",
 	} {
-		_, f, err := decodeRequests("f", []byte("rules:\n- policy: p\n  "+rule))
+		_, f, err := decodeRequests("f", []byte("rules:\n- policy: p\n  "+rule), nil)
 		if err != nil {
 			t.Errorf("%s: %v", rule, err)
 		} else if w := f.warnings; len(w) != 1 || !strings.HasPrefix(w[0].String(), "f:3:") || !strings.Contains(w[0].Text, want) {

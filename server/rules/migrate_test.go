@@ -168,7 +168,7 @@ func TestIdentityOfRules(t *testing.T) {
 		"{name: a, limit: sliding-log 1 1m}, {name: a, limit: 3 3/m}":                 "@a @a-75868861 warned",
 		"{name: a, limit: 1 1/d}, {name: a, limit: 1 1/m}, {name: a-2, limit: 1 1/h}": "@a @a-3 @a-2 warned",
 	} {
-		all, f, err := decodeRequests("f", []byte("rules: ["+text+"]"))
+		all, f, err := decodeRequests("f", []byte("rules: ["+text+"]"), nil)
 		if err != nil {
 			t.Fatal(err)
 		}

@@ -24,7 +24,7 @@ func (f *requestsFile) params(r *Request, key, paths []*yaml.Node) {
 		}
 		for j, text := range paths {
 			path := &r.Selector.Match.Paths[j]
-			p, ok := findParam(text.Value, part.Name)
+			p, ok := f.findParam(text.Value, part.Name)
 			if !ok {
 				f.fail(text, "%s lacks the parameter of the key %s: write {%s} for a segment, or (?P<%[3]s>…) in a regular expression", quote(text.Value), quote(n.Value), part.Name)
 			}
@@ -34,7 +34,7 @@ func (f *requestsFile) params(r *Request, key, paths []*yaml.Node) {
 }
 
 // findParam finds a parameter in a route template, or a named group in a regular expression.
-func findParam(text, name string) (p httpmatch.Param, ok bool) {
+func (f *file) findParam(text, name string) (p httpmatch.Param, ok bool) {
 	if len(text) > maxPattern {
 		return p, false
 	}
@@ -44,7 +44,7 @@ func findParam(text, name string) (p httpmatch.Param, ok bool) {
 		expr, _, p.Segment = templateExpr(text, name)
 		group = captured
 	}
-	compiled, err := compile(expr)
+	compiled, err := f.compileCharged(expr, false)
 	if err != nil {
 		return p, false
 	}

@@ -8,7 +8,9 @@ import (
 
 	"go.yaml.in/yaml/v3"
 
+	"github.com/stint-dev/stint/server/internal/memlimit"
 	"github.com/stint-dev/stint/server/internal/revision"
+	"github.com/stint-dev/stint/server/internal/watch"
 )
 
 // Parsed is a valid document of a revision, with the field of its kind.
@@ -21,8 +23,14 @@ type Parsed struct {
 	file *file
 }
 
-// Parse reads the files of a document. Errors are like those of ReadPolicies.
+// Parse reads the files of a stored document, however much memory that takes. Errors are like those of ReadPolicies.
 func Parse(kind revision.Kind, files []revision.File) (*Parsed, error) {
+	return ParseWithin(&memlimit.Budget{Room: memlimit.Unbounded}, kind, files)
+}
+
+// ParseWithin is Parse for files that are rejected if they exceed a budget. It closes the budget.
+func ParseWithin(budget *memlimit.Budget, kind revision.Kind, files []revision.File) (*Parsed, error) {
+	defer budget.Close()
 	if len(files) == 0 || (len(files) > 1 && kind != revision.EnvoyRules) {
 		return nil, fmt.Errorf("there are %d files of %s: want one", len(files), kind)
 	}
@@ -33,29 +41,30 @@ func Parse(kind revision.Kind, files []revision.File) (*Parsed, error) {
 	}
 	switch kind {
 	case revision.Policies:
-		return parsedPolicies(decodePolicies(files[0].Name, files[0].Text))
+		return parsedPolicies(decodePolicies(files[0].Name, files[0].Text, budget))
 	case revision.Rules:
-		return parsedRequests(decodeRequests(files[0].Name, files[0].Text))
+		return parsedRequests(decodeRequests(files[0].Name, files[0].Text, budget))
 	case revision.EnvoyRules:
-		f := newEnvoyFile()
-		for _, file := range files {
-			f.parse(file.Name, file.Text)
-		}
-		return parsedEnvoy(f.finish())
+		return parsedEnvoy(decodeEnvoy(files, nil, budget))
 	}
 	return nil, kind.Check()
 }
 
 // readOptionFile reads the file of an option, or the directory of --envoy-rules.
-func readOptionFile(kind revision.Kind, path string) (*Parsed, error) {
+func readOptionFile(kind revision.Kind, path string, a watch.Attempt) (*Parsed, error) {
+	budget := &memlimit.Budget{Room: memlimit.Serving}
+	if a.Trigger == "" { // the server starts, and serves nobody yet
+		budget.Room = memlimit.Free
+	}
+	defer budget.Close()
 	if kind == revision.EnvoyRules {
-		return parsedEnvoy(loadEnvoy(path))
+		return parsedEnvoy(loadEnvoy(path, budget))
 	}
 	data, err := read(path)
 	if err != nil {
 		return nil, err
 	}
-	return Parse(kind, []revision.File{{Name: path, Text: data}})
+	return ParseWithin(budget, kind, []revision.File{{Name: path, Text: data}})
 }
 
 func parsedPolicies(all *Policies, f *file, err error) (*Parsed, error) {

@@ -62,7 +62,7 @@ func (f *requestsFile) path(n *yaml.Node, exact bool) (p httpmatch.Pattern) {
 		f.warn(n, "%s is compared with a decoded path that begins with / and has no query: write one like ^/users/[0-9]+$", quote(text))
 	}
 	var err error
-	p.Regexp, err = compileCase(expr, exact)
+	p.Regexp, err = f.compileCharged(expr, exact)
 	if err != nil {
 		report(n, "invalid path %s: %v", quote(text), err)
 	}
@@ -92,7 +92,7 @@ func (f *requestsFile) checkPath(n *yaml.Node, sample string) {
 // asRegexp returns text marked as a regular expression, or an example if it is none.
 func asRegexp(text string) string {
 	expr := strings.TrimSuffix(text, "$")
-	if _, err := compile(expr); err != nil || strings.ContainsAny(text, ":<{") {
+	if _, err := compileCase(expr, false); err != nil || strings.ContainsAny(text, ":<{") {
 		expr = "/users/[0-9]+"
 	} else if strings.Contains(expr, "|/") {
 		expr = "(" + expr + ")"
@@ -119,22 +119,22 @@ func cutRegexp(text string) (expr string, ok bool) {
 	return strings.TrimSpace(text), strings.HasPrefix(text, "^")
 }
 
-// compile compiles a regular expression for text that is normalized to lower case.
-func compile(expr string) (*regexp.Regexp, error) { return compileCase(expr, false) }
-
 // compileCase compiles a regular expression. With exact, case matters.
 func compileCase(expr string, exact bool) (*regexp.Regexp, error) {
 	if len(expr) > maxPattern {
 		return nil, errors.New("the pattern is too long: split the rule")
 	}
-	flags := "(?is)"
-	if exact {
-		flags = "(?s)"
-	}
-	compiled, err := regexp.Compile(flags + expr)
+	compiled, err := regexp.Compile(regexpFlags(exact) + expr)
 	var wrong *syntax.Error
 	if errors.As(err, &wrong) {
 		return nil, fmt.Errorf("%s: want a regular expression in RE2 syntax", wrong.Code)
 	}
 	return compiled, err
+}
+
+func regexpFlags(exact bool) string {
+	if exact {
+		return "(?s)"
+	}
+	return "(?is)"
 }

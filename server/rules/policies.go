@@ -12,6 +12,7 @@ import (
 	"github.com/stint-dev/stint/engine/limit"
 	"github.com/stint-dev/stint/engine/policy"
 	"github.com/stint-dev/stint/server/internal/input"
+	"github.com/stint-dev/stint/server/internal/memlimit"
 )
 
 // maxPolicies is the largest number of policies in a file.
@@ -54,12 +55,12 @@ func ReadPolicies(path string) (*Policies, error) {
 }
 
 func parsePolicies(path string, data []byte) (*Policies, error) {
-	all, _, err := decodePolicies(path, data)
+	all, _, err := decodePolicies(path, data, nil)
 	return all, err
 }
 
-func decodePolicies(path string, data []byte) (*Policies, *file, error) {
-	f := policiesFile{file: file{name: path}, lines: map[string]int{}}
+func decodePolicies(path string, data []byte, budget *memlimit.Budget) (*Policies, *file, error) {
+	f := policiesFile{file: file{name: path, budget: budget}, lines: map[string]int{}}
 	if n := f.document(data); n != nil {
 		f.root(n)
 	}

@@ -78,7 +78,7 @@ func live[T any](kind revision.Kind, path string, log *slog.Logger, of func(*Par
 }
 
 func (l *Live[T]) read(a watch.Attempt) error {
-	p, err := readOptionFile(l.kind, l.path)
+	p, err := readOptionFile(l.kind, l.path, a)
 	if changed := a.Confirm(); changed != nil {
 		return changed
 	}

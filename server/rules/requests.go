@@ -12,6 +12,7 @@ import (
 	"github.com/stint-dev/stint/engine/policy"
 	"github.com/stint-dev/stint/server/internal/httpmatch"
 	"github.com/stint-dev/stint/server/internal/input"
+	"github.com/stint-dev/stint/server/internal/memlimit"
 )
 
 // maxRules is the largest number of rules in a file.
@@ -95,11 +96,11 @@ func loadRequests(path string) ([]Request, *file, error) {
 	if err != nil {
 		return nil, nil, err
 	}
-	return decodeRequests(path, data)
+	return decodeRequests(path, data, nil)
 }
 
-func decodeRequests(path string, data []byte) ([]Request, *file, error) {
-	f := requestsFile{file: file{name: path}}
+func decodeRequests(path string, data []byte, budget *memlimit.Budget) ([]Request, *file, error) {
+	f := requestsFile{file: file{name: path, budget: budget}}
 	if n := f.document(data); n != nil {
 		f.root(n)
 	}

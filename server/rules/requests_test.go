@@ -28,7 +28,7 @@ rules:
 `
 
 func parseRequests(path string, data []byte) ([]Request, error) {
-	all, _, err := decodeRequests(path, data)
+	all, _, err := decodeRequests(path, data, nil)
 	return all, err
 }
 

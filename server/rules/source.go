@@ -61,7 +61,7 @@ func Open(path string, alone bool, log *slog.Logger) (*Source, error) {
 }
 
 func (s *Source) read(a watch.Attempt) error {
-	parsed, err := readOptionFile(revision.Policies, s.path)
+	parsed, err := readOptionFile(revision.Policies, s.path, a)
 	if changed := a.Confirm(); changed != nil {
 		return changed
 	}

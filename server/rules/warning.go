@@ -33,7 +33,7 @@ func (f *file) add(w Warning) {
 	if f.warned == nil {
 		f.warned = map[Warning]bool{}
 	}
-	if !f.warned[w] {
+	if !f.warned[w] && f.charge(warningBytes+int64(len(w.Text))) {
 		f.warnings, f.warned[w] = append(f.warnings, w), true
 	}
 }

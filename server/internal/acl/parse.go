@@ -13,6 +13,7 @@ import (
 
 	"github.com/stint-dev/stint/server/command"
 	"github.com/stint-dev/stint/server/internal/input"
+	"github.com/stint-dev/stint/server/internal/memlimit"
 	"github.com/stint-dev/stint/server/internal/redisnames"
 )
 
@@ -26,12 +27,17 @@ var lineEnds = strings.NewReplacer("\r\n", "\n", "\r", "\n")
 
 // parse reads an ACL file. Errors begin with the number of the line, and never quote what could be a password.
 func (us *Users) parse(data []byte) (map[string]*User, error) {
+	budget := memlimit.Budget{Room: memlimit.Serving}
+	defer budget.Close()
 	users, lines, n := map[string]*User{}, map[string]int{}, 0
 	for line := range strings.SplitSeq(lineEnds.Replace(string(input.Text(data))), "\n") {
 		n++
 		line = strings.Trim(line, " \t")
 		if line == "" || line[0] == '#' {
 			continue
+		}
+		if !budget.Charge(int64(userBytes + len(us.catalog) + ruleBytes*strings.Count(line, " ") + 4*len(line))) {
+			return nil, fmt.Errorf("%d: the file has %d bytes, and was not loaded: %w", n, len(data), budget.Err())
 		}
 		u, err := us.parseLine(line)
 		if err != nil {
@@ -232,3 +238,9 @@ func (u *User) applyCommands(rule string) error {
 	}
 	return nil
 }
+
+// About how much memory a user takes beside its table of commands, and each of its rules, in bytes.
+const (
+	userBytes = 500
+	ruleBytes = 64
+)

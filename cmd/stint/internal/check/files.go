@@ -207,6 +207,9 @@ func kindOf(path string, configKeys map[string]bool) (string, error) {
 // headSize is how much of a large file usually tells its kind, bytes. Parsing all of it would take as long as applying it.
 const headSize = 16 << 10
 
+// flowStart finds the first key of a file that is one flow mapping, such as JSON, whose head cannot be parsed alone.
+var flowStart = regexp.MustCompile(`^\s*\{\s*["']?(?:(rules|policies)["']?\s*:\s*[\[{]|(?:domain|descriptors)["']?\s*:)`)
+
 // KindOf tells the kind of a file by its top-level keys, and names it by its option. In a config file, rules and
 // policies are paths.
 func KindOf(path string, data []byte, configKeys map[string]bool) (kind string, err error) {
@@ -215,6 +218,9 @@ func KindOf(path string, data []byte, configKeys map[string]bool) (kind string, 
 		head := data[:bytes.LastIndexByte(data[:headSize], '\n')+1]
 		if kind, _ := KindOf(path, head, configKeys); kind == kindPolicies || kind == kindRules || kind == kindEnvoy {
 			return kind, nil
+		}
+		if m := flowStart.FindSubmatch(data[:headSize]); m != nil {
+			return cmp.Or(string(m[1]), kindEnvoy), nil
 		}
 	}
 	if advice := cli.Foreign(data); advice != "" {

@@ -6,6 +6,7 @@ import (
 	"time"
 
 	"github.com/stint-dev/stint/engine/policy"
+	"github.com/stint-dev/stint/server/internal/memlimit"
 	"github.com/stint-dev/stint/server/internal/revision"
 )
 
@@ -20,6 +21,7 @@ type request struct {
 	// For any node.
 	Fetch *wanted `json:"fetch,omitempty"`
 	Await uint64  `json:"await,omitempty"` // respond once this revision is enforced
+	Room  bool    `json:"room,omitempty"`  // since 0.5; earlier releases respond with an error
 }
 
 type response struct {
@@ -30,6 +32,7 @@ type response struct {
 	Result    *Result                  `json:"result,omitempty"`
 	Revisions []revision.Revision      `json:"revisions,omitempty"`
 	Packed    map[revision.Kind][]byte `json:"packed,omitempty"`
+	Room      *int64                   `json:"room,omitempty"` // bytes that parsing may take
 }
 
 // Serve answers the call of another node.
@@ -59,6 +62,8 @@ func (c *Controller) serve(ctx context.Context, q *request) (r response, err err
 		r.Packed = c.serveFetch(*q.Fetch)
 	case q.Await > 0:
 		err = c.serveAwait(ctx, q.Await)
+	case q.Room:
+		r.Room = new(max(memlimit.Serving(), memlimit.Small))
 	default:
 		err = errUpgrading
 	}

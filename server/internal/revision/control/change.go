@@ -61,6 +61,11 @@ func (c *Controller) Change(ctx context.Context, q Change) (*Result, error) {
 	if err := q.check(); err != nil {
 		return nil, invalid(err)
 	}
+	release, err := c.admitUpload(&q)
+	if err != nil {
+		return nil, err
+	}
+	defer release()
 	r, err := c.callLeader(ctx, &request{Change: &q})
 	switch {
 	case err != nil:
@@ -112,6 +117,11 @@ func (c *Controller) serveChange(ctx context.Context, q *Change) (*Result, error
 	if err := q.check(); err != nil {
 		return nil, invalid(err)
 	}
+	unlock, err := lock(ctx, c.planning)
+	if err != nil {
+		return nil, err
+	}
+	defer unlock()
 	for {
 		s, set, err := c.committed(ctx)
 		if err != nil {
@@ -121,11 +131,14 @@ func (c *Controller) serveChange(ctx context.Context, q *Change) (*Result, error
 			return nil, conflict(*q.If, now)
 		}
 		p, err := c.plan(q, s, set)
+		if err == nil {
+			err = c.checkRoom(ctx, p.need)
+		}
 		switch {
 		case err != nil:
 			return nil, invalid(err)
 		case q.DryRun || len(p.Changed) == 0:
-			return &p.Result, nil
+			return p.result(), nil
 		case p.NeedsConfirmation() && !q.Confirmed:
 			return nil, unconfirmed(p.Changes)
 		}
@@ -140,7 +153,7 @@ func (c *Controller) serveChange(ctx context.Context, q *Change) (*Result, error
 			return err
 		})
 		if err == nil {
-			return &p.Result, nil
+			return p.result(), nil
 		} else if err != errOvertaken {
 			return nil, errorOf(err)
 		}

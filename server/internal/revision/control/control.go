@@ -53,6 +53,8 @@ type Controller struct {
 	reporting chan struct{} // a lock, held while this node reloads or reports its files
 	reported  uint64        // guarded by reporting: the Seq that this node's last report has in the leader's state, or may have
 	adopting  chan struct{} // a lock, held while the leader fetches and adopts files
+	planning  chan struct{} // a lock, held while a change or a comparison has its documents in memory
+	uploaded  atomic.Int64  // bytes of the files of this node's changes that are under way
 	undeliver atomic.Bool   // this node has changed the catalog, and not told the other shards yet
 	unfetched atomic.Bool   // no supporter has sent a file that is pending
 
@@ -70,7 +72,7 @@ func New(o Options) *Controller {
 	if o.Cluster == nil {
 		o.Cluster = alone{o.Keyspace, o.Clock}
 	}
-	return &Controller{o: o, wake: make(chan struct{}, 1), reporting: make(chan struct{}, 1), adopting: make(chan struct{}, 1)}
+	return &Controller{o: o, wake: make(chan struct{}, 1), reporting: make(chan struct{}, 1), adopting: make(chan struct{}, 1), planning: make(chan struct{}, 1)}
 }
 
 // State returns the configuration as this node has it. It takes no lock, and asks no other node.

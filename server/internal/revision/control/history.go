@@ -7,6 +7,7 @@ import (
 	"github.com/stint-dev/stint/engine"
 	"github.com/stint-dev/stint/engine/policy"
 	"github.com/stint-dev/stint/server/internal/configdiff"
+	"github.com/stint-dev/stint/server/internal/memlimit"
 	"github.com/stint-dev/stint/server/internal/revision"
 	"github.com/stint-dev/stint/server/rules"
 )
@@ -63,6 +64,11 @@ func (c *Controller) Diff(ctx context.Context, from, to uint64) (d Comparison, e
 			return d, err
 		}
 	}
+	unlock, err := lock(ctx, c.planning)
+	if err != nil {
+		return d, err
+	}
+	defer unlock()
 	var configs [2]configdiff.Config
 	for _, k := range revision.Kinds {
 		if before.Documents[k].Digest == after.Documents[k].Digest {
@@ -71,7 +77,7 @@ func (c *Controller) Diff(ctx context.Context, from, to uint64) (d Comparison, e
 		d.Changed = append(d.Changed, k)
 		for i, content := range [...]*Content{before, after} {
 			if files := content.Files[k]; files != nil {
-				p, err := rules.Parse(k, files)
+				p, err := rules.ParseWithin(&memlimit.Budget{Room: memlimit.Serving}, k, files)
 				if err != nil {
 					return d, invalid(err)
 				}

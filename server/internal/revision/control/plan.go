@@ -10,6 +10,7 @@ import (
 
 	"github.com/stint-dev/stint/engine/policy"
 	"github.com/stint-dev/stint/server/internal/configdiff"
+	"github.com/stint-dev/stint/server/internal/memlimit"
 	"github.com/stint-dev/stint/server/internal/revision"
 	"github.com/stint-dev/stint/server/rules"
 )
@@ -20,7 +21,11 @@ type plan struct {
 	before *policy.Set
 	draft  revision.Draft
 	rules  []*rules.Parsed // in force afterwards
+	need   int64           // bytes that another node takes to parse the new rules
 }
+
+// result returns a copy, because a pointer into the plan would keep its documents in memory while they are parsed again.
+func (p *plan) result() *Result { return new(p.Result) }
 
 func (c *Controller) plan(q *Change, s *revision.State, set *policy.Set) (*plan, error) {
 	p := &plan{Result: Result{Base: s.Current.Number}, before: set}
@@ -123,11 +128,13 @@ func (p *plan) read(q *Change, s *revision.State) (given map[revision.Kind]*rule
 	}
 	var parsed [len(revision.Kinds)]*rules.Parsed
 	var errs [len(revision.Kinds)]error
+	var budgets [len(revision.Kinds)]memlimit.Budget
 	var parsing sync.WaitGroup
 	for i, k := range revision.Kinds {
 		if files, ok := q.Files[k]; ok {
 			parsing.Go(func() {
-				parsed[i], errs[i] = rules.Parse(k, files)
+				budgets[i].Room = memlimit.Serving
+				parsed[i], errs[i] = rules.ParseWithin(&budgets[i], k, files)
 				if errs[i] == nil {
 					errs[i] = parsed[i].Check()
 				}
@@ -135,9 +142,14 @@ func (p *plan) read(q *Change, s *revision.State) (given map[revision.Kind]*rule
 		}
 	}
 	parsing.Wait()
-	for _, document := range parsed {
-		if document != nil {
-			given[document.Kind] = document
+	for i, document := range parsed {
+		if document == nil {
+			continue
+		}
+		given[document.Kind] = document
+		// Policies are replicated in their parsed form.
+		if document.Kind != revision.Policies && document.Digest != s.Current.Documents[document.Kind].Digest {
+			p.need += budgets[i].Peak()
 		}
 	}
 	return given, errors.Join(errs[:]...)

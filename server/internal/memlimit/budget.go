@@ -1,0 +1,80 @@
+package memlimit
+
+import (
+	"fmt"
+	"math"
+	"sync"
+)
+
+// Small is how many bytes a parser may take without asking. Ordinary files then load at full memory, and never wait.
+const Small = 16 << 20
+
+// large is held by the one parser that has more than Small, because two would count on the same free memory.
+var large sync.Mutex
+
+// Serving returns the bytes that a parser may take in a running server. The rest is for garbage and for requests.
+func Serving() int64 { return Free() / 3 * 2 }
+
+// Unbounded is the room for a document that must load whatever its size.
+func Unbounded() int64 { return math.MaxInt64 }
+
+// Budget is the memory of one parser, which charges it before it allocates. A nil Budget allows everything.
+type Budget struct {
+	Room func() int64 // bytes; called once, when the charges exceed Small
+
+	charged, peak, room int64
+	locked              bool
+	err                 *Error
+}
+
+// Charge adds bytes, or refunds them if they are negative, and reports whether they fit. After false it stays false.
+// It may wait for another parser.
+func (b *Budget) Charge(bytes int64) bool {
+	if b == nil {
+		return true
+	}
+	if b.err != nil {
+		return false
+	}
+	b.charged += bytes
+	b.peak = max(b.peak, b.charged)
+	if b.charged <= Small {
+		return true
+	}
+	if !b.locked {
+		large.Lock()
+		b.locked, b.room = true, max(b.Room(), Small)
+	}
+	if b.charged > b.room {
+		b.err = &Error{Need: b.charged, Room: b.room}
+	}
+	return b.err == nil
+}
+
+// Close lets the next large parser begin. Afterwards only Peak and Err may be called.
+func (b *Budget) Close() {
+	if b != nil && b.locked {
+		b.locked = false
+		large.Unlock()
+	}
+}
+
+// Peak returns the most bytes that were charged at a time.
+func (b *Budget) Peak() int64 { return b.peak }
+
+// Err returns an *Error if a charge did not fit.
+func (b *Budget) Err() error {
+	if b == nil || b.err == nil {
+		return nil
+	}
+	return b.err
+}
+
+// Error says that a file does not fit into memory. Both sizes are in bytes.
+type Error struct{ Need, Room int64 }
+
+func (e *Error) Error() string {
+	const mebibyte = 1 << 20
+	return fmt.Sprintf("loading takes at least %d MiB of memory, and there is room for %d MiB: raise the memory cap of the server (or GOMEMLIMIT), or shorten the file",
+		(e.Need+mebibyte-1)/mebibyte, e.Room/mebibyte)
+}

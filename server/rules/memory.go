@@ -1,0 +1,168 @@
+package rules
+
+import (
+	"bytes"
+	"errors"
+	"fmt"
+	"regexp"
+	"regexp/syntax"
+
+	"go.yaml.in/yaml/v3"
+)
+
+// The YAML library builds the tree of a whole document, which takes 20 to 100 times the text. So the nodes are counted
+// first, and charged to a memlimit.Budget. What the text does not show, because aliases and repetitions in regular
+// expressions multiply it, is charged before each piece is built.
+
+// What things take, in bytes. TestChargesCoverTheHeap compares them with the heap.
+const (
+	nodeBytes       = 192  // a yaml.Node, its value and its place in the parent
+	textCopies      = 4    // of each byte: the scanner's buffers, the values, the digest and the stored document
+	descriptorBytes = 1000 // with its limit, its places in the indexes, and its line in a comparison
+	listBytes       = 700  // the maps of a list of descriptors
+	warningBytes    = 300  // without its text
+	errorBytes      = 40   // one that is only counted
+	expansionBytes  = 16   // a node that an alias stands for, which is shared
+	regexpBytes     = 1000 // a compiled expression, without its instructions
+	opBytes         = 140  // an instruction, and its copy for one-pass matching
+	rangeBytes      = 16   // a range of a character class, in each such copy
+)
+
+// charge reports whether so many more bytes fit. Once they do not, the file has an error and parsers should stop.
+func (f *file) charge(bytes int64) bool {
+	fits := f.budget.Charge(bytes)
+	if !fits && f.tooLarge == nil {
+		size := 0
+		for _, t := range f.texts {
+			size += len(t.Text)
+		}
+		if len(f.texts) > 1 {
+			f.tooLarge = fmt.Errorf("%s: this file and the %d before it have %d bytes, and were not loaded: %w", f.name, len(f.texts)-1, size, f.budget.Err())
+		} else {
+			f.tooLarge = fmt.Errorf("%s: the file has %d bytes, and was not loaded: %w", f.name, size, f.budget.Err())
+		}
+	}
+	return fits
+}
+
+// chargeTree charges for the tree of a text, before it is parsed.
+func (f *file) chargeTree(text []byte) bool {
+	f.tree = nodeBytes * estimateNodes(text)
+	return f.charge(f.tree + textCopies*int64(len(text)))
+}
+
+// dropNodes frees what is below a node that has been read and that nothing else refers to.
+func (f *file) dropNodes(n *yaml.Node) {
+	freed := min(f.tree, nodeBytes*(countNodes(n)-1))
+	n.Content = nil
+	f.tree -= freed
+	f.charge(-freed)
+}
+
+func countNodes(n *yaml.Node) int64 {
+	count := int64(1)
+	for _, child := range n.Content {
+		count += countNodes(child)
+	}
+	return count
+}
+
+// estimateNodes returns about how many nodes a YAML text has, by counting the indicators that begin them. It parses
+// nothing: an indicator in a quoted value counts too, and a bracket there can at worst halve the result.
+func estimateNodes(text []byte) int64 {
+	const (
+		maxDepth     = 10_000 // the library rejects more
+		commentNodes = 2      // the library keeps a record of each block of comments
+	)
+	nodes := int64(2)  // the document and its root
+	var open []byte    // the brackets of flow collections
+	paired := false    // the key and value of this entry of a flow mapping are counted
+	inComment := false // the previous line was one
+	for line := range bytes.Lines(text) {
+		content := bytes.TrimLeft(line, " \t")
+		isComment := bytes.HasPrefix(content, []byte("#")) && !bytes.ContainsAny(bytes.TrimRight(content, "\r\n"), "\r\u0085\u2028\u2029")
+		if isComment && !inComment {
+			nodes += commentNodes
+		}
+		inComment = isComment
+		if isComment {
+			continue
+		}
+		for i, c := range line {
+			switch c {
+			case '[', '{', ',':
+				if c != ',' && len(open) < maxDepth {
+					open = append(open, c)
+				}
+				paired = len(open) > 0 && open[len(open)-1] == '{'
+				nodes++
+				if paired {
+					nodes++
+				}
+			case ']', '}':
+				open, paired = open[:max(len(open)-1, 0)], false
+			case ':':
+				if !isBlankAt(line, i+1) && i > 0 && isWordByte(line[i-1]) { // as in header:X-Api-Key or an IPv6 address
+					continue
+				}
+				if !paired {
+					nodes += 2
+				}
+				paired = false
+			case '?':
+				nodes += 2
+			case '#':
+				nodes += commentNodes
+			case '-':
+				if isBlankAt(line, i+1) {
+					nodes++
+				}
+				if bytes.HasPrefix(line[i:], []byte("---")) {
+					nodes++
+				}
+			}
+		}
+	}
+	return nodes
+}
+
+// isBlankAt reports whether white space or a line break may begin at line[i].
+func isBlankAt(line []byte, i int) bool { return i == len(line) || line[i] <= ' ' || line[i] >= 0x80 }
+
+func isWordByte(c byte) bool {
+	return ('0' <= c && c <= '9') || ('a' <= c && c <= 'z') || ('A' <= c && c <= 'Z')
+}
+
+var errNoMemory = errors.New("there is no memory for it")
+
+// compileCharged is compileCase for an expression that is kept.
+func (f *file) compileCharged(expr string, exact bool) (*regexp.Regexp, error) {
+	size := int64(0)
+	if len(expr) <= maxPattern && f.tooLarge == nil {
+		if parsed, err := syntax.Parse(regexpFlags(exact)+expr, syntax.Perl); err == nil {
+			size = regexpBytes + programBytes(parsed)
+		}
+	}
+	if !f.charge(size) {
+		return nil, errNoMemory
+	}
+	return compileCase(expr, exact)
+}
+
+// programBytes returns about how much the instructions of an expression take.
+func programBytes(re *syntax.Regexp) int64 {
+	size := int64(opBytes)
+	switch re.Op {
+	case syntax.OpLiteral:
+		size *= int64(len(re.Rune))
+	case syntax.OpCharClass:
+		size += rangeBytes * int64(len(re.Rune)/2)
+	}
+	for _, sub := range re.Sub {
+		size += programBytes(sub)
+	}
+	if re.Op == syntax.OpRepeat {
+		size *= int64(max(re.Min, re.Max, 1))
+	}
+	return size
+}
