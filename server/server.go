@@ -28,6 +28,7 @@ import (
 	"github.com/stint-dev/stint/server/command"
 	"github.com/stint-dev/stint/server/internal/acl"
 	"github.com/stint-dev/stint/server/internal/audit"
+	"github.com/stint-dev/stint/server/internal/disconnect"
 	"github.com/stint-dev/stint/server/internal/network"
 	"github.com/stint-dev/stint/server/internal/router"
 	"github.com/stint-dev/stint/server/internal/upstream"
@@ -205,7 +206,7 @@ func New(cfg Config) (*Server, error) {
 	s.info.Init()
 	s.info.Audit = audit.NewLog(cfg.Log, s.info.Commands, cfg.Keyspace)
 	s.info.Messages.Wake = func(id uint64) bool { return s.transport.Wake(id) }
-	s.info.Messages.Kill = s.info.Kill
+	s.info.Messages.Kill = func(id uint64) bool { return s.transport.Disconnect(id, disconnect.Subscriber) }
 	s.info.Slowlog.MaxLen.Store(int64(cfg.SlowLog))
 	s.info.Slowlog.From.Store(cfg.SlowerThan.Microseconds())
 	s.info.Latency.From.Store(cfg.LatencyThreshold.Milliseconds())
@@ -371,6 +372,7 @@ func (s *Server) transportStats() transport.Stats {
 	t.TLSClosed -= base.TLSClosed
 	t.HTTPClosed -= base.HTTPClosed
 	t.TLSFailed -= base.TLSFailed
+	t.Disconnects = t.Disconnects.Since(base.Disconnects)
 	return t
 }
 

@@ -59,7 +59,7 @@ func TestDefaultsAreThoseOfTheSpecification(t *testing.T) {
 		{"max-memory", server.FormatSize(int64(c.MaxMemory)), "0"},
 		{"idle-timeout", server.FormatDuration(c.IdleTimeout), "0"},
 		{"max-output", server.FormatSize(int64(c.MaxOutput)), "64MiB"},
-		{"max-argument", server.FormatSize(int64(c.MaxArgument)), "1MiB"},
+		{"max-argument", server.FormatSize(int64(c.MaxArgument)), "4MiB"},
 		{"requirepass", c.Password, ""},
 	} {
 		if x.got != x.want {

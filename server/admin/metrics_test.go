@@ -167,6 +167,9 @@ func TestEveryFigureIsShown(t *testing.T) {
 	for cause := range empty().Asker.Errors.All() {
 		want[`stint_check_errors_total{cause="`+cause+`"}`] = 0
 	}
+	for cause := range empty().Traffic().Disconnects.All() {
+		want[`stint_disconnects_total{cause="`+cause+`"}`] = 0
+	}
 	for cause := range empty().Asker.Wiring.All() { // an alert needs the series before the first error
 		want[`stint_gateway_errors_total{cause="`+cause+`"}`] = 0
 	}

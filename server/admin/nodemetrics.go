@@ -106,7 +106,7 @@ func (m metrics) policies(s *introspect.Server) {
 	m.failed(modeCounts(s), s.Asker.State)
 	for cause, n := range s.Asker.Errors.All() {
 		m.counter("check_errors_total", "Checks that got an error, which a caller that fails open has not limited. "+
-			"The cause is invalid, invalid_key, unknown_policy, unknown_command, wrong_type, memory, script, no_auth, denied or unavailable. The log warns once a minute for each cause, with the field check_error.", n, "cause", cause)
+			"The cause is invalid, invalid_key, unknown_policy, unknown_command, wrong_type, cross_slot, memory, script, no_auth, denied or unavailable. The log warns once a minute for each cause, with the field check_error.", n, "cause", cause)
 	}
 	for cause, n := range s.Asker.Wiring.All() {
 		m.counter("gateway_errors_total", "Requests that show a misconfigured gateway, by cause. The log names the fix.", n, "cause", cause)
@@ -194,6 +194,10 @@ func (m metrics) connections(s *introspect.Server) {
 	} {
 		m.counter("connections_closed_total", "Connections that stint closed. "+
 			"The reason is idle, output (a slow consumer), protocol (invalid RESP), http, tls_on_plain_port, tls_handshake or panic (a bug in stint).", n, "reason", reason)
+	}
+	for cause, n := range t.Disconnects.All() {
+		m.counter("disconnects_total", "Connections to the Redis port that stint closed or rejected, each under one cause, such as argument for --max-argument. "+
+			"Clients then repeat commands or fail open. The log warns once a minute for each cause but idle, and names the bound.", n, "cause", cause)
 	}
 	m.counter("accept_errors_total", "Connections that the system could not accept, usually because the limit on open files is too low.", t.AcceptErrors)
 	m.counter("received_bytes_total", "Bytes received from clients.", t.BytesIn)

@@ -94,7 +94,7 @@ func TestDirectCallsAgreeWithAConnection(t *testing.T) {
 func TestADirectClientThatCannotCall(t *testing.T) {
 	s := start(t, Config{})
 	c := clientOf(t, client.Options{Direct: s})
-	if _, err := c.Throttle(t.Context(), strings.Repeat("k", 1<<20+1), 1, "1"); !strings.Contains(fmt.Sprint(err), "larger than MaxArgument") {
+	if _, err := c.Throttle(t.Context(), strings.Repeat("k", 4<<20+1), 1, "1"); !strings.Contains(fmt.Sprint(err), "larger than MaxArgument") {
 		t.Errorf("a huge key: %v", err)
 	}
 	ended, cancel := context.WithCancel(t.Context())

@@ -218,7 +218,7 @@ func (s *Server) applyPolicies() error {
 	}
 	tx := s.ks.Begin(s.decisionTime())
 	defer tx.End()
-	stored := s.outlastsBadFile() && s.view.State().Manages(revision.Policies)
+	stored := s.outlastsBadFile(nil) && s.view.State().Manages(revision.Policies)
 	if err := s.begin(tx); err != nil && !stored { // otherwise the controller logs it
 		return bad("policies", "%s: %v", s.cfg.PoliciesFile, err)
 	}

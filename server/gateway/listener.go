@@ -2,7 +2,10 @@ package gateway
 
 import (
 	"bytes"
+	"errors"
 	"net"
+	"os"
+	"sync/atomic"
 
 	"github.com/stint-dev/stint/server/internal/check"
 	"github.com/stint-dev/stint/server/internal/port"
@@ -29,17 +32,21 @@ type auditConn struct {
 	net.Conn
 	h     *Handler
 	begun bool // Read was called
+
+	// receiving says that a request has begun to arrive and has no response yet. Only then is a timeout a fault:
+	// otherwise the connection was idle, or net/http has interrupted its own read.
+	receiving atomic.Bool
 }
 
 // Read ends a connection that starts TLS on a plain port at once. net/http would wait for the end of a line, which a
 // ClientHello may lack.
 func (c *auditConn) Read(b []byte) (int, error) {
 	if c.begun {
-		return c.Conn.Read(b)
+		return c.readRequest(b)
 	}
 	c.begun = true
 	if port.Handshake(c.Conn, c.report) == nil {
-		n, err := c.Conn.Read(b)
+		n, err := c.readRequest(b)
 		if n == 0 || b[0] != port.TLSRecord {
 			return n, err
 		}
@@ -49,9 +56,24 @@ func (c *auditConn) Read(b []byte) (int, error) {
 	return 0, net.ErrClosed
 }
 
+func (c *auditConn) readRequest(b []byte) (int, error) {
+	n, err := c.Conn.Read(b)
+	switch {
+	case n > 0:
+		c.receiving.Store(true)
+	case errors.Is(err, os.ErrDeadlineExceeded) && c.receiving.Load():
+		c.receiving.Store(false)
+		c.report(check.WiringTimeout)
+	}
+	return n, err
+}
+
 func (c *auditConn) Write(b []byte) (int, error) {
+	c.receiving.Store(false)
 	n, err := c.Conn.Write(b)
 	switch {
+	case errors.Is(err, os.ErrDeadlineExceeded):
+		c.report(check.WiringTimeout)
 	case err != nil:
 	case bytes.HasPrefix(b, []byte("HTTP/1.1 431 ")):
 		c.report(check.WiringTooLarge)

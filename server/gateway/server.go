@@ -16,6 +16,7 @@ import (
 	"net/http"
 	"time"
 
+	"github.com/stint-dev/stint/server/internal/check"
 	"github.com/stint-dev/stint/server/internal/port"
 	"github.com/stint-dev/stint/server/internal/rawsock"
 	"github.com/stint-dev/stint/server/transport"
@@ -90,6 +91,7 @@ func serve(l net.Listener, secure *port.TLS, h *Handler, log *slog.Logger) *Serv
 		s.http.BaseContext = func(net.Listener) context.Context { return context.WithValue(context.Background(), overTLS{}, true) }
 	}
 	closeIdle := func() {
+		h.Asker.Wiring.Report(h.Log, check.WiringConnections, "address", s.Addr.String())
 		s.http.SetKeepAlivesEnabled(false)
 		s.http.SetKeepAlivesEnabled(true)
 	}

@@ -4,6 +4,7 @@ import (
 	"bufio"
 	"io"
 	"log/slog"
+	"maps"
 	"net"
 	"net/http"
 	"strings"
@@ -82,6 +83,14 @@ func TestSlowClientsAreCutOff(t *testing.T) {
 				tc.run(c)
 				if took := time.Since(begun); took < tc.want-time.Second || took > tc.want+2*time.Second {
 					t.Errorf("it held the connection for %v, want about %v", took, tc.want)
+				}
+				synctest.Wait()
+				want := int64(0)
+				if strings.HasPrefix(tc.name, "does not end") {
+					want = 1
+				}
+				if got := maps.Collect(h.Asker.Wiring.All())["timeout"]; got != want {
+					t.Errorf("%d timeouts are counted, want %d", got, want)
 				}
 				_ = c.Close()
 				if err := s.Shutdown(t.Context()); err != nil {

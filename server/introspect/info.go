@@ -2,6 +2,7 @@ package introspect
 
 import (
 	"fmt"
+	"iter"
 	"maps"
 	"os"
 	"runtime"
@@ -299,6 +300,8 @@ func infoStats(w *infoWriter, s *Server) {
 	w.line("latency_events", len(s.Latency.list()))
 	w.line("http_connections_closed", t.HTTPClosed)
 	w.line("connection_panics", t.Panics)
+	w.line("disconnects", joinCounts(t.Disconnects.All()))
+	w.line("gateway_errors", joinCounts(s.Asker.Wiring.All()))
 	w.line("forgotten_units", w.keyspace(s).Forgotten)
 	w.line("expired_leases", w.keyspace(s).Ended)
 	receipts := w.keyspace(s).Receipts
@@ -417,4 +420,13 @@ func infoTLS(w *infoWriter, s *Server) {
 	w.line("tls_certificate_valid_until", until)
 	w.line("tls_client_certificates", i.ClientCAs > 0)
 	w.line("tls_handshakes_failed", s.Traffic().TLSFailed)
+}
+
+// joinCounts returns counts as the value of one field: a=1,b=0.
+func joinCounts[N int64 | uint64](counts iter.Seq2[string, N]) string {
+	var fields []string
+	for label, n := range counts {
+		fields = append(fields, fmt.Sprint(label, "=", n))
+	}
+	return strings.Join(fields, ",")
 }

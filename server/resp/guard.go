@@ -5,6 +5,7 @@ import (
 	"strconv"
 
 	"github.com/stint-dev/stint/engine/policy"
+	"github.com/stint-dev/stint/server/internal/disconnect"
 )
 
 // Limits limits what one command may ask for. All numbers are at least 1.
@@ -20,13 +21,13 @@ type Limits struct {
 	MaxArgumentBefore  int // bytes
 }
 
-// DefaultLimits returns the limits of a server without settings. A whole command may have 32 MiB: many times
-// the largest command of a real client, and little enough that a few of them do no harm. Lines are short,
-// because people type them, and they may come before authentication.
+// DefaultLimits returns the limits of a server without settings. An argument may have as much as a cluster writes at
+// a time. A whole command may have 32 MiB: many times the largest command of a real client, and little enough that a
+// few of them do no harm. Lines are short, because people type them, and they may come before authentication.
 func DefaultLimits() Limits {
 	return Limits{
 		MaxArguments:       1 << 20,
-		MaxArgument:        1 << 20,
+		MaxArgument:        4 << 20,
 		MaxCommand:         32 << 20,
 		MaxInline:          4 << 10,
 		MaxArgumentsBefore: 10,
@@ -45,26 +46,34 @@ const (
 )
 
 // ProtocolError says why bytes are not a command, in the words of Redis if it has any.
-type ProtocolError struct{ reason string }
+type ProtocolError struct {
+	reason string
+	cause  disconnect.Cause
+}
+
+// Cause tells a bound that is exceeded from invalid input, which the words of Redis do not.
+func (e *ProtocolError) Cause() disconnect.Cause { return e.cause }
 
 // Error returns one line without line breaks, to be sent after "ERR ".
 func (e *ProtocolError) Error() string { return "Protocol error: " + e.reason }
 
 // These have no details, so they are shared, and refusing costs nothing.
 var (
-	errMultibulk = &ProtocolError{"invalid multibulk length"}
-	errBulk      = &ProtocolError{"invalid bulk length"}
-	errNoCRLF    = &ProtocolError{"an argument is longer than its length says"}
-	errInline    = &ProtocolError{"too big inline request"}
-	errArgsAuth  = &ProtocolError{"unauthenticated multibulk length"}
-	errArgAuth   = &ProtocolError{"unauthenticated bulk length"}
-	errDollar    = &ProtocolError{"expected '*' or a command's name, got '$'"}
-	errQuotes    = &ProtocolError{"unbalanced quotes in request"}
+	errMultibulk = &ProtocolError{"invalid multibulk length", disconnect.Protocol}
+	errBulk      = &ProtocolError{"invalid bulk length", disconnect.Protocol}
+	errArgs      = &ProtocolError{"invalid multibulk length", disconnect.ArgumentCount}
+	errArg       = &ProtocolError{"invalid bulk length", disconnect.Argument}
+	errNoCRLF    = &ProtocolError{"an argument is longer than its length says", disconnect.Protocol}
+	errInline    = &ProtocolError{"too big inline request", disconnect.Inline}
+	errArgsAuth  = &ProtocolError{"unauthenticated multibulk length", disconnect.Unauthenticated}
+	errArgAuth   = &ProtocolError{"unauthenticated bulk length", disconnect.Unauthenticated}
+	errDollar    = &ProtocolError{"expected '*' or a command's name, got '$'", disconnect.Protocol}
+	errQuotes    = &ProtocolError{"unbalanced quotes in request", disconnect.Protocol}
 )
 
 // ErrTLS means that a client has started with a TLS handshake. The transport also tells the operator, because
 // the client's own error hardly says what is wrong.
-var ErrTLS = &ProtocolError{"this is a TLS handshake, and the port speaks the Redis protocol without TLS"}
+var ErrTLS = &ProtocolError{"this is a TLS handshake, and the port speaks the Redis protocol without TLS", disconnect.TLSOnPlainPort}
 
 // tlsHandshake is the first byte of a TLS connection. No command begins with it.
 const tlsHandshake = 0x16
@@ -105,9 +114,9 @@ func (g *Guard) Next(b []byte, l *Limits, authenticated bool) (n int, v Verdict,
 			return g.line(b, l)
 		}
 	}
-	maxArg, errArg := l.MaxArgument, errBulk
+	maxArg, errLong := l.MaxArgument, errArg
 	if !authenticated && l.MaxArgumentBefore < maxArg {
-		maxArg, errArg = l.MaxArgumentBefore, errArgAuth
+		maxArg, errLong = l.MaxArgumentBefore, errArgAuth
 	}
 	for g.left > 0 {
 		if g.size < 0 {
@@ -115,14 +124,14 @@ func (g *Guard) Next(b []byte, l *Limits, authenticated bool) (n int, v Verdict,
 				return 0, More, nil
 			}
 			if b[g.pos] != '$' {
-				return 0, Bad, &ProtocolError{"expected '$', got " + policy.Quote(b[g.pos:g.pos+1])}
+				return 0, Bad, &ProtocolError{"expected '$', got " + policy.Quote(b[g.pos:g.pos+1]), disconnect.Protocol}
 			}
 			size, end, v := number(b, g.pos+1, maxArg)
 			switch {
 			case v == More:
 				return 0, More, nil
 			case v == tooLarge:
-				return 0, Bad, errArg
+				return 0, Bad, errLong
 			case v == Bad:
 				return 0, Bad, errBulk
 			case end+size+2 > l.MaxCommand:
@@ -197,16 +206,16 @@ func (g *Guard) first(b []byte, l *Limits, authenticated bool) (Verdict, *Protoc
 	if len(b) > 1 && b[1] == '-' {
 		return g.negative(b)
 	}
-	maxArgs, errArgs := l.MaxArguments, errMultibulk
+	maxArgs, errMany := l.MaxArguments, errArgs
 	if !authenticated && l.MaxArgumentsBefore < maxArgs {
-		maxArgs, errArgs = l.MaxArgumentsBefore, errArgsAuth
+		maxArgs, errMany = l.MaxArgumentsBefore, errArgsAuth
 	}
 	count, end, v := number(b, 1, maxArgs)
 	switch {
 	case v == More:
 		return More, nil
 	case v == tooLarge:
-		return Bad, errArgs
+		return Bad, errMany
 	case v == Bad:
 		return Bad, errMultibulk
 	case count == 0:
@@ -311,5 +320,5 @@ func number(b []byte, i, max int) (n, end int, v Verdict) {
 
 // tooLong is the error if a whole command exceeds its limit.
 func tooLong(l *Limits) *ProtocolError {
-	return &ProtocolError{"a command of more than " + strconv.Itoa(l.MaxCommand) + " bytes"}
+	return &ProtocolError{"a command of more than " + strconv.Itoa(l.MaxCommand) + " bytes", disconnect.Command}
 }

@@ -3,11 +3,13 @@ package resp
 import (
 	"bytes"
 	"strconv"
+
+	"github.com/stint-dev/stint/server/internal/disconnect"
 )
 
 // ErrHTTP means that a client speaks HTTP: a person with a browser or curl, a health check, or a browser that
 // a foreign web page has made to send a request.
-var ErrHTTP = &ProtocolError{"this is an HTTP request, and the port speaks the Redis protocol"}
+var ErrHTTP = &ProtocolError{"this is an HTTP request, and the port speaks the Redis protocol", disconnect.HTTP}
 
 // httpText is what a person reads.
 const httpText = "This port speaks the Redis protocol, not HTTP: use redis-cli, a Redis client or `stint call`. " +

@@ -11,6 +11,7 @@ import (
 	"sync/atomic"
 	"time"
 
+	"github.com/stint-dev/stint/server/internal/disconnect"
 	"github.com/stint-dev/stint/server/resp"
 	"github.com/tidwall/redcon"
 )
@@ -152,6 +153,7 @@ func (c *conn) leave(v any) {
 // panicked counts and logs a panic.
 func (c *conn) panicked(what string, v any) {
 	c.s.panics.Add(1)
+	c.report(disconnect.Panic)
 	c.s.o.Log.Error(what, "id", c.info.ID, "panic", v, "stack", string(debug.Stack()))
 }
 
@@ -232,13 +234,14 @@ func (c *conn) ended(end error) {
 	var over interface{ OverOutput() bool }
 	if errors.As(end, &over) && over.OverOutput() {
 		c.s.slowClosed.Add(1)
-		c.s.o.Log.Warn("a reply is over the output bound, the connection is closed", "id", c.info.ID, "error", end)
+		c.report(disconnect.Reply, "error", end)
 	}
 }
 
 // faulty counts input that is not a command, and appends the error, which is the last reply.
 func (c *conn) faulty(fault error) {
 	c.s.protocolErrors.Add(1)
+	c.reportFault(fault)
 	c.s.o.Log.Debug("a client does not speak the protocol, the connection is closed", "id", c.info.ID, "error", fault)
 	switch {
 	case errors.Is(fault, resp.ErrTLS):
@@ -375,12 +378,22 @@ func (c *conn) tidy() {
 // memory, it adds an error to the replies and returns false. The buffer grows only as bytes arrive, never
 // because a length announces them. The guard limits its size.
 func (c *conn) grow() bool {
-	c.resize(2 * len(c.buf))
-	if c.held == 0 || c.s.held.Load() <= c.s.maxInput {
+	size, bound := 2*len(c.buf), c.s.maxInput
+	if !c.sess.Authenticated() {
+		bound /= anonymousShare
+	}
+	// The memory is reserved first, or many connections could allocate before any of them sees the sum.
+	more := int64(size) - c.held
+	sum := c.s.held.Add(more)
+	alone := sum == int64(size)
+	if size <= bufLarge || sum <= bound || alone {
+		c.held += more
+		c.resize(size)
 		return true
 	}
+	c.s.held.Add(-more)
 	c.s.slowClosed.Add(1)
-	c.s.o.Log.Warn("unfinished commands hold too much memory, a connection is closed", "id", c.info.ID, "bytes", c.s.held.Load(), "bound", c.s.maxInput)
+	c.report(disconnect.InputMemory, "held_bytes", sum-more, "max_bytes", bound)
 	w := resp.Writer{B: c.out}
 	w.Error("ERR the unfinished commands of all clients together are too large")
 	c.out = w.B
@@ -448,7 +461,7 @@ func (c *conn) flush() bool {
 	switch {
 	case errors.Is(err, os.ErrDeadlineExceeded):
 		c.s.slowClosed.Add(1)
-		c.s.o.Log.Info("a client does not read its replies, the connection is closed", "id", c.info.ID, "bytes", len(c.out)-n)
+		c.report(disconnect.SlowReader, "unsent_bytes", len(c.out)-n, "timeout", c.s.writeTimeout)
 	case err != nil:
 		c.s.o.Log.Debug("writing to a client failed", "id", c.info.ID, "error", err)
 	}
@@ -461,13 +474,12 @@ func (c *conn) flush() bool {
 func (c *conn) owe(bytes int64) bool {
 	sum := c.s.heldReplies.Add(bytes)
 	c.owed.Store(bytes)
-	if sum <= c.s.maxReplies {
+	if sum <= c.s.maxReplies || sum == bytes { // --max-output bounds one that is alone
 		return true
 	}
 	victim := c.s.hog(c)
 	c.s.slowClosed.Add(1)
-	c.s.o.Log.Warn("replies that clients have not taken hold too much memory, a connection is closed",
-		"id", victim.info.ID, "its", victim.owed.Load(), "bytes", sum, "bound", c.s.maxReplies)
+	victim.report(disconnect.OutputMemory, "unsent_bytes", victim.owed.Load(), "held_bytes", sum, "max_bytes", c.s.maxReplies)
 	if victim != c {
 		victim.kill()
 	}

@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"github.com/stint-dev/stint/server/internal/certs"
+	"github.com/stint-dev/stint/server/internal/disconnect"
 )
 
 // handshakeFor is how long the server waits for the TLS handshake of a client.
@@ -43,6 +44,7 @@ func (c *conn) secure() bool {
 		return false
 	}
 	n := c.s.tlsFailed.Add(1)
+	c.report(disconnect.TLSHandshake)
 	c.s.logRarely(&c.s.tlsFailedLogged, "a TLS handshake failed, the connection is closed: "+certs.WhyHandshake(err, handshakeFor),
 		"id", c.info.ID, "client", c.info.Remote, "error", err, "failed_so_far", n)
 	sock := t.NetConn()

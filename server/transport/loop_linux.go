@@ -11,6 +11,7 @@ import (
 
 	"golang.org/x/sys/unix"
 
+	"github.com/stint-dev/stint/server/internal/disconnect"
 	"github.com/stint-dev/stint/server/internal/rawsock"
 	"github.com/stint-dev/stint/server/resp"
 )
@@ -57,7 +58,7 @@ func (ls *loops) adopt(c *conn) {
 	fd, err := descriptor(c.nc.(*socket).Conn.(syscall.Conn))
 	if err != nil {
 		if !errors.Is(err, net.ErrClosed) {
-			c.s.o.Log.Warn("a connection could not be moved to an event loop, it is closed", "id", c.info.ID, "error", err)
+			c.report(disconnect.Descriptors, "error", err)
 		}
 		c.leave(nil)
 		return
@@ -101,7 +102,8 @@ func (l *loop) take(c *conn, fd int) {
 	} else if l.s.draining.Load() || l.s.failure.Load() != nil {
 		l.release(c, nil, nil, false)
 	} else if err := l.watch(fd); err != nil {
-		l.end(c, err)
+		c.report(disconnect.Descriptors, "error", err)
+		l.end(c, nil)
 	}
 }
 
@@ -320,7 +322,7 @@ func (l *loop) release(c *conn, rest, out []byte, last bool) {
 	nc, err := net.FileConn(file) // a duplicate
 	if err != nil {
 		// No file descriptor is free. The client gets the replies that fit into its socket.
-		c.s.o.Log.Warn("a connection could not be given a goroutine, it is closed", "id", c.info.ID, "error", err)
+		c.report(disconnect.Descriptors, "error", err)
 		n, _ := unix.Write(fd, c.out)
 		c.bytesOut.Add(uint64(max(n, 0)))
 		_ = file.Close()

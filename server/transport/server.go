@@ -11,6 +11,8 @@ import (
 	"sync/atomic"
 	"time"
 
+	"github.com/stint-dev/stint/server/internal/disconnect"
+	"github.com/stint-dev/stint/server/internal/memlimit"
 	"github.com/stint-dev/stint/server/internal/rawsock"
 	"github.com/stint-dev/stint/server/resp"
 )
@@ -50,6 +52,8 @@ type Server struct {
 	tlsClosed, httpClosed, tlsFailed               atomic.Uint64
 	tlsClosedLogged, tlsFailedLogged, httpLogged   atomic.Int64 // when it was last logged, Unix time in ns
 
+	disconnects disconnect.Counter
+
 	mu        sync.Mutex // protects the fields below; never held while anything waits
 	lastID    uint64
 	conns     map[uint64]*conn
@@ -68,12 +72,13 @@ func New(o Options) *Server {
 	if o.Log == nil {
 		o.Log = slog.New(slog.DiscardHandler)
 	}
+	held := min(maxHeld, memlimit.Limit()/heldShare)
 	s := &Server{
 		o:            o,
 		done:         make(chan struct{}),
 		writeTimeout: writeTimeout,
-		maxInput:     maxHeld,
-		maxReplies:   maxHeld,
+		maxInput:     held,
+		maxReplies:   held,
 		stay:         stayFirst,
 		back:         stayLeast,
 		conns:        make(map[uint64]*conn),
@@ -158,7 +163,7 @@ func (s *Server) welcome(nc net.Conn, l net.Listener) {
 		}
 		nc = &socket{Conn: nc, writeTimeout: s.writeTimeout}
 	}
-	refusal := ""
+	refusal, cause := "", disconnect.ProtectedMode
 	if s.o.Admit != nil {
 		refusal = s.o.Admit(nc)
 	}
@@ -170,11 +175,12 @@ func (s *Server) welcome(nc net.Conn, l net.Listener) {
 	}
 	s.wg.Add(1)
 	if most := s.maxClients.Load(); refusal == "" && most >= 0 && int64(len(s.conns)) >= most {
-		refusal = "ERR max number of clients reached"
+		refusal, cause = "ERR max number of clients reached", disconnect.MaxClients
 	}
 	if refusal != "" {
 		s.rejected.Add(1)
 		s.mu.Unlock()
+		s.disconnects.Report(s.o.Log, cause, "client", nc.RemoteAddr())
 		s.turnAway(nc, refusal)
 		return
 	}

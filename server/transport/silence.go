@@ -3,6 +3,7 @@ package transport
 import (
 	"time"
 
+	"github.com/stint-dev/stint/server/internal/disconnect"
 	"github.com/stint-dev/stint/server/internal/pipe"
 )
 
@@ -59,8 +60,13 @@ func (c *conn) silent() (tooLong bool) {
 	}
 	// A client cannot see that an idle pipe was closed, so its next command would fail.
 	mayIdle := c.listens || c.info.Local.Network() == pipe.Network
-	if idle := time.Duration(c.s.idleTimeout.Load()); (idle > 0 && !mayIdle && due(c.heard, idle)) || (c.w > bufSmall && due(c.moved, stallTimeout)) {
+	if idle := time.Duration(c.s.idleTimeout.Load()); idle > 0 && !mayIdle && due(c.heard, idle) {
 		c.idle()
+		return true
+	}
+	if c.w > bufSmall && due(c.moved, stallTimeout) {
+		c.s.idleClosed.Add(1)
+		c.report(disconnect.Stalled, "received_bytes", c.w, "timeout", stallTimeout)
 		return true
 	}
 	if !c.small && now.Sub(c.heard) >= quietAfter {
@@ -79,7 +85,8 @@ func (c *conn) silent() (tooLong bool) {
 // idle counts a connection that is closed because it is silent.
 func (c *conn) idle() {
 	c.s.idleClosed.Add(1)
-	c.s.o.Log.Debug("a client has sent nothing or too little for too long, the connection is closed", "id", c.info.ID)
+	c.report(disconnect.Idle)
+	c.s.o.Log.Debug("a client has sent nothing for too long, the connection is closed", "id", c.info.ID)
 }
 
 // wake interrupts a goroutine that waits for input. Before there is a session, it would make a TLS handshake

@@ -1,5 +1,7 @@
 package transport
 
+import "github.com/stint-dev/stint/server/internal/disconnect"
+
 // Stats has what a Server has counted since it was made. Bytes are counted as they pass between the process
 // and the system, without those of refused connections.
 type Stats struct {
@@ -20,6 +22,8 @@ type Stats struct {
 	TLSFailed      uint64 // connections closed because their TLS handshake failed
 	Held           int64  // bytes in use for commands too large for the ordinary buffer
 	HeldReplies    int64  // the same of replies
+
+	Disconnects disconnect.Counts // all connections that were closed or refused, each with one cause
 }
 
 // Stats returns what has been counted so far.
@@ -48,6 +52,7 @@ func (s *Server) Stats() Stats {
 		TLSFailed:      s.tlsFailed.Load(),
 		Held:           s.held.Load(),
 		HeldReplies:    s.heldReplies.Load(),
+		Disconnects:    s.disconnects.Counts(),
 	}
 }
 

@@ -117,6 +117,9 @@ const (
 	writeTimeout = 10 * time.Second // for a client to read 64 KiB of its replies, or the rest of them
 
 	// How much memory all connections together may use, in bytes, for commands too large for the ordinary
-	// buffer, and for unread replies.
-	maxHeld = 1 << 30
+	// buffer, and as much for unread replies. It is at most one part in heldShare of the memory limit.
+	maxHeld   = 1 << 30
+	heldShare = 4
+	// Clients that have not logged in get one part in anonymousShare of that, so they cannot keep the others out.
+	anonymousShare = 4
 )

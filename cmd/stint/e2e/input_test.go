@@ -120,7 +120,7 @@ func TestBadProtocolIsAnsweredAndClosed(t *testing.T) {
 		"bulk length of 20 digits":      "*1\r\n$99999999999999999999\r\n",
 		"negative bulk":                 "*1\r\n$-1\r\n",
 		"more negative bulk":            "*1\r\n$-2\r\n",
-		"bulk over the limit":           "*1\r\n$1048577\r\n",
+		"bulk over the limit":           "*1\r\n$4194305\r\n",
 		"300 million arguments":         "*300000000\r\n",
 		"a million nested arrays":       strings.Repeat("*1\r\n", 1_000_000),
 		"no dollar":                     "*1\r\n:5\r\n",

@@ -27,7 +27,7 @@ addr:
 #shutdown-delay: 0
 
 # Longest argument of a command, and longest reply.
-#max-argument: 1MiB
+#max-argument: 4MiB
 #max-output: 64MiB
 
 # The first line of this file is the password. Only the user stint may read it

@@ -31,6 +31,9 @@ const (
 	WiringDelay
 	WiringMalformed
 	WiringTooLarge
+	WiringTimeout
+	WiringConnections
+	WiringAnonymous
 	WiringTLS
 	WiringAdminPort
 	WiringPlaintext
@@ -65,6 +68,9 @@ var wiringCauses = [numWiringCauses]struct{ label, warning string }{
 	WiringDelay:               {"delay", "a leaky bucket delays a request, but gateways forward it at once: use token-bucket, or make the gateway or backend wait for X-RateLimit-Delay-Ms"},
 	WiringMalformed:           {"malformed", "a request to --http-addr is not valid HTTP: Redis clients belong on --addr, Envoy needs http2_protocol_options, and the PROXY protocol must be off"},
 	WiringTooLarge:            {"too_large", "a request to --http-addr has more than 32 KiB of headers and gets 431: make the gateway forward only those that rules need"},
+	WiringTimeout:             {"timeout", "a connection to --http-addr is closed, because a request took over 5 s to arrive or its response over 10 s to leave: check the gateway and its network"},
+	WiringConnections:         {"connections", "--http-addr or --grpc-addr has 4,096 connections, so idle ones are closed and new ones wait: shrink the gateways' pools, use HTTP/2, or add nodes"},
+	WiringAnonymous:           {"anonymous", "a connection to --grpc-addr is closed, because it sent over 128 KiB in 5 s without an authorized call: send the token of --http-token-file in x-stint-token"},
 	WiringTLS:                 {"tls", "a client starts TLS on --http-addr or --grpc-addr, which has none: begin the address with tls:, or use http:// and remove transport_socket from Envoy's cluster for stint"},
 	WiringAdminPort:           {"admin_port", "a check or gRPC call arrives at --admin-addr, which decides nothing: point the gateway at --http-addr, or Envoy at --grpc-addr"},
 	WiringPlaintext:           {"plaintext", "a client speaks without TLS to a tls: address of --http-addr or --grpc-addr: use https://, or add a transport_socket to Envoy's cluster for stint"},

@@ -29,13 +29,16 @@ const (
 // listener limits the connections and knows them all, which grpc-go does not offer.
 type listener struct {
 	net.Listener
+	report func(check.WiringCause, ...any)
+
 	mu   sync.Mutex
 	open map[*conn]struct{}
 }
 
-func newListener(inner net.Listener, most int) *listener {
-	l := &listener{open: map[*conn]struct{}{}}
+func newListener(inner net.Listener, most int, report func(check.WiringCause, ...any)) *listener {
+	l := &listener{report: report, open: map[*conn]struct{}{}}
 	l.Listener = transport.LimitListener(inner, most, func() {
+		report(check.WiringConnections, "address", inner.Addr().String())
 		l.closeIf(func(c *conn) bool { return time.Since(c.accepted)-time.Duration(c.used.Load()) >= idleAfter })
 	})
 	return l
@@ -104,6 +107,7 @@ func (c *conn) Read(b []byte) (int, error) {
 	}
 	c.read += n
 	if c.read > anonymousBytes {
+		c.l.report(check.WiringAnonymous, "client", c.RemoteAddr().String())
 		return 0, errAnonymous
 	}
 	return n, err

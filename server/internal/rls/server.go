@@ -15,6 +15,7 @@ import (
 	oldreflectionpb "google.golang.org/grpc/reflection/grpc_reflection_v1alpha"
 	"google.golang.org/protobuf/reflect/protoregistry"
 
+	"github.com/stint-dev/stint/server/internal/check"
 	"github.com/stint-dev/stint/server/internal/port"
 	"github.com/stint-dev/stint/server/introspect"
 	"github.com/stint-dev/stint/server/transport"
@@ -69,7 +70,8 @@ func Serve(ctx context.Context, addr string, o Options) (*Server, error) {
 
 // ServeOn is Serve on a listener that is open.
 func ServeOn(l net.Listener, secure *port.TLS, o Options) *Server {
-	s := &Server{Options: o, Addr: secure.Addr(l), conns: newListener(l, o.MaxConns), ended: make(chan struct{})}
+	report := func(cause check.WiringCause, args ...any) { o.Wiring.Report(o.Log, cause, args...) }
+	s := &Server{Options: o, Addr: secure.Addr(l), conns: newListener(l, o.MaxConns, report), ended: make(chan struct{})}
 	s.stopping, s.stop = context.WithCancel(context.Background())
 	s.grpc = s.server(
 		grpc.Creds(handshaker{insecure.NewCredentials(), secure, s}),

@@ -33,6 +33,14 @@ func (s *Store) Refusal(c *command.Command, args [][]byte, inMulti bool) string 
 				return command.ErrInvalid("argument", arg, "at most 4096 bytes")
 			}
 		}
+	case c.Name == "enforce":
+		// It has the long keys of gateways, for the upstream to reject. Until 0.5, this was the default --max-argument.
+		const maxArgument = 1 << 20
+		for _, arg := range args {
+			if len(arg) > maxArgument {
+				return command.ErrInvalid("argument", arg, "at most 1 MiB")
+			}
+		}
 	case c.Name == "hello" && namesSidecar(args):
 		return "ERR this is a sidecar of " + s.name + ", and cannot be an upstream: give --upstream the address of a server that keeps the limits"
 	case inMulti && !c.Store() && (c.Group != "transactions" || c.Name == "unwatch") && c.Name != "quit" && c.Name != "reset":

@@ -1,0 +1,118 @@
+// Package disconnect counts and logs why the server has closed connections of the Redis port. Client libraries reconnect
+// in silence and repeat their pipeline or fail open, so without this a limit would count twice or not at all, unnoticed.
+package disconnect
+
+import (
+	"iter"
+	"log/slog"
+	"sync/atomic"
+	"time"
+)
+
+// Cause is why a connection is closed. Each connection has one.
+type Cause uint8
+
+// The causes.
+const (
+	Protocol Cause = iota
+	Argument
+	Command
+	ArgumentCount
+	Inline
+	Unauthenticated
+	Stalled
+	InputMemory
+	Reply
+	SlowReader
+	OutputMemory
+	Subscriber
+	MaxClients
+	ProtectedMode
+	Descriptors
+	Idle
+	HTTP
+	TLSOnPlainPort
+	TLSHandshake
+	Panic
+	numCauses
+)
+
+// causes has the label of each cause in metrics, and advice for the log. Without advice nothing is logged here.
+var causes = [numCauses]struct{ label, advice string }{
+	Protocol:        {"protocol", "the client does not speak the Redis protocol; correct it, and turn off the PROXY protocol"},
+	Argument:        {"argument", "an argument is longer than --max-argument; send smaller values, or raise it"},
+	Command:         {"command", "a command is longer than 32 MiB and than twice --max-argument; split it, or raise that option"},
+	ArgumentCount:   {"argument_count", "a command has too many arguments; split it, because no option raises this bound"},
+	Inline:          {"inline", "an inline command is too long; send it with a Redis client, because no option raises this bound"},
+	Unauthenticated: {"unauthenticated", "a command is too large for a client that has not logged in; give it the password of --requirepass or --aclfile"},
+	Stalled:         {"stalled", "the rest of a large command has not arrived in time; check the client and its network"},
+	InputMemory:     {"input_memory", "the unfinished commands of all clients hold too much memory; send fewer large ones at a time, or raise the memory cap"},
+	Reply:           {"reply", "a reply is longer than --max-output; ask for less at a time, or raise it"},
+	SlowReader:      {"slow_reader", "the client does not read its replies; check it and its network, or shorten its pipelines"},
+	OutputMemory:    {"output_memory", "unread replies of all clients hold too much memory; ask for less at a time, or raise the memory cap"},
+	Subscriber:      {"subscriber", "a subscriber has too many undelivered messages, and loses them; make it read faster, or publish less"},
+	MaxClients:      {"max_clients", "there are too many clients; raise --max-clients, or shrink their pools"},
+	ProtectedMode:   {"protected_mode", "the client is on another machine, and there is no password; set --requirepass-file, or --protected-mode no"},
+	Descriptors:     {"descriptors", "the system has no resources to serve it; raise the limit on open files, or lower --max-clients"},
+	Idle:            {"idle", ""}, // the operator has asked for it
+	HTTP:            {"http", ""}, // the transport logs these with their details
+	TLSOnPlainPort:  {"tls_on_plain_port", ""},
+	TLSHandshake:    {"tls_handshake", ""},
+	Panic:           {"panic", ""},
+}
+
+// warnEvery is the least time between two warnings for one cause.
+const warnEvery = time.Minute
+
+// Counter counts by cause. The zero value is ready, and safe for concurrent use.
+type Counter struct {
+	of [numCauses]struct {
+		count  atomic.Uint64
+		warned atomic.Pointer[time.Time]
+	}
+}
+
+// Report counts a connection, and warns with attrs. Each cause has its own rate limit, so that a frequent one hides no
+// other.
+func (c *Counter) Report(log *slog.Logger, cause Cause, attrs ...any) {
+	of := &c.of[cause]
+	n := of.count.Add(1)
+	last := of.warned.Load()
+	if causes[cause].advice == "" || (last != nil && time.Since(*last) < warnEvery) {
+		return
+	}
+	if of.warned.CompareAndSwap(last, new(time.Now())) {
+		log.With("disconnect", causes[cause].label, "count", n).
+			Warn("a connection is closed, so its client may repeat commands or fail open: "+causes[cause].advice, attrs...)
+	}
+}
+
+// Counts has a number for each Cause.
+type Counts [numCauses]uint64
+
+// Counts returns what has been counted so far.
+func (c *Counter) Counts() (all Counts) {
+	for i := range all {
+		all[i] = c.of[i].count.Load()
+	}
+	return all
+}
+
+// Since returns what has been counted after base.
+func (all Counts) Since(base Counts) Counts {
+	for i := range all {
+		all[i] -= base[i]
+	}
+	return all
+}
+
+// All yields the label and the count of every cause, also if that is 0.
+func (all Counts) All() iter.Seq2[string, uint64] {
+	return func(yield func(string, uint64) bool) {
+		for cause, n := range all {
+			if !yield(causes[cause].label, n) {
+				return
+			}
+		}
+	}
+}
