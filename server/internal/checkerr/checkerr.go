@@ -21,6 +21,7 @@ const (
 	unknownPolicy
 	unknownCommand
 	wrongType
+	crossSlot
 	memory
 	script
 	noAuth
@@ -36,8 +37,9 @@ var causes = [numCauses]struct{ label, advice string }{
 	unknownPolicy:  {"unknown_policy", "create the policy with POLICY SET or --policies, or correct its name"},
 	unknownCommand: {"unknown_command", "stint lacks the command; docs/reference/redis.md lists those that it has"},
 	wrongType:      {"wrong_type", "the key holds another kind of value; give each limiter its own prefix"},
+	crossSlot:      {"cross_slot", "the keys of one command, script or transaction must be in one slot; give them the same hash tag, like {user42}:rpm and {user42}:tpm, and pass all of a script's keys as KEYS"},
 	memory:         {"memory", "nothing more can be stored; raise --max-memory, or wait for keys to expire"},
-	script:         {"script", "a script has failed; its message is not logged, because it may contain a secret"},
+	script:         {"script", "a script has failed; its message is logged only if it is one of stint's, because it may contain a secret"},
 	noAuth:         {"no_auth", "the client sends no password although one is required, or one although none is"},
 	denied:         {"denied", ""},      // the ACL log warns, with the user
 	unavailable:    {"unavailable", ""}, // the outage is logged when it begins and ends
@@ -51,7 +53,7 @@ var beginnings = []struct {
 	{"ERR invalid key ", invalidKey}, {"ERR a key has ", invalidKey},
 	{"ERR unknown policy ", unknownPolicy}, {"ERR unknown rule ", unknownPolicy},
 	{"ERR unknown command ", unknownCommand}, {"ERR Unknown Redis command ", unknownCommand},
-	{"WRONGTYPE ", wrongType}, {"OOM ", memory}, {"NOAUTH ", noAuth}, {"ERR AUTH ", noAuth},
+	{"WRONGTYPE ", wrongType}, {"CROSSSLOT ", crossSlot}, {"OOM ", memory}, {"NOAUTH ", noAuth}, {"ERR AUTH ", noAuth},
 	{"NOPERM ", denied}, {"WRONGPASS ", denied}, {"CLUSTERDOWN ", unavailable}, {"INDETERMINATE ", unavailable},
 }
 
@@ -114,12 +116,14 @@ func (e *Errors) Request(to *slog.Logger, err error, via, client string) {
 // quoted matches a client's text in an error: see policy.Quote. Net/http and encoding/json use double quotes.
 var quoted = regexp.MustCompile(`\B'(?:[^'\\]|\\.)*'(?:\.\.\.)?|"(?:[^"\\]|\\.)*"`)
 
+const redacted = "(redacted)"
+
 // redact removes the client's text from an error, because keys are often tokens. The name of a policy stays.
 func redact(line string, c cause) string {
 	if c == unknownPolicy {
 		return line
 	}
-	return quoted.ReplaceAllLiteralString(line, "(redacted)")
+	return quoted.ReplaceAllLiteralString(line, redacted)
 }
 
 // All yields the label and the count of every cause, also if that is 0.

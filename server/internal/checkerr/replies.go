@@ -51,7 +51,7 @@ func (e *Errors) Refused(t *command.Table, args [][]byte, line, client string) {
 	if log := e.count(e.Log, unknownCommand); log != nil {
 		name := strings.ToLower(string(args[0]))
 		if !redisnames.Has(name) {
-			name = "(redacted)" // it may be a password that was typed in the wrong place
+			name = redacted // it may be a password that was typed in the wrong place
 		}
 		warn(log, unknownCommand, "via", "resp", "client", client, "command", name)
 	}
@@ -62,6 +62,9 @@ var raisedAt = regexp.MustCompile(`script: ([0-9a-f]{40}), on @user_script:(\d+)
 
 func (e *Errors) command(cmd *command.Command, line, client string) {
 	c := causeOf(line)
+	if c == invalid && cmd.Name == "exec" { // the cause follows, if EXEC itself was rejected
+		c = causeOf(strings.TrimPrefix(line, "EXECABORT Transaction discarded because of: "))
+	}
 	if !isCheck(cmd) && (c != noAuth || cmd.Group == "connection") { // some libraries give up at INFO, before any check
 		return
 	}
@@ -70,7 +73,7 @@ func (e *Errors) command(cmd *command.Command, line, client string) {
 		switch word, _, _ := strings.Cut(line, " "); {
 		case word == "NOSCRIPT": // the client sends the text next
 			return
-		case !scripted, word == "CROSSSLOT", word == "EXECABORT":
+		case !scripted, word == "EXECABORT":
 		case strings.Contains(line, ", on @user_script:"), word == "ERR" && cmd.Name != "exec":
 			c = script
 		case word != "ERR": // a script's own code is meant for its caller, and may be how it denies
@@ -81,10 +84,20 @@ func (e *Errors) command(cmd *command.Command, line, client string) {
 	if log == nil {
 		return
 	}
-	attrs := []any{"via", "resp", "client", client, "command", cmd.FullName()}
+	attrs := []any{"via", "resp", "client", client}
 	if !scripted {
-		attrs = append(attrs, "error", redact(line, c))
-	} else if at := raisedAt.FindStringSubmatch(line); at != nil {
+		warn(log, c, append(attrs, "command", cmd.FullName(), "error", redact(line, c))...)
+		return
+	}
+	if c == unknownCommand {
+		attrs = append(attrs, "command", missingCommand(line), "called_from", cmd.FullName())
+	} else {
+		attrs = append(attrs, "command", cmd.FullName())
+	}
+	if own := ownError(line, c); own != "" {
+		attrs = append(attrs, "error", own)
+	}
+	if at := raisedAt.FindStringSubmatch(line); at != nil {
 		attrs = append(attrs, "script", at[1], "line", at[2])
 	}
 	warn(log, c, attrs...)

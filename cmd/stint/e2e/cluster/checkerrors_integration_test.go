@@ -133,6 +133,10 @@ func TestErrorsOfChecksAreCountedAndLogged(t *testing.T) {
 		p.expect("unknown_policy", p.check("/check", ""))
 		p.expect("unknown_command", p.resp("PFADD s3cret x"))
 		p.expect("unknown_command", p.resp("s3cret"))
+		p.expect("unknown_policy", p.resp("EVAL redis.call('LIMIT','absent',KEYS[1]) 1 s3cret"))
+		if !strings.Contains(n.Log(), "unknown policy 'absent'") {
+			t.Errorf("the log does not name the policy of a script:\n%s", n.LogTail())
+		}
 		p.expect("script", p.resp("EVAL error(ARGV[1]) 0 s3cret"))
 		p.expect("no_auth", p.resp("AUTH s3cret"))
 
@@ -167,6 +171,34 @@ func TestErrorsOfChecksAreCountedWhereTheClientIs(t *testing.T) {
 			p.expect("wrong_type", p.resp("THROTTLE fine 5 1/s", "THROTTLE s3cret 5 1/s"))
 			if n := p.sum("stint_error_replies_total", `error="WRONGTYPE"`); n != 2 {
 				t.Errorf("%s counts %d replies with WRONGTYPE, want 2", p.node.Name, n)
+			}
+		}
+	})
+}
+
+// TestWarningsNameTheirCause has the scripts run on another shard, so that only the reply can tell.
+func TestWarningsNameTheirCause(t *testing.T) {
+	harness.Simulate(t, func(t *testing.T, c *harness.Cluster) {
+		first, second := c.AddGroup("a", 1), c.AddGroup("b", 1)
+		p := newErrorProbe(t, c, second[0])
+		first.Start()
+		second.Start()
+		first.AddShard(second)
+		p.node.Must("THROTTLE", "ready", "5", "1/s")
+		for _, x := range []struct{ cause, commands, logged string }{
+			{"unknown_command", "EVAL redis.call('PFADD',KEYS[1]) 1 s3cret", `command"?[=:]"?pfadd.*called_from"?[=:]"?eval`},
+			{"unknown_command", "EVAL redis.call(ARGV[1]) 1 k s3cret", `command"?[=:]"?\(redacted`},
+			{"cross_slot", "EVAL return(1) 2 s3cret b", "same hash tag"},
+			{"cross_slot", "EVAL redis.call('GET','s3cret') 1 b", "same hash tag.*that it declares"},
+			{"cross_slot", "MULTI;INCR s3cret;INCR b;EXEC", "same hash tag"},
+			{"script", "EVAL redis.call('MULTI') 1 s3cret", "not allowed from script"},
+			{"script", "EVAL return(1+{}) 1 s3cret", "attempt to perform arithmetic"},
+			{"invalid", "MULTI;INCRBY k s3cret;EXEC", "not an integer"},
+		} {
+			before := len(p.node.Log())
+			p.expect(x.cause, p.resp(strings.Split(x.commands, ";")...))
+			if log := p.node.Log()[before:]; !regexp.MustCompile(x.logged).MatchString(log) {
+				t.Errorf("%s: the log lacks %s:\n%s", x.commands, x.logged, log)
 			}
 		}
 	})

@@ -5,6 +5,7 @@ import (
 	"strconv"
 	"strings"
 
+	"github.com/stint-dev/stint/server/internal/redisnames"
 	"github.com/stint-dev/stint/server/script/internal/syntax"
 )
 
@@ -195,7 +196,7 @@ func (m *Machine) command(cmd int32, from int, raise bool) {
 		}
 	}
 	if wrong == "" && cmd < 0 {
-		wrong = "ERR Unknown Redis command called from script"
+		wrong = unknownCommand(m.args[0])
 	}
 	m.Stack = m.Stack[:from]
 	if wrong != "" {
@@ -325,4 +326,15 @@ func (r *replyReader) value() Value {
 	}
 	r.line() // '_'
 	return Value{}
+}
+
+// unknownCommand returns the error for a command that stint lacks. It names one that Redis has, so that the node of the
+// client can log it. For any other name, the text is that of Redis.
+func unknownCommand(name []byte) string {
+	const text, maxName = "ERR Unknown Redis command called from script", 32
+	lower := strings.ToLower(string(name[:min(len(name), maxName)]))
+	if !redisnames.Has(lower) {
+		return text
+	}
+	return text + ": stint lacks '" + lower + "'"
 }

@@ -1,0 +1,53 @@
+package checkerr
+
+import (
+	"regexp"
+	"strings"
+
+	"github.com/stint-dev/stint/server/internal/redisnames"
+)
+
+// The error of a script or a transaction may be any text of the script's, secrets included. So only the words that stint
+// has put there are logged.
+
+var lacks = regexp.MustCompile(`^ERR Unknown Redis command called from script: stint lacks '([^']*)'`)
+
+// missingCommand returns the name of the unknown command that a script has called.
+func missingCommand(line string) string {
+	if m := lacks.FindStringSubmatch(line); m != nil && redisnames.Has(m[1]) {
+		return m[1]
+	}
+	return redacted // Redis has no such command either, or the leader is of an earlier release
+}
+
+// ownErrors matches the errors of stint that scripts and transactions commonly get, without any text of a client.
+var ownErrors = regexp.MustCompile(strings.Join([]string{
+	`the script was stopped and has changed nothing: (?:it (?:needed|ran for|worked for|published) more than [0-9.]+(?: MiB|m?s)|SCRIPT KILL came)`,
+	`Error compiling script`,
+	`This Redis command is not allowed from script`,
+	`Wrong number of args calling Redis command from script`,
+	`Write commands are not allowed from read-only scripts`,
+	`Lua redis lib command arguments must be strings or integers`,
+	`Number of keys can't be (?:negative|greater than number of args)`,
+	`Script attempted to access nonexistent global variable`,
+	`attempt to (?:call|compare|concatenate|index|perform arithmetic)`,
+	`value is not (?:an integer or out of range|a valid float)`,
+	`increment or decrement would overflow`,
+	`invalid expire time`,
+	`syntax error`,
+	`this would change more at a time than a cluster can agree on: want at most 4 MiB`,
+	`with shards, scripts and transactions cannot change policies or the overrides of networks, nor work on all keys`,
+	`a script may only use keys in the slot of those that it declares`,
+	`Keys in request don't hash to the same slot`,
+	`Transaction discarded because of previous errors`,
+}, "|"))
+
+var policyName = regexp.MustCompile(`^ERR unknown (?:policy|rule) '[^']*'`)
+
+// ownError returns the part of the error of a script or transaction that may be logged, or "".
+func ownError(line string, c cause) string {
+	if c == unknownPolicy { // as outside of scripts, the name of a policy is no secret
+		return policyName.FindString(line)
+	}
+	return ownErrors.FindString(line)
+}
