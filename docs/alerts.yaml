@@ -53,6 +53,13 @@ groups:
           summary: "Checks at {{ $labels.instance }} keep getting errors: {{ $labels.cause }}"
           description: "A caller that fails open does not limit those requests. The warning with check_error={{ $labels.cause }} in the log names the client and the fix."
 
+      - alert: StintClientsDisconnected
+        expr: rate(stint_disconnects_total{cause=~"argument.*|command|reply|.*_memory|unauthenticated"}[10m]) > 0
+        labels: {severity: ticket}
+        annotations:
+          summary: "Clients of {{ $labels.instance }} exceed a limit and are disconnected: {{ $labels.cause }}"
+          description: "They may repeat commands, which then count twice, or fail open. The warning with disconnect={{ $labels.cause }} in the log names the client and the limit."
+
       - alert: StintPoliciesFailing
         expr: stint_policies_failing == 1
         for: 1m

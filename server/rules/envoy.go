@@ -209,14 +209,17 @@ func decodeEnvoy(files []revision.File, skipped []Warning, budget *memlimit.Budg
 	}
 	for _, file := range files {
 		f.parse(file.Name, file.Text)
+		if f.tooLarge {
+			break
+		}
 		f.charge(-f.tree)
 	}
 	if err := f.err(); err != nil {
 		return nil, nil, err
 	}
 	f.lint()
-	if f.tooLarge != nil { // for its warnings
-		return nil, nil, f.tooLarge
+	if f.tooLarge { // for its warnings
+		return nil, nil, f.memoryError()
 	}
 	f.rules.index()
 	return &f.rules, &f.file, nil
@@ -285,7 +288,7 @@ func (f *envoyFile) descriptors(list *descriptors, n *yaml.Node, parent string) 
 	}
 	for _, item := range n.Content {
 		d := f.descriptor(item, parent)
-		if f.tooLarge != nil {
+		if f.tooLarge {
 			return
 		}
 		if !f.shared {

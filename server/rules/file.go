@@ -82,13 +82,13 @@ type file struct {
 
 	budget   *memlimit.Budget // nil: any size is parsed
 	tree     int64            // bytes that are charged for the nodes of the current text
-	tooLarge error            // the budget is used up
+	tooLarge bool             // the budget is used up
 }
 
 // fail adds an error at the position of n.
 func (f *file) fail(n *yaml.Node, format string, args ...any) {
 	if len(f.errs) >= maxErrors {
-		if f.charge(errorBytes) {
+		if !f.tooLarge && f.charge(errorBytes) {
 			f.errs = append(f.errs, "") // only counted: aliases can repeat an error very often
 		}
 		return
@@ -98,8 +98,8 @@ func (f *file) fail(n *yaml.Node, format string, args ...any) {
 
 // err returns the first errors as lines of text.
 func (f *file) err() error {
-	if f.tooLarge != nil { // the other errors may only be its consequences
-		return f.tooLarge
+	if f.tooLarge { // the other errors may only be its consequences
+		return f.memoryError()
 	}
 	if len(f.errs) == 0 {
 		return nil

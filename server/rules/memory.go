@@ -30,19 +30,20 @@ const (
 
 // charge reports whether so many more bytes fit. Once they do not, the file has an error and parsers should stop.
 func (f *file) charge(bytes int64) bool {
-	fits := f.budget.Charge(bytes)
-	if !fits && f.tooLarge == nil {
-		size := 0
-		for _, t := range f.texts {
-			size += len(t.Text)
-		}
-		if len(f.texts) > 1 {
-			f.tooLarge = fmt.Errorf("%s: this file and the %d before it have %d bytes, and were not loaded: %w", f.name, len(f.texts)-1, size, f.budget.Err())
-		} else {
-			f.tooLarge = fmt.Errorf("%s: the file has %d bytes, and was not loaded: %w", f.name, size, f.budget.Err())
-		}
+	f.tooLarge = !f.budget.Charge(bytes)
+	return !f.tooLarge
+}
+
+// memoryError is the error of files that are too large.
+func (f *file) memoryError() error {
+	size := 0
+	for _, t := range f.texts {
+		size += len(t.Text)
 	}
-	return fits
+	if len(f.texts) > 1 {
+		return fmt.Errorf("%s: this file and the %d before it have %d bytes, and were not loaded: %w", f.name, len(f.texts)-1, size, f.budget.Err())
+	}
+	return fmt.Errorf("%s: the file has %d bytes, and was not loaded: %w", f.name, size, f.budget.Err())
 }
 
 // chargeTree charges for the tree of a text, before it is parsed.
@@ -135,10 +136,11 @@ func isWordByte(c byte) bool {
 
 var errNoMemory = errors.New("there is no memory for it")
 
-// compileCharged is compileCase for an expression that is kept.
+// compileCharged is compileCase for an expression that is kept. When memory has run out it still counts, so that the
+// error says how much the whole file needs.
 func (f *file) compileCharged(expr string, exact bool) (*regexp.Regexp, error) {
 	size := int64(0)
-	if len(expr) <= maxPattern && f.tooLarge == nil {
+	if len(expr) <= maxPattern {
 		if parsed, err := syntax.Parse(regexpFlags(exact)+expr, syntax.Perl); err == nil {
 			size = regexpBytes + programBytes(parsed)
 		}

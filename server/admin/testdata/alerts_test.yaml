@@ -51,6 +51,18 @@ tests:
         exp_samples: [{labels: '{alertname="StintChecksFailing", cause="invalid_key"}', value: 1}]
       - {expr: 'count by (alertname, cause) (ALERTS{alertstate="firing"})', eval_time: 12m}
 
+  - name: one client over a bound alerts, unlike idle ones and port scans
+    interval: 1m
+    input_series:
+      - {series: 'stint_disconnects_total{instance="a", cause="argument"}', values: 0 1x14}
+      - {series: 'stint_disconnects_total{instance="a", cause="idle"}', values: 0+1x15}
+      - {series: 'stint_disconnects_total{instance="a", cause="protocol"}', values: 0+1x15}
+    promql_expr_test:
+      - expr: count by (alertname, cause) (ALERTS{alertstate="firing"})
+        eval_time: 3m
+        exp_samples: [{labels: '{alertname="StintClientsDisconnected", cause="argument"}', value: 1}]
+      - {expr: 'count by (alertname, cause) (ALERTS{alertstate="firing"})', eval_time: 14m}
+
   - name: rules that combine series match their labels
     interval: 1m
     input_series:

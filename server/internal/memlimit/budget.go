@@ -24,34 +24,27 @@ type Budget struct {
 
 	charged, peak, room int64
 	locked              bool
-	err                 *Error
 }
 
-// Charge adds bytes, or refunds them if they are negative, and reports whether they fit. After false it stays false.
-// It may wait for another parser.
+// Charge adds bytes, or refunds them if they are negative, and reports whether they fit. After false it stays false,
+// but further charges still add to the size that Err names. It may wait for another parser.
 func (b *Budget) Charge(bytes int64) bool {
 	if b == nil {
 		return true
 	}
-	if b.err != nil {
-		return false
-	}
 	b.charged += bytes
 	b.peak = max(b.peak, b.charged)
-	if b.charged <= Small {
+	if b.peak <= Small {
 		return true
 	}
-	if !b.locked {
+	if b.room == 0 {
 		large.Lock()
 		b.locked, b.room = true, max(b.Room(), Small)
 	}
-	if b.charged > b.room {
-		b.err = &Error{Need: b.charged, Room: b.room}
-	}
-	return b.err == nil
+	return b.peak <= b.room
 }
 
-// Close lets the next large parser begin. Afterwards only Peak and Err may be called.
+// Close lets the next large parser begin.
 func (b *Budget) Close() {
 	if b != nil && b.locked {
 		b.locked = false
@@ -64,10 +57,10 @@ func (b *Budget) Peak() int64 { return b.peak }
 
 // Err returns an *Error if a charge did not fit.
 func (b *Budget) Err() error {
-	if b == nil || b.err == nil {
+	if b == nil || b.peak <= max(b.room, Small) {
 		return nil
 	}
-	return b.err
+	return &Error{Need: b.peak, Room: b.room}
 }
 
 // Error says that a file does not fit into memory. Both sizes are in bytes.

@@ -34,11 +34,11 @@ func TestLargestArgumentSurvivesAFollowerRestartsAndAShardMove(t *testing.T) {
 		if reply, err := follower.Do("SET", "over", strings.Repeat("x", 4<<20)); !strings.Contains(fmt.Sprint(reply, err), "want at most 4 MiB") {
 			t.Errorf("SET of 4 MiB: %v, %v", reply, err)
 		}
-		if counts := follower.Info()["disconnects"]; !strings.Contains(counts, ",argument=0,") {
+		if counts := follower.Info("INFO")["disconnects"]; !strings.Contains(counts, ",argument=0,") {
 			t.Errorf("disconnects: %s", counts)
 		}
 
-		first.AwaitLeader().Must("SAVE") // so one node starts from a snapshot, and the others from their logs
+		first.AwaitLeader().Must("RAFT", "SNAPSHOT") // so one node starts from a snapshot, and the others from their logs
 		for _, n := range first {
 			n.Stop()
 		}
@@ -55,7 +55,7 @@ func TestLargestArgumentSurvivesAFollowerRestartsAndAShardMove(t *testing.T) {
 		}) {
 			t.Fatalf("the slots have not moved:\n%s", first.AwaitLeader().LogTail())
 		}
-		if keys := second[0].Info()["db0"]; !strings.HasPrefix(keys, "keys=2,") {
+		if keys := second[0].Info("INFO")["db0"]; !strings.HasPrefix(keys, "keys=2,") {
 			t.Errorf("the new shard has %q, want both keys", keys)
 		}
 		wantLargestValue(t, follower, "GET", "{foo}text")
@@ -69,8 +69,8 @@ func TestLargerArgumentIsCountedAndLogged(t *testing.T) {
 		p := newErrorProbe(t, c, n)
 		n.Start()
 		_, _ = n.Do("SET", "k", strings.Repeat("x", 4<<20+1))
-		counted, inInfo := p.sum("stint_disconnects_total", `cause="argument"`), n.Info()["disconnects"]
-		if counted != 1 || !strings.Contains(inInfo, ",argument=1,") || !strings.Contains(n.Log(), "longer than --max-argument") {
+		counted, inInfo := p.sum("stint_disconnects_total", `cause="argument"`), n.Info("INFO")["disconnects"]
+		if counted != 1 || !strings.Contains(inInfo, ",argument=1,") || !strings.Contains(n.Log(), "longer than Config.MaxArgument") {
 			t.Errorf("%d in metrics, %q in INFO, and in the log:\n%s", counted, inInfo, n.LogTail())
 		}
 	})
