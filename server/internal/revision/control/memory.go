@@ -28,7 +28,7 @@ func (c *Controller) admitUpload(q *Change) (release func(), err error) {
 	total := c.uploaded.Add(size)
 	if total > size && size > small && total > memlimit.Limit()/uploadShare {
 		release()
-		return nil, &Error{Unavailable, fmt.Sprintf("other changes with %d bytes of files are under way, and there is no memory for %d more: try again when they are done", total-size, size)}
+		return nil, &Error{Invalid, fmt.Sprintf("other changes with %d bytes of files are under way, and there is no memory for %d more: try again when they are done", total-size, size)}
 	}
 	return release, nil
 }
