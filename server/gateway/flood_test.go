@@ -6,6 +6,7 @@ import (
 	"encoding/binary"
 	"io"
 	"log/slog"
+	"maps"
 	"net"
 	"runtime"
 	"strings"
@@ -31,10 +32,18 @@ const (
 type flooded struct {
 	*testing.T
 	l        *pipes
+	h        *Handler
 	shutdown func(context.Context) error
 	decide   func()       // what a call does
 	calls    atomic.Int64 // that are being decided
 	heap     uint64       // at the start
+}
+
+func (f *flooded) wantReported(cause string) {
+	f.Helper()
+	if maps.Collect(f.h.Asker.Wiring.All())[cause] == 0 {
+		f.Errorf("the cause %s is not counted", cause)
+	}
 }
 
 // onPorts runs a test on "http" and on "grpc". The gRPC port takes 8 connections.
@@ -43,6 +52,7 @@ func onPorts(t *testing.T, ports string, test func(*flooded)) {
 		t.Run(port, func(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
 				h, f := newHandler(t), &flooded{T: t, l: newPipes(), decide: func() {}}
+				f.h = h
 				h.Token.Set([]byte("secret"))
 				h.Log = slog.New(slog.DiscardHandler)
 				service := rls.Service{Wiring: &h.Asker.Wiring, Log: h.Log, Call: func(context.Context, []byte) ([]byte, error) {
@@ -277,6 +287,7 @@ func TestCallsWithoutTheTokenLeaveNothingBehind(t *testing.T) {
 		if n := c.ended("16"); n < sent-1 || n == 0 || !c.isClosed() {
 			f.Errorf("%d of %d calls are refused, closed: %v", n, sent, c.closed)
 		}
+		f.wantReported("anonymous")
 		f.wantHeapBelow(512)
 		f.wantServed()
 	})
@@ -310,6 +321,7 @@ func TestIdleGRPCConnectionsMakeRoom(t *testing.T) {
 		if !idle.isClosed() || busy.isClosed() {
 			f.Errorf("closed: the idle one %v, the busy one %v", idle.closed, busy.closed)
 		}
+		f.wantReported("connections")
 		f.wantServed()
 		if time.Since(begun) > 2*time.Second {
 			f.Errorf("a client has waited %v", time.Since(begun))

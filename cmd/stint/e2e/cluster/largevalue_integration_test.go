@@ -75,3 +75,26 @@ func TestLargerArgumentIsCountedAndLogged(t *testing.T) {
 		}
 	})
 }
+
+// An upstream of 0.4 has this --max-argument, and would close the connection that all clients of the sidecar share.
+func TestSidecarForwardsNoLargeArgument(t *testing.T) {
+	harness.Simulate(t, func(t *testing.T, c *harness.Cluster) {
+		upstream := c.AddGroup("a", 1)
+		upstream[0].Config.MaxArgument = 1 << 20
+		sidecar := c.AddSidecar("sidecar", upstream)
+		upstream.Start()
+		sidecar.Start()
+		sidecar.Must("THROTTLE", "ready", "5", "1/s")
+		for _, command := range [][]string{
+			{"THROTTLE", largestValue, "5", "1/s"},
+			{"ENFORCE", "error", "", "api", largestValue, "1", "", "", "", ""},
+		} {
+			if reply, err := sidecar.Do(command...); !strings.Contains(fmt.Sprint(reply, err), "want at most") {
+				t.Errorf("%s: %v, %v", command[0], reply, err)
+			}
+		}
+		if counts := upstream[0].Info("INFO")["disconnects"]; !strings.Contains(counts, ",argument=0,") {
+			t.Errorf("disconnects of the upstream: %s", counts)
+		}
+	})
+}
