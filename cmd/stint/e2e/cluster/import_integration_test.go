@@ -112,7 +112,7 @@ func TestImportFromRedis(t *testing.T) {
 	m.asReader(master)
 	m.writeEveryType()
 	m.counters(2500)
-	m.send(master, "XADD stream * a 1", "SET  1", "SET "+strings.Repeat("k", 4097)+" 1", "SETRANGE large 2000000 x", "SELECT 17", "SET far 1", "SELECT 0")
+	m.send(master, "XADD stream * a 1", "SET  1", "SET "+strings.Repeat("k", 4097)+" 1", "SETRANGE large 5000000 x", "SELECT 17", "SET far 1", "SELECT 0")
 	skipped := "1 type, 2 key-length, 1 size, 1 database"
 	if _, err := master.Do(patience, "HSETEX", "fields", "EX", "600", "FIELDS", "1", "a", "1"); err == nil { // since Redis 8
 		skipped = strings.Replace(skipped, "type,", "type, 1 field-ttl,", 1)
