@@ -22,17 +22,11 @@ type fileValue struct {
 	line   int
 }
 
-// maxConfigFile is in bytes. Parsing can take 200 times as much.
-const maxConfigFile = 1 << 20
-
 // readConfigFile reads a file whose keys are among the known ones.
 func readConfigFile(path string, known map[string]bool) (map[string]fileValue, error) {
 	data, err := os.ReadFile(path)
 	if err != nil {
 		return nil, &optionError{"config", fmt.Sprintf("the file cannot be read: %v", err)}
-	}
-	if len(data) > maxConfigFile {
-		return nil, &optionError{"config", fmt.Sprintf("%s has %d bytes: want at most 1 MiB; is it the right file?", path, len(data))}
 	}
 	values, err := parseConfig(data, known)
 	if err != nil {
