@@ -33,13 +33,14 @@ import (
 //	6  calls about revisions, the revision in batches for other shards, digests of users, counts of used policies
 //	7  the caller's address in the hello, the peers' IPs in replies to reports and probes, and in replies to probes
 //	   the members file, a demotion, a stop and the wait for a backup
+//	8  the refusal by a single server, and the question whether a node has room to parse a revision
 const (
 	classRaft  = 'R'
 	classCalls = 'C'
 
 	magic        = "stint"
 	leastVersion = 1
-	mostVersion  = 7
+	mostVersion  = 8
 	addrVersion  = 7 // the first whose hello has an address
 
 	helloHead = 1 + len(magic) + 2 + 2
@@ -73,7 +74,7 @@ const (
 	WrongReceiver Code = 2 // another node answers here than the one that was meant
 	NotServing    Code = 3 // the node does not accept such connections (yet)
 	WrongVersion  Code = 4 // the nodes have no version of the protocol in common
-	SingleServer  Code = 5 // a single server holds the port; to a node that does not know the code, it is a refusal like any other
+	SingleServer  Code = 5 // since version 8: a single server holds the port; to older nodes, it is a refusal like any other
 )
 
 // RefusedError is a refusal by the other side, with a sentence for people.
