@@ -40,7 +40,7 @@ func OpenLookout(node string, p PortConfig, log *slog.Logger) *Lookout {
 	})
 	own := func() side {
 		// Without a cluster, so that other single servers are rivals too.
-		return side{addr: p.Advertise, listed: p.declared(), members: []state.Server{{ID: node, Addr: p.Advertise}}}
+		return side{addr: p.Advertise, listed: p.declared(), led: true, members: []state.Server{{ID: node, Addr: p.Advertise}}}
 	}
 	ctx, cancel := context.WithCancel(context.Background())
 	l.cancel = cancel

@@ -87,7 +87,7 @@ func (w *rivalWatch) run(ctx context.Context, p *port.Port, own func() side, int
 // survey is one round.
 func (w *rivalWatch) survey(ctx context.Context, p *port.Port, own func() side) rivalVerdict {
 	s := own()
-	addrs := slices.Concat(w.takeCallers(), s.listed, s.memberAddrs())
+	addrs := slices.Concat(w.takeCallers(), s.expected())
 	for _, n := range w.rivals { // its calls back off
 		addrs = append(addrs, n.at)
 	}
@@ -98,6 +98,7 @@ func (w *rivalWatch) survey(ctx context.Context, p *port.Port, own func() side) 
 		slices.SortFunc(found, func(a, b nodeInfo) int { return cmp.Compare(a.at, b.at) })
 	}
 	s = own() // this node may have founded or joined a cluster meanwhile
+	s.outvoted = w.current().outvoted
 	w.rivals = slices.DeleteFunc(found, func(n nodeInfo) bool { return !s.isRival(n) })
 	return s.judgeRivals(w.rivals)
 }
@@ -130,7 +131,8 @@ func sideOf(g *Group) side {
 		s.waiting = g.cluster() == "" && g.hasImport()
 	default:
 		config := g.config()
-		s.cluster = g.cluster()
+		_, leader := g.raft.LeaderWithID()
+		s.cluster, s.led = g.cluster(), leader != ""
 		for _, n := range g.nodes(nil, config, g.raft.State() == raft.Leader)[:len(config.Servers)] {
 			if n.ServerID == string(g.id) {
 				n.Addr = s.addr // the configuration may have its former one
@@ -141,7 +143,8 @@ func sideOf(g *Group) side {
 			}
 		}
 	}
-	if s.listed == nil { // --join may name only some nodes, or former ones
+	s.byJoin = s.listed == nil
+	if s.byJoin { // it may name only some nodes
 		s.listed = sortedSet(slices.Concat(g.cfg.Port.Join, s.memberAddrs(), []string{s.addr}))
 	}
 	return s

@@ -16,6 +16,10 @@ type side struct {
 	members []state.Server // a single server is its own member
 	alive   []string       // the addresses of the members that respond
 	waiting bool           // it has no cluster yet, but a state for a new one
+
+	byJoin   bool // listed includes --join, which may still name former members
+	led      bool // its cluster has a leader, or it is a single server
+	outvoted bool // by the last verdict
 }
 
 // rivalVerdict is what a node makes of its rivals. The zero value means that it has none.
@@ -44,11 +48,15 @@ func (s side) isRival(n nodeInfo) bool {
 	foreign := n.Cluster != "" && n.Cluster != s.cluster
 	imports := n.Cluster == "" && n.Import && !s.waiting
 	expectsThis := slices.Contains(n.Declared, s.addr) || slices.Contains(addrsOf(n.Servers), s.addr)
-	return (foreign || imports) && (s.expects(n) || expectsThis)
+	return (foreign || imports) && (slices.Contains(s.expected(), n.at) || expectsThis)
 }
 
-func (s side) expects(n nodeInfo) bool {
-	return slices.Contains(s.listed, n.at) || slices.Contains(s.memberAddrs(), n.at)
+// expected returns the addresses at which no other cluster may be. That of a former member may have been reused.
+func (s side) expected() []string {
+	if s.byJoin && !s.waiting {
+		return s.memberAddrs()
+	}
+	return slices.Concat(s.listed, s.memberAddrs())
 }
 
 // sharesHistory reports whether a rival knows a member of this side by its ID. Only a recovery gives an ID another
@@ -68,6 +76,14 @@ func (s side) isMajority(addrs []string) bool {
 	return 2*count > len(s.listed)
 }
 
+// isOutvotedBy reports whether a rival's cluster works, and has most of the listed addresses. A stale directory lists a
+// majority too, but gets no leader. An election on the other side does not reverse the verdict.
+func (s side) isOutvotedBy(n nodeInfo) bool {
+	works := n.Leader != "" || s.outvoted
+	others := slices.DeleteFunc(addrsOf(n.Servers), func(addr string) bool { return addr == s.addr })
+	return works && s.isMajority(others) && !s.sharesHistory(n)
+}
+
 // judgeRivals decides whether this side goes on. It does while it has a majority of the listed addresses. It also does
 // if no other side has one, as when a single server grows and one new node has a stale directory: otherwise nobody would
 // decide. Only a rival at a listed address can outvote it. The text advises emptying only the side without the majority.
@@ -83,24 +99,23 @@ func (s side) judgeRivals(rivals []nodeInfo) rivalVerdict {
 	if !slices.Contains(s.listed, s.addr) { // such a list may be another cluster's, deployed here by mistake
 		listed = nil
 	}
-	outvotes := func(n nodeInfo) bool { return !s.sharesHistory(n) && (s.waiting || s.isMajority(addrsOf(n.Servers))) }
 
 	who := describeRivals(rivals)
 	switch {
-	case !hasMajority && slices.ContainsFunc(listed, outvotes):
+	case !hasMajority && slices.ContainsFunc(listed, s.isOutvotedBy):
 		return rivalVerdict{outvoted: true, text: who + ". This node lacks a majority of the listed nodes, so it decides nothing. " +
 			"If the list is wrong, correct it. To join that cluster, stop this node, move its data directory away and start it again; its usage is not carried over"}
 	case slices.ContainsFunc(rivals, s.sharesHistory):
 		return rivalVerdict{text: who + ". A quorum recovery has separated the two sides: run stint recover on each node that was to be kept. " +
 			"stint status on a dropped node says how to back it up"}
-	case hasMajority && len(listed) > 0:
+	case hasMajority && s.led && len(listed) > 0:
 		return rivalVerdict{text: who + ". This node's cluster has a majority of the listed nodes, and goes on. If the list is right, " +
 			"stop " + joinAddrs(listed) + ", move the data directory there away, and start it with this node's list"}
 	case len(listed) == 0:
 		return rivalVerdict{text: who + ". The two sides disagree about the members, and each grants the full limit: " +
 			"compare their lists, correct the wrong one, and run stint status again"}
 	}
-	return rivalVerdict{text: who + ". No side has a majority of the listed nodes, and each grants the full limit: " +
+	return rivalVerdict{text: who + ". No side has a majority of the listed nodes running, and each that decides grants the full limit: " +
 		"correct the list, or back up all sides and decide whose data to keep"}
 }
 

@@ -17,13 +17,17 @@ func TestWhichSideGoesOn(t *testing.T) {
 		return list
 	}
 	own := func(members, listed string) side {
-		return side{addr: "a", cluster: "own", members: servers("own", members), listed: strings.Fields(listed)}
+		return side{addr: "a", cluster: "own", members: servers("own", members), listed: strings.Fields(listed), led: true}
 	}
 	other := func(addr, members string) nodeInfo {
-		return nodeInfo{Node: addr, Addr: addr, at: addr, Cluster: "other", Servers: servers("other", members)}
+		return nodeInfo{Node: addr, Addr: addr, at: addr, Cluster: "other", Leader: addr + ".other", Servers: servers("other", members)}
 	}
 	dropped, renamed := other("b", ""), other("b", "a b c")
 	dropped.Servers, renamed.Addr = servers("own", "a b c"), "x"
+	leaderless := other("b", "a b c")
+	leaderless.Leader = ""
+	stale, outvoted, joined := own("a b c", "a b c"), own("a", "a b c"), own("a", "a b c")
+	stale.led, outvoted.outvoted, joined.byJoin = false, true, true
 	const emptyThis, emptyThat = "stop this node", "stop the node at b"
 	for name, c := range map[string]struct {
 		side     side
@@ -34,8 +38,14 @@ func TestWhichSideGoesOn(t *testing.T) {
 		"a stray at a member's address":    {own("a b c", "a b c"), other("b", "b"), emptyThat, false},
 		"a stray that lists only itself":   {own("a", "a"), other("b", "a b c"), "disagree about the members", false},
 		"a stray with the whole list":      {own("a", "a b c"), other("b", "a b c"), emptyThis, true},
-		"the last node of an old cluster":  {own("a b", "a b"), other("b", "a b"), emptyThis, true},
-		"a state that waits for founders":  {side{addr: "a", waiting: true, listed: []string{"a", "b", "c"}}, other("b", "b"), emptyThis, true},
+		"the last node of an old cluster":  {own("a b", "a b"), other("b", "a b"), "No side has a majority", false},
+		"a state that waits for founders":  {side{addr: "a", waiting: true, listed: []string{"a", "b", "c"}}, other("b", "b"), "No side has a majority", false},
+		"a state that comes too late":      {side{addr: "a", waiting: true, listed: []string{"a", "b", "c"}}, other("b", "a b c"), emptyThis, true},
+		"growth beside a former member":    {own("a", "a b c"), leaderless, "No side has a majority", false},
+		"that former member":               {stale, other("b", "b"), "No side has a majority", false},
+		"an election on the other side":    {outvoted, leaderless, emptyThis, true},
+		"a reused address of --join":       {joined, other("b", "b c d"), "", false},
+		"a stray with the whole --join":    {joined, other("b", "a b c"), emptyThis, true},
 		"growth beside a stale directory":  {own("a", "a b c"), other("b", "b"), "No side has a majority", false},
 		"the survivor of a recovery":       {own("a", "a b c"), dropped, "quorum recovery", false},
 		"the list of another cluster":      {own("a x y", "b c d"), other("b", "b c d"), "disagree about the members", false},
