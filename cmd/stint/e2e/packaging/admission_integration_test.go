@@ -22,6 +22,8 @@ func TestTheChartsSecurityContextsCanBeSet(t *testing.T) {
 	write(t, nulls, "podSecurityContext: {runAsUser: null, runAsGroup: null, fsGroup: null}\n")
 	parent := parentChart(t, "stint")
 	write(t, filepath.Join(parent, "openshift.yaml"), "stint: {podSecurityContext: {runAsUser: null, runAsGroup: null, fsGroup: null}}\n")
+	blank := parentChart(t, "stint")
+	write(t, filepath.Join(blank, "values.yaml"), `stint: {image: stint, existingSecret: mine, podSecurityContext: {runAsUser: "", runAsGroup: "", fsGroup: ""}}`)
 	for _, tc := range []struct {
 		name           string
 		objects        map[string]object
@@ -30,6 +32,8 @@ func TestTheChartsSecurityContextsCanBeSet(t *testing.T) {
 		{"the defaults", render(t, everyJob), defaultPod, container},
 		{"values of 0.4", render(t, everyJob, reusedFrom04), defaultPod, container},
 		{"nulls", render(t, everyJob, "--values="+nulls), "map[" + hardened + "]", container},
+		{"nulls beside other nulls", render(t, everyJob, "--values="+nulls, "jobs.resources=null,runtimeClassName=null"), "map[" + hardened + "]", container},
+		{"empty fields in a parent's values.yaml", renderRelease(t, "stint", blank), "map[" + hardened + "]", container},
 		{"nulls for a dependency", renderRelease(t, "stint", parent, "--values="+filepath.Join(parent, "openshift.yaml")), "map[" + hardened + "]", container},
 		{
 			"text",

@@ -227,7 +227,7 @@ func TestOnlyFilesThatDoNotReloadRestartThePods(t *testing.T) {
 }
 
 // reusedFrom04 takes away the values that chart 0.4.0 has not had.
-const reusedFrom04 = "fullnameOverride=null,confirmRemoval=null,runtimeClassName=null,podSecurityContext=null,securityContext=null,jobs=null"
+const reusedFrom04 = "fullnameOverride=null,confirmRemoval=null,confirmNew=null,hasDefaults=null,runtimeClassName=null,podSecurityContext=null,securityContext=null,jobs=null"
 
 // reused is what --reuse-values makes of the first chart's defaults.
 const reused = "options.max-memory=384MiB,resources.requests.memory=1Gi,rules=null,envoyRules=null,httpToken=null,users=null,tls=null,shards=null,clusterPort=null," +

@@ -161,9 +161,33 @@ func TestTheChartRefusesANameThatWouldLeaveItsVolumes(t *testing.T) {
 		"edge.fullnameOverride=c,edge.policies.api.x=1,quotas.fullnameOverride=b": {`installed as "a", and as "c"`},
 		"edge.fullnameOverride=a,quotas.fullnameOverride=b":                       {"--set-file edge.policies=FILE", "--set 'edge.confirmRemoval={policies}'"},
 	} {
-		out, err := upgradeRelease(t, live, "shop", two, "--set="+settings)
+		out, err := upgradeRelease(t, live, "shop", two, "--set=quotas.confirmNew=b,"+settings)
 		wantOutcome(t, settings, out, err, refusal...)
 	}
+}
+
+func TestTheChartAsksWhetherAnAliasIsNewOrRenamed(t *testing.T) {
+	if !hasHelm(t) {
+		return
+	}
+	renamed, two := parentChart(t, "quotas"), parentChart(t, "edge", "quotas")
+	live := install(t, "shop", parentChart(t, "edge"), "--set=edge.fullnameOverride=a")
+	for settings, refusal := range map[string][]string{
+		"quotas.fullnameOverride=a":                     nil,
+		"quotas.replicas=3":                             {`installed as "a" (the dependency edge), and as "shop"`, "set quotas.fullnameOverride", "--set quotas.confirmNew=shop"},
+		"quotas.fullnameOverride=c,quotas.confirmNew=b": {"--set quotas.confirmNew=c"},
+	} {
+		out, err := upgradeRelease(t, live, "shop", renamed, "--set="+settings)
+		wantOutcome(t, settings, out, err, refusal...)
+	}
+
+	const names = "--set=edge.fullnameOverride=a,quotas.fullnameOverride=b"
+	out, err := upgradeRelease(t, live, "shop", two, names)
+	wantOutcome(t, "a second stint", out, err, "--set quotas.confirmNew=b")
+	live = install(t, "shop", two, names)
+	delete(live, liveSets+"b")
+	out, err = upgradeRelease(t, live, "shop", two, names)
+	wantOutcome(t, "two that are installed, one without its StatefulSet", out, err)
 }
 
 func TestTheChartUpgradesADependencyOf04OrSaysHow(t *testing.T) {

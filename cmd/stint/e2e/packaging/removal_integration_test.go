@@ -72,6 +72,39 @@ func TestTheChartTellsARemovalFromAnEdit(t *testing.T) {
 	}
 }
 
+func TestTheChartGuardsEachEnvoyFile(t *testing.T) {
+	if !hasHelm(t) {
+		return
+	}
+	live := installWith(t, "envoyRules.a.domain=api,envoyRules.b.domain=api,envoyRules.blank=# nothing,options.envoy-rules=/etc/envoy-rules")
+	for settings, refusal := range map[string][]string{
+		"envoyRules.a.domain=api":                                        {"confirmRemoval={envoyRules.b}"},
+		"envoyRules.a.domain=api,envoyRules.b=":                          {"confirmRemoval={envoyRules.b}"},
+		"envoyRules.a.domain=api,envoyRules.c.domain=web":                {"confirmRemoval={envoyRules.b}"},
+		"envoyRules.c.domain=api":                                        {"confirmRemoval={envoyRules.a,envoyRules.b}"},
+		"envoyRules.c.domain=api,confirmRemoval=envoyRules.a":            nil,
+		"envoyRules.a.domain=api,envoyRules.c=# first\n---\ndomain: api": nil,
+	} {
+		out, err := upgrade(t, live, settings)
+		wantOutcome(t, settings, out, err, refusal...)
+	}
+}
+
+func TestTheChartCountsOptionsInVariables(t *testing.T) {
+	if !hasHelm(t) {
+		return
+	}
+	const variables = "extraEnv[0].name=STINT_RULES,extraEnv[0].value=/own/rules.yaml,extraEnv[1].name=STINT_ENVOY_RULES,extraEnv[1].value=/own/envoy," +
+		"extraEnv[2].name=STINT_REQUIREPASS,extraEnv[2].valueFrom.secretKeyRef.name=own,options.requirepass-file="
+	live := installWith(t, variables)
+	out, err := upgrade(t, live, variables)
+	wantOutcome(t, "the same variables", out, err)
+	out, err = upgrade(t, live, "replicas=3")
+	wantOutcome(t, "no variables", out, err, "={options.rules,options.envoy-rules,options.requirepass}")
+	out, err = upgrade(t, installWith(t, limits), limits+",extraEnv[0].name=STINT_RULES,extraEnv[0].value=")
+	wantOutcome(t, "an empty variable", out, err, "={rules}")
+}
+
 // The ConfigMaps keep removed rules until the next upgrade, which must not need a second confirmation.
 func TestTheChartAsksForAConfirmationOnce(t *testing.T) {
 	if !hasHelm(t) {

@@ -12,9 +12,13 @@ imagePullPolicy: ""
 imagePullSecrets: []
 
 # NAME, which begins the name of every object and is its label app.kubernetes.io/instance: at most 45
-# characters. Empty: the release's name. Set it under a parent chart, whose objects may have that name too,
-# and for each alias. It cannot change after the installation, because the volumes are named after it.
+# characters. Empty: the release's name. Set it before you install under a parent chart, whose objects may have
+# that name too. NAME cannot change afterwards, even with a new alias, because the volumes are named after it.
 fullnameOverride: ""
+
+# NAME, for the upgrade that adds this stint beside another one under the same parent.
+# Without it that upgrade fails, because a changed alias looks the same and would leave its volumes behind.
+confirmNew: ""
 
 # An upgrade fails if it would remove all policies, all rules, a file of envoyRules, a credential, TLS, a network
 # restriction or the backups, because that is what a forgotten flag looks like. To remove one on purpose, list the
@@ -166,8 +170,8 @@ tolerations: []
 affinity: {}
 priorityClassName: ""
 runtimeClassName: ""
-# A field that you set to null or "" is left out. OpenShift assigns the three IDs itself, so leave them
-# out there. Elsewhere the pods need an fsGroup to read their Secrets.
+# A field that you set to "" is left out. Helm 4 ignores null in a parent chart's values.yaml. OpenShift assigns
+# the three IDs itself, so leave them out there. Elsewhere the pods need an fsGroup to read their Secrets.
 podSecurityContext:
   runAsNonRoot: true
   runAsUser: 65532
@@ -199,3 +203,6 @@ jobs:
   podAnnotations: {}
   # Without requests: 10m of CPU and 32Mi. Without limits: those of the servers.
   resources: {}
+
+# Leave this alone. It is missing if --reuse-values has replaced this file with that of a chart before 0.5.0.
+hasDefaults: true

@@ -11,6 +11,11 @@ only renders the chart cannot see an installation, so another default would give
 {{ .Template.BasePath | trimSuffix "/templates" | splitList "/charts/" | rest | join "/" }}
 {{- end }}
 
+{{- /* "stint.name.valuePrefix" begins this chart's values in a flag, such as "limits.". It is empty without a parent. */}}
+{{- define "stint.name.valuePrefix" -}}
+{{ with include "stint.name.dependency" . }}{{ replace "/" "." . }}.{{ end }}
+{{- end }}
+
 {{- /* "stint.name.check" fails if the objects cannot or should not exist under this name. It takes the root and the settings. */}}
 {{- define "stint.name.check" -}}
 {{- $root := first . }}
@@ -45,14 +50,21 @@ Kubernetes rejects a new selector only after Helm has changed the Services. It t
 {{- $root := first . }}
 {{- $name := include "stint.name" $root }}
 {{- $here := include "stint.name.dependency" $root }}
+{{- $siblings := list }}
 {{- range (lookup "apps/v1" "StatefulSet" $root.Release.Namespace "").items }}
   {{- $annotations := .metadata.annotations | default dict }}
   {{- /* A parent chart may have replaced the labels of a chart before 0.5.0, so they do not identify it. */}}
   {{- $isStint := and (hasSuffix "-nodes" (.spec.serviceName | default "")) (toJson .spec.template.spec.containers | contains "\"mountPath\":\"/var/lib/stint\"") }}
   {{- $dependency := get $annotations "stint/dependency" }}
   {{- $isSibling := and $here $dependency (ne $here $dependency) }}
-  {{- if and $isStint (not $isSibling) (eq (get $annotations "meta.helm.sh/release-name") $root.Release.Name) }}
-    {{- $installed := trimSuffix "-nodes" .spec.serviceName }}
+  {{- $inRelease := eq (get $annotations "meta.helm.sh/release-name") $root.Release.Name }}
+  {{- $installed := trimSuffix "-nodes" (.spec.serviceName | default "") }}
+  {{- if and $isStint $inRelease $isSibling }}
+    {{- /* The other shards outlive an uninstall. */}}
+    {{- if eq .metadata.name $installed }}
+      {{- $siblings = append $siblings (printf "%q (the dependency %s)" $installed $dependency) }}
+    {{- end }}
+  {{- else if and $isStint $inRelease }}
     {{- if ne $installed $name }}
       {{- $advice := ternary ". If that is another alias's, first upgrade without this one" "" (and (ne $here "") (eq $dependency "")) }}
       {{- fail (printf "fullnameOverride: stint is installed as %q, and as %q it would start with empty volumes and a new password. Set fullnameOverride to %q. To rename it, take a backup, delete the StatefulSet %s, and restore under the new name%s" $installed $name $installed .metadata.name $advice) }}
@@ -68,5 +80,25 @@ Kubernetes rejects a new selector only after Helm has changed the Services. It t
       {{- fail (printf "the StatefulSet %s has a parent chart's selector, %s, and a selector cannot change. Run these commands, which keep the pods and their volumes, and upgrade again at once:\n  %s delete statefulset %s --cascade=orphan\n  %s label pod %s --overwrite app.kubernetes.io/name=stint app.kubernetes.io/instance=%s" $set (toJson $selector) $kubectl $set $kubectl (join " " $pods) $name) }}
     {{- end }}
   {{- end }}
+{{- end }}
+{{- if $siblings }}
+  {{- include "stint.name.refuseNew" (list $root $siblings) }}
+{{- end }}
+{{- end }}
+
+{{- /*
+"stint.name.refuseNew" fails if this name is new and not confirmed. A chart cannot see its parent's other dependencies,
+so a changed alias looks like an added one. It takes the root and descriptions of the release's other stints.
+*/}}
+{{- define "stint.name.refuseNew" -}}
+{{- $root := first . }}
+{{- $name := include "stint.name" $root }}
+{{- $prefix := include "stint.name.valuePrefix" $root }}
+{{- $hasSet := lookup "apps/v1" "StatefulSet" $root.Release.Namespace $name }}
+{{- /* The ConfigMap stands in for a StatefulSet that was deleted to change an immutable field. */}}
+{{- $hasMap := include "stint.live.owns" (list $root (lookup "v1" "ConfigMap" $root.Release.Namespace $name)) }}
+{{- /* The confirmation has the name, so one that stays in a values file lets no other name pass. */}}
+{{- if not (or $hasSet $hasMap (eq (toString $root.Values.confirmNew) $name)) }}
+  {{- fail (printf "stint is installed as %s, and as %q it would start with empty volumes and a new password.\nIf you have changed an alias, keep the installed name: set %sfullnameOverride to it.\nIf you are adding another stint, add --set %sconfirmNew=%s" (join " and " (last .)) $name $prefix $prefix $name) }}
 {{- end }}
 {{- end }}

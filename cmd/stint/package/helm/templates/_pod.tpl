@@ -28,12 +28,11 @@ securityContext: {{ include "stint.pod.securityContext" (list . "securityContext
 {{- /*
 "stint.pod.securityContext" is a security context, as JSON, without its null and empty fields. It takes the
 root, the value's name, and the defaults of values.yaml. Values that are reused from a chart before 0.5.0
-lack those defaults. Helm removes a field that is set to null in the same way, so other keys tell the two apart.
+lack those defaults. Helm removes a field that is set to null in the same way, so hasDefaults tells the two apart.
 */}}
 {{- define "stint.pod.securityContext" -}}
 {{- $values := (first .).Values }}
-{{- $reused := not (and (hasKey $values "runtimeClassName") (eq (len ($values.jobs | default dict)) 3)) }}
-{{- $fields := ternary (last .) dict $reused }}
+{{- $fields := ternary dict (last .) (hasKey $values "hasDefaults") }}
 {{- range $field, $value := get $values (index . 1) | default dict }}
   {{- $_ := set $fields $field $value }}
   {{- if or (kindIs "invalid" $value) (eq (toString $value) "") }}

@@ -6,10 +6,7 @@ result is still valid. These compare the new values with what is installed. Tool
 {{- /* "stint.removal.refuse" fails on each removal that confirmRemoval does not list. It takes the root and the settings. */}}
 {{- define "stint.removal.refuse" -}}
 {{- $root := first . }}
-{{- $prefix := "" }}
-{{- with include "stint.name.dependency" $root }}
-  {{- $prefix = print (replace "/" "." .) "." }}
-{{- end }}
+{{- $prefix := include "stint.name.valuePrefix" $root }}
 {{- $confirmed := $root.Values.confirmRemoval | default list | join "," | nospace | splitList "," | compact }}
 {{- $planned := include "stint.removal.planned" . | fromJson }}
 {{- $kept := include "stint.removal.protections" $planned | fromJson }}
@@ -22,10 +19,11 @@ result is still valid. These compare the new values with what is installed. Tool
 {{- $lines := list }}
 {{- $removed := list }}
 {{- $installed := include "stint.removal.installed" (list $root $planned) | fromJson }}
+{{- $renamed := include "stint.removal.renamed" (list $installed $planned $confirmed) | fromJsonArray }}
 {{- range $what, $value := include "stint.removal.protections" $installed | fromJson }}
   {{- $isMoved := hasKey $kept $what }}
   {{- $isEdited := has $value (values $kept) }}
-  {{- if not (or $isMoved $isEdited (has $value $confirmed)) }}
+  {{- if not (or $isMoved $isEdited (has $value $renamed) (has $value $confirmed)) }}
     {{- $flag := printf "--set %s%s" $prefix $value }}
     {{- if regexMatch "^(policies|rules|envoyRules\\..*)$" $value }}
       {{- $flag = printf "--set-file %s%s=FILE" $prefix $value }}
@@ -47,7 +45,8 @@ result is still valid. These compare the new values with what is installed. Tool
 that provides it. It takes what "stint.removal.planned" and "stint.removal.installed" return:
 
   name                           as of "stint.name"
-  given, options, secrets        as in the settings
+  given, secrets                 as in the settings
+  options                        as of "stint.removal.options"
   files, envoy                   the data of the two ConfigMaps
   service, networkPolicy         their specs
   backup                         whether there is a CronJob
@@ -66,14 +65,12 @@ that provides it. It takes what "stint.removal.planned" and "stint.removal.insta
     {{- $_ := set $all (print "all " $option) (print "options." $option) }}
   {{- end }}
 {{- end }}
-{{- if get $given "envoy-rules" }}
+{{- $path := get $options "envoy-rules" | default "" | toString }}
+{{- if or (not (has $path (list "" "/etc/envoy-rules"))) (and (get $given "envoy-rules") (not .envoy)) }}
   {{- $_ := set $all "the Envoy rules in your own volume" "options.envoy-rules" }}
-{{- else if get $options "envoy-rules" }}
-  {{- /* Each file has a flag of its own. It is known by its domain, so that it can be renamed. */}}
-  {{- range $file, $text := .envoy }}
-    {{- $domain := fromYaml $text | dig "domain" $file }}
-    {{- $_ := set $all (printf "the Envoy rules of the domain %v" $domain) (print "envoyRules." (trimSuffix ".yaml" $file)) }}
-  {{- end }}
+{{- end }}
+{{- range $value, $_ := include "stint.removal.domains" . | fromJson }}
+  {{- $_ := set $all (printf "the Envoy rules in %s.yaml" (trimPrefix "envoyRules." $value)) $value }}
 {{- end }}
 
 {{- range $option, $pair := dict
@@ -98,8 +95,9 @@ that provides it. It takes what "stint.removal.planned" and "stint.removal.insta
 {{- if .secrets.token }}
   {{- $_ := set $all "your Secret with the HTTP token" "httpToken.existingSecret" }}
 {{- end }}
-{{- if or $given.requirepass (get $given "requirepass-file") }}
-  {{- $_ := set $all "the password in your options" (ternary "options.requirepass-file" "options.requirepass" (empty $given.requirepass)) }}
+{{- $hasOwnFile := not (has (get $options "requirepass-file" | default "") (list "" "/etc/secret/password")) }}
+{{- if or $options.requirepass $hasOwnFile }}
+  {{- $_ := set $all "the password in your options" (ternary "options.requirepass-file" "options.requirepass" (empty $options.requirepass)) }}
 {{- end }}
 
 {{- if .networkPolicy }}
@@ -117,10 +115,78 @@ that provides it. It takes what "stint.removal.planned" and "stint.removal.insta
 {{- toJson $all }}
 {{- end }}
 
+{{- /* "stint.removal.domains" has the domains of each file of envoyRules that is in use and not empty, as JSON, by value. It takes a revision. */}}
+{{- define "stint.removal.domains" -}}
+{{- $all := dict }}
+{{- if eq (get .options "envoy-rules" | toString) "/etc/envoy-rules" }}
+  {{- range $file, $text := .envoy }}
+    {{- $domains := list }}
+    {{- /* fromYaml reads only the first document. */}}
+    {{- range regexSplit "(?m)^---" $text -1 }}
+      {{- $document := fromYaml . }}
+      {{- if values $document | compact }}
+        {{- $domains = append $domains ($document.domain | default $file) }}
+      {{- end }}
+    {{- end }}
+    {{- if $domains }}
+      {{- $_ := set $all (print "envoyRules." (trimSuffix ".yaml" $file)) (sortAlpha $domains | uniq | join " ") }}
+    {{- end }}
+  {{- end }}
+{{- end }}
+{{- toJson $all }}
+{{- end }}
+
+{{- /*
+"stint.removal.renamed" lists the values of the Envoy files that only have a new name, as JSON: their domain gains as
+many files as it loses. It takes the installed revision, the new one, and the confirmed removals.
+*/}}
+{{- define "stint.removal.renamed" -}}
+{{- $before := include "stint.removal.domains" (first .) | fromJson }}
+{{- $after := include "stint.removal.domains" (index . 1) | fromJson }}
+{{- $gains := dict }}
+{{- range $value, $domain := $after }}
+  {{- if not (hasKey $before $value) }}
+    {{- $_ := set $gains $domain (add1 (get $gains $domain)) }}
+  {{- end }}
+{{- end }}
+{{- $losses := dict }}
+{{- range $value, $domain := $before }}
+  {{- if not (or (hasKey $after $value) (has $value (last $))) }}
+    {{- $_ := set $losses $domain (append (get $losses $domain | default list) $value) }}
+  {{- end }}
+{{- end }}
+{{- $renamed := list }}
+{{- range $domain, $values := $losses }}
+  {{- if le (len $values) (get $gains $domain | int) }}
+    {{- $renamed = concat $renamed $values }}
+  {{- end }}
+{{- end }}
+{{- toJson $renamed }}
+{{- end }}
+
+{{- /* "stint.removal.options" is the options in effect, as JSON. It takes those of stint.yaml and a container's variables. */}}
+{{- define "stint.removal.options" -}}
+{{- $given := first . }}
+{{- $options := dict "policies" "/etc/stint/policies.yaml" }}
+{{- range $option, $value := $given }}
+  {{- $_ := set $options $option $value }}
+{{- end }}
+{{- /* Of two variables with one name, the last counts. An empty one counts as unset. */}}
+{{- range last . | default list | compact }}
+  {{- if hasPrefix "STINT_" (toString .name) }}
+    {{- $option := trimPrefix "STINT_" .name | lower | replace "_" "-" }}
+    {{- $_ := set $options $option (or .value .valueFrom (get $given $option)) }}
+  {{- end }}
+{{- end }}
+{{- toJson $options }}
+{{- end }}
+
 {{- /* "stint.removal.planned" describes the new revision. It takes the root and the settings. */}}
 {{- define "stint.removal.planned" -}}
 {{- $root := first . }}
-{{- $revision := pick (last .) "given" "options" "secrets" }}
+{{- $revision := pick (last .) "given" "secrets" }}
+{{- $variables := include "stint.shard.variables" (list (list $root 1) (last .)) | fromYamlArray }}
+{{- $_ := set $revision "options" (include "stint.removal.options" (list $revision.given $variables) | fromJson) }}
 {{- $_ := set $revision "name" (include "stint.name" $root) }}
 {{- $_ := set $revision "files" (include "stint.files" . | fromYaml) }}
 {{- $_ := set $revision "envoy" (include "stint.envoyFiles" $root | fromYaml) }}
@@ -148,18 +214,19 @@ that provides it. It takes what "stint.removal.planned" and "stint.removal.insta
 
 {{- /* Charts before 0.4.0 had stint.yaml in the ConfigMap, and most of their own options in arguments. */}}
 {{- $given := dig "metadata" "annotations" "stint/stint.yaml" (get $files "stint.yaml") $pod | fromYaml }}
-{{- $options := merge (deepCopy $given) (dict "policies" "/etc/stint/policies.yaml") }}
+{{- /* A mesh may have added containers to a pod. */}}
+{{- $variables := list }}
+{{- $arguments := list }}
 {{- range dig "spec" "containers" list $pod }}
-  {{- range .env }}
-    {{- if and .value (hasPrefix "STINT_" .name) }}
-      {{- $_ := set $options (trimPrefix "STINT_" .name | lower | replace "_" "-") .value }}
-    {{- end }}
-  {{- end }}
-  {{- range .args }}
-    {{- $parts := trimPrefix "--" . | splitn "=" 2 }}
-    {{- $_ := set $options $parts._0 $parts._1 }}
-  {{- end }}
-{{- else }}
+  {{- $variables = concat $variables (.env | default list) }}
+  {{- $arguments = concat $arguments (.args | default list) }}
+{{- end }}
+{{- $options := include "stint.removal.options" (list $given $variables) | fromJson }}
+{{- range $arguments }}
+  {{- $parts := trimPrefix "--" . | splitn "=" 2 }}
+  {{- $_ := set $options $parts._0 $parts._1 }}
+{{- end }}
+{{- if not $pod }}
   {{- /* The ConfigMaps keep removed rules for a while, so their files alone count only if there is no pod to ask. */}}
   {{- $_ := merge $options (dict "rules" "/etc/stint/rules.yaml" "envoy-rules" "/etc/envoy-rules") }}
 {{- end }}
@@ -169,7 +236,10 @@ that provides it. It takes what "stint.removal.planned" and "stint.removal.insta
 {{- $_ := merge $revision (dict "given" $given "options" $options "files" $files) }}
 
 {{- if $files }}
-  {{- $_ := set $revision "envoy" (lookup "v1" "ConfigMap" $namespace (print $name "-envoy-rules")).data }}
+  {{- $envoy := print $name "-envoy-rules" }}
+  {{- if or (not $pod) (dig "spec" "volumes" list $pod | toJson | contains (quote $envoy)) }}
+    {{- $_ := set $revision "envoy" (lookup "v1" "ConfigMap" $namespace $envoy).data }}
+  {{- end }}
   {{- /* Without a load balancer, the ranges protect nothing. */}}
   {{- if eq (toString $planned.service.type) "LoadBalancer" }}
     {{- $_ := set $revision "service" (lookup "v1" "Service" $namespace $name | dig "spec" dict) }}
