@@ -138,6 +138,30 @@ func TestImportSaysWhichDatabaseItHasGuessed(t *testing.T) {
 	})
 }
 
+func TestImportBelievesAnEmptyKeyspaceSectionUntilItFindsAKey(t *testing.T) {
+	simulate(t, func(t *testing.T, b *testbed) {
+		m := singleMigration(b, nil)
+		m.throughProxy(replying(bulkString("cluster_enabled:0\r\n\r\n# Keyspace\r\n"), "INFO"))
+		if r := m.imports(1, ""); len(r.Warnings) > 0 {
+			t.Errorf("an empty source has the warnings %q", r.Warnings)
+		}
+		m.send(m.source, "SET a 1")
+		m.want(0, "only database 0 was read", "import", m.url)
+	})
+}
+
+func TestImportTakesSeveralHostsOnlyOfACluster(t *testing.T) {
+	simulate(t, func(t *testing.T, b *testbed) {
+		port, other := b.Addr(), b.Addr()
+		m := b.migration(b.started("redis", func(n *node) { n.Config.ClusterAddr = port }).Addr(), b.started("n", nil))
+		m.send(m.source, "SET a 1")
+		m.want(1, "import each host", "import", m.url+","+other)
+		m.want(1, "import each host", "import", m.url+"?addr="+other)
+		m.holds("EXISTS a", "0")
+		m.want(0, "1 copied", "import", "redis://"+port+","+other)
+	})
+}
+
 func TestImportDoesNotTakeOneNodeForACluster(t *testing.T) {
 	simulate(t, func(t *testing.T, b *testbed) {
 		m := singleMigration(b, nil)

@@ -139,14 +139,13 @@ func (c *conn) do(words ...string) (resp.Reply, error) {
 	return replies[0], nil
 }
 
-// info returns the fields of INFO.
+// info returns the fields of INFO. A heading, such as "# Keyspace", is a field without a value.
 func (c *conn) info(section ...string) (map[string]string, error) {
 	r, err := c.do(append([]string{"INFO"}, section...)...)
 	fields := map[string]string{}
 	for line := range strings.Lines(r.Text) {
-		if name, value, ok := strings.Cut(strings.TrimSpace(line), ":"); ok {
-			fields[name] = value
-		}
+		name, value, _ := strings.Cut(strings.TrimSpace(line), ":")
+		fields[name] = value
 	}
 	return fields, err
 }

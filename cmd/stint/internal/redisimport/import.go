@@ -23,6 +23,7 @@ const AllDatabases = -1
 // Options describe an import.
 type Options struct {
 	Source     string                              // address of a node of the source
+	MoreHosts  bool                                // the user has named further nodes, which only a cluster leads to
 	DialSource func(addr string) (net.Conn, error) // connects to a node and logs in
 	DialTarget func() (net.Conn, error)
 	Timeout    time.Duration // of silence, on either side

@@ -35,7 +35,7 @@ func (im *importer) scan(ctx context.Context, nodes []node, batches chan<- *batc
 	}
 	for _, n := range nodes {
 		for _, db := range slices.Sorted(maps.Keys(n.keys)) {
-			if err := s.database(ctx, n.addr, db); err != nil {
+			if err := s.database(ctx, n, db); err != nil {
 				return err
 			}
 		}
@@ -43,13 +43,13 @@ func (im *importer) scan(ctx context.Context, nodes []node, batches chan<- *batc
 	return nil
 }
 
-func (s *scanner) database(ctx context.Context, addr string, db int) error {
-	c, err := s.source.connectDatabase(addr, db)
+func (s *scanner) database(ctx context.Context, n node, db int) error {
+	c, err := s.source.connectDatabase(n.addr, db)
 	if err != nil {
 		return err
 	}
 	defer c.close()
-	r := &reader{importer: s.importer, addr: addr, db: db, emit: func(b *batch) error {
+	r := &reader{importer: s.importer, addr: n.addr, db: db, emit: func(b *batch) error {
 		s.envoy.collect(b)
 		select {
 		case s.batches <- b:
@@ -73,6 +73,9 @@ func (s *scanner) database(ctx context.Context, addr string, db int) error {
 		}
 		if len(page.Items) != 2 {
 			return fmt.Errorf("%s: %w", c.name, resp.ErrNoRedis)
+		}
+		if n.claimsEmpty && len(page.Items[1].Items) > 0 {
+			s.source.warn(unlistedDatabases)
 		}
 		if err := r.read(s.wanted(db, page.Items[1].Items)); err != nil {
 			return err

@@ -33,6 +33,8 @@ type node struct {
 	addr  string
 	keys  map[int]int64 // by database
 	state string        // changes with anything that lets a scan miss keys
+
+	claimsEmpty bool // INFO has a keyspace section without databases, which a proxy may have although there are keys
 }
 
 func describeSource(o *Options) (*source, error) {
@@ -63,10 +65,15 @@ func describeSource(o *Options) (*source, error) {
 	mayHave := func(i int) bool { return len(replies[i].Items) != 1 || replies[i].Items[0].Kind != '_' }
 	s.runID, s.hasCell, s.fieldTTL = info["run_id"], mayHave(0), mayHave(1)
 	s.cluster, err = s.detectCluster(c, info["cluster_enabled"])
-	if s.cluster && o.DB > 0 {
+	switch {
+	case err != nil:
+		return nil, err
+	case s.cluster && o.DB > 0:
 		return nil, fmt.Errorf("the source is a Redis Cluster: leave database %d out of its URL", o.DB)
+	case !s.cluster && o.MoreHosts:
+		return nil, errors.New("the URL names several hosts, and the first is not a node of a Redis Cluster: import each host with a URL of its own")
 	}
-	return s, err
+	return s, nil
 }
 
 // slotProbes is the number of keys by which a node shows whether it serves all slots. A node with half of them
@@ -209,7 +216,7 @@ func (s *source) describe(addr string, spans []string, covered *slot.Set) (node,
 	if info["master_link_status"] == "down" {
 		return n, transient{fmt.Errorf("%s is a replica that is not in sync with its master", c.name)}
 	}
-	n.keys = s.selectDatabases(info)
+	n.keys, n.claimsEmpty = s.selectDatabases(info)
 	n.state = info["run_id"] + " " + info["role"] + " " + info["master_replid"]
 	if !s.cluster {
 		return n, nil
@@ -254,8 +261,8 @@ func parseOwnLine(nodes string) (epoch string, spans []string, found bool) {
 // selectDatabases returns the databases to scan, with their numbers of keys if INFO has them.
 //
 // Databases that INFO does not list are not probed, because a proxy may accept SELECT and ignore it.
-func (s *source) selectDatabases(info map[string]string) map[int]int64 {
-	keys := map[int]int64{}
+func (s *source) selectDatabases(info map[string]string) (keys map[int]int64, claimsEmpty bool) {
+	keys = map[int]int64{}
 	for name, value := range info {
 		digits, named := strings.CutPrefix(name, "db")
 		db, err := strconv.Atoi(digits)
@@ -264,13 +271,16 @@ func (s *source) selectDatabases(info map[string]string) map[int]int64 {
 			keys[db] = number(count)
 		}
 	}
+	_, hasSection := info["# Keyspace"]
 	switch {
 	case s.DB != AllDatabases:
-		return map[int]int64{s.DB: keys[s.DB]}
+		return map[int]int64{s.DB: keys[s.DB]}, false
 	case len(keys) > 0:
-		return keys
-	case !s.cluster:
-		s.warn("The source lists no databases in INFO, so only database 0 was read. For another one, end the URL with its number, as in /1.")
+		return keys, false
+	case !s.cluster && !hasSection:
+		s.warn(unlistedDatabases)
 	}
-	return map[int]int64{0: 0}
+	return map[int]int64{0: 0}, !s.cluster && hasSection
 }
+
+const unlistedDatabases = "The source lists no databases in INFO, so only database 0 was read. For another one, end the URL with its number, as in /1."

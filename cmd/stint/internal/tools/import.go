@@ -42,6 +42,7 @@ type importCommand struct {
 	command       *cli.Command
 	source        *Remote
 	database      int
+	moreHosts     bool
 	sourceReached bool // the target is asked first, so until then errors are about the target
 }
 
@@ -91,7 +92,7 @@ func (c *importCommand) parseSource(inAddr bool) error {
 	if err != nil {
 		return fmt.Errorf("the source: %w", err)
 	}
-	c.source = &u.Remote
+	c.source, c.moreHosts = &u.Remote, u.hasMoreHosts
 	s := c.source
 	if ownPassword {
 		s.Requirepass, s.RequirepassFile = c.SourcePassword, c.SourcePasswordFile
@@ -118,7 +119,7 @@ func (c *importCommand) run(o *operation) (int, error) {
 	c.source.dial = o.process.Dial
 	progress := &render.Progress{W: o.stderr, Terminal: o.process.Attended}
 	options := redisimport.Options{
-		Source: strings.TrimPrefix(c.source.Addr[0], tlsPrefix), DialSource: c.dialSource, DialTarget: c.Remote.connection,
+		Source: strings.TrimPrefix(c.source.Addr[0], tlsPrefix), MoreHosts: c.moreHosts, DialSource: c.dialSource, DialTarget: c.Remote.connection,
 		Timeout: c.Timeout, DB: c.database, Match: c.Match, DryRun: c.DryRun, EnvoyKeyPrefix: c.EnvoyKeyPrefix, Progress: progress,
 	}
 	closeList := func() error { return nil }

@@ -16,6 +16,7 @@ import (
 type sourceURL struct {
 	Remote
 	hasDB, secure bool
+	hasMoreHosts  bool // besides that of Addr
 }
 
 var (
@@ -24,8 +25,10 @@ var (
 
 	// hostAndPort is a source without a scheme. The port tells it from a stray word, which may be part of a password.
 	hostAndPort = regexp.MustCompile(`^([\w.-]+|\[[[:xdigit:]:.]+\]):\d+(/\d*)?(\?.*)?$`)
-	// moreHosts matches the further nodes of a cluster, which the import finds by itself.
-	moreHosts = regexp.MustCompile(`^([^?#]*:\d+)(?:,[\w.:\[\]-]+)+((?:/\d*)?(?:[?#].*)?)$`)
+	// moreHosts matches the hosts after the first. The import finds those of a cluster by itself.
+	moreHosts = regexp.MustCompile(`^([^/?#]*?)(?:,[\w.:\[\]-]+)+((?:/\d*)?(?:[?#].*)?)$`)
+	// namedValue matches a parameter whose name can be shown. A value of only = is the padding of a password in base64.
+	namedValue = regexp.MustCompile(`^[A-Za-z_]([\w.\[\]-]|%5[BbDd])*=[^=]`)
 )
 
 // parseSourceURL reads a URL. ownPassword says that an option has the password, so that a single word before the @ is a user.
@@ -55,6 +58,7 @@ func parseSourceURL(text string, ownPassword bool) (*sourceURL, error) {
 		}
 		return nil, errSourceForm
 	}
+	s.hasMoreHosts = moreHosts.MatchString(rest)
 	password, both := u.User.Password()
 	s.User, s.Requirepass = u.User.Username(), password
 	if !socket && len(u.Path) > 1 {
@@ -97,7 +101,7 @@ func parseAfterScheme(text string, socket bool) (u *url.URL, ok bool) {
 // adoptQuery takes the parameters of redis-py, ioredis, go-redis, Lettuce and Ruby's clients.
 func (s *sourceURL) adoptQuery(query string) error {
 	afterPassword := false
-	for pair := range strings.SplitSeq(query, "&") {
+	for i, pair := range strings.Split(query, "&") {
 		written, value, _ := strings.Cut(pair, "=")
 		name := normalizeParameter(written)
 		if pair == "" {
@@ -106,15 +110,19 @@ func (s *sourceURL) adoptQuery(query string) error {
 		value, badEscape := url.QueryUnescape(value)
 		err := s.adoptParameter(name, value)
 		unknown := errors.Is(err, errUnknownParameter)
+		label := fmt.Sprintf("number %d", i+1) // it may be a mistyped password
+		if namedValue.MatchString(pair) {
+			label = fmt.Sprintf("%.64q", written)
+		}
 		switch {
 		case strings.Contains(written, "@"), unknown && strings.Contains(pair, "@"): // a ? in the password has begun the query
 			return errSourcePassword
 		case unknown && afterPassword:
 			return errors.New("a parameter after the URL's password is unknown: remove it, or write an & of the password as %26")
 		case badEscape != nil:
-			return fmt.Errorf("the URL's parameter %.64q has a %% that begins no escape: write it as %%25", written)
+			return fmt.Errorf("the URL's parameter %s has a %% that begins no escape: write it as %%25", label)
 		case err != nil:
-			return fmt.Errorf("the URL's parameter %.64q %w", written, err)
+			return fmt.Errorf("the URL's parameter %s %w", label, err)
 		}
 		afterPassword = afterPassword || name == "password"
 	}
@@ -139,7 +147,7 @@ var (
 	// harmlessParameter matches the normalized names of those that only tune a client. Verification of the host's name
 	// is among them: it stays on, and its error names the way out.
 	harmlessParameter = regexp.MustCompile(`timeout|pool|retr(y|ies)|idle|conn|keepalive|buffer|healthcheck|redirect|identity|^route|^enable|^auto|^lib|` +
-		`^(protocol|unstableresp3|clientname|name|id|family|addr|readonly|decoderesponses|encoding(errors)?|charset|nodelay|driver|persistent|` +
+		`^(protocol|unstableresp3|clientname|name|id|family|readonly|decoderesponses|encoding(errors)?|charset|nodelay|driver|persistent|` +
 		`maxconcurrentdials|dropbuffersupport|stringnumbers|showfriendlyerrorstack|sslcheckhostname|sslminversion|sslciphers)$`)
 )
 
@@ -162,6 +170,8 @@ func (s *sourceURL) adoptParameter(name, value string) error {
 			return errContradiction
 		}
 		s.DB, s.hasDB = int(db), true
+	case "addr": // of go-redis
+		s.hasMoreHosts = true
 	case "username", "user":
 		return setOnce(&s.User)
 	case "password":

@@ -10,7 +10,11 @@ import (
 var sourceURLs = map[string]string{
 	"host:6380/2":                                          "host:6380 : 2",
 	"REDIS://s3cret@host":                                  "host:6379 :s3cret -",
-	"redis+cluster://:s3,cret@a:7000,b:7001":               "a:7000 :s3,cret -",
+	"redis+cluster://:s3,cret@a:7000,b:7001":               "a:7000 :s3,cret - more",
+	"redis://a:1,b:2,[::1]:3/0":                            "a:1 : 0 more",
+	"redis://a,b":                                          "a:6379 : - more",
+	"redis://a?addr=b:1":                                   "a:6379 : - more",
+	"unix:///run/a,b":                                      "unix:/run/a,b : -",
 	"redis://:1,s3cret@host":                               "host:6379 :1,s3cret -",
 	"rediss://:s3cret@host:1?ssl_cert_reqs=none":           "tls:host:1 :s3cret - insecure",
 	"rediss://host?ssl_cert_reqs=CERT_NONE":                "tls:host:6379 : - insecure",
@@ -38,6 +42,13 @@ var sourceURLs = map[string]string{
 	"http://:s3cret@host":                     "the URL is not",
 	"host:6380,password=s3cret":               "the URL is not",
 	"redis+sentinel://:s3cret@a:26379/master": "Sentinels",
+	"redis://host?password:s3cret":            "parameter number 1 is unknown",
+	"redis://host?db=1&password%3Ds3cret":     "parameter number 2 is unknown",
+	"redis://host?password:s3cret=a":          "parameter number 1 is unknown",
+	"redis://host?password-s3cret==":          "parameter number 1 is unknown",
+	"redis://host?password:s3cretpool=%":      "parameter number 1 has a %",
+	"redis://host?s3cret":                     "parameter number 1 is unknown",
+	"redis://host?tls%5Bca%5D=a":              `parameter "tls%5Bca%5D" is unknown`,
 	"redis://host?password=a&s3cret":          "%26",
 	"redis://host?password=a&s3cret=%zz":      "%26",
 	"redis://host?password=s3cret%":           "%25",
@@ -66,6 +77,9 @@ func TestImportTakesTheURLsOfApplications(t *testing.T) {
 		got := fmt.Sprintf("%s %s:%s %s %s", s.Addr[0], s.User, s.Requirepass, db, s.Cacert)
 		if s.Insecure {
 			got += "insecure"
+		}
+		if s.hasMoreHosts {
+			got += "more"
 		}
 		if strings.TrimSpace(got) != want {
 			t.Errorf("%s: %q, want %q", text, got, want)
