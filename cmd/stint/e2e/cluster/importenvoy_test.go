@@ -9,6 +9,7 @@ import (
 	"os"
 	"path/filepath"
 	"strings"
+	"sync/atomic"
 	"testing"
 	"time"
 
@@ -30,6 +31,7 @@ descriptors:
 - {key: file, value: "/c/*", rate_limit: {unit: day, requests_per_unit: 100}}
 - {key: remote_address, rate_limit: {unit: day, requests_per_unit: 100}}
 - {key: login, rate_limit: {unit: minute, requests_per_unit: 100}}
+- {key: search, rate_limit: {unit: hour, requests_per_unit: 100}}
 - {key: named, policy: api}
 `
 
@@ -61,12 +63,23 @@ func (m envoyMigration) hit(joined string, unit int64, hits int) string {
 // leaves sends one hit to Envoy's service, and checks what remains after it. -1 is a denial.
 func (m envoyMigration) leaves(want int, keysAndValues ...string) {
 	m.b.T.Helper()
+	m.leavesOf("null", want, keysAndValues...)
+}
+
+// leavesOf500 is leaves for a request that brings a limit of 500 per unit.
+func (m envoyMigration) leavesOf500(unit string, want int, keysAndValues ...string) {
+	m.b.T.Helper()
+	m.leavesOf(`{"requests_per_unit": 500, "unit": "`+unit+`"}`, want, keysAndValues...)
+}
+
+func (m envoyMigration) leavesOf(limit string, want int, keysAndValues ...string) {
+	m.b.T.Helper()
 	var entries []string
 	for i := 0; i < len(keysAndValues); i += 2 {
 		entries = append(entries, fmt.Sprintf(`{"key": %q, "value": %q}`, keysAndValues[i], keysAndValues[i+1]))
 	}
 	web := &http.Client{Transport: &http.Transport{DialContext: m.b.Dialer(harness.Operator), DisableKeepAlives: true}}
-	body := `{"domain": "my_shop", "descriptors": [{"entries": [` + strings.Join(entries, ",") + `]}]}`
+	body := `{"domain": "my_shop", "descriptors": [{"limit": ` + limit + `, "entries": [` + strings.Join(entries, ",") + `]}]}`
 	response, err := web.Post("http://"+m.node.Config.HTTPAddr+"/json", "application/json", strings.NewReader(body))
 	if err != nil {
 		m.b.T.Fatal(err)
@@ -103,7 +116,7 @@ func TestEnvoyRulesContinueFromImportedCounters(t *testing.T) {
 				m.hit("my_shop_login_eve", 60, 90)
 				during(time.Minute)
 				alice := m.hit("my_shop_api_key_sk_live_alice", envoyMonth, 80)
-				m.hit("my_shop_api_key_a,b=c", envoyMonth, 5000) // denied hits count there
+				m.hit("my_shop_api_key_a,b={c}", envoyMonth, 5000) // denied hits count there
 				m.hit("my_shop_plan_gold_plus_user_id_7", 7*envoyDay, 10)
 				m.hit("my_shop_file_/a_b/*", 365*envoyDay, 20)
 				m.hit("my_shop_file_/c/d_e", envoyDay, 30)
@@ -116,7 +129,7 @@ func TestEnvoyRulesContinueFromImportedCounters(t *testing.T) {
 				m.want(0, counts+"6 raised", "import", m.url)
 				m.want(0, counts+"0 raised", "import", m.url)
 				m.leaves(19, "api_key", "sk_live_alice")
-				m.leaves(-1, "api_key", "a,b=c")
+				m.leaves(-1, "api_key", "a,b={c}")
 				m.leaves(89, "plan", "gold_plus", "user_id", "7")
 				m.leaves(79, "file", "/a_b/any")
 				m.leaves(69, "file", "/c/d_e")
@@ -124,14 +137,111 @@ func TestEnvoyRulesContinueFromImportedCounters(t *testing.T) {
 				m.leaves(99, "login", "eve")
 				m.holds("GET "+alice, "80") // for a service that has only moved its Redis
 
-				// The higher count wins, on either side.
+				// Both services have counted since the last import.
 				m.hit("my_shop_api_key_sk_live_alice", envoyMonth, 10)
-				m.want(0, counts+"1 raised", "import", m.url)
-				m.leaves(9, "api_key", "sk_live_alice")
+				m.hit("my_shop_remote_address_2001:db8::2", envoyDay, 5)
+				m.hit("my_shop_api_key_new", envoyMonth, 30)
+				m.leaves(99, "api_key", "new")
+				m.want(0, "3 raised", "import", m.url, "--dry-run")
+				m.want(0, "3 raised", "import", m.url)
+				m.want(0, " 0 raised", "import", m.url)
+				m.leaves(8, "api_key", "sk_live_alice")
+				m.leaves(51, "remote_address", "2001:db8::3")
+				m.leaves(68, "api_key", "new")
 				m.leaves(68, "file", "/c/d_e")
 			})
 		})
 	}
+}
+
+func TestARepeatedImportAddsEachEnvoyHitOnce(t *testing.T) {
+	simulate(t, func(t *testing.T, b *testbed) {
+		m := b.singleEnvoyMigration()
+		key := m.hit("my_shop_file_/a_b/*", 365*envoyDay, 50)
+		m.want(0, "1 raised", "import", m.url)
+		m.leaves(49, "file", "/a_b/x")
+
+		// stint runs the script, and the import gets no reply.
+		m.hit("my_shop_file_/a_b/*", 365*envoyDay, 30)
+		var lost atomic.Bool
+		proxy := b.migration(m.node.Addr(), m.node)
+		proxy.throughProxy(func(command []string) string {
+			if command[0] != "EVALSHA" || command[2] != "2" || lost.Swap(true) {
+				return ""
+			}
+			if _, err := proxy.target.Do(patience, command...); err != nil {
+				t.Error(err)
+			}
+			return hangUp
+		})
+		m.want(0, " 0 raised", "import", m.url, "--addr", proxy.url)
+		m.leaves(18, "file", "/a_b/x")
+
+		// A source that has fallen behind, as a replica may.
+		m.send(m.source, "DECRBY "+key+" 10")
+		m.want(0, " 0 raised", "import", m.url)
+		m.send(m.source, "INCRBY "+key+" 10")
+		m.want(0, " 0 raised", "import", m.url)
+		m.leaves(17, "file", "/a_b/x")
+
+		receipt := m.send(m.target, "KEYS stint:import:{*").([]any)[0]
+		m.holds(fmt.Sprint("EXPIRETIME ", receipt), fmt.Sprint((time.Now().Unix()/(365*envoyDay)+1)*365*envoyDay))
+		m.send(m.target, fmt.Sprint("DEL ", m.send(m.target, "KEYS @*").([]any)[0]))
+		m.want(0, "1 raised", "import", m.url)
+		m.leaves(19, "file", "/a_b/x")
+	})
+}
+
+func TestALimitThatEnvoySendsContinuesFromItsCounter(t *testing.T) {
+	simulate(t, func(t *testing.T, b *testbed) {
+		during(time.Duration(envoyDay-time.Now().Unix()%envoyDay) * time.Second) // an hour and a day begin together
+		m := b.singleEnvoyMigration()
+		m.hit("my_shop_file_/c/ended", 60, 40)
+		during(2 * time.Minute)
+		m.hit("my_shop_api_key_a", envoyDay, 400)
+		m.hit("my_shop_api_key_b", 60, 300)
+		m.hit("my_shop_search_a", envoyDay, 400)
+		m.hit("my_shop_file_/c/a", 3600, 400)
+		m.send(m.source, "EXPIRE "+m.hit("my_shop_search_jitter", 3600, 40)+" 20000")
+		m.want(0, "4 with another unit", "import", m.url)
+		m.want(0, "5 converted, 0 not converted, 1 of past windows; 0 raised", "import", m.url)
+		m.leavesOf500("DAY", 99, "api_key", "a")
+		m.leavesOf500("MINUTE", 199, "api_key", "b")
+		m.leavesOf500("DAY", 99, "search", "a")
+		m.leavesOf500("HOUR", 99, "file", "/c/a")
+		m.leaves(99, "api_key", "a")
+		m.leaves(99, "search", "a")
+		m.leaves(99, "file", "/c/a")
+		m.leaves(99, "file", "/c/ended")
+		m.leaves(59, "search", "jitter")
+	})
+}
+
+func TestKeysOfAnotherLimiterDoNotFailTheImport(t *testing.T) {
+	simulate(t, func(t *testing.T, b *testbed) {
+		m := b.singleEnvoyMigration()
+		m.hit("rate_limit_alice", 3600, 5)
+		m.hit("rate_limit_my_shop", 3600, 5)
+		m.hit("dummy_shop_visits_alice", 3600, 5)
+		m.want(0, "3 not converted: they have no domain", "import", m.url)
+		m.want(1, "3 not converted: no descriptor", "import", m.url, "--envoy-key-prefix", "prod:")
+	})
+}
+
+func TestImportConvertsEnvoyCountersInPlace(t *testing.T) {
+	simulate(t, func(t *testing.T, b *testbed) {
+		m := b.singleEnvoyMigration()
+		m.hit("my_shop_api_key_a", envoyMonth, 50)
+		m.want(0, "1 raised", "import", m.url)
+		m.source, m.url = m.target, "redis://"+m.node.Addr() // the old service moves its Redis
+		m.hit("rate_limit_alice", 3600, 5)
+		m.want(1, "the same server", "import", m.url, "--match", "rate*")
+		key := m.hit("my_shop_api_key_a", envoyMonth, 10)
+		m.imports(0, "2 unchanged")
+		m.imports(0, "2 unchanged")
+		m.leaves(39, "api_key", "a")
+		m.holds("GET "+key, "60")
+	})
 }
 
 func TestAnAmbiguousEnvoyCounterIsListedAndCountsForEachDescriptor(t *testing.T) {
@@ -158,10 +268,10 @@ func TestAnEnvoyCounterThatIsNotConvertedFailsTheImport(t *testing.T) {
 			unit   int64
 			want   string
 		}{
-			{"other_api_key_a", envoyMonth, "no descriptor of stint's Envoy rules matches"},
+			{"my_shop_other_a", envoyMonth, "no descriptor of stint's Envoy rules matches"},
+			{"prod:my_shop_other_a", envoyMonth, "no descriptor of stint's Envoy rules matches"},
 			{"prod:my_shop_api_key_a", envoyMonth, `it matches with --envoy-key-prefix "prod:"`},
-			{"my_shop_api_key_a", envoyDay, "their window is not that of their rule"},
-			{"my_shop_login_a", envoyDay, "their window is not that of their rule"},
+			{"my_shop_api_key_a", envoyDay / 2, "fit no current window"},
 			{"my_shop_named_a", envoyDay, "has a policy in place of rate_limit"},
 			{"my_shop_api_key_a" + strings.Repeat("_path_a", 20), envoyMonth, "too many ways"},
 		} {
@@ -173,7 +283,7 @@ func TestAnEnvoyCounterThatIsNotConvertedFailsTheImport(t *testing.T) {
 		m.send(m.source, "SET sms_to_phone_5551234567 3 EX 60")
 		m.imports(0, "1 copied", "--match", "sms*")
 
-		m.want(0, "1 converted", "import", m.url, "--match", "prod:*", "--envoy-key-prefix", "prod:")
+		m.want(0, "1 converted", "import", m.url, "--match", "prod:*_api_*", "--envoy-key-prefix", "prod:")
 		m.leaves(49, "api_key", "a")
 
 		key := m.hit("my_shop_api_key_twice", envoyMonth, 50)
@@ -191,6 +301,7 @@ func TestImportWarnsOfEnvoyCountersWithoutRules(t *testing.T) {
 		key := m.hit("my_shop_api_key_a", envoyMonth, 50)
 		m.want(0, "load the rules and import again", "import", m.url)
 		m.holds("GET "+key, "50")
+		m.want(1, "load the rules and import again", "import", m.url, "--envoy-key-prefix", "prod:")
 	})
 }
 
@@ -205,7 +316,8 @@ func TestImportConvertsEnvoyCountersAsTheUserOfTheGuide(t *testing.T) {
 		users := "user default on nopass ~* +@all\nuser importer " + rights + "\nuser older " + rights + " -revision\n"
 		m := b.envoyMigration(b.started("n", func(n *node) { n.Config.ACLFile = b.shell(n).file("users.acl", users) }))
 		m.hit("my_shop_api_key_a", envoyMonth, 50)
-		m.want(1, "cannot be read with REVISION GET", "import", m.url, "--user", "older", "--requirepass", "PASSWORD")
+		m.want(0, "cannot be read with REVISION GET", "import", m.url, "--user", "older", "--requirepass", "PASSWORD")
+		m.want(1, "cannot be read with REVISION GET", "import", m.url, "--user", "older", "--requirepass", "PASSWORD", "--envoy-key-prefix", "p")
 		m.want(0, "1 raised", "import", m.url, "--user", "importer", "--requirepass", "PASSWORD")
 	})
 }

@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"context"
 	_ "embed"
+	"fmt"
 	"maps"
 	"slices"
 	"strings"
@@ -19,8 +20,11 @@ var (
 	raiseSHA    = sha1Hex(raiseScript)
 )
 
-// counterBytes estimates the memory of a fixed window in stint, without its key.
-const counterBytes = 80
+// Estimates of memory in stint.
+const (
+	counterBytes = 80 // a fixed window, without its key
+	receiptBytes = 110
+)
 
 // conversion is a counter of stint with the keys that add up to it. There are several if stint spells callers in one
 // way, as it does the addresses of an IPv6 /64.
@@ -28,10 +32,29 @@ type conversion struct {
 	window
 	keys []*envoyKey
 
-	done, raised bool
+	raised bool
 }
 
-// convertEnvoyKeys raises the counters of stint's Envoy rules to those of envoyproxy/ratelimit. The keys themselves
+// share is what one key adds to a counter.
+type share struct {
+	*conversion
+	from  *envoyKey
+	floor int64 // the sum of the counter's keys up to this one
+	done  bool
+}
+
+func listShares(conversions []*conversion) (all []*share) {
+	for _, c := range conversions {
+		var sum int64
+		for _, k := range c.keys {
+			sum = min(sum+k.count, limit.MaxUnits)
+			all = append(all, &share{conversion: c, from: k, floor: sum})
+		}
+	}
+	return all
+}
+
+// convertEnvoyKeys adds the counts of envoyproxy/ratelimit to the counters of stint's Envoy rules. The keys themselves
 // have been copied too, because that service may go on running with stint as its Redis.
 //
 // Counts above the limit are kept, since an override or a limit that the request brings may be higher than the file's.
@@ -53,13 +76,30 @@ func (im *importer) convertEnvoyKeys(ctx context.Context) error {
 		return nil
 	}
 	conversions := planConversions(resolver, keys)
-	for page := range slices.Chunk(conversions, pageKeys) {
+	for page := range slices.Chunk(listShares(conversions), pageKeys) {
 		err := w.connected(ctx, func(*conn) error { return w.raiseCounters(page) })
 		if err != nil {
 			return err
 		}
 	}
 	im.tally.addConversions(keys, conversions)
+	return nil
+}
+
+// checkInPlace allows an import from a server into itself only if there are rules for which to convert counters.
+func (im *importer) checkInPlace(ctx context.Context) error {
+	w := &writer{importer: im}
+	defer w.disconnect()
+	resolver := new(envoyResolver)
+	err := w.connected(ctx, resolver.load)
+	switch {
+	case err != nil:
+		return err
+	case resolver.failure != "":
+		return fmt.Errorf("%w; to convert counters of envoyproxy/ratelimit in place, REVISION GET must work: %s", errSameServer, resolver.failure)
+	case resolver.rules == nil:
+		return errSameServer
+	}
 	return nil
 }
 
@@ -134,8 +174,8 @@ func (c *conversion) fail(why outcome, detail string) {
 	}
 }
 
-// raiseCounters runs raise.lua for the conversions that have had no reply yet.
-func (w *writer) raiseCounters(page []*conversion) error {
+// raiseCounters runs raise.lua for the shares that have had no reply yet.
+func (w *writer) raiseCounters(page []*share) error {
 	dryRun := "1"
 	if !w.DryRun {
 		dryRun = "0"
@@ -146,25 +186,28 @@ func (w *writer) raiseCounters(page []*conversion) error {
 	if _, err := w.c.do("SCRIPT", "LOAD", raiseScript); err != nil {
 		return err
 	}
-	page = slices.DeleteFunc(slices.Clone(page), func(c *conversion) bool { return c.done })
-	for _, c := range page {
-		var count int64
-		for _, k := range c.keys {
-			count = min(count+k.count, limit.MaxUnits)
-		}
-		w.c.queue("EVALSHA", raiseSHA, "1", c.key, decimal(c.limit), decimal(c.period), decimal(c.keys[0].start), decimal(count), dryRun)
+	page = slices.DeleteFunc(slices.Clone(page), func(s *share) bool { return s.done })
+	for _, s := range page {
+		w.c.queue("EVALSHA", raiseSHA, "2", s.key, nameReceipt(s.key, s.from.name),
+			decimal(s.limit), decimal(s.period), decimal(s.from.start+s.period), decimal(s.from.count), decimal(s.floor), dryRun)
 	}
 	replies, err := w.c.flush()
 	for i, r := range replies {
-		c := page[i]
-		c.done, c.raised = true, r.Text == "1"
+		s := page[i]
+		s.done, s.raised = true, s.raised || r.Text == "1"
 		if code(r) == "OOM" {
 			return ErrFull
 		} else if r.Kind == '-' {
-			c.fail(envoyFailed, r.Text)
+			s.fail(envoyFailed, r.Text)
 		}
 	}
 	return err
+}
+
+// hasRuleCounters reports whether any key is, or may have been, a counter of stint's Envoy rules.
+func (t *tally) hasRuleCounters() bool {
+	r := t.report.Envoy
+	return r != nil && (r.Converted+r.Ended > 0 || slices.ContainsFunc(slices.Collect(maps.Values(t.reasons)), func(r *Reason) bool { return r.Error }))
 }
 
 // addConversions is called when the writers have ended.
@@ -176,7 +219,7 @@ func (t *tally) addConversions(keys []*envoyKey, conversions []*conversion) {
 		case expired:
 			report.Ended++
 			continue
-		case pending, envoyAmbiguous:
+		case pending, envoyAmbiguous, envoyOtherUnit:
 			report.Converted++
 		}
 		if k.outcome != pending {
@@ -186,7 +229,7 @@ func (t *tally) addConversions(keys []*envoyKey, conversions []*conversion) {
 	for _, c := range conversions {
 		if c.raised {
 			report.Raised++
-			t.report.Bytes += int64(counterBytes + len(c.key))
+			t.report.Bytes += int64(counterBytes + len(c.key) + receiptBytes*len(c.keys))
 		}
 	}
 }

@@ -7,6 +7,7 @@ import (
 	"strconv"
 	"strings"
 	"time"
+	"unicode"
 
 	"github.com/stint-dev/stint/engine/limit"
 	"github.com/stint-dev/stint/engine/policy"
@@ -24,7 +25,7 @@ type envoyKey struct {
 	count   int64
 	expires time.Time // zero: never
 
-	outcome outcome // pending: converted
+	outcome outcome // pending: converted, with nothing to explain
 	detail  string
 }
 
@@ -47,16 +48,24 @@ type envoyKeyID struct {
 
 func (keys envoyKeys) collect(b *batch) {
 	for _, e := range b.entries {
-		cut := len(e.key) - startDigits - 1
-		if e.kind != stringKind || cut < 0 || e.key[cut] != '_' || strings.Count(e.key[:cut], "_") < 2 {
+		start, isTime := parseWindowStart(e.key)
+		if e.kind != stringKind || !isTime {
 			continue
 		}
-		start, isTime := limit.ParseUnits([]byte(e.key[cut+1:]))
 		count, err := strconv.ParseUint(e.words[0], 10, 63)
-		if isTime && err == nil {
+		if err == nil {
 			keys[envoyKeyID{b.db, e.key}] = &envoyKey{name: e.key, db: b.db, start: start, count: int64(min(count, limit.MaxUnits)), expires: e.expires}
 		}
 	}
+}
+
+// parseWindowStart returns the number that ends a key, if the key has the form of that service's.
+func parseWindowStart(key string) (start int64, ok bool) {
+	cut := len(key) - startDigits - 1
+	if cut < 0 || key[cut] != '_' || strings.Count(key[:cut], "_") < 2 {
+		return 0, false
+	}
+	return limit.ParseUnits([]byte(key[cut+1:]))
 }
 
 // joined returns the name without the start of the window.
@@ -66,6 +75,12 @@ func (k *envoyKey) joined() string { return k.name[:len(k.name)-startDigits-1] }
 type window struct {
 	key           string
 	limit, period int64 // the period is in seconds; 0: the descriptor has a policy
+}
+
+// withPeriod returns the counter of a limit that Envoy sends for the same descriptor, with another unit than the rule's.
+// That limit is unknown, but a counter holds only what was used.
+func (w window) withPeriod(period int64) window {
+	return window{w.key + "," + limit.PeriodString(period*int64(time.Second)), w.limit, period}
 }
 
 // envoyResolver finds the counters of keys at one instant.
@@ -89,17 +104,16 @@ func (r *envoyResolver) hasPlausibleStart(k *envoyKey) bool {
 func (r *envoyResolver) resolve(k *envoyKey) []window {
 	all, complete := r.findWindows(k)
 	now := r.clock.ms / 1000
-	aligned := slices.DeleteFunc(slices.Clone(all), func(w window) bool { return w.period == 0 || k.start%w.period != 0 })
-	if slices.ContainsFunc(aligned, func(w window) bool { return r.explainsTTL(k, w.period) }) {
-		aligned = slices.DeleteFunc(aligned, func(w window) bool { return !r.explainsTTL(k, w.period) })
-	}
+	aligned, otherUnit := r.selectWindows(k, all)
 	ownWindowEnded := slices.ContainsFunc(aligned, func(w window) bool { return k.start+w.period <= now && r.explainsTTL(k, w.period) })
 	current := slices.DeleteFunc(slices.Clone(aligned), func(w window) bool { return now < k.start || k.start+w.period <= now })
 	hasPolicy := slices.ContainsFunc(all, func(w window) bool { return w.period == 0 })
 
 	switch {
 	case len(current) > 0 && !hasPolicy && complete:
-		if len(current) > 1 {
+		if otherUnit {
+			k.outcome, k.detail = envoyOtherUnit, joinKeys(current)
+		} else if len(current) > 1 {
 			k.outcome, k.detail = envoyAmbiguous, joinKeys(current)
 		}
 		return current
@@ -115,8 +129,37 @@ func (r *envoyResolver) resolve(k *envoyKey) []window {
 		k.outcome, k.detail = envoyOtherWindow, "it began at "+time.Unix(k.start, 0).UTC().Format(time.RFC3339)
 	default:
 		k.outcome, k.detail = envoyNoMatch, r.suggestPrefix(k)
+		if r.prefix == "" && k.detail == "" && !r.containsDomain(k.joined()) { // other limiters name their keys alike
+			k.outcome = envoyNoDomain
+		}
 	}
 	return nil
+}
+
+// selectWindows returns the counters in whose window a key can have counted, given those of its rules. If the TTL rules
+// out the units of the rules and fits another, they are the counters of that other unit.
+//
+// Only a second and a minute can both fit, since the jitter is longer than either. A TTL that fits no unit is ignored:
+// the jitter may be configured longer.
+func (r *envoyResolver) selectWindows(k *envoyKey, all []window) (selected []window, otherUnit bool) {
+	all = slices.DeleteFunc(slices.Clone(all), func(w window) bool { return w.period == 0 })
+	fits := func(period int64) bool { return k.start%period == 0 && r.explainsTTL(k, period) }
+	if slices.ContainsFunc(all, func(w window) bool { return fits(w.period) }) {
+		return slices.DeleteFunc(all, func(w window) bool { return !fits(w.period) }), false
+	}
+	for _, unit := range rules.EnvoyUnits {
+		period := int64(unit.Length / time.Second)
+		if !fits(period) {
+			continue
+		}
+		for _, w := range all {
+			selected = append(selected, w.withPeriod(period))
+		}
+	}
+	if len(selected) > 0 {
+		return selected, true
+	}
+	return slices.DeleteFunc(all, func(w window) bool { return k.start%w.period != 0 }), false
 }
 
 // findWindows returns the counters of all descriptors that have the key, whatever their unit.
@@ -186,6 +229,25 @@ func (r *envoyResolver) suggestPrefix(k *envoyKey) string {
 		}
 	}
 	return ""
+}
+
+// maxDomain bounds the search of containsDomain, in bytes.
+const maxDomain = 256
+
+// containsDomain reports whether a key has a domain of the rules as a word of its own, followed by an entry.
+func (r *envoyResolver) containsDomain(joined string) bool {
+	text := []byte(joined[:strings.LastIndexByte(joined, '_')]) // without the last value
+	for begin := range text {
+		if begin > 0 && (unicode.IsLetter(rune(text[begin-1])) || unicode.IsDigit(rune(text[begin-1]))) {
+			continue
+		}
+		for end := begin + 1; end < min(len(text), begin+maxDomain); end++ {
+			if text[end] == '_' && r.rules.Has(text[begin:end]) {
+				return true
+			}
+		}
+	}
+	return false
 }
 
 func joinKeys(all []window) string {

@@ -83,7 +83,11 @@ type importer struct {
 	target *target
 	tally  *tally
 	envoy  envoyKeys // of this pass
+
+	inPlace bool // the source is the target, as the Redis of envoyproxy/ratelimit: its counters are only converted
 }
+
+var errSameServer = errors.New("the source and the target are the same server: give stint's address with --addr")
 
 // Run imports. The report is nil if nothing was begun. With an error, keys may be missing.
 func Run(ctx context.Context, o Options) (*Report, error) {
@@ -97,8 +101,11 @@ func Run(ctx context.Context, o Options) (*Report, error) {
 	if err != nil {
 		return nil, err
 	}
-	if im.source.runID != "" && im.source.runID == im.target.runID {
-		return nil, errors.New("the source and the target are the same server: give stint's address with --addr")
+	im.inPlace = im.source.runID != "" && im.source.runID == im.target.runID
+	if im.inPlace {
+		if err := im.checkInPlace(ctx); err != nil {
+			return nil, err
+		}
 	}
 	im.tally = newTally(o, im.target.policies)
 	said := ""
@@ -112,6 +119,9 @@ func Run(ctx context.Context, o Options) (*Report, error) {
 	})
 	if err == nil {
 		err = im.convertEnvoyKeys(ctx)
+	}
+	if err == nil && im.inPlace && !im.tally.hasRuleCounters() {
+		return nil, errSameServer
 	}
 	return im.tally.finish(im.target.free, im.source.warnings, err)
 }

@@ -40,10 +40,10 @@ type Report struct {
 
 // EnvoyReport says what became of the keys that look like counters of envoyproxy/ratelimit, besides being copied.
 type EnvoyReport struct {
-	Converted   int64 `json:"converted"` // stint's rules have counted at least as much
+	Converted   int64 `json:"converted"` // their counts are part of stint's
 	Ended       int64 `json:"ended"`     // their window is over
 	Unconverted int64 `json:"unconverted"`
-	Raised      int64 `json:"raised"` // counters of stint that were lower
+	Raised      int64 `json:"raised"` // counters of stint that lacked some of them
 
 	Reasons []*Reason `json:"reasons"`
 }
@@ -96,8 +96,10 @@ const (
 
 	// These and all later ones are about the conversion of a counter of envoyproxy/ratelimit.
 	envoyAmbiguous
-	envoyNoRules
+	envoyOtherUnit
+	envoyNoRules // from here on, it was not converted
 	envoyUnreadableRules
+	envoyNoDomain
 	envoyNoMatch
 	envoyOtherWindow
 	envoyPolicy
@@ -105,8 +107,11 @@ const (
 	envoyFailed
 )
 
-// EnvoyAmbiguous is the code of the only reason in an EnvoyReport whose keys were converted.
-const EnvoyAmbiguous = "envoy-ambiguous"
+// The codes of the reasons in an EnvoyReport whose keys were converted.
+const (
+	EnvoyAmbiguous = "envoy-ambiguous"
+	EnvoyOtherUnit = "envoy-other-unit"
+)
 
 var reasons = map[outcome]Reason{
 	counted:    {Code: "changed", Kept: true, Text: "stint has counted on them, or they are not from an import"},
@@ -121,12 +126,17 @@ var reasons = map[outcome]Reason{
 	failed:     {Code: "write-error", Error: true, Text: "stint did not accept them"},
 
 	envoyAmbiguous: {Code: EnvoyAmbiguous, Text: "several descriptors have this key. They shared its count, so each of them continues from it"},
+	envoyOtherUnit: {Code: EnvoyOtherUnit, Text: "they count for a limit that Envoy sends with their unit, and not for their rule. " +
+		"If you have edited the rule's unit instead, its quota starts again: load the old service's files and import again"},
 	envoyNoRules: {Code: "envoy-no-rules", Text: "stint has no Envoy rules, or is older than 0.4. If it replaces envoyproxy/ratelimit, and not only its Redis, " +
 		"their quotas start again: load the rules and import again"},
-	envoyUnreadableRules: {Code: "envoy-rules-error", Error: true, Text: "stint's Envoy rules cannot be read with REVISION GET"},
+	envoyUnreadableRules: {Code: "envoy-rules-error", Text: "stint's Envoy rules, if it has any, cannot be read with REVISION GET. " +
+		"If it replaces envoyproxy/ratelimit, their quotas start again: allow +revision|get and import again"},
+	envoyNoDomain: {Code: "envoy-no-domain", Text: "they have no domain of stint's Envoy rules, so they may be another limiter's. " +
+		"If they are of envoyproxy/ratelimit, their quotas start again: load their rules and import again"},
 	envoyNoMatch: {Code: "envoy-no-match", Error: true, Text: "no descriptor of stint's Envoy rules matches them: load their rules, " +
 		"give CACHE_KEY_PREFIX as --envoy-key-prefix, or leave them out with --match"},
-	envoyOtherWindow: {Code: "envoy-window", Error: true, Text: "their window is not that of their rule: the unit was edited, the request brought a limit, or a clock is wrong"},
+	envoyOtherWindow: {Code: "envoy-window", Error: true, Text: "their start and TTL fit no current window of any unit: check the clocks of both services"},
 	envoyPolicy:      {Code: "envoy-policy", Error: true, Text: "their descriptor has a policy in place of rate_limit"},
 	envoyUndecidable: {Code: "envoy-undecidable", Error: true, Text: "they are too ambiguous"},
 	envoyFailed:      {Code: "envoy-write-error", Error: true, Text: "stint did not accept their counters"},
@@ -263,15 +273,18 @@ func (t *tally) explain(db int, key string, why outcome, detail string) {
 	if r == nil {
 		r = new(reasons[why])
 		t.reasons[why] = r
+		if why == envoyNoRules || why == envoyUnreadableRules { // without rules, only the option shows that the keys are Envoy's
+			r.Error = t.options.EnvoyKeyPrefix != ""
+		}
 	}
 	verb := "skipped"
 	r.Keys++
 	switch {
-	case why == envoyAmbiguous:
-		verb = "converted"
-	case why > envoyAmbiguous:
+	case why >= envoyNoRules:
 		verb = "unconverted"
 		t.report.Envoy.Unconverted++
+	case why >= envoyAmbiguous:
+		verb = "converted"
 	case r.Kept:
 		verb = "kept"
 		t.report.Kept++

@@ -108,8 +108,9 @@ func (s *scanner) wanted(db int, keys []resp.Reply) []*entry {
 	for i, key := range keys {
 		e := &entries[i]
 		e.key = key.Text
+		_, likeEnvoy := parseWindowStart(e.key)
 		switch {
-		case !s.matches(e.key), db == 0 && strings.HasPrefix(e.key, ledgerKey):
+		case s.inPlace && !likeEnvoy, !s.matches(e.key), db == 0 && strings.HasPrefix(e.key, ledgerKey):
 		case db >= s.target.databases:
 			s.tally.skip(db, e.key, noDatabase, "")
 		case e.key == "" || len(e.key) > engine.MaxKey:

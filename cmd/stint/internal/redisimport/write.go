@@ -69,6 +69,12 @@ func (w *writer) connected(ctx context.Context, f func(*conn) error) error {
 // write brings a batch into stint, and tallies what became of its keys.
 func (w *writer) write(ctx context.Context, b *batch, l *ledger) error {
 	defer w.tally.add(b)
+	if w.inPlace {
+		for _, e := range b.entries {
+			e.outcome = unchanged
+		}
+		return nil
+	}
 	return w.connected(ctx, func(*conn) error {
 		changes, err := w.plan(b, l)
 		if err != nil || len(changes) == 0 {

@@ -58,8 +58,11 @@ func (p *Printer) importEnvoy(r *redisimport.EnvoyReport) {
 		r.Converted, r.Unconverted, r.Ended, r.Raised)
 	for _, reason := range r.Reasons {
 		verb := "not converted"
-		if reason.Code == redisimport.EnvoyAmbiguous {
+		switch reason.Code {
+		case redisimport.EnvoyAmbiguous:
 			verb = "ambiguous"
+		case redisimport.EnvoyOtherUnit:
+			verb = "with another unit"
 		}
 		p.importReason(verb, reason)
 	}
