@@ -117,20 +117,46 @@ func (c *Command) read(line []string) error {
 // takeVerbatim sets a list of arguments that takes the rest of the line, including words like -1 and --x. One of the
 // command's own options is rejected there, unless -- precedes it. As an argument, a misplaced --addr would send a DEL to
 // the wrong server. As an option, a key that a script has from a stranger could choose the server, or turn a denial into
-// the exit code 0 of --help.
+// the exit code 0 of --help. A -- that escapes nothing is an argument like any other.
 func (c *Command) takeVerbatim(words, line []string) error {
+	escape := -1
 	for i, word := range words {
-		if word == "--" && i+1 < len(words) { // as the last word it has nothing to escape, so it is an argument
-			return c.take(slices.Concat(words[:i], words[i+1:]), line)
-		}
-		flag, _, _ := strings.Cut(word, "=") // the value may be a password
-		name, long := strings.CutPrefix(flag, "--")
-		builtIn := slices.Contains([]string{"--help", "-h", "--version", "-v"}, word)
-		if builtIn || (long && c.option(name) != nil) {
-			return fmt.Errorf("%s is an option of stint, so nothing was sent: put it right after \"stint %s\", or write -- before it if it is an argument", flag, c.Name)
+		mistake := c.describeMisplaced(word)
+		switch {
+		case word == "--":
+			escape = i
+		case mistake == "":
+		case escape >= 0:
+			return c.take(slices.Concat(words[:escape], words[escape+1:]), line)
+		default:
+			return fmt.Errorf("%s, so nothing was sent: put it right after \"stint %s\", or write -- before it if it is an argument", mistake, c.Name)
 		}
 	}
 	return c.take(words, line)
+}
+
+// describeMisplaced says which option a word among the arguments is or resembles. It returns "" for a plain argument.
+func (c *Command) describeMisplaced(word string) string {
+	flag, _, _ := strings.Cut(word, "=") // the value may be a password
+	if !looksLikeFlag(flag) {
+		return ""
+	}
+	name, long := strings.CutPrefix(flag[1:], "-")
+	builtIn := slices.Contains([]string{"--help", "-h", "--version", "-v"}, word)
+	if builtIn || (long && c.option(name) != nil) {
+		return flag + " is an option of stint"
+	}
+	typos := maxTypos
+	if !long {
+		typos = 1 // with two, data such as -set and -del would resemble --user and --db
+	}
+	for _, o := range c.Options {
+		nearMiss := o.has("target") && resembles(strings.ToLower(name), o.Name, typos)
+		if nearMiss || o == c.option(name) {
+			return fmt.Sprintf("%s looks like the option --%s of stint", flag, o.Name)
+		}
+	}
+	return ""
 }
 
 // looksLikeFlag reports whether a word must be an option. -5 can be a value, and decode checks whether it is allowed.
@@ -190,11 +216,19 @@ func mentionsPassword(text string) bool {
 // like suggests an option with a similar name, if there is one.
 func (c *Command) like(name string) string {
 	for _, o := range c.Options {
-		if len(name) > 2 && distance(name, o.Name) <= 2 {
+		if resembles(name, o.Name, maxTypos) {
 			return fmt.Sprintf(", did you mean %q?", "--"+o.Name)
 		}
 	}
 	return ""
+}
+
+// maxTypos is the edit distance up to which a word is taken for a mistyped option.
+const maxTypos = 2
+
+// resembles reports whether typed is name with at most so many typos. A very short word resembles only itself.
+func resembles(typed, name string, typos int) bool {
+	return typed == name || (len(typed) > 2 && distance(typed, name) <= typos)
 }
 
 // likeCommand suggests a command with a similar name, or to send a command of the server, if there is one.

@@ -26,6 +26,7 @@ import (
 //	example                             an argument for the error message if it is missing
 //	mixed                               options may follow this list of arguments
 //	stdin                               this argument may be -, for the standard input or output
+//	target                              it chooses the server, database or user, so a near miss is no argument
 //	whole                               commas do not separate the elements of this list
 //	unread                              this --config does not set the command's other options
 type Option struct {

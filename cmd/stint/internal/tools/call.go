@@ -25,7 +25,7 @@ const exitRefused = 3
 type callCommand struct {
 	Remote
 
-	Command []string `arg:"" optional:"" name:"command [argument…]" help:"A command of docs/reference/commands.md and its arguments. Put options of stint before it. An argument that is spelled like one of them needs -- before it."`
+	Command []string `arg:"" optional:"" name:"command [argument…]" help:"A command of docs/reference/commands.md and its arguments. Put options of stint before it. An argument that looks like one of them, such as --db, -db or --adr, needs -- before it. Any other -- after the command is an argument."`
 }
 
 // callExamples show how to begin.

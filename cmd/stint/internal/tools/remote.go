@@ -31,9 +31,9 @@ var (
 // Remote has the options for reaching a running server. They have the same names as those of the server, so a command
 // finds the server through the same environment or config file.
 type Remote struct {
-	Addr            []string `help:"Address of the server: host:port, tls:host:port, unix:/path, or a redis:// or rediss:// URL. Only the first is used." default:"127.0.0.1:6390" placeholder:"ADDR"`
-	DB              int      `name:"db" help:"Database of the keys, as in SELECT." default:"0" placeholder:"N"`
-	User            string   `help:"User of the server's --aclfile. Default: default." placeholder:"NAME"`
+	Addr            []string `help:"Address of the server: host:port, tls:host:port, unix:/path, or a redis:// or rediss:// URL. Only the first is used." default:"127.0.0.1:6390" placeholder:"ADDR" target:""`
+	DB              int      `name:"db" help:"Database of the keys, as in SELECT." default:"0" placeholder:"N" target:""`
+	User            string   `help:"User of the server's --aclfile. Default: default." placeholder:"NAME" target:""`
 	RequirepassFile string   `aliases:"password-file" help:"File whose first line is the password. Also --password-file." placeholder:"FILE"`
 	Requirepass     string   `help:"Password. Prefer --requirepass-file, because every user of the machine can read the arguments of a process." placeholder:"PASSWORD"`
 
@@ -44,7 +44,7 @@ type Remote struct {
 	Insecure bool   `help:"Do not check the server's certificate. Anybody who poses as the server gets the password."`
 
 	Timeout time.Duration `help:"How long to wait for a reply." default:"3s" placeholder:"DURATION"`
-	Config  string        `help:"YAML file of the server, to read --addr and the password from." placeholder:"FILE"`
+	Config  string        `help:"YAML file of the server, to read --addr and the password from." placeholder:"FILE" target:""`
 
 	dial func(ctx context.Context, network, addr string) (net.Conn, error) // see cli.Process.Dial
 	hint string                                                            // what to do if no server listens, for a command without --addr
