@@ -25,30 +25,31 @@ class API(http.server.BaseHTTPRequestHandler):
 
     def do_GET(self):
         self.server.requests.append(self.headers)
-        self.read_body()
+        self.server.bodies.append((self.command, self.path, self.read_body()))
         self.send_response(200)
         self.send_header("Content-Length", "0")
         self.end_headers()
 
-    do_POST = do_GET
+    do_POST = do_DELETE = do_REPORT = do_GET
 
     def read_body(self):
-        """Closing a connection with unread data would reset it, and the gateway could lose the response."""
+        """Returns its length. Closing a connection with unread data would reset it, and the gateway could lose the response."""
         if self.headers["Transfer-Encoding"] != "chunked":
-            self.rfile.read(int(self.headers["Content-Length"] or 0))
-            return
+            return len(self.rfile.read(int(self.headers["Content-Length"] or 0)))
+        length = 0
         while size := int(self.rfile.readline(), 16):
-            self.rfile.read(size + 2)
+            length += len(self.rfile.read(size + 2)) - 2
         self.rfile.readline()
+        return length
 
     def log_message(self, *_):
         pass
 
 
 def start_api(stack):
-    """Returns a server whose list "requests" has the headers of each request."""
+    """Returns a server whose list "requests" has the headers of each request, and "bodies" its method, path and length."""
     api = stack.enter_context(http.server.ThreadingHTTPServer(("127.0.0.1", 0), API))
-    api.requests = []
+    api.requests, api.bodies = [], []
     threading.Thread(target=api.serve_forever).start()
     stack.callback(api.shutdown)
     return api

@@ -7,7 +7,8 @@ core.register_action("stint", {"http-req"}, function(txn)
       table.insert(headers[name], values[i])
     end
   end
-  headers["x-forwarded-content-length"] = headers["transfer-encoding"] or headers["content-length"] -- a number, or "chunked"
+  local no_body = txn:get_var("txn.no_body") and {"0"} -- see haproxy.cfg
+  headers["x-forwarded-content-length"] = no_body or headers["transfer-encoding"] or headers["content-length"] -- a number, or "chunked"
   for _, name in ipairs({"connection", "content-length", "expect", "transfer-encoding", "upgrade"}) do
     headers[name] = nil
   end

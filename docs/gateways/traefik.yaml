@@ -26,13 +26,14 @@ http:
           X-Forwarded-Host: ""
           X-Forwarded-Method: ""
           X-Forwarded-Uri: ""
+          # With forwardBody below, and only then, make this "0": it tells stint that a check without a body is of an empty request.
           X-Forwarded-Content-Length: ""
     stint-check:
       forwardAuth:
         address: http://127.0.0.1:6380/check
         trustForwardHeader: true # only from trustedIPs: the entry point drops the X-Forwarded-For of others
         # If a rule has "cost: header:Content-Length", add these lines. Traefik tells the length only by sending the body,
-        # which it holds in memory. It rejects a body of more than maxBodySize bytes.
+        # which it holds in memory. It rejects a body of more than maxBodySize bytes. Also see X-Forwarded-Content-Length above.
         #     forwardBody: true
         #     maxBodySize: 10485760
     stint-after:

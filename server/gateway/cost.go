@@ -2,13 +2,11 @@ package gateway
 
 import (
 	"io"
-	"net/http"
 	"strconv"
 	"strings"
 
 	"github.com/stint-dev/stint/engine/limit"
 	"github.com/stint-dev/stint/server/internal/check"
-	"github.com/stint-dev/stint/server/internal/httpmatch"
 	"github.com/stint-dev/stint/server/rules"
 )
 
@@ -35,7 +33,8 @@ func (q *request) cost(r *rules.Request) (cost int64, cause check.WiringCause, o
 
 // contentLength returns the length of the caller's body. own is the Content-Length of the check, for a gateway that
 // forwards the body. The larger one counts, because the forwarded header may be the caller's forgery. An own length of
-// 0 says nothing: gateways send it with checks that have no body.
+// 0 says nothing: gateways send it with checks that have no body. Nor does the method: a GET can have a body too, so
+// the gateway has to forward a length of 0 for a request without one.
 func (q *request) contentLength(own int64) (length int64, known bool) {
 	if q.body != nil { // Traefik can only forward the body, and does so in chunks
 		q.bodyLength, _ = io.Copy(io.Discard, q.body) // readTimeout bounds it; after an error, what has arrived counts
@@ -43,8 +42,7 @@ func (q *request) contentLength(own int64) (length int64, known bool) {
 	}
 	own = max(own, q.bodyLength)
 	length, found, readable := largestCost(q.Header[forwardedLength])
-	bodyless := q.Known&httpmatch.Method != 0 && q.Method != http.MethodPost && q.Method != http.MethodPut && q.Method != http.MethodPatch
-	return max(length, own), own > 0 || (readable && (found || bodyless))
+	return max(length, own), own > 0 || (readable && found)
 }
 
 // largestCost reads the lines of a header. The largest value counts, since one may be the caller's. found says that a

@@ -78,7 +78,7 @@ var wiringCauses = [numWiringCauses]struct{ label, warning string }{
 	WiringGRPCPort:            {"grpc_port", "a request to --grpc-addr is not HTTP/2: HTTP checks belong on --http-addr, Redis clients on --addr, and the PROXY protocol must be off"},
 	WiringBadCost:             {"bad_cost", "the header with a rule's cost is no number, so the request costs 1: make the gateway send one like 900"},
 	WiringNoCost:              {"no_cost", "the header with a rule's cost is missing, so the request costs 1: make the gateway send it with every request, or match the rule only where it does"},
-	WiringNoContentLength:     {"no_content_length", "a rule's cost is Content-Length, but the length of a request is unknown, so it costs 1: make the gateway set X-Forwarded-Content-Length, and reject uploads without a length, such as chunked ones, with 411; Traefik needs forwardBody instead"},
+	WiringNoContentLength:     {"no_content_length", "a rule's cost is Content-Length, but the length of a request is unknown, so it costs 1: make the gateway set X-Forwarded-Content-Length, to 0 if there is no body, and reject a body without a length; a comment in the gateway's recipe has the lines for that"},
 }
 
 // warnEvery is the least time between two warnings for one cause.
