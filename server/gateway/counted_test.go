@@ -41,7 +41,6 @@ func TestWhatCounts(t *testing.T) {
 		// Policies and their options.
 		{"LIMIT p k 5 ATMOST; LIMIT p k 5 ATMOST; LIMIT p k 0 ATMOST", "1 allowed, p:k refused 1 quota"},
 		{"LIMIT beta k 2; LIMIT beta k 2; LIMIT beta k 2 ATMOST", "2 allowed, beta:k refused 1 shadow"},
-		{"LIMIT p k 2 SHADOW; LIMIT p k 2 SHADOW; LIMIT p k 2", "1 allowed, p:k refused 2 quota"},
 		{"LIMIT p k 2 SHADOW; LIMIT p k 2 SHADOW", "1 allowed, p:k refused 1 shadow"},
 		{"LIMIT half k 4", "half:k refused 1 reduced"},
 		{"LIMIT bans k 4; LIMIT bans k 4; LIMIT bans k 0; LIMIT bans k 1 FORCE", "1 allowed, bans:k refused 3 banned"},
@@ -77,6 +76,24 @@ func TestWhatCounts(t *testing.T) {
 			if got := counted(t, h.Asker.State); got != c.want {
 				t.Errorf("%s (atomic: %v)\n got %s\nwant %s", c.requests, atomic, got, c.want)
 			}
+		}
+	}
+}
+
+// TOP and STATS count both kinds, but REFUSALS has one reason for a minute.
+func TestAMinuteWithRealDenialsCountsOnlyThose(t *testing.T) {
+	for _, atomic := range []bool{false, true} {
+		h := newHandler(t, "p token-bucket 3 1/h")
+		h.Asker.State.BeginRefusals(now)
+		for _, request := range []string{"LIMIT p k 2", "LIMIT p k 2 SHADOW", "LIMIT p k 2", "LIMIT p k 2 SHADOW"} {
+			h.command(t, request, atomic)
+		}
+		tx := h.Asker.State.Begin(now)
+		runs, _ := tx.Refusals([]byte("p:k"), 10)
+		top := tx.Top(true, 10)
+		tx.End()
+		if len(runs) != 1 || runs[0].Refused != 1 || runs[0].Reason != engine.ReasonQuota || runs[0].WaitMs == 0 || top[0].Estimate != 3 {
+			t.Errorf("atomic: %v: REFUSALS has %+v, and TOP DENIED %+v", atomic, runs, top)
 		}
 	}
 }

@@ -240,7 +240,7 @@ func mergeFound(nodes []store.NodeCounts) (all []engine.Refused) {
 		for _, r := range n.Found {
 			seen := last[string(r.Key)]
 			if r.Minute == seen.Minute {
-				r.Refused += seen.Refused
+				r.Refusals = joinMinute(r.Refusals, seen.Refusals)
 			}
 			if r.Minute >= seen.Minute {
 				last[string(r.Key)] = r
@@ -262,10 +262,22 @@ func mergeRefusals(nodes []store.NodeCounts) (all []engine.Refusals) {
 	for _, r := range all {
 		if last := len(merged) - 1; last >= 0 && merged[last].Minute == r.Minute {
 			// The leader has changed in this minute.
-			merged[last].Refused += r.Refused
+			merged[last] = joinMinute(merged[last], r)
 		} else {
 			merged = append(merged, r)
 		}
 	}
 	return merged
+}
+
+// joinMinute adds up what two nodes have of one minute. As on a single node, real denials prevail over shadow mode.
+func joinMinute(a, b engine.Refusals) engine.Refusals {
+	aShadow, bShadow := a.Reason == engine.ReasonShadow, b.Reason == engine.ReasonShadow
+	switch {
+	case aShadow == bShadow:
+		a.Refused += b.Refused
+	case aShadow:
+		return b
+	}
+	return a
 }

@@ -16,7 +16,6 @@ import (
 type Counter struct {
 	Key       string `json:"key"`
 	Allowed   bool   `json:"allowed"`
-	Shadow    bool   `json:"shadow,omitempty"` // not Allowed, but its checks pass in shadow mode
 	Limit     int64  `json:"limit"`
 	Remaining int64  `json:"remaining"`
 	Shard     int    `json:"shard,omitempty"`

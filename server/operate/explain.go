@@ -2,6 +2,7 @@ package operate
 
 import (
 	"fmt"
+	"slices"
 	"strconv"
 	"strings"
 )
@@ -91,14 +92,15 @@ func (k *look) explain() {
 		default:
 			say("%s: all %s are left.", nothingUsed, number(k.Limit))
 		}
-		if len(k.runs) > 0 && k.runs[0].reason == "quota" && k.runs[0].wait < 0 && k.runs[0].minute*1000 > k.TimeMs-2*minuteMs {
+		last := slices.IndexFunc(k.runs, func(r refusals) bool { return r.reason != "shadow" })
+		if last >= 0 && k.runs[last].reason == "quota" && k.runs[last].wait < 0 && k.runs[last].minute*1000 > k.TimeMs-2*minuteMs {
 			say("A request that costs more than the whole limit was denied: it can never pass.")
 		}
 	default: // open, closed, local
 		say("The server cannot decide now, and treats everybody alike.")
 	}
-	if k.Shadow && !k.Allowed {
-		say("Its last request above the limit passed in shadow mode; one outside that mode would be denied.")
+	if !k.Allowed && len(k.runs) > 0 && k.runs[0].reason == "shadow" {
+		say("Its last request above the limit passed in shadow mode; any outside that mode is denied.")
 	}
 	if k.Lent > 0 && !k.onLoan {
 		say("%s.", k.lentText(""))

@@ -3,6 +3,7 @@ package operate
 import (
 	"context"
 	"errors"
+	"maps"
 	"math"
 	"slices"
 	"strconv"
@@ -28,7 +29,7 @@ type Rate struct {
 	PerMinute      int64  `json:"per_minute"`
 	ErrorPerMinute int64  `json:"error_per_minute"`
 	BlockedUntilMs int64  `json:"blocked_until_ms,omitempty"`
-	Shadow         bool   `json:"shadow,omitempty"` // the key is in shadow mode, so it is not denied
+	Shadow         bool   `json:"shadow,omitempty"` // its policy is in shadow mode, or all its recent checks above the limit were
 }
 
 // topCount is how many keys each list of Top has, and exceptionCount how many exceptions. The denied keys and those in
@@ -64,7 +65,7 @@ func topOf(ctx context.Context, s Server) (*TopKeys, error) {
 	top := &TopKeys{TimeMs: now}
 	top.Denied, top.Missing = ratesOf(replies[1])
 	top.Cut = len(top.Denied) == deniedCount
-	top.Denied, err = splitDenied(ctx, s, top.Denied, top.Missing != nil)
+	top.Denied, err = splitDenied(ctx, s, top.Denied, now, top.Missing != nil)
 	if err != nil {
 		return nil, err
 	}
@@ -291,7 +292,7 @@ func search(ctx context.Context, s Server, part, from string) (*Found, error) {
 	cursor, searched, _ := strings.Cut(from, "-")
 	found.Searched, _ = strconv.ParseInt(searched, 10, 64)
 	var names []string
-	deniedMs, passedInShadow := map[string]int64{}, map[string]bool{}
+	deniedMs := map[string]int64{}
 	if from == "" {
 		if names, err = likely(ctx, s, part); err != nil {
 			return nil, err
@@ -301,15 +302,21 @@ func search(ctx context.Context, s Server, part, from string) (*Found, error) {
 			return nil, err
 		}
 		found.SinceMs = integer(at(r[0], 0)) * 1000
+		var shadowed []string
 		for _, item := range at(r[0], 1).Items {
 			f := fieldsOf(item)
 			names = append(names, f.text("key"))
-			if f.text("reason") == "shadow" {
-				passedInShadow[f.text("key")] = true
-			} else {
+			if f.text("reason") != "shadow" {
 				deniedMs[f.text("key")] = f.number("minute") * 1000
+			} else if len(at(r[0], 2).Items) == 0 { // else each question would wait for a missing node
+				shadowed = append(shadowed, f.text("key"))
 			}
 		}
+		earlier, err := readLastDenials(ctx, s, shadowed, lookCount)
+		if err != nil {
+			return nil, err
+		}
+		maps.Copy(deniedMs, earlier)
 		cursor = "0"
 	}
 	begun, count := time.Now(), int64(scanCount)
@@ -358,7 +365,7 @@ func search(ctx context.Context, s Server, part, from string) (*Found, error) {
 	if err != nil && (!errors.Is(err, ErrAddress) || (len(found.Keys) == 0 && found.Next == "")) {
 		return nil, err
 	}
-	if err := found.markShadow(ctx, s, passedInShadow); err != nil {
+	if err := found.markShadow(ctx, s); err != nil {
 		return nil, err
 	}
 	return found, nil

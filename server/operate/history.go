@@ -1,6 +1,9 @@
 package operate
 
-import "context"
+import (
+	"cmp"
+	"context"
+)
 
 // Period is a time in which a key was refused again and again, for one reason.
 type Period struct {
@@ -44,10 +47,13 @@ func (k *Key) Recall(ctx context.Context, s Server) error {
 func (k *Key) RefusedAt(ms int64) (event *Event, known bool) {
 	for i := range k.Events {
 		if e := &k.Events[i]; ms >= e.TimeMs && ms < e.TimeMs+minuteMs {
-			return e, true
+			if e.Reason != "shadow" {
+				return e, true
+			}
+			event = cmp.Or(event, e) // another counter may have a real denial in this minute
 		}
 	}
-	return nil, k.Since != 0 && ms >= k.RememberedMs()
+	return event, event != nil || (k.Since != 0 && ms >= k.RememberedMs())
 }
 
 // RememberedMs is the moment after which every refusal is in Events.

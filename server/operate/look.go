@@ -27,9 +27,8 @@ type look struct {
 	own    spec   // the policy's limit
 	debt   int64  // units that were charged beyond the limit
 	runs   []refusals
-	latest map[string]refusals // the last run of each counter
-	asked  int                 // as many are in runs at most
-	seen   bool                // it was asked for lately, though it holds nothing and was not refused
+	asked  int  // as many are in runs at most
+	seen   bool // it was asked for lately, though it holds nothing and was not refused
 
 	borrowed bool // one of the counters has loans
 	onLoan   bool // the limit refuses, and would not if all loans were returned
@@ -110,7 +109,7 @@ func lookAt(ctx context.Context, s Server, key string, events bool) (*Key, error
 	if err := k.readPeriods(ctx, s); err != nil {
 		return nil, err
 	}
-	k.markShadow()
+	k.Shadow = k.Reason == "shadow"
 	k.explain()
 	k.actions()
 	k.mentionLoans()
@@ -137,18 +136,14 @@ func (k *look) remember(ctx context.Context, s Server, asked int) error {
 		return err
 	}
 	k.Since, k.asked, k.Events, k.runs, k.Missing = 0, asked, []Event{}, nil, nil
-	k.latest = map[string]refusals{}
-	for i, r := range replies {
+	for _, r := range replies {
 		k.Since = max(k.Since, integer(at(r, 0))*1000)
 		for _, node := range at(r, 2).Items {
 			k.Missing = append(k.Missing, Escape(node.Text))
 		}
-		for j, item := range at(r, 1).Items {
+		for _, item := range at(r, 1).Items {
 			f := fieldsOf(item)
 			k.runs = append(k.runs, refusals{f.number("minute"), f.number("refused"), f.text("reason"), f.number("wait_ms")})
-			if j == 0 {
-				k.latest[k.counters[i]] = k.runs[len(k.runs)-1]
-			}
 		}
 	}
 	if k.wide() && len(k.runs) == 0 {

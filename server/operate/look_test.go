@@ -42,7 +42,7 @@ func TestWhy(t *testing.T) {
 		{"POLICY SET p 20 100/m\nLIMIT p k 6\nLIMIT p k 15\nLIMIT p k 15", "p:k", "ok", 0, "14 of 20 are left. It was denied twice in the last two minutes."},
 		{"POLICY SET p 1 1/m SHADOW\nLIMIT p k", "p:k", "shadow", 0, "Policy p only watches: it would deny now, and lets everybody pass."},
 		{"POLICY SET p 1 1/m\nLIMIT p k SHADOW\nLIMIT p k SHADOW", "p:k", "quota", 60_000,
-			"The only one is used. One more passes every minute. Its last request above the limit passed in shadow mode; one outside that mode would be denied."},
+			"The only one is used. One more passes every minute. Its last request above the limit passed in shadow mode; any outside that mode is denied."},
 		{"POLICY SET p 1 1/m\nOVERRIDE SET p k BLOCK FOR 1h NOTE spam", "p:k", "blocked", 3_600_000, "An operator has blocked this key. Note: spam."},
 		{"POLICY SET p 1 1/m\nOVERRIDE SET p k BLOCK", "p:k", "blocked", 0, "An operator has blocked this key."},
 		{"POLICY SET p 1 1/m\nOVERRIDE SET p k OPEN", "p:k", "exempt", 0, "An operator lets every request of this key pass."},

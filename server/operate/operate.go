@@ -41,7 +41,7 @@ type Key struct {
 	Loans int64 `json:"loans,omitempty"` // how many borrowers have them. Holders lists up to 100
 
 	Allowed bool   `json:"allowed"`            // a request of one unit would pass now
-	Shadow  bool   `json:"shadow,omitempty"`   // its limit would deny it, but it passes in shadow mode: see Denied
+	Shadow  bool   `json:"shadow,omitempty"`   // its limit would deny it, but its policy or rule is in shadow mode
 	Reason  string `json:"reason,omitempty"`   // the word of LIMIT
 	UntilMs int64  `json:"until_ms,omitempty"` // when a request of one unit passes again, or the exception ends that refuses it; 0: at once, or never by itself
 	Why     string `json:"why,omitempty"`

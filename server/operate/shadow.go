@@ -3,6 +3,7 @@ package operate
 import (
 	"context"
 	"slices"
+	"strconv"
 	"strings"
 
 	"github.com/stint-dev/stint/engine/policy"
@@ -11,30 +12,12 @@ import (
 
 // This file tells keys that are denied from those that shadow mode lets pass. TOP and INSPECT do not.
 //
-// A policy, or a rule with an inline limit, says that it is in shadow mode. But a single check can ask for that mode
-// too, as LIMIT … SHADOW and a shadow rule with a named policy do. The only trace of that is the reason of the key's last
-// denial.
+// A key is said to pass only if its policy, or its rule with an inline limit, is in shadow mode. A single check can ask
+// for that mode too, as LIMIT … SHADOW and a shadow rule with a named policy do. REFUSALS has the trace of that, but it
+// tells only of the past: the next check may be enforced.
 
-// Denied reports whether the key's requests are denied now. Unlike Allowed, it considers checks in shadow mode.
-func (k *Key) Denied() bool { return !k.Allowed && !k.Shadow }
-
-// markShadow sets Shadow, of the key and of its counters.
-func (k *look) markShadow() {
-	passedInShadow := func(key string) bool {
-		last := k.latest[key]
-		// An operator who blocks an idle key must not be told of shadow mode, which may have ended long ago.
-		outdated := (k.Reason == "blocked" || k.Reason == "banned") && last.minute*1000 <= k.TimeMs-2*minuteMs
-		return last.reason == "shadow" && !outdated
-	}
-	k.Shadow = k.Reason == "shadow" || (!k.Allowed && passedInShadow(k.key))
-	for i := range k.Counters {
-		c := &k.Counters[i]
-		c.Shadow = !c.Allowed && passedInShadow(Unescape(c.Key))
-		if !c.Allowed && !c.Shadow {
-			k.Shadow = false
-		}
-	}
-}
+// recentMinutes is for how long a real denial keeps a key among the denied ones of Top, whatever passes in shadow mode.
+const recentMinutes = 10
 
 // inShadowByPolicy returns those of the keys whose policy or rule is in shadow mode. An error reply, as for a user who
 // may not read policies, counts as no.
@@ -77,32 +60,39 @@ func inShadowByPolicy(ctx context.Context, s Server, keys []string) (map[string]
 
 // splitDenied returns the first rows of TOP DENIED, up to topCount that are denied and as many in shadow mode, so that
 // the trial of a tight limit does not hide the real denials. degraded says that a node does not respond.
-func splitDenied(ctx context.Context, s Server, rates []Rate, degraded bool) ([]Rate, error) {
+func splitDenied(ctx context.Context, s Server, rates []Rate, nowMs int64, degraded bool) ([]Rate, error) {
 	if len(rates) == 0 {
 		return rates, nil
 	}
-	// Every key under a policy contains a colon.
+	// One search saves a question for each key that was last denied. Every key under a policy contains a colon.
 	recent, err := askOptional(ctx, s, []string{"REFUSALS", "FIND", ":"})
 	if err != nil {
 		return nil, err
 	}
-	lastReason := map[string]string{}
+	denied := map[string]bool{}
 	for _, item := range at(recent[0], 1).Items {
 		f := fieldsOf(item)
-		lastReason[Escape(f.text("key"))] = f.text("reason")
+		denied[Escape(f.text("key"))] = f.text("reason") != "shadow"
 	}
 	kept, count := []Rate{}, map[bool]int{}
 	for chunk := range slices.Chunk(rates, topCount) {
 		if err := completeKeys(ctx, s, chunk); err != nil {
 			return nil, err
 		}
-		if !degraded { // else each question would wait for the missing node
-			if err := addLastReasons(ctx, s, chunk, lastReason); err != nil {
-				return nil, err
+		var unclear []string
+		for _, r := range chunk {
+			// A missing node may have the real denials, and each question would wait for it.
+			if !degraded && !r.Shadow && !denied[r.Key] && strings.Contains(r.Key, ":") {
+				unclear = append(unclear, Unescape(r.Key))
 			}
 		}
+		deniedMs, err := readLastDenials(ctx, s, unclear, recentMinutes+1)
+		if err != nil {
+			return nil, err
+		}
 		for _, r := range chunk {
-			r.Shadow = r.Shadow || lastReason[r.Key] == "shadow"
+			ms, known := deniedMs[Unescape(r.Key)]
+			r.Shadow = r.Shadow || (known && ms < nowMs-(recentMinutes+1)*minuteMs)
 			if count[r.Shadow] < topCount {
 				kept = append(kept, r)
 				count[r.Shadow]++
@@ -115,24 +105,30 @@ func splitDenied(ctx context.Context, s Server, rates []Rate, degraded bool) ([]
 	return kept, nil
 }
 
-// addLastReasons asks for the last denial of each key that is not known to be in shadow mode, and not in lastReason.
-func addLastReasons(ctx context.Context, s Server, rates []Rate, lastReason map[string]string) error {
+// readLastDenials returns the minute of each key's last real denial among its latest count minutes on record, or 0 if
+// all of those were in shadow mode. It leaves out keys of which nothing is on record.
+func readLastDenials(ctx context.Context, s Server, keys []string, count int) (map[string]int64, error) {
 	var commands [][]string
-	for _, r := range rates {
-		if !r.Shadow && lastReason[r.Key] == "" && strings.Contains(r.Key, ":") {
-			commands = append(commands, []string{"REFUSALS", Unescape(r.Key), "COUNT", "1"})
-		}
+	for _, key := range keys {
+		commands = append(commands, []string{"REFUSALS", key, "COUNT", strconv.Itoa(count)})
 	}
 	replies, err := askOptional(ctx, s, commands...)
+	deniedMs := map[string]int64{}
 	for i, r := range replies {
-		lastReason[Escape(commands[i][1])] = fieldsOf(at(at(r, 1), 0)).text("reason")
+		for _, item := range at(r, 1).Items {
+			f := fieldsOf(item)
+			if f.text("reason") != "shadow" {
+				deniedMs[keys[i]] = f.number("minute") * 1000
+				break
+			}
+			deniedMs[keys[i]] = 0
+		}
 	}
-	return err
+	return deniedMs, err
 }
 
-// markShadow corrects the found keys that look denied, but pass in shadow mode. passed has the keys whose last denial
-// was in shadow mode.
-func (f *Found) markShadow(ctx context.Context, s Server, passed map[string]bool) error {
+// markShadow corrects the found keys that look denied, but whose policy or rule is in shadow mode.
+func (f *Found) markShadow(ctx context.Context, s Server) error {
 	var keys []string
 	for _, k := range f.Keys {
 		if k.Refused {
@@ -142,9 +138,7 @@ func (f *Found) markShadow(ctx context.Context, s Server, passed map[string]bool
 	byPolicy, err := inShadowByPolicy(ctx, s, keys)
 	for i := range f.Keys {
 		k := &f.Keys[i]
-		key := Unescape(k.Key)
-		exhausted := k.Limit > 0 && k.Remaining == 0 && k.BlockedUntilMs == 0
-		if k.Refused && (byPolicy[key] || (exhausted && passed[key])) {
+		if k.Refused && byPolicy[Unescape(k.Key)] {
 			k.Shadow, k.Refused, k.BlockedUntilMs = true, false, 0
 		}
 	}

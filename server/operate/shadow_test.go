@@ -13,14 +13,14 @@ func TestShadowModeIsNoDenial(t *testing.T) {
 		shadow   bool
 	}{
 		{"POLICY SET p 1 1/m SHADOW" + twice, true},
-		{"POLICY SET p 1 1/m; LIMIT p k SHADOW; LIMIT p k SHADOW", true},
+		{"POLICY SET p 1 1/m" + twice + "; LIMIT p k SHADOW", false},
 		{"POLICY SET p 1 1/m SHADOW; OVERRIDE SET p k BLOCK FOR 1h" + twice, true},
 		{"POLICY SET p 1 1/m BAN 1 1m 1h" + twice + "; POLICY SET p 1 1/m BAN 1 1m 1h SHADOW", true},
 		{"POLICY SET p 1 1/m" + twice, false},
 		{"POLICY SET p 1 1/m SHADOW" + twice + "; POLICY SET p 1 1/m; LIMIT p k", false},
 	} {
 		n := newNode(t).doAll(c.commands)
-		if k := n.look("p:k"); k.Shadow != c.shadow || k.Denied() == c.shadow {
+		if k := n.look("p:k"); k.Shadow != c.shadow || k.Allowed != c.shadow {
 			t.Errorf("%s: why: %+v", c.commands, k)
 		}
 		top, err := Top(t.Context(), n)
@@ -36,12 +36,44 @@ func TestShadowModeIsNoDenial(t *testing.T) {
 	}
 }
 
-func TestABlockIsNotTakenForShadowModeThatHasEnded(t *testing.T) {
-	n := newNode(t).doAll("POLICY SET p 1 1/h SHADOW; LIMIT p k; LIMIT p k; POLICY SET p 1 1/h")
-	n.at(5 * minuteMs)
-	n.do("OVERRIDE SET p k BLOCK")
-	if k := n.look("p:k"); !k.Denied() {
-		t.Errorf("%+v", k)
+func TestAKeyOfAnEnforcedPolicyIsDeniedWhateverPassedInShadowMode(t *testing.T) {
+	for _, commands := range []string{
+		"POLICY SET p 1 1/h; LIMIT p k SHADOW; LIMIT p k SHADOW",
+		"POLICY SET p 1 1/h SHADOW; LIMIT p k; LIMIT p k; POLICY SET p 1 1/h",
+		"POLICY SET p 1 1/h SHADOW; LIMIT p k; LIMIT p k; POLICY SET p 1 1/h; OVERRIDE SET p k BLOCK",
+	} {
+		n := newNode(t).doAll(commands)
+		if k := n.look("p:k"); k.Allowed || k.Shadow || !strings.Contains(k.Why, "passed in shadow mode") {
+			t.Errorf("%s: why: %+v", commands, k)
+		}
+		found, err := Search(t.Context(), n, "p:k", "")
+		n.ok(err)
+		if k := found.Keys[0]; k.Shadow || !k.Refused || k.DeniedMs != 0 {
+			t.Errorf("%s: search: %+v", commands, k)
+		}
+	}
+}
+
+func TestShadowModeHidesNoRecentDenial(t *testing.T) {
+	n := newNode(t).doAll("POLICY SET p 1 1/d; LIMIT p k; LIMIT p k SHADOW; LIMIT p k; LIMIT p k")
+	deniedMs := n.look("p:k").TimeMs / minuteMs * minuteMs
+	for minute := range int64(recentMinutes + 3) {
+		n.at(minute*minuteMs + 1)
+		n.doAll("LIMIT p k SHADOW; LIMIT p k SHADOW")
+		k := n.look("p:k")
+		if event, _ := k.RefusedAt(deniedMs); k.Allowed || event == nil || event.Reason != "quota" || event.Refused != 2 {
+			t.Errorf("minute %d: why: %+v", minute, k)
+		}
+		top, err := Top(t.Context(), n)
+		n.ok(err)
+		if len(top.Denied) != 1 || top.Denied[0].Shadow != (minute > recentMinutes) {
+			t.Errorf("minute %d: top: %+v", minute, top)
+		}
+		found, err := Search(t.Context(), n, "p:k", "")
+		n.ok(err)
+		if k := found.Keys[0]; k.Shadow || !k.Refused || k.DeniedMs != deniedMs {
+			t.Errorf("minute %d: search: %+v", minute, k)
+		}
 	}
 }
 

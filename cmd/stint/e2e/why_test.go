@@ -40,12 +40,14 @@ func TestWhyAndTopKnowShadowMode(t *testing.T) {
 		{"call LIMIT api acme SHADOW", 0, "ok", ""},
 		{"call LIMIT api acme SHADOW", 0, "shadow", ""},
 		{"call LIMIT @trial header:K=acme 2", 0, "shadow", ""},
-		{"top", 0, "Nobody is denied. Over the limit but allowed in shadow mode, a minute:", "Denied most"},
+		{"top", 0, "Nobody was denied in the last minutes. Over the limit but allowed in shadow mode, a minute:", "Denied most"},
 		{"top --json", 0, `"shadow": true`, ""},
-		{"why api:acme", 0, "api:acme passes in shadow mode.", "Denials since"},
-		{"why cme", 0, "denied now: 0.", ""},
+		{"why api:acme", 1, "passed in shadow mode; any outside that mode is denied.", "Denials since"},
+		{"why cme", 1, "denied now: 1.", ""},
+		{"why cme", 1, "; its last request above the limit passed in shadow mode", ""},
 		{"call LIMIT api acme", 3, "quota", ""},
-		{"why api:acme", 1, "api:acme is denied", ""},
+		{"call LIMIT api acme SHADOW", 0, "shadow", ""},
+		{"why api:acme", 1, "api:acme is denied", "No denial"},
 		{"top", 0, "Denied most, a minute: api:acme", ""},
 	})
 }

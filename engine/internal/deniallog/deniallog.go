@@ -26,7 +26,8 @@ const (
 
 const minute = int64(time.Minute)
 
-// Run is how often a key was refused in one minute.
+// Run is how often a key was refused in one minute. Requests that passed in shadow mode count only in a minute
+// without a real denial, which they must not hide.
 type Run struct {
 	Minute  int64 // its start
 	Refused int64
@@ -90,6 +91,13 @@ func (m *Memory) AddMany(id uint64, db uint8, key []byte, now int64, why policy.
 		p = m.begin(run{id: id, db: db, minute: at, name: m.names.add(key)})
 	}
 	r := &m.runs[p]
+	shadow, wasShadow := why == policy.ReasonShadow, r.reason == policy.ReasonShadow
+	switch {
+	case shadow && !wasShadow && r.refused > 0:
+		return
+	case wasShadow && !shadow:
+		r.refused = 0
+	}
 	r.refused = uint32(min(int64(r.refused)+n, math.MaxUint32))
 	r.reason, r.waitMs = why, waitMs
 }

@@ -2,6 +2,8 @@ package deniallog
 
 import (
 	"fmt"
+	"maps"
+	"slices"
 	"strings"
 	"testing"
 	"unsafe"
@@ -24,13 +26,18 @@ type refusal struct {
 
 // runsOf sums up the refusals of an id after since, by minute.
 func runsOf(all []refusal, id, since int64) map[int64]Run {
-	runs := map[int64]Run{}
+	runs, shadow := map[int64]Run{}, map[int64]Run{}
 	for _, r := range all {
 		if m := r.at - r.at%minute; r.id == id && r.at > since {
-			runs[m] = Run{m, runs[m].Refused + 1, r.why, r.wait}
+			into := runs
+			if r.why == policy.ReasonShadow {
+				into = shadow
+			}
+			into[m] = Run{m, into[m].Refused + 1, r.why, r.wait}
 		}
 	}
-	return runs
+	maps.Copy(shadow, runs) // real denials prevail
+	return shadow
 }
 
 // keyOf and db are the key that an id stands for.
@@ -92,8 +99,15 @@ func TestWhatIsRememberedIsWhatWasRefused(t *testing.T) {
 						full, least := runsOf(all, id, 0), runsOf(all, id, m.Since())
 						last := latest + 1
 						for _, got := range m.Of(uint64(id), 1000) {
-							want := full[got.Minute]
-							if n := got.Refused; n < max(1, least[got.Minute].Refused) || n > want.Refused {
+							want, fewest := full[got.Minute], least[got.Minute]
+							switch shadow := got.Reason == policy.ReasonShadow; {
+							case shadow && got.Minute <= m.Since() && (fewest.Refused == 0 || fewest.Reason == policy.ReasonShadow):
+								// The real denials of this minute may have had to make room.
+								want = runsOf(slices.DeleteFunc(slices.Clone(all), func(r refusal) bool { return r.why != policy.ReasonShadow }), id, 0)[got.Minute]
+							case !shadow && fewest.Reason == policy.ReasonShadow:
+								fewest.Refused = 0 // they are from before Since, and still known
+							}
+							if n := got.Refused; n < max(1, fewest.Refused) || n > want.Refused {
 								t.Fatalf("id %x: %+v, want %+v", id, got, want)
 							}
 							want.Refused = got.Refused

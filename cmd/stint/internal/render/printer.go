@@ -69,8 +69,6 @@ func (p *Printer) until(ms, nowMs int64) string {
 func (p *Printer) state(k *operate.Key) string {
 	in := k.UntilMs - k.TimeMs
 	switch {
-	case k.Shadow && !k.Allowed:
-		return "passes in shadow mode"
 	case k.Allowed:
 		return "passes now"
 	case k.UntilMs == 0:
@@ -86,7 +84,7 @@ func (p *Printer) sentence(k *operate.Key) {
 	switch {
 	case k.Reason == "": // a value of Redis
 		p.line("%s: %s", k.Key, k.Why)
-	case !k.Denied():
+	case k.Allowed:
 		p.line("%s %s. %s", k.Key, p.state(k), k.Why)
 	default:
 		p.line("%s is %s. %s", k.Key, p.state(k), k.Why)
@@ -144,8 +142,6 @@ func (p *Printer) scope(k *operate.Key) {
 		text := "denied"
 		if c.Allowed {
 			text = fmt.Sprintf("%d of %d left", c.Remaining, c.Limit)
-		} else if c.Shadow {
-			text = "passes in shadow mode"
 		}
 		if c.Shard != 0 {
 			text += fmt.Sprint(", on shard ", c.Shard)
@@ -269,9 +265,9 @@ func (p *Printer) columns(names, texts []string) {
 // all says whether there are no more.
 func (p *Printer) Keys(keys []*operate.Key, part string, all bool) {
 	slices.SortStableFunc(keys, func(a, b *operate.Key) int {
-		if a.Denied() == b.Denied() {
+		if a.Allowed == b.Allowed {
 			return 0
-		} else if a.Denied() {
+		} else if !a.Allowed {
 			return -1
 		}
 		return 1
@@ -279,7 +275,7 @@ func (p *Printer) Keys(keys []*operate.Key, part string, all bool) {
 	refused := 0
 	var names, texts []string
 	for _, k := range keys {
-		if k.Denied() {
+		if !k.Allowed {
 			refused++
 		}
 		names = append(names, k.Key)
@@ -288,8 +284,11 @@ func (p *Printer) Keys(keys []*operate.Key, part string, all bool) {
 		if k.Reason != "" { // else it is a value of Redis
 			text = p.state(k) + ": " + text
 		}
-		if !k.Denied() && k.DeniedMs > 0 {
+		if k.Allowed && k.DeniedMs > 0 {
 			text += "; last denied " + p.Moment(k.DeniedMs, k.TimeMs)
+		}
+		if !k.Allowed && len(k.Events) > 0 && k.Events[0].Reason == "shadow" {
+			text += "; its last request above the limit passed in shadow mode"
 		}
 		texts = append(texts, text)
 	}
@@ -312,6 +311,8 @@ func (p *Printer) Top(t *operate.TopKeys) {
 	nobody := "Nobody is denied."
 	if t.Cut {
 		nobody = "No key is denied as often as those in shadow mode would be."
+	} else if len(shadowed) > 0 { // their next check may be enforced
+		nobody = "Nobody was denied in the last minutes."
 	}
 	example := ""
 	for _, list := range []struct {

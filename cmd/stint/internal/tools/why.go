@@ -36,7 +36,7 @@ type whyCommand struct {
 func (*whyCommand) Help() string {
 	return "It says whether a key is denied now, why and until when, in which minutes it was denied, and by which commands you can " +
 		"change that. If several keys contain KEY, it lists them, the recently denied first. " +
-		"Exit code 0: the key passes now, as does an unused key of a policy, and one in shadow mode. 1: it is denied, or one of several is. " +
+		"Exit code 0: the key passes now, as does an unused key of a policy, and one whose policy is in shadow mode. 1: it is denied, or one of several is. " +
 		"2: the key is unknown, the server or a shard does not respond, the server does not remember the time of --at, or the options are wrong.\n" + keyHelp + `
 Examples:
   stint why acme                 a customer reports errors with status 429
@@ -104,7 +104,7 @@ func (w *whyCommand) run(o *operation) (int, error) {
 		code = whyUnanswered
 	}
 	for _, k := range keys {
-		if k.Denied() {
+		if !k.Allowed {
 			code = whyRefused
 		}
 	}
@@ -192,7 +192,7 @@ func (w *whyCommand) find(o *operation) (keys []*operate.Key, all bool, err erro
 	}
 	for _, match := range matches[:min(len(matches), listed)] {
 		k, err := look(ctx, o, match.Key)
-		if err == nil && ((!k.Known() && k.Policy == "") || (k.Denied() && match.DeniedMs == 0)) {
+		if err == nil && ((!k.Known() && k.Policy == "") || (!k.Allowed && match.DeniedMs == 0)) {
 			k, err = operate.Look(ctx, o, match.Key) // was it refused, let pass in shadow mode, or asked for?
 		}
 		if err != nil {
