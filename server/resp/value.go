@@ -9,7 +9,7 @@ type Map []any
 type Words []string
 
 // Value writes a reply that consists of strings, whole numbers and nil, and of lists ([]any) and maps (Map)
-// of these. It allocates, so it is for rare replies.
+// of these. It allocates, so it is for rare replies. A func(*Writer) writes a large part directly.
 func (w *Writer) Value(v any) {
 	switch v := v.(type) {
 	case nil:
@@ -20,6 +20,8 @@ func (w *Writer) Value(v any) {
 		w.Int(int64(v))
 	case int64:
 		w.Int(v)
+	case func(*Writer):
+		v(w)
 	case Words:
 		w.Set(len(v))
 		for _, word := range v {

@@ -2,6 +2,7 @@ package rules
 
 import (
 	"bytes"
+	"math"
 	"slices"
 	"strconv"
 	"strings"
@@ -195,7 +196,7 @@ func ReadEnvoy(path string) (*Envoy, error) {
 }
 
 func loadEnvoy(path string, budget *memlimit.Budget) (*Envoy, *file, error) {
-	files, skipped, err := ReadFiles(path, true)
+	files, skipped, err := readFilesWithin(budget, path, true)
 	if err != nil {
 		return nil, nil, err
 	}
@@ -203,12 +204,22 @@ func loadEnvoy(path string, budget *memlimit.Budget) (*Envoy, *file, error) {
 }
 
 func decodeEnvoy(files []revision.File, skipped []Warning, budget *memlimit.Budget) (*Envoy, *file, error) {
+	return decodeEnvoyInPieces(files, skipped, budget, pieceBytes)
+}
+
+// decodeEnvoyInPieces takes the size of a piece in bytes. With math.MaxInt, every file is parsed whole.
+func decodeEnvoyInPieces(files []revision.File, skipped []Warning, budget *memlimit.Budget, size int) (*Envoy, *file, error) {
+	before := budget.Charged()
 	f := &envoyFile{file: file{budget: budget}, rules: Envoy{domains: map[string]*descriptors{}}}
 	for _, w := range skipped {
 		f.add(w)
 	}
 	for _, file := range files {
-		f.parse(file.Name, file.Text)
+		parsed := f.parseInPieces(file.Name, file.Text, size)
+		if !parsed {
+			budget.Charge(before - budget.Charged())
+			return decodeEnvoyInPieces(files, skipped, budget, math.MaxInt)
+		}
 		if f.tooLarge {
 			break
 		}
@@ -251,7 +262,8 @@ func (f *envoyFile) parse(path string, data []byte) {
 	}
 }
 
-func (f *envoyFile) root(n *yaml.Node) {
+// root reads a document, and returns the descriptors of its domain.
+func (f *envoyFile) root(n *yaml.Node) *descriptors {
 	var domain string
 	var items *yaml.Node
 	for _, p := range f.fields(n, "a domain and descriptors") {
@@ -272,9 +284,10 @@ func (f *envoyFile) root(n *yaml.Node) {
 	}
 	if items == nil {
 		f.warn(n, "the file has no descriptors, so it limits nothing: write \"descriptors: []\" if that is meant")
-		return
+	} else {
+		f.descriptors(f.rules.domains[domain], items, "")
 	}
-	f.descriptors(f.rules.domains[domain], items, "")
+	return f.rules.domains[domain]
 }
 
 // descriptors adds the items of n to a list. parent is the title of the descriptor above it.

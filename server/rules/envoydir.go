@@ -7,6 +7,7 @@ import (
 	"path/filepath"
 	"regexp"
 
+	"github.com/stint-dev/stint/server/internal/memlimit"
 	"github.com/stint-dev/stint/server/internal/revision"
 )
 
@@ -18,6 +19,11 @@ var domainKey = regexp.MustCompile(`(?m)(^\x{FEFF}? *|[{,]\s*)["']?domain["']? *
 // ReadFiles returns the text of a file or, if dirs allows one, of the Envoy files of a directory. The warnings name the
 // files that it has skipped.
 func ReadFiles(path string, dirs bool) (files []revision.File, skipped []Warning, err error) {
+	return readFilesWithin(nil, path, dirs)
+}
+
+// readFilesWithin charges the texts to a budget, because a directory may have any number of them.
+func readFilesWithin(budget *memlimit.Budget, path string, dirs bool) (files []revision.File, skipped []Warning, err error) {
 	f, paths := new(envoyFile), []string{path}
 	if info, err := os.Stat(path); dirs && err == nil && info.IsDir() {
 		if paths, err = f.files(path); err != nil {
@@ -28,6 +34,9 @@ func ReadFiles(path string, dirs bool) (files []revision.File, skipped []Warning
 		data, err := read(path)
 		if err != nil {
 			return nil, nil, err
+		}
+		if !budget.Charge(int64(cap(data))) {
+			return nil, nil, fmt.Errorf("%s: this file and the %d before it were not loaded: %w", path, len(files), budget.Err())
 		}
 		files = append(files, revision.File{Name: path, Text: data})
 	}

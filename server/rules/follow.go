@@ -62,6 +62,25 @@ func (c *Catalog) Trouble() error {
 	return errors.Join(c.Requests.rulesInUse().trouble, c.Envoy.rulesInUse().trouble)
 }
 
+// Offer hands over the rules of a revision that is about to be made, so that they are not parsed a second time while they
+// are still in memory. withdraw puts them in use if that revision is in force, and otherwise lets go of them.
+func (c *Catalog) Offer(all []*Parsed) (withdraw func()) {
+	for _, p := range all {
+		switch p.Kind {
+		case revision.Rules:
+			c.Requests.offered.Store(p)
+		case revision.EnvoyRules:
+			c.Envoy.offered.Store(p)
+		}
+	}
+	return func() {
+		c.Requests.rulesInUse()
+		c.Envoy.rulesInUse()
+		c.Requests.offered.Store(nil)
+		c.Envoy.offered.Store(nil)
+	}
+}
+
 // forRequest is rulesInUse, but keeps the earlier rules while another goroutine parses the next. That takes tenths of a second
 // for large files, and gateways that time out let requests pass. Policies that the earlier rules name are still retired.
 func (l *Live[T]) forRequest() *inUse[T] {
@@ -113,13 +132,15 @@ func (l *Live[T]) choose(u inUse[T]) inUse[T] {
 		u.parsed, u.id, u.trouble = own, "", nil
 		return u
 	}
-	was, ref := u.id, u.state.Current.Documents[l.kind]
+	was, ref, offered := u.id, u.state.Current.Documents[l.kind], l.offered.Load()
 	u.id = ref.ID
 	switch {
 	case ref.ID == "":
 		u.parsed, u.trouble = nil, nil
 	case own != nil && own.Digest == ref.Digest: // messages then have this node's path and lines
 		u.parsed, u.trouble = own, nil
+	case ref.ID != was && offered != nil && offered.Digest == ref.Digest && offered.Packed() == u.state.Packed(l.kind, ref):
+		u.parsed, u.trouble = offered, nil
 	case ref.ID != was:
 		l.parsing.Store(true)
 		defer l.parsing.Store(false)

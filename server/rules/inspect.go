@@ -48,7 +48,8 @@ func (d *descriptor) children() *descriptors {
 
 // classes returns the entries of two lists, and those that pass from one descriptor to another without being either's.
 func classes(a, b *descriptors) (all []entry) {
-	seen := make(map[entry]bool, len(b.all))
+	most := max(len(a.all), len(b.all))
+	seen, all := make(map[entry]bool, most), make([]entry, 0, most)
 	add := func(e entry) {
 		if !seen[e] {
 			seen[e], all = true, append(all, e)

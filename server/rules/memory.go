@@ -17,8 +17,9 @@ import (
 // What things take, in bytes. TestChargesCoverTheHeap compares them with the heap.
 const (
 	nodeBytes       = 192  // a yaml.Node, its value and its place in the parent
-	textCopies      = 4    // of each byte: the scanner's buffers, the values, the digest and the stored document
-	descriptorBytes = 1000 // with its limit, its places in the indexes, and its line in a comparison
+	textCopies      = 4    // of each byte: the scanner's buffers, the values and the stored document
+	keptCopies      = 2    // of those, what outlasts the parser: the stored document, and its text when the next change reads it
+	descriptorBytes = 800  // with its limit, and its places in the indexes and in a comparison
 	listBytes       = 700  // the maps of a list of descriptors
 	warningBytes    = 300  // without its text
 	errorBytes      = 40   // one that is only counted

@@ -1,12 +1,8 @@
 package rules
 
 import (
-	"crypto/sha256"
-	"encoding/binary"
 	"encoding/hex"
 	"fmt"
-
-	"go.yaml.in/yaml/v3"
 
 	"github.com/stint-dev/stint/server/internal/memlimit"
 	"github.com/stint-dev/stint/server/internal/revision"
@@ -54,7 +50,7 @@ func ParseWithin(budget *memlimit.Budget, kind revision.Kind, files []revision.F
 func readOptionFile(kind revision.Kind, path string, a watch.Attempt) (*Parsed, error) {
 	budget := &memlimit.Budget{Room: memlimit.Serving}
 	if a.Trigger == "" { // the server starts, and serves nobody yet
-		budget.Room = memlimit.Free
+		budget.Room = memlimit.Starting
 	}
 	defer budget.Close()
 	if kind == revision.EnvoyRules {
@@ -94,40 +90,3 @@ func (f *file) stored(kind revision.Kind) *revision.Document {
 
 // Warnings returns those about the document.
 func (p *Parsed) Warnings() []Warning { return p.file.warnings }
-
-// addToDigest continues the digest of a file of rules with a YAML document. Nodes compare digests across releases, so the
-// bytes that are hashed must not change.
-func (f *file) addToDigest(document *yaml.Node) {
-	f.digest = sha256.Sum256(appendNode(f.digest[:len(f.digest):len(f.digest)], document, false))
-}
-
-// appendNode leaves out what means nothing to the parsers here: comments, positions, quotes, the spelling of a null value,
-// and all tags but the two that resolver obeys.
-func appendNode(b []byte, n *yaml.Node, isKey bool) []byte {
-	value, shape := n.Value, byte('s')
-	switch {
-	case n.Kind == yaml.MappingNode:
-		shape = 'm'
-	case n.Kind == yaml.SequenceNode:
-		shape = 'l'
-	case n.Kind == yaml.AliasNode:
-		shape = 'a'
-	case n.Kind == yaml.DocumentNode:
-		shape = 'd'
-	case n.Tag == "!!binary":
-		shape = 'b'
-	case n.Tag == "!!merge":
-		shape = '<'
-	case isNull(n) && !isKey:
-		value, shape = "", 'n'
-	}
-	b = append(b, shape)
-	for _, text := range [...]string{n.Anchor, value} {
-		b = append(binary.AppendUvarint(b, uint64(len(text))), text...)
-	}
-	b = binary.AppendUvarint(b, uint64(len(n.Content)))
-	for i, inner := range n.Content {
-		b = appendNode(b, inner, n.Kind == yaml.MappingNode && i%2 == 0)
-	}
-	return b
-}

@@ -31,6 +31,7 @@ type Live[T any] struct {
 	used     atomic.Pointer[inUse[T]]
 	choosing sync.Mutex
 	parsing  atomic.Bool                    // its holder parses a stored document
+	offered  atomic.Pointer[Parsed]         // see Catalog.Offer
 	logged   atomic.Pointer[loggedWarnings] // by LogPolicyWarnings
 }
 

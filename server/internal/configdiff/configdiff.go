@@ -8,6 +8,7 @@ import (
 	"strings"
 
 	"github.com/stint-dev/stint/engine/policy"
+	"github.com/stint-dev/stint/server/internal/memlimit"
 	"github.com/stint-dev/stint/server/rules"
 )
 
@@ -42,9 +43,42 @@ const (
 
 // Compare returns the changes of policies, then of rules, then of Envoy's limits, in an order that depends only on the
 // arguments. Configurations that differ only in spelling or order have none.
-func Compare(before, after Config) []Change {
-	return slices.Concat(comparePolicies(before.Policies, after.Policies), compareRequests(before.Requests, after.Requests),
-		compareEnvoy(before.Envoy, after.Envoy))
+//
+// The changes, and a reply that lists them, are charged to the budget, which may be nil. If they exceed it, the error is a
+// *memlimit.Error.
+func Compare(before, after Config, budget *memlimit.Budget) ([]Change, error) {
+	all := changeList{budget: budget, consequences: map[string]string{}}
+	all.comparePolicies(before.Policies, after.Policies)
+	all.compareRequests(before.Requests, after.Requests)
+	all.compareEnvoy(before.Envoy, after.Envoy)
+	if err := budget.Err(); err != nil {
+		return nil, err
+	}
+	return all.changes, nil
+}
+
+// changeList collects changes within a budget.
+type changeList struct {
+	changes      []Change
+	budget       *memlimit.Budget
+	consequences map[string]string // most changes have the same few, which they share
+}
+
+// changeBytes is what a change takes without its texts: its place in a list that grows, and the field names in a reply.
+const changeBytes = 400
+
+// add appends a change. Beyond the budget it only counts it, so that the error names the whole need.
+func (l *changeList) add(c Change) {
+	size := changeBytes + 2*(len(c.Name)+len(c.Before)+len(c.After)) + len(c.Consequence)
+	shared, known := l.consequences[c.Consequence]
+	if known {
+		c.Consequence = shared
+	} else {
+		size += len(c.Consequence)
+	}
+	if l.budget.Charge(int64(size)) {
+		l.changes, l.consequences[c.Consequence] = append(l.changes, c), c.Consequence
+	}
 }
 
 // effects collects the consequences of one change, as clauses.

@@ -58,6 +58,12 @@ func shop(t testing.TB, list string) *rules.Envoy {
 }
 
 // summary is like "added, changed!", with ! for Confirm.
+// compare is Compare without a budget, which cannot fail.
+func compare(before, after configdiff.Config) []configdiff.Change {
+	all, _ := configdiff.Compare(before, after, nil)
+	return all
+}
+
 func summary(all []configdiff.Change) string {
 	var words []string
 	for _, c := range all {
@@ -108,7 +114,7 @@ func TestPoliciesAgainstEngine(t *testing.T) {
 	for _, a := range texts {
 		for _, b := range texts {
 			old, p := parse("api", a), parse("api", b)
-			got := configdiff.Compare(configdiff.Config{Policies: []policy.Policy{old}}, configdiff.Config{Policies: []policy.Policy{p}})
+			got := compare(configdiff.Config{Policies: []policy.Policy{old}}, configdiff.Config{Policies: []policy.Policy{p}})
 			if a == b != (got == nil) {
 				t.Fatalf("%s → %s: %+v", a, b, got)
 			}
@@ -207,7 +213,7 @@ func TestRulesAgainstGateway(t *testing.T) {
 		{"{name: a, " + log + "}, {name: a, key: path, " + log + "}", "{name: a, key: path, " + log + "}, {name: a, " + log + "}", "changed!, changed!"},
 	} {
 		before, after := handler(t, c.before), handler(t, c.after)
-		got := configdiff.Compare(configdiff.Config{Requests: before.Rules.Rules()}, configdiff.Config{Requests: after.Rules.Rules()})
+		got := compare(configdiff.Config{Requests: before.Rules.Rules()}, configdiff.Config{Requests: after.Rules.Rules()})
 		if summary(got) != c.want {
 			t.Errorf("%s → %s: want %q, got %+v", c.before, c.after, c.want, got)
 		}
@@ -292,7 +298,7 @@ func TestEnvoyAgainstGateway(t *testing.T) {
 				moved = moved || (a.Policy != nil && b.Policy != nil && string(a.Stored()) != string(b.Stored()))
 				ended = ended || (a.Policy != nil && b.Policy == nil)
 			}
-			got := configdiff.Compare(configdiff.Config{Envoy: before}, configdiff.Config{Envoy: after})
+			got := compare(configdiff.Config{Envoy: before}, configdiff.Config{Envoy: after})
 			confirms := strings.Contains(summary(got), "!")
 			if differs != (got != nil) || moved != resets(got) || ended != says(got, "no longer limited") ||
 				confirms != (moved || ended || says(got, "shadow mode it denies nothing", "limit ends")) {
@@ -349,7 +355,7 @@ func TestEveryFieldIsCompared(t *testing.T) {
 			case f.Type() == reflect.TypeFor[[]string]():
 				f.Set(reflect.ValueOf([]string{"x"}))
 			}
-			seen[name] = seen[name] || configdiff.Compare(before, after) != nil
+			seen[name] = seen[name] || compare(before, after) != nil
 		}
 	}
 	for name, ok := range seen {
@@ -371,7 +377,7 @@ func TestLosingHistoryNeedsAConfirmation(t *testing.T) {
 		{"5 month HISTORY 3", "5 day HISTORY 30", "changed!", "the last 30 days is dropped"},
 		{"5 month HISTORY 3", "5 month", "changed!", "no longer recorded"},
 	} {
-		if got := configdiff.Compare(quota(c.before), quota(c.after)); summary(got) != c.summary || !says(got, c.phrase) {
+		if got := compare(quota(c.before), quota(c.after)); summary(got) != c.summary || !says(got, c.phrase) {
 			t.Errorf("%+v: %+v", c, got)
 		}
 	}
@@ -399,13 +405,13 @@ func TestWording(t *testing.T) {
 		{"envoy-rules", "shop,plan=gold,user", "removed", "policy api (from shop,plan,user)", "",
 			"These requests are no longer limited, and overrides and blocks no longer apply to them.", true},
 	}
-	if got := configdiff.Compare(before, after); !slices.Equal(got, want) {
+	if got := compare(before, after); !slices.Equal(got, want) {
 		t.Errorf("got  %+v\nwant %+v", got, want)
 	}
-	if got := summary(configdiff.Compare(before, configdiff.Config{})); got != "removed!, removed!, removed!, removed!, removed!" {
+	if got := summary(compare(before, configdiff.Config{})); got != "removed!, removed!, removed!, removed!, removed!" {
 		t.Errorf("to nothing: %s", got)
 	}
-	if got := summary(configdiff.Compare(configdiff.Config{}, before)); got != "added, added, added, added, added" {
+	if got := summary(compare(configdiff.Config{}, before)); got != "added, added, added, added, added" {
 		t.Errorf("from nothing: %s", got)
 	}
 }
@@ -425,7 +431,7 @@ func BenchmarkCompare(b *testing.B) {
 		configs[n].Requests, configs[n].Envoy = handler(b, requests.String()).Rules.Rules(), shop(b, descriptors.String())
 	}
 	for b.Loop() {
-		if n := len(configdiff.Compare(configs[0], configs[1])); n != 21_000 {
+		if n := len(compare(configs[0], configs[1])); n != 21_000 {
 			b.Fatalf("%d changes", n)
 		}
 	}

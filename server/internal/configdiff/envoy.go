@@ -13,9 +13,9 @@ import (
 
 // compareEnvoy compares what requests get and not descriptors, because Find does not backtrack: a new descriptor
 // without a limit can end all limits below a wider one.
-func compareEnvoy(before, after *rules.Envoy) (all []Change) {
+func (l *changeList) compareEnvoy(before, after *rules.Envoy) {
 	if before == after {
-		return nil
+		return
 	}
 	before, after = cmp.Or(before, new(rules.Envoy)), cmp.Or(after, new(rules.Envoy))
 	before.Samples(after, func(class, domain string, entries []rules.EnvoyEntry) {
@@ -31,7 +31,7 @@ func compareEnvoy(before, after *rules.Envoy) (all []Change) {
 				c.Action, c.Before = removed, "domain"
 				e.confirm("all requests of the domain pass, even those that bring their own limit")
 			}
-			all = append(all, e.of(c))
+			l.add(e.of(c))
 			return
 		}
 		old, now := find(before, class, domain, entries), find(after, class, domain, entries)
@@ -48,9 +48,8 @@ func compareEnvoy(before, after *rules.Envoy) (all []Change) {
 			c.Action = changed
 		}
 		e.envoy(&old, &now, c.Action)
-		all = append(all, e.of(c))
+		l.add(e.of(c))
 	})
-	return all
 }
 
 // found is what a class of Envoy's requests gets.

@@ -10,7 +10,8 @@ import (
 	"github.com/stint-dev/stint/engine/policy"
 )
 
-func comparePolicies(before, after []policy.Policy) (all []Change) {
+func (l *changeList) comparePolicies(before, after []policy.Policy) {
+	first := len(l.changes)
 	left := make(map[string]*policy.Policy, len(before))
 	for i := range before {
 		left[before[i].Name] = &before[i]
@@ -21,13 +22,13 @@ func comparePolicies(before, after []policy.Policy) (all []Change) {
 		delete(left, p.Name)
 		switch {
 		case old == nil:
-			all = append(all, Change{Kind: "policies", Name: p.Name, Action: added, After: words(p)})
+			l.add(Change{Kind: "policies", Name: p.Name, Action: added, After: words(p)})
 		case *old != *p && meaning(*old) != meaning(*p):
 			var e effects
 			e.limit(old, p)
 			e.options(old, p)
 			e.history(old, p)
-			all = append(all, e.of(Change{Kind: "policies", Name: p.Name, Action: changed, Before: words(old), After: words(p)}))
+			l.add(e.of(Change{Kind: "policies", Name: p.Name, Action: changed, Before: words(old), After: words(p)}))
 		}
 	}
 	for name, old := range left {
@@ -36,10 +37,9 @@ func comparePolicies(before, after []policy.Policy) (all []Change) {
 		if old.History > 0 {
 			e.note("its usage history cannot be read without it, so export that first")
 		}
-		all = append(all, e.of(Change{Kind: "policies", Name: name, Action: removed, Before: words(old)}))
+		l.add(e.of(Change{Kind: "policies", Name: name, Action: removed, Before: words(old)}))
 	}
-	slices.SortFunc(all, func(a, b Change) int { return cmp.Compare(a.Name, b.Name) })
-	return all
+	slices.SortFunc(l.changes[first:], func(a, b Change) int { return cmp.Compare(a.Name, b.Name) })
 }
 
 // Forgotten is the end of a dropped policy that has gone on deciding for a rule.

@@ -10,8 +10,11 @@ import (
 	"github.com/stint-dev/stint/server/rules"
 )
 
-func compareRequests(before, after []rules.Request) (all []Change) {
-	old, now := describeAll(before), describeAll(after)
+func (l *changeList) compareRequests(before, after []rules.Request) {
+	old, now := l.describeAll(before), l.describeAll(after)
+	if l.budget.Err() != nil {
+		return
+	}
 	for _, identity := range identities {
 		pair(old, now, identity)
 	}
@@ -33,7 +36,7 @@ func compareRequests(before, after []rules.Request) (all []Change) {
 			e.counters(r.partner, r, had, has)
 			e.reach(r.partner, r)
 		}
-		all = append(all, e.of(c))
+		l.add(e.of(c))
 	}
 	for _, r := range old {
 		if r.partner != nil {
@@ -46,15 +49,22 @@ func compareRequests(before, after []rules.Request) (all []Change) {
 		} else {
 			e.note(leftBehind(r.Counter, has))
 		}
-		all = append(all, e.of(Change{Kind: "rules", Name: r.title(), Action: removed, Before: r.line()}))
+		l.add(e.of(Change{Kind: "rules", Name: r.title(), Action: removed, Before: r.line()}))
 	}
-	return all
 }
 
-func describeAll(all []rules.Request) []*rule {
+// describeAll returns no rules once the budget is used up.
+func (l *changeList) describeAll(all []rules.Request) []*rule {
 	described := make([]*rule, len(all))
 	for i := range all {
-		described[i] = describe(&all[i])
+		r, size := describe(&all[i]), 0
+		for part := range parts {
+			size += len(r.shown[part]) + 2*len(r.meant[part]) // pair copies the latter
+		}
+		if !l.budget.Charge(int64(size)) {
+			return nil
+		}
+		described[i] = r
 	}
 	return described
 }

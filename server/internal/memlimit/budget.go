@@ -12,8 +12,15 @@ const Small = 16 << 20
 // large is held by the one parser that has more than Small, because two would count on the same free memory.
 var large sync.Mutex
 
-// Serving returns the bytes that a parser may take in a running server. The rest is for garbage and for requests.
-func Serving() int64 { return Free() / 3 * 2 }
+// Serving returns the bytes that a parser may take in a running server. The rest is for garbage, for requests, and for
+// the keys that come later: a restart must load both them and the file.
+func Serving() int64 { return Free() / ServingShare }
+
+// ServingShare is the divisor of Serving.
+const ServingShare = 2
+
+// Starting is Serving for a server that has no clients yet. The rest is for the keys and the revision that it loads next.
+func Starting() int64 { return Free() / 3 * 2 }
 
 // Unbounded is the room for a document that must load whatever its size.
 func Unbounded() int64 { return math.MaxInt64 }
@@ -50,6 +57,22 @@ func (b *Budget) Close() {
 		b.locked = false
 		large.Unlock()
 	}
+}
+
+// Charged returns the sum of the charges and refunds.
+func (b *Budget) Charged() int64 {
+	if b == nil {
+		return 0
+	}
+	return b.charged
+}
+
+// Check returns an *Error unless one allocation of so many bytes fits into room.
+func Check(room func() int64, bytes int64) error {
+	b := Budget{Room: room}
+	defer b.Close()
+	b.Charge(bytes)
+	return b.Err()
 }
 
 // Peak returns the most bytes that were charged at a time.

@@ -26,6 +26,9 @@ func Free() int64 {
 	return min(max(limit-inUse(), 0), assumed)
 }
 
+// Fits reports whether so many bytes are free. It is slow only if they would not be without a collection.
+func Fits(bytes int64) bool { return debug.SetMemoryLimit(-1)-inUse() >= bytes || Free() >= bytes }
+
 // inUse returns the bytes that the runtime cannot use for new objects.
 func inUse() int64 {
 	s := []metrics.Sample{{Name: "/memory/classes/total:bytes"}, {Name: "/memory/classes/heap/released:bytes"}, {Name: "/memory/classes/heap/free:bytes"}}

@@ -114,13 +114,26 @@ func idOf(packed string) string {
 
 var errPacked = errors.New("a stored document is damaged, or of a newer version of stint")
 
-// Unpack reads what Packed has returned.
-func Unpack(packed string) (files []File, err error) {
+// UnpackedSize returns how many bytes Unpack allocates, or 0 if it would fail before that.
+func UnpackedSize(packed string) int64 {
 	if len(packed) < 1 || len(packed) > maxPacked || packed[0] != packFormat {
+		return 0
+	}
+	size, err := io.Copy(io.Discard, io.LimitReader(flate.NewReader(strings.NewReader(packed[1:])), maxText+1))
+	if err != nil || size > maxText {
+		return 0
+	}
+	return size
+}
+
+// Unpack reads what Packed has returned. It inflates twice, because a buffer that grows would double the memory.
+func Unpack(packed string) (files []File, err error) {
+	b := make([]byte, UnpackedSize(packed))
+	if len(b) == 0 {
 		return nil, errPacked
 	}
-	b, err := io.ReadAll(io.LimitReader(flate.NewReader(strings.NewReader(packed[1:])), maxText+1))
-	if err != nil || len(b) == 0 || len(b) > maxText {
+	_, err = io.ReadFull(flate.NewReader(strings.NewReader(packed[1:])), b)
+	if err != nil {
 		return nil, errPacked
 	}
 	for len(b) > 0 {

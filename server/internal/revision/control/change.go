@@ -132,7 +132,7 @@ func (c *Controller) serveChange(ctx context.Context, q *Change) (*Result, error
 		}
 		p, err := c.plan(q, s, set)
 		if err == nil {
-			err = c.checkRoom(ctx, p.need)
+			err = c.checkRoom(ctx, p.need, q.Rollback)
 		}
 		switch {
 		case err != nil:
@@ -142,6 +142,7 @@ func (c *Controller) serveChange(ctx context.Context, q *Change) (*Result, error
 		case p.NeedsConfirmation() && !q.Confirmed:
 			return nil, unconfirmed(p.Changes)
 		}
+		withdraw := c.o.Rules.Offer(p.rules)
 		err = c.update(ctx, func(e *edit) error {
 			if e.Current.Number != p.Base {
 				return errOvertaken
@@ -152,6 +153,7 @@ func (c *Controller) serveChange(ctx context.Context, q *Change) (*Result, error
 			p.Revision = &e.Current
 			return err
 		})
+		withdraw()
 		if err == nil {
 			return p.result(), nil
 		} else if err != errOvertaken {

@@ -35,7 +35,7 @@ func (c *Controller) Get(ctx context.Context, number uint64) (*Content, error) {
 	}
 	content := &Content{r.Revisions[0], map[revision.Kind][]revision.File{}}
 	for k, packed := range r.Packed {
-		content.Files[k], err = revision.Unpack(string(packed))
+		content.Files[k], err = unpackWithin(k, string(packed), 2) // the files and a reply
 		if err != nil {
 			return nil, invalid(err)
 		}
@@ -76,8 +76,10 @@ func (c *Controller) Diff(ctx context.Context, from, to uint64) (d Comparison, e
 		}
 		d.Changed = append(d.Changed, k)
 		for i, content := range [...]*Content{before, after} {
-			if files := content.Files[k]; files != nil {
-				p, err := rules.ParseWithin(&memlimit.Budget{Room: memlimit.Serving}, k, files)
+			if used := c.o.Rules.InUse(k); used != nil && used.Digest == content.Documents[k].Digest {
+				include(&configs[i], used)
+			} else if files := content.Files[k]; files != nil {
+				p, err := rules.ParseWithin(&memlimit.Budget{Room: memlimit.Free}, k, files) // it does not stay
 				if err != nil {
 					return d, invalid(err)
 				}
@@ -85,7 +87,10 @@ func (c *Controller) Diff(ctx context.Context, from, to uint64) (d Comparison, e
 			}
 		}
 	}
-	d.Changes = configdiff.Compare(configs[0], configs[1])
+	d.Changes, err = compareConfigs(configs[0], configs[1])
+	if err != nil {
+		return d, invalid(err)
+	}
 	return d, nil
 }
 

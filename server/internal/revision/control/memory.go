@@ -9,7 +9,9 @@ import (
 	"sync"
 	"time"
 
+	"github.com/stint-dev/stint/server/internal/configdiff"
 	"github.com/stint-dev/stint/server/internal/memlimit"
+	"github.com/stint-dev/stint/server/internal/revision"
 )
 
 // uploadShare is the part of the memory limit for the files of changes that wait for their turn.
@@ -33,12 +35,33 @@ func (c *Controller) admitUpload(q *Change) (release func(), err error) {
 	return release, nil
 }
 
+// compareConfigs returns the changes, unless they and their reply do not fit into memory. They may take all that is free,
+// because they do not stay, and because removing large rules is how an operator frees memory.
+func compareConfigs(before, after configdiff.Config) ([]configdiff.Change, error) {
+	budget := memlimit.Budget{Room: memlimit.Free}
+	defer budget.Close()
+	changes, err := configdiff.Compare(before, after, &budget)
+	if err != nil {
+		return nil, fmt.Errorf("there are too many differences to list: %w", err)
+	}
+	return changes, nil
+}
+
+// unpackWithin returns the files of a stored document, if so many copies of their text fit into memory.
+func unpackWithin(k revision.Kind, packed string, copies int64) ([]revision.File, error) {
+	size := revision.UnpackedSize(packed)
+	if err := memlimit.Check(memlimit.Free, copies*size); err != nil {
+		return nil, fmt.Errorf("the stored %s have %d bytes, and were not loaded: %w", k, size, err)
+	}
+	return revision.Unpack(packed)
+}
+
 // roomTimeout is how long the leader waits for a node to tell its free memory, which takes a garbage collection.
 const roomTimeout = 3 * time.Second
 
 // checkRoom returns an error if another node lacks the memory to load rules that take need bytes. Once they are stored,
 // it would have to. A node that is down, or of a release that cannot tell, holds up no change.
-func (c *Controller) checkRoom(ctx context.Context, need int64) error {
+func (c *Controller) checkRoom(ctx context.Context, need int64, rollback bool) error {
 	if need <= memlimit.Small {
 		return nil
 	}
@@ -54,13 +77,20 @@ func (c *Controller) checkRoom(ctx context.Context, need int64) error {
 		}
 		asked.Go(func() {
 			r, err := c.call(ctx, m, id, &request{Room: true})
-			if err != nil || r.Room == nil || need <= *r.Room {
+			if err != nil || r.Room == nil {
+				return
+			}
+			room := *r.Room
+			if rollback {
+				room *= memlimit.ServingShare // all that is free, as in parseKept
+			}
+			if need <= room {
 				return
 			}
 			mu.Lock()
 			defer mu.Unlock()
 			name := NodeName(n.NodeID, n.shard, len(m.unknown) > 1)
-			short = append(short, fmt.Errorf("node %s could not load the files: %w", name, &memlimit.Error{Need: need, Room: *r.Room}))
+			short = append(short, fmt.Errorf("node %s could not load the files: %w", name, &memlimit.Error{Need: need, Room: room}))
 		})
 	}
 	asked.Wait()

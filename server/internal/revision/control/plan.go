@@ -24,7 +24,7 @@ type plan struct {
 	need   int64           // bytes that another node takes to parse the new rules
 }
 
-// result returns a copy, because a pointer into the plan would keep its documents in memory while they are parsed again.
+// result returns a copy, because a pointer into the plan would keep its documents in memory while the reply is written.
 func (p *plan) result() *Result { return new(p.Result) }
 
 func (c *Controller) plan(q *Change, s *revision.State, set *policy.Set) (*plan, error) {
@@ -71,7 +71,10 @@ func (c *Controller) plan(q *Change, s *revision.State, set *policy.Set) (*plan,
 		p.draft.Policies = after.Policies
 		before.Policies, after.Policies = p.policies(s, set)
 	}
-	p.Changes = configdiff.Compare(before, after)
+	p.Changes, err = compareConfigs(before, after)
+	if err != nil {
+		return nil, err
+	}
 	if len(p.Changed) == 0 {
 		return p, nil
 	}
@@ -170,10 +173,25 @@ func (p *plan) readRevision(number uint64, s *revision.State, into map[revision.
 		case ref.ID == "":
 			into[k] = nil
 		default:
-			into[k], err = unpack(k, s.Packed(k, ref))
+			into[k], err = p.parseKept(k, s.Packed(k, ref))
 		}
 	}
 	return err
+}
+
+// parseKept parses a document of the history. A rollback is the way out of an incident, and its document has been in force
+// before, so it may take all free memory.
+func (p *plan) parseKept(k revision.Kind, packed string) (*rules.Parsed, error) {
+	files, err := unpackWithin(k, packed, 1)
+	if err != nil {
+		return nil, err
+	}
+	budget := memlimit.Budget{Room: memlimit.Free}
+	parsed, err := rules.ParseWithin(&budget, k, files)
+	if k != revision.Policies {
+		p.need += budget.Peak()
+	}
+	return parsed, err
 }
 
 // differs reports whether a document, or nil, needs a revision. Applying the adopted files as they are does, because the

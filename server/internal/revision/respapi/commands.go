@@ -4,6 +4,7 @@ package respapi
 import (
 	"context"
 	"errors"
+	"slices"
 	"strings"
 
 	"github.com/stint-dev/stint/server/command"
@@ -119,13 +120,7 @@ func get(ctx context.Context, ctl *control.Controller, c *command.ConnCtx) (any,
 	if err != nil {
 		return nil, err
 	}
-	files := []any{}
-	for _, k := range revision.Kinds {
-		for _, f := range content.Files[k] {
-			files = append(files, resp.Map{"kind", string(k), "name", f.Name, "text", string(f.Text)})
-		}
-	}
-	return append(describe(content.Revision), "files", files), nil
+	return append(describe(content.Revision), "files", files(content.Files)), nil
 }
 
 func diff(ctx context.Context, ctl *control.Controller, c *command.ConnCtx) (any, error) {
@@ -144,15 +139,47 @@ func describe(r revision.Revision) resp.Map {
 	}
 }
 
-func changes(all []configdiff.Change) []any {
-	rows := make([]any, len(all))
-	for i, c := range all {
-		rows[i] = resp.Map{
-			"kind", c.Kind, "name", c.Name, "action", c.Action, "before", c.Before, "after", c.After,
-			"consequence", c.Consequence, "confirm", bit(c.Confirm),
+// rowBytes is more than a change or a file takes in a reply besides its texts.
+const rowBytes = 170
+
+// changes writes into a buffer that grows once, because there may be hundreds of thousands.
+func changes(all []configdiff.Change) func(*resp.Writer) {
+	return func(w *resp.Writer) {
+		size := 0
+		for _, c := range all {
+			size += rowBytes + len(c.Name) + len(c.Before) + len(c.After) + len(c.Consequence)
+		}
+		w.B = slices.Grow(w.B, size)
+		w.Array(len(all))
+		for _, c := range all {
+			texts := [...]string{"kind", c.Kind, "name", c.Name, "action", c.Action, "before", c.Before, "after", c.After, "consequence", c.Consequence}
+			w.Map(len(texts)/2 + 1)
+			for _, text := range texts {
+				w.BulkString(text)
+			}
+			w.BulkString("confirm")
+			w.Int(int64(bit(c.Confirm)))
 		}
 	}
-	return rows
+}
+
+// files writes up to 32 MiB of text, likewise.
+func files(all map[revision.Kind][]revision.File) func(*resp.Writer) {
+	return func(w *resp.Writer) {
+		count, size := 0, 0
+		for _, k := range revision.Kinds {
+			for _, f := range all[k] {
+				count, size = count+1, size+rowBytes+len(f.Name)+len(f.Text)
+			}
+		}
+		w.B = slices.Grow(w.B, size)
+		w.Array(count)
+		for _, k := range revision.Kinds {
+			for _, f := range all[k] {
+				w.Value(resp.Map{"kind", string(k), "name", f.Name, "text", func(w *resp.Writer) { w.Bulk(f.Text) }})
+			}
+		}
+	}
 }
 
 func words[T ~string](all []T) []any {

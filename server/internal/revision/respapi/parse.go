@@ -1,6 +1,7 @@
 package respapi
 
 import (
+	"bytes"
 	"cmp"
 	"fmt"
 	"math"
@@ -8,6 +9,7 @@ import (
 
 	"github.com/stint-dev/stint/engine/policy"
 	"github.com/stint-dev/stint/server/command"
+	"github.com/stint-dev/stint/server/internal/memlimit"
 	"github.com/stint-dev/stint/server/internal/revision"
 	"github.com/stint-dev/stint/server/internal/revision/control"
 )
@@ -35,6 +37,7 @@ func parseChange(rollback bool, args [][]byte) (q control.Change, err error) {
 		q.To, err = parseNumber(args[0], 1)
 		args = args[1:]
 	}
+	err = cmp.Or(err, checkCopy(args))
 	seen := map[string]bool{}
 	for len(args) > 0 && err == nil {
 		word := strings.ToUpper(string(args[0][:min(len(args[0]), 16)]))
@@ -63,15 +66,28 @@ func parseChange(rollback bool, args [][]byte) (q control.Change, err error) {
 			q.Remove = append(q.Remove, kindOf(values[0]))
 		case "FILE":
 			// The text is copied, because a revision outlives the buffer of the connection.
-			k, text := kindOf(values[0]), append([]byte{}, values[2]...)
+			k, parts := kindOf(values[0]), [][]byte{values[2]}
 			for ; len(args) > 1 && command.EqualFold(args[0], "MORE"); args = args[2:] {
-				text = append(text, args[1]...)
+				parts = append(parts, args[1])
 			}
+			text := bytes.Join(parts, nil)
 			q.Files[k] = append(q.Files[k], revision.File{Name: cmp.Or(string(values[1]), string(k)), Text: text})
 			err = k.Check()
 		}
 	}
 	return q, err
+}
+
+// checkCopy returns an error if there is no memory to copy the arguments.
+func checkCopy(args [][]byte) error {
+	size := int64(0)
+	for _, arg := range args {
+		size += int64(len(arg))
+	}
+	if err := memlimit.Check(memlimit.Serving, size); err != nil {
+		return fmt.Errorf("the files have about %d bytes, and were not loaded: %w", size, err)
+	}
+	return nil
 }
 
 func kindOf(word []byte) revision.Kind { return revision.Kind(strings.ToLower(string(word))) }

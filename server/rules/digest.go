@@ -1,0 +1,66 @@
+package rules
+
+import (
+	"crypto/sha256"
+	"encoding/binary"
+	"hash"
+
+	"go.yaml.in/yaml/v3"
+)
+
+// nodeDigest hashes YAML nodes. Nodes compare digests across releases, so the bytes that are hashed must not change.
+type nodeDigest struct {
+	hash hash.Hash
+	head []byte // reused for each node
+}
+
+// addToDigest continues the digest of a file of rules with a YAML document.
+func (f *file) addToDigest(document *yaml.Node) {
+	d := f.continueDigest()
+	d.writeNode(document, false)
+	f.digest = d.sum()
+}
+
+// continueDigest begins the digest of the next document with that of the earlier ones.
+func (f *file) continueDigest() *nodeDigest {
+	d := &nodeDigest{hash: sha256.New()}
+	d.hash.Write(f.digest[:])
+	return d
+}
+
+func (d *nodeDigest) sum() [sha256.Size]byte { return [sha256.Size]byte(d.hash.Sum(nil)) }
+
+func (d *nodeDigest) writeNode(n *yaml.Node, isKey bool) {
+	d.writeHead(n, isKey, len(n.Content))
+	for i, inner := range n.Content {
+		d.writeNode(inner, n.Kind == yaml.MappingNode && i%2 == 0)
+	}
+}
+
+// writeHead hashes a node whose children follow. It leaves out what means nothing to the parsers here: comments, positions,
+// quotes, the spelling of a null value, and all tags but the two that resolver obeys.
+func (d *nodeDigest) writeHead(n *yaml.Node, isKey bool, children int) {
+	value, shape := n.Value, byte('s')
+	switch {
+	case n.Kind == yaml.MappingNode:
+		shape = 'm'
+	case n.Kind == yaml.SequenceNode:
+		shape = 'l'
+	case n.Kind == yaml.AliasNode:
+		shape = 'a'
+	case n.Kind == yaml.DocumentNode:
+		shape = 'd'
+	case n.Tag == "!!binary":
+		shape = 'b'
+	case n.Tag == "!!merge":
+		shape = '<'
+	case isNull(n) && !isKey:
+		value, shape = "", 'n'
+	}
+	b := append(d.head[:0], shape)
+	for _, text := range [...]string{n.Anchor, value} {
+		b = append(binary.AppendUvarint(b, uint64(len(text))), text...)
+	}
+	d.head = binary.AppendUvarint(b, uint64(children))
+	d.hash.Write(d.head)
+}
