@@ -63,10 +63,16 @@ func (b *memoryBudget) limitFor(used int64) int64 {
 	return max(b.room()/2, used+headroom+mebibyte-1) / mebibyte * mebibyte
 }
 
-// softLimit is Go's memory limit in bytes. It leaves an eighth of the cap for what the runtime does not count, and stays
+// softLimit is Go's memory limit in bytes. It leaves a margin for what the runtime does not count, and stays
 // above the keys, or the collector would run all the time.
 func (b *memoryBudget) softLimit(used int64) int64 {
-	return max(b.cap.Bytes-b.cap.Bytes/8, used+used/16+8*mebibyte)
+	margin := b.cap.Bytes / 8
+	if b.cap.CountsMappings() {
+		// The runtime never unmaps its heap. What it has released counts too, and a large object that fits into no gap
+		// extends it.
+		margin = b.cap.Bytes / 4
+	}
+	return max(b.cap.Bytes-margin, used+used/16+8*mebibyte)
 }
 
 // loaded follows the load of the state, and precedes the first client.

@@ -29,6 +29,10 @@ func TestTheDefaultMemoryLimitFollowsTheCapAndTheData(t *testing.T) {
 	if empty, full := b.softLimit(0), b.softLimit(960*mebibyte); empty != 896*mebibyte || full != 1028*mebibyte {
 		t.Errorf("the soft limit is %d without keys and %d with 960 MiB", empty, full)
 	}
+	mapped := memoryBudget{cap: memcap.Cap{Bytes: 1 << 30, Source: "RLIMIT_DATA"}}
+	if soft := mapped.softLimit(0); soft != 768*mebibyte {
+		t.Errorf("the soft limit under a ulimit is %d", soft)
+	}
 	limit := int64(0)
 	for range 30 { // each start finds the limit of the last one used up
 		limit = b.limitFor(limit)

@@ -12,6 +12,7 @@ import (
 	"time"
 
 	"github.com/stint-dev/stint/server/internal/disconnect"
+	"github.com/stint-dev/stint/server/internal/memlimit"
 	"github.com/stint-dev/stint/server/resp"
 	"github.com/tidwall/redcon"
 )
@@ -375,8 +376,8 @@ func (c *conn) tidy() {
 }
 
 // grow enlarges a buffer that is full with one unfinished command. If all clients together use too much
-// memory, it adds an error to the replies and returns false. The buffer grows only as bytes arrive, never
-// because a length announces them. The guard limits its size.
+// memory, or too little is free, it adds an error to the replies and returns false. The buffer grows only as bytes arrive,
+// never because a length announces them. The guard limits its size.
 func (c *conn) grow() bool {
 	size, bound := 2*len(c.buf), c.s.maxInput
 	if !c.sess.Authenticated() {
@@ -386,7 +387,9 @@ func (c *conn) grow() bool {
 	more := int64(size) - c.held
 	sum := c.s.held.Add(more)
 	alone := sum == int64(size)
-	if size <= bufLarge || sum <= bound || alone {
+	withinShare := size <= bufLarge || sum <= bound || alone
+	// The buffers of a long command are too large for the margin above the memory limit, which keys and rules may have reached.
+	if withinShare && (size < memlimit.Small || memlimit.Fits(int64(size))) {
 		c.held += more
 		c.resize(size)
 		return true
@@ -395,7 +398,11 @@ func (c *conn) grow() bool {
 	c.s.slowClosed.Add(1)
 	c.report(disconnect.InputMemory, "held_bytes", sum-more, "max_bytes", bound)
 	w := resp.Writer{B: c.out}
-	w.Error("ERR the unfinished commands of all clients together are too large")
+	if withinShare {
+		w.Error("ERR the command is too large for the free memory: raise the memory cap of the server (or GOMEMLIMIT), or send less")
+	} else {
+		w.Error("ERR the unfinished commands of all clients together are too large")
+	}
 	c.out = w.B
 	return false
 }

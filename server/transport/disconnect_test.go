@@ -131,3 +131,16 @@ func TestOneLargeCommandOrReplyFitsAnyMemoryLimit(t *testing.T) {
 		c.want("$400000\r\n" + value + "\r\n")
 	})
 }
+
+func TestLongCommandMustFitIntoFreeMemory(t *testing.T) {
+	bubble(t, Options{}, func(t *testing.T, s *Server, l *pipes) {
+		argument := "$3000000\r\n" + strings.Repeat("x", 3_000_000) + "\r\n"
+		command, c := "*4\r\n$4\r\nECHO\r\n"+strings.Repeat(argument, 3), l.dial(t)
+		defer debug.SetMemoryLimit(debug.SetMemoryLimit(24 << 20))
+		go func() { _, _ = io.WriteString(c.Conn, command) }()
+		c.want("-ERR the command is too large for the free memory: raise the memory cap of the server (or GOMEMLIMIT), or send less\r\n")
+		if got := disconnects(s); got["input_memory"] != 1 {
+			t.Errorf("disconnects: %v", got)
+		}
+	})
+}

@@ -44,15 +44,15 @@ func find(root fs.FS, data, space int64) (c Cap) {
 	c.lowerToCgroups(root)
 	// Resource limits count mappings, used or not. The runtime has reserved more than a gigabyte of addresses by now.
 	status := read(root, "/proc/self/status")
-	left := func(limit int64, mapped string) int64 {
-		return max(1, limit-max(0, field(status, mapped)-field(status, "VmRSS:"))<<10)
+	left := func(limit int64, mapped, used string) int64 {
+		return max(1, limit-max(0, field(status, mapped)-field(status, used))<<10)
 	}
 	if data > 0 {
-		c.lower(left(data, "VmData:"), dataLimit)
+		c.lower(left(data, "VmData:", "RssAnon:"), dataLimit) // the program's code is resident, but is no data
 	}
 	if space > 0 {
 		// The mapping of the state file takes addresses too, and is as large as the heap.
-		c.lower(max(1, left(space, "VmSize:")/2), spaceLimit)
+		c.lower(max(1, left(space, "VmSize:", "VmRSS:")/2), spaceLimit)
 	}
 	return c
 }

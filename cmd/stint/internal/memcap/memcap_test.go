@@ -61,12 +61,12 @@ func TestTheLeastLimitOfAllCgroupsIsTheCap(t *testing.T) {
 }
 
 func TestResourceLimitsLoseWhatIsMappedButUnused(t *testing.T) {
-	root := system("0::/\n", mountV2, "/sys/fs/cgroup/memory.max", "1073741824", "/proc/self/status", "VmSize:\t 1058816 kB\nVmRSS:\t   10240 kB\nVmData:\t   61440 kB\n")
+	root := system("0::/\n", mountV2, "/sys/fs/cgroup/memory.max", "1073741824", "/proc/self/status", "VmSize:\t 1058816 kB\nVmRSS:\t   10240 kB\nRssAnon:\t    4096 kB\nVmData:\t   61440 kB\n")
 	for _, c := range []struct {
 		data, space int64
 		want        Cap
 	}{
-		{550 << 20, 0, Cap{500 << 20, "RLIMIT_DATA"}},
+		{550 << 20, 0, Cap{494 << 20, "RLIMIT_DATA"}},
 		{550 << 20, 1536 << 20, Cap{256 << 20, "RLIMIT_AS"}},
 		{0, 1 << 20, Cap{1, "RLIMIT_AS"}},
 		{2 << 30, 8 << 30, Cap{1 << 30, "/sys/fs/cgroup/memory.max"}},
