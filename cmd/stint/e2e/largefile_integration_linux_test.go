@@ -4,25 +4,26 @@ package e2e
 
 import (
 	"fmt"
-	"os"
-	"path/filepath"
+	"slices"
 	"strconv"
 	"strings"
 	"testing"
 )
 
-// largeEnvoyFile writes 3.9 MiB of ordinary descriptors, which all have so many requests a minute.
-func largeEnvoyFile(t *testing.T, requests int) (path string) {
-	t.Helper()
+// largeDescriptors is how many ordinary descriptors make a file of 3.9 MiB.
+const largeDescriptors = 39_000
+
+// applyLarge returns the command that applies such a file, in which all limits have so many requests a minute.
+func applyLarge(requests int) []string {
 	text := []byte("domain: d\ndescriptors:\n")
-	for i := range 39_000 {
+	for i := range largeDescriptors {
 		text = fmt.Appendf(text, "  - key: user\n    value: customer-%d\n    rate_limit:\n      unit: minute\n      requests_per_unit: %d\n", i, requests)
 	}
-	path = filepath.Join(t.TempDir(), "envoy.yaml")
-	if err := os.WriteFile(path, text, 0o600); err != nil {
-		t.Fatal(err)
+	args := []string{"REVISION", "APPLY", "CONFIRM", "FILE", "envoy-rules", "envoy.yaml", ""}
+	for part := range slices.Chunk(text, 1<<20) { // as stint apply sends it
+		args = append(args, "MORE", string(part))
 	}
-	return path
+	return args
 }
 
 func TestLargeFilesFitUnderAMemoryCap(t *testing.T) {
@@ -37,16 +38,19 @@ func TestLargeFilesFitUnderAMemoryCap(t *testing.T) {
 	s := startCapped()
 	run := func(mayLackMemory bool, args ...string) {
 		t.Helper()
-		code, stdout, stderr := tool(t, append(args, "--addr", s.Addr)...)
-		listed := code == 0 && strings.Contains(stdout, "customer-38999")
-		rejected := mayLackMemory && strings.Contains(stderr, "raise the memory cap")
+		reply := s.Dial().Do(args...)
+		fields, _ := reply.([]any)
+		listed := slices.ContainsFunc(fields, func(field any) bool {
+			changes, _ := field.([]any)
+			return len(changes) >= largeDescriptors
+		})
+		rejected := !listed && mayLackMemory && strings.Contains(fmt.Sprint(reply), "raise the memory cap")
 		if !listed && !rejected {
-			t.Fatalf("%v: exit code %d: %s\n%.2000s", args, code, stderr, s.Log())
+			t.Fatalf("%v: %.300v", args[:2], reply)
 		}
 	}
-	first, second := largeEnvoyFile(t, 100), largeEnvoyFile(t, 200)
-	run(false, "apply", "--yes", first)
-	run(false, "apply", "--yes", second)
+	run(false, applyLarge(100)...)
+	run(false, applyLarge(200)...)
 
 	c, value := s.Dial(), strings.Repeat("x", 100_000)
 	var reply any
@@ -54,12 +58,12 @@ func TestLargeFilesFitUnderAMemoryCap(t *testing.T) {
 		reply = c.Do("SET", strconv.Itoa(i), value)
 	}
 	expectError(t, reply, "OOM ")
-	run(true, "config", "rollback", "--yes")
+	run(true, "REVISION", "ROLLBACK", "CONFIRM")
 	c.Do("SAVE")
 	keys := c.Do("DBSIZE")
 	s.Kill()
 
 	s = startCapped()
 	expect(t, s.Dial().Do("DBSIZE"), keys)
-	run(true, "config", "diff")
+	run(true, "REVISION", "DIFF")
 }
