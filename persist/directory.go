@@ -65,8 +65,9 @@ func refuseRaftState(dir string) error {
 // journal is created after its state file is on disk, and the conversion to a cluster's state writes importFile first.
 func refuseOrphanJournal(path string) error {
 	journal := path + JournalSuffix
-	if _, err := os.Lstat(journal); err != nil {
-		return nil // any other error comes again when the directory is used
+	info, err := os.Lstat(journal)
+	if err != nil || info.IsDir() {
+		return nil // any other fault shows when the journal is created
 	}
 	return &fileError{
 		fact:   fmt.Sprintf("the state file %s is missing, although its journal %s is there, which has only the last changes; it was not touched", path, journal),
