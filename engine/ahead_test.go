@@ -132,6 +132,9 @@ func TestAheadEndsWhereALockIsTaken(t *testing.T) {
 		t.Fatal(err)
 	}
 	keys := [][]byte{[]byte("a"), []byte("b"), []byte("c")}
+	for ks.shardOf(ks.hash(keys[0])) == ks.shardOf(ks.hash(keys[1])) { // the hash has a random seed
+		keys[1] = append(keys[1], 'b')
+	}
 	other := ks.Begin(1)
 	if _, err := other.Throttle(keys[1], aheadLimit, 1, limit.Consume); err != nil {
 		t.Fatal(err)
