@@ -101,7 +101,7 @@ func run(c *harness.Cluster, p *plan) *history {
 	stop()
 	s.repair()
 	s.settleFiles()
-	if s.awaitService() && s.loseShard() {
+	if s.awaitService() && s.loseShard() && s.loseReplies() {
 		s.editLast()
 		s.readRevisions()
 		s.readAll()
