@@ -64,17 +64,18 @@ func TestASidecarDoesNotWaitForItsUpstreamsLog(t *testing.T) {
 	harness.Simulate(t, func(t *testing.T, c *harness.Cluster) {
 		up := c.Add("up")
 		up.Start()
+		up.Must("POLICY", "SET", "api", "100", "1/d")
 		up.StallLog()
 		conn := c.Conn(harness.Operator, up.Addr())
 		defer conn.Close()
 		conn.Do(time.Second, "CLIENT", "SETNAME", "stint-sidecar")
 		begun := time.Now()
-		conn.Do(time.Second, "ENFORCE", "0")
-		if took := time.Since(begun); took > atOnce {
-			t.Errorf("the reply takes %v", took)
+		_, err := conn.Do(time.Second, "ENFORCE", "open", "alone", "api", "k", "1", "", "", "", "")
+		if took := time.Since(begun); err != nil || took > atOnce {
+			t.Errorf("the reply takes %v: %v", took, err)
 		}
 		up.ReadLog()
-		if !strings.Contains(up.Log(), "ENFORCE") {
+		if !strings.Contains(up.Log(), `action="ENFORCE open`) {
 			t.Errorf("no audit line:\n%s", up.LogTail())
 		}
 	})
