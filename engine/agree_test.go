@@ -3,6 +3,7 @@ package engine
 import (
 	"fmt"
 	"math/rand/v2"
+	"slices"
 	"testing"
 	_ "time/tzdata"
 
@@ -180,7 +181,7 @@ func (s *script) overrideStep(t *rapid.T) (what string, run func(*Tx) string, wa
 		return "no override", func(*Tx) string { return "" }, ""
 	}
 	if rapid.IntRange(0, 4).Draw(t, "delete") == 0 {
-		found := s.overrides[key].Until > s.now
+		found := slices.ContainsFunc(s.overrides[key], func(x Override) bool { return x.Until > s.now })
 		delete(s.overrides, key)
 		return "OVERRIDE DEL " + key, func(tx *Tx) string { return fmt.Sprint(tx.DeleteOverride(tx.Policy([]byte(name)), []byte(key))) }, fmt.Sprint(found)
 	}
@@ -192,7 +193,7 @@ func (s *script) overrideStep(t *rapid.T) (what string, run func(*Tx) string, wa
 		x.Until = s.now + length
 	}
 	x.Note = rapid.SampledFrom([]string{"", "42", "launch day"}).Draw(t, "note")
-	s.overrides[key] = x
+	s.setOverride(key, x)
 	return fmt.Sprintf("OVERRIDE SET %s %+v", key, x), func(tx *Tx) string {
 		return fmt.Sprint(tx.SetOverride(tx.Policy([]byte(name)), []byte(key), x))
 	}, "<nil>"

@@ -185,8 +185,8 @@ func (o *Overlay) commit(keep bool) bool {
 		return true
 	}
 	ks := o.ks
-	if len(o.mine) == len(ks.shards) && ks.accounts.Load() && !slices.Equal(o.flushed[:Databases], o.flushed[codec.Receipts:codec.Resets]) {
-		return false // the first receipt came after the flush, and must go too
+	if len(o.mine) == len(ks.shards) && slices.ContainsFunc(ks.databaseRanges(), o.missedInFlush) {
+		return false // the first receipt or grant came after the flush, and must go too
 	}
 	if !ks.budget.Fits(o.grow, o.above) {
 		return false // others have taken the memory
@@ -272,4 +272,9 @@ func (o *Overlay) apply() {
 			panic(err) // it was encoded just now, so it is not damaged
 		}
 	}
+}
+
+// missedInFlush reports whether a database was flushed without its counterpart in the range that begins at first.
+func (o *Overlay) missedInFlush(first int) bool {
+	return !slices.Equal(o.flushed[:Databases], o.flushed[first:first+Databases])
 }

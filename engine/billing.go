@@ -3,28 +3,18 @@ package engine
 import (
 	"cmp"
 
+	"github.com/stint-dev/stint/engine/internal/layers"
 	"github.com/stint-dev/stint/engine/limit"
 	"github.com/stint-dev/stint/engine/policy"
 )
 
-// markDays prepares p for overrides with a billing day. It comes before the first of them, so that no file has one
-// at a format level that an older program would open.
-func (tx *Tx) markDays(p *Policy) error {
-	if tx.Level() < policy.BillingLevel {
-		return ErrLevel
-	}
-	if !p.HasDays() {
-		tx.editPolicies(func(s *policy.Set) bool { return s.Mark(p.Name, tx.now) > 0 && s.MarkDays(p.Name) })
-	}
-	return nil
-}
-
-// moveMonth moves the count of a key into the month that holds under o, after its billing day has changed. The next
+// moveMonth moves the count of a key into the month that holds under s, after its billing day has changed. The next
 // decision would do the same, but if none comes before the old month ends, the count would expire with that.
 // oldDay is the day that the key had, or 0 for the policy's.
-func (tx *Tx) moveMonth(p *Policy, key []byte, oldDay uint8, o *Override) {
-	by := p.Policy
-	o.Apply(&by)
+func (tx *Tx) moveMonth(p *Policy, key []byte, oldDay uint8, s *layers.Stack) {
+	held := *p
+	applyStack(&held, s)
+	by := held.Policy
 	if by.BillingDay() == 0 {
 		return
 	}
@@ -38,7 +28,7 @@ func (tx *Tx) moveMonth(p *Policy, key []byte, oldDay uint8, o *Override) {
 	if month == old {
 		return
 	}
-	mark := tx.markForConversion(v.Kind, month.Params())
+	mark := tx.markForConversion(v.Kind, month.Params(), 0)
 	// Convert sees only the windows, and can take another day in another zone for the next month of the same day.
 	if sameDay := int(cmp.Or(oldDay, p.Day, 1)) == by.BillingDay(); sameDay || tx.now >= old.End {
 		v.W[0] = month.Convert(v.W[0], old, tx.now)
@@ -49,6 +39,7 @@ func (tx *Tx) moveMonth(p *Policy, key []byte, oldDay uint8, o *Override) {
 		tx.putMark(key, mark)
 	}
 	if p.History > 0 {
+		by.Limit.A = old.Limit // with its tier and its grants
 		moved := policy.Inline(by)
 		tx.addUsage(&moved, key, 0, 0, false)
 	}

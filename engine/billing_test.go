@@ -66,7 +66,7 @@ func TestACountEndsOnTheBillingDayOnly(t *testing.T) {
 		date := time.Date(2027, 12, 1, 0, 0, 0, 0, time.UTC).AddDate(0, 0, rapid.IntRange(0, 460).Draw(r, "start"))
 		now := date.UnixNano() + rapid.SampledFrom([]int64{0, 12 * 3600 * second, 24*3600*second - 1}).Draw(r, "time of day")
 		anyDay := rapid.OneOf(rapid.IntRange(1, 31), rapid.SampledFrom([]int{1, 2, 28, 29, 30, 31}))
-		var used, ownLimit, until int64
+		var used, ownLimit, until, blockedUntil int64
 		plan, planDay, ownDay, blocked := int64(100), 1, 0, false
 		day := func() int {
 			if ownDay > 0 {
@@ -79,8 +79,8 @@ func TestACountEndsOnTheBillingDayOnly(t *testing.T) {
 			if ownLimit > 0 && now < until {
 				most = ownLimit
 			}
-			if blocked && now < until {
-				if d, err := tx.Limit(tx.Policy(proName), acmeKey, 1, limit.Peek, nil); err != nil || d.Reason != ReasonBlocked || d.WaitMs != millis(until-now) {
+			if blocked && now < blockedUntil {
+				if d, err := tx.Limit(tx.Policy(proName), acmeKey, 1, limit.Peek, nil); err != nil || d.Reason != ReasonBlocked || d.WaitMs != millis(blockedUntil-now) {
 					r.Fatalf("while blocked: %+v, %v", d, err)
 				}
 			}
@@ -109,13 +109,13 @@ func TestACountEndsOnTheBillingDayOnly(t *testing.T) {
 					ownLimit, blocked, until = 500, false, now+3*24*3600*second
 					overrideAcme(r, tx, "500 month FOR 3d")
 				case 3:
-					ownLimit, blocked, until = 0, true, now+3*24*3600*second
+					blocked, blockedUntil = true, now+3*24*3600*second
 					overrideAcme(r, tx, "BLOCK FOR 3d")
 				case 4:
 					ownDay, ownLimit, blocked = 0, 0, false
 					tx.DeleteOverride(tx.Policy(proName), acmeKey)
 				case 5:
-					had := (ownLimit > 0 || blocked) && now < until
+					had := (ownLimit > 0 && now < until) || (blocked && now < blockedUntil)
 					ownLimit, blocked = 0, false
 					if ended, err := tx.EndOverride(tx.Policy(proName), acmeKey); err != nil || ended != had {
 						r.Fatalf("EndOverride: %v, %v; want %v", ended, err, had)

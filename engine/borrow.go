@@ -87,7 +87,7 @@ func (tx *Tx) borrow(p *Policy, key []byte, q *Borrowing) (g Grant, err error) {
 	if !overruled && one.bans && v.Ban > 0 {
 		g.Result, g.Reason, overruled = tx.whileBanned(&one), ReasonBanned, true
 	}
-	mark := tx.markForConversion(limit.KindBucket, one.Limit)
+	mark := tx.markForConversion(limit.KindBucket, one.Limit, one.Ceiling)
 	if v.Kind != limit.None && v.Kind.Algorithm() != limit.KindBucket {
 		ban := v.Ban
 		*v = v.As(limit.KindBucket, one.Limit, tx.now)
@@ -98,7 +98,7 @@ func (tx *Tx) borrow(p *Policy, key []byte, q *Borrowing) (g Grant, err error) {
 		under = v.Limit // as in Limit, which does not look at the bucket then
 	}
 
-	w := loans.Open(v, under, tx.now)
+	w := loans.OpenUnder(v, under, one.Ceiling, tx.now)
 	more, known := w.Report(q.ID, q.LoanTotals)
 	g.Lost, g.Allowed = !known, 0
 	lends = lends && g.Reason != ReasonExempt && !w.Exhausted(q.Want, one.Admit) && w.HorizonMs(one.Admit, p.Horizon) > 0
@@ -175,7 +175,7 @@ func (tx *Tx) countLoan(p *Policy, key []byte, g *Grant, more LoanTotals) {
 
 // decideLent is limit.Request.Decide, and the write, for the bucket with loans that was found.
 func (tx *Tx) decideLent(key []byte, q *limit.Request) (limit.Result, error) {
-	w := loans.Open(&tx.v, q.Limit, tx.now)
+	w := loans.OpenUnder(&tx.v, q.Limit, q.Ceiling, tx.now)
 	r, store := w.Decide(q)
 	if !store {
 		return r, nil

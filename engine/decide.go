@@ -108,7 +108,11 @@ func (banned) Error() string { return "the key is banned" }
 
 // bannedUntil is the answer if the ban alone is in the way. The key is as new at expiry.
 func bannedUntil(until, expiry, admit, now int64) limit.Result {
-	return limit.Result{Limit: admit, WaitMs: millis(until - now), ResetMs: millis(expiry - now)}
+	r := limit.Result{Limit: admit, WaitMs: millis(until - now), ResetMs: millis(expiry - now)}
+	if expiry == limit.LifetimeEnd {
+		r.ResetMs = -1
+	}
+	return r
 }
 
 // whileBanned is the answer for the banned key that was found. It changes nothing.
@@ -174,7 +178,7 @@ func (tx *Tx) inFull(key []byte, q *request) (r limit.Result, err error) {
 	q.ByPolicy = tx.byPolicy
 	store, mark := false, int64(0)
 	if v.Kind != limit.None && (v.Kind != q.Kind || v.Limit != q.Limit) && !q.SameWindow {
-		mark = tx.markForConversion(q.Kind, q.Limit)
+		mark = tx.markForConversion(q.Kind, q.Limit, q.Ceiling)
 	}
 	if v.Kind.Algorithm() != q.Kind && v.Kind != limit.None {
 		r, err = tx.decideOther(key, q)
@@ -239,7 +243,7 @@ func (tx *Tx) banAgain(key []byte, until int64) error {
 }
 
 // reset adds the ban of the key to the time until it is as new.
-func (tx *Tx) reset(r *limit.Result) { r.ResetMs = max(r.ResetMs, millis(tx.v.Ban-tx.now)) }
+func (tx *Tx) reset(r *limit.Result) { r.ResetMs = longer(r.ResetMs, millis(tx.v.Ban-tx.now)) }
 
 // Window decides on a window of the given kind (KindFixed, KindSliding or KindLog): cost units of l.Limit in
 // each l.Period. The limit must have passed Check, and cost must be within 0 … limit.MaxUnits.

@@ -64,13 +64,14 @@
 //
 // # Hidden databases
 //
-// Overrides, receipts, reset marks and histories are records in databases that clients cannot select. So they are
+// Overrides, receipts, reset marks, histories and grants are records in databases that clients cannot select. So they are
 // saved, replicated, expired and moved like any key, and need no lock of their own.
 //
 //	16     overrides, under the name of their key
 //	17–32  receipts, the networks that they counted on, and the floor of each slot
 //	33–48  reset marks, under the name of their counter
 //	49–64  histories, under the name of their counter
+//	65–80  grants, likewise
 //
 // Each of the 16 databases has one of each range, and FLUSHDB empties them with it. Receipts and marks share an eighth
 // of MaxMemory, and victims are picked from a sample of 32,768 records. Floors are outside that bound, and take under 1

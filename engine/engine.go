@@ -98,6 +98,7 @@ type Keyspace struct {
 
 	receipts receipts
 	accounts atomic.Bool // there may be receipts or ledgers; until then no file names their databases
+	granted  atomic.Bool // likewise for grants
 
 	addressOverrides [4096]atomic.Int32 // see countAddressOverride
 }
@@ -173,12 +174,15 @@ func (ks *Keyspace) numberOf(hash uint64) int { return int(hash >> ks.shift) }
 
 // newTable makes the table of one database in one shard.
 func (ks *Keyspace) newTable(db uint8) *table.Table {
-	o := table.Options{Budget: ks.budget, Track: ks.track, Hash: ks.hash, SparesReserve: db >= codec.Ledgers}
+	o := table.Options{Budget: ks.budget, Track: ks.track, Hash: ks.hash, SparesReserve: isLedgers(int(db))}
 	if db == codec.Overrides {
 		o.Count = ks.countAddressOverride
 	}
 	if db > codec.Overrides {
 		ks.useAccounts()
+	}
+	if db >= codec.Grants {
+		ks.useGrants()
 	}
 	if db >= codec.Receipts && db < codec.Ledgers {
 		ks.receipts.watch(db, &o)
@@ -191,6 +195,21 @@ func (ks *Keyspace) newTable(db uint8) *table.Table {
 }
 
 func isReceipts(db int) bool { return db >= codec.Receipts && db < codec.Resets }
+
+func isLedgers(db int) bool { return db >= codec.Ledgers && db < codec.Grants }
+
+// databaseRanges returns the first database of each range that may be in use: that of clients, and the hidden ones
+// that go with it. The others must not even be flushed, because older programs cannot read their numbers.
+func (ks *Keyspace) databaseRanges() []int {
+	all := []int{0, codec.Receipts, codec.Resets, codec.Ledgers, codec.Grants}
+	switch {
+	case ks.granted.Load():
+		return all
+	case ks.accounts.Load():
+		return all[:4]
+	}
+	return all[:1]
+}
 
 // lockAll locks all shards, in order.
 func (ks *Keyspace) lockAll() {
@@ -266,7 +285,10 @@ func (ks *Keyspace) Reset() {
 func (ks *Keyspace) resetKeys() {
 	ks.flush(0, codec.Overrides)
 	if ks.accounts.Swap(false) {
-		ks.flush(codec.Receipts, codec.Spaces-1)
+		ks.flush(codec.Receipts, codec.Grants-1)
+	}
+	if ks.granted.Swap(false) {
+		ks.flush(codec.Grants, codec.Spaces-1)
 	}
 	ks.receipts.until.Store(0)
 	ks.latest.Store(0)
@@ -450,7 +472,7 @@ func (ks *Keyspace) Stats(now int64) Stats {
 		for db, t := range sh.tables {
 			if t != nil && keys && db > codec.Overrides {
 				s.Changed += int64(t.Dirty())
-				if db >= codec.Ledgers {
+				if isLedgers(db) {
 					s.Histories += int64(t.CountLive(now))
 				}
 			} else if t != nil && keys {

@@ -88,12 +88,12 @@ func (f *Frozen) walk(max int, size func() int, put func(db uint8, key []byte, v
 		p := &f.tables[f.at]
 		var large codec.Large
 		showPut := func(key []byte, v *limit.Value) {
-			if !(p.db == codec.Overrides && isOrphan(f.owners, key, v, scratch)) && !large.Take(key, v) {
+			if !(hasOwner(p.db) && isOrphan(f.owners, key, v, scratch)) && !large.Take(key, v) {
 				put(p.db, key, v)
 			}
 		}
 		showSaved := func(key, value []byte) {
-			if p.db == codec.Overrides {
+			if hasOwner(p.db) {
 				if v, _, err := limit.DecodeValue(value); err == nil && isOrphan(f.owners, key, &v, scratch) {
 					return
 				}

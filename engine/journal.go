@@ -82,11 +82,8 @@ func (ks *Keyspace) journalFlush(first, last int) {
 	}
 	w := codec.EffectWriter{Dst: codec.BeginEffectsEntry(nil, 0)}
 	for db := first; db <= last; db++ {
-		w.Head(codec.EffectFlush, 0, uint8(db), nil)
-		if ks.accounts.Load() {
-			w.Head(codec.EffectFlush, 0, uint8(codec.Receipts+db), nil)
-			w.Head(codec.EffectFlush, 0, uint8(codec.Resets+db), nil)
-			w.Head(codec.EffectFlush, 0, uint8(codec.Ledgers+db), nil)
+		for _, base := range ks.databaseRanges() {
+			w.Head(codec.EffectFlush, 0, uint8(base+db), nil)
 		}
 	}
 	ks.emit(w.Dst)

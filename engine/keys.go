@@ -4,7 +4,6 @@ import (
 	"bytes"
 	"slices"
 
-	"github.com/stint-dev/stint/engine/internal/codec"
 	"github.com/stint-dev/stint/engine/internal/loans"
 	"github.com/stint-dev/stint/engine/limit"
 )
@@ -29,6 +28,9 @@ func (tx *Tx) StoredLimit(key []byte) (limit.Kind, limit.Params) {
 // Expiry returns when the key will be as new if nothing else is taken, unix ns. ok is false if it already is.
 func (tx *Tx) Expiry(key []byte) (at int64, ok bool) {
 	tx.b.find(tx, key, false)
+	if isLifetime(&tx.v) {
+		return Forever, true
+	}
 	return tx.v.Expiry(), tx.v.Kind != limit.None
 }
 
@@ -38,7 +40,7 @@ type Info struct {
 	Limit     limit.Params // of the last decision that consumed
 	Used      int64        // units, rounded up
 	Remaining int64        // units, rounded down; Used and Remaining add up to the limit
-	ResetMs   int64        // until the key is as new, rounded up
+	ResetMs   int64        // until the key is as new, rounded up; −1: never
 	Entries   int          // of a sliding log, without expired ones
 	Leases    int          // without expired ones
 	BanMs     int64        // until the end of a ban, rounded up; 0: no ban
@@ -72,7 +74,7 @@ func (tx *Tx) Inspect(key []byte) (Info, bool) {
 	}
 	if v.Ban > 0 {
 		i.BanMs = millis(v.Ban - tx.now)
-		i.ResetMs = max(i.ResetMs, i.BanMs)
+		i.ResetMs = longer(i.ResetMs, i.BanMs)
 	}
 	return i, true
 }
@@ -95,12 +97,14 @@ func (tx *Tx) Holders(key []byte, count int) []limit.Lease {
 	return all
 }
 
-// Delete removes key, which is then as new, and reports whether it held anything.
+// Delete removes key, which is then as new, and reports whether it held anything. The grants of a lifetime quota go
+// with its usage.
 func (tx *Tx) Delete(key []byte) bool {
+	hadBalance := tx.clearBalance(key)
 	tx.b.find(tx, key, false)
 	tx.b.forgetRefusals(tx)
 	if tx.v.Kind == limit.None {
-		return false
+		return hadBalance
 	}
 	tx.markReset(key)
 	tx.b.remove(tx, key)
@@ -137,7 +141,7 @@ func (tx *Tx) FlushDB() { tx.flush(int(tx.db), int(tx.db)) }
 // FlushAll removes all keys of all databases.
 func (tx *Tx) FlushAll() { tx.flush(0, Databases-1) }
 
-// flush replaces the tables of the databases from first to last, with their receipts and ledgers, at one instant.
+// flush replaces the tables of the databases from first to last, with their receipts, ledgers and grants, at one instant.
 func (tx *Tx) flush(first, last int) {
 	o, held := tx.b.(*Overlay)
 	if !held {
@@ -145,10 +149,7 @@ func (tx *Tx) flush(first, last int) {
 		tx.ks.lockAll()
 		defer tx.ks.unlockAll()
 	}
-	for _, base := range [...]int{0, codec.Receipts, codec.Resets, codec.Ledgers} {
-		if base > 0 && !tx.ks.accounts.Load() {
-			break
-		}
+	for _, base := range tx.ks.databaseRanges() {
 		if held {
 			o.flush(base+first, base+last)
 		} else {

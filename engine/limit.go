@@ -51,7 +51,7 @@ func (tx *Tx) limit(d *Decision, p *Policy, key []byte, cost int64, m limit.Mode
 		if err == nil && d.Result.Refused() {
 			d.Reason = ReasonQuota
 		}
-	} else if p.History > 0 {
+	} else if p.History > 0 || tx.mayHaveGrants(p) {
 		r := Request{Policy: p, Key: key, Cost: cost}
 		err = tx.decideRequest(&r, m)
 		*d = r.Decision
@@ -100,7 +100,7 @@ func mayLeadToBan(p *Policy, cost int64, m limit.Mode) bool {
 func (tx *Tx) requestUnder(q *request, p *Policy, cost int64, m limit.Mode, id []byte) {
 	switch {
 	case p.Kind <= limit.KindLeak:
-		q.Limit = tx.bucketUnder(p, cost, m)
+		q.Limit, q.Ceiling = tx.bucketUnder(p, cost, m), p.Ceiling
 	case p.Kind == limit.KindCalendar && tx.ahead > 0:
 		l, same := tx.calendarUnder(&p.Policy)
 		q.Limit, q.SameWindow = l.Params(), same
@@ -272,6 +272,7 @@ func (tx *Tx) limitAll(all []Request) (at int, err error) {
 	tx.resolve(all, limit.Peek)
 	tx.b.lockKeys(tx, all)
 	defer func() { tx.b.unlockKeys(tx) }() // lockKeys may have changed tx.b
+	tx.applyGrants(all, limit.Consume)
 	first, needy, need := -1, -1, int64(0)
 	for i := range all {
 		r := &all[i]
@@ -425,7 +426,8 @@ func (tx *Tx) countRefused(r *Request) {
 	tx.finish(r.Policy, r.Key, &r.Decision, r.Cost, limit.Consume)
 }
 
-// NamedKey appends the key under which a policy stores the state of key.
+// NamedKey appends the key under which a policy stores the state of key. All tiers share it.
 func NamedKey(dst []byte, name, key []byte) []byte {
+	name, _, _ = policy.CutTier(name)
 	return append(append(append(dst, name...), ':'), key...)
 }

@@ -2,12 +2,12 @@ package engine
 
 import (
 	"bytes"
-	"cmp"
 	"net/netip"
 	"slices"
 	"sync/atomic"
 
 	"github.com/stint-dev/stint/engine/caller"
+	"github.com/stint-dev/stint/engine/internal/layers"
 	"github.com/stint-dev/stint/engine/internal/statehash"
 	"github.com/stint-dev/stint/engine/policy"
 )
@@ -19,15 +19,7 @@ import (
 // SetNetworkOverride sets the override for all requests under p that come from a network or an address.
 // Errors are those of SetOverride.
 func (tx *Tx) SetNetworkOverride(p *Policy, n netip.Prefix, o Override) error {
-	known := p.HasNetworks(n)
-	if !known && tx.Level() < policy.RulesLevel {
-		return ErrLevel
-	}
-	if !known {
-		// First, so that a crash in between leaves no override that is listed but never looked up.
-		tx.editPolicies(func(s *policy.Set) bool { return s.Mark(p.Name, tx.now) > 0 && s.MarkNetwork(p.Name, n) })
-	}
-	return tx.SetOverride(p, policy.AppendNetwork([]byte(p.Name+":"), n), o)
+	return NetworkLayersOf(tx, p, n).Push(o, false)
 }
 
 // countAddressOverride counts the stored overrides of addresses and networks, by a hash of their policy's name. A
@@ -47,15 +39,20 @@ func (ks *Keyspace) addressOverridesOf(key []byte) (_ *atomic.Int32, rest []byte
 }
 
 // Applying returns the override that decides for a key of p, and the key under which that is stored: the key
-// itself, or that of an address or a network. under is nil if there is none.
+// itself, or that of an address or a network. under is nil if there is none. A block lasts as long as those directly
+// beneath it.
 func (tx *Tx) Applying(p *Policy, key []byte) (o Override, under []byte) {
-	_, under = tx.applying(p, key, false)
+	s, under := tx.applying(p, key, false)
 	if under == nil {
 		return o, nil
 	}
+	blockedUntil := s.BlockedUntil()
 	o, ok := tx.Override(p, under)
 	if !ok {
 		return o, nil
+	}
+	if o.Rule == policy.Block {
+		o.Until = max(o.Until, blockedUntil)
 	}
 	return o, bytes.Clone(under)
 }
@@ -63,20 +60,19 @@ func (tx *Tx) Applying(p *Policy, key []byte) (o Override, under []byte) {
 // CounterFor returns the key to decide on for a request from p.From. That is key, unless a network's limit with
 // another period applies and the key is not of that address alone. Callers elsewhere may share such a key, and
 // the faster limit would refill it for them. So the network gets a counter of its own: api:(10.0.0.0/8)alice.
+// A bucket with tiers keeps its tokens and not their share, so there any other limit would.
 func (tx *Tx) CounterFor(p *Policy, key []byte) []byte {
 	if !p.From.IsValid() {
 		return key
 	}
-	o, under := tx.applying(p, key, false)
-	if o.Rule != policy.OtherLimit || bytes.Equal(under, key) {
+	s, under := tx.applying(p, key, false)
+	if under == nil || s.Top().Rule.Decides() || bytes.Equal(under, key) {
 		return key
 	}
-	if o.Day != 0 {
-		o, _, _ = tx.findOverride(p, under, false) // without the key's billing day, which holds for all its callers
-	}
-	by := p.Policy
-	o.Apply(&by)
-	if by.Window(tx.now) == p.Window(tx.now) && by.Zone == p.Zone {
+	s.Day, s.Zone = 0, nil // the key's billing day holds for all its callers
+	by := *p
+	applyStack(&by, &s)
+	if p.Ceiling == 0 && by.Window(tx.now) == p.Window(tx.now) && by.Zone == p.Zone {
 		return key
 	}
 	name := bytes.IndexByte(key, ':') + 1
@@ -104,42 +100,79 @@ func withNetwork(key, network []byte) []byte {
 	return slices.Concat(key[:name], network, key[name:])
 }
 
-// applying is Applying without the note. under is valid until the next call. The key is the last one that was
-// found, but others may have been locked before it.
+// applying returns the layers that apply to a key, without notes, and the key under which the deciding ones are stored.
+// Both are valid until the next call. The key is the last one that was found, but others may have been locked before it.
 //
 // The caller's address is p.From, or else the key if that is one. The key's own override comes before that of
 // the address, but does not lift a block, unless it exempts one address of a blocked network. A billing day alone
-// comes before nothing: it only says in which month the address's override counts.
-func (tx *Tx) applying(p *Policy, key []byte, decide bool) (o Override, under []byte) {
+// comes before nothing: it only says in which month the address's override counts. The raises of an address or a
+// network apply to what it would get from the networks around it.
+func (tx *Tx) applying(p *Policy, key []byte, decide bool) (s layers.Stack, under []byte) {
 	if p.Overrides == 0 {
-		return o, nil
+		return s, nil
 	}
 	name := key[:bytes.IndexByte(key, ':')+1]
-	from, isAddress := policy.ParseNetwork(key[len(name):])
+	address, isAddress := policy.ParseNetwork(key[len(name):])
+	from := address
 	if p.From.IsValid() {
 		from = p.From
 	}
-	final := false
-	if from.IsValid() {
-		s := tx.scratch()
-		for n := range p.Networks(from) {
-			s.network = policy.AppendNetwork(append(s.network[:0], name...), n)
-			if found, _, ok := tx.findOverride(p, s.network, decide); ok {
-				o, under = found, s.network
-				final = o.Rule == policy.Block && (!isAddress || n.IsSingleIP() || n == from)
-				break
-			}
+	if !from.IsValid() {
+		s, _ = tx.findStack(p, key, decide)
+		if s.Empty() {
+			return s, nil
 		}
+		return s, key
 	}
-	own, _, ok := tx.findOverride(p, key, decide)
-	if o.Until <= tx.now { // the last lookup may have advanced the time
-		o, under = Override{}, nil
-	}
-	if ok && (under == nil || (!final && own.Rule != policy.SameLimit)) {
+	s, under, decidedBy := tx.stackOfNetworks(p, name, from, key, decide)
+	own, _ := tx.findStack(p, key, decide)
+	s.Prune(&p.Policy, tx.now) // the last lookup may have advanced the time
+	final := s.BlockedUntil() > 0 && (!isAddress || decidedBy.IsSingleIP() || decidedBy == from)
+	switch {
+	case !s.HasRule() && own.Empty():
+		return s, nil
+	case !s.HasRule():
+		return own, key
+	case !own.HasRule():
+	case final:
+		s.Layers = slices.Insert(s.Layers, 0, own.Layers...)
+	case own.OnlyRaises() && address == from:
+		s.Layers = append(s.Layers, own.Layers...)
+		if !s.Top().Rule.Decides() {
+			under = key
+		}
+	default:
 		return own, key
 	}
-	if own.Day != 0 { // also under a block, for a cost that is forced past it
-		o.Day, o.Zone = own.Day, cmp.Or(own.Zone, o.Zone)
+	tx.scratch().applied = s.Layers
+	s.Day, s.Zone = own.Day, own.Zone // also under a block, for a cost that is forced past it
+	return s, under
+}
+
+// stackOfNetworks returns the layers of the narrowest network around from that has more than raises, which is decidedBy,
+// and above them the raises of narrower ones. under is the key of the layer that applies. The record under except is
+// left out.
+func (tx *Tx) stackOfNetworks(p *Policy, name []byte, from netip.Prefix, except []byte, decide bool) (s layers.Stack, under []byte, decidedBy netip.Prefix) {
+	room := tx.scratch()
+	s.Layers = room.applied[:0]
+	for n := range p.Networks(from) {
+		room.lookup = policy.AppendNetwork(append(room.lookup[:0], name...), n)
+		if bytes.Equal(room.lookup, except) {
+			continue
+		}
+		found, _ := tx.findStack(p, room.lookup, decide)
+		if !found.HasRule() {
+			continue
+		}
+		if under == nil || found.Top().Rule.Decides() {
+			room.network = append(room.network[:0], room.lookup...)
+			under = room.network
+		}
+		s.Layers = slices.Insert(s.Layers, 0, found.Layers...)
+		room.applied = s.Layers
+		if !found.OnlyRaises() {
+			return s, under, n
+		}
 	}
-	return o, under
+	return s, under, decidedBy
 }

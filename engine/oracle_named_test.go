@@ -17,14 +17,14 @@ type oracle struct {
 	named    map[string]policy.Policy
 	file     PolicyFile
 
-	overrides map[string]Override // by policy and key
+	overrides map[string][]Override // by policy and key, the newest first
 }
 
 // struck are the refusals of a key in the window of a policy that bans.
 type struck struct{ period, window, n int64 }
 
 func newOracle() *oracle {
-	return &oracle{keys: map[string]*holding{}, refusals: map[string]struck{}, named: map[string]policy.Policy{}, overrides: map[string]Override{}}
+	return &oracle{keys: map[string]*holding{}, refusals: map[string]struck{}, named: map[string]policy.Policy{}, overrides: map[string][]Override{}}
 }
 
 // find is what a key holds, nil if it is as new.
@@ -167,14 +167,53 @@ func shadow(p *policy.Policy, d *Decision, cost int64, m limit.Mode) {
 	}
 }
 
-// overrideOf is the override of a key. One whose limit is none of the policy's algorithm does not count for now.
-func (o *oracle) overrideOf(key string) Override {
+// overridesOf are those of a key that last beyond a time. One whose limit is none of the policy's algorithm does not count for now.
+func (o *oracle) overridesOf(key string, t int64) (all []Override) {
 	name, _, _ := strings.Cut(key, ":")
-	x := o.overrides[key]
-	if own := (policy.Policy{Kind: o.named[name].Kind, Limit: x.Limit, Zone: x.Zone, Scale: 100}); x.Rule == policy.OtherLimit && own.Check() != nil {
-		return Override{}
+	for _, x := range o.overrides[key] {
+		own := policy.Policy{Kind: o.named[name].Kind, Limit: x.Limit, Zone: x.Zone, Scale: 100}
+		if x.Until > t && (x.Rule != policy.OtherLimit || own.Check() == nil) {
+			all = append(all, x)
+		}
 	}
-	return x
+	return all
+}
+
+// overrideOf is the one that applies.
+func (o *oracle) overrideOf(key string) Override {
+	return append(o.overridesOf(key, o.now), Override{})[0]
+}
+
+// setOverride keeps what x only covers.
+func (o *oracle) setOverride(key string, x Override) {
+	all := []Override{x}
+	for _, old := range o.overridesOf(key, o.now) {
+		sameSort := (old.Rule == policy.Block) == (x.Rule == policy.Block)
+		replaced := (sameSort && old.Until != Forever) || (x.Until == Forever && (sameSort || x.Rule != policy.Block))
+		if !replaced {
+			all = append(all, old)
+		}
+	}
+	o.overrides[key] = all
+}
+
+// beneathBlocks is the override of a key without its blocks.
+func (o *oracle) beneathBlocks(key string) Override {
+	for _, x := range o.overridesOf(key, o.now) {
+		if x.Rule != policy.Block {
+			return x
+		}
+	}
+	return Override{}
+}
+
+// blockedUntil is when the last of the blocks ends that follow one another.
+func (o *oracle) blockedUntil(key string) int64 {
+	until := o.now
+	for all := o.overridesOf(key, until); len(all) > 0 && all[0].Rule == policy.Block; all = o.overridesOf(key, until) {
+		until = all[0].Until
+	}
+	return until
 }
 
 // override is the answer that an override of the key has, nil if it has none, and else the policy
@@ -184,6 +223,11 @@ func (o *oracle) override(p *policy.Policy, key string, cost int64, m limit.Mode
 	x := o.overrideOf(name)
 	if p.Name == "" || x.Until <= o.now {
 		return p, nil
+	}
+	if beneath := o.beneathBlocks(name); x.Rule == policy.Block && m == limit.Force && beneath.Rule == policy.OtherLimit {
+		x = beneath
+	} else if x.Rule == policy.Block {
+		x.Until = o.blockedUntil(name)
 	}
 	d := Decision{Result: limit.Result{Limit: admits(p)}}
 	switch x.Rule {

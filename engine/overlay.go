@@ -96,7 +96,7 @@ const (
 	receiptEffectBytes = 8 // by which the numbers of a receipt can exceed effectBytes
 
 	// The size of the effect of a policy, and of the one that names the policies file.
-	policyEffectBytes = 200 + calendar.MaxName
+	policyEffectBytes = 220 + calendar.MaxName
 )
 
 // NewOverlay makes an empty overlay.
@@ -125,10 +125,10 @@ func (o *Overlay) Decisions() int { return len(o.counted.Decisions) }
 // Size is the most bytes that Append can write.
 func (o *Overlay) Size() int { return o.size }
 
-// ChangesPolicies reports whether a policy or an override was changed since Begin.
+// ChangesPolicies reports whether a policy, an override or a grant was changed since Begin.
 func (o *Overlay) ChangesPolicies() bool {
 	for i := range o.held {
-		if o.held[i].written && o.keys.db(i) == codec.Overrides {
+		if o.held[i].written && hasOwner(o.keys.db(i)) {
 			return true
 		}
 	}
@@ -313,7 +313,7 @@ func (o *Overlay) startEmpty() { o.found = false }
 func (o *Overlay) afford(tx *Tx, key []byte, k limit.Kind, object, effect int) error {
 	if tx.db > codec.Overrides {
 		o.size += receiptEffectBytes
-		return nil // receipts and ledgers are checked before the counter is charged
+		return nil // receipts, ledgers and grants are checked before anything changes
 	}
 	if k.Level() > o.Level {
 		return ErrLevel
@@ -410,7 +410,7 @@ func (o *Overlay) editPolicies(change func(s *policy.Set) bool) {
 	o.edited = c
 	o.needAll()
 	o.writes++
-	o.size += c.Edits() * policyEffectBytes
+	o.size += c.Edits()*policyEffectBytes + c.TierBytes()
 }
 
 func (o *Overlay) release() {}

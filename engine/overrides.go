@@ -2,124 +2,51 @@ package engine
 
 import (
 	"bytes"
+	"cmp"
 	"slices"
 
 	"github.com/stint-dev/stint/engine/data"
 	"github.com/stint-dev/stint/engine/internal/codec"
+	"github.com/stint-dev/stint/engine/internal/layers"
 	"github.com/stint-dev/stint/engine/limit"
 	"github.com/stint-dev/stint/engine/policy"
-	"github.com/stint-dev/stint/engine/slot"
 )
 
-// An override is stored as a Redis string, under the name of its key, in a database that clients cannot
-// select. So it expires, is saved and is replicated like any other key. The same name also means the same
-// shard, so a decision that looks for an override has already locked it.
+// The overrides of a key are one record under its name, in a database that clients cannot select. So they expire, are
+// saved and are replicated like any other key. The same name also means the same shard, so a decision that looks for
+// them has already locked it. A single override is a Redis string, which older releases can read; several, or a raise,
+// are a layers.Record.
 //
-// Each override has the mark of its policy. Deleting the policy removes the mark, which ends all its
+// Each record has the mark of its policy. Deleting the policy removes the mark, which ends all its
 // overrides at that instant. Their memory is freed later.
 
 // Override is an exception for one key of a policy.
 type Override = policy.Override
 
-// SetOverride sets the exception for a key of p, which must have a name. Errors: ErrOOM, ErrKey, ErrLevel,
-// ErrCatalog. After an error nothing has changed.
-//
-// If o has no billing day, the key keeps the one that it has, with the time zone of that. If o has nothing but a day,
-// the key keeps its limit, exemption or block: see Override.After.
+// SetOverride is Layers.Push for an override that may cover a block.
 func (tx *Tx) SetOverride(p *Policy, key []byte, o Override) error {
-	if err := tx.canRead(limit.KindData); err != nil {
-		return err
-	}
-	var old Override
-	if p.HasDays() || o.Day != 0 {
-		old, _ = tx.Override(p, key)
-	}
-	return tx.replaceOverride(p, key, old, o.After(old))
+	return LayersOf(tx, p, key).Push(o, false)
 }
 
-// replaceOverride stores o as it is. old matters for its billing day only.
-func (tx *Tx) replaceOverride(p *Policy, key []byte, old, o Override) error {
-	if !tx.hasCatalog() && (p.Overrides == 0 || (o.Day != 0 && !p.HasDays())) {
-		return ErrCatalog
-	}
-	expiry := o.Until
-	if o.Day != 0 {
-		if err := tx.markDays(p); err != nil {
-			return err
-		}
-		expiry = Forever
-	}
-	mark := p.Overrides
-	if mark == 0 {
-		tx.editPolicies(func(s *policy.Set) bool { mark = s.Mark(p.Name, tx.now); return mark > 0 })
-	}
-	if mark == 0 {
-		return nil // the policy was deleted meanwhile, and the override would be too
-	}
-	switch {
-	case tx.preparing:
-		return nil
-	case tx.owns != nil && !InCatalog(codec.Overrides, key) && !tx.owns.Slots.Has(slot.Of(key)):
-		return ErrCatalog // it was routed under a name that a new policy has taken since
-	}
-	db := tx.db
-	tx.Select(codec.Overrides)
-	err := tx.Set(key, o.Append(nil, mark), expiry)
-	tx.Select(db)
-	if err == nil && o.Day != 0 && (o.Day != old.Day || o.Zone != old.Zone) {
-		tx.moveMonth(p, key, old.Day, &o)
-	}
-	return err
-}
-
-// DeleteOverride ends the exception for a key of p, with its billing day, and reports whether there was one.
+// DeleteOverride ends all overrides of a key of p, with its billing day, and reports whether there were any.
 func (tx *Tx) DeleteOverride(p *Policy, key []byte) bool {
-	old, _, ok := tx.findOverride(p, key, true)
-	if !ok && !tx.foundDormant(p) {
-		return false
-	}
-	db := tx.db
-	tx.Select(codec.Overrides)
-	tx.b.find(tx, key, true)
-	tx.b.remove(tx, key)
-	tx.Select(db)
-	if old.Day != 0 {
-		tx.moveMonth(p, key, old.Day, &Override{})
-	}
-	return true
+	found, _ := LayersOf(tx, p, key).End(Ending{}) // nothing is left to store
+	return found
 }
 
-// foundDormant reports whether findOverride has found an override of p with a limit of another algorithm. It would
-// apply again if that algorithm came back.
-func (tx *Tx) foundDormant(p *Policy) bool {
-	d, ok := tx.v.Object.(*data.Object)
-	if p.Overrides == 0 || !ok || d.Type() != data.String {
-		return false
-	}
-	v := &tx.scratch().value
-	d.Open(v)
-	return p.Owns(v.Text())
-}
-
-// EndOverride ends the limit, exemption or block of a key of p, and reports whether there was one. A billing day
+// EndOverride ends the limits, exemptions and blocks of a key of p, and reports whether there were any. A billing day
 // stays. Errors are those of SetOverride.
 func (tx *Tx) EndOverride(p *Policy, key []byte) (bool, error) {
-	old, _, ok := tx.findOverride(p, key, true)
-	switch {
-	case !ok || old.Rule == policy.SameLimit:
-		return false, nil
-	case old.Day == 0:
-		return tx.DeleteOverride(p, key), nil
-	}
-	err := tx.replaceOverride(p, key, old, old.OnlyDay())
-	return err == nil, err
+	return LayersOf(tx, p, key).End(Ending{KeepDay: true})
 }
 
-// Override returns the exception for a key of p, and whether there is one.
+// Override returns the override of a key of p that covers its others, and whether there is one.
 func (tx *Tx) Override(p *Policy, key []byte) (Override, bool) {
-	o, note, ok := tx.findOverride(p, key, false)
-	o.Note = string(note)
-	return o, ok
+	s := tx.readStack(p, key, false)
+	if s.Empty() {
+		return Override{}, false
+	}
+	return s.Top(), true
 }
 
 // Overrides returns the keys that have an exception and begin with prefix, sorted. It walks over the exceptions of
@@ -131,8 +58,13 @@ func (tx *Tx) Overrides(prefix []byte) (keys [][]byte) {
 // OverridesFunc is Overrides for the keys that match, which must not keep its argument or use tx. Only those
 // keys are allocated and sorted. Outside a transaction, no shard is locked while match runs.
 func (tx *Tx) OverridesFunc(match func(key []byte) bool) (keys [][]byte) {
+	return tx.keysIn(codec.Overrides, match)
+}
+
+// keysIn is OverridesFunc for any database.
+func (tx *Tx) keysIn(db uint8, match func(key []byte) bool) (keys [][]byte) {
 	defer tx.Select(tx.db)
-	tx.Select(codec.Overrides)
+	tx.Select(db)
 	var seen []byte // the keys of one step, end to end
 	var ends []int
 	for cursor := uint64(0); ; {
@@ -163,10 +95,21 @@ func (tx *Tx) ScanOverrides(cursor uint64, count int, f func(key []byte)) (next 
 	return tx.Scan(cursor, count, func(key []byte, _ string) { f(key) })
 }
 
-// findOverride is Override, with the note still valid until the next call only. decide is that of find.
-func (tx *Tx) findOverride(p *Policy, key []byte, decide bool) (o Override, note []byte, ok bool) {
+// readStack returns a copy of the overrides of a key, with their notes. decide is that of find.
+func (tx *Tx) readStack(p *Policy, key []byte, decide bool) layers.Stack {
+	s, note := tx.findStack(p, key, decide)
+	s.Layers = slices.Clone(s.Layers)
+	if len(s.Layers) == 1 && note != nil {
+		s.Layers[0].Note = string(note)
+	}
+	return s
+}
+
+// findStack is readStack without allocating, so its results are valid until the next call. A single override has its
+// note apart.
+func (tx *Tx) findStack(p *Policy, key []byte, decide bool) (s layers.Stack, note []byte) {
 	if p.Overrides == 0 {
-		return o, nil, false
+		return s, nil
 	}
 	db := tx.db
 	tx.db = codec.Overrides
@@ -175,63 +118,96 @@ func (tx *Tx) findOverride(p *Policy, key []byte, decide bool) (o Override, note
 	if a := &tx.direct.ahead; a.held > 0 {
 		a.next-- // the key was announced for the decision
 	}
-	d, ok := tx.v.Object.(*data.Object)
-	if !ok || d.Type() != data.String {
-		return o, nil, false
+	if tx.v.Object == nil {
+		return s, nil
 	}
-	v := &tx.scratch().value
-	d.Open(v)
-	note, ok = o.Decode(v.Text(), &p.Policy)
-	switch {
-	case !ok:
-		return Override{}, nil, false
-	case o.Day == 0:
-		o.Until = tx.v.Expiry()
-	case o.Until <= tx.now:
-		return o.OnlyDay(), nil, true
+	room := tx.scratch()
+	switch record := tx.v.Object.(type) {
+	case *layers.Record:
+		if record.Mark != p.Overrides {
+			return s, nil
+		}
+		s = record.Stack
+		s.Layers = append(room.found[:0], s.Layers...)
+	case *data.Object:
+		if record.Type() != data.String {
+			return s, nil
+		}
+		record.Open(&room.value)
+		var o Override
+		var ok bool
+		note, ok = o.Decode(room.value.Text(), &p.Policy)
+		if !ok {
+			return s, nil
+		}
+		if o.Day == 0 {
+			o.Until = tx.v.Expiry()
+		}
+		s = layers.Of(o, room.found)
 	}
-	return o, note, true
+	room.found = s.Layers
+	s.Prune(&p.Policy, tx.now)
+	return s, note
 }
 
-// Holding returns the policy that applies to a key of p: with the limit and the billing day of its override, if
-// there is one.
+// Holding returns the policy that applies to a key of p: with the limit and the billing day of its overrides, and with
+// its grants. Of a key that is blocked or exempt, that is the limit beneath.
 func (tx *Tx) Holding(p *Policy, key []byte) *Policy {
-	o, under := tx.applying(p, key, false)
-	if under == nil || (o.Rule.Decides() && o.Day == 0) {
+	if p.Usual == nil {
 		return p
 	}
+	s, under := tx.applying(p, key, false)
 	by := *p.Usual
-	if o.Rule.Decides() {
+	decides := under != nil && s.Top().Rule.Decides()
+	if decides {
 		by = *p // a decision under it must still find the override
 	}
-	o.Apply(&by.Policy)
-	return &by
+	applyStack(&by, &s)
+	by.Limit.A = withGrants(by.Limit.A, tx.grantedUnits(p, key, limit.Peek))
+	unchanged := by.Limit == p.Limit && by.Day == p.Day && by.Zone == p.Zone
+	if unchanged && (under == nil || decides) {
+		return p
+	}
+	return new(by)
 }
 
-// override answers a request if the override of its key decides it; then decided is true. Otherwise it
+// applyStack gives p the limit, the time zone and the billing day that a key has under a stack, apart from its blocks.
+func applyStack(p *Policy, s *layers.Stack) (exempt bool) {
+	e := s.Effect(p.Kind, p.Limit)
+	if p.Ceiling > 0 {
+		const anyRate = limit.MaxUnits // only the capacity matters, and a slow rate would bound that
+		highest := s.Effect(p.Kind, limit.Params{A: p.Ceiling, B: anyRate, C: 1})
+		p.Ceiling = max(p.Ceiling, highest.Limit.A)
+	}
+	p.Limit, p.Zone, p.Day = e.Limit, cmp.Or(e.Zone, p.Zone), cmp.Or(s.Day, p.Day)
+	return e.Exempt
+}
+
+// override answers a request if an override of its key decides it; then decided is true. Otherwise it
 // returns the policy to use, which is valid until the next call.
 func (tx *Tx) override(d *Decision, p *Policy, key []byte, cost int64, m limit.Mode) (by *Policy, decided bool) {
-	o, under := tx.applying(p, key, true)
-	switch {
-	case under == nil:
+	s, under := tx.applying(p, key, true)
+	if under == nil {
 		return p.Usual, false
-	case !o.Rule.Decides(), o.Rule == policy.Block && m == limit.Force: // a forced cost has already occurred
-		by = &tx.scratch().policy
-		*by = *p.Usual
-		o.Apply(&by.Policy)
-		return by, false
-	case o.Rule == policy.Open:
-		d.Result = limit.Result{Allowed: 1, Limit: p.Admits(), Remaining: p.Admits()}
-		d.Reason = ReasonExempt
-		if m == limit.AtMost {
-			d.Allowed = cost
-		}
-	default:
+	}
+	until := s.BlockedUntil()
+	if until > 0 && m != limit.Force { // a forced cost has already occurred
 		d.Result, d.Reason = limit.Result{Limit: p.Admits(), WaitMs: -1, ResetMs: -1}, ReasonBlocked
-		if o.Until < Forever {
-			d.WaitMs = millis(o.Until - tx.now)
+		if until < Forever {
+			d.WaitMs = millis(until - tx.now)
 			d.ResetMs = d.WaitMs
 		}
+		return p, true
+	}
+	by = &tx.scratch().policy
+	*by = *p.Usual
+	exempt := applyStack(by, &s)
+	if !exempt || until > 0 {
+		return by, false
+	}
+	d.Result, d.Reason = limit.Result{Allowed: 1, Limit: p.Admits(), Remaining: p.Admits()}, ReasonExempt
+	if m == limit.AtMost {
+		d.Allowed = cost
 	}
 	return p, true
 }

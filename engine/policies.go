@@ -76,7 +76,7 @@ func (tx *Tx) PolicyFile() PolicyFile { return tx.b.policies().File() }
 
 // SetPolicy stores a policy, which must have a name and have passed Check, and replaces the one with that
 // name. It takes effect at once. Keys are converted at their next decision. Errors: ErrPolicies, ErrLevel,
-// ErrCatalog.
+// ErrCatalog, and that of policy.CheckEdit.
 func (tx *Tx) SetPolicy(p policy.Policy) (err error) {
 	if p.Level() > tx.Level() {
 		return ErrLevel
@@ -84,8 +84,28 @@ func (tx *Tx) SetPolicy(p policy.Policy) (err error) {
 	if !tx.hasCatalog() {
 		return ErrCatalog
 	}
-	tx.editPolicies(func(s *policy.Set) bool { err = s.Put(p); return err == nil })
+	tx.editPolicies(func(s *policy.Set) bool {
+		err = checkEdits(s, p)
+		if err == nil {
+			err = s.Put(p)
+		}
+		return err == nil
+	})
 	return err
+}
+
+// checkEdits is policy.CheckEdit for those of all that s has already.
+func checkEdits(s *policy.Set, all ...policy.Policy) error {
+	for i := range all {
+		old := s.Get([]byte(all[i].Name))
+		if old == nil {
+			continue
+		}
+		if err := policy.CheckEdit(&old.Policy, &all[i]); err != nil {
+			return err
+		}
+	}
+	return nil
 }
 
 // Level is the highest FormatLevel that the transaction may write: see Overlay.Level.
@@ -117,7 +137,13 @@ func (tx *Tx) ApplyPolicies(all []policy.Policy, from PolicyFile) (applied bool,
 			return false, ErrLevel
 		}
 	}
-	tx.editPolicies(func(s *policy.Set) bool { applied, err = s.Apply(all, from); return applied })
+	tx.editPolicies(func(s *policy.Set) bool {
+		err = checkEdits(s, all...)
+		if err == nil {
+			applied, err = s.Apply(all, from)
+		}
+		return applied
+	})
 	return applied, err
 }
 

@@ -7,16 +7,19 @@ import (
 
 	"github.com/stint-dev/stint/engine/data"
 	"github.com/stint-dev/stint/engine/internal/codec"
+	"github.com/stint-dev/stint/engine/internal/grants"
+	"github.com/stint-dev/stint/engine/internal/layers"
 	"github.com/stint-dev/stint/engine/limit"
 	"github.com/stint-dev/stint/engine/policy"
 )
 
-// reaper frees orphans: overrides whose policy no longer has their mark. No decision sees them, and a new override
+// reaper frees orphans: overrides and grants whose policy no longer has their mark. No decision sees them, and a new one
 // replaces one as a whole, so each node may free them at its own pace, as it does expired keys.
 type reaper struct {
 	mu      sync.Mutex // taken before the lock of a stripe
 	walking bool
 	stripe  int
+	db      uint8
 	cursor  uint64
 }
 
@@ -28,7 +31,7 @@ const (
 )
 
 // restart begins a new walk. The caller holds mu.
-func (r *reaper) restart() { r.walking, r.stripe, r.cursor = true, 0, 0 }
+func (r *reaper) restart() { r.walking, r.stripe, r.db, r.cursor = true, 0, codec.Overrides, 0 }
 
 // dropOverrides begins to free overrides, if next has ended any that were valid under old. No stripe may be locked.
 func (ks *Keyspace) dropOverrides(old, next *policy.Set) {
@@ -48,7 +51,7 @@ func (ks *Keyspace) reap(steps int) (more bool) {
 	for r.walking && steps > 0 {
 		sh, done := &ks.shards[r.stripe], true
 		sh.mu.Lock()
-		if t := sh.tables[codec.Overrides]; t != nil {
+		if t := sh.tables[r.db]; t != nil {
 			set, scratch := ks.policies.Load(), new(data.Value)
 			var orphans [][]byte
 			r.cursor, done = t.Scan(r.cursor, reapSlots, func(key []byte, v *limit.Value) {
@@ -65,20 +68,41 @@ func (ks *Keyspace) reap(steps int) (more bool) {
 		}
 		sh.mu.Unlock()
 		if done {
-			r.stripe, r.cursor = r.stripe+1, 0
-			r.walking = r.stripe < len(ks.shards)
+			r.nextTable(len(ks.shards))
 		}
 	}
 	return r.walking
 }
 
+func (r *reaper) nextTable(stripes int) {
+	r.db, r.cursor = max(r.db+1, codec.Grants), 0
+	if r.db == codec.Spaces {
+		r.stripe, r.db = r.stripe+1, codec.Overrides
+		r.walking = r.stripe < stripes
+	}
+}
+
+// hasOwner reports whether the records of a database have the mark of a policy.
+func hasOwner(db uint8) bool { return db == codec.Overrides || db >= codec.Grants }
+
 func isOrphan(set *policy.Set, key []byte, v *limit.Value, scratch *data.Value) bool {
 	name, _, _ := bytes.Cut(key, []byte(":"))
-	d, ok := v.Object.(*data.Object)
 	p := cmp.Or(set.Get(name), set.Retired(name))
-	if !ok || d.Type() != data.String || p == nil {
-		return true
+	return p == nil || !isOwnedBy(p, v, scratch)
+}
+
+// isOwnedBy reports whether a record has the mark of p.
+func isOwnedBy(p *Policy, v *limit.Value, scratch *data.Value) bool {
+	switch record := v.Object.(type) {
+	case *layers.Record:
+		return record.Mark == p.Overrides
+	case *grants.Account:
+		return record.Mark == p.Overrides
+	case *data.Object:
+		if record.Type() == data.String {
+			record.Open(scratch)
+			return p.Owns(scratch.Text())
+		}
 	}
-	d.Open(scratch)
-	return !p.Owns(scratch.Text())
+	return false
 }

@@ -28,6 +28,7 @@ type Request struct {
 	inline  bool // see DecideInline
 	inPlace bool // the counter is a bucket that the policy can charge without a conversion
 	receipt receipt.Name
+	stored  *Policy // the Policy before its override was applied, if the key may have grants
 }
 
 // mayHaveReceipt reports whether the request is looked up among the receipts.
@@ -86,6 +87,9 @@ func (tx *Tx) decideOne(one []Request, m limit.Mode) (err error) {
 	tx.b.lockKeys(tx, one)
 	defer func() { tx.b.unlockKeys(tx) }() // lockKeys may have changed tx.b
 	r := &one[0]
+	if r.stored != nil {
+		tx.applyGrants(one, m)
+	}
 	if repeat, err := tx.answerFromReceipt(r, m); repeat || err != nil {
 		return err
 	}
@@ -156,8 +160,11 @@ func (tx *Tx) resolve(all []Request, m limit.Mode) {
 			continue
 		}
 		by, decided := tx.override(&r.Decision, r.Policy, r.Key, r.Cost, m)
+		if !decided && tx.mayHaveGrants(r.Policy) {
+			r.stored = r.Policy
+		}
 		if decided && by.History > 0 {
-			by = tx.Holding(by, r.Key) // for the key's billing day
+			by = tx.Holding(by, r.Key) // for the key's billing day and limit
 		} else if !decided && by != r.Policy.Usual && len(all) > 1 {
 			own := *by
 			by = &own

@@ -25,7 +25,7 @@ func (tx *Tx) markReset(key []byte) {
 // refundableUntil returns until when a receipt may take units off the value that was found, unix ns, or 0.
 func (tx *Tx) refundableUntil() int64 {
 	switch tx.v.Kind {
-	case limit.None, limit.KindNumber, limit.KindData, limit.KindLeases:
+	case limit.None, limit.KindNumber, limit.KindData, limit.KindLeases, limit.KindLayers:
 		return 0
 	}
 	if until := tx.ks.receipts.until.Load(); until > tx.now {
@@ -35,8 +35,8 @@ func (tx *Tx) refundableUntil() int64 {
 }
 
 // markForConversion returns how long a mark must live if the value that was found gets another algorithm or limit, unix
-// ns, or 0 if it keeps all units for at least as long as before.
-func (tx *Tx) markForConversion(k limit.Kind, to limit.Params) (until int64) {
+// ns, or 0 if it keeps all units for at least as long as before. ceiling is that of limit.Request.
+func (tx *Tx) markForConversion(k limit.Kind, to limit.Params, ceiling int64) (until int64) {
 	until = tx.refundableUntil()
 	if until == 0 || tx.v.Kind.Algorithm() != k {
 		return until
@@ -49,6 +49,9 @@ func (tx *Tx) markForConversion(k limit.Kind, to limit.Params) (until int64) {
 		keeps = to.C >= min(until, from.C) && limit.CalendarLimitOf(to).Convert(1, limit.CalendarLimitOf(from), tx.now) == 1
 	default:
 		keeps = limitconflict.Window(k, to) >= limitconflict.Window(k, from)
+		if ceiling > 0 { // the bucket keeps its tokens, and not their share
+			keeps = from.A <= ceiling && !limit.BucketLimitOf(to).Faster(limit.BucketLimitOf(from))
+		}
 	}
 	if keeps {
 		return 0

@@ -186,7 +186,10 @@ func (tx *Tx) giveBack(key []byte, r *receipt.Receipt, units int64) error {
 		old := limit.BucketLimitOf(r.Limit)
 		alone, _ := old.Decide(limit.Bucket{}, r.Taken, limit.Force, r.At)
 		left := max(old.Capacity-old.Look(alone, tx.now).Remaining-min(of.Age, 1), 0)
-		units, of.Age = shrunk(min(units, left), is.A, old.Capacity), 0
+		units, of.Age = min(units, left), 0
+		if !tx.countsUnderTiers(key) {
+			units = shrunk(units, is.A, old.Capacity)
+		}
 	}
 	_, err := tx.refund(key, units, of)
 	return err
@@ -205,7 +208,7 @@ func shrunk(units, to, from int64) int64 {
 // charge changes the counter that was found as q says. It is no decision, so nothing counts it.
 func (tx *Tx) charge(key []byte, q *request) (err error) {
 	var r limit.Result
-	store, mark := false, tx.markForConversion(q.Kind, q.Limit)
+	store, mark := false, tx.markForConversion(q.Kind, q.Limit, q.Ceiling)
 	if v := &tx.v; v.Kind.Algorithm() != q.Kind && v.Kind != limit.None {
 		r, err = tx.decideOther(key, q)
 	} else if v.Kind == limit.KindLoans {

@@ -7,6 +7,8 @@ import (
 
 	"github.com/stint-dev/stint/engine/data"
 	"github.com/stint-dev/stint/engine/internal/codec"
+	"github.com/stint-dev/stint/engine/internal/grants"
+	"github.com/stint-dev/stint/engine/internal/layers"
 	"github.com/stint-dev/stint/engine/internal/loans"
 	"github.com/stint-dev/stint/engine/internal/receipt"
 	"github.com/stint-dev/stint/engine/internal/usagehistory"
@@ -92,6 +94,10 @@ func (s shift) value(db uint8, v *limit.Value) {
 		l := v.Object.(*usagehistory.Ledger)
 		l.Shift(func(t int64) int64 { return min(s.at(t), limit.MaxBan) })
 		l.Rewind(s.to + 24*60*minuteNs) // a period that begins within a day can wait for the clock
+	case limit.KindLayers:
+		v.Object.(*layers.Record).Shift(s.at)
+	case limit.KindGrants:
+		v.Object.(*grants.Account).Shift(s.window, s.at)
 	case limit.KindReceipt:
 		r := receipt.Of(v)
 		s.receipt(&r)
@@ -130,6 +136,9 @@ func (s shift) value(db uint8, v *limit.Value) {
 
 // window moves the bounds of a calendar window.
 func (s shift) window(l *limit.Params) {
+	if l.C == limit.LifetimeEnd {
+		return
+	}
 	l.B, l.C = s.at(l.B)/secondNs*secondNs, (max(s.at(l.C), 1)+secondNs-1)/secondNs*secondNs
 }
 

@@ -15,7 +15,7 @@ import (
 // This file is for a keyspace that has only some of the hash slots of a cluster, and exchanges them with others.
 
 // ErrCatalog: the policies would have to change, which only the shard with the catalog does. Nothing was changed.
-var ErrCatalog = errors.New("the first shard has not prepared this policy for such an override: send OVERRIDE SET outside of scripts and transactions")
+var ErrCatalog = errors.New("the first shard has not prepared this policy for such an override or grant: send the first one outside of scripts and transactions")
 
 // Confine tells the transaction what its keyspace owns; nil: everything. Walks then skip other keys, and policies are
 // not changed without the catalog. The caller must keep commands on other keys away.
@@ -52,9 +52,24 @@ func SlotOf(db uint8, key []byte) uint16 {
 	return slot.Of(key)
 }
 
-// IsAccount reports whether a database of Walk or Change is one of the hidden ones of receipts, reset marks and
-// histories. They need policy.ReceiptsLevel, and their records are no keys to a user.
+// IsAccount reports whether a database of Walk or Change is one of the hidden ones of receipts, reset marks,
+// histories and grants. They need at least policy.ReceiptsLevel, and their records are no keys to a user.
 func IsAccount(db uint8) bool { return db > codec.Overrides }
+
+// LevelOf returns the FormatLevel that another keyspace needs for a key as Walk shows it.
+func (ks *Keyspace) LevelOf(db uint8, key []byte) int {
+	var w codec.Written
+	w.Count(db)
+	hash := ks.hash(key)
+	sh := ks.shardOf(hash)
+	sh.mu.Lock()
+	defer sh.mu.Unlock()
+	var v limit.Value
+	if t := sh.tables[db]; t != nil {
+		t.Get(hash, key, &v)
+	}
+	return max(w.Level, v.Level())
+}
 
 // walkOwned scans the selected database if it may have keys of other slots, and reports whether it has.
 func (tx *Tx) walkOwned(f func(key []byte, typeName string)) bool {

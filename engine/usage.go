@@ -203,10 +203,10 @@ type Usage struct {
 // CalendarNow is the time that calendar windows and periods go by, unix ns of the wall clock.
 func (tx *Tx) CalendarNow() int64 { return tx.now - tx.calendarShift() }
 
-// Usage sets u to the usage of a key, with its override's limit and billing day, and reuses the memory of u.Past. p
-// must be a calendar window. Without History, the counter alone tells the current period.
+// Usage sets u to the usage of a key, with the limit and the billing day of LastChecked, and reuses the memory of
+// u.Past. p must be a calendar window. Without History, the counter alone tells the current period.
 func (tx *Tx) Usage(p *Policy, key []byte, u *Usage) {
-	p = tx.Holding(p, key)
+	p, _ = tx.LastChecked(p, key)
 	var l usagehistory.Ledger
 	if p.History > 0 {
 		l = tx.ledgerOf(key)
@@ -225,7 +225,8 @@ func (tx *Tx) Usage(p *Policy, key []byte, u *Usage) {
 
 // NeedsBackfill reports whether Backfill would change the history of a key.
 func (tx *Tx) NeedsBackfill(p *Policy, key []byte) bool {
-	_, changed := tx.backfilled(tx.Holding(p, key), key)
+	p, _ = tx.LastChecked(p, key)
+	_, changed := tx.backfilled(p, key)
 	return changed
 }
 
@@ -236,7 +237,7 @@ func (tx *Tx) Backfill(p *Policy, key []byte) {
 	if !tx.has(key) {
 		return
 	}
-	p = tx.Holding(p, key)
+	p, _ = tx.LastChecked(p, key)
 	one := tx.scratch().one[:]
 	one[0] = Request{Key: key}
 	tx.b.lockKeys(tx, one)

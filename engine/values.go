@@ -30,8 +30,12 @@ type scratch struct {
 	digits []byte
 	change []byte
 
-	policy  Policy // a policy changed by an override
-	network []byte // the key of a network's override
+	policy  Policy   // a policy changed by an override
+	granted []Policy // those that grants have changed, by the index of their request
+	network []byte   // the key of the network's override that applies
+	lookup  []byte   // that of one which may
+
+	found, applied []Override // memory for the layers of one record, and of all that apply to a request
 
 	one  [1]Request   // of Decide and Settle
 	name receipt.Name // of a receipt to evict
@@ -167,7 +171,12 @@ func (tx *Tx) SaveRange(key []byte, offset int, part []byte) error {
 func (tx *Tx) Set(key, text []byte, until int64) error {
 	tx.b.find(tx, key, true)
 	tx.markReset(key)
-	return tx.storeText(key, text, until)
+	wasBalance := isLifetime(&tx.v)
+	err := tx.storeText(key, text, until)
+	if wasBalance && err == nil {
+		tx.clearBalance(key)
+	}
+	return err
 }
 
 func (tx *Tx) storeText(key, text []byte, until int64) error {
@@ -308,9 +317,11 @@ func (tx *Tx) Rename(from, to []byte) (err error) {
 	if t == 0 {
 		return ErrWrongType
 	}
+	wasBalance := false
 	if tx.ks.accounts.Load() {
 		tx.b.find(tx, to, true)
 		tx.markReset(to)
+		wasBalance = isLifetime(&tx.v)
 	}
 	v, _, err := tx.Open(from, t)
 	if err != nil {
@@ -329,6 +340,9 @@ func (tx *Tx) Rename(from, to []byte) (err error) {
 		return tx.storeData(to)
 	})
 	if err == nil {
+		if wasBalance {
+			tx.clearBalance(to)
+		}
 		tx.b.find(tx, from, true)
 		tx.b.remove(tx, from)
 	}

@@ -60,6 +60,9 @@ func (tx *Tx) calendarShift() int64 {
 // calendarAt returns the window of a calendar policy that contains t, both in the time of decisions.
 func (tx *Tx) calendarAt(p *policy.Policy, t int64) limit.CalendarLimit {
 	shift := tx.calendarShift()
+	if p.IsLifetime() {
+		shift = 0
+	}
 	l := limit.CalendarLimitOf(p.At(max(t-shift, 0)))
 	l.Start, l.End = l.Start+shift, l.End+shift
 	return l

@@ -230,6 +230,32 @@ func (l BucketLimit) Convert(b Bucket, old BucketLimit, now int64) (_ Bucket, fo
 	if l.Capacity != old.Capacity {
 		x = scale(x, l.Capacity, old.Capacity, mul(maxUsed, old.Rate.Period))
 	}
+	return l.restate(x, old, now)
+}
+
+// Carry is Convert for limits that take turns on one key, as the tiers of a policy do. It keeps the units that are used
+// and not their share, or a moment under a limit that fills sooner would refill the others. A ceiling of 0 makes it
+// Convert.
+//
+// ceiling is the highest capacity among those limits. One above it has ended, and what was used of that excess is
+// dropped, so that the end of a raise does not leave days of debt.
+func (l BucketLimit) Carry(b Bucket, old BucketLimit, ceiling, now int64) (_ Bucket, forgotten int64) {
+	if ceiling == 0 || l == old {
+		return l.Convert(b, old, now)
+	}
+	b, x := old.at(b, now)
+	if x.zero() {
+		return b, 0
+	}
+	if most := mul(ceiling, old.Rate.Period); old.Capacity > ceiling && x.more(most) {
+		debt := x.minus(mul(old.Capacity, old.Rate.Period))
+		x = most.plus(debt)
+	}
+	return l.restate(x, old, now)
+}
+
+// restate returns the bucket under l that has x = used·old.Period at now.
+func (l BucketLimit) restate(x wide, old BucketLimit, now int64) (_ Bucket, forgotten int64) {
 	if l.Rate.Period != old.Rate.Period {
 		x = scale(x, l.Rate.Period, old.Rate.Period, mul(maxUsed, l.Rate.Period))
 	}
@@ -295,6 +321,11 @@ func (l BucketLimit) Look(b Bucket, now int64) Result {
 		Remaining: l.Capacity - x.ceil(l.Rate.Period),
 		ResetMs:   millis(resetNs(b, now)),
 	}
+}
+
+// Faster reports whether the rate of l is higher than that of other.
+func (l BucketLimit) Faster(other BucketLimit) bool {
+	return mul(l.Rate.Count, other.Rate.Period).more(mul(other.Rate.Count, l.Rate.Period))
 }
 
 // FillNs is how long an empty bucket takes to be full, ns: ⌈Capacity·Period/Count⌉.

@@ -8,6 +8,10 @@ import "fmt"
 // The state is one number: the units that were used in the window.
 type CalendarLimit struct{ Limit, Start, End int64 }
 
+// LifetimeEnd is the End of a window that never renews, unix ns. No decision is that late. Only such a window may have
+// a Limit of 0.
+const LifetimeEnd = MaxBan / calendarStep * calendarStep
+
 // Params is the limit in stored form.
 func (l CalendarLimit) Params() Params { return Params{A: l.Limit, B: l.Start, C: l.End} }
 
@@ -18,6 +22,9 @@ func CalendarLimitOf(p Params) CalendarLimit { return CalendarLimit{Limit: p.A, 
 // returns the new count. Modes are Consume, Peek and Force.
 func (l CalendarLimit) Decide(count, cost int64, m Mode, now int64) (next int64, res Result) {
 	remaining, left := l.Limit-count, millis(l.End-now)
+	if l.End == LifetimeEnd {
+		left = -1
+	}
 	res.Limit = l.Limit
 	switch {
 	case m == Force:
@@ -47,7 +54,12 @@ func (l CalendarLimit) Decide(count, cost int64, m Mode, now int64) (next int64,
 // have begun, and it must begin with 0. So a window that begins in the second half of old and ends after it counts as
 // the next one. Between months or years it must also begin less than a day before old ends: more is another billing day.
 // A window of another period is never the next one.
+//
+// No edit changes a window that never renews, so any other belongs to a new policy with the same name, and begins with 0.
 func (l CalendarLimit) Convert(count int64, old CalendarLimit, now int64) int64 {
+	if old.End == LifetimeEnd && (l.End != old.End || l.Start != old.Start) {
+		return 0
+	}
 	early := old.End - l.Start
 	next := l.End > old.End && l.Start-old.Start > early
 	shorter, longer := min(l.End-l.Start, old.End-old.Start), max(l.End-l.Start, old.End-old.Start)
@@ -117,7 +129,7 @@ func (v *Value) lookCalendar(now int64) Result {
 func (v *Value) validCalendar() error {
 	l := CalendarLimitOf(v.Limit)
 	switch {
-	case l.Limit < 1 || l.Limit > MaxUnits:
+	case l.Limit < 0 || l.Limit > MaxUnits, l.Limit == 0 && l.End != LifetimeEnd:
 		return fmt.Errorf("%w: %w", ErrDamaged, ErrLimit)
 	case l.Start < 0 || l.Start > MaxTime || l.End <= l.Start || l.End > MaxBan || l.Start%calendarStep != 0 || l.End%calendarStep != 0:
 		return fmt.Errorf("%w: a calendar window from %d to %d", ErrDamaged, l.Start, l.End)

@@ -33,12 +33,17 @@ func appendKind(dst []byte, k Kind, flags byte) []byte {
 	return append(dst, flags|valueWide, byte(k))
 }
 
-// LevelOf is the Kind.Level of a value that AppendValue wrote.
+// LevelOf is the Value.Level of a value that AppendValue wrote.
 func LevelOf(value []byte) int {
 	if value[0]&valueWide == 0 {
 		return 1
 	}
-	return Kind(value[1]).Level()
+	d := decoder{b: value[2:]}
+	if value[0]&valueBanned != 0 {
+		d.int()
+	}
+	v := Value{Kind: Kind(value[1]), Limit: Params{A: d.int()}}
+	return v.Level()
 }
 
 // kind reads what appendKind wrote. Errors wrap ErrDamaged or ErrVersion.

@@ -12,6 +12,9 @@ type Request struct {
 	// MaxWait, ns, refuses a request that a leaky bucket would delay for longer; 0: no bound. See also NoWait.
 	MaxWait int64
 
+	// Ceiling is that of BucketLimit.Carry, for a bucket that has another limit so far.
+	Ceiling int64
+
 	// ByPolicy makes a refusal at cost 0 store another limit, as other refusals do. Otherwise the key would refill as
 	// the old limit says, and the wait in the reply would be wrong.
 	ByPolicy bool
@@ -96,7 +99,7 @@ func (q *Request) bucket(v *Value, now int64) (Result, bool) {
 	was, forgotten := v.Bucket(), int64(0)
 	b := was
 	if q.converts(v) {
-		b, forgotten = l.Convert(b, BucketLimitOf(v.Limit), now)
+		b, forgotten = l.Carry(b, BucketLimitOf(v.Limit), q.Ceiling, now)
 	}
 	against := l
 	if q.Mode != Force {

@@ -43,7 +43,7 @@ func (l BucketLimit) Slowed(percent int64) BucketLimit {
 // Share is what one of n nodes may admit by itself: see BucketLimit.Share.
 func (l WindowLimit) Share(n int64) WindowLimit {
 	if n > 1 {
-		l.Limit = max(1, l.Limit/n)
+		l.Limit = max(min(l.Limit, 1), l.Limit/n)
 	}
 	return l
 }

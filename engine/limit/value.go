@@ -21,6 +21,8 @@ const (
 	KindLoans    Kind = 10 // token bucket that has lent tokens (BORROW)
 	KindReceipt  Kind = 11 // what a request with an ID has taken; only in hidden databases of package engine
 	KindLedger   Kind = 12 // usage of past periods; likewise
+	KindLayers   Kind = 13 // the overrides of a key that has several, or a raise; likewise
+	KindGrants   Kind = 14 // units that were added to a calendar quota; likewise
 
 	MaxKind = 127
 )
@@ -37,9 +39,25 @@ func (k Kind) Level() int {
 		return 7
 	case k == KindReceipt, k == KindLedger:
 		return 10
+	case k == KindLayers, k == KindGrants:
+		return plansLevel
 	}
 	return 2
 }
+
+// plansLevel is policy.PlansLevel.
+const plansLevel = 11
+
+// Level is the format level that a program needs to read the value. Older ones take a limit of 0 for damage.
+func (v *Value) Level() int {
+	if v.Limit.A == 0 && v.Kind.mayHaveNoUnits() {
+		return plansLevel
+	}
+	return v.Kind.Level()
+}
+
+// mayHaveNoUnits reports whether values of the kind can hold the limit of a lifetime quota.
+func (k Kind) mayHaveNoUnits() bool { return k == KindCalendar || k == KindReceipt }
 
 // Algorithm is the kind of the policies that decide on values of this kind.
 func (k Kind) Algorithm() Kind {

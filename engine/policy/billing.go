@@ -144,7 +144,7 @@ func (o *Override) decodeWithDay(b []byte, p *Policy) (note []byte, ok bool) {
 		if checkLimit(limit.KindCalendar, o.Limit) != nil {
 			return nil, false
 		}
-		if p.Kind != limit.KindCalendar {
+		if p.Kind != limit.KindCalendar || !o.Suits(p) {
 			o.Rule, o.Limit = SameLimit, limit.Params{}
 		}
 	default:

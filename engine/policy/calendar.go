@@ -18,6 +18,7 @@ var calendarPeriods = [...]calendarPeriod{
 	{"week", calendar.Week, 7 * 24 * 3600e9, 7 * 24 * 3600e9},
 	{"month", calendar.Month, 30 * 24 * 3600e9, 365.2425 / 12 * 24 * 3600e9},
 	{"year", calendar.Year, 365 * 24 * 3600e9, 365.2425 * 24 * 3600e9},
+	{word: "lifetime", usual: lifetimeLength, mean: lifetimeLength},
 }
 
 // periodOf returns the period of a calendar window with this length, ns. A day has 23 to 25 hours, and a month 28 to 31
@@ -35,6 +36,9 @@ func (p *Policy) At(now int64) limit.Params {
 	if p.Kind != limit.KindCalendar {
 		return p.Limit
 	}
+	if p.Limit.C == lifetimeLength {
+		return limit.CalendarLimit{Limit: p.Limit.A, Start: p.since * 1e9, End: limit.LifetimeEnd}.Params()
+	}
 	var s calendar.Span
 	if unit := periodOf(p.Limit.C).unit; unit == calendar.Month && p.Day > 1 {
 		s = p.Zone.MonthFrom(int(p.Day), now)
@@ -48,6 +52,9 @@ func (p *Policy) At(now int64) limit.Params {
 func parseZone(p *Policy, args [][]byte) (err *Error) {
 	if p.Kind != limit.KindCalendar {
 		return &Error{Text: "TZ is for calendar-window only: " + p.Algorithm() + " does not begin with a local day", Index: -1}
+	}
+	if p.IsLifetime() {
+		return &Error{Text: "a lifetime quota never renews, so it has no time zone: leave out TZ", Index: -1}
 	}
 	p.Zone, err = findZone(0, args[0])
 	if p.Zone.String() == "UTC" {

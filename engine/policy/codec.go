@@ -34,6 +34,10 @@ const format4 = 4
 // big endian, and the epoch and the three dates of its recording, as unsigned varints.
 const format5 = 5
 
+// format6 takes the place of format5 in policies of PlansLevel. After the recording it adds the beginning of a lifetime
+// quota in seconds and the length of the tiers, as unsigned varints, and the tiers.
+const format6 = 6
+
 const (
 	flagShadow = 1
 	flagFile   = 2
@@ -45,7 +49,7 @@ const (
 )
 
 // Append appends the policy, which must pass Check, in a form that Decode
-// reads: about 20 bytes and the name. Equal policies have equal bytes.
+// reads: about 20 bytes, the tiers and the name. Equal policies have equal bytes.
 func (p *Policy) Append(dst []byte) []byte {
 	flags := byte(0)
 	if p.Shadow {
@@ -68,6 +72,8 @@ func (p *Policy) Append(dst []byte) []byte {
 	}
 	format := byte(Format)
 	switch level := p.Level(); {
+	case level >= PlansLevel:
+		format = format6
 	case level >= ReceiptsLevel:
 		format = format5
 	case level >= LoansLevel:
@@ -102,6 +108,11 @@ func (p *Policy) Append(dst []byte) []byte {
 			dst = binary.AppendUvarint(dst, uint64(*date))
 		}
 	}
+	if format >= format6 {
+		dst = binary.AppendUvarint(dst, uint64(p.since))
+		dst = binary.AppendUvarint(dst, uint64(len(p.Tiers.packed)))
+		dst = append(dst, p.Tiers.packed...)
+	}
 	if p.Zone != nil {
 		dst = appendZone(dst, p.Zone)
 	}
@@ -114,8 +125,8 @@ func Decode(b []byte) (Policy, error) {
 	if len(b) < 7 {
 		return Policy{}, fmt.Errorf("%w: it is cut short", ErrDamaged)
 	}
-	if b[0] < Format || b[0] > format5 {
-		return Policy{}, fmt.Errorf("%w: unknown format %d, known are up to %d", ErrDamaged, b[0], format5)
+	if b[0] < Format || b[0] > format6 {
+		return Policy{}, fmt.Errorf("%w: unknown format %d, known are up to %d", ErrDamaged, b[0], format6)
 	}
 	p := Policy{
 		Kind: limit.Kind(b[1]), Unit: Unit(b[2]), Fail: FailMode(b[3]),
@@ -168,6 +179,15 @@ func Decode(b []byte) (Policy, error) {
 			}
 			*date = calendar.Date(n)
 		}
+	}
+	if b[0] >= format6 {
+		var length int64
+		p.since, rest = number(rest)
+		length, rest = number(rest)
+		if rest == nil || length > int64(len(rest)) {
+			return Policy{}, fmt.Errorf("%w: it ends within its tiers", ErrDamaged)
+		}
+		p.Tiers.packed, rest = string(rest[:length]), rest[length:]
 	}
 	if b[4]&flagZone != 0 {
 		p.Zone, rest = storedZone(rest)

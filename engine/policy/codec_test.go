@@ -48,13 +48,27 @@ var anyPolicy = rapid.Custom(func(t *rapid.T) Policy {
 		p.Limit.A = min(p.Limit.A, 1_000_000)
 	case limit.KindCalendar:
 		p.Limit.C = rapid.SampledFrom(calendarPeriods[:]).Draw(t, "calendar period").usual
-		if zone := rapid.SampledFrom([]string{"", "Europe/Berlin", "Etc/GMT+12"}).Draw(t, "zone"); zone != "" {
+		if zone := rapid.SampledFrom([]string{"", "Europe/Berlin", "Etc/GMT+12"}).Draw(t, "zone"); zone != "" && !p.IsLifetime() {
 			p.Zone = calendar.Find([]byte(zone))
 		}
 	}
 	if rapid.Bool().Draw(t, "ban") {
 		p.Ban = Ban{rapid.Int64Range(1, limit.MaxUnits).Draw(t, "after"), period("within"), period("for")}
 	}
+	var tiers []Tier
+	for _, name := range rapid.SliceOfNDistinct(rapid.SampledFrom([]string{"pro", "tier", "history", "day", "1"}), 0, 3, rapid.ID).Draw(t, "tiers") {
+		tier := Tier{Name: name}
+		if rapid.Bool().Draw(t, "higher") {
+			tier.Limit.A = p.Limit.A + rapid.Int64Range(0, 9).Draw(t, "more")
+		}
+		if tier.Limit.A > 0 && isBucket(p.Kind) && rapid.Bool().Draw(t, "faster") {
+			tier.Limit.B, tier.Limit.C = p.Limit.B+1, p.Limit.C
+		}
+		if p.checkTier(tier) == nil {
+			tiers = append(tiers, tier)
+		}
+	}
+	p.Tiers = packTiers(tiers)
 	return p
 })
 
@@ -132,7 +146,7 @@ func TestCheckRefuses(t *testing.T) {
 func TestEncodingIsReadBack(t *testing.T) {
 	rapid.Check(t, func(t *rapid.T) {
 		p := anyPolicy.Draw(t, "policy")
-		if rapid.Bool().Draw(t, "inline") {
+		if rapid.Bool().Draw(t, "inline") && p.Level() < PlansLevel {
 			p.Name = ""
 		}
 		b := p.Append([]byte("before"))

@@ -54,12 +54,12 @@ func (p *Policy) Title() string {
 	return p.Name
 }
 
-// Admits is the limit that is admitted against: Scale percent of it, but at least 1.
+// Admits is the limit that is admitted against: Scale percent of it, but at least 1 of a limit above 0.
 func (p *Policy) Admits() int64 {
 	if p.Scale == 100 {
 		return p.Limit.A
 	}
-	return max(1, p.Limit.A/100*int64(p.Scale)+p.Limit.A%100*int64(p.Scale)/100)
+	return max(min(p.Limit.A, 1), p.Limit.A/100*int64(p.Scale)+p.Limit.A%100*int64(p.Scale)/100)
 }
 
 // Bans says whether a ban stands in the way of a request under the policy.

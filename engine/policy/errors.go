@@ -51,7 +51,7 @@ const (
 	wantLogLimit  = "a whole number from 1 to 1000000 for sliding-log"
 	wantRate      = "N or N/P with P like 30s, m, 1h"
 	wantPeriod    = "a time like 30s, 15m, 1h or 1d (a plain number is seconds), from 1ms to 73 years"
-	wantCalendar  = "day, week, month or year"
+	wantCalendar  = "day, week, month, year or lifetime"
 	wantZone      = "a name of the IANA time zone database, such as Europe/Berlin or UTC"
 	wantDay       = "a day of the month from 1 to 31; shorter months use their last day"
 	wantUnit      = "requests, content-bytes or concurrent-requests"

@@ -24,6 +24,9 @@ func parseHistory(p *Policy, args [][]byte) *Error {
 	if !ok || n > maxHistory {
 		return invalid(0, "history", args[0], "a number of past periods from 0 to "+strconv.Itoa(maxHistory))
 	}
+	if n > 0 && p.IsLifetime() {
+		return &Error{Text: errLifetimeHistory, Index: -1}
+	}
 	p.History = uint16(n)
 	return nil
 }

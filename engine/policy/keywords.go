@@ -133,13 +133,13 @@ func Syntax() string {
 		}
 		syntax += " [" + strings.Join(append([]string{strings.ToUpper(o.word)}, o.params...), " ") + "]"
 	}
-	return syntax
+	return syntax + " [TIER name [limit] ... | TIERS none]"
 }
 
 // What errors offer instead of an unknown word.
 var (
 	wantAlgorithm = oneOf(Algorithms(), strings.ToLower)
-	wantOption    = oneOf(Options(), strings.ToUpper)
+	wantOption    = oneOf(append(Options(), Keyword{Word: "tier"}), strings.ToUpper)
 )
 
 func oneOf(all []Keyword, spell func(string) string) string {

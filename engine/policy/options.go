@@ -15,31 +15,45 @@ func unless(isDefault bool, words ...string) []string {
 	return append([]string{}, words...)
 }
 
+// givenOptions tells which of the options that an edit keeps were among the words.
+type givenOptions struct{ history, tiers bool }
+
 // parseOptions reads args from the place at on.
-func (p *Policy) parseOptions(args [][]byte, at int) *Error {
+func (p *Policy) parseOptions(args [][]byte, at int) (given givenOptions, err *Error) {
 	var seen [len(options)]bool
+	var tiers tierParser
 	for at < len(args) {
+		if isTierWord(args[at]) {
+			at, err = tiers.parse(p, args, at)
+			if err != nil {
+				return given, err
+			}
+			given.tiers = true
+			continue
+		}
 		i := findOption(args[at])
 		if i < 0 {
-			return invalid(at, "option", args[at], wantOption)
+			return given, invalid(at, "option", args[at], wantOption)
 		}
 		o := &options[i]
 		name := strings.ToUpper(o.word)
 		if seen[i] {
-			return &Error{Text: "option " + name + " is given twice", Index: at}
+			return given, &Error{Text: "option " + name + " is given twice", Index: at}
 		}
 		seen[i] = true
+		given.history = given.history || o.word == "history"
 		first := at + 1
 		at = first + len(o.params)
 		if at > len(args) {
-			return tooFew(first-1, name, o.params)
+			return given, tooFew(first-1, name, o.params)
 		}
 		if err := o.parse(p, args[first:at]); err != nil {
 			err.Index += first
-			return err
+			return given, err
 		}
 	}
-	return nil
+	p.Tiers = packTiers(tiers.all)
+	return given, nil
 }
 
 func findOption(word []byte) int {
@@ -52,8 +66,8 @@ func findOption(word []byte) int {
 }
 
 // Words are the arguments of POLICY SET after the name that make this policy:
-// the algorithm, its parameters, and the options that differ from the
-// defaults, always written alike. For a policy that Check accepts, Parse gives
+// the algorithm, its parameters, the options that differ from the
+// defaults, and the tiers, always written alike. For a policy that Check accepts, Parse gives
 // it back, but for File.
 func (p *Policy) Words() []string {
 	words := []string{p.Algorithm(), strconv.FormatInt(p.Limit.A, 10), Pace(p.Kind, p.Limit)}
@@ -62,7 +76,7 @@ func (p *Policy) Words() []string {
 			words = append(append(words, strings.ToUpper(options[i].word)), w...)
 		}
 	}
-	return words
+	return append(words, p.TierWords()...)
 }
 
 // Pace is the second parameter of an algorithm as POLICY SET has it: a rate, a period or a time to live. p is the limit

@@ -2,10 +2,7 @@ package policy
 
 import (
 	"encoding/binary"
-	"fmt"
-	"slices"
 	"strconv"
-	"strings"
 
 	"github.com/stint-dev/stint/engine/calendar"
 	"github.com/stint-dev/stint/engine/limit"
@@ -14,7 +11,7 @@ import (
 // Override is an exception for one key of a policy.
 type Override struct {
 	Rule  Rule
-	Limit limit.Params   // with OtherLimit: holds in place of the policy's
+	Limit limit.Params   // with OtherLimit: holds in place of the policy's; with Times and Plus: A is the number
 	Zone  *calendar.Zone // of that limit, or of Day; nil: the policy's
 	Note  string         // for people, up to MaxNote bytes
 	Until int64          // when it ends, unix ns; math.MaxInt64: never. Day and its Zone do not end
@@ -30,12 +27,28 @@ const (
 	Open       Rule = 2 // it is always allowed, and nothing is consumed
 	Block      Rule = 3 // it is always refused
 	SameLimit  Rule = 5 // the policy's limit, from a billing day of its own
+	Times      Rule = 6 // a multiple of the limit that it would otherwise have
+	Plus       Rule = 7 // that limit and some more units
 
 	otherZone Rule = 4 // only stored: OtherLimit with a Zone
 )
 
 // Decides reports whether the rule answers requests without a limit.
 func (r Rule) Decides() bool { return r == Open || r == Block }
+
+// Raises reports whether the rule depends on the limit that the key would otherwise have.
+func (r Rule) Raises() bool { return r == Times || r == Plus }
+
+// Suits reports whether the override counts under p. A limit does not after p has got another algorithm.
+func (o *Override) Suits(p *Policy) bool {
+	if o.Rule != OtherLimit {
+		return true
+	}
+	if o.Zone != nil && p.Kind != limit.KindCalendar {
+		return false
+	}
+	return checkLimit(p.Kind, o.Limit) == nil && isLifetime(p.Kind, o.Limit) == p.IsLifetime()
+}
 
 // MaxNote is the longest note of an override, bytes.
 const MaxNote = 256
@@ -48,7 +61,8 @@ const overrideFormat = 1
 //	format, rule, mark (uvarint), with a limit A, B, C (uvarints), with otherZone the
 //	length of the zone's name and that, note to the end
 //
-// mark is the Overrides of the policy that it is for. With a billing day, the form is overrideFormat2.
+// mark is the Overrides of the policy that it is for. With a billing day, the form is overrideFormat2. A raise has
+// no such form.
 func (o *Override) Append(dst []byte, mark int64) []byte {
 	if o.Day != 0 {
 		return o.appendWithDay(dst, mark)
@@ -92,11 +106,8 @@ func (o *Override) Decode(b []byte, p *Policy) (note []byte, ok bool) {
 		if o.Rule == otherZone {
 			o.Rule = OtherLimit
 			o.Zone, b = storedZone(b)
-			if p.Kind != limit.KindCalendar {
-				return nil, false
-			}
 		}
-		return b, b != nil && checkLimit(p.Kind, o.Limit) == nil
+		return b, b != nil && o.Suits(p)
 	}
 	return nil, false
 }
@@ -140,80 +151,6 @@ func (o *Override) Apply(p *Policy) {
 	}
 }
 
-// ParseOverride reads the arguments of OVERRIDE SET after the key, at least one: what holds for a key of p, and
-// options. length is how long it does, ns; 0: until it is deleted.
-func ParseOverride(p *Policy, args [][]byte) (o Override, length int64, err *Error) {
-	a := findAlgorithm([]byte(p.Algorithm()))
-	at := 1
-	switch {
-	case isWord(args[0], "open"):
-		o.Rule = Open
-	case isWord(args[0], "block"):
-		o.Rule = Block
-	case isWord(args[0], "day"):
-		o.Rule, at = SameLimit, 0
-	case findAlgorithm(args[0]) != nil || (len(args[0]) > 0 && args[0][0] >= 'A'):
-		words := "OPEN, BLOCK"
-		if monthly(p.Kind, p.Limit) {
-			words += ", DAY"
-		}
-		return o, 0, invalid(0, "override", args[0], fmt.Sprintf("%s, or %s and %s as for %s", words, a.params[0], a.params[1], a.word))
-	default:
-		o.Rule = OtherLimit
-		o.Limit, at, err = a.parsePhrase(args)
-		if err != nil {
-			return o, 0, err
-		}
-		if at == 0 {
-			return o, 0, tooFew(0, a.params[0], a.params[1:])
-		}
-	}
-	options, want := [][]string{{"FOR", "period"}, {"NOTE", "text"}, {"TZ", "zone"}, {"DAY", "day"}}, "FOR, NOTE, TZ or DAY"
-	if o.Rule.Decides() || (o.Rule == OtherLimit && p.Kind != limit.KindCalendar) {
-		options, want = options[:2], "FOR or NOTE"
-	}
-	for seen := [4]bool{}; at < len(args); at += 2 {
-		i := slices.IndexFunc(options, func(o []string) bool { return isWord(args[at], strings.ToLower(o[0])) })
-		switch {
-		case i < 0:
-			return o, 0, invalid(at, "option", args[at], want)
-		case seen[i]:
-			return o, 0, &Error{Text: "option " + options[i][0] + " is given twice", Index: at}
-		case at+1 == len(args):
-			return o, 0, tooFew(at, options[i][0], options[i][1:])
-		}
-		seen[i] = true
-		switch value := args[at+1]; options[i][0] {
-		case "FOR":
-			if o.Rule == SameLimit {
-				return o, 0, &Error{Text: "FOR ends a limit, OPEN or BLOCK, but not a billing day: that lasts until OVERRIDE DEL", Index: at}
-			}
-			var ok bool
-			if length, ok = limit.ParsePeriod(value); !ok {
-				return o, 0, invalid(at+1, "time after FOR", value, WantPeriod(value))
-			}
-		case "NOTE":
-			if len(value) > MaxNote {
-				return o, 0, invalid(at+1, "note", value, "at most "+strconv.Itoa(MaxNote)+" bytes")
-			}
-			o.Note = string(value)
-		case "TZ":
-			o.Zone, err = findZone(at+1, value)
-			if err != nil {
-				return o, 0, err
-			}
-		case "DAY":
-			by := *p
-			o.Apply(&by)
-			o.Day, err = dayFor(by.Kind, by.Limit, at+1, value)
-			if err != nil {
-				return o, 0, err
-			}
-		}
-	}
-	return o, length, nil
-}
-
 // Words are the arguments of OVERRIDE SET that say what holds for a key of p. OPEN and BLOCK stand alone, also
 // if the key has a billing day.
 func (o *Override) Words(p *Policy) []string {
@@ -222,6 +159,10 @@ func (o *Override) Words(p *Policy) []string {
 		return []string{"OPEN"}
 	case Block:
 		return []string{"BLOCK"}
+	case Times:
+		return []string{"x" + strconv.FormatInt(o.Limit.A, 10)}
+	case Plus:
+		return []string{"+" + strconv.FormatInt(o.Limit.A, 10)}
 	case SameLimit:
 		words := []string{"DAY", strconv.Itoa(int(o.Day))}
 		if o.Zone != nil {

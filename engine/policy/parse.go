@@ -56,6 +56,9 @@ func ParseInline(b []byte, p *Policy) *Error {
 		err.Index = -1
 		return err
 	}
+	if isLifetime(a.kind, l) {
+		return &Error{Text: "a lifetime quota cannot be written out: make a policy of it with POLICY SET", Index: -1}
+	}
 	*p = Policy{Kind: a.kind, Limit: l, Scale: 100}
 	return nil
 }
@@ -67,7 +70,11 @@ var colon = []byte{':'}
 // a token bucket's. Words are taken in any case, options in any order, each once.
 // A rate or period may be several words (20 100 per minute), and a window may be
 // written as a rate (fixed-window 100/m).
-func Parse(name []byte, args [][]byte) (Policy, *Error) {
+func Parse(name []byte, args [][]byte) (Policy, *Error) { return ParseEdit(name, args, nil) }
+
+// ParseEdit is Parse for a policy that replaces old, which may be nil. It keeps the HISTORY and the tiers of that,
+// unless args name them: raising a quota must neither stop its invoices nor put every customer on the lowest plan.
+func ParseEdit(name []byte, args [][]byte, old *Policy) (Policy, *Error) {
 	if err := CheckName(name); err != nil {
 		return Policy{}, err
 	}
@@ -91,10 +98,31 @@ func Parse(name []byte, args [][]byte) (Policy, *Error) {
 		return Policy{}, tooFew(0, a.word, a.params[:])
 	}
 	p := Policy{Name: string(name), Kind: a.kind, Limit: l, Scale: 100}
-	if err := p.parseOptions(args, at+n); err != nil {
+	given, err := p.parseOptions(args, at+n)
+	if err == nil && old != nil {
+		err = p.inherit(old, given)
+	}
+	if err != nil {
 		return Policy{}, err
 	}
 	return p, nil
+}
+
+// inherit gives p what it keeps of the policy that it replaces.
+func (p *Policy) inherit(old *Policy, given givenOptions) *Error {
+	if err := CheckEdit(old, p); err != nil {
+		return err
+	}
+	if !given.history && old.Kind == p.Kind {
+		p.History = old.History
+	}
+	if p.History > 0 && p.IsLifetime() {
+		return &Error{Text: errLifetimeHistory + "; export its usage, then add HISTORY 0", Index: -1}
+	}
+	if given.tiers || !old.HasTiers() {
+		return nil
+	}
+	return p.inheritTiers(old)
 }
 
 func findAlgorithm(word []byte) *algorithm {
@@ -125,7 +153,8 @@ func isWord(b []byte, word string) bool {
 // parse reads the two parameters, the second and third word of a policy.
 func (a *algorithm) parse(first, second []byte) (limit.Params, *Error) {
 	units, ok := limit.ParseUnits(first)
-	if !ok || units == 0 {
+	mayBeZero := a.kind == limit.KindCalendar && isWord(second, "lifetime")
+	if !ok || (units == 0 && !mayBeZero) {
 		return limit.Params{}, invalid(1, a.params[0], first, wantUnits)
 	}
 	if a.kind == limit.KindBucket || a.kind == limit.KindLeak {

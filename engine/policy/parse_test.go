@@ -78,7 +78,7 @@ func TestParseErrors(t *testing.T) {
 		{"p", "20", 0, "token-bucket must be followed by capacity and rate"},
 		{"p", "-5 100/m", 0, "invalid capacity '-5': " + units},
 		{"p", "20 5/x", 1, "invalid rate '5/x': want N or N/P with P like 30s, m, 1h"},
-		{"p", "20 100/m quick", 2, "invalid option 'quick': want UNIT, FAIL, SHADOW, JITTER, BAN, SCALE, TZ, DAY, BORROW or HISTORY"},
+		{"p", "20 100/m quick", 2, "invalid option 'quick': want UNIT, FAIL, SHADOW, JITTER, BAN, SCALE, TZ, DAY, BORROW, HISTORY or TIER"},
 		{"p", "token-bucket", 0, "token-bucket must be followed by capacity and rate"},
 		{"p", "concurrency 5", 0, "concurrency must be followed by limit and ttl"},
 		{"p", "token-bucket 0 1", 1, "invalid capacity '0': " + units},
@@ -90,7 +90,7 @@ func TestParseErrors(t *testing.T) {
 		{"p", "sliding-window 1 1y", 2, "invalid period '1y': " + period + "; months and years vary in length: write days (30d), or for a quota use calendar-window, like calendar-window 100 month"},
 		{"p", "concurrency 0 1", 1, "invalid limit '0': " + units},
 		{"p", "concurrency 1 0", 2, "invalid ttl '0': " + period},
-		{"p", "concurrency 1 1 ttl", 3, "invalid option 'ttl': want UNIT, FAIL, SHADOW, JITTER, BAN, SCALE, TZ, DAY, BORROW or HISTORY"},
+		{"p", "concurrency 1 1 ttl", 3, "invalid option 'ttl': want UNIT, FAIL, SHADOW, JITTER, BAN, SCALE, TZ, DAY, BORROW, HISTORY or TIER"},
 		{"p", "concurrency 1 1 unit bytes", 4, "invalid unit 'bytes': want requests, content-bytes or concurrent-requests"},
 		{"p", "concurrency 1 1 fail default", 4, "invalid failure mode 'default': want error, open, closed or local"},
 		{"p", "concurrency 1 1 jitter 101", 4, "invalid jitter '101': want a percentage from 0 to 100, without %"},
@@ -105,12 +105,12 @@ func TestParseErrors(t *testing.T) {
 		{"p", "concurrency 1 1 ban 1 1 SCALE", 6, "invalid ban duration 'SCALE': " + period},
 		{"p", "concurrency 1 1 SHADOW jitter 5 shadow", 6, "option SHADOW is given twice"},
 		{"p", "concurrency 1 1 jitter 0 JITTER 0", 5, "option JITTER is given twice"},
-		{"p", "calendar-window 5 30d", 2, "invalid period '30d': want day, week, month or year"},
+		{"p", "calendar-window 5 30d", 2, "invalid period '30d': want day, week, month, year or lifetime"},
 		{"p", "calendar-window 5 day TZ", 3, "TZ must be followed by zone"},
 		{"p", "calendar-window 5 day TZ CEST", 4, "invalid time zone 'CEST': want a name of the IANA time zone database, such as Europe/Berlin or UTC"},
 		{"p", "calendar-window 5 day TZ berlin", 4, "invalid time zone 'berlin': want Europe/Berlin"},
 		{"p", "fixed-window 5 1d TZ Asia/Tokyo", 3, "TZ is for calendar-window only: fixed-window does not begin with a local day"},
-		{"p", "concurrency 1 1 ", 3, "invalid option '': want UNIT, FAIL, SHADOW, JITTER, BAN, SCALE, TZ, DAY, BORROW or HISTORY"},
+		{"p", "concurrency 1 1 ", 3, "invalid option '': want UNIT, FAIL, SHADOW, JITTER, BAN, SCALE, TZ, DAY, BORROW, HISTORY or TIER"},
 	} {
 		_, err := Parse([]byte(c.name), bytesOf(strings.Split(c.args, " ")))
 		if err == nil {
@@ -224,13 +224,13 @@ func TestParseOverride(t *testing.T) {
 	}{
 		{&month, "9 day", Override{Rule: OtherLimit, Limit: limit.Params{A: 9, C: 24 * hour}}, 0, ""},
 		{&month, "9 month note x TZ Asia/Tokyo for 1h", Override{Rule: OtherLimit, Limit: limit.Params{A: 9, C: 30 * 24 * hour}, Zone: tokyo, Note: "x"}, hour, ""},
-		{&month, "9 1d", Override{}, 0, "invalid period '1d': want day, week, month or year"},
+		{&month, "9 1d", Override{}, 0, "invalid period '1d': want day, week, month, year or lifetime"},
 		{&month, "9 day TZ tokyo", Override{}, 0, "invalid time zone 'tokyo': want Asia/Tokyo"},
 		{&month, "9 day TZ UTC tz UTC", Override{}, 0, "option TZ is given twice"},
 		{&month, "9 day TZ", Override{}, 0, "TZ must be followed by zone"},
-		{&month, "9 day SHADOW", Override{}, 0, "invalid option 'SHADOW': want FOR, NOTE, TZ or DAY"},
-		{&month, "BLOCK TZ UTC", Override{}, 0, "invalid option 'TZ': want FOR or NOTE"},
-		{&bucket, "9 1/s TZ UTC", Override{}, 0, "invalid option 'TZ': want FOR or NOTE"},
+		{&month, "9 day SHADOW", Override{}, 0, "invalid option 'SHADOW': want FOR, NOTE, TZ, DAY or KEEPBLOCK"},
+		{&month, "BLOCK TZ UTC", Override{}, 0, "invalid option 'TZ': want FOR, NOTE or KEEPBLOCK"},
+		{&bucket, "9 1/s TZ UTC", Override{}, 0, "invalid option 'TZ': want FOR, NOTE or KEEPBLOCK"},
 		{&bucket, "BLOCK FOR x", Override{}, 0, "invalid time after FOR 'x': want " + wantPeriod},
 	} {
 		got, length, err := ParseOverride(c.p, bytesOf(strings.Fields(c.args)))

@@ -48,7 +48,8 @@ func (a *algorithm) parsePhrase(args [][]byte) (l limit.Params, n int, err *Erro
 // isOptionWord reports whether word begins an option of POLICY SET or OVERRIDE SET. DAY is a period too, as in
 // "100 per day", so it is the option only if the limit is complete without it.
 func isOptionWord(word []byte) bool {
-	return (findOption(word) >= 0 && !isWord(word, "day")) || isWord(word, "for") || isWord(word, "note")
+	return (findOption(word) >= 0 && !isWord(word, "day")) || isTierWord(word) ||
+		isWord(word, "for") || isWord(word, "note") || isWord(word, "keepblock")
 }
 
 // continues reports whether word was meant as a part of a rate or period, and not as an option.

@@ -37,6 +37,7 @@ type Policy struct {
 	Ban     Ban
 	Zone    *calendar.Zone // of a calendar window; nil: UTC
 	Horizon int64          // of the loans of a token bucket, ns; 0: the server chooses; NoLoans: it lends nothing
+	Tiers   Tiers          // higher limits that a check can name
 	File    bool           // it comes from the policies file: POLICY SET must not change it
 
 	// Overrides is the mark of the overrides that count for its keys; 0: it never had one.
@@ -46,6 +47,7 @@ type Policy struct {
 	days      bool          // some of them may have a billing day
 
 	recording recording // of its History; a Set gives it
+	since     int64     // when a lifetime quota began, unix seconds; a Set gives it
 
 	// Migrated, in the record of a rule, says that none of its counters is left under a former key.
 	Migrated bool
@@ -165,7 +167,7 @@ func (p *Policy) Check() error {
 	case p.days && p.Overrides == 0:
 		return errors.New("it has overrides with a billing day, but no mark of overrides")
 	}
-	return cmp.Or(p.checkHorizon(), p.checkHistory(), p.Ban.check())
+	return cmp.Or(p.checkHorizon(), p.checkHistory(), p.checkLifetime(), p.checkTiers(), p.Ban.check())
 }
 
 func checkLimit(kind limit.Kind, p limit.Params) error {
@@ -183,7 +185,10 @@ func checkLimit(kind limit.Kind, p limit.Params) error {
 		return limit.WindowLimitOf(p).Check(kind)
 	case limit.KindCalendar:
 		if p.B != 0 || p.C != periodOf(p.C).usual {
-			return errors.New("a calendar window is a day, week, month or year")
+			return errors.New("a calendar window is a day, week, month, year or lifetime")
+		}
+		if p.A == 0 && p.C == lifetimeLength {
+			return nil
 		}
 		return limit.WindowLimitOf(p).Check(kind)
 	}
@@ -206,7 +211,7 @@ func (b Ban) check() error {
 }
 
 // Window is the time in which the whole limit can be used once, ns: a period, that of a calendar window at now
-// (unix ns), or how long a bucket takes to fill. Leases have none, which is 0.
+// (unix ns), or how long a bucket takes to fill. Leases and lifetime quotas have none, which is 0.
 func (p *Policy) Window(now int64) int64 {
 	switch p.Kind {
 	case limit.KindBucket, limit.KindLeak:
@@ -214,6 +219,9 @@ func (p *Policy) Window(now int64) int64 {
 	case limit.KindFixed, limit.KindSliding, limit.KindLog:
 		return p.Limit.C
 	case limit.KindCalendar:
+		if p.IsLifetime() {
+			return 0
+		}
 		l := limit.CalendarLimitOf(p.At(now))
 		return l.End - l.Start
 	}

@@ -31,6 +31,13 @@ type Named struct {
 
 	// From is the caller's address, in a copy for one request. Overrides of networks that contain it apply.
 	From netip.Prefix
+
+	// Tier is the name of the tier whose Limit it has, in a policy that InTier has returned.
+	Tier string
+	// Ceiling is the highest capacity that a key of a bucket with tiers can have, or else 0: see limit.BucketLimit.Carry.
+	Ceiling int64
+
+	tiers *tierPolicies // nil unless it has tiers and is in a Set
 }
 
 // Inline makes a policy for decisions that no name stands for. All of an algorithm have
@@ -38,13 +45,16 @@ type Named struct {
 func Inline(p Policy) Named { return named(p, uint32(p.Kind)) }
 
 func named(p Policy, slot uint32) Named {
+	n := Named{Policy: p, Slot: slot, Ceiling: p.ceiling()}
 	if p.Overrides > 0 {
 		usual := p
 		usual.Overrides, usual.lengths, usual.days = 0, prefixLengths{}, false
 		u := named(usual, slot)
-		return Named{Policy: p, Slot: slot, Usual: &u}
+		n.Usual = &u
+		return n
 	}
-	return Named{Policy: p, Slot: slot, Plain: (p.Kind == limit.KindBucket || p.Kind == limit.KindLeak) && !p.Shadow && p.Scale == 100}
+	n.Plain = isBucket(p.Kind) && !p.Shadow && p.Scale == 100
+	return n
 }
 
 // InShadow returns the policy as if it had the option SHADOW.
@@ -67,6 +77,7 @@ type Set struct {
 	rules  int // how many of them are records of rules
 	file   File
 	mark   int64 // the highest Overrides or HistoryEpoch that a policy has had
+	ended  int64 // the latest beginning of a lifetime quota that was deleted, unix seconds
 
 	retired     map[string]retiree // no name is in both maps
 	attachments *Attachments
@@ -75,11 +86,12 @@ type Set struct {
 
 	// While it is changed: which slots are taken, from where on to look for a free one, and
 	// those that were found, whose counts are another policy's.
-	taken []bool
-	from  int
-	fresh []uint32
-	edits int
-	now   int64 // see SetNow
+	taken     []bool
+	from      int
+	fresh     []uint32
+	edits     int
+	tierBytes int   // of the policies that edits counts
+	now       int64 // see SetNow
 
 	ownRetired bool // retired is not shared with another Set
 }
@@ -92,7 +104,7 @@ type File struct {
 
 // Edit is a copy, to be changed.
 func (s *Set) Edit() *Set {
-	c := &Set{byName: maps.Clone(s.byName), rules: s.rules, file: s.file, mark: s.mark, fresh: slices.Clone(s.fresh), retired: s.retired, attachments: s.attachments, now: s.now}
+	c := &Set{byName: maps.Clone(s.byName), rules: s.rules, file: s.file, mark: s.mark, ended: s.ended, fresh: slices.Clone(s.fresh), retired: s.retired, attachments: s.attachments, now: s.now}
 	if c.byName == nil {
 		c.byName = make(map[string]*Named)
 	}
@@ -105,13 +117,19 @@ func (s *Set) Edits() (n int) {
 	return n
 }
 
+// TierBytes is how many bytes the tiers of the policies have that were put since it was asked for last.
+func (s *Set) TierBytes() (n int) {
+	n, s.tierBytes = s.tierBytes, 0
+	return n
+}
+
 // Edited reports whether Edits would return more than 0.
 func (s *Set) Edited() bool { return s.edits > 0 }
 
 // Finish ends the changes. It returns the slots that were given to new policies.
 func (s *Set) Finish() (fresh []uint32) {
 	fresh, s.listed = s.fresh, sync.OnceValue(s.sorted)
-	s.taken, s.from, s.fresh, s.edits, s.ownRetired = nil, 0, nil, 0, false
+	s.taken, s.from, s.fresh, s.edits, s.tierBytes, s.ownRetired = nil, 0, nil, 0, 0, false
 	return fresh
 }
 
@@ -174,6 +192,7 @@ func (s *Set) replace(p Policy) {
 		p.Overrides, p.lengths, p.days, p.Migrated = old.Overrides, old.lengths, old.days, p.Migrated || old.Migrated
 	}
 	p.recording = s.recordingOf(&p, s.kept(p.Name))
+	p.since = s.beginningOf(&p, s.kept(p.Name))
 	s.put(p)
 }
 
@@ -226,7 +245,9 @@ func (s *Set) put(p Policy) {
 		s.rules++
 	}
 	s.mark = max(s.mark, p.Overrides, p.recording.epoch)
+	s.tierBytes += len(p.Tiers.packed)
 	n := named(p, slot)
+	n.linkTiers()
 	s.byName[p.Name] = &n
 }
 
@@ -263,6 +284,7 @@ func (s *Set) Delete(name string) bool {
 		return false
 	}
 	s.edits++
+	s.ended = max(s.ended, s.byName[name].since)
 	delete(s.byName, name)
 	if IsRule(name) {
 		s.rules--

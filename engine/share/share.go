@@ -160,7 +160,9 @@ func (tx *Tx) part(key []byte, p policy.Policy, id []byte) limit.Params {
 		p.Limit.A = limit.WindowLimitOf(p.Limit).Share(tx.parts).Limit
 	}
 	if tx.agreed != nil {
-		tx.carryOver(key, policy.Policy{Kind: p.Kind, Limit: p.Limit, Zone: p.Zone, Day: p.Day, Scale: 100}, id)
+		p.Scale, p.Shadow, p.Ban, p.History = 100, false, policy.Ban{}, 0
+		p.Overrides = 0
+		tx.carryOver(key, p, id)
 	}
 	return p.Limit
 }

@@ -6,6 +6,8 @@ package slot
 import (
 	"bytes"
 	"math/bits"
+
+	"github.com/stint-dev/stint/engine/policy"
 )
 
 // Count is the number of slots.
@@ -34,10 +36,11 @@ func Of(key []byte) uint16 {
 	return crc(crc(0, key[:name]), rest) % Count
 }
 
-// OfNamed returns the slot of a key under a policy, which is stored as policy:key.
-func OfNamed(policy, key []byte) uint16 {
+// OfNamed returns the slot of a key under a policy, which is stored as policy:key whatever its tier.
+func OfNamed(name, key []byte) uint16 {
 	var room [256]byte
-	return Of(append(append(append(room[:0], policy...), ':'), key...))
+	name, _, _ = policy.CutTier(name)
+	return Of(append(append(append(room[:0], name...), ':'), key...))
 }
 
 // tagOf returns what is between the first { and the next }, or nil if that is nothing.

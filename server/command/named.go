@@ -84,6 +84,9 @@ func (c *Ctx) policy(arg, key []byte) (*engine.Policy, bool) {
 // findPolicy finds a policy by its name, or reads one that is spelled out into inline. Otherwise it returns the
 // error to reply.
 func (c *Ctx) findPolicy(arg []byte, inline *engine.Policy) (p *engine.Policy, wrong string) {
+	if name, tier, found := policy.CutTier(arg); found {
+		return c.findTier(name, tier)
+	}
 	if policy.IsInline(arg) {
 		var q policy.Policy
 		if err := policy.ParseInline(arg, &q); err != nil {
@@ -94,16 +97,44 @@ func (c *Ctx) findPolicy(arg []byte, inline *engine.Policy) (p *engine.Policy, w
 	}
 	p = c.by.Policy(arg)
 	if p == nil {
-		return nil, "ERR unknown policy " + policy.Quote(arg) + ": create it with POLICY SET, or give a limit in its place, like token-bucket:20:100/m"
+		return nil, errUnknownPolicy(arg)
 	}
 	return p, ""
 }
 
+// findTier is findPolicy for a word that names a tier.
+func (c *Ctx) findTier(name, tier []byte) (p *engine.Policy, wrong string) {
+	p = c.by.Policy(name)
+	if p == nil {
+		return nil, errUnknownPolicy(name)
+	}
+	p, _ = p.InTier(tier)
+	return p, ""
+}
+
+func errUnknownPolicy(name []byte) string {
+	return "ERR unknown policy " + policy.Quote(name) + ": create it with POLICY SET, or give a limit in its place, like token-bucket:20:100/m"
+}
+
+// wholePolicy replies an error if a word names a tier, for the commands that hold under all of them.
+func (c *Ctx) wholePolicy(word []byte) bool {
+	name, _, hasTier := policy.CutTier(word)
+	if hasTier {
+		c.W.Error("ERR " + policy.Quote(word) + " names a tier, but a key has the same overrides and grants under all tiers: write " + policy.Quote(name))
+	}
+	return !hasTier
+}
+
 // maxNamedKey is the longest key for a policy, bytes.
-func maxNamedKey(name []byte) int { return engine.MaxKey - 1 - len(name) }
+func maxNamedKey(word []byte) int {
+	name, _, _ := policy.CutTier(word)
+	return engine.MaxKey - 1 - len(name)
+}
 
 // validNamedKey reports whether a policy can count under key.
-func validNamedKey(name, key []byte) bool { return len(key) > 0 && len(key) <= maxNamedKey(name) }
+func validNamedKey(name, key []byte) bool {
+	return len(key) > 0 && (len(name)+len(key) < engine.MaxKey || len(key) <= maxNamedKey(name))
+}
 
 // namedKey returns the key that a policy uses for key. It replies errors itself. The result is valid until
 // the next command.

@@ -180,7 +180,7 @@ var namedErrors = map[string][]errorCase{
 		{"POLICY SET api token-bucket 1", "ERR token-bucket must be followed by capacity and rate"},
 	},
 	"the options of a policy": {
-		{"POLICY SET api token-bucket 9 1 SHADOWS", "ERR invalid option 'SHADOWS': want UNIT, FAIL, SHADOW, JITTER, BAN, SCALE, TZ, DAY, BORROW or HISTORY"},
+		{"POLICY SET api token-bucket 9 1 SHADOWS", "ERR invalid option 'SHADOWS': want UNIT, FAIL, SHADOW, JITTER, BAN, SCALE, TZ, DAY, BORROW, HISTORY or TIER"},
 		{"POLICY SET api token-bucket 9 1 shadow SHADOW", "ERR option SHADOW is given twice"},
 		{"POLICY SET api token-bucket 9 1 SCALE 5 SCALE 6", "ERR option SCALE is given twice"},
 		{"POLICY SET api token-bucket 9 1 UNIT", "ERR UNIT must be followed by unit"},

@@ -2,16 +2,12 @@ package command
 
 import (
 	"bytes"
-	"math"
 	"net/netip"
-	"slices"
-	"strconv"
 	"strings"
 
 	"github.com/stint-dev/stint/engine"
 	"github.com/stint-dev/stint/engine/limit"
 	"github.com/stint-dev/stint/engine/policy"
-	"github.com/stint-dev/stint/server/resp"
 )
 
 // overrideCommands manage overrides for single keys of a policy.
@@ -23,20 +19,20 @@ var overrideCommands = []Command{
 		Sub: []Command{
 			{
 				Name: "set", Arity: -5, Flags: Write | DenyOOM,
-				Syntax:  "policy key <limit | OPEN | BLOCK | DAY day> [FOR period] [NOTE text] [TZ zone] [DAY day] [IF override]",
-				Summary: "Gives a key, an address or a network another limit, exempts it or blocks it. It also sets the billing day of a key",
+				Syntax:  "policy key <limit | xN | +N | OPEN | BLOCK | DAY day> [FOR period] [NOTE text] [TZ zone] [DAY day] [KEEPBLOCK] [IF override]",
+				Summary: "Gives a key, an address or a network another limit, raises its limit, exempts it or blocks it. It also sets the billing day of a key",
 				Run:     overrideSet,
 			},
 			{
 				Name: "get", Arity: 4, Flags: ReadOnly,
 				Syntax:  "policy key",
-				Summary: "Shows the override for a key",
+				Summary: "Shows the overrides of a key",
 				Run:     overrideGet,
 			},
 			{
 				Name: "del", Arity: -4, Flags: Write,
-				Syntax:  "policy key [KEEPDAY]",
-				Summary: "Deletes the override for a key, or with KEEPDAY all of it but the billing day",
+				Syntax:  "policy key [BLOCK | TOP] [KEEPDAY] [KEEPBLOCK]",
+				Summary: "Deletes all overrides of a key, only its blocks, or only the one that applies",
 				Run:     overrideDel,
 			},
 			{
@@ -78,6 +74,9 @@ func (c *Ctx) overridden() (t overridden, ok bool) {
 		c.W.Error("ERR a limit that is written out has no overrides: make a policy of it with POLICY SET, or name its rule as RULES LIST does")
 		return t, false
 	}
+	if !c.wholePolicy(t.name) {
+		return t, false
+	}
 	var key []byte
 	if c.cmd.Name != "list" {
 		key = c.Args[3]
@@ -112,25 +111,24 @@ func (t *overridden) stored() []byte {
 }
 
 // setOverride stores an override, and before that the record of its rule.
-func (c *Ctx) setOverride(t *overridden, o engine.Override) error {
-	p := c.Tx.Policy(t.name)
-	if p == nil && policy.IsRule(t.name) {
-		record := t.policy.Policy
-		record.Name = string(t.name)
-		if err := c.Tx.SetPolicy(record); err != nil {
-			return err
+func (c *Ctx) setOverride(t *overridden, r *policy.OverrideRequest) error {
+	p := t.policy
+	if policy.IsRule(t.name) {
+		own := p.Policy
+		own.Name = string(t.name)
+		if c.Tx.Policy(t.name) == nil {
+			if err := c.Tx.SetPolicy(own); err != nil {
+				return err
+			}
 		}
-		p = c.Tx.Policy(t.name)
-	}
-	if p == nil || !policy.IsRule(t.name) {
-		p = t.policy
+		p = new(policy.ForRule(own, c.Tx.Policy(t.name)))
 	}
 	if !t.network.IsValid() {
-		return c.Tx.SetOverride(p, t.key, o)
+		return engine.LayersOf(c.Tx, p, t.key).Push(r.Override, r.KeepBlock)
 	}
-	err := c.Tx.SetNetworkOverride(p, t.network, o)
-	if err == nil && !bytes.Equal(t.key, t.stored()) {
-		c.Tx.DeleteOverride(p, t.key)
+	err := engine.NetworkLayersOf(c.Tx, p, t.network).Push(r.Override, r.KeepBlock)
+	if err == nil && !bytes.Equal(t.key, t.stored()) && !c.Tx.Preparing() {
+		_, err = engine.LayersOf(c.Tx, p, t.key).End(engine.Ending{KeepBlock: r.KeepBlock || r.Rule.Raises()})
 	}
 	return err
 }
@@ -151,11 +149,12 @@ func overrideSet(c *Ctx) {
 	if guarded {
 		words, expected = words[:n-2], words[n-1]
 	}
-	o, length, err := policy.ParseOverride(&p.Policy, words)
+	request, err := policy.ParseOverrideRequest(&p.Policy, words)
 	if err != nil {
 		c.W.Error(ErrPolicy(err))
 		return
 	}
+	o := &request.Override
 	if o.Day != 0 && t.network.IsValid() {
 		c.W.Error("ERR " + policy.Quote(c.Args[3]) + " is an address or a network, which has no billing day: give DAY to a customer's key or to the policy")
 		return
@@ -168,25 +167,27 @@ func overrideSet(c *Ctx) {
 		}
 	}
 	o.Until = engine.Forever
-	if length > 0 {
-		o.Until = c.Tx.Now() + length
+	if request.Length > 0 {
+		o.Until = c.Tx.Now() + request.Length
 	}
-	if guarded && !c.Tx.Preparing() && !c.overrideIs(&t, o, expected) {
+	if guarded && !c.Tx.Preparing() && !c.overrideIs(&t, &request, expected) {
 		return
 	}
-	if err := c.setOverride(&t, o); err != nil {
+	if err := c.setOverride(&t, &request); err != nil {
 		c.W.Error(ErrEngine(err))
 		return
 	}
 	c.names().forget()
-	c.warnLimit(&policy.Policy{Name: p.Name, Kind: p.Kind, Limit: o.Limit}, words[:min(len(words), 2)]) // not the note
-	c.warnOfShorterPeriod(p, &o)
+	if o.Rule == policy.OtherLimit {
+		c.warnLimit(&policy.Policy{Name: p.Name, Kind: p.Kind, Limit: o.Limit}, words[:min(len(words), 2)]) // not the note
+		c.warnOfShorterPeriod(p, o)
+	}
 	c.W.OK()
 }
 
 // overrideIs reports whether the key's own override has the expected words, which are empty for none. It replies errors
 // itself. The key's stripe then stays locked for storing next, because the policy is first prepared for that.
-func (c *Ctx) overrideIs(t *overridden, next engine.Override, expected []byte) bool {
+func (c *Ctx) overrideIs(t *overridden, next *policy.OverrideRequest, expected []byte) bool {
 	c.Tx.Prepare(true)
 	err := c.setOverride(t, next)
 	c.Tx.Prepare(false)
@@ -214,7 +215,7 @@ func (c *Ctx) overrideIs(t *overridden, next engine.Override, expected []byte) b
 // warnOfShorterPeriod logs an override under which a key's count ends before its policy's window does.
 func (c *Ctx) warnOfShorterPeriod(p *engine.Policy, o *engine.Override) {
 	window := p.Kind > limit.KindLeak && p.Kind != limit.KindLeases
-	if log := c.Log; log != nil && window && o.Rule == policy.OtherLimit && o.Limit.C < p.Limit.C && !c.Tx.Preparing() {
+	if log := c.Log; log != nil && window && o.Limit.C < p.Limit.C && !c.Tx.Preparing() {
 		name := string(c.Args[2])
 		c.Tx.After(func() {
 			log.Warn("an override has a shorter period than its policy, so the key's usage is forgotten when that period ends: use the policy's period to keep it", "policy", name)
@@ -222,183 +223,39 @@ func (c *Ctx) warnOfShorterPeriod(p *engine.Policy, o *engine.Override) {
 	}
 }
 
-func overrideGet(c *Ctx) {
-	t, ok := c.overridden()
-	if !ok {
-		return
-	}
-	p := t.policy
-	o, ok := c.Tx.Override(p, t.key)
-	if !ok {
-		o, ok = c.Tx.Override(p, t.stored())
-	}
-	if !ok {
-		c.W.Null()
-		return
-	}
-	c.W.Value(append(resp.Map{"key", string(c.Args[3])}, c.describeOverride(p, &o)...))
-}
-
 func overrideDel(c *Ctx) {
-	keepDay := len(c.Args) == 5 && EqualFold(c.Args[4], "KEEPDAY")
-	if len(c.Args) > 4 && !keepDay {
-		c.W.Error(ErrArity(c.cmd))
+	ending, ok := c.overrideEnding()
+	if !ok {
 		return
 	}
 	t, ok := c.overridden()
-	switch {
-	case !ok:
-	case keepDay && !t.network.IsValid(): // networks have no day
-		c.found(c.Tx.EndOverride(t.policy, t.key))
-	default:
-		typed := c.Tx.DeleteOverride(t.policy, t.key)
-		c.found(c.Tx.DeleteOverride(t.policy, t.stored()) || typed, nil)
-	}
-}
-
-func overrideList(c *Ctx) {
-	var pattern []byte
-	switch {
-	case len(c.Args) == 3:
-	case len(c.Args) != 5 || !EqualFold(c.Args[3], "MATCH"):
-		c.W.Error(ErrArity(c.cmd))
-		return
-	default:
-		pattern = c.Args[4]
-	}
-	if t, ok := c.overridden(); ok {
-		c.showOverrides(engine.NamedKey(nil, t.name, nil), pattern, math.MaxInt64)
-	}
-}
-
-func overrideFind(c *Ctx) {
-	most := int64(math.MaxInt64)
-	switch {
-	case len(c.Args) == 3:
-	case len(c.Args) != 5 || !EqualFold(c.Args[3], "COUNT"):
-		c.W.Error(ErrArity(c.cmd))
-		return
-	default:
-		most = c.number("count", c.Args[4], 1, limit.MaxUnits)
-		if c.refused() {
-			return
-		}
-	}
-	c.showOverrides(nil, c.Args[2], most)
-}
-
-// showOverrides replies at most so many overrides, of the policy that prefix begins with, or of all. A pattern is
-// compared with what follows the prefix.
-func (c *Ctx) showOverrides(prefix, pattern []byte, most int64) {
-	if len(pattern) > MaxPattern {
-		c.W.Error(ErrPattern(pattern))
-		return
-	}
-	wanted := func(key []byte) bool {
-		rest, ok := bytes.CutPrefix(key, prefix)
-		return ok && (pattern == nil || Match(pattern, rest)) && c.sees(key)
-	}
-	c.writeOverrides(c.Tx.OverridesFunc(wanted), prefix, most)
-}
-
-// maxOverrideScan is the most overrides that one OVERRIDE SCAN reads: in a cluster, decisions wait for it.
-const maxOverrideScan = 2000
-
-func overrideScan(c *Ctx) {
-	cursor, ok := ParseNumber(c.Args[2], math.MaxUint64)
 	if !ok {
-		c.W.Error(ErrCursor)
 		return
 	}
-	count := int64(100)
-	var pattern []byte
-	for opts := c.Args[3:]; len(opts) > 0; opts = opts[2:] {
-		switch {
-		case len(opts) > 1 && EqualFold(opts[0], "MATCH"):
-			pattern = opts[1]
-			if len(pattern) > MaxPattern {
-				c.W.Error(ErrPattern(pattern))
-				return
-			}
-		case len(opts) > 1 && EqualFold(opts[0], "COUNT"):
-			count = c.number("count", opts[1], 1, limit.MaxUnits)
-			if c.refused() {
-				return
-			}
-		default:
-			c.W.Error(ErrSyntax)
-			return
-		}
+	found, err := engine.LayersOf(c.Tx, t.policy, t.key).End(ending)
+	done := err != nil || (found && ending.OnlyTop)
+	if stored := t.stored(); !done && !bytes.Equal(stored, t.key) {
+		typed := found
+		found, err = engine.LayersOf(c.Tx, t.policy, stored).End(ending)
+		found = found || typed
 	}
-	var keys [][]byte
-	cursor = c.Tx.ScanOverrides(cursor, int(min(count, maxOverrideScan)), func(key []byte) { keys = append(keys, bytes.Clone(key)) })
-	keys = slices.DeleteFunc(keys, func(key []byte) bool { return (pattern != nil && !Match(pattern, key)) || !c.sees(key) })
-	c.W.Array(2)
-	c.W.BulkString(strconv.FormatUint(cursor, 10))
-	c.writeOverrides(keys, nil, math.MaxInt64)
+	c.found(found, err)
 }
 
-// writeOverrides replies the overrides of at most so many of the keys, which are shown without their prefix.
-func (c *Ctx) writeOverrides(keys [][]byte, prefix []byte, most int64) {
-	n, found := int64(0), resp.Writer{Proto: c.W.Proto, Max: c.W.Max}
-	for _, key := range keys {
-		p := c.policyOfKey(key)
-		if p == nil {
-			continue // it was deleted, and its overrides soon will be
+// overrideEnding reads the options of OVERRIDE DEL. It replies errors itself.
+func (c *Ctx) overrideEnding() (e engine.Ending, ok bool) {
+	options := map[string]*bool{"BLOCK": &e.OnlyBlocks, "TOP": &e.OnlyTop, "KEEPDAY": &e.KeepDay, "KEEPBLOCK": &e.KeepBlock}
+	for _, word := range c.Args[4:] {
+		given := options[strings.ToUpper(string(word[:min(len(word), maxName)]))]
+		if given == nil || *given {
+			c.W.Error(ErrArity(c.cmd))
+			return e, false
 		}
-		o, ok := c.Tx.Override(p, key)
-		if !ok {
-			continue
-		}
-		one := resp.Map{"key", string(key[len(prefix):])}
-		if prefix == nil {
-			one = append(one, "algorithm", p.Algorithm())
-		}
-		found.Value(append(one, c.describeOverride(p, &o)...))
-		n++
-		if n == most {
-			break
-		}
+		*given = true
 	}
-	c.W.Array(int(n))
-	c.W.B = append(c.W.B, found.B...)
-}
-
-// describeOverride describes an override in the words of OVERRIDE SET, with the time that is left. override_day and
-// override_tz are there if it has a billing day and a time zone for that.
-func (c *Ctx) describeOverride(p *engine.Policy, o *engine.Override) resp.Map {
-	left := int64(-1)
-	if o.Until < engine.Forever {
-		left = (o.Until - c.Tx.Now() + 999_999) / 1_000_000
+	if e.OnlyBlocks && (e.OnlyTop || e.KeepBlock) {
+		c.W.Error("ERR BLOCK ends all blocks of the key, so it cannot go with TOP or KEEPBLOCK")
+		return e, false
 	}
-	all := resp.Map{"override", strings.Join(o.Words(&p.Policy), " "), "override_ms", left, "note", o.Note}
-	if o.Day != 0 {
-		all = append(all, "override_day", int(o.Day))
-		if o.Zone != nil {
-			all = append(all, "override_tz", o.Zone.String())
-		}
-	}
-	return all
-}
-
-// inspectOverride describes the override that applies to the key of INSPECT, or returns nil. override_key is
-// there if it is that of an address or a network. day is there if the key counts from another day than the 1st.
-func (c *Ctx) inspectOverride() (all resp.Map) {
-	p := c.policyOfKey(c.Args[1])
-	if p == nil {
-		return nil
-	}
-	o, under := c.Tx.Applying(p, c.Args[1])
-	if under != nil {
-		all = c.describeOverride(p, &o)
-		if !bytes.Equal(under, c.Args[1]) {
-			all = append(all, "override_key", string(under))
-		}
-	}
-	if p.Kind == limit.KindCalendar && c.Tx.Kind(c.Args[1]) == limit.KindCalendar {
-		if day := c.Tx.Holding(p, c.Args[1]).BillingDay(); day > 1 {
-			all = append(all, "day", day)
-		}
-	}
-	return all
+	return e, true
 }

@@ -3,7 +3,6 @@ package command
 import (
 	"bytes"
 	"fmt"
-	"slices"
 	"strings"
 
 	"github.com/stint-dev/stint/engine"
@@ -48,7 +47,12 @@ var policyCommands = []Command{
 }
 
 func policySet(c *Ctx) {
-	p, err := policy.Parse(c.Args[2], c.Args[3:])
+	old := c.Tx.Policy(c.Args[2])
+	var replaced *policy.Policy
+	if old != nil && !old.File {
+		replaced = &old.Policy
+	}
+	p, err := policy.ParseEdit(c.Args[2], c.Args[3:], replaced)
 	if err != nil {
 		c.W.Error(ErrPolicy(err))
 		return
@@ -59,11 +63,6 @@ func policySet(c *Ctx) {
 	if err := c.Tx.HistoriesFit(p); err != nil {
 		c.W.Error("OOM " + err.Error())
 		return
-	}
-	// Raising a quota must not stop its invoices, and the spec of POLICY GET has no HISTORY to copy.
-	old := c.Tx.Policy(c.Args[2])
-	if old != nil && old.Kind == p.Kind && !slices.ContainsFunc(c.Args[3:], func(word []byte) bool { return EqualFold(word, "HISTORY") }) {
-		p.History = old.History
 	}
 	if err := c.Tx.SetPolicy(p); err != nil {
 		c.W.Error(ErrEngine(err))
@@ -156,10 +155,11 @@ func listPolicies(c *Ctx) {
 }
 
 // describePolicy returns the reply of POLICY GET for a policy. It has every option, so that nobody must know
-// the defaults, but day, borrow and history only if they are set.
+// the defaults, but day, borrow, history and tiers only if they are set.
 //
 // spec has the words for POLICY SET that decide as the policy does. Released clients and sidecars parse it, and fail open
 // under a policy with a word that they do not know. So HISTORY, which changes no decision, is only in full_spec.
+// Released sidecars parse that too, so the words of the tiers have a field of their own.
 func describePolicy(p *engine.Policy) resp.Map {
 	a := policy.AlgorithmOf(p.Kind)
 	ban, source, shadow := "no", "command", "no"
@@ -186,10 +186,14 @@ func describePolicy(p *engine.Policy) resp.Map {
 		all = append(all, "borrow", limit.PeriodString(p.Horizon))
 	}
 	deciding := p.Policy
-	deciding.History = 0
+	deciding.Tiers = policy.Tiers{}
 	if p.History > 0 {
-		all = append(all, "history", int64(p.History), "full_spec", strings.Join(p.Words(), " "))
+		all = append(all, "history", int64(p.History), "full_spec", strings.Join(deciding.Words(), " "))
 	}
+	if p.HasTiers() {
+		all = append(all, "tiers", strings.Join(p.TierWords(), " "))
+	}
+	deciding.History = 0
 	return append(all,
 		"unit", p.Unit.String(), "fail", p.Fail.String(), "shadow", shadow, "jitter", int(p.Jitter), "ban", ban, "scale", int(p.Scale),
 		"source", source, "spec", strings.Join(deciding.Words(), " "),

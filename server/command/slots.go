@@ -41,7 +41,7 @@ const (
 )
 
 var keyings = map[string]keying{
-	"limit": byPolicy, "usage": byPolicy, "limitall": byLimits, "enforce": byLimits, "borrow": byBorrow, "settle": bySettle, "exec": byQueue,
+	"limit": byPolicy, "usage": byPolicy, "grant": byPolicy, "limitall": byLimits, "enforce": byLimits, "borrow": byBorrow, "settle": bySettle, "exec": byQueue,
 	"override|set": byOverride, "override|get": byOverride, "override|del": byOverride,
 	"policy|set": ofCatalog, "policy|del": ofCatalog, "policy|list": bySince,
 	"dbsize": ofKeyspace, "keys": ofKeyspace, "scan": ofKeyspace, "randomkey": ofKeyspace, "flushdb": ofKeyspace, "flushall": ofKeyspace,

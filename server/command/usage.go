@@ -69,7 +69,11 @@ const usageFields = 7
 
 func writeUsage(w *resp.Writer, r usagescan.Row) {
 	w.BulkString(r.Date.String())
-	for _, x := range [...]int64{r.Start / 1_000_000, r.End / 1_000_000, r.Used, r.Limit, r.Remaining, r.Exempt} {
+	end := r.End / 1_000_000
+	if r.End == limit.LifetimeEnd {
+		end = -1
+	}
+	for _, x := range [...]int64{r.Start / 1_000_000, end, r.Used, r.Limit, r.Remaining, r.Exempt} {
 		w.Int(x)
 	}
 }

@@ -157,6 +157,17 @@ next:
 	return group, slots, bytes
 }
 
+// levelOfSlot returns the format level that a target at another level needs for these keys, if that is above the level
+// of shards. The keys are only read while the target is behind.
+func (co *Coordinator) levelOfSlot(keys [][]byte, target int) (need int) {
+	for i := 0; i < len(keys) && target < engine.FormatLevel; i++ {
+		if level := co.cfg.Keyspace.LevelOf(keys[i][0], keys[i][1:]); level > store.ShardsLevel {
+			need = max(need, level)
+		}
+	}
+	return need
+}
+
 // move seals slots and hands them over. It is not done, without an error, if moves are paused or the plan has changed.
 func (co *Coordinator) move(ctx context.Context, to int, slots []uint16, keys *keyIndex, bytes int) (done bool, err error) {
 	if err := co.checkTarget(ctx, to, 2*int64(bytes)); err != nil { // a record takes more than its encoding
@@ -176,8 +187,12 @@ func (co *Coordinator) move(ctx context.Context, to int, slots []uint16, keys *k
 		for n, want := range s.Catalog.Plan.All {
 			if _, ok := slices.BinarySearch(slots, n); ok && int(want.Owner) == to && s.Slots[n].Hold == state.Owned {
 				// Only here, because a request can leave the slot's first receipt until it is sealed.
-				if level < policy.ReceiptsLevel && slices.ContainsFunc(keys.of(n), func(key []byte) bool { return engine.IsAccount(key[0]) }) {
-					return nil, rpc.Errorf("slot %d has receipts of request IDs, and shard %d has not reported format level %d: upgrade all its nodes", n, to, policy.ReceiptsLevel)
+				if need := co.levelOfSlot(keys.of(n), level); need > level {
+					what := "tiers, grants or layers of overrides"
+					if need == policy.ReceiptsLevel {
+						what = "receipts of request IDs"
+					}
+					return nil, rpc.Errorf("slot %d has %s, and shard %d has not reported format level %d: upgrade all its nodes", n, what, to, need)
 				}
 				seal.Slots.Add(n, state.Slot{Epoch: s.Slots[n].Epoch + 1, Owner: want.Owner, Hold: state.Sealed})
 			}

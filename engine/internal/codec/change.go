@@ -20,7 +20,8 @@ const (
 	Receipts  = Overrides + 1        // plus the number of a database: the receipts of requests on it
 	Resets    = Receipts + Databases // likewise: the reset marks of its counters
 	Ledgers   = Resets + Databases   // likewise: their histories
-	Spaces    = Ledgers + Databases
+	Grants    = Ledgers + Databases  // likewise: the grants of their calendar quotas
+	Spaces    = Grants + Databases
 )
 
 // MaxKey is the longest key, in bytes; the shortest has one.
@@ -40,7 +41,8 @@ const MaxKey = 4096
 //	8  shards (store.ShardsLevel)
 //	9  attachments and retired policies (policy.RevisionsLevel)
 //	10 receipts, reset marks, ledgers and their databases; histories of policies (policy.ReceiptsLevel)
-const FormatLevel = 10
+//	11 tiers, lifetime quotas, layers of overrides, grants and their databases (policy.PlansLevel)
+const FormatLevel = 11
 
 // Errors of reading encoded bytes.
 var (

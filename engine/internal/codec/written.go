@@ -14,7 +14,9 @@ type Written struct {
 // Count counts a change in a database.
 func (w *Written) Count(db uint8) {
 	w.Keys++
-	if db > Overrides {
+	if db >= Grants {
+		w.Level = max(w.Level, policy.PlansLevel)
+	} else if db > Overrides {
 		w.Level = max(w.Level, policy.ReceiptsLevel)
 	}
 }
@@ -22,7 +24,7 @@ func (w *Written) Count(db uint8) {
 // Put appends the value of a key.
 func (w *Written) Put(dst []byte, db uint8, key []byte, v *limit.Value) []byte {
 	w.Count(db)
-	w.Level = max(w.Level, v.Kind.Level())
+	w.Level = max(w.Level, v.Level())
 	return AppendPut(dst, db, key, v)
 }
 

@@ -35,8 +35,11 @@ type Loan struct {
 	Granted int64 // since the id began
 	Totals
 	Expiry   int64 // unix ns
-	Capacity int64 // of the bucket at the last report
+	Capacity int64 // of the bucket at the last report, or inTokens
 }
+
+// inTokens is the Capacity of a loan under a policy with tiers, whose tokens count in full under every limit.
+const inTokens = 0
 
 // Tokens is how many tokens the borrower may still have.
 func (l *Loan) Tokens() int64 { return l.Granted - l.Used - l.Back }
@@ -46,7 +49,7 @@ func (l *Loan) Tokens() int64 { return l.Granted - l.Used - l.Back }
 // different limits may share a key.
 func (l *Loan) charge(tokens, capacity int64) int64 {
 	switch {
-	case capacity == l.Capacity || tokens == 0:
+	case capacity == l.Capacity || l.Capacity == inTokens || tokens == 0:
 		return tokens
 	case tokens >= l.Capacity:
 		return capacity
@@ -74,7 +77,7 @@ type Bucket struct {
 	loans    []Loan // sorted by compare
 	lent     int64  // the sum of their Tokens
 	idBytes  int
-	capacity int64 // that of all loans; 0: they differ
+	capacity int64 // that of all loans; −1: they differ
 }
 
 func init() { limit.Register(limit.KindLoans, "bucket", func() limit.Object { return new(Bucket) }) }
@@ -103,7 +106,7 @@ func (b *Bucket) Until(p limit.Params) int64 {
 
 // held is that of all loans. It walks them only after a change of the limit.
 func (b *Bucket) held(capacity int64) int64 {
-	if capacity == b.capacity {
+	if capacity == b.capacity || b.capacity == inTokens {
 		return b.lent
 	}
 	return held(b.loans, capacity)
@@ -111,7 +114,7 @@ func (b *Bucket) held(capacity int64) int64 {
 
 // summarize must follow a change of the loans.
 func (b *Bucket) summarize() {
-	b.capacity = 0
+	b.capacity = -1
 	if len(b.loans) > 0 && !slices.ContainsFunc(b.loans, func(l Loan) bool { return l.Capacity != b.loans[0].Capacity }) {
 		b.capacity = b.loans[0].Capacity
 	}

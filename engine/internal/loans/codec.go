@@ -1,10 +1,10 @@
 package loans
 
 import (
-	"encoding/binary"
 	"fmt"
 	"math"
 
+	"github.com/stint-dev/stint/engine/internal/fields"
 	"github.com/stint-dev/stint/engine/limit"
 )
 
@@ -23,20 +23,13 @@ type change struct {
 	loan Loan         // without its ID
 }
 
-func appendNumbers(dst []byte, numbers ...int64) []byte {
-	for _, n := range numbers {
-		dst = binary.AppendUvarint(dst, uint64(n))
-	}
-	return dst
-}
-
 func appendLoan[T string | []byte](dst []byte, id T, l *Loan) []byte {
-	dst = append(appendNumbers(dst, int64(len(id))), id...)
-	return appendNumbers(dst, l.Granted, l.Used, l.Back, l.Allowed, l.Refused, l.Banned, l.Expiry, l.Capacity)
+	dst = fields.AppendText(dst, id)
+	return fields.Append(dst, l.Granted, l.Used, l.Back, l.Allowed, l.Refused, l.Banned, l.Expiry, l.Capacity)
 }
 
 func (c *change) append(dst []byte) []byte {
-	dst = appendNumbers(dst, c.now, c.used.FullAt, c.used.Rem)
+	dst = fields.Append(dst, c.now, c.used.FullAt, c.used.Rem)
 	if len(c.id) > 0 {
 		dst = appendLoan(dst, c.id, &c.loan)
 	}
@@ -45,57 +38,43 @@ func (c *change) append(dst []byte) []byte {
 
 // Append is that of limit.Object.
 func (b *Bucket) Append(dst []byte) []byte {
-	dst = appendNumbers(dst, b.used.FullAt, b.used.Rem, int64(len(b.loans)))
+	dst = fields.Append(dst, b.used.FullAt, b.used.Rem, int64(len(b.loans)))
 	for i := range b.loans {
 		dst = appendLoan(dst, b.loans[i].ID, &b.loans[i])
 	}
 	return dst
 }
 
-// reader reads numbers off b. bad says that one was missing or out of range.
-type reader struct {
-	b   []byte
-	bad bool
-}
-
-func (r *reader) upTo(most int64) int64 {
-	x, n := binary.Uvarint(r.b)
-	if n <= 0 || x > uint64(most) {
-		r.b, r.bad = nil, true
-		return 0
-	}
-	r.b = r.b[n:]
-	return int64(x)
-}
+// reader decodes the parts of a bucket with loans.
+type reader struct{ fields.Reader }
 
 func (r *reader) bucket() limit.Bucket {
-	return limit.Bucket{FullAt: r.upTo(math.MaxInt64), Rem: r.upTo(limit.MaxUnits)}
+	return limit.Bucket{FullAt: r.Number(math.MaxInt64), Rem: r.Number(limit.MaxUnits)}
 }
 
 func (r *reader) loan() (id []byte, l Loan) {
-	n := r.upTo(MaxID)
-	if n == 0 || n > int64(len(r.b)) {
-		r.bad = true
+	id = r.Text(MaxID)
+	if len(id) == 0 {
+		r.Bad = true
 		return nil, l
 	}
-	id, r.b = r.b[:n], r.b[n:]
-	l.Granted = r.upTo(limit.MaxUnits)
-	l.Used = r.upTo(l.Granted)
-	l.Back = r.upTo(l.Granted - l.Used)
-	l.Allowed, l.Refused, l.Banned = r.upTo(limit.MaxUnits), r.upTo(limit.MaxUnits), r.upTo(limit.MaxUnits)
-	l.Expiry, l.Capacity = r.upTo(limit.MaxTime+MaxTTL), r.upTo(limit.MaxUnits)
+	l.Granted = r.Number(limit.MaxUnits)
+	l.Used = r.Number(l.Granted)
+	l.Back = r.Number(l.Granted - l.Used)
+	l.Allowed, l.Refused, l.Banned = r.Number(limit.MaxUnits), r.Number(limit.MaxUnits), r.Number(limit.MaxUnits)
+	l.Expiry, l.Capacity = r.Number(limit.MaxTime+MaxTTL), r.Number(limit.MaxUnits)
 	return id, l
 }
 
 // decodeChange returns false for no change, and for a damaged one.
 func decodeChange(data []byte) (c change, ok bool) {
-	r := reader{b: data}
-	c.now, c.used = r.upTo(limit.MaxTime), r.bucket()
-	if len(r.b) > 0 {
+	r := reader{fields.Reader{Rest: data}}
+	c.now, c.used = r.Number(limit.MaxTime), r.bucket()
+	if len(r.Rest) > 0 {
 		c.id, c.loan = r.loan()
-		r.bad = r.bad || c.loan.Expiry <= c.now
+		r.Bad = r.Bad || c.loan.Expiry <= c.now
 	}
-	if r.bad || len(r.b) > 0 {
+	if r.Bad || len(r.Rest) > 0 {
 		return change{}, false
 	}
 	return c, true
@@ -106,23 +85,23 @@ var errLoans = fmt.Errorf("%w: the loans of a bucket", limit.ErrDamaged)
 // Decode is that of limit.Object. It allocates at most 8 bytes for each that it is given.
 func (b *Bucket) Decode(data []byte) (rest []byte, err error) {
 	const shortestLoan = 10
-	r := reader{b: data}
+	r := reader{fields.Reader{Rest: data}}
 	b.used = r.bucket()
-	n := int(r.upTo(min(Max, int64(len(r.b)/shortestLoan))))
+	n := int(r.Number(min(Max, int64(len(r.Rest)/shortestLoan))))
 	b.resize(n)
 	for i := range n {
 		id, l := r.loan()
 		l.ID = string(id)
-		if r.bad || (i > 0 && compare(b.loans[i-1], l) >= 0) || l.Tokens() > limit.MaxUnits-b.lent {
+		if r.Bad || (i > 0 && compare(b.loans[i-1], l) >= 0) || l.Tokens() > limit.MaxUnits-b.lent {
 			return nil, errLoans
 		}
 		b.add(l)
 	}
-	if r.bad {
+	if r.Bad {
 		return nil, errLoans
 	}
 	b.summarize()
-	return r.b, nil
+	return r.Rest, nil
 }
 
 // Valid is that of limit.Object. Decode and CanChange have checked each loan.

@@ -18,12 +18,17 @@ type View struct {
 	lent  int64  // what the loans take from the capacity, with the change
 	fresh bool   // the loan of the change is not among live
 	dirty bool
+
+	tiered bool // loans count inTokens
 }
 
 // Open returns v, which is a token bucket or no value, at now under the limit p. An expired loan counts as used at its
 // expiry, because its borrower may have used it until then and not later.
-func Open(v *limit.Value, p limit.Params, now int64) View {
-	w := View{change: change{now: now, used: v.Bucket()}, limit: limit.BucketLimitOf(p)}
+func Open(v *limit.Value, p limit.Params, now int64) View { return OpenUnder(v, p, 0, now) }
+
+// OpenUnder is Open for a limit that may be one of several tiers. ceiling is that of limit.BucketLimit.Carry.
+func OpenUnder(v *limit.Value, p limit.Params, ceiling, now int64) View {
+	w := View{change: change{now: now, used: v.Bucket()}, limit: limit.BucketLimitOf(p), tiered: ceiling > 0}
 	old := limit.BucketLimitOf(v.Limit)
 	if b, ok := v.Object.(*Bucket); ok {
 		n := b.expired(now)
@@ -39,7 +44,7 @@ func Open(v *limit.Value, p limit.Params, now int64) View {
 		}
 	}
 	if v.Kind != limit.None {
-		w.used, _ = w.limit.Convert(w.used, old, now)
+		w.used, _ = w.limit.Carry(w.used, old, ceiling, now)
 		w.dirty = w.dirty || v.Limit != p
 	}
 	return w
@@ -151,13 +156,16 @@ func (w *View) Report(id []byte, t Totals) (more Totals, ok bool) {
 	more = Totals{all.Used - l.Used, all.Back - l.Back, all.Allowed - l.Allowed, all.Refused - l.Refused, all.Banned - l.Banned}
 	capacity := w.limit.Capacity
 	w.use(l.charge(more.Used, capacity))
-	if i >= 0 && (l.Capacity != capacity || w.lent == limit.MaxUnits) { // the sum may have saturated
+	if i >= 0 && (l.charge(l.Tokens(), capacity) != l.Tokens() || w.lent == limit.MaxUnits) { // the sum may have saturated
 		w.lent = min(held(w.live[:i], capacity)+held(w.live[i+1:], capacity), limit.MaxUnits)
 	} else {
 		w.lent -= l.Tokens()
 	}
 	// The borrower learns of this limit now, so what it still has counts in full.
 	l.Totals, l.Capacity = all, capacity
+	if w.tiered {
+		l.Capacity = inTokens
+	}
 	w.id, w.loan, w.fresh, w.lent = id, l, i < 0, w.lent+l.Tokens()
 	return more, true
 }

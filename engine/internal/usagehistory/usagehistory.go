@@ -2,12 +2,12 @@
 package usagehistory
 
 import (
-	"encoding/binary"
 	"fmt"
 	"slices"
 	"unsafe"
 
 	"github.com/stint-dev/stint/engine/calendar"
+	"github.com/stint-dev/stint/engine/internal/fields"
 	"github.com/stint-dev/stint/engine/limit"
 )
 
@@ -57,18 +57,11 @@ type Head struct {
 
 // AppendChange appends the Data of a limit.Change: the fields as unsigned varints, Start and End in seconds.
 func (h *Head) AppendChange(dst []byte) []byte {
-	return h.Period.append(appendNumbers(dst, h.Expires, h.Epoch, h.Opened, h.Keep))
+	return h.Period.append(fields.Append(dst, h.Expires, h.Epoch, h.Opened, h.Keep))
 }
 
 func (p *Period) append(dst []byte) []byte {
-	return appendNumbers(dst, p.Start/second, p.End/second, int64(p.Date), int64(p.LastDay), p.Limit, p.Used, p.Exempt)
-}
-
-func appendNumbers(dst []byte, numbers ...int64) []byte {
-	for _, n := range numbers {
-		dst = binary.AppendUvarint(dst, uint64(n))
-	}
-	return dst
+	return fields.Append(dst, p.Start/second, p.End/second, int64(p.Date), int64(p.LastDay), p.Limit, p.Used, p.Exempt)
 }
 
 // Ledger is the limit.Object of limit.KindLedger.
@@ -162,7 +155,7 @@ func (l *Ledger) Change(c *limit.Change) (ended int) {
 	if len(c.Data) == 0 {
 		return 0
 	}
-	h := (&reader{b: c.Data}).head()
+	h := (&reader{fields.Reader{Rest: c.Data}}).head()
 	p, last := h.Period, l.Period
 	switch {
 	case p == Period{}:
@@ -188,9 +181,9 @@ func (l *Ledger) Change(c *limit.Change) (ended int) {
 
 // CanChange is that of limit.Object.
 func (l *Ledger) CanChange(c *limit.Change) error {
-	r := reader{b: c.Data}
+	r := reader{fields.Reader{Rest: c.Data}}
 	r.head()
-	if len(c.Data) > 0 && (r.bad || len(r.b) > 0) {
+	if len(c.Data) > 0 && (r.Bad || len(r.Rest) > 0) {
 		return errDamaged
 	}
 	return nil
@@ -198,28 +191,28 @@ func (l *Ledger) CanChange(c *limit.Change) error {
 
 // Append appends the head, the number of past periods, and those, each followed by when it was opened.
 func (l *Ledger) Append(dst []byte) []byte {
-	dst = appendNumbers(l.AppendChange(dst), int64(len(l.past)))
+	dst = fields.Append(l.AppendChange(dst), int64(len(l.past)))
 	for i := range l.past {
-		dst = appendNumbers(l.past[i].append(dst), l.past[i].opened)
+		dst = fields.Append(l.past[i].append(dst), l.past[i].opened)
 	}
 	return dst
 }
 
 // Decode is that of limit.Object.
 func (l *Ledger) Decode(b []byte) (rest []byte, err error) {
-	r := reader{b: b}
+	r := reader{fields.Reader{Rest: b}}
 	*l = Ledger{Head: r.head()}
-	if n := r.number(min(l.Keep, int64(len(r.b)))); n > 0 {
+	if n := r.Number(min(l.Keep, int64(len(r.Rest)))); n > 0 {
 		l.past = make([]Period, n)
 		for i := range l.past {
 			l.past[i] = r.period()
-			l.past[i].opened = r.number(limit.MaxBan)
+			l.past[i].opened = r.Number(limit.MaxBan)
 		}
 	}
-	if r.bad {
+	if r.Bad {
 		return nil, errDamaged
 	}
-	return r.b, nil
+	return r.Rest, nil
 }
 
 // Valid is that of limit.Object.
@@ -253,37 +246,24 @@ func (l *Ledger) CopyTo(dst limit.Object) { *dst.(*Ledger) = *l }
 
 var errDamaged = fmt.Errorf("%w: a ledger is cut short, or a number is out of range", limit.ErrDamaged)
 
-// reader decodes numbers. bad says that one was missing or out of range.
-type reader struct {
-	b   []byte
-	bad bool
-}
+// reader decodes the parts of a ledger.
+type reader struct{ fields.Reader }
 
-func (r *reader) number(most int64) int64 {
-	x, n := binary.Uvarint(r.b)
-	if n <= 0 || x > uint64(most) {
-		r.b, r.bad = nil, true
-		return 0
-	}
-	r.b = r.b[n:]
-	return int64(x)
-}
-
-func (r *reader) date() calendar.Date { return calendar.Date(r.number(int64(calendar.MaxDate))) }
+func (r *reader) date() calendar.Date { return calendar.Date(r.Number(int64(calendar.MaxDate))) }
 
 func (r *reader) head() Head {
 	return Head{
-		Expires: r.number(limit.MaxBan), Epoch: r.number(limit.MaxBan), Opened: r.number(limit.MaxBan),
-		Keep: r.number(MaxKeep), Period: r.period(),
+		Expires: r.Number(limit.MaxBan), Epoch: r.Number(limit.MaxBan), Opened: r.Number(limit.MaxBan),
+		Keep: r.Number(MaxKeep), Period: r.period(),
 	}
 }
 
 func (r *reader) period() Period {
 	const last = limit.MaxBan / second
 	p := Period{
-		Start: r.number(last) * second, End: r.number(last) * second, Date: r.date(), LastDay: r.date(),
-		Limit: r.number(limit.MaxUnits), Used: r.number(MaxUsed), Exempt: r.number(MaxUsed),
+		Start: r.Number(last) * second, End: r.Number(last) * second, Date: r.date(), LastDay: r.date(),
+		Limit: r.Number(limit.MaxUnits), Used: r.Number(MaxUsed), Exempt: r.Number(MaxUsed),
 	}
-	r.bad = r.bad || !p.valid()
+	r.Bad = r.Bad || !p.valid()
 	return p
 }

@@ -37,7 +37,7 @@ const (
 )
 
 var targets = map[string]target{
-	"set": setKey, "limit": policyKey, "usage": policyKey, "limitall": policyKeys, "check": policyKeys, "borrow": borrowedKey, "refusals": refusalsKey,
+	"set": setKey, "limit": policyKey, "usage": policyKey, "grant": policyKey, "limitall": policyKeys, "check": policyKeys, "borrow": borrowedKey, "refusals": refusalsKey,
 	"override|set": overrideKey, "override|get": overrideKey, "override|del": overrideKey,
 	"policy|set": wholePolicy, "policy|del": wholePolicy, "policy|list": everyKeySince,
 	"publish": oneChannel, "subscribe": allChannels, "psubscribe": channelGlobs,

@@ -65,7 +65,7 @@ func (l Line) record() slog.Record {
 // changes lists the commands that are administrative changes. The function, if any, tells from the words whether
 // this call is one.
 var changes = map[string]func(args [][]byte) bool{
-	"policy|set": nil, "policy|del": nil, "override|set": nil, "override|del": nil,
+	"policy|set": nil, "policy|del": nil, "override|set": nil, "override|del": nil, "grant": nil,
 	"flushdb": nil, "flushall": nil, "del": nil, "unlink": nil, "unban": nil, "enforce": nil,
 	"config|set": nil, "config|resetstat": nil, "slowlog|reset": nil, "latency|reset": nil,
 	"client|kill": nil, "script|flush": nil, "script|kill": nil, "debug|clock": nil, "debug|reset": nil,

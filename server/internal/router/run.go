@@ -184,7 +184,7 @@ func (c *call) classifyRequest(r *store.Request) (route, int) {
 		return toCatalog, firstSlot
 	case place == command.EveryShard:
 		return toAll, 0
-	case one && cmd.FullName() == "override|set":
+	case one && (cmd.FullName() == "override|set" || cmd.FullName() == "grant"):
 		return toOverride, int(c.keys[0])
 	case one:
 		return toOwner, int(c.keys[0])
@@ -254,7 +254,7 @@ func (c *call) deliver(results []result) []result {
 
 var errUnprepared = string(errorResult(command.ErrEngine(engine.ErrCatalog)).reply)
 
-// overrides runs OVERRIDE SETs. The first for a policy changes that policy, which the key's shard cannot do. So the
+// overrides runs OVERRIDE SETs and GRANTs. The first for a policy changes that policy, which the key's shard cannot do. So the
 // first shard does that part, and the commands are repeated from there, which keeps their order.
 func (c *call) overrides(requests []store.Request) []result {
 	results := c.runPipeline(requests, flags{})

@@ -21,6 +21,8 @@ var (
 	errEnded  = stale("a period has ended that no HISTORY keeps")
 )
 
+var errLifetime = errors.New("ERR the policy is a lifetime quota, which has no periods to choose from: leave out PERIOD, or --period of stint usage")
+
 func stale(why string) error {
 	return errors.New("STALECURSOR " + why + ", so this scan could miss or repeat keys: discard its rows and start again")
 }
@@ -64,6 +66,9 @@ func (r *Row) reaches(percent int64) bool {
 // Step shows the next keys of the calendar window p and advances c. It returns how much of the scan is done, in percent.
 // After an error, the rows of all steps are void.
 func (q *Query) Step(tx *engine.Tx, p *engine.Policy, c *Cursor, show func(key []byte, r Row)) (percent int64, err error) {
+	if p.IsLifetime() && q.Dates != (Dates{}) {
+		return 0, errLifetime
+	}
 	if err := c.resume(tx, p); err != nil {
 		return 0, err
 	}
@@ -79,7 +84,7 @@ func (q *Query) Step(tx *engine.Tx, p *engine.Policy, c *Cursor, show func(key [
 	})
 	// Only now, because reading keys may have advanced the time.
 	now := tx.CalendarNow()
-	if p.History == 0 && max(renewed, startOf(&p.Policy, now)) > c.Began {
+	if p.History == 0 && !p.IsLifetime() && max(renewed, startOf(&p.Policy, now)) > c.Began {
 		return 0, errEnded
 	}
 	switch {

@@ -94,7 +94,7 @@ var Policies = []Scenario{
 		{15 * time.Hour, "LIMIT quota k 10", "[1 10 0 0 86400000 ok]"},
 		{0, "REFUND quota:k 7 AGE 1h", "[1 10 0 0 86400000]"}, // they were taken yesterday
 		{0, "POLICY SET quota calendar-window 10 day TZ tokyo", "-ERR invalid time zone 'tokyo': want Asia/Tokyo"},
-		{0, "POLICY SET quota calendar-window 10 1d", "-ERR invalid period '1d': want day, week, month or year"},
+		{0, "POLICY SET quota calendar-window 10 1d", "-ERR invalid period '1d': want day, week, month, year or lifetime"},
 	}},
 	{"SHADOW refuses nobody and counts what it would have", []Step{
 		{0, "POLICY SET shadow fixed-window 2 1h SHADOW", "OK"},

@@ -1,0 +1,244 @@
+package layers
+
+import (
+	"cmp"
+	"errors"
+	"math/bits"
+	"slices"
+
+	"github.com/stint-dev/stint/engine/calendar"
+	"github.com/stint-dev/stint/engine/limit"
+	"github.com/stint-dev/stint/engine/policy"
+)
+
+// Effect is what a stack gives a key, apart from its blocks.
+type Effect struct {
+	Limit    limit.Params
+	Zone     *calendar.Zone // nil: the policy's
+	Exempt   bool
+	Replaced bool // the limit does not depend on the tier
+	Clipped  bool // a raise has stopped at the highest limit of the algorithm
+}
+
+// Effect applies the layers to the limit of a tier, from the lowest up.
+//
+// A temporary factor multiplies the standing limit, and not other temporary layers. So a runbook that is run twice gives
+// ten times the limit and not a hundred, and the larger of two factors holds.
+func (s *Stack) Effect(kind limit.Kind, tier limit.Params) Effect {
+	e := Effect{Limit: tier}
+	standing, added := tier, int64(0) // added: by temporary layers, and in e.Limit
+	for i := range s.Layers {
+		o := &s.Layers[i]
+		isStanding := o.Until == forever
+		switch {
+		case o.Rule == policy.Open:
+			e.Exempt = true
+		case o.Rule == policy.OtherLimit:
+			e, added = Effect{Limit: o.Limit, Zone: o.Zone, Replaced: true}, 0
+			if isStanding {
+				standing = o.Limit
+			}
+		case !o.Rule.Raises():
+		case isStanding:
+			standing, e.Limit = e.raise(kind, standing, o), e.raise(kind, e.Limit, o)
+		case o.Rule == policy.Plus:
+			e.Limit, added = e.raise(kind, e.Limit, o), min(added+o.Limit.A, limit.MaxUnits)
+		default:
+			e.Limit = higher(kind, e.Limit, e.add(kind, e.raise(kind, standing, o), added))
+		}
+	}
+	e.Zone = cmp.Or(s.Zone, e.Zone)
+	return e
+}
+
+func isBucket(k limit.Kind) bool { return k == limit.KindBucket || k == limit.KindLeak }
+
+// raise applies a factor to the capacity and the rate, or an addition to the capacity alone.
+func (e *Effect) raise(kind limit.Kind, l limit.Params, by *policy.Override) limit.Params {
+	if by.Rule == policy.Plus {
+		return e.add(kind, l, by.Limit.A)
+	}
+	if isBucket(kind) {
+		l.B = e.clip(product(l.B, by.Limit.A), limit.MaxUnits)
+	}
+	l.A = e.clip(product(l.A, by.Limit.A), highestLimit(kind, l))
+	return l
+}
+
+func (e *Effect) add(kind limit.Kind, l limit.Params, units int64) limit.Params {
+	l.A = e.clip(l.A+units, highestLimit(kind, l))
+	return l
+}
+
+func (e *Effect) clip(n, most int64) int64 {
+	e.Clipped = e.Clipped || n > most
+	return min(n, most)
+}
+
+// product is a·b, or more than limit.MaxUnits if that is.
+func product(a, b int64) int64 {
+	hi, lo := bits.Mul64(uint64(a), uint64(b))
+	if hi != 0 || lo > limit.MaxUnits {
+		return limit.MaxUnits + 1
+	}
+	return int64(lo)
+}
+
+// highestLimit is the highest A that the algorithm allows with the rate of l.
+func highestLimit(kind limit.Kind, l limit.Params) int64 {
+	if kind == limit.KindLog {
+		return limit.MaxLogLimit
+	}
+	hi, lo := bits.Mul64(limit.MaxFill, uint64(l.B))
+	if !isBucket(kind) || hi >= uint64(l.C) {
+		return limit.MaxUnits
+	}
+	fills, _ := bits.Div64(hi, lo, uint64(l.C))
+	return int64(min(fills, limit.MaxUnits))
+}
+
+// higher returns a limit that is below neither of two. Windows of different periods cannot be compared, so l stays.
+func higher(kind limit.Kind, l, other limit.Params) limit.Params {
+	switch {
+	case isBucket(kind) && limit.BucketLimitOf(other).Faster(limit.BucketLimitOf(l)):
+		l.B, l.C = other.B, other.C
+	case !isBucket(kind) && kind != limit.KindLeases && l.C != other.C:
+		return l
+	}
+	l.A = max(l.A, other.A)
+	return l
+}
+
+// ErrExempt is the error for a raise of a key that is exempt for as long as that would last.
+var ErrExempt = errors.New("the key is exempt, so it has no limit to raise: end the exemption, or give it the whole limit")
+
+var errOverflow = errors.New("the raised limit would be higher than its algorithm allows: use a smaller number, or exempt the key with OPEN")
+
+// pushRaise stores a raise as such under a policy with tiers, and else as numbers. p has the limit that the key would
+// have without the stack.
+func (s *Stack) pushRaise(p *policy.Policy, o policy.Override) error {
+	lasting := s.lastingUntil(o.Until)
+	if lasting.Effect(p.Kind, p.Limit).Exempt {
+		return ErrExempt
+	}
+	if !p.HasTiers() && !s.HasRaise() {
+		return s.pushNumbers(p, o)
+	}
+	o, err := s.absorb(o)
+	if err != nil {
+		return err
+	}
+	s.Layers = append(s.Layers, o)
+	if s.countRaises() > MaxRaises {
+		return ErrRaises
+	}
+	clipped := s.Effect(p.Kind, p.Limit).Clipped
+	for _, t := range p.Tiers.All() {
+		clipped = clipped || s.Effect(p.Kind, p.LimitOf(t)).Clipped
+	}
+	if clipped {
+		return errOverflow
+	}
+	return nil
+}
+
+// absorb removes the raise that o takes the place of, and returns o with what it has of that. A key has one standing
+// factor, a temporary factor that is given again lasts longer, and standing additions are summed.
+func (s *Stack) absorb(o policy.Override) (policy.Override, error) {
+	for i, old := range slices.Backward(s.Layers) {
+		alike := old.Rule == o.Rule && isStanding(old) == isStanding(o)
+		switch {
+		case isBlock(old):
+			continue
+		case o.Rule == policy.Plus && (!alike || !isStanding(o)):
+			return o, nil // a layer in between would treat the two differently
+		case o.Rule == policy.Plus:
+			o.Limit.A += old.Limit.A
+		case !alike, !isStanding(o) && old.Limit != o.Limit:
+			continue
+		case o.Limit.A < old.Limit.A:
+			return o, errLowerFactor
+		}
+		o.Until = max(o.Until, old.Until)
+		s.Layers = slices.Delete(s.Layers, i, i+1)
+		return keepNote(o, old), nil
+	}
+	return o, nil
+}
+
+// lastingUntil returns the layers that do not end before t.
+func (s *Stack) lastingUntil(t int64) *Stack {
+	return &Stack{Layers: slices.DeleteFunc(slices.Clone(s.Layers), func(o policy.Override) bool { return o.Until < t })}
+}
+
+func keepNote(o, old policy.Override) policy.Override {
+	if o.Note == "" {
+		o.Note = old.Note
+	}
+	return o
+}
+
+// countRaises counts the raises, and the temporary limits that pushNumbers has made of raises.
+func (s *Stack) countRaises() (n int) {
+	temporary := 0
+	for _, o := range s.Layers {
+		if isRaise(o) {
+			n++
+		} else if !isBlock(o) && !isStanding(o) {
+			temporary++
+		}
+	}
+	return n + max(temporary-1, 0)
+}
+
+// pushNumbers gives the key the limits that it would have with the raise, now and after each of its layers has ended.
+// It adds a layer that ends with the raise, and raises those that end sooner.
+func (s *Stack) pushNumbers(p *policy.Policy, raise policy.Override) error {
+	// raisedAt returns the limit with the raise while the layers last that do not end before t.
+	clipped := false
+	old := s.lastingUntil(0)
+	raisedAt := func(t int64) Effect {
+		lasting := old.lastingUntil(t)
+		lasting.Layers = append(lasting.Layers, raise)
+		e := lasting.Effect(p.Kind, p.Limit)
+		clipped = clipped || e.Clipped
+		return e
+	}
+	at := 0 // where the new layer belongs: above the limits that outlast it
+	for i := range s.Layers {
+		switch o := &s.Layers[i]; {
+		case isBlock(*o):
+		case o.Until >= raise.Until:
+			at = i + 1
+		case o.Rule == policy.OtherLimit:
+			o.Limit = raisedAt(o.Until).Limit
+		}
+	}
+	e := raisedAt(raise.Until)
+	layer := policy.Override{Rule: policy.OtherLimit, Limit: e.Limit, Zone: e.Zone, Note: raise.Note, Until: raise.Until}
+	if at > 0 && s.Layers[at-1].Until == raise.Until {
+		s.Layers[at-1] = keepNote(layer, s.Layers[at-1])
+	} else {
+		s.Layers = slices.Insert(s.Layers, at, layer)
+	}
+	s.dropRepeatedLimits()
+	switch {
+	case clipped:
+		return errOverflow
+	case s.countRaises() > MaxRaises:
+		return ErrRaises
+	}
+	return nil
+}
+
+// dropRepeatedLimits removes temporary limits that change nothing, because an equal one directly beneath outlasts them.
+func (s *Stack) dropRepeatedLimits() {
+	for i := len(s.Layers) - 1; i > 0; i-- {
+		o, beneath := s.Layers[i], s.Layers[i-1]
+		equal := o.Rule == policy.OtherLimit && beneath.Rule == o.Rule && beneath.Limit == o.Limit && beneath.Zone == o.Zone
+		if equal && !isStanding(beneath) && beneath.Until >= o.Until {
+			s.Layers[i-1] = keepNote(beneath, o)
+			s.Layers = slices.Delete(s.Layers, i, i+1)
+		}
+	}
+}

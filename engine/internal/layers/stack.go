@@ -1,0 +1,227 @@
+// Package layers is the overrides of one key, which cover one another. Each has its own end, and then what it covered
+// applies again.
+//
+// A key has at most a standing limit or exemption, a temporary one, a standing block, a timed block, and MaxRaises
+// raises. The topmost layer that is no raise decides whether the key is blocked, exempt or limited.
+package layers
+
+import (
+	"cmp"
+	"errors"
+	"fmt"
+	"math"
+	"slices"
+
+	"github.com/stint-dev/stint/engine/calendar"
+	"github.com/stint-dev/stint/engine/policy"
+)
+
+// MaxRaises is the most factors and additions that a key can have at once.
+const MaxRaises = 12
+
+// maxLayers adds the limits and blocks.
+const maxLayers = MaxRaises + 4
+
+// forever is the Until of a standing layer.
+const forever = math.MaxInt64
+
+// ErrRaises is the error for one raise more than MaxRaises.
+var ErrRaises = fmt.Errorf("the key has %d raises, which is the most: end some of them, or give it the whole limit", MaxRaises)
+
+var errLowerFactor = errors.New("the key has a higher standing factor, which this one would lower: end that first")
+
+// Stack is the overrides of a key.
+type Stack struct {
+	// Layers has the lowest first. None has a Day. One with policy.SameLimit only holds the note of the billing day, and
+	// is the only one.
+	Layers []policy.Override
+
+	// The billing day is a fact about the customer, so it is no layer. A key that has one has no other zone.
+	Day  uint8
+	Zone *calendar.Zone
+}
+
+// Of returns the stack of one override, in the memory of room.
+func Of(o policy.Override, room []policy.Override) Stack {
+	var s Stack
+	if o.Day != 0 {
+		s.Day, s.Zone, o.Day, o.Zone = o.Day, o.Zone, 0, nil
+	}
+	s.Layers = append(room[:0], o)
+	return s
+}
+
+// Clone returns a stack that can be changed while s stays as it is.
+func (s *Stack) Clone() Stack { return Stack{Layers: slices.Clone(s.Layers), Day: s.Day, Zone: s.Zone} }
+
+// Empty reports whether there is nothing to store.
+func (s *Stack) Empty() bool { return len(s.Layers) == 0 && s.Day == 0 }
+
+// HasRule reports whether the key has more than a billing day.
+func (s *Stack) HasRule() bool { return len(s.Layers) > 0 && s.Layers[0].Rule != policy.SameLimit }
+
+// OnlyRaises reports whether the stack has rules, and all of them depend on what the key would get without it.
+func (s *Stack) OnlyRaises() bool { return s.HasRule() && s.deciding(0) < 0 }
+
+// HasRaise reports whether any layer is a factor or an addition.
+func (s *Stack) HasRaise() bool { return slices.ContainsFunc(s.Layers, isRaise) }
+
+// Single reports whether Top is all there is, and has the form of override records before policy.PlansLevel.
+func (s *Stack) Single() bool { return len(s.Layers) <= 1 && !s.HasRaise() }
+
+// Top returns the layer that applies, with the billing day. The stack must not be Empty.
+func (s *Stack) Top() policy.Override {
+	if len(s.Layers) == 0 {
+		return s.withDay(policy.Override{Rule: policy.SameLimit, Until: forever})
+	}
+	return s.withDay(s.Layers[s.top()])
+}
+
+// top is the index of Top. A raise neither lifts a block nor limits a key that is exempt.
+func (s *Stack) top() int {
+	if i := s.deciding(0); i >= 0 && s.Layers[i].Rule.Decides() {
+		return i
+	}
+	return len(s.Layers) - 1
+}
+
+// Listed returns all layers with the billing day: Top, and then the others from the highest down.
+func (s *Stack) Listed() []policy.Override {
+	if s.Empty() {
+		return nil
+	}
+	all := []policy.Override{s.Top()}
+	for i, o := range slices.Backward(s.Layers) {
+		if i != s.top() {
+			all = append(all, s.withDay(o))
+		}
+	}
+	return all
+}
+
+func (s *Stack) withDay(o policy.Override) policy.Override {
+	if s.Day != 0 {
+		o.Day, o.Zone = s.Day, cmp.Or(s.Zone, o.Zone)
+	}
+	return o
+}
+
+// deciding returns the index of the topmost layer that is no raise and lasts beyond t, or −1.
+func (s *Stack) deciding(t int64) int {
+	for i := len(s.Layers) - 1; i >= 0; i-- {
+		if o := &s.Layers[i]; !o.Rule.Raises() && o.Until > t {
+			return i
+		}
+	}
+	return -1
+}
+
+// BlockedUntil returns when the key stops being blocked, unix ns, or 0 if it is not.
+func (s *Stack) BlockedUntil() (until int64) {
+	for i := s.deciding(0); i >= 0 && s.Layers[i].Rule == policy.Block; i = s.deciding(until) {
+		until = s.Layers[i].Until
+	}
+	return until
+}
+
+// Prune removes the layers that have ended at now, and those that do not count under p.
+func (s *Stack) Prune(p *policy.Policy, now int64) {
+	n := 0
+	for i := range s.Layers {
+		if o := &s.Layers[i]; o.Until > now && o.Suits(p) {
+			s.Layers[n] = *o
+			n++
+		}
+	}
+	s.Layers = s.Layers[:n]
+}
+
+func isBlock(o policy.Override) bool    { return o.Rule == policy.Block }
+func isRaise(o policy.Override) bool    { return o.Rule.Raises() }
+func isStanding(o policy.Override) bool { return o.Until == forever }
+
+func (s *Stack) remove(which func(policy.Override) bool) (found bool) {
+	had := len(s.Layers)
+	s.Layers = slices.DeleteFunc(s.Layers, which)
+	return len(s.Layers) < had
+}
+
+// Push sets an override of a key of p. With keepBlock it goes beneath the key's blocks, as a raise always does. After an
+// error the stack is of no use.
+func (s *Stack) Push(p *policy.Policy, o policy.Override, keepBlock bool) error {
+	if o.Day != 0 {
+		s.Day, s.Zone = o.Day, o.Zone
+	}
+	if o.Rule == policy.SameLimit && s.HasRule() {
+		top := &s.Layers[s.top()]
+		top.Note = cmp.Or(o.Note, top.Note)
+	} else if err := s.pushRule(p, o, keepBlock); err != nil {
+		return err
+	}
+	for i := range s.Layers {
+		if s.Day != 0 {
+			s.Layers[i].Day, s.Layers[i].Zone = 0, nil
+		}
+	}
+	return nil
+}
+
+func (s *Stack) pushRule(p *policy.Policy, o policy.Override, keepBlock bool) error {
+	if o.Rule == policy.SameLimit && len(s.Layers) > 0 {
+		o.Note = cmp.Or(o.Note, s.Layers[0].Note)
+	}
+	s.remove(func(old policy.Override) bool { return old.Rule == policy.SameLimit })
+	switch {
+	case isRaise(o):
+		return s.pushRaise(p, o)
+	case isBlock(o):
+		s.remove(func(old policy.Override) bool { return isBlock(old) && (isStanding(o) || !isStanding(old)) })
+	case isStanding(o):
+		s.remove(func(old policy.Override) bool { return !keepBlock || !isBlock(old) })
+	default:
+		s.remove(func(old policy.Override) bool { return !isBlock(old) && !isRaise(old) && !isStanding(old) })
+	}
+	s.Layers = append(s.Layers, o)
+	if keepBlock {
+		s.liftBlocks()
+	}
+	return nil
+}
+
+// liftBlocks moves the blocks to the top, in their order.
+func (s *Stack) liftBlocks() {
+	rank := func(o policy.Override) int {
+		if isBlock(o) {
+			return 1
+		}
+		return 0
+	}
+	slices.SortStableFunc(s.Layers, func(a, b policy.Override) int { return rank(a) - rank(b) })
+}
+
+// EndBlocks removes all blocks, and reports whether there were any.
+func (s *Stack) EndBlocks() bool { return s.remove(isBlock) }
+
+// EndAll removes all layers, or all but the blocks, and reports whether there were any.
+func (s *Stack) EndAll(keepBlock bool) bool {
+	return s.HasRule() && s.remove(func(o policy.Override) bool { return !keepBlock || !isBlock(o) })
+}
+
+// EndTop removes Top, or with keepBlock what would be Top without the blocks. It reports whether there was such a layer.
+func (s *Stack) EndTop(keepBlock bool) bool {
+	rest := Stack{Layers: slices.Clone(s.Layers)}
+	if keepBlock {
+		rest.EndBlocks()
+	}
+	if !rest.HasRule() {
+		return false
+	}
+	top := rest.Layers[rest.top()]
+	for i, o := range slices.Backward(s.Layers) {
+		if o == top {
+			s.Layers = slices.Delete(s.Layers, i, i+1)
+			break
+		}
+	}
+	return true
+}

@@ -1,0 +1,59 @@
+package policy
+
+import (
+	"errors"
+
+	"github.com/stint-dev/stint/engine/limit"
+)
+
+// A lifetime quota is a calendar window that never renews. With grants it is a prepaid balance, so nothing may make
+// it renew by accident.
+
+// lifetimeLength stands for the period lifetime in the Limit of a Policy, ns.
+const lifetimeLength = limit.MaxPeriod / 1_000_000_000 * 1_000_000_000
+
+const errLifetimeHistory = "a lifetime quota has no past periods, so it cannot have a HISTORY"
+
+func isLifetime(kind limit.Kind, l limit.Params) bool {
+	return kind == limit.KindCalendar && l.C == lifetimeLength
+}
+
+// IsLifetime reports whether the policy is a calendar window that never renews.
+func (p *Policy) IsLifetime() bool { return isLifetime(p.Kind, p.Limit) }
+
+// CheckEdit returns an error if next must not replace old.
+func CheckEdit(old, next *Policy) *Error {
+	if !old.IsLifetime() || next.IsLifetime() {
+		return nil
+	}
+	return &Error{Text: "policy " + Quote([]byte(old.Name)) + " is a lifetime quota, and another period or algorithm would end its balances: " +
+		"use another name, or delete the policy first", Index: -1}
+}
+
+// beginningOf returns the since of p when it replaces old, which may be nil. Counters outlive their policy and grants do
+// not, so a new policy with the same name needs a window of its own: otherwise old usage would use up new grants.
+func (s *Set) beginningOf(p *Policy, old *Named) int64 {
+	switch {
+	case !p.IsLifetime():
+		return 0
+	case old != nil && old.IsLifetime():
+		return old.since
+	}
+	return min(max(s.now/1e9, s.ended+1), limit.MaxTime/1_000_000_000)
+}
+
+func (p *Policy) checkLifetime() error {
+	switch {
+	case p.since < 0 || p.since > limit.MaxTime/1_000_000_000, p.since != 0 && !p.IsLifetime():
+		return errors.New("it begins at no possible time")
+	case !p.IsLifetime():
+		return nil
+	case p.History > 0:
+		return errors.New(errLifetimeHistory)
+	case p.Zone != nil:
+		return errors.New("a lifetime quota has no time zone")
+	case p.Name == "" || IsRule(p.Name):
+		return errors.New("only a policy with a name can be a lifetime quota")
+	}
+	return nil
+}

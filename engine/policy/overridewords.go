@@ -1,0 +1,141 @@
+package policy
+
+import (
+	"fmt"
+	"slices"
+	"strconv"
+	"strings"
+
+	"github.com/stint-dev/stint/engine/limit"
+)
+
+// OverrideRequest is what the words of OVERRIDE SET ask for.
+type OverrideRequest struct {
+	Override        // without its end
+	Length    int64 // how long it holds, ns; 0: until it is deleted
+	KeepBlock bool  // it goes beneath a block that the key has
+}
+
+// ParseOverride is ParseOverrideRequest for callers that have no use for KEEPBLOCK.
+func ParseOverride(p *Policy, args [][]byte) (o Override, length int64, err *Error) {
+	r, err := ParseOverrideRequest(p, args)
+	return r.Override, r.Length, err
+}
+
+// overrideOptions are those that have a value. Only a calendar window takes the last two.
+var overrideOptions = [...][]string{{"FOR", "period"}, {"NOTE", "text"}, {"TZ", "zone"}, {"DAY", "day"}}
+
+// ParseOverrideRequest reads the arguments of OVERRIDE SET after the key, at least one: what holds for a key of p, and
+// options.
+func ParseOverrideRequest(p *Policy, args [][]byte) (r OverrideRequest, err *Error) {
+	at, err := r.parseRule(p, args)
+	if err != nil {
+		return r, err
+	}
+	options, want := overrideOptions[:], "FOR, NOTE, TZ, DAY or KEEPBLOCK"
+	hasCalendar := r.Rule == SameLimit || (r.Rule == OtherLimit && p.Kind == limit.KindCalendar && !p.IsLifetime())
+	if !hasCalendar {
+		options, want = options[:2], "FOR, NOTE or KEEPBLOCK"
+	}
+	var seen [len(overrideOptions)]bool
+	for at < len(args) {
+		if isWord(args[at], "keepblock") {
+			r.KeepBlock = true
+			at++
+			continue
+		}
+		i := slices.IndexFunc(options, func(o []string) bool { return isWord(args[at], strings.ToLower(o[0])) })
+		switch {
+		case i < 0:
+			return r, invalid(at, "option", args[at], want)
+		case seen[i]:
+			return r, &Error{Text: "option " + options[i][0] + " is given twice", Index: at}
+		case at+1 == len(args):
+			return r, tooFew(at, options[i][0], options[i][1:])
+		}
+		seen[i] = true
+		if err := r.parseOption(p, options[i][0], at+1, args[at+1]); err != nil {
+			return r, err
+		}
+		at += 2
+	}
+	return r, nil
+}
+
+// parseRule reads what holds for the key, and returns how many words that has.
+func (o *Override) parseRule(p *Policy, args [][]byte) (n int, err *Error) {
+	a, word := findAlgorithm([]byte(p.Algorithm())), args[0]
+	switch {
+	case isWord(word, "open"):
+		o.Rule = Open
+		return 1, nil
+	case isWord(word, "block"):
+		o.Rule = Block
+		return 1, nil
+	case isWord(word, "day"):
+		o.Rule = SameLimit
+		return 0, nil
+	case len(word) > 1 && (word[0] == '+' || word[0]|0x20 == 'x') && word[1]-'0' <= 9:
+		return 1, o.parseRaise(word)
+	case len(word) > 0 && word[0] >= 'A':
+		words := "OPEN, BLOCK"
+		if monthly(p.Kind, p.Limit) {
+			words += ", DAY"
+		}
+		return 0, invalid(0, "override", word, fmt.Sprintf("%s, xN, +N, or %s and %s as for %s", words, a.params[0], a.params[1], a.word))
+	}
+	o.Rule = OtherLimit
+	o.Limit, n, err = a.parsePhrase(args)
+	switch {
+	case err != nil:
+		return 0, err
+	case n == 0:
+		return 0, tooFew(0, a.params[0], a.params[1:])
+	case p.IsLifetime() && !o.Suits(p):
+		return 0, &Error{Text: "the policy is a lifetime quota, and another period would renew its balance: give the override the period lifetime", Index: n - 1}
+	case !o.Suits(p):
+		return 0, &Error{Text: "only a policy with the period lifetime can have such an override: to add units once, use GRANT", Index: n - 1}
+	}
+	return n, nil
+}
+
+// parseRaise reads x10 or +500.
+func (o *Override) parseRaise(word []byte) *Error {
+	o.Rule = Times
+	if word[0] == '+' {
+		o.Rule = Plus
+	}
+	n, ok := limit.ParseUnits(word[1:])
+	if !ok || n == 0 {
+		return invalid(0, "raise", word, "x or + and "+wantUnits)
+	}
+	o.Limit.A = n
+	return nil
+}
+
+// parseOption reads the value of an option, which is at that place among the words.
+func (r *OverrideRequest) parseOption(p *Policy, option string, at int, value []byte) (err *Error) {
+	switch option {
+	case "FOR":
+		if r.Rule == SameLimit {
+			return &Error{Text: "FOR ends a limit, OPEN or BLOCK, but not a billing day: that lasts until OVERRIDE DEL", Index: at - 1}
+		}
+		var ok bool
+		r.Length, ok = limit.ParsePeriod(value)
+		if !ok {
+			return invalid(at, "time after FOR", value, WantPeriod(value))
+		}
+	case "NOTE":
+		if len(value) > MaxNote {
+			return invalid(at, "note", value, "at most "+strconv.Itoa(MaxNote)+" bytes")
+		}
+		r.Note = string(value)
+	case "TZ":
+		r.Zone, err = findZone(at, value)
+	case "DAY":
+		by := *p
+		r.Apply(&by)
+		r.Day, err = dayFor(by.Kind, by.Limit, at, value)
+	}
+	return err
+}

@@ -1,0 +1,126 @@
+package policy
+
+import (
+	"slices"
+	"strconv"
+
+	"github.com/stint-dev/stint/engine/limit"
+)
+
+// TierWords are those of Words that define the tiers, such as TIER free TIER pro 100 10/s.
+func (p *Policy) TierWords() (words []string) {
+	for _, t := range p.Tiers.All() {
+		words = append(words, "TIER", t.Name)
+		if t.Limit.A != 0 {
+			words = append(words, strconv.FormatInt(t.Limit.A, 10))
+		}
+		if t.Limit.B != 0 {
+			words = append(words, Pace(p.Kind, t.Limit))
+		}
+	}
+	return words
+}
+
+func isTierWord(word []byte) bool { return isWord(word, "tier") || isWord(word, "tiers") }
+
+// tierParser collects the tiers among the options of POLICY SET.
+type tierParser struct {
+	all  []Tier
+	none bool // TIERS none was given
+}
+
+// parse reads the option that begins at a place in args, and returns the place after it.
+func (r *tierParser) parse(p *Policy, args [][]byte, at int) (next int, err *Error) {
+	removesAll := isWord(args[at], "tiers")
+	switch {
+	case removesAll && (at+1 == len(args) || !isWord(args[at+1], "none")):
+		return 0, &Error{Text: "TIERS must be followed by none, which removes them all: to define one, write TIER, its name and its limit", Index: at}
+	case r.none || (removesAll && len(r.all) > 0):
+		return 0, &Error{Text: "TIERS none removes all tiers, so it cannot go with TIER or be given twice", Index: at}
+	case removesAll:
+		r.none = true
+		return at + 2, nil
+	case at+1 == len(args):
+		return 0, tooFew(at, "TIER", []string{"a name"})
+	case !validTierName(args[at+1]):
+		return 0, invalid(at+1, "tier name", args[at+1], wantName)
+	case slices.ContainsFunc(r.all, func(t Tier) bool { return t.Name == string(args[at+1]) }):
+		return 0, &Error{Text: "tier " + Quote(args[at+1]) + " is given twice", Index: at + 1}
+	case len(r.all) == MaxTiers:
+		return 0, &Error{Text: "a policy has at most " + strconv.Itoa(MaxTiers) + " tiers: give single customers an override", Index: at + 1}
+	}
+	t, first := Tier{Name: string(args[at+1])}, at+2
+	n, err := t.parseLimit(p, args[first:])
+	if err != nil {
+		err.Index += first
+		return 0, err
+	}
+	if err := p.checkTier(t); err != nil {
+		return 0, &Error{Text: err.Error(), Index: at + 1}
+	}
+	r.all = append(r.all, t)
+	return first + n, nil
+}
+
+// parseLimit reads the limit that args may begin with: none, its first number alone, or all of it. It returns how many
+// words that has.
+func (t *Tier) parseLimit(p *Policy, args [][]byte) (n int, err *Error) {
+	endsLimit := func(i int) bool { return i == len(args) || isOptionWord(args[i]) || isBillingDay(args[i:]) }
+	if endsLimit(0) {
+		return 0, nil
+	}
+	a := findAlgorithm([]byte(p.Algorithm()))
+	if findAlgorithm(args[0]) != nil {
+		return 0, &Error{Text: "tier " + Quote([]byte(t.Name)) + " has the algorithm of its policy: give only its numbers"}
+	}
+	units, isNumber := limit.ParseUnits(args[0])
+	if isNumber && endsLimit(1) {
+		if units == 0 && p.Limit.A > 0 {
+			return 0, invalid(0, a.params[0], args[0], wantUnits)
+		}
+		t.Limit.A = units
+		return 1, nil
+	}
+	l, n, err := a.parsePhrase(args)
+	switch {
+	case err != nil:
+		return 0, err
+	case n == 0:
+		return 0, invalid(0, a.params[0], args[0], wantUnits)
+	case isBucket(p.Kind):
+		t.Limit = l
+	case l.C != p.Limit.C:
+		return 0, &Error{Text: "tier " + Quote([]byte(t.Name)) + " must have the " + a.params[1] + " of its policy, " + Pace(p.Kind, p.Limit) +
+			", because all tiers share a counter: give only its limit", Index: n - 1}
+	case l.A == 0 && p.Limit.A > 0:
+		return 0, invalid(0, a.params[0], args[0], wantUnits)
+	default:
+		t.Limit.A = l.A
+	}
+	return n, nil
+}
+
+// isBillingDay reports whether args begin with the option DAY, and not with the period.
+func isBillingDay(args [][]byte) bool {
+	if len(args) < 2 || !isWord(args[0], "day") {
+		return false
+	}
+	_, isNumber := limit.ParseUnits(args[1])
+	return isNumber
+}
+
+// inheritTiers gives p the tiers of old, if their numbers mean the same under it.
+func (p *Policy) inheritTiers(old *Policy) *Error {
+	const advice = "repeat them with TIER, or remove them with TIERS none"
+	hasPeriod := !isBucket(p.Kind) && p.Kind != limit.KindLeases
+	if old.Kind != p.Kind || (hasPeriod && old.Limit.C != p.Limit.C) {
+		return &Error{Text: "the policy has tiers, whose numbers are for its former algorithm or period: " + advice, Index: -1}
+	}
+	for _, t := range old.Tiers.All() {
+		if err := p.checkTier(t); err != nil {
+			return &Error{Text: err.Error() + ". The policy keeps its tiers unless you " + advice, Index: -1}
+		}
+	}
+	p.Tiers = old.Tiers
+	return nil
+}

@@ -1,0 +1,71 @@
+package command
+
+import (
+	"bytes"
+	"strconv"
+
+	"github.com/stint-dev/stint/engine"
+	"github.com/stint-dev/stint/engine/limit"
+	"github.com/stint-dev/stint/engine/policy"
+)
+
+// GRANT has no Policies, because no failure mode may answer for a payment.
+var grantCommands = []Command{{
+	Name: "grant", Group: "policies", Since: "0.5.0", Arity: -4,
+	Flags: Write | DenyOOM, FirstKey: 2, LastKey: 2, Step: 1,
+	Syntax:  "policy key units ID id",
+	Summary: "Adds units to the calendar quota of a key for its current period, once for each ID",
+	Run:     grant,
+}}
+
+func grant(c *Ctx) {
+	name := c.Args[1]
+	if !c.wholePolicy(name) {
+		return
+	}
+	p := c.Tx.Policy(name)
+	switch {
+	case policy.IsInline(name), policy.IsRule(name):
+		c.W.Error("ERR only a policy has grants, and " + policy.Quote(name) + " is none: make one with POLICY SET")
+		return
+	case p == nil:
+		c.W.Error("ERR unknown policy " + policy.Quote(name) + ": POLICY LIST shows their names")
+		return
+	case p.Kind != limit.KindCalendar:
+		c.W.Error("ERR policy " + policy.Quote(name) + " is a " + p.Algorithm() + ", and only a calendar-window has grants: raise the key's limit with OVERRIDE SET")
+		return
+	case !validNamedKey(name, c.Args[2]):
+		c.W.Error(ErrNamedKey(name, c.Args[2]))
+		return
+	}
+	units, id, ok := c.grantTerms()
+	if !ok {
+		return
+	}
+	added, err := engine.GrantsOf(c.Tx, p).Add(engine.NamedKey(nil, name, c.Args[2]), id, units)
+	c.names().forget() // the first grant marks the policy
+	c.found(added, err)
+}
+
+// grantTerms reads the words of GRANT after the key. It replies errors itself.
+func (c *Ctx) grantTerms() (units int64, id []byte, ok bool) {
+	amount, negative := bytes.CutPrefix(c.Args[3], []byte("-"))
+	if !negative {
+		amount = bytes.TrimPrefix(amount, []byte("+"))
+	}
+	units, ok = limit.ParseUnits(amount)
+	if negative {
+		units = -units
+	}
+	switch rest := c.Args[4:]; {
+	case !ok || units == 0:
+		c.W.Error(ErrInvalid("units", c.Args[3], wantNumber(1, limit.MaxUnits)+", or such a number with a minus sign to take grants back"))
+	case len(rest) != 2 || !EqualFold(rest[0], "ID"):
+		c.W.Error("ERR GRANT must end with ID and an id, such as that of the order, so that a retry counts once")
+	case len(rest[1]) == 0 || len(rest[1]) > engine.MaxGrantID:
+		c.W.Error(ErrInvalid("id", rest[1], "1 to "+strconv.Itoa(engine.MaxGrantID)+" bytes"))
+	default:
+		return units, rest[1], true
+	}
+	return 0, nil, false
+}

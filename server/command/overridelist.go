@@ -1,0 +1,219 @@
+package command
+
+import (
+	"bytes"
+	"math"
+	"slices"
+	"strconv"
+	"strings"
+
+	"github.com/stint-dev/stint/engine"
+	"github.com/stint-dev/stint/engine/limit"
+	"github.com/stint-dev/stint/engine/policy"
+	"github.com/stint-dev/stint/server/resp"
+)
+
+// This file has the commands that show overrides.
+
+func overrideGet(c *Ctx) {
+	t, ok := c.overridden()
+	if !ok {
+		return
+	}
+	p := t.policy
+	all := engine.LayersOf(c.Tx, p, t.key).List()
+	if all == nil {
+		all = engine.LayersOf(c.Tx, p, t.stored()).List()
+	}
+	if all == nil {
+		c.W.Null()
+		return
+	}
+	c.W.Value(append(resp.Map{"key", string(c.Args[3])}, c.describeLayers(p, all)...))
+}
+
+func overrideList(c *Ctx) {
+	var pattern []byte
+	switch {
+	case len(c.Args) == 3:
+	case len(c.Args) != 5 || !EqualFold(c.Args[3], "MATCH"):
+		c.W.Error(ErrArity(c.cmd))
+		return
+	default:
+		pattern = c.Args[4]
+	}
+	if t, ok := c.overridden(); ok {
+		c.showOverrides(engine.NamedKey(nil, t.name, nil), pattern, math.MaxInt64)
+	}
+}
+
+func overrideFind(c *Ctx) {
+	most := int64(math.MaxInt64)
+	switch {
+	case len(c.Args) == 3:
+	case len(c.Args) != 5 || !EqualFold(c.Args[3], "COUNT"):
+		c.W.Error(ErrArity(c.cmd))
+		return
+	default:
+		most = c.number("count", c.Args[4], 1, limit.MaxUnits)
+		if c.refused() {
+			return
+		}
+	}
+	c.showOverrides(nil, c.Args[2], most)
+}
+
+// showOverrides replies at most so many overrides, of the policy that prefix begins with, or of all. A pattern is
+// compared with what follows the prefix.
+func (c *Ctx) showOverrides(prefix, pattern []byte, most int64) {
+	if len(pattern) > MaxPattern {
+		c.W.Error(ErrPattern(pattern))
+		return
+	}
+	wanted := func(key []byte) bool {
+		rest, ok := bytes.CutPrefix(key, prefix)
+		return ok && (pattern == nil || Match(pattern, rest)) && c.sees(key)
+	}
+	c.writeOverrides(c.Tx.OverridesFunc(wanted), prefix, most)
+}
+
+// maxOverrideScan is the most overrides that one OVERRIDE SCAN reads: in a cluster, decisions wait for it.
+const maxOverrideScan = 2000
+
+func overrideScan(c *Ctx) {
+	cursor, ok := ParseNumber(c.Args[2], math.MaxUint64)
+	if !ok {
+		c.W.Error(ErrCursor)
+		return
+	}
+	count := int64(100)
+	var pattern []byte
+	for opts := c.Args[3:]; len(opts) > 0; opts = opts[2:] {
+		switch {
+		case len(opts) > 1 && EqualFold(opts[0], "MATCH"):
+			pattern = opts[1]
+			if len(pattern) > MaxPattern {
+				c.W.Error(ErrPattern(pattern))
+				return
+			}
+		case len(opts) > 1 && EqualFold(opts[0], "COUNT"):
+			count = c.number("count", opts[1], 1, limit.MaxUnits)
+			if c.refused() {
+				return
+			}
+		default:
+			c.W.Error(ErrSyntax)
+			return
+		}
+	}
+	var keys [][]byte
+	cursor = c.Tx.ScanOverrides(cursor, int(min(count, maxOverrideScan)), func(key []byte) { keys = append(keys, bytes.Clone(key)) })
+	keys = slices.DeleteFunc(keys, func(key []byte) bool { return (pattern != nil && !Match(pattern, key)) || !c.sees(key) })
+	c.W.Array(2)
+	c.W.BulkString(strconv.FormatUint(cursor, 10))
+	c.writeOverrides(keys, nil, math.MaxInt64)
+}
+
+// writeOverrides replies the overrides of at most so many of the keys, which are shown without their prefix.
+func (c *Ctx) writeOverrides(keys [][]byte, prefix []byte, most int64) {
+	n, found := int64(0), resp.Writer{Proto: c.W.Proto, Max: c.W.Max}
+	for _, key := range keys {
+		p := c.policyOfKey(key)
+		if p == nil {
+			continue // it was deleted, and its overrides soon will be
+		}
+		all := engine.LayersOf(c.Tx, p, key).List()
+		if all == nil {
+			continue
+		}
+		one := resp.Map{"key", string(key[len(prefix):])}
+		if prefix == nil {
+			one = append(one, "algorithm", p.Algorithm())
+		}
+		found.Value(append(one, c.describeLayers(p, all)...))
+		n++
+		if n == most {
+			break
+		}
+	}
+	c.W.Array(int(n))
+	c.W.B = append(c.W.B, found.B...)
+}
+
+// describeLayers describes the override that applies, which is the first. override_day and override_tz are there if the
+// key has a billing day and a time zone for that. layers is there if it has several, and begins with the same one.
+func (c *Ctx) describeLayers(p *engine.Policy, all []engine.Override) resp.Map {
+	top := &all[0]
+	fields := c.describeOverride(p, top)
+	if top.Day != 0 {
+		fields = append(fields, "override_day", int(top.Day))
+		if top.Zone != nil {
+			fields = append(fields, "override_tz", top.Zone.String())
+		}
+	}
+	if len(all) == 1 {
+		return fields
+	}
+	layers := make([]any, len(all))
+	for i := range all {
+		layers[i] = c.describeOverride(p, &all[i])
+	}
+	return append(fields, "layers", layers)
+}
+
+// describeOverride describes one override in the words of OVERRIDE SET, with the time that is left.
+func (c *Ctx) describeOverride(p *engine.Policy, o *engine.Override) resp.Map {
+	left := int64(-1)
+	if o.Until < engine.Forever {
+		left = (o.Until - c.Tx.Now() + 999_999) / 1_000_000
+	}
+	return resp.Map{"override", strings.Join(o.Words(&p.Policy), " "), "override_ms", left, "note", o.Note}
+}
+
+// inspectOverride describes what applies to the key of INSPECT besides its policy, or returns nil. override_key is
+// there if the override is that of an address or a network. day is there if the key counts from another day than the 1st.
+func (c *Ctx) inspectOverride() (fields resp.Map) {
+	key := c.Args[1]
+	p := c.policyOfKey(key)
+	if p == nil {
+		return nil
+	}
+	var all []engine.Override
+	_, under := c.Tx.Applying(p, key)
+	if under != nil {
+		all = engine.LayersOf(c.Tx, p, under).List()
+	}
+	if all != nil {
+		fields = c.describeLayers(p, all)
+		if !bytes.Equal(under, key) {
+			fields = append(fields, "override_key", string(under))
+		}
+	}
+	kind := c.Tx.Kind(key)
+	if p.Kind == limit.KindCalendar && kind == limit.KindCalendar {
+		if day := c.Tx.Holding(p, key).BillingDay(); day > 1 {
+			fields = append(fields, "day", day)
+		}
+	}
+	granted := engine.GrantsOf(c.Tx, p).Units(key)
+	if granted > 0 {
+		fields = append(fields, "granted", granted)
+	}
+	layered := len(all) > 1 || (len(all) == 1 && all[0].Rule.Raises())
+	inUse := kind != limit.None || fields != nil
+	if layered || granted > 0 || (p.HasTiers() && inUse) {
+		fields = append(fields, c.describeLastChecked(p, key)...)
+	}
+	return fields
+}
+
+// describeLastChecked gives the limit that a key has now if it is checked as it was last, beneath a block or an
+// exemption. tier is empty if that is the policy's own or does not matter, and missing if it is unknown.
+func (c *Ctx) describeLastChecked(p *engine.Policy, key []byte) resp.Map {
+	by, known := c.Tx.LastChecked(p, key)
+	fields := resp.Map{"applies", strconv.FormatInt(by.Limit.A, 10) + " " + policy.Pace(by.Kind, by.Limit)}
+	if p.HasTiers() && known {
+		fields = append(fields, "tier", by.Tier)
+	}
+	return fields
+}
