@@ -38,7 +38,7 @@ func TestErrors(t *testing.T) {
 		// What YAML has beyond plain values.
 		{"policies:\n  a: &x {" + tb + "}\n  b: *x\n", "f:2:6: anchors are not supported: remove '&x'\nf:3:6: aliases are not supported: write out what '*x' stands for"},
 		{"policies: !!map {}", "f:1:11: tags are not supported: remove '!!map'"},
-		{"policies:\n  a:\n    <<: {}\n    " + tb, "f:3:5: unknown key '<<': want capacity and rate, an algorithm (" + algorithms + ") or unit, fail, shadow, jitter, ban, scale, tz, day, borrow, history"},
+		{"policies:\n  a:\n    <<: {}\n    " + tb, "f:3:5: unknown key '<<': want capacity and rate, an algorithm (" + algorithms + ") or unit, fail, shadow, jitter, ban, scale, tz, day, borrow, history, tiers"},
 		{"policies:\n  [a, b]: {}", "f:2:3: a list or mapping cannot be a key"},
 
 		// Another structure.
@@ -55,7 +55,7 @@ func TestErrors(t *testing.T) {
 		// A policy's keys.
 		{"policies:\n  a: {jitter: 5}", "f:2:3: a has no algorithm: want " + algorithms},
 		{"policies:\n  a: {" + tb + ", sliding-log: {limit: 1, period: 1}}", "f:2:45: a policy has one algorithm: a has token-bucket already"},
-		{"policies:\n  a:\n    Token-Bucket: {}", "f:3:5: unknown key 'Token-Bucket': want capacity and rate, an algorithm (" + algorithms + ") or unit, fail, shadow, jitter, ban, scale, tz, day, borrow, history"},
+		{"policies:\n  a:\n    Token-Bucket: {}", "f:3:5: unknown key 'Token-Bucket': want capacity and rate, an algorithm (" + algorithms + ") or unit, fail, shadow, jitter, ban, scale, tz, day, borrow, history, tiers"},
 		{"policies:\n  a:\n    token-bucket: 20", "f:3:19: want token-bucket as a mapping with capacity, rate"},
 		{"policies:\n  a:\n    token-bucket: {rate: 5}", "f:3:5: token-bucket lacks capacity: want capacity, rate"},
 		{"policies:\n  a:\n    token-bucket: {rate: 5, burst: 5}", "f:3:29: unknown key 'burst' in token-bucket: want capacity, rate"},

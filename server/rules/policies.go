@@ -25,13 +25,14 @@ const maxPolicies = 10_000
 //	    token-bucket: {capacity: 20, rate: 100/m}
 //	    jitter: 10
 //	    ban: {after: 5, within: 1m, for: 10m}
+//	    tiers: {free: {}, pro: {capacity: 200, rate: 1000/m}}
 //	  jobs:
 //	    concurrency: {limit: 3, ttl: 30s}
 //	    shadow: true
 //	  search: {capacity: 20, rate: 100/m}
 //
-// A policy has an algorithm with its two parameters, or only the parameters of a token bucket, and the
-// options of POLICY SET.
+// A policy has an algorithm with its two parameters, or only the parameters of a token bucket, the
+// options of POLICY SET, and tiers.
 type Policies struct {
 	All []policy.Policy // sorted by name, each with File set
 
@@ -104,7 +105,7 @@ const ifEmpty = "which would delete all its policies: write \"policies: {}\" if 
 
 var (
 	wantAlgorithm = strings.Join(algorithms[:len(algorithms)-1], ", ") + " or " + algorithms[len(algorithms)-1]
-	wantKey       = "capacity and rate, an algorithm (" + wantAlgorithm + ") or " + strings.Join(options, ", ")
+	wantKey       = "capacity and rate, an algorithm (" + wantAlgorithm + ") or " + strings.Join(options, ", ") + ", tiers"
 )
 
 // policiesFile collects the policies of a file.
@@ -162,6 +163,7 @@ func (f *policiesFile) policy(name, n *yaml.Node) {
 	var algorithm, rest []*yaml.Node                // words
 	var bucket = &yaml.Node{Kind: yaml.MappingNode} // capacity and rate without "token-bucket"
 	var lends *yaml.Node                            // the key of "borrow: true", which is the default and has no word
+	var tiers *yaml.Node
 	add := func(p pair) {
 		switch {
 		case p.key.Value == "borrow":
@@ -190,6 +192,8 @@ func (f *policiesFile) policy(name, n *yaml.Node) {
 			bucket.Content = append(bucket.Content, p.key, p.value)
 		case slices.Contains(algorithms, key), slices.Contains(options, key):
 			add(p)
+		case key == "tiers":
+			tiers = p.value
 		default:
 			f.fail(p.key, "unknown key %s: want %s", quote(key), wantKey)
 		}
@@ -207,13 +211,11 @@ func (f *policiesFile) policy(name, n *yaml.Node) {
 		return
 	}
 	words := append(algorithm, rest...)
-	args := make([][]byte, len(words))
-	for i, w := range words {
-		args[i] = []byte(w.Value)
+	made, ok := f.parseWords(name.Value, words)
+	if ok && tiers != nil {
+		made, ok = f.addTiers(made, words, tiers)
 	}
-	made, err := policy.Parse([]byte(name.Value), args)
-	if err != nil {
-		f.fail(words[max(err.Index, 0)], "%v", err)
+	if !ok {
 		return
 	}
 	if lends != nil && made.Kind != limit.KindBucket {
@@ -226,6 +228,19 @@ func (f *policiesFile) policy(name, n *yaml.Node) {
 	f.warnLimit(algorithm[1], &made)
 	made.File = true
 	f.all, f.lines[made.Name] = append(f.all, made), name.Line
+}
+
+// parseWords parses the words of POLICY SET, and reports an error at the position of the word that it is about.
+func (f *policiesFile) parseWords(name string, words []*yaml.Node) (p policy.Policy, ok bool) {
+	args := make([][]byte, len(words))
+	for i, w := range words {
+		args[i] = []byte(w.Value)
+	}
+	p, err := policy.Parse([]byte(name), args)
+	if err != nil {
+		f.fail(words[max(err.Index, 0)], "%v", err)
+	}
+	return p, err == nil
 }
 
 // borrowSwitch reads a value of borrow that is a boolean. A number is none, because it may be meant as a period.
