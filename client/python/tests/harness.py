@@ -63,10 +63,11 @@ class Server:
 
 
 class Proxy:
-    """Forwards to a server. Each of `faults` applies to the reply to one batch with a CHECK: "close" or "swallow"."""
+    """Forwards to a server. Each of `faults` applies to the reply to one batch with `word`: "close" or "swallow"."""
 
     def __init__(self, server: Server) -> None:
         self.faults: list[str] = []
+        self.word = b"CHECK"
         self.faulted = threading.Event()
         self.connections = 0
         self._port = server.port
@@ -94,7 +95,7 @@ class Proxy:
     def _requests(self, near: socket.socket, far: socket.socket, pending: list[str]) -> None:
         with contextlib.suppress(OSError):
             while data := near.recv(65536):
-                if b"CHECK" in data and self.faults:
+                if self.word in data and self.faults:
                     pending.append(self.faults.pop(0))
                 far.sendall(data)
 

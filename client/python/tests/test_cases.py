@@ -1,12 +1,14 @@
 """The table of cases that the Node package runs too."""
 
 import json
+from types import SimpleNamespace
 from typing import Any
 
 import pytest
 from harness import CLIENT, Server
 
 import stint
+from stint._names import counter_name
 from stint.wsgi import Request
 
 TABLE = json.loads((CLIENT / "testdata" / "cases.json").read_text(encoding="utf-8"))
@@ -25,6 +27,11 @@ async def test_case(case: dict[str, Any], empty: Server, limiter_class: Any) -> 
 @pytest.mark.parametrize(("address", "key"), TABLE["addresses"])
 def test_address(address: str, key: str) -> None:
     assert Request({"REMOTE_ADDR": address}).address == key
+
+
+@pytest.mark.parametrize(("policy", "counter"), TABLE["counters"])
+def test_counter_name(policy: str, counter: str) -> None:
+    assert counter_name(policy.encode(), b"k@x") == counter.encode()
 
 
 async def run_steps(steps: list[dict[str, Any]], server: Server, limiter: Any) -> None:
@@ -52,6 +59,18 @@ async def call(step: dict[str, Any], server: Server, limiter: Any) -> Any:
             return await limiter.wait(*args, timeout=step["timeout_ms"] / 1000)
         case "throttle":
             return await limiter.throttle(step["key"], step["capacity"], step["rate"])
+        case "peek":
+            return await limiter.peek(*args)
+        case "grant":
+            return SimpleNamespace(granted=await limiter.grant(*args, id=step["id"]))
+        case "override" | "block":
+            duration = step["duration_ms"] / 1000 if "duration_ms" in step else None
+            return await getattr(limiter, step["call"])(*args, duration=duration, note=step.get("note"))
+        case "end_override" | "unblock":
+            return await getattr(limiter, step["call"])(*args)
+        case "overrides":
+            layers = await limiter.overrides(*args)
+            return SimpleNamespace(layers=[[o.limit, o.ends_in and o.ends_in * 1000, o.note] for o in layers])
         case "usage":
             return (await limiter.usage(step["policy"], step["key"]))[0]
     assert step["call"] in ("reserve", "lease")
@@ -69,6 +88,8 @@ async def call(step: dict[str, Any], server: Server, limiter: Any) -> Any:
 def compare(result: Any, name: str, want: Any) -> None:
     if name == "headers":
         assert {field: result.headers.get(field.upper()) for field in want} == want
+    elif name == "policies":
+        assert [limit.policy for limit in result.limits] == want
     elif name == "problem":
         assert {member: json.loads(result.body)[member] for member in want} == want
     elif name.endswith("_ms"):

@@ -276,3 +276,21 @@ def test_wrong_options_fail_at_the_start() -> None:
     for options in wrong:
         with pytest.raises((TypeError, ValueError)):
             wsgi.RateLimitMiddleware(app, **right | options)
+
+
+@pytest.mark.parametrize("request_ids", [True, False])
+async def test_middleware_releases_a_lease_under_any_tier(request_ids: bool, site: Any, server: Server) -> None:
+    server.send("POLICY", "SET", "jobs", "concurrency", 1, "1m", "TIER", "pro", 2)
+    tiers, held = iter(["pro", "free", "pro"]), []
+    options = {"settings": {"request_ids": request_ids}, "during": lambda: held.append(server.used("jobs:192.0.2.1"))}
+    async with site(policy=lambda request: f"jobs@{next(tiers)}", **options) as get:
+        assert [(await get()).status for _ in range(3)] == [201] * 3
+    assert (held, server.used("jobs:192.0.2.1")) == ([1, 1, 1], 0)
+
+
+async def test_middleware_has_one_counter_for_all_tiers(site: Any, server: Server) -> None:
+    server.send("POLICY", "SET", "quota", "calendar-window", 1000, "month", "TIER", "pro", 100000)
+    key = "k" * 4090  # the longest that is not hashed
+    async with site(limits=lambda request: [("quota@pro", key, 2000), ("quota", key, 3)]) as get:
+        assert (await get()).status == 201
+    assert server.used(f"quota:{key}") == 2000

@@ -5,7 +5,7 @@ from ._errors import AuthError, Denied, InvalidRequest, LeaseLost, OutOfMemory, 
 from ._http import Request
 from ._limiter import AsyncLimiter, Limiter
 from ._reserve import Lease, Reservation
-from ._result import LimitResult, Period, Result
+from ._result import LimitResult, Override, Period, Result
 
 __version__ = "0.5.0"
 
@@ -20,6 +20,7 @@ __all__ = [
     "LimitResult",
     "Limiter",
     "OutOfMemory",
+    "Override",
     "Period",
     "Request",
     "Reservation",

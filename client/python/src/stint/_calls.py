@@ -1,4 +1,4 @@
-"""The calls that hold nothing afterwards: limit, throttle, usage and wait."""
+"""The calls that hold nothing afterwards: limit, peek, throttle, usage and wait."""
 
 import math
 import operator
@@ -8,7 +8,7 @@ from typing import Any
 from ._driver import RECEIPT_MARGIN, Driver, Event, period
 from ._errors import Denied, InvalidRequest, Unavailable
 from ._nodes import Command
-from ._result import Period, Result, decode_period
+from ._result import ALLOWED, REASON, WAIT_MS, Period, Result, decode_period
 from ._session import STALLED, Call
 
 Key = str | bytes
@@ -114,6 +114,14 @@ async def limit(driver: Driver, entries: list[Entry]) -> Result:
     return await await_decision(driver, call, entries)
 
 
+async def peek(driver: Driver, policy: str, key: Key, cost: int) -> Result:
+    names = encode("policy", policy), encode("key", key)
+    call = Call((b"LIMIT", *names, units("cost", cost), b"PEEK"), sum(map(len, names)), math.inf)
+    row = [names[0], *await ask(driver, call)]
+    denial = 503 if row[REASON] == b"closed" else 429
+    return Result([200 if row[ALLOWED] else denial, [], b"", row[WAIT_MS], [row]])
+
+
 async def throttle(driver: Driver, key: Key, capacity: int, rate: str, cost: int) -> Result:
     options, window, id = receipt(driver)
     name, refill = encode("key", key), encode("rate", rate)
@@ -135,7 +143,10 @@ async def usage(driver: Driver, policy: str, key: Key) -> list[Period]:
 
 
 class Line:
-    """The callers that wait for one policy and key. Only the first sends checks."""
+    """The callers that wait for one policy and key. Only the first sends checks.
+
+    Each tier has a line of its own, because a denial under one says nothing about another.
+    """
 
     def __init__(self) -> None:
         self.deadlines: dict[Event, float] = {}  # in the order of arrival

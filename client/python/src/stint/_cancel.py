@@ -6,6 +6,7 @@ from collections.abc import Iterable, Sequence
 from typing import TYPE_CHECKING, Any
 
 from ._errors import InvalidRequest, OutOfMemory, StintError
+from ._names import counter_name
 from ._nodes import Command
 from ._result import ALLOWED, FAILURE_MODES, LEASE, REASON, Result
 from ._session import Call
@@ -57,15 +58,15 @@ class Canceller:
             for policy, key, _ in entries:
                 # A request of cost 0 leaves a receipt, with which an attempt that arrives late conflicts.
                 commands.append((b"LIMIT", policy, key, 0, b"FORCE", b"ID", call.id))
-                commands.append((b"SETTLE", policy + b":" + key, call.id, 0))
+                commands.append((b"SETTLE", counter_name(policy, key), call.id, 0))
         elif isinstance(outcome, Result):
             for (policy, key, _), row in zip(entries, outcome._rows, strict=True):
                 if row[REASON] == b"repeat":  # it was charged before another limit denied
-                    commands.append((b"SETTLE", policy + b":" + key, call.id, 0))
+                    commands.append((b"SETTLE", counter_name(policy, key), call.id, 0))
                 elif _may_have_raced(row):  # nearly always there is none, which SETTLE would count as a lost receipt
-                    commands.append((b"RELEASE", policy + b":" + key, call.id))
+                    commands.append((b"RELEASE", counter_name(policy, key), call.id))
         elif may_be_charged(call, entries, outcome):
-            commands = [(b"SETTLE", policy + b":" + key, call.id, 0) for policy, key, _ in entries]
+            commands = [(b"SETTLE", counter_name(policy, key), call.id, 0) for policy, key, _ in entries]
         self.send(dict.fromkeys(commands))
 
     def send(self, commands: Iterable[Command]) -> None:

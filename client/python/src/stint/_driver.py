@@ -71,7 +71,7 @@ class Driver(ABC):
         self.pid = os.getpid()
         self.lines: dict[tuple[bytes, bytes], Line] = {}
         self.renewals: set[Event] = set()  # setting one stops the renewal of a lease
-        self.leasing: set[bytes] = set()  # the policies that the middleware has found to be of concurrency
+        self.leasing: set[bytes] = set()  # the policies, without tiers, that the middleware has found to take leases
         self.seen: set[bytes] = set()  # those of which it has seen a row, and so knows whether they are
         self.canceller = Canceller(self)
         self._prefix = secrets.token_urlsafe(12).encode()

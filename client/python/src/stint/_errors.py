@@ -1,6 +1,10 @@
 """The exceptions, and which error reply is which."""
 
+import re
+
 from ._result import Result
+
+TOO_OLD = "the server is too old for this: upgrade every node and sidecar to stint 0.5 or later"
 
 
 class StintError(Exception):
@@ -53,8 +57,12 @@ def from_reply(text: str) -> StintError:
         return OutOfMemory(text)
     if code in ("NOAUTH", "WRONGPASS", "NOPERM", "DENIED") or text.startswith("ERR AUTH"):
         return AuthError(text)
+    if re.match(r"ERR unknown policy '[^':@]+@", text):  # a server that has tiers names the policy alone
+        return UnknownPolicy(f"{text}. If the policy exists without the tier, {TOO_OLD}")
     if text.startswith("ERR unknown policy"):
         return UnknownPolicy(text)
+    if text.startswith("ERR unknown command 'GRANT'"):
+        return InvalidRequest(f"nothing was granted, because {TOO_OLD}")
     if text.startswith("ERR unknown command"):  # the rest of the reply can quote keys
         return InvalidRequest("the server does not know the command: this package needs stint 0.4.0 or later")
     return InvalidRequest(text)

@@ -14,6 +14,7 @@ from ._calls import MAX_TEXT, Entry, entries_of
 from ._driver import Driver, clock
 from ._errors import StintError, Unavailable, UnknownPolicy
 from ._log import ErrorLog
+from ._names import counter_name
 from ._reserve import Lease, UnknownLeases, admit
 from ._result import Result
 
@@ -150,16 +151,21 @@ def _valid_key(policy: object, key: object, request: Request) -> bytes:
         key = b"" if key is None else str(key).encode()
     elif not isinstance(key, bytes):  # its text may have its address in memory, and so differ for each request
         raise TypeError(f"a key is of type {type(key).__name__}: want str, bytes, int, UUID or None")
-    if len(str(policy)) + 1 + len(key) > MAX_TEXT:  # it is stored as policy:key
+    if len(counter_name(str(policy).encode(errors="replace"), key)) > MAX_TEXT:  # the same under every tier
         return b"sha256:" + hashlib.sha256(key).hexdigest().encode()
     return key or request.address.encode()
 
 
 def _distinct(entries: list[Entry]) -> list[Entry]:
-    """Two keys can be equal, as when both fall back to the address. Their counter is charged once."""
+    """Two keys can be equal, as when both fall back to the address. Their counter is charged once.
+
+    As on the server, it is checked under the tier of the first.
+    """
     if len(entries) == 1:
         return entries
-    costs: dict[tuple[bytes, bytes], int] = {}
+    counters: dict[bytes, Entry] = {}
     for policy, key, cost in entries:
-        costs[policy, key] = max(cost, costs.get((policy, key), 0))
-    return [(policy, key, cost) for (policy, key), cost in costs.items()]
+        name = counter_name(policy, key)
+        first = counters.get(name, (policy, key, cost))
+        counters[name] = first[0], first[1], max(first[2], cost)
+    return list(counters.values())

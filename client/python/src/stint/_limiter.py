@@ -5,12 +5,12 @@ import os
 from collections.abc import AsyncIterator, Iterable, Iterator, Sequence
 from contextlib import asynccontextmanager, contextmanager
 
-from . import _calls, _reserve
+from . import _calls, _plans, _reserve
 from ._asyncio import LoopDriver
 from ._calls import Key, Limit, costs_on_failure, entries_of
 from ._driver import Settings, run
 from ._reserve import Lease, Reservation
-from ._result import Period, Result
+from ._result import Override, Period, Result
 from ._threads import ThreadDriver
 
 
@@ -45,6 +45,10 @@ class Limiter:
     def limit(self, policy: str | Sequence[Limit], key: Key | None = None, cost: int = 1) -> Result:
         """Checks and charges one limit, or a list of (policy, key[, cost]) of which all or none are charged."""
         return run(_calls.limit(self._driver(), entries_of(policy, key, cost)))
+
+    def peek(self, policy: str, key: Key, cost: int = 1) -> Result:
+        """Returns what `limit` would decide now, and charges nothing. The result has no headers."""
+        return run(_calls.peek(self._driver(), policy, key, cost))
 
     def throttle(self, key: Key, capacity: int, rate: str, cost: int = 1) -> Result:
         """Checks a token bucket that needs no policy, with a rate like "100/m". The result has no headers."""
@@ -82,6 +86,35 @@ class Limiter:
             run(lease._end(error))
             raise
         run(lease._end(None))
+
+    def grant(self, policy: str, key: Key, units: int, *, id: str | bytes) -> bool:
+        """Adds units to a calendar quota for the current period, once for each `id`. Negative units take grants back.
+
+        Returns False if the ID has been counted before, which may have been by an attempt whose reply was lost.
+        """
+        return run(_plans.grant(self._driver(), policy, key, units, id))
+
+    def override(
+        self, policy: str, key: Key, limit: str, duration: float | None = None, note: str | None = None
+    ) -> None:
+        """Gives a key a limit like "100000 month", a raise like "x10" or "+500", or "open". A block stays."""
+        run(_plans.override(self._driver(), policy, key, limit, duration, note))
+
+    def end_override(self, policy: str, key: Key) -> None:
+        """Ends all limits, raises and exemptions of a key. Its blocks, grants and billing day stay."""
+        run(_plans.end_override(self._driver(), policy, key))
+
+    def block(self, policy: str, key: Key, duration: float | None = None, note: str | None = None) -> None:
+        """Denies all requests of a key under a policy, for `duration` seconds or until `unblock`."""
+        run(_plans.block(self._driver(), policy, key, duration, note))
+
+    def unblock(self, policy: str, key: Key) -> None:
+        """Ends the blocks of a key. Its usage and its other overrides stay."""
+        run(_plans.unblock(self._driver(), policy, key))
+
+    def overrides(self, policy: str, key: Key) -> list[Override]:
+        """Returns the overrides and blocks of a key, beginning with the one that applies."""
+        return run(_plans.overrides(self._driver(), policy, key))
 
     def close(self) -> None:
         """Ends this process's connection and threads. A later call connects again."""
@@ -123,6 +156,10 @@ class AsyncLimiter:
         """Checks and charges one limit, or a list of (policy, key[, cost]) of which all or none are charged."""
         return await _calls.limit(self._driver(), entries_of(policy, key, cost))
 
+    async def peek(self, policy: str, key: Key, cost: int = 1) -> Result:
+        """Returns what `limit` would decide now, and charges nothing. The result has no headers."""
+        return await _calls.peek(self._driver(), policy, key, cost)
+
     async def throttle(self, key: Key, capacity: int, rate: str, cost: int = 1) -> Result:
         """Checks a token bucket that needs no policy, with a rate like "100/m". The result has no headers."""
         return await _calls.throttle(self._driver(), key, capacity, rate, cost)
@@ -159,6 +196,35 @@ class AsyncLimiter:
             await lease._end(error)
             raise
         await lease._end(None)
+
+    async def grant(self, policy: str, key: Key, units: int, *, id: str | bytes) -> bool:
+        """Adds units to a calendar quota for the current period, once for each `id`. Negative units take grants back.
+
+        Returns False if the ID has been counted before, which may have been by an attempt whose reply was lost.
+        """
+        return await _plans.grant(self._driver(), policy, key, units, id)
+
+    async def override(
+        self, policy: str, key: Key, limit: str, duration: float | None = None, note: str | None = None
+    ) -> None:
+        """Gives a key a limit like "100000 month", a raise like "x10" or "+500", or "open". A block stays."""
+        await _plans.override(self._driver(), policy, key, limit, duration, note)
+
+    async def end_override(self, policy: str, key: Key) -> None:
+        """Ends all limits, raises and exemptions of a key. Its blocks, grants and billing day stay."""
+        await _plans.end_override(self._driver(), policy, key)
+
+    async def block(self, policy: str, key: Key, duration: float | None = None, note: str | None = None) -> None:
+        """Denies all requests of a key under a policy, for `duration` seconds or until `unblock`."""
+        await _plans.block(self._driver(), policy, key, duration, note)
+
+    async def unblock(self, policy: str, key: Key) -> None:
+        """Ends the blocks of a key. Its usage and its other overrides stay."""
+        await _plans.unblock(self._driver(), policy, key)
+
+    async def overrides(self, policy: str, key: Key) -> list[Override]:
+        """Returns the overrides and blocks of a key, beginning with the one that applies."""
+        return await _plans.overrides(self._driver(), policy, key)
 
     async def aclose(self) -> None:
         """Waits for settlements that are under way, and ends this loop's connection. A later call connects again."""

@@ -12,6 +12,7 @@ from ._cancel import may_be_charged
 from ._driver import RECEIPT_MARGIN, Driver, Event, period
 from ._errors import Denied, InvalidRequest, LeaseLost, StintError, Unavailable
 from ._log import log
+from ._names import counter_name, strip_tier
 from ._nodes import Command
 from ._result import FAILURE_MODES, LEASE, REASON, RESET_MS, Result
 from ._session import Call
@@ -32,9 +33,9 @@ class State(enum.Enum):
 
 @dataclass
 class Item:
-    """The limits of a check that share a counter. The server sums their costs."""
+    """The limits of a check that share a counter. The server sums their costs, and uses the tier of the first."""
 
-    policy: bytes
+    policy: bytes  # with its tier
     key: bytes
     state: State
     cost: int = 0
@@ -43,7 +44,7 @@ class Item:
 
     @property
     def name(self) -> bytes:
-        return self.policy + b":" + self.key
+        return counter_name(self.policy, self.key)
 
 
 class Bill:
@@ -53,7 +54,7 @@ class Bill:
         self.driver, self.entries, self.id = driver, entries, driver.new_id()
         self.call = check_call(entries, (b"ID", self.id, b"TTL", period(ttl)), resend_window(ttl), self.id)
         self.expires = driver.clock() + ttl  # no receipt expires earlier
-        self.items: dict[tuple[bytes, bytes], Item] = {}
+        self.items: dict[bytes, Item] = {}  # by the name of their counter
         self._lost = False
         self._stop: Event | None = None  # of the renewals
         self._ended = False
@@ -69,7 +70,7 @@ class Bill:
     def record(self, result: Result) -> None:
         """Notes what an allowed check has left of each limit, and starts to renew its leases."""
         for (policy, key, _), row in zip(self.entries, result._rows, strict=True):
-            item = self.items[policy, key] = Item(policy, key, self._state(row))
+            item = self.items.setdefault(counter_name(policy, key), Item(policy, key, self._state(row)))
             if item.state is State.LEASED and self.call.sent is not None:
                 item.ttl = row[RESET_MS] / 1000
                 item.expires = self.call.sent + item.ttl
@@ -134,7 +135,7 @@ class Bill:
         if self._stop is not None:
             self._stop.set()
         for (policy, key, estimate), cost in zip(self.entries, costs, strict=True):
-            item = self.items[policy, key]
+            item = self.items[counter_name(policy, key)]
             # If the policy has got another algorithm meanwhile, a lease is a receipt, which 0 would cancel.
             item.cost += estimate if item.state is State.LEASED else cost
         # After a failure mode's answer the caller waits no longer than for a check: the mode was chosen for that.
@@ -231,7 +232,7 @@ class Reservation(Lease):
     """An allowed request whose final cost is not known yet."""
 
     def settle(self, /, *costs: int, **by_policy: int) -> None:
-        """Records the final costs: one for each limit, or some by the name of their policy.
+        """Records the final costs: one for each limit, or some by the name of their policy, which needs no tier.
 
         They are sent when the block ends, so a later call replaces an earlier one.
         """
@@ -242,11 +243,14 @@ class Reservation(Lease):
         self._costs = self._costs or [cost for _, _, cost in entries]
         if len(costs) != (0 if by_policy else len(entries)):
             raise InvalidRequest(f"settle needs a cost for each of the {len(entries)} limits, or costs by policy")
-        policies = [policy.decode() for policy, _, _ in entries]
-        if unknown := by_policy.keys() - policies:
+        names = [(policy.decode(), strip_tier(policy).decode()) for policy, _, _ in entries]
+        if unknown := set(by_policy).difference(*names):
             raise InvalidRequest(f"the reservation has no policy {min(unknown)!r}")
         before = costs or self._costs
-        self._costs = [units("cost", by_policy.get(name, cost)) for name, cost in zip(policies, before, strict=True)]
+        self._costs = [
+            units("cost", by_policy.get(with_tier, by_policy.get(name, cost)))
+            for (with_tier, name), cost in zip(names, before, strict=True)
+        ]
 
 
 async def reserve(driver: Driver, entries: list[Entry], on_failure: list[int], ttl: float) -> Reservation:
@@ -284,9 +288,9 @@ class UnknownLeases:
     def __init__(self, bill: Bill) -> None:
         self._driver = driver = bill.driver
         self.releases: list[Command] = [  # RELEASE keeps any other charge
-            (b"RELEASE", policy + b":" + key, bill.id)
+            (b"RELEASE", counter_name(policy, key), bill.id)
             for policy, key, _ in bill.entries
-            if policy in driver.leasing or policy not in driver.seen
+            if strip_tier(policy) in driver.leasing or strip_tier(policy) not in driver.seen
         ]
 
     async def _end(self, error: BaseException | None) -> None:
@@ -302,7 +306,8 @@ async def admit(
 
     A request that `passes` after an error keeps its charges, or the limits that can be decided would stop counting.
     """
-    if not driver.settings.request_ids and not any(entry[0] in driver.leasing for entry in entries):
+    policies = [strip_tier(entry[0]) for entry in entries]
+    if not driver.settings.request_ids and driver.leasing.isdisjoint(policies):
         with contextlib.suppress(InvalidRequest):  # a concurrency policy needs an ID; any other error comes again
             return await limit(driver, entries), None
     bill = Bill(driver, entries, driver.settings.timeout + RECEIPT_MARGIN)
@@ -319,8 +324,8 @@ async def admit(
         await UnknownLeases(bill)._end(error)
         raise
     if len(driver.seen) < MAX_SEEN:
-        driver.seen.update(entry[0] for entry in entries)
-    leasing = {entry[0] for entry, row in zip(entries, result._rows, strict=True) if len(row) > LEASE}
+        driver.seen.update(policies)
+    leasing = {policy for policy, row in zip(policies, result._rows, strict=True) if len(row) > LEASE}
     driver.leasing |= leasing
     if not result.allowed:
         driver.canceller.cancel(bill.call, entries, result)
@@ -328,6 +333,6 @@ async def admit(
         return result, None
     bill.record(result)
     for item in bill.items.values():
-        if item.policy not in leasing:  # its cost is final
+        if strip_tier(item.policy) not in leasing:  # its cost is final
             item.state = State.ABSENT
     return result, Lease(bill, result)

@@ -1,8 +1,11 @@
 """Replies as values. Durations are in seconds."""
 
+import math
 from dataclasses import dataclass
 from datetime import datetime, timezone
 from typing import Any
+
+from ._names import strip_tier
 
 # The columns of a row of CHECK. Only a concurrency policy has LEASE.
 POLICY, ALLOWED, LIMIT, REMAINING, WAIT_MS, RESET_MS, REASON, LEASE = range(8)
@@ -26,7 +29,7 @@ class Headers(dict[str, str]):
 
 @dataclass(frozen=True, slots=True)
 class LimitResult:
-    """What one limit of a check says. The fields are those of Result."""
+    """What one limit of a check says. `policy` has no tier, and the other fields are those of Result."""
 
     policy: str
     allowed: bool
@@ -99,7 +102,7 @@ class Result:
 
     @property
     def reset(self) -> float:
-        """When the limit has fully refilled."""
+        """When the limit has fully refilled, or math.inf if it never does."""
         return self._tightest().reset
 
     @property
@@ -124,24 +127,24 @@ def _retry_after(allowed: bool, wait_ms: int) -> float | None:
 def _decode(row: list[Any]) -> LimitResult:
     allowed, reason = bool(row[ALLOWED]), row[REASON].decode()
     return LimitResult(
-        policy=row[POLICY].decode(),
+        policy=strip_tier(row[POLICY]).decode(),
         allowed=allowed,
         limit=row[LIMIT],
         remaining=row[REMAINING],
         retry_after=_retry_after(allowed, row[WAIT_MS]),
         delay=row[WAIT_MS] / 1000 if allowed else 0.0,
-        reset=row[RESET_MS] / 1000,
+        reset=math.inf if row[RESET_MS] < 0 else row[RESET_MS] / 1000,
         reason="ok" if reason == "repeat" else reason,  # the caller made one request, however often it was sent
     )
 
 
 @dataclass(frozen=True, slots=True)
 class Period:
-    """What a key has used of a calendar quota, from `start` until just before `end`."""
+    """What a key has used of a calendar quota, from `start` until just before `end`. A lifetime quota has no end."""
 
     period: str
     start: datetime
-    end: datetime
+    end: datetime | None
     used: int
     limit: int
     remaining: int
@@ -149,5 +152,31 @@ class Period:
 
 
 def decode_period(row: list[Any]) -> Period:
-    start, end = (datetime.fromtimestamp(ms / 1000, timezone.utc) for ms in row[1:3])
+    start = datetime.fromtimestamp(row[1] / 1000, timezone.utc)
+    end = None if row[2] < 0 else datetime.fromtimestamp(row[2] / 1000, timezone.utc)
     return Period(row[0].decode(), start, end, *row[3:7])
+
+
+@dataclass(frozen=True, slots=True)
+class Override:
+    """One layer of a key's overrides. `limit` is in the server's words, like "100000 month", "x10" or "BLOCK"."""
+
+    limit: str
+    ends_in: float | None  # None if it has no end
+    note: str
+
+
+def decode_overrides(reply: list[Any] | None) -> list[Override]:
+    if reply is None:
+        return []
+    layers = _decode_map(reply).get(b"layers", [reply])
+    return [_decode_override(_decode_map(layer)) for layer in layers]
+
+
+def _decode_override(fields: dict[bytes, Any]) -> Override:
+    ends_in = None if fields[b"override_ms"] < 0 else fields[b"override_ms"] / 1000
+    return Override(fields[b"override"].decode(), ends_in, fields[b"note"].decode(errors="replace"))
+
+
+def _decode_map(reply: list[Any]) -> dict[bytes, Any]:
+    return dict(zip(reply[::2], reply[1::2], strict=True))

@@ -52,6 +52,7 @@ class Call:
     failed_at: int | None = None  # the tick of the first failure
     missed_shard = False
     why = "no node has replied"
+    doubt = "the request may have been charged"  # what its error says if it is unknown
     deadline = math.inf  # by the clock; it counts only while the call is stalled
     fallback: Any = None  # the answer of a server's failure mode
 
@@ -375,8 +376,8 @@ class Session:
             call.waiter.set_result(call.fallback)
         else:
             why = "; ".join(map(str, errors)) or call.why
-            charged = " (the request may have been charged)" if call.unknown else ""
-            call.waiter.set_result(Unavailable(f"stint is unavailable: {why}{charged}"))
+            doubt = f" ({call.doubt})" if call.unknown else ""
+            call.waiter.set_result(Unavailable(f"stint is unavailable: {why}{doubt}"))
 
     def _close(self, link: Link) -> list[Call]:
         """Returns the calls of the link that are not decided, in their order."""
@@ -401,7 +402,11 @@ def _is_fatal(error: StintError | None) -> bool:
 
 
 def _by_failure_mode(call: Call, reply: Any) -> bool:
-    return call.command[0] == b"CHECK" and type(reply) is list and any(row[REASON] in FAILURE_MODES for row in reply[4])
+    if type(reply) is not list:
+        return False
+    if call.command[-1] == b"PEEK" and call.command[0] == b"LIMIT":
+        return reply[REASON - 1] in FAILURE_MODES
+    return call.command[0] == b"CHECK" and any(row[REASON] in FAILURE_MODES for row in reply[4])
 
 
 def _mark_unknown(call: Call) -> None:

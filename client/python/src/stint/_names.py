@@ -1,0 +1,12 @@
+"""The names of policies and counters. A check may name a tier, as in quota@pro, but all tiers share one counter."""
+
+
+def strip_tier(policy: bytes) -> bytes:
+    """Follows the server's rule: a leading @ begins the name of a rule, and an inline limit has no tier."""
+    name = policy.partition(b"@")[0]
+    return name if name and b":" not in name else policy
+
+
+def counter_name(policy: bytes, key: bytes) -> bytes:
+    """Returns the key on the server, as SETTLE, RENEW and RELEASE take it."""
+    return strip_tier(policy) + b":" + key

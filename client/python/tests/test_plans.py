@@ -1,0 +1,106 @@
+"""Tiers, grants and overrides, where the table of cases cannot show them: faults and old servers."""
+
+import asyncio
+import math
+from typing import Any
+
+import pytest
+from harness import Proxy, Server
+from test_cancel import cancellations, lose, scripted
+from test_timing import Scripted
+
+import stint
+from stint._errors import from_reply
+
+
+@pytest.fixture(autouse=True)
+def plans(server: Server) -> None:
+    server.send("POLICY", "SET", "quota", "calendar-window", 1000, "month", "TIER", "pro", 100000)
+
+
+async def test_a_grant_whose_reply_is_lost_counts_once(proxy: Proxy, limiter_class: Any) -> None:
+    proxy.word, proxy.faults = b"GRANT", ["close"]
+    async with limiter_class(proxy.url, request_ids=False) as limiter:
+        await limiter.grant("quota", "acme", 5000, id="order-7")
+        assert proxy.faulted.is_set()
+        assert (await limiter.peek("quota", "acme")).limit == 6000
+
+
+@pytest.mark.parametrize(("limit", "want"), [("+500", 1500), ("x10", 10000)])
+async def test_a_raise_whose_reply_is_lost_is_not_resent(
+    limit: str, want: int, server: Server, proxy: Proxy, limiter_class: Any
+) -> None:
+    server.send("POLICY", "SET", "plain", "calendar-window", 1000, "month")
+    proxy.word, proxy.faults = b"OVERRIDE", ["close"]
+    async with limiter_class(proxy.url) as limiter:
+        with pytest.raises(stint.Unavailable, match="the raise may have been applied"):
+            await limiter.override("plain", "acme", limit)
+        assert (await limiter.peek("plain", "acme")).limit == want
+
+
+async def test_a_block_whose_reply_is_lost_is_resent(proxy: Proxy, limiter_class: Any) -> None:
+    proxy.word, proxy.faults = b"OVERRIDE", ["close"]
+    async with limiter_class(proxy.url) as limiter:
+        await limiter.block("quota", "acme")
+        assert proxy.faulted.is_set()
+        assert await limiter.overrides("quota", "acme") == [stint.Override("BLOCK", None, "")]
+
+
+@pytest.mark.parametrize("duration", [0, -1, math.nan, math.inf, "1h"])
+def test_a_wrong_duration_does_not_block_for_good(duration: Any, server: Server) -> None:
+    with stint.Limiter(server.url) as limiter:
+        with pytest.raises(stint.InvalidRequest, match="the duration is"):
+            limiter.block("quota", "acme", duration)
+        assert limiter.overrides("quota", "acme") == []
+
+
+def test_a_lifetime_quota_has_no_end(server: Server) -> None:
+    server.send("POLICY", "SET", "credit", "calendar-window", 5, "lifetime")
+    with stint.Limiter(server.url) as limiter:
+        assert limiter.limit("credit", "acme", 5).reset == math.inf
+        assert limiter.usage("credit", "acme")[0].end is None
+        with pytest.raises(stint.Denied, match="waiting does not help"):
+            limiter.wait("credit", "acme")
+
+
+async def test_a_waiter_does_not_hold_up_another_tier(server: Server) -> None:
+    async with stint.AsyncLimiter(server.url) as limiter:
+        await limiter.limit("quota", "acme", 1000)
+        waiter = asyncio.create_task(limiter.wait("quota", "acme"))
+        for _ in range(2):  # the waiter has its denial after these
+            await limiter.peek("quota", "acme")
+        assert await limiter.wait("quota@pro", "acme", timeout=1)
+        waiter.cancel()
+
+
+@pytest.mark.virtual
+async def test_a_cancellation_names_the_tier_only_in_its_check() -> None:
+    limiter = scripted(lose)
+    with pytest.raises(stint.Unavailable):
+        await limiter.limit("quota@pro", "x")
+    await asyncio.sleep(1)
+    assert cancellations(limiter) == ["LIMIT quota@pro x 0 FORCE ID id", "SETTLE quota:x id 0"]
+
+
+@pytest.mark.virtual
+async def test_a_peek_that_a_failure_mode_denies_has_status_503() -> None:
+    result = await Scripted(limit=[0, 10, 0, 1000, 0, b"closed"]).peek("quota", "x")
+    assert (result.allowed, result.status, result.retry_after) == (False, 503, 1)
+
+
+@pytest.mark.virtual
+@pytest.mark.parametrize(
+    ("call", "reply"),
+    [
+        (lambda limiter: limiter.grant("q", "k", 1, id="a"), "unknown command 'GRANT', with args beginning with: 'q'"),
+        (lambda limiter: limiter.block("q", "k"), "invalid option 'KEEPBLOCK': want FOR or NOTE"),
+        (lambda limiter: limiter.override("q", "k", "x10"), "invalid override 'x10': want OPEN, BLOCK, DAY, or limit"),
+        (lambda limiter: limiter.override("q", "k", "+10"), "invalid capacity '+10': want a whole number"),
+        (lambda limiter: limiter.unblock("q", "k"), "wrong number of arguments for 'override|del' command"),
+        (lambda limiter: limiter.limit("q@pro", "k"), "unknown policy 'q@pro': create it with POLICY SET"),
+    ],
+)
+async def test_the_errors_of_release_0_4_ask_for_an_upgrade(call: Any, reply: str) -> None:
+    error = from_reply(f"ERR {reply}")
+    with pytest.raises(stint.StintError, match=r"upgrade every node and sidecar to stint 0\.5"):
+        await call(Scripted(grant=error, override=error, check=error))
