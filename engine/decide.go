@@ -14,21 +14,21 @@ import (
 //
 // Errors: ErrWrongType, ErrOOM, ErrKey. After an error nothing has changed.
 func (tx *Tx) Throttle(key []byte, l limit.BucketLimit, cost int64, m limit.Mode) (r limit.Result, err error) {
-	err = tx.decideBucket(&r, limit.KindBucket, key, l, cost, m, false)
+	err = tx.decideBucket(&r, limit.KindBucket, key, l, cost, m, nil)
 	return r, err
 }
 
 // Leak decides on a leaky bucket as a queue. The arithmetic is that of Throttle, but WaitMs of an allowed
 // request says how long to delay it. Modes: Consume and Peek.
 func (tx *Tx) Leak(key []byte, l limit.BucketLimit, cost int64, m limit.Mode) (r limit.Result, err error) {
-	err = tx.decideBucket(&r, limit.KindLeak, key, l, cost, m, false)
+	err = tx.decideBucket(&r, limit.KindLeak, key, l, cost, m, nil)
 	return r, err
 }
 
 // decideBucket decides on a token or leaky bucket. Nearly always the bucket already exists under this limit, and is
-// changed in place: two words are read and written, without a Value. All others go through inFull. bans is as
-// in request.
-func (tx *Tx) decideBucket(r *limit.Result, kind limit.Kind, key []byte, l limit.BucketLimit, cost int64, m limit.Mode, bans bool) (err error) {
+// changed in place: two words are read and written, without a Value. All others go through inFull. under is the
+// policy whose bans and tiers count, or nil.
+func (tx *Tx) decideBucket(r *limit.Result, kind limit.Kind, key []byte, l limit.BucketLimit, cost int64, m limit.Mode, under *Policy) (err error) {
 	var t *table.Table
 	d, ok := tx.b.(*direct)
 	if ok {
@@ -36,7 +36,9 @@ func (tx *Tx) decideBucket(r *limit.Result, kind limit.Kind, key []byte, l limit
 	} else if locked, ok := tx.b.(*lockedKeys); ok {
 		d, t = locked.direct, locked.locate(tx, key, true)
 	} else {
-		*r, err = tx.decide(key, &request{Request: limit.Request{Kind: kind, Limit: l.Params(), Admit: l.Capacity, Cost: cost, Mode: m}, bans: bans})
+		q := request{Request: limit.Request{Kind: kind, Limit: l.Params(), Admit: l.Capacity, Cost: cost, Mode: m}}
+		q.follow(under)
+		*r, err = tx.decide(key, &q)
 		return err
 	}
 	p := l.Params()
@@ -45,7 +47,7 @@ func (tx *Tx) decideBucket(r *limit.Result, kind limit.Kind, key []byte, l limit
 		was, ok = t.Bucket(d.ref, kind, &p)
 	}
 	if d.ref == table.NoRef || !ok {
-		if bans && d.ref != table.NoRef {
+		if under != nil && under.Bans(m) && d.ref != table.NoRef {
 			// Handled here because such a key may get many requests.
 			if b, until := t.BannedBucket(d.ref, kind, &p); until > tx.now {
 				if m == limit.AtMost {
@@ -57,7 +59,9 @@ func (tx *Tx) decideBucket(r *limit.Result, kind limit.Kind, key []byte, l limit
 			}
 		}
 		d.read(tx, t)
-		*r, err = tx.decideFound(key, &request{Request: limit.Request{Kind: kind, Limit: p, Admit: l.Capacity, Cost: cost, Mode: m}, bans: bans})
+		q := request{Request: limit.Request{Kind: kind, Limit: p, Admit: l.Capacity, Cost: cost, Mode: m}}
+		q.follow(under)
+		*r, err = tx.decideFound(key, &q)
 		return err
 	}
 	if d.ks.disputes.Holding(tx.now) {
@@ -99,6 +103,13 @@ type request struct {
 	limit.Request
 	replace bool // convert state of another kind, instead of returning ErrWrongType
 	bans    bool // a ban refuses it, with the error banned
+}
+
+// follow makes the request of a bucket obey the bans and the tiers of a policy, which may be nil.
+func (q *request) follow(p *Policy) {
+	if p != nil {
+		q.bans, q.Ceiling = p.Bans(q.Mode), p.Ceiling
+	}
 }
 
 // banned tells Limit that the key is banned. It has its own type because checking a type needs no call.

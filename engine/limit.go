@@ -47,7 +47,7 @@ func (tx *Tx) Limit(p *Policy, key []byte, cost int64, m limit.Mode, id []byte) 
 func (tx *Tx) limit(d *Decision, p *Policy, key []byte, cost int64, m limit.Mode, id []byte) (err error) {
 	err = ErrWrongType // the result of a bucket if a policy must replace the old state
 	if p.Plain {
-		err = tx.decideBucket(&d.Result, p.Kind, key, limit.BucketLimitOf(p.Limit), cost, m, p.Bans(m))
+		err = tx.decideBucket(&d.Result, p.Kind, key, limit.BucketLimitOf(p.Limit), cost, m, p)
 		if err == nil && d.Result.Refused() {
 			d.Reason = ReasonQuota
 		}
@@ -354,7 +354,7 @@ func (tx *Tx) limitAll(all []Request) (at int, err error) {
 // takeAllowed takes the cost of a request that peek has allowed.
 func (tx *Tx) takeAllowed(r *Request) (err error) {
 	if p := r.Policy; r.inPlace {
-		return tx.decideBucket(&r.Result, p.Kind, r.Key, limit.BucketLimitOf(p.Limit), r.Cost, limit.Consume, false)
+		return tx.decideBucket(&r.Result, p.Kind, r.Key, limit.BucketLimitOf(p.Limit), r.Cost, limit.Consume, nil)
 	}
 	tx.b.find(tx, r.Key, true)
 	var q request

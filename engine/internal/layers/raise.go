@@ -41,6 +41,9 @@ func (s *Stack) Effect(kind limit.Kind, tier limit.Params) Effect {
 		case !o.Rule.Raises():
 		case isStanding:
 			standing, e.Limit = e.raise(kind, standing, o), e.raise(kind, e.Limit, o)
+			if o.Rule == policy.Times {
+				added = min(product(added, o.Limit.A), limit.MaxUnits)
+			}
 		case o.Rule == policy.Plus:
 			e.Limit, added = e.raise(kind, e.Limit, o), min(added+o.Limit.A, limit.MaxUnits)
 		default:
@@ -124,11 +127,11 @@ func (s *Stack) pushRaise(p *policy.Policy, o policy.Override) error {
 	if !p.HasTiers() && !s.HasRaise() {
 		return s.pushNumbers(p, o)
 	}
-	o, err := s.absorb(o)
-	if err != nil {
+	if o.Rule == policy.Plus {
+		s.pushAddition(o)
+	} else if err := s.pushFactor(o); err != nil {
 		return err
 	}
-	s.Layers = append(s.Layers, o)
 	if s.countRaises() > MaxRaises {
 		return ErrRaises
 	}
@@ -142,28 +145,39 @@ func (s *Stack) pushRaise(p *policy.Policy, o policy.Override) error {
 	return nil
 }
 
-// absorb removes the raise that o takes the place of, and returns o with what it has of that. A key has one standing
-// factor, a temporary factor that is given again lasts longer, and standing additions are summed.
-func (s *Stack) absorb(o policy.Override) (policy.Override, error) {
-	for i, old := range slices.Backward(s.Layers) {
-		alike := old.Rule == o.Rule && isStanding(old) == isStanding(o)
-		switch {
-		case isBlock(old):
-			continue
-		case o.Rule == policy.Plus && (!alike || !isStanding(o)):
-			return o, nil // a layer in between would treat the two differently
-		case o.Rule == policy.Plus:
-			o.Limit.A += old.Limit.A
-		case !alike, !isStanding(o) && old.Limit != o.Limit:
-			continue
-		case o.Limit.A < old.Limit.A:
-			return o, errLowerFactor
-		}
-		o.Until = max(o.Until, old.Until)
-		s.Layers = slices.Delete(s.Layers, i, i+1)
-		return keepNote(o, old), nil
+// pushAddition sums standing additions, unless a layer between them would treat them differently.
+func (s *Stack) pushAddition(o policy.Override) {
+	at := len(s.Layers) - 1
+	for at >= 0 && isBlock(s.Layers[at]) {
+		at--
 	}
-	return o, nil
+	if at < 0 || s.Layers[at].Rule != policy.Plus || !isStanding(s.Layers[at]) || !isStanding(o) {
+		s.Layers = append(s.Layers, o)
+		return
+	}
+	o.Limit.A += s.Layers[at].Limit.A
+	s.Layers[at] = keepNote(o, s.Layers[at])
+}
+
+// pushFactor replaces the standing factor, or extends the same temporary one, so that a repeat does not compound.
+func (s *Stack) pushFactor(o policy.Override) error {
+	at := slices.IndexFunc(s.Layers, func(old policy.Override) bool {
+		return old.Rule == policy.Times && isStanding(old) == isStanding(o) && (isStanding(o) || old.Limit == o.Limit)
+	})
+	if at < 0 {
+		s.Layers = append(s.Layers, o)
+		return nil
+	}
+	old := s.Layers[at]
+	if o.Limit.A < old.Limit.A {
+		return errLowerFactor
+	}
+	o.Until = max(o.Until, old.Until)
+	s.Layers[at] = keepNote(o, old)
+	if covered := slices.ContainsFunc(s.Layers[at:], isLimit); covered {
+		s.Layers = append(slices.Delete(s.Layers, at, at+1), keepNote(o, old))
+	}
+	return nil
 }
 
 // lastingUntil returns the layers that do not end before t.
@@ -184,7 +198,7 @@ func (s *Stack) countRaises() (n int) {
 	for _, o := range s.Layers {
 		if isRaise(o) {
 			n++
-		} else if !isBlock(o) && !isStanding(o) {
+		} else if isLimit(o) && !isStanding(o) {
 			temporary++
 		}
 	}

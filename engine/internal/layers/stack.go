@@ -138,6 +138,7 @@ func (s *Stack) Prune(p *policy.Policy, now int64) {
 
 func isBlock(o policy.Override) bool    { return o.Rule == policy.Block }
 func isRaise(o policy.Override) bool    { return o.Rule.Raises() }
+func isLimit(o policy.Override) bool    { return o.Rule == policy.OtherLimit || o.Rule == policy.Open }
 func isStanding(o policy.Override) bool { return o.Until == forever }
 
 func (s *Stack) remove(which func(policy.Override) bool) (found bool) {
@@ -179,7 +180,7 @@ func (s *Stack) pushRule(p *policy.Policy, o policy.Override, keepBlock bool) er
 	case isStanding(o):
 		s.remove(func(old policy.Override) bool { return !keepBlock || !isBlock(old) })
 	default:
-		s.remove(func(old policy.Override) bool { return !isBlock(old) && !isRaise(old) && !isStanding(old) })
+		s.remove(func(old policy.Override) bool { return isLimit(old) && !isStanding(old) })
 	}
 	s.Layers = append(s.Layers, o)
 	if keepBlock {

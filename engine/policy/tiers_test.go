@@ -1,0 +1,122 @@
+package policy
+
+import (
+	"bytes"
+	"fmt"
+	"strings"
+	"testing"
+)
+
+// edited returns the words of a policy after POLICY SET of each spec in turn, or the first error.
+func edited(specs ...string) string {
+	var old *Policy
+	for _, spec := range specs {
+		p, err := ParseEdit([]byte("p"), bytes.Fields([]byte(spec)), old)
+		if err != nil {
+			return err.Error()
+		}
+		old = &p
+	}
+	return strings.Join(old.Words(), " ")
+}
+
+func TestTiersInWords(t *testing.T) {
+	tooMany := "10 1/s"
+	for i := range MaxTiers + 1 {
+		tooMany += fmt.Sprint(" TIER t", i)
+	}
+	const month, tiered = "calendar-window 10 month", "calendar-window 10 month TIER pro 100"
+	for _, c := range []struct {
+		specs []string
+		want  string
+	}{
+		{[]string{"10 1/s tier pro 100 600 per minute TIER free FAIL open TIER big 50"}, "token-bucket 10 1/s FAIL open TIER big 50 TIER free TIER pro 100 600/m"},
+		{[]string{month + " TIER pro 100 DAY 15"}, month + " DAY 15 TIER pro 100"},
+		{[]string{month + " TIER pro 1k/month"}, month + " TIER pro 1000"},
+		{[]string{"calendar-window 10 day TIER pro 100 day SHADOW"}, "calendar-window 10 day SHADOW TIER pro 100"},
+		{[]string{"calendar-window 0 lifetime TIER free 0"}, "calendar-window 0 lifetime TIER free"},
+
+		{[]string{month + " TIER pro 100 day"}, "tier 'pro' must have the period of its policy, month"},
+		{[]string{month + " TIER pro 100 10/s"}, "invalid period '10/s'"},
+		{[]string{month + " TIER pro fixed-window 100 1h"}, "tier 'pro' has the algorithm of its policy"},
+		{[]string{month + " TIER pro 9"}, "tier 'pro' has a lower limit than its policy, 9 against 10"},
+		{[]string{month + " TIER pro 0"}, "invalid limit '0'"},
+		{[]string{month + " TIER pro lots"}, "invalid limit 'lots'"},
+		{[]string{"10 1/s TIER pro 100 59/m"}, "tier 'pro' has a lower rate than its policy, 59/m against 1/s"},
+		{[]string{"sliding-log 10 1m TIER pro 1000001"}, "tier 'pro': limit of a sliding log must be 1 to 1000000"},
+		{[]string{month + " TIER a@b"}, "invalid tier name 'a@b'"},
+		{[]string{month + " TIER"}, "TIER must be followed by a name"},
+		{[]string{tiered + " TIER pro"}, "tier 'pro' is given twice"},
+		{[]string{tiered + " TIERS none"}, "TIERS none removes all tiers"},
+		{[]string{month + " TIERS pro 100"}, "TIERS must be followed by none"},
+		{[]string{tooMany}, "a policy has at most 32 tiers"},
+		{[]string{"calendar-window 0 month"}, "invalid limit '0'"},
+		{[]string{"calendar-window 0 lifetime HISTORY 1"}, "a lifetime quota has no past periods"},
+		{[]string{"calendar-window 0 lifetime TZ UTC"}, "a lifetime quota never renews"},
+
+		{[]string{tiered + " HISTORY 3", "calendar-window 20 month"}, "calendar-window 20 month HISTORY 3 TIER pro 100"},
+		{[]string{tiered + " HISTORY 3", month + " TIER history"}, month + " HISTORY 3 TIER history"},
+		{[]string{tiered, month + " TIERS none SHADOW"}, month + " SHADOW"},
+		{[]string{tiered, "calendar-window 200 month"}, "tier 'pro' has a lower limit than its policy, 100 against 200"},
+		{[]string{tiered, "calendar-window 10 day"}, "the policy has tiers, whose numbers are for its former algorithm or period"},
+		{[]string{month + " HISTORY 3", "calendar-window 10 lifetime"}, "a lifetime quota has no past periods, so it cannot have a HISTORY; export"},
+		{[]string{"calendar-window 0 lifetime", month}, "policy 'p' is a lifetime quota"},
+	} {
+		got := edited(c.specs...)
+		isError := !strings.Contains(strings.Fields(c.want)[0], "-")
+		if got != c.want && !(isError && strings.HasPrefix(got, c.want)) {
+			t.Errorf("%q:\n got %s\nwant %s", c.specs, got, c.want)
+		}
+	}
+}
+
+func TestCutTier(t *testing.T) {
+	for word, want := range map[string]string{
+		"quota": "quota  false", "quota@pro": "quota pro true", "quota@": "quota  true", "quota@a@b:c": "quota a@b:c true",
+		"@login": "@login  false", "@a@b": "@a@b  false", "token-bucket:1:1@x": "token-bucket:1:1@x  false", "": "  false",
+	} {
+		name, tier, found := CutTier([]byte(word))
+		if got := fmt.Sprintf("%s %s %v", name, tier, found); got != want {
+			t.Errorf("%q: %q, want %q", word, got, want)
+		}
+	}
+}
+
+// What is stored must be read by later versions: change these bytes only with the format.
+func TestStoredFormOfPlans(t *testing.T) {
+	const stored = "\x06\x09\x00\x00\x00\x00\x64\x00\x00\x80\x94\x8d\x9a\xff\xff\xff\xff\x1f\x00\x00\x00" + "\x00\x00\x00\x00\x00" + "\x00\x00\x00\x00\x00\x00" +
+		"\x07\x07\x03pro\x05\x00\x00" + "p"
+	p, err := Decode([]byte(stored))
+	if got := strings.Join(p.Words(), " "); err != nil || p.since != 7 || got != "calendar-window 0 lifetime TIER pro 5" {
+		t.Errorf("%s since %d, %v", got, p.since, err)
+	}
+}
+
+// Whatever is accepted as a policy with tiers is valid, and the same in words and in its record.
+func FuzzTiers(f *testing.F) {
+	f.Add("10 1/s TIER pro 100 10 per second TIER free", "x10 FOR 1h KEEPBLOCK")
+	f.Add("calendar-window 0 lifetime TIER a 5 TIER b 6 lifetime", "+5 NOTE keepblock")
+	f.Add("calendar-window 1 month TIER day 2 DAY 3", "5 month DAY 2")
+	f.Fuzz(func(t *testing.T, spec, override string) {
+		p, wrong := Parse([]byte("p"), bytes.Fields([]byte(spec)))
+		if wrong != nil {
+			return
+		}
+		worded, _ := Parse([]byte("p"), bytesOf(p.Words()))
+		if stored, err := Decode(p.Append(nil)); err != nil || stored != p || worded != p {
+			t.Fatalf("%+v is stored as %+v, %v, and worded as %+v", p, stored, err, worded)
+		}
+		words := bytes.Fields([]byte(override))
+		if len(words) == 0 {
+			return
+		}
+		r, wrong := ParseOverrideRequest(&p, words)
+		if wrong != nil {
+			return
+		}
+		again, wrong := ParseOverrideRequest(&p, bytesOf(r.Words(&p)))
+		if wrong != nil || !r.Suits(&p) || again.Rule != r.Rule || again.Limit != r.Limit {
+			t.Fatalf("%+v is worded as %+v, %v", r, again, wrong)
+		}
+	})
+}
