@@ -1,5 +1,6 @@
 import { InvalidRequest, OutOfMemory, type StintError } from "./errors.js";
 import type { Log } from "./log.js";
+import { counterName } from "./names.js";
 import { SETTLED_MS } from "./reservation.js";
 import { byFailureMode, type Limit, type Result } from "./result.js";
 import { Call, type Transport } from "./transport.js";
@@ -39,7 +40,7 @@ export class Canceller {
     const uncertain = call.uncertain || (!(outcome instanceof Error) && isOutcomeUnknown(outcome));
     const commands: Command[] = [];
     limits.forEach(({ policy, key }, i) => {
-      const settle: Command = ["settle", `${policy}:${key}`, id, "0"];
+      const settle: Command = ["settle", counterName(policy, key), id, "0"];
       if (uncertain) {
         // A request of cost 0 leaves a receipt, with which an attempt that arrives late conflicts.
         commands.push(["limit", policy, key, "0", "FORCE", "ID", id], settle);
@@ -51,7 +52,7 @@ export class Canceller {
         // One shard may have charged its limit before another denied. Nearly always it has granted no lease, which SETTLE
         // would count as a lost receipt.
         if (outcome.allowed || row.reason === "repeat") commands.push(settle);
-        else if (row.lease !== undefined) commands.push(["release", `${policy}:${key}`, id]);
+        else if (row.lease !== undefined) commands.push(["release", counterName(policy, key), id]);
       }
     });
     this.send(commands);

@@ -1,5 +1,8 @@
 import type { Result } from "./result.js";
 
+export const MAX_KEY = 4096;
+export const TOO_OLD = "the server is too old for this: upgrade every node and sidecar to stint 0.5 or later";
+
 /** The base of all errors of this package. */
 export class StintError extends Error {
   override name = "StintError";
@@ -55,11 +58,14 @@ export function replyError(reply: string): StintError {
   if (isOutage(reply)) return new Unavailable(reply);
   if (reply.startsWith("OOM")) return new OutOfMemory(reply);
   if (/^(NOAUTH|WRONGPASS|NOPERM|DENIED|ERR AUTH)/.test(reply)) return new AuthError(reply);
+  // A server that has tiers names the policy alone.
+  if (/^ERR unknown policy '[^':@]+@/.test(reply)) return new UnknownPolicy(`${reply}. If the policy exists without the tier, ${TOO_OLD}`);
   if (reply.startsWith("ERR unknown policy")) return new UnknownPolicy(reply);
   // The rest of that reply repeats the arguments, and a key may be a secret.
   if (/^ERR unknown command .check/i.test(reply)) {
     return new InvalidRequest("the server has no CHECK command: it is not stint, or is too old and needs an upgrade");
   }
+  if (/^ERR unknown command .grant/i.test(reply)) return new InvalidRequest(`nothing was granted, because ${TOO_OLD}`);
   return new InvalidRequest(reply);
 }
 
@@ -69,6 +75,13 @@ export function checkOptions(options: unknown, known: readonly string[]): void {
   for (const name of Object.keys(options)) {
     if (!known.includes(name)) throw new TypeError(`unknown option "${name}": the options are ${known.join(", ")}`);
   }
+}
+
+/** The server checks the exact length. A huge argument must not reach it, because it would close the shared connection. */
+export function checkName(what: string, name: unknown): string {
+  if (typeof name !== "string") throw new InvalidRequest(`a ${what} is a string, not of type ${typeof name}`);
+  if (name === "" || name.length > MAX_KEY) throw new InvalidRequest(`a ${what} has 1 to ${MAX_KEY} bytes, not ${Buffer.byteLength(name)}`);
+  return name;
 }
 
 export function checkMs(name: string, ms: unknown, least: number, most: number): void {

@@ -2,16 +2,16 @@ import { randomBytes } from "node:crypto";
 import type { ConnectionOptions } from "node:tls";
 import { Canceller, mayBeCharged } from "./cancel.js";
 import { parseEndpoints } from "./endpoint.js";
-import { checkMs, checkOptions, Denied, InvalidRequest, StintError, Unavailable } from "./errors.js";
+import { checkMs, checkName, checkOptions, Denied, InvalidRequest, StintError, Unavailable } from "./errors.js";
 import { Log } from "./log.js";
+import { counterName, stripTier } from "./names.js";
+import { type GrantOptions, makeBlock, makeGrant, makeOverride, makeOverrideDel, makeOverrideGet, type OverrideOptions, sendChange } from "./plans.js";
 import { checkCost, Receipts, type Reservation } from "./reservation.js";
-import { byFailureMode, type Limit, parseCheck, parseThrottle, parseUsage, type Period, type Result } from "./result.js";
+import { byFailureMode, type Limit, type Override, parseCheck, parseOverrides, parsePeek, parseThrottle, parseUsage, type Period, type Result } from "./result.js";
 import { MAX_TIMER_MS, sleep } from "./timers.js";
 import { Call, Transport } from "./transport.js";
 import { Waiters } from "./waiters.js";
 
-/** @internal */
-export const MAX_KEY = 4096;
 const MAX_LIMITS = 64;
 const MAX_TIMEOUT_MS = 3_600_000;
 const RESERVATION_TTL_MS = 600_000;
@@ -25,6 +25,11 @@ export interface LimiterOptions {
   requestIds?: boolean;
   /** Options for `tls.connect`, for rediss:// URLs. */
   tls?: ConnectionOptions;
+}
+
+export interface PeekOptions {
+  /** By default 1. */
+  cost?: number;
 }
 
 export interface ReserveOptions {
@@ -60,7 +65,7 @@ export class Limiter {
   readonly #log = new Log();
   readonly #waiters: Waiters;
   readonly #canceller: Canceller;
-  /** The policies that have turned out to need an ID for their leases. */
+  /** The policies, without tiers, that have turned out to need an ID for their leases. */
   readonly #leasing = new Set<string>();
   /** The policies of which the middleware has seen a row, and so knows whether they are among those. */
   readonly #seen = new Set<string>();
@@ -90,6 +95,15 @@ export class Limiter {
     return this.#decide(this.#check(limits, this.#optionalId()), limits);
   }
 
+  /** Returns what `limit` would decide now, and charges nothing. The result has no headers. */
+  async peek(policy: string, key: string, options: PeekOptions = {}): Promise<Result> {
+    checkOptions(options, ["cost"]);
+    const { cost = 1 } = options;
+    this.#checkOpen();
+    const args = [checkName("policy", policy), checkName("key", key), String(checkCost(cost)), "PEEK"];
+    return parsePeek(policy, await this.#transport.send(new Call("limit", args, Infinity)));
+  }
+
   /** Checks a request against a token bucket without a policy, as in `throttle("alice", 20, "100/m")`. The result has no headers. */
   async throttle(key: string, capacity: number, rate: string | number, cost = 1): Promise<Result> {
     const args = [checkName("key", key), String(capacity), checkName("rate", String(rate)), String(checkCost(cost))];
@@ -115,6 +129,7 @@ export class Limiter {
     const { cost = 1, timeoutMs = Infinity, signal } = options;
     checkMs("timeoutMs", timeoutMs, 0, Infinity);
     const limits = toLimits(policy, key, cost);
+    // Each tier has a queue of its own, because a denial under one says nothing about another.
     const result = await this.#waiters.take(`${policy}:${key}`, cost, timeoutMs, signal, {
       make: (leftMs) => {
         const call = this.#check(limits, this.#optionalId());
@@ -167,6 +182,40 @@ export class Limiter {
     return this.#run(result, receipts, undefined, () => block(receipts.signal));
   }
 
+  /**
+   * Adds units to a calendar quota for the current period, once for each ID. Negative units take grants back. Returns
+   * false if the ID has been counted before, which may have been by an attempt whose reply was lost.
+   */
+  async grant(policy: string, key: string, units: number, options: GrantOptions): Promise<boolean> {
+    return Number(await this.#sendChange(makeGrant(policy, key, units, options))) === 1;
+  }
+
+  /** Gives a key a limit like "100000 month", a raise like "x10" or "+500", or "open". A block stays. */
+  async override(policy: string, key: string, limit: string, options: OverrideOptions = {}): Promise<void> {
+    await this.#sendChange(makeOverride(policy, key, limit, options));
+  }
+
+  /** Ends all limits, raises and exemptions of a key. Its blocks, grants and billing day stay. */
+  async endOverride(policy: string, key: string): Promise<void> {
+    await this.#sendChange(makeOverrideDel(policy, key, "KEEPDAY", "KEEPBLOCK"));
+  }
+
+  /** Denies all requests of a key under a policy, for `durationMs` or until `unblock`. */
+  async block(policy: string, key: string, options: OverrideOptions = {}): Promise<void> {
+    await this.#sendChange(makeBlock(policy, key, options));
+  }
+
+  /** Ends the blocks of a key. Its usage and its other overrides stay. */
+  async unblock(policy: string, key: string): Promise<void> {
+    await this.#sendChange(makeOverrideDel(policy, key, "BLOCK"));
+  }
+
+  /** Returns the overrides and blocks of a key, beginning with the one that applies. */
+  async overrides(policy: string, key: string): Promise<Override[]> {
+    this.#checkOpen();
+    return parseOverrides(await this.#transport.send(makeOverrideGet(policy, key)));
+  }
+
   /** Waits for the outstanding calls, and disconnects. Blocks that still run are settled when they end. */
   async close(): Promise<void> {
     this.#closed = true;
@@ -183,7 +232,7 @@ export class Limiter {
     let call: Call;
     try {
       limits = toLimits(given);
-      const needsId = this.#requestIds || limits.some(({ policy }) => this.#leasing.has(policy));
+      const needsId = this.#requestIds || limits.some(({ policy }) => this.#leasing.has(stripTier(policy)));
       call = this.#check(limits, needsId ? this.#newId() : undefined);
     } catch (error) {
       if (error instanceof StintError) return { outcome: error };
@@ -197,8 +246,9 @@ export class Limiter {
       throw error;
     }
     limits.forEach(({ policy }, i) => {
-      if (result.limits[i]?.lease !== undefined) this.#leasing.add(policy);
-      if (this.#seen.size < MAX_SEEN) this.#seen.add(policy);
+      const name = stripTier(policy);
+      if (result.limits[i]?.lease !== undefined) this.#leasing.add(name);
+      if (this.#seen.size < MAX_SEEN) this.#seen.add(name);
     });
     if (!result.allowed) this.#canceller.cancel(call, limits, result);
     const mayHoldLease = result.limits.some((row) => row.lease || (row.lease === null && call.uncertain));
@@ -212,8 +262,8 @@ export class Limiter {
   async #admitAfterError(call: Call, limits: Limits, error: StintError, passes: (error: StintError) => boolean): Promise<Admission> {
     const { id } = call;
     if (id === undefined) {
-      const policy = /^ERR policy '(.*)' limits concurrency/.exec(error.message)?.[1];
-      if (policy === undefined || !limits.some((limit) => limit.policy === policy)) return { outcome: error };
+      const policy = stripTier(/^ERR policy '(.*)' limits concurrency/.exec(error.message)?.[1] ?? "");
+      if (!limits.some((limit) => stripTier(limit.policy) === policy)) return { outcome: error };
       this.#leasing.add(policy);
       return this.admit(limits, passes);
     }
@@ -221,10 +271,10 @@ export class Limiter {
       this.#canceller.cancel(call, limits, error);
       return { outcome: error };
     }
-    const leases = limits.filter(({ policy }) => this.#leasing.has(policy) || !this.#seen.has(policy));
+    const leases = limits.filter(({ policy }) => this.#leasing.has(stripTier(policy)) || !this.#seen.has(stripTier(policy)));
     if (leases.length === 0 || !mayBeCharged(call, limits, error)) return { outcome: error };
     const release = () => {
-      this.#canceller.send(leases.map(({ policy, key }) => ["release", `${policy}:${key}`, id])); // RELEASE keeps any other charge
+      this.#canceller.send(leases.map(({ policy, key }) => ["release", counterName(policy, key), id])); // RELEASE keeps any other charge
       return Promise.resolve([]);
     };
     return { outcome: error, release };
@@ -306,6 +356,11 @@ export class Limiter {
     return call;
   }
 
+  #sendChange(call: Call): Promise<unknown> {
+    this.#checkOpen();
+    return sendChange(this.#transport, call);
+  }
+
   #checkOpen(): void {
     if (this.#closed) throw new InvalidRequest("the limiter is closed");
   }
@@ -327,13 +382,6 @@ function toLimits(policy: unknown, key?: unknown, cost?: unknown): Limits {
     checkOptions(limit, ["policy", "key", "cost"]);
     return { policy: checkName("policy", limit.policy), key: checkName("key", limit.key), cost: checkCost(limit.cost === undefined ? 1 : limit.cost) };
   });
-}
-
-/** The server checks the exact length. A huge argument must not reach it, because it would close the shared connection. */
-function checkName(what: string, name: unknown): string {
-  if (typeof name !== "string") throw new InvalidRequest(`a ${what} is a string, not of type ${typeof name}`);
-  if (name === "" || name.length > MAX_KEY) throw new InvalidRequest(`a ${what} has 1 to ${MAX_KEY} bytes, not ${Buffer.byteLength(name)}`);
-  return name;
 }
 
 /** `pipeline` throws the second kind when the caller of a streamed response hangs up. */

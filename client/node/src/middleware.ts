@@ -1,9 +1,10 @@
 import { createHash } from "node:crypto";
 import type { IncomingMessage, ServerResponse } from "node:http";
 import { addressKey } from "./address.js";
-import { checkMs, checkOptions, LeaseLost, StintError, Unavailable, UnknownPolicy } from "./errors.js";
-import { Limiter, MAX_KEY } from "./limiter.js";
+import { checkMs, checkOptions, LeaseLost, MAX_KEY, StintError, Unavailable, UnknownPolicy } from "./errors.js";
+import { Limiter } from "./limiter.js";
 import { Log } from "./log.js";
+import { counterName, stripTier } from "./names.js";
 import { handled, onClosed } from "./response.js";
 import type { Limit, Result } from "./result.js";
 import { MAX_TIMER_MS, sleep } from "./timers.js";
@@ -12,7 +13,7 @@ type Of<Request, T> = (request: Request) => T | PromiseLike<T>;
 
 /** One limit of a request. */
 export interface LimitOptions<Request> {
-  /** The name of a policy, or a function that chooses one, as for the caller's plan. */
+  /** The name of a policy, or a function that returns one, such as `api@pro` for the tier of the caller's plan. */
   policy: string | Of<Request, string>;
   /** Whose request it is. By default, and if the function returns nothing, the client's address. */
   key?: Of<Request, string | number | bigint | readonly string[] | null | undefined>;
@@ -92,11 +93,13 @@ export class Gate<Request extends { ip?: string }> {
     const limits: Limit[] = [];
     for (const limit of this.#limits) {
       const policy = typeof limit.policy === "function" ? await limit.policy(request) : limit.policy;
-      const key = validKey(policy, limit.key && (await limit.key(request))) || addressKey(address);
+      const name = stripTier(String(policy)); // the limiter rejects what is no string
+      const key = validKey(name, limit.key && (await limit.key(request))) || addressKey(address);
       // A function that returns nothing has a bug, and must not get the default.
       const cost = typeof limit.cost === "function" ? ((await limit.cost(request)) ?? NaN) : limit.cost;
       // Two keys can be equal, as when both fall back to the address. Their counter is charged once, the higher cost.
-      const same = limits.find((other) => other.policy === policy && other.key === key);
+      // As on the server, it is checked under the tier of the first.
+      const same = limits.find((other) => other.key === key && stripTier(String(other.policy)) === name);
       if (same) same.cost = Math.max(same.cost ?? 1, cost ?? 1);
       else limits.push({ policy, key, cost });
     }
@@ -152,7 +155,7 @@ function validKey(policy: string, value: unknown): string {
   const parts: unknown[] = Array.isArray(value) ? value : [value];
   for (const part of parts) checkType("key's result", part, "string", "number", "bigint");
   const key = parts.join(", ");
-  return Buffer.byteLength(`${policy}:${key}`) > MAX_KEY ? `sha256:${createHash("sha256").update(key).digest("hex")}` : key;
+  return Buffer.byteLength(counterName(policy, key)) > MAX_KEY ? `sha256:${createHash("sha256").update(key).digest("hex")}` : key;
 }
 
 function checkType(name: string, value: unknown, ...types: string[]): void {

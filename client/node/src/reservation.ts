@@ -1,4 +1,5 @@
 import { InvalidRequest, LeaseLost, StintError, Unavailable } from "./errors.js";
+import { counterName, stripTier } from "./names.js";
 import { byFailureMode, type Limit, type LimitResult, type Result } from "./result.js";
 import { MAX_TIMER_MS } from "./timers.js";
 import { Call, type Transport } from "./transport.js";
@@ -6,7 +7,7 @@ import { Call, type Transport } from "./transport.js";
 /** For how long the server remembers a SETTLE, and a receipt without a TTL. */
 export const SETTLED_MS = 30_000;
 
-/** Final costs: that of the only limit, one for each limit in order, or some by the name of their policy. */
+/** Final costs: that of the only limit, one for each limit in order, or some by the name of their policy, which needs no tier. */
 export type Costs = number | readonly number[] | Readonly<Record<string, number>>;
 
 /** What the block of `reserve` gets. */
@@ -20,6 +21,7 @@ export interface Reservation {
 
 /** What the server has of one stored key. */
 interface Entry {
+  /** With the tier of the first limit that has this key, which is the one that the server uses. */
   policy: string;
   key: string;
   /** The positions of the limits with this key, whose costs the server sums. */
@@ -81,9 +83,12 @@ export class Receipts {
     else if (Array.isArray(costs)) final = [...(costs as unknown[])];
     else {
       const named = new Map<string, unknown>(Object.entries(costs));
-      const unknown = [...named.keys()].find((name) => !this.#limits.some(({ policy }) => policy === name));
+      const unknown = [...named.keys()].find((name) => !this.#limits.some(({ policy }) => policy === name || stripTier(policy) === name));
       if (unknown !== undefined) throw new InvalidRequest(`the reservation has no policy "${unknown}"`);
-      final = this.#limits.map(({ policy, cost }, i) => (named.has(policy) ? named.get(policy) : (this.#final?.[i] ?? cost)));
+      final = this.#limits.map(({ policy, cost }, i) => {
+        const name = named.has(policy) ? policy : stripTier(policy);
+        return named.has(name) ? named.get(name) : (this.#final?.[i] ?? cost);
+      });
     }
     if (final.length !== this.#limits.length) throw new InvalidRequest(`want a cost for each of ${this.#limits.length} limits, got ${final.length}`);
     this.#final = final.map(checkCost);
@@ -124,9 +129,9 @@ export class Receipts {
 
   #add(position: number, state: Entry["state"]): Entry {
     const { policy, key } = this.#limits[position]!;
-    const entry = this.#entries.get(`${policy}:${key}`) ?? { policy, key, positions: [], state };
+    const entry = this.#entries.get(counterName(policy, key)) ?? { policy, key, positions: [], state };
     entry.positions.push(position);
-    this.#entries.set(`${policy}:${key}`, entry);
+    this.#entries.set(counterName(policy, key), entry);
     return entry;
   }
 
@@ -134,7 +139,7 @@ export class Receipts {
   #hold(entry: Entry, ttlMs: number, since: number): void {
     const timerMs = Math.min(ttlMs, MAX_TIMER_MS);
     const renew = async () => {
-      const call = new Call("renew", [`${entry.policy}:${entry.key}`, this.#id, `${ttlMs}ms`], Infinity);
+      const call = new Call("renew", [counterName(entry.policy, entry.key), this.#id, `${ttlMs}ms`], Infinity);
       const reply = await this.#transport.send(call).catch((error: StintError) => error);
       if (this.#ended || this.signal.aborted) return;
       if (Number(reply) === 1) this.#hold(entry, ttlMs, call.sentAt);

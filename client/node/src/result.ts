@@ -1,6 +1,8 @@
+import { stripTier } from "./names.js";
+
 /** A request's claim on one limit. */
 export interface Limit {
-  /** The name of a policy, or an inline limit such as `token-bucket:20:100/m`. */
+  /** The name of a policy, with a tier as in `api@pro` or without, or an inline limit such as `token-bucket:20:100/m`. */
   policy: string;
   key: string;
   /** By default 1. */
@@ -9,6 +11,7 @@ export interface Limit {
 
 /** The decision of one limit. */
 export interface LimitResult {
+  /** Without its tier. */
   readonly policy: string;
   readonly allowed: boolean;
   readonly limit: number;
@@ -17,7 +20,7 @@ export interface LimitResult {
   readonly retryAfterMs: number | null;
   /** How long a leaky bucket delays an allowed request. The caller must wait for that long. */
   readonly delayMs: number;
-  /** The time until the limit has fully refilled. */
+  /** The time until the limit has fully refilled, or Infinity if it never does. */
   readonly resetMs: number;
   /** `ok`, `quota`, `blocked`, or another reason of the server. */
   readonly reason: string;
@@ -42,11 +45,21 @@ export interface Period {
   /** The local date on which the period began, such as `2026-11-01`. */
   readonly period: string;
   readonly startMs: number;
+  /** Infinity for a lifetime quota. */
   readonly endMs: number;
   readonly used: number;
   readonly limit: number;
   readonly remaining: number;
   readonly exempt: number;
+}
+
+/** One layer of a key's overrides. */
+export interface Override {
+  /** In the server's words, like `100000 month`, `x10` or `BLOCK`. */
+  readonly limit: string;
+  /** Null if it has no end. */
+  readonly endsInMs: number | null;
+  readonly note: string;
 }
 
 /** With ioredis 5, integers arrive as strings. */
@@ -61,6 +74,13 @@ export function parseCheck(reply: unknown): Result {
   return summarize(Number(status), headers, body, Number(wait), rows.map(parseRow));
 }
 
+export function parsePeek(policy: string, reply: unknown): Result {
+  const fields = [policy, ...(reply as unknown[])] as Row;
+  const row = parseRow(fields);
+  const denial = row.reason === "closed" ? 503 : 429;
+  return summarize(row.allowed ? 200 : denial, {}, "", Number(fields[4]), [row]);
+}
+
 export function parseThrottle(reply: unknown): Result {
   const [allowed, limit, remaining, wait, reset] = reply as [Int, Int, Int, Int, Int];
   const row = parseRow(["", allowed, limit, remaining, wait, reset, Number(allowed) === 0 ? "quota" : "ok"]);
@@ -71,12 +91,31 @@ export function parseUsage(reply: unknown): Period[] {
   return (reply as [string, ...Int[]][]).map(([period, start, end, used, limit, remaining, exempt]) => ({
     period,
     startMs: Number(start),
-    endMs: Number(end),
+    endMs: parseEnd(end!),
     used: Number(used),
     limit: Number(limit),
     remaining: Number(remaining),
     exempt: Number(exempt),
   }));
+}
+
+export function parseOverrides(reply: unknown): Override[] {
+  if (reply === null) return [];
+  const layers = (findField(reply, "layers") ?? [reply]) as unknown[];
+  return layers.map((layer) => {
+    const ms = Number(findField(layer, "override_ms"));
+    return { limit: findField(layer, "override") as string, endsInMs: ms < 0 ? null : ms, note: findField(layer, "note") as string };
+  });
+}
+
+/** Returns a value of a map, which arrives as names and values in turn. */
+function findField(map: unknown, name: string): unknown {
+  return (map as unknown[]).find((_, i, all) => i % 2 === 1 && all[i - 1] === name);
+}
+
+/** The server writes -1 for never. */
+function parseEnd(ms: Int): number {
+  return Number(ms) < 0 ? Infinity : Number(ms);
 }
 
 /** Reports whether a reason is that of a server's failure mode, whose answers leave no receipt. `error` comes only in a denial by another limit. */
@@ -97,13 +136,13 @@ function parseRow(row: Row): LimitResult {
   const allowed = Number(row[1]) !== 0;
   const wait = Number(row[4]);
   const result = {
-    policy: row[0],
+    policy: stripTier(row[0]),
     allowed,
     limit: Number(row[2]),
     remaining: Number(row[3]),
     retryAfterMs: retryAfter(allowed, wait),
     delayMs: allowed ? wait : 0,
-    resetMs: Number(row[5]),
+    resetMs: parseEnd(row[5]),
     reason: row[6],
   };
   return row.length > 7 ? { ...result, lease: row[7] } : result;

@@ -41,7 +41,7 @@ export class Call {
   resolve!: (reply: unknown) => void;
   reject!: (error: StintError) => void;
 
-  /** @param repeatMs for how long the server recognizes a repeat: the TTL of the ID, 0 without one, or Infinity for a read. */
+  /** @param repeatMs for how long the server recognizes a repeat: the TTL of the ID, 0 without one, or Infinity if a repeat does no harm. */
   constructor(readonly name: string, readonly args: string[], readonly repeatMs: number) {}
 }
 
@@ -392,7 +392,9 @@ function isFatal(error: StintError | undefined): boolean {
 }
 
 function isByFailureMode(call: Call, reply: unknown): boolean {
-  return call.name === "check" && Array.isArray(reply) && parseCheck(reply).limits.some((row) => byFailureMode(row.reason));
+  if (!Array.isArray(reply)) return false;
+  if (call.name === "limit" && call.args.at(-1) === "PEEK") return byFailureMode(reply[5] as string);
+  return call.name === "check" && parseCheck(reply).limits.some((row) => byFailureMode(row.reason));
 }
 
 /** Reports whether a reply is a failure mode's answer, as the server marks it after HELLO FALLBACK. */

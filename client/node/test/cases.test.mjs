@@ -3,6 +3,7 @@ import assert from "node:assert/strict";
 import { readFileSync } from "node:fs";
 import { after, test } from "node:test";
 import * as stint from "stint";
+import { counterName } from "../dist/names.js";
 import { captureLog, fields, newLimiter, startServer } from "./helpers.mjs";
 
 const table = JSON.parse(readFileSync(new URL("../../testdata/cases.json", import.meta.url)));
@@ -20,6 +21,13 @@ function call(limiter, step) {
   };
   return {
     limit: () => limiter.limit(...limits),
+    peek: () => limiter.peek(limits[0], limits[1], { cost: limits[2] }),
+    grant: async () => ({ granted: await limiter.grant(...limits, { id: step.id }) }),
+    override: () => limiter.override(...limits, { durationMs: step.duration_ms, note: step.note }),
+    block: () => limiter.block(...limits, { durationMs: step.duration_ms, note: step.note }),
+    end_override: () => limiter.endOverride(...limits),
+    unblock: () => limiter.unblock(...limits),
+    overrides: async () => ({ layers: (await limiter.overrides(...limits)).map(({ limit, endsInMs, note }) => [limit, endsInMs, note]) }),
     throttle: () => limiter.throttle(step.key, step.capacity, step.rate),
     usage: async () => (await limiter.usage(step.policy, step.key))[0],
     wait: () => limiter.wait(limits[0], limits[1], { cost: limits[2], timeoutMs: step.timeout_ms }),
@@ -31,6 +39,7 @@ function call(limiter, step) {
 function compare(got, want = {}) {
   for (const [name, value] of Object.entries(want)) {
     if (name === "problem") compare(JSON.parse(got.body), value);
+    else if (name === "policies") assert.deepEqual(got.limits.map(({ policy }) => policy), value);
     else if (name === "headers") for (const [header, text] of Object.entries(value)) assert.equal(got.headers[header], text ?? undefined, header);
     else assert.deepEqual(got[name.replace(/_(.)/g, (_, letter) => letter.toUpperCase())], value, name);
   }
@@ -54,6 +63,10 @@ for (const { name, steps } of table.cases) {
     assert.deepEqual(log, []);
   });
 }
+
+test("counters are named as the server names them", () => {
+  for (const [policy, counter] of table.counters) assert.equal(counterName(policy, "k@x"), counter);
+});
 
 test("addresses are spelled as the server spells them", () => {
   const more = [

@@ -90,6 +90,26 @@ for (const [name, build] of Object.entries(frameworks)) {
     assert.equal(await server.used("pro:127.0.0.1"), 5);
   });
 
+  test(`${name} has one counter for all tiers`, async (t) => {
+    await server.send("POLICY SET api 2 60/m TIER pro 100 60/m");
+    const key = "k".repeat(4092); // the longest that is not hashed
+    const { get } = await start(t, { limits: [{ policy: "api@pro", key: () => key, cost: 50 }, { policy: "api", key: () => key }] });
+    assert.equal((await get()).status, 200);
+    assert.equal(await server.used(`api:${key}`), 50);
+  });
+
+  for (const requestIds of [true, false]) {
+    test(`${name} releases a lease under any tier (requestIds: ${requestIds})`, async (t) => {
+      await server.send("POLICY SET jobs concurrency 1 1m TIER pro 2");
+      const options = { policy: (req) => `jobs@${req.headers.plan}`, limiter: newLimiter(t, server.url, { requestIds }) };
+      const { get } = await start(t, options, async (res) => res.end(String(await server.used("jobs:127.0.0.1"))));
+      for (const plan of ["pro", "free"]) {
+        assert.equal((await get({ plan })).body, "1");
+        await until(async () => (await server.used("jobs:127.0.0.1")) === 0);
+      }
+    });
+  }
+
   test(`${name} fails open or closed, and reports each error`, async (t) => {
     const log = captureLog(t);
     const frozen = await listen(t, () => {});

@@ -223,6 +223,22 @@ test("a lost shard has its own clock, and other keys go on", async (t) => {
   assert.equal(a.connections, 1);
 });
 
+test("the errors of release 0.4 ask for an upgrade", async (t) => {
+  const a = await startNode(t);
+  const { limiter } = setUp(t, [a]);
+  for (const [call, reply] of [
+    [() => limiter.grant("q", "k", 1, { id: "a" }), "unknown command 'grant', with args beginning with: 'q'"],
+    [() => limiter.block("q", "k"), "invalid option 'KEEPBLOCK': want FOR or NOTE"],
+    [() => limiter.override("q", "k", "x10"), "invalid override 'x10': want OPEN, BLOCK, DAY, or limit"],
+    [() => limiter.override("q", "k", "+10"), "invalid capacity '+10': want a whole number"],
+    [() => limiter.unblock("q", "k"), "wrong number of arguments for 'override|del' command"],
+    [() => limiter.limit("q@pro", "k"), "unknown policy 'q@pro': create it with POLICY SET"],
+  ]) {
+    a.reply = () => new Error(`ERR ${reply}`);
+    await assert.rejects(call(), /upgrade every node and sidecar to stint 0\.5/);
+  }
+});
+
 test("errors that no retry helps against are thrown at once", async (t) => {
   const a = await startNode(t);
   const { limiter } = setUp(t, [a]);

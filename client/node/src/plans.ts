@@ -1,0 +1,80 @@
+// The commands of billing code: grants, overrides and blocks. A key has the same ones under all tiers.
+import { checkMs, checkName, checkOptions, InvalidRequest, TOO_OLD, Unavailable } from "./errors.js";
+import { stripTier } from "./names.js";
+import { Call, type Transport } from "./transport.js";
+
+export interface GrantOptions {
+  /** A grant counts once for each ID, such as that of the order. */
+  id: string;
+}
+
+export interface OverrideOptions {
+  /** By default it has no end. */
+  durationMs?: number;
+  note?: string;
+}
+
+const RAISE = /^[x+]\d+$/i;
+const LIMIT = /^(open|[x+]\d+|\d+\D.*)$/i;
+/** The options of OVERRIDE SET. As the last word, "day" is a period. */
+const OPTION = / (for|note|tz|if|keepblock)( |$)| day /i;
+/** How stint 0.4 rejects KEEPBLOCK, a raise, and the options of OVERRIDE DEL. */
+const OLD_SERVER = /^ERR (invalid option 'KEEPBLOCK'|invalid (override|limit|capacity) '[xX+]\d+'|wrong number of arguments)/;
+
+export function makeGrant(policy: string, key: string, units: number, options: GrantOptions): Call {
+  checkOptions(options, ["id"]);
+  if (!Number.isSafeInteger(units) || units === 0) {
+    throw new InvalidRequest(`the units are an integer from 1 to 2^53 - 1 or its negative, not ${typeof units === "number" ? units : `of type ${typeof units}`}`);
+  }
+  return new Call("grant", [...checkTarget(policy, key), String(units), "ID", checkName("grant's id", options.id)], Infinity);
+}
+
+export function makeOverride(policy: string, key: string, limit: string, options: OverrideOptions): Call {
+  const text = checkName("limit", limit).trim().replace(/\s+/g, " ");
+  if (!LIMIT.test(text) || OPTION.test(text)) {
+    throw new InvalidRequest(`the limit is ${JSON.stringify(limit)}: want one like "100000 month", "100 10/s", "x10", "+500" or "open", without options`);
+  }
+  return makeOverrideSet(policy, key, text, options);
+}
+
+export function makeBlock(policy: string, key: string, options: OverrideOptions): Call {
+  return makeOverrideSet(policy, key, "BLOCK", options);
+}
+
+export function makeOverrideDel(policy: string, key: string, ...words: string[]): Call {
+  return new Call("override", ["DEL", ...checkTarget(policy, key), ...words], Infinity);
+}
+
+export function makeOverrideGet(policy: string, key: string): Call {
+  return new Call("override", ["GET", ...checkTarget(policy, key)], Infinity);
+}
+
+/** Sends a change. Its error says whether that may have been applied, or needs a newer server. */
+export async function sendChange(transport: Transport, call: Call): Promise<unknown> {
+  try {
+    return await transport.send(call);
+  } catch (error) {
+    if (error instanceof InvalidRequest && OLD_SERVER.test(error.message)) throw new InvalidRequest(`nothing was changed, because ${TOO_OLD}`);
+    if (!(error instanceof Unavailable) || !call.uncertain) throw error;
+    const advice = call.repeatMs === 0 ? "see overrides() before a retry" : "it is safe to repeat";
+    throw new (error.constructor as typeof Unavailable)(`${error.message} (the change may have been applied: ${advice})`);
+  }
+}
+
+function makeOverrideSet(policy: string, key: string, rule: string, options: OverrideOptions): Call {
+  checkOptions(options, ["durationMs", "note"]);
+  const { durationMs, note = "" } = options;
+  const args = ["SET", ...checkTarget(policy, key), ...rule.split(" "), "KEEPBLOCK"];
+  if (durationMs !== undefined) {
+    checkMs("durationMs", durationMs, 1, Number.MAX_SAFE_INTEGER);
+    args.push("FOR", `${Math.ceil(durationMs)}ms`);
+  }
+  // The note is last, because the server takes IF as the last word but one for an option.
+  if (note !== "") args.push("NOTE", checkName("note", note));
+  // A raise is not resent: additions add up, and without tiers a standing factor compounds.
+  return new Call("override", args, RAISE.test(rule) ? 0 : Infinity);
+}
+
+function checkTarget(policy: string, key: string): [string, string] {
+  return [stripTier(checkName("policy", policy)), checkName("key", key)];
+}

@@ -1,0 +1,83 @@
+// Tiers, grants and overrides, where the shared cases cannot show them.
+import assert from "node:assert/strict";
+import { after, beforeEach, test } from "node:test";
+import { InvalidRequest } from "stint";
+import { newLimiter, startProxy, startServer, until } from "./helpers.mjs";
+
+const server = await startServer();
+after(() => server.stop());
+beforeEach(async () => {
+  await server.send("DEBUG RESET");
+  await server.send("POLICY SET quota calendar-window 1000 month TIER pro 100000");
+});
+
+/** Returns a limiter that loses the reply to its first command with the word. */
+async function loseReply(t, word, options) {
+  const proxy = await startProxy(t, server.port);
+  proxy.loseReply(word);
+  return newLimiter(t, proxy.url, options);
+}
+
+test("a grant whose reply is lost counts once", async (t) => {
+  const limiter = await loseReply(t, "grant", { requestIds: false });
+  assert.equal(await limiter.grant("quota", "acme", 5000, { id: "order-7" }), false);
+  assert.equal((await limiter.peek("quota", "acme")).limit, 6000);
+});
+
+for (const [raise, want] of [["+500", 1500], ["x10", 10000]]) {
+  test(`the raise ${raise} is not resent after a lost reply`, async (t) => {
+    await server.send("POLICY SET plain calendar-window 1000 month");
+    const limiter = await loseReply(t, "override");
+    await assert.rejects(limiter.override("plain", "acme", raise), { name: "Unavailable", message: /may have been applied: see overrides/ });
+    assert.equal((await limiter.peek("plain", "acme")).limit, want);
+  });
+}
+
+test("a block whose reply is lost is resent", async (t) => {
+  const limiter = await loseReply(t, "override");
+  await limiter.block("quota", "acme", { note: "layers" });
+  assert.deepEqual(await limiter.overrides("quota", "acme"), [{ limit: "BLOCK", endsInMs: null, note: "layers" }]);
+});
+
+test("a check under a tier is cancelled if its waiter has left", async (t) => {
+  const limiter = newLimiter(t, server.url);
+  await limiter.limit("quota@pro", "acme");
+  const abort = new AbortController();
+  const waiting = limiter.wait("quota@pro", "acme", { cost: 5000, signal: abort.signal });
+  setImmediate(() => abort.abort()); // after the check is written
+  await assert.rejects(waiting, { name: "AbortError" });
+  await limiter.peek("quota", "acme");
+  await limiter.close();
+  assert.equal(await server.used("quota:acme"), 1);
+});
+
+test("a lease under a tier is renewed", async (t) => {
+  await server.send("POLICY SET jobs concurrency 1 1m TIER pro 2");
+  const limiter = newLimiter(t, server.url);
+  await limiter.peek("jobs@pro", "acme");
+  t.mock.timers.enable({ apis: ["setTimeout"] });
+  await limiter.lease("jobs@pro", "acme", async (signal) => {
+    t.mock.timers.tick(20_000);
+    await until(async () => (await server.send("INFO commandstats")).includes("cmdstat_renew"));
+    await limiter.peek("jobs@pro", "acme"); // its reply follows that of the renewal
+    assert.equal(signal.aborted, false);
+  });
+});
+
+test("wrong options change nothing", async (t) => {
+  const limiter = newLimiter(t, server.url);
+  for (const options of [{ durationMs: 0 }, { durationMs: NaN }, { durationMs: null }, { duration: 60 }, 60]) {
+    await assert.rejects(limiter.block("quota", "acme", options), TypeError);
+  }
+  await assert.rejects(limiter.grant("quota", "acme", 5), TypeError);
+  await assert.rejects(limiter.grant("quota", "acme", 5, {}), InvalidRequest);
+  assert.deepEqual([await limiter.overrides("quota", "acme"), (await limiter.peek("quota", "acme")).limit], [[], 1000]);
+});
+
+test("a lifetime quota has no end", async (t) => {
+  await server.send("POLICY SET credit calendar-window 5 lifetime");
+  const limiter = newLimiter(t, server.url);
+  assert.equal((await limiter.limit("credit", "acme", 5)).resetMs, Infinity);
+  assert.equal((await limiter.usage("credit", "acme"))[0].endMs, Infinity);
+  await assert.rejects(limiter.wait("credit", "acme"), /waiting does not help/);
+});
