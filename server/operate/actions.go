@@ -6,37 +6,98 @@ import (
 	"slices"
 	"strconv"
 	"strings"
-	"time"
 )
 
 // Rule is an exception to be made for a key.
 type Rule struct {
-	Words []string // as OVERRIDE SET has them: OPEN, BLOCK, or a limit; or x10, +500, or only the first number of a limit
+	Words []string // as OVERRIDE SET has them: OPEN, BLOCK, x10, +500 or a limit; or only the first number of a limit
 	For   string   // a period; empty: until somebody ends it
 	Note  string
+
+	KeepBlock bool // it goes beneath a block that the key has, as a raise always does
 }
 
-const usageAfterUnblock = "Its usage stays, unless it has nothing left: then that is forgotten."
+// raise is parseRaise of the rule's words.
+func (r Rule) raise() (sign byte, n int64) {
+	return parseRaise(strings.TrimSpace(strings.Join(r.Words, " ")))
+}
 
 // actions says what an operator can do about the key. It offers nothing that would have no effect.
 func (k *look) actions() {
-	word := shell(k.id)
-	reset := Action{ID: "reset", Label: "Reset", Effect: "Forgets what this key has used.", Command: "stint unblock " + word, do: k.resetStep}
+	grantable := k.checkGrantable() == nil
+	grantFirst := grantable && (k.verdict.spent() || (k.spec.lifetime() && k.Allowed))
+	if grantFirst {
+		k.Actions = append(k.Actions, k.grantAction())
+	}
+	k.offerReset()
+	k.offerEnd()
+	if k.Policy == "" || k.futile() != nil {
+		return
+	}
+	who := "this key"
+	if k.wide() {
+		who = "this network"
+	}
+	if k.Reason != "exempt" && k.liftable() {
+		k.offerRaise()
+		k.offerExemption(who)
+	}
+	if grantable && !grantFirst {
+		k.Actions = append(k.Actions, k.grantAction())
+	}
+	if k.Reason != "blocked" || slices.ContainsFunc(k.Counters, func(c Counter) bool { return c.Allowed }) {
+		k.Actions = append(k.Actions, Action{
+			ID: "block", Label: "Block …", Danger: true, Effect: "Denies every request of " + who + " until somebody ends the block.",
+			Command: "stint block " + shell(k.id), do: k.overrideStep("BLOCK", ""),
+		})
+	}
+}
+
+func (k *look) overrideStep(word, length string) step {
+	return func(ctx context.Context, s Server) error {
+		return k.except(ctx, s, Rule{Words: []string{word}, For: length, KeepBlock: word != "BLOCK"})
+	}
+}
+
+// ownsBlock reports whether the key has a block of its own, even one that is covered.
+func (k *look) ownsBlock() bool { return hasBlock(k.override) && !k.inherited() }
+
+// blockStays ends the effect of an action on a key with a block.
+func (k *look) blockStays() string {
+	if k.ownsBlock() {
+		return " The block stays."
+	}
+	return ""
+}
+
+// keepBlockFlag ends the command of such an action.
+func (k *look) keepBlockFlag() string {
+	if k.ownsBlock() {
+		return " --keep-block"
+	}
+	return ""
+}
+
+func (k *look) offerReset() {
+	reset := Action{ID: "reset", Label: "Reset", Effect: "Forgets what this key has used.", Command: "stint unblock " + shell(k.id), do: k.resetStep}
 	switch {
 	case k.blocked && k.inherited():
 		under := Escape(k.under)
 		reset = Action{
 			ID: "unblock:" + under, Label: "Unblock " + Escape(k.rest(k.under)), Command: "stint unblock " + Word(under),
-			Effect: "Ends the block of " + under + " and resets those of its counters that are over their limit.",
-			do: func(ctx context.Context, s Server) (err error) {
-				k.Forgot, err = Lift(ctx, s, under, false)
-				return err
-			},
+			Effect: "Ends the block of " + under + ". All usage stays.",
+			do:     func(ctx context.Context, s Server) error { return Unblock(ctx, s, under) },
 		}
-	case k.blocked:
-		reset.Label, reset.Effect, reset.do = "Unblock", "Ends the block. "+usageAfterUnblock, k.unblockStep
+	case k.ownsBlock():
+		reset.Label, reset.Effect, reset.do = "Unblock", "Ends the block. Its usage and its other overrides stay.", k.unblockStep
 	case k.Reason == "banned":
-		reset.Label, reset.Effect, reset.do = "Unblock", "Ends the ban. "+usageAfterUnblock+" If the caller goes on like this, it is banned again.", k.unblockStep
+		usage := "Its usage stays, unless it has nothing left: then that is forgotten."
+		if k.spec.lifetime() {
+			usage = "Its balance stays."
+		}
+		reset.Label, reset.Effect, reset.do = "Unblock", "Ends the ban. "+usage+" If the caller goes on like this, it is banned again.", k.unblockStep
+	case k.own.lifetime():
+		return
 	default:
 		if k.Algorithm == "concurrency" {
 			reset.Effect = "Frees all places, also those of jobs that still run."
@@ -46,71 +107,56 @@ func (k *look) actions() {
 		}
 	}
 	k.Actions = append(k.Actions, reset)
-	if k.Exception != nil && k.Reason != "blocked" && !k.inherited() {
-		then := k.own
-		if !onlyDay(k.override) {
-			then = then.billedBy(k.override)
-		}
-		k.Actions = append(k.Actions, Action{
-			ID: "end", Label: "End the override", Effect: "The policy's own limit holds again: " + then.text() + ".",
-			Command: "stint override " + word + " --end", do: k.end,
-		})
-	}
-	if k.Policy == "" || k.futile() != nil {
-		return
-	}
-	set := func(length string, words ...string) step {
-		return func(ctx context.Context, s Server) error { return k.except(ctx, s, Rule{Words: words, For: length}) }
-	}
-	who, each := "this key", "this key alone"
-	if k.wide() {
-		who, each = "this network", "each caller in this network"
-	}
-	replaces := ""
-	if k.Restore != "" {
-		replaces = " It replaces the present override (" + k.Exception.Text + "), which does not come back by itself."
-	}
-	if k.Reason != "exempt" && k.liftable() {
-		more, as, also := k.spec.raised(10), "x10", ""
-		if k.spec != k.own.billedBy(k.override) { // x10 is ten times the policy's limit, which the exception may be already
-			as = strings.Join(more.words(), " ")
-		}
-		if !k.Allowed && !k.onLoan && k.held.number("used") < 10*k.admit {
-			also = " It keeps its usage, and may go on immediately."
-		}
-		k.Actions = append(k.Actions, Action{
-			ID: "raise", Label: "Raise …", Limit: as, Effect: fmt.Sprintf("Gives %s %s, for 12 hours.%s", each, more.text(), also+replaces),
-			Command: fmt.Sprintf("stint override %s %s --for 12h", word, as), do: set("12h", as),
-		})
-		k.Actions = append(k.Actions, Action{
-			ID: "exempt", Label: "Exempt for 1 h", Effect: "Lets every request of " + who + " pass for an hour. They show in the statistics, but use none of the limit." + replaces,
-			Command: fmt.Sprintf("stint override %s open --for 1h", word), do: set("1h", "OPEN"),
-		})
-	}
-	if k.Reason != "blocked" || slices.ContainsFunc(k.Counters, func(c Counter) bool { return c.Allowed }) {
-		k.Actions = append(k.Actions, Action{
-			ID: "block", Label: "Block …", Danger: true, Effect: "Denies every request of " + who + " until somebody ends the block." + replaces,
-			Command: "stint block " + word, do: set("", "BLOCK"),
-		})
-	}
 }
 
-// restoreCommand returns the command that sets the key's present override.
-func (k *look) restoreCommand() string {
-	command := "stint override " + shell(k.id) + " " + strings.Join(k.spec.words(), " ")
-	switch k.override.text("override") {
-	case "BLOCK":
-		command = "stint block " + shell(k.id)
-	case "OPEN":
-		command = "stint override " + shell(k.id) + " open"
+// offerEnd offers to end the highest layer that is no block.
+func (k *look) offerEnd() {
+	i := slices.IndexFunc(k.Layers, func(l Layer) bool { return l.Override != "BLOCK" })
+	if i < 0 || k.inherited() {
+		return
 	}
-	if end := k.Exception.UntilMs; end > 0 { // it is a little late, so rounding down finds the second that was given
-		command += " --until " + time.UnixMilli(end).UTC().Format(time.RFC3339)
+	k.Actions = append(k.Actions, Action{
+		ID: "end", Label: "End the override", Command: "stint override " + shell(k.id) + " --end" + k.keepBlockFlag(),
+		Effect: "Ends the override (" + k.Layers[i].Text + "). Then " + k.describeUncovered(i) + "." + k.blockStays(),
+		do:     func(ctx context.Context, s Server) error { return k.end(ctx, s, true) },
+	})
+}
+
+func (k *look) offerRaise() {
+	if k.spec.lifetime() || (k.blocked && k.inherited()) { // a balance is raised by grants, and a raise lifts no block
+		return
 	}
-	if note := k.Exception.Note; note != "" {
-		command += " --note=" + Quote(note)
+	each, more, also := "this key alone", k.spec.less(k.Granted).raised(10).text(), k.blockStays()
+	if k.wide() {
+		each = "each caller in this network"
 	}
-	return command
+	switch {
+	case limitChangesIn(k.override) > 0:
+		more = "at least ten times its standing limit"
+	case k.TierUnknown:
+		more = "ten times its limit"
+	case also == "" && !k.Allowed && !k.onLoan && k.held.number("used") < 10*k.renewed:
+		also = " It keeps its usage, and may go on immediately."
+	}
+	k.Actions = append(k.Actions, Action{
+		ID: "raise", Label: "Raise …", Limit: "x10", Effect: fmt.Sprintf("Gives %s %s, for 12 hours.%s", each, more, also),
+		Command: "stint override " + shell(k.id) + " x10 --for 12h" + k.keepBlockFlag(), do: k.overrideStep("x10", "12h"),
+	})
+}
+
+func (k *look) offerExemption(who string) {
+	effect := "Lets every request of " + who + " pass for an hour. They show in the statistics, but use none of the limit."
+	if k.ownsBlock() {
+		effect = "Exempts " + who + " from its limit for an hour. The block stays, and denies every request until it ends."
+	}
+	temporary := func(layer fields) bool { return isTimed(layer) && isWholeLimit(layer) }
+	if i := slices.IndexFunc(layersOf(k.override), temporary); i >= 0 && !k.inherited() {
+		effect += " It takes the place of the temporary limit (" + k.Layers[i].Text + ")."
+	}
+	k.Actions = append(k.Actions, Action{
+		ID: "exempt", Label: "Exempt for 1 h", Effect: effect,
+		Command: "stint override " + shell(k.id) + " open --for 1h" + k.keepBlockFlag(), do: k.overrideStep("OPEN", "1h"),
+	})
 }
 
 // Raise is the action raise with any limit, written as in a Rule, and for any period. Without one it does not end.
@@ -121,7 +167,7 @@ func (k *Key) Raise(ctx context.Context, s Server, to, period string) error {
 	if strings.IndexAny(to, "0123456789xX+") != 0 { // OPEN, BLOCK and DAY are no raise
 		return fmt.Errorf("%.40q is no limit: want a factor like x3, an addition like +500, or the new limit", to)
 	}
-	return k.look.except(ctx, s, Rule{Words: []string{to}, For: period})
+	return k.look.except(ctx, s, Rule{Words: []string{to}, For: period, KeepBlock: true})
 }
 
 // words are the limit as OVERRIDE SET has it. They leave out a billing day, and the time zone that goes with the
@@ -134,8 +180,8 @@ func (s spec) words() []string {
 	return words
 }
 
-// expand turns what people write into the words of OVERRIDE SET: "x10" is ten times the policy's limit, and after a
-// number alone the rest is as in the policy. Whatever is wrong, the server says.
+// expand turns what people write into the words of OVERRIDE SET: after a number alone, the rest is as in the
+// policy. Whatever is wrong, the server says.
 func (s spec) expand(given []string) []string {
 	given = strings.Fields(strings.Join(given, " "))
 	if len(given) != 1 {
@@ -145,10 +191,7 @@ func (s spec) expand(given []string) []string {
 	if word == "exempt" {
 		return []string{"OPEN"}
 	}
-	if by, err := strconv.ParseInt(strings.TrimPrefix(word, "x"), 10, 64); err == nil && by > 0 {
-		if word[0] == 'x' {
-			return s.raised(by).words()
-		}
+	if _, err := strconv.ParseUint(word, 10, 63); err == nil {
 		s.first = word
 		return s.words()
 	}

@@ -17,14 +17,19 @@ import (
 // ErrNoPolicy says that a key can have no exception.
 var ErrNoPolicy = errors.New("the key belongs to no policy, and only those of policies can have overrides: its limit is in the callers' requests")
 
-// Except sets the override of a key, a caller, an address or a network, in place of the one there is. It is an
-// error if that can change no decision.
+// Except sets an override of a key, a caller, an address or a network, as OVERRIDE SET does. It is an error if that can
+// change no decision.
 func Except(ctx context.Context, s Server, key string, r Rule) error {
 	k, err := Look(ctx, s, key)
-	switch {
-	case err != nil:
+	if err != nil {
 		return err
-	case k.Policy == "":
+	}
+	return k.Except(ctx, s, r)
+}
+
+// Except is the function Except for a key that has just been looked at.
+func (k *Key) Except(ctx context.Context, s Server, r Rule) error {
+	if k.Policy == "" {
 		return ErrNoPolicy
 	}
 	return k.look.except(ctx, s, r)
@@ -38,25 +43,25 @@ func (k *look) except(ctx context.Context, s Server, r Rule) error {
 	if word != "BLOCK" && !r.OnlyDay() && !k.liftable() {
 		return k.errInherited()
 	}
-	commands, err := k.setOverrides(ctx, s, r)
-	if err != nil {
-		return err
-	}
 	setsDay := k.own.algorithm == "calendar-window" && dayOption.MatchString(word)
 	if word == "OPEN" || word == "BLOCK" || setsDay {
-		return inTurn(ctx, s, commands)
+		return k.setOverrides(ctx, s, r)
 	}
+	var banned []string
 	spent := map[string]fields{} // read first, because the next request converts them
-	err = k.eachStored(ctx, s, k.key, func(key string, f fields) {
-		if specOf(kinds[f.text("kind")], f).bucket() && f.number("remaining")+f.number("lent") <= 0 {
+	err := k.eachStored(ctx, s, k.key, func(key string, f fields) {
+		if k.tiers == nil && specOf(kinds[f.text("kind")], f).bucket() && f.number("remaining")+f.number("lent") <= 0 {
 			spent[key] = f
+		}
+		if f.number("banned_ms") > 0 {
+			banned = append(banned, key)
 		}
 	})
 	if err == nil {
-		err = inTurn(ctx, s, commands)
+		err = k.setOverrides(ctx, s, r)
 	}
 	if err == nil {
-		_, err = k.unban(ctx, s, false) // or the new limit would not help
+		err = k.unban(ctx, s, banned, false) // or the new limit would not help
 	}
 	for key, before := range spent {
 		if err == nil {
@@ -66,14 +71,17 @@ func (k *look) except(ctx context.Context, s Server, r Rule) error {
 	return err
 }
 
-// widen gives a spent bucket the capacity that its override adds. By itself it would keep its used fraction, and so
+// widen gives a spent bucket the capacity that its override adds. Without tiers it would keep its used fraction, and so
 // stay spent. One unit under the new capacity converts it, and a refund brings it back to the count that it had.
 func (k *look) widen(ctx context.Context, s Server, key string, before fields) error {
-	r, err := ask(ctx, s, k.peek(key))
+	r, err := ask(ctx, s, k.peek(key, ""), []string{"INSPECT", key})
 	if err != nil {
 		return err
 	}
 	capacity := integer(at(r[0], 1)) * 100 / cmp.Or(k.scale, 100)
+	if state := fieldsOf(r[1]); isBlock(state) {
+		capacity = spec{}.withNumbers(state.text("applies")).limit()
+	}
 	if capacity <= before.number("limit") {
 		return nil
 	}
@@ -89,65 +97,117 @@ func (k *look) widen(ctx context.Context, s Server, key string, before fields) e
 	return err
 }
 
-// setOverrides returns the commands that replace the target's overrides.
-func (k *look) setOverrides(ctx context.Context, s Server, r Rule) (commands [][]string, err error) {
-	written := k.written()
-	for _, key := range written {
-		own, current := k.own, k.spec
-		if len(written) > 1 { // each descriptor has its own limit
+// setOverrides sets r on all keys on which it must be to reach the target's requests.
+func (k *look) setOverrides(ctx context.Context, s Server, r Rule) error {
+	keys := k.written()
+	rivals, err := k.findRivals(ctx, s, r)
+	if err != nil {
+		return err
+	}
+	sign, _ := r.raise()
+	replacesAll := sign == 0 && r.For == "" && !r.KeepBlock && !strings.EqualFold(strings.Join(r.Words, " "), "BLOCK")
+	var deletions [][]string
+	for _, rival := range rivals {
+		if replacesAll {
+			deletions = append(deletions, endOverride(k.name, k.rest(rival.key), rival.fields))
+		} else { // what r covers there must come back too
+			keys = append(keys, rival.key)
+		}
+	}
+	for _, key := range keys {
+		own := k.own
+		if len(keys) > 1 && policy.IsRule(k.name) { // each descriptor has its own limit
 			described, err := run(ctx, s, k.describe(key))
 			if err != nil {
-				return nil, err
+				return err
 			}
 			f := fieldsOf(described[0])
 			own = specOf(f.text("algorithm"), f)
-			if key != k.key {
-				current = own
-			}
 		}
-		r, guard := r, []string(nil)
-		if units, adds := addition(r.Words); adds {
-			if r, guard, err = k.topUp(ctx, s, key, own, current, units, r); err != nil {
-				return nil, err
-			}
+		if err := k.setOverride(ctx, s, key, own, r); err != nil {
+			return err
 		}
-		set := append([]string{"OVERRIDE", "SET", k.name, k.rest(key)}, own.billedBy(k.override).expand(r.Words)...)
-		if r.For != "" {
-			set = append(set, "FOR", r.For)
-		}
-		if r.Note != "" {
-			set = append(set, "NOTE", r.Note)
-		}
-		commands = append(commands, append(set, guard...))
 	}
-	if !k.network.IsValid() || k.legacy || r.OnlyDay() {
-		return commands, nil
-	}
-	// Under another of the address's keys, an older override could come first.
-	address := k.name + ":" + spell(k.network)
-	stale, err := k.deleteOverrides(ctx, s, func(key, override string) bool {
-		if key == address {
-			return k.caller == countedAs(k.network) && override == "BLOCK" && !strings.EqualFold(strings.Join(r.Words, " "), "BLOCK")
-		}
-		return key != k.id && !strings.HasPrefix(override, "DAY ") && (!network(k.rest(key)).IsValid() || k.rest(key) == countedAs(k.network))
-	})
-	return append(commands, stale...), err
+	return inTurn(ctx, s, deletions)
 }
 
-// deleteOverrides returns the commands that end those of the target's own overrides that pick accepts.
-func (t *target) deleteOverrides(ctx context.Context, s Server, pick func(key, override string) bool) (commands [][]string, err error) {
+// setOverride sets r on one key, whose limit is own without overrides.
+func (k *look) setOverride(ctx context.Context, s Server, key string, own spec, r Rule) error {
+	r.Words = own.billedBy(k.override).expand(r.Words)
+	_, err := run(ctx, s, k.setCommand(key, r))
+	if complaints := complaintsOf(r); complaints != nil && lacksLayers(err, complaints...) {
+		return k.replaceOverride(ctx, s, key, own, r)
+	}
+	return err
+}
+
+func (t *target) setCommand(key string, r Rule) []string {
+	set := append([]string{"OVERRIDE", "SET", t.name, t.rest(key)}, r.Words...)
+	if r.For != "" {
+		set = append(set, "FOR", r.For)
+	}
+	if r.Note != "" {
+		set = append(set, "NOTE", r.Note)
+	}
+	if r.KeepBlock {
+		set = append(set, "KEEPBLOCK")
+	}
+	return set
+}
+
+// findRivals returns the overrides under other keys of the target's address that would come before r.
+func (k *look) findRivals(ctx context.Context, s Server, r Rule) ([]overridden, error) {
+	if !k.network.IsValid() || k.legacy || r.OnlyDay() {
+		return nil, nil
+	}
+	address := k.name + ":" + spell(k.network)
+	return k.readOverrides(ctx, s, func(key string, f fields) bool {
+		if key == address {
+			return k.caller == countedAs(k.network) && isBlock(f) && !strings.EqualFold(strings.Join(r.Words, " "), "BLOCK")
+		}
+		return key != k.id && !onlyDay(f) && (!network(k.rest(key)).IsValid() || k.rest(key) == countedAs(k.network))
+	})
+}
+
+// overridden is a key with its reply of OVERRIDE GET.
+type overridden struct {
+	key string
+	fields
+}
+
+// readOverrides returns those of the target's own overrides that pick accepts.
+func (t *target) readOverrides(ctx context.Context, s Server, pick func(key string, f fields) bool) (picked []overridden, err error) {
 	keys := t.owned()
+	var commands [][]string
 	for _, key := range keys {
 		commands = append(commands, []string{"OVERRIDE", "GET", t.name, t.rest(key)})
 	}
 	replies, err := run(ctx, s, commands...)
-	commands = nil
 	for i, r := range replies {
-		if f := fieldsOf(r); f.text("override") != "" && pick(keys[i], f.text("override")) {
-			commands = append(commands, endOverride(t.name, t.rest(keys[i]), f))
+		if f := fieldsOf(r); f.text("override") != "" && pick(keys[i], f) {
+			picked = append(picked, overridden{keys[i], f})
 		}
 	}
-	return commands, err
+	return picked, err
+}
+
+// endLayers sends OVERRIDE DEL with options for each of the keys.
+func (t *target) endLayers(ctx context.Context, s Server, all []overridden, options ...string) error {
+	for _, o := range all {
+		whole := endOverride(t.name, t.rest(o.key), o.fields)
+		command := append([]string{"OVERRIDE", "DEL", t.name, t.rest(o.key)}, options...)
+		if onlyDay(o.fields) { // a billing day is no layer
+			command = whole
+		}
+		_, err := run(ctx, s, command)
+		if lacksLayers(err, "wrong number of arguments") && len(layersOf(o.fields)) == 1 {
+			_, err = run(ctx, s, whole)
+		}
+		if err != nil {
+			return err
+		}
+	}
+	return nil
 }
 
 func deleteKeys(keys []string) (commands [][]string) {
@@ -159,38 +219,54 @@ func deleteKeys(keys []string) (commands [][]string) {
 
 // stillBlocked returns an error if ending the target's own block has uncovered another.
 func (k *look) stillBlocked(ctx context.Context, s Server) error {
-	if !k.blocked {
+	if !k.blocked || (!k.from.IsValid() && len(k.forms) == 0) { // only addresses and rules' callers inherit overrides
 		return nil
 	}
-	now, err := Look(ctx, s, k.Key.Key)
+	now, err := Glance(ctx, s, k.Key.Key)
 	if err == nil && now.look.blocked && now.look.inherited() {
 		return fmt.Errorf("its own override has ended, but %w", now.look.errInherited())
 	}
 	return err
 }
 
-// End ends the override of a key, a caller, an address or a network. It is an error if that has only an
-// inherited one, or was blocked and still is.
+// End ends the override that applies to a key, a caller, an address or a network, so that what it covered applies again.
+// It is an error if that has only an inherited one, or was blocked and still is by another's block.
 func End(ctx context.Context, s Server, key string) error {
 	k, err := Look(ctx, s, key)
-	switch {
-	case err != nil:
-		return err
-	case k.Policy == "":
-		return ErrNoPolicy
-	}
-	return k.look.end(ctx, s)
-}
-
-func (k *look) end(ctx context.Context, s Server) error {
-	commands, err := k.deleteOverrides(ctx, s, func(_, _ string) bool { return true })
 	if err != nil {
 		return err
 	}
-	if len(commands) == 0 && k.inherited() {
-		return k.errInherited()
+	return k.End(ctx, s, false)
+}
+
+// End is the function End for a key that has just been looked at. With keepBlock it ends the highest override that is no
+// block.
+func (k *Key) End(ctx context.Context, s Server, keepBlock bool) error {
+	if k.Policy == "" {
+		return ErrNoPolicy
 	}
-	if err := inTurn(ctx, s, commands); err != nil {
+	return k.look.end(ctx, s, keepBlock)
+}
+
+func (k *look) end(ctx context.Context, s Server, keepBlock bool) error {
+	own, err := k.readOverrides(ctx, s, func(_ string, f fields) bool {
+		return !keepBlock || slices.ContainsFunc(layersOf(f), func(layer fields) bool { return !isBlock(layer) })
+	})
+	switch {
+	case err != nil:
+		return err
+	case len(own) == 0 && k.inherited():
+		return k.errInherited()
+	case len(own) == 0 && k.blocked:
+		return fmt.Errorf("%s has no override but its block. To end that: stint unblock %s", k.Key.Key, shell(k.id))
+	case keepBlock:
+		return k.endLayers(ctx, s, own, "TOP", "KEEPBLOCK")
+	}
+	// Where only some of the target's keys have the block that applies, the others keep their limits.
+	if k.blocked && !k.inherited() {
+		own = slices.DeleteFunc(own, func(o overridden) bool { return !isBlock(o.fields) })
+	}
+	if err := k.endLayers(ctx, s, own, "TOP"); err != nil {
 		return err
 	}
 	return k.stillBlocked(ctx, s)

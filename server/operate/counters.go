@@ -140,24 +140,24 @@ func (k *look) choose(ctx context.Context, s Server, events bool) error {
 	if err != nil || slices.Equal(keys, k.counters) {
 		return err
 	}
-	var commands [][]string
-	for _, key := range keys {
-		commands = append(commands, k.peek(key), []string{"INSPECT", key})
+	states, err := inspect(ctx, s, keys)
+	if err != nil {
+		return err
 	}
-	r, err := ask(ctx, s, commands...)
+	verdicts, _, err := k.peekAll(ctx, s, keys, states)
 	if err != nil {
 		return err
 	}
 	idle := map[string]int{}
 	for i, key := range keys {
-		d, state := r[2*i], fieldsOf(r[2*i+1])
-		if key == k.id && r[2*i+1].Kind == '-' { // a value of Redis
+		d, state := verdicts[i].Reply, states[i]
+		if key == k.id && state == nil { // a value of Redis
 			k.Counters = nil
 			return nil
 		}
 		c := Counter{Key: Escape(key), Allowed: integer(at(d, 0)) > 0, Limit: integer(at(d, 1)), Remaining: max(0, integer(at(d, 2)))}
 		k.borrowed = k.borrowed || state.number("loans") > 0
-		if state.text("limit") == "" {
+		if state.text("limit") == "" && state.number("granted") == 0 {
 			idle[c.Key] = 1
 		}
 		// A key that only might be counted is left out until it has something to show.

@@ -21,6 +21,9 @@ func (s spec) text() string {
 	case "concurrency":
 		return fmt.Sprintf("%s at the same time", n)
 	case "calendar-window":
+		if s.lifetime() {
+			return n + " for its lifetime"
+		}
 		if when := s.begins(); when != "" {
 			return fmt.Sprintf("%s a %s, which begins %s", n, s.second, when)
 		}
@@ -45,6 +48,8 @@ func (r refusals) text() string {
 		return "Would have been denied " + times(r.count)
 	}
 	switch {
+	case r.wait < 0 && r.balance:
+		return text + ", for more than the balance"
 	case r.wait < 0:
 		return text + ", for more than the whole limit"
 	case r.reason == "quota":
@@ -79,6 +84,8 @@ func (k *look) explain() {
 		k.explainQuota(say)
 	case "ok":
 		switch {
+		case k.spec.lifetime():
+			say("Its balance is %s.", number(k.Remaining))
 		case k.Remaining < k.Limit:
 			are := "are"
 			if k.Remaining == 1 {
@@ -93,7 +100,7 @@ func (k *look) explain() {
 			say("%s: all %s are left.", nothingUsed, number(k.Limit))
 		}
 		last := slices.IndexFunc(k.runs, func(r refusals) bool { return r.reason != "shadow" })
-		if last >= 0 && k.runs[last].reason == "quota" && k.runs[last].wait < 0 && k.runs[last].minute*1000 > k.TimeMs-2*minuteMs {
+		if last >= 0 && !k.spec.lifetime() && k.runs[last].reason == "quota" && k.runs[last].wait < 0 && k.runs[last].minute*1000 > k.TimeMs-2*minuteMs {
 			say("A request that costs more than the whole limit was denied: it can never pass.")
 		}
 	default: // open, closed, local
@@ -108,20 +115,48 @@ func (k *look) explain() {
 	if n := k.refusedSince(k.TimeMs - 2*minuteMs); n > 1 && k.Reason != "banned" && k.Reason != "blocked" {
 		say("It was denied %s in the last two minutes.", times(n))
 	}
-	if x := k.Exception; x != nil {
-		if onlyDay(k.override) {
-			say("An operator has given %s a billing day of its own.", whom)
-		} else if k.Reason != "exempt" && k.Reason != "blocked" {
-			say("An operator has given %s a limit of its own.", whom)
-			if !k.Allowed && k.UntilMs == x.UntilMs && x.UntilMs > 0 {
-				say("That ends first; then the policy's limit holds again: %s.", k.own.billedBy(k.override).text())
-			}
-		}
-		if x.Note != "" {
-			say("Note: %s.", strings.TrimSuffix(x.Note, "."))
-		}
+	if k.Granted > 0 && !k.spec.lifetime() {
+		say("Its limit includes %s granted%s.", number(k.Granted), k.spec.grantPeriod())
+	}
+	if k.Exception != nil {
+		k.explainOverride(say, whom)
 	}
 	k.Why = strings.Join(why, " ")
+}
+
+func (k *look) explainOverride(say func(string, ...any), whom string) {
+	x := k.Exception
+	switch {
+	case onlyDay(k.override):
+		say("An operator has given %s a billing day of its own.", whom)
+	case k.Reason == "exempt" || k.Reason == "blocked":
+	case isRaise(k.override):
+		say("An operator has given %s %s.", whom, x.Text)
+	default:
+		say("An operator has given %s a limit of its own.", whom)
+		if !k.Allowed && k.UntilMs == x.UntilMs && x.UntilMs > 0 {
+			say("That ends first; then %s.", k.describeUncovered(0))
+		}
+	}
+	if x.Note != "" {
+		say("Note: %s.", strings.TrimSuffix(x.Note, "."))
+	}
+	if !k.blocked && hasBlock(k.override) {
+		say("That covers a block, which applies again afterwards if it has not ended.")
+	}
+}
+
+// describeUncovered says what takes the place of one of the key's layers when that ends.
+func (k *look) describeUncovered(layer int) string {
+	switch {
+	case layer+1 < len(k.Layers):
+		return "the override beneath applies: " + k.Layers[layer+1].Text
+	case k.tiers != nil:
+		return "the limit of its tier holds again"
+	case onlyDay(k.override):
+		return "the policy's limit holds again: " + k.own.text()
+	}
+	return "the policy's limit holds again: " + k.own.billedBy(k.override).text()
 }
 
 const minuteMs = 60_000
@@ -160,6 +195,10 @@ func (k *look) explainQuota(say func(string, ...any)) {
 	}
 	if k.onLoan {
 		k.explainLoans(say)
+		return
+	}
+	if k.spec.lifetime() {
+		say("Its balance is %s. It never renews: a grant raises it.", number(-k.debt))
 		return
 	}
 	n := number(k.Limit)

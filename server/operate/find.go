@@ -180,6 +180,9 @@ func exceptionsOf(r resp.Reply, nowMs int64) []Exception {
 		if ms := f.number("override_ms"); ms > 0 {
 			x.UntilMs = nowMs + ms
 		}
+		if len(f["layers"].Items) > 0 {
+			x.Layers = describeLayers(spec{algorithm: f.text("algorithm")}, f, nowMs)
+		}
 		all = append(all, x)
 	}
 	return all
@@ -216,7 +219,7 @@ func inspect(ctx context.Context, s Server, keys []string) ([]fields, error) {
 // blockedMs is how long a key is still banned or blocked, 0 if it is not or without end.
 func blockedMs(f fields) int64 {
 	if f.text("override") == "BLOCK" {
-		return max(0, f.number("override_ms"))
+		return max(0, endOfBlocks(f, 0))
 	}
 	return f.number("banned_ms")
 }
@@ -351,11 +354,16 @@ func search(ctx context.Context, s Server, part, from string) (*Found, error) {
 	}
 	for i, f := range states {
 		k := FoundKey{Key: Escape(names[i]), DeniedMs: deniedMs[names[i]], Value: f == nil, Limit: f.number("limit"), Remaining: max(0, f.number("remaining"))}
+		applies := f.text("applies")
+		if applies != "" && !specOf(kinds[f.text("kind")], f).bucket() { // the counter may not have met its raises and grants yet
+			k.Limit = spec{}.withNumbers(applies).limit()
+			k.Remaining = max(0, k.Limit-f.number("used"))
+		}
 		if ms := blockedMs(f); ms > 0 {
 			k.BlockedUntilMs, k.Remaining = now+ms, 0
 		}
 		exception := f.text("override")
-		k.Refused = exception == "BLOCK" || (k.Remaining == 0 && k.Limit > 0 && exception != "OPEN")
+		k.Refused = exception == "BLOCK" || (k.Remaining == 0 && (k.Limit > 0 || f.number("used") > 0) && exception != "OPEN")
 		found.Keys = append(found.Keys, k)
 	}
 	if err = found.markBlocked(ctx, s); err == nil && from == "" {

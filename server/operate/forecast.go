@@ -18,6 +18,9 @@ type question struct {
 	admit int64  // less than the spec's limit under SCALE
 	scale int64  // percent; 0: none
 	held  fields // the reply of INSPECT, empty if the key holds nothing
+
+	renewed int64 // admit in the next period, when the grants of this one are gone
+	askedMs int64 // the server's time after the last reply that the forecast has used
 }
 
 // forecast says how what is left comes back if nobody asks, by the limit alone.
@@ -60,24 +63,30 @@ func (q *question) forecast(ctx context.Context, s Server) ([]Point, error) {
 	for i, n := range amounts {
 		commands[i] = slowed.peek(q.key, n+hidden)
 	}
-	waits, err := run(ctx, s, commands...)
+	waits, err := run(ctx, s, append(commands, []string{"TIME"})...)
 	if err != nil {
 		return nil, err
 	}
+	q.askedMs = moment(waits[len(amounts)])
 	for i, n := range amounts {
 		points = q.reach(points, wait(waits[i]), n)
 	}
 	return points, nil
 }
 
-// converting is the forecast for a key whose stored algorithm or scaled rate is not yet that of its policy.
+// converting is the forecast for a key whose stored algorithm, scaled rate or tier is not yet the one that applies.
 // Only LIMIT converts those as the next request will, so the points come from its reply. It is nil for other keys.
-func (q *question) converting(stored string, decision resp.Reply) []Point {
-	otherBucket := q.spec.bucket() && q.scale > 0 && q.held.text("rate") != q.spec.slowed(q.scale).second
+func (q *question) converting(stored string, decision resp.Reply, tiered bool) []Point {
+	otherRate := q.held.text("rate") != q.spec.slowed(q.scale).second
+	otherTier := tiered && (otherRate || q.held.number("limit") != q.spec.limit())
+	otherBucket := q.spec.bucket() && (otherTier || (q.scale > 0 && otherRate))
 	if reason := at(decision, 5).Text; len(q.held) == 0 || (stored == q.spec.algorithm && !otherBucket) || (reason != "ok" && reason != "quota" && reason != "reduced") {
 		return nil
 	}
 	points := []Point{{Left: max(integer(at(decision, 2)), 0), Label: "now"}}
+	if q.spec.lifetime() {
+		return points
+	}
 	if points[0].Left == 0 {
 		points = q.reach(points, wait(decision), 1)
 	}
@@ -131,8 +140,8 @@ func (q *question) steps() []Point {
 			points = q.reach(points, integer(at(h, 2)), max(free, 0))
 		}
 	}
-	if points[len(points)-1].Left < q.admit {
-		points = q.reach(points, q.held.number("reset_ms"), q.admit)
+	if points[len(points)-1].Left < q.admit && !q.spec.lifetime() {
+		points = q.reach(points, q.held.number("reset_ms"), q.renewed)
 	}
 	return points
 }
@@ -152,7 +161,7 @@ func (q *question) leftAt(points []Point, in int64) int64 {
 	return a.Left + int64(more)
 }
 
-// until cuts a forecast off where an exception ends: then the policy's own limit holds.
+// until cuts a forecast off where an exception ends: then another limit holds.
 func (q *question) until(points []Point, ends int64) []Point {
 	left := q.leftAt(points, ends)
 	i := slices.IndexFunc(points, func(p Point) bool { return p.InMs >= ends })

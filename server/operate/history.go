@@ -39,7 +39,11 @@ const (
 
 // Recall looks further back: then Events has the refusals of a week.
 func (k *Key) Recall(ctx context.Context, s Server) error {
-	return k.look.remember(ctx, s, recallCount)
+	replies, err := run(ctx, s, k.look.refusalsCommands(recallCount)...)
+	if err == nil {
+		k.look.readRefusals(replies, recallCount)
+	}
+	return err
 }
 
 // RefusedAt says what happened to the key in the minute of a moment. known is false for a time that the server does
@@ -64,15 +68,18 @@ func (k *Key) RememberedMs() int64 {
 	return k.Since
 }
 
-// Known says whether the key holds anything, has an exception, was refused, or was asked for lately.
+// Known says whether the key holds anything, has an exception or grants, was refused, or was asked for lately.
 func (k *Key) Known() bool {
-	return k.Type != "" || k.Exception != nil || len(k.Events) > 0 || k.look.seen
+	return k.Type != "" || k.Exception != nil || k.Granted > 0 || len(k.Events) > 0 || k.look.seen
 }
 
 // LimitText is the limit that holds for the key now, in words. It is empty if there is none.
 func (k *Key) LimitText() string {
 	if k.Algorithm == "" {
 		return ""
+	}
+	if s := k.look.spec; k.Granted > 0 {
+		return s.less(k.Granted).text() + ", plus " + number(k.Granted) + " granted" + s.grantPeriod()
 	}
 	return k.look.spec.text()
 }

@@ -84,6 +84,31 @@ func specOf(algorithm string, f fields) spec {
 
 func (s spec) bucket() bool { return strings.HasSuffix(s.algorithm, "bucket") }
 
+// lifetime reports whether the limit is a balance, which never renews.
+func (s spec) lifetime() bool { return s.second == "lifetime" }
+
+// withNumbers returns s with the two words of INSPECT's field applies, unless that is empty.
+func (s spec) withNumbers(applies string) spec {
+	if first, second, ok := strings.Cut(applies, " "); ok {
+		s.first, s.second = first, second
+	}
+	return s
+}
+
+// less returns s with a limit that is so many units lower.
+func (s spec) less(units int64) spec {
+	s.first = strconv.FormatInt(s.limit()-units, 10)
+	return s
+}
+
+// scaled is what SCALE admits of a limit. 0 is no scale.
+func scaled(units, percent int64) int64 {
+	if percent == 0 || units == 0 {
+		return units
+	}
+	return max(1, units/100*percent+units%100*percent/100)
+}
+
 // limit is the capacity or limit as a number.
 func (s spec) limit() int64 {
 	n, _ := limit.ParseUnits([]byte(s.first))
@@ -124,7 +149,7 @@ func (s spec) slowed(percent int64) spec {
 	return s
 }
 
-// raised is the limit ten times as high, or as high as there can be one.
+// raised is the limit so many times as high, or as high as there can be one.
 func (s spec) raised(by int64) spec {
 	most := int64(limit.MaxUnits)
 	if s.algorithm == "sliding-log" {

@@ -90,6 +90,7 @@ func TestOverrideKeepsLoansAndHorizon(t *testing.T) {
 		if err := Except(t.Context(), n, "p:k", Rule{Words: []string{"x2"}}); err != nil {
 			t.Fatal(err)
 		}
+		n.do("OVERRIDE DEL p k BLOCK")
 		n.do("BORROW p k a 1000") // until it reports, the loan has its share of the new limit
 		if k := n.look("p:k"); k.Lent != 1000 || k.Remaining != 1000 {
 			t.Errorf("%q: %d lent and %d left, want 1000 of each", more, k.Lent, k.Remaining)

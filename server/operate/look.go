@@ -23,6 +23,9 @@ type look struct {
 	blocked  bool     // that override is a block, also in shadow mode
 	override fields   // the reply of INSPECT, with the fields of that override
 
+	byAddress bool    // that override is one of the caller's address, of which INSPECT of the counter does not know
+	verdict   verdict // of a request now
+
 	policy fields // the reply of POLICY GET, empty if there is no such policy
 	own    spec   // the policy's limit
 	debt   int64  // units that were charged beyond the limit
@@ -39,6 +42,7 @@ type refusals struct {
 	minute, count int64 // unix seconds; how many
 	reason        string
 	wait          int64 // ms, told last; below 0: never
+	balance       bool  // the limit is a lifetime quota, so no denial has a wait
 }
 
 // Look says all there is to say of a key, written as Escape does. Of a key that holds nothing under no policy, and
@@ -64,9 +68,13 @@ func lookAt(ctx context.Context, s Server, key string, events bool) (*Key, error
 	if name, rest, _ := strings.Cut(t.id, ":"); t.twin != "" {
 		k.warn("A rule or Envoy domain is named %s too, and has its own counters and overrides: for that one, write %s", Escape(name), shell(t.twin+":"+rest))
 	}
-	commands := [][]string{{"TIME"}, {"TYPE", k.key}, {"PTTL", k.key}}
+	commands := [][]string{{"TIME"}, {"TYPE", k.key}, {"PTTL", k.key}, {"INSPECT", k.key}}
 	if t.name != "" {
 		commands = append(commands, t.describe(k.key))
+	}
+	described := len(commands)
+	if events {
+		commands = append(commands, k.refusalsCommands(lookCount)...)
 	}
 	first, err := ask(ctx, s, commands...)
 	if err != nil {
@@ -80,19 +88,18 @@ func lookAt(ctx context.Context, s Server, key string, events bool) (*Key, error
 	if k.Type == "none" {
 		k.Type = ""
 	}
+	if t.name != "" && len(first[4].Items) > 0 {
+		k.Policy, k.policy = t.name, fieldsOf(first[4])
+		k.own = specOf(k.policy.text("algorithm"), k.policy)
+	}
 	if events {
-		if err := k.remember(ctx, s, lookCount); err != nil {
-			return nil, err
-		}
+		k.readRefusals(first[described:], lookCount) // the rest of a look is of use if they are errors
 		if k.Type == "" && len(k.Events) == 0 {
 			k.seen, err = busy(ctx, s, k.counters...)
 			if err != nil {
 				return nil, err
 			}
 		}
-	}
-	if t.name != "" && len(first[3].Items) > 0 {
-		k.Policy, k.policy = t.name, fieldsOf(first[3])
 	}
 	if k.Type != "" && kinds[k.Type] == "" {
 		return k.Key, k.value(ctx, s, integer(first[2]))
@@ -103,7 +110,7 @@ func lookAt(ctx context.Context, s Server, key string, events bool) (*Key, error
 		}
 		return k.Key, nil
 	}
-	if err := k.decide(ctx, s); err != nil {
+	if err := k.decide(ctx, s, first[3]); err != nil {
 		return nil, err
 	}
 	if err := k.readPeriods(ctx, s); err != nil {
@@ -114,6 +121,7 @@ func lookAt(ctx context.Context, s Server, key string, events bool) (*Key, error
 	k.actions()
 	k.mentionLoans()
 	if k.Policy != "" {
+		k.warnOfUnknownTier()
 		k.warnOfReach()
 		k.warnOfShorterPeriod()
 		k.warnOfLimit()
@@ -121,20 +129,16 @@ func lookAt(ctx context.Context, s Server, key string, events bool) (*Key, error
 	return k.Key, nil
 }
 
-// remember reads the refusals of all counters, for at most so many minutes.
-func (k *look) remember(ctx context.Context, s Server, asked int) error {
-	var commands [][]string
+// refusalsCommands ask for the refusals of all counters, for at most so many minutes.
+func (k *look) refusalsCommands(asked int) (commands [][]string) {
 	for _, key := range k.counters {
 		commands = append(commands, []string{"REFUSALS", key, "COUNT", strconv.Itoa(asked)})
 	}
-	send := run
-	if asked == lookCount {
-		send = ask // the rest of a look is of use without them
-	}
-	replies, err := send(ctx, s, commands...)
-	if err != nil {
-		return err
-	}
+	return commands
+}
+
+// readRefusals reads the replies to refusalsCommands.
+func (k *look) readRefusals(replies []resp.Reply, asked int) {
 	k.Since, k.asked, k.Events, k.runs, k.Missing = 0, asked, []Event{}, nil, nil
 	for _, r := range replies {
 		k.Since = max(k.Since, integer(at(r, 0))*1000)
@@ -143,7 +147,7 @@ func (k *look) remember(ctx context.Context, s Server, asked int) error {
 		}
 		for _, item := range at(r, 1).Items {
 			f := fieldsOf(item)
-			k.runs = append(k.runs, refusals{f.number("minute"), f.number("refused"), f.text("reason"), f.number("wait_ms")})
+			k.runs = append(k.runs, refusals{f.number("minute"), f.number("refused"), f.text("reason"), f.number("wait_ms"), k.own.lifetime()})
 		}
 	}
 	if k.wide() && len(k.runs) == 0 {
@@ -154,7 +158,6 @@ func (k *look) remember(ctx context.Context, s Server, asked int) error {
 	for _, run := range k.runs {
 		k.Events = append(k.Events, Event{TimeMs: run.minute * 1000, Text: run.text(), Bad: run.reason != "quota" && run.reason != "shadow", Refused: run.count, Reason: run.reason})
 	}
-	return nil
 }
 
 // value describes a key that holds a value of Redis: a limiter library has its own idea of a limit.
@@ -192,74 +195,74 @@ func (k *look) value(ctx context.Context, s Server, ttl int64) error {
 	return nil
 }
 
-// decide finds out whether a request would pass now, and when.
-func (k *look) decide(ctx context.Context, s Server) error {
-	commands := [][]string{{"INSPECT", k.key}}
+// decide finds out whether a request would pass now, and when. state is the reply of INSPECT.
+func (k *look) decide(ctx context.Context, s Server, state resp.Reply) (err error) {
+	if state.Kind == '-' {
+		return Error(state.Text)
+	}
+	k.held = fieldsOf(state)
 	if k.Policy != "" {
-		commands = append(commands, k.peek(k.key))
+		verdicts, nowMs, err := k.peekAll(ctx, s, []string{k.key}, []fields{k.held})
+		if err != nil {
+			return err
+		}
+		k.verdict, k.TimeMs = verdicts[0], nowMs
+		if k.verdict.Kind == '-' {
+			return Error(k.verdict.Text)
+		}
 	}
-	replies, err := run(ctx, s, commands...)
-	if err != nil {
-		return err
-	}
-	k.held = fieldsOf(replies[0])
-	if err := k.inherit(ctx, s, at(replies[len(replies)-1], 5).Text); err != nil {
+	decision := k.verdict.Reply
+	if err := k.inherit(ctx, s, k.verdict.reason()); err != nil {
 		return err
 	}
 	inspected := k.held
-	exception := strings.Fields(k.held.text("override"))
 	if k.Type == "" {
 		k.held = fields{}
 	}
 	k.spec = specOf(kinds[k.Type], k.held)
 	if k.Policy != "" {
-		k.own = specOf(k.policy.text("algorithm"), k.policy)
-		k.spec, k.override = k.own.overriddenBy(inspected), inspected
+		k.override = inspected
+		k.readLimit()
 	}
-	k.admit = k.spec.limit()
-	if scale := k.policy.number("scale"); scale > 0 && scale < 100 {
-		k.admit, k.scale = max(1, k.admit/100*scale+k.admit%100*scale/100), scale
-	}
+	k.scale = k.policy.number("scale") % 100
+	k.admit, k.renewed = scaled(k.spec.limit(), k.scale), scaled(k.spec.limit()-k.Granted, k.scale)
 	k.Algorithm, k.Limit = k.spec.algorithm, k.admit
 	k.Rate, k.PeriodMs = k.spec.slowed(k.scale).rate()
 	if k.PeriodMs == 0 {
 		k.Period, k.BillingDay = k.spec.second, k.spec.billingDay()
 	}
-	if decision := at(replies[len(replies)-1], 5).Text; k.Policy != "" && k.Period != "" && len(k.held) > 0 && (decision == "ok" || decision == "quota" || decision == "reduced") {
+	if k.Period != "" && len(k.held) > 0 && (k.verdict.reason() == "ok" || k.verdict.spent()) {
 		// An exception may count in other windows than the policy, which INSPECT tells of.
-		used := k.admit - integer(at(replies[1], 2))
-		k.held["used"], k.held["reset_ms"] = resp.Reply{Kind: ':', Text: strconv.FormatInt(used, 10)}, at(replies[1], 4)
+		used := k.admit - integer(at(decision, 2))
+		k.held["used"], k.held["reset_ms"] = resp.Reply{Kind: ':', Text: strconv.FormatInt(used, 10)}, at(decision, 4)
 	}
-	points := k.converting(kinds[k.Type], replies[len(replies)-1])
+	k.askedMs = k.TimeMs
+	points := k.converting(kinds[k.Type], decision, k.tiers != nil)
 	if points == nil {
 		if points, err = k.forecast(ctx, s); err != nil {
 			return err
 		}
 	}
-	// Waits count from when the server was asked. Counted from now, their ends are a little late, and a request then
-	// passes.
-	now, err := run(ctx, s, []string{"TIME"})
-	if err != nil {
-		return err
-	}
-	k.TimeMs = moment(now[0])
+	// Waits count from when the server was asked. Counted from after that, their ends are a little late, and a request
+	// then passes.
+	k.TimeMs = k.askedMs
 	allowance := k.held.number("limit")
-	if k.Policy != "" && k.spec.window() > 0 { // a window keeps its count under another limit, which it may not have met yet
+	if k.Policy != "" && (k.spec.window() > 0 || k.spec.lifetime()) { // a window keeps its count under another limit, which it may not have met yet
 		allowance = k.admit
 	}
 	k.debt = max(0, k.held.number("used")-k.held.number("lent")-allowance)
 	k.Remaining, k.Allowed, k.Reason = points[0].Left, points[0].Left > 0, "ok"
 	if k.Policy != "" {
-		k.Allowed, k.Reason = integer(at(replies[1], 0)) > 0, at(replies[1], 5).Text
+		k.Allowed, k.Reason = integer(at(decision, 0)) > 0, k.verdict.reason()
 	} else if !k.Allowed {
 		k.Reason = "quota"
 	}
 	free := k.held.number("remaining")
 	if k.Policy != "" {
-		free = integer(at(replies[1], 2)) // under the limit of now, which the key may not have met yet
+		free = integer(at(decision, 2)) // under the limit of now, which the key may not have met yet
 	}
 	k.readLoans(free)
-	k.hold(points, inspected, exception)
+	k.hold(points, inspected)
 	for _, h := range k.held["holders"].Items {
 		k.Holders = append(k.Holders, Holder{Escape(at(h, 0).Text), integer(at(h, 1)), k.TimeMs + integer(at(h, 2))})
 	}
@@ -278,8 +281,8 @@ func (k *look) inherit(ctx context.Context, s Server, reason string) error {
 		f := states[0]
 		overruled := reason == "blocked" && k.held.text("override") != "BLOCK"
 		if f.text("override") != "" && (!hasOwnOverride(k.held) || onlyDay(k.held) || overruled) {
-			key = address
-			for _, name := range []string{"override", "override_ms", "override_key", "note"} {
+			key, k.byAddress = address, true
+			for _, name := range []string{"override", "override_ms", "override_key", "note", "layers"} {
 				k.held[name] = f[name]
 			}
 		}
@@ -291,12 +294,13 @@ func (k *look) inherit(ctx context.Context, s Server, reason string) error {
 }
 
 // hold makes the forecast of the key from that of its limit: a ban and an exception come first.
-func (k *look) hold(points []Point, inspected fields, exception []string) {
+func (k *look) hold(points []Point, inspected fields) {
 	ends, banned := inspected.number("override_ms"), inspected.number("banned_ms")
 	if k.policy.text("ban") == "no" {
 		banned = 0 // the policy does not ban any more
 	}
-	if len(exception) > 0 {
+	if inspected.text("override") != "" {
+		k.Layers = describeLayers(k.own, inspected, k.TimeMs)
 		k.Inherited = k.inherited()
 		k.Exception = &Exception{Key: Escape(k.under), Text: exceptionText(k.own, inspected), Note: Escape(inspected.text("note"))}
 		if ends > 0 {
@@ -305,23 +309,25 @@ func (k *look) hold(points []Point, inspected fields, exception []string) {
 		if !k.Inherited && !onlyDay(inspected) {
 			k.Restore = k.restoreCommand()
 		}
-		if len(exception) > 1 && ends > 0 && points[len(points)-1].InMs > ends {
-			points = k.until(points, ends)
+		if changes := limitChangesIn(inspected); changes > 0 && points[len(points)-1].InMs > changes {
+			points = k.until(points, changes)
 		}
 	}
 	if banned > 0 {
 		points = k.replace(points, banned, 0, "ban ends")
 	}
-	switch left := int64(0); k.Reason {
-	case "exempt":
-		left = k.admit
-		fallthrough
-	case "blocked":
-		if ends > 0 {
-			points = k.replace(points, ends, left, "override ends")
-		} else {
-			points = []Point{{Left: left, Label: "now"}}
-		}
+	left := k.admit
+	if k.Reason == "blocked" {
+		left, ends = 0, endOfBlocks(inspected, 0)
+	}
+	switch {
+	case k.Reason != "blocked" && k.Reason != "exempt":
+	case ends <= 0:
+		points = []Point{{Left: left, Label: "now"}}
+	case endOfBlocks(inspected, ends) != ends: // the exemption covers a block
+		points = k.replace([]Point{{}}, ends, left, "blocked again")
+	default:
+		points = k.replace(points, ends, left, "override ends")
 	}
 	k.Remaining = points[0].Left
 	passes := false
@@ -334,11 +340,11 @@ func (k *look) hold(points []Point, inspected fields, exception []string) {
 				p.Label = cmp.Or(p.Label, "it passes")
 			}
 		}
-		if i > 0 && i == len(points)-1 && p.Left == k.admit {
+		if i > 0 && i == len(points)-1 && p.Left == k.renewed {
 			p.Label = strings.TrimPrefix(strings.TrimPrefix(p.Label, "it passes")+", full again", ", ")
 		}
 	}
-	if last := points[len(points)-1]; !k.Allowed && !passes && last.InMs > 0 {
+	if last := points[len(points)-1]; !k.Allowed && !passes && last.InMs > 0 && !k.spec.lifetime() {
 		k.UntilMs = k.TimeMs + last.InMs // another limit holds then, which nobody has asked yet
 	}
 	k.Forecast = points
@@ -351,6 +357,12 @@ func exceptionText(s spec, f fields) string {
 		return "always allowed"
 	case text == "BLOCK":
 		return "blocked"
+	case isRaise(f):
+		sign, n := parseRaise(text)
+		if sign == 'x' {
+			return number(n) + " times its limit"
+		}
+		return number(n) + " on top of its limit"
 	case onlyDay(f):
 		return strings.Replace("billing day"+strings.TrimPrefix(text, "DAY"), " TZ ", " in ", 1)
 	case strings.Contains(text, " ") && s.algorithm != "":

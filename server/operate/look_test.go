@@ -3,6 +3,7 @@ package operate
 import (
 	"errors"
 	"os/exec"
+	"reflect"
 	"slices"
 	"strings"
 	"testing"
@@ -71,7 +72,7 @@ func TestWhy(t *testing.T) {
 	}
 }
 
-// TestActions has a banned and a blocked customer pass again, by each of the ways.
+// TestActions has a banned customer pass again by each of the ways, and a blocked one only by unblocking.
 func TestActions(t *testing.T) {
 	for _, id := range []string{"reset", "raise", "exempt"} {
 		for _, state := range []string{"LIMIT p k", "OVERRIDE SET p k BLOCK"} {
@@ -87,6 +88,13 @@ func TestActions(t *testing.T) {
 				t.Fatal(err)
 			}
 			k := n.look("p:k")
+			if strings.Contains(state, "BLOCK") && id != "reset" {
+				if k.Reason != "blocked" {
+					t.Errorf("%s has lifted the block: %+v", id, k)
+				}
+				n.ok(k.Act(t.Context(), n, "reset"))
+				k = n.look("p:k")
+			}
 			if !k.Allowed || (id == "raise") != (k.Limit == 10) {
 				t.Errorf("%s after %s: %+v", id, state, k)
 			}
@@ -103,7 +111,8 @@ func TestActions(t *testing.T) {
 	}
 	n := newNode(t)
 	n.do("POLICY SET p 2 3/m")
-	for _, want := range []string{"stint override p:k x10 --for 12h", "stint override p:k 200 300/m --for 12h"} {
+	for range 2 { // the second time does not compound
+		const want = "stint override p:k x10 --for 12h"
 		k := n.look("p:k")
 		if i := slices.IndexFunc(k.Actions, func(a Action) bool { return a.ID == "raise" }); k.Actions[i].Command != want {
 			t.Errorf("%s, want %s", k.Actions[i].Command, want)
@@ -112,7 +121,7 @@ func TestActions(t *testing.T) {
 			t.Fatal(err)
 		}
 	}
-	if k := n.look("p:k"); k.Limit != 200 || k.Rate != 300 {
+	if k := n.look("p:k"); k.Limit != 20 || k.Rate != 30 {
 		t.Errorf("raised twice: %+v", k)
 	}
 	n.do("POLICY SET zoned calendar-window 9 month TZ Europe/Berlin")
@@ -201,7 +210,7 @@ func TestSearchAndTop(t *testing.T) {
 	if all, _, err := Exceptions(t.Context(), n, "zoned"); err != nil || len(all) != 1 || all[0].Text != "5 a day" {
 		t.Errorf("%+v, %v", all, err)
 	}
-	if want := (Exception{"api:partner", "a burst of 200, then 1,000 a minute", "launch", start + 3_600_000}); len(top.Exceptions) != 1 || top.Exceptions[0] != want {
+	if want := []Exception{{"api:partner", "a burst of 200, then 1,000 a minute", "launch", start + 3_600_000, nil}}; !reflect.DeepEqual(top.Exceptions, want) {
 		t.Errorf("%+v, want %+v", top.Exceptions, want)
 	}
 }

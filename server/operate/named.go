@@ -139,7 +139,7 @@ func (f *Found) addTargets(ctx context.Context, s Server, text string) error {
 	}
 	var keys []string
 	switch n, wrong := parseAddress(text); {
-	case t.network.IsValid() || len(t.direct) > 0:
+	case t.network.IsValid() || len(t.direct) > 0 || t.typedTier != "":
 		keys = []string{t.id}
 	case wrong != nil:
 		return wrong
@@ -162,7 +162,7 @@ func (f *Found) addTargets(ctx context.Context, s Server, text string) error {
 		}
 		if !slices.ContainsFunc(f.Keys, same) {
 			found := FoundKey{Key: k.Key, Refused: !k.Allowed, Unused: !k.Known()}
-			if k.Type != "" && !k.look.blocked {
+			if (k.Type != "" || k.Granted > 0) && !k.look.blocked {
 				found.Limit, found.Remaining = k.Limit, k.Remaining
 			}
 			f.Keys = append(f.Keys, found)

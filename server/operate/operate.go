@@ -1,4 +1,4 @@
-// Package operate implements why, block, unblock and override for the CLI and the admin UI, with the explanations
+// Package operate implements why, block, unblock, override and grant for the CLI and the admin UI, with the explanations
 // that both show.
 //
 // Applications should not import it: use the CLI with --json.
@@ -32,10 +32,14 @@ type Key struct {
 	Limit     int64  `json:"limit,omitempty"`     // what holds for this key now: an exception or SCALE is in it
 	Rate      int64  `json:"rate,omitempty"`      // of buckets, units for each PeriodMs
 	PeriodMs  int64  `json:"period_ms,omitempty"` // of the rate, the window or the lease
-	Period    string `json:"period,omitempty"`    // of a calendar window: day, week, month or year
+	Period    string `json:"period,omitempty"`    // of a calendar window: day, week, month, year or lifetime
 	Remaining int64  `json:"remaining"`
 
 	BillingDay int64 `json:"billing_day,omitempty"` // on which a month begins, unless that is the 1st
+
+	Tier        string `json:"tier,omitempty"`         // that the figures are for; empty: the policy's own limit, or a whole override
+	TierUnknown bool   `json:"tier_unknown,omitempty"` // the counter does not tell the tier of the last check, so Tier is assumed
+	Granted     int64  `json:"granted,omitempty"`      // units in this period, which are in Limit
 
 	Lent  int64 `json:"lent,omitempty"`  // tokens on loan (BORROW), which are not in Remaining
 	Loans int64 `json:"loans,omitempty"` // how many borrowers have them. Holders lists up to 100
@@ -54,6 +58,7 @@ type Key struct {
 	Forecast  []Point    `json:"forecast,omitempty"`
 	Holders   []Holder   `json:"holders,omitempty"`
 	Exception *Exception `json:"exception,omitempty"`
+	Layers    []Layer    `json:"layers,omitempty"`    // all overrides of Exception's key, the one that applies first
 	Inherited bool       `json:"inherited,omitempty"` // Exception was set for another key, such as the network of an address
 	Restore   string     `json:"restore,omitempty"`   // the command that sets Exception again, if it is the key's own
 	Events    []Event    `json:"events"`
@@ -94,6 +99,8 @@ type Exception struct {
 	Text    string `json:"text"`
 	Note    string `json:"note,omitempty"`
 	UntilMs int64  `json:"until_ms,omitempty"` // 0: until somebody ends it
+
+	Layers []Layer `json:"layers,omitempty"` // in a listing, if the key has several: all, beginning with this one
 }
 
 // Event is something that happened to a key. TimeMs is the beginning of its minute.
@@ -107,12 +114,13 @@ type Event struct {
 
 // Action is something that an operator can do about a key. Key.Act does it.
 type Action struct {
-	ID      string `json:"id"` // reset, raise, exempt, block, end, or unblock:KEY for an inherited block
+	ID      string `json:"id"` // grant, reset, raise, exempt, block, end, or unblock:KEY for an inherited block
 	Label   string `json:"label"`
 	Effect  string `json:"effect"`
 	Command string `json:"command"` // that does the same in a shell
 	Danger  bool   `json:"danger,omitempty"`
 	Limit   string `json:"limit,omitempty"` // that raise gives, in whose place Key.Raise takes any other
+	Units   int64  `json:"units,omitempty"` // that grant proposes. Only Key.Grant carries it out, because it needs an ID
 
 	do step
 }

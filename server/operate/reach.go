@@ -9,7 +9,7 @@ import (
 )
 
 // used reports whether any counter of the target has had requests.
-func (k *look) used() bool { return k.Type != "" || len(k.Events) > 0 || k.seen }
+func (k *look) used() bool { return k.Type != "" || k.Granted > 0 || len(k.Events) > 0 || k.seen }
 
 // unmatched reports whether no rule has a key for the target, and no request has used the key as it is.
 func (k *look) unmatched() bool {

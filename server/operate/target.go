@@ -24,6 +24,10 @@ type target struct {
 	direct  []string // the keys at which rules count this caller alone
 	legacy  bool     // the server has no RULES, FROM or networks
 	twin    string   // a rule that has the name too, and was not chosen
+
+	tiers       []tier // of the policy; nil if it has none
+	typedTier   string // as in quota@pro:acme, for a counter that does not tell its own
+	policyScale int64  // percent; 0: none
 }
 
 // resolve finds the target of a key as it was typed. A key that is in use always stands for itself.
@@ -32,6 +36,9 @@ func resolve(ctx context.Context, s Server, typed string) (target, error) {
 	name, caller, _ := strings.Cut(typed, ":")
 	if name == "" || caller == "" {
 		return literal, nil
+	}
+	if t, found, err := resolveTier(ctx, s, typed); found || err != nil {
+		return t, err
 	}
 	rule := name
 	if !policy.IsRule(name) {
@@ -53,7 +60,8 @@ func resolve(ctx context.Context, s Server, typed string) (target, error) {
 	if !isPolicy {
 		t.name, listed = rule, r[2]
 	}
-	t.forms = formsOf(listed)
+	t.forms, t.tiers = formsOf(listed), tiersOf(fieldsOf(described[0]))
+	t.policyScale = fieldsOf(described[0]).number("scale") % 100
 	if t.name == name {
 		literal = t
 	}
@@ -169,8 +177,11 @@ func (t *target) listed() []string {
 }
 
 // peek is the command that decides a request of the target at one of its counters, without charging it.
-func (t *target) peek(key string) []string {
+func (t *target) peek(key, tier string) []string {
 	c := []string{"LIMIT", t.name, t.rest(key), "1", "PEEK"}
+	if tier != "" {
+		c[1] += "@" + tier
+	}
 	if t.from.IsValid() && !t.legacy {
 		c = append(c, "FROM", spell(t.from))
 	}

@@ -176,7 +176,7 @@ func TestInheritedBlock(t *testing.T) {
 	n.has(n.request(counter, "198.51.100.7"), "exempt")
 	n.ok(End(ctx, n, address))
 	n.ok(n.look(address).Act(ctx, n, "unblock:"+net))
-	n.has(n.request(counter, "198.51.100.7"), "ok")
+	n.has(n.request(counter, "198.51.100.7"), "quota") // its usage stays
 	n.ok(Except(ctx, n, net, exempt))
 	n.has(End(ctx, n, address), "stint override "+net+" --end")
 }
@@ -284,7 +284,7 @@ func TestServerWithoutRules(t *testing.T) {
 	n.ok(Except(ctx, old, "api:10.0.0.1", block))
 	n.has(n.do("OVERRIDE LIST api"), "ip=10.0.0.1")
 	n.ok(Unblock(ctx, old, "api:10.0.0.1"))
-	n.has(n.request("api:ip=10.0.0.1", "10.0.0.1"), "ok")
+	n.has(n.request("api:ip=10.0.0.1", "10.0.0.1"), "quota") // its usage stays
 	n.has(Except(ctx, old, "api:10.0.0.0/8", block), "upgrade")
 }
 

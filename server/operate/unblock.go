@@ -9,9 +9,9 @@ import (
 	"strings"
 )
 
-// Unblock lets a key, a caller, an address or a network pass again: it ends its block and bans, and resets those of
-// its counters that would still deny. It is an error if nothing is known of it, or if the block of another, such as
-// its network, still applies.
+// Unblock ends the blocks and bans of a key, a caller, an address or a network. Unless it has a block, it also resets
+// those of its counters that would still deny, but never a lifetime quota. It is an error if nothing is known of it, or
+// if the block of another, such as its network, still applies.
 func Unblock(ctx context.Context, s Server, key string) error {
 	_, err := Lift(ctx, s, key, false)
 	return err
@@ -23,6 +23,11 @@ func Lift(ctx context.Context, s Server, key string, reset bool) (forgot int64, 
 	if err != nil {
 		return 0, err
 	}
+	return k.Lift(ctx, s, reset)
+}
+
+// Lift is the function Lift for a key that has just been looked at.
+func (k *Key) Lift(ctx context.Context, s Server, reset bool) (forgot int64, err error) {
 	found, err := k.look.lift(ctx, s, reset)
 	if err == nil && !found && !k.Known() {
 		err = fmt.Errorf("%s is not denied, and has used nothing: is it the right key? stint why searches for a part of one", k.Key)
@@ -59,23 +64,41 @@ func (k *look) lift(ctx context.Context, s Server, reset bool) (found bool, err 
 		}
 		return true, err
 	}
-	blocks, err := k.deleteOverrides(ctx, s, func(_, override string) bool { return override == "BLOCK" })
+	if reset && k.own.lifetime() {
+		return false, k.errBalance()
+	}
+	blocks, err := k.readOverrides(ctx, s, func(_ string, f fields) bool { return hasBlock(f) })
 	if err != nil {
 		return false, err
 	}
 	if len(blocks) == 0 && k.blocked && k.inherited() {
 		return false, k.errInherited()
 	}
-	if err := inTurn(ctx, s, blocks); err != nil {
+	if err := k.endLayers(ctx, s, blocks, "BLOCK"); err != nil {
 		return false, err
 	}
-	keys, err := k.unban(ctx, s, true)
+	var keys, banned []string
+	var states []fields
+	err = k.eachStored(ctx, s, k.key, func(key string, f fields) {
+		keys, states = append(keys, key), append(states, f)
+		if f.number("banned_ms") > 0 {
+			banned = append(banned, key)
+		}
+	})
 	found = len(keys)+len(blocks) > 0
-	if err == nil && !reset {
-		keys, err = k.denying(ctx, s, keys)
-	}
+	keepsUsage := !reset && (len(blocks) > 0 || k.own.lifetime())
 	if err == nil {
+		err = k.unban(ctx, s, banned, !keepsUsage)
+	}
+	switch {
+	case err != nil:
+	case k.own.lifetime() && len(blocks)+len(banned) == 0 && k.verdict.spent():
+		err = k.errBalance()
+	case keepsUsage:
+	case reset:
 		err = k.forget(ctx, s, keys)
+	default:
+		err = k.forgetSpent(ctx, s, keys, states)
 	}
 	if err != nil {
 		return found, err
@@ -83,22 +106,15 @@ func (k *look) lift(ctx context.Context, s Server, reset bool) (found bool, err 
 	return found, k.stillBlocked(ctx, s)
 }
 
-// unban ends the bans of the target's counters, and returns all that have state. An older server, or an ACL written
-// for one, ends a ban only with its key. Usage is then charged again. Leases cannot be, so their ban stays unless
-// freeLeases is set.
-func (k *look) unban(ctx context.Context, s Server, freeLeases bool) (keys []string, err error) {
-	var banned []string
-	err = k.eachStored(ctx, s, k.key, func(key string, f fields) {
-		keys = append(keys, key)
-		if f.number("banned_ms") > 0 {
-			banned = append(banned, key)
-		}
-	})
+// unban ends the bans of counters. An older server, or an ACL written for one, ends a ban only with its key. Usage is
+// then charged again. Leases cannot be, so their ban stays unless freeLeases is set. Nor can the grants of a balance.
+func (k *look) unban(ctx context.Context, s Server, banned []string, freeLeases bool) (err error) {
 	for i := 0; err == nil && i < len(banned); i++ {
 		_, err = run(ctx, s, []string{"UNBAN", banned[i]})
 		var refused Error
 		switch {
 		case !errors.As(err, &refused) || (!strings.HasPrefix(string(refused), "ERR ") && !strings.HasPrefix(string(refused), "NOPERM")):
+		case k.own.lifetime():
 		case k.Algorithm != "concurrency":
 			err = k.recreate(ctx, s, banned[i])
 		case freeLeases:
@@ -107,7 +123,7 @@ func (k *look) unban(ctx context.Context, s Server, freeLeases bool) (keys []str
 			err = nil
 		}
 	}
-	return keys, err
+	return err
 }
 
 // recreate deletes a counter and charges what it had used again.
@@ -119,7 +135,7 @@ func (k *look) recreate(ctx context.Context, s Server, key string) error {
 	f := states[0]
 	charge := specOf(kinds[f.text("kind")], f).peek(key, f.number("used"))
 	if charge == nil { // a calendar window has no command but LIMIT
-		charge = k.peek(key)
+		charge = k.peek(key, "")
 		charge[3] = strconv.FormatInt(f.number("used"), 10)
 	}
 	if mode := 3 + slices.Index(charge[3:], "PEEK"); charge[0] == "LEAK" { // it has no FORCE
@@ -130,38 +146,37 @@ func (k *look) recreate(ctx context.Context, s Server, key string) error {
 	return inTurn(ctx, s, [][]string{{"DEL", key}, charge})
 }
 
-// denying returns those of the counters whose limit denies a request now.
-func (k *look) denying(ctx context.Context, s Server, keys []string) (spent []string, err error) {
-	for keys := range slices.Chunk(keys, scanCount) {
-		commands := make([][]string, len(keys))
-		for i, key := range keys {
-			commands[i] = k.peek(key)
-		}
-		replies, err := ask(ctx, s, commands...)
+// forgetSpent forgets those of the counters whose limit denies a request now. states are their replies of INSPECT.
+func (k *look) forgetSpent(ctx context.Context, s Server, keys []string, states []fields) error {
+	var spent []string
+	for from := 0; from < len(keys); from += scanCount {
+		to := min(from+scanCount, len(keys))
+		verdicts, _, err := k.peekAll(ctx, s, keys[from:to], states[from:to])
 		if err != nil {
-			return nil, err
+			return err
 		}
-		for i, r := range replies {
-			if reason := at(r, 5).Text; reason == "quota" || reason == "reduced" {
-				spent = append(spent, keys[i])
+		for i, v := range verdicts {
+			if v.spent() {
+				spent = append(spent, keys[from+i])
 			}
 		}
 	}
-	return spent, nil
+	return k.forget(ctx, s, spent)
 }
 
 // forget deletes counters, and adds what they had used to k.Forgot.
 func (k *look) forget(ctx context.Context, s Server, keys []string) error {
 	for keys := range slices.Chunk(keys, scanCount) {
-		states, err := inspect(ctx, s, keys)
-		if err == nil {
-			_, err = run(ctx, s, deleteKeys(keys)...)
+		var commands [][]string
+		for _, key := range keys {
+			commands = append(commands, []string{"INSPECT", key})
 		}
+		replies, err := run(ctx, s, append(commands, deleteKeys(keys)...)...)
 		if err != nil {
 			return err
 		}
-		for _, f := range states {
-			k.Forgot += f.number("used")
+		for _, r := range replies[:len(keys)] {
+			k.Forgot += fieldsOf(r).number("used")
 		}
 	}
 	return nil

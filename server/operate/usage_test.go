@@ -54,8 +54,8 @@ func TestUnblockForgetsOnlyWhatStandsInTheWay(t *testing.T) {
 				t.Fatal(key, err)
 			}
 		}
-		for key, left := range map[string]int64{"p:blocked": 60, "p:banned": 60, "p:fine": 60, "inline": 60, "p:10.0.0.1": 60, "p:10.0.0.2": 100, "p:spent": 100} {
-			if k := n.look(key); !k.Allowed || k.Remaining != left {
+		for key, left := range map[string]int64{"p:blocked": 60, "p:banned": 60, "p:fine": 60, "inline": 60, "p:10.0.0.1": 60, "p:10.0.0.2": 0, "p:spent": 0} {
+			if k := n.look(key); k.Allowed != (left > 0) || k.Reason == "blocked" || k.Remaining != left {
 				t.Errorf("%s, %s: allowed %v with %d left, want %d", quota, key, k.Allowed, k.Remaining, left)
 			}
 		}

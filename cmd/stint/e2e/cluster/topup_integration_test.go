@@ -19,8 +19,7 @@ func TestATopUpTakesNothingAway(t *testing.T) {
 		}
 		s.script("POLICY SET plan calendar-window 100 month", "OVERRIDE SET plan big 5000 month NOTE contract",
 			"OVERRIDE SET plan trial 200 month FOR 1h", "OVERRIDE SET plan thief BLOCK", "OVERRIDE SET plan free OPEN", "OVERRIDE SET plan late DAY 15")
-		s.want(1, "would end with the addition", "override", "plan:big", "+500", "--for", "1h")
-		s.want(1, "is blocked", "override", "plan:thief", "+1")
+		s.want(0, "has blocked", "override", "plan:thief", "+1")
 		s.want(1, "is exempt", "override", "plan:free", "+1")
 		for _, key := range []string{"big", "trial", "late", "new"} {
 			s.want(0, "", "override", "plan:"+key, "+1")
@@ -29,27 +28,23 @@ func TestATopUpTakesNothingAway(t *testing.T) {
 		want("trial", "201 month override_ms 3600000")
 		want("late", "101 month DAY 15")
 		want("new", "101 month override_ms -1")
-		want("thief", "BLOCK")
+		want("thief", "override BLOCK")
+		s.want(0, "5,501 a month", "override", "plan:big", "+500", "--for", "1h")
 	})
 }
 
-// Whoever follows what the CLI prints gets a paid quota, an exemption or a block back after a temporary change.
-func TestThePrintedCommandRestoresAReplacedOverride(t *testing.T) {
+// Whoever follows what the CLI prints gets a paid quota or a block back after a temporary change.
+func TestThePrintedCommandEndsOnlyTheChange(t *testing.T) {
 	simulate(t, func(t *testing.T, b *testbed) {
 		s := calendarShell(b)
 		s.script("POLICY SET plan calendar-window 100 month")
 		get := func() string { return fmt.Sprint(s.node.Must("OVERRIDE", "GET", "plan", "k")) }
-		for _, old := range []string{"5000 month NOTE -contract", "5000 month TZ Asia/Tokyo DAY 15", "50 day", "OPEN", "BLOCK NOTE unpaid", "BLOCK FOR 3d", "600 month FOR 3d"} {
+		for _, old := range []string{"5000 month NOTE -contract", "5000 month TZ Asia/Tokyo DAY 15", "50 day", "BLOCK NOTE unpaid", "BLOCK FOR 3d", "600 month FOR 3d"} {
 			for _, change := range []string{"override plan:k x2 --for 1h", "override plan:k open --for 1h", "block plan:k --for 1h"} {
 				s.script("OVERRIDE DEL plan k", "OVERRIDE SET plan k "+old)
 				want := get()
-				if _, out, _ := s.run("why", "plan:k"); !strings.Contains(out, "It replaces the present override") {
-					t.Errorf("why does not say what its remedies replace:\n%s", out)
-				}
-				_, end, _ := strings.Cut(s.want(0, "does not come back", strings.Fields(change)...), "To end it: stint ")
-				if out := s.want(0, "", strings.Fields(end)...); strings.Contains(out, "(always allowed)") {
-					t.Errorf("%q warns of ending the temporary exemption:\n%s", end, out)
-				}
+				_, end, _ := strings.Cut(s.want(0, "To end it", strings.Fields(change)...), "To end it: stint ")
+				s.want(0, "", strings.Fields(end)...)
 				if got := get(); got != want {
 					t.Errorf("after %q and %q the key has %s, want %s", change, end, got, want)
 				}
@@ -58,7 +53,7 @@ func TestThePrintedCommandRestoresAReplacedOverride(t *testing.T) {
 		s.script("OVERRIDE SET plan pass OPEN FOR 1h")
 		s.want(0, "The exemption lasts until", "why", "plan:pass")
 		s.script("DEBUG CLOCK 1894233600005000000", "OVERRIDE SET plan pass 600 month FOR 1d") // 5 ms later
-		s.want(0, "--until 2030-01-11T00:00:00Z", "block", "plan:pass")
+		s.want(0, "--until 2030-01-11T00:00:00Z", "override", "plan:pass", "open", "--for", "1h")
 		s.want(2, "is over", "block", "plan:k", "--until", "2030-01-01")
 		s.want(2, "is no time", "block", "plan:k", "--until", "Friday")
 		s.want(2, "either", "override", "plan:k", "x2", "--until", "2030-02-01", "--for", "1h")

@@ -87,6 +87,9 @@ func (c *Command) read(line []string) error {
 			return errVersion
 		case flag == "--":
 			return c.take(append(words, line[i+1:]...), line)
+		case !looksLikeFlag(line[i]) && len(words) < len(c.args) && c.args[len(words)].has("signed"):
+			words = append(words, line[i])
+			continue
 		case !strings.HasPrefix(flag, "-"), line[i] == "-" && len(c.args) > 0 && c.args[len(c.args)-1].has("stdin"):
 			if len(c.args) > 0 && c.args[0].isList() && !c.args[0].has("mixed") {
 				return c.takeVerbatim(line[i:], line)

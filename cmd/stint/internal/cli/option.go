@@ -25,6 +25,7 @@ import (
 //	optional                            the argument may be missing
 //	example                             an argument for the error message if it is missing
 //	mixed                               options may follow this list of arguments
+//	signed                              this argument may be a negative number
 //	stdin                               this argument may be -, for the standard input or output
 //	target                              it chooses the server, database or user, so a near miss is no argument
 //	whole                               commas do not separate the elements of this list

@@ -101,20 +101,12 @@ func (p *Printer) Key(k *operate.Key) {
 		p.line("The exemption lasts %s.", p.until(x.UntilMs, k.TimeMs))
 	}
 	p.scope(k)
-	if limit := k.LimitText(); limit != "" {
-		from := "that the callers send"
-		if strings.HasPrefix(k.Policy, "@") {
-			from = "of rule " + k.Policy
-		} else if k.Policy != "" {
-			from = "of policy " + k.Policy
-		}
-		if x := k.Exception; x != nil && x.Text == limit {
-			from = "by an override"
-			if x.UntilMs > 0 {
-				from += " " + p.until(x.UntilMs, k.TimeMs)
-			}
-		}
-		p.line("\nLimit %s: %s.", from, limit)
+	if k.LimitText() != "" {
+		p.line("\n%s", p.describeLimit(k))
+	}
+	if len(k.Layers) > 1 || hasRaise(k) {
+		p.line("")
+		p.writeLayers(k)
 	}
 	p.holders(k)
 	p.refusals(k)
@@ -368,14 +360,11 @@ func (p *Printer) Exceptions(all []operate.Exception, nowMs int64) {
 	p.line("Overrides:")
 	var names, texts []string
 	for _, x := range all {
-		text := x.Text
-		if x.UntilMs > 0 {
-			text += ", " + p.until(x.UntilMs, nowMs)
+		names = append(names, x.Key)
+		texts = append(texts, p.describeLayer(operate.Layer{Text: x.Text, Note: x.Note, UntilMs: x.UntilMs}, nowMs))
+		for _, l := range x.Layers[min(1, len(x.Layers)):] {
+			names, texts = append(names, ""), append(texts, "over "+p.describeLayer(l, nowMs))
 		}
-		if x.Note != "" {
-			text += ": " + x.Note
-		}
-		names, texts = append(names, x.Key), append(texts, text)
 	}
 	p.columns(names, texts)
 }
@@ -394,13 +383,28 @@ func (p *Printer) Changed(k *operate.Key, end string) {
 	} else {
 		p.sentence(k)
 	}
+	if k.LimitText() != "" && (len(k.Layers) > 1 || k.Tier != "" || hasRaise(k)) {
+		p.line("%s", p.describeLimit(k))
+	}
+	if len(k.Layers) > 1 {
+		p.writeLayers(k)
+	}
 	p.scope(k)
 	switch {
 	case end != "":
 		p.line("To end it: %s", p.command(end))
 	case k.Inherited:
 		p.line("The override of %s stays. To end it: %s", k.Exception.Key, p.command("stint override "+operate.Word(k.Exception.Key)+" --end"))
+	case len(k.Layers) > 1:
+		p.line("To end the first: %s", p.command("stint override "+operate.Word(k.Key)+" --end"))
 	case k.Exception != nil:
 		p.line("Its override stays. To end it: %s", p.command("stint override "+operate.Word(k.Key)+" --end"))
 	}
+}
+
+// Granted says what a grant has done, and how the key is then.
+func (p *Printer) Granted(k *operate.Key, said string) {
+	p.line("%s", said)
+	p.sentence(k)
+	p.scope(k)
 }

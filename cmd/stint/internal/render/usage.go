@@ -19,7 +19,7 @@ type UsageRow struct {
 	Key       string `json:"key"`
 	Period    string `json:"period"`
 	StartMs   int64  `json:"start_ms"`
-	EndMs     int64  `json:"end_ms"`
+	EndMs     int64  `json:"end_ms"` // -1: never, as under a lifetime quota
 	Used      int64  `json:"used"`
 	Limit     int64  `json:"limit"`
 	Remaining int64  `json:"remaining"`
@@ -41,7 +41,11 @@ var (
 	UsageTable = UsageFormat{
 		head: fmt.Sprintf(usageColumns, "PERIOD", "USED", "LIMIT", "REMAINING", "EXEMPT", "KEY"),
 		row: func(dst []byte, r *UsageRow) []byte {
-			return fmt.Appendf(dst, usageColumns, r.Period, r.Used, r.Limit, r.Remaining, r.Exempt, r.Key)
+			period := r.Period
+			if r.EndMs < 0 {
+				period = "lifetime"
+			}
+			return fmt.Appendf(dst, usageColumns, period, r.Used, r.Limit, r.Remaining, r.Exempt, r.Key)
 		},
 	}
 	UsageCSV = UsageFormat{
@@ -49,7 +53,10 @@ var (
 		row: func(dst []byte, r *UsageRow) []byte {
 			dst = append(append(append(dst, textCell(r.Key)...), ','), r.Period...)
 			for _, ms := range [...]int64{r.StartMs, r.EndMs} {
-				dst = time.UnixMilli(ms).UTC().AppendFormat(append(dst, ','), time.RFC3339)
+				dst = append(dst, ',')
+				if ms >= 0 {
+					dst = time.UnixMilli(ms).UTC().AppendFormat(dst, time.RFC3339)
+				}
 			}
 			for _, n := range [...]int64{r.Used, r.Limit, r.Remaining, r.Exempt} {
 				dst = strconv.AppendInt(append(dst, ','), n, 10)

@@ -16,8 +16,8 @@ import (
 	"github.com/stint-dev/stint/server/resp"
 )
 
-// Operator has the options of the commands for operators: why and top, which ask, and those of override.go, which
-// change. Package operate has the answers, and package render writes them.
+// Operator has the options of the commands for operators: why and top, which ask, and those of override.go and
+// grant.go, which change. Package operate has the answers, and package render writes them.
 type Operator struct {
 	JSON bool `name:"json" help:"Write one JSON object. Times are unix milliseconds."`
 

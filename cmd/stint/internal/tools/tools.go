@@ -20,6 +20,7 @@ func Commands(program *cli.Program) []*cli.Command {
 		unblock  unblockCommand
 		block    blockCommand
 		override overrideCommand
+		grant    grantCommand
 		usage    usageCommand
 		apply    = applyCommand{program: program}
 		config   = configCommand{program: program}
@@ -50,6 +51,7 @@ func Commands(program *cli.Program) []*cli.Command {
 		operatorCommand("unblock", "Let a denied key pass again.", &unblock, &unblock.Operator, cli.ExitFailure, unblock.run),
 		operatorCommand("block", "Deny every request of a key.", &block, &block.Operator, cli.ExitFailure, block.run),
 		operatorCommand("override", "Give one key another limit, or list such overrides.", &override, &override.Operator, cli.ExitFailure, override.run),
+		operatorCommand("grant", "Add units to the calendar quota of one key, once.", &grant, &grant.Operator, cli.ExitFailure, grant.run),
 		operatorCommand("usage", "Export what each key has used of a calendar quota.", &usage, &usage.Operator, cli.ExitFailure, usage.run),
 		operatorCommand("apply", "Put policies and rules in force on all nodes, as one revision.", &apply, &apply.Operator, cli.ExitFailure, apply.run),
 		operatorCommand("config", "Show, compare and roll back revisions of policies and rules.", &config, &config.Operator, cli.ExitFailure, config.run),

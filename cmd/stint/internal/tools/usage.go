@@ -31,7 +31,7 @@ type usageCommand struct {
 
 // Help stands in --help below the first line.
 func (*usageCommand) Help() string {
-	return "It writes a row for each key with usage, from all shards and in no particular order. Progress goes to standard error. " +
+	return "It writes a row for each key with usage, from all shards and in no particular order. A lifetime quota has one period, without an end. Progress goes to standard error. " +
 		"Exit code 0: the output has each key exactly once. 1: it is incomplete, so discard it. 2: the options are wrong.\n" + `
 Examples:
   stint usage plan --over 80%                              who is near the quota?

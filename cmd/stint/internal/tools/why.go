@@ -34,7 +34,7 @@ type whyCommand struct {
 
 // Help stands in --help below the first line.
 func (*whyCommand) Help() string {
-	return "It says whether a key is denied now, why and until when, in which minutes it was denied, and by which commands you can " +
+	return "It says whether a key is denied now, why and until when, which tier, overrides and grants it has, in which minutes it was denied, and by which commands you can " +
 		"change that. If several keys contain KEY, it lists them, the recently denied first. " +
 		"Exit code 0: the key passes now, as does an unused key of a policy, and one whose policy is in shadow mode. 1: it is denied, or one of several is. " +
 		"2: the key is unknown, the server or a shard does not respond, the server does not remember the time of --at, or the options are wrong.\n" + keyHelp + `

@@ -1,0 +1,65 @@
+package render
+
+import (
+	"slices"
+	"strings"
+
+	"github.com/stint-dev/stint/server/operate"
+)
+
+// describeLimit says which limit a key has beneath any block, and where that comes from.
+func (p *Printer) describeLimit(k *operate.Key) string {
+	limit, from := k.LimitText(), "that the callers send"
+	if strings.HasPrefix(k.Policy, "@") {
+		from = "of rule " + k.Policy
+	} else if k.Policy != "" {
+		from = "of policy " + k.Policy
+	}
+	if k.Tier != "" {
+		from += ", tier " + k.Tier
+	}
+	if k.TierUnknown {
+		from += " (assumed)"
+	}
+	i := slices.IndexFunc(k.Layers, isWholeLimit)
+	if i >= 0 {
+		from = "by an override"
+		if until := k.Layers[i].UntilMs; until > 0 {
+			from += " " + p.until(until, k.TimeMs)
+		}
+	}
+	if slices.ContainsFunc(k.Layers, isRaise) && (i < 0 || slices.ContainsFunc(k.Layers[:i], isRaise)) {
+		from += ", raised"
+	}
+	return "Limit " + from + ": " + limit + "."
+}
+
+func isWholeLimit(l operate.Layer) bool { return strings.IndexAny(l.Override, "0123456789") == 0 }
+
+func isRaise(l operate.Layer) bool { return strings.IndexAny(l.Override, "x+") == 0 }
+
+func hasRaise(k *operate.Key) bool { return slices.ContainsFunc(k.Layers, isRaise) }
+
+// writeLayers lists the overrides of a key.
+func (p *Printer) writeLayers(k *operate.Key) {
+	if k.Inherited {
+		p.line("Overrides of %s, from the top:", k.Exception.Key)
+	} else {
+		p.line("Its overrides, from the top:")
+	}
+	for _, l := range k.Layers {
+		p.line("  %s", p.describeLayer(l, k.TimeMs))
+	}
+}
+
+// describeLayer describes an override with its end and its note.
+func (p *Printer) describeLayer(l operate.Layer, nowMs int64) string {
+	text := l.Text
+	if l.UntilMs > 0 {
+		text += ", " + p.until(l.UntilMs, nowMs)
+	}
+	if l.Note != "" {
+		text += ": " + l.Note
+	}
+	return text
+}

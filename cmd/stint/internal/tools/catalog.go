@@ -1,0 +1,47 @@
+package tools
+
+import (
+	"context"
+	"fmt"
+	"slices"
+
+	"github.com/stint-dev/stint/server/operate"
+	"github.com/stint-dev/stint/server/resp"
+)
+
+// catalog is a server that reads policies and rules only once, for a command that changes neither. Finding a key,
+// changing it and showing it then resolve its name with one set of round trips.
+type catalog struct {
+	operate.Server
+	replies map[string]resp.Reply // by command
+}
+
+func newCatalog(s operate.Server) *catalog { return &catalog{s, map[string]resp.Reply{}} }
+
+// Do implements operate.Server.
+func (c *catalog) Do(ctx context.Context, commands ...[]string) ([]resp.Reply, error) {
+	replies := make([]resp.Reply, len(commands))
+	var unknown [][]string
+	var places []int
+	for i, command := range commands {
+		var known bool
+		replies[i], known = c.replies[fmt.Sprintf("%q", command)]
+		if !known {
+			unknown, places = append(unknown, command), append(places, i)
+		}
+	}
+	if unknown == nil {
+		return replies, nil
+	}
+	fresh, err := c.Server.Do(ctx, unknown...)
+	if err != nil || len(fresh) != len(unknown) {
+		return fresh, err
+	}
+	for i, reply := range fresh {
+		replies[places[i]] = reply
+		if reply.Kind != '-' && slices.Contains([]string{"POLICY", "RULES"}, unknown[i][0]) {
+			c.replies[fmt.Sprintf("%q", unknown[i])] = reply
+		}
+	}
+	return replies, nil
+}

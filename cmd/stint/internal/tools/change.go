@@ -1,0 +1,90 @@
+package tools
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"slices"
+	"strings"
+
+	"github.com/stint-dev/stint/server/operate"
+)
+
+// change is a run of a command that changes one key.
+type change struct {
+	*operation
+	server operate.Server
+	before *operate.Key
+}
+
+// beginChange finds the key that is to be changed.
+func (o *operation) beginChange(name string) (c change, err error) {
+	c = change{operation: o, server: newCatalog(o)}
+	c.before, err = findWhole(context.Background(), c.server, name)
+	return c, err
+}
+
+// findWhole looks at the one key that a name means. Doubt is an error, because a key that is only like the name may
+// belong to somebody else.
+func findWhole(ctx context.Context, s operate.Server, name string) (*operate.Key, error) {
+	keys, err := operate.Named(ctx, s, name)
+	switch {
+	case err != nil:
+		return nil, err
+	case len(keys) == 0:
+		return nil, fmt.Errorf("there is no key %s, and no policy: stint why searches for a part of a key", operate.Escape(operate.Unescape(name)))
+	case len(keys) == 1:
+		k, err := operate.Look(ctx, s, keys[0])
+		completed := strings.HasSuffix(operate.Unescape(keys[0]), ":"+operate.Unescape(name)) // else it has its name, or is an address
+		if err != nil || !completed || k.Known() {
+			return k, err
+		}
+		like, err := operate.Search(ctx, s, name, "")
+		if err == nil && like.Missing != nil {
+			return nil, errors.New("give the whole key; nothing was changed " + strings.Join(like.Missing, " "))
+		}
+		itself := func(k operate.FoundKey) bool { return k.Key == keys[0] } // somebody asks for it, though nothing of its limit is used now
+		if err != nil || len(like.Keys) == 0 || slices.ContainsFunc(like.Keys, itself) {
+			return k, err
+		}
+		for _, k := range like.Keys {
+			keys = append(keys, k.Key)
+		}
+	default:
+		// Each policy could have a key of that name. Those in use are likelier to be meant.
+		like, err := operate.Search(ctx, s, name, "")
+		if err != nil {
+			break
+		}
+		var used []string
+		for _, k := range like.Keys {
+			used = append(used, k.Key)
+		}
+		keys = append(used, slices.DeleteFunc(keys, func(key string) bool { return slices.Contains(used, key) })...)
+	}
+	if len(keys) > 5 {
+		keys = append(keys[:5], "…")
+	}
+	return nil, errors.New("say which key; nothing was changed. It can be " + strings.Join(keys, ", "))
+}
+
+// lookAfter looks at the key after the change.
+func (c *change) lookAfter() (*operate.Key, error) {
+	k, err := operate.Look(context.Background(), c.server, c.before.Key)
+	if err != nil {
+		return nil, fmt.Errorf("it is done, but how the key is now is not known: %w", err)
+	}
+	k.SayForgotten(c.before.Forgot)
+	k.LookInOtherDatabases(context.Background(), c.server, c.db)
+	return k, nil
+}
+
+// show writes the key as it is after the change. end is the command that takes that back, if there is one.
+func (c *change) show(k *operate.Key, end string, warnings ...string) error {
+	for _, w := range append(warnings, k.LoansWarning()) {
+		if w != "" && !slices.Contains(k.Warnings, w) {
+			k.Warnings = append(k.Warnings, w)
+		}
+	}
+	return c.write(map[string]any{"keys": []*operate.Key{k}}, func() { c.Changed(k, end) })
+}

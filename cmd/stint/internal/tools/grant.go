@@ -1,0 +1,61 @@
+package tools
+
+import (
+	"context"
+	"fmt"
+	"strconv"
+
+	"github.com/stint-dev/stint/cmd/stint/internal/cli"
+	"github.com/stint-dev/stint/engine/limit"
+	"github.com/stint-dev/stint/server/operate"
+)
+
+// grantCommand is `stint grant KEY UNITS --id ID`.
+type grantCommand struct {
+	ID string `name:"id" help:"Names this grant, such as by its order. Required: a repeat within 32 days changes nothing." placeholder:"ID"`
+
+	Name  string `arg:"" name:"key" example:"quota:acme 5000 --id order-7" help:"A key of a calendar-window policy: quota:acme, or acme if only one policy knows it."`
+	Units string `arg:"" signed:"" name:"amount" example:"quota:acme 5000 --id order-7" help:"How many units to add. A negative amount takes back at most the grants of this period."`
+
+	Operator
+
+	units int64
+}
+
+// Help stands in --help below the first line.
+func (*grantCommand) Help() string {
+	return "It adds to the key's limit until its period ends, on top of any tier or override, and leaves its usage. Under a lifetime quota it adds to the balance. " +
+		"After an error, run it again with the same ID. A caller that rules count at several keys in use needs the whole key.\n" + keyHelp + changeCodes + `
+Examples:
+  stint grant quota:acme 5000 --id order-7
+  stint grant quota:acme -5000 --id refund-7
+`
+}
+
+// Validate checks what a type cannot.
+func (g *grantCommand) Validate() (err error) {
+	g.units, err = strconv.ParseInt(g.Units, 10, 64)
+	if err != nil || g.units == 0 || g.units > limit.MaxUnits || g.units < -limit.MaxUnits {
+		return fmt.Errorf("%.40q is no amount: want a whole number like 5000, or -5000 to take grants back", g.Units)
+	}
+	if g.ID == "" {
+		return cli.Invalid("id", "it is required, so that a retry counts once: give the number of the order, like --id order-7")
+	}
+	return g.Remote.Validate()
+}
+
+func (g *grantCommand) run(o *operation) (int, error) {
+	c, err := o.beginChange(g.Name)
+	if err != nil {
+		return 0, err
+	}
+	said, repeat, err := c.before.Grant(context.Background(), c.server, g.units, g.ID)
+	if err != nil {
+		return 0, err
+	}
+	k, err := c.lookAfter()
+	if err != nil {
+		return 0, err
+	}
+	return cli.ExitOK, o.write(map[string]any{"repeat": repeat, "text": said, "keys": []*operate.Key{k}}, func() { o.Granted(k, said) })
+}

@@ -1,0 +1,156 @@
+package tools
+
+import (
+	"context"
+	"fmt"
+	"log/slog"
+	"net"
+	"slices"
+	"strings"
+	"testing"
+	"time"
+
+	"github.com/stint-dev/stint/cmd/stint/internal/cli"
+	"github.com/stint-dev/stint/server/embedded"
+)
+
+// desk runs commands against a server whose clock stands at 10 January 2030.
+type desk struct {
+	t     *testing.T
+	addr  string
+	trips int // round trips of the last command
+}
+
+var deskStart = time.Date(2030, 1, 10, 0, 0, 0, 0, time.UTC)
+
+func newDesk(t *testing.T, calls ...string) *desk {
+	s, err := embedded.Start(t.Context(), embedded.Config{
+		Addrs: []string{"127.0.0.1:0"}, Durability: embedded.DurabilityNone, Logger: slog.New(slog.DiscardHandler),
+		EnableDebugCommand: true, DebugClock: new(deskStart.UnixNano()),
+	})
+	if err != nil {
+		t.Fatal(err)
+	}
+	t.Cleanup(func() { _ = s.Shutdown(context.Background()) })
+	d := &desk{t: t, addr: s.Addrs().Redis[0].String()}
+	for _, line := range calls {
+		d.want("call "+line, "exit 0")
+	}
+	return d
+}
+
+// countedConn counts writes, each of which is a pipeline.
+type countedConn struct {
+	net.Conn
+	writes *int
+}
+
+func (c countedConn) Write(b []byte) (int, error) {
+	*c.writes++
+	return c.Conn.Write(b)
+}
+
+// want runs a command once, and checks its output, which ends with its exit code. A text after ! must not be there.
+func (d *desk) want(line string, texts ...string) {
+	d.t.Helper()
+	d.trips = 0
+	dial := func(ctx context.Context, network, addr string) (net.Conn, error) {
+		nc, err := new(net.Dialer).DialContext(ctx, network, addr)
+		return countedConn{nc, &d.trips}, err
+	}
+	var out strings.Builder
+	g := &cli.Program{Ready: func() error { return nil }}
+	g.Add(Commands(g)...)
+	code := g.Run(&cli.Process{Args: slices.Insert(strings.Fields(line), 1, "--addr", d.addr, "--timeout", "20s"), Stdout: &out, Stderr: &out, Dial: dial})
+	got := fmt.Sprint(&out, "exit ", code)
+	for _, text := range texts {
+		if text, absent := strings.CutPrefix(text, "!"); strings.Contains(got, text) == absent {
+			d.t.Errorf("stint %s: %q is %v, in\n%s", line, text, map[bool]string{true: "there", false: "missing"}[absent], got)
+		}
+	}
+}
+
+func (d *desk) setClock(days int) {
+	d.t.Helper()
+	d.want(fmt.Sprint("call DEBUG CLOCK ", deskStart.AddDate(0, 0, days).UnixNano()), "exit 0")
+}
+
+func TestRoutineActionsKeepAPaidPlan(t *testing.T) {
+	for name, plan := range map[string]string{"tier": "POLICY SET quota calendar-window 1000 month TIER pro 100000", "override": "OVERRIDE SET quota acme 100000 month"} {
+		t.Run(name, func(t *testing.T) {
+			const asBefore = "40,000 of 100,000 are left"
+			d := newDesk(t, "POLICY SET quota calendar-window 1000 month", plan, "LIMIT quota@pro acme 60000")
+			d.want("block quota:acme --note fraud", "blocked this key", "!Warning")
+			d.want("unblock quota:acme", asBefore, "!forgotten")
+
+			for range 2 {
+				d.want("override quota:acme x10 --for 12h", "1,000,000 a month", "--end", "!Warning")
+			}
+			d.want("why quota@pro:acme", "940,000 of 1,000,000 are left", "Its overrides, from the top")
+			d.setClock(1)
+			d.want("why acme", asBefore)
+			d.want("call LIMIT quota@pro acme", "100000") // which tells the tier again
+			d.want("call REFUND quota:acme 1", "exit 0")
+
+			d.want("override quota:acme +5000 --until 2030-01-20", "105,000 a month", "!Warning")
+			d.want("override quota:acme --end", asBefore)
+			d.want("grant quota:acme 5000 --id order-7", "Granted 5,000 to quota:acme for this month", "45,000 of 105,000")
+
+			d.want("block quota:acme --note fraud", "exit 0")
+			d.want("override quota:acme x2 --for 1h --note launch", "blocked this key", "--end --keep-block")
+			d.want("why quota:acme", "  blocked: fraud\n", "(in 1 h): launch\n", "plus 5,000 granted", "The block stays", "!come back", "exit 1")
+			d.want("why quota:acme --json", `"layers"`, `"granted": 5000`, `"restore"`)
+			d.want("override", "blocked: fraud", "over ")
+			d.want("override quota:acme --end --keep-block", "blocked this key", "!launch")
+			d.want("unblock quota:acme", "45,000 of 105,000")
+
+			d.setClock(31)
+			d.want("call LIMIT quota@pro acme 60000")
+			d.want("why quota:acme", asBefore)
+			d.want("block quota:acme", "exit 0")
+			d.want("override quota:acme 200000 --keep-block", "blocked this key", "200,000 a month", "!Warning")
+			d.want("override quota:acme 300000", "now has an override", "ended the key's block")
+			d.want("override quota:acme +1", "holds in every month")
+		})
+	}
+}
+
+func TestAGrantCountsOnce(t *testing.T) {
+	d := newDesk(t, "POLICY SET quota calendar-window 1000 month", "POLICY SET api 1 1/s", "LIMIT quota acme 1000")
+	d.want("why quota:acme", "What you can do:\n  stint grant ", " quota:acme 100 --id support-20300110-000000\n")
+	d.want("grant quota:acme 5000", "--id", "exit 2")
+	d.want("grant quota:acme 0 --id a", "no amount", "exit 2")
+	d.want("grant quota:acme 5k --id a", "no amount", "exit 2")
+	d.want("grant api:acme 5 --id a", "no calendar quota", "exit 1")
+	d.want("grant acme 5000 --id a --json", `"repeat": false`, `"remaining": 5000`)
+	d.want("grant acme 5000 --id a --json", `"repeat": true`, `"remaining": 5000`)
+	d.want("grant quota@pro:acme 5000 --id a", "This is a repeat", "exit 0")
+	d.want("grant quota:acme 6000 --id a", "another amount", "exit 1")
+	d.want("grant quota:acme -2000 --id b", "Took back", "3,000 of 4,000")
+}
+
+func TestALifetimeQuotaHasNoEnd(t *testing.T) {
+	d := newDesk(t, "POLICY SET credits calendar-window 0 lifetime", "GRANT credits acme 50 ID a", "LIMIT credits acme 20")
+	d.want("why credits:acme", "Its balance is 30.", "plus 50 granted.", "!stint unblock")
+	d.want("unblock credits:acme --reset", "stint grant credits:acme", "exit 1")
+	d.want("usage credits", "\nlifetime ")
+	d.want("usage credits --csv", "Z,,20,50,30,0,false\n")
+	d.want("usage credits --json", `"end_ms":-1`)
+}
+
+// In a cluster each round trip can wait for a quorum, and the operator may be far away.
+func TestAChangeTakesFewRoundTrips(t *testing.T) {
+	d := newDesk(t, "POLICY SET quota calendar-window 1000 month TIER pro 100000", "LIMIT quota@pro acme 60000", "POLICY SET api 20 1/m", "LIMIT api bob 20")
+	for _, c := range []struct {
+		line string
+		most int
+	}{
+		{"block quota:acme", 10}, {"unblock quota:acme", 12}, {"override quota:acme x10 --for 12h", 11}, {"override quota:acme --end", 11},
+		{"grant quota:acme 5 --id a", 10}, {"block acme", 15}, {"unblock acme", 17}, {"unblock api:bob", 16},
+	} {
+		d.want(c.line, "exit 0")
+		if d.trips > c.most || d.trips == 0 {
+			t.Errorf("stint %s takes %d round trips, want at most %d", c.line, d.trips, c.most)
+		}
+	}
+}

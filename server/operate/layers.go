@@ -1,0 +1,111 @@
+package operate
+
+import (
+	"slices"
+	"strings"
+
+	"github.com/stint-dev/stint/engine/limit"
+)
+
+// Layer is one of the overrides of a key. When it ends, what it covers applies again.
+type Layer struct {
+	Override string `json:"override"` // in the words of OVERRIDE SET
+	Text     string `json:"text"`
+	Note     string `json:"note,omitempty"`
+	UntilMs  int64  `json:"until_ms,omitempty"` // 0: until somebody ends it
+}
+
+// layersOf returns the overrides in a reply of INSPECT or OVERRIDE GET, the one that applies first.
+func layersOf(f fields) (all []fields) {
+	for _, item := range f["layers"].Items {
+		layer := fieldsOf(item)
+		layer["override_day"], layer["override_tz"] = f["override_day"], f["override_tz"]
+		all = append(all, layer)
+	}
+	if all == nil && f.text("override") != "" {
+		return []fields{f}
+	}
+	return all
+}
+
+// describeLayers describes the overrides in f, of a key under s.
+func describeLayers(s spec, f fields, nowMs int64) (all []Layer) {
+	for _, layer := range layersOf(f) {
+		one := Layer{Override: layer.text("override"), Text: exceptionText(s, layer), Note: Escape(layer.text("note"))}
+		if isTimed(layer) {
+			one.UntilMs = nowMs + layer.number("override_ms")
+		}
+		all = append(all, one)
+	}
+	return all
+}
+
+// parseRaise reads x10 or +500. sign is 'x' or '+', and 0 for any other word.
+func parseRaise(word string) (sign byte, n int64) {
+	word = lower(word)
+	if !strings.HasPrefix(word, "x") && !strings.HasPrefix(word, "+") {
+		return 0, 0
+	}
+	n, ok := limit.ParseUnits([]byte(word[1:]))
+	if !ok || n == 0 {
+		return 0, 0
+	}
+	return word[0], n
+}
+
+func isRaise(layer fields) bool {
+	sign, _ := parseRaise(layer.text("override"))
+	return sign != 0
+}
+
+func isBlock(layer fields) bool { return layer.text("override") == "BLOCK" }
+
+func isTimed(layer fields) bool { return layer.number("override_ms") > 0 }
+
+func isWholeLimit(layer fields) bool {
+	return strings.Contains(layer.text("override"), " ") && !onlyDay(layer)
+}
+
+// hasBlock reports whether any layer is a block, even one that is covered.
+func hasBlock(f fields) bool { return slices.ContainsFunc(layersOf(f), isBlock) }
+
+// limitingLayers returns the layers that make up the limit beneath any block or exemption: the raises, and last the
+// whole limit that they raise, if there is one.
+func limitingLayers(f fields) (all []fields) {
+	for _, layer := range layersOf(f) {
+		if isWholeLimit(layer) {
+			return append(all, layer)
+		}
+		if isRaise(layer) {
+			all = append(all, layer)
+		}
+	}
+	return all
+}
+
+// limitChangesIn returns in how many ms the first of the limiting layers ends, or 0 if none does.
+func limitChangesIn(f fields) (ms int64) {
+	for _, layer := range limitingLayers(f) {
+		if left := layer.number("override_ms"); left > 0 && (ms == 0 || left < ms) {
+			ms = left
+		}
+	}
+	return ms
+}
+
+// endOfBlocks returns in how many ms the key is no longer blocked, counting from in ms. That is in itself if it is not
+// blocked then, and -1 if only an operator ends the block.
+func endOfBlocks(f fields, in int64) int64 {
+	for _, layer := range layersOf(f) {
+		switch left := layer.number("override_ms"); {
+		case isRaise(layer), left > 0 && left <= in:
+		case !isBlock(layer):
+			return in
+		case left <= 0:
+			return -1
+		default:
+			in = left
+		}
+	}
+	return in
+}

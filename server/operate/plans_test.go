@@ -1,0 +1,186 @@
+package operate
+
+import (
+	"cmp"
+	"context"
+	"fmt"
+	"slices"
+	"strings"
+	"testing"
+
+	"github.com/stint-dev/stint/engine"
+	"github.com/stint-dev/stint/server/resp"
+)
+
+const (
+	tieredQuota = "POLICY SET q calendar-window 1000 month TIER pro 100000 TIER max 5000000"
+	hourMs      = 3_600_000
+)
+
+func actionIDs(k *Key) string {
+	var ids []string
+	for _, a := range k.Actions {
+		ids = append(ids, a.ID)
+	}
+	return strings.Join(ids, " ")
+}
+
+func TestAKeyIsJudgedByItsTier(t *testing.T) {
+	for _, c := range []struct{ commands, key, want string }{
+		{"LIMIT q@pro k 60000", "q:k", `"pro" false: 40000 of 100000, 100,000 a month`},
+		{"LIMIT q k 600", "q:k", `"" false: 400 of 1000, 1,000 a month`},
+		{"LIMIT q@pro k 60000", "q@max:k", `"pro" false: 40000 of 100000, 100,000 a month`},
+		{"PING", "q@max:k", `"max" true: 5000000 of 5000000, 5,000,000 a month`},
+		{"PING", "q:k", `"" true: 1000 of 1000, 1,000 a month`},
+		{"THROTTLE q@pro:k 5 1/m", "q@pro:k", `"" false: 4 of 5, a burst of 5, then 1 a minute`},
+		{"LIMIT q@pro k 60000; OVERRIDE SET q k x10 FOR 1h; GRANT q k 7 ID a", "q:k", `"pro" false: 940007 of 1000007, 1,000,000 a month, plus 7 granted for this month`},
+		{"LIMIT q@pro k 60000; OVERRIDE SET q k 70000 month; OVERRIDE SET q k BLOCK", "q:k", `"" false: 0 of 70000, 70,000 a month`},
+		{"LIMIT q@pro k 60000; POLICY SET q calendar-window 1000 month TIER pro 200000 TIER max 5000000", "q:k", `"pro" true: 140000 of 200000, 200,000 a month`},
+		{"POLICY SET b 10 1/s TIER pro 100 10/s; LIMIT b@pro k 60; OVERRIDE SET b k x2", "b:k", `"pro" false: 140 of 200, a burst of 200, then 20 a second`},
+		{"POLICY SET b 10 1/s TIER pro 100 10/s; OVERRIDE SET b 10.0.0.0/8 x2; LIMIT b@pro 10.0.0.1 60", "b:10.0.0.1", `"pro" false: 140 of 200, a burst of 200, then 20 a second`},
+	} {
+		n := newNode(t).doAll(tieredQuota + "; " + c.commands)
+		k := n.look(c.key)
+		if got := fmt.Sprintf("%q %v: %d of %d, %s", k.Tier, k.TierUnknown, k.Remaining, k.Limit, k.LimitText()); got != c.want {
+			t.Errorf("%s: %s\n got %s\nwant %s", c.commands, c.key, got, c.want)
+		}
+		if said := strings.Contains(fmt.Sprint(k.Warnings), "tier is unknown"); said != k.TierUnknown {
+			t.Errorf("%s: %q", c.commands, k.Warnings)
+		}
+	}
+}
+
+func TestUnblockKeepsTheUsageOfAKeyWithinItsTier(t *testing.T) {
+	for _, edit := range []string{"PING", "POLICY SET q calendar-window 1000 month TIER pro 200000"} {
+		n := newNode(t).doAll(tieredQuota + "; LIMIT q@pro k 60000; " + edit)
+		if forgot, err := Lift(t.Context(), n, "q:k", false); forgot != 0 || err != nil {
+			t.Errorf("after %s it forgot %d, %v", edit, forgot, err)
+		}
+	}
+}
+
+func TestForecastsFollowLayersAndGrants(t *testing.T) {
+	for commands, want := range map[string]string{
+		"OVERRIDE SET p k BLOCK; OVERRIDE SET p k BLOCK FOR 1h":                             "0 [{0 0 now}]",
+		"OVERRIDE SET p k BLOCK; OVERRIDE SET p k OPEN FOR 1h":                              "0 [{0 100 now} {3600000 100 } {3600000 0 blocked again}]",
+		"LIMIT p k 100; OVERRIDE SET p k +500 FOR 1h":                                       "0 [{0 500 now} {3600000 500 override ends}]",
+		"GRANT p k 50 ID a; LIMIT p k 150":                                                  "41400000 [{0 0 now} {41400000 0 } {41400000 100 full again}]",
+		"LIMIT p k 40; OVERRIDE SET p k x2; OVERRIDE SET p k BLOCK FOR 1h":                  "3600000 [{0 0 now} {3600000 0 } {3600000 160 override ends} {41400000 160 } {41400000 200 full again}]",
+		"POLICY SET p calendar-window 5 lifetime TIERS none; LIMIT p k 5":                   "0 [{0 0 now}]",
+		"POLICY SET p calendar-window 0 lifetime TIERS none; GRANT p k 9 ID a; LIMIT p k 5": "0 [{0 4 now}]",
+	} {
+		k := newNode(t).doAll("POLICY SET p calendar-window 100 day TIER pro 1000; " + commands).look("p:k")
+		if got := fmt.Sprint(max(0, k.UntilMs-start), k.Forecast); got != want {
+			t.Errorf("%s:\n got %s\nwant %s", commands, got, want)
+		}
+	}
+}
+
+func TestListingsAndSearchKnowLayersAndGrants(t *testing.T) {
+	n := newNode(t).doAll(tieredQuota + "; LIMIT q@pro acme 100000; OVERRIDE SET q acme +500 NOTE deal; GRANT q new 7 ID a; OVERRIDE SET q thief BLOCK; OVERRIDE SET q thief BLOCK FOR 1h")
+	all, _, err := Exceptions(t.Context(), n, "")
+	n.ok(err)
+	n.has(all, "{q:acme 500 on top of its limit deal 0 []}", fmt.Sprintf("[{BLOCK blocked  %d} {BLOCK blocked  0}]", start+hourMs))
+	for part, want := range map[string]FoundKey{
+		"acme": {Key: "q:acme", Limit: 100500, Remaining: 500}, "q@pro:acme": {Key: "q:acme", Limit: 100500, Remaining: 500},
+		"new": {Key: "q:new", Limit: 1007, Remaining: 1007}, "thief": {Key: "q:thief", Limit: 1000, Remaining: 1000, Refused: true},
+	} {
+		found, err := Search(t.Context(), n, part, "")
+		if err != nil || !slices.Equal(found.Keys, []FoundKey{want}) {
+			t.Errorf("%s: %+v, %v", part, found, err)
+		}
+	}
+}
+
+func TestABalanceIsNeverForgotten(t *testing.T) {
+	n := newNode(t).doAll("POLICY SET p calendar-window 0 lifetime; GRANT p k 50 ID a; LIMIT p k 50; LIMIT p k")
+	for _, key := range []string{"p:k", "p:unused"} {
+		for _, reset := range []bool{false, true} {
+			n.has(fmt.Sprint(Lift(t.Context(), n, key, reset)), "stint grant "+key)
+		}
+	}
+	n.do("OVERRIDE SET p k BLOCK")
+	n.ok(Unblock(t.Context(), n, "p:k"))
+	k := n.look("p:k")
+	if k.Granted != 50 || k.Why != "Its balance is 0. It never renews: a grant raises it." || actionIDs(k) != "grant exempt block" {
+		t.Errorf("%+v", k)
+	}
+	n.has(k.Events[0].Text, "more than the balance")
+}
+
+func TestActionsOnABlockedKeyKeepTheBlock(t *testing.T) {
+	n := newNode(t).doAll(tieredQuota + "; OVERRIDE SET q k 5000 month; OVERRIDE SET q k BLOCK")
+	for _, id := range []string{"raise", "exempt", "end", "end", "end"} {
+		k := n.look("q:k")
+		n.has(k.Actions[slices.IndexFunc(k.Actions, func(a Action) bool { return a.ID == id })], "The block stays", "--keep-block")
+		n.ok(k.Act(t.Context(), n, id))
+		n.has(n.look("q:k").Reason, "blocked")
+	}
+	n.ok(n.look("q:k").Raise(t.Context(), n, "7000", ""))
+	n.has(n.look("q:k").Layers, "[{BLOCK blocked  0} {7000 month 7,000 a month  0}]")
+}
+
+func TestABlockOfAnAddressKeepsTheLimitOfItsCounter(t *testing.T) {
+	n := newRulesNode(t).doAll("OVERRIDE SET @shop shop,remote_address=10.0.0.1 50 1h")
+	n.ok(Except(t.Context(), n, "shop:10.0.0.1", block))
+	n.has(n.request("@shop:shop,remote_address=10.0.0.1", "10.0.0.1"), "blocked")
+	n.ok(Unblock(t.Context(), n, "shop:10.0.0.1"))
+	n.has(n.look("shop:10.0.0.1").Why, "all 50 are left")
+}
+
+func TestAGrantGoesToOneCounter(t *testing.T) {
+	const header, envoy = "api:header:X-Api-Key=ann", "api:shop,api_key=ann"
+	n := newRulesNode(t).doAll("POLICY SET api calendar-window 10 month")
+	grant := func(id string) string { return fmt.Sprint(n.look("api:ann").Grant(t.Context(), n, 5, id)) }
+	n.has(grant("a"), "nothing was changed", header, envoy)
+	n.request(header, "::1")
+	n.has(grant("a"), "Granted 5 to "+header, "got nothing: "+envoy)
+	n.has(grant("a"), "repeat")
+	n.request(envoy, "::1")
+	n.has(grant("a"), "several keys")
+	if got := [...]int64{n.look(header).Granted, n.look(envoy).Granted}; got != [...]int64{5, 0} {
+		t.Errorf("granted: %v", got)
+	}
+	n.has(fmt.Sprint(n.look("api:10.0.0.0/8").Grant(t.Context(), n, 5, "a")), "is a network")
+}
+
+// withoutLayers rejects the new words of OVERRIDE, with the errors of release 0.4 or, if it has one, with its own.
+type withoutLayers struct {
+	*node
+	reply string
+}
+
+func (s withoutLayers) Do(ctx context.Context, commands ...[]string) ([]resp.Reply, error) {
+	c, text := commands[0], ""
+	switch {
+	case c[0] != "OVERRIDE" || len(c) < 5:
+	case c[1] == "DEL" && c[4] != "KEEPDAY" && s.reply == "":
+		text = "ERR wrong number of arguments for 'override|del' command: OVERRIDE DEL policy key [KEEPDAY]"
+	case c[4][0] == 'x':
+		text = "ERR invalid override '" + c[4] + "': want OPEN, BLOCK, DAY, or limit and period as for calendar-window"
+	case c[4][0] == '+':
+		text = "ERR limit must be followed by period"
+	case slices.Contains(c, "KEEPBLOCK"):
+		text = "ERR invalid option 'KEEPBLOCK': want FOR or NOTE"
+	}
+	if text == "" {
+		return s.node.Do(ctx, commands...)
+	}
+	return []resp.Reply{{Kind: '-', Text: cmp.Or(s.reply, text)}}, nil
+}
+
+func TestAServerWithoutLayersGetsNumbers(t *testing.T) {
+	for _, reply := range []string{"", "ERR " + engine.ErrLevel.Error()} {
+		n, ctx := newNode(t).doAll("POLICY SET p calendar-window 100 month"), t.Context()
+		old := withoutLayers{n, reply}
+		n.ok(Except(ctx, old, "p:k", Rule{Words: []string{"x10"}, Note: "deal"}))
+		n.ok(Except(ctx, old, "p:k", Rule{Words: []string{"+5"}, KeepBlock: true}))
+		n.has(n.look("p:k").Layers, "[{1005 month 1,005 a month deal 0}]")
+		n.has(Except(ctx, old, "p:k", Rule{Words: []string{"+5"}, For: "1h"}), "would end with the addition")
+		n.ok(End(ctx, old, "p:k"))
+		n.ok(Except(ctx, old, "p:k", block))
+		n.has(Except(ctx, old, "p:k", Rule{Words: []string{"open"}, KeepBlock: true}), "unblock it first")
+		n.ok(Unblock(ctx, old, "p:k"))
+		n.has(n.look("p:k").Why, "all 100 are left")
+	}
+}

@@ -1,0 +1,177 @@
+package operate
+
+import (
+	"cmp"
+	"context"
+	"slices"
+	"strconv"
+	"strings"
+
+	"github.com/stint-dev/stint/engine/policy"
+	"github.com/stint-dev/stint/server/resp"
+)
+
+// tier is a tier of a policy. The one without a name is the policy's own limit.
+type tier struct{ name, first, second string }
+
+// tiersOf reads the tiers out of the reply of POLICY GET, after the policy's own limit. It returns nil if there are none.
+func tiersOf(described fields) []tier {
+	own := specOf(described.text("algorithm"), described)
+	words := append([]string{own.algorithm, own.first, own.second}, strings.Fields(described.text("tiers"))...)
+	p, invalid := policy.Parse([]byte(described.text("name")), bytesOf(words))
+	if invalid != nil || !p.HasTiers() {
+		return nil
+	}
+	all := []tier{{"", own.first, own.second}}
+	for _, t := range p.Tiers.All() {
+		l := p.LimitOf(t)
+		all = append(all, tier{t.Name, strconv.FormatInt(l.A, 10), policy.Pace(p.Kind, l)})
+	}
+	return all
+}
+
+// resolveTier is resolve for a key that is typed as a check names it: quota@pro:acme is counted at quota:acme. found is
+// false if there is no such policy, or if the typed key is in use, since q@example.com:login is a legal key.
+func resolveTier(ctx context.Context, s Server, typed string) (t target, found bool, err error) {
+	word, caller, _ := strings.Cut(typed, ":")
+	name, tier, found := policy.CutTier([]byte(word))
+	if !found {
+		return t, false, nil
+	}
+	used, err := inUse(ctx, s, typed)
+	if used || (err != nil && err != Error(errForeignKey)) { // no ACL pattern contains a tier
+		return t, false, err
+	}
+	t, err = resolve(ctx, s, string(name)+":"+caller)
+	t.typedTier = string(tier)
+	return t, t.name == string(name), err
+}
+
+// verdict is how a request at a counter would be decided under the tier of its last check.
+type verdict struct {
+	resp.Reply        // of LIMIT
+	tier       tier   // zero without tiers
+	assumed    bool   // the counter does not tell the tier
+	deniedBy   []tier // those of the possible tiers that would deny it
+}
+
+func (v *verdict) reason() string { return at(v.Reply, 5).Text }
+
+// spent reports whether the limit itself denies the request.
+func (v *verdict) spent() bool { return v.reason() == "quota" || v.reason() == "reduced" }
+
+// possibleTiers returns the tiers under which a counter may be checked next. assumed is true unless that is certain.
+func (t *target) possibleTiers(inspected fields) (possible []tier, assumed bool) {
+	if t.tiers == nil {
+		return []tier{{}}, false
+	}
+	if slices.ContainsFunc(limitingLayers(inspected), isWholeLimit) {
+		return t.tiers[:1], false // the tier does not matter
+	}
+	last, told := inspected["tier"]
+	known := told && (last.Text != "" || inspected.text("limit") != "") // without a counter, the server says "" too
+	name := t.typedTier
+	if known {
+		name = last.Text
+	}
+	i := slices.IndexFunc(t.tiers, func(in tier) bool { return in.name == name })
+	if i >= 0 && (known || name != "") {
+		return t.tiers[i : i+1], !known
+	}
+	return t.tiers, true
+}
+
+// peekAll decides a request at each of the counters, whose states are replies of INSPECT, and returns the server's
+// time after that. If the tier of one is unknown, it takes the lowest that has the limit of the last check, or else the
+// highest. So no paying customer is judged by the free plan.
+func (t *target) peekAll(ctx context.Context, s Server, keys []string, states []fields) (all []verdict, nowMs int64, err error) {
+	var commands [][]string
+	for i, key := range keys {
+		possible, _ := t.possibleTiers(states[i])
+		for _, in := range possible {
+			commands = append(commands, t.peek(key, in.name))
+		}
+	}
+	replies, err := ask(ctx, s, append(commands, []string{"TIME"})...)
+	if err != nil {
+		return nil, 0, err
+	}
+	for _, state := range states {
+		possible, assumed := t.possibleTiers(state)
+		var options []verdict
+		var deniedBy []tier
+		for i, in := range possible {
+			options = append(options, verdict{Reply: replies[i], tier: in, assumed: assumed})
+			if options[i].spent() {
+				deniedBy = append(deniedBy, in)
+			}
+		}
+		replies = replies[len(possible):]
+		limitOf := func(v verdict) int64 { return integer(at(v.Reply, 1)) }
+		slices.SortStableFunc(options, func(a, b verdict) int { return cmp.Compare(limitOf(a), limitOf(b)) })
+		last := scaled(spec{}.withNumbers(state.text("applies")).limit(), t.policyScale)
+		i := slices.IndexFunc(options, func(v verdict) bool { return limitOf(v) >= last })
+		if i < 0 {
+			i = len(options) - 1
+		}
+		options[i].deniedBy = deniedBy
+		all = append(all, options[i])
+	}
+	return all, moment(replies[0]), nil
+}
+
+// readLimit finds the limit that the key has beneath any block: with its tier, raises and grants.
+func (k *look) readLimit() {
+	inspected, v := k.override, &k.verdict
+	k.Tier, k.TierUnknown, k.Granted = v.tier.name, v.assumed, inspected.number("granted")
+	k.spec = k.own.billedBy(inspected)
+	if k.tiers != nil {
+		k.spec.first, k.spec.second = v.tier.first, v.tier.second
+	}
+	standing, temporary := int64(1), int64(1) // factors
+	for _, layer := range limitingLayers(inspected) {
+		switch sign, n := parseRaise(layer.text("override")); {
+		case sign == 0:
+			k.spec = k.own.overriddenBy(layer)
+		case sign == 'x' && isTimed(layer):
+			temporary = max(temporary, n)
+		case sign == 'x':
+			standing = n
+		}
+	}
+	switch applies := inspected.text("applies"); {
+	case applies != "" && !v.assumed && !k.byAddress:
+		k.spec = k.spec.withNumbers(applies)
+	case applies != "" || k.tiers != nil: // INSPECT knows neither an assumed tier nor the caller's address, but LIMIT does
+		k.spec = k.spec.raised(standing).raised(temporary)
+		if admitted := integer(at(v.Reply, 1)); admitted > 0 && admitted != scaled(k.spec.limit(), k.policyScale) {
+			k.spec.first = strconv.FormatInt(admitted*100/cmp.Or(k.policyScale, 100), 10)
+		}
+	}
+}
+
+// warnOfUnknownTier says what the figures assume, and under which tiers the key is denied if that differs.
+func (k *look) warnOfUnknownTier() {
+	if !k.TierUnknown || k.wide() {
+		return
+	}
+	name := func(t tier) string {
+		if t.name == "" {
+			return "the policy's own limit"
+		}
+		return "tier " + t.name
+	}
+	why := "it has no counter now"
+	if k.Type != "" {
+		why = "no tier has the limit of its last check, " + k.own.withNumbers(k.override.text("applies")).text()
+	}
+	text := "Its tier is unknown, because " + why + ". These figures assume " + name(k.verdict.tier) + "."
+	if denying := k.verdict.deniedBy; len(denying) > 0 && len(denying) < len(k.tiers) && k.typedTier == "" {
+		var names []string
+		for _, t := range denying {
+			names = append(names, name(t))
+		}
+		text += " It is denied only under " + list(names) + "."
+	}
+	k.warn("%s", text)
+}
