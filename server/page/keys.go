@@ -5,7 +5,9 @@ import (
 	"context"
 	"encoding/json"
 	"errors"
+	"fmt"
 	"net/http"
+	"slices"
 	"strconv"
 	"strings"
 
@@ -43,14 +45,14 @@ func (p *Page) serveKeys(w http.ResponseWriter, r *http.Request, who visitor) {
 			return
 		}
 	case r.Method == http.MethodPost:
-		v, err = p.act(w, r, server)
+		v, err = p.act(w, r, server, who)
 	default:
 		var k *operate.Key
 		if k, err = operate.Look(r.Context(), server, query.Get("key")); err == nil {
 			p.locate(k)
 			nameDatabase(k, server.DB)
 			p.lookInOtherDatabases(r.Context(), k, server, who)
-			v = shownKey{k, !p.mayChange(who, k.Key)}
+			v = p.showKey(k, who)
 		}
 	}
 	if refused := operate.Error(""); errors.As(err, &refused) && strings.HasPrefix(string(refused), "NOPERM") {
@@ -77,7 +79,8 @@ func (p *Page) serveKeys(w http.ResponseWriter, r *http.Request, who visitor) {
 // shownKey is a key, and whether the visitor may only look at it.
 type shownKey struct {
 	*operate.Key
-	ReadOnly bool `json:"read_only,omitempty"`
+	ReadOnly bool   `json:"read_only,omitempty"`
+	Said     string `json:"said,omitempty"` // what a grant has done
 }
 
 // lookInOtherDatabases skips a visitor who lacks the commands for it, because the page asks every second and would fill
@@ -88,21 +91,31 @@ func (p *Page) lookInOtherDatabases(ctx context.Context, k *operate.Key, server 
 	}
 }
 
-// mayChange reports whether the buttons of a key can be of use to the visitor.
-func (p *Page) mayChange(who visitor, key string) bool {
-	runs := func(name string) bool { return who.Runs(p.node.Commands.Named([]byte(name))) }
-	return who.MayWrite([]byte(key)) && (runs("del") || runs("override|set"))
+// showKey leaves out the actions that cannot be of use to the visitor.
+func (p *Page) showKey(k *operate.Key, who visitor) *shownKey {
+	runs := func(name string) bool {
+		return who.MayWrite([]byte(k.Key)) && who.Runs(p.node.Commands.Named([]byte(name)))
+	}
+	grants, changes := runs("grant"), runs("del") || runs("override|set")
+	k.Actions = slices.DeleteFunc(k.Actions, func(a operate.Action) bool {
+		if a.ID == "grant" {
+			return !grants
+		}
+		return grants && !changes
+	})
+	return &shownKey{Key: k, ReadOnly: !changes && (!grants || len(k.Actions) == 0)}
 }
 
 // errChanged keeps one operator from ending the block of another without knowing of it.
 var errChanged = errors.New("somebody else has changed this key meanwhile: look at it again")
 
 // act changes a key and shows it as it is afterwards.
-func (p *Page) act(w http.ResponseWriter, r *http.Request, server operate.Node) (*operate.Key, error) {
+func (p *Page) act(w http.ResponseWriter, r *http.Request, server operate.Node, who visitor) (*shownKey, error) {
 	var change struct {
 		Key, Action string
 		Limit, For  string  // of a raise; without Limit, the one that the action describes
-		Exception   *string // that whoever presses the button sees, empty if the key has none
+		Units, ID   string  // of a grant. Units are text, as they were typed
+		Exception   *string // the texts of the layers that whoever presses the button sees, one a line
 	}
 	if err := json.NewDecoder(http.MaxBytesReader(w, r.Body, maxBody)).Decode(&change); err != nil {
 		return nil, errors.New(`the body must be {"key": …, "action": …}`)
@@ -111,23 +124,25 @@ func (p *Page) act(w http.ResponseWriter, r *http.Request, server operate.Node) 
 	if change.Limit != "" {
 		attrs = append(attrs, "limit", change.Limit, "for", change.For)
 	}
+	if change.Action == "grant" {
+		attrs = append(attrs, "units", change.Units, "id", change.ID)
+	}
 	if via := r.Header.Get("X-Forwarded-For"); via != "" {
 		attrs = append(attrs, "forwarded_for", via) // as the proxy says, or whoever wrote it
 	}
 	ctx := context.WithoutCancel(r.Context()) // a change has several steps
 	k, err := operate.Look(ctx, server, change.Key)
-	if err == nil {
-		now := ""
-		if k.Exception != nil {
-			now = k.Exception.Text
-		}
-		if change.Exception != nil && *change.Exception != now {
-			err = errChanged
-		} else if change.Action == "raise" && change.Limit+change.For != "" {
-			err = k.Raise(ctx, server, change.Limit, change.For)
-		} else {
-			err = k.Act(ctx, server, change.Action)
-		}
+	said := ""
+	switch {
+	case err != nil:
+	case change.Action == "grant": // it changes no override, and a retry must get through
+		said, err = grant(ctx, server, k, change.Units, change.ID)
+	case change.Exception != nil && *change.Exception != joinLayers(k):
+		err = errChanged
+	case change.Action == "raise" && change.Limit+change.For != "":
+		err = k.Raise(ctx, server, change.Limit, change.For)
+	default:
+		err = k.Act(ctx, server, change.Action)
 	}
 	if err != nil {
 		p.log.Warn("a change on the operator's page has failed", append(attrs, "error", err)...)
@@ -136,12 +151,35 @@ func (p *Page) act(w http.ResponseWriter, r *http.Request, server operate.Node) 
 	p.log.Info("a key was changed on the operator's page", attrs...)
 	p.top.outdate()
 	forgot := k.Forgot
-	if k, err = operate.Look(ctx, server, change.Key); err == nil {
-		k.SayForgotten(forgot)
-		p.locate(k)
-		nameDatabase(k, server.DB)
+	k, err = operate.Look(ctx, server, change.Key)
+	if err != nil {
+		return nil, err
 	}
-	return k, err
+	k.SayForgotten(forgot)
+	p.locate(k)
+	nameDatabase(k, server.DB)
+	shown := p.showKey(k, who)
+	shown.Said = said
+	return shown, nil
+}
+
+// joinLayers returns the texts of a key's overrides, one a line.
+func joinLayers(k *operate.Key) string {
+	var texts []string
+	for _, l := range k.Layers {
+		texts = append(texts, l.Text)
+	}
+	return strings.Join(texts, "\n")
+}
+
+// grant carries out the form of a grant, and says what has happened.
+func grant(ctx context.Context, server operate.Node, k *operate.Key, amount, id string) (said string, err error) {
+	units, err := strconv.ParseInt(amount, 10, 64)
+	if err != nil {
+		return "", fmt.Errorf("%.40q is no amount: want a whole number like 5000, or -5000 to take grants back", amount)
+	}
+	said, _, err = k.Grant(ctx, server, units, id)
+	return said, err
 }
 
 // nameDatabase makes the shell commands of a key's actions act on the database in which it was found.

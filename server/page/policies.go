@@ -32,11 +32,21 @@ type shownPolicy struct {
 	Source    string `json:"source"`            // file:line, or POLICY SET
 	Warning   string `json:"warning,omitempty"` // why the limit may not do what was meant
 
+	Tiers []shownTier `json:"tiers,omitempty"`
+
 	Allowed   []int64 `json:"allowed"`
 	Refused   []int64 `json:"refused"`  // under shadow: what would have been
 	Shadowed  []int64 `json:"shadowed"` // those of Refused that passed in shadow mode, which a single check can ask for too
 	NearLimit int64   `json:"near_limit"`
 	Bans      int64   `json:"bans"`
+}
+
+// shownTier is a tier, whose fields take the place of its policy's.
+type shownTier struct {
+	Name     string `json:"name"`
+	Limit    int64  `json:"limit"`
+	Rate     int64  `json:"rate,omitempty"`
+	PeriodMs int64  `json:"period_ms"`
 }
 
 // mostPolicies is how many one answer has at most.
@@ -110,6 +120,17 @@ func (p *Page) shown(of *engine.Policy) shownPolicy {
 	}
 	if of.Kind == limit.KindBucket || of.Kind == limit.KindLeak {
 		s.Rate = of.Limit.B
+	}
+	for _, t := range of.Tiers.All() {
+		l := of.LimitOf(t)
+		tier := shownTier{Name: t.Name, Limit: l.A, PeriodMs: l.C / int64(time.Millisecond)}
+		if s.Rate > 0 {
+			tier.Rate = l.B
+		}
+		s.Tiers = append(s.Tiers, tier)
+	}
+	if of.IsLifetime() {
+		s.PeriodMs = 0
 	}
 	if of.File {
 		s.Source = "the policies file"
