@@ -436,6 +436,7 @@ type Stats struct {
 	Persistent [Databases]int64 // those of Keys without a TTL
 
 	Histories int64 // keys with a history of their usage, which outlives them
+	Granted   int64 // keys with grants, or with the IDs of past ones
 	Receipts  ReceiptStats
 }
 
@@ -474,6 +475,8 @@ func (ks *Keyspace) Stats(now int64) Stats {
 				s.Changed += int64(t.Dirty())
 				if isLedgers(db) {
 					s.Histories += int64(t.CountLive(now))
+				} else if db >= codec.Grants {
+					s.Granted += int64(t.CountLive(now))
 				}
 			} else if t != nil && keys {
 				if live := int64(t.CountLive(now)); db == codec.Overrides {

@@ -114,6 +114,9 @@ func (r *StateReader) describe(w *bufio.Writer, o InspectOptions) error {
 	if stats.Histories > 0 {
 		line("usage histories", "%d", stats.Histories)
 	}
+	if stats.Granted > 0 {
+		line("keys with grants", "%d", stats.Granted)
+	}
 	for db := range uint8(engine.Databases) {
 		tx.Select(db)
 		counts := map[string]int{}
@@ -149,7 +152,7 @@ func (r *StateReader) describe(w *bufio.Writer, o InspectOptions) error {
 	for _, p := range policies {
 		fmt.Fprintf(w, "policy %s %s\n", p.Name, strings.Join(p.Words(), " "))
 		for _, key := range overrides[p.Name] {
-			if o, ok := tx.Override(p, key); ok {
+			for _, o := range engine.LayersOf(tx, p, key).List() {
 				fmt.Fprintf(w, "override %s %q %s%s\n", p.Name, key[len(p.Name)+1:], strings.Join(o.Words(&p.Policy), " "), describeEnd(&o))
 			}
 		}

@@ -25,6 +25,7 @@ type BackupInfo struct {
 	LoanKeys    int // token buckets with loans, which may have expired
 
 	Receipts, Histories int // of request IDs and of usage; they are no part of Keys
+	Granted             int // keys with grants, or with the IDs of past ones
 
 	Attachments *policy.Attachments // of the policies, with the server's revisions; nil for one shard in a Set
 
@@ -59,6 +60,8 @@ func (info *BackupInfo) count(c *engine.Change) (isKey bool) {
 		info.Receipts++
 	case c.Value.Kind == limit.KindLedger:
 		info.Histories++
+	case c.Value.Kind == limit.KindGrants:
+		info.Granted++
 	}
 	return !engine.IsAccount(c.DB)
 }

@@ -229,6 +229,7 @@ func checkSet(r *bufio.Reader) (m manifest, c *census, all BackupInfo, err error
 		})
 		all.Keys, all.Bytes, all.LoanKeys = all.Keys+info.Keys, all.Bytes+info.Bytes, all.LoanKeys+info.LoanKeys
 		all.Receipts, all.Histories = all.Receipts+info.Receipts, all.Histories+info.Histories
+		all.Granted += info.Granted
 		all.Set.Shards = append(all.Set.Shards, info)
 		return err
 	})

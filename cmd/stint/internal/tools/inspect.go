@@ -96,6 +96,9 @@ func describeClusterBackup(path string, info *cluster.BackupInfo) string {
 	if info.Histories > 0 {
 		line("usage histories", info.Histories)
 	}
+	if info.Granted > 0 {
+		line("keys with grants", info.Granted)
+	}
 	line("bytes of keys", info.Bytes)
 	if info.Set == nil && info.Shard == 0 {
 		line("last entry", info.Index)
