@@ -86,7 +86,8 @@ func (e *Envoy) index() {
 		}
 		e.domains[domain].eachLimit(nil, func(path []*descriptor) {
 			l, spec := limitPath{text, slices.Clone(path)}, path[len(path)-1].limit.Policy
-			e.counted[string(spec)] = append(e.counted[string(spec)], l)
+			counter := withoutTier(string(spec))
+			e.counted[counter] = append(e.counted[counter], l)
 			if policy.IsInline(spec) {
 				e.counted[name] = append(e.counted[name], l)
 			}
@@ -166,7 +167,7 @@ func (c *Catalog) Keys(name, caller []byte) (keys []string) {
 		if entries := entriesFor(path, caller, from.IsSingleIP()); entries != nil && isAddress == from.IsSingleIP() {
 			add(rulekey.Descriptor(domain, entries))
 			for i, e := range entries {
-				if string(e.Value) != path[i].value {
+				if string(e.Value) != path[i].keyValue() {
 					entries[i].Value = rulekey.Respell(string(e.Key), string(e.Value))
 				}
 			}
@@ -199,7 +200,7 @@ func (c *Catalog) Forms(name []byte) (forms []string) {
 	s.eachDescriptor(name, func(domain []byte, path []*descriptor) {
 		entries := make([]EnvoyEntry, len(path))
 		for i, d := range path {
-			entries[i] = EnvoyEntry{[]byte(d.key), []byte(cmp.Or(d.value, "*"))}
+			entries[i] = EnvoyEntry{[]byte(d.key), []byte(cmp.Or(d.keyValue(), "*"))}
 		}
 		forms = append(forms, string(rulekey.Descriptor(domain, entries)))
 	})
@@ -238,11 +239,11 @@ func (r *Request) keyForms() [][]Part {
 func entriesFor(path []*descriptor, caller []byte, isAddress bool) (entries []EnvoyEntry) {
 	uses := 0
 	for _, d := range path {
-		value := []byte(d.value)
+		value := []byte(d.keyValue())
 		switch open := d.value == "" || (d.parts != nil && !d.shared); {
 		case open && (isAddress != rulekey.NamesAddress(d.key) || (d.parts != nil && !matches(d.parts, caller))):
 			return nil
-		case open, d.value == string(caller):
+		case open, d.keyValue() == string(caller):
 			value = caller
 			uses++
 		}

@@ -11,7 +11,6 @@ import (
 	"go.yaml.in/yaml/v3"
 
 	"github.com/stint-dev/stint/engine/limit"
-	"github.com/stint-dev/stint/engine/policy"
 	"github.com/stint-dev/stint/server/internal/input"
 	"github.com/stint-dev/stint/server/internal/memlimit"
 	"github.com/stint-dev/stint/server/internal/revision"
@@ -29,7 +28,7 @@ import (
 //	  - key: user
 //	    policy: gold
 //
-// A descriptor may have a policy of POLICY SET in place of rate_limit, and with it replaces and force.
+// A descriptor may have a policy or one of its tiers in place of rate_limit, and with it replaces and force.
 type Envoy struct {
 	domains map[string]*descriptors
 	typical map[string][]byte // the inline limit that stands for each domain, by a name like @shop
@@ -40,7 +39,7 @@ type Envoy struct {
 // EnvoyLimit is the limit of a descriptor.
 type EnvoyLimit struct {
 	Title     string // for callers; the name of the policy if it has one
-	Policy    []byte // a name, or a limit spelled out as in LIMIT
+	Policy    []byte // a name, perhaps with a tier, or a limit spelled out as in LIMIT
 	Unlimited bool   // there is no Policy
 	Blocked   bool   // nothing may pass; Policy allows 1, because no limit can be 0
 
@@ -69,7 +68,7 @@ type descriptor struct {
 	entry
 	origin *Origin
 	parts  []string // of value, between its stars; nil: it has no stars
-	shared bool     // all matching values share one limit
+	shared bool     // all matching values share one limit; without stars, all that choose a tier do
 	limit  *EnvoyLimit
 	below  *descriptors
 
@@ -96,7 +95,7 @@ func (e *Envoy) Find(domain []byte, entries []EnvoyEntry) *EnvoyLimit {
 			return nil
 		}
 		if d.shared {
-			entries[i].Value = []byte(d.value)
+			entries[i].Value = []byte(d.keyValue())
 		}
 		if i == len(entries)-1 {
 			return d.limit
@@ -104,6 +103,25 @@ func (e *Envoy) Find(domain []byte, entries []EnvoyEntry) *EnvoyLimit {
 		at = d.below
 	}
 	return nil
+}
+
+// keyValue returns what stored keys have for the value of d, if the file says that. A plan that only chooses a tier
+// is no part of them, so that a customer keeps the counter under another plan.
+func (d *descriptor) keyValue() string {
+	if d.shared && d.parts == nil {
+		return "*"
+	}
+	return d.value
+}
+
+// choosesTiers reports whether d has a value, and all limits at and below it name a tier.
+func (d *descriptor) choosesTiers() bool {
+	limits, tiers := 0, 0
+	(&descriptors{all: []*descriptor{d}}).eachLimit(nil, func(path []*descriptor) {
+		limits++
+		tiers += len(path[len(path)-1].origin.tiers)
+	})
+	return d.value != "" && limits > 0 && tiers == limits
 }
 
 func (list *descriptors) add(d *descriptor) {
@@ -352,11 +370,10 @@ func (f *envoyFile) descriptor(n *yaml.Node, parent string) *descriptor {
 		case "policy":
 			named = p.key
 			if f.single(p) {
-				l.Name, d.origin.policies = p.value.Value, []string{p.value.Value}
-				l.Policy, l.Title = []byte(l.Name), l.Name
-				if err := policy.CheckName(l.Policy); err != nil {
-					f.fail(p.value, "%v", err)
-				}
+				f.checkReference(p.value)
+				d.origin.refer(p.value.Value)
+				l.Policy, l.Name = []byte(p.value.Value), withoutTier(p.value.Value)
+				l.Title = l.Name
 			}
 		case "force":
 			apart, l.Force = p.key, f.yes(p)
@@ -391,19 +408,19 @@ func (f *envoyFile) descriptor(n *yaml.Node, parent string) *descriptor {
 	} else if parts := strings.Split(d.value, "*"); len(parts) > 1 {
 		d.parts = parts
 	}
+	if limited != nil || named != nil {
+		d.limit = l
+	}
 	switch {
 	case limited != nil && named != nil:
 		f.fail(named, "the descriptor has a rate_limit too: want one of them")
 	case apart != nil && named == nil:
 		f.fail(apart, "%s needs a policy beside it", apart.Value)
-	case d.shared && d.parts == nil:
-		f.fail(n, "share_threshold needs a value with a *, like \"value: /files/*\"")
+	case d.shared && d.parts == nil && !d.choosesTiers():
+		f.fail(n, "share_threshold needs a value with a *, like \"value: /files/*\", or a value whose limits all name a tier")
 	}
 	if slices.Contains(l.Replaces, l.Name) {
 		f.fail(n, "the descriptor replaces itself: give its limit another name than %s", quote(l.Name))
-	}
-	if limited != nil || named != nil {
-		d.limit = l
 	}
 	return d
 }

@@ -32,7 +32,7 @@ func TestEnvoyErrors(t *testing.T) {
 		{shop + "- key: a\n  kind: b", "f:4:3: unknown key 'kind': want " + wantDescriptor},
 		{shop + "- key: a\n- key: a\n  value: b\n- key: a", "f:6:3: there is a descriptor with the same key and value on line 3"},
 		{shop + "- key: a\n  shadow_mode: maybe", "f:4:16: invalid shadow_mode 'maybe': want true or false"},
-		{shop + "- key: a\n  value: b\n  share_threshold: true", "f:3:3: share_threshold needs a value with a *, like \"value: /files/*\""},
+		{shop + "- key: a\n  value: b\n  share_threshold: true", "f:3:3: share_threshold needs a value with a *, like \"value: /files/*\", or a value whose limits all name a tier"},
 
 		{shop + "- key: a\n  rate_limit: 5", "f:4:15: want unit and requests_per_unit, or \"unlimited: true\""},
 		{shop + "- key: a\n  rate_limit: {requests_per_unit: 1}", "f:4:15: rate_limit has no unit: want second, minute, hour, day, week, month or year"},
@@ -87,6 +87,7 @@ func TestEnvoyFolder(t *testing.T) {
 func FuzzEnvoy(f *testing.F) {
 	f.Add("domain: shop\ndescriptors:\n- key: a\n  value: b*\n  share_threshold: true\n  rate_limit: {unit: day, requests_per_unit: 0, replaces: [{name: c}]}\n", "b")
 	f.Add("domain: d\ndescriptors:\n- {key: a, value: '*x*y*', descriptors: [{key: a, policy: p, force: true}]}", "xy")
+	f.Add("domain: d\ndescriptors: [{key: a, policy: p@pro, replaces: [{name: q}]}]", "")
 	f.Add("domain: d\nmetadata: &m {a: &l {unit: day}}\ndescriptors: &d\n- &a {key: a*, rate_limit: *l}\n- {<<: [*a], key: !!str b, rate_limit: {name: ~}}\n---\n", "")
 	f.Fuzz(func(t *testing.T, text, value string) {
 		e, err := parseEnvoy(text)

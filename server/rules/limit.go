@@ -23,6 +23,10 @@ func (f *file) inlineLimit(n *yaml.Node) string {
 		f.fail(n, "%v", err)
 		return ""
 	}
+	if p.IsLifetime() || p.HasTiers() {
+		f.fail(n, "a rule's limit cannot be a lifetime quota or have tiers: define a policy, and write \"policy: NAME\"")
+		return ""
+	}
 	canonical := p.Words()
 	if len(canonical) > 3 {
 		f.fail(n, "a rule's limit takes no option such as %s: use the rule's own keys, or a policy", canonical[3])

@@ -18,12 +18,28 @@ type Origin struct {
 	Match string // what it matches, like "POST /login" or "shop,plan=gold,user"
 
 	column   int
-	policies []string                     // those that it names
+	policies []string                     // those that it names, without their tiers
+	tiers    []string                     // those that it names, like quota@pro
 	matches  atomic.Pointer[atomic.Int64] // nil: the file is not Live
 }
 
 // Policies returns the names of the policies that the rule refers to.
 func (o *Origin) Policies() []string { return slices.Clone(o.policies) }
+
+// refer records the policies and tiers that the rule names, as it has them.
+func (o *Origin) refer(words ...string) {
+	o.policies, o.tiers = nil, nil
+	for _, word := range words {
+		name := withoutTier(word)
+		o.policies = append(o.policies, name)
+		if name != word {
+			o.tiers = append(o.tiers, word)
+		}
+	}
+	slices.Sort(o.policies)
+	slices.Sort(o.tiers)
+	o.policies, o.tiers = slices.Compact(o.policies), slices.Compact(o.tiers)
+}
 
 // maxLabel is the longest Name and Match, in bytes.
 const maxLabel = 256

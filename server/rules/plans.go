@@ -7,11 +7,9 @@ import (
 	"strings"
 
 	"go.yaml.in/yaml/v3"
-
-	"github.com/stint-dev/stint/engine/policy"
 )
 
-// plans choose the policy of a rule by a header that the gateway sets.
+// plans choose the policy or the tier of a rule by a header that the gateway sets.
 type plans struct {
 	header   string
 	policies map[string]string // by the header's value
@@ -31,24 +29,23 @@ func (r *Request) PolicyFor(header http.Header) (spec, name string) {
 		}
 	}
 	if r.plans.unnamed {
-		return spec, spec
+		return spec, withoutTier(spec)
 	}
 	return spec, r.Name
 }
 
-// policies returns the names of the policies of a rule without an inline limit, sorted.
+// policies returns the policies of a rule without an inline limit, with their tiers.
 func (r *Request) policies() []string {
 	all := []string{r.Policy}
 	if r.plans != nil {
 		all = slices.AppendSeq(all, maps.Values(r.plans.policies))
 	}
-	slices.Sort(all)
-	return slices.Compact(all)
+	return all
 }
 
-// plans reads {header: X-Plan, map: {pro: api-pro}, default: api}.
+// plans reads {header: X-Plan, map: {pro: api@pro}, default: api}.
 func (f *requestsFile) plans(r *Request, n *yaml.Node) {
-	const example = `"{header: X-Plan, map: {pro: api-pro}, default: api}"`
+	const example = `"{header: X-Plan, map: {pro: api@pro}, default: api}"`
 	r.plans = &plans{policies: map[string]string{}}
 	before := len(f.errs)
 	for _, p := range f.pairs(n, example) {
@@ -63,7 +60,7 @@ func (f *requestsFile) plans(r *Request, n *yaml.Node) {
 			}
 			f.checkName(p.value, Part{"header", p.value.Value})
 		case "map":
-			for _, plan := range f.pairs(p.value, `the header's values with their policies, like "{pro: api-pro}"`) {
+			for _, plan := range f.pairs(p.value, `the header's values with their policies, like "{pro: api@pro}"`) {
 				f.checkHeaderValue(plan.key)
 				if strings.ContainsAny(plan.key.Value, "*|") || strings.HasPrefix(plan.key.Value, "^") {
 					f.warn(plan.key, "%s is compared literally: write each value, and default for all others", quote(plan.key.Value))
@@ -85,13 +82,11 @@ func (f *requestsFile) plans(r *Request, n *yaml.Node) {
 	}
 }
 
-// policyName reads the name of a policy.
+// policyName reads the name of a policy, which may have a tier.
 func (f *requestsFile) policyName(p pair) string {
 	if !f.single(p) {
 		return ""
 	}
-	if err := policy.CheckName([]byte(p.value.Value)); err != nil {
-		f.fail(p.value, "%v", err)
-	}
+	f.checkReference(p.value)
 	return p.value.Value
 }

@@ -1,25 +1,79 @@
 package rules
 
 import (
+	"regexp"
 	"slices"
+	"strings"
+
+	"go.yaml.in/yaml/v3"
 
 	"github.com/stint-dev/stint/engine/limit"
 	"github.com/stint-dev/stint/engine/policy"
 )
 
-// PolicyWarnings returns a warning for each rule in use whose policy cannot limit it. find returns a policy, or nil.
+// withoutTier returns the name of the policy in a word like quota@pro, and any other word as it is.
+func withoutTier(word string) string {
+	name, _, _ := policy.CutTier([]byte(word))
+	return word[:len(name)]
+}
+
+var tierName = regexp.MustCompile(`^[A-Za-z0-9_.-]+$`)
+
+// checkReference checks how a rule names a policy or a tier, but cannot know whether they exist.
+func (f *file) checkReference(n *yaml.Node) {
+	name, tier, hasTier := policy.CutTier([]byte(n.Value))
+	if err := policy.CheckName(name); err != nil {
+		f.fail(n, "%v", err)
+	} else if hasTier && (len(tier) > policy.MaxName || !tierName.Match(tier)) {
+		f.fail(n, "invalid tier name %s: want 1 to %d letters, digits, '_', '.' or '-', like %s@pro", policy.Quote(tier), policy.MaxName, name)
+	}
+}
+
+// NamesTiers reports whether a rule names a tier, which releases before policy.PlansLevel cannot read.
+func (p *Parsed) NamesTiers() bool {
+	return slices.ContainsFunc(p.file.origins, func(o *Origin) bool { return len(o.tiers) > 0 })
+}
+
+// PolicyWarnings returns a warning for each rule in use whose policy cannot limit it, or lacks its tier. find returns
+// a policy, nil if there is none, or one without a name if it cannot tell.
 func (l *Live[T]) PolicyWarnings(find func(name string) *policy.Policy) (all []Warning) {
-	return l.fileInUse().policyWarnings(find, noSuchPolicy)
+	return l.fileInUse().referenceWarnings(find, noSuchPolicy)
 }
 
 // PolicyWarnings is that of Live.
 func (p *Parsed) PolicyWarnings(find func(name string) *policy.Policy) []Warning {
-	return p.file.policyWarnings(find, noSuchPolicy)
+	return p.file.referenceWarnings(find, noSuchPolicy)
 }
 
-// ExplainedPolicyWarnings is PolicyWarnings for a caller that knows why a policy is missing. explain returns the text.
+// ExplainedPolicyWarnings returns the PolicyWarnings of rules that cannot be enforced, for a caller that knows why a
+// policy is missing. explain returns the text.
 func (p *Parsed) ExplainedPolicyWarnings(find func(name string) *policy.Policy, explain func(name string) string) []Warning {
 	return p.file.policyWarnings(find, explain)
+}
+
+// TierWarnings returns the PolicyWarnings of rules that are enforced, but not with the tier that they name.
+func (p *Parsed) TierWarnings(find func(name string) *policy.Policy) []Warning {
+	return p.file.tierWarnings(find)
+}
+
+func (f *file) referenceWarnings(find func(name string) *policy.Policy, explain func(name string) string) []Warning {
+	return append(f.policyWarnings(find, explain), f.tierWarnings(find)...)
+}
+
+func (f *file) tierWarnings(find func(name string) *policy.Policy) (all []Warning) {
+	for _, o := range f.origins {
+		for _, word := range o.tiers {
+			name, tier, _ := strings.Cut(word, "@")
+			p := find(name)
+			if p == nil || p.Name == "" {
+				continue
+			}
+			if !slices.ContainsFunc(p.Tiers.All(), func(t policy.Tier) bool { return t.Name == tier }) {
+				all = append(all, o.warning("the policy %s has no tier %s, so these requests get its own limit: add the tier, or correct the rule", quote(name), quote(tier)))
+			}
+		}
+	}
+	return all
 }
 
 func noSuchPolicy(name string) string {
@@ -62,7 +116,7 @@ func (l *Live[T]) LogWarningsAgainst(set *policy.Set) {
 }
 
 func (l *Live[T]) logPolicyWarnings(find func(name string) *policy.Policy, explain func(name string) string) {
-	now := loggedWarnings{l.rulesInUse().parsed, l.fileInUse().policyWarnings(find, explain)}
+	now := loggedWarnings{l.rulesInUse().parsed, l.fileInUse().referenceWarnings(find, explain)}
 	if was := l.logged.Swap(&now); was == nil || was.of != now.of || !slices.Equal(was.all, now.all) {
 		logWarnings(l.log, now.all)
 	}

@@ -33,7 +33,7 @@ const maxRules = 1000
 //	- match: {path: ["/users/{id}", "/people/{id}"], header: {X-Client: mobile}, ip: 203.0.113.0/24}
 //	  except: [{method: OPTIONS}, {ip: 203.0.113.9}]
 //	  key: [param:id, query:lang]
-//	  policy: {header: X-Plan, map: {pro: api-pro}, default: api}
+//	  policy: {header: X-Plan, map: {pro: api@pro}, default: api}
 type Request struct {
 	Name   string // for callers
 	Origin *Origin
@@ -53,7 +53,7 @@ type Request struct {
 
 	Prefix caller.Prefix // of the addresses in Key and NoKey
 
-	Policy   string // as in LIMIT: a name, or a limit spelled out; the default if a header chooses
+	Policy   string // as in LIMIT: a name, perhaps with a tier, or a limit spelled out; the default if a header chooses
 	Scope    string // first part of the keys of an inline limit before format level 4
 	Counter  string // the name under which an inline limit is stored, such as @login; "" with a policy
 	Cost     int64
@@ -250,7 +250,7 @@ func (f *requestsFile) rule(n *yaml.Node) {
 	}
 	kind, _, written := strings.Cut(r.Policy, ":")
 	if r.Name == "" {
-		r.Name = kind
+		r.Name = withoutTier(kind)
 		if r.plans != nil {
 			r.plans.unnamed = true
 		}
@@ -260,21 +260,19 @@ func (f *requestsFile) rule(n *yaml.Node) {
 	if written {
 		r.Scope = match.scope
 	} else {
-		r.Origin.policies = r.policies()
+		r.Origin.refer(r.policies()...)
 	}
 	f.all = append(f.all, r)
 }
 
 // limit checks the policy of a rule, but cannot know whether a policy with that name exists.
 func (f *requestsFile) limit(r *Request, p pair) {
-	var written policy.Policy
-	var err *policy.Error
-	if p.key.Value == "limit" {
-		err = policy.ParseInline([]byte(r.Policy), &written)
-	} else {
-		err = policy.CheckName([]byte(r.Policy))
+	if p.key.Value == "policy" {
+		f.checkReference(p.value)
+		return
 	}
-	switch {
+	var written policy.Policy
+	switch err := policy.ParseInline([]byte(r.Policy), &written); {
 	case err != nil:
 		f.fail(p.value, "%v", err)
 	case written.Kind == limit.KindLeak:

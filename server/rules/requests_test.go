@@ -136,7 +136,7 @@ func TestABadFileChangesNothing(t *testing.T) {
 
 func FuzzRequests(f *testing.F) {
 	for _, text := range []string{requestsExample, "rules: []", "rules:\n- match: {path: [a]}\n  key: {}", "rules: [*a, &b {key: !!x ip}]",
-		"rules: [{key: [param:a, query:b], match: {path: ['/{a}', '^/(?P<a>b)'], header: {A: b*}, ip: 10.0.0.0/8}, except: [{host: a}], policy: {header: A, map: {a: b}, default: c}}]"} {
+		"rules: [{key: [param:a, query:b], match: {path: ['/{a}', '^/(?P<a>b)'], header: {A: b*}, ip: 10.0.0.0/8}, except: [{host: a}], policy: {header: A, map: {a: b, c: c@d}, default: c}}]"} {
 		f.Add([]byte(text))
 	}
 	f.Fuzz(func(t *testing.T, data []byte) {

@@ -2,8 +2,15 @@ package rules
 
 import (
 	"fmt"
+	"log/slog"
+	"net/http"
+	"slices"
 	"strings"
 	"testing"
+
+	"github.com/stint-dev/stint/engine/policy"
+	"github.com/stint-dev/stint/server/internal/revision"
+	"github.com/stint-dev/stint/server/internal/rulekey"
 )
 
 func TestTiersInTheFile(t *testing.T) {
@@ -64,5 +71,97 @@ func TestTiersAreInTheHash(t *testing.T) {
 			t.Errorf("%s has the hash of %s", tiers, other)
 		}
 		seen[f.Hash] = tiers
+	}
+}
+
+func TestRulesCountUnderThePolicyOfATier(t *testing.T) {
+	var c Catalog
+	c.Requests, _ = OpenRequests("", slog.New(slog.DiscardHandler))
+	c.Envoy, _ = OpenEnvoy("", slog.New(slog.DiscardHandler))
+	parse := func(k revision.Kind, text string) *reading {
+		p, err := Parse(k, []revision.File{{Name: "f", Text: []byte(text)}})
+		if err != nil || !p.NamesTiers() {
+			t.Fatalf("%s names no tiers: %v", text, err)
+		}
+		return &reading{Parsed: p}
+	}
+	c.Requests.last.Store(parse(revision.Rules, "rules: [{key: header:X-User, no-key: pass, policy: {header: X-Plan, map: {a: q@pro, b: q@gold}, default: q@free}}]"))
+	c.Envoy.last.Store(parse(revision.EnvoyRules, "domain: shop\ndescriptors: [{key: user, policy: q@id}]"))
+
+	rule := &c.Requests.Rules()[0]
+	for plan, want := range map[string]string{"a": "q@pro", "other": "q@free"} {
+		if spec, name := rule.PolicyFor(http.Header{"X-Plan": {plan}}); spec != want || name != "q" {
+			t.Errorf("plan %s gets %s under the name %s", plan, spec, name)
+		}
+	}
+	l := c.Envoy.Rules().Find([]byte("shop"), []EnvoyEntry{{[]byte("user"), []byte("ann")}})
+	if got := fmt.Sprintf("%s %s %s %s", l.Policy, l.Title, l.Name, rule.Origin.Name); got != "q@id q q q" {
+		t.Errorf("the Envoy limit and the names: %s", got)
+	}
+	if got := c.Keys([]byte("q"), []byte("ann")); !slices.Equal(got, []string{"q:header:X-User=ann", "q:shop,user=ann"}) {
+		t.Errorf("keys: %q", got)
+	}
+	if got := c.Forms([]byte("q")); !slices.Equal(got, []string{"header:X-User=*", "shop,user=*"}) {
+		t.Errorf("forms: %q", got)
+	}
+
+	f, err := parsePolicies("p", []byte("policies: {q: {capacity: 1, rate: 1/s, tiers: {free: {}, pro: {}}}}"))
+	if err != nil {
+		t.Fatal(err)
+	}
+	find := func(name string) *policy.Policy { return map[string]*policy.Policy{"q": &f.All[0]}[name] }
+	got := fmt.Sprint(c.Requests.PolicyWarnings(find), c.Envoy.PolicyWarnings(find))
+	const advice = ", so these requests get its own limit: add the tier, or correct the rule"
+	if want := "[f:1:9: the policy 'q' has no tier 'gold'" + advice + "] [f:2:15: the policy 'q' has no tier 'id'" + advice + "]"; got != want {
+		t.Errorf("got  %s\nwant %s", got, want)
+	}
+	if got := c.Requests.PolicyWarnings(func(string) *policy.Policy { return new(policy.Policy) }); got != nil {
+		t.Errorf("of a policy that is not known: %v", got)
+	}
+}
+
+func TestInvalidTiersInRules(t *testing.T) {
+	for rule, want := range map[string]string{
+		"policy: q@":      "invalid tier name ''",
+		"policy: q@a@b":   "invalid tier name 'a@b'",
+		"policy: 'q@a:b'": "invalid tier name 'a:b'",
+		"policy: '@pro'":  "invalid policy name '@pro'",
+		"policy: {header: A, map: {a: 'q@ pro'}, default: q}": "invalid tier name ' pro'",
+		"limit: calendar-window 5 lifetime":                   "cannot be a lifetime quota or have tiers",
+		"limit: token-bucket 5 1/s TIER pro 10":               "cannot be a lifetime quota or have tiers",
+		"limit: token-bucket 5 1/s@pro":                       "invalid rate",
+	} {
+		if _, err := parseRequests("f", []byte("rules:\n- "+rule)); err == nil || !strings.HasPrefix(err.Error(), "f:2:") || !strings.Contains(err.Error(), want) {
+			t.Errorf("%s: %v, want %q", rule, err, want)
+		}
+	}
+	if _, err := parseEnvoy("domain: d\ndescriptors: [{key: a, policy: q@}]"); err == nil || !strings.Contains(err.Error(), "invalid tier name") {
+		t.Errorf("in an Envoy file: %v", err)
+	}
+}
+
+func TestEnvoyPlansShareACounter(t *testing.T) {
+	const plans = `domain: shop
+descriptors:
+- {key: plan, value: pro, share_threshold: true, descriptors: [{key: user, policy: q@pro}]}
+- {key: plan, value: "*", share_threshold: true, descriptors: [{key: user, policy: q}]}
+`
+	e, err := parseEnvoy(plans)
+	if err != nil {
+		t.Fatal(err)
+	}
+	for plan, want := range map[string]string{"pro": "q@pro shop,plan=*,user=ann", "free": "q shop,plan=*,user=ann"} {
+		entries := []EnvoyEntry{{[]byte("plan"), []byte(plan)}, {[]byte("user"), []byte("ann")}}
+		l := e.Find([]byte("shop"), entries)
+		if got := fmt.Sprintf("%s %s", l.Policy, rulekey.Descriptor([]byte("shop"), entries)); got != want {
+			t.Errorf("plan %s: %s, want %s", plan, got, want)
+		}
+	}
+	c := Catalog{Envoy: &Live[*Envoy]{of: func(*Parsed) *Envoy { return e }}}
+	if got := c.Keys([]byte("q"), []byte("ann")); !slices.Equal(got, []string{"q:shop,plan=*,user=ann"}) {
+		t.Errorf("keys: %q", got)
+	}
+	if _, err := parseEnvoy(strings.Replace(plans, "q@pro", "q", 1)); err == nil || !strings.Contains(err.Error(), "f:3:3: share_threshold needs") {
+		t.Errorf("without a tier: %v", err)
 	}
 }

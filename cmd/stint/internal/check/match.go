@@ -11,6 +11,7 @@ import (
 	"strings"
 
 	"github.com/stint-dev/stint/cmd/stint/internal/cli"
+	"github.com/stint-dev/stint/engine/policy"
 	"github.com/stint-dev/stint/server/ask"
 	"github.com/stint-dev/stint/server/gateway"
 	"github.com/stint-dev/stint/server/gateway/envoy"
@@ -37,7 +38,9 @@ func (r *checkReport) matched(input string, o *rules.Origin, l *ask.Limit) *chec
 	m := checkMatch{Input: input, Rule: o.Name, File: o.File, Line: o.Line, Action: "pass"}
 	if l.Policy != nil {
 		m.Action, m.Limit, m.Key, m.Cost = "limit", string(l.Policy), string(l.Stored()), l.Cost
-		if l.Apart == ask.Shadow || (r.policies[m.Limit] != nil && r.policies[m.Limit].Shadow) {
+		name, _, _ := policy.CutTier(l.Policy)
+		named := r.policies[string(name)]
+		if l.Apart == ask.Shadow || (named != nil && named.Shadow) {
 			m.Action = "shadow"
 		}
 	}
