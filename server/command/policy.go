@@ -8,6 +8,8 @@ import (
 	"github.com/stint-dev/stint/engine"
 	"github.com/stint-dev/stint/engine/limit"
 	"github.com/stint-dev/stint/engine/policy"
+	"github.com/stint-dev/stint/server/internal/policylint"
+	"github.com/stint-dev/stint/server/internal/revision"
 	"github.com/stint-dev/stint/server/resp"
 )
 
@@ -15,7 +17,7 @@ import (
 var policyCommands = []Command{
 	{
 		Name: "policy", Group: "policies", Since: "0.1.0", Arity: -2,
-		Syntax:  "<SET | GET | LIST | DEL> [argument ...]",
+		Syntax:  "<SET | GET | LIST | DEL | GRANTS> [argument ...]",
 		Summary: "Manages policies, which are limits with a name",
 		Sub: []Command{
 			{
@@ -37,10 +39,16 @@ var policyCommands = []Command{
 				Run:     policyList,
 			},
 			{
-				Name: "del", Arity: 3, Flags: Write,
-				Syntax:  "name",
-				Summary: "Deletes a policy",
+				Name: "del", Arity: -3, Flags: Write,
+				Syntax:  "name [FORCE]",
+				Summary: "Deletes a policy; with FORCE, also one that has grants",
 				Run:     policyDel,
+			},
+			{
+				Name: "grants", Since: "0.5.0", Arity: 3, Flags: ReadOnly | Slow,
+				Syntax:  "name",
+				Summary: "Counts the grants that deleting a policy would delete",
+				Run:     policyGrants,
 			},
 		},
 	},
@@ -58,6 +66,10 @@ func policySet(c *Ctx) {
 		return
 	}
 	if !c.ownPolicy(c.Args[2]) {
+		return
+	}
+	if err := revision.CheckEdits(c.Tx.PolicySet(), p); err != nil {
+		c.W.Error("ERR " + err.Error())
 		return
 	}
 	if err := c.Tx.HistoriesFit(p); err != nil {
@@ -86,9 +98,22 @@ func policySet(c *Ctx) {
 	}
 	if old != nil {
 		c.warnOfDroppedOptions(&old.Policy, &p)
+		c.warnOfDroppedTiers(&old.Policy, &p)
 	}
 	c.warnLimit(&p, c.Args[3:])
 	c.W.OK()
+}
+
+// warnOfDroppedTiers logs the tiers of old that a POLICY SET has removed, and the words that restore them.
+func (c *Ctx) warnOfDroppedTiers(old, next *policy.Policy) {
+	log, dropped := c.Log, policylint.DroppedTiers(old, next)
+	if log == nil || dropped == "" {
+		return
+	}
+	c.Tx.After(func() {
+		log.Warn("POLICY SET has dropped tiers, whose callers get the policy's own limit: if that is a mistake, set the policy again with all tiers",
+			"policy", old.Name, "dropped", dropped, "was", strings.Join(old.Words(), " "))
+	})
 }
 
 // policyHint continues the arity error of a POLICY SET that has only a rate, like 100/month.
@@ -108,18 +133,6 @@ func (c *Ctx) ownPolicy(name []byte) bool {
 		return false
 	}
 	return true
-}
-
-func policyDel(c *Ctx) {
-	if err := policy.CheckName(c.Args[2]); err != nil && c.Tx.Policy(c.Args[2]) == nil { // or the record of a rule
-		c.W.Error(ErrPolicy(err))
-		return
-	}
-	if !c.ownPolicy(c.Args[2]) {
-		return
-	}
-	c.found(c.Tx.DeletePolicy(c.Args[2]), nil)
-	c.names().forget()
 }
 
 func policyGet(c *Ctx) {

@@ -46,6 +46,7 @@ var keyings = map[string]keying{
 	"policy|set": ofCatalog, "policy|del": ofCatalog, "policy|list": bySince,
 	"dbsize": ofKeyspace, "keys": ofKeyspace, "scan": ofKeyspace, "randomkey": ofKeyspace, "flushdb": ofKeyspace, "flushall": ofKeyspace,
 	"override|list": ofKeyspace, "override|find": ofKeyspace, "override|scan": ofKeyspace, "usagescan": ofKeyspace,
+	"policy|grants": ofKeyspace,
 }
 
 // Slots appends the hash slots of the keys that a store command works on, as they are stored. args suit its arity. A

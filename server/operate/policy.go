@@ -35,12 +35,17 @@ func SetPolicy(ctx context.Context, s Server, command []string) (reply resp.Repl
 
 	described := fieldsOf(replies[1])
 	was := cmp.Or(described.text("full_spec"), described.text("spec"))
+	was = strings.TrimSpace(was + " " + described.text("tiers"))
 	old, invalid := policy.Parse([]byte(name), bytesOf(strings.Fields(was)))
 	if invalid != nil { // the policy is new
 		return reply, warnings, nil
 	}
-	if old.Kind == next.Kind {
-		next.History = old.History // the one option that stays if it is left out
+	next, invalid = policy.ParseEdit([]byte(name), words, &old)
+	if invalid != nil { // somebody else has changed it in between
+		return reply, warnings, nil
+	}
+	if dropped := policylint.DroppedTiers(&old, &next); dropped != "" {
+		warnings = append(warnings, fmt.Sprintf("policy %s no longer has these tiers, whose callers get its own limit: %s. It was: %s", name, dropped, was))
 	}
 	if dropped := policylint.DroppedOptions(&old, &next, words); dropped != "" {
 		warnings = append(warnings, fmt.Sprintf("policy %s no longer has %s, because POLICY SET drops the options that it leaves out. It was: %s", name, dropped, was))

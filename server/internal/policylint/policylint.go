@@ -46,7 +46,14 @@ func Warning(p *policy.Policy, now int64) string {
 // Warnings returns the Warning of a limit, and those about the words in which it was written.
 func Warnings(p *policy.Policy, words [][]byte, now int64) []string {
 	all := []string{Warning(p, now)}
-	for _, word := range words {
+	for _, t := range p.Tiers.All() {
+		in := *p
+		in.Limit = p.LimitOf(t)
+		if text := in.Warning(); text != "" && in.Limit != p.Limit {
+			all = append(all, "tier "+t.Name+": "+text)
+		}
+	}
+	for _, word := range withoutTierNames(words) {
 		all = append(all, input.RateWarning(string(word)))
 	}
 	return slices.DeleteFunc(all, func(text string) bool { return text == "" })
@@ -56,7 +63,8 @@ func Warnings(p *policy.Policy, words [][]byte, now int64) []string {
 // leaving them out. An option that the words set to its default is not among them. It returns "" if there are none.
 func DroppedOptions(old, next *policy.Policy, words [][]byte) string {
 	var dropped []string
-	had, has := old.Words(), next.Words()
+	had, has := wordsWithoutTiers(*old), wordsWithoutTiers(*next)
+	words = withoutTierNames(words)
 	for _, option := range policy.Options() {
 		name := strings.ToUpper(option.Word)
 		at := slices.Index(had, name)
@@ -66,4 +74,41 @@ func DroppedOptions(old, next *policy.Policy, words [][]byte) string {
 		}
 	}
 	return strings.Join(dropped, ", ")
+}
+
+// DroppedTiers returns the names of the tiers that old has and next lacks, or "".
+func DroppedTiers(old, next *policy.Policy) string {
+	var dropped []string
+	kept := next.Tiers.All()
+	for _, t := range old.Tiers.All() {
+		if !slices.ContainsFunc(kept, func(k policy.Tier) bool { return k.Name == t.Name }) {
+			dropped = append(dropped, t.Name)
+		}
+	}
+	return strings.Join(dropped, ", ")
+}
+
+func wordsWithoutTiers(p policy.Policy) []string {
+	p.Tiers = policy.Tiers{}
+	return p.Words()
+}
+
+// withoutTierNames leaves out the word after each TIER of a valid POLICY SET, because a tier may be named like an option.
+func withoutTierNames(words [][]byte) (rest [][]byte) {
+	for i := 0; i < len(words); i++ {
+		rest = append(rest, words[i])
+		if strings.EqualFold(string(words[i]), "TIER") {
+			i++
+		}
+	}
+	return rest
+}
+
+// GrantsError is the reply to a POLICY DEL without FORCE that would delete n grants, from a shard or from the router.
+func GrantsError(name []byte, n int64) string {
+	noun := "grants"
+	if n == 1 {
+		noun = "grant"
+	}
+	return fmt.Sprintf("ERR policy %s has %d %s, which would be deleted with it: add FORCE if that is meant", policy.Quote(name), n, noun)
 }

@@ -53,11 +53,25 @@ func TestDroppedOptions(t *testing.T) {
 		{"5 1/s FAIL closed SHADOW", "5 1/s fail open", "SHADOW"},
 		{"5 1/s SCALE 50 JITTER 10", "5 1/s scale 100 JITTER 0", ""},
 		{"5 1/s", "5 1/s FAIL open", ""},
+		{"5 1/s FAIL closed", "5 1/s TIER fail 10", "FAIL closed"},
+		{"5 1/s FAIL closed", "5 1/s TIER tier TIER FAIL", "FAIL closed"},
+		{"5 1/s TIER BAN", "5 1/s TIERS none", ""},
 	} {
 		old, _ := parse(t, c.old)
 		next, words := parse(t, c.next)
 		if got := DroppedOptions(old, next, words); got != c.want {
 			t.Errorf("from %s to %s: %q, want %q", c.old, c.next, got, c.want)
 		}
+	}
+}
+
+func TestWarningsOfTiers(t *testing.T) {
+	old, _ := parse(t, "concurrency 5 1m TIER a TIER b TIER c")
+	next, words := parse(t, "concurrency 5 1m TIER b 1000000")
+	if got := DroppedTiers(old, next); got != "a, c" {
+		t.Errorf("dropped: %q", got)
+	}
+	if got := Warnings(next, words, 0); len(got) != 1 || !strings.HasPrefix(got[0], "tier b: a key holds at most") {
+		t.Errorf("warnings: %q", got)
 	}
 }

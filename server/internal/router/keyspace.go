@@ -112,6 +112,8 @@ func (c *call) onShardsOf(m *store.ShardMap, r *store.Request, own bool) result 
 		return c.scan(m, r)
 	case cmd.Name == "usagescan":
 		return c.usageScan(m, r)
+	case cmd.FullName() == "policy|grants":
+		return c.countGrants(m, r)
 	}
 	var ids []int
 	for _, s := range m.Shards {

@@ -158,6 +158,7 @@ const (
 	// These run alone.
 	byKeys
 	toAll
+	unlessGranted // as toCatalog, if no shard has grants of the policy
 	crossSlot
 	notAtomic
 )
@@ -180,6 +181,8 @@ func (c *call) classifyRequest(r *store.Request) (route, int) {
 		return notAtomic, 0
 	case place == command.InCatalog && cmd.Flags&command.ReadOnly != 0:
 		return toOwner, firstSlot
+	case place == command.InCatalog && cmd.FullName() == "policy|del" && len(r.Args) == 3:
+		return unlessGranted, firstSlot
 	case place == command.InCatalog:
 		return toCatalog, firstSlot
 	case place == command.EveryShard:
@@ -227,6 +230,8 @@ func (c *call) next(b *store.Batch, at int) []result {
 		one = c.splitKeys(r)
 	case toAll:
 		one = c.everyShard(r, b.OwnShard)
+	case unlessGranted:
+		one = c.deletePolicy(r)
 	case crossSlot:
 		c.Counts.CrossSlot.Add(1)
 		one = errorResult(command.ErrCrossSlot)

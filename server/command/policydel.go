@@ -1,0 +1,58 @@
+package command
+
+import (
+	"cmp"
+
+	"github.com/stint-dev/stint/engine"
+	"github.com/stint-dev/stint/engine/limit"
+	"github.com/stint-dev/stint/engine/policy"
+	"github.com/stint-dev/stint/server/internal/policylint"
+)
+
+// This file deletes policies. Somebody has paid for their grants, so those are never deleted unasked. A command sees one
+// shard, and the router counts on the others.
+
+func policyDel(c *Ctx) {
+	name, force := c.Args[2], len(c.Args) == 4 && EqualFold(c.Args[3], "FORCE")
+	if len(c.Args) > 3 && !force {
+		c.WrongArity()
+		return
+	}
+	p := c.Tx.Policy(name)
+	if err := policy.CheckName(name); err != nil && p == nil { // or the record of a rule
+		c.W.Error(ErrPolicy(err))
+		return
+	}
+	if !c.ownPolicy(name) {
+		return
+	}
+	if !force {
+		if n := countGrants(c.Tx, p); n > 0 {
+			c.W.Error(policylint.GrantsError(name, n))
+			return
+		}
+	}
+	if force && c.Tx.RetiredPolicy(name) != nil {
+		c.found(true, c.Tx.EditPolicies(func(s *policy.Set) error { return s.Change(policy.DropPolicy, name) }))
+	} else {
+		c.found(c.Tx.DeletePolicy(name), nil)
+	}
+	c.names().forget()
+}
+
+func policyGrants(c *Ctx) {
+	name := c.Args[2]
+	if err := policy.CheckName(name); err != nil {
+		c.W.Error(ErrPolicy(err))
+		return
+	}
+	c.W.Int(countGrants(c.Tx, cmp.Or(c.Tx.Policy(name), c.Tx.RetiredPolicy(name))))
+}
+
+// countGrants returns how many grants add to the limits of a policy, which may be nil.
+func countGrants(tx *engine.Tx, p *engine.Policy) int64 {
+	if p == nil || p.Kind != limit.KindCalendar {
+		return 0
+	}
+	return engine.GrantsOf(tx, p).Count()
+}
