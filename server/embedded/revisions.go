@@ -6,6 +6,7 @@ import (
 	"errors"
 	"fmt"
 	"slices"
+	"sync/atomic"
 	"time"
 
 	"github.com/stint-dev/stint/cluster"
@@ -14,6 +15,7 @@ import (
 	"github.com/stint-dev/stint/engine/store"
 	"github.com/stint-dev/stint/persist"
 	"github.com/stint-dev/stint/server/command"
+	"github.com/stint-dev/stint/server/internal/direct"
 	"github.com/stint-dev/stint/server/internal/memlimit"
 	"github.com/stint-dev/stint/server/internal/revision"
 	"github.com/stint-dev/stint/server/internal/revision/control"
@@ -33,6 +35,8 @@ type configuration struct {
 	view      *revision.View
 	revisions *control.Controller // nil in a sidecar
 	peers     *cluster.Peers      // with durability strict
+
+	ownCalls atomic.Pointer[direct.Caller] // Server.calls, for calls of other nodes, which may come during the start
 }
 
 // openFiles reads the files of the configuration. An invalid one is fatal, unless a stored revision may stand in for it.
@@ -109,7 +113,7 @@ func (s *Server) openRevisions() {
 	users := func() string { return s.secrets.users.Current().Digest() }
 	o := control.Options{Keyspace: s.ks, View: s.view, Rules: s.catalog, Users: users, Now: time.Now, Log: s.log}
 	o.Volatile = s.cfg.Durability == DurabilityNone
-	o.Clock = s.decisionTime
+	o.Clock, o.CountGrants = s.decisionTime, s.countGrants
 	o.Excluded = func() string { return s.info.Asker.Exclusion() }
 	if s.cfg.Now != nil {
 		o.Now = s.cfg.Now
@@ -197,6 +201,13 @@ func (s *Server) begin(tx *engine.Tx) error {
 		return refused
 	}
 	return cmp.Or(s.policies.Begin(tx), refused)
+}
+
+// editsLifetimeQuota reports whether the policies file is valid, but refused for what the state has. No validation before
+// a restart can have shown that, so it is no reason to stop a server that has a revision.
+func (s *Server) editsLifetimeQuota(tx *engine.Tx) bool {
+	own := s.policies.Loaded()
+	return own != nil && revision.CheckEdits(tx.PolicySet(), own.Policies.All...) != nil
 }
 
 // runRevisions is the goroutine of the controller.

@@ -115,6 +115,7 @@ func (s *Server) open(ctx context.Context) (err error) {
 		s.upstream.Start(s.info.Commands, s.info.Failed)
 	}
 	s.calls = direct.New(s.info, &conf)
+	s.ownCalls.Store(s.calls)
 	if err := s.redis.Listen(ctx); err != nil {
 		return listenError(err, "addr")
 	}
@@ -218,7 +219,7 @@ func (s *Server) applyPolicies() error {
 	}
 	tx := s.ks.Begin(s.decisionTime())
 	defer tx.End()
-	stored := s.outlastsBadFile(nil) && s.view.State().Manages(revision.Policies)
+	stored := (s.outlastsBadFile(nil) || s.editsLifetimeQuota(tx)) && s.view.State().Manages(revision.Policies)
 	if err := s.begin(tx); err != nil && !stored { // otherwise the controller logs it
 		return bad("policies", "%s: %v", s.cfg.PoliciesFile, err)
 	}

@@ -314,12 +314,12 @@ func TestEveryFieldIsCompared(t *testing.T) {
 	const stored, derived = "state of the store", "derived from other fields"
 	ignored := map[string]string{
 		"Policy.Overrides": stored, "Policy.lengths": stored, "Policy.days": stored, "Policy.Migrated": stored, "Policy.File": stored,
-		"Policy.recording": stored,
-		"Request.Origin":   "a place in a file", "EnvoyLimit.Origin": "a place in a file",
+		"Policy.recording": stored, "Policy.since": stored,
+		"Request.Origin": "a place in a file", "EnvoyLimit.Origin": "a place in a file",
 		"Request.Host": derived, "Request.Path": derived, "Request.Methods": derived, "Request.Header": derived, "Request.costHeader": derived,
 		"Request.Scope": "part of Counter", "Param.Name": "part of Key", "Param.Segment": derived, "Param.Group": derived,
 	}
-	inTables := strings.Fields(`Policy.Kind Policy.Limit Policy.Zone Policy.Ban Request.Selector Request.Key Request.NoKey Request.Prefix Request.plans
+	inTables := strings.Fields(`Policy.Kind Policy.Limit Policy.Zone Policy.Ban Policy.Tiers Request.Selector Request.Key Request.NoKey Request.Prefix Request.plans
 		EnvoyLimit.Policy Selector.Match Selector.Except Condition.Methods Condition.Hosts Condition.Paths Condition.Headers Condition.Networks
 		Pattern.Glob Pattern.Regexp Path.Pattern Path.Params Param.Regexp Header.Name Header.Values`)
 	config := func() (configdiff.Config, []any) {

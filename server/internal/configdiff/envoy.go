@@ -153,7 +153,7 @@ func (e *effects) envoy(old, now *found, action string) {
 	was, wasInline := inline(old.Policy)
 	p, isInline := inline(now.Policy)
 	switch {
-	case wasInline != isInline || (!isInline && !bytes.Equal(old.Policy, now.Policy)):
+	case wasInline != isInline || (!isInline && withoutTier(string(old.Policy)) != withoutTier(string(now.Policy))):
 		e.confirm("counters start from zero, and overrides and blocks of the old limit no longer apply")
 	case !bytes.Equal(old.key, now.key):
 		e.confirm("counters start from zero under another key, and overrides and blocks of the old keys no longer apply")

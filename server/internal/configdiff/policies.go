@@ -25,6 +25,7 @@ func (l *changeList) comparePolicies(before, after []policy.Policy) {
 			l.add(Change{Kind: "policies", Name: p.Name, Action: added, After: words(p)})
 		case *old != *p && meaning(*old) != meaning(*p):
 			var e effects
+			e.tiers(old, p)
 			e.limit(old, p)
 			e.options(old, p)
 			e.history(old, p)
@@ -42,10 +43,14 @@ func (l *changeList) comparePolicies(before, after []policy.Policy) {
 	slices.SortFunc(l.changes[first:], func(a, b Change) int { return cmp.Compare(a.Name, b.Name) })
 }
 
-// Forgotten is the end of a dropped policy that has gone on deciding for a rule.
-func Forgotten(p *policy.Policy) Change {
+// Forgotten is the end of a dropped policy. inUse says that it has gone on deciding for a rule.
+func Forgotten(p *policy.Policy, inUse bool) Change {
 	var e effects
-	e.confirm("it leaves the history, so the rules that still name it limit nothing any more, and its overrides and blocks end")
+	if inUse {
+		e.confirm("it leaves the history, so the rules that still name it limit nothing any more, and its overrides and blocks end")
+	} else {
+		e.confirm("an earlier revision has dropped it, and now it leaves the history with its overrides and blocks")
+	}
 	return e.of(Change{Kind: "policies", Name: p.Name, Action: removed, Before: words(p)})
 }
 
@@ -53,8 +58,9 @@ func words(p *policy.Policy) string { return strings.Join(p.Words(), " ") }
 
 // meaning is the same for policies that decide alike, such as those with the rates 60/m and 1/s.
 func meaning(p policy.Policy) string {
-	p.Limit = lowestTerms(&p)
-	return words(&p)
+	tiers := tiersMeaning(&p)
+	p.Limit, p.Tiers = lowestTerms(&p), policy.Tiers{}
+	return words(&p) + tiers
 }
 
 func lowestTerms(p *policy.Policy) limit.Params {
@@ -82,6 +88,9 @@ func inline(spec []byte) (p policy.Policy, ok bool) {
 // Convert functions there.
 func (e *effects) limit(old, p *policy.Policy) {
 	const overrides = "blocks and exemptions stay, but an override's limit applies only if its numbers are valid for the new algorithm"
+	if p.IsLifetime() && !old.IsLifetime() {
+		e.confirm("it never renews again, and no later edit or rollback can give it another period")
+	}
 	switch {
 	case old.Kind != p.Kind && (old.Kind == limit.KindLeases || p.Kind == limit.KindLeases):
 		e.confirm("counters start from zero, because nothing carries over from or to concurrency")
@@ -98,14 +107,16 @@ func (e *effects) limit(old, p *policy.Policy) {
 		e.confirm("counters start from zero if the next " + policy.Pace(p.Kind, p.Limit) + " has already begun in the new time zone, and otherwise carry over")
 	case old.Day != p.Day && old.Limit.C == p.Limit.C:
 		e.note("each key keeps its whole count until the new billing day, unless it is idle until its old month ends")
-	case lowestTerms(old) == lowestTerms(p):
+	case lowestTerms(old) == lowestTerms(p) && tiersMeaning(old) == tiersMeaning(p):
+	case isBucket(p.Kind) && p.HasTiers():
+		e.note("each key keeps the number of tokens that it has used")
 	case isBucket(p.Kind):
 		e.note("each key keeps the fraction of its burst that it has used")
 	case p.Kind == limit.KindLeases:
 		e.note("leases that are held stay until they are released or expire")
 	case p.Limit.C < old.Limit.C && p.Kind == limit.KindLog:
 		e.note("usage carries over, except for requests that are older than the new period")
-	case p.Limit.C != old.Limit.C && p.Kind != limit.KindLog:
+	case p.Limit.C != old.Limit.C && p.Kind != limit.KindLog && !p.IsLifetime():
 		e.note("each key's count moves into the current window of the new period, and expires with it")
 	default:
 		e.note("each key keeps its count")

@@ -143,7 +143,7 @@ func leftBehind(counter string, has map[string]bool) string {
 func (e *effects) counters(old, r *rule, had, has map[string]bool) {
 	differs := func(part int) bool { return old.meant[part] != r.meant[part] }
 	switch {
-	case old.Counter != r.Counter || (r.Counter == "" && old.Policy != r.Policy && old.onePolicy() && r.onePolicy()):
+	case old.Counter != r.Counter || (r.Counter == "" && old.counting() != r.counting() && old.onePolicy() && r.onePolicy()):
 		switch {
 		case r.Counter == "":
 			e.confirm("counters start from zero, unless the new policy already counts the same keys")
@@ -162,7 +162,7 @@ func (e *effects) counters(old, r *rule, had, has map[string]bool) {
 		e.confirm("counters start from zero under the new key, and overrides and blocks of the old keys no longer apply, except those of addresses and networks")
 		return
 	}
-	if r.Counter == "" && differs(partLimit) {
+	if r.Counter == "" && old.counting() != r.counting() {
 		e.confirm("callers that get another policy start from zero, and their overrides and blocks stay with the old one")
 	}
 	if differs(partMatch) && !maps.Equal(old.paramPlaces(), r.paramPlaces()) {
@@ -205,10 +205,7 @@ func (r *rule) paramPlaces() map[string]bool {
 	return places
 }
 
-func (r *rule) onePolicy() bool {
-	header, _ := r.plans()
-	return header == ""
-}
+func (r *rule) onePolicy() bool { return r.counting() == withoutTier(r.Policy) }
 
 // reach adds the consequences for which requests a changed rule limits, and how.
 func (e *effects) reach(old, r *rule) {

@@ -51,14 +51,14 @@ func describe(q *rules.Request) *rule {
 	if p, ok := inline([]byte(q.Policy)); ok {
 		limit, limitMeant = "limit "+words(&p), meaning(p)
 	}
-	r.named = q.Name != usual
+	r.named = q.Name != withoutTier(usual)
 	if header, plans := r.plans(); header != "" {
 		var list []string
 		for _, value := range slices.Sorted(maps.Keys(plans)) {
 			list = append(list, strconv.Quote(value)+": "+plans[value])
 			// With a name, callers are told that in place of the policy's.
 			_, told := q.PolicyFor(http.Header{header: {value}})
-			r.named = told == q.Name && (r.named || plans[value] != q.Name)
+			r.named = told == q.Name && (r.named || withoutTier(plans[value]) != q.Name)
 		}
 		limit = fmt.Sprintf("policy by %s {%s} default %s", header, strings.Join(list, ", "), q.Policy)
 	}
@@ -97,6 +97,19 @@ func (r *rule) plans() (header string, policies map[string]string) {
 		return "", nil
 	}
 	return header, policies
+}
+
+// counting is the same for rules that count each request under the same policy, whatever its tier.
+func (r *rule) counting() string {
+	header, policies := r.Plans()
+	usual := withoutTier(r.Policy)
+	text := usual
+	for _, value := range slices.Sorted(maps.Keys(policies)) {
+		if name := withoutTier(policies[value]); name != usual {
+			text += fmt.Sprintf(" %s %q %s", header, value, name)
+		}
+	}
+	return text
 }
 
 // mayLackKey reports whether no-key has any effect.

@@ -114,6 +114,9 @@ func (d *Draft) setPolicies(set *policy.Set, number uint64) error {
 		set.Release()
 		return nil
 	}
+	if err := CheckEdits(set, slices.Concat(d.Policies, d.Restore)...); err != nil {
+		return err
+	}
 	var replaced strings.Builder
 	for _, p := range d.Policies {
 		if old := set.Get([]byte(p.Name)); old != nil && !old.File {

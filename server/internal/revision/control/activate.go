@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"github.com/stint-dev/stint/engine/policy"
+	"github.com/stint-dev/stint/server/internal/policylint"
 	"github.com/stint-dev/stint/server/internal/revision"
 )
 
@@ -29,7 +30,11 @@ func (c *Controller) activate() {
 	if r := s.Current; r.Number > 0 && (r.Number != last.revision.Number || !r.Time.Equal(last.revision.Time)) {
 		c.o.Log.Info("a revision of the configuration is in force", "revision", r.Number, "author", r.Author, "source", string(r.Source), "changed", r.Changed)
 		if before := cmp.Or(last.set, started); before != nil {
-			c.logPolicies(before, c.o.Keyspace.Begin(0).PolicySet())
+			after := c.o.Keyspace.Begin(0).PolicySet()
+			c.logPolicies(before, after)
+			if r.Source == revision.FromFiles {
+				c.logGrants(before, after)
+			}
 		}
 	}
 	if s.Refused != "" && s.Refused != last.refused {
@@ -54,11 +59,26 @@ func (c *Controller) logPolicies(before, after *policy.Set) {
 			converted = append(converted, old.Name)
 		}
 	}
+	c.logDroppedTiers(before, after)
 	if n := len(dropped); n > 0 {
 		c.o.Log.Warn("the revision drops policies; stint config rollback brings them back with their overrides and blocks", "count", n, "policies", dropped[:min(n, maxNamed)])
 	}
 	for _, name := range converted[:min(len(converted), maxNamed)] {
 		c.o.Log.Warn("a policy has another algorithm: usage, blocks and exemptions stay, but check the overrides that have a limit", "policy", name)
+	}
+}
+
+func (c *Controller) logDroppedTiers(before, after *policy.Set) {
+	named := 0
+	for _, old := range before.List() {
+		p := after.Get([]byte(old.Name))
+		if p == nil || !p.File || named == maxNamed {
+			continue
+		}
+		if tiers := policylint.DroppedTiers(&old.Policy, &p.Policy); tiers != "" {
+			named++
+			c.o.Log.Warn("the revision drops tiers, whose callers get the policy's own limit", "policy", old.Name, "tiers", tiers)
+		}
 	}
 }
 

@@ -119,6 +119,7 @@ func (c *Controller) adopt(e *edit, m members, fetched map[wanted]*rules.Parsed)
 		return lacking
 	}
 	// Refused is written once: a try that fails as the last one did must be no edit, because each edit starts another.
+	c.awaitsUpgrade.Store(false)
 	if len(pending) == 0 {
 		e.Refused = ""
 		e.Save(e.set)
@@ -128,6 +129,7 @@ func (c *Controller) adopt(e *edit, m members, fetched map[wanted]*rules.Parsed)
 	next := edit{revision.Decode(e.set.Attachments()), e.set.Edit(), e.tx}
 	next.Refused = ""
 	if err := next.commitFiles(pending, parsed, m, c.now()); err != nil {
+		c.awaitsUpgrade.Store(err == errPlansLevel)
 		e.Refused = "the files are not adopted, and the configuration stays as it was: " + err.Error()
 		e.Save(e.set)
 		return nil
@@ -165,13 +167,14 @@ func (e *edit) commitFiles(pending map[revision.Kind]string, parsed map[revision
 		Revision:  revision.Revision{Time: now, Author: supporters(e.State, m, pending), Source: revision.FromFiles},
 		Documents: map[revision.Kind]*revision.Document{},
 	}
+	var documents []*rules.Parsed
 	for k, digest := range pending {
 		switch p := parsed[k]; {
 		case !e.Adopt(k, digest, now):
 		case p == nil:
 			d.Documents[k], d.Release = nil, d.Release || k == revision.Policies
 		default:
-			d.Documents[k] = p.Document
+			d.Documents[k], documents = p.Document, append(documents, p)
 			if k == revision.Policies {
 				d.Policies = p.Policies.All
 			}
@@ -181,8 +184,11 @@ func (e *edit) commitFiles(pending map[revision.Kind]string, parsed map[revision
 		e.Save(e.set)
 		return nil
 	}
+	if err := checkLevel(writeLevel(e.tx), d.Policies, documents); err != nil {
+		return err
+	}
 	if err := e.commit(&d); err != nil {
-		return fmt.Errorf("%s: %w", d.Documents[revision.Policies].Files[0].Name, err) // only policies have a limit
+		return fmt.Errorf("%s: %w", d.Documents[revision.Policies].Files[0].Name, err) // only policies can be refused here
 	}
 	return nil
 }

@@ -123,7 +123,7 @@ func (c *Controller) serveChange(ctx context.Context, q *Change) (*Result, error
 	}
 	defer unlock()
 	for {
-		s, set, err := c.committed(ctx)
+		s, set, level, err := c.committed(ctx)
 		if err != nil {
 			return nil, err
 		}
@@ -134,9 +134,14 @@ func (c *Controller) serveChange(ctx context.Context, q *Change) (*Result, error
 		if err == nil {
 			err = c.checkRoom(ctx, p.need, q.Rollback)
 		}
-		switch {
-		case err != nil:
+		if err != nil {
 			return nil, invalid(err)
+		}
+		if err := checkLevel(level, p.draft.Policies, p.newRules()); err != nil {
+			return nil, &Error{Upgrading, err.Error()}
+		}
+		c.addGrants(ctx, p)
+		switch {
 		case q.DryRun || len(p.Changed) == 0:
 			return p.result(), nil
 		case p.NeedsConfirmation() && !q.Confirmed:

@@ -43,6 +43,9 @@ type Options struct {
 	Now      func() time.Time
 	Clock    func() int64 // of decisions without a Cluster, unix ns, which dates a policy's history; nil: the last decision
 	Log      *slog.Logger
+
+	// CountGrants returns how many grants a policy has on all shards, also a retired one.
+	CountGrants func(ctx context.Context, policy string) (int64, error)
 }
 
 // Controller is one node's part. It is safe for concurrent use.
@@ -57,6 +60,8 @@ type Controller struct {
 	uploaded  atomic.Int64  // bytes of the files of this node's changes that are under way
 	undeliver atomic.Bool   // this node has changed the catalog, and not told the other shards yet
 	unfetched atomic.Bool   // no supporter has sent a file that is pending
+
+	awaitsUpgrade atomic.Bool // the last adoption was refused with errPlansLevel
 
 	// What Run has last settled. Files that are pending all the same wait for a change of these.
 	settledSet    *policy.Set
@@ -136,6 +141,7 @@ func (c *Controller) step(ctx context.Context) error {
 		return nil
 	}
 	news := c.unfetched.Swap(false) || set != c.settledSet || !slices.Equal(m.voters, c.settledVoters)
+	news = news || c.upgradeHasEnded(ctx)
 	if s := c.State(); !m.anyLeft(s) && (!news || (len(s.Pending(m.voters)) == 0 && s.Refused == "")) {
 		return nil
 	}

@@ -107,23 +107,22 @@ func include(to *configdiff.Config, p *rules.Parsed) {
 	}
 }
 
-// committed returns the policies once a quorum has confirmed that this node leads. It writes nothing, so a change that
-// begins with it fails cleanly on a leader that is cut off.
-func (c *Controller) committed(ctx context.Context) (*revision.State, *policy.Set, error) {
-	var level int
-	if err := c.o.Cluster.Update(ctx, func(tx *engine.Tx) { level = tx.Level() }); err != nil {
-		return nil, nil, errNoLeader
+// committed returns the policies and the writeLevel once a quorum has confirmed that this node leads. It writes nothing, so
+// a change that begins with it fails cleanly on a leader that is cut off.
+func (c *Controller) committed(ctx context.Context) (s *revision.State, set *policy.Set, level int, err error) {
+	if err := c.o.Cluster.Update(ctx, func(tx *engine.Tx) { level = writeLevel(tx) }); err != nil {
+		return nil, nil, 0, errNoLeader
 	}
 	if level < policy.RevisionsLevel {
-		return nil, nil, errUpgrading
+		return nil, nil, 0, errUpgrading
 	}
-	set := c.o.Keyspace.Begin(0).PolicySet()
-	s := revision.Decode(set.Attachments())
-	return s, set, s.Err
+	set = c.o.Keyspace.Begin(0).PolicySet()
+	s = revision.Decode(set.Attachments())
+	return s, set, level, s.Err
 }
 
 func (c *Controller) serveHistory(ctx context.Context) ([]revision.Revision, error) {
-	s, _, err := c.committed(ctx)
+	s, _, _, err := c.committed(ctx)
 	if err != nil {
 		return nil, err
 	}
@@ -131,7 +130,7 @@ func (c *Controller) serveHistory(ctx context.Context) ([]revision.Revision, err
 }
 
 func (c *Controller) serveGet(ctx context.Context, number uint64) (r response, err error) {
-	s, _, err := c.committed(ctx)
+	s, _, _, err := c.committed(ctx)
 	if err != nil {
 		return r, err
 	}

@@ -19,6 +19,7 @@ import (
 type plan struct {
 	Result
 	before *policy.Set
+	after  *policy.Set // nil: nothing changes
 	draft  revision.Draft
 	rules  []*rules.Parsed // in force afterwards
 	need   int64           // bytes that another node takes to parse the new rules
@@ -85,8 +86,17 @@ func (c *Controller) plan(q *Change, s *revision.State, set *policy.Set) (*plan,
 	if err := p.commit(&trial); err != nil {
 		return nil, err
 	}
+	p.after = trial.set
 	p.addRetired(trial.set)
+	for _, r := range p.rules {
+		p.warn(r.TierWarnings(trial.policy))
+	}
 	return p, nil
+}
+
+// newRules returns the documents of rules that the plan changes.
+func (p *plan) newRules() []*rules.Parsed {
+	return slices.DeleteFunc(slices.Clone(p.rules), func(r *rules.Parsed) bool { return p.draft.Documents[r.Kind] == nil })
 }
 
 const volatile = "this server stores nothing on disk, so a restart forgets the revision and its limits: start it with --dir and a --durability other than none, or apply again after each start"
@@ -112,7 +122,7 @@ func (p *plan) addRetired(after *policy.Set) {
 				old := p.before.Retired([]byte(name))
 				if old != nil && !seen[name] && after.Get([]byte(name)) == nil && after.Retired([]byte(name)) == nil {
 					seen[name] = true
-					p.Changes = append(p.Changes, configdiff.Forgotten(&old.Policy))
+					p.Changes = append(p.Changes, configdiff.Forgotten(&old.Policy, true))
 				}
 			}
 		}

@@ -1,0 +1,31 @@
+package embedded
+
+import (
+	"bufio"
+	"bytes"
+	"context"
+	"errors"
+	"strconv"
+
+	"github.com/stint-dev/stint/server/resp"
+)
+
+// countGrants is control.Options.CountGrants. It runs the command, because only the router reaches all shards.
+func (s *Server) countGrants(ctx context.Context, policy string) (int64, error) {
+	calls := s.ownCalls.Load()
+	if calls == nil {
+		return 0, errors.New("the leader is starting")
+	}
+	raw, err := calls.Exec(ctx, nil, []byte("POLICY"), []byte("GRANTS"), []byte(policy))
+	if err != nil {
+		return 0, err
+	}
+	reply, err := resp.Read(bufio.NewReader(bytes.NewReader(raw)))
+	if err != nil {
+		return 0, err
+	}
+	if reply.Kind == '-' {
+		return 0, errors.New(reply.Text)
+	}
+	return strconv.ParseInt(reply.Text, 10, 64)
+}

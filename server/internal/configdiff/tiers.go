@@ -1,0 +1,54 @@
+package configdiff
+
+import (
+	"fmt"
+	"strings"
+
+	"github.com/stint-dev/stint/engine/policy"
+)
+
+// withoutTier returns the policy that a rule counts under, given the word with which it names that.
+func withoutTier(word string) string {
+	name, _, _ := policy.CutTier([]byte(word))
+	return word[:len(name)]
+}
+
+// inTier returns a policy with the limit of one of its tiers.
+func inTier(p *policy.Policy, t policy.Tier) *policy.Policy {
+	in := *p
+	in.Limit = p.LimitOf(t)
+	return &in
+}
+
+// limitText is like "100 10/s" or "1000 month".
+func limitText(p *policy.Policy) string { return strings.Join(p.Words()[1:3], " ") }
+
+// tiers adds the tiers that are dropped, added or changed. A tier also changes with a number that it takes from its policy.
+func (e *effects) tiers(old, p *policy.Policy) {
+	left := map[string]*policy.Policy{}
+	for _, t := range old.Tiers.All() {
+		left[t.Name] = inTier(old, t)
+	}
+	for _, t := range p.Tiers.All() {
+		was, now := left[t.Name], inTier(p, t)
+		delete(left, t.Name)
+		if was == nil {
+			e.note(fmt.Sprintf("the new tier %s has %s", t.Name, limitText(now)))
+		} else if lowestTerms(was) != lowestTerms(now) {
+			e.note(fmt.Sprintf("the tier %s goes from %s to %s", t.Name, limitText(was), limitText(now)))
+		}
+	}
+	for _, t := range old.Tiers.All() {
+		if was := left[t.Name]; was != nil {
+			e.confirm(fmt.Sprintf("the tier %s is dropped, so its callers get the policy's own %s in place of %s", t.Name, limitText(p), limitText(was)))
+		}
+	}
+}
+
+// tiersMeaning is the same for tiers that decide alike.
+func tiersMeaning(p *policy.Policy) (text string) {
+	for _, t := range p.Tiers.All() {
+		text += fmt.Sprintf(" TIER %s %v", t.Name, lowestTerms(inTier(p, t)))
+	}
+	return text
+}

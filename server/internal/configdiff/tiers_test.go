@@ -1,0 +1,48 @@
+package configdiff_test
+
+import (
+	"testing"
+
+	"github.com/stint-dev/stint/engine/policy"
+	"github.com/stint-dev/stint/server/internal/configdiff"
+)
+
+func TestChangesOfTiers(t *testing.T) {
+	const tokens = "each key keeps the number of tokens that it has used."
+	for _, x := range []struct{ old, next, summary, says string }{
+		{"10 1/s TIER pro 100 10/s TIER free", "10 1/s TIER pro 100 600/m TIER free 10", "", ""},
+		{"10 1/s", "10 1/s TIER pro 100", "changed", "The new tier pro has 100 1/s; " + tokens},
+		{"10 1/s TIER pro 100", "10 2/s TIER pro 100", "changed", "The tier pro goes from 100 1/s to 100 2/s; " + tokens},
+		{"10 1/s TIER pro 100", "10 1/s", "changed!", "The tier pro is dropped, so its callers get the policy's own 10 1/s in place of 100 1/s; each key keeps the fraction"},
+		{"calendar-window 5 month TIER pro 50", "calendar-window 5 month TIER pro 60", "changed", "The tier pro goes from 50 month to 60 month; each key keeps its count."},
+		{"calendar-window 5 month", "calendar-window 5 lifetime", "changed!", "no later edit or rollback can give it another period; each key keeps its count."},
+	} {
+		got := compare(configdiff.Config{Policies: []policy.Policy{parse("q", x.old)}}, configdiff.Config{Policies: []policy.Policy{parse("q", x.next)}})
+		if summary(got) != x.summary || (got != nil && !says(got, x.says)) {
+			t.Errorf("%s → %s: %+v", x.old, x.next, got)
+		}
+	}
+}
+
+func TestAnotherTierResetsNoCounter(t *testing.T) {
+	for _, x := range []struct{ old, next, want string }{
+		{"q", "q@pro", "changed"},
+		{"q@pro", "q@team", "changed"},
+		{"q@pro", "other@pro", "changed!"},
+		{"q", "{header: X-Plan, map: {pro: q@pro}, default: q@free}", "changed"},
+		{"{header: X-Plan, map: {pro: q-pro}, default: q}", "{header: X-Plan, map: {pro: q@pro}, default: q}", "changed!"},
+	} {
+		requests := func(named string) configdiff.Config {
+			return configdiff.Config{Requests: handler(t, "{policy: "+named+"}").Rules.Rules()}
+		}
+		if got := compare(requests(x.old), requests(x.next)); summary(got) != x.want || resets(got) != got[0].Confirm {
+			t.Errorf("%s → %s: %+v", x.old, x.next, got)
+		}
+	}
+	descriptors := func(named string) configdiff.Config {
+		return configdiff.Config{Envoy: shop(t, "{key: user, policy: "+named+"}")}
+	}
+	if got := compare(descriptors("q"), descriptors("q@pro")); summary(got) != "changed" || resets(got) {
+		t.Errorf("in an Envoy file: %+v", got)
+	}
+}

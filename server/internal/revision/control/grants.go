@@ -1,0 +1,97 @@
+package control
+
+import (
+	"context"
+	"fmt"
+	"slices"
+	"strings"
+	"time"
+
+	"github.com/stint-dev/stint/engine/limit"
+	"github.com/stint-dev/stint/engine/policy"
+	"github.com/stint-dev/stint/server/internal/configdiff"
+	"github.com/stint-dev/stint/server/internal/revision"
+)
+
+// This file tells operators of the grants that a revision ends, because somebody has paid for them.
+
+// countTimeout bounds all counts for one revision, so that a shard that is down holds up no rollback.
+const countTimeout = 2 * time.Second
+
+// losingGrants returns the policies of before that may have grants, and under which none apply in after.
+func losingGrants(before, after *policy.Set) (all []*policy.Named) {
+	for _, old := range before.List() {
+		next := after.Get([]byte(old.Name))
+		if revision.MayHaveGrants(old) && (next == nil || next.Kind != limit.KindCalendar) {
+			all = append(all, old)
+		}
+	}
+	return all
+}
+
+// forgottenWithGrants returns the retired policies of before that may have grants, and that after lacks.
+func forgottenWithGrants(before, after *policy.Set) (all []*policy.Named) {
+	after.Differences(before, func(op uint8, name []byte) {
+		if op == policy.DropPolicy && revision.MayHaveGrants(before.Retired(name)) {
+			all = append(all, before.Retired(name))
+		}
+	})
+	return all
+}
+
+// describeGrants returns a text like "its 3 grants", or "" if the policy has none.
+func (c *Controller) describeGrants(ctx context.Context, name string) string {
+	switch n, err := c.o.CountGrants(ctx, name); {
+	case err != nil:
+		return fmt.Sprintf("any grants that it has, which cannot be counted now (%v)", err)
+	case n == 0:
+		return ""
+	case n == 1:
+		return "its 1 grant"
+	default:
+		return fmt.Sprintf("its %d grants", n)
+	}
+}
+
+// addGrants adds the grants that a plan ends to its consequences, which then need a confirmation.
+func (c *Controller) addGrants(ctx context.Context, p *plan) {
+	if p.after == nil {
+		return
+	}
+	ctx, cancel := context.WithTimeout(ctx, countTimeout)
+	defer cancel()
+	for _, old := range slices.Concat(losingGrants(p.before, p.after), forgottenWithGrants(p.before, p.after)) {
+		grants := c.describeGrants(ctx, old.Name)
+		if grants == "" {
+			continue
+		}
+		sentence := "This deletes " + grants + "."
+		if p.after.Retired([]byte(old.Name)) != nil {
+			sentence = "This deletes " + grants + ", unless the policy comes back while the history has this revision."
+		} else if p.after.Get([]byte(old.Name)) != nil {
+			sentence = "Only a calendar window has grants, so this ends " + grants + "."
+		}
+		at := slices.IndexFunc(p.Changes, func(c configdiff.Change) bool { return c.Kind == string(revision.Policies) && c.Name == old.Name })
+		if at < 0 {
+			at = len(p.Changes)
+			p.Changes = append(p.Changes, configdiff.Forgotten(&old.Policy, false))
+		}
+		change := &p.Changes[at]
+		change.Consequence, change.Confirm = strings.TrimSpace(change.Consequence+" "+sentence), true
+	}
+}
+
+// logGrants is addGrants for adopted files, which nobody confirms. A count asks every shard, so only the leader logs.
+func (c *Controller) logGrants(before, after *policy.Set) {
+	losing := slices.DeleteFunc(losingGrants(before, after), func(p *policy.Named) bool { return !p.File })
+	if len(losing) == 0 || !c.members().leads() {
+		return
+	}
+	ctx, cancel := context.WithTimeout(context.Background(), countTimeout)
+	defer cancel()
+	for _, old := range losing {
+		if grants := c.describeGrants(ctx, old.Name); grants != "" {
+			c.o.Log.Warn("the revision ends the grants of a policy; stint config rollback brings them back", "policy", old.Name, "ends", grants)
+		}
+	}
+}

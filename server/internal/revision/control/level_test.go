@@ -1,0 +1,70 @@
+package control
+
+import (
+	"context"
+	"strings"
+	"testing"
+
+	"github.com/stint-dev/stint/engine"
+	"github.com/stint-dev/stint/engine/policy"
+)
+
+// mixed is the leader of a cluster whose oldest node has a level.
+type mixed struct {
+	alone
+	level int
+}
+
+func (m *mixed) Level() int { return m.level }
+
+func (m *mixed) Update(_ context.Context, f func(*engine.Tx)) error {
+	o := m.ks.NewOverlay()
+	o.Level = m.level
+	tx := o.Begin(1)
+	f(tx)
+	tx.End()
+	return m.ks.Apply(1, o.Append(nil))
+}
+
+const withTier = "policies: {api: {capacity: 5, rate: 1/h, tiers: {pro: {capacity: 50}}}}"
+
+func TestTiersWaitForTheUpgrade(t *testing.T) {
+	s := newSingle(t)
+	cluster := &mixed{alone{ks: s.o.Keyspace}, policy.PlansLevel - 1}
+	s.o.Cluster = cluster
+	s.makes(files(policies("api")), 1, "api")
+	for _, text := range []string{
+		withTier, "policies: {api: {calendar-window: {limit: 0, period: lifetime}}}",
+		ruleOf("api@pro"), "domain: shop\ndescriptors: [{key: a, policy: api@pro}]\n",
+	} {
+		q := files(text)
+		s.refuses(q, Upgrading, "upgrade them first")
+		q.DryRun = true
+		s.refuses(q, Upgrading, "upgrade them first")
+	}
+
+	s.withFiles(ruleOf("api@pro"))
+	if now := s.State(); now.Current.Number != 1 || !strings.Contains(now.Refused, "upgrade them first") {
+		t.Fatalf("revision %d, refused: %q", now.Current.Number, now.Refused)
+	}
+	s.withFiles(ruleOf("api@pro"))
+	cluster.level = policy.PlansLevel
+	s.withFiles(ruleOf("api@pro"))
+	if now := s.State(); now.Current.Number != 2 || now.Refused != "" {
+		t.Errorf("after the upgrade: revision %d, refused: %q", now.Current.Number, now.Refused)
+	}
+}
+
+func TestAnUnknownTierIsAWarning(t *testing.T) {
+	s := newSingle(t)
+	if r := s.makes(files(withTier, ruleOf("api@pro")), 1, "api"); len(r.Warnings) != 0 {
+		t.Errorf("warnings: %q", r.Warnings)
+	}
+	dropped := files(policies("api"))
+	dropped.Confirmed = false
+	s.refuses(dropped, Unconfirmed, "api")
+	if r := s.makes(files(policies("api")), 2, "api"); len(r.Warnings) != 1 || !strings.Contains(r.Warnings[0], "has no tier 'pro'") {
+		t.Errorf("warnings: %q", r.Warnings)
+	}
+	s.refuses(files(ruleOf("web@pro")), Invalid, "there is no policy 'web'")
+}
