@@ -198,7 +198,7 @@ var namedErrors = map[string][]errorCase{
 		{"POLICY SET api token-bucket 9 1 BAN 5 1m $break", `ERR invalid ban duration 'a\r\n+OK\r\n': want ` + anyPeriod},
 	},
 	"what is shown of policies": {
-		{"POLICY", "ERR wrong number of arguments for 'policy' command: POLICY <SET | GET | LIST | DEL> [argument ...]"},
+		{"POLICY", "ERR wrong number of arguments for 'policy' command: POLICY <SET | GET | LIST | DEL | GRANTS> [argument ...]"},
 		{"POLICY PUT a", "ERR unknown subcommand 'PUT'. Try POLICY HELP."},
 		{"POLICY LIST a", "ERR wrong number of arguments for 'policy|list' command: POLICY LIST [SINCE token [POLICIES] [FIRST]]"},
 	},
