@@ -157,6 +157,7 @@ descriptors:
 			t.Errorf("plan %s: %s, want %s", plan, got, want)
 		}
 	}
+	e.index()
 	c := Catalog{Envoy: &Live[*Envoy]{of: func(*Parsed) *Envoy { return e }}}
 	if got := c.Keys([]byte("q"), []byte("ann")); !slices.Equal(got, []string{"q:shop,plan=*,user=ann"}) {
 		t.Errorf("keys: %q", got)
