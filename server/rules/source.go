@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"github.com/stint-dev/stint/engine"
+	"github.com/stint-dev/stint/engine/policy"
 	"github.com/stint-dev/stint/engine/store"
 	"github.com/stint-dev/stint/server/internal/revision"
 	"github.com/stint-dev/stint/server/internal/watch"
@@ -79,9 +80,13 @@ func (s *Source) read(a watch.Attempt) error {
 			s.insist.Store(true)
 		}
 	}
+	tiered := new(policy.Set).Edit() // only a policy of a set finds its tiers
 	for _, p := range f.All {
-		named := engine.NewPolicy(p)
-		r.byName[p.Name] = &named
+		r.byName[p.Name] = new(engine.NewPolicy(p))
+		if p.HasTiers() {
+			_ = tiered.Put(p) // a file has no more policies than a set
+			r.byName[p.Name] = tiered.Get([]byte(p.Name))
+		}
 	}
 	s.file.Store(r)
 	if !a.Retry {

@@ -4,6 +4,8 @@ import (
 	"fmt"
 	"log/slog"
 	"net/http"
+	"os"
+	"path/filepath"
 	"slices"
 	"strings"
 	"testing"
@@ -164,5 +166,19 @@ descriptors:
 	}
 	if _, err := parseEnvoy(strings.Replace(plans, "q@pro", "q", 1)); err == nil || !strings.Contains(err.Error(), "f:3:3: share_threshold needs") {
 		t.Errorf("without a tier: %v", err)
+	}
+}
+
+func TestTheFileHasItsTiersBeforeAnyState(t *testing.T) {
+	path := filepath.Join(t.TempDir(), "policies.yaml")
+	if err := os.WriteFile(path, []byte("policies: {q: {capacity: 1, rate: 1/s, tiers: {pro: {capacity: 9}}}}"), 0o600); err != nil {
+		t.Fatal(err)
+	}
+	s, err := Open(path, true, slog.New(slog.DiscardHandler))
+	if err != nil {
+		t.Fatal(err)
+	}
+	if p, known := s.Policy([]byte("q")).InTier([]byte("pro")); !known || p.Limit.A != 9 {
+		t.Errorf("%+v, known: %v", p, known)
 	}
 }
