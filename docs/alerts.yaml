@@ -53,6 +53,14 @@ groups:
           summary: "Checks at {{ $labels.instance }} keep getting errors: {{ $labels.cause }}"
           description: "A caller that fails open does not limit those requests. The warning with check_error={{ $labels.cause }} in the log names the client and the fix."
 
+      - alert: StintUnknownTier
+        expr: rate(stint_unknown_tiers_total[5m]) > 0
+        for: 1m
+        labels: {severity: ticket}
+        annotations:
+          summary: "Checks at {{ $labels.instance }} name a tier that their policy lacks"
+          description: "They get the policy's own limit, which may be too low for a paying customer. The log and stint status name the policy and the tier."
+
       - alert: StintClientsDisconnected
         expr: rate(stint_disconnects_total{cause=~"argument.*|command|reply|.*_memory|unauthenticated"}[10m]) > 0
         labels: {severity: ticket}

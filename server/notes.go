@@ -14,7 +14,7 @@ const (
 func (s *Server) logNotes() {
 	ticker := time.NewTicker(bansEvery)
 	defer ticker.Stop()
-	var tooCostly, disputed, evicted time.Time // when they were last logged
+	var tooCostly, disputed, evicted, unknownTier time.Time // when they were last logged
 	var evictions int64
 	for stopped := false; !stopped; {
 		select {
@@ -28,6 +28,9 @@ func (s *Server) logNotes() {
 		}
 		if time.Since(disputed) >= warningsEvery && s.logDisputed() {
 			disputed = time.Now()
+		}
+		if time.Since(unknownTier) >= warningsEvery && s.logUnknownTier(unknownTier) {
+			unknownTier = time.Now()
 		}
 		if n := s.cfg.Keyspace.ReceiptStats().EvictedOpen; n > evictions && time.Since(evicted) >= warningsEvery {
 			s.cfg.Log.Warn("receipts are evicted before they were settled, so a retry may count twice or an estimate stay charged: raise --max-memory, or use a shorter TTL", "count", n-evictions)
@@ -54,6 +57,17 @@ func (s *Server) logTooCostly() bool {
 			"key", c.Key, "cost", c.Cost, "capacity", c.Capacity, "others", more)
 	}
 	return len(calls) > 0
+}
+
+// logUnknownTier reports whether a check has named one since the last warning.
+func (s *Server) logUnknownTier(warned time.Time) bool {
+	t := s.info.Asker.UnknownTiers.Recent(s.cfg.Keyspace)
+	if t == nil || !t.At.After(warned) {
+		return false
+	}
+	s.cfg.Log.Warn("a check names an unknown tier, so it gets the policy's own limit: add the tier to the policy, or correct the caller or the rule",
+		"policy", t.Policy, "tier", t.Tier)
+	return true
 }
 
 func (s *Server) logDisputed() bool {

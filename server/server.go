@@ -28,6 +28,7 @@ import (
 	"github.com/stint-dev/stint/server/command"
 	"github.com/stint-dev/stint/server/internal/acl"
 	"github.com/stint-dev/stint/server/internal/audit"
+	"github.com/stint-dev/stint/server/internal/check"
 	"github.com/stint-dev/stint/server/internal/disconnect"
 	"github.com/stint-dev/stint/server/internal/network"
 	"github.com/stint-dev/stint/server/internal/router"
@@ -61,6 +62,8 @@ type Config struct {
 	// Messages sends what clients publish. With a Cluster, scripts publish to it too, and it receives the
 	// messages of other nodes. Without one, it is nil.
 	Messages *pubsub.Hub
+	// UnknownTiers is where the Cluster reports checks that name an unknown tier. Without a Cluster, it is nil.
+	UnknownTiers *check.UnknownTiers
 	// Scripts is the library with which the Cluster runs scripts, so that SCRIPT and INFO reach it. Without a
 	// Cluster, it is nil.
 	Scripts *scripts.Library
@@ -210,8 +213,11 @@ func New(cfg Config) (*Server, error) {
 	s.info.Slowlog.MaxLen.Store(int64(cfg.SlowLog))
 	s.info.Slowlog.From.Store(cfg.SlowerThan.Microseconds())
 	s.info.Latency.From.Store(cfg.LatencyThreshold.Milliseconds())
-	decides := local.New(cfg.Keyspace, s.clock, &command.Executor{Table: s.info.Commands, Rules: cfg.Rules, Failed: s.info.Failed, Debug: cfg.Debug, Log: cfg.Log, MaxOutput: cfg.MaxOutput})
 	asker := &s.info.Asker
+	asker.UnknownTiers = cmp.Or(cfg.UnknownTiers, new(check.UnknownTiers))
+	decides := local.New(cfg.Keyspace, s.clock, &command.Executor{
+		Table: s.info.Commands, Rules: cfg.Rules, Failed: s.info.Failed, Debug: cfg.Debug, Log: cfg.Log, MaxOutput: cfg.MaxOutput, UnknownTiers: asker.UnknownTiers,
+	})
 	asker.Fields = answer.RateLimit
 	asker.Store, asker.State, asker.Mode = decides, cfg.Keyspace, cmp.Or(cfg.Fail, policy.FailError)
 	if cfg.Cluster != nil {
@@ -234,6 +240,7 @@ func New(cfg Config) (*Server, error) {
 		}
 		if g, ok := cfg.Cluster.(interface{ FormatLevel() int }); ok {
 			asker.Older = func() bool { return g.FormatLevel() > 0 && g.FormatLevel() < policy.RulesLevel } // 0: not known yet
+			asker.BeforePlans = func() bool { return g.FormatLevel() > 0 && g.FormatLevel() < policy.PlansLevel }
 		}
 		asker.Refused = func(db uint8, key []byte, mode policy.FailMode, waitMs int64) {
 			tx := cfg.Keyspace.Begin(cfg.Cluster.Now())
@@ -250,6 +257,7 @@ func New(cfg Config) (*Server, error) {
 		s.info.Sidecar = cfg.Upstream
 		asker.Store, asker.Partial, asker.Nodes, asker.Timeout = cfg.Upstream, true, cfg.Upstream.Sidecars, cfg.Upstream.Timeout()
 		asker.Troubled, asker.Now, asker.Told = cfg.Upstream.Troubled, s.clock.Now, new(share.Denials)
+		asker.BeforePlans = cfg.Upstream.LacksPlans
 		asker.Serving = func() bool { return cfg.Upstream.Down() == "" && cfg.Upstream.Degraded() == "" }
 	}
 	if cfg.Cluster != nil || cfg.Upstream != nil {

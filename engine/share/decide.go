@@ -16,6 +16,6 @@ func (tx *Tx) Decide(r *engine.Request, m limit.Mode) error {
 	part.Policy, part.Key = tx.policy(whole, key, r.ID), key
 	err := tx.Tx.Decide(&part, m)
 	r.Decision = part.Decision
-	r.Result = notNever(r.Result, r.Cost, whole.Limit.A)
+	r.Result = notNever(r.Result, r.Cost, mostOf(whole))
 	return err
 }

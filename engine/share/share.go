@@ -1,5 +1,6 @@
 // Package share implements the failure mode local, for a node that has lost its quorum or a client whose server is
 // unreachable. Each of n processes allows 1/n of every limit, so together they allow about the whole.
+// Of a lifetime quota they allow nothing.
 //
 // Applications should not import it: set the failure mode of the client or the server instead.
 //
@@ -9,6 +10,7 @@ package share
 
 import (
 	"crypto/rand"
+	"math"
 	"slices"
 
 	"github.com/stint-dev/stint/engine"
@@ -96,7 +98,7 @@ func (tx *Tx) Limit(p *engine.Policy, key []byte, cost int64, m limit.Mode, id [
 	}
 	p, key = tx.holding(p, key)
 	d, err := tx.Tx.Limit(tx.policy(p, key, id), key, cost, m, id)
-	d.Result = notNever(d.Result, cost, p.Limit.A)
+	d.Result = notNever(d.Result, cost, mostOf(p))
 	return d, err
 }
 
@@ -120,7 +122,7 @@ func (tx *Tx) LimitAll(all []engine.Request) (refused int, err error) {
 		if r.Policy.Kind == limit.None {
 			r.Decision = allowed
 		}
-		r.Result = notNever(r.Result, r.Cost, r.Policy.Limit.A)
+		r.Result = notNever(r.Result, r.Cost, mostOf(r.Policy))
 	}
 	return refused, err
 }
@@ -135,11 +137,21 @@ func notNever(r limit.Result, cost, whole int64) limit.Result {
 	return r
 }
 
+// mostOf is the highest cost that may pass after the outage. A lifetime quota may have grants that this process does not know.
+func mostOf(p *engine.Policy) int64 {
+	if p.IsLifetime() {
+		return math.MaxInt64
+	}
+	return p.Limit.A
+}
+
 // policy is p with a part of its limit, for a decision on key.
 func (tx *Tx) policy(p *engine.Policy, key, id []byte) *engine.Policy {
 	own := p.Policy
 	own.Limit = tx.part(key, own, id)
-	return new(engine.NewPolicy(own))
+	part := engine.NewPolicy(own)
+	part.Ceiling = p.Ceiling // which includes the key's raise, or a check under a lower tier would forget usage
+	return &part
 }
 
 // holding returns the policy and the counter that an override from before the outage gives to key.
@@ -154,6 +166,10 @@ func (tx *Tx) holding(p *engine.Policy, key []byte) (*engine.Policy, []byte) {
 
 // part is this process's part of p's limit, for a decision on key. id is that of a lease.
 func (tx *Tx) part(key []byte, p policy.Policy, id []byte) limit.Params {
+	if p.IsLifetime() { // what a share allows is never charged to the balance, so each outage would give that away again
+		p.Limit.A = 0
+		return p.Limit
+	}
 	if p.Kind == limit.KindBucket || p.Kind == limit.KindLeak {
 		p.Limit = limit.BucketLimitOf(p.Limit).Share(tx.parts).Params()
 	} else {

@@ -108,6 +108,7 @@ func (m metrics) policies(s *introspect.Server) {
 		m.counter("check_errors_total", "Checks that got an error, which a caller that fails open has not limited. "+
 			"The cause is invalid, invalid_key, unknown_policy, unknown_command, wrong_type, cross_slot, memory, script, no_auth, denied or unavailable. The log warns once a minute for each cause, with the field check_error.", n, "cause", cause)
 	}
+	m.counter("unknown_tiers_total", "Times that this node has decided under a tier that the policy lacks, and so by the policy's own limit. The log names both.", s.Asker.UnknownTiers.Count())
 	for cause, n := range s.Asker.Wiring.All() {
 		m.counter("gateway_errors_total", "Requests that show a misconfigured gateway, by cause. The log names the fix.", n, "cause", cause)
 	}

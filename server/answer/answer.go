@@ -13,7 +13,7 @@ import (
 	"github.com/stint-dev/stint/engine/policy"
 )
 
-// Never is the wait of a request that costs more than the whole limit.
+// Never is the wait of a request that costs more than the whole limit, or than is left of a lifetime quota.
 const Never time.Duration = -1
 
 // Limit is the decision under one policy.
@@ -32,6 +32,8 @@ type Limit struct {
 	Rate  limit.Rate    // sustained rate; zero: unknown, or the limit has none
 	Next  time.Duration // until more than Remaining is available to an allowed caller; 0: at Reset
 	Leaky bool          // a leaky bucket: an allowed request is to be held for Wait
+
+	Lifetime bool // a quota that never renews; its Quota may be 0
 }
 
 // Decision is the decision on one request, under all its limits.

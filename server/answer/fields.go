@@ -113,7 +113,7 @@ func (r *Renderer) EachField(f Fields, d *Decision, now time.Time, set func(name
 	setThree := func(quota, remaining, reset string, resetValue int64) {
 		set(quota, r.number(first.Quota))
 		set(remaining, r.number(max(0, first.Remaining)))
-		if first.Reset != Never { // as for a caller who is blocked forever
+		if first.Reset != Never && !first.neverRenews() { // as for a caller who is blocked forever
 			set(reset, r.number(resetValue))
 		}
 	}
@@ -140,7 +140,7 @@ type policyKey struct {
 // policies of the last.
 func (r *Renderer) policyParameters(d *Decision, i int) []byte {
 	l, last := &d.Limits[i], &r.lastPolicies[i%len(r.lastPolicies)]
-	if key := (policyKey{l.Quota, l.Window, l.Rate, l.Unit}); key != last.key { // Quota is never 0
+	if key := (policyKey{l.Quota, l.Window, l.Rate, l.Unit}); key != last.key || last.parameters == nil {
 		last.key, last.parameters = key, l.appendPolicy(last.parameters[:0])
 	}
 	return last.parameters
@@ -178,7 +178,7 @@ func (l *Limit) appendPolicy(b []byte) []byte {
 // appendState appends ;r=19;t=1 to the name of the limit.
 func (l *Limit) appendState(b []byte) []byte {
 	b = appendParameter(b, 'r', max(0, l.Remaining))
-	if l.Allowed || l.Wait != Never {
+	if (l.Allowed || l.Wait != Never) && !l.neverRenews() {
 		b = appendParameter(b, 't', l.seconds())
 	}
 	return b
@@ -196,10 +196,15 @@ func appendParameter(b []byte, name byte, value int64) []byte {
 	return format.AppendInt(append(b, ';', name, '='), min(value, maxInteger))
 }
 
+// neverRenews reports whether a lifetime quota has no time to tell, as it has during a ban or a block that ends.
+func (l *Limit) neverRenews() bool { return l.Lifetime && (l.Allowed || l.Wait == Never) }
+
 // seconds returns for how long no more than Remaining can be used. For a refused request, that is until it
 // can pass.
 func (l *Limit) seconds() int64 {
 	switch {
+	case l.neverRenews():
+		return maxInteger
 	case l.Allowed && l.Reset <= 0:
 		return 0
 	case l.Allowed:

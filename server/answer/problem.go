@@ -17,6 +17,7 @@ type denial struct {
 var (
 	quota   = denial{"quota-exceeded", "Too many requests", http.StatusTooManyRequests, "You have reached your limit."}
 	costly  = denial{"quota-exceeded", "Too large a request", http.StatusTooManyRequests, "This request alone costs more than the whole limit."}
+	spent   = denial{"quota-exceeded", "Too many requests", http.StatusTooManyRequests, "Your balance does not cover this request."}
 	banned  = denial{"abnormal-usage-detected", "Blocked for a while", http.StatusTooManyRequests, "You were refused too often and are blocked for a while."}
 	blocked = denial{"abnormal-usage-detected", "Blocked", http.StatusTooManyRequests, "You are blocked."}
 	reduced = denial{"temporary-reduced-capacity", "Temporarily reduced capacity", http.StatusServiceUnavailable, "The service allows fewer requests than usual at the moment."}
@@ -39,6 +40,8 @@ func (d *Decision) denial() *denial {
 		return &reduced
 	case longest.Reason == "blocked":
 		return &blocked
+	case d.Wait == Never && longest.Lifetime:
+		return &spent
 	case d.Wait == Never:
 		return &costly
 	case longest.Reason == "banned":

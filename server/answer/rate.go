@@ -13,6 +13,7 @@ import (
 // be set.
 func (l *Limit) Describe(p *policy.Policy, now int64) {
 	l.Name, l.Window, l.Unit, l.Shadow = p.Title(), time.Duration(p.Window(now)), p.Unit, p.Shadow
+	l.Lifetime = p.IsLifetime()
 	switch p.Kind {
 	case limit.KindLeases:
 		l.Unit = policy.ConcurrentRequests

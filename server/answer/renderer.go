@@ -89,7 +89,8 @@ func (r *Renderer) advertisedLimits(d *Decision) []shownLimit {
 	kept := limits[:0]
 	for _, shown := range limits {
 		l := &d.Limits[shown.index]
-		if l.Quota > 0 && l.Reason != "open" && l.Reason != "closed" && l.Reason != "error" && len(kept) < most {
+		hasQuota := l.Quota > 0 || (l.Lifetime && l.Reason != "exempt")
+		if hasQuota && l.Reason != "open" && l.Reason != "closed" && l.Reason != "error" && len(kept) < most {
 			kept = append(kept, shown)
 		}
 	}

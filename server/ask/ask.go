@@ -73,6 +73,9 @@ type Asker struct {
 	// Older, if not nil, reports that the cluster's format level is below policy.RulesLevel.
 	Older func() bool
 
+	// BeforePlans, if not nil, reports that the cluster or the upstream is below policy.PlansLevel. It may wait.
+	BeforePlans func() bool
+
 	// File returns a policy from this node's policies file, for a node that knows no state yet; nil: there is
 	// no file.
 	File func(name []byte) *engine.Policy
@@ -98,6 +101,8 @@ type Asker struct {
 	Wiring check.WiringErrors
 	// Errors counts the errors that checks get. The front ends report them.
 	Errors checkerr.Errors
+	// UnknownTiers, if not nil, is shared with the store's command.Executor.
+	UnknownTiers *check.UnknownTiers
 
 	outage outageState
 	resend resendState

@@ -45,7 +45,9 @@ func (d *describer) describeRow(l *answer.Limit, of *check.Limit, row *check.Row
 func (d *describer) describePolicy(l *answer.Limit, of *check.Limit) {
 	p := d.findPolicy(of)
 	if p == nil { // deleted meanwhile, or only in the policies file
-		l.Name = string(of.Policy)
+		l.Name = string(check.PolicyName(of.Policy))
+		counted := l.Reason == string(check.ReasonOK) || l.Reason == string(check.ReasonQuota)
+		l.Lifetime = counted && (l.Reset == answer.Never || (l.Quota == 0 && !l.Allowed)) // no other limit replies that
 		return
 	}
 	if p.Usual != nil {
@@ -66,10 +68,10 @@ func (d *describer) describePolicy(l *answer.Limit, of *check.Limit) {
 }
 
 func (d *describer) findPolicy(of *check.Limit) *engine.Policy {
-	if p := d.tx.Policy(of.Policy); p != nil {
+	if p := check.FindPolicy(of.Policy, d.tx.Policy); p != nil {
 		return p
 	}
-	if p := d.tx.RetiredPolicy(of.Policy); p != nil {
+	if p := check.FindPolicy(of.Policy, d.tx.RetiredPolicy); p != nil {
 		return p
 	}
 	if !policy.IsInline(of.Policy) || policy.ParseInline(of.Policy, &d.bare.Policy) != nil {

@@ -44,6 +44,9 @@ type dispatcher struct {
 func (d dispatcher) submit(rejection string) {
 	b := d.batch
 	b.Outcome, b.Why, b.start, b.Batch.Modes, b.notes = store.Decided, "", len(b.Out), b.Modes, nil
+	if d.asker.Partial {
+		d.screenTiers()
+	}
 	if why := cmp.Or(d.asker.Exclusion(), rejection); why != "" {
 		b.Outcome = store.NotApplied
 		b.SetReason(store.CauseOther.Reason(why))

@@ -17,7 +17,7 @@ import (
 
 // Limit is a limit for a request.
 type Limit struct {
-	Policy []byte // its name, or a limit spelled out as in LIMIT
+	Policy []byte // as in LIMIT: its name, perhaps with a tier, or a limit spelled out
 	Key    []byte
 	Cost   int64
 	Lease  []byte // ID of the lease, for policies that limit concurrency

@@ -26,8 +26,13 @@ func (a *Asker) policies() policyLookup {
 	return policyLookup{state: a.State, rules: a.Rules, older: a.Older, file: a.File, blocks: a.Told}
 }
 
-// findPolicy returns a named policy or the record of a rule, or nil.
-func (l policyLookup) findPolicy(name []byte) *engine.Policy {
+// findPolicy returns the named policy of a word, under its tier, or the record of a rule, or nil.
+func (l policyLookup) findPolicy(word []byte) *engine.Policy {
+	return check.FindPolicy(word, l.findByName)
+}
+
+// findByName is findPolicy for a word without a tier.
+func (l policyLookup) findByName(name []byte) *engine.Policy {
 	tx := l.state.Begin(0)
 	defer tx.End()
 	switch p := tx.Policy(name); {
@@ -82,9 +87,10 @@ func (l policyLookup) resolvePolicy(word []byte) (p policy.Policy) {
 	return p
 }
 
-// isMissing reports whether name is the name of a policy that does not exist. One that a revision has dropped still
-// decides for rules.
-func (l policyLookup) isMissing(name []byte) bool {
+// isMissing reports whether a word names a policy that does not exist. One that a revision has dropped still decides for
+// rules.
+func (l policyLookup) isMissing(word []byte) bool {
+	name := check.PolicyName(word)
 	if policy.CheckName(name) != nil {
 		return false
 	}
@@ -119,7 +125,10 @@ type appliedMode struct {
 func (l policyLookup) resolveMode(word []byte, chosen, server policy.FailMode, failure check.Failure) appliedMode {
 	p := l.resolvePolicy(word)
 	mode := cmp.Or(chosen, p.Fail, server, policy.FailError)
-	if p.Kind == limit.None && !policy.IsInline(word) {
+	if mode == policy.FailLocal && p.IsLifetime() {
+		mode = policy.FailClosed // a share is never charged to the balance, so each outage would give that away again
+	}
+	if p.Kind == limit.None && !policy.IsInline(check.PolicyName(word)) {
 		if mode == policy.FailLocal { // without a limit, there is no share of it
 			mode = policy.FailError
 		}
@@ -142,6 +151,9 @@ func (l policyLookup) decideByOverride(now int64, db uint8, p *engine.Policy, ke
 		d, ok = share.Denial(engine.ReasonBlocked, p.Admits(), tx.Now(), o.Until), true
 	case l.blocks != nil:
 		d, ok = l.blocks.Find(tx.Now(), share.Caller{DB: db, Key: key, From: p.From})
+		if ok && p.HasTiers() { // it may have been seen under another one
+			d.Limit = p.Admits()
+		}
 	case p.Bans(m):
 		if i, _ := tx.Inspect(tx.CounterFor(p, key)); i.BanMs > 0 {
 			d, ok = engine.Decision{Result: limit.Result{Limit: p.Admits(), WaitMs: i.BanMs, ResetMs: i.ResetMs}, Reason: engine.ReasonBanned}, true

@@ -33,14 +33,16 @@ func (s *singleCheck) recordGrant(allowed int64) {
 
 // splitByCounter returns a check for each counter of c, and which of them has each limit. Costs are summed as in LIMITALL,
 // or the second request would be a repeat of the first.
-func splitByCounter(c *check.Check) (all, ofLimit []*singleCheck) {
+func splitByCounter(c *check.Check, policies policyLookup) (all, ofLimit []*singleCheck) {
 	for i := range c.Limits {
 		l := &c.Limits[i]
 		at := slices.IndexFunc(all, func(s *singleCheck) bool {
-			return bytes.Equal(s.limit().Policy, l.Policy) && bytes.Equal(s.limit().Key, l.Key)
+			return check.SamePolicy(s.limit().Policy, l.Policy) && bytes.Equal(s.limit().Key, l.Key)
 		})
 		if at >= 0 {
-			all[at].limit().AddCost(l.Cost)
+			shared := all[at].limit()
+			shared.AddCost(l.Cost)
+			shared.Policy = policies.lowerTier(shared.Policy, l.Policy)
 		} else {
 			at, all = len(all), append(all, &singleCheck{Check: *c.Subset([]int{i})})
 			all[at].limit().Address = nil // only ENFORCE reads it
@@ -52,7 +54,7 @@ func splitByCounter(c *check.Check) (all, ofLimit []*singleCheck) {
 
 // decideSeparately decides a check with a LIMIT for each counter. One that is not decided follows its own failure mode.
 func (q *query) decideSeparately(c *check.Check) (r result) {
-	all, ofLimit := splitByCounter(c)
+	all, ofLimit := splitByCounter(c, q.asker.policies())
 	rounds := [2][]*singleCheck{all}
 	if c.Mode == limit.Force && len(all) > 1 {
 		rounds, r.cause = q.orderForForce(all)
@@ -116,7 +118,7 @@ func (q *query) answerUndecided(all []*singleCheck, m limit.Mode) (cause *Error)
 		r, l := q.answerError(&s.Check, s.err), s.limit()
 		denied = denied || !r.Allowed
 		if r.failed {
-			s.decision = answer.Limit{Name: string(l.Policy), Allowed: true, Shadow: true, Reason: string(check.ReasonError)}
+			s.decision = answer.Limit{Name: string(check.PolicyName(l.Policy)), Allowed: true, Shadow: true, Reason: string(check.ReasonError)}
 			continue
 		}
 		s.decision = r.Limits[0]

@@ -71,7 +71,7 @@ func borrow(c *Ctx) {
 // lender returns the policy of BORROW, or replies an error. One that a revision has dropped takes its loans back and
 // grants no more, so the borrower sends its requests to the server: ENFORCE still decides them.
 func (c *Ctx) lender() (*engine.Policy, bool) {
-	retired := c.Tx.RetiredPolicy(c.Args[1])
+	retired := c.retiredPolicy(c.Args[1])
 	if retired == nil {
 		return c.policy(c.Args[1], c.Args[2])
 	}

@@ -24,7 +24,7 @@ func (c *Ctx) Call(cmd *Command, args [][]byte, db uint8, w resp.Writer) []byte 
 	named, inner := i.named, i.inner
 	*i = Ctx{} // a literal with values would be built on the stack and copied
 	i.Tx, i.by, i.Debug, i.ScriptTime, i.Log, i.table, i.rules = c.Tx, c.by, c.Debug, c.ScriptTime, c.Log, c.table, c.rules
-	i.disputes, i.nextInlineWarning = c.disputes, c.nextInlineWarning
+	i.disputes, i.executor = c.disputes, c.executor
 	i.cmd, i.Args, i.DB, i.W, i.named, i.inner, i.Caller = cmd, args, db, w, named, inner, c.Caller
 	i.pin = c.pin
 	if i.named != nil {
@@ -147,6 +147,25 @@ func (t *Table) queued(head []byte, args [][]byte) (*Command, string) {
 		}
 	}
 	return t.Find(args)
+}
+
+// EachQueued calls f with each valid command in the words of a Transaction, and the place at which its args begin.
+func (t *Table) EachQueued(exec [][]byte, f func(cmd *Command, first int, args [][]byte)) {
+	for at := 1; at < len(exec); {
+		switch head := exec[at]; head[0] {
+		case 'w':
+			at += 3
+		case 'r':
+			at += 2
+		default:
+			n, _ := binary.Uvarint(head[3:])
+			args := exec[at+1:][:n]
+			if cmd, _ := t.queued(head, args); cmd != nil {
+				f(cmd, at+1, args)
+			}
+			at += 1 + len(args)
+		}
+	}
 }
 
 // exec runs a Transaction. The session has made its words; clients send EXEC without any.

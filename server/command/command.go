@@ -16,7 +16,6 @@ package command
 import (
 	"log/slog"
 	"strings"
-	"sync/atomic"
 	"time"
 
 	"github.com/stint-dev/stint/engine"
@@ -200,8 +199,8 @@ type Ctx struct {
 	named *named // what is remembered of policies; nil: nothing yet
 	pin   *pin   // nil: there is no Raft log, so there are no slots
 
-	disputes          *disputes     // nil: in an outage
-	nextInlineWarning *atomic.Int64 // that of the Executor; nil: in an outage
+	disputes *disputes // nil: in an outage
+	executor *Executor // nil: in an outage
 
 	// The limit of a bucket that this batch has read last, and the words it came from.
 	capacity, rate []byte

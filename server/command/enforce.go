@@ -55,7 +55,7 @@ func (c *Ctx) resolveEnforced(l *enforced, parsed *check.Check, i int) {
 	chosen, shadow := of.Fail, of.Handling.InShadow()
 	p, wrong := c.findPolicy(of.Policy, &l.own)
 	if p == nil && c.Tx != nil { // the rule may be of the revision before the one that has dropped its policy
-		p = c.Tx.RetiredPolicy(of.Policy)
+		p = c.retiredPolicy(of.Policy)
 		if p != nil {
 			wrong = ""
 		}
@@ -129,7 +129,7 @@ func (c *Ctx) enforceTogether(limits []enforced) {
 		r := &all[l.at]
 		r.Cost += l.Cost
 		outageMode := check.HigherMode(r.Policy.Fail, l.Policy.Fail)
-		if l.Policy.Limit.A < r.Policy.Limit.A {
+		if check.IsLower(&l.Policy.Policy, &r.Policy.Policy) {
 			r.Policy, r.ID = l.Policy, l.ID
 		}
 		if c.fail != policy.FailDefault { // the policy is a copy then

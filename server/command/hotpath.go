@@ -84,6 +84,9 @@ type Executor struct {
 	// CrossSlot, if not nil, keeps scripts and transactions in one slot, or without shards notes those that are not.
 	CrossSlot *CrossSlot
 
+	// UnknownTiers, if not nil, is told of checks that name a tier which their policy lacks.
+	UnknownTiers *check.UnknownTiers
+
 	// Debug allows DEBUG STAMP.
 	Debug bool
 
@@ -106,7 +109,7 @@ func (e *Executor) Execute(tx *engine.Tx, requests []store.Request, out []byte) 
 		c = new(Ctx)
 	}
 	c.Tx, c.by, c.W.B, c.Debug, c.ScriptTime, c.Log, c.table = tx, tx, out, e.Debug, e.ScriptTime, e.Log, e.Table
-	c.rules, c.disputes, c.nextInlineWarning = e.Rules, &e.disputes, &e.nextInlineWarning
+	c.rules, c.disputes, c.executor = e.Rules, &e.disputes, e
 	commands := e.Table.All
 	ahead := 0 // requests before this one were announced, if that is useful
 	enough := len(out) + store.ReplyBytes

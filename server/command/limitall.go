@@ -43,8 +43,8 @@ func runLimitAll(c *Ctx) {
 }
 
 // buildRequests puts the requests of a LIMITALL into named.all. Limits with the same policy and key become one request,
-// and requestOf tells which request each limit belongs to. It returns −1, or replies an error and returns the index of
-// the limit that has caused it.
+// under the lowest of their tiers, and requestOf tells which request each limit belongs to. It returns −1, or replies an
+// error and returns the index of the limit that has caused it.
 func (c *Ctx) buildRequests(parsed *check.Check, requestOf *[MaxLimits]uint8) (rejected int) {
 	names := c.names()
 	names.all, names.inlines, names.room = names.all[:0], names.inlines[:0], names.room[:0]
@@ -77,6 +77,8 @@ func (c *Ctx) buildRequests(parsed *check.Check, requestOf *[MaxLimits]uint8) (r
 		} else if string(names.all[at].ID) != string(l.ID) {
 			c.W.Error(errDifferentIDs(l, p))
 			return i
+		} else if check.IsLower(&p.Policy, &names.all[at].Policy.Policy) {
+			names.all[at].Policy = c.withFailureMode(p, i)
 		}
 		names.all[at].Cost += l.Cost
 	}

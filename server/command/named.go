@@ -71,15 +71,17 @@ func (c *Ctx) policy(arg, key []byte) (*engine.Policy, bool) {
 		}
 		return p, p != nil
 	}
+	n.arg = arg // findTier may take it back
 	p, wrong := c.findPolicy(arg, &n.inline)
 	if p == nil {
+		n.arg = nil
 		c.W.Error(wrong)
 		return nil, false
 	}
 	if p == &n.inline {
 		c.warnOfInlineWindow(p.Kind, p.Limit)
 	}
-	n.arg, n.policy = arg, p
+	n.policy = p
 	return p, true
 }
 
@@ -110,8 +112,30 @@ func (c *Ctx) findTier(name, tier []byte) (p *engine.Policy, wrong string) {
 	if p == nil {
 		return nil, errUnknownPolicy(name)
 	}
-	p, _ = p.InTier(tier)
-	return p, ""
+	return c.inTier(p, name, tier), ""
+}
+
+// inTier returns a policy under a tier. For an unknown one, that is the policy's own limit, and the check is reported.
+func (c *Ctx) inTier(p *engine.Policy, name, tier []byte) *engine.Policy {
+	p, known := p.InTier(tier)
+	if known {
+		return p
+	}
+	c.names().arg = nil // so that the next check with this word is counted too
+	if e := c.executor; e != nil && e.UnknownTiers != nil && !c.Tx.Preparing() {
+		e.UnknownTiers.Report(name, tier)
+	}
+	return p
+}
+
+// retiredPolicy is findPolicy for one that a revision has dropped, or nil.
+func (c *Ctx) retiredPolicy(word []byte) *engine.Policy {
+	name, tier, hasTier := policy.CutTier(word)
+	p := c.Tx.RetiredPolicy(name)
+	if p != nil && hasTier {
+		return c.inTier(p, name, tier)
+	}
+	return p
 }
 
 func errUnknownPolicy(name []byte) string {

@@ -38,11 +38,11 @@ func (c *Ctx) warnOfDroppedOptions(old, next *policy.Policy) {
 
 // warnOfInlineWindow logs a very long window that a check spells out.
 func (c *Ctx) warnOfInlineWindow(kind limit.Kind, l limit.Params) {
-	if !policylint.IsLongWindow(kind, l.C) || c.Log == nil || c.nextInlineWarning == nil {
+	if !policylint.IsLongWindow(kind, l.C) || c.Log == nil || c.executor == nil {
 		return
 	}
-	now, due := c.Tx.Now(), c.nextInlineWarning.Load()
-	if now < due || !c.nextInlineWarning.CompareAndSwap(due, now+inlineWarningEvery) {
+	now, due := c.Tx.Now(), c.executor.nextInlineWarning.Load()
+	if now < due || !c.executor.nextInlineWarning.CompareAndSwap(due, now+inlineWarningEvery) {
 		return
 	}
 	c.Log.Warn("an inline limit may not do what was meant", "command", c.cmd.Name, "warning", policylint.Warning(&policy.Policy{Kind: kind, Limit: l}, now))

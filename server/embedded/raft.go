@@ -17,6 +17,7 @@ import (
 	"github.com/stint-dev/stint/persist"
 	"github.com/stint-dev/stint/server"
 	"github.com/stint-dev/stint/server/command"
+	"github.com/stint-dev/stint/server/internal/check"
 	"github.com/stint-dev/stint/server/internal/network"
 	"github.com/stint-dev/stint/server/internal/revision/drift"
 	"github.com/stint-dev/stint/server/introspect"
@@ -105,6 +106,7 @@ func (s *Server) raftConfig(front *server.Config) cluster.Config {
 	c, shared := &s.cfg, new(introspect.Server)
 	commands := introspect.NewTable(shared)
 	front.Messages, front.Scripts = shared.Messages, shared.Scripts
+	front.UnknownTiers = new(check.UnknownTiers)
 	crossSlot := new(command.CrossSlot)
 	hasPolicy := func(name []byte) bool { return s.ks.Begin(0).Policy(name) != nil }
 	s.peers.LacksPolicy = func(r *store.Request) bool { return s.lacksPolicy(commands.All[r.Cmd], r) }
@@ -112,7 +114,7 @@ func (s *Server) raftConfig(front *server.Config) cluster.Config {
 	s.peers.Users = func() []string { return drift.UserDigests(s.revisions.Observe()) }
 	conf := cluster.Config{
 		NodeID: cmp.Or(c.Raft.NodeID, cluster.SoloNode), Dir: c.Dir, Keyspace: s.ks,
-		Executor: &command.Executor{Table: commands, Rules: front.Rules, Debug: c.EnableDebugCommand, Log: s.log, MaxOutput: c.MaxOutput, CrossSlot: crossSlot},
+		Executor: &command.Executor{Table: commands, Rules: front.Rules, Debug: c.EnableDebugCommand, Log: s.log, MaxOutput: c.MaxOutput, CrossSlot: crossSlot, UnknownTiers: front.UnknownTiers},
 		Begin:    func(tx *engine.Tx) { _ = s.begin(tx) }, // its errors are logged
 		Peers:    s.peers,
 		Lookup: func(args [][]byte) (int32, bool) {

@@ -186,7 +186,8 @@ func (s *Server) lacksPolicy(cmd *command.Command, r *store.Request) bool {
 		return false
 	}
 	tx := s.ks.Begin(0)
-	for _, name := range cmd.Policies(r.Args) {
+	for _, word := range cmd.Policies(r.Args) {
+		name, _, _ := policy.CutTier(word)
 		if policy.CheckName(name) == nil && tx.Policy(name) == nil {
 			return true
 		}

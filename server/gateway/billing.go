@@ -4,6 +4,8 @@ import (
 	"net/http"
 	"net/url"
 	"slices"
+
+	"github.com/stint-dev/stint/server/internal/check"
 )
 
 // serveSettle answers POST /v1/settle.
@@ -24,7 +26,7 @@ func (h *Handler) serveSettle(w http.ResponseWriter, r *http.Request) {
 	}
 	entries := make([]entry, len(limits))
 	for i := range limits {
-		entries[i] = entry{string(limits[i].Policy), known[i]}
+		entries[i] = entry{string(check.PolicyName(limits[i].Policy)), known[i]}
 	}
 	respond(w, struct {
 		Settled bool    `json:"settled"`

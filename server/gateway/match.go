@@ -82,7 +82,8 @@ func (q *request) chooseLimit(m *Match) {
 	spec, name := rule.PolicyFor(q.Header)
 	cost, cause, known := q.cost(rule)
 	m.costUnknown, m.costCause, m.BadCost = !known, cause, !known && cause == check.WiringBadCost
-	m.Name, l.Policy, l.Cost, l.Fail, l.From = name, q.keep(spec), cost, rule.Fail, q.from(rule)
+	l.Policy, l.Cost, l.Fail, l.From = q.keep(spec), cost, rule.Fail, q.from(rule)
+	m.Name = check.TitleOf(name, l.Policy)
 	if rule.Shadow {
 		l.Apart = ask.Shadow
 	}
@@ -109,12 +110,12 @@ func (q *request) keysOf(rule *rules.Request, parts []rules.Part, s *spelling) (
 }
 
 // chargeOnce leaves the cost with one of the rules that have the same policy and key: an enforced rule before a
-// shadow, and then the costliest. The others stay at no cost, so that their failure modes apply.
+// shadow, and then the costliest. The others stay at no cost, so that their failure modes apply, and the lowest tier.
 func chargeOnce(earlier []Match, m *Match) {
 	l := &m.Limit
 	for i := 0; i < len(earlier) && l.Policy != nil && l.Counter == nil; i++ {
 		e := &earlier[i].Limit
-		if e.Cost == 0 || !bytes.Equal(e.Policy, l.Policy) || !bytes.Equal(e.Key, l.Key) {
+		if e.Cost == 0 || !check.SamePolicy(e.Policy, l.Policy) || !bytes.Equal(e.Key, l.Key) {
 			continue
 		}
 		if (e.Apart == l.Apart && e.Cost < l.Cost) || (e.Apart != l.Apart && e.Apart == ask.Shadow) {

@@ -105,7 +105,7 @@ paths:
   /limit/{policy}/{key}:
     parameters:
     - {name: policy, in: path, required: true, schema: *text, example: tokens,
-      description: "A policy, or an inline limit such as `token-bucket:20:100%2Fm`, where `%2F` is a slash."}
+      description: "A policy, a policy with its tier such as `api@pro`, or an inline limit such as `token-bucket:20:100%2Fm`, where `%2F` is a slash."}
     - {name: key, in: path, required: true, schema: *text, example: acme, description: "Who is limited, such as a user or an address."}
     - {name: cost, in: query, schema: &units {type: integer, format: int64, minimum: 0, maximum: 9007199254740991},
       description: The units to charge. The default is 1.}
@@ -331,7 +331,7 @@ components:
       required: [policy, key]
       additionalProperties: false
       properties:
-        policy: {<<: *text, description: "A policy, or an inline limit like `token-bucket:20:100/m`."}
+        policy: {<<: *text, description: "A policy, a policy with its tier like `api@pro`, or an inline limit like `token-bucket:20:100/m`."}
         key:
           <<: *text
           description: >-
@@ -358,7 +358,7 @@ components:
       type: object
       required: [policy, limit, remaining, reset_ms, granted, reason]
       properties:
-        policy: {type: string, description: "The policy, or the algorithm of an inline limit."}
+        policy: {type: string, description: "The policy without its tier, or the algorithm of an inline limit."}
         limit: {<<: *int, description: The burst or the quota.}
         remaining: {<<: *int, description: The units that are left. It is negative for a key in debt.}
         reset_ms: {<<: *int, description: "The time until the whole limit is back, or -1 for never."}
@@ -406,7 +406,7 @@ components:
       type: object
       required: [policy, settled]
       properties:
-        policy: {type: string, description: The policy of the check.}
+        policy: {type: string, description: The policy of the check without its tier.}
         settled: {type: boolean, description: "If false, the ID is unknown under this policy and key, or has expired, and this limit is unchanged."}
 
     Usage:
@@ -426,7 +426,7 @@ components:
       properties:
         period: {type: string, description: "The start of the period, in the time zone of the policy."}
         start_ms: {<<: *int, description: Its start as a Unix time.}
-        end_ms: {<<: *int, description: Its end as a Unix time.}
+        end_ms: {<<: *int, description: Its end as a Unix time. It is -1 for a lifetime quota.}
         used: {<<: *int, description: The units that were charged.}
         limit: {<<: *int, description: The quota.}
         remaining: {<<: *int, description: The units that are left.}

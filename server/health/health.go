@@ -54,6 +54,7 @@ func Judge(i Info) []Problem {
 	j.disk()
 	j.room()
 	j.receipts()
+	j.tiers()
 	j.files()
 	j.clocks()
 	j.certificate()
@@ -130,6 +131,12 @@ func (j *judge) receipts() {
 			j.Number("receipts_evicted_open"), j.Number("receipts_evicted_settled"))
 	case most > 0 && used > most/100*fullPercent:
 		j.warn("receipts", "The memory for receipts of request IDs is nearly full", "%s of %s are used. When it is full they are evicted, so "+effect, MiB(used), MiB(most))
+	}
+}
+
+func (j *judge) tiers() {
+	if text := j.Info["unknown_tier_recent"]; text != "" {
+		j.warn("unknown_tier", "Checks name an unknown tier", "%s, so they get the policy's own limit. Add the tier, or correct the caller or the rule", text)
 	}
 }
 

@@ -302,6 +302,8 @@ func infoStats(w *infoWriter, s *Server) {
 	w.line("connection_panics", t.Panics)
 	w.line("disconnects", joinCounts(t.Disconnects.All()))
 	w.line("gateway_errors", joinCounts(s.Asker.Wiring.All()))
+	w.line("unknown_tiers", s.Asker.UnknownTiers.Count())
+	w.line("unknown_tier_recent", s.Asker.UnknownTiers.Describe(s.Asker.State))
 	w.line("forgotten_units", w.keyspace(s).Forgotten)
 	w.line("expired_leases", w.keyspace(s).Ended)
 	receipts := w.keyspace(s).Receipts

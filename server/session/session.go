@@ -220,6 +220,12 @@ func (s *Session) Command(args [][]byte, wait bool) (taken bool) {
 		return false
 	}
 	audits := cmd != nil && s.mayAudit(cmd.Index())
+	if audits { // all forms that notUpgraded knows are, so checks do not pay for it
+		line = s.notUpgraded(cmd, args)
+		if line != "" {
+			cmd = nil
+		}
+	}
 	if !wait && cmd != nil && (audits || s.tx != nil) && s.waitsForLog(cmd.Index(), args) {
 		return false
 	}

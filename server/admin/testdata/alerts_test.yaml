@@ -51,6 +51,17 @@ tests:
         exp_samples: [{labels: '{alertname="StintChecksFailing", cause="invalid_key"}', value: 1}]
       - {expr: 'count by (alertname, cause) (ALERTS{alertstate="firing"})', eval_time: 12m}
 
+  - name: an unknown tier alerts until checks stop naming it
+    interval: 1m
+    input_series:
+      - {series: 'stint_unknown_tiers_total{instance="a"}', values: 0 0 1 2 3 3x10}
+    promql_expr_test:
+      - {expr: 'count by (alertname) (ALERTS{alertstate="firing"})', eval_time: 1m}
+      - expr: count by (alertname) (ALERTS{alertstate="firing"})
+        eval_time: 4m
+        exp_samples: [{labels: '{alertname="StintUnknownTier"}', value: 1}]
+      - {expr: 'count by (alertname) (ALERTS{alertstate="firing"})', eval_time: 12m}
+
   - name: one client over a bound alerts, unlike idle ones and port scans
     interval: 1m
     input_series:

@@ -208,7 +208,7 @@ func (r *request) combineDescriptors(d *answer.Decision) {
 		}
 		l := &limits[0]
 		x.answer, limits = l, limits[1:]
-		l.Name = x.limit.Title
+		l.Name = check.TitleOf(x.limit.Title, x.limit.Policy)
 		if x.limit.Blocked {
 			l.Quota, l.Remaining = 0, 0
 		}

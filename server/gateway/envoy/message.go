@@ -247,7 +247,7 @@ func (x *descriptor) status(b []byte) []byte {
 		return appendNumber(appendNumber(b, 1, codeOK), 3, math.MaxUint32)
 	case l == nil:
 		return appendNumber(b, 1, codeOK)
-	case l.Quota == 0:
+	case l.Quota == 0 && (!l.Lifetime || l.Allowed): // unknown, or beside the point
 		return appendNumber(b, 1, code(l.Allowed))
 	}
 	b = appendNumber(b, 1, code(l.Allowed))
@@ -264,6 +264,8 @@ func (x *descriptor) status(b []byte) []byte {
 	reset := cmp.Or(l.Next, l.Reset)
 	if !l.Allowed && l.Wait != answer.Never {
 		reset = l.Wait
+	} else if l.Lifetime || reset == answer.Never {
+		return b
 	}
 	return appendMessage(b, 4, func(b []byte) []byte { return appendNumber(b, 1, uint64(answer.Seconds(reset))) })
 }

@@ -156,7 +156,8 @@ func (u *User) checkKey(key []byte, need access) *Denial {
 }
 
 // checkNamed checks the key under which a policy stores a caller's key.
-func (u *User) checkNamed(name, key []byte, need access) *Denial {
+func (u *User) checkNamed(word, key []byte, need access) *Denial {
+	name := check.PolicyName(word)
 	for i := range u.keys { // a pattern for the whole policy needs no key
 		p := &u.keys[i]
 		if p.simple && p.grant&need == need && len(p.prefix) == len(name)+1 && p.prefix[len(name)] == ':' && p.prefix[:len(name)] == string(name) {

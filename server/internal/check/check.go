@@ -4,6 +4,7 @@
 //	parse.go, options.go    the words of a command become a Check
 //	encode.go               a Check becomes the words of a command
 //	rows.go, reader.go      a reply is written from a Row for each limit, and read back
+//	tiers.go                the words that name a policy under a tier, and the record of unknown tiers
 //	failure.go              the rule for limits that were not decided
 //	response.go             a decision becomes HTTP headers and JSON
 //	wiring.go               counters and warnings for misconfigured gateways
@@ -86,7 +87,7 @@ type Period struct {
 
 // Limit is one limit of a check.
 type Limit struct {
-	Policy []byte // its name, or an inline limit such as token-bucket:20:100/m
+	Policy []byte // its name, perhaps with a tier as in api@pro, or an inline limit such as token-bucket:20:100/m
 	Key    []byte
 	Cost   int64
 	ID     []byte // of the request, or of the lease under a concurrency policy; nil: that of the Check
@@ -138,7 +139,7 @@ func (l *Limit) From() netip.Prefix {
 
 // CountsUnderRule reports whether the limit is the inline limit of a rule, whose stored key is Counter.
 func (l *Limit) CountsUnderRule() bool {
-	return policy.IsRule(l.Counter) && policy.IsInline(l.Policy)
+	return policy.IsRule(l.Counter) && policy.IsInline(PolicyName(l.Policy))
 }
 
 // AppendStoredKey appends the key of the limit's counter.

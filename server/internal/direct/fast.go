@@ -47,11 +47,12 @@ func (s *Caller) Limit(now time.Time, name, key string, cost int64) (d policy.De
 	if len(name)+1+len(key) > engine.MaxKey {
 		return d, false
 	}
-	c.key = engine.NamedKey(c.key[:0], []byte(name), []byte(key))
-	p := c.policy(name, c.key[:len(name)])
+	c.key = append(c.key[:0], name...)
+	p := c.policy(name, c.key)
 	if p == nil || p.Kind == limit.KindLeases {
 		return d, false
 	}
+	c.key = engine.NamedKey(c.key[:0], c.key, []byte(key))
 	d, err := c.tx.Limit(p, c.key, cost, limit.Consume, nil)
 	return d, err == nil && s.count(c, &c.limits, now)
 }
@@ -64,7 +65,10 @@ func (c *call) policy(name string, word []byte) *engine.Policy {
 	case name == c.spelled:
 		return &c.inline
 	case !policy.IsInline(word):
-		return c.tx.Policy(word)
+		if p := c.tx.Policy(word); p != nil {
+			return p
+		}
+		return c.knownTier(word)
 	}
 	var p policy.Policy
 	if policy.ParseInline(word, &p) != nil {
@@ -72,6 +76,17 @@ func (c *call) policy(name string, word []byte) *engine.Policy {
 	}
 	c.spelled, c.inline = name, engine.NewPolicy(p)
 	return &c.inline
+}
+
+// knownTier returns the policy under the tier that a word names, or nil. The command reports an unknown tier.
+func (c *call) knownTier(word []byte) *engine.Policy {
+	name, tier, _ := policy.CutTier(word)
+	if p := c.tx.Policy(name); p != nil {
+		if p, known := p.InTier(tier); known {
+			return p
+		}
+	}
+	return nil
 }
 
 func (s *Caller) begin(now time.Time, key string, cost int64) *call {

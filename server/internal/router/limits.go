@@ -127,7 +127,7 @@ func (c *call) splitLimits(r *store.Request, modes [][]policy.FailMode, resent b
 func (s *spanning) syntaxError() result {
 	leases := false
 	if at := s.check.Err.Limit; at >= 0 {
-		p := s.Asker.State.Begin(0).Policy(s.check.Limits[at].Policy)
+		p := s.Asker.State.Begin(0).Policy(check.PolicyName(s.check.Limits[at].Policy))
 		leases = p != nil && p.Kind == limit.KindLeases
 	}
 	return errorResult(s.check.Err.Line(leases))

@@ -221,6 +221,11 @@ func (c *call) next(b *store.Batch, at int) []result {
 	var one result
 	switch r := &requests[0]; how {
 	case toOwner:
+		for i := range requests {
+			if c.Table.All[requests[i].Cmd].Name == "exec" {
+				c.prepareQueuedGrants(&requests[i])
+			}
+		}
 		return c.runPipeline(requests, flags{atomic: b.Atomic})
 	case toCatalog:
 		return c.deliver(c.runPipeline(requests, flags{}))

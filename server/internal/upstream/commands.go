@@ -14,7 +14,7 @@ import (
 
 // alsoServed are the commands and containers that a sidecar serves beside those of limits and connections. The
 // others would show its empty keyspace as if that were the truth, so a new command is refused until it is listed.
-var alsoServed = []string{"policy|get", "multi", "exec", "discard", "unwatch", "info", "command", "config", "slowlog", "latency", "acl", "time", "cluster"}
+var alsoServed = []string{"policy|get", "grant", "multi", "exec", "discard", "unwatch", "info", "command", "config", "slowlog", "latency", "acl", "time", "cluster"}
 
 func serves(c *command.Command) bool {
 	outer, _, _ := strings.Cut(c.FullName(), "|")

@@ -28,7 +28,8 @@ type node struct {
 	// A connection never changes its database or protocol, because a SELECT in a pipeline may be denied.
 	lanes [engine.Databases][2]lane
 
-	lacksEnforce atomic.Bool // it is of an older release
+	lacksEnforce atomic.Bool          // it is of an older release
+	lacksPlans   atomic.Pointer[bool] // see Store.LacksPlans; nil: it was not asked yet
 
 	probing atomic.Bool               // see Store.probe
 	prober  *conn                     // on which nothing else delays a probe; nil: none was needed yet. probing guards it

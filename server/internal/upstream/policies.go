@@ -83,7 +83,7 @@ func parsePolicies(list *resp.Reply) (fromFile, others []policy.Policy, err erro
 		fields := fieldsOf(&list.Items[i])
 		name := []byte(fields["name"].Text)
 		var words [][]byte
-		for word := range strings.FieldsSeq(cmp.Or(fields["full_spec"].Text, fields["spec"].Text)) {
+		for word := range strings.FieldsSeq(cmp.Or(fields["full_spec"].Text, fields["spec"].Text) + " " + fields["tiers"].Text) {
 			words = append(words, []byte(word))
 		}
 		switch p, wrong := policy.Parse(name, words); {

@@ -1,0 +1,143 @@
+package check
+
+import (
+	"bytes"
+	"slices"
+	"sync/atomic"
+	"time"
+
+	"github.com/stint-dev/stint/engine"
+	"github.com/stint-dev/stint/engine/limit"
+	"github.com/stint-dev/stint/engine/policy"
+)
+
+// PolicyName returns the word with which a check names a policy, without its tier.
+func PolicyName(word []byte) []byte {
+	name, _, _ := policy.CutTier(word)
+	return name
+}
+
+// TitleOf returns what callers are told of a rule's limit. A rule that is named after its policy leaves out the tier.
+func TitleOf(ruleName string, word []byte) string {
+	if ruleName != string(word) {
+		return ruleName
+	}
+	return ruleName[:len(PolicyName(word))]
+}
+
+// SamePolicy reports whether two words name one policy, under whichever tiers. One key then has one counter.
+func SamePolicy(a, b []byte) bool { return bytes.Equal(PolicyName(a), PolicyName(b)) }
+
+// FindPolicy returns what find does for the policy that a word names, under the word's tier if it has one.
+func FindPolicy(word []byte, find func(name []byte) *engine.Policy) *engine.Policy {
+	name, tier, hasTier := policy.CutTier(word)
+	p := find(name)
+	if p != nil && hasTier {
+		p, _ = p.InTier(tier)
+	}
+	return p
+}
+
+// IsLower reports whether a has the lower limit of two that share a counter. Of equal buckets, that is the slower one.
+func IsLower(a, b *policy.Policy) bool {
+	if a.Limit.A != b.Limit.A || a.Kind != b.Kind || a.Kind > limit.KindLeak {
+		return a.Limit.A < b.Limit.A
+	}
+	return limit.BucketLimitOf(b.Limit).Faster(limit.BucketLimitOf(a.Limit))
+}
+
+// EachTier calls f with the place of each word of a command that names a tier. command is its name in lower case, and args
+// suit its arity.
+func EachTier(command string, args [][]byte, f func(at int)) {
+	switch cmd := CommandNamed(command); {
+	case cmd == CmdLimit, command == "borrow", command == "usage":
+		if hasTier(args[1]) {
+			f(1)
+		}
+	case cmd != NoCommand && slices.ContainsFunc(args[1:], hasTier): // which may also be a key
+		c := Parse(cmd, args)
+		defer c.Free()
+		at := 0
+		for i := range c.Limits {
+			if word := c.Limits[i].Policy; hasTier(word) {
+				at += slices.IndexFunc(args[at:], func(arg []byte) bool { return len(arg) == len(word) && &arg[0] == &word[0] })
+				f(at)
+				at += 2 // past the key, which may share the word's memory
+			}
+		}
+	}
+}
+
+func hasTier(word []byte) bool {
+	_, _, found := policy.CutTier(word)
+	return found
+}
+
+const (
+	// sampleEvery is the least time between two copies of an unknown tier's name.
+	sampleEvery = time.Second
+	// noticeFor is for how long an unknown tier is a problem after a check has named it.
+	noticeFor = 5 * time.Minute
+)
+
+// UnknownTiers records the checks that name a tier which their policy lacks. Callers may make names up, so it keeps only
+// a count and one recent sample. The zero value is ready, and safe for concurrent use.
+type UnknownTiers struct {
+	count atomic.Int64
+	last  atomic.Pointer[UnknownTier]
+}
+
+// UnknownTier is a sample. Its texts are clipped.
+type UnknownTier struct {
+	Policy, Tier string
+	At           time.Time
+}
+
+// Report counts and samples an unknown tier, on the node that decides.
+func (u *UnknownTiers) Report(name, tier []byte) {
+	u.count.Add(1)
+	u.Sample(name, tier)
+}
+
+// Sample keeps the names of an unknown tier, unless it has just kept some.
+func (u *UnknownTiers) Sample(name, tier []byte) {
+	if last := u.last.Load(); last == nil || time.Since(last.At) >= sampleEvery {
+		u.last.Store(&UnknownTier{Clip(name), Clip(tier), time.Now()})
+	}
+}
+
+// Count returns the number of reports. u may be nil.
+func (u *UnknownTiers) Count() int64 {
+	if u == nil {
+		return 0
+	}
+	return u.count.Load()
+}
+
+// Recent returns the last sample, or nil if that is old or state has the tier by now. u may be nil.
+func (u *UnknownTiers) Recent(state *engine.Keyspace) *UnknownTier {
+	if u == nil {
+		return nil
+	}
+	last := u.last.Load()
+	if last == nil || time.Since(last.At) > noticeFor {
+		return nil
+	}
+	tx := state.Begin(0)
+	defer tx.End()
+	if p := tx.Policy([]byte(last.Policy)); p != nil {
+		if _, known := p.InTier([]byte(last.Tier)); known {
+			return nil
+		}
+	}
+	return last
+}
+
+// Describe is Recent as one line of text, or "".
+func (u *UnknownTiers) Describe(state *engine.Keyspace) string {
+	t := u.Recent(state)
+	if t == nil {
+		return ""
+	}
+	return "policy " + policy.Quote([]byte(t.Policy)) + " has no tier " + policy.Quote([]byte(t.Tier))
+}
