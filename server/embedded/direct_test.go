@@ -27,14 +27,14 @@ func TestDirectCallsAgreeWithAConnection(t *testing.T) {
 		if direct {
 			o = client.Options{Direct: s}
 		}
-		do(t, r, "POLICY", "SET", "api", 5, "1/m", "BAN", 2, "1m", "1h")
+		do(t, r, "POLICY", "SET", "api", 5, "1/m", "BAN", 2, "1m", "1h", "TIER", "pro", 9)
 		do(t, r, "POLICY", "SET", "try", 1, "1/m", "SHADOW")
 		do(t, r, "POLICY", "SET", "billed", "calendar-window", 50, "month", "HISTORY", 2)
 		do(t, r, "OVERRIDE", "SET", "api", "k1", "BLOCK")
 		c, rng := clientOf(t, o), rand.New(rand.NewPCG(1, 2))
 		options := []client.Option{client.Cost(0), client.Cost(3), client.Cost(99), client.Cost(-1), client.Cost(1 << 53), client.Peek(), client.Force(), client.AtMost(), client.Fixed(), client.Log()}
 		options = append(options, client.ID("r1"), client.ID("r2"), client.TTL(time.Hour), client.MaxWait(0), client.MaxWait(time.Minute))
-		policies := []string{"api", "try", "billed", "leaky-bucket:3:1/s", "fixed-window:2:1m", "token-bucket:0:1", "@rule", "none", ""}
+		policies := []string{"api", "api@pro", "api@gold", "try", "billed", "leaky-bucket:3:1/s", "fixed-window:2:1m", "token-bucket:0:1", "@rule", "none", ""}
 		capacities, rates := []int64{5, 5, 5, 9, 0, -1, 1 << 53, 1 << 40}, []string{"1/m", "1/m", "7", "", "0", "x"}
 		show := func(values ...any) {
 			text, _ := json.Marshal(values[:len(values)-1]) // the exported fields

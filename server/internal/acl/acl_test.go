@@ -116,6 +116,15 @@ func TestCheck(t *testing.T) {
 			"POLICY SET api 9 9/s": "command policy|set", "OVERRIDE SET api a OPEN": "command override|set", "DEL api:a": "command del",
 			"FLUSHALL": "command flushall", "CONFIG SET requirepass x": "command config|set", "ENFORCE a b c d e f g h i": "command enforce",
 		},
+		"~api:* ~quota@pro:* +@limiter": {
+			"LIMIT api@pro a": "", "CHECK api@pro a 1 api@ b 1": "", "BORROW api@pro a id 1": "", "LIMIT quota@pro a": "key quota:a",
+			"LIMIT quota@:api a": "key quota:a", "GRANT api a 5 ID x": "command grant",
+		},
+		"~* +@all -@dangerous": {"GRANT quota a 5 ID x": "command grant"},
+		"~* +@write -@admin":   {"GRANT quota a 5 ID x": "command grant"},
+		"~quota:* %R~api:* +@connection -@admin +grant +usage": {
+			"GRANT quota a 5 ID x": "", "USAGE quota@pro a": "", "GRANT api a 5 ID x": "key api:a", "OVERRIDE SET quota a OPEN": "command override|set",
+		},
 		"~api:* +limit +limitall": {
 			"LIMIT api a": "", "HELLO 3": "", "REFUND api:a 1": "command refund", "THROTTLE api:a 9 9/s": "command throttle",
 			"THROTTLE api:a 9 9/s PEEK": "command throttle",

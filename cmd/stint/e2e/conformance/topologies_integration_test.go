@@ -14,4 +14,5 @@ func TestShards(t *testing.T) { runAll(t, topology{size: 3, sharded: true}) }
 func runAll(t *testing.T, on topology) {
 	runTable(t, on)
 	t.Run("scenarios", func(t *testing.T) { runScenarios(t, on) })
+	t.Run("plans", func(t *testing.T) { runPlans(t, on) })
 }

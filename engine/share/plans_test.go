@@ -1,0 +1,60 @@
+package share
+
+import (
+	"bytes"
+	"testing"
+
+	"github.com/stint-dev/stint/engine"
+	"github.com/stint-dev/stint/engine/limit"
+	"github.com/stint-dev/stint/engine/policy"
+)
+
+// stateWith returns a state that has the policy p.
+func stateWith(t *testing.T, words string) (*engine.Keyspace, *engine.Tx) {
+	state, _ := engine.New(engine.Options{Shards: 1})
+	p, wrong := policy.Parse([]byte("p"), bytes.Fields([]byte(words)))
+	if wrong != nil {
+		t.Fatal(wrong)
+	}
+	tx := state.Begin(1e18)
+	if err := tx.SetPolicy(p); err != nil {
+		t.Fatal(err)
+	}
+	return state, tx
+}
+
+func TestAShareHasNothingOfABalance(t *testing.T) {
+	state, before := stateWith(t, "calendar-window 30 lifetime")
+	p := before.Policy([]byte("p"))
+	before.End()
+	for _, agreed := range []*engine.Keyspace{state, nil} {
+		tx := New(3, 0, agreed).Begin(1e18, 0)
+		for _, cost := range []int64{1, 99} { // grants may cover the second
+			if d, err := tx.Limit(p, []byte("p:k"), cost, limit.Consume, nil); err != nil || d.Allowed != 0 || d.WaitMs != 1000 {
+				t.Errorf("cost %d: %+v, %v", cost, d, err)
+			}
+		}
+		tx.End()
+	}
+}
+
+func TestALowerTierDoesNotRefillARaisedShare(t *testing.T) {
+	state, before := stateWith(t, "token-bucket 3 3/d TIER pro 30")
+	key, raise := []byte("p:k"), engine.Override{Rule: policy.Times, Limit: limit.Params{A: 10}, Until: engine.Forever}
+	if err := before.SetOverride(before.Policy([]byte("p")), key, raise); err != nil {
+		t.Fatal(err)
+	}
+	free := before.Policy([]byte("p"))
+	pro, _ := free.InTier([]byte("pro"))
+	before.End()
+	tx := New(3, 0, state).Begin(1e18, 0)
+	defer tx.End()
+	for i, step := range []struct {
+		under         *engine.Policy
+		cost, allowed int64
+	}{{pro, 100, 1}, {free, 1, 0}, {pro, 1, 0}} {
+		if d, err := tx.Limit(step.under, key, step.cost, limit.Consume, nil); err != nil || d.Allowed != step.allowed {
+			t.Errorf("step %d: %+v, %v", i, d, err)
+		}
+	}
+}
