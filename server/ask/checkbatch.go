@@ -161,7 +161,7 @@ func (c *checkBatch) renderCheck(w *resp.Writer, i int, replies []byte) (rest []
 	d := &c.decision
 	d.Allowed, d.Wait = check.FirstDenied(rows) < 0, check.Duration(check.WaitMs(rows))
 	d.Limits = slices.Grow(d.Limits[:0], len(rows))[:len(rows)]
-	c.describer.begin(c.asker, c.requests[i].DB)
+	c.describer.begin(c.asker, c.requests[i].DB, parsed.Limits)
 	for n := range rows {
 		c.describer.describeRow(&d.Limits[n], &parsed.Limits[n], &rows[n])
 	}

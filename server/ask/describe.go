@@ -19,16 +19,22 @@ type describer struct {
 	own   engine.Policy // an inline limit, or a copy with the caller's address
 	bare  engine.Policy // without options
 	key   []byte
+
+	limits []check.Limit // of the command whose rows these are
 }
 
-// begin starts to read the state of a database. end must follow before the store is asked again.
-func (d *describer) begin(a *Asker, db uint8) {
-	d.asker = a
+// begin starts to read the state of a database, for rows of a command with these limits. end must follow before the store
+// is asked again.
+func (d *describer) begin(a *Asker, db uint8, limits []check.Limit) {
+	d.asker, d.limits = a, limits
 	a.State.BeginInto(&d.tx, 0)
 	d.tx.Select(db)
 }
 
-func (d *describer) end() { d.tx.End() }
+func (d *describer) end() {
+	d.limits = nil
+	d.tx.End()
+}
 
 // describeRow makes l the decision in a row.
 func (d *describer) describeRow(l *answer.Limit, of *check.Limit, row *check.Row) {
@@ -49,6 +55,9 @@ func (d *describer) describePolicy(l *answer.Limit, of *check.Limit) {
 		counted := l.Reason == string(check.ReasonOK) || l.Reason == string(check.ReasonQuota)
 		l.Lifetime = counted && (l.Reset == answer.Never || (l.Quota == 0 && !l.Allowed)) // no other limit replies that
 		return
+	}
+	if p.HasTiers() && of.Handling == check.Together {
+		p = d.lowestTier(p, of)
 	}
 	if p.Usual != nil {
 		d.own = *p
@@ -80,6 +89,20 @@ func (d *describer) findPolicy(of *check.Limit) *engine.Policy {
 	rule, _, _ := bytes.Cut(of.Counter, []byte(":"))
 	d.own = policy.ForRule(d.bare.Policy, d.tx.Policy(rule))
 	return &d.own
+}
+
+// lowestTier returns p under the tier that has decided a limit, whose counter other limits may name under a lower one.
+func (d *describer) lowestTier(p *engine.Policy, of *check.Limit) *engine.Policy {
+	for i := range d.limits {
+		l := &d.limits[i]
+		if l == of || l.Handling != check.Together || !bytes.Equal(l.Key, of.Key) || !check.SamePolicy(l.Policy, of.Policy) {
+			continue
+		}
+		if other := d.findPolicy(l); other != nil && check.IsLower(&other.Policy, &p.Policy) {
+			p = other
+		}
+	}
+	return p
 }
 
 func (d *describer) storedKey(of *check.Limit) []byte {

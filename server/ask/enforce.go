@@ -64,7 +64,7 @@ func (q *query) readEnforced(c *check.Check, reply []byte) (r result) {
 		return failWith(err)
 	}
 	r.Limits = make([]answer.Limit, len(rows))
-	q.describer.begin(q.asker, q.db)
+	q.describer.begin(q.asker, q.db, c.Limits)
 	defer q.describer.end()
 	undecided := false
 	for i := range rows {

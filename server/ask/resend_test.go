@@ -45,7 +45,7 @@ func (f *faulty) Run(b *store.Batch) bool {
 }
 
 func newFaulty(t *testing.T) *faulty {
-	f := &faulty{node: newNode(t, policy.FailOpen, "POLICY SET p fixed-window 9 1h", "LIMIT p other 1 ID old")}
+	f := &faulty{node: newNode(t, policy.FailOpen, "POLICY SET p fixed-window 9 1h", "LIMIT p other 1 ID old", "POLICY SET q calendar-window 9 day")}
 	f.Asker.Store, f.Partial, f.Timeout, f.cut = f, true, 500*time.Millisecond, false
 	return f
 }
@@ -87,6 +87,8 @@ func TestRequestsWithIDsAreSentAgain(t *testing.T) {
 		"only while it lives":          {check + " TTL 2s", "l n", "INDETERMINATE", 2, time.Second + resendPause},
 		"among others":                 {"LIMIT p k;" + check + ";LIMIT p k;LIMIT p k ID b", "dluu d", "ok repeat INDETERMINATE ok", 4, 0},
 		"beside one that was refused":  {check + ";LIMIT p j", "ln d", "repeat open", 2, 0},
+		"a grant":                      {"GRANT q k 5 ID a", "u d", "1", 0, 0},
+		"a grant that was applied":     {"GRANT q k 5 ID a", "l d", "0", 0, 0},
 		"in order":                     {check + ";SETTLE p:k a 5", "uu dd", "ok 1", 5, 0},
 		"no error hides a charge":      {check + ";SETTLE p:k a 5", "ll dd", "INDETERMINATE 1", 5, 0},
 		"not after its SETTLE":         {check + ";SETTLE p:k a 5", "ud d", "INDETERMINATE 0", 0, 0},

@@ -150,7 +150,7 @@ func (q *query) decideInOneBatch(all []*singleCheck) (rest []*singleCheck, _ *Er
 	}
 	replies := q.askTimed()
 	ran := len(q.batch.Requests)
-	q.describer.begin(q.asker, q.db)
+	q.describer.begin(q.asker, q.db, nil)
 	defer q.describer.end()
 	for _, s := range all[:ran] {
 		var rows []check.Row

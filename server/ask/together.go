@@ -30,7 +30,7 @@ func (q *query) decideTogether(c *check.Check) result {
 	}
 	replies := q.askTimed()
 	d := answer.Decision{Allowed: true, Limits: make([]answer.Limit, len(c.Limits))}
-	q.describer.begin(q.asker, q.db)
+	q.describer.begin(q.asker, q.db, c.Limits)
 	defer q.describer.end()
 	if together > 0 {
 		rows, err := q.readRows(&replies, check.CmdLimitAll, together)
