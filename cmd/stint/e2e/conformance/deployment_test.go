@@ -28,6 +28,7 @@ type topology struct {
 	size    int
 	sharded bool
 	process bool // real instead of simulated
+	stale   bool // --stale-denials
 	lossy   bool // each Raft port is behind a lossyProxy
 }
 
@@ -73,6 +74,7 @@ func (on topology) deploy(t *testing.T, f files, fail string, test func(t *testi
 		for _, n := range d.nodes {
 			cfg := &n.Config
 			cfg.HTTPAddr, cfg.DebugClock, cfg.Fail = c.Addr(), &now, embedded.FailMode(fail)
+			cfg.Raft.StaleDenials = on.stale
 			cfg.PoliciesFile, cfg.RulesFile, cfg.EnvoyRulesPath = d.path("policies.yaml"), d.path("rules.yaml"), d.path("envoy")
 		}
 		if on.lossy {

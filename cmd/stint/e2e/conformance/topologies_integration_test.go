@@ -11,6 +11,9 @@ func TestAFollower(t *testing.T) { runAll(t, topology{size: 3}) }
 
 func TestShards(t *testing.T) { runAll(t, topology{size: 3, sharded: true}) }
 
+// The table raises limits right after denials, which this leader decides without its log.
+func TestPlansWithStaleDenials(t *testing.T) { runPlans(t, topology{size: 3, stale: true}) }
+
 func runAll(t *testing.T, on topology) {
 	runTable(t, on)
 	t.Run("scenarios", func(t *testing.T) { runScenarios(t, on) })
