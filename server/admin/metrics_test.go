@@ -29,6 +29,7 @@ func TestEveryFigureIsShown(t *testing.T) {
 	want := map[string]float64{
 		`stint_build_info{version="1.2.3"}`:                                    1,
 		`stint_log_lines_dropped_total`:                                        0,
+		`stint_unknown_tiers_total`:                                            0,
 		`stint_ready`:                                                          1,
 		`stint_decisions_total{policy="",result="allowed"}`:                    308,
 		`stint_decisions_total{policy="",result="refused"}`:                    309,

@@ -43,7 +43,7 @@ func (p *syntaxParser) list(end string) []argument {
 	for word := p.next(); word != "" && word != end; word = p.next() {
 		switch word {
 		case "|":
-			choices, args = append(choices, group("block", args)), nil
+			choices, args = append(choices, choiceOf(args)), nil
 		case "[":
 			args = appendOptional(args, p.list("]"))
 		case "<":
@@ -55,7 +55,18 @@ func (p *syntaxParser) list(end string) []argument {
 	if choices == nil {
 		return args
 	}
-	return []argument{group("oneof", append(choices, group("block", args)))}
+	return []argument{group("oneof", append(choices, choiceOf(args)))}
+}
+
+// choiceOf makes one choice of its arguments. It repeats if they end with "...".
+func choiceOf(args []argument) argument {
+	last := len(args) - 1
+	if last < 1 || args[last].name != "..." {
+		return group("block", args)
+	}
+	a := group("block", args[:last])
+	a.multiple = true
+	return a
 }
 
 // appendOptional appends what stood in square brackets. If that repeats the end of args, the two are merged.

@@ -48,6 +48,7 @@ func TestParseSyntax(t *testing.T) {
 		{"[username] password", "username:string? password:string"},
 		{"[protover [AUTH username password] [SETNAME clientname]]",
 			"block(protover:string block(AUTH=username:string password:string)? SETNAME=clientname:string?)?"},
+		{"[TIER name [limit] ... | TIERS none]", "oneof(block(TIER=name:string limit:string?)* TIERS=none:string)?"},
 		{"<ns | REAL>", "oneof(ns:string REAL=real:pure-token)"},
 		{"[FILTERBY <MODULE name | PATTERN pattern>]", "block(FILTERBY=filterby:pure-token oneof(MODULE=name:string PATTERN=pattern:pattern))?"},
 	} {
@@ -58,7 +59,7 @@ func TestParseSyntax(t *testing.T) {
 }
 
 func TestDocsHaveEveryWordOfTheSyntax(t *testing.T) {
-	s, words := newServer(), regexp.MustCompile(`[\w:-]+`)
+	s, words := newServer(), regexp.MustCompile(`[\w:+-]+`)
 	for _, c := range s.Commands.All {
 		if c.Sub != nil {
 			continue

@@ -69,6 +69,9 @@ func TestSyntaxAgreesWithArityAndKeys(t *testing.T) {
 		if open {
 			want = -least
 		}
+		if c.Name == "grant" { // without its ID it explains why it needs one
+			want = -(least - 2)
+		}
 		if c.Arity != want {
 			t.Errorf("%s %s: arity %d, the syntax says %d", c.FullName(), c.Syntax, c.Arity, want)
 		}
