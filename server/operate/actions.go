@@ -148,6 +148,8 @@ func (k *look) offerExemption(who string) {
 	effect := "Lets every request of " + who + " pass for an hour. They show in the statistics, but use none of the limit."
 	if k.ownsBlock() {
 		effect = "Exempts " + who + " from its limit for an hour. The block stays, and denies every request until it ends."
+	} else if k.blocked {
+		effect += " The block of " + Escape(k.under) + " stays for all others."
 	}
 	temporary := func(layer fields) bool { return isTimed(layer) && isWholeLimit(layer) }
 	if i := slices.IndexFunc(layersOf(k.override), temporary); i >= 0 && !k.inherited() {

@@ -21,6 +21,9 @@ func (k *Key) Grant(ctx context.Context, s Server, units int64, id string) (said
 		return "", false, err
 	}
 	replies, err := run(ctx, s, []string{"GRANT", k.Policy, k.look.rest(key), strconv.FormatInt(units, 10), "ID", id})
+	if lacksLayers(err, "unknown command") {
+		return "", false, fmt.Errorf("grants need stint 0.5 on all nodes; nothing was changed: %v", err)
+	}
 	if err != nil {
 		return "", false, err
 	}

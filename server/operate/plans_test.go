@@ -153,6 +153,8 @@ type withoutLayers struct {
 func (s withoutLayers) Do(ctx context.Context, commands ...[]string) ([]resp.Reply, error) {
 	c, text := commands[0], ""
 	switch {
+	case c[0] == "GRANT":
+		text = "ERR unknown command 'GRANT'"
 	case c[0] != "OVERRIDE" || len(c) < 5:
 	case c[1] == "DEL" && c[4] != "KEEPDAY" && s.reply == "":
 		text = "ERR wrong number of arguments for 'override|del' command: OVERRIDE DEL policy key [KEEPDAY]"
@@ -177,6 +179,7 @@ func TestAServerWithoutLayersGetsNumbers(t *testing.T) {
 		n.ok(Except(ctx, old, "p:k", Rule{Words: []string{"+5"}, KeepBlock: true}))
 		n.has(n.look("p:k").Layers, "[{1005 month 1,005 a month deal 0}]")
 		n.has(Except(ctx, old, "p:k", Rule{Words: []string{"+5"}, For: "1h"}), "would end with the addition")
+		n.has(fmt.Sprint(n.look("p:k").Grant(ctx, old, 5, "a")), "0.5 on all nodes")
 		n.ok(End(ctx, old, "p:k"))
 		n.ok(Except(ctx, old, "p:k", block))
 		n.has(Except(ctx, old, "p:k", Rule{Words: []string{"open"}, KeepBlock: true}), "unblock it first")

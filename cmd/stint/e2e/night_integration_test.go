@@ -146,7 +146,7 @@ func TestErrorsAtNight(t *testing.T) {
 	n.says(1, "stint: the key belongs to no policy, and only those of policies can have overrides", "block", "acme", "--requirepass", "secret")
 	n.says(1, "{\n  \"keys\": [\n    {\n      \"key\": \"acme\",\n", "why", "acme", "--json", "--requirepass", "secret")
 	c.Do("POLICY", "SET", "api", "20", "100/m")
-	n.says(1, "stint: ERR invalid override 'many': want OPEN, BLOCK, or capacity and rate", "override", "api:x", "many", "100/m", "--requirepass", "secret")
+	n.says(1, "stint: ERR invalid override 'many': want OPEN, BLOCK, xN, +N, or capacity and rate", "override", "api:x", "many", "100/m", "--requirepass", "secret")
 	n.says(1, "stint: ERR invalid time after FOR 'soon'", "block", "api:x", "--for", "soon", "--requirepass", "secret")
 	n.says(2, "stint: --for: a limit is missing: ", "override", "api:x", "--for", "1h", "--requirepass", "secret")
 	nobody := testnet.Addr(t)
@@ -268,8 +268,10 @@ func TestAnOverrideSaysThatItEndsABlock(t *testing.T) {
 		args  []string
 		warns bool
 	}{
-		{[]string{"override", "api:acme", "x10"}, true},
-		{[]string{"override", "api:acme", "open", "--for", "1h"}, true},
+		{[]string{"override", "api:acme", "200"}, true},
+		{[]string{"override", "api:acme", "200", "--keep-block"}, false},
+		{[]string{"override", "api:acme", "x10"}, false},
+		{[]string{"override", "api:acme", "open", "--for", "1h"}, false}, // the block comes back
 		{[]string{"block", "api:acme", "--for", "2h"}, false},
 	} {
 		n.says(0, "", "block", "api:acme", "--for", "1d")

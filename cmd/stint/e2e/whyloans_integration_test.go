@@ -15,7 +15,7 @@ func TestOperatorsAreToldOfLoans(t *testing.T) {
 	if text := n.says(1, "api:k is denied", "why", "api:k"); !strings.Contains(text, "on loan to one borrower") || !strings.Contains(text, "  gw-1  1000 until 22:01:00") {
 		t.Error(text)
 	}
-	for _, args := range [][]string{{"override", "api:k", "x2"}, {"block", "api:k"}, {"unblock", "api:k"}} {
+	for _, args := range [][]string{{"override", "api:k", "x2"}, {"block", "api:k"}, {"unblock", "api:k", "--reset"}} {
 		if text := n.says(0, "api:k", args...); strings.Count(text, "Warning: Borrowers learn of a change within one horizon (250 ms)") != 1 {
 			t.Errorf("%v: %s", args, text)
 		}

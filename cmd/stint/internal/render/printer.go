@@ -402,6 +402,18 @@ func (p *Printer) Changed(k *operate.Key, end string) {
 	}
 }
 
+// Ended says what applies to a key now that one of its overrides has ended.
+func (p *Printer) Ended(k *operate.Key) {
+	p.sentence(k)
+	if k.LimitText() != "" {
+		p.line("%s", p.describeLimit(k))
+	}
+	if len(k.Layers) > 0 {
+		p.writeLayers(k)
+	}
+	p.scope(k)
+}
+
 // Granted says what a grant has done, and how the key is then.
 func (p *Printer) Granted(k *operate.Key, said string) {
 	p.line("%s", said)

@@ -79,12 +79,17 @@ func (c *change) lookAfter() (*operate.Key, error) {
 	return k, nil
 }
 
-// show writes the key as it is after the change. end is the command that takes that back, if there is one.
-func (c *change) show(k *operate.Key, end string, warnings ...string) error {
+// addWarnings adds those that are not empty, and that of the key's loans.
+func addWarnings(k *operate.Key, warnings ...string) {
 	for _, w := range append(warnings, k.LoansWarning()) {
 		if w != "" && !slices.Contains(k.Warnings, w) {
 			k.Warnings = append(k.Warnings, w)
 		}
 	}
+}
+
+// show writes the key as it is after the change. end is the command that takes that back, if there is one.
+func (c *change) show(k *operate.Key, end string, warnings ...string) error {
+	addWarnings(k, warnings...)
 	return c.write(map[string]any{"keys": []*operate.Key{k}}, func() { c.Changed(k, end) })
 }

@@ -152,7 +152,8 @@ func (c *overrideCommand) end(o *operation) (int, error) {
 	if err != nil {
 		return 0, err
 	}
-	return cli.ExitOK, change.show(after, "")
+	addWarnings(after)
+	return cli.ExitOK, o.write(map[string]any{"keys": []*operate.Key{after}}, func() { o.Ended(after) })
 }
 
 // except makes an exception and says how the key is then. until, if given, takes the place of r.For.
@@ -186,25 +187,52 @@ func (o *operation) except(name, until string, r operate.Rule) (int, error) {
 	switch blocks := strings.EqualFold(r.Words[0], "BLOCK"); {
 	case r.OnlyDay():
 		end = "" // --end would first end a block or a limit that the key has kept
+	case isRaise(r) && !isOnTop(c.before, after, r):
+		end = "" // --end would end an override that the key had before
 	case blocks && (r.For == "" || !slices.ContainsFunc(after.Layers, isStandingBlock)): // unblock would end that too
 		end = "stint unblock " + key
 	case !blocks && len(after.Layers) > 0 && after.Layers[0].Override == "BLOCK":
 		end += " --keep-block"
 	}
 	lost, restore := warnOfReplaced(c.before, after, r)
-	return cli.ExitOK, c.show(after, cmp.Or(restore, end), warning, lost, warnOfRecurrence(after, r))
+	return cli.ExitOK, c.show(after, cmp.Or(restore, end), warning, lost, warnOfRaise(c.before, after, r))
 }
 
 func isBlock(l operate.Layer) bool { return l.Override == "BLOCK" }
 
 func isStandingBlock(l operate.Layer) bool { return isBlock(l) && l.UntilMs == 0 }
 
-// warnOfRecurrence tells an addition without an end from the top-up that may be meant.
-func warnOfRecurrence(k *operate.Key, r operate.Rule) string {
-	if !strings.HasPrefix(r.Words[0], "+") || r.For != "" || k.Period == "" || k.Period == "lifetime" || strings.HasPrefix(k.Policy, "@") {
-		return ""
+func isRaise(r operate.Rule) bool { return strings.IndexAny(r.Words[0], "xX+") == 0 }
+
+// slackMs is by how much two readings of an override's end can differ, because each is counted from a reply.
+const slackMs = 1000
+
+// isOnTop reports whether the highest layer beneath any block is the raise r and nothing else. Without tiers, the server
+// merges a raise into the limits that the key has.
+func isOnTop(before, after *operate.Key, r operate.Rule) bool {
+	i := slices.IndexFunc(after.Layers, func(l operate.Layer) bool { return !isBlock(l) })
+	if i < 0 {
+		return false
 	}
-	return "The addition has no end, so it holds in every " + k.Period + ". stint grant adds units once."
+	top := after.Layers[i]
+	if length, temporary := limit.ParsePeriod([]byte(r.For)); temporary {
+		return top.UntilMs >= before.TimeMs+length/1e6-slackMs && top.UntilMs <= after.TimeMs+length/1e6+slackMs
+	}
+	merged := before.Restore != "" && len(after.Layers) <= len(before.Layers)
+	return top.UntilMs == 0 && !merged
+}
+
+// warnOfRaise says why a raise may not do what was meant.
+func warnOfRaise(before, after *operate.Key, r operate.Rule) string {
+	renews := after.Period != "" && after.Period != "lifetime" && !strings.HasPrefix(after.Policy, "@")
+	switch {
+	case !isRaise(r):
+	case r.For == "" && r.Words[0][0] == '+' && renews:
+		return "The addition has no end, so it holds in every " + after.Period + ". stint grant adds units once."
+	case r.For != "" && after.Limit == before.Limit && !isOnTop(before, after, r) && after.Reason != "exempt":
+		return "The limit has not changed: a temporary factor multiplies the standing limit, and the key's temporary one is as high already."
+	}
+	return ""
 }
 
 // periodUntil returns the period from now to the time of --until.
@@ -231,7 +259,6 @@ func warnOfReplaced(before, after *operate.Key, r operate.Rule) (warning, restor
 	}
 	old, blocks := before.Layers[0], strings.EqualFold(r.Words[0], "BLOCK")
 	kept := slices.ContainsFunc(after.Layers, func(l operate.Layer) bool {
-		const slackMs = 1000 // ends are counted from the replies
 		return l.Override == old.Override && (l.UntilMs == 0 || (old.UntilMs > 0 && l.UntilMs > old.UntilMs-slackMs))
 	})
 	length, temporary := limit.ParsePeriod([]byte(r.For))

@@ -93,7 +93,7 @@ func TestRoutineActionsKeepAPaidPlan(t *testing.T) {
 			d.want("call REFUND quota:acme 1", "exit 0")
 
 			d.want("override quota:acme +5000 --until 2030-01-20", "105,000 a month", "!Warning")
-			d.want("override quota:acme --end", asBefore)
+			d.want("override quota:acme --end", asBefore, ": 100,000 a month.")
 			d.want("grant quota:acme 5000 --id order-7", "Granted 5,000 to quota:acme for this month", "45,000 of 105,000")
 
 			d.want("block quota:acme --note fraud", "exit 0")
@@ -113,6 +113,13 @@ func TestRoutineActionsKeepAPaidPlan(t *testing.T) {
 			d.want("override quota:acme +1", "holds in every month")
 		})
 	}
+}
+
+func TestARaiseThatIsMergedOffersNoWayBack(t *testing.T) {
+	d := newDesk(t, "POLICY SET quota calendar-window 100 month", "OVERRIDE SET quota trial 600 month FOR 3d", "OVERRIDE SET quota paid 600 month")
+	d.want("override quota:trial x2 --for 1h", "The limit has not changed", "!\nTo end it")
+	d.want("override quota:paid x2", "1,200", "!\nTo end it")
+	d.want("override quota:new x2", "200 a month", "\nTo end it")
 }
 
 func TestAGrantCountsOnce(t *testing.T) {
