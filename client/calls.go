@@ -66,20 +66,21 @@ func (c *Client) result(q *question, reply any, err error) (Result, error) {
 	if err != nil {
 		return c.answer(q, err)
 	}
-	c.local.used(q.policy)
+	c.notePolicy(q.policy)
 	r, err := q.read(reply, 0)
 	c.note(q.policy, q.key, q.mode, &r)
 	return c.counts.decided(r, err)
 }
 
 // Refund gives units back to a limiter of any kind but leases, at most until it is full,
-// and returns its state. The key of a limiter under a policy is policy:key. Option: Of,
+// and returns its state. The key is that of Renew. Option: Of,
 // with the Result of the request that took the units. Without it, units that have
 // refilled since are given back a second time. To correct an estimate, Reserve is safer.
 func (c *Client) Refund(ctx context.Context, key string, units int64, options ...Option) (Result, error) {
 	q := question{}
 	q.apply(options)
 	q.cost = units
+	key = c.tiers.counterOf(key)
 	if c.local != nil && c.local.alone {
 		return c.local.refund(key, &q)
 	}
@@ -106,9 +107,12 @@ func (c *Client) Acquire(ctx context.Context, key string, limit int64, ttl time.
 }
 
 // Renew has a lease run out ttl from now. It returns false if the lease has run out
-// already. The key of a lease under a policy is policy:key. An empty lease, which a
-// failure mode grants, never runs out.
+// already. An empty lease, which a failure mode grants, never runs out.
+//
+// Under a policy the key is policy:key, without a tier. The client removes a tier under which it has checked itself, as
+// in jobs@pro:acme. It leaves any other key as it is, because q@example.com:login is a legal key of Acquire.
 func (c *Client) Renew(ctx context.Context, key, lease string, ttl time.Duration) (bool, error) {
+	key = c.tiers.counterOf(key)
 	if lease == "" || c.local.renew(key, lease, ttl) {
 		return true, nil
 	}
@@ -121,6 +125,7 @@ func (c *Client) Renew(ctx context.Context, key, lease string, ttl time.Duration
 // If Options.Retry got the lease after a lost attempt, Release ends it with SETTLE, so that the lost attempt cannot
 // arrive late and take it again. It falls back to RELEASE if the server is too old or the user lacks +settle.
 func (c *Client) Release(ctx context.Context, key, lease string) (bool, error) {
+	key = c.tiers.counterOf(key)
 	if lease == "" || c.local.release(key, lease) {
 		return true, nil
 	}
@@ -146,6 +151,9 @@ func (c *Client) yes(ctx context.Context, args ...any) (bool, error) {
 // Limit decides under a policy: one that the server knows by name, or one written out
 // like token-bucket:20:100/m. Options: Cost, Peek, ID, TTL, MaxWait, and Force and AtMost where the
 // policy's algorithm has them. With Options.Borrow, a hot key with no option but Cost and TTL is decided in this process.
+//
+// Wherever a check names a policy, policy@tier chooses one of its tiers, as in quota@pro. All tiers share the key's
+// counter, and an unknown one gets the policy's own limit. Never take a tier from the caller that you limit.
 func (c *Client) Limit(ctx context.Context, policy, key string, options ...Option) (r Result, err error) {
 	if c.loans != nil && c.limitByLoan(ctx, &r, policy, key, options) {
 		return r, nil
@@ -156,7 +164,7 @@ func (c *Client) Limit(ctx context.Context, policy, key string, options ...Optio
 			r.set(&d.Result, cost, limit.Consume)
 			r.fromServer(now, limit.Consume, d.Reason.String(), "")
 			c.counts.count(r.Allowed)
-			c.local.used(policy)
+			c.notePolicy(policy)
 			c.note(policy, key, limit.Consume, &r)
 			return r, nil
 		}
@@ -227,7 +235,7 @@ func (c *Client) results(requests []Request, asked time.Time, reply any, err err
 		return c.answerAll(requests, err)
 	}
 	for i := range requests {
-		c.local.used(requests[i].q.policy)
+		c.notePolicy(requests[i].q.policy)
 	}
 	all, each, err := parseAll(requests, reply, asked)
 	if err == nil {

@@ -85,16 +85,17 @@ type Options struct {
 	// Retry, if not 0, gives each check a random ID, and sends it again after a lost connection, a timeout or an
 	// outage until so much time has passed since the call began: 5 s outlast a failover. The server counts it once.
 	// Timeout then bounds each attempt, and Mode applies after the last. Retries also end at the deadline of the
-	// context, and after half of the receipt's TTL, so by default after 15 s. Refund is never sent again.
+	// context, and after half of the receipt's TTL, so by default after 15 s. Refund and a raise by Override are
+	// never sent again.
 	//
 	// If a check that may have been applied ends in an error or a denial, the client cancels it in the background.
 	//
 	// The server keeps a receipt for each such check that it allows. Checks that are decided from loans need none. With a
 	// server that is too old for IDs, checks are sent once and without: see Stats.WithoutID.
 	//
-	// The ID also names a lease, so a retry takes no second place. Renew, Release, Usage and Peek are retried too. The
-	// circuit breaker counts calls, not attempts, so checks wait at the start of a long outage and fail fast after that.
-	// A decision by the server's own failure mode is not retried.
+	// The ID also names a lease, so a retry takes no second place. Renew, Release, Usage, Peek and the calls for
+	// overrides are retried too. The circuit breaker counts calls, not attempts, so checks wait at the start of a long
+	// outage and fail fast after that. A decision by the server's own failure mode is not retried.
 	Retry time.Duration
 
 	// Borrow lets Limit and LimitAll decide hot keys of token buckets in this process, from tokens that the server
@@ -109,7 +110,7 @@ type Options struct {
 	// part. 0 is 1.
 	Instances int64
 	// Policies are limits by name for mode Local, as in POLICY SET:
-	// {"api": "20 100/m"}. Others are learned from the server
+	// {"api": "20 100/m TIER pro 200 1000/m"}. Others are learned from the server
 	// when they are first used. For the option TZ on a machine without time zones, import
 	// time/tzdata.
 	Policies map[string]string
@@ -163,6 +164,7 @@ type Client struct {
 	closing       chan struct{} // closed by Close, before the connections
 
 	denials share.Denials
+	tiers   tierWords
 
 	failedAt []atomic.Int64 // when each node last left a call undecided, ns since epoch
 	epoch    time.Time
@@ -213,6 +215,7 @@ func open(o Options, dial dialFunc) (*Client, error) {
 			return nil, err
 		}
 		c.local.alone = o.Redis == nil && o.Direct == nil && len(o.Addrs) == 0
+		c.local.whole = c.local.alone && o.Instances <= 1
 		c.worker.Go(func() { c.work(ctx) })
 	}
 	if o.Redis != nil {
@@ -319,16 +322,24 @@ func (c *Client) do(ctx context.Context, args ...any) (reply any, err error) {
 
 // enter returns an error if a call is not to be sent. Otherwise the call must leave the breaker.
 func (c *Client) enter(ctx context.Context) (trial bool, err error) {
-	if err := ctx.Err(); err != nil {
+	if err := c.checkSendable(ctx); err != nil {
 		return false, err
-	}
-	if len(c.nodes) == 0 && c.direct == nil {
-		return false, errAlone
 	}
 	if trial, err = c.breaker.enter(); err != nil {
 		c.counts.skipped.Add(1)
 	}
 	return trial, err
+}
+
+// checkSendable returns an error if ctx has ended or there is no server.
+func (c *Client) checkSendable(ctx context.Context) error {
+	if err := ctx.Err(); err != nil {
+		return err
+	}
+	if len(c.nodes) == 0 && c.direct == nil {
+		return errAlone
+	}
+	return nil
 }
 
 // try is one attempt within Timeout, whatever the breaker says. Its errors are those of do.

@@ -22,6 +22,13 @@ func (c *Client) note(policy, key string, mode limit.Mode, r *Result) {
 	c.denials.Note(time.Now().UnixNano(), share.Caller{Key: stored}, r.Reason, r.Limit, waitMs)
 }
 
+// forgetBlock drops a block that this client has ended, or it would come back in an outage. A ban stays.
+func (c *Client) forgetBlock(policy, key string) {
+	if r, ok := c.denied(&question{policy: policy, key: key}); ok && r.Reason == "blocked" {
+		c.note(policy, key, limit.Consume, &Result{Reason: "ok"})
+	}
+}
+
 // denied returns the block or the ban that the server has last replied for a question's key, if it still holds.
 func (c *Client) denied(q *question) (Result, bool) {
 	if q.policy == "" || q.mode == limit.Force {

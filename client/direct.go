@@ -115,7 +115,7 @@ func (c *Client) askDirect(ctx context.Context, command string, asked *question,
 	if err != nil {
 		return c.answer(q, err)
 	}
-	c.local.used(q.policy)
+	c.notePolicy(q.policy)
 	r, err := q.scan(x.reply)
 	c.note(q.policy, q.key, q.mode, &r)
 	return c.counts.decided(r, err)

@@ -38,7 +38,8 @@ const (
 	// Local decides in this process, with the reason "local", by each limit divided by
 	// Options.Instances, but at least 1. Limit and Remaining are of that share. SHADOW,
 	// JITTER, BAN and SCALE of a policy hold, but overrides do not. Under a policy that is not known yet, or when
-	// 64 MiB are used up, it acts as Open.
+	// 64 MiB are used up, it acts as Open. It denies under a lifetime quota, with a wait of 1 s, because only the server
+	// knows a balance.
 	Local
 )
 
@@ -54,7 +55,7 @@ func (m Mode) String() string {
 func (m Mode) failsOpen() bool { return m == Open || m == Local }
 
 // ErrUnavailable: the server made no decision. The error beside it says why. Decisions
-// return it only in mode Error; Refund, Renew, Release, Settle and Usage return it in every mode.
+// return it only in mode Error; all other calls return it in every mode.
 var ErrUnavailable = errors.New("no decision to be had")
 
 // Errors that no mode replaces. Their text is the server's.
@@ -66,7 +67,7 @@ var (
 	ErrOOM = errors.New("the server's memory limit is reached")
 	// ErrNoPermission: the server's ACL file denies the user this command or key. Other calls are not affected.
 	ErrNoPermission = errors.New("the user has no permission")
-	// ErrConflict: the ID belongs to a request or a lease of another cost, or to one that is settled. Nothing was changed.
+	// ErrConflict: the ID belongs to a request, a lease or a grant of another amount, or to one that is settled. Nothing was changed.
 	ErrConflict = errors.New("the ID is in use")
 	// ErrUnsupported: the server, a sidecar or a node of the cluster is too old for this call, such as one with an ID.
 	ErrUnsupported = errors.New("the server is too old")
@@ -79,7 +80,7 @@ var ErrNoReceipt = errors.New("no receipt")
 // conflicts are how the replies of ErrConflict begin.
 var conflicts = []string{
 	"ERR " + engine.ErrRepeatCost.Error(), "ERR " + engine.ErrSettled.Error(), "ERR " + engine.ErrFinalCost.Error(),
-	"ERR the lease with this id has another cost",
+	"ERR the lease with this id has another cost", "ERR " + engine.ErrGrantAmount.Error(),
 }
 
 // tooOld reports whether an error reply is that of ErrUnsupported. The texts of releases cannot change any more.
@@ -89,6 +90,7 @@ func tooOld(text string) bool {
 		return !strings.Contains(valid, "TTL") && valid != "want ID"
 	}
 	return beginsWith(text, "ERR option ID does not ", "ERR unknown policy 'MAXWAIT'",
+		"ERR unknown command 'GRANT'", "ERR invalid option 'KEEPBLOCK'", "ERR wrong number of arguments for 'override|del'",
 		"ERR unknown command 'SETTLE'", "ERR unknown command 'USAGE'", "ERR unknown command 'CHECK'", "ERR "+engine.ErrLevel.Error()) ||
 		store.ParseReply(text).Cause == store.CauseUnknownCommand
 }
@@ -178,6 +180,9 @@ func (c *Client) judgeReply(text string, err error) (verdict, error) {
 	case strings.HasPrefix(text, "NOPERM "):
 		err = &replyError{ErrNoPermission, err}
 	case strings.HasPrefix(text, "ERR unknown policy "):
+		if namesTier(text) { // not ErrUnsupported, after which checks would go without IDs
+			err = fmt.Errorf("client: tiers need stint 0.5 on every node, so upgrade the server: %w", err)
+		}
 		err = &replyError{ErrUnknownPolicy, err}
 	}
 	return fine, err
@@ -196,6 +201,7 @@ func (c *Client) answer(q *question, err error) (Result, error) {
 	case Error:
 		return Result{}, err
 	case Local:
+		c.tiers.add(q.policy)
 		return c.local.decide(q)
 	}
 	return q.outright(c.mode), nil
@@ -222,6 +228,9 @@ func (c *Client) answerAll(requests []Request, err error) (Result, []Result, err
 	case c.mode == Error || len(requests) == 0:
 		return Result{}, nil, err
 	case c.mode == Local:
+		for i := range requests {
+			c.tiers.add(requests[i].q.policy)
+		}
 		return c.local.decideAll(requests)
 	}
 	each := make([]Result, len(requests))

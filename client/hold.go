@@ -33,6 +33,7 @@ func (c *Client) Hold(ctx context.Context, key, lease string, ttl time.Duration,
 	if lease == "" {
 		return work(ctx)
 	}
+	key = c.tiers.counterOf(key)
 	held, lose := context.WithCancelCause(ctx)
 	renewed := make(chan struct{})
 	go func() {

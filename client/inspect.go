@@ -18,6 +18,11 @@ func (c *Client) inspect(ctx context.Context, key string) (map[any]any, error) {
 	if errors.Is(err, errAlone) { // nothing is stored from before this process
 		return nil, nil
 	}
+	return fieldsOf(reply), err
+}
+
+// fieldsOf reads a reply that is a map, or returns nil.
+func fieldsOf(reply any) map[any]any {
 	fields, _ := reply.(map[any]any)
 	if list, ok := reply.([]any); ok { // RESP2
 		fields = make(map[any]any)
@@ -27,5 +32,5 @@ func (c *Client) inspect(ctx context.Context, key string) (map[any]any, error) {
 			}
 		}
 	}
-	return fields, err
+	return fields
 }

@@ -2,10 +2,9 @@ package client
 
 import (
 	"context"
+	"strings"
 	"sync"
 	"time"
-
-	"github.com/redis/go-redis/v9"
 
 	"github.com/stint-dev/stint/engine"
 	"github.com/stint-dev/stint/engine/policy"
@@ -31,8 +30,12 @@ func newLearn() learn { return learn{wanted: make(chan string, 64), next: make(m
 
 // used notes that the server has decided under a policy. Now and then it has the server
 // asked what the policy says.
-func (l *local) used(name string) {
-	if l == nil || name == "" || policy.IsInline([]byte(name)) {
+func (l *local) used(word string) {
+	if l == nil {
+		return
+	}
+	name := withoutTier(word)
+	if name == "" || policy.IsInline([]byte(name)) {
 		return
 	}
 	l.learn.mu.Lock()
@@ -42,6 +45,7 @@ func (l *local) used(name string) {
 	if now.Before(next) || (!known && len(l.learn.next) >= engine.MaxPolicies) {
 		return
 	}
+	name = strings.Clone(name) // a made-up tier may be long
 	select {
 	case l.learn.wanted <- name:
 		l.learn.next[name] = now.Add(learnAgain)
@@ -68,20 +72,21 @@ func (c *Client) work(ctx context.Context) {
 	}
 }
 
-// spec returns a policy of the server as POLICY SET takes it, or "". It is no call for Stats or the breaker.
+// spec returns a policy of the server with its tiers as POLICY SET takes it, or "". It is no call for Stats or the breaker.
 func (c *Client) spec(ctx context.Context, name string) string {
 	ctx, cancel := context.WithTimeout(ctx, learnTimeout)
 	defer cancel()
+	var reply any
 	if c.direct == nil {
-		cmd := redis.NewMapStringStringCmd(ctx, "POLICY", "GET", name)
-		_ = c.nodes[int(c.at.Load())%len(c.nodes)].Process(ctx, once{cmd})
-		return cmd.Val()["spec"]
+		reply = c.send(ctx, int(c.at.Load())%len(c.nodes), []any{"POLICY", "GET", name}).reply
+	} else {
+		encoded, _ := c.direct.server.Exec(ctx, nil, []byte("POLICY"), []byte("GET"), []byte(name))
+		reply = decode(encoded)
 	}
-	reply, _ := c.direct.server.Exec(ctx, nil, []byte("POLICY"), []byte("GET"), []byte(name))
-	for fields, _ := decode(reply).([]any); len(fields) >= 2; fields = fields[2:] {
-		if spec, _ := fields[1].(string); fields[0] == "spec" {
-			return spec
-		}
+	fields := fieldsOf(reply)
+	spec, _ := fields["spec"].(string)
+	if tiers, ok := fields["tiers"].(string); ok {
+		spec += " " + tiers
 	}
-	return ""
+	return spec
 }

@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"slices"
+	"strings"
 	"time"
 
 	"github.com/redis/go-redis/v9"
@@ -46,16 +47,16 @@ func (r *Result) fromLoan(q *borrow.Request) {
 	if !r.Allowed {
 		r.Reason = q.Reason.String()
 	}
-	r.taken, r.asked, r.policyLen = r.Granted, q.At, len(q.Policy)
+	r.taken, r.asked, r.lender = r.Granted, q.At, q.Policy
 }
 
 // refundToLoan is Refund for tokens that are not reported yet. After false nothing has happened.
 func (c *Client) refundToLoan(key string, q *question) (r Result, ok bool) {
-	n := q.origin.policyLen
-	if len(key) <= n || key[n] != ':' {
+	key, ok = strings.CutPrefix(key, withoutTier(q.origin.lender)+":")
+	if !ok {
 		return r, false
 	}
-	back := borrow.Request{Key: borrow.Key{Policy: key[:n], Key: key[n+1:]}, Cost: min(q.cost, q.of.Units), At: q.origin.asked}
+	back := borrow.Request{Key: borrow.Key{Policy: q.origin.lender, Key: key}, Cost: min(q.cost, q.of.Units), At: q.origin.asked}
 	if ok = c.loans.Refund(&back); ok {
 		r.set(&back.Result, 0, limit.Consume)
 		r.Local = true

@@ -32,6 +32,7 @@ type local struct {
 	share *share.Share // has the policies too
 	learn learn
 	alone bool // there is no server
+	whole bool // nor another instance
 }
 
 func newLocal(instances int64, policies map[string]string) (*local, error) {
@@ -52,10 +53,29 @@ func (l *local) set(name, spec string) error {
 		return err
 	}
 	p.History = 0 // nothing reads it here, and it would fill localMemory
-	return l.begin().SetPolicy(p)
+	tx := l.begin()
+	if old := tx.Policy([]byte(name)); old != nil && policy.CheckEdit(&old.Policy, &p) != nil {
+		tx.DeletePolicy([]byte(name)) // as on the server, where this cannot have been an edit
+	}
+	return tx.SetPolicy(p)
 }
 
 func (l *local) begin() *share.Tx { return l.share.Begin(time.Now().UnixNano(), 0) }
+
+// decider is a share.Tx or an engine.Tx.
+type decider interface {
+	Decide(*engine.Request, limit.Mode) error
+	LimitAll([]engine.Request) (denied int, err error)
+}
+
+// deciderOf returns what decides in a transaction. A share has no part of a lifetime quota, but a process that has all
+// counts knows the balance.
+func (l *local) deciderOf(tx *share.Tx) decider {
+	if l.whole {
+		return tx.Tx
+	}
+	return tx
+}
 
 // limit is the limit that a question is about, share.Unknown if this process does not know the policy. Errors
 // are the caller's.
@@ -70,18 +90,22 @@ func (l *local) limit(q *question) (*engine.Policy, error) {
 	if words == "" {
 		words = q.algorithm + ":" + strconv.FormatInt(q.size, 10) + ":" + string(q.appendPace(nil))
 	}
-	p := l.begin().Policy([]byte(words))
-	if policy.IsInline([]byte(words)) {
+	name, tier, hasTier := policy.CutTier([]byte(words))
+	p := l.begin().Policy(name)
+	if policy.IsInline(name) {
 		var inline policy.Policy
-		if err := policy.ParseInline([]byte(words), &inline); err != nil {
+		if err := policy.ParseInline(name, &inline); err != nil {
 			return nil, fmt.Errorf("client: %w", err)
 		}
 		full := engine.NewPolicy(inline)
 		p = &full
 	} else if p == nil && l.alone {
-		return nil, fmt.Errorf("client: %w: Options.Policies has no %q", ErrUnknownPolicy, words)
+		return nil, fmt.Errorf("client: %w: Options.Policies has no %q", ErrUnknownPolicy, name)
 	} else if p == nil {
 		return &share.Unknown, nil
+	}
+	if hasTier {
+		p, _ = p.InTier(tier)
 	}
 	if (q.mode == limit.Force || q.mode == limit.AtMost) && (p.Kind == limit.KindLeak || p.Kind == limit.KindLeases) {
 		return nil, errOption
@@ -101,7 +125,8 @@ func (l *local) decide(q *question) (Result, error) {
 	tx := l.begin()
 	defer tx.End()
 	r := engine.Request{Policy: p, Key: q.name(), Cost: q.cost, ID: q.lease(), TTL: q.receiptTTL(q.ttl), MaxWait: int64(q.maxWait)}
-	if err = tx.Decide(&r, q.mode); err != nil && !noRoom(err) {
+	err = l.deciderOf(tx).Decide(&r, q.mode)
+	if err != nil && !noRoom(err) {
 		return Result{}, localError(err)
 	}
 	return l.result(q, &r, err), nil
@@ -129,7 +154,7 @@ func (l *local) decideAll(requests []Request) (Result, []Result, error) {
 	}
 	tx := l.begin()
 	defer tx.End()
-	first, err := tx.LimitAll(all)
+	first, err := l.deciderOf(tx).LimitAll(all)
 	if err != nil && !noRoom(err) {
 		return Result{}, nil, localError(err)
 	}

@@ -8,8 +8,8 @@ import (
 	"github.com/stint-dev/stint/engine/limit"
 )
 
-// Never is the RetryAfter of a request that costs more than the limit: waiting does not
-// help.
+// Never is the RetryAfter of a request for which waiting does not help: it costs more than the limit, or than what is
+// left of a lifetime quota, or its key is blocked without an end.
 const Never time.Duration = -1
 
 // Result is the decision on a check. Its times are whole milliseconds, rounded up, so
@@ -20,7 +20,8 @@ type Result struct {
 	// Granted is how many units were allowed: the cost, or with AtMost as much of it as
 	// there was; 0 if denied.
 	Granted int64
-	// Limit is the limit that was applied, units; 0 if it is not known.
+	// Limit is the limit that was applied, units, with raises and grants. It is 0 if it is not known, and for a lifetime
+	// quota without any units.
 	Limit int64
 	// Remaining is how many whole units are left; below 0 after Force.
 	Remaining int64
@@ -30,7 +31,7 @@ type Result struct {
 	// Delay is how long to hold an allowed request back, so that requests go out at a
 	// constant rate. Only leaky buckets have it.
 	Delay time.Duration
-	// ResetAfter is how long until the limit is as new if no other request comes.
+	// ResetAfter is how long until the limit is as new if no other request comes; Never for a lifetime quota in use.
 	ResetAfter time.Duration
 	// Reason is ok or quota, and under a policy also reduced, banned, blocked, exempt, shadow, or repeat for an ID of
 	// yours that was allowed before. It is open, closed or local if a failure mode applied, the server's or this client's.
@@ -43,9 +44,15 @@ type Result struct {
 	Local bool
 
 	// For Of: how many units the server took, and when the request was about to be sent.
-	taken     int64
-	asked     time.Time
-	policyLen int // of a Local one: where the name of the policy ends in the key
+	taken  int64
+	asked  time.Time
+	lender string // of a Local one: the policy of its loan, with the tier
+}
+
+// isSpent reports whether a lifetime quota has denied the request. Other limits have at least one unit, and renew.
+func (r *Result) isSpent() bool {
+	byQuota := r.Reason == "quota" || r.Reason == "local"
+	return byQuota && r.RetryAfter == Never && (r.Limit == 0 || r.ResetAfter == Never)
 }
 
 // errReply: the other side is no stint server, or a much later version.
@@ -122,7 +129,7 @@ func (r *Result) fromServer(asked time.Time, mode limit.Mode, reason, lease stri
 		}
 	}
 	r.Lease = lease
-	if mode != limit.Peek && r.ResetAfter > 0 { // 0: a failure mode of the server answered, and took nothing
+	if mode != limit.Peek && r.ResetAfter != 0 { // 0: a failure mode of the server answered, and took nothing
 		r.taken, r.asked = r.Granted, asked
 	}
 }

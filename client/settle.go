@@ -66,6 +66,7 @@ func entriesOf(requests []Request) []entry {
 
 // Settle sets the final costs of the request with that ID, which any process may have made with Reserve or the option
 // ID. Each request has the policy, the key, and the final Cost; 0 cancels. For Throttle, Window and Leak the policy is "".
+// Its tier does not matter, so tokens settles what tokens@pro has reserved.
 //
 // Settle retries for 10 s or until the deadline of ctx, also without Options.Retry. It ignores the cancellation of ctx
 // and always makes one attempt, so that a caller who hangs up pays all the same.

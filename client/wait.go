@@ -2,9 +2,13 @@ package client
 
 import (
 	"context"
+	"errors"
 	"math/rand/v2"
 	"time"
 )
+
+// ErrSpent is the error of Wait for a request that a lifetime quota denies.
+var ErrSpent = errors.New("client: the balance of the lifetime quota is spent, and only a grant adds to it")
 
 // Wait repeats a check until it is allowed. In between it waits for Result.RetryAfter, and up to a tenth longer, so
 // that callers do not all come back at once.
@@ -14,7 +18,8 @@ import (
 //	})
 //
 // It returns the denial at once if RetryAfter is Never, or if the next try would come after longest (0: no bound) or
-// after the context's deadline. It returns an error if ask does, or if the context is cancelled.
+// after the context's deadline. It returns an error if ask does, or if the context is cancelled. The denial of a
+// lifetime quota comes with ErrSpent.
 //
 // A denied request takes nothing, so checking again does no harm.
 func Wait(ctx context.Context, longest time.Duration, ask func(context.Context) (Result, error)) (Result, error) {
@@ -26,6 +31,9 @@ func Wait(ctx context.Context, longest time.Duration, ask func(context.Context) 
 	}
 	for {
 		answer, err := ask(ctx)
+		if err == nil && answer.isSpent() {
+			return answer, ErrSpent
+		}
 		if err != nil || answer.Allowed || answer.RetryAfter == Never {
 			return answer, err
 		}

@@ -11,6 +11,12 @@ import (
 	"github.com/stint-dev/stint/server/answer"
 )
 
+// withoutTier returns the policy that a word such as api@pro names.
+func withoutTier(word string) string {
+	name, _, _ := policy.CutTier([]byte(word))
+	return string(name)
+}
+
 // parseInline returns a policy that is written out, or nil for a name. An invalid one is reported when it is
 // used.
 func parseInline(text string) *policy.Policy {
@@ -38,11 +44,13 @@ func (m *middleware) decision(ctx context.Context, all *client.Result, parts []p
 
 func (p *part) describe() answer.Limit {
 	r := &p.result
-	name, _, _ := strings.Cut(p.policy, ":") // of a policy that is written out: the algorithm
+	name, _, _ := strings.Cut(p.base, ":") // of a policy that is written out: the algorithm
 	l := answer.Limit{
 		Name: name, Quota: r.Limit, Allowed: r.Allowed, Remaining: r.Remaining,
 		Wait: r.RetryAfter, Reset: r.ResetAfter, Reason: r.Reason, Shadow: r.Reason == "shadow",
 	}
+	// The reply does not name the period, but no other limit can be 0 or never come back.
+	l.Lifetime = r.Limit == 0 || (r.ResetAfter == client.Never && r.Reason != "blocked")
 	if p.inline != nil && p.inline.Limit.A == r.Limit { // otherwise a share or an override decided, at another rate
 		l.Describe(p.inline, time.Now().UnixNano())
 		l.Leaky = false // the middleware waits, so its user has no delay to apply

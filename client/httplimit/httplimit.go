@@ -70,7 +70,8 @@ func Observe(observe func(r *http.Request, d *Decision, err error)) Option {
 }
 
 type limit struct {
-	policy  string
+	policy  string // as it is checked, perhaps with a tier
+	base    string // without the tier, as in the names of counters
 	key     speller
 	running bool           // it needs the id of a lease
 	inline  *policy.Policy // nil for a named policy
@@ -92,6 +93,9 @@ type middleware struct {
 // come back. The policy is one that the server knows by name, or one written out like
 // token-bucket:20:100/m. Requests with equal keys share the limit.
 //
+// A name may have a tier, as in api@pro. Make a middleware for each tier and choose one by the caller's plan: they share
+// the counters, and their responses name the policy without the tier.
+//
 // Under a policy of concurrency a request counts for as long as its handler runs. Choose a short time to live,
 // such as 10 s: the middleware renews the place of a long request, and denied callers are told to come back
 // after that time.
@@ -102,7 +106,9 @@ func New(limits *client.Client, policy string, key Key, options ...Option) func(
 		o(m)
 	}
 	for i := range m.limits {
-		m.limits[i].inline = parseInline(m.limits[i].policy)
+		l := &m.limits[i]
+		l.base = withoutTier(l.policy)
+		l.inline = parseInline(l.base)
 	}
 	return func(next http.Handler) http.Handler {
 		return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) { m.serve(w, r, next) })
@@ -124,7 +130,7 @@ type part struct {
 }
 
 // name is the name of the limiter on the server.
-func (p *part) name() string { return p.policy + ":" + p.id }
+func (p *part) name() string { return p.base + ":" + p.id }
 
 func (m *middleware) serve(w http.ResponseWriter, r *http.Request, next http.Handler) {
 	if m.skip != nil && m.skip(r) {
@@ -163,9 +169,9 @@ func (m *middleware) parts(r *http.Request) []part {
 	parts := make([]part, 0, len(m.limits))
 	for i := range m.limits {
 		l := &m.limits[i]
-		id := m.former.choose(r.Context(), l.policy, l.key.of(r))
+		id := m.former.choose(r.Context(), l.base, l.key.of(r))
 		// Two keys can be equal, as when both fall back to the address. Their counter is charged once.
-		if !slices.ContainsFunc(parts, func(p part) bool { return p.policy == l.policy && p.id == id }) {
+		if !slices.ContainsFunc(parts, func(p part) bool { return p.base == l.base && p.id == id }) {
 			parts = append(parts, part{limit: l, id: id, cost: cost})
 		}
 	}

@@ -1,0 +1,145 @@
+package client
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"strings"
+	"time"
+
+	"github.com/redis/go-redis/v9"
+)
+
+// Override is one of the overrides of a key.
+type Override struct {
+	// Limit is in the words of Client.Override, or BLOCK.
+	Limit string
+	// EndsAfter is how long it still lasts, or Never.
+	EndsAfter time.Duration
+	Note      string
+}
+
+// Override gives a key another limit under all tiers of a policy, for a duration, or until EndOverride if that is 0.
+// When a temporary override ends, what it covered applies again. The note is for operators, and may be empty.
+//
+// limit is written as in OVERRIDE SET: a whole limit such as "100 10/s" or "5000 month", a raise such as "x10" or "+500",
+// or "OPEN" for an exemption. A blocked key stays blocked.
+//
+// A raise is never sent again, even with Options.Retry, because it could apply twice. After ErrUnavailable, Overrides
+// shows whether it has applied. For units that a customer has bought, use Grant.
+//
+// Here and in the other calls for overrides and blocks, a tier in policy is ignored and no failure mode applies. A
+// server before 0.5 is ErrUnsupported, except in Overrides.
+func (c *Client) Override(ctx context.Context, policy, key, limit string, duration time.Duration, note string) error {
+	words := strings.Fields(limit)
+	if len(words) == 0 || strings.EqualFold(words[len(words)-1], "NOTE") { // KEEPBLOCK would become the note
+		return fmt.Errorf(`client: the limit of Override is %q: want one such as "100 10/s", "x10", "+500" or "OPEN"`, limit)
+	}
+	args := []any{"OVERRIDE", "SET", withoutTier(policy), key}
+	for _, word := range words {
+		args = append(args, word)
+	}
+	args = append(args, "KEEPBLOCK")
+	if duration > 0 {
+		duration = max(whole(duration), time.Millisecond) // time.Until has fractions
+	}
+	if duration != 0 {
+		args = append(args, "FOR", period(duration))
+	}
+	if note != "" {
+		args = append(args, "NOTE", note) // last, or the note IF would be taken for that option
+	}
+	if strings.ContainsAny(words[0][:1], "+xX") {
+		return c.sendRaise(ctx, words[0], args)
+	}
+	return c.adviseUpgrade(c.doIdempotent(ctx, args...).err)
+}
+
+// sendRaise makes one attempt. That goes for a factor too, which compounds under a policy without tiers.
+func (c *Client) sendRaise(ctx context.Context, raise string, args []any) error {
+	o := c.doFor(ctx, 0, args...)
+	if o.unknown {
+		return fmt.Errorf("client: the raise %s may have been applied, so call Overrides before you repeat it: %w", raise, o.err)
+	}
+	if rejectsRaises(o.err, raise) {
+		o.err = &replyError{ErrUnsupported, o.err}
+	}
+	return c.adviseUpgrade(o.err)
+}
+
+// rejectsRaises reports whether an error is that of a server before 0.5, which takes a raise for a malformed limit.
+func rejectsRaises(err error, raise string) bool {
+	reply, ok := errors.AsType[redis.Error](err)
+	if !ok {
+		return false
+	}
+	what, _, quoted := strings.Cut(reply.Error(), " '"+raise+"'")
+	return quoted && strings.HasPrefix(what, "ERR invalid ") && len(raise) > 1 && raise[1]-'0' <= 9 && what != "ERR invalid raise"
+}
+
+// EndOverride ends the limits, raises and exemptions of a key, and reports whether it found any. Its blocks, billing day
+// and usage stay.
+func (c *Client) EndOverride(ctx context.Context, policy, key string) (found bool, err error) {
+	o := c.doIdempotent(ctx, "OVERRIDE", "DEL", withoutTier(policy), key, "KEEPDAY", "KEEPBLOCK")
+	return c.readFlag(&o)
+}
+
+// Block denies all requests of a key under all tiers of a policy, for a duration, or until Unblock if that is 0. Its
+// other overrides apply again afterwards. The note is for operators, and may be empty.
+func (c *Client) Block(ctx context.Context, policy, key string, duration time.Duration, note string) error {
+	return c.Override(ctx, policy, key, "BLOCK", duration, note)
+}
+
+// Unblock ends the blocks of a key, and reports whether it found any. Its other overrides, its usage and a ban stay.
+func (c *Client) Unblock(ctx context.Context, policy, key string) (found bool, err error) {
+	o := c.doIdempotent(ctx, "OVERRIDE", "DEL", withoutTier(policy), key, "BLOCK")
+	if o.err == nil {
+		c.forgetBlock(policy, key)
+	}
+	return c.readFlag(&o)
+}
+
+// Overrides returns the overrides and blocks of a key: the one that applies, and then those that it covers or raises.
+func (c *Client) Overrides(ctx context.Context, policy, key string) ([]Override, error) {
+	o := c.doIdempotent(ctx, "OVERRIDE", "GET", withoutTier(policy), key)
+	if o.err != nil || o.reply == nil {
+		return nil, o.err
+	}
+	layers, several := fieldsOf(o.reply)["layers"].([]any)
+	if !several {
+		layers = []any{o.reply}
+	}
+	all := make([]Override, len(layers))
+	for i, layer := range layers {
+		fields := fieldsOf(layer)
+		limit, hasLimit := fields["override"].(string)
+		ms, hasEnd := fields["override_ms"].(int64)
+		note, _ := fields["note"].(string)
+		if !hasLimit || !hasEnd {
+			return nil, errReply
+		}
+		all[i] = Override{Limit: limit, EndsAfter: milliseconds(ms), Note: note}
+	}
+	return all, nil
+}
+
+// readFlag reads the outcome of a command of release 0.5 that replies 1 or 0.
+func (c *Client) readFlag(o *outcome) (bool, error) {
+	if o.err != nil {
+		return false, c.adviseUpgrade(o.err)
+	}
+	n, ok := o.reply.(int64)
+	if !ok {
+		return false, errReply
+	}
+	return n == 1, nil
+}
+
+// adviseUpgrade passes on the error of a command of release 0.5. An older server calls that a syntax error, so the way
+// out is added.
+func (c *Client) adviseUpgrade(err error) error {
+	if errors.Is(c.counts.rejected(err), ErrUnsupported) {
+		return fmt.Errorf("client: this call needs stint 0.5 on every node, so upgrade the server: %w", err)
+	}
+	return err
+}

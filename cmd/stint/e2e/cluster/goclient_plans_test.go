@@ -1,0 +1,281 @@
+//go:build unix
+
+package cluster
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"slices"
+	"strings"
+	"testing"
+	"time"
+
+	goclient "github.com/stint-dev/stint/client"
+	"github.com/stint-dev/stint/cmd/stint/e2e/internal/harness"
+	"github.com/stint-dev/stint/cmd/stint/e2e/testnet"
+)
+
+// This file tests tiers, overrides and grants through the Go client, with its default timeout and no retries.
+
+// planSeller is an application that sells plans.
+type planSeller struct {
+	*goclient.Client
+	t   *testing.T
+	ctx context.Context
+}
+
+func setSoldPolicies(g harness.Group) {
+	if g[0].Config.Raft.Addr != "" {
+		time.Sleep(3 * time.Second) // the format level rises
+	}
+	for _, spec := range []string{
+		"api 100 100/s TIER free TIER pro 1000 200/s TIER fast 200 1000/s",
+		"quota calendar-window 1000 month TIER free TIER pro 100000",
+		"jobs concurrency 1 1m TIER pro 2",
+		"credits calendar-window 0 lifetime",
+	} {
+		g[0].Must(strings.Fields("POLICY SET " + spec)...)
+	}
+	time.Sleep(2 * time.Second) // all shards have them
+}
+
+func newPlanSeller(t *testing.T, o goclient.Options) planSeller {
+	limits, err := goclient.New(o)
+	if err != nil {
+		t.Fatal(err)
+	}
+	t.Cleanup(func() { _ = limits.Close() })
+	return planSeller{limits, t, t.Context()}
+}
+
+func (s planSeller) must(err error) {
+	s.t.Helper()
+	if err != nil {
+		s.t.Fatal(err)
+	}
+}
+
+// yes takes the results of a call that must report true.
+func (s planSeller) yes(ok bool, err error) {
+	s.t.Helper()
+	if !ok || err != nil {
+		s.t.Fatalf("got %v, %v", ok, err)
+	}
+}
+
+// check wants the reason, the limit and what remains of it.
+func (s planSeller) check(policy, key, want string, options ...goclient.Option) goclient.Result {
+	s.t.Helper()
+	r, err := s.Limit(s.ctx, policy, key, options...)
+	if got := fmt.Sprint(r.Reason, " ", r.Remaining, "/", r.Limit); err != nil || got != want {
+		s.t.Fatalf("%s %s: got %s, %v, want %s", policy, key, got, err, want)
+	}
+	return r
+}
+
+func TestGoClientSellsPlans(t *testing.T) {
+	for name, sizes := range map[string][]int{"embedded": nil, "single": nil, "cluster": {3}, "shards": {1, 1}} {
+		t.Run(name, func(t *testing.T) {
+			simulate(t, func(t *testing.T, b *testbed) {
+				var nodes harness.Group
+				if sizes == nil {
+					nodes = harness.Group{b.Add("single")}
+					nodes.Start()
+				} else {
+					s := b.startShards(sizes, nil)
+					nodes = s.nodes
+					if len(sizes) > 1 {
+						s.finish(nodes[0], rebalance)
+					}
+				}
+				setSoldPolicies(nodes)
+				o := goclient.Options{Addrs: nodes.Addrs(), Dial: b.Dialer("app")}
+				if name == "embedded" {
+					o = goclient.Options{Direct: nodes[0].Server()}
+				}
+				s := newPlanSeller(t, o)
+				for _, key := range []string{"acme", "globex", "initech"} { // in slots of both shards
+					s.reserveUnderTier(key)
+					s.changePlanUnderBlock(key)
+					s.spendBalance(key)
+				}
+				o.Borrow = true
+				newPlanSeller(t, o).borrowUnderTiers()
+			})
+		})
+	}
+}
+
+func (s planSeller) reserveUnderTier(key string) {
+	requests := []goclient.Request{goclient.For("quota@pro", key, goclient.Cost(5000)), goclient.For("jobs@pro", key)}
+	reserve := func() *goclient.Reservation {
+		r, err := s.Reserve(s.ctx, requests)
+		s.must(err)
+		s.yes(r.Allowed, nil)
+		return r
+	}
+	first, second := reserve(), reserve()
+	s.check("jobs@pro", key, "quota 0/2")
+	s.must(first.Settle(s.ctx, 600, 1))
+	s.must(second.Cancel())
+	s.must(s.Settle(s.ctx, reserve().ID, goclient.For("quota", key, goclient.Cost(100)), goclient.For("jobs@free", key)))
+	s.check("quota@misspelt", key, "ok 300/1000", goclient.Peek())
+
+	taken := s.check("quota@pro", key, "ok 99000/100000", goclient.Cost(300))
+	_, err := s.Refund(s.ctx, "quota@pro:"+key, 300, goclient.Of(taken))
+	s.must(err)
+	s.check("quota@free", key, "ok 300/1000", goclient.Cost(0))
+
+	for _, name := range []string{"jobs:" + key, "jobs@pro:" + key} {
+		lease := s.check("jobs@pro", key, "ok 1/2").Lease
+		s.yes(s.Renew(s.ctx, name, lease, time.Minute))
+		s.yes(s.Release(s.ctx, name, lease))
+	}
+}
+
+// changePlanUnderBlock begins with 700 units used.
+func (s planSeller) changePlanUnderBlock(key string) {
+	look := goclient.Cost(0)
+	wantLayers := func(want ...goclient.Override) {
+		s.t.Helper()
+		got, err := s.Overrides(s.ctx, "quota@pro", key)
+		for i := range got {
+			if o := &got[i]; o.EndsAfter != goclient.Never {
+				o.EndsAfter = o.EndsAfter.Round(time.Minute)
+			}
+		}
+		if err != nil || !slices.Equal(got, want) {
+			s.t.Fatalf("the overrides are %v, %v, want %v", got, err, want)
+		}
+	}
+	wantBlocked := func() {
+		s.t.Helper()
+		for _, word := range []string{"quota", "quota@free", "quota@pro"} {
+			if r, err := s.Limit(s.ctx, word, key); err != nil || r.Reason != "blocked" {
+				s.t.Fatalf("%s: %+v, %v", word, r, err)
+			}
+		}
+	}
+	block := goclient.Override{Limit: "BLOCK", EndsAfter: goclient.Never, Note: "fraud"}
+	wantLayers()
+	s.must(s.Block(s.ctx, "quota@free", key, 0, "fraud"))
+	wantLayers(block)
+	s.must(s.Override(s.ctx, "quota", key, "5000 month", 0, "IF"))
+	wantBlocked()
+	s.yes(s.EndOverride(s.ctx, "quota", key))
+	s.must(s.Override(s.ctx, "quota@pro", key, "x2", time.Hour, ""))
+	s.yes(s.Grant(s.ctx, "quota@pro", key, 50, "order-1"))
+	wantBlocked()
+	wantLayers(block, goclient.Override{Limit: "x2", EndsAfter: time.Hour})
+	s.yes(s.Unblock(s.ctx, "quota@pro", key))
+	s.check("quota@pro", key, "ok 199350/200050", look)
+	s.yes(s.EndOverride(s.ctx, "quota", key))
+	s.check("quota@free", key, "ok 350/1050", look)
+}
+
+func (s planSeller) spendBalance(key string) {
+	wantSpent := func() {
+		s.t.Helper()
+		r, err := goclient.Wait(s.ctx, time.Second, func(ctx context.Context) (goclient.Result, error) { return s.Limit(ctx, "credits", key) })
+		if !errors.Is(err, goclient.ErrSpent) || r.Allowed || r.RetryAfter != goclient.Never {
+			s.t.Fatalf("Wait returns %+v, %v", r, err)
+		}
+	}
+	wantSpent()
+	s.yes(s.Grant(s.ctx, "credits", key, 100, "order-2"))
+	if added, err := s.Grant(s.ctx, "credits", key, 100, "order-2"); added || err != nil {
+		s.t.Fatalf("a repeat returns %v, %v", added, err)
+	}
+	if _, err := s.Grant(s.ctx, "credits", key, 101, "order-2"); !errors.Is(err, goclient.ErrConflict) {
+		s.t.Fatalf("another amount returns %v", err)
+	}
+	r, err := s.Reserve(s.ctx, []goclient.Request{goclient.For("credits", key, goclient.Cost(80))})
+	s.must(err)
+	s.must(r.Settle(s.ctx, 30))
+	taken := s.check("credits", key, "ok 0/100", goclient.Cost(70))
+	wantSpent()
+	_, err = s.Refund(s.ctx, "credits:"+key, 70, goclient.Of(taken))
+	s.must(err)
+	periods, err := s.Usage(s.ctx, "credits", key)
+	if err != nil || len(periods) != 1 || !periods[0].End.IsZero() || periods[0].Used != 30 || periods[0].Remaining != 70 {
+		s.t.Fatalf("the usage is %+v, %v", periods, err)
+	}
+}
+
+func (s planSeller) borrowUnderTiers() {
+	// run asks for 10 tokens every 5 ms under each of the tiers, for a second. That is twice the highest rate.
+	var last goclient.Result
+	run := func(key string, tiers ...string) (tokens, local int64) {
+		for range 200 {
+			for _, tier := range tiers {
+				r, err := s.Limit(s.ctx, "api@"+tier, key, goclient.Cost(10))
+				s.must(err)
+				if want := map[string]int64{"free": 100, "pro": 1000, "fast": 200}[tier]; r.Reason != "blocked" && r.Limit != want {
+					s.t.Fatalf("%s is answered by another tier: %+v", tier, r)
+				}
+				tokens, last = tokens+r.Granted, r
+				if r.Local {
+					local++
+				}
+			}
+			time.Sleep(5 * time.Millisecond)
+		}
+		return tokens, local
+	}
+	began := time.Now()
+	tokens, local := run("alternating", "pro", "fast", "free")
+	if most := 1000 + time.Since(began).Milliseconds(); tokens > most || tokens < 1000 || local == 0 {
+		s.t.Errorf("alternating tiers get %d tokens, want 1000 to %d; %d decisions are local", tokens, most, local)
+	}
+
+	if _, local := run("upgrading", "free"); local == 0 {
+		s.t.Errorf("the free tier has no loan: %+v", last)
+	}
+	for i := range 20 { // more than its burst
+		if r, err := s.Limit(s.ctx, "api@pro", "upgrading", goclient.Cost(10)); err != nil || !r.Allowed {
+			s.t.Fatalf("request %d after the upgrade: %+v, %v", i, r, err)
+		}
+	}
+	s.must(s.Block(s.ctx, "api", "upgrading", 0, ""))
+	run("upgrading", "pro") // a horizon passes
+	if tokens, _ := run("upgrading", "free", "pro"); tokens != 0 || last.Reason != "blocked" {
+		s.t.Errorf("a blocked key gets %d tokens: %+v", tokens, last)
+	}
+
+	for !last.Local || !last.Allowed {
+		last, _ = s.Limit(s.ctx, "api@pro", "refunded")
+		time.Sleep(10 * time.Millisecond)
+		s.yes(time.Since(began) < time.Minute, nil)
+	}
+	last, _ = s.Limit(s.ctx, "api@pro", "refunded")
+	if r, err := s.Refund(s.ctx, "api:refunded", 1, goclient.Of(last)); err != nil || !r.Local {
+		s.t.Errorf("the refund of %+v misses its loan: %+v, %v", last, r, err)
+	}
+}
+
+func TestGoClientGrantsOnceThroughAFailover(t *testing.T) {
+	simulate(t, func(t *testing.T, b *testbed) {
+		nodes := b.startShards([]int{3}, nil).nodes
+		setSoldPolicies(nodes)
+		leader := nodes.AwaitLeader()
+		others := nodes.Without(leader)
+		s := newPlanSeller(t, goclient.Options{Addrs: append([]string{leader.Addr()}, others.Addrs()...), Dial: b.Dialer("app"), Mode: goclient.Open})
+		s.check("credits", "acme", "quota 0/0")
+
+		// The leader applies the grant, its reply is lost, and it dies.
+		b.SetFault(leader.Name, "app", testnet.Fault{Drop: true})
+		granted := make(chan error)
+		go func() {
+			_, err := s.Grant(s.ctx, "credits", "acme", 100, "order-1")
+			granted <- err
+		}()
+		time.Sleep(40 * time.Millisecond)
+		if got := harness.Fields(leader.Must("INSPECT", "credits:acme"))["granted"]; got != int64(100) {
+			t.Errorf("the first attempt has granted %v", got)
+		}
+		leader.Kill()
+		s.must(<-granted)
+		s.check("credits", "acme", "ok 99/100")
+	})
+}
