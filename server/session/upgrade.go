@@ -24,20 +24,20 @@ func formOfPlans(name string, args [][]byte) string {
 	case "grant":
 		return "GRANT"
 	case "policy|set":
-		return findKeyword(args[3:], "TIER", "TIERS", "lifetime")
+		return findForm("POLICY SET", args[3:], "TIER", "TIERS", "lifetime")
 	case "override|del":
-		return findKeyword(args[4:], "BLOCK", "TOP", "KEEPBLOCK")
+		return findForm("OVERRIDE DEL", args[4:], "BLOCK", "TOP", "KEEPBLOCK")
 	case "override|set":
 		if rule := args[4]; len(rule) > 1 && strings.IndexByte("xX+", rule[0]) >= 0 && '0' <= rule[1] && rule[1] <= '9' {
 			return "a raise such as x10 or +500"
 		}
-		return findKeyword(args[5:], "KEEPBLOCK", "lifetime")
+		return findForm("OVERRIDE SET", args[5:], "KEEPBLOCK", "lifetime")
 	}
 	return ""
 }
 
-// findKeyword returns the first of the keywords that is among the words, other than as free text, or "".
-func findKeyword(words [][]byte, keywords ...string) string {
+// findForm names the command with the first of the keywords that is among its words, other than as free text, or returns "".
+func findForm(name string, words [][]byte, keywords ...string) string {
 	for i := 0; i < len(words); i++ {
 		if command.EqualFold(words[i], "NOTE") || command.EqualFold(words[i], "IF") {
 			i++
@@ -46,7 +46,7 @@ func findKeyword(words [][]byte, keywords ...string) string {
 		word := words[i][bytes.LastIndexByte(words[i], '/')+1:] // the period of 100/lifetime
 		for _, keyword := range keywords {
 			if bytes.EqualFold(word, []byte(keyword)) {
-				return keyword
+				return name + " with " + keyword
 			}
 		}
 	}
