@@ -145,7 +145,7 @@ func overrideSet(c *Ctx) {
 	p, words := t.policy, c.Args[4:]
 	var expected []byte
 	n := len(words)
-	guarded := n > 2 && EqualFold(words[n-2], "IF")
+	guarded := n > 2 && EqualFold(words[n-2], "IF") && !endsInNoteOption(words[:n-2])
 	if guarded {
 		words, expected = words[:n-2], words[n-1]
 	}
@@ -183,6 +183,14 @@ func overrideSet(c *Ctx) {
 		c.warnOfShorterPeriod(p, o)
 	}
 	c.W.OK()
+}
+
+// endsInNoteOption reports whether the next word is the text of NOTE, which may be NOTE itself.
+func endsInNoteOption(words [][]byte) (isOption bool) {
+	for i := len(words) - 1; i >= 0 && EqualFold(words[i], "NOTE"); i-- {
+		isOption = !isOption
+	}
+	return isOption
 }
 
 // overrideIs reports whether the key's own override has the expected words, which are empty for none. It replies errors

@@ -42,6 +42,9 @@ func TestLayersAreShown(t *testing.T) {
 		{"OVERRIDE GET b k", "layers [[override BLOCK override_ms :3600000 note KEEPBLOCK] [override +11 override_ms :-1 note contract]]"},
 		{"INSPECT b:k", "1011 month tier pro"},
 		{"EXISTS b@pro:k", ":0"},
+		{"OVERRIDE SET b n OPEN NOTE IF KEEPBLOCK", "OK"},
+		{"OVERRIDE GET b n", "note IF"},
+		{"OVERRIDE SET b n OPEN NOTE NOTE IF BLOCK", "CONFLICT"},
 	})
 }
 
