@@ -17,6 +17,7 @@ const (
 	bugNoClockWait    seeded = "noclockwait"    // the target decides on slots before its clock has reached the source's
 	bugNoRevisionWait seeded = "norevisionwait" // a shard decides without a policy that the sender's revision has
 	bugNoReceipts     seeded = "noreceipts"     // receipts are not replicated: a new leader has none
+	bugNoGrantMove    seeded = "nograntmove"    // grants do not move with their slot
 	bugNoLease        seeded = "nolease"        // the lease for stale denials never ends
 
 	// The four waits of deferredLog.

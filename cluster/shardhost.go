@@ -21,7 +21,7 @@ func newCoordinator(g *Group) *shard.Coordinator {
 		CallKind: callShard, CrossSlot: g.cfg.CrossSlot, Users: g.cfg.Peers.users,
 		ElectionTimeout: g.cfg.ElectionTimeout, DecisionTimeout: g.cfg.DecisionTimeout, DownAfter: electionsWaited * g.cfg.ElectionTimeout,
 		EntryBytes: entryBytes, MaxEntryBytes: maxEntryBytes,
-		NoSeal: g.bug == bugNoSeal, NoClockWait: g.bug == bugNoClockWait,
+		NoSeal: g.bug == bugNoSeal, NoClockWait: g.bug == bugNoClockWait, NoGrantMove: g.bug == bugNoGrantMove,
 	})
 }
 

@@ -76,6 +76,7 @@ type Config struct {
 	// Seeded bugs, which the tests must find.
 	NoSeal      bool // the source keeps the route of sealed slots
 	NoClockWait bool // the target owns slots before its clock has reached the source's
+	NoGrantMove bool // the source does not copy grants
 }
 
 // retryDelay is the time between two attempts while an election or a move is awaited.

@@ -223,6 +223,9 @@ func (co *Coordinator) handOff(ctx context.Context, to int, slots []uint16, keys
 	var values state.Parts
 	for n := range sealed.All {
 		for _, key := range keys.of(n) {
+			if co.cfg.NoGrantMove && engine.IsAccount(key[0]) && co.cfg.Keyspace.LevelOf(key[0], key[1:]) == policy.PlansLevel {
+				continue
+			}
 			values.Add(func(dst []byte) []byte { return co.cfg.Keyspace.Export(dst, key[0], key[1:]) })
 		}
 	}
