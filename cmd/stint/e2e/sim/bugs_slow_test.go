@@ -25,6 +25,7 @@ func TestSeededBugsAreFound(t *testing.T) {
 		{"noseal", "[SHARDS", []invariant{lost, exceeded}},
 		{"noclockwait", "[SHARDS", []invariant{backwards}},
 		{"noreceipts", "kill the leader", []invariant{misbilled}},
+		{"nograntmove", "[SHARDS", []invariant{offModel}},
 		{"restartedits", "kill the stale", []invariant{unedited}},
 		{"noretire", "block site", []invariant{unblocked}},
 		{"noretire", "apply", []invariant{orphaned}},

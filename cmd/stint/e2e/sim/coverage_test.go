@@ -112,6 +112,7 @@ func (c coverage) missing() []string {
 		}
 	}
 	want = append(want, closedSpent, closedOnLoss)
+	want = append(want, customerEvents...)
 	for _, via := range billingFrontEnds {
 		want = append(want, "settled by "+via.name)
 	}

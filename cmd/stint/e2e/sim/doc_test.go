@@ -12,6 +12,9 @@
 //     is not returned counts as used.
 //   - Requests with IDs count exactly once, although their callers retry every error on any node. In the end, each
 //     customer's counters and history equal the sum of the settled costs.
+//   - Tiers, overrides and grants in any order get the replies of a small model. So ending an override leaves the others
+//     and the count, a block holds until it ends, a grant counts once however often it is sent, and a prepaid balance
+//     allows no more than was granted. A command whose reply was lost may take effect once, at any later time.
 //   - Only a failure mode passes a limit or a block, and the node says so in its status and metrics. A Go client's own
 //     mode must show in its Stats.
 //   - Only an outage makes a failure mode decide. Every sixth seed has floods, clock steps, stalled logs and actions but
@@ -46,6 +49,7 @@
 //   - An option or a kind of node goes into newPlan and deploy.
 //   - A promise goes into judge in invariants_test.go, with a history that breaks it in TestEachInvariantCanFail.
 //   - A promise about failure modes goes into failurerule_test.go, and its requests into mixed_test.go.
+//   - A command for one customer goes into account_test.go with its effect, and into the lists of customers_test.go.
 //   - A promise about revisions goes into checkRevisions in explain_test.go, with a history in
 //     TestEachInvariantOfRevisionsCanFail.
 package sim

@@ -67,7 +67,7 @@ func (p *plan) text(k embedded.Kind, e edition) string {
 		}
 	}
 	if k == embedded.Policies {
-		b.WriteString(p.billedPolicies())
+		b.WriteString(p.billedPolicies() + customerPolicies())
 	}
 	for _, mixed := range mixedPolicies {
 		if p.isDefaultMode(mixed.fail) {

@@ -19,6 +19,7 @@ const (
 	doubled    invariant = "a unit is counted that nobody was charged"
 	misbilled  invariant = "the usage of requests with IDs is not the sum of their settled costs"
 	forgotten  invariant = "a receipt is lost"
+	offModel   invariant = "a customer's tiers, overrides and grants do not follow the model"
 	exceeded   invariant = "a limit is exceeded without a failure mode"
 	unblocked  invariant = "a blocked key passes without a failure mode"
 	misjudged  invariant = "a request is denied without a cause"

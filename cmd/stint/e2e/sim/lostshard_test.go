@@ -38,7 +38,7 @@ func (s *system) loseShard() (resumed bool) {
 	}
 	s.recovered = true
 	s.rebalance()
-	last, slots, d := s.shards[len(s.shards)-1], s.slotsOfLastShard(), newDice(s.plan.seed, 4)
+	last, slots, d := s.shards[len(s.shards)-1], s.slotsOfShard(len(s.shards)), newDice(s.plan.seed, 4)
 	for _, n := range last {
 		n.Kill()
 	}
@@ -79,13 +79,13 @@ func (s *system) placeKeys(d dice, keys []key, lost []policy, slots *slot.Set) {
 	s.T.Errorf("no keys like %v have only those of %v on the last shard", keys, lost)
 }
 
-func (s *system) slotsOfLastShard() *slot.Set {
+func (s *system) slotsOfShard(id int) *slot.Set {
 	slots := new(slot.Set)
-	ranges := s.shards[0][0].Info("INFO")[fmt.Sprint("shard", len(s.shards), "_slots")]
+	ranges := s.shards[0][0].Info("INFO")[fmt.Sprint("shard", id, "_slots")]
 	for text := range strings.SplitSeq(ranges, ",") {
 		var first, last uint16
 		if _, err := fmt.Sscanf(text, "%d-%d", &first, &last); err != nil {
-			s.T.Fatalf("the last shard has the slots %q: %v", ranges, err)
+			s.T.Fatalf("shard %d has the slots %q: %v", id, ranges, err)
 		}
 		for n := first; n <= last; n++ {
 			slots.Add(n)

@@ -96,6 +96,7 @@ func run(c *harness.Cluster, p *plan) *history {
 	stop := s.startTraffic()
 	defer stop()
 	s.startBilling()
+	s.startCustomers()
 	s.startMixedTraffic()
 	s.follow(p.schedule)
 	stop()
@@ -107,6 +108,7 @@ func run(c *harness.Cluster, p *plan) *history {
 		s.readAll()
 		s.checkStaleDenials()
 		s.checkInvoices()
+		s.checkCustomers()
 		s.checkAbsoluteTimes()
 		s.compareStates()
 	}

@@ -28,6 +28,7 @@ type system struct {
 	history   *history
 	monitor   *monitor
 	callers   []*caller
+	customers []*customer
 	operators sync.WaitGroup // goroutines that send an operator's commands
 	adding    sync.WaitGroup // the goroutine that adds a shard, which a move waits for
 
