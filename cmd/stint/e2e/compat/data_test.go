@@ -41,7 +41,7 @@ func TestData(t *testing.T) {
 				current.run(t, "restore", backup, "--dir", restored[0].dir)
 				verify(restored.start(current))
 
-				if old.readsCurrent() && len(d) == 1 { // TestUpgrade rolls a cluster back
+				if old.rollsBack(mode) && len(d) == 1 { // TestUpgrade rolls a cluster back
 					t.Log("a rollback, with a directory and a backup that the current build has written")
 					current.run(t, "backup", backup+".new", "--from", restored[0].addr)
 					restored.stop()

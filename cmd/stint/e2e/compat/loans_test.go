@@ -141,7 +141,7 @@ func (n *node) refusedBy(old *build, want string, flags ...string) {
 
 func digests(t *testing.T, dir string) (all string) {
 	must(t, filepath.WalkDir(dir, func(path string, e fs.DirEntry, err error) error {
-		if err != nil || !e.Type().IsRegular() {
+		if err != nil || !e.Type().IsRegular() || e.Name() == "lock" { // a crash leaves its PID there
 			return err
 		}
 		b, err := os.ReadFile(path)

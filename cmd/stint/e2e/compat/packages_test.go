@@ -11,8 +11,8 @@ import (
 	"testing"
 )
 
-// A language has a client package, and two scripts in testdata/packages: program, which is written against the oldest
-// release with that package, and names, which prints what the package exports.
+// A language has a client package, and three scripts in testdata/packages: program, which is written against the oldest
+// release with that package, names, which prints what the package exports, and tier, which checks one.
 type language struct {
 	source    string   // the package's directory in the repository
 	manifests []string // its files beside src
@@ -51,6 +51,9 @@ func TestPackages(t *testing.T) {
 						if _, err := run("program"+l.extension, n.addr); err != nil {
 							t.Errorf("the package of %s with %s: %v", client.name, n, err)
 						}
+						if server == current {
+							n.checkTierWith(run, "tier"+l.extension)
+						}
 						n.stop()
 					}
 				}
@@ -58,6 +61,16 @@ func TestPackages(t *testing.T) {
 			})
 		}
 	})
+}
+
+// checkTierWith wants a script to take 4 and 5 units under a tier of 9, and then to be denied.
+func (n *node) checkTierWith(run runScript, script string) {
+	n.do("POLICY SET tiered 3 1/h TIER pro 9 1/h")
+	out, err := run(script, n.addr)
+	if want := "ok 9 5\nok 9 0\nquota 9 0\n"; err != nil || out != want {
+		n.t.Errorf("%s prints %q, %v; want %q", script, out, err, want)
+	}
+	n.expect("LIMIT tiered acme PEEK", "[0 3 -6 ") // the same counter
 }
 
 // programPolicies are those that the programs use.

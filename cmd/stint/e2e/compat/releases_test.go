@@ -46,6 +46,8 @@ const (
 	usersLevel   = 6
 	loansLevel   = policy.LoansLevel
 	shardsLevel  = 8
+	// Overrides are no format level, but were released together with this one.
+	overridesLevel = 3
 	// The WAL and the journal are no format levels, but were released together with this one.
 	walLevel, journalLevel = 8, 8
 	// Nor are CHECK and the Python and Node packages, which were released with receipts.
@@ -76,6 +78,13 @@ func mixesBelow(level int) func(*build) bool {
 
 // readsCurrent reports whether a release opens all that the working tree writes, so that a rollback is always possible.
 func (b *build) readsCurrent() bool { return b.level == current.level }
+
+// rollsBack reports whether a release opens what the working tree has left in a mode after an orderly stop, if that
+// has used only the release's features. A Raft group and a journal have the newest level, and a state file the one
+// that its data needs.
+func (b *build) rollsBack(mode string) bool {
+	return b.readsCurrent() || (b == newest && mode == "single")
+}
 
 func releasesThat(selects func(*build) bool) []*build {
 	return slices.DeleteFunc(slices.Clone(releases), func(old *build) bool { return !selects(old) })

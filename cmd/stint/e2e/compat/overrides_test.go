@@ -1,0 +1,272 @@
+//go:build compat && unix
+
+package compat
+
+import (
+	"errors"
+	"fmt"
+	"math/rand/v2"
+	"slices"
+	"strings"
+	"testing"
+)
+
+// storedOverride is an override that the releases from a format level on can store.
+type storedOverride struct {
+	level              int
+	policy, key, words string
+}
+
+const overriddenPolicies = "POLICY SET api 10 1/h; POLICY SET leaky leaky-bucket 10 1/h; POLICY SET fixed fixed-window 10 1d; " +
+	"POLICY SET smooth sliding-window 10 1d; POLICY SET exact sliding-log 10 1d; POLICY SET jobs concurrency 10 1h; " +
+	"POLICY SET plan calendar-window 10 month"
+
+var storedOverrides = []storedOverride{
+	{overridesLevel, "api", "standing", "200 10/h NOTE contract"},
+	{overridesLevel, "api", "temporary", "200 10/h FOR 12h NOTE launch"},
+	{overridesLevel, "api", "exempt", "OPEN"},
+	{overridesLevel, "api", "exempt-today", "OPEN FOR 1d"},
+	{overridesLevel, "api", "blocked", "BLOCK NOTE fraud"},
+	{overridesLevel, "api", "blocked-today", "BLOCK FOR 1d"},
+	{overridesLevel, "api", "192.0.2.7", "30 1/h"},
+	{overridesLevel, "api", "2001:db8::7", "40 1/h"},
+	{overridesLevel, "leaky", "k", "20 2/h"},
+	{overridesLevel, "fixed", "k", "20 1h"},
+	{overridesLevel, "smooth", "k", "20 2d"},
+	{overridesLevel, "exact", "k", "20 1d"},
+	{overridesLevel, "jobs", "k", "20 2h"},
+	{overridesLevel, "plan", "paid", "100000 month"},
+	{overridesLevel, "plan", "daily", "50 day TZ Asia/Tokyo"},
+	{billingLevel, "plan", "day", "DAY 20"},
+	{billingLevel, "plan", "zoned", "DAY 31 TZ America/New_York"},
+	{billingLevel, "plan", "paid-day", "90000 month DAY 7"},
+	{billingLevel, "plan", "blocked-day", "BLOCK FOR 1d; OVERRIDE SET plan blocked-day DAY 7"},
+	{billingLevel, "api", "198.51.100.0/24", "BLOCK"},
+	{billingLevel, "api", "203.0.113.0/24", "70 1/h"},
+	{billingLevel, "api", "2001:db8:1::/48", "OPEN"},
+	{billingLevel, "@by-key", "header:X-Api-Key=k", "50 1/d"},
+}
+
+// check returns a command that charges the key, or an address of its network.
+func (o storedOverride) check(options string) string {
+	key, _, isNetwork := strings.Cut(o.key, "/")
+	if isNetwork {
+		key = strings.TrimSuffix(key, "0") + "9"
+	}
+	return fmt.Sprint("LIMIT ", o.policy, " ", key, " ", options)
+}
+
+// TestOverridesOfRelease wants each form of a release's overrides to open unchanged, and to come back after another has
+// covered it.
+func TestOverridesOfRelease(t *testing.T) {
+	eachRelease(t, from(overridesLevel), func(t *testing.T, old *build) {
+		for _, mode := range []string{"single", "strict"} {
+			parallel(t, mode, func(t *testing.T) {
+				d := modes[mode](t).start(old)
+				n, want := d[0], map[storedOverride]string{}
+				n.do(overriddenPolicies)
+				read := func(o storedOverride) string {
+					return fmt.Sprint(n.do("OVERRIDE GET "+o.policy+" "+o.key), n.do(o.check("PEEK")))
+				}
+				for _, o := range storedOverrides {
+					if o.level <= old.level {
+						n.do(fmt.Sprint("OVERRIDE SET ", o.policy, " ", o.key, " ", o.words, "; ", o.check("3")))
+						want[o] = read(o)
+					}
+				}
+				verify := func(when string) {
+					for o, was := range want {
+						if got := read(o); got != was {
+							t.Errorf("%v %s: %s, want %s", o, when, got, was)
+						}
+					}
+				}
+				restart := func() {
+					d.stop()
+					d.start(current)
+					if mode != "single" {
+						d.awaitFormatLevel()
+					}
+				}
+				// A key has one temporary limit or exemption, and an unblock ends all of its blocks.
+				cover := func(o storedOverride) (words, reason, ending string) {
+					if strings.HasPrefix(o.words, "BLOCK") {
+						return "OPEN FOR 1h", "exempt", "TOP"
+					}
+					return "BLOCK", "blocked", "BLOCK"
+				}
+				restart()
+				verify("after the upgrade")
+				for o := range want {
+					words, _, _ := cover(o)
+					n.do(fmt.Sprint("OVERRIDE SET ", o.policy, " ", o.key, " ", words))
+				}
+				restart()
+				for o := range want {
+					_, reason, ending := cover(o)
+					n.expect(o.check("PEEK"), reason)
+					n.expect(fmt.Sprint("OVERRIDE DEL ", o.policy, " ", o.key, " ", ending), "1")
+				}
+				verify("after it was covered")
+			})
+		}
+	})
+}
+
+// twins are a server of the newest release and a current one, which get the same commands while their clocks stand still.
+type twins struct {
+	old, next *node
+	sent      []string
+}
+
+func newTwins(t *testing.T, policies string) *twins {
+	w := &twins{old: newNode(t, "old", noRules...).start(newest), next: newNode(t, "next", noRules...).start(current)}
+	w.compare(policies)
+	return w
+}
+
+// addedFields are those that the maps of OVERRIDE and INSPECT have gained.
+var addedFields = []string{"layers", "granted", "applies", "tier"}
+
+// releasedPart returns a reply without the added fields, and with its maps sorted, because a walk has no fixed order.
+func releasedPart(reply any) string {
+	list, isList := reply.([]any)
+	if !isList {
+		return fmt.Sprint(reply)
+	}
+	var parts []string
+	for i := 0; i < len(list); i++ {
+		if name, _ := list[i].(string); i%2 == 0 && slices.Contains(addedFields, name) {
+			i++
+			continue
+		}
+		parts = append(parts, releasedPart(list[i]))
+	}
+	if len(parts) > 0 && strings.HasPrefix(parts[0], "[key ") {
+		slices.Sort(parts)
+	}
+	return fmt.Sprint(parts)
+}
+
+// outcome returns the released part of a reply, or the code of an error, whose text may change.
+func (n *node) outcome(command string) string {
+	reply, err := n.try(command)
+	if code, _, _ := strings.Cut(fmt.Sprint(errors.Unwrap(err)), " "); err != nil {
+		return "error " + code
+	}
+	return releasedPart(reply)
+}
+
+// compare wants the same outcome from both, and returns it.
+func (w *twins) compare(command string) string {
+	w.old.t.Helper()
+	want, got := w.old.outcome(command), w.next.outcome(command)
+	if got != want {
+		w.old.t.Fatalf("%s replies\n%s, want\n%s, after\n%s", command, got, want, strings.Join(w.sent, "\n"))
+	}
+	return want
+}
+
+// TestOverridesOfTheManual sends the OVERRIDE commands of the newest release's manual, and compares their replies and effects.
+func TestOverridesOfTheManual(t *testing.T) {
+	t.Parallel()
+	const example = "OVERRIDE (SET|GET|DEL|LIST|FIND|SCAN) [a-z0-9*]([-A-Za-z0-9_*:./]| [-A-Za-z0-9*])*"
+	found, err := tool(root, nil, "git", "grep", "-hoE", example, newest.name, "--", "docs")
+	must(t, err)
+	w := newTwins(t, "POLICY SET api 100 10/s; POLICY SET web 100 10/s; POLICY SET partner-rate leaky-bucket 20 5/s; "+
+		"POLICY SET quota calendar-window 1000 month HISTORY 2; POLICY SET plan calendar-window 1000 month")
+	for line := range strings.Lines(found) {
+		words := strings.Fields(line)
+		if slices.Contains([]string{"policy", "pattern", "cursor"}, words[2]) { // the syntax, and no example
+			continue
+		}
+		command := strings.Join(words, " ")
+		if got := w.compare(command); strings.HasPrefix(got, "error") {
+			t.Errorf("%s: %s", command, got)
+		}
+		w.sent = append(w.sent, command)
+		w.compare("OVERRIDE FIND *")
+		if words[1] == "SET" || words[1] == "DEL" {
+			o := storedOverride{policy: words[2], key: words[3]}
+			w.compare(o.check("2"))
+			w.compare("INSPECT " + o.policy + ":" + o.key)
+		}
+	}
+	if len(w.sent) < 15 {
+		t.Errorf("the manual has only these commands: %q", w.sent)
+	}
+}
+
+// TestReleasedOverrideForms sends random commands in the forms of the newest release. Each has the same effect at once.
+// TestChangedOverrideReplies has the exceptions, which this test avoids.
+func TestReleasedOverrideForms(t *testing.T) {
+	t.Parallel()
+	w := newTwins(t, overriddenPolicies)
+	limits := map[string][]string{
+		"api": {"5 1/h", "30 2/h"}, "fixed": {"5 1d", "30 1h"}, "exact": {"5 1d", "30 1h"},
+		"plan": {"5 month", "30 month", "20 day", "30 month TZ Asia/Tokyo", "40 month DAY 7", "DAY 20", "DAY 3 TZ Europe/Berlin"},
+	}
+	for seed := range 60 {
+		d := rand.New(rand.NewPCG(uint64(seed), 0))
+		pick := func(from ...string) string { return from[d.IntN(len(from))] }
+		policy, keys := pick("api", "fixed", "exact", "plan", "plan"), []string{fmt.Sprint("k", seed)}
+		if seed%3 == 0 {
+			keys = []string{fmt.Sprintf("10.0.%d.9", seed), fmt.Sprintf("10.0.%d.0/24", seed)}
+		}
+		w.sent = nil
+		hasStandingBlock := map[string]bool{}
+		for range 25 {
+			key := pick(keys...)
+			target := policy + " " + key
+			command := "OVERRIDE SET " + target + " " + pick(append(limits[policy], "OPEN", "BLOCK", "BLOCK")...) +
+				pick("", "", " FOR 1h", " FOR 2d") + pick("", "", " NOTE a", " NOTE b") + pick("", "", "", "", " IF BLOCK", " IF OPEN")
+			if d.IntN(5) == 0 {
+				command = "OVERRIDE DEL " + target + pick("", " KEEPDAY")
+			}
+			blocks, timed := strings.Contains(command, key+" BLOCK"), strings.Contains(command, " FOR ")
+			if blocks && timed && hasStandingBlock[key] {
+				continue
+			}
+			w.sent = append(w.sent, command)
+			failed := strings.HasPrefix(w.compare(command), "error")
+			if !failed && !timed && !strings.Contains(command, key+" DAY") {
+				hasStandingBlock[key] = blocks
+			}
+			check := fmt.Sprint("LIMIT ", policy, " ", keys[0], " ", pick("1", "2", "PEEK"))
+			w.sent = append(w.sent, check)
+			w.compare("OVERRIDE GET " + target)
+			blocked := strings.HasSuffix(w.compare(check), " blocked]")
+			if !blocked || policy != "plan" {
+				w.compare("INSPECT " + policy + ":" + keys[0])
+			}
+		}
+		w.compare("OVERRIDE LIST " + policy)
+	}
+	w.compare("OVERRIDE FIND * COUNT 1000")
+}
+
+// TestChangedOverrideReplies lists the deliberate differences from 0.4 that show without the passing of time, apart
+// from added fields and the texts of errors.
+func TestChangedOverrideReplies(t *testing.T) {
+	t.Parallel()
+	w := newTwins(t, overriddenPolicies)
+	const inspected = "[kind calendar limit 20 period day used 1 remaining 19 reset_ms 43200000 override BLOCK override_ms -1 note  override_day 7"
+	for why, c := range map[string]struct{ commands, was, is string }{
+		"a timed block does not end a standing one, so waiting does not help": {
+			"OVERRIDE SET api a BLOCK; OVERRIDE SET api a BLOCK FOR 1h; LIMIT api a",
+			"[0 10 0 3600000 3600000 blocked]", "[0 10 0 -1 -1 blocked]",
+		},
+		"INSPECT takes the day and the zone of a blocked key from the limit beneath": {
+			"OVERRIDE SET plan c DAY 7; OVERRIDE SET plan c 20 day; LIMIT plan c; OVERRIDE SET plan c BLOCK; INSPECT plan:c",
+			inspected + " day 7]", inspected + "]",
+		},
+		"a forced cost under a block counts against the limit beneath it": {
+			"OVERRIDE SET plan b 500 month; OVERRIDE SET plan b BLOCK; LIMIT plan b 7 FORCE; USAGE plan b",
+			"[[2020-06-01 1590969600000 1593561600000 7 10 3 0]]", "[[2020-06-01 1590969600000 1593561600000 7 500 493 0]]",
+		},
+	} {
+		if was, is := w.old.outcome(c.commands), w.next.outcome(c.commands); was != c.was || is != c.is {
+			t.Errorf("%s: the reply was %s and is %s, want %s and %s", why, was, is, c.was, c.is)
+		}
+	}
+}
