@@ -37,10 +37,14 @@ func Of(key []byte) uint16 {
 }
 
 // OfNamed returns the slot of a key under a policy, which is stored as policy:key whatever its tier.
-func OfNamed(name, key []byte) uint16 {
+func OfNamed(policy, key []byte) uint16 {
 	var room [256]byte
-	name, _, _ = policy.CutTier(name)
-	return Of(append(append(append(room[:0], name...), ':'), key...))
+	return Of(append(append(append(room[:0], withoutTier(policy)...), ':'), key...))
+}
+
+func withoutTier(word []byte) []byte {
+	name, _, _ := policy.CutTier(word)
+	return name
 }
 
 // tagOf returns what is between the first { and the next }, or nil if that is nothing.
