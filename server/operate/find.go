@@ -181,7 +181,7 @@ func exceptionsOf(r resp.Reply, nowMs int64) []Exception {
 			x.UntilMs = nowMs + ms
 		}
 		if len(f["layers"].Items) > 0 {
-			x.Layers = describeLayers(spec{algorithm: f.text("algorithm")}, f, nowMs)
+			x.Layers = new(describeLayers(spec{algorithm: f.text("algorithm")}, f, nowMs))
 		}
 		all = append(all, x)
 	}

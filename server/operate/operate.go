@@ -100,7 +100,8 @@ type Exception struct {
 	Note    string `json:"note,omitempty"`
 	UntilMs int64  `json:"until_ms,omitempty"` // 0: until somebody ends it
 
-	Layers []Layer `json:"layers,omitempty"` // in a listing, if the key has several: all, beginning with this one
+	// Layers is nil unless the key of a listing has several: all, beginning with this one. A pointer keeps the type comparable.
+	Layers *[]Layer `json:"layers,omitempty"`
 }
 
 // Event is something that happened to a key. TimeMs is the beginning of its minute.

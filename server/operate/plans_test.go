@@ -80,7 +80,8 @@ func TestListingsAndSearchKnowLayersAndGrants(t *testing.T) {
 	n := newNode(t).doAll(tieredQuota + "; LIMIT q@pro acme 100000; OVERRIDE SET q acme +500 NOTE deal; GRANT q new 7 ID a; OVERRIDE SET q thief BLOCK; OVERRIDE SET q thief BLOCK FOR 1h")
 	all, _, err := Exceptions(t.Context(), n, "")
 	n.ok(err)
-	n.has(all, "{q:acme 500 on top of its limit deal 0 []}", fmt.Sprintf("[{BLOCK blocked  %d} {BLOCK blocked  0}]", start+hourMs))
+	n.has(all, "{q:acme 500 on top of its limit deal 0 <nil>}")
+	n.has(*all[1].Layers, fmt.Sprintf("[{BLOCK blocked  %d} {BLOCK blocked  0}]", start+hourMs))
 	for part, want := range map[string]FoundKey{
 		"acme": {Key: "q:acme", Limit: 100500, Remaining: 500}, "q@pro:acme": {Key: "q:acme", Limit: 100500, Remaining: 500},
 		"new": {Key: "q:new", Limit: 1007, Remaining: 1007}, "thief": {Key: "q:thief", Limit: 1000, Remaining: 1000, Refused: true},

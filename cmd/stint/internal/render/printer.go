@@ -362,7 +362,10 @@ func (p *Printer) Exceptions(all []operate.Exception, nowMs int64) {
 	for _, x := range all {
 		names = append(names, x.Key)
 		texts = append(texts, p.describeLayer(operate.Layer{Text: x.Text, Note: x.Note, UntilMs: x.UntilMs}, nowMs))
-		for _, l := range x.Layers[min(1, len(x.Layers)):] {
+		if x.Layers == nil {
+			continue
+		}
+		for _, l := range (*x.Layers)[1:] {
 			names, texts = append(names, ""), append(texts, "over "+p.describeLayer(l, nowMs))
 		}
 	}
