@@ -38,8 +38,8 @@ func (l Layers) List() []Override {
 // Push sets an override, which applies at once.
 //
 //   - A standing limit or exemption replaces all others.
-//   - A temporary one replaces only the temporary one.
-//   - A block replaces the timed block, and a standing block also the standing one.
+//   - A temporary one replaces the temporary ones that end no later, and one that differs only in its end.
+//   - A block replaces the blocks that end no later.
 //   - A raise replaces nothing, and lifts no block. Under a policy without tiers it is stored as the resulting limit.
 //
 // With keepBlock the key's blocks stay, and cover the new override. The billing day stays unless o has one. If o has

@@ -189,7 +189,8 @@ func (o *oracle) setOverride(key string, x Override) {
 	all := []Override{x}
 	for _, old := range o.overridesOf(key, o.now) {
 		sameSort := (old.Rule == policy.Block) == (x.Rule == policy.Block)
-		replaced := (sameSort && old.Until != Forever) || (x.Until == Forever && (sameSort || x.Rule != policy.Block))
+		repeated := x.Rule != policy.Block && old.Until != Forever && old.Rule == x.Rule && old.Limit == x.Limit
+		replaced := repeated || (sameSort && old.Until <= x.Until) || (x.Until == Forever && x.Rule != policy.Block)
 		if !replaced {
 			all = append(all, old)
 		}

@@ -84,24 +84,18 @@ func (c *customer) hasWholeLimit() bool {
 }
 
 func (c *customer) limit(tier string) int64 {
-	now, standing, added := planTiers[tier], planTiers[tier], int64(0)
+	units := planTiers[tier]
 	for _, m := range c.measures {
-		switch {
-		case m.word == "=" && m.standing():
-			now, standing, added = m.number, m.number, 0
-		case m.word == "=":
-			now, added = m.number, 0
-		case m.word == "+" && m.standing():
-			now, standing = now+m.number, standing+m.number
-		case m.word == "+":
-			now, added = now+m.number, added+m.number
-		case m.word == "x" && m.standing():
-			now, standing, added = now*m.number, standing*m.number, added*m.number
-		case m.word == "x":
-			now = max(now, standing*m.number+added)
+		switch m.word {
+		case "=":
+			units = m.number
+		case "+":
+			units += m.number
+		case "x":
+			units *= m.number
 		}
 	}
-	return now + c.granted
+	return units + c.granted
 }
 
 // set returns false if the measure is rejected.
@@ -111,11 +105,14 @@ func (c *customer) set(m measure, keepBlock bool) bool {
 	case m.raises():
 		return c.raise(m)
 	case isBlock(m):
-		c.drop(func(old measure) bool { return isBlock(old) && (m.standing() || !old.standing()) })
+		c.drop(func(old measure) bool { return isBlock(old) && old.until <= m.until })
 	case m.standing():
 		c.drop(func(old measure) bool { return !(keepBlock && isBlock(old)) })
 	default:
-		c.drop(func(old measure) bool { return !old.standing() && (old.word == "=" || old.word == "OPEN") })
+		c.drop(func(old measure) bool {
+			same := old.word == m.word && (m.word == "OPEN" || old.number == m.number)
+			return !old.standing() && (old.word == "=" || old.word == "OPEN") && (same || old.until <= m.until)
+		})
 	}
 	blocks := slices.DeleteFunc(slices.Clone(c.measures), func(old measure) bool { return !isBlock(old) })
 	if keepBlock && !isBlock(m) {
@@ -132,11 +129,8 @@ func (c *customer) raise(m measure) bool {
 		return false
 	}
 	at := slices.IndexFunc(c.measures, func(old measure) bool {
-		return m.word == "x" && old.word == "x" && old.standing() == m.standing() && (m.standing() || old.number == m.number)
+		return m.word == "x" && old.word == "x" && old.standing() == m.standing() && old.number == m.number
 	})
-	if at >= 0 && c.measures[at].number > m.number {
-		return false
-	}
 	if at >= 0 {
 		m.until = max(m.until, c.measures[at].until)
 		if !slices.ContainsFunc(c.measures[at:], func(above measure) bool { return above.word == "=" || above.word == "OPEN" }) {
@@ -214,7 +208,7 @@ func (c *customer) override(t *rapid.T) asking {
 		m.until = c.now + hours*3600*second
 	}
 	keepBlock := rapid.Bool().Draw(t, "KEEPBLOCK")
-	if len(c.measures) > 9 {
+	if len(c.measures) > 7 {
 		return c.end(t)
 	}
 	accepted := c.set(m, keepBlock)

@@ -30,17 +30,15 @@ func TestNumbersGiveWhatRaisesWould(t *testing.T) {
 	rapid.Check(t, func(t *rapid.T) {
 		spec := rapid.SampledFrom([]string{"20 3/s", "calendar-window 20 month"}).Draw(t, "policy")
 		plain, tiered := parse(spec), parse(spec+" TIER a")
-		rule := rapid.SampledFrom([]policy.Rule{policy.Plus, policy.Times}).Draw(t, "rule")
 		var numbers, raises Stack
-		for range rapid.IntRange(1, 8).Draw(t, "steps") {
-			o := raiseOf(rule, rapid.Int64Range(2, 9).Draw(t, "number"), rapid.Int64Range(1, 6).Draw(t, "end"))
-			switch rapid.IntRange(0, 5).Draw(t, "instead") {
+		for i := range rapid.IntRange(1, 8).Draw(t, "steps") {
+			factor := []int64{2, 3, 5, 7, 11, 13, 17, 19}[i] // none is a repeat
+			o := raiseOf(policy.Times, factor, rapid.SampledFrom([]int64{1, 2, 3, 4, 5, 6, forever}).Draw(t, "end"))
+			switch rapid.IntRange(0, 4).Draw(t, "instead") {
 			case 0:
 				o = policy.Override{Rule: policy.Block, Until: o.Until}
-			case 1:
-				if rule == policy.Plus {
-					o.Until = forever
-				}
+			case 1, 2:
+				o.Rule, o.Limit.A = policy.Plus, 1
 			}
 			if a, b := numbers.Push(plain, o, false), raises.Push(tiered, o, false); a != nil || b != nil || numbers.HasRaise() {
 				t.Fatalf("%+v: %v, %v, %+v", o, a, b, numbers)
@@ -63,7 +61,7 @@ func TestARaiseNeverLowers(t *testing.T) {
 		spec := rapid.SampledFrom([]string{"20 3/s", "20 1/365d", "sliding-log 20 1m", "concurrency 20 1m", "calendar-window 0 lifetime"}).Draw(t, "policy")
 		p := parse(spec + rapid.SampledFrom([]string{"", " TIER a 30"}).Draw(t, "tiers"))
 		var s Stack
-		for range rapid.IntRange(1, 25).Draw(t, "steps") {
+		for range rapid.IntRange(1, 40).Draw(t, "steps") {
 			o := raiseOf(policy.Rule(rapid.SampledFrom([]int{1, 3, 6, 6, 7, 7}).Draw(t, "rule")),
 				rapid.SampledFrom([]int64{1, 2, 10, 50, 1 << 30, limit.MaxUnits}).Draw(t, "number"),
 				rapid.SampledFrom([]int64{1, 2, 3, 4, 5, forever}).Draw(t, "end"))
@@ -101,6 +99,44 @@ func TestLayersEndApart(t *testing.T) {
 		}
 		if s.EndTop(true) != (want != 100) {
 			t.Errorf("the end of the top of %+v", s)
+		}
+	}
+}
+
+// A trial outlasts a runbook's raise and exemption, and a long block outlasts a short one, with tiers and without.
+func TestAShortMeasureLeavesALongOne(t *testing.T) {
+	for _, spec := range []string{"fixed-window 100 1h", "fixed-window 100 1h TIER a"} {
+		p := parse(spec)
+		var s Stack
+		for _, o := range []policy.Override{
+			{Rule: policy.OtherLimit, Limit: limit.Params{A: 500, C: p.Limit.C}, Until: 20},
+			raiseOf(policy.Times, 10, 11), raiseOf(policy.Times, 10, 12), {Rule: policy.Open, Until: 9}, {Rule: policy.Open, Until: 5},
+			{Rule: policy.Block, Until: 3}, {Rule: policy.Block, Until: 1},
+		} {
+			if err := s.Push(p, o, false); err != nil {
+				t.Fatal(err)
+			}
+		}
+		for _, c := range []struct {
+			now, limit, blockedUntil int64
+			exempt                   bool
+		}{{0, 5000, 3, true}, {2, 5000, 3, true}, {3, 5000, 0, true}, {5, 5000, 0, false}, {11, 5000, 0, false}, {12, 500, 0, false}, {20, 100, 0, false}} {
+			s.Prune(p, c.now)
+			if e := s.Effect(p.Kind, p.Limit); e.Limit.A != c.limit || e.Exempt != c.exempt || s.BlockedUntil() != c.blockedUntil {
+				t.Errorf("%s: %+v gives %+v, want %+v", spec, s, e, c)
+			}
+		}
+	}
+}
+
+func TestReleasedOverridesNeverRunOutOfRoom(t *testing.T) {
+	p := parse("fixed-window 100 1h")
+	var s Stack
+	for end := int64(100); end > 0; end-- {
+		for _, o := range []policy.Override{{Rule: policy.OtherLimit, Limit: limit.Params{A: end, C: p.Limit.C}, Until: end}, {Rule: policy.Block, Until: end}} {
+			if err := s.Push(p, o, false); err != nil || s.Top() != o || len(s.Layers) > 2*maxTemporary || s.Layers[0].Until != 100 {
+				t.Fatalf("%+v: %v, %+v", o, err, s)
+			}
 		}
 	}
 }

@@ -21,33 +21,16 @@ type Effect struct {
 }
 
 // Effect applies the layers to the limit of a tier, from the lowest up.
-//
-// A temporary factor multiplies the standing limit, and not other temporary layers. So a runbook that is run twice gives
-// ten times the limit and not a hundred, and the larger of two factors holds.
 func (s *Stack) Effect(kind limit.Kind, tier limit.Params) Effect {
 	e := Effect{Limit: tier}
-	standing, added := tier, int64(0) // added: by temporary layers, and in e.Limit
 	for i := range s.Layers {
-		o := &s.Layers[i]
-		isStanding := o.Until == forever
-		switch {
+		switch o := &s.Layers[i]; {
 		case o.Rule == policy.Open:
 			e.Exempt = true
 		case o.Rule == policy.OtherLimit:
-			e, added = Effect{Limit: o.Limit, Zone: o.Zone, Replaced: true}, 0
-			if isStanding {
-				standing = o.Limit
-			}
-		case !o.Rule.Raises():
-		case isStanding:
-			standing, e.Limit = e.raise(kind, standing, o), e.raise(kind, e.Limit, o)
-			if o.Rule == policy.Times {
-				added = min(product(added, o.Limit.A), limit.MaxUnits)
-			}
-		case o.Rule == policy.Plus:
-			e.Limit, added = e.raise(kind, e.Limit, o), min(added+o.Limit.A, limit.MaxUnits)
-		default:
-			e.Limit = higher(kind, e.Limit, e.add(kind, e.raise(kind, standing, o), added))
+			e = Effect{Limit: o.Limit, Zone: o.Zone, Replaced: true}
+		case o.Rule.Raises():
+			e.raise(kind, o)
 		}
 	}
 	e.Zone = cmp.Or(s.Zone, e.Zone)
@@ -57,20 +40,16 @@ func (s *Stack) Effect(kind limit.Kind, tier limit.Params) Effect {
 func isBucket(k limit.Kind) bool { return k == limit.KindBucket || k == limit.KindLeak }
 
 // raise applies a factor to the capacity and the rate, or an addition to the capacity alone.
-func (e *Effect) raise(kind limit.Kind, l limit.Params, by *policy.Override) limit.Params {
-	if by.Rule == policy.Plus {
-		return e.add(kind, l, by.Limit.A)
+func (e *Effect) raise(kind limit.Kind, by *policy.Override) {
+	l := &e.Limit
+	units := l.A + by.Limit.A
+	if by.Rule == policy.Times {
+		units = product(l.A, by.Limit.A)
 	}
-	if isBucket(kind) {
+	if by.Rule == policy.Times && isBucket(kind) {
 		l.B = e.clip(product(l.B, by.Limit.A), limit.MaxUnits)
 	}
-	l.A = e.clip(product(l.A, by.Limit.A), highestLimit(kind, l))
-	return l
-}
-
-func (e *Effect) add(kind limit.Kind, l limit.Params, units int64) limit.Params {
-	l.A = e.clip(l.A+units, highestLimit(kind, l))
-	return l
+	l.A = e.clip(units, highestLimit(kind, *l))
 }
 
 func (e *Effect) clip(n, most int64) int64 {
@@ -100,18 +79,6 @@ func highestLimit(kind limit.Kind, l limit.Params) int64 {
 	return int64(min(fills, limit.MaxUnits))
 }
 
-// higher returns a limit that is below neither of two. Windows of different periods cannot be compared, so l stays.
-func higher(kind limit.Kind, l, other limit.Params) limit.Params {
-	switch {
-	case isBucket(kind) && limit.BucketLimitOf(other).Faster(limit.BucketLimitOf(l)):
-		l.B, l.C = other.B, other.C
-	case !isBucket(kind) && kind != limit.KindLeases && l.C != other.C:
-		return l
-	}
-	l.A = max(l.A, other.A)
-	return l
-}
-
 // ErrExempt is the error for a raise of a key that is exempt for as long as that would last.
 var ErrExempt = errors.New("the key is exempt, so it has no limit to raise: end the exemption, or give it the whole limit")
 
@@ -129,8 +96,8 @@ func (s *Stack) pushRaise(p *policy.Policy, o policy.Override) error {
 	}
 	if o.Rule == policy.Plus {
 		s.pushAddition(o)
-	} else if err := s.pushFactor(o); err != nil {
-		return err
+	} else {
+		s.pushFactor(o)
 	}
 	if s.countRaises() > MaxRaises {
 		return ErrRaises
@@ -159,25 +126,35 @@ func (s *Stack) pushAddition(o policy.Override) {
 	s.Layers[at] = keepNote(o, s.Layers[at])
 }
 
-// pushFactor replaces the standing factor, or extends the same temporary one, so that a repeat does not compound.
-func (s *Stack) pushFactor(o policy.Override) error {
+// pushFactor only extends a factor that the key has already, so a runbook that is run twice gives ten times the limit and
+// not a hundred.
+func (s *Stack) pushFactor(o policy.Override) {
 	at := slices.IndexFunc(s.Layers, func(old policy.Override) bool {
-		return old.Rule == policy.Times && isStanding(old) == isStanding(o) && (isStanding(o) || old.Limit == o.Limit)
+		return old.Rule == policy.Times && old.Limit == o.Limit && isStanding(old) == isStanding(o)
 	})
 	if at < 0 {
 		s.Layers = append(s.Layers, o)
-		return nil
+		return
 	}
-	old := s.Layers[at]
-	if o.Limit.A < old.Limit.A {
-		return errLowerFactor
-	}
-	o.Until = max(o.Until, old.Until)
-	s.Layers[at] = keepNote(o, old)
+	o.Until = max(o.Until, s.Layers[at].Until)
+	o = keepNote(o, s.Layers[at])
+	s.Layers[at] = o
 	if covered := slices.ContainsFunc(s.Layers[at:], isLimit); covered {
-		s.Layers = append(slices.Delete(s.Layers, at, at+1), keepNote(o, old))
+		s.Layers = append(slices.Delete(s.Layers, at, at+1), o)
 	}
-	return nil
+}
+
+// showsFactor reports whether the topmost limit is what pushNumbers makes of that temporary factor.
+func (s *Stack) showsFactor(p *policy.Policy, o policy.Override) bool {
+	limits := s.Clone()
+	limits.EndBlocks()
+	top := len(limits.Layers) - 1
+	if o.Rule != policy.Times || isStanding(o) || top < 0 || isStanding(limits.Layers[top]) {
+		return false
+	}
+	shown := limits.Layers[top].Limit
+	limits.Layers[top] = o
+	return limits.Effect(p.Kind, p.Limit).Limit == shown
 }
 
 // lastingUntil returns the layers that do not end before t.
@@ -213,7 +190,9 @@ func (s *Stack) pushNumbers(p *policy.Policy, raise policy.Override) error {
 	old := s.lastingUntil(0)
 	raisedAt := func(t int64) Effect {
 		lasting := old.lastingUntil(t)
-		lasting.Layers = append(lasting.Layers, raise)
+		if !lasting.showsFactor(p, raise) {
+			lasting.Layers = append(lasting.Layers, raise)
+		}
 		e := lasting.Effect(p.Kind, p.Limit)
 		clipped = clipped || e.Clipped
 		return e

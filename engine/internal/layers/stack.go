@@ -1,13 +1,12 @@
 // Package layers is the overrides of one key, which cover one another. Each has its own end, and then what it covered
 // applies again.
 //
-// A key has at most a standing limit or exemption, a temporary one, a standing block, a timed block, and MaxRaises
-// raises. The topmost layer that is no raise decides whether the key is blocked, exempt or limited.
+// A key has at most one standing limit or exemption and one standing block, and beside them temporary ones and raises.
+// The topmost layer that is no raise decides whether the key is blocked, exempt or limited.
 package layers
 
 import (
 	"cmp"
-	"errors"
 	"fmt"
 	"math"
 	"slices"
@@ -19,16 +18,18 @@ import (
 // MaxRaises is the most factors and additions that a key can have at once.
 const MaxRaises = 12
 
-// maxLayers adds the limits and blocks.
-const maxLayers = MaxRaises + 4
+// maxTemporary is how many temporary limits, and how many timed blocks, can cover one another. One more replaces the
+// newest, because released commands must not fail.
+const maxTemporary = 8
+
+// maxLayers is above the sum of all sorts.
+const maxLayers = 32
 
 // forever is the Until of a standing layer.
 const forever = math.MaxInt64
 
 // ErrRaises is the error for one raise more than MaxRaises.
 var ErrRaises = fmt.Errorf("the key has %d raises, which is the most: end some of them, or give it the whole limit", MaxRaises)
-
-var errLowerFactor = errors.New("the key has a higher standing factor, which this one would lower: end that first")
 
 // Stack is the overrides of a key.
 type Stack struct {
@@ -176,17 +177,37 @@ func (s *Stack) pushRule(p *policy.Policy, o policy.Override, keepBlock bool) er
 	case isRaise(o):
 		return s.pushRaise(p, o)
 	case isBlock(o):
-		s.remove(func(old policy.Override) bool { return isBlock(old) && (isStanding(o) || !isStanding(old)) })
+		s.remove(func(old policy.Override) bool { return isBlock(old) && old.Until <= o.Until })
+		s.makeRoom(isBlock)
 	case isStanding(o):
 		s.remove(func(old policy.Override) bool { return !keepBlock || !isBlock(old) })
 	default:
-		s.remove(func(old policy.Override) bool { return isLimit(old) && !isStanding(old) })
+		s.remove(func(old policy.Override) bool { return isLimit(old) && (old.Until <= o.Until || repeats(o, old)) })
+		s.makeRoom(isLimit)
 	}
 	s.Layers = append(s.Layers, o)
 	if keepBlock {
 		s.liftBlocks()
 	}
 	return nil
+}
+
+// repeats reports whether o gives a temporary limit or exemption another end. An exemption must be easy to cut short.
+func repeats(o, old policy.Override) bool {
+	return !isStanding(old) && old.Rule == o.Rule && old.Limit == o.Limit
+}
+
+// makeRoom removes the newest temporary layer of a sort if there are maxTemporary.
+func (s *Stack) makeRoom(ofSort func(policy.Override) bool) {
+	n, newest := 0, 0
+	for i, o := range s.Layers {
+		if ofSort(o) && !isStanding(o) {
+			n, newest = n+1, i
+		}
+	}
+	if n >= maxTemporary {
+		s.Layers = slices.Delete(s.Layers, newest, newest+1)
+	}
 }
 
 // liftBlocks moves the blocks to the top, in their order.
