@@ -87,6 +87,7 @@ func (tx *Tx) borrow(p *Policy, key []byte, q *Borrowing) (g Grant, err error) {
 	if !overruled && one.bans && v.Ban > 0 {
 		g.Result, g.Reason, overruled = tx.whileBanned(&one), ReasonBanned, true
 	}
+	tx.keepRateForLongDebt(&one)
 	mark := tx.markForConversion(limit.KindBucket, one.Limit, one.Ceiling)
 	if v.Kind != limit.None && v.Kind.Algorithm() != limit.KindBucket {
 		ban := v.Ban

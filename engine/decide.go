@@ -189,6 +189,7 @@ func (tx *Tx) inFull(key []byte, q *request) (r limit.Result, err error) {
 	q.ByPolicy = tx.byPolicy
 	store, mark := false, int64(0)
 	if v.Kind != limit.None && (v.Kind != q.Kind || v.Limit != q.Limit) && !q.SameWindow {
+		tx.keepRateForLongDebt(q)
 		mark = tx.markForConversion(q.Kind, q.Limit, q.Ceiling)
 	}
 	if v.Kind.Algorithm() != q.Kind && v.Kind != limit.None {

@@ -39,7 +39,10 @@ type Grants struct {
 func GrantsOf(tx *Tx, p *Policy) Grants { return Grants{tx, p} }
 
 // Units returns the sum of a key's grants in its running period.
-func (g Grants) Units(key []byte) int64 { return g.tx.grantedUnits(g.p, key, limit.Peek) }
+func (g Grants) Units(key []byte) int64 {
+	units, _ := g.tx.grantedUnits(g.p, key, limit.Peek)
+	return units
+}
 
 // Add adds units to the limit of a key until its period ends, on top of any tier or override. Units below 0 take back at
 // most the grants of that period. It reports false for an ID that the key has had within 32 days, and changes nothing.
@@ -67,11 +70,40 @@ func (g Grants) Add(key, id []byte, units int64) (added bool, err error) {
 	case p == nil:
 		return true, nil // the policy was deleted meanwhile, and the grant would be too
 	}
+	tier, hidden := tx.lastTier(p, key)
+	before := GrantsOf(tx, p).Units(key)
 	added, err = tx.addGrant(p, key, &grants.Entry{ID: string(id), Units: units})
 	if err == ErrOOM && tx.reclaim() {
 		added, err = tx.addGrant(p, key, &grants.Entry{ID: string(id), Units: units})
 	}
-	return added, err
+	if !added {
+		return false, err
+	}
+	var by Policy
+	if tier != nil {
+		by = *tx.Holding(tier, key)
+	} else {
+		last, _ := tx.LastChecked(p, key)
+		by = *last
+		by.Limit.A = max(withGrants(by.Limit.A, GrantsOf(tx, p).Units(key)-before), p.Limit.A)
+	}
+	if !hidden {
+		tx.restateCounter(&by, key)
+	}
+	tx.restateHistory(&by, key)
+	return true, nil
+}
+
+// restateHistory gives the running period the limit of p, so that its invoice has a grant that no request follows.
+func (tx *Tx) restateHistory(p *Policy, key []byte) {
+	if p.History == 0 {
+		return
+	}
+	h := tx.ledgerOf(key).Head
+	if tx.CalendarNow() < h.Period.End && h.Period.Limit != p.Limit.A {
+		h.Period.Limit = p.Limit.A
+		tx.putLedger(key, &h)
+	}
 }
 
 func (tx *Tx) addGrant(p *Policy, key []byte, e *grants.Entry) (added bool, err error) {
@@ -87,7 +119,7 @@ func (tx *Tx) addGrant(p *Policy, key []byte, e *grants.Entry) (added bool, err 
 		}
 		return false, nil
 	}
-	h := tx.runningHead(p, key, a.Head)
+	h, _ := tx.runningHead(p, key, a.Head, false)
 	more := max(e.Units, -h.Units)
 	switch {
 	case len(known) >= grants.MaxIDs:
@@ -106,12 +138,7 @@ func (tx *Tx) addGrant(p *Policy, key []byte, e *grants.Entry) (added bool, err 
 	}
 	e.Until = tx.now + grants.Memory
 	tx.putAccount(key, &h, e)
-	tx.b.find(tx, key, true)
-	least := int64(1)
-	if isLifetime(&tx.v) {
-		least = 0
-	}
-	tx.restateLimit(p, key, func(was int64) int64 { return max(withGrants(was, more), least) })
+	tx.followCalendar(p, key)
 	return true, nil
 }
 
@@ -128,11 +155,11 @@ func (tx *Tx) highestLimit(p *Policy, key []byte) int64 {
 	return max(highest.A, s.Effect(p.Kind, highest).Limit.A)
 }
 
-// affordGrant returns an error if a grant cannot be stored. Somebody has paid for it, so it may use the reserve of
-// overrides.
+// affordGrant returns an error if a grant cannot be stored. Somebody has paid for it, so it may use the reserve,
+// though not the last of it, which is for blocks.
 func (tx *Tx) affordGrant(key []byte, e *grants.Entry) error {
 	const accountBytes = 200 // with one entry
-	need, above := int64(recordBytes+accountBytes+len(key)+len(e.ID)), tx.ks.budget.Above(stepsToOverride)
+	need, above := int64(recordBytes+accountBytes+len(key)+len(e.ID)), tx.ks.budget.Above(stepsOfReserve)
 	o, held := tx.b.(*Overlay)
 	switch {
 	case held && o.MaxSize > 0 && o.size+int(need) > o.MaxSize:
@@ -202,9 +229,10 @@ func (tx *Tx) putAccount(key []byte, h *grants.Head, added *grants.Entry) {
 	tx.db -= codec.Grants
 }
 
-// runningHead returns h for the key's period of now. Grants last as long as a count would, also after an edit of the
-// calendar. But they follow no temporary override, or an hour at "10 a day" would end those of the month.
-func (tx *Tx) runningHead(p *Policy, key []byte, h grants.Head) grants.Head {
+// runningHead returns h for the key's period of now, and the usual length of that, ns. Grants last as long as a count would,
+// also after an edit of the calendar. But they follow no temporary override, or an hour at "10 a day" would end those of
+// the month. newDay says that the key has just got another billing day, which carries everything over.
+func (tx *Tx) runningHead(p *Policy, key []byte, h grants.Head, newDay bool) (_ grants.Head, length int64) {
 	s, _ := tx.findStack(p, key, false)
 	s.Prune(&p.Policy, Forever-1)
 	standing := *p
@@ -214,28 +242,76 @@ func (tx *Tx) runningHead(p *Policy, key []byte, h grants.Head) grants.Head {
 	var q request
 	tx.requestUnder(&q, &standing, 0, limit.Peek, nil)
 	w := limit.CalendarLimitOf(q.Limit)
-	if !q.SameWindow && w.Convert(h.Units, old, tx.now) == 0 {
+	carries := q.SameWindow || (newDay && standing.BillingDay() > 0) || w.Convert(h.Units, old, tx.now) > 0
+	if !carries {
 		h.Units, h.Count = 0, 0
 	}
 	h.Mark, h.Start, h.End = p.Overrides, w.Start, w.End
-	return h
+	return h, standing.Limit.C
 }
 
-// grantedUnits returns the sum of a key's grants in its running period. Unless m is Peek, it stores a period that an
-// edit has moved, or they would expire with the old one.
-func (tx *Tx) grantedUnits(p *Policy, key []byte, m limit.Mode) int64 {
-	if !tx.mayHaveGrants(p) {
-		return 0
+// grantedUnits returns the sum of a key's grants in its running period, and the usual length of that. Unless m is Peek, it
+// stores a period that an edit has moved, or they would expire with the old one.
+func (tx *Tx) grantedUnits(p *Policy, key []byte, m limit.Mode) (units, length int64) {
+	stored, found := tx.runningGrants(p, key)
+	if !found {
+		return 0, 0
 	}
-	stored := tx.accountOf(p, key).Head
-	if stored.Units == 0 || tx.now >= stored.End {
-		return 0
-	}
-	h := tx.runningHead(p, key, stored)
+	h, length := tx.runningHead(p, key, stored, false)
 	if h != stored && h.Units > 0 && m != limit.Peek {
 		tx.putAccount(key, &h, nil)
+		tx.followCalendar(p, key)
 	}
-	return h.Units
+	return h.Units, length
+}
+
+// runningGrants returns the head of the key's account if it has units whose stored period has not ended.
+func (tx *Tx) runningGrants(p *Policy, key []byte) (h grants.Head, found bool) {
+	if tx.mayHaveGrants(p) {
+		h = tx.accountOf(p, key).Head
+	}
+	return h, h.Units > 0 && tx.now < h.End
+}
+
+// carryGrants moves the grants of a key into the month of its new billing day, as moveMonth does with its count.
+func (tx *Tx) carryGrants(p *Policy, key []byte) {
+	if stored, found := tx.runningGrants(p, key); found {
+		h, _ := tx.runningHead(p, key, stored, true)
+		tx.putAccount(key, &h, nil)
+	}
+}
+
+// grantsUnder returns the units that grants add to by, which is p with the key's overrides. A temporary override with a
+// shorter period gets none, because it would give them again in each of its periods.
+func (tx *Tx) grantsUnder(by, p *Policy, key []byte, m limit.Mode) int64 {
+	units, length := tx.grantedUnits(p, key, m)
+	if by.Limit.C < length {
+		return 0
+	}
+	return units
+}
+
+// followCalendar moves the count of a key into its period of now, as its next check would after an edit. Its grants have
+// just moved there, and if the count expired before them, they could be spent again.
+func (tx *Tx) followCalendar(p *Policy, key []byte) {
+	s, _ := tx.findStack(p, key, false)
+	s.Prune(&p.Policy, Forever-1)
+	by := *p.Usual
+	applyStack(&by, &s)
+	tx.b.find(tx, key, true)
+	if tx.v.Kind != limit.KindCalendar || (tx.v.Limit.A == 0 && !by.IsLifetime()) {
+		return
+	}
+	by.Limit.A = tx.v.Limit.A
+	var q request
+	tx.requestUnder(&q, &by, 0, limit.Force, nil)
+	if q.Limit.C <= tx.v.Limit.C {
+		return
+	}
+	q.CostFollows = true
+	if tx.charge(key, &q) == nil && by.History > 0 {
+		tx.addUsage(&by, key, 0, 0, false)
+	}
 }
 
 func withGrants(units, granted int64) int64 { return min(units+granted, limit.MaxUnits) }
@@ -248,8 +324,8 @@ func (tx *Tx) applyGrants(all []Request, m limit.Mode) {
 		if r.stored == nil {
 			continue
 		}
-		units := tx.grantedUnits(r.stored, r.Key, m)
-		r.stored = nil
+		units := tx.grantsUnder(r.Policy, r.stored, r.Key, m)
+		r.stored, r.granted = nil, units > 0
 		if units == 0 {
 			continue
 		}

@@ -173,7 +173,135 @@ func TestGrantsWithFullMemory(t *testing.T) {
 		if err != ErrOOM || granted < 1000 || ks.UsedMemory() > 4*most {
 			t.Errorf("%v after %d grants, with %d bytes in use", err, granted, ks.UsedMemory())
 		}
+		overrideAcme(t, tx, "BLOCK")
 	})
+}
+
+// Otherwise a prepaid customer would be unlimited and unbilled under FAIL open.
+func TestAKeyWithGrantsHasRoomForItsCounter(t *testing.T) {
+	for _, replicated := range []bool{false, true} {
+		ks := newKeyspace(t, Options{Shards: 1})
+		at(ks, t0, func(tx *Tx) {
+			define(t, tx, "calendar-window 10 month HISTORY 1")
+			for _, key := range []string{"pro:one", "pro:all"} {
+				if _, err := GrantsOf(tx, tx.Policy(proName)).Add([]byte(key), []byte("order"), 5); err != nil {
+					t.Fatal(err)
+				}
+			}
+		})
+		ks.SetMaxMemory(1)
+		tx := ks.Begin(t0)
+		if replicated {
+			tx = ks.NewOverlay().Begin(t0)
+		}
+		p := tx.Policy(proName)
+		_, errOther := tx.Limit(p, acmeKey, 1, limit.Consume, nil)
+		d, errOne := tx.Limit(p, []byte("pro:one"), 12, limit.Consume, nil)
+		all := []Request{{Policy: p, Key: []byte("pro:all"), Cost: 12}, {Policy: p, Key: []byte("pro:one"), Cost: 1}}
+		_, errAll := tx.LimitAll(all)
+		tx.End()
+		if errOther != ErrOOM || errOne != nil || errAll != nil || d.Remaining != 3 || all[0].Remaining != 3 {
+			t.Errorf("replicated %v: without grants %v; with them %+v, %v and %+v, %v", replicated, errOther, d, errOne, all[0].Decision, errAll)
+		}
+	}
+}
+
+// A count that expired before the grants that it has spent would give them back.
+func TestTheCountMovesWithItsGrants(t *testing.T) {
+	for what, touch := range map[string]func(tx *Tx){
+		"a grant":           func(tx *Tx) { mustGrant(t, tx, "more", 1); mustGrant(t, tx, "less", -1) },
+		"a block":           func(tx *Tx) { overrideAcme(t, tx, "BLOCK FOR 1s") },
+		"a check of cost 0": func(tx *Tx) { spend(t, tx, "", 0, limit.Consume) },
+	} {
+		ks := newKeyspace(t, Options{})
+		at(ks, dayIn2030(1, 20), func(tx *Tx) {
+			define(t, tx, "calendar-window 10 month HISTORY 2")
+			mustGrant(t, tx, "order", 500)
+			spend(t, tx, "", 505, limit.Consume)
+			define(t, tx, "calendar-window 10 month HISTORY 2 DAY 15")
+			touch(tx)
+		})
+		at(ks, dayIn2030(2, 2), func(tx *Tx) {
+			var u Usage
+			tx.Usage(tx.Policy(proName), acmeKey, &u)
+			if u.Remaining != 5 || u.Current.Used != 505 || u.Current.Limit != 510 {
+				t.Errorf("after %s: %+v", what, u)
+			}
+		})
+	}
+}
+
+func TestABillingDayInAnotherZoneKeepsGrantsAndCount(t *testing.T) {
+	ks := newKeyspace(t, Options{})
+	at(ks, dayIn2030(1, 12), func(tx *Tx) {
+		define(t, tx, "calendar-window 1000 month")
+		mustGrant(t, tx, "order", 5000)
+		spend(t, tx, "", 3000, limit.Consume)
+	})
+	at(ks, dayIn2030(1, 31), func(tx *Tx) {
+		overrideAcme(t, tx, "DAY 31 TZ America/New_York")
+		if d := spend(t, tx, "", 0, limit.Peek); d.Limit != 6000 || d.Remaining != 3000 {
+			t.Errorf("%+v", d)
+		}
+	})
+}
+
+func TestAThrottleWithAShorterPeriodGetsNoGrants(t *testing.T) {
+	at(newKeyspace(t, Options{}), dayIn2030(1, 12), func(tx *Tx) {
+		define(t, tx, "calendar-window 1000 month")
+		mustGrant(t, tx, "order", 5000)
+		overrideAcme(t, tx, "10 day FOR 5d")
+		if d := spend(t, tx, "", 11, limit.Consume); d.Allowed != 0 || GrantsOf(tx, tx.Policy(proName)).Units(acmeKey) != 5000 {
+			t.Errorf("%+v, want 10 a day with the grant kept for later", d)
+		}
+	})
+}
+
+func TestAnEndedPeriodHasTheLimitOfItsLastGrant(t *testing.T) {
+	for _, tiers := range []string{"", " TIER big 2000"} {
+		ks := newKeyspace(t, Options{})
+		at(ks, dayIn2030(1, 12), func(tx *Tx) {
+			define(t, tx, "calendar-window 1000 month HISTORY 3"+tiers)
+			spend(t, tx, "big", 1, limit.Consume)
+			overrideAcme(t, tx, "5000 month")
+			mustGrant(t, tx, "order", 100)
+		})
+		at(ks, dayIn2030(2, 2), func(tx *Tx) {
+			var u Usage
+			tx.Usage(tx.Policy(proName), acmeKey, &u)
+			if u.Past[0].Limit != 5100 {
+				t.Errorf("%q: %+v", tiers, u.Past)
+			}
+		})
+	}
+}
+
+// Counters outlive their policy. None may count under a lifetime quota with its name, or become unreadable there.
+func TestANewLifetimeQuotaStartsEveryKeyAtZero(t *testing.T) {
+	for _, former := range []string{"calendar-window 1000 month", "calendar-window 1000 lifetime", "1000 1/d"} {
+		ks := newKeyspace(t, Options{Track: true})
+		at(ks, t0, func(tx *Tx) {
+			define(t, tx, former)
+			spend(t, tx, "", 900, limit.Consume)
+			tx.DeletePolicy(proName)
+			define(t, tx, "calendar-window 0 lifetime TIER big 1000")
+			overrideAcme(t, tx, "+100")
+			tx.DeleteOverride(tx.Policy(proName), acmeKey)
+			mustGrant(t, tx, "order", 1000)
+			mustGrant(t, tx, "refund", -1000)
+		})
+		for _, chunk := range drain(ks.Cut(), 1000) {
+			if err := newKeyspace(t, Options{}).Load(chunk); err != nil {
+				t.Errorf("after %s: %v", former, err)
+			}
+		}
+		at(ks, t0, func(tx *Tx) {
+			mustGrant(t, tx, "again", 1000)
+			if d := spend(t, tx, "", 1, limit.Consume); d.Remaining != 999 {
+				t.Errorf("after %s: %+v", former, d)
+			}
+		})
+	}
 }
 
 func TestConcurrentGrantsAndRaisesCountOnce(t *testing.T) {
@@ -262,6 +390,7 @@ func TestAFileHasTheLowestLevelThatItsPlansNeed(t *testing.T) {
 		{"two overrides", 11, func(tx *Tx) { overrideAcme(t, tx, "x2"); overrideAcme(t, tx, "BLOCK") }},
 		{"a grant", 11, func(tx *Tx) { mustGrant(t, tx, "order", 1) }},
 		{"a debt that has outlived its policy", 11, func(tx *Tx) {
+			tx.DeletePolicy(proName)
 			define(t, tx, "calendar-window 0 lifetime")
 			spend(t, tx, "", 1, limit.Force)
 			tx.DeletePolicy(proName)

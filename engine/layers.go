@@ -2,6 +2,7 @@ package engine
 
 import (
 	"bytes"
+	"cmp"
 	"errors"
 	"net/netip"
 
@@ -208,6 +209,9 @@ func (l Layers) replace(old, next *layers.Stack, tier *Policy) error {
 	}
 	if next.Day != old.Day || next.Zone != old.Zone {
 		tx.moveMonth(l.p, l.key, old.Day, next)
+	}
+	if cmp.Or(old.Day, l.p.Day, 1) != cmp.Or(next.Day, l.p.Day, 1) {
+		tx.carryGrants(l.p, l.key)
 	}
 	tx.grantedUnits(l.p, l.key, limit.Consume)
 	if tier != nil {

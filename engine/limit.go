@@ -282,7 +282,7 @@ func (tx *Tx) limitAll(all []Request) (at int, err error) {
 		if r.Reason.Refuses() && !r.Policy.Shadow && first < 0 {
 			first = i
 		}
-		if r.Reason == ReasonOK && r.Cost > 0 {
+		if r.Reason == ReasonOK && r.Cost > 0 && !r.granted {
 			bytes := tx.b.memoryFor(tx, r, len(all))
 			need += bytes
 			if bytes > 0 && (needy < 0 || tx.v.Kind == limit.None) {

@@ -24,13 +24,13 @@ func TestTheLongestPrefixWins(t *testing.T) {
 			return a
 		}
 		type entry struct{ limit, until int64 }
-		model := map[netip.Prefix]entry{}
+		model := map[netip.Prefix][]entry{} // the newest first
 		run(t0, func(tx *Tx) { _ = tx.SetPolicy(networkPolicy) })
 		for step := range int64(1500) {
 			now, a := t0+step*second, address()
 			run(now, func(tx *Tx) {
 				n, e := netip.PrefixFrom(a, r.IntN(a.BitLen()+1)).Masked(), entry{step + 2, now + (1+r.Int64N(100))*second}
-				model[n] = e
+				model[n] = append([]entry{e}, model[n]...)
 				o := Override{Rule: policy.OtherLimit, Limit: limit.Params{A: e.limit, C: second}, Until: e.until}
 				if err := tx.SetNetworkOverride(tx.Policy([]byte("api")), n, o); err != nil {
 					t.Fatal(err)
@@ -39,9 +39,11 @@ func TestTheLongestPrefixWins(t *testing.T) {
 			})
 			a = address()
 			want, longest := int64(1), -1
-			for n, e := range model {
-				if e.until > now && n.Contains(a) && n.Bits() > longest {
-					want, longest = e.limit, n.Bits()
+			for n, layers := range model {
+				for _, e := range layers {
+					if e.until > now && n.Contains(a) && n.Bits() > longest {
+						want, longest = e.limit, n.Bits()
+					}
 				}
 			}
 			run(now, func(tx *Tx) {

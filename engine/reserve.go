@@ -21,7 +21,7 @@ type grant struct {
 	moved int64 // bytes that count twice until the original of a copy is freed
 }
 
-// withReserve runs write, which may exceed the memory limit by a bounded reserve: for bans.
+// withReserve runs write, which may exceed the memory limit by a bounded reserve: for bans. Grants share it.
 // When the reserve is used up, writes get ErrOOM.
 func (tx *Tx) withReserve(write func() error) error { return tx.withGrant(stepsOfReserve, write) }
 

@@ -24,7 +24,7 @@ func (tx *Tx) LastChecked(p *Policy, key []byte) (by *Policy, known bool) {
 	if s.Effect(p.Kind, p.Limit).Replaced {
 		return own, true // the tier does not matter
 	}
-	granted := tx.grantedUnits(p, key, limit.Peek)
+	granted := tx.grantsUnder(own, p, key, limit.Peek)
 	s, _ = tx.applying(p, key, false)
 	for in := range p.EachTier {
 		held := *in
@@ -62,55 +62,77 @@ func (tx *Tx) lastLimit(p *Policy, key []byte) (l limit.Params, found bool) {
 	return limit.Params{A: period.Limit}, tx.CalendarNow() < period.End
 }
 
-// tierToKeep returns the policy under the tier of the key's last check, or nil if that is unknown or p has no tiers.
+// lastTier returns p under the tier of the key's last check, or nil if that is unknown. hidden says that an override has
+// replaced the limit, so that the tier does not matter and p is returned.
+func (tx *Tx) lastTier(p *Policy, key []byte) (in *Policy, hidden bool) {
+	if !p.HasTiers() {
+		return p, false
+	}
+	s, _ := tx.applying(p, key, false)
+	if s.Effect(p.Kind, p.Limit).Replaced {
+		return p, true
+	}
+	by, known := tx.LastChecked(p, key)
+	if !known {
+		return nil, false
+	}
+	in, _ = p.InTier([]byte(by.Tier))
+	return in, false
+}
+
+// tierToKeep is lastTier before a change of the overrides, or nil if keepTier has nothing to do.
 func (tx *Tx) tierToKeep(p *Policy, key []byte) *Policy {
 	if !p.HasTiers() || tx.preparing {
 		return nil
 	}
-	s, _ := tx.applying(p, key, false)
-	if s.Effect(p.Kind, p.Limit).Replaced {
+	in, hidden := tx.lastTier(p, key)
+	if hidden {
 		return nil
 	}
-	by, known := tx.LastChecked(p, key)
-	if !known {
-		return nil
-	}
-	return by
+	return in
 }
 
-// keepTier gives a key the limit that it has under a tier of p after its overrides have changed. A whole limit is left
+// keepTier gives a counter the limit that it has under a tier of p after its overrides have changed. A whole limit is left
 // to the next check, because it would hide the tier.
 func (tx *Tx) keepTier(p *Policy, tier string, key []byte) {
 	p, _ = p.InTier([]byte(tier))
 	s, _ := tx.applying(p, key, false)
 	if !s.Effect(p.Kind, p.Limit).Replaced {
-		by := tx.Holding(p, key)
-		tx.restateLimit(by, key, func(int64) int64 { return by.Limit.A })
+		tx.restateCounter(tx.Holding(p, key), key)
 	}
 }
 
-// restateLimit changes the limit that the counter and the history of a key remember, and leaves its usage. A bucket gets
-// the whole limit of p. Without memory for that, it is left to the next check.
-func (tx *Tx) restateLimit(p *Policy, key []byte, units func(was int64) int64) {
+// restateCounter makes a counter remember the limit of p, and leaves its usage. Without memory for that, it is left to
+// the next check.
+func (tx *Tx) restateCounter(p *Policy, key []byte) {
 	tx.b.find(tx, key, true)
 	switch v := &tx.v; {
-	case v.Kind.Algorithm() != p.Kind:
-	case p.Kind <= limit.KindLeak && v.Limit != p.Limit:
+	case v.Kind.Algorithm() != p.Kind, sameLimit(p, v.Limit):
+	case p.Kind <= limit.KindLeak:
 		var q request
 		tx.requestUnder(&q, p, 0, limit.Force, nil)
 		q.CostFollows = true
+		tx.keepRateForLongDebt(&q)
 		_ = tx.charge(key, &q)
-	case p.Kind > limit.KindLeak && units(v.Limit.A) != v.Limit.A:
-		v.Limit.A = units(v.Limit.A)
+	case p.Limit.A > 0 || isLifetime(v): // no other counter can store a limit of 0
+		v.Limit.A = p.Limit.A
 		_ = tx.b.put(tx, key)
 	}
-	if p.History == 0 {
+}
+
+// keepRateForLongDebt leaves the bucket that was found its rate, if that of the request's tier would not refill its used
+// tokens within limit.MaxFill. A bucket cannot remember those, so they would come back under the faster tier. The request is
+// denied under either rate.
+func (tx *Tx) keepRateForLongDebt(q *request) {
+	v := &tx.v
+	if q.Ceiling == 0 || v.Kind.Algorithm() != q.Kind {
 		return
 	}
-	h := tx.ledgerOf(key).Head
-	if next := units(h.Period.Limit); tx.CalendarNow() < h.Period.End && next != h.Period.Limit {
-		h.Period.Limit = next
-		tx.putLedger(key, &h)
+	is := v.Look(tx.now)
+	debt := limit.BucketLimitOf(q.Limit)
+	debt.Capacity = min(is.Limit-is.Remaining, q.Ceiling)
+	if debt.Check() == limit.ErrFill {
+		q.Limit.B, q.Limit.C = v.Limit.B, v.Limit.C
 	}
 }
 

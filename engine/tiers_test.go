@@ -147,6 +147,26 @@ func TestARaiseOfABucketWithTiers(t *testing.T) {
 	})
 }
 
+// A bucket remembers at most 146 years of debt, and the rest must not come back under the faster tier.
+func TestASlowTierForgetsNoTokens(t *testing.T) {
+	at(newKeyspace(t, Options{}), t0, func(tx *Tx) {
+		define(t, tx, "10 10/d TIER big 1000000 1000000/d")
+		spend(t, tx, "big", 1_000_000, limit.Consume)
+		for what, visit := range map[string]func(){
+			"a check":       func() { spend(t, tx, "", 1, limit.Consume) },
+			"a forced cost": func() { spend(t, tx, "", 1, limit.Force) },
+			"a loan": func() {
+				_, _ = tx.Borrow(inTier(tx, ""), acmeKey, &Borrowing{ID: []byte("b"), Want: 1})
+			},
+		} {
+			visit()
+			if d := spend(t, tx, "big", 1_000_000, limit.AtMost); d.Allowed != 0 {
+				t.Errorf("after %s: %+v", what, d)
+			}
+		}
+	})
+}
+
 func TestSettlingAfterADowngradeGivesAllBack(t *testing.T) {
 	at(newKeyspace(t, Options{}), t0, func(tx *Tx) {
 		define(t, tx, "10 1/h TIER big 100 10/h")

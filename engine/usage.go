@@ -56,7 +56,7 @@ func (tx *Tx) putLedger(key []byte, h *usagehistory.Head) {
 // ledger in any case, because an error would hand a limit that works to its failure mode. So the ledgers above the
 // memory limit are bounded by the counters below it.
 func (tx *Tx) ledgerNeed(r *Request) int64 {
-	if r.Policy.History == 0 || tx.ks.budget.Max() == 0 || (r.Cost == 0 && !r.leavesReceipt()) || (r.Reason.Refuses() && !r.Policy.Shadow) {
+	if r.Policy.History == 0 || r.granted || tx.ks.budget.Max() == 0 || (r.Cost == 0 && !r.leavesReceipt()) || (r.Reason.Refuses() && !r.Policy.Shadow) {
 		return 0
 	}
 	tx.b.find(tx, r.Key, true)

@@ -55,9 +55,10 @@ func (l CalendarLimit) Decide(count, cost int64, m Mode, now int64) (next int64,
 // the next one. Between months or years it must also begin less than a day before old ends: more is another billing day.
 // A window of another period is never the next one.
 //
-// No edit changes a window that never renews, so any other belongs to a new policy with the same name, and begins with 0.
+// No edit makes or ends a window that never renews. So the other one is that of another policy with the same name, and
+// nothing carries over.
 func (l CalendarLimit) Convert(count int64, old CalendarLimit, now int64) int64 {
-	if old.End == LifetimeEnd && (l.End != old.End || l.Start != old.Start) {
+	if (old.End == LifetimeEnd || l.End == LifetimeEnd) && (l.End != old.End || l.Start != old.Start) {
 		return 0
 	}
 	early := old.End - l.Start

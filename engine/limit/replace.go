@@ -1,12 +1,14 @@
 package limit
 
 // As returns a counter of another algorithm that has the usage of v at now, up to the whole limit p. The units count
-// as if they were taken now. Leases are held and not used, so nothing carries over from or to them. The result is no
+// as if they were taken now. Leases are held and not used, so nothing carries over from or to them, nor from or to a
+// lifetime quota. The result is no
 // value if nothing carries over, and has no ban.
 func (v *Value) As(k Kind, p Params, now int64) Value {
 	r := v.Look(now)
 	used := min(r.Limit-r.Remaining, p.A)
-	if used <= 0 || k == KindLeases || v.Kind == KindLeases {
+	lifetime := (k == KindCalendar && p.C == LifetimeEnd) || (v.Kind == KindCalendar && v.Limit.C == LifetimeEnd)
+	if used <= 0 || k == KindLeases || v.Kind == KindLeases || lifetime {
 		return Value{}
 	}
 	next := Value{Kind: k, Limit: p}

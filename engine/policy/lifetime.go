@@ -21,13 +21,18 @@ func isLifetime(kind limit.Kind, l limit.Params) bool {
 // IsLifetime reports whether the policy is a calendar window that never renews.
 func (p *Policy) IsLifetime() bool { return isLifetime(p.Kind, p.Limit) }
 
-// CheckEdit returns an error if next must not replace old.
+// CheckEdit returns an error if next must not replace old. No edit ends a lifetime quota, and none makes one: the counters
+// and grants of idle keys would expire with their former period.
 func CheckEdit(old, next *Policy) *Error {
-	if !old.IsLifetime() || next.IsLifetime() {
+	const advice = ": use another name, or delete the policy first"
+	name := "policy " + Quote([]byte(old.Name))
+	switch {
+	case old.IsLifetime() == next.IsLifetime():
 		return nil
+	case old.IsLifetime():
+		return &Error{Text: name + " is a lifetime quota, and another period or algorithm would end its balances" + advice, Index: -1}
 	}
-	return &Error{Text: "policy " + Quote([]byte(old.Name)) + " is a lifetime quota, and another period or algorithm would end its balances: " +
-		"use another name, or delete the policy first", Index: -1}
+	return &Error{Text: name + " renews, so its usage and grants cannot become the balances of a lifetime quota" + advice, Index: -1}
 }
 
 // beginningOf returns the since of p when it replaces old, which may be nil. Counters outlive their policy and grants do

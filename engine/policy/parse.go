@@ -116,9 +116,6 @@ func (p *Policy) inherit(old *Policy, given givenOptions) *Error {
 	if !given.history && old.Kind == p.Kind {
 		p.History = old.History
 	}
-	if p.History > 0 && p.IsLifetime() {
-		return &Error{Text: errLifetimeHistory + "; export its usage, then add HISTORY 0", Index: -1}
-	}
 	if given.tiers || !old.HasTiers() {
 		return nil
 	}

@@ -59,7 +59,7 @@ func TestTiersInWords(t *testing.T) {
 		{[]string{tiered, month + " TIERS none SHADOW"}, month + " SHADOW"},
 		{[]string{tiered, "calendar-window 200 month"}, "tier 'pro' has a lower limit than its policy, 100 against 200"},
 		{[]string{tiered, "calendar-window 10 day"}, "the policy has tiers, whose numbers are for its former algorithm or period"},
-		{[]string{month + " HISTORY 3", "calendar-window 10 lifetime"}, "a lifetime quota has no past periods, so it cannot have a HISTORY; export"},
+		{[]string{month + " HISTORY 3", "calendar-window 10 lifetime"}, "policy 'p' renews"},
 		{[]string{"calendar-window 0 lifetime", month}, "policy 'p' is a lifetime quota"},
 	} {
 		got := edited(c.specs...)

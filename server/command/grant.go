@@ -37,6 +37,9 @@ func grant(c *Ctx) {
 	case !validNamedKey(name, c.Args[2]):
 		c.W.Error(ErrNamedKey(name, c.Args[2]))
 		return
+	case isWideNetwork(c.Args[2]):
+		c.W.Error("ERR " + policy.Quote(c.Args[2]) + " is a network, whose addresses count separately: grant the units to one key")
+		return
 	}
 	units, id, ok := c.grantTerms()
 	if !ok {
@@ -45,6 +48,12 @@ func grant(c *Ctx) {
 	added, err := engine.GrantsOf(c.Tx, p).Add(engine.NamedKey(nil, name, c.Args[2]), id, units)
 	c.names().forget() // the first grant marks the policy
 	c.found(added, err)
+}
+
+// isWideNetwork reports whether a key is a network that nobody counts under, as they do under an IPv6 /64.
+func isWideNetwork(key []byte) bool {
+	n := policy.SharedNetwork(key)
+	return n.IsValid() && !n.IsSingleIP() && (n.Addr().Is4() || n.Bits() != 64)
 }
 
 // grantTerms reads the words of GRANT after the key. It replies errors itself.

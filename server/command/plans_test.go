@@ -77,6 +77,8 @@ func TestBadPlansAreRejected(t *testing.T) {
 		{"GRANT b k 1.5 ID b", "-ERR invalid units '1.5'"},
 		{"GRANT b k 9007199254740991 ID b", "-ERR the limit of the key with its grants would exceed"},
 		{"GRANT api k 5 ID b", "-ERR policy 'api' is a token-bucket, and only a calendar-window has grants"},
+		{"GRANT b 10.0.0.0/8 5 ID b", "-ERR '10.0.0.0/8' is a network"},
+		{"POLICY SET b calendar-window 0 lifetime", "-ERR policy 'b' renews"},
 		{"GRANT nope k 5 ID b", "-ERR unknown policy 'nope'"},
 		{"GRANT calendar-window:5:day k 5 ID b", "-ERR only a policy has grants"},
 		{"GRANT b@pro k 5 ID b", "-ERR 'b@pro' names a tier"},
