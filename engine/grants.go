@@ -329,12 +329,7 @@ func (tx *Tx) applyGrants(all []Request, m limit.Mode) {
 		if units == 0 {
 			continue
 		}
-		room := tx.scratch()
-		if len(room.granted) < len(all) {
-			room.granted = make([]Policy, len(all))
-		}
-		by := &room.granted[i]
-		*by = *r.Policy
+		by := tx.scratch().policyOf(i, len(all), r.Policy)
 		by.Limit.A = withGrants(by.Limit.A, units)
 		r.Policy = by
 	}

@@ -7,7 +7,7 @@ import (
 
 // Request is a request under one limit, for Decide and LimitAll, with its answer.
 type Request struct {
-	Policy *Policy // it is replaced if the key has an override
+	Policy *Policy // if the key has an override or grants, it is replaced by one that is valid until the next call
 	Key    []byte  // each request of a LimitAll has a different key
 	Cost   int64   // from 0; above limit.MaxUnits, which only LimitAll accepts, no limit allows it
 	ID     []byte  // of the lease, for a policy that limits concurrency; for any other, of the request if it has a TTL
@@ -170,8 +170,7 @@ func (tx *Tx) resolve(all []Request, m limit.Mode) {
 		if decided && by.History > 0 {
 			by = tx.Holding(by, r.Key) // for the key's billing day and limit
 		} else if !decided && by != r.Policy.Usual && len(all) > 1 {
-			own := *by
-			by = &own
+			by = tx.scratch().policyOf(i, len(all), by)
 		}
 		r.Policy = by
 	}

@@ -30,10 +30,10 @@ type scratch struct {
 	digits []byte
 	change []byte
 
-	policy  Policy   // a policy changed by an override
-	granted []Policy // those that grants have changed, by the index of their request
-	network []byte   // the key of the network's override that applies
-	lookup  []byte   // that of one which may
+	policy   Policy   // a policy changed by an override
+	policies []Policy // those that overrides or grants have changed, by the index of their request
+	network  []byte   // the key of the network's override that applies
+	lookup   []byte   // that of one which may
 
 	found, applied []Override // memory for the layers of one record, and of all that apply to a request
 
@@ -51,12 +51,24 @@ func (tx *Tx) scratch() *scratch {
 	return tx.redis
 }
 
+// policyOf returns a copy of p for one of n requests. It is valid until the next call that decides on other requests.
+func (s *scratch) policyOf(request, n int, p *Policy) *Policy {
+	if len(s.policies) < n {
+		s.policies = make([]Policy, n)
+	}
+	s.policies[request] = *p
+	return &s.policies[request]
+}
+
 // keptScratch is how many bytes of a scratch the next transaction reuses.
 const keptScratch = 64 << 10
 
+// keptPolicies take about as much.
+const keptPolicies = 256
+
 // resetForReuse returns the scratch for the next transaction.
 func (s *scratch) resetForReuse() *scratch {
-	if s == nil || cap(s.value.Changes) > keptScratch || cap(s.change) > keptScratch {
+	if s == nil || cap(s.value.Changes) > keptScratch || cap(s.change) > keptScratch || len(s.policies) > keptPolicies {
 		return nil
 	}
 	if s.value.Size() > keptScratch {
