@@ -40,7 +40,8 @@ func (r *runner) audit(c *command.Command, args [][]byte, reply []byte) {
 		return
 	}
 	// An older follower does not say who has sent the script.
-	line := audit.Line{User: "(unknown)", Via: "script", Action: action, Result: audit.Result(reply)}
+	line := audit.Line{User: "(unknown)", Via: "script", Action: action}
+	line.SetResult(reply)
 	if by := r.ctx.Caller; by != nil {
 		line.User, line.Client = by.User, by.Addr
 	}

@@ -21,7 +21,8 @@ type Line struct {
 	User, Client string // empty if no client has asked for it
 	Via          string // the route: resp, multi, script, admin-ui, or the cause of a reload
 	Action       string
-	Result       string // see Result
+	Result       string // see SetResult
+	Repeat       bool   // a grant with this ID was made before
 	Revision     uint64 // of the configuration, if the change has made one
 
 	Decision bool // a sidecar waits for the reply, so the line is an ordinary one, which a stalled log may drop
@@ -56,6 +57,9 @@ func (l Line) record() slog.Record {
 		r.AddAttrs(slog.String("user", l.User), slog.String("client", l.Client))
 	}
 	r.AddAttrs(slog.String("via", l.Via), slog.String("action", l.Action), slog.String("result", l.Result))
+	if l.Repeat {
+		r.AddAttrs(slog.Bool("repeat", true))
+	}
 	if l.Revision > 0 {
 		r.AddAttrs(slog.Uint64("revision", l.Revision))
 	}
@@ -124,7 +128,7 @@ func (l *Log) Write(line Line, reply []byte) {
 	if line.Action == "" {
 		return
 	}
-	line.Result = Result(reply)
+	line.SetResult(reply)
 	if l.polls == nil || !l.polls.repeats(line, reply) {
 		Write(l.log, line)
 	}
@@ -178,13 +182,14 @@ func typed(cmd *command.Command, args [][]byte) string {
 	return strings.Join(words, " ")
 }
 
-// Result returns ok, or the first word of an error reply. The rest of that may quote a secret. After INDETERMINATE the
-// change may have been applied.
-func Result(reply []byte) string {
+// SetResult records the reply to the line's action: ok, or the first word of an error. The rest of that may quote a
+// secret. After INDETERMINATE the change may have been applied.
+func (l *Line) SetResult(reply []byte) {
 	if !bytes.HasPrefix(reply, []byte("-")) {
-		return "ok"
+		l.Result, l.Repeat = "ok", strings.HasPrefix(l.Action, "GRANT ") && bytes.HasPrefix(reply, []byte(":0\r\n"))
+		return
 	}
 	line, _, _ := bytes.Cut(reply, []byte("\r"))
 	word, _, _ := bytes.Cut(line, []byte(" "))
-	return string(word[1:])
+	l.Result = string(word[1:])
 }
