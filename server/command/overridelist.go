@@ -2,6 +2,7 @@ package command
 
 import (
 	"bytes"
+	"cmp"
 	"math"
 	"slices"
 	"strconv"
@@ -191,7 +192,13 @@ func (c *Ctx) inspectOverride() (fields resp.Map) {
 	}
 	kind := c.Tx.Kind(key)
 	if p.Kind == limit.KindCalendar && kind == limit.KindCalendar {
-		if day := c.Tx.Holding(p, key).BillingDay(); day > 1 {
+		day := c.Tx.Holding(p, key).BillingDay()
+		if day == 0 && all != nil && all[0].Rule.Decides() { // it covers a limit with another period
+			own := p.Policy
+			own.Day = cmp.Or(all[0].Day, p.Day)
+			day = own.BillingDay()
+		}
+		if day > 1 {
 			fields = append(fields, "day", day)
 		}
 	}

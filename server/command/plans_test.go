@@ -98,3 +98,15 @@ func TestBadPlansAreRejected(t *testing.T) {
 		{"USAGESCAN credit 0 PERIOD 2030", "-ERR the policy is a lifetime quota"},
 	})
 }
+
+func TestInspectShowsTheBillingDayOverACoveredDailyLimit(t *testing.T) {
+	for _, top := range []string{"OPEN", "BLOCK"} {
+		billingSteps(t, [][2]string{
+			{"POLICY SET b calendar-window 100 month DAY 15", "OK"},
+			{"OVERRIDE SET b k 10 day", "OK"},
+			{"LIMIT b k", ":10 :9 "},
+			{"OVERRIDE SET b k " + top + " FOR 1h", "OK"},
+			{"INSPECT b:k", " day :15"},
+		})
+	}
+}
