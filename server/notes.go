@@ -14,7 +14,7 @@ const (
 func (s *Server) logNotes() {
 	ticker := time.NewTicker(bansEvery)
 	defer ticker.Stop()
-	var tooCostly, disputed, evicted, unknownTier time.Time // when they were last logged
+	var tooCostly, disputed, evicted, unknownTier, earlyTier, tierInKey time.Time // when they were last logged
 	var evictions int64
 	for stopped := false; !stopped; {
 		select {
@@ -31,6 +31,12 @@ func (s *Server) logNotes() {
 		}
 		if time.Since(unknownTier) >= warningsEvery && s.logUnknownTier(unknownTier) {
 			unknownTier = time.Now()
+		}
+		if time.Since(earlyTier) >= warningsEvery && s.logEarlyTier(earlyTier) {
+			earlyTier = time.Now()
+		}
+		if time.Since(tierInKey) >= warningsEvery && s.logTierInKey(tierInKey) {
+			tierInKey = time.Now()
 		}
 		if n := s.cfg.Keyspace.ReceiptStats().EvictedOpen; n > evictions && time.Since(evicted) >= warningsEvery {
 			s.cfg.Log.Warn("receipts are evicted before they were settled, so a retry may count twice or an estimate stay charged: raise --max-memory, or use a shorter TTL", "count", n-evictions)
@@ -67,6 +73,29 @@ func (s *Server) logUnknownTier(warned time.Time) bool {
 	}
 	s.cfg.Log.Warn("a check names an unknown tier, so it gets the policy's own limit: add the tier to the policy, or correct the caller or the rule",
 		"policy", t.Policy, "tier", t.Tier)
+	return true
+}
+
+// logEarlyTier reports whether a check has named a tier during an upgrade since the last warning.
+func (s *Server) logEarlyTier(warned time.Time) bool {
+	t := s.info.Asker.UnknownTiers.Early.Recent()
+	if t == nil || !t.At.After(warned) {
+		return false
+	}
+	s.cfg.Log.Warn("a check names a tier before all nodes are upgraded, so it gets the policy's own limit: finish the upgrade, and then add the tier to the policy",
+		"policy", t.Policy, "tier", t.Tier)
+	return true
+}
+
+// logTierInKey reports whether a command has had one since the last warning.
+func (s *Server) logTierInKey(warned time.Time) bool {
+	t := s.info.Asker.UnknownTiers.InKey.Recent()
+	if t == nil || !t.At.After(warned) {
+		return false
+	}
+	s.cfg.Log.Warn("SETTLE, REFUND, RENEW or RELEASE has changed nothing, because its key has a tier: use the counter's name. "+
+		"A 0.4 client cannot reserve or lease under a tier, so upgrade it",
+		"key", t.Policy+"@"+t.Tier+":KEY", "counter", t.Policy+":KEY")
 	return true
 }
 

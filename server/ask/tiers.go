@@ -19,8 +19,9 @@ func (d dispatcher) screenTiers() {
 		cloned := false
 		d.eachTier(r, func(at int) {
 			name, tier, _ := policy.CutTier(r.Args[at])
-			d.sampleUnknownTier(name, tier)
-			if beforePlans == nil || !beforePlans() {
+			early := beforePlans != nil && beforePlans()
+			d.sampleUnknownTier(name, tier, early)
+			if !early {
 				beforePlans = nil // a sidecar may wait for the answer, so once is enough
 				return
 			}
@@ -44,13 +45,13 @@ func (d dispatcher) eachTier(r *store.Request, f func(at int)) {
 	})
 }
 
-func (d dispatcher) sampleUnknownTier(name, tier []byte) {
+func (d dispatcher) sampleUnknownTier(name, tier []byte, early bool) {
 	p := d.asker.policies().findByName(name)
 	if p == nil || d.asker.UnknownTiers == nil {
 		return
 	}
 	if _, known := p.InTier(tier); !known {
-		d.asker.UnknownTiers.Sample(name, tier)
+		d.asker.UnknownTiers.Sample(name, tier, early)
 	}
 }
 

@@ -94,14 +94,22 @@ func renew(c *Ctx) {
 		return
 	}
 	if ttl := c.period("ttl", c.Args[3]); !c.refused() {
-		c.found(c.Tx.Renew(c.Args[1], c.Args[2], ttl))
+		c.foundLease(c.Tx.Renew(c.Args[1], c.Args[2], ttl))
 	}
 }
 
 func release(c *Ctx) {
 	if c.Key(c.Args[1]) && c.validID(c.Args[2], true) {
-		c.found(c.Tx.Release(c.Args[1], c.Args[2]))
+		c.foundLease(c.Tx.Release(c.Args[1], c.Args[2]))
 	}
+}
+
+// foundLease is found for a command whose first argument is the key of a lease.
+func (c *Ctx) foundLease(ok bool, err error) {
+	if !ok && err == nil {
+		c.reportTierInKey(c.Args[1])
+	}
+	c.found(ok, err)
 }
 
 // found replies 1 or 0.

@@ -121,6 +121,9 @@ func refund(c *Ctx) {
 		c.W.Error(ErrNoRefund)
 		return
 	}
+	if err == nil && r.Limit == 0 { // there is no counter
+		c.reportTierInKey(c.Args[1])
+	}
 	c.decision(r, err)
 }
 

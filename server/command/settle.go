@@ -70,7 +70,9 @@ func runSettle(c *Ctx) {
 		key, id := c.Args[1+i*settleWords], c.Args[2+i*settleWords]
 		if ok, err := c.Tx.Settle(key, id, s.costs[i]); ok {
 			known[i] = 1
-		} else if err != nil && wrong == "" {
+		} else if err == nil {
+			c.reportTierInKey(key)
+		} else if wrong == "" {
 			wrong = ErrEngine(err) + " (key " + policy.Quote(key) + ", id " + policy.Quote(id) + ")"
 		}
 	}

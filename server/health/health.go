@@ -138,6 +138,10 @@ func (j *judge) tiers() {
 	if text := j.Info["unknown_tier_recent"]; text != "" {
 		j.warn("unknown_tier", "Checks name an unknown tier", "%s, so they get the policy's own limit. Add the tier, or correct the caller or the rule", text)
 	}
+	if text := j.Info["tier_in_key_recent"]; text != "" {
+		j.warn("tier_in_key", "Settlements, refunds or leases miss their counter",
+			"they name %s, and so change nothing. A 0.4 client cannot reserve or lease under a tier: upgrade it, or leave the tier out of the key", text)
+	}
 }
 
 func (j *judge) files() {

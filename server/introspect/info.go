@@ -304,6 +304,7 @@ func infoStats(w *infoWriter, s *Server) {
 	w.line("gateway_errors", joinCounts(s.Asker.Wiring.All()))
 	w.line("unknown_tiers", s.Asker.UnknownTiers.Count())
 	w.line("unknown_tier_recent", s.Asker.UnknownTiers.Describe(s.Asker.State))
+	w.line("tier_in_key_recent", s.Asker.UnknownTiers.DescribeInKey())
 	w.line("forgotten_units", w.keyspace(s).Forgotten)
 	w.line("expired_leases", w.keyspace(s).Ended)
 	receipts := w.keyspace(s).Receipts

@@ -5,6 +5,7 @@ import (
 	"testing"
 
 	"github.com/stint-dev/stint/server/internal/audit"
+	"github.com/stint-dev/stint/server/internal/check"
 )
 
 // upgrading returns a session whose store records what an older leader would get.
@@ -48,5 +49,21 @@ func TestAnOlderLeaderGetsNoTier(t *testing.T) {
 	const want = "LIMIT api a@b; LIMITALL api a@b 1 ttl k 1; BORROW api k id 1"
 	if len(r.batches) != 2 || r.batches[0] != want || !strings.Contains(r.batches[1], "SET a@b 1") || !strings.HasSuffix(r.batches[1], "LIMIT api k") {
 		t.Errorf("the leader gets %q", r.batches)
+	}
+}
+
+func TestATierDuringAnUpgradeIsNoProblemOfTheNode(t *testing.T) {
+	s, _ := upgrading(t)
+	a := &s.server.Asker
+	a.UnknownTiers = new(check.UnknownTiers)
+	send(s, "POLICY SET quota 2 1/s")
+	send(s, "LIMIT quota@pro k")
+	if problem, early := a.UnknownTiers.Describe(a.State), a.UnknownTiers.Early.Recent(); problem != "" || early == nil {
+		t.Errorf("the problem is %q, and the log gets %v", problem, early)
+	}
+	a.BeforePlans = nil
+	send(s, "LIMIT quota@pro k")
+	if a.UnknownTiers.Describe(a.State) == "" {
+		t.Error("it is no problem after the upgrade either")
 	}
 }

@@ -80,11 +80,18 @@ const (
 	noticeFor = 5 * time.Minute
 )
 
-// UnknownTiers records the checks that name a tier which their policy lacks. Callers may make names up, so it keeps only
-// a count and one recent sample. The zero value is ready, and safe for concurrent use.
+// UnknownTiers records the checks that name a tier which their policy lacks, and other tiers that have no effect. Callers
+// may make names up, so it keeps only a count and one recent sample of each kind. The zero value is ready, and safe for
+// concurrent use.
 type UnknownTiers struct {
+	// Early has those that checks name during an upgrade, when no policy can have tiers. They are no problem of the
+	// node, because the upgrade waits for nodes without problems.
+	Early TierSample
+	// InKey has those that a command names as part of a counter's key, so that it misses the counter.
+	InKey TierSample
+
 	count atomic.Int64
-	last  atomic.Pointer[UnknownTier]
+	last  TierSample
 }
 
 // UnknownTier is a sample. Its texts are clipped.
@@ -93,16 +100,37 @@ type UnknownTier struct {
 	At           time.Time
 }
 
-// Report counts and samples an unknown tier, on the node that decides.
-func (u *UnknownTiers) Report(name, tier []byte) {
-	u.count.Add(1)
-	u.Sample(name, tier)
+// TierSample is the latest of some tiers.
+type TierSample struct{ last atomic.Pointer[UnknownTier] }
+
+// Keep keeps the names of a tier, unless it has just kept some.
+func (s *TierSample) Keep(name, tier []byte) {
+	if last := s.last.Load(); last == nil || time.Since(last.At) >= sampleEvery {
+		s.last.Store(&UnknownTier{Clip(name), Clip(tier), time.Now()})
+	}
 }
 
-// Sample keeps the names of an unknown tier, unless it has just kept some.
-func (u *UnknownTiers) Sample(name, tier []byte) {
-	if last := u.last.Load(); last == nil || time.Since(last.At) >= sampleEvery {
-		u.last.Store(&UnknownTier{Clip(name), Clip(tier), time.Now()})
+// Recent returns the sample, or nil if there is none or it is old.
+func (s *TierSample) Recent() *UnknownTier {
+	last := s.last.Load()
+	if last == nil || time.Since(last.At) > noticeFor {
+		return nil
+	}
+	return last
+}
+
+// Report counts and samples an unknown tier, on the node that decides. For early, see Early.
+func (u *UnknownTiers) Report(name, tier []byte, early bool) {
+	u.count.Add(1)
+	u.Sample(name, tier, early)
+}
+
+// Sample is Report for a node that does not decide, and so does not count.
+func (u *UnknownTiers) Sample(name, tier []byte, early bool) {
+	if early {
+		u.Early.Keep(name, tier)
+	} else {
+		u.last.Keep(name, tier)
 	}
 }
 
@@ -119,8 +147,8 @@ func (u *UnknownTiers) Recent(state *engine.Keyspace) *UnknownTier {
 	if u == nil {
 		return nil
 	}
-	last := u.last.Load()
-	if last == nil || time.Since(last.At) > noticeFor {
+	last := u.last.Recent()
+	if last == nil {
 		return nil
 	}
 	tx := state.Begin(0)
@@ -140,4 +168,16 @@ func (u *UnknownTiers) Describe(state *engine.Keyspace) string {
 		return ""
 	}
 	return "policy " + policy.Quote([]byte(t.Policy)) + " has no tier " + policy.Quote([]byte(t.Tier))
+}
+
+// DescribeInKey is the recent sample of InKey as one line of text, or "". u may be nil.
+func (u *UnknownTiers) DescribeInKey() string {
+	if u == nil {
+		return ""
+	}
+	t := u.InKey.Recent()
+	if t == nil {
+		return ""
+	}
+	return t.Policy + "@" + t.Tier + ":KEY in place of " + t.Policy + ":KEY" // valid names, which need no quotes
 }

@@ -42,16 +42,18 @@ func TestAnUnknownTierIsAProblemForAWhile(t *testing.T) {
 			}
 		}
 		expect("at first", "")
-		u.Report([]byte("api"), []byte("a\r\nb"))
+		u.Report([]byte("api"), []byte("a\r\nb"), false)
 		name, flood := []byte("api"), []byte(strings.Repeat("x", 4000))
-		if n := testing.AllocsPerRun(99, func() { flood[0]++; u.Report(name, flood) }); n > 0 || u.Count() != 101 {
+		if n := testing.AllocsPerRun(99, func() { flood[0]++; u.Report(name, flood, false) }); n > 0 || u.Count() != 101 {
 			t.Errorf("a flood takes %v allocations a check, and counts %d of 101", n, u.Count())
 		}
 		expect("in a flood", "policy 'api' has no tier "+policy.Quote([]byte("a\r\nb")))
 		time.Sleep(noticeFor + time.Second)
 		expect("later", "")
 
-		u.Report(name, []byte("pro"))
+		u.Report(name, []byte("pro"), true)
+		expect("during an upgrade", "")
+		u.Report(name, []byte("pro"), false)
 		expect("again", "policy 'api' has no tier 'pro'")
 		p, _ := policy.Parse(name, bytes.Fields([]byte("1 1/s TIER pro 5")))
 		tx := state.Begin(0)
