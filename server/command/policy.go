@@ -99,6 +99,7 @@ func policySet(c *Ctx) {
 	if old != nil {
 		c.warnOfDroppedOptions(&old.Policy, &p)
 		c.warnOfDroppedTiers(&old.Policy, &p)
+		c.warnOfLostGrants(old, &p)
 	}
 	c.warnLimit(&p, c.Args[3:])
 	c.W.OK()

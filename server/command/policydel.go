@@ -4,7 +4,6 @@ import (
 	"cmp"
 
 	"github.com/stint-dev/stint/engine"
-	"github.com/stint-dev/stint/engine/limit"
 	"github.com/stint-dev/stint/engine/policy"
 	"github.com/stint-dev/stint/server/internal/policylint"
 )
@@ -49,9 +48,10 @@ func policyGrants(c *Ctx) {
 	c.W.Int(countGrants(c.Tx, cmp.Or(c.Tx.Policy(name), c.Tx.RetiredPolicy(name))))
 }
 
-// countGrants returns how many grants add to the limits of a policy, which may be nil.
+// countGrants returns how many running grants a policy has, which may be nil. Those from before an edit to another
+// algorithm are among them, because they count again if that is undone.
 func countGrants(tx *engine.Tx, p *engine.Policy) int64 {
-	if p == nil || p.Kind != limit.KindCalendar {
+	if p == nil {
 		return 0
 	}
 	return engine.GrantsOf(tx, p).Count()

@@ -7,6 +7,7 @@ import (
 	"github.com/stint-dev/stint/engine/limit"
 	"github.com/stint-dev/stint/engine/policy"
 	"github.com/stint-dev/stint/server/internal/policylint"
+	"github.com/stint-dev/stint/server/internal/revision"
 )
 
 // This file logs what a valid command probably did not mean. Programs compare the replies, so those cannot say it.
@@ -33,6 +34,18 @@ func (c *Ctx) warnOfDroppedOptions(old, next *policy.Policy) {
 	c.Tx.After(func() {
 		log.Warn("POLICY SET has dropped the options that it left out: if that is a mistake, set the policy again with them",
 			"policy", old.Name, "dropped", dropped, "was", strings.Join(old.Words(), " "))
+	})
+}
+
+// warnOfLostGrants logs what a POLICY SET takes from the grants of old. It gives no number, because it sees one shard.
+func (c *Ctx) warnOfLostGrants(old *policy.Named, next *policy.Policy) {
+	log, effect := c.Log, policylint.EffectOnGrants(&old.Policy, next)
+	if log == nil || effect == "" || !revision.MayHaveGrants(old) {
+		return
+	}
+	c.Tx.After(func() {
+		log.Warn("after POLICY SET, any grants of the policy "+effect+": POLICY GRANTS counts them. If that is a mistake, set the policy back now",
+			"policy", old.Name, "was", strings.Join(old.Words(), " "))
 	})
 }
 

@@ -7,11 +7,13 @@ import (
 	"strings"
 	"testing"
 	"testing/synctest"
+	"time"
 
 	"github.com/redis/go-redis/v9"
 
 	"github.com/stint-dev/stint/cmd/stint/e2e/testnet"
 	"github.com/stint-dev/stint/persist"
+	"github.com/stint-dev/stint/server/health"
 )
 
 const (
@@ -66,7 +68,12 @@ func TestGrantsOfAllShardsAreNotDeletedUnasked(t *testing.T) {
 			"POLICY DEL credit", "0",
 			"POLICY DEL credit FORCE", "1")
 		wantIn(t, applyPoliciesText(t, r, monthlyFile), "added")
-		wantSaid(t, r, "POLICY GRANTS credit", "0")
+		wantSaid(t, r, "POLICY GRANTS credit", "0",
+			"POLICY SET e calendar-window 5 month", "OK",
+			"GRANT e "+keyOn(first, 2, "e")+" 5 ID a", "1",
+			"POLICY SET e fixed-window 5 30d", "OK",
+			"POLICY GRANTS e", "1",
+			"POLICY DEL e", "error ERR policy 'e' has 1 grant")
 	})
 }
 
@@ -76,11 +83,12 @@ func TestApplySaysWhenGrantsEnd(t *testing.T) {
 		applyPoliciesText(t, r, monthlyFile)
 		wantSaid(t, r, "GRANT credit ann 5 ID a", "1")
 		wantIn(t, applyPoliciesText(t, r, "policies: {credit: {capacity: 1, rate: 1/s}}", "DRYRUN"), "so this ends its 1 grant.")
-		wantIn(t, applyPoliciesText(t, r, prepaidFile, "CONFIRM"), "It never renews again")
-		wantSaid(t, r, "REVISION ROLLBACK CONFIRM", "error INVALID policy 'credit' is a lifetime quota")
-		wantIn(t, applyPoliciesText(t, r, monthlyFile, "DRYRUN"), "error INVALID policy 'credit' is a lifetime quota")
+		daily := strings.Replace(monthlyFile, "month", "day", 1)
+		wantIn(t, applyPoliciesText(t, r, daily, "DRYRUN"), "so this ends its 1 grant with the current day.")
+		wantIn(t, applyPoliciesText(t, r, daily), "error UNCONFIRMED")
 
-		applyPoliciesText(t, r, "policies: {}", "CONFIRM")
+		applyPoliciesText(t, r, "policies: {credit: {capacity: 1, rate: 1/s}}", "CONFIRM")
+		wantIn(t, applyPoliciesText(t, r, "policies: {}", "CONFIRM"), "This deletes its 1 grant, unless")
 		const kept = 32
 		for i := range kept - 1 {
 			wantIn(t, applyPoliciesText(t, r, policiesWith(i+1)), "api")
@@ -90,21 +98,107 @@ func TestApplySaysWhenGrantsEnd(t *testing.T) {
 	})
 }
 
+func TestAPolicyBecomesALifetimeQuotaOnlyAsTheErrorSays(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		r := redisOf(t, start(t, Config{}))
+		applyPoliciesText(t, r, monthlyFile)
+		wantSaid(t, r, "GRANT credit ann 5 ID a", "1", "LIMIT credit ann 9", "[1 12 3")
+		for _, option := range []string{"DRYRUN", "CONFIRM"} {
+			wantIn(t, applyPoliciesText(t, r, prepaidFile, option), "error INVALID policy 'credit' renews", "drop it in a revision of its own, and then run POLICY DEL credit FORCE")
+		}
+		applyPoliciesText(t, r, "policies: {}", "CONFIRM")
+		wantIn(t, applyPoliciesText(t, r, prepaidFile, "DRYRUN"), "error INVALID policy 'credit' renewed until", "POLICY DEL credit FORCE")
+		wantSaid(t, r, "POLICY SET credit calendar-window 0 lifetime", "error ERR policy 'credit' renewed until", "POLICY DEL credit FORCE", "1")
+		wantIn(t, applyPoliciesText(t, r, prepaidFile), "added")
+		wantSaid(t, r, "GRANT credit ann 20 ID b", "1", "LIMIT credit ann", "[1 20 19",
+			"REVISION ROLLBACK 1 CONFIRM", "error INVALID policy 'credit' is a lifetime quota")
+
+		applyPoliciesText(t, r, "policies: {}", "CONFIRM")
+		wantSaid(t, r, "POLICY DEL credit FORCE", "1", "REVISION ROLLBACK 1", "added",
+			"REVISION ROLLBACK 3 CONFIRM", "error INVALID policy 'credit' renews")
+	})
+}
+
+func TestAFileMakesALifetimeQuotaOnlyAsTheErrorSays(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		var log logBuffer
+		cfg := Config{Dir: testnet.TempDir(t), PoliciesFile: filepath.Join(t.TempDir(), "policies.yaml"), Logger: log.logger()}
+		runWithFile(t, cfg, monthlyFile, "GRANT credit ann 5 ID a", "1")
+		runWithFile(t, cfg, prepaidFile, "LIMIT credit ann", "[1 12 11")
+		wantIn(t, log.String(), "the files are not adopted", "policy 'credit' renews")
+		runWithFile(t, cfg, strings.Replace(monthlyFile, "month", "day", 1), "POLICY GRANTS credit", "1")
+		wantIn(t, log.String(), "its running grants end with the new period")
+		runWithFile(t, cfg, "policies: {}", "POLICY GRANTS credit", "1")
+		runWithFile(t, cfg, prepaidFile, "POLICY DEL credit FORCE", "1")
+		wantIn(t, log.String(), "policy 'credit' renewed until")
+		runWithFile(t, cfg, prepaidFile, "GRANT credit ann 20 ID b", "1", "LIMIT credit ann", "[1 20 19")
+	})
+}
+
+// runWithFile starts a server with this policies file, runs the steps of wantSaid, and stops it.
+func runWithFile(t *testing.T, cfg Config, file string, steps ...string) {
+	t.Helper()
+	if err := os.WriteFile(cfg.PoliciesFile, []byte(file), 0o600); err != nil {
+		t.Fatal(err)
+	}
+	s := start(t, cfg)
+	wantSaid(t, redisOf(t, s), steps...)
+	synctest.Wait()
+	if err := s.Shutdown(t.Context()); err != nil {
+		t.Fatal(err)
+	}
+}
+
+func TestARepeatedGrantIsAuditedAsOne(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		var log logBuffer
+		r := redisOf(t, start(t, Config{Logger: log.logger()}))
+		wantSaid(t, r, "POLICY SET q calendar-window 5 month", "OK", "GRANT q k 5 ID a", "1", "GRANT q k 5 ID a", "0", "POLICY DEL none", "0")
+		r.Eval(t.Context(), "return redis.call('GRANT', 'q', 'k', 5, 'ID', 'a')", []string{"q:k"})
+		synctest.Wait()
+		const line = `action="GRANT q k 5 ID a" result=ok`
+		wantIn(t, log.String(), "via=resp "+line+"\n", "via=resp "+line+" repeat=true\n", "via=script "+line+" repeat=true\n", `none" result=ok`+"\n")
+	})
+}
+
+func TestATierInAKeyIsReported(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		var log logBuffer
+		r := redisOf(t, start(t, Config{Logger: log.logger()}))
+		wantSaid(t, r, "POLICY SET q calendar-window 5 month TIER pro 50", "OK", "THROTTLE q@pro:own 5 1/h", "[1 5 4")
+		warned := 0
+		for _, x := range []struct {
+			line, reply string
+			reported    bool
+		}{
+			{"SETTLE q@example.com:k i 5", "0", false}, {"SETTLE other@pro:k i 5", "0", false}, {"SETTLE q:k@pro i 5", "0", false},
+			{"RELEASE q@pro i", "0", false}, {"REFUND q@pro:own 1", "[1 5 5", false},
+			{"SETTLE q@pro:k i 5", "0", true}, {"REFUND q@pro:k 5", "[1 0", true}, {"RENEW q@pro:k i 1m", "0", true}, {"RELEASE q@pro:k i", "0", true},
+		} {
+			wantSaid(t, r, x.line, x.reply)
+			time.Sleep(2 * time.Second)
+			problems := fmt.Sprint(health.Judge(health.Parse(r.Info(t.Context()).Val())))
+			if strings.Contains(problems, "q@pro:KEY in place of q:KEY") != x.reported {
+				t.Errorf("after %s: %s", x.line, problems)
+			}
+			if x.reported {
+				warned++
+				time.Sleep(5 * time.Minute)
+			}
+			if n := strings.Count(log.String(), `upgrade it" key=q@pro:KEY counter=q:KEY`); n != warned {
+				t.Errorf("after %s: %d warnings, want %d", x.line, n, warned)
+			}
+		}
+	})
+}
+
 func TestFilesDoNotEndBalancesSilently(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		var log logBuffer
 		cfg := Config{Dir: testnet.TempDir(t), PoliciesFile: filepath.Join(t.TempDir(), "policies.yaml"), Logger: log.logger()}
 		run := func(file string, steps ...string) {
 			t.Helper()
-			if err := os.WriteFile(cfg.PoliciesFile, []byte(file), 0o600); err != nil {
-				t.Fatal(err)
-			}
-			s := start(t, cfg)
-			wantSaid(t, redisOf(t, s), steps...)
-			synctest.Wait()
-			if err := s.Shutdown(t.Context()); err != nil {
-				t.Fatal(err)
-			}
+			runWithFile(t, cfg, file, steps...)
 		}
 		run(prepaidFile, "GRANT credit ann 5 ID a", "1", "LIMIT credit ann 4", "[1 5 1",
 			"OVERRIDE SET credit bob 9 lifetime NOTE contract", "OK", "OVERRIDE SET credit bob BLOCK NOTE fraud", "OK")

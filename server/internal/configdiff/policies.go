@@ -88,9 +88,6 @@ func inline(spec []byte) (p policy.Policy, ok bool) {
 // Convert functions there.
 func (e *effects) limit(old, p *policy.Policy) {
 	const overrides = "blocks and exemptions stay, but an override's limit applies only if its numbers are valid for the new algorithm"
-	if p.IsLifetime() && !old.IsLifetime() {
-		e.confirm("it never renews again, and no later edit or rollback can give it another period")
-	}
 	switch {
 	case old.Kind != p.Kind && (old.Kind == limit.KindLeases || p.Kind == limit.KindLeases):
 		e.confirm("counters start from zero, because nothing carries over from or to concurrency")
@@ -116,7 +113,7 @@ func (e *effects) limit(old, p *policy.Policy) {
 		e.note("leases that are held stay until they are released or expire")
 	case p.Limit.C < old.Limit.C && p.Kind == limit.KindLog:
 		e.note("usage carries over, except for requests that are older than the new period")
-	case p.Limit.C != old.Limit.C && p.Kind != limit.KindLog && !p.IsLifetime():
+	case p.Limit.C != old.Limit.C && p.Kind != limit.KindLog:
 		e.note("each key's count moves into the current window of the new period, and expires with it")
 	default:
 		e.note("each key keeps its count")

@@ -39,7 +39,11 @@ func (e *effects) tiers(old, p *policy.Policy) {
 		}
 	}
 	for _, t := range old.Tiers.All() {
-		if was := left[t.Name]; was != nil {
+		switch was := left[t.Name]; {
+		case was == nil:
+		case was.Kind == p.Kind && lowestTerms(was) == lowestTerms(p):
+			e.note(fmt.Sprintf("the tier %s is dropped: its callers keep %s, but are reported as naming an unknown tier", t.Name, limitText(p)))
+		default:
 			e.confirm(fmt.Sprintf("the tier %s is dropped, so its callers get the policy's own %s in place of %s", t.Name, limitText(p), limitText(was)))
 		}
 	}

@@ -15,7 +15,8 @@ func TestChangesOfTiers(t *testing.T) {
 		{"10 1/s TIER pro 100", "10 2/s TIER pro 100", "changed", "The tier pro goes from 100 1/s to 100 2/s; " + tokens},
 		{"10 1/s TIER pro 100", "10 1/s", "changed!", "The tier pro is dropped, so its callers get the policy's own 10 1/s in place of 100 1/s; each key keeps the fraction"},
 		{"calendar-window 5 month TIER pro 50", "calendar-window 5 month TIER pro 60", "changed", "The tier pro goes from 50 month to 60 month; each key keeps its count."},
-		{"calendar-window 5 month", "calendar-window 5 lifetime", "changed!", "no later edit or rollback can give it another period; each key keeps its count."},
+		{"10 1/m TIER free TIER pro 100", "10 1/m TIER pro 100", "changed", "The tier free is dropped: its callers keep 10 1/m, but are reported as naming an unknown tier"},
+		{"10 1/m TIER free", "5 1/m", "changed!", "the policy's own 5 1/m in place of 10 1/m"},
 	} {
 		got := compare(configdiff.Config{Policies: []policy.Policy{parse("q", x.old)}}, configdiff.Config{Policies: []policy.Policy{parse("q", x.next)}})
 		if summary(got) != x.summary || (got != nil && !says(got, x.says)) {

@@ -112,3 +112,17 @@ func GrantsError(name []byte, n int64) string {
 	}
 	return fmt.Sprintf("ERR policy %s has %d %s, which would be deleted with it: add FORCE if that is meant", policy.Quote(name), n, noun)
 }
+
+// EffectOnGrants says what an edit takes from running grants, in words that continue "they". It returns "" if they
+// lose nothing.
+func EffectOnGrants(old, next *policy.Policy) string {
+	switch {
+	case old.Kind != limit.KindCalendar:
+		return ""
+	case next.Kind != limit.KindCalendar:
+		return "stop counting, because only a calendar window has grants"
+	case next.Limit.C < old.Limit.C:
+		return "end with the current " + policy.Pace(next.Kind, next.Limit)
+	}
+	return ""
+}

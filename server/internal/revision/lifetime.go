@@ -3,29 +3,37 @@ package revision
 import (
 	"fmt"
 
-	"github.com/stint-dev/stint/engine/limit"
 	"github.com/stint-dev/stint/engine/policy"
 )
 
 // CheckEdits returns an error if one of the policies must not replace that of its name in set: see policy.CheckEdit. A
-// retired lifetime quota counts if it may have grants, because the next policy of its name takes those over.
+// retired policy counts if it may have grants or overrides, because the next policy of its name takes those over.
 func CheckEdits(set *policy.Set, all ...policy.Policy) error {
 	for i := range all {
 		next, name := &all[i], []byte(all[i].Name)
 		if old := set.Get(name); old != nil {
-			if err := policy.CheckEdit(&old.Policy, next); err != nil {
+			switch err := policy.CheckEdit(&old.Policy, next); {
+			case err != nil && old.File: // which POLICY DEL rejects
+				return fmt.Errorf("%w. To delete it, drop it in a revision of its own, and then run POLICY DEL %s FORCE", err, name)
+			case err != nil:
 				return err
 			}
 		}
-		if old := set.Retired(name); old != nil && MayHaveGrants(old) && policy.CheckEdit(&old.Policy, next) != nil {
-			return fmt.Errorf("policy %s was a lifetime quota until a revision dropped it, and another period or algorithm would end the balances that it keeps: "+
-				"use another name, or delete them with POLICY DEL %s FORCE", policy.Quote(name), name)
+		if old := set.Retired(name); MayHaveGrants(old) && policy.CheckEdit(&old.Policy, next) != nil {
+			return retiredError(old)
 		}
 	}
 	return nil
 }
 
-// MayHaveGrants reports whether it is worth counting the grants of a policy, which may be nil.
-func MayHaveGrants(p *policy.Named) bool {
-	return p != nil && p.Kind == limit.KindCalendar && p.Overrides > 0
+func retiredError(old *policy.Named) error {
+	why := "renewed until a revision dropped it, and a lifetime quota cannot take over the grants and overrides that it keeps"
+	if old.IsLifetime() {
+		why = "was a lifetime quota until a revision dropped it, and another period or algorithm would end the balances that it keeps"
+	}
+	return fmt.Errorf("policy %s %s: use another name, or delete them with POLICY DEL %s FORCE", policy.Quote([]byte(old.Name)), why, old.Name)
 }
+
+// MayHaveGrants reports whether it is worth counting the grants of a policy, which may be nil. Its algorithm does not
+// matter, because grants stay through an edit, and count again if that is undone.
+func MayHaveGrants(p *policy.Named) bool { return p != nil && p.Overrides > 0 }

@@ -10,6 +10,7 @@ import (
 	"github.com/stint-dev/stint/engine/limit"
 	"github.com/stint-dev/stint/engine/policy"
 	"github.com/stint-dev/stint/server/internal/configdiff"
+	"github.com/stint-dev/stint/server/internal/policylint"
 	"github.com/stint-dev/stint/server/internal/revision"
 )
 
@@ -18,11 +19,11 @@ import (
 // countTimeout bounds all counts for one revision, so that a shard that is down holds up no rollback.
 const countTimeout = 2 * time.Second
 
-// losingGrants returns the policies of before that may have grants, and under which none apply in after.
+// losingGrants returns the policies of before that may have grants, and that after drops or edits at their cost.
 func losingGrants(before, after *policy.Set) (all []*policy.Named) {
 	for _, old := range before.List() {
 		next := after.Get([]byte(old.Name))
-		if revision.MayHaveGrants(old) && (next == nil || next.Kind != limit.KindCalendar) {
+		if revision.MayHaveGrants(old) && (next == nil || policylint.EffectOnGrants(&old.Policy, &next.Policy) != "") {
 			all = append(all, old)
 		}
 	}
@@ -66,9 +67,12 @@ func (c *Controller) addGrants(ctx context.Context, p *plan) {
 			continue
 		}
 		sentence := "This deletes " + grants + "."
-		if p.after.Retired([]byte(old.Name)) != nil {
+		switch next := p.after.Get([]byte(old.Name)); {
+		case p.after.Retired([]byte(old.Name)) != nil:
 			sentence = "This deletes " + grants + ", unless the policy comes back while the history has this revision."
-		} else if p.after.Get([]byte(old.Name)) != nil {
+		case next != nil && next.Kind == limit.KindCalendar:
+			sentence = "Running grants end with the new period, so this ends " + grants + " with the current " + policy.Pace(next.Kind, next.Limit) + "."
+		case next != nil:
 			sentence = "Only a calendar window has grants, so this ends " + grants + "."
 		}
 		at := slices.IndexFunc(p.Changes, func(c configdiff.Change) bool { return c.Kind == string(revision.Policies) && c.Name == old.Name })
@@ -90,7 +94,12 @@ func (c *Controller) logGrants(before, after *policy.Set) {
 	ctx, cancel := context.WithTimeout(context.Background(), countTimeout)
 	defer cancel()
 	for _, old := range losing {
-		if grants := c.describeGrants(ctx, old.Name); grants != "" {
+		grants, next := c.describeGrants(ctx, old.Name), after.Get([]byte(old.Name))
+		switch {
+		case grants == "":
+		case next != nil && next.Kind == limit.KindCalendar:
+			c.o.Log.Warn("the revision shortens the period of a policy, and its running grants end with the new period", "policy", old.Name, "ends", grants)
+		default:
 			c.o.Log.Warn("the revision ends the grants of a policy; stint config rollback brings them back", "policy", old.Name, "ends", grants)
 		}
 	}
