@@ -1,0 +1,66 @@
+package tools
+
+import (
+	"context"
+	"log/slog"
+	"os"
+	"path/filepath"
+	"regexp"
+	"testing"
+
+	"github.com/stint-dev/stint/server/embedded"
+)
+
+func TestTheDocumentedUsersCanServeACustomer(t *testing.T) {
+	page, err := os.ReadFile("../../../../docs/reference/users.md")
+	if err != nil {
+		t.Fatal(err)
+	}
+	path := filepath.Join(t.TempDir(), "users.acl")
+	if err := os.WriteFile(path, regexp.MustCompile("# users.acl[^`]*").Find(page), 0o600); err != nil {
+		t.Fatal(err)
+	}
+	s, err := embedded.Start(t.Context(), embedded.Config{
+		Addrs: []string{"127.0.0.1:0"}, Durability: embedded.DurabilityNone, Logger: slog.New(slog.DiscardHandler),
+		ACLFile: path, DebugClock: new(deskStart.UnixNano()), EnableDebugCommand: true,
+	})
+	if err != nil {
+		t.Fatal(err)
+	}
+	t.Cleanup(func() { _ = s.Shutdown(context.Background()) })
+	d := &desk{t: t, addr: s.Addrs().Redis[0].String()}
+	for _, x := range []struct{ user, command, args, says string }{
+		{"admin", "call", "POLICY SET quota calendar-window 10 month BAN 1 1m 1h TIER pro 100", "exit 0"},
+		{"admin", "call", "POLICY SET api 1 1/s", "exit 0"},
+		{"admin", "call", "LIMIT quota@pro acme 60", "exit 0"},
+		{"billing", "call", "GRANT quota acme 5 ID order-1", "exit 0"},
+		{"billing", "call", "USAGE quota acme", "105"},
+		{"support", "grant", "quota:acme 5 --id order-2", "Granted 5"},
+		{"support", "grant", "quota:acme 5 --id order-3", "Granted 5"},
+		{"support", "why", "quota:acme", "55 of 115"},
+		{"support", "override", "quota:acme x10 --for 1h", "exit 0"},
+		{"support", "override", "quota:acme --end", "exit 0"},
+		{"support", "override", "quota:acme 500 month --for 1h", "exit 0"},
+		{"support", "block", "quota:acme --note fraud", "exit 0"},
+		{"support", "unblock", "quota:acme", "exit 0"},
+		{"admin", "call", "LIMIT quota bob 10", "exit 0"},
+		{"admin", "call", "LIMIT quota bob", "exit 3"},
+		{"admin", "call", "LIMIT quota bob", "banned"},
+		{"support", "unblock", "quota:bob --reset", "exit 0"},
+		{"admin", "call", "LIMIT quota bob 10", "exit 0"},
+	} {
+		d.want(x.command+" --user "+x.user+" --requirepass "+x.user+"-secret "+x.args, x.says, "!NOPERM")
+	}
+	for _, line := range []string{"OVERRIDE SET api k OPEN", "POLICY SET quota calendar-window 99 month"} {
+		d.want("call --user support --requirepass support-secret "+line, "NOPERM")
+	}
+}
+
+func TestCallWarnsOfGrantsThatAnEditEnds(t *testing.T) {
+	d := newDesk(t, "POLICY SET e calendar-window 5 year", "OVERRIDE SET e other BLOCK")
+	d.want("call POLICY SET e calendar-window 5 month", "exit 0", "!warning")
+	d.want("call GRANT e k 5000 ID 1", "exit 0")
+	d.want("call POLICY SET e calendar-window 5 day", "warning: the grants of policy e (1 in all) end with the current day")
+	d.want("call POLICY SET e fixed-window 1000 30d", "(1 in all) stop counting", "It was: calendar-window 5 day")
+	d.want("call POLICY DEL e", "has 1 grant", "exit 1")
+}
