@@ -123,7 +123,8 @@ func (c *Ctx) inTier(p *engine.Policy, name, tier []byte) *engine.Policy {
 	}
 	c.names().arg = nil // so that the next check with this word is counted too
 	if e := c.executor; e != nil && e.UnknownTiers != nil && !c.Tx.Preparing() {
-		e.UnknownTiers.Report(name, tier, c.Tx.Level() < policy.PlansLevel)
+		early := c.Tx.Level() < policy.PlansLevel && !p.HasTiers() // a shard that is down lowers the level too
+		e.UnknownTiers.Report(name, tier, early)
 	}
 	return p
 }

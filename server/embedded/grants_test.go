@@ -216,3 +216,19 @@ func TestFilesDoNotEndBalancesSilently(t *testing.T) {
 		wantIn(t, log.String(), "the revision ends the grants of a policy", `policy=credit ends="its 1 grant"`)
 	})
 }
+
+func TestASidecarMirrorsAPolicyThatWasReplacedByALifetimeQuota(t *testing.T) {
+	testnet.Bubble(t, func(t *testing.T, sim *testnet.Network) {
+		up := startFollowed(t, sim, Config{})
+		r := redisOf(t, up)
+		applyPoliciesText(t, r, monthlyFile)
+		sidecar := startFollower(t, sim, Config{}, addrOf(up))
+		waitReady(t, sidecar)
+		applyPoliciesText(t, r, "policies: {}", "CONFIRM")
+		wantIn(t, applyPoliciesText(t, r, prepaidFile), "added")
+		time.Sleep(followWithin)
+		if p := sidecar.ks.Begin(0).Policy([]byte("credit")); p == nil || !p.IsLifetime() {
+			t.Errorf("the sidecar has %v", p)
+		}
+	})
+}

@@ -34,7 +34,7 @@ func TestTiersWaitForTheUpgrade(t *testing.T) {
 	s.o.Cluster = cluster
 	s.makes(files(policies("api")), 1, "api")
 	for _, text := range []string{
-		withTier, "policies: {api: {calendar-window: {limit: 0, period: lifetime}}}",
+		withTier, "policies: {credit: {calendar-window: {limit: 0, period: lifetime}}}",
 		ruleOf("api@pro"), "domain: shop\ndescriptors: [{key: a, policy: api@pro}]\n",
 	} {
 		q := files(text)
