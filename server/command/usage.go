@@ -68,11 +68,11 @@ func (c *Ctx) hasPeriods(p *engine.Policy) bool {
 const usageFields = 7
 
 func writeUsage(w *resp.Writer, r usagescan.Row) {
-	w.BulkString(r.Date.String())
-	end := r.End / 1_000_000
+	period, end := r.Date.String(), r.End/1_000_000
 	if r.End == limit.LifetimeEnd {
-		end = -1
+		period, end = "lifetime", -1
 	}
+	w.BulkString(period)
 	for _, x := range [...]int64{r.Start / 1_000_000, end, r.Used, r.Limit, r.Remaining, r.Exempt} {
 		w.Int(x)
 	}

@@ -424,7 +424,7 @@ components:
       type: object
       required: [period, start_ms, end_ms, used, limit, remaining, exempt]
       properties:
-        period: {type: string, description: "The start of the period, in the time zone of the policy."}
+        period: {type: string, description: "The start of the period, in the time zone of the policy. It is lifetime for a lifetime quota."}
         start_ms: {<<: *int, description: Its start as a Unix time.}
         end_ms: {<<: *int, description: Its end as a Unix time. It is -1 for a lifetime quota.}
         used: {<<: *int, description: The units that were charged.}

@@ -41,11 +41,7 @@ var (
 	UsageTable = UsageFormat{
 		head: fmt.Sprintf(usageColumns, "PERIOD", "USED", "LIMIT", "REMAINING", "EXEMPT", "KEY"),
 		row: func(dst []byte, r *UsageRow) []byte {
-			period := r.Period
-			if r.EndMs < 0 {
-				period = "lifetime"
-			}
-			return fmt.Appendf(dst, usageColumns, period, r.Used, r.Limit, r.Remaining, r.Exempt, r.Key)
+			return fmt.Appendf(dst, usageColumns, r.Period, r.Used, r.Limit, r.Remaining, r.Exempt, r.Key)
 		},
 	}
 	UsageCSV = UsageFormat{

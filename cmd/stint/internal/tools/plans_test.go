@@ -141,8 +141,8 @@ func TestALifetimeQuotaHasNoEnd(t *testing.T) {
 	d.want("why credits:acme", "Its balance is 30.", "plus 50 granted.", "!stint unblock")
 	d.want("unblock credits:acme --reset", "stint grant credits:acme", "exit 1")
 	d.want("usage credits", "\nlifetime ")
-	d.want("usage credits --csv", "Z,,20,50,30,0,false\n")
-	d.want("usage credits --json", `"end_ms":-1`)
+	d.want("usage credits --csv", "\nacme,lifetime,", "Z,,20,50,30,0,false\n")
+	d.want("usage credits --json", `"period":"lifetime"`, `"end_ms":-1`)
 }
 
 // In a cluster each round trip can wait for a quorum, and the operator may be far away.
