@@ -20,10 +20,11 @@ type Override struct {
 }
 
 // Override gives a key another limit under all tiers of a policy, for a duration, or until EndOverride if that is 0.
-// When a temporary override ends, what it covered applies again. The note is for operators, and may be empty.
+// A limit without a duration replaces all others. A temporary one replaces the temporary limits that end no later or
+// differ only in their end, and the rest applies again when it ends. The note is for operators, and may be empty.
 //
 // limit is written as in OVERRIDE SET: a whole limit such as "100 10/s" or "5000 month", a raise such as "x10" or "+500",
-// or "OPEN" for an exemption. A blocked key stays blocked.
+// or "OPEN" for an exemption. A raise applies on top of what the key has. A blocked key stays blocked.
 //
 // A raise is never sent again, even with Options.Retry, because it could apply twice. After ErrUnavailable, Overrides
 // shows whether it has applied. For units that a customer has bought, use Grant.
@@ -55,7 +56,7 @@ func (c *Client) Override(ctx context.Context, policy, key, limit string, durati
 	return c.adviseUpgrade(c.doIdempotent(ctx, args...).err)
 }
 
-// sendRaise makes one attempt. That goes for a factor too, which compounds under a policy without tiers.
+// sendRaise makes one attempt. That goes for a factor too, since a standing one compounds under a policy without tiers.
 func (c *Client) sendRaise(ctx context.Context, raise string, args []any) error {
 	o := c.doFor(ctx, 0, args...)
 	if o.unknown {
@@ -86,6 +87,8 @@ func (c *Client) EndOverride(ctx context.Context, policy, key string) (found boo
 
 // Block denies all requests of a key under all tiers of a policy, for a duration, or until Unblock if that is 0. Its
 // other overrides apply again afterwards. The note is for operators, and may be empty.
+//
+// A short block never ends a longer one. To shorten a block, call Unblock and then Block.
 func (c *Client) Block(ctx context.Context, policy, key string, duration time.Duration, note string) error {
 	return c.Override(ctx, policy, key, "BLOCK", duration, note)
 }

@@ -7,7 +7,7 @@ import (
 
 // Period is what a key has used of a calendar quota in one period.
 type Period struct {
-	// Date is the day on which it begins in the policy's time zone, like 2026-11-01.
+	// Date is the day on which it begins in the policy's time zone, like 2026-11-01. For a lifetime quota it is "lifetime".
 	Date string
 	// It lasts from Start until just before End. Both are in UTC. A lifetime quota has no end, so its End is the zero Time.
 	Start, End time.Time

@@ -200,7 +200,7 @@ export class Limiter {
     await this.#sendChange(makeOverrideDel(policy, key, "KEEPDAY", "KEEPBLOCK"));
   }
 
-  /** Denies all requests of a key under a policy, for `durationMs` or until `unblock`. */
+  /** Denies all requests of a key under a policy, for `durationMs` or until `unblock`. A longer block stays. */
   async block(policy: string, key: string, options: OverrideOptions = {}): Promise<void> {
     await this.#sendChange(makeBlock(policy, key, options));
   }

@@ -42,7 +42,7 @@ export interface Result extends Omit<LimitResult, "policy" | "lease"> {
 
 /** What a key has used of a calendar quota in one period. */
 export interface Period {
-  /** The local date on which the period began, such as `2026-11-01`. */
+  /** The local date on which the period began, such as `2026-11-01`, or `lifetime`. */
   readonly period: string;
   readonly startMs: number;
   /** Infinity for a lifetime quota. */

@@ -140,7 +140,10 @@ def _decode(row: list[Any]) -> LimitResult:
 
 @dataclass(frozen=True, slots=True)
 class Period:
-    """What a key has used of a calendar quota, from `start` until just before `end`. A lifetime quota has no end."""
+    """What a key has used of a calendar quota, from `start` until just before `end`.
+
+    `period` is the local date on which it began. For a lifetime quota it is "lifetime", and there is no end.
+    """
 
     period: str
     start: datetime

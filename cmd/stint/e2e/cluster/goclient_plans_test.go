@@ -198,7 +198,7 @@ func (s planSeller) spendBalance(key string) {
 	_, err = s.Refund(s.ctx, "credits:"+key, 70, goclient.Of(taken))
 	s.must(err)
 	periods, err := s.Usage(s.ctx, "credits", key)
-	if err != nil || len(periods) != 1 || !periods[0].End.IsZero() || periods[0].Used != 30 || periods[0].Remaining != 70 {
+	if err != nil || len(periods) != 1 || periods[0].Date != "lifetime" || !periods[0].End.IsZero() || periods[0].Used != 30 || periods[0].Remaining != 70 {
 		s.t.Fatalf("the usage is %+v, %v", periods, err)
 	}
 }
