@@ -21,18 +21,21 @@ type layerKind int
 const (
 	wholeLimit layerKind = iota
 	addition
-	doubling
+	factor
 	blocker
 )
 
-// lifespan is the words for how long a layer lasts.
-type lifespan string
+// lifespan is how long a layer lasts. They are so far apart that a shorter one ends sooner, whenever in a run each is set.
+type lifespan int
 
 const (
-	standingLayer lifespan = ""
-	longLayer     lifespan = " FOR 12h" // outlasts a run
-	briefLayer    lifespan = " FOR 1s"
+	standingLayer lifespan = iota
+	longerLayer
+	longLayer // outlasts a run
+	briefLayer
 )
+
+var lifespanWords = [...]string{longerLayer: " FOR 2d", longLayer: " FOR 12h", briefLayer: " FOR 1s"}
 
 type layer struct {
 	kind  layerKind
@@ -41,6 +44,23 @@ type layer struct {
 }
 
 func (l layer) isBlock() bool { return l.kind == blocker }
+
+// outlasts reports whether l ends later than a layer that is set after it.
+func (l layer) outlasts(next layer) bool { return l.lasts < next.lasts }
+
+// replaces is the manual's table of what a new override replaces.
+func (l layer) replaces(old layer, keepBlock bool) bool {
+	switch {
+	case l.isBlock():
+		return old.isBlock() && !old.outlasts(l)
+	case l.kind != wholeLimit:
+		return false
+	case l.lasts == standingLayer:
+		return !keepBlock || !old.isBlock()
+	}
+	isTemporaryLimit := old.kind == wholeLimit && old.lasts != standingLayer
+	return isTemporaryLimit && (!old.outlasts(l) || old.units == l.units)
+}
 
 // account is all that the server knows about a customer.
 type account struct {
@@ -63,27 +83,41 @@ func (a *account) isBlocked() (blocked bool) {
 	return blocked
 }
 
-// isDoubled reports whether a factor applies, which a repeat then leaves in its place.
-func (a *account) isDoubled() (doubled bool) {
+// countTemporary returns how many layers of a kind are temporary.
+func (a *account) countTemporary(kind layerKind) (n int) {
 	for _, l := range a.layers {
-		doubled = l.kind == doubling || (doubled && l.kind != wholeLimit)
+		if l.kind == kind && l.lasts != standingLayer {
+			n++
+		}
 	}
-	return doubled
+	return n
+}
+
+// extendFactor prolongs the same factor, if the key has it. One that a whole limit covers comes to the top, so that the
+// command has an effect.
+func (a *account) extendFactor(next layer) (found bool) {
+	i := slices.IndexFunc(a.layers, func(l layer) bool { return l.kind == factor && l.units == next.units })
+	if i < 0 {
+		return false
+	}
+	next.lasts = min(next.lasts, a.layers[i].lasts)
+	a.layers[i] = next
+	if slices.ContainsFunc(a.layers[i:], func(l layer) bool { return l.kind == wholeLimit }) {
+		a.layers = append(slices.Delete(a.layers, i, i+1), next)
+	}
+	return true
 }
 
 func (a *account) limitUnder(tier string) int64 {
-	limit, standing, added := tierLimits[tier], tierLimits[tier], int64(0)
+	limit := tierLimits[tier]
 	for _, l := range a.layers {
 		switch l.kind {
 		case wholeLimit:
-			limit, added = l.units, 0
-			if l.lasts == standingLayer {
-				standing = l.units
-			}
+			limit = l.units
 		case addition:
-			limit, added = limit+l.units, added+l.units
-		case doubling:
-			limit = max(limit, 2*standing+added)
+			limit += l.units
+		case factor:
+			limit *= l.units
 		}
 	}
 	return limit + a.granted
@@ -160,27 +194,17 @@ func grant(policy string, units int64, id string) operation {
 
 // setLayer is OVERRIDE SET. Raises must be temporary.
 func setLayer(policy string, l layer, keepBlock bool) operation {
-	words := [...]string{wholeLimit: fmt.Sprint(l.units, " month"), addition: fmt.Sprint("+", l.units), doubling: "x2", blocker: "BLOCK"}
-	command := fmt.Sprint("OVERRIDE SET ", policy, " KEY ", words[l.kind], l.lasts)
+	forms := [...]string{wholeLimit: "N month", addition: "+N", factor: "xN", blocker: "BLOCK"}
+	words := strings.Replace(forms[l.kind], "N", fmt.Sprint(l.units), 1)
+	command := fmt.Sprint("OVERRIDE SET ", policy, " KEY ", words, lifespanWords[l.lasts])
 	if keepBlock {
 		command += " KEEPBLOCK"
 	}
-	isReplaced := func(old layer) bool {
-		switch {
-		case l.kind == addition:
-			return false
-		case l.lasts != standingLayer:
-			return old.kind == l.kind && old.lasts != standingLayer
-		case l.isBlock():
-			return old.isBlock()
-		}
-		return !keepBlock || !old.isBlock()
-	}
 	return operation{command, func(a *account) string {
-		if l.kind == doubling && a.isDoubled() {
+		if l.kind == factor && a.extendFactor(l) {
 			return "OK"
 		}
-		a.remove(isReplaced)
+		a.remove(func(old layer) bool { return l.replaces(old, keepBlock) })
 		a.layers = append(a.layers, l)
 		if keepBlock && l.kind == wholeLimit { // a raise leaves the blocks where they are
 			blocks := slices.DeleteFunc(slices.Clone(a.layers), func(l layer) bool { return !l.isBlock() })
@@ -312,6 +336,10 @@ func TestTheModelOfCustomersCanFail(t *testing.T) {
 	}
 	order, block := grant("prepaid", 5, "a"), exchange{setLayer("quota", layer{kind: blocker}, false), "OK"}
 	raise := setLayer("quota", layer{addition, 5, longLayer}, false)
+	set := func(kind layerKind, units int64, lasts lifespan) exchange {
+		return exchange{setLayer("quota", layer{kind, units, lasts}, false), "OK"}
+	}
+	trial, double, end := set(wholeLimit, 30, longerLayer), set(factor, 2, longLayer), exchange{endTop("quota"), "1"}
 	// All replies but the last are right.
 	for name, exchanges := range map[string][]exchange{
 		"a grant counts twice":       {{order, ""}, {order, ""}, {order, "0"}, {peek("prepaid"), "ok, 10 of 10 left"}},
@@ -321,6 +349,10 @@ func TestTheModelOfCustomersCanFail(t *testing.T) {
 		"a raise lifts a block":      {block, {raise, "OK"}, {peek("quota"), "ok, 15 of 15 left"}},
 		"an unblock ends a raise":    {{raise, "OK"}, block, {endBlocks("quota"), "1"}, {peek("quota@pro"), "ok, 40 of 40 left"}},
 		"a tier has its own count":   {{spend("quota", 3), "ok, 7 of 10 left"}, {peek("quota@pro"), "ok, 40 of 40 left"}},
+		"a short limit ends a trial": {trial, set(wholeLimit, 20, longLayer), end, {peek("quota"), "ok, 10 of 10 left"}},
+		"a trial is not shortened":   {trial, set(wholeLimit, 30, longLayer), end, {peek("quota"), "ok, 30 of 30 left"}},
+		"a factor skips a trial":     {trial, double, {peek("quota"), "ok, 30 of 30 left"}},
+		"a factor compounds":         {double, double, {peek("quota"), "ok, 40 of 40 left"}},
 		"a late raise is taken back": {{raise, ""}, {peek("quota"), "ok, 10 of 10 left"}, {peek("quota"), "ok, 15 of 15 left"}, {peek("quota"), "ok, 10 of 10 left"}},
 	} {
 		m := newModel()

@@ -39,6 +39,9 @@ const (
 	blockLifted    = "a limit uncovered by an unblock"
 	layerEnded     = "a layer uncovered by the end of another"
 	layerExpired   = "a layer uncovered by time"
+	blockOutlasted = "a timed block held after a shorter one"
+	limitCovered   = "a temporary limit covered by a shorter one"
+	factorStacked  = "a factor on top of a temporary limit or raise"
 	grantRepeated  = "a grant repeated after a lost reply"
 	balanceSpent   = "a prepaid balance spent"
 	grantsMoved    = "grants moved with their slot"
@@ -47,7 +50,8 @@ const (
 )
 
 var customerEvents = []string{
-	tierChanged, blockHeld, blockLifted, layerEnded, layerExpired, grantRepeated, balanceSpent, grantsMoved, layersMoved, layersSurvived,
+	tierChanged, blockHeld, blockLifted, layerEnded, layerExpired, blockOutlasted, limitCovered, factorStacked,
+	grantRepeated, balanceSpent, grantsMoved, layersMoved, layersSurvived,
 }
 
 type customer struct {
@@ -198,7 +202,10 @@ func (c *customer) changeTier() {
 }
 
 func (c *customer) block() {
-	c.push(layer{kind: blocker, lasts: pick(c.dice, standingLayer, longLayer, briefLayer)}, false)
+	c.push(layer{kind: blocker, lasts: pick(c.dice, standingLayer, longerLayer, longLayer, briefLayer)}, false)
+	if c.oneIn(4) {
+		c.push(layer{kind: blocker, lasts: briefLayer}, false)
+	}
 }
 
 func (c *customer) unblock() {
@@ -209,15 +216,29 @@ func (c *customer) unblock() {
 }
 
 func (c *customer) setLimit() {
-	c.push(layer{wholeLimit, 5 + c.Int64N(60), pick(c.dice, standingLayer, longLayer)}, !c.oneIn(3))
+	l := layer{wholeLimit, 5 + c.Int64N(60), pick(c.dice, standingLayer, standingLayer, longerLayer, longerLayer, longLayer)}
+	c.push(l, !c.oneIn(3))
+	if l.lasts == longerLayer && !c.idle { // a shorter one covers it, unless that is the same limit
+		c.push(layer{wholeLimit, l.units + c.Int64N(3), pick(c.dice, longLayer, longLayer, briefLayer)}, !c.oneIn(3))
+		c.confirm(limitCovered, func(a account) bool { return a.countTemporary(wholeLimit) > 1 })
+	}
 }
 
 func (c *customer) raise() {
 	c.raises++
-	if c.raises <= maxRaises {
-		plus := layer{addition, 1 + c.Int64N(9), pick(c.dice, longLayer, longLayer, briefLayer)}
-		c.push(pick(c.dice, plus, plus, layer{kind: doubling, lasts: longLayer}), c.oneIn(2))
+	if c.raises > maxRaises {
+		return
 	}
+	lasts := pick(c.dice, longerLayer, longLayer, briefLayer)
+	if c.oneIn(2) {
+		c.push(layer{addition, 1 + c.Int64N(9), lasts}, c.oneIn(2))
+		return
+	}
+	c.push(layer{factor, pick[int64](c.dice, 2, 2, 3), lasts}, c.oneIn(2))
+	c.confirm(factorStacked, func(a account) bool {
+		n := len(a.layers)
+		return n > 1 && a.layers[n-1].kind == factor && a.layers[n-2].lasts != standingLayer && !a.isBlocked()
+	})
 }
 
 func (c *customer) endLayers() {
@@ -243,6 +264,9 @@ func (c *customer) push(l layer, keepBlock bool) {
 			c.candidates[i], _ = old.after(expire)
 		}
 		c.confirm(layerExpired, func(a account) bool { return len(a.layers) > 0 })
+		if l.isBlock() {
+			c.confirm(blockOutlasted, func(a account) bool { return a.isBlocked() && a.countTemporary(blocker) > 0 })
+		}
 	case acknowledged && !l.isBlock():
 		c.confirm(blockHeld, func(a account) bool { return a.isBlocked() })
 	}
