@@ -88,7 +88,7 @@ func TestOverridesOfRelease(t *testing.T) {
 						d.awaitFormatLevel()
 					}
 				}
-				// A key has one temporary limit or exemption, and an unblock ends all of its blocks.
+				// An unblock ends all blocks of a key, so an exemption covers those.
 				cover := func(o storedOverride) (words, reason, ending string) {
 					if strings.HasPrefix(o.words, "BLOCK") {
 						return "OPEN FOR 1h", "exempt", "TOP"
@@ -206,6 +206,7 @@ func TestReleasedOverrideForms(t *testing.T) {
 		"api": {"5 1/h", "30 2/h"}, "fixed": {"5 1d", "30 1h"}, "exact": {"5 1d", "30 1h"},
 		"plan": {"5 month", "30 month", "20 day", "30 month TZ Asia/Tokyo", "40 month DAY 7", "DAY 20", "DAY 3 TZ Europe/Berlin"},
 	}
+	lifespans := []string{" FOR 1h", " FOR 2d", ""} // the shortest first
 	for seed := range 60 {
 		d := rand.New(rand.NewPCG(uint64(seed), 0))
 		pick := func(from ...string) string { return from[d.IntN(len(from))] }
@@ -214,23 +215,29 @@ func TestReleasedOverrideForms(t *testing.T) {
 			keys = []string{fmt.Sprintf("10.0.%d.9", seed), fmt.Sprintf("10.0.%d.0/24", seed)}
 		}
 		w.sent = nil
-		hasStandingBlock := map[string]bool{}
+		longestBlock := map[string]int{} // of a key, as 1 + its index in lifespans
 		for range 25 {
 			key := pick(keys...)
 			target := policy + " " + key
+			lifespan := pick("", "", " FOR 1h", " FOR 2d")
 			command := "OVERRIDE SET " + target + " " + pick(append(limits[policy], "OPEN", "BLOCK", "BLOCK")...) +
-				pick("", "", " FOR 1h", " FOR 2d") + pick("", "", " NOTE a", " NOTE b") + pick("", "", "", "", " IF BLOCK", " IF OPEN")
+				lifespan + pick("", "", " NOTE a", " NOTE b") + pick("", "", "", "", " IF BLOCK", " IF OPEN")
 			if d.IntN(5) == 0 {
 				command = "OVERRIDE DEL " + target + pick("", " KEEPDAY")
 			}
 			blocks, timed := strings.Contains(command, key+" BLOCK"), strings.Contains(command, " FOR ")
-			if blocks && timed && hasStandingBlock[key] {
+			length := 1 + slices.Index(lifespans, lifespan)
+			if blocks && length < longestBlock[key] {
 				continue
 			}
 			w.sent = append(w.sent, command)
 			failed := strings.HasPrefix(w.compare(command), "error")
-			if !failed && !timed && !strings.Contains(command, key+" DAY") {
-				hasStandingBlock[key] = blocks
+			switch {
+			case failed:
+			case blocks:
+				longestBlock[key] = length
+			case !timed && !strings.Contains(command, key+" DAY"):
+				delete(longestBlock, key)
 			}
 			check := fmt.Sprint("LIMIT ", policy, " ", keys[0], " ", pick("1", "2", "PEEK"))
 			w.sent = append(w.sent, check)
@@ -255,6 +262,10 @@ func TestChangedOverrideReplies(t *testing.T) {
 		"a timed block does not end a standing one, so waiting does not help": {
 			"OVERRIDE SET api a BLOCK; OVERRIDE SET api a BLOCK FOR 1h; LIMIT api a",
 			"[0 10 0 3600000 3600000 blocked]", "[0 10 0 -1 -1 blocked]",
+		},
+		"a short block does not end a longer one, so the wait is the longer one's": {
+			"OVERRIDE SET api d BLOCK FOR 2d; OVERRIDE SET api d BLOCK FOR 1h; LIMIT api d",
+			"[0 10 0 3600000 3600000 blocked]", "[0 10 0 172800000 172800000 blocked]",
 		},
 		"INSPECT takes the day and the zone of a blocked key from the limit beneath": {
 			"OVERRIDE SET plan c DAY 7; OVERRIDE SET plan c 20 day; LIMIT plan c; OVERRIDE SET plan c BLOCK; INSPECT plan:c",
