@@ -105,7 +105,7 @@ class Limiter:
         run(_plans.end_override(self._driver(), policy, key))
 
     def block(self, policy: str, key: Key, duration: float | None = None, note: str | None = None) -> None:
-        """Denies all requests of a key under a policy, for `duration` seconds or until `unblock`. A longer block stays."""
+        """Denies all requests of a key, for `duration` seconds or until `unblock`. A longer block stays."""
         run(_plans.block(self._driver(), policy, key, duration, note))
 
     def unblock(self, policy: str, key: Key) -> None:
@@ -215,7 +215,7 @@ class AsyncLimiter:
         await _plans.end_override(self._driver(), policy, key)
 
     async def block(self, policy: str, key: Key, duration: float | None = None, note: str | None = None) -> None:
-        """Denies all requests of a key under a policy, for `duration` seconds or until `unblock`. A longer block stays."""
+        """Denies all requests of a key, for `duration` seconds or until `unblock`. A longer block stays."""
         await _plans.block(self._driver(), policy, key, duration, note)
 
     async def unblock(self, policy: str, key: Key) -> None:
