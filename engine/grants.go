@@ -61,8 +61,8 @@ func (g Grants) Add(key, id []byte, units int64) (added bool, err error) {
 	case tx.Level() < policy.PlansLevel:
 		return false, ErrLevel
 	}
-	if p.Overrides == 0 {
-		p, err = tx.markPolicy(p, func(*policy.Set) bool { return false })
+	if !p.HasGrants() {
+		p, err = tx.markPolicy(p, func(s *policy.Set) bool { return s.MarkGrants(g.p.Name) })
 	}
 	switch {
 	case err != nil || tx.preparing:
@@ -176,7 +176,7 @@ func (tx *Tx) affordGrant(key []byte, e *grants.Entry) error {
 // of all policies.
 func (g Grants) Count() (n int64) {
 	tx, prefix := g.tx, []byte(g.p.Name+":")
-	if g.p.Overrides == 0 || !tx.ks.granted.Load() {
+	if !g.p.HasGrants() {
 		return 0
 	}
 	defer tx.Select(tx.db)
@@ -201,9 +201,7 @@ func (ks *Keyspace) useGrants() {
 }
 
 // mayHaveGrants reports whether a decision under p must look for any.
-func (tx *Tx) mayHaveGrants(p *Policy) bool {
-	return p.Usual != nil && p.Kind == limit.KindCalendar && tx.ks.granted.Load()
-}
+func mayHaveGrants(p *Policy) bool { return p.HasGrants() && p.Kind == limit.KindCalendar }
 
 // accountOf returns the account of a key of p, or an empty one.
 func (tx *Tx) accountOf(p *Policy, key []byte) (a grants.Account) {
@@ -267,7 +265,7 @@ func (tx *Tx) grantedUnits(p *Policy, key []byte, m limit.Mode) (units, length i
 
 // runningGrants returns the head of the key's account if it has units whose stored period has not ended.
 func (tx *Tx) runningGrants(p *Policy, key []byte) (h grants.Head, found bool) {
-	if tx.mayHaveGrants(p) {
+	if mayHaveGrants(p) {
 		h = tx.accountOf(p, key).Head
 	}
 	return h, h.Units > 0 && tx.now < h.End

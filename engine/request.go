@@ -164,7 +164,7 @@ func (tx *Tx) resolve(all []Request, m limit.Mode) {
 			continue
 		}
 		by, decided := tx.override(&r.Decision, r.Policy, r.Key, r.Cost, m)
-		if !decided && tx.mayHaveGrants(r.Policy) {
+		if !decided && mayHaveGrants(r.Policy) {
 			r.stored = r.Policy
 		}
 		if decided && by.History > 0 {

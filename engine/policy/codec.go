@@ -34,8 +34,8 @@ const format4 = 4
 // big endian, and the epoch and the three dates of its recording, as unsigned varints.
 const format5 = 5
 
-// format6 takes the place of format5 in policies of PlansLevel. After the recording it adds the beginning of a lifetime
-// quota in seconds and the length of the tiers, as unsigned varints, and the tiers.
+// format6 takes the place of format5 in policies of PlansLevel. It adds flag 64 (keys may have grants), and after the
+// recording the beginning of a lifetime quota in seconds and the length of the tiers, as unsigned varints, and the tiers.
 const format6 = 6
 
 const (
@@ -46,6 +46,7 @@ const (
 
 	flagMigrated = 16
 	flagDays     = 32
+	flagGrants   = 64
 )
 
 // Append appends the policy, which must pass Check, in a form that Decode
@@ -69,6 +70,9 @@ func (p *Policy) Append(dst []byte) []byte {
 	}
 	if p.days {
 		flags |= flagDays
+	}
+	if p.grants {
+		flags |= flagGrants
 	}
 	format := byte(Format)
 	switch level := p.Level(); {
@@ -131,7 +135,7 @@ func Decode(b []byte) (Policy, error) {
 	p := Policy{
 		Kind: limit.Kind(b[1]), Unit: Unit(b[2]), Fail: FailMode(b[3]),
 		Shadow: b[4]&flagShadow != 0, File: b[4]&flagFile != 0, Migrated: b[4]&flagMigrated != 0, Jitter: b[5], Scale: b[6],
-		days: b[4]&flagDays != 0,
+		days: b[4]&flagDays != 0, grants: b[4]&flagGrants != 0,
 	}
 	rest := b[7:]
 	numbers := []*int64{&p.Limit.A, &p.Limit.B, &p.Limit.C, &p.Ban.After, &p.Ban.Within, &p.Ban.For, &p.Overrides}

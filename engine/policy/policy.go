@@ -45,6 +45,7 @@ type Policy struct {
 	Overrides int64
 	lengths   prefixLengths // of the networks among them
 	days      bool          // some of them may have a billing day
+	grants    bool          // its keys may have grants, which have that mark too
 
 	recording recording // of its History; a Set gives it
 	since     int64     // when a lifetime quota began, unix seconds; a Set gives it
@@ -164,8 +165,8 @@ func (p *Policy) Check() error {
 		return errors.New("only a calendar window of a month has a billing day")
 	case p.Day == 1 || p.Day > calendar.MaxDay:
 		return fmt.Errorf("a billing day must be 2 to 31, or 0 for the 1st, not %d", p.Day)
-	case p.days && p.Overrides == 0:
-		return errors.New("it has overrides with a billing day, but no mark of overrides")
+	case (p.days || p.grants) && p.Overrides == 0:
+		return errors.New("it has grants or overrides with a billing day, but no mark of overrides")
 	}
 	return cmp.Or(p.checkHorizon(), p.checkHistory(), p.checkLifetime(), p.checkTiers(), p.Ban.check())
 }

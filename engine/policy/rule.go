@@ -30,7 +30,7 @@ func (s *Set) Rules() (all []*Named) {
 
 // Level is the format level that a program must know to read the policy.
 func (p *Policy) Level() int {
-	if p.HasTiers() || p.IsLifetime() {
+	if p.HasTiers() || p.IsLifetime() || p.grants {
 		return PlansLevel
 	}
 	if p.History > 0 {

@@ -48,7 +48,7 @@ func named(p Policy, slot uint32) Named {
 	n := Named{Policy: p, Slot: slot, Ceiling: p.ceiling()}
 	if p.Overrides > 0 {
 		usual := p
-		usual.Overrides, usual.lengths, usual.days = 0, prefixLengths{}, false
+		usual.Overrides, usual.lengths, usual.days, usual.grants = 0, prefixLengths{}, false, false
 		u := named(usual, slot)
 		n.Usual = &u
 		return n
@@ -187,9 +187,10 @@ func (s *Set) count(rules bool) int {
 
 // replace is put, but that the overrides stay.
 func (s *Set) replace(p Policy) {
-	p.Overrides, p.lengths, p.days = 0, prefixLengths{}, false
+	p.Overrides, p.lengths, p.days, p.grants = 0, prefixLengths{}, false, false
 	if old := s.kept(p.Name); old != nil {
 		p.Overrides, p.lengths, p.days, p.Migrated = old.Overrides, old.lengths, old.days, p.Migrated || old.Migrated
+		p.grants = old.grants
 	}
 	p.recording = s.recordingOf(&p, s.kept(p.Name))
 	p.since = s.beginningOf(&p, s.kept(p.Name))
@@ -208,6 +209,22 @@ func (s *Set) Mark(name string, now int64) int64 {
 	s.put(p)
 	return p.Overrides
 }
+
+// MarkGrants records that the keys of a policy, which Mark has marked, may have grants. Only then must checks look for
+// any, and its deletion count them on all shards. It reports whether that is new.
+func (s *Set) MarkGrants(name string) bool {
+	old := s.byName[name]
+	if old.mark() == 0 || old.grants {
+		return false
+	}
+	p := old.Policy
+	p.grants = true
+	s.put(p)
+	return true
+}
+
+// HasGrants reports whether MarkGrants has nothing to add.
+func (p *Policy) HasGrants() bool { return p.grants }
 
 func (n *Named) mark() int64 {
 	if n == nil {

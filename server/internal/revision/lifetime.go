@@ -19,7 +19,7 @@ func CheckEdits(set *policy.Set, all ...policy.Policy) error {
 				return err
 			}
 		}
-		if old := set.Retired(name); MayHaveGrants(old) && policy.CheckEdit(&old.Policy, next) != nil {
+		if old := set.Retired(name); old != nil && old.Overrides > 0 && policy.CheckEdit(&old.Policy, next) != nil {
 			return retiredError(old)
 		}
 	}
@@ -36,4 +36,4 @@ func retiredError(old *policy.Named) error {
 
 // MayHaveGrants reports whether it is worth counting the grants of a policy, which may be nil. Its algorithm does not
 // matter, because grants stay through an edit, and count again if that is undone.
-func MayHaveGrants(p *policy.Named) bool { return p != nil && p.Overrides > 0 }
+func MayHaveGrants(p *policy.Named) bool { return p != nil && p.HasGrants() }

@@ -9,8 +9,8 @@ import (
 	"github.com/stint-dev/stint/server/command"
 )
 
-// prepareQueuedGrants lets the first shard mark the policies of the GRANTs in a transaction, unless they have had a grant
-// or an override. Unlike a single GRANT, a transaction cannot be repeated after it has turned out to need that. If this
+// prepareQueuedGrants lets the first shard mark the policies of the GRANTs in a transaction, unless they have had a grant.
+// Unlike a single GRANT, a transaction cannot be repeated after it has turned out to need that. If this
 // fails, the GRANT replies an error that says so.
 func (r *Router) prepareQueuedGrants(exec *store.Request) {
 	r.Table.EachQueued(exec.Args, func(cmd *command.Command, _ int, args [][]byte) {
@@ -18,7 +18,7 @@ func (r *Router) prepareQueuedGrants(exec *store.Request) {
 			return
 		}
 		p := r.Asker.State.Begin(0).Policy(args[1])
-		if p == nil || p.Kind != limit.KindCalendar || p.Overrides > 0 {
+		if p == nil || p.Kind != limit.KindCalendar || p.HasGrants() {
 			return
 		}
 		c := r.newCall()
