@@ -24,12 +24,16 @@ func (r Rule) raise() (sign byte, n int64) {
 
 // actions says what an operator can do about the key. It offers nothing that would have no effect.
 func (k *look) actions() {
-	grantable := k.checkGrantable() == nil
-	grantFirst := grantable && (k.verdict.spent() || (k.spec.lifetime() && k.Allowed))
+	grantable := k.checkGrantable() == nil && k.futile() == nil
+	// Far above its limit, a key is likelier to be checked under the wrong tier than to be owed units.
+	wrongTier := k.findFittingTier() != "" && k.debt > k.Limit/10
+	grantFirst := grantable && !wrongTier && (k.verdict.spent() || (k.spec.lifetime() && k.Allowed))
 	if grantFirst {
-		k.Actions = append(k.Actions, k.grantAction())
+		k.Actions = append(k.Actions, k.grantActions()...)
 	}
-	k.offerReset()
+	if !wrongTier {
+		k.offerReset()
+	}
 	k.offerEnd()
 	if k.Policy == "" || k.futile() != nil {
 		return
@@ -39,11 +43,16 @@ func (k *look) actions() {
 		who = "this network"
 	}
 	if k.Reason != "exempt" && k.liftable() {
-		k.offerRaise()
+		if !wrongTier || k.debt < 9*k.renewed {
+			k.offerRaise()
+		}
 		k.offerExemption(who)
 	}
 	if grantable && !grantFirst {
-		k.Actions = append(k.Actions, k.grantAction())
+		k.Actions = append(k.Actions, k.grantActions()...)
+	}
+	if wrongTier {
+		k.offerReset()
 	}
 	if k.Reason != "blocked" || slices.ContainsFunc(k.Counters, func(c Counter) bool { return c.Allowed }) {
 		k.Actions = append(k.Actions, Action{
@@ -117,7 +126,7 @@ func (k *look) offerEnd() {
 	}
 	k.Actions = append(k.Actions, Action{
 		ID: "end", Label: "End the override", Command: "stint override " + shell(k.id) + " --end" + k.keepBlockFlag(),
-		Effect: "Ends the override (" + k.Layers[i].Text + "). Then " + k.describeUncovered(i) + "." + k.blockStays(),
+		Effect: "Ends the override (" + k.Layers[i].Text + "). Then " + k.describeUncovered(layersOf(k.override)[i+1:]) + "." + k.blockStays(),
 		do:     func(ctx context.Context, s Server) error { return k.end(ctx, s, true) },
 	})
 }
@@ -130,10 +139,10 @@ func (k *look) offerRaise() {
 	if k.wide() {
 		each = "each caller in this network"
 	}
-	switch {
-	case limitChangesIn(k.override) > 0:
-		more = "at least ten times its standing limit"
-	case k.TierUnknown:
+	switch changes := limitChangesIn(k.override); {
+	case k.hasTemporaryFactor(10):
+		more = "the tenfold limit that it has already"
+	case k.TierUnknown, changes > 0 && changes < 12*hourMs:
 		more = "ten times its limit"
 	case also == "" && !k.Allowed && !k.onLoan && k.held.number("used") < 10*k.renewed:
 		also = " It keeps its usage, and may go on immediately."
@@ -144,6 +153,20 @@ func (k *look) offerRaise() {
 	})
 }
 
+// hasTemporaryFactor reports whether the server would only extend that factor. Without tiers it has stored the product.
+func (k *look) hasTemporaryFactor(n int64) bool {
+	layers := slices.DeleteFunc(layersOf(k.override), isBlock)
+	switch {
+	case len(layers) == 0 || k.inherited():
+		return false
+	case k.tiers == nil:
+		return isTimed(layers[0]) && k.own.under(layers) == k.own.billedBy(k.override).under(layers[1:]).raised(n)
+	}
+	return slices.ContainsFunc(limitingLayers(layers), func(layer fields) bool {
+		return isTimed(layer) && layer.text("override") == "x"+strconv.FormatInt(n, 10)
+	})
+}
+
 func (k *look) offerExemption(who string) {
 	effect := "Lets every request of " + who + " pass for an hour. They show in the statistics, but use none of the limit."
 	if k.ownsBlock() {
@@ -151,9 +174,14 @@ func (k *look) offerExemption(who string) {
 	} else if k.blocked {
 		effect += " The block of " + Escape(k.under) + " stays for all others."
 	}
-	temporary := func(layer fields) bool { return isTimed(layer) && isWholeLimit(layer) }
-	if i := slices.IndexFunc(layersOf(k.override), temporary); i >= 0 && !k.inherited() {
-		effect += " It takes the place of the temporary limit (" + k.Layers[i].Text + ")."
+	for i, layer := range layersOf(k.override) {
+		if isTimed(layer) && isWholeLimit(layer) && layer.number("override_ms") <= hourMs && !k.inherited() {
+			effect += " It replaces the temporary limit (" + k.Layers[i].Text + "), which would end sooner."
+		}
+	}
+	left, _ := layersAfter(k.override, hourMs)
+	if limiting := limitingLayers(left); len(limiting) > 0 {
+		effect += " Afterwards its override applies again: " + exceptionText(k.own, limiting[0]) + "."
 	}
 	k.Actions = append(k.Actions, Action{
 		ID: "exempt", Label: "Exempt for 1 h", Effect: effect,

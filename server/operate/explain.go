@@ -135,7 +135,10 @@ func (k *look) explainOverride(say func(string, ...any), whom string) {
 	default:
 		say("An operator has given %s a limit of its own.", whom)
 		if !k.Allowed && k.UntilMs == x.UntilMs && x.UntilMs > 0 {
-			say("That ends first; then %s.", k.describeUncovered(0))
+			left, _ := layersAfter(k.override, k.override.number("override_ms"))
+			say("That ends first; then %s.", k.describeUncovered(left))
+		} else if !k.Allowed && x.UntilMs > 0 && (k.UntilMs == 0 || k.UntilMs > x.UntilMs) {
+			say("That ends in %s, but the key is denied beyond that.", Span(x.UntilMs-k.TimeMs))
 		}
 	}
 	if x.Note != "" {
@@ -146,11 +149,11 @@ func (k *look) explainOverride(say func(string, ...any), whom string) {
 	}
 }
 
-// describeUncovered says what takes the place of one of the key's layers when that ends.
-func (k *look) describeUncovered(layer int) string {
+// describeUncovered says what applies when only these layers are left beneath one that ends.
+func (k *look) describeUncovered(left []fields) string {
 	switch {
-	case layer+1 < len(k.Layers):
-		return "the override beneath applies: " + k.Layers[layer+1].Text
+	case len(left) > 0:
+		return "the override beneath applies: " + exceptionText(k.own, left[0])
 	case k.tiers != nil:
 		return "the limit of its tier holds again"
 	case onlyDay(k.override):
@@ -159,7 +162,10 @@ func (k *look) describeUncovered(layer int) string {
 	return "the policy's limit holds again: " + k.own.billedBy(k.override).text()
 }
 
-const minuteMs = 60_000
+const (
+	minuteMs = 60_000
+	hourMs   = 60 * minuteMs
+)
 
 // nothingUsed begins the sentence about an unused key. It holds only for one database.
 const nothingUsed = "Nothing is used"
@@ -196,6 +202,14 @@ func (k *look) explainQuota(say func(string, ...any)) {
 	if k.onLoan {
 		k.explainLoans(say)
 		return
+	}
+	if fitting := k.findFittingTier(); fitting != "" {
+		say("It was last checked against %s, and has used %s more than that limit of %s.", k.verdict.tier, number(k.debt), number(k.Limit))
+		say("Its usage fits tier %s: if that is its plan, correct the tier that its checks name, and it keeps its count.", fitting)
+		say("Otherwise its plan or limit was lowered, or a cost was charged after its request.")
+		if !k.spec.lifetime() {
+			return
+		}
 	}
 	if k.spec.lifetime() {
 		say("Its balance is %s. It never renews: a grant raises it.", number(-k.debt))

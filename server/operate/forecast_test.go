@@ -55,9 +55,7 @@ func passesWhenItIsSaidTo(t *testing.T, steps int) {
 				before := passes()
 				now += in
 				n.at(now)
-				// After an exception the policy's limit holds, and may refuse too.
-				ended := k.Exception != nil && k.Exception.UntilMs <= k.UntilMs && k.Reason != "blocked"
-				if before || (!passes() && !ended) {
+				if before || (!passes() && !k.AtLeast) {
 					t.Fatalf("it passes just before: %v, and then: %v, want %+v", before, passes(), k)
 				}
 			}

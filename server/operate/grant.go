@@ -4,7 +4,9 @@ import (
 	"cmp"
 	"context"
 	"fmt"
+	"slices"
 	"strconv"
+	"strings"
 	"time"
 
 	"github.com/stint-dev/stint/engine/policy"
@@ -12,75 +14,68 @@ import (
 
 // Grant adds units to the calendar quota of the key for its current period, or takes grants back if they are negative.
 // It returns a sentence that says what has happened. repeat is true if the ID was used before, so that nothing changed.
+//
+// The counter is the key as it was given to Look, without a tier. An ID counts once for each counter, so a choice by
+// which counters exist would pay a retry to another one in the next period.
 func (k *Key) Grant(ctx context.Context, s Server, units int64, id string) (said string, repeat bool, err error) {
 	if err := k.look.checkGrantable(); err != nil {
 		return "", false, err
 	}
-	key, others, err := k.look.chooseGrantee(ctx, s)
+	_, caller, _ := strings.Cut(k.look.typed, ":")
+	key := k.Policy + ":" + caller
+	states, err := inspect(ctx, s, []string{key})
 	if err != nil {
 		return "", false, err
 	}
-	replies, err := run(ctx, s, []string{"GRANT", k.Policy, k.look.rest(key), strconv.FormatInt(units, 10), "ID", id})
+	replies, err := run(ctx, s, []string{"GRANT", k.Policy, caller, strconv.FormatInt(units, 10), "ID", id})
 	if lacksLayers(err, "unknown command") {
 		return "", false, fmt.Errorf("grants need stint 0.5 on all nodes; nothing was changed: %v", err)
 	}
 	if err != nil {
 		return "", false, err
 	}
-	repeat = integer(replies[0]) == 0
-	switch {
-	case repeat:
-		said = fmt.Sprintf("This is a repeat: %s has had grant %s before, so nothing was changed.", Escape(key), Escape(id))
-	case units < 0:
-		said = fmt.Sprintf("Took back up to %s of the grants of %s.", number(-units), Escape(key))
-	default:
+	switch granted := states[0].number("granted"); {
+	case integer(replies[0]) == 0:
+		return fmt.Sprintf("This is a repeat: %s has had grant %s before, so nothing was changed.", Escape(key), Escape(id)), true, nil
+	case units > 0:
 		said = fmt.Sprintf("Granted %s to %s%s.", number(units), Escape(key), k.look.spec.grantPeriod())
+	case granted == 0:
+		said = fmt.Sprintf("Took nothing back: %s has no grants%s.", Escape(key), k.look.spec.grantPeriod())
+	default:
+		said = fmt.Sprintf("Took back %s of the grants of %s.", number(min(-units, granted)), Escape(key))
 	}
-	if len(others) > 0 {
-		said += " The caller's other counters got nothing: " + list(others) + "."
-	}
-	return said, repeat, nil
+	return said + k.look.describeOtherCounters(key, units), false, nil
 }
 
-// checkGrantable returns an error if a grant to the target is impossible, or would change no decision.
+// describeOtherCounters says, after a blank, which counters of the caller a grant to key has missed.
+func (k *look) describeOtherCounters(key string, units int64) string {
+	others := slices.DeleteFunc(distinct(append(k.listed(), k.counters...)), func(other string) bool { return other == key })
+	switch {
+	case len(others) == 0 && !k.Known():
+		return " It has had no request lately: is it the right key?"
+	case len(others) == 0:
+		return ""
+	}
+	text := " That holds only for callers that send this key to LIMIT or /limit. The caller is also counted at " + list(others) + ", where nothing was changed."
+	if units > 0 {
+		text += fmt.Sprintf(" If you meant that, take this grant back with the amount %d and a new ID, and grant to that whole key.", -units)
+	}
+	return text
+}
+
+// checkGrantable returns an error if a grant to the target is impossible.
 func (k *look) checkGrantable() error {
 	switch {
-	case k.Policy == "" || policy.IsRule(k.Policy):
+	case k.Policy == "":
+		return fmt.Errorf("%s names no policy; nothing was changed. A grant needs the whole key, like quota:acme: stint why finds it", k.Key.Key)
+	case policy.IsRule(k.Policy):
 		return fmt.Errorf("%s belongs to no policy, and only a calendar-window policy has grants", k.Key.Key)
 	case k.own.algorithm != "calendar-window":
 		return fmt.Errorf("%s is no calendar quota, so it has no grants: stint override raises its limit", k.Key.Key)
 	case k.wide():
 		return fmt.Errorf("%s is a network, whose callers are counted separately: give one address", k.Key.Key)
 	}
-	return k.futile()
-}
-
-// chooseGrantee returns the one counter of the target that gets a grant, and its others. An ID counts once for each
-// counter, so a grant to all of them would multiply what was paid for.
-func (k *look) chooseGrantee(ctx context.Context, s Server) (key string, others []string, err error) {
-	keys := distinct(append(k.listed(), k.counters...))
-	if len(keys) == 1 {
-		return keys[0], nil, nil
-	}
-	states, err := inspect(ctx, s, keys)
-	if err != nil {
-		return "", nil, err
-	}
-	var used []string
-	for i, f := range states {
-		if f.text("limit") != "" || f.number("granted") > 0 {
-			used = append(used, keys[i])
-		} else if keys[i] != k.id {
-			others = append(others, keys[i])
-		}
-	}
-	if len(used) == 0 {
-		used, others = others, nil
-	}
-	if len(used) != 1 {
-		return "", nil, fmt.Errorf("%s is counted at several keys, and a grant is for one; nothing was changed. Give one of %s, or send GRANT with stint call", k.Key.Key, list(used))
-	}
-	return used[0], others, nil
+	return nil
 }
 
 // grantPeriod says for how long a grant lasts, after a blank.
@@ -91,19 +86,32 @@ func (s spec) grantPeriod() string {
 	return " for this " + s.second
 }
 
-// grantAction proposes a tenth of the limit on top of any debt. The command's ID has the time, so that it counts once
+// grantActions proposes a grant to the counter that is described, and one to the target's own key if that is another.
+// Each names its counter.
+func (k *look) grantActions() []Action {
+	if k.key == k.id {
+		return []Action{k.grantAction(k.id, k.debt)}
+	}
+	counted, own := k.grantAction(k.key, k.debt), k.grantAction(k.id, 0)
+	counted.ID, counted.Label = "grant:"+counted.Key, "Grant to "+Escape(k.rest(k.key))+" …"
+	counted.Effect += " It holds for the requests that rules count there."
+	own.Effect += " It holds only for callers that send this key to LIMIT or /limit."
+	return []Action{counted, own}
+}
+
+// grantAction proposes a tenth of the limit on top of a debt. The command's ID has the time, so that it counts once
 // if it is pasted twice.
-func (k *look) grantAction() Action {
+func (k *look) grantAction(key string, debt int64) Action {
 	base := k.spec.limit() - k.Granted
-	units := k.debt + cmp.Or(base/10, base, 100)
+	units := debt + cmp.Or(base/10, base, 100)
 	id := time.UnixMilli(k.TimeMs).UTC().Format("support-20060102-150405")
 	effect := "Adds " + number(units) + " for this " + k.spec.second + " only."
 	if k.spec.lifetime() {
 		effect = "Adds " + number(units) + " to its balance."
 	}
 	return Action{
-		ID: "grant", Label: "Grant …", Units: units, Effect: effect + " Each ID counts once." + k.blockStays(),
-		Command: fmt.Sprintf("stint grant %s %d --id %s", shell(k.key), units, id),
+		ID: "grant", Label: "Grant …", Key: Escape(key), Units: units, Effect: effect + " Each ID counts once." + k.blockStays(),
+		Command: fmt.Sprintf("stint grant %s %d --id %s", shell(key), units, id),
 	}
 }
 

@@ -1,6 +1,7 @@
 package operate
 
 import (
+	"math"
 	"slices"
 	"strings"
 
@@ -71,8 +72,8 @@ func hasBlock(f fields) bool { return slices.ContainsFunc(layersOf(f), isBlock) 
 
 // limitingLayers returns the layers that make up the limit beneath any block or exemption: the raises, and last the
 // whole limit that they raise, if there is one.
-func limitingLayers(f fields) (all []fields) {
-	for _, layer := range layersOf(f) {
+func limitingLayers(layers []fields) (all []fields) {
+	for _, layer := range layers {
 		if isWholeLimit(layer) {
 			return append(all, layer)
 		}
@@ -83,9 +84,38 @@ func limitingLayers(f fields) (all []fields) {
 	return all
 }
 
+// under returns the limit that layers make of s, without grants.
+func (s spec) under(layers []fields) spec {
+	for _, layer := range slices.Backward(limitingLayers(layers)) {
+		switch sign, n := parseRaise(layer.text("override")); sign {
+		case 'x':
+			s = s.raised(n)
+		case '+':
+			s = s.less(-n)
+		default:
+			s = s.overriddenBy(layer)
+		}
+	}
+	return s
+}
+
+// layersAfter returns the layers that are left in so many ms, and when the first of those ends, or math.MaxInt64.
+func layersAfter(f fields, in int64) (left []fields, next int64) {
+	next = math.MaxInt64
+	for _, layer := range layersOf(f) {
+		switch ends := layer.number("override_ms"); {
+		case !isTimed(layer):
+			left = append(left, layer)
+		case ends > in:
+			left, next = append(left, layer), min(next, ends)
+		}
+	}
+	return left, next
+}
+
 // limitChangesIn returns in how many ms the first of the limiting layers ends, or 0 if none does.
 func limitChangesIn(f fields) (ms int64) {
-	for _, layer := range limitingLayers(f) {
+	for _, layer := range limitingLayers(layersOf(f)) {
 		if left := layer.number("override_ms"); left > 0 && (ms == 0 || left < ms) {
 			ms = left
 		}

@@ -17,6 +17,7 @@ type look struct {
 	target
 	question // of the counter that is described
 
+	typed    string   // the key as it was given
 	counters []string // whose refusals are the target's
 	partial  bool     // the scan for counters was cut short
 	under    string   // the key of the override that applies, empty if none does
@@ -60,7 +61,7 @@ func lookAt(ctx context.Context, s Server, key string, events bool) (*Key, error
 	if err != nil {
 		return nil, err
 	}
-	k := &look{Key: &Key{Key: Escape(t.id), Events: []Event{}, Actions: []Action{}}, target: t}
+	k := &look{Key: &Key{Key: Escape(t.id), Events: []Event{}, Actions: []Action{}}, target: t, typed: Unescape(key)}
 	k.look = k
 	if err := k.choose(ctx, s, events); err != nil {
 		return nil, err
@@ -262,7 +263,10 @@ func (k *look) decide(ctx context.Context, s Server, state resp.Reply) (err erro
 		free = integer(at(decision, 2)) // under the limit of now, which the key may not have met yet
 	}
 	k.readLoans(free)
-	k.hold(points, inspected)
+	k.hold(slices.Clone(points), inspected)
+	if err := k.findEndOfDenial(ctx, s, points); err != nil {
+		return err
+	}
 	for _, h := range k.held["holders"].Items {
 		k.Holders = append(k.Holders, Holder{Escape(at(h, 0).Text), integer(at(h, 1)), k.TimeMs + integer(at(h, 2))})
 	}
@@ -295,10 +299,7 @@ func (k *look) inherit(ctx context.Context, s Server, reason string) error {
 
 // hold makes the forecast of the key from that of its limit: a ban and an exception come first.
 func (k *look) hold(points []Point, inspected fields) {
-	ends, banned := inspected.number("override_ms"), inspected.number("banned_ms")
-	if k.policy.text("ban") == "no" {
-		banned = 0 // the policy does not ban any more
-	}
+	ends, banned := inspected.number("override_ms"), k.bannedMs(inspected)
 	if inspected.text("override") != "" {
 		k.Layers = describeLayers(k.own, inspected, k.TimeMs)
 		k.Inherited = k.inherited()
@@ -345,9 +346,17 @@ func (k *look) hold(points []Point, inspected fields) {
 		}
 	}
 	if last := points[len(points)-1]; !k.Allowed && !passes && last.InMs > 0 && !k.spec.lifetime() {
-		k.UntilMs = k.TimeMs + last.InMs // another limit holds then, which nobody has asked yet
+		k.UntilMs = k.TimeMs + last.InMs // another limit holds then: see findEndOfDenial
 	}
 	k.Forecast = points
+}
+
+// bannedMs is for how long the key's ban still denies it.
+func (k *look) bannedMs(inspected fields) int64 {
+	if k.policy.text("ban") == "no" { // the policy does not ban any more
+		return 0
+	}
+	return inspected.number("banned_ms")
 }
 
 // exceptionText says what an operator has set for a key under s. f has the fields of the override.

@@ -44,10 +44,11 @@ type Key struct {
 	Lent  int64 `json:"lent,omitempty"`  // tokens on loan (BORROW), which are not in Remaining
 	Loans int64 `json:"loans,omitempty"` // how many borrowers have them. Holders lists up to 100
 
-	Allowed bool   `json:"allowed"`            // a request of one unit would pass now
-	Shadow  bool   `json:"shadow,omitempty"`   // its limit would deny it, but its policy or rule is in shadow mode
-	Reason  string `json:"reason,omitempty"`   // the word of LIMIT
-	UntilMs int64  `json:"until_ms,omitempty"` // when a request of one unit passes again, or the exception ends that refuses it; 0: at once, or never by itself
+	Allowed bool   `json:"allowed"`                  // a request of one unit would pass now
+	Shadow  bool   `json:"shadow,omitempty"`         // its limit would deny it, but its policy or rule is in shadow mode
+	Reason  string `json:"reason,omitempty"`         // the word of LIMIT
+	UntilMs int64  `json:"until_ms,omitempty"`       // when a request of one unit passes again; 0: at once, or never by itself
+	AtLeast bool   `json:"until_at_least,omitempty"` // an override ends at UntilMs, and the limit after it may deny too
 	Why     string `json:"why,omitempty"`
 
 	Forgot int64 `json:"forgot,omitempty"` // used units that the change which this follows has forgotten
@@ -115,13 +116,14 @@ type Event struct {
 
 // Action is something that an operator can do about a key. Key.Act does it.
 type Action struct {
-	ID      string `json:"id"` // grant, reset, raise, exempt, block, end, or unblock:KEY for an inherited block
+	ID      string `json:"id"` // grant, reset, raise, exempt, block, end, grant:KEY for a rule's counter, or unblock:KEY for an inherited block
 	Label   string `json:"label"`
 	Effect  string `json:"effect"`
 	Command string `json:"command"` // that does the same in a shell
 	Danger  bool   `json:"danger,omitempty"`
 	Limit   string `json:"limit,omitempty"` // that raise gives, in whose place Key.Raise takes any other
 	Units   int64  `json:"units,omitempty"` // that grant proposes. Only Key.Grant carries it out, because it needs an ID
+	Key     string `json:"key,omitempty"`   // the counter that gets that grant
 
 	do step
 }

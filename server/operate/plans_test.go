@@ -12,10 +12,7 @@ import (
 	"github.com/stint-dev/stint/server/resp"
 )
 
-const (
-	tieredQuota = "POLICY SET q calendar-window 1000 month TIER pro 100000 TIER max 5000000"
-	hourMs      = 3_600_000
-)
+const tieredQuota = "POLICY SET q calendar-window 1000 month TIER pro 100000 TIER max 5000000"
 
 func actionIDs(k *Key) string {
 	var ids []string
@@ -32,6 +29,8 @@ func TestAKeyIsJudgedByItsTier(t *testing.T) {
 		{"LIMIT q@pro k 60000", "q@max:k", `"pro" false: 40000 of 100000, 100,000 a month`},
 		{"PING", "q@max:k", `"max" true: 5000000 of 5000000, 5,000,000 a month`},
 		{"PING", "q:k", `"" true: 1000 of 1000, 1,000 a month`},
+		{"OVERRIDE SET q k +50000 FOR 9d; OVERRIDE SET q k OPEN FOR 1h", "q:k", `"" true: 51000 of 51000, 51,000 a month`},
+		{"OVERRIDE SET q k +50000 FOR 9d; OVERRIDE SET q k x2 FOR 1d; OVERRIDE SET q k x3 FOR 1d; GRANT q k 7 ID a; OVERRIDE SET q k BLOCK", "q:k", `"" true: 0 of 306007, 306,000 a month, plus 7 granted for this month`},
 		{"THROTTLE q@pro:k 5 1/m", "q@pro:k", `"" false: 4 of 5, a burst of 5, then 1 a minute`},
 		{"LIMIT q@pro k 60000; OVERRIDE SET q k x10 FOR 1h; GRANT q k 7 ID a", "q:k", `"pro" false: 940007 of 1000007, 1,000,000 a month, plus 7 granted for this month`},
 		{"LIMIT q@pro k 60000; OVERRIDE SET q k 70000 month; OVERRIDE SET q k BLOCK", "q:k", `"" false: 0 of 70000, 70,000 a month`},
@@ -61,13 +60,13 @@ func TestUnblockKeepsTheUsageOfAKeyWithinItsTier(t *testing.T) {
 
 func TestForecastsFollowLayersAndGrants(t *testing.T) {
 	for commands, want := range map[string]string{
-		"OVERRIDE SET p k BLOCK; OVERRIDE SET p k BLOCK FOR 1h":                             "0 [{0 0 now}]",
-		"OVERRIDE SET p k BLOCK; OVERRIDE SET p k OPEN FOR 1h":                              "0 [{0 100 now} {3600000 100 } {3600000 0 blocked again}]",
-		"LIMIT p k 100; OVERRIDE SET p k +500 FOR 1h":                                       "0 [{0 500 now} {3600000 500 override ends}]",
-		"GRANT p k 50 ID a; LIMIT p k 150":                                                  "41400000 [{0 0 now} {41400000 0 } {41400000 100 full again}]",
-		"LIMIT p k 40; OVERRIDE SET p k x2; OVERRIDE SET p k BLOCK FOR 1h":                  "3600000 [{0 0 now} {3600000 0 } {3600000 160 override ends} {41400000 160 } {41400000 200 full again}]",
-		"POLICY SET p calendar-window 5 lifetime TIERS none; LIMIT p k 5":                   "0 [{0 0 now}]",
-		"POLICY SET p calendar-window 0 lifetime TIERS none; GRANT p k 9 ID a; LIMIT p k 5": "0 [{0 4 now}]",
+		"OVERRIDE SET p k BLOCK; OVERRIDE SET p k BLOCK FOR 1h":                                "0 [{0 0 now}]",
+		"OVERRIDE SET p k BLOCK; OVERRIDE SET p k OPEN FOR 1h":                                 "0 [{0 100 now} {3600000 100 } {3600000 0 blocked again}]",
+		"LIMIT p k 100; OVERRIDE SET p k +500 FOR 1h":                                          "0 [{0 500 now} {3600000 500 override ends}]",
+		"GRANT p k 50 ID a; LIMIT p k 150":                                                     "41400000 [{0 0 now} {41400000 0 } {41400000 100 full again}]",
+		"LIMIT p k 40; OVERRIDE SET p k x2; OVERRIDE SET p k BLOCK FOR 1h":                     "3600000 [{0 0 now} {3600000 0 } {3600000 160 override ends} {41400000 160 } {41400000 200 full again}]",
+		"POLICY DEL p; POLICY SET p calendar-window 5 lifetime; LIMIT p k 5":                   "0 [{0 0 now}]",
+		"POLICY DEL p; POLICY SET p calendar-window 0 lifetime; GRANT p k 9 ID a; LIMIT p k 5": "0 [{0 4 now}]",
 	} {
 		k := newNode(t).doAll("POLICY SET p calendar-window 100 day TIER pro 1000; " + commands).look("p:k")
 		if got := fmt.Sprint(max(0, k.UntilMs-start), k.Forecast); got != want {
@@ -129,20 +128,82 @@ func TestABlockOfAnAddressKeepsTheLimitOfItsCounter(t *testing.T) {
 	n.has(n.look("shop:10.0.0.1").Why, "all 50 are left")
 }
 
-func TestAGrantGoesToOneCounter(t *testing.T) {
-	const header, envoy = "api:header:X-Api-Key=ann", "api:shop,api_key=ann"
-	n := newRulesNode(t).doAll("POLICY SET api calendar-window 10 month")
-	grant := func(id string) string { return fmt.Sprint(n.look("api:ann").Grant(t.Context(), n, 5, id)) }
-	n.has(grant("a"), "nothing was changed", header, envoy)
-	n.request(header, "::1")
-	n.has(grant("a"), "Granted 5 to "+header, "got nothing: "+envoy)
-	n.has(grant("a"), "repeat")
-	n.request(envoy, "::1")
-	n.has(grant("a"), "several keys")
-	if got := [...]int64{n.look(header).Granted, n.look(envoy).Granted}; got != [...]int64{5, 0} {
-		t.Errorf("granted: %v", got)
+func TestAGrantGoesToTheKeyAsTyped(t *testing.T) {
+	const own, header, envoy = "api:ann", "api:header:X-Api-Key=ann", "api:shop,api_key=ann"
+	for _, used := range [][]string{{}, {own}, {header}, {own, header, envoy}} {
+		n := newRulesNode(t).doAll("POLICY SET api calendar-window 10 month")
+		grant := func(key string) string { return fmt.Sprint(n.look(key).Grant(t.Context(), n, 5, "a")) }
+		for _, key := range used {
+			n.request(key, "::1")
+		}
+		n.has(grant(own), "Granted 5 to api:ann ", "also counted at", header, envoy)
+		granted := func(key string) int64 { return fieldsOf(n.do("INSPECT", key)).number("granted") }
+		if got := [...]int64{granted(own), granted(header), granted(envoy)}; got != [...]int64{5, 0, 0} {
+			t.Errorf("with %q in use, granted: %v", used, got)
+		}
+		n.at(31 * 24 * hourMs)
+		n.request(header, "::1")
+		n.has(grant(own), "repeat")
+		offered := map[string]string{}
+		for _, a := range n.look(own).Actions {
+			offered[a.ID] = a.Key
+		}
+		if offered["grant"] != own || offered["grant:"+header] != header {
+			t.Errorf("offered: %v", offered)
+		}
+		n.has(grant(header), "Granted 5 to "+header+" for this month.false")
+		n.has(grant("api:2001:DB8::1"), "Granted 5 to api:2001:DB8::1 ")
+		n.has(grant("api:10.0.0.0/8"), "is a network")
 	}
-	n.has(fmt.Sprint(n.look("api:10.0.0.0/8").Grant(t.Context(), n, 5, "a")), "is a network")
+}
+
+func TestADenialOutlastsLayersThatDoNotLetTheKeyPass(t *testing.T) {
+	const day, month = 24 * hourMs, 2_633_400_000
+	const flat = "POLICY SET p calendar-window 1000 month; "
+	for commands, want := range map[string]int64{
+		flat + "OVERRIDE SET p k 50000 month FOR 20d; LIMIT p k 50000":                                                                 month,
+		flat + "OVERRIDE SET p k 10 month FOR 20d; LIMIT p k 10":                                                                       20 * day,
+		flat + "OVERRIDE SET p k 900 month FOR 9d; OVERRIDE SET p k 10 month FOR 1d; LIMIT p k 900 FORCE":                              9 * day,
+		flat + "OVERRIDE SET p k x2 FOR 1h; LIMIT p k 1500; OVERRIDE SET p k BLOCK FOR 1d":                                             month,
+		flat + "GRANT p k 600 ID a; OVERRIDE SET p k x2 FOR 1h; LIMIT p k 1500; OVERRIDE SET p k BLOCK FOR 1d":                         day,
+		flat + "LIMIT p k 1000; OVERRIDE SET p k OPEN FOR 2d; OVERRIDE SET p k BLOCK FOR 1d":                                           day,
+		flat + "OVERRIDE SET p k BLOCK FOR 3d; OVERRIDE SET p k 10 month FOR 1d; LIMIT p k 10":                                         3 * day,
+		"POLICY SET p calendar-window 1000 month TIER pro 2000; OVERRIDE SET p k +5 FOR 1d; LIMIT p@pro k 2005":                        month,
+		"POLICY SET p sliding-log 5 1h; OVERRIDE SET p k x2 FOR 1m; LIMIT p k 10":                                                      hourMs,
+		"POLICY SET p calendar-window 5 lifetime; OVERRIDE SET p k BLOCK; OVERRIDE SET p k OPEN FOR 1m; OVERRIDE SET p k BLOCK FOR 1h": 0,
+	} {
+		n := newNode(t).doAll(commands)
+		k := n.look("p:k")
+		if got := max(0, k.UntilMs-start); got != want || k.Allowed || k.AtLeast {
+			t.Errorf("%s: denied for %d ms, want %d: %+v", commands, got, want, k)
+		}
+		passes := func(ms int64) bool {
+			n.at(ms)
+			return integer(at(n.do("LIMIT p@pro k 1 PEEK"), 0)) == 1
+		}
+		if want > 0 && (passes(want-1) || !passes(want)) {
+			t.Errorf("%s: the server does not begin to allow it after %d ms", commands, want)
+		}
+	}
+	n := newNode(t).doAll(tieredQuota + "; OVERRIDE SET q k 50000 month FOR 20d; LIMIT q k 50000")
+	n.has(n.look("q:k").UntilMs-start, fmt.Sprint(month))
+	n.has(n.look("q:k").Warnings, "Under tier pro it passes in 20 days")
+	n.has(n.look("q@pro:k").UntilMs-start, fmt.Sprint(20*day))
+	n.doAll("POLICY SET b 1 1/d; OVERRIDE SET b k 5 1/h FOR 1m; LIMIT b k 5")
+	n.has(n.look("b:k").AtLeast, "true")
+}
+
+func TestActionsSayWhatTheyDoToLayers(t *testing.T) {
+	for _, policy := range []string{tieredQuota, "POLICY SET q calendar-window 1000 month"} {
+		for override, want := range map[string][]string{
+			"600 month FOR 3d":  {"Gives this key alone 6,000 a month", "Afterwards its override applies again: 600 a month"},
+			"600 month FOR 10m": {"ten times its limit", "It replaces the temporary limit (600 a month)"},
+			"x10 FOR 3h":        {"the tenfold limit that it has already"},
+		} {
+			n := newNode(t).doAll(policy + "; LIMIT q k; OVERRIDE SET q k " + override)
+			n.has(n.look("q:k").Actions, want...)
+		}
+	}
 }
 
 // withoutLayers rejects the new words of OVERRIDE, with the errors of release 0.4 or, if it has one, with its own.

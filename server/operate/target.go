@@ -120,13 +120,14 @@ func (t *target) expand(ctx context.Context, s Server) error {
 	return nil
 }
 
-// inUse reports whether exactly this key has state or an override, or has had requests lately.
+// inUse reports whether exactly this key has state, an override or grants, or has had requests lately.
 func inUse(ctx context.Context, s Server, key string) (bool, error) {
 	r, err := ask(ctx, s, []string{"EXISTS", key}, []string{"INSPECT", key}, []string{"REFUSALS", key})
 	if err != nil {
 		return false, err
 	}
-	if integer(r[0]) > 0 || hasOwnOverride(fieldsOf(r[1])) || len(at(r[2], 1).Items) > 0 {
+	inspected := fieldsOf(r[1])
+	if integer(r[0]) > 0 || hasOwnOverride(inspected) || inspected.number("granted") > 0 || len(at(r[2], 1).Items) > 0 {
 		return true, nil
 	}
 	return busy(ctx, s, key)

@@ -8,6 +8,7 @@ import (
 	"strings"
 
 	"github.com/stint-dev/stint/engine/policy"
+	"github.com/stint-dev/stint/server/health"
 	"github.com/stint-dev/stint/server/resp"
 )
 
@@ -60,12 +61,15 @@ func (v *verdict) reason() string { return at(v.Reply, 5).Text }
 // spent reports whether the limit itself denies the request.
 func (v *verdict) spent() bool { return v.reason() == "quota" || v.reason() == "reduced" }
 
+// knowsLimit reports whether the key's limit has decided. The reply to an exempt or blocked request lacks its raises.
+func (v *verdict) knowsLimit() bool { return v.reason() == "ok" || v.reason() == "shadow" || v.spent() }
+
 // possibleTiers returns the tiers under which a counter may be checked next. assumed is true unless that is certain.
 func (t *target) possibleTiers(inspected fields) (possible []tier, assumed bool) {
 	if t.tiers == nil {
 		return []tier{{}}, false
 	}
-	if slices.ContainsFunc(limitingLayers(inspected), isWholeLimit) {
+	if slices.ContainsFunc(layersOf(inspected), isWholeLimit) {
 		return t.tiers[:1], false // the tier does not matter
 	}
 	last, told := inspected["tier"]
@@ -107,7 +111,13 @@ func (t *target) peekAll(ctx context.Context, s Server, keys []string, states []
 			}
 		}
 		replies = replies[len(possible):]
-		limitOf := func(v verdict) int64 { return integer(at(v.Reply, 1)) }
+		limitOf := func(v verdict) int64 {
+			if v.knowsLimit() {
+				return integer(at(v.Reply, 1))
+			}
+			raised := spec{first: v.tier.first}.under(layersOf(state))
+			return scaled(raised.limit()+state.number("granted"), t.policyScale)
+		}
 		slices.SortStableFunc(options, func(a, b verdict) int { return cmp.Compare(limitOf(a), limitOf(b)) })
 		last := scaled(spec{}.withNumbers(state.text("applies")).limit(), t.policyScale)
 		i := slices.IndexFunc(options, func(v verdict) bool { return limitOf(v) >= last })
@@ -124,29 +134,70 @@ func (t *target) peekAll(ctx context.Context, s Server, keys []string, states []
 func (k *look) readLimit() {
 	inspected, v := k.override, &k.verdict
 	k.Tier, k.TierUnknown, k.Granted = v.tier.name, v.assumed, inspected.number("granted")
-	k.spec = k.own.billedBy(inspected)
-	if k.tiers != nil {
-		k.spec.first, k.spec.second = v.tier.first, v.tier.second
-	}
-	standing, temporary := int64(1), int64(1) // factors
-	for _, layer := range limitingLayers(inspected) {
-		switch sign, n := parseRaise(layer.text("override")); {
-		case sign == 0:
-			k.spec = k.own.overriddenBy(layer)
-		case sign == 'x' && isTimed(layer):
-			temporary = max(temporary, n)
-		case sign == 'x':
-			standing = n
-		}
-	}
+	k.spec = k.limitIn(v.tier, layersOf(inspected))
 	switch applies := inspected.text("applies"); {
 	case applies != "" && !v.assumed && !k.byAddress:
 		k.spec = k.spec.withNumbers(applies)
 	case applies != "" || k.tiers != nil: // INSPECT knows neither an assumed tier nor the caller's address, but LIMIT does
-		k.spec = k.spec.raised(standing).raised(temporary)
-		if admitted := integer(at(v.Reply, 1)); admitted > 0 && admitted != scaled(k.spec.limit(), k.policyScale) {
+		k.spec = k.spec.less(-k.Granted)
+		if admitted := integer(at(v.Reply, 1)); v.knowsLimit() && admitted > 0 && admitted != scaled(k.spec.limit(), k.policyScale) {
 			k.spec.first = strconv.FormatInt(admitted*100/cmp.Or(k.policyScale, 100), 10)
 		}
+	}
+}
+
+// limitIn returns the limit of the key under a tier and layers, without grants.
+func (k *look) limitIn(t tier, layers []fields) spec {
+	s := k.own.billedBy(k.override)
+	if k.tiers != nil {
+		s.first, s.second = t.first, t.second
+	}
+	return s.under(layers)
+}
+
+// sortTiers returns the tiers from the lowest limit up, and so the policy's own first.
+func (t *target) sortTiers() []tier {
+	return slices.SortedStableFunc(slices.Values(t.tiers), func(a, b tier) int {
+		return cmp.Compare(spec{first: a.first}.limit(), spec{first: b.first}.limit())
+	})
+}
+
+// findFittingTier returns the lowest tier that allows the usage of a key which is above its limit, or "".
+func (k *look) findFittingTier() string {
+	if k.debt == 0 || k.TierUnknown || !k.verdict.spent() {
+		return ""
+	}
+	for _, t := range k.sortTiers() {
+		allowed := scaled(k.limitIn(t, layersOf(k.override)).limit()+k.Granted, k.scale)
+		if allowed >= k.Limit+k.debt {
+			return t.name
+		}
+	}
+	return ""
+}
+
+// String names the tier within a sentence.
+func (t tier) String() string {
+	if t.name == "" {
+		return "the policy's own limit"
+	}
+	return "tier " + t.name
+}
+
+// LookForUnknownTiers warns if the key is denied by its policy's own limit while checks name a tier that the policy
+// lacks. The server keeps one recent sample of those, and not its key.
+func (k *Key) LookForUnknownTiers(ctx context.Context, s Server) {
+	if !k.look.verdict.spent() || k.Tier != "" || slices.ContainsFunc(layersOf(k.look.override), isWholeLimit) {
+		return
+	}
+	replies, err := askOptional(ctx, s, []string{"INFO", "stats"})
+	if err != nil {
+		return
+	}
+	sample := health.Parse(replies[0].Text)["unknown_tier_recent"]
+	if name, found := strings.CutPrefix(sample, "policy "+policy.Quote([]byte(k.Policy))+" has no tier "); found {
+		k.look.warn("Recent checks name the tier %s, which policy %s does not have, so they get its own limit. "+
+			"If they are this key's, correct the caller or the rule, or add the tier.", Escape(name), k.Policy)
 	}
 }
 
@@ -155,21 +206,15 @@ func (k *look) warnOfUnknownTier() {
 	if !k.TierUnknown || k.wide() {
 		return
 	}
-	name := func(t tier) string {
-		if t.name == "" {
-			return "the policy's own limit"
-		}
-		return "tier " + t.name
-	}
 	why := "it has no counter now"
 	if k.Type != "" {
 		why = "no tier has the limit of its last check, " + k.own.withNumbers(k.override.text("applies")).text()
 	}
-	text := "Its tier is unknown, because " + why + ". These figures assume " + name(k.verdict.tier) + "."
+	text := "Its tier is unknown, because " + why + ". These figures assume " + k.verdict.tier.String() + "."
 	if denying := k.verdict.deniedBy; len(denying) > 0 && len(denying) < len(k.tiers) && k.typedTier == "" {
 		var names []string
 		for _, t := range denying {
-			names = append(names, name(t))
+			names = append(names, t.String())
 		}
 		text += " It is denied only under " + list(names) + "."
 	}

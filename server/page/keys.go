@@ -51,7 +51,7 @@ func (p *Page) serveKeys(w http.ResponseWriter, r *http.Request, who visitor) {
 		if k, err = operate.Look(r.Context(), server, query.Get("key")); err == nil {
 			p.locate(k)
 			nameDatabase(k, server.DB)
-			p.lookInOtherDatabases(r.Context(), k, server, who)
+			p.lookFurther(r.Context(), k, server, who)
 			v = p.showKey(k, who)
 		}
 	}
@@ -83,10 +83,14 @@ type shownKey struct {
 	Said     string `json:"said,omitempty"` // what a grant has done
 }
 
-// lookInOtherDatabases skips a visitor who lacks the commands for it, because the page asks every second and would fill
-// the ACL log.
-func (p *Page) lookInOtherDatabases(ctx context.Context, k *operate.Key, server operate.Node, who visitor) {
-	if who.Runs(p.node.Commands.Named([]byte("info"))) && who.Runs(p.node.Commands.Named([]byte("select"))) {
+// lookFurther looks for unknown tiers and in other databases. It skips a visitor who lacks the commands for that, because
+// the page asks every second and would fill the ACL log.
+func (p *Page) lookFurther(ctx context.Context, k *operate.Key, server operate.Node, who visitor) {
+	if !who.Runs(p.node.Commands.Named([]byte("info"))) {
+		return
+	}
+	k.LookForUnknownTiers(ctx, server)
+	if who.Runs(p.node.Commands.Named([]byte("select"))) {
 		k.LookInOtherDatabases(ctx, server, server.DB)
 	}
 }
@@ -98,7 +102,7 @@ func (p *Page) showKey(k *operate.Key, who visitor) *shownKey {
 	}
 	grants, changes := runs("grant"), runs("del") || runs("override|set")
 	k.Actions = slices.DeleteFunc(k.Actions, func(a operate.Action) bool {
-		if a.ID == "grant" {
+		if a.Units > 0 {
 			return !grants
 		}
 		return grants && !changes

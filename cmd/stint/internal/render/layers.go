@@ -50,6 +50,11 @@ func (p *Printer) writeLayers(k *operate.Key) {
 	for _, l := range k.Layers {
 		p.line("  %s", p.describeLayer(l, k.TimeMs))
 	}
+	ends := k.Layers[0].UntilMs
+	outlasts := func(l operate.Layer) bool { return l.UntilMs == 0 || l.UntilMs > ends }
+	if i := slices.IndexFunc(k.Layers, outlasts); ends > 0 && i > 0 {
+		p.line("In %s the first ends, and this applies again: %s.", operate.Span(ends-k.TimeMs), p.describeLayer(operate.Layer{Text: k.Layers[i].Text, UntilMs: k.Layers[i].UntilMs}, k.TimeMs))
+	}
 }
 
 // describeLayer describes an override with its end and its note.

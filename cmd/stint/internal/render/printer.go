@@ -73,6 +73,8 @@ func (p *Printer) state(k *operate.Key) string {
 		return "passes now"
 	case k.UntilMs == 0:
 		return "denied until somebody changes it"
+	case k.AtLeast:
+		return "denied at least " + p.until(k.UntilMs, k.TimeMs)
 	case in < 10_000:
 		return "denied now, for another " + operate.Span(in)
 	}
@@ -372,8 +374,9 @@ func (p *Printer) Exceptions(all []operate.Exception, nowMs int64) {
 	p.columns(names, texts)
 }
 
-// Changed says how a key is after a change. end is the command that takes it back, if there is one.
-func (p *Printer) Changed(k *operate.Key, end string) {
+// Changed says how a key is after a new override. end is the command that ends nothing but that, and restore the one
+// that sets the override which it has replaced. Either may be empty.
+func (p *Printer) Changed(k *operate.Key, end, restore string) {
 	if x := k.Exception; x != nil && !k.Inherited && k.Allowed && end != "" {
 		until, note := "", ""
 		if x.UntilMs > 0 {
@@ -386,6 +389,16 @@ func (p *Printer) Changed(k *operate.Key, end string) {
 	} else {
 		p.sentence(k)
 	}
+	p.writeOverrides(k)
+	if restore != "" {
+		p.line("To put the replaced override back: %s", p.command(restore))
+	} else if end != "" {
+		p.line("To end it: %s", p.command(end))
+	}
+}
+
+// writeOverrides writes what the first sentence after a change leaves out.
+func (p *Printer) writeOverrides(k *operate.Key) {
 	if k.LimitText() != "" && (len(k.Layers) > 1 || k.Tier != "" || hasRaise(k)) {
 		p.line("%s", p.describeLimit(k))
 	}
@@ -393,9 +406,13 @@ func (p *Printer) Changed(k *operate.Key, end string) {
 		p.writeLayers(k)
 	}
 	p.scope(k)
+}
+
+// Unblocked says how a key is after stint unblock, and which overrides it has kept.
+func (p *Printer) Unblocked(k *operate.Key) {
+	p.sentence(k)
+	p.writeOverrides(k)
 	switch {
-	case end != "":
-		p.line("To end it: %s", p.command(end))
 	case k.Inherited:
 		p.line("The override of %s stays. To end it: %s", k.Exception.Key, p.command("stint override "+operate.Word(k.Exception.Key)+" --end"))
 	case len(k.Layers) > 1:

@@ -1,6 +1,7 @@
 package tools
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -15,6 +16,8 @@ type change struct {
 	*operation
 	server operate.Server
 	before *operate.Key
+
+	literal string // the key as it was typed, if that is changed and not what it resolves to
 }
 
 // beginChange finds the key that is to be changed.
@@ -70,7 +73,7 @@ func findWhole(ctx context.Context, s operate.Server, name string) (*operate.Key
 
 // lookAfter looks at the key after the change.
 func (c *change) lookAfter() (*operate.Key, error) {
-	k, err := operate.Look(context.Background(), c.server, c.before.Key)
+	k, err := operate.Look(context.Background(), c.server, cmp.Or(c.literal, c.before.Key))
 	if err != nil {
 		return nil, fmt.Errorf("it is done, but how the key is now is not known: %w", err)
 	}
@@ -88,8 +91,8 @@ func addWarnings(k *operate.Key, warnings ...string) {
 	}
 }
 
-// show writes the key as it is after the change. end is the command that takes that back, if there is one.
-func (c *change) show(k *operate.Key, end string, warnings ...string) error {
+// show writes the key as it is after the change, as JSON or by print.
+func (c *change) show(k *operate.Key, print func(), warnings ...string) error {
 	addWarnings(k, warnings...)
-	return c.write(map[string]any{"keys": []*operate.Key{k}}, func() { c.Changed(k, end) })
+	return c.write(map[string]any{"keys": []*operate.Key{k}}, print)
 }

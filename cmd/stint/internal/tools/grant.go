@@ -14,7 +14,7 @@ import (
 type grantCommand struct {
 	ID string `name:"id" help:"Names this grant, such as by its order. Required: a repeat within 32 days changes nothing." placeholder:"ID"`
 
-	Name  string `arg:"" name:"key" example:"quota:acme 5000 --id order-7" help:"A key of a calendar-window policy: quota:acme, or acme if only one policy knows it."`
+	Name  string `arg:"" name:"key" example:"quota:acme 5000 --id order-7" help:"The whole key, with its calendar-window policy: quota:acme."`
 	Units string `arg:"" signed:"" name:"amount" example:"quota:acme 5000 --id order-7" help:"How many units to add. A negative amount takes back at most the grants of this period."`
 
 	Operator
@@ -25,10 +25,12 @@ type grantCommand struct {
 // Help stands in --help below the first line.
 func (*grantCommand) Help() string {
 	return "It adds to the key's limit until its period ends, on top of any tier or override, and leaves its usage. Under a lifetime quota it adds to the balance. " +
-		"After an error, run it again with the same ID. A caller that rules count at several keys in use needs the whole key.\n" + keyHelp + changeCodes + `
+		"After an error, run it again with the same ID. KEY is the counter exactly as you give it, without a tier. " +
+		"For a caller that a rule counts, give the rule's key, which stint why shows.\n" + changeCodes + `
 Examples:
   stint grant quota:acme 5000 --id order-7
   stint grant quota:acme -5000 --id refund-7
+  stint grant quota:header:X-User=acme 5000 --id order-8
 `
 }
 
@@ -45,7 +47,10 @@ func (g *grantCommand) Validate() (err error) {
 }
 
 func (g *grantCommand) run(o *operation) (int, error) {
-	c, err := o.beginChange(g.Name)
+	// Unlike beginChange, this completes no name by the keys in use: a retry must reach the same counter.
+	c := change{operation: o, server: newCatalog(o), literal: g.Name}
+	var err error
+	c.before, err = operate.Look(context.Background(), c.server, g.Name)
 	if err != nil {
 		return 0, err
 	}

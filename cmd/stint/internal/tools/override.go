@@ -1,15 +1,11 @@
 package tools
 
 import (
-	"cmp"
 	"context"
 	"fmt"
-	"slices"
-	"strings"
 	"time"
 
 	"github.com/stint-dev/stint/cmd/stint/internal/cli"
-	"github.com/stint-dev/stint/engine/limit"
 	"github.com/stint-dev/stint/server/operate"
 )
 
@@ -59,7 +55,7 @@ func (c *unblockCommand) run(o *operation) (int, error) {
 	if err != nil {
 		return 0, err
 	}
-	return cli.ExitOK, change.show(after, "", before.LoansWarning()) // the reset forgets the loans
+	return cli.ExitOK, change.show(after, func() { o.Unblocked(after) }, before.LoansWarning()) // the reset forgets the loans
 }
 
 // blockCommand is `stint block KEY`.
@@ -75,7 +71,8 @@ type blockCommand struct {
 
 // Help stands in --help below the first line.
 func (*blockCommand) Help() string {
-	return "It denies every request of the key. The block covers the key's other overrides, which apply again when it ends.\n" + keyHelp + changeCodes + `
+	return "It denies every request of the key. The block covers the key's other overrides, which apply again when it ends. " +
+		"A shorter block does not end a longer one: to shorten that, unblock the key first.\n" + keyHelp + changeCodes + `
 Examples:
   stint block api:scraper --for 1d --note "reads the whole catalogue"
   stint block login:203.0.113.9
@@ -104,8 +101,8 @@ type overrideCommand struct {
 
 // Help stands in --help below the first line.
 func (*overrideCommand) Help() string {
-	return "It gives one key of a policy another limit. With --for or --until, what it covers applies again afterwards. A whole limit without an end replaces all " +
-		"other overrides. x10 and +500 never lower a limit or lift a block. To add to a quota once, use stint grant. Without a LIMIT it lists the overrides, all or those of keys that contain KEY.\n" + keyHelp + changeCodes + `
+	return "It gives one key of a policy another limit. With --for or --until, what it covers applies again afterwards, even a longer temporary limit. A whole limit without an end replaces all " +
+		"other overrides. x10 and +500 apply on top of what the key has, and never lower a limit or lift a block. To add to a quota once, use stint grant. Without a LIMIT it lists the overrides, all or those of keys that contain KEY.\n" + keyHelp + changeCodes + `
 Examples:
   stint override acme 200 1000/m --for 12h --note "launch day"
   stint override acme x10 --for 12h
@@ -152,8 +149,7 @@ func (c *overrideCommand) end(o *operation) (int, error) {
 	if err != nil {
 		return 0, err
 	}
-	addWarnings(after)
-	return cli.ExitOK, o.write(map[string]any{"keys": []*operate.Key{after}}, func() { o.Ended(after) })
+	return cli.ExitOK, change.show(after, func() { o.Ended(after) })
 }
 
 // except makes an exception and says how the key is then. until, if given, takes the place of r.For.
@@ -162,7 +158,6 @@ func (o *operation) except(name, until string, r operate.Rule) (int, error) {
 	if err != nil {
 		return 0, err
 	}
-	key := operate.Word(c.before.Key)
 	warning, err := operate.Elsewhere(context.Background(), c.server, name, c.before.Key)
 	if err != nil {
 		return 0, err
@@ -183,56 +178,9 @@ func (o *operation) except(name, until string, r operate.Rule) (int, error) {
 	if err != nil {
 		return 0, err
 	}
-	end := "stint override " + key + " --end"
-	switch blocks := strings.EqualFold(r.Words[0], "BLOCK"); {
-	case r.OnlyDay():
-		end = "" // --end would first end a block or a limit that the key has kept
-	case isRaise(r) && !isOnTop(c.before, after, r):
-		end = "" // --end would end an override that the key had before
-	case blocks && (r.For == "" || !slices.ContainsFunc(after.Layers, isStandingBlock)): // unblock would end that too
-		end = "stint unblock " + key
-	case !blocks && len(after.Layers) > 0 && after.Layers[0].Override == "BLOCK":
-		end += " --keep-block"
-	}
-	lost, restore := warnOfReplaced(c.before, after, r)
-	return cli.ExitOK, c.show(after, cmp.Or(restore, end), warning, lost, warnOfRaise(c.before, after, r))
-}
-
-func isBlock(l operate.Layer) bool { return l.Override == "BLOCK" }
-
-func isStandingBlock(l operate.Layer) bool { return isBlock(l) && l.UntilMs == 0 }
-
-func isRaise(r operate.Rule) bool { return strings.IndexAny(r.Words[0], "xX+") == 0 }
-
-// slackMs is by how much two readings of an override's end can differ, because each is counted from a reply.
-const slackMs = 1000
-
-// isOnTop reports whether the highest layer beneath any block is the raise r and nothing else. Without tiers, the server
-// merges a raise into the limits that the key has.
-func isOnTop(before, after *operate.Key, r operate.Rule) bool {
-	i := slices.IndexFunc(after.Layers, func(l operate.Layer) bool { return !isBlock(l) })
-	if i < 0 {
-		return false
-	}
-	top := after.Layers[i]
-	if length, temporary := limit.ParsePeriod([]byte(r.For)); temporary {
-		return top.UntilMs >= before.TimeMs+length/1e6-slackMs && top.UntilMs <= after.TimeMs+length/1e6+slackMs
-	}
-	merged := before.Restore != "" && len(after.Layers) <= len(before.Layers)
-	return top.UntilMs == 0 && !merged
-}
-
-// warnOfRaise says why a raise may not do what was meant.
-func warnOfRaise(before, after *operate.Key, r operate.Rule) string {
-	renews := after.Period != "" && after.Period != "lifetime" && !strings.HasPrefix(after.Policy, "@")
-	switch {
-	case !isRaise(r):
-	case r.For == "" && r.Words[0][0] == '+' && renews:
-		return "The addition has no end, so it holds in every " + after.Period + ". stint grant adds units once."
-	case r.For != "" && after.Limit == before.Limit && !isOnTop(before, after, r) && after.Reason != "exempt":
-		return "The limit has not changed: a temporary factor multiplies the standing limit, and the key's temporary one is as high already."
-	}
-	return ""
+	e := effect{c.before, after, r}
+	warnings := append(e.warnOfReplaced(), warning, e.warnOfRaise())
+	return cli.ExitOK, c.show(after, func() { o.Changed(after, e.endCommand(), e.restoreCommand()) }, warnings...)
 }
 
 // periodUntil returns the period from now to the time of --until.
@@ -248,31 +196,4 @@ func periodUntil(text string, now time.Time) (string, error) {
 		return "", cli.Invalid("until", fmt.Sprintf("%s is over, by the server's clock: nothing was changed", text))
 	}
 	return fmt.Sprint(end.UnixMilli()-now.UnixMilli(), "ms"), nil
-}
-
-// warnOfReplaced warns that r has ended a key's own override, if its author may expect that to come back. A server with
-// layers ends a block for a standing limit, and a temporary override for another of its kind. An older one ends any.
-// restore is the command that takes r back by setting that override again.
-func warnOfReplaced(before, after *operate.Key, r operate.Rule) (warning, restore string) {
-	if before.Restore == "" || r.OnlyDay() {
-		return "", ""
-	}
-	old, blocks := before.Layers[0], strings.EqualFold(r.Words[0], "BLOCK")
-	kept := slices.ContainsFunc(after.Layers, func(l operate.Layer) bool {
-		return l.Override == old.Override && (l.UntilMs == 0 || (old.UntilMs > 0 && l.UntilMs > old.UntilMs-slackMs))
-	})
-	length, temporary := limit.ParsePeriod([]byte(r.For))
-	endsSooner := temporary && (old.UntilMs == 0 || before.TimeMs+length/1e6 < old.UntilMs)
-	unblocked := slices.ContainsFunc(before.Layers, isBlock) && !slices.ContainsFunc(after.Layers, isBlock)
-	switch {
-	case unblocked && !temporary:
-		return "This has ended the key's block. stint block blocks it again, and --keep-block would have kept it.", ""
-	case kept:
-	case blocks && before.Reason == "exempt" && old.UntilMs > 0: // a temporary pass is being taken back
-	case unblocked:
-		return "This has ended the key's block, which does not come back by itself.", before.Restore
-	case endsSooner, blocks && !isBlock(old):
-		return "This has replaced the key's override (" + old.Text + "), which does not come back by itself.", before.Restore
-	}
-	return "", ""
 }

@@ -11,7 +11,9 @@ import (
 	"time"
 
 	"github.com/stint-dev/stint/cmd/stint/internal/cli"
+	"github.com/stint-dev/stint/cmd/stint/internal/render"
 	"github.com/stint-dev/stint/server/embedded"
+	"github.com/stint-dev/stint/server/operate"
 )
 
 // desk runs commands against a server whose clock stands at 10 January 2030.
@@ -108,7 +110,7 @@ func TestRoutineActionsKeepAPaidPlan(t *testing.T) {
 			d.want("call LIMIT quota@pro acme 60000")
 			d.want("why quota:acme", asBefore)
 			d.want("block quota:acme", "exit 0")
-			d.want("override quota:acme 200000 --keep-block", "blocked this key", "200,000 a month", "!Warning")
+			d.want("override quota:acme 200000 --keep-block", "blocked this key", "200,000 a month", "!ended the key's block")
 			d.want("override quota:acme 300000", "now has an override", "ended the key's block")
 			d.want("override quota:acme +1", "holds in every month")
 		})
@@ -116,10 +118,49 @@ func TestRoutineActionsKeepAPaidPlan(t *testing.T) {
 }
 
 func TestARaiseThatIsMergedOffersNoWayBack(t *testing.T) {
-	d := newDesk(t, "POLICY SET quota calendar-window 100 month", "OVERRIDE SET quota trial 600 month FOR 3d", "OVERRIDE SET quota paid 600 month")
-	d.want("override quota:trial x2 --for 1h", "The limit has not changed", "!\nTo end it")
-	d.want("override quota:paid x2", "1,200", "!\nTo end it")
+	d := newDesk(t, "POLICY SET quota calendar-window 100 month", "OVERRIDE SET quota trial 200 month FOR 3d", "OVERRIDE SET quota paid 600 month",
+		"POLICY SET tiered calendar-window 100 month TIER pro 500", "OVERRIDE SET tiered k +7")
+	d.want("override quota:trial x2 --for 1h", "The limit has not changed", "!--end")
+	d.want("override quota:trial x3 --for 1h", "600 a month", "\nTo end it", "!Warning")
+	d.want("override quota:paid x2", "1,200", "!--end", "!replaced")
+	d.want("override quota:paid +5000", "6,200", "!--end", "!replaced")
+	d.want("override quota:paid day 15", "exit 0", "!--end", "!replaced")
+	d.want("override tiered:k +5", "12 on top", "!--end", "!replaced")
 	d.want("override quota:new x2", "200 a month", "\nTo end it")
+}
+
+func TestAChangeSaysWhatComesBackAndWhatIsGone(t *testing.T) {
+	d := newDesk(t, "POLICY SET flat calendar-window 1000 month")
+	d.want("block flat:j --for 30d", "To end it: stint unblock")
+	d.want("block flat:j --for 1m", "denied until Sat 9 Feb", "In 1 min the first ends, and this applies again: blocked, until Sat 9 Feb", " flat:j --end\n", "!Warning", "!stint block")
+	d.want("override flat:j --end", "denied until Sat 9 Feb")
+
+	d.want("override flat:k 5000 --for 9d", "!Warning")
+	d.want("override flat:k 70 --for 2h", "In 2 h the first ends, and this applies again: 5,000 a month, until Sat 19 Jan", "!Warning")
+	d.want("override flat:k 60 --for 1h", "!Warning")
+	d.want("override flat:k open --for 3h", "(60 a month, for another 1 h)", "(70 a month, for another 2 h)", "!(5,000", "To end it")
+	d.want("override flat:k 9000", "(always allowed, for another 3 h)", "(5,000 a month, for another 9 days)", "!put the replaced")
+	d.want("override flat:m open --for 1d", "!Warning")
+	d.want("override flat:m open --for 1h", "(always allowed, for another 1 day)", "!put the replaced")
+}
+
+func TestOnlyAServerWithoutLayersGetsARestoreCommand(t *testing.T) {
+	key := func(l operate.Layer) *operate.Key {
+		return &operate.Key{Exception: &operate.Exception{}, Layers: []operate.Layer{l}, Restore: "stint block api:k"}
+	}
+	e := effect{key(operate.Layer{Override: "BLOCK"}), key(operate.Layer{Override: "BLOCK", UntilMs: 60_000}), operate.Rule{Words: []string{"BLOCK"}, For: "1m"}}
+	var out strings.Builder
+	(&render.Printer{W: &out, Zone: time.UTC}).Changed(&operate.Key{Key: "api:k"}, e.endCommand(), e.restoreCommand())
+	if got := out.String(); !strings.HasSuffix(got, "\nTo put the replaced override back: stint block api:k\n") || len(e.warnOfReplaced()) != 1 {
+		t.Errorf("%s%q", got, e.warnOfReplaced())
+	}
+}
+
+func TestWhyShowsAMisspeltTier(t *testing.T) {
+	d := newDesk(t, "POLICY SET quota calendar-window 1000 month TIER ent 900000 TIER pro 100000", "POLICY SET flat calendar-window 1 month", "LIMIT flat k", "LIMIT quota@pro mis 60000")
+	d.want("call LIMIT quota@Pro mis")
+	d.want("why quota:mis", "last checked against the policy's own limit", "fits tier pro", "name the tier 'Pro'", "What you can do:\n  stint override ", "!x10")
+	d.want("why flat:k", "exit 1", "!tier")
 }
 
 func TestAGrantCountsOnce(t *testing.T) {
@@ -129,11 +170,15 @@ func TestAGrantCountsOnce(t *testing.T) {
 	d.want("grant quota:acme 0 --id a", "no amount", "exit 2")
 	d.want("grant quota:acme 5k --id a", "no amount", "exit 2")
 	d.want("grant api:acme 5 --id a", "no calendar quota", "exit 1")
-	d.want("grant acme 5000 --id a --json", `"repeat": false`, `"remaining": 5000`)
-	d.want("grant acme 5000 --id a --json", `"repeat": true`, `"remaining": 5000`)
+	d.want("grant acme 5000 --id a", "needs the whole key", "exit 1")
+	d.want("grant quota:acme -10 --id z", "Took nothing back")
+	d.want("grant quota:acme 5000 --id a --json", `"repeat": false`, `"remaining": 5000`)
+	d.want("grant quota:acme 5000 --id a --json", `"repeat": true`, `"remaining": 5000`)
 	d.want("grant quota@pro:acme 5000 --id a", "This is a repeat", "exit 0")
 	d.want("grant quota:acme 6000 --id a", "another amount", "exit 1")
-	d.want("grant quota:acme -2000 --id b", "Took back", "3,000 of 4,000")
+	d.want("grant quota:acme -2000 --id b", "Took back 2,000 ", "3,000 of 4,000")
+	d.want("grant quota:acme -9000 --id c", "Took back 3,000 ")
+	d.want("grant quota:acmee 5 --id d", "is it the right key?")
 }
 
 func TestALifetimeQuotaHasNoEnd(t *testing.T) {

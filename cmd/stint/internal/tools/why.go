@@ -95,6 +95,7 @@ func (w *whyCommand) run(o *operation) (int, error) {
 	}
 	locate(o, keys)
 	if len(keys) == 1 {
+		keys[0].LookForUnknownTiers(context.Background(), o)
 		keys[0].LookInOtherDatabases(context.Background(), o, o.db)
 	} else {
 		noteOtherDatabases(o)
