@@ -120,13 +120,14 @@ func (k *look) offerReset() {
 
 // offerEnd offers to end the highest layer that is no block.
 func (k *look) offerEnd() {
-	i := slices.IndexFunc(k.Layers, func(l Layer) bool { return l.Override != "BLOCK" })
+	layers := layersOf(k.override)
+	i := slices.IndexFunc(layers, func(layer fields) bool { return !isBlock(layer) })
 	if i < 0 || k.inherited() {
 		return
 	}
 	k.Actions = append(k.Actions, Action{
 		ID: "end", Label: "End the override", Command: "stint override " + shell(k.id) + " --end" + k.keepBlockFlag(),
-		Effect: "Ends the override (" + k.Layers[i].Text + "). Then " + k.describeUncovered(layersOf(k.override)[i+1:]) + "." + k.blockStays(),
+		Effect: "Ends the override (" + exceptionText(k.own, layers[i]) + "). Then " + k.describeUncovered(layers[i+1:]) + "." + k.blockStays(),
 		do:     func(ctx context.Context, s Server) error { return k.end(ctx, s, true) },
 	})
 }
@@ -174,9 +175,9 @@ func (k *look) offerExemption(who string) {
 	} else if k.blocked {
 		effect += " The block of " + Escape(k.under) + " stays for all others."
 	}
-	for i, layer := range layersOf(k.override) {
+	for _, layer := range layersOf(k.override) {
 		if isTimed(layer) && isWholeLimit(layer) && layer.number("override_ms") <= hourMs && !k.inherited() {
-			effect += " It replaces the temporary limit (" + k.Layers[i].Text + "), which would end sooner."
+			effect += " It replaces the temporary limit (" + exceptionText(k.own, layer) + "), which would end sooner."
 		}
 	}
 	left, _ := layersAfter(k.override, hourMs)

@@ -156,6 +156,10 @@ func (k *look) choose(ctx context.Context, s Server, events bool) error {
 			return nil
 		}
 		c := Counter{Key: Escape(key), Allowed: integer(at(d, 0)) > 0, Limit: integer(at(d, 1)), Remaining: max(0, integer(at(d, 2)))}
+		if applies := state.text("applies"); applies != "" && verdicts[i].reason() == "exempt" { // that reply lacks the overrides
+			c.Limit = scaled(spec{}.withNumbers(applies).limit(), k.policyScale)
+			c.Remaining = c.Limit
+		}
 		k.borrowed = k.borrowed || state.number("loans") > 0
 		if state.text("limit") == "" && state.number("granted") == 0 {
 			idle[c.Key] = 1

@@ -157,6 +157,13 @@ func TestAGrantGoesToTheKeyAsTyped(t *testing.T) {
 	}
 }
 
+func TestExemptCountersAreListedWithTheirRaises(t *testing.T) {
+	n := newRulesNode(t).doAll("POLICY SET api calendar-window 10 month TIER pro 1000")
+	n.ok(Except(t.Context(), n, "api:ann", Rule{Words: []string{"+500"}}))
+	n.ok(Except(t.Context(), n, "api:ann", Rule{Words: []string{"open"}, For: "1h"}))
+	n.has(n.look("api:ann").Counters, "{api:ann true 510 510 0}")
+}
+
 func TestADenialOutlastsLayersThatDoNotLetTheKeyPass(t *testing.T) {
 	const day, month = 24 * hourMs, 2_633_400_000
 	const flat = "POLICY SET p calendar-window 1000 month; "

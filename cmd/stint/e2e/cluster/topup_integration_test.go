@@ -59,8 +59,9 @@ func TestThePrintedCommandEndsOnlyTheChange(t *testing.T) {
 		s.want(2, "either", "override", "plan:k", "x2", "--until", "2030-02-01", "--for", "1h")
 		s.script("OVERRIDE SET plan long BLOCK FOR 1d", "OVERRIDE SET plan short 200 month FOR 1h")
 		s.want(0, "this applies again: blocked, until", "block", "plan:long", "--for", "1h")
-		if out := s.want(0, "--end", "override", "plan:short", "x3", "--for", "2h"); strings.Contains(out, "Warning") {
-			t.Errorf("a longer override loses nothing:\n%s", out)
+		out := s.want(0, "600 a month", "override", "plan:short", "x3", "--for", "2h")
+		if strings.Contains(out, "Warning") || strings.Contains(out, "--end") {
+			t.Errorf("a raise loses nothing, and --end would end the limit that it is merged with:\n%s", out)
 		}
 	})
 }
