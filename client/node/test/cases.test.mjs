@@ -3,7 +3,6 @@ import assert from "node:assert/strict";
 import { readFileSync } from "node:fs";
 import { after, test } from "node:test";
 import * as stint from "stint";
-import { counterName } from "../dist/names.js";
 import { captureLog, fields, newLimiter, startServer } from "./helpers.mjs";
 
 const table = JSON.parse(readFileSync(new URL("../../testdata/cases.json", import.meta.url)));
@@ -64,7 +63,8 @@ for (const { name, steps } of table.cases) {
   });
 }
 
-test("counters are named as the server names them", () => {
+test("counters are named as the server names them", async () => {
+  const { counterName } = await import(new URL("names.js", import.meta.resolve("stint")));
   for (const [policy, counter] of table.counters) assert.equal(counterName(policy, "k@x"), counter);
 });
 

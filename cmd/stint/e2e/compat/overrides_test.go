@@ -242,10 +242,8 @@ func TestReleasedOverrideForms(t *testing.T) {
 			check := fmt.Sprint("LIMIT ", policy, " ", keys[0], " ", pick("1", "2", "PEEK"))
 			w.sent = append(w.sent, check)
 			w.compare("OVERRIDE GET " + target)
-			blocked := strings.HasSuffix(w.compare(check), " blocked]")
-			if !blocked || policy != "plan" {
-				w.compare("INSPECT " + policy + ":" + keys[0])
-			}
+			w.compare(check)
+			w.compare("INSPECT " + policy + ":" + keys[0])
 		}
 		w.compare("OVERRIDE LIST " + policy)
 	}
@@ -257,7 +255,6 @@ func TestReleasedOverrideForms(t *testing.T) {
 func TestChangedOverrideReplies(t *testing.T) {
 	t.Parallel()
 	w := newTwins(t, overriddenPolicies)
-	const inspected = "[kind calendar limit 20 period day used 1 remaining 19 reset_ms 43200000 override BLOCK override_ms -1 note  override_day 7"
 	for why, c := range map[string]struct{ commands, was, is string }{
 		"a timed block does not end a standing one, so waiting does not help": {
 			"OVERRIDE SET api a BLOCK; OVERRIDE SET api a BLOCK FOR 1h; LIMIT api a",
@@ -266,10 +263,6 @@ func TestChangedOverrideReplies(t *testing.T) {
 		"a short block does not end a longer one, so the wait is the longer one's": {
 			"OVERRIDE SET api d BLOCK FOR 2d; OVERRIDE SET api d BLOCK FOR 1h; LIMIT api d",
 			"[0 10 0 3600000 3600000 blocked]", "[0 10 0 172800000 172800000 blocked]",
-		},
-		"INSPECT takes the day and the zone of a blocked key from the limit beneath": {
-			"OVERRIDE SET plan c DAY 7; OVERRIDE SET plan c 20 day; LIMIT plan c; OVERRIDE SET plan c BLOCK; INSPECT plan:c",
-			inspected + " day 7]", inspected + "]",
 		},
 		"a forced cost under a block counts against the limit beneath it": {
 			"OVERRIDE SET plan b 500 month; OVERRIDE SET plan b BLOCK; LIMIT plan b 7 FORCE; USAGE plan b",

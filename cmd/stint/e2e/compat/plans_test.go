@@ -121,41 +121,35 @@ func TestPlansRollback(t *testing.T) {
 	})
 }
 
-// TestPlansBesideAnOlderShard wants that shard to get neither a slot with layers or grants nor a policy with tiers.
+// TestPlansBesideAnOlderShard wants that shard to get neither a policy with tiers or grants nor a slot with layers.
 func TestPlansBesideAnOlderShard(t *testing.T) {
 	eachRelease(t, beforePlans, func(t *testing.T, old *build) {
-		for name, c := range map[string]struct{ write, read, want string }{
-			"layers": {"OVERRIDE SET p k# 50 month; OVERRIDE SET p k# BLOCK", "OVERRIDE GET p k#", "override 50 month"},
-			"grants": {"GRANT p k# 7 ID a", "LIMIT p k# PEEK", "[1 12 12 "},
-		} {
-			parallel(t, name, func(t *testing.T) {
-				first, second := newShard(t, "first", current), newShard(t, "second", old)
-				first.do("POLICY SET p calendar-window 5 month TIER pro 9")
-				first.refusesShard(second, "too old")
-				first.do("POLICY SET p calendar-window 5 month TIERS none")
-				const keys = 16
-				first.do("PING" + repeat(keys, "; "+c.write))
-				first.mustShards("add", second.addr, "--force")
-				first.fails("GRANT p other 1 ID a", "upgrade them first")
-				first.fails("POLICY SET p calendar-window 5 month TIER pro 9", "upgrade them first")
-				first.fails("POLICY SET prepaid calendar-window 0 lifetime", "upgrade them first")
-				verify := func() {
-					for i := range keys {
-						first.expect(strings.ReplaceAll(c.read, "#", fmt.Sprint(i)), c.want)
-					}
-				}
-				first.do("SHARDS REBALANCE")
-				first.awaitLog("has tiers, grants or layers of overrides")
-				verify()
-
-				second.stop()
-				second.start(current)
-				first.mustShards("rebalance")
-				verify()
-				first.do(plans)
-				verifyPlans(deployment{first, second})
-			})
+		first, second := newShard(t, "first", current), newShard(t, "second", old)
+		first.do("POLICY SET p calendar-window 5 month TIER pro 9")
+		first.refusesShard(second, "too old")
+		first.do("POLICY SET p calendar-window 5 month TIERS none; GRANT p k 7 ID a")
+		first.refusesShard(second, "too old")
+		const keys = 16
+		first.do("POLICY DEL p FORCE; POLICY SET p calendar-window 5 month" + repeat(keys, "; OVERRIDE SET p k# 50 month; OVERRIDE SET p k# BLOCK"))
+		first.mustShards("add", second.addr, "--force")
+		first.fails("GRANT p other 1 ID a", "upgrade them first")
+		first.fails("POLICY SET p calendar-window 5 month TIER pro 9", "upgrade them first")
+		first.fails("POLICY SET prepaid calendar-window 0 lifetime", "upgrade them first")
+		verify := func() {
+			for i := range keys {
+				first.expect(fmt.Sprint("OVERRIDE GET p k", i), "override 50 month")
+			}
 		}
+		first.do("SHARDS REBALANCE")
+		first.awaitLog("has tiers, grants or layers of overrides")
+		verify()
+
+		second.stop()
+		second.start(current)
+		first.mustShards("rebalance")
+		verify()
+		first.do(plans)
+		verifyPlans(deployment{first, second})
 	})
 }
 

@@ -226,9 +226,9 @@ var Policies = []Scenario{
 		{0, "INSPECT except:new", "nil"},
 		{0, "OVERRIDE SET except new BLOCK", "OK"},
 		{0, "INSPECT except:new", "[kind none override BLOCK override_ms -1 note ]"},
-		{0, "OVERRIDE LIST except MATCH [kl]", "[[key k override BLOCK override_ms 9000 note ] [key l override BLOCK override_ms -1 note abuse]]"},
-		{0, "OVERRIDE FIND exc*[kl]", "[[key except:k algorithm token-bucket override BLOCK override_ms 9000 note ] [key except:l algorithm token-bucket override BLOCK override_ms -1 note abuse]]"},
-		{0, "OVERRIDE FIND * COUNT 1", "[[key except:k algorithm token-bucket override BLOCK override_ms 9000 note ]]"},
+		{0, "OVERRIDE LIST except MATCH [kl]", "[[key k override BLOCK override_ms 9000 note " + blockOverOpen + "] [key l override BLOCK override_ms -1 note abuse]]"},
+		{0, "OVERRIDE FIND exc*[kl]", "[[key except:k algorithm token-bucket override BLOCK override_ms 9000 note " + blockOverOpen + "] [key except:l algorithm token-bucket override BLOCK override_ms -1 note abuse]]"},
+		{0, "OVERRIDE FIND * COUNT 1", "[[key except:k algorithm token-bucket override BLOCK override_ms 9000 note " + blockOverOpen + "]]"},
 		{0, "OVERRIDE FIND * COUNT 0", "-ERR invalid count '0': want a whole number from 1 to 9007199254740991"},
 		{0, "OVERRIDE DEL except l", "1"},
 		{0, "OVERRIDE DEL except l", "0"},
@@ -254,7 +254,7 @@ var Policies = []Scenario{
 		{0, "POLICY SET sense token-bucket 2 1", "OK"},
 		{0, "OVERRIDE SET nobody k OPEN", "-ERR unknown policy 'nobody': create it with POLICY SET, or give a limit in its place, like token-bucket:20:100/m"},
 		{0, "OVERRIDE SET token-bucket:1:1 k OPEN", "-ERR a limit that is written out has no overrides: make a policy of it with POLICY SET, or name its rule as RULES LIST does"},
-		{0, "OVERRIDE SET sense k sliding-log 5 1m", "-ERR invalid override 'sliding-log': want OPEN, BLOCK, or capacity and rate as for token-bucket"},
+		{0, "OVERRIDE SET sense k sliding-log 5 1m", "-ERR invalid override 'sliding-log': want OPEN, BLOCK, xN, +N, or capacity and rate as for token-bucket"},
 		{0, "OVERRIDE SET sense k 5 1h", "-ERR invalid rate '1h': want N or N/P with P like 30s, m, 1h"},
 		{0, "OVERRIDE SET sense k OPEN FOR 0", "-ERR invalid time after FOR '0': want a time like 30s, 15m, 1h or 1d (a plain number is seconds), from 1ms to 73 years"},
 		{0, "OVERRIDE SET sense k OPEN NOTE", "-ERR NOTE must be followed by text"},
@@ -296,3 +296,6 @@ func Jitter(t testing.TB, p *Place) {
 		t.Fatalf("100 callers are told %d different waits", len(seen))
 	}
 }
+
+// blockOverOpen is the field that lists a block and the exemption that it covers.
+const blockOverOpen = " layers [[override BLOCK override_ms 9000 note ] [override OPEN override_ms -1 note ]]"
