@@ -162,7 +162,8 @@ func (d *staleDenials) run(p *denialProbe, b *store.Batch, revision uint64) (out
 	if shard != nil && !d.owns(shard, b, revision, &p.owned) {
 		return nil, false
 	}
-	tx := p.Begin(now, g.writeLevel(shard), g.state.Level())
+	level, _ := g.writeLevel(shard)
+	tx := p.Begin(now, level, g.state.Level())
 	tx.Confine(shard.Ownership())
 	out = b.Out
 	for i := range b.Requests {

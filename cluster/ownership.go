@@ -7,7 +7,6 @@ import (
 	"github.com/stint-dev/stint/cluster/internal/shard"
 	"github.com/stint-dev/stint/cluster/internal/state"
 	"github.com/stint-dev/stint/engine"
-	"github.com/stint-dev/stint/engine/policy"
 	"github.com/stint-dev/stint/engine/slot"
 	"github.com/stint-dev/stint/engine/store"
 )
@@ -84,16 +83,18 @@ func moved(t *state.Table, n uint16) store.Reason {
 }
 
 // writeLevel is the format level of the policies that a round may write. The catalog is copied to all shards, so the first
-// one waits for the others. Once it has attachments they all read those, whether or not this leader has heard from them.
-func (g *Group) writeLevel(s *state.Shard) int {
-	level, known := g.state.Level(), store.ShardsLevel
+// one waits for the others. They all read what it has already, whether or not this leader has heard from them. unsure
+// says that it has not, so the level may be higher.
+func (g *Group) writeLevel(s *state.Shard) (level int, unsure bool) {
+	level = g.state.Level()
 	if s == nil || !s.First() {
-		return level
+		return level, false
 	}
-	if g.cfg.Keyspace.Attachments() != nil {
-		known = policy.RevisionsLevel
+	others := g.shards.LowestLevel()
+	if others >= level {
+		return level, false
 	}
-	return min(level, max(g.shards.LowestLevel(), known))
+	return min(level, max(others, store.ShardsLevel, g.cfg.Keyspace.PolicyLevel())), others == 0
 }
 
 // catalogChange returns what this round changes in the catalog, or nil.

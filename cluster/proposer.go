@@ -169,7 +169,8 @@ func (p *proposer) runOnOverlay(tasks []*ticket) (data []byte, now int64, rest [
 	defer g.deadlines.self.executing.Store(false)
 	now = p.clock.now(g.cfg.Keyspace.Latest())
 	shard := g.state.Shard()
-	p.overlay.Level, p.overlay.KeyLevel = g.writeLevel(shard), g.state.Level()
+	p.overlay.Level, p.overlay.LevelUnsure = g.writeLevel(shard)
+	p.overlay.KeyLevel = g.state.Level()
 	for again := true; again; {
 		again = false
 		tx := p.overlay.Begin(now)

@@ -58,8 +58,9 @@ func (g Grants) Add(key, id []byte, units int64) (added bool, err error) {
 		return false, ErrKey
 	case len(id) < 1 || len(id) > MaxGrantID || units == 0 || max(units, -units) > limit.MaxUnits:
 		return false, errGrantTerms
-	case tx.Level() < policy.PlansLevel:
-		return false, ErrLevel
+	}
+	if err := tx.checkPlansLevel(); err != nil {
+		return false, err
 	}
 	if !p.HasGrants() {
 		p, err = tx.markPolicy(p, func(s *policy.Set) bool { return s.MarkGrants(g.p.Name) })

@@ -376,6 +376,25 @@ func TestPlansWaitForTheirFormatLevel(t *testing.T) {
 	}
 }
 
+// The first shard's leader has restarted, and not yet heard from the others. A block must not replace a plan meanwhile.
+func TestAnUnheardShardCostsNoLayer(t *testing.T) {
+	o := newKeyspace(t, Options{}).NewOverlay()
+	o.Level, o.KeyLevel, o.LevelUnsure = policy.RevisionsLevel, policy.PlansLevel, true
+	tx := o.Begin(t0)
+	define(t, tx, "calendar-window 10 month")
+	overrideAcme(t, tx, "500 month")
+	overrideAcme(t, tx, "BLOCK")
+	if all := LayersOf(tx, tx.Policy(proName), acmeKey).List(); len(all) != 2 {
+		t.Errorf("the key has %+v", all)
+	}
+	office, _ := policy.ParseNetwork([]byte("10.0.0.0/8"))
+	errOpen := tx.SetNetworkOverride(tx.Policy(proName), office, Override{Rule: policy.Open, Until: Forever})
+	errBlock := tx.SetNetworkOverride(tx.Policy(proName), office, Override{Rule: policy.Block, Until: Forever})
+	if errOpen != nil || errBlock != errUnheardShard {
+		t.Errorf("the overrides of a network, which go to all shards: %v and %v", errOpen, errBlock)
+	}
+}
+
 func TestAFileHasTheLowestLevelThatItsPlansNeed(t *testing.T) {
 	for _, c := range []struct {
 		what  string

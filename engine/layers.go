@@ -111,14 +111,37 @@ func (l Layers) pushed(base *policy.Policy, o Override, keepBlock bool) (old, ne
 	old = l.tx.readStack(l.p, l.key, true)
 	next = old.Clone()
 	err = next.Push(base, o, keepBlock)
-	switch {
-	case err != nil, next.Single(), l.tx.Level() >= policy.PlansLevel:
-	case keepBlock, o.Rule.Raises():
-		err = ErrLevel
-	default:
-		next.Layers = next.Layers[len(next.Layers)-1:]
+	if err != nil || next.Single() || !old.Single() {
+		return old, next, err
+	}
+	err = l.checkLevel()
+	if err == ErrLevel && !keepBlock && !o.Rule.Raises() {
+		next.Layers, err = next.Layers[len(next.Layers)-1:], nil
 	}
 	return old, next, err
+}
+
+// errUnheardShard is not ErrLevel, because after that an override replaces all others.
+var errUnheardShard = errors.New("not every shard has answered since this leader started, so it may be too old for this: try again when all are up")
+
+// checkLevel returns an error unless every node that gets the key can read layers. Those of networks go to all shards.
+func (l Layers) checkLevel() error {
+	if InCatalog(codec.Overrides, l.key) {
+		return l.tx.checkPlansLevel()
+	}
+	return l.tx.canRead(limit.KindLayers)
+}
+
+// checkPlansLevel returns an error unless all nodes of all shards are known to have policy.PlansLevel.
+func (tx *Tx) checkPlansLevel() error {
+	o, held := tx.b.(*Overlay)
+	switch {
+	case !held || o.Level >= policy.PlansLevel:
+		return nil
+	case o.LevelUnsure && o.KeyLevel >= policy.PlansLevel:
+		return errUnheardShard
+	}
+	return ErrLevel
 }
 
 // prepare makes the changes to the policy that a stack needs. They come first, so that a crash in between leaves no

@@ -20,9 +20,12 @@ type Overlay struct {
 	// higher one are refused with ErrLevel.
 	Level int
 
-	// KeyLevel, if it is higher, takes the place of Level for receipts. The first shard of a cluster holds its policies
-	// back for the other shards, which never read its keys.
+	// KeyLevel, if it is higher, takes the place of Level for receipts and for the layers of keys. The first shard of a
+	// cluster holds its policies back for the other shards, which never read its keys.
 	KeyLevel int
+
+	// LevelUnsure says that Level is low only because some shards have not been heard from.
+	LevelUnsure bool
 
 	// MaxSize limits Size: a command that would exceed it gets ErrTooLarge. 0: no limit.
 	MaxSize int
@@ -315,7 +318,7 @@ func (o *Overlay) afford(tx *Tx, key []byte, k limit.Kind, object, effect int) e
 		o.size += receiptEffectBytes
 		return nil // receipts, ledgers and grants are checked before anything changes
 	}
-	if k.Level() > o.Level {
+	if k.Level() > o.Level && k != limit.KindLayers { // Layers.Push knows their level
 		return ErrLevel
 	}
 	if len(key) < 1 || len(key) > MaxKey {

@@ -7,6 +7,9 @@ import "github.com/stint-dev/stint/engine/policy"
 // Attachments returns those of the committed policies. It takes no lock.
 func (ks *Keyspace) Attachments() *policy.Attachments { return ks.policies.Load().Attachments() }
 
+// PolicyLevel is the FormatLevel that the committed policies need. It takes no lock.
+func (ks *Keyspace) PolicyLevel() int { return ks.policies.Load().Level() }
+
 // PoliciesChanged returns a channel that is closed at the next change of the policies or their attachments.
 func (ks *Keyspace) PoliciesChanged() <-chan struct{} { return *ks.changed.Load() }
 

@@ -83,6 +83,7 @@ type Set struct {
 	attachments *Attachments
 
 	listed func() []*Named // sorts once; nil until Finish
+	level  func() int      // likewise
 
 	// While it is changed: which slots are taken, from where on to look for a free one, and
 	// those that were found, whose counts are another policy's.
@@ -128,7 +129,7 @@ func (s *Set) Edited() bool { return s.edits > 0 }
 
 // Finish ends the changes. It returns the slots that were given to new policies.
 func (s *Set) Finish() (fresh []uint32) {
-	fresh, s.listed = s.fresh, sync.OnceValue(s.sorted)
+	fresh, s.listed, s.level = s.fresh, sync.OnceValue(s.sorted), sync.OnceValue(s.highestLevel)
 	s.taken, s.from, s.fresh, s.edits, s.tierBytes, s.ownRetired = nil, 0, nil, 0, 0, false
 	return fresh
 }
@@ -140,7 +141,14 @@ func (s *Set) Get(name []byte) *Named { return s.byName[string(name)] }
 func (s *Set) Len() int { return s.count(false) }
 
 // Level is the format level (see engine.FormatLevel) that a program must know to read the policies.
-func (s *Set) Level() (level int) {
+func (s *Set) Level() int {
+	if s.level != nil {
+		return s.level()
+	}
+	return s.highestLevel()
+}
+
+func (s *Set) highestLevel() (level int) {
 	if s.attachments != nil || len(s.retired) > 0 {
 		level = RevisionsLevel
 	}

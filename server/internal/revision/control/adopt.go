@@ -184,7 +184,7 @@ func (e *edit) commitFiles(pending map[revision.Kind]string, parsed map[revision
 		e.Save(e.set)
 		return nil
 	}
-	if err := checkLevel(writeLevel(e.tx), d.Policies, documents); err != nil {
+	if err := checkLevel(e.tx.Level(), d.Policies, documents); err != nil {
 		return err
 	}
 	if err := e.commit(&d); err != nil {

@@ -110,7 +110,7 @@ func include(to *configdiff.Config, p *rules.Parsed) {
 // committed returns the policies and the writeLevel once a quorum has confirmed that this node leads. It writes nothing, so
 // a change that begins with it fails cleanly on a leader that is cut off.
 func (c *Controller) committed(ctx context.Context) (s *revision.State, set *policy.Set, level int, err error) {
-	if err := c.o.Cluster.Update(ctx, func(tx *engine.Tx) { level = writeLevel(tx) }); err != nil {
+	if err := c.o.Cluster.Update(ctx, func(tx *engine.Tx) { level = tx.Level() }); err != nil {
 		return nil, nil, 0, errNoLeader
 	}
 	if level < policy.RevisionsLevel {

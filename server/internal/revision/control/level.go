@@ -14,14 +14,6 @@ import (
 
 var errPlansLevel = errors.New("some nodes of the cluster cannot read tiers and lifetime quotas: upgrade them first")
 
-// writeLevel is the format level that all nodes know. A shard that is down hides its level, but has read the policies.
-func writeLevel(tx *engine.Tx) int {
-	if tx.Level() >= policy.PlansLevel {
-		return tx.Level()
-	}
-	return max(tx.Level(), tx.PolicySet().Level())
-}
-
 // checkLevel returns errPlansLevel if nodes at that level cannot read the policies or the rules.
 func checkLevel(level int, policies []policy.Policy, documents []*rules.Parsed) error {
 	if level >= policy.PlansLevel {
@@ -40,6 +32,6 @@ func (c *Controller) upgradeHasEnded(ctx context.Context) bool {
 		return false
 	}
 	var level int
-	err := c.o.Cluster.Update(ctx, func(tx *engine.Tx) { level = writeLevel(tx) })
+	err := c.o.Cluster.Update(ctx, func(tx *engine.Tx) { level = tx.Level() })
 	return err == nil && level >= policy.PlansLevel
 }
