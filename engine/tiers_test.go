@@ -47,7 +47,9 @@ func TestAlternatingTiersYieldsNoMoreThanTheLargest(t *testing.T) {
 		burst, perSecond := int64(5), int64(1)
 		spec := algorithm + " 5 1/s"
 		for _, name := range []string{"a", "b"} {
-			capacity, rate := rapid.Int64Range(5, 100).Draw(r, "capacity"), rapid.Int64Range(1, 100).Draw(r, "rate")
+			// Only a small tier that fills fast could refill a large one, so b is small.
+			capacity := rapid.SampledFrom(map[string][]int64{"a": {100, 37}, "b": {5, 9}}[name]).Draw(r, "capacity")
+			rate := rapid.SampledFrom([]int64{100, 1, 23}).Draw(r, "rate")
 			burst, perSecond = max(burst, capacity), max(perSecond, rate)
 			spec += fmt.Sprintf(" TIER %s %d %d/m", name, capacity, 60*rate)
 		}
@@ -57,7 +59,7 @@ func TestAlternatingTiersYieldsNoMoreThanTheLargest(t *testing.T) {
 		var cancellable []int
 		ks, now := newKeyspace(t, Options{Shards: 1}), int64(t0)
 		at(ks, now, func(tx *Tx) { define(r, tx, spec) })
-		for range rapid.IntRange(1, 60).Draw(r, "steps") {
+		for range rapid.IntRange(30, 60).Draw(r, "steps") {
 			now += rapid.SampledFrom([]int64{0, 0, 0, 50, 300, 1000}).Draw(r, "later") * ms
 			tier := rapid.SampledFrom([]string{"", "a", "b", "unknown"}).Draw(r, "tier")
 			cost := rapid.SampledFrom([]int64{1, 5, 20, 100}).Draw(r, "cost")
