@@ -72,8 +72,10 @@
 //	33–48  reset marks, under the name of their counter
 //	49–64  histories, under the name of their counter
 //	65–80  grants, likewise
+//	81     gaps in the recorded usage
+//	82     counts of unrecorded usage
 //
-// Each of the 16 databases has one of each range, and FLUSHDB empties them with it. Receipts and marks share an eighth
+// Each of the 16 databases has one of each range, and FLUSHDB empties those with it. Receipts and marks share an eighth
 // of MaxMemory, and victims are picked from a sample of 32,768 records. Floors are outside that bound, and take under 1
 // MiB for a database. Settling gives nothing back to a sliding log once 10,000 entries have followed the request's,
 // because it would have to move them all.

@@ -178,10 +178,10 @@ func (ks *Keyspace) newTable(db uint8) *table.Table {
 	if db == codec.Overrides {
 		o.Count = ks.countAddressOverride
 	}
-	if db > codec.Overrides {
+	if db > codec.Overrides && db < codec.Gaps {
 		ks.useAccounts()
 	}
-	if db >= codec.Grants {
+	if isGrants(int(db)) {
 		ks.useGrants()
 	}
 	if db >= codec.Receipts && db < codec.Ledgers {
@@ -197,6 +197,8 @@ func (ks *Keyspace) newTable(db uint8) *table.Table {
 func isReceipts(db int) bool { return db >= codec.Receipts && db < codec.Resets }
 
 func isLedgers(db int) bool { return db >= codec.Ledgers && db < codec.Grants }
+
+func isGrants(db int) bool { return db >= codec.Grants && db < codec.Gaps }
 
 // databaseRanges returns the first database of each range that may be in use: that of clients, and the hidden ones
 // that go with it. The others must not even be flushed, because older programs cannot read their numbers.
@@ -281,6 +283,16 @@ func (ks *Keyspace) Reset() {
 	}
 }
 
+// hasTable reports whether a database was written since its last flush. The caller holds all locks.
+func (ks *Keyspace) hasTable(db int) bool {
+	for i := range ks.shards {
+		if ks.shards[i].tables[db] != nil {
+			return true
+		}
+	}
+	return false
+}
+
 // resetKeys is Reset without the policies. The caller holds all locks.
 func (ks *Keyspace) resetKeys() {
 	ks.flush(0, codec.Overrides)
@@ -288,7 +300,12 @@ func (ks *Keyspace) resetKeys() {
 		ks.flush(codec.Receipts, codec.Grants-1)
 	}
 	if ks.granted.Swap(false) {
-		ks.flush(codec.Grants, codec.Spaces-1)
+		ks.flush(codec.Grants, codec.Gaps-1)
+	}
+	for db := codec.Gaps; db < codec.Spaces; db++ {
+		if ks.hasTable(db) { // older programs cannot read the flush
+			ks.flush(db, db)
+		}
 	}
 	ks.receipts.until.Store(0)
 	ks.latest.Store(0)
@@ -475,7 +492,7 @@ func (ks *Keyspace) Stats(now int64) Stats {
 				s.Changed += int64(t.Dirty())
 				if isLedgers(db) {
 					s.Histories += int64(t.CountLive(now))
-				} else if db >= codec.Grants {
+				} else if isGrants(db) {
 					s.Granted += int64(t.CountLive(now))
 				}
 			} else if t != nil && keys {

@@ -118,10 +118,16 @@ func (tx *Tx) Level() int {
 
 // canRead returns ErrLevel if some nodes of the cluster cannot read values of this kind.
 func (tx *Tx) canRead(k limit.Kind) error {
-	if o, held := tx.b.(*Overlay); held && k.Level() > max(o.Level, o.KeyLevel) {
+	if !tx.hasKeyLevel(k.Level()) {
 		return ErrLevel
 	}
 	return nil
+}
+
+// hasKeyLevel reports whether all nodes of this shard can read keys of that format level.
+func (tx *Tx) hasKeyLevel(level int) bool {
+	o, held := tx.b.(*Overlay)
+	return !held || level <= max(o.Level, o.KeyLevel)
 }
 
 // DeletePolicy deletes a policy and reports whether there was one. Its keys stay until they expire.

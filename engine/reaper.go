@@ -76,14 +76,14 @@ func (ks *Keyspace) reap(steps int) (more bool) {
 
 func (r *reaper) nextTable(stripes int) {
 	r.db, r.cursor = max(r.db+1, codec.Grants), 0
-	if r.db == codec.Spaces {
+	if r.db == codec.Gaps {
 		r.stripe, r.db = r.stripe+1, codec.Overrides
 		r.walking = r.stripe < stripes
 	}
 }
 
 // hasOwner reports whether the records of a database have the mark of a policy.
-func hasOwner(db uint8) bool { return db == codec.Overrides || db >= codec.Grants }
+func hasOwner(db uint8) bool { return db == codec.Overrides || isGrants(int(db)) }
 
 func isOrphan(set *policy.Set, key []byte, v *limit.Value, scratch *data.Value) bool {
 	name, _, _ := bytes.Cut(key, []byte(":"))

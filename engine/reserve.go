@@ -15,6 +15,9 @@ const (
 	stepsToOverride = 4
 )
 
+// anyAmount is an allowance that no write exceeds, bytes.
+const anyAmount = 1 << 60
+
 // grant lets writes exceed the memory limit even for a new key.
 type grant struct {
 	steps int64
@@ -38,6 +41,8 @@ func (tx *Tx) withGrant(steps int64, write func() error) error {
 func (tx *Tx) allowance(exists bool) int64 {
 	steps := tx.grant.steps
 	switch {
+	case tx.db >= codec.Gaps:
+		return anyAmount // their number is bounded
 	case tx.db == codec.Overrides:
 		steps = stepsToOverride
 	case exists:

@@ -2,6 +2,7 @@ package engine
 
 import (
 	"bytes"
+	"encoding/binary"
 	"errors"
 	"fmt"
 
@@ -44,16 +45,28 @@ func (tx *Tx) has(key []byte) bool {
 	return tx.owns.Slots.Has(SlotOf(tx.db, key))
 }
 
-// SlotOf returns the hash slot of a key as Walk and Change show it. A receipt is in that of its caller's key.
+// SlotOf returns the hash slot of a key as Walk and Change show it. A receipt is in that of its caller's key, and
+// the keys of gaps and of unrecorded usage begin with theirs too: see slotPrefix.
 func SlotOf(db uint8, key []byte) uint16 {
-	if isReceipts(int(db)) {
+	if isReceipts(int(db)) || db >= codec.Gaps {
 		return receipt.Slot(key)
 	}
 	return slot.Of(key)
 }
 
+// slotPrefix returns the beginning of a key for a record about the whole shard. It names a slot that the shard owns, so
+// that the record moves with it. ok is false if the shard has none, and so no usage.
+func (tx *Tx) slotPrefix() (prefix []byte, ok bool) {
+	for n := range uint16(slot.Count) {
+		if tx.owns == nil || tx.owns.Slots.Has(n) {
+			return binary.BigEndian.AppendUint16(nil, n), true
+		}
+	}
+	return nil, false
+}
+
 // IsAccount reports whether a database of Walk or Change is one of the hidden ones of receipts, reset marks,
-// histories and grants. They need at least policy.ReceiptsLevel, and their records are no keys to a user.
+// histories, grants, gaps and unrecorded usage. They need at least policy.ReceiptsLevel, and their records are no keys to a user.
 func IsAccount(db uint8) bool { return db > codec.Overrides }
 
 // LevelOf returns the FormatLevel that another keyspace needs for a key as Walk shows it.

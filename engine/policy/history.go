@@ -13,6 +13,10 @@ import (
 // with a History.
 const ReceiptsLevel = 10
 
+// InvoiceLevel is the format level from which on gaps and unrecorded usage are stored, receipts can be cancelled in
+// advance, and ledgers are saved as patches.
+const InvoiceLevel = 12
+
 // maxHistory is the highest History.
 const maxHistory = 1000
 

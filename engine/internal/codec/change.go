@@ -21,7 +21,10 @@ const (
 	Resets    = Receipts + Databases // likewise: the reset marks of its counters
 	Ledgers   = Resets + Databases   // likewise: their histories
 	Grants    = Ledgers + Databases  // likewise: the grants of their calendar quotas
-	Spaces    = Grants + Databases
+
+	Gaps       = Grants + Databases // the times of which usage is known to be missing
+	Unrecorded = Gaps + 1           // counts of usage that no history has
+	Spaces     = Unrecorded + 1
 )
 
 // MaxKey is the longest key, in bytes; the shortest has one.
@@ -42,7 +45,8 @@ const MaxKey = 4096
 //	9  attachments and retired policies (policy.RevisionsLevel)
 //	10 receipts, reset marks, ledgers and their databases; histories of policies (policy.ReceiptsLevel)
 //	11 tiers, lifetime quotas, layers of overrides, grants and their databases (policy.PlansLevel)
-const FormatLevel = 11
+//	12 gaps, unrecorded usage and their databases; cancelled and billed receipts; patches of ledgers (policy.InvoiceLevel)
+const FormatLevel = 12
 
 // Errors of reading encoded bytes.
 var (

@@ -14,9 +14,12 @@ type Written struct {
 // Count counts a change in a database.
 func (w *Written) Count(db uint8) {
 	w.Keys++
-	if db >= Grants {
+	switch {
+	case db >= Gaps:
+		w.Level = max(w.Level, policy.InvoiceLevel)
+	case db >= Grants:
 		w.Level = max(w.Level, policy.PlansLevel)
-	} else if db > Overrides {
+	case db > Overrides:
 		w.Level = max(w.Level, policy.ReceiptsLevel)
 	}
 }

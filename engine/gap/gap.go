@@ -1,0 +1,149 @@
+// Package gap describes a time of which usage is known to be missing, so that an export can say so.
+//
+// Applications should not import it: it is a part of the server.
+package gap
+
+import (
+	"fmt"
+	"math"
+	"strconv"
+	"time"
+
+	"github.com/stint-dev/stint/engine/internal/fields"
+)
+
+// Cause is why usage is missing. It is stored and replied as it is.
+type Cause string
+
+// The causes.
+const (
+	Restore   Cause = "restore"
+	Flush     Cause = "flush"
+	LostShard Cause = "lost-shard"
+	Recovery  Cause = "recovery"
+	Crash     Cause = "crash"
+	History   Cause = "history"
+	Several   Cause = "several" // old gaps that were joined
+	Unknown   Cause = "unknown" // the record is unreadable
+)
+
+// Explain returns the cause as a clause.
+func (c Cause) Explain() string {
+	switch c {
+	case Restore:
+		return "a backup was restored"
+	case Flush:
+		return "the database was flushed"
+	case LostShard:
+		return "a shard was removed with its data lost"
+	case Recovery:
+		return "the cluster was recovered without its quorum"
+	case Crash:
+		return "the server stopped before it had flushed"
+	case History:
+		return "the policy had no HISTORY"
+	case Several:
+		return "the state was lost several times"
+	}
+	return "the cause is unknown"
+}
+
+// AllDatabases is the DB of a gap that is not limited to one.
+const AllDatabases = -1
+
+// MaxNote is the longest note of an acceptance, bytes.
+const MaxNote = 256
+
+// Gap is a time of which usage may be missing. Its times are unix ns of the wall clock.
+type Gap struct {
+	Cause    Cause
+	From, To int64 // From is 0 if all that came before To is affected
+
+	// Unsettled is the time of the oldest request that could still be settled at From, or 0. Its final cost may be
+	// missing from its own period.
+	Unsettled int64
+
+	DB     int
+	Policy string // "": all
+
+	Accepted int64 // when an operator has accepted it; 0: none has
+	Note     string
+}
+
+// ID names the gap to an operator. Shards that lose usage in the same second share it.
+func (g Gap) ID() string {
+	id := string(g.Cause) + "-" + time.Unix(0, g.To).UTC().Format("20060102T150405Z")
+	if g.DB > 0 {
+		id += "-db" + strconv.Itoa(g.DB)
+	}
+	if g.Policy != "" {
+		id += "-" + g.Policy
+	}
+	return id
+}
+
+// Earliest is the time of the oldest request whose usage may be wrong.
+func (g Gap) Earliest() int64 {
+	if g.Unsettled > 0 {
+		return min(g.From, g.Unsettled)
+	}
+	return g.From
+}
+
+// Concerns reports whether the usage of a policy in a database may be missing.
+func (g Gap) Concerns(db uint8, policy string) bool {
+	return (g.DB == AllDatabases || g.DB == int(db)) && (g.Policy == "" || g.Policy == policy)
+}
+
+// Overlaps reports whether the usage of a period may be wrong. The period does not include its end.
+func (g Gap) Overlaps(start, end int64) bool { return g.Earliest() < end && start <= g.To }
+
+// Replaces reports whether g says all that old does.
+func (g Gap) Replaces(old Gap) bool {
+	sameKind := g.Cause == old.Cause && g.DB == old.DB && g.Policy == old.Policy
+	return sameKind && g.Earliest() <= old.Earliest() && g.To >= old.To
+}
+
+// Join returns a gap that covers both.
+func (g Gap) Join(other Gap) Gap {
+	return Gap{Cause: Several, From: min(g.Earliest(), other.Earliest()), To: max(g.To, other.To), DB: AllDatabases}
+}
+
+// String says what is missing, and why.
+func (g Gap) String() string {
+	span := "until " + formatTime(g.To)
+	if g.From > 0 {
+		span = "from " + formatTime(g.From) + " to " + formatTime(g.To)
+	}
+	if g.Earliest() < g.From {
+		span += ", and the final cost of requests since " + formatTime(g.Earliest()) + ","
+	}
+	return fmt.Sprintf("usage %s may be missing, because %s", span, g.Cause.Explain())
+}
+
+func formatTime(t int64) string { return time.Unix(0, t).UTC().Format(time.RFC3339) }
+
+// Append appends the stored form. Decode ignores what a later version adds after it.
+func (g Gap) Append(dst []byte) []byte {
+	dst = fields.AppendText(dst, string(g.Cause))
+	dst = fields.Append(dst, g.From, g.To, g.Unsettled, int64(g.DB-AllDatabases), g.Accepted)
+	return fields.AppendText(fields.AppendText(dst, g.Policy), g.Note)
+}
+
+// Decode reads what Append wrote. An unreadable record is a gap that covers everything, until it is accepted.
+func Decode(record []byte) Gap {
+	const longest = 4096
+	r := fields.Reader{Rest: record}
+	g := Gap{Cause: Cause(r.Text(longest))}
+	g.From = r.Number(math.MaxInt64)
+	g.To = r.Number(math.MaxInt64)
+	g.Unsettled = r.Number(math.MaxInt64)
+	g.DB = int(r.Number(math.MaxUint8)) + AllDatabases
+	g.Accepted = r.Number(math.MaxInt64)
+	g.Policy = string(r.Text(longest))
+	g.Note = string(r.Text(longest))
+	if r.Bad {
+		return Gap{Cause: Unknown, To: math.MaxInt64, DB: AllDatabases}
+	}
+	return g
+}

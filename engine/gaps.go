@@ -1,0 +1,133 @@
+package engine
+
+import (
+	"bytes"
+	"cmp"
+	"slices"
+
+	"github.com/stint-dev/stint/engine/data"
+	"github.com/stint-dev/stint/engine/gap"
+	"github.com/stint-dev/stint/engine/internal/codec"
+	"github.com/stint-dev/stint/engine/policy"
+)
+
+// A gap is a string in a hidden database that FLUSHDB spares. The shard that has lost the usage stores it, under one of
+// its slots, so it is replicated, backed up, moved and merged like a key. An export reads all shards, and so all gaps.
+
+// maxGaps is how many gaps a shard stores. The bound lets them exceed the memory limit.
+const maxGaps = 100
+
+// Gaps are the times of which a keyspace is known to lack usage.
+type Gaps struct{ tx *Tx }
+
+// GapsOf returns those of the transaction's keyspace, or of its shard.
+func GapsOf(tx *Tx) Gaps { return Gaps{tx} }
+
+// storedGap is a gap with its key.
+type storedGap struct {
+	gap.Gap
+	key []byte
+}
+
+// All returns the committed gaps, the oldest first.
+func (g Gaps) All() (all []gap.Gap) {
+	for _, stored := range g.read() {
+		all = append(all, stored.Gap)
+	}
+	return all
+}
+
+func (g Gaps) read() (all []storedGap) {
+	tx := g.tx
+	defer tx.Select(tx.db)
+	tx.Select(codec.Gaps)
+	var keys [][]byte
+	for cursor, more := uint64(0), true; more; more = cursor != 0 {
+		cursor = tx.Scan(cursor, scanStep, func(key []byte, _ string) { keys = append(keys, bytes.Clone(key)) })
+	}
+	slices.SortFunc(keys, bytes.Compare)
+	for _, key := range slices.CompactFunc(keys, bytes.Equal) { // a scan may show a key twice
+		if v, found, err := tx.Open(key, data.String); found && err == nil {
+			all = append(all, storedGap{gap.Decode(v.Text()), key})
+		}
+	}
+	slices.SortStableFunc(all, func(a, b storedGap) int { return cmp.Compare(a.To, b.To) })
+	return all
+}
+
+// Add stores a gap, in place of those with its cause and scope that it covers. A shard without slots stores nothing,
+// because it has no usage. The only error is ErrLevel.
+func (g Gaps) Add(add gap.Gap) error {
+	tx := g.tx
+	if !tx.hasKeyLevel(policy.InvoiceLevel) {
+		return ErrLevel
+	}
+	prefix, owns := tx.slotPrefix()
+	if !owns {
+		return nil
+	}
+	var kept, dropped []storedGap
+	for _, old := range g.read() {
+		if old.ID() == add.ID() {
+			add.From, add.Unsettled = min(add.From, old.From), min(add.Earliest(), old.Earliest())
+		}
+		if old.ID() == add.ID() || add.Replaces(old.Gap) {
+			dropped = append(dropped, old)
+		} else {
+			kept = append(kept, old)
+		}
+	}
+	key := append(prefix, add.ID()...)
+	g.put(key, add) // first, so that a crash between the writes loses nothing
+	if len(kept) >= maxGaps {
+		dropped = append(dropped, g.makeRoom(kept))
+	}
+	for _, old := range dropped {
+		if !bytes.Equal(old.key, key) {
+			g.remove(old.key)
+		}
+	}
+	return nil
+}
+
+// makeRoom returns a gap that can be removed: the oldest accepted one, or the oldest, once the next covers it.
+func (g Gaps) makeRoom(all []storedGap) storedGap {
+	if i := slices.IndexFunc(all, func(s storedGap) bool { return s.Accepted != 0 }); i >= 0 {
+		return all[i]
+	}
+	g.put(all[1].key, all[1].Join(all[0].Gap))
+	return all[0]
+}
+
+// Accept marks the gaps with an ID as accepted, so that exports pass. It reports whether there is one, and whether it
+// has changed: only the first acceptance counts.
+func (g Gaps) Accept(id, note string) (found, changed bool) {
+	for _, stored := range g.read() {
+		if stored.ID() != id {
+			continue
+		}
+		found = true
+		if stored.Accepted == 0 {
+			stored.Accepted, stored.Note = max(g.tx.CalendarNow(), 1), note
+			g.put(stored.key, stored.Gap)
+			changed = true
+		}
+	}
+	return found, changed
+}
+
+func (g Gaps) put(key []byte, is gap.Gap) {
+	tx := g.tx
+	defer tx.Select(tx.db)
+	tx.Select(codec.Gaps)
+	tx.b.find(tx, key, true)
+	_ = tx.storeText(key, is.Append(nil), Forever) // see allowance
+}
+
+func (g Gaps) remove(key []byte) {
+	tx := g.tx
+	defer tx.Select(tx.db)
+	tx.Select(codec.Gaps)
+	tx.b.find(tx, key, true)
+	_ = tx.storeText(key, nil, 0)
+}
