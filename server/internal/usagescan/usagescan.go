@@ -73,12 +73,16 @@ func (q *Query) Step(tx *engine.Tx, p *engine.Policy, c *Cursor, show func(key [
 		return 0, err
 	}
 	var u engine.Usage
+	shadow := noShadow
+	if q.Over > 0 {
+		shadow = shadowUseOf(tx, p)
+	}
 	renewed := int64(0)                         // the latest beginning of a key's period
 	count := q.Count / (1 + int(p.History)/100) // a hundred periods take about as long to read as their key
 	c.Position = tx.ScanUsage([]byte(p.Name+":"), c.Position, count, func(key []byte) {
 		tx.Usage(p, key, &u)
 		renewed = max(renewed, u.Current.Start)
-		if r, ok := q.rowOf(&u, c.Began, tx.CalendarNow()); ok {
+		if r, ok := q.rowOf(&u, shadow, c.Began, tx.CalendarNow()); ok {
 			show(key, r)
 		}
 	})
@@ -128,7 +132,7 @@ func (c *Cursor) resume(tx *engine.Tx, p *engine.Policy) error {
 }
 
 // rowOf sums the periods of a key that the query asks for, and reports whether the key is to be shown.
-func (q *Query) rowOf(u *engine.Usage, began, now int64) (sum Row, ok bool) {
+func (q *Query) rowOf(u *engine.Usage, shadow shadowUse, began, now int64) (sum Row, ok bool) {
 	add := func(r Row) {
 		if r.Used == 0 {
 			return
@@ -146,7 +150,7 @@ func (q *Query) rowOf(u *engine.Usage, began, now int64) (sum Row, ok bool) {
 		began = u.Current.Start
 	}
 	if q.wants(&u.Current, began) {
-		add(Current(u))
+		add(shadow.countShadowed(Current(u)))
 	}
 	for i := range u.Past {
 		if q.wants(&u.Past[i], began) {

@@ -70,6 +70,12 @@ var (
 	}
 )
 
+// WithBOM returns f with the byte order mark of UTF-8 before it.
+func (f UsageFormat) WithBOM() UsageFormat {
+	f.head = "\ufeff" + f.head
+	return f
+}
+
 // UsageWriter writes an export page by page. It writes nothing before the first row, or before Close.
 type UsageWriter struct {
 	w      io.Writer

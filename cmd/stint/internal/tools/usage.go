@@ -23,6 +23,7 @@ type usageCommand struct {
 	Partial  bool    `help:"Export what there is, even if the history does not cover all of --period."`
 	Readable bool    `help:"Export the keys that the ACL user may read, even if there are others."`
 	CSV      bool    `name:"csv" help:"Write CSV. A key that a spreadsheet would take for a formula, number or date gets a leading apostrophe."`
+	BOM      bool    `name:"bom" help:"Begin the CSV with a byte order mark, without which Excel does not read it as UTF-8."`
 
 	Policy string `arg:"" name:"policy" example:"plan" help:"The name of a calendar-window policy. Past periods need its option HISTORY."`
 
@@ -59,6 +60,9 @@ func (u *usageCommand) Validate() error {
 	if u.CSV && u.JSON {
 		return cli.Invalid("csv", "--json is given too: give one of them")
 	}
+	if u.BOM && !u.CSV {
+		return cli.Invalid("bom", "it needs --csv")
+	}
 	return u.Remote.Validate()
 }
 
@@ -67,7 +71,9 @@ const quietFor = 500 * time.Millisecond
 
 func (u *usageCommand) run(o *operation) (int, error) {
 	format := render.UsageTable
-	if u.CSV {
+	if u.BOM {
+		format = render.UsageCSV.WithBOM()
+	} else if u.CSV {
 		format = render.UsageCSV
 	} else if u.JSON {
 		format = render.UsageJSON
@@ -100,12 +106,23 @@ func (u *usageCommand) run(o *operation) (int, error) {
 	if err := out.Close(); err != nil {
 		return 0, err
 	}
+	if u.lacksShadowedUsage(o) {
+		progress.Say("stint: warning: %s is in shadow mode without HISTORY, so the export lacks the requests that passed over the limit: "+
+			"a calendar-window with HISTORY records them", u.Policy)
+	}
 	if u.Period != nil && !u.Ended && running > 0 {
 		progress.Say("keys exported: %d; the period has not ended for %d of them, whose usage can still grow: for invoices, use --ended", keys, running)
 	} else {
 		progress.Say("keys exported: %d", keys)
 	}
 	return cli.ExitOK, nil
+}
+
+// lacksShadowedUsage reports whether only counters tell the usage of a policy in shadow mode.
+func (u *usageCommand) lacksShadowedUsage(o *operation) bool {
+	reply, _ := o.one("POLICY", "GET", u.Policy) // the user may be allowed nothing but the export
+	p := fields(reply)
+	return p["shadow"].Text == "yes" && integer(p["history"]) == 0
 }
 
 // usagePage is a reply of USAGESCAN.
