@@ -1,15 +1,8 @@
 package engine
 
 import (
-	"bytes"
-	"cmp"
-	"math"
-	"slices"
-	"sync"
-
 	"github.com/stint-dev/stint/engine/internal/codec"
 	"github.com/stint-dev/stint/engine/internal/receipt"
-	"github.com/stint-dev/stint/engine/limit"
 )
 
 // Receipts and reset marks are the only records that are ever evicted. Losing one can make a retry count twice or leave
@@ -26,7 +19,7 @@ const (
 
 	// requestBytes is the most that one request adds.
 	requestBytes = receiptBytes + networkBytes + limitBytes
-	// minReceiptMemory keeps a receipt from being its own victim.
+	// minReceiptMemory leaves room for the receipts of the largest request.
 	minReceiptMemory = 1024 * receiptBytes
 )
 
@@ -51,44 +44,22 @@ func (ks *Keyspace) maxReceiptMemory() int64 {
 	return 0
 }
 
-// A search for victims reads whole stripes until it has seen victimSample records, and keeps the first sixteenth in
-// the order of eviction. Stripes are chosen by a hash, so they are a fair sample.
-const (
-	victimSample = 1 << 15
-	victimShare  = 16
-	victimsLast  = secondNs // then they are searched again, because others have been settled since
-)
-
-// victims are the next records to evict. They are only hints: each is looked up again.
-type victims struct {
-	mu     sync.Mutex // taken before the lock of a stripe
-	list   []victim   // the next one last
-	found  int64      // when, unix ns
-	stripe int        // where the next search begins
-}
-
-type victim struct {
-	rank int64  // expired ones first, then settled ones, then the others, each by age
-	at   int64  // of the request or the reset; 0 if it has expired
-	key  []byte // of a mark; nil for a receipt
-	name receipt.Name
-	db   uint8
-
-	elsewhere bool // the receipt has that flag
-}
-
-const (
-	rankExpired = math.MinInt64
-	rankSettled = -limit.MaxBan - 1 // plus its expiry; the rank of the others is their time
-)
-
 // overBound reports whether the receipts exceed their bound, with those of the transaction.
-func (tx *Tx) overBound() bool {
+func (tx *Tx) overBound() bool { return tx.receiptsExceed(16) }
+
+// nearBound reports whether a new record may soon be needed as a victim.
+func (tx *Tx) nearBound() bool { return tx.receiptsExceed(15) }
+
+// farOverBound reports whether eviction cannot wait for a better victim.
+func (tx *Tx) farOverBound() bool { return tx.receiptsExceed(17) }
+
+// receiptsExceed compares the receipts with so many sixteenths of their bound.
+func (tx *Tx) receiptsExceed(sixteenths int64) bool {
 	n, most := tx.ks.receipts.weight.Load(), tx.ks.maxReceiptMemory()
 	if o, held := tx.b.(*Overlay); held {
 		n += o.receipts.added
 	}
-	return most > 0 && n > most
+	return most > 0 && n > most+(sixteenths-16)*(most/16)
 }
 
 // evictLater is evictReceipts for a transaction that must keep its locks until End.
@@ -121,7 +92,7 @@ func (tx *Tx) evictReceipts(added int64) {
 	// Each search must follow some progress, or one that finds only stale victims would repeat for ever.
 	for search := true; left > 0 && tx.overBound() && !(held && o.noVictims); {
 		tx.b.release()
-		v, ok := tx.nextVictim(&search)
+		v, ok := tx.ks.receipts.victims.next(tx, &search)
 		if !ok {
 			if held {
 				o.noVictims = true // all others are not committed yet
@@ -161,91 +132,8 @@ func (tx *Tx) evict(v victim) (freed int64) {
 		tx.tallyReceipts(receiptTally{evictedOpen: 1})
 	}
 	freed = tx.removeIn(codec.Receipts, name.Key())
-	if v.elsewhere {
+	if v.elsewhere && r.Flags&receipt.Settled == 0 { // Settle has dropped it
 		freed += tx.dropNetwork(name)
 	}
 	return freed
-}
-
-// nextVictim searches only if search is set, and then clears it. No stripe may be locked.
-func (tx *Tx) nextVictim(search *bool) (v victim, ok bool) {
-	s := &tx.ks.receipts.victims
-	s.mu.Lock()
-	defer s.mu.Unlock()
-	if *search && (len(s.list) == 0 || tx.now-s.found > victimsLast) {
-		*search = false
-		s.search(tx)
-	}
-	if n := len(s.list) - 1; n >= 0 {
-		v, s.list[n], s.list = s.list[n], victim{}, s.list[:n]
-		return v, true
-	}
-	return v, false
-}
-
-func (s *victims) search(tx *Tx) {
-	ks := tx.ks
-	records := int(ks.receipts.records(codec.Receipts) + ks.receipts.records(codec.Resets))
-	want := max(min(records, victimSample), records/len(ks.shards))/victimShare + 1
-	worst := int64(math.MaxInt64)
-	keepBest := func() {
-		slices.SortFunc(s.list, func(a, b victim) int { return cmp.Compare(a.rank, b.rank) })
-		if len(s.list) >= want {
-			clear(s.list[want:])
-			s.list, worst = s.list[:want], s.list[want-1].rank
-		}
-	}
-	o, held := tx.b.(*Overlay)
-	seen, db := 0, uint8(0)
-	visit := func(key []byte, value *limit.Value) {
-		v, ok := victimOf(db, value, tx.now)
-		seen++
-		if !ok || v.rank >= worst || !tx.mayEvict(db, key) || (held && o.keys.find(ks.hash(key), db, key) >= 0) {
-			return
-		}
-		if db >= codec.Resets {
-			v.key = bytes.Clone(key)
-		} else {
-			copy(v.name.Key(), key)
-		}
-		s.list = append(s.list, v)
-	}
-	s.list, s.found = s.list[:0], tx.now
-	for n := 0; n < len(ks.shards) && seen < victimSample; n++ {
-		s.stripe = (s.stripe + 1) % len(ks.shards)
-		sh := &ks.shards[s.stripe]
-		sh.mu.Lock()
-		for db = codec.Receipts; db < codec.Ledgers; db++ {
-			for cursor, done := uint64(0), false; !done && sh.tables[db] != nil; sh.mu.Lock() {
-				cursor, done = sh.tables[db].Scan(cursor, scanStep, visit)
-				sh.mu.Unlock()
-				if len(s.list) >= 2*want {
-					keepBest()
-				}
-			}
-		}
-		sh.mu.Unlock()
-	}
-	keepBest()
-	slices.Reverse(s.list)
-}
-
-// victimOf ranks a record of a database of receipts or resets, and reports whether it can be a victim.
-func victimOf(db uint8, value *limit.Value, now int64) (v victim, ok bool) {
-	v.db = (db - codec.Receipts) % Databases
-	until := value.W[0]
-	if db >= codec.Resets {
-		// A mark of this instant still orders the requests that follow in the same one.
-		v.rank, v.at, ok = value.W[1], value.W[1], value.W[1] < now
-	} else if ok = value.Kind == limit.KindReceipt; ok {
-		r := receipt.Of(value)
-		v.rank, v.at, v.elsewhere, until = r.At, r.At, r.Flags&receipt.Elsewhere != 0, r.Until
-		if r.Flags&receipt.Settled != 0 {
-			v.rank = rankSettled + r.Until
-		}
-	}
-	if until <= now {
-		v.rank, v.at = rankExpired, 0
-	}
-	return v, ok
 }

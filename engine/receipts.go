@@ -208,6 +208,11 @@ func (tx *Tx) putReceipt(name *receipt.Name, r *receipt.Receipt) {
 	r.Store(&tx.v)
 	tx.ks.receipts.note(&tx.v)
 	tx.putIn(codec.Receipts, name.Key())
+	if tx.nearBound() {
+		v := victimOfReceipt(tx.db, r)
+		v.name = *name
+		tx.ks.receipts.victims.recent.add(v)
+	}
 }
 
 // answerFromReceipt answers a request from its receipt, and reports whether it has. A block or a ban leaves it to the usual
@@ -267,6 +272,9 @@ func (tx *Tx) leaveReceipt(r *Request, granted, taken int64) {
 		is.Flags |= receipt.Exempt | receipt.Waived
 	} else if taken < granted || r.Reason == ReasonShadow {
 		is.Flags |= receipt.Waived
+	}
+	if p.Kind == limit.KindCalendar && p.History == 0 {
+		is.Flags |= receipt.NoHistory
 	}
 	is.Seq = min(max(tx.markIn(codec.Resets, r.Key)+1-is.At, 0), receipt.MaxSeq)
 	if r.Caller != nil {

@@ -53,7 +53,7 @@ func TestReceiptsExpire(t *testing.T) {
 		s.take("k", "a", 10, ReasonRepeat)
 		s.settle("k", "b", 10, true)
 		s.now++
-		s.settle("k", "a", 0, false)
+		s.settle("k", "a", 1, false)
 		s.now += 30*second - 2
 		s.settle("k", "b", 10, true)
 		s.now++

@@ -1,6 +1,8 @@
 package engine
 
 import (
+	"bytes"
+
 	"github.com/stint-dev/stint/engine/internal/codec"
 	"github.com/stint-dev/stint/engine/internal/limitconflict"
 	"github.com/stint-dev/stint/engine/internal/receipt"
@@ -62,11 +64,17 @@ func (tx *Tx) markForConversion(k limit.Kind, to limit.Params, ceiling int64) (u
 // putMark marks a counter as reset now, and finds it again.
 func (tx *Tx) putMark(key []byte, until int64) {
 	last := tx.markIn(codec.Resets, key)
-	tx.raiseMark(codec.Resets, key, max(tx.now, last+1), until) // a batch may reset it several times in one instant
+	mark := max(tx.now, last+1) // a batch may reset it several times in one instant
+	tx.raiseMark(codec.Resets, key, mark, until)
+	if tx.nearBound() {
+		v := victimOfMark(tx.db, mark)
+		v.key = bytes.Clone(key)
+		tx.ks.receipts.victims.recent.add(v)
+	}
 	if last == 0 {
-		bytes := recordWeight(codec.Resets, key)
-		tx.tallyReceipts(receiptTally{added: bytes})
-		tx.evictLater(bytes)
+		weight := recordWeight(codec.Resets, key)
+		tx.tallyReceipts(receiptTally{added: weight})
+		tx.evictLater(weight)
 	}
 	tx.b.find(tx, key, true)
 }

@@ -1,6 +1,7 @@
 package engine
 
 import (
+	"bytes"
 	"errors"
 	"math/bits"
 
@@ -12,6 +13,9 @@ import (
 
 // Settle sets the final cost, 0 … limit.MaxUnits, of the request with that ID under key, once. It reports false if
 // there is no such receipt. It releases a lease with that ID, whatever the cost.
+//
+// A cancel may overtake its request. So a cost of 0 for an unknown ID, or any cost for an unknown lease, makes that
+// request ErrSettled for the next 30 s. The ID stays unknown to Settle.
 //
 // A lower cost gives back what has not refilled already, as Refund does for a known request, and nothing if the counter
 // was deleted since, or converted to a limit that frees units sooner. A higher one is charged as with limit.Force. If
@@ -37,12 +41,14 @@ func (tx *Tx) Settle(key, id []byte, cost int64) (known bool, err error) {
 		known, err = tx.settleReceipt(one)
 	}
 	one[0] = (Request{})
-	if known {
-		tx.evictReceipts(requestBytes) // that of a lease is new
-	} else if err == nil {
+	if err != nil {
+		return false, err
+	}
+	if !known {
 		tx.tallyReceipts(receiptTally{unknown: 1})
 	}
-	return known, err
+	tx.evictReceipts(requestBytes) // that of a lease or a cancel is new
+	return known, nil
 }
 
 // errElsewhere tells Settle that it has locked the wrong counter.
@@ -64,7 +70,8 @@ func (tx *Tx) settleReceipt(one []Request) (known bool, err error) {
 	defer func() { tx.b.unlockKeys(tx) }() // lockKeys may have changed tx.b
 	r := &one[0]
 	tx.b.find(tx, r.Key, true)
-	if tx.v.Kind == limit.KindLeases {
+	hasLeases := tx.v.Kind == limit.KindLeases
+	if hasLeases {
 		lease := receipt.Receipt{At: tx.now, Kind: limit.KindLeases, Limit: tx.v.Limit}
 		if released, err := tx.releaseLease(r.Key, r.ID); err != nil {
 			return false, err
@@ -77,8 +84,8 @@ func (tx *Tx) settleReceipt(one []Request) (known bool, err error) {
 	}
 	was, ok := tx.findReceipt(&r.receipt)
 	switch {
-	case !ok:
-		return false, tx.canRead(limit.KindReceipt)
+	case !ok, was.Flags&receipt.Cancelled != 0:
+		return false, tx.settleUnknown(r, hasLeases)
 	case was.Flags&receipt.Settled != 0 && was.Cost != r.Cost:
 		return false, ErrFinalCost
 	case was.Flags&receipt.Settled != 0:
@@ -106,6 +113,30 @@ func (tx *Tx) settleReceipt(one []Request) (known bool, err error) {
 	}
 	tx.close(r, &was)
 	return true, nil
+}
+
+// settleUnknown stores a cancel, if r is one, for a request that may still arrive. A repeated one lasts anew.
+func (tx *Tx) settleUnknown(r *Request, hasLeases bool) error {
+	p := tx.policyOfCounter(r.Key)
+	isLease := hasLeases || (p != nil && p.Kind == limit.KindLeases)
+	if r.Cost > 0 && !isLease {
+		return tx.canRead(limit.KindReceipt)
+	}
+	if err := tx.canFile(); err != nil {
+		return err
+	}
+	cancel := receipt.Cancel(tx.now, tx.now+settledTTL, p != nil && p.History > 0)
+	tx.putReceipt(&r.receipt, &cancel)
+	return nil
+}
+
+// policyOfCounter returns the policy that a stored key is named after, or nil.
+func (tx *Tx) policyOfCounter(key []byte) *Policy {
+	name, _, named := bytes.Cut(key, []byte(":"))
+	if !named {
+		return nil
+	}
+	return tx.b.policies().Get(name)
 }
 
 // close stores the receipt as settled at the cost of r.

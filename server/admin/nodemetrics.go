@@ -61,7 +61,7 @@ func (m metrics) receipts(r *engine.ReceiptStats) {
 		"If the receipt has expired, the estimate stays charged, so raise its TTL."
 	m.counter("settles_total", settles, r.Settled, "result", "settled")
 	m.counter("settles_total", settles, r.Unknown, "result", "unknown")
-	const evicted = "Receipts that were evicted early because their memory was full. Those in the state settled go first, then the oldest in the state open."
+	const evicted = "Receipts that were evicted early because their memory was full. Those in the state settled go first, then open ones without a history, then those that expire soonest."
 	m.counter("receipts_evicted_total", evicted, r.EvictedOpen, "state", "open")
 	m.counter("receipts_evicted_total", evicted, r.EvictedSettled, "state", "settled")
 }

@@ -49,12 +49,15 @@ func Slot(key []byte) uint16 {
 // Flags of a receipt. The numbers are stored.
 type Flags uint8
 
-// The flags.
+// The flags. Programs of format level 10 ignore the last two, and take a cancel for a request that was settled at 0.
+// So neither needs a higher level. There is no room for more.
 const (
 	Settled   Flags = 1 << iota // Cost is the final one
 	Waived                      // all of Cost was granted although less was taken, as in SHADOW
 	Exempt                      // by an override; also Waived
 	Elsewhere                   // the counter is not the caller's key
+	Cancelled                   // before its request had arrived; also Settled
+	NoHistory                   // of a calendar quota or a cancel: the policy records no usage
 )
 
 // Receipt is the record of an allowed request.
@@ -74,6 +77,20 @@ type Receipt struct {
 	Seq int64
 
 	Flags Flags
+}
+
+// Cancel returns the record of a cancel for an unknown ID. Its limit means nothing, but a receipt must have one.
+func Cancel(at, until int64, hasHistory bool) Receipt {
+	r := Receipt{At: at, Until: until, Kind: limit.KindFixed, Limit: limit.Params{A: 1, C: limit.MinPeriod}, Flags: Settled | Cancelled}
+	if !hasHistory {
+		r.Flags |= NoHistory
+	}
+	return r
+}
+
+// HasHistory reports whether a bill may depend on the receipt. Those of calendar quotas that 0.4 has stored all may.
+func (r *Receipt) HasHistory() bool {
+	return r.Flags&NoHistory == 0 && (r.Kind == limit.KindCalendar || r.Flags&Cancelled != 0)
 }
 
 // MaxSeq is the highest Seq.

@@ -24,11 +24,20 @@ var Receipts = []Scenario{
 	}},
 	{"a denial leaves no receipt, and an expired one stays charged", []Step{
 		{0, "WINDOW expires 5 1h 6 FIXED ID a", "[0 5 5 -1 0]"},
-		{0, "SETTLE expires a 0", "0"},
+		{0, "SETTLE expires a 1", "0"},
 		{0, "WINDOW expires 5 1h 2 FIXED ID a", "[1 5 3 0 3600000]"},
 		{29 * time.Second, "WINDOW expires 5 1h 2 FIXED ID a", "[1 5 3 0 3571000]"},
-		{2 * time.Second, "SETTLE expires a 0", "0"},
+		{2 * time.Second, "SETTLE expires a 1", "0"},
 		{0, "WINDOW expires 5 1h 2 FIXED ID a", "[1 5 1 0 3569000]"},
+	}},
+	{"a cancel stops a request that it has overtaken", []Step{
+		{0, "POLICY SET overtaken 10 1/m", "OK"},
+		{0, "SETTLE overtaken:{b} a 0 overtaken-seat a 0", "[0 0]"},
+		{29 * time.Second, "LIMITALL overtaken {a} 5 ID a overtaken {b} 5 ID a", "-ERR " + engine.ErrSettled.Error()},
+		{0, "LIMIT overtaken {a} 0", "[1 10 10 0 0 ok]"},
+		{0, "ACQUIRE overtaken-seat 1 1m ID a", "-ERR " + engine.ErrSettled.Error()},
+		{0, "SETTLE overtaken:{b} a 3", "0"},
+		{2 * time.Second, "LIMIT overtaken {b} 5 ID a", "[1 10 5 0 300000 ok]"},
 	}},
 	{"a higher cost is a debt, and a lower one creates no units", []Step{
 		{0, "THROTTLE debt 10 1/s 5 ID a", "[1 10 5 0 5000]"},

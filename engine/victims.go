@@ -1,0 +1,250 @@
+package engine
+
+import (
+	"bytes"
+	"cmp"
+	"math"
+	"slices"
+	"sync"
+
+	"github.com/stint-dev/stint/engine/internal/codec"
+	"github.com/stint-dev/stint/engine/internal/receipt"
+	"github.com/stint-dev/stint/engine/limit"
+)
+
+// victimClass orders records by the harm of losing them. A flood of one class never displaces a higher one.
+type victimClass uint8
+
+const (
+	classExpired  victimClass = iota
+	classSettled              // and cancels without a history: either only stops a delayed attempt
+	classMark                 // its floor withholds refunds from counters, but no retry counts twice and no history changes
+	classUnbilled             // open, without a history
+	classCancel               // with a history: it protects a bill, but only if its request still arrives
+	classBilled               // open, with a history
+)
+
+// rank is the order of eviction. Within a class, receipts go by their expiry. Marks go by their age, because the floor of
+// an older one affects fewer requests.
+type rank struct {
+	class victimClass
+	time  int64 // unix ns
+}
+
+func (r rank) compare(other rank) int {
+	return cmp.Or(cmp.Compare(r.class, other.class), cmp.Compare(r.time, other.time))
+}
+
+// victim is only a hint: the record is looked up again.
+type victim struct {
+	rank
+	at   int64  // of the request or the reset; 0 if it has expired
+	key  []byte // of a mark; nil for a receipt
+	name receipt.Name
+	db   uint8
+
+	elsewhere bool // the receipt has that flag
+}
+
+func compareVictims(a, b victim) int { return a.compare(b.rank) }
+
+func victimOfMark(db uint8, mark int64) victim {
+	return victim{rank: rank{classMark, mark}, at: mark, db: db}
+}
+
+func victimOfReceipt(db uint8, r *receipt.Receipt) victim {
+	class := classUnbilled
+	switch {
+	case r.Flags&receipt.Cancelled != 0 && r.HasHistory():
+		class = classCancel
+	case r.Flags&receipt.Settled != 0:
+		class = classSettled
+	case r.HasHistory():
+		class = classBilled
+	}
+	return victim{rank: rank{class, r.Until}, at: r.At, db: db, elsewhere: r.Flags&receipt.Elsewhere != 0}
+}
+
+// victimOf ranks a record of a database of receipts or resets, and reports whether it can be a victim.
+func victimOf(db uint8, value *limit.Value, now int64) (v victim, ok bool) {
+	owner, until := (db-codec.Receipts)%Databases, value.W[0]
+	if db >= codec.Resets {
+		v = victimOfMark(owner, value.W[1])
+		ok = !v.isCurrentMark(now)
+	} else if value.Kind == limit.KindReceipt {
+		r := receipt.Of(value)
+		v, until, ok = victimOfReceipt(owner, &r), r.Until, true
+	}
+	if until <= now {
+		v.rank, v.at = rank{class: classExpired}, 0
+	}
+	return v, ok
+}
+
+// isCurrentMark reports a mark of this instant. It cannot be evicted, because it orders the requests that follow in it.
+func (v *victim) isCurrentMark(now int64) bool { return v.class == classMark && v.at >= now }
+
+// A search for victims reads whole stripes until it has seen victimSample records, and keeps the first sixteenth in
+// the order of eviction. Stripes are chosen by a hash, so they are a fair sample.
+const (
+	victimSample = 1 << 15
+	victimShare  = 16
+	victimsLast  = secondNs // then they are searched again, because others have expired since
+)
+
+// victims are the next records to evict.
+type victims struct {
+	mu     sync.Mutex // taken before the lock of a stripe
+	list   []victim   // of the last search; the next one last
+	found  int64      // when, unix ns
+	stripe int        // where the next search begins
+
+	// elsewhere is the lowest class that the last search has seen, if it has left out some stripes. They probably have
+	// more of it. Otherwise it is the highest class.
+	elsewhere victimClass
+
+	recent recentVictims
+}
+
+// next searches only if search is set, and then clears it. No stripe may be locked.
+func (s *victims) next(tx *Tx, search *bool) (v victim, ok bool) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	if *search && s.needSearch(tx.now) {
+		*search = false
+		s.search(tx)
+	}
+	last := len(s.list) - 1
+	listed := rank{classBilled, math.MaxInt64}
+	if last >= 0 {
+		listed = s.list[last].rank
+	}
+	for v, ok = s.recent.takeBelow(listed); ok; v, ok = s.recent.takeBelow(listed) {
+		if !v.isCurrentMark(tx.now) {
+			return v, true
+		}
+		if !tx.farOverBound() { // a later request evicts it
+			s.recent.add(v)
+			return victim{}, false
+		}
+	}
+	if last < 0 {
+		return victim{}, false
+	}
+	v, s.list[last], s.list = s.list[last], victim{}, s.list[:last]
+	return v, true
+}
+
+// needSearch reports whether the list is used up or old, or would give up a bill that other stripes can probably spare.
+func (s *victims) needSearch(now int64) bool {
+	if len(s.list) == 0 || now-s.found > victimsLast {
+		return true
+	}
+	nextIsBilled := s.list[len(s.list)-1].class == classBilled
+	return nextIsBilled && s.elsewhere < classBilled && !s.recent.hasBelow(rank{class: classBilled})
+}
+
+func (s *victims) search(tx *Tx) {
+	ks := tx.ks
+	records := int(ks.receipts.records(codec.Receipts) + ks.receipts.records(codec.Resets))
+	want := max(min(records, victimSample), records/len(ks.shards))/victimShare + 1
+	worst := rank{classBilled, math.MaxInt64}
+	keepBest := func() {
+		slices.SortFunc(s.list, compareVictims)
+		if len(s.list) >= want {
+			clear(s.list[want:])
+			s.list, worst = s.list[:want], s.list[want-1].rank
+		}
+	}
+	o, held := tx.b.(*Overlay)
+	seen, db := 0, uint8(0)
+	visit := func(key []byte, value *limit.Value) {
+		v, ok := victimOf(db, value, tx.now)
+		seen++
+		if !ok || v.compare(worst) >= 0 || !tx.mayEvict(db, key) || (held && o.keys.find(ks.hash(key), db, key) >= 0) {
+			return
+		}
+		if db >= codec.Resets {
+			v.key = bytes.Clone(key)
+		} else {
+			copy(v.name.Key(), key)
+		}
+		s.list = append(s.list, v)
+	}
+	s.list, s.found = s.list[:0], tx.now
+	stripes := 0
+	for ; stripes < len(ks.shards) && seen < victimSample; stripes++ {
+		s.stripe = (s.stripe + 1) % len(ks.shards)
+		sh := &ks.shards[s.stripe]
+		sh.mu.Lock()
+		for db = codec.Receipts; db < codec.Ledgers; db++ {
+			for cursor, done := uint64(0), false; !done && sh.tables[db] != nil; sh.mu.Lock() {
+				cursor, done = sh.tables[db].Scan(cursor, scanStep, visit)
+				sh.mu.Unlock()
+				if len(s.list) >= 2*want {
+					keepBest()
+				}
+			}
+		}
+		sh.mu.Unlock()
+	}
+	keepBest()
+	s.elsewhere = classBilled
+	if stripes < len(ks.shards) && len(s.list) > 0 {
+		s.elsewhere = s.list[0].class
+	}
+	slices.Reverse(s.list)
+}
+
+// maxRecentVictims bounds recentVictims. At that size, the half that would be evicted last is forgotten.
+const maxRecentVictims = 2 * victimSample / victimShare
+
+// recentVictims are the records that were written near the bound. A search misses those that come after it or are not
+// committed yet, so without them a flood would use up the list, down to the billed receipts in it. With them, a new
+// record displaces nothing that ranks above itself.
+type recentVictims struct {
+	mu   sync.Mutex // no other lock is taken under it
+	heap []victim   // a binary min-heap; container/heap would allocate each element
+}
+
+func (r *recentVictims) add(v victim) {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	if len(r.heap) == maxRecentVictims {
+		slices.SortFunc(r.heap, compareVictims) // a sorted slice is a heap
+		r.heap = slices.Delete(r.heap, maxRecentVictims/2, maxRecentVictims)
+	}
+	r.heap = append(r.heap, v)
+	h := r.heap
+	for i := len(h) - 1; i > 0 && h[i].compare(h[(i-1)/2].rank) < 0; i = (i - 1) / 2 {
+		h[i], h[(i-1)/2] = h[(i-1)/2], h[i]
+	}
+}
+
+func (r *recentVictims) hasBelow(bound rank) bool {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	return len(r.heap) > 0 && r.heap[0].compare(bound) < 0
+}
+
+// takeBelow removes the first victim, if that ranks below bound.
+func (r *recentVictims) takeBelow(bound rank) (v victim, ok bool) {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	h, last := r.heap, len(r.heap)-1
+	if last < 0 || h[0].compare(bound) >= 0 {
+		return v, false
+	}
+	v, h[0] = h[0], h[last]
+	h[last], r.heap = victim{}, h[:last]
+	for i, child := 0, 1; child < last; i, child = child, 2*child+1 {
+		if child+1 < last && h[child+1].compare(h[child].rank) < 0 {
+			child++
+		}
+		if h[child].compare(h[i].rank) >= 0 {
+			break
+		}
+		h[i], h[child] = h[child], h[i]
+	}
+	return v, true
+}

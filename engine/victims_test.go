@@ -1,0 +1,154 @@
+package engine
+
+import (
+	"math/rand/v2"
+	"slices"
+	"strconv"
+	"testing"
+
+	"github.com/stint-dev/stint/engine/internal/receipt"
+	"github.com/stint-dev/stint/engine/limit"
+)
+
+const (
+	billedSpec = "calendar-window 100000000 month HISTORY 2"
+
+	// tinyMemory has room for 1,024 receipts, the fewest.
+	tinyMemory = 8 * minReceiptMemory
+)
+
+// addOther sets a second policy.
+func (s *site) addOther(spec string) {
+	p := lendingPolicy(s.t, spec)
+	p.Name = "other"
+	s.must(func(tx *Tx) error { return tx.SetPolicy(p) })
+}
+
+// inBatches calls f n times, 100 in a transaction, as a leader does.
+func (s *site) inBatches(n int, f func(tx *Tx, id []byte)) {
+	for first := 0; first < n; first += 100 {
+		s.now += millisecondNs
+		s.do(func(tx *Tx) {
+			for i := first; i < min(first+100, n); i++ {
+				f(tx, strconv.AppendInt(nil, int64(i), 10))
+			}
+		})
+	}
+}
+
+// reserving returns the work of inBatches that leaves a receipt under a policy.
+func (s *site) reserving(name, key string, ttl int64) func(tx *Tx, id []byte) {
+	return func(tx *Tx, id []byte) {
+		r := Request{Policy: tx.Policy([]byte(name)), Key: []byte(name + ":" + key), Cost: 1, ID: id, TTL: ttl}
+		if err := tx.Decide(&r, limit.Consume); err != nil || r.Reason != ReasonOK {
+			s.t.Fatalf("%s: %+v, %v", id, r.Decision, err)
+		}
+	}
+}
+
+// countKnown returns how many of the first n IDs of a key have a receipt.
+func (s *site) countKnown(key string, n int) (known int) {
+	s.do(func(tx *Tx) {
+		known = 0
+		for i := range n {
+			if _, ok := tx.findReceipt(new(receipt.NameOf([]byte(key), []byte(strconv.Itoa(i))))); ok {
+				known++
+			}
+		}
+	})
+	return known
+}
+
+// The billed receipts take 97 % of the bound, so each search for victims lists some of them.
+func TestNoFloodEvictsLongBilledReceipts(t *testing.T) {
+	const billed = 990
+	for name, flood := range map[string]func(s *site) func(*Tx, []byte){
+		"short and billed":  func(s *site) func(*Tx, []byte) { return s.reserving("api", "flood", minuteNs) },
+		"long and unbilled": func(s *site) func(*Tx, []byte) { return s.reserving("other", "flood", MaxReceiptTTL) },
+		"cancels": func(*site) func(*Tx, []byte) {
+			return func(tx *Tx, id []byte) { _, _ = tx.Settle(apiKey("flood"), id, 0) }
+		},
+		"resets": func(*site) func(*Tx, []byte) {
+			return func(tx *Tx, id []byte) {
+				key := append([]byte("other:"), id[max(len(id)-2, 0):]...)
+				key = append(key, id[0])
+				_, _ = tx.Limit(tx.Policy([]byte("other")), key, 1, limit.Consume, nil)
+				if id[len(id)-1] < '5' { // marks of one instant may exceed the bound by a sixteenth
+					tx.Delete(key)
+				}
+			}
+		},
+	} {
+		t.Run(name, func(t *testing.T) {
+			eachSite(t, tinyMemory, func(s *site) {
+				s.setPolicy(billedSpec)
+				s.addOther("calendar-window 100000000 month")
+				s.inBatches(billed, s.reserving("api", "k", 10*minuteNs))
+				s.inBatches(10*1024, flood(s))
+				if known := s.countKnown("api:k", billed); known != billed {
+					s.t.Errorf("%d of %d billed receipts are left", known, billed)
+				}
+				if n := s.ks.ReceiptStats(); n.Size > n.MaxSize*17/16 || n.Size < n.MaxSize*15/16 {
+					s.t.Errorf("the bound does not hold: %+v", n)
+				}
+			})
+		})
+	}
+}
+
+func TestBilledReceiptsGoByTheirExpiry(t *testing.T) {
+	eachSite(t, tinyMemory, func(s *site) {
+		s.setPolicy(billedSpec)
+		s.inBatches(500, s.reserving("api", "long", 60*minuteNs))
+		s.inBatches(500, s.reserving("api", "short", minuteNs))
+		s.inBatches(400, s.reserving("api", "new", 10*minuteNs))
+		long, short, later := s.countKnown("api:long", 500), s.countKnown("api:short", 500), s.countKnown("api:new", 400)
+		if long != 500 || later != 400 || short > 130 {
+			s.t.Errorf("%d long, %d short and %d new receipts are left", long, short, later)
+		}
+	})
+}
+
+func TestTheClassesOfVictims(t *testing.T) {
+	order := []victim{
+		victimOfReceipt(0, &receipt.Receipt{Until: 8, Kind: limit.KindCalendar, Flags: receipt.Settled}),
+		victimOfReceipt(0, new(receipt.Cancel(0, 9, false))),
+		victimOfMark(0, 7),
+		victimOfReceipt(0, &receipt.Receipt{Until: 5, Kind: limit.KindBucket}),
+		victimOfReceipt(0, &receipt.Receipt{Until: 6, Kind: limit.KindCalendar, Flags: receipt.NoHistory}),
+		victimOfReceipt(0, new(receipt.Cancel(0, 4, true))),
+		victimOfReceipt(0, &receipt.Receipt{At: 2, Until: 2, Kind: limit.KindCalendar}), // also as 0.4 has stored it
+		victimOfReceipt(0, &receipt.Receipt{At: 1, Until: 3, Kind: limit.KindCalendar}),
+	}
+	if !slices.IsSortedFunc(order, compareVictims) {
+		t.Errorf("%+v", order)
+	}
+}
+
+// One search sees only some of the stripes, and fewer unbilled receipts than its list has room for.
+func TestUnbilledReceiptsOfOtherStripesGoFirst(t *testing.T) {
+	const room, unbilled = 2 * victimSample, 1000
+	s := &site{t: t, way: "direct", now: midnight, ks: newKeyspace(t, Options{Shards: 16, MaxMemory: 8 * room * receiptBytes})}
+	s.setPolicy(billedSpec)
+	s.addOther("fixed-window 1000000 1d")
+	s.inBatches(unbilled, s.reserving("other", "k", MaxReceiptTTL))
+	s.inBatches(room-100, s.reserving("api", "k", 10*minuteNs))
+	if known := s.countKnown("api:k", room-100); known != room-100 || s.countKnown("other:k", unbilled) > 100 {
+		t.Errorf("%d of %d billed receipts are left: %+v", known, room-100, s.ks.ReceiptStats())
+	}
+}
+
+func TestRecentVictimsKeepTheLowestInOrder(t *testing.T) {
+	var r recentVictims
+	for _, n := range rand.New(rand.NewPCG(1, 2)).Perm(3 * maxRecentVictims) {
+		r.add(victim{rank: rank{time: int64(n)}})
+	}
+	for want := range int64(maxRecentVictims / 2) {
+		if v, ok := r.takeBelow(rank{class: classBilled}); !ok || v.time != want {
+			t.Fatalf("got %d, %v, want %d", v.time, ok, want)
+		}
+	}
+	if len(r.heap) > maxRecentVictims/2 {
+		t.Errorf("%d are left", len(r.heap))
+	}
+}
