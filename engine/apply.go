@@ -84,6 +84,9 @@ func (sh *shard) apply(ks *Keyspace, hash uint64, now int64, e *codec.RawEffect)
 		t.Delete(hash, ref, true)
 		ref, *v = table.NoRef, limit.Value{}
 	}
+	if ref == table.NoRef && e.Op != codec.EffectDelete {
+		sh.noteNewRecord(ks, e.Db, hash, e.Key, now)
+	}
 	switch e.Op {
 	case codec.EffectDelete:
 		return nil

@@ -52,7 +52,8 @@ type Options struct {
 	// MaxMemory limits the memory of all tables, in bytes. When it is used up, full buckets are removed, and
 	// new keys that still need more get ErrOOM. A bucket that is not full is never removed. Existing keys that
 	// grow, bans and overrides may exceed it by a quarter in all, or by 2 MiB if that is more. Receipts take up to
-	// another eighth. 0 means no limit.
+	// another eighth. A key with a history, an override or a grant always has room for its counter and its history.
+	// 0 means no limit.
 	MaxMemory int64
 	// Track records which keys change, for Cut. Without it, Cut must not be called.
 	Track bool
@@ -87,6 +88,7 @@ type Keyspace struct {
 	tooCostly *Notes
 	sweepAt   atomic.Uint32
 	reaper    reaper
+	overdraft overdraft
 
 	disputes  limitconflict.Table
 	disagreed atomic.Int64 // see Stats.Disputed
@@ -120,7 +122,8 @@ type shard struct {
 	strikes        *[codec.Spaces]strikes.Counts // refusals of keys, for policies that ban; nil: there were none
 	expired, ended int64                         // swept keys and expired leases, of tables that were flushed since
 
-	refusals deniallog.Memory
+	refusals  deniallog.Memory
+	overdraft stripeOverdraft
 
 	_ [56]byte // separates the locks of neighbours in the cache
 }
@@ -345,6 +348,7 @@ func (ks *Keyspace) Sweep(steps int) (more bool) {
 				more = true
 			}
 		}
+		sh.clearOverdraft(ks)
 		sh.mu.Unlock()
 	}
 	return ks.reap(steps) || more

@@ -160,7 +160,7 @@ func (tx *Tx) highestLimit(p *Policy, key []byte) int64 {
 // though not the last of it, which is for blocks.
 func (tx *Tx) affordGrant(key []byte, e *grants.Entry) error {
 	const accountBytes = 200 // with one entry
-	need, above := int64(recordBytes+accountBytes+len(key)+len(e.ID)), tx.ks.budget.Above(stepsOfReserve)
+	need, above := int64(recordBytes+accountBytes+len(key)+len(e.ID)), tx.ks.above(stepsOfReserve)
 	o, held := tx.b.(*Overlay)
 	switch {
 	case held && o.MaxSize > 0 && o.size+int(need) > o.MaxSize:
@@ -324,7 +324,7 @@ func (tx *Tx) applyGrants(all []Request, m limit.Mode) {
 			continue
 		}
 		units := tx.grantsUnder(r.Policy, r.stored, r.Key, m)
-		r.stored, r.granted = nil, units > 0
+		r.stored = nil
 		if units == 0 {
 			continue
 		}

@@ -273,7 +273,7 @@ func (tx *Tx) limitAll(all []Request) (at int, err error) {
 	tx.b.lockKeys(tx, all)
 	defer func() { tx.b.unlockKeys(tx) }() // lockKeys may have changed tx.b
 	tx.applyGrants(all, limit.Consume)
-	first, needy, need := -1, -1, int64(0)
+	first, need := -1, int64(0)
 	for i := range all {
 		r := &all[i]
 		if err = tx.peek(r); err != nil {
@@ -282,12 +282,8 @@ func (tx *Tx) limitAll(all []Request) (at int, err error) {
 		if r.Reason.Refuses() && !r.Policy.Shadow && first < 0 {
 			first = i
 		}
-		if r.Reason == ReasonOK && r.Cost > 0 && !r.granted {
-			bytes := tx.b.memoryFor(tx, r, len(all))
-			need += bytes
-			if bytes > 0 && (needy < 0 || tx.v.Kind == limit.None) {
-				needy = i
-			}
+		if r.Reason == ReasonOK && r.Cost > 0 {
+			need += tx.b.memoryFor(tx, r, len(all))
 		}
 	}
 	if first >= 0 {
@@ -310,8 +306,11 @@ func (tx *Tx) limitAll(all []Request) (at int, err error) {
 			}
 		}
 	}
-	if err := tx.b.reserve(need); err != nil {
-		return max(needy, 0), err
+	if tx.b.reserve(need) != nil {
+		needy, err := tx.reserveBesidesKnown(all)
+		if err != nil {
+			return needy, err
+		}
 	}
 	if tx.preparing {
 		for i := range all {

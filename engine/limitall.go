@@ -99,7 +99,7 @@ func (d *direct) memoryFor(tx *Tx, r *Request, of int) int64 {
 	if d.ref == table.NoRef || tx.v.Kind == limit.None {
 		// When the memory is used up, new keys can only replace expired ones. There must be one for each
 		// request, because all may be in this table.
-		if t := d.sh.tables[tx.db]; t == nil || !t.HasRoom(r.Policy.Kind, len(r.Key), of) {
+		if t := d.sh.tables[tx.db]; t == nil || !tx.mayUseFreeSlot() || !t.HasRoom(r.Policy.Kind, len(r.Key), of) {
 			need += int64(recordBytes + len(r.Key))
 		}
 	}
@@ -123,7 +123,7 @@ func (tx *Tx) objectNeed(r *Request) int64 {
 func (d *direct) reserve(need int64) error {
 	b, forNew := d.ks.budget, d.forNew
 	d.forNew = 0
-	if !b.Fits(forNew, 0) || !b.Fits(need, b.Above(stepsToGrow)) {
+	if !b.Fits(forNew, 0) || !b.Fits(need, d.ks.above(stepsToGrow)) {
 		return ErrOOM
 	}
 	d.reserved = true

@@ -330,7 +330,11 @@ func (o *Overlay) afford(tx *Tx, key []byte, k limit.Kind, object, effect int) e
 	if o.reserved {
 		return nil
 	}
-	return o.take(int64(object)+o.recordNeed(tx, key), tx.allowance(o.exists))
+	err := o.take(int64(object)+o.recordNeed(tx, key), tx.allowance(o.exists))
+	if err != nil && tx.hasRoom(key, k) {
+		return nil
+	}
+	return err
 }
 
 // take counts memory that Apply will need, up to above bytes beyond the limit.
@@ -364,7 +368,7 @@ func (o *Overlay) reserve(need int64) error {
 	if forNew > 0 && !b.Fits(o.grow+forNew, o.tx.allowance(false)) {
 		return ErrOOM
 	}
-	if err := o.take(need, b.Above(stepsToGrow)); err != nil {
+	if err := o.take(need, o.ks.above(stepsToGrow)); err != nil {
 		return err
 	}
 	o.reserved = true

@@ -27,7 +27,6 @@ type Request struct {
 
 	inline  bool // see DecideInline
 	inPlace bool // the counter is a bucket that the policy can charge without a conversion
-	granted bool // the key has grants, so its counter and its history need no free memory: the grants bound them
 	receipt receipt.Name
 	stored  *Policy // the Policy before its override was applied, if the key may have grants
 }
@@ -90,9 +89,6 @@ func (tx *Tx) decideOne(one []Request, m limit.Mode) (err error) {
 	r := &one[0]
 	if r.stored != nil {
 		tx.applyGrants(one, m)
-	}
-	if r.granted {
-		_ = tx.b.reserve(0) // cannot fail
 	}
 	if repeat, err := tx.answerFromReceipt(r, m); repeat || err != nil {
 		return err

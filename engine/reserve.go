@@ -7,7 +7,7 @@ import (
 
 // A flood of new keys must not turn off the limits of existing ones, or keep an operator from blocking it. So
 // some writes may exceed the memory limit, by this many steps of table.Budget.Above. Each class has a step that
-// the ones before it cannot use up.
+// the ones before it cannot use up. Known keys need none: see hasRoom.
 const (
 	stepsToAllowOOM = 1 // see AllowOOM
 	stepsToGrow     = 2 // writes to a key that exists
@@ -50,7 +50,7 @@ func (tx *Tx) allowance(exists bool) int64 {
 	case steps == 0:
 		return 0
 	}
-	return tx.ks.budget.Above(steps) + tx.grant.moved
+	return tx.ks.above(steps) + tx.grant.moved
 }
 
 // AllowOOM runs f, in which new keys may exceed the memory limit by half as much as existing ones. It is for

@@ -85,6 +85,8 @@ type locks interface {
 	// limit; existing keys may exceed it: see stepsToGrow.
 	memoryFor(tx *Tx, r *Request, of int) int64
 	reserve(need int64) error
+	// isKnown reports whether the last key that was found has a history, an override or a grant: see hasRoom.
+	isKnown(tx *Tx, key []byte) bool
 }
 
 // counters count decisions on the last key that was found.
@@ -240,11 +242,26 @@ func (tx *Tx) dropExpired() {
 	}
 }
 
-// write runs f on the table of the transaction's database in the locked shard, and makes the table if
-// necessary.
-func (d *direct) write(tx *Tx, f func(*table.Table) error) error {
-	t := d.sh.tables[tx.db]
+// write runs f, which stores a value of kind k under the key that was found.
+func (d *direct) write(tx *Tx, key []byte, k limit.Kind, f func(*table.Table) error) error {
 	force := d.reserved || tx.db > codec.Overrides // receipts and ledgers have bounds of their own
+	isNew, err := d.ref == table.NoRef, ErrOOM
+	if force || !isNew || tx.mayUseFreeSlot() {
+		err = d.writeTable(tx, force, f)
+	}
+	if err == ErrOOM && tx.hasRoom(key, k) {
+		err = d.writeTable(tx, true, f)
+	}
+	if err == nil && isNew {
+		d.sh.noteNewRecord(d.ks, tx.db, d.hash, key, tx.now)
+	}
+	return err
+}
+
+// writeTable runs f on the table of the transaction's database in the locked shard, and makes the table if
+// necessary. With force, the memory limit does not apply.
+func (d *direct) writeTable(tx *Tx, force bool, f func(*table.Table) error) error {
+	t := d.sh.tables[tx.db]
 	if t != nil {
 		t.SetNow(tx.now) // the table may remove what is full by now
 		t.Allow(tx.allowance(d.exists))
@@ -268,7 +285,7 @@ func (d *direct) write(tx *Tx, f func(*table.Table) error) error {
 
 func (d *direct) put(tx *Tx, key []byte) error {
 	ban := d.onlyBans(tx)
-	err := d.write(tx, func(t *table.Table) error { return t.Put(d.hash, key, d.ref, &tx.v) })
+	err := d.write(tx, key, tx.v.Kind, func(t *table.Table) error { return t.Put(d.hash, key, d.ref, &tx.v) })
 	switch {
 	case err != nil || d.ks.journal == nil:
 	case ban:
@@ -288,7 +305,7 @@ func (d *direct) changeObject(tx *Tx, key []byte, k limit.Kind, p limit.Params, 
 	if c.Whole || d.ref == table.NoRef || d.sh.tables[tx.db].Kind(d.ref) != k {
 		op = codec.EntryCreate
 	}
-	err := d.write(tx, func(t *table.Table) error { return t.ChangeObject(d.hash, key, d.ref, k, p, c) })
+	err := d.write(tx, key, k, func(t *table.Table) error { return t.ChangeObject(d.hash, key, d.ref, k, p, c) })
 	if err == nil && d.ks.journal != nil {
 		d.pending.entries = codec.AppendPatchEntry(d.pending.entries, op, tx.db, key, k, p, c)
 	}

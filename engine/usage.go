@@ -54,9 +54,9 @@ func (tx *Tx) putLedger(key []byte, h *usagehistory.Head) {
 
 // ledgerNeed is the memory that must be free before a request may begin a ledger. A key that has a counter gets its
 // ledger in any case, because an error would hand a limit that works to its failure mode. So the ledgers above the
-// memory limit are bounded by the counters below it.
+// memory limit are bounded by the counters below it, and by the overrides and grants: see hasRoom.
 func (tx *Tx) ledgerNeed(r *Request) int64 {
-	if r.Policy.History == 0 || r.granted || tx.ks.budget.Max() == 0 || (r.Cost == 0 && !r.leavesReceipt()) || (r.Reason.Refuses() && !r.Policy.Shadow) {
+	if r.Policy.History == 0 || tx.ks.budget.Max() == 0 || (r.Cost == 0 && !r.leavesReceipt()) || (r.Reason.Refuses() && !r.Policy.Shadow) {
 		return 0
 	}
 	tx.b.find(tx, r.Key, true)
@@ -77,10 +77,13 @@ func (tx *Tx) affordLedger(r *Request, m limit.Mode) error {
 	if need == 0 || m == limit.Peek {
 		return nil
 	}
+	var fits bool
 	if o, held := tx.b.(*Overlay); held {
-		return o.take(need, tx.allowance(false))
+		fits = o.take(need, tx.allowance(false)) == nil
+	} else {
+		fits = tx.ks.budget.Fits(need, tx.allowance(false))
 	}
-	if !tx.ks.budget.Fits(need, tx.allowance(false)) {
+	if !fits && !tx.hasRoom(r.Key, limit.KindLedger) {
 		return ErrOOM
 	}
 	return nil

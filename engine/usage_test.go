@@ -395,13 +395,16 @@ func TestFullMemoryAllowsNothingUnrecorded(t *testing.T) {
 	b.use(5)
 	b.want("2030-01-01:15")
 	b.do(func(tx *Tx, p *Policy) {
-		for _, key := range [][]byte{[]byte("pro:new"), exempt} {
-			var u Usage
-			_, err := tx.Limit(p, key, 1, limit.Consume, nil)
-			tx.Usage(p, key, &u)
-			if err != ErrOOM || u.Counted+u.Current.Used != 0 {
-				t.Errorf("%s: %v, %+v", key, err, u)
-			}
+		var u Usage
+		_, err := tx.Limit(p, []byte("pro:new"), 1, limit.Consume, nil)
+		tx.Usage(p, []byte("pro:new"), &u)
+		if err != ErrOOM || u.Counted+u.Current.Used != 0 {
+			t.Errorf("a new key: %v, %+v", err, u)
+		}
+		_, err = tx.Limit(p, exempt, 1, limit.Consume, nil)
+		tx.Usage(p, exempt, &u)
+		if err != nil || u.Current.Exempt != 1 {
+			t.Errorf("an exempt key: %v, %+v", err, u)
 		}
 	})
 }

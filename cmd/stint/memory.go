@@ -78,6 +78,7 @@ func (b *memoryBudget) softLimit(used int64) int64 {
 // loaded follows the load of the state, and precedes the first client.
 func (b *memoryBudget) loaded(keys *engine.Keyspace) {
 	b.keys = keys
+	keys.SetMemoryCap(b.room())
 	b.fit()
 	b.review()
 	if b.cgo && b.cap.CountsMappings() {

@@ -1,0 +1,134 @@
+package engine
+
+import (
+	"sync/atomic"
+
+	"github.com/stint-dev/stint/engine/internal/codec"
+	"github.com/stint-dev/stint/engine/internal/table"
+	"github.com/stint-dev/stint/engine/limit"
+)
+
+// A key is known if a history, an override or a grant is stored under its own name. Its counter expires with each
+// period, but it is no new key then: it has room for its counter and its history above the memory limit. Those records
+// bound the known keys, and a flood gets none while the memory is full. The override of a network makes only the key of
+// that name known, because its addresses are countless.
+//
+// The backings ask only after a write has found no memory, so other writes pay nothing for this.
+
+// overdraft is the memory that the counters of known keys have taken above the limit.
+type overdraft struct {
+	bytes atomic.Int64 // the sum of the stripes
+	limit atomic.Int64 // see SetMemoryCap
+}
+
+// stripeOverdraft is the share of one stripe, under its lock.
+type stripeOverdraft struct{ counters, bytes int64 }
+
+// SetMemoryCap says how many bytes of keys the process can hold at all; 0: unknown. From there on, a key with a history,
+// an override or a grant gets ErrOOM like a new one, because a process that is killed limits no key.
+func (ks *Keyspace) SetMemoryCap(bytes int64) { ks.overdraft.limit.Store(bytes) }
+
+// knownBy returns the databases whose records make a key of db known.
+func knownBy(db uint8) [3]uint8 {
+	return [...]uint8{codec.Ledgers + db, codec.Overrides, codec.Grants + db}
+}
+
+// hasRoom reports whether the key that was found last may store a value of kind k whatever the memory limit.
+func (tx *Tx) hasRoom(key []byte, k limit.Kind) bool {
+	if tx.db >= Databases || k == limit.KindNumber || k == limit.KindData {
+		return false
+	}
+	if most := tx.ks.overdraft.limit.Load(); most > 0 && tx.ks.budget.Used() >= most {
+		return false
+	}
+	return tx.b.isKnown(tx, key)
+}
+
+func (d *direct) isKnown(tx *Tx, key []byte) bool { return d.sh.isKnown(tx.db, d.hash, key, tx.now) }
+
+func (o *Overlay) isKnown(tx *Tx, key []byte) bool {
+	for _, db := range knownBy(tx.db) {
+		if at := o.keys.find(o.hash, db, key); at >= 0 && o.held[at].v.Expiry() > tx.now {
+			return true
+		}
+	}
+	sh := o.lock(o.ks.numberOf(o.hash))
+	if sh == nil {
+		return false // the transaction runs again
+	}
+	defer o.unlock(sh)
+	return sh.isKnown(tx.db, o.hash, key, tx.now)
+}
+
+// isKnown looks at the committed records. The stripe is locked.
+func (sh *shard) isKnown(db uint8, hash uint64, key []byte, now int64) bool {
+	var v limit.Value
+	for _, in := range knownBy(db) {
+		if t := sh.tables[in]; t != nil && t.Get(hash, key, &v) != table.NoRef && v.Expiry() > now {
+			return true
+		}
+	}
+	return false
+}
+
+// above is table.Budget.Above on top of the overdraft, so that returning customers use up no step of the reserve.
+func (ks *Keyspace) above(steps int64) int64 {
+	return ks.budget.Above(steps) + ks.overdraft.bytes.Load()
+}
+
+// noteNewRecord adds a record to the overdraft if its key is known and the memory is full. Followers count too, since
+// they may become leader. Counters that expire are not subtracted, so the count stops at one for each known key.
+func (sh *shard) noteNewRecord(ks *Keyspace, db uint8, hash uint64, key []byte, now int64) {
+	if db >= Databases || ks.budget.Fits(1, 0) || !sh.isKnown(db, hash, key, now) {
+		return
+	}
+	var known int64
+	for in, t := range &sh.tables {
+		if t != nil && (isLedgers(in) || hasOwner(uint8(in))) {
+			known += int64(t.Len())
+		}
+	}
+	if sh.overdraft.counters < known {
+		bytes := int64(recordBytes + len(key))
+		sh.overdraft.counters++
+		sh.overdraft.bytes += bytes
+		ks.overdraft.bytes.Add(bytes)
+	}
+}
+
+// clearOverdraft forgets the stripe's overdraft once the keys are within the limit again.
+func (sh *shard) clearOverdraft(ks *Keyspace) {
+	if sh.overdraft.bytes > 0 && ks.budget.Fits(1, 0) {
+		ks.overdraft.bytes.Add(-sh.overdraft.bytes)
+		sh.overdraft = stripeOverdraft{}
+	}
+}
+
+// mayUseFreeSlot reports whether a new key that is not known may take a free slot of a page. Not during an overdraft:
+// a flood would fill each page that was allocated for a known key, and so every one of them would cost a whole page.
+func (tx *Tx) mayUseFreeSlot() bool {
+	return tx.db >= Databases || tx.ks.overdraft.bytes.Load() == 0 || tx.ks.budget.Fits(1, tx.allowance(false))
+}
+
+// reserveBesidesKnown is the reservation of limitAll after ErrOOM, without the keys that have room anyway. needy is
+// the request to blame for another ErrOOM.
+func (tx *Tx) reserveBesidesKnown(all []Request) (needy int, err error) {
+	needy = -1
+	var need int64
+	for i := range all {
+		r := &all[i]
+		if r.Reason != ReasonOK || r.Cost == 0 {
+			continue
+		}
+		tx.b.find(tx, r.Key, true)
+		if tx.hasRoom(r.Key, r.Policy.Kind) {
+			continue
+		}
+		bytes := tx.b.memoryFor(tx, r, len(all))
+		need += bytes
+		if bytes > 0 && (needy < 0 || tx.v.Kind == limit.None) {
+			needy = i
+		}
+	}
+	return max(needy, 0), tx.b.reserve(need)
+}
