@@ -21,6 +21,9 @@ import (
 // server's own resending, and a cancellation.
 const admitMargin = 5 * time.Second
 
+// leaseWindow is for how long the middleware tries to release a lease whose TTL no reply has told it.
+const leaseWindow = 10 * time.Minute
+
 func init() { admit.Func = (*Client).admit }
 
 // admit is the check of the middleware. all.Allowed says whether the request runs, even if there is an error. If it does
@@ -53,7 +56,7 @@ func requestsOf(limits []admit.Limit) (command string, requests []Request, id st
 			if id == "" {
 				id = rand.Text()
 			}
-			q.cost = 1
+			q.cost, q.isLease = 1, true
 			q.setRandomID(id)
 		}
 	}
@@ -136,7 +139,9 @@ func (c *Client) sendAdmission(ctx context.Context, command string, requests []R
 	if errors.Is(again.err, ErrUnsupported) {
 		return o
 	}
-	again.unknown = again.unknown || o.unknown
+	if o.unknown {
+		again.unknown, again.expiry.earliest = true, o.expiry.earliest
+	}
 	return again
 }
 
@@ -171,12 +176,13 @@ func (c *Client) sendCHECK(ctx context.Context, requests []Request) outcome {
 		q := &requests[i].q
 		args = append(args, q.policy, q.key, q.cost)
 	}
+	ttl, asked := receiptTTL(requests), time.Now()
 	o := c.doFor(ctx, 0, termsOf(requests).appendTerms(append(args, "ID", requests[0].q.id))...)
 	if errors.Is(o.err, ErrUnsupported) || errors.Is(o.err, ErrNoPermission) {
 		c.noCheckUntil.Store(int64(time.Since(c.epoch) + probeIDs))
 		return outcome{err: ErrUnsupported}
 	}
-	o.sent = requests
+	o.sent, o.expiry = requests, lifetime{asked.Add(ttl), time.Now().Add(ttl)}
 	o.partial = errors.Is(o.err, ErrOOM) && len(requests) > 1
 	if o.err == nil {
 		o.err = o.decodeCHECK()
@@ -249,12 +255,15 @@ func (c *Client) unknownLeases(o *outcome, limits []admit.Limit, each []Result) 
 		mayLease := limits[i].Running || len(limits) == 1 // LIMIT takes a lease without being told
 		decided := o.err == nil && each != nil && !byFailureMode(each[i].Reason)
 		if mayLease && q.randomID && !decided {
-			e.state = leased
+			e.state, e.lease = leased, true
 			s.id, s.entries = q.id, append(s.entries, e)
 		}
 	}
 	if s.entries == nil {
 		return nil
 	}
-	return func() { c.abandon(s) }
+	return func() {
+		s.expiry.latest = time.Now().Add(leaseWindow)
+		c.abandon(s)
+	}
 }

@@ -54,7 +54,7 @@ func TestAdmitReachesTheFailureRule(t *testing.T) {
 		plain  = "LIMITALL ip k 1 key k 1"
 		probes = "; CHECK ip k 0 key k 0 ID x TTL 5100ms"
 		check  = "; CHECK ip k 1 key k 1 ID x TTL 5100ms"
-		claims = "; LIMIT ip k 0 FORCE ID x TTL 30000ms; LIMIT key k 0 FORCE ID x TTL 30000ms; SETTLE ip:k x 0; SETTLE key:k x 0"
+		claims = "; LIMIT ip k 0 FORCE ID x TTL 30000ms; LIMIT key k 0 FORCE ID x TTL 30000ms"
 		probe  = "LIMIT ip k 1; CHECK ip k 0 ID x TTL 5100ms"
 	)
 	ok, undecided, closed, spent := limitRow(1, "ok"), limitRow(1, "error"), limitRow(0, "closed"), limitRow(0, "quota")

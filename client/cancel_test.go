@@ -1,7 +1,6 @@
 package client
 
 import (
-	"slices"
 	"strings"
 	"testing"
 	"testing/synctest"
@@ -9,7 +8,7 @@ import (
 )
 
 func TestACheckUnderRetryIsCancelledIfItMayBeCharged(t *testing.T) {
-	const claim = "LIMIT p k 0 FORCE ID x TTL 30000ms; SETTLE p:k x 0"
+	const claim = "LIMIT p k 0 FORCE ID x TTL 30001ms; SETTLE p:k x 0"
 	limit := func(options ...Option) func(*testing.T, *Client) {
 		return func(t *testing.T, c *Client) { _, _ = c.Limit(t.Context(), "p", "k", options...) }
 	}
@@ -27,7 +26,10 @@ func TestACheckUnderRetryIsCancelledIfItMayBeCharged(t *testing.T) {
 		"the caller's ID": {Error, lostReply, limit(ID("mine")), ""},
 		"Force":           {Error, lostReply, limit(Force()), ""},
 	} {
-		replies := inTurn(c.reply, limitRow(1, "ok")[1:], 1)
+		replies := inTurn(c.reply, failure(conflicts[0]), 1) // the claim finds a receipt
+		if name == "Throttle" {
+			replies = inTurn(c.reply, 1)
+		}
 		bubble(t, Options{Mode: c.mode, Retry: time.Millisecond}, replies, func(t *testing.T, f *fake, client *Client) {
 			c.call(t, client)
 			if _, sent, _ := strings.Cut(commandsOf(t, f, 3), "; "); sent != c.want {
@@ -44,28 +46,6 @@ func TestAReservationThatAFailureModeDeniesIsNotCancelled(t *testing.T) {
 		synctest.Wait()
 		if sent := f.took(); err != nil || r.Reason != "closed" || r.Each[0].Reason != "error" || len(sent) != 1 {
 			t.Errorf("Reserve = %+v, %v, and sent %q", r, err, sent)
-		}
-	})
-}
-
-func TestCancellationsForALostShardDoNotCrowdOutTheOthers(t *testing.T) {
-	answer := func(args []string) any {
-		if args[1] == "up" {
-			return 1
-		}
-		return lostShard
-	}
-	bubble(t, Options{}, answer, func(t *testing.T, f *fake, c *Client) {
-		cancel := func(key string) {
-			c.abandon(settlement{id: "a", entries: []entry{{name: key, state: optional}}})
-			synctest.Wait()
-		}
-		for range maxAbandoned {
-			cancel("down")
-		}
-		cancel("up")
-		if !slices.Contains(f.took(), "SETTLE up a 0") || c.Stats().Stranded != maxAbandoned-maxPatient {
-			t.Errorf("%+v", c.Stats())
 		}
 	})
 }

@@ -29,6 +29,8 @@
 //     decides by this process's share of the limit.
 //   - After some failures in a row a circuit breaker opens, and the failure mode
 //     applies without a request to the server.
+//   - A final cost or a cancellation that meets an outage is queued, and sent until its receipt expires. Call Close
+//     before the process exits, which flushes that queue.
 //
 // A Client may be used from any number of goroutines. Make one for the whole
 // process.
@@ -40,6 +42,7 @@ import (
 	"crypto/tls"
 	"errors"
 	"fmt"
+	"math"
 	"net"
 	"sync"
 	"sync/atomic"
@@ -89,6 +92,8 @@ type Options struct {
 	// never sent again.
 	//
 	// If a check that may have been applied ends in an error or a denial, the client cancels it in the background.
+	// After an attempt whose reply is lost, the next ones ask for a TTL of at least 10 minutes, because a frozen node
+	// applies the lost one whenever it wakes. The TTL of your own ID stays as it is.
 	//
 	// The server keeps a receipt for each such check that it allows. Checks that are decided from loans need none. With a
 	// server that is too old for IDs, checks are sent once and without: see Stats.WithoutID.
@@ -124,7 +129,20 @@ type Options struct {
 	// OnChange is called when the circuit breaker opens and when it closes, one call at a time
 	// and in order. A caller of the client waits for it, so it should be quick.
 	OnChange func(Change)
+
+	// SettleQueue is how many final costs and cancellations can wait for the end of an outage, one for each limit of a
+	// request. 0 is 10,000. A full queue gives up the oldest cost that a failure mode allowed without a charge, or else
+	// the oldest of all.
+	SettleQueue int
+	// FlushTimeout is for how long Close keeps sending them. 0 is 10 s.
+	FlushTimeout time.Duration
+	// OnUnsettled is called for each of them that the client gives up, even if a caller gets the error too. It runs on
+	// another goroutine, one call at a time. Each is also logged by log/slog, which is the only record of those that a slow
+	// callback lets pile up beyond 10,000 plus SettleQueue.
+	OnUnsettled func(Unsettled)
 }
+
+const defaultSettleQueue = 10_000
 
 // Change says that the circuit breaker has opened, so that the failure mode applies to every call, or that it has closed.
 type Change struct {
@@ -159,9 +177,12 @@ type Client struct {
 	retry         time.Duration
 	noIDsUntil    atomic.Int64 // the server is taken to be too old for IDs until then, ns since epoch
 	noCheckUntil  atomic.Int64 // the same for CHECK, which the user may also lack
-	abandoned     abandoned
 	retriedLeases retriedLeases
 	closing       chan struct{} // closed by Close, before the connections
+
+	queue        queue
+	reporter     reporter
+	flushTimeout time.Duration
 
 	denials share.Denials
 	tiers   tierWords
@@ -169,8 +190,11 @@ type Client struct {
 	failedAt []atomic.Int64 // when each node last left a call undecided, ns since epoch
 	epoch    time.Time
 
-	stop   context.CancelFunc
-	worker sync.WaitGroup
+	running   context.Context // ends in Close, after the flush
+	stop      context.CancelFunc
+	worker    sync.WaitGroup
+	closeOnce sync.Once
+	closed    chan struct{} // closed when Close has ended the connections
 }
 
 // New makes a client. It does not connect yet. Errors are about the options.
@@ -195,7 +219,12 @@ func open(o Options, dial dialFunc) (*Client, error) {
 		mode:    o.Mode,
 		retry:   o.Retry,
 		closing: make(chan struct{}),
+		closed:  make(chan struct{}),
+
+		flushTimeout: o.FlushTimeout,
+		reporter:     reporter{callback: o.OnUnsettled, maxBacklog: defaultSettleQueue + min(o.SettleQueue, math.MaxInt32/2)},
 	}
+	c.queue = queue{client: c, size: o.SettleQueue}
 	c.breaker = breaker{most: o.Failures, pause: o.Pause, mode: o.Mode, onChange: o.OnChange}
 	if o.Direct != nil {
 		server, ok := o.Direct.Direct().(caller)
@@ -206,7 +235,7 @@ func open(o Options, dial dialFunc) (*Client, error) {
 		c.late = fmt.Errorf("%w: no reply in time", ErrUnavailable)
 	}
 	ctx, stop := context.WithCancel(context.Background())
-	c.stop = stop
+	c.running, c.stop = ctx, stop
 	if o.Mode == Local {
 		var err error
 		c.local, err = newLocal(o.Instances, o.Policies)
@@ -250,6 +279,8 @@ func (o *Options) complete() error {
 		return errors.New("client: Timeout, Failures, Pause and Instances must not be negative")
 	case o.Retry < 0:
 		return errors.New("client: Retry must not be negative")
+	case o.SettleQueue < 0 || o.FlushTimeout < 0:
+		return fmt.Errorf("client: SettleQueue is %d and FlushTimeout is %v: want 0 for the default, or more", o.SettleQueue, o.FlushTimeout)
 	case o.Mode > Local:
 		return fmt.Errorf("client: Mode is %d: want Error, Open, Closed or Local", o.Mode)
 	}
@@ -258,6 +289,8 @@ func (o *Options) complete() error {
 	}
 	o.Failures = cmp.Or(o.Failures, 5)
 	o.Pause = cmp.Or(o.Pause, time.Second)
+	o.SettleQueue = cmp.Or(o.SettleQueue, defaultSettleQueue)
+	o.FlushTimeout = cmp.Or(o.FlushTimeout, 10*time.Second)
 	return nil
 }
 
@@ -274,13 +307,32 @@ func endsInTime(r redis.UniversalClient) bool {
 	return true
 }
 
-// Close returns borrowed tokens, and ends all connections and all work in the background. The mode applies to calls that
-// are under way or come later. Close may be called again.
+// Close returns borrowed tokens, flushes the queue of final costs, and ends all connections and all work in the background.
+// The flush takes up to FlushTimeout. Close then waits for OnUnsettled to get what is left, at most as long again.
+//
+// The mode applies to calls that are under way or come later. Close may be called again.
 func (c *Client) Close() error {
-	c.endRetries()
+	first := false
+	c.closeOnce.Do(func() { first = true })
+	if !first {
+		<-c.closed
+		return nil
+	}
+	close(c.closing)
 	if c.loans != nil {
 		c.loans.Close()
 	}
+	stopped := c.queue.flush(c.flushTimeout)
+	err := c.disconnect() // which also ends a pipeline that waits for its reply
+	if stopped != nil {
+		<-stopped
+	}
+	close(c.closed)
+	c.reporter.awaitDelivery(c.flushTimeout)
+	return err
+}
+
+func (c *Client) disconnect() error {
 	if c.direct != nil {
 		c.direct.closed.Store(true)
 	}
@@ -316,8 +368,9 @@ func (c *Client) do(ctx context.Context, args ...any) (reply any, err error) {
 	}
 	v := neither // stays so if a hook panics
 	defer func() { c.breaker.leave(trial, v, err) }()
-	reply, v, err = c.try(ctx, args)
-	return reply, err
+	o := c.try(ctx, args)
+	v = o.verdict
+	return o.reply, o.err
 }
 
 // enter returns an error if a call is not to be sent. Otherwise the call must leave the breaker.
@@ -343,9 +396,9 @@ func (c *Client) checkSendable(ctx context.Context) error {
 }
 
 // try is one attempt within Timeout, whatever the breaker says. Its errors are those of do.
-func (c *Client) try(ctx context.Context, args []any) (any, verdict, error) {
+func (c *Client) try(ctx context.Context, args []any) outcome {
 	if c.direct != nil {
-		return c.tryDirect(ctx, args)
+		return c.tryDirect(ctx, c.timeout, args)
 	}
 	began, at := time.Now(), c.at.Load()
 	limited, cancel := context.WithTimeout(ctx, c.timeout)
@@ -358,7 +411,7 @@ func (c *Client) try(ctx context.Context, args []any) (any, verdict, error) {
 		}
 	}
 	if a.err == nil {
-		return a.reply, fine, nil
+		return outcome{reply: a.reply, verdict: fine, unknown: a.unknown}
 	}
 	v, err := c.judge(ctx, a.err, time.Since(began))
 	// A node that replies CLUSTERDOWN still counts and denies by failure modes, and the next may be dead. So calls stay
@@ -370,5 +423,5 @@ func (c *Client) try(ctx context.Context, args []any) (any, verdict, error) {
 	if err == c.late && c.own != nil {
 		c.own.greet(c.nodes[a.node])
 	}
-	return nil, v, err
+	return outcome{err: err, verdict: v, unknown: mayBeApplied(err)}
 }

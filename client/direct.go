@@ -109,7 +109,7 @@ func (c *Client) askDirect(ctx context.Context, command string, asked *question,
 	trial, err := c.enter(ctx)
 	if err == nil {
 		var v verdict
-		v, err = c.exec(ctx, x)
+		v, err = c.exec(ctx, c.timeout, x)
 		c.breaker.leave(trial, v, err)
 	}
 	if err != nil {
@@ -121,26 +121,28 @@ func (c *Client) askDirect(ctx context.Context, command string, asked *question,
 	return c.counts.decided(r, err)
 }
 
-// tryDirect is try.
-func (c *Client) tryDirect(ctx context.Context, args []any) (any, verdict, error) {
+// tryDirect is try. A timeout of 0 leaves the bound to ctx.
+func (c *Client) tryDirect(ctx context.Context, timeout time.Duration, args []any) outcome {
 	x := exchanges.Get().(*exchange)
 	defer x.free()
 	x.q.asked = c.direct.now()
 	for _, arg := range args {
 		x.add(fmt.Append(x.text, arg))
 	}
-	if v, err := c.exec(ctx, x); err != nil {
-		return nil, v, err
+	v, err := c.exec(ctx, timeout, x)
+	if err != nil {
+		interrupted := err == c.late || errors.Is(err, context.Canceled)
+		return outcome{err: err, verdict: v, unknown: interrupted || repliedWith(err, "INDETERMINATE")}
 	}
-	return decode(x.reply), fine, nil
+	return outcome{reply: decode(x.reply), verdict: fine}
 }
 
 // exec runs x.args and sets x.reply. Its errors are those of do.
-func (c *Client) exec(ctx context.Context, x *exchange) (v verdict, err error) {
+func (c *Client) exec(ctx context.Context, timeout time.Duration, x *exchange) (v verdict, err error) {
 	v, limited := fine, ctx
-	if c.timeout > 0 {
+	if timeout > 0 {
 		var cancel context.CancelFunc
-		limited, cancel = context.WithTimeout(ctx, c.timeout)
+		limited, cancel = context.WithTimeout(ctx, timeout)
 		defer cancel()
 	}
 	err = redis.ErrClosed
@@ -155,7 +157,7 @@ func (c *Client) exec(ctx context.Context, x *exchange) (v verdict, err error) {
 	case errors.Is(err, limited.Err()):
 		// Without a Timeout the deadline is the caller's, which says nothing about the server.
 		v, err = c.judge(ctx, err, time.Since(x.q.asked))
-		if c.timeout == 0 {
+		if timeout == 0 {
 			v = neither
 		}
 	default:

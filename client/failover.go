@@ -19,8 +19,10 @@ type attempt struct {
 	reply any
 	err   error // of go-redis
 
-	// fallback says that reply is the answer of the node's failure mode, and that nothing was applied.
+	// fallback says that reply is the answer of the node's failure mode, and that this node has applied nothing.
 	fallback bool
+	// unknown says that another node may have applied the command.
+	unknown bool
 }
 
 // markFallbacks asks a new connection to tell failure modes from decisions. An older server refuses, and is used
@@ -36,8 +38,15 @@ func markFallbacks(ctx context.Context, conn *redis.Conn) error {
 // send sends a command to one node.
 func (c *Client) send(ctx context.Context, node int, args []any) attempt {
 	cmd := redis.NewCmd(ctx, args...)
-	a := attempt{node: node, err: c.nodes[node].Process(ctx, once{cmd})}
-	a.reply = cmd.Val()
+	err := c.nodes[node].Process(ctx, once{cmd})
+	a := attemptOf(cmd.Val(), err)
+	a.node = node
+	return a
+}
+
+// attemptOf reads what go-redis has returned for a command.
+func attemptOf(reply any, err error) attempt {
+	a := attempt{reply: reply, err: err}
 	if errors.Is(a.err, redis.Nil) { // a null reply
 		a.err = nil
 	}
@@ -47,7 +56,7 @@ func (c *Client) send(ctx context.Context, node int, args []any) attempt {
 		}
 	}
 	if err, ok := a.reply.(redis.Error); ok { // the arguments are wrong, on any node
-		return attempt{node: node, err: err}
+		return attempt{err: err}
 	}
 	return a
 }
@@ -97,6 +106,7 @@ func (c *Client) failover(ctx context.Context, first attempt, args []any) attemp
 		default:
 			c.counts.unknown.Add(1)
 			c.own.greet(c.nodes[node])
+			best.unknown = true
 			return best
 		}
 	}

@@ -78,6 +78,7 @@ func (f *fake) dial(ctx context.Context, _, _ string) (net.Conn, error) {
 		return nil, refused
 	}
 	ours, theirs := net.Pipe()
+	theirs = newBufferedConn(theirs)
 	select {
 	case f.conns <- theirs:
 		return ours, nil
@@ -86,6 +87,33 @@ func (f *fake) dial(ctx context.Context, _, _ string) (net.Conn, error) {
 	case <-ctx.Done():
 		return nil, ctx.Err()
 	}
+}
+
+// bufferedConn takes replies without waiting for a reader, as a socket does: a client writes a whole pipeline first.
+type bufferedConn struct {
+	net.Conn
+	replies chan []byte // nil closes the connection
+}
+
+func newBufferedConn(conn net.Conn) bufferedConn {
+	c := bufferedConn{conn, make(chan []byte, 2*tripSize)}
+	go func() {
+		defer conn.Close()
+		for reply := <-c.replies; reply != nil; reply = <-c.replies {
+			_, _ = conn.Write(reply) // the client may have gone
+		}
+	}()
+	return c
+}
+
+func (c bufferedConn) Write(b []byte) (int, error) {
+	c.replies <- append([]byte{}, b...)
+	return len(b), nil
+}
+
+func (c bufferedConn) Close() error {
+	c.replies <- nil
+	return nil
 }
 
 // set changes what the server does from now on.

@@ -17,6 +17,6 @@ func (c *Client) Grant(ctx context.Context, policy, key string, units int64, id 
 	}
 	args := []any{"GRANT", withoutTier(policy), key, units, "ID", id}
 	// As in Settle, the circuit breaker is left out: a payment is worth waiting for.
-	o := c.retryUntilDecided(ctx, max(settleWindow, c.retry), func(ctx context.Context) (any, verdict, error) { return c.try(ctx, args) })
+	o := c.retryUntilDecided(ctx, max(paymentWindow, c.retry), func(ctx context.Context) outcome { return c.try(ctx, args) })
 	return c.readFlag(&o)
 }

@@ -208,7 +208,7 @@ func (l *local) settleLocally(s *settlement) (err error) {
 		}
 	}
 	if missing != nil {
-		return errors.Join(noReceipt(s.id, missing), err)
+		return errors.Join(noReceipt(s.id, missing...), err)
 	}
 	return err
 }

@@ -102,6 +102,7 @@ type question struct {
 	cost     int64
 	mode     limit.Mode
 	randomID bool   // the client has made id
+	isLease  bool   // the middleware knows that id names a lease
 	id       string // of the request or the lease; may be empty
 	terms
 	of      limit.Taken

@@ -32,7 +32,7 @@ type Reservation struct {
 	mu      sync.Mutex
 	bill    settlement
 	settled bool    // Settle was called, so the work was done, even if the server has not heard of it
-	final   []int64 // the costs that the server has confirmed
+	final   []int64 // the costs that the server has confirmed, or that are queued
 }
 
 // Reserve is LimitAll for costs that are estimates: Settle corrects them when the work is done, and releases the
@@ -55,8 +55,8 @@ type Reservation struct {
 // receipts is ErrUnsupported in every mode.
 //
 // An error or a denial can leave units charged, after a lost reply or a race between shards. Under a random ID, the
-// client cancels them in the background. Under yours it leaves them, so that the same Reserve can complete the
-// request. To give up instead, call Cancel after a denial, or Client.Settle with costs of 0 after an error.
+// client cancels them in the background, as Cancel does. Under yours it leaves them, so that the same Reserve can complete
+// the request. To give up instead, call Cancel after a denial, or Client.Settle with costs of 0 after an error.
 func (c *Client) Reserve(ctx context.Context, requests []Request, options ...Option) (*Reservation, error) {
 	var given question
 	given.apply(options)
@@ -75,11 +75,11 @@ func (c *Client) Reserve(ctx context.Context, requests []Request, options ...Opt
 		q.maxWait = cmp.Or(q.maxWait, given.maxWait)
 	}
 	o, rows, err := r.check(ctx, requests)
-	r.bill = settlement{id: r.ID, expires: asked.Add(ttl), entries: entriesOf(requests)}
+	r.bill = settlement{identity: identity{id: r.ID, randomID: given.id == "", expiry: o.expiry}, entries: entriesOf(requests)}
 	r.bill.local = c.local != nil && o.err != nil && r.Allowed
 	for i := range requests {
 		r.bill.entries[i].state = r.stateOf(i, &requests[i].q, &o, rows)
-		r.bill.hurried = r.bill.hurried || (r.Each != nil && byFailureMode(r.Each[i].Reason) && !o.unknown)
+		r.bill.entries[i].lease = rows != nil && isLease(rows[i])
 	}
 	if !r.Allowed && given.id == "" {
 		c.abandon(r.bill)
@@ -115,7 +115,7 @@ func checkReserve(requests []Request, given *question) error {
 func (r *Reservation) check(ctx context.Context, requests []Request) (o outcome, rows []any, err error) {
 	c, q := r.client, &requests[0].q
 	if len(requests) == 1 {
-		o = c.doFor(ctx, c.retryWindow(q.ttl), q.command("LIMIT")...)
+		o = c.sendCheck(ctx, c.retryWindow(q.ttl), "LIMIT", requests)
 		r.Result, err = c.result(q, o.reply, o.err)
 		if err == nil && o.err == nil {
 			rows = []any{o.reply}
@@ -123,7 +123,7 @@ func (r *Reservation) check(ctx context.Context, requests []Request) (o outcome,
 		r.Each = []Result{r.Result}
 		return o, rows, err
 	}
-	o = c.doFor(ctx, c.retryWindow(q.ttl), commandFor("LIMITALL", requests)...)
+	o = c.sendCheck(ctx, c.retryWindow(q.ttl), "LIMITALL", requests)
 	r.Result, r.Each, err = c.results(requests, q.asked, o.reply, o.err)
 	if err == nil && o.err == nil {
 		for _, row := range o.reply.([]any)[3].([]any) { // parseAll has checked the shape
@@ -177,13 +177,15 @@ func (s *settlement) spansSlots() bool {
 // already, and a higher one is charged even beyond the limit. A lease is released, whatever its cost. Until then it
 // keeps the TTL of its policy, so for longer work call Client.Renew with the reservation's ID.
 //
-// It retries and returns errors as Client.Settle does. While a shard is down, it settles the limits on the other shards
-// and returns ErrUnavailable. It may then be called again: the limits that the server has confirmed are not sent again,
-// and another cost for one of them is ErrConflict.
+// Settle makes one attempt within Options.Timeout, even if ctx has ended. If that meets an outage or full memory, or the
+// circuit breaker is open, it queues the costs and returns nil. The client then sends them until the TTL has passed, and
+// tells Options.OnUnsettled if it gives up. Queued costs are final: another cost is ErrConflict.
+//
+// Errors are those that no retry cures, such as ErrNoReceipt, ErrConflict and ErrNoPermission. The other limits are
+// settled all the same. ErrUnavailable says that the client is closed, or that its embedded server has stopped.
 //
 // If a failure mode allowed the request, Settle charges the final cost now, provided that the server is back within the
-// TTL. It leaves out leaky buckets and leases, because the work is over, and it waits no longer than a check would.
-// Mode Local also corrects its own share.
+// TTL. It leaves out leaky buckets and leases, because the work is over. Mode Local also corrects its own share.
 func (r *Reservation) Settle(ctx context.Context, costs ...int64) error {
 	if r == nil || !r.Allowed {
 		return fmt.Errorf("client: %w: the reservation was not allowed", ErrNoReceipt)
@@ -197,7 +199,7 @@ func (r *Reservation) Settle(ctx context.Context, costs ...int64) error {
 	return r.finish(ctx, slices.Clone(costs))
 }
 
-// Cancel settles at no cost. It does nothing on a nil Reservation or after Settle, even one that failed, so it can be
+// Cancel is Settle at no cost. It does nothing on a nil Reservation or after Settle, even one that failed, so it can be
 // deferred. It takes no context, because that of the request has often ended by then.
 func (r *Reservation) Cancel() error {
 	if r == nil {
@@ -220,13 +222,13 @@ func (r *Reservation) finish(ctx context.Context, costs []int64) error {
 	}
 	var conflict error
 	for i, cost := range costs {
-		if e := &r.bill.entries[i]; e.state != confirmed {
+		if e := &r.bill.entries[i]; e.state != final {
 			e.cost = cost
 		} else if cost != e.cost {
 			conflict = fmt.Errorf("client: %w: %q is settled at %d, which is final", ErrConflict, e.name, e.cost)
 		}
 	}
-	err := r.client.sendSettlement(ctx, &r.bill)
+	err := r.client.settleOrQueue(ctx, &r.bill)
 	if conflict != nil {
 		return errors.Join(conflict, err)
 	}

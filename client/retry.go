@@ -23,6 +23,14 @@ const (
 
 	// probeIDs is for how long calls go without IDs, or without CHECK, after a server has rejected one.
 	probeIDs = 10 * time.Second
+
+	// paymentWindow is for how long Client.Settle and Grant retry: longer than a failover, and well within the 30 s for
+	// which the server remembers a SETTLE.
+	paymentWindow = 10 * time.Second
+
+	// resentTTL is the least TTL of a random ID that is sent again. A frozen node applies the abandoned attempt whenever
+	// it wakes, and the receipt of the next attempt must still be there.
+	resentTTL = 10 * time.Minute
 )
 
 // outcome is what all attempts of a call have come to.
@@ -34,12 +42,13 @@ type outcome struct {
 
 	// Of a check:
 	sent    []Request // with the IDs that the client has given them
+	expiry  lifetime  // of their receipts
 	rows    []any     // of a reply of LIMITALL or CHECK
 	partial bool      // some limits may be charged in spite of the error
 }
 
 // retryUntilDecided makes attempts until one gets a decision, ctx ends, or window has passed. The first has all of Timeout.
-func (c *Client) retryUntilDecided(ctx context.Context, window time.Duration, try func(context.Context) (any, verdict, error)) (o outcome) {
+func (c *Client) retryUntilDecided(ctx context.Context, window time.Duration, try func(context.Context) outcome) (o outcome) {
 	end := time.Now().Add(window)
 	if window > 0 {
 		var cancel context.CancelFunc
@@ -50,11 +59,11 @@ func (c *Client) retryUntilDecided(ctx context.Context, window time.Duration, tr
 		end = deadline
 	}
 	for backoff := minBackoff; ; backoff = min(2*backoff, maxBackoff) {
-		var v verdict
-		o.reply, v, o.err = try(ctx)
-		o.verdict = cmp.Or(v, o.verdict) // the last attempt may have been too short to tell
-		o.unknown = o.unknown || mayBeApplied(o.err)
-		pause := backoff/2 + mathrand.N(backoff/2)
+		last := try(ctx)
+		o.reply, o.err = last.reply, last.err
+		o.verdict = cmp.Or(last.verdict, o.verdict) // the last attempt may have been too short to tell
+		o.unknown = o.unknown || last.unknown
+		pause := withJitter(backoff)
 		if !c.transient(o.err) || pause >= time.Until(end) {
 			return o
 		}
@@ -74,6 +83,8 @@ func (c *Client) retryUntilDecided(ctx context.Context, window time.Duration, tr
 		c.counts.retried.Add(1)
 	}
 }
+
+func withJitter(backoff time.Duration) time.Duration { return backoff/2 + mathrand.N(backoff/2) }
 
 // mayBeApplied reports whether the server may have run a command that ended with an error of try.
 func mayBeApplied(err error) bool {
@@ -95,7 +106,7 @@ func (c *Client) transient(err error) bool {
 }
 
 // guarded is repeat behind the breaker. All attempts are one call for that, or it would open early in each failover.
-func (c *Client) guarded(ctx context.Context, window time.Duration, try func(context.Context) (any, verdict, error)) (o outcome) {
+func (c *Client) guarded(ctx context.Context, window time.Duration, try func(context.Context) outcome) (o outcome) {
 	trial, err := c.enter(ctx)
 	if err != nil {
 		return outcome{err: err}
@@ -106,7 +117,7 @@ func (c *Client) guarded(ctx context.Context, window time.Duration, try func(con
 
 // doFor is do for a command that may be sent again for the time of window.
 func (c *Client) doFor(ctx context.Context, window time.Duration, args ...any) outcome {
-	return c.guarded(ctx, window, func(ctx context.Context) (any, verdict, error) { return c.try(ctx, args) })
+	return c.guarded(ctx, window, func(ctx context.Context) outcome { return c.try(ctx, args) })
 }
 
 // doIdempotent is do for a command that needs no ID to be sent again.
@@ -126,12 +137,44 @@ func (c *Client) retryWindow(ttl time.Duration) time.Duration {
 
 // sendCheck is doFor for a check.
 func (c *Client) sendCheck(ctx context.Context, window time.Duration, command string, requests []Request) outcome {
-	o := c.doFor(ctx, window, commandFor(command, requests)...)
-	o.sent = requests
+	ttl := receiptTTL(requests)
+	expiry := lifetime{earliest: time.Now().Add(ttl)}
+	o := c.guarded(ctx, window, func(ctx context.Context) outcome {
+		last := c.try(ctx, commandFor(command, requests))
+		expiry.latest = time.Now().Add(receiptTTL(requests))
+		if last.unknown && window > 0 && command != "ACQUIRE" { // which takes no TTL
+			requests = withResentTTL(requests)
+		}
+		return last
+	})
+	if expiry.latest.IsZero() { // the breaker has held it back
+		expiry.latest = expiry.earliest
+	}
+	o.sent, o.expiry = requests, expiry
 	if fields, _ := o.reply.([]any); command == "LIMITALL" && len(fields) > 3 {
 		o.rows, _ = fields[3].([]any)
 	}
 	return o
+}
+
+// receiptTTL is for how long the receipts of a check live.
+func receiptTTL(requests []Request) time.Duration {
+	return cmp.Or(termsOf(requests).ttl, time.Duration(engine.DefaultReceiptTTL))
+}
+
+// withResentTTL returns requests with a TTL of at least resentTTL. It leaves the TTL of a caller's ID, because the caller
+// may use that ID for a new request afterwards, and an invalid one, of which the caller should hear.
+func withResentTTL(requests []Request) []Request {
+	keepsTTL := func(r Request) bool { return !r.q.randomID || !validTTL(r.q.ttl) }
+	leavesReceipt := func(r Request) bool { return !r.q.isLease } // older servers take no TTL, and leases need none
+	if slices.ContainsFunc(requests, keepsTTL) || !slices.ContainsFunc(requests, leavesReceipt) {
+		return requests
+	}
+	requests = slices.Clone(requests)
+	for i := range requests {
+		requests[i].q.ttl = max(requests[i].q.ttl, resentTTL)
+	}
+	return requests
 }
 
 // checkWithIDs sends a check, and retries it under Options.Retry. Requests that have no ID get id, or a new one if that is

@@ -10,6 +10,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/stint-dev/stint/client/internal/admit"
 	"github.com/stint-dev/stint/engine"
 )
 
@@ -35,7 +36,7 @@ func TestRetrySendsTheSameID(t *testing.T) {
 			t.Errorf("Stats = %+v, want %+v", got, want)
 		}
 		sent := slices.Compact(f.took())
-		if len(sent) != 1 || !strings.HasPrefix(sent[0], "LIMIT p k 3 ID ") {
+		if len(sent) != 2 || !strings.HasPrefix(sent[0], "LIMIT p k 3 ID ") || sent[1] != sent[0]+" TTL 600000ms" {
 			t.Errorf("sent %q", sent)
 		}
 		requests := []Request{For("p", "k")}
@@ -46,6 +47,30 @@ func TestRetrySendsTheSameID(t *testing.T) {
 			t.Errorf("two calls share an ID: %q", sent)
 		}
 	})
+}
+
+func TestOnlyARandomIDIsResentWithALongerTTL(t *testing.T) {
+	ctx, one := context.Background(), []Request{For("p", "k")} // that of t is outside the bubbles
+	for name, x := range map[string]struct {
+		first any
+		call  func(*Client)
+		want  string
+	}{
+		"LimitAll":        {hangUp{}, func(c *Client) { _, _, _ = c.LimitAll(ctx, one...) }, "LIMITALL p k 1 ID x TTL 600000ms"},
+		"Reserve":         {lostReply, func(c *Client) { _, _ = c.Reserve(ctx, one, TTL(time.Second)) }, "LIMIT p k 1 ID x TTL 600000ms"},
+		"a longer TTL":    {lostReply, func(c *Client) { _, _ = c.Reserve(ctx, one, TTL(time.Hour)) }, "LIMIT p k 1 ID x TTL 3600000ms"},
+		"nothing applied": {noQuorum, func(c *Client) { _, _ = c.Limit(ctx, "p", "k") }, "LIMIT p k 1 ID x"},
+		"the caller's ID": {hangUp{}, func(c *Client) { _, _ = c.Limit(ctx, "p", "k", ID("a"), TTL(time.Second)) }, "LIMIT p k 1 ID a TTL 1000ms"},
+		"Acquire":         {hangUp{}, func(c *Client) { _, _ = c.Acquire(ctx, "k", 1, time.Second) }, "ACQUIRE k 1 1000ms 1 ID x"},
+		"only leases":     {hangUp{}, func(c *Client) { _, _, _, _ = c.admit(ctx, []admit.Limit{{Policy: "p", Key: "k", Running: true}}) }, "LIMITALL p k 1 ID x"},
+	} {
+		bubble(t, Options{Retry: time.Second}, inTurn(x.first, limitRow(1, "ok")[1:]), func(t *testing.T, f *fake, c *Client) {
+			x.call(c)
+			if resent := randomIDs.ReplaceAllString(f.took()[1], "x"); resent != x.want {
+				t.Errorf("%s: resent %s", name, resent)
+			}
+		})
+	}
 }
 
 func TestRetriesEnd(t *testing.T) {

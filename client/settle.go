@@ -4,56 +4,21 @@ import (
 	"cmp"
 	"context"
 	"errors"
-	"fmt"
 	"slices"
-	"strings"
 	"sync"
 	"time"
 
-	"github.com/stint-dev/stint/engine"
 	"github.com/stint-dev/stint/engine/limit"
 )
 
-// settleWindow is for how long SETTLE is sent again: longer than a failover, and well within the 30 s for which the
-// server remembers it.
-const settleWindow = 10 * time.Second
-
-var errFailureMode = fmt.Errorf("%w: a failure mode of the server has answered", ErrUnavailable)
-
-// settlement is the final costs of a request.
+// settlement is the final costs of a request, with an entry for each of its limits.
 type settlement struct {
-	id      string
+	identity
 	entries []entry
-	expires time.Time // no receipt of the request expires earlier
-	local   bool      // mode Local may have receipts too
-	split   bool      // an attempt has been made, so the next has a SETTLE for each key
+	local   bool // mode Local may have receipts too
 
-	// hurried bounds the retries as those of a check. Receipts are worth waiting for, and an outage makes no new ones.
-	// But a failure mode allows any number of requests, and was chosen so that they need not wait.
-	hurried bool
+	reported map[string]int64 // costs that were given up, by key; a caller may try them again
 }
-
-// entry is one limit of a settlement.
-type entry struct {
-	policy, key string
-	name        string // policy:key
-	cost        int64
-	state       entryState
-}
-
-// entryState is what the server has of an entry.
-type entryState uint8
-
-const (
-	charged   entryState = iota // a receipt or a lease, unless that has expired
-	absent                      // nothing, and it needs nothing
-	uncharged                   // nothing, although the request was allowed
-	uncertain                   // an attempt may have been applied, or may still arrive
-	raced                       // it may have been charged before another limit denied or failed
-	optional                    // perhaps a receipt or a lease; nothing is lost if it has none
-	leased                      // perhaps a lease, which is to end; any other charge stays
-	confirmed                   // its final cost; the server forgets that after 30 s, so it is not sent again
-)
 
 func entriesOf(requests []Request) []entry {
 	entries := make([]entry, len(requests))
@@ -64,12 +29,51 @@ func entriesOf(requests []Request) []entry {
 	return entries
 }
 
+// pendingEntries returns a copy of the entries that need the server. Those with the same key become one, because the
+// server has one receipt for them.
+func (s *settlement) pendingEntries() (pending []*entry) {
+	for _, e := range s.entries {
+		if e.state == absent || e.state == final {
+			continue
+		}
+		if at := slices.IndexFunc(pending, func(p *entry) bool { return p.name == e.name }); at >= 0 {
+			pending[at].cost += e.cost
+		} else {
+			e.identity = s.identity
+			pending = append(pending, &e)
+		}
+	}
+	return slices.DeleteFunc(pending, func(e *entry) bool { return !e.needsServer() })
+}
+
+// markFinal notes that the cost under a key cannot change any more.
+func (s *settlement) markFinal(name string) {
+	for i := range s.entries {
+		if s.entries[i].name == name {
+			s.entries[i].state = final
+		}
+	}
+}
+
+// markReported notes that an entry is given up, and reports whether that is news.
+func (s *settlement) markReported(e *entry) bool {
+	if cost, ok := s.reported[e.name]; ok && cost == e.cost {
+		return false
+	}
+	if s.reported == nil {
+		s.reported = make(map[string]int64)
+	}
+	s.reported[e.name] = e.cost
+	return true
+}
+
 // Settle sets the final costs of the request with that ID, which any process may have made with Reserve or the option
 // ID. Each request has the policy, the key, and the final Cost; 0 cancels. For Throttle, Window and Leak the policy is "".
 // Its tier does not matter, so tokens settles what tokens@pro has reserved.
 //
-// Settle retries for 10 s or until the deadline of ctx, also without Options.Retry. It ignores the cancellation of ctx
-// and always makes one attempt, so that a caller who hangs up pays all the same.
+// Unlike Reservation.Settle it queues nothing, so nil means that the server has the costs, and a job that stores its ID
+// may then forget it. It retries for 10 s or until the deadline of ctx, also without Options.Retry. It ignores the
+// cancellation of ctx and always makes one attempt, so that a caller who hangs up pays all the same.
 //
 // No failure mode applies. Errors: ErrUnavailable, after which it may be called again; ErrNoReceipt and ErrConflict, after
 // which the other limits are settled; ErrUnsupported.
@@ -77,196 +81,135 @@ func (c *Client) Settle(ctx context.Context, id string, requests ...Request) err
 	if len(requests) == 0 || slices.ContainsFunc(requests, func(r Request) bool { return !r.q.plain() || r.q.ttl != 0 }) {
 		return errors.New("client: Settle needs one request or more, with no option but Cost")
 	}
-	return c.sendSettlement(ctx, &settlement{id: id, entries: entriesOf(requests), local: c.local != nil})
-}
-
-func (c *Client) sendSettlement(ctx context.Context, s *settlement) error {
-	if slices.ContainsFunc(s.entries, func(e entry) bool { return e.cost < 0 || e.cost > limit.MaxUnits }) {
-		return errCost
+	pending, err := c.beginSettlement(&settlement{identity: identity{id: id}, entries: entriesOf(requests), local: c.local != nil})
+	if len(pending) == 0 {
+		return err
 	}
-	if s.local {
-		if err := c.local.settleLocally(s); c.local.alone {
-			return err
-		}
-	}
-	if !s.needsServer() {
-		return nil
-	}
-	window := settleWindow
+	window := paymentWindow
 	if deadline, ok := ctx.Deadline(); ok {
 		window = min(window, time.Until(deadline))
 	}
-	ctx = context.WithoutCancel(ctx)
-	try := func(ctx context.Context) (any, verdict, error) {
-		v, err := c.trySettle(ctx, s)
-		return nil, v, err
-	}
-	if s.hurried {
-		return c.counts.rejected(c.guarded(ctx, min(window, c.retry), try).err)
-	}
-	return c.counts.rejected(c.retryUntilDecided(ctx, window, try).err)
+	first := true
+	o := c.retryUntilDecided(context.WithoutCancel(ctx), window, func(ctx context.Context) outcome {
+		c.trySettle(ctx, pending, first)
+		first = false
+		return outcome{err: joinErrors(pending)}
+	})
+	return c.counts.rejected(o.err)
 }
 
-func (s *settlement) needsServer() bool { return slices.ContainsFunc(s.entries, entry.needsServer) }
-
-func (e entry) needsServer() bool {
-	return e.state != absent && e.state != confirmed && (e.state != uncharged || e.cost > 0)
+// joinErrors returns the error of an entry that is worth another attempt, or else those of all that have failed.
+func joinErrors(entries []*entry) error {
+	var errs []error
+	for _, e := range entries {
+		if errors.Is(e.err, ErrUnavailable) {
+			return e.err
+		}
+		if e.needsServer() {
+			errs = append(errs, e.err)
+		}
+	}
+	return errors.Join(errs...)
 }
 
-// trySettle is one attempt. The states of the entries keep its progress.
-func (c *Client) trySettle(ctx context.Context, s *settlement) (verdict, error) {
-	batches := s.batches()
-	s.split = true
-	if len(batches) == 1 {
-		return c.settleBatch(ctx, s, batches[0])
-	}
-	verdicts, errs := make([]verdict, len(batches)), make([]error, len(batches))
-	var all sync.WaitGroup
-	for i, batch := range batches { // at once, or a shard that hangs would use up the time of the others
-		all.Go(func() { verdicts[i], errs[i] = c.settleBatch(ctx, s, batch) })
-	}
-	all.Wait()
-	v := cmp.Or(verdicts...)
-	if slices.Contains(verdicts, fine) { // an open breaker would stop the limits of the shards that are up
-		v = fine
-	}
-	if i := slices.IndexFunc(errs, func(err error) bool { return errors.Is(err, ErrUnavailable) }); i >= 0 {
-		return v, errs[i]
-	}
-	return v, errors.Join(errs...)
-}
-
-// batches groups the entries that need the server, one group for each SETTLE. Usually one command settles all. Once
-// there has been a failure, each key gets its own, because an error reply does not tell which entries were settled.
-// Entries with the same key stay together, because the server sums them.
-func (s *settlement) batches() (batches [][]*entry) {
-	split := s.split || slices.ContainsFunc(s.entries, func(e entry) bool { return e.state == uncertain || e.state == uncharged })
+// beginSettlement checks the costs, corrects the share of mode Local, and returns the entries for the server.
+func (c *Client) beginSettlement(s *settlement) ([]*entry, error) {
+	isInvalid := func(e *entry) bool { return e.cost < 0 || e.cost > limit.MaxUnits }
 	for i := range s.entries {
-		e := &s.entries[i]
-		if !e.needsServer() {
+		if isInvalid(&s.entries[i]) {
+			return nil, errCost
+		}
+	}
+	pending := s.pendingEntries()
+	if slices.ContainsFunc(pending, isInvalid) {
+		return nil, errCost
+	}
+	if s.local {
+		err := c.local.settleLocally(s)
+		if c.local.alone {
+			return nil, err
+		}
+	}
+	return pending, nil
+}
+
+// settleOrQueue makes one attempt, and queues the entries that an outage has left. Its errors are those that no retry
+// cures.
+func (c *Client) settleOrQueue(ctx context.Context, s *settlement) error {
+	pending, err := c.beginSettlement(s)
+	if len(pending) == 0 {
+		return err
+	}
+	if !c.breaker.active() || c.queue.isClosed() {
+		ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), cmp.Or(c.timeout, tripTimeout))
+		defer cancel()
+		c.trySettle(ctx, pending, true)
+	}
+	var errs []error
+	for _, e := range pending {
+		if c.hasLostServer(e) {
+			e.reason = UnsettledClosed
+		}
+		if e.reason != "" {
+			errs = append(errs, e.err)
+			if s.markReported(e) {
+				c.reporter.report(e)
+			}
 			continue
 		}
-		if at := slices.IndexFunc(batches, func(b []*entry) bool { return !split || b[0].name == e.name }); at >= 0 {
-			batches[at] = append(batches[at], e)
-		} else {
-			batches = append(batches, []*entry{e})
+		if e.isPending() && !c.queue.add(e) {
+			errs = append(errs, errClosed)
+			continue
 		}
+		s.markFinal(e.name)
 	}
-	return batches
+	return c.counts.rejected(errors.Join(errs...))
 }
 
-// settleBatch prepares the entries, and sends one SETTLE for them.
-func (c *Client) settleBatch(ctx context.Context, s *settlement, batch []*entry) (verdict, error) {
+// trySettle sends the commands of the entries until each is finished or has met an outage.
+func (c *Client) trySettle(ctx context.Context, entries []*entry, first bool) {
+	if first && c.trySettleTogether(ctx, entries) {
+		return
+	}
+	// At once, or a shard that hangs would use up the time of the others.
+	runAll(len(entries), func(i int) {
+		e := entries[i]
+		for advanced := true; advanced && e.isPending(); {
+			advanced = e.applyOutcome(c.try(ctx, e.nextCommand()))
+		}
+	})
+}
+
+// trySettleTogether is the usual case, in which one SETTLE does for several limits. It reports false if each needs its
+// own command, as after an error reply, which does not tell which entries were settled.
+func (c *Client) trySettleTogether(ctx context.Context, entries []*entry) bool {
+	if len(entries) == 1 || slices.ContainsFunc(entries, func(e *entry) bool { return e.nextStep() != settleStep }) {
+		return false
+	}
 	args := []any{"SETTLE"}
-	var sent []*entry
-	var why error // such as a deleted policy, which matters only if there is no receipt
-	for _, e := range batch {
-		v, err := c.prepare(ctx, s, e)
-		if errors.Is(err, ErrUnavailable) {
-			return v, err
+	for _, e := range entries {
+		args = append(args, e.name, e.id, e.cost)
+	}
+	o := c.try(ctx, args)
+	known, _ := o.reply.([]any)
+	if len(known) != len(entries) && !errors.Is(o.err, ErrUnavailable) {
+		return false
+	}
+	for i, e := range entries {
+		if o.err == nil {
+			o.reply = known[i]
 		}
-		why = cmp.Or(why, err)
-		if e.needsServer() {
-			args, sent = append(args, e.name, s.id, e.cost), append(sent, e)
-		}
+		e.applyOutcome(o)
 	}
-	if len(sent) == 0 {
-		return fine, why
-	}
-	reply, v, err := c.try(ctx, args)
-	if err != nil {
-		return v, err
-	}
-	if len(sent) == 1 {
-		reply = []any{reply}
-	}
-	_, known, err := integers(reply, 0, len(sent))
-	if err != nil {
-		return v, err
-	}
-	var missing []string
-	for i, e := range sent {
-		if known[i] == 1 {
-			e.state = confirmed
-		} else if e.state != optional {
-			missing = append(missing, e.name)
-		}
-	}
-	if missing != nil {
-		return v, errors.Join(noReceipt(s.id, missing), why)
-	}
-	return v, nil
+	return true
 }
 
-func noReceipt(id string, keys []string) error {
-	return fmt.Errorf("client: %w: ID %q is unknown or has expired under %q", ErrNoReceipt, id, keys)
-}
-
-// prepare makes an entry ready for SETTLE if the server may have no receipt for it.
-func (c *Client) prepare(ctx context.Context, s *settlement, e *entry) (verdict, error) {
-	switch {
-	case e.state == raced:
-		return c.probe(ctx, s.id, e)
-	case e.state == leased:
-		_, v, err := c.try(ctx, []any{"RELEASE", e.name, s.id})
-		if errors.Is(err, ErrUnavailable) {
-			return v, err
-		}
-		e.state = absent // after any other error too: the key is of another algorithm
-	case (e.state == uncertain || (e.state == uncharged && e.cost > 0)) && time.Now().Before(s.expires):
-		// Later, a receipt may have come and gone, and the request would be charged twice.
-		return c.claim(ctx, s, e)
+// runAll calls f with 0 to n−1 concurrently, and waits.
+func runAll(n int, f func(i int)) {
+	var all sync.WaitGroup
+	for i := 1; i < n; i++ {
+		all.Go(func() { f(i) })
 	}
-	return fine, nil
-}
-
-// claim makes sure that there is a receipt, by a request of cost 0. SETTLE can then charge the whole cost, and an
-// attempt that arrives late is a conflict and charges nothing.
-func (c *Client) claim(ctx context.Context, s *settlement, e *entry) (verdict, error) {
-	// An entry is claimed once, so the receipt must last as long as the reservation. The lower bound leaves time for
-	// the SETTLE of one that is about to expire.
-	left := whole(time.Until(s.expires)) + time.Millisecond
-	ttl := min(max(left, time.Duration(engine.DefaultReceiptTTL)), time.Duration(engine.MaxReceiptTTL))
-	reply, v, err := c.try(ctx, []any{"LIMIT", e.policy, e.key, 0, "FORCE", "ID", s.id, "TTL", period(ttl)})
-	if err == nil {
-		_, err = e.reason(reply)
-	}
-	switch {
-	case err == nil, errors.Is(err, ErrConflict):
-		e.state = charged
-	case strings.HasPrefix(err.Error(), "ERR option FORCE does not "): // a lease or a place in a queue is of no use afterwards
-		e.state = optional
-	default:
-		return v, err
-	}
-	return v, nil
-}
-
-// probe finds out whether a denied request has been charged. Nearly always it has not, and SETTLE would count in the
-// server's metric of lost receipts.
-func (c *Client) probe(ctx context.Context, id string, e *entry) (verdict, error) {
-	reply, v, err := c.try(ctx, []any{"LIMIT", e.policy, e.key, 0, "PEEK", "ID", id})
-	var reason string
-	if err == nil {
-		reason, err = e.reason(reply)
-	}
-	if err == nil && isLease(reply) {
-		_, v, err = c.try(ctx, []any{"RELEASE", e.name, id})
-	}
-	switch {
-	case reason == "repeat", errors.Is(err, ErrConflict): // a conflict, unless the estimate was 0 too
-		e.state, err = optional, nil
-	case err == nil:
-		e.state = absent
-	}
-	return v, err
-}
-
-// reason returns that of a decision in a reply of LIMIT.
-func (e *entry) reason(reply any) (string, error) {
-	r, err := (&question{policy: e.policy}).read(reply, 0)
-	if byFailureMode(r.Reason) {
-		err = errFailureMode
-	}
-	return r.Reason, err
+	f(0)
+	all.Wait()
 }

@@ -21,14 +21,16 @@ type Stats struct {
 	// same. They are sent again only with an ID.
 	Unknown int64
 
-	// Retried are the attempts after the first: see Options.Retry and Client.Settle.
+	// Retried are the attempts after the first: see Options.Retry, Client.Settle and Reservation.Settle.
 	Retried int64
 	// WithoutID are the checks that had no ID and no retries in spite of Options.Retry, because the server or a node of
 	// its cluster is too old. The client tries IDs again every 10 s.
 	WithoutID int64
-	// Stranded are the requests that were not allowed, may have been charged, and could not be cancelled. The leases that
+	// Stranded are the final costs and cancellations that the client has given up: see Options.OnUnsettled. The leases that
 	// the middleware may hold after an error count too, if they could not be released.
 	Stranded int64
+	// Queued are those that wait for the server now: see Options.SettleQueue.
+	Queued int64
 
 	// Undecided are the checks to which the failure mode applied, including mode Error.
 	Undecided int64
@@ -42,7 +44,7 @@ type Stats struct {
 type counts struct {
 	allowed, refused, invalid, late, failed, skipped, canceled, unknown, undecided atomic.Int64
 
-	retried, withoutID, stranded atomic.Int64
+	retried, withoutID atomic.Int64
 }
 
 // decided counts a decision of the server, and passes it on.
@@ -81,7 +83,8 @@ func (c *Client) Stats() Stats {
 		Allowed: n.allowed.Load() + loans.Allowed, Refused: n.refused.Load() + loans.Refused, Loans: loans, Invalid: n.invalid.Load(),
 		Late: n.late.Load(), Failed: n.failed.Load(), Skipped: n.skipped.Load(),
 		Canceled: n.canceled.Load(), Unknown: n.unknown.Load(),
-		Retried: n.retried.Load(), WithoutID: n.withoutID.Load(), Stranded: n.stranded.Load(),
+		Retried: n.retried.Load(), WithoutID: n.withoutID.Load(),
+		Stranded: c.reporter.reported.Load(), Queued: int64(c.queue.countEntries()),
 		Undecided: n.undecided.Load(), Active: c.breaker.active(),
 	}
 }

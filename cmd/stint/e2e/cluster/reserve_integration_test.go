@@ -188,7 +188,7 @@ func TestReservationsInAnOutage(t *testing.T) {
 				}
 				if len(allowed) > 0 {
 					began := time.Now()
-					c.is(allowed[1].Settle(t.Context(), 20, 1), goclient.ErrUnavailable)
+					c.is(allowed[1].Settle(t.Context(), 20, 1), nil)
 					c.is(allowed[1].Cancel(), nil)
 					if time.Since(began) > 0 {
 						t.Errorf("%s: Settle waits in spite of the failure mode", key)
@@ -199,10 +199,11 @@ func TestReservationsInAnOutage(t *testing.T) {
 				}
 				time.AfterFunc(2*time.Second, cl.Heal)
 				c.is(before.Settle(t.Context(), 1, 1), nil)
-				time.Sleep(2 * time.Second)
+				time.Sleep(4 * time.Second)
 				for _, r := range allowed {
 					c.is(r.Settle(t.Context(), 20, 1), nil)
 				}
+				cl.Eventually("the queue is empty", func() bool { return c.Stats().Queued == 0 })
 				c.holds(key, 1+20*int64(len(allowed)), 0)
 				if c.Stats().Stranded != 0 {
 					t.Errorf("%s: %+v", key, c.Stats())
@@ -263,32 +264,28 @@ func TestSettleOutlastsTheOutageOfAShard(t *testing.T) {
 	harness.Simulate(t, func(t *testing.T, cl *harness.Cluster) {
 		router := startTwoShards(cl)
 		observer := newReserver(t, cl, goclient.Options{Timeout: time.Second}, router)
-		for i, x := range []struct {
-			failOpen bool // the shard hangs during Reserve already
-			calls    int  // of Settle during the outage
-		}{{true, 1}, {true, 9}, {false, 1}, {false, 9}} {
+		for i, failOpen := range []bool{true, false} { // whether the shard hangs during Reserve already
 			c := newReserver(t, cl, goclient.Options{Mode: goclient.Open}, router)
 			up, down := fmt.Sprint("{b}", i), fmt.Sprint("{a}", i)
 			observer.holds(up, 0, 0)
 			observer.holds(down, 0, 0)
 			hang := func() { cl.SetFault("router", "b1", testnet.Fault{Drop: true}) }
-			if x.failOpen {
+			if failOpen {
 				hang()
 			}
 			r, err := c.Reserve(t.Context(), []goclient.Request{goclient.For("budget", up, goclient.Cost(500)), goclient.For("budget", down, goclient.Cost(500))})
-			if err != nil || !r.Allowed || (r.Reason == "open") != x.failOpen {
-				t.Fatalf("%+v: Reserve = %+v, %v", x, r, err)
+			if err != nil || !r.Allowed || (r.Reason == "open") != failOpen {
+				t.Fatalf("Reserve = %+v, %v", r, err)
 			}
 			hang()
-			for range x.calls {
-				ctx, cancel := context.WithTimeout(t.Context(), 100*time.Millisecond)
-				c.is(r.Settle(ctx, 700, 800), goclient.ErrUnavailable)
-				cancel()
-				observer.holds(up, 700, 0)
-				time.Sleep(36 * time.Second / time.Duration(x.calls))
+			c.is(r.Settle(t.Context(), 700, 800), nil)
+			time.Sleep(36 * time.Second)
+			observer.holds(up, 700, 0)
+			if s := c.Stats(); s.Queued != 1 || s.Stranded != 0 {
+				t.Errorf("only the lost shard's cost should wait: %+v", s)
 			}
 			cl.Heal()
-			time.Sleep(3 * time.Second)
+			cl.Eventually("the queue is empty", func() bool { return c.Stats().Queued == 0 })
 			c.is(r.Settle(t.Context(), 1, 800), goclient.ErrConflict)
 			c.is(r.Settle(t.Context(), 700, 800), nil)
 			observer.holds(up, 700, 0)

@@ -1,0 +1,44 @@
+package client
+
+import (
+	"context"
+	"errors"
+	"fmt"
+
+	"github.com/redis/go-redis/v9"
+)
+
+// tryPipeline is try for idempotent commands in the background. They go to one node, modulo the number of nodes, and
+// only ctx bounds them.
+func (c *Client) tryPipeline(ctx context.Context, node uint32, commands [][]any) []outcome {
+	outcomes := make([]outcome, len(commands))
+	if c.direct != nil { // concurrent calls share a commit, as those of a pipeline do
+		runAll(len(commands), func(i int) {
+			outcomes[i] = c.tryDirect(ctx, 0, commands[i])
+			if errors.Is(outcomes[i].err, context.Canceled) { // by Close
+				outcomes[i].err = errClosed
+			}
+		})
+		return outcomes
+	}
+	pipe := c.nodes[node%uint32(len(c.nodes))].Pipeline()
+	sent := make([]*redis.Cmd, len(commands))
+	for i, args := range commands {
+		sent[i] = pipe.Do(ctx, args...)
+	}
+	_, failure := pipe.Exec(ctx)
+	for i, cmd := range sent {
+		a := attemptOf(cmd.Val(), cmd.Err())
+		if a.reply == nil && a.err == nil { // a hook has ended the pipeline
+			a.err = failure
+		}
+		o := outcome{reply: a.reply, unknown: mayBeApplied(a.err)}
+		if reply, ok := errors.AsType[redis.Error](a.err); ok {
+			_, o.err = c.judgeReply(reply.Error(), a.err)
+		} else if a.err != nil {
+			o.err = fmt.Errorf("%w: %w", ErrUnavailable, a.err)
+		}
+		outcomes[i] = o
+	}
+	return outcomes
+}

@@ -1,0 +1,296 @@
+package client
+
+import (
+	"bytes"
+	"context"
+	"errors"
+	"fmt"
+	"log/slog"
+	"net"
+	"runtime"
+	"slices"
+	"strings"
+	"sync"
+	"testing"
+	"testing/synctest"
+	"time"
+)
+
+// What the queue bills on real nodes is tested in cmd/stint/e2e/cluster.
+
+var allowedRow = limitRow(1, "ok")[1:]
+
+// losses collects what OnUnsettled gets, and the log.
+type losses struct {
+	mu      sync.Mutex
+	records []Unsettled
+	log     bytes.Buffer
+}
+
+func watchLosses(t *testing.T) *losses {
+	l, before := new(losses), slog.Default()
+	slog.SetDefault(slog.New(slog.NewTextHandler(&l.log, nil)))
+	t.Cleanup(func() { slog.SetDefault(before) })
+	return l
+}
+
+func (l *losses) add(u Unsettled) {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	l.records = append(l.records, u)
+}
+
+// take returns the records since the last call, each as key, cost and reason.
+func (l *losses) take() string {
+	synctest.Wait()
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	var lines []string
+	for _, u := range l.records {
+		line := fmt.Sprint(u.Key, " ", u.Cost, " ", u.Reason)
+		if u.MaybeApplied {
+			line += " maybe"
+		}
+		lines = append(lines, line)
+	}
+	l.records = nil
+	return strings.Join(lines, "; ")
+}
+
+func mustReserve(t *testing.T, c *Client, key string, options ...Option) *Reservation {
+	t.Helper()
+	r, err := c.Reserve(t.Context(), []Request{For("p", key, Cost(500))}, options...)
+	if err != nil || !r.Allowed {
+		t.Fatalf("Reserve = %+v, %v", r, err)
+	}
+	return r
+}
+
+func mustSettle(t *testing.T, r *Reservation, cost int64) {
+	t.Helper()
+	if err := r.Settle(t.Context(), cost); err != nil {
+		t.Fatalf("Settle = %v", err)
+	}
+}
+
+func TestACostIsSentUntilItsReceiptExpires(t *testing.T) {
+	for _, outage := range []any{hangUp{}, noQuorum, lostReply, full, failure("LOADING wait"), failure("WRONGPASS no")} {
+		l := watchLosses(t)
+		bubble(t, Options{OnUnsettled: l.add}, always(allowedRow), func(t *testing.T, f *fake, c *Client) {
+			short, long := mustReserve(t, c, "short", TTL(15*time.Second)), mustReserve(t, c, "long", ID("a"), TTL(20*time.Second))
+			f.set(false, always(outage))
+			began := time.Now()
+			mustSettle(t, short, 1)
+			mustSettle(t, long, 2)
+			if time.Since(began) > 0 || c.Stats().Queued != 2 {
+				t.Errorf("%v: Settle took %v, and left %+v", outage, time.Since(began), c.Stats())
+			}
+			time.Sleep(19 * time.Second)
+			if got := l.take(); strings.TrimSuffix(got, " maybe") != "p:short 1 expired" {
+				t.Errorf("%v: given up: %s", outage, got)
+			}
+			if n := len(f.took()); n > 200 {
+				t.Errorf("%v: %d commands, so there is no backoff", outage, n)
+			}
+			f.set(false, always(1))
+			time.Sleep(time.Minute)
+			if sent, s := f.took(), c.Stats(); !slices.Equal(sent, []string{"SETTLE p:long a 2"}) || s.Queued != 0 || s.Stranded != 1 {
+				t.Errorf("%v: sent %q, %+v", outage, sent, s)
+			}
+		})
+	}
+}
+
+func TestWhatTheQueueGivesUp(t *testing.T) {
+	for name, x := range map[string]struct {
+		outage, then any
+		want         string
+	}{
+		"no receipt":    {noQuorum, 0, "p:k\n 7 unknown"},
+		"a lost reply":  {hangUp{}, 0, "p:k\n 7 unknown maybe"},
+		"no permission": {noQuorum, failure("NOPERM no"), "p:k\n 7 rejected"},
+		"another cost":  {noQuorum, failure(conflicts[2]), "p:k\n 7 rejected"},
+	} {
+		l := watchLosses(t)
+		bubble(t, Options{OnUnsettled: l.add}, inTurn(allowedRow, x.outage, x.then), func(t *testing.T, _ *fake, c *Client) {
+			mustSettle(t, mustReserve(t, c, "k\n", ID("a")), 7)
+			got, log := l.take(), l.log.String()
+			if got != x.want || strings.Count(log, "\n") != 1 || !strings.Contains(log, `key="p:k\n" id=a cost=7 reason=`) {
+				t.Errorf("%s: given up: %s; the log is %s", name, got, log)
+			}
+		})
+	}
+}
+
+func TestAnErrorThatNoRetryCuresReachesTheCallerAndIsReportedOnce(t *testing.T) {
+	l := watchLosses(t)
+	bubble(t, Options{OnUnsettled: l.add}, inTurn(allowedRow, failure("NOPERM no")), func(t *testing.T, _ *fake, c *Client) {
+		r := mustReserve(t, c, "k")
+		for range 2 {
+			if err := r.Settle(t.Context(), 7); !errors.Is(err, ErrNoPermission) {
+				t.Errorf("Settle = %v", err)
+			}
+		}
+		if got := l.take(); got != "p:k 7 rejected" || c.Stats().Queued != 0 {
+			t.Errorf("given up: %s, %+v", got, c.Stats())
+		}
+	})
+}
+
+func TestALeaseThatHasEndedIsNoLoss(t *testing.T) {
+	l := watchLosses(t)
+	bubble(t, Options{OnUnsettled: l.add}, inTurn(leaseGrant, noQuorum, 0), func(t *testing.T, _ *fake, c *Client) {
+		mustSettle(t, mustReserve(t, c, "k"), 1)
+		if got := l.take(); got != "" || c.Stats().Queued != 0 {
+			t.Errorf("given up: %s, %+v", got, c.Stats())
+		}
+	})
+}
+
+// The receipt of the first attempt lives for 30 s, and that of a resend for 10 minutes.
+func TestACancellationThatFindsNoReceiptIsALossOnlyIfOneMayHaveExpired(t *testing.T) {
+	for outage, want := range map[time.Duration]string{20 * time.Second: "", 40 * time.Second: "p:k 0 expired"} {
+		l := watchLosses(t)
+		bubble(t, Options{Retry: time.Second, OnUnsettled: l.add}, always(lostReply), func(t *testing.T, f *fake, c *Client) {
+			_, _ = c.Limit(t.Context(), "p", "k")
+			time.Sleep(outage)
+			if c.Stats().Queued != 1 {
+				t.Errorf("after %v: %+v", outage, c.Stats())
+			}
+			f.set(false, always(allowedRow))
+			time.Sleep(time.Second)
+			if got := l.take(); got != want || c.Stats().Queued != 0 {
+				t.Errorf("after %v: given up: %s, %+v", outage, got, c.Stats())
+			}
+		})
+	}
+}
+
+func TestAFullQueueKeepsTheCorrectionsOfEstimates(t *testing.T) {
+	l := watchLosses(t)
+	bubble(t, Options{Mode: Open, SettleQueue: 2, OnUnsettled: l.add}, always(allowedRow), func(t *testing.T, f *fake, c *Client) {
+		a, b, d := mustReserve(t, c, "a"), mustReserve(t, c, "b"), mustReserve(t, c, "d")
+		f.set(false, always(noQuorum))
+		for _, x := range []struct {
+			r    *Reservation
+			want string
+		}{
+			{a, ""}, {mustReserve(t, c, "open1"), ""}, {mustReserve(t, c, "open2"), "p:open1 7 queue_full"},
+			{b, "p:open2 7 queue_full"}, {mustReserve(t, c, "open3"), "p:open3 7 queue_full"}, {d, "p:a 7 queue_full"},
+		} {
+			mustSettle(t, x.r, 7)
+			if got := l.take(); got != x.want {
+				t.Errorf("given up: %q, want %q", got, x.want)
+			}
+		}
+	})
+}
+
+func TestALostShardHoldsUpNeitherOtherKeysNorGoroutines(t *testing.T) {
+	watchLosses(t)
+	answer := func(args []string) any {
+		if args[1] == "up" {
+			return 1
+		}
+		return lostShard
+	}
+	bubble(t, Options{FlushTimeout: time.Millisecond}, answer, func(t *testing.T, f *fake, c *Client) {
+		before, later := runtime.NumGoroutine(), time.Now().Add(time.Hour)
+		for _, key := range append(slices.Repeat([]string{"down"}, 3*tripSize), "up") {
+			c.abandon(settlement{identity: identity{id: "a", expiry: lifetime{later, later}}, entries: []entry{{name: key, state: optional}}})
+		}
+		time.Sleep(time.Second)
+		if more := runtime.NumGoroutine() - before; !slices.Contains(f.took(), "SETTLE up a 0") || c.Stats().Queued != 3*tripSize || more > 10 {
+			t.Errorf("%d more goroutines, %+v", more, c.Stats())
+		}
+	})
+}
+
+func TestCloseFlushesTheQueue(t *testing.T) {
+	for name, x := range map[string]struct {
+		outage      any
+		lasts, took time.Duration
+		want        string
+	}{
+		"the server returns": {noQuorum, 3 * time.Second, 3 * time.Second, ""},
+		"it stays down":      {noQuorum, time.Hour, 10 * time.Second, "p:k 7 closed"},
+		"it hangs":           {silence{}, time.Hour, 10 * time.Second, "p:k 7 closed maybe"},
+	} {
+		l := watchLosses(t)
+		slowly := func(u Unsettled) {
+			time.Sleep(time.Millisecond)
+			l.add(u)
+		}
+		bubble(t, Options{OnUnsettled: slowly}, always(allowedRow), func(t *testing.T, f *fake, c *Client) {
+			r, tooLate := mustReserve(t, c, "k"), mustReserve(t, c, "late")
+			f.set(false, always(x.outage))
+			mustSettle(t, r, 7)
+			defer time.AfterFunc(x.lasts, func() { f.set(false, always(1)) }).Stop()
+			began := time.Now()
+			_ = c.Close()
+			if took, got := time.Since(began), l.take(); took < x.took || took > x.took+maxTripPause || got != x.want {
+				t.Errorf("%s: Close took %v, and gave up: %s", name, took, got)
+			}
+			err := tooLate.Settle(t.Context(), 8)
+			time.Sleep(time.Second)
+			if got := l.take(); !errors.Is(err, ErrUnavailable) || got != "p:late 8 closed" {
+				t.Errorf("%s: after Close: %v, and gave up: %s", name, err, got)
+			}
+		})
+	}
+}
+
+func TestACallbackThatPanicsOrBlocksStopsNothing(t *testing.T) {
+	l := watchLosses(t)
+	var c *Client
+	callback := func(u Unsettled) {
+		l.add(u)
+		switch u.Key {
+		case "p:panics":
+			panic("a bug")
+		case "p:blocks":
+			_ = c.Close() // which waits for this very call
+		}
+	}
+	bubble(t, Options{OnUnsettled: callback}, always(allowedRow), func(t *testing.T, f *fake, client *Client) {
+		c = client
+		all := []*Reservation{mustReserve(t, c, "panics"), mustReserve(t, c, "blocks"), mustReserve(t, c, "last"), mustReserve(t, c, "fine")}
+		f.set(false, always(noQuorum))
+		for _, r := range all {
+			mustSettle(t, r, 7)
+		}
+		synctest.Wait()
+		f.set(false, inTurn(0, 0, 0, noQuorum, 1))
+		time.Sleep(2 * time.Second)
+		if got, s := l.take(), c.Stats(); got != "p:panics 7 unknown; p:blocks 7 unknown" || s.Queued != 0 || s.Stranded != 3 {
+			t.Errorf("given up: %s, %+v", got, s)
+		}
+		time.Sleep(time.Minute)
+		if got := l.take(); got != "p:last 7 unknown" {
+			t.Errorf("after Close: %s", got)
+		}
+	})
+}
+
+// One node has no quorum and denies by its failure mode. The next may have charged the request, and its reply is lost.
+func TestADenialByAFailureModeIsCancelledIfAnotherNodeMayHaveCharged(t *testing.T) {
+	watchLosses(t)
+	synctest.Test(t, func(t *testing.T) {
+		nodes := map[string]*fake{
+			"cut:1":    newFake(t, always([]any{"CLUSTERDOWN no leader", limitRow(0, "closed")[1:]})),
+			"leader:1": newFake(t, inTurn(hangUp{}, failure(conflicts[0]), 1)),
+		}
+		c, err := open(Options{Addrs: []string{"cut:1", "leader:1"}}, func(ctx context.Context, network, addr string) (net.Conn, error) {
+			return nodes[addr].dial(ctx, network, addr)
+		})
+		if err != nil {
+			t.Fatal(err)
+		}
+		defer c.Close()
+		r, err := c.Reserve(t.Context(), []Request{For("p", "k", Cost(500))})
+		time.Sleep(time.Second)
+		if sent := nodes["leader:1"].took(); err != nil || r.Reason != "closed" || !slices.Contains(sent, "SETTLE p:k "+r.ID+" 0") {
+			t.Errorf("Reserve = %+v, %v, and sent %q", r, err, sent)
+		}
+	})
+}
