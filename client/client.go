@@ -130,19 +130,19 @@ type Options struct {
 	// and in order. A caller of the client waits for it, so it should be quick.
 	OnChange func(Change)
 
-	// SettleQueue is how many final costs and cancellations can wait for the end of an outage, one for each limit of a
+	// MaxUnsettled is how many final costs and cancellations can wait for the end of an outage, one for each limit of a
 	// request. 0 is 10,000. A full queue gives up the oldest cost that a failure mode allowed without a charge, or else
 	// the oldest of all.
-	SettleQueue int
+	MaxUnsettled int
 	// FlushTimeout is for how long Close keeps sending them. 0 is 10 s.
 	FlushTimeout time.Duration
 	// OnUnsettled is called for each of them that the client gives up, even if a caller gets the error too. It runs on
 	// another goroutine, one call at a time. Each is also logged by log/slog, which is the only record of those that a slow
-	// callback lets pile up beyond 10,000 plus SettleQueue.
+	// callback lets pile up beyond 10,000 plus MaxUnsettled.
 	OnUnsettled func(Unsettled)
 }
 
-const defaultSettleQueue = 10_000
+const defaultMaxUnsettled = 10_000
 
 // Change says that the circuit breaker has opened, so that the failure mode applies to every call, or that it has closed.
 type Change struct {
@@ -222,9 +222,9 @@ func open(o Options, dial dialFunc) (*Client, error) {
 		closed:  make(chan struct{}),
 
 		flushTimeout: o.FlushTimeout,
-		reporter:     reporter{callback: o.OnUnsettled, maxBacklog: defaultSettleQueue + min(o.SettleQueue, math.MaxInt32/2)},
+		reporter:     reporter{callback: o.OnUnsettled, maxBacklog: defaultMaxUnsettled + min(o.MaxUnsettled, math.MaxInt32/2)},
 	}
-	c.queue = queue{client: c, size: o.SettleQueue}
+	c.queue = queue{client: c, size: o.MaxUnsettled}
 	c.breaker = breaker{most: o.Failures, pause: o.Pause, mode: o.Mode, onChange: o.OnChange}
 	if o.Direct != nil {
 		server, ok := o.Direct.Direct().(caller)
@@ -279,8 +279,8 @@ func (o *Options) complete() error {
 		return errors.New("client: Timeout, Failures, Pause and Instances must not be negative")
 	case o.Retry < 0:
 		return errors.New("client: Retry must not be negative")
-	case o.SettleQueue < 0 || o.FlushTimeout < 0:
-		return fmt.Errorf("client: SettleQueue is %d and FlushTimeout is %v: want 0 for the default, or more", o.SettleQueue, o.FlushTimeout)
+	case o.MaxUnsettled < 0 || o.FlushTimeout < 0:
+		return fmt.Errorf("client: MaxUnsettled is %d and FlushTimeout is %v: want 0 for the default, or more", o.MaxUnsettled, o.FlushTimeout)
 	case o.Mode > Local:
 		return fmt.Errorf("client: Mode is %d: want Error, Open, Closed or Local", o.Mode)
 	}
@@ -289,7 +289,7 @@ func (o *Options) complete() error {
 	}
 	o.Failures = cmp.Or(o.Failures, 5)
 	o.Pause = cmp.Or(o.Pause, time.Second)
-	o.SettleQueue = cmp.Or(o.SettleQueue, defaultSettleQueue)
+	o.MaxUnsettled = cmp.Or(o.MaxUnsettled, defaultMaxUnsettled)
 	o.FlushTimeout = cmp.Or(o.FlushTimeout, 10*time.Second)
 	return nil
 }

@@ -168,7 +168,7 @@ func TestACancellationThatFindsNoReceiptIsALossOnlyIfOneMayHaveExpired(t *testin
 
 func TestAFullQueueKeepsTheCorrectionsOfEstimates(t *testing.T) {
 	l := watchLosses(t)
-	bubble(t, Options{Mode: Open, SettleQueue: 2, OnUnsettled: l.add}, always(allowedRow), func(t *testing.T, f *fake, c *Client) {
+	bubble(t, Options{Mode: Open, MaxUnsettled: 2, OnUnsettled: l.add}, always(allowedRow), func(t *testing.T, f *fake, c *Client) {
 		a, b, d := mustReserve(t, c, "a"), mustReserve(t, c, "b"), mustReserve(t, c, "d")
 		f.set(false, always(noQuorum))
 		for _, x := range []struct {

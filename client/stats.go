@@ -29,7 +29,7 @@ type Stats struct {
 	// Stranded are the final costs and cancellations that the client has given up: see Options.OnUnsettled. The leases that
 	// the middleware may hold after an error count too, if they could not be released.
 	Stranded int64
-	// Queued are those that wait for the server now: see Options.SettleQueue.
+	// Queued are those that wait for the server now: see Options.MaxUnsettled.
 	Queued int64
 
 	// Undecided are the checks to which the failure mode applied, including mode Error.

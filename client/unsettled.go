@@ -29,7 +29,7 @@ type UnsettledReason string
 const (
 	UnsettledExpired   UnsettledReason = "expired"    // the receipt's TTL has passed
 	UnsettledUnknown   UnsettledReason = "unknown"    // the server has no receipt, although the TTL has not passed
-	UnsettledQueueFull UnsettledReason = "queue_full" // see Options.SettleQueue
+	UnsettledQueueFull UnsettledReason = "queue_full" // see Options.MaxUnsettled
 	UnsettledClosed    UnsettledReason = "closed"     // the client was closed, or its embedded server has stopped
 	UnsettledRejected  UnsettledReason = "rejected"   // by an error that no retry cures, such as ErrNoPermission
 )

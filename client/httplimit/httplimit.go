@@ -2,6 +2,7 @@ package httplimit
 
 import (
 	"context"
+	"log/slog"
 	"net/http"
 	"slices"
 	"time"
@@ -40,7 +41,8 @@ func Cost(cost func(*http.Request) int64) Option { return func(m *middleware) { 
 // Skip says which requests are not limited, such as health checks.
 func Skip(skip func(*http.Request) bool) Option { return func(m *middleware) { m.skip = skip } }
 
-// Refund gives back what a request has taken if the function says so for the status of its response.
+// Refund gives back what a request has taken if the function says so for the status of its response. A refund is
+// sent once, and logged by log/slog if that fails. For costs that you bill, use client.Client.Reserve in the handler.
 func Refund(refund func(status int) bool) Option { return func(m *middleware) { m.refund = refund } }
 
 // The header fields that tell callers about their limits, besides Retry-After.
@@ -242,8 +244,11 @@ func (m *middleware) run(w http.ResponseWriter, r *http.Request, next http.Handl
 	}
 	for i := range parts {
 		if p := &parts[i]; p.result.Lease == "" {
-			// Without an answer the units stay taken.
-			_, _ = m.client.Refund(context.WithoutCancel(r.Context()), p.name(), p.cost, client.Of(p.result))
+			// The request has no ID, so a refund that was sent again could count twice.
+			_, err := m.client.Refund(context.WithoutCancel(r.Context()), p.name(), p.cost, client.Of(p.result))
+			if err != nil && p.result.Reason == "ok" { // otherwise it has taken nothing
+				slog.ErrorContext(r.Context(), "stint: a refund has failed, so the request may stay charged", "key", p.name(), "cost", p.cost, "err", err)
+			}
 		}
 	}
 }

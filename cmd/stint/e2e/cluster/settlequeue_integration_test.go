@@ -51,7 +51,10 @@ func TestTheGoClientBillsExactlyThroughOutages(t *testing.T) {
 		"requests are lost for 30 s": {1, link("app", "n", testnet.Fault{Drop: true}, 30*time.Second)},
 		"replies are lost for 30 s":  {1, link("n", "app", testnet.Fault{Drop: true}, 30*time.Second)},
 		"requests are held for 30 s": {1, link("app", "n", testnet.Fault{Hold: true}, 30*time.Second)},
-		"a failover":                 {3, func(_ *harness.Cluster, g harness.Group) { g[0].Kill() }},
+		"the leader's machine dies": {3, func(cl *harness.Cluster, g harness.Group) {
+			cl.Isolate(g[0].Name, append(g.Names(), "app")...)
+			g[0].Kill()
+		}},
 		"the leader is cut off for 30 s": {3, func(cl *harness.Cluster, g harness.Group) {
 			cl.Isolate(g[0].Name, g.Names()...)
 			time.Sleep(30 * time.Second)
