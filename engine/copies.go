@@ -49,8 +49,10 @@ func copyObject(to, from limit.Object) limit.Object {
 }
 
 // largeCopy reports whether a copy is left to the garbage collector. Savepoints copy an object again and again, and
-// those copies must not pile up until reset. A copy of a log shares its entries, so it is never large.
-func largeCopy(k limit.Kind, o limit.Object) bool { return k != limit.KindLog && o.Bytes() > keptBytes }
+// those copies must not pile up until reset. A copy of a log or a ledger shares its entries, so it is never large.
+func largeCopy(k limit.Kind, o limit.Object) bool {
+	return k != limit.KindLog && k != limit.KindLedger && o.Bytes() > keptBytes
+}
 
 // change changes a copy, and lets go of it if it becomes large.
 func (c copyPool) change(k limit.Kind, copied limit.Object, change *limit.Change) {

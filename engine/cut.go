@@ -48,8 +48,8 @@ type Cut struct {
 // Tracks reports whether the keyspace was made with Options.Track.
 func (ks *Keyspace) Tracks() bool { return ks.track }
 
-// TrackPatches lets later cuts hold the changes of a large value (OpPatch) in place of all of it. Only Load can apply
-// them. It needs every cut in order, and nobody may decide or sweep before the last one is loaded.
+// TrackPatches lets later cuts hold the changes of a large value or a history (OpPatch) in place of all of it. Only Load
+// can apply them. It needs every cut in order, and nobody may decide or sweep before the last one is loaded.
 func (ks *Keyspace) TrackPatches() {
 	ks.lockAll()
 	defer ks.unlockAll()
@@ -202,6 +202,7 @@ func (d *Dump) Append(dst []byte, max int) (out []byte, more bool) {
 		sh := &d.ks.shards[d.shard]
 		sh.mu.Lock()
 		if t := sh.tables[d.db]; t != nil {
+			t.SetNow(latest)
 			d.at, done = t.Dump(d.at, dumpStep, put)
 		}
 		sh.mu.Unlock()

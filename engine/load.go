@@ -56,8 +56,8 @@ func (ks *Keyspace) loadChange(c *Change, latest int64) error {
 	sh := ks.shardOf(hash)
 	sh.mu.Lock()
 	defer sh.mu.Unlock()
-	if c.Op != OpPatch {
-		return sh.loadValue(ks, hash, c.Op, c.DB, c.Key, &c.Value, latest)
+	if c.Steps == nil {
+		return sh.loadValue(ks, hash, c.Op, c.DB, c.Key, &c.Value, c.Oldest, latest)
 	}
 	if t := sh.tables[c.DB]; t != nil {
 		return t.LoadPatch(hash, c.Key, c.Steps)
@@ -90,11 +90,11 @@ func (ks *Keyspace) Replace(latest int64, spawn func(func()), chunks func(load f
 // mayBePatched reports whether a later patch may extend the life of a value. If none does, Sweep frees it.
 func mayBePatched(v *limit.Value) bool {
 	_, large := v.Digest()
-	return large
+	return large || codec.IsSeries(v.Kind)
 }
 
-// loadValue applies a put or a delete. The caller has locked the shard.
-func (sh *shard) loadValue(ks *Keyspace, hash uint64, op Op, db uint8, key []byte, v *limit.Value, latest int64) error {
+// loadValue applies a put, a delete, or a tail with its Change.Oldest. The caller has locked the shard.
+func (sh *shard) loadValue(ks *Keyspace, hash uint64, op Op, db uint8, key []byte, v *limit.Value, oldest, latest int64) error {
 	t := sh.tables[db]
 	if op == OpPut && (v.Expiry() > latest || mayBePatched(v)) {
 		if t == nil {
@@ -105,6 +105,10 @@ func (sh *shard) loadValue(ks *Keyspace, hash uint64, op Op, db uint8, key []byt
 		return t.Load(hash, key, v)
 	}
 	if t == nil {
+		return nil
+	}
+	if op == OpPatch {
+		t.LoadTail(hash, key, v, oldest)
 		return nil
 	}
 	if ref := t.Find(hash, key); ref != table.NoRef {

@@ -51,7 +51,7 @@ type loader struct {
 	sink     atomic.Uint64 // see table.Prefetch
 }
 
-// round has puts and deletes. They are stored in the order of the chunks, because writing them to a place for each stripe
+// round has puts, tails and deletes. They are stored in the order of the chunks, because writing them to a place for each stripe
 // would miss the cache each time.
 type round struct {
 	changes  []queuedChange
@@ -63,6 +63,7 @@ type round struct {
 // queuedChange is a Change that has outlived its chunk.
 type queuedChange struct {
 	value  limit.Value
+	oldest int64
 	hash   uint64
 	keyAt  uint32 // in round.keys
 	keyLen uint16
@@ -97,7 +98,7 @@ func (l *loader) load(chunk []byte) error {
 	return err
 }
 
-// add queues a put or a delete. It applies any other change at once, after those that it depends on.
+// add queues a put, a tail or a delete. It applies any other change at once, after those that it depends on.
 func (l *loader) add(c *Change) error {
 	if c.Op == OpFlushDB {
 		l.drain()
@@ -105,13 +106,13 @@ func (l *loader) add(c *Change) error {
 	}
 	hash := l.ks.hash(c.Key)
 	r, stripe := l.decoded, l.ks.numberOf(hash)
-	if c.Op == OpPatch {
+	if c.Steps != nil {
 		l.finishRound()
 		l.apply(r, stripe)
 		return l.ks.loadChange(c, l.latest)
 	}
 	r.byStripe[stripe] = append(r.byStripe[stripe], uint16(len(r.changes)))
-	r.changes = append(r.changes, queuedChange{c.Value, hash, uint32(len(r.keys)), uint16(len(c.Key)), c.Op, c.DB})
+	r.changes = append(r.changes, queuedChange{c.Value, c.Oldest, hash, uint32(len(r.keys)), uint16(len(c.Key)), c.Op, c.DB})
 	r.keys = append(r.keys, c.Key...)
 	if len(r.changes) == l.perRound {
 		l.startRound()
@@ -178,7 +179,7 @@ func (l *loader) apply(r *round, stripe int) {
 		sink += table.Prefetch(probes[:len(group)])
 		for _, at := range group {
 			q := &changes[at]
-			if err := sh.loadValue(l.ks, q.hash, q.op, q.db, keys[q.keyAt:][:q.keyLen], &q.value, l.latest); err != nil {
+			if err := sh.loadValue(l.ks, q.hash, q.op, q.db, keys[q.keyAt:][:q.keyLen], &q.value, q.oldest, l.latest); err != nil {
 				l.errs[stripe] = cmp.Or(l.errs[stripe], err)
 			}
 			if q.value.Object != nil {

@@ -100,3 +100,5 @@ func TestPatchesRestoreEveryCut(t *testing.T) {
 		}
 	}
 }
+
+func TestTailsRestoreEveryCutOfManySeeds(t *testing.T) { checkTailsRestoreEveryCut(t, 30) }

@@ -45,7 +45,7 @@ const MaxKey = 4096
 //	9  attachments and retired policies (policy.RevisionsLevel)
 //	10 receipts, reset marks, ledgers and their databases; histories of policies (policy.ReceiptsLevel)
 //	11 tiers, lifetime quotas, layers of overrides, grants and their databases (policy.PlansLevel)
-//	12 gaps, unrecorded usage and their databases; cancelled and billed receipts; patches of ledgers (policy.InvoiceLevel)
+//	12 gaps, unrecorded usage and their databases; cancelled and billed receipts; tails of ledgers and grants (policy.InvoiceLevel)
 const FormatLevel = 12
 
 // Errors of reading encoded bytes.
@@ -67,7 +67,7 @@ const (
 	OpDeletePolicy  Op = policy.DropPolicy // the policy with the name Key was deleted
 	OpPolicyFile    Op = policy.SetFile    // Key identifies the policies file
 
-	OpPatch Op = 8 // Steps change the key's object; only in the cuts of a keyspace that tracks patches
+	OpPatch Op = 8 // Steps or a tail change the key's object; only in the cuts of a keyspace that tracks patches
 
 	OpRetirePolicy Op = policy.RetirePolicy  // Key holds a retired policy
 	OpAttachment   Op = policy.SetAttachment // Key holds an attachment, and may be longer than MaxKey
@@ -85,13 +85,15 @@ func (op Op) maxKey() int {
 }
 
 // Change is one change of the keyspace. It is absolute: applying it twice has the same effect as once, and
-// the last change of a key counts. For OpPatch, see ApplyPatch.
+// the last change of a key counts. For OpPatch, see ApplyPatch and Series.
 type Change struct {
 	Op    Op
 	DB    uint8
 	Key   []byte // shares the chunk's memory
 	Value limit.Value
-	Steps []byte // of OpPatch; shares the chunk's memory
+	Steps []byte // of OpPatch; shares the chunk's memory. If it is nil, Value is the tail of a Series
+
+	Oldest int64 // of a tail
 }
 
 // A change is encoded as op (1 byte) and database (1 byte). All except flushes then have the length of the
@@ -145,8 +147,7 @@ func decodeChange(b []byte, c *Change) (rest []byte, err error) {
 		return b, nil
 	}
 	if c.Op == OpPatch {
-		c.Steps, rest, err = decodePatch(b)
-		return rest, err
+		return decodePatch(b, c)
 	}
 	v, rest, err := limit.DecodeValue(b)
 	if err != nil {

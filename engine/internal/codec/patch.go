@@ -7,7 +7,8 @@ import (
 	"github.com/stint-dev/stint/engine/limit"
 )
 
-// A patch is what has happened to a large object between two checkpoints. It is a sequence of steps:
+// A patch is what has happened to a large object between two checkpoints. Unless it is the tail of a Series, it
+// is a sequence of steps:
 //
 //	guard   0, and the limit.Value.Digest that the following changes were made to (8 bytes, little endian)
 //	change  as in the patch entry of a journal record, from the kind on
@@ -31,13 +32,17 @@ func AppendGuard(dst []byte, digest uint64) []byte {
 func isGuard(b []byte) bool { return len(b) >= guardBytes && b[0] == 0 }
 
 // decodePatch splits off a patch, which follows its length, and checks what it can without the value.
-func decodePatch(b []byte) (patch, rest []byte, err error) {
+func decodePatch(b []byte, c *Change) (rest []byte, err error) {
 	r := EffectReader{B: b}
-	patch = r.sized(len(b))
-	if !isGuard(patch) {
-		return nil, nil, errPatch
+	patch := r.sized(len(b))
+	if isTail(patch) {
+		return r.B, decodeTail(patch, c)
 	}
-	return patch, r.B, ApplyPatch(patch, new(limit.Value), nil)
+	if !isGuard(patch) {
+		return nil, errPatch
+	}
+	c.Steps = patch
+	return r.B, ApplyPatch(patch, new(limit.Value), nil)
 }
 
 // ApplyPatch calls change with the changes that v lacks. change must make them to v.Object. Errors are those of

@@ -34,12 +34,16 @@ func (w *Written) Put(dst []byte, db uint8, key []byte, v *limit.Value) []byte {
 // Saved is Put for an encoded value, or a patch.
 func (w *Written) Saved(dst []byte, db uint8, key, value []byte) []byte {
 	w.Count(db)
-	if isGuard(value) {
+	switch {
+	case isGuard(value):
 		w.Level = max(w.Level, PatchLevel)
-		return append(appendNumbers(AppendHead(dst, OpPatch, db, key), int64(len(value))), value...)
+	case isTail(value):
+		w.Level = max(w.Level, policy.InvoiceLevel)
+	default:
+		w.Level = max(w.Level, limit.LevelOf(value))
+		return append(AppendHead(dst, OpPut, db, key), value...)
 	}
-	w.Level = max(w.Level, limit.LevelOf(value))
-	return append(AppendHead(dst, OpPut, db, key), value...)
+	return append(appendNumbers(AppendHead(dst, OpPatch, db, key), int64(len(value))), value...)
 }
 
 // Policies appends all policies.

@@ -55,7 +55,7 @@ type dirt struct {
 
 		patches patches
 	}
-	buf []byte // encodes a pre-image
+	buf []byte // encodes a pre-image or a tail
 
 	patching bool // see TrackPatches
 	patches  patches
@@ -120,7 +120,7 @@ func (t *Table) prune() {
 // save saves the current value of a pending record for the drain.
 func (t *Table) save(rec []byte) {
 	d := &t.dirt
-	if patch := d.pending.patches.take(d.acct, rec); patch != nil {
+	if patch := t.drainPatch(rec); patch != nil {
 		d.pending.saved.push(d.acct, keyOf(rec), patch)
 	} else {
 		var v limit.Value
@@ -206,7 +206,7 @@ func (t *Table) DrainSome(n int, put func(key []byte, v *limit.Value), saved fun
 				continue
 			}
 			rec[offFlags] |= flagPersisted
-			if patch := p.patches.take(d.acct, rec); patch != nil {
+			if patch := t.drainPatch(rec); patch != nil {
 				saved(keyOf(rec), patch)
 				continue
 			}

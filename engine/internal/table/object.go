@@ -1,6 +1,9 @@
 package table
 
-import "github.com/stint-dev/stint/engine/limit"
+import (
+	"github.com/stint-dev/stint/engine/internal/codec"
+	"github.com/stint-dev/stint/engine/limit"
+)
 
 // objectSlot is the memory for one element of the list of objects.
 const objectSlot = 2 * pointerBytes
@@ -10,6 +13,9 @@ var noChange limit.Change
 
 // holdsObject is limit.Kind.HasObject, but faster for the most frequent kinds.
 func holdsObject(k limit.Kind) bool { return k > limit.KindSliding && k.HasObject() }
+
+// objectOf returns the object of a record that holds one.
+func (t *Table) objectOf(rec []byte) limit.Object { return t.objects[uint32(word(rec, 0))] }
 
 // objectBytes is how much memory addObject needs. It is taken first, so that a refusal makes no garbage.
 func objectBytes(v *limit.Value, c *limit.Change) int {
@@ -71,7 +77,7 @@ func (t *Table) ChangeObject(hash uint64, key []byte, ref Ref, kind limit.Kind, 
 		return t.change(hash, key, ref, &v, c)
 	}
 	rec := t.slab.slot(ref)
-	v.Object = t.objects[word(rec, 0)]
+	v.Object = t.objectOf(rec)
 	grow := v.Object.GrowBy(c)
 	for !t.acct.take(grow) {
 		if !t.relieve(ref) {
@@ -85,7 +91,11 @@ func (t *Table) ChangeObject(hash uint64, key []byte, ref Ref, kind limit.Kind, 
 	t.touch(ref, rec)
 	t.relimit(rec, p)
 	t.countPersistent(rec, -1)
-	t.ended += int64(v.Object.Change(c))
+	if codec.IsSeries(kind) {
+		t.changeSeries(rec, c)
+	} else {
+		t.ended += int64(v.Object.Change(c))
+	}
 	t.countPersistent(rec, +1)
 	t.acct.give(before + grow - v.Object.Bytes())
 	t.slab.lower(ref, v.Expiry())

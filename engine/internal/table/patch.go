@@ -22,9 +22,10 @@ const (
 // TrackPatches lets DrainSome pass a patch to saved, in place of a large value.
 func (t *Table) TrackPatches() { t.dirt.patching = t.dirt.track }
 
-// patchable reports whether a drain may show patches of a record.
+// patchable reports whether a drain may show the steps of a record.
 func (t *Table) patchable(rec []byte) bool {
-	return t.dirt.patching && holdsObject(kindOf(rec)) && t.objects[word(rec, 0)].Bytes() > leastPatched
+	k := kindOf(rec)
+	return t.dirt.patching && holdsObject(k) && !codec.IsSeries(k) && t.objectOf(rec).Bytes() > leastPatched
 }
 
 // take removes the patch of a record, and returns it or nil.
@@ -39,6 +40,14 @@ func (p patches) take(a *account, rec []byte) []byte {
 		a.give(patchSlot + cap(patch))
 	}
 	return patch
+}
+
+// drainPatch returns the patch of a pending record, or nil if it must be shown whole.
+func (t *Table) drainPatch(rec []byte) []byte {
+	if codec.IsSeries(kindOf(rec)) {
+		return t.takeTail(rec)
+	}
+	return t.dirt.pending.patches.take(&t.acct, rec)
 }
 
 // keepPatch stores a patch that was taken, unless it is nil or the memory is full.
@@ -67,7 +76,7 @@ func (t *Table) guard(patch, rec []byte) []byte {
 func (t *Table) notePatch(rec []byte, p limit.Params, c *limit.Change) {
 	d := &t.dirt
 	patch := d.patches.take(d.acct, rec)
-	if t.loading || c.Whole || !t.patchable(rec) || len(patch)+len(c.Data) > t.objects[word(rec, 0)].Bytes()/patchShare {
+	if t.loading || c.Whole || !t.patchable(rec) || len(patch)+len(c.Data) > t.objectOf(rec).Bytes()/patchShare {
 		return
 	}
 	if rec[offFlags]&d.cur == 0 { // the value is the one that the last drain has shown, or will show
@@ -80,6 +89,9 @@ func (t *Table) notePatch(rec []byte, p limit.Params, c *limit.Change) {
 
 // noteDump lets replay begin in the middle of a record's patch, with the value that a dump is showing.
 func (t *Table) noteDump(rec []byte) {
+	if codec.IsSeries(kindOf(rec)) && t.objectOf(rec).Until(limit.Params{}) <= t.now {
+		forgetTail(rec) // the dump leaves it out, but a transaction that began earlier may still extend its life
+	}
 	if patch := t.dirt.patches.take(&t.acct, rec); patch != nil {
 		t.keepPatch(rec, t.guard(patch, rec))
 	}

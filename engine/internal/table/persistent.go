@@ -21,7 +21,7 @@ func (t *Table) countPersistent(rec []byte, delta int) {
 func (t *Table) countValue(rec []byte, delta int) {
 	until := word(rec, 0)
 	if kindOf(rec) == limit.KindData {
-		until = t.objects[word(rec, 0)].Until(limit.Params{})
+		until = t.objectOf(rec).Until(limit.Params{})
 	}
 	if until == math.MaxInt64 {
 		t.persistent += delta

@@ -13,7 +13,7 @@ import (
 //	3  uint8   flags
 //	4  uint32  number of its limit in the table's limits
 //	8  state   1 to 3 words of 8 bytes, by kind; where it is an object, the
-//	           number of that
+//	           number of that, as a uint32 (for the other half see tail.go)
 //	…  ban     one word, with shapeBanned only: until when, unix ns
 //	…  key
 const (
@@ -95,7 +95,7 @@ func (t *Table) read(rec []byte, v *limit.Value) {
 	v.Object = nil
 	v.Ban = banOf(rec)
 	if holdsObject(v.Kind) {
-		v.W, v.Object = [3]int64{}, t.objects[word(rec, 0)]
+		v.W, v.Object = [3]int64{}, t.objectOf(rec)
 		return
 	}
 	switch moreWords[v.Kind&limit.MaxKind] {

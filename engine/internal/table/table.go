@@ -23,6 +23,7 @@ import (
 	"math/bits"
 	"unsafe"
 
+	"github.com/stint-dev/stint/engine/internal/codec"
 	"github.com/stint-dev/stint/engine/limit"
 )
 
@@ -356,6 +357,9 @@ func (t *Table) fill(rec []byte, lim, number uint32, key []byte, v *limit.Value)
 	setLimit(rec, lim)
 	if holdsObject(v.Kind) {
 		setWord(rec, 0, int64(number))
+		if t.loading && codec.IsSeries(v.Kind) {
+			setTail(rec, 0)
+		}
 		writeBan(rec, v)
 	} else {
 		write(rec, v)
@@ -368,7 +372,7 @@ func (t *Table) fill(rec []byte, lim, number uint32, key []byte, v *limit.Value)
 // shown the key to somebody outside. Only deletions that come from outside themselves need no tombstone.
 func (t *Table) Delete(hash uint64, ref Ref, tombstone bool) {
 	if rec := t.slab.slot(ref); kindOf(rec) == limit.KindLeases {
-		g := t.objects[word(rec, 0)].(*limit.Leases)
+		g := t.objectOf(rec).(*limit.Leases)
 		live, _ := g.Live(t.now)
 		t.ended += int64(g.Len() - live)
 	}

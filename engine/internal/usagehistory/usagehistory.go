@@ -152,8 +152,14 @@ func (l *Ledger) Rewind(t int64) {
 
 // Change is that of limit.Object.
 func (l *Ledger) Change(c *limit.Change) (ended int) {
+	l.ChangeTail(c, 0)
+	return 0
+}
+
+// ChangeTail is that of codec.Series.
+func (l *Ledger) ChangeTail(c *limit.Change, n int) int {
 	if len(c.Data) == 0 {
-		return 0
+		return n
 	}
 	h := (&reader{fields.Reader{Rest: c.Data}}).head()
 	p, last := h.Period, l.Period
@@ -164,19 +170,21 @@ func (l *Ledger) Change(c *limit.Change) (ended int) {
 	case p.Start > last.Start:
 		last.End, last.opened = min(last.End, p.Start), l.Opened
 		l.past = append(append(make([]Period, 0, len(l.past)+1), l.past...), last)
+		n++
 	default:
 		h.Period = last
 		if i := slices.IndexFunc(l.past, func(old Period) bool { return old.Start == p.Start }); i >= 0 {
 			p.End, p.opened = l.past[i].End, l.past[i].opened
 			l.past = slices.Clone(l.past)
 			l.past[i] = p
+			n = max(n, len(l.past)-i)
 		}
 	}
 	if over := len(l.past) - int(h.Keep); over > 0 {
 		l.past = slices.Clone(l.past[over:])
 	}
 	l.Head = h
-	return 0
+	return min(n, len(l.past))
 }
 
 // CanChange is that of limit.Object.
