@@ -7,7 +7,7 @@
 // writes it to a bbolt file in a few large chunks. A key that was decided on a million times is written once,
 // and ten million keys take some thousands of sequential writes. A restart loads the last dump of all keys
 // (the base) and the cuts since then (the deltas). When the deltas outgrow the base, a new base is written
-// while flushing goes on. docs/internals/formats.md gives an overview of the files.
+// while flushing goes on, at twice its pace or more. docs/internals/formats.md gives an overview of the files.
 //
 // A power loss costs at most the last interval and the time of one flush, and so does a crash of the process
 // without Options.Journal. A clean Close loses nothing. A damaged file is rejected with a sentence that says

@@ -16,8 +16,12 @@ const (
 	batchBytes = 2 << 20
 	// compactFrom is how many bytes of deltas justify a new base, even if the base is smaller. Replaying them
 	// takes at most about two seconds. If a million keys all change each second, there is a new base every
-	// four seconds.
+	// three or four seconds.
 	compactFrom = 128 << 20
+	// dumpLead is how many bytes of a new base must be written for each byte of a cut, before the next cut. So
+	// under any load, the deltas that arrive during a dump are at most half of the state, rounded up to whole cuts.
+	// With the two bases and the old deltas, a file holds at most four times the state, or three times and compactFrom.
+	dumpLead = 2
 )
 
 // batch holds the chunks of one transaction. Its memory is reused.
@@ -81,10 +85,12 @@ type drain struct {
 	work batch // taken from the cut, not written
 	era  group // the header's last era, with the chunks of the unfinished cut
 
-	dump     dump  // a new base that is being written, or nil
-	dumpMore bool  // the dump has more
-	dumpWork batch // taken from the dump, not written
-	base     group // the part of it that is written
+	dump     dump   // a new base that is being written, or nil
+	dumpMore bool   // the dump has more
+	dumpWork batch  // taken from the dump, not written
+	base     group  // the part of it that is written
+	baseDue  uint64 // bytes that must be written before the next cut: see dumpLead
+	cutBytes uint64 // of the last cut
 
 	garbage garbage
 	drop    bool // delete the buckets that the header no longer refers to
@@ -107,6 +113,9 @@ func newDrain(st *State, ks keyspace) *drain {
 
 // dumping says whether dumpStep has work.
 func (d *drain) dumping() bool { return d.dump != nil && (d.dumpMore || d.dumpWork.n > 0) }
+
+// dumpBehind says whether the next cut must wait for dumpStep.
+func (d *drain) dumpBehind() bool { return d.dumping() && d.base.bytes < d.baseDue }
 
 // flush writes what is left of the last cut, and then a new one. pace, if not nil, is called after each
 // chunk.
@@ -203,7 +212,8 @@ func (d *drain) writeCut(pace func(worked time.Duration)) error {
 		d.wrote += era.bytes - d.era.bytes
 		d.era = era
 	}
-	d.cut = nil
+	d.cut, d.cutBytes = nil, d.era.bytes-before.era().bytes
+	d.baseDue += dumpLead * d.cutBytes
 	d.taken.Store(0)
 	if hdr := d.st.hdr; hdr.base != before.base {
 		d.dump, d.drop = nil, true
@@ -214,8 +224,8 @@ func (d *drain) writeCut(pace func(worked time.Duration)) error {
 	return nil
 }
 
-// compact deletes what a new base has replaced, or starts a new base when the deltas have outgrown the old
-// one.
+// compact deletes what a new base has replaced, or starts a new base when another cut like the last would make
+// the deltas outgrow the old one.
 //
 // A base is a dump of all keys that runs beside the cuts, so it shows keys at different instants. That is why
 // a new era starts with it. The era has everything that changes from then on, and replaying it corrects what
@@ -228,11 +238,11 @@ func (d *drain) compact() error {
 		}
 		d.drop = false
 	}
-	if d.dump == nil && d.st.hdr.deltaBytes() > max(d.st.o.compact, d.st.hdr.base.bytes) {
+	if d.dump == nil && d.st.hdr.deltaBytes()+d.cutBytes > max(d.st.o.compact, d.st.hdr.base.bytes) {
 		hdr := d.st.hdr.clone()
 		hdr.eras = append(hdr.eras, group{id: hdr.era().id + 1})
 		d.st.hdr = hdr
-		d.base = group{id: hdr.base.id + 1}
+		d.base, d.baseDue = group{id: hdr.base.id + 1}, dumpLead*d.cutBytes
 		d.dump, d.dumpMore = d.ks.Dump(), true
 	}
 	return nil

@@ -98,6 +98,11 @@ func (f *Flusher) run() {
 	rest := time.NewTimer(0)
 	defer rest.Stop()
 	for {
+		f.catchUpDump()
+		if f.stopping() { // a select might prefer flushes that are due
+			f.last()
+			return
+		}
 		// Between flushes a dump continues, one transaction at a time. After each it pauses for as long as
 		// that took, because nobody waits for a dump and decisions need the processor. After a failure it
 		// waits for a successful flush, so that it does not run in a tight loop when the disk fails.
@@ -106,9 +111,7 @@ func (f *Flusher) run() {
 			dump = rest.C
 		}
 		select {
-		case <-f.stop:
-			f.last()
-			return
+		case <-f.stop: // the next round ends the loop
 		case <-tick:
 			_ = f.flush(pause)
 		case <-f.wake:
@@ -125,6 +128,25 @@ func (f *Flusher) run() {
 			f.dumpStep()
 			rest.Reset(min(time.Since(begin), mostRest))
 		}
+	}
+}
+
+// catchUpDump writes as much of a new base as the last flush requires. If flushes take their whole interval, they would
+// otherwise leave it no time, and the file would grow without bound. Only the next flush waits for this: the keyspace
+// merges the changes of a key meanwhile.
+func (f *Flusher) catchUpDump() {
+	for f.job.dumpBehind() && !f.writeFails && !f.stopping() {
+		f.dumpStep()
+	}
+}
+
+// stopping reports whether Close was called.
+func (f *Flusher) stopping() bool {
+	select {
+	case <-f.stop:
+		return true
+	default:
+		return false
 	}
 }
 

@@ -283,6 +283,7 @@ func TestARemovalWhileItIsWrittenIsNotASuccess(t *testing.T) {
 	dir := t.TempDir()
 	path := filepath.Join(dir, FileName)
 	o := small()
+	o.compact = 1 << 30 // the next transaction must be that of the save
 	var remove atomic.Bool
 	o.commit = func(do func() error) error {
 		err := do()
