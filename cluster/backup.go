@@ -12,6 +12,7 @@ import (
 	"time"
 
 	"github.com/stint-dev/stint/cluster/internal/state"
+	"github.com/stint-dev/stint/engine/gap"
 )
 
 // ImportFile is the name of a state that a new cluster begins with. It is in the folder of the node that
@@ -71,6 +72,14 @@ func (g *Group) openSnapshot() (io.ReadCloser, int64, error) {
 func (g *Group) answeredIndex() (uint64, error) {
 	if g.term.Load() == 0 {
 		return 0, errNoLeader
+	}
+	// The gap of a restore begins at the backup's latest time, which in an idle cluster may be days ago.
+	if (shardHost{g}).LeaderNow() > g.cfg.Keyspace.Latest()+timeLag {
+		ctx, cancel := context.WithTimeout(g.ctx, adminTimeout)
+		defer cancel()
+		if err := g.propose(ctx, state.Effects, nil); err != nil {
+			return 0, err
+		}
 	}
 	if err := g.await(g.raft.Barrier(adminTimeout)); err != nil {
 		return 0, outcome(err)
@@ -192,6 +201,12 @@ func CheckBackup(r io.Reader) (BackupInfo, error) { return state.CheckBackup(r) 
 // time of any decision in them, unix ns.
 func WriteImport(w io.Writer, latest int64, changes func(write func([]byte) error) error) error {
 	return state.WriteImport(w, latest, changes)
+}
+
+// WriteConverted is WriteImport for a state of which loss says all that it lacks. A cluster takes any other for a backup
+// that was made at its latest time.
+func WriteConverted(w io.Writer, latest int64, loss gap.Loss, changes func(write func([]byte) error) error) error {
+	return state.WriteConverted(w, latest, loss, changes)
 }
 
 // WriteRestored turns the backup of a set of shards into an ImportFile: that of the shard with this ID, or with 0

@@ -97,6 +97,9 @@ func (g *Group) leadOnce(ctx context.Context) error {
 			return err
 		}
 	}
+	if err := p.recordLoss(ctx); err != nil {
+		return err
+	}
 	// The last leader may have been lost before it could add the entry that follows a change of policies.
 	if g.calls != nil {
 		if err := p.propose(state.Effects, nil); err != nil {

@@ -24,7 +24,7 @@ var (
 // slots is memory to reuse.
 func (g *Group) cutAtForeignSlot(s *state.Shard, t *ticket, slots *[]uint16) (why store.Reason) {
 	b := t.batch
-	if t.run != nil && !s.First() {
+	if t.run != nil && !t.onAnyShard && !s.First() {
 		return whyNoCatalog
 	}
 	revision := g.cfg.Peers.revision()

@@ -61,7 +61,7 @@ func (p *proposer) serve(ctx context.Context) error {
 	for {
 		select {
 		case step := <-g.steps: // before other work, because requests may be paused for it
-			if err := p.runStep(step); err != nil {
+			if err := p.serveStep(ctx, step); err != nil {
 				return err
 			}
 		default:
@@ -76,12 +76,15 @@ func (p *proposer) serve(ctx context.Context) error {
 			}
 		case pr := <-g.proposals:
 			err := p.propose(pr.kind, pr.value)
+			if err == nil && pr.kind == state.SetSettings {
+				err = p.recordLoss(ctx)
+			}
 			pr.done <- err
 			if err != nil {
 				return err
 			}
 		case step := <-g.steps:
-			if err := p.runStep(step); err != nil {
+			if err := p.serveStep(ctx, step); err != nil {
 				return err
 			}
 		case <-g.work:
@@ -103,6 +106,14 @@ func (p *proposer) serve(ctx context.Context) error {
 			}
 		}
 	}
+}
+
+// serveStep runs a step of the shard coordinator, which may be the verification that a loss has waited for.
+func (p *proposer) serveStep(ctx context.Context, step shardStep) error {
+	if err := p.runStep(step); err != nil {
+		return err
+	}
+	return p.recordLoss(ctx)
 }
 
 // runRound runs tickets in order, commits their effects or confirms the leadership, and answers them. It returns

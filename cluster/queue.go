@@ -27,6 +27,8 @@ type ticket struct {
 	alone   bool // forward only the first request
 	effects bool // it may have changed something; set before the state is pending
 
+	onAnyShard bool // run changes no policy, so it does not need the first shard
+
 	scripted bool // it is atomic, or some of its requests are
 	shard    int  // the other shard that it is sent to; 0: this one
 

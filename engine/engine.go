@@ -458,6 +458,7 @@ type Stats struct {
 
 	Histories int64 // keys with a history of their usage, which outlives them
 	Granted   int64 // keys with grants, or with the IDs of past ones
+	OpenGaps  int64 // gaps that nobody has accepted, and that concern a policy with a History
 	Receipts  ReceiptStats
 }
 
@@ -512,6 +513,9 @@ func (ks *Keyspace) Stats(now int64) Stats {
 			}
 		}
 		sh.mu.Unlock()
+	}
+	if keys {
+		s.OpenGaps = GapsOf(ks.Begin(0)).countOpen()
 	}
 	s.Allowed += s.Unnamed[0]
 	s.Refused += s.Unnamed[1]

@@ -37,6 +37,18 @@ func (g Gaps) All() (all []gap.Gap) {
 	return all
 }
 
+// countOpen is Stats.OpenGaps. It ends the transaction.
+func (g Gaps) countOpen() (n int64) {
+	defer g.tx.End()
+	for _, stored := range g.read() {
+		billed := func(p *Policy) bool { return p.History > 0 && (stored.Policy == "" || stored.Policy == p.Name) }
+		if stored.Accepted == 0 && slices.ContainsFunc(g.tx.Policies(), billed) {
+			n++
+		}
+	}
+	return n
+}
+
 func (g Gaps) read() (all []storedGap) {
 	tx := g.tx
 	defer tx.Select(tx.db)
@@ -99,21 +111,17 @@ func (g Gaps) makeRoom(all []storedGap) storedGap {
 	return all[0]
 }
 
-// Accept marks the gaps with an ID as accepted, so that exports pass. It reports whether there is one, and whether it
-// has changed: only the first acceptance counts.
-func (g Gaps) Accept(id, note string) (found, changed bool) {
+// Accept marks the gaps with an ID as accepted, so that exports pass. It reports false if there is none, or if it was
+// accepted before: only the first acceptance counts.
+func (g Gaps) Accept(id, note string) (changed bool) {
 	for _, stored := range g.read() {
-		if stored.ID() != id {
-			continue
-		}
-		found = true
-		if stored.Accepted == 0 {
-			stored.Accepted, stored.Note = max(g.tx.CalendarNow(), 1), note
+		if stored.ID() == id && stored.Accepted == 0 {
+			stored.Accepted, stored.Note = max(g.tx.Wall(g.tx.now), 1), note
 			g.put(stored.key, stored.Gap)
 			changed = true
 		}
 	}
-	return found, changed
+	return changed
 }
 
 func (g Gaps) put(key []byte, is gap.Gap) {

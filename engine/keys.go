@@ -135,7 +135,7 @@ func (tx *Tx) DeleteAll(keys [][]byte) (n int64) {
 	return n
 }
 
-// FlushDB removes all keys of the selected database.
+// FlushDB removes all keys of the selected database. If they hold usage of calendar quotas, it stores a gap.
 func (tx *Tx) FlushDB() { tx.flush(int(tx.db), int(tx.db)) }
 
 // FlushAll removes all keys of all databases.
@@ -143,6 +143,7 @@ func (tx *Tx) FlushAll() { tx.flush(0, Databases-1) }
 
 // flush replaces the tables of the databases from first to last, with their receipts, ledgers and grants, at one instant.
 func (tx *Tx) flush(first, last int) {
+	GapsOf(tx).addFlush(first, last) // first, so that no crash leaves the flush without them
 	o, held := tx.b.(*Overlay)
 	if !held {
 		tx.End()

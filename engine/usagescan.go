@@ -19,21 +19,44 @@ func (tx *Tx) UsageOrder() uint64 { return tx.ks.hash(nil) }
 //
 // Unlike Scan, it shows no key twice, whatever is written meanwhile, because it goes by their hashes.
 func (tx *Tx) ScanUsage(prefix []byte, cursor uint64, count int, f func(key []byte)) (next uint64) {
+	return tx.scanUsage([]uint8{tx.db}, prefix, cursor, count, func(_ uint8, key []byte) { f(key) })
+}
+
+// ScanAllUsage is ScanUsage that also shows the keys of other databases that have a value or a history. It calls f with
+// the key's database selected.
+func ScanAllUsage(tx *Tx, prefix []byte, cursor uint64, count int, f func(db uint8, key []byte)) (next uint64) {
+	dbs := []uint8{tx.db}
+	for db := range uint8(Databases) {
+		if db != tx.db {
+			dbs = append(dbs, db)
+		}
+	}
+	return tx.scanUsage(dbs, prefix, cursor, count, f)
+}
+
+// scanUsage shows overrides as keys of the first of the databases.
+func (tx *Tx) scanUsage(dbs []uint8, prefix []byte, cursor uint64, count int, f func(db uint8, key []byte)) (next uint64) {
+	type found struct {
+		end int // of its key
+		db  uint8
+	}
+	defer tx.Select(tx.db)
 	var keys []byte // of one range, end to end
-	var ends []int
+	var all []found
 	for {
-		keys, ends = keys[:0], ends[:0]
-		cursor = tx.scanRange(cursor, func(key []byte) bool {
+		keys, all = keys[:0], all[:0]
+		cursor = tx.scanRange(dbs, cursor, func(key []byte) bool {
 			count -= 1 + len(key)/64 // long keys make large replies
 			return bytes.HasPrefix(key, prefix) && tx.has(key)
-		}, func(key []byte) {
+		}, func(db uint8, key []byte) {
 			keys = append(keys, key...)
-			ends = append(ends, len(keys))
+			all = append(all, found{len(keys), db})
 		})
 		start := 0
-		for _, end := range ends {
-			f(keys[start:end])
-			start = end
+		for _, one := range all {
+			tx.Select(one.db)
+			f(one.db, keys[start:one.end])
+			start = one.end
 		}
 		if cursor == 0 || count <= 0 {
 			return cursor
@@ -43,7 +66,7 @@ func (tx *Tx) ScanUsage(prefix []byte, cursor uint64, count int, f func(key []by
 
 // scanRange shows the wanted keys of one range of hashes, under the lock of their stripe. A cursor has the stripe in
 // its top bits, as a hash has, and then the 32 bits by which tables are ordered.
-func (tx *Tx) scanRange(cursor uint64, wanted func(key []byte) bool, show func(key []byte)) (next uint64) {
+func (tx *Tx) scanRange(dbs []uint8, cursor uint64, wanted func(key []byte) bool, show func(db uint8, key []byte)) (next uint64) {
 	tx.End()
 	tx.shared.walks++
 	sh := tx.b.lock(tx.ks.numberOf(cursor))
@@ -53,23 +76,32 @@ func (tx *Tx) scanRange(cursor uint64, wanted func(key []byte) bool, show func(k
 	defer tx.b.unlock(sh)
 	unused := tx.ks.shift - 32
 	first, last := uint32(cursor>>unused), uint32(math.MaxUint32)
-	tables := make([]*table.Table, 0, 3)
-	for _, db := range [...]uint8{codec.Ledgers + tx.db, tx.db, codec.Overrides} {
-		if t := sh.tables[db]; t != nil {
-			tables, last = append(tables, t), min(last, t.RangeEnd(first))
+	type source struct {
+		*table.Table
+		db uint8 // that of clients
+	}
+	sources := make([]source, 0, 3)
+	add := func(t *table.Table, db uint8) {
+		if t != nil {
+			sources, last = append(sources, source{t, db}), min(last, t.RangeEnd(first))
 		}
 	}
-	for i, t := range tables {
-		t.KeysIn(first, last, func(key []byte) {
+	for _, db := range dbs {
+		add(sh.tables[codec.Ledgers+db], db)
+		add(sh.tables[db], db)
+	}
+	add(sh.tables[codec.Overrides], dbs[0])
+	for i, from := range sources {
+		from.KeysIn(first, last, func(key []byte) {
 			if !wanted(key) {
 				return
 			}
-			for _, earlier := range tables[:i] {
-				if earlier.Find(tx.ks.hash(key), key) != table.NoRef {
+			for _, earlier := range sources[:i] {
+				if earlier.db == from.db && earlier.Find(tx.ks.hash(key), key) != table.NoRef {
 					return
 				}
 			}
-			show(key)
+			show(from.db, key)
 		})
 	}
 	return (cursor>>unused + uint64(last-first) + 1) << unused

@@ -200,7 +200,8 @@ func (d *drain) writeCut(pace func(worked time.Duration)) error {
 			hdr.saved = d.st.o.now().UnixNano()
 			d.changeBase(hdr)
 		}
-		if !last || era.chunks != before.era().chunks || hdr.latest != before.latest || hdr.base != before.base || hdr.journal != before.journal {
+		changed := era.chunks != before.era().chunks || hdr.latest != before.latest || hdr.base != before.base || hdr.journal != before.journal
+		if !last || changed || before.looksLikeBackup() {
 			if err := d.st.write(hdr, change{place: d.next(), chunks: d.work.chunks()}); err != nil {
 				return err
 			}

@@ -62,6 +62,7 @@ func (st *State) Start() (*Flusher, error) {
 	if ks, ok := st.ks.(engineKeyspace); ok && !ks.Tracks() {
 		return nil, errors.New("persist: the keyspace does not track changes: make it with engine.Options.Track")
 	}
+	st.marker.begin(st, st.loss)
 	// It is better to notice a read-only or full disk now than with the first decisions.
 	if err := st.write(st.hdr, change{drop: true}); err != nil {
 		return nil, fmt.Errorf("write to the state file: %w", refuse(st.path, err))
@@ -266,6 +267,8 @@ func (f *Flusher) last() {
 func (f *Flusher) end() {
 	kept := f.job.journal.check() == nil
 	f.job.journal.close()
+	f.st.marker.setJournaled(func() bool { return kept })
+	f.st.marker.end(f.st, f.err == nil)
 	err := f.st.Close()
 	f.mu.Lock()
 	defer f.mu.Unlock()

@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"github.com/stint-dev/stint/engine"
+	"github.com/stint-dev/stint/engine/gap"
 	"github.com/stint-dev/stint/engine/store"
 	"github.com/stint-dev/stint/persist/internal/journal"
 )
@@ -78,12 +79,21 @@ func (j *journaler) replace() error {
 		return nil
 	}
 	o := &j.st.o
-	w, err := journal.Create(j.path(), journal.Options{Level: engine.FormatLevel, MaxSize: o.journalMax, Due: j.due, DueAfter: o.journalDue})
+	w, err := journal.Create(j.path(), journal.Options{Level: engine.FormatLevel, MaxSize: o.journalMax, Due: j.due, DueAfter: o.journalDue, Stopped: j.markStopped})
 	if err == nil {
 		j.writer.Store(w)
 		j.st.ks.(engineKeyspace).SetJournal(j)
 	}
 	return err
+}
+
+// markStopped runs before the first change that the journal lacks is acknowledged.
+func (j *journaler) markStopped() { j.st.marker.setJournaled(func() bool { return false }) }
+
+// isWriting reports whether there is a journal that has not stopped.
+func (j *journaler) isWriting() bool {
+	w := j.writer.Load()
+	return w != nil && w.Err() == nil
 }
 
 func (j *journaler) close() {
@@ -115,6 +125,7 @@ func (f *Flusher) checkpoint(pace func(worked time.Duration)) error {
 		j.yield(err)
 		return err
 	}
+	f.st.marker.flushed(f.st)
 	switch at := f.st.hdr.journal; {
 	case at.Stream != 0:
 		j.writer.Load().Release(at)
@@ -133,6 +144,9 @@ func (f *Flusher) startJournal() {
 	}
 	if err == nil {
 		err = f.restartJournal()
+	}
+	if err == nil && f.st.loss != (gap.Loss{}) {
+		err = f.checkpoint(nil) // stores its gap
 	}
 	if err != nil {
 		f.failed(err)
@@ -171,6 +185,7 @@ func (f *Flusher) checkJournal() (stopped bool) {
 
 // journalStatus records and logs why the journal is stopped; nil: it works.
 func (f *Flusher) journalStatus(err error) {
+	f.st.marker.setJournaled(func() bool { return err == nil && f.job.journal.isWriting() })
 	f.mu.Lock()
 	setJournalStatus(&f.info, err)
 	cause := f.info.JournalError

@@ -4,6 +4,7 @@ import (
 	"time"
 
 	"github.com/stint-dev/stint/engine"
+	"github.com/stint-dev/stint/engine/gap"
 )
 
 // keyspace is what persist needs of an engine.Keyspace. Tests use others.
@@ -48,6 +49,9 @@ type LoadInfo struct {
 	Latest  int64         // latest time of any decision, unix ns
 	Bytes   int64         // of all chunks
 	Took    time.Duration // for loading
+
+	// Loss is what the state may lack. The caller must add its gap to the keyspace before Start.
+	Loss gap.Loss
 }
 
 // Load fills an empty keyspace, made with Options.Track, with the state of the file and its journal, and checks
@@ -76,12 +80,16 @@ func (st *State) load(ks keyspace) (LoadInfo, error) {
 			return LoadInfo{}, err
 		}
 	}
-	st.ks = ks
+	st.ks, st.loss = ks, r.Loss()
+	if st.created && st.loss != (gap.Loss{}) {
+		st.loss.From = 0 // only the marker is left
+	}
 	return LoadInfo{
 		Created: st.created,
 		Saved:   time.Unix(0, r.hdr.saved),
 		Latest:  ks.Latest(),
 		Bytes:   int64(r.hdr.base.bytes + r.hdr.deltaBytes()),
 		Took:    st.o.now().Sub(begin),
+		Loss:    st.loss,
 	}, nil
 }

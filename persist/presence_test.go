@@ -412,7 +412,7 @@ func TestAFolderTakenByAnotherIsLeftToIt(t *testing.T) {
 	if err := f.Save(); !errors.Is(err, ErrReplaced) {
 		t.Fatalf("saved to the folder of another process: %v", err)
 	}
-	if after, _ := os.ReadFile(filepath.Join(dir, FileName)); !bytes.Equal(before, after) || len(files(t, dir)) != 2 {
+	if after, _ := os.ReadFile(filepath.Join(dir, FileName)); !bytes.Equal(before, after) || len(files(t, dir)) != 3 { // with the lock and the marker
 		t.Fatalf("another's folder was written to: %v", files(t, dir))
 	}
 	closed(t, other)

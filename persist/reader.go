@@ -25,6 +25,8 @@ type StateReader struct {
 
 	merged  *engine.Keyspace // the file with its journal and patches applied; nil: it has neither
 	warning string
+
+	journalMissing bool // the header names a journal that replay has not found
 }
 
 // OpenState opens a state file that no server is using, or the one in a folder. Errors are those of Load, or

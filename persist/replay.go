@@ -40,6 +40,7 @@ func (r *StateReader) replay(ks *engine.Keyspace) (done replayed, err error) {
 	if r.hdr.journal.Stream == 0 {
 		return done, nil
 	}
+	defer func() { r.journalMissing = done.missing }()
 	path := r.path + JournalSuffix
 	f, err := openRegular(path)
 	if errors.Is(err, fs.ErrNotExist) || errors.Is(err, ErrForeign) {
@@ -118,7 +119,7 @@ func (r *StateReader) eachMerged(use func(changes []byte) error) (err error) {
 
 // backupMerged is Backup after merge. The copy names no journal.
 func (r *StateReader) backupMerged(dest string, disk durable) (BackupInfo, error) {
-	o := Options{Version: r.hdr.writtenBy, disk: &durable{relaxed: true}}.defaults()
+	o := Options{Version: r.hdr.writtenBy, now: r.backupTime, disk: &durable{relaxed: true}}.defaults()
 	path := backupName(filepath.Dir(dest))
 	st, err := writeFile(path, o, r.merged.Dump(), r.merged.Latest(), nil)
 	if err != nil {

@@ -13,6 +13,7 @@ import (
 
 	bolt "go.etcd.io/bbolt"
 
+	"github.com/stint-dev/stint/engine/gap"
 	"github.com/stint-dev/stint/persist/internal/boltfile"
 )
 
@@ -90,6 +91,8 @@ type State struct {
 	hdr     *header // as the next transaction will write it
 	created bool
 	ks      keyspace // that was loaded; nil before
+	loss    gap.Loss // that Load has found
+	marker  runMarker
 
 	database // opened by the first write
 

@@ -6,9 +6,8 @@ const (
 Usage: stint [<command>] [options]
 Commands:
 `
-	examples = `Examples:
-  stint --addr 127.0.0.1:6390 --dir ./state       run a server
-  stint call LIMIT token-bucket:20:100/m alice    check a request of alice
+	examples = `To run a server: stint --addr 127.0.0.1:6390 --dir ./state
+To check a request of alice: stint call LIMIT token-bucket:20:100/m alice
 Options of the server: stint help serve. Options of a command: stint help <command>.
 `
 )

@@ -46,7 +46,7 @@ var keyings = map[string]keying{
 	"policy|set": ofCatalog, "policy|del": ofCatalog, "policy|list": bySince,
 	"dbsize": ofKeyspace, "keys": ofKeyspace, "scan": ofKeyspace, "randomkey": ofKeyspace, "flushdb": ofKeyspace, "flushall": ofKeyspace,
 	"override|list": ofKeyspace, "override|find": ofKeyspace, "override|scan": ofKeyspace, "usagescan": ofKeyspace,
-	"policy|grants": ofKeyspace,
+	"policy|grants": ofKeyspace, "gap|list": ofKeyspace, "gap|accept": ofKeyspace,
 }
 
 // Slots appends the hash slots of the keys that a store command works on, as they are stored. args suit its arity. A

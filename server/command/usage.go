@@ -1,6 +1,7 @@
 package command
 
 import (
+	"fmt"
 	"math"
 
 	"github.com/stint-dev/stint/engine"
@@ -21,7 +22,7 @@ var usageCommands = []Command{{
 }, {
 	Name: "usagescan", Group: "policies", Since: "0.4.0", Arity: -3,
 	Flags:   ReadOnly | Slow,
-	Syntax:  "policy cursor [PERIOD date [ENDED]] [OVER percent] [PARTIAL] [READABLE] [COUNT count]",
+	Syntax:  "policy cursor [PERIOD date [ENDED]] [OVER percent] [PARTIAL] [READABLE] [ONLYDB] [COUNT count]",
 	Summary: "Shows the usage of all keys of a calendar quota in steps, each key once",
 	Reply:   "cursor percent rows",
 	Run:     usageScan,
@@ -100,9 +101,14 @@ func usageScan(c *Ctx) {
 		return
 	}
 	n, hidden, rows := 0, false, resp.Writer{Proto: c.W.Proto, Max: c.W.Max}
-	percent, err := q.Step(c.Tx, p, &cursor, func(key []byte, r usagescan.Row) {
+	otherDB := c.DB
+	percent, err := q.Step(c.Tx, p, &cursor, func(db uint8, key []byte, r usagescan.Row) {
 		if !c.sees(key) {
 			hidden = true
+			return
+		}
+		if db != c.DB {
+			otherDB = db
 			return
 		}
 		n++
@@ -123,6 +129,11 @@ func usageScan(c *Ctx) {
 		c.W.Error("NOPERM this user may not read all keys of policy " + policy.Quote(c.Args[1]) + ": READABLE, or --readable of stint usage, exports the others")
 		return
 	}
+	if otherDB != c.DB {
+		c.W.Error(fmt.Sprintf("OTHERDB policy %s also has usage in database %d, which this export of database %d lacks: "+
+			"export each with ONLYDB, or --db and --only-db of stint usage", policy.Quote(c.Args[1]), otherDB, c.DB))
+		return
+	}
 	c.W.Array(3)
 	c.W.BulkString(cursor.String())
 	c.W.Int(percent)
@@ -132,13 +143,16 @@ func usageScan(c *Ctx) {
 
 // usageQuery reads the options of USAGESCAN, or replies an error.
 func (c *Ctx) usageQuery(opts [][]byte) (q usagescan.Query, readable, ok bool) {
-	for q.Count = maxUsageScan; len(opts) > 0; {
+	q.DB, q.Count = c.DB, maxUsageScan
+	for len(opts) > 0 {
 		words := 2
 		switch {
 		case EqualFold(opts[0], "ENDED") && q.Dates != usagescan.Dates{}:
 			q.Ended, words = true, 1
 		case EqualFold(opts[0], "PARTIAL"):
 			q.Partial, words = true, 1
+		case EqualFold(opts[0], "ONLYDB"):
+			q.OnlyDB, words = true, 1
 		case EqualFold(opts[0], "READABLE"):
 			readable, words = true, 1
 		case len(opts) > 1 && EqualFold(opts[0], "PERIOD"):

@@ -77,6 +77,7 @@ func bringState(dir string, log *slog.Logger) error {
 		return errors.Join(fmt.Errorf("put the state file aside: %w", err), os.Remove(dest))
 	}
 	_ = os.Rename(file+persist.JournalSuffix, file+".imported"+persist.JournalSuffix) // if a crash has left one; the import has it
+	_ = os.Remove(file + persist.MarkerSuffix)                                        // and its loss
 	log.Info("the state of a single node becomes that of the cluster", "file", file+".imported")
 	return nil
 }
@@ -102,7 +103,7 @@ func writeImport(source, dest string, log *slog.Logger) (err error) {
 	if warning := state.Warning(); warning != "" {
 		log.Warn(warning, "file", source+persist.JournalSuffix, "latest", time.Unix(0, state.Latest()).UTC())
 	}
-	err = cluster.WriteImport(out, state.Latest(), state.Each)
+	err = cluster.WriteConverted(out, state.Latest(), state.Loss(), state.Each)
 	if err == nil {
 		err = out.Sync()
 	}

@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"github.com/stint-dev/stint/engine"
+	"github.com/stint-dev/stint/engine/gap"
 	"github.com/stint-dev/stint/engine/policy"
 	"github.com/stint-dev/stint/persist"
 	"github.com/stint-dev/stint/server"
@@ -186,12 +187,14 @@ func (s *Server) load(ctx context.Context, conf *server.Config) (err error) {
 		s.warnIgnoredState()
 		return s.applyPolicies()
 	}
-	if err := s.openFile(); err != nil {
+	loss, err := s.openFile()
+	if err != nil {
 		return err
 	}
 	if err := s.applyPolicies(); err != nil {
 		return err
 	}
+	s.recordLoss(loss)
 	s.flusher, err = s.file.Start()
 	if err != nil {
 		return err
@@ -226,25 +229,40 @@ func (s *Server) applyPolicies() error {
 	return nil
 }
 
-func (s *Server) openFile() (err error) {
+// openFile loads the state file, and returns what it may lack.
+func (s *Server) openFile() (loss gap.Loss, err error) {
 	dir := s.cfg.Dir
 	if _, err := s.cfg.checkDirectory(); err != nil {
-		return err
+		return loss, err
 	}
 	s.file, err = persist.Open(dir, s.fileOptions())
 	if err != nil {
-		return err
+		return loss, err
 	}
 	i, err := s.file.Load(s.ks)
 	switch {
 	case err != nil:
-		return err
+		return loss, err
 	case i.Created:
 		s.log.Info("a new state file was made", "dir", dir)
 	default:
 		s.log.Info("the state is loaded", "dir", dir, "keys", s.keys(), "bytes", i.Bytes, "took", i.Took.Round(time.Millisecond), "last_flush", day(i.Saved))
 	}
-	return nil
+	return i.Loss, nil
+}
+
+// recordLoss stores the gap of a single server. One without calendar quotas keeps its format level instead, so that it
+// can still roll back.
+func (s *Server) recordLoss(loss gap.Loss) {
+	tx := s.ks.Begin(s.decisionTime())
+	defer tx.End()
+	gaps := engine.GapsOf(tx)
+	if loss == (gap.Loss{}) || !gaps.Matter() {
+		return
+	}
+	gaps.NoteReceipts(&loss)
+	_ = gaps.AddLoss(loss) // a single server has every level
+	s.log.Warn("usage may be missing, so exports of this time fail until the gap is accepted: see stint gaps", "cause", string(loss.Cause))
 }
 
 func (s *Server) fileOptions() persist.Options {

@@ -129,7 +129,7 @@ func fillKeys(t *testing.T, s *Server) *wire {
 
 // keyless are the commands that name no key, policy or channel that needs protection. Whoever adds a command must
 // either list it here, or make the ACL find its keys.
-var keyless = strings.Fields(`policy|get policy|list override|list override|find override|scan usagescan rules|* top stats dbsize scan keys randomkey
+var keyless = strings.Fields(`policy|get policy|list override|list override|find override|scan usagescan gap|list rules|* top stats dbsize scan keys randomkey
 	multi exec discard unwatch script|* unsubscribe punsubscribe pubsub|* hello auth select ping echo quit reset client|*
 	command|* info config|* slowlog|* latency|* save bgsave lastsave time debug|stamp readonly readwrite asking role wait cluster|*
 	raft|leader raft|info raft|server raft|transfer raft|snapshot shards|list shards|help sentinel|* acl|*`)

@@ -54,6 +54,7 @@ func Judge(i Info) []Problem {
 	j.disk()
 	j.room()
 	j.receipts()
+	j.gaps()
 	j.tiers()
 	j.files()
 	j.clocks()

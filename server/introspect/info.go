@@ -316,6 +316,7 @@ func infoStats(w *infoWriter, s *Server) {
 	w.line("receipts_evicted_settled", receipts.EvictedSettled)
 	w.line("receipts_last_eviction_time", receipts.LastEviction/int64(time.Second))
 	w.line("usage_histories", w.keyspace(s).Histories)
+	w.line("usage_gaps", w.keyspace(s).OpenGaps)
 	w.line("policies", w.keyspace(s).Policies)
 	failing := false
 	if s.PolicyFile != nil {

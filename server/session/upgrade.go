@@ -23,6 +23,8 @@ func formOfPlans(name string, args [][]byte) string {
 	switch name {
 	case "grant":
 		return "GRANT"
+	case "gap|list", "gap|accept":
+		return "GAP"
 	case "policy|set":
 		return findForm("POLICY SET", args[3:], "TIER", "TIERS", "lifetime")
 	case "override|del":

@@ -10,6 +10,7 @@ import (
 
 	"github.com/stint-dev/stint/cluster/internal/state"
 	"github.com/stint-dev/stint/engine"
+	"github.com/stint-dev/stint/engine/gap"
 	"github.com/stint-dev/stint/engine/store"
 )
 
@@ -20,6 +21,8 @@ type Host interface {
 	EditShard(ctx context.Context, edit Editor) error
 	// TrackWrites has the proposer call f with each key that it writes, until the leadership ends or f is replaced. f may be nil.
 	TrackWrites(ctx context.Context, f func(db uint8, key []byte)) error
+	// NoteLoss returns when the leader has stored the gap of a loss, or has noted it for after an upgrade.
+	NoteLoss(ctx context.Context, loss gap.Loss) error
 	// ConfirmLead returns nil if this node was the leader at some time during the call.
 	ConfirmLead(ctx context.Context) error
 	// OpenSnapshot takes a snapshot with everything that the group has acknowledged, and returns it with its size in bytes.

@@ -8,6 +8,7 @@ import (
 
 	"github.com/stint-dev/stint/cluster/internal/rpc"
 	"github.com/stint-dev/stint/cluster/internal/state"
+	"github.com/stint-dev/stint/engine/gap"
 	"github.com/stint-dev/stint/engine/slot"
 	"github.com/stint-dev/stint/engine/store"
 )
@@ -84,13 +85,28 @@ func orphans(live []report, known *state.Table) map[int]state.Runs {
 
 // serveClaim takes over orphaned slots. Only a higher epoch counts, so a late or repeated call changes nothing.
 func (co *Coordinator) serveClaim(ctx context.Context, slots state.Runs) (none, error) {
-	return none{}, co.host.EditShard(ctx, func(s *state.Shard, _ Entry) (*state.ShardEdit, error) {
-		e := new(state.ShardEdit)
-		for n, claim := range slots.All {
-			if claim.Epoch > s.Slots[n].Epoch {
-				e.Slots.Add(n, claim)
-			}
-		}
-		return e, nil
+	if len(newerClaims(co.state.Shard(), slots)) == 0 {
+		return none{}, nil
+	}
+	// The gap comes first, because a repeated call claims nothing. A shard without slots can store it only afterwards.
+	loss := gap.Loss{Cause: gap.LostShard}
+	if err := co.host.NoteLoss(ctx, loss); err != nil {
+		return none{}, err
+	}
+	err := co.host.EditShard(ctx, func(s *state.Shard, _ Entry) (*state.ShardEdit, error) {
+		return &state.ShardEdit{Slots: newerClaims(s, slots)}, nil
 	})
+	if err != nil {
+		return none{}, err
+	}
+	return none{}, co.host.NoteLoss(ctx, loss)
+}
+
+func newerClaims(s *state.Shard, slots state.Runs) (newer state.Runs) {
+	for n, claim := range slots.All {
+		if claim.Epoch > s.Slots[n].Epoch {
+			newer.Add(n, claim)
+		}
+	}
+	return newer
 }

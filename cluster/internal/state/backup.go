@@ -8,6 +8,7 @@ import (
 	"io"
 
 	"github.com/stint-dev/stint/engine"
+	"github.com/stint-dev/stint/engine/gap"
 	"github.com/stint-dev/stint/engine/limit"
 	"github.com/stint-dev/stint/engine/policy"
 	"github.com/stint-dev/stint/engine/store"
@@ -34,11 +35,13 @@ type BackupInfo struct {
 	Set *SetInfo
 
 	Shard, Slots int // of one shard in a Set, or restored from one: its ID, and how many slots it owns; else 0
+
+	loss gap.Loss // of a cluster that begins with it
 }
 
 // info returns what a head says of its stream.
 func (h *head) info() BackupInfo {
-	info := BackupInfo{Cluster: h.Meta.Settings.ClusterID, Latest: h.Latest, Index: h.Index, FormatLevel: h.Encoding}
+	info := BackupInfo{Cluster: h.Meta.Settings.ClusterID, Latest: h.Latest, Index: h.Index, FormatLevel: h.Encoding, loss: h.importLoss()}
 	if h.Shard != nil {
 		info.Shard = h.Shard.ID
 		for _, is := range h.Shard.Slots {
@@ -58,6 +61,9 @@ func (info *BackupInfo) count(c *engine.Change) (isKey bool) {
 		info.LoanKeys++
 	case c.Value.Kind == limit.KindReceipt:
 		info.Receipts++
+		if info.loss != (gap.Loss{}) {
+			engine.NoteReceipt(&info.loss, &c.Value)
+		}
 	case c.Value.Kind == limit.KindLedger:
 		info.Histories++
 	case c.Value.Kind == limit.KindGrants:
@@ -132,9 +138,17 @@ func ImportedShard(r io.Reader) (int, error) {
 // package engine encodes them. If a key changes several times, the last change counts. latest is the latest
 // time of any decision in them, unix ns.
 func WriteImport(w io.Writer, latest int64, changes func(write func([]byte) error) error) error {
-	return writeStream(w, head{Latest: latest, Encoding: engine.FormatLevel}, func(write func([]byte) error) (int, error) {
-		return 0, changes(write)
-	})
+	return writeChanges(w, head{Latest: latest}, changes)
+}
+
+// WriteConverted is WriteImport for a state of which loss says all that it lacks.
+func WriteConverted(w io.Writer, latest int64, loss gap.Loss, changes func(write func([]byte) error) error) error {
+	return writeChanges(w, head{Latest: latest, Meta: meta{Settings: Settings{Loss: loss}}, Converted: true}, changes)
+}
+
+func writeChanges(w io.Writer, h head, changes func(write func([]byte) error) error) error {
+	h.Encoding = engine.FormatLevel
+	return writeStream(w, h, func(write func([]byte) error) (int, error) { return 0, changes(write) })
 }
 
 // WriteBackup writes the state as the backup of a cluster without shards. Of a shard, that has only its own keys.
@@ -160,7 +174,8 @@ func (s *State) Adopt(backup io.ReadSeeker) (snapshot io.Reader, size int64, err
 	if _, err := backup.Seek(0, io.SeekStart); err != nil {
 		return nil, 0, err
 	}
-	if _, err := CheckBackup(backup); err != nil {
+	info, err := CheckBackup(backup)
+	if err != nil {
 		return nil, 0, err
 	}
 	end, err := backup.Seek(0, io.SeekEnd)
@@ -183,6 +198,7 @@ func (s *State) Adopt(backup io.ReadSeeker) (snapshot io.Reader, size int64, err
 	s.Unlock()
 	h.Latest, h.Encoding = max(from.head.Latest, h.Latest), from.head.Encoding
 	h.Scripts, h.Shard = from.head.Scripts, from.head.Shard
+	h.Meta.Settings.Loss = info.loss
 	if level := h.Meta.Settings.Level; h.Shard != nil && level < store.ShardsLevel {
 		return nil, 0, fmt.Errorf("it is shard %d, which needs format level %d, and the new cluster has level %d: upgrade all its nodes, and restore into an empty directory again", h.Shard.ID, store.ShardsLevel, level)
 	}

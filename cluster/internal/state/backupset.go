@@ -11,6 +11,7 @@ import (
 	"slices"
 
 	"github.com/stint-dev/stint/engine"
+	"github.com/stint-dev/stint/engine/gap"
 	"github.com/stint-dev/stint/engine/limit"
 	"github.com/stint-dev/stint/engine/policy"
 	"github.com/stint-dev/stint/engine/store"
@@ -49,6 +50,7 @@ type census struct {
 	version uint64 // the highest of the catalog
 	latest  int64
 	level   int
+	loss    gap.Loss // of a restore; the snapshots are of different instants
 }
 
 // add takes the snapshots in the order of a manifest.
@@ -79,7 +81,7 @@ func (c *census) add(id int, h *head) error {
 		}
 		all.Epoch = max(all.Epoch, is.Epoch)
 	}
-	c.ids = append(c.ids, id)
+	c.ids, c.loss = append(c.ids, id), c.loss.Join(h.importLoss())
 	c.version, c.latest, c.level = max(c.version, h.Shard.Catalog.Version), max(c.latest, h.Latest), max(c.level, h.Encoding)
 	return nil
 }
@@ -255,6 +257,7 @@ func writeRestored(w io.Writer, backup io.ReadSeeker, id int, now int64) error {
 		return err
 	}
 	h := head{Latest: min(c.latest, now), Encoding: c.level, Scripts: c.first.Scripts}
+	h.Meta.Settings.Loss = c.loss
 	if id != 0 {
 		if !slices.Contains(c.ids, id) {
 			return fmt.Errorf("the backup has no shard %d, only %v", id, c.ids)

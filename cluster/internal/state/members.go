@@ -1,9 +1,14 @@
 package state
 
+import "github.com/stint-dev/stint/engine/gap"
+
 // Settings are what all members of a cluster have to agree on.
 type Settings struct {
 	ClusterID string `json:"cluster_id"`
 	Level     int    `json:"level"` // of entries and snapshots
+
+	// Loss is what a restore, a recovery or a lost shard has cost, until a leader has stored its gap. Older versions ignore it.
+	Loss gap.Loss `json:"loss,omitzero"`
 }
 
 // Member is what a node tells the others about itself, so that each of them can tell

@@ -18,6 +18,7 @@ import (
 	"github.com/hashicorp/raft"
 
 	"github.com/stint-dev/stint/engine"
+	"github.com/stint-dev/stint/engine/gap"
 	"github.com/stint-dev/stint/engine/store"
 )
 
@@ -272,12 +273,22 @@ func (s *State) head() head {
 	}
 	if s.o.Rename != "" {
 		h.Meta.Settings.ClusterID, h.Servers = s.o.Rename, s.o.Survivors
+		h.Meta.Settings.Loss = h.Meta.Settings.Loss.Join(s.recoveryLoss())
 	}
 	h.Shard = s.Shard()
 	if h.Shard != nil && s.o.Rename != "" {
 		h.Shard = h.Shard.recovered()
 	}
 	return h
+}
+
+// recoveryLoss is what a recovery costs. It depends only on the log, so survivors with the same one agree on it.
+func (s *State) recoveryLoss() gap.Loss {
+	loss := gap.Loss{Cause: gap.Recovery, From: s.o.Keyspace.Latest()}
+	tx := s.o.Keyspace.Begin(0)
+	defer tx.End()
+	engine.GapsOf(tx).NoteReceipts(&loss)
+	return loss
 }
 
 // snapshot is a snapshot that is being taken.

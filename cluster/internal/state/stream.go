@@ -13,6 +13,7 @@ import (
 	"github.com/hashicorp/raft"
 
 	"github.com/stint-dev/stint/engine"
+	"github.com/stint-dev/stint/engine/gap"
 )
 
 // A stream is the whole state as bytes: what snapshots hold, and backups.
@@ -55,6 +56,16 @@ type head struct {
 	ScriptFlushes uint64   `json:"script_flushes,omitempty"`
 
 	Shard *Shard `json:"shard,omitempty"` // from store.ShardsLevel on
+
+	Converted bool `json:"converted,omitempty"` // it is no backup, so it lacks only the Loss of its settings
+}
+
+// importLoss returns what a cluster lacks that begins with this state.
+func (h *head) importLoss() gap.Loss {
+	if h.Converted {
+		return h.Meta.Settings.Loss
+	}
+	return h.Meta.Settings.Loss.Join(gap.Loss{Cause: gap.Restore, From: h.Latest})
 }
 
 type meta struct {

@@ -29,6 +29,9 @@ type Options struct {
 	// Due gets a value, if it has room, when DueAfter bytes were appended since the last Mark.
 	Due      chan<- struct{}
 	DueAfter uint64
+
+	// Stopped, if not nil, is called after a failure, by the goroutine that has met it. It must not use the Writer.
+	Stopped func()
 }
 
 // Writer writes one stream. Its first failure stops it for good, because a record is of no use without the ones
@@ -82,9 +85,12 @@ func (w *Writer) Err() error {
 }
 
 func (w *Writer) stop(err error) {
-	if err != nil {
-		first := err // allocated only here
-		w.err.CompareAndSwap(nil, &first)
+	if err == nil {
+		return
+	}
+	first := err // allocated only here
+	if w.err.CompareAndSwap(nil, &first) && err != os.ErrClosed && w.o.Stopped != nil {
+		w.o.Stopped()
 	}
 }
 

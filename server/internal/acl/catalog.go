@@ -47,6 +47,8 @@ var targets = map[string]target{
 	// They send keys to other machines, or give them up.
 	"raft|recover": everyKey,
 	"shards|add":   everyKey, "shards|rebalance": everyKey, "shards|remove": everyKey, "shards|stop": everyKey,
+	// It decides on the invoices of all keys.
+	"gap|accept": everyKey,
 	// They can drop any policy, and reset its counters.
 	"revision|apply": everyKey, "revision|rollback": everyKey,
 	// Rules have the header values that they match, which are callers' keys.

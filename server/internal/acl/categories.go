@@ -40,7 +40,7 @@ var exceptions = []struct{ change, names string }{
 	{"+@limiter", "policy|get"},
 	// ENFORCE refunds, and chooses counters and failure modes.
 	{"-@limiter +@admin +@dangerous", "enforce"},
-	{"+@admin +@dangerous", "policy|set policy|del override|set override|del grant"},
+	{"+@admin +@dangerous", "policy|set policy|del override|set override|del grant gap|accept"},
 }
 
 // deniedWithWrite are commands that -@write denies, although +@write does not allow them. A read-only administrator

@@ -22,7 +22,7 @@ type Line struct {
 	Via          string // the route: resp, multi, script, admin-ui, or the cause of a reload
 	Action       string
 	Result       string // see SetResult
-	Repeat       bool   // a grant with this ID was made before
+	Repeat       bool   // a grant with this ID was made before, or there was no such gap to accept
 	Revision     uint64 // of the configuration, if the change has made one
 
 	Decision bool // a sidecar waits for the reply, so the line is an ordinary one, which a stalled log may drop
@@ -69,7 +69,7 @@ func (l Line) record() slog.Record {
 // changes lists the commands that are administrative changes. The function, if any, tells from the words whether
 // this call is one.
 var changes = map[string]func(args [][]byte) bool{
-	"policy|set": nil, "policy|del": nil, "override|set": nil, "override|del": nil, "grant": nil,
+	"policy|set": nil, "policy|del": nil, "override|set": nil, "override|del": nil, "grant": nil, "gap|accept": nil,
 	"flushdb": nil, "flushall": nil, "del": nil, "unlink": nil, "unban": nil, "enforce": nil,
 	"config|set": nil, "config|resetstat": nil, "slowlog|reset": nil, "latency|reset": nil,
 	"client|kill": nil, "script|flush": nil, "script|kill": nil, "debug|clock": nil, "debug|reset": nil,
@@ -186,7 +186,8 @@ func typed(cmd *command.Command, args [][]byte) string {
 // secret. After INDETERMINATE the change may have been applied.
 func (l *Line) SetResult(reply []byte) {
 	if !bytes.HasPrefix(reply, []byte("-")) {
-		l.Result, l.Repeat = "ok", strings.HasPrefix(l.Action, "GRANT ") && bytes.HasPrefix(reply, []byte(":0\r\n"))
+		countsOnce := strings.HasPrefix(l.Action, "GRANT ") || strings.HasPrefix(l.Action, "GAP ACCEPT ")
+		l.Result, l.Repeat = "ok", countsOnce && bytes.HasPrefix(reply, []byte(":0\r\n"))
 		return
 	}
 	line, _, _ := bytes.Cut(reply, []byte("\r"))

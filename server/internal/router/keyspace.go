@@ -154,7 +154,13 @@ func (c *call) onShardsOf(m *store.ShardMap, r *store.Request, own bool) result 
 		if found := slices.DeleteFunc(replies, func(reply []byte) bool { return bytes.Equal(reply, w.B) }); len(found) > 0 {
 			w.B = found[rand.IntN(len(found))]
 		}
-	case "keys":
+	case "gap|accept":
+		var accepted int64
+		for _, reply := range replies {
+			accepted = max(accepted, number(reply))
+		}
+		w.Int(accepted)
+	case "keys", "gap|list":
 		array(&w, all)
 	case "override|list", "override|find":
 		array(&w, sortedOverrides(cmd, r.Args, all))

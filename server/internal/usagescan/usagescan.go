@@ -33,6 +33,8 @@ type Query struct {
 	Ended   bool  // Dates select the periods that ended then, by their LastDay. Once they are over, no request can change that
 	Over    int64 // only keys that have used at least so many percent of their limit
 	Partial bool  // show what is stored of Dates, even if that may not be all
+	DB      uint8 // the selected one
+	OnlyDB  bool  // usage in other databases is no error
 	Count   int   // about how many records a step reads
 }
 
@@ -64,8 +66,9 @@ func (r *Row) reaches(percent int64) bool {
 }
 
 // Step shows the next keys of the calendar window p and advances c. It returns how much of the scan is done, in percent.
-// After an error, the rows of all steps are void.
-func (q *Query) Step(tx *engine.Tx, p *engine.Policy, c *Cursor, show func(key []byte, r Row)) (percent int64, err error) {
+// After an error, the rows of all steps are void. show also gets the rows that the export lacks because they are in
+// another database.
+func (q *Query) Step(tx *engine.Tx, p *engine.Policy, c *Cursor, show func(db uint8, key []byte, r Row)) (percent int64, err error) {
 	if p.IsLifetime() && q.Dates != (Dates{}) {
 		return 0, errLifetime
 	}
@@ -79,11 +82,15 @@ func (q *Query) Step(tx *engine.Tx, p *engine.Policy, c *Cursor, show func(key [
 	}
 	renewed := int64(0)                         // the latest beginning of a key's period
 	count := q.Count / (1 + int(p.History)/100) // a hundred periods take about as long to read as their key
-	c.Position = tx.ScanUsage([]byte(p.Name+":"), c.Position, count, func(key []byte) {
+	gaps := q.checkGaps(tx, p, c.Began)
+	c.Position = q.scan(tx, []byte(p.Name+":"), c.Position, count, func(db uint8, key []byte) {
 		tx.Usage(p, key, &u)
-		renewed = max(renewed, u.Current.Start)
+		if db == q.DB {
+			renewed = max(renewed, u.Current.Start)
+			gaps.addKey(tx, key, &u)
+		}
 		if r, ok := q.rowOf(&u, shadow, c.Began, tx.CalendarNow()); ok {
-			show(key, r)
+			show(db, key, r)
 		}
 	})
 	// Only now, because reading keys may have advanced the time.
@@ -100,6 +107,7 @@ func (q *Query) Step(tx *engine.Tx, p *engine.Policy, c *Cursor, show func(key [
 	default:
 		err = cmp.Or(q.Dates.checkBegun(p, now), q.Dates.checkKept(p, now))
 	}
+	err = cmp.Or(err, gaps.err())
 	if c.Position == 0 {
 		c.Done += c.Slots
 		if c.Done == allSlots() {
@@ -109,6 +117,13 @@ func (q *Query) Step(tx *engine.Tx, p *engine.Policy, c *Cursor, show func(key [
 	}
 	read := c.Done.count() + c.Slots.count()*int64(c.Position>>32)>>32
 	return min(100*read/slot.Count, 99), err
+}
+
+func (q *Query) scan(tx *engine.Tx, prefix []byte, position uint64, count int, f func(db uint8, key []byte)) (next uint64) {
+	if q.OnlyDB || q.Partial {
+		return tx.ScanUsage(prefix, position, count, func(key []byte) { f(q.DB, key) })
+	}
+	return engine.ScanAllUsage(tx, prefix, position, count, f)
 }
 
 // resume checks that nothing has changed which the cursor relies on.

@@ -218,6 +218,9 @@ func (c *restoreCommand) install(w io.Writer) error {
 			return err
 		}
 		info, err := persist.BackupRewound(c.path, filepath.Join(c.Dir, persist.FileName), latest)
+		if err == nil {
+			err = persist.MarkRestored(c.Dir)
+		}
 		if err != nil {
 			return err
 		}

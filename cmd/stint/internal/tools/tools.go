@@ -22,6 +22,7 @@ func Commands(program *cli.Program) []*cli.Command {
 		override overrideCommand
 		grant    grantCommand
 		usage    usageCommand
+		gaps     gapsCommand
 		apply    = applyCommand{program: program}
 		config   = configCommand{program: program}
 		call     callCommand
@@ -53,6 +54,7 @@ func Commands(program *cli.Program) []*cli.Command {
 		operatorCommand("override", "Give one key another limit, or list such overrides.", &override, &override.Operator, cli.ExitFailure, override.run),
 		operatorCommand("grant", "Add units to the calendar quota of one key, once.", &grant, &grant.Operator, cli.ExitFailure, grant.run),
 		operatorCommand("usage", "Export what each key has used of a calendar quota.", &usage, &usage.Operator, cli.ExitFailure, usage.run),
+		operatorCommand("gaps", "List and accept the times of which usage is missing.", &gaps, &gaps.Operator, cli.ExitFailure, gaps.run),
 		operatorCommand("apply", "Put policies and rules in force on all nodes, as one revision.", &apply, &apply.Operator, cli.ExitFailure, apply.run),
 		operatorCommand("config", "Show, compare and roll back revisions of policies and rules.", &config, &config.Operator, cli.ExitFailure, config.run),
 		operatorCommand("shards", "List, add, rebalance and remove shards.", &shards, &shards.Operator, cli.ExitFailure, shards.run),

@@ -94,7 +94,10 @@ func (c *restoreCommand) openImport(stderr io.Writer, latest int64) (_ *os.File,
 		}
 		defer state.Close()
 		_ = warnOfJournal(stderr, persist.BackupInfo{Warning: state.Warning(), Latest: state.Latest()})
-		if path, err = c.temporary("converted", func(w io.Writer) error { return cluster.WriteImport(w, state.Latest(), state.Each) }); err != nil {
+		path, err = c.temporary("converted", func(w io.Writer) error {
+			return cluster.WriteConverted(w, state.Latest(), state.RestoreLoss(), state.Each)
+		})
+		if err != nil {
 			return nil, err
 		}
 	}

@@ -20,8 +20,9 @@ type usageCommand struct {
 	Period   *string `help:"Export the periods that began in this month, year or day, summed for each key: 2026-11, 2026 or 2026-11-15. Default: the current period." placeholder:"DATE"`
 	Ended    bool    `help:"Take the periods that ended in --period instead, once that is over. Use it for invoices: with billing days, periods that began last month can still be used."`
 	Over     *string `help:"Only keys that have used at least this share of their limit, like 80%." placeholder:"PERCENT"`
-	Partial  bool    `help:"Export what there is, even if the history does not cover all of --period."`
+	Partial  bool    `help:"Export what there is, even if it is known to be incomplete. Do not use it for invoices."`
 	Readable bool    `help:"Export the keys that the ACL user may read, even if there are others."`
+	OnlyDB   bool    `name:"only-db" help:"Export the database of --db, even if the policy has usage in others."`
 	CSV      bool    `name:"csv" help:"Write CSV. A key that a spreadsheet would take for a formula, number or date gets a leading apostrophe."`
 	BOM      bool    `name:"bom" help:"Begin the CSV with a byte order mark, without which Excel does not read it as UTF-8."`
 
@@ -33,7 +34,7 @@ type usageCommand struct {
 // Help stands in --help below the first line.
 func (*usageCommand) Help() string {
 	return "It writes a row for each key with usage, from all shards and in no particular order. A lifetime quota has one period, without an end. Progress goes to standard error. " +
-		"Exit code 0: the output has each key exactly once. 1: it is incomplete, so discard it. 2: the options are wrong.\n" + `
+		"Exit code 0: the output has each key exactly once, and overlaps no gap that is not accepted (see stint gaps). 1: it is incomplete, so discard it. 2: the options are wrong.\n" + `
 Examples:
   stint usage plan --over 80%                              who is near the quota?
   stint usage plan --period 2026-11 --ended --csv > u.csv  November, for invoices
@@ -166,6 +167,9 @@ func (u *usageCommand) step(o *operation, cursor string) (resp.Reply, error) {
 	}
 	if u.Readable {
 		words = append(words, "READABLE")
+	}
+	if u.OnlyDB {
+		words = append(words, "ONLYDB")
 	}
 	if u.Partial {
 		words = append(words, "PARTIAL")

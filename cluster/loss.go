@@ -1,0 +1,44 @@
+package cluster
+
+import (
+	"context"
+	"time"
+
+	"github.com/stint-dev/stint/cluster/internal/state"
+	"github.com/stint-dev/stint/engine"
+	"github.com/stint-dev/stint/engine/gap"
+	"github.com/stint-dev/stint/engine/policy"
+	"github.com/stint-dev/stint/engine/store"
+)
+
+// A restore or a recovery happens before there is a leader, so it only notes its loss in the replicated settings.
+// Whichever node leads then stores the gap, and so no crash or failover in between can drop it.
+
+// recordLoss turns the loss in the settings into a gap, unless that must wait for an upgrade of the last node or for the
+// verification of a recovered shard. An error ends the leadership.
+func (p *proposer) recordLoss(ctx context.Context) error {
+	g := p.g
+	settings, shard := g.state.View().Settings, g.state.Shard()
+	unverified := shard != nil && shard.Unverified
+	if settings.Loss == (gap.Loss{}) || settings.Level < policy.InvoiceLevel || unverified {
+		return nil
+	}
+	add := func(tx *engine.Tx) { _ = engine.GapsOf(tx).AddLoss(settings.Loss) } // the level suffices
+	t := &ticket{batch: &store.Batch{Done: func(*store.Batch) {}}, run: add, onAnyShard: true, arrived: time.Now()}
+	if _, err := p.runRound(ctx, []*ticket{t}); err != nil {
+		return err
+	}
+	g.log.Warn("usage may be missing, so exports of this time fail until the gap is accepted: see stint gaps", "cause", string(settings.Loss.Cause))
+	settings.Loss = gap.Loss{}
+	return p.propose(state.SetSettings, settings)
+}
+
+// NoteLoss is that of shard.Host.
+func (h shardHost) NoteLoss(ctx context.Context, loss gap.Loss) error {
+	if h.Term() == 0 {
+		return errNoLeader
+	}
+	settings := h.g.state.View().Settings
+	settings.Loss = settings.Loss.Join(loss)
+	return h.g.propose(ctx, state.SetSettings, settings)
+}

@@ -1,0 +1,160 @@
+//go:build unix
+
+package cluster
+
+import (
+	"encoding/json"
+	"os"
+	"path/filepath"
+	"slices"
+	"strings"
+	"testing"
+	"time"
+
+	"github.com/stint-dev/stint/cmd/stint/internal/render"
+	"github.com/stint-dev/stint/persist"
+	"github.com/stint-dev/stint/server/embedded"
+)
+
+const billedDaily = "POLICY SET plan calendar-window 1000 day HISTORY 40"
+
+func (s *shell) gaps() []render.Gap {
+	s.b.T.Helper()
+	var out struct{ Gaps []render.Gap }
+	if err := json.Unmarshal([]byte(s.want(0, "", "gaps", "--json")), &out); err != nil {
+		s.b.T.Fatal(err)
+	}
+	return out.Gaps
+}
+
+// wantGap returns the only gap that is not accepted, which must fail the export of the running period.
+func (s *shell) wantGap(cause string) render.Gap {
+	s.b.T.Helper()
+	open := slices.DeleteFunc(s.gaps(), func(g render.Gap) bool { return g.AcceptedMs != 0 })
+	if len(open) != 1 || open[0].Cause != cause {
+		s.b.T.Fatalf("the gaps are %+v, want one of a %s", open, cause)
+	}
+	s.want(1, open[0].ID, "usage", "plan")
+	return open[0]
+}
+
+func (s *shell) wantNoGap() {
+	s.b.T.Helper()
+	if all := s.gaps(); len(all) > 0 {
+		s.b.T.Fatalf("the gaps are %+v, want none", all)
+	}
+}
+
+func TestAFlushFailsExportsUntilItIsAccepted(t *testing.T) {
+	simulate(t, func(t *testing.T, b *testbed) {
+		s := calendarShell(b)
+		s.script("POLICY SET plan calendar-window 100 month HISTORY 12", "SET cache 1", "FLUSHALL")
+		s.wantNoGap()
+		s.script("LIMIT plan acme 5", "2030-02-10", "FLUSHDB", "LIMIT plan acme 2", "2030-03-10", "LIMIT plan acme 3")
+		s.node.Stop()
+		s.node.Start()
+		s.script("2030-04-02")
+		const id = "flush-20300210T000000Z"
+		for _, month := range []string{"2030-01", "2030-02", "2030"} {
+			s.wantNoExport("usage until 2030-02-10T00:00:00Z may be missing, because the database was flushed (gap "+id, month)
+		}
+		s.wantExport("acme:3", "--period", "2030-03", "--ended")
+		s.wantExport("acme:2", "--period", "2030-02", "--partial")
+		s.wantExport("", "--period", "2030-02", "--db", "1", "--only-db")
+		s.want(1, "stint gaps", "status")
+		s.want(0, "stint gaps accept "+id, "gaps")
+
+		s.want(1, "no gap", "gaps", "accept", "flush")
+		s.want(2, "wants an ID", "gaps", "accept")
+		s.want(0, "Accepted", "gaps", "accept", id, "--note", "ticket\x1b7")
+		s.want(0, "accepted before", "gaps", "accept", id, "--note", "again")
+		s.want(0, `accepted at 2030-04-02T00:00:00Z: ticket?7`, "gaps")
+		if log := s.node.Log(); !strings.Contains(log, "GAP ACCEPT "+id+" NOTE") {
+			t.Errorf("no audit line in:\n%s", log)
+		}
+		s.wantExport("acme:2", "--period", "2030-02", "--ended")
+		s.want(0, "healthy", "status")
+
+		s.script("FLUSHDB")
+		s.wantGap("flush")
+	})
+}
+
+func TestAGapReachesThePeriodsOfBillingDays(t *testing.T) {
+	simulate(t, func(t *testing.T, b *testbed) {
+		s := calendarShell(b)
+		s.script("POLICY SET plan calendar-window 100 month HISTORY 12", "LIMIT plan acme 5", "2030-01-20", "FLUSHDB", "2030-03-02")
+		s.wantExport("", "--period", "2030-02", "--ended")
+		s.script("OVERRIDE SET plan late DAY 15") // all its usage from 15 January to 14 February is gone
+		s.want(1, "USAGEGAP", "usage", "plan", "--period", "2030-02", "--ended")
+		s.wantExport("", "--period", "2030-02")
+	})
+}
+
+func TestUsageInAnotherDatabaseFailsTheExport(t *testing.T) {
+	simulate(t, func(t *testing.T, b *testbed) {
+		s := calendarShell(b)
+		s.script("POLICY SET plan calendar-window 100 month HISTORY 12", "LIMIT plan acme 5", "2030-02-10")
+		conn := b.connect(s.node)
+		defer conn.Close()
+		if _, _, err := exchange(conn, patience, []string{"SELECT", "3"}, []string{"LIMIT", "plan", "acme", "7"}); err != nil {
+			t.Fatal(err)
+		}
+		s.want(1, "also has usage in database 3", "usage", "plan")
+		s.wantExport("acme:5", "--period", "2030-01")
+		s.wantExport("", "--only-db")
+		s.wantExport("acme:7", "--db", "3")
+		s.want(1, "also has usage in database 0", "usage", "plan", "--db", "3", "--period", "2030")
+	})
+}
+
+func TestOnlyAStopThatLosesUsageLeavesAGap(t *testing.T) {
+	reboot := func(n *node) {
+		path := filepath.Join(n.Config.Dir, persist.FileName+persist.MarkerSuffix)
+		text, _ := os.ReadFile(path)
+		_ = os.WriteFile(path, []byte(strings.Replace(string(text), `"boot":"`, `"boot":"earlier`, 1)), 0o600)
+	}
+	loseJournal := func(n *node) { _ = os.Remove(filepath.Join(n.Config.Dir, persist.FileName+persist.JournalSuffix)) }
+	for name, c := range map[string]struct {
+		journal string
+		stop    func(*node)
+		strict  bool
+		gap     bool
+	}{
+		"clean stop":                    {"off", (*node).Stop, false, false},
+		"clean stop, then strict":       {"on", (*node).Stop, true, false},
+		"kill":                          {"on", (*node).Kill, false, false},
+		"kill, then strict":             {"on", (*node).Kill, true, false},
+		"kill without a journal":        {"off", (*node).Kill, false, true},
+		"the same, then strict":         {"off", (*node).Kill, true, true},
+		"crash of the host":             {"on", func(n *node) { n.Kill(); reboot(n) }, false, true},
+		"kill, and the journal is gone": {"on", func(n *node) { n.Kill(); loseJournal(n) }, false, true},
+	} {
+		t.Run(name, func(t *testing.T) {
+			simulate(t, func(t *testing.T, b *testbed) {
+				s := b.shell(b.started("n", func(n *node) { n.Config.Journal = c.journal }))
+				s.script(billedDaily, "LIMIT plan acme 5", "SAVE", "LIMIT plan acme 2")
+				flushed := time.Now()
+				c.stop(s.node)
+				time.Sleep(time.Minute)
+				if c.strict {
+					s.node.Config.Durability, s.node.Config.Journal = embedded.DurabilityStrict, ""
+				}
+				s.node.Start()
+				if !c.gap {
+					s.wantNoGap()
+					s.wantExport("acme:7")
+					return
+				}
+				g := s.wantGap("crash")
+				if g.FromMs/1000 != flushed.Unix() || g.ToMs < flushed.Add(time.Minute).UnixMilli() {
+					t.Errorf("%+v, want it from %d until the start", g, flushed.UnixMilli())
+				}
+				s.want(0, "Accepted", "gaps", "accept", g.ID)
+				s.node.Stop()
+				s.node.Start()
+				s.want(0, "acme", "usage", "plan")
+			})
+		})
+	}
+}

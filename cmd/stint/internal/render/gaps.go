@@ -1,0 +1,71 @@
+package render
+
+import (
+	"fmt"
+	"slices"
+	"time"
+
+	"github.com/stint-dev/stint/engine/gap"
+)
+
+// Gap is a row of GAP LIST.
+type Gap struct {
+	ID         string `json:"id"`
+	Cause      string `json:"cause"`
+	FromMs     int64  `json:"from_ms"`
+	ToMs       int64  `json:"to_ms"`
+	EarliestMs int64  `json:"earliest_ms"`
+	DB         int64  `json:"db"`
+	Policy     string `json:"policy"`
+	AcceptedMs int64  `json:"accepted_ms"`
+	Note       string `json:"note"`
+}
+
+// Merge adds the gap that another shard has under the same ID.
+func (g *Gap) Merge(other Gap) {
+	g.FromMs = min(g.FromMs, other.FromMs)
+	g.EarliestMs = min(g.EarliestMs, other.EarliestMs)
+	g.ToMs = max(g.ToMs, other.ToMs)
+	g.AcceptedMs = min(g.AcceptedMs, other.AcceptedMs) // 0 unless all have accepted it
+}
+
+func (g *Gap) describe() string {
+	const ms = int64(time.Millisecond)
+	text := gap.Gap{Cause: gap.Cause(g.Cause), From: g.FromMs * ms, To: g.ToMs * ms, Unsettled: g.EarliestMs * ms}.String()
+	switch {
+	case g.Policy != "":
+		text += " (only policy " + g.Policy + ")"
+	case g.DB != gap.AllDatabases:
+		text += fmt.Sprintf(" (only database %d)", g.DB)
+	}
+	return Printable(text)
+}
+
+// Gaps lists gaps, and says how to accept one.
+func (p *Printer) Gaps(all []Gap) {
+	if len(all) == 0 {
+		p.line("No usage is known to be missing.")
+	}
+	for _, g := range all {
+		state := "not accepted"
+		if g.AcceptedMs != 0 {
+			state = "accepted at " + time.UnixMilli(g.AcceptedMs).UTC().Format(time.RFC3339)
+		}
+		if g.Note != "" {
+			state += ": " + g.Note
+		}
+		p.line("%s  %s\n  %s", Printable(g.ID), Printable(state), g.describe())
+	}
+	if at := slices.IndexFunc(all, func(g Gap) bool { return g.AcceptedMs == 0 }); at >= 0 {
+		p.line("Exports that overlap a gap fail until you accept it: stint gaps accept %s%s", Printable(all[at].ID), p.Reach)
+	}
+}
+
+// GapAccepted confirms an acceptance.
+func (p *Printer) GapAccepted(g Gap, repeat bool) {
+	if repeat {
+		p.line("%s was accepted before, so nothing has changed.", Printable(g.ID))
+		return
+	}
+	p.line("Accepted that %s. Exports no longer fail for it.", g.describe())
+}

@@ -1,0 +1,118 @@
+package tools
+
+import (
+	"cmp"
+	"errors"
+	"fmt"
+	"slices"
+	"strings"
+
+	"github.com/stint-dev/stint/cmd/stint/internal/cli"
+	"github.com/stint-dev/stint/cmd/stint/internal/render"
+	"github.com/stint-dev/stint/engine/gap"
+)
+
+// gapsCommand is `stint gaps [accept ID]`.
+type gapsCommand struct {
+	Note string `help:"With accept: why, such as a ticket. It is kept with the gap and written to the audit log." placeholder:"TEXT"`
+
+	Action string `arg:"" optional:"" help:"list, which is the default, or accept."`
+	ID     string `arg:"" optional:"" name:"id" help:"For accept, the ID of a gap."`
+
+	Operator
+}
+
+// Help stands in --help below the first line.
+func (*gapsCommand) Help() string {
+	return "A restore, a flush, a recovery, a lost shard or a crash of the host leaves a gap, and stint usage fails for the periods that it overlaps. " +
+		"Accept a gap once you have decided how to bill that time. That holds for all later exports, and cannot be undone." + `
+
+Exit code 0: done. 1: not done. 2: the options are wrong.
+
+Examples:
+  stint gaps
+  stint gaps accept restore-20261203T091500Z --note "billed from the access log"
+`
+}
+
+// Validate checks what a type cannot.
+func (c *gapsCommand) Validate() error {
+	switch {
+	case c.Action == "accept" && c.ID == "":
+		return errors.New("gaps accept wants an ID, which stint gaps shows")
+	case c.Action == "accept" && len(c.Note) > gap.MaxNote:
+		return cli.Invalid("note", fmt.Sprintf("it has %d bytes, and may have %d", len(c.Note), gap.MaxNote))
+	case c.Action == "accept":
+	case c.Action != "" && c.Action != "list":
+		return fmt.Errorf("gaps has no action %q: want list or accept", c.Action)
+	case c.ID != "":
+		return fmt.Errorf("gaps list takes no argument, but has %q", c.ID)
+	case c.Note != "":
+		return cli.Invalid("note", "it belongs to stint gaps accept")
+	}
+	return c.Remote.Validate()
+}
+
+func (c *gapsCommand) run(o *operation) (int, error) {
+	if c.Action == "accept" {
+		return cli.ExitOK, c.accept(o)
+	}
+	all, err := listGaps(o)
+	if err != nil {
+		return 0, err
+	}
+	return cli.ExitOK, o.write(map[string]any{"gaps": all}, func() { o.Gaps(all) })
+}
+
+func (c *gapsCommand) accept(o *operation) error {
+	all, err := listGaps(o)
+	if err != nil {
+		return err
+	}
+	at := slices.IndexFunc(all, func(g render.Gap) bool { return g.ID == c.ID })
+	if at < 0 {
+		return fmt.Errorf("there is no gap %q: stint gaps shows their IDs", c.ID)
+	}
+	words := []string{"GAP", "ACCEPT", c.ID}
+	if c.Note != "" {
+		words = append(words, "NOTE", c.Note)
+	}
+	reply, err := o.one(words...)
+	if err != nil {
+		return err
+	}
+	repeat := integer(reply) == 0
+	return o.write(map[string]any{"id": c.ID, "repeat": repeat}, func() { o.GapAccepted(all[at], repeat) })
+}
+
+// listGaps returns the gaps of all shards, the oldest first. Those with one ID are accepted together, so they are one.
+func listGaps(o *operation) ([]render.Gap, error) {
+	reply, err := o.one("GAP", "LIST")
+	if err != nil && strings.Contains(err.Error(), "unknown command") {
+		return nil, errors.New("a server is older than 0.5, and stores no gaps: upgrade all nodes first")
+	}
+	if err != nil {
+		return nil, err
+	}
+	all := []render.Gap{}
+	for _, row := range reply.Items {
+		var g render.Gap
+		texts := map[string]*string{"id": &g.ID, "cause": &g.Cause, "policy": &g.Policy, "note": &g.Note}
+		numbers := map[string]*int64{"from_ms": &g.FromMs, "to_ms": &g.ToMs, "earliest_ms": &g.EarliestMs, "db": &g.DB, "accepted_ms": &g.AcceptedMs}
+		for pair := range slices.Chunk(row.Items, 2) {
+			name, value := pair[0].Text, pair[len(pair)-1]
+			if text := texts[name]; text != nil {
+				*text = value.Text
+			} else if number := numbers[name]; number != nil {
+				*number = integer(value)
+			}
+		}
+		if at := slices.IndexFunc(all, func(same render.Gap) bool { return same.ID == g.ID }); at >= 0 {
+			all[at].Merge(g)
+		} else {
+			all = append(all, g)
+		}
+	}
+	slices.SortStableFunc(all, func(a, b render.Gap) int { return cmp.Compare(a.ToMs, b.ToMs) })
+	return all, nil
+}

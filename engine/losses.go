@@ -1,0 +1,96 @@
+package engine
+
+import (
+	"slices"
+
+	"github.com/stint-dev/stint/engine/gap"
+	"github.com/stint-dev/stint/engine/internal/codec"
+	"github.com/stint-dev/stint/engine/internal/receipt"
+	"github.com/stint-dev/stint/engine/limit"
+)
+
+// This file turns a loss of state into a gap.
+
+// AddLoss stores the gap of a loss that ends now. The only error is ErrLevel.
+func (g Gaps) AddLoss(loss gap.Loss) error {
+	now := g.tx.Wall(g.tx.now)
+	from := min(max(loss.From, 0), now)
+	return g.Add(gap.Gap{Cause: loss.Cause, From: from, To: now, Unsettled: min(loss.Unsettled, from), DB: gap.AllDatabases})
+}
+
+// NoteReceipts is NoteReceipt for all receipts. It must run before those that have expired since the loss are swept.
+func (g Gaps) NoteReceipts(loss *gap.Loss) {
+	for db := range uint8(Databases) {
+		g.visitStored(codec.Receipts+db, func(v *limit.Value) bool {
+			NoteReceipt(loss, v)
+			return true
+		})
+	}
+}
+
+// NoteReceipt extends a loss to a request under a calendar quota, if the value is its receipt and was open when the
+// loss began.
+func NoteReceipt(loss *gap.Loss, v *limit.Value) {
+	if v.Kind != limit.KindReceipt {
+		return
+	}
+	r := receipt.Of(v)
+	if r.Kind == limit.KindCalendar && r.Flags&receipt.Settled == 0 && r.Until > loss.From {
+		loss.AddUnsettled(r.At)
+	}
+}
+
+// visitStored calls f with the committed values of a database, expired ones too, until it returns false.
+func (g Gaps) visitStored(db uint8, f func(v *limit.Value) bool) {
+	tx, more := g.tx, true
+	tx.End()
+	defer tx.Select(tx.db)
+	tx.Select(db)
+	for stripe := range tx.ks.shards {
+		for cursor, done := uint64(0), false; more && !done; {
+			cursor, done = tx.scanShard(stripe, cursor, scanStep, func(_ []byte, v *limit.Value) { more = more && f(v) })
+		}
+	}
+}
+
+// Matter reports whether there is a calendar quota, whose exports a gap could affect.
+func (g Gaps) Matter() bool {
+	return slices.ContainsFunc(g.tx.Policies(), func(p *Policy) bool { return p.Kind == limit.KindCalendar })
+}
+
+// addFlush stores a gap for each database from first to last whose usage is about to be flushed. A cluster with an older
+// node cannot store them, and must still be able to flush.
+func (g Gaps) addFlush(first, last int) {
+	if !g.Matter() {
+		return
+	}
+	for db := first; db <= last; db++ {
+		if g.mayHoldUsage(uint8(db)) {
+			_ = g.Add(gap.Gap{Cause: gap.Flush, To: g.tx.Wall(g.tx.now), DB: db})
+		}
+	}
+}
+
+// flushSample is how many keys are searched for a calendar counter before a flush assumes that there is one.
+const flushSample = 1 << 16
+
+// mayHoldUsage reports whether a database may have a history or the counter of a calendar quota.
+func (g Gaps) mayHoldUsage(db uint8) (found bool) {
+	seen := 0
+	search := func(v *limit.Value) bool {
+		seen++
+		isUsage := v.Kind == limit.KindCalendar || v.Kind == limit.KindLedger
+		found = found || seen > flushSample || (isUsage && v.Expiry() > g.tx.now)
+		return !found
+	}
+	if o, held := g.tx.b.(*Overlay); held {
+		for i := range o.held {
+			if in := o.keys.db(i); in == db || in == codec.Ledgers+db {
+				search(&o.held[i].v)
+			}
+		}
+	}
+	g.visitStored(codec.Ledgers+db, search)
+	g.visitStored(db, search)
+	return found
+}

@@ -1,0 +1,201 @@
+package persist
+
+import (
+	"cmp"
+	"encoding/json"
+	"errors"
+	"fmt"
+	"io"
+	"io/fs"
+	"os"
+	"path/filepath"
+	"sync"
+	"time"
+
+	"github.com/stint-dev/stint/engine/gap"
+)
+
+// The state file alone cannot tell whether usage was lost after its last flush. So a marker lies beside it from a start
+// until a clean stop, and from a restore until the next start. Older versions ignore it.
+
+// MarkerSuffix makes the name of a state file that of its marker.
+const MarkerSuffix = ".marker"
+
+const (
+	markerVersion  = 1
+	maxMarkerBytes = 4096
+	// journaledAt is the offset of the digit of marker.Journaled. It is overwritten in place, which a full disk allows.
+	journaledAt = int64(len(`{"journaled":`))
+)
+
+// marker is the content of that file, as JSON.
+type marker struct {
+	Journaled int      `json:"journaled"` // 1: the journal has every change since the last flush; 0: it may not
+	Version   int      `json:"version"`
+	Running   bool     `json:"running"`       // a server has started, and has not stopped cleanly
+	Boot      string   `json:"boot"`          // of that server's host, whose page cache holds the journal; "": unknown
+	Writer    string   `json:"writer"`        // that server's Options.Version
+	Tx        uint64   `json:"tx"`            // of the state file when the marker was written
+	Loss      gap.Loss `json:"loss,omitzero"` // that the state file has no gap for yet
+}
+
+// readMarker returns the marker of a state file, or the zero one. An unreadable one has no journal to vouch for.
+func readMarker(path string, hdr *header) (m marker) {
+	f, err := openRegular(path + MarkerSuffix)
+	if errors.Is(err, fs.ErrNotExist) {
+		return m
+	}
+	if err == nil {
+		defer f.Close()
+		err = json.NewDecoder(io.LimitReader(f, maxMarkerBytes)).Decode(&m)
+	}
+	if err != nil || m.Version != markerVersion {
+		return marker{Version: markerVersion, Running: true}
+	}
+	if hdr.tx != m.Tx && (!m.Running || hdr.writtenBy != m.Writer) {
+		return marker{} // another version has run since
+	}
+	return m
+}
+
+// write replaces the marker of the state file at path, and returns it open.
+func (m marker) write(path string, disk *durable) (*os.File, error) {
+	m.Version = markerVersion
+	text, _ := json.Marshal(m) // it has only numbers and texts
+	f, err := os.OpenFile(path+MarkerSuffix+newSuffix, os.O_CREATE|os.O_TRUNC|os.O_WRONLY, 0o600)
+	if err != nil {
+		return nil, err
+	}
+	_, err = f.Write(append(text, '\n'))
+	if err == nil && !disk.relaxed {
+		err = f.Sync()
+	}
+	if err == nil {
+		err = os.Rename(f.Name(), path+MarkerSuffix)
+	}
+	if err != nil {
+		return nil, errors.Join(err, f.Close(), os.Remove(f.Name()))
+	}
+	if !disk.relaxed {
+		_ = syncFolder(filepath.Dir(path)) // not every system can
+	}
+	return f, nil
+}
+
+// Loss returns what the state may lack: because it is a backup, or because its server stopped with changes that neither
+// a flush nor the journal has kept.
+func (r *StateReader) Loss() gap.Loss {
+	m, h := readMarker(r.path, r.hdr), r.hdr
+	loss := m.Loss
+	if m == (marker{}) && h.looksLikeBackup() {
+		loss = gap.Loss{Cause: gap.Restore, From: h.saved}
+	}
+	covered := m.Journaled == 1 && m.Boot != "" && m.Boot == bootID()
+	if (m.Running && !covered) || r.journalMissing {
+		// The last flush began at its latest decision, and ended a little later.
+		loss = loss.Join(gap.Loss{Cause: gap.Crash, From: min(h.saved, cmp.Or(h.latest, h.saved))})
+	}
+	return loss
+}
+
+// looksLikeBackup reports whether the file has keys without ever having had a flush, as the backup of a running server has
+// if it was copied into place by hand.
+func (h *header) looksLikeBackup() bool { return h.sequence == 0 && h.base.chunks > 0 }
+
+// RestoreLoss returns what the state lacks if it is restored as a backup.
+func (r *StateReader) RestoreLoss() gap.Loss {
+	return r.Loss().Join(gap.Loss{Cause: gap.Restore, From: r.hdr.saved})
+}
+
+// MarkRestored notes that the state file in dir is a backup, so that its next start stores a gap.
+func MarkRestored(dir string) error {
+	r, err := openReader(filepath.Join(dir, FileName), true)
+	if err != nil {
+		return err
+	}
+	defer r.Close()
+	f, err := marker{Tx: r.hdr.tx, Loss: gap.Loss{Cause: gap.Restore, From: r.hdr.saved}}.write(r.path, &onDisk)
+	if err != nil {
+		return fmt.Errorf("mark the state as restored: %w", err)
+	}
+	return f.Close()
+}
+
+// backupTime is the time up to which a copy of a merged state is complete. A backup keeps it as that of its last flush.
+func (r *StateReader) backupTime() time.Time {
+	until := max(r.hdr.saved, r.merged.Latest())
+	return time.Unix(0, min(until, time.Now().UnixNano()))
+}
+
+// runMarker keeps the marker of a running server.
+type runMarker struct {
+	mu      sync.Mutex // the journal stops on any goroutine
+	content marker
+	file    *os.File // nil: it could not be written
+}
+
+// begin writes the marker of a start. loss stays in it until flushed is called.
+func (m *runMarker) begin(st *State, loss gap.Loss) {
+	m.mu.Lock()
+	defer m.mu.Unlock()
+	m.content = marker{Running: true, Boot: bootID(), Writer: st.o.Version, Tx: st.hdr.tx, Loss: loss}
+	if st.o.Journal {
+		m.content.Journaled = 1 // nothing is decided before the journal has started or failed
+	}
+	m.rewrite(st)
+}
+
+// flushed follows a successful flush, which has stored the gap of an earlier loss. It also writes a marker that has gone.
+func (m *runMarker) flushed(st *State) {
+	m.mu.Lock()
+	defer m.mu.Unlock()
+	_, err := os.Lstat(st.path + MarkerSuffix)
+	if m.content.Loss != (gap.Loss{}) || m.file == nil || err != nil {
+		m.content.Loss = gap.Loss{}
+		m.rewrite(st)
+	}
+}
+
+func (m *runMarker) rewrite(st *State) {
+	f, err := m.content.write(st.path, st.o.disk)
+	if err != nil {
+		if m.file != nil || st.hdr.tx == m.content.Tx { // once
+			st.o.Logger.Warn("the marker of a running server cannot be written, so a crash may leave no gap for exports", "error", err)
+		}
+		return
+	}
+	m.closeFile()
+	m.file = f
+}
+
+// setJournaled records whether the journal has every change since the last flush. It asks under the lock, so that a
+// journal that stops meanwhile has the last word.
+func (m *runMarker) setJournaled(complete func() bool) {
+	m.mu.Lock()
+	defer m.mu.Unlock()
+	journaled := 0
+	if complete() {
+		journaled = 1
+	}
+	if journaled != m.content.Journaled && m.file != nil {
+		_, _ = m.file.WriteAt([]byte{'0' + byte(journaled)}, journaledAt) // a disk that fails here can record nothing
+	}
+	m.content.Journaled = journaled
+}
+
+// end removes the marker if everything is flushed.
+func (m *runMarker) end(st *State, flushed bool) {
+	m.mu.Lock()
+	defer m.mu.Unlock()
+	m.closeFile()
+	if flushed && os.Remove(st.path+MarkerSuffix) == nil && !st.o.disk.relaxed {
+		_ = syncFolder(st.dir) // at worst, a power loss leaves a gap without need
+	}
+}
+
+func (m *runMarker) closeFile() {
+	if m.file != nil {
+		_ = m.file.Close()
+		m.file = nil
+	}
+}

@@ -1,0 +1,55 @@
+package command
+
+import (
+	"strconv"
+
+	"github.com/stint-dev/stint/engine"
+	"github.com/stint-dev/stint/engine/gap"
+	"github.com/stint-dev/stint/server/resp"
+)
+
+// gapCommands show and accept the times of which usage is known to be missing.
+var gapCommands = []Command{{
+	Name: "gap", Group: "policies", Since: "0.5.0", Arity: -2,
+	Syntax:  "<LIST | ACCEPT> [argument ...]",
+	Summary: "Manages the gaps in the recorded usage, which make exports fail",
+	Sub: []Command{{
+		Name: "list", Arity: 2, Flags: ReadOnly | Slow,
+		Summary: "Shows the times of which usage may be missing, and why",
+		Run:     gapList,
+	}, {
+		Name: "accept", Arity: -3, Flags: Write,
+		Syntax:  "id [NOTE text]",
+		Summary: "Accepts a gap, so that exports of its time pass",
+		Run:     gapAccept,
+	}},
+}}
+
+func gapList(c *Ctx) {
+	const ms = 1_000_000
+	all := engine.GapsOf(c.Tx).All()
+	c.W.Array(len(all))
+	for _, g := range all {
+		c.W.Value(resp.Map{
+			"id", g.ID(), "cause", string(g.Cause), "from_ms", g.From / ms, "to_ms", g.To / ms, "earliest_ms", g.Earliest() / ms,
+			"db", int64(g.DB), "policy", g.Policy, "accepted_ms", g.Accepted / ms, "note", g.Note,
+		})
+	}
+}
+
+// gapAccept replies 0 for an unknown ID, because each shard runs it and most lack the gap.
+func gapAccept(c *Ctx) {
+	var note []byte
+	switch {
+	case len(c.Args) == 3:
+	case len(c.Args) != 5 || !EqualFold(c.Args[3], "NOTE"):
+		c.W.Error(ErrSyntax)
+		return
+	case len(c.Args[4]) > gap.MaxNote:
+		c.W.Error(ErrInvalid("note", c.Args[4], "at most "+strconv.Itoa(gap.MaxNote)+" bytes"))
+		return
+	default:
+		note = c.Args[4]
+	}
+	c.found(engine.GapsOf(c.Tx).Accept(string(c.Args[2]), string(note)), nil)
+}

@@ -1,0 +1,85 @@
+package usagescan
+
+import (
+	"fmt"
+	"slices"
+
+	"github.com/stint-dev/stint/engine"
+	"github.com/stint-dev/stint/engine/gap"
+	"github.com/stint-dev/stint/engine/limit"
+	"github.com/stint-dev/stint/engine/policy"
+)
+
+// gapCheck finds the gaps that overlap what one step of a scan exports.
+type gapCheck struct {
+	query  *Query
+	policy *engine.Policy
+	began  int64 // see Cursor.Began
+
+	open        []gap.Gap // not accepted, and not yet known to overlap
+	overlapping []gap.Gap
+}
+
+// checkGaps begins with the policy's own calendar, because a key whose usage is lost may have left no trace.
+func (q *Query) checkGaps(tx *engine.Tx, p *engine.Policy, began int64) gapCheck {
+	c := gapCheck{query: q, policy: p, began: began}
+	if q.Partial {
+		return c
+	}
+	c.open = slices.DeleteFunc(engine.GapsOf(tx).All(), func(g gap.Gap) bool {
+		return g.Accepted != 0 || !g.Concerns(q.DB, p.Name)
+	})
+	c.collect(func(g gap.Gap) bool { return c.overlapsUnder(g, &p.Policy) })
+	return c
+}
+
+// addKey also checks the periods of a key, which may have a billing day or a zone of its own, now or in the past.
+func (c *gapCheck) addKey(tx *engine.Tx, key []byte, u *engine.Usage) {
+	if len(c.open) == 0 {
+		return
+	}
+	own := tx.Holding(c.policy, key).Policy
+	if own.History > 0 {
+		own.Limit = c.policy.Limit // the history has the policy's period
+	}
+	c.collect(func(g gap.Gap) bool {
+		overlaps := func(p engine.Period) bool { return c.query.wants(&p, c.began) && g.Overlaps(p.Start, p.End) }
+		return c.overlapsUnder(g, &own) || overlaps(u.Current) || slices.ContainsFunc(u.Past, overlaps)
+	})
+}
+
+func (c *gapCheck) collect(overlaps func(gap.Gap) bool) {
+	c.open = slices.DeleteFunc(c.open, func(g gap.Gap) bool {
+		found := overlaps(g)
+		if found {
+			c.overlapping = append(c.overlapping, g)
+		}
+		return found
+	})
+}
+
+// overlapsUnder reports whether the query wants one of the periods that a gap touches under a calendar.
+func (c *gapCheck) overlapsUnder(g gap.Gap, by *policy.Policy) bool {
+	first := limit.CalendarLimitOf(by.At(min(g.Earliest(), limit.MaxTime)))
+	last := limit.CalendarLimitOf(by.At(min(g.To, limit.MaxTime)))
+	switch dates := c.query.Dates; {
+	case dates == Dates{}:
+		return first.Start <= c.began && c.began < last.End
+	case c.query.Ended:
+		return c.policy.Zone.Date(first.End-1) <= dates.last && dates.first <= c.policy.Zone.Date(last.End-1)
+	default:
+		return by.Zone.Date(first.Start) <= dates.last && dates.first <= by.Zone.Date(last.Start)
+	}
+}
+
+// err names the first gap that overlaps, if any.
+func (c *gapCheck) err() error {
+	if len(c.overlapping) == 0 {
+		return nil
+	}
+	first, others := c.overlapping[0], ""
+	if n := len(c.overlapping); n > 1 {
+		others = fmt.Sprintf(", the first of %d", n)
+	}
+	return fmt.Errorf("USAGEGAP %v (gap %s%s)", first, first.ID(), others)
+}
