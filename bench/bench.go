@@ -14,6 +14,9 @@ import (
 	"time"
 )
 
+// standardDuration is that of one measurement in a published run.
+const standardDuration = 400 * time.Millisecond
+
 // options are the flags of a comparison.
 type options struct {
 	server, ref, newer, flags string
@@ -33,7 +36,7 @@ type run struct {
 	cloudDir string             // of those in the cloud profile
 	kept     map[string]*server // by subject, until the end of the part
 	peer     peer
-	baseline program // the release that check costs are compared with
+	baseline program // the release that check costs and histories are compared with
 	ratio    string  // names what is divided by what
 	report   report
 }
@@ -46,7 +49,7 @@ func parseOptions(args []string) (options, error) {
 	f.StringVar(&o.newer, "new", "", "measure this `commit` instead of the working tree")
 	only := f.String("only", "", "measure only these `tables`, separated by commas: "+strings.Join(partNames, ", ")+", or those that are not published: "+strings.Join(extraNames, ", ")+"; or the rows where 'table: row' matches a regexp. -ref has results, durability, failover, commands, limiters, check-cost, zset and memory, and also instructions, start and engine")
 	f.IntVar(&o.rounds, "rounds", 0, "rounds of every table (default: each has its own)")
-	f.DurationVar(&o.duration, "d", 400*time.Millisecond, "duration of one measurement of results; the other tables scale with it")
+	f.DurationVar(&o.duration, "d", standardDuration, "duration of one measurement of results; the other tables scale with it")
 	f.StringVar(&o.flags, "flags", "", "more flags for stint, separated by spaces")
 	f.StringVar(&o.out, "out", "", "write the page and charts to this `directory` (default: "+published+", if there is no flag but -peer and -only with tables)")
 	short := f.Bool("short", false, "one short round, to see that everything works")
@@ -174,10 +177,12 @@ func (r *run) prepare(ctx context.Context) ([]part, error) {
 }
 
 // wantsPeer tells whether the run needs Redis or Valkey.
-func (r *run) wantsPeer() bool { return r.ref == "" && !r.report.onlyCheckCost() }
+func (r *run) wantsPeer() bool { return r.ref == "" && !r.report.onlyStandalone() }
 
 // wantsBaseline tells whether a row is to be compared with the baseline release.
-func (r *run) wantsBaseline() bool { return r.ref == "" && r.wantsCounts() }
+func (r *run) wantsBaseline() bool {
+	return r.ref == "" && (r.wantsCounts() || r.wantsHistoryBaseline())
+}
 
 // wantsCounts tells whether instructions are to be counted. That needs valgrind.
 func (r *run) wantsCounts() bool {

@@ -19,7 +19,9 @@ const published, pageName = "docs", "benchmarks.md"
 var (
 	// partNames each have a marked part of the page, as have "setup" and the companions.
 	partNames = []string{"results", "durability", "crash", "neighbours", "cluster", "cloud", "denials", "failover", "commands", "limiters", "zset", "memory", "check",
-		"flood", "shards", "limitall", "move", "receipts", checkCostTable, "import", "receipt-memory", "export", "embedded", "loan", "hot-key", "borrowers", "gateways", "clients"}
+		"flood", "shards", "limitall", "move", "receipts", checkCostTable, historyTable, "import", "receipt-memory", "export", "embedded", "loan", "hot-key", "borrowers", "gateways", "clients"}
+	// standaloneNames need no peer, and state their own setup.
+	standaloneNames = []string{checkCostTable, historyTable}
 	// extraNames are measured on request, when their code has changed.
 	extraNames = []string{"journal", "stale", "users", "idle", "apply"}
 	// commitNames exist only with -ref.
@@ -48,14 +50,16 @@ func (r *report) covers(name string) bool {
 	return r.only == nil || slices.Contains(r.only, cmp.Or(companions[name], name))
 }
 
-// onlyCheckCost reports whether the run measures no other table. That one needs no peer, and states its own setup.
-func (r *report) onlyCheckCost() bool { return slices.Equal(r.only, []string{checkCostTable}) }
+// onlyStandalone reports whether the run measures only tables of standaloneNames.
+func (r *report) onlyStandalone() bool {
+	return len(r.only) > 0 && !slices.ContainsFunc(r.only, func(name string) bool { return !slices.Contains(standaloneNames, name) })
+}
 
 // fitsPage reports whether the run may write to the published page, whose other tables are of one commit and machine.
 func (r *report) fitsPage() bool {
 	page, _ := os.ReadFile(filepath.Join(published, pageName))
 	_, undated, _ := strings.Cut(r.setup, "\n")
-	return r.only == nil || r.onlyCheckCost() || strings.Contains(string(page), undated)
+	return r.only == nil || r.onlyStandalone() || strings.Contains(string(page), undated)
 }
 
 // table returns the table of that name, which it creates if necessary.
@@ -183,7 +187,9 @@ func (r *run) describe() {
 		time.Now().UTC().Format(time.DateOnly), fieldOf(string(cpu), "model name"), runtime.NumCPU(), numberOf(string(memory), "MemTotal")/(1<<20),
 		said("uname", "-srm"), strings.TrimPrefix(said("df", "--output=fstype", r.dir), "Type\n"), commit, runtime.Version())
 	if r.wantsBaseline() {
-		r.report.table(checkCostTable).setup = setup + ", and " + baselineName + " (" + baselineCommit + "), built alike\n"
+		for _, name := range standaloneNames {
+			r.report.table(name).setup = setup + ", and " + baselineName + " (" + baselineCommit + "), built alike\n"
+		}
 	}
 	if r.wantsPeer() {
 		peer := r.peer.name + " " + r.peer.version

@@ -159,7 +159,7 @@ func TestAPartRewritesOnlyItself(t *testing.T) {
 			}
 			old := strings.Split(read(t, pageName), "<!-- ")
 			r.report.only = r.tables
-			if fits := r.report.fitsPage(); fits != (name == checkCostTable) {
+			if fits := r.report.fitsPage(); fits != (name == checkCostTable || name == historyTable) {
 				t.Errorf("published from another machine: %v", fits)
 			}
 			if err := r.report.publish(published); err != nil {

@@ -27,6 +27,8 @@ type side struct {
 	raft     bool
 	cloud    bool // see inCloud
 	optional bool // an older commit, which may lack a flag or a command
+
+	restore []string // a command that runs in the folder of the first node, before its start
 }
 
 // program is stint, built from one commit.
@@ -142,6 +144,9 @@ func startEmpty(ctx context.Context, dir string, s side) (*server, error) {
 	}
 	for i, addr := range addrs[:n] {
 		own, err := os.MkdirTemp(dir, "server-")
+		if err == nil && i == 0 && s.restore != nil {
+			err = runIn(ctx, own, s.restore)
+		}
 		var p *process
 		if err == nil {
 			p, err = startProcess(ctx, own, addr, s.args(i, addrs))
@@ -157,6 +162,16 @@ func startEmpty(ctx context.Context, dir string, s side) (*server, error) {
 		return nil, err
 	}
 	return r, nil
+}
+
+// runIn runs a command in a folder.
+func runIn(ctx context.Context, dir string, args []string) error {
+	cmd := exec.CommandContext(ctx, args[0], args[1:]...)
+	cmd.Dir = dir
+	if said, err := cmd.CombinedOutput(); err != nil {
+		return fmt.Errorf("%s: %w\n%s", commandLine(args), err, said)
+	}
+	return nil
 }
 
 // kill ends the servers and removes what they kept.

@@ -1,0 +1,211 @@
+package main
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"io/fs"
+	"os"
+	"path/filepath"
+	"slices"
+	"strconv"
+	"time"
+
+	"github.com/gomodule/redigo/redis"
+
+	"github.com/stint-dev/stint/bench/internal/load"
+)
+
+const (
+	historyTable = "history"
+	historyRate  = 5000 // requests a second
+	yearOfDays   = 366  // with today
+
+	historyBaselineRow = "one node, " + baselineName
+
+	firstDayColumn  = "bytes a request, first day"
+	yearOldColumn   = "year-old"
+	stateColumn     = "state, MiB"
+	directoryColumn = "directory, MiB"
+)
+
+// historyRun compares what a year of usage history and its first day cost on disk.
+type historyRun struct {
+	*run
+	program
+	// The load on a year-old state goes on until each node has rewritten it, but at most this long.
+	longest time.Duration
+}
+
+func (r *run) history(p, old program) part {
+	current, baseline := historyRun{run: r, program: p}, historyRun{run: r, program: old}
+	if r.duration >= standardDuration {
+		current.longest = 10 * time.Minute // the baseline would fill the disk
+	}
+	part := r.each(historyTable, 1, current.measure,
+		subject{name: "one node", side: p.side("interval", 1)},
+		subject{name: "three nodes", side: p.side("strict", 3)})
+	part.steps = append(part.steps, r.each(historyTable, 1, baseline.measure, subject{name: historyBaselineRow, side: old.side("interval", 1)}).steps...)
+	return part
+}
+
+// wantsHistoryBaseline tells whether the table's row of the baseline release is to be measured.
+func (r *run) wantsHistoryBaseline() bool { return r.wants(historyTable, historyBaselineRow) }
+
+func (h historyRun) customers() int64 { return h.fills[0] / 200 } // 5,000 in a standard run
+
+// diskUse is what a load has done to the disk.
+type diskUse struct {
+	perRequest float64 // bytes that all nodes have written
+	rate       float64 // requests a second
+	state      float64 // bytes of the backup that it began with
+	directory  float64 // bytes of the largest data directory, at its peak
+	rewrites   float64 // compactions or snapshots of the node with the fewest
+}
+
+func (h historyRun) measure(ctx context.Context, _ *run, t *table, s subject) error {
+	young, err := h.loadState(ctx, s.side, 1, 0)
+	if err != nil {
+		return fmt.Errorf("the first day: %w", err)
+	}
+	old, err := h.loadState(ctx, s.side, yearOfDays, h.longest)
+	if err != nil {
+		return fmt.Errorf("after a year: %w", err)
+	}
+	t.add(s.name, rateColumn, old.rate)
+	t.add(s.name, firstDayColumn, young.perRequest)
+	t.add(s.name, yearOldColumn, old.perRequest)
+	t.add(s.name, "rewrites", old.rewrites)
+	t.add(s.name, stateColumn, old.state/(1<<20))
+	t.add(s.name, directoryColumn, old.directory/(1<<20))
+	t.divide("year-old ÷ first day", yearOldColumn, firstDayColumn)
+	t.divide("directory ÷ state", directoryColumn, stateColumn)
+	return nil
+}
+
+// makeBackup returns the path and the size of a state of that age. All subjects share it.
+func (h historyRun) makeBackup(ctx context.Context, days int) (path string, size int64, err error) {
+	path = filepath.Join(h.dir, fmt.Sprintf("histories-%d.backup", days))
+	if _, err := os.Stat(path); err != nil {
+		args := []string{"go", "run", "./cmd/stint/e2e/histories", "-customers", fmt.Sprint(h.customers()), "-days", strconv.Itoa(days), path}
+		if err := runIn(ctx, ".", args); err != nil {
+			return "", 0, err
+		}
+	}
+	info, err := os.Stat(path)
+	if err != nil {
+		return "", 0, err
+	}
+	return path, info.Size(), nil
+}
+
+// loadState restores a state of that age, and measures a steady load on it.
+func (h historyRun) loadState(ctx context.Context, s side, days int, longest time.Duration) (use diskUse, err error) {
+	backup, size, err := h.makeBackup(ctx, days)
+	if err != nil {
+		return use, err
+	}
+	s.restore = []string{h.binary, "restore", backup, "--dir", "data"}
+	err = h.with(ctx, s, func(on *server) error {
+		periods, err := redis.Values(on.nodes[0].ask("USAGE", "daily", fmt.Sprintf("u:%012d", h.customers()-1)))
+		if err != nil || len(periods) < days {
+			return errors.Join(fmt.Errorf("the last customer has %d periods instead of %d", len(periods), days), err)
+		}
+		if err := wait(ctx, h.settle); err != nil { // followers store the state
+			return err
+		}
+		stop := on.watchDirectories()
+		use, err = h.loadSteadily(ctx, on, longest)
+		use.state, use.directory = float64(size), float64(stop())
+		return err
+	})
+	return use, err
+}
+
+func (h historyRun) loadSteadily(ctx context.Context, on *server, longest time.Duration) (use diskUse, err error) {
+	writtenBefore, rewritesBefore, err := on.readDiskCounters()
+	if err != nil {
+		return use, err
+	}
+	c := load.Config{Addr: on.addr(), Command: "LIMIT daily u:# 1", Conns: conns, Pipeline: 1, Keys: h.customers(), Rate: historyRate, Duration: 5 * h.flushCycle()}
+	var requests int64
+	var elapsed time.Duration
+	for ; elapsed < 6*c.Duration || (use.rewrites == 0 && elapsed < longest); c.Seed++ {
+		result, err := load.Run(ctx, c)
+		if err != nil {
+			return use, err
+		}
+		if result.Refused > 0 {
+			return use, fmt.Errorf("%d requests were denied, and so not recorded", result.Refused)
+		}
+		requests += result.Requests + conns // the first of each connection is not counted
+		elapsed += result.Elapsed
+		written, rewrites, err := on.readDiskCounters()
+		if err != nil {
+			return use, err
+		}
+		for i := range rewrites {
+			rewrites[i] -= rewritesBefore[i]
+		}
+		use = diskUse{perRequest: (written - writtenBefore) / float64(requests), rate: float64(requests) / elapsed.Seconds(), rewrites: slices.Min(rewrites)}
+	}
+	switch {
+	case use.perRequest <= 0:
+		return use, errors.New("the kernel has counted no writes in /proc/PID/io")
+	case use.rewrites == 0 && longest > 0:
+		return use, fmt.Errorf("the state was not rewritten within %v", longest)
+	}
+	return use, nil
+}
+
+// readDiskCounters returns the bytes that all nodes have written to files and to each other, and how often each has
+// rewritten its state. The kernel's write_bytes would count a whole folio of the page cache for each small append.
+func (s *server) readDiskCounters() (written float64, rewrites []float64, err error) {
+	for _, p := range s.nodes {
+		counters, err := os.ReadFile(fmt.Sprintf("/proc/%d/io", p.cmd.Process.Pid))
+		if err != nil {
+			return 0, nil, fmt.Errorf("writes of a server: %w", err)
+		}
+		info, err := p.info()
+		if err != nil {
+			return 0, nil, fmt.Errorf("INFO: %w", err)
+		}
+		written += numberOf(string(counters), "wchar") - numberOf(info, "total_net_output_bytes")
+		rewrites = append(rewrites, numberOf(info, "compactions")+numberOf(info, "raft_snapshots_taken"))
+	}
+	return written, rewrites, nil
+}
+
+// watchDirectories samples the data directories until stop, which returns the most bytes that one has had.
+func (s *server) watchDirectories() (stop func() int64) {
+	stopped, result := make(chan struct{}), make(chan int64)
+	go func() {
+		var most int64
+		for {
+			for _, p := range s.nodes {
+				most = max(most, directoryBytes(filepath.Join(p.dir, "data")))
+			}
+			select {
+			case <-stopped:
+				result <- most
+				return
+			case <-time.After(50 * time.Millisecond):
+			}
+		}
+	}()
+	return func() int64 {
+		close(stopped)
+		return <-result
+	}
+}
+
+// directoryBytes leaves out files that are removed meanwhile.
+func directoryBytes(dir string) (sum int64) {
+	_ = filepath.Walk(dir, func(_ string, info fs.FileInfo, err error) error {
+		if err == nil {
+			sum += info.Size()
+		}
+		return nil
+	})
+	return sum
+}
