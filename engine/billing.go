@@ -38,7 +38,7 @@ func (tx *Tx) moveMonth(p *Policy, key []byte, oldDay uint8, s *layers.Stack) {
 	if mark > 0 {
 		tx.putMark(key, mark)
 	}
-	if p.History > 0 {
+	if tx.records(p) {
 		by.Limit.A = old.Limit // with its tier and its grants
 		moved := policy.Inline(by)
 		tx.addUsage(&moved, key, 0, 0, false)

@@ -97,7 +97,7 @@ func (g Grants) Add(key, id []byte, units int64) (added bool, err error) {
 
 // restateHistory gives the running period the limit of p, so that its invoice has a grant that no request follows.
 func (tx *Tx) restateHistory(p *Policy, key []byte) {
-	if p.History == 0 {
+	if !tx.records(p) {
 		return
 	}
 	h := tx.ledgerOf(key).Head
@@ -308,7 +308,7 @@ func (tx *Tx) followCalendar(p *Policy, key []byte) {
 		return
 	}
 	q.CostFollows = true
-	if tx.charge(key, &q) == nil && by.History > 0 {
+	if tx.charge(key, &q) == nil && tx.records(&by) {
 		tx.addUsage(&by, key, 0, 0, false)
 	}
 }

@@ -51,7 +51,7 @@ func (tx *Tx) limit(d *Decision, p *Policy, key []byte, cost int64, m limit.Mode
 		if err == nil && d.Result.Refused() {
 			d.Reason = ReasonQuota
 		}
-	} else if p.History > 0 || mayHaveGrants(p) {
+	} else if tx.records(p) || mayHaveGrants(p) {
 		r := Request{Policy: p, Key: key, Cost: cost}
 		err = tx.decideRequest(&r, m)
 		*d = r.Decision

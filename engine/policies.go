@@ -85,7 +85,7 @@ func (tx *Tx) SetPolicy(p policy.Policy) (err error) {
 		return ErrCatalog
 	}
 	tx.editPolicies(func(s *policy.Set) bool {
-		err = checkEdits(s, p)
+		err = cmp.Or(checkEdits(s, p), tx.checkLapses(s, func(trial *policy.Set) { _ = trial.Put(p) }))
 		if err == nil {
 			err = s.Put(p)
 		}
@@ -162,7 +162,15 @@ func (tx *Tx) ReleasePolicies() (released bool) {
 // editPolicies lets change edit a copy of the policies, and replaces them with it if change returns true.
 func (tx *Tx) editPolicies(change func(s *policy.Set) bool) {
 	tx.End() // the locks of the shards protect the counts
-	tx.b.editPolicies(func(s *policy.Set) bool { s.SetNow(tx.CalendarNow()); return change(s) })
+	tx.b.editPolicies(func(s *policy.Set) bool {
+		s.SetNow(tx.CalendarNow())
+		s.SetLevel(tx.Level())
+		changed := change(s)
+		if changed {
+			tx.storeGapsOf(s)
+		}
+		return changed
+	})
 }
 
 // PolicyCounts counts the decisions of a policy. See limit.Counts.

@@ -273,7 +273,7 @@ func (tx *Tx) leaveReceipt(r *Request, granted, taken int64) {
 	} else if taken < granted || r.Reason == ReasonShadow {
 		is.Flags |= receipt.Waived
 	}
-	if p.Kind == limit.KindCalendar && p.History == 0 {
+	if p.Kind == limit.KindCalendar && !tx.records(p) {
 		is.Flags |= receipt.NoHistory
 	}
 	is.Seq = min(max(tx.markIn(codec.Resets, r.Key)+1-is.At, 0), receipt.MaxSeq)

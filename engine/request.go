@@ -163,7 +163,7 @@ func (tx *Tx) resolve(all []Request, m limit.Mode) {
 		if !decided && mayHaveGrants(r.Policy) {
 			r.stored = r.Policy
 		}
-		if decided && by.History > 0 {
+		if decided && tx.records(by) {
 			by = tx.Holding(by, r.Key) // for the key's billing day and limit
 		} else if !decided && by != r.Policy.Usual && len(all) > 1 {
 			by = tx.scratch().policyOf(i, len(all), by)
@@ -192,7 +192,7 @@ func (tx *Tx) record(r *Request, m limit.Mode, taken int64) {
 		tx.leaveReceipt(r, granted, taken)
 	}
 	// Settle only corrects a period that exists, so a receipt begins one even at cost 0.
-	if r.Policy.History > 0 && (granted > 0 || r.leavesReceipt()) {
+	if tx.records(r.Policy) && (granted > 0 || r.leavesReceipt()) {
 		tx.addUsage(r.Policy, r.Key, granted, taken, r.Reason == ReasonExempt)
 	}
 }

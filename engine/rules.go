@@ -118,7 +118,7 @@ func (tx *Tx) Owe(p *Policy, key []byte, cost int64) error {
 		q.Mode = limit.Consume
 	}
 	err := tx.charge(key, &q)
-	if err == nil && p.History > 0 && cost > 0 && !p.Shadow { // in SHADOW the request has passed, and is recorded
+	if err == nil && tx.records(p) && cost > 0 && !p.Shadow { // in SHADOW the request has passed, and is recorded
 		tx.addUsage(p, key, cost, cost, false)
 	}
 	return err

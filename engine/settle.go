@@ -125,7 +125,7 @@ func (tx *Tx) settleUnknown(r *Request, hasLeases bool) error {
 	if err := tx.canFile(); err != nil {
 		return err
 	}
-	cancel := receipt.Cancel(tx.now, tx.now+settledTTL, p != nil && p.History > 0)
+	cancel := receipt.Cancel(tx.now, tx.now+settledTTL, p != nil && tx.records(p))
 	tx.putReceipt(&r.receipt, &cancel)
 	return nil
 }

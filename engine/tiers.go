@@ -55,7 +55,7 @@ func (tx *Tx) lastLimit(p *Policy, key []byte) (l limit.Params, found bool) {
 	if kind, stored := tx.StoredLimit(key); kind == p.Kind {
 		return stored, true
 	}
-	if p.History == 0 {
+	if !tx.records(p) {
 		return l, false
 	}
 	period := tx.ledgerOf(key).Period

@@ -56,7 +56,7 @@ func (tx *Tx) putLedger(key []byte, h *usagehistory.Head) {
 // ledger in any case, because an error would hand a limit that works to its failure mode. So the ledgers above the
 // memory limit are bounded by the counters below it, and by the overrides and grants: see hasRoom.
 func (tx *Tx) ledgerNeed(r *Request) int64 {
-	if r.Policy.History == 0 || tx.ks.budget.Max() == 0 || (r.Cost == 0 && !r.leavesReceipt()) || (r.Reason.Refuses() && !r.Policy.Shadow) {
+	if !tx.records(r.Policy) || tx.ks.budget.Max() == 0 || (r.Cost == 0 && !r.leavesReceipt()) || (r.Reason.Refuses() && !r.Policy.Shadow) {
 		return 0
 	}
 	tx.b.find(tx, r.Key, true)
@@ -94,7 +94,7 @@ func (tx *Tx) affordLedger(r *Request, m limit.Mode) error {
 // own is the policy without any override.
 func (tx *Tx) billed(p *Policy) (by policy.Policy, own *Policy) {
 	by, set := p.Policy, tx.b.policies()
-	if by.History == 0 {
+	if !tx.records(p) {
 		return by, p // only the counter tells the usage
 	}
 	own = cmp.Or(set.Get([]byte(p.Name)), set.Retired([]byte(p.Name)))
@@ -105,17 +105,9 @@ func (tx *Tx) billed(p *Policy) (by policy.Policy, own *Policy) {
 	return by, own
 }
 
-// retention is how long a period is stored after its end, ns. It is a period and two days more than History asks for,
-// because the policy's calendar says what can be exported, and a key's billing day and zone may be ahead of that.
-func retention(by *policy.Policy) int64 {
-	const day = 24 * 60 * minuteNs
-	longest := by.Limit.C + by.Limit.C/30 // a month of 31 days, or a leap year
-	return min(int64(by.History)+1, limit.MaxPeriod/longest)*longest + 2*day
-}
-
 // ledgerExpiry returns when a ledger whose last period has that end on the wall clock may be freed, unix ns.
 func (tx *Tx) ledgerExpiry(by *policy.Policy, end int64) int64 {
-	life := retention(by)
+	life := by.RetentionAt(tx.CalendarNow())
 	return min(end+tx.calendarShift(), limit.MaxBan-life) + life
 }
 
@@ -141,7 +133,7 @@ func (tx *Tx) advance(p *Policy, key []byte, l *usagehistory.Ledger, taken int64
 		h.Period.LastDay = max(own.Zone.Date(h.Period.End-1), today)
 	}
 	if fresh {
-		kept, _ := l.After(wall - retention(&by))
+		kept, _ := l.After(wall - by.RetentionAt(wall))
 		kept = max(kept, int64(by.History)) // or an edit from months to days would drop all months at once
 		h.Period.Date, h.Keep = by.Zone.Date(h.Period.Start), min(kept, usagehistory.MaxKeep)
 		h.Opened = tx.now
@@ -211,7 +203,7 @@ func (tx *Tx) CalendarNow() int64 { return tx.now - tx.calendarShift() }
 func (tx *Tx) Usage(p *Policy, key []byte, u *Usage) {
 	p, _ = tx.LastChecked(p, key)
 	var l usagehistory.Ledger
-	if p.History > 0 {
+	if tx.records(p) {
 		l = tx.ledgerOf(key)
 	}
 	for second := int64(-1); second != tx.now/secondNs; { // a lookup may advance the time, past the end of a period
@@ -251,7 +243,7 @@ func (tx *Tx) Backfill(p *Policy, key []byte) {
 }
 
 func (tx *Tx) backfilled(p *Policy, key []byte) (h usagehistory.Head, changed bool) {
-	if p.History == 0 {
+	if !tx.records(p) {
 		return h, false
 	}
 	l := tx.ledgerOf(key)

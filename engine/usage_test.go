@@ -268,10 +268,17 @@ func TestHistoryThroughEdits(t *testing.T) {
 			b.use(10)
 			b.set("100 month")
 			b.use(20)
-			b.want("2030-02-01:30")
+			b.want("2030-02-01:30 2030-01-01:1") // it is still recorded
 			b.set("100 month HISTORY 1")
 			b.use(5)
 			b.want("2030-02-01:35 2030-01-01:1")
+			b.set("100 month")
+			b.at("2030-03-01")
+			b.use(20)
+			b.want("2030-03-01:20")
+			b.set("100 month HISTORY 1")
+			b.use(5)
+			b.want("2030-03-01:25 2030-02-01:35 2030-01-01:1")
 		},
 		"raised for a key that stays idle": func(b *books) {
 			b.use(7)
@@ -290,8 +297,9 @@ func TestHistoryThroughEdits(t *testing.T) {
 				b.now = b.now.AddDate(0, 1, 0)
 			}
 			b.set("100 month HISTORY 1")
+			b.at("2030-10-01") // the grace period is over
 			b.use(2)
-			b.want("2030-09-01:2 2030-08-01:1 2030-07-01:1")
+			b.want("2030-10-01:2 2030-08-01:1 2030-07-01:1")
 		},
 		"a yearly override outlasts it": func(b *books) {
 			b.override("900 year")

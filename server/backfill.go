@@ -80,8 +80,9 @@ func (b *backfill) plan(shards *store.ShardMap) {
 	}
 	old := b.known
 	b.edited, b.known = b.state.PoliciesChanged(), map[historyOf]bool{}
-	for _, p := range b.state.Begin(0).Policies() {
-		if p.History == 0 {
+	tx := b.state.Begin(0)
+	for _, p := range tx.Policies() {
+		if !p.Records(tx.CalendarNow()) {
 			continue
 		}
 		h := historyOf{p.Name, p.HistoryEpoch(), p.Limit.C, p.History}
@@ -131,10 +132,10 @@ func (b *backfill) update(ctx context.Context, db uint8, keys [][]byte) error {
 	})
 }
 
-// policyWithHistory returns the policy of a stored key if that has a History, or nil.
+// policyWithHistory returns the policy of a stored key if that records usage, or nil.
 func policyWithHistory(tx *engine.Tx, key []byte) *engine.Policy {
 	name, _, named := bytes.Cut(key, []byte(":"))
-	if p := tx.Policy(name); named && p != nil && p.History > 0 {
+	if p := tx.Policy(name); named && p != nil && p.Records(tx.CalendarNow()) {
 		return p
 	}
 	return nil

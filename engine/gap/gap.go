@@ -41,7 +41,7 @@ func (c Cause) Explain() string {
 	case Crash:
 		return "the server stopped before it had flushed"
 	case History:
-		return "the policy had no HISTORY"
+		return "the policy had no HISTORY, or a shorter one"
 	case Several:
 		return "the state was lost several times"
 	}

@@ -38,6 +38,10 @@ const format5 = 5
 // recording the beginning of a lifetime quota in seconds and the length of the tiers, as unsigned varints, and the tiers.
 const format6 = 6
 
+// format7 takes the place of format6 in policies of InvoiceLevel. After the tiers it adds the end of the grace period and
+// the retention of a former history, as unsigned varints.
+const format7 = 7
+
 const (
 	flagShadow = 1
 	flagFile   = 2
@@ -76,6 +80,8 @@ func (p *Policy) Append(dst []byte) []byte {
 	}
 	format := byte(Format)
 	switch level := p.Level(); {
+	case level >= InvoiceLevel:
+		format = format7
 	case level >= PlansLevel:
 		format = format6
 	case level >= ReceiptsLevel:
@@ -117,6 +123,10 @@ func (p *Policy) Append(dst []byte) []byte {
 		dst = binary.AppendUvarint(dst, uint64(len(p.Tiers.packed)))
 		dst = append(dst, p.Tiers.packed...)
 	}
+	if format >= format7 {
+		dst = binary.AppendUvarint(dst, uint64(p.recording.lapse.until))
+		dst = binary.AppendUvarint(dst, uint64(p.recording.lapse.retention))
+	}
 	if p.Zone != nil {
 		dst = appendZone(dst, p.Zone)
 	}
@@ -129,8 +139,8 @@ func Decode(b []byte) (Policy, error) {
 	if len(b) < 7 {
 		return Policy{}, fmt.Errorf("%w: it is cut short", ErrDamaged)
 	}
-	if b[0] < Format || b[0] > format6 {
-		return Policy{}, fmt.Errorf("%w: unknown format %d, known are up to %d", ErrDamaged, b[0], format6)
+	if b[0] < Format || b[0] > format7 {
+		return Policy{}, fmt.Errorf("%w: unknown format %d, known are up to %d", ErrDamaged, b[0], format7)
 	}
 	p := Policy{
 		Kind: limit.Kind(b[1]), Unit: Unit(b[2]), Fail: FailMode(b[3]),
@@ -192,6 +202,13 @@ func Decode(b []byte) (Policy, error) {
 			return Policy{}, fmt.Errorf("%w: it ends within its tiers", ErrDamaged)
 		}
 		p.Tiers.packed, rest = string(rest[:length]), rest[length:]
+	}
+	if b[0] >= format7 {
+		p.recording.lapse.until, rest = number(rest)
+		p.recording.lapse.retention, rest = number(rest)
+		if rest == nil {
+			return Policy{}, fmt.Errorf("%w: it ends within its former history", ErrDamaged)
+		}
 	}
 	if b[4]&flagZone != 0 {
 		p.Zone, rest = storedZone(rest)

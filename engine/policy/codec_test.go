@@ -218,6 +218,7 @@ func FuzzDecode(f *testing.F) {
 	p.Day, p.Overrides, p.days = 0, 7, true
 	f.Add(p.Append(nil))
 	f.Add([]byte{Format, 6, 0, 0, 0, 0, 100, 3, 0, 0xc0, 0x84, 0x3d, 0, 0, 0})
+	f.Add(lapsedRecord(f))
 	f.Fuzz(func(t *testing.T, b []byte) {
 		p, err := Decode(b)
 		if err != nil {

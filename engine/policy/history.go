@@ -41,6 +41,7 @@ type recording struct {
 	epoch  int64         // see HistoryEpoch
 	gap    gap           // up to the last edit
 	edited calendar.Date // see CalendarEdited
+	lapse  lapse
 }
 
 // dates are in the order in which they are stored.
@@ -85,6 +86,8 @@ func (s *Set) SetNow(now int64) { s.now = now }
 // recordingOf returns the recording of p when it replaces old, which may be nil.
 func (s *Set) recordingOf(p *Policy, old *Named) recording {
 	switch epoch := max(s.now, s.mark+1); {
+	case s.keepsLapses && old != nil && (old.History > 0 || !old.recording.lapse.isObsolete(s.now)):
+		return s.continueRecording(p, &old.Policy)
 	case p.History == 0:
 		return recording{}
 	case old == nil:
@@ -95,19 +98,25 @@ func (s *Set) recordingOf(p *Policy, old *Named) recording {
 		since := min(s.now+backfillTime, limit.MaxTime)
 		return recording{epoch: epoch, gap: p.anyGapUntil(since).and(old.anyGapUntil(since))}
 	}
-	r := old.recording
-	edited := old.Limit.C != p.Limit.C || old.Day != p.Day || old.Zone != p.Zone
-	if edited {
-		r.edited = old.Today(s.now)
-	}
-	if edited || old.History != p.History { // a longer history brings nothing back
+	r := old.recordingAfterEdit(p, s.now)
+	r.lapse = lapse{}
+	if old.Retention() != p.Retention() { // a longer history brings nothing back
 		r.gap = r.gap.and(old.gapUntil(old.HistoryStart(s.now)))
 	}
 	return r
 }
 
-// HistoryEpoch changes whenever the policy gets a History after it had none. A key's history of another epoch has
-// missed requests.
+// recordingAfterEdit returns the recording of p, with today's date if next has another calendar.
+func (p *Policy) recordingAfterEdit(next *Policy, now int64) recording {
+	r := p.recording
+	edited := p.Limit.C != next.Limit.C || p.Day != next.Day || p.Zone != next.Zone
+	if edited && p.hasPeriods() {
+		r.edited = p.Today(now)
+	}
+	return r
+}
+
+// HistoryEpoch changes whenever the policy begins to record usage. A key's history of another epoch has missed requests.
 func (p *Policy) HistoryEpoch() int64 { return p.recording.epoch }
 
 // HistoryGap says which periods of a calendar window may be missing or incomplete at now, unix ns of the wall clock:
@@ -146,6 +155,8 @@ func (p *Policy) checkHistory() error {
 		return errors.New("only a calendar window has a history")
 	case p.recording.epoch > limit.MaxBan:
 		return errors.New("its history begins at no possible time")
+	case p.recording.lapse.until > limit.MaxBan, p.recording.lapse.retention > limit.MaxBan:
+		return errors.New("its former history ends at no possible time")
 	case p.History > maxHistory:
 		return fmt.Errorf("a history has at most %d periods, not %d", maxHistory, p.History)
 	}

@@ -30,7 +30,13 @@ func (s *Set) kept(name string) *Named {
 // Revise is Apply for a revision, whose number is at least 1: it always counts, and it retires the policies that it
 // drops. hash is that of File. After ErrPolicies nothing has changed.
 func (s *Set) Revise(all []Policy, hash string, revision uint64) error {
-	return s.replaceFile(all, File{Hash: hash}, func(p *Named) { s.retire(p.Policy, revision) })
+	return s.replaceFile(all, File{Hash: hash}, func(p *Named) {
+		last := s.leaveTombstone(p)
+		if !p.HasLapsed() { // otherwise its shorter History could trim periods that the tombstone vouches for
+			last = p.Policy
+		}
+		s.retire(last, revision)
+	})
 }
 
 // RetiredSince counts the policies that this revision and later ones have retired.
@@ -55,7 +61,7 @@ func (s *Set) ForgetRetired(revision uint64) {
 func (s *Set) retire(p Policy, by uint64) {
 	s.put(p)
 	s.editRetired()[p.Name] = retiree{s.byName[p.Name], by}
-	s.Delete(p.Name)
+	s.remove(p.Name)
 }
 
 func (s *Set) forget(name string) {

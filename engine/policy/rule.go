@@ -30,6 +30,9 @@ func (s *Set) Rules() (all []*Named) {
 
 // Level is the format level that a program must know to read the policy.
 func (p *Policy) Level() int {
+	if p.HasLapsed() {
+		return InvoiceLevel
+	}
 	if p.HasTiers() || p.IsLifetime() || p.grants {
 		return PlansLevel
 	}

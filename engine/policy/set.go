@@ -94,6 +94,10 @@ type Set struct {
 	tierBytes int   // of the policies that edits counts
 	now       int64 // see SetNow
 
+	keepsLapses bool       // see SetLevel
+	lost        []lostTime // see TakeGaps
+	pruned      bool       // see dropObsoleteTombstones
+
 	ownRetired bool // retired is not shared with another Set
 }
 
@@ -106,6 +110,7 @@ type File struct {
 // Edit is a copy, to be changed.
 func (s *Set) Edit() *Set {
 	c := &Set{byName: maps.Clone(s.byName), rules: s.rules, file: s.file, mark: s.mark, ended: s.ended, fresh: slices.Clone(s.fresh), retired: s.retired, attachments: s.attachments, now: s.now}
+	c.keepsLapses, c.lost = s.keepsLapses, slices.Clone(s.lost)
 	if c.byName == nil {
 		c.byName = make(map[string]*Named)
 	}
@@ -151,6 +156,9 @@ func (s *Set) Level() int {
 func (s *Set) highestLevel() (level int) {
 	if s.attachments != nil || len(s.retired) > 0 {
 		level = RevisionsLevel
+	}
+	if s.attachments.countTombstones() > 0 {
+		level = InvoiceLevel
 	}
 	for name := range s.retired {
 		level = max(level, s.Retired([]byte(name)).Level())
@@ -200,7 +208,7 @@ func (s *Set) replace(p Policy) {
 		p.Overrides, p.lengths, p.days, p.Migrated = old.Overrides, old.lengths, old.days, p.Migrated || old.Migrated
 		p.grants = old.grants
 	}
-	p.recording = s.recordingOf(&p, s.kept(p.Name))
+	p.recording = s.recordingOf(&p, cmp.Or(s.takeTombstone(p.Name), s.kept(p.Name)))
 	p.since = s.beginningOf(&p, s.kept(p.Name))
 	s.put(p)
 }
@@ -271,6 +279,9 @@ func (s *Set) put(p Policy) {
 	}
 	s.mark = max(s.mark, p.Overrides, p.recording.epoch)
 	s.tierBytes += len(p.Tiers.packed)
+	if p.HasLapsed() {
+		s.edits++ // its record may exceed editBytes
+	}
 	n := named(p, slot)
 	n.linkTiers()
 	s.byName[p.Name] = &n
@@ -305,6 +316,14 @@ func (s *Set) freeSlot() uint32 {
 
 // Delete forgets a policy and reports whether there was one.
 func (s *Set) Delete(name string) bool {
+	if old := s.byName[name]; old != nil {
+		s.leaveTombstone(old)
+	}
+	return s.remove(name)
+}
+
+// remove is Delete without a tombstone.
+func (s *Set) remove(name string) bool {
 	if s.byName[name] == nil {
 		return false
 	}
@@ -442,7 +461,7 @@ func (s *Set) Change(op uint8, body []byte) error {
 		if len(body) > MaxName {
 			return fmt.Errorf("%w: the name of a policy has %d bytes", ErrDamaged, len(body))
 		}
-		s.Delete(string(body))
+		s.remove(string(body))
 		s.forget(string(body))
 	case SetFile:
 		read, n := binary.Uvarint(body)

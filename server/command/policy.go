@@ -91,9 +91,9 @@ func policySet(c *Ctx) {
 			log.Warn("a policy no longer limits concurrency: callers that end their leases with SETTLE at 0 now cancel their requests, and are not limited", "policy", old.Name)
 		})
 	}
-	if log := c.Log; log != nil && old != nil && old.History > 0 && (p.History < old.History || p.Limit.C < old.Limit.C) {
+	if log := c.Log; log != nil && old != nil && p.Retention() < old.Retention() {
 		c.Tx.After(func() {
-			log.Warn("a policy keeps less usage history, or none: if that is a mistake, set it back now, and export with stint usage --partial", "policy", old.Name)
+			log.Warn("a policy keeps less usage history, or none: if that is a mistake, set it back now", "policy", old.Name, "was", strings.Join(old.Words(), " "))
 		})
 	}
 	if old != nil {

@@ -2,6 +2,7 @@ package command
 
 import (
 	"cmp"
+	"strings"
 
 	"github.com/stint-dev/stint/engine"
 	"github.com/stint-dev/stint/engine/policy"
@@ -37,6 +38,11 @@ func policyDel(c *Ctx) {
 		c.found(c.Tx.DeletePolicy(name), nil)
 	}
 	c.names().forget()
+	if log := c.Log; log != nil && p != nil && p.History > 0 {
+		c.Tx.After(func() {
+			log.Warn("a policy with a usage history is deleted, so that cannot be exported: if that is a mistake, set it again now", "policy", p.Name, "was", strings.Join(p.Words(), " "))
+		})
+	}
 }
 
 func policyGrants(c *Ctx) {

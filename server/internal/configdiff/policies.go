@@ -138,6 +138,8 @@ func (e *effects) options(old, p *policy.Policy) {
 // history adds what happens to the recorded usage. Whatever takes periods away from invoices needs a confirmation.
 func (e *effects) history(old, p *policy.Policy) {
 	switch {
+	case p.History > old.History && old.HasLapsed():
+		e.note("its former usage history continues, and stint gaps shows whether anything was lost meanwhile")
 	case old.History == 0 && p.History > 0:
 		e.note("its usage history begins with the current period, from what the counters hold, and takes about 175 bytes a key")
 	case old.History == 0:

@@ -65,6 +65,7 @@ func (s *Store) apply(p *polled) error {
 	tx := s.o.Keyspace.Begin(0)
 	defer tx.End()
 	err := tx.EditPolicies(func(set *policy.Set) error {
+		set.SetLevel(policy.ReceiptsLevel) // the upstream has the histories, and so their gaps
 		if p.revision != nil {
 			revision.Mirror(set, *p.revision, p.packed)
 		}

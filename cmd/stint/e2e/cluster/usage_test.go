@@ -232,13 +232,13 @@ func TestCarelessEditsSpoilNoInvoiceInSilence(t *testing.T) {
 		s.wantExport("a:140", "--period", "2030-01")
 
 		s.script("POLICY SET plan calendar-window 10 day", "LIMIT plan a 1", monthly)
-		s.wantExport("a:140", "--period", "2030-01", "--partial")
+		s.wantExport("a:140", "--period", "2030-01")
 		if !strings.Contains(s.node.Log(), "keeps less usage history") {
 			t.Error("the log does not warn of the shorter period")
 		}
 
 		s.script("2030-03-05", "LIMIT plan a 50 ID x", "POLICY SET plan 100 1/h", "LIMIT plan a 1", "SETTLE plan:a x 10", monthly, "2030-04-02", "LIMIT plan a 7", "2030-05-01")
-		s.wantNoExport("has not kept all", "2030-03")
+		s.wantNoExport("had no HISTORY", "2030-03")
 		s.wantExport("a:7", "--period", "2030-04")
 		s.script("POLICY SET plan calendar-window 100 month HISTORY 0")
 		s.wantNoExport("without the option HISTORY", "2030-04")
