@@ -81,7 +81,7 @@ groups:
         for: 1m
         labels: {severity: ticket}
         annotations:
-          summary: "Nodes of {{ with $labels.namespace }}{{ . }}/{{ end }}{{ $labels.job }} have files or users that are not in force: {{ $labels.cause }}"
+          summary: "Nodes of {{ with $labels.namespace }}{{ . }}/{{ end }}{{ $labels.job }} have a problem with their files or users: {{ $labels.cause }}"
           description: "stint status names the nodes, also those that are down, and the fix."
 
       - alert: StintRuleWithoutPolicy

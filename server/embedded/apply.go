@@ -5,6 +5,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"slices"
 	"sync"
 	"time"
 
@@ -85,7 +86,8 @@ type Revision struct {
 	Source   string // "files", "apply" or "rollback"
 	Restores uint64 // the revision that a rollback has gone back to
 	Changed  []Kind
-	Files    []File // of all its documents; Server.Revisions leaves them out
+	Warnings []string // of adopted files, which nobody has confirmed
+	Files    []File   // of all its documents; Server.Revisions leaves them out
 }
 
 // Errors of Apply, Revisions, Revision and Diff, for errors.Is. After all but ErrIndeterminate, nothing has changed.
@@ -230,7 +232,7 @@ func (s *Server) Diff(ctx context.Context, from, to uint64) (all []Difference, e
 }
 
 func revisionOf(r revision.Revision) Revision {
-	return Revision{Number: r.Number, Time: r.Time, Author: r.Author, Source: string(r.Source), Restores: r.Restores, Changed: kindsOf(r.Changed)}
+	return Revision{Number: r.Number, Time: r.Time, Author: r.Author, Source: string(r.Source), Restores: r.Restores, Changed: kindsOf(r.Changed), Warnings: slices.Clone(r.Warnings)}
 }
 
 func kindsOf(all []revision.Kind) (kinds []Kind) {

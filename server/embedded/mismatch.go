@@ -26,7 +26,8 @@ func (s *Server) drift() *drift.Status {
 		o = s.revisions.Observe()
 	}
 	inUse := drift.Rules{Requests: s.catalog.InUse(revision.Rules), Envoy: s.catalog.InUse(revision.EnvoyRules)}
-	if (inUse.Requests != nil || inUse.Envoy != nil) && s.knowsPolicies() {
+	needsPolicies := inUse.Requests != nil || inUse.Envoy != nil || len(o.State.Unbilled) > 0
+	if needsPolicies && s.knowsPolicies() {
 		tx := s.ks.Begin(0)
 		inUse.Policies = tx.PolicySet()
 		tx.End()

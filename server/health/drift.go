@@ -30,7 +30,9 @@ func (i Info) Drift() (all []Drift) {
 		if since := f.Number("since"); since > 0 {
 			d.Since = time.Unix(since, 0)
 		}
-		if detail := i[name+"_detail"]; detail != "" && d.Since.IsZero() && d.IsProblem {
+		if detail := i[name+"_detail"]; detail != "" && d.Cause == "unconfirmed" {
+			d.Text += ". The first: " + strings.TrimSuffix(detail, ".")
+		} else if detail != "" && d.Since.IsZero() && d.IsProblem {
 			d.Text += ". The error: " + detail
 		} else if detail != "" {
 			d.Text += ". The file: " + detail
@@ -38,8 +40,8 @@ func (i Info) Drift() (all []Drift) {
 		switch { // earlier releases had the last two names for this node's files
 		case d.Cause == "no_policy", d.Cause == "retired_policy":
 			d.Name, d.Bad = "rule_policy", d.Cause == "no_policy"
-		case d.Cause == "users":
-			d.Name = "users"
+		case d.Cause == "users", d.Cause == "unbilled":
+			d.Name = d.Cause
 		case d.Option == "policies":
 			d.Name = "policies"
 		case d.Cause == "invalid":

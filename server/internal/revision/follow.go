@@ -22,7 +22,9 @@ func (r *Revision) Token() string {
 	if r.Number == 0 {
 		return NoToken
 	}
-	sum := sha256.Sum256([]byte(encode(r)))
+	known := *r
+	known.Warnings = nil // nodes of earlier releases must compute the same token
+	sum := sha256.Sum256([]byte(encode(known)))
 	return strconv.FormatUint(r.Number, 10) + "-" + hex.EncodeToString(sum[:16])
 }
 

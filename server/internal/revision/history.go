@@ -77,8 +77,12 @@ func (s *State) Commit(set *policy.Set, d *Draft) error {
 	next := d.Revision
 	next.Number, next.Documents = s.Current.Number+1, map[Kind]Ref{}
 	maps.Copy(next.Documents, s.Current.Documents)
+	before := set.List()
 	if err := d.setPolicies(set, next.Number); err != nil {
 		return err
+	}
+	if _, changes := d.Documents[Policies]; changes {
+		s.updateUnbilled(&next, before, set)
 	}
 	all, packed := s.History(), map[string]string{}
 	for _, r := range all {

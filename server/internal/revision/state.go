@@ -44,6 +44,7 @@ type Revision struct {
 	Restores  uint64       `json:"restores,omitempty"` // the revision that a rollback has gone back to
 	Changed   []Kind       `json:"changed"`
 	Documents map[Kind]Ref `json:"documents"`
+	Warnings  []string     `json:"warnings,omitempty"` // of adopted files
 }
 
 // Ref names a document of a revision.
@@ -66,7 +67,8 @@ type head struct {
 	Current Revision          `json:"current,omitzero"`
 	Adopted map[Kind]Adoption `json:"adopted,omitempty"`
 	// Refused says why the files that a majority supports cannot be adopted.
-	Refused string `json:"refused,omitempty"`
+	Refused  string     `json:"refused,omitempty"`
+	Unbilled []Unbilled `json:"unbilled,omitempty"` // the newest first
 }
 
 // State is the decoded attachments. That of a View is for reading only.
@@ -120,7 +122,7 @@ func encode(v any) string {
 }
 
 // Empty reports whether nothing is stored: no node has a file or users, and nothing was ever applied.
-func (s *State) Empty() bool { return s.attachments == nil }
+func (s *State) Empty() bool { return s.attachments.Get(headName) == "" }
 
 // Manages reports whether the revision decides what there is of a kind. Otherwise each node uses its own file. A kind
 // whose adopted document was removed is still managed, or a failover could bring back a node's own.

@@ -20,6 +20,7 @@ type KeptRevision struct {
 	Source   string   `json:"source"`   // files, apply or rollback
 	Restores int64    `json:"restores"` // the revision that a rollback has gone back to, or 0
 	Changed  []string `json:"changed"`  // kinds
+	Warnings []string `json:"warnings"` // of adopted files, which nobody has confirmed
 }
 
 // File is a file of a revision.
@@ -209,12 +210,20 @@ func (p *Printer) History(all []KeptRevision) {
 		fmt.Fprintf(w, "%d\t%s\t%s\t%s\t%s\n", r.Number, when, Printable(how), Printable(strings.Join(r.Changed, ", ")), Printable(r.Author))
 	}
 	_ = w.Flush()
+	for _, r := range all {
+		for _, text := range r.Warnings {
+			p.safe("warning of revision %d: %s", r.Number, text)
+		}
+	}
 }
 
 // Content writes a revision and all its files.
 func (p *Printer) Content(c *Content) {
 	when, how := p.made(&c.KeptRevision)
 	p.safe("# Revision %d of %s (%s), by %s", c.Number, when, how, c.Author)
+	for _, text := range c.Warnings {
+		p.safe("# warning: %s", text)
+	}
 	if len(c.Files) == 0 {
 		p.line("# It has no documents.")
 	}

@@ -178,6 +178,6 @@ func (c *configCommand) diffFiles(o *operation) error {
 func revisionOf(f map[string]resp.Reply) render.KeptRevision {
 	return render.KeptRevision{
 		Number: integer(f["number"]), TimeMs: integer(f["time-ms"]), Author: f["author"].Text, Source: f["source"].Text,
-		Restores: integer(f["restores"]), Changed: texts(f["changed"]),
+		Restores: integer(f["restores"]), Changed: texts(f["changed"]), Warnings: texts(f["warnings"]),
 	}
 }

@@ -29,6 +29,7 @@ func (c *Controller) activate() {
 	_ = c.o.Rules.Trouble() // it parses them, and logs what goes wrong
 	if r := s.Current; r.Number > 0 && (r.Number != last.revision.Number || !r.Time.Equal(last.revision.Time)) {
 		c.o.Log.Info("a revision of the configuration is in force", "revision", r.Number, "author", r.Author, "source", string(r.Source), "changed", r.Changed)
+		c.logWarnings(&r)
 		if before := cmp.Or(last.set, started); before != nil {
 			after := c.o.Keyspace.Begin(0).PolicySet()
 			c.logPolicies(before, after)
@@ -41,6 +42,15 @@ func (c *Controller) activate() {
 		c.o.Log.Error(s.Refused)
 	}
 	c.logged = logged{s.Current, set, s.Refused}
+}
+
+func (c *Controller) logWarnings(r *revision.Revision) {
+	if c.now().Sub(r.Time) >= revision.WarningNotice {
+		return
+	}
+	for _, text := range r.Warnings {
+		c.o.Log.Warn("adopted files have a warning that nobody has confirmed", "revision", r.Number, "warning", text)
+	}
 }
 
 // logFrom gives the first activate the policies of the last run, so that it logs what a file drops at the start.

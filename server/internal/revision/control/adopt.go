@@ -58,6 +58,7 @@ func (c *Controller) adoptReportedFiles(ctx context.Context, r *nodeReport) (sto
 	for again := true; again; {
 		var m members
 		var lacking []wanted
+		c.prepareReviews(fetched)
 		err := c.update(ctx, func(e *edit) error {
 			m = c.members()
 			if !m.has(m.self) {
@@ -128,11 +129,16 @@ func (c *Controller) adopt(e *edit, m members, fetched map[wanted]*rules.Parsed)
 	// The reports stay recorded if the revision fails, so that is made on a copy.
 	next := edit{revision.Decode(e.set.Attachments()), e.set.Edit(), e.tx}
 	next.Refused = ""
-	if err := next.commitFiles(pending, parsed, m, c.now()); err != nil {
+	made, err := next.commitFiles(pending, parsed, m, c.now())
+	if err != nil {
 		c.awaitsUpgrade.Store(err == errPlansLevel)
 		e.Refused = "the files are not adopted, and the configuration stays as it was: " + err.Error()
 		e.Save(e.set)
 		return nil
+	}
+	if made != nil {
+		next.Current.Warnings = c.reviewFiles(e, &next, made, parsed)
+		next.Save(next.set)
 	}
 	e.State, *e.set = next.State, *next.set
 	return nil
@@ -161,8 +167,8 @@ func (e *edit) awaitsPolicies(p *rules.Parsed, m members) bool {
 	return slices.ContainsFunc(m.voters, hasBoth) && len(p.PolicyWarnings(e.policy)) > 0
 }
 
-// commitFiles adopts the pending files. parsed has those that are not in force yet.
-func (e *edit) commitFiles(pending map[revision.Kind]string, parsed map[revision.Kind]*rules.Parsed, m members, now time.Time) error {
+// commitFiles adopts the pending files. parsed has those that are not in force yet. made is nil if they need no revision.
+func (e *edit) commitFiles(pending map[revision.Kind]string, parsed map[revision.Kind]*rules.Parsed, m members, now time.Time) (made *revision.Draft, err error) {
 	d := revision.Draft{
 		Revision:  revision.Revision{Time: now, Author: supporters(e.State, m, pending), Source: revision.FromFiles},
 		Documents: map[revision.Kind]*revision.Document{},
@@ -182,15 +188,15 @@ func (e *edit) commitFiles(pending map[revision.Kind]string, parsed map[revision
 	}
 	if len(d.Documents) == 0 {
 		e.Save(e.set)
-		return nil
+		return nil, nil
 	}
 	if err := checkLevel(e.tx.Level(), d.Policies, documents); err != nil {
-		return err
+		return nil, err
 	}
 	if err := e.commit(&d); err != nil {
-		return fmt.Errorf("%s: %w", d.Documents[revision.Policies].Files[0].Name, err) // only policies can be refused here
+		return nil, fmt.Errorf("%s: %w", d.Documents[revision.Policies].Files[0].Name, err) // only policies can be refused here
 	}
-	return nil
+	return &d, nil
 }
 
 // supporters is the author of an adoption. Documents also end because their option is gone, which no file has done.

@@ -140,7 +140,7 @@ func (c *Controller) serveChange(ctx context.Context, q *Change) (*Result, error
 		if err := checkLevel(level, p.draft.Policies, p.newRules()); err != nil {
 			return nil, &Error{Upgrading, err.Error()}
 		}
-		c.addGrants(ctx, p)
+		c.countEndedGrants(ctx, p)
 		switch {
 		case q.DryRun || len(p.Changed) == 0:
 			return p.result(), nil

@@ -61,6 +61,8 @@ type Controller struct {
 	undeliver atomic.Bool   // this node has changed the catalog, and not told the other shards yet
 	unfetched atomic.Bool   // no supporter has sent a file that is pending
 
+	reviews ruleReviews
+
 	awaitsUpgrade atomic.Bool // the last adoption was refused with errPlansLevel
 
 	// What Run has last settled. Files that are pending all the same wait for a change of these.

@@ -54,15 +54,21 @@ func (c *Controller) describeGrants(ctx context.Context, name string) string {
 	}
 }
 
-// addGrants adds the grants that a plan ends to its consequences, which then need a confirmation.
-func (c *Controller) addGrants(ctx context.Context, p *plan) {
+// countEndedGrants is addGrants with their numbers.
+func (c *Controller) countEndedGrants(ctx context.Context, p *plan) {
+	ctx, cancel := context.WithTimeout(ctx, countTimeout)
+	defer cancel()
+	p.addGrants(func(name string) string { return c.describeGrants(ctx, name) })
+}
+
+// addGrants adds the grants that a plan ends to its consequences, which then need a confirmation. describe is like
+// describeGrants.
+func (p *plan) addGrants(describe func(policy string) string) {
 	if p.after == nil {
 		return
 	}
-	ctx, cancel := context.WithTimeout(ctx, countTimeout)
-	defer cancel()
 	for _, old := range slices.Concat(losingGrants(p.before, p.after), forgottenWithGrants(p.before, p.after)) {
-		grants := c.describeGrants(ctx, old.Name)
+		grants := describe(old.Name)
 		if grants == "" {
 			continue
 		}
@@ -85,7 +91,7 @@ func (c *Controller) addGrants(ctx context.Context, p *plan) {
 	}
 }
 
-// logGrants is addGrants for adopted files, which nobody confirms. A count asks every shard, so only the leader logs.
+// logGrants is countEndedGrants for adopted files, which nobody confirms. A count asks every shard, so only the leader logs.
 func (c *Controller) logGrants(before, after *policy.Set) {
 	losing := slices.DeleteFunc(losingGrants(before, after), func(p *policy.Named) bool { return !p.File })
 	if len(losing) == 0 || !c.members().leads() {

@@ -54,14 +54,11 @@ func (c *Controller) plan(q *Change, s *revision.State, set *policy.Set) (*plan,
 			p.Changed, p.draft.Documents[k] = append(p.Changed, k), nil
 			if next != nil {
 				p.draft.Documents[k] = next.Document
-				p.warn(next.Warnings())
 			}
+			p.warnOfDocument(k, next)
 		}
 		if next != nil && k != revision.Policies {
 			p.rules = append(p.rules, next)
-		}
-		if changes && next == nil && k != revision.Policies {
-			p.Warnings = append(p.Warnings, withoutRules[k])
 		}
 		if changes {
 			include(&before, old)
@@ -86,12 +83,26 @@ func (c *Controller) plan(q *Change, s *revision.State, set *policy.Set) (*plan,
 	if err := p.commit(&trial); err != nil {
 		return nil, err
 	}
-	p.after = trial.set
-	p.addRetired(trial.set)
-	for _, r := range p.rules {
-		p.warn(r.TierWarnings(trial.policy))
-	}
+	p.reviewOutcome(&trial)
 	return p, nil
+}
+
+// warnOfDocument adds the warnings of a new document, which is nil if the change drops that kind.
+func (p *plan) warnOfDocument(k revision.Kind, next *rules.Parsed) {
+	if next != nil {
+		p.warn(next.Warnings())
+	} else if k != revision.Policies {
+		p.Warnings = append(p.Warnings, withoutRules[k])
+	}
+}
+
+// reviewOutcome adds what only the policies after the change can tell.
+func (p *plan) reviewOutcome(after *edit) {
+	p.after = after.set
+	p.addRetired(after.set)
+	for _, r := range p.rules {
+		p.warn(r.TierWarnings(after.policy))
+	}
 }
 
 // newRules returns the documents of rules that the plan changes.

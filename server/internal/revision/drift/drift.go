@@ -38,12 +38,15 @@ const (
 
 	Applied Cause = "applied" // the document in force did not come from the files; never a problem
 
+	Unbilled    Cause = "unbilled"    // adopted files have dropped or shortened a usage history
+	Unconfirmed Cause = "unconfirmed" // the revision in force is of files with warnings; never a problem
+
 	NoPolicy      Cause = "no_policy"      // rules name a policy that does not exist, or cannot limit them
 	RetiredPolicy Cause = "retired_policy" // rules name a policy that a revision has dropped
 )
 
 // OfNodes lists the causes that can be problems and are not about the policies of rules.
-var OfNodes = [...]Cause{Invalid, Differs, NoMajority, Pending, NoVote, Users, Unreported, Refused, Unreadable, Unenforced}
+var OfNodes = [...]Cause{Invalid, Differs, NoMajority, Pending, NoVote, Users, Unreported, Refused, Unreadable, Unenforced, Unbilled}
 
 // Finding is one thing that is amiss on one or more nodes. Its texts are single printable lines of bounded length.
 type Finding struct {
@@ -98,6 +101,7 @@ func (m *Monitor) Check(o control.Observation, r Rules) *Status {
 			c.files(k)
 		}
 		c.users()
+		c.warnings(r.Policies)
 	}
 	m.seen = c.seen
 	var problems, others []Finding

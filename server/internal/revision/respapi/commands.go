@@ -135,7 +135,7 @@ func diff(ctx context.Context, ctl *control.Controller, c *command.ConnCtx) (any
 func describe(r revision.Revision) resp.Map {
 	return resp.Map{
 		"number", int64(r.Number), "time-ms", r.Time.UnixMilli(), "author", r.Author, "source", string(r.Source),
-		"restores", int64(r.Restores), "changed", words(r.Changed),
+		"restores", int64(r.Restores), "changed", words(r.Changed), "warnings", words(r.Warnings),
 	}
 }
 

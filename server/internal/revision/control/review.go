@@ -1,0 +1,157 @@
+package control
+
+import (
+	"fmt"
+	"maps"
+	"slices"
+	"strings"
+	"sync"
+
+	"github.com/stint-dev/stint/engine/policy"
+	"github.com/stint-dev/stint/server/internal/configdiff"
+	"github.com/stint-dev/stint/server/internal/revision"
+	"github.com/stint-dev/stint/server/rules"
+)
+
+// This file finds the warnings of an adoption: those that an apply of the same files would show, and the consequences that
+// it would ask to confirm.
+
+// ruleReviews has the last comparison of each kind of rules with those in use. Comparing large files takes tenths of a
+// second, so it is done ahead of the transaction of their adoption, in which the leader decides nothing else.
+type ruleReviews struct {
+	mu   sync.Mutex
+	last map[revision.Kind]ruleReview
+}
+
+type ruleReview struct {
+	from, to string // digests
+	Result          // with Changes and Warnings
+}
+
+// reviewRules compares the rules in use with next, which is nil if their option is gone.
+func (c *Controller) reviewRules(k revision.Kind, next *rules.Parsed) Result {
+	c.reviews.mu.Lock()
+	defer c.reviews.mu.Unlock()
+	old := c.o.Rules.InUse(k)
+	from, to := digestOf(old), digestOf(next)
+	if from == to {
+		return Result{}
+	}
+	if last := c.reviews.last[k]; last.from == from && last.to == to {
+		return last.Result
+	}
+	var p plan
+	if old != nil && next != nil {
+		p.warnOfCut(old.Document, next.Document)
+	}
+	if old != nil { // new rules alone need no confirmation
+		var before, after configdiff.Config
+		include(&before, old)
+		include(&after, next)
+		changes, err := compareConfigs(before, after)
+		if err != nil {
+			p.Warnings = append(p.Warnings, fmt.Sprintf("the %s were not compared with those before: %v", k, err))
+		}
+		p.Changes = slices.Clone(slices.DeleteFunc(changes, func(c configdiff.Change) bool { return !c.Confirm }))
+	}
+	if c.reviews.last == nil {
+		c.reviews.last = map[revision.Kind]ruleReview{}
+	}
+	c.reviews.last[k] = ruleReview{from, to, p.Result}
+	return p.Result
+}
+
+func digestOf(p *rules.Parsed) string {
+	if p == nil {
+		return ""
+	}
+	return p.Digest
+}
+
+// prepareReviews compares the rules that an adoption may bring: this node's own, and those that were fetched.
+func (c *Controller) prepareReviews(fetched map[wanted]*rules.Parsed) {
+	candidates := map[revision.Kind]*rules.Parsed{}
+	for _, f := range c.o.Files {
+		candidates[f.Kind], _ = f.Loaded()
+	}
+	for w, p := range fetched {
+		candidates[w.Kind] = p
+	}
+	for _, k := range revision.RuleKinds {
+		if p := candidates[k]; p != nil && p.Digest != c.State().Adopted[k].Digest {
+			c.reviewRules(k, p)
+		}
+	}
+}
+
+// warnOfCut is checkComplete for files that are adopted in any case.
+func (p *plan) warnOfCut(old, next *revision.Document) {
+	if err := p.checkComplete(old, next); err != nil {
+		p.Warnings = append(p.Warnings, err.Error())
+	}
+}
+
+// reviewFiles returns the warnings of the draft that has led from before to after. parsed has its new documents.
+func (c *Controller) reviewFiles(before, after *edit, d *revision.Draft, parsed map[revision.Kind]*rules.Parsed) []string {
+	p := plan{before: before.set, draft: *d}
+	if next := parsed[revision.Policies]; d.Documents[revision.Policies] != nil {
+		if old := c.inForce(revision.Policies, before.State); old != nil {
+			p.warnOfCut(old, next.Document)
+		}
+		p.warnOfDocument(revision.Policies, next)
+		var from, to configdiff.Config
+		from.Policies, to.Policies = p.policies(before.State, before.set)
+		p.Changes, _ = configdiff.Compare(from, to, nil) // only a budget makes it fail
+	}
+	for _, k := range revision.RuleKinds {
+		next := c.o.Rules.InUse(k)
+		if _, changes := d.Documents[k]; changes {
+			next = parsed[k]
+			review := c.reviewRules(k, next)
+			p.Changes, p.Warnings = append(p.Changes, review.Changes...), append(p.Warnings, review.Warnings...)
+			p.warnOfDocument(k, next)
+		}
+		if next != nil {
+			p.rules = append(p.rules, next)
+		}
+	}
+	p.reviewOutcome(after)
+	p.addGrants(func(string) string { return "any grants that it has" }) // a count would wait for other shards: see logGrants
+	c.reviews.mu.Lock()
+	defer c.reviews.mu.Unlock()
+	maps.DeleteFunc(c.reviews.last, func(k revision.Kind, _ ruleReview) bool { return slices.Contains(after.Current.Changed, k) })
+	return p.storedWarnings()
+}
+
+// storedWarnings returns the first warnings as lines, beginning with those about usage histories. They leave out what a
+// rule matches, which may be a secret.
+func (p *plan) storedWarnings() []string {
+	var billed, others []string
+	for _, c := range p.Changes {
+		if !c.Confirm {
+			continue
+		}
+		line := fmt.Sprintf("%s: %s is %s. %s", c.Kind, truncate(c.Name, 2*policy.MaxName), c.Action, c.Consequence)
+		if old := p.before.Get([]byte(c.Name)); c.Kind == string(revision.Policies) && old != nil && old.History > 0 {
+			billed = append(billed, line)
+		} else {
+			others = append(others, line)
+		}
+	}
+	all := slices.Concat(billed, others, p.Warnings)
+	lines := slices.Clone(all[:min(len(all), maxNamed)])
+	for i := range lines {
+		lines[i] = truncate(lines[i], maxWarning)
+	}
+	if more := len(all) - len(lines); more > 0 {
+		lines = append(lines, fmt.Sprintf("and %d more, which stint config diff and stint check list", more))
+	}
+	return lines
+}
+
+// maxWarning bounds a stored warning, bytes.
+const maxWarning = 500
+
+func truncate(text string, most int) string {
+	return strings.ToValidUTF8(text[:min(len(text), most)], "")
+}

@@ -1,0 +1,53 @@
+package drift
+
+import (
+	"fmt"
+	"slices"
+	"time"
+
+	"github.com/stint-dev/stint/engine/policy"
+	"github.com/stint-dev/stint/server/internal/revision"
+)
+
+// unbilledProblem is for how long files that drop or shorten a usage history are a problem. After that they are only shown,
+// because the edit may be deliberate.
+const unbilledProblem = 24 * time.Hour
+
+// warnings reports what adopted files have done without a confirmation. set may be nil.
+func (c *check) warnings(set *policy.Set) {
+	if set != nil {
+		c.unbilled(set)
+	}
+	r := &c.State.Current
+	if len(r.Warnings) == 0 || c.Now.Sub(r.Time) >= revision.WarningNotice {
+		return
+	}
+	c.Findings = append(c.Findings, Finding{
+		Cause: Unconfirmed, Self: true, Count: len(r.Warnings), Detail: Printable(r.Warnings[0]),
+		Title: fmt.Sprintf("The files of revision %d have warnings", r.Number),
+		Text:  "nobody confirms a file, so read them with stint config show",
+	})
+}
+
+func (c *check) unbilled(set *policy.Set) {
+	f := Finding{Cause: Unbilled, Self: true, Title: "Adopted files have dropped or shortened a usage history"}
+	var names, seen []string
+	for _, u := range c.State.Unbilled {
+		if !u.Applies(set, c.Now) || slices.Contains(seen, u.Policy) {
+			continue
+		}
+		seen = append(seen, u.Policy)
+		names = append(names, fmt.Sprintf("%s (revision %d)", Printable(u.Policy), u.Revision))
+		f.Problem = f.Problem || c.Now.Sub(u.Time) < unbilledProblem
+	}
+	f.Count = len(names)
+	if f.Count == 0 {
+		return
+	}
+	f.Text = "usage of " + enumerate(names, f.Count) + " can no longer be exported as before. " +
+		"If that is a mistake, correct the files or run stint config rollback now, before usage is lost"
+	if f.Problem {
+		f.Text += ". Otherwise this is no problem any more after 24 hours, or once you confirm the policies file with stint apply"
+	}
+	c.Findings = append(c.Findings, f)
+}
