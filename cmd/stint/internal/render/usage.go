@@ -10,8 +10,6 @@ import (
 	"time"
 	"unicode"
 	"unicode/utf8"
-
-	"github.com/stint-dev/stint/server/operate"
 )
 
 // UsageRow is the usage of one key in an export.
@@ -98,7 +96,7 @@ func (u *UsageWriter) Write(rows []UsageRow) error {
 			before, u.begun = u.format.head, true
 		}
 		r := &rows[i]
-		r.Key, r.Period = operate.Escape(r.Key), operate.Escape(r.Period)
+		r.Key, r.Period = escapeExported(r.Key), escapeExported(r.Period)
 		u.buf = u.format.row(append(u.buf, before...), r)
 	}
 	_, err := u.w.Write(u.buf)

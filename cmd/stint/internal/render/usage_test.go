@@ -24,6 +24,7 @@ var keyCells = map[string]string{
 	"=cmd|x": "'=cmd|x", "+x": "'+x", "-x": "'-x", "@SUM(A1)": "'@SUM(A1)", "＝x": "'＝x", " =x": `"' =x"`, "'x": "''x", "#N/A": "'#N/A",
 	"007": "'007", "1e5": "'1e5", "1-2": "'1-2", "5PM": "'5PM", "SEPT2": "'SEPT2", "1-Mar": "'1-Mar", "true": "'true", "50%": "'50%",
 	"x;=1": `"x;=1"`, `x",=1`: `"x"",=1"`, "x\n=1": `x\x0a=1`, "\t=1": `'\x09=1`, "x\xff\x1b": `x\xff\x1b`,
+	"\u3000=1": "'\u3000=1", "\ufeff=1": "'\ufeff=1", "1\u00a0000": "'1\u00a0000", "\u200f007": "'\u200f007",
 }
 
 func TestAKeyStaysTextInASpreadsheet(t *testing.T) {
