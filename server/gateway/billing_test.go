@@ -154,7 +154,17 @@ func TestCheckAndSettle(t *testing.T) {
 			{"settle", a, "tokens 9007199254740991, tokens 1", "400 invalid cost"},
 			{"settle", a, " 1", "400 checks[0] needs a policy"},
 			{"settle", a + "," + peek, "tokens 1", "400 mode peek"},
+			{"check", "'mode':'force'", "tokens 5, budget null", "400 invalid cost null in checks[1]"},
+			{"check", a + ",'mode':'force'", "tokens 5,'cost': null ", "400 invalid cost null in checks[0]"},
 			{"check", "'id':null,'ttl':null,'mode':null,'max_wait':null", "tokens", "200 ok:1:99"},
+		},
+		"the default cost": {
+			{"check", "", "tokens null", "200 ok:1:99"},
+			{"check", a, "tokens null", "200 ok:1:98"},
+			{"check", atMost, "tokens null", "200 ok:1:97"},
+			{"check", "'mode':'force'", "tokens", "200 ok:1:96"},
+			{"check", "'id':'b'", "jobs null", "200 ok:1:0"},
+			{"settle", "'id':'b'", "jobs null", "200 true"},
 		},
 	} {
 		h := newHandler(t, billingPolicies...)

@@ -28,10 +28,10 @@ type body struct {
 }
 
 type bodyCheck struct {
-	Policy string           `json:"policy"`
-	Key    identifier       `json:"key"`
-	Cost   *json.RawMessage `json:"cost"`
-	Lease  identifier       `json:"lease"` // ID of the lease, for policies that limit concurrency
+	Policy string          `json:"policy"`
+	Key    identifier      `json:"key"`
+	Cost   json.RawMessage `json:"cost"`  // no pointer, which would make null the same as no member
+	Lease  identifier      `json:"lease"` // ID of the lease, for policies that limit concurrency
 }
 
 // checkList has the checks of every member "checks" of a body. The decoder would merge a second list into the first
@@ -114,6 +114,7 @@ func parseBody(text []byte, settling bool) (limits []ask.Limit, t ask.Terms, err
 		if c.Lease.text != "" {
 			l.Lease = []byte(c.Lease.text)
 		}
+		nullCost := string(c.Cost) == "null"
 		switch {
 		case c.Lease.flaw != "": // merged leases would count as one
 			return nil, t, c.Lease.invalid(fmt.Sprintf("checks[%d].lease", i))
@@ -125,11 +126,13 @@ func parseBody(text []byte, settling bool) (limits []ask.Limit, t ask.Terms, err
 			return nil, t, fmt.Errorf("checks[%d] needs a policy and a key", i)
 		case settling && c.Lease.text == "" && t.ID == "":
 			return nil, t, errors.New("the id is missing: give the one that /v1/check got, or a lease in each check")
-		case c.Cost != nil:
+		case nullCost && t.Mode == limit.Force && !settling: // JSON.stringify writes it for NaN, and the work is done
+			return nil, t, fmt.Errorf("invalid cost null in checks[%d]: mode force charges a cost that is known, so give a whole number, or no cost for 1", i)
+		case c.Cost != nil && !nullCost:
 			var want string
-			l.Cost, want = wholeCost(string(*c.Cost))
+			l.Cost, want = wholeCost(string(c.Cost))
 			if want != "" {
-				return nil, t, fmt.Errorf("invalid cost %s in checks[%d]: want %s", policy.Quote(*c.Cost), i, want)
+				return nil, t, fmt.Errorf("invalid cost %s in checks[%d]: want %s", policy.Quote(c.Cost), i, want)
 			}
 		case settling:
 			l.Cost = -1

@@ -340,7 +340,9 @@ components:
         cost:
           <<: *units
           type: [integer, "null"]
-          description: A whole number of units, such as `3200`, `3200.0` or `3.2e3`. In a check the default is 1. Settling requires it, except for a lease.
+          description: >-
+            A whole number of units, such as `3200`, `3200.0` or `3.2e3`. In a check the default is 1. Settling requires it, except for a lease.
+            The mode `force` rejects `null`, which JavaScript writes for a cost that is `NaN`. Elsewhere `null` is the same as no cost.
         lease: {type: [string, "null"], maxLength: 128, description: "The name of the lease under a concurrency policy, in valid UTF-8. The default is the `id`."}
 
     Allowed:
