@@ -56,6 +56,7 @@ func Judge(i Info) []Problem {
 	j.receipts()
 	j.gaps()
 	j.tiers()
+	j.droppedCosts()
 	j.files()
 	j.clocks()
 	j.certificate()

@@ -49,6 +49,7 @@ func (h *Handler) decide(ctx context.Context, r *request) (d answer.Decision, er
 		}
 	}
 	r.combineDescriptors(&d) // only this knows whether the limits in quota mode deny
+	h.auditCosts(r)
 	for i := range d.Limits {
 		if check.VerdictOf(!d.Allowed, check.Reason(d.Limits[i].Reason)) == check.Fail {
 			return d, failed(err)
@@ -182,7 +183,7 @@ func (x *descriptor) setCost(hits uint32) {
 	switch {
 	case x.refund:
 		x.apart = ask.Refund
-	case x.limit.Force && (x.cost > 1 || (x.own && x.cost > 0)): // every request has one hit
+	case x.limit.Force && x.namesHits():
 		x.apart = ask.Force
 		if x.limit.Shadow {
 			x.apart = ask.ShadowForce
@@ -196,6 +197,9 @@ func (x *descriptor) setCost(hits uint32) {
 		x.cost = 2 // its policy allows 1
 	}
 }
+
+// namesHits reports whether Envoy has named a cost for the descriptor. Every request has one hit.
+func (x *descriptor) namesHits() bool { return x.cost > 1 || (x.own && x.cost > 0) }
 
 // combineDescriptors gives each descriptor its part of the answer, and makes d the decision on the whole request.
 func (r *request) combineDescriptors(d *answer.Decision) {

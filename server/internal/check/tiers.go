@@ -76,7 +76,7 @@ func hasTier(word []byte) bool {
 const (
 	// sampleEvery is the least time between two copies of an unknown tier's name.
 	sampleEvery = time.Second
-	// noticeFor is for how long an unknown tier is a problem after a check has named it.
+	// noticeFor is for how long an unknown tier or a dropped cost is a problem after the last check that had it.
 	noticeFor = 5 * time.Minute
 )
 

@@ -20,6 +20,7 @@ const (
 	WiringEnvoyUnknownService
 	WiringEnvoyMalformed
 	WiringEnvoyTooLarge
+	WiringEnvoyDroppedCost
 	WiringNoToken
 	WiringWrongToken
 	WiringNoRules
@@ -57,6 +58,7 @@ var wiringCauses = [numWiringCauses]struct{ label, warning string }{
 	WiringEnvoyUnknownService: {"envoy_unknown_service", "a gRPC call is for a service or method that stint lacks: use Envoy's ratelimit filter with transport_api_version: V3" + failsOpen},
 	WiringEnvoyMalformed:      {"envoy_malformed", "a call of the rate limit service is invalid: send one message, uncompressed or in gzip, with a domain and descriptors" + failsOpen},
 	WiringEnvoyTooLarge:       {"envoy_too_large", "a call of the rate limit service is too large: give the route fewer rate_limits, or shorter values" + failsOpen},
+	WiringEnvoyDroppedCost:    {"envoy_dropped_cost", "Envoy checks a descriptor with hits_addend 0 and reports a cost that does not fit, which is not charged: add force: true beside its policy; requests pass unlimited and unrecorded"},
 	WiringNoToken:             {"no_token", "an HTTP check has no token and gets 401: send the token of --http-token-file in X-Stint-Token"},
 	WiringWrongToken:          {"wrong_token", "an HTTP check has a wrong token and gets 401: X-Stint-Token must match --http-token-file"},
 	WiringNoRules:             {"no_rules", "a gateway calls /check, but there are no rules, and it gets 404: start stint with --rules, or give them with stint apply"},
@@ -91,6 +93,7 @@ type WiringErrors struct {
 		count  atomic.Int64
 		warned atomic.Pointer[time.Time]
 	}
+	dropped droppedCosts
 }
 
 // Report counts a request, and warns with args as attributes. Each cause has its own rate limit, so that a

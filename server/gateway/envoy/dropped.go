@@ -1,0 +1,55 @@
+package envoy
+
+import (
+	"slices"
+
+	"github.com/stint-dev/stint/engine/policy"
+	"github.com/stint-dev/stint/server/ask"
+	"github.com/stint-dev/stint/server/internal/check"
+	"github.com/stint-dev/stint/server/rules"
+)
+
+// auditCosts notes the two signs of a budget that never limits: checks with 0 hits, and costs that are not charged
+// because they do not fit. The descriptors have their answers.
+func (h *Handler) auditCosts(r *request) {
+	// Limits that are decided together charge nothing if one of them denies.
+	denied := slices.ContainsFunc(r.descriptors, func(x descriptor) bool { return x.apart == ask.Together && x.isOverLimit() })
+	for i := range r.descriptors {
+		x := &r.descriptors[i]
+		if x.answer == nil || x.refund || !lacksForce(x.limit) {
+			continue
+		}
+		uncharged := x.isOverLimit() || (denied && x.apart == ask.Together)
+		switch {
+		case x.cost == 0:
+			h.Asker.Wiring.NoteZeroHits(liveRules{h.Rules}, x.limit.Origin.Match)
+		case x.namesHits() && uncharged:
+			h.Asker.Wiring.NoteDeniedCost(h.Log, liveRules{h.Rules}, x.limit.Origin.Match)
+		}
+	}
+}
+
+// isOverLimit reports whether the descriptor was denied because its cost did not fit, and not by a block or an outage.
+func (x *descriptor) isOverLimit() bool {
+	if x.answer == nil || x.answer.Allowed {
+		return false
+	}
+	reason := check.Reason(x.answer.Reason)
+	return reason == check.ReasonQuota || reason == check.ReasonReduced
+}
+
+// lacksForce reports whether l is that of a descriptor with a policy and without force.
+func lacksForce(l *rules.EnvoyLimit) bool {
+	return !l.Force && !policy.IsInline(l.Policy)
+}
+
+// liveRules implements check.EnvoyRules.
+type liveRules struct{ live *rules.Live[*rules.Envoy] }
+
+func (r liveRules) EachUnforced(visit func(descriptor string)) {
+	r.live.Rules().EachLimit(func(l *rules.EnvoyLimit) {
+		if lacksForce(l) {
+			visit(l.Origin.Match)
+		}
+	})
+}
