@@ -53,14 +53,14 @@ def documented(pattern, indent=0):
     return textwrap.indent(found[1], " " * indent)
 
 
-def start_gateway(stack, name, changes, ports, folder):
-    """Starts a gateway with its file, in which it makes the changes, and returns its port.
+def start_gateway(stack, name, changes, ports, folder, recipe=None):
+    """Starts a gateway with its file or another recipe, in which it makes the changes, and returns its port.
 
     ports maps the usual ports of stint and the API to those of this run. Envoy serves its admin port at ports["9901"].
     """
     gateway = GATEWAYS[name]
     port = free_port()
-    text = (FILES / gateway.file).read_text()
+    text = (FILES / (recipe or gateway.file)).read_text()
     ports = ports | {"8080": port, "@stint": f"@stint{port}"}
     for old, new in filter(None, [gateway.listen, *changes]):
         text = replace(text, old, new)

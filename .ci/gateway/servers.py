@@ -28,6 +28,8 @@ class API(http.server.BaseHTTPRequestHandler):
         self.server.bodies.append((self.command, self.path, self.read_body()))
         self.send_response(200)
         self.send_header("Content-Length", "0")
+        for name, value in self.server.response_headers.items():
+            self.send_header(name, value)
         self.end_headers()
 
     do_POST = do_DELETE = do_REPORT = do_GET
@@ -47,9 +49,12 @@ class API(http.server.BaseHTTPRequestHandler):
 
 
 def start_api(stack):
-    """Returns a server whose list "requests" has the headers of each request, and "bodies" its method, path and length."""
+    """Returns a server whose list "requests" has the headers of each request, and "bodies" its method, path and length.
+
+    Each response has the headers of its dictionary "response_headers".
+    """
     api = stack.enter_context(http.server.ThreadingHTTPServer(("127.0.0.1", 0), API))
-    api.requests, api.bodies = [], []
+    api.requests, api.bodies, api.response_headers = [], [], {}
     threading.Thread(target=api.serve_forever).start()
     stack.callback(api.shutdown)
     return api

@@ -1,0 +1,72 @@
+"""The token budget of the guide, in Envoy."""
+
+import json
+import subprocess
+
+from .checks import Caller, check_causes
+from .recipes import documented, replace, start_gateway
+from .servers import (
+    CLOCK,
+    DEADLINE,
+    FILES,
+    ROOT,
+    Failure,
+    eventually,
+    start_api,
+    start_stint,
+)
+
+TOKENS = 300_000  # of each completion; the budget of the guide is 1,000,000
+
+
+class Budget:
+    """stint with a file for --envoy-rules and the policy of the guide, behind Envoy."""
+
+    def __init__(self, stack, folder, api, limits):
+        folder.mkdir()
+        (folder / "limits.yaml").write_text(limits)
+        _, ports = start_stint(stack, folder, FILES / "limits.yaml", folder / "limits.yaml", "--enable-debug-command", "--debug-clock", CLOCK)
+        self.address, self.log = f"127.0.0.1:{ports['6390']}", folder / "log"
+        self.run("call", *documented(r"stint call (POLICY SET budget .*?)\n").split())
+        port = start_gateway(stack, "Envoy", [], ports | {"8000": api.server_port}, folder, "envoy-tokens.yaml")
+        self.caller = Caller("Envoy", port, 0, 1)
+
+    def run(self, command, *arguments):
+        return subprocess.run([ROOT / "bin/stint", command, "--addr", self.address, *arguments],
+                              capture_output=True, text=True, timeout=DEADLINE, check=False)
+
+    def read_usage(self):
+        return {row["key"]: row["used"] for row in json.loads(self.run("usage", "budget", "--json").stdout)["keys"]}
+
+    def complete(self, status, used):
+        """A completion gets the status, and then that many tokens are recorded. Envoy reports them after its response."""
+        answer = self.caller.ask(method="POST", headers=self.caller.key | {"X-Tokens-Used": "1"})
+        if answer.status != status:
+            raise Failure(f"status {answer.status}, want {status}")
+        eventually(f"{used} tokens are recorded", lambda: self.read_usage() == {"ai,api_key=key-1": used})
+
+
+def check_limits(budget):
+    for served in range(1, 5):
+        budget.complete(200, served * TOKENS)
+    for _ in range(3):
+        budget.complete(429, 4 * TOKENS)
+    status = budget.run("status")
+    if status.returncode != 0:
+        raise Failure(status.stdout)
+    check_causes(budget.log, [])
+
+
+def check_problem(budget):
+    for served in range(1, 6):
+        budget.complete(200, min(served, 3) * TOKENS)
+    eventually("stint status names force", lambda: "force: true" in budget.run("status").stdout)
+    eventually("the log names the cause", lambda: "cause=envoy_dropped_cost" in budget.log.read_text())
+
+
+def test(stack, folder, report):
+    api = start_api(stack)
+    api.response_headers["X-Tokens-Used"] = TOKENS
+    limits = (FILES / "envoy-token-limits.yaml").read_text()
+    report("Envoy enforces and records a token budget", check_limits, Budget(stack, folder / "forced", api, limits))
+    report("a token budget without force is a problem", check_problem, Budget(stack, folder / "unforced", api, replace(limits, "force: true", "")))

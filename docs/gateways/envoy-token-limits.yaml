@@ -1,0 +1,7 @@
+# stint --grpc-addr 127.0.0.1:6382 --envoy-rules envoy-token-limits.yaml
+# stint call POLICY SET budget calendar-window 1000000 month HISTORY 12
+domain: ai
+descriptors:
+- key: api_key
+  policy: budget
+  force: true # Envoy reports tokens that are already spent, so charge them even if they do not fit
