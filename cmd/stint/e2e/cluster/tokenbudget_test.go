@@ -33,6 +33,15 @@ func (b *testbed) complete(n *node, user string) (served int) {
 	return served
 }
 
+// awaitHealthyStatus waits for a follower to catch up, which is much shorter than a dropped cost stays a problem.
+func (b *testbed) awaitHealthyStatus(n *node) {
+	s := b.shell(n)
+	b.Eventually(n.Name+" is healthy", func() bool {
+		code, _, _ := s.run("status")
+		return code == 0
+	})
+}
+
 func TestATokenBudgetWithoutForceIsAProblem(t *testing.T) {
 	const (
 		budget  = "domain: ai\ndescriptors:\n- key: user\n  policy: budget\n"
@@ -61,7 +70,7 @@ func TestATokenBudgetWithoutForceIsAProblem(t *testing.T) {
 		awaitRevision()
 
 		for _, n := range nodes {
-			b.shell(n).want(0, "", "status")
+			b.awaitHealthyStatus(n)
 			b.complete(n, n.Name)
 			b.shell(n).want(1, problem, "status")
 			if log := n.Log(); strings.Count(log, "cause=envoy_dropped_cost") != 1 || !strings.Contains(log, "descriptor=ai,user") {
@@ -77,13 +86,13 @@ func TestATokenBudgetWithoutForceIsAProblem(t *testing.T) {
 		s.want(0, "", "apply", "--yes", s.file("ai.yaml", budget+"  force: true\n"))
 		awaitRevision()
 		for _, n := range nodes {
-			b.shell(n).want(0, "", "status")
+			b.awaitHealthyStatus(n)
 			served := b.complete(n, "new-"+n.Name)
 			used := leader.Must("USAGE", "budget", "ai,user=new-"+n.Name).([]any)[0].([]any)[3]
 			if served != 4 || used != int64(1200) {
 				t.Errorf("%s: %d completions are served and %v tokens recorded, want 4 and 1200", n.Name, served, used)
 			}
-			b.shell(n).want(0, "", "status")
+			b.awaitHealthyStatus(n)
 		}
 	})
 }
