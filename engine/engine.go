@@ -15,6 +15,7 @@ import (
 	"github.com/stint-dev/stint/engine/internal/table"
 	"github.com/stint-dev/stint/engine/internal/topk"
 	"github.com/stint-dev/stint/engine/policy"
+	"github.com/stint-dev/stint/engine/unrecorded"
 )
 
 // Errors of a decision.
@@ -98,9 +99,10 @@ type Keyspace struct {
 	cutting atomic.Bool        // a Cut is not finished
 	flushed [codec.Spaces]bool // flushed since the last cut; under all shard locks
 
-	receipts receipts
-	accounts atomic.Bool // there may be receipts or ledgers; until then no file names their databases
-	granted  atomic.Bool // likewise for grants
+	receipts   receipts
+	unrecorded unrecorded.Tally
+	accounts   atomic.Bool // there may be receipts or ledgers; until then no file names their databases
+	granted    atomic.Bool // likewise for grants
 
 	addressOverrides [4096]atomic.Int32 // see countAddressOverride
 }

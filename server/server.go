@@ -140,7 +140,7 @@ type Server struct {
 	listeners []net.Listener
 	tlsPort   int // of the first TLS listener, or 0; set by Listen
 	stop      chan struct{}
-	running   sync.WaitGroup // the goroutines upkeep, logNotes, backfillHistories, announceLeaders, watchExclusion and syncRules
+	running   sync.WaitGroup // the goroutines upkeep, logNotes, backfillHistories, the courier, announceLeaders, watchExclusion and syncRules
 
 	mu      sync.Mutex
 	stopped bool // Shutdown was called; stop is closed
@@ -257,7 +257,7 @@ func New(cfg Config) (*Server, error) {
 		s.info.Sidecar = cfg.Upstream
 		asker.Store, asker.Partial, asker.Nodes, asker.Timeout = cfg.Upstream, true, cfg.Upstream.Sidecars, cfg.Upstream.Timeout()
 		asker.Troubled, asker.Now, asker.Told = cfg.Upstream.Troubled, s.clock.Now, new(share.Denials)
-		asker.BeforePlans = cfg.Upstream.LacksPlans
+		asker.BeforePlans, cfg.Upstream.Now = cfg.Upstream.LacksPlans, s.clock.Now
 		asker.Serving = func() bool { return cfg.Upstream.Down() == "" && cfg.Upstream.Degraded() == "" }
 	}
 	if cfg.Cluster != nil || cfg.Upstream != nil {
@@ -490,6 +490,7 @@ func (s *Server) begin() bool {
 		s.running.Go(s.upkeep)
 		s.running.Go(s.logNotes)
 		s.running.Go(s.backfillHistories)
+		s.running.Go(func() { s.newCourier().Run(s.stop) })
 		s.running.Go(s.announceLeaders)
 		if group, ok := s.cfg.Cluster.(excluder); ok {
 			s.running.Go(func() { s.watchExclusion(group) })

@@ -156,6 +156,9 @@ func (d dispatcher) writeFallback(f *fallback) bool {
 	if verdict == check.Fail {
 		return false
 	}
+	if !b.Fallback || !b.Unrelated { // a sidecar counts the marked answers that it uses
+		f.countUnrecorded(out[len(w.B):], b.Fallback)
+	}
 	b.Out = out
 	return true
 }

@@ -145,6 +145,7 @@ func (q *query) applyFailureModes(c *check.Check, failure check.Failure, cause *
 	if f.fails() {
 		r.cause = cause
 	}
+	f.countUnrecorded(reply, false)
 	return r, f.answeringMode()
 }
 

@@ -11,6 +11,7 @@ import (
 	"github.com/stint-dev/stint/engine/store"
 	"github.com/stint-dev/stint/server/command"
 	"github.com/stint-dev/stint/server/internal/check"
+	"github.com/stint-dev/stint/server/internal/unbilled"
 )
 
 // fallback decides one request that the store has not decided, by the rule in check/failure.go. It does that for RESP,
@@ -108,6 +109,12 @@ func (f *fallback) appendReply(out []byte) ([]byte, check.Verdict) {
 	defer f.unlockShare()
 	out = f.asker.Table.Answer(f.request, f, f.strictest.mode, out)
 	return out, check.VerdictOf(f.denied, check.ReasonOfMode(f.strictest.mode))
+}
+
+// countUnrecorded counts a reply of appendReply that the caller gets, for the report of stint usage.
+func (f *fallback) countUnrecorded(reply []byte, offered bool) {
+	answer := unbilled.Answer{Command: f.command, Request: f.request, Reply: reply, Offered: offered}
+	answer.Count(f.asker.State, f.asker.decisionTime())
 }
 
 // The methods from here on are those that commands call.

@@ -20,6 +20,9 @@ func (a *Asker) AnswerLostShard(r *store.Request, modes []policy.FailMode, why s
 	if verdict != check.Fail {
 		a.outages().countAnswer(f.answeringMode())
 	}
+	if verdict == check.Allow {
+		f.countUnrecorded(reply, false)
+	}
 	return reply, verdict == check.Fail
 }
 

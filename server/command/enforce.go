@@ -37,12 +37,17 @@ func runEnforce(c *Ctx) {
 		c.resolveEnforced(&all[i], parsed, i)
 	}
 	c.enforceTogether(all)
+	undecided := false
 	for i := range all {
 		l := &all[i]
 		if l.handling != check.Together && l.failed.text == "" {
 			c.enforceApart(l)
 		}
+		undecided = undecided || l.failed.text != ""
 		names.rows[i] = check.Row{Result: l.Result, Reason: c.reasonFor(l.Policy, l.Reason, l.failed.mode), Error: l.failed.text}
+	}
+	if undecided {
+		c.countUnrecorded(parsed, names.rows)
 	}
 	check.WriteEnforceReply(&c.W, names.rows)
 }

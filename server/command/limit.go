@@ -58,6 +58,9 @@ func runLimit(c *Ctx) {
 	if row.HasLease && parsed.Mode != limit.Peek {
 		row.Lease = grantedLease(&r)
 	}
+	if failedBy != policy.FailDefault {
+		c.countUnrecorded(parsed, []check.Row{row})
+	}
 	check.WriteLimitReply(&c.W, &row)
 }
 

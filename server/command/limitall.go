@@ -39,6 +39,9 @@ func runLimitAll(c *Ctx) {
 			row.Lease = grantedLease(r)
 		}
 	}
+	if failed != nil {
+		c.countUnrecorded(parsed, names.rows)
+	}
 	check.WriteLimitAllReply(&c.W, names.rows)
 }
 

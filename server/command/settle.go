@@ -3,6 +3,7 @@ package command
 import (
 	"bytes"
 
+	"github.com/stint-dev/stint/engine"
 	"github.com/stint-dev/stint/engine/limit"
 	"github.com/stint-dev/stint/engine/policy"
 )
@@ -72,6 +73,7 @@ func runSettle(c *Ctx) {
 			known[i] = 1
 		} else if err == nil {
 			c.reportTierInKey(key)
+			engine.UnrecordedOf(c.Tx).TallyLate(key, id, s.costs[i])
 		} else if wrong == "" {
 			wrong = ErrEngine(err) + " (key " + policy.Quote(key) + ", id " + policy.Quote(id) + ")"
 		}

@@ -34,6 +34,7 @@ const (
 	byBorrow
 	bySettle
 	byOverride
+	byPolicyName
 	byQueue
 	bySince
 	ofCatalog
@@ -43,6 +44,7 @@ const (
 var keyings = map[string]keying{
 	"limit": byPolicy, "usage": byPolicy, "grant": byPolicy, "limitall": byLimits, "enforce": byLimits, "borrow": byBorrow, "settle": bySettle, "exec": byQueue,
 	"override|set": byOverride, "override|get": byOverride, "override|del": byOverride,
+	"unrecorded|get": byPolicyName, "unrecorded|add": byPolicyName,
 	"policy|set": ofCatalog, "policy|del": ofCatalog, "policy|list": bySince,
 	"dbsize": ofKeyspace, "keys": ofKeyspace, "scan": ofKeyspace, "randomkey": ofKeyspace, "flushdb": ofKeyspace, "flushall": ofKeyspace,
 	"override|list": ofKeyspace, "override|find": ofKeyspace, "override|scan": ofKeyspace, "usagescan": ofKeyspace,
@@ -68,6 +70,8 @@ func (t *Table) Slots(c *Command, args [][]byte, state Policies, dst []uint16) (
 		return t.queueSlots(args[1:], state, dst)
 	case byPolicy:
 		dst = append(dst, slot.OfNamed(args[1], args[2]))
+	case byPolicyName:
+		dst = append(dst, slot.Of(args[2]))
 	case byLimits:
 		dst = appendLimitSlots(dst, c.check, args)
 	case byBorrow:

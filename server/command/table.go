@@ -21,7 +21,7 @@ const maxName = 32
 
 // StoreCommands returns the families of all commands on keys and policies.
 func StoreCommands() [][]Command {
-	return [][]Command{namedCommands, checkCommands, limiterCommands, receiptCommands, usageCommands, gapCommands, leaseCommands, borrowCommands, enforceCommands, policyCommands, overrideCommands, grantCommands, rulesCommands, keyCommands, scanCommands, transactionCommands}
+	return [][]Command{namedCommands, checkCommands, limiterCommands, receiptCommands, usageCommands, gapCommands, unrecordedCommands, leaseCommands, borrowCommands, enforceCommands, policyCommands, overrideCommands, grantCommands, rulesCommands, keyCommands, scanCommands, transactionCommands}
 }
 
 // NewTable makes the table from these families, and gives each container its subcommand HELP. It panics if

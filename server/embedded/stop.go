@@ -140,6 +140,7 @@ func (s *Server) drain(caller context.Context) {
 	}
 	all.Wait()
 	s.calls.Seal()
+	s.redis.FlushUnrecorded()
 }
 
 // closeState writes what is not yet on disk and unlocks the directory. A sidecar returns its loans.

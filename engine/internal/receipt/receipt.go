@@ -29,6 +29,13 @@ func NameOf(key, id []byte) (n Name) {
 	return n
 }
 
+// MemoOf returns a name in the slot of key that no request has.
+func MemoOf(key, id []byte) Name {
+	n := NameOf(key, id)
+	n[KeyBytes-1] ^= 1
+	return n
+}
+
 // Key is the key of the receipt.
 func (n *Name) Key() []byte { return n[:KeyBytes] }
 

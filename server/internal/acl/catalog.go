@@ -40,6 +40,7 @@ var targets = map[string]target{
 	"set": setKey, "limit": policyKey, "usage": policyKey, "grant": policyKey, "limitall": policyKeys, "check": policyKeys, "borrow": borrowedKey, "refusals": refusalsKey,
 	"override|set": overrideKey, "override|get": overrideKey, "override|del": overrideKey,
 	"policy|set": wholePolicy, "policy|del": wholePolicy, "policy|grants": wholePolicy, "policy|list": everyKeySince,
+	"unrecorded|get": wholePolicy, "unrecorded|add": wholePolicy,
 	"publish": oneChannel, "subscribe": allChannels, "psubscribe": channelGlobs,
 	// Redis lets a user with some keys flush all. Here that would reset the limits of others.
 	"flushdb": everyKey, "flushall": everyKey, "debug|reset": everyKey, "debug|clock": everyKey,

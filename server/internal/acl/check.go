@@ -63,7 +63,8 @@ func (u *User) Check(cmd *command.Command, args [][]byte) *Denial {
 	if e.peeks && peeks(cmd, args) && (u.allowed[cmd.Index()] || u.allowed[u.of.inspect]) {
 		return u.checkKeys(cmd, e.target, args, read, read)
 	}
-	if !u.allowed[cmd.Index()] && cmd.Flags&command.NoAuth == 0 {
+	withExport := e.name == "unrecorded|get" && u.allowed[u.of.usageScan] // it is a part of stint usage
+	if !u.allowed[cmd.Index()] && !withExport && cmd.Flags&command.NoAuth == 0 {
 		return u.deny(NoCommand, []byte(e.name))
 	}
 	if e.target >= oneChannel {

@@ -27,12 +27,13 @@ type Users struct {
 
 	Log Log
 
-	table    *command.Table
-	catalog  []entry
-	inspect  int32 // index of INSPECT
-	implicit *User
-	current  atomic.Pointer[Set]
-	guesses  throttle
+	table     *command.Table
+	catalog   []entry
+	inspect   int32 // index of INSPECT
+	usageScan int32 // and of USAGESCAN
+	implicit  *User
+	current   atomic.Pointer[Set]
+	guesses   throttle
 
 	mu        sync.RWMutex
 	forwarded map[[2]string]*User // by name and rights
@@ -47,6 +48,7 @@ type Password interface {
 // New returns users without a file. Commands are checked by their index in t, or in an equal table. log may be nil.
 func New(t *command.Table, log *slog.Logger) *Users {
 	us := &Users{table: t, catalog: newCatalog(t), inspect: t.Named([]byte("inspect")).Index()}
+	us.usageScan = t.Named([]byte("usagescan")).Index()
 	us.Log.log = log
 	us.implicit, _ = us.parseLine("user default on ~* &* +@all")
 	us.implicit.implicit = true

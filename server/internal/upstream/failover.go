@@ -5,6 +5,7 @@ import (
 
 	"github.com/stint-dev/stint/engine/store"
 	"github.com/stint-dev/stint/server/internal/check"
+	"github.com/stint-dev/stint/server/internal/unbilled"
 )
 
 // splitFallback returns the answer of a node's failure mode and the error that it stands in for, or else the reply
@@ -15,6 +16,13 @@ func splitFallback(reply []byte) (answer []byte, why error) {
 		return reply, nil
 	}
 	return answer, replyError(line[:min(len(line), maxError)])
+}
+
+// countFallback counts the answer of a node's failure mode as unrecorded usage. The node cannot, because it does not know
+// whether the sidecar uses its answer or asks another node.
+func (s *Store) countFallback(r *store.Request, reply []byte) {
+	answer := unbilled.Answer{Command: check.CommandNamed(s.table.All[r.Cmd].Name), Request: r, Reply: reply}
+	answer.Count(s.o.Keyspace, s.Now())
 }
 
 // hasFailureMode reports whether a failure mode has answered one of the limits in the reply to LIMITALL. A node that

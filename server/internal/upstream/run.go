@@ -114,6 +114,7 @@ func (s *Store) fill(w *work, b *store.Batch, start int) {
 			reply, why := splitFallback(g.call.reply(g.last))
 			if why != nil {
 				s.avoid(g.node, why)
+				s.countFallback(&b.Requests[g.request], reply)
 			} else {
 				s.observe(reply)
 			}

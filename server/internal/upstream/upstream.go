@@ -45,6 +45,9 @@ type Options struct {
 // Store is a store.Store that may decide a part of a batch: see ask.Asker.Partial. Make it with New, then Start and
 // Close it. Its methods are safe for concurrent use.
 type Store struct {
+	// Now is the time of the sidecar's decisions, unix ns. It may be replaced before the first request.
+	Now func() int64
+
 	o        Options
 	name     string
 	password atomic.Pointer[string]
@@ -85,7 +88,7 @@ var _ store.Store = (*Store)(nil)
 func New(o Options) *Store {
 	s := &Store{o: o, name: strings.Join(o.Addrs, ",")}
 	s.ctx, s.cancel = context.WithCancel(context.Background())
-	s.connect = s.open
+	s.connect, s.Now = s.open, func() int64 { return time.Now().UnixNano() }
 	s.SetPassword(o.Password)
 	s.SetTLS(o.TLS)
 	s.problem.Store(new(problem))

@@ -116,6 +116,7 @@ func (u *usageCommand) run(o *operation) (int, error) {
 	} else {
 		progress.Say("keys exported: %d", keys)
 	}
+	u.reportUnrecorded(o, &progress)
 	return cli.ExitOK, nil
 }
 

@@ -1,0 +1,76 @@
+package command
+
+import (
+	"github.com/stint-dev/stint/engine"
+	"github.com/stint-dev/stint/engine/limit"
+	"github.com/stint-dev/stint/engine/unrecorded"
+	"github.com/stint-dev/stint/server/internal/check"
+	"github.com/stint-dev/stint/server/internal/unbilled"
+)
+
+// unrecordedCommands are in the group limits, so that the users of existing sidecars have the right to ADD.
+var unrecordedCommands = []Command{{
+	Name: "unrecorded", Group: "limits", Since: "0.5.0", Arity: -2,
+	Summary: "Counts the usage that is in no history, because a failure mode allowed it or it was settled too late",
+	Sub: []Command{{
+		Name: "get", Arity: -3, Flags: ReadOnly | Slow,
+		Syntax:  "policy [PERIOD date [ENDED]]",
+		Summary: "Shows how many requests a failure mode has allowed in a period, and how many settlements came too late",
+		Reply:   "first_day last_day allowed allowed_units offered late late_units late_next_day",
+		Run:     getUnrecorded,
+	}, {
+		Name: "add", Arity: 11, Flags: Write | Fast,
+		Syntax:  "policy source sequence time_ms allowed allowed_units offered late late_units",
+		Summary: "Stores the counts of a node or a sidecar, once",
+		Run:     addUnrecorded,
+	}},
+}}
+
+func getUnrecorded(c *Ctx) {
+	q, _, ok := c.usageQuery(c.Args[3:])
+	if !ok {
+		return
+	}
+	p := c.Tx.Policy(c.Args[2])
+	if p == nil || p.History == 0 {
+		c.W.Null()
+		return
+	}
+	first, last := q.Days(p, c.Tx.CalendarNow())
+	sum, after := engine.UnrecordedOf(c.Tx).Sum(p, first, last)
+	c.W.Array(3 + len(sum.Fields()))
+	c.W.BulkString(first.String())
+	c.W.BulkString(last.String())
+	for _, n := range sum.Fields() {
+		c.W.Int(*n)
+	}
+	c.W.Int(after.Late)
+}
+
+func addUnrecorded(c *Ctx) {
+	if !c.validID(c.Args[3], false) {
+		return
+	}
+	d := unrecorded.Delivery{Bucket: unrecorded.Bucket{DB: c.DB, Policy: string(c.Args[2])}}
+	d.Seq = c.number("sequence", c.Args[4], 1, limit.MaxUnits)
+	d.At = c.number("time_ms", c.Args[5], 0, limit.MaxTime/1_000_000) * 1_000_000
+	for i, n := range d.Fields() {
+		*n = c.number("count", c.Args[6+i], 0, limit.MaxUnits)
+	}
+	if c.refused() {
+		return
+	}
+	err := engine.UnrecordedOf(c.Tx).Store(c.Args[3], d)
+	if err != nil {
+		c.W.Error(ErrEngine(err))
+		return
+	}
+	c.W.Simple("OK")
+}
+
+// countUnrecorded counts the limits of a check that a failure mode has allowed. In an outage, the fallback does that.
+func (c *Ctx) countUnrecorded(parsed *check.Check, rows []check.Row) {
+	if c.Tx != nil {
+		unbilled.CountRows(c.Tx, parsed, rows)
+	}
+}

@@ -1,0 +1,136 @@
+package unbilled
+
+import (
+	"log/slog"
+	"strconv"
+	"time"
+
+	"github.com/stint-dev/stint/engine/limit"
+	"github.com/stint-dev/stint/engine/store"
+	"github.com/stint-dev/stint/engine/unrecorded"
+	"github.com/stint-dev/stint/server/internal/check"
+	"github.com/stint-dev/stint/server/resp"
+)
+
+// The pauses after a round of deliveries.
+const (
+	pauseAfterSuccess = 100 * time.Millisecond // a flood costs ten writes a second
+	pauseInOutage     = time.Second
+	pauseAfterError   = 30 * time.Second // such as NOPERM, which an operator must mend
+)
+
+// maxBatch is how many deliveries are sent together.
+const maxBatch = 256
+
+// Courier delivers a node's tally by UNRECORDED ADD, which reaches a leader, a shard or an upstream as any command does.
+type Courier struct {
+	Tally   *unrecorded.Tally
+	Store   store.Store
+	Command int32  // the index of UNRECORDED ADD
+	Source  string // differs from that of every other process
+	Log     *slog.Logger
+
+	// Ready reports whether the store may be asked now.
+	Ready func() bool
+
+	lastError string
+}
+
+// Run delivers until stop is closed.
+func (c *Courier) Run(stop <-chan struct{}) {
+	for added := c.Tally.Added(); ; {
+		pause := c.deliverAll()
+		if pause == 0 {
+			select {
+			case <-stop:
+				return
+			case <-added:
+			}
+			continue
+		}
+		select {
+		case <-stop:
+			return
+		case <-time.After(pause):
+		}
+	}
+}
+
+// Finish tries once more after Run has returned, and logs what is left.
+func (c *Courier) Finish() {
+	if c.deliverAll() == pauseAfterSuccess {
+		c.deliverAll() // what was counted behind a delivery that had to be sent again
+	}
+	for name, n := range c.Tally.Pending() {
+		c.Log.Warn("the counts of unrecorded usage could not be stored before the stop, so stint usage may not report them",
+			"policy", name, "allowed", n.Allowed, "allowed_units", n.AllowedUnits, "late", n.Late, "late_units", n.LateUnits)
+	}
+}
+
+// deliverAll returns the pause before the next round, or 0 if there was nothing to deliver.
+func (c *Courier) deliverAll() (pause time.Duration) {
+	if n := c.Tally.TakeDropped(); n > 0 {
+		c.Log.Warn("too many counts of unrecorded usage wait for the store, so stint usage will not report some", "count", n)
+	}
+	left := c.Tally.Deliveries()
+	if len(left) > 0 && !c.Ready() {
+		return pauseInOutage
+	}
+	for len(left) > 0 {
+		sent, wait := c.deliver(left[:min(len(left), maxBatch)])
+		if sent == 0 {
+			return pauseInOutage
+		}
+		left, pause = left[sent:], max(pause, wait)
+	}
+	return pause
+}
+
+// deliver sends some deliveries, and returns how many of the first have a reply. The store may take only a part of a batch.
+func (c *Courier) deliver(some []unrecorded.Delivery) (sent int, pause time.Duration) {
+	done := make(chan struct{}, 1)
+	b := store.Batch{Done: func(*store.Batch) { done <- struct{}{} }}
+	for _, d := range some {
+		b.Requests = append(b.Requests, store.Request{Args: c.encode(d), Cmd: c.Command, DB: d.DB, Proto: resp.RESP2})
+	}
+	if !c.Store.Run(&b) {
+		<-done
+	}
+	if b.Outcome != store.Decided {
+		return 0, pauseInOutage
+	}
+	pause = pauseAfterSuccess
+	replies := b.Out
+	for _, d := range some[:len(b.Requests)] {
+		size := check.ReplySize(replies)
+		reply := replies[:size]
+		replies = replies[size:]
+		line, failed := check.ErrorOf(reply)
+		switch {
+		case !failed:
+			c.Tally.Confirm(d.Bucket)
+		case check.OutcomeOf(reply) != store.Decided:
+			pause = max(pause, pauseInOutage)
+		default:
+			pause = pauseAfterError
+			c.logError(string(line))
+		}
+	}
+	return len(b.Requests), pause
+}
+
+func (c *Courier) logError(line string) {
+	if line != c.lastError {
+		c.Log.Warn("the counts of unrecorded usage are not stored yet; trying again", "error", line)
+	}
+	c.lastError = line
+}
+
+func (c *Courier) encode(d unrecorded.Delivery) [][]byte {
+	args := [][]byte{[]byte("UNRECORDED"), []byte("ADD"), []byte(d.Policy), []byte(c.Source)}
+	args = append(args, strconv.AppendInt(nil, d.Seq, 10), strconv.AppendInt(nil, d.At/1e6, 10))
+	for _, n := range d.Fields() {
+		args = append(args, strconv.AppendInt(nil, min(*n, limit.MaxUnits), 10))
+	}
+	return args
+}

@@ -1,0 +1,36 @@
+package usagescan
+
+import (
+	"time"
+
+	"github.com/stint-dev/stint/engine"
+	"github.com/stint-dev/stint/engine/calendar"
+	"github.com/stint-dev/stint/engine/limit"
+)
+
+// Days returns the first and the last day of the periods that the query selects, by the policy's own calendar. The first
+// is after the last if there is no such period. now is unix ns of the wall clock.
+func (q *Query) Days(p *engine.Policy, now int64) (first, last calendar.Date) {
+	if q.Dates == (Dates{}) {
+		w := limit.CalendarLimitOf(p.At(now))
+		return p.Zone.Date(w.Start), p.Zone.Date(w.End - 1)
+	}
+	from, to := periodOn(p, q.Dates.first), periodOn(p, q.Dates.last)
+	first, last = p.Zone.Date(from.Start), p.Zone.Date(to.End-1)
+	if !q.Ended && first < q.Dates.first {
+		first = p.Zone.Date(from.End)
+	}
+	if q.Ended && last > q.Dates.last {
+		last = p.Zone.Date(to.Start - 1)
+	}
+	return first, last
+}
+
+// periodOn returns a period of p that has the day.
+func periodOn(p *engine.Policy, day calendar.Date) limit.CalendarLimit {
+	at := time.Date(int(day/10000), time.Month(day/100%100), int(day%100), 12, 0, 0, 0, time.UTC).UnixNano()
+	if p.Zone.Date(at) > day { // 12 hours or more east of UTC
+		at -= int64(12 * time.Hour)
+	}
+	return limit.CalendarLimitOf(p.At(min(at, limit.MaxTime)))
+}
