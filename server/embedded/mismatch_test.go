@@ -149,6 +149,6 @@ func TestARuleWithoutItsPolicyIsAProblemAtOnce(t *testing.T) {
 		}
 		do(t, r, "POLICY", "DEL", "later")
 		want("2", "does not exist")
-		w.wantDrift("no_policy!", "retired_policy!")
+		w.wantDrift("no_policy!", "retired_policy!", "unconfirmed")
 	})
 }
