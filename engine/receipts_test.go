@@ -38,7 +38,8 @@ func TestARequestCountsOnce(t *testing.T) {
 		s.wantError(ErrFinalCost)(s.trySettle("k", "a", 0))
 		s.wantError(ErrSettled)(s.decide("k", "a", 60, limit.Consume))
 		s.wantUsed("k", 25)
-		if n := s.ks.ReceiptStats(); n.Stored != 2 || n.Repeats != 1 || n.Settled != 1 || n.Unknown != 2 || s.ks.Stats(s.now).Keys[0] != 2 {
+		const cancels = 2 // of unknown IDs
+		if n := s.ks.ReceiptStats(); n.Stored != 2+cancels || n.Repeats != 1 || n.Settled != 1 || n.Unknown != 2 || s.ks.Stats(s.now).Keys[0] != 2 {
 			s.t.Fatalf("%+v, with %v keys", n, s.ks.Stats(s.now).Keys)
 		}
 	})
