@@ -8,7 +8,8 @@ import (
 	"github.com/stint-dev/stint/engine/policy"
 )
 
-// historySample is how many keys of a database HistoriesFit reads. A scan goes by their hashes, so it is a fair sample.
+// historySample is how many keys of a database HistoriesFit and the forecast read. They go by their hashes, so it is a
+// fair sample.
 const historySample = 8192
 
 // HistoriesFit returns an error if storing these policies would give existing keys histories that exceed the memory
@@ -45,7 +46,7 @@ func (tx *Tx) ledgerBytesFor(db uint8, policies map[string]bool) (sum int64) {
 		cursor = tx.Scan(cursor, historySample, func(key []byte, _ string) {
 			seen++
 			if name, _, named := bytes.Cut(key, []byte(":")); named && policies[string(name)] {
-				sum += ledgerBytes(key)
+				sum += ledgerBytes(key, 0)
 			}
 		})
 		if cursor == 0 {

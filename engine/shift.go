@@ -3,9 +3,11 @@ package engine
 import (
 	"encoding/binary"
 	"errors"
+	"fmt"
 	"math"
 
 	"github.com/stint-dev/stint/engine/data"
+	"github.com/stint-dev/stint/engine/gap"
 	"github.com/stint-dev/stint/engine/internal/codec"
 	"github.com/stint-dev/stint/engine/internal/grants"
 	"github.com/stint-dev/stint/engine/internal/layers"
@@ -19,11 +21,12 @@ import (
 // ShiftChunk appends the changes of a chunk to dst for a keyspace with another clock: one that shows to when the
 // chunk's own shows from, both unix ns within 0 … limit.MaxTime. Each key keeps its usage and its remaining time. Fixed and
 // sliding windows are aligned to the clock, so their usage goes into the window that contains to. Keys that have expired
-// at from are deleted.
+// at from are deleted. Usage that a clock which was ahead has recorded in later periods returns to the running one, or
+// else the chunk gets a gap.
 //
 // The chunk must have whole values, as those of Dump and Frozen have. Other errors are those of VisitChunk.
 func ShiftChunk(dst, chunk []byte, from, to int64) ([]byte, error) {
-	s := shift{from, to}
+	s, misdated, inSlot := shift{from, to}, int64(Forever), uint16(0)
 	err := VisitChunk(chunk, func(c *Change) error {
 		switch {
 		case c.Op == OpPatch:
@@ -34,12 +37,21 @@ func ShiftChunk(dst, chunk []byte, from, to int64) ([]byte, error) {
 			dst = codec.AppendHead(dst, c.Op, c.DB, c.Key)
 		case c.Value.Expiry() <= from:
 			dst = AppendDelete(dst, c.DB, c.Key)
+		case c.Value.Kind == limit.KindLedger:
+			since := s.ledger(c.Value.Object.(*usagehistory.Ledger))
+			if since < misdated {
+				misdated, inSlot = since, SlotOf(c.DB, c.Key)
+			}
+			dst = codec.AppendPut(dst, c.DB, c.Key, &c.Value)
 		default:
 			s.value(c.DB, &c.Value)
 			dst = codec.AppendPut(dst, c.DB, c.Key, &c.Value)
 		}
 		return nil
 	})
+	if err == nil && misdated != Forever {
+		dst = s.appendGap(dst, misdated, inSlot)
+	}
 	return dst, err
 }
 
@@ -90,10 +102,6 @@ func (s shift) value(db uint8, v *limit.Value) {
 			// A reset mark. Requests move with their windows, so it must cover all of them for all their lives.
 			v.W[0], v.W[1] = s.to+MaxReceiptTTL, max(s.at(v.W[1]), s.to)
 		}
-	case limit.KindLedger:
-		l := v.Object.(*usagehistory.Ledger)
-		l.Shift(func(t int64) int64 { return min(s.at(t), limit.MaxBan) })
-		l.Rewind(s.to + 24*60*minuteNs) // a period that begins within a day can wait for the clock
 	case limit.KindLayers:
 		v.Object.(*layers.Record).Shift(s.at)
 	case limit.KindGrants:
@@ -132,6 +140,31 @@ func (s shift) value(db uint8, v *limit.Value) {
 		}
 		o.Change(&limit.Change{Data: change})
 	}
+}
+
+// ledger moves a history, and returns since when its usage is in the wrong period, unix ns, or Forever.
+func (s shift) ledger(l *usagehistory.Ledger) int64 {
+	expires := l.Expires
+	since, misdated := l.ResetClock(s.to, func(t int64) int64 { return min(s.at(t), limit.MaxBan) })
+	// Its end may be from before the clock stepped. Histories.Review finds the right one.
+	l.Retain(max(l.Expires, min(expires, s.to+maxGrace)))
+	if !misdated {
+		return Forever
+	}
+	return since
+}
+
+// appendGap appends the gap of usage that is misdated since a time, unix ns. Other chunks may have the same gap with another
+// beginning, so that is a part of its key.
+func (s shift) appendGap(dst []byte, since int64, inSlot uint16) []byte {
+	const hour = 60 * minuteNs
+	g := gap.Gap{Cause: gap.Clock, From: since / hour * hour, To: s.to, DB: gap.AllDatabases}
+	var text data.Value
+	text.Open(data.String, g.Append(nil))
+	v := limit.Value{Kind: limit.KindData, Object: limit.KindData.NewObject()}
+	v.Object.Change(&limit.Change{Data: data.AppendWhole(nil, &text, Forever)})
+	key := fmt.Appendf(binary.BigEndian.AppendUint16(nil, inSlot), "%s %d", g.ID(), g.From/hour) // see slotPrefix
+	return codec.AppendPut(dst, codec.Gaps, key, &v)
 }
 
 // window moves the bounds of a calendar window.

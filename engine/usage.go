@@ -3,7 +3,6 @@ package engine
 import (
 	"cmp"
 	"slices"
-	"unsafe"
 
 	"github.com/stint-dev/stint/engine/internal/codec"
 	"github.com/stint-dev/stint/engine/internal/usagehistory"
@@ -29,9 +28,18 @@ func (tx *Tx) ledgerOf(key []byte) (l usagehistory.Ledger) {
 	if !tx.ks.accounts.Load() {
 		return l
 	}
-	tx.findIn(codec.Ledgers, key)
-	if stored, ok := tx.v.Object.(*usagehistory.Ledger); ok {
+	if stored := tx.findLedger(key); stored != nil {
 		return *stored
+	}
+	return l
+}
+
+// findLedger returns the stored ledger of a key, or nil.
+func (tx *Tx) findLedger(key []byte) *usagehistory.Ledger {
+	tx.findIn(codec.Ledgers, key)
+	l, ok := tx.v.Object.(*usagehistory.Ledger)
+	if !ok || tx.goneOnOlderNodes(l) {
+		return nil
 	}
 	return l
 }
@@ -39,12 +47,11 @@ func (tx *Tx) ledgerOf(key []byte) (l usagehistory.Ledger) {
 // putLedger applies a change to the ledger of a key. It cannot fail: see affordLedger.
 func (tx *Tx) putLedger(key []byte, h *usagehistory.Head) {
 	tx.ks.useAccounts()
-	tx.findIn(codec.Ledgers, key)
-	tx.db += codec.Ledgers
-	if tx.v.Kind != limit.KindLedger {
+	if tx.findLedger(key) == nil {
 		tx.v = limit.Value{}
 		tx.b.startEmpty()
 	}
+	tx.db += codec.Ledgers
 	s := tx.scratch()
 	s.change = h.AppendChange(s.change[:0])
 	tx.change = limit.Change{Data: s.change}
@@ -63,12 +70,13 @@ func (tx *Tx) ledgerNeed(r *Request) int64 {
 	if tx.v.Kind != limit.None || tx.ledgerOf(r.Key).Period != (Period{}) {
 		return 0
 	}
-	return ledgerBytes(r.Key)
+	return ledgerBytes(r.Key, 0)
 }
 
-// ledgerBytes is the memory of a new ledger.
-func ledgerBytes(key []byte) int64 {
-	return int64(recordBytes + len(key) + int(unsafe.Sizeof(usagehistory.Ledger{})))
+// ledgerBytes is the memory of a ledger with so many past periods.
+func ledgerBytes(key []byte, past int64) int64 {
+	var l usagehistory.Ledger
+	return int64(recordBytes+len(key)+l.Bytes()) + past*int64(l.GrowBy(&limit.Change{}))
 }
 
 // affordLedger returns ErrOOM if there is no memory to record the request.
@@ -105,7 +113,11 @@ func (tx *Tx) billed(p *Policy) (by policy.Policy, own *Policy) {
 	return by, own
 }
 
-// ledgerExpiry returns when a ledger whose last period has that end on the wall clock may be freed, unix ns.
+// spareHistory is how many periods more than History a ledger may have, as one with a request in each period does. It
+// makes up for those that a clock adds while it is ahead, so they displace none that can be exported after its correction.
+const spareHistory = 2
+
+// ledgerExpiry returns when a ledger whose last period has that end on the wall clock may be released, unix ns.
 func (tx *Tx) ledgerExpiry(by *policy.Policy, end int64) int64 {
 	life := by.RetentionAt(tx.CalendarNow())
 	return min(end+tx.calendarShift(), limit.MaxBan-life) + life
@@ -135,10 +147,13 @@ func (tx *Tx) advance(p *Policy, key []byte, l *usagehistory.Ledger, taken int64
 	if fresh {
 		kept, _ := l.After(wall - by.RetentionAt(wall))
 		kept = max(kept, int64(by.History)) // or an edit from months to days would drop all months at once
+		if l.SkipsBefore(h.Period.Start) {
+			kept = max(kept, int64(by.History)+spareHistory)
+		}
 		h.Period.Date, h.Keep = by.Zone.Date(h.Period.Start), min(kept, usagehistory.MaxKeep)
 		h.Opened = tx.now
 		if !recordsUnder(l, p) {
-			h.Opened = h.Period.Start + shift // earlier requests may still be settled
+			h.Opened = max(h.Period.Start+shift, tx.now-MaxReceiptTTL) // earlier requests may still be settled
 		}
 	}
 	usagehistory.Add(&h.Period, max(missed, 0), false)
@@ -205,6 +220,9 @@ func (tx *Tx) Usage(p *Policy, key []byte, u *Usage) {
 	var l usagehistory.Ledger
 	if tx.records(p) {
 		l = tx.ledgerOf(key)
+	}
+	if l.Period != (Period{}) && HistoriesOf(tx).lapsed(key, l.Head) {
+		l = usagehistory.Ledger{}
 	}
 	for second := int64(-1); second != tx.now/secondNs; { // a lookup may advance the time, past the end of a period
 		second = tx.now / secondNs

@@ -42,11 +42,12 @@ type historyOf struct {
 	history       uint16
 }
 
-// backfillHistories is the goroutine of the backfill.
+// backfillHistories is the goroutine of the backfill, and of the review.
 func (s *Server) backfillHistories() {
 	ctx, cancel := context.WithCancel(context.Background())
 	s.running.Go(func() { <-s.stop; cancel() })
 	b := backfill{state: s.cfg.Keyspace, to: s.info.Asker.Store}
+	review := historyReview{state: b.state, to: b.to}
 	for warned := false; ; {
 		b.plan(s.info.Shards())
 		select { // meanwhile, requests that have read the former policy finish
@@ -55,6 +56,9 @@ func (s *Server) backfillHistories() {
 		case <-time.After(backfillEvery):
 		}
 		err := b.run(ctx)
+		if err == nil {
+			err = review.run(ctx)
+		}
 		failed := err != nil && ctx.Err() == nil && !errors.Is(err, store.ErrNotLeader)
 		if failed && !warned {
 			s.cfg.Log.Warn("the usage of idle keys is not all in their history yet; trying again every second", "error", err)
@@ -106,7 +110,8 @@ func (b *backfill) run(ctx context.Context) error {
 		})
 		tx.End()
 		for some := range slices.Chunk(keys, backfillStep) {
-			if err := b.update(ctx, b.db, some); err != nil {
+			err := updateKeys(ctx, b.to, b.db, some, backfillKey)
+			if err != nil {
 				return err
 			}
 		}
@@ -118,16 +123,21 @@ func (b *backfill) run(ctx context.Context) error {
 	return nil
 }
 
-func (b *backfill) update(ctx context.Context, db uint8, keys [][]byte) error {
+func backfillKey(tx *engine.Tx, key []byte) {
+	if p := policyWithHistory(tx, key); p != nil {
+		tx.Backfill(p, key)
+	}
+}
+
+// updateKeys runs change for some keys of a database, in one update.
+func updateKeys(ctx context.Context, to store.Store, db uint8, keys [][]byte, change func(tx *engine.Tx, key []byte)) error {
 	ctx, cancel := context.WithTimeout(ctx, backfillTimeout)
 	defer cancel()
-	return b.to.Update(ctx, func(tx *engine.Tx) {
+	return to.Update(ctx, func(tx *engine.Tx) {
 		tx.Select(db)
 		defer tx.Select(0)
 		for _, key := range keys {
-			if p := policyWithHistory(tx, key); p != nil {
-				tx.Backfill(p, key)
-			}
+			change(tx, key)
 		}
 	})
 }

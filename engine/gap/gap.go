@@ -23,6 +23,7 @@ const (
 	Recovery  Cause = "recovery"
 	Crash     Cause = "crash"
 	History   Cause = "history"
+	Clock     Cause = "clock"
 	Several   Cause = "several" // old gaps that were joined
 	Unknown   Cause = "unknown" // the record is unreadable
 )
@@ -42,6 +43,8 @@ func (c Cause) Explain() string {
 		return "the server stopped before it had flushed"
 	case History:
 		return "the policy had no HISTORY, or a shorter one"
+	case Clock:
+		return "the clock was ahead, so it was recorded in a later period"
 	case Several:
 		return "the state was lost several times"
 	}

@@ -48,7 +48,7 @@ func (p *Period) valid() bool {
 // Head is a ledger without its past, and also a change to one: it replaces the fields, and the period with the same
 // Start, or else adds a later one. So a change is absolute, and its size does not depend on the length of the history.
 type Head struct {
-	Expires int64  // unix ns
+	Expires int64  // when its retention ends, unix ns: see Release
 	Epoch   int64  // the HistoryEpoch of the policy under which it has last recorded
 	Opened  int64  // the time of decisions from which on requests count in the last period, unix ns
 	Keep    int64  // how many periods before the last one are kept
@@ -238,8 +238,13 @@ func (l *Ledger) Valid(p limit.Params) error {
 	return nil
 }
 
-// Until is that of limit.Object.
-func (l *Ledger) Until(limit.Params) int64 { return l.Expires }
+// Until is that of limit.Object. A ledger with usage lives until it is released.
+func (l *Ledger) Until(limit.Params) int64 {
+	if l.Period.End != 0 && !l.Released() {
+		return limit.MaxBan
+	}
+	return l.Expires
+}
 
 const periodBytes = int(unsafe.Sizeof(Period{}))
 

@@ -83,11 +83,13 @@ func (q *Query) Step(tx *engine.Tx, p *engine.Policy, c *Cursor, show func(db ui
 	renewed := int64(0)                         // the latest beginning of a key's period
 	count := q.Count / (1 + int(p.History)/100) // a hundred periods take about as long to read as their key
 	gaps := q.checkGaps(tx, p, c.Began)
+	var misdated error
 	c.Position = q.scan(tx, []byte(p.Name+":"), c.Position, count, func(db uint8, key []byte) {
 		tx.Usage(p, key, &u)
 		if db == q.DB {
 			renewed = max(renewed, u.Current.Start)
 			gaps.addKey(tx, key, &u)
+			misdated = cmp.Or(misdated, gaps.checkClock(tx, key))
 		}
 		if r, ok := q.rowOf(&u, shadow, c.Began, tx.CalendarNow()); ok {
 			show(db, key, r)
@@ -107,7 +109,7 @@ func (q *Query) Step(tx *engine.Tx, p *engine.Policy, c *Cursor, show func(db ui
 	default:
 		err = cmp.Or(q.Dates.checkBegun(p, now), q.Dates.checkKept(p, now))
 	}
-	err = cmp.Or(err, gaps.err())
+	err = cmp.Or(err, misdated, gaps.err())
 	if c.Position == 0 {
 		c.Done += c.Slots
 		if c.Done == allSlots() {

@@ -1,0 +1,79 @@
+package usagehistory
+
+import (
+	"slices"
+
+	"github.com/stint-dev/stint/engine/limit"
+)
+
+// A ledger does not expire by itself, or one forward step of the clock would delete them all. It is released first, by
+// a write, and expires some time after that. Releases that know nothing of this free it at Expires in either case.
+
+// released is the Epoch of a released ledger. No policy has it, so the next request takes the release back.
+const released = limit.MaxBan
+
+// day is by how much a period may begin after its first request without being misdated, ns. It can wait for the clock.
+const day = 24 * 3600 * second
+
+// Released reports whether the ledger expires at Expires.
+func (h *Head) Released() bool { return h.Epoch == released }
+
+// Release lets the ledger expire at a time, unix ns.
+func (h *Head) Release(at int64) { h.Epoch, h.Expires = released, at }
+
+// Retain takes back a release, and keeps the ledger from another until a time, unix ns.
+func (h *Head) Retain(until int64) {
+	if h.Released() {
+		h.Epoch = 0
+	}
+	h.Expires = until
+}
+
+// SkipsBefore reports whether any time from the first period up to next, unix ns of the wall clock, is in none. Either
+// the key was idle, or the clock has stepped.
+func (l *Ledger) SkipsBefore(next int64) bool {
+	if l.Period.End < next {
+		return l.Period.End != 0
+	}
+	next = l.Period.Start
+	for _, p := range slices.Backward(l.past) {
+		if p.End < next {
+			return true
+		}
+		next = p.Start
+	}
+	return false
+}
+
+// Misdated reports whether usage was recorded in periods that had not begun, under a clock that was ahead, and since
+// when. now is the right time, and correct converts a time of decisions to that clock; all are unix ns.
+func (l *Ledger) Misdated(now int64, correct func(int64) int64) (since int64, found bool) {
+	p, opened := l.Period, l.Opened
+	for i := len(l.past); opened > now; p, opened = l.past[i], l.past[i].opened {
+		if at := correct(opened); p.Used > 0 && at < p.Start-day {
+			since, found = at, true
+		}
+		i--
+		if i < 0 {
+			break
+		}
+	}
+	return since, found
+}
+
+// ResetClock is Shift and Rewind for a clock that shows now. The usage of the periods that Rewind forgets goes to the last
+// one that stays, if that is still running: then it is where it belongs. The results are those of Misdated for the rest.
+func (l *Ledger) ResetClock(now int64, move func(int64) int64) (since int64, misdated bool) {
+	since, misdated = l.Misdated(now, move)
+	all := append(slices.Clone(l.past), l.Period)
+	l.Rewind(now + day)
+	if last := &l.Period; last.Start <= now && now < last.End {
+		for _, p := range all[len(l.past)+1:] {
+			Add(last, p.Used-p.Exempt, false)
+			Add(last, p.Exempt, true)
+		}
+		since, misdated = l.Misdated(now, move)
+	}
+	l.Shift(move)
+	return since, misdated
+}

@@ -1,0 +1,121 @@
+package engine
+
+import (
+	"bytes"
+
+	"github.com/stint-dev/stint/engine/gap"
+	"github.com/stint-dev/stint/engine/internal/codec"
+	"github.com/stint-dev/stint/engine/internal/usagehistory"
+	"github.com/stint-dev/stint/engine/limit"
+	"github.com/stint-dev/stint/engine/policy"
+)
+
+// The history of a key that has left is freed in two steps, so that no single step of the clock deletes one. Once its
+// retention is over, whoever decides releases it, by a write that is saved and replicated like any other. It expires
+// after a grace period, unless the clock is corrected or the key returns.
+
+// The grace period is as long as the release was overdue, within these bounds, ns: only a step or a long stop delays it.
+const (
+	minGrace = 24 * 60 * minuteNs
+	maxGrace = 32 * minGrace
+)
+
+// Histories are those of the keys in a transaction's selected database.
+type Histories struct{ tx *Tx }
+
+// HistoriesOf returns them.
+func HistoriesOf(tx *Tx) Histories { return Histories{tx} }
+
+// ScanDue returns the keys whose histories Review would change, among about count of them. The cursor is that of Scan.
+func (h Histories) ScanDue(cursor uint64, count int) (keys [][]byte, next uint64) {
+	tx, db := h.tx, h.tx.db
+	tx.End()
+	defer tx.Select(db)
+	tx.Select(codec.Ledgers + db)
+	visit := func(key []byte, v *limit.Value) {
+		l, ok := v.Object.(*usagehistory.Ledger)
+		if ok && v.Expiry() > tx.now && tx.has(key) && h.reviewed(key, l.Head) != l.Head {
+			keys = append(keys, bytes.Clone(key))
+		}
+	}
+	stripe := cursor >> cursorBits
+	at, done := tx.scanShard(int(stripe), cursor&(1<<cursorBits-1), count, visit)
+	if done {
+		stripe, at = (stripe+1)%uint64(len(tx.ks.shards)), 0
+	}
+	return keys, stripe<<cursorBits | at
+}
+
+// Review releases the history of a key if its retention is over, and takes a release back if it is not. The server does
+// this for all keys from time to time; without it, no history is freed.
+func (h Histories) Review(key []byte) {
+	tx := h.tx
+	if !tx.has(key) {
+		return
+	}
+	one := tx.scratch().one[:]
+	one[0] = Request{Key: key}
+	tx.b.lockKeys(tx, one)
+	defer func() { one[0] = Request{}; tx.b.unlockKeys(tx) }() // lockKeys may have changed tx.b
+	tx.findIn(codec.Ledgers, key)
+	l, found := tx.v.Object.(*usagehistory.Ledger)
+	if !found {
+		return
+	}
+	if tx.goneOnOlderNodes(l) {
+		tx.db += codec.Ledgers
+		tx.b.remove(tx, key)
+		tx.db -= codec.Ledgers
+	} else if next := h.reviewed(key, l.Head); next != l.Head {
+		tx.putLedger(key, &next)
+	}
+}
+
+// reviewed returns the head that Review stores.
+func (h Histories) reviewed(key []byte, head usagehistory.Head) usagehistory.Head {
+	now := h.tx.now
+	if head.Expires > now && !head.Released() {
+		return head
+	}
+	if until := h.retainedUntil(key, &head); until > now {
+		head.Retain(until)
+	} else if !head.Released() {
+		head.Release(now + min(max(now-head.Expires, minGrace), maxGrace))
+	}
+	return head
+}
+
+// retainedUntil returns until when the key's policy keeps a history by today's wall clock, unix ns, or 0. That is later
+// than its Expires if the wall clock was set back since.
+func (h Histories) retainedUntil(key []byte, head *usagehistory.Head) int64 {
+	name, _, _ := bytes.Cut(key, []byte(":"))
+	p := h.tx.b.policies().Get(name)
+	if p == nil || p.History == 0 {
+		return 0
+	}
+	return h.tx.ledgerExpiry(&p.Policy, head.Period.End)
+}
+
+// lapsed reports whether a history is kept only in case the clock is wrong.
+func (h Histories) lapsed(key []byte, head usagehistory.Head) bool {
+	head = h.reviewed(key, head)
+	return head.Released()
+}
+
+// goneOnOlderNodes reports whether the cluster has nodes that have freed a ledger at its Expires. All must then treat it
+// as missing, or a change to it would have different results.
+func (tx *Tx) goneOnOlderNodes(l *usagehistory.Ledger) bool {
+	return l.Expires <= tx.now && !tx.hasKeyLevel(policy.InvoiceLevel)
+}
+
+// Misdated returns the time whose usage a key has in later periods, because the wall clock was ahead and has been
+// corrected. ShiftChunk moves it back.
+func (h Histories) Misdated(key []byte) (g gap.Gap, found bool) {
+	shift := h.tx.calendarShift()
+	if shift == 0 {
+		return g, false
+	}
+	l, now := h.tx.ledgerOf(key), h.tx.CalendarNow()
+	since, found := l.Misdated(now, func(t int64) int64 { return max(t-shift, 0) })
+	return gap.Gap{Cause: gap.Clock, From: since, To: now, DB: gap.AllDatabases}, found
+}

@@ -1,0 +1,25 @@
+package usagescan
+
+import (
+	"fmt"
+
+	"github.com/stint-dev/stint/engine"
+)
+
+// checkClock returns an error if a key's usage of the wanted dates is in a later period, because the wall clock was
+// ahead. That is no stored gap, and cannot be accepted: the key goes on counting there until the cure.
+func (c *gapCheck) checkClock(tx *engine.Tx, key []byte) error {
+	if c.query.Partial || c.query.Dates == (Dates{}) {
+		return nil
+	}
+	g, misdated := engine.HistoriesOf(tx).Misdated(key)
+	if !misdated {
+		return nil
+	}
+	own := tx.Holding(c.policy, key).Policy
+	own.Limit = c.policy.Limit // the history has the policy's period
+	if !c.overlapsUnder(g, &own) {
+		return nil
+	}
+	return fmt.Errorf("ERR %v: take a backup, and restore it with stint restore --reset-clock", g)
+}
