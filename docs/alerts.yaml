@@ -178,6 +178,14 @@ groups:
           summary: "{{ $labels.instance }} uses more than 90 % of --max-memory"
           description: "At the limit, new keys get OOM or their failure mode. CONFIG SET maxmemory raises the limit immediately. redis-cli --scan shows which keys take the room."
 
+      - alert: StintHistoriesOutgrowMemory
+        expr: stint_memory_forecast_bytes > stint_memory_limit_bytes and stint_memory_forecast_bytes > stint_memory_bytes and stint_memory_limit_bytes > 0
+        for: 5m
+        labels: {severity: ticket}
+        annotations:
+          summary: "The usage histories of {{ $labels.instance }} will outgrow --max-memory"
+          description: "Once all periods of HISTORY are stored, new keys get OOM or their failure mode. Raise --max-memory above stint_memory_forecast_bytes, lower HISTORY, or add a shard."
+
       - alert: StintReceiptsEvicted
         expr: sum without (state) (rate(stint_receipts_evicted_total[5m])) > 0
         for: 1m

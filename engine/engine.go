@@ -90,6 +90,7 @@ type Keyspace struct {
 	sweepAt   atomic.Uint32
 	reaper    reaper
 	overdraft overdraft
+	forecast  atomic.Pointer[forecast] // the last one
 
 	disputes  limitconflict.Table
 	disagreed atomic.Int64 // see Stats.Disputed
@@ -462,6 +463,9 @@ type Stats struct {
 	Granted   int64 // keys with grants, or with the IDs of past ones
 	OpenGaps  int64 // gaps that nobody has accepted, and that concern a policy with a History
 	Receipts  ReceiptStats
+
+	// HistoryGrowth estimates how many more bytes the keys with a history take once all periods of HISTORY are stored.
+	HistoryGrowth int64
 }
 
 // Stats counts at time now, unix ns, and does not change the latest time. If now is below 0, it leaves out
@@ -475,6 +479,8 @@ func (ks *Keyspace) Stats(now int64) Stats {
 		Disputed:  ks.disagreed.Load(),
 		Policies:  ks.policies.Load().Len(),
 		Receipts:  ks.ReceiptStats(),
+
+		HistoryGrowth: ks.historyGrowth(),
 	}
 	keys := now >= 0
 	now = max(now, ks.Latest())

@@ -40,6 +40,7 @@ type Shard struct {
 	Planned int // that it has when the rebalance is over; without one, the same as Slots
 
 	Memory, MaxMemory int64  // bytes, of the node that has answered; MaxMemory 0: no limit
+	HistoryGrowth     int64  // see engine.Stats
 	Keys              int64  // in all databases; only counted for a listing, and otherwise -1
 	Stalled           string // why its slots do not move although they should; empty: nothing is wrong
 	Behind            bool   // it lacks a change of the catalog

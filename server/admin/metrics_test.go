@@ -71,6 +71,7 @@ func TestEveryFigureIsShown(t *testing.T) {
 		`stint_buckets`:                                                        304,
 		`stint_expired_buckets_total`:                                          305,
 		`stint_memory_bytes`:                                                   306,
+		`stint_memory_forecast_bytes`:                                          5306,
 		`stint_memory_limit_bytes`:                                             307,
 		`stint_clock_ahead_seconds`:                                            1.5,
 		`stint_commands_total`:                                                 101,

@@ -25,6 +25,7 @@ func (m metrics) keys(s *introspect.Server) {
 	m.counter("expired_buckets_total", "Keys that expired because their limit had refilled or their TTL had ended.", k.Expired)
 	m.gauge("memory_bytes", "Memory of the keys, which --max-memory limits. The memory of the whole process is process_resident_memory_bytes.", k.Memory)
 	m.gauge("memory_limit_bytes", "The value of --max-memory, or 0 for no limit.", k.MaxMemory)
+	m.gauge("memory_forecast_bytes", "Estimated memory of today's keys once all periods of HISTORY are stored.", k.Memory+k.HistoryGrowth)
 	m.counter("forgotten_units_total", "Units that FORCE could not charge, because a key cannot owe that much. Above 0, a caller sends impossible costs.", k.Forgotten)
 	m.counter("disputed_requests_total", "Requests with a shorter window than other callers of their key keep sending.", k.Disputed)
 	m.counter("leases_expired_total", "Leases that expired because nobody released or renewed them.", k.Ended)

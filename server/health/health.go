@@ -118,8 +118,18 @@ func (j *judge) room() {
 	if used, most := j.Number("used_memory"), j.Number("maxmemory"); most > 0 && used > most/100*fullPercent {
 		j.warn("memory", "Memory is nearly full", "%s of %s are used. When it is full, new keys get the error OOM: raise --max-memory, or CONFIG SET maxmemory", MiB(used), MiB(most))
 	}
+	j.forecast("The usage histories", j.Number("used_memory"), j.Number("used_memory_forecast"), j.Number("maxmemory"))
 	if now, most := j.Number("connected_clients"), j.Number("maxclients"); most > 0 && now*100 > most*fullPercent {
 		j.warn("clients", "Nearly all connections are in use", "%d of %d clients are connected, and more are rejected: raise --max-clients, or CONFIG SET maxclients", now, most)
+	}
+}
+
+// forecast reports histories that are going to outgrow the memory limit. The sizes are bytes.
+func (j *judge) forecast(histories string, used, forecast, most int64) {
+	if most > 0 && forecast > max(most, used) {
+		j.warn("history_memory", histories+" will outgrow the memory",
+			"once all periods of HISTORY are stored, today's keys take about %s of %s, and new keys get the error OOM: raise --max-memory to at least %s, lower HISTORY, or add a shard",
+			MiB(forecast), MiB(most), MiB((forecast*100/fullPercent>>20+1)<<20))
 	}
 }
 

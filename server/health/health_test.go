@@ -34,6 +34,10 @@ func TestProblemsAreFoundAtTheirBounds(t *testing.T) {
 		{map[string]string{"maxmemory": "1165084", "used_memory": "1048500"}, ""},
 		{map[string]string{"maxmemory": "1048576", "used_memory": "943651"}, "memory"},
 		{map[string]string{"maxmemory": "1048576", "used_memory": "943650"}, ""},
+		{map[string]string{"maxmemory": "1000", "used_memory": "840", "used_memory_forecast": "1001"}, "history_memory"},
+		{map[string]string{"maxmemory": "1000", "used_memory": "840", "used_memory_forecast": "1000"}, ""},
+		{map[string]string{"maxmemory": "1000", "used_memory": "1100", "used_memory_forecast": "1100"}, "memory"},
+		{map[string]string{"maxmemory": "0", "used_memory_forecast": "1001"}, ""},
 		{map[string]string{"receipts_last_eviction_time": "1893498900"}, "receipts"}, // 5 minutes
 		{map[string]string{"receipts_last_eviction_time": "1893498899"}, ""},
 		{map[string]string{"maxmemory_receipts": "100000", "used_memory_receipts": "90001"}, "receipts"},

@@ -14,6 +14,7 @@ type Shard struct {
 	Self              bool // it has the node that has answered
 	Slots, Planned    int64
 	Memory, MaxMemory int64  // bytes
+	Forecast          int64  // the memory once all periods of HISTORY are stored, bytes
 	Down, Stalled     string // why; empty: it is not
 	Behind, Leaving   bool
 	Nodes             []Node
@@ -31,7 +32,8 @@ func (i Info) Shards() (shards []Shard) {
 		shards = append(shards, Shard{
 			ID: id, Self: word == i["shard_id"], Slots: f.Number("slots"), Planned: f.Number("planned"),
 			Memory: f.Number("used_memory"), MaxMemory: f.Number("maxmemory"), Behind: f["behind"] == "1", Leaving: f["leaving"] == "1",
-			Down: i[name+"_why_down"], Stalled: i[name+"_why_stalled"], Nodes: i.nodes(name + "_server"),
+			Forecast: f.Number("used_memory_forecast"),
+			Down:     i[name+"_why_down"], Stalled: i[name+"_why_stalled"], Nodes: i.nodes(name + "_server"),
 		})
 	}
 	return shards
@@ -80,6 +82,7 @@ func (j *judge) shards() {
 		if s.MaxMemory > 0 && s.Memory > s.MaxMemory/100*fullPercent {
 			j.warn("memory", fmt.Sprintf("The memory of shard %d is nearly full", s.ID), "%s of %s are used. When it is full, its new keys get the error OOM: raise its --max-memory, or add a shard", MiB(s.Memory), MiB(s.MaxMemory))
 		}
+		j.forecast(fmt.Sprintf("The usage histories of shard %d", s.ID), s.Memory, s.Forecast, s.MaxMemory)
 		for _, n := range s.Nodes {
 			if n["alive"] != "unknown" {
 				j.node(fmt.Sprintf("Node %s of shard %d", n["node"], s.ID), n)

@@ -188,6 +188,7 @@ func infoMemory(w *infoWriter, s *Server) {
 	if stats.Memory > 0 {
 		w.line("mem_fragmentation_ratio", fmt.Sprintf("%.2f", float64(rss)/float64(stats.Memory)))
 	}
+	w.line("used_memory_forecast", stats.Memory+stats.HistoryGrowth)
 	w.line("used_memory_heap", bytes(2))
 	scripts, scriptBytes := s.Scripts.Usage()
 	w.line("used_memory_scripts", scriptBytes)

@@ -69,8 +69,9 @@ func (w *infoWriter) shards(s *Server) {
 	ranges, bit := slotRanges(m.SlotOwners), map[bool]int{true: 1}
 	for _, shard := range m.Shards {
 		name := fmt.Sprint("shard", shard.ID)
-		w.line(name, fmt.Sprintf("up=%d,slots=%d,planned=%d,used_memory=%d,maxmemory=%d,behind=%d,leaving=%d",
-			bit[shard.Down == ""], shard.Slots, shard.Planned, shard.Memory, shard.MaxMemory, bit[shard.Behind], bit[shard.Leaving]))
+		w.line(name, fmt.Sprintf("up=%d,slots=%d,planned=%d,used_memory=%d,maxmemory=%d,behind=%d,leaving=%d,used_memory_forecast=%d",
+			bit[shard.Down == ""], shard.Slots, shard.Planned, shard.Memory, shard.MaxMemory, bit[shard.Behind], bit[shard.Leaving],
+			shard.Memory+shard.HistoryGrowth))
 		w.line(name+"_why_down", shard.Down)
 		w.line(name+"_why_stalled", shard.Stalled)
 		w.line(name+"_slots", strings.Join(ranges[shard.ID], ","))

@@ -106,6 +106,7 @@ func (p *Page) judge() ([]problem, health.Info) {
 	// The sections with these would count all keys.
 	all := p.node.Counts()
 	info["used_memory"], info["maxmemory"] = strconv.FormatInt(all.Memory, 10), strconv.FormatInt(all.MaxMemory, 10)
+	info["used_memory_forecast"] = strconv.FormatInt(all.Memory+all.HistoryGrowth, 10)
 	if p.node.PolicyFile != nil {
 		if _, failing := p.node.PolicyFile(); failing {
 			info["policies_failing"] = "1"

@@ -30,6 +30,8 @@ type report struct {
 	MaxMemory int64 `json:"max_memory"`
 	Keys      int64 `json:"keys"` // -1: not counted
 
+	HistoryGrowth int64 `json:"history_growth,omitempty"` // see engine.Stats; older versions leave it out
+
 	Users []string `json:"users,omitempty"` // those of Config.Users, if they were asked for
 }
 
@@ -48,6 +50,7 @@ func (co *Coordinator) serveReport(_ context.Context, q reportRequest) (report, 
 	r := report{
 		Cluster: status.ClusterID, Level: status.FormatLevel, Node: status.ServerID, Leads: serves && co.host.Term() != 0,
 		Why: status.Why, Nodes: status.Nodes, Memory: ks.UsedMemory(), MaxMemory: ks.MaxMemory(), Keys: -1,
+		HistoryGrowth: ks.Stats(-1).HistoryGrowth,
 	}
 	if q.Keys {
 		r.Keys = 0

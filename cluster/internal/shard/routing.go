@@ -96,7 +96,7 @@ func (p *peers) publish(reported bool) {
 		m.Shards = append(m.Shards, store.Shard{
 			ID: member.ID, ClusterID: cmp.Or(r.Cluster, member.Cluster), Nodes: pr.nodes(member), Down: cmp.Or(pr.why, r.Why),
 			Leaving: member.Leaving, Slots: has[member.ID], Planned: planned[member.ID],
-			Memory: r.Memory, MaxMemory: r.MaxMemory, Keys: -1, Stalled: r.Stalled, Behind: r.Version < newest,
+			Memory: r.Memory, MaxMemory: r.MaxMemory, HistoryGrowth: r.HistoryGrowth, Keys: -1, Stalled: r.Stalled, Behind: r.Version < newest,
 		})
 	}
 	p.current.Store(m)

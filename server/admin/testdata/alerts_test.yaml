@@ -81,6 +81,8 @@ tests:
       - {series: 'stint_auth_failures_total{job="stint", instance="a"}', values: 0x10}
       - {series: 'stint_memory_bytes{job="stint", instance="a"}', values: 95x10}
       - {series: 'stint_memory_limit_bytes{job="stint", instance="a"}', values: 100x10}
+      - {series: 'stint_memory_forecast_bytes{job="stint", instance="a"}', values: 175x10}
+      - {series: 'stint_memory_forecast_bytes{job="stint", instance="b"}', values: 175x10}
       - {series: 'stint_memory_bytes{job="stint", instance="b"}', values: 95x10}
       - {series: 'stint_memory_limit_bytes{job="stint", instance="b"}', values: 0x10}
       - {series: 'stint_raft_commit_index{job="stint", instance="a"}', values: 50000x10}
@@ -92,6 +94,7 @@ tests:
         exp_samples:
           - {labels: '{alertname="StintAccessDenied", instance="a"}', value: 1}
           - {labels: '{alertname="StintMemoryNearlyFull", instance="a"}', value: 1}
+          - {labels: '{alertname="StintHistoriesOutgrowMemory", instance="a"}', value: 1}
           - {labels: '{alertname="StintFollowerBehind", instance="b"}', value: 1}
 
   - name: drift that all nodes see is one ticket, and a rule without its policy pages

@@ -1,0 +1,76 @@
+//go:build !race
+
+package engine
+
+import (
+	"testing"
+	"time"
+)
+
+func TestTheForecastIsWhatTheHistoriesThenTake(t *testing.T) {
+	day := func(n int) time.Time { return month(1).AddDate(0, 0, n) }
+	for name, c := range map[string]struct {
+		spec          string
+		period        func(int) time.Time
+		periods, keys int
+	}{
+		"monthly": {"calendar-window 100 month HISTORY 12", month, 16, 1000},
+		"short":   {"calendar-window 100 month HISTORY 1", month, 5, 1000},
+		"daily":   {"calendar-window 100 day HISTORY 40", day, 44, 300},
+	} {
+		t.Run(name, func(t *testing.T) {
+			s := &site{t: t, way: "direct", ks: newKeyspace(t, Options{Shards: 2}), copy: newKeyspace(t, Options{Shards: 1})}
+			s.setPolicy(c.spec)
+			var forecasts []int64
+			note := func() {
+				stats := s.ks.Stats(-1)
+				forecasts = append(forecasts, stats.Memory+stats.HistoryGrowth)
+			}
+			for n := 1; n <= c.periods; n++ {
+				s.goTo(c.period(n))
+				if n > 1 {
+					note() // the counters have expired
+				}
+				s.useAll("customer", c.keys)
+				note()
+			}
+			took := s.ks.UsedMemory()
+			for i, forecast := range forecasts {
+				if forecast < took*9/10 || forecast > took*12/10 {
+					t.Errorf("forecast %d is %d bytes, but the keys took %d", i, forecast, took)
+				}
+			}
+		})
+	}
+}
+
+func TestKeysThatHaveLeftAreNotForecastToGrow(t *testing.T) {
+	s := newSite(t, "replicated", 0)
+	s.setPolicy("calendar-window 100 month HISTORY 12")
+	s.goTo(month(1))
+	s.useAll("flood", 100)
+	if leader, follower := s.ks.Stats(-1).HistoryGrowth, s.copy.Stats(-1).HistoryGrowth; leader == 0 || follower != leader {
+		t.Errorf("at first, %d bytes on the leader and %d on a follower", leader, follower)
+	}
+	s.goTo(month(4))
+	if growth := s.ks.Stats(-1).HistoryGrowth; growth != 0 {
+		t.Errorf("%d bytes", growth)
+	}
+}
+
+func TestTheForecastSamplesManyKeys(t *testing.T) {
+	const keys = 3 * historySample
+	s := &site{t: t, way: "direct", ks: newKeyspace(t, Options{}), now: month(1).UnixNano()}
+	s.setPolicy("calendar-window 100 month HISTORY 12")
+	s.useAll("customer", keys)
+	want := keys * (ledgerBytes(nil, 12+spareHistory) - ledgerBytes(nil, 0))
+	if got := s.ks.Stats(-1).HistoryGrowth; got != want {
+		t.Errorf("%d bytes, want %d", got, want)
+	}
+	first := s.ks.forecast.Load()
+	s.useAll("late", 1)
+	s.ks.Stats(-1)
+	if s.ks.forecast.Load() != first {
+		t.Error("it has sampled again")
+	}
+}
