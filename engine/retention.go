@@ -90,7 +90,7 @@ func (h Histories) reviewed(key []byte, head usagehistory.Head) usagehistory.Hea
 func (h Histories) retainedUntil(key []byte, head *usagehistory.Head) int64 {
 	name, _, _ := bytes.Cut(key, []byte(":"))
 	p := h.tx.b.policies().Get(name)
-	if p == nil || p.History == 0 {
+	if p == nil || !h.tx.records(p) {
 		return 0
 	}
 	return h.tx.ledgerExpiry(&p.Policy, head.Period.End)
