@@ -299,7 +299,7 @@ func TestHistoryThroughEdits(t *testing.T) {
 			b.set("100 month HISTORY 1")
 			b.at("2030-10-01") // the grace period is over
 			b.use(2)
-			b.want("2030-10-01:2 2030-08-01:1 2030-07-01:1")
+			b.want("2030-10-01:2 2030-08-01:1 2030-07-01:1 2030-06-01:1") // September was skipped: see spareHistory
 		},
 		"a yearly override outlasts it": func(b *books) {
 			b.override("900 year")
