@@ -1,6 +1,7 @@
 package httplimit
 
 import (
+	"log"
 	"net"
 	"net/http"
 	"strings"
@@ -66,5 +67,27 @@ func TestALeaseIsReleasedAfterFailingOpen(t *testing.T) {
 	wantStatus(t, send(New(c, "key", sameKey, AndRunning("jobs", sameKey), quiet)(handler), "/"), http.StatusOK)
 	if !<-released {
 		t.Error("the lease was released before the handler ended")
+	}
+}
+
+func TestARefundThatFailsIsLogged(t *testing.T) {
+	var out strings.Builder
+	defer log.SetOutput(log.Writer())
+	log.SetOutput(&out)
+	for limit, want := range map[string]int{"*6\r\n:1\r\n:9\r\n:8\r\n:0\r\n:600\r\n+ok\r\n": 1, "-CLUSTERDOWN no leader\r\n": 0} {
+		c := scripted(t, func(command string) string {
+			switch command {
+			case "LIMIT":
+				return limit
+			case "REFUND":
+				return "-CLUSTERDOWN no leader\r\n"
+			}
+			return "-ERR unknown command\r\n"
+		})
+		out.Reset()
+		wantStatus(t, send(New(c, "key", sameKey, Refund(func(int) bool { return true }))(respond(http.StatusOK)), "/"), http.StatusOK)
+		if strings.Count(out.String(), "key=key:k cost=1") != want {
+			t.Errorf("after %q the log has %s", limit, out.String())
+		}
 	}
 }

@@ -136,3 +136,24 @@ func TestAReservationThatArrivesAfter45SecondsIsNotBilled(t *testing.T) {
 		}
 	})
 }
+
+// An embedded server never returns, so there is nothing to wait for.
+func TestSettlingAfterTheEmbeddedServerHasStopped(t *testing.T) {
+	harness.Simulate(t, func(t *testing.T, cl *harness.Cluster) {
+		n := cl.Add("n")
+		startForReserving(n)
+		var lost []goclient.Unsettled
+		c := newReserver(t, cl, goclient.Options{Direct: n.Server(), OnUnsettled: func(u goclient.Unsettled) { lost = append(lost, u) }})
+		r, err := c.Reserve(t.Context(), estimate("k")[:1])
+		c.is(err, nil)
+		n.Stop()
+		began := time.Now()
+		c.is(r.Settle(t.Context(), 7), goclient.ErrUnavailable)
+		_, err = c.Reserve(t.Context(), estimate("never sent"))
+		c.is(err, goclient.ErrUnavailable)
+		c.is(c.Close(), nil)
+		if len(lost) != 1 || lost[0].Cost != 7 || lost[0].Reason != goclient.UnsettledClosed || lost[0].MaybeApplied || time.Since(began) > 0 {
+			t.Errorf("after %v, given up: %+v", time.Since(began), lost)
+		}
+	})
+}
