@@ -61,7 +61,7 @@ var yes = []any{1, 10, 9, 0, 600}
 func (f *fake) Accept() (net.Conn, error) {
 	select {
 	case c := <-f.conns:
-		return c, nil
+		return newBufferedConn(c), nil
 	case <-f.over:
 		return nil, net.ErrClosed
 	}
@@ -78,7 +78,6 @@ func (f *fake) dial(ctx context.Context, _, _ string) (net.Conn, error) {
 		return nil, refused
 	}
 	ours, theirs := net.Pipe()
-	theirs = newBufferedConn(theirs)
 	select {
 	case f.conns <- theirs:
 		return ours, nil
