@@ -13,6 +13,7 @@ import (
 	"net/http/httptest"
 	"slices"
 	"strings"
+	"time"
 
 	"github.com/gomodule/redigo/redis"
 
@@ -242,6 +243,8 @@ func sendEnvoy(c *pairCell) []outcome {
 func (c *pairCell) newGoClient(mode stint.Mode) (*stint.Client, error) {
 	d := c.route.d
 	options := stint.Options{Addrs: []string{c.route.node.Addr()}, Dial: d.cluster.Dialer("client"), Mode: mode}
+	// The outage outlasts the client, so Close would flush in vain.
+	options.FlushTimeout = time.Millisecond
 	if c.failure == lostReply { // by default the client gives up while the server still resends, and then only its own mode applies
 		options.Timeout = testnet.Patience
 	}
