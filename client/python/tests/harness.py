@@ -63,7 +63,10 @@ class Server:
 
 
 class Proxy:
-    """Forwards to a server. Each of `faults` applies to the reply to one batch with `word`: "close" or "swallow"."""
+    """Forwards to a server. Each of `faults` applies to one batch with `word`.
+
+    "close" and "swallow" lose its reply. With "drop" and "oom" it does not reach the server.
+    """
 
     def __init__(self, server: Server) -> None:
         self.faults: list[str] = []
@@ -95,9 +98,12 @@ class Proxy:
     def _requests(self, near: socket.socket, far: socket.socket, pending: list[str]) -> None:
         with contextlib.suppress(OSError):
             while data := near.recv(65536):
-                if self.word in data and self.faults:
-                    pending.append(self.faults.pop(0))
-                far.sendall(data)
+                fault = self.faults.pop(0) if self.word in data and self.faults else None
+                if fault == "oom":
+                    near.sendall(b"-OOM full\r\n" * data.count(self.word))
+                elif fault != "drop":
+                    pending += [fault] if fault else []
+                    far.sendall(data)
 
     def _replies(self, near: socket.socket, far: socket.socket, pending: list[str]) -> None:
         with contextlib.suppress(OSError):

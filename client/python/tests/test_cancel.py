@@ -11,19 +11,18 @@ from test_timing import Scripted, decision, row
 
 import stint
 from stint import asgi
-from stint._cancel import MAX_HURRIED, MAX_PATIENT
-from stint._session import Call
+from stint._session import Call, _mark_unknown
 
 pytestmark = pytest.mark.virtual
 
 BOTH = [("ip", "x"), ("key", "x")]
 SETTLES = ["SETTLE ip:x id 0", "SETTLE key:x id 0"]
-CLAIMS = ["LIMIT ip x 0 FORCE ID id", SETTLES[0], "LIMIT key x 0 FORCE ID id", SETTLES[1]]
+CLAIMS = ["LIMIT ip x 0 FORCE ID id", "LIMIT key x 0 FORCE ID id", *SETTLES]
 CLOSED, ERROR = row(0, 1000, reason=b"closed"), row(reason=b"error")
 
 
 def lose(call: Call) -> stint.Unavailable:
-    call.unknown = True
+    _mark_unknown(call)
     return stint.Unavailable("INDETERMINATE")
 
 
@@ -84,7 +83,7 @@ async def by_closed_middleware(limiter: Scripted) -> None:
 async def test_a_request_that_does_not_run_is_cancelled(caller: Any, reply: object, want: list[str]) -> None:
     limiter = scripted(reply)
     await caller(limiter)
-    await limiter.names()
+    await asyncio.sleep(0.1)
     assert cancellations(limiter) == want
 
 
@@ -100,12 +99,13 @@ async def test_nothing_is_cancelled_without_an_id_or_a_second_limit(request_ids:
 async def test_wait_lease_and_throttle_are_cancelled_after_a_lost_reply() -> None:
     limiter = scripted(lose, throttle=lose)
     for call, want in [
-        (limiter.wait("ip", "x"), CLAIMS[:2]),
-        (limiter.lease("ip", "x").__aenter__(), CLAIMS[:2]),
+        (limiter.wait("ip", "x"), CLAIMS[::2]),
+        (limiter.lease("ip", "x").__aenter__(), CLAIMS[::2]),
         (limiter.throttle("ip:x", 5, "1/s"), SETTLES[:1]),
     ]:
         with pytest.raises(stint.Unavailable):
             await call
+        await asyncio.sleep(0.1)
         assert cancellations(limiter) == want
     await limiter.names()
 
@@ -127,15 +127,3 @@ async def test_middleware_that_fails_open_keeps_its_charges_and_releases_at_the_
     await limiter.names()
     assert during == [[]]
     assert cancellations(limiter) == ["RELEASE ip:x id"] + ([] if seen else ["RELEASE key:x id"])
-
-
-async def test_a_flood_causes_bounded_work(caplog: pytest.LogCaptureFixture) -> None:
-    patient: list[bool] = []
-    limiter = scripted(stint.OutOfMemory(), settle=lambda call: patient.append(call.patient) or 1)
-    await asyncio.gather(*(by_limit(limiter) for _ in range(2200)))
-    assert len(limiter.driver._jobs) == 2 and "too many" in caplog.text
-    assert patient == [True] * MAX_PATIENT + [False] * MAX_HURRIED
-    await asyncio.sleep(1)
-    await by_limit(limiter)
-    await limiter.names()
-    assert cancellations(limiter) == SETTLES

@@ -3,6 +3,7 @@
 import asyncio
 import contextlib
 import pickle
+import re
 import socket
 import subprocess
 import sys
@@ -239,7 +240,7 @@ asyncio.new_event_loop().run_until_complete(stint.AsyncLimiter(sys.argv[1]).limi
 def test_a_process_ends_with_an_open_block_and_an_open_loop(server: Server) -> None:
     command = [sys.executable, "-c", EXITS, server.url]
     done = subprocess.run(command, capture_output=True, text=True, timeout=60, check=True)
-    assert done.stderr == "stint: the cost under 'api' is not settled: the interpreter is exiting\n"
+    assert re.fullmatch(r"stint: not settled \(closed\): key 'api:a', ID \S+, cost 5: .* is exiting'\n", done.stderr)
     assert server.used("api:a") == 6
 
 
@@ -268,4 +269,4 @@ def test_an_abandoned_generator_is_settled_wherever_it_is_collected(
     caller.join(30)
     assert not caller.is_alive()
     limiter.close()
-    assert (server.used("api:a"), server.used("api:b"), proxy.connections) == (2, 1, 1)
+    assert (server.used("api:a"), server.used("api:b"), proxy.connections) == (2, 1, 2)  # one is the backlog's

@@ -44,8 +44,8 @@ class World:
         assert not self.ticking
         self.ticking = True
 
-    def call(self, name: int = 0, window: float = 5.0, patient: bool = False, size: int = 0) -> Future[Any]:
-        call = Call((name,), size, window, patient)
+    def call(self, name: int = 0, window: float = 5.0, size: int = 0) -> Future[Any]:
+        call = Call((name,), size, window)
         future = call.waiter = Future[Any]()
         self.session.submit(call)
         return future
@@ -232,18 +232,6 @@ def test_a_failure_mode_answers_only_if_no_node_decides_in_time() -> None:
     assert world.finish(world.call(1)) == (1, 0)
 
 
-def test_a_settlement_outwaits_a_restart() -> None:
-    world = World("refusing")
-    world.finish(world.call())
-    settlement = world.call(1, patient=True)
-    world.run(3)
-    world.nodes[0] = "up"
-    assert world.finish(settlement)[0] == 1
-    world.nodes[0] = "refusing"
-    error, took = world.finish(world.call(patient=True))
-    assert isinstance(error, Unavailable) and 5 <= took <= 6.2
-
-
 def test_an_outage_is_forgotten_while_the_process_is_suspended() -> None:
     world = World("refusing")
     world.finish(world.call())
@@ -273,7 +261,6 @@ def test_the_long_outage_of_a_shard_is_quick() -> None:
         assert isinstance(error, Unavailable) and took == 0
         assert world.finish(world.call(1)) == (1, 0)
         world.run(1)
-    assert world.finish(world.call(0, patient=True))[1] > 5
 
 
 @pytest.mark.parametrize("pause", [0, 6])
@@ -334,7 +321,7 @@ def test_under_random_faults_each_call_ends_with_its_own_reply(seed: int) -> Non
     calls: list[tuple[Future[Any], float]] = []
     for name in range(150):
         world.nodes[rng.randrange(3)] = rng.choice(states[1:] if seed % 2 else states)
-        calls.append((world.call(name, rng.choice([0, 5]), patient=rng.random() < 0.2), world.now))
+        calls.append((world.call(name, rng.choice([0, 5])), world.now))
         world.run(rng.choice([0, 0.05, 0.5]))
         assert all(call.done() for call, began in calls if world.now - began > 12)
         assert len(world.links) <= 5

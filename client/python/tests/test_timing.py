@@ -2,12 +2,14 @@
 
 import asyncio
 from collections.abc import Callable
+from types import SimpleNamespace
 from typing import Any
 
 import pytest
 
 import stint
 from stint._asyncio import LoopDriver
+from stint._backlog import POLL, Backlog, _backlogs
 from stint._log import ErrorLog
 from stint._session import Call
 
@@ -29,31 +31,65 @@ def decision(*rows: list[Any]) -> list[Any]:
 LEASED = decision([*row(), b"id"])
 
 
-class Scripted(stint.AsyncLimiter):
-    """Each reply takes 10 ms. It is the argument named after the command, or what that function returns."""
+class LoopWorker:
+    """Runs a backlog on the event loop, in place of its thread."""
 
-    def __init__(self, **replies: Any) -> None:
-        super().__init__("unused")
+    def __init__(self, step: Callable[[], float | None]) -> None:
+        self._step, self._timer = step, asyncio.get_running_loop().call_soon(lambda: None)
+        self.running = True
+
+    def wake(self, pause: float = 0.0) -> bool:
+        self._timer.cancel()
+        self._timer = asyncio.get_running_loop().call_later(pause + 1e-6, self._run)
+        return True
+
+    def _run(self) -> None:
+        if (pause := self._step()) is not None:
+            self.wake(pause)
+
+
+class Scripted(stint.AsyncLimiter):
+    """Each reply to a caller takes 10 ms. It is the argument named after the command, or what that function returns."""
+
+    def __init__(self, options: dict[str, Any] | None = None, **replies: Any) -> None:
+        self.unsettled: list[stint.Unsettled] = []
+        super().__init__("unused", on_unsettled=self.unsettled.append, **options or {})
         self.sent: list[tuple[Any, ...]] = []
-        loop, sent = asyncio.get_running_loop(), self.sent
+        self.batches: list[int] = []  # the sizes of the backlog's
+        loop = asyncio.get_running_loop()
+
+        def answer(call: Call) -> Any:
+            self.sent.append(call.command)
+            call.sent = loop.time()
+            reply = replies[bytes(call.command[0]).decode().lower()]
+            return reply(call) if callable(reply) else reply
+
+        def exchange(commands: list[Any]) -> list[tuple[Any, bool]]:
+            self.batches.append(len(commands))
+            calls = [Call(command, 0, 0) for command in commands]
+            return [(answer(call), call.unknown) for call in calls]
 
         class Driver(LoopDriver):
             def send(self, call: Call) -> None:
-                sent.append(command := call.command)
-                reply = replies[bytes(command[0]).decode().lower()]
-                reply = reply(call) if callable(reply) else reply
+                reply = answer(call)
                 waiter = call.waiter = loop.create_future()
-                call.sent = loop.time()
                 loop.call_later(0.01, lambda: None if waiter.done() else waiter.set_result(reply))
 
-        self.driver = Driver(self._settings, loop)
-        self.driver.clock = loop.time
+        backlog: Any = Backlog(self._settings)
+        _backlogs.discard(backlog)  # its loop is gone at the exit
+        backlog._worker = LoopWorker(backlog.work)
+        backlog._pipeline = SimpleNamespace(connect=lambda: None, exchange=exchange, close=lambda: None)
+        backlog._reporter.wake = lambda: False  # so the callback is called at once
+        self.driver = Driver(self._settings, backlog, loop)
+        self.driver.clock = backlog.clock = loop.time
 
     def _driver(self) -> LoopDriver:
         return self.driver
 
     async def names(self) -> list[bytes]:
         await self.driver.close()
+        for _ in self.driver.backlog.flush(self.driver.clock()):
+            await asyncio.sleep(POLL)
         return [command[0] for command in self.sent]
 
 
@@ -108,7 +144,7 @@ async def test_in_an_outage_each_waiter_leaves_at_its_own_timeout() -> None:
             """No node ever accepts."""
 
     limiter, loop = Scripted(), asyncio.get_running_loop()
-    limiter.driver = Undialled(limiter._settings, loop)
+    limiter.driver = Undialled(limiter._settings, limiter.driver.backlog, loop)
     limiter.driver.clock = loop.time
 
     async def leaves(timeout: float) -> float:
@@ -177,18 +213,21 @@ async def test_a_reservation_is_settled_wherever_it_is_cancelled(at: float, cost
         task.cancel()
         await asyncio.sleep(0)
     assert task.cancelled()
-    assert (await limiter.names()).count(b"SETTLE") == 1 and limiter.sent[-1][3] == cost
+    await limiter.names()
+    assert {command[3] for command in limiter.sent if command[0] == b"SETTLE"} == {cost}
+    assert not limiter.unsettled
 
 
-@pytest.mark.parametrize("settle", [0, stint.Unavailable("down")])
-async def test_a_failed_settlement_is_never_silent(settle: object, caplog: pytest.LogCaptureFixture) -> None:
+@pytest.mark.parametrize(("settle", "reason"), [(0, "unknown"), (stint.AuthError("NOPERM"), "rejected")])
+async def test_a_failed_settlement_is_never_silent(settle: Any, reason: str, caplog: pytest.LogCaptureFixture) -> None:
     limiter = Scripted(check=decision(row()), settle=settle)
     with pytest.raises(stint.StintError, match="under 'p'"):
         await reserve(limiter)
     with pytest.raises(KeyError):
         async with limiter.reserve("p", "k"):
             raise KeyError
-    assert "under 'p'" in caplog.text
+    assert [(each.cost, each.reason) for each in limiter.unsettled] == [(50, reason), (0, reason)]
+    assert len(caplog.messages) == 2
 
 
 async def test_what_a_failure_mode_allowed_is_charged_afterwards() -> None:

@@ -6,6 +6,7 @@ from ._http import Request
 from ._limiter import AsyncLimiter, Limiter
 from ._reserve import Lease, Reservation
 from ._result import LimitResult, Override, Period, Result
+from ._unsettled import Unsettled
 
 __version__ = "0.5.0"
 
@@ -28,4 +29,5 @@ __all__ = [
     "StintError",
     "Unavailable",
     "UnknownPolicy",
+    "Unsettled",
 ]

@@ -11,9 +11,9 @@ from typing import Any
 import redis.asyncio.connection
 from redis.exceptions import ResponseError
 
+from ._backlog import Backlog
 from ._driver import SOCKET_TIMEOUT, Driver, Job, Settings
 from ._errors import StintError, Unavailable
-from ._log import log
 from ._nodes import check_handshake
 from ._session import Call, Link
 
@@ -32,8 +32,8 @@ class _Event:
 
 
 class LoopDriver(Driver):
-    def __init__(self, settings: Settings, loop: asyncio.AbstractEventLoop) -> None:
-        super().__init__(settings)
+    def __init__(self, settings: Settings, backlog: Backlog, loop: asyncio.AbstractEventLoop) -> None:
+        super().__init__(settings, backlog)
         self.lock = contextlib.nullcontext()
         self._loop = loop
         self._closed = False
@@ -66,15 +66,6 @@ class LoopDriver(Driver):
         self._jobs.add(task)
         task.add_done_callback(self._jobs.discard)
         return task
-
-    async def shield(self, job: Job[None]) -> None:
-        task = self.spawn(job)
-        try:
-            await asyncio.wait([task])
-        except asyncio.CancelledError:
-            task.add_done_callback(_log_failure)
-            raise
-        task.result()
 
     async def close(self) -> None:
         for renewal in list(self.renewals):
@@ -201,10 +192,3 @@ async def _read(connection: Any) -> Any:
         return await connection.read_response()
     except ResponseError as error:
         return error
-
-
-def _log_failure(task: asyncio.Task[None]) -> None:
-    if task.cancelled():
-        log("the event loop has ended during a settlement: await aclose() before it does")
-    elif task.exception() is not None:
-        log(task.exception())

@@ -5,6 +5,7 @@ import operator
 from collections.abc import Sequence
 from typing import Any
 
+from ._cancel import cancel_check
 from ._driver import RECEIPT_MARGIN, Driver, Event, period
 from ._errors import Denied, InvalidRequest, Unavailable
 from ._nodes import Command
@@ -67,24 +68,24 @@ def costs_on_failure(policy: str | Sequence[Limit]) -> list[int]:
     return [int(len(limit) == 2) for limit in policy] if isinstance(policy, list | tuple) else [0]
 
 
-def check_call(entries: list[Entry], options: Command, window: float, id: bytes | None) -> Call:
+def check_call(entries: list[Entry], options: Command, window: float, ttl: float, id: bytes | None) -> Call:
     command: Command = (b"CHECK",)
     size = 0
     for entry in entries:
         command += entry
         size += len(entry[0]) + len(entry[1]) + 32
     call = Call(command + options, size, window)
-    call.id = id
+    call.id, call.ttl = id, ttl
     return call
 
 
-def receipt(driver: Driver) -> tuple[Command, float, bytes | None]:
-    """Returns the options that make a request count once, for how long they let it be sent again, and its ID."""
+def receipt(driver: Driver) -> tuple[Command, float, float, bytes | None]:
+    """Returns the options that make a request count once, for how long it can be resent, its TTL and its ID."""
     settings = driver.settings
     if not settings.request_ids:
-        return (), 0.0, None
+        return (), 0.0, 0.0, None
     id = driver.new_id()
-    return (b"ID", id, b"TTL", settings.receipt_ttl), settings.timeout, id
+    return (b"ID", id, b"TTL", settings.receipt_ttl), settings.timeout, settings.timeout + RECEIPT_MARGIN, id
 
 
 def resend_window(ttl: float) -> float:
@@ -101,10 +102,10 @@ async def await_decision(driver: Driver, call: Call, entries: list[Entry]) -> Re
     try:
         result = Result(await driver.reply(call))
     except BaseException as error:
-        driver.canceller.cancel(call, entries, error)
+        cancel_check(driver, call, entries, error)
         raise
     if not result.allowed:
-        driver.canceller.cancel(call, entries, result)
+        cancel_check(driver, call, entries, result)
     return result
 
 
@@ -123,17 +124,23 @@ async def peek(driver: Driver, policy: str, key: Key, cost: int) -> Result:
 
 
 async def throttle(driver: Driver, key: Key, capacity: int, rate: str, cost: int) -> Result:
-    options, window, id = receipt(driver)
+    options, window, ttl, id = receipt(driver)
     name, refill = encode("key", key), encode("rate", rate)
-    command = (b"THROTTLE", name, units("capacity", capacity), refill, units("cost", cost), *options)
-    call, allowed = Call(command, len(name + refill), window), False
+    cost = units("cost", cost)
+    call = Call((b"THROTTLE", name, units("capacity", capacity), refill, cost, *options), len(name + refill), window)
+    call.id, call.ttl = id, ttl
+    entries = [(b"", name, cost)]
+    driver.send(call)
     try:
-        allowed, capacity, remaining, wait_ms, reset_ms, *_ = await ask(driver, call)
-    finally:
-        if id is not None and call.unknown and not allowed:
-            driver.canceller.send([(b"SETTLE", name, id, 0)])
+        allowed, capacity, remaining, wait_ms, reset_ms, *_ = await driver.reply(call)
+    except BaseException as error:
+        cancel_check(driver, call, entries, error)
+        raise
     row = [b"", allowed, capacity, remaining, wait_ms, reset_ms, b"ok" if allowed else b"quota"]
-    return Result([200 if allowed else 429, [], b"", wait_ms, [row]])
+    result = Result([200 if allowed else 429, [], b"", wait_ms, [row]])
+    if not allowed:
+        cancel_check(driver, call, entries, result)
+    return result
 
 
 async def usage(driver: Driver, policy: str, key: Key) -> list[Period]:
@@ -207,10 +214,10 @@ async def wait(driver: Driver, entry: Entry, timeout: float | None) -> Result:
 async def _check_until_allowed(driver: Driver, entry: Entry, line: Line, deadline: float) -> Result:
     while True:
         left = max(deadline - driver.clock(), 0.0)
-        options, window, id = receipt(driver)
+        options, window, ttl, id = receipt(driver)
         if left != math.inf:
             options = (b"MAXWAIT", period(left), *options)
-        call = check_call([entry], options, window, id)
+        call = check_call([entry], options, window, ttl, id)
         call.deadline = deadline
         driver.send(call)
         line.call = call

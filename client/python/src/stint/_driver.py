@@ -5,23 +5,25 @@ The calls are written once, as coroutines on a Driver. Those of the thread drive
 """
 
 import functools
+import inspect
 import itertools
 import math
 import os
 import secrets
 import time
 from abc import ABC, abstractmethod
-from collections.abc import Coroutine, Iterable
+from collections.abc import Callable, Coroutine, Iterable
 from contextlib import AbstractContextManager
 from typing import TYPE_CHECKING, Any, Protocol, TypeVar
 
-from ._cancel import Canceller
 from ._log import ErrorLog
 from ._nodes import parse_urls
 from ._session import Call, Link, Session
 
 if TYPE_CHECKING:
+    from ._backlog import Backlog
     from ._calls import Line
+    from ._unsettled import Unsettled
 
 T = TypeVar("T")
 Job = Coroutine[Any, Any, T]
@@ -38,9 +40,24 @@ SOCKET_TIMEOUT = 10.0  # seconds; the session decides when to give up, and this 
 
 
 class Settings:
-    def __init__(self, urls: str | Iterable[str], timeout: float, request_ids: bool) -> None:
+    def __init__(
+        self,
+        urls: str | Iterable[str],
+        timeout: float,
+        request_ids: bool,
+        on_unsettled: Callable[["Unsettled"], object] | None,
+        max_unsettled: int,
+        flush_timeout: float,
+    ) -> None:
         if not 0 < timeout <= 3600:
             raise ValueError(f"timeout is {timeout!r}: want seconds, above 0 and up to 3600")
+        if not 0 < flush_timeout <= 3600:
+            raise ValueError(f"flush_timeout is {flush_timeout!r}: want seconds, above 0 and up to 3600")
+        if not isinstance(max_unsettled, int) or max_unsettled < 1:
+            raise ValueError(f"max_unsettled is {max_unsettled!r}: want an integer from 1 on")
+        if on_unsettled is not None and (not callable(on_unsettled) or inspect.iscoroutinefunction(on_unsettled)):
+            raise TypeError("on_unsettled must be a plain function: it runs in a thread, perhaps after the event loop")
+        self.on_unsettled, self.max_unsettled, self.flush_timeout = on_unsettled, max_unsettled, flush_timeout
         self.nodes = parse_urls(urls)
         self.timeout = timeout
         self.request_ids = request_ids
@@ -63,8 +80,9 @@ class Driver(ABC):
 
     lock: AbstractContextManager[Any]  # guards the session and `lines`
 
-    def __init__(self, settings: Settings) -> None:
+    def __init__(self, settings: Settings, backlog: "Backlog") -> None:
         self.settings = settings
+        self.backlog = backlog
         self.clock = clock
         self.session = Session(settings.nodes, settings.timeout, self, lambda: self.clock())
         self.log = ErrorLog(clock)
@@ -73,7 +91,6 @@ class Driver(ABC):
         self.renewals: set[Event] = set()  # setting one stops the renewal of a lease
         self.leasing: set[bytes] = set()  # the policies, without tiers, that the middleware has found to take leases
         self.seen: set[bytes] = set()  # those of which it has seen a row, and so knows whether they are
-        self.canceller = Canceller(self)
         self._prefix = secrets.token_urlsafe(12).encode()
         self._counter = itertools.count()
 
@@ -83,6 +100,10 @@ class Driver(ABC):
     def forked(self) -> bool:
         """Whether this is a child's copy of the driver, which must leave the parent's sockets and leases alone."""
         return os.getpid() != self.pid
+
+    def may_wait(self) -> bool:
+        """Whether the current thread may wait for a reply."""
+        return True
 
     @abstractmethod
     def send(self, call: Call) -> None: ...
@@ -100,10 +121,6 @@ class Driver(ABC):
     @abstractmethod
     def spawn(self, job: Job[None]) -> object:
         """Runs a job in the background. Closing the limiter waits for it."""
-
-    @abstractmethod
-    async def shield(self, job: Job[None]) -> None:
-        """Runs a job to its end, even if the caller is cancelled."""
 
     @abstractmethod
     def dial(self, link: Link) -> None: ...

@@ -2,16 +2,25 @@
 
 import asyncio
 import os
-from collections.abc import AsyncIterator, Iterable, Iterator, Sequence
+import time
+from collections.abc import AsyncIterator, Callable, Iterable, Iterator, Sequence
 from contextlib import asynccontextmanager, contextmanager
 
 from . import _calls, _plans, _reserve
 from ._asyncio import LoopDriver
+from ._backlog import POLL, Backlog
 from ._calls import Key, Limit, costs_on_failure, entries_of
-from ._driver import Settings, run
+from ._driver import Settings, clock, run
 from ._reserve import Lease, Reservation
 from ._result import Override, Period, Result
 from ._threads import ThreadDriver
+from ._unsettled import Unsettled
+
+
+def _find_backlog(backlogs: dict[int, Backlog], settings: Settings) -> Backlog:
+    """Returns that of this process. What a parent has queued stays the parent's."""
+    pid = os.getpid()
+    return backlogs.get(pid) or backlogs.setdefault(pid, Backlog(settings))
 
 
 class Limiter:
@@ -19,10 +28,23 @@ class Limiter:
 
     `urls` names one node or several. `timeout` is for how many seconds calls wait in an outage before they raise
     Unavailable. Without `request_ids`, a call that may have been applied is not sent again.
+
+    Up to `max_unsettled` settlements and cancellations wait in the background for the end of an outage. Closing and
+    exiting wait `flush_timeout` seconds for them. `on_unsettled` gets those that are given up, in a thread of its own.
     """
 
-    def __init__(self, urls: str | Iterable[str], timeout: float = 5.0, request_ids: bool = True) -> None:
-        self._settings = Settings(urls, timeout, request_ids)
+    def __init__(
+        self,
+        urls: str | Iterable[str],
+        timeout: float = 5.0,
+        request_ids: bool = True,
+        *,
+        on_unsettled: Callable[[Unsettled], object] | None = None,
+        max_unsettled: int = 10_000,
+        flush_timeout: float = 10.0,
+    ) -> None:
+        self._settings = Settings(urls, timeout, request_ids, on_unsettled, max_unsettled, flush_timeout)
+        self._backlogs: dict[int, Backlog] = {}
         # By process ID, because not every server runs Python's hooks after a fork.
         self._drivers: dict[int, ThreadDriver] = {}
 
@@ -30,7 +52,7 @@ class Limiter:
         return f"Limiter({[node.name for node in self._settings.nodes]})"
 
     def __getstate__(self) -> dict[str, object]:
-        return {**vars(self), "_drivers": {}}  # a copy, as for multiprocessing, makes its own connection
+        return {**vars(self), "_drivers": {}, "_backlogs": {}}  # a copy in another process makes its own
 
     def __enter__(self) -> "Limiter":
         return self
@@ -40,7 +62,10 @@ class Limiter:
 
     def _driver(self) -> ThreadDriver:
         pid = os.getpid()
-        return self._drivers.get(pid) or self._drivers.setdefault(pid, ThreadDriver(self._settings))
+        if driver := self._drivers.get(pid):
+            return driver
+        backlog = _find_backlog(self._backlogs, self._settings)
+        return self._drivers.setdefault(pid, ThreadDriver(self._settings, backlog))
 
     def limit(self, policy: str | Sequence[Limit], key: Key | None = None, cost: int = 1) -> Result:
         """Checks and charges one limit, or a list of (policy, key[, cost]) of which all or none are charged."""
@@ -117,16 +142,30 @@ class Limiter:
         return run(_plans.overrides(self._driver(), policy, key))
 
     def close(self) -> None:
-        """Ends this process's connection and threads. A later call connects again."""
+        """Flushes the settlements that wait, and ends this process's connections. A later call connects again."""
+        began = clock()
         if driver := self._drivers.pop(os.getpid(), None):
             driver.close()
+        if backlog := self._backlogs.get(os.getpid()):
+            for _ in backlog.flush(began):
+                time.sleep(POLL)
 
 
 class AsyncLimiter:
     """Limiter for asyncio. It can be made outside an event loop, and has one connection in each loop that uses it."""
 
-    def __init__(self, urls: str | Iterable[str], timeout: float = 5.0, request_ids: bool = True) -> None:
-        self._settings = Settings(urls, timeout, request_ids)
+    def __init__(
+        self,
+        urls: str | Iterable[str],
+        timeout: float = 5.0,
+        request_ids: bool = True,
+        *,
+        on_unsettled: Callable[[Unsettled], object] | None = None,
+        max_unsettled: int = 10_000,
+        flush_timeout: float = 10.0,
+    ) -> None:
+        self._settings = Settings(urls, timeout, request_ids, on_unsettled, max_unsettled, flush_timeout)
+        self._backlogs: dict[int, Backlog] = {}
         # A child keeps its parent's drivers. Collecting one would remove its socket from the selector that they share.
         self._drivers: dict[tuple[int, asyncio.AbstractEventLoop], LoopDriver] = {}
 
@@ -134,7 +173,7 @@ class AsyncLimiter:
         return f"AsyncLimiter({[node.name for node in self._settings.nodes]})"
 
     def __getstate__(self) -> dict[str, object]:
-        return {**vars(self), "_drivers": {}}
+        return {**vars(self), "_drivers": {}, "_backlogs": {}}
 
     async def __aenter__(self) -> "AsyncLimiter":
         return self
@@ -149,7 +188,8 @@ class AsyncLimiter:
             for pid, loop in list(self._drivers):
                 if loop.is_closed():
                     self._drivers.pop((pid, loop), None)
-            driver = self._drivers[here] = LoopDriver(self._settings, here[1])
+            backlog = _find_backlog(self._backlogs, self._settings)
+            driver = self._drivers[here] = LoopDriver(self._settings, backlog, here[1])
         return driver
 
     async def limit(self, policy: str | Sequence[Limit], key: Key | None = None, cost: int = 1) -> Result:
@@ -227,6 +267,10 @@ class AsyncLimiter:
         return await _plans.overrides(self._driver(), policy, key)
 
     async def aclose(self) -> None:
-        """Waits for settlements that are under way, and ends this loop's connection. A later call connects again."""
+        """Flushes the settlements that wait, and ends this loop's connection. A later call connects again."""
+        began = clock()
         if driver := self._drivers.pop((os.getpid(), asyncio.get_running_loop()), None):
             await driver.close()
+        if backlog := self._backlogs.get(os.getpid()):
+            for _ in backlog.flush(began):
+                await asyncio.sleep(POLL)

@@ -4,20 +4,20 @@ import contextlib
 import enum
 import math
 from collections.abc import Callable
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
 from typing import Any
 
 from ._calls import Entry, ask, await_decision, check_call, limit, resend_window, units
-from ._cancel import may_be_charged
+from ._cancel import cancel_check, may_be_charged
 from ._driver import RECEIPT_MARGIN, Driver, Event, period
 from ._errors import Denied, InvalidRequest, LeaseLost, StintError, Unavailable
 from ._log import log
 from ._names import counter_name, strip_tier
-from ._nodes import Command
 from ._result import FAILURE_MODES, LEASE, REASON, RESET_MS, Result
 from ._session import Call
+from ._settlement import SETTLED_TTL, Kind, Life, Settlement
 
-SETTLED_TTL = 30.0  # for how many seconds the server remembers a SETTLE
+FIRST_ATTEMPT = 1.0  # seconds for which a caller waits for a settlement that an outage holds up
 MAX_SEEN = 4096  # bounds Driver.seen, because a function of the request can write out any number of policies
 
 
@@ -27,7 +27,6 @@ class State(enum.Enum):
     ABSENT = enum.auto()  # nothing, and it needs nothing
     CHARGED = enum.auto()  # a receipt
     LEASED = enum.auto()
-    OPTIONAL = enum.auto()  # perhaps a receipt or a lease; nothing is lost if it has none
     UNCERTAIN = enum.auto()  # an attempt may have been applied, or may still arrive
 
 
@@ -38,7 +37,7 @@ class Item:
     policy: bytes  # with its tier
     key: bytes
     state: State
-    cost: int = 0
+    concurrency: bool
     ttl: float = 0.0  # of a lease
     expires: float = math.inf  # of a lease, at the earliest
 
@@ -52,8 +51,7 @@ class Bill:
 
     def __init__(self, driver: Driver, entries: list[Entry], ttl: float) -> None:
         self.driver, self.entries, self.id = driver, entries, driver.new_id()
-        self.call = check_call(entries, (b"ID", self.id, b"TTL", period(ttl)), resend_window(ttl), self.id)
-        self.expires = driver.clock() + ttl  # no receipt expires earlier
+        self.call = check_call(entries, (b"ID", self.id, b"TTL", period(ttl)), resend_window(ttl), ttl, self.id)
         self.items: dict[bytes, Item] = {}  # by the name of their counter
         self._lost = False
         self._stop: Event | None = None  # of the renewals
@@ -70,7 +68,8 @@ class Bill:
     def record(self, result: Result) -> None:
         """Notes what an allowed check has left of each limit, and starts to renew its leases."""
         for (policy, key, _), row in zip(self.entries, result._rows, strict=True):
-            item = self.items.setdefault(counter_name(policy, key), Item(policy, key, self._state(row)))
+            first = Item(policy, key, self._state(row), len(row) > LEASE)
+            item = self.items.setdefault(first.name, first)
             if item.state is State.LEASED and self.call.sent is not None:
                 item.ttl = row[RESET_MS] / 1000
                 item.expires = self.call.sent + item.ttl
@@ -101,7 +100,7 @@ class Bill:
         try:
             while not await stop.wait(max(due - driver.clock(), 0.0)) and not self.lost and not driver.forked():
                 due = driver.clock() + every
-                calls = [self._send(item, (b"RENEW", item.name, self.id, period(item.ttl))) for item in leases]
+                calls = [self._send_renewal(item) for item in leases]
                 for item, call in zip(leases, calls, strict=True):
                     reply = await self._outcome(call)
                     if reply == 1 and call.sent is not None:
@@ -115,79 +114,84 @@ class Bill:
         finally:
             driver.renewals.discard(stop)
 
+    def _send_renewal(self, item: Item) -> Call:
+        call = Call((b"RENEW", item.name, self.id, period(item.ttl)), len(item.name), resend_window(SETTLED_TTL))
+        self.driver.send(call)
+        return call
+
     def abandon(self) -> None:
         """Cancels an allowed request in the background, because the caller's time may be used up."""
+        self.driver.backlog.add(self._end([0] * len(self.entries)))
 
-        async def cancel() -> None:
-            try:
-                await self.settle([0] * len(self.entries))
-            except LeaseLost:
-                return
-            except StintError as error:
-                self.driver.log.write(error, "a request that did not run may stay charged")
+    async def settle(self, costs: list[int]) -> list[StintError]:
+        """Sets the final costs and ends the leases. What an outage holds up is left to the backlog.
 
-        if any(item.state is not State.ABSENT for item in self.items.values()):
-            self.driver.spawn(cancel())
-
-    async def settle(self, costs: list[int]) -> None:
-        """Sets the final costs and ends the leases. Each key has its own SETTLE, so a lost shard stops no other."""
-        lost, self._ended = self.lost, True
-        if self._stop is not None:
-            self._stop.set()
-        for (policy, key, estimate), cost in zip(self.entries, costs, strict=True):
-            item = self.items[counter_name(policy, key)]
-            # If the policy has got another algorithm meanwhile, a lease is a receipt, which 0 would cancel.
-            item.cost += estimate if item.state is State.LEASED else cost
-        # After a failure mode's answer the caller waits no longer than for a check: the mode was chosen for that.
-        patient = all(item.state is not State.UNCERTAIN for item in self.items.values())
-        errors = [await self._claim(item) for item in self.items.values() if item.state is State.UNCERTAIN]
-        items = [item for item in self.items.values() if item.state not in (State.ABSENT, State.UNCERTAIN)]
-        calls = [
-            self._send(item, (b"SETTLE", item.name, self.id, item.cost), patient and item.state is State.CHARGED)
-            for item in items
-        ]
-        for item, call in zip(items, calls, strict=True):
-            reply, under = await self._outcome(call), item.policy.decode()
-            if isinstance(reply, Unavailable) and item.state is State.LEASED:
-                self.driver.log.write(reply, "a lease is left to expire")
-            elif isinstance(reply, StintError):
-                errors.append(type(reply)(f"the cost under {under!r} is not settled: {reply}"))
-            elif reply == 0 and item.state is State.CHARGED:
+        Returns the errors that no retry cures. The backlog has logged all but LeaseLost.
+        """
+        lost, backlog = self.lost, self.driver.backlog
+        settlements = self._end(costs)
+        backlog.attend(settlements)
+        try:
+            if self.driver.may_wait():
+                await self._attempt(settlements)
+        finally:  # also if the caller is cancelled
+            backlog.add(settlements)
+        errors: list[StintError] = []
+        for settlement in settlements:
+            under, error = settlement.policy.decode(), settlement.error
+            if settlement.outcome == "rejected" and error is not None:
+                errors.append(type(error)(f"the cost under {under!r} is not settled: {error}"))
+            elif settlement.outcome == "unknown":
                 errors.append(StintError(f"the receipt under {under!r} is gone, so the estimate stays: raise the ttl"))
-            elif reply == 0 and item.state is State.LEASED:
+            elif settlement.gone and self.items[settlement.name].state is State.LEASED:
                 lost = self._lost = True
         if lost:
             errors.append(LeaseLost("the lease ended before its work did"))
-        if error := next(filter(None, errors), None):
-            raise error
+        return errors
 
-    async def _claim(self, item: Item) -> StintError | None:
-        """Makes sure of a receipt by a request of cost 0.
+    def _end(self, costs: list[int]) -> list[Settlement]:
+        """Stops the renewals. Each key gets its own settlement, so a lost shard stops no other."""
+        self._ended = True
+        if self._stop is not None:
+            self._stop.set()
+        estimates, finals = dict.fromkeys(self.items, 0), dict.fromkeys(self.items, 0)
+        for (policy, key, estimate), cost in zip(self.entries, costs, strict=True):
+            name = counter_name(policy, key)
+            estimates[name] += estimate
+            finals[name] += cost
+        life = Life.of(self.call, self.driver.clock(), self.call.unknown)
+        return [
+            self._make_settlement(item, life, estimates[name], finals[name])
+            for name, item in self.items.items()
+            if item.state is not State.ABSENT
+        ]
 
-        SETTLE can then charge the whole cost, and an attempt that arrives late conflicts with it and charges nothing.
-        """
-        left = self.expires - self.driver.clock()
-        if left <= 0:  # a receipt may have come and gone, and the request would be charged twice
-            item.state = State.CHARGED if item.cost else State.OPTIONAL
-            return None
-        command = (b"LIMIT", item.policy, item.key, 0, b"FORCE", b"ID", self.id, b"TTL", period(max(left, SETTLED_TTL)))
-        reply = await self._outcome(self._send(item, command))
-        if isinstance(reply, list) and reply[REASON - 1] in FAILURE_MODES:
-            reply = Unavailable("a failure mode of the server has answered")
-        if isinstance(reply, InvalidRequest):
-            # It conflicts with the receipt of an attempt, or the algorithm has no FORCE: a lease or a place in a queue
-            # is of no use afterwards.
-            item.state = State.OPTIONAL
-        elif isinstance(reply, StintError):
-            return type(reply)(f"the cost under {item.policy.decode()!r} is not settled: {reply}")
-        else:
-            item.state = State.CHARGED
-        return None
+    def _make_settlement(self, item: Item, life: Life, estimate: int, cost: int) -> Settlement:
+        request = item.policy, item.key, self.id
+        if item.state is State.CHARGED:
+            return Settlement(Kind.BILL, *request, life, cost, abs(cost - estimate))
+        if item.state is State.LEASED:
+            # If the policy has got another algorithm meanwhile, a lease is a receipt, which 0 would cancel.
+            return Settlement(Kind.LEASE, *request, replace(life, latest_end=item.expires), estimate)
+        if item.concurrency:
+            return Settlement(Kind.LEASE, *request, life, cost)
+        return Settlement(Kind.BILL if cost else Kind.CANCEL, *request, life, cost, cost or estimate, needs_claim=True)
 
-    def _send(self, item: Item, command: Command, patient: bool = False) -> Call:
-        call = Call(command, len(item.name), resend_window(SETTLED_TTL), patient)
-        self.driver.send(call)
-        return call
+    async def _attempt(self, settlements: list[Settlement]) -> None:
+        driver = self.driver
+        deadline = driver.clock() + FIRST_ATTEMPT
+        while settlements:
+            now, calls = driver.clock(), []
+            for settlement in settlements:
+                call = Call(settlement.next_command(now), len(settlement.name), resend_window(SETTLED_TTL))
+                call.deadline = deadline
+                driver.send(call)
+                calls.append(call)
+            settlements = [
+                settlement
+                for settlement, call in zip(settlements, calls, strict=True)
+                if driver.backlog.apply_reply(settlement, call.command, await self._outcome(call), call.unknown)
+            ]
 
     async def _outcome(self, call: Call) -> Any:
         try:
@@ -220,12 +224,11 @@ class Lease:
         # Work that fails gets its estimates back, but a caller who hangs up still pays.
         estimates = [cost for _, _, cost in bill.entries]
         costs = self._costs or (self._on_failure if isinstance(error, Exception) else estimates)
-        try:
-            await bill.driver.shield(bill.settle(costs))
-        except StintError as failure:
-            if error is None:
-                raise
-            log(failure)
+        failures = await bill.settle(costs)
+        if failures and error is None:
+            raise failures[0]
+        if failures and isinstance(failures[-1], LeaseLost):
+            log(failures[-1])
 
 
 class Reservation(Lease):
@@ -275,7 +278,7 @@ async def lease(driver: Driver, entries: list[Entry]) -> Lease:
     row = result._rows[0]
     if len(row) <= LEASE and row[REASON] not in FAILURE_MODES:
         if result.allowed:
-            await driver.shield(bill.settle([0]))
+            await bill.settle([0])
         raise InvalidRequest(f"policy {entries[0][0].decode()!r} is no concurrency policy: use limit or reserve")
     if not result.allowed:
         raise Denied(result)
@@ -287,16 +290,22 @@ class UnknownLeases:
 
     def __init__(self, bill: Bill) -> None:
         self._driver = driver = bill.driver
-        self.releases: list[Command] = [  # RELEASE keeps any other charge
-            (b"RELEASE", counter_name(policy, key), bill.id)
+        life = Life.of(bill.call, driver.clock(), uncertain=True)
+        self.releases = [
+            Settlement(Kind.RELEASE, policy, key, bill.id, life)
             for policy, key, _ in bill.entries
             if strip_tier(policy) in driver.leasing or strip_tier(policy) not in driver.seen
         ]
 
     async def _end(self, error: BaseException | None) -> None:
         releases, self.releases = self.releases, []
-        if not self._driver.forked():
-            self._driver.canceller.send(releases)
+        driver = self._driver
+        if driver.forked():
+            return
+        driver.backlog.add(releases)
+        if error is not None:  # the check is still on its way, and the backlog's connection could overtake it
+            for release in releases:
+                driver.send(Call(release.next_command(driver.clock()), len(release.name), SETTLED_TTL))
 
 
 async def admit(
@@ -315,7 +324,7 @@ async def admit(
         result = Result(await ask(driver, bill.call))
     except StintError as error:
         if not passes(error):
-            driver.canceller.cancel(bill.call, entries, error)
+            cancel_check(driver, bill.call, entries, error)
         elif may_be_charged(bill.call, entries, error):
             leases = UnknownLeases(bill)
             return error, leases if leases.releases else None
@@ -328,7 +337,7 @@ async def admit(
     leasing = {policy for policy, row in zip(policies, result._rows, strict=True) if len(row) > LEASE}
     driver.leasing |= leasing
     if not result.allowed:
-        driver.canceller.cancel(bill.call, entries, result)
+        cancel_check(driver, bill.call, entries, result)
     if not result.allowed or not leasing:
         return result, None
     bill.record(result)

@@ -46,6 +46,7 @@ class Call:
 
     waiter: Waiter
     id: bytes | None = None  # of a check that has one
+    ttl = 0.0  # of its receipts, in seconds
     sent: float | None = None  # the last attempt, by the clock
     unknown = False  # an attempt without a reply may have been applied
     resend_until = math.inf  # by the clock
@@ -56,11 +57,10 @@ class Call:
     deadline = math.inf  # by the clock; it counts only while the call is stalled
     fallback: Any = None  # the answer of a server's failure mode
 
-    def __init__(self, command: Command, size: int, window: float, patient: bool = False) -> None:
+    def __init__(self, command: Command, size: int, window: float) -> None:
         self.command = command
         self.size = size  # of its arguments that have no fixed length, in bytes
         self.window = window  # seconds after an attempt in which a second has no further effect
-        self.patient = patient  # it is retried for a whole timeout, even in a long outage
 
 
 class Link:
@@ -127,7 +127,7 @@ class Session:
             self._ticking, self._ticked = True, self._clock()
         if self._down and self._clock() - self._ticked > max(self._timeout, REFUSED):
             self._recover()  # the process was suspended, so what it knows of the outage is stale
-        if self._down and self._active is None and not self._may_retry(call):
+        if self._down and self._active is None:
             self._give_up(call)
             return
         if call.deadline < math.inf:
@@ -313,8 +313,7 @@ class Session:
         if self._now - last > self._patience:
             first = self._now
         self._shard_lost, call.missed_shard = (first, self._now), True
-        if not call.patient:
-            call.failed_at = first if call.failed_at is None else min(call.failed_at, first)
+        call.failed_at = first if call.failed_at is None else min(call.failed_at, first)
 
     def _blame(self, link: Link, error: StintError) -> None:
         # A rejection holds until a handshake succeeds: a reset can overtake the reason for the next one.
@@ -332,9 +331,8 @@ class Session:
             return  # a failure mode may deny any call, so each gets its attempt
         for link in self._links:
             for call in link.batch:
-                if not call.patient:
-                    _mark_unknown(call)
-                    self._give_up(call)
+                _mark_unknown(call)
+                self._give_up(call)
         self._queue = deque(self._retried(list(self._queue)))
 
     def _recover(self) -> None:
@@ -354,9 +352,7 @@ class Session:
     def _may_retry(self, call: Call) -> bool:
         if call.failed_at is None:
             call.failed_at = self._now
-        if self._now - call.failed_at > self._patience or self._clock() >= call.resend_until:
-            return False
-        return call.patient or not self._down
+        return not self._down and self._now - call.failed_at <= self._patience and self._clock() < call.resend_until
 
     def _fail_waiting(self, error: StintError | None = None) -> None:
         for call in (*self._queue, *self._parked):

@@ -12,9 +12,9 @@ from typing import Any
 import redis.connection
 from redis.exceptions import ResponseError
 
+from ._backlog import Backlog
 from ._driver import SOCKET_TIMEOUT, Driver, Job, Settings, run
 from ._errors import StintError, Unavailable
-from ._log import log
 from ._nodes import check_handshake
 from ._session import Call, Link
 
@@ -47,8 +47,8 @@ class _Event:
 
 
 class ThreadDriver(Driver):
-    def __init__(self, settings: Settings) -> None:
-        super().__init__(settings)
+    def __init__(self, settings: Settings, backlog: Backlog) -> None:
+        super().__init__(settings, backlog)
         self.lock = lock = threading.RLock()  # never entered twice, but it knows its owner
         self._holds_lock: Callable[[], bool] = lock._is_owned  # type: ignore[attr-defined]
         self._work = threading.Condition(lock)
@@ -83,13 +83,10 @@ class ThreadDriver(Driver):
     def spawn(self, job: Job[None]) -> None:
         self._start(self._jobs, lambda: run(job))
 
-    async def shield(self, job: Job[None]) -> None:
+    def may_wait(self) -> bool:
         # The garbage collector ends the block of an abandoned generator in any thread, at any point. Waiting for a
         # reply here would then keep it from being read.
-        if self._holds_lock() or threading.current_thread() in self._threads:
-            self.spawn(_logged(job))
-        else:
-            await job  # an interrupted thread does not withdraw the calls that it has sent
+        return not self._holds_lock() and threading.current_thread() not in self._threads
 
     def close(self) -> None:
         if sys.is_finalizing():
@@ -183,13 +180,6 @@ class ThreadDriver(Driver):
         except redis.ConnectionError:
             return _reply(connection)  # what a server sends before it closes the connection says why
         return _reply(connection)
-
-
-async def _logged(job: Job[None]) -> None:
-    try:
-        await job
-    except StintError as error:
-        log(error)
 
 
 def _reply(connection: Any) -> Any:

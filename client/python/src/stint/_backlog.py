@@ -1,0 +1,219 @@
+"""The queue of settlements and cancellations that no caller waits for.
+
+A limiter has one in each process. It has a thread and a connection of its own, also under asyncio, because it must
+outlive the event loop that has filled it.
+"""
+
+import atexit
+import bisect
+import importlib
+import itertools
+import math
+import os
+import random
+import sys
+import threading
+import time
+import weakref
+from collections import deque
+from collections.abc import Iterable, Iterator
+from operator import attrgetter
+from typing import Any, Literal
+
+from ._driver import Settings, clock
+from ._errors import StintError, Unavailable
+from ._log import ErrorLog, log
+from ._nodes import Command
+from ._pipeline import Pipeline
+from ._settlement import Reason, Settlement
+from ._unsettled import Reporter, Unsettled
+from ._worker import Worker
+
+BATCH = 128  # commands; their replies must fit the socket's buffers
+
+# In seconds:
+MIN_PAUSE, MAX_PAUSE = 0.05, 1.0  # after a batch of retries in which none has ended
+FLUSH_PAUSE = 0.2  # the longest during a flush
+LINGER = 10.0  # without work, after which the thread and the connection end
+POLL = 0.005  # of a flush
+
+CALLBACK_SHARE = 0.1  # the end of a flush that is kept for on_unsettled
+
+_rank = attrgetter("rank")
+_backlogs: "weakref.WeakSet[Backlog]" = weakref.WeakSet()
+
+
+class Backlog:
+    def __init__(self, settings: Settings) -> None:
+        self._settings = settings
+        self._pid = os.getpid()
+        self.clock = clock
+        self._pipeline = Pipeline(settings.nodes, clock)
+        self._worker = Worker(self.work)
+        self._reporter = Reporter(settings.on_unsettled, lambda: bool(self._queue))
+        self._log = ErrorLog(clock)
+
+        self._lock = threading.RLock()  # the garbage collector can end a reservation in a thread that holds it
+        self._attended: set[Settlement] = set()  # their callers are making the first attempt
+        self._queue: list[Settlement] = []  # by rank: the least at stake first, and of those the oldest
+        self._untried: deque[Settlement] = deque(maxlen=settings.max_unsettled)  # they wait for no pause
+        self._order = itertools.count()
+
+        self._cursor = (0, 0)  # the next retries are those below this rank, so that failing ones starve no others
+        self._pause = MIN_PAUSE
+        self._retry_at = self._linger_until = self._flush_until = -math.inf
+        self._exited = False  # the last flush is over
+        _backlogs.add(self)
+        # The children that multiprocessing forks exit without running atexit.
+        multiprocessing = sys.modules.get("multiprocessing")
+        if multiprocessing is not None and multiprocessing.parent_process() is not None:
+            importlib.import_module("multiprocessing.util").Finalize(None, _flush_all, exitpriority=0)
+
+    def attend(self, settlements: list[Settlement]) -> None:
+        """Notes first attempts, so that a flush finds them even if their thread or event loop never goes on."""
+        self._attended.update(settlements)
+
+    def add(self, settlements: Iterable[Settlement]) -> None:
+        """Takes over those that have not ended."""
+        for settlement in settlements:
+            if settlement.outcome is None and self._is_exiting():
+                self._finish(settlement, "closed")
+            elif settlement.outcome is None:
+                self._enqueue(settlement)
+
+    def apply_reply(self, settlement: Settlement, command: Command, reply: Any, uncertain: bool) -> bool:
+        """Returns whether the settlement's next command can follow at once."""
+        step = settlement.apply_reply(command, reply, uncertain, self.clock())
+        if step != "next" and step != "retry":
+            self._finish(settlement, step)
+        return step == "next" and settlement.outcome is None
+
+    def flush(self, began: float) -> Iterator[None]:
+        """Empties the queue within flush_timeout. Whenever it yields, its caller sleeps for POLL."""
+        if self._is_exiting():
+            return
+        timeout = self._settings.flush_timeout
+        end = began + timeout
+        give_up = end - (timeout * CALLBACK_SHARE if self._settings.on_unsettled else 0)
+        self._flush_until, self._retry_at = end, -math.inf
+        self.add(list(self._attended))
+        if self._queue:
+            self._worker.wake()
+        while self._queue and self.clock() < give_up:
+            if not self._worker.running and not self._worker.wake():
+                self.work()
+            yield
+        for settlement in self._queue[::-1]:
+            self._finish(settlement, "closed")
+        self._linger_until = -math.inf
+        if self._worker.running:
+            self._worker.wake()
+        while self._reporter.reports and self.clock() < end:
+            yield
+
+    def work(self) -> float | None:
+        """Is one step of the worker: it sends what is new, and one batch of retries if they are due."""
+        if not self._queue:
+            self._untried.clear()
+            self._pause = MIN_PAUSE
+            if (left := self._linger_until - self.clock()) > 0:
+                return left
+            self._pipeline.close()
+            return None
+        self._attempt([self._untried.popleft() for _ in range(min(len(self._untried), BATCH))])
+        if self._queue and self.clock() >= self._retry_at:
+            self._retry_batch()
+        return max(self._retry_at - self.clock(), 0.0) if self._queue and not self._untried else 0.0
+
+    def _enqueue(self, settlement: Settlement) -> None:
+        with self._lock:
+            if settlement.rank is not None or settlement.outcome is not None:
+                return
+            settlement.rank = settlement.stake, next(self._order)
+            bisect.insort(self._queue, settlement, key=_rank)
+            self._attended.discard(settlement)
+            if settlement.error is None:
+                self._untried.append(settlement)
+            self._linger_until = self.clock() + LINGER
+            first = len(self._queue) == 1
+            surplus = self._queue[: -self._settings.max_unsettled]
+        for cheapest in surplus:
+            self._finish(cheapest, "queue_full")
+        if first:
+            self._reporter.wake()
+        self._worker.wake()
+
+    def _retry_batch(self) -> None:
+        with self._lock:
+            end = bisect.bisect_left(self._queue, self._cursor, key=_rank) or len(self._queue)
+            batch = self._queue[max(end - BATCH, 0) : end]
+            self._cursor = _rank(batch[0]) if batch else (0, 0)
+        self._attempt(batch)
+        now = self.clock()
+        if any(settlement.outcome is not None for settlement in batch):
+            self._pause = MIN_PAUSE
+        else:
+            # With jitter, so that the processes of an application do not all return at once.
+            self._retry_at = now + self._pause * random.uniform(0.5, 1.0)
+            self._pause = min(self._pause * 2, MAX_PAUSE)
+            if now < self._flush_until:
+                self._retry_at = min(self._retry_at, now + FLUSH_PAUSE)
+        for settlement in self._queue[:]:
+            if now >= settlement.life.latest_end and settlement.error is not None:
+                self._finish(settlement, "expired")
+
+    def _attempt(self, batch: list[Settlement]) -> None:
+        batch = [settlement for settlement in batch if settlement.outcome is None]
+        while batch:
+            try:
+                self._pipeline.connect()
+            except StintError as error:  # even a wrong password may be one node's only
+                for settlement in batch:
+                    settlement.error = error
+                return
+            commands = [settlement.next_command(self.clock()) for settlement in batch]
+            replies = self._pipeline.exchange(commands)
+            if os.getpid() != self._pid:  # greenlets survive a fork
+                return
+            batch = [
+                settlement
+                for settlement, command, (reply, uncertain) in zip(batch, commands, replies, strict=True)
+                if self.apply_reply(settlement, command, reply, uncertain)
+            ]
+
+    def _finish(self, settlement: Settlement, outcome: Literal["done"] | Reason) -> None:
+        with self._lock:
+            if settlement.outcome is not None:
+                return
+            settlement.outcome = outcome
+            self._attended.discard(settlement)
+            if settlement.rank is not None:
+                del self._queue[bisect.bisect_left(self._queue, settlement.rank, key=_rank)]
+        if outcome == "done" and not settlement.presumed:
+            return
+        key, id = settlement.name.decode(errors="surrogateescape"), settlement.id.decode(errors="surrogateescape")
+        if outcome == "done":
+            log(f"presumed settled by an attempt whose reply was lost: key {key!r}, ID {id}, cost {settlement.cost}")
+        elif settlement.ends_lease:
+            self._log.write(settlement.error or Unavailable(outcome), "a lease is left to expire")
+        else:
+            record = Unsettled(key, id, settlement.cost, outcome, settlement.error)
+            self._reporter.report(record, in_thread=not self._is_exiting())
+
+    def _is_exiting(self) -> bool:
+        return self._exited or sys.is_finalizing()
+
+
+def _flush_all() -> None:
+    """All backlogs work side by side, so their timeouts do not add up."""
+    began = clock()
+    flushes = [backlog.flush(began) for backlog in list(_backlogs) if backlog._pid == os.getpid()]
+    for _ in itertools.zip_longest(*flushes):
+        time.sleep(POLL)
+
+
+@atexit.register
+def _flush_at_exit() -> None:
+    _flush_all()
+    for backlog in list(_backlogs):
+        backlog._exited = True

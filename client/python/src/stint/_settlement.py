@@ -1,0 +1,131 @@
+"""The commands that give one counter the final cost of one request, as a state machine without I/O."""
+
+import enum
+import math
+from dataclasses import dataclass
+from typing import Any, Literal
+
+from ._errors import InvalidRequest, StintError, Unavailable
+from ._names import counter_name
+from ._nodes import Command
+from ._result import ALLOWED, FAILURE_MODES, REASON
+from ._session import RESENT_TTL, Call
+
+SETTLED_TTL = 30.0  # for how many seconds the server remembers a SETTLE
+
+Reason = Literal["expired", "unknown", "queue_full", "closed", "rejected"]
+
+# What follows a reply: the next command at once, the same one after a pause, nothing, or a report.
+Step = Literal["next", "retry", "done"] | Reason
+
+
+class Kind(enum.Enum):
+    BILL = enum.auto()  # the request was allowed, so it must have a receipt
+    CANCEL = enum.auto()  # it costs nothing, and may never have arrived
+    LEASE = enum.auto()  # a lease ends by SETTLE; if that fails it expires, and no bill is wrong
+    RELEASE = enum.auto()  # likewise by RELEASE, which keeps any other charge
+
+
+@dataclass(frozen=True)
+class Life:
+    """The life of a request's receipts, by the clock."""
+
+    resend_until: float  # a request with the same ID that is sent until then finds a receipt, if there ever was one
+    earliest_end: float
+    latest_end: float
+
+    @classmethod
+    def of(cls, call: Call, now: float, uncertain: bool) -> "Life":
+        """A repeat does not renew a receipt, so the first attempt that may have been applied counts as well."""
+        last = now if call.sent is None else call.sent
+        first = call.resend_until - call.window if call.unknown else last
+        # A resend has a longer TTL, and a frozen node applies an attempt whenever it wakes.
+        longest = max(call.ttl, RESENT_TTL) if uncertain else call.ttl
+        return cls(first + call.window, first + call.ttl, last + longest)
+
+
+@dataclass(eq=False)
+class Settlement:
+    kind: Kind
+    policy: bytes  # with its tier; empty for a throttle
+    key: bytes
+    id: bytes
+    life: Life
+    cost: int = 0
+    stake: int = 0  # by how many units the bill is wrong without this settlement
+
+    # A claim is a request of cost 0 that makes sure of a receipt. SETTLE can then charge the whole cost, and an attempt
+    # that arrives late conflicts with it and charges nothing.
+    needs_claim: bool = False
+
+    error: StintError | None = None  # the last
+    gone: bool = False  # the server has replied that it does not know the ID
+    presumed: bool = False  # it is taken for settled by an attempt whose reply was lost
+
+    # These belong to Backlog.
+    outcome: Step | None = None  # set once, when it ends
+    rank: tuple[int, int] | None = None  # while it is queued
+
+    _absent_at: float | None = None  # when a claim found that the request had no receipt
+    _doubt: float = math.inf  # since when a SETTLE may have been applied
+    _doubt_before: float = math.inf  # the same without the attempt that is under way
+
+    @property
+    def name(self) -> bytes:
+        return counter_name(self.policy, self.key) if self.policy else self.key
+
+    @property
+    def ends_lease(self) -> bool:
+        return self.kind in (Kind.LEASE, Kind.RELEASE)
+
+    def next_command(self, now: float) -> Command:
+        if self.kind is Kind.RELEASE:
+            return b"RELEASE", self.name, self.id
+        claim = b"LIMIT", self.policy, self.key, 0, b"FORCE", b"ID", self.id
+        if self.needs_claim and self.kind is not Kind.BILL:
+            return claim
+        # Later, a receipt may have come and gone, and the request would be charged twice.
+        if self.needs_claim and now < self.life.resend_until:
+            return *claim, b"TTL", b"%ds" % math.ceil(max(self.life.latest_end - now, SETTLED_TTL))
+        self._doubt_before, self._doubt = self._doubt, min(self._doubt, now)
+        return b"SETTLE", self.name, self.id, self.cost
+
+    def apply_reply(self, command: Command, reply: Any, uncertain: bool, now: float) -> Step:
+        """Takes a reply or a StintError. `uncertain` says that an attempt may have been applied without a reply."""
+        if command[0] == b"LIMIT":
+            return self._apply_claim(reply, now)
+        if not uncertain:
+            self._doubt = self._doubt_before
+        if isinstance(reply, InvalidRequest) and self.kind in (Kind.CANCEL, Kind.RELEASE):
+            return "done"  # the key is invalid or of another algorithm, so it was not charged
+        if isinstance(reply, StintError):
+            return self._note_error(reply)
+        self.gone = reply == 0
+        if self.kind is Kind.CANCEL:
+            absent_at = now if self.gone and self._absent_at is None else self._absent_at
+            return "expired" if absent_at is not None and absent_at > self.life.earliest_end else "done"
+        if self.kind is not Kind.BILL or not self.gone:
+            return "done"
+        # The receipt had time left, so that attempt has settled it, and the server has forgotten it since. The other
+        # causes, an eviction or a loss of data, are reported by the server.
+        self.presumed = self._doubt + SETTLED_TTL - 1 < now < self.life.earliest_end
+        return "done" if self.presumed else "unknown"
+
+    def _apply_claim(self, reply: Any, now: float) -> Step:
+        if isinstance(reply, list) and reply[REASON - 1] in FAILURE_MODES:
+            reply = Unavailable("a failure mode of the server has answered")
+        # After any other error of a cancellation's claim, its SETTLE tells.
+        final = self.kind is Kind.BILL and isinstance(reply, StintError) and not isinstance(reply, InvalidRequest)
+        if final or isinstance(reply, Unavailable):
+            return self._note_error(reply)
+        if isinstance(reply, list) and reply[ALLOWED - 1]:
+            self._absent_at = now
+        elif isinstance(reply, InvalidRequest) and "this ID" not in str(reply) and self.kind is Kind.BILL:
+            # No conflict with a receipt: the algorithm has no FORCE. A place in a queue is of no use afterwards.
+            self.kind = Kind.LEASE
+        self.needs_claim = False
+        return "next"
+
+    def _note_error(self, error: StintError) -> Step:
+        self.error = error
+        return "retry" if isinstance(error, Unavailable) else "rejected"

@@ -1,0 +1,161 @@
+"""Settlements that an outage holds up, against scripted replies in virtual time."""
+
+import asyncio
+import contextlib
+from collections.abc import Callable
+from typing import Any
+
+import pytest
+from test_cancel import lose
+from test_timing import LEASED, Scripted, decision, now, row
+
+import stint
+from stint._backlog import BATCH
+from stint._session import Call
+
+pytestmark = pytest.mark.virtual
+
+ALLOWED, CLAIMED, DOWN = decision(row()), row()[1:], stint.Unavailable("CLUSTERDOWN")
+CONFLICT = stint.InvalidRequest("ERR this ID was used for a request of another cost")
+
+
+def after(seconds: float, reply: Any, before: Any = DOWN) -> Callable[[Call], Any]:
+    return lambda call: reply if now() >= seconds else before(call) if callable(before) else before
+
+
+async def bill(limiter: Scripted, cost: int = 70, key: str = "k", ttl: float = 600) -> None:
+    async with limiter.reserve("p", key, 500, ttl=ttl) as reservation:
+        reservation.settle(cost)
+
+
+def reports(limiter: Scripted) -> list[tuple[str, int, str]]:
+    return [(each.key, each.cost, each.reason) for each in limiter.unsettled]
+
+
+def queued(limiter: Scripted) -> int:
+    return len(limiter.driver.backlog._queue)
+
+
+@pytest.mark.parametrize("error", [DOWN, stint.OutOfMemory("OOM"), lose])
+async def test_a_settlement_outlasts_an_outage_and_its_caller_does_not_wait(error: Any) -> None:
+    limiter = Scripted(check=ALLOWED, settle=after(590, 1, error))
+    await bill(limiter)
+    assert now() == 0.02
+    await asyncio.sleep(589)
+    assert queued(limiter) == 1 and len(limiter.sent) < 1200
+    await asyncio.sleep(2)
+    assert (queued(limiter), reports(limiter), limiter.sent[-1][3]) == (0, [], 70)
+
+
+async def test_it_is_given_up_once_when_its_receipt_expires(caplog: pytest.LogCaptureFixture) -> None:
+    limiter = Scripted(check=ALLOWED, settle=DOWN)
+    await bill(limiter, key="a\nb", ttl=20)
+    await asyncio.sleep(19.9)
+    assert not limiter.unsettled
+    await asyncio.sleep(60)
+    id = limiter.sent[0][5].decode()
+    assert limiter.unsettled == [stint.Unsettled("p:a\nb", id, 70, "expired", DOWN)]
+    assert caplog.messages == [f"stint: not settled (expired): key 'p:a\\nb', ID {id}, cost 70: 'CLUSTERDOWN'"]
+
+
+async def test_the_longer_ttl_of_a_resent_check_counts() -> None:
+    limiter = Scripted(check=lambda call: lose(call) and ALLOWED, settle=after(100, 1))
+    await bill(limiter, ttl=20)
+    await asyncio.sleep(102)
+    assert (queued(limiter), reports(limiter)) == (0, [])
+
+
+@pytest.mark.parametrize(
+    ("back_at", "before", "reply", "want"),
+    [
+        (40, DOWN, 0, ["unknown"]),
+        (20, lose, 0, ["unknown"]),
+        pytest.param(40, lose, 0, [], id="the server has forgotten an attempt whose reply was lost"),
+        (40, DOWN, stint.AuthError("NOPERM"), ["rejected"]),
+    ],
+)
+async def test_a_late_reply_is_judged(
+    back_at: float, before: Any, reply: Any, want: list[str], caplog: pytest.LogCaptureFixture
+) -> None:
+    limiter = Scripted(check=ALLOWED, settle=after(back_at, reply, before))
+    await bill(limiter)
+    await asyncio.sleep(60)
+    assert (queued(limiter), [each.reason for each in limiter.unsettled], len(caplog.messages)) == (0, want, 1)
+
+
+async def test_a_full_queue_gives_up_the_least_at_stake() -> None:
+    limiter = Scripted({"max_unsettled": 2}, check=ALLOWED, settle=after(5, 1))
+    for cost in (10, 490, 9000, 501):
+        await bill(limiter, cost)
+    await asyncio.sleep(10)
+    assert (queued(limiter), reports(limiter)) == (0, [("p:k", 490, "queue_full"), ("p:k", 501, "queue_full")])
+
+
+async def test_first_attempts_do_not_fill_the_queue() -> None:
+    limiter = Scripted({"max_unsettled": 1}, check=ALLOWED, settle=1)
+    await asyncio.gather(*(bill(limiter) for _ in range(5)))
+    assert not limiter.unsettled
+
+
+async def test_retries_are_batched_and_a_lost_shard_starves_no_other() -> None:
+    def settle(call: Call) -> Any:
+        return 1 if now() >= (30 if call.command[1] == b"p:lost" else 10) else DOWN
+
+    limiter = Scripted(check=ALLOWED, settle=settle)
+    await asyncio.gather(bill(limiter, 499), *(bill(limiter, 0, "lost") for _ in range(3 * BATCH)))
+    await asyncio.sleep(15)
+    assert queued(limiter) == 3 * BATCH and max(limiter.batches) == BATCH and len(limiter.batches) < 45
+    await asyncio.sleep(16.1)
+    assert (queued(limiter), reports(limiter)) == (0, [])
+
+
+@pytest.mark.parametrize(("back_at", "ends", "want"), [(3, 3.2, []), (99, 9.1, [("p:k", 70, "closed")])])
+async def test_a_flush_is_bounded_and_ends_when_the_queue_is_empty(back_at: float, ends: float, want: Any) -> None:
+    limiter = Scripted(check=ALLOWED, settle=after(back_at, 1))
+    await bill(limiter)
+    await limiter.names()
+    assert ends - 0.2 <= now() <= ends + 0.01 and reports(limiter) == want
+
+
+async def test_what_a_failure_mode_allowed_is_billed_after_the_outage() -> None:
+    fallback = row(reason=b"open")
+    limiter = Scripted(check=decision(fallback), limit=after(100, CLAIMED, fallback[1:]), settle=1)
+    await bill(limiter)
+    await asyncio.sleep(102)
+    assert [command[3] for command in limiter.sent if command[0] == b"SETTLE"] == [70]
+    assert not limiter.unsettled
+
+
+async def test_no_claim_is_made_once_a_receipt_may_have_expired() -> None:
+    limiter = Scripted(check=lambda call: lose(call) and decision(row(reason=b"open")), limit=DOWN, settle=after(50, 0))
+    await bill(limiter, ttl=20)
+    await asyncio.sleep(18)
+    limiter.sent.clear()
+    await asyncio.sleep(40)
+    assert {command[0] for command in limiter.sent} == {b"SETTLE"} and reports(limiter) == [("p:k", 70, "unknown")]
+
+
+@pytest.mark.parametrize(
+    ("back_at", "claim", "want"),
+    [
+        pytest.param(5, CLAIMED, [], id="it never arrived"),
+        pytest.param(30, CONFLICT, [], id="a frozen node has applied it late"),
+        pytest.param(30, CLAIMED, [("p:k", 0, "expired")], id="its receipt may have come and gone"),
+        pytest.param(999, CLAIMED, [("p:k", 0, "expired")], id="the outage goes on"),
+    ],
+)
+async def test_a_cancellation_outlasts_an_outage(back_at: float, claim: Any, want: Any) -> None:
+    limiter = Scripted(check=lose, limit=after(back_at, claim), settle=1)
+    with contextlib.suppress(stint.Unavailable):
+        await limiter.limit("p", "k")
+    await asyncio.sleep(min(back_at, 600) + 1.1)
+    assert (queued(limiter), reports(limiter)) == (0, want)
+
+
+@pytest.mark.parametrize(("back_at", "lines"), [(1.5, 0), (99, 1)])
+async def test_a_lease_is_released_or_expires(back_at: float, lines: int, caplog: pytest.LogCaptureFixture) -> None:
+    limiter = Scripted(check=LEASED, settle=after(back_at, 1))
+    async with limiter.lease("p", "k"):
+        pass
+    await asyncio.sleep(4.1)
+    assert (queued(limiter), reports(limiter), caplog.text.count("left to expire")) == (0, [], lines)
