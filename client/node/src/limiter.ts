@@ -1,13 +1,15 @@
 import { randomBytes } from "node:crypto";
 import type { ConnectionOptions } from "node:tls";
-import { Canceller, mayBeCharged } from "./cancel.js";
+import { Backlog, type Unsettled } from "./backlog.js";
+import { cancelCheck, mayBeCharged } from "./cancel.js";
 import { parseEndpoints } from "./endpoint.js";
-import { checkMs, checkName, checkOptions, Denied, InvalidRequest, StintError, Unavailable } from "./errors.js";
+import { checkMs, checkName, checkOptions, Denied, InvalidRequest, StintError } from "./errors.js";
 import { Log } from "./log.js";
-import { counterName, stripTier } from "./names.js";
+import { stripTier } from "./names.js";
 import { type GrantOptions, makeBlock, makeGrant, makeOverride, makeOverrideDel, makeOverrideGet, type OverrideOptions, sendChange } from "./plans.js";
 import { checkCost, Receipts, type Reservation } from "./reservation.js";
 import { byFailureMode, type Limit, type Override, parseCheck, parseOverrides, parsePeek, parseThrottle, parseUsage, type Period, type Result } from "./result.js";
+import { measureLife, Settlement } from "./settlement.js";
 import { MAX_TIMER_MS, sleep } from "./timers.js";
 import { Call, Transport } from "./transport.js";
 import { Waiters } from "./waiters.js";
@@ -25,6 +27,12 @@ export interface LimiterOptions {
   requestIds?: boolean;
   /** Options for `tls.connect`, for rediss:// URLs. */
   tls?: ConnectionOptions;
+  /** Gets each settlement or cancellation that is given up. */
+  onUnsettled?: (unsettled: Unsettled) => unknown;
+  /** How many settlements and cancellations can wait for the end of an outage. By default 10,000. */
+  maxUnsettled?: number;
+  /** For how long `close` and an orderly exit wait for those. By default 10,000. */
+  flushTimeoutMs?: number;
 }
 
 export interface PeekOptions {
@@ -64,7 +72,7 @@ export class Limiter {
   readonly #ttlMs: number;
   readonly #log = new Log();
   readonly #waiters: Waiters;
-  readonly #canceller: Canceller;
+  readonly #backlog: Backlog;
   /** The policies, without tiers, that have turned out to need an ID for their leases. */
   readonly #leasing = new Set<string>();
   /** The policies of which the middleware has seen a row, and so knows whether they are among those. */
@@ -75,13 +83,16 @@ export class Limiter {
 
   /** @param urls the URL of a server, or those of a cluster's nodes as an array or with commas between them. */
   constructor(urls: string | readonly string[], options: LimiterOptions = {}) {
-    checkOptions(options, ["timeoutMs", "requestIds", "tls"]);
-    const { timeoutMs = 5000, requestIds = true, tls } = options;
+    checkOptions(options, ["timeoutMs", "requestIds", "tls", "onUnsettled", "maxUnsettled", "flushTimeoutMs"]);
+    const { timeoutMs = 5000, requestIds = true, tls, onUnsettled, maxUnsettled = 10_000, flushTimeoutMs = 10_000 } = options;
     checkMs("timeoutMs", timeoutMs, 1, MAX_TIMEOUT_MS);
     if (typeof requestIds !== "boolean") throw new TypeError("requestIds must be true or false");
+    checkMs("flushTimeoutMs", flushTimeoutMs, 1, MAX_TIMEOUT_MS);
+    if (!Number.isSafeInteger(maxUnsettled) || maxUnsettled < 1) throw new TypeError(`maxUnsettled must be an integer from 1 on, not ${String(maxUnsettled)}`);
+    if (onUnsettled !== undefined && typeof onUnsettled !== "function") throw new TypeError("onUnsettled must be a function");
     this.#transport = new Transport(parseEndpoints(urls, tls), timeoutMs, this.#log);
     this.#waiters = new Waiters(this.#transport);
-    this.#canceller = new Canceller(this.#transport, this.#log);
+    this.#backlog = new Backlog(this.#transport, this.#log, { onUnsettled, maxUnsettled, flushTimeoutMs });
     this.#requestIds = requestIds;
     this.#ttlMs = Math.ceil(timeoutMs) + 2000;
   }
@@ -108,13 +119,7 @@ export class Limiter {
   async throttle(key: string, capacity: number, rate: string | number, cost = 1): Promise<Result> {
     const args = [checkName("key", key), String(capacity), checkName("rate", String(rate)), String(checkCost(cost))];
     const call = this.#call("throttle", args, this.#optionalId());
-    let result: Result | undefined;
-    try {
-      result = parseThrottle(await this.#transport.send(call));
-      return result;
-    } finally {
-      if (call.id !== undefined && call.uncertain && !result?.allowed) this.#canceller.send([["settle", key, call.id, "0"]]);
-    }
+    return this.#decide(call, [{ policy: "", key, cost }], parseThrottle);
   }
 
   /** Returns what a key has used of a calendar quota: the current period, and then those of its history. */
@@ -136,7 +141,7 @@ export class Limiter {
         if (leftMs < Infinity) call.args.push("MAXWAIT", `${Math.floor(Math.min(leftMs, MAX_TIMER_MS))}ms`);
         return call;
       },
-      cancel: (call, outcome) => this.#canceller.cancel(call, limits, outcome),
+      cancel: (call, outcome) => cancelCheck(this.#backlog, call, limits, outcome),
     });
     await sleep(result.delayMs, signal);
     return result;
@@ -175,7 +180,7 @@ export class Limiter {
     checkBlock(block);
     const { result, receipts } = await this.#acquire(toLimits(policy, key), this.#ttlMs);
     if (result.limits[0]!.lease === undefined && !byFailureMode(result.reason)) {
-      if (result.allowed) await this.#end(receipts, true);
+      if (result.allowed) await receipts.end();
       throw new InvalidRequest(`policy "${policy}" does not limit concurrency: use limit or reserve`);
     }
     if (!result.allowed) throw new Denied(result);
@@ -216,10 +221,10 @@ export class Limiter {
     return parseOverrides(await this.#transport.send(makeOverrideGet(policy, key)));
   }
 
-  /** Waits for the outstanding calls, and disconnects. Blocks that still run are settled when they end. */
+  /** Waits for the outstanding calls, flushes the settlements that wait, and disconnects. Blocks that still run are settled when they end. */
   async close(): Promise<void> {
     this.#closed = true;
-    await this.#canceller.drain();
+    await this.#backlog.flush();
     await this.#transport.close();
   }
 
@@ -250,12 +255,12 @@ export class Limiter {
       if (result.limits[i]?.lease !== undefined) this.#leasing.add(name);
       if (this.#seen.size < MAX_SEEN) this.#seen.add(name);
     });
-    if (!result.allowed) this.#canceller.cancel(call, limits, result);
+    if (!result.allowed) cancelCheck(this.#backlog, call, limits, result);
     const mayHoldLease = result.limits.some((row) => row.lease || (row.lease === null && call.uncertain));
     if (!result.allowed || call.id === undefined || !mayHoldLease) return { outcome: result };
-    const receipts = new Receipts(this.#transport, call.id, call, limits);
+    const receipts = new Receipts(this.#transport, this.#backlog, call.id, call, limits);
     receipts.decided(result, true);
-    const release = async () => [...(await receipts.end(true)), ...(receipts.signal.aborted ? [receipts.signal.reason as Error] : [])];
+    const release = async () => [...(await receipts.end()), ...(receipts.signal.aborted ? [receipts.signal.reason as Error] : [])];
     return { outcome: result, release };
   }
 
@@ -268,26 +273,27 @@ export class Limiter {
       return this.admit(limits, passes);
     }
     if (!passes(error)) {
-      this.#canceller.cancel(call, limits, error);
+      cancelCheck(this.#backlog, call, limits, error);
       return { outcome: error };
     }
     const leases = limits.filter(({ policy }) => this.#leasing.has(stripTier(policy)) || !this.#seen.has(stripTier(policy)));
     if (leases.length === 0 || !mayBeCharged(call, limits, error)) return { outcome: error };
     const release = () => {
-      this.#canceller.send(leases.map(({ policy, key }) => ["release", counterName(policy, key), id])); // RELEASE keeps any other charge
+      const life = measureLife(call, true);
+      for (const { policy, key } of leases) this.#backlog.add(new Settlement("release", policy, key, id, life));
       return Promise.resolve([]);
     };
     return { outcome: error, release };
   }
 
-  /** Sends a CHECK. Unless it is allowed, what it may have been charged is cancelled in the background. */
-  async #decide(call: Call, limits: Limits): Promise<Result> {
+  /** Sends a check. Unless it is allowed, what it may have been charged is cancelled in the background. */
+  async #decide(call: Call, limits: Limits, parse = parseCheck): Promise<Result> {
     try {
-      const result = parseCheck(await this.#transport.send(call));
-      if (!result.allowed) this.#canceller.cancel(call, limits, result);
+      const result = parse(await this.#transport.send(call));
+      if (!result.allowed) cancelCheck(this.#backlog, call, limits, result);
       return result;
     } catch (error) {
-      this.#canceller.cancel(call, limits, error as Error);
+      cancelCheck(this.#backlog, call, limits, error as Error);
       throw error;
     }
   }
@@ -296,15 +302,13 @@ export class Limiter {
   async #acquire(limits: Limits, ttlMs: number): Promise<{ result: Result; receipts: Receipts }> {
     const id = this.#newId();
     const call = this.#check(limits, id, ttlMs);
-    const receipts = new Receipts(this.#transport, id, call, limits);
+    const receipts = new Receipts(this.#transport, this.#backlog, id, call, limits);
     const result = await this.#decide(call, limits);
     if (result.allowed) receipts.decided(result);
     return { result, receipts };
   }
 
   async #run<T>(result: Result, receipts: Receipts, signal: AbortSignal | undefined, block: () => T | PromiseLike<T>, onFailure?: number[]): Promise<T> {
-    // A failure mode was chosen so that requests need not wait, and it allows any number of them.
-    const patient = !result.limits.some((row) => byFailureMode(row.reason));
     let started = false;
     let value: T;
     try {
@@ -318,27 +322,16 @@ export class Limiter {
       // A caller who hangs up still pays.
       if (started && (interrupted || signal?.aborted || isAbort(error))) receipts.keep();
       else if (started) receipts.fallBackTo(onFailure);
-      await this.#end(receipts, patient);
+      await receipts.end();
       if (interrupted) throw lost;
       if (receipts.signal.aborted) this.#log.error("lease", (receipts.signal.reason as Error).message);
       throw error;
     }
     receipts.keep();
-    const errors = await receipts.end(patient);
-    // A lease that was not released expires, and costs nothing.
-    const failure = (receipts.signal.reason as Error | undefined) ?? errors.find((error) => !(receipts.onlyLeases && error instanceof Unavailable));
-    this.#logUnsettled(errors.filter((error) => error !== failure));
+    const [error] = await receipts.end();
+    const failure = (receipts.signal.reason as Error | undefined) ?? error;
     if (failure) throw failure;
     return value;
-  }
-
-  /** Settles where a failure cannot be thrown, because another error is. */
-  async #end(receipts: Receipts, patient: boolean): Promise<void> {
-    this.#logUnsettled(await receipts.end(patient));
-  }
-
-  #logUnsettled(errors: Error[]): void {
-    for (const error of errors) this.#log.error(`settle ${error.name}`, error.message);
   }
 
   #check(limits: Limits, id: string | undefined, ttlMs?: number): Call {

@@ -1,9 +1,13 @@
 const EVERY_MS = 10_000;
 
-/** Writes one line per kind in 10 s at most, because an outage fails every request and would bury its own cause. */
 export class Log {
   readonly #kinds = new Map<string, { at: number; omitted: number }>();
 
+  write(message: string): void {
+    console.error(`stint: ${message}`);
+  }
+
+  /** Writes one line per kind in 10 s at most, because an outage fails every request and would bury its own cause. */
   error(kind: string, message: string): void {
     const last = this.#kinds.get(kind);
     const now = Date.now();
@@ -12,6 +16,6 @@ export class Log {
       return;
     }
     this.#kinds.set(kind, { at: now, omitted: 0 });
-    console.error(`stint: ${message}${last?.omitted ? ` (${last.omitted} more since the last such line)` : ""}`);
+    this.write(`${message}${last?.omitted ? ` (${last.omitted} more since the last such line)` : ""}`);
   }
 }

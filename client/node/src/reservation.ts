@@ -1,11 +1,10 @@
+import type { Backlog } from "./backlog.js";
 import { InvalidRequest, LeaseLost, StintError, Unavailable } from "./errors.js";
 import { counterName, stripTier } from "./names.js";
 import { byFailureMode, type Limit, type LimitResult, type Result } from "./result.js";
+import { type Life, measureLife, Settlement } from "./settlement.js";
 import { MAX_TIMER_MS } from "./timers.js";
 import { Call, type Transport } from "./transport.js";
-
-/** For how long the server remembers a SETTLE, and a receipt without a TTL. */
-export const SETTLED_MS = 30_000;
 
 /** Final costs: that of the only limit, one for each limit in order, or some by the name of their policy, which needs no tier. */
 export type Costs = number | readonly number[] | Readonly<Record<string, number>>;
@@ -26,11 +25,10 @@ interface Entry {
   key: string;
   /** The positions of the limits with this key, whose costs the server sums. */
   positions: number[];
-  /**
-   * `uncertain`: an attempt may have been applied, or may still arrive. `optional`: nothing is lost if there is no
-   * receipt.
-   */
-  state: "receipt" | "lease" | "uncertain" | "optional";
+  /** `uncertain`: an attempt may have been applied, or may still arrive. `uncertain lease`: the same under a concurrency policy. */
+  state: "receipt" | "lease" | "uncertain" | "uncertain lease";
+  /** When a lease ends at the earliest, by the monotonic clock. */
+  endsAt?: number;
   /** A lease's next renewal, and its expiry. */
   renewal?: NodeJS.Timeout;
   expiry?: NodeJS.Timeout;
@@ -39,6 +37,7 @@ interface Entry {
 /** The receipts and leases that an allowed CHECK with an ID has left on the server. */
 export class Receipts {
   readonly #transport: Transport;
+  readonly #backlog: Backlog;
   readonly #id: string;
   readonly #call: Call;
   readonly #limits: readonly Required<Limit>[];
@@ -49,8 +48,9 @@ export class Receipts {
   /** Whether a lease keeps the process alive. */
   #ref = true;
 
-  constructor(transport: Transport, id: string, call: Call, limits: readonly Required<Limit>[]) {
+  constructor(transport: Transport, backlog: Backlog, id: string, call: Call, limits: readonly Required<Limit>[]) {
     this.#transport = transport;
+    this.#backlog = backlog;
     this.#id = id;
     this.#call = call;
     this.#limits = limits;
@@ -58,10 +58,6 @@ export class Receipts {
 
   get signal(): AbortSignal {
     return this.#lost.signal;
-  }
-
-  get onlyLeases(): boolean {
-    return [...this.#entries.values()].every(({ state }) => state === "lease" || state === "optional");
   }
 
   /** Takes note of what a decision has left, and starts to renew its leases. */
@@ -105,24 +101,21 @@ export class Receipts {
   }
 
   /**
-   * Settles at the recorded costs, or else cancels, and releases the leases. Returns what has failed. Each key gets its
-   * own SETTLE, because an error reply would not say which of several were settled.
+   * Settles at the recorded costs, or else cancels, and releases the leases. What an outage holds up is left to the backlog.
+   * Returns the errors that no retry cures, which the backlog has logged. Each key gets its own SETTLE, because an error
+   * reply would not say which of several were settled.
    */
-  async end(patient: boolean): Promise<StintError[]> {
+  async end(): Promise<StintError[]> {
     this.#ended = true;
-    const errors: StintError[] = [];
-    const settling = [...this.#entries].map(([name, entry]) =>
-      this.#settle(name, entry, patient).catch((error: StintError) => {
-        errors.push(new (error.constructor as typeof StintError)(`the request under policy "${entry.policy}" is not settled: ${error.message}`));
-      }),
-    );
-    await Promise.all(settling);
-    return errors;
+    const life = measureLife(this.#call, this.#call.uncertain);
+    const errors = await Promise.all([...this.#entries.values()].map((entry) => this.#settle(entry, life)));
+    return errors.filter((error) => error !== undefined);
   }
 
   #stateOf(row: LimitResult): Entry["state"] | undefined {
     // The server may have lost an attempt of its own. Without one of ours, there is no lease to end.
-    if (byFailureMode(row.reason)) return this.#call.uncertain || row.lease === undefined ? "uncertain" : undefined;
+    if (byFailureMode(row.reason) && row.lease === undefined) return "uncertain";
+    if (byFailureMode(row.reason)) return this.#call.uncertain ? "uncertain lease" : undefined;
     if (row.lease === null) return undefined; // exempt, in shadow, or of cost 0
     return row.lease ? "lease" : "receipt";
   }
@@ -148,6 +141,7 @@ export class Receipts {
     };
     stopTimers(entry);
     const age = Math.max(0, Date.now() - since);
+    entry.endsAt = performance.now() + ttlMs - age;
     entry.renewal = this.#after(timerMs / 3 - age, () => void renew());
     entry.expiry = this.#after(timerMs - age, () => this.#lose(entry, "it was not renewed in time"));
   }
@@ -162,27 +156,28 @@ export class Receipts {
     this.#lost.abort(new LeaseLost(`the lease of policy "${entry.policy}" is lost: ${why}`));
   }
 
-  async #settle(name: string, entry: Entry, patient: boolean): Promise<void> {
+  async #settle(entry: Entry, life: Life): Promise<StintError | undefined> {
     stopTimers(entry);
-    const send = (command: string, ...args: string[]) => this.#transport.send(Object.assign(new Call(command, args, SETTLED_MS), { patient }));
-    if (entry.state === "uncertain" && Date.now() < Math.min(this.#call.expires, this.#call.sentAt + this.#call.repeatMs)) {
-      // A request of cost 0 makes sure that there is a receipt. SETTLE then charges the whole cost, and an attempt that
-      // arrives late is a conflict. After the TTL, a receipt may have come and gone, and this would charge twice.
-      try {
-        const reply = (await send("limit", entry.policy, entry.key, "0", "FORCE", "ID", this.#id)) as string[];
-        if (byFailureMode(reply[5]!)) throw new Unavailable("a failure mode of the server has answered");
-      } catch (error) {
-        // That is a conflict with the receipt that is wanted, or the policy is of leases or of places in a queue.
-        if (!(error instanceof InvalidRequest)) throw error;
-        entry.state = "optional";
-      }
+    const settlement = this.#makeSettlement(entry, life);
+    await this.#backlog.settle(settlement);
+    const { outcome, error, gone } = settlement;
+    const failure = `the request under policy "${entry.policy}" is not settled`;
+    if (outcome === "rejected" && error) return new (error.constructor as typeof StintError)(`${failure}: ${error.message}`);
+    if (outcome === "unknown") return new StintError(`${failure}: its receipt has expired or was evicted, so the estimate stays charged: raise ttlMs`);
+    if (gone && entry.state === "lease") this.#lose(entry, "it was over before its block ended");
+    return undefined;
+  }
+
+  #makeSettlement({ policy, key, positions, state, endsAt }: Entry, life: Life): Settlement {
+    const estimate = positions.reduce((sum, i) => sum + this.#limits[i]!.cost, 0);
+    if (state === "lease" || state === "uncertain lease") {
+      // It is settled at the cost that it was taken with, in case its policy has got another algorithm.
+      return Object.assign(new Settlement("lease", policy, key, this.#id, { ...life, latestEnd: endsAt ?? life.latestEnd }), { cost: estimate });
     }
-    // A lease is settled at the cost that it was taken with, in case its policy has got another algorithm.
-    const costs = entry.state === "lease" ? this.#limits.map(({ cost }) => cost) : this.#final;
-    const cost = entry.positions.reduce((sum, i) => sum + (costs?.[i] ?? 0), 0);
-    if (Number(await send("settle", name, this.#id, String(cost))) === 1 || entry.state === "optional") return;
-    if (entry.state === "lease") this.#lose(entry, "it was over before its block ended");
-    else throw new StintError("its receipt has expired or was evicted, so the estimate stays charged: raise ttlMs");
+    const cost = positions.reduce((sum, i) => sum + (this.#final?.[i] ?? 0), 0);
+    const needsClaim = state === "uncertain";
+    const stake = needsClaim ? cost || estimate : Math.abs(cost - estimate);
+    return Object.assign(new Settlement(needsClaim && cost === 0 ? "cancel" : "bill", policy, key, this.#id, life), { cost, stake, needsClaim });
   }
 }
 

@@ -12,16 +12,19 @@ const STALLED_MS = 300;
 const REFUSED_MS = 1000;
 const MAX_REST_MS = 500;
 /** The least TTL of an ID that is sent again. A frozen node applies the abandoned attempt whenever it wakes. */
-const RESENT_TTL_MS = 600_000;
+export const RESENT_TTL_MS = 600_000;
 
 /** A command, and what has become of its attempts. */
 export class Call {
   /** An attempt got no decision, but may have been applied. */
   uncertain = false;
-  /** When the last attempt was sent, by the wall clock. */
+  /** When the last attempt was sent, by the wall clock and by the monotonic clock. */
   sentAt = 0;
-  /** It waits for a whole timeout of its own, even in an outage that has lasted longer. */
-  patient = false;
+  sentMonotonic = 0;
+  /** The same of the first attempt that was uncertain. */
+  firstUncertain?: { sentAt: number; sentMonotonic: number };
+  /** It keeps neither the process alive nor the limiter from closing. */
+  background = false;
   /** The ID of a check that has one. */
   id?: string;
   /** The position of the ID's TTL in the arguments, if there is one. */
@@ -69,6 +72,9 @@ interface Link {
  * time in which this process did not run is not held against a node, and replies are read between any two ticks.
  */
 export class Transport {
+  /** Somebody waits for background calls, so nodes are dialed as eagerly as for other calls. */
+  urgent = false;
+
   readonly #nodes: Node[];
   readonly #timeoutMs: number;
   readonly #silenceMs: number;
@@ -86,11 +92,14 @@ export class Transport {
   #parked: Call[] = [];
   #calls = 0;
   #outstanding = 0;
+  /** The outstanding calls that are not in the background. */
+  #callers = 0;
   #flushing = false;
 
   #watchdog?: NodeJS.Timeout;
   #now = 0;
-  #callsAtTick = 0;
+  /** There was a caller since the last tick. */
+  #used = false;
   /** For how long calls have got no decision. */
   #stalledMs = 0;
   /** The last failure, until the next decision. */
@@ -112,21 +121,44 @@ export class Transport {
       call.resolve = resolve;
       call.reject = reject;
       call.order = ++this.#calls;
-      // The watchdog alone keeps the process alive, and only while there are calls.
-      if (this.#outstanding++ === 0) (this.#watchdog ??= setInterval(() => this.#tick(), this.#tickMs)).ref();
-      if (call.patient) call.failedAt = this.#now;
-      if (!this.#active && !call.patient && this.#isDown()) return this.#giveUp(call);
+      this.#outstanding++;
+      const watchdog = this.#startWatchdog();
+      if (!call.background) {
+        // The watchdog alone keeps the process alive, and only while there are callers.
+        if (this.#callers++ === 0) watchdog.ref();
+        this.#used = true;
+      }
+      if (!this.#active && this.#isDown()) return this.#giveUp(call);
       if (this.#queue.push(call) === BATCH && this.#active?.state === "up") this.#flush();
       else this.#flushSoon();
     });
   }
 
-  /** Disconnects when no call is outstanding. A later call connects again, but for itself only. */
+  get hasCallers(): boolean {
+    return this.#callers > 0;
+  }
+
+  /** Disconnects when no caller is left. A later call connects again, but for itself only. */
   close(): Promise<void> {
     return new Promise((resolve) => {
       (this.#closing ??= []).push(resolve);
-      if (this.#outstanding === 0) this.#idle();
+      this.disconnect();
     });
+  }
+
+  /** Fails the background calls that wait, ends all links and forgets the outage, unless there are callers. */
+  disconnect(): void {
+    if (this.#callers > 0) return;
+    for (const call of [...this.#queue.splice(0), ...this.#parked.splice(0)]) {
+      this.#outstanding--;
+      call.reject(this.failure(call));
+    }
+    for (const link of this.#links) this.#discard(link);
+    this.#stopWatchdog();
+    this.#stalledMs = 0;
+    this.#outage = undefined;
+    for (const node of this.#nodes) [node.error, node.restsUntil] = [undefined, 0];
+    for (const resolve of this.#closing?.splice(0) ?? []) resolve();
   }
 
   /** Reports whether an outstanding call is held up by an outage, as opposed to a burst or a busy process. */
@@ -163,13 +195,14 @@ export class Transport {
     if (this.#requeued) calls.sort((a, b) => a.order - b.order);
     this.#queue = [];
     this.#requeued = false;
-    const now = Date.now();
+    const [now, monotonic] = [Date.now(), performance.now()];
     for (const call of calls) {
       if (now >= call.expires) {
         this.#giveUp(call);
         continue;
       }
       call.sentAt = now;
+      call.sentMonotonic = monotonic;
       const receive = (reply: unknown) => this.#receive(link, call, reply);
       link.connection.send(call.name, call.args).then(receive, receive);
       link.inFlight++;
@@ -222,7 +255,7 @@ export class Transport {
       const since = this.#lostShard && seenAt - this.#lostShard.seenAt < this.#timeoutMs ? this.#lostShard.since : this.#now;
       this.#lostShard = { since, seenAt };
       call.missedShard = true;
-      if (!call.patient) call.failedAt = Math.min(call.failedAt, since);
+      call.failedAt = Math.min(call.failedAt, since);
       call.retryAt = this.#now + this.#restMs(this.#now - since);
     } else if (link.state === "up") {
       link.state = "failed";
@@ -237,12 +270,12 @@ export class Transport {
     call.failedAt = Math.min(call.failedAt, this.#now);
     if (uncertain && !call.uncertain) {
       call.uncertain = true;
+      call.firstUncertain = { sentAt: call.sentAt, sentMonotonic: call.sentMonotonic };
       call.expires = Math.min(call.expires, call.sentAt + call.repeatMs - Math.min(1000, call.repeatMs / 2));
       if (call.ttlAt > 0) call.args[call.ttlAt] = `${Math.max(call.repeatMs, RESENT_TTL_MS)}ms`;
     }
-    const down = this.#isDown();
-    if ((uncertain && call.repeatMs === 0) || this.#isOverdue(call, down)) return this.#giveUp(call);
-    if (down) call.retryAt = this.#now + this.#restMs(this.#stalledMs); // the queue no longer waits for a better node
+    if ((uncertain && call.repeatMs === 0) || this.#isOverdue(call, this.#isDown())) return this.#giveUp(call);
+    this.#startWatchdog(); // a background call can come back after a disconnect
     if (call.retryAt > this.#now) this.#parked.push(call);
     else this.#requeue(call);
   }
@@ -254,7 +287,7 @@ export class Transport {
   }
 
   #isOverdue(call: Call, down: boolean): boolean {
-    return call.expires === 0 || (down && !call.patient) || this.#now - call.failedAt >= this.#timeoutMs;
+    return call.expires === 0 || down || this.#now - call.failedAt >= this.#timeoutMs;
   }
 
   /** Reports whether calls have stopped waiting for the outage to end. */
@@ -267,21 +300,24 @@ export class Transport {
   #giveUp(call: Call): void {
     if (call.fallback !== undefined) return this.#finish(call, call.fallback);
     call.reject(this.failure(call));
-    if (--this.#outstanding === 0) this.#idle();
+    this.#countEnd(call);
   }
 
   #finish(call: Call, reply: unknown): void {
     if (reply instanceof Error) call.reject(replyError(reply.message));
     else call.resolve(reply);
-    if (--this.#outstanding === 0) this.#idle();
+    this.#countEnd(call);
   }
 
-  #idle(): void {
-    this.#watchdog?.unref();
-    if (!this.#closing) return;
-    for (const link of this.#links) this.#discard(link);
-    this.#stopWatchdog();
-    for (const resolve of this.#closing.splice(0)) resolve();
+  #countEnd(call: Call): void {
+    this.#outstanding--;
+    if (!call.background && --this.#callers === 0) this.#watchdog?.unref();
+    if (this.#closing && (this.#outstanding === 0 || this.#closing.length > 0)) this.disconnect();
+  }
+
+  /** Reports whether somebody waits for a call. */
+  #isAwaited(): boolean {
+    return this.#callers > 0 || this.urgent;
   }
 
   /** Dials the next node that has rested and is not being dialed. The first to complete its handshake is used. */
@@ -334,7 +370,7 @@ export class Transport {
     if (link === this.#active) this.#active = undefined;
     link.state = "retired";
     if (link.inFlight === 0) this.#forget(link);
-    if (failed && this.#outstanding > 0 && this.#active?.state !== "up") this.#dial();
+    if (failed && this.#isAwaited() && this.#active?.state !== "up") this.#dial();
   }
 
   #forget(link: Link): void {
@@ -354,15 +390,15 @@ export class Transport {
   }
 
   #tick(): void {
-    const wanted = this.#outstanding > 0 || this.#calls !== this.#callsAtTick;
+    const wanted = this.#isAwaited() || this.#used;
     const broken = this.#active?.state !== "up";
-    this.#callsAtTick = this.#calls;
+    this.#used = false;
     // In an outage the watchdog stays, so that there is a connection again before a call needs it.
-    if (!wanted && !this.#outage && this.#dials().length === 0) return this.#stopWatchdog();
+    if (!wanted && this.#outstanding === 0 && !this.#outage && this.#dials().length === 0) return this.#stopWatchdog();
     this.#now += this.#tickMs;
     if (this.#outstanding > 0 || (broken && this.#outage)) this.#stalledMs += this.#tickMs;
 
-    // A socket keeps the process alive while it connects. Without calls, dials leave gaps in which it can end.
+    // A socket keeps the process alive while it connects. Without callers, dials leave gaps in which it can end.
     if (broken && (wanted || !this.#dials().some((link) => link.connection.connecting))) this.#dial();
     for (const link of this.#links) {
       if (link.state !== "dialing" && link.inFlight === 0) continue;
@@ -378,6 +414,10 @@ export class Transport {
     const [waiting, down] = [this.#queue, this.#isDown()];
     this.#queue = waiting.filter((call) => !this.#isOverdue(call, down));
     for (const call of waiting) if (this.#isOverdue(call, down)) this.#giveUp(call);
+  }
+
+  #startWatchdog(): NodeJS.Timeout {
+    return (this.#watchdog ??= setInterval(() => this.#tick(), this.#tickMs).unref());
   }
 
   #stopWatchdog(): void {

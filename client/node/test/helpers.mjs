@@ -90,9 +90,9 @@ export const turn = () => new Promise(setImmediate);
 
 /** Lets I/O run until the condition holds. */
 export async function until(condition) {
-  const end = performance.now() + 10_000;
+  const end = process.uptime() + 10; // tests replace the other clocks
   while (!(await condition())) {
-    if (performance.now() > end) throw new Error(`never happened: ${condition}`);
+    if (process.uptime() > end) throw new Error(`never happened: ${condition}`);
     await turn();
   }
 }

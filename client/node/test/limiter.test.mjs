@@ -6,7 +6,7 @@ import { pipeline } from "node:stream/promises";
 import { after, beforeEach, test } from "node:test";
 import { inspect } from "node:util";
 import { Denied, InvalidRequest, LeaseLost, Limiter, Unavailable } from "stint";
-import { newLimiter, startProxy, startServer, until } from "./helpers.mjs";
+import { captureLog, newLimiter, startProxy, startServer, until } from "./helpers.mjs";
 
 const server = await startServer();
 after(() => server.stop());
@@ -87,7 +87,9 @@ test("wrong and late costs are errors", async (t) => {
 });
 
 test("a receipt that is gone is an error", async (t) => {
+  const log = captureLog(t);
   await assert.rejects(newLimiter(t, server.url).reserve("tokens", "acme", 500, () => server.send("DEBUG RESET")), /receipt.*expired/);
+  assert.match(log.join(), /not settled \(unknown\)/);
 });
 
 test("a lease that the server has dropped aborts its block", async (t) => {
@@ -128,7 +130,7 @@ test("wrong arguments and unknown options are errors", async (t) => {
   for (const args of [["api"], [undefined, "a"], ["api", 7], ["api", "a", NaN], ["api", "a", 2 ** 53], ["api", "x".repeat(1e6)], ["api", "名".repeat(2000)]]) {
     await assert.rejects(limiter.limit(...args), InvalidRequest);
   }
-  for (const options of [{ timeout: 5 }, { timeoutMs: 0 }, { timeoutMs: "5" }, { requestIds: "no" }, { tls: {} }]) {
+  for (const options of [{ timeout: 5 }, { timeoutMs: 0 }, { timeoutMs: "5" }, { requestIds: "no" }, { tls: {} }, { maxUnsettled: 0 }, { flushTimeoutMs: 0 }, { onUnsettled: 1 }]) {
     assert.throws(() => new Limiter(server.url, options), TypeError);
   }
   await assert.rejects(limiter.wait("api", "a", { timeout: 30 }), /unknown option "timeout"/);

@@ -5,62 +5,7 @@ import { test } from "node:test";
 import { AuthError, InvalidRequest, Limiter, OutOfMemory, Unavailable } from "stint";
 import { rateLimit } from "stint/express";
 import { captureLog, listen, turn, until } from "./helpers.mjs";
-
-const TICK_MS = 100;
-const DOWN = new Error("CLUSTERDOWN no leader");
-const decision = (reason = "ok", allowed = 1) => [allowed ? 200 : 503, [], "", 0, [["api", allowed, 20, 19, 0, 600, reason]]];
-
-function encode(value) {
-  if (value === null) return "$-1\r\n";
-  if (value instanceof Error) return `-${value.message}\r\n`;
-  if (Array.isArray(value)) return `*${value.length}\r\n${value.map(encode).join("")}`;
-  return typeof value === "number" ? `:${value}\r\n` : `$${value.length}\r\n${value}\r\n`;
-}
-
-/** A node that replies to each command but HELLO with what `node.reply` returns. After undefined, the connection is silent. */
-async function startNode(t, reply = () => decision(), port = 0) {
-  const node = { reply, hello: [], commands: [], connections: 0 };
-  const serve = (socket) => {
-    node.connections++;
-    let [lines, rest, silent] = [[], "", false];
-    socket.on("data", (data) => {
-      lines = lines.concat((rest + data).split("\r\n"));
-      rest = lines.pop();
-      while (lines.length > 2 * Number(lines[0]?.slice(1))) {
-        const command = lines.splice(0, 1 + 2 * Number(lines[0].slice(1))).filter((_, i) => i > 0 && i % 2 === 0);
-        if (command[0] !== "hello") node.commands.push(command);
-        const answer = command[0] === "hello" ? node.hello : node.reply(command, socket);
-        if (!(silent ||= answer === undefined)) socket.write(encode(answer));
-      }
-    });
-  };
-  return Object.assign(node, await listen(t, serve, port));
-}
-
-/** Returns a limiter, and `pass`, which advances virtual time and lets loopback I/O finish between the ticks. */
-function setUp(t, nodes, options) {
-  t.mock.timers.enable({ apis: ["setInterval", "setTimeout", "Date"], now: 1e12 });
-  const settle = async () => {
-    for (let i = 0; i < 12; i++) await turn();
-  };
-  const pass = async (ms) => {
-    for (await settle(); ms > 0; ms -= TICK_MS) await settle(t.mock.timers.tick(TICK_MS));
-  };
-  return { limiter: new Limiter(nodes.map((node) => node.url), options), pass };
-}
-
-/** Returns an object that gets the promise's `value` or `error`, and the virtual time that it took. */
-function watch(promise) {
-  const [outcome, began] = [{}, Date.now()];
-  promise.then((value) => ({ value }), (error) => ({ error })).then((got) => Object.assign(outcome, got, { ms: Date.now() - began }));
-  return outcome;
-}
-
-function assertOutcome(outcome, want, leastMs, mostMs = leastMs) {
-  if (typeof want === "function") assert.equal(outcome.error?.constructor, want, String(outcome.error));
-  else assert.equal(outcome.value?.reason, want, String(outcome.error));
-  assert.ok(outcome.ms >= leastMs && outcome.ms <= mostMs, `took ${outcome.ms} ms`);
-}
+import { assertOutcome, decision, DOWN, encode, setUp, startNode, TICK_MS, watch } from "./scripted.mjs";
 
 // A call that may yet be applied needs a receipt that lasts.
 for (const [name, reply, ms, ttl] of [
@@ -274,7 +219,7 @@ test("a reservation with an unknown outcome is cancelled when a node is back", a
   await pass(7000);
   assertOutcome(call, Unavailable, 5000);
   a.reply = ([name]) => (name === "limit" ? [1, 20, 19, 0, 600, "ok"] : 1);
-  await pass(600);
+  await pass(1100);
   const id = a.commands[0][5];
   assert.deepEqual(a.commands.slice(-2), [["limit", "api", "x", "0", "FORCE", "ID", id], ["settle", "api:x", id, "0"]]);
   assert.ok(a.commands.length < 40, `${a.commands.length} commands`);
@@ -284,7 +229,7 @@ test("a reservation that a failure mode allowed is charged when it is settled", 
   const a = await startNode(t, ([name]) => ({ check: decision("open"), limit: [1, 20, 19, 0, 600, "ok"], settle: 1 })[name]);
   await setUp(t, [a]).limiter.reserve("api", "x", 500, (r) => r.settle(70));
   const id = a.commands[0][5];
-  assert.deepEqual(a.commands.slice(1), [["limit", "api", "x", "0", "FORCE", "ID", id], ["settle", "api:x", id, "70"]]);
+  assert.deepEqual(a.commands.slice(1), [["limit", "api", "x", "0", "FORCE", "ID", id, "TTL", "600s"], ["settle", "api:x", id, "70"]]);
 });
 
 test("a lease that a failure mode allowed has nothing to settle", async (t) => {
@@ -303,13 +248,13 @@ test("middleware releases a lease that one shard may have granted before another
 });
 
 test("a SETTLE that fails does not mask the block's exception, and is logged", async (t) => {
-  const a = await startNode(t, ([name]) => (name === "check" ? decision() : DOWN));
+  const a = await startNode(t, ([name]) => (name === "check" ? decision() : new Error("NOPERM no")));
   const { limiter, pass } = setUp(t, [a]);
   const log = captureLog(t);
   const call = watch(limiter.reserve("api", "x", 500, () => Promise.reject(new RangeError())));
-  await pass(5200);
-  assertOutcome(call, RangeError, 5000, 5200);
-  assert.match(log.join(), /not settled.*CLUSTERDOWN/);
+  await pass(0);
+  assertOutcome(call, RangeError, 0);
+  assert.match(log.join(), /not settled \(rejected\).*NOPERM/);
 });
 
 test("a lease is renewed at a third of its TTL, and is lost a TTL after the last renewal", async (t) => {
@@ -370,7 +315,7 @@ const SHARD_LOST = new Error("INDETERMINATE only some keys are affected: shard 2
 const row = (reason, allowed = 1, ...lease) => ["p", allowed, 5, 0, allowed ? 0 : 1000, 1000, reason, ...lease];
 const denial = (status, rows, code) => [status, [], JSON.stringify({ status, code }), 1000, rows];
 const SETTLES = ["settle ip:x id 0", "settle key:x id 0"];
-const CLAIMS = ["limit ip x 0 FORCE ID id", SETTLES[0], "limit key x 0 FORCE ID id", SETTLES[1]];
+const CLAIMS = ["limit ip x 0 FORCE ID id", "limit key x 0 FORCE ID id", ...SETTLES];
 
 /** A node that replies to each CHECK with `reply`, and to all else with 1. */
 const startChecking = (t, reply) => startNode(t, ([name]) => (name === "check" ? reply : 1));
@@ -469,21 +414,6 @@ for (const reply of [FULL, SHARD_LOST]) {
     assert.deepEqual(cancellations(a), ["release ip:x id"]);
   });
 }
-
-test("a flood causes a bounded number of cancellations, which a lost shard does not hold up", async (t) => {
-  const lost = new Error("CLUSTERDOWN only some keys are affected: shard 2 is down");
-  const a = await startNode(t, ([name, key]) => (name === "check" ? FULL : key === "key:x" ? lost : 1));
-  const { limiter, pass } = setUp(t, [a], { timeoutMs: 500 });
-  const log = captureLog(t);
-  const flood = (n) => Promise.allSettled(Array.from({ length: n }, () => limiter.limit(BOTH)));
-  const settled = () => a.commands.filter(([, key]) => key === "ip:x").length;
-  await flood(4200);
-  await until(() => settled() === 4096);
-  assert.match(log.join(), /too many/);
-  const closed = watch(limiter.close());
-  while (closed.ms === undefined) await pass(TICK_MS);
-  assert.equal(settled(), 4096);
-});
 
 for (const count of [1, 2]) {
   test(`with ${count} URLs and no quorum, every call reaches a node, and denials do not restart the wait`, async (t) => {

@@ -6,14 +6,17 @@ import { after, test } from "node:test";
 import { fileURLToPath } from "node:url";
 import { promisify } from "node:util";
 import { listen, startServer } from "./helpers.mjs";
+import { decision, startNode } from "./scripted.mjs";
 
 const server = await startServer();
 after(() => server.stop());
 await server.send("POLICY SET api 20 100/m");
 
+const SCRIPT = fileURLToPath(new URL("script.cjs", import.meta.url));
+const execute = (...args) => promisify(execFile)(process.execPath, [SCRIPT, ...args], { timeout: 30_000 });
+
 async function run(...args) {
-  const script = fileURLToPath(new URL("script.cjs", import.meta.url));
-  const { stdout, stderr } = await promisify(execFile)(process.execPath, [script, ...args], { timeout: 30_000 });
+  const { stdout, stderr } = await execute(...args);
   assert.equal(stderr, "");
   return stdout;
 }
@@ -22,6 +25,22 @@ test("a script ends without close, but only after its calls", async (t) => {
   const frozen = await listen(t, () => {});
   assert.equal(await run("once", server.url, frozen.url, `rediss://${frozen.url}`), "allowed Unavailable Unavailable\n");
 });
+
+test("a script whose event loop runs dry flushes its settlements", async (t) => {
+  const replies = [decision(), new Error("OOM full"), new Error("OOM full"), 1];
+  const node = await startNode(t, () => replies.shift());
+  assert.equal(await run("dry", node.url, "60000"), "");
+  assert.deepEqual(node.commands.map((command) => `${command[0]} ${command[3]}`), ["check 10", "settle 3", "settle 3", "settle 3"]);
+});
+
+for (const [name, mode, flushTimeoutMs] of [["a flush that is out of time", "dry", "200"], ["process.exit", "exit", "60000"]]) {
+  test(`${name} reports what is left`, async (t) => {
+    const node = await startNode(t, ([command]) => (command === "check" ? decision() : undefined));
+    const { stdout, stderr } = await execute(mode, node.url, flushTimeoutMs);
+    assert.equal(stdout, "closed 3\n");
+    assert.match(stderr, /^stint: not settled \(closed\): key "api:bill", ID \S+, cost 3.*\n$/);
+  });
+}
 
 test("cluster workers share a limit, and no IDs", async () => {
   assert.equal(await run("cluster", server.url), "20\n");

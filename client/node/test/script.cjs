@@ -7,6 +7,10 @@ const [mode, ...urls] = process.argv.slice(2);
 if (mode === "once") {
   const calls = urls.map((url, i) => new Limiter(url, i === 0 ? {} : { timeoutMs: 100 }).limit("api", "once"));
   Promise.all(calls.map((call) => call.then(() => "allowed", (error) => error.name))).then((outcomes) => console.log(...outcomes));
+} else if (mode === "dry" || mode === "exit") {
+  const onUnsettled = ({ reason, cost }) => console.log(reason, cost);
+  const limiter = new Limiter(urls[0], { onUnsettled, flushTimeoutMs: Number(urls[1]) });
+  limiter.reserve("api", "bill", 10, (r) => r.settle(3)).then(() => mode === "exit" && process.exit());
 } else {
   const limiter = new Limiter(urls);
   const burst = async () => (await Promise.all(Array.from({ length: 8 }, () => limiter.limit("api", "all")))).filter((r) => r.allowed).length;

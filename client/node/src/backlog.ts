@@ -1,0 +1,218 @@
+import type { StintError } from "./errors.js";
+import { unwatchExit, watchExit } from "./exit.js";
+import type { Log } from "./log.js";
+import type { Outcome, Settlement, UnsettledReason } from "./settlement.js";
+import type { Transport } from "./transport.js";
+
+/** The most retries that are under way. */
+const BATCH = 128;
+/** After a batch of retries in which none has ended. */
+const MIN_PAUSE_MS = 50;
+const MAX_PAUSE_MS = 1000;
+/** The longest pause during a flush. */
+const FLUSH_PAUSE_MS = 200;
+/** For how long a caller waits for a settlement that an outage holds up. */
+const FIRST_ATTEMPT_MS = 1000;
+/** How often callers and flushes that wait are looked at. */
+const POLL_MS = 50;
+/** The end of a flush that is kept for the promises of onUnsettled. */
+const CALLBACK_SHARE = 0.1;
+
+/** A final cost that may not have reached the server. `key`, `id` and `cost` are the arguments of its SETTLE. */
+export interface Unsettled {
+  /** As in `tokens:acme`. */
+  readonly key: string;
+  readonly id: string;
+  /** 0 for a cancellation. */
+  readonly cost: number;
+  readonly reason: UnsettledReason;
+  /** Of the last attempt that failed. */
+  readonly error?: StintError;
+}
+
+export interface BacklogOptions {
+  onUnsettled?: (unsettled: Unsettled) => unknown;
+  maxUnsettled: number;
+  flushTimeoutMs: number;
+}
+
+/** Settles and cancels, and queues what an outage holds up. Only a caller or a flush that waits keeps the process alive. */
+export class Backlog {
+  readonly #transport: Transport;
+  readonly #log: Log;
+  readonly #options: BacklogOptions;
+
+  /** Their callers wait for the first attempt. */
+  readonly #attended = new Map<Settlement, { resolve: () => void; until: number }>();
+  /** The least at stake first, and of those the oldest. */
+  readonly #queue: Settlement[] = [];
+  #order = 0;
+  /** The next retries are those before this one, so that failing ones starve no others. */
+  #cursor?: Settlement;
+  #pauseMs = MIN_PAUSE_MS;
+  #pause?: NodeJS.Timeout;
+  #retrying = false;
+
+  /** Each returns whether its flush is over. */
+  readonly #flushes = new Set<() => boolean>();
+  #poll?: NodeJS.Timeout;
+  /** The promises of onUnsettled that are pending. */
+  #callbacks = 0;
+
+  constructor(transport: Transport, log: Log, options: BacklogOptions) {
+    this.#transport = transport;
+    this.#log = log;
+    this.#options = options;
+  }
+
+  /** Makes the first attempt, and resolves when that has ended or is stalled. */
+  settle(settlement: Settlement): Promise<void> {
+    return new Promise((resolve) => {
+      this.#attended.set(settlement, { resolve, until: performance.now() + FIRST_ATTEMPT_MS });
+      watchExit(this);
+      this.#startPolling();
+      void this.#attempt(settlement);
+    });
+  }
+
+  /** Settles in the background. The first attempt waits for no pause, because a receipt may have only seconds left. */
+  add(settlement: Settlement): void {
+    this.#enqueue(settlement);
+    if (!settlement.outcome) void this.#attempt(settlement);
+  }
+
+  /** Empties the queue within flushTimeoutMs. It also waits for outstanding calls, which may yet need a cancellation. */
+  flush(): Promise<void> {
+    const { flushTimeoutMs, onUnsettled } = this.#options;
+    // Polls are late by up to their interval.
+    const end = performance.now() + flushTimeoutMs - POLL_MS;
+    const giveUpAt = end - (onUnsettled ? flushTimeoutMs * CALLBACK_SHARE : 0);
+    return new Promise((resolve) => {
+      const isOver = () => {
+        const now = performance.now();
+        if (now >= giveUpAt) this.abandon();
+        const busy = this.#queue.length > 0 || this.#attended.size > 0 || this.#callbacks > 0 || this.#transport.hasCallers;
+        if (busy && now < end) return false;
+        resolve();
+        return true;
+      };
+      if (isOver()) return;
+      this.#flushes.add(isOver);
+      this.#startPolling();
+      clearTimeout(this.#pause);
+      this.#pause = undefined;
+      this.#scheduleRetries(0);
+    });
+  }
+
+  /** Gives everything up. */
+  abandon(): void {
+    const all = [...this.#attended.keys(), ...this.#queue.toReversed()];
+    for (const settlement of all) this.#finish(settlement, "closed");
+    if (all.length > 0) this.#transport.disconnect(); // a dial would keep the process alive
+  }
+
+  async #attempt(settlement: Settlement): Promise<void> {
+    const outcome = await settlement.attempt(this.#transport);
+    if (outcome) this.#finish(settlement, outcome);
+    else this.#enqueue(settlement);
+  }
+
+  #enqueue(settlement: Settlement): void {
+    if (settlement.outcome || settlement.order !== undefined) return;
+    settlement.order = this.#order++;
+    this.#queue.splice(this.#findPosition(settlement), 0, settlement);
+    watchExit(this);
+    this.#releaseCaller(settlement);
+    if (this.#queue.length > this.#options.maxUnsettled) this.#finish(this.#queue[0]!, "queue_full");
+    this.#scheduleRetries(this.#pauseMs);
+  }
+
+  /** Returns where in the queue a settlement is, or belongs. */
+  #findPosition({ stake, order }: Settlement): number {
+    let [low, high] = [0, this.#queue.length];
+    while (low < high) {
+      const middle = (low + high) >> 1;
+      const other = this.#queue[middle]!;
+      if (other.stake < stake || (other.stake === stake && other.order! < order!)) low = middle + 1;
+      else high = middle;
+    }
+    return low;
+  }
+
+  #scheduleRetries(pauseMs: number): void {
+    if (this.#pause || this.#retrying || this.#queue.length === 0) return;
+    // With jitter, so that the processes of an application do not all return at once.
+    const ms = Math.min(pauseMs * (0.5 + Math.random() / 2), this.#flushes.size > 0 ? FLUSH_PAUSE_MS : Infinity);
+    this.#pause = setTimeout(() => void this.#retryBatches(), ms).unref();
+  }
+
+  /** Goes on for as long as settlements end. */
+  async #retryBatches(): Promise<void> {
+    this.#pause = undefined;
+    this.#retrying = true;
+    for (let progress = true; progress; ) {
+      const end = (this.#cursor && this.#findPosition(this.#cursor)) || this.#queue.length;
+      const next = this.#queue.slice(Math.max(0, end - BATCH), end);
+      this.#cursor = next[0];
+      const batch = next.filter(({ call }) => !call);
+      await Promise.all(batch.map((settlement) => this.#attempt(settlement)));
+      progress = batch.some(({ outcome }) => outcome);
+      if (progress) this.#pauseMs = MIN_PAUSE_MS;
+    }
+    const now = performance.now();
+    for (const settlement of this.#queue.filter(({ call, life }) => !call && now >= life.latestEnd)) this.#finish(settlement, "expired");
+    this.#retrying = false;
+    this.#pauseMs = this.#queue.length > 0 ? Math.min(this.#pauseMs * 2, MAX_PAUSE_MS) : MIN_PAUSE_MS;
+    this.#scheduleRetries(this.#pauseMs);
+  }
+
+  #finish(settlement: Settlement, outcome: Outcome): void {
+    if (settlement.outcome) return;
+    settlement.outcome = outcome;
+    if (settlement.call) settlement.call.expires = 0; // it is not sent again
+    if (settlement.order !== undefined) this.#queue.splice(this.#findPosition(settlement), 1);
+    this.#releaseCaller(settlement);
+    if (this.#queue.length === 0 && this.#attended.size === 0) unwatchExit(this);
+    if (outcome !== "done") this.#report(settlement, outcome);
+  }
+
+  #report({ name: key, id, cost, error, endsLease }: Settlement, reason: Exclude<Outcome, "done">): void {
+    if (endsLease) return this.#log.error("release", `a lease is left to expire: ${error?.message ?? reason}`);
+    const what = `key ${JSON.stringify(key)}, ID ${id}, cost ${cost}`;
+    if (reason === "presumed") return this.#log.write(`presumed settled by an attempt whose reply was lost: ${what}`);
+    this.#log.write(`not settled (${reason}): ${what}${error ? `: ${JSON.stringify(error.message)}` : ""}`);
+    const { onUnsettled } = this.#options;
+    if (!onUnsettled) return;
+    this.#callbacks++;
+    void new Promise((resolve) => resolve(onUnsettled({ key, id, cost, reason, error })))
+      .catch((thrown: unknown) => this.#log.error("onUnsettled", `onUnsettled has failed: ${thrown instanceof Error ? thrown.stack : typeof thrown}`))
+      .finally(() => this.#callbacks--);
+  }
+
+  #releaseCaller(settlement: Settlement): void {
+    this.#attended.get(settlement)?.resolve();
+    this.#attended.delete(settlement);
+    this.#stopPolling();
+  }
+
+  #startPolling(): void {
+    this.#transport.urgent = true;
+    this.#poll ??= setInterval(() => {
+      const now = performance.now();
+      for (const [settlement, { until }] of this.#attended) {
+        if (now >= until && settlement.call && this.#transport.isStalled(settlement.call)) this.#enqueue(settlement);
+      }
+      for (const isOver of this.#flushes) if (isOver()) this.#flushes.delete(isOver);
+      this.#stopPolling();
+    }, POLL_MS);
+  }
+
+  /** Does nothing while somebody waits. */
+  #stopPolling(): void {
+    if (this.#attended.size > 0 || this.#flushes.size > 0) return;
+    this.#transport.urgent = false;
+    clearInterval(this.#poll);
+    this.#poll = undefined;
+  }
+}
