@@ -98,6 +98,7 @@ def bill_through_outage(seconds: float, workspace: Workspace, scene: Scene) -> s
         raise Failure(f"the applications have used {used}, but the invoice says {billed}")
     if any(tally.errors for tally in tallies.values()):
         raise Failure(f"jobs that had run have failed: {tallies}")
+    # One whose reply was lost at the kill can be "perhaps not settled", because the server remembers it for only 30 s.
     if "stint: not settled" in (scene.directory / "log").read_text():
         raise Failure("a settlement was given up")
     return f"{sum(tally.jobs for tally in tallies.values())} jobs, {sum(used.values())} units"

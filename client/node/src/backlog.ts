@@ -28,6 +28,8 @@ export interface Unsettled {
   readonly reason: UnsettledReason;
   /** Of the last attempt that failed. */
   readonly error?: StintError;
+  /** A reply was lost, so the server may have this cost after all. */
+  readonly maybeApplied: boolean;
 }
 
 export interface BacklogOptions {
@@ -177,15 +179,14 @@ export class Backlog {
     if (outcome !== "done") this.#report(settlement, outcome);
   }
 
-  #report({ name: key, id, cost, error, endsLease }: Settlement, reason: Exclude<Outcome, "done">): void {
+  #report({ name: key, id, cost, error, endsLease, maybeApplied }: Settlement, reason: UnsettledReason): void {
     if (endsLease) return this.#log.error("release", `a lease is left to expire: ${error?.message ?? reason}`);
     const what = `key ${JSON.stringify(key)}, ID ${id}, cost ${cost}`;
-    if (reason === "presumed") return this.#log.write(`presumed settled by an attempt whose reply was lost: ${what}`);
-    this.#log.write(`not settled (${reason}): ${what}${error ? `: ${JSON.stringify(error.message)}` : ""}`);
+    this.#log.write(`${maybeApplied ? "perhaps " : ""}not settled (${reason}): ${what}${error ? `: ${JSON.stringify(error.message)}` : ""}`);
     const { onUnsettled } = this.#options;
     if (!onUnsettled) return;
     this.#callbacks++;
-    void new Promise((resolve) => resolve(onUnsettled({ key, id, cost, reason, error })))
+    void new Promise((resolve) => resolve(onUnsettled({ key, id, cost, reason, error, maybeApplied })))
       .catch((thrown: unknown) => this.#log.error("onUnsettled", `onUnsettled has failed: ${thrown instanceof Error ? thrown.stack : typeof thrown}`))
       .finally(() => this.#callbacks--);
   }

@@ -9,8 +9,7 @@ export const SETTLED_MS = 30_000;
 /** Why a settlement was given up. */
 export type UnsettledReason = "expired" | "unknown" | "queue_full" | "closed" | "rejected";
 
-/** How a settlement ends. It is `presumed` settled if the reply to the attempt that must have done it was lost. */
-export type Outcome = "done" | "presumed" | UnsettledReason;
+export type Outcome = "done" | UnsettledReason;
 
 /**
  * - `bill`: the request was allowed, so it must have a receipt.
@@ -83,6 +82,12 @@ export class Settlement {
     return this.kind === "lease" || this.kind === "release";
   }
 
+  /** Reports whether the bill may be right already. A request that is cancelled may never have been charged. */
+  get maybeApplied(): boolean {
+    const underWay = this.call?.name === "settle" && this.call.sentAt > 0;
+    return this.kind === "cancel" || this.#doubt < Infinity || underWay;
+  }
+
   /** Sends the commands that are left, once. Returns nothing if an outage calls for another attempt. */
   async attempt(transport: Transport): Promise<Outcome | undefined> {
     // Later, a receipt may have come and gone, and the request would be charged twice.
@@ -141,9 +146,8 @@ export class Settlement {
       return absentAt > this.life.earliestEnd ? "expired" : "done";
     }
     if (this.kind !== "bill" || !this.gone) return "done";
-    // The receipt had time left, so that attempt has settled it, and the server has forgotten it since. The other causes,
-    // an eviction or a loss of data, are reported by the server.
-    return now > this.#doubt + SETTLED_MS - 1000 && now < this.life.earliestEnd ? "presumed" : "unknown";
+    if (now < this.#doubt + SETTLED_MS - 1000) this.#doubt = Infinity; // the server would remember that attempt
+    return "unknown";
   }
 
   #noteError(error: StintError): Outcome | undefined {

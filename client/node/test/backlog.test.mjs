@@ -55,7 +55,7 @@ test("a settlement is given up once when its receipt expires", async (t) => {
   assert.equal(records.length, 0);
   await pass(3000);
   const id = node.commands[0][5];
-  assert.deepEqual(records.map((record) => ({ ...record, error: record.error.name })), [{ key: "p:a\nb", id, cost: 70, reason: "expired", error: "OutOfMemory" }]);
+  assert.deepEqual(records.map((record) => ({ ...record, error: record.error.name })), [{ key: "p:a\nb", id, cost: 70, reason: "expired", error: "OutOfMemory", maybeApplied: false }]);
   assert.deepEqual(log, [`stint: not settled (expired): key "p:a\\nb", ID ${id}, cost 70: "OOM full"`]);
 });
 
@@ -71,13 +71,13 @@ test("the longer TTL of a resent check counts", async (t) => {
 });
 
 for (const [name, before, outageMs, reply, want, line] of [
-  ["0 is reported", FULL, 40_000, 0, ["70 unknown"], /not settled/],
-  ["0 soon after a lost reply is reported", LOST, 10_000, 0, ["70 unknown"], /not settled/],
-  ["0 is no loss if the server has forgotten an attempt whose reply was lost", LOST, 40_000, 0, [], /presumed settled/],
-  ["NOPERM is reported", FULL, 1000, new Error("NOPERM no"), ["70 rejected"], /not settled/],
+  ["0 is reported", FULL, 40_000, 0, ["70 unknown"], /^stint: not settled/],
+  ["0 soon after a lost reply is reported", LOST, 10_000, 0, ["70 unknown"], /^stint: not settled/],
+  ["0 long after a lost reply is in doubt", LOST, 40_000, 0, ["70 unknown"], /^stint: perhaps not settled/],
+  ["NOPERM is reported", FULL, 1000, new Error("NOPERM no"), ["70 rejected"], /^stint: not settled/],
 ]) {
   test(`a late ${name}`, async (t) => {
-    const { pass, jump, bill, replies, reports, log } = await start(t, { check: decision(), settle: before });
+    const { pass, jump, bill, replies, records, reports, log } = await start(t, { check: decision(), settle: before });
     bill();
     await pass(0);
     replies.settle = FULL;
@@ -87,6 +87,7 @@ for (const [name, before, outageMs, reply, want, line] of [
     await pass(2200);
     assert.deepEqual([reports(), log.length], [want, 1]);
     assert.match(log[0], line);
+    assert.equal(records[0].maybeApplied, log[0].includes("perhaps"));
   });
 }
 

@@ -38,7 +38,7 @@ for (const [name, mode, flushTimeoutMs] of [["a flush that is out of time", "dry
     const node = await startNode(t, ([command]) => (command === "check" ? decision() : undefined));
     const { stdout, stderr } = await execute(mode, node.url, flushTimeoutMs);
     assert.equal(stdout, "closed 3\n");
-    assert.match(stderr, /^stint: not settled \(closed\): key "api:bill", ID \S+, cost 3.*\n$/);
+    assert.match(stderr, /^stint: perhaps not settled \(closed\): key "api:bill", ID \S+, cost 3.*\n$/);
   });
 }
 

@@ -54,7 +54,7 @@ async def test_it_is_given_up_once_when_its_receipt_expires(caplog: pytest.LogCa
     assert not limiter.unsettled
     await asyncio.sleep(60)
     id = limiter.sent[0][5].decode()
-    assert limiter.unsettled == [stint.Unsettled("p:a\nb", id, 70, "expired", DOWN)]
+    assert limiter.unsettled == [stint.Unsettled("p:a\nb", id, 70, "expired", DOWN, False)]
     assert caplog.messages == [f"stint: not settled (expired): key 'p:a\\nb', ID {id}, cost 70: 'CLUSTERDOWN'"]
 
 
@@ -68,19 +68,21 @@ async def test_the_longer_ttl_of_a_resent_check_counts() -> None:
 @pytest.mark.parametrize(
     ("back_at", "before", "reply", "want"),
     [
-        (40, DOWN, 0, ["unknown"]),
-        (20, lose, 0, ["unknown"]),
-        pytest.param(40, lose, 0, [], id="the server has forgotten an attempt whose reply was lost"),
-        (40, DOWN, stint.AuthError("NOPERM"), ["rejected"]),
+        (40, DOWN, 0, ("unknown", False)),
+        (20, lose, 0, ("unknown", False)),
+        pytest.param(40, lose, 0, ("unknown", True), id="an attempt whose reply was lost may be forgotten"),
+        (40, DOWN, stint.AuthError("NOPERM"), ("rejected", False)),
+        (999, lose, 1, ("expired", True)),
     ],
 )
 async def test_a_late_reply_is_judged(
-    back_at: float, before: Any, reply: Any, want: list[str], caplog: pytest.LogCaptureFixture
+    back_at: float, before: Any, reply: Any, want: tuple[str, bool], caplog: pytest.LogCaptureFixture
 ) -> None:
     limiter = Scripted(check=ALLOWED, settle=after(back_at, reply, before))
     await bill(limiter)
-    await asyncio.sleep(60)
-    assert (queued(limiter), [each.reason for each in limiter.unsettled], len(caplog.messages)) == (0, want, 1)
+    await asyncio.sleep(602)
+    assert [(each.reason, each.maybe_applied) for each in limiter.unsettled] == [want]
+    assert ["perhaps" in line for line in caplog.messages] == [want[1]]
 
 
 async def test_a_full_queue_gives_up_the_least_at_stake() -> None:

@@ -22,7 +22,7 @@ from typing import Any, Literal
 
 from ._driver import Settings, clock
 from ._errors import StintError, Unavailable
-from ._log import ErrorLog, log
+from ._log import ErrorLog
 from ._nodes import Command
 from ._pipeline import Pipeline
 from ._settlement import Reason, Settlement
@@ -189,15 +189,13 @@ class Backlog:
             self._attended.discard(settlement)
             if settlement.rank is not None:
                 del self._queue[bisect.bisect_left(self._queue, settlement.rank, key=_rank)]
-        if outcome == "done" and not settlement.presumed:
-            return
-        key, id = settlement.name.decode(errors="surrogateescape"), settlement.id.decode(errors="surrogateescape")
         if outcome == "done":
-            log(f"presumed settled by an attempt whose reply was lost: key {key!r}, ID {id}, cost {settlement.cost}")
-        elif settlement.ends_lease:
+            return
+        if settlement.ends_lease:
             self._log.write(settlement.error or Unavailable(outcome), "a lease is left to expire")
         else:
-            record = Unsettled(key, id, settlement.cost, outcome, settlement.error)
+            key, id = (text.decode(errors="surrogateescape") for text in (settlement.name, settlement.id))
+            record = Unsettled(key, id, settlement.cost, outcome, settlement.error, settlement.maybe_applied)
             self._reporter.report(record, in_thread=not self._is_exiting())
 
     def _is_exiting(self) -> bool:

@@ -60,7 +60,6 @@ class Settlement:
 
     error: StintError | None = None  # the last
     gone: bool = False  # the server has replied that it does not know the ID
-    presumed: bool = False  # it is taken for settled by an attempt whose reply was lost
 
     # These belong to Backlog.
     outcome: Step | None = None  # set once, when it ends
@@ -77,6 +76,11 @@ class Settlement:
     @property
     def ends_lease(self) -> bool:
         return self.kind in (Kind.LEASE, Kind.RELEASE)
+
+    @property
+    def maybe_applied(self) -> bool:
+        """Whether the bill may be right already. A request that is cancelled may never have been charged."""
+        return self.kind is Kind.CANCEL or self._doubt < math.inf
 
     def next_command(self, now: float) -> Command:
         if self.kind is Kind.RELEASE:
@@ -106,10 +110,9 @@ class Settlement:
             return "expired" if absent_at is not None and absent_at > self.life.earliest_end else "done"
         if self.kind is not Kind.BILL or not self.gone:
             return "done"
-        # The receipt had time left, so that attempt has settled it, and the server has forgotten it since. The other
-        # causes, an eviction or a loss of data, are reported by the server.
-        self.presumed = self._doubt + SETTLED_TTL - 1 < now < self.life.earliest_end
-        return "done" if self.presumed else "unknown"
+        if now < self._doubt + SETTLED_TTL - 1:  # the server would remember that attempt
+            self._doubt = math.inf
+        return "unknown"
 
     def _apply_claim(self, reply: Any, now: float) -> Step:
         if isinstance(reply, list) and reply[REASON - 1] in FAILURE_MODES:

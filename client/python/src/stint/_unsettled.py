@@ -22,6 +22,7 @@ class Unsettled:
     cost: int  # 0 for a cancellation
     reason: Reason
     error: StintError | None  # of the last attempt that failed
+    maybe_applied: bool  # a reply was lost, so the server may have this cost after all
 
 
 class Reporter:
@@ -34,7 +35,8 @@ class Reporter:
 
     def report(self, record: Unsettled, in_thread: bool) -> None:
         cause = f": {str(record.error)!r}" if record.error else ""
-        log(f"not settled ({record.reason}): key {record.key!r}, ID {record.id}, cost {record.cost}{cause}")
+        verdict = "perhaps not settled" if record.maybe_applied else "not settled"
+        log(f"{verdict} ({record.reason}): key {record.key!r}, ID {record.id}, cost {record.cost}{cause}")
         if self._callback is None or len(self.reports) >= MAX_REPORTS:
             return
         if in_thread and self.wake():
