@@ -4,9 +4,13 @@ import type { Log } from "./log.js";
 import type { Outcome, Settlement, UnsettledReason } from "./settlement.js";
 import type { Transport } from "./transport.js";
 
-/** The most retries that are under way. */
-const BATCH = 128;
-/** After a batch of retries in which none has ended. */
+/**
+ * The most retries that are under way. If a server can decide nothing of what it reads first, it does not run the rest of
+ * the pipeline, so the keys of a lost shard must not always lead a long one.
+ */
+const BATCH = 32;
+/** A pause follows after this many batches in which no settlement has ended. */
+const FUTILE_BATCHES = 4;
 const MIN_PAUSE_MS = 50;
 const MAX_PAUSE_MS = 1000;
 /** The longest pause during a flush. */
@@ -65,6 +69,7 @@ export class Backlog {
     this.#transport = transport;
     this.#log = log;
     this.#options = options;
+    transport.onIdle = () => this.#endFlushesSoon();
   }
 
   /** Makes the first attempt, and resolves when that has ended or is stalled. */
@@ -153,13 +158,16 @@ export class Backlog {
   async #retryBatches(): Promise<void> {
     this.#pause = undefined;
     this.#retrying = true;
-    for (let progress = true; progress; ) {
+    let futile = 0;
+    while (futile < Math.min(FUTILE_BATCHES, this.#queue.length / BATCH)) {
       const end = (this.#cursor && this.#findPosition(this.#cursor)) || this.#queue.length;
       const next = this.#queue.slice(Math.max(0, end - BATCH), end);
       this.#cursor = next[0];
       const batch = next.filter(({ call }) => !call);
+      batch.push(...batch.splice(0, Math.floor(Math.random() * batch.length))); // see BATCH
       await Promise.all(batch.map((settlement) => this.#attempt(settlement)));
-      progress = batch.some(({ outcome }) => outcome);
+      const progress = batch.some(({ outcome }) => outcome);
+      futile = progress ? 0 : futile + 1;
       if (progress) this.#pauseMs = MIN_PAUSE_MS;
     }
     const now = performance.now();
@@ -176,6 +184,7 @@ export class Backlog {
     if (settlement.order !== undefined) this.#queue.splice(this.#findPosition(settlement), 1);
     this.#releaseCaller(settlement);
     if (this.#queue.length === 0 && this.#attended.size === 0) unwatchExit(this);
+    if (this.#queue.length === 0) this.#endFlushesSoon();
     if (outcome !== "done") this.#report(settlement, outcome);
   }
 
@@ -204,9 +213,18 @@ export class Backlog {
       for (const [settlement, { until }] of this.#attended) {
         if (now >= until && settlement.call && this.#transport.isStalled(settlement.call)) this.#enqueue(settlement);
       }
-      for (const isOver of this.#flushes) if (isOver()) this.#flushes.delete(isOver);
-      this.#stopPolling();
+      this.#endFlushes();
     }, POLL_MS);
+  }
+
+  /** Waits for a turn of the event loop, in which a call that has failed queues its cancellation. */
+  #endFlushesSoon(): void {
+    if (this.#flushes.size > 0) setImmediate(() => this.#endFlushes());
+  }
+
+  #endFlushes(): void {
+    for (const isOver of this.#flushes) if (isOver()) this.#flushes.delete(isOver);
+    this.#stopPolling();
   }
 
   /** Does nothing while somebody waits. */

@@ -74,6 +74,8 @@ interface Link {
 export class Transport {
   /** Somebody waits for background calls, so nodes are dialed as eagerly as for other calls. */
   urgent = false;
+  /** Is called when the last caller has its outcome. */
+  onIdle?: () => void;
 
   readonly #nodes: Node[];
   readonly #timeoutMs: number;
@@ -311,7 +313,11 @@ export class Transport {
 
   #countEnd(call: Call): void {
     this.#outstanding--;
-    if (!call.background && --this.#callers === 0) this.#watchdog?.unref();
+    if (!call.background) this.#callers--;
+    if (!call.background && this.#callers === 0) {
+      this.#watchdog?.unref();
+      this.onIdle?.();
+    }
     if (this.#closing && (this.#outstanding === 0 || this.#closing.length > 0)) this.disconnect();
   }
 

@@ -107,12 +107,12 @@ test("a full queue gives up the least at stake, whatever the callback does", asy
   await pass(0);
   const costs = recover();
   await pass(200);
-  assert.deepEqual([given, costs], [["490 queue_full", "501 queue_full", "500 queue_full"], [10, 9000]]);
+  assert.deepEqual([given, costs.sort()], [["490 queue_full", "501 queue_full", "500 queue_full"], [10, 9000]]);
   assert.match(log.join(), /onUnsettled has failed/);
 });
 
 test("retries are batched, and a lost shard starves no other", async (t) => {
-  const { node, pass, bill, replies, log } = await start(t, { check: decision(), settle: SHARD_DOWN }, { timeoutMs: 200 });
+  const { node, pass, bill, replies, log } = await start(t, { check: decision(), settle: SHARD_DOWN }, { timeoutMs: 2000 });
   bill(499);
   for (let i = 0; i < 300; i++) bill(0, "lost");
   await pass(3000);

@@ -10,7 +10,7 @@ from test_cancel import lose
 from test_timing import LEASED, Scripted, decision, now, row
 
 import stint
-from stint._backlog import BATCH
+from stint._backlog import BATCH, PIPELINE
 from stint._session import Call
 
 pytestmark = pytest.mark.virtual
@@ -106,9 +106,22 @@ async def test_retries_are_batched_and_a_lost_shard_starves_no_other() -> None:
     limiter = Scripted(check=ALLOWED, settle=settle)
     await asyncio.gather(bill(limiter, 499), *(bill(limiter, 0, "lost") for _ in range(3 * BATCH)))
     await asyncio.sleep(15)
-    assert queued(limiter) == 3 * BATCH and max(limiter.batches) == BATCH and len(limiter.batches) < 45
+    assert queued(limiter) == 3 * BATCH and max(limiter.batches) == PIPELINE and sum(limiter.batches) < 45 * BATCH
     await asyncio.sleep(16.1)
     assert (queued(limiter), reports(limiter)) == (0, [])
+
+
+async def test_a_settlement_does_not_stay_behind_those_of_a_lost_shard() -> None:
+    def settle(call: Call) -> Any:
+        """The rest of a pipeline is not run if its first command cannot be."""
+        nonlocal pipelines
+        leads, pipelines = len(limiter.batches) > pipelines, len(limiter.batches)
+        return 1 if leads and call.command[1] == b"p:k" else DOWN
+
+    limiter, pipelines = Scripted(check=ALLOWED, settle=settle), 0
+    await asyncio.gather(bill(limiter, 499, "lost"), bill(limiter, 0))
+    await asyncio.sleep(60)
+    assert [settlement.key for settlement in limiter.driver.backlog._queue] == [b"lost"]
 
 
 @pytest.mark.parametrize(("back_at", "ends", "want"), [(3, 3.2, []), (99, 9.1, [("p:k", 70, "closed")])])

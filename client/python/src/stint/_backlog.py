@@ -29,7 +29,11 @@ from ._settlement import Reason, Settlement
 from ._unsettled import Reporter, Unsettled
 from ._worker import Worker
 
-BATCH = 128  # commands; their replies must fit the socket's buffers
+BATCH = 128  # retries between two pauses
+
+# Commands in one write. If a server can decide nothing of what it reads first, it does not run the rest of the
+# pipeline, so the keys of a lost shard must not always lead a long one.
+PIPELINE = 32
 
 # In seconds:
 MIN_PAUSE, MAX_PAUSE = 0.05, 1.0  # after a batch of retries in which none has ended
@@ -148,6 +152,7 @@ class Backlog:
             end = bisect.bisect_left(self._queue, self._cursor, key=_rank) or len(self._queue)
             batch = self._queue[max(end - BATCH, 0) : end]
             self._cursor = _rank(batch[0]) if batch else (0, 0)
+        random.shuffle(batch)  # see PIPELINE
         self._attempt(batch)
         now = self.clock()
         if any(settlement.outcome is not None for settlement in batch):
@@ -163,8 +168,12 @@ class Backlog:
                 self._finish(settlement, "expired")
 
     def _attempt(self, batch: list[Settlement]) -> None:
+        for start in range(0, len(batch), PIPELINE):
+            self._send_pipeline(batch[start : start + PIPELINE])
+
+    def _send_pipeline(self, batch: list[Settlement]) -> None:
         batch = [settlement for settlement in batch if settlement.outcome is None]
-        while batch:
+        while batch and os.getpid() == self._pid:
             try:
                 self._pipeline.connect()
             except StintError as error:  # even a wrong password may be one node's only

@@ -44,16 +44,20 @@ class Pipeline:
     def exchange(self, commands: list[Command]) -> list[tuple[Any, bool]]:
         """Returns each command's reply or StintError, and whether it may have been applied in spite of that error."""
         node = self._nodes[self._index]
+        replies: list[Any] = []
         try:
             self._write(commands)
-            replies = [_decode(self._read()) for _ in commands]
+            for _ in commands:
+                replies.append(_decode(self._read()))
         except Exception as error:
             self._leave_node(node.failure(error, connected=True))
-            return [(self._failure, True)] * len(commands)
-        undecided = [reply for reply in replies if type(reply) is Unavailable and SOME_KEYS not in str(reply)]
-        if undecided:
-            self._leave_node(undecided[0])
-        return [(reply, type(reply) is Unavailable and str(reply).startswith("INDETERMINATE")) for reply in replies]
+            if isinstance(error, redis.TimeoutError):  # the copy of a greenlet in a child may have read some
+                replies.clear()
+        else:
+            if undecided := [reply for reply in replies if type(reply) is Unavailable and SOME_KEYS not in str(reply)]:
+                self._leave_node(undecided[0])
+        outcomes = [(reply, type(reply) is Unavailable and str(reply).startswith("INDETERMINATE")) for reply in replies]
+        return outcomes + [(self._failure, True)] * (len(commands) - len(replies))
 
     def close(self) -> None:
         connection, self._connection = self._connection, None
