@@ -30,8 +30,12 @@ func (p *Policy) graceEnd(now int64) int64 {
 	return min(max(limit.CalendarLimitOf(p.At(now)).End, now+minGrace), now+maxGrace)
 }
 
-// isObsolete reports whether the former History would have dropped all that it has recorded by now.
-func (l lapse) isObsolete(now int64) bool { return l.retention == 0 || now-l.retention > l.until }
+// isObsolete reports whether the former History would have dropped all that it has recorded by now, and no running period
+// of any calendar reaches back to it.
+func (l lapse) isObsolete(now int64) bool {
+	const longestPeriod = 367 * dayNs
+	return l.retention == 0 || now-max(l.retention, longestPeriod) > l.until
+}
 
 // aged returns the gap of the periods that the former History has dropped by now. The day covers all time zones.
 func (l lapse) aged(now int64) gap {
