@@ -50,7 +50,7 @@ func tallyAfter(tx *Tx, b unrecorded.Bucket, c unrecorded.Counts) {
 func (u Unrecorded) TallyLate(key, id []byte, cost int64) {
 	tx := u.tx
 	p := tx.policyOfCounter(key)
-	if cost == 0 || p == nil || p.History == 0 {
+	if cost == 0 || p == nil || !tx.records(p) {
 		return
 	}
 	if u.advanceMemo(key, id, 1, receipt.Cancel(tx.now, tx.now+settledTTL, false)) {
@@ -78,7 +78,7 @@ func (u Unrecorded) advanceMemo(key, id []byte, seq int64, memo receipt.Receipt)
 func (u Unrecorded) Store(source []byte, d unrecorded.Delivery) error {
 	tx := u.tx
 	p := tx.Policy([]byte(d.Policy))
-	if p == nil || p.History == 0 {
+	if p == nil || !tx.records(p) {
 		return nil
 	}
 	if !tx.hasKeyLevel(policy.InvoiceLevel) {
