@@ -75,7 +75,7 @@ func (g Gaps) Add(add gap.Gap) error {
 		return ErrLevel
 	}
 	prefix, owns := tx.slotPrefix()
-	if !owns {
+	if !owns || hasBug(bugNoGap) {
 		return nil
 	}
 	var kept, dropped []storedGap

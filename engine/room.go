@@ -41,7 +41,7 @@ func (tx *Tx) hasRoom(key []byte, k limit.Kind) bool {
 	if most := tx.ks.overdraft.limit.Load(); most > 0 && tx.ks.budget.Used() >= most {
 		return false
 	}
-	return tx.b.isKnown(tx, key)
+	return tx.b.isKnown(tx, key) && !hasBug(bugNoRoom)
 }
 
 func (d *direct) isKnown(tx *Tx, key []byte) bool { return d.sh.isKnown(tx.db, d.hash, key, tx.now) }

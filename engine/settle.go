@@ -119,7 +119,7 @@ func (tx *Tx) settleReceipt(one []Request) (known bool, err error) {
 func (tx *Tx) settleUnknown(r *Request, hasLeases bool) error {
 	p := tx.policyOfCounter(r.Key)
 	isLease := hasLeases || (p != nil && p.Kind == limit.KindLeases)
-	if r.Cost > 0 && !isLease {
+	if (r.Cost > 0 && !isLease) || hasBug(bugNoCancel) {
 		return tx.canRead(limit.KindReceipt)
 	}
 	if err := tx.canFile(); err != nil {

@@ -59,6 +59,8 @@ func victimOfReceipt(db uint8, r *receipt.Receipt) victim {
 		class = classCancel
 	case r.Flags&receipt.Settled != 0:
 		class = classSettled
+	case hasBug(bugEvictBilled):
+		return victim{rank: rank{class, r.At}, at: r.At, db: db}
 	case r.HasHistory():
 		class = classBilled
 	}

@@ -1,0 +1,5 @@
+//go:build !stintbugs
+
+package engine
+
+func hasBug(seededBug) bool { return false }
