@@ -13,10 +13,7 @@ import (
 // TestSeededBugsAreFound shows that the invariants find what they are there for. To save time, each search skips the
 // seeds whose schedule lacks the step that the bug needs.
 func TestSeededBugsAreFound(t *testing.T) {
-	for _, b := range []struct {
-		bug, step string
-		breaks    []invariant
-	}{
+	systemRuns.findBugs(t, []seededBug{
 		{"earlydrop", "delay traffic", []invariant{lost, exceeded}},
 		{"earlyreply", "hold back responses", []invariant{lost, exceeded}},
 		{"verifyleader", "the callers pause", []invariant{lost}},
@@ -30,11 +27,26 @@ func TestSeededBugsAreFound(t *testing.T) {
 		{"noretire", "block site", []invariant{unblocked}},
 		{"noretire", "apply", []invariant{orphaned}},
 		{"norevisionwait", "hold the catalog", []invariant{orphaned}},
-	} {
+	})
+	invoiceRuns.findBugs(t, []seededBug{
+		{"nocancel", "freeze", []invariant{wrongInvoice}},
+		{"evictbilled", "a wave", []invariant{wrongInvoice}},
+		{"noroom", "a wave", []invariant{crowdedOut}},
+		{"nogap", "lose usage", []invariant{wrongInvoice}},
+	})
+}
+
+type seededBug struct {
+	bug, step string
+	breaks    []invariant
+}
+
+func (k runKind) findBugs(t *testing.T, bugs []seededBug) {
+	for _, b := range bugs {
 		t.Run(b.bug, func(t *testing.T) {
 			t.Setenv("STINT_TEST_BUG", b.bug)
 			for seed, tried := uint64(1), 0; tried < 60; seed++ {
-				p := newPlan(seed)
+				p := k.newPlan(seed)
 				// With earlydrop several entries are uncommitted at once, so a node that restarts may stop, which ends the search.
 				// So would a slow disk, on which the shards cannot even be set up.
 				if !p.hasStep(b.step) || (b.bug == "earlydrop" && (p.hasStep("start ") || p.hasStep("it is back"))) {
@@ -43,7 +55,7 @@ func TestSeededBugsAreFound(t *testing.T) {
 				tried++
 				p.syncTime = 0
 				var found []violation
-				harness.Simulate(t, func(_ *testing.T, c *harness.Cluster) { found = run(c, p).check() })
+				harness.Simulate(t, func(_ *testing.T, c *harness.Cluster) { found = k.run(c, p).check() })
 				for _, v := range found {
 					if slices.Contains(b.breaks, v.invariant) {
 						first, _, _ := strings.Cut(v.String(), "\n")

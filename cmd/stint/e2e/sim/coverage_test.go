@@ -119,11 +119,7 @@ func (c coverage) missing() []string {
 	for _, via := range slices.Concat(wireFrontEnds, goFrontEnds) {
 		want = append(want, "allowed by "+via.name)
 	}
-	want = slices.DeleteFunc(want, func(what string) bool { return c[what] > 0 })
-	if len(want) == 0 {
-		return nil
-	}
-	return want
+	return slices.DeleteFunc(want, func(what string) bool { return c[what] > 0 })
 }
 
 func (c coverage) String() string {

@@ -35,7 +35,25 @@
 //     after 3 s.
 //   - Service resumes within 20 seconds of the last fault. The nodes of a shard then have the same state.
 //
-// TestSeededBugsAreFound runs the same test on servers with a deliberate bug, and must find each. It checks the test
+// # Invoices
+//
+// TestInvoices is a second kind of run, with seeds of its own, for what needs a calendar, full memory and long outages.
+// Applications on the Go client, with its defaults, reserve and settle around two month ends. They meet frozen nodes,
+// outages of up to 11 minutes, and floods of keys and receipts. Every second seed also loses usage, by a restore, a
+// FLUSHDB, a recovery, a lost shard or a crash without a journal. In the end it runs stint usage for each month.
+//
+//   - An export that passes equals what the applications have done, for each customer. A request may count in either
+//     month only if it may have been decided in either.
+//   - It may differ by what the client's callback has named, if the test has closed the client in an outage, or kept
+//     the server down until the receipts expired.
+//   - An export fails only by naming a gap that the test has caused, and only for a month that the loss may have
+//     touched. Once the gap is accepted it passes, and bills no request twice.
+//   - Exports report what a failure mode has allowed, and the settlements that found no receipt.
+//   - No outage fails work that is done, and full memory turns away no customer who has a history.
+//
+// # Seeded bugs
+//
+// TestSeededBugsAreFound runs both tests on servers with a deliberate bug, and must find each. It checks the test
 // and not the server, so it is in the slow tier:
 //
 //	go test -tags integration,slow,stintbugs -run TestSeededBugsAreFound ./cmd/stint/e2e/sim
@@ -50,6 +68,8 @@
 //   - A promise goes into judge in invariants_test.go, with a history that breaks it in TestEachInvariantCanFail.
 //   - A promise about failure modes goes into failurerule_test.go, and its requests into mixed_test.go.
 //   - A command for one customer goes into account_test.go with its effect, and into the lists of customers_test.go.
+//   - A way to lose usage goes into the list of losses_test.go, and an outage that must cost none into that of
+//     monthends_test.go.
 //   - A promise about revisions goes into checkRevisions in explain_test.go, with a history in
 //     TestEachInvariantOfRevisionsCanFail.
 package sim

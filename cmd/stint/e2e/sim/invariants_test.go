@@ -39,6 +39,13 @@ const (
 	gap        invariant = "the history lacks a revision"
 	late       invariant = "files that most voters have loaded are not in force in time"
 	keptDown   invariant = "an invalid file keeps a node down that has a stored revision"
+
+	wrongInvoice invariant = "an export that passes differs from what the applications have done"
+	falseGap     invariant = "an export fails, or a gap is stored, although nothing was lost"
+	crowdedOut   invariant = "a customer with a history gets no room"
+	failedWork   invariant = "an outage fails work that is done"
+	misnamed     invariant = "the client's callback names a cost that was not incurred"
+	unreported   invariant = "an export misreports the usage that it lacks"
 )
 
 type violation struct {

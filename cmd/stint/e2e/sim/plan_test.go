@@ -30,6 +30,8 @@ type plan struct {
 	versions  int  // the number of names that the schedule has for the site's policy
 	edited    bool // it changes the configuration
 	piecemeal bool // it changes or breaks some of a node's files without the others
+
+	billingYear // of a run for invoices, which has none of the above but its topology
 }
 
 type topology struct {
@@ -158,7 +160,11 @@ func (p *plan) size(shard int) int {
 }
 
 func (p *plan) hasStep(beginning string) bool {
-	return slices.ContainsFunc(p.schedule, func(s step) bool { return strings.HasPrefix(s.what, beginning) })
+	steps := slices.Clone(p.schedule)
+	for _, m := range p.monthEnds {
+		steps = append(steps, m.schedule...)
+	}
+	return slices.ContainsFunc(steps, func(s step) bool { return strings.HasPrefix(s.what, beginning) })
 }
 
 func (p *plan) stepsClocks() bool { return p.hasStep("step the clock") }
@@ -171,7 +177,7 @@ func (p *plan) String() string {
 	for _, s := range p.schedule {
 		fmt.Fprintf(&b, "%8v %s\n", s.at, s.what)
 	}
-	return b.String()
+	return b.String() + p.billingYear.String()
 }
 
 func (g goClient) String() string { return fmt.Sprintf("{%v %t}", g.mode, g.borrow) }
@@ -182,7 +188,12 @@ type scheduler struct {
 	dice
 	at   time.Duration // of the next step
 	once map[string]bool
+
+	longOutages bool // they may outlast every timeout of a client
 }
+
+// longOutage is the longest of those.
+const longOutage = 22 * time.Second
 
 // then adds a step after a pause.
 func (s *scheduler) then(pause time.Duration, do func(*system), format string, args ...any) {
@@ -199,5 +210,8 @@ func (s *scheduler) first(name string) bool {
 
 // outage is how long a fault lasts: shorter than any timeout, or longer than most.
 func (s *scheduler) outage() time.Duration {
+	if s.longOutages && !s.oneIn(3) {
+		return s.between(6*time.Second, longOutage)
+	}
 	return s.between(time.Millisecond, pick(s.dice, 100*time.Millisecond, 1500*time.Millisecond, 1500*time.Millisecond, 6*time.Second))
 }

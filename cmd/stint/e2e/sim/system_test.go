@@ -26,6 +26,7 @@ type system struct {
 	disks    map[*harness.Node]*disk // of the nodes that have files
 
 	history   *history
+	accounts  *accounts // of a run for invoices
 	monitor   *monitor
 	callers   []*caller
 	customers []*customer
@@ -39,7 +40,8 @@ type system struct {
 	recovered   bool         // service has resumed after the schedule
 
 	removed harness.Group
-	moving  []string // the command that has begun to move slots, or nil
+	lost    harness.Group // the nodes of a shard that is gone for good
+	moving  []string      // the command that has begun to move slots, or nil
 }
 
 func prefix(shard int) string { return string(rune('a' + shard)) }
@@ -122,7 +124,7 @@ func (s *system) serve(n *harness.Node, fail string) {
 }
 
 // members returns the nodes that have state.
-func (s *system) members() harness.Group { return slices.Concat(s.shards...) }
+func (s *system) members() harness.Group { return slices.Concat(s.shards...).Without(s.lost...) }
 
 // voters returns the nodes whose files count.
 func (s *system) voters() harness.Group { return s.shards[0] }

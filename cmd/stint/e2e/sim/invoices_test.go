@@ -1,0 +1,389 @@
+//go:build unix
+
+package sim
+
+import (
+	"encoding/csv"
+	"fmt"
+	"maps"
+	"regexp"
+	"slices"
+	"strconv"
+	"strings"
+	"sync"
+	"time"
+
+	"github.com/stint-dev/stint/cmd/stint/e2e/internal/harness"
+)
+
+// What the runs for invoices must have seen between them.
+const (
+	settledInOutage     = "a settlement while all nodes are down"
+	settledNextMonth    = "a settlement in the month after its request"
+	cancelledUnknown    = "a cancel of a request that has not arrived"
+	allowedInOutage     = "work that a failure mode allowed"
+	deniedByQuota       = "a customer at the limit"
+	receiptsEvicted     = "open receipts evicted by a flood"
+	regularInFullMemory = "a customer's new month in full memory"
+	newcomerWithoutRoom = "a newcomer without room"
+	exactExport         = "an exact export"
+	exportBesideGap     = "an exact export of a month beside a gap"
+	differenceNamed     = "a difference that the callback has named"
+	allowedReported     = "an export reports what a failure mode allowed"
+	lateReported        = "an export reports late settlements"
+)
+
+func missingFromInvoices(c coverage) []string {
+	want := []string{
+		settledInOutage, settledNextMonth, cancelledUnknown, allowedInOutage, deniedByQuota, receiptsEvicted, regularInFullMemory,
+		newcomerWithoutRoom, exactExport, exportBesideGap, differenceNamed, allowedReported, lateReported, "given up: closed", "given up: expired",
+	}
+	for _, l := range losses {
+		want = append(want, "an export names a gap: "+l.cause)
+	}
+	return slices.DeleteFunc(want, func(what string) bool { return c[what] > 0 })
+}
+
+// charge is what one job has asked of one quota.
+type charge struct {
+	app             *application
+	quota, customer string
+	id              string    // empty after an error
+	begin, end      time.Time // of Reserve, on the clocks of the nodes
+	outcome         string    // the reason or the error
+	ran             bool
+	estimate, cost  int64
+	givenUp         string // the reason that the callback has got
+	maybeSettled    bool   // although it was given up
+}
+
+func (c *charge) key() string         { return c.quota + ":" + c.customer }
+func (c *charge) byFailureMode() bool { return c.outcome == "open" }
+
+func (c *charge) String() string {
+	text := fmt.Sprintf("%s reserved %d of %s at %s with ID %q (%s)", c.app.name, c.estimate, c.key(), c.begin.In(c.app.plan.zone).Format(time.StampMilli), c.id, c.outcome)
+	if c.ran {
+		text += fmt.Sprint(", and used ", c.cost)
+	}
+	if c.givenUp != "" {
+		text += "; given up: " + c.givenUp
+	}
+	return text
+}
+
+// unsettled is a call of the client's callback.
+type unsettled struct {
+	app                 *application
+	quota, customer, id string
+	cost                int64
+	reason              string
+	maybeApplied        bool
+}
+
+// accounts has what the applications have done, and what the test has done to the stored usage.
+type accounts struct {
+	mu           sync.Mutex
+	charges      map[string][]*charge // by key
+	unsettled    []unsettled
+	histories    map[string]bool // the keys that certainly have one
+	loss         *loss
+	floodedUntil time.Time
+}
+
+func newAccounts() *accounts {
+	return &accounts{charges: map[string][]*charge{}, histories: map[string]bool{}}
+}
+
+func (a *accounts) add(charges []*charge) {
+	a.mu.Lock()
+	defer a.mu.Unlock()
+	for _, c := range charges {
+		a.charges[c.key()] = append(a.charges[c.key()], c)
+		lasts := a.loss == nil || (!a.loss.to.IsZero() && c.begin.After(a.loss.to))
+		if c.ran && c.outcome == "ok" && lasts {
+			a.histories[c.key()] = true
+		}
+	}
+}
+
+func (a *accounts) haveHistories(charges []*charge) bool {
+	a.mu.Lock()
+	defer a.mu.Unlock()
+	return !slices.ContainsFunc(charges, func(c *charge) bool { return !a.histories[c.key()] })
+}
+
+func (a *accounts) addUnsettled(u unsettled) {
+	a.mu.Lock()
+	defer a.mu.Unlock()
+	a.unsettled = append(a.unsettled, u)
+}
+
+func (a *accounts) noteFlood(until time.Time) {
+	a.mu.Lock()
+	defer a.mu.Unlock()
+	a.floodedUntil = until
+}
+
+func (a *accounts) isFlooded() bool {
+	a.mu.Lock()
+	defer a.mu.Unlock()
+	return time.Now().Before(a.floodedUntil)
+}
+
+func (a *accounts) beginLoss(cause string, from time.Time) {
+	a.mu.Lock()
+	defer a.mu.Unlock()
+	a.loss = &loss{cause: cause, from: from}
+	clear(a.histories)
+}
+
+func (a *accounts) endLoss(to time.Time) {
+	a.mu.Lock()
+	defer a.mu.Unlock()
+	a.loss.to = to
+}
+
+// matchUnsettled gives each call of the callback to its charge. It must have the real cost, and come once.
+func (s *system) matchUnsettled() {
+	for _, u := range s.accounts.unsettled {
+		s.history.noteBilling("given up: " + u.reason)
+		charges := s.accounts.charges[u.quota+":"+u.customer]
+		i := slices.IndexFunc(charges, func(c *charge) bool { return c.app == u.app && c.id == u.id })
+		if i < 0 {
+			i = slices.IndexFunc(charges, func(c *charge) bool { return c.app == u.app && c.id == "" && c.givenUp == "" })
+		}
+		if i < 0 || charges[i].cost != u.cost || charges[i].givenUp != "" {
+			s.history.violate(misnamed, "%s got %s:%s, ID %q, cost %d, %s%s", u.app.name, u.quota, u.customer, u.id, u.cost, u.reason, listCharges(charges))
+			continue
+		}
+		charges[i].givenUp, charges[i].maybeSettled = u.reason, u.maybeApplied
+	}
+}
+
+func listCharges(charges []*charge) (list string) {
+	for _, c := range charges {
+		list += fmt.Sprint("\n\t", c)
+	}
+	return list
+}
+
+// invoices are the units of one key in each month of a run. A month whose export fails has 0.
+type invoices [monthEndsEach + 1]int64
+
+// months returns their beginnings.
+func (y *billingYear) months() []time.Time {
+	months := []time.Time{y.monthEnds[0].date.AddDate(0, -1, 0)}
+	for _, m := range y.monthEnds {
+		months = append(months, m.date)
+	}
+	return months
+}
+
+// amounts returns what a charge may be billed as. The callback excuses a difference only if the test has given the
+// client a cause to give up, or a client that gives up everything would pass.
+func (c *charge) amounts() []int64 {
+	switch excused := c.givenUp != "" && c.givenUp == c.app.monthEnd.blackout.givesUp(); {
+	case !excused:
+		return []int64{c.cost}
+	case c.byFailureMode():
+		return []int64{c.cost, c.estimate, 0} // a node may have lost an attempt of its own
+	case c.ran && !c.maybeSettled:
+		return []int64{c.estimate}
+	}
+	return []int64{c.cost, c.estimate}
+}
+
+// monthsOf returns the indexes of the months in which a charge may count: those in which it may have been decided.
+func (y *billingYear) monthsOf(c *charge) []int {
+	next := slices.Index(y.monthEnds, c.app.monthEnd) + 1
+	switch midnight := c.app.monthEnd.date; {
+	case !c.begin.Before(midnight):
+		return []int{next}
+	case c.ran && !c.byFailureMode() && c.end.Before(midnight):
+		return []int{next - 1}
+	}
+	return []int{next - 1, next}
+}
+
+// possibleInvoices returns all that the charges of a key may add up to in the exported months. Nearly always it is one.
+func (y *billingYear) possibleInvoices(charges []*charge, exported []bool, amounts func(*charge) []int64) map[invoices]bool {
+	possible := map[invoices]bool{{}: true}
+	for _, c := range charges {
+		next := map[invoices]bool{}
+		for before := range possible {
+			for _, month := range y.monthsOf(c) {
+				for _, units := range amounts(c) {
+					after := before
+					if exported[month] {
+						after[month] += units
+					}
+					next[after] = true
+				}
+			}
+		}
+		possible = next
+	}
+	return possible
+}
+
+// checkExports runs stint usage for each quota and month, and compares it with what the applications have done.
+func (s *system) checkExports() {
+	s.matchUnsettled()
+	gaps := s.checkGaps()
+	for _, quota := range billedQuotas {
+		billed, exported := s.exportYear(quota, gaps)
+		for _, key := range s.keysOf(quota, billed) {
+			s.checkInvoice(key, billed[key], exported)
+		}
+	}
+	for _, id := range gaps {
+		s.mustStint(s.shards[0][0], "gaps", "accept", id)
+	}
+	if gaps != nil {
+		s.checkRemainder()
+	}
+}
+
+func (s *system) keysOf(quota string, billed map[string]invoices) []string {
+	keys := slices.Concat(slices.Collect(maps.Keys(billed)), slices.Collect(maps.Keys(s.accounts.charges)))
+	keys = slices.DeleteFunc(keys, func(key string) bool { return !strings.HasPrefix(key, quota+":") })
+	slices.Sort(keys)
+	return slices.Compact(keys)
+}
+
+func (s *system) checkInvoice(key string, billed invoices, exported []bool) {
+	charges := s.accounts.charges[key]
+	done := s.plan.possibleInvoices(charges, exported, func(c *charge) []int64 { return []int64{c.cost} })
+	switch {
+	case !s.plan.possibleInvoices(charges, exported, (*charge).amounts)[billed]:
+		s.history.violate(wrongInvoice, "%s is billed %v, and has used %v (exported months: %v)%s", key, billed, slices.Collect(maps.Keys(done)), exported, listCharges(charges))
+	case !done[billed]:
+		s.history.noteBilling(differenceNamed)
+	}
+}
+
+// checkGaps returns the IDs of the gaps that the test has caused, and wants no others.
+func (s *system) checkGaps() (ids []string) {
+	for _, row := range s.shards[0][0].Must("GAP", "LIST").([]any) {
+		fields := harness.Fields(row)
+		if l := s.accounts.loss; l == nil || fields["cause"] != l.cause {
+			s.history.violate(falseGap, "%v", fields)
+			continue
+		}
+		ids = append(ids, fields["id"].(string))
+	}
+	return ids
+}
+
+// exportYear returns the invoices by key, and which months have an export. One may fail only by naming one of the gaps.
+func (s *system) exportYear(quota string, gaps []string) (billed map[string]invoices, exported []bool) {
+	billed = map[string]invoices{}
+	nodes, l := s.members(), s.accounts.loss
+	var reports string
+	for i, month := range s.plan.months() {
+		code, out, errs := s.stint(nodes[i%len(nodes)], "usage", quota, "--period", month.Format("2006-01"), "--ended", "--csv")
+		exported = append(exported, code == 0)
+		namesGap := slices.ContainsFunc(gaps, func(id string) bool { return strings.Contains(errs, id) })
+		switch {
+		case code == 1 && namesGap && l.mayAffect(month):
+			s.history.noteBilling("an export names a gap: " + l.cause)
+			continue
+		case code != 0:
+			s.history.violate(falseGap, "the export of %s for %s has exit code %d after the loss %+v: %s", quota, month.Format("2006-01"), code, l, errs)
+			continue
+		case gaps != nil:
+			s.history.noteBilling(exportBesideGap)
+		case l == nil:
+			s.history.noteBilling(exactExport)
+		}
+		reports += errs
+		for customer, used := range s.parseExport(out) {
+			sums := billed[quota+":"+customer]
+			sums[i] = used
+			billed[quota+":"+customer] = sums
+		}
+	}
+	if !slices.Contains(exported, false) {
+		s.checkReports(quota, reports)
+	}
+	return billed, exported
+}
+
+var (
+	allowedReport = regexp.MustCompile(`a failure mode allowed from \S+ to \S+: (\d+)`)
+	lateReport    = regexp.MustCompile(`came too late from \S+ to \S+: (\d+)`)
+)
+
+func sumReports(report *regexp.Regexp, text string) (sum int) {
+	for _, match := range report.FindAllStringSubmatch(text, -1) {
+		n, _ := strconv.Atoi(match[1])
+		sum += n
+	}
+	return sum
+}
+
+// checkReports compares the counts beside the exports of a year with what the applications have seen. They are lower
+// bounds, because attempts count too, and only of calm times, because a node that crashes loses its last counts.
+func (s *system) checkReports(quota, reports string) {
+	var allowed, late int
+	for _, charges := range s.accounts.charges {
+		for _, c := range charges {
+			switch {
+			case c.quota != quota:
+			case c.byFailureMode() && c.app.monthEnd.calm && s.accounts.loss == nil:
+				allowed++
+			case c.givenUp == "unknown" && c.cost > 0 && !c.maybeSettled:
+				late++
+			}
+		}
+	}
+	gotAllowed, gotLate := sumReports(allowedReport, reports), sumReports(lateReport, reports)
+	if gotAllowed < allowed || gotLate < late || (gotAllowed > 0 && s.plan.fail != "open") {
+		s.history.violate(unreported, "under %s, a failure mode has allowed at least %d requests, and %d settlements came late:\n%s", quota, allowed, late, reports)
+	}
+	if allowed > 0 {
+		s.history.noteBilling(allowedReported)
+	}
+	if late > 0 {
+		s.history.noteBilling(lateReported)
+	}
+}
+
+func (s *system) parseExport(text string) map[string]int64 {
+	rows, err := csv.NewReader(strings.NewReader(text)).ReadAll()
+	if err != nil || len(rows) == 0 {
+		s.T.Fatalf("the export is no CSV: %v\n%s", err, text)
+	}
+	used, column := map[string]int64{}, slices.Index(rows[0], "used")
+	for _, row := range rows[1:] {
+		if _, twice := used[row[0]]; twice {
+			s.history.violate(wrongInvoice, "%s has two rows in\n%s", row[0], text)
+		}
+		used[row[0]], err = strconv.ParseInt(row[column], 10, 64)
+		if err != nil {
+			s.T.Fatal(err)
+		}
+	}
+	return used
+}
+
+// checkRemainder wants all exports to pass once the gaps are accepted. A loss may leave an estimate in place of a cost,
+// but never bills a request twice.
+func (s *system) checkRemainder() {
+	for _, quota := range billedQuotas {
+		billed, _ := s.exportYear(quota, nil)
+		for key, sums := range billed {
+			var most invoices
+			for _, c := range s.accounts.charges[key] {
+				for _, month := range s.plan.monthsOf(c) {
+					most[month] += max(c.cost, c.estimate)
+				}
+			}
+			for month := range sums {
+				if sums[month] > most[month] {
+					s.history.violate(wrongInvoice, "after the gap, %s is billed %v, more than %v%s", key, sums, most, listCharges(s.accounts.charges[key]))
+				}
+			}
+		}
+	}
+}
