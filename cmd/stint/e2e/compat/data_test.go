@@ -43,9 +43,10 @@ func TestData(t *testing.T) {
 
 				if old.rollsBack(mode) && len(d) == 1 { // TestUpgrade rolls a cluster back
 					t.Log("a rollback, with a directory and a backup that the current build has written")
-					current.run(t, "backup", backup+".new", "--from", restored[0].addr)
-					restored.stop()
-					verify(restored.start(old))
+					d.start(current) // the restored one has a gap in its histories, which a release would not report
+					current.run(t, "backup", backup+".new", "--from", d[0].addr)
+					d.stop()
+					verify(d.start(old))
 					again := create(t)
 					old.run(t, "restore", backup+".new", "--dir", again[0].dir)
 					verify(again.start(old))

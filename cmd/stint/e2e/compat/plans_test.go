@@ -100,7 +100,7 @@ func TestPlansRollback(t *testing.T) {
 			n := newNode(t, "single", append([]string{"--interval", "1h"}, noRules...)...).start(current)
 			n.do("POLICY SET p calendar-window 1000 month; SAVE; " + plans)
 			n.kill()
-			n.refusedBy(old, needsLevel(policy.PlansLevel))
+			n.refusedBy(old, needsLevel(current.level)) // a journal always has the newest
 			verifyPlans(deployment{n.start(current)})
 		})
 		parallel(t, "single overrides", func(t *testing.T) {

@@ -74,6 +74,9 @@ var stateCases = []stateCase{
 	{"--envoy-rules", usedUp("Envoy", func(n *node) int { return n.envoy("user", "used") })},
 }
 
+// withoutNewFields removes the fields that replies have gained since the newest release, if they are empty.
+var withoutNewFields = strings.NewReplacer(" warnings []", "")
+
 // kept is a case in which each of reads keeps the reply that the release gave after writes.
 func kept(writes string, reads ...string) func(*node) func(*node) {
 	return func(old *node) func(*node) {
@@ -84,14 +87,14 @@ func kept(writes string, reads ...string) func(*node) func(*node) {
 		}
 		old.do(writes)
 		for i, read := range reads {
-			want = append(want, fmt.Sprint(old.do(read)))
+			want = append(want, withoutNewFields.Replace(fmt.Sprint(old.do(read))))
 			if want[i] == before[i] {
 				old.t.Fatalf("%s cannot detect a loss: it replies %s without the state too", read, want[i])
 			}
 		}
 		return func(n *node) {
 			for i, read := range reads {
-				if got := fmt.Sprint(n.do(read)); got != want[i] {
+				if got := withoutNewFields.Replace(fmt.Sprint(n.do(read))); got != want[i] {
 					n.t.Errorf("%s: %s = %.300s, want %.300s", n, read, got, want[i])
 				}
 			}
