@@ -3,6 +3,7 @@
 package compat
 
 import (
+	"cmp"
 	"errors"
 	"fmt"
 	"path/filepath"
@@ -26,7 +27,8 @@ type node struct {
 	dir   string
 	flags []string
 
-	withoutRules bool // it gets no files of rules
+	withoutRules bool   // it gets no files of rules
+	clock        string // at which it starts, in place of frozenAt
 
 	addr, http, admin, pprof string
 
@@ -54,7 +56,7 @@ func (n *node) start(b *build) *node {
 	n.t.Helper()
 	args := []string{"--addr", n.addr, "--admin-addr", n.admin, "--pprof-addr", n.pprof}
 	if !slices.Contains(n.flags, "--upstream") { // a sidecar has neither state nor a clock of its own
-		args = append(args, "--dir", n.dir, "--enable-debug-command", "--debug-clock", frozenAt)
+		args = append(args, "--dir", n.dir, "--enable-debug-command", "--debug-clock", cmp.Or(n.clock, frozenAt))
 	}
 	if b.hasFlag(n.t, "--http-addr") {
 		args = append(args, "--http-addr", n.http)
