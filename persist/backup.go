@@ -115,14 +115,14 @@ func BackupRunning(ks *engine.Keyspace, dir, version string) (io.ReadCloser, err
 	return BackupRunningWith(ks, dir, Options{Version: version})
 }
 
-// BackupRunningWith is BackupRunning with the Version and ForceGC of o.
+// BackupRunningWith is BackupRunning with the Version, ForceGC and BackupClock of o.
 func BackupRunningWith(ks *engine.Keyspace, dir string, o Options) (io.ReadCloser, error) {
 	view, err := ks.Freeze()
 	if err != nil {
 		return nil, fmt.Errorf("another backup is being written, try again when it is done: %w", err)
 	}
 	defer view.Close()
-	o = Options{Version: o.Version, ForceGC: o.ForceGC, disk: &durable{relaxed: true}}.defaults()
+	o = Options{Version: o.Version, ForceGC: o.ForceGC, now: o.BackupClock, disk: &durable{relaxed: true}}.defaults()
 	path := backupName(dir)
 	st, err := writeFile(path, o, view, view.Latest(), pause)
 	if err != nil {

@@ -37,6 +37,9 @@ type Options struct {
 	// replays the journal of a crash in any case.
 	Journal bool
 
+	// BackupClock dates the backup of a running server, where the gap of its restore begins; nil: time.Now.
+	BackupClock func() time.Time
+
 	// For tests.
 	now     func() time.Time         // wall clock
 	tick    <-chan time.Time         // instead of a ticker

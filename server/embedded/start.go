@@ -266,7 +266,10 @@ func (s *Server) recordLoss(loss gap.Loss) {
 }
 
 func (s *Server) fileOptions() persist.Options {
-	return persist.Options{Interval: s.cfg.Interval, Journal: s.cfg.Journal == "on", Logger: s.log, Version: s.process.Version, ForceGC: s.cfg.Standalone != nil}
+	return persist.Options{
+		Interval: s.cfg.Interval, Journal: s.cfg.Journal == "on", Logger: s.log, Version: s.process.Version,
+		ForceGC: s.cfg.Standalone != nil, BackupClock: s.cfg.Now,
+	}
 }
 
 // backupIn returns a function that copies the state through a temporary file in dir.
