@@ -157,6 +157,7 @@ func runInvoices(c *harness.Cluster, p *plan) *history {
 		s.liveThrough(i, m)
 	}
 	s.resumeAt(time.Now())
+	<-time.After(startTime) // until then, a write to all shards may find one down
 	s.checkExports()
 	return s.history
 }
