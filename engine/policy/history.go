@@ -13,8 +13,8 @@ import (
 // with a History.
 const ReceiptsLevel = 10
 
-// InvoiceLevel is the format level from which on gaps and unrecorded usage are stored, receipts can be cancelled in
-// advance, and ledgers are saved as patches.
+// InvoiceLevel is the format level from which on gaps and unrecorded usage are stored, a dropped history has a grace
+// period, and only the tails of ledgers and grants are saved.
 const InvoiceLevel = 12
 
 // maxHistory is the highest History.

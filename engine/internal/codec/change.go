@@ -45,7 +45,7 @@ const MaxKey = 4096
 //	9  attachments and retired policies (policy.RevisionsLevel)
 //	10 receipts, reset marks, ledgers and their databases; histories of policies (policy.ReceiptsLevel)
 //	11 tiers, lifetime quotas, layers of overrides, grants and their databases (policy.PlansLevel)
-//	12 gaps, unrecorded usage and their databases; cancelled and billed receipts; tails of ledgers and grants (policy.InvoiceLevel)
+//	12 gaps, unrecorded usage and their databases; former histories of policies; tails of ledgers and grants (policy.InvoiceLevel)
 const FormatLevel = 12
 
 // Errors of reading encoded bytes.

@@ -33,7 +33,8 @@ type statusCommand struct {
 func (*statusCommand) Help() string {
 	return "Exit code 0: healthy. 1: it responds and has a problem: flushes fail or are far behind, more than " +
 		"90 % of memory or clients are used, the clock was set back, there is a second limiter, the TLS certificate or a node's Raft certificate ends within 14 days, a shard is down or behind, " +
-		"a rebalance stalls, this node's shard was removed, a rule lacks its policy, a node's file is invalid, its files or users have differed for 5 minutes, or it " +
+		"a rebalance stalls, this node's shard was removed, a rule lacks its policy, a node's file is invalid, its files or users have differed for 5 minutes, " +
+		"usage has a gap, a file has dropped a history, histories will outgrow the memory, Envoy reports costs that are not charged, or it " +
 		"replies with an error. 2: it does not respond, or the options are wrong."
 }
 
