@@ -20,6 +20,7 @@ func (ks *Keyspace) Apply(now int64, effects []byte) error {
 	if now < 0 || now > limit.MaxTime {
 		return codec.ErrApplied(now)
 	}
+	ks.review.markReplicated()
 	ks.Advance(now)
 	return ks.applyEffects(now, effects)
 }

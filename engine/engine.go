@@ -89,6 +89,7 @@ type Keyspace struct {
 	tooCostly *Notes
 	sweepAt   atomic.Uint32
 	reaper    reaper
+	review    sweptReview
 	overdraft overdraft
 	forecast  atomic.Pointer[forecast] // the last one
 
@@ -354,6 +355,7 @@ func (ks *Keyspace) Sweep(steps int) (more bool) {
 		sh.clearOverdraft(ks)
 		sh.mu.Unlock()
 	}
+	ks.review.step(ks)
 	return ks.reap(steps) || more
 }
 

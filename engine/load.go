@@ -68,6 +68,7 @@ func (ks *Keyspace) loadChange(c *Change, latest int64) error {
 // Replace is Reset, Advance to latest, and LoadAll. The policies stay until the first chunk replaces
 // them in one step, because gateways read them and their attachments without a lock.
 func (ks *Keyspace) Replace(latest int64, spawn func(func()), chunks func(load func(chunk []byte) error) error) error {
+	ks.review.markReplicated()
 	ks.lockAll()
 	ks.resetKeys()
 	ks.unlockAll()

@@ -11,11 +11,14 @@ import (
 
 // This file turns a loss of state into a gap.
 
-// AddLoss stores the gap of a loss that ends now. The only error is ErrLevel.
+// AddLoss stores the gap of a loss. The only error is ErrLevel.
 func (g Gaps) AddLoss(loss gap.Loss) error {
 	now := g.tx.Wall(g.tx.now)
-	from := min(max(loss.From, 0), now)
-	return g.Add(gap.Gap{Cause: loss.Cause, From: from, To: now, Unsettled: min(loss.Unsettled, from), DB: gap.AllDatabases})
+	from, to := min(max(loss.From, 0), now), now
+	if loss.To > 0 {
+		to = min(max(loss.To, from), now)
+	}
+	return g.Add(gap.Gap{Cause: loss.Cause, From: from, To: to, Unsettled: min(loss.Unsettled, from), DB: gap.AllDatabases})
 }
 
 // NoteReceipts is NoteReceipt for all receipts. It must run before those that have expired since the loss are swept.
@@ -53,20 +56,30 @@ func (g Gaps) visitStored(db uint8, f func(v *limit.Value) bool) {
 	}
 }
 
-// Matter reports whether there is a calendar quota, whose exports a gap could affect.
+// Matter reports whether an export could be affected: there is a calendar quota, or a history that may outlive its policy.
 func (g Gaps) Matter() bool {
+	if g.hasQuota() || g.tx.PolicySet().HasTombstones() {
+		return true
+	}
+	for db := range uint8(Databases) {
+		if g.mayHold(codec.Ledgers + db) {
+			return true
+		}
+	}
+	return false
+}
+
+func (g Gaps) hasQuota() bool {
 	return slices.ContainsFunc(g.tx.Policies(), func(p *Policy) bool { return p.Kind == limit.KindCalendar })
 }
 
 // addFlush stores a gap for each database from first to last whose usage is about to be flushed. A cluster with an older
 // node cannot store them, and must still be able to flush.
 func (g Gaps) addFlush(first, last int) {
-	if !g.Matter() {
-		return
-	}
-	for db := first; db <= last; db++ {
-		if g.mayHoldUsage(uint8(db)) {
-			_ = g.Add(gap.Gap{Cause: gap.Flush, To: g.tx.Wall(g.tx.now), DB: db})
+	countersMatter := g.hasQuota() || g.tx.PolicySet().HasTombstones()
+	for db := uint8(first); db <= uint8(last); db++ {
+		if (g.tx.ks.accounts.Load() && g.mayHold(codec.Ledgers+db)) || (countersMatter && g.mayHold(db)) {
+			_ = g.Add(gap.Gap{Cause: gap.Flush, To: g.tx.Wall(g.tx.now), DB: int(db)})
 		}
 	}
 }
@@ -74,8 +87,8 @@ func (g Gaps) addFlush(first, last int) {
 // flushSample is how many keys are searched for a calendar counter before a flush assumes that there is one.
 const flushSample = 1 << 16
 
-// mayHoldUsage reports whether a database may have a history or the counter of a calendar quota.
-func (g Gaps) mayHoldUsage(db uint8) (found bool) {
+// mayHold reports whether a database, hidden or not, may have a history or the counter of a calendar quota.
+func (g Gaps) mayHold(db uint8) (found bool) {
 	seen := 0
 	search := func(v *limit.Value) bool {
 		seen++
@@ -85,12 +98,11 @@ func (g Gaps) mayHoldUsage(db uint8) (found bool) {
 	}
 	if o, held := g.tx.b.(*Overlay); held {
 		for i := range o.held {
-			if in := o.keys.db(i); in == db || in == codec.Ledgers+db {
+			if o.keys.db(i) == db {
 				search(&o.held[i].v)
 			}
 		}
 	}
-	g.visitStored(codec.Ledgers+db, search)
 	g.visitStored(db, search)
 	return found
 }

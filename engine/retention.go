@@ -2,6 +2,8 @@ package engine
 
 import (
 	"bytes"
+	"sync"
+	"sync/atomic"
 
 	"github.com/stint-dev/stint/engine/gap"
 	"github.com/stint-dev/stint/engine/internal/codec"
@@ -46,8 +48,8 @@ func (h Histories) ScanDue(cursor uint64, count int) (keys [][]byte, next uint64
 	return keys, stripe<<cursorBits | at
 }
 
-// Review releases the history of a key if its retention is over, and takes a release back if it is not. The server does
-// this for all keys from time to time; without it, no history is freed.
+// Review releases the history of a key if its retention is over, and takes a release back if it is not. Whoever decides
+// for a replicated keyspace must do this for all keys from time to time. In any other, Sweep does it slowly.
 func (h Histories) Review(key []byte) {
 	tx := h.tx
 	if !tx.has(key) {
@@ -68,6 +70,41 @@ func (h Histories) Review(key []byte) {
 		tx.db -= codec.Ledgers
 	} else if next := h.reviewed(key, l.Head); next != l.Head {
 		tx.putLedger(key, &next)
+	}
+}
+
+// sweptReview is the position of Sweep among the histories.
+type sweptReview struct {
+	replicated atomic.Bool // only the log may write
+
+	mu     sync.Mutex
+	db     uint8
+	cursor uint64
+}
+
+// step reviews the next few histories.
+func (r *sweptReview) step(ks *Keyspace) {
+	if !ks.accounts.Load() || r.replicated.Load() || !r.mu.TryLock() {
+		return
+	}
+	defer r.mu.Unlock()
+	tx := ks.Begin(0)
+	defer tx.End()
+	tx.Select(r.db)
+	var keys [][]byte
+	keys, r.cursor = HistoriesOf(tx).ScanDue(r.cursor, scanStep)
+	for _, key := range keys {
+		HistoriesOf(tx).Review(key)
+	}
+	if r.cursor == 0 {
+		r.db = (r.db + 1) % Databases
+	}
+}
+
+// markReplicated must precede every change that comes from a log.
+func (r *sweptReview) markReplicated() {
+	if !r.replicated.Load() {
+		r.replicated.Store(true)
 	}
 }
 

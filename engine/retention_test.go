@@ -211,3 +211,29 @@ func TestWhatHasNoEndSurvivesAStepOfTheClock(t *testing.T) {
 		}
 	})
 }
+
+// A program that embeds only the engine knows nothing of Review.
+func TestSweepFreesHistoriesUnlessTheyAreReplicated(t *testing.T) {
+	for replicated, want := range map[bool]int64{false: 0, true: 1} {
+		ks := newKeyspace(t, Options{Shards: 4})
+		if replicated {
+			if err := ks.Apply(0, nil); err != nil {
+				t.Fatal(err)
+			}
+		}
+		s := &site{t: t, way: "direct"}
+		s.use(ks, newKeyspace(t, Options{Shards: 4}))
+		s.now = month(1).UnixNano()
+		s.setPolicy("calendar-window 100 month HISTORY 1")
+		s.take("left", "", 1, ReasonOK)
+		for m := 2; m <= 8; m++ {
+			ks.Advance(month(m).UnixNano())
+			for range 4 * Databases {
+				ks.Sweep(1)
+			}
+		}
+		if got := ks.Stats(0).Histories; got != want {
+			t.Errorf("replicated %v: %d histories, want %d", replicated, got, want)
+		}
+	}
+}

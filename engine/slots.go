@@ -169,6 +169,7 @@ func AppendDelete(dst []byte, db uint8, key []byte) []byte {
 // Install applies what ExportPolicies, and after it Export and AppendDelete, have written, at time now, unix ns. It
 // is to Apply what whole values are to effects, and has the same rules. Unlike Load it may run beside a Frozen.
 func (ks *Keyspace) Install(now int64, chunk []byte) error {
+	ks.review.markReplicated()
 	ks.Advance(now)
 	var want *policy.Set
 	replace := func() (err error) {

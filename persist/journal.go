@@ -148,6 +148,9 @@ func (f *Flusher) startJournal() {
 	if err == nil && f.st.loss != (gap.Loss{}) {
 		err = f.checkpoint(nil) // stores its gap
 	}
+	if err == nil {
+		f.st.marker.flushed(f.st)
+	}
 	if err != nil {
 		f.failed(err)
 		f.checkJournal()

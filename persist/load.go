@@ -82,7 +82,7 @@ func (st *State) load(ks keyspace) (LoadInfo, error) {
 	}
 	st.ks, st.loss = ks, r.Loss()
 	if st.created && st.loss != (gap.Loss{}) {
-		st.loss.From = 0 // only the marker is left
+		st.loss = gap.Loss{Cause: gap.Crash} // only the marker is left
 	}
 	return LoadInfo{
 		Created: st.created,

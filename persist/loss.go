@@ -9,6 +9,7 @@ import (
 	"io/fs"
 	"os"
 	"path/filepath"
+	"strings"
 	"sync"
 	"time"
 
@@ -24,6 +25,8 @@ const MarkerSuffix = ".marker"
 const (
 	markerVersion  = 1
 	maxMarkerBytes = 4096
+	// rollbackTime is how soon after its last flush the backup of a rollback is restored.
+	rollbackTime = time.Hour
 	// journaledAt is the offset of the digit of marker.Journaled. It is overwritten in place, which a full disk allows.
 	journaledAt = int64(len(`{"journaled":`))
 )
@@ -36,6 +39,9 @@ type marker struct {
 	Boot      string   `json:"boot"`          // of that server's host, whose page cache holds the journal; "": unknown
 	Writer    string   `json:"writer"`        // that server's Options.Version
 	Tx        uint64   `json:"tx"`            // of the state file when the marker was written
+	Created   int64    `json:"created"`       // of that file
+	At        int64    `json:"at"`            // when the server has started or the backup was restored, unix ns
+	Rollback  bool     `json:"rollback"`      // the backup lacks nothing if an older version starts on it: see MarkRestored
 	Loss      gap.Loss `json:"loss,omitzero"` // that the state file has no gap for yet
 }
 
@@ -52,10 +58,26 @@ func readMarker(path string, hdr *header) (m marker) {
 	if err != nil || m.Version != markerVersion {
 		return marker{Version: markerVersion, Running: true}
 	}
-	if hdr.tx != m.Tx && (!m.Running || hdr.writtenBy != m.Writer) {
-		return marker{} // another version has run since
+	switch {
+	case hdr.created != m.Created || hdr.tx < m.Tx: // another file was put in its place
+		return marker{Loss: gap.Loss{Cause: gap.Restore, From: hdr.saved}}
+	case hdr.tx != m.Tx && (!m.Running || hdr.writtenBy != m.Writer):
+		return marker{Loss: m.lossBeforeOtherVersion()}
 	}
 	return m
+}
+
+// lossBeforeOtherVersion returns what was lost before a version that ignores markers ran. Neither the time of a crash nor
+// that of the next start is known any more.
+func (m marker) lossBeforeOtherVersion() (loss gap.Loss) {
+	if m.Loss != (gap.Loss{}) && !m.Rollback {
+		loss = m.Loss
+		loss.To = m.At
+	}
+	if m.Running && m.Journaled == 0 {
+		loss = loss.Join(gap.Loss{Cause: gap.Crash, From: m.At})
+	}
+	return loss
 }
 
 // write replaces the marker of the state file at path, and returns it open.
@@ -87,8 +109,8 @@ func (m marker) write(path string, disk *durable) (*os.File, error) {
 func (r *StateReader) Loss() gap.Loss {
 	m, h := readMarker(r.path, r.hdr), r.hdr
 	loss := m.Loss
-	if m == (marker{}) && h.looksLikeBackup() {
-		loss = gap.Loss{Cause: gap.Restore, From: h.saved}
+	if h.looksLikeBackup() {
+		loss = loss.Join(gap.Loss{Cause: gap.Restore, From: h.saved})
 	}
 	covered := m.Journaled == 1 && m.Boot != "" && m.Boot == bootID()
 	if (m.Running && !covered) || r.journalMissing {
@@ -107,18 +129,31 @@ func (r *StateReader) RestoreLoss() gap.Loss {
 	return r.Loss().Join(gap.Loss{Cause: gap.Restore, From: r.hdr.saved})
 }
 
-// MarkRestored notes that the state file in dir is a backup, so that its next start stores a gap.
-func MarkRestored(dir string) error {
+// MarkRestored notes that the state file in dir is a backup, so that the next start of this version stores a gap.
+//
+// A rollback lowers the format level by stopping the server, backing it up and restoring that for the older version,
+// which loses nothing. So a backup that version has just made of a stopped server leaves no gap if another starts on it.
+func MarkRestored(dir, version string) error {
 	r, err := openReader(filepath.Join(dir, FileName), true)
 	if err != nil {
 		return err
 	}
 	defer r.Close()
-	f, err := marker{Tx: r.hdr.tx, Loss: gap.Loss{Cause: gap.Restore, From: r.hdr.saved}}.write(r.path, &onDisk)
+	h, now := r.hdr, time.Now()
+	ofStopped := h.sequence > 0 || h.created != h.saved
+	m := marker{Tx: h.tx, Created: h.created, At: now.UnixNano(), Loss: gap.Loss{Cause: gap.Restore, From: h.saved}}
+	m.Rollback = ofStopped && releaseOf(h.writtenBy) == releaseOf(version) && now.Sub(time.Unix(0, h.saved)) < rollbackTime
+	f, err := m.write(r.path, &onDisk)
 	if err != nil {
 		return fmt.Errorf("mark the state as restored: %w", err)
 	}
 	return f.Close()
+}
+
+// releaseOf cuts the commit off a version.
+func releaseOf(version string) string {
+	release, _, _ := strings.Cut(version, "+")
+	return release
 }
 
 // backupTime is the time up to which a copy of a merged state is complete. A backup keeps it as that of its last flush.
@@ -132,40 +167,45 @@ type runMarker struct {
 	mu      sync.Mutex // the journal stops on any goroutine
 	content marker
 	file    *os.File // nil: it could not be written
+	current bool     // it was written after this start's first transactions
+	warned  bool     // of a failed write
 }
 
 // begin writes the marker of a start. loss stays in it until flushed is called.
 func (m *runMarker) begin(st *State, loss gap.Loss) {
 	m.mu.Lock()
 	defer m.mu.Unlock()
-	m.content = marker{Running: true, Boot: bootID(), Writer: st.o.Version, Tx: st.hdr.tx, Loss: loss}
+	m.content = marker{Running: true, Boot: bootID(), Writer: st.o.Version, Tx: st.hdr.tx, Created: st.hdr.created, At: st.o.now().UnixNano(), Loss: loss}
 	if st.o.Journal {
 		m.content.Journaled = 1 // nothing is decided before the journal has started or failed
 	}
 	m.rewrite(st)
 }
 
-// flushed follows a successful flush, which has stored the gap of an earlier loss. It also writes a marker that has gone.
+// flushed follows a successful flush, which has stored the gap of an earlier loss. It also replaces a marker that has gone, or whose state file has.
 func (m *runMarker) flushed(st *State) {
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	_, err := os.Lstat(st.path + MarkerSuffix)
-	if m.content.Loss != (gap.Loss{}) || m.file == nil || err != nil {
-		m.content.Loss = gap.Loss{}
-		m.rewrite(st)
+	if !m.current || err != nil || m.content.Created != st.hdr.created {
+		m.content.Loss, m.content.Created = gap.Loss{}, st.hdr.created
+		m.content.Tx = st.hdr.tx // so that a copy from before this start is known as older
+		m.current = m.rewrite(st)
 	}
 }
 
-func (m *runMarker) rewrite(st *State) {
+func (m *runMarker) rewrite(st *State) (written bool) {
 	f, err := m.content.write(st.path, st.o.disk)
 	if err != nil {
-		if m.file != nil || st.hdr.tx == m.content.Tx { // once
+		if !m.warned {
+			m.warned = true
 			st.o.Logger.Warn("the marker of a running server cannot be written, so a crash may leave no gap for exports", "error", err)
 		}
-		return
+		return false
 	}
 	m.closeFile()
 	m.file = f
+	return true
 }
 
 // setJournaled records whether the journal has every change since the last flush. It asks under the lock, so that a

@@ -1,6 +1,7 @@
 package persist
 
 import (
+	"bytes"
 	"os"
 	"path/filepath"
 	"testing"
@@ -38,7 +39,7 @@ func TestALossOutlastsAKillBeforeItsFlush(t *testing.T) {
 	f, ks := begin(t, dir, o)
 	decide(t, ks, 12, 0)
 	closed(t, f)
-	must(t, MarkRestored(dir))
+	must(t, MarkRestored(dir, ""))
 	var images []string
 	o.commit = func(do func() error) error {
 		images = append(images, killedCopy(t, dir))
@@ -52,7 +53,7 @@ func TestALossOutlastsAKillBeforeItsFlush(t *testing.T) {
 	closed(t, f)
 }
 
-func TestAMarkerEndsWhenAnotherVersionHasRun(t *testing.T) {
+func TestALossOutlastsAnotherVersion(t *testing.T) {
 	dir, o := t.TempDir(), still()
 	f, ks := begin(t, dir, o)
 	decide(t, ks, 12, 0)
@@ -67,7 +68,9 @@ func TestAMarkerEndsWhenAnotherVersionHasRun(t *testing.T) {
 	f, _ = begin(t, killed, o)
 	closed(t, f)
 	must(t, os.WriteFile(path, text, 0o600)) // which that version would have left alone
-	wantLoss(t, "after a rollback", killed, "")
+	wantLoss(t, "after a rollback", killed, gap.Crash)
+	must(t, os.WriteFile(path, bytes.Replace(text, []byte(`"journaled":0`), []byte(`"journaled":1`), 1), 0o600))
+	wantLoss(t, "after a rollback with a journal", killed, "")
 	for _, damaged := range []string{"", "{", `{"version":2}`} {
 		must(t, os.WriteFile(path, []byte(damaged), 0o600))
 		wantLoss(t, "with the marker "+damaged, killed, gap.Crash)
@@ -81,4 +84,42 @@ func TestAStateFileThatWasWrittenAnewIsNoBackup(t *testing.T) {
 	must(t, os.Remove(filepath.Join(dir, FileName)))
 	closed(t, f)
 	wantLoss(t, "after a clean stop", dir, "")
+}
+
+func TestOnlyARollbackThatLosesNothingLeavesNoGap(t *testing.T) {
+	for tool, want := range map[string]gap.Cause{"test": "", "newer": gap.Restore} {
+		dir, restored, o := t.TempDir(), t.TempDir(), still()
+		f, ks := begin(t, dir, o)
+		decide(t, ks, 12, 0)
+		closed(t, f)
+		_, err := Backup(dir, filepath.Join(restored, FileName))
+		must(t, err)
+		must(t, MarkRestored(restored, tool))
+		wantLoss(t, "without a rollback", restored, gap.Restore)
+		path := filepath.Join(restored, FileName+MarkerSuffix)
+		text, err := os.ReadFile(path)
+		must(t, err)
+		o.Version = "older"
+		f, _ = begin(t, restored, o)
+		closed(t, f)
+		must(t, os.WriteFile(path, text, 0o600))
+		wantLoss(t, "restored by "+tool, restored, want)
+	}
+}
+
+func TestABackupInPlaceOfACrashedStateIsALoss(t *testing.T) {
+	dir := t.TempDir()
+	f, ks := begin(t, dir, journaling())
+	decide(t, ks, 12, 0)
+	closed(t, f)
+	old, err := os.ReadFile(filepath.Join(dir, FileName))
+	must(t, err)
+	for range 2 {
+		f, ks = begin(t, dir, journaling())
+		decide(t, ks, 12, 1)
+		killed := killedCopy(t, dir)
+		closed(t, f)
+		must(t, os.WriteFile(filepath.Join(killed, FileName), old, 0o600))
+		wantLoss(t, "with an older state file", killed, gap.Restore)
+	}
 }

@@ -119,7 +119,7 @@ func (r *StateReader) eachMerged(use func(changes []byte) error) (err error) {
 
 // backupMerged is Backup after merge. The copy names no journal.
 func (r *StateReader) backupMerged(dest string, disk durable) (BackupInfo, error) {
-	o := Options{Version: r.hdr.writtenBy, now: r.backupTime, disk: &durable{relaxed: true}}.defaults()
+	o := Options{Version: r.hdr.writtenBy, created: r.hdr.created, now: r.backupTime, disk: &durable{relaxed: true}}.defaults()
 	path := backupName(filepath.Dir(dest))
 	st, err := writeFile(path, o, r.merged.Dump(), r.merged.Latest(), nil)
 	if err != nil {

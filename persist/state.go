@@ -40,6 +40,8 @@ type Options struct {
 	// BackupClock dates the backup of a running server, where the gap of its restore begins; nil: time.Now.
 	BackupClock func() time.Time
 
+	created int64 // of the file that a backup copies, unix ns; 0: now
+
 	// For tests.
 	now     func() time.Time         // wall clock
 	tick    <-chan time.Time         // instead of a ticker
@@ -195,7 +197,7 @@ func (st *State) create(from dump, latest int64) error {
 func writeFile(path string, o Options, from dump, latest int64, pace func(worked time.Duration)) (*State, error) {
 	now := o.now().UnixNano()
 	n := &State{path: path, o: o, hdr: &header{
-		format: FormatVersion, latest: latest, created: now, saved: now, eras: []group{{id: 1}},
+		format: FormatVersion, latest: latest, created: cmp.Or(o.created, now), saved: now, eras: []group{{id: 1}},
 		createdBy: o.Version, writtenBy: o.Version,
 	}}
 	if err := n.open(path, os.O_CREATE|os.O_EXCL); err != nil {

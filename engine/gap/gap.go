@@ -101,10 +101,10 @@ func (g Gap) Concerns(db uint8, policy string) bool {
 // Overlaps reports whether the usage of a period may be wrong. The period does not include its end.
 func (g Gap) Overlaps(start, end int64) bool { return g.Earliest() < end && start <= g.To }
 
-// Replaces reports whether g says all that old does.
+// Replaces reports whether g says all that old does. An accepted gap stays, as a record.
 func (g Gap) Replaces(old Gap) bool {
 	sameKind := g.Cause == old.Cause && g.DB == old.DB && g.Policy == old.Policy
-	return sameKind && g.Earliest() <= old.Earliest() && g.To >= old.To
+	return sameKind && old.Accepted == 0 && g.Earliest() <= old.Earliest() && g.To >= old.To
 }
 
 // Join returns a gap that covers both.

@@ -1,9 +1,10 @@
 package gap
 
-// Loss is a gap that is known before the state can store it: it ends when decisions resume. The zero Loss is none.
+// Loss is a gap that is known before the state can store it. The zero Loss is none.
 type Loss struct {
 	Cause Cause `json:"cause"`
-	From  int64 `json:"from"` // unix ns; 0: all earlier usage is affected
+	From  int64 `json:"from"`         // unix ns; 0: all earlier usage is affected
+	To    int64 `json:"to,omitempty"` // 0: it ends when decisions resume
 
 	Unsettled int64 `json:"unsettled,omitempty"` // see Gap
 }
@@ -21,5 +22,8 @@ func (l Loss) Join(other Loss) Loss {
 		l, other = other, l
 	}
 	l.AddUnsettled(other.Unsettled)
+	if other != (Loss{}) && l.To != 0 && (other.To == 0 || other.To > l.To) {
+		l.To = other.To
+	}
 	return l
 }

@@ -185,6 +185,9 @@ func (s *Set) dropObsoleteTombstones() {
 	}
 }
 
+// HasTombstones reports whether a policy with a History is gone, and could come back with it.
+func (s *Set) HasTombstones() bool { return s.attachments.countTombstones() > 0 }
+
 func (a *Attachments) countTombstones() (n int) {
 	if a == nil {
 		return 0

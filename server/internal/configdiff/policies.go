@@ -144,7 +144,7 @@ func (e *effects) history(old, p *policy.Policy) {
 		e.note("its usage history begins with the current period, from what the counters hold, and takes about 175 bytes a key")
 	case old.History == 0:
 	case p.History == 0:
-		e.confirm("usage is no longer recorded and past periods cannot be read, so export them first")
+		e.confirm("usage is no longer recorded after a grace period, and past periods cannot be exported without HISTORY")
 	case old.Limit.C != p.Limit.C || p.History < old.History:
 		kept := policy.Pace(p.Kind, p.Limit)
 		if p.History > 1 {

@@ -80,6 +80,15 @@ func TestAFlushFailsExportsUntilItIsAccepted(t *testing.T) {
 	})
 }
 
+func TestAFlushWhileThePolicyIsDeletedLeavesAGap(t *testing.T) {
+	simulate(t, func(t *testing.T, b *testbed) {
+		const plan = "POLICY SET plan calendar-window 100 month HISTORY 12"
+		s := calendarShell(b)
+		s.script(plan, "LIMIT plan acme 5", "2030-02-10", "POLICY DEL plan", "FLUSHALL", plan)
+		s.wantNoExport("USAGEGAP", "2030-01")
+	})
+}
+
 func TestAGapReachesThePeriodsOfBillingDays(t *testing.T) {
 	simulate(t, func(t *testing.T, b *testbed) {
 		s := calendarShell(b)
@@ -157,4 +166,12 @@ func TestOnlyAStopThatLosesUsageLeavesAGap(t *testing.T) {
 			})
 		})
 	}
+}
+
+func TestAnExportWarnsOfAServerWithoutADisk(t *testing.T) {
+	simulate(t, func(t *testing.T, b *testbed) {
+		s := b.shell(b.startSingle(embedded.DurabilityNone))
+		s.script(billedDaily, "LIMIT plan acme 5")
+		s.want(0, "lacks all usage before its start", "usage", "plan")
+	})
 }

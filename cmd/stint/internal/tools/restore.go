@@ -15,6 +15,7 @@ import (
 	"github.com/stint-dev/stint/cmd/stint/internal/cli"
 	"github.com/stint-dev/stint/engine/limit"
 	"github.com/stint-dev/stint/persist"
+	"github.com/stint-dev/stint/server/introspect"
 )
 
 // restoreCommand is `stint restore FILE`. It writes a data directory; upload.go sends the backup to a node instead.
@@ -219,7 +220,7 @@ func (c *restoreCommand) install(w io.Writer) error {
 		}
 		info, err := persist.BackupRewound(c.path, filepath.Join(c.Dir, persist.FileName), latest)
 		if err == nil {
-			err = persist.MarkRestored(c.Dir)
+			err = persist.MarkRestored(c.Dir, introspect.BuildVersion())
 		}
 		if err != nil {
 			return err

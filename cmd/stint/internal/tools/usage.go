@@ -12,6 +12,7 @@ import (
 
 	"github.com/stint-dev/stint/cmd/stint/internal/cli"
 	"github.com/stint-dev/stint/cmd/stint/internal/render"
+	"github.com/stint-dev/stint/server/health"
 	"github.com/stint-dev/stint/server/resp"
 )
 
@@ -111,6 +112,9 @@ func (u *usageCommand) run(o *operation) (int, error) {
 		progress.Say("stint: warning: %s is in shadow mode without HISTORY, so the export lacks the requests that passed over the limit: "+
 			"a calendar-window with HISTORY records them", u.Policy)
 	}
+	if uptime, volatile := volatileUptime(o); volatile {
+		progress.Say("stint: warning: the server has --durability none, so the export lacks all usage before its start, %v ago", uptime)
+	}
 	if u.Period != nil && !u.Ended && running > 0 {
 		progress.Say("keys exported: %d; the period has not ended for %d of them, whose usage can still grow: for invoices, use --ended", keys, running)
 	} else {
@@ -125,6 +129,13 @@ func (u *usageCommand) lacksShadowedUsage(o *operation) bool {
 	reply, _ := o.one("POLICY", "GET", u.Policy) // the user may be allowed nothing but the export
 	p := fields(reply)
 	return p["shadow"].Text == "yes" && integer(p["history"]) == 0
+}
+
+// volatileUptime reports whether the server keeps nothing on disk, and so no gap either, and for how long it has run.
+func volatileUptime(o *operation) (uptime time.Duration, volatile bool) {
+	reply, _ := o.one("INFO", "server", "persistence") // the user may be allowed nothing but the export
+	info := health.Parse(reply.Text)
+	return info.Span("uptime_in_seconds", time.Second), info["durability"] == "none"
 }
 
 // usagePage is a reply of USAGESCAN.
