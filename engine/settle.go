@@ -141,7 +141,7 @@ func (tx *Tx) policyOfCounter(key []byte) *Policy {
 
 // close stores the receipt as settled at the cost of r.
 func (tx *Tx) close(r *Request, is *receipt.Receipt) {
-	is.Cost, is.Flags, is.Until = r.Cost, receipt.Settled, tx.now+settledTTL
+	is.Cost, is.Flags, is.Until = r.Cost, receipt.Settled|is.Flags&receipt.NoHistory, tx.now+settledTTL
 	tx.putReceipt(&r.receipt, is)
 	tx.tallyReceipts(receiptTally{settled: 1})
 }

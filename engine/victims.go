@@ -55,7 +55,7 @@ func victimOfMark(db uint8, mark int64) victim {
 func victimOfReceipt(db uint8, r *receipt.Receipt) victim {
 	class := classUnbilled
 	switch {
-	case r.Flags&receipt.Cancelled != 0 && r.HasHistory():
+	case r.Flags&receipt.Settled != 0 && r.Cost == 0 && r.HasHistory(): // also after its request: a resent one has copies
 		class = classCancel
 	case r.Flags&receipt.Settled != 0:
 		class = classSettled

@@ -96,6 +96,23 @@ func TestNoFloodEvictsLongBilledReceipts(t *testing.T) {
 	}
 }
 
+// A frozen node may hold a copy of a request that another node has decided, and that the client has then cancelled.
+func TestACancelOutlastsAFloodAlsoAfterItsRequest(t *testing.T) {
+	eachSite(t, tinyMemory, func(s *site) {
+		s.setPolicy(billedSpec)
+		s.addOther("calendar-window 100000000 month")
+		s.take("k", "a", 60, ReasonOK)
+		s.settle("k", "a", 0, true)
+		s.inBatches(1, s.reserving("other", "k", minuteNs))
+		s.do(func(tx *Tx) { _, _ = tx.Settle([]byte("other:k"), []byte("0"), 0) })
+		s.inBatches(2*1024, s.reserving("other", "flood", minuteNs))
+		s.wantError(ErrSettled)(s.decide("k", "a", 60, limit.Consume))
+		if s.countKnown("other:k", 1) != 0 {
+			s.t.Error("a cancel without a history is kept too")
+		}
+	})
+}
+
 func TestBilledReceiptsGoByTheirExpiry(t *testing.T) {
 	eachSite(t, tinyMemory, func(s *site) {
 		s.setPolicy(billedSpec)
@@ -111,7 +128,7 @@ func TestBilledReceiptsGoByTheirExpiry(t *testing.T) {
 
 func TestTheClassesOfVictims(t *testing.T) {
 	order := []victim{
-		victimOfReceipt(0, &receipt.Receipt{Until: 8, Kind: limit.KindCalendar, Flags: receipt.Settled}),
+		victimOfReceipt(0, &receipt.Receipt{Until: 8, Kind: limit.KindCalendar, Cost: 1, Flags: receipt.Settled}),
 		victimOfReceipt(0, new(receipt.Cancel(0, 9, false))),
 		victimOfMark(0, 7),
 		victimOfReceipt(0, &receipt.Receipt{Until: 5, Kind: limit.KindBucket}),
