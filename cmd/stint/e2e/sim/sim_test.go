@@ -21,13 +21,14 @@ type runKind struct {
 	missing func(coverage) []string
 
 	quickSeeds    uint64 // about a second each
+	raceSeeds     uint64 // in their place with the race detector, which takes ten times as long
 	coveringSeeds uint64 // so many must show every feature and fault between them
 	share         int    // it gets one in so many of STINT_TEST_SEEDS
 }
 
 var (
-	systemRuns  = runKind{"TestSystem", newPlan, run, coverage.missing, 3, 18, 1}
-	invoiceRuns = runKind{"TestInvoices", newInvoicePlan, runInvoices, missingFromInvoices, 2, 10, 5}
+	systemRuns  = runKind{"TestSystem", newPlan, run, coverage.missing, 3, 3, 18, 1}
+	invoiceRuns = runKind{"TestInvoices", newInvoicePlan, runInvoices, missingFromInvoices, 3, 1, 10, 5}
 )
 
 func TestSystem(t *testing.T)   { systemRuns.runChosenSeeds(t) }
@@ -37,6 +38,9 @@ func TestInvoices(t *testing.T) { invoiceRuns.runChosenSeeds(t) }
 // runs its share of that many on all cores.
 func (k runKind) runChosenSeeds(t *testing.T) {
 	first, last := uint64(1), k.quickSeeds
+	if harness.Race() {
+		last = k.raceSeeds
+	}
 	if text := os.Getenv("STINT_TEST_SEED"); text != "" {
 		from, to, isRange := strings.Cut(text, "-")
 		if !isRange {
