@@ -1,6 +1,6 @@
 import type { StintError } from "./errors.js";
 import { unwatchExit, watchExit } from "./exit.js";
-import type { Log } from "./log.js";
+import { type Log, LOG_INTERVAL_MS } from "./log.js";
 import type { Outcome, Settlement, UnsettledReason } from "./settlement.js";
 import type { Transport } from "./transport.js";
 
@@ -34,6 +34,10 @@ export interface Unsettled {
   readonly error?: StintError;
   /** A reply was lost, so the server may have this cost after all. */
   readonly maybeApplied: boolean;
+  /** What the bill has without the settlement, if that is known. */
+  readonly charged?: number;
+  /** It tells in which period the request counts. */
+  readonly reservedAt: Date;
 }
 
 export interface BacklogOptions {
@@ -58,6 +62,9 @@ export class Backlog {
   #pauseMs = MIN_PAUSE_MS;
   #pause?: NodeJS.Timeout;
   #retrying = false;
+  /** Since the queue was last empty. */
+  #warned = false;
+  #warnAt = -Infinity;
 
   /** Each returns whether its flush is over. */
   readonly #flushes = new Set<() => boolean>();
@@ -122,12 +129,24 @@ export class Backlog {
   async #attempt(settlement: Settlement): Promise<void> {
     const outcome = await settlement.attempt(this.#transport);
     if (outcome) this.#finish(settlement, outcome);
-    else this.#enqueue(settlement);
+    else this.#defer(settlement);
+  }
+
+  /** Queues what an outage holds up. It leaves a trace, because a signal can end the process without a flush or a report. */
+  #defer(settlement: Settlement): void {
+    this.#enqueue(settlement);
+    const now = performance.now();
+    if (this.#warned || settlement.outcome || settlement.stake === 0 || now < this.#warnAt) return;
+    this.#warned = true;
+    this.#warnAt = now + LOG_INTERVAL_MS;
+    const cause = JSON.stringify(settlement.error?.message ?? "no node has decided");
+    this.#log.write(`settlements wait in memory, and are lost if the process is killed before the server takes them: ${cause}`);
   }
 
   #enqueue(settlement: Settlement): void {
     if (settlement.outcome || settlement.order !== undefined) return;
     settlement.order = this.#order++;
+    settlement.rank = settlement.stake;
     this.#queue.splice(this.#findPosition(settlement), 0, settlement);
     watchExit(this);
     this.#releaseCaller(settlement);
@@ -136,12 +155,12 @@ export class Backlog {
   }
 
   /** Returns where in the queue a settlement is, or belongs. */
-  #findPosition({ stake, order }: Settlement): number {
+  #findPosition({ rank, order }: Settlement): number {
     let [low, high] = [0, this.#queue.length];
     while (low < high) {
       const middle = (low + high) >> 1;
       const other = this.#queue[middle]!;
-      if (other.stake < stake || (other.stake === stake && other.order! < order!)) low = middle + 1;
+      if (other.rank < rank || (other.rank === rank && other.order! < order!)) low = middle + 1;
       else high = middle;
     }
     return low;
@@ -184,18 +203,22 @@ export class Backlog {
     if (settlement.order !== undefined) this.#queue.splice(this.#findPosition(settlement), 1);
     this.#releaseCaller(settlement);
     if (this.#queue.length === 0 && this.#attended.size === 0) unwatchExit(this);
-    if (this.#queue.length === 0) this.#endFlushesSoon();
-    if (outcome !== "done") this.#report(settlement, outcome);
+    if (this.#queue.length === 0) {
+      this.#warned = false;
+      this.#endFlushesSoon();
+    }
+    if (outcome !== "done" && !settlement.isBilledRight) this.#report(settlement, outcome);
   }
 
-  #report({ name: key, id, cost, error, endsLease, maybeApplied }: Settlement, reason: UnsettledReason): void {
+  #report({ name: key, id, cost, charged, life, error, endsLease, maybeApplied }: Settlement, reason: UnsettledReason): void {
     if (endsLease) return this.#log.error("release", `a lease is left to expire: ${error?.message ?? reason}`);
-    const what = `key ${JSON.stringify(key)}, ID ${id}, cost ${cost}`;
+    const reservedAt = new Date(life.reservedAt);
+    const what = `key ${JSON.stringify(key)}, ID ${id}, cost ${cost}, charged ${charged ?? "unknown"}, reserved at ${reservedAt.toISOString()}`;
     this.#log.write(`${maybeApplied ? "perhaps " : ""}not settled (${reason}): ${what}${error ? `: ${JSON.stringify(error.message)}` : ""}`);
     const { onUnsettled } = this.#options;
     if (!onUnsettled) return;
     this.#callbacks++;
-    void new Promise((resolve) => resolve(onUnsettled({ key, id, cost, reason, error, maybeApplied })))
+    void new Promise((resolve) => resolve(onUnsettled({ key, id, cost, reason, error, maybeApplied, charged, reservedAt })))
       .catch((thrown: unknown) => this.#log.error("onUnsettled", `onUnsettled has failed: ${thrown instanceof Error ? thrown.stack : typeof thrown}`))
       .finally(() => this.#callbacks--);
   }
@@ -211,7 +234,7 @@ export class Backlog {
     this.#poll ??= setInterval(() => {
       const now = performance.now();
       for (const [settlement, { until }] of this.#attended) {
-        if (now >= until && settlement.call && this.#transport.isStalled(settlement.call)) this.#enqueue(settlement);
+        if (now >= until && settlement.call && this.#transport.isStalled(settlement.call)) this.#defer(settlement);
       }
       this.#endFlushes();
     }, POLL_MS);

@@ -29,7 +29,8 @@ export function cancelCheck(backlog: Backlog, call: Call, limits: readonly Requi
     const first = new Settlement(kind, policy, key, id, life);
     const settlement = byCounter.get(first.name) ?? first;
     settlement.needsClaim = uncertain && policy !== "";
-    if (kind === "cancel") settlement.stake += cost;
+    settlement.estimate += cost;
+    if (!failed && !uncertain && outcome.limits[i]!.lease === undefined) settlement.charged = settlement.estimate;
     byCounter.set(first.name, settlement);
   });
   for (const settlement of byCounter.values()) backlog.add(settlement);

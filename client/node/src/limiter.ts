@@ -168,7 +168,7 @@ export class Limiter {
 
     const { result, receipts } = await this.#acquire(limits, Math.ceil(ttlMs));
     if (!result.allowed) throw new Denied(result);
-    const reservation: Reservation = { result, signal: receipts.signal, settle: (costs) => receipts.record(costs) };
+    const reservation: Reservation = { id: receipts.id, result, signal: receipts.signal, settle: (costs) => receipts.record(costs) };
     return this.#run(result, receipts, signal, () => block(reservation), onFailure);
   }
 

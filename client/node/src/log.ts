@@ -1,4 +1,4 @@
-const EVERY_MS = 10_000;
+export const LOG_INTERVAL_MS = 10_000;
 
 export class Log {
   readonly #kinds = new Map<string, { at: number; omitted: number }>();
@@ -11,7 +11,7 @@ export class Log {
   error(kind: string, message: string): void {
     const last = this.#kinds.get(kind);
     const now = Date.now();
-    if (last && Math.abs(now - last.at) < EVERY_MS) {
+    if (last && Math.abs(now - last.at) < LOG_INTERVAL_MS) {
       last.omitted++;
       return;
     }

@@ -11,6 +11,8 @@ export type Costs = number | readonly number[] | Readonly<Record<string, number>
 
 /** What the block of `reserve` gets. */
 export interface Reservation {
+  /** The request ID. Store it with the job, and SETTLE can set the cost after this process was killed. */
+  readonly id: string;
   readonly result: Result;
   /** Aborted with LeaseLost if a lease among the limits is lost. */
   readonly signal: AbortSignal;
@@ -54,6 +56,10 @@ export class Receipts {
     this.#id = id;
     this.#call = call;
     this.#limits = limits;
+  }
+
+  get id(): string {
+    return this.#id;
   }
 
   get signal(): AbortSignal {
@@ -102,8 +108,8 @@ export class Receipts {
 
   /**
    * Settles at the recorded costs, or else cancels, and releases the leases. What an outage holds up is left to the backlog.
-   * Returns the errors that no retry cures, which the backlog has logged. Each key gets its own SETTLE, because an error
-   * reply would not say which of several were settled.
+   * Returns the errors that no retry cures; the backlog has reported those that leave a bill wrong. Each key gets its own
+   * SETTLE, because an error reply would not say which of several were settled.
    */
   async end(): Promise<StintError[]> {
     this.#ended = true;
@@ -163,7 +169,10 @@ export class Receipts {
     const { outcome, error, gone } = settlement;
     const failure = `the request under policy "${entry.policy}" is not settled`;
     if (outcome === "rejected" && error) return new (error.constructor as typeof StintError)(`${failure}: ${error.message}`);
-    if (outcome === "unknown") return new StintError(`${failure}: its receipt has expired or was evicted, so the estimate stays charged: raise ttlMs`);
+    if (gone && !settlement.isBilledRight) {
+      if (outcome === "expired") return new StintError(`${failure}: its receipt has expired, so the estimate stays charged: raise ttlMs`);
+      if (outcome === "unknown") return new StintError(`${failure}: its receipt was evicted or lost, so the estimate stays charged: check the server's memory`);
+    }
     if (gone && entry.state === "lease") this.#lose(entry, "it was over before its block ended");
     return undefined;
   }
@@ -176,8 +185,9 @@ export class Receipts {
     }
     const cost = positions.reduce((sum, i) => sum + (this.#final?.[i] ?? 0), 0);
     const needsClaim = state === "uncertain";
-    const stake = needsClaim ? cost || estimate : Math.abs(cost - estimate);
-    return Object.assign(new Settlement(needsClaim && cost === 0 ? "cancel" : "bill", policy, key, this.#id, life), { cost, stake, needsClaim });
+    const chargedByFailureMode = this.#call.uncertain ? undefined : 0;
+    const charged = needsClaim ? chargedByFailureMode : estimate;
+    return Object.assign(new Settlement(needsClaim && cost === 0 ? "cancel" : "bill", policy, key, this.#id, life), { cost, estimate, charged, needsClaim });
   }
 }
 

@@ -29,6 +29,8 @@ export interface Life {
    * which also runs while the machine is suspended.
    */
   resendUntil: number;
+  /** By the wall clock. */
+  reservedAt: number;
 }
 
 /** A repeat does not renew a receipt, so the first attempt that may have been applied counts as well as the last. */
@@ -40,6 +42,7 @@ export function measureLife(call: Call, uncertain: boolean): Life {
     earliestEnd: first.sentMonotonic + call.repeatMs,
     latestEnd: call.sentMonotonic + longestMs,
     resendUntil: first.sentAt + call.repeatMs - Math.min(1000, call.repeatMs / 2),
+    reservedAt: first.sentAt,
   };
 }
 
@@ -48,8 +51,9 @@ export class Settlement {
   /** The key on the server. */
   readonly name: string;
   cost = 0;
-  /** By how many units the bill is wrong without this settlement. */
-  stake = 0;
+  estimate = 0;
+  /** What the bill has without this settlement, if that is known. */
+  charged?: number;
   /**
    * A claim is a request of cost 0 that makes sure of a receipt. SETTLE can then charge the whole cost, and an attempt that
    * arrives late conflicts with it and charges nothing.
@@ -67,11 +71,11 @@ export class Settlement {
   outcome?: Outcome;
   /** From when it is queued. */
   order?: number;
+  /** The stake at that time, because a change would break the order of the queue. */
+  rank = 0;
 
-  /** When a claim found that the request had no receipt. */
-  #absentAt?: number;
-  /** Since when a SETTLE may have been applied. */
-  #doubt = Infinity;
+  /** A SETTLE may have been applied. */
+  #doubt = false;
 
   /** @param policy with its tier, or "" for a throttle. */
   constructor(public kind: Kind, readonly policy: string, readonly key: string, readonly id: string, readonly life: Life) {
@@ -82,10 +86,20 @@ export class Settlement {
     return this.kind === "lease" || this.kind === "release";
   }
 
+  /** By how many units the bill may be wrong without this settlement. */
+  get stake(): number {
+    if (this.endsLease) return 0;
+    return this.charged === undefined ? this.cost || this.estimate : Math.abs(this.cost - this.charged);
+  }
+
+  get isBilledRight(): boolean {
+    return !this.endsLease && this.charged === this.cost;
+  }
+
   /** Reports whether the bill may be right already. A request that is cancelled may never have been charged. */
   get maybeApplied(): boolean {
     const underWay = this.call?.name === "settle" && this.call.sentAt > 0;
-    return this.kind === "cancel" || this.#doubt < Infinity || underWay;
+    return this.kind === "cancel" || this.#doubt || underWay;
   }
 
   /** Sends the commands that are left, once. Returns nothing if an outage calls for another attempt. */
@@ -93,22 +107,21 @@ export class Settlement {
     // Later, a receipt may have come and gone, and the request would be charged twice.
     const tooLate = Date.now() >= this.life.resendUntil || performance.now() >= this.life.earliestEnd;
     if (this.needsClaim && !(this.kind === "bill" && tooLate)) {
-      const error = this.#applyClaim(await this.#send(transport, this.#makeClaim()));
-      if (error) return this.#noteError(error);
+      const step = this.#applyClaim(await this.#send(transport, this.#makeClaim()));
+      if (step !== "next") return step;
       if (this.outcome) return undefined;
     }
     const release = this.kind === "release";
     const call = release ? new Call("release", [this.name, this.id], SETTLED_MS) : new Call("settle", [this.name, this.id, String(this.cost)], SETTLED_MS);
     const reply = await this.#send(transport, call);
-    this.#doubt = Math.min(this.#doubt, call.firstUncertain?.sentMonotonic ?? Infinity);
+    this.#doubt ||= call.uncertain;
     return this.#applySettle(reply);
   }
 
   #makeClaim(): Call {
-    const call = new Call("limit", [this.policy, this.key, "0", "FORCE", "ID", this.id], SETTLED_MS);
-    if (this.kind !== "bill") return call;
-    call.args.push("TTL", `${Math.ceil(Math.max(this.life.latestEnd - performance.now(), SETTLED_MS) / 1000)}s`);
-    call.expires = this.life.resendUntil;
+    const ttl = `${Math.ceil(Math.max(this.life.latestEnd - performance.now(), SETTLED_MS) / 1000)}s`;
+    const call = new Call("limit", [this.policy, this.key, "0", "FORCE", "ID", this.id, "TTL", ttl], SETTLED_MS);
+    if (this.kind === "bill") call.expires = this.life.resendUntil;
     return call;
   }
 
@@ -120,34 +133,36 @@ export class Settlement {
     return reply;
   }
 
-  /** Returns an error if SETTLE cannot follow. */
-  #applyClaim(reply: unknown): StintError | undefined {
-    if (Array.isArray(reply) && byFailureMode(reply[5] as string)) return new Unavailable("a failure mode of the server has answered");
-    if (reply instanceof Unavailable) return reply;
+  /** Returns "next" if SETTLE follows, and otherwise the same as `attempt`. */
+  #applyClaim(reply: unknown): Outcome | "next" | undefined {
+    if (Array.isArray(reply) && byFailureMode(reply[5] as string)) return this.#noteError(new Unavailable("a failure mode of the server has answered"));
     // After any other error of a cancellation's claim, its SETTLE tells.
-    if (this.kind === "bill" && reply instanceof StintError) {
-      if (!(reply instanceof InvalidRequest)) return reply;
+    const final = this.kind === "bill" && reply instanceof StintError && !(reply instanceof InvalidRequest);
+    if (final || reply instanceof Unavailable) return this.#noteError(reply);
+    const allowed = Array.isArray(reply) && Number(reply[0]) !== 0;
+    // The open receipt stops a delayed attempt for the whole TTL. A settled one lasts 30 s and is evicted first.
+    // A concurrency policy rejects the claim, so a lease still gets its SETTLE.
+    if (allowed && this.kind === "cancel") return performance.now() >= this.life.earliestEnd ? "expired" : "done";
+    if (allowed) this.charged = 0;
+    if (reply instanceof InvalidRequest) {
+      if (reply.message.includes("this ID was used")) this.charged = this.estimate;
+      else if (reply.message.includes("this ID")) this.charged = undefined; // somebody else has settled it
       // No conflict with a receipt: the algorithm has no FORCE. A place in a queue is of no use afterwards.
-      if (!reply.message.includes("this ID")) this.kind = "lease";
+      else if (this.kind === "bill") this.kind = "lease";
     }
-    if (Array.isArray(reply) && Number(reply[0]) !== 0) this.#absentAt = performance.now();
     this.needsClaim = false;
-    return undefined;
+    return "next";
   }
 
   #applySettle(reply: unknown): Outcome | undefined {
+    if (reply instanceof InvalidRequest && reply.message.includes("settled at another cost")) this.charged = undefined;
     // The key is invalid or of another algorithm, so it was not charged.
-    if (reply instanceof InvalidRequest && (this.kind === "cancel" || this.kind === "release")) return "done";
+    else if (reply instanceof InvalidRequest && (this.kind === "cancel" || this.kind === "release")) return "done";
     if (reply instanceof StintError) return this.#noteError(reply);
-    const now = performance.now();
     this.gone = Number(reply) === 0;
-    if (this.kind === "cancel") {
-      const absentAt = this.#absentAt ?? (this.gone ? now : -Infinity);
-      return absentAt > this.life.earliestEnd ? "expired" : "done";
-    }
-    if (this.kind !== "bill" || !this.gone) return "done";
-    if (now < this.#doubt + SETTLED_MS - 1000) this.#doubt = Infinity; // the server would remember that attempt
-    return "unknown";
+    if (this.endsLease || !this.gone) return "done";
+    if (performance.now() >= this.life.earliestEnd) return "expired";
+    return this.kind === "cancel" && !this.charged ? "done" : "unknown";
   }
 
   #noteError(error: StintError): Outcome | undefined {

@@ -14,11 +14,11 @@ const CONFLICT = new Error("ERR this ID was used for a request of another cost")
 /** The node replies to each command with the member of `replies` of that name, or with what that function returns. */
 async function start(t, replies, options) {
   const node = await startNode(t, (command) => (typeof replies[command[0]] === "function" ? replies[command[0]](command) : replies[command[0]]));
-  const records = [];
+  const [records, warnings] = [[], []];
   const { limiter, pass } = setUp(t, [node], { onUnsettled: (record) => records.push(record), ...options });
   return {
-    node, limiter, pass, replies, records,
-    log: captureLog(t),
+    node, limiter, pass, replies, records, warnings,
+    log: captureLog(t, warnings),
     bill: (cost = 70, key = "k", ttlMs = undefined) => watch(limiter.reserve("p", key, 500, { ttlMs }, (r) => (r.settle(cost), "result"))),
     reports: () => records.map(({ cost, reason }) => `${cost} ${reason}`),
     /** Ends the outage of SETTLE, and returns the costs that it gets from now on. */
@@ -37,14 +37,14 @@ async function start(t, replies, options) {
 
 for (const [name, reply] of [["no leader", DOWN], ["full memory", FULL], ["a lost reply", LOST], ["silence", undefined]]) {
   test(`a settlement outlasts ${name}, and its caller does not wait`, async (t) => {
-    const { node, pass, bill, recover, log } = await start(t, { check: decision(), settle: reply });
+    const { node, pass, bill, recover, log, warnings } = await start(t, { check: decision(), settle: reply });
     const call = bill();
     await pass(12_000);
     assert.ok(call.value === "result" && call.ms <= 1100, `${call.error} after ${call.ms} ms`);
     assert.ok(node.commands.length < 60, `${node.commands.length} commands`);
     const costs = recover();
     await pass(3000);
-    assert.deepEqual([costs, log], [[70], []]);
+    assert.deepEqual([costs, log, warnings.length], [[70], [], 1]);
   });
 }
 
@@ -55,9 +55,51 @@ test("a settlement is given up once when its receipt expires", async (t) => {
   assert.equal(records.length, 0);
   await pass(3000);
   const id = node.commands[0][5];
-  assert.deepEqual(records.map((record) => ({ ...record, error: record.error.name })), [{ key: "p:a\nb", id, cost: 70, reason: "expired", error: "OutOfMemory", maybeApplied: false }]);
-  assert.deepEqual(log, [`stint: not settled (expired): key "p:a\\nb", ID ${id}, cost 70: "OOM full"`]);
+  assert.deepEqual(records.map((record) => ({ ...record, error: record.error.name })), [{ key: "p:a\nb", id, cost: 70, reason: "expired", error: "OutOfMemory", maybeApplied: false, charged: 500, reservedAt: new Date(1e12) }]);
+  assert.deepEqual(log, [`stint: not settled (expired): key "p:a\\nb", ID ${id}, cost 70, charged 500, reserved at 2001-09-09T01:46:40.000Z: "OOM full"`]);
 });
+
+test("a queue that fills warns once, and not too often", async (t) => {
+  const { pass, bill, replies, warnings } = await start(t, { check: decision() });
+  for (const [outageMs, want] of [[12_000, 1], [500, 2], [500, 2], [12_000, 3]]) {
+    replies.settle = FULL;
+    bill();
+    bill();
+    await pass(outageMs);
+    replies.settle = 1;
+    await pass(1500);
+    assert.equal(warnings.length, want);
+  }
+});
+
+for (const reply of [FULL, 0]) {
+  test(`a cost that equals its estimate is not reported after ${reply}`, async (t) => {
+    const { pass, bill, records, log, warnings } = await start(t, { check: decision(), settle: reply });
+    const call = bill(500, "k", 1000);
+    await pass(3000);
+    assert.deepEqual([call.value, records, log, warnings], ["result", [], [], []]);
+  });
+}
+
+test("work that outlasts its TTL is expired", async (t) => {
+  const { limiter, pass, reports } = await start(t, { check: decision(), settle: 0 });
+  const call = watch(limiter.reserve("p", "k", 500, { ttlMs: 1000 }, (r) => new Promise((resolve) => setTimeout(resolve, 1100)).then(() => r.settle(70))));
+  await pass(1500);
+  assert.match(call.error.message, /raise ttlMs/);
+  assert.deepEqual(reports(), ["70 expired"]);
+});
+
+for (const [lost, claim, charged] of [[false, FULL, 0], [true, FULL, undefined], [true, CLAIMED, 0], [true, CONFLICT, 500]]) {
+  test(`a record tells that a failure mode has left ${charged} on the bill, with${lost ? "" : "out"} a lost reply`, async (t) => {
+    const checks = [...(lost ? [LOST] : []), decision("open")];
+    const { limiter, pass, bill, records } = await start(t, { check: () => checks.shift(), limit: claim, settle: FULL }, { flushTimeoutMs: 200 });
+    bill();
+    await pass(500);
+    watch(limiter.close());
+    await pass(300);
+    assert.deepEqual(records.map((record) => record.charged), [charged]);
+  });
+}
 
 test("the longer TTL of a resent check counts", async (t) => {
   const checks = [LOST, decision()];
@@ -70,19 +112,17 @@ test("the longer TTL of a resent check counts", async (t) => {
   assert.deepEqual([costs, log], [[70], []]);
 });
 
-for (const [name, before, outageMs, reply, want, line] of [
-  ["0 is reported", FULL, 40_000, 0, ["70 unknown"], /^stint: not settled/],
-  ["0 soon after a lost reply is reported", LOST, 10_000, 0, ["70 unknown"], /^stint: not settled/],
-  ["0 long after a lost reply is in doubt", LOST, 40_000, 0, ["70 unknown"], /^stint: perhaps not settled/],
-  ["NOPERM is reported", FULL, 1000, new Error("NOPERM no"), ["70 rejected"], /^stint: not settled/],
+for (const [name, before, reply, want, line] of [
+  ["0 is reported", FULL, 0, ["70 unknown"], /^stint: not settled/],
+  ["0 after a lost reply is in doubt", LOST, 0, ["70 unknown"], /^stint: perhaps not settled/],
+  ["NOPERM is reported", FULL, new Error("NOPERM no"), ["70 rejected"], /^stint: not settled/],
 ]) {
   test(`a late ${name}`, async (t) => {
-    const { pass, jump, bill, replies, records, reports, log } = await start(t, { check: decision(), settle: before });
+    const { pass, bill, replies, records, reports, log } = await start(t, { check: decision(), settle: before });
     bill();
     await pass(0);
     replies.settle = FULL;
     await pass(500);
-    await jump(outageMs);
     replies.settle = reply;
     await pass(2200);
     assert.deepEqual([reports(), log.length], [want, 1]);
@@ -103,11 +143,11 @@ test("a full queue gives up the least at stake, whatever the callback does", asy
   const misbehave = [() => new Promise(() => {}), () => Promise.reject(new Error("no")), () => assert.fail("no")];
   const onUnsettled = ({ cost, reason }) => misbehave[given.push(`${cost} ${reason}`) - 1]();
   const { pass, bill, recover, log } = await start(t, { check: decision(), settle: FULL }, { maxUnsettled: 2, onUnsettled });
-  for (const cost of [10, 490, 9000, 501, 500]) bill(cost);
+  for (const cost of [10, 490, 9000, 501, 499]) bill(cost);
   await pass(0);
   const costs = recover();
   await pass(200);
-  assert.deepEqual([given, costs.sort()], [["490 queue_full", "501 queue_full", "500 queue_full"], [10, 9000]]);
+  assert.deepEqual([given, costs.sort()], [["490 queue_full", "501 queue_full", "499 queue_full"], [10, 9000]]);
   assert.match(log.join(), /onUnsettled has failed/);
 });
 
@@ -168,12 +208,12 @@ test("what a failure mode allowed is billed after the outage", async (t) => {
 
 test("no claim is made once a receipt may have expired", async (t) => {
   const checks = [LOST, decision("open")];
-  const { pass, bill, replies, reports } = await start(t, { check: () => checks.shift(), limit: FULL, settle: 0 });
+  const { pass, bill, replies, reports } = await start(t, { check: () => checks.shift(), limit: FULL, settle: () => (Date.now() < 1e12 + 3000 ? FULL : 0) });
   bill(70, "k", 3000);
   await pass(2000);
   replies.limit = assert.fail;
-  await pass(1100);
-  assert.deepEqual(reports(), ["70 unknown"]);
+  await pass(2100);
+  assert.deepEqual(reports(), ["70 expired"]);
 });
 
 for (const [name, outageMs, claim, want] of [
@@ -191,6 +231,6 @@ for (const [name, outageMs, claim, want] of [
     replies.limit = claim;
     const costs = recover();
     await pass(2100);
-    assert.deepEqual([costs, reports()], [claim === FULL ? [] : [0], want]);
+    assert.deepEqual([costs, reports()], [claim === CONFLICT ? [0] : [], want]);
   });
 }

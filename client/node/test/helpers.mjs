@@ -50,10 +50,10 @@ export function newLimiter(t, urls, options) {
   return limiter;
 }
 
-/** Collects what is logged. */
-export function captureLog(t) {
+/** Collects what is logged. The lines which say that settlements wait go to `warnings`. */
+export function captureLog(t, warnings = []) {
   const lines = [];
-  t.mock.method(console, "error", (line) => String(line).startsWith("stint:") && lines.push(line));
+  t.mock.method(console, "error", (line) => String(line).startsWith("stint:") && (line.startsWith("stint: settlements wait") ? warnings : lines).push(line));
   return lines;
 }
 

@@ -88,8 +88,15 @@ test("wrong and late costs are errors", async (t) => {
 
 test("a receipt that is gone is an error", async (t) => {
   const log = captureLog(t);
-  await assert.rejects(newLimiter(t, server.url).reserve("tokens", "acme", 500, () => server.send("DEBUG RESET")), /receipt.*expired/);
+  await assert.rejects(newLimiter(t, server.url).reserve("tokens", "acme", 500, (r) => (r.settle(70), server.send("DEBUG RESET"))), /receipt was evicted or lost/);
   assert.match(log.join(), /not settled \(unknown\)/);
+});
+
+test("another process can settle by the ID of a reservation", async (t) => {
+  const log = captureLog(t);
+  await assert.rejects(newLimiter(t, server.url).reserve("tokens", "acme", 500, (r) => server.send("SETTLE", "tokens:acme", r.id, 70)), /another cost/);
+  assert.equal(await server.used("tokens:acme"), 70);
+  assert.match(log.join(), /\(rejected\).* charged unknown/);
 });
 
 test("a lease that the server has dropped aborts its block", async (t) => {

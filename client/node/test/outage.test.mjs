@@ -60,7 +60,7 @@ test("a call is not sent again once its receipt may have expired", async (t) => 
   a.hangUp();
   await pass(300);
   assert.ok(call.error instanceof Unavailable);
-  assert.deepEqual(a.commands.map(([name]) => name), ["check", "limit", "settle"]);
+  assert.deepEqual(a.commands.map(([name]) => name), ["check", "limit"]);
 });
 
 test("a node that replies slowly to a long pipeline is not given up", async (t) => {
@@ -221,7 +221,8 @@ test("a reservation with an unknown outcome is cancelled when a node is back", a
   a.reply = ([name]) => (name === "limit" ? [1, 20, 19, 0, 600, "ok"] : 1);
   await pass(1100);
   const id = a.commands[0][5];
-  assert.deepEqual(a.commands.slice(-2), [["limit", "api", "x", "0", "FORCE", "ID", id], ["settle", "api:x", id, "0"]]);
+  assert.deepEqual(a.commands.at(-1), ["limit", "api", "x", "0", "FORCE", "ID", id, "TTL", a.commands.at(-1)[8]]);
+  assert.match(a.commands.at(-1)[8], /^59\ds$/);
   assert.ok(a.commands.length < 40, `${a.commands.length} commands`);
 });
 
@@ -305,7 +306,7 @@ for (const [name, reply] of [["silent", () => undefined], ["without a leader", (
     a.reply = () => decision();
     await pass(1500);
     assertOutcome(last, "ok", 2500, 4000);
-    assert.deepEqual(a.commands.map(([name]) => name), ["check", ...(reply() ? [] : ["limit", "settle"])]);
+    assert.deepEqual(a.commands.map(([name]) => name), ["check", ...(reply() ? [] : ["limit"])]);
   });
 }
 
@@ -315,7 +316,7 @@ const SHARD_LOST = new Error("INDETERMINATE only some keys are affected: shard 2
 const row = (reason, allowed = 1, ...lease) => ["p", allowed, 5, 0, allowed ? 0 : 1000, 1000, reason, ...lease];
 const denial = (status, rows, code) => [status, [], JSON.stringify({ status, code }), 1000, rows];
 const SETTLES = ["settle ip:x id 0", "settle key:x id 0"];
-const CLAIMS = ["limit ip x 0 FORCE ID id", "limit key x 0 FORCE ID id", ...SETTLES];
+const CLAIMS = ["limit ip x 0 FORCE ID id TTL 600s", "limit key x 0 FORCE ID id TTL 600s", ...SETTLES];
 
 /** A node that replies to each CHECK with `reply`, and to all else with 1. */
 const startChecking = (t, reply) => startNode(t, ([name]) => (name === "check" ? reply : 1));

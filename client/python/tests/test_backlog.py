@@ -2,15 +2,20 @@
 
 import asyncio
 import contextlib
+import logging
+import time
 from collections.abc import Callable
+from datetime import datetime, timezone
 from typing import Any
 
 import pytest
 from test_cancel import lose
+from test_middleware import messages
 from test_timing import LEASED, Scripted, decision, now, row
 
 import stint
-from stint._backlog import BATCH, PIPELINE
+from stint import asgi
+from stint._backlog import BATCH, PIPELINE, WAITING
 from stint._session import Call
 
 pytestmark = pytest.mark.virtual
@@ -47,15 +52,89 @@ async def test_a_settlement_outlasts_an_outage_and_its_caller_does_not_wait(erro
     assert (queued(limiter), reports(limiter), limiter.sent[-1][3]) == (0, [], 70)
 
 
-async def test_it_is_given_up_once_when_its_receipt_expires(caplog: pytest.LogCaptureFixture) -> None:
+async def test_it_is_given_up_once_when_its_receipt_expires(
+    caplog: pytest.LogCaptureFixture, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    monkeypatch.setattr(time, "time", lambda: 2e9 + now())
     limiter = Scripted(check=ALLOWED, settle=DOWN)
     await bill(limiter, key="a\nb", ttl=20)
     await asyncio.sleep(19.9)
     assert not limiter.unsettled
     await asyncio.sleep(60)
-    id = limiter.sent[0][5].decode()
-    assert limiter.unsettled == [stint.Unsettled("p:a\nb", id, 70, "expired", DOWN, False)]
-    assert caplog.messages == [f"stint: not settled (expired): key 'p:a\\nb', ID {id}, cost 70: 'CLUSTERDOWN'"]
+    id, at = limiter.sent[0][5].decode(), datetime(2033, 5, 18, 3, 33, 20, tzinfo=timezone.utc)
+    assert limiter.unsettled == [stint.Unsettled("p:a\nb", id, 70, "expired", DOWN, False, 500, at)]
+    request = f"key 'p:a\\nb', ID {id}, cost 70, charged 500, reserved at 2033-05-18T03:33:20.000Z"
+    assert caplog.messages[1:] == [f"stint: not settled (expired): {request}: 'CLUSTERDOWN'"]
+
+
+async def test_a_queue_that_fills_warns_once_and_not_too_often(caplog: pytest.LogCaptureFixture) -> None:
+    limiter = Scripted(check=ALLOWED, settle=lambda call: DOWN if down else 1)
+    for outage, warnings in [(30, 1), (1, 2), (1, 2), (30, 3)]:
+        down = True
+        await asyncio.gather(bill(limiter), bill(limiter))
+        await asyncio.sleep(outage)
+        down = False
+        await asyncio.sleep(2)
+        assert caplog.record_tuples == [("stint", logging.WARNING, f"stint: {WAITING}: 'CLUSTERDOWN'")] * warnings
+
+
+@pytest.mark.parametrize("reply", [DOWN, 0])
+async def test_a_cost_that_equals_its_estimate_is_not_reported(reply: Any, caplog: pytest.LogCaptureFixture) -> None:
+    limiter = Scripted(check=ALLOWED, settle=reply)
+    await bill(limiter, 500, ttl=20)
+    await asyncio.sleep(22)
+    assert (queued(limiter), reports(limiter), caplog.messages) == (0, [], [])
+
+
+async def test_work_that_outlasts_its_ttl_is_expired() -> None:
+    limiter = Scripted(check=ALLOWED, settle=0)
+    with pytest.raises(stint.StintError, match="raise the ttl"):
+        async with limiter.reserve("p", "k", 500, ttl=20) as reservation:
+            await asyncio.sleep(21)
+            reservation.settle(70)
+    assert reports(limiter) == [("p:k", 70, "expired")] and limiter.unsettled[0].id == reservation.id
+
+
+@pytest.mark.parametrize(
+    ("lost", "claim", "charged"), [(False, DOWN, 0), (True, DOWN, None), (True, CLAIMED, 0), (True, CONFLICT, 500)]
+)
+async def test_a_record_tells_what_a_failure_mode_has_left_on_the_bill(lost: bool, claim: Any, charged: Any) -> None:
+    fallback = decision(row(reason=b"open"))
+    limiter = Scripted(check=(lambda call: lose(call) and fallback) if lost else fallback, limit=claim, settle=DOWN)
+    await bill(limiter)
+    await limiter.names()
+    assert [each.charged for each in limiter.unsettled] == [charged]
+
+
+@pytest.mark.parametrize("lifespan", ["own", "raises", "returns"])
+async def test_the_middleware_flushes_at_the_shutdown(lifespan: str) -> None:
+    async def app(scope: Any, receive: Any, send: Any) -> None:
+        if lifespan == "raises":
+            raise ValueError("only HTTP")
+        for _ in range(2 if lifespan == "own" else 0):
+            await send({"type": (await receive())["type"] + ".complete"})
+
+    async def receive() -> Any:
+        if sent:
+            await bill(limiter)
+        return {"type": "lifespan.shutdown" if sent else "lifespan.startup"}
+
+    async def send(message: Any) -> None:
+        sent.append((message["type"], queued(limiter)))
+
+    sent: list[tuple[str, int]] = []
+    limiter = Scripted(check=ALLOWED, settle=after(3, 1))
+    await asgi.RateLimitMiddleware(app, limiter, "p")({"type": "lifespan"}, receive, send)
+    assert (sent, reports(limiter)) == ([("lifespan.startup.complete", 0), ("lifespan.shutdown.complete", 0)], [])
+
+
+async def test_the_middleware_does_not_hide_a_startup_that_fails() -> None:
+    async def app(scope: Any, receive: Any, send: Any) -> None:
+        await receive()
+        raise KeyError
+
+    with pytest.raises(KeyError):
+        await messages(asgi.RateLimitMiddleware(app, Scripted(), "p"), {"type": "lifespan"})
 
 
 async def test_the_longer_ttl_of_a_resent_check_counts() -> None:
@@ -69,8 +148,7 @@ async def test_the_longer_ttl_of_a_resent_check_counts() -> None:
     ("back_at", "before", "reply", "want"),
     [
         (40, DOWN, 0, ("unknown", False)),
-        (20, lose, 0, ("unknown", False)),
-        pytest.param(40, lose, 0, ("unknown", True), id="an attempt whose reply was lost may be forgotten"),
+        pytest.param(20, lose, 0, ("unknown", True), id="an attempt whose reply was lost may be evicted"),
         (40, DOWN, stint.AuthError("NOPERM"), ("rejected", False)),
         (999, lose, 1, ("expired", True)),
     ],
@@ -82,7 +160,7 @@ async def test_a_late_reply_is_judged(
     await bill(limiter)
     await asyncio.sleep(602)
     assert [(each.reason, each.maybe_applied) for each in limiter.unsettled] == [want]
-    assert ["perhaps" in line for line in caplog.messages] == [want[1]]
+    assert ["perhaps" in line for line in caplog.messages[1:]] == [want[1]]
 
 
 async def test_a_full_queue_gives_up_the_least_at_stake() -> None:
@@ -147,7 +225,7 @@ async def test_no_claim_is_made_once_a_receipt_may_have_expired() -> None:
     await asyncio.sleep(18)
     limiter.sent.clear()
     await asyncio.sleep(40)
-    assert {command[0] for command in limiter.sent} == {b"SETTLE"} and reports(limiter) == [("p:k", 70, "unknown")]
+    assert {command[0] for command in limiter.sent} == {b"SETTLE"} and reports(limiter) == [("p:k", 70, "expired")]
 
 
 @pytest.mark.parametrize(

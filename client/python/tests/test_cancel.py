@@ -17,7 +17,7 @@ pytestmark = pytest.mark.virtual
 
 BOTH = [("ip", "x"), ("key", "x")]
 SETTLES = ["SETTLE ip:x id 0", "SETTLE key:x id 0"]
-CLAIMS = ["LIMIT ip x 0 FORCE ID id", "LIMIT key x 0 FORCE ID id", *SETTLES]
+CLAIMS = ["LIMIT ip x 0 FORCE ID id TTL 600s", "LIMIT key x 0 FORCE ID id TTL 600s"]
 CLOSED, ERROR = row(0, 1000, reason=b"closed"), row(reason=b"error")
 
 
@@ -99,8 +99,8 @@ async def test_nothing_is_cancelled_without_an_id_or_a_second_limit(request_ids:
 async def test_wait_lease_and_throttle_are_cancelled_after_a_lost_reply() -> None:
     limiter = scripted(lose, throttle=lose)
     for call, want in [
-        (limiter.wait("ip", "x"), CLAIMS[::2]),
-        (limiter.lease("ip", "x").__aenter__(), CLAIMS[::2]),
+        (limiter.wait("ip", "x"), CLAIMS[:1]),
+        (limiter.lease("ip", "x").__aenter__(), CLAIMS[:1]),
         (limiter.throttle("ip:x", 5, "1/s"), SETTLES[:1]),
     ]:
         with pytest.raises(stint.Unavailable):
@@ -108,6 +108,15 @@ async def test_wait_lease_and_throttle_are_cancelled_after_a_lost_reply() -> Non
         await asyncio.sleep(0.1)
         assert cancellations(limiter) == want
     await limiter.names()
+
+
+@pytest.mark.parametrize(("settle", "want"), [(1, []), (0, [("unknown", 1)] * 2)])
+async def test_a_claim_that_conflicts_is_followed_by_settle(settle: int, want: Any) -> None:
+    limiter = scripted(lose, limit=stint.InvalidRequest("ERR this ID was used for a request"), settle=settle)
+    await by_limit(limiter)
+    await asyncio.sleep(0.1)
+    assert cancellations(limiter) == CLAIMS + SETTLES
+    assert [(each.reason, each.charged) for each in limiter.unsettled] == want
 
 
 async def test_a_limit_in_mode_error_does_not_hide_the_limit_that_denied() -> None:

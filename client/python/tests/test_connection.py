@@ -227,7 +227,8 @@ EXITS = """
 import asyncio, sys, stint
 
 def stream():
-    with stint.Limiter(sys.argv[1]) as limiter, limiter.reserve("api", "a", 5):
+    with stint.Limiter(sys.argv[1]) as limiter, limiter.reserve("api", "a", 5) as reservation:
+        reservation.settle(2)
         yield
 
 unfinished = stream()
@@ -240,7 +241,7 @@ asyncio.new_event_loop().run_until_complete(stint.AsyncLimiter(sys.argv[1]).limi
 def test_a_process_ends_with_an_open_block_and_an_open_loop(server: Server) -> None:
     command = [sys.executable, "-c", EXITS, server.url]
     done = subprocess.run(command, capture_output=True, text=True, timeout=60, check=True)
-    assert re.fullmatch(r"stint: not settled \(closed\): key 'api:a', ID \S+, cost 5: .* is exiting'\n", done.stderr)
+    assert re.fullmatch(r"stint: not settled \(closed\): key 'api:a', ID \S+, cost 2, .* is exiting'\n", done.stderr)
     assert server.used("api:a") == 6
 
 

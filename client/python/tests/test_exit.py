@@ -12,6 +12,9 @@ import pytest
 from harness import Proxy, Server
 
 import stint
+from stint._backlog import WAITING
+
+WARNING = f"stint: {WAITING}: 'OOM full'\n"
 
 # Each program settles 3 for an estimate of 10. The proxy fails that SETTLE, so only a retry can bring it.
 PROLOGUE = """
@@ -41,13 +44,14 @@ def run(program: str, url: str, flush_timeout: float) -> subprocess.CompletedPro
 def test_an_orderly_exit_flushes(program: str, server: Server, proxy: Proxy) -> None:
     proxy.word, proxy.faults = b"SETTLE", ["oom"] * 3
     done = run(program, proxy.url, 30)
-    assert (done.stdout, done.stderr, server.used("api:a")) == ("", "", 3)
+    assert (done.stdout, done.stderr, server.used("api:a")) == ("", WARNING, 3)
 
 
 def test_an_exit_is_bounded_and_only_the_parent_reports(server: Server, proxy: Proxy) -> None:
     proxy.word, proxy.faults = b"SETTLE", ["oom"] * 1000
     done = run(FORK, proxy.url, 0.7)
-    assert re.fullmatch(r"stint: not settled \(closed\): key 'api:a', ID \S+, cost 3: 'OOM full'\n", done.stderr)
+    report = r"stint: not settled \(closed\): key 'api:a', ID \S+, cost 3, charged 10, reserved at \S+: 'OOM full'\n"
+    assert re.fullmatch(WARNING + report, done.stderr)
     assert (done.stdout, server.used("api:a")) == ("closed 3\n", 10)
 
 
@@ -61,6 +65,15 @@ async def test_close_flushes_what_a_silent_node_has_held_up(
         assert server.used("api:a") == 10
         proxy.faults.clear()
     assert server.used("api:a") == 3
+
+
+async def test_another_process_can_settle_by_the_id_of_a_reservation(server: Server, limiter_class: Any) -> None:
+    records: list[stint.Unsettled] = []
+    async with limiter_class(server.url, on_unsettled=records.append) as limiter:
+        with pytest.raises(stint.InvalidRequest, match="another cost"):
+            async with limiter.reserve("api", "a", 10) as reservation:
+                assert server.send("SETTLE", "api:a", reservation.id, 3) == 1
+    assert server.used("api:a") == 3 and [(each.reason, each.charged) for each in records] == [("rejected", None)]
 
 
 async def test_a_callback_that_blocks_or_raises_stops_nothing(

@@ -79,7 +79,7 @@ async def test_a_cancellation_names_the_tier_only_in_its_check() -> None:
     with pytest.raises(stint.Unavailable):
         await limiter.limit("quota@pro", "x")
     await asyncio.sleep(1)
-    assert cancellations(limiter) == ["LIMIT quota@pro x 0 FORCE ID id", "SETTLE quota:x id 0"]
+    assert cancellations(limiter) == ["LIMIT quota@pro x 0 FORCE ID id TTL 600s"]
 
 
 @pytest.mark.virtual

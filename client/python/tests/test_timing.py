@@ -1,6 +1,7 @@
 """Waiting, leases and settlements, against scripted replies in virtual time."""
 
 import asyncio
+import os
 from collections.abc import Callable
 from types import SimpleNamespace
 from typing import Any
@@ -77,6 +78,7 @@ class Scripted(stint.AsyncLimiter):
 
         backlog: Any = Backlog(self._settings)
         _backlogs.discard(backlog)  # its loop is gone at the exit
+        self._backlogs[os.getpid()] = backlog
         backlog._worker = LoopWorker(backlog.work)
         backlog._pipeline = SimpleNamespace(connect=lambda: None, exchange=exchange, close=lambda: None)
         backlog._reporter.wake = lambda: False  # so the callback is called at once
@@ -214,7 +216,7 @@ async def test_a_reservation_is_settled_wherever_it_is_cancelled(at: float, cost
         await asyncio.sleep(0)
     assert task.cancelled()
     await limiter.names()
-    assert {command[3] for command in limiter.sent if command[0] == b"SETTLE"} == {cost}
+    assert {command[3] for command in limiter.sent if command[0] in (b"LIMIT", b"SETTLE")} == {cost}
     assert not limiter.unsettled
 
 
@@ -222,7 +224,8 @@ async def test_a_reservation_is_settled_wherever_it_is_cancelled(at: float, cost
 async def test_a_failed_settlement_is_never_silent(settle: Any, reason: str, caplog: pytest.LogCaptureFixture) -> None:
     limiter = Scripted(check=decision(row()), settle=settle)
     with pytest.raises(stint.StintError, match="under 'p'"):
-        await reserve(limiter)
+        async with limiter.reserve("p", "k") as reservation:
+            reservation.settle(50)
     with pytest.raises(KeyError):
         async with limiter.reserve("p", "k"):
             raise KeyError

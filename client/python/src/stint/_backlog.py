@@ -8,6 +8,7 @@ import atexit
 import bisect
 import importlib
 import itertools
+import logging
 import math
 import os
 import random
@@ -17,12 +18,13 @@ import time
 import weakref
 from collections import deque
 from collections.abc import Iterable, Iterator
+from datetime import datetime, timezone
 from operator import attrgetter
 from typing import Any, Literal
 
 from ._driver import Settings, clock
 from ._errors import StintError, Unavailable
-from ._log import ErrorLog
+from ._log import LOG_INTERVAL, ErrorLog, log
 from ._nodes import Command
 from ._pipeline import Pipeline
 from ._settlement import Reason, Settlement
@@ -42,6 +44,8 @@ LINGER = 10.0  # without work, after which the thread and the connection end
 POLL = 0.005  # of a flush
 
 CALLBACK_SHARE = 0.1  # the end of a flush that is kept for on_unsettled
+
+WAITING = "settlements wait in memory, and are lost if the process is killed before the server takes them"
 
 _rank = attrgetter("rank")
 _backlogs: "weakref.WeakSet[Backlog]" = weakref.WeakSet()
@@ -66,6 +70,8 @@ class Backlog:
         self._cursor = (0, 0)  # the next retries are those below this rank, so that failing ones starve no others
         self._pause = MIN_PAUSE
         self._retry_at = self._linger_until = self._flush_until = -math.inf
+        self._warned = False  # since the queue was last empty
+        self._warn_at = -math.inf
         self._exited = False  # the last flush is over
         _backlogs.add(self)
         # The children that multiprocessing forks exit without running atexit.
@@ -141,11 +147,20 @@ class Backlog:
             self._linger_until = self.clock() + LINGER
             first = len(self._queue) == 1
             surplus = self._queue[: -self._settings.max_unsettled]
+        self._warn_of_waiting(settlement)
         for cheapest in surplus:
             self._finish(cheapest, "queue_full")
         if first:
             self._reporter.wake()
         self._worker.wake()
+
+    def _warn_of_waiting(self, settlement: Settlement) -> None:
+        """Leaves a trace, because a signal can end the process without a flush or a report."""
+        held_up = settlement.outcome is None and settlement.error is not None
+        if self._warned or not held_up or not settlement.stake or self.clock() < self._warn_at:
+            return
+        self._warned, self._warn_at = True, self.clock() + LOG_INTERVAL
+        log(f"{WAITING}: {str(settlement.error)!r}", logging.WARNING)
 
     def _retry_batch(self) -> None:
         with self._lock:
@@ -170,6 +185,8 @@ class Backlog:
     def _attempt(self, batch: list[Settlement]) -> None:
         for start in range(0, len(batch), PIPELINE):
             self._send_pipeline(batch[start : start + PIPELINE])
+        for settlement in batch:
+            self._warn_of_waiting(settlement)
 
     def _send_pipeline(self, batch: list[Settlement]) -> None:
         batch = [settlement for settlement in batch if settlement.outcome is None]
@@ -198,13 +215,17 @@ class Backlog:
             self._attended.discard(settlement)
             if settlement.rank is not None:
                 del self._queue[bisect.bisect_left(self._queue, settlement.rank, key=_rank)]
-        if outcome == "done":
+            if not self._queue:
+                self._warned = False
+        if outcome == "done" or settlement.is_billed_right:
             return
         if settlement.ends_lease:
             self._log.write(settlement.error or Unavailable(outcome), "a lease is left to expire")
         else:
             key, id = (text.decode(errors="surrogateescape") for text in (settlement.name, settlement.id))
-            record = Unsettled(key, id, settlement.cost, outcome, settlement.error, settlement.maybe_applied)
+            cost, charged, error = settlement.cost, settlement.charged, settlement.error
+            reserved_at = datetime.fromtimestamp(settlement.life.reserved_at, timezone.utc)
+            record = Unsettled(key, id, cost, outcome, error, settlement.maybe_applied, charged, reserved_at)
             self._reporter.report(record, in_thread=not self._is_exiting())
 
     def _is_exiting(self) -> bool:

@@ -49,10 +49,13 @@ def cancel_check(driver: Driver, call: Call, entries: Sequence["Entry"], outcome
         return
     life = Life.of(call, driver.clock(), uncertain)
     by_counter: dict[bytes, Settlement] = {}
-    for (policy, key, cost), kind in zip(entries, kinds, strict=True):
+    for i, ((policy, key, cost), kind) in enumerate(zip(entries, kinds, strict=True)):
         if kind is not None:
             first = Settlement(kind, policy, key, call.id, life, needs_claim=uncertain and bool(policy))
-            by_counter.setdefault(counter_name(policy, key), first).stake += cost if kind is Kind.CANCEL else 0
+            settlement = by_counter.setdefault(counter_name(policy, key), first)
+            settlement.estimate += cost
+            if isinstance(outcome, Result) and not uncertain and len(outcome._rows[i]) <= LEASE:
+                settlement.charged = settlement.estimate
     driver.backlog.add(by_counter.values())
 
 

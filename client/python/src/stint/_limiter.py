@@ -271,6 +271,9 @@ class AsyncLimiter:
         began = clock()
         if driver := self._drivers.pop((os.getpid(), asyncio.get_running_loop()), None):
             await driver.close()
+        await self._flush(began)
+
+    async def _flush(self, began: float) -> None:
         if backlog := self._backlogs.get(os.getpid()):
             for _ in backlog.flush(began):
                 await asyncio.sleep(POLL)

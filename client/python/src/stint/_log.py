@@ -1,4 +1,4 @@
-"""The package's log. Its lines are errors, so they show without any logging setup."""
+"""The package's log. Its lines are errors and warnings, so they show without any logging setup."""
 
 import logging
 from collections.abc import Callable
@@ -6,9 +6,9 @@ from collections.abc import Callable
 LOG_INTERVAL = 10.0  # seconds between lines about one kind of error
 
 
-def log(message: object) -> None:
+def log(message: object, level: int = logging.ERROR) -> None:
     # Not looked up on import: dictConfig and fileConfig disable the loggers that exist, and Django runs them later.
-    logging.getLogger("stint").error("stint: %s", message)
+    logging.getLogger("stint").log(level, "stint: %s", message)
 
 
 class ErrorLog:

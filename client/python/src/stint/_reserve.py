@@ -20,6 +20,8 @@ from ._settlement import SETTLED_TTL, Kind, Life, Settlement
 FIRST_ATTEMPT = 1.0  # seconds for which a caller waits for a settlement that an outage holds up
 MAX_SEEN = 4096  # bounds Driver.seen, because a function of the request can write out any number of policies
 
+ADVICE = {"expired": "raise the ttl", "unknown": "it was evicted or lost, so check the server's memory"}
+
 
 class State(enum.Enum):
     """What the server has of a limit."""
@@ -126,7 +128,7 @@ class Bill:
     async def settle(self, costs: list[int]) -> list[StintError]:
         """Sets the final costs and ends the leases. What an outage holds up is left to the backlog.
 
-        Returns the errors that no retry cures. The backlog has logged all but LeaseLost.
+        Returns the errors that no retry cures. The backlog has reported those that leave a bill wrong.
         """
         lost, backlog = self.lost, self.driver.backlog
         settlements = self._end(costs)
@@ -141,8 +143,9 @@ class Bill:
             under, error = settlement.policy.decode(), settlement.error
             if settlement.outcome == "rejected" and error is not None:
                 errors.append(type(error)(f"the cost under {under!r} is not settled: {error}"))
-            elif settlement.outcome == "unknown":
-                errors.append(StintError(f"the receipt under {under!r} is gone, so the estimate stays: raise the ttl"))
+            elif settlement.gone and settlement.outcome in ADVICE and not settlement.is_billed_right:
+                advice = ADVICE[settlement.outcome]
+                errors.append(StintError(f"the receipt under {under!r} is gone, so the estimate stays: {advice}"))
             elif settlement.gone and self.items[settlement.name].state is State.LEASED:
                 lost = self._lost = True
         if lost:
@@ -169,13 +172,14 @@ class Bill:
     def _make_settlement(self, item: Item, life: Life, estimate: int, cost: int) -> Settlement:
         request = item.policy, item.key, self.id
         if item.state is State.CHARGED:
-            return Settlement(Kind.BILL, *request, life, cost, abs(cost - estimate))
+            return Settlement(Kind.BILL, *request, life, cost, estimate, charged=estimate)
         if item.state is State.LEASED:
             # If the policy has got another algorithm meanwhile, a lease is a receipt, which 0 would cancel.
             return Settlement(Kind.LEASE, *request, replace(life, latest_end=item.expires), estimate)
         if item.concurrency:
             return Settlement(Kind.LEASE, *request, life, cost)
-        return Settlement(Kind.BILL if cost else Kind.CANCEL, *request, life, cost, cost or estimate, needs_claim=True)
+        kind, charged = Kind.BILL if cost else Kind.CANCEL, None if self.call.unknown else 0
+        return Settlement(kind, *request, life, cost, estimate, charged, needs_claim=True)
 
     async def _attempt(self, settlements: list[Settlement]) -> None:
         driver = self.driver
@@ -233,6 +237,11 @@ class Lease:
 
 class Reservation(Lease):
     """An allowed request whose final cost is not known yet."""
+
+    @property
+    def id(self) -> str:
+        """The request ID. Store it with the job, and SETTLE can set the cost after this process was killed."""
+        return self._bill.id.decode()
 
     def settle(self, /, *costs: int, **by_policy: int) -> None:
         """Records the final costs: one for each limit, or some by the name of their policy, which needs no tier.

@@ -2,6 +2,7 @@
 
 import enum
 import math
+import time
 from dataclasses import dataclass
 from typing import Any, Literal
 
@@ -33,6 +34,7 @@ class Life:
     resend_until: float  # a request with the same ID that is sent until then finds a receipt, if there ever was one
     earliest_end: float
     latest_end: float
+    reserved_at: float  # by the wall clock, in Unix seconds
 
     @classmethod
     def of(cls, call: Call, now: float, uncertain: bool) -> "Life":
@@ -41,7 +43,7 @@ class Life:
         first = call.resend_until - call.window if call.unknown else last
         # A resend has a longer TTL, and a frozen node applies an attempt whenever it wakes.
         longest = max(call.ttl, RESENT_TTL) if uncertain else call.ttl
-        return cls(first + call.window, first + call.ttl, last + longest)
+        return cls(first + call.window, first + call.ttl, last + longest, time.time() - (now - first))
 
 
 @dataclass(eq=False)
@@ -52,7 +54,8 @@ class Settlement:
     id: bytes
     life: Life
     cost: int = 0
-    stake: int = 0  # by how many units the bill is wrong without this settlement
+    estimate: int = 0
+    charged: int | None = None  # what the bill has without this settlement, if that is known
 
     # A claim is a request of cost 0 that makes sure of a receipt. SETTLE can then charge the whole cost, and an attempt
     # that arrives late conflicts with it and charges nothing.
@@ -65,9 +68,8 @@ class Settlement:
     outcome: Step | None = None  # set once, when it ends
     rank: tuple[int, int] | None = None  # while it is queued
 
-    _absent_at: float | None = None  # when a claim found that the request had no receipt
-    _doubt: float = math.inf  # since when a SETTLE may have been applied
-    _doubt_before: float = math.inf  # the same without the attempt that is under way
+    _doubt: bool = False  # a SETTLE may have been applied
+    _doubt_before: bool = False  # the same without the attempt that is under way
 
     @property
     def name(self) -> bytes:
@@ -78,20 +80,29 @@ class Settlement:
         return self.kind in (Kind.LEASE, Kind.RELEASE)
 
     @property
+    def stake(self) -> int:
+        """By how many units the bill may be wrong without this settlement."""
+        if self.ends_lease:
+            return 0
+        return (self.cost or self.estimate) if self.charged is None else abs(self.cost - self.charged)
+
+    @property
+    def is_billed_right(self) -> bool:
+        return not self.ends_lease and self.charged == self.cost
+
+    @property
     def maybe_applied(self) -> bool:
         """Whether the bill may be right already. A request that is cancelled may never have been charged."""
-        return self.kind is Kind.CANCEL or self._doubt < math.inf
+        return self.kind is Kind.CANCEL or self._doubt
 
     def next_command(self, now: float) -> Command:
         if self.kind is Kind.RELEASE:
             return b"RELEASE", self.name, self.id
-        claim = b"LIMIT", self.policy, self.key, 0, b"FORCE", b"ID", self.id
-        if self.needs_claim and self.kind is not Kind.BILL:
-            return claim
         # Later, a receipt may have come and gone, and the request would be charged twice.
-        if self.needs_claim and now < self.life.resend_until:
-            return *claim, b"TTL", b"%ds" % math.ceil(max(self.life.latest_end - now, SETTLED_TTL))
-        self._doubt_before, self._doubt = self._doubt, min(self._doubt, now)
+        if self.needs_claim and (self.kind is Kind.CANCEL or now < self.life.resend_until):
+            ttl = b"%ds" % math.ceil(max(self.life.latest_end - now, SETTLED_TTL))
+            return b"LIMIT", self.policy, self.key, 0, b"FORCE", b"ID", self.id, b"TTL", ttl
+        self._doubt_before, self._doubt = self._doubt, True
         return b"SETTLE", self.name, self.id, self.cost
 
     def apply_reply(self, command: Command, reply: Any, uncertain: bool, now: float) -> Step:
@@ -100,19 +111,18 @@ class Settlement:
             return self._apply_claim(reply, now)
         if not uncertain:
             self._doubt = self._doubt_before
-        if isinstance(reply, InvalidRequest) and self.kind in (Kind.CANCEL, Kind.RELEASE):
+        if isinstance(reply, InvalidRequest) and "settled at another cost" in str(reply):
+            self.charged = None
+        elif isinstance(reply, InvalidRequest) and self.kind in (Kind.CANCEL, Kind.RELEASE):
             return "done"  # the key is invalid or of another algorithm, so it was not charged
         if isinstance(reply, StintError):
             return self._note_error(reply)
         self.gone = reply == 0
-        if self.kind is Kind.CANCEL:
-            absent_at = now if self.gone and self._absent_at is None else self._absent_at
-            return "expired" if absent_at is not None and absent_at > self.life.earliest_end else "done"
-        if self.kind is not Kind.BILL or not self.gone:
+        if self.ends_lease or not self.gone:
             return "done"
-        if now < self._doubt + SETTLED_TTL - 1:  # the server would remember that attempt
-            self._doubt = math.inf
-        return "unknown"
+        if now >= self.life.earliest_end:
+            return "expired"
+        return "done" if self.kind is Kind.CANCEL and not self.charged else "unknown"
 
     def _apply_claim(self, reply: Any, now: float) -> Step:
         if isinstance(reply, list) and reply[REASON - 1] in FAILURE_MODES:
@@ -121,9 +131,18 @@ class Settlement:
         final = self.kind is Kind.BILL and isinstance(reply, StintError) and not isinstance(reply, InvalidRequest)
         if final or isinstance(reply, Unavailable):
             return self._note_error(reply)
-        if isinstance(reply, list) and reply[ALLOWED - 1]:
-            self._absent_at = now
-        elif isinstance(reply, InvalidRequest) and "this ID" not in str(reply) and self.kind is Kind.BILL:
+        allowed = isinstance(reply, list) and reply[ALLOWED - 1]
+        if allowed and self.kind is Kind.CANCEL:
+            # The open receipt stops a delayed attempt for the whole TTL. A settled one lasts 30 s and is evicted first.
+            # A concurrency policy rejects the claim, so a lease still gets its SETTLE.
+            return "expired" if now >= self.life.earliest_end else "done"
+        if allowed:
+            self.charged = 0
+        elif isinstance(reply, InvalidRequest) and "this ID was used" in str(reply):
+            self.charged = self.estimate
+        elif isinstance(reply, InvalidRequest) and "this ID" in str(reply):  # somebody else has settled it
+            self.charged = None
+        elif isinstance(reply, InvalidRequest) and self.kind is Kind.BILL:
             # No conflict with a receipt: the algorithm has no FORCE. A place in a queue is of no use afterwards.
             self.kind = Kind.LEASE
         self.needs_claim = False

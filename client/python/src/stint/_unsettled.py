@@ -4,6 +4,7 @@ import contextlib
 from collections import deque
 from collections.abc import Callable
 from dataclasses import dataclass
+from datetime import datetime
 
 from ._errors import StintError
 from ._log import log
@@ -23,6 +24,8 @@ class Unsettled:
     reason: Reason
     error: StintError | None  # of the last attempt that failed
     maybe_applied: bool  # a reply was lost, so the server may have this cost after all
+    charged: int | None  # what the bill has without the settlement; None if that is not known
+    reserved_at: datetime  # in UTC; it tells in which period the request counts
 
 
 class Reporter:
@@ -36,7 +39,10 @@ class Reporter:
     def report(self, record: Unsettled, in_thread: bool) -> None:
         cause = f": {str(record.error)!r}" if record.error else ""
         verdict = "perhaps not settled" if record.maybe_applied else "not settled"
-        log(f"{verdict} ({record.reason}): key {record.key!r}, ID {record.id}, cost {record.cost}{cause}")
+        charged = "unknown" if record.charged is None else record.charged
+        at = record.reserved_at.isoformat(timespec="milliseconds").replace("+00:00", "Z")
+        request = f"key {record.key!r}, ID {record.id}, cost {record.cost}, charged {charged}, reserved at {at}"
+        log(f"{verdict} ({record.reason}): {request}{cause}")
         if self._callback is None or len(self.reports) >= MAX_REPORTS:
             return
         if in_thread and self.wake():

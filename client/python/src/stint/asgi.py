@@ -16,6 +16,7 @@ _Receive = Callable[[], Awaitable[_Message]]
 _Send = Callable[[_Message], Awaitable[None]]
 
 _STARTS = ("http.response.start", "websocket.accept", "websocket.http.response.start")
+_LIFESPAN_ENDS = ("lifespan.shutdown.complete", "lifespan.shutdown.failed")
 
 
 class Request(_http.Request):
@@ -46,6 +47,8 @@ class RateLimitMiddleware:
     `policy` and `cost` are values or functions of the request. `key` is a function; without it, or if it returns
     nothing, the client's address is the key. `limits` replaces those three with a function that returns a list of
     (policy, key[, cost]). `fail` says whether requests pass while stint is unavailable. Functions may be async.
+
+    At the server's shutdown it flushes the settlements that wait in the limiter.
     """
 
     def __init__(
@@ -69,6 +72,8 @@ class RateLimitMiddleware:
         )
 
     async def __call__(self, scope: _Message, receive: _Receive, send: _Send) -> None:
+        if scope["type"] == "lifespan":
+            return await self._run_lifespan(scope, receive, send)
         if scope["type"] not in ("http", "websocket"):
             return await self.app(scope, receive, send)
         request, driver = Request(scope), self._limiter._driver()
@@ -93,6 +98,32 @@ class RateLimitMiddleware:
             await self.app(scope, receive, send_with_fields)
         finally:
             await self._gate.end(admission, request)
+
+    async def _run_lifespan(self, scope: _Message, receive: _Receive, send: _Send) -> None:
+        """Flushes after the application's own shutdown. uvicorn then ends by SIGTERM, so atexit does not run."""
+        supported = False
+
+        async def receive_event() -> _Message:
+            nonlocal supported
+            supported = True
+            return await receive()
+
+        async def send_after_flush(message: _Message) -> None:
+            nonlocal supported
+            supported = True
+            if message["type"] in _LIFESPAN_ENDS:
+                await self._limiter._flush(self._limiter._driver().clock())
+            await send(message)
+
+        try:
+            await self.app(scope, receive_event, send_after_flush)
+        except Exception:  # which is how an application such as Django says that it has no lifespan
+            if supported:
+                raise
+        if not supported:
+            for event in ("lifespan.startup", "lifespan.shutdown"):
+                await receive()
+                await send_after_flush({"type": event + ".complete"})
 
 
 async def _deny(
