@@ -23,6 +23,10 @@ const (
 	forecastDrift = 32
 )
 
+// unprovenPeriods is for how many periods a new key is taken to return while nothing shows whether such keys do. That
+// warns of a daily history a month ahead, though the keys tell within days, and of a monthly one in its first month.
+const unprovenPeriods = 31
+
 // historyGrowth returns Stats.HistoryGrowth. No stripe may be locked.
 func (ks *Keyspace) historyGrowth() int64 {
 	if !ks.accounts.Load() {
@@ -47,6 +51,7 @@ func (f *forecast) holdsFor(next *forecast) bool {
 // sampleGrowth estimates the growth of a database's histories from those with the lowest hashes, a fair sample.
 func (f *forecast) sampleGrowth(ks *Keyspace, db uint8) int64 {
 	var all, seen, sum int64
+	tallies := map[*Policy]*tally{}
 	var v limit.Value
 	for i := range ks.shards {
 		sh := &ks.shards[i]
@@ -63,36 +68,76 @@ func (f *forecast) sampleGrowth(ks *Keyspace, db uint8) int64 {
 				counters := sh.tables[db]
 				hasCounter := counters != nil && counters.Find(hash, key) != table.NoRef
 				if l, ok := v.Object.(*usagehistory.Ledger); ok {
-					sum += f.growthOf(key, l, hasCounter)
+					f.addKey(tallies, key, l, hasCounter)
 				}
 			})
 		}
 		sh.mu.Unlock()
 	}
+	for _, t := range tallies {
+		sum += t.growth()
+	}
 	return sum * all / max(seen, 1)
 }
 
-// growthOf returns the bytes that a key has yet to take, if it goes on using the same share of the periods.
-func (f *forecast) growthOf(key []byte, l *usagehistory.Ledger, hasCounter bool) int64 {
+// tally sums up the sampled keys of one policy. A newcomer has one period so far, and may be a customer or a one-time key.
+type tally struct {
+	older, returned int64 // the keys that have had a whole period to return in, and those of them that have
+	newcomers       int64
+
+	// The growth in bytes: of the keys that have returned, and of the newcomers if they return for ever or for unprovenPeriods.
+	regular, lasting, unproven int64
+}
+
+// growth expects newcomers to return as often as the older keys have. Each of those speaks for one newcomer, so that a few
+// trial keys do not decide for all customers.
+func (t *tally) growth() int64 {
+	share := float64(t.returned) / float64(max(t.older, 1))
+	proven := min(float64(t.older)/float64(max(t.newcomers, 1)), 1)
+	return t.regular + int64(proven*share*float64(t.lasting)+(1-proven)*float64(t.unproven))
+}
+
+// addKey adds the bytes that a key has yet to take, if it goes on using the same share of the periods.
+func (f *forecast) addKey(tallies map[*Policy]*tally, key []byte, l *usagehistory.Ledger, hasCounter bool) {
 	name, _, _ := bytes.Cut(key, []byte(":"))
 	p := f.policies.Get(name)
 	if p == nil || p.History == 0 {
-		return 0
+		return
 	}
-	first, stored := l.Period.Start, int64(len(l.Past()))
+	t := tallies[p]
+	if t == nil {
+		t = new(tally)
+		tallies[p] = t
+	}
+	first, stored := l.Period, int64(len(l.Past()))
 	if stored > 0 {
-		first = l.Past()[0].Start
+		first = l.Past()[0]
 	}
-	active, idle := l.Period.End-first, max(f.at-l.Period.End, 0)
-	if idle > active+active/8 { // it has left; the margin is for months of different lengths
-		return 0
+	if f.isLongAfter(first.Start, first.End) {
+		t.older++
+		t.returned += min(stored, 1)
 	}
-	period := p.Limit.C
+	if f.isLongAfter(first.Start, l.Period.End) {
+		return // it has left
+	}
+	period, active, idle := p.Limit.C, l.Period.End-first.Start, max(f.at-l.Period.End, 0)
 	elapsed := max((active+period/2)/period+idle/period, stored+1)
 	kept := min(int64(p.History)+spareHistory, limit.MaxPeriod/period) * (stored + 1) / elapsed
-	growth := max(ledgerBytes(key, kept)-ledgerBytes(key, stored), 0)
-	if !hasCounter {
-		growth += int64(recordBytes + len(key))
+	growthTo := func(periods int64) int64 {
+		growth := max(ledgerBytes(key, periods)-ledgerBytes(key, stored), 0)
+		if !hasCounter {
+			growth += int64(recordBytes + len(key))
+		}
+		return growth
 	}
-	return growth
+	if stored > 0 {
+		t.regular += growthTo(kept)
+		return
+	}
+	t.newcomers++
+	t.lasting += growthTo(kept)
+	t.unproven += growthTo(min(kept, unprovenPeriods))
 }
+
+// isLongAfter reports whether a span ended longer ago than it lasted. The margin is for months of different lengths.
+func (f *forecast) isLongAfter(start, end int64) bool { return f.at-end > (end-start)+(end-start)/8 }
