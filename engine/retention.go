@@ -5,7 +5,6 @@ import (
 	"sync"
 	"sync/atomic"
 
-	"github.com/stint-dev/stint/engine/gap"
 	"github.com/stint-dev/stint/engine/internal/codec"
 	"github.com/stint-dev/stint/engine/internal/usagehistory"
 	"github.com/stint-dev/stint/engine/limit"
@@ -28,15 +27,21 @@ type Histories struct{ tx *Tx }
 // HistoriesOf returns them.
 func HistoriesOf(tx *Tx) Histories { return Histories{tx} }
 
-// ScanDue returns the keys whose histories Review would change, among about count of them. The cursor is that of Scan.
+// ScanDue returns the keys for which Review or StoreMisdated would write, among about count of them. The cursor is that
+// of Scan.
 func (h Histories) ScanDue(cursor uint64, count int) (keys [][]byte, next uint64) {
 	tx, db := h.tx, h.tx.db
+	stored := h.clockGaps()
 	tx.End()
 	defer tx.Select(db)
 	tx.Select(codec.Ledgers + db)
 	visit := func(key []byte, v *limit.Value) {
 		l, ok := v.Object.(*usagehistory.Ledger)
-		if ok && v.Expiry() > tx.now && tx.has(key) && h.reviewed(key, l.Head) != l.Head {
+		if !ok || v.Expiry() <= tx.now || !tx.has(key) {
+			return
+		}
+		g, misdated := h.gapOf(db, key, l)
+		if (misdated && !g.IsAmong(stored)) || h.reviewed(key, l.Head) != l.Head {
 			keys = append(keys, bytes.Clone(key))
 		}
 	}
@@ -143,16 +148,4 @@ func (h Histories) lapsed(key []byte, head usagehistory.Head) bool {
 // as missing, or a change to it would have different results.
 func (tx *Tx) goneOnOlderNodes(l *usagehistory.Ledger) bool {
 	return l.Expires <= tx.now && !tx.hasKeyLevel(policy.InvoiceLevel)
-}
-
-// Misdated returns the time whose usage a key has in later periods, because the wall clock was ahead and has been
-// corrected. ShiftChunk moves it back.
-func (h Histories) Misdated(key []byte) (g gap.Gap, found bool) {
-	shift := h.tx.calendarShift()
-	if shift == 0 {
-		return g, false
-	}
-	l, now := h.tx.ledgerOf(key), h.tx.CalendarNow()
-	since, found := l.Misdated(now, func(t int64) int64 { return max(t-shift, 0) })
-	return gap.Gap{Cause: gap.Clock, From: since, To: now, DB: gap.AllDatabases}, found
 }

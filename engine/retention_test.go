@@ -19,6 +19,7 @@ func (s *site) review() {
 	for cursor, more := uint64(0), true; more; more = cursor != 0 {
 		var keys [][]byte
 		at(s.ks, s.now, func(tx *Tx) { keys, cursor = HistoriesOf(tx).ScanDue(cursor, 100) })
+		s.do(func(tx *Tx) { HistoriesOf(tx).StoreMisdated(keys) })
 		for _, key := range keys {
 			s.do(func(tx *Tx) { HistoriesOf(tx).Review(key) })
 		}

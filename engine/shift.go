@@ -22,7 +22,7 @@ import (
 // chunk's own shows from, both unix ns within 0 … limit.MaxTime. Each key keeps its usage and its remaining time. Fixed and
 // sliding windows are aligned to the clock, so their usage goes into the window that contains to. Keys that have expired
 // at from are deleted. Usage that a clock which was ahead has recorded in later periods returns to the running one, or
-// else the chunk gets a gap.
+// else the chunk gets a gap. That takes the place of the gaps which the server has stored for this usage.
 //
 // The chunk must have whole values, as those of Dump and Frozen have. Other errors are those of VisitChunk.
 func ShiftChunk(dst, chunk []byte, from, to int64) ([]byte, error) {
@@ -37,6 +37,8 @@ func ShiftChunk(dst, chunk []byte, from, to int64) ([]byte, error) {
 			dst = codec.AppendHead(dst, c.Op, c.DB, c.Key)
 		case c.Value.Expiry() <= from:
 			dst = AppendDelete(dst, c.DB, c.Key)
+		case c.DB == codec.Gaps && c.Value.Kind == limit.KindData:
+			dst = s.appendStoredGap(dst, c)
 		case c.Value.Kind == limit.KindLedger:
 			since := s.ledger(c.Value.Object.(*usagehistory.Ledger))
 			if since < misdated {
@@ -145,13 +147,13 @@ func (s shift) value(db uint8, v *limit.Value) {
 // ledger moves a history, and returns since when its usage is in the wrong period, unix ns, or Forever.
 func (s shift) ledger(l *usagehistory.Ledger) int64 {
 	expires := l.Expires
-	since, misdated := l.ResetClock(s.to, func(t int64) int64 { return min(s.at(t), limit.MaxBan) })
+	m, misdated := l.ResetClock(s.to, func(t int64) int64 { return min(s.at(t), limit.MaxBan) })
 	// Its end may be from before the clock stepped. Histories.Review finds the right one.
 	l.Retain(max(l.Expires, min(expires, s.to+maxGrace)))
 	if !misdated {
 		return Forever
 	}
-	return since
+	return m.Since
 }
 
 // appendGap appends the gap of usage that is misdated since a time, unix ns. Other chunks may have the same gap with another
@@ -159,11 +161,31 @@ func (s shift) ledger(l *usagehistory.Ledger) int64 {
 func (s shift) appendGap(dst []byte, since int64, inSlot uint16) []byte {
 	const hour = 60 * minuteNs
 	g := gap.Gap{Cause: gap.Clock, From: since / hour * hour, To: s.to, DB: gap.AllDatabases}
+	key := fmt.Appendf(binary.BigEndian.AppendUint16(nil, inSlot), "%s %d", g.ID(), g.From/hour) // see slotPrefix
+	return appendPutGap(dst, key, g)
+}
+
+// appendStoredGap deletes an open gap of misdated usage if all its periods are rewound, since each ledger then moves its
+// usage back or leaves a gap of its own. Otherwise that gap stays, without its future.
+func (s shift) appendStoredGap(dst []byte, c *Change) []byte {
+	var record data.Value
+	c.Value.Object.(*data.Object).Open(&record)
+	g := gap.Decode(record.Text())
+	switch {
+	case g.Cause != gap.Clock || g.To <= s.to:
+		return codec.AppendPut(dst, c.DB, c.Key, &c.Value)
+	case g.Accepted == 0 && g.Curable > s.to+usagehistory.Margin:
+		return AppendDelete(dst, c.DB, c.Key)
+	}
+	g.To, g.Curable = max(s.to, g.From), 0
+	return appendPutGap(dst, c.Key, g)
+}
+
+func appendPutGap(dst, key []byte, g gap.Gap) []byte {
 	var text data.Value
 	text.Open(data.String, g.Append(nil))
 	v := limit.Value{Kind: limit.KindData, Object: limit.KindData.NewObject()}
 	v.Object.Change(&limit.Change{Data: data.AppendWhole(nil, &text, Forever)})
-	key := fmt.Appendf(binary.BigEndian.AppendUint16(nil, inSlot), "%s %d", g.ID(), g.From/hour) // see slotPrefix
 	return codec.AppendPut(dst, codec.Gaps, key, &v)
 }
 

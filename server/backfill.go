@@ -131,14 +131,21 @@ func backfillKey(tx *engine.Tx, key []byte) {
 
 // updateKeys runs change for some keys of a database, in one update.
 func updateKeys(ctx context.Context, to store.Store, db uint8, keys [][]byte, change func(tx *engine.Tx, key []byte)) error {
+	return updateDatabase(ctx, to, db, func(tx *engine.Tx) {
+		for _, key := range keys {
+			change(tx, key)
+		}
+	})
+}
+
+// updateDatabase runs change with a database selected, in one update.
+func updateDatabase(ctx context.Context, to store.Store, db uint8, change func(tx *engine.Tx)) error {
 	ctx, cancel := context.WithTimeout(ctx, backfillTimeout)
 	defer cancel()
 	return to.Update(ctx, func(tx *engine.Tx) {
 		tx.Select(db)
 		defer tx.Select(0)
-		for _, key := range keys {
-			change(tx, key)
-		}
+		change(tx)
 	})
 }
 

@@ -11,13 +11,15 @@ import (
 // reviewEvery is how far the calendar moves, in either direction, between two reviews of the histories.
 const reviewEvery = time.Hour
 
-// historyReview releases the histories of keys that have left: see engine.Histories.Review. Like the backfill, it runs
-// on every node, and a follower waits at the first key that the leader has yet to release.
+// historyReview releases the histories of keys that have left, and stores the gaps of misdated usage: see
+// engine.Histories. Like the backfill, it runs on every node, and a follower waits at the first key that the leader has
+// yet to review.
 type historyReview struct {
 	state *engine.Keyspace
 	to    store.Store
 
 	hour    int64 // in which the last round began, since 1970
+	ahead   int64 // the least offset to the wall clock since then, ns
 	walking bool
 	db      uint8
 	cursor  uint64
@@ -25,16 +27,25 @@ type historyReview struct {
 
 // run begins a round if one is due, and continues it up to its end or an error.
 func (r *historyReview) run(ctx context.Context) error {
-	if hour := r.state.Begin(0).CalendarNow() / int64(reviewEvery); hour != r.hour && !r.walking {
-		r.hour, r.walking = hour, true
+	hour, ahead := r.state.Begin(0).CalendarNow()/int64(reviewEvery), r.state.Ahead()
+	setBack := ahead-r.ahead >= int64(time.Second)
+	if (hour != r.hour || setBack) && !r.walking {
+		r.hour, r.ahead, r.walking = hour, ahead, true
 	}
+	r.ahead = min(r.ahead, ahead)
 	for r.walking && ctx.Err() == nil {
 		tx := r.state.Begin(0)
 		tx.Select(r.db)
 		keys, next := engine.HistoriesOf(tx).ScanDue(r.cursor, backfillStep)
 		tx.End()
 		if len(keys) > 0 {
-			err := updateKeys(ctx, r.to, r.db, keys, func(tx *engine.Tx, key []byte) { engine.HistoriesOf(tx).Review(key) })
+			err := updateDatabase(ctx, r.to, r.db, func(tx *engine.Tx) {
+				histories := engine.HistoriesOf(tx)
+				histories.StoreMisdated(keys)
+				for _, key := range keys {
+					histories.Review(key)
+				}
+			})
 			if err != nil {
 				return err
 			}

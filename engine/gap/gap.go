@@ -66,6 +66,10 @@ type Gap struct {
 	// missing from its own period.
 	Unsettled int64
 
+	// Curable is until when a reset of the clock finds all the usage of a Clock gap: the start of the earliest period
+	// that has too much. Otherwise it is 0.
+	Curable int64
+
 	DB     int
 	Policy string // "": all
 
@@ -130,7 +134,11 @@ func formatTime(t int64) string { return time.Unix(0, t).UTC().Format(time.RFC33
 func (g Gap) Append(dst []byte) []byte {
 	dst = fields.AppendText(dst, string(g.Cause))
 	dst = fields.Append(dst, g.From, g.To, g.Unsettled, int64(g.DB-AllDatabases), g.Accepted)
-	return fields.AppendText(fields.AppendText(dst, g.Policy), g.Note)
+	dst = fields.AppendText(fields.AppendText(dst, g.Policy), g.Note)
+	if g.Cause == Clock {
+		dst = fields.Append(dst, g.Curable)
+	}
+	return dst
 }
 
 // Decode reads what Append wrote. An unreadable record is a gap that covers everything, until it is accepted.
@@ -145,6 +153,9 @@ func Decode(record []byte) Gap {
 	g.Accepted = r.Number(math.MaxInt64)
 	g.Policy = string(r.Text(longest))
 	g.Note = string(r.Text(longest))
+	if g.Cause == Clock {
+		g.Curable = r.Number(math.MaxInt64)
+	}
 	if r.Bad {
 		return Gap{Cause: Unknown, To: math.MaxInt64, DB: AllDatabases}
 	}

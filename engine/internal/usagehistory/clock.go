@@ -12,8 +12,9 @@ import (
 // released is the Epoch of a released ledger. No policy has it, so the next request takes the release back.
 const released = limit.MaxBan
 
-// day is by how much a period may begin after its first request without being misdated, ns. It can wait for the clock.
-const day = 24 * 3600 * second
+// Margin is by how much a period may begin after its first request without being misdated, ns. It covers clocks that
+// differ by the 5 s that a cluster tolerates, in either direction.
+const Margin = 10 * second
 
 // Released reports whether the ledger expires at Expires.
 func (h *Head) Released() bool { return h.Epoch == released }
@@ -45,35 +46,42 @@ func (l *Ledger) SkipsBefore(next int64) bool {
 	return false
 }
 
-// Misdated reports whether usage was recorded in periods that had not begun, under a clock that was ahead, and since
-// when. now is the right time, and correct converts a time of decisions to that clock; all are unix ns.
-func (l *Ledger) Misdated(now int64, correct func(int64) int64) (since int64, found bool) {
+// Misdating is usage that was recorded in periods that had not begun, under a clock that was ahead. Its times are unix ns
+// of the right clock.
+type Misdating struct {
+	Since       int64 // of the first such request
+	First, Last int64 // the starts of the earliest and the latest such period
+}
+
+// Misdated finds usage in the wrong period, until the right clock has reached the time at which it was recorded. now is
+// the right time, and correct converts a time of decisions to that clock; all are unix ns.
+func (l *Ledger) Misdated(now int64, correct func(int64) int64) (m Misdating, found bool) {
 	p, opened := l.Period, l.Opened
 	for i := len(l.past); opened > now; p, opened = l.past[i], l.past[i].opened {
-		if at := correct(opened); p.Used > 0 && at < p.Start-day {
-			since, found = at, true
+		if at := correct(opened); p.Used > 0 && at < p.Start-Margin {
+			m, found = Misdating{Since: at, First: p.Start, Last: max(m.Last, p.Start)}, true
 		}
 		i--
 		if i < 0 {
 			break
 		}
 	}
-	return since, found
+	return m, found
 }
 
 // ResetClock is Shift and Rewind for a clock that shows now. The usage of the periods that Rewind forgets goes to the last
 // one that stays, if that is still running: then it is where it belongs. The results are those of Misdated for the rest.
-func (l *Ledger) ResetClock(now int64, move func(int64) int64) (since int64, misdated bool) {
-	since, misdated = l.Misdated(now, move)
+func (l *Ledger) ResetClock(now int64, move func(int64) int64) (m Misdating, misdated bool) {
+	m, misdated = l.Misdated(now, move)
 	all := append(slices.Clone(l.past), l.Period)
-	l.Rewind(now + day)
+	l.Rewind(now + Margin)
 	if last := &l.Period; last.Start <= now && now < last.End {
 		for _, p := range all[len(l.past)+1:] {
 			Add(last, p.Used-p.Exempt, false)
 			Add(last, p.Exempt, true)
 		}
-		since, misdated = l.Misdated(now, move)
+		m, misdated = l.Misdated(now, move)
 	}
 	l.Shift(move)
-	return since, misdated
+	return m, misdated
 }

@@ -7,13 +7,14 @@ import (
 )
 
 // checkClock returns an error if a key's usage of the wanted dates is in a later period, because the wall clock was
-// ahead. That is no stored gap, and cannot be accepted: the key goes on counting there until the cure.
+// ahead. Until that period begins, accepting the gap does not help: the key goes on counting there, and there is a cure.
+// Afterwards the stored gap decides, if there is one yet.
 func (c *gapCheck) checkClock(tx *engine.Tx, key []byte) error {
 	if c.query.Partial || c.query.Dates == (Dates{}) {
 		return nil
 	}
 	g, misdated := engine.HistoriesOf(tx).Misdated(key)
-	if !misdated {
+	if !misdated || (g.To <= tx.CalendarNow() && g.IsAmong(c.stored)) {
 		return nil
 	}
 	own := tx.Holding(c.policy, key).Policy

@@ -16,6 +16,7 @@ type gapCheck struct {
 	policy *engine.Policy
 	began  int64 // see Cursor.Began
 
+	stored      []gap.Gap
 	open        []gap.Gap // not accepted, and not yet known to overlap
 	overlapping []gap.Gap
 }
@@ -26,7 +27,8 @@ func (q *Query) checkGaps(tx *engine.Tx, p *engine.Policy, began int64) gapCheck
 	if q.Partial {
 		return c
 	}
-	c.open = slices.DeleteFunc(engine.GapsOf(tx).All(), func(g gap.Gap) bool {
+	c.stored = engine.GapsOf(tx).All()
+	c.open = slices.DeleteFunc(slices.Clone(c.stored), func(g gap.Gap) bool {
 		return g.Accepted != 0 || !g.Concerns(q.DB, p.Name)
 	})
 	c.collect(func(g gap.Gap) bool { return c.overlapsUnder(g, &p.Policy) })

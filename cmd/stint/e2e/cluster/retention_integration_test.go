@@ -86,6 +86,56 @@ func TestInvoicesSurviveAStepOfTheClock(t *testing.T) {
 	}
 }
 
+func TestAStepOverAMonthEndFailsBothInvoicesUntilItIsAccepted(t *testing.T) {
+	const step = 20 * time.Minute
+	for name, c := range map[string]struct {
+		nodes int
+		late  bool // the correction comes after the month has ended, so the hour stays the same
+	}{"single": {1, false}, "late": {1, true}, "cluster": {3, false}} {
+		t.Run(name, func(t *testing.T) {
+			simulate(t, func(t *testing.T, b *testbed) {
+				var g harness.Group
+				if c.nodes > 1 {
+					g = b.AddGroup("n", c.nodes)
+				} else {
+					g = harness.Group{b.Add("n")}
+				}
+				s := b.shell(g[0])
+				restart := func(by time.Duration) {
+					for _, n := range g {
+						n.Stop()
+					}
+					stepClocks(g, by)
+					g.Start()
+					time.Sleep(reviewed)
+				}
+				stepClocks(g, time.Until(time.Date(2030, 3, 31, 23, 59, 0, 0, time.UTC)))
+				g.Start()
+				s.script("POLICY SET plan calendar-window 100 month HISTORY 3", "LIMIT plan acme 1")
+				restart(step)
+				s.script("LIMIT plan acme 2")
+				if c.late {
+					time.Sleep(time.Minute)
+				}
+				stepClocks(g, -step)
+				time.Sleep(reviewed)
+				s.script("LIMIT plan acme 30")
+				id := s.wantGap("clock").ID
+				if !c.late {
+					s.wantNoExport("--reset-clock", "2030-03")
+				}
+
+				restart(3 * time.Hour)
+				s.wantNoExport(id, "2030-03")
+				s.wantNoExport(id, "2030-04")
+				s.want(0, "", "gaps", "accept", id)
+				s.wantExport("acme:1", "--period", "2030-03", "--ended")
+				s.wantExport("acme:32", "--period", "2030-04")
+			})
+		})
+	}
+}
+
 func TestEveryNodeFreesTheHistoryOfAKeyThatHasLeft(t *testing.T) {
 	for name, add := range map[string]func(*testbed) harness.Group{
 		"single":  func(b *testbed) harness.Group { return harness.Group{b.Add("n")} },
@@ -126,8 +176,8 @@ func TestStatusReportsHistoriesThatWillOutgrowTheMemory(t *testing.T) {
 		b.Eventually("the slots are spread", func() bool {
 			return harness.Fields(first[0].Must("SHARDS", "REBALANCE", "TOKEN", "test"))["done"] == int64(1)
 		})
-		s.script("POLICY SET plan calendar-window 100 day HISTORY 365")
-		s.addCustomers(1000)
+		s.script("POLICY SET plan calendar-window 100 month HISTORY 30")
+		s.addCustomers(5000)
 		second[0].Must("CONFIG", "SET", "maxmemory", "32mb")
 		time.Sleep(reviewed)
 		s.want(0, "healthy", "status")
