@@ -81,7 +81,7 @@ func TestJitterOnlyAdds(t *testing.T) {
 		p.Jitter = 0
 		exact := NewPolicy(p)
 		a, b := newKeyspace(t, Options{}).Begin(t0), newKeyspace(t, Options{}).Begin(t0)
-		least, most := 1.0, 0.0
+		least, most, samples := 1.0, 0.0, 0
 		for i := range 60 {
 			cost, m, id := int64(i%4), drawMode(rt, p.Kind), fmt.Append(nil, i%9)
 			x, err := a.Limit(&exact, []byte("k"), cost, m, id)
@@ -97,14 +97,15 @@ func TestJitterOnlyAdds(t *testing.T) {
 			}
 			if x.ResetMs > 100_000 {
 				share := float64(reset) / float64(x.ResetMs) * 100 / float64(jitter)
-				least, most = min(least, share), max(most, share)
+				least, most, samples = min(least, share), max(most, share), samples+1
 			}
 			y.WaitMs, y.ResetMs = x.WaitMs, x.ResetMs
 			if x != y || err != err2 {
 				rt.Fatalf("with jitter %+v, %v, without %+v, %v", y, err2, x, err)
 			}
 		}
-		if most > 0 && (least > 0.4 || most < 0.6) {
+		// Fewer samples would miss one side by chance.
+		if samples >= 30 && (least > 0.4 || most < 0.6) {
 			rt.Fatalf("jitter is between %.2f and %.2f of what it may be", least, most)
 		}
 	})

@@ -2,7 +2,6 @@ package engine
 
 import (
 	"encoding/binary"
-	"time"
 
 	"github.com/stint-dev/stint/engine/calendar"
 	"github.com/stint-dev/stint/engine/data"
@@ -102,10 +101,10 @@ func (u Unrecorded) Store(source []byte, d unrecorded.Delivery) error {
 // Sum returns the counts of a policy from one of its days to another, and those of the day after. They include what this
 // node has not sent yet, so an export right after a request has that.
 func (u Unrecorded) Sum(p *Policy, first, last calendar.Date) (sum, after unrecorded.Counts) {
-	tx, db, next := u.tx, u.tx.db, dayAfter(last)
+	tx, db, next := u.tx, u.tx.db, last.Next()
 	tx.Select(codec.Unrecorded)
 	defer tx.Select(db)
-	for day := first; day <= last; day = dayAfter(day) {
+	for day := first; day <= last; day = day.Next() {
 		sum.Add(u.read(unrecordedKey(db, p, day)))
 	}
 	after = u.read(unrecordedKey(db, p, next))
@@ -117,11 +116,6 @@ func (u Unrecorded) Sum(p *Policy, first, last calendar.Date) (sum, after unreco
 		}
 	}
 	return sum, after
-}
-
-func dayAfter(d calendar.Date) calendar.Date {
-	year, month, day := time.Date(int(d/10000), time.Month(d/100%100), int(d%100)+1, 0, 0, 0, 0, time.UTC).Date()
-	return calendar.Date(year*10000 + int(month)*100 + day)
 }
 
 // unrecordedKey begins with the slot, as SlotOf expects.

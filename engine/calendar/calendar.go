@@ -200,6 +200,12 @@ func (d Date) String() string {
 	return string(text)
 }
 
+// Next returns the day after d.
+func (d Date) Next() Date {
+	year, month, day := time.Date(int(d/10000), time.Month(d/100%100), int(d%100)+1, 0, 0, 0, 0, time.UTC).Date()
+	return Date(year*10000 + int(month)*100 + day)
+}
+
 // Date returns the local date at an instant, unix ns.
 func (z *Zone) Date(at int64) Date {
 	if z == nil {

@@ -196,7 +196,7 @@ func walkCommands(t *testing.T, s *Server) {
 		}
 		tenant.expect(`EVAL "return redis.pcall(unpack(ARGV))" 0 `+call, "ERR ACL failure in script: "+foreign)
 	}
-	want := "limit limitall check throttle leak window refund cl.throttle inspect settle usage acquire renew release borrow policy|get select ping echo readonly readwrite asking wait raft|leader"
+	want := "limit limitall check throttle leak window refund cl.throttle inspect settle usage unrecorded|get unrecorded|add unrecorded|help acquire renew release borrow policy|get select ping echo readonly readwrite asking wait raft|leader"
 	if got := strings.Join(ofApp, " "); got != want {
 		t.Errorf("+@limiter +@connection allows %s, want %s", got, want)
 	}
