@@ -140,7 +140,7 @@ func (c *Client) sendAdmission(ctx context.Context, command string, requests []R
 		return o
 	}
 	if o.unknown {
-		again.unknown, again.expiry.earliest = true, o.expiry.earliest
+		again.unknown, again.asked, again.expiry.earliest = true, o.asked, o.expiry.earliest
 	}
 	return again
 }
@@ -182,7 +182,7 @@ func (c *Client) sendCHECK(ctx context.Context, requests []Request) outcome {
 		c.noCheckUntil.Store(int64(time.Since(c.epoch) + probeIDs))
 		return outcome{err: ErrUnsupported}
 	}
-	o.sent, o.expiry = requests, lifetime{asked.Add(ttl), time.Now().Add(ttl)}
+	o.sent, o.asked, o.expiry = requests, asked, lifetime{asked.Add(ttl), time.Now().Add(ttl)}
 	o.partial = errors.Is(o.err, ErrOOM) && len(requests) > 1
 	if o.err == nil {
 		o.err = o.decodeCHECK()

@@ -19,8 +19,10 @@ func (c *Client) cancelCheck(o *outcome) {
 		if state == absent {
 			continue
 		}
-		s.identity = identity{id: q.id, randomID: true, expiry: o.expiry}
-		s.entries = append(s.entries, entry{policy: q.policy, key: q.key, name: string(q.name()), state: state})
+		s.identity = identity{id: q.id, randomID: true, expiry: o.expiry, reservedAt: o.asked}
+		e := entryOf(q)
+		e.state = state
+		s.entries = append(s.entries, e)
 	}
 	if s.entries != nil {
 		c.abandon(s)

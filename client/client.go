@@ -131,14 +131,14 @@ type Options struct {
 	OnChange func(Change)
 
 	// MaxUnsettled is how many final costs and cancellations can wait for the end of an outage, one for each limit of a
-	// request. 0 is 10,000. A full queue gives up the oldest cost that a failure mode allowed without a charge, or else
-	// the oldest of all.
+	// request. 0 is 10,000. A full queue gives up the one that changes the bill by the fewest units.
 	MaxUnsettled int
-	// FlushTimeout is for how long Close keeps sending them. 0 is 10 s.
+	// FlushTimeout bounds Close, which keeps sending them. 0 is 10 s. Its last tenth is kept for OnUnsettled.
 	FlushTimeout time.Duration
 	// OnUnsettled is called for each of them that the client gives up, even if a caller gets the error too. It runs on
 	// another goroutine, one call at a time. Each is also logged by log/slog, which is the only record of those that a slow
-	// callback lets pile up beyond 10,000 plus MaxUnsettled.
+	// callback lets pile up beyond 10,000 plus MaxUnsettled. It is not called if the bill is right all the same: for a
+	// final cost that equals what was charged, or for a lease, which is only logged.
 	OnUnsettled func(Unsettled)
 }
 
@@ -308,7 +308,7 @@ func endsInTime(r redis.UniversalClient) bool {
 }
 
 // Close returns borrowed tokens, flushes the queue of final costs, and ends all connections and all work in the background.
-// The flush takes up to FlushTimeout. Close then waits for OnUnsettled to get what is left, at most as long again.
+// It then waits for OnUnsettled to get what is left. The flush and that wait together take up to FlushTimeout.
 //
 // The mode applies to calls that are under way or come later. Close may be called again.
 func (c *Client) Close() error {
@@ -318,17 +318,22 @@ func (c *Client) Close() error {
 		<-c.closed
 		return nil
 	}
+	deadline := time.Now().Add(c.flushTimeout)
+	giveUp := deadline
+	if c.reporter.callback != nil {
+		giveUp = deadline.Add(-c.flushTimeout / 10)
+	}
 	close(c.closing)
 	if c.loans != nil {
 		c.loans.Close()
 	}
-	stopped := c.queue.flush(c.flushTimeout)
+	stopped := c.queue.flush(giveUp)
 	err := c.disconnect() // which also ends a pipeline that waits for its reply
 	if stopped != nil {
 		<-stopped
 	}
 	close(c.closed)
-	c.reporter.awaitDelivery(c.flushTimeout)
+	c.reporter.awaitDelivery(deadline)
 	return err
 }
 

@@ -1,6 +1,7 @@
 package client
 
 import (
+	"cmp"
 	"errors"
 	"fmt"
 	"strings"
@@ -20,7 +21,12 @@ type identity struct {
 	id       string
 	randomID bool // the client has made id, so no other request has it
 	expiry   lifetime
+
+	reservedAt time.Time
 }
+
+// unknownCharge is the charge of a request that may or may not have been applied.
+const unknownCharge = -1
 
 // entry is the final cost of a request under one limit, and how far the server is from having it. It sends nothing
 // itself: nextCommand says what to send, and applyOutcome takes the reply. Every command can be sent again.
@@ -29,7 +35,10 @@ type entry struct {
 	policy, key string
 	name        string // policy:key
 	cost        int64
-	lease       bool // it is known to be a lease, which is not billed
+	estimate    int64
+	charge      int64 // what is on the bill until a SETTLE is applied, or unknownCharge
+	confirmed   bool  // the server has replied that it has charged the request
+	lease       bool  // it is known to be a lease or a place in a leaky bucket, which are not billed
 	state       entryState
 
 	sent         step
@@ -79,6 +88,33 @@ func (e *entry) needsServer() bool {
 
 // isPending reports whether the entry has another command to send.
 func (e *entry) isPending() bool { return e.reason == "" && e.needsServer() }
+
+// setState sets what the server has after the check. granted is what its reply has allowed.
+func (e *entry) setState(state entryState, granted int64) {
+	e.state, e.confirmed = state, state == charged
+	switch state {
+	case charged:
+		e.charge = granted
+	case absent, uncharged:
+		e.charge = 0
+	default:
+		e.charge = unknownCharge
+	}
+}
+
+// changesBill reports whether the bill may be wrong without the entry.
+func (e *entry) changesBill() bool { return !e.lease && e.cost != e.charge }
+
+// unitsAtStake is by how much the bill is wrong without the entry.
+func (e *entry) unitsAtStake() int64 {
+	switch {
+	case e.lease:
+		return 0
+	case e.charge == unknownCharge: // most likely a final cost has no charge, and a cancellation is for one
+		return cmp.Or(e.cost, e.estimate)
+	}
+	return max(e.cost-e.charge, e.charge-e.cost)
+}
 
 // mayHaveExpired reports whether a receipt may have come and gone.
 func (e *entry) mayHaveExpired() bool {
@@ -149,9 +185,13 @@ func (e *entry) applyOutcome(o outcome) (advanced bool) {
 func (e *entry) applyClaim(row *Result, err error) {
 	// A lease or a place in a queue is of no use afterwards.
 	cannotForce := err != nil && strings.HasPrefix(err.Error(), "ERR option FORCE does not ")
+	e.lease = e.lease || cannotForce
+	if row.Allowed && !e.mayHaveExpired() { // no attempt has been charged, and none can be any more
+		e.charge = 0
+	}
 	switch {
-	case errors.Is(err, ErrConflict): // with the receipt of an attempt
-		e.state = charged
+	case errors.Is(err, ErrConflict): // with the receipt of an attempt, whose amount the reply does not tell
+		e.state, e.charge = charged, unknownCharge
 	case cannotForce && e.state == uncharged && e.randomID:
 		e.state = absent
 	case cannotForce:
@@ -171,7 +211,7 @@ func (e *entry) applyProbe(row *Result, o *outcome) {
 	case o.err != nil, row.Reason == "repeat": // a receipt is a conflict, unless the estimate was 0 too
 		e.state = optional
 	case isLease(o.reply):
-		e.state = leased
+		e.state, e.lease = leased, true
 	default:
 		e.finishWithoutReceipt()
 	}
@@ -180,6 +220,8 @@ func (e *entry) applyProbe(row *Result, o *outcome) {
 func (e *entry) applySettle(o *outcome) {
 	known, ok := o.reply.(int64)
 	switch {
+	case errors.Is(o.err, ErrConflict): // it is settled at another cost
+		e.reason, e.charge = UnsettledRejected, unknownCharge
 	case o.err != nil:
 		e.reason = UnsettledRejected
 	case !ok:

@@ -1,10 +1,12 @@
 package client
 
 import (
-	"container/list"
+	"container/heap"
 	"context"
 	"errors"
 	"fmt"
+	"log/slog"
+	"math/rand/v2"
 	"slices"
 	"sync"
 	"time"
@@ -13,15 +15,22 @@ import (
 )
 
 const (
-	// tripSize is the most commands in one pipeline.
+	// tripSize is the most commands that are under way at once.
 	tripSize = 128
+
+	// pipelineSize is the most of them on one connection. A server that can decide nothing of its first read, which holds
+	// about 40 commands, does not run the rest of the pipeline.
+	pipelineSize = 32
 
 	// tripTimeout bounds a pipeline. No caller waits for it, so it outlasts the 3.5 s for which a node with the default
 	// settings resends to a silent shard. Only then does the node reply for the keys of the other shards.
 	tripTimeout = 4 * time.Second
 
-	// maxTripPause bounds the backoff between pipelines that achieve nothing.
+	// maxTripPause bounds the backoff between trips that achieve nothing.
 	maxTripPause = 500 * time.Millisecond
+
+	// warningPause is the least time between two warnings that the queue is in use.
+	warningPause = time.Minute
 )
 
 var errClosed = fmt.Errorf("%w: %w", ErrUnavailable, redis.ErrClosed)
@@ -33,24 +42,27 @@ type queue struct {
 	size   int
 
 	mu       sync.Mutex
-	unbilled list.List     // of *queued that a failure mode allowed without a charge, oldest first
-	billed   list.List     // all others
+	entries  ranking
+	added    uint64
 	idle     chan struct{} // closed when the goroutine ends; nil if there is none
 	closed   bool
+	warned   bool // since the queue was last empty
+	warnedAt time.Time
 }
 
 // queued is an entry in the queue.
 type queued struct {
 	entry
-	in      *list.List // nil once it has left
-	element *list.Element
+	stake   int64 // as of the time when it was added
+	order   uint64
+	index   int  // in the ranking; −1 once it has left
 	sending bool // the goroutine owns entry
 }
 
 func (q *queue) countEntries() int {
 	q.mu.Lock()
 	defer q.mu.Unlock()
-	return q.billed.Len() + q.unbilled.Len()
+	return len(q.entries)
 }
 
 func (q *queue) isClosed() bool {
@@ -61,11 +73,10 @@ func (q *queue) isClosed() bool {
 
 // add queues a copy of e. It reports false after Close.
 func (q *queue) add(e *entry) bool {
-	item := &queued{entry: *e, in: &q.billed}
-	if e.state == uncharged {
-		item.in = &q.unbilled
+	victim, open := q.insert(&queued{entry: *e, stake: e.unitsAtStake()})
+	if open && e.changesBill() && q.takeWarning() {
+		slog.Warn("stint: costs are waiting for the server, and are lost if the process exits without Client.Close", "err", e.err)
 	}
-	victim, open := q.insert(item)
 	if victim != nil {
 		q.client.reporter.report(&victim.entry)
 	}
@@ -80,36 +91,34 @@ func (q *queue) insert(item *queued) (victim *queued, open bool) {
 		item.reason = UnsettledClosed
 		return item, false
 	}
-	item.element = item.in.PushBack(item)
+	q.added++
+	item.order = q.added
+	heap.Push(&q.entries, item)
 	if q.idle == nil {
 		q.idle = make(chan struct{})
 		go q.sendRounds()
 	}
-	if q.billed.Len()+q.unbilled.Len() > q.size {
-		victim = q.chooseVictim()
-		victim.reason = UnsettledQueueFull
-		victim.remove()
+	if len(q.entries) <= q.size {
+		return nil, true
 	}
+	victim = heap.Pop(&q.entries).(*queued)
+	if victim.sending { // it may yet succeed, so finishTrip decides
+		return nil, true
+	}
+	victim.reason = UnsettledQueueFull
 	return victim, true
 }
 
-// chooseVictim prefers what a failure mode allowed: an outage makes any number of those, and they must not displace the
-// corrections of estimates that are on the bill. Of either kind it takes the oldest, which has had the most attempts. The
-// entry that was just added is not being sent, so there is always one.
-func (q *queue) chooseVictim() *queued {
-	for _, entries := range []*list.List{&q.unbilled, &q.billed} {
-		for at := entries.Front(); at != nil; at = at.Next() {
-			if item := at.Value.(*queued); !item.sending {
-				return item
-			}
-		}
+// takeWarning reports whether to warn that the queue is in use. Go has no exit hook, so that warning is the only trace of
+// the costs of a program that does not call Close.
+func (q *queue) takeWarning() bool {
+	q.mu.Lock()
+	defer q.mu.Unlock()
+	if q.warned || time.Since(q.warnedAt) < warningPause {
+		return false
 	}
-	return nil
-}
-
-func (item *queued) remove() {
-	item.in.Remove(item.element)
-	item.in = nil
+	q.warned, q.warnedAt = q.idle != nil, time.Now()
+	return true
 }
 
 // sendRounds runs until the queue is empty. Once the client has stopped, finishTrip empties it.
@@ -117,7 +126,11 @@ func (q *queue) sendRounds() {
 	c := q.client
 	node, backoff := c.at.Load(), minBackoff
 	for round := q.beginRound(); round != nil; round = q.beginRound() {
+		// The highest stakes go first, because Close may not leave time for all.
+		slices.SortFunc(round, func(a, b *queued) int { return compareRanks(b, a) })
 		for items := range slices.Chunk(round, tripSize) {
+			// Of long keys, a first read holds fewer than pipelineSize, so those of a lost shard must not always lead.
+			rand.Shuffle(len(items), func(i, j int) { items[i], items[j] = items[j], items[i] })
 			items = q.beginTrip(items)
 			advanced := q.sendTrip(node, items)
 			q.finishTrip(items)
@@ -138,26 +151,21 @@ func (q *queue) sendRounds() {
 }
 
 // beginRound returns all entries. If there are none, the goroutine must end.
-func (q *queue) beginRound() (round []*queued) {
+func (q *queue) beginRound() []*queued {
 	q.mu.Lock()
 	defer q.mu.Unlock()
-	for _, entries := range []*list.List{&q.billed, &q.unbilled} {
-		for at := entries.Front(); at != nil; at = at.Next() {
-			round = append(round, at.Value.(*queued))
-		}
-	}
-	if round == nil {
+	if len(q.entries) == 0 {
 		close(q.idle)
-		q.idle = nil
+		q.entries, q.idle, q.warned = nil, nil, false
 	}
-	return round
+	return slices.Clone(q.entries)
 }
 
 // beginTrip takes those of the items that are still in the queue.
 func (q *queue) beginTrip(items []*queued) []*queued {
 	q.mu.Lock()
 	defer q.mu.Unlock()
-	items = slices.DeleteFunc(items, func(item *queued) bool { return item.in == nil })
+	items = slices.DeleteFunc(items, func(item *queued) bool { return item.index < 0 })
 	for _, item := range items {
 		item.sending = true
 	}
@@ -179,7 +187,11 @@ func (q *queue) sendTrip(node uint32, items []*queued) (advanced int) {
 	}
 	ctx, cancel := context.WithTimeout(c.running, max(c.timeout, tripTimeout))
 	defer cancel()
-	for i, o := range c.tryPipeline(ctx, node, commands) {
+	pipelines := slices.Collect(slices.Chunk(commands, pipelineSize))
+	outcomes := make([][]outcome, len(pipelines))
+	// At once, or each would wait for a silent shard in turn.
+	runAll(len(pipelines), func(i int) { outcomes[i] = c.tryPipeline(ctx, node, pipelines[i]) })
+	for i, o := range slices.Concat(outcomes...) {
 		if items[i].applyOutcome(o) {
 			advanced++
 		}
@@ -199,18 +211,29 @@ func (q *queue) finishTrip(items []*queued) {
 		case isCurable(item.err) && !time.Now().Before(item.expiry.latest):
 			item.reason = UnsettledExpired
 		}
-		if item.reason != "" {
-			c.reporter.report(&item.entry)
-		}
 	}
+	for _, item := range q.releaseItems(items) {
+		c.reporter.report(&item.entry)
+	}
+}
+
+// releaseItems ends the goroutine's ownership of the items, and returns those that are given up.
+func (q *queue) releaseItems(items []*queued) (givenUp []*queued) {
 	q.mu.Lock()
 	defer q.mu.Unlock()
 	for _, item := range items {
 		item.sending = false
-		if !item.isPending() {
-			item.remove()
+		switch displaced := item.index < 0; {
+		case displaced && item.isPending():
+			item.reason = UnsettledQueueFull
+		case !displaced && !item.isPending():
+			heap.Remove(&q.entries, item.index)
+		}
+		if item.reason != "" {
+			givenUp = append(givenUp, item)
 		}
 	}
+	return givenUp
 }
 
 // isCurable reports whether time or an operator may end an error. That includes a rejected password.
@@ -222,10 +245,10 @@ func (c *Client) hasLostServer(e *entry) bool {
 	return errors.Is(e.err, ErrUnavailable) && !replied && !c.transient(e.err)
 }
 
-// flush waits until the queue is empty or the timeout has passed, and then closes it to new entries. The goroutine gives
+// flush waits until the queue is empty or the deadline has passed, and then closes it to new entries. The goroutine gives
 // up the rest when the client stops; stopped is closed after that.
-func (q *queue) flush(timeout time.Duration) (stopped <-chan struct{}) {
-	ctx, cancel := context.WithTimeout(context.Background(), timeout)
+func (q *queue) flush(deadline time.Time) (stopped <-chan struct{}) {
+	ctx, cancel := context.WithDeadline(context.Background(), deadline)
 	defer cancel()
 	for {
 		q.mu.Lock()

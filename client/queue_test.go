@@ -27,9 +27,27 @@ type losses struct {
 	log     bytes.Buffer
 }
 
+const (
+	queueWarning = "costs are waiting for the server"
+	lossMessage  = "a cost is not settled"
+)
+
+func (l *losses) Write(line []byte) (int, error) {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	return l.log.Write(line)
+}
+
+func (l *losses) countLogged(text string) int {
+	synctest.Wait()
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	return strings.Count(l.log.String(), text)
+}
+
 func watchLosses(t *testing.T) *losses {
 	l, before := new(losses), slog.Default()
-	slog.SetDefault(slog.New(slog.NewTextHandler(&l.log, nil)))
+	slog.SetDefault(slog.New(slog.NewTextHandler(l, nil)))
 	t.Cleanup(func() { slog.SetDefault(before) })
 	return l
 }
@@ -115,7 +133,7 @@ func TestWhatTheQueueGivesUp(t *testing.T) {
 		bubble(t, Options{OnUnsettled: l.add}, inTurn(allowedRow, x.outage, x.then), func(t *testing.T, _ *fake, c *Client) {
 			mustSettle(t, mustReserve(t, c, "k\n", ID("a")), 7)
 			got, log := l.take(), l.log.String()
-			if got != x.want || strings.Count(log, "\n") != 1 || !strings.Contains(log, `key="p:k\n" id=a cost=7 reason=`) {
+			if got != x.want || l.countLogged(lossMessage) != 1 || !strings.Contains(log, `key="p:k\n" id=a cost=7 reason=`) {
 				t.Errorf("%s: given up: %s; the log is %s", name, got, log)
 			}
 		})
@@ -149,7 +167,7 @@ func TestALeaseThatHasEndedIsNoLoss(t *testing.T) {
 
 // The receipt of the first attempt lives for 30 s, and that of a resend for 10 minutes.
 func TestACancellationThatFindsNoReceiptIsALossOnlyIfOneMayHaveExpired(t *testing.T) {
-	for outage, want := range map[time.Duration]string{20 * time.Second: "", 40 * time.Second: "p:k 0 expired"} {
+	for outage, want := range map[time.Duration]string{20 * time.Second: "", 40 * time.Second: "p:k 0 expired maybe"} {
 		l := watchLosses(t)
 		bubble(t, Options{Retry: time.Second, OnUnsettled: l.add}, always(lostReply), func(t *testing.T, f *fake, c *Client) {
 			_, _ = c.Limit(t.Context(), "p", "k")
@@ -166,24 +184,124 @@ func TestACancellationThatFindsNoReceiptIsALossOnlyIfOneMayHaveExpired(t *testin
 	}
 }
 
-func TestAFullQueueKeepsTheCorrectionsOfEstimates(t *testing.T) {
+func TestALeaseThatCannotBeReleasedIsOnlyLogged(t *testing.T) {
+	for name, answer := range map[string]func([]string) any{
+		"granted":             inTurn(leaseGrant, noQuorum),
+		"revealed by a claim": inTurn(lostReply, failure("ERR option FORCE does not apply"), noQuorum),
+	} {
+		l := watchLosses(t)
+		bubble(t, Options{Mode: Open, OnUnsettled: l.add}, answer, func(t *testing.T, _ *fake, c *Client) {
+			mustSettle(t, mustReserve(t, c, "k"), 1)
+			_ = c.Close()
+			if got := l.take(); got != "" || l.countLogged("\n") != 1 || l.countLogged(`a lease is left to expire" key=p:k`) != 1 {
+				t.Errorf("%s: given up: %s; the log is %s", name, got, &l.log)
+			}
+		})
+	}
+}
+
+func TestARecordSaysWhatIsOnTheBill(t *testing.T) {
+	claimed := allowedRow
+	for name, x := range map[string]struct {
+		replies []any // the last repeats
+		option  Option
+		cost    int64
+		want    string // empty if the bill is right
+		charged int64
+	}{
+		"an estimate":              {[]any{allowedRow, noQuorum}, Cost(500), 7, "p:k 7 closed", 500},
+		"a part of it":             {[]any{limitRow(300, "ok")[1:], noQuorum}, AtMost(), 500, "p:k 500 closed", 300},
+		"the right estimate":       {[]any{allowedRow, hangUp{}}, Cost(500), 500, "", 0},
+		"a cancelled estimate":     {[]any{allowedRow, noQuorum}, Cost(500), 0, "p:k 0 closed", 500},
+		"settled by someone else":  {[]any{allowedRow, noQuorum, failure(conflicts[2])}, Cost(500), 500, "p:k 500 rejected", -1},
+		"failed open":              {[]any{noQuorum}, Cost(500), 500, "p:k 500 closed", 0},
+		"a lost reply":             {[]any{lostReply, noQuorum}, Cost(500), 500, "p:k 500 closed", -1},
+		"a lost reply, cancelled":  {[]any{lostReply, noQuorum}, Cost(500), 0, "p:k 0 closed maybe", -1},
+		"a claim finds no receipt": {[]any{lostReply, claimed, noQuorum}, Cost(500), 7, "p:k 7 closed", 0},
+		"a claim finds one":        {[]any{lostReply, failure(conflicts[0]), noQuorum}, Cost(500), 0, "p:k 0 closed maybe", -1},
+	} {
+		l := watchLosses(t)
+		bubble(t, Options{Mode: Open, OnUnsettled: l.add}, inTurn(x.replies...), func(t *testing.T, _ *fake, c *Client) {
+			began := time.Now()
+			r, _ := c.Reserve(t.Context(), []Request{For("p", "k", Cost(500), x.option)})
+			time.Sleep(time.Second)
+			mustSettle(t, r, x.cost)
+			_ = c.Close()
+			records := l.records
+			if got := l.take(); got != x.want || l.countLogged(lossMessage) != len(records) {
+				t.Errorf("%s: given up: %s; the log is %s", name, got, &l.log)
+			}
+			logged := fmt.Sprintf("charged=%d reserved_at=%s", x.charged, began.Format("2006-01-02T15:04:05.000"))
+			for _, u := range records {
+				if u.Charged != x.charged || !u.ReservedAt.Equal(began) || l.countLogged(logged) != 1 {
+					t.Errorf("%s: %+v; the log is %s", name, u, &l.log)
+				}
+			}
+		})
+	}
+}
+
+func TestTheRecordOfACancelledCheck(t *testing.T) {
 	l := watchLosses(t)
-	bubble(t, Options{Mode: Open, MaxUnsettled: 2, OnUnsettled: l.add}, always(allowedRow), func(t *testing.T, f *fake, c *Client) {
-		a, b, d := mustReserve(t, c, "a"), mustReserve(t, c, "b"), mustReserve(t, c, "d")
-		f.set(false, always(noQuorum))
-		for _, x := range []struct {
-			r    *Reservation
-			want string
-		}{
-			{a, ""}, {mustReserve(t, c, "open1"), ""}, {mustReserve(t, c, "open2"), "p:open1 7 queue_full"},
-			{b, "p:open2 7 queue_full"}, {mustReserve(t, c, "open3"), "p:open3 7 queue_full"}, {d, "p:a 7 queue_full"},
-		} {
-			mustSettle(t, x.r, 7)
-			if got := l.take(); got != x.want {
-				t.Errorf("given up: %q, want %q", got, x.want)
+	bubble(t, Options{Retry: time.Second, OnUnsettled: l.add}, inTurn(lostReply, noQuorum), func(t *testing.T, _ *fake, c *Client) {
+		began := time.Now()
+		_, _ = c.Limit(t.Context(), "p", "k")
+		_ = c.Close()
+		if u := l.records; len(u) != 1 || u[0].Charged != -1 || !u[0].ReservedAt.Equal(began) || !u[0].MaybeApplied {
+			t.Errorf("given up: %+v", u)
+		}
+	})
+}
+
+func TestTheQueueWarnsWhenItComesIntoUse(t *testing.T) {
+	l := watchLosses(t)
+	bubble(t, Options{}, nil, func(t *testing.T, f *fake, c *Client) {
+		healthy := byCommand(map[string]any{"LIMIT": allowedRow, "SETTLE": 1})
+		for i, x := range []struct {
+			outage time.Duration
+			want   int
+		}{{time.Second, 1}, {2 * warningPause, 2}, {time.Second, 3}, {time.Second, 3}} {
+			f.set(false, healthy)
+			first, second := mustReserve(t, c, "k"), mustReserve(t, c, "k")
+			f.set(false, always(noQuorum))
+			mustSettle(t, first, 7)
+			time.Sleep(x.outage)
+			mustSettle(t, second, 7)
+			f.set(false, healthy)
+			time.Sleep(time.Second)
+			if got := l.countLogged(queueWarning); got != x.want {
+				t.Errorf("outage %d: %d warnings, want %d", i, got, x.want)
+			}
+			if i == 1 {
+				time.Sleep(warningPause)
 			}
 		}
 	})
+}
+
+func TestAFullQueueGivesUpTheFewestUnits(t *testing.T) {
+	for _, outage := range []any{noQuorum, silence{}} { // in the second, the victims are being sent
+		l := watchLosses(t)
+		bubble(t, Options{Mode: Open, MaxUnsettled: 2, OnUnsettled: l.add}, always(allowedRow), func(t *testing.T, f *fake, c *Client) {
+			a, b, d, e := mustReserve(t, c, "a"), mustReserve(t, c, "b"), mustReserve(t, c, "d"), mustReserve(t, c, "e")
+			f.set(false, always(noQuorum))
+			open := mustReserve(t, c, "open")
+			f.set(false, always(outage))
+			for _, x := range []struct {
+				r    *Reservation
+				cost int64
+				want string
+			}{
+				{a, 400, ""}, {b, 510, ""}, {open, 100, "p:b 510 queue_full"}, {d, 499, "p:d 499 queue_full"}, {e, 0, "p:a 400 queue_full"},
+			} {
+				mustSettle(t, x.r, x.cost)
+				time.Sleep(tripTimeout)
+				if got := l.take(); strings.TrimSuffix(got, " maybe") != x.want || c.Stats().Queued > 2 {
+					t.Errorf("%v: given up: %q, want %q", outage, got, x.want)
+				}
+			}
+		})
+	}
 }
 
 func TestALostShardHoldsUpNeitherOtherKeysNorGoroutines(t *testing.T) {
@@ -200,7 +318,7 @@ func TestALostShardHoldsUpNeitherOtherKeysNorGoroutines(t *testing.T) {
 			c.abandon(settlement{identity: identity{id: "a", expiry: lifetime{later, later}}, entries: []entry{{name: key, state: optional}}})
 		}
 		time.Sleep(time.Second)
-		if more := runtime.NumGoroutine() - before; !slices.Contains(f.took(), "SETTLE up a 0") || c.Stats().Queued != 3*tripSize || more > 10 {
+		if more := runtime.NumGoroutine() - before; !slices.Contains(f.took(), "SETTLE up a 0") || c.Stats().Queued != 3*tripSize || more > 4*tripSize/pipelineSize {
 			t.Errorf("%d more goroutines, %+v", more, c.Stats())
 		}
 	})
@@ -213,8 +331,8 @@ func TestCloseFlushesTheQueue(t *testing.T) {
 		want        string
 	}{
 		"the server returns": {noQuorum, 3 * time.Second, 3 * time.Second, ""},
-		"it stays down":      {noQuorum, time.Hour, 10 * time.Second, "p:k 7 closed"},
-		"it hangs":           {silence{}, time.Hour, 10 * time.Second, "p:k 7 closed maybe"},
+		"it stays down":      {noQuorum, time.Hour, 9 * time.Second, "p:k 7 closed"},
+		"it hangs":           {silence{}, time.Hour, 9 * time.Second, "p:k 7 closed maybe"},
 	} {
 		l := watchLosses(t)
 		slowly := func(u Unsettled) {
@@ -240,6 +358,21 @@ func TestCloseFlushesTheQueue(t *testing.T) {
 	}
 }
 
+func TestCloseTakesNoLongerThanFlushTimeout(t *testing.T) {
+	watchLosses(t)
+	for name, callback := range map[string]func(Unsettled){"no callback": nil, "one that blocks": func(Unsettled) { time.Sleep(time.Minute) }} {
+		bubble(t, Options{OnUnsettled: callback}, inTurn(allowedRow, noQuorum), func(t *testing.T, _ *fake, c *Client) {
+			mustSettle(t, mustReserve(t, c, "k"), 7)
+			began := time.Now()
+			_ = c.Close()
+			if took := time.Since(began); took != 10*time.Second {
+				t.Errorf("%s: Close took %v", name, took)
+			}
+			time.Sleep(time.Minute)
+		})
+	}
+}
+
 func TestACallbackThatPanicsOrBlocksStopsNothing(t *testing.T) {
 	l := watchLosses(t)
 	var c *Client
@@ -259,9 +392,15 @@ func TestACallbackThatPanicsOrBlocksStopsNothing(t *testing.T) {
 		for _, r := range all {
 			mustSettle(t, r, 7)
 		}
-		synctest.Wait()
-		f.set(false, inTurn(0, 0, 0, noQuorum, 1))
-		time.Sleep(2 * time.Second)
+		for i, key := range []string{"p:panics", "p:blocks", "p:last", "p:fine"} { // the queue's own order varies
+			f.set(false, func(args []string) any {
+				if slices.Contains(args, key) {
+					return []int{0, 0, 0, 1}[i]
+				}
+				return noQuorum
+			})
+			time.Sleep(time.Second)
+		}
 		if got, s := l.take(), c.Stats(); got != "p:panics 7 unknown; p:blocks 7 unknown" || s.Queued != 0 || s.Stranded != 3 {
 			t.Errorf("given up: %s, %+v", got, s)
 		}

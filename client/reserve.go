@@ -75,11 +75,17 @@ func (c *Client) Reserve(ctx context.Context, requests []Request, options ...Opt
 		q.maxWait = cmp.Or(q.maxWait, given.maxWait)
 	}
 	o, rows, err := r.check(ctx, requests)
-	r.bill = settlement{identity: identity{id: r.ID, randomID: given.id == "", expiry: o.expiry}, entries: entriesOf(requests)}
+	r.bill = settlement{identity: identity{id: r.ID, randomID: given.id == "", expiry: o.expiry, reservedAt: asked}, entries: entriesOf(requests)}
 	r.bill.local = c.local != nil && o.err != nil && r.Allowed
 	for i := range requests {
-		r.bill.entries[i].state = r.stateOf(i, &requests[i].q, &o, rows)
-		r.bill.entries[i].lease = rows != nil && isLease(rows[i])
+		e, q := &r.bill.entries[i], &requests[i].q
+		var granted int64
+		if rows != nil {
+			granted, e.lease = r.Each[i].Granted, isLease(rows[i])
+		} else if c.local != nil {
+			e.lease = c.local.limitsConcurrency(q)
+		}
+		e.setState(r.stateOf(i, &o, rows), granted)
 	}
 	if !r.Allowed && given.id == "" {
 		c.abandon(r.bill)
@@ -134,12 +140,12 @@ func (r *Reservation) check(ctx context.Context, requests []Request) (o outcome,
 }
 
 // stateOf returns what the server has of request i.
-func (r *Reservation) stateOf(i int, q *question, o *outcome, rows []any) entryState {
+func (r *Reservation) stateOf(i int, o *outcome, rows []any) entryState {
 	if rows == nil { // it has not decided
 		switch {
 		case o.unknown:
 			return uncertain
-		case r.bill.local && r.Each[i].Lease == "" && r.client.local.limitsConcurrency(q):
+		case r.bill.local && r.Each[i].Lease == "" && r.bill.entries[i].lease:
 			return absent
 		case r.Allowed:
 			return uncharged

@@ -41,7 +41,13 @@ func TestADenialBetweenShardsIsCancelled(t *testing.T) {
 	row := func(allowed int, rest ...any) []any { return append([]any{"p", allowed, 9, 0, 0, 600}, rest...) }
 	denial := []any{0, 3, 600, []any{row(1, "ok"), row(1, "ok"), row(1, "ok", nil), row(0, "quota")}}
 	race := []any{0, 3, 600, []any{row(1, "repeat"), row(1, "ok"), row(1, "ok", nil), row(0, "quota")}}
-	replies := inTurn(race, 1, row(1, "ok", nil)[1:], 1, denial, race)
+	checks, others := inTurn(race, denial, race), byCommand(map[string]any{"SETTLE": 1, "LIMIT": row(1, "ok", nil)[1:], "RELEASE": 1})
+	replies := func(args []string) any {
+		if args[0] == "LIMITALL" {
+			return checks(args)
+		}
+		return others(args)
+	}
 	bubble(t, Options{}, replies, func(t *testing.T, f *fake, c *Client) {
 		after := func(key string, options ...Option) string {
 			r, err := c.Reserve(t.Context(), []Request{For("took", key), For("checked", key), For("lease", key), For("denies", key)}, options...)
@@ -49,9 +55,9 @@ func TestADenialBetweenShardsIsCancelled(t *testing.T) {
 				t.Fatalf("Reserve = %+v, %v", r, err)
 			}
 			synctest.Wait()
-			return strings.ReplaceAll(strings.Join(f.took()[1:], "; "), r.ID, "x")
+			return strings.ReplaceAll(strings.Join(slices.Sorted(slices.Values(f.took()[1:])), "; "), r.ID, "x")
 		}
-		if got := after("k"); got != "SETTLE took:k x 0; LIMIT lease k 0 PEEK ID x; RELEASE lease:k x" {
+		if got := after("k"); got != "LIMIT lease k 0 PEEK ID x; RELEASE lease:k x; SETTLE took:k x 0" {
 			t.Errorf("sent %s", got)
 		}
 		if got := after("{k}") + after("k", ID("mine")); got != "" || c.Stats() != (Stats{Refused: 3}) {

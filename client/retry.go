@@ -42,6 +42,7 @@ type outcome struct {
 
 	// Of a check:
 	sent    []Request // with the IDs that the client has given them
+	asked   time.Time // before the first attempt
 	expiry  lifetime  // of their receipts
 	rows    []any     // of a reply of LIMITALL or CHECK
 	partial bool      // some limits may be charged in spite of the error
@@ -137,8 +138,8 @@ func (c *Client) retryWindow(ttl time.Duration) time.Duration {
 
 // sendCheck is doFor for a check.
 func (c *Client) sendCheck(ctx context.Context, window time.Duration, command string, requests []Request) outcome {
-	ttl := receiptTTL(requests)
-	expiry := lifetime{earliest: time.Now().Add(ttl)}
+	asked := time.Now()
+	expiry := lifetime{earliest: asked.Add(receiptTTL(requests))}
 	o := c.guarded(ctx, window, func(ctx context.Context) outcome {
 		last := c.try(ctx, commandFor(command, requests))
 		expiry.latest = time.Now().Add(receiptTTL(requests))
@@ -150,7 +151,7 @@ func (c *Client) sendCheck(ctx context.Context, window time.Duration, command st
 	if expiry.latest.IsZero() { // the breaker has held it back
 		expiry.latest = expiry.earliest
 	}
-	o.sent, o.expiry = requests, expiry
+	o.sent, o.asked, o.expiry = requests, asked, expiry
 	if fields, _ := o.reply.([]any); command == "LIMITALL" && len(fields) > 3 {
 		o.rows, _ = fields[3].([]any)
 	}

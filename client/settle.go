@@ -23,10 +23,13 @@ type settlement struct {
 func entriesOf(requests []Request) []entry {
 	entries := make([]entry, len(requests))
 	for i := range requests {
-		q := &requests[i].q
-		entries[i] = entry{policy: q.policy, key: q.key, name: string(q.name()), cost: q.cost}
+		entries[i] = entryOf(&requests[i].q)
 	}
 	return entries
+}
+
+func entryOf(q *question) entry {
+	return entry{policy: q.policy, key: q.key, name: string(q.name()), cost: q.cost, estimate: q.cost, charge: unknownCharge, lease: q.isLease}
 }
 
 // pendingEntries returns a copy of the entries that need the server. Those with the same key become one, because the
@@ -37,13 +40,24 @@ func (s *settlement) pendingEntries() (pending []*entry) {
 			continue
 		}
 		if at := slices.IndexFunc(pending, func(p *entry) bool { return p.name == e.name }); at >= 0 {
-			pending[at].cost += e.cost
+			pending[at].merge(&e)
 		} else {
 			e.identity = s.identity
 			pending = append(pending, &e)
 		}
 	}
 	return slices.DeleteFunc(pending, func(e *entry) bool { return !e.needsServer() })
+}
+
+// merge adds the amounts of another entry of the same key.
+func (e *entry) merge(other *entry) {
+	e.cost += other.cost
+	e.estimate += other.estimate
+	if e.charge == unknownCharge || other.charge == unknownCharge {
+		e.charge = unknownCharge
+	} else {
+		e.charge += other.charge
+	}
 }
 
 // markFinal notes that the cost under a key cannot change any more.

@@ -26,8 +26,8 @@ type Stats struct {
 	// WithoutID are the checks that had no ID and no retries in spite of Options.Retry, because the server or a node of
 	// its cluster is too old. The client tries IDs again every 10 s.
 	WithoutID int64
-	// Stranded are the final costs and cancellations that the client has given up: see Options.OnUnsettled. The leases that
-	// the middleware may hold after an error count too, if they could not be released.
+	// Stranded are the final costs and cancellations that the client has given up: see Options.OnUnsettled. Leases that
+	// could not be released count too.
 	Stranded int64
 	// Queued are those that wait for the server now: see Options.MaxUnsettled.
 	Queued int64

@@ -8,8 +8,8 @@ import (
 	"time"
 )
 
-// Unsettled is a final cost that the client has given up on. The request's estimate stays charged, or nothing is charged
-// if a failure mode allowed it. See Options.OnUnsettled.
+// Unsettled is a final cost that the client has given up on. To correct the bill, add Cost − Charged to the period of
+// ReservedAt, unless Charged is −1 or MaybeApplied is set. See Options.OnUnsettled.
 type Unsettled struct {
 	Key    string // of the counter, as in SETTLE: policy:key, without a tier
 	ID     string
@@ -17,8 +17,14 @@ type Unsettled struct {
 	Reason UnsettledReason
 	Err    error // of the last attempt; nil if there was none
 
-	// MaybeApplied says that an attempt has lost its reply, so the server may have the cost after all. It forgets a settled
-	// ID after 30 s, and cannot confirm the cost after a longer outage.
+	// Charged is what is on the bill in place of Cost: the estimate, or 0 if a failure mode allowed the request and it was
+	// never charged. It is −1 if the client cannot know, as after a lost reply to the request.
+	Charged int64
+	// ReservedAt is when the request was made, on this machine's clock.
+	ReservedAt time.Time
+
+	// MaybeApplied says that the bill may be right already. Either an attempt has lost its reply, and the server, which
+	// forgets a settled ID after 30 s, could not confirm the cost. Or this cancels a request that may never have been charged.
 	MaybeApplied bool
 }
 
@@ -47,12 +53,23 @@ type reporter struct {
 }
 
 func (r *reporter) report(e *entry) {
-	if e.lease && errors.Is(e.err, ErrNoReceipt) { // it has ended by itself
+	// A lease without a receipt has ended by itself.
+	if e.lease && !errors.Is(e.err, ErrNoReceipt) {
+		r.reported.Add(1)
+		slog.Warn("stint: a lease is left to expire", "key", e.name, "id", e.id, "reason", string(e.reason), "err", e.err)
+	}
+	if !e.changesBill() {
 		return
 	}
-	u := Unsettled{Key: e.name, ID: e.id, Cost: e.cost, Reason: e.reason, Err: e.err, MaybeApplied: e.maybeApplied}
+	u := Unsettled{
+		Key: e.name, ID: e.id, Cost: e.cost, Reason: e.reason, Err: e.err, Charged: e.charge, ReservedAt: e.reservedAt.Round(0),
+		MaybeApplied: e.maybeApplied || (e.cost == 0 && !e.confirmed),
+	}
 	r.reported.Add(1)
-	attrs := []any{"key", u.Key, "id", u.ID, "cost", u.Cost, "reason", string(u.Reason), "maybe_applied", u.MaybeApplied, "err", u.Err}
+	attrs := []any{
+		"key", u.Key, "id", u.ID, "cost", u.Cost, "reason", string(u.Reason), "charged", u.Charged, "reserved_at", u.ReservedAt,
+		"maybe_applied", u.MaybeApplied, "err", u.Err,
+	}
 	if r.callback != nil && !r.schedule(u) {
 		attrs = append(attrs, "callback", "skipped, because OnUnsettled is too slow")
 	}
@@ -98,8 +115,8 @@ func (r *reporter) deliverUnlocked(u Unsettled) {
 	r.callback(u)
 }
 
-// awaitDelivery waits until the callback has had the backlog, but no longer than timeout.
-func (r *reporter) awaitDelivery(timeout time.Duration) {
+// awaitDelivery waits until the callback has had the backlog, or the deadline has passed.
+func (r *reporter) awaitDelivery(deadline time.Time) {
 	r.mu.Lock()
 	idle := r.idle
 	r.mu.Unlock()
@@ -108,6 +125,6 @@ func (r *reporter) awaitDelivery(timeout time.Duration) {
 	}
 	select {
 	case <-idle:
-	case <-time.After(timeout):
+	case <-time.After(time.Until(deadline)):
 	}
 }

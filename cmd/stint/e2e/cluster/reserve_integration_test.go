@@ -246,13 +246,16 @@ func TestRetriedChecksCountOnceInAFailover(t *testing.T) {
 
 // startTwoShards starts the shards a1 and b1, and returns a router. The keys {a} and {b} are on different shards.
 func startTwoShards(cl *harness.Cluster) *harness.Node {
-	first, second := cl.AddGroup("a", 1), cl.AddGroup("b", 1)
+	return startShards(cl, cl.AddGroup("a", 1), cl.AddGroup("b", 1))
+}
+
+func startShards(cl *harness.Cluster, first, second harness.Group) (router *harness.Node) {
 	startForReserving(first[0], second[0])
 	first.AddShard(second)
 	cl.Eventually("the slots are spread", func() bool {
 		return harness.Fields(first[0].Must("SHARDS", "REBALANCE", "TOKEN", "test"))["done"] == int64(1)
 	})
-	router := cl.AddMember("router", first)
+	router = cl.AddMember("router", first)
 	router.Start()
 	harness.Group{router}.AwaitServing()
 	time.Sleep(3 * time.Second)

@@ -3,6 +3,8 @@
 package cluster
 
 import (
+	"slices"
+	"strings"
 	"sync"
 	"sync/atomic"
 	"testing"
@@ -133,6 +135,44 @@ func TestAReservationThatArrivesAfter45SecondsIsNotBilled(t *testing.T) {
 		c.holds("k", 0, 0)
 		if after := g[0].Info("INFO", "stats").Int("total_error_replies"); after == before {
 			t.Error("the held request has not been rejected")
+		}
+	})
+}
+
+// A router that can decide nothing of its first read does not run the rest of the pipeline.
+func TestCostsLandBehindThoseOfALostShard(t *testing.T) {
+	harness.Simulate(t, func(t *testing.T, cl *harness.Cluster) {
+		const lost = 100
+		second := cl.AddGroup("b", 1)
+		router := startShards(cl, cl.AddGroup("a", 1), second)
+		observer := newReserver(t, cl, goclient.Options{Timeout: time.Second}, router)
+		paddings := []string{"", strings.Repeat("x", 300)} // of the long keys, a read holds less than a pipeline
+		var clients []reserver
+		var reservations [][]*goclient.Reservation
+		for _, padding := range paddings {
+			c := newReserver(t, cl, goclient.Options{}, router)
+			var all []*goclient.Reservation
+			for _, key := range append(slices.Repeat([]string{"{a}"}, lost), "{b}") {
+				r, err := c.Reserve(t.Context(), estimate(key + padding)[:1])
+				c.is(err, nil)
+				all = append(all, r)
+			}
+			clients, reservations = append(clients, c), append(reservations, all)
+		}
+		second[0].Kill()
+		router.Stop() // so that the last cost is queued too
+		for i, c := range clients {
+			for n, r := range reservations[i] {
+				c.is(r.Settle(t.Context(), int64(1000-n)), nil)
+			}
+		}
+		router.Start()
+		time.Sleep(time.Minute)
+		for i, c := range clients {
+			observer.holds("{b}"+paddings[i], 1000-lost, 0)
+			if s := c.Stats(); s.Queued != lost || s.Stranded != 0 {
+				t.Errorf("only the lost shard's costs should wait: %+v", s)
+			}
 		}
 	})
 }

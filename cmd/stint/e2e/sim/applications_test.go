@@ -192,7 +192,7 @@ func (a *application) cancel(id string, c *charge) {
 		case errors.Is(err, client.ErrUnavailable):
 			continue
 		case errors.Is(err, client.ErrNoReceipt) && a.calendar().Sub(c.begin) > defaultTTL:
-			a.accounts.addUnsettled(unsettled{a, c.quota, c.customer, id, 0, "expired", true})
+			a.accounts.addUnsettled(unsettled{a, c.quota, c.customer, id, 0, -1, "expired", true})
 		case errors.Is(err, client.ErrNoReceipt):
 			a.history.noteBilling(cancelledUnknown)
 		case err != nil:
@@ -205,5 +205,5 @@ func (a *application) cancel(id string, c *charge) {
 
 func (a *application) noteUnsettled(u client.Unsettled) {
 	quota, customer, _ := strings.Cut(u.Key, ":")
-	a.accounts.addUnsettled(unsettled{a, quota, customer, u.ID, u.Cost, string(u.Reason), u.MaybeApplied})
+	a.accounts.addUnsettled(unsettled{a, quota, customer, u.ID, u.Cost, u.Charged, string(u.Reason), u.MaybeApplied})
 }

@@ -55,6 +55,7 @@ type charge struct {
 	estimate, cost  int64
 	givenUp         string // the reason that the callback has got
 	maybeSettled    bool   // although it was given up
+	charged         int64  // what the callback says is on the bill; −1 if unknown
 }
 
 func (c *charge) key() string         { return c.quota + ":" + c.customer }
@@ -66,7 +67,7 @@ func (c *charge) String() string {
 		text += fmt.Sprint(", and used ", c.cost)
 	}
 	if c.givenUp != "" {
-		text += "; given up: " + c.givenUp
+		text += fmt.Sprintf("; given up: %s, with %d charged", c.givenUp, c.charged)
 	}
 	return text
 }
@@ -75,7 +76,7 @@ func (c *charge) String() string {
 type unsettled struct {
 	app                 *application
 	quota, customer, id string
-	cost                int64
+	cost, charged       int64
 	reason              string
 	maybeApplied        bool
 }
@@ -152,12 +153,18 @@ func (s *system) matchUnsettled() {
 		if i < 0 {
 			i = slices.IndexFunc(charges, func(c *charge) bool { return c.app == u.app && c.id == "" && c.givenUp == "" })
 		}
-		if i < 0 || charges[i].cost != u.cost || charges[i].givenUp != "" {
-			s.history.violate(misnamed, "%s got %s:%s, ID %q, cost %d, %s%s", u.app.name, u.quota, u.customer, u.id, u.cost, u.reason, listCharges(charges))
+		if i < 0 || !charges[i].matches(u) {
+			s.history.violate(misnamed, "%s got %s:%s, ID %q, cost %d, charged %d, %s%s", u.app.name, u.quota, u.customer, u.id, u.cost, u.charged, u.reason, listCharges(charges))
 			continue
 		}
-		charges[i].givenUp, charges[i].maybeSettled = u.reason, u.maybeApplied
+		charges[i].givenUp, charges[i].maybeSettled, charges[i].charged = u.reason, u.maybeApplied, u.charged
 	}
+}
+
+// matches reports whether a call of the callback is right for a charge. One that the server has allowed has its estimate.
+func (c *charge) matches(u unsettled) bool {
+	confirmed := c.ran && !c.byFailureMode()
+	return c.givenUp == "" && u.cost == c.cost && u.charged != u.cost && (!confirmed || u.charged == c.estimate)
 }
 
 func listCharges(charges []*charge) (list string) {
@@ -185,12 +192,12 @@ func (c *charge) amounts() []int64 {
 	switch excused := c.givenUp != "" && c.givenUp == c.app.monthEnd.blackout.givesUp(); {
 	case !excused:
 		return []int64{c.cost}
-	case c.byFailureMode():
-		return []int64{c.cost, c.estimate, 0} // a node may have lost an attempt of its own
-	case c.ran && !c.maybeSettled:
-		return []int64{c.estimate}
+	case c.charged >= 0 && c.maybeSettled:
+		return []int64{c.cost, c.charged}
+	case c.charged >= 0:
+		return []int64{c.charged}
 	}
-	return []int64{c.cost, c.estimate}
+	return []int64{c.cost, c.estimate, 0}
 }
 
 // monthsOf returns the indexes of the months in which a charge may count: those in which it may have been decided.
