@@ -18,7 +18,7 @@ const (
 	// tripSize is the most commands that are under way at once.
 	tripSize = 128
 
-	// pipelineSize is the most of them on one connection. A server that can decide nothing of its first read, which holds
+	// pipelineSize is the most of them on one connection. A sidecar that can decide nothing of its first read, which holds
 	// about 40 commands, does not run the rest of the pipeline.
 	pipelineSize = 32
 

@@ -139,18 +139,21 @@ func TestAReservationThatArrivesAfter45SecondsIsNotBilled(t *testing.T) {
 	})
 }
 
-// A router that can decide nothing of its first read does not run the rest of the pipeline.
+// A sidecar that can decide nothing of its first read does not run the rest of the pipeline.
 func TestCostsLandBehindThoseOfALostShard(t *testing.T) {
 	harness.Simulate(t, func(t *testing.T, cl *harness.Cluster) {
-		const lost = 100
+		const lost = 95 // the cost that can land has the least at stake, so it ends the third pipeline
 		second := cl.AddGroup("b", 1)
 		router := startShards(cl, cl.AddGroup("a", 1), second)
 		observer := newReserver(t, cl, goclient.Options{Timeout: time.Second}, router)
+		sidecar := cl.AddSidecar("sidecar", harness.Group{router})
+		sidecar.Start()
+		time.Sleep(3 * time.Second) // it learns the policies
 		paddings := []string{"", strings.Repeat("x", 300)} // of the long keys, a read holds less than a pipeline
 		var clients []reserver
 		var reservations [][]*goclient.Reservation
 		for _, padding := range paddings {
-			c := newReserver(t, cl, goclient.Options{}, router)
+			c := newReserver(t, cl, goclient.Options{}, sidecar)
 			var all []*goclient.Reservation
 			for _, key := range append(slices.Repeat([]string{"{a}"}, lost), "{b}") {
 				r, err := c.Reserve(t.Context(), estimate(key + padding)[:1])
@@ -160,13 +163,13 @@ func TestCostsLandBehindThoseOfALostShard(t *testing.T) {
 			clients, reservations = append(clients, c), append(reservations, all)
 		}
 		second[0].Kill()
-		router.Stop() // so that the last cost is queued too
+		sidecar.Stop() // so that the last cost is queued too
 		for i, c := range clients {
 			for n, r := range reservations[i] {
 				c.is(r.Settle(t.Context(), int64(1000-n)), nil)
 			}
 		}
-		router.Start()
+		sidecar.Start()
 		time.Sleep(time.Minute)
 		for i, c := range clients {
 			observer.holds("{b}"+paddings[i], 1000-lost, 0)
