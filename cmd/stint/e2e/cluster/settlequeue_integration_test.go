@@ -148,7 +148,7 @@ func TestCostsLandBehindThoseOfALostShard(t *testing.T) {
 		observer := newReserver(t, cl, goclient.Options{Timeout: time.Second}, router)
 		sidecar := cl.AddSidecar("sidecar", harness.Group{router})
 		sidecar.Start()
-		time.Sleep(3 * time.Second) // it learns the policies
+		time.Sleep(3 * time.Second)                        // it learns the policies
 		paddings := []string{"", strings.Repeat("x", 300)} // of the long keys, a read holds less than a pipeline
 		var clients []reserver
 		var reservations [][]*goclient.Reservation

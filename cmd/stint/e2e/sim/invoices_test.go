@@ -154,7 +154,8 @@ func (s *system) matchUnsettled() {
 			i = slices.IndexFunc(charges, func(c *charge) bool { return c.app == u.app && c.id == "" && c.givenUp == "" })
 		}
 		if i < 0 || !charges[i].matches(u) {
-			s.history.violate(misnamed, "%s got %s:%s, ID %q, cost %d, charged %d, %s%s", u.app.name, u.quota, u.customer, u.id, u.cost, u.charged, u.reason, listCharges(charges))
+			s.history.violate(misnamed, "%s got %s:%s, ID %q, cost %d, charged %d, %s%s",
+				u.app.name, u.quota, u.customer, u.id, u.cost, u.charged, u.reason, listCharges(charges))
 			continue
 		}
 		charges[i].givenUp, charges[i].maybeSettled, charges[i].charged = u.reason, u.maybeApplied, u.charged
