@@ -100,6 +100,13 @@ func TestReceiptsRollback(t *testing.T) {
 				n.start(current).do(x.end)
 				current.run(t, "backup", backup, "--from", n.addr)
 				n = newNode(t, "restored", noRules...)
+				if name == "option" { // an older release would end the grace period of the dropped HISTORY in silence
+					_, err := without[len(without)-1].try(t, "restore", backup, "--dir", n.dir)
+					if !strings.Contains(fmt.Sprint(err), needsLevel(policy.InvoiceLevel)) {
+						t.Errorf("%v, want a refusal by the level", err)
+					}
+					return
+				}
 				without[len(without)-1].run(t, "restore", backup, "--dir", n.dir)
 			}
 			n.start(without[len(without)-1]).expect("LIMIT p other PEEK", "[1 1000 990 ")
@@ -155,13 +162,17 @@ func TestReceiptsUpgrade(t *testing.T) {
 // TestReceiptsBesideAnOlderShard wants that shard to get neither a slot with receipts nor a policy with HISTORY.
 func TestReceiptsBesideAnOlderShard(t *testing.T) {
 	eachRelease(t, func(old *build) bool { return old.level >= shardsLevel && old.level < policy.ReceiptsLevel }, func(t *testing.T, old *build) {
-		first, second := newShard(t, "first", old), newShard(t, "second", old)
-		first.stop()
-		first.withoutRules = true // their revision would keep the older shard out by itself
-		deployment{first}.start(current).awaitFormatLevel()
-		first.do("POLICY SET p calendar-window 5 month HISTORY 1")
-		first.refusesShard(second, "too old")
-		first.do("POLICY SET p calendar-window 5 month HISTORY 0")
+		billed, first, second := newShard(t, "billed", old), newShard(t, "first", old), newShard(t, "second", old)
+		for _, n := range []*node{billed, first} {
+			n.stop()
+			n.withoutRules = true // their revision would keep the older shard out by itself
+			deployment{n}.start(current).awaitFormatLevel()
+		}
+		billed.do("POLICY SET p calendar-window 5 month HISTORY 1")
+		billed.refusesShard(second, "too old")
+		billed.do("POLICY SET p calendar-window 5 month HISTORY 0")
+		billed.refusesShard(second, "too old") // it would not keep the grace period
+		first.do("POLICY SET p calendar-window 5 month")
 		first.mustShards("add", second.addr, "--force")
 		first.fails("POLICY SET p calendar-window 5 month HISTORY 1", "upgrade them first")
 		sendAll := func(reason string) {
