@@ -55,8 +55,12 @@ func TestTheBoundOfReceiptsIsInBytes(t *testing.T) {
 						return err
 					})
 				}
+				n, onlyMarks := s.ks.ReceiptStats(), strings.HasSuffix(name, "resets")
+				if (n.EvictedOpen == 0) != onlyMarks {
+					t.Errorf("%+v: marks must displace only one another, and receipts must displace receipts", n)
+				}
 				// Each of the four stripes has a page that is partly filled, and a spare one, for receipts and for marks.
-				if n := s.ks.ReceiptStats(); n.EvictedOpen == 0 || n.Memory > bound+4*48<<10 || n.Memory < bound/2 || s.ks.UsedMemory() > bound/4 {
+				if n.Memory > bound+4*48<<10 || n.Memory < bound/2 || s.ks.UsedMemory() > bound/4 {
 					t.Errorf("%+v, and %d bytes of keys", n, s.ks.UsedMemory())
 				}
 				s.checkCopy()

@@ -52,7 +52,7 @@ func TestAClientCannotReachBeyondTheLimits(t *testing.T) {
 	}
 	expect(t, c.Do("PING"), "PONG")
 	files, err := os.ReadDir(dir)
-	if err != nil || len(files) != 3 { // the lock, the state file and its journal
+	if err != nil || len(files) != 4 { // the lock, the state file, its journal and its marker
 		t.Errorf("the folder holds %v (%v)", files, err)
 	}
 }
