@@ -10,12 +10,13 @@ from typing import Any
 from uuid import UUID
 
 from ._address import address_key
+from ._admit import UnknownLeases, admit
 from ._calls import MAX_TEXT, Entry, entries_of
 from ._driver import Driver, clock
 from ._errors import StintError, Unavailable, UnknownPolicy
 from ._log import ErrorLog
 from ._names import counter_name
-from ._reserve import Lease, UnknownLeases, admit
+from ._reserve import Lease
 from ._result import Result
 
 RequestKey = str | bytes | int | UUID | None
