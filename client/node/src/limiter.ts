@@ -1,15 +1,14 @@
 import { randomBytes } from "node:crypto";
 import type { ConnectionOptions } from "node:tls";
+import { Admitter } from "./admission.js";
 import { Backlog, type Unsettled } from "./backlog.js";
-import { cancelCheck, mayBeCharged } from "./cancel.js";
+import { cancelCheck } from "./cancel.js";
 import { parseEndpoints } from "./endpoint.js";
-import { checkMs, checkName, checkOptions, Denied, InvalidRequest, StintError } from "./errors.js";
+import { checkMs, checkName, checkOptions, Denied, InvalidRequest } from "./errors.js";
 import { Log } from "./log.js";
-import { stripTier } from "./names.js";
 import { type GrantOptions, makeBlock, makeGrant, makeOverride, makeOverrideDel, makeOverrideGet, type OverrideOptions, sendChange } from "./plans.js";
 import { checkCost, Receipts, type Reservation } from "./reservation.js";
 import { byFailureMode, type Limit, type Override, parseCheck, parseOverrides, parsePeek, parseThrottle, parseUsage, type Period, type Result } from "./result.js";
-import { measureLife, Settlement } from "./settlement.js";
 import { MAX_TIMER_MS, sleep } from "./timers.js";
 import { Call, Transport } from "./transport.js";
 import { Waiters } from "./waiters.js";
@@ -17,8 +16,6 @@ import { Waiters } from "./waiters.js";
 const MAX_LIMITS = 64;
 const MAX_TIMEOUT_MS = 3_600_000;
 const RESERVATION_TTL_MS = 600_000;
-/** Bounds the policies that the middleware remembers, because a function of the request can write out any number. */
-const MAX_SEEN = 4096;
 
 export interface LimiterOptions {
   /** For how long calls wait in an outage. By default 5000. */
@@ -58,13 +55,6 @@ export interface WaitOptions {
 type Block<T> = (reservation: Reservation) => T | PromiseLike<T>;
 type Limits = readonly Required<Limit>[];
 
-/** @internal */
-export interface Admission {
-  outcome: Result | StintError;
-  /** Ends the leases that the request may hold, and returns what has failed. */
-  release?: () => Promise<Error[]>;
-}
-
 /** A client of stint. Make one for the process and share it. It connects at the first call. */
 export class Limiter {
   readonly #transport: Transport;
@@ -73,10 +63,7 @@ export class Limiter {
   readonly #log = new Log();
   readonly #waiters: Waiters;
   readonly #backlog: Backlog;
-  /** The policies, without tiers, that have turned out to need an ID for their leases. */
-  readonly #leasing = new Set<string>();
-  /** The policies of which the middleware has seen a row, and so knows whether they are among those. */
-  readonly #seen = new Set<string>();
+  readonly #admitter: Admitter;
   readonly #idPrefix = randomBytes(12).toString("base64url");
   #ids = 0;
   #closed = false;
@@ -93,6 +80,7 @@ export class Limiter {
     this.#transport = new Transport(parseEndpoints(urls, tls), timeoutMs, this.#log);
     this.#waiters = new Waiters(this.#transport);
     this.#backlog = new Backlog(this.#transport, this.#log, { onUnsettled, maxUnsettled, flushTimeoutMs });
+    this.#admitter = new Admitter(this.#transport, this.#backlog, (limits, needsId) => this.#check(limits, needsId ? this.#newId() : this.#optionalId()));
     this.#requestIds = requestIds;
     this.#ttlMs = Math.ceil(timeoutMs) + 2000;
   }
@@ -228,62 +216,9 @@ export class Limiter {
     await this.#transport.close();
   }
 
-  /**
-   * @internal Is `limit` for middleware. If the request has taken leases, they are renewed until `release` is called. One that
-   * `passes` after an error keeps its charges, or the limits that can be decided would stop counting.
-   */
-  async admit(given: readonly Limit[], passes: (error: StintError) => boolean): Promise<Admission> {
-    let limits: Limits;
-    let call: Call;
-    try {
-      limits = toLimits(given);
-      const needsId = this.#requestIds || limits.some(({ policy }) => this.#leasing.has(stripTier(policy)));
-      call = this.#check(limits, needsId ? this.#newId() : undefined);
-    } catch (error) {
-      if (error instanceof StintError) return { outcome: error };
-      throw error;
-    }
-    let result: Result;
-    try {
-      result = parseCheck(await this.#transport.send(call));
-    } catch (error) {
-      if (error instanceof StintError) return this.#admitAfterError(call, limits, error, passes);
-      throw error;
-    }
-    limits.forEach(({ policy }, i) => {
-      const name = stripTier(policy);
-      if (result.limits[i]?.lease !== undefined) this.#leasing.add(name);
-      if (this.#seen.size < MAX_SEEN) this.#seen.add(name);
-    });
-    if (!result.allowed) cancelCheck(this.#backlog, call, limits, result);
-    const mayHoldLease = result.limits.some((row) => row.lease || (row.lease === null && call.uncertain));
-    if (!result.allowed || call.id === undefined || !mayHoldLease) return { outcome: result };
-    const receipts = new Receipts(this.#transport, this.#backlog, call.id, call, limits);
-    receipts.decided(result, true);
-    const release = async () => [...(await receipts.end()), ...(receipts.signal.aborted ? [receipts.signal.reason as Error] : [])];
-    return { outcome: result, release };
-  }
-
-  async #admitAfterError(call: Call, limits: Limits, error: StintError, passes: (error: StintError) => boolean): Promise<Admission> {
-    const { id } = call;
-    if (id === undefined) {
-      const policy = stripTier(/^ERR policy '(.*)' limits concurrency/.exec(error.message)?.[1] ?? "");
-      if (!limits.some((limit) => stripTier(limit.policy) === policy)) return { outcome: error };
-      this.#leasing.add(policy);
-      return this.admit(limits, passes);
-    }
-    if (!passes(error)) {
-      cancelCheck(this.#backlog, call, limits, error);
-      return { outcome: error };
-    }
-    const leases = limits.filter(({ policy }) => this.#leasing.has(stripTier(policy)) || !this.#seen.has(stripTier(policy)));
-    if (leases.length === 0 || !mayBeCharged(call, limits, error)) return { outcome: error };
-    const release = () => {
-      const life = measureLife(call, true);
-      for (const { policy, key } of leases) this.#backlog.add(new Settlement("release", policy, key, id, life));
-      return Promise.resolve([]);
-    };
-    return { outcome: error, release };
+  /** @internal */
+  get admitter(): Admitter {
+    return this.#admitter;
   }
 
   /** Sends a check. Unless it is allowed, what it may have been charged is cancelled in the background. */
@@ -367,7 +302,8 @@ export class Limiter {
   }
 }
 
-function toLimits(policy: unknown, key?: unknown, cost?: unknown): Limits {
+/** @internal */
+export function toLimits(policy: unknown, key?: unknown, cost?: unknown): Limits {
   if (!Array.isArray(policy)) return [{ policy: checkName("policy", policy), key: checkName("key", key), cost: checkCost(cost === undefined ? 1 : cost) }];
   if (key !== undefined || cost !== undefined) throw new InvalidRequest("with an array of limits, each has its own key and cost");
   if (policy.length < 1 || policy.length > MAX_LIMITS) throw new InvalidRequest(`want 1 to ${MAX_LIMITS} limits, got ${policy.length}`);

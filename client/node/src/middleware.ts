@@ -1,8 +1,9 @@
 import { createHash } from "node:crypto";
 import type { IncomingMessage, ServerResponse } from "node:http";
 import { addressKey } from "./address.js";
+import type { Admission } from "./admission.js";
 import { checkMs, checkOptions, LeaseLost, MAX_KEY, StintError, Unavailable, UnknownPolicy } from "./errors.js";
-import { Limiter } from "./limiter.js";
+import { Limiter, toLimits } from "./limiter.js";
 import { Log } from "./log.js";
 import { counterName, stripTier } from "./names.js";
 import { handled, onClosed } from "./response.js";
@@ -87,7 +88,7 @@ export class Gate<Request extends { ip?: string }> {
 
   /** Decides a request and waits out its delay. It rejects only with an exception of the application's functions. */
   async decide(request: Request, incoming: IncomingMessage, response: ServerResponse): Promise<Verdict> {
-    const { limiter, skip } = this.#options;
+    const { skip } = this.#options;
     const address = request.ip; // it is gone once the caller has hung up
     if (skip && (await skip(request))) return PASS;
     const limits: Limit[] = [];
@@ -104,7 +105,7 @@ export class Gate<Request extends { ip?: string }> {
       else limits.push({ policy, key, cost });
     }
 
-    const { outcome, release } = await limiter.admit(limits, (error) => this.#passes(error));
+    const { outcome, release } = await this.#admit(limits);
     if (outcome instanceof StintError) {
       const passes = this.#passes(outcome);
       this.#report(outcome, request, passes ? "requests pass unlimited" : "requests get 503");
@@ -121,6 +122,15 @@ export class Gate<Request extends { ip?: string }> {
     const runs = !closed.signal.aborted;
     if (release) void this.#hold(request, !runs || handled(incoming, response, this.#holdMs), release);
     return runs ? result : UNAVAILABLE;
+  }
+
+  #admit(limits: readonly Limit[]): Admission | Promise<Admission> {
+    try {
+      return this.#options.limiter.admitter.admit(toLimits(limits), (error) => this.#passes(error));
+    } catch (error) {
+      if (error instanceof StintError) return { outcome: error };
+      throw error;
+    }
   }
 
   /** Other errors never pass, or a caller or a wrong password could turn the limit off. */

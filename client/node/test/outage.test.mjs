@@ -243,7 +243,7 @@ test("middleware releases a lease that one shard may have granted before another
   const rows = [["jobs", 1, 1, 0, 0, 3000, "ok", null], ["api", 0, 20, 0, 600, 600, "quota"]];
   const a = await startNode(t, ([name]) => (name === "check" ? [429, [], "", 600, rows] : 1));
   const { limiter } = setUp(t, [a]);
-  await limiter.admit([{ policy: "jobs", key: "x" }, { policy: "api", key: "x" }], () => true);
+  await limiter.admitter.admit([{ policy: "jobs", key: "x", cost: 1 }, { policy: "api", key: "x", cost: 1 }], () => true);
   await limiter.close();
   assert.deepEqual(a.commands.slice(1), [["release", "jobs:x", a.commands[0][8]]]);
 });
