@@ -64,6 +64,8 @@ type Config struct {
 	Messages *pubsub.Hub
 	// UnknownTiers is where the Cluster reports checks that name an unknown tier. Without a Cluster, it is nil.
 	UnknownTiers *check.UnknownTiers
+	// UnknownPolicies is the same for checks that name an unknown policy.
+	UnknownPolicies *check.UnknownPolicies
 	// Scripts is the library with which the Cluster runs scripts, so that SCRIPT and INFO reach it. Without a
 	// Cluster, it is nil.
 	Scripts *scripts.Library
@@ -215,6 +217,7 @@ func New(cfg Config) (*Server, error) {
 	s.info.Latency.From.Store(cfg.LatencyThreshold.Milliseconds())
 	asker := &s.info.Asker
 	asker.UnknownTiers = cmp.Or(cfg.UnknownTiers, new(check.UnknownTiers))
+	asker.Errors.UnknownPolicies = cmp.Or(cfg.UnknownPolicies, new(check.UnknownPolicies))
 	decides := local.New(cfg.Keyspace, s.clock, &command.Executor{
 		Table: s.info.Commands, Rules: cfg.Rules, Failed: s.info.Failed, Debug: cfg.Debug, Log: cfg.Log, MaxOutput: cfg.MaxOutput, UnknownTiers: asker.UnknownTiers,
 	})

@@ -86,6 +86,7 @@ func (c *Ctx) resolveEnforced(l *enforced, parsed *check.Check, i int) {
 	}
 	l.fail = check.NoRoom.Mode(cmp.Or(chosen, parsed.DefaultFail), shadow)
 	if wrong != "" {
+		c.noteUnknownPolicy(wrong)
 		c.giveUp(l, wrong)
 	}
 }

@@ -86,6 +86,8 @@ type Executor struct {
 
 	// UnknownTiers, if not nil, is told of checks that name a tier which their policy lacks.
 	UnknownTiers *check.UnknownTiers
+	// UnknownPolicies, if not nil, is told of checks that name a policy which does not exist.
+	UnknownPolicies *check.UnknownPolicies
 
 	// Debug allows DEBUG STAMP.
 	Debug bool

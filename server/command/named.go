@@ -75,6 +75,7 @@ func (c *Ctx) policy(arg, key []byte) (*engine.Policy, bool) {
 	p, wrong := c.findPolicy(arg, &n.inline)
 	if p == nil {
 		n.arg = nil
+		c.noteUnknownPolicy(wrong)
 		c.W.Error(wrong)
 		return nil, false
 	}
@@ -83,6 +84,13 @@ func (c *Ctx) policy(arg, key []byte) (*engine.Policy, bool) {
 	}
 	n.policy = p
 	return p, true
+}
+
+// noteUnknownPolicy shows a check's error in the status of the node that decides, whichever node the caller uses.
+func (c *Ctx) noteUnknownPolicy(wrong string) {
+	if c.executor != nil && c.cmd.check != check.NoCommand {
+		c.executor.UnknownPolicies.NoteError(wrong)
+	}
 }
 
 // findPolicy finds a policy by its name, or reads one that is spelled out into inline. Otherwise it returns the

@@ -106,7 +106,7 @@ func (s *Server) raftConfig(front *server.Config) cluster.Config {
 	c, shared := &s.cfg, new(introspect.Server)
 	commands := introspect.NewTable(shared)
 	front.Messages, front.Scripts = shared.Messages, shared.Scripts
-	front.UnknownTiers = new(check.UnknownTiers)
+	front.UnknownTiers, front.UnknownPolicies = new(check.UnknownTiers), new(check.UnknownPolicies)
 	crossSlot := new(command.CrossSlot)
 	hasPolicy := func(name []byte) bool { return s.ks.Begin(0).Policy(name) != nil }
 	s.peers.LacksPolicy = func(r *store.Request) bool { return s.lacksPolicy(commands.All[r.Cmd], r) }
@@ -114,9 +114,12 @@ func (s *Server) raftConfig(front *server.Config) cluster.Config {
 	s.peers.Users = func() []string { return drift.UserDigests(s.revisions.Observe()) }
 	conf := cluster.Config{
 		NodeID: cmp.Or(c.Raft.NodeID, cluster.SoloNode), Dir: c.Dir, Keyspace: s.ks,
-		Executor: &command.Executor{Table: commands, Rules: front.Rules, Debug: c.EnableDebugCommand, Log: s.log, MaxOutput: c.MaxOutput, CrossSlot: crossSlot, UnknownTiers: front.UnknownTiers},
-		Begin:    func(tx *engine.Tx) { _ = s.begin(tx) }, // its errors are logged
-		Peers:    s.peers,
+		Executor: &command.Executor{
+			Table: commands, Rules: front.Rules, Debug: c.EnableDebugCommand, Log: s.log, MaxOutput: c.MaxOutput, CrossSlot: crossSlot,
+			UnknownTiers: front.UnknownTiers, UnknownPolicies: front.UnknownPolicies,
+		},
+		Begin: func(tx *engine.Tx) { _ = s.begin(tx) }, // its errors are logged
+		Peers: s.peers,
 		Lookup: func(args [][]byte) (int32, bool) {
 			cmd := commands.Called(args) // the other node has checked the number of words
 			if cmd == nil || !cmd.Store() {

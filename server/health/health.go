@@ -55,6 +55,7 @@ func Judge(i Info) []Problem {
 	j.room()
 	j.receipts()
 	j.gaps()
+	j.unknownPolicies()
 	j.tiers()
 	j.droppedCosts()
 	j.files()
@@ -143,6 +144,13 @@ func (j *judge) receipts() {
 			j.Number("receipts_evicted_open"), j.Number("receipts_evicted_settled"))
 	case most > 0 && used > most/100*fullPercent:
 		j.warn("receipts", "The memory for receipts of request IDs is nearly full", "%s of %s are used. When it is full they are evicted, so "+effect, MiB(used), MiB(most))
+	}
+}
+
+func (j *judge) unknownPolicies() {
+	if names := j.Info["unknown_policy_recent"]; names != "" {
+		j.bad("unknown_policy", "Checks name a policy that does not exist",
+			"within the last minute they have missed %s, so callers that fail open are not limited. Create the policy, or correct the caller or the rule", names)
 	}
 }
 

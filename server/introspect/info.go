@@ -304,6 +304,7 @@ func infoStats(w *infoWriter, s *Server) {
 	w.line("disconnects", joinCounts(t.Disconnects.All()))
 	w.line("gateway_errors", joinCounts(s.Asker.Wiring.All()))
 	w.line("envoy_dropped_cost_recent", s.Asker.Wiring.DescribeDroppedCosts())
+	w.line("unknown_policy_recent", s.Asker.Errors.UnknownPolicies.Describe(s.Asker.State))
 	w.line("unknown_tiers", s.Asker.UnknownTiers.Count())
 	w.line("unknown_tier_recent", s.Asker.UnknownTiers.Describe(s.Asker.State))
 	w.line("tier_in_key_recent", s.Asker.UnknownTiers.DescribeInKey())

@@ -11,6 +11,8 @@ import (
 	"strings"
 	"sync/atomic"
 	"time"
+
+	"github.com/stint-dev/stint/server/internal/check"
 )
 
 type cause uint8
@@ -72,6 +74,8 @@ const warnEvery = time.Minute
 // Errors counts by cause. The zero value is ready, and safe for concurrent use.
 type Errors struct {
 	Log *slog.Logger // for the errors of commands; nil: they are only counted
+	// UnknownPolicies, if not nil, is told of the policies that the errors name.
+	UnknownPolicies *check.UnknownPolicies
 
 	of [numCauses]struct {
 		count  atomic.Int64
@@ -108,6 +112,7 @@ func (e *Errors) Request(to *slog.Logger, err error, via, client string) {
 	if c == invalid {
 		c = causeOf("ERR " + line)
 	}
+	e.UnknownPolicies.NoteError(line)
 	if log := e.count(to, c); log != nil {
 		warn(log, c, "via", via, "client", client, "error", redact(line, c))
 	}

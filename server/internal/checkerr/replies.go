@@ -80,6 +80,9 @@ func (e *Errors) command(cmd *command.Command, line, client string) {
 			return
 		}
 	}
+	if cmd.Name != "grant" { // no limit depends on it
+		e.UnknownPolicies.NoteError(line)
+	}
 	log := e.count(e.Log, c)
 	if log == nil {
 		return
