@@ -1,0 +1,126 @@
+"""What the Python apps of client/testdata/middleware.toml share. package_checks/web_app.py describes an app."""
+
+import asyncio
+import json
+import logging
+import socket
+import sys
+import threading
+import traceback
+
+import stint
+
+logging.basicConfig(format="%(levelname)s %(name)s %(message)s")
+METHODS = ["GET", "POST", "OPTIONS"]
+
+
+def options(layer, limiter):
+    """The middleware's options for a layer of the table."""
+    chosen = {name: layer[name] for name in ("policy", "cost", "fail") if name in layer}
+    if "policy_from" in layer:
+        chosen["policy"] = lambda request: request.headers[layer["policy_from"]]
+    if "header" in layer:
+        chosen["key"] = stint.header(layer["header"])
+    if "own_key" in layer:
+        chosen["key"] = lambda request: request.headers[layer["own_key"]]
+    if "skip" in layer:
+        chosen["skip"] = lambda request: request.path == layer["skip"]
+    if "also" in layer:
+        policy, key = chosen.pop("policy"), chosen.pop("key", lambda request: None)
+        chosen["limits"] = lambda request: [(policy, key(request)), (layer["also"], None)]
+    return {"limiter": limiter, **chosen}
+
+
+def reserved(spec):
+    """The arguments of open."""
+    limits = [tuple(limit) for limit in spec["reserve"]]
+    return limits[0] if len(limits) == 1 else (limits,)
+
+
+def count_tokens(chunk):
+    return chunk.count("#")
+
+
+def is_chunk(line, reservation):
+    if line == "die\n":
+        raise RuntimeError("the backend has died")
+    if line.startswith("usage "):
+        reservation.settle(tokens=int(line[6:]))
+    return not line.startswith("usage ")
+
+
+def model(spec, reservation=None):
+    with socket.create_connection(("127.0.0.1", spec["backend"])) as connection, connection.makefile() as lines:
+        yield from (line for line in lines if is_chunk(line, reservation))
+
+
+async def async_model(spec, reservation=None):
+    reader, writer = await asyncio.open_connection("127.0.0.1", spec["backend"])
+    try:
+        async for line in reader:
+            if is_chunk(line.decode(), reservation):
+                yield line.decode()
+    finally:
+        writer.close()
+
+
+def work(spec):
+    """Returns a handler's body and status."""
+    status, _, body = "".join(model(spec)).strip().partition(" ")
+    return body, int(status)
+
+
+def follow_cases(build, close):
+    """Calls build with each case's settings, and close at its end."""
+
+    def follow():
+        for line in sys.stdin:
+            try:
+                build(json.loads(line)) if line.strip() else close()
+            except Exception:  # noqa: BLE001 (the runner shows it, and goes on to the next case)
+                traceback.print_exc()
+                print("failed", flush=True)
+            else:
+                print("done", flush=True)
+
+    threading.Thread(target=follow, daemon=True).start()
+
+
+def serve_wsgi(build):
+    """Returns the application for gunicorn."""
+    from werkzeug.middleware.proxy_fix import ProxyFix
+
+    app = limiter = None
+
+    def begin(spec):
+        nonlocal app, limiter
+        limiter = stint.Limiter(spec["stint"], spec["timeout"])
+        app = build(spec, limiter)
+        if spec["proxy"]:
+            app = ProxyFix(app, x_for=1 if spec["proxy"] == "one" else 2)
+
+    follow_cases(begin, lambda: limiter.close())
+    return lambda environ, start_response: app(environ, start_response)
+
+
+def serve_asgi(build):
+    import uvicorn
+    from uvicorn.middleware.proxy_headers import ProxyHeadersMiddleware
+
+    app = limiter = None
+    loop = asyncio.new_event_loop()
+
+    def begin(spec):
+        nonlocal app, limiter
+        limiter = stint.AsyncLimiter(spec["stint"], spec["timeout"])
+        app = build(spec, limiter)
+        if spec["proxy"]:  # as --forwarded-allow-ips does, which cannot name the peer of a Unix socket
+            app = ProxyHeadersMiddleware(app, "127.0.0.1" if spec["proxy"] == "one" and not spec["unix"] else "*")
+
+    async def dispatch(scope, receive, send):
+        await app(scope, receive, send)
+
+    sockets = [socket.create_server(("127.0.0.1", int(sys.argv[1]))), socket.create_server("app.sock", family=socket.AF_UNIX)]
+    follow_cases(begin, lambda: asyncio.run_coroutine_threadsafe(limiter.aclose(), loop).result())
+    server = uvicorn.Server(uvicorn.Config(dispatch, lifespan="off", proxy_headers=False, log_level="warning", timeout_graceful_shutdown=1))
+    loop.run_until_complete(server.serve(sockets))

@@ -1,0 +1,62 @@
+import contextlib
+
+import stint
+from common import (
+    METHODS,
+    async_model,
+    count_tokens,
+    model,
+    options,
+    reserved,
+    serve_asgi,
+    work,
+)
+from fastapi import FastAPI, Response, WebSocket, WebSocketDisconnect
+from fastapi.middleware.cors import CORSMiddleware
+from fastapi.responses import StreamingResponse
+from stint.asgi import RateLimitMiddleware
+
+
+def build(spec, limiter):
+    app = FastAPI()
+    cors = {"allow_origins": ["*"], "allow_headers": ["X-Api-Key"], "expose_headers": ["X-Trace"]}
+    # What is added last runs first.
+    if spec["cors"] == "inside":
+        app.add_middleware(CORSMiddleware, **cors)
+    for layer in reversed(spec["layers"]):
+        app.add_middleware(RateLimitMiddleware, **options(layer, limiter))
+    if spec["cors"] == "outside":
+        app.add_middleware(CORSMiddleware, **cors)
+
+    @app.get("/")
+    @app.api_route("/any", methods=METHODS)
+    def handle():
+        return Response(*work(spec))
+
+    @app.get("/stream")
+    async def stream(id: str | None = None, unread: bool = False, sync: bool = False):
+        r = await limiter.open(*reserved(spec), id=id)
+        chunks = r.meter((model if sync else async_model)(spec, r), cost=count_tokens, base=spec["base"])
+        if unread:
+            await chunks.aclose()
+            return Response()
+        return StreamingResponse(chunks)
+
+    @app.websocket("/chat")
+    async def chat(socket: WebSocket):
+        r = await limiter.open(*reserved(spec))
+        await socket.accept()
+        with contextlib.suppress(WebSocketDisconnect):
+            async for chunk in r.meter(async_model(spec, r), cost=count_tokens, base=spec["base"]):
+                await socket.send_text(chunk)
+
+    @app.get("/settle")
+    async def settle(id: str, cost: int):
+        return await limiter.settle("tokens", "acme", id, cost)
+
+    app.add_exception_handler(stint.Denied, lambda _, error: Response(error.result.body, error.result.status, error.result.headers))
+    app.add_exception_handler(stint.InvalidRequest, lambda _, error: Response(str(error), 409))
+    return app
+
+
+serve_asgi(build)

@@ -1,0 +1,203 @@
+// The net/http app of client/testdata/middleware.toml. package_checks/web_app.py describes an app.
+package main
+
+import (
+	"bufio"
+	"context"
+	"encoding/json"
+	"errors"
+	"fmt"
+	"io"
+	"log"
+	"net"
+	"net/http"
+	"os"
+	"slices"
+	"strconv"
+	"strings"
+	"sync/atomic"
+	"time"
+
+	"github.com/stint-dev/stint/client"
+	"github.com/stint-dev/stint/client/httplimit"
+)
+
+type layer struct {
+	Policy, Header, Skip, Also, Fail string
+	OwnKey                           string `json:"own_key"`
+	Cost                             int64
+}
+
+type app struct {
+	Stint, CORS, Proxy string
+	Backend, Base      int64
+	Timeout            float64 // seconds
+	Layers             []layer
+	Reserve            [][]any // policy, key and perhaps cost
+
+	limits  *client.Client
+	handler http.Handler
+}
+
+func main() {
+	log.SetFlags(0)
+	var current atomic.Pointer[app]
+	dispatch := http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) { current.Load().handler.ServeHTTP(w, r) })
+	for network, address := range map[string]string{"tcp": "127.0.0.1:" + os.Args[1], "unix": "app.sock"} {
+		listener, err := net.Listen(network, address)
+		must(err)
+		go func() { must(http.Serve(listener, dispatch)) }()
+	}
+	for lines := bufio.NewScanner(os.Stdin); lines.Scan(); fmt.Println("done") {
+		if lines.Text() == "" {
+			must(current.Load().limits.Close())
+			continue
+		}
+		a := new(app)
+		must(json.Unmarshal(lines.Bytes(), a))
+		a.build()
+		current.Store(a)
+	}
+}
+
+func must(err error) {
+	if err != nil {
+		log.Fatal(err)
+	}
+}
+
+func (a *app) build() {
+	options := client.Options{Addrs: []string{a.Stint}, Mode: client.Open, Timeout: time.Duration(a.Timeout * float64(time.Second))}
+	if slices.ContainsFunc(a.Layers, func(l layer) bool { return l.Fail == "closed" }) {
+		options.Mode = client.Closed
+	}
+	var err error
+	a.limits, err = client.New(options)
+	must(err)
+
+	mux := http.NewServeMux()
+	mux.HandleFunc("GET /{$}", a.handle)
+	mux.HandleFunc("/any", a.handle)
+	mux.HandleFunc("GET /stream", a.stream)
+	mux.HandleFunc("GET /settle", a.settle)
+	a.handler = mux
+	if a.CORS == "inside" {
+		a.handler = allowOrigins(a.handler)
+	}
+	for _, l := range slices.Backward(a.Layers) {
+		a.handler = a.newMiddleware(l)(a.handler)
+	}
+	if a.CORS == "outside" {
+		a.handler = allowOrigins(a.handler)
+	}
+}
+
+func (a *app) newMiddleware(l layer) func(http.Handler) http.Handler {
+	address := httplimit.Address()
+	if a.Proxy != "" {
+		address = httplimit.Address("127.0.0.1")
+	}
+	key := address
+	switch {
+	case l.Header != "" && a.Proxy != "":
+		key = httplimit.Header(l.Header).Or(address)
+	case l.Header != "":
+		key = httplimit.Header(l.Header)
+	case l.OwnKey != "":
+		key = func(r *http.Request) string { return r.Header.Values(l.OwnKey)[0] }
+	}
+	var options []httplimit.Option
+	if l.Cost != 0 {
+		options = append(options, httplimit.Cost(func(*http.Request) int64 { return l.Cost }))
+	}
+	if l.Skip != "" {
+		options = append(options, httplimit.Skip(func(r *http.Request) bool { return r.URL.Path == l.Skip }))
+	}
+	if l.Also != "" {
+		options = append(options, httplimit.And(l.Also, address))
+	}
+	return httplimit.New(a.limits, l.Policy, key, options...)
+}
+
+func allowOrigins(next http.Handler) http.Handler {
+	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+		w.Header().Set("Access-Control-Allow-Origin", "*")
+		if r.Method == http.MethodOptions && r.Header.Get("Access-Control-Request-Method") != "" {
+			w.Header().Set("Access-Control-Allow-Methods", "GET")
+			w.Header().Set("Access-Control-Allow-Headers", "X-Api-Key")
+			w.WriteHeader(http.StatusNoContent)
+			return
+		}
+		w.Header().Set("Access-Control-Expose-Headers", "X-Trace")
+		next.ServeHTTP(w, r)
+	})
+}
+
+// readBackend passes on the lines of the backend until it ends or ctx does.
+func (a *app) readBackend(ctx context.Context, use func(line string)) {
+	connection, err := net.Dial("tcp", fmt.Sprint("127.0.0.1:", a.Backend))
+	must(err)
+	defer connection.Close()
+	defer context.AfterFunc(ctx, func() { connection.Close() })()
+	for lines := bufio.NewScanner(connection); lines.Scan(); {
+		if lines.Text() == "die" {
+			panic(http.ErrAbortHandler)
+		}
+		use(lines.Text())
+	}
+}
+
+func (a *app) handle(w http.ResponseWriter, _ *http.Request) {
+	a.readBackend(context.Background(), func(line string) {
+		word, body, _ := strings.Cut(line, " ")
+		status, _ := strconv.Atoi(word)
+		w.WriteHeader(status)
+		_, _ = io.WriteString(w, body)
+	})
+}
+
+func (a *app) stream(w http.ResponseWriter, r *http.Request) {
+	var requests []client.Request
+	var costs []int64 // the tokens come last
+	for _, limit := range a.Reserve {
+		cost := int64(1)
+		if len(limit) > 2 {
+			cost = int64(limit[2].(float64))
+		}
+		requests, costs = append(requests, client.For(limit[0].(string), limit[1].(string), client.Cost(cost))), append(costs, 1)
+	}
+	reservation, err := a.limits.Reserve(r.Context(), requests)
+	must(err)
+	if !reservation.Allowed {
+		w.Header().Set("Retry-After", fmt.Sprint(int64(reservation.RetryAfter.Seconds())))
+		w.WriteHeader(http.StatusTooManyRequests)
+		return
+	}
+	tokens, final := &costs[len(costs)-1], false
+	*tokens = a.Base
+	defer func() { must(reservation.Settle(r.Context(), costs...)) }()
+	if r.FormValue("unread") != "" {
+		return
+	}
+	a.readBackend(r.Context(), func(line string) {
+		if figure, ok := strings.CutPrefix(line, "usage "); ok {
+			*tokens, _ = strconv.ParseInt(figure, 10, 64)
+			final = true
+			return
+		}
+		if !final {
+			*tokens += int64(strings.Count(line, "#"))
+		}
+		fmt.Fprintln(w, line)
+		_ = http.NewResponseController(w).Flush()
+	})
+}
+
+func (a *app) settle(w http.ResponseWriter, r *http.Request) {
+	cost, _ := strconv.ParseInt(r.FormValue("cost"), 10, 64)
+	err := a.limits.Settle(r.Context(), r.FormValue("id"), client.For("tokens", "acme", client.Cost(cost)))
+	if !errors.Is(err, client.ErrNoReceipt) {
+		must(err)
+	}
+	fmt.Fprint(w, err == nil)
+}
