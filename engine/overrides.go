@@ -156,7 +156,7 @@ func (tx *Tx) Holding(p *Policy, key []byte) *Policy {
 	if p.Usual == nil {
 		return p
 	}
-	s, under := tx.applying(p, key, false)
+	s, under := tx.applyingWithBlock(p, key, false)
 	by := *p.Usual
 	decides := under != nil && s.Top().Rule.Decides()
 	if decides {
@@ -186,7 +186,13 @@ func applyStack(p *Policy, s *layers.Stack) (exempt bool) {
 // override answers a request if an override of its key decides it; then decided is true. Otherwise it
 // returns the policy to use, which is valid until the next call.
 func (tx *Tx) override(d *Decision, p *Policy, key []byte, cost int64, m limit.Mode) (by *Policy, decided bool) {
-	s, under := tx.applying(p, key, true)
+	var s layers.Stack
+	var under []byte
+	if p.UnlessBlocked.IsValid() && m != limit.Force {
+		s, under = tx.applyingWithBlock(p, key, true)
+	} else {
+		s, under = tx.applying(p, key, true)
+	}
 	if under == nil {
 		return p.Usual, false
 	}

@@ -31,6 +31,9 @@ type Named struct {
 
 	// From is the caller's address, in a copy for one request. Overrides of networks that contain it apply.
 	From netip.Prefix
+	// UnlessBlocked is an address too, in such a copy. If it is blocked, so is the request, whatever overrides its key has.
+	// Unlike From, it never exempts a request or gives it another limit or counter.
+	UnlessBlocked netip.Prefix
 
 	// Tier is the name of the tier whose Limit it has, in a policy that InTier has returned.
 	Tier string

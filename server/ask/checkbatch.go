@@ -170,8 +170,11 @@ func (c *checkBatch) renderCheck(w *resp.Writer, i int, replies []byte) (rest []
 	if c.batch.notes != nil && c.batch.notes[i] == noteReplyLost {
 		code = check.CodeOutcomeUnknown
 	}
-	c.responder.WriteCheckReply(w, c.asker.Fields, d, code, c.now)
+	c.responder.WriteCheckReply(w, c.asker.Fields, d, code, c.now, parsed.WithModes)
 	w.B = append(w.B, encodedRows...)
+	if parsed.WithModes {
+		c.writeModes(w, parsed.Limits, rows)
+	}
 	return reader.Rest()
 }
 
@@ -205,8 +208,12 @@ func (c *checkBatch) renderError(w *resp.Writer, i int, cause *Error, reply []by
 		code = r.cause.Code()
 		c.asker.Errors.Request(c.asker.Errors.Log, r.cause, "resp", "")
 	}
-	c.responder.WriteCheckReply(w, c.asker.Fields, &r.Decision, code, c.now)
-	check.WriteRows(w, c.rowsOfResult(parsed, &r))
+	c.responder.WriteCheckReply(w, c.asker.Fields, &r.Decision, code, c.now, parsed.WithModes)
+	rows := c.rowsOfResult(parsed, &r)
+	check.WriteRows(w, rows)
+	if parsed.WithModes {
+		c.writeModes(w, parsed.Limits, rows)
+	}
 }
 
 // rowsOfResult returns the rows that a LIMITALL would have replied.

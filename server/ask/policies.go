@@ -124,10 +124,7 @@ type appliedMode struct {
 // else that of the policy, else that of the server.
 func (l policyLookup) resolveMode(word []byte, chosen, server policy.FailMode, failure check.Failure) appliedMode {
 	p := l.resolvePolicy(word)
-	mode := cmp.Or(chosen, p.Fail, server, policy.FailError)
-	if mode == policy.FailLocal && p.IsLifetime() {
-		mode = policy.FailClosed // a share is never charged to the balance, so each outage would give that away again
-	}
+	mode := modeUnder(&p, chosen, server)
 	if p.Kind == limit.None && !policy.IsInline(check.PolicyName(word)) {
 		if mode == policy.FailLocal { // without a limit, there is no share of it
 			mode = policy.FailError
@@ -135,6 +132,15 @@ func (l policyLookup) resolveMode(word []byte, chosen, server policy.FailMode, f
 		return appliedMode{failure.Mode(mode, false), "", true}
 	}
 	return appliedMode{failure.Mode(mode, p.Shadow), p.Title(), true}
+}
+
+// modeUnder is the order of precedence of resolveMode.
+func modeUnder(p *policy.Policy, chosen, server policy.FailMode) policy.FailMode {
+	mode := cmp.Or(chosen, p.Fail, server, policy.FailError)
+	if mode == policy.FailLocal && p.IsLifetime() {
+		return policy.FailClosed // a share is never charged to the balance, so each outage would give that away again
+	}
+	return mode
 }
 
 // decideByOverride returns the decision on a key that is blocked, banned or exempt. That needs no counter, so the node

@@ -13,7 +13,7 @@ var namedCommands = []Command{
 	{
 		Name: "limit", Group: "limits", Since: "0.1.0", Arity: -3,
 		Flags: Write | DenyOOM | Fast, FirstKey: 2, LastKey: 2, Step: 1,
-		Syntax:   "policy key [cost] [PEEK | FORCE | ATMOST] [SHADOW] [MAXWAIT period] [ID id [TTL period]] [FROM address]",
+		Syntax:   "policy key [cost] [PEEK | FORCE | ATMOST] [SHADOW] [MAXWAIT period] [ID id [TTL period]] [FROM address] [UNLESSBLOCKED address]",
 		Summary:  "Checks a request against a policy",
 		Reply:    decisionReply + " reason lease",
 		Policies: policiesOf(check.CmdLimit),
@@ -23,7 +23,7 @@ var namedCommands = []Command{
 		Name: "limitall", Group: "limits", Since: "0.1.0", Arity: -4,
 		Flags: Write | DenyOOM | Fast, FirstKey: 2, LastKey: -2, Step: 3, // if there is no ID
 		Keys: keysOf(check.CmdLimitAll), Policies: policiesOf(check.CmdLimitAll),
-		Syntax:  "policy key cost [ID id] [policy key cost [ID id] ...] [MAXWAIT period] [TTL period]",
+		Syntax:  "policy key cost [ID id] [policy key cost [ID id] ...] [MAXWAIT period] [TTL period] [UNLESSBLOCKED address]",
 		Summary: "Checks up to 64 limits atomically; if one denies, none is charged",
 		Reply:   "allowed refused_by wait_ms limits", Rows: limitRows,
 		Run: runLimitAll,
@@ -36,9 +36,9 @@ var checkCommands = []Command{{
 	Name: "check", Group: "limits", Since: "0.4.0", Arity: -4,
 	Flags: Write | DenyOOM | Fast, FirstKey: 2, LastKey: -2, Step: 3, // if there is no option
 	Keys: keysOf(check.CmdCheck), Policies: policiesOf(check.CmdCheck),
-	Syntax:  "policy key cost [policy key cost ...] [ID id [TTL period]] [MAXWAIT period]",
+	Syntax:  "policy key cost [policy key cost ...] [ID id [TTL period]] [MAXWAIT period] [UNLESSBLOCKED address] [WITH MODES]",
 	Summary: "Checks up to 64 limits atomically, and replies the HTTP status, headers and problem document for the caller",
-	Reply:   "status headers body wait_ms limits", Rows: limitRows,
+	Reply:   "status headers body wait_ms limits modes", Rows: limitRows,
 	Run: func(c *Ctx) { c.W.Error("ERR CHECK is not allowed in a script: use LIMITALL") },
 }}
 
@@ -48,7 +48,7 @@ var checkCommands = []Command{{
 var enforceCommands = []Command{{
 	Name: "enforce", Group: "limits", Since: "0.3.0", Arity: -(2 + check.EnforceWords), Flags: Write | DenyOOM,
 	FirstKey: 4, LastKey: -6, Step: check.EnforceWords,
-	Syntax:   "default-fail how policy key cost fail counter address id [how policy key cost fail counter address id ...]",
+	Syntax:   "default-fail how policy key cost fail counter address id [how policy key cost fail counter address id ...] [UNLESSBLOCKED address]",
 	Summary:  "Decides a gateway's request. Nodes send it to their leader and sidecars to their upstream; applications use LIMITALL",
 	Rows:     decisionReply + " reason error",
 	Policies: policiesOf(check.CmdEnforce),

@@ -83,7 +83,7 @@ func (c *Ctx) underDispute(p *engine.Policy, counter []byte) *engine.Policy {
 		})
 	}
 	agreed := policy.ForRule(own, p)
-	agreed.From = p.From
+	agreed.From, agreed.UnlessBlocked = p.From, p.UnlessBlocked
 	return &agreed
 }
 

@@ -71,7 +71,7 @@ func (c *Ctx) resolveEnforced(l *enforced, parsed *check.Check, i int) {
 		}
 		if p.Usual != nil || outage { // a sidecar knows of blocks that its copy of p does not show
 			l.own, p = *p, &l.own
-			p.From = of.From()
+			p.From, p.UnlessBlocked = of.From(), parsed.Blockable()
 			if c.Tx != nil {
 				l.Key = c.Tx.CounterFor(p, l.Key)
 			}

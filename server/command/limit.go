@@ -26,7 +26,7 @@ func runLimit(c *Ctx) {
 	}
 	r.Policy = c.withFailureMode(r.Policy, 0)
 	if r.Key == nil {
-		r.Key = c.blockedAddress(r.Policy, parsed.Mode)
+		r.Key = c.blockedAddress(r.Policy, l.Policy, parsed.Mode)
 		if r.Key == nil {
 			c.W.Error(ErrNamedKey(l.Policy, l.Key))
 			return
@@ -64,7 +64,7 @@ func runLimit(c *Ctx) {
 	check.WriteLimitReply(&c.W, &row)
 }
 
-// applyOptions adapts the request of a LIMIT to FROM, MAXWAIT and SHADOW. It replies errors itself.
+// applyOptions adapts the request of a LIMIT to FROM, UNLESSBLOCKED, MAXWAIT and SHADOW. It replies errors itself.
 func (c *Ctx) applyOptions(r *engine.Request, parsed *check.Check) bool {
 	p := r.Policy
 	if l := &parsed.Limits[0]; l.Address != nil {
@@ -78,6 +78,10 @@ func (c *Ctx) applyOptions(r *engine.Request, parsed *check.Check) bool {
 			}
 			r.Key = counter
 		}
+	}
+	if parsed.UnlessBlocked != nil {
+		c.names().copies = c.names().copies[:0]
+		p = c.withBlockable(p, parsed)
 	}
 	// Other algorithms delay nothing, and ignore MAXWAIT. An error would turn the limit off for callers that fail open,
 	// once the policy is edited.
@@ -94,19 +98,6 @@ func (c *Ctx) applyOptions(r *engine.Request, parsed *check.Check) bool {
 	}
 	r.Policy = p
 	return true
-}
-
-// blockedAddress returns the key of the address of FROM if a block denies that, or else nil. It stands in for an
-// invalid key, whose error would let a blocked client pass a caller that fails open.
-func (c *Ctx) blockedAddress(p *engine.Policy, m limit.Mode) []byte {
-	if !p.From.IsValid() || m == limit.Force {
-		return nil
-	}
-	key := policy.AppendNetwork(engine.NamedKey(nil, c.Args[1], nil), p.From)
-	if d, err := c.by.Limit(p, key, 1, limit.Peek, nil); err != nil || d.Reason != engine.ReasonBlocked {
-		return nil
-	}
-	return key
 }
 
 // hasLeaseField reports whether the reply has a lease. In an outage the policy may be unknown, and then an id may be

@@ -55,13 +55,13 @@ func (c *Ctx) buildRequests(parsed *check.Check, requestOf *[MaxLimits]uint8) (r
 		c.accept(parsed.Err, false)
 		return 0
 	}
+	names.copies = names.copies[:0]
 	for i := range parsed.Limits {
 		l := &parsed.Limits[i]
-		p, ok := c.policyOfLimit(parsed, i)
-		if !ok {
+		p, key := c.resolveLimit(parsed, i)
+		if p == nil {
 			return i
 		}
-		key := names.appendNamedKey(l.Policy, l.Key)
 		if policy.IsRule(l.Policy) {
 			p = c.underDispute(p, key)
 		}
@@ -91,12 +91,12 @@ func (c *Ctx) buildRequests(parsed *check.Check, requestOf *[MaxLimits]uint8) (r
 	return -1
 }
 
-// policyOfLimit returns the policy of limit i, if the limit is valid under it. It replies errors itself.
-func (c *Ctx) policyOfLimit(parsed *check.Check, i int) (*engine.Policy, bool) {
+// resolveLimit returns the policy and the stored key of limit i, or nil if the limit is invalid. It replies errors itself.
+func (c *Ctx) resolveLimit(parsed *check.Check, i int) (_ *engine.Policy, key []byte) {
 	l, names := &parsed.Limits[i], c.names()
 	p, ok := c.policy(l.Policy, l.Key)
 	if !ok {
-		return nil, false
+		return nil, nil
 	}
 	if p == &names.inline && len(parsed.Limits) > 1 { // the next inline policy would overwrite it
 		if names.inlines == nil {
@@ -105,17 +105,25 @@ func (c *Ctx) policyOfLimit(parsed *check.Check, i int) (*engine.Policy, bool) {
 		names.inlines = append(names.inlines, names.inline)
 		p = &names.inlines[len(names.inlines)-1]
 	}
+	if parsed.UnlessBlocked != nil {
+		p = c.withBlockable(p, parsed)
+	}
+	if validNamedKey(l.Policy, l.Key) {
+		key = names.appendNamedKey(l.Policy, l.Key)
+	} else {
+		key = c.blockedAddress(p, l.Policy, limit.Consume)
+	}
 	switch leases := p.Kind == limit.KindLeases; {
-	case !validNamedKey(l.Policy, l.Key):
+	case key == nil:
 		c.W.Error(ErrNamedKey(l.Policy, l.Key))
 	case parsed.Err != nil && parsed.Err.Limit == i:
 		c.accept(parsed.Err, leases)
 	case leases && l.ID == nil:
 		c.W.Error("ERR policy " + policy.Quote(l.Policy) + " limits concurrency: write ID and the id of a lease after its key and cost")
 	default:
-		return p, true
+		return p, key
 	}
-	return nil, false
+	return nil, nil
 }
 
 func errDifferentIDs(l *check.Limit, p *engine.Policy) string {

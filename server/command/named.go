@@ -29,6 +29,7 @@ type named struct {
 	rows    []check.Row
 	all     []engine.Request
 	inlines []engine.Policy // those that were spelled out
+	copies  []engine.Policy // with the address of UNLESSBLOCKED
 
 	enforced []enforced // of ENFORCE
 }

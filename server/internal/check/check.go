@@ -65,6 +65,9 @@ type Check struct {
 	TTL     Period // how long receipts live
 	MaxWait Period // the longest delay that a leaky bucket may impose
 
+	UnlessBlocked []byte // the caller's address, of which only blocks apply; nil: none
+	WithModes     bool   // the reply to CHECK has the failure mode of each limit
+
 	Mode   limit.Mode // only LIMIT has another than Consume
 	Shadow bool       // the option SHADOW of LIMIT
 
@@ -129,12 +132,23 @@ func (h Handling) Forces() bool { return h == Force || h == ShadowForce }
 func (h Handling) OnlyObserves() bool { return h == Alone || h.InShadow() }
 
 // From returns the caller's address, or the zero value without a valid one.
-func (l *Limit) From() netip.Prefix {
-	if len(l.Address) == 0 {
+func (l *Limit) From() netip.Prefix { return addressOf(l.Address) }
+
+// Blockable returns the address of UNLESSBLOCKED. It is the zero value without a valid one, and with FORCE, which passes
+// all blocks.
+func (c *Check) Blockable() netip.Prefix {
+	if c.Mode == limit.Force {
 		return netip.Prefix{}
 	}
-	from, _ := policy.ParseNetwork(l.Address)
-	return from
+	return addressOf(c.UnlessBlocked)
+}
+
+func addressOf(word []byte) netip.Prefix {
+	if len(word) == 0 {
+		return netip.Prefix{}
+	}
+	address, _ := policy.ParseNetwork(word)
+	return address
 }
 
 // CountsUnderRule reports whether the limit is the inline limit of a rule, whose stored key is Counter.

@@ -10,6 +10,7 @@ import (
 var (
 	limitWord, limitAllWord, enforceWord = []byte("LIMIT"), []byte("LIMITALL"), []byte("ENFORCE")
 	idWord, ttlWord, maxWaitWord         = []byte("ID"), []byte("TTL"), []byte("MAXWAIT")
+	unlessBlockedWord                    = []byte("UNLESSBLOCKED")
 )
 
 // Encoder writes checks as the words of commands. The words share the memory of the check and of the encoder, and stay
@@ -69,6 +70,7 @@ func (e *Encoder) Enforce(c *Check) [][]byte {
 		l := &c.Limits[i]
 		e.words = append(e.words, e.Word(handlingWords[l.Handling]), l.Policy, l.Key, e.costOf(l), e.Word(l.Fail.String()), l.Counter, l.Address, l.ID)
 	}
+	e.addOption(unlessBlockedWord, c.UnlessBlocked)
 	return slices.Clip(e.words[first:])
 }
 
@@ -81,6 +83,7 @@ func AppendRevision(dst []byte, revision uint64) []byte {
 func (e *Encoder) addTerms(c *Check) {
 	e.addOption(maxWaitWord, c.MaxWait.Word)
 	e.addOption(ttlWord, c.TTL.Word)
+	e.addOption(unlessBlockedWord, c.UnlessBlocked)
 }
 
 func (e *Encoder) addOption(name, value []byte) {

@@ -27,6 +27,7 @@ const (
 	OptTTL
 	OptMaxWait
 	OptFrom
+	OptUnlessBlocked
 )
 
 // Sets of options.
@@ -35,11 +36,12 @@ const (
 	OptWindows = OptFixed | OptSliding | OptLog // at most one of them
 	OptReceipt = OptID | OptTTL
 	OptTerms   = OptReceipt | OptMaxWait
-	OptAll     = OptFrom<<1 - 1
+	OptAddress = OptFrom | OptUnlessBlocked
+	OptAll     = OptUnlessBlocked<<1 - 1
 )
 
 // optionWords has the word of each bit.
-var optionWords = [...]string{"FIXED", "SLIDING", "LOG", "PEEK", "FORCE", "ATMOST", "SHADOW", "ID", "TTL", "MAXWAIT", "FROM"}
+var optionWords = [...]string{"FIXED", "SLIDING", "LOG", "PEEK", "FORCE", "ATMOST", "SHADOW", "ID", "TTL", "MAXWAIT", "FROM", "UNLESSBLOCKED"}
 
 // parseOption returns the option that a word names, or 0.
 func parseOption(word []byte) Option {
@@ -104,7 +106,9 @@ type Options struct {
 	ID      []byte
 	TTL     Period
 	MaxWait Period
-	Address []byte
+	Address []byte // of FROM
+
+	UnlessBlocked []byte
 }
 
 // Mode returns the engine's mode for the options.
@@ -133,17 +137,18 @@ func (o *Options) Window() limit.Kind {
 
 // Parse reads an optional cost and the known options into o, which is zero. An option with a value may stand anywhere.
 func (o *Options) Parse(args [][]byte, known Option) *SyntaxError {
-	var room [6][]byte
+	var room [8][]byte
 	rest, err := o.CutTerms(room[:0], args, known)
 	if err != nil {
 		return err
 	}
-	if known&OptFrom != 0 {
-		if rest, err = o.cutAddress(rest); err != nil {
+	if known&OptAddress != 0 {
+		rest, err = o.cutAddresses(rest)
+		if err != nil {
 			return err
 		}
 	}
-	return o.parseCostAndFlags(rest, known&^OptFrom)
+	return o.parseCostAndFlags(rest, known&^OptAddress)
 }
 
 // CutTerms reads those of ID, TTL and MAXWAIT that are known, and appends the other words to rest.
@@ -185,20 +190,39 @@ func (o *Options) CutTerms(rest, args [][]byte, known Option) ([][]byte, *Syntax
 	return rest, nil
 }
 
-// cutAddress reads FROM and its address, and removes them from words.
-func (o *Options) cutAddress(words [][]byte) ([][]byte, *SyntaxError) {
-	for i := range len(words) - 1 {
-		if !isWord(words[i], "FROM") {
+// cutAddresses reads FROM and UNLESSBLOCKED with their addresses, and removes them from words.
+func (o *Options) cutAddresses(words [][]byte) ([][]byte, *SyntaxError) {
+	for i := 0; i < len(words); {
+		opt, address := OptFrom, &o.Address
+		if isUnlessBlocked(words[i]) {
+			opt, address = OptUnlessBlocked, &o.UnlessBlocked
+		} else if !isWord(words[i], "FROM") {
+			i++
 			continue
 		}
-		if _, ok := policy.ParseNetwork(words[i+1]); !ok {
-			return nil, errInvalid("address", words[i+1], "one like 203.0.113.9 or 2001:db8::1")
+		if o.Given&opt != 0 {
+			return nil, errTwice(opt)
 		}
-		o.Given |= OptFrom
-		o.Address = words[i+1]
-		return append(words[:i], words[i+2:]...), nil
+		if i+1 == len(words) {
+			return nil, syntaxError("ERR " + opt.String() + " must be followed by an address, such as 203.0.113.9")
+		}
+		if err := validateAddress(words[i+1]); err != nil {
+			return nil, err
+		}
+		o.Given |= opt
+		*address = words[i+1]
+		words = append(words[:i], words[i+2:]...)
 	}
 	return words, nil
+}
+
+func isUnlessBlocked(word []byte) bool { return isWord(word, "UNLESSBLOCKED") }
+
+func validateAddress(word []byte) *SyntaxError {
+	if _, ok := policy.ParseNetwork(word); !ok {
+		return errInvalid("address", word, "one like 203.0.113.9 or 2001:db8::1")
+	}
+	return nil
 }
 
 // parseCostAndFlags reads an optional cost and the options without a value.

@@ -75,12 +75,12 @@ func (c *Check) parseLimit(words [][]byte) {
 		return
 	}
 	var o Options
-	c.reject(0, o.Parse(words[2:], OptModes|OptShadow|OptTerms|OptFrom))
-	l.Cost, l.ID, l.Address = o.Cost, o.ID, o.Address
+	c.reject(0, o.Parse(words[2:], OptModes|OptShadow|OptTerms|OptAddress))
+	l.Cost, l.ID, l.Address, c.UnlessBlocked = o.Cost, o.ID, o.Address, o.UnlessBlocked
 	c.TTL, c.MaxWait, c.Mode, c.Shadow = o.TTL, o.MaxWait, o.Mode(), o.Given&OptShadow != 0
 }
 
-// parseLimitAll reads: policy key cost [ID id] ... [MAXWAIT period] [TTL period]
+// parseLimitAll reads: policy key cost [ID id] ... [MAXWAIT period] [TTL period] [UNLESSBLOCKED address]
 func (c *Check) parseLimitAll(words [][]byte) {
 	hasID := false
 	for len(words) >= 3 && (len(c.Limits) == 0 || !isTail(words)) {
@@ -129,20 +129,29 @@ func (c *Check) addLimitWithID(words [][]byte) {
 	}
 }
 
-// isTail reports whether the remaining words of LIMITALL are its options. Policies may be named TTL and MAXWAIT too,
-// but no limits come to two or four words.
+// isTail reports whether the remaining words of LIMITALL are its options. Policies may have their names too, but a
+// limit has its cost where an option has the next option.
 func isTail(words [][]byte) bool {
 	n := len(words)
-	return (n == 2 || n == 4) && isPeriodOption(words[0]) && isPeriodOption(words[n-2])
+	if n != 2 && n != 4 && n != 6 {
+		return false
+	}
+	return isTailOption(words[0]) && isTailOption(words[min(2, n-2)]) && isTailOption(words[n-2])
 }
 
-func isPeriodOption(word []byte) bool { return isWord(word, "TTL") || isWord(word, "MAXWAIT") }
+func isTailOption(word []byte) bool {
+	return isWord(word, "TTL") || isWord(word, "MAXWAIT") || isUnlessBlocked(word)
+}
 
 // parseTail reads the options at the end of LIMITALL.
 func (c *Check) parseTail(words [][]byte, hasID bool) (err *SyntaxError) {
 	for ; len(words) > 0 && err == nil; words = words[2:] {
-		isTTL := isWord(words[0], "TTL")
+		isTTL, isAddress := isWord(words[0], "TTL"), isUnlessBlocked(words[0])
 		switch {
+		case isAddress && c.UnlessBlocked != nil:
+			err = errTwice(OptUnlessBlocked)
+		case isAddress:
+			c.UnlessBlocked, err = notNil(words[1]), validateAddress(words[1])
 		case isTTL && c.TTL.Word != nil:
 			err = errTwice(OptTTL)
 		case isTTL && !hasID:
@@ -158,7 +167,7 @@ func (c *Check) parseTail(words [][]byte, hasID bool) (err *SyntaxError) {
 	return err
 }
 
-// parseCheck reads: policy key cost ... [ID id [TTL period]] [MAXWAIT period]
+// parseCheck reads: policy key cost ... [ID id [TTL period]] [MAXWAIT period] [UNLESSBLOCKED address] [WITH MODES]
 func (c *Check) parseCheck(words [][]byte) {
 	limits, ok := c.cutCheckOptions(words)
 	c.TTL.Nanos = engine.DefaultReceiptTTL
@@ -169,6 +178,9 @@ func (c *Check) parseCheck(words [][]byte) {
 		c.reject(wholeCheck, syntaxError(errTTLWithoutID))
 	} else if c.TTL.Word != nil {
 		c.reject(wholeCheck, c.TTL.parseTTL(c.TTL.Word))
+	}
+	if c.UnlessBlocked != nil {
+		c.reject(wholeCheck, validateAddress(c.UnlessBlocked))
 	}
 	for ; len(limits) > 0 && len(c.Limits) < MaxLimits; limits = limits[3:] {
 		c.addLimitWithCost(limits)
@@ -218,6 +230,10 @@ func (c *Check) cutCheckOptions(words [][]byte) (limits [][]byte, ok bool) {
 			c.TTL.Word = value
 		case c.MaxWait.Word == nil && isWord(name, "MAXWAIT"):
 			c.MaxWait.Word = value
+		case c.UnlessBlocked == nil && isUnlessBlocked(name):
+			c.UnlessBlocked = value
+		case !c.WithModes && isWord(name, "WITH") && isWord(value, "MODES"):
+			c.WithModes = true
 		default:
 			return limits, false
 		}
@@ -225,14 +241,16 @@ func (c *Check) cutCheckOptions(words [][]byte) (limits [][]byte, ok bool) {
 	return limits, len(rest) == 0 && len(limits) > 0
 }
 
-// beginsCheckOptions tells the options of CHECK from a limit. No policy can be named ID. One named TTL or MAXWAIT has its
-// cost where an option has the next option.
+// beginsCheckOptions tells the options of CHECK from a limit. No policy can be named ID. One named like another
+// option has its cost where an option has the next option.
 func beginsCheckOptions(words [][]byte) bool {
 	if isWord(words[0], "ID") {
 		return true
 	}
-	return isPeriodOption(words[0]) && (isWord(words[2], "ID") || isPeriodOption(words[2]))
+	return isCheckOption(words[0]) && (isWord(words[2], "ID") || isCheckOption(words[2]))
 }
+
+func isCheckOption(word []byte) bool { return isTailOption(word) || isWord(word, "WITH") }
 
 // notNil keeps an empty word apart from an option that is not given.
 func notNil(word []byte) []byte {
@@ -245,11 +263,15 @@ func notNil(word []byte) []byte {
 // EnforceWords is the number of words of each limit of ENFORCE. The last four may be empty.
 const EnforceWords = 8
 
-// parseEnforce reads: default-fail, and for each limit: handling policy key cost fail counter address id
+// parseEnforce reads: default-fail, for each limit: handling policy key cost fail counter address id, and [UNLESSBLOCKED address]
 func (c *Check) parseEnforce(words [][]byte) {
 	var ok bool
 	c.DefaultFail, c.Revision, ok = ParseDefaultFail(words[0])
 	words = words[1:]
+	if n := len(words); n%EnforceWords == 2 && isUnlessBlocked(words[n-2]) {
+		c.UnlessBlocked, words = notNil(words[n-1]), words[:n-2]
+		c.reject(wholeCheck, validateAddress(c.UnlessBlocked))
+	}
 	if len(words)%EnforceWords != 0 || len(words) > MaxEnforced*EnforceWords {
 		c.Malformed = true
 		c.reject(wholeCheck, syntaxError(ErrSyntax))

@@ -69,8 +69,8 @@ func appendLimit(dst []byte, l *answer.Limit, granted int64) []byte {
 	return append(dst, '}')
 }
 
-// WriteCheckReply writes the reply to CHECK up to its rows, which must follow.
-func (r *Responder) WriteCheckReply(w *resp.Writer, f answer.Fields, d *answer.Decision, code Code, now time.Time) {
+// WriteCheckReply writes the reply to CHECK up to its rows, which must follow. With withModes, so must the modes.
+func (r *Responder) WriteCheckReply(w *resp.Writer, f answer.Fields, d *answer.Decision, code Code, now time.Time, withModes bool) {
 	fields, words := resp.Writer{B: r.text[:0]}, 0
 	add := func(name string, value []byte) {
 		fields.BulkString(name)
@@ -79,7 +79,11 @@ func (r *Responder) WriteCheckReply(w *resp.Writer, f answer.Fields, d *answer.D
 	}
 	r.EachField(f, d, now, add)
 	r.ServerFields(d, add)
-	w.B = append(w.B, "*5\r\n"...)
+	if withModes {
+		w.B = append(w.B, "*6\r\n"...)
+	} else {
+		w.B = append(w.B, "*5\r\n"...)
+	}
 	w.Int(int64(d.Status()))
 	w.Array(words)
 	w.B = append(w.B, fields.B...)

@@ -1,0 +1,44 @@
+package command
+
+import (
+	"net/netip"
+	"slices"
+
+	"github.com/stint-dev/stint/engine"
+	"github.com/stint-dev/stint/engine/limit"
+	"github.com/stint-dev/stint/engine/policy"
+	"github.com/stint-dev/stint/server/internal/check"
+)
+
+// withBlockable returns p with the address of a check's UNLESSBLOCKED. The result is valid until named.copies is emptied,
+// which each command does once.
+func (c *Ctx) withBlockable(p *engine.Policy, parsed *check.Check) *engine.Policy {
+	outage := c.fail != policy.FailDefault // a sidecar then knows of blocks that its copy of p does not show
+	if p.Usual == nil && !outage {
+		return p
+	}
+	n := c.names()
+	if len(n.copies) == 0 {
+		n.copies = slices.Grow(n.copies, len(parsed.Limits)) // they must not move
+	}
+	n.copies = append(n.copies, *p)
+	own := &n.copies[len(n.copies)-1]
+	own.UnlessBlocked = parsed.Blockable()
+	return own
+}
+
+// blockedAddress returns the key of the address of FROM or UNLESSBLOCKED if a block denies that, or else nil. It stands in
+// for an invalid key, whose error would let a blocked client pass a caller that fails open. word names the policy.
+func (c *Ctx) blockedAddress(p *engine.Policy, word []byte, m limit.Mode) []byte {
+	for _, address := range [...]netip.Prefix{p.From, p.UnlessBlocked} {
+		if !address.IsValid() || m == limit.Force {
+			continue
+		}
+		key := policy.AppendNetwork(engine.NamedKey(nil, word, nil), address)
+		d, err := c.by.Limit(p, key, 1, limit.Peek, nil)
+		if err == nil && d.Reason == engine.ReasonBlocked {
+			return key
+		}
+	}
+	return nil
+}
