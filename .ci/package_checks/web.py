@@ -146,8 +146,12 @@ class Play(contextlib.ExitStack):
     def run_step(self, step: Step) -> None:
         if step.stint:
             self.server.call(*step.stint.split())
-        if step.server:
-            {"down": self.relay.cut, "0.4": lambda: setattr(self.relay, "old", True)}[step.server]()
+        if step.server == "down":
+            self.relay.cut()
+        elif step.server == "0.4":
+            self.relay.old = True
+        elif step.server:
+            raise Failure(f'server is "{step.server}": want "down" or "0.4"')
         responses: list[Response] = []
         if step.send and step.together:
             responses = sorted(self.exchange(step, len(expand(step.want))), key=lambda response: response.status)

@@ -45,9 +45,9 @@ FRAMEWORKS = list(TARGETS)[:6]
 def prepare(target: Target, python: Path, scene: Scene, port: int) -> Command:
     """Builds or installs what an app needs, and returns its command."""
     if target.runtime == "python":
-        return [python, "-B", APPS / target.program, str(port)]
+        return [python, APPS / target.program, str(port)]
     if target.runtime == "gunicorn":
-        return [python, "-B", "-m", "gunicorn", "--pythonpath", APPS, "--bind", f"127.0.0.1:{port}", "--bind", "unix:app.sock", "--threads", "32",
+        return [python, "-m", "gunicorn", "--pythonpath", APPS, "--bind", f"127.0.0.1:{port}", "--bind", "unix:app.sock", "--threads", "32",
                 "--graceful-timeout", "1", "--log-level", "warning", "--no-control-socket", f"{target.program}:application"]
     if target.runtime == "go":
         run(ROOT, "go", "build", "-ldflags=-s -w", "-o", scene.directory / target.program, APPS / target.program)
