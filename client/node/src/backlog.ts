@@ -1,3 +1,4 @@
+import { clock, type Timer } from "./clock.js";
 import type { StintError } from "./errors.js";
 import { unwatchExit, watchExit } from "./exit.js";
 import { type Log, LOG_INTERVAL_MS } from "./log.js";
@@ -60,7 +61,7 @@ export class Backlog {
   /** The next retries are those before this one, so that failing ones starve no others. */
   #cursor?: Settlement;
   #pauseMs = MIN_PAUSE_MS;
-  #pause?: NodeJS.Timeout;
+  #pause?: Timer;
   #retrying = false;
   /** Since the queue was last empty. */
   #warned = false;
@@ -68,7 +69,7 @@ export class Backlog {
 
   /** Each returns whether its flush is over. */
   readonly #flushes = new Set<() => boolean>();
-  #poll?: NodeJS.Timeout;
+  #poll?: Timer;
   /** The promises of onUnsettled that are pending. */
   #callbacks = 0;
 
@@ -82,7 +83,7 @@ export class Backlog {
   /** Makes the first attempt, and resolves when that has ended or is stalled. */
   settle(settlement: Settlement): Promise<void> {
     return new Promise((resolve) => {
-      this.#attended.set(settlement, { resolve, until: performance.now() + FIRST_ATTEMPT_MS });
+      this.#attended.set(settlement, { resolve, until: clock.readMonotonic() + FIRST_ATTEMPT_MS });
       watchExit(this);
       this.#startPolling();
       void this.#attempt(settlement);
@@ -99,11 +100,11 @@ export class Backlog {
   flush(): Promise<void> {
     const { flushTimeoutMs, onUnsettled } = this.#options;
     // Polls are late by up to their interval.
-    const end = performance.now() + flushTimeoutMs - POLL_MS;
+    const end = clock.readMonotonic() + flushTimeoutMs - POLL_MS;
     const giveUpAt = end - (onUnsettled ? flushTimeoutMs * CALLBACK_SHARE : 0);
     return new Promise((resolve) => {
       const isOver = () => {
-        const now = performance.now();
+        const now = clock.readMonotonic();
         if (now >= giveUpAt) this.abandon();
         const busy = this.#queue.length > 0 || this.#attended.size > 0 || this.#callbacks > 0 || this.#transport.hasCallers;
         if (busy && now < end) return false;
@@ -113,7 +114,7 @@ export class Backlog {
       if (isOver()) return;
       this.#flushes.add(isOver);
       this.#startPolling();
-      clearTimeout(this.#pause);
+      clock.clearTimer(this.#pause);
       this.#pause = undefined;
       this.#scheduleRetries(0);
     });
@@ -135,7 +136,7 @@ export class Backlog {
   /** Queues what an outage holds up. It leaves a trace, because a signal can end the process without a flush or a report. */
   #defer(settlement: Settlement): void {
     this.#enqueue(settlement);
-    const now = performance.now();
+    const now = clock.readMonotonic();
     if (this.#warned || settlement.outcome || settlement.stake === 0 || now < this.#warnAt) return;
     this.#warned = true;
     this.#warnAt = now + LOG_INTERVAL_MS;
@@ -170,7 +171,7 @@ export class Backlog {
     if (this.#pause || this.#retrying || this.#queue.length === 0) return;
     // With jitter, so that the processes of an application do not all return at once.
     const ms = Math.min(pauseMs * (0.5 + Math.random() / 2), this.#flushes.size > 0 ? FLUSH_PAUSE_MS : Infinity);
-    this.#pause = setTimeout(() => void this.#retryBatches(), ms).unref();
+    this.#pause = clock.setTimeout(() => void this.#retryBatches(), ms).unref();
   }
 
   /** Goes on for as long as settlements end. */
@@ -189,7 +190,7 @@ export class Backlog {
       futile = progress ? 0 : futile + 1;
       if (progress) this.#pauseMs = MIN_PAUSE_MS;
     }
-    const now = performance.now();
+    const now = clock.readMonotonic();
     for (const settlement of this.#queue.filter(({ call, life }) => !call && now >= life.latestEnd)) this.#finish(settlement, "expired");
     this.#retrying = false;
     this.#pauseMs = this.#queue.length > 0 ? Math.min(this.#pauseMs * 2, MAX_PAUSE_MS) : MIN_PAUSE_MS;
@@ -231,8 +232,8 @@ export class Backlog {
 
   #startPolling(): void {
     this.#transport.urgent = true;
-    this.#poll ??= setInterval(() => {
-      const now = performance.now();
+    this.#poll ??= clock.setInterval(() => {
+      const now = clock.readMonotonic();
       for (const [settlement, { until }] of this.#attended) {
         if (now >= until && settlement.call && this.#transport.isStalled(settlement.call)) this.#defer(settlement);
       }
@@ -242,7 +243,7 @@ export class Backlog {
 
   /** Waits for a turn of the event loop, in which a call that has failed queues its cancellation. */
   #endFlushesSoon(): void {
-    if (this.#flushes.size > 0) setImmediate(() => this.#endFlushes());
+    if (this.#flushes.size > 0) clock.setImmediate(() => this.#endFlushes());
   }
 
   #endFlushes(): void {
@@ -254,7 +255,7 @@ export class Backlog {
   #stopPolling(): void {
     if (this.#attended.size > 0 || this.#flushes.size > 0) return;
     this.#transport.urgent = false;
-    clearInterval(this.#poll);
+    clock.clearTimer(this.#poll);
     this.#poll = undefined;
   }
 }

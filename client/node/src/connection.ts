@@ -1,7 +1,8 @@
-import type { Socket } from "node:net";
-import type { TLSSocket } from "node:tls";
-import { Command, Redis, ReplyError } from "ioredis";
+import net, { type Socket } from "node:net";
+import tls, { type TLSSocket } from "node:tls";
+import { AbstractConnector, Command, Redis, ReplyError } from "ioredis";
 import { version } from "ioredis/package.json";
+import { clock } from "./clock.js";
 import type { Endpoint } from "./endpoint.js";
 import { AuthError, InvalidRequest, replyError, StintError, Unavailable } from "./errors.js";
 
@@ -16,9 +17,7 @@ const OPTIONS = {
   disableClientInfo: true,
   maintNotifications: "disabled",
   protocol: 2,
-  family: 0,
   connectTimeout: 0, // it would count the time in which the event loop was blocked
-  disconnectTimeout: 0,
   stringNumbers: version.startsWith("5."), // its parser rounds integers near 2^53
 } as const;
 
@@ -30,6 +29,20 @@ export function isReply(error: Error): boolean {
   return error instanceof ReplyError;
 }
 
+/** Gives ioredis a socket at once. Its own connector waits for process.nextTick, which Jest's fake timers hold back. */
+class Connector extends AbstractConnector {
+  readonly #dial: () => Socket;
+
+  constructor(options: unknown) {
+    super(0);
+    this.#dial = (options as { dial: () => Socket }).dial;
+  }
+
+  connect(): Promise<Socket> {
+    return new Promise((resolve) => resolve(this.#dial()));
+  }
+}
+
 /** One connection to a node. It is never reopened, and does not keep the process alive once it is established. */
 export class Connection {
   readonly #redis: Redis;
@@ -37,6 +50,7 @@ export class Connection {
   readonly #onClose: (error: StintError) => void;
   /** Collects framed commands, as ioredis's Pipeline does, which would hold each reply back until the last has come. */
   readonly #batch: NonNullable<Parameters<Redis["sendCommand"]>[1]>;
+  #socket?: Socket;
   #unsent = "";
   #error?: StintError;
 
@@ -44,21 +58,14 @@ export class Connection {
   constructor(endpoint: Endpoint, fallback: boolean, onReady: () => void, onClose: (error: StintError) => void) {
     this.#endpoint = endpoint;
     this.#onClose = onClose;
+    const options = { ...OPTIONS, ...endpoint.socket, Connector, dial: () => this.#dial(greet) };
     // Inferring the type argument takes the compiler many seconds.
-    this.#redis = new Redis<"legacy">({ ...OPTIONS, ...endpoint.socket });
+    this.#redis = new Redis<"legacy">(options);
     this.#batch = { isPipeline: true, destination: { redis: this.#redis }, write: (text: string | Buffer) => (this.#unsent += text as string) };
-    this.#redis.on("error", (error) => this.close(error));
-    this.#redis.on("end", () => this.close("the connection was closed"));
-    this.#handshake(fallback).then(
-      () => this.#error ?? onReady(),
-      (error: Error) => this.close(error),
-    );
-    // ioredis makes the socket in a later tick, and listens for its first error only.
-    setImmediate(() => this.#socket?.unref().on("error", () => {}));
-  }
-
-  get #socket(): Socket | undefined {
-    return this.#redis.stream;
+    const close = (error: Error) => this.close(error);
+    const greet = () => void this.#handshake(fallback).then(() => this.#error ?? onReady(), close);
+    this.#redis.on("error", close);
+    this.#redis.connect().catch(close);
   }
 
   get connecting(): boolean {
@@ -86,13 +93,24 @@ export class Connection {
   close(why: Error | string): void {
     if (this.#error) return;
     this.#error = this.#explain(typeof why === "string" ? new Error(why) : why);
-    if (this.#socket) this.#socket.destroy();
-    else this.#redis.disconnect();
+    this.#socket?.destroy();
     this.#onClose(this.#error);
   }
 
+  /** Listens to the socket itself, because ioredis emits its changes of status through process.nextTick too. */
+  #dial(onConnect: () => void): Socket {
+    const address = this.#endpoint.socket;
+    const secure = "tls" in address && address.tls;
+    const socket = secure ? tls.connect({ host: address.host, port: address.port, ...secure }) : net.connect(address);
+    // By the next turn, ioredis has seen the event too and accepts commands.
+    socket.once(secure ? "secureConnect" : "connect", () => clock.setImmediate(onConnect));
+    socket.on("error", (error) => this.close(error));
+    socket.on("close", () => this.close("the connection was closed"));
+    this.#socket = socket;
+    return socket.unref();
+  }
+
   async #handshake(fallback: boolean): Promise<void> {
-    await this.#redis.connect();
     const { auth, db } = this.#endpoint;
     // HELLO is always sent, because the kernel accepts connections for a frozen process too.
     const replies = Promise.all([

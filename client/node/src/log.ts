@@ -1,3 +1,5 @@
+import { clock } from "./clock.js";
+
 export const LOG_INTERVAL_MS = 10_000;
 
 export class Log {
@@ -10,7 +12,7 @@ export class Log {
   /** Writes one line per kind in 10 s at most, because an outage fails every request and would bury its own cause. */
   error(kind: string, message: string): void {
     const last = this.#kinds.get(kind);
-    const now = Date.now();
+    const now = clock.readWall();
     if (last && Math.abs(now - last.at) < LOG_INTERVAL_MS) {
       last.omitted++;
       return;

@@ -1,4 +1,5 @@
 import type { Backlog } from "./backlog.js";
+import { clock, type Timer } from "./clock.js";
 import { InvalidRequest, LeaseLost, StintError, Unavailable } from "./errors.js";
 import { counterName, stripTier } from "./names.js";
 import { byFailureMode, type Limit, type LimitResult, type Result } from "./result.js";
@@ -32,8 +33,8 @@ interface Entry {
   /** When a lease ends at the earliest, by the monotonic clock. */
   endsAt?: number;
   /** A lease's next renewal, and its expiry. */
-  renewal?: NodeJS.Timeout;
-  expiry?: NodeJS.Timeout;
+  renewal?: Timer;
+  expiry?: Timer;
 }
 
 /** The receipts and leases that an allowed CHECK with an ID has left on the server. */
@@ -146,14 +147,14 @@ export class Receipts {
       else this.#lose(entry, reply instanceof Error ? reply.message : "the server no longer has it");
     };
     stopTimers(entry);
-    const age = Math.max(0, Date.now() - since);
-    entry.endsAt = performance.now() + ttlMs - age;
+    const age = Math.max(0, clock.readWall() - since);
+    entry.endsAt = clock.readMonotonic() + ttlMs - age;
     entry.renewal = this.#after(timerMs / 3 - age, () => void renew());
     entry.expiry = this.#after(timerMs - age, () => this.#lose(entry, "it was not renewed in time"));
   }
 
-  #after(ms: number, callback: () => void): NodeJS.Timeout {
-    const timer = setTimeout(callback, Math.max(1, ms));
+  #after(ms: number, callback: () => void): Timer {
+    const timer = clock.setTimeout(callback, Math.max(1, ms));
     return this.#ref ? timer : timer.unref();
   }
 
@@ -192,8 +193,8 @@ export class Receipts {
 }
 
 function stopTimers(entry: Entry): void {
-  clearTimeout(entry.renewal);
-  clearTimeout(entry.expiry);
+  clock.clearTimer(entry.renewal);
+  clock.clearTimer(entry.expiry);
 }
 
 export function checkCost(cost: unknown): number {

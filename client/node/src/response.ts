@@ -1,4 +1,5 @@
 import type { IncomingMessage, ServerResponse } from "node:http";
+import { clock, type Timer } from "./clock.js";
 
 /** Calls back once, when the response has been sent or its caller has gone. */
 export function onClosed({ socket }: IncomingMessage, response: ServerResponse, callback: () => void): void {
@@ -19,11 +20,11 @@ export function onClosed({ socket }: IncomingMessage, response: ServerResponse, 
 export function handled(incoming: IncomingMessage & { upgrade?: boolean }, response: ServerResponse, holdMs: number): Promise<boolean> {
   return new Promise((resolve) => {
     let [ended, closed] = [response.writableEnded, false];
-    let timer: NodeJS.Timeout | undefined;
+    let timer: Timer | undefined;
     const end = () => {
       ended = true;
       if (!closed) return;
-      clearTimeout(timer);
+      clock.clearTimer(timer);
       resolve(true);
     };
     // Once the caller has gone, no event tells of these calls.
@@ -44,7 +45,7 @@ export function handled(incoming: IncomingMessage & { upgrade?: boolean }, respo
       // A WebSocket takes over the socket, and leaves the response unused.
       const upgraded = upgrade && !response.headersSent && socket.bytesWritten > written;
       if (ended || pipes > 0 || upgraded) end();
-      else timer = setTimeout(resolve, holdMs, false).unref();
+      else timer = clock.setTimeout(() => resolve(false), holdMs).unref();
     });
   });
 }

@@ -1,3 +1,4 @@
+import { clock } from "./clock.js";
 import { InvalidRequest, StintError, Unavailable } from "./errors.js";
 import { counterName } from "./names.js";
 import { byFailureMode } from "./result.js";
@@ -105,7 +106,7 @@ export class Settlement {
   /** Sends the commands that are left, once. Returns nothing if an outage calls for another attempt. */
   async attempt(transport: Transport): Promise<Outcome | undefined> {
     // Later, a receipt may have come and gone, and the request would be charged twice.
-    const tooLate = Date.now() >= this.life.resendUntil || performance.now() >= this.life.earliestEnd;
+    const tooLate = clock.readWall() >= this.life.resendUntil || clock.readMonotonic() >= this.life.earliestEnd;
     if (this.needsClaim && !(this.kind === "bill" && tooLate)) {
       const step = this.#applyClaim(await this.#send(transport, this.#makeClaim()));
       if (step !== "next") return step;
@@ -119,7 +120,7 @@ export class Settlement {
   }
 
   #makeClaim(): Call {
-    const ttl = `${Math.ceil(Math.max(this.life.latestEnd - performance.now(), SETTLED_MS) / 1000)}s`;
+    const ttl = `${Math.ceil(Math.max(this.life.latestEnd - clock.readMonotonic(), SETTLED_MS) / 1000)}s`;
     const call = new Call("limit", [this.policy, this.key, "0", "FORCE", "ID", this.id, "TTL", ttl], SETTLED_MS);
     if (this.kind === "bill") call.expires = this.life.resendUntil;
     return call;
@@ -142,7 +143,7 @@ export class Settlement {
     const allowed = Array.isArray(reply) && Number(reply[0]) !== 0;
     // The open receipt stops a delayed attempt for the whole TTL. A settled one lasts 30 s and is evicted first.
     // A concurrency policy rejects the claim, so a lease still gets its SETTLE.
-    if (allowed && this.kind === "cancel") return performance.now() >= this.life.earliestEnd ? "expired" : "done";
+    if (allowed && this.kind === "cancel") return clock.readMonotonic() >= this.life.earliestEnd ? "expired" : "done";
     if (allowed) this.charged = 0;
     if (reply instanceof InvalidRequest) {
       if (reply.message.includes("this ID was used")) this.charged = this.estimate;
@@ -161,7 +162,7 @@ export class Settlement {
     if (reply instanceof StintError) return this.#noteError(reply);
     this.gone = Number(reply) === 0;
     if (this.endsLease || !this.gone) return "done";
-    if (performance.now() >= this.life.earliestEnd) return "expired";
+    if (clock.readMonotonic() >= this.life.earliestEnd) return "expired";
     return this.kind === "cancel" && !this.charged ? "done" : "unknown";
   }
 

@@ -1,3 +1,5 @@
+import { clock, type Timer } from "./clock.js";
+
 /** The longest delay of setTimeout, which takes a longer one for 1 ms. */
 export const MAX_TIMER_MS = 2 ** 31 - 1;
 
@@ -25,14 +27,14 @@ export function abortable<T>(promise: Promise<T>, signal?: AbortSignal): Promise
 }
 
 export async function sleep(ms: number, signal?: AbortSignal): Promise<void> {
-  let timer: NodeJS.Timeout | undefined;
+  let timer: Timer | undefined;
   let wake = () => {};
   try {
     for (; ms > 0; ms -= MAX_TIMER_MS) {
-      await abortable(new Promise<void>((resolve) => (timer = setTimeout((wake = resolve), Math.min(ms, MAX_TIMER_MS)))), signal);
+      await abortable(new Promise<void>((resolve) => (timer = clock.setTimeout((wake = resolve), Math.min(ms, MAX_TIMER_MS)))), signal);
     }
   } finally {
-    clearTimeout(timer);
+    clock.clearTimer(timer);
     wake(); // so that abortable removes its listener
   }
 }

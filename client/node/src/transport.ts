@@ -1,3 +1,4 @@
+import { clock, type Timer } from "./clock.js";
 import { Connection, isRefusal, isReply } from "./connection.js";
 import type { Endpoint } from "./endpoint.js";
 import { AuthError, isOutage, replyError, type StintError, Unavailable } from "./errors.js";
@@ -98,7 +99,7 @@ export class Transport {
   #callers = 0;
   #flushing = false;
 
-  #watchdog?: NodeJS.Timeout;
+  #watchdog?: Timer;
   #now = 0;
   /** There was a caller since the last tick. */
   #used = false;
@@ -179,7 +180,7 @@ export class Transport {
   #flushSoon(): void {
     if (this.#flushing) return;
     this.#flushing = true;
-    setImmediate(() => {
+    clock.setImmediate(() => {
       this.#flushing = false;
       this.#flush();
     });
@@ -197,7 +198,7 @@ export class Transport {
     if (this.#requeued) calls.sort((a, b) => a.order - b.order);
     this.#queue = [];
     this.#requeued = false;
-    const [now, monotonic] = [Date.now(), performance.now()];
+    const [now, monotonic] = [clock.readWall(), clock.readMonotonic()];
     for (const call of calls) {
       if (now >= call.expires) {
         this.#giveUp(call);
@@ -253,7 +254,7 @@ export class Transport {
     const uncertain = reply.startsWith("INDETERMINATE");
     if (reply.includes("only some keys are affected")) {
       this.#working(link);
-      const seenAt = Date.now();
+      const seenAt = clock.readWall();
       const since = this.#lostShard && seenAt - this.#lostShard.seenAt < this.#timeoutMs ? this.#lostShard.since : this.#now;
       this.#lostShard = { since, seenAt };
       call.missedShard = true;
@@ -422,12 +423,12 @@ export class Transport {
     for (const call of waiting) if (this.#isOverdue(call, down)) this.#giveUp(call);
   }
 
-  #startWatchdog(): NodeJS.Timeout {
-    return (this.#watchdog ??= setInterval(() => this.#tick(), this.#tickMs).unref());
+  #startWatchdog(): Timer {
+    return (this.#watchdog ??= clock.setInterval(() => this.#tick(), this.#tickMs).unref());
   }
 
   #stopWatchdog(): void {
-    clearInterval(this.#watchdog);
+    clock.clearTimer(this.#watchdog);
     this.#watchdog = undefined;
   }
 }

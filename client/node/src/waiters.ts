@@ -1,3 +1,4 @@
+import { clock, type Timer } from "./clock.js";
 import { Denied, type StintError } from "./errors.js";
 import { parseCheck, type Result } from "./result.js";
 import { abortable, sleep } from "./timers.js";
@@ -39,7 +40,7 @@ export class Waiters {
   /** Returns the first result that is allowed, without waiting out its delay. */
   async take(name: string, cost: number, timeoutMs: number, signal: AbortSignal | undefined, checks: Checks): Promise<Result> {
     signal?.throwIfAborted();
-    const deadline = Date.now() + timeoutMs;
+    const deadline = clock.readWall() + timeoutMs;
     const queue = this.#queues.get(name) ?? { waiters: new Set() };
     if (queue.denial && queue.denial.until > deadline) throw new Denied(queue.denial.result);
     this.#queues.set(name, queue);
@@ -55,7 +56,7 @@ export class Waiters {
         const tooSlow = deadline < Infinity && result.reason === "quota" && result.remaining >= cost && cost > 0;
         if (result.retryAfterMs === null || tooSlow) throw new Denied(result);
         const pause = Math.max(1, result.retryAfterMs);
-        const until = Date.now() + pause;
+        const until = clock.readWall() + pause;
         if (until > deadline) throw new Denied(result);
         queue.denial = { result, until };
         for (const other of queue.waiters) if (other.deadline < until) other.fail(new Denied(result));
@@ -75,15 +76,15 @@ export class Waiters {
    * because a timeout of 0 must allow for a round trip, and a blocked event loop is no outage.
    */
   async #send(checks: Checks, head: Waiter, queue: Queue, signal?: AbortSignal): Promise<Result> {
-    const call = checks.make(Math.max(0, head.deadline - Date.now()));
+    const call = checks.make(Math.max(0, head.deadline - clock.readWall()));
     const sent = this.#transport.send(call);
     let result: Result | undefined;
-    let poll: NodeJS.Timeout | undefined;
+    let poll: Timer | undefined;
     const reply = new Promise((resolve, reject) => {
       sent.then(resolve, reject);
-      poll = setInterval(() => {
+      poll = clock.setInterval(() => {
         if (!this.#transport.isStalled(call)) return;
-        const now = Date.now();
+        const now = clock.readWall();
         for (const waiter of queue.waiters) {
           if (waiter.deadline > now) continue;
           if (waiter !== head) waiter.fail(this.#transport.failure(call));
@@ -96,7 +97,7 @@ export class Waiters {
       result = parseCheck(await abortable(reply, signal));
       return result;
     } finally {
-      clearInterval(poll);
+      clock.clearTimer(poll);
       call.expires = 0; // a waiter that has left must not be charged when the outage ends
       // An attempt that is on its way may still be allowed.
       const cancel = (outcome: Result | Error) => checks.cancel(call, outcome);

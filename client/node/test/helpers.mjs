@@ -8,6 +8,16 @@ import { Limiter } from "stint";
 
 const BINARY = process.env.STINT_BIN ?? fileURLToPath(new URL("../../../bin/stint", import.meta.url));
 
+// The package ignores fake timers, as fake-timers.test.mjs shows in processes of their own. Here it follows them.
+const { clock } = await import(new URL("clock.js", import.meta.resolve("stint")));
+Object.assign(clock, {
+  setTimeout: (callback, ms) => setTimeout(callback, ms),
+  setInterval: (callback, ms) => setInterval(callback, ms),
+  clearTimer: (timer) => (timer?.close ? timer.close() : clearTimeout(timer)), // a fake clearTimeout would ignore a real timer
+  readWall: () => Date.now(),
+  readMonotonic: () => performance.now(),
+});
+
 /** A clock that stands still, so that nothing refills during a test. */
 export const FROZEN = ["--enable-debug-command", "--debug-clock", "1893501000000000000"];
 
