@@ -1,9 +1,10 @@
-"""The client of the stint rate limit server. Middleware is in stint.asgi and stint.wsgi."""
+"""The client of the stint rate limit server. Middleware is in stint.asgi, stint.wsgi, stint.flask and stint.django."""
 
 from ._calls import Limit
 from ._errors import AuthError, Denied, InvalidRequest, LeaseLost, OutOfMemory, StintError, Unavailable, UnknownPolicy
-from ._http import Request
+from ._keys import header
 from ._limiter import AsyncLimiter, Limiter
+from ._request import Request
 from ._reserve import Lease, Reservation
 from ._result import LimitResult, Override, Period, Result
 from ._unsettled import Unsettled
@@ -30,4 +31,5 @@ __all__ = [
     "Unavailable",
     "UnknownPolicy",
     "Unsettled",
+    "header",
 ]

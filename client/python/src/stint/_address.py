@@ -1,7 +1,9 @@
 """One key for each caller, however its address is spelled. The server and the Go middleware use the same keys."""
 
+import re
 from functools import lru_cache
-from ipaddress import IPv4Address, IPv4Network, IPv6Address, IPv6Network, ip_address
+from ipaddress import IPv4Address, IPv4Network, IPv6Address, IPv6Network, ip_address, ip_network
+from typing import NamedTuple
 
 NAT64 = IPv6Network("64:ff9b::/32")
 TEREDO = IPv6Network("2001::/32")
@@ -19,22 +21,62 @@ NOT_PUBLIC = [
         "255.255.255.255/32",
     )
 ]
+# Those of a proxy, a load balancer or a container, as opposed to a caller's on the internet.
+INTERNAL = [*NOT_PUBLIC, *map(ip_network, ("100.64.0.0/10", "::/127", "fc00::/7", "fe80::/10"))]
+
+MAX_SPELLING = 128  # characters of an address with its zone and port; it bounds the cache, which callers can fill
+
+_NETWORK = re.compile(rb"(?:ip=)?(\[)?([0-9a-fA-F]*[:.][0-9a-fA-F:.]+)(%[^/]*)?(?(1)\])(?:/([0-9]{1,3}))?")
+
+
+class Address(NamedTuple):
+    text: bytes  # in full, without a port or zone
+    key: str  # an IPv4 address, or the /64 of an IPv6 address, because a subscriber has all of that
+    is_public: bool
+
+
+# On a Unix socket, or for text that is no address.
+NO_ADDRESS = Address(b"", "0.0.0.0", False)
+
+
+def parse_address(text: str) -> Address:
+    return _parse_address(text) if len(text) <= MAX_SPELLING else NO_ADDRESS
+
+
+def is_network(key: bytes) -> bool:
+    """Whether the server takes a key for an address or a network, whose blocks and exemptions then apply to it."""
+    match = _NETWORK.fullmatch(key)
+    if match is None:
+        return False
+    _, host, zone, length = match.groups()
+    try:
+        address = ip_address(host.decode())
+    except ValueError:
+        return False
+    if isinstance(address, IPv4Address):
+        return zone is None and int(length or 0) <= 32
+    return length is None or (96 if address.ipv4_mapped else 0) <= int(length) <= 128
 
 
 @lru_cache(maxsize=4096)
-def address_key(text: str) -> str:
-    """Returns an IPv4 address, or the /64 of an IPv6 address, because a subscriber has all of that."""
+def _parse_address(text: str) -> Address:
     if text.startswith("["):
         text = text[1:].partition("]")[0]
     elif text.count(":") == 1:
         text = text.partition(":")[0]
     try:
         address = ip_address(text.partition("%")[0])
-    except ValueError:  # a Unix socket
-        return "0.0.0.0"
+    except ValueError:
+        return NO_ADDRESS
+    if isinstance(address, IPv6Address):
+        address = address.ipv4_mapped or address
+    return Address(str(address).encode(), _make_key(address), not any(address in network for network in INTERNAL))
+
+
+def _make_key(address: IPv4Address | IPv6Address) -> str:
     if isinstance(address, IPv4Address):
         return str(address)
-    if (host := address.ipv4_mapped or _embedded(address)) is not None:
+    if (host := _embedded(address)) is not None:
         return str(host)
     if address in NAT64 or address in TEREDO:  # the /64 is the translator's
         return str(address)

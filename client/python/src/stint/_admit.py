@@ -1,19 +1,52 @@
 """The check of the middleware, and the leases that it takes."""
 
-import contextlib
 from collections.abc import Callable
 
-from ._calls import Entry, ask, limit
+from ._calls import Entry, await_decision, check_call, receipt
 from ._cancel import cancel_check, may_be_charged
 from ._driver import RECEIPT_MARGIN, Driver
 from ._errors import InvalidRequest, StintError
 from ._names import strip_tier
-from ._reserve import Bill, Lease, State
+from ._nodes import Command
+from ._reserve import Bill, State
 from ._result import LEASE, Result
 from ._session import Call
 from ._settlement import SETTLED_TTL, Kind, Life, Settlement
 
 MAX_SEEN = 4096  # bounds Driver.seen, because a function of the request can write out any number of policies
+REFUNDABLE_TTL = 60.0  # seconds for which a charge can be given back
+
+
+class Charge:
+    """An allowed check that has taken leases, which are renewed, or that may be given back."""
+
+    def __init__(self, bill: Bill, result: Result, leasing: set[bytes]) -> None:
+        bill.record(result)
+        self._bill, self._leasing = bill, leasing
+
+    async def refund(self) -> None:
+        await self._settle([0] * len(self._bill.entries))
+
+    async def release(self) -> None:
+        self._keep_costs()
+        await self._settle([cost for _, _, cost in self._bill.entries])
+
+    def abandon(self) -> None:
+        """Ends the leases in the background."""
+        if not self._bill.driver.forked():
+            self._keep_costs()
+            self._bill.abandon()
+
+    def _keep_costs(self) -> None:
+        for item in self._bill.items.values():
+            if strip_tier(item.policy) not in self._leasing:
+                item.state = State.ABSENT
+
+    async def _settle(self, costs: list[int]) -> None:
+        if not self._bill.driver.forked():
+            errors = await self._bill.settle(costs)
+            if errors:
+                raise errors[0]
 
 
 class UnknownLeases:
@@ -28,51 +61,66 @@ class UnknownLeases:
             if strip_tier(policy) in driver.leasing or strip_tier(policy) not in driver.seen
         ]
 
-    async def _end(self, error: BaseException | None) -> None:
-        releases, self.releases = self.releases, []
+    async def release(self) -> None:
+        self.abandon()
+
+    refund = release
+
+    def abandon(self) -> None:
+        if not self._driver.forked():
+            self._driver.backlog.add(self.releases)
+
+    def follow_check(self) -> None:
+        """Releases behind a check that is still on its way, because the backlog's connection could overtake it."""
         driver = self._driver
-        if driver.forked():
-            return
-        driver.backlog.add(releases)
-        if error is not None:  # the check is still on its way, and the backlog's connection could overtake it
-            for release in releases:
+        if not driver.forked():
+            self.abandon()
+            for release in self.releases:
                 driver.send(Call(release.next_command(driver.clock()), len(release.name), SETTLED_TTL))
 
 
+Hold = Charge | UnknownLeases
+
+
 async def admit(
-    driver: Driver, entries: list[Entry], passes: Callable[[StintError], bool]
-) -> tuple[Result | StintError, Lease | UnknownLeases | None]:
+    driver: Driver, entries: list[Entry], options: Command, passes: Callable[[StintError], bool], refundable: bool
+) -> tuple[Call, Result | StintError, Hold | None]:
     """The check of the middleware, which cannot know beforehand whether a policy takes a lease.
 
     A request that `passes` after an error keeps its charges, or the limits that can be decided would stop counting.
     """
     policies = [strip_tier(entry[0]) for entry in entries]
-    if not driver.settings.request_ids and driver.leasing.isdisjoint(policies):
-        with contextlib.suppress(InvalidRequest):  # a concurrency policy needs an ID; any other error comes again
-            return await limit(driver, entries), None
-    bill = Bill(driver, entries, driver.settings.timeout + RECEIPT_MARGIN)
+    if not driver.settings.request_ids and not refundable and driver.leasing.isdisjoint(policies):
+        call = check_call(entries, *receipt(driver))
+        call.options = options
+        driver.send(call)
+        try:
+            return call, await await_decision(driver, call, entries), None
+        except InvalidRequest:  # a concurrency policy needs an ID; any other such error comes again
+            pass
+        except StintError as error:
+            return call, error, None
+    bill = Bill(driver, entries, driver.settings.timeout + (REFUNDABLE_TTL if refundable else RECEIPT_MARGIN))
+    call = bill.call
+    call.options = options
     try:
-        result = Result(await ask(driver, bill.call))
+        driver.send(call)
+        result = Result(await driver.reply(call))
     except StintError as error:
         if not passes(error):
-            cancel_check(driver, bill.call, entries, error)
-        elif may_be_charged(bill.call, entries, error):
+            cancel_check(driver, call, entries, error)
+        elif may_be_charged(call, entries, error):
             leases = UnknownLeases(bill)
-            return error, leases if leases.releases else None
-        return error, None
-    except BaseException as error:  # a caller who hangs up still pays
-        await UnknownLeases(bill)._end(error)
+            return call, error, leases if leases.releases else None
+        return call, error, None
+    except BaseException:  # a caller who hangs up still pays
+        UnknownLeases(bill).follow_check()
         raise
     if len(driver.seen) < MAX_SEEN:
         driver.seen.update(policies)
     leasing = {policy for policy, row in zip(policies, result._rows, strict=True) if len(row) > LEASE}
     driver.leasing |= leasing
     if not result.allowed:
-        cancel_check(driver, bill.call, entries, result)
-    if not result.allowed or not leasing:
-        return result, None
-    bill.record(result)
-    for item in bill.items.values():
-        if strip_tier(item.policy) not in leasing:  # its cost is final
-            item.state = State.ABSENT
-    return result, Lease(bill, result)
+        cancel_check(driver, call, entries, result)
+        return call, result, None
+    return call, result, Charge(bill, result, leasing) if leasing or refundable else None

@@ -1,25 +1,27 @@
-"""What the ASGI and the WSGI middleware share: keys, the decision, and what an error does."""
+"""What all middleware shares: the options, the decision, and what an error does.
 
-import hashlib
+An adapter gets a Visit from Gate.enter, begins it, adds its fields to the response, and ends it.
+"""
+
 import inspect
 import json
-from abc import ABC, abstractmethod
-from collections.abc import Callable, Mapping, Sequence
-from dataclasses import dataclass
+from collections.abc import Callable, Iterable, Sequence
 from typing import Any
-from uuid import UUID
 
-from ._address import address_key
-from ._admit import UnknownLeases, admit
-from ._calls import MAX_TEXT, Entry, entries_of
+from ._admit import Hold, admit
+from ._calls import Entry, entries_of
 from ._driver import Driver, clock
 from ._errors import StintError, Unavailable, UnknownPolicy
+from ._keys import RequestKey, make_key
+from ._layers import Field, Record, drop_superseded
 from ._log import ErrorLog
+from ._memory import find_memory
 from ._names import counter_name
-from ._reserve import Lease
+from ._nodes import Command
+from ._preflight import Turns, is_preflight
+from ._request import Request
 from ._result import Result
 
-RequestKey = str | bytes | int | UUID | None
 RequestLimits = Sequence[tuple[str, RequestKey] | tuple[str, RequestKey, int]]
 
 UNAVAILABLE = Result(
@@ -40,54 +42,29 @@ UNAVAILABLE = Result(
 )
 UNLIMITED = Result([200, [], b"", 0, []])
 
-
-class Request(ABC):
-    """What the middleware's functions get to see of a request."""
-
-    method: str
-    path: str
-    _peer: str
-
-    @property
-    @abstractmethod
-    def headers(self) -> Mapping[str, str]:
-        """The header fields. Lookups ignore case."""
-
-    @property
-    def address(self) -> str:
-        """The client's address as a key: an IPv4 address, or the /64 of an IPv6 address."""
-        return address_key(self._peer)
-
-
-@dataclass
-class Admission:
-    result: Result
-    lease: Lease | UnknownLeases | None = None
-
-    def fields(self) -> list[tuple[bytes, bytes]]:
-        """The header fields to add to the application's response, or all those of a denial."""
-        result = self.result
-        fields = list(zip(result._fields[::2], result._fields[1::2], strict=True))
-        return fields if result.allowed else [*fields, (b"Content-Length", b"%d" % len(result._body))]
+NOT_EXPOSED = ("cache-control", "content-type")  # a page may read these anyway
 
 
 class Gate:
+    """One layer of middleware."""
+
     def __init__(
         self,
+        limiter: object,
         *,
         policy: object,
         key: object,
         cost: object,
         limits: object,
         skip: object,
-        fail: str,
+        fail: str | None,
         on_error: Callable[..., object] | None,
-        awaits: bool,
+        awaits: bool = False,
     ) -> None:
         if (policy is None) == (limits is None) or (limits is not None and (key is not None or cost != 1)):
             raise TypeError("the middleware needs either policy, with an optional key and cost, or limits")
-        if fail not in ("open", "closed"):
-            raise ValueError(f'fail is {fail!r}: want "open" or "closed"')
+        if fail not in (None, "open", "closed"):
+            raise ValueError(f'fail is {fail!r}: want "open", "closed", or None to follow the policies')
         functions = {"key": key, "limits": limits, "skip": skip, "on_error": on_error}
         for name, function in functions.items():
             if function is not None and not callable(function):
@@ -95,66 +72,189 @@ class Gate:
         if not awaits and any(map(inspect.iscoroutinefunction, (policy, cost, *functions.values()))):
             raise TypeError("the functions of WSGI middleware cannot be async")
         self._policy, self._key, self._cost, self._limits, self._skip = policy, key, cost, limits, skip
-        self._open, self._on_error = fail == "open", on_error
-        self._log = ErrorLog(clock)
+        self._has_functions = any(map(callable, (policy, key, cost)))
+        self._fail, self._on_error = fail, on_error
+        self._modes_option: Command = (b"WITH", b"MODES") if fail is None else ()
+        self.memory = find_memory(limiter)
+        self.log = ErrorLog(clock)
 
-    async def admit(self, driver: Driver, request: Request) -> Admission | None:
-        """Decides a request, or returns None if it is skipped. An admission that is allowed must be ended."""
+    async def enter(self, driver: Driver, request: Request) -> "Visit | None":
+        """Returns None if the request is skipped. A visit that has begun must be ended."""
         if self._skip is not None and await _value(self._skip, request):
+            Record.pass_by(request._store, self)
             return None
+        return Visit(self, driver, request, Record.join(request._store, self))
+
+    async def list_entries(self, request: Request) -> list[Entry]:
         limits: list[Any]
-        if self._limits is None:
+        if self._limits is not None:
+            limits = await _value(self._limits, request)
+        elif self._has_functions:
             limits = [[await _value(option, request) for option in (self._policy, self._key, self._cost)]]
         else:
-            limits = await _value(self._limits, request)
-        limits = [(policy, _valid_key(policy, key, request), *cost) for policy, key, *cost in limits]
-        try:
-            outcome, lease = await admit(driver, _distinct(entries_of(limits, None, 1)), self._passes)
-        except StintError as error:
-            outcome, lease = error, None
-        if isinstance(outcome, Result):
-            return Admission(outcome, lease)
-        passes = self._passes(outcome)
-        await self._report(outcome, request, "requests pass unlimited" if passes else "requests get 503")
-        return Admission(UNLIMITED if passes else UNAVAILABLE, lease)
+            limits = [(self._policy, None, self._cost)]
+        warnings = self.memory.warnings
+        limits = [(policy, make_key(policy, key, request, warnings), *cost) for policy, key, *cost in limits]
+        return _distinct(entries_of(limits, None, 1))
 
-    def _passes(self, error: StintError) -> bool:
+    def choose_options(self, entries: list[Entry], address: bytes) -> Command:
+        for _, key, _ in entries:
+            if address and key != address:
+                return b"UNLESSBLOCKED", address, *self._modes_option
+        return self._modes_option
+
+    def passes(self, error: StintError, entries: list[Entry]) -> bool:
         """Neither a caller nor a wrong password may turn the limit off."""
-        return self._open and isinstance(error, Unavailable | UnknownPolicy)
+        if not isinstance(error, Unavailable | UnknownPolicy):
+            return False
+        return not self.memory.fails_closed(entries) if self._fail is None else self._fail == "open"
 
-    async def end(self, admission: Admission, request: Request) -> None:
-        if admission.lease is not None:
-            try:
-                await admission.lease._end(None)
-            except StintError as error:
-                await self._report(error, request, "a concurrency limit may be inexact")
-
-    async def _report(self, error: StintError, request: Request, effect: str) -> None:
-        self._log.write(error, effect)
+    async def report(self, error: StintError, request: Request, effect: str) -> None:
+        self.log.write(error, effect)
         if self._on_error is not None:
             try:
                 if inspect.isawaitable(outcome := self._on_error(error, request)):
                     await outcome
             except Exception as failure:
-                self._log.write(failure, "on_error has failed")
+                self.log.write(failure, "on_error has failed")
+
+
+class Visit:
+    """One request in one layer."""
+
+    result = UNLIMITED
+    hold: Hold | None = None
+    pending = False  # it is a preflight, and its response must tell whether it is free
+    _checked = False
+    _turns: Turns | None = None  # while it has its address's turn
+    _charged: Sequence[Entry] = ()
+
+    def __init__(self, gate: Gate, driver: Driver, request: Request, record: Record) -> None:
+        self.gate, self.request, self._driver, self._record = gate, request, driver, record
+
+    async def begin(self) -> None:
+        """Checks the request, unless it is a preflight that may go first."""
+        if not is_preflight(self.request):
+            self.result = await self._check(refundable=False)
+            return
+        memory, unchecked = self.gate.memory, self._record.unchecked
+        if memory not in unchecked:  # an inner layer follows the outer one, and so does not wait for it
+            turns = memory.find_turns()
+            unchecked[memory] = await turns.take(self.request.address, self._driver)
+            self._turns = turns if unchecked[memory] else None
+        if not unchecked[memory]:
+            self.result = await self._check(refundable=True)
+        self.pending = self.result.allowed
+
+    def pass_free(self, has_cors: bool = False) -> None:
+        """Notes that a preflight reaches no handler. If the framework says so beforehand, it replaces begin."""
+        self._record.free = True
+        if has_cors:
+            self.gate.memory.warnings.note_inner_cors(self.request)
+
+    async def conclude(self, free: bool, has_cors: bool = False) -> None:
+        """Takes what the response to a pending preflight tells. An inner layer has seen more, so its word counts."""
+        self.pending = False
+        if self._record.free is None:
+            self._record.free = free
+        try:
+            if self._record.free:
+                self.pass_free(has_cors)
+                await self._refund()
+            else:
+                await self._charge_afterwards()
+        finally:
+            if self._turns is not None:
+                self._turns.release(self.request.address)
+
+    def list_fields(self, present: Iterable[Field] = ()) -> list[Field]:
+        """Returns the fields to add to the application's response, which has those that are `present`."""
+        texts = [text.decode("latin-1") for text in self.result._fields]
+        fields = list(zip(texts[::2], texts[1::2], strict=True))
+        return drop_superseded(fields, present) if self.is_layered else fields
+
+    @property
+    def is_layered(self) -> bool:
+        return len(self._record.gates) > 1
+
+    def list_denial_fields(self) -> list[Field]:
+        fields = self.list_fields()
+        if "origin" in self.request.headers:
+            exposed = [name for name, _ in fields if name.lower() not in NOT_EXPOSED]
+            fields += [("Access-Control-Expose-Headers", ", ".join(exposed))] if exposed else []
+        return [*fields, ("Content-Length", str(len(self.result._body)))]
+
+    async def end(self) -> None:
+        """May be called again. A preflight that has not shown to be free by now has reached a handler."""
+        if self.pending:
+            await self.conclude(free=False)
+        hold = self._take_hold()
+        if hold is not None:
+            try:
+                await hold.release()
+            except StintError as error:
+                await self.gate.report(error, self.request, "a concurrency limit may be inexact")
+
+    def abandon(self) -> None:
+        """Ends the leases without waiting, as the garbage collector must."""
+        hold = self._take_hold()
+        if hold is not None:
+            hold.abandon()
+
+    def _take_hold(self) -> Hold | None:
+        hold, self.hold = self.hold, None
+        if hold is not None:
+            self._record.forget_leases(self.gate.memory, self._charged, self._driver.leasing)
+        return hold
+
+    async def _check(self, refundable: bool) -> Result:
+        gate, request, memory = self.gate, self.request, self.gate.memory
+        self._checked = True
+        memory.warnings.inspect_address(request)
+        entries: list[Entry] = []
+        outcome: Result | StintError
+        try:
+            entries = await gate.list_entries(request)
+        except StintError as error:
+            outcome = error
+        else:
+            due = self._record.subtract(memory, entries)
+            if not due:
+                return UNLIMITED
+            options = gate.choose_options(due, request._client.text)
+            call, outcome, self.hold = await admit(
+                self._driver, due, options, lambda error: gate.passes(error, entries), refundable
+            )
+            if call.options_left_out and b"UNLESSBLOCKED" in options:
+                memory.warnings.note_old_server()
+            if isinstance(outcome, Result):
+                memory.learn_modes(due, outcome)
+                self._charged = self._record.add(memory, due, outcome)
+                return outcome
+        passes = gate.passes(outcome, entries)
+        await gate.report(outcome, request, "requests pass unlimited" if passes else "requests get 503")
+        return UNLIMITED if passes else UNAVAILABLE
+
+    async def _refund(self) -> None:
+        hold, self.hold, self.result = self.hold, None, UNLIMITED
+        if hold is not None:
+            try:
+                await hold.refund()
+            except StintError as error:
+                await self.gate.report(error, self.request, "a preflight may stay charged")
+
+    async def _charge_afterwards(self) -> None:
+        self.gate.memory.find_turns().mark(self.request.address)
+        if not self._checked:
+            try:
+                await self._check(refundable=False)
+            except Exception as error:  # of the application's function; the response is made, and must go out
+                self.gate.log.write(error, "a preflight that has reached a handler is not charged")
 
 
 async def _value(option: Any, request: Request) -> Any:
     value = option(request) if callable(option) else option
     return await value if hasattr(value, "__await__") else value
-
-
-def _valid_key(policy: object, key: object, request: Request) -> bytes:
-    """Makes a key of whatever a caller has sent, because an error must not be theirs to cause."""
-    if isinstance(key, str):
-        key = key.encode(errors="surrogatepass")
-    elif key is None or isinstance(key, int | UUID):
-        key = b"" if key is None else str(key).encode()
-    elif not isinstance(key, bytes):  # its text may have its address in memory, and so differ for each request
-        raise TypeError(f"a key is of type {type(key).__name__}: want str, bytes, int, UUID or None")
-    if len(counter_name(str(policy).encode(errors="replace"), key)) > MAX_TEXT:  # the same under every tier
-        return b"sha256:" + hashlib.sha256(key).hexdigest().encode()
-    return key or request.address.encode()
 
 
 def _distinct(entries: list[Entry]) -> list[Entry]:

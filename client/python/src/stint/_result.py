@@ -49,7 +49,7 @@ class Result:
     """
 
     # Fields are decoded on use, because most callers read only `allowed`.
-    __slots__ = ("_body", "_fields", "_rows", "_wait_ms", "allowed", "status")
+    __slots__ = ("_body", "_fields", "_modes", "_rows", "_wait_ms", "allowed", "status")
 
     def __init__(self, reply: list[Any]) -> None:
         self.status: int = reply[0]
@@ -58,6 +58,7 @@ class Result:
         self._body: bytes = reply[2]
         self._wait_ms: int = reply[3]
         self._rows: list[list[Any]] = reply[4]
+        self._modes: list[bytes | None] | None = reply[5] if len(reply) > 5 else None  # after WITH MODES
 
     def __bool__(self) -> bool:
         return self.allowed

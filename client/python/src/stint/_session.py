@@ -14,7 +14,7 @@ from typing import Any, Protocol
 
 from redis.exceptions import ResponseError
 
-from ._errors import StintError, Unavailable, from_reply
+from ._errors import InvalidRequest, StintError, Unavailable, from_reply
 from ._log import ErrorLog
 from ._nodes import Command, Node, Refused
 from ._result import FAILURE_MODES, REASON
@@ -32,6 +32,7 @@ REFUSED = 1.0  # the timeout if nothing listens at any address
 RESENT_TTL = 600  # of the receipt of a check that is sent again
 STALLED = 0.3  # without a decision, after which a caller whose own time is up stops waiting
 LINGER = 60.0  # without calls, after which the session lets go of its connection and its timer
+WITHOUT_OPTIONS = 60.0  # after a node has rejected a check's options; what is behind a sidecar or proxy can be upgraded
 
 
 class Waiter(Protocol):
@@ -56,6 +57,8 @@ class Call:
     doubt = "the request may have been charged"  # what its error says if it is unknown
     deadline = math.inf  # by the clock; it counts only while the call is stalled
     fallback: Any = None  # the answer of a server's failure mode
+    options: Command = ()  # they end a check, and are left out for a node of 0.4
+    options_left_out = False  # in the last attempt
 
     def __init__(self, command: Command, size: int, window: float) -> None:
         self.command = command
@@ -73,6 +76,7 @@ class Link:
         self.proven = False  # it has carried a decision
         self.failing = False  # its last reply says that the node cannot decide
         self.quiet = 0  # ticks for which it has owed a reply
+        self.options_from = -math.inf  # by the clock
         self.batch: deque[Call] = deque()  # the calls that it owes a reply
         self.returned: list[Call] = []  # those of the batch that the node could not decide
 
@@ -164,12 +168,12 @@ class Session:
             if now >= call.resend_until:
                 self._give_up(call)
             elif not call.waiter.done():
-                call.sent = now
+                call.sent, call.options_left_out = now, now < link.options_from
                 batch.append(call)
         link.quiet = 0
         if not batch and not self.linger:
             self._close(link)
-        return [call.command for call in batch]
+        return [call.command if call.options_left_out else call.command + call.options for call in batch]
 
     def replied(self, link: Link, reply: Any) -> None:
         if link.closed:
@@ -188,6 +192,9 @@ class Session:
 
         if undecided:
             self._undecided(link, call, undecided)
+        elif type(reply) is InvalidRequest and _rejects_options(call, reply):
+            link.options_from = self._clock() + WITHOUT_OPTIONS
+            link.returned.append(call)
         else:
             link.proven, link.failing = True, False
             # A failure mode's reply does not end an outage, or each undecided call after it would wait anew.
@@ -395,6 +402,11 @@ class Session:
 def _is_fatal(error: StintError | None) -> bool:
     """Whether a node has rejected the handshake, as for a wrong password. That must not pass for an outage."""
     return error is not None and not isinstance(error, Unavailable)
+
+
+def _rejects_options(call: Call, error: InvalidRequest) -> bool:
+    """Whether a node of 0.4 has failed to parse a check, and so has applied nothing."""
+    return bool(call.options) and not call.options_left_out and str(error).startswith("ERR syntax error")
 
 
 def _by_failure_mode(call: Call, reply: Any) -> bool:

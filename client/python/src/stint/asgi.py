@@ -1,11 +1,17 @@
 """Rate limiting for FastAPI, Starlette and any other ASGI application."""
 
+import asyncio
 from collections.abc import Awaitable, Callable, Mapping, MutableMapping
 from typing import Any, Literal, TypeVar
 
-from . import _http
+from . import _http, _request
+from ._address import parse_address
 from ._errors import StintError
+from ._keys import RequestKey
+from ._layers import Field
 from ._limiter import AsyncLimiter
+from ._preflight import STARLETTE_TEXTS, Answer
+from ._request import Cures, Forwarding
 from ._result import Headers
 
 __all__ = ["RateLimitMiddleware", "Request"]
@@ -14,19 +20,28 @@ _T = TypeVar("_T")
 _Message = MutableMapping[str, Any]
 _Receive = Callable[[], Awaitable[_Message]]
 _Send = Callable[[_Message], Awaitable[None]]
+_Fields = list[tuple[bytes, bytes]]
 
+_FORWARDING = {b"x-forwarded-for": 0, b"forwarded": 1, b"x-real-ip": 2}  # with their places in Forwarding
 _STARTS = ("http.response.start", "websocket.accept", "websocket.http.response.start")
 _LIFESPAN_ENDS = ("lifespan.shutdown.complete", "lifespan.shutdown.failed")
 
 
-class Request(_http.Request):
+class Request(_request.Request):
     """An HTTP request or a WebSocket handshake. `scope` has what outer middleware has added, such as "user"."""
 
+    _cures = Cures(
+        no_address="Have your proxy replace X-Forwarded-For, and run uvicorn with --forwarded-allow-ips='*'",
+        proxy="Have your proxy set X-Forwarded-For, and name the proxy in uvicorn's --forwarded-allow-ips",
+        chosen="Name only your own proxies in uvicorn's --forwarded-allow-ips, or have them replace X-Forwarded-For",
+        cors="Add CORSMiddleware after RateLimitMiddleware, so that it runs first. In Django, use stint.django",
+    )
+
     def __init__(self, scope: _Message) -> None:
-        self.scope = scope
+        self.scope = self._store = scope
         self.method = scope.get("method", "GET")
         self.path = scope["path"]
-        self._peer = (scope.get("client") or ("",))[0] or ""
+        self._client = parse_address((scope.get("client") or ("",))[0] or "")
         self._headers: Headers | None = None
 
     @property
@@ -37,6 +52,21 @@ class Request(_http.Request):
             self._headers = Headers((name.decode("latin-1").lower(), value.decode("latin-1")) for name, value in fields)
         return self._headers
 
+    def _get_header(self, name: str) -> str | None:
+        wanted = name.encode()
+        for field, value in self.scope["headers"]:
+            if field.lower() == wanted:
+                return str(value, "latin-1")
+        return None
+
+    def _find_forwarding(self) -> Forwarding | None:
+        fields = None
+        for name, value in self.scope["headers"]:
+            if name in _FORWARDING:
+                fields, place = fields or ["", "", ""], _FORWARDING[name]
+                fields[place] += ("," if fields[place] else "") + value.decode("latin-1")
+        return Forwarding(*fields) if fields else None
+
 
 _Function = Callable[[Request], _T | Awaitable[_T]]
 
@@ -46,7 +76,8 @@ class RateLimitMiddleware:
 
     `policy` and `cost` are values or functions of the request. `key` is a function; without it, or if it returns
     nothing, the client's address is the key. `limits` replaces those three with a function that returns a list of
-    (policy, key[, cost]). `fail` says whether requests pass while stint is unavailable. Functions may be async.
+    (policy, key[, cost]). `fail` says whether requests pass while stint is unavailable; without it, their policies do.
+    Functions may be async.
 
     At the server's shutdown it flushes the settlements that wait in the limiter.
     """
@@ -57,18 +88,26 @@ class RateLimitMiddleware:
         limiter: AsyncLimiter,
         policy: str | _Function[str] | None = None,
         *,
-        key: _Function[_http.RequestKey] | None = None,
+        key: _Function[RequestKey] | None = None,
         cost: int | _Function[int] = 1,
         limits: _Function[_http.RequestLimits] | None = None,
         skip: _Function[bool] | None = None,
-        fail: Literal["open", "closed"] = "open",
+        fail: Literal["open", "closed"] | None = None,
         on_error: Callable[[StintError, Request], object] | None = None,
     ) -> None:
         if not isinstance(limiter, AsyncLimiter):
             raise TypeError("ASGI middleware needs a stint.AsyncLimiter")
         self.app, self._limiter = app, limiter
         self._gate = _http.Gate(
-            policy=policy, key=key, cost=cost, limits=limits, skip=skip, fail=fail, on_error=on_error, awaits=True
+            limiter,
+            policy=policy,
+            key=key,
+            cost=cost,
+            limits=limits,
+            skip=skip,
+            fail=fail,
+            on_error=on_error,
+            awaits=True,
         )
 
     async def __call__(self, scope: _Message, receive: _Receive, send: _Send) -> None:
@@ -76,28 +115,36 @@ class RateLimitMiddleware:
             return await self._run_lifespan(scope, receive, send)
         if scope["type"] not in ("http", "websocket"):
             return await self.app(scope, receive, send)
-        request, driver = Request(scope), self._limiter._driver()
-        admission = await self._gate.admit(driver, request)
-        if admission is None:
+        driver = self._limiter._driver()
+        visit = await self._gate.enter(driver, Request(scope))
+        if visit is None:
             return await self.app(scope, receive, send)
-        result, fields = admission.result, [(name.lower(), value) for name, value in admission.fields()]
-        if not result.allowed:
-            return await _deny(scope, receive, send, result.status, fields, result._body)
 
         async def send_with_fields(message: _Message) -> None:
             if message["type"] in _STARTS:
-                message = {**message, "headers": [*message.get("headers", ()), *fields]}
+                headers = list(message.get("headers", ()))
+                message = {**message, "headers": headers + _list_fields(visit, headers)}
             await send(message)
             # The application may go on with background tasks, which hold no lease.
-            if admission.lease and message["type"] == "http.response.body" and not message.get("more_body"):
-                await self._gate.end(admission, request)
+            if visit.hold and message["type"] == "http.response.body" and not message.get("more_body"):
+                await visit.end()
 
         try:
+            await visit.begin()
+            result = visit.result
+            if not result.allowed:
+                return await _deny(
+                    scope, receive, send, result.status, _encode(visit.list_denial_fields()), result._body
+                )
             if result.delay:
                 await driver.sleep(result.delay)
-            await self.app(scope, receive, send_with_fields)
+            send_on = _hold_preflight(visit, scope, send_with_fields) if visit.pending else send_with_fields
+            await self.app(scope, receive, send_on)
         finally:
-            await self._gate.end(admission, request)
+            if visit.pending:
+                await _shield(visit, visit.end())
+            elif visit.hold:
+                await visit.end()
 
     async def _run_lifespan(self, scope: _Message, receive: _Receive, send: _Send) -> None:
         """Flushes after the application's own shutdown. uvicorn then ends by SIGTERM, so atexit does not run."""
@@ -126,9 +173,63 @@ class RateLimitMiddleware:
                 await send_after_flush({"type": event + ".complete"})
 
 
-async def _deny(
-    scope: _Message, receive: _Receive, send: _Send, status: int, fields: list[tuple[bytes, bytes]], body: bytes
-) -> None:
+def _encode(fields: list[Field]) -> _Fields:
+    return [(name.lower().encode("latin-1"), value.encode("latin-1")) for name, value in fields]
+
+
+def _decode(fields: _Fields) -> list[Field]:
+    return [(name.decode("latin-1"), value.decode("latin-1")) for name, value in fields]
+
+
+def _list_fields(visit: _http.Visit, present: _Fields) -> _Fields:
+    if visit.is_layered:
+        return _encode(visit.list_fields(_decode(present)))
+    fields = visit.result._fields
+    return list(zip(map(bytes.lower, fields[::2]), fields[1::2], strict=True))
+
+
+async def _shield(visit: _http.Visit, job: Awaitable[None]) -> None:
+    """Lets the charge of a preflight go on after a hang-up, and ends a lease that it then takes."""
+    task = asyncio.ensure_future(job)
+    try:
+        await asyncio.shield(task)
+    except asyncio.CancelledError:
+        task.add_done_callback(lambda _: visit.abandon())
+        raise
+
+
+def _hold_preflight(visit: _http.Visit, scope: _Message, send: _Send) -> _Send:
+    """Returns a send that holds the response back until it has told whether a handler has run."""
+    held: list[_Message] = []
+
+    async def hold_message(message: _Message) -> None:
+        if not visit.pending or not (held or message["type"] == "http.response.start"):
+            return await send(message)
+        held.append(message if held else {**message, "headers": list(message.get("headers", ()))})
+        answer = Answer(held[0]["status"], _decode(held[0]["headers"]), STARLETTE_TEXTS)
+        free = _ask_router(scope, answer.status)
+        if free is None and message["type"] in ("http.response.start", "http.response.body"):
+            complete = len(held) > 1 and not message.get("more_body")
+            free = answer.is_free(b"".join(part.get("body", b"") for part in held), complete)
+            if free is None:
+                return
+        await _shield(visit, visit.conclude(bool(free), answer.has_cors))
+        for part in held:
+            await send(part)
+
+    return hold_message
+
+
+def _ask_router(scope: _Message, status: int) -> bool | None:
+    """Returns whether a preflight is free, if Starlette's router has left that in the scope."""
+    route, endpoint = scope.get("route"), scope.get("endpoint")
+    if "OPTIONS" in (getattr(route, "methods", None) or ()):
+        return False
+    has_no_match = "router" in scope and (endpoint is None or hasattr(endpoint, "routes"))  # or a mounted application
+    return True if has_no_match and status in (307, 404) else None  # 307 adds or removes a slash
+
+
+async def _deny(scope: _Message, receive: _Receive, send: _Send, status: int, fields: _Fields, body: bytes) -> None:
     response = "http.response"
     if scope["type"] == "websocket":
         response = "websocket.http.response"

@@ -1,38 +1,33 @@
-"""Rate limiting for Flask, Django and any other WSGI application."""
+"""Rate limiting for any WSGI application. Flask and Django have their own in stint.flask and stint.django."""
 
-import time
-from collections.abc import Callable, Iterable, Iterator, Mapping
+from collections.abc import Callable, Iterable
 from http import HTTPStatus
 from typing import Any, Literal
 
 from . import _http
 from ._driver import run
+from ._environ import EnvironRequest, HeldBody, reaches_no_view, wait_for_delay
 from ._errors import StintError
+from ._keys import RequestKey
+from ._layers import Field
 from ._limiter import Limiter
-from ._result import Headers
+from ._preflight import Answer
+from ._request import Cures
 
 __all__ = ["RateLimitMiddleware", "Request"]
 
+_PROXY_FIX = "Wrap the middleware in Werkzeug's ProxyFix, and have your proxy set X-Forwarded-For"
 
-class Request(_http.Request):
+
+class Request(EnvironRequest):
     """An HTTP request. `environ` has the rest, and a framework can make its own request of it."""
 
-    def __init__(self, environ: dict[str, Any]) -> None:
-        self.environ = environ
-        self.method = environ.get("REQUEST_METHOD", "GET")
-        self.path = environ.get("PATH_INFO", "").encode("latin-1", "replace").decode(errors="replace")
-        self._peer = environ.get("REMOTE_ADDR") or ""
-        self._headers: Headers | None = None
-
-    @property
-    def headers(self) -> Mapping[str, str]:
-        if self._headers is None:
-            self._headers = Headers(
-                (name.removeprefix("HTTP_").replace("_", "-").lower(), value)
-                for name, value in self.environ.items()
-                if name.startswith("HTTP_") or name in ("CONTENT_TYPE", "CONTENT_LENGTH")
-            )
-        return self._headers
+    _cures = Cures(
+        no_address=_PROXY_FIX,
+        proxy=_PROXY_FIX,
+        chosen="Set x_for of ProxyFix to the number of your proxies, and let nobody else reach the application",
+        cors="Use stint.flask or stint.django, or put the CORS layer around the middleware",
+    )
 
 
 class RateLimitMiddleware:
@@ -40,7 +35,7 @@ class RateLimitMiddleware:
 
     `policy` and `cost` are values or functions of the request. `key` is a function; without it, or if it returns
     nothing, the client's address is the key. `limits` replaces those three with a function that returns a list of
-    (policy, key[, cost]). `fail` says whether requests pass while stint is unavailable.
+    (policy, key[, cost]). `fail` says whether requests pass while stint is unavailable; without it, their policies do.
     """
 
     def __init__(
@@ -49,61 +44,76 @@ class RateLimitMiddleware:
         limiter: Limiter,
         policy: str | Callable[[Request], str] | None = None,
         *,
-        key: Callable[[Request], _http.RequestKey] | None = None,
+        key: Callable[[Request], RequestKey] | None = None,
         cost: int | Callable[[Request], int] = 1,
         limits: Callable[[Request], _http.RequestLimits] | None = None,
         skip: Callable[[Request], bool] | None = None,
-        fail: Literal["open", "closed"] = "open",
+        fail: Literal["open", "closed"] | None = None,
         on_error: Callable[[StintError, Request], object] | None = None,
     ) -> None:
         if not isinstance(limiter, Limiter):
             raise TypeError("WSGI middleware needs a stint.Limiter")
         self.app, self._limiter = app, limiter
         self._gate = _http.Gate(
-            policy=policy, key=key, cost=cost, limits=limits, skip=skip, fail=fail, on_error=on_error, awaits=False
+            limiter, policy=policy, key=key, cost=cost, limits=limits, skip=skip, fail=fail, on_error=on_error
         )
 
     def __call__(self, environ: dict[str, Any], start_response: Callable[..., Any]) -> Iterable[bytes]:
-        request = Request(environ)
-        admission = run(self._gate.admit(self._limiter._driver(), request))
-        if admission is None:
+        visit = run(self._gate.enter(self._limiter._driver(), Request(environ)))
+        if visit is None:
             return self.app(environ, start_response)
-        result = admission.result
-        fields = [(name.decode("latin-1"), value.decode("latin-1")) for name, value in admission.fields()]
-        if not result.allowed:
-            start_response(f"{result.status} {HTTPStatus(result.status).phrase}", fields)
-            return [] if request.method == "HEAD" else [result._body]
 
-        def start_with_fields(status: str, headers: list[tuple[str, str]], exc_info: Any = None) -> Any:
-            return start_response(status, [*headers, *fields], exc_info)
-
-        def end() -> None:
-            run(self._gate.end(admission, request))
+        def start_with_fields(status: str, headers: list[Field], exc_info: Any = None) -> Any:
+            return start_response(status, [*headers, *visit.list_fields(headers)], exc_info)
 
         try:
-            if result.delay:
-                time.sleep(result.delay)
+            run(visit.begin())
+            result = visit.result
+            if not result.allowed:
+                start_response(f"{result.status} {HTTPStatus(result.status).phrase}", visit.list_denial_fields())
+                return [] if visit.request.method == "HEAD" else [result._body]
+            wait_for_delay(visit)
+            if visit.pending:
+                return self._serve_preflight(visit, environ, start_with_fields)
             body = self.app(environ, start_with_fields)
         except BaseException:
-            end()
+            run(visit.end())
             raise
-        return body if admission.lease is None else _Leased(body, end)
+        return body if visit.hold is None else HeldBody(body, visit)
 
+    def _serve_preflight(
+        self, visit: _http.Visit, environ: dict[str, Any], start_response: Callable[..., Any]
+    ) -> Iterable[bytes]:
+        """Holds the response back until it has told whether a handler has run."""
+        head: tuple[str, list[Field]] | None = None
+        chunks: list[bytes] = []
+        free: bool | None = None
 
-class _Leased:
-    """A response body that holds a lease. The server closes it when the response has ended or the caller has gone."""
+        def hold_head(status: str, headers: list[Field], exc_info: Any = None) -> Any:
+            nonlocal head, free
+            if not visit.pending:
+                return start_response(status, headers, exc_info)
+            head = status, headers
+            free = reaches_no_view(environ.get("werkzeug.request")) or None  # Flask removes it when it returns
+            return chunks.append
 
-    def __init__(self, body: Iterable[bytes], end: Callable[[], None]) -> None:
-        self._body, self._end = body, end
-
-    def __iter__(self) -> Iterator[bytes]:
-        for chunk in self._body:  # noqa: UP028 (yield from would close the body a second time)
-            yield chunk
-        self._end()  # test clients do not always close a body that they have read
-
-    def close(self) -> None:
+        body = self.app(environ, hold_head)
         try:
-            if hasattr(self._body, "close"):
-                self._body.close()
-        finally:
-            self._end()
+            rest, complete = iter(body), False
+            while True:
+                if head is not None:
+                    answer = Answer(int(head[0][:3]), head[1])
+                    free = free or answer.is_free(b"".join(chunks), complete)
+                    if free is not None:
+                        break
+                if complete:
+                    raise RuntimeError("the application has not called start_response")
+                chunk = next(rest, None)
+                complete = chunk is None
+                chunks += [chunk] if chunk else []
+            run(visit.conclude(free, answer.has_cors))
+            start_response(*head)
+        except BaseException:
+            HeldBody(body, visit).close()
+            raise
+        return HeldBody(body, visit, chunks, rest)

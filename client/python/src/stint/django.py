@@ -1,0 +1,226 @@
+"""Rate limiting for Django, as an entry of MIDDLEWARE with its options in the setting STINT.
+
+The check always blocks. Under ASGI it runs in the request's thread, as Django's own middleware does, so that the
+application's functions can use `request.user` and the ORM.
+"""
+
+# mypy: disable-error-code="import-not-found, import-untyped"
+
+import asyncio
+import inspect
+import weakref
+from collections.abc import AsyncIterator, Callable, Mapping
+from typing import Any
+
+from asgiref.sync import async_to_sync, iscoroutinefunction, markcoroutinefunction, sync_to_async
+from django.conf import settings
+from django.core.exceptions import ImproperlyConfigured
+from django.http import HttpResponse
+from django.views import View
+
+from ._driver import run
+from ._environ import EnvironRequest, HeldBody, wait_for_delay
+from ._http import Gate, Visit
+from ._layers import LISTS
+from ._limiter import AsyncLimiter, Limiter
+from ._preflight import Answer, is_preflight
+from ._request import Cures
+
+__all__ = ["RateLimitMiddleware", "Request"]
+
+_EXAMPLE = 'STINT = {"limiter": stint.Limiter("redis://localhost:6390"), "policy": "api"}'
+_DEFAULTS = {"policy": None, "key": None, "cost": 1, "limits": None, "skip": None, "fail": None, "on_error": None}
+_PROXY_FIX = (
+    "Have your proxy set X-Forwarded-For. Under WSGI, wrap the application in Werkzeug's ProxyFix; "
+    "under uvicorn, name the proxy in --forwarded-allow-ips"
+)
+
+# An attribute of Django's request: the visit of a preflight, which waits for process_view.
+_PREFLIGHT = "_stint_preflight"
+
+
+class Request(EnvironRequest):
+    """An HTTP request. `django` is the HttpRequest, with what earlier middleware has added, such as `user`."""
+
+    _cures = Cures(
+        no_address=_PROXY_FIX,
+        proxy=_PROXY_FIX,
+        chosen="Trust only your own proxies, in x_for of ProxyFix or in uvicorn's --forwarded-allow-ips",
+        cors="Put corsheaders.middleware.CorsMiddleware before stint.django.RateLimitMiddleware in MIDDLEWARE",
+    )
+
+    def __init__(self, request: Any) -> None:
+        super().__init__(request.META)
+        self.django = request
+        self.path = request.path_info
+        self._store = getattr(request, "scope", request.META)
+
+    def _find_socket_peer(self) -> str:
+        # An ASGI server may have replaced the client already, so it tells only if middleware has replaced it again.
+        peer = (self._store.get("client") or ("",))[0]
+        return peer if peer and peer != self.environ.get("REMOTE_ADDR") else super()._find_socket_peer()
+
+
+class RateLimitMiddleware:
+    """Checks each request, and responds to a denied one in place of the later middleware and the view.
+
+    STINT has the arguments of stint.wsgi.RateLimitMiddleware. Either kind of limiter and of function works under both
+    WSGI and ASGI.
+    """
+
+    sync_capable = async_capable = True
+
+    def __init__(self, get_response: Callable[[Any], Any]) -> None:
+        self.get_response = get_response
+        self._limiter, self._gate = _read_setting()
+        self._is_async = iscoroutinefunction(get_response)
+        # Django would give a plain process_view a thread for every request.
+        self.process_view = self._process_view_async if self._is_async else self._process_view
+        if self._is_async:
+            markcoroutinefunction(self)
+
+    def __call__(self, request: Any) -> Any:
+        if self._is_async:
+            return self._call_async(request)
+        visits: list[Visit] = []
+        try:
+            self._enter(request, visits)
+            if not visits:
+                return self.get_response(request)
+            wait_for_delay(visits[0])
+            response = _make_denial(visits[0]) or self.get_response(request)
+            return _finish_response(visits[0], request, response)
+        except BaseException:
+            _end_visits(visits)
+            raise
+
+    async def _call_async(self, request: Any) -> Any:
+        visits: list[Visit] = []  # not a result, which a cancelled task would not get
+        try:
+            await sync_to_async(self._enter)(request, visits)
+            if not visits:
+                return await self.get_response(request)
+            visit = visits[0]
+            if visit.result.delay:
+                await asyncio.sleep(visit.result.delay)
+            response = _make_denial(visit) or await self.get_response(request)
+            if visit.pending or visit.hold is not None:
+                return await sync_to_async(_finish_response)(visit, request, response)
+            return _finish_response(visit, request, response)
+        except BaseException:  # a hang-up cancels the task; the request's thread ends the visit after its other work
+            await sync_to_async(_end_visits)(visits)
+            raise
+
+    def _enter(self, request: Any, visits: list[Visit]) -> None:
+        visit = run(self._gate.enter(self._limiter._driver(), Request(request)))
+        if visit is None:
+            return
+        visits.append(visit)
+        if is_preflight(visit.request):
+            vars(request)[_PREFLIGHT] = visit
+        else:
+            run(visit.begin())
+
+    def _process_view(self, request: Any, view: Any, args: object, kwargs: object) -> Any:
+        if _PREFLIGHT not in vars(request) or _has_automatic_options(view):
+            return None
+        visit = vars(request).pop(_PREFLIGHT)
+        run(visit.begin())
+        wait_for_delay(visit)
+        return _make_denial(visit)
+
+    async def _process_view_async(self, request: Any, view: Any, args: object, kwargs: object) -> Any:
+        if _PREFLIGHT not in vars(request):
+            return None
+        return await sync_to_async(self._process_view)(request, view, args, kwargs)
+
+
+def _read_setting() -> tuple[Limiter, Gate]:
+    setting = getattr(settings, "STINT", None)
+    if not isinstance(setting, Mapping):
+        found = "missing" if setting is None else f"of type {type(setting).__name__}"
+        raise ImproperlyConfigured(f"the setting STINT is {found}: want {_EXAMPLE}")
+    options: dict[str, Any] = {**_DEFAULTS, **setting}
+    limiter = options.pop("limiter", None)
+    if unknown := [name for name in options if name not in _DEFAULTS]:
+        raise ImproperlyConfigured(f"the setting STINT has {unknown[0]!r}: want limiter, {', '.join(_DEFAULTS)}")
+    if not isinstance(limiter, Limiter | AsyncLimiter):
+        found = "missing" if limiter is None else f"of type {type(limiter).__name__}"  # a URL may have a password
+        raise ImproperlyConfigured(f"the limiter in the setting STINT is {found}: want {_EXAMPLE}")
+    for name, option in options.items():
+        if inspect.iscoroutinefunction(option):
+            options[name] = async_to_sync(option)
+    try:
+        gate = Gate(limiter, **options)
+    except (TypeError, ValueError) as error:
+        raise ImproperlyConfigured(f"the setting STINT is wrong: {error}") from None
+    return limiter if isinstance(limiter, Limiter) else _make_blocking(limiter), gate
+
+
+def _make_blocking(limiter: AsyncLimiter) -> Limiter:
+    """Returns a Limiter with the same settings and the same queue of settlements, which either of them flushes."""
+    blocking = Limiter.__new__(Limiter)
+    vars(blocking).update(vars(limiter), _drivers={})
+    return blocking
+
+
+def _has_automatic_options(view: Any) -> bool:
+    """Whether OPTIONS goes to View.options. A function, or a class with its own dispatch, takes any method."""
+    view_class: Any = getattr(view, "view_class", None)
+    return view_class is not None and view_class.options is View.options and view_class.dispatch is View.dispatch
+
+
+def _make_denial(visit: Visit) -> Any:
+    result = visit.result
+    if result.allowed:
+        return None
+    response = HttpResponse(result._body, status=result.status, headers=visit.list_denial_fields())
+    # Django logs each 503 as an error, which by default mails the admins. An outage is in the package's log.
+    response._has_been_logged = result.status == 503
+    return response
+
+
+def _finish_response(visit: Visit, request: Any, response: Any) -> Any:
+    """Blocks only if the visit is pending or has a hold."""
+    if visit.pending:
+        answer = Answer(response.status_code, response.items())
+        free = answer.is_free(b"" if response.streaming else response.content, not response.streaming)
+        run(visit.conclude(bool(free), answer.has_cors))
+    elif vars(request).pop(_PREFLIGHT, None) is not None:  # it has reached no view that takes it
+        visit.pass_free(Answer(response.status_code, response.items()).has_cors)
+    if visit.result.allowed:
+        for name, value in visit.list_fields(response.items()):
+            is_list = name.lower() in LISTS and name in response
+            response[name] = f"{response[name]}, {value}" if is_list else value
+    if visit.hold is not None and response.streaming:
+        body_class = _HeldAsyncBody if response.is_async else HeldBody
+        response.streaming_content = body_class(response.streaming_content, visit)
+    elif visit.hold is not None:
+        run(visit.end())
+    return response
+
+
+def _end_visits(visits: list[Visit]) -> None:
+    for visit in visits:
+        run(visit.end())
+
+
+class _HeldAsyncBody:
+    """HeldBody for an async stream. Django calls `close` in the request's thread, but not after an exception."""
+
+    def __init__(self, body: AsyncIterator[bytes], visit: Visit) -> None:
+        self._body, self._visit = body, visit
+        weakref.finalize(self, visit.abandon)
+
+    def __aiter__(self) -> "_HeldAsyncBody":
+        return self
+
+    async def __anext__(self) -> bytes:
+        try:
+            return await anext(self._body)
+        except Exception:  # also the end of the stream
+            await sync_to_async(self.close)()
+            raise
+
+    def close(self) -> None:
+        run(self._visit.end())
