@@ -76,8 +76,8 @@ def flask(workspace: Workspace, scene: Scene) -> None:
 def django(workspace: Workspace, scene: Scene) -> None:
     run(scene.directory, workspace.bin / "django-admin", "startproject", "mysite", ".")
     shutil.copy(ROOT / ".ci/clients/programs/urls.py", scene.directory / "mysite")
-    with open(scene.directory / "mysite/wsgi.py", "a") as wsgi:
-        wsgi.write(connect(scene, code(workspace.python_sources, PYTHON, "Django")[0]))
+    with open(scene.directory / "mysite/settings.py", "a") as settings:
+        settings.write(connect(scene, code(workspace.python_sources, PYTHON, "Django")[0]))
     gunicorn(workspace, scene, "mysite.wsgi")
 
 

@@ -25,7 +25,7 @@ def response_to(error):
 
 
 def limited(middleware, handler):
-    return middleware(handler, limiter=limiter, limits=lambda request: limits_of(request.headers), skip=lambda request: request.path != "/middleware")
+    return middleware(handler, limiter=limiter, limits=lambda request: limits_of(request.headers), fail="open", skip=lambda request: request.path != "/middleware")
 
 
 def wsgi_handler(environ, start_response):

@@ -92,7 +92,7 @@ def site(request: pytest.FixtureRequest, server: Server) -> Any:
 
 
 def api_key(request: stint.Request) -> str | None:
-    return request.headers.get("X-Api-Key")
+    return stint.header("X-Api-Key")(request)
 
 
 async def test_it_copies_the_response_of_the_server(site: Any) -> None:

@@ -42,6 +42,7 @@ UNAVAILABLE = Result(
 )
 UNLIMITED = Result([200, [], b"", 0, []])
 
+EXPOSE = "Access-Control-Expose-Headers"
 NOT_EXPOSED = ("cache-control", "content-type")  # a page may read these anyway
 
 
@@ -181,7 +182,7 @@ class Visit:
         fields = self.list_fields()
         if "origin" in self.request.headers:
             exposed = [name for name, _ in fields if name.lower() not in NOT_EXPOSED]
-            fields += [("Access-Control-Expose-Headers", ", ".join(exposed))] if exposed else []
+            fields += [(EXPOSE, ", ".join(exposed))] if exposed else []
         return [*fields, ("Content-Length", str(len(self.result._body)))]
 
     async def end(self) -> None:

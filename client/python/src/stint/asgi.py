@@ -174,7 +174,10 @@ class RateLimitMiddleware:
 
 
 def _encode(fields: list[Field]) -> _Fields:
-    return [(name.lower().encode("latin-1"), value.encode("latin-1")) for name, value in fields]
+    # Starlette's CORS layer replaces an EXPOSE whose name is in lowercase with its own list. Servers take any case.
+    return [
+        ((name if name == _http.EXPOSE else name.lower()).encode(), value.encode("latin-1")) for name, value in fields
+    ]
 
 
 def _decode(fields: _Fields) -> list[Field]:

@@ -20,7 +20,7 @@ from django.views import View
 
 from ._driver import run
 from ._environ import EnvironRequest, HeldBody, wait_for_delay
-from ._http import Gate, Visit
+from ._http import EXPOSE, Gate, Visit
 from ._layers import LISTS
 from ._limiter import AsyncLimiter, Limiter
 from ._preflight import Answer, is_preflight
@@ -170,11 +170,20 @@ def _has_automatic_options(view: Any) -> bool:
     return view_class is not None and view_class.options is View.options and view_class.dispatch is View.dispatch
 
 
+class _Denial(HttpResponse):  # type: ignore[misc, unused-ignore]
+    """Keeps its exposed fields when django-cors-headers sets those of CORS_EXPOSE_HEADERS."""
+
+    def __setitem__(self, name: str, value: Any) -> None:
+        if name.lower() == EXPOSE.lower() and name in self:
+            value = f"{value}, {self[name]}"
+        super().__setitem__(name, value)
+
+
 def _make_denial(visit: Visit) -> Any:
     result = visit.result
     if result.allowed:
         return None
-    response = HttpResponse(result._body, status=result.status, headers=visit.list_denial_fields())
+    response = _Denial(result._body, status=result.status, headers=visit.list_denial_fields())
     # Django logs each 503 as an error, which by default mails the admins. An outage is in the package's log.
     response._has_been_logged = result.status == 503
     return response

@@ -1,0 +1,151 @@
+"""Layers, preflights and failure modes, where the table of middleware cases cannot reach."""
+
+import asyncio
+import os
+import subprocess
+import sys
+from types import SimpleNamespace
+from typing import Any
+
+import pytest
+from harness import Server
+from test_middleware import messages, scope_of
+
+import stint
+from stint import asgi, wsgi
+from stint._asyncio import LoopDriver
+from stint._memory import MAX_UNDECIDED, Memory
+from stint._preflight import MAX_MARKS, PATIENCE, Turns
+
+USED = "api:192.0.2.1"
+PREFLIGHT = {
+    "REQUEST_METHOD": "OPTIONS",
+    "REMOTE_ADDR": "192.0.2.1",
+    "HTTP_ORIGIN": "https://page.example",
+    "HTTP_ACCESS_CONTROL_REQUEST_METHOD": "GET",
+}
+
+
+def preflight_scope() -> dict[str, Any]:
+    return scope_of() | {
+        "method": "OPTIONS",
+        "headers": [(b"origin", b"o"), (b"access-control-request-method", b"GET")],
+    }
+
+
+async def respond(scope: Any, receive: Any, send: Any) -> None:
+    await send({"type": "http.response.start", "status": 200})
+    await send({"type": "http.response.body"})
+
+
+def test_importing_stint_imports_no_framework() -> None:
+    program = "import sys, stint.asgi, stint.wsgi; print({'flask', 'django', 'werkzeug', 'asgiref'} & set(sys.modules))"
+    assert subprocess.check_output([sys.executable, "-c", program], text=True, timeout=60) == "set()\n"
+
+
+@pytest.mark.parametrize(("skips", "used"), [(False, 4), (True, 3)])
+async def test_a_batch_pays_for_each_subrequest(skips: bool, used: int, server: Server) -> None:
+    async def app(scope: Any, receive: Any, send: Any) -> None:
+        for _ in range(3 if scope["path"] == "/" else 0):
+            await messages(limited, scope | {"path": "/part"})
+        await respond(scope, receive, send)
+
+    async with stint.AsyncLimiter(server.url) as limiter:
+        limited: Any = app
+        for _ in range(2):
+            limited = asgi.RateLimitMiddleware(limited, limiter, "api", skip=lambda r: skips and r.path == "/")
+        await messages(limited, scope_of())
+    assert server.used(USED) == used
+
+
+async def test_a_layer_after_the_end_of_a_lease_takes_its_own(server: Server) -> None:
+    held = []
+
+    async def app(scope: Any, receive: Any, send: Any) -> None:
+        held.append(server.used("one:192.0.2.1"))
+
+    async with stint.AsyncLimiter(server.url) as limiter:
+        scope = scope_of()
+        for _ in range(2):
+            await messages(asgi.RateLimitMiddleware(app, limiter, limits=lambda _: [("one", ""), ("api", "")]), scope)
+    assert (held, server.used(USED)) == ([1, 1], 1)
+
+
+@pytest.mark.parametrize("request_ids", [True, False])
+def test_a_free_preflight_of_a_marked_address_is_given_back(request_ids: bool, server: Server) -> None:
+    def app(environ: Any, start_response: Any) -> Any:
+        write = start_response("200 OK", [("Allow", "GET")])
+        write(b"GE")
+        return [b"", b"T", environ["rest"]]
+
+    heads: list[Any] = []
+    with stint.Limiter(server.url, request_ids=request_ids) as limiter:
+        limited = wsgi.RateLimitMiddleware(app, limiter, limits=lambda _: [("api", None), ("one", None)])
+        bodies = [
+            b"".join(limited(PREFLIGHT | {"rest": rest}, lambda *head: heads.append(head))) for rest in (b"!", b"")
+        ]
+    assert (bodies, heads[1][1]) == ([b"GET!", b"GET"], [("Allow", "GET")])
+    assert (server.used(USED), server.used("one:192.0.2.1")) == (1, 0)
+
+
+async def test_a_cancelled_preflight_is_charged_and_leaves_no_lease(server: Server) -> None:
+    async def app(scope: Any, receive: Any, send: Any) -> None:
+        await asyncio.Event().wait()
+
+    async with stint.AsyncLimiter(server.url) as limiter:
+        limited = asgi.RateLimitMiddleware(app, limiter, limits=lambda _: [("api", None), ("one", None)])
+        request = asyncio.create_task(messages(limited, preflight_scope()))
+        await asyncio.sleep(0)
+        while not request.done():  # as anyio does
+            request.cancel()
+            await asyncio.sleep(0)
+        await limiter.limit("api", "follows the check")
+        await limiter.limit("api", "follows its end")
+    assert (server.used(USED), server.used("one:192.0.2.1")) == (1, 0)
+
+
+@pytest.mark.virtual
+async def test_preflights_take_turns() -> None:
+    loop, turns = asyncio.get_running_loop(), Turns()
+    driver: LoopDriver = stint.AsyncLimiter("unused")._driver()
+    assert await turns.take("a", driver) and await turns.take("b", driver)
+    cancelled, second, third = (asyncio.create_task(turns.take("a", driver)) for _ in range(3))
+    await asyncio.sleep(0)
+    turns.release("a")
+    cancelled.cancel()
+    assert await second and loop.time() == 0
+    assert not await third and loop.time() == PATIENCE
+
+
+@pytest.mark.virtual
+async def test_the_least_recently_used_mark_goes() -> None:
+    turns, driver = Turns(), stint.AsyncLimiter("unused")._driver()
+    for i in range(MAX_MARKS):
+        turns.mark(str(i))
+    assert not await turns.take("0", driver)
+    turns.mark("new")
+    assert [await turns.take(address, driver) for address in ("0", "1", "2")] == [False, True, False]
+
+
+def learn(memory: Memory, policy: bytes, mode: bytes | None, reason: bytes = b"ok") -> None:
+    memory.learn_modes([(policy, b"k", 1)], stint.Result([200, [], b"", 0, [[policy, 1, 1, 1, 0, 0, reason]], [mode]]))
+
+
+def test_a_flood_does_not_change_what_is_known_of_a_policy() -> None:
+    memory = Memory()
+    learn(memory, b"before@pro", b"closed")
+    for i in range(2 * MAX_UNDECIDED):
+        learn(memory, b"made-up-%d" % i, b"closed", b"closed")
+        learn(memory, b"token-bucket:%d:1/s" % i, b"closed")
+    learn(memory, b"after", b"local")
+    learn(memory, b"before", None)
+    assert [memory.fails_closed([(policy, b"k", 1)]) for policy in (b"before", b"after@x", b"x")] == [True, True, False]
+    assert len(memory._closed) <= MAX_UNDECIDED + 1
+
+
+def test_a_child_knows_the_modes_but_not_the_turns(monkeypatch: pytest.MonkeyPatch) -> None:
+    memory = Memory()
+    learn(memory, b"login", b"closed")
+    turns = memory.find_turns()
+    monkeypatch.setattr("stint._memory.os", SimpleNamespace(getpid=lambda: os.getpid() + 1))
+    assert memory.fails_closed([(b"login", b"k", 1)]) and memory.find_turns() is not turns

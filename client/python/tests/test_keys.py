@@ -1,0 +1,105 @@
+"""Keys and the warnings about them, where the table of middleware cases does not go."""
+
+import random
+from typing import Any
+
+import pytest
+from harness import Server
+
+import stint
+from stint import asgi, wsgi
+from stint._address import is_network
+from stint._keys import make_key
+from stint._warnings import Warnings
+
+CLIENT = b"192.0.2.1"
+
+
+def key_of(name: str, value: bytes) -> bytes:
+    scope = {"path": "/", "client": ("192.0.2.1", 1), "headers": [(name.lower().encode(), value)]}
+    environ = {"REMOTE_ADDR": "192.0.2.1", "HTTP_" + name.upper().replace("-", "_"): value.decode("latin-1")}
+    requests = asgi.Request(scope), wsgi.Request(environ)
+    (key,) = {make_key("api", stint.header(name)(request), request, Warnings()) for request in requests}
+    return key
+
+
+@pytest.mark.parametrize(
+    ("name", "value", "key"),
+    [
+        ("X-Api-Key", "\u2003 é\xa0".encode(), "é".encode()),
+        ("X-Api-Key", b"\xff\xa0", b"\xff\xa0"),
+        ("X-Api-Key", b"\x1fk", b"\x1fk"),
+        ("X-Api-Key", b"ip=[fe80::1%eth0]/x", CLIENT),
+        ("X-Api-Key", b"203.0.113.7:80", b"203.0.113.7:80"),
+        ("X-Api-Key", b"basic  k", b"basic  k"),
+        ("X-Api-Key", b"BEARER\t k", b"Bearer k"),
+        ("Proxy-Authorization", b"bASIC  k", b"Basic k"),
+        ("Authorization", b"dpop k", b"DPoP k"),
+        ("X-Real-Ip", b"[2001:db8::1]:80", b"2001:db8::/64"),
+        ("X-Real-Ip", b"::ffff:203.0.113.7", b"203.0.113.7"),
+        ("X-Real-Ip", b"203.0.113.7:x", b"203.0.113.7:x"),
+        ("X-Real-Ip", b"203.0.113.7:65536", b"203.0.113.7:65536"),
+        ("X-Real-Ip", b"203.0.113.7%a", b"203.0.113.7%a"),
+        ("X-Real-Ip", b"203.0.113.0/24", CLIENT),
+        ("X-Dest-Ip", b"203.0.113.7", CLIENT),
+    ],
+)
+def test_header(name: str, value: bytes, key: bytes, caplog: pytest.LogCaptureFixture) -> None:
+    assert (key_of(name, value), caplog.messages) == (key, [])
+
+
+def random_texts(count: int) -> list[bytes]:
+    rng = random.Random(1)
+    parts = [
+        ["", "", "", "ip=", " "],
+        ["", "", "", "["],
+        ["1.2.3.4", "01.2.3.4", "::1", "::ffff:1.2.3.4", "2001:DB8::", "1:2:3:4:5:6:7:8", "1.2.3", "a.b"],
+        ["", "", "", "%", "%z", ":80", "\xff"],
+        ["", "", "", "]"],
+        ["", "", "/0", "/024", "/33", "/96", "/129", "/", "/x"],
+    ]
+    return ["".join(map(rng.choice, parts)).encode("latin-1") for _ in range(count)]
+
+
+def test_networks_are_those_of_the_server(server: Server) -> None:
+    for network in "0.0.0.0/0", "::/0":
+        server.send("OVERRIDE", "SET", "api", network, "BLOCK")
+    for text in random_texts(600):
+        assert is_network(text) == ("blocked" in server.send("LIMIT", "api", text, 0, "PEEK")), text
+
+
+def test_no_header_value_gets_the_key_of_another_address() -> None:
+    for text in random_texts(2000):
+        key = key_of("X-Api-Key", text)
+        assert key == CLIENT or not is_network(key), text
+
+
+def test_a_wrong_header_name_fails_at_the_start() -> None:
+    with pytest.raises(ValueError, match="X-Api-Key"):
+        stint.header("X-Api-Key:")
+
+
+@pytest.mark.parametrize(
+    ("environ", "warning"),
+    [
+        ({"REMOTE_ADDR": "100.64.0.1", "HTTP_X_REAL_IP": "203.0.113.1"}, "looks like a proxy's"),
+        ({"REMOTE_ADDR": "fd00::1", "HTTP_FORWARDED": 'by=x;For="[FD00::1]:80", for=unknown'}, None),
+        ({"REMOTE_ADDR": "::ffff:10.0.0.1", "HTTP_X_FORWARDED_FOR": "8.8.8.8, 10.0.0.1:80, 10.0.0.2"}, None),
+        ({"REMOTE_ADDR": "203.0.113.1", "HTTP_X_FORWARDED_FOR": "8.8.8.8"}, None),
+        ({"REMOTE_ADDR": "203.0.113.1", "HTTP_X_FORWARDED_FOR": "203.0.113.1, 8.8.8.8, 203.0.113.1"}, None),
+        (
+            {
+                "REMOTE_ADDR": "203.0.113.1",
+                "HTTP_X_FORWARDED_FOR": "203.0.113.1",
+                "werkzeug.proxy_fix.orig": {"REMOTE_ADDR": "8.8.8.8"},
+            },
+            "may be chosen by the caller",
+        ),
+        ({"REMOTE_ADDR": "unknown"}, "has no client address"),
+    ],
+)
+def test_address_warnings(environ: dict[str, Any], warning: str | None, caplog: pytest.LogCaptureFixture) -> None:
+    warnings = Warnings()
+    for _ in range(2):
+        warnings.inspect_address(wsgi.Request(environ))
+    assert [str(warning) in message for message in caplog.messages] == [True] * (warning is not None)
