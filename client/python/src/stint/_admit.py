@@ -118,7 +118,7 @@ async def admit(
         raise
     if len(driver.seen) < MAX_SEEN:
         driver.seen.update(policies)
-    leasing = {policy for policy, row in zip(policies, result._rows, strict=True) if len(row) > LEASE}
+    leasing = {policies[i] for i, row in enumerate(result._rows) if len(row) > LEASE}
     driver.leasing |= leasing
     if not result.allowed:
         cancel_check(driver, call, entries, result)

@@ -9,7 +9,7 @@ from collections.abc import Callable, Iterable, Sequence
 from typing import Any
 
 from ._admit import Hold, admit
-from ._calls import Entry, entries_of
+from ._calls import Entry, encode, entries_of, units
 from ._driver import Driver, clock
 from ._errors import StintError, Unavailable, UnknownPolicy
 from ._keys import RequestKey, make_key
@@ -73,7 +73,6 @@ class Gate:
         if not awaits and any(map(inspect.iscoroutinefunction, (policy, cost, *functions.values()))):
             raise TypeError("the functions of WSGI middleware cannot be async")
         self._policy, self._key, self._cost, self._limits, self._skip = policy, key, cost, limits, skip
-        self._has_functions = any(map(callable, (policy, key, cost)))
         self._fail, self._on_error = fail, on_error
         self._modes_option: Command = (b"WITH", b"MODES") if fail is None else ()
         self.memory = find_memory(limiter)
@@ -87,16 +86,15 @@ class Gate:
         return Visit(self, driver, request, Record.join(request._store, self))
 
     async def list_entries(self, request: Request) -> list[Entry]:
-        limits: list[Any]
+        warnings = self.memory.warnings
         if self._limits is not None:
             limits = await _value(self._limits, request)
-        elif self._has_functions:
-            limits = [[await _value(option, request) for option in (self._policy, self._key, self._cost)]]
-        else:
-            limits = [(self._policy, None, self._cost)]
-        warnings = self.memory.warnings
-        limits = [(policy, make_key(policy, key, request, warnings), *cost) for policy, key, *cost in limits]
-        return _distinct(entries_of(limits, None, 1))
+            limits = [(policy, make_key(policy, key, request, warnings), *cost) for policy, key, *cost in limits]
+            return _distinct(entries_of(limits, None, 1))
+        policy: Any = await _value(self._policy, request) if callable(self._policy) else self._policy
+        key = await _value(self._key, request) if self._key is not None else None
+        cost = await _value(self._cost, request) if callable(self._cost) else self._cost
+        return [(encode("policy", policy), make_key(policy, key, request, warnings), units("cost", cost))]
 
     def choose_options(self, entries: list[Entry], address: bytes) -> Command:
         for _, key, _ in entries:
@@ -170,8 +168,8 @@ class Visit:
 
     def list_fields(self, present: Iterable[Field] = ()) -> list[Field]:
         """Returns the fields to add to the application's response, which has those that are `present`."""
-        texts = [text.decode("latin-1") for text in self.result._fields]
-        fields = list(zip(texts[::2], texts[1::2], strict=True))
+        raw = self.result._fields
+        fields = [(raw[i].decode("latin-1"), raw[i + 1].decode("latin-1")) for i in range(0, len(raw), 2)]
         return drop_superseded(fields, present) if self.is_layered else fields
 
     @property
@@ -254,7 +252,7 @@ class Visit:
 
 
 async def _value(option: Any, request: Request) -> Any:
-    value = option(request) if callable(option) else option
+    value = option(request)
     return await value if hasattr(value, "__await__") else value
 
 

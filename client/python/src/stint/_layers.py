@@ -63,7 +63,7 @@ class Record:
         """Returns what a check has charged."""
         if not result.allowed:
             return ()
-        charged = [entry for entry, row in zip(entries, result._rows, strict=True) if row[REASON] not in NOT_CHARGED]
+        charged = [entries[i] for i, row in enumerate(result._rows) if row[REASON] not in NOT_CHARGED]
         self._charges.append((limiter, charged))
         return charged
 

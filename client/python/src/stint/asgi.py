@@ -188,7 +188,7 @@ def _list_fields(visit: _http.Visit, present: _Fields) -> _Fields:
     if visit.is_layered:
         return _encode(visit.list_fields(_decode(present)))
     fields = visit.result._fields
-    return list(zip(map(bytes.lower, fields[::2]), fields[1::2], strict=True))
+    return [(fields[i].lower(), fields[i + 1]) for i in range(0, len(fields), 2)]
 
 
 async def _shield(visit: _http.Visit, job: Awaitable[None]) -> None:
