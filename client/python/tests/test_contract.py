@@ -88,8 +88,11 @@ def test_a_free_preflight_of_a_marked_address_is_given_back(request_ids: bool, s
     assert (server.used(USED), server.used("one:192.0.2.1")) == (1, 0)
 
 
-async def test_a_cancelled_preflight_is_charged_and_leaves_no_lease(server: Server) -> None:
+@pytest.mark.parametrize("responds", [False, True])
+async def test_a_cancelled_preflight_is_charged_and_leaves_no_lease(responds: bool, server: Server) -> None:
     async def app(scope: Any, receive: Any, send: Any) -> None:
+        if responds:
+            await respond(scope, receive, send)
         await asyncio.Event().wait()
 
     async with stint.AsyncLimiter(server.url) as limiter:
