@@ -3,6 +3,7 @@
 import time
 import weakref
 from collections.abc import Iterable, Iterator, Mapping
+from http import HTTPStatus
 from typing import Any
 
 from ._address import parse_address
@@ -50,6 +51,10 @@ class EnvironRequest(Request):
         except OSError:  # the caller has gone
             return ""
         return peer[0] if isinstance(peer, tuple) else ""
+
+
+def format_status(status: int) -> str:
+    return f"{status} {HTTPStatus(status).phrase}"
 
 
 def wait_for_delay(visit: Visit) -> None:

@@ -10,7 +10,7 @@ import flask
 
 from . import _http
 from ._driver import run
-from ._environ import EnvironRequest, HeldBody, reaches_no_view, wait_for_delay
+from ._environ import EnvironRequest, HeldBody, format_status, reaches_no_view, wait_for_delay
 from ._errors import StintError
 from ._keys import RequestKey
 from ._limiter import Limiter
@@ -92,7 +92,8 @@ class RateLimit:
         run(visit.begin())
         result = visit.result
         if not result.allowed:
-            return flask.current_app.response_class(result._body, result.status, visit.list_denial_fields())
+            status = format_status(result.status)
+            return flask.current_app.response_class(result._body, status, visit.list_denial_fields())
         wait_for_delay(visit)
         if visit.pending:
             flask.after_this_request(lambda response: _judge_preflight(visit, response))

@@ -1,12 +1,11 @@
 """Rate limiting for any WSGI application. Flask and Django have their own in stint.flask and stint.django."""
 
 from collections.abc import Callable, Iterable
-from http import HTTPStatus
 from typing import Any, Literal
 
 from . import _http
 from ._driver import run
-from ._environ import EnvironRequest, HeldBody, reaches_no_view, wait_for_delay
+from ._environ import EnvironRequest, HeldBody, format_status, reaches_no_view, wait_for_delay
 from ._errors import StintError
 from ._keys import RequestKey
 from ._layers import Field
@@ -70,7 +69,7 @@ class RateLimitMiddleware:
             run(visit.begin())
             result = visit.result
             if not result.allowed:
-                start_response(f"{result.status} {HTTPStatus(result.status).phrase}", visit.list_denial_fields())
+                start_response(format_status(result.status), visit.list_denial_fields())
                 return [] if visit.request.method == "HEAD" else [result._body]
             wait_for_delay(visit)
             if visit.pending:
