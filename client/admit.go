@@ -8,6 +8,7 @@ import (
 	"net/http"
 	"slices"
 	"strings"
+	"sync/atomic"
 	"time"
 
 	"github.com/redis/go-redis/v9"
@@ -24,18 +25,36 @@ const admitMargin = 5 * time.Second
 // leaseWindow is for how long the middleware tries to release a lease whose TTL no reply has told it.
 const leaseWindow = 10 * time.Minute
 
-func init() { admit.Func = (*Client).admit }
+func init() {
+	admit.Func = (*Client).admit
+	admit.Shared = func(c any) *atomic.Value { return &c.(*Client).middleware }
+}
 
 // admit is the check of the middleware. all.Allowed says whether the request runs, even if there is an error. If it does
 // not, whatever it was charged is cancelled. If it does, the charges stay, or a limit that could be decided would stop
 // counting; release, unless it is nil, must then be called when the handler ends.
 func (c *Client) admit(ctx context.Context, limits []admit.Limit) (all Result, each []Result, release func(), err error) {
+	var asked time.Time
+	if c.cleared != nil {
+		asked = time.Now()
+	}
 	if c.direct != nil || len(c.nodes) == 0 {
 		all, each, err = c.admitInProcess(ctx, limits)
 	} else {
 		all, each, release, err = c.admitRemote(ctx, limits)
 	}
 	all.Allowed = all.Allowed || c.passesDespite(err)
+	for i := range each {
+		l := &limits[i]
+		if l.Address == "" || each[i].remembered {
+			continue
+		}
+		q := question{policy: l.Policy, key: l.Key, address: l.Address}
+		c.noteAddress(ctx, &q, &each[i])
+		if c.cleared != nil && !each[i].Local {
+			c.cleared.note(&q, asked, &each[i])
+		}
+	}
 	return all, each, release, err
 }
 
@@ -51,12 +70,15 @@ func requestsOf(limits []admit.Limit) (command string, requests []Request, id st
 	command, requests = "LIMIT", make([]Request, len(limits))
 	for i, l := range limits {
 		q := &requests[i].q
-		q.policy, q.key, q.cost = l.Policy, l.Key, l.Cost
+		q.policy, q.key, q.cost, q.address = l.Policy, l.Key, l.Cost, l.Address
 		if l.Running {
 			if id == "" {
 				id = rand.Text()
 			}
 			q.cost, q.isLease = 1, true
+			if l.Held {
+				q.cost = 0
+			}
 			q.setRandomID(id)
 		}
 	}
@@ -71,12 +93,28 @@ func (c *Client) admitInProcess(ctx context.Context, limits []admit.Limit) (all 
 	case len(limits) > 1 || l.Running:
 		_, requests, _ := requestsOf(limits)
 		return c.LimitAll(ctx, requests...)
+	case l.Address != "" && c.direct != nil:
+		all, err = c.limitUnlessBlocked(ctx, l)
 	case l.Cost == 1: // a direct call is faster without options
 		all, err = c.Limit(ctx, l.Policy, l.Key)
 	default:
 		all, err = c.Limit(ctx, l.Policy, l.Key, Cost(l.Cost))
 	}
 	return all, []Result{all}, err
+}
+
+// limitUnlessBlocked is Limit for a request with an address, which the fast path of Options.Direct does not take.
+func (c *Client) limitUnlessBlocked(ctx context.Context, l *admit.Limit) (Result, error) {
+	q := question{policy: l.Policy, key: l.Key, address: l.Address, cost: l.Cost}
+	if c.loans != nil {
+		if _, each := c.limitAllByLoans(ctx, []Request{{q}}); each != nil {
+			return each[0], nil
+		}
+	}
+	if l.Cost == 1 {
+		return c.ask(ctx, "LIMIT", &q, nil)
+	}
+	return c.ask(ctx, "LIMIT", &q, []Option{Cost(l.Cost)})
 }
 
 func (c *Client) admitRemote(ctx context.Context, limits []admit.Limit) (all Result, each []Result, release func(), err error) {
@@ -177,7 +215,8 @@ func (c *Client) sendCHECK(ctx context.Context, requests []Request) outcome {
 		args = append(args, q.policy, q.key, q.cost)
 	}
 	ttl, asked := receiptTTL(requests), time.Now()
-	o := c.doFor(ctx, 0, termsOf(requests).appendTerms(append(args, "ID", requests[0].q.id))...)
+	args = termsOf(requests).appendTerms(append(args, "ID", requests[0].q.id))
+	o := c.doFor(ctx, 0, appendAddress(args, addressOf(requests))...)
 	if errors.Is(o.err, ErrUnsupported) || errors.Is(o.err, ErrNoPermission) {
 		c.noCheckUntil.Store(int64(time.Since(c.epoch) + probeIDs))
 		return outcome{err: ErrUnsupported}
@@ -239,6 +278,7 @@ func withoutCost(requests []Request) []Request {
 	for i := range requests {
 		q := &requests[i].q
 		free[i] = For(q.policy, q.key, Cost(0))
+		free[i].q.address = q.address
 	}
 	return free
 }
@@ -254,7 +294,7 @@ func (c *Client) unknownLeases(o *outcome, limits []admit.Limit, each []Result) 
 		q := &o.sent[i].q
 		mayLease := limits[i].Running || len(limits) == 1 // LIMIT takes a lease without being told
 		decided := o.err == nil && each != nil && !byFailureMode(each[i].Reason)
-		if mayLease && q.randomID && !decided {
+		if mayLease && !limits[i].Held && q.randomID && !decided {
 			e.state, e.lease = leased, true
 			s.id, s.entries = q.id, append(s.entries, e)
 		}

@@ -68,7 +68,7 @@ func (c *Client) result(q *question, reply any, err error) (Result, error) {
 	}
 	c.notePolicy(q.policy)
 	r, err := q.read(reply, 0)
-	c.note(q.policy, q.key, q.mode, &r)
+	c.noteKey(q, &r)
 	return c.counts.decided(r, err)
 }
 
@@ -242,7 +242,7 @@ func (c *Client) results(requests []Request, asked time.Time, reply any, err err
 		_, _ = c.counts.decided(all, nil)
 	}
 	for i := range each {
-		c.note(requests[i].q.policy, requests[i].q.key, limit.Consume, &each[i])
+		c.noteKey(&requests[i].q, &each[i])
 	}
 	return all, each, err
 }

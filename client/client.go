@@ -173,10 +173,12 @@ type Client struct {
 	counts  counts
 	local   *local           // nil but in mode Local
 	loans   *borrow.Borrower // nil without Options.Borrow
+	cleared *clearances      // likewise
 
 	retry         time.Duration
 	noIDsUntil    atomic.Int64 // the server is taken to be too old for IDs until then, ns since epoch
 	noCheckUntil  atomic.Int64 // the same for CHECK, which the user may also lack
+	oldNodes      oldNodes
 	retriedLeases retriedLeases
 	closing       chan struct{} // closed by Close, before the connections
 
@@ -185,7 +187,10 @@ type Client struct {
 	flushTimeout time.Duration
 
 	denials share.Denials
+	traced  share.Denials // the keys and addresses that traceBlock has asked about lately
 	tiers   tierWords
+
+	middleware atomic.Value // see admit.Shared
 
 	failedAt []atomic.Int64 // when each node last left a call undecided, ns since epoch
 	epoch    time.Time
@@ -256,8 +261,9 @@ func open(o Options, dial dialFunc) (*Client, error) {
 		c.nodes = append(c.nodes, c.own.client(addr, o.Username, o.Password, len(o.Addrs) > 1))
 	}
 	c.failedAt, c.epoch = make([]atomic.Int64, len(c.nodes)), time.Now().Add(-time.Hour) // so that 0 is long ago
+	c.oldNodes.rejections = make([]atomic.Pointer[rejection], len(c.nodes))
 	if o.Borrow && (len(c.nodes) > 0 || c.direct != nil) {
-		c.loans = borrow.New(c.sendLoans)
+		c.loans, c.cleared = borrow.New(c.sendLoans), newClearances()
 	}
 	return c, nil
 }

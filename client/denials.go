@@ -13,30 +13,58 @@ func (c *Client) note(policy, key string, mode limit.Mode, r *Result) {
 	if policy == "" || mode == limit.Force || (c.denials.Empty() && r.Reason != "blocked" && r.Reason != "banned") {
 		return
 	}
+	var room [128]byte
+	stored := engine.NamedKey(room[:0], []byte(policy), []byte(key))
+	noteIn(&c.denials, share.Caller{Key: stored}, r)
+}
+
+// noteKey is note for a question. It leaves a block that may be the address's to noteAddress.
+func (c *Client) noteKey(q *question, r *Result) {
+	if q.address == "" || r.Reason != "blocked" {
+		c.note(q.policy, q.key, q.mode, r)
+	}
+}
+
+func noteIn(denials *share.Denials, who share.Caller, r *Result) {
 	waitMs := r.RetryAfter.Milliseconds()
 	if r.RetryAfter == Never {
 		waitMs = -1
 	}
+	denials.Note(time.Now().UnixNano(), who, r.Reason, r.Limit, waitMs)
+}
+
+// isBlocked reports whether the client remembers a block of a key or an address.
+func (c *Client) isBlocked(policy, key string) bool {
+	_, blocked := c.findBlock(policy, key)
+	return blocked
+}
+
+func (c *Client) findBlock(policy, key string) (engine.Decision, bool) {
 	var room [128]byte
 	stored := engine.NamedKey(room[:0], []byte(policy), []byte(key))
-	c.denials.Note(time.Now().UnixNano(), share.Caller{Key: stored}, r.Reason, r.Limit, waitMs)
+	d, ok := c.denials.Find(time.Now().UnixNano(), share.Caller{Key: stored})
+	return d, ok && d.Reason == engine.ReasonBlocked
 }
 
 // forgetBlock drops a block that this client has ended, or it would come back in an outage. A ban stays.
 func (c *Client) forgetBlock(policy, key string) {
-	if r, ok := c.denied(&question{policy: policy, key: key}); ok && r.Reason == "blocked" {
+	if c.isBlocked(policy, key) {
 		c.note(policy, key, limit.Consume, &Result{Reason: "ok"})
 	}
 }
 
-// denied returns the block or the ban that the server has last replied for a question's key, if it still holds.
+// denied returns the block or the ban that the server has last replied for a question's key, or the block of its address,
+// if it still holds.
 func (c *Client) denied(q *question) (Result, bool) {
 	if q.policy == "" || q.mode == limit.Force {
 		return Result{}, false
 	}
-	d, ok := c.denials.Find(time.Now().UnixNano(), share.Caller{Key: q.name()})
+	d, ok := c.denials.Find(time.Now().UnixNano(), q.pair())
+	if !ok && q.address != "" {
+		d, ok = c.findBlock(q.policy, q.address)
+	}
 	r := q.result(0, d.Limit, 0, d.WaitMs, d.ResetMs)
-	r.Reason = d.Reason.String()
+	r.Reason, r.remembered = d.Reason.String(), true
 	return r, ok
 }
 

@@ -7,6 +7,7 @@ import (
 	"net"
 	"strings"
 	"sync"
+	"sync/atomic"
 	"syscall"
 	"time"
 
@@ -29,6 +30,8 @@ type dialer struct {
 	dial dialFunc
 	tls  *tls.Config
 	ctx  context.Context // ends with the client
+
+	connections atomic.Uint64 // that have been made
 
 	mu      sync.Mutex
 	closed  bool
@@ -82,6 +85,7 @@ func (d *dialer) connect(ctx context.Context, network, addr string) (net.Conn, e
 	if err != nil {
 		return noConn{wrapped{err}}, nil
 	}
+	d.connections.Add(1)
 	if d.tls == nil {
 		return conn, nil
 	}
@@ -91,6 +95,14 @@ func (d *dialer) connect(ctx context.Context, network, addr string) (net.Conn, e
 		return noConn{wrapped{&net.OpError{Op: "dial", Net: network, Err: err}}}, nil
 	}
 	return secured, nil
+}
+
+// countConnections returns how many connections have been made, or 0 with Options.Redis.
+func (d *dialer) countConnections() uint64 {
+	if d == nil {
+		return 0
+	}
+	return d.connections.Load()
 }
 
 // greet makes a connection to r ready, in place of one that a late call has cost. Otherwise

@@ -106,6 +106,10 @@ func (c *Client) askDirect(ctx context.Context, command string, asked *question,
 		x.word("TTL")
 		x.add(appendPeriod(x.text, q.ttl))
 	}
+	if q.address != "" {
+		x.add(append(x.text, unlessBlockedWord...))
+		x.word(q.address)
+	}
 	trial, err := c.enter(ctx)
 	if err == nil {
 		var v verdict
@@ -117,7 +121,7 @@ func (c *Client) askDirect(ctx context.Context, command string, asked *question,
 	}
 	c.notePolicy(q.policy)
 	r, err := q.scan(x.reply)
-	c.note(q.policy, q.key, q.mode, &r)
+	c.noteKey(q, &r)
 	return c.counts.decided(r, err)
 }
 

@@ -20,6 +20,7 @@ import (
 // or says that it cannot decide.
 //
 // In every mode, a key that the server has reported to this client as blocked or banned stays denied while that lasts.
+// So does a blocked address that package httplimit has met, whatever key it sends.
 //
 // If a reply was late or lost, the server may have counted the request although the mode applied: see Stats.Unknown.
 //

@@ -35,8 +35,8 @@ func markFallbacks(ctx context.Context, conn *redis.Conn) error {
 	return err
 }
 
-// send sends a command to one node.
-func (c *Client) send(ctx context.Context, node int, args []any) attempt {
+// sendAsIs is send without its fallback.
+func (c *Client) sendAsIs(ctx context.Context, node int, args []any) attempt {
 	cmd := redis.NewCmd(ctx, args...)
 	err := c.nodes[node].Process(ctx, once{cmd})
 	a := attemptOf(cmd.Val(), err)

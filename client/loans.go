@@ -13,6 +13,9 @@ import (
 	"github.com/stint-dev/stint/engine/limit"
 )
 
+// anyAddress is the FROM of a loan that the server grants only while no address has an override under the policy.
+const anyAddress = "*"
+
 // onlyCost returns the cost of a call, and whether no other option has an effect.
 func onlyCost(options []Option) (cost int64, ok bool) {
 	if len(options) == 0 {
@@ -48,6 +51,7 @@ func (r *Result) fromLoan(q *borrow.Request) {
 		r.Reason = q.Reason.String()
 	}
 	r.taken, r.asked, r.lender = r.Granted, q.At, q.Policy
+	r.anyAddress = q.From == anyAddress
 }
 
 // refundToLoan is Refund for tokens that are not reported yet. After false nothing has happened.
@@ -57,6 +61,9 @@ func (c *Client) refundToLoan(key string, q *question) (r Result, ok bool) {
 		return r, false
 	}
 	back := borrow.Request{Key: borrow.Key{Policy: q.origin.lender, Key: key}, Cost: min(q.cost, q.of.Units), At: q.origin.asked}
+	if q.origin.anyAddress {
+		back.From = anyAddress
+	}
 	if ok = c.loans.Refund(&back); ok {
 		r.set(&back.Result, 0, limit.Consume)
 		r.Local = true
@@ -75,7 +82,7 @@ func (c *Client) limitAllByLoans(ctx context.Context, requests []Request) (Resul
 		}
 		all = append(all, borrow.Request{Key: borrow.Key{Policy: q.policy, Key: q.key}, Cost: q.cost})
 	}
-	if ctx.Err() != nil || !c.loans.TakeAll(all) {
+	if ctx.Err() != nil || !c.takeUnlessBlocked(requests, all) {
 		return Result{}, nil
 	}
 	first := slices.IndexFunc(all, func(q borrow.Request) bool { return q.Allowed == 0 })
@@ -92,6 +99,25 @@ func (c *Client) limitAllByLoans(ctx context.Context, requests []Request) (Resul
 	whole := together(each, first < 0, first, wait)
 	whole.Local = true
 	return whole, each
+}
+
+// takeUnlessBlocked decides all from loans, unless the address of their requests may be blocked.
+func (c *Client) takeUnlessBlocked(requests []Request, all []borrow.Request) bool {
+	if addressOf(requests) == "" || (c.direct == nil && c.isOldNode(int(c.at.Load())%len(c.nodes))) {
+		return c.loans.TakeAll(all)
+	}
+	for i := range all {
+		if requests[i].q.address != "" {
+			all[i].From = anyAddress
+		}
+	}
+	if c.loans.TakeAll(all) {
+		return true
+	}
+	for i := range all {
+		all[i].From = ""
+	}
+	return c.cleared.cover(requests) && c.loans.TakeAll(all)
 }
 
 // sendLoans is the borrow.Send of the client. Its commands are no calls for Stats or the breaker, and no mode answers them.

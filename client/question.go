@@ -99,6 +99,7 @@ type question struct {
 	policy string
 
 	key      string
+	address  string // for UNLESSBLOCKED, from the middleware; may be empty
 	cost     int64
 	mode     limit.Mode
 	randomID bool   // the client has made id
@@ -145,7 +146,8 @@ func validTTL(d time.Duration) bool {
 func (q *question) command(name string) []any {
 	t := q.terms.sent(q.id != "")
 	if name == "LIMIT" {
-		return t.appendTerms(q.words(name, q.policy, q.key))
+		args := append(make([]any, 0, 6+len(q.options)), name, q.policy, q.key)
+		return appendAddress(t.appendTerms(q.words(args...)), q.address)
 	}
 	return t.appendTerms(q.words(name, q.key, q.size, string(q.appendPace(nil))))
 }
@@ -155,7 +157,7 @@ func commandFor(name string, requests []Request) []any {
 	if name != "LIMITALL" {
 		return requests[0].q.command(name)
 	}
-	args := make([]any, 1, 1+5*len(requests))
+	args := make([]any, 1, 3+5*len(requests))
 	args[0] = "LIMITALL"
 	hasID := false
 	for i := range requests {
@@ -163,7 +165,7 @@ func commandFor(name string, requests []Request) []any {
 		args = q.words(append(args, q.policy, q.key)...)
 		hasID = hasID || q.id != ""
 	}
-	return termsOf(requests).sent(hasID).appendTerms(args)
+	return appendAddress(termsOf(requests).sent(hasID).appendTerms(args), addressOf(requests))
 }
 
 // termsOf returns the longest TTL and the shortest wait. A negative TTL wins, so that it is reported.

@@ -43,6 +43,9 @@ type Result struct {
 	// are estimates then. It is false if a failure mode applied, even the mode Local.
 	Local bool
 
+	anyAddress bool // of a Local one: its loan is that for all addresses
+	remembered bool // it is a block or a ban from the client's memory, and no reply
+
 	// For Of: how many units the server took, and when the request was about to be sent.
 	taken  int64
 	asked  time.Time

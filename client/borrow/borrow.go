@@ -29,7 +29,7 @@ type Key struct {
 	Counter     string // the key of a rule with this inline limit; usually empty
 
 	// From is the caller's address, or empty. All addresses share one loan, unless the policy has overrides of
-	// addresses or networks.
+	// addresses or networks. With "*", a request is decided from that shared loan or not at all.
 	From string
 }
 

@@ -36,7 +36,7 @@ func (t *table) find(k *Key) (l *loan, from string, hash uint64) {
 	hash = maphash.String(t.seed, k.Key) ^ bits.RotateLeft64(maphash.String(t.seed, k.Policy), 21)
 	if k.From != "" {
 		l = t.lookUp(k, anyCaller, hash)
-		if l == nil || !l.declined.Load() {
+		if l == nil || !l.declined.Load() || k.From == anyCaller {
 			return l, anyCaller, hash
 		}
 		hash ^= bits.RotateLeft64(maphash.String(t.seed, k.From), 42)

@@ -1,0 +1,106 @@
+package client
+
+import (
+	"context"
+	"errors"
+	"log/slog"
+	"slices"
+	"sync/atomic"
+	"time"
+
+	"github.com/redis/go-redis/v9"
+)
+
+// probeUnlessBlocked is for how long checks go without UNLESSBLOCKED to a node that has rejected it.
+const probeUnlessBlocked = time.Minute
+
+// unlessBlocked is the option's word among the arguments of a command. Its type tells it from a key with that text.
+type unlessBlocked struct{}
+
+var unlessBlockedWord = []byte("UNLESSBLOCKED")
+
+func (unlessBlocked) MarshalBinary() ([]byte, error) { return unlessBlockedWord, nil }
+func (unlessBlocked) String() string                 { return string(unlessBlockedWord) }
+
+// appendAddress ends a check with UNLESSBLOCKED, if there is an address.
+func appendAddress(args []any, address string) []any {
+	if address == "" {
+		return args
+	}
+	return append(args, unlessBlocked{}, address)
+}
+
+// addressOf returns the address of the first request that has one, or "".
+func addressOf(requests []Request) string {
+	for i := range requests {
+		if address := requests[i].q.address; address != "" {
+			return address
+		}
+	}
+	return ""
+}
+
+// cutAddress undoes appendAddress.
+func cutAddress(args []any) (without []any, found bool) {
+	end := len(args) - 2
+	if end < 0 || args[end] != any(unlessBlocked{}) {
+		return args, false
+	}
+	return slices.Clip(args[:end]), true
+}
+
+// oldNodes knows which nodes are too old for UNLESSBLOCKED.
+type oldNodes struct {
+	rejections []atomic.Pointer[rejection] // by node
+	warned     atomic.Bool
+}
+
+// rejection holds until a time, or until the client connects again, as it does after the node's upgrade.
+type rejection struct {
+	until       time.Time
+	connections uint64
+}
+
+// isOldNode reports whether UNLESSBLOCKED is to be left out for a node.
+func (c *Client) isOldNode(node int) bool {
+	r := c.oldNodes.rejections[node].Load()
+	return r != nil && r.connections == c.own.countConnections() && time.Now().Before(r.until)
+}
+
+// send sends a command to one node. If that is too old for UNLESSBLOCKED, it gets the check again without the option,
+// within the same ctx. So retries, failovers, the breaker and Stats never see the rejection.
+func (c *Client) send(ctx context.Context, node int, args []any) attempt {
+	without, hasAddress := cutAddress(args)
+	if !hasAddress {
+		return c.sendAsIs(ctx, node, args)
+	}
+	known := &c.oldNodes.rejections[node]
+	if c.isOldNode(node) {
+		a := c.sendAsIs(ctx, node, without)
+		if _, replied := errors.AsType[redis.Error](a.err); a.err != nil && !replied {
+			known.Store(nil) // the only sign of a new connection with Options.Redis
+		}
+		return a
+	}
+	a := c.sendAsIs(ctx, node, args)
+	if !mayRejectAddress(a.err) {
+		return a
+	}
+	a = c.sendAsIs(ctx, node, without)
+	if mayRejectAddress(a.err) { // the option was not the cause
+		return a
+	}
+	known.Store(&rejection{time.Now().Add(probeUnlessBlocked), c.own.countConnections()})
+	warned := c.oldNodes.warned.Swap(true)
+	if !warned {
+		slog.WarnContext(ctx, "stint: blocks of addresses need 0.5, so a blocked address passes with a key of its own: upgrade the server and its sidecars")
+	}
+	return a
+}
+
+// mayRejectAddress reports whether an error is what a release before 0.5 replies to UNLESSBLOCKED. Their LIMITALL takes
+// the option, and a TTL before it, for one more limit.
+func mayRejectAddress(err error) bool {
+	return err != nil && repliedWith(err, "ERR invalid option 'UNLESSBLOCKED'", "ERR wrong number of arguments for 'limit",
+		"ERR unknown policy 'TTL'", "ERR syntax error: want CHECK")
+}
