@@ -32,6 +32,11 @@ func (m *middleware) decision(ctx context.Context, all *client.Result, parts []p
 	d := Decision{Allowed: all.Allowed, Wait: all.RetryAfter, Limits: make([]answer.Limit, len(parts))}
 	for i := range parts {
 		p, l := &parts[i], &d.Limits[i]
+		p.shown = l
+		if p.covered != nil {
+			*l = *p.covered
+			continue
+		}
 		*l = p.describe()
 		if d.Allowed && m.fields&^RetryAfterMs != 0 && p.needsNext(l) {
 			if next, err := m.client.NextUnit(ctx, p.policy, p.id); err == nil { // otherwise Reset is a safe bound

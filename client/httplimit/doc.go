@@ -39,11 +39,49 @@
 // Under a leaky bucket, a request waits for its turn. If its context ends first, it gets status 503 and the
 // handler does not run.
 //
+// # The client's address
+//
+// The client's address is that of the first [Address], [Network] or [Header] with a name like X-Real-Ip among the keys of
+// a middleware, also within [Key.Or] and [Combine]. Without one it is RemoteAddr. So name your proxies even if you count
+// by something else:
+//
+//	key := httplimit.Header("X-Api-Key").Or(httplimit.Address("10.0.0.0/8"))
+//
+// A request without a key counts for that address. If the address or its network is blocked under a policy, the request
+// is denied whatever its key. No other override of the address applies to a key. That needs stint 0.5: an older server
+// gets the check without the address.
+//
+// Each of these signs of a wrong setup is logged by log/slog once for a client, with its cure: a request has no
+// address, the address looks like a proxy's, a public peer names the address in a header, a key function of yours
+// returns an address, or a CORS layer runs after the limiter.
+//
+// # Layers
+//
+// A request that meets the same client, policy and key in several layers is charged once, at the highest cost, and takes
+// one lease. Under another tier it is checked again, but pays only the difference. Its response has one RateLimit item
+// for each policy, the latest.
+//
+// Layers know a request by its context and its Header map. A subrequest with another context, or one made by
+// [http.Request.Clone], pays for itself. The handler gets a shallow copy of the request, whose Pattern and parsed forms
+// are copied back when it returns.
+//
+// # Browsers
+//
+// Wrap the limiter in your CORS layer, as in cors(limited(handler)). Then the layer answers preflights, and lets a page
+// read a denial. The middleware adds Retry-After and its other fields to Access-Control-Expose-Headers, but never allows
+// an origin.
+//
+// A preflight that gets to the middleware is free if a CORS layer or a router answers it. But a handler may take any
+// method, so one that reaches a handler is charged afterwards. Later preflights from that address are checked first, and
+// refunded if they turn out to be free. An address has one unchecked preflight at a time, for which its others wait
+// up to a second.
+//
 // # Keys of earlier releases
 //
-// Earlier releases stored "bearer t" or a NAT64 network as a key of its own. Such a key stays in use while it has a block
-// or another override, or has usage and today's key has none. For a request with such a spelling, the middleware
-// looks both keys up with INSPECT, once a second at most. If it cannot, it uses the earlier key.
+// Earlier releases stored "bearer t" or a NAT64 network as a key of its own, and counted a request without a key for
+// its proxy. Such a key stays in use while it has a block or another override, or has one caller's usage and today's key
+// has none. For such a request, the middleware looks both keys up with INSPECT, once a second at most. If it cannot, it
+// uses the earlier key.
 //
 // # Without a decision
 //
@@ -53,6 +91,8 @@
 //   - [client.Local]: this process decides by its share of the limit.
 //   - [client.Closed]: the caller gets status 503.
 //   - [client.Error], the default: the same, and the error is logged.
+//
+// In every mode, a key or an address that this client has seen blocked stays denied.
 //
 // [client.Options.OnChange] is called when this begins, after a few failures in a row, and when it ends. Use it to log an
 // outage, which callers do not notice in the modes Open and Local.

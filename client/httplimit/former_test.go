@@ -168,7 +168,7 @@ func TestWithoutAServerOneCallerHasOneCounter(t *testing.T) {
 }
 
 func TestAHeaderInItsUsualSpellingIsNotCopied(t *testing.T) {
-	key, r, f := Header("Authorization").speller(), token("Bearer t"), new(formerKeys)
+	key, r, f := Header("Authorization").unwrap().speller, token("Bearer t"), new(formerKeys)
 	if n := testing.AllocsPerRun(100, func() { f.choose(r.Context(), "p", key.of(r)) }); n > 1 { // that of notAddress
 		t.Errorf("%v allocations", n)
 	}

@@ -13,7 +13,7 @@ import (
 )
 
 // Key says whose a request is. Requests with equal keys share a limit. A request whose key is "" counts for
-// the address that it comes from, as with Address().
+// the client's address, which the package comment defines.
 //
 // Any function will do, such as one that takes the user from the request's context. With one that always
 // returns the same text, all requests share one limit.
@@ -30,12 +30,16 @@ type Key func(*http.Request) string
 // the check of the value, or limit addresses too, with And.
 func Header(name string) Key {
 	namesAddress := caller.NamesAddress(name)
+	var sources []source
+	if namesAddress {
+		sources = []source{{header: name}}
+	}
 	return speller(func(r *http.Request) spelling {
 		value := strings.TrimSpace(r.Header.Get(name))
 		s := unchanged(notAddress(value))
 		if namesAddress {
 			if a, ok := caller.ParseAddress(value); ok {
-				return spelling{key: addressSpelling(a).key, former: s.former, shared: s.former == ""}
+				return spelling{key: addressSpelling(a, r).key, former: s.former, shared: s.former == ""}
 			}
 		}
 		var room [longest]byte
@@ -43,7 +47,7 @@ func Header(name string) Key {
 			s.key = string(key)
 		}
 		return s
-	}).asKey()
+	}).asKey(sources...)
 }
 
 // Cookie takes the value of a cookie, which a caller can make up just as that of a header field.
@@ -73,13 +77,13 @@ func notAddress(value string) string {
 // can send it. Address panics if one of them is not an address or range.
 func Address(proxies ...string) Key {
 	trusted := parseProxies(proxies)
-	return speller(func(r *http.Request) spelling { return addressSpelling(address(r, trusted)) }).asKey()
+	return speller(func(r *http.Request) spelling { return addressSpelling(behindProxies(r, trusted), r) }).asKey(source{proxies: trusted})
 }
 
 // addressSpelling returns the keys of Address. Earlier releases counted every IPv6 address by its /64.
-func addressSpelling(a netip.Addr) spelling {
+func addressSpelling(a netip.Addr, r *http.Request) spelling {
 	if !a.Is6() {
-		return unchanged(a.String())
+		return unchanged(formatAddress(orUnspecified(a), r))
 	}
 	network, _ := a.Prefix(64)
 	s := unchanged(network.String())
@@ -96,66 +100,31 @@ func Network(ipv4, ipv6 int, proxies ...string) Key {
 		panic(fmt.Sprintf("httplimit: the prefix lengths are %d and %d: want 1 to 32 for IPv4, and 1 to 128 for IPv6", ipv4, ipv6))
 	}
 	trusted, prefix := parseProxies(proxies), caller.Prefix{IPv4: ipv4, IPv6: ipv6}
-	return func(r *http.Request) string { return string(prefix.Append(nil, address(r, trusted))) }
-}
-
-func parseProxies(proxies []string) []netip.Prefix {
-	trusted := make([]netip.Prefix, len(proxies))
-	for i, p := range proxies {
-		var err error
-		trusted[i], err = parsePrefix(p)
-		if err != nil {
-			panic(fmt.Sprintf("httplimit: the proxies %q are neither an address nor a range like 10.0.0.0/8", p))
-		}
-	}
-	return trusted
-}
-
-func parsePrefix(s string) (netip.Prefix, error) {
-	if a, ok := caller.ParseAddress(s); ok {
-		return a.Prefix(a.BitLen())
-	}
-	return netip.ParsePrefix(s)
-}
-
-func address(r *http.Request, proxies []netip.Prefix) netip.Addr {
-	client, _ := caller.ParseAddress(r.RemoteAddr) // not valid: a unix socket
-	isProxy := func() bool {
-		return !client.IsValid() || slices.ContainsFunc(proxies, func(p netip.Prefix) bool { return p.Contains(client) })
-	}
-	if len(proxies) > 0 {
-		hops := strings.Split(strings.Join(r.Header.Values("X-Forwarded-For"), ","), ",")
-		for i := len(hops) - 1; i >= 0 && isProxy(); i-- {
-			hop, ok := caller.ParseAddress(strings.TrimSpace(hops[i]))
-			if !ok {
-				break
-			}
-			client = hop
-		}
-	}
-	if !client.IsValid() {
-		client = netip.IPv4Unspecified()
-	}
-	return client
+	return speller(func(r *http.Request) spelling {
+		return unchanged(string(prefix.Append(nil, orUnspecified(behindProxies(r, trusted)))))
+	}).asKey(source{proxies: trusted})
 }
 
 // Or is k, or the other key for requests whose k is "".
 func (k Key) Or(other Key) Key {
-	first, second := k.speller(), other.speller()
+	first, second := k.unwrap(), other.unwrap()
 	return speller(func(r *http.Request) spelling {
-		s := first(r)
+		s := first.speller(r)
 		if s.key == "" || s.former == "" {
-			s = s.or(second(r))
+			s = s.or(second.speller(r))
 		}
 		return s
-	}).asKey()
+	}).asKey(slices.Concat(first.sources, second.sources)...)
 }
 
-// Combine makes one key of several: requests share a limit if all of their keys are equal.
+// Combine makes one key of several: requests share a limit if all of their keys are equal. An empty one stands
+// for the address of the peer, which may be a proxy: give it Or(Address(proxies...)) to count the client's.
 func Combine(keys ...Key) Key {
 	parts := make([]speller, len(keys))
+	var sources []source
 	for i, k := range keys {
-		parts[i] = k.speller()
+		part := k.unwrap()
+		parts[i], sources = part.speller, append(sources, part.sources...)
 	}
 	return speller(func(r *http.Request) spelling {
 		var key, former []byte // former stays nil while it is the same
@@ -172,8 +141,8 @@ func Combine(keys ...Key) Key {
 		if former == nil {
 			return unchanged(string(key))
 		}
-		return spelling{string(key), string(former), shared}
-	}).asKey()
+		return spelling{key: string(key), former: string(former), shared: shared}
+	}).asKey(sources...)
 }
 
 // appendPart writes a part's length too, so that "a" and "bc" are not "ab" and "c".

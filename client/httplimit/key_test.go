@@ -11,7 +11,7 @@ import (
 )
 
 // of is the key under which a request counts if nothing is stored under its former key.
-func (k Key) of(r *http.Request) string { return k.speller().of(r).key }
+func (k Key) of(r *http.Request) string { return k.unwrap().of(r).key }
 
 // from is a request from an address, with header fields as names and values in turn.
 func from(peer string, fields ...string) *http.Request {

@@ -6,6 +6,7 @@ import (
 	"encoding/hex"
 	"log/slog"
 	"net/http"
+	"net/netip"
 	"reflect"
 	"sync/atomic"
 )
@@ -14,6 +15,7 @@ import (
 type spelling struct {
 	key, former string
 	shared      bool // former was also the key of other callers, as behind NAT64, so its usage is not this caller's
+	custom      bool // key is from a function of the application
 }
 
 func unchanged(key string) spelling { return spelling{key: key, former: key} }
@@ -22,21 +24,22 @@ func unchanged(key string) spelling { return spelling{key: key, former: key} }
 type speller func(*http.Request) spelling
 
 // asKey wraps a speller in the released type Key, which has no room for a second result.
-func (s speller) asKey() Key { return (&wrapped{speller: s}).former }
+func (s speller) asKey(sources ...source) Key { return (&wrapped{speller: s, sources: sources}).former }
 
 type wrapped struct {
 	speller
-	warned atomic.Bool // not a sync.Once, behind which all requests would wait for a stalled log
+	sources []source
+	warned  atomic.Bool // not a sync.Once, behind which all requests would wait for a stalled log
 }
 
-// unwrap is the key of the context with which Key.speller asks for the speller.
-type unwrap struct{}
+// unwrapKey is the key of the context with which Key.unwrap asks for what is wrapped.
+type unwrapKey struct{}
 
 // former is what an application gets that calls the Key itself. It stores the result without looking for the former
 // key, so a new spelling would drop usage and blocks.
 func (w *wrapped) former(r *http.Request) string {
-	if found, ok := r.Context().Value(unwrap{}).(*speller); ok {
-		*found = w.speller
+	if found, ok := r.Context().Value(unwrapKey{}).(**wrapped); ok {
+		*found = w
 		return ""
 	}
 	s := w.speller(r)
@@ -50,35 +53,54 @@ func (w *wrapped) former(r *http.Request) string {
 	return s.former
 }
 
-// speller returns the speller of a Key of this package. Those are method values of one method, and so have the same
+// unwrap returns what a Key of this package wraps. Those are method values of one method, and so have the same
 // code pointer. An application's function is never called with a made-up request.
-func (k Key) speller() (s speller) {
+func (k Key) unwrap() (w *wrapped) {
 	if reflect.ValueOf(k).Pointer() != reflect.ValueOf(new(wrapped).former).Pointer() {
-		return func(r *http.Request) spelling { return unchanged(k(r)) }
+		return &wrapped{speller: func(r *http.Request) spelling {
+			key := k(r)
+			return spelling{key: key, former: key, custom: true}
+		}}
 	}
-	k(new(http.Request).WithContext(context.WithValue(context.Background(), unwrap{}, &s)))
-	return s
+	k(new(http.Request).WithContext(context.WithValue(context.Background(), unwrapKey{}, &w)))
+	return w
 }
 
 // longest is the longest key that is sent as it is, in bytes.
 const longest = 256
 
-// of returns the keys under which the request counts, which are neither empty nor long.
-func (s speller) of(r *http.Request) spelling {
+// of is from for a request whose client is its peer.
+func (s speller) of(r *http.Request) spelling { return s.from(r, behindProxies(r, nil)) }
+
+// from returns the keys under which a client's request counts, which are neither empty nor long.
+func (s speller) from(r *http.Request, client netip.Addr) spelling {
 	got := s(r)
 	if got.key == "" || got.former == "" {
-		got = got.or(addressSpelling(address(r, nil)))
+		got = got.or(fallbackSpelling(r, client))
 	}
 	if got.key == got.former {
-		return unchanged(shorten(got.key))
+		got.key = shorten(got.key)
+		got.former = got.key
+		return got
 	}
-	return spelling{shorten(got.key), shorten(got.former), got.shared}
+	got.key, got.former = shorten(got.key), shorten(got.former)
+	return got
+}
+
+// fallbackSpelling returns the keys of a request that has none. Earlier releases took the peer's address even where
+// another key of the middleware knew it for a proxy's.
+func fallbackSpelling(r *http.Request, client netip.Addr) spelling {
+	s := addressSpelling(client, r)
+	if peer := behindProxies(r, nil); peer != client {
+		s.former, s.shared = addressSpelling(peer, r).former, true
+	}
+	return s
 }
 
 // or fills in the empty keys of s.
 func (s spelling) or(other spelling) spelling {
 	if s.key == "" {
-		s.key, s.shared = other.key, other.shared
+		s.key, s.shared, s.custom = other.key, other.shared, other.custom
 	}
 	if s.former == "" {
 		s.former = other.former

@@ -1,0 +1,168 @@
+package httplimit
+
+import (
+	"bufio"
+	"io"
+	"net"
+	"net/http"
+	"strings"
+
+	"github.com/felixge/httpsnoop"
+)
+
+// unrouted is the Pattern of a preflight until a ServeMux sees it. That stores "" if it has no route, which tells its own
+// 404 from a handler's.
+const unrouted = "preflight"
+
+// signs are the header fields with which a CORS layer or a router answers a preflight.
+type signs struct{ cors, allow bool }
+
+func signsOf(h http.Header) signs {
+	cors := h["Access-Control-Allow-Methods"] != nil || h["Access-Control-Allow-Headers"] != nil ||
+		listsName(h["Vary"], "Access-Control-Request-Method")
+	return signs{cors: cors, allow: h["Allow"] != nil}
+}
+
+// outcome tells from the response whether a preflight has reached a handler.
+type outcome struct {
+	onHandler  func() // is called once, before the caller gets the part of the response that shows it
+	hideFields bool   // a free preflight is to lose the rate limit fields that it has got
+
+	reachedHandler bool
+	status         int // 0 until the header is written
+
+	r       *http.Request
+	header  http.Header
+	pattern string // of r, as last seen
+	noRoute bool
+
+	// A layer that has set its fields and passed the request on has not answered it.
+	outer  signs // what was set further out
+	passed signs // that, and what was set before the latest route was chosen
+
+	own  signs  // what the one who has answered has set
+	body string // so far, while it repeats Allow
+}
+
+// serve runs next, whose ResponseWriter keeps the optional interfaces of w.
+func (o *outcome) serve(w http.ResponseWriter, r *http.Request, next http.Handler) {
+	o.r, o.header, o.pattern = r, w.Header(), r.Pattern
+	o.outer = signsOf(o.header)
+	o.passed = o.outer
+	returned := false
+	defer func() {
+		if !returned {
+			o.reachHandler()
+		}
+	}()
+	next.ServeHTTP(httpsnoop.Wrap(w, o.hooks()), r)
+	returned = true
+	if o.status == 0 && r.Context().Err() != nil { // a handler may have given up before it wrote anything
+		o.reachHandler()
+	}
+	o.noteStatus(http.StatusOK)
+	if o.body != "" && strings.TrimSpace(o.body) != o.allowed() {
+		o.reachHandler()
+	}
+}
+
+func (o *outcome) hooks() httpsnoop.Hooks {
+	return httpsnoop.Hooks{
+		Header: func(next httpsnoop.HeaderFunc) httpsnoop.HeaderFunc {
+			return func() http.Header {
+				o.noteRoute()
+				return next()
+			}
+		},
+		WriteHeader: func(next httpsnoop.WriteHeaderFunc) httpsnoop.WriteHeaderFunc {
+			return func(status int) {
+				o.noteStatus(status)
+				next(status)
+			}
+		},
+		Write: func(next httpsnoop.WriteFunc) httpsnoop.WriteFunc {
+			return func(b []byte) (int, error) {
+				o.noteBody(b)
+				return next(b)
+			}
+		},
+		ReadFrom: func(next httpsnoop.ReadFromFunc) httpsnoop.ReadFromFunc {
+			return func(src io.Reader) (int64, error) { return next(io.TeeReader(src, o)) }
+		},
+		Flush: func(next httpsnoop.FlushFunc) httpsnoop.FlushFunc {
+			return func() {
+				o.noteStatus(http.StatusOK)
+				next()
+			}
+		},
+		Hijack: func(next httpsnoop.HijackFunc) httpsnoop.HijackFunc {
+			return func() (net.Conn, *bufio.ReadWriter, error) {
+				o.reachHandler()
+				return next()
+			}
+		},
+	}
+}
+
+// Write takes the body that is sent by ReadFrom.
+func (o *outcome) Write(b []byte) (int, error) {
+	o.noteBody(b)
+	return len(b), nil
+}
+
+// noteRoute looks whether a ServeMux has routed the request since the last use of the ResponseWriter.
+func (o *outcome) noteRoute() {
+	if o.r.Pattern != o.pattern {
+		o.pattern, o.noRoute, o.passed = o.r.Pattern, o.r.Pattern == "", signsOf(o.header)
+	}
+}
+
+func (o *outcome) noteStatus(status int) {
+	informational := status < http.StatusOK && status != http.StatusSwitchingProtocols
+	if o.status != 0 || informational {
+		return
+	}
+	o.noteRoute()
+	o.status, o.own = status, signsOf(o.header)
+	if !strings.HasPrefix(o.pattern, "OPTIONS ") { // such a route is there to answer with the fields of others
+		o.own.cors = o.own.cors && !o.passed.cors
+		o.own.allow = o.own.allow && !o.passed.allow
+	}
+	o.own.allow = o.own.allow && status/100 == 2
+	if !o.rejectedByRouter() && !o.own.cors && !o.own.allow {
+		o.reachHandler()
+	}
+	if o.hideFields && !o.reachedHandler {
+		for _, name := range ownFields {
+			o.header.Del(name)
+		}
+	}
+}
+
+func (o *outcome) noteBody(b []byte) {
+	o.noteStatus(http.StatusOK)
+	if len(b) == 0 || o.reachedHandler || o.rejectedByRouter() {
+		return
+	}
+	if !o.own.allow || len(o.body)+len(b) > len(o.allowed())+len("\r\n") {
+		o.reachHandler()
+		return
+	}
+	o.body += string(b)
+}
+
+func (o *outcome) allowed() string { return strings.Join(o.header["Allow"], ", ") }
+
+func (o *outcome) rejectedByRouter() bool {
+	return o.status == http.StatusMethodNotAllowed || (o.status == http.StatusNotFound && o.noRoute)
+}
+
+// byInnerCORS reports whether a CORS layer inside the middleware has answered.
+func (o *outcome) byInnerCORS() bool { return !o.reachedHandler && o.own.cors && !o.outer.cors }
+
+func (o *outcome) reachHandler() {
+	if !o.reachedHandler {
+		o.reachedHandler = true
+		o.onHandler()
+	}
+}

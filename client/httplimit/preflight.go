@@ -1,0 +1,110 @@
+package httplimit
+
+import (
+	"context"
+	"net/http"
+	"reflect"
+	"sync"
+
+	"github.com/stint-dev/stint/engine/caller"
+)
+
+// isPreflight reports whether a request has the form of a browser's CORS preflight, which carries neither data nor
+// credentials.
+func isPreflight(r *http.Request) bool {
+	h := r.Header
+	return r.Method == http.MethodOptions && h.Get("Origin") != "" && h.Get("Access-Control-Request-Method") != "" &&
+		r.ContentLength == 0 && len(r.TransferEncoding) == 0 && h["Authorization"] == nil && h["Cookie"] == nil
+}
+
+// servePreflight charges a preflight only if it reaches a handler. It takes the passage by value, so that those of
+// other requests stay on the stack.
+func servePreflight(w http.ResponseWriter, p passage, next http.Handler) {
+	if isGorillaCORS(next) {
+		p.shared.warnings.warn(p.r, corsInside)
+		next.ServeHTTP(w, p.r)
+		return
+	}
+	if hasNoRoute(next, p.r) {
+		next.ServeHTTP(w, p.r)
+		return
+	}
+	address := caller.Prefix{}.Of(orUnspecified(p.from.addr))
+	endTurn, unchecked := p.shared.marks.awaitTurn(p.r.Context(), address, p.visit)
+	if !unchecked {
+		p.checkPreflightFirst(w, next, func() { p.shared.marks.mark(address) })
+		return
+	}
+	endTurn = sync.OnceFunc(endTurn)
+	defer endTurn()
+	p.chargePreflightAfterwards(w, next, func() {
+		p.shared.marks.mark(address)
+		endTurn()
+	})
+}
+
+// hasNoRoute reports whether next is a ServeMux that answers the request itself, with 404 or 405.
+func hasNoRoute(next http.Handler, r *http.Request) bool {
+	mux, ok := next.(*http.ServeMux)
+	if !ok {
+		return false
+	}
+	_, pattern := mux.Handler(r)
+	return pattern == ""
+}
+
+// isGorillaCORS reports whether next is the CORS layer of gorilla/handlers, set to answer every OPTIONS request. Its
+// response cannot always tell: for GET and POST it lists no methods, and for an unknown origin it is a bare 200.
+func isGorillaCORS(next http.Handler) bool {
+	layer := reflect.Indirect(reflect.ValueOf(next))
+	if layer.Kind() != reflect.Struct || layer.Type().Name() != "cors" {
+		return false
+	}
+	passes := layer.FieldByName("ignoreOptions")
+	return passes.Kind() == reflect.Bool && !passes.Bool()
+}
+
+// checkPreflightFirst treats a preflight like any request, and gives its charge back if it turns out to be free.
+func (p *passage) checkPreflightFirst(w http.ResponseWriter, next http.Handler, onHandler func()) {
+	p.admit(w, func() {
+		o := outcome{onHandler: onHandler, hideFields: true}
+		p.watch(&o, w, next)
+		if o.reachedHandler {
+			p.refundByStatus(o.status)
+			return
+		}
+		p.giveBack(func(_ refund, err error) { p.shared.warnings.warn(p.r, preflightNotRefunded, "err", err) })
+	})
+}
+
+// chargePreflightAfterwards runs a preflight unchecked, and charges it as soon as it is seen to have reached a handler.
+func (p *passage) chargePreflightAfterwards(w http.ResponseWriter, next http.Handler, onHandler func()) {
+	defer func() {
+		p.hold(p.parts, func() {}) // which releases the leases of the check
+		p.releaseUnknownLeases()
+	}()
+	o := outcome{onHandler: func() {
+		onHandler()
+		p.check(context.WithoutCancel(p.r.Context()))
+	}}
+	p.watch(&o, w, next)
+	if o.reachedHandler {
+		p.refundByStatus(o.status)
+	}
+}
+
+// watch runs a preflight, and fills in its outcome.
+func (p *passage) watch(o *outcome, w http.ResponseWriter, next http.Handler) {
+	r := p.r
+	if p.outermost {
+		r = p.visit.attach(r)
+		defer p.visit.copyBack(p.r)
+		if r.Pattern == "" {
+			r.Pattern = unrouted
+		}
+	}
+	o.serve(w, r, next)
+	if o.byInnerCORS() {
+		p.shared.warnings.warn(p.r, corsInside)
+	}
+}
