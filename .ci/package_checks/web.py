@@ -273,8 +273,9 @@ def run_table(target: str, python: Path, stint: Path, scene: Scene, words: Seque
         if reasons := [table["unless"][name]["why"] for name in case.unless if target in table["unless"][name]["targets"]]:
             report(f"n/a  {case.name}: {reasons[0]}\n")
             continue
+        started = time.monotonic()
         faults.append(run_case(case, table, app, server, relay_port))
-        report(f"FAIL {faults[-1]}" if faults[-1] else f"ok   {case.name}\n")
+        report(f"FAIL {faults[-1]}" if faults[-1] else f"ok   {case.name} ({time.monotonic() - started:.2f}s)\n")
         if app.process.poll() is not None:
             break
     if any(faults):
