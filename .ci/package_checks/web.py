@@ -126,6 +126,8 @@ class Play(contextlib.ExitStack):
         for handler in self.hold_handlers(callers):
             handler.sendall(step.handler.encode() + b"\n")
             handler.close()
+        if self.hold_handlers(callers):  # reads all responses side by side
+            raise Failure("a handler runs twice for one request")
         return [caller.response() for caller in callers]
 
     def play_backend(self, word: int | str, caller: Caller, handler: socket.socket) -> None:

@@ -3,6 +3,7 @@
 import http from "node:http";
 import net from "node:net";
 import { createInterface } from "node:readline";
+import { finished } from "node:stream";
 import * as stint from "stint";
 
 /** The middleware's options for a layer of the table. */
@@ -33,9 +34,12 @@ export async function work(spec) {
 }
 
 /** Reserves, and returns the model's chunks. */
-export async function meter(spec, limiter, id) {
+export async function meter(spec, limiter, query, res) {
+  const closed = new AbortController();
+  finished(res, () => closed.abort());
+  const settings = { id: query.id, signal: query.plain ? undefined : closed.signal };
   const limits = spec.reserve.map(([policy, key, cost]) => ({ policy, key, cost }));
-  const r = await (limits.length === 1 ? limiter.open(...spec.reserve[0], { id }) : limiter.open(limits, { id }));
+  const r = await (limits.length === 1 ? limiter.open(...spec.reserve[0], settings) : limiter.open(limits, settings));
   return r.meter(model(spec, r), (chunk) => chunk.split("#").length - 1, { base: spec.base });
 }
 
@@ -55,7 +59,7 @@ export async function serve(build) {
     try {
       if (line) {
         const spec = JSON.parse(line);
-        limiter = new stint.Limiter(spec.stint, { timeoutMs: spec.timeout * 1000 });
+        limiter = new stint.Limiter(spec.stint, { timeoutMs: spec.timeout * 1000, flushTimeoutMs: spec.timeout * 100 });
         app = await build(spec, limiter);
       } else {
         await limiter.close();

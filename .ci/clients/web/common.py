@@ -94,7 +94,7 @@ def serve_wsgi(build):
 
     def begin(spec):
         nonlocal app, limiter
-        limiter = stint.Limiter(spec["stint"], spec["timeout"])
+        limiter = stint.Limiter(spec["stint"], spec["timeout"], flush_timeout=spec["timeout"] / 10)
         app = build(spec, limiter)
         if spec["proxy"]:
             app = ProxyFix(app, x_for=1 if spec["proxy"] == "one" else 2)
@@ -112,7 +112,7 @@ def serve_asgi(build):
 
     def begin(spec):
         nonlocal app, limiter
-        limiter = stint.AsyncLimiter(spec["stint"], spec["timeout"])
+        limiter = stint.AsyncLimiter(spec["stint"], spec["timeout"], flush_timeout=spec["timeout"] / 10)
         app = build(spec, limiter)
         if spec["proxy"]:  # as --forwarded-allow-ips does, which cannot name the peer of a Unix socket
             app = ProxyHeadersMiddleware(app, "127.0.0.1" if spec["proxy"] == "one" and not spec["unix"] else "*")

@@ -20,9 +20,9 @@ await serve((spec, limiter) => {
   routes.get("/", handle);
   routes.all("/any", handle);
   routes.get("/stream", async (req, res) => {
-    const chunks = await meter(spec, limiter, req.query.id);
+    const chunks = await meter(spec, limiter, req.query, res);
     if (req.query.unread) return chunks.return().then(() => res.end());
-    await pipeline(Readable.from(chunks), res);
+    await pipeline(req.query.plain ? Readable.from(chunks) : chunks, res);
   });
   routes.get("/settle", async (req, res) => res.json(await limiter.settle("tokens", "acme", req.query.id, Number(req.query.cost))));
   app.use(routes);

@@ -23,8 +23,8 @@ await serve(async (spec, limiter) => {
   const preHandler = later.map((layer) => rateLimitHook(layer));
   app.get("/", { preHandler }, handle);
   app.all("/any", { preHandler }, handle);
-  app.get("/stream", async (request) => {
-    const chunks = await meter(spec, limiter, request.query.id);
+  app.get("/stream", async (request, reply) => {
+    const chunks = await meter(spec, limiter, request.query, reply.raw);
     return request.query.unread ? chunks.return().then(() => "") : Readable.from(chunks);
   });
   app.get("/settle", (request) => limiter.settle("tokens", "acme", request.query.id, Number(request.query.cost)));
