@@ -4,6 +4,7 @@ from ._calls import Limit
 from ._errors import AuthError, Denied, InvalidRequest, LeaseLost, OutOfMemory, StintError, Unavailable, UnknownPolicy
 from ._keys import header
 from ._limiter import AsyncLimiter, Limiter
+from ._open import OpenReservation
 from ._request import Request
 from ._reserve import Lease, Reservation
 from ._result import LimitResult, Override, Period, Result
@@ -21,6 +22,7 @@ __all__ = [
     "Limit",
     "LimitResult",
     "Limiter",
+    "OpenReservation",
     "OutOfMemory",
     "Override",
     "Period",

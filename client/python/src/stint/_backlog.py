@@ -17,13 +17,15 @@ import threading
 import time
 import weakref
 from collections import deque
-from collections.abc import Iterable, Iterator
+from collections.abc import Container, Iterable, Iterator
+from concurrent.futures import Future
 from datetime import datetime, timezone
 from operator import attrgetter
 from typing import Any, Literal
 
 from ._driver import Settings, clock
 from ._errors import StintError, Unavailable
+from ._keeper import Keeper
 from ._log import LOG_INTERVAL, ErrorLog, log
 from ._nodes import Command
 from ._pipeline import Pipeline
@@ -42,6 +44,7 @@ MIN_PAUSE, MAX_PAUSE = 0.05, 1.0  # after a batch of retries in which none has e
 FLUSH_PAUSE = 0.2  # the longest during a flush
 LINGER = 10.0  # without work, after which the thread and the connection end
 POLL = 0.005  # of a flush
+MAX_ENDING = 1.0  # for which a flush waits for sources that are being closed, and may still tell their cost
 
 CALLBACK_SHARE = 0.1  # the end of a flush that is kept for on_unsettled
 
@@ -58,13 +61,15 @@ class Backlog:
         self.clock = clock
         self._pipeline = Pipeline(settings.nodes, clock)
         self._worker = Worker(self.work)
-        self._reporter = Reporter(settings.on_unsettled, lambda: bool(self._queue))
+        self._reporter = Reporter(settings.on_unsettled, self._has_work)
+        self.keeper = Keeper(settings.nodes, clock)
         self._log = ErrorLog(clock)
 
         self._lock = threading.RLock()  # the garbage collector can end a reservation in a thread that holds it
         self._attended: set[Settlement] = set()  # their callers are making the first attempt
         self._queue: list[Settlement] = []  # by rank: the least at stake first, and of those the oldest
         self._untried: deque[Settlement] = deque(maxlen=settings.max_unsettled)  # they wait for no pause
+        self._fresh: deque[tuple[list[Settlement], Future[None]]] = deque()  # see hand_over
         self._order = itertools.count()
 
         self._cursor = (0, 0)  # the next retries are those below this rank, so that failing ones starve no others
@@ -91,6 +96,23 @@ class Backlog:
             elif settlement.outcome is None:
                 self._enqueue(settlement)
 
+    def hand_over(self, settlements: list[Settlement]) -> Future[None]:
+        """Makes the first attempt in a caller's place, and completes the future after it.
+
+        Only what fails joins the queue, because any number of streams can end at once without an outage.
+        """
+        attempted: Future[None] = Future()
+        if self._is_exiting():
+            self.add(settlements)
+            attempted.set_result(None)
+        else:
+            self._fresh.append((settlements, attempted))
+            self._worker.wake()
+        return attempted
+
+    def give_up(self, settlement: Settlement, reason: Reason) -> None:
+        self._finish(settlement, reason)
+
     def apply_reply(self, settlement: Settlement, command: Command, reply: Any, uncertain: bool) -> bool:
         """Returns whether the settlement's next command can follow at once."""
         step = settlement.apply_reply(command, reply, uncertain, self.clock())
@@ -98,8 +120,11 @@ class Backlog:
             self._finish(settlement, step)
         return step == "next" and settlement.outcome is None
 
-    def flush(self, began: float) -> Iterator[None]:
-        """Empties the queue within flush_timeout. Whenever it yields, its caller sleeps for POLL."""
+    def flush(self, began: float, spared: Container[object] = ()) -> Iterator[None]:
+        """Empties the queue within flush_timeout. Whenever it yields, its caller sleeps for POLL.
+
+        It first settles the open reservations, except those of the drivers in `spared`.
+        """
         if self._is_exiting():
             return
         timeout = self._settings.flush_timeout
@@ -107,13 +132,17 @@ class Backlog:
         give_up = end - (timeout * CALLBACK_SHARE if self._settings.on_unsettled else 0)
         self._flush_until, self._retry_at = end, -math.inf
         self.add(list(self._attended))
+        while self.keeper.has_ending() and self.clock() < min(began + MAX_ENDING, (began + give_up) / 2):
+            yield
+        self.keeper.flush(spared)
         if self._queue:
             self._worker.wake()
-        while self._queue and self.clock() < give_up:
+        while self._has_work() and self.clock() < give_up:
             if not self._worker.running and not self._worker.wake():
                 self.work()
             yield
-        for settlement in self._queue[::-1]:
+        fresh = [settlement for settlements, _ in self._fresh.copy() for settlement in settlements]
+        for settlement in fresh + self._queue[::-1]:
             self._finish(settlement, "closed")
         self._linger_until = -math.inf
         if self._worker.running:
@@ -123,7 +152,8 @@ class Backlog:
 
     def work(self) -> float | None:
         """Is one step of the worker: it sends what is new, and one batch of retries if they are due."""
-        if not self._queue:
+        self._attempt_fresh()
+        if not self._has_work():
             self._untried.clear()
             self._pause = MIN_PAUSE
             if (left := self._linger_until - self.clock()) > 0:
@@ -133,7 +163,25 @@ class Backlog:
         self._attempt([self._untried.popleft() for _ in range(min(len(self._untried), BATCH))])
         if self._queue and self.clock() >= self._retry_at:
             self._retry_batch()
-        return max(self._retry_at - self.clock(), 0.0) if self._queue and not self._untried else 0.0
+        only_retries = self._queue and not self._untried and not self._fresh
+        return max(self._retry_at - self.clock(), 0.0) if only_retries else 0.0
+
+    def _has_work(self) -> bool:
+        return bool(self._fresh or self._queue)  # in the order in which a settlement passes them
+
+    def _attempt_fresh(self) -> None:
+        """They stay listed until they have ended or are queued, so that a flush waits for them."""
+        batch = [self._fresh[i] for i in range(min(len(self._fresh), PIPELINE))]
+        if not batch:
+            return
+        self._linger_until = self.clock() + LINGER
+        self._attempt([settlement for settlements, _ in batch for settlement in settlements])
+        if os.getpid() != self._pid:  # greenlets survive a fork
+            return
+        for settlements, attempted in batch:
+            self.add(settlements)
+            self._fresh.popleft()
+            attempted.set_result(None)
 
     def _enqueue(self, settlement: Settlement) -> None:
         with self._lock:

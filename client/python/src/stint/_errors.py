@@ -36,7 +36,7 @@ class LeaseLost(StintError):
 
 
 class Denied(StintError):
-    """A limit denied reserve, lease or wait. `result` has the response to send."""
+    """A limit denied open, reserve, lease or wait. `result` has the response to send."""
 
     def __init__(self, result: Result) -> None:
         super().__init__(result)

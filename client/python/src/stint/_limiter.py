@@ -6,11 +6,12 @@ import time
 from collections.abc import AsyncIterator, Callable, Iterable, Iterator, Sequence
 from contextlib import asynccontextmanager, contextmanager
 
-from . import _calls, _plans, _reserve
+from . import _calls, _ids, _plans, _reserve
 from ._asyncio import LoopDriver
 from ._backlog import POLL, Backlog
 from ._calls import Key, Limit, costs_on_failure, entries_of
 from ._driver import Settings, clock, run
+from ._open import OpenReservation, open_reservation
 from ._reserve import Lease, Reservation
 from ._result import Override, Period, Result
 from ._threads import ThreadDriver
@@ -89,17 +90,43 @@ class Limiter:
 
     @contextmanager
     def reserve(
-        self, policy: str | Sequence[Limit], key: Key | None = None, cost: int = 1, ttl: float = 600.0
+        self,
+        policy: str | Sequence[Limit],
+        key: Key | None = None,
+        cost: int = 1,
+        ttl: float = 600.0,
+        *,
+        id: str | None = None,
     ) -> Iterator[Reservation]:
         """Charges an estimate or raises Denied. The cost is settled when the block ends, within `ttl` seconds."""
         entries = entries_of(policy, key, cost)
-        reservation = run(_reserve.reserve(self._driver(), entries, costs_on_failure(policy), ttl))
+        reservation = run(_reserve.reserve(self._driver(), entries, costs_on_failure(policy), ttl, id))
         try:
             yield reservation
         except BaseException as error:
             run(reservation._end(error))
             raise
         run(reservation._end(None))
+
+    def open(
+        self,
+        policy: str | Sequence[Limit],
+        key: Key | None = None,
+        cost: int = 1,
+        ttl: float = 600.0,
+        *,
+        id: str | None = None,
+    ) -> OpenReservation:
+        """Charges an estimate or raises Denied. The reservation ends with its `meter`, `settle` or `cancel`.
+
+        An `id` names one attempt: if the server has seen it, this raises InvalidRequest.
+        """
+        entries = entries_of(policy, key, cost)
+        return run(open_reservation(self._driver(), entries, costs_on_failure(policy), ttl, id))
+
+    def settle(self, policy: str, key: Key, id: str, cost: int) -> bool:
+        """Sets the final cost of any process's reservation. Returns False if the server does not know the ID."""
+        return run(_ids.settle(self._driver(), policy, key, id, cost))
 
     @contextmanager
     def lease(self, policy: str, key: Key) -> Iterator[Lease]:
@@ -142,7 +169,7 @@ class Limiter:
         return run(_plans.overrides(self._driver(), policy, key))
 
     def close(self) -> None:
-        """Flushes the settlements that wait, and ends this process's connections. A later call connects again."""
+        """Settles open streams, flushes what waits, and ends the connections. A later call connects again."""
         began = clock()
         if driver := self._drivers.pop(os.getpid(), None):
             driver.close()
@@ -214,17 +241,43 @@ class AsyncLimiter:
 
     @asynccontextmanager
     async def reserve(
-        self, policy: str | Sequence[Limit], key: Key | None = None, cost: int = 1, ttl: float = 600.0
+        self,
+        policy: str | Sequence[Limit],
+        key: Key | None = None,
+        cost: int = 1,
+        ttl: float = 600.0,
+        *,
+        id: str | None = None,
     ) -> AsyncIterator[Reservation]:
         """Charges an estimate or raises Denied. The cost is settled when the block ends, within `ttl` seconds."""
         entries = entries_of(policy, key, cost)
-        reservation = await _reserve.reserve(self._driver(), entries, costs_on_failure(policy), ttl)
+        reservation = await _reserve.reserve(self._driver(), entries, costs_on_failure(policy), ttl, id)
         try:
             yield reservation
         except BaseException as error:
             await reservation._end(error)
             raise
         await reservation._end(None)
+
+    async def open(
+        self,
+        policy: str | Sequence[Limit],
+        key: Key | None = None,
+        cost: int = 1,
+        ttl: float = 600.0,
+        *,
+        id: str | None = None,
+    ) -> OpenReservation:
+        """Charges an estimate or raises Denied. The reservation ends with its `meter`, `settle` or `cancel`.
+
+        An `id` names one attempt: if the server has seen it, this raises InvalidRequest.
+        """
+        entries = entries_of(policy, key, cost)
+        return await open_reservation(self._driver(), entries, costs_on_failure(policy), ttl, id)
+
+    async def settle(self, policy: str, key: Key, id: str, cost: int) -> bool:
+        """Sets the final cost of any process's reservation. Returns False if the server does not know the ID."""
+        return await _ids.settle(self._driver(), policy, key, id, cost)
 
     @asynccontextmanager
     async def lease(self, policy: str, key: Key) -> AsyncIterator[Lease]:
@@ -267,7 +320,7 @@ class AsyncLimiter:
         return await _plans.overrides(self._driver(), policy, key)
 
     async def aclose(self) -> None:
-        """Flushes the settlements that wait, and ends this loop's connection. A later call connects again."""
+        """Settles this loop's open streams, flushes what waits, and ends its connection. A later call reconnects."""
         began = clock()
         if driver := self._drivers.pop((os.getpid(), asyncio.get_running_loop()), None):
             await driver.close()
@@ -275,5 +328,7 @@ class AsyncLimiter:
 
     async def _flush(self, began: float) -> None:
         if backlog := self._backlogs.get(os.getpid()):
-            for _ in backlog.flush(began):
+            here, drivers = asyncio.get_running_loop(), self._drivers.copy()
+            others = [driver for (_, loop), driver in drivers.items() if loop is not here and loop.is_running()]
+            for _ in backlog.flush(began, spared=others):
                 await asyncio.sleep(POLL)

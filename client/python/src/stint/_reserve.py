@@ -2,17 +2,22 @@
 
 import enum
 import math
+from collections.abc import Sequence
 from dataclasses import dataclass, replace
-from typing import Any
+from typing import Any, TypeVar
 
 from ._calls import Entry, await_decision, check_call, resend_window, units
 from ._driver import Driver, Event, period
 from ._errors import Denied, InvalidRequest, LeaseLost, StintError, Unavailable
+from ._ids import check_new_id, encode_id
 from ._log import log
 from ._names import counter_name, strip_tier
+from ._nodes import Command
 from ._result import FAILURE_MODES, LEASE, REASON, RESET_MS, Result
 from ._session import Call
 from ._settlement import SETTLED_TTL, Kind, Life, Settlement
+
+C = TypeVar("C", bound=int | None)
 
 FIRST_ATTEMPT = 1.0  # seconds for which a caller waits for a settlement that an outage holds up
 
@@ -47,18 +52,29 @@ class Item:
 class Bill:
     """One check with an ID, and what it has left on the server."""
 
-    def __init__(self, driver: Driver, entries: list[Entry], ttl: float) -> None:
-        self.driver, self.entries, self.id = driver, entries, driver.new_id()
+    def __init__(self, driver: Driver, entries: list[Entry], ttl: float, id: bytes | None = None) -> None:
+        self.driver, self.entries, self.id = driver, entries, id or driver.new_id()
+        self._id_given = id is not None
         self.call = check_call(entries, (b"ID", self.id, b"TTL", period(ttl)), resend_window(ttl), ttl, self.id)
         self.items: dict[bytes, Item] = {}  # by the name of their counter
+        self.renews = True  # its leases, on the driver
         self._lost = False
         self._stop: Event | None = None  # of the renewals
         self._ended = False
 
+    @classmethod
+    def for_reservation(cls, driver: Driver, entries: list[Entry], ttl: float, id: str | None) -> "Bill":
+        if not 0 < ttl <= 86400:
+            raise InvalidRequest(f"the ttl is {ttl!r}: want seconds, above 0 and up to a day")
+        return cls(driver, entries, ttl, None if id is None else encode_id(id))
+
     async def check(self) -> Result:
         """Sends the check. If it is not allowed, what it may have been charged is cancelled in the background."""
-        self.driver.send(self.call)
-        result = await await_decision(self.driver, self.call, self.entries)
+        if self._id_given:
+            result = await check_new_id(self.driver, self.call, self.entries, self.id)
+        else:
+            self.driver.send(self.call)
+            result = await await_decision(self.driver, self.call, self.entries)
         if result.allowed:
             self.record(result)
         return result
@@ -71,7 +87,8 @@ class Bill:
             if item.state is State.LEASED and self.call.sent is not None:
                 item.ttl = row[RESET_MS] / 1000
                 item.expires = self.call.sent + item.ttl
-        if leases := [item for item in self.items.values() if item.state is State.LEASED]:
+        leases = self.leases
+        if leases and self.renews:
             self._stop = self.driver.event()
             self.driver.renewals.add(self._stop)
             self.driver.spawn(self._renew(leases, self._stop))
@@ -84,6 +101,13 @@ class Bill:
         if concurrency:  # without a lease it is exempt, in shadow, or of cost 0
             return State.LEASED if row[LEASE] else State.ABSENT
         return State.CHARGED
+
+    @property
+    def leases(self) -> list[Item]:
+        return [item for item in self.items.values() if item.state is State.LEASED]
+
+    def lose_leases(self) -> None:
+        self._lost = bool(self.leases)
 
     @property
     def lost(self) -> bool:
@@ -101,25 +125,34 @@ class Bill:
                 calls = [self._send_renewal(item) for item in leases]
                 for item, call in zip(leases, calls, strict=True):
                     reply = await self._outcome(call)
-                    if reply == 1 and call.sent is not None:
-                        item.expires = call.sent + item.ttl
-                    elif isinstance(reply, Unavailable):
+                    if self.apply_renewal(item, reply, call.sent):
                         due = min(due, driver.clock() + every / 4)
-                    elif not self._ended:
-                        self._lost = True
-                        if isinstance(reply, StintError):
-                            driver.log.write(reply, "a lease cannot be renewed")
         finally:
             driver.renewals.discard(stop)
 
+    def renewal_of(self, item: Item) -> Command:
+        return b"RENEW", item.name, self.id, period(item.ttl)
+
+    def apply_renewal(self, item: Item, reply: Any, sent: float | None) -> bool:
+        """Takes a reply or a StintError, and returns whether to try again soon."""
+        if reply == 1 and sent is not None:
+            item.expires = sent + item.ttl
+        elif isinstance(reply, Unavailable):
+            return True
+        elif not self._ended:
+            self._lost = True
+            if isinstance(reply, StintError):
+                self.driver.log.write(reply, "a lease cannot be renewed")
+        return False
+
     def _send_renewal(self, item: Item) -> Call:
-        call = Call((b"RENEW", item.name, self.id, period(item.ttl)), len(item.name), resend_window(SETTLED_TTL))
+        call = Call(self.renewal_of(item), len(item.name), resend_window(SETTLED_TTL))
         self.driver.send(call)
         return call
 
     def abandon(self) -> None:
         """Cancels an allowed request in the background, because the caller's time may be used up."""
-        self.driver.backlog.add(self._end([0] * len(self.entries)))
+        self.driver.backlog.add(self.end([0] * len(self.entries)))
 
     async def settle(self, costs: list[int]) -> list[StintError]:
         """Sets the final costs and ends the leases. What an outage holds up is left to the backlog.
@@ -127,7 +160,7 @@ class Bill:
         Returns the errors that no retry cures. The backlog has reported those that leave a bill wrong.
         """
         lost, backlog = self.lost, self.driver.backlog
-        settlements = self._end(costs)
+        settlements = self.end(costs)
         backlog.attend(settlements)
         try:
             if self.driver.may_wait():
@@ -148,17 +181,24 @@ class Bill:
             errors.append(LeaseLost("the lease ended before its work did"))
         return errors
 
-    def _end(self, costs: list[int]) -> list[Settlement]:
-        """Stops the renewals. Each key gets its own settlement, so a lost shard stops no other."""
+    def end(self, costs: list[int]) -> list[Settlement]:
+        """Stops the renewals, and returns the settlements."""
         self._ended = True
         if self._stop is not None:
             self._stop.set()
+        return self.make_settlements(costs)
+
+    def life(self) -> Life:
+        return Life.of(self.call, self.driver.clock(), self.call.unknown)
+
+    def make_settlements(self, costs: list[int]) -> list[Settlement]:
+        """Each key gets its own, so a lost shard stops no other."""
         estimates, finals = dict.fromkeys(self.items, 0), dict.fromkeys(self.items, 0)
         for (policy, key, estimate), cost in zip(self.entries, costs, strict=True):
             name = counter_name(policy, key)
             estimates[name] += estimate
             finals[name] += cost
-        life = Life.of(self.call, self.driver.clock(), self.call.unknown)
+        life = self.life()
         return [
             self._make_settlement(item, life, estimates[name], finals[name])
             for name, item in self.items.items()
@@ -221,7 +261,7 @@ class Lease:
         if self._ended or bill.driver.forked():
             return
         self._ended = True
-        # Work that fails gets its estimates back, but a caller who hangs up still pays.
+        # Work that fails gets its estimates back, but work that is cancelled or interrupted keeps them.
         estimates = [cost for _, _, cost in bill.entries]
         costs = self._costs or (self._on_failure if isinstance(error, Exception) else estimates)
         failures = await bill.settle(costs)
@@ -236,7 +276,7 @@ class Reservation(Lease):
 
     @property
     def id(self) -> str:
-        """The request ID. Store it with the job, and SETTLE can set the cost after this process was killed."""
+        """The request ID. Store it with the job, and limiter.settle can set the cost after this process was killed."""
         return self._bill.id.decode()
 
     def settle(self, /, *costs: int, **by_policy: int) -> None:
@@ -246,28 +286,39 @@ class Reservation(Lease):
         """
         entries = self._bill.entries
         if self._ended:
-            raise InvalidRequest("the reservation has ended: call settle inside its block")
+            raise InvalidRequest("the reservation has ended: call settle inside its block, or use limiter.open")
         # The work is done, so the exception for an invalid cost must not cancel the reservation.
         self._costs = self._costs or [cost for _, _, cost in entries]
-        if len(costs) != (0 if by_policy else len(entries)):
-            raise InvalidRequest(f"settle needs a cost for each of the {len(entries)} limits, or costs by policy")
-        names = [(policy.decode(), strip_tier(policy).decode()) for policy, _, _ in entries]
-        if unknown := set(by_policy).difference(*names):
-            raise InvalidRequest(f"the reservation has no policy {min(unknown)!r}")
-        before = costs or self._costs
-        self._costs = [
-            units("cost", by_policy.get(with_tier, by_policy.get(name, cost)))
-            for (with_tier, name), cost in zip(names, before, strict=True)
-        ]
+        self._costs = replace_costs(entries, self._costs, costs, by_policy)
 
 
-async def reserve(driver: Driver, entries: list[Entry], on_failure: list[int], ttl: float) -> Reservation:
-    if not 0 < ttl <= 86400:
-        raise InvalidRequest(f"the ttl is {ttl!r}: want seconds, above 0 and up to a day")
-    bill = Bill(driver, entries, ttl)
+def replace_costs(
+    entries: list[Entry], before: Sequence[C], costs: tuple[int, ...], by_policy: dict[str, int]
+) -> list[C | int]:
+    """Applies the arguments of a reservation's settle. A limit that they leave out keeps its value of `before`."""
+    if len(costs) != (0 if by_policy else len(entries)):
+        raise InvalidRequest(f"settle needs a cost for each of the {len(entries)} limits, or costs by policy")
+    if costs:
+        return [units("cost", cost) for cost in costs]
+    names = [(policy.decode(), strip_tier(policy).decode()) for policy, _, _ in entries]
+    if unknown := set(by_policy).difference(*names):
+        raise InvalidRequest(f"the reservation has no policy {min(unknown)!r}")
+    given = {name: units("cost", cost) for name, cost in by_policy.items()}
+    return [given.get(with_tier, given.get(name, cost)) for (with_tier, name), cost in zip(names, before, strict=True)]
+
+
+async def decide(bill: Bill) -> Result:
     result = await bill.check()
     if not result.allowed:
         raise Denied(result)
+    return result
+
+
+async def reserve(
+    driver: Driver, entries: list[Entry], on_failure: list[int], ttl: float, id: str | None
+) -> Reservation:
+    bill = Bill.for_reservation(driver, entries, ttl, id)
+    result = await decide(bill)
     if result.delay:
         try:
             await driver.sleep(result.delay)

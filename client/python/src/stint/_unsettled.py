@@ -41,7 +41,8 @@ class Reporter:
         verdict = "perhaps not settled" if record.maybe_applied else "not settled"
         charged = "unknown" if record.charged is None else record.charged
         at = record.reserved_at.isoformat(timespec="milliseconds").replace("+00:00", "Z")
-        request = f"key {record.key!r}, ID {record.id}, cost {record.cost}, charged {charged}, reserved at {at}"
+        id = record.id if record.id.isprintable() else repr(record.id)  # the application may have given it
+        request = f"key {record.key!r}, ID {id}, cost {record.cost}, charged {charged}, reserved at {at}"
         log(f"{verdict} ({record.reason}): {request}{cause}")
         if self._callback is None or len(self.reports) >= MAX_REPORTS:
             return

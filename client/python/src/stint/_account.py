@@ -1,0 +1,237 @@
+"""What an open reservation has cost so far, and which of that the backlog has been given.
+
+The keeper holds an account until it ends. So it refers neither to the reservation nor to its stream, whose finalizers
+tell that they were dropped.
+"""
+
+import asyncio
+import concurrent.futures
+import contextlib
+import logging
+import math
+import sys
+import threading
+from collections.abc import Callable, Generator
+from typing import Any
+
+from ._calls import MAX_COST
+from ._errors import InvalidRequest, LeaseLost
+from ._log import log
+from ._reserve import FIRST_ATTEMPT, Bill, Item, State, replace_costs
+from ._threads import ThreadDriver
+
+# In seconds:
+TTL_MARGIN = 5.0  # before its receipts expire, a stream is settled; that leaves time for a failover
+POLL = 0.25  # between two calls of Account.poll
+
+
+def running_loop() -> asyncio.AbstractEventLoop | None:
+    try:
+        return asyncio.get_running_loop()
+    except RuntimeError:
+        return None
+
+
+class Attempt:
+    """The first attempt to settle, which is made whether or not anybody waits for it. Waiting never raises."""
+
+    def __init__(self, made: concurrent.futures.Future[None] | None = None) -> None:
+        self._made = made
+
+    def __await__(self) -> Generator[Any, None, None]:
+        made, loop = self._made, running_loop()
+        if made is None or made.done() or loop is None:
+            return
+        waiter = loop.create_future()
+
+        def wake(_: object) -> None:
+            with contextlib.suppress(RuntimeError):  # the loop is closed
+                loop.call_soon_threadsafe(waiter.set_result, None)
+
+        made.add_done_callback(wake)
+        yield from asyncio.wait([waiter], timeout=FIRST_ATTEMPT).__await__()
+
+    def _block(self) -> None:
+        # The garbage collector can run the application's cleanup in our own threads, or in gevent's hub, which raises.
+        if self._made is not None and threading.current_thread().name != "stint":
+            with contextlib.suppress(Exception):
+                self._made.result(FIRST_ATTEMPT)
+
+
+class Account:
+    def __init__(self, bill: Bill, on_failure: list[int], id_known: bool) -> None:
+        self.bill = bill
+        self.id_known = id_known  # to the application, so another process may settle it
+        self.metered = False
+        self.count = 0  # the base and the chunks so far; only the stream writes it
+        self.attempt = Attempt()
+        self._keeper = bill.driver.backlog.keeper
+        self._on_failure = on_failure  # 1 for a limit without a cost
+        self._figures: list[int | None] = [None] * len(bill.entries)  # from settle
+        self._final: list[int] | None = None  # the costs, once it has ended
+        self._sent: dict[bytes, int] = {}  # the cost that each counter was settled at
+        self._warned = False
+        self._leases = bill.leases
+        self._poll: Callable[[], None] | None = None
+
+        # Timers, by the clock:
+        self._end_at = self._settle_at = self._poll_at = self._renew_at = math.inf
+        if self._leases:
+            self._renew_every = min(lease.ttl for lease in self._leases) / 3
+            self._renew_at = min(lease.expires - lease.ttl for lease in self._leases) + self._renew_every
+        self.due = math.inf  # the earliest of them; it belongs to the keeper's thread
+        self._keeper.add(self)
+
+    @property
+    def is_inert(self) -> bool:
+        """Whether this is a child's copy, or the interpreter has stopped the threads that may hold our locks."""
+        return self.bill.driver.forked() or sys.is_finalizing()
+
+    @property
+    def is_ending(self) -> bool:
+        return self._end_at < math.inf
+
+    def begin_stream(self, base: int) -> None:
+        self._reject_fork("meter")
+        with self._keeper.lock:
+            if self.metered or self._final is not None:
+                raise InvalidRequest("the reservation has a stream or has ended: open one for each stream")
+            self.metered, self.count = True, base
+        life = self.bill.life()
+        self._settle_at = life.earliest_end - min(TTL_MARGIN, self.bill.call.ttl / 4)
+        if any(item.state is State.UNCERTAIN for item in self.bill.items.values()):  # its claim must be sent in time
+            self._settle_at = min(self._settle_at, life.resend_until - min(TTL_MARGIN, self.bill.call.window / 4))
+        self._keeper.reschedule(self)
+
+    def settle(self, costs: tuple[int, ...], by_policy: dict[str, int]) -> Attempt:
+        self._reject_fork("settle")
+        if self.is_inert:
+            return Attempt()
+        if self._keeper.clock() >= self._end_at:  # whether or not the keeper has come to it
+            self.end()
+        with self._keeper.lock:
+            if self._final is None:
+                self._figures = replace_costs(self.bill.entries, self._figures, costs, by_policy)
+                if self.metered:
+                    return Attempt()
+            elif replace_costs(self.bill.entries, self._final, costs, by_policy) != self._final:
+                raise InvalidRequest(f"the reservation has ended at the costs {self._final}, which are final")
+        return self.end()
+
+    def cancel(self) -> Attempt:
+        return self.end(self._on_failure)
+
+    def end(self, costs: list[int] | None = None) -> Attempt:
+        if self.is_inert:
+            return Attempt()
+        with self._keeper.lock:
+            if self._final is not None:
+                return self.attempt
+            if costs is not None:
+                self._figures = list(costs)
+            self._final = self._costs()
+        lost = self.bill.lost
+        self._send(ends_leases=True)
+        self._keeper.remove(self)
+        if lost:
+            self.bill.driver.log.write(LeaseLost("others may have taken its place"), "a lease ended before its work")
+        return self.attempt
+
+    def end_within(self, seconds: float) -> None:
+        """Leaves the end to the keeper. It is safe in a finalizer, which may run in any thread and under any lock."""
+        if self._final is None and not self.is_inert:
+            self._end_at = min(self._end_at, self._keeper.clock() + seconds)
+            self._keeper.reschedule(self)
+
+    def block_for(self, attempt: Attempt) -> Attempt:
+        """Waits, unless that would block the event loop of an AsyncLimiter."""
+        if isinstance(self.bill.driver, ThreadDriver) or running_loop() is None:
+            attempt._block()
+        return attempt
+
+    def start_polling(self, poll: Callable[[], None]) -> None:
+        """Has the keeper call a function until the end. It must not block, nor keep the stream alive."""
+        if self._poll is None and not self.is_inert:
+            self._poll, self._poll_at = poll, self._keeper.clock() + POLL
+            self._keeper.reschedule(self)
+
+    def flush(self) -> None:
+        """Settles what is known and ends the leases, because the limiter is closed or the process exits."""
+        if self._keeper.clock() >= self._end_at:
+            self.end()
+        if self._final is None:
+            self.bill.lose_leases()
+        self._send(ends_leases=True)
+
+    def run_timers(self, now: float) -> list[Item]:
+        """Does what is due, and returns the leases to renew."""
+        if now >= self._end_at:
+            self.end()
+        if self._final is not None:
+            self._end_at = self._settle_at = self._poll_at = self._renew_at = math.inf
+        if now >= self._settle_at:
+            self._settle_at = math.inf
+            self._send(ends_leases=False)
+        if now >= self._poll_at and self._poll is not None:
+            self._poll_at = now + POLL
+            self._poll()
+        if now < self._renew_at:
+            return []
+        if self.bill.lost:
+            self._renew_at = math.inf
+            return []
+        self._renew_at = now + self._renew_every
+        return self._leases
+
+    def apply_renewal(self, lease: Item, reply: Any, sent: float) -> None:
+        if self.bill.apply_renewal(lease, reply, sent):
+            self._renew_at = min(self._renew_at, self._keeper.clock() + self._renew_every / 4)
+
+    def update_due(self) -> None:
+        self.due = min(self._end_at, self._settle_at, self._poll_at, self._renew_at)
+
+    def _costs(self) -> list[int]:
+        if self.metered:
+            count = min(self.count, MAX_COST)
+            usual = [attempt or count for attempt in self._on_failure]
+        else:
+            usual = [estimate for _, _, estimate in self.bill.entries]
+        return [cost if figure is None else figure for cost, figure in zip(usual, self._figures, strict=True)]
+
+    def _send(self, ends_leases: bool) -> None:
+        """Settles at the present costs. A request is settled only once, so a later difference can only be reported."""
+        fresh, late = [], []
+        with self._keeper.lock:
+            unused = not self.metered and all(figure is None for figure in self._figures)
+            costs = self._final or self._costs()
+            for settlement in self.bill.end(costs) if ends_leases else self.bill.make_settlements(costs):
+                if settlement.ends_lease:
+                    is_due = ends_leases
+                else:  # an unused receipt stays open, but what a failure mode has allowed is yet to be charged
+                    is_due = not unused or (settlement.needs_claim and not self.id_known)
+                if not is_due:
+                    continue
+                if settlement.name not in self._sent:
+                    fresh.append(settlement)
+                elif not settlement.ends_lease:
+                    settlement.charged = self._sent[settlement.name]
+                    late.append(settlement)
+                self._sent[settlement.name] = settlement.cost
+        backlog = self.bill.driver.backlog
+        if unused and not self.id_known:
+            self._warn_of_drop()
+        if fresh:
+            self.attempt = Attempt(backlog.hand_over(fresh))
+        for settlement in late:
+            backlog.give_up(settlement, "expired")
+
+    def _warn_of_drop(self) -> None:
+        if not self._warned:
+            self._warned = True
+            policies = ", ".join(repr(policy.decode()) for policy, _, _ in self.bill.entries)
+            what = f"a reservation under {policies} was dropped, so its estimate stays charged"
+            log(f"{what}: end each with meter, settle or cancel, also after an exception", logging.WARNING)
+
+    def _reject_fork(self, call: str) -> None:
+        if self.bill.driver.forked():
+            raise InvalidRequest(f"only the process that opened a reservation can {call} it: use limiter.settle")

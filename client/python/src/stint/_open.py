@@ -1,0 +1,92 @@
+"""Reservations that outlive their handler, as that of a streamed response must."""
+
+from collections.abc import AsyncIterable, Awaitable, Callable, Iterable
+from typing import TypeVar, overload
+
+from ._account import Account, running_loop
+from ._calls import Entry, units
+from ._driver import Driver
+from ._errors import InvalidRequest
+from ._meter import AsyncMeter, Meter
+from ._reserve import Bill, decide
+from ._result import Result
+
+T = TypeVar("T")
+
+
+class OpenReservation:
+    """An allowed request that ends with its stream, or with settle or cancel. Any thread or event loop can use it."""
+
+    def __init__(self, account: Account, result: Result) -> None:
+        self.result = result
+        self._account = account
+
+    def __del__(self) -> None:
+        if not self._account.metered:
+            self._account.end_within(0.0)
+
+    @property
+    def id(self) -> str:
+        """The request ID. Store it with the job, and limiter.settle can set the cost after this process was killed."""
+        self._account.id_known = True
+        return self._account.bill.id.decode()
+
+    @property
+    def lost(self) -> bool:
+        """Whether a lease has ended early. Others may then take its place, so the work should stop."""
+        return self._account.bill.lost
+
+    @overload
+    def meter(self, iterable: AsyncIterable[T], cost: Callable[[T], int], base: int = 0) -> AsyncMeter[T]: ...
+
+    @overload
+    def meter(self, iterable: Iterable[T], cost: Callable[[T], int], base: int = 0) -> Meter[T]: ...
+
+    def meter(
+        self, iterable: AsyncIterable[T] | Iterable[T], cost: Callable[[T], int], base: int = 0
+    ) -> AsyncMeter[T] | Meter[T]:
+        """Returns an iterator that passes the chunks on. A source that is both sync and async is async in a loop.
+
+        When it ends for any reason, the source is closed and the reservation is settled at `base` plus the `cost` of
+        each chunk that has come from the source.
+        """
+        base = units("base", base)
+        if not callable(cost):
+            raise InvalidRequest(f"the cost is {cost!r}: want a function that returns the cost of a chunk")
+        if isinstance(iterable, AsyncIterable) and (running_loop() or not isinstance(iterable, Iterable)):
+            chunks = aiter(iterable)
+            self._account.begin_stream(base)
+            return AsyncMeter(self._account, iterable, chunks, cost)
+        if not isinstance(iterable, Iterable):
+            raise InvalidRequest(f"the stream is of type {type(iterable).__name__}: want a sync or async iterable")
+        iterator = iter(iterable)
+        self._account.begin_stream(base)
+        return Meter(self._account, iterable, iterator, cost)
+
+    def settle(self, /, *costs: int, **by_policy: int) -> Awaitable[None]:
+        """Ends the reservation at these costs: one for each limit, or some by the name of their policy.
+
+        While a stream is under way, it only records them, and they replace its count when it ends. It need not be
+        awaited; that only waits for the first attempt to settle.
+        """
+        return self._account.block_for(self._account.settle(costs, by_policy))
+
+    def cancel(self) -> Awaitable[None]:
+        """Ends the reservation at no cost, but a limit without one counts the attempt. It need not be awaited."""
+        return self._account.block_for(self._account.cancel())
+
+
+async def open_reservation(
+    driver: Driver, entries: list[Entry], on_failure: list[int], ttl: float, id: str | None
+) -> OpenReservation:
+    bill = Bill.for_reservation(driver, entries, ttl, id)
+    bill.renews = False  # the keeper does
+    result = await decide(bill)
+    account = Account(bill, on_failure, id_known=id is not None)
+    if result.delay:
+        try:
+            await driver.sleep(result.delay)
+        except BaseException:
+            account.end([0] * len(entries))
+            raise
+    return OpenReservation(account, result)
