@@ -22,7 +22,8 @@ from ._threads import ThreadDriver
 
 # In seconds:
 TTL_MARGIN = 5.0  # before its receipts expire, a stream is settled; that leaves time for a failover
-POLL = 0.25  # between two calls of Account.poll
+POLL = 0.25  # between two calls of the function of start_polling
+UNREAD = 1.0  # without a reader, after which a stream may have been dropped
 
 
 def running_loop() -> asyncio.AbstractEventLoop | None:
@@ -75,7 +76,7 @@ class Account:
         self._poll: Callable[[], None] | None = None
 
         # Timers, by the clock:
-        self._end_at = self._settle_at = self._poll_at = self._renew_at = math.inf
+        self._end_at = self._settle_at = self._poll_at = self._renew_at = self._unread_at = math.inf
         if self._leases:
             self._renew_every = min(lease.ttl for lease in self._leases) / 3
             self._renew_at = min(lease.expires - lease.ttl for lease in self._leases) + self._renew_every
@@ -101,7 +102,16 @@ class Account:
         self._settle_at = life.earliest_end - min(TTL_MARGIN, self.bill.call.ttl / 4)
         if any(item.state is State.UNCERTAIN for item in self.bill.items.values()):  # its claim must be sent in time
             self._settle_at = min(self._settle_at, life.resend_until - min(TTL_MARGIN, self.bill.call.window / 4))
+        self._unread_at = self._keeper.clock() + UNREAD
         self._keeper.reschedule(self)
+
+    def note_read(self) -> None:
+        self._unread_at = math.inf
+
+    def expect_reader(self) -> None:
+        self._unread_at = self._keeper.clock() + UNREAD
+        if self._unread_at < self.due and not self.is_inert:
+            self._keeper.reschedule(self)
 
     def settle(self, costs: tuple[int, ...], by_policy: dict[str, int]) -> Attempt:
         self._reject_fork("settle")
@@ -168,7 +178,10 @@ class Account:
         if now >= self._end_at:
             self.end()
         if self._final is not None:
-            self._end_at = self._settle_at = self._poll_at = self._renew_at = math.inf
+            self._end_at = self._settle_at = self._poll_at = self._renew_at = self._unread_at = math.inf
+        if now >= self._unread_at:
+            self._unread_at = math.inf
+            self._keeper.request_collection()
         if now >= self._settle_at:
             self._settle_at = math.inf
             self._send(ends_leases=False)
@@ -188,7 +201,7 @@ class Account:
             self._renew_at = min(self._renew_at, self._keeper.clock() + self._renew_every / 4)
 
     def update_due(self) -> None:
-        self.due = min(self._end_at, self._settle_at, self._poll_at, self._renew_at)
+        self.due = min(self._end_at, self._settle_at, self._poll_at, self._renew_at, self._unread_at)
 
     def _costs(self) -> list[int]:
         if self.metered:

@@ -33,7 +33,7 @@ class _Stream(Generic[T]):
         self._sources = [iterator] if source is iterator else [iterator, source]
         self._ended = False
         self._abandoned = False
-        self._reader = Reader(self._abandon)
+        self._reader = Reader(self._leave_task)
         self._reader.follow_task()
 
     def __del__(self) -> None:
@@ -52,6 +52,12 @@ class _Stream(Generic[T]):
         if _find_closable(self._sources):
             self._account.end_within(CLOSE_TIMEOUT)
         return True
+
+    def _leave_task(self, failed: bool) -> None:
+        if failed:
+            self._abandon()
+        else:
+            self._account.expect_reader()
 
     def _abandon(self) -> None:
         if self._begin_end():
@@ -80,6 +86,7 @@ class Meter(_Stream[T], Iterator[T]):
 
     def __next__(self) -> T:
         if not self._ended:
+            self._account.note_read()
             if not self._reader.follow_task() and self._reader.follow_thread():
                 self._account.start_polling(functools.partial(_poll_reader, weakref.ref(self)))
             try:
@@ -130,6 +137,7 @@ class AsyncMeter(_Stream[T], AsyncIterator[T]):
 
     async def __anext__(self) -> T:
         if not self._ended:
+            self._account.note_read()
             self._reader.follow_task()
             try:
                 chunk = await anext(self._iterator)

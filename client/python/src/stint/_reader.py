@@ -17,12 +17,13 @@ from ._account import running_loop
 class Reader:
     """The task that has used a stream last, or the one for which a worker thread of AnyIO has.
 
-    A task that returns proves nothing, because it may have been started for a single chunk.
+    A task that is cancelled or raises has abandoned the stream. One that returns proves nothing, because it may have
+    been started for a single chunk. `on_done` is told which it was.
     """
 
-    def __init__(self, on_gone: Callable[[], None]) -> None:
+    def __init__(self, on_done: Callable[[bool], None]) -> None:
         self.loop: asyncio.AbstractEventLoop | None = None
-        self._on_gone = weakref.WeakMethod(on_gone)  # a stream that is dropped must still be finalized
+        self._on_done = weakref.WeakMethod(on_done)  # a stream that is dropped must still be finalized
         self._task: weakref.ref[asyncio.Task[Any]] | None = None
         self._scope: Any = None
         self._cancelled_scope: Any = None  # at the last poll
@@ -73,9 +74,9 @@ class Reader:
     def _check_task(self, task: asyncio.Task[Any]) -> None:
         # Task.exception would keep asyncio from logging an exception that nobody retrieves.
         failed = task.cancelled() or getattr(task, "_exception", None) is not None
-        on_gone = self._on_gone()
-        if failed and on_gone is not None and self._followed_task() is task:
-            on_gone()
+        on_done = self._on_done()
+        if on_done is not None and self._followed_task() is task:
+            on_done(failed)
 
 
 def _is_cancelled(scope: Any) -> bool:

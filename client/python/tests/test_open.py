@@ -1,0 +1,400 @@
+"""Open reservations and their streams, on a real server. What a framework shows is in the middleware table."""
+
+import asyncio
+import gc
+import os
+import subprocess
+import sys
+import threading
+from collections.abc import AsyncIterator, Callable, Iterator
+from types import SimpleNamespace
+from typing import Any
+
+import pytest
+from harness import Proxy, Server
+
+import stint
+from stint import _account, _meter
+
+LIMITS = [("api", "a"), ("one", "a"), ("tokens", "a", 500)]
+
+
+@pytest.fixture(autouse=True)
+def tokens(server: Server) -> Iterator[None]:
+    """Without the cyclic collector, which must not be what ends a stream."""
+    server.send("POLICY", "SET", "tokens", "calendar-window", 10**6, "month")
+    gc.disable()
+    yield
+    gc.enable()
+
+
+def bill(server: Server) -> tuple[int, int, int]:
+    return server.used("api:a"), server.used("one:a"), server.used("tokens:a")
+
+
+async def until(condition: Callable[[], object]) -> None:
+    while not condition():  # the test's timeout ends it
+        await asyncio.sleep(0.002)
+
+
+def advance(limiter: Any, seconds: float) -> None:
+    """Lets time pass for the timers of open reservations."""
+    keeper = limiter._backlogs[os.getpid()].keeper
+    clock = keeper.clock
+    keeper.clock = lambda: clock() + seconds
+    keeper._worker.wake()
+
+
+class Model:
+    """Like the stream of a provider's library, it has a connection that its iterator does not close."""
+
+    def __init__(self, *chunks: Any) -> None:
+        self.chunks, self.closed = chunks, 0
+
+    def generate(self) -> Iterator[Any]:
+        for chunk in self.chunks:
+            if isinstance(chunk, Exception):
+                raise chunk
+            yield chunk
+
+
+class SyncModel(Model):
+    __iter__ = Model.generate
+
+    def close(self) -> None:
+        self.closed += 1
+
+
+class AsyncModel(Model):
+    async def __aiter__(self) -> AsyncIterator[Any]:
+        for chunk in self.generate():
+            yield await chunk.wait() if isinstance(chunk, asyncio.Event) else chunk
+
+    async def close(self) -> None:
+        await asyncio.sleep(0)
+        self.closed += 1
+
+
+@pytest.fixture(params=[SyncModel, AsyncModel])
+def model_class(request: pytest.FixtureRequest) -> Any:
+    return request.param
+
+
+async def take(stream: Any) -> Any:
+    return await anext(stream, None) if isinstance(stream, AsyncIterator) else next(stream, None)
+
+
+@pytest.mark.parametrize(
+    ("end", "cost"),
+    [("exhaust", 150), ("close", 130), ("aclose", 130), ("drop", 130), ("close-unread", 100), ("drop-unread", 100)],
+)
+async def test_any_end_closes_the_source_and_settles(
+    server: Server, limiter_class: Any, model_class: Any, end: str, cost: int, caplog: pytest.LogCaptureFixture
+) -> None:
+    async with limiter_class(server.url) as limiter:
+        model = model_class(30, 20)
+        stream = (await limiter.open(LIMITS)).meter(model, cost=int, base=100)
+        if "unread" not in end:
+            assert await take(stream) == 30
+        assert bill(server) == (1, 1, 500)
+        if end == "exhaust":
+            assert [await take(stream) for _ in range(3)] == [20, None, None]
+        elif end == "aclose":
+            await stream.aclose()
+        elif "close" in end:
+            stream.close()
+        else:
+            del stream
+        await until(lambda: bill(server) == (1, 0, cost))
+    assert model.closed == 1 and not caplog.messages
+
+
+@pytest.mark.parametrize(
+    ("chunk", "error"), [(OSError("died"), OSError), (-1, stint.InvalidRequest), ("x", ValueError)]
+)
+async def test_an_error_of_the_source_or_the_cost_is_raised_after_the_settlement(
+    server: Server, model_class: Any, chunk: Any, error: type[Exception]
+) -> None:
+    with stint.Limiter(server.url) as limiter:
+        model = model_class(30, chunk, 20)
+        stream = limiter.open(LIMITS).meter(model, cost=int)
+        await take(stream)
+        with pytest.raises(error):
+            await take(stream)
+        assert (bill(server), model.closed, await take(stream)) == ((1, 0, 30), 1, None)
+
+
+async def test_the_cleanup_of_a_source_can_give_the_figure_for_some_limits(server: Server) -> None:
+    async def model() -> AsyncIterator[int]:
+        try:
+            r.settle(tokens=1)
+            yield 3
+        finally:
+            await asyncio.sleep(0.01)
+            r.settle(tokens=700)
+
+    async with stint.AsyncLimiter(server.url) as limiter:
+        r = await limiter.open([("api", "a", 10), ("tokens", "a", 500)])
+        async for _ in r.meter(model(), cost=int, base=2):
+            break
+    assert bill(server) == (5, 0, 700)
+
+
+async def test_a_source_that_hangs_in_its_cleanup_does_not_hold_the_bill(server: Server) -> None:
+    model: Any = AsyncModel()
+    model.close = asyncio.Event().wait
+    async with stint.AsyncLimiter(server.url) as limiter:
+        (await limiter.open(LIMITS)).meter(model, cost=int, base=7)
+        advance(limiter, _meter.CLOSE_TIMEOUT)
+        await until(lambda: bill(server) == (1, 0, 7))
+
+
+@pytest.mark.parametrize("where", ["source", "write"])
+async def test_a_reader_that_is_cancelled_ends_a_stream_that_is_still_referred_to(server: Server, where: str) -> None:
+    async def respond() -> None:
+        async for _ in stream:
+            read.set()
+            if where == "write":
+                await asyncio.Event().wait()
+
+    async with stint.AsyncLimiter(server.url) as limiter:
+        model, read = AsyncModel(30, asyncio.Event()), asyncio.Event()
+        stream = (await limiter.open(LIMITS)).meter(model, cost=int)
+        task = asyncio.create_task(respond())
+        await read.wait()
+        task.cancel()
+        await until(lambda: bill(server) == (1, 0, 30))
+        assert model.closed == 1
+        if where == "write":
+            with pytest.raises(stint.StintError, match="was cancelled"):
+                await anext(stream)
+
+
+async def test_a_task_for_each_chunk_ends_nothing(server: Server, model_class: Any) -> None:
+    async with stint.AsyncLimiter(server.url) as limiter:
+        stream = (await limiter.open(LIMITS)).meter(model_class(1, 2, 3), cost=int)
+        assert [await asyncio.create_task(take(stream)) for _ in range(4)] == [1, 2, 3, None]
+    assert bill(server) == (1, 0, 6)
+
+
+async def test_a_stalled_worker_thread_of_a_cancelled_scope_is_billed(
+    server: Server, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    def model() -> Iterator[int]:
+        try:
+            yield 30
+            stalled.set()
+            release.wait()
+            yield 20
+        finally:
+            closed.set()
+
+    stalled, release, closed = threading.Event(), threading.Event(), threading.Event()
+    request = SimpleNamespace(cancel_called=False)
+    scope = SimpleNamespace(cancel_called=False, shield=False, _parent_scope=request)
+    anyio = SimpleNamespace(threadlocals=SimpleNamespace(current_cancel_scope=scope))
+    monkeypatch.setitem(sys.modules, "anyio._core._eventloop", anyio)
+    monkeypatch.setattr(_account, "POLL", 0.001)
+    with stint.Limiter(server.url) as limiter:
+        reader = asyncio.create_task(asyncio.to_thread(list, limiter.open(LIMITS).meter(model(), cost=int)))
+        try:
+            await until(stalled.is_set)
+            request.cancel_called = True
+            await until(lambda: bill(server) == (1, 0, 30))
+        finally:
+            release.set()
+        with pytest.raises(stint.StintError, match="was cancelled"):
+            await reader
+    assert closed.is_set() and bill(server) == (1, 0, 30)
+
+
+async def test_an_unread_stream_is_found_in_a_cycle_and_one_that_is_kept_goes_on(server: Server) -> None:
+    with stint.Limiter(server.url) as limiter:
+        kept = limiter.open("tokens", "b", 500).meter([5], cost=int)
+        cycle: list[Any] = [limiter.open(LIMITS).meter([5], cost=int, base=7)]
+        cycle.append(cycle)
+        del cycle
+        advance(limiter, _account.UNREAD)
+        await until(lambda: bill(server) == (1, 0, 7))
+        assert (list(kept), server.used("tokens:b")) == ([5], 5)
+
+
+async def test_a_finalizer_takes_none_of_our_locks(server: Server) -> None:
+    with stint.Limiter(server.url) as limiter:
+        streams = [limiter.open(LIMITS).meter([5], cost=int, base=7)]
+        driver = limiter._driver()
+        with driver.lock, driver.backlog._lock, driver.backlog.keeper.lock:
+            finalizer = threading.Thread(target=streams.clear)
+            finalizer.start()
+            finalizer.join(30)
+            assert not finalizer.is_alive()
+        await until(lambda: bill(server) == (1, 0, 7))
+
+
+async def test_settle_and_cancel_end_it_once(server: Server, limiter_class: Any) -> None:
+    async with limiter_class(server.url) as limiter:
+        r = await limiter.open(LIMITS)
+        with pytest.raises(stint.InvalidRequest, match="no policy 'token'"):
+            r.settle(token=70)
+        await r.settle(tokens=70)
+        assert bill(server) == (1, 0, 70)
+        await r.cancel()
+        await r.settle(1, 1, 70)
+        with pytest.raises(stint.InvalidRequest, match="has ended"):
+            r.settle(tokens=71)
+        with pytest.raises(stint.InvalidRequest, match="has ended"):
+            r.meter([], cost=int)
+        r = await limiter.open(LIMITS)
+        stream = r.meter([5, 6], cost=int)
+        with pytest.raises(stint.InvalidRequest, match="has a stream"):
+            r.meter([], cost=int)
+        r.cancel()
+        assert list(stream) == [5, 6]
+    assert bill(server) == (2, 0, 70)
+
+
+@pytest.mark.parametrize("id", ["unknown", "given", "read"])
+async def test_one_that_is_dropped_keeps_its_estimate_and_ends_its_lease(
+    server: Server, limiter_class: Any, id: str, caplog: pytest.LogCaptureFixture
+) -> None:
+    async with limiter_class(server.url) as limiter:
+        r = await limiter.open(LIMITS, id=id if id == "given" else None)
+        known = r.id if id == "read" else id
+        del r
+        await until(lambda: bill(server) == (1, 0, 500))
+        for _ in range(2):
+            assert await limiter.settle("tokens@pro", "a", known, 70) == (id != "unknown")
+    assert server.used("tokens:a") == (500 if id == "unknown" else 70)
+    warnings = [caplog.text.count(text) for text in ("was dropped", "is unknown under 'tokens'")]
+    assert warnings == ([1, 2] if id == "unknown" else [0, 0])
+
+
+async def test_a_stream_is_settled_before_its_ttl_and_the_rest_is_reported(server: Server) -> None:
+    records: list[stint.Unsettled] = []
+    server.send("POLICY", "SET", "one", "concurrency", 1, "1h")
+    with stint.Limiter(server.url, on_unsettled=records.append) as limiter:
+        stream = limiter.open(LIMITS).meter([30, 20], cost=int)
+        next(stream)
+        advance(limiter, 596)
+        await until(lambda: bill(server) == (1, 1, 30))
+        assert list(stream) == [20] and bill(server) == (1, 0, 30)
+    assert [(each.key, each.reason, each.cost, each.charged) for each in records] == [("tokens:a", "expired", 50, 30)]
+
+
+async def test_a_lease_is_renewed_after_its_event_loop_has_closed(server: Server) -> None:
+    async def respond() -> Any:
+        r = await limiter.open(LIMITS)
+        return r, r.meter(AsyncModel(), cost=int, base=7)
+
+    async with stint.AsyncLimiter(server.url) as limiter:
+        r, stream = await asyncio.to_thread(asyncio.run, respond())
+        lease = r._account.bill.leases[0]
+        expires = lease.expires
+        server.send("RENEW", "one:a", r.id, "1s")
+        advance(limiter, 21)
+        await until(lambda: lease.expires > expires)
+        assert server.send("LIMIT", "one", "a", "PEEK")[4] == 60_000 and not r.lost
+        server.send("RELEASE", "one:a", r.id)
+        advance(limiter, 21)
+        await until(lambda: r.lost)
+        del stream
+        await until(lambda: bill(server) == (1, 0, 7))
+
+
+async def test_an_outage_at_the_end_raises_nothing_and_is_outlasted(
+    server: Server, proxy: Proxy, limiter_class: Any, model_class: Any
+) -> None:
+    proxy.word, proxy.faults = b"SETTLE", ["oom"] * 1000
+    async with limiter_class(proxy.url) as limiter:
+        stream = (await limiter.open("tokens", "a", 500)).meter(model_class(30), cost=int)
+        assert [await take(stream), await take(stream), server.used("tokens:a")] == [30, None, 500]
+        proxy.faults.clear()
+    assert server.used("tokens:a") == 30
+
+
+async def test_many_streams_share_the_threads_and_do_not_overflow_the_queue(server: Server) -> None:
+    server.send("POLICY", "SET", "one", "concurrency", 300, "1m")
+    with stint.Limiter(server.url, max_unsettled=1) as limiter:
+        threads = threading.active_count()
+        streams = [limiter.open(LIMITS[1:]).meter([], cost=int, base=1) for _ in range(300)]
+        assert threading.active_count() <= threads + 4
+    assert bill(server) == (0, 0, len(streams))
+
+
+async def test_aclose_spares_the_streams_of_another_running_loop(server: Server) -> None:
+    async with stint.AsyncLimiter(server.url) as limiter:
+        stream = (await limiter.open(LIMITS)).meter([30], cost=int)
+        await asyncio.to_thread(asyncio.run, limiter.aclose())
+        assert (bill(server), list(stream)) == ((1, 1, 500), [30])
+    assert bill(server) == (1, 0, 30)
+
+
+EXIT = """
+import os, signal, stint, sys
+signal.signal(signal.SIGTERM, lambda *_: sys.exit())
+stream = stint.Limiter(sys.argv[1]).open([("one", "a"), ("tokens", "a", 500)]).meter([30, 20, 10], cost=int)
+next(stream)
+if not os.fork():
+    stream.close()
+    sys.exit()
+os.wait()
+next(stream)
+signal.raise_signal(signal.SIGTERM)
+"""
+
+
+def test_an_exit_settles_what_was_counted_and_a_child_leaves_it_alone(server: Server) -> None:
+    command = [sys.executable, "-W", "ignore::DeprecationWarning", "-c", EXIT, server.url]
+    done = subprocess.run(command, capture_output=True, text=True, timeout=60, check=True)
+    assert (done.stderr, bill(server)) == ("", (0, 0, 50))
+
+
+@pytest.mark.parametrize("earlier", ["same cost", "other cost", "settled", "reply lost", "denied"])
+async def test_an_id_that_was_used_is_rejected_and_changes_nothing(
+    server: Server, proxy: Proxy, limiter_class: Any, earlier: str
+) -> None:
+    server.send("CHECK", "one", "a", 1, "tokens", "a", 400 if earlier == "other cost" else 500, "ID", "x")
+    if earlier == "settled":
+        server.send("SETTLE", "tokens:a", "x", 70)
+    if earlier == "denied":
+        server.send("LIMIT", "api", "a", 20)
+    proxy.faults = ["close"] * (earlier == "reply lost")
+    before = bill(server)
+    async with limiter_class(proxy.url) as limiter:
+        with pytest.raises(stint.InvalidRequest, match="'x' was used before"):
+            await limiter.open(LIMITS, id="x")
+        with pytest.raises(stint.InvalidRequest, match="'x' was used before"):
+            async with limiter.reserve(LIMITS, id="x"):
+                pass
+    assert bill(server) == before and server.send("SETTLE", "tokens:a", "x", 70) == 1
+
+
+async def test_of_simultaneous_attempts_with_one_id_one_runs(server: Server) -> None:
+    async with stint.AsyncLimiter(server.url) as limiter:
+        attempts = [limiter.open(limits, id="x") for limits in (LIMITS[1:], LIMITS, [("tokens", "a", 9)])]
+        first, *others = await asyncio.gather(*attempts, return_exceptions=True)
+        assert all("was used before" in str(error) for error in others)
+        await until(lambda: bill(server) == (0, 1, 500))
+        await first.settle(tokens=70)
+    assert bill(server) == (0, 0, 70)
+
+
+async def test_a_resend_is_no_reuse(server: Server, proxy: Proxy, limiter_class: Any) -> None:
+    proxy.faults = ["close"]
+    async with limiter_class(proxy.url) as limiter, limiter.reserve(LIMITS, id="x") as r:
+        r.settle(tokens=70)
+    assert proxy.faulted.is_set() and (r.id, bill(server)) == ("x", (1, 0, 70))
+
+
+async def test_bad_input_is_named(server: Server, refusing: str) -> None:
+    with stint.Limiter(server.url) as limiter:
+        with pytest.raises(stint.InvalidRequest, match="the id has 129 bytes"):
+            limiter.open(LIMITS, id="x" * 129)
+        r = limiter.open(LIMITS)
+        for arguments, text in [((3, int), "type int"), (([], 3), "cost is 3"), (([], int, -1), "base is -1")]:
+            with pytest.raises(stint.InvalidRequest, match=text):
+                r.meter(*arguments)
+        r.cancel()
+        assert bill(server) == (1, 0, 0)
+    with stint.Limiter(refusing, timeout=0.02) as limiter, pytest.raises(stint.Unavailable):
+        limiter.settle("tokens", "a", "x", 1)
