@@ -34,6 +34,8 @@ class Worker:
                     threading.Thread(target=self._run, name="stint", daemon=True).start()
                 except RuntimeError:
                     self.running = False
+                except AssertionError:  # gevent's hub cannot wait for the start, but the greenlet is spawned
+                    pass
             return self.running
 
     def _run(self) -> None:
