@@ -245,11 +245,13 @@ async def test_settle_and_cancel_end_it_once(server: Server, limiter_class: Any)
         with pytest.raises(stint.InvalidRequest, match="has ended"):
             r.meter([], cost=int)
         r = await limiter.open(LIMITS)
-        stream = r.meter([5, 6], cost=int)
+        model = SyncModel(5, 6)
+        stream = r.meter(model, cost=int)
         with pytest.raises(stint.InvalidRequest, match="has a stream"):
             r.meter([], cost=int)
+        next(stream)
         r.cancel()
-        assert list(stream) == [5, 6]
+        assert (model.closed, list(stream)) == (1, [])
     assert bill(server) == (2, 0, 70)
 
 
@@ -273,11 +275,12 @@ async def test_a_stream_is_settled_before_its_ttl_and_the_rest_is_reported(serve
     records: list[stint.Unsettled] = []
     server.send("POLICY", "SET", "one", "concurrency", 1, "1h")
     with stint.Limiter(server.url, on_unsettled=records.append) as limiter:
-        stream = limiter.open(LIMITS).meter([30, 20], cost=int)
+        r = limiter.open(LIMITS)
+        stream = r.meter([30, 20], cost=int)
         next(stream)
         advance(limiter, 596)
-        await until(lambda: bill(server) == (1, 1, 30))
-        assert list(stream) == [20] and bill(server) == (1, 0, 30)
+        await until(lambda: bill(server) == (1, 0, 30))
+        assert r.lost and list(stream) == [20] and bill(server) == (1, 0, 30)
     assert [(each.key, each.reason, each.cost, each.charged) for each in records] == [("tokens:a", "expired", 50, 30)]
 
 
@@ -332,7 +335,8 @@ async def test_aclose_spares_the_streams_of_another_running_loop(server: Server)
 EXIT = """
 import os, signal, stint, sys
 signal.signal(signal.SIGTERM, lambda *_: sys.exit())
-stream = stint.Limiter(sys.argv[1]).open([("one", "a"), ("tokens", "a", 500)]).meter([30, 20, 10], cost=int)
+model = type("Model", (list,), {"close": lambda _: print("closed")})([30, 20, 10])
+stream = stint.Limiter(sys.argv[1]).open([("one", "a"), ("tokens", "a", 500)]).meter(model, cost=int)
 next(stream)
 if not os.fork():
     stream.close()
@@ -346,7 +350,7 @@ signal.raise_signal(signal.SIGTERM)
 def test_an_exit_settles_what_was_counted_and_a_child_leaves_it_alone(server: Server) -> None:
     command = [sys.executable, "-W", "ignore::DeprecationWarning", "-c", EXIT, server.url]
     done = subprocess.run(command, capture_output=True, text=True, timeout=60, check=True)
-    assert (done.stderr, bill(server)) == ("", (0, 0, 50))
+    assert (done.stdout, done.stderr, bill(server)) == ("", "", (0, 0, 50))
 
 
 @pytest.mark.parametrize("earlier", ["same cost", "other cost", "settled", "reply lost", "denied"])

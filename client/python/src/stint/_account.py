@@ -33,6 +33,14 @@ def running_loop() -> asyncio.AbstractEventLoop | None:
         return None
 
 
+def _find_deadline(bill: Bill) -> float:
+    """Returns when to settle at the latest. A limit without a receipt needs a claim, which cannot be sent as late."""
+    life = bill.life()
+    if any(item.state is State.UNCERTAIN for item in bill.items.values()):
+        return life.resend_until - min(TTL_MARGIN, bill.call.window / 5)
+    return life.earliest_end - min(TTL_MARGIN, bill.call.ttl / 5)
+
+
 class Attempt:
     """The first attempt to settle, which is made whether or not anybody waits for it. Waiting never raises."""
 
@@ -76,7 +84,8 @@ class Account:
         self._poll: Callable[[], None] | None = None
 
         # Timers, by the clock:
-        self._end_at = self._settle_at = self._poll_at = self._renew_at = self._unread_at = math.inf
+        self._end_at = self._poll_at = self._renew_at = self._unread_at = math.inf
+        self._flush_at = _find_deadline(bill)
         if self._leases:
             self._renew_every = min(lease.ttl for lease in self._leases) / 3
             self._renew_at = min(lease.expires - lease.ttl for lease in self._leases) + self._renew_every
@@ -98,10 +107,6 @@ class Account:
             if self.metered or self._final is not None:
                 raise InvalidRequest("the reservation has a stream or has ended: open one for each stream")
             self.metered, self.count = True, base
-        life = self.bill.life()
-        self._settle_at = life.earliest_end - min(TTL_MARGIN, self.bill.call.ttl / 4)
-        if any(item.state is State.UNCERTAIN for item in self.bill.items.values()):  # its claim must be sent in time
-            self._settle_at = min(self._settle_at, life.resend_until - min(TTL_MARGIN, self.bill.call.window / 4))
         self._unread_at = self._keeper.clock() + UNREAD
         self._keeper.reschedule(self)
 
@@ -141,7 +146,7 @@ class Account:
                 self._figures = list(costs)
             self._final = self._costs()
         lost = self.bill.lost
-        self._send(ends_leases=True)
+        self._send()
         self._keeper.remove(self)
         if lost:
             self.bill.driver.log.write(LeaseLost("others may have taken its place"), "a lease ended before its work")
@@ -166,25 +171,25 @@ class Account:
             self._keeper.reschedule(self)
 
     def flush(self) -> None:
-        """Settles what is known and ends the leases, because the limiter is closed or the process exits."""
+        """Settles what is known and ends the leases, at the ttl, the limiter's close or the exit."""
         if self._keeper.clock() >= self._end_at:
             self.end()
         if self._final is None:
             self.bill.lose_leases()
-        self._send(ends_leases=True)
+        self._send()
 
     def run_timers(self, now: float) -> list[Item]:
         """Does what is due, and returns the leases to renew."""
         if now >= self._end_at:
             self.end()
         if self._final is not None:
-            self._end_at = self._settle_at = self._poll_at = self._renew_at = self._unread_at = math.inf
+            self._end_at = self._flush_at = self._poll_at = self._renew_at = self._unread_at = math.inf
         if now >= self._unread_at:
             self._unread_at = math.inf
             self._keeper.request_collection()
-        if now >= self._settle_at:
-            self._settle_at = math.inf
-            self._send(ends_leases=False)
+        if now >= self._flush_at:
+            self._flush_at = self._renew_at = math.inf
+            self.flush()
         if now >= self._poll_at and self._poll is not None:
             self._poll_at = now + POLL
             self._poll()
@@ -201,7 +206,7 @@ class Account:
             self._renew_at = min(self._renew_at, self._keeper.clock() + self._renew_every / 4)
 
     def update_due(self) -> None:
-        self.due = min(self._end_at, self._settle_at, self._poll_at, self._renew_at, self._unread_at)
+        self.due = min(self._end_at, self._flush_at, self._poll_at, self._renew_at, self._unread_at)
 
     def _costs(self) -> list[int]:
         if self.metered:
@@ -211,18 +216,15 @@ class Account:
             usual = [estimate for _, _, estimate in self.bill.entries]
         return [cost if figure is None else figure for cost, figure in zip(usual, self._figures, strict=True)]
 
-    def _send(self, ends_leases: bool) -> None:
+    def _send(self) -> None:
         """Settles at the present costs. A request is settled only once, so a later difference can only be reported."""
         fresh, late = [], []
         with self._keeper.lock:
             unused = not self.metered and all(figure is None for figure in self._figures)
-            costs = self._final or self._costs()
-            for settlement in self.bill.end(costs) if ends_leases else self.bill.make_settlements(costs):
-                if settlement.ends_lease:
-                    is_due = ends_leases
-                else:  # an unused receipt stays open, but what a failure mode has allowed is yet to be charged
-                    is_due = not unused or (settlement.needs_claim and not self.id_known)
-                if not is_due:
+            for settlement in self.bill.end(self._final or self._costs()):
+                # An unused receipt stays open, but what a failure mode has allowed is yet to be charged.
+                uncharged = settlement.needs_claim and not self.id_known
+                if unused and not uncharged and not settlement.ends_lease:
                     continue
                 if settlement.name not in self._sent:
                     fresh.append(settlement)
@@ -242,7 +244,7 @@ class Account:
         if not self._warned:
             self._warned = True
             policies = ", ".join(repr(policy.decode()) for policy, _, _ in self.bill.entries)
-            what = f"a reservation under {policies} was dropped, so its estimate stays charged"
+            what = f"a reservation under {policies} was dropped or left open, so its estimate stays charged"
             log(f"{what}: end each with meter, settle or cancel, also after an exception", logging.WARNING)
 
     def _reject_fork(self, call: str) -> None:

@@ -37,6 +37,9 @@ class _Stream(Generic[T]):
         self._reader.follow_task()
 
     def __del__(self) -> None:
+        self._stop()
+
+    def _stop(self) -> None:
         if self._begin_end():
             self._close_unattended()
 
@@ -114,8 +117,7 @@ class Meter(_Stream[T], Iterator[T]):
 
     async def aclose(self) -> None:
         """Is `close` for async code."""
-        if self._begin_end():
-            self._close_unattended()
+        self._stop()
         await self._account.end()
 
     def _close_unattended(self) -> None:
@@ -168,8 +170,7 @@ class AsyncMeter(_Stream[T], AsyncIterator[T]):
 
     def close(self) -> None:
         """Is `aclose` in the background. Django calls it from a thread when a response has ended."""
-        if self._begin_end():
-            self._close_unattended()
+        self._stop()
 
     def _close_unattended(self) -> None:
         loop = self._reader.loop

@@ -1,7 +1,8 @@
 """Reservations that outlive their handler, as that of a streamed response must."""
 
+import weakref
 from collections.abc import AsyncIterable, Awaitable, Callable, Iterable
-from typing import TypeVar, overload
+from typing import Any, TypeVar, overload
 
 from ._account import Account, running_loop
 from ._calls import Entry, units
@@ -20,6 +21,7 @@ class OpenReservation:
     def __init__(self, account: Account, result: Result) -> None:
         self.result = result
         self._account = account
+        self._stream: weakref.ref[Meter[Any] | AsyncMeter[Any]] | None = None
 
     def __del__(self) -> None:
         if not self._account.metered:
@@ -53,15 +55,19 @@ class OpenReservation:
         base = units("base", base)
         if not callable(cost):
             raise InvalidRequest(f"the cost is {cost!r}: want a function that returns the cost of a chunk")
+        stream: AsyncMeter[T] | Meter[T]
         if isinstance(iterable, AsyncIterable) and (running_loop() or not isinstance(iterable, Iterable)):
             chunks = aiter(iterable)
             self._account.begin_stream(base)
-            return AsyncMeter(self._account, iterable, chunks, cost)
-        if not isinstance(iterable, Iterable):
+            stream = AsyncMeter(self._account, iterable, chunks, cost)
+        elif isinstance(iterable, Iterable):
+            iterator = iter(iterable)
+            self._account.begin_stream(base)
+            stream = Meter(self._account, iterable, iterator, cost)
+        else:
             raise InvalidRequest(f"the stream is of type {type(iterable).__name__}: want a sync or async iterable")
-        iterator = iter(iterable)
-        self._account.begin_stream(base)
-        return Meter(self._account, iterable, iterator, cost)
+        self._stream = weakref.ref(stream)
+        return stream
 
     def settle(self, /, *costs: int, **by_policy: int) -> Awaitable[None]:
         """Ends the reservation at these costs: one for each limit, or some by the name of their policy.
@@ -72,8 +78,12 @@ class OpenReservation:
         return self._account.block_for(self._account.settle(costs, by_policy))
 
     def cancel(self) -> Awaitable[None]:
-        """Ends the reservation at no cost, but a limit without one counts the attempt. It need not be awaited."""
-        return self._account.block_for(self._account.cancel())
+        """Ends the reservation and its stream at 0, but a limit without a cost counts 1. It need not be awaited."""
+        attempt = self._account.cancel()
+        stream = None if self._stream is None else self._stream()
+        if stream is not None:
+            stream._stop()
+        return self._account.block_for(attempt)
 
 
 async def open_reservation(

@@ -106,6 +106,9 @@ class Bill:
     def leases(self) -> list[Item]:
         return [item for item in self.items.values() if item.state is State.LEASED]
 
+    def life(self) -> Life:
+        return Life.of(self.call, self.driver.clock(), self.call.unknown)
+
     def lose_leases(self) -> None:
         self._lost = bool(self.leases)
 
@@ -182,17 +185,10 @@ class Bill:
         return errors
 
     def end(self, costs: list[int]) -> list[Settlement]:
-        """Stops the renewals, and returns the settlements."""
+        """Stops the renewals. Each key gets its own settlement, so a lost shard stops no other."""
         self._ended = True
         if self._stop is not None:
             self._stop.set()
-        return self.make_settlements(costs)
-
-    def life(self) -> Life:
-        return Life.of(self.call, self.driver.clock(), self.call.unknown)
-
-    def make_settlements(self, costs: list[int]) -> list[Settlement]:
-        """Each key gets its own, so a lost shard stops no other."""
         estimates, finals = dict.fromkeys(self.items, 0), dict.fromkeys(self.items, 0)
         for (policy, key, estimate), cost in zip(self.entries, costs, strict=True):
             name = counter_name(policy, key)
