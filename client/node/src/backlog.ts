@@ -96,6 +96,11 @@ export class Backlog {
     if (!settlement.outcome) void this.#attempt(settlement);
   }
 
+  /** Reports a cost that has come after its request was settled. */
+  reportExpired(settlement: Settlement): void {
+    if (!settlement.isBilledRight) this.#report(settlement, "expired");
+  }
+
   /** Empties the queue within flushTimeoutMs. It also waits for outstanding calls, which may yet need a cancellation. */
   flush(): Promise<void> {
     const { flushTimeoutMs, onUnsettled } = this.#options;

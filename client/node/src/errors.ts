@@ -33,7 +33,7 @@ export class InvalidRequest extends StintError {
   override name = "InvalidRequest";
 }
 
-/** `reserve`, `lease` or `wait` was denied. */
+/** `reserve`, `open`, `lease` or `wait` was denied. */
 export class Denied extends StintError {
   override name = "Denied";
 

@@ -1,5 +1,5 @@
 interface Queue {
-  flush(): Promise<void>;
+  flush(): Promise<void> | void;
   /** Reports all that is left, synchronously. */
   abandon(): void;
 }

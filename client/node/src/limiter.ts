@@ -1,15 +1,20 @@
 import { randomBytes } from "node:crypto";
 import type { ConnectionOptions } from "node:tls";
+import { Accounts } from "./account.js";
 import { Admitter } from "./admission.js";
 import { Backlog, type Unsettled } from "./backlog.js";
 import { cancelCheck } from "./cancel.js";
 import { parseEndpoints } from "./endpoint.js";
 import { checkMs, checkName, checkOptions, Denied, InvalidRequest } from "./errors.js";
 import { Log } from "./log.js";
+import { counterName } from "./names.js";
+import { Handle, type OpenReservation } from "./open.js";
 import { type GrantOptions, makeBlock, makeGrant, makeOverride, makeOverrideDel, makeOverrideGet, type OverrideOptions, sendChange } from "./plans.js";
 import { checkCost, Receipts, type Reservation } from "./reservation.js";
 import { byFailureMode, type Limit, type Override, parseCheck, parseOverrides, parsePeek, parseThrottle, parseUsage, type Period, type Result } from "./result.js";
-import { MAX_TIMER_MS, sleep } from "./timers.js";
+import { checkId, decideOnce } from "./reuse.js";
+import { SETTLED_MS } from "./settlement.js";
+import { isAbort, MAX_TIMER_MS, sleep } from "./timers.js";
 import { Call, Transport } from "./transport.js";
 import { Waiters } from "./waiters.js";
 
@@ -42,6 +47,17 @@ export interface ReserveOptions {
   ttlMs?: number;
   /** Ends the delay of a leaky bucket, and cancels the reservation. A block that throws after the abort pays the estimate. */
   signal?: AbortSignal;
+  /** Names this attempt, so that another process can settle it. An ID that was used before is an InvalidRequest. */
+  id?: string;
+}
+
+export interface OpenOptions {
+  /** The time within which the reservation must end. A stream that lasts longer is settled just before. By default 10 minutes. */
+  ttlMs?: number;
+  /** Cancels the reservation until `open` has returned it. Later it ends the metered stream, which pays for what has come. */
+  signal?: AbortSignal;
+  /** Names this attempt, so that another process can settle it. An ID that was used before is an InvalidRequest. */
+  id?: string;
 }
 
 export interface WaitOptions {
@@ -63,6 +79,7 @@ export class Limiter {
   readonly #log = new Log();
   readonly #waiters: Waiters;
   readonly #backlog: Backlog;
+  readonly #accounts: Accounts;
   readonly #admitter: Admitter;
   readonly #idPrefix = randomBytes(12).toString("base64url");
   #ids = 0;
@@ -80,6 +97,7 @@ export class Limiter {
     this.#transport = new Transport(parseEndpoints(urls, tls), timeoutMs, this.#log);
     this.#waiters = new Waiters(this.#transport);
     this.#backlog = new Backlog(this.#transport, this.#log, { onUnsettled, maxUnsettled, flushTimeoutMs });
+    this.#accounts = new Accounts(this.#backlog, this.#log);
     this.#admitter = new Admitter(this.#transport, this.#backlog, (limits, needsId) => this.#check(limits, needsId ? this.#newId() : this.#optionalId()));
     this.#requestIds = requestIds;
     this.#ttlMs = Math.ceil(timeoutMs) + 2000;
@@ -138,7 +156,7 @@ export class Limiter {
   /**
    * Charges an estimate, runs the block, and then settles the cost that the block has recorded. Without one, the
    * estimate stays if the block returns or is aborted, and is given back if it throws. In an array, a limit without a cost
-   * counts the attempt even then. Throws Denied instead of running the block.
+   * counts the attempt even then. Throws Denied instead of running the block. For work that streams, use `open`.
    */
   reserve<T>(policy: string, key: string, cost: number, block: Block<T>): Promise<T>;
   reserve<T>(policy: string, key: string, cost: number, options: ReserveOptions, block: Block<T>): Promise<T>;
@@ -146,18 +164,46 @@ export class Limiter {
   reserve<T>(limits: readonly Limit[], options: ReserveOptions, block: Block<T>): Promise<T>;
   async reserve<T>(first: string | readonly Limit[], ...rest: unknown[]): Promise<T> {
     const block = checkBlock(rest.pop() as Block<T>);
-    const limits = Array.isArray(first) ? toLimits(first) : toLimits(first, rest.shift(), rest.shift());
-    const onFailure = typeof first === "string" ? [0] : first.map(({ cost }) => (cost === undefined ? 1 : 0));
-    const options = (rest[0] ?? {}) as ReserveOptions;
-    checkOptions(options, ["ttlMs", "signal"]);
-    const { ttlMs = RESERVATION_TTL_MS, signal } = options;
-    checkMs("ttlMs", ttlMs, 1, MAX_TIMER_MS);
-    signal?.throwIfAborted();
-
-    const { result, receipts } = await this.#acquire(limits, Math.ceil(ttlMs));
+    const { limits, onFailure, ttlMs, signal, id } = parseReservation(first, rest);
+    const { result, receipts } = await this.#acquire(limits, ttlMs, id);
     if (!result.allowed) throw new Denied(result);
     const reservation: Reservation = { id: receipts.id, result, signal: receipts.signal, settle: (costs) => receipts.record(costs) };
     return this.#run(result, receipts, signal, () => block(reservation), onFailure);
+  }
+
+  /**
+   * Charges an estimate or throws Denied, and waits out a leaky bucket's delay. The reservation outlives its handler, as
+   * that of a streamed response must. End it with `meter`, `settle` or `cancel`.
+   */
+  open(policy: string, key: string, cost: number, options?: OpenOptions): Promise<OpenReservation>;
+  open(limits: readonly Limit[], options?: OpenOptions): Promise<OpenReservation>;
+  async open(first: string | readonly Limit[], ...rest: unknown[]): Promise<OpenReservation> {
+    if (typeof rest.at(-1) === "function") throw new TypeError("open runs no function: use reserve for a block");
+    const { limits, onFailure, ttlMs, signal, id } = parseReservation(first, rest);
+    const { result, receipts } = await this.#acquire(limits, ttlMs, id, false);
+    if (!result.allowed) throw new Denied(result);
+    try {
+      await sleep(result.delayMs, signal);
+      signal?.throwIfAborted();
+    } catch (error) {
+      await receipts.end();
+      throw error;
+    }
+    return new Handle(this.#accounts, receipts, { ttlMs, onFailure, idKnown: id !== undefined }, result, signal);
+  }
+
+  /**
+   * Sets the final cost of an attempt that another process has reserved. Returns false, and logs a warning, if the server does
+   * not know the ID. It is safe to repeat.
+   */
+  async settle(policy: string, key: string, id: string, cost: number): Promise<boolean> {
+    this.#checkOpen();
+    const name = counterName(checkName("policy", policy), checkName("key", key));
+    const reply = await this.#transport.send(new Call("settle", [name, checkId(id), String(checkCost(cost))], SETTLED_MS));
+    if (Number(reply) === 1) return true;
+    const what = `key ${JSON.stringify(name)}, ID ${JSON.stringify(id)}, cost ${cost}`;
+    this.#log.write(`not settled, because the server does not know the ID: ${what}. Check the policy and the key, or raise ttlMs`);
+    return false;
   }
 
   /**
@@ -209,9 +255,13 @@ export class Limiter {
     return parseOverrides(await this.#transport.send(makeOverrideGet(policy, key)));
   }
 
-  /** Waits for the outstanding calls, flushes the settlements that wait, and disconnects. Blocks that still run are settled when they end. */
+  /**
+   * Settles metered streams at what they have counted, waits for the outstanding calls, flushes the settlements that wait, and
+   * disconnects. Other reservations are settled when they end.
+   */
   async close(): Promise<void> {
     this.#closed = true;
+    this.#accounts.settleStreams("the limiter was closed");
     await this.#backlog.flush();
     await this.#transport.close();
   }
@@ -234,11 +284,12 @@ export class Limiter {
   }
 
   /** Sends a check with an ID, and keeps track of its receipts and leases if it is allowed. */
-  async #acquire(limits: Limits, ttlMs: number): Promise<{ result: Result; receipts: Receipts }> {
-    const id = this.#newId();
+  async #acquire(limits: Limits, ttlMs: number, givenId?: string, keepsAlive = true): Promise<{ result: Result; receipts: Receipts }> {
+    const id = givenId ?? this.#newId();
     const call = this.#check(limits, id, ttlMs);
     const receipts = new Receipts(this.#transport, this.#backlog, id, call, limits);
-    const result = await this.#decide(call, limits);
+    receipts.keepsAlive = keepsAlive;
+    const result = await (givenId === undefined ? this.#decide(call, limits) : decideOnce(this.#transport, this.#backlog, call, limits));
     if (result.allowed) receipts.decided(result);
     return { result, receipts };
   }
@@ -313,10 +364,17 @@ export function toLimits(policy: unknown, key?: unknown, cost?: unknown): Limits
   });
 }
 
-/** `pipeline` throws the second kind when the caller of a streamed response hangs up. */
-function isAbort(error: unknown): boolean {
-  const { name, code } = (error ?? {}) as NodeJS.ErrnoException;
-  return name === "AbortError" || code === "ERR_STREAM_PREMATURE_CLOSE";
+/** Checks the arguments of `open`, and those of `reserve` without its block. Throws if the signal is aborted already. */
+function parseReservation(first: string | readonly Limit[], rest: unknown[]) {
+  const limits = Array.isArray(first) ? toLimits(first) : toLimits(first, rest.shift(), rest.shift());
+  const onFailure = typeof first === "string" ? [0] : first.map(({ cost }) => (cost === undefined ? 1 : 0));
+  const options = (rest[0] ?? {}) as OpenOptions;
+  checkOptions(options, ["ttlMs", "signal", "id"]);
+  const { ttlMs = RESERVATION_TTL_MS, signal, id } = options;
+  checkMs("ttlMs", ttlMs, 1, MAX_TIMER_MS);
+  if (id !== undefined) checkId(id);
+  signal?.throwIfAborted();
+  return { limits, onFailure, ttlMs: Math.ceil(ttlMs), signal, id };
 }
 
 function checkBlock<F>(block: F): F {

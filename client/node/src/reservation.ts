@@ -12,7 +12,7 @@ export type Costs = number | readonly number[] | Readonly<Record<string, number>
 
 /** What the block of `reserve` gets. */
 export interface Reservation {
-  /** The request ID. Store it with the job, and SETTLE can set the cost after this process was killed. */
+  /** The request ID. Store it with the job, and `limiter.settle` can set the cost after this process was killed. */
   readonly id: string;
   readonly result: Result;
   /** Aborted with LeaseLost if a lease among the limits is lost. */
@@ -35,10 +35,14 @@ interface Entry {
   /** A lease's next renewal, and its expiry. */
   renewal?: Timer;
   expiry?: Timer;
+  ended?: boolean;
 }
 
 /** The receipts and leases that an allowed CHECK with an ID has left on the server. */
 export class Receipts {
+  /** Whether a lease keeps the process alive. */
+  keepsAlive = true;
+
   readonly #transport: Transport;
   readonly #backlog: Backlog;
   readonly #id: string;
@@ -48,8 +52,6 @@ export class Receipts {
   readonly #lost = new AbortController();
   #final?: number[];
   #ended = false;
-  /** Whether a lease keeps the process alive. */
-  #ref = true;
 
   constructor(transport: Transport, backlog: Backlog, id: string, call: Call, limits: readonly Required<Limit>[]) {
     this.#transport = transport;
@@ -67,9 +69,26 @@ export class Receipts {
     return this.#lost.signal;
   }
 
+  get policies(): string[] {
+    return this.#limits.map(({ policy }) => policy);
+  }
+
+  get estimates(): number[] {
+    return this.#limits.map(({ cost }) => cost);
+  }
+
+  /** When the receipts expire at the earliest, by the monotonic clock. */
+  get earliestEnd(): number {
+    return this.#life.earliestEnd;
+  }
+
+  get #life(): Life {
+    return measureLife(this.#call, this.#call.uncertain);
+  }
+
   /** Takes note of what a decision has left, and starts to renew its leases. */
   decided(result: Result, leasesOnly = false): void {
-    this.#ref = !leasesOnly; // a request's lease can outlast the HTTP server, and must not delay the exit
+    if (leasesOnly) this.keepsAlive = false; // a request's lease can outlast the HTTP server, and must not delay the exit
     result.limits.forEach((row, i) => {
       const state = this.#stateOf(row);
       if (state === "lease") this.#hold(this.#add(i, state), row.resetMs, this.#call.sentAt);
@@ -79,27 +98,30 @@ export class Receipts {
 
   /** Records final costs. */
   record(costs: Costs): void {
-    if (this.#ended) throw new InvalidRequest("the block of the reservation has ended: settle before it returns, and await its work");
+    if (this.#ended) throw new InvalidRequest("the block of the reservation has ended: settle before it returns, or use open for a stream");
     this.keep(); // the work is done, so the error for an invalid cost must not cancel the reservation
-    let final: unknown[];
-    if (typeof costs !== "object" || costs === null) final = [costs];
-    else if (Array.isArray(costs)) final = [...(costs as unknown[])];
-    else {
-      const named = new Map<string, unknown>(Object.entries(costs));
-      const unknown = [...named.keys()].find((name) => !this.#limits.some(({ policy }) => policy === name || stripTier(policy) === name));
-      if (unknown !== undefined) throw new InvalidRequest(`the reservation has no policy "${unknown}"`);
-      final = this.#limits.map(({ policy, cost }, i) => {
-        const name = named.has(policy) ? policy : stripTier(policy);
-        return named.has(name) ? named.get(name) : (this.#final?.[i] ?? cost);
-      });
+    this.#final = this.parseCosts(costs).map((cost, i) => cost ?? this.#final![i]!);
+  }
+
+  /** Returns the cost of each limit, or undefined for one whose policy is not named. */
+  parseCosts(costs: Costs): (number | undefined)[] {
+    if (typeof costs !== "object" || costs === null || Array.isArray(costs)) {
+      const all: unknown[] = Array.isArray(costs) ? [...(costs as unknown[])] : [costs];
+      if (all.length !== this.#limits.length) throw new InvalidRequest(`want a cost for each of ${this.#limits.length} limits, got ${all.length}`);
+      return all.map(checkCost);
     }
-    if (final.length !== this.#limits.length) throw new InvalidRequest(`want a cost for each of ${this.#limits.length} limits, got ${final.length}`);
-    this.#final = final.map(checkCost);
+    const named = new Map<string, unknown>(Object.entries(costs));
+    const unknown = [...named.keys()].find((name) => !this.#limits.some(({ policy }) => policy === name || stripTier(policy) === name));
+    if (unknown !== undefined) throw new InvalidRequest(`the reservation has no policy "${unknown}"`);
+    return this.#limits.map(({ policy }) => {
+      const name = named.has(policy) ? policy : stripTier(policy);
+      return named.has(name) ? checkCost(named.get(name)) : undefined;
+    });
   }
 
   /** Makes the estimates final, unless other costs are recorded. */
   keep(): void {
-    this.#final ??= this.#limits.map(({ cost }) => cost);
+    this.#final ??= this.estimates;
   }
 
   /** Makes these costs final, unless others are recorded. */
@@ -112,10 +134,40 @@ export class Receipts {
    * Returns the errors that no retry cures; the backlog has reported those that leave a bill wrong. Each key gets its own
    * SETTLE, because an error reply would not say which of several were settled.
    */
-  async end(): Promise<StintError[]> {
+  end(): Promise<StintError[]> {
     this.#ended = true;
-    const life = measureLife(this.#call, this.#call.uncertain);
-    const errors = await Promise.all([...this.#entries.values()].map((entry) => this.#settle(entry, life)));
+    return this.#endEntries(() => true);
+  }
+
+  /** Releases the leases, and leaves the costs open. */
+  async endLeases(): Promise<void> {
+    await this.#endEntries(isLease);
+  }
+
+  /** Releases the leases, and leaves the receipts open at their estimates. What a failure mode has allowed is billed now. */
+  async leaveOpen(): Promise<void> {
+    this.keep();
+    await this.#endEntries(({ state }) => state !== "receipt");
+  }
+
+  /** Tells the work that its leases have been ended. */
+  loseLeases(why: string): void {
+    for (const entry of this.#entries.values()) if (entry.state === "lease") this.#lose(entry, why);
+  }
+
+  /** Reports by how much the final costs differ from those that were settled. */
+  reportRest(costs: readonly number[], settled: readonly number[]): void {
+    for (const entry of this.#entries.values()) {
+      if (isLease(entry)) continue;
+      const rest = new Settlement("bill", entry.policy, entry.key, this.#id, this.#life);
+      this.#backlog.reportExpired(Object.assign(rest, { cost: sumCosts(entry, costs), charged: sumCosts(entry, settled) }));
+    }
+  }
+
+  async #endEntries(includes: (entry: Entry) => boolean): Promise<StintError[]> {
+    const life = this.#life;
+    const entries = [...this.#entries.values()].filter((entry) => !entry.ended && includes(entry));
+    const errors = await Promise.all(entries.map((entry) => this.#settle(entry, life)));
     return errors.filter((error) => error !== undefined);
   }
 
@@ -141,7 +193,7 @@ export class Receipts {
     const renew = async () => {
       const call = new Call("renew", [counterName(entry.policy, entry.key), this.#id, `${ttlMs}ms`], Infinity);
       const reply = await this.#transport.send(call).catch((error: StintError) => error);
-      if (this.#ended || this.signal.aborted) return;
+      if (entry.ended || this.signal.aborted) return;
       if (Number(reply) === 1) this.#hold(entry, ttlMs, call.sentAt);
       else if (reply instanceof Unavailable) entry.renewal = this.#after(timerMs / 10, () => void renew());
       else this.#lose(entry, reply instanceof Error ? reply.message : "the server no longer has it");
@@ -155,7 +207,7 @@ export class Receipts {
 
   #after(ms: number, callback: () => void): Timer {
     const timer = clock.setTimeout(callback, Math.max(1, ms));
-    return this.#ref ? timer : timer.unref();
+    return this.keepsAlive ? timer : timer.unref();
   }
 
   #lose(entry: Entry, why: string): void {
@@ -164,6 +216,7 @@ export class Receipts {
   }
 
   async #settle(entry: Entry, life: Life): Promise<StintError | undefined> {
+    entry.ended = true;
     stopTimers(entry);
     const settlement = this.#makeSettlement(entry, life);
     await this.#backlog.settle(settlement);
@@ -178,18 +231,28 @@ export class Receipts {
     return undefined;
   }
 
-  #makeSettlement({ policy, key, positions, state, endsAt }: Entry, life: Life): Settlement {
-    const estimate = positions.reduce((sum, i) => sum + this.#limits[i]!.cost, 0);
-    if (state === "lease" || state === "uncertain lease") {
+  #makeSettlement(entry: Entry, life: Life): Settlement {
+    const { policy, key, state, endsAt } = entry;
+    const estimate = sumCosts(entry, this.estimates);
+    if (isLease(entry)) {
       // It is settled at the cost that it was taken with, in case its policy has got another algorithm.
       return Object.assign(new Settlement("lease", policy, key, this.#id, { ...life, latestEnd: endsAt ?? life.latestEnd }), { cost: estimate });
     }
-    const cost = positions.reduce((sum, i) => sum + (this.#final?.[i] ?? 0), 0);
+    const cost = this.#final ? sumCosts(entry, this.#final) : 0;
     const needsClaim = state === "uncertain";
     const chargedByFailureMode = this.#call.uncertain ? undefined : 0;
     const charged = needsClaim ? chargedByFailureMode : estimate;
     return Object.assign(new Settlement(needsClaim && cost === 0 ? "cancel" : "bill", policy, key, this.#id, life), { cost, estimate, charged, needsClaim });
   }
+}
+
+function isLease({ state }: Entry): boolean {
+  return state === "lease" || state === "uncertain lease";
+}
+
+/** Returns the cost of a stored key, given that of each limit. */
+function sumCosts({ positions }: Entry, costs: readonly number[]): number {
+  return positions.reduce((sum, i) => sum + costs[i]!, 0);
 }
 
 function stopTimers(entry: Entry): void {

@@ -15,13 +15,24 @@ function listenersOf(signal: AbortSignal): Set<() => void> {
   return all;
 }
 
+/** `pipeline` throws the second kind when the caller of a streamed response hangs up. */
+export function isAbort(error: unknown): boolean {
+  const { name, code } = (error ?? {}) as NodeJS.ErrnoException;
+  return name === "AbortError" || code === "ERR_STREAM_PREMATURE_CLOSE";
+}
+
+/** Calls back when a signal is aborted from now on. Returns the function that stops listening. */
+export function onAbort(signal: AbortSignal, listener: () => void): () => void {
+  const all = listenersOf(signal).add(listener);
+  return () => all.delete(listener);
+}
+
 /** Settles as the promise does, or rejects with the reason of the signal if that is aborted first. */
 export function abortable<T>(promise: Promise<T>, signal?: AbortSignal): Promise<T> {
   if (!signal) return promise;
   return new Promise((resolve, reject) => {
     const abort = () => reject(signal.reason as Error);
-    const all = listenersOf(signal).add(abort);
-    promise.finally(() => all.delete(abort)).then(resolve, reject);
+    promise.finally(onAbort(signal, abort)).then(resolve, reject);
     if (signal.aborted) abort();
   });
 }

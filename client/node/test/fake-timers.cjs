@@ -1,6 +1,7 @@
 // The application of fake-timers.test.mjs. It makes every kind of call under a test runner's fake timers.
 const assert = require("node:assert/strict");
 const http = require("node:http");
+const { Readable } = require("node:stream");
 const { mock } = require("node:test");
 
 const [runner, when, url] = process.argv.slice(2);
@@ -44,6 +45,8 @@ async function callAll(limiter, run) {
   jump(HOUR);
   await run(Promise.all([1, 2].map(() => limiter.wait("mail", key, { timeoutMs: 5000 })))); // the second has a delay
   await run(limiter.reserve("tokens", key, 500, (r) => r.settle(7)));
+  const meter = (await run(limiter.open("tokens", key, 500))).meter(Readable.from([1, 2]), (cost) => cost);
+  while (!(await run(meter.next())).done) jump(HOUR);
   await run(limiter.lease("jobs", key, () => limiter.peek("jobs", key)));
 
   const server = express().use(rateLimit({ limiter, policy: "jobs", key: () => key, fail: "closed" })).use((_, res) => res.end()).listen(0, "127.0.0.1");

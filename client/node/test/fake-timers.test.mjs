@@ -14,7 +14,7 @@ const run = (...args) => promisify(execFile)(process.execPath, ["--no-warnings",
 for (const [runner, when] of [["node", "before"], ["node", "after"], ["vitest", "before"], ["jest", "after"]]) {
   test(`calls ignore the fake timers of ${runner}, installed ${when} the import`, async () => {
     assert.deepEqual({ ...(await run("fake-timers.cjs", runner, when, server.url)) }, { stdout: "done\n", stderr: "" });
-    assert.equal(await server.used(`tokens:${runner}-${when}`), 14);
+    assert.equal(await server.used(`tokens:${runner}-${when}`), 20);
     assert.equal(await server.used(`api:${runner}-${when}`), 2);
   });
 }

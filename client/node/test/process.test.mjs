@@ -42,6 +42,14 @@ for (const [name, mode, flushTimeoutMs] of [["a flush that is out of time", "dry
   });
 }
 
+test("a stream and its lease keep no process alive, and are settled or reported at its exit", async () => {
+  await server.send("POLICY SET jobs concurrency 1 1m");
+  await server.send("POLICY SET tokens calendar-window 10000 month");
+  const [dry, exit] = await Promise.all([run("stream dry", server.url), execute("stream exit", server.url)]);
+  assert.deepEqual([dry, await server.used("tokens:stream dry"), await server.used("jobs:stream dry")], ["", 3, 0]);
+  assert.equal(exit.stdout, "closed 3\n");
+});
+
 test("cluster workers share a limit, and no IDs", async () => {
   assert.equal(await run("cluster", server.url), "20\n");
 });

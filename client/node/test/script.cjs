@@ -11,6 +11,13 @@ if (mode === "once") {
   const onUnsettled = ({ reason, cost }) => console.log(reason, cost);
   const limiter = new Limiter(urls[0], { onUnsettled, flushTimeoutMs: Number(urls[1]) });
   limiter.reserve("api", "bill", 10, (r) => r.settle(3)).then(() => mode === "exit" && process.exit());
+} else if (mode === "stream dry" || mode === "stream exit") {
+  const limiter = new Limiter(urls[0], { onUnsettled: ({ reason, cost }) => console.log(reason, cost) });
+  limiter.open([{ policy: "jobs", key: mode }, { policy: "tokens", key: mode, cost: 500 }]).then((r) => {
+    globalThis.meter = r.meter([3, 4], (cost) => cost);
+    globalThis.meter.next();
+    if (mode === "stream exit") process.exit();
+  });
 } else {
   const limiter = new Limiter(urls);
   const burst = async () => (await Promise.all(Array.from({ length: 8 }, () => limiter.limit("api", "all")))).filter((r) => r.allowed).length;

@@ -1,0 +1,235 @@
+// The state of reservations that outlive their handler. Nothing here refers to the OpenReservation or to its meter, so that
+// the garbage collector can tell when the application has dropped them.
+import type { Backlog } from "./backlog.js";
+import { clock, type Timer } from "./clock.js";
+import { InvalidRequest } from "./errors.js";
+import { unwatchExit, watchExit } from "./exit.js";
+import type { Log } from "./log.js";
+import { checkCost, type Costs, type Receipts } from "./reservation.js";
+import type { Source } from "./source.js";
+import { isAbort, onAbort } from "./timers.js";
+
+/** A stream is settled this long before its receipts expire, or a fifth of their TTL if that is less. */
+const DEADLINE_MARGIN_MS = 5000;
+
+const droppedReservations = new FinalizationRegistry<Account>((account) => account.leave());
+const droppedMeters = new FinalizationRegistry<Account>((account) => void account.endStream());
+
+/** What a reservation has asked for. */
+export interface Terms {
+  ttlMs: number;
+  /** The costs of work that fails. A limit for which that is 1 counts attempts, and not chunks. */
+  onFailure: readonly number[];
+  /** Whether the application has the ID, with which another process may settle. */
+  idKnown: boolean;
+}
+
+/** The accounts of a limiter that have not ended. */
+export class Accounts {
+  readonly #open = new Set<Account>();
+  readonly #backlog: Backlog;
+
+  constructor(backlog: Backlog, readonly log: Log) {
+    this.#backlog = backlog;
+  }
+
+  add(account: Account): void {
+    this.#open.add(account);
+    watchExit(this);
+  }
+
+  delete(account: Account): void {
+    this.#open.delete(account);
+    if (this.#open.size === 0) unwatchExit(this);
+  }
+
+  settleStreams(why: string): void {
+    for (const account of this.#open) account.settleEarly(why);
+  }
+
+  /** Is called when the event loop has run dry, so that nothing is left to end them. */
+  flush(): void {
+    this.settleStreams("the process is ending");
+    for (const account of this.#open) account.leave();
+  }
+
+  abandon(): void {
+    this.flush();
+    this.#backlog.abandon();
+  }
+}
+
+/** Counts and settles the costs of one open reservation. Its promises never reject, because nobody need await them. */
+export class Account {
+  cancelled = false;
+
+  readonly #accounts: Accounts;
+  readonly #receipts: Receipts;
+  readonly #terms: Terms;
+  readonly #deadline: Timer;
+  readonly #stop = new AbortController();
+
+  /** While it is `closing`, the stream has ended, but the source's cleanup can still call `settle`. */
+  #state: "open" | "streaming" | "closing" | "ended" = "open";
+  #source?: Source;
+  #sum = 0;
+  /** The provider's figures, for the limits that have one. */
+  #figures: (number | undefined)[] = [];
+  /** The costs that have been settled or reported. */
+  #billed?: readonly number[];
+  #ending = Promise.resolve();
+  #stopListening?: () => void;
+  /** The signal that has ended the stream, until the reader has been told. */
+  #abortedBy?: AbortSignal;
+
+  constructor(accounts: Accounts, receipts: Receipts, terms: Terms) {
+    this.#accounts = accounts;
+    this.#receipts = receipts;
+    this.#terms = terms;
+    const leftMs = receipts.earliestEnd - clock.readMonotonic() - Math.min(DEADLINE_MARGIN_MS, terms.ttlMs / 5);
+    this.#deadline = clock.setTimeout(() => this.#expire(), Math.max(1, leftMs)).unref();
+    accounts.add(this);
+  }
+
+  get isStreaming(): boolean {
+    return this.#state === "streaming";
+  }
+
+  /** Is aborted when the stream ends. */
+  get stopped(): AbortSignal {
+    return this.#stop.signal;
+  }
+
+  /** Has `leave` called if the application drops the reservation. */
+  watchReservation(reservation: object): void {
+    droppedReservations.register(reservation, this, this);
+  }
+
+  shareId(): string {
+    this.#terms.idKnown = true;
+    return this.#receipts.id;
+  }
+
+  checkUnmetered(): void {
+    if (this.#source) throw new InvalidRequest("the reservation has a stream already: open one for each stream");
+    if (this.#state === "ended") throw new InvalidRequest("the reservation has ended: call meter before settle or cancel");
+  }
+
+  beginStream(meter: object, source: Source, base: number, signal?: AbortSignal): void {
+    this.#state = "streaming";
+    this.#source = source;
+    this.#sum = base;
+    droppedMeters.register(meter, this, this);
+    if (!signal) return;
+    const abort = () => {
+      if (this.isStreaming) this.#abortedBy = signal;
+      void this.endStream();
+    };
+    if (signal.aborted) abort();
+    else this.#stopListening = onAbort(signal, abort);
+  }
+
+  count(cost: unknown): void {
+    this.#sum = checkCost(this.#sum + checkCost(cost));
+  }
+
+  /** Throws once, so that the reader does not take a part of the stream for the whole. */
+  throwIfAborted(): void {
+    const signal = this.#abortedBy;
+    this.#abortedBy = undefined;
+    signal?.throwIfAborted();
+  }
+
+  /** Closes the source, and settles what has come from it. */
+  endStream(): Promise<void> {
+    if (!this.isStreaming) return this.#ending;
+    this.#state = "closing";
+    this.#stop.abort();
+    const closing = this.#source!.close();
+    const end = () => this.#end(this.#sumUp());
+    this.#ending = closing ? closing.then(end) : end();
+    return this.#ending;
+  }
+
+  settle(costs: Costs): Promise<void> {
+    const figures = this.#receipts.parseCosts(costs);
+    if (this.#state === "open") {
+      this.#ending = this.#end(this.#receipts.estimates.map((estimate, i) => figures[i] ?? estimate));
+    } else if (this.#state !== "ended") {
+      this.#figures = figures.map((figure, i) => figure ?? this.#figures[i]);
+      return Promise.resolve();
+    } else if (figures.some((figure, i) => figure !== undefined && figure !== this.#billed![i])) {
+      throw new InvalidRequest(`the reservation has ended at a cost of ${this.#billed!.join(", ")}, not ${JSON.stringify(costs)}: settle once, and before its stream ends`);
+    }
+    return this.#ending;
+  }
+
+  cancel(): Promise<void> {
+    if (this.#state === "closing" || this.#state === "ended") return this.#ending;
+    this.cancelled = true;
+    this.#ending = this.#end(this.#terms.onFailure);
+    this.#stop.abort();
+    void this.#source?.close();
+    return this.#ending;
+  }
+
+  /** Settles a stream at what it has counted, although it may go on. */
+  settleEarly(why: string): void {
+    if (this.#state !== "streaming" && this.#state !== "closing") return;
+    void this.#bill(this.#sumUp());
+    this.#receipts.loseLeases(why);
+  }
+
+  /** Ends a reservation that has got no stream and no final cost. Its receipts stay open for another process. */
+  leave(): void {
+    if (this.#state !== "open") return;
+    this.#markEnded();
+    this.#billed = this.#receipts.estimates;
+    this.#ending = this.#receipts.leaveOpen();
+    if (this.#terms.idKnown) return;
+    const policies = this.#receipts.policies.map((policy) => JSON.stringify(policy)).join(", ");
+    this.#accounts.log.write(`a reservation under ${policies} was dropped, so its estimate stays charged: end each with meter, settle or cancel`);
+  }
+
+  logSourceError(error: unknown): void {
+    if (isAbort(error)) return;
+    this.#accounts.log.error("source", `the source of a stream has failed after its end: ${error instanceof Error ? error.stack : typeof error}`);
+  }
+
+  /** A reservation that is dropped may never be collected, so no lease outlasts the TTL. */
+  #expire(): void {
+    const why = "the reservation has reached its TTL: raise ttlMs";
+    if (this.#state !== "open") return this.settleEarly(why);
+    void this.#receipts.endLeases();
+    this.#receipts.loseLeases(why);
+  }
+
+  #sumUp(): number[] {
+    return this.#terms.onFailure.map((attempt, i) => this.#figures[i] ?? (attempt || this.#sum));
+  }
+
+  async #end(costs: readonly number[]): Promise<void> {
+    this.#markEnded();
+    await this.#bill(costs);
+    const { signal } = this.#receipts;
+    if (signal.aborted) this.#accounts.log.error("lease", (signal.reason as Error).message);
+  }
+
+  #markEnded(): void {
+    this.#state = "ended";
+    clock.clearTimer(this.#deadline);
+    this.#stopListening?.();
+    this.#accounts.delete(this);
+    droppedReservations.unregister(this);
+    droppedMeters.unregister(this);
+  }
+
+  /** The server settles a request once, so what comes later is reported. The backlog also reports the errors of settling. */
+  async #bill(costs: readonly number[]): Promise<void> {
+    const billed = this.#billed;
+    this.#billed = costs;
+    if (billed) return this.#receipts.reportRest(costs, billed);
+    this.#receipts.record(costs);
+    await this.#receipts.end();
+  }
+}

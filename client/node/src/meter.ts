@@ -1,0 +1,127 @@
+// The iterators of `meter`. They are no generators, because a generator that is closed before its first chunk runs none of
+// its code, and one that waits for its source is closed only after that has yielded.
+import type { Account } from "./account.js";
+import { InvalidRequest } from "./errors.js";
+import type { AsyncSource, SyncSource } from "./source.js";
+import { abortable, isAbort } from "./timers.js";
+
+/** The chunks of a sync source. `return` closes the source, and settles in the background. */
+export interface Meter<T> extends IterableIterator<T> {
+  next(): IteratorResult<T, undefined>;
+  return(): IteratorResult<T, undefined>;
+  throw(error?: unknown): never;
+  [Symbol.iterator](): Meter<T>;
+}
+
+/** The chunks of an async source. `return` closes the source and settles, also while `next` waits. It never rejects. */
+export interface AsyncMeter<T> extends AsyncIterableIterator<T> {
+  next(): Promise<IteratorResult<T, undefined>>;
+  return(): Promise<IteratorResult<T, undefined>>;
+  throw(error?: unknown): Promise<never>;
+  [Symbol.asyncIterator](): AsyncMeter<T>;
+}
+
+const DONE = Object.freeze({ done: true, value: undefined });
+
+export class SyncChunks<T> implements Meter<T> {
+  readonly #account: Account;
+  readonly #source: SyncSource<T>;
+  readonly #cost: (chunk: T) => number;
+
+  constructor(account: Account, source: SyncSource<T>, cost: (chunk: T) => number) {
+    this.#account = account;
+    this.#source = source;
+    this.#cost = cost;
+  }
+
+  next(): IteratorResult<T, undefined> {
+    try {
+      const step = this.#account.isStreaming ? this.#source.read() : DONE;
+      if (!step.done && this.#account.isStreaming) {
+        this.#account.count(this.#cost(step.value));
+        return step;
+      }
+    } catch (error) {
+      this.throw(error);
+    }
+    this.return();
+    this.#account.throwIfAborted();
+    return DONE;
+  }
+
+  return(): IteratorResult<T, undefined> {
+    void this.#account.endStream();
+    return DONE;
+  }
+
+  throw(error?: unknown): never {
+    this.return();
+    throw error;
+  }
+
+  [Symbol.iterator](): this {
+    return this;
+  }
+}
+
+export class AsyncChunks<T> implements AsyncMeter<T> {
+  readonly #account: Account;
+  readonly #source: AsyncSource<T>;
+  readonly #cost: (chunk: T) => number;
+
+  constructor(account: Account, source: AsyncSource<T>, cost: (chunk: T) => number) {
+    this.#account = account;
+    this.#source = source;
+    this.#cost = cost;
+  }
+
+  async next(): Promise<IteratorResult<T, undefined>> {
+    try {
+      const step = this.#account.isStreaming ? await this.#read() : DONE;
+      if (!step.done && this.#account.isStreaming) {
+        this.#account.count(this.#cost(step.value));
+        return step;
+      }
+    } catch (error) {
+      await this.throw(error);
+    }
+    await this.return();
+    this.#account.throwIfAborted();
+    return DONE;
+  }
+
+  async return(): Promise<IteratorResult<T, undefined>> {
+    await this.#account.endStream();
+    return DONE;
+  }
+
+  async throw(error?: unknown): Promise<never> {
+    await this.return();
+    throw error;
+  }
+
+  [Symbol.asyncIterator](): this {
+    return this;
+  }
+
+  /** Stops waiting for the source when the stream ends. */
+  async #read(): Promise<IteratorResult<T>> {
+    const account = this.#account;
+    const read = this.#source.read();
+    try {
+      return await abortable(read, account.stopped);
+    } catch (error) {
+      if (!account.stopped.aborted) throw error;
+    }
+    // A source that is closed fails in its own words, which is no news. A figure that comes too late is.
+    read.catch((late: unknown) => late instanceof InvalidRequest && account.logSourceError(late));
+    if (!account.cancelled) return DONE;
+    // A source may cancel because it is failing, and its error must still reach the reader.
+    try {
+      await Promise.race([read, this.#source.close()]);
+    } catch (error) {
+      if (!isAbort(error)) throw error;
+    }
+    return DONE;
+  }
+}

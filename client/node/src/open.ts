@@ -1,0 +1,86 @@
+import { Account, type Accounts, type Terms } from "./account.js";
+import { checkOptions } from "./errors.js";
+import { AsyncChunks, type AsyncMeter, type Meter, SyncChunks } from "./meter.js";
+import { checkCost, type Costs, type Receipts } from "./reservation.js";
+import type { Result } from "./result.js";
+import { AsyncSource, SyncSource } from "./source.js";
+
+export interface MeterOptions {
+  /** What the stream costs before its first chunk, such as the tokens of the prompt. By default 0. */
+  base?: number;
+}
+
+/** An allowed request that ends with its stream, or with `settle` or `cancel`. */
+export interface OpenReservation {
+  /** The request ID. Store it with the job, and `limiter.settle` can set the cost after this process was killed. */
+  readonly id: string;
+  readonly result: Result;
+  /** Aborted with LeaseLost if a lease among the limits is lost. */
+  readonly signal: AbortSignal;
+  /**
+   * Passes the chunks of a source on, such as a generator, a Node stream or a web stream. When that ends for any reason, the
+   * source is closed, and each limit that has a cost is settled at `base` plus the `cost` of each chunk that has come.
+   */
+  meter<T>(source: AsyncIterable<T>, cost: (chunk: T) => number, options?: MeterOptions): AsyncMeter<T>;
+  meter<T>(source: Iterable<T>, cost: (chunk: T) => number, options?: MeterOptions): Meter<T>;
+  meter<T>(source: AsyncIterable<T> | Iterable<T>, cost: (chunk: T) => number, options?: MeterOptions): AsyncMeter<T> | Meter<T>;
+  /**
+   * Ends the reservation at these costs. While a stream is under way, it only records them, and they replace its count when it
+   * ends. Wrong costs throw at once. The promise waits for the first attempt to settle, never rejects, and need not be awaited.
+   */
+  settle(costs: Costs): Promise<void>;
+  /** Ends the reservation and its stream at no cost, but a limit without a cost counts the attempt. The promise is as that of `settle`. */
+  cancel(): Promise<void>;
+}
+
+/** What the application holds. Its account outlives it. */
+export class Handle implements OpenReservation {
+  readonly signal: AbortSignal;
+  readonly #account: Account;
+  readonly #abort?: AbortSignal;
+
+  constructor(accounts: Accounts, receipts: Receipts, terms: Terms, readonly result: Result, abort?: AbortSignal) {
+    this.signal = receipts.signal;
+    this.#abort = abort;
+    this.#account = new Account(accounts, receipts, terms);
+    this.#account.watchReservation(this);
+  }
+
+  get id(): string {
+    return this.#account.shareId();
+  }
+
+  meter<T>(source: AsyncIterable<T>, cost: (chunk: T) => number, options?: MeterOptions): AsyncMeter<T>;
+  meter<T>(source: Iterable<T>, cost: (chunk: T) => number, options?: MeterOptions): Meter<T>;
+  meter<T>(iterable: AsyncIterable<T> | Iterable<T>, cost: (chunk: T) => number, options: MeterOptions = {}): AsyncMeter<T> | Meter<T> {
+    checkOptions(options, ["base"]);
+    const { base = 0 } = options;
+    checkCost(base);
+    if (typeof cost !== "function") throw new TypeError(`the cost must be a function that returns the cost of a chunk, not of type ${typeof cost}`);
+    const account = this.#account;
+    account.checkUnmetered();
+    const onError = account.logSourceError.bind(account);
+    const source = isAsyncIterable(iterable) ? new AsyncSource(iterable, onError) : new SyncSource(checkIterable(iterable), onError);
+    const meter = source instanceof AsyncSource ? new AsyncChunks(account, source, cost) : new SyncChunks(account, source, cost);
+    account.beginStream(meter, source, base, this.#abort);
+    return meter;
+  }
+
+  settle(costs: Costs): Promise<void> {
+    return this.#account.settle(costs);
+  }
+
+  cancel(): Promise<void> {
+    return this.#account.cancel();
+  }
+}
+
+function isAsyncIterable<T>(source: AsyncIterable<T> | Iterable<T>): source is AsyncIterable<T> {
+  return typeof (source as Partial<AsyncIterable<T>> | undefined)?.[Symbol.asyncIterator] === "function";
+}
+
+function checkIterable<T>(source: Iterable<T>): Iterable<T> {
+  if (typeof (source as Partial<Iterable<T>> | undefined)?.[Symbol.iterator] === "function") return source;
+  const what = source instanceof Promise ? "a promise: await it first" : `of type ${typeof source}`;
+  throw new TypeError(`the source must be a sync or async iterable, not ${what}`);
+}

@@ -1,0 +1,63 @@
+// An ID that the application gives names one attempt. To the server a second one is a retry, which would pass for free.
+import type { Backlog } from "./backlog.js";
+import { cancelCheck } from "./cancel.js";
+import { InvalidRequest, OutOfMemory, Unavailable } from "./errors.js";
+import { byFailureMode, type Limit, parseCheck, parsePeek, type Result } from "./result.js";
+import { Call, type Transport } from "./transport.js";
+
+const MAX_ID = 128;
+
+type Limits = readonly Required<Limit>[];
+
+export function checkId(id: unknown): string {
+  if (typeof id !== "string") throw new InvalidRequest(`an id is a string, not of type ${typeof id}`);
+  const bytes = Buffer.byteLength(id);
+  if (bytes < 1 || bytes > MAX_ID) throw new InvalidRequest(`an id has 1 to ${MAX_ID} bytes, not ${bytes}`);
+  return id;
+}
+
+/** Sends a check with the application's ID, unless the server has a receipt of that. It cancels nothing of an earlier attempt. */
+export async function decideOnce(transport: Transport, backlog: Backlog, call: Call, limits: Limits): Promise<Result> {
+  const id = call.id!;
+  // It looks first, because after a lost reply the check itself could not tell its own receipt from an earlier one.
+  await Promise.all(limits.map((limit) => rejectReceipt(transport, limit, id)));
+  let result: Result;
+  try {
+    result = parseCheck(await transport.send(call));
+  } catch (error) {
+    if (isConflict(error)) throw makeReuseError(id);
+    cancelCheck(backlog, call, limits, error as Error);
+    throw error;
+  }
+  // A denial in a partial outage also says `repeat`, of the limits that it has charged.
+  const partial = !result.allowed && result.limits.some(({ reason }) => byFailureMode(reason));
+  if (!call.uncertain && !partial && result.limits.some(({ reason }) => reason === "repeat")) {
+    // Another attempt has come between the look and the check. A lease may be that one's, so it is left alone.
+    const isOurs = result.limits.map(({ reason, lease }) => reason !== "repeat" && lease === undefined);
+    cancelCheck(backlog, call, limits.filter((_, i) => isOurs[i]), { ...result, limits: result.limits.filter((_, i) => isOurs[i]) });
+    throw makeReuseError(id);
+  }
+  if (!result.allowed) cancelCheck(backlog, call, limits, result);
+  return result;
+}
+
+async function rejectReceipt(transport: Transport, { policy, key }: Limit, id: string): Promise<void> {
+  let reply: unknown;
+  try {
+    reply = await transport.send(new Call("limit", [policy, key, "0", "ID", id, "PEEK"], Infinity));
+  } catch (error) {
+    if (isConflict(error)) throw makeReuseError(id);
+    if (error instanceof Unavailable && !(error instanceof OutOfMemory)) throw error;
+    return; // the check tells whether any other error matters
+  }
+  if (parsePeek(policy, reply).reason === "repeat") throw makeReuseError(id);
+}
+
+/** Reports whether the server has a receipt of another cost, or a settled one. */
+function isConflict(error: unknown): boolean {
+  return error instanceof InvalidRequest && /^ERR (this ID was used|the request with this ID is settled)/.test(error.message);
+}
+
+function makeReuseError(id: string): InvalidRequest {
+  return new InvalidRequest(`the ID ${JSON.stringify(id)} was used before: give each attempt an ID of its own`);
+}

@@ -1,0 +1,392 @@
+// Open reservations, against a real server. The table of .ci/packages has the cases that all languages share.
+import assert from "node:assert/strict";
+import { once } from "node:events";
+import http from "node:http";
+import { finished, PassThrough, Readable } from "node:stream";
+import { pipeline } from "node:stream/promises";
+import { after, beforeEach, test } from "node:test";
+import { setFlagsFromString } from "node:v8";
+import { runInNewContext } from "node:vm";
+import Fastify from "fastify";
+import { Denied, InvalidRequest, LeaseLost, Limiter, Unavailable } from "stint";
+import { captureLog, newLimiter, startProxy, startServer, turn, until } from "./helpers.mjs";
+import { decision, DOWN, setUp, startNode, watch } from "./scripted.mjs";
+
+setFlagsFromString("--expose-gc");
+const collectGarbage = runInNewContext("gc");
+
+const server = await startServer();
+after(() => server.stop());
+beforeEach(async () => {
+  await server.send("DEBUG RESET");
+  await server.send("POLICY SET api 20 100/m");
+  await server.send("POLICY SET tokens calendar-window 10000 month");
+  await server.send("POLICY SET jobs concurrency 1 1m");
+});
+
+const LIMITS = [{ policy: "api", key: "acme" }, { policy: "jobs", key: "acme" }, { policy: "tokens", key: "acme", cost: 500 }];
+const length = (chunk) => chunk.length;
+const used = () => server.used("tokens:acme");
+const usedOfAll = () => Promise.all(LIMITS.map(({ policy }) => server.used(`${policy}:acme`)));
+const never = () => new Promise(() => {});
+
+function start(t, url = server.url) {
+  const records = [];
+  const limiter = newLimiter(t, url, { onUnsettled: ({ key, cost, charged, reason }) => records.push(`${key} ${cost} ${charged} ${reason}`) });
+  return { limiter, records, log: captureLog(t), open: (options) => limiter.open("tokens", "acme", 500, options) };
+}
+
+async function* yieldAll(...chunks) {
+  yield* chunks;
+}
+
+async function* stall(...chunks) {
+  yield* chunks;
+  await never();
+}
+
+test("a stream is sync or async as its source, and is settled when its last read returns", async (t) => {
+  const { limiter, open, log } = start(t);
+  const r = await limiter.open(LIMITS);
+  assert.deepEqual([r.result.allowed, await usedOfAll()], [true, [1, 1, 500]]);
+  await assert.rejects(limiter.open(LIMITS), Denied);
+  const chunks = [];
+  for await (const chunk of r.meter(yieldAll("abc", "de"), length, { base: 10 })) chunks.push(chunk);
+  assert.deepEqual([chunks, await usedOfAll()], [["abc", "de"], [1, 0, 15]]);
+
+  assert.deepEqual([...(await open()).meter(["abc", "d"], length)], ["abc", "d"]);
+  await until(async () => (await used()) === 19);
+  assert.deepEqual(log, []);
+});
+
+test("an error of the source or of the cost ends the stream, which pays for what came", async (t) => {
+  const { open } = start(t);
+  let closed = 0;
+  function* words(last) {
+    try {
+      yield "abc";
+      yield last();
+    } finally {
+      closed++;
+    }
+  }
+  const cases = [[() => assert.fail("died"), /died/], [() => null, TypeError], [() => ({ length: 0.5 }), InvalidRequest], [() => ({ length: 2 ** 53 - 1 }), InvalidRequest]];
+  for (const [last, error] of cases) {
+    const [sync, async] = [await open(), await open()];
+    assert.throws(() => [...sync.meter(words(last), length)], error);
+    const wrapped = (async function* () { yield* words(last); })();
+    await assert.rejects(async () => { for await (const chunk of async.meter(wrapped, length)) assert.equal(chunk, "abc"); }, error);
+  }
+  assert.deepEqual([closed, await used()], [8, 24]);
+});
+
+test("the provider's figure replaces the sum of its limit, also from the source's cleanup", async (t) => {
+  const { limiter } = start(t);
+  const r = await limiter.open([{ policy: "api", key: "acme", cost: 5 }, LIMITS[2]]);
+  async function* model() {
+    try {
+      r.settle({ tokens: 60 });
+      yield "abc";
+    } finally {
+      await turn();
+      await r.settle({ tokens: 70 });
+    }
+  }
+  for await (const chunk of r.meter(model(), length)) if (chunk) break;
+  assert.deepEqual(await usedOfAll(), [3, 0, 70]);
+  await Promise.all([r.settle([3, 70]), r.settle({ tokens: 70 }), r.cancel()]);
+  assert.throws(() => r.settle({ tokens: 71 }), /has ended at a cost of 3, 70/);
+  assert.deepEqual(await usedOfAll(), [3, 0, 70]);
+});
+
+test("a figure that comes after a hang-up was billed is logged", async (t) => {
+  const { open, log } = start(t);
+  const [r, gate] = [await open(), new PassThrough()];
+  const meter = r.meter((async function* () { await once(gate, "usage"); r.settle(70); yield ""; })(), length, { base: 9 });
+  assert.deepEqual((await Promise.all([meter.next(), meter.return()])).map(({ done }) => done), [true, true]);
+  gate.emit("usage");
+  await until(() => log.length > 0);
+  assert.match(log[0], /has ended at a cost of 9, not 70/);
+});
+
+test("settle and cancel take effect without being awaited", async (t) => {
+  const { limiter, log } = start(t);
+  (await limiter.open(LIMITS)).settle({ tokens: 70 });
+  await until(async () => String(await usedOfAll()) === "1,0,70");
+  const r = await limiter.open(LIMITS);
+  r.cancel();
+  await until(async () => String(await usedOfAll()) === "2,0,70");
+  assert.throws(() => r.meter([], length), /has ended/);
+  assert.deepEqual(log, []);
+});
+
+test("cancel ends a stream, also from within its source", async (t) => {
+  const { open, log } = start(t);
+  const [first, second, source] = [await open(), await open(), new PassThrough()];
+  let closed = false;
+  function* words() {
+    try {
+      yield "abc";
+      first.cancel();
+      yield "free";
+    } finally {
+      closed = true;
+    }
+  }
+  assert.deepEqual([[...first.meter(words(), length)], closed], [["abc"], true]);
+  const read = second.meter(source, length, { base: 9 }).next();
+  await second.cancel();
+  assert.deepEqual([(await read).done, source.destroyed, await used(), log], [true, true, 0, []]);
+});
+
+test("the error of a source that has cancelled reaches the reader", async (t) => {
+  const r = await start(t).open();
+  async function* model() {
+    yield "abc";
+    r.cancel();
+    await turn();
+    throw new Error("died");
+  }
+  await assert.rejects(Readable.from(r.meter(model(), length)).toArray(), /died/);
+  assert.equal(await used(), 0);
+});
+
+test("cancel after a hang-up does not make it free", async (t) => {
+  const r = await start(t).open();
+  const meter = r.meter(yieldAll("abc", "de"), length);
+  await meter.next();
+  meter.return();
+  await r.cancel();
+  assert.equal(await used(), 3);
+});
+
+test("Node and web streams are closed before their first read and during one", async (t) => {
+  const { open, log } = start(t);
+  for (const reads of [false, true]) {
+    let cancelled = false;
+    const node = new PassThrough();
+    for (const source of [node, new ReadableStream({ cancel: () => void (cancelled = true) })]) {
+      const meter = (await open()).meter(source, length, { base: 1 });
+      await Promise.all([reads && meter.next(), meter.return()]);
+    }
+    assert.deepEqual([node.destroyed, cancelled], [true, true]);
+  }
+  for (const make of [() => new PassThrough().destroy(new Error("died")), () => new ReadableStream({ start: (c) => c.error(new Error("died")) })]) {
+    const meter = (await open()).meter(make(), length, { base: 1 });
+    await turn();
+    await assert.rejects(meter.next(), /died/);
+  }
+  for (const source of [Readable.from(["abc", "de"]), ReadableStream.from(["abc", "de"])]) {
+    assert.deepEqual(await Readable.from((await open()).meter(source, length)).toArray(), ["abc", "de"]);
+  }
+  assert.deepEqual([await used(), log], [16, []]);
+});
+
+test("a signal cancels a reservation that is not returned yet, and ends a stream with its reason", async (t) => {
+  const { limiter, open } = start(t);
+  const early = new AbortController();
+  const call = limiter.open(LIMITS, { signal: early.signal });
+  early.abort("gone");
+  await assert.rejects(call, (reason) => reason === "gone");
+  assert.deepEqual(await usedOfAll(), [0, 0, 0]);
+
+  const abort = new AbortController();
+  const [unread, reading, sync] = await Promise.all([1, 2, 3].map(() => open({ signal: abort.signal })));
+  const [meter, syncMeter] = [reading.meter(stall("abc"), length), sync.meter(["de", "f"], length)];
+  await meter.next();
+  syncMeter.next();
+  const read = meter.next();
+  abort.abort(new Error("gone"));
+  await assert.rejects(read, /gone/);
+  assert.equal((await meter.next()).done, true);
+  assert.throws(() => syncMeter.next(), /gone/);
+  await assert.rejects(unread.meter({ [Symbol.asyncIterator]: () => ({ next: assert.fail }) }, length, { base: 10 }).next(), /gone/);
+  assert.equal(await used(), 15);
+});
+
+/** As in the README. */
+function closeSignal(res) {
+  const controller = new AbortController();
+  finished(res, () => controller.abort());
+  return controller.signal;
+}
+
+/** Ways to send a stream. Each gets the function that opens and meters it. */
+const CONSUMERS = {
+  "pipeline with a signal": async (res, meter) => pipeline(await meter(closeSignal(res)), res),
+  "pipeline of Readable.from": async (res, meter) => pipeline(Readable.from(await meter()), res),
+  "ReadableStream.from": async (res, meter) => pipeline(Readable.fromWeb(ReadableStream.from(await meter())), res),
+  "for await with a signal": async (res, meter) => {
+    for await (const chunk of await meter(closeSignal(res))) res.write(chunk);
+  },
+  "Fastify with a signal": async (res, meter) => Readable.from(await meter(closeSignal(res))),
+  "Fastify with Readable.from": async (_, meter) => Readable.from(await meter()),
+  "Fastify with ReadableStream.from": async (_, meter) => ReadableStream.from(await meter()),
+};
+
+for (const [name, consume] of Object.entries(CONSUMERS)) {
+  test(`${name} bills a hang-up at any time, although the source is silent`, async (t) => {
+    const { limiter, log } = start(t);
+    const seen = new Set();
+    const handle = async (res, moment) => {
+      seen.add(`${moment} arrived`);
+      if (moment === "early") await once(res, "close");
+      return consume(res, async (signal) => {
+        const r = await limiter.open("tokens", moment, 500, { signal }).finally(() => seen.add(`${moment} decided`));
+        return r.meter(moment === "between" ? stall("abc", "de") : stall(), length, { base: 10 });
+      });
+    };
+    const app = Fastify().get("/:moment", (request, reply) => handle(reply.raw, request.params.moment));
+    await app.ready();
+    const web = http.createServer(name.startsWith("Fastify") ? app.routing : (req, res) => handle(res, req.url.slice(1)).catch(() => {}));
+    await once(web.listen(0, "127.0.0.1"), "listening");
+    t.after(() => web.close());
+
+    const moments = [["early", "arrived", name.endsWith("signal") ? 0 : 10], ["first", "decided", 10], ["between", "abcde", 15]];
+    await Promise.all(moments.map(async ([moment, event, bill]) => {
+      let body = "";
+      const request = http.get({ host: "127.0.0.1", port: web.address().port, path: `/${moment}`, agent: false }).on("error", () => {});
+      request.on("response", (response) => response.on("data", (data) => seen.add(`${moment} ${(body += data)}`)));
+      await until(() => seen.has(`${moment} ${event}`));
+      request.destroy();
+      await until(async () => seen.has(`${moment} decided`) && (await server.used(`tokens:${moment}`)) === bill);
+    }));
+    assert.deepEqual(log, []);
+  });
+}
+
+test("a meter that is dropped is settled, although its source holds the reservation", async (t) => {
+  const { limiter, log } = start(t);
+  const r = await limiter.open(LIMITS, { signal: new AbortController().signal });
+  let closed = false;
+  async function* model() {
+    try {
+      yield "abc";
+    } finally {
+      closed = r.result.allowed;
+    }
+  }
+  await r.meter(model(), length, { base: 10 }).next();
+  await until(async () => (collectGarbage(), await used()) === 13);
+  assert.deepEqual([closed, await usedOfAll(), log], [true, [1, 0, 13], []]);
+});
+
+test("a reservation that is dropped keeps its estimate, and warns unless another process can settle it", async (t) => {
+  const { limiter, open, log } = start(t);
+  const meter = (await open()).meter(["abc"], length);
+  const released = () => until(async () => (collectGarbage(), await server.used("jobs:acme")) === 0);
+  await limiter.open(LIMITS, { id: "given" });
+  await released();
+  const { id } = await limiter.open(LIMITS);
+  await released();
+  assert.deepEqual(log, []);
+  await limiter.open(LIMITS);
+  await released();
+  assert.match(log.join("\n"), /^stint: a reservation under "api", "jobs", "tokens" was dropped.*cancel$/);
+  assert.deepEqual([await limiter.settle("tokens", "acme", "given", 7), await limiter.settle("tokens@pro", "acme", id, 20)], [true, true]);
+  assert.deepEqual([...meter], ["abc"]);
+  await until(async () => (await used()) === 530);
+});
+
+test("a stream is settled before its TTL, and its rest is reported", async (t) => {
+  const { limiter, records } = start(t);
+  await server.send("POLICY SET jobs concurrency 2 1h");
+  t.mock.timers.enable({ apis: ["setTimeout"] });
+  const [r, unmetered] = [await limiter.open(LIMITS, { ttlMs: 60_000 }), await limiter.open(LIMITS, { ttlMs: 60_000 })];
+  const meter = r.meter(yieldAll("abc", "de"), length);
+  await meter.next();
+  t.mock.timers.tick(40_000);
+  await limiter.peek("api", "acme");
+  assert.deepEqual(await usedOfAll(), [2, 2, 1000]);
+  t.mock.timers.tick(15_000);
+  await until(async () => String(await usedOfAll()) === "2,0,503");
+  for (const { signal } of [r, unmetered]) assert.ok(signal.reason instanceof LeaseLost);
+  assert.deepEqual(await Readable.from(meter).toArray(), ["de"]);
+  await unmetered.settle({ tokens: 20 });
+  assert.deepEqual([await used(), records], [23, ["tokens:acme 5 3 expired"]]);
+});
+
+test("close settles the streams that are under way", async (t) => {
+  const { limiter, open, records } = start(t);
+  const [meter, unmetered] = [(await open()).meter(["abc", "de"], length), await open()];
+  meter.next();
+  await limiter.close();
+  assert.equal(await used(), 503);
+  await unmetered.settle(20);
+  assert.deepEqual([[...meter], await used(), records], [["de"], 23, ["tokens:acme 5 3 expired"]]);
+  await assert.rejects(open(), /closed/);
+});
+
+test("an outage holds up the end of a stream for a second, and no error of settling is thrown", async (t) => {
+  const node = await startNode(t, ([command]) => (command === "check" ? decision() : DOWN));
+  const records = [];
+  const { limiter, pass } = setUp(t, [node], { onUnsettled: ({ cost, reason }) => records.push(`${cost} ${reason}`) });
+  captureLog(t);
+  const [streamed, settled] = await Promise.all([1, 2].map(() => limiter.open("api", "acme", 500)));
+  const read = watch(Readable.from(streamed.meter(yieldAll("abc"), length)).toArray());
+  settled.settle(70);
+  await pass(3000);
+  assert.ok(read.value[0] === "abc" && read.ms <= 1100, `${read.error} after ${read.ms} ms`);
+  node.reply = ([, , , cost]) => (cost === "3" ? 1 : new Error("NOPERM no"));
+  await pass(3000);
+  assert.deepEqual(records, ["70 rejected"]);
+});
+
+test("an ID that was used before charges nothing, and leaves the earlier attempt alone", async (t) => {
+  const proxy = await startProxy(t, server.port);
+  const { limiter, open, log } = start(t, proxy.url);
+  proxy.loseReply("check");
+  const r = await open({ id: "a" });
+  const reuse = async () => {
+    for (const cost of [500, 7, 0]) await assert.rejects(limiter.open("tokens", "acme", cost, { id: "a" }), { name: "InvalidRequest", message: /"a" was used before/ });
+    await assert.rejects(limiter.reserve(LIMITS, { id: "a" }, assert.fail), /was used before/);
+    await assert.rejects(limiter.open([{ policy: "api", key: "acme", cost: 21 }, LIMITS[2]], { id: "a" }), /was used before/);
+    proxy.loseReply("tokens");
+    await assert.rejects(open({ id: "a" }), /was used before/);
+  };
+  await reuse();
+  assert.deepEqual([r.id, await usedOfAll()], ["a", [0, 0, 500]]);
+  await r.settle(70);
+  await reuse();
+  assert.equal(await limiter.reserve(LIMITS, { id: "b" }, ({ id }) => id), "b");
+  await server.send("LIMIT tokens acme 0 ID free TTL 1m");
+  await assert.rejects(open({ id: "free" }), /was used before/);
+  assert.deepEqual([await usedOfAll(), log], [[1, 0, 570], []]);
+});
+
+test("of concurrent attempts with one ID, the first runs, and what the others were charged goes back", async (t) => {
+  const { limiter, open } = start(t);
+  const id = "a";
+  const denied = [{ policy: "api", key: "acme", cost: 21 }, LIMITS[2]];
+  const [first, ...others] = await Promise.allSettled([open({ id }), limiter.open("tokens", "acme", 7, { id }), limiter.open(denied, { id }), limiter.open([LIMITS[0], LIMITS[2]], { id })]);
+  for (const { reason } of others) assert.match(reason.message, /was used before/);
+  await until(async () => String(await usedOfAll()) === "0,0,500");
+  await first.value.settle(70);
+  assert.equal(await used(), 70);
+});
+
+test("settle by ID is safe to repeat, and tells of an unknown ID and of an outage", async (t) => {
+  const { limiter, log } = start(t);
+  await server.send("LIMIT tokens acme 500 ID a TTL 1m");
+  assert.deepEqual([await limiter.settle("tokens", "acme", "a", 70), await limiter.settle("tokens", "acme", "a", 70), await used()], [true, true, 70]);
+  await assert.rejects(limiter.settle("tokens", "acme", "a", 71), InvalidRequest);
+  assert.equal(await limiter.settle("tokens", "acme", "b", 70), false);
+  assert.match(log.join("\n"), /^stint: not settled.*key "tokens:acme", ID "b", cost 70.*$/);
+  const node = await startNode(t, () => DOWN);
+  await assert.rejects(new Limiter(node.url, { timeoutMs: 1 }).settle("tokens", "acme", "a", 70), Unavailable);
+});
+
+test("wrong arguments are errors that leave the reservation open", async (t) => {
+  const { limiter, open } = start(t);
+  for (const id of ["", 7, null, "é".repeat(65)]) await assert.rejects(open({ id }), InvalidRequest);
+  for (const options of [{ ttl: 5 }, { ttlMs: 0 }, () => {}]) await assert.rejects(open(options), TypeError);
+  await assert.rejects(limiter.settle("tokens", "acme", "a"), InvalidRequest);
+  const r = await open();
+  for (const args of [[Promise.resolve([]), length], [null, length], [[], 1], [[], length, 5], [[], length, { bas: 5 }]]) assert.throws(() => r.meter(...args), TypeError);
+  assert.throws(() => r.meter([], length, { base: -1 }), InvalidRequest);
+  for (const costs of [undefined, -1, [1, 2], { token: 1 }]) assert.throws(() => r.settle(costs), InvalidRequest);
+  const meter = r.meter(yieldAll(), length, { base: 7 });
+  assert.throws(() => r.meter([], length), /has a stream already/);
+  await meter.next();
+  assert.equal(await used(), 7);
+});
