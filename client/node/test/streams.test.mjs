@@ -1,12 +1,14 @@
 // Open reservations, against a real server. The table of .ci/packages has the cases that all languages share.
 import assert from "node:assert/strict";
 import { once } from "node:events";
+import { readFileSync } from "node:fs";
 import http from "node:http";
 import { finished, PassThrough, Readable } from "node:stream";
 import { pipeline } from "node:stream/promises";
 import { after, beforeEach, test } from "node:test";
 import { setFlagsFromString } from "node:v8";
 import { runInNewContext } from "node:vm";
+import express from "express";
 import Fastify from "fastify";
 import { Denied, InvalidRequest, LeaseLost, Limiter, Unavailable } from "stint";
 import { captureLog, newLimiter, startProxy, startServer, turn, until } from "./helpers.mjs";
@@ -204,7 +206,6 @@ test("a signal cancels a reservation that is not returned yet, and ends a stream
   assert.equal(await used(), 15);
 });
 
-/** As in the README. */
 function closeSignal(res) {
   const controller = new AbortController();
   finished(res, () => controller.abort());
@@ -219,7 +220,6 @@ const CONSUMERS = {
   "for await with a signal": async (res, meter) => {
     for await (const chunk of await meter(closeSignal(res))) res.write(chunk);
   },
-  "Fastify with a signal": async (res, meter) => Readable.from(await meter(closeSignal(res))),
   "Fastify with Readable.from": async (_, meter) => Readable.from(await meter()),
   "Fastify with ReadableStream.from": async (_, meter) => ReadableStream.from(await meter()),
 };
@@ -252,6 +252,47 @@ for (const [name, consume] of Object.entries(CONSUMERS)) {
       await until(async () => seen.has(`${moment} decided`) && (await server.used(`tokens:${moment}`)) === bill);
     }));
     assert.deepEqual(log, []);
+  });
+}
+
+const readme = readFileSync(new URL("../README.md", import.meta.resolve("stint")), "utf8");
+const [common, ...routes] = [...readme.slice(readme.indexOf("### Streams")).matchAll(/```js\n(.*?)```/gs)].map(([, code]) => code.replace(/^import .*/gm, ""));
+
+for (const [i, name] of ["Express", "Fastify"].entries()) {
+  test(`the README's recipe for ${name} denies, streams, and takes a hang-up for no error`, async (t) => {
+    const { limiter, log } = start(t);
+    const [errors, calls] = [[], []];
+    async function* stream(prompt, { signal }) {
+      calls.push(signal);
+      yield "abc";
+      if (prompt === "dies") throw new Error("died");
+      if (prompt === "stalls") await once(new PassThrough(), "never", { signal });
+    }
+    const authenticate = (req) => (req.user = { tenant: "acme" });
+    const app = name === "Express" ? express().use(express.json(), (req, _, next) => (authenticate(req), next())) : Fastify().addHook("onRequest", async (req) => void authenticate(req));
+    const scope = { app, limiter, finished, Readable, pipeline, Denied, model: { stream }, countTokens: length };
+    new Function(...Object.keys(scope), common + routes[i])(...Object.values(scope));
+    // eslint-disable-next-line @typescript-eslint/no-unused-vars -- Express knows an error handler by its four parameters
+    if (name === "Express") app.use((error, req, res, next) => errors.push(error.message));
+    else await app.addHook("onError", async (_, __, error) => void errors.push(error.message)).ready();
+    const web = http.createServer(app.routing ?? app);
+    await once(web.listen(0, "127.0.0.1"), "listening");
+    t.after(() => web.close());
+    const post = (prompt) => {
+      const options = { host: "127.0.0.1", port: web.address().port, path: "/chat", method: "POST", headers: { "content-type": "application/json" }, agent: false };
+      return once(http.request(options).end(JSON.stringify({ prompt })), "response").then(([response]) => response);
+    };
+
+    assert.deepEqual([(await (await post("ends")).toArray()).join(""), await used()], ["abc", 7]);
+    (await post("stalls")).destroy();
+    await until(async () => (await used()) === 16);
+    await limiter.peek("tokens", "acme"); // the handler has ended by its reply
+    assert.deepEqual([calls[1].aborted, errors], [true, []]);
+    await assert.rejects(post("dies").then((response) => response.toArray()));
+    assert.deepEqual([await used(), errors], [23, name === "Express" ? ["died"] : []]); // Fastify only logs once it has sent the headers
+    await limiter.limit("tokens", "acme", 5000);
+    const denial = (await post("ends")).resume();
+    assert.deepEqual([denial.statusCode, "retry-after" in denial.headers, calls.length, log], [429, true, 3, []]);
   });
 }
 
