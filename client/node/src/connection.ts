@@ -104,7 +104,7 @@ export class Connection {
     const socket = secure ? tls.connect({ host: address.host, port: address.port, ...secure }) : net.connect(address);
     // By the next turn, ioredis has seen the event too and accepts commands.
     socket.once(secure ? "secureConnect" : "connect", () => clock.setImmediate(onConnect));
-    socket.on("error", (error) => this.close(error));
+    socket.on("error", (error: Error) => this.close(error));
     socket.on("close", () => this.close("the connection was closed"));
     this.#socket = socket;
     return socket.unref();
