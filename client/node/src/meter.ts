@@ -9,7 +9,7 @@ import { abortable, isAbort } from "./timers.js";
 export interface Meter<T> extends IterableIterator<T> {
   next(): IteratorResult<T, undefined>;
   return(): IteratorResult<T, undefined>;
-  throw(error?: unknown): never;
+  throw(error?: unknown): IteratorResult<T, undefined>;
   [Symbol.iterator](): Meter<T>;
 }
 
@@ -17,7 +17,7 @@ export interface Meter<T> extends IterableIterator<T> {
 export interface AsyncMeter<T> extends AsyncIterableIterator<T> {
   next(): Promise<IteratorResult<T, undefined>>;
   return(): Promise<IteratorResult<T, undefined>>;
-  throw(error?: unknown): Promise<never>;
+  throw(error?: unknown): Promise<IteratorResult<T, undefined>>;
   [Symbol.asyncIterator](): AsyncMeter<T>;
 }
 
