@@ -2,8 +2,11 @@ package engine
 
 import (
 	"bytes"
+	"slices"
 
+	"github.com/stint-dev/stint/engine/data"
 	"github.com/stint-dev/stint/engine/internal/layers"
+	"github.com/stint-dev/stint/engine/limit"
 	"github.com/stint-dev/stint/engine/policy"
 )
 
@@ -29,4 +32,29 @@ func (tx *Tx) applyingWithBlock(p *Policy, key []byte, decide bool) (s layers.St
 	room.blocked = append(room.blocked, Override{Rule: policy.Block, Until: until})
 	s.Layers = room.blocked
 	return s, room.blocker
+}
+
+// countAddressBlock counts the stored overrides of addresses and networks that have a block, as countAddressOverride counts
+// all of them. One that has ended counts until its record is written or swept.
+func (ks *Keyspace) countAddressBlock(key []byte, record limit.Object, n int32) {
+	counts, rest := ks.addressOverridesOf(key)
+	if _, ok := policy.ParseNetwork(rest); ok && hasBlock(record) {
+		counts.blocks.Add(n)
+	}
+}
+
+func hasBlock(record limit.Object) bool {
+	switch record := record.(type) {
+	case *layers.Record:
+		return slices.ContainsFunc(record.Layers, func(o Override) bool { return o.Rule == policy.Block })
+	case *data.Object:
+		if record.Type() != data.String {
+			return false
+		}
+		var v data.Value
+		record.Open(&v)
+		text := v.Text()
+		return len(text) > 1 && policy.Rule(text[1]) == policy.Block // see Override.Append
+	}
+	return false
 }

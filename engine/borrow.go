@@ -35,6 +35,8 @@ type Borrowing struct {
 	// AnyCaller says that the tokens are for requests from several addresses. None are lent then while the policy
 	// has an override of an address or a network, which would not apply to them.
 	AnyCaller bool
+	// AnyUnblocked is AnyCaller for requests that have their address in Policy.UnlessBlocked, so only blocks matter.
+	AnyUnblocked bool
 }
 
 // Grant is the answer to a Borrowing. Its Decision is that of a request for one token if more were wanted and none
@@ -69,9 +71,9 @@ func (tx *Tx) Borrow(p *Policy, key []byte, q *Borrowing) (g Grant, err error) {
 
 func (tx *Tx) borrow(p *Policy, key []byte, q *Borrowing) (g Grant, err error) {
 	lends := !p.Shadow && p.Horizon != policy.NoLoans
-	if q.AnyCaller && p.Usual != nil {
+	if (q.AnyCaller || q.AnyUnblocked) && p.Usual != nil {
 		n, _ := tx.ks.addressOverridesOf(key)
-		lends = lends && n.Load() == 0
+		lends = lends && n.blocks.Load() == 0 && (!q.AnyCaller || n.all.Load() == 0)
 	}
 	overruled := false // g.Decision is that of an override or a ban
 	if p.Usual != nil {

@@ -106,7 +106,7 @@ type Keyspace struct {
 	accounts   atomic.Bool // there may be receipts or ledgers; until then no file names their databases
 	granted    atomic.Bool // likewise for grants
 
-	addressOverrides [4096]atomic.Int32 // see countAddressOverride
+	addressOverrides [4096]addressCounts // see countAddressOverride
 }
 
 // shard is a part of the keys with its lock. Several locks are taken in the order of the slice.
@@ -183,7 +183,7 @@ func (ks *Keyspace) numberOf(hash uint64) int { return int(hash >> ks.shift) }
 func (ks *Keyspace) newTable(db uint8) *table.Table {
 	o := table.Options{Budget: ks.budget, Track: ks.track, Hash: ks.hash, SparesReserve: isLedgers(int(db))}
 	if db == codec.Overrides {
-		o.Count = ks.countAddressOverride
+		o.Count, o.CountObject = ks.countAddressOverride, ks.countAddressBlock
 	}
 	if db > codec.Overrides && db < codec.Gaps {
 		ks.useAccounts()
@@ -272,7 +272,8 @@ func (ks *Keyspace) flush(first, last int) {
 	}
 	ks.disputes.Reset()
 	for i := 0; first <= codec.Overrides && last >= codec.Overrides && i < len(ks.addressOverrides); i++ {
-		ks.addressOverrides[i].Store(0)
+		ks.addressOverrides[i].all.Store(0)
+		ks.addressOverrides[i].blocks.Store(0)
 	}
 }
 

@@ -25,15 +25,18 @@ func (tx *Tx) SetNetworkOverride(p *Policy, n netip.Prefix, o Override) error {
 // countAddressOverride counts the stored overrides of addresses and networks, by a hash of their policy's name. A
 // policy does not know whether it has any for single addresses.
 func (ks *Keyspace) countAddressOverride(key []byte, n int32) {
-	counter, rest := ks.addressOverridesOf(key)
+	counts, rest := ks.addressOverridesOf(key)
 	if _, ok := policy.ParseNetwork(rest); ok {
-		counter.Add(n)
+		counts.all.Add(n)
 	}
 }
 
-// addressOverridesOf returns the count for the policy of a stored key, which other policies may share, and the key
+// addressCounts counts records of overrides: all, and those with a block.
+type addressCounts struct{ all, blocks atomic.Int32 }
+
+// addressOverridesOf returns the counts for the policy of a stored key, which other policies may share, and the key
 // without the policy's name.
-func (ks *Keyspace) addressOverridesOf(key []byte) (_ *atomic.Int32, rest []byte) {
+func (ks *Keyspace) addressOverridesOf(key []byte) (_ *addressCounts, rest []byte) {
 	name, rest, _ := bytes.Cut(key, []byte(":"))
 	return &ks.addressOverrides[statehash.Bytes(name)%uint64(len(ks.addressOverrides))], rest
 }

@@ -31,6 +31,9 @@ type Key struct {
 	// From is the caller's address, or empty. All addresses share one loan, unless the policy has overrides of
 	// addresses or networks. With "*", a request is decided from that shared loan or not at all.
 	From string
+
+	// OnlyBlocks says that From is the address of UNLESSBLOCKED. Then only blocks keep addresses from sharing a loan.
+	OnlyBlocks bool
 }
 
 // Request asks for tokens, and has the answer. Its Remaining and ResetMs are estimates: they lack what others have

@@ -64,7 +64,7 @@ type terms struct {
 const never = -1
 
 func newLoan(k *Key, hash, serial uint64, now int64) *loan {
-	key := Key{strings.Clone(k.Policy), strings.Clone(k.Key), strings.Clone(k.Counter), strings.Clone(k.From)}
+	key := Key{strings.Clone(k.Policy), strings.Clone(k.Key), strings.Clone(k.Counter), strings.Clone(k.From), k.OnlyBlocks}
 	return &loan{key: key, hash: hash, serial: serial, usage: usage{since: now}, schedule: schedule{warmAt: now}}
 }
 

@@ -98,7 +98,9 @@ func (l *loan) plan(now, rtt int64, closing bool) (o order, words []string, gone
 
 func (l *loan) command(id string, want int64) []string {
 	words := append(make([]string, 0, 16), "BORROW", l.key.Policy, l.key.Key, id, strconv.FormatInt(want, 10))
-	if l.key.From != "" {
+	if l.key.OnlyBlocks {
+		words = append(words, "UNLESSBLOCKED", l.key.From)
+	} else if l.key.From != "" {
 		words = append(words, "FROM", l.key.From)
 	}
 	if l.key.Counter != "" {

@@ -51,6 +51,9 @@ func (t *table) lookUp(k *Key, from string, hash uint64) *loan {
 		if l == nil || l.hash != hash || l.key.Key != k.Key || l.key.Policy != k.Policy || !same(l.key.Counter, k.Counter) || !same(l.key.From, from) {
 			continue
 		}
+		if l.key.OnlyBlocks != k.OnlyBlocks {
+			continue
+		}
 		if !l.lending.Load() {
 			l.seen.Add(1)
 		}

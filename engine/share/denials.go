@@ -3,6 +3,7 @@ package share
 import (
 	"hash/maphash"
 	"math"
+	"math/bits"
 	"net/netip"
 	"sync"
 	"sync/atomic"
@@ -29,6 +30,8 @@ type Caller struct {
 	DB   uint8
 	Key  []byte       // as stored: api:alice
 	From netip.Prefix // may be zero
+
+	UnlessBlocked netip.Prefix // may be zero
 }
 
 type denial struct {
@@ -45,11 +48,16 @@ var seed = maphash.MakeSeed()
 // ids returns the hash of the caller from any address, and from this one.
 func (c *Caller) ids() (anywhere, here uint64) {
 	anywhere = maphash.Bytes(seed, c.Key) + uint64(c.DB)
-	if !c.From.IsValid() {
-		return anywhere, anywhere
+	return anywhere, anywhere ^ hashAddress(c.From) ^ bits.RotateLeft64(hashAddress(c.UnlessBlocked), 1)
+}
+
+// hashAddress returns 0 if there is none.
+func hashAddress(n netip.Prefix) uint64 {
+	if !n.IsValid() {
+		return 0
 	}
-	address := c.From.Addr().As16()
-	return anywhere, anywhere ^ maphash.Bytes(seed, address[:])
+	address := n.Addr().As16()
+	return maphash.Bytes(seed, address[:])
 }
 
 // Empty reports whether Note can be left out for a reply that is no block or ban.

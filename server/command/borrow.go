@@ -1,6 +1,8 @@
 package command
 
 import (
+	"net/netip"
+
 	"github.com/stint-dev/stint/engine"
 	"github.com/stint-dev/stint/engine/limit"
 	"github.com/stint-dev/stint/engine/policy"
@@ -10,7 +12,7 @@ import (
 var borrowCommands = []Command{{
 	Name: "borrow", Group: "limits", Since: "0.3.0", Arity: -5,
 	Flags: Write | DenyOOM | Fast, FirstKey: 2, LastKey: 2, Step: 1,
-	Syntax:  "policy key id want [USED n] [BACK n] [ALLOWED n] [REFUSED n] [BANNED n] [TTL period] [FROM address] [COUNTER name]",
+	Syntax:  "policy key id want [USED n] [BACK n] [ALLOWED n] [REFUSED n] [BANNED n] [TTL period] [FROM address] [COUNTER name] [UNLESSBLOCKED address]",
 	Summary: "Lends tokens of a token bucket, for a client that decides a hot key itself",
 	Reply:   "total limit free wait_ms reset_ms reason horizon_ms",
 	Run:     borrow,
@@ -26,11 +28,12 @@ const (
 	borrowTTL
 	borrowFrom
 	borrowCounter
+	borrowUnlessBlocked
 )
 
-var borrowWords = [...]string{"USED", "BACK", "ALLOWED", "REFUSED", "BANNED", "TTL", "FROM", "COUNTER"}
+var borrowWords = [...]string{"USED", "BACK", "ALLOWED", "REFUSED", "BANNED", "TTL", "FROM", "COUNTER", "UNLESSBLOCKED"}
 
-// anyCaller is the FROM of tokens that are for requests from several addresses.
+// anyCaller is the FROM or UNLESSBLOCKED of tokens that are for requests from several addresses.
 const anyCaller = "*"
 
 // borrowValues has the value of each option, or nil.
@@ -89,7 +92,7 @@ func (c *Ctx) borrowOptions(values *borrowValues) bool {
 		}
 		switch {
 		case i == len(borrowWords):
-			c.W.Error(ErrOption(args[0], "USED, BACK, ALLOWED, REFUSED, BANNED, TTL, FROM or COUNTER"))
+			c.W.Error(ErrOption(args[0], "USED, BACK, ALLOWED, REFUSED, BANNED, TTL, FROM, COUNTER or UNLESSBLOCKED"))
 		case len(args) == 1 || len(args[1]) == 0:
 			c.W.Error("ERR " + borrowWords[i] + " must be followed by a value")
 		case values[i] != nil:
@@ -117,6 +120,7 @@ func (c *Ctx) borrowing(values *borrowValues) engine.Borrowing {
 	}
 	q.Used, q.Back, q.Refused, q.Banned = total(borrowUsed, 0), total(borrowBack, 0), total(borrowRefused, 0), total(borrowBanned, 0)
 	q.Allowed, q.AnyCaller = total(borrowAllowed, q.Used), string(values[borrowFrom]) == anyCaller
+	q.AnyUnblocked = string(values[borrowUnlessBlocked]) == anyCaller
 	if ttl := values[borrowTTL]; ttl != nil {
 		q.TTL = c.period("TTL", ttl)
 		if q.TTL > engine.MaxLoanTTL {
@@ -126,11 +130,11 @@ func (c *Ctx) borrowing(values *borrowValues) engine.Borrowing {
 	return q
 }
 
-// borrowedFrom returns the policy and the key after COUNTER and FROM, which mean what they do in ENFORCE. Ask refused
-// before using them.
+// borrowedFrom returns the policy and the key after COUNTER, FROM and UNLESSBLOCKED, which mean what they do in ENFORCE.
+// Ask refused before using them.
 func (c *Ctx) borrowedFrom(p *engine.Policy, key []byte, values *borrowValues) (*engine.Policy, []byte) {
-	counter, from := values[borrowCounter], values[borrowFrom]
-	if c.wrong || (counter == nil && from == nil) {
+	counter, from, blockable := values[borrowCounter], values[borrowFrom], values[borrowUnlessBlocked]
+	if c.wrong || (counter == nil && from == nil && blockable == nil) {
 		return p, key
 	}
 	own := &c.names().from
@@ -147,15 +151,17 @@ func (c *Ctx) borrowedFrom(p *engine.Policy, key []byte, values *borrowValues) (
 		}
 		*own, key = l.own, l.Key
 	}
-	if from != nil && string(from) != anyCaller {
-		var ok bool
-		own.From, ok = policy.ParseNetwork(from)
-		if !ok {
-			c.refuse("address", from, "one like 203.0.113.9 or 2001:db8::1, or *")
-		}
-		key = c.Tx.CounterFor(own, key)
+	own.From, own.UnlessBlocked = c.borrowerAddress(from), c.borrowerAddress(blockable)
+	return own, c.Tx.CounterFor(own, key)
+}
+
+// borrowerAddress reads the value of FROM or UNLESSBLOCKED, which is zero if it names no one address.
+func (c *Ctx) borrowerAddress(word []byte) netip.Prefix {
+	address, ok := policy.ParseNetwork(word)
+	if !ok && word != nil && string(word) != anyCaller {
+		c.refuse("address", word, "one like 203.0.113.9 or 2001:db8::1, or *")
 	}
-	return own, key
+	return address
 }
 
 // inspectLoans replies the three fields of INSPECT for a bucket with loans.

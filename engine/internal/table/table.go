@@ -50,6 +50,9 @@ type Options struct {
 	Hash func([]byte) uint64
 	// Count, if not nil, is called with +1 for the key of each new record, and with −1 when that is removed.
 	Count func(key []byte, n int32)
+	// CountObject, if not nil, is called with −1 before the object of a Redis value or of layers is changed or removed, and
+	// with +1 after it is written.
+	CountObject func(key []byte, o limit.Object, n int32)
 	// CountLimits, if not nil, is called likewise for each different limit.
 	CountLimits func(n int32)
 	// Recycle makes the table sweep itself before it grows, for records that come faster than a caller could sweep them.
@@ -69,15 +72,16 @@ type Table struct {
 	slab    slab
 	frozen  frozen
 
-	acct     account
-	hash     func([]byte) uint64
-	count    func(key []byte, n int32)
-	n        int
-	now      int64
-	swept    int64
-	deleted  int64 // latest time at which a record was removed, unix ns
-	loading  bool
-	recycles bool
+	acct        account
+	hash        func([]byte) uint64
+	count       func(key []byte, n int32)
+	countObject func(key []byte, o limit.Object, n int32)
+	n           int
+	now         int64
+	swept       int64
+	deleted     int64 // latest time at which a record was removed, unix ns
+	loading     bool
+	recycles    bool
 
 	objects     []limit.Object // by number
 	freeObjects []uint32
@@ -94,7 +98,7 @@ func New(o Options) *Table {
 	if o.Budget == nil {
 		o.Budget = NewBudget(0)
 	}
-	t := &Table{acct: account{budget: o.Budget, spares: o.SparesReserve}, hash: o.Hash, count: o.Count, recycles: o.Recycle}
+	t := &Table{acct: account{budget: o.Budget, spares: o.SparesReserve}, hash: o.Hash, count: o.Count, countObject: o.CountObject, recycles: o.Recycle}
 	t.acct.must(int(unsafe.Sizeof(*t)))
 	t.slab.init(&t.acct)
 	t.index.init(&t.acct)
