@@ -33,12 +33,13 @@ type Batch struct {
 	notes     map[int]failureNote // by request; nil outside outages
 }
 
-// failureNote is what the reply to a request that was not decided does not tell.
+// failureNote is what the reply to a request does not tell about a failure.
 type failureNote uint8
 
 const (
 	noteShardLost failureNote = iota + 1 // nothing was charged, and other shards may still decide some of its limits
 	noteReplyLost                        // a failure mode has denied it, although it may have been charged
+	noteResent                           // it was decided when it was sent again, so it may have met its own receipts
 )
 
 // NewBatch makes an empty batch.

@@ -158,6 +158,11 @@ func (c *checkBatch) renderCheck(w *resp.Writer, i int, replies []byte) (rest []
 		c.renderError(w, i, readError(err), replies[:size])
 		return replies[size:]
 	}
+	var note failureNote
+	if c.batch.notes != nil { // saves the call of a lookup
+		note = c.batch.notes[i]
+	}
+	changed := note == noteResent && hideOwnRepeats(rows)
 	d := &c.decision
 	d.Allowed, d.Wait = check.FirstDenied(rows) < 0, check.Duration(check.WaitMs(rows))
 	d.Limits = slices.Grow(d.Limits[:0], len(rows))[:len(rows)]
@@ -167,11 +172,15 @@ func (c *checkBatch) renderCheck(w *resp.Writer, i int, replies []byte) (rest []
 	}
 	c.describer.end()
 	var code check.Code
-	if c.batch.notes != nil && c.batch.notes[i] == noteReplyLost {
+	if note == noteReplyLost {
 		code = check.CodeOutcomeUnknown
 	}
 	c.responder.WriteCheckReply(w, c.asker.Fields, d, code, c.now, parsed.WithModes)
-	w.B = append(w.B, encodedRows...)
+	if changed {
+		check.WriteRows(w, rows)
+	} else {
+		w.B = append(w.B, encodedRows...)
+	}
 	if parsed.WithModes {
 		c.writeModes(w, parsed.Limits, rows)
 	}
@@ -210,6 +219,9 @@ func (c *checkBatch) renderError(w *resp.Writer, i int, cause *Error, reply []by
 	}
 	c.responder.WriteCheckReply(w, c.asker.Fields, &r.Decision, code, c.now, parsed.WithModes)
 	rows := c.rowsOfResult(parsed, &r)
+	if cause.partlyCharged || q.leftReceipts {
+		hideOwnRepeats(rows)
+	}
 	check.WriteRows(w, rows)
 	if parsed.WithModes {
 		c.writeModes(w, parsed.Limits, rows)

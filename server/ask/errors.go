@@ -16,8 +16,9 @@ type Error struct {
 	// Down: the check is valid, but the server cannot decide now.
 	Down bool
 
-	// partial says that only some limits are the cause, for lack of memory or of their shard. Nothing was charged.
-	partial bool
+	// partial says that only some limits are the cause, for lack of memory or of their shard. Nothing was charged, unless
+	// partlyCharged says that a shard ran out of memory after others had charged their limits.
+	partial, partlyCharged bool
 	// notApplied says that the fallback has had the request, and found no denial that outranks this error.
 	notApplied bool
 
@@ -73,6 +74,7 @@ func parseError(line string) *Error {
 	word, _, _ := strings.Cut(line, " ")
 	e.Down = word != "ERR" && word != "WRONGTYPE"
 	e.partial, e.notApplied, e.lost = word == "OOM", word == "CLUSTERDOWN", word == "INDETERMINATE"
+	e.partlyCharged = e.partial && strings.HasSuffix(line, check.PartlyCharged)
 	return e
 }
 

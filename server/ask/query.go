@@ -18,6 +18,8 @@ type query struct {
 	asker *Asker
 	db    uint8
 
+	leftReceipts bool // an attempt that did not decide the check may have left some
+
 	check check.Check // of buildCheck
 	text  []byte      // of its addresses and terms
 
@@ -33,7 +35,7 @@ var queries = sync.Pool{New: func() any { return &query{batch: NewBatch()} }}
 // newQuery returns a query on a database. Call free afterwards.
 func newQuery(a *Asker, db uint8) *query {
 	q := queries.Get().(*query)
-	q.asker, q.db, q.text = a, db, q.text[:0]
+	q.asker, q.db, q.text, q.leftReceipts = a, db, q.text[:0], false
 	return q
 }
 
@@ -97,6 +99,9 @@ func (q *query) askTimed() check.Reader {
 	begun := time.Now()
 	q.asker.Ask(q.batch)
 	q.reportDuration(begun)
+	for _, note := range q.batch.notes {
+		q.leftReceipts = q.leftReceipts || note == noteResent
+	}
 	return check.NewReader(q.batch.Out)
 }
 
@@ -111,7 +116,9 @@ func (q *query) readRows(replies *check.Reader, cmd check.Command, count int) ([
 	rows, err := replies.Rows(cmd, q.rows[:0])
 	q.rows = rows
 	if err != nil || len(rows) != count {
-		return nil, readError(err)
+		cause := readError(err)
+		q.leftReceipts = q.leftReceipts || cause.partlyCharged
+		return nil, cause
 	}
 	return rows, nil
 }

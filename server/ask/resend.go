@@ -99,6 +99,7 @@ func (r resender) sendAttempt(retry, b *Batch, requests []retryableRequest, repl
 			left = append(left, requests[k])
 		} else if len(reply) > 0 && reply[0] != '-' {
 			replies[requests[k].index] = reply
+			b.noteFailure(requests[k].index, noteResent)
 			r.asker.Resent.Add(1)
 		}
 	}

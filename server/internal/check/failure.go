@@ -8,6 +8,9 @@ import "github.com/stint-dev/stint/engine/policy"
 //  2. Each other limit follows its own failure mode: see Failure.Mode.
 //  3. A denial outranks an error, because callers may fail open after an error: see Verdict.
 
+// PartlyCharged ends the error OOM of a LIMITALL on several shards, if some had charged it before another ran out of memory.
+const PartlyCharged = " (its limits on other shards are charged)"
+
 // Failure is why a limit was not decided.
 type Failure uint8
 

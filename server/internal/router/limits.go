@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"math"
 	"slices"
+	"strings"
 	"sync"
 
 	"github.com/stint-dev/stint/engine/limit"
@@ -119,6 +120,11 @@ func (c *call) splitLimits(r *store.Request, modes [][]policy.FailMode, resent b
 	}
 	if s.took && s.failure.outcome == store.NotApplied {
 		s.failure.outcome = store.Unknown // so that it is sent again only if it has IDs
+	}
+	line, _ := check.ErrorOf(s.failure.reply)
+	wasRepeat := slices.ContainsFunc(s.rows, func(r row) bool { return r.Reason == check.ReasonRepeat })
+	if s.took && !wasRepeat && strings.HasPrefix(string(line), "OOM ") { // CHECK decides it again, and meets these receipts
+		return errorResult(string(line) + check.PartlyCharged)
 	}
 	return s.failure
 }
