@@ -28,12 +28,12 @@ func (g *Group) send(t *ticket, to remote, leader route) {
 	if t.alone {
 		t.batch.Requests = t.batch.Requests[:1]
 	}
-	var payload []byte
+	batch, payload := adaptBatch(&g.cfg, t, to.id)
 	shard := t.shard
 	if shard != 0 {
 		payload = appendRevision(payload, g.cfg.Peers.revision())
 	}
-	payload = appendBatch(payload, t.batch, g.FormatLevel())
+	payload = appendBatch(payload, batch, g.FormatLevel())
 	t.waitFor(d)
 	t.effects = true // we cannot know yet
 	t.state.Store(pending)
@@ -91,24 +91,34 @@ func (g *Group) notApplied(t *ticket, leader route, why store.Reason) {
 		if t.undo() {
 			g.retry(t, leader)
 		}
+	case c == store.CauseUnknownCommand && t.markedFor != "":
+		if t.undo() {
+			t.olderNode = t.markedFor
+			sendAgain(g, t)
+		}
 	case t.alone, t.atomic, c != store.CauseUnknownCommand:
 		g.completeTicket(t, pending, store.NotApplied, why)
 	case t.undo():
 		// An older leader refuses all of a batch for one command that it does not know. The failure mode would
 		// then answer the checks before that command, so they go one by one.
 		t.alone = true
-		if t.shard != 0 {
-			g.sendToShard(t)
-		} else {
-			g.enter(t)
-		}
+		sendAgain(g, t)
+	}
+}
+
+// sendAgain sends a ticket that was refused and is queued again, without waiting for another leader.
+func sendAgain(g *Group, t *ticket) {
+	if t.shard != 0 {
+		g.sendToShard(t)
+	} else {
+		g.enter(t)
 	}
 }
 
 // runForwarded runs a batch that another node has sent.
 func (g *Group) runForwarded(payload []byte, reply func([]byte)) {
 	g.count.add(&g.count.Relayed, 1)
-	revision, payload := cutRevision(payload)
+	revision, payload := cutRevision(cutNewWordsMark(payload))
 	b, err := g.parseBatch(payload)
 	if err != nil {
 		reply(append([]byte{byte(store.NotApplied)}, err.Error()...))

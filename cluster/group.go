@@ -58,6 +58,11 @@ type Config struct {
 	Lookup   func(args [][]byte) (cmd int32, ok bool)
 	SlowRead func(cmd int32) bool
 
+	// HasNewWords, if not nil, reports whether a request may have words that a leader before version 9 of the node protocol
+	// rejects. Such a leader gets the words that WithoutNewWords returns.
+	HasNewWords     func(r *store.Request) bool
+	WithoutNewWords func(r *store.Request) [][]byte
+
 	// StaleDenials, if not nil, lets the leader answer plain denials from its applied state, and reports whether a command
 	// is a check that may be tried on an engine.Probe. A deposed leader may then deny for a quarter of ElectionTimeout.
 	StaleDenials func(cmd int32) bool

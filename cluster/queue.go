@@ -34,6 +34,9 @@ type ticket struct {
 
 	revision uint64 // of the configuration, on the node of another shard that has sent it
 
+	// See newwords.go. IDs of the node that it was last sent to with the mark, and of one that has refused that.
+	markedFor, olderNode string
+
 	state atomic.Int32
 
 	// See deadline.go.

@@ -1,9 +1,12 @@
 package ask
 
 import (
+	"bytes"
 	"slices"
 
+	"github.com/stint-dev/stint/engine"
 	"github.com/stint-dev/stint/engine/limit"
+	"github.com/stint-dev/stint/engine/policy"
 	"github.com/stint-dev/stint/engine/share"
 	"github.com/stint-dev/stint/engine/store"
 	"github.com/stint-dev/stint/server/command"
@@ -41,6 +44,7 @@ func (c blockCache) cacheBlocks(b *Batch, now func() int64) {
 	}
 }
 
+// cacheRows notes a block for the key together with the request's address, because the reply does not say which is blocked.
 func (c blockCache) cacheRows(now int64, cmd check.Command, r *store.Request, rows []check.Row) {
 	parsed := check.Parse(cmd, r.Args)
 	defer parsed.Free()
@@ -48,8 +52,23 @@ func (c blockCache) cacheRows(now int64, cmd check.Command, r *store.Request, ro
 	for i := range min(len(rows), len(parsed.Limits)) {
 		l, row := &parsed.Limits[i], &rows[i]
 		if passesBlocks := parsed.Mode == limit.Force || l.Handling == check.Refund; !passesBlocks {
-			caller := share.Caller{DB: r.DB, Key: l.AppendStoredKey(room[:0]), From: l.From()}
+			caller := share.Caller{DB: r.DB, Key: l.AppendStoredKey(room[:0]), From: l.From(), UnlessBlocked: parsed.Blockable()}
 			c.denials.Note(now, caller, string(row.Reason), row.Limit, row.WaitMs)
 		}
 	}
+}
+
+// findCachedDenial returns the block or ban that an upstream has replied for a request under p.
+func findCachedDenial(denials *share.Denials, now int64, db uint8, p *engine.Policy, key []byte) (engine.Decision, bool) {
+	d, ok := denials.Find(now, share.Caller{DB: db, Key: key, From: p.From, UnlessBlocked: p.UnlessBlocked})
+	if ok || !p.UnlessBlocked.IsValid() {
+		return d, ok
+	}
+	// If the address was blocked when it was the key, it is blocked with any key.
+	name := slices.Clone(key[:bytes.IndexByte(key, ':')+1])
+	d, ok = denials.Find(now, share.Caller{DB: db, Key: policy.AppendNetwork(name, p.UnlessBlocked)})
+	if !ok || d.Reason != engine.ReasonBlocked {
+		return engine.Decision{}, false
+	}
+	return d, true
 }

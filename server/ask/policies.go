@@ -156,7 +156,7 @@ func (l policyLookup) decideByOverride(now int64, db uint8, p *engine.Policy, ke
 	case under != nil && o.Rule == policy.Block:
 		d, ok = share.Denial(engine.ReasonBlocked, p.Admits(), tx.Now(), o.Until), true
 	case l.blocks != nil:
-		d, ok = l.blocks.Find(tx.Now(), share.Caller{DB: db, Key: key, From: p.From})
+		d, ok = findCachedDenial(l.blocks, tx.Now(), db, p, key)
 		if ok && p.HasTiers() { // it may have been seen under another one
 			d.Limit = p.Admits()
 		}

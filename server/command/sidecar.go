@@ -30,6 +30,7 @@ func QueueOf(exec [][]byte) (queue [][][]byte, ok bool) {
 type Spending struct {
 	Policy, Key   []byte
 	Counter, From []byte // may be empty
+	OnlyBlocks    bool   // From is the address of UNLESSBLOCKED
 	Cost          int64
 	engine.Decision
 }
@@ -127,17 +128,20 @@ func (s *spender) spend(requests []engine.Request) {
 	}
 }
 
-// limits returns the limits of the current command, whose words are valid, or none if a cost is owed. first is the
-// policy of the first one.
+// limits returns the limits of the current command, whose words are valid, or none if a cost is owed or there are
+// two addresses. first is the policy of the first one.
 func (s *spender) limits(first *engine.Policy) []Spending {
 	parsed, all := &s.ctx.named.check, s.all[:0]
 	for i := range parsed.Limits {
 		l := &parsed.Limits[i]
-		if l.Handling.Forces() {
+		if l.Handling.Forces() || (len(l.Address) > 0 && parsed.UnlessBlocked != nil) {
 			clear(all)
 			return all[:0]
 		}
 		all = append(all, Spending{Policy: l.Policy, Key: l.Key, From: l.Address})
+		if parsed.UnlessBlocked != nil && (l.CountsUnderRule() || !policy.IsInline(check.PolicyName(l.Policy))) { // others have no overrides
+			all[i].From, all[i].OnlyBlocks = parsed.UnlessBlocked, true
+		}
 		if l.CountsUnderRule() {
 			all[i].Counter = l.Counter
 		}

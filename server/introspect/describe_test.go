@@ -10,6 +10,8 @@ func TestCommandReplies(t *testing.T) {
 	runSteps(t, newServer(), []step{
 		{line: "COMMAND GETKEYS THROTTLE k 1 1", two: "*1\r\n$1\r\nk\r\n"},
 		{line: "COMMAND GETKEYS del a b c", two: "*3\r\n$1\r\na\r\n$1\r\nb\r\n$1\r\nc\r\n"},
+		{line: "COMMAND GETKEYS CHECK p a 1 WITH b 1 UNLESSBLOCKED ::1 WITH MODES", two: "*2\r\n$1\r\na\r\n$1\r\nb\r\n"},
+		{line: "COMMAND GETKEYS LIMITALL p a 1 MAXWAIT 1s UNLESSBLOCKED ::1", two: "*1\r\n$1\r\na\r\n"},
 		{line: "COMMAND GETKEYS PING", two: "-ERR The command has no key arguments\r\n"},
 		{line: "COMMAND GETKEYS CLIENT ID", two: "-ERR The command has no key arguments\r\n"},
 		{line: "COMMAND GETKEYS CLIENT NOPE", two: "-ERR Invalid command specified\r\n"},

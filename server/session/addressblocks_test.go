@@ -159,3 +159,27 @@ func TestPoliciesAndKeysMayBeNamedLikeTheOptions(t *testing.T) {
 		"LIMIT UNLESSBLOCKED UNLESSBLOCKED ID UNLESSBLOCKED UNLESSBLOCKED 10.1.2.3 → blocked",
 	)
 }
+
+func TestALoanForAllUnblockedAddressesNeedsAPolicyWithoutBlocksOfAddresses(t *testing.T) {
+	s := deciding(t)
+	runSteps(t, s, "POLICY SET p 1000 1000/s")
+	for _, step := range []struct {
+		command string
+		lends   bool
+	}{
+		{"OVERRIDE SET p alice BLOCK", true},
+		{"OVERRIDE SET p 10.0.0.0/8 OPEN", true},
+		{"OVERRIDE SET p 10.0.0.0/8 BLOCK FOR 1h", false},
+		{"OVERRIDE DEL p 10.0.0.0/8 BLOCK", true},
+		{"OVERRIDE SET p ::1 BLOCK", false},
+		{"OVERRIDE SET p ::1 BLOCK NOTE again", false},
+		{"OVERRIDE SET p ::1 5 1/s", true},
+		{"OVERRIDE SET p ::2 BLOCK", false},
+		{"OVERRIDE DEL p ::2", true},
+	} {
+		runSteps(t, s, step.command)
+		if got, _ := send(s, "BORROW p k - 0 UNLESSBLOCKED *"); got[0] != '*' || strings.HasSuffix(got, ":0\r\n") == step.lends {
+			t.Errorf("after %s: %q, want a horizon: %t", step.command, got, step.lends)
+		}
+	}
+}

@@ -34,13 +34,14 @@ import (
 //	7  the caller's address in the hello, the peers' IPs in replies to reports and probes, and in replies to probes
 //	   the members file, a demotion, a stop and the wait for a backup
 //	8  the refusal by a single server, and the question whether a node has room to parse a revision
+//	9  the option UNLESSBLOCKED in forwarded batches, after a mark that makes older nodes refuse them
 const (
 	classRaft  = 'R'
 	classCalls = 'C'
 
 	magic        = "stint"
 	leastVersion = 1
-	mostVersion  = 8
+	mostVersion  = 9
 	addrVersion  = 7 // the first whose hello has an address
 
 	helloHead = 1 + len(magic) + 2 + 2

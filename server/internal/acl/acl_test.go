@@ -110,6 +110,8 @@ func TestCheck(t *testing.T) {
 			"LIMITALL api a 1 ID x api b 1": "", "LIMITALL api a 1 ID x other b 1": "key other:b", "LIMITALL api a 1 api ID 1 x y 1": "key x:y",
 			"LIMITALL api a 1 ID x MAXWAIT 1s TTL 1m": "", "LIMITALL api a 1 ID x ttl 1m maxwait 1s": "", "LIMITALL api a 1 TTL b 1": "key TTL:b",
 			"CHECK api a 1 api b 1 MAXWAIT 1s ID x TTL 1m": "", "CHECK api a 1 other b 1 ID x": "key other:b", "CHECK api a 1 TTL b 1": "key TTL:b",
+			"CHECK api a 1 ID x UNLESSBLOCKED ::1 WITH MODES": "", "CHECK api a 1 WITH MODES 1": "key WITH:MODES",
+			"LIMITALL api a 1 ID x MAXWAIT 1s TTL 1m UNLESSBLOCKED ::1": "", "LIMITALL api a 1 UNLESSBLOCKED b 1": "key UNLESSBLOCKED:b",
 			"LIMITALL api a 1 ID x TTL b 1 TTL 1m": "key TTL:b", "SETTLE api:a x 1 api:b x 1": "", "SETTLE api:a x 1 b x 1": "key b",
 			"USAGE api a": "", "USAGE other a": "key other:a", "USAGESCAN api 0": "command usagescan",
 			"REFUND api:a 1": "", "THROTTLE b 1 1/s": "key b", "POLICY GET api": "", "RAFT LEADER": "", "SENTINEL MASTERS": "",

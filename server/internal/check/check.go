@@ -3,6 +3,7 @@
 //
 //	parse.go, options.go    the words of a command become a Check
 //	encode.go               a Check becomes the words of a command
+//	older.go                the words that older releases get
 //	rows.go, reader.go      a reply is written from a Row for each limit, and read back
 //	tiers.go                the words that name a policy under a tier, and the record of unknown tiers
 //	failure.go              the rule for limits that were not decided

@@ -57,7 +57,7 @@ func parseOption(word []byte) Option {
 }
 
 // isWord reports whether word is the upper-case ASCII name, in any case.
-func isWord(word []byte, name string) bool {
+func isWord[W string | []byte](word W, name string) bool {
 	if len(word) != len(name) {
 		return false
 	}
@@ -194,7 +194,7 @@ func (o *Options) CutTerms(rest, args [][]byte, known Option) ([][]byte, *Syntax
 func (o *Options) cutAddresses(words [][]byte) ([][]byte, *SyntaxError) {
 	for i := 0; i < len(words); {
 		opt, address := OptFrom, &o.Address
-		if isUnlessBlocked(words[i]) {
+		if IsUnlessBlocked(words[i]) {
 			opt, address = OptUnlessBlocked, &o.UnlessBlocked
 		} else if !isWord(words[i], "FROM") {
 			i++
@@ -215,8 +215,6 @@ func (o *Options) cutAddresses(words [][]byte) ([][]byte, *SyntaxError) {
 	}
 	return words, nil
 }
-
-func isUnlessBlocked(word []byte) bool { return isWord(word, "UNLESSBLOCKED") }
 
 func validateAddress(word []byte) *SyntaxError {
 	if _, ok := policy.ParseNetwork(word); !ok {

@@ -140,13 +140,13 @@ func isTail(words [][]byte) bool {
 }
 
 func isTailOption(word []byte) bool {
-	return isWord(word, "TTL") || isWord(word, "MAXWAIT") || isUnlessBlocked(word)
+	return isWord(word, "TTL") || isWord(word, "MAXWAIT") || IsUnlessBlocked(word)
 }
 
 // parseTail reads the options at the end of LIMITALL.
 func (c *Check) parseTail(words [][]byte, hasID bool) (err *SyntaxError) {
 	for ; len(words) > 0 && err == nil; words = words[2:] {
-		isTTL, isAddress := isWord(words[0], "TTL"), isUnlessBlocked(words[0])
+		isTTL, isAddress := isWord(words[0], "TTL"), IsUnlessBlocked(words[0])
 		switch {
 		case isAddress && c.UnlessBlocked != nil:
 			err = errTwice(OptUnlessBlocked)
@@ -230,7 +230,7 @@ func (c *Check) cutCheckOptions(words [][]byte) (limits [][]byte, ok bool) {
 			c.TTL.Word = value
 		case c.MaxWait.Word == nil && isWord(name, "MAXWAIT"):
 			c.MaxWait.Word = value
-		case c.UnlessBlocked == nil && isUnlessBlocked(name):
+		case c.UnlessBlocked == nil && IsUnlessBlocked(name):
 			c.UnlessBlocked = value
 		case !c.WithModes && isWord(name, "WITH") && isWord(value, "MODES"):
 			c.WithModes = true
@@ -268,7 +268,7 @@ func (c *Check) parseEnforce(words [][]byte) {
 	var ok bool
 	c.DefaultFail, c.Revision, ok = ParseDefaultFail(words[0])
 	words = words[1:]
-	if n := len(words); n%EnforceWords == 2 && isUnlessBlocked(words[n-2]) {
+	if n := len(words); n%EnforceWords == 2 && IsUnlessBlocked(words[n-2]) {
 		c.UnlessBlocked, words = notNil(words[n-1]), words[:n-2]
 		c.reject(wholeCheck, validateAddress(c.UnlessBlocked))
 	}

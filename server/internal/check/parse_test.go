@@ -2,6 +2,7 @@ package check
 
 import (
 	"bytes"
+	"cmp"
 	"fmt"
 	"math/rand/v2"
 	"strings"
@@ -25,6 +26,9 @@ func summary(c *Check) string {
 		b.WriteString(", ")
 	}
 	fmt.Fprintf(&b, "wait=%d", c.MaxWait.Nanos/1e6)
+	if c.UnlessBlocked != nil {
+		fmt.Fprintf(&b, " unless=%s", c.UnlessBlocked)
+	}
 	if c.Mode != 0 || c.Shadow || c.DefaultFail != 0 {
 		fmt.Fprintf(&b, " mode=%s shadow=%t fail=%s@%d", ModeOption(c.Mode), c.Shadow, c.DefaultFail, c.Revision)
 	}
@@ -76,7 +80,26 @@ func TestAnInvalidCheckKeepsItsKeysAndNamesItsFirstMistake(t *testing.T) {
 	}
 }
 
-var vocabulary = words("a k 1 1 2 0 x ID id TTL MAXWAIT 1s 25h PEEK FORCE ATMOST SHADOW FROM ::1 open open@3 closed together alone refund @r:k  ")
+func TestOlderReleasesGetTheSameCommandWithoutUnlessBlocked(t *testing.T) {
+	for line, want := range map[string]string{
+		"limit # # # ::1 ID #":                  "limit # # ID #",
+		"LIMIT a k ID # FROM ::1":               "",
+		"LIMIT a k # nowhere":                   "",
+		"LIMITALL # ::1 1 # ::1 1":              "",
+		"LIMITALL # ::1 1 ID x # ::1 TTL 1s":    "LIMITALL # ::1 1 ID x TTL 1s",
+		"ENFORCE open together a k 1     # ::1": "ENFORCE open together a k 1    ",
+		"ENFORCE open together a k 1   # ::1":   "",
+		"BORROW # # # 1 COUNTER # # * USED 1":   "BORROW # # # 1 COUNTER # USED 1",
+		"SET # ::1":                             "",
+	} {
+		spell := strings.NewReplacer("#", "UNLESSBLOCKED").Replace
+		if got := string(bytes.Join(WithoutUnlessBlocked(words(spell(line))), []byte(" "))); got != spell(cmp.Or(want, line)) {
+			t.Errorf("%s becomes %s", spell(line), got)
+		}
+	}
+}
+
+var vocabulary = words("a k 1 1 2 0 x ID id TTL MAXWAIT 1s 25h PEEK FORCE ATMOST SHADOW FROM ::1 UNLESSBLOCKED UNLESSBLOCKED ::1 WITH MODES open open@3 closed together alone refund @r:k  ")
 
 // FuzzParse requires that a valid check means the same after it is encoded and parsed again, as it is on its way to a
 // leader, and that no words make the parser panic.
@@ -115,6 +138,9 @@ func FuzzParse(f *testing.F) {
 			return
 		case c.Err != nil:
 			return
+		case cmd != CmdCheck && c.UnlessBlocked != nil && kind >= 128: // on its way to an older leader
+			again.Parse(cmd, WithoutUnlessBlocked(args))
+			c.UnlessBlocked = nil
 		case cmd == CmdLimit:
 			again.Parse(cmd, e.Limit(&c, &c.Limits[0]))
 		case cmd == CmdEnforce:

@@ -28,7 +28,7 @@ func (s *Store) Refusal(c *command.Command, args [][]byte, inMulti bool) string 
 		return "ERR this is a sidecar, which serves only limiter commands: send " + nameOf(c) + " to its upstream " + s.name
 	case c.Store() && c.Group != "transactions" && c.Name != "enforce":
 		// An upstream with a lower --max-argument would close the connection that all clients share.
-		for _, arg := range cutKey(args) {
+		for _, arg := range cutKeys(args) {
 			if len(arg) > engine.MaxKey {
 				return command.ErrInvalid("argument", arg, "at most 4096 bytes")
 			}
@@ -49,19 +49,24 @@ func (s *Store) Refusal(c *command.Command, args [][]byte, inMulti bool) string 
 	return ""
 }
 
-// cutKey shortens the oversized key of a LIMIT with FROM, because only the upstream knows whether that address is
-// blocked. The key stays too long for any policy, so it is never counted.
-func cutKey(args [][]byte) [][]byte {
-	if len(args) < 5 || len(args[2]) <= engine.MaxKey || !command.EqualFold(args[0], "LIMIT") {
+// cutKeys shortens the oversized keys of a check with FROM or UNLESSBLOCKED, because only the upstream knows whether that
+// address is blocked. A key stays too long for any policy, so it is never counted.
+func cutKeys(args [][]byte) [][]byte {
+	isOversized := func(word []byte) bool { return len(word) > engine.MaxKey }
+	if len(args) < 5 || !slices.ContainsFunc(args, isOversized) {
 		return args
 	}
-	c := check.Parse(check.CmdLimit, args)
+	cmd := check.CommandNamed(strings.ToLower(string(args[0])))
+	c := check.Parse(cmd, args)
 	defer c.Free()
-	if c.Limits[0].Address == nil {
-		return args
-	}
 	args = slices.Clone(args)
-	args[2] = args[2][:engine.MaxKey]
+	for i := range c.Limits {
+		l := &c.Limits[i]
+		if isOversized(l.Key) && cmd != check.CmdEnforce && (l.Address != nil || c.UnlessBlocked != nil) {
+			at := slices.IndexFunc(args, func(word []byte) bool { return isOversized(word) && &word[0] == &l.Key[0] })
+			args[at] = l.Key[:engine.MaxKey]
+		}
+	}
 	return args
 }
 
@@ -81,7 +86,7 @@ func (s *Store) encode(call *call, r *store.Request) (refusal string) {
 		return ""
 	}
 	if s.table.All[r.Cmd].Name != "exec" {
-		add(call, cutKey(r.Args)...)
+		add(call, cutKeys(r.Args)...)
 		return ""
 	}
 	queue, ok := command.QueueOf(r.Args)
@@ -90,7 +95,7 @@ func (s *Store) encode(call *call, r *store.Request) (refusal string) {
 	}
 	add(call, "MULTI")
 	for _, args := range queue {
-		add(call, cutKey(args)...)
+		add(call, cutKeys(args)...)
 	}
 	add(call, "EXEC")
 	return ""
@@ -112,6 +117,6 @@ func (s *Store) addEnforce(call *call, args [][]byte) {
 	for _, word := range args[2:] {
 		w.Bulk(word)
 	}
-	call.commands = w.B
+	call.commands, call.newWords = w.B, call.newWords || check.IsUnlessBlocked(args[len(args)-2])
 	call.count++
 }

@@ -8,6 +8,7 @@ import (
 	"net"
 	"os"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	"github.com/stint-dev/stint/engine/policy"
@@ -27,6 +28,7 @@ var errRetired = errors.New("the connection is no longer used")
 type call struct {
 	commands []byte // encoded
 	count    int
+	newWords bool // they may have UNLESSBLOCKED: see adaptCall
 
 	replies []byte
 	ends    []int // of each reply that has arrived
@@ -45,6 +47,7 @@ func add[W string | []byte](c *call, words ...W) {
 	w.Array(len(words))
 	for _, word := range words {
 		w.Bulk([]byte(word))
+		c.newWords = c.newWords || check.IsUnlessBlocked(word)
 	}
 	c.commands = w.B
 	c.count++
@@ -75,6 +78,8 @@ type conn struct {
 	lost     func(error)   // is told if the connection ends while calls wait
 	wake     chan struct{} // there is something to write
 	closed   chan struct{}
+
+	older atomic.Pointer[bool] // see adaptCall; nil: it was not asked yet
 
 	mu          sync.Mutex
 	out         []byte // not written yet

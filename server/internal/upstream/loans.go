@@ -18,7 +18,7 @@ func (s *Store) take(w *work, all []command.Spending) (taken bool) {
 	requests := w.requests[:0]
 	for i := range all {
 		l := &all[i]
-		key := borrow.Key{Policy: view(l.Policy), Key: view(l.Key), Counter: view(l.Counter), From: view(l.From)}
+		key := borrow.Key{Policy: view(l.Policy), Key: view(l.Key), Counter: view(l.Counter), From: view(l.From), OnlyBlocks: l.OnlyBlocks}
 		requests = append(requests, borrow.Request{Key: key, Cost: l.Cost})
 	}
 	w.requests = requests

@@ -166,6 +166,9 @@ func (s *Store) exchange(call *call, db, proto uint8) (n *node) {
 			return nil
 		}
 		c, err := s.lane(n, db, proto)
+		if err == nil && call.newWords {
+			err = s.adaptCall(c, call)
+		}
 		if err == nil {
 			err = c.do(call)
 		}

@@ -1,10 +1,6 @@
 package upstream
 
-import (
-	"strings"
-
-	"github.com/stint-dev/stint/server/resp"
-)
+import "github.com/stint-dev/stint/server/resp"
 
 // LacksPlans reports whether the current node is of a release without tiers and GRANT. The first call for a node waits
 // for its answer, so it must not run on an event loop. An upgrade ends the connection, and with it that knowledge.
@@ -12,15 +8,13 @@ func (s *Store) LacksPlans() bool {
 	if n := s.route.Load().node; n != nil && n.lacksPlans.Load() != nil {
 		return *n.lacksPlans.Load()
 	}
-	// Without arguments it is an error on any release. Unlike INFO and COMMAND, it needs no right of the sidecar's user.
-	call := newCall()
-	add(call, "GRANT")
+	call := newReleaseProbe()
 	n := s.exchange(call, 0, resp.RESP2)
 	err := errorOf(call.reply(0))
 	if n == nil || code(err) != "ERR" {
 		return false
 	}
-	lacks := strings.HasPrefix(err.Error(), "ERR unknown command")
+	lacks := isOlderRelease(err)
 	n.lacksPlans.Store(&lacks)
 	return lacks
 }

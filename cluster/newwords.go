@@ -1,0 +1,42 @@
+package cluster
+
+import (
+	"bytes"
+	"slices"
+
+	"github.com/stint-dev/stint/engine/store"
+)
+
+// Version 9 of the node protocol allows words in forwarded requests that an older leader would reply an error to. A batch
+// with such words follows newWordsMark, which that leader reads as an unknown command. It then refuses the batch as a whole,
+// and gets it again without the words. The format level could not tell: it is unknown after a restart, and each shard has
+// its own.
+
+// newWordsMark is a batch with the one command V9.
+const newWordsMark = "\x01\x00\x00\x01\x02V9"
+
+// adaptBatch returns the batch of a ticket as the node with that ID gets it, and what the payload begins with.
+func adaptBatch(cfg *Config, t *ticket, node string) (_ *store.Batch, payload []byte) {
+	hasNewWords := func(r *store.Request) bool { return r.Cmd != scriptCmd && cfg.HasNewWords(r) }
+	t.markedFor = ""
+	found := false
+	for i := 0; cfg.HasNewWords != nil && !found && i < len(t.batch.Requests); i++ {
+		found = hasNewWords(&t.batch.Requests[i])
+	}
+	if !found {
+		return t.batch, nil
+	}
+	if node != t.olderNode {
+		t.markedFor = node
+		return t.batch, []byte(newWordsMark)
+	}
+	older := &store.Batch{Requests: slices.Clone(t.batch.Requests), Atomic: t.batch.Atomic, Prepare: t.batch.Prepare}
+	for i := range older.Requests {
+		if r := &older.Requests[i]; hasNewWords(r) {
+			r.Args = cfg.WithoutNewWords(r)
+		}
+	}
+	return older, nil
+}
+
+func cutNewWordsMark(payload []byte) []byte { return bytes.TrimPrefix(payload, []byte(newWordsMark)) }

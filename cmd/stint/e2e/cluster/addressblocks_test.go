@@ -1,0 +1,116 @@
+//go:build unix
+
+package cluster
+
+import (
+	"fmt"
+	"strings"
+	"testing"
+	"time"
+
+	"github.com/stint-dev/stint/cmd/stint/e2e/internal/harness"
+)
+
+const fromBlocked, fromElsewhere = " UNLESSBLOCKED 10.1.2.3", " UNLESSBLOCKED 192.0.2.1"
+
+func TestABlockedAddressIsDeniedOnEveryShard(t *testing.T) {
+	simulate(t, func(t *testing.T, b *testbed) {
+		s := b.startShards([]int{3, 1}, func(_ int, n *node) { n.Config.Fail = "open" })
+		g := harness.Group(s.shard(1).nodes)
+		leader, far := g.AwaitLeader(), s.shard(2).nodes[0]
+		follower := g.Without(leader)[0]
+		leader.Must("POLICY", "SET", "p", "sliding-log", "100", "1h")
+		leader.Must("POLICY", "SET", "q", "sliding-log", "100", "1h", "FAIL", "closed")
+		s.finish(leader, rebalance)
+		here, there := s.tagOn(leader, 1), s.tagOn(leader, 2)
+		leader.Must("OVERRIDE", "SET", "p", "10.1.2.3", "BLOCK")
+		leader.Must("OVERRIDE", "SET", "p", there+"vip", "OPEN")
+		for _, n := range []*node{leader, follower, far} {
+			wantVerdict(t, n, "CHECK p "+here+" 1"+fromBlocked, "denied blocked")
+			wantVerdict(t, n, "CHECK p "+there+"vip 1 ID a"+fromBlocked, "denied blocked")
+			wantVerdict(t, n, "CHECK q "+here+" 1 p "+there+" 1"+fromBlocked, "denied ok blocked")
+			wantVerdict(t, n, "CHECK p "+here+" 1 p "+there+" 1"+fromElsewhere, "allowed ok ok")
+		}
+		if p, q := usedOf(far, "p:"+there), usedOf(far, "q:"+here); p != 3 || q != 0 {
+			t.Errorf("%d and %d are used, want 3 and 0", p, q)
+		}
+
+		far.Kill()
+		wantVerdict(t, follower, "CHECK q "+here+" 1 p "+there+"vip 1"+fromBlocked, "denied ok blocked")
+		wantVerdict(t, follower, "CHECK q "+here+" 1 p "+there+" 1"+fromElsewhere, "allowed ok open")
+		for _, n := range g.Without(follower) {
+			n.Kill()
+		}
+		during(5 * time.Second)
+		wantVerdict(t, follower, "CHECK p "+here+" 1"+fromBlocked, "denied blocked")
+		wantVerdict(t, follower, "CHECK p "+here+" 1"+fromElsewhere, "allowed open")
+		if got := replyOf(follower, "CHECK p a 1 q a 1 unknown a 1 WITH MODES"); !strings.HasSuffix(got, "[open closed <nil>]]") {
+			t.Errorf("the modes in an outage: %s", got)
+		}
+	})
+}
+
+// startSidecar returns a single server with the policy p, and a sidecar of it that fails open.
+func startSidecar(b *testbed) (server, sidecar *node) {
+	server = b.Add("server")
+	server.Start()
+	server.Must("POLICY", "SET", "p", "10000", "10000/s", "BORROW", "500ms")
+	sidecar = b.AddSidecar("sidecar", harness.Group{server})
+	sidecar.Config.Fail = "open"
+	sidecar.Start()
+	b.Eventually("it decides", func() bool { return verdictOf(sidecar, "CHECK p other 1") == "allowed ok" })
+	return server, sidecar
+}
+
+func TestASidecarBorrowsForChecksWithAnAddress(t *testing.T) {
+	simulate(t, func(t *testing.T, b *testbed) {
+		server, sidecar := startSidecar(b)
+		// heat sends checks for 3 s, and wants the last to be decided from a loan.
+		heat := func(why, want string, address func(i int) string) {
+			t.Helper()
+			const checks, last = 60, 5
+			var before int64
+			for i := range checks {
+				if i == checks-last {
+					before = sidecar.Info("INFO").Int("sidecar_forwarded")
+				}
+				during(50 * time.Millisecond)
+				if got := verdictOf(sidecar, "CHECK p hot 1 WITH MODES"+address(i)); got != want {
+					t.Fatalf("%s: check %d is %s, want %s", why, i, got, want)
+				}
+			}
+			if forwarded := sidecar.Info("INFO").Int("sidecar_forwarded") - before; forwarded > 0 {
+				t.Errorf("%s: %d of the last %d checks were forwarded", why, forwarded, last)
+			}
+		}
+		server.Must("OVERRIDE", "SET", "p", "192.0.2.0/24", "OPEN")
+		heat("no address is blocked", "allowed ok", func(i int) string { return fmt.Sprint(" UNLESSBLOCKED 192.0.2.", i) })
+
+		server.Must("OVERRIDE", "SET", "p", "10.0.0.0/8", "BLOCK")
+		for range 20 { // the key stays hot until its loan is renewed
+			during(50 * time.Millisecond)
+			wantVerdict(t, sidecar, "CHECK p hot 1"+fromElsewhere, "allowed ok")
+		}
+		heat("another address is blocked", "allowed ok", func(int) string { return fromElsewhere })
+		heat("the address is blocked", "denied blocked", func(int) string { return fromBlocked })
+	})
+}
+
+func TestASidecarRemembersABlockWithItsAddress(t *testing.T) {
+	simulate(t, func(t *testing.T, b *testbed) {
+		server, sidecar := startSidecar(b)
+		server.Must("OVERRIDE", "SET", "p", "10.0.0.0/8", "BLOCK")
+		wantVerdict(t, sidecar, "CHECK p a 1 p "+strings.Repeat("k", 5000)+" 1"+fromBlocked, "denied blocked blocked")
+		wantVerdict(t, sidecar, "CHECK p b 1"+fromBlocked, "denied blocked")
+		wantVerdict(t, sidecar, "CHECK p b 1"+fromElsewhere, "allowed ok")
+		wantVerdict(t, sidecar, "CHECK p b 1", "allowed ok")
+		wantVerdict(t, sidecar, "CHECK p 10.9.9.9 1", "denied blocked")
+		server.Kill()
+		during(time.Second)
+		wantVerdict(t, sidecar, "CHECK p a 1"+fromBlocked, "denied blocked")
+		wantVerdict(t, sidecar, "CHECK p a 1"+fromElsewhere, "allowed open")
+		wantVerdict(t, sidecar, "CHECK p a 1", "allowed open")
+		wantVerdict(t, sidecar, "CHECK p b 1"+fromBlocked, "denied blocked")
+		wantVerdict(t, sidecar, "CHECK p new 1 UNLESSBLOCKED 10.9.9.9", "denied blocked")
+	})
+}

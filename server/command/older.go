@@ -1,0 +1,33 @@
+package command
+
+import (
+	"encoding/binary"
+	"slices"
+
+	"github.com/stint-dev/stint/engine/store"
+	"github.com/stint-dev/stint/server/internal/check"
+)
+
+// HasNewWords reports whether a request may have words that a leader before 0.5 would reject, and that can be left out.
+func (t *Table) HasNewWords(r *store.Request) bool {
+	cmd := t.All[r.Cmd]
+	mayHave := cmd.check != check.NoCommand || cmd.keying == byBorrow || cmd.keying == byQueue
+	return mayHave && slices.ContainsFunc(r.Args, check.IsUnlessBlocked[[]byte])
+}
+
+// WithoutNewWords returns the words of a request for such a leader.
+func (t *Table) WithoutNewWords(r *store.Request) [][]byte {
+	if t.All[r.Cmd].keying != byQueue {
+		return check.WithoutUnlessBlocked(r.Args)
+	}
+	var words [][]byte
+	copied := 0
+	t.EachQueued(r.Args, func(cmd *Command, first int, args [][]byte) {
+		kept := check.WithoutUnlessBlocked(args)
+		head := binary.AppendUvarint(slices.Clone(r.Args[first-1][:3]), uint64(len(kept))) // as in Transaction.Queued
+		head = binary.AppendUvarint(head, uint64(cmd.Index()))
+		words = append(append(append(words, r.Args[copied:first-1]...), head), kept...)
+		copied = first + len(args)
+	})
+	return append(words, r.Args[copied:]...)
+}
