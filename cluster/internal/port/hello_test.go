@@ -106,7 +106,7 @@ func TestAnAnswerThatIsSentIsRead(t *testing.T) {
 	if _, err := readAnswer(strings.NewReader("HTTP/1.1 400 Bad Request\r\n")); !errors.Is(err, errNotStint) {
 		t.Errorf("another protocol became %v", err)
 	}
-	if _, err := readAnswer(bytes.NewReader(appendAnswer(nil, 9, nil))); err == nil {
+	if _, err := readAnswer(bytes.NewReader(appendAnswer(nil, mostVersion+1, nil))); err == nil {
 		t.Error("a version that was not offered must not be accepted")
 	}
 }
