@@ -247,7 +247,8 @@ func beginsCheckOptions(words [][]byte) bool {
 	if isWord(words[0], "ID") {
 		return true
 	}
-	return isCheckOption(words[0]) && (isWord(words[2], "ID") || isCheckOption(words[2]))
+	mayBeOption := len(words[2]) > 0 && isLetter(words[2][0]) // a cost is none, so most checks compare no names
+	return mayBeOption && isCheckOption(words[0]) && (isWord(words[2], "ID") || isCheckOption(words[2]))
 }
 
 func isCheckOption(word []byte) bool { return isTailOption(word) || isWord(word, "WITH") }
