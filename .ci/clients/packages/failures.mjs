@@ -15,7 +15,7 @@ const limitsOf = (req) => limits.map(({ policy, key }) => ({ policy: policy(req)
 const respond = (res, { status, headers }) => res.status(status).set(headers).end();
 
 const app = express();
-app.post("/middleware", rateLimit({ limiter, limits }), (req, res) => res.end());
+app.post("/middleware", rateLimit({ limiter, limits, fail: "open" }), (req, res) => res.end());
 app.post("/limit", async (req, res) => respond(res, await limiter.limit(limitsOf(req))));
 app.post("/reserve", async (req, res) => {
   await limiter.reserve(limitsOf(req), () => {});

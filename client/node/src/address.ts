@@ -5,17 +5,29 @@ import { isIPv4, isIPv6 } from "node:net";
  * address counts by its /64, and one that stands for an IPv4 host as that host. What is no address counts as 0.0.0.0.
  */
 export function addressKey(address: string | undefined): string {
-  const host = (address ?? "").trim().replace(/^\[(.*)\](:\d+)?$|^([^:]*):\d+$/, "$1$3").replace(/%.*/, "");
-  if (isIPv4(host)) return host;
-  if (!isIPv6(host)) return "0.0.0.0";
-  const mapped = /^::ffff:([\d.]+\.\d+)$/.exec(host); // the usual case on a dual-stack listener
-  if (mapped) return mapped[1]!;
+  return deriveKey(parseAddress(address));
+}
 
-  const [head = [], tail = []] = canonical(host).split("::").map((half) => (half ? half.split(":") : []));
+/** Returns the one spelling of an address, without its port and zone. IPv4 that is mapped into IPv6 is IPv4. */
+export function parseAddress(text: string | undefined): string | undefined {
+  if (typeof text !== "string") return undefined;
+  const ipv4 = text.startsWith("::ffff:") ? text.slice(7) : text; // the usual case on a dual-stack listener
+  if (isIPv4(ipv4)) return ipv4;
+  const host = text.trim().replace(/^\[(.*)\](:\d+)?$|^([^:]*):\d+$/, "$1$3").replace(/%.*/, "");
+  if (isIPv4(host)) return host;
+  if (!isIPv6(host)) return undefined;
+  const address = canonical(host);
+  const mapped = /^::ffff:(\w+):(\w+)$/.exec(address);
+  return mapped ? Buffer.from(mapped[1]!.padStart(4, "0") + mapped[2]!.padStart(4, "0"), "hex").join(".") : address;
+}
+
+/** Is `addressKey` for a result of `parseAddress`. */
+export function deriveKey(address: string | undefined): string {
+  if (!address?.includes(":")) return address ?? "0.0.0.0";
+  const [head = [], tail = []] = address.split("::").map((half) => (half ? half.split(":") : []));
   const groups = [...head, ...Array<string>(8 - head.length - tail.length).fill("0"), ...tail];
   const hex = groups.map((group) => group.padStart(4, "0")).join("");
   const bytes = [...Buffer.from(hex, "hex")];
-  if (hex.startsWith("00000000000000000000ffff")) return bytes.slice(12).join(".");
 
   const nat64 = hex.startsWith("0064ff9b");
   const teredo = hex.startsWith("20010000");
@@ -26,11 +38,28 @@ export function addressKey(address: string | undefined): string {
   // A private address is not the host that has it here, whose exemptions it would get.
   if (embedded && !NOT_PUBLIC.test(embedded)) return embedded;
   // The /64 of NAT64 and Teredo is the translator's.
-  return nat64 || teredo ? canonical(host) : `${canonical(`${groups.slice(0, 4).join(":")}::`)}/64`;
+  return nat64 || teredo ? address : `${canonical(`${groups.slice(0, 4).join(":")}::`)}/64`;
 }
 
 /** Private, loopback, link-local, multicast, unspecified and broadcast addresses. */
 const NOT_PUBLIC = /^((10|127|172\.(1[6-9]|2\d|3[01])|192\.168|169\.254|22[4-9]|23\d)\.|0\.0\.0\.0$|255\.255\.255\.255$)/;
+
+/** Reports whether a result of `parseAddress` is private, loopback, link-local or of 100.64.0.0/10, as a proxy's usually is. */
+export function isInternal(address: string): boolean {
+  return /^((10|127|172\.(1[6-9]|2\d|3[01])|192\.168|169\.254|100\.(6[4-9]|[7-9]\d|1[01]\d|12[0-7]))\.|::1$|f[cd]\w\w:|fe[89ab]\w:)/.test(address);
+}
+
+/** Reports whether the server takes a key for an address or a network, to which blocks and exemptions of networks apply. */
+export function isNetwork(key: string): boolean {
+  const [, host, bracketed, length] = /^(?:ip=)?(?:([\da-fA-F]*[.:][^/]*)|\[([^/]+)\])(?:\/(\d{1,3}))?$/.exec(key) ?? [];
+  const text = host ?? bracketed;
+  if (text === undefined) return false;
+  if (isIPv4(text)) return Number(length ?? 0) <= 32;
+  const ipv6 = text.split("%", 1)[0]!;
+  if (!isIPv6(ipv6)) return false;
+  const bits = Number(length ?? 128);
+  return bits <= 128 && (bits >= 96 || parseAddress(ipv6)!.includes(":"));
+}
 
 function canonical(ipv6: string): string {
   return new URL(`http://[${ipv6}]`).hostname.slice(1, -1);

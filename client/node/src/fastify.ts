@@ -1,5 +1,9 @@
 import type { FastifyInstance, FastifyReply, FastifyRequest, HookHandlerDoneFunction, RouteHandlerMethod } from "fastify";
-import { Gate, mergeHeader, type MiddlewareOptions } from "./middleware.js";
+import { addFields } from "./fields.js";
+import { type Exchange, type Framework, Gate, type MiddlewareOptions, type Verdict } from "./middleware.js";
+import type { Cures } from "./warnings.js";
+
+export { header } from "./keys.js";
 
 const HOOKS = ["onRequest", "preValidation", "preHandler"] as const;
 
@@ -8,31 +12,74 @@ export type RateLimitOptions = MiddlewareOptions<FastifyRequest> & {
   hook?: (typeof HOOKS)[number];
 };
 
+type Hook = (request: FastifyRequest, reply: FastifyReply, done: HookHandlerDoneFunction) => void;
+
+const CURES: Cures = {
+  socket: "create the server with trustProxy: (address, hop) => hop === 0",
+  proxy: 'set trustProxy to the addresses of your proxies, as in Fastify({ trustProxy: "10.0.0.0/8" })',
+  cors: "register @fastify/cors before the limiter",
+};
+
+const FASTIFY: Framework<FastifyRequest> = {
+  cures: () => CURES,
+  trustsEveryProxy: () => false, // Fastify does not show its option
+  observe: ({ request }) => {
+    const unrouted = request.is404 || isCorsRoute(request);
+    return { isUnrouted: () => unrouted, followsCors: () => false };
+  },
+};
+
 /** Returns a hook for single routes. The client's address is `request.ip`, which follows the option `trustProxy`. */
-export function rateLimitHook(options: MiddlewareOptions<FastifyRequest>): (request: FastifyRequest, reply: FastifyReply, done: HookHandlerDoneFunction) => void {
-  const gate = new Gate(options);
-  // With a callback, the handler cannot run after a denial, however long the onSend hooks take.
-  return (request, reply, done) => {
-    gate
-      .decide(request, request.raw, reply.raw)
-      .then(({ allowed, status, headers, body }) => {
-        if (reply.sent) return;
-        for (const [name, value] of Object.entries(headers)) reply.header(name, mergeHeader(name, reply.getHeader(name), value));
-        if (allowed) done();
-        else reply.code(status).send(Buffer.from(body)); // to a string, Fastify would add a charset
-      })
-      .catch((error: unknown) => done(error instanceof Error ? error : new Error(String(error))));
-  };
+export function rateLimitHook(options: MiddlewareOptions<FastifyRequest>): Hook {
+  const gate = new Gate(options, FASTIFY);
+  return makeHook((exchange) => gate.decide(exchange, reachesHandler(exchange.request)));
 }
 
 /** A plugin that limits all routes of the context in which it is registered. */
 export function rateLimit(app: FastifyInstance, { hook = "onRequest", ...options }: RateLimitOptions): Promise<void> {
   return new Promise((resolve) => {
     if (!HOOKS.includes(hook)) throw new TypeError(`the option hook must be one of ${HOOKS.join(", ")}`);
-    app.addHook(hook as "onRequest", rateLimitHook(options)); // all three take the same function
+    const gate = new Gate(options, FASTIFY);
+    const isLast = hook === "preHandler";
+    // All three take the same function.
+    app.addHook(hook as "onRequest", makeHook((exchange) => gate.decide(exchange, isLast && reachesHandler(exchange.request))));
+    if (!isLast) {
+      // A later hook may answer a preflight, which is therefore checked only when its handler is next.
+      const check = makeHook((exchange) => gate.decideBeforeHandler(exchange));
+      app.addHook("preHandler", (request, reply, done) => (reachesHandler(request) ? check(request, reply, done) : done()));
+    }
     app.addHook("onRoute", (route) => void (route.handler = closing(route.handler)));
     resolve();
   });
+}
+
+/** With a callback, the handler cannot run after a denial, however long the onSend hooks take. */
+function makeHook(decide: (exchange: Exchange<FastifyRequest>) => Promise<Verdict>): Hook {
+  return (request, reply, done) => {
+    const exchange = { request, incoming: request.raw, response: reply.raw, reply, ip: request.ip };
+    decide(exchange)
+      .then((verdict) => {
+        if (reply.sent) return;
+        addFields(exchange, verdict);
+        if (verdict.allowed) done();
+        else reply.code(verdict.status).send(Buffer.from(verdict.body)); // to a string, Fastify would add a charset
+      })
+      .catch((error: unknown) => done(error instanceof Error ? error : new Error(String(error))));
+  };
+}
+
+/** Reports whether a request of OPTIONS has a route of the application, and @fastify/cors will not answer it first. */
+function reachesHandler(request: FastifyRequest & { corsPreflightEnabled?: boolean }): boolean {
+  if (request.method !== "OPTIONS" || request.is404 || isCorsRoute(request)) return false;
+  const corsIsOff = (request.routeOptions.config as { cors?: unknown }).cors === false;
+  return request.corsPreflightEnabled !== false || corsIsOff;
+}
+
+/** @fastify/cors adds a route `*`, so that its hook sees every preflight. */
+function isCorsRoute(request: FastifyRequest): boolean {
+  const { method, url } = request.routeOptions;
+  const { prefix } = request.server;
+  return "corsPreflightEnabled" in request && method === "OPTIONS" && (url === `${prefix}*` || url === `${prefix}/*`);
 }
 
 /** Fastify leaves the response open if an async handler returns nothing to a caller who has gone, and so its lease would stay. */

@@ -2,6 +2,7 @@
 export { addressKey } from "./address.js";
 export type { Unsettled } from "./backlog.js";
 export { AuthError, Denied, InvalidRequest, LeaseLost, OutOfMemory, StintError, Unavailable, UnknownPolicy } from "./errors.js";
+export { header } from "./keys.js";
 export { Limiter, type LimiterOptions, type OpenOptions, type PeekOptions, type ReserveOptions, type WaitOptions } from "./limiter.js";
 export type { AsyncMeter, Meter } from "./meter.js";
 export type { MeterOptions, OpenReservation } from "./open.js";

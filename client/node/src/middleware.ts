@@ -1,14 +1,19 @@
 import { createHash } from "node:crypto";
-import type { IncomingMessage, ServerResponse } from "node:http";
-import { addressKey } from "./address.js";
-import type { Admission } from "./admission.js";
-import { checkMs, checkOptions, LeaseLost, MAX_KEY, StintError, Unavailable, UnknownPolicy } from "./errors.js";
+import { deriveKey, isNetwork, parseAddress } from "./address.js";
+import type { Admission, Admitter, Limits } from "./admission.js";
+import { checkMs, checkOptions, LeaseLost, MAX_KEY, StintError } from "./errors.js";
+import type { Item, Target } from "./fields.js";
+import { isHeaderAddress } from "./keys.js";
+import { findLayer, recordLayer, subtractCharges } from "./layers.js";
 import { Limiter, toLimits } from "./limiter.js";
 import { Log } from "./log.js";
 import { counterName, stripTier } from "./names.js";
+import type { Evidence } from "./outcome.js";
+import { isPreflight } from "./preflight.js";
 import { handled, onClosed } from "./response.js";
 import type { Limit, Result } from "./result.js";
 import { MAX_TIMER_MS, sleep } from "./timers.js";
+import type { Cures } from "./warnings.js";
 
 type Of<Request, T> = (request: Request) => T | PromiseLike<T>;
 
@@ -26,7 +31,10 @@ export type MiddlewareOptions<Request> = {
   limiter: Limiter;
   /** Lets a request pass without a check. */
   skip?: Of<Request, boolean>;
-  /** Whether requests pass (the default) or get 503 while stint is unavailable or does not know the policy. */
+  /**
+   * Whether requests pass or get 503 while stint is unavailable or does not know the policy. By default they get 503 if
+   * one of their policies was last seen with the failure mode `closed` or `local`.
+   */
   fail?: "open" | "closed";
   /** Gets every error of stint, in addition to the log. */
   onError?: (error: StintError, request: Request) => unknown;
@@ -44,7 +52,29 @@ export type MiddlewareOptions<Request> = {
 );
 
 /** The headers to add, and unless the request is allowed, the response to send. */
-export type Verdict = Pick<Result, "allowed" | "status" | "headers" | "body">;
+export type Verdict = Pick<Result, "allowed" | "status" | "headers" | "body"> & {
+  /** The earlier checks whose RateLimit items these headers replace. */
+  outdated?: readonly Item[];
+};
+
+/** One request as one layer sees it. */
+export interface Exchange<Request> extends Target {
+  request: Request;
+  /** The client's address as the framework has it. It is gone once the caller has hung up, so it is read first. */
+  ip: string | undefined;
+}
+
+/** What differs between frameworks. */
+export interface Framework<Request> {
+  cures(request: Request): Cures;
+  /** Reports whether the framework is set to believe every X-Forwarded-For. */
+  trustsEveryProxy(request: Request): boolean;
+  /** Begins to collect what the framework shows about a preflight. */
+  observe(exchange: Exchange<Request>): Evidence;
+}
+
+/** It has no outcome if earlier layers have charged all limits. */
+type Checked = Partial<Admission> & Pick<Verdict, "outdated">;
 
 const HOLD_MS = 60_000;
 const PASS: Verdict = { allowed: true, status: 200, headers: {}, body: "" };
@@ -61,13 +91,15 @@ const UNAVAILABLE: Verdict = {
 };
 
 /** The part of middleware that is the same in every framework. */
-export class Gate<Request extends { ip?: string }> {
+export class Gate<Request extends object> {
   readonly #options: MiddlewareOptions<Request>;
+  readonly #framework: Framework<Request>;
+  readonly #admitter: Admitter;
   readonly #limits: readonly LimitOptions<Request>[];
   readonly #holdMs: number;
   readonly #log = new Log();
 
-  constructor(options: MiddlewareOptions<Request>) {
+  constructor(options: MiddlewareOptions<Request>, framework: Framework<Request>) {
     checkOptions(options, ["limiter", "skip", "fail", "onError", "holdMs", ...(options?.limits ? ["limits"] : ["policy", "key", "cost"])]);
     if (!(options.limiter instanceof Limiter)) throw new TypeError("the option limiter must be a Limiter");
     if (![undefined, "open", "closed"].includes(options.fail)) throw new TypeError('the option fail must be "open" or "closed"');
@@ -76,6 +108,8 @@ export class Gate<Request extends { ip?: string }> {
     this.#holdMs = options.holdMs ?? HOLD_MS;
     checkMs("holdMs", this.#holdMs, 0, MAX_TIMER_MS);
     this.#options = options;
+    this.#framework = framework;
+    this.#admitter = options.limiter.admitter;
     this.#limits = options.limits ?? [{ policy: options.policy, key: options.key, cost: options.cost }];
     if (!(this.#limits.length > 0)) throw new TypeError("the option limits must be an array of one limit or more");
     for (const limit of this.#limits) {
@@ -86,56 +120,120 @@ export class Gate<Request extends { ip?: string }> {
     }
   }
 
-  /** Decides a request and waits out its delay. It rejects only with an exception of the application's functions. */
-  async decide(request: Request, incoming: IncomingMessage, response: ServerResponse): Promise<Verdict> {
+  /**
+   * Decides a request and waits out its delay. It rejects only with an exception of the application's functions.
+   * @param reachesHandler the framework says that a handler will run, so that even a preflight is checked now.
+   */
+  async decide(exchange: Exchange<Request>, reachesHandler = false): Promise<Verdict> {
     const { skip } = this.#options;
-    const address = request.ip; // it is gone once the caller has hung up
-    if (skip && (await skip(request))) return PASS;
-    const limits: Limit[] = [];
+    if (skip && (await skip(exchange.request))) return PASS;
+    if (!reachesHandler && isPreflight(exchange.incoming)) return this.#decidePreflight(exchange);
+    return this.#conclude(exchange, await this.#admit(exchange, false));
+  }
+
+  /** Checks a preflight that this gate has let pass unchecked, now that the framework is about to run its handler. */
+  async decideBeforeHandler(exchange: Exchange<Request>): Promise<Verdict> {
+    const unchecked = this.#admitter.preflights.find(exchange.incoming)?.withdraw(this);
+    return unchecked ? this.#conclude(exchange, await this.#admit(exchange, false)) : PASS;
+  }
+
+  async #decidePreflight(exchange: Exchange<Request>): Promise<Verdict> {
+    const { preflights, warnings } = this.#admitter;
+    const { request, incoming } = exchange;
+    let preflight = preflights.find(incoming);
+    if (!preflight) {
+      const onLateCors = () => warnings.warnOfLateCors(this.#framework.cures(request));
+      preflight = await preflights.begin(exchange, deriveKey(parseAddress(exchange.ip)), onLateCors);
+    }
+    if (!preflight) return UNAVAILABLE; // the caller has gone
+    preflight.evidence.push(this.#framework.observe(exchange));
+    if (!preflight.isCheckedFirst) {
+      preflight.defer(this, () => this.#chargeAfterwards(exchange));
+      return PASS;
+    }
+    const checked = await this.#admit(exchange, true);
+    if (checked.refund) preflight.refundIfFree(this, checked.refund);
+    return this.#conclude(exchange, checked);
+  }
+
+  #conclude(exchange: Exchange<Request>, { outcome, passes, release, outdated }: Checked): Verdict | Promise<Verdict> {
+    const { request, incoming, response } = exchange;
+    if (!outcome) return PASS;
+    if (outcome instanceof StintError) {
+      this.#report(outcome, request, passes ? "requests pass unlimited" : "requests get 503");
+      if (release) void this.#hold(request, handled(incoming, response, this.#holdMs), release);
+      return passes ? PASS : this.#deny(exchange, UNAVAILABLE);
+    }
+    const verdict = outdated ? { ...outcome, outdated } : outcome;
+    if (!verdict.allowed) return this.#deny(exchange, verdict);
+    return !release && outcome.delayMs === 0 ? verdict : this.#delayAndHold(exchange, verdict, outcome.delayMs, release);
+  }
+
+  async #delayAndHold({ request, incoming, response }: Exchange<Request>, verdict: Verdict, delayMs: number, release: Admission["release"]): Promise<Verdict> {
+    const closed = new AbortController();
+    onClosed(incoming, response, () => closed.abort());
+    await sleep(delayMs, closed.signal).catch(() => {});
+    // If the handler ran now, callers could skip the queue by hanging up.
+    const runs = !closed.signal.aborted;
+    if (release) void this.#hold(request, !runs || handled(incoming, response, this.#holdMs), release);
+    return runs ? verdict : UNAVAILABLE;
+  }
+
+  #deny({ incoming }: Exchange<Request>, verdict: Verdict): Verdict {
+    if (incoming.method === "OPTIONS") this.#admitter.preflights.find(incoming)?.noteDenial();
+    return verdict;
+  }
+
+  /** Charges a preflight that has reached a handler. The response is under way, so no verdict or exception can change it. */
+  async #chargeAfterwards(exchange: Exchange<Request>): Promise<void> {
+    const { request, incoming, response } = exchange;
+    try {
+      const { outcome, release } = await this.#admit(exchange, false);
+      if (outcome instanceof StintError) this.#report(outcome, request, "a preflight that has reached a handler may not be charged");
+      if (release) onClosed(incoming, response, () => void this.#hold(request, true, release));
+    } catch (thrown) {
+      this.#log.error("preflight", `a preflight that has reached a handler is not charged: ${thrown instanceof Error ? thrown.stack : typeof thrown}`);
+    }
+  }
+
+  /** Checks what earlier layers have not charged. */
+  async #admit(exchange: Exchange<Request>, refundable: boolean): Promise<Checked> {
+    const { request, incoming } = exchange;
+    const { warnings } = this.#admitter;
+    const address = parseAddress(exchange.ip);
+    const fault = warnings.findAddressFault(incoming, address, this.#framework.trustsEveryProxy(request));
+    if (fault) warnings.warnOfAddress(fault, address, this.#framework.cures(request));
+
+    const given: Limit[] = [];
     for (const limit of this.#limits) {
       const policy = typeof limit.policy === "function" ? await limit.policy(request) : limit.policy;
       const name = stripTier(String(policy)); // the limiter rejects what is no string
-      const key = validKey(name, limit.key && (await limit.key(request))) || addressKey(address);
+      const own = limit.key ? validKey(name, await limit.key(request)) : "";
+      if (own && !warnings.has("address key") && isNetwork(own) && !isHeaderAddress(request, own)) warnings.warnOfAddressKey();
+      const key = own || deriveKey(address);
       // A function that returns nothing has a bug, and must not get the default.
       const cost = typeof limit.cost === "function" ? ((await limit.cost(request)) ?? NaN) : limit.cost;
       // Two keys can be equal, as when both fall back to the address. Their counter is charged once, the higher cost.
       // As on the server, it is checked under the tier of the first.
-      const same = limits.find((other) => other.key === key && stripTier(String(other.policy)) === name);
+      const same = given.find((other) => other.key === key && stripTier(String(other.policy)) === name);
       if (same) same.cost = Math.max(same.cost ?? 1, cost ?? 1);
-      else limits.push({ policy, key, cost });
+      else given.push({ policy, key, cost });
     }
-
-    const { outcome, release } = await this.#admit(limits);
-    if (outcome instanceof StintError) {
-      const passes = this.#passes(outcome);
-      this.#report(outcome, request, passes ? "requests pass unlimited" : "requests get 503");
-      if (release) void this.#hold(request, handled(incoming, response, this.#holdMs), release);
-      return passes ? PASS : UNAVAILABLE;
-    }
-    const result = outcome;
-    if (!release && result.delayMs === 0) return result;
-
-    const closed = new AbortController();
-    onClosed(incoming, response, () => closed.abort());
-    await sleep(result.delayMs, closed.signal).catch(() => {});
-    // If the handler ran now, callers could skip the queue by hanging up.
-    const runs = !closed.signal.aborted;
-    if (release) void this.#hold(request, !runs || handled(incoming, response, this.#holdMs), release);
-    return runs ? result : UNAVAILABLE;
-  }
-
-  #admit(limits: readonly Limit[]): Admission | Promise<Admission> {
+    let limits: Limits;
     try {
-      return this.#options.limiter.admitter.admit(toLimits(limits), (error) => this.#passes(error));
+      limits = toLimits(given);
     } catch (error) {
       if (error instanceof StintError) return { outcome: error };
       throw error;
     }
-  }
 
-  /** Other errors never pass, or a caller or a wrong password could turn the limit off. */
-  #passes(error: StintError): boolean {
-    return this.#options.fail !== "closed" && (error instanceof Unavailable || error instanceof UnknownPolicy);
+    const earlier = findLayer(incoming);
+    const rest = earlier && subtractCharges(earlier, this.#admitter, limits);
+    if (rest?.due.length === 0) return {};
+    const admission = await this.#admitter.admit(rest?.due ?? limits, { address, fail: this.#options.fail, refundable });
+    const { outcome } = admission;
+    if (!(outcome instanceof StintError) && outcome.allowed) recordLayer(exchange, this.#admitter, rest?.totals ?? limits, outcome.headers);
+    return rest ? { ...admission, outdated: rest.outdated } : admission;
   }
 
   async #hold(request: Request, done: boolean | Promise<boolean>, release: () => Promise<Error[]>): Promise<void> {
@@ -152,11 +250,6 @@ export class Gate<Request extends { ip?: string }> {
       this.#log.error("onError", `onError has failed: ${thrown instanceof Error ? thrown.stack : typeof thrown}`);
     });
   }
-}
-
-/** Returns the value of a header to send. RateLimit fields are lists, to which each middleware adds its policies. */
-export function mergeHeader(name: string, earlier: unknown, value: string): string {
-  return typeof earlier === "string" && (name === "ratelimit" || name === "ratelimit-policy") ? `${earlier}, ${value}` : value;
 }
 
 /** Returns a key that the server accepts, or "" for none. */

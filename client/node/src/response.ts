@@ -1,9 +1,15 @@
 import type { IncomingMessage, ServerResponse } from "node:http";
 import { clock, type Timer } from "./clock.js";
 
-/** Calls back once, when the response has been sent or its caller has gone. */
-export function onClosed({ socket }: IncomingMessage, response: ServerResponse, callback: () => void): void {
-  if (response.writableEnded || response.destroyed || socket.destroyed) return callback();
+/** Reports whether the response has been sent or its caller has gone. */
+export function isClosed({ socket }: IncomingMessage, response: ServerResponse): boolean {
+  return response.writableEnded || response.destroyed || socket.destroyed;
+}
+
+/** Calls back once, when `isClosed` becomes true. */
+export function onClosed(incoming: IncomingMessage, response: ServerResponse, callback: () => void): void {
+  if (isClosed(incoming, response)) return callback();
+  const { socket } = incoming;
   const close = () => {
     response.off("finish", close).off("close", close);
     socket.off("close", close);

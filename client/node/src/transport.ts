@@ -12,6 +12,8 @@ const MAX_SILENCE_MS = 1000;
 const STALLED_MS = 300;
 const REFUSED_MS = 1000;
 const MAX_REST_MS = 500;
+/** For how long a connection gets no options of 0.5 after it has rejected them. Behind a proxy, it can outlast an upgrade. */
+const TOO_OLD_MS = 60_000;
 /** The least TTL of an ID that is sent again. A frozen node applies the abandoned attempt whenever it wakes. */
 export const RESENT_TTL_MS = 600_000;
 
@@ -34,6 +36,10 @@ export class Call {
   expires = Infinity;
   /** The first answer of a server's failure mode. */
   fallback?: unknown;
+  /** Options of 0.5 that follow the arguments, unless the node is too old for them. */
+  options?: string[];
+  /** The last attempt went without them. */
+  optionsLeftOut = false;
 
   // The rest belongs to Transport.
   order = 0;
@@ -64,6 +70,8 @@ interface Link {
   state: "dialing" | "up" | "failed" | "retired";
   inFlight: number;
   silentMs: number;
+  /** Until when options of 0.5 are left out, by the monotonic clock. */
+  tooOldUntil?: number;
 }
 
 /**
@@ -207,7 +215,9 @@ export class Transport {
       call.sentAt = now;
       call.sentMonotonic = monotonic;
       const receive = (reply: unknown) => this.#receive(link, call, reply);
-      link.connection.send(call.name, call.args).then(receive, receive);
+      call.optionsLeftOut = call.options !== undefined && monotonic < (link.tooOldUntil ?? -Infinity);
+      const args = call.options && !call.optionsLeftOut ? call.args.concat(call.options) : call.args;
+      link.connection.send(call.name, args).then(receive, receive);
       link.inFlight++;
     }
     link.connection.flush();
@@ -221,6 +231,11 @@ export class Transport {
       this.#retry(call, this.#outage ?? new Unavailable(reply.message), true);
     } else if (reply instanceof Error && isOutage(reply.message)) {
       this.#undecided(link, call, reply.message);
+    } else if (reply instanceof Error && mayRejectOptions(call, reply.message)) {
+      // With one option, 0.4 replies with its syntax error, and 0.5 with NOPERM again.
+      if (reply.message.startsWith("NOPERM")) call.options!.length = 2;
+      else link.tooOldUntil = call.sentMonotonic + TOO_OLD_MS;
+      this.#requeue(call);
     } else if (isFallback(reply)) {
       call.fallback ??= reply[1];
       this.#undecided(link, call, reply[0]);
@@ -436,6 +451,13 @@ export class Transport {
 /** Reports whether a node has turned this client away for a reason that waiting does not remove. */
 function isFatal(error: StintError | undefined): boolean {
   return error !== undefined && !(error instanceof Unavailable);
+}
+
+/** Without an ID before them, the ACL of 0.4 takes two options for another limit, which the user may not check. */
+function mayRejectOptions(call: Call, reply: string): boolean {
+  if (!call.options || call.optionsLeftOut) return false;
+  if (reply.startsWith("NOPERM")) return call.id === undefined && call.options.length > 2;
+  return reply.startsWith("ERR syntax error: want CHECK") && !reply.includes("UNLESSBLOCKED");
 }
 
 function isByFailureMode(call: Call, reply: unknown): boolean {

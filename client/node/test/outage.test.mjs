@@ -243,7 +243,7 @@ test("middleware releases a lease that one shard may have granted before another
   const rows = [["jobs", 1, 1, 0, 0, 3000, "ok", null], ["api", 0, 20, 0, 600, 600, "quota"]];
   const a = await startNode(t, ([name]) => (name === "check" ? [429, [], "", 600, rows] : 1));
   const { limiter } = setUp(t, [a]);
-  await limiter.admitter.admit([{ policy: "jobs", key: "x", cost: 1 }, { policy: "api", key: "x", cost: 1 }], () => true);
+  await limiter.admitter.admit([{ policy: "jobs", key: "x", cost: 1 }, { policy: "api", key: "x", cost: 1 }], { fail: "open" });
   await limiter.close();
   assert.deepEqual(a.commands.slice(1), [["release", "jobs:x", a.commands[0][8]]]);
 });
@@ -328,12 +328,11 @@ function cancellations(node) {
   return node.commands.filter(([name]) => name !== "check").map((command) => command.map((word) => (word === id ? "id" : word)).join(" "));
 }
 
-/** Passes a request to middleware with both limits. The result gets the response's `status`, or `ran`. */
+/** Passes a request to middleware with both limits. The result gets the response's `statusCode`, or `ran`. */
 function request(limiter, options) {
   const outcome = Object.assign(new EventEmitter(), { setHeader() {}, getHeader() {}, destroy() {}, end: () => outcome.emit("finish") });
-  outcome.status = (status) => Object.assign(outcome, { status });
   const limits = BOTH.map(({ policy, key }) => ({ policy, key: () => key }));
-  rateLimit({ limiter, limits, ...options })({ socket: new EventEmitter() }, outcome, () => (outcome.ran = true));
+  rateLimit({ limiter, limits, ...options })({ ip: "192.0.2.1", headers: {}, socket: new EventEmitter() }, outcome, () => (outcome.ran = true));
   return outcome;
 }
 
@@ -357,7 +356,7 @@ for (const [name, reply, want] of [
       captureLog(t);
       const outcome = call(limiter);
       await pass(1000);
-      assert.ok(outcome.error || outcome.value?.allowed === false || outcome.status >= 429);
+      assert.ok(outcome.error || outcome.value?.allowed === false || outcome.statusCode >= 429);
       assert.deepEqual(cancellations(a), want);
     });
   }

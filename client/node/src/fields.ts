@@ -1,0 +1,65 @@
+// The header fields that middleware adds to a response.
+import type { IncomingMessage, ServerResponse } from "node:http";
+import { findLayer } from "./layers.js";
+import type { Result } from "./result.js";
+
+const EXPOSE = "access-control-expose-headers";
+const LISTS = ["ratelimit", "ratelimit-policy"];
+
+/** Fastify keeps headers in its reply, and they override those of Node's response. */
+export interface Reply {
+  getHeader(name: string): unknown;
+  header(name: string, value: string): unknown;
+}
+
+export interface Target {
+  incoming: IncomingMessage;
+  response: ServerResponse;
+  reply?: Reply;
+}
+
+/** One limit's item in the RateLimit fields of a check. */
+export interface Item {
+  name: string;
+  headers: Result["headers"];
+}
+
+/** Adds the headers of a verdict. RateLimit fields are lists, to which each layer adds its policies. */
+export function addFields(target: Target, { allowed, headers, outdated }: Pick<Result, "allowed" | "headers"> & { outdated?: readonly Item[] }): void {
+  const { incoming, response } = target;
+  const reply = target.reply ?? findLayer(incoming)?.reply;
+  const source = reply ?? response;
+  for (const name in headers) {
+    const value = headers[name]!;
+    setField(target, reply, name, LISTS.includes(name) ? mergeList(name, source.getHeader(name), value, outdated) : value);
+  }
+  if (allowed || incoming.headers.origin === undefined) return;
+  // A page can read only the fields that are exposed to it.
+  const own = [...Object.keys(headers), ...LISTS.filter((name) => source.getHeader(name) !== undefined)];
+  const exposed = splitList(source.getHeader(EXPOSE));
+  const known = new Set(["cache-control", "content-type", ...exposed.map((name) => name.toLowerCase())]);
+  const added = [...new Set(own)].filter((name) => !known.has(name));
+  if (added.length > 0) setField(target, reply, EXPOSE, [...exposed, ...added].join(", "));
+}
+
+/** Returns the members of a header that is a list. */
+export function splitList(value: unknown): string[] {
+  const lines = [value].flat().filter((line) => typeof line === "string");
+  return lines.flatMap((line) => line.split(",")).map((member) => member.trim()).filter(Boolean);
+}
+
+function setField(target: Target, reply: Reply | undefined, name: string, value: string): void {
+  reply?.header(name, value);
+  if (!target.reply) target.response.setHeader(name, value);
+}
+
+function mergeList(field: string, earlier: unknown, value: string, outdated: readonly Item[] = []): string {
+  if (typeof earlier !== "string") return value;
+  const items = earlier.split(", ");
+  for (const { name, headers } of outdated) {
+    const old = headers[field]?.split(", ").find((item) => item.startsWith(`"${name}";`));
+    const at = old === undefined ? -1 : items.indexOf(old);
+    if (at >= 0) items.splice(at, 1);
+  }
+  return [...items, value].join(", ");
+}

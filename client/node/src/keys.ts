@@ -1,0 +1,76 @@
+// Keys from headers. They are those of the Go middleware, so that services in both languages share a caller's counter.
+import { isUtf8 } from "node:buffer";
+import type { IncomingHttpHeaders } from "node:http";
+import { addressKey, isNetwork, parseAddress } from "./address.js";
+
+/** A request of Node, Express or Fastify. */
+export interface HasHeaders {
+  headers: IncomingHttpHeaders;
+  rawHeaders?: string[];
+  raw?: { rawHeaders?: string[] };
+}
+
+const NAMES_ADDRESS = /^ip$|([-_]ip|clientip|-ipv6|remote[-_]addr(ess)?|client-addr(ess)?|forwarded[-_]for|external-address)$/;
+const NAMES_DESTINATION = /(^|[-_.])(destination|dest|dst|target|server|upstream|backend|local)($|[-_.])/;
+/** The spellings are part of stored keys, so the list must not change. */
+const SCHEMES = new Map(["Bearer", "ApiKey", "Api-Key", "AWS4-HMAC-SHA256", "DPoP", "JWT", "NTLM", "OAuth"].map((scheme) => [scheme.toLowerCase(), scheme]));
+
+/** The address keys that `header` has made for a request, which are no mistake of the application. */
+const headerAddresses = new WeakMap<object, string[]>();
+
+/**
+ * Returns a key function that takes the value of a header, such as X-Api-Key. A request without it counts for the client's
+ * address. So does a value that is an address, or callers could use up each other's limits. In a header with a name like
+ * X-Real-Ip or CF-Connecting-IP, which your proxy must set, an address counts as that address.
+ *
+ * A caller who makes up a new value for each request is never denied. So check the value first, or limit addresses too.
+ */
+export function header(name: string): (request: HasHeaders) => string | undefined {
+  if (typeof name !== "string" || !/^[\w!#$%&'*+.^`|~-]+$/.test(name)) throw new TypeError(`want the name of a header, such as "X-Api-Key", not "${String(name)}"`);
+  const lower = name.toLowerCase();
+  const namesAddress = NAMES_ADDRESS.test(lower) && !NAMES_DESTINATION.test(lower);
+  const hasCredentials = lower.endsWith("authorization");
+  return (request) => {
+    const value = decodeValue(readFirst(request, lower));
+    if (namesAddress && parseAddress(value) !== undefined) {
+      const key = addressKey(value);
+      headerAddresses.set(request, [...(headerAddresses.get(request) ?? []), key]);
+      return key;
+    }
+    const slash = value.indexOf("/");
+    if (value === "" || isNetwork(slash < 0 ? value : value.slice(0, slash))) return undefined;
+    return spellScheme(value, hasCredentials);
+  };
+}
+
+export function isHeaderAddress(request: object, key: string): boolean {
+  return headerAddresses.get(request)?.includes(key) ?? false;
+}
+
+/** Node joins the lines of a repeated header, with which a caller could give one credential many keys. */
+function readFirst(request: HasHeaders, name: string): string {
+  const value = request.headers[name];
+  if (typeof value !== "string") return String((Array.isArray(value) ? value[0] : value) ?? "");
+  if (!value.includes(", ")) return value;
+  const raw = request.raw?.rawHeaders ?? request.rawHeaders ?? [];
+  const lines = raw.filter((_, i) => i % 2 === 1 && raw[i - 1]!.toLowerCase() === name);
+  return lines.join(", ") === value ? lines[0]! : value; // unless other middleware has set it
+}
+
+/** Trims a value. Node reads its bytes as Latin-1, and keys are sent as UTF-8. */
+function decodeValue(value: string): string {
+  if (!/[\x80-\xff]/.test(value)) return value.trim();
+  const bytes = Buffer.from(value, "latin1");
+  const isEncoded = isUtf8(bytes) && bytes.toString("latin1") === value;
+  return isEncoded ? bytes.toString().replace(/^\p{White_Space}+|(?<!\p{White_Space})\p{White_Space}+$/gu, "") : value;
+}
+
+/** The scheme of credentials ignores case, and any number of spaces may follow it (RFC 9110, section 11). */
+function spellScheme(value: string, hasCredentials: boolean): string {
+  const space = value.search(/[ \t]/);
+  if (space < 0) return value;
+  const scheme = value.slice(0, space).replace(/[A-Z]+/g, (letters) => letters.toLowerCase());
+  if (!hasCredentials && scheme !== "bearer") return value;
+  const usual = SCHEMES.get(scheme) ?? scheme.replace(/^[a-z]/, (letter) => letter.toUpperCase());
+  return `${usual} ${value.slice(space).replace(/^[ \t]+/, "")}`;
+}

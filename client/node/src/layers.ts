@@ -1,0 +1,65 @@
+// What the layers of middleware have charged one request, so that a counter that several of them check is charged once.
+import type { IncomingMessage } from "node:http";
+import type { Limits } from "./admission.js";
+import type { Item, Reply, Target } from "./fields.js";
+import { stripTier } from "./names.js";
+import type { Limit, Result } from "./result.js";
+
+/** A check that has allowed the request. */
+export interface Layer {
+  /** Stands for the limiter. */
+  owner: object;
+  /** The limits of the check, each with all that its counter has been charged so far. */
+  totals: Limits;
+  headers: Result["headers"];
+  /** Fastify's reply, if this layer or an earlier one has set its headers there. */
+  reply: Reply | undefined;
+  earlier: Layer | undefined;
+}
+
+/** A property of the request would reach a subrequest that copies it or inherits from it. */
+const layers = new WeakMap<IncomingMessage, Layer>();
+
+/** Returns the latest layer of a request. */
+export function findLayer(incoming: IncomingMessage): Layer | undefined {
+  return layers.get(incoming);
+}
+
+export function recordLayer({ incoming, reply }: Target, owner: object, totals: Limits, headers: Result["headers"]): void {
+  const earlier = layers.get(incoming);
+  layers.set(incoming, { owner, totals, headers, reply: reply ?? earlier?.reply, earlier });
+}
+
+/** Returns the limits that are still `due`, their `totals` after that check, and the items that it makes `outdated`. */
+export function subtractCharges(latest: Layer, owner: object, limits: Limits): { due: Limits; totals: Limits; outdated: Item[] } {
+  const due: Required<Limit>[] = [];
+  const totals: Required<Limit>[] = [];
+  const outdated: Item[] = [];
+  for (const limit of limits) {
+    const found = findCharge(latest, owner, limit);
+    const charge = found?.layer.totals[found.index];
+    // Another tier has another limit, which may deny even at no cost.
+    if (charge && charge.cost >= limit.cost && charge.policy === limit.policy) continue;
+    const charged = charge?.cost ?? 0;
+    due.push({ ...limit, cost: Math.max(0, limit.cost - charged) });
+    totals.push({ ...limit, cost: Math.max(limit.cost, charged) });
+    if (found) outdated.push({ name: nameItem(found.layer.totals, found.index), headers: found.layer.headers });
+  }
+  return { due, totals, outdated };
+}
+
+function findCharge(latest: Layer, owner: object, { policy, key }: Limit): { layer: Layer; index: number } | undefined {
+  const name = stripTier(policy);
+  for (let layer: Layer | undefined = latest; layer; layer = layer.earlier) {
+    const index = layer.owner === owner ? layer.totals.findIndex((other) => other.key === key && stripTier(other.policy) === name) : -1;
+    if (index >= 0) return { layer, index };
+  }
+  return undefined;
+}
+
+/** As on the server, an inline limit is named after its algorithm, and a repeated name gets a number. */
+function nameItem(limits: Limits, index: number): string {
+  const names = limits.slice(0, index + 1).map(({ policy }) => stripTier(policy).split(":", 1)[0]!);
+  const count = names.filter((name) => name === names[index]).length;
+  return count > 1 ? `${names[index]}-${count}` : names[index]!;
+}

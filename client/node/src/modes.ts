@@ -1,0 +1,38 @@
+import { byFailureMode } from "./result.js";
+
+/** Twice the policies that a server can have, which leaves room for those that were deleted. */
+const MAX_CLOSED = 20_000;
+const MAX_UNCONFIRMED = 4096;
+/** Stands for all inline limits, which have no FAIL of their own and so share the server's --fail. */
+const INLINE = ":";
+
+/** The policies, without tiers, whose failure mode was last seen as `closed` or `local`. */
+export class Modes {
+  readonly #closed = new Set<string>();
+  /** Those that only a failure mode has answered for. Their names may be made up, and must not displace the others. */
+  readonly #unconfirmed = new Set<string>();
+
+  /** @param reason that of the limit's row in the same reply. */
+  learn(policy: string, mode: string, reason: string): void {
+    const name = policy.includes(":") ? INLINE : policy;
+    if (mode !== "closed" && mode !== "local") {
+      this.#closed.delete(name);
+      this.#unconfirmed.delete(name);
+    } else if (!this.#closed.has(name)) {
+      if (byFailureMode(reason) && name !== INLINE) addRecent(this.#unconfirmed, name, MAX_UNCONFIRMED);
+      else addRecent(this.#closed, name, MAX_CLOSED);
+    }
+  }
+
+  isClosed(policy: string): boolean {
+    const name = policy.includes(":") ? INLINE : policy;
+    return this.#closed.has(name) || this.#unconfirmed.has(name);
+  }
+}
+
+/** Makes a name the newest of a set, and drops the oldest beyond `most`. */
+export function addRecent(names: Set<string>, name: string, most: number): void {
+  names.delete(name);
+  names.add(name);
+  if (names.size > most) names.delete(names.values().next().value!);
+}
