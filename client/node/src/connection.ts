@@ -4,7 +4,7 @@ import { AbstractConnector, Command, Redis, ReplyError } from "ioredis";
 import { version } from "ioredis/package.json";
 import { clock } from "./clock.js";
 import type { Endpoint } from "./endpoint.js";
-import { AuthError, InvalidRequest, replyError, StintError, Unavailable } from "./errors.js";
+import { AuthError, InternalError, InvalidRequest, replyError, StintError, Unavailable } from "./errors.js";
 
 // ioredis only frames and parses. Whatever it would send, queue or repeat by itself is off, because Transport must
 // know of each attempt.
@@ -130,6 +130,8 @@ export class Connection {
     const reply = isReply(error) ? error.message : /Last error: (.*)/.exec(error.message)?.[1];
     const message = `${this.#endpoint.name}: ${reply ?? (error.message.trim() || error.code)}`;
     if (reply !== undefined) return Object.assign(replyError(reply), { message });
+    const unexpected = error instanceof TypeError || error instanceof RangeError || error instanceof ReferenceError;
+    if (unexpected) return new InternalError(`${this.#endpoint.name}: the client has failed, not stint: ${String(error)}`, { cause: error });
     const untrusted = (this.#socket as TLSSocket | undefined)?.authorizationError || /^ERR_(OSSL|SSL_.*(CERTIFICATE|UNKNOWN_CA|WRONG_VERSION|HANDSHAKE_FAILURE|PROTOCOL_VERSION))/.test(error.code ?? "");
     return new (untrusted ? AuthError : Unavailable)(message, { cause: error });
   }

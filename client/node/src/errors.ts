@@ -13,6 +13,16 @@ export class Unavailable extends StintError {
   override name = "Unavailable";
 }
 
+/** An unexpected exception in this package or in ioredis. It is no outage, so middleware does not fail open. */
+export class InternalError extends StintError {
+  override name = "InternalError";
+}
+
+/** Reports whether a settlement or a renewal gets another attempt after an error. */
+export function isTransient(error: unknown): error is StintError {
+  return error instanceof Unavailable || error instanceof InternalError;
+}
+
 /** The server has no memory for a new key. The call is not retried. */
 export class OutOfMemory extends Unavailable {
   override name = "OutOfMemory";

@@ -1,6 +1,6 @@
 import type { Backlog } from "./backlog.js";
 import { clock, type Timer } from "./clock.js";
-import { InvalidRequest, LeaseLost, StintError, Unavailable } from "./errors.js";
+import { InvalidRequest, isTransient, LeaseLost, StintError } from "./errors.js";
 import { counterName, stripTier } from "./names.js";
 import { byFailureMode, type Limit, type LimitResult, type Result } from "./result.js";
 import { type Life, measureLife, Settlement } from "./settlement.js";
@@ -195,7 +195,7 @@ export class Receipts {
       const reply = await this.#transport.send(call).catch((error: StintError) => error);
       if (entry.ended || this.signal.aborted) return;
       if (Number(reply) === 1) this.#hold(entry, ttlMs, call.sentAt);
-      else if (reply instanceof Unavailable) entry.renewal = this.#after(timerMs / 10, () => void renew());
+      else if (isTransient(reply)) entry.renewal = this.#after(timerMs / 10, () => void renew());
       else this.#lose(entry, reply instanceof Error ? reply.message : "the server no longer has it");
     };
     stopTimers(entry);

@@ -1,7 +1,7 @@
 // An ID that the application gives names one attempt. To the server a second one is a retry, which would pass for free.
 import type { Backlog } from "./backlog.js";
 import { cancelCheck } from "./cancel.js";
-import { InvalidRequest, OutOfMemory, Unavailable } from "./errors.js";
+import { InvalidRequest, isTransient, OutOfMemory } from "./errors.js";
 import { byFailureMode, type Limit, parseCheck, parsePeek, type Result } from "./result.js";
 import { Call, type Transport } from "./transport.js";
 
@@ -47,7 +47,7 @@ async function rejectReceipt(transport: Transport, { policy, key }: Limit, id: s
     reply = await transport.send(new Call("limit", [policy, key, "0", "ID", id, "PEEK"], Infinity));
   } catch (error) {
     if (isConflict(error)) throw makeReuseError(id);
-    if (error instanceof Unavailable && !(error instanceof OutOfMemory)) throw error;
+    if (isTransient(error) && !(error instanceof OutOfMemory)) throw error;
     return; // the check tells whether any other error matters
   }
   if (parsePeek(policy, reply).reason === "repeat") throw makeReuseError(id);

@@ -1,5 +1,5 @@
 import { clock } from "./clock.js";
-import { InvalidRequest, StintError, Unavailable } from "./errors.js";
+import { InvalidRequest, isTransient, StintError, Unavailable } from "./errors.js";
 import { counterName } from "./names.js";
 import { byFailureMode } from "./result.js";
 import { Call, RESENT_TTL_MS, type Transport } from "./transport.js";
@@ -139,7 +139,7 @@ export class Settlement {
     if (Array.isArray(reply) && byFailureMode(reply[5] as string)) return this.#noteError(new Unavailable("a failure mode of the server has answered"));
     // After any other error of a cancellation's claim, its SETTLE tells.
     const final = this.kind === "bill" && reply instanceof StintError && !(reply instanceof InvalidRequest);
-    if (final || reply instanceof Unavailable) return this.#noteError(reply);
+    if (final || isTransient(reply)) return this.#noteError(reply);
     const allowed = Array.isArray(reply) && Number(reply[0]) !== 0;
     // The open receipt stops a delayed attempt for the whole TTL. A settled one lasts 30 s and is evicted first.
     // A concurrency policy rejects the claim, so a lease still gets its SETTLE.
@@ -168,6 +168,6 @@ export class Settlement {
 
   #noteError(error: StintError): Outcome | undefined {
     this.error = error;
-    return error instanceof Unavailable ? undefined : "rejected";
+    return isTransient(error) ? undefined : "rejected";
   }
 }

@@ -14,7 +14,7 @@ from redis.exceptions import ResponseError
 from ._backlog import Backlog
 from ._driver import SOCKET_TIMEOUT, Driver, Job, Settings
 from ._errors import StintError, Unavailable
-from ._nodes import check_handshake
+from ._nodes import Command, check_handshake, start_parser
 from ._session import Call, Link
 
 
@@ -124,14 +124,15 @@ class LoopDriver(Driver):
             connection = node.connection(redis.asyncio.connection, socket_timeout=None, socket_connect_timeout=None)
             await _connect(connection)
             transport = connection._writer.transport
-            await connection.send_packed_command(connection.pack_commands(node.handshake))
+            start_parser(connection)
+            await _write(connection, node.handshake)
             for command in node.handshake:
                 check_handshake(command, await _read(connection))
             session.connected(link)
             while not link.closed:
                 commands = session.take(link)
                 if commands:
-                    await connection.send_packed_command(b"".join(connection.pack_commands(commands)))
+                    await _write(connection, commands)
                     for _ in commands:
                         session.replied(link, await _read(connection))
                 elif not link.closed:
@@ -154,14 +155,25 @@ class LoopDriver(Driver):
 
 
 async def _connect(connection: Any) -> None:
-    if isinstance(connection, redis.asyncio.connection.Connection):  # not a Unix socket
-        arguments = dict(connection._connection_arguments())
-        host, port = arguments.pop("host"), arguments.pop("port")
-        if "ssl" in arguments:
-            arguments["server_hostname"] = host
-        arguments["sock"] = await _open_socket(host, port)
-        vars(connection)["_connection_arguments"] = lambda: arguments
-    await connection.connect()
+    """Replaces redis-py's connect(), which reports any exception as a ConnectionError.
+
+    That also calls asyncio.iscoroutinefunction, which warns from Python 3.14 on and is gone in 3.16.
+    """
+    if isinstance(connection, redis.asyncio.connection.UnixDomainSocketConnection):
+        await connection._connect()  # type: ignore[no-untyped-call]
+        return
+    arguments = dict(connection._connection_arguments())
+    host, port = arguments.pop("host"), arguments.pop("port")
+    if "ssl" in arguments:
+        arguments["server_hostname"] = host
+    arguments["sock"] = await _open_socket(host, port)
+    vars(connection)["_connection_arguments"] = lambda: arguments
+    try:
+        await connection._connect()
+    except Exception:
+        if connection._writer is None:  # no transport owns the socket
+            arguments["sock"].close()
+        raise
 
 
 async def _open_socket(host: str, port: int) -> socket.socket:
@@ -185,6 +197,13 @@ async def _open_socket(host: str, port: int) -> socket.socket:
     except asyncio.CancelledError:
         opened.add_done_callback(discard)
         raise
+
+
+async def _write(connection: Any, commands: list[Command]) -> None:
+    # A write to a closed transport raises RuntimeError in uvloop, and TypeError in some versions of asyncio.
+    if connection._writer.is_closing():
+        raise Unavailable("the connection was closed")
+    await connection.send_packed_command(b"".join(connection.pack_commands(commands)))
 
 
 async def _read(connection: Any) -> Any:

@@ -35,6 +35,10 @@ class LeaseLost(StintError):
     """A lease ended before its block did, so others may have taken its place."""
 
 
+class InternalError(StintError):
+    """An unexpected exception in this package or in redis-py. It is no outage, so middleware does not fail open."""
+
+
 class Denied(StintError):
     """A limit denied open, reserve, lease or wait. `result` has the response to send."""
 

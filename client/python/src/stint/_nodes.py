@@ -1,24 +1,30 @@
 """URLs, and how a redis-py connection to a node is set up."""
 
+import asyncio
 import errno
 import os
 import re
 import ssl
+import traceback
 from collections.abc import Iterable
 from dataclasses import dataclass, field
 from functools import cache
 from typing import Any
 from urllib.parse import parse_qsl, unquote, unquote_to_bytes, urlsplit
 
+import redis
 from redis.exceptions import ResponseError
 
-from ._errors import AuthError, StintError, Unavailable, from_reply
+from ._errors import AuthError, InternalError, StintError, Unavailable, from_reply
 
 DEFAULT_PORT = 6390
 TLS_FILES = ("ssl_ca_certs", "ssl_certfile", "ssl_keyfile")
 
 # Nothing listens on a port, at a path, or at ::1 on a host without IPv6.
 REFUSALS = (errno.ECONNREFUSED, errno.ENOENT, errno.EADDRNOTAVAIL)
+
+# What a network or a peer can cause.
+NETWORK_ERRORS = (OSError, asyncio.TimeoutError, redis.ConnectionError, redis.TimeoutError, redis.InvalidResponse)
 
 Command = tuple[bytes | int, ...]
 
@@ -37,12 +43,14 @@ class Node:
     def connection(self, module: Any, **options: Any) -> Any:
         """Returns an unconnected connection of redis.connection or redis.asyncio.connection, which never retries."""
         kind, parser = _classes(module, self.kind, ssl.SSLContext)
-        return kind(protocol=2, parser_class=parser, redis_connect_func=_start_parser, **self.options, **options)
+        return kind(protocol=2, parser_class=parser, redis_connect_func=start_parser, **self.options, **options)
 
     def failure(self, error: BaseException, connected: bool) -> StintError:
         """Classifies the exception that ended a connection or its handshake."""
         if isinstance(error, StintError):
             return type(error)(f"{self.name}: {error}")
+        if not isinstance(error, NETWORK_ERRORS):
+            return InternalError(f"{self.name}: the client has failed, not stint: {_describe(error)}")
         cause: BaseException | None = error
         while cause is not None and not connected:  # redis-py wraps the socket's errors
             if isinstance(cause, OSError) and cause.errno in REFUSALS:
@@ -51,6 +59,12 @@ class Node:
                 return AuthError(f"{self.name}: {cause}")
             cause = cause.__cause__ or cause.__context__
         return Unavailable(f"{self.name}: {str(error) or type(error).__name__}")
+
+
+def _describe(error: BaseException) -> str:
+    """Names an exception and where it was raised, because callers get a copy without its traceback."""
+    places = [f" ({frame.f_code.co_filename}:{line})" for frame, line in traceback.walk_tb(error.__traceback__)]
+    return f"{type(error).__name__}: {error}{''.join(places[-1:])}"
 
 
 @cache
@@ -66,7 +80,7 @@ def _classes(module: Any, kind: str, ssl_context: type) -> tuple[type, type]:
     return type(kind, (getattr(module, kind),), {}), type("Parser", (parser,), {"EXCEPTION_CLASSES": {}})
 
 
-def _start_parser(connection: Any) -> None:
+def start_parser(connection: Any) -> None:
     """Replaces redis-py's handshake, which takes several round trips and discards the refusal of protected mode."""
     connection._parser.on_connect(connection)
 

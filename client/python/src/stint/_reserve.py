@@ -8,7 +8,7 @@ from typing import Any, TypeVar
 
 from ._calls import Entry, await_decision, check_call, resend_window, units
 from ._driver import Driver, Event, period
-from ._errors import Denied, InvalidRequest, LeaseLost, StintError, Unavailable
+from ._errors import Denied, InternalError, InvalidRequest, LeaseLost, StintError, Unavailable
 from ._ids import check_new_id, encode_id
 from ._log import log
 from ._names import counter_name, strip_tier
@@ -140,7 +140,7 @@ class Bill:
         """Takes a reply or a StintError, and returns whether to try again soon."""
         if reply == 1 and sent is not None:
             item.expires = sent + item.ttl
-        elif isinstance(reply, Unavailable):
+        elif isinstance(reply, Unavailable | InternalError):
             return True
         elif not self._ended:
             self._lost = True

@@ -14,7 +14,7 @@ from typing import Any, Protocol
 
 from redis.exceptions import ResponseError
 
-from ._errors import InvalidRequest, StintError, Unavailable, from_reply
+from ._errors import InternalError, InvalidRequest, StintError, Unavailable, from_reply
 from ._log import ErrorLog
 from ._nodes import Command, Node, Refused
 from ._result import FAILURE_MODES, REASON
@@ -73,6 +73,7 @@ class Link:
         self.index, self.node = index, node
         self.connected = False
         self.closed = False
+        self.error: StintError | None = None  # why its dial could not begin; the next tick reports it
         self.proven = False  # it has carried a decision
         self.failing = False  # its last reply says that the node cannot decide
         self.quiet = 0  # ticks for which it has owed a reply
@@ -239,7 +240,9 @@ class Session:
                     _mark_unknown(call)
                 self._give_up(call)
         for link in self._links[:]:
-            if link.batch or not link.connected:
+            if link.error is not None:
+                self.failed(link, link.error)
+            elif link.batch or not link.connected:
                 link.quiet += 1
                 if link.quiet > (self._silence if link.connected else self._ticks(DIAL)):
                     self.failed(link, Unavailable(f"{link.node.name}: no reply"))
@@ -324,7 +327,9 @@ class Session:
 
     def _blame(self, link: Link, error: StintError) -> None:
         # A rejection holds until a handshake succeeds: a reset can overtake the reason for the next one.
-        if _is_fatal(error) or not _is_fatal(self._errors.get(link.index)):
+        # An internal error does not, or a single one would turn the outage that follows it into errors.
+        last = self._errors.get(link.index)
+        if _is_fatal(error) or not _is_fatal(last) or isinstance(last, InternalError):
             self._errors[link.index] = error
         self._tried[link.index] = max(self._tried) + 1
         self._rests[link.index] = self._now + self._ticks(REST_WHEN_DOWN if self._down else REST)
@@ -400,7 +405,7 @@ class Session:
 
 
 def _is_fatal(error: StintError | None) -> bool:
-    """Whether a node has rejected the handshake, as for a wrong password. That must not pass for an outage."""
+    """Whether a node has rejected the handshake, or the client itself has failed. Neither may pass for an outage."""
     return error is not None and not isinstance(error, Unavailable)
 
 

@@ -6,7 +6,7 @@ import time
 from dataclasses import dataclass
 from typing import Any, Literal
 
-from ._errors import InvalidRequest, StintError, Unavailable
+from ._errors import InternalError, InvalidRequest, StintError, Unavailable
 from ._names import counter_name
 from ._nodes import Command
 from ._result import ALLOWED, FAILURE_MODES, REASON
@@ -129,7 +129,7 @@ class Settlement:
             reply = Unavailable("a failure mode of the server has answered")
         # After any other error of a cancellation's claim, its SETTLE tells.
         final = self.kind is Kind.BILL and isinstance(reply, StintError) and not isinstance(reply, InvalidRequest)
-        if final or isinstance(reply, Unavailable):
+        if final or isinstance(reply, Unavailable | InternalError):
             return self._note_error(reply)
         allowed = isinstance(reply, list) and reply[ALLOWED - 1]
         if allowed and self.kind is Kind.CANCEL:
@@ -150,4 +150,4 @@ class Settlement:
 
     def _note_error(self, error: StintError) -> Step:
         self.error = error
-        return "retry" if isinstance(error, Unavailable) else "rejected"
+        return "retry" if isinstance(error, Unavailable | InternalError) else "rejected"

@@ -104,8 +104,8 @@ class ThreadDriver(Driver):
     def dial(self, link: Link) -> None:
         try:
             self._start(self._threads, lambda: self._serve(link))
-        except RuntimeError:  # out of threads: the session gives the link up like one that hangs
-            return
+        except RuntimeError as error:  # out of threads
+            link.error = link.node.failure(error, connected=False)
 
     def wake(self, link: Link) -> None:
         self._work.notify_all()
