@@ -1,6 +1,5 @@
 """Builds the packages from a copy of their sources, and installs them as a user would."""
 
-import importlib.util
 import shutil
 import subprocess
 import sys
@@ -8,6 +7,7 @@ from collections.abc import Sequence
 from pathlib import Path
 
 from failover import ROOT, run
+from venvs import create_venv
 
 UV = "uv==0.13.15"  # pip takes half a minute for what uv installs in three seconds
 NPM_FLAGS = "--no-audit", "--no-fund", "--prefer-offline"
@@ -32,25 +32,21 @@ class Workspace:
         run(self.sources, "git", "add", ".")
         run(self.sources, "git", "-c", "user.name=ci", "-c", "user.email=ci@localhost", "-c", "commit.gpgsign=false", "commit", "-qm", "sources")
 
-    def venv(self, venv: Path, *packages: str) -> None:
-        run(self.directory, self.uv, "venv", "--python", sys.executable, venv)
+    def venv(self, venv: Path, *packages: str, python: str | Path = sys.executable) -> None:
+        run(self.directory, self.uv, "venv", "--python", python, venv)
         run(self.directory, self.uv, "pip", "install", "--python", venv, *packages)
 
     def install_wheel(self, extras: str, others: Sequence[str]) -> None:
-        python: str | Path = sys.executable
-        if not importlib.util.find_spec("pip"):  # Debian has it only in a venv
-            run(self.directory, python, "-m", "venv", "pip")
-            python = self.directory / "pip/bin/python"
-        run(self.directory, python, "-m", "pip", "install", "-q", "--no-compile", "--target", "tools", UV)
+        run(self.directory, *create_venv(self.directory / "tools"), "install", "-q", "--no-compile", UV)
         # The wheel is built from the source distribution, so that must be complete too.
         run(self.directory, self.uv, "build", "--python", sys.executable, "--out-dir", "dist", self.python_sources)
-        (wheel,) = self.directory.glob("dist/*.whl")
-        self.venv(self.bin.parent, f"{wheel}{extras}", *others)
+        (self.wheel,) = self.directory.glob("dist/*.whl")
+        self.venv(self.bin.parent, f"{self.wheel}{extras}", *others)
 
     def install_archive(self) -> None:
         self.node_dev.mkdir(parents=True)
         run(self.node_sources, "npm", "ci", "--ignore-scripts", *NPM_FLAGS)
         run(self.node_sources, "npm", "pack", "--pack-destination", self.node)
-        (archive,) = self.node.glob("*.tgz")
-        run(self.node, "npm", "install", "--prefix", ".", *NPM_FLAGS, archive, FLEXIBLE)
+        (self.archive,) = self.node.glob("*.tgz")
+        run(self.node, "npm", "install", "--prefix", ".", *NPM_FLAGS, self.archive, FLEXIBLE)
         (self.node_dev / "node_modules").symlink_to(self.node_sources / "node_modules")

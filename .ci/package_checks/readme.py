@@ -1,10 +1,12 @@
 """Runs the first example of each package's README, and compares its output with the one that the README shows."""
 
+import json
 import re
 import subprocess
 from pathlib import Path
 
-from failover import DEADLINE, Failure
+from failover import DEADLINE, Failure, run
+from venvs import create_venv
 
 from .install import Workspace
 from .scene import Scene
@@ -42,12 +44,19 @@ def compare(scene: Scene, interpreter: str | Path, file: str, program: str, rest
 
 
 def from_wheel(workspace: Workspace, scene: Scene) -> None:
-    compare(scene, workspace.bin / "python", "main.py", *code(workspace.python_sources, PYTHON))
+    """pip may search PyPI too, as it does for a user. Nothing from there is built, or run in place of the wheel."""
+    python, report = scene.directory / "venv/bin/python", scene.directory / "report.json"
+    run(workspace.directory, *create_venv(scene.directory / "venv"), "install", "--find-links", "dist", "stint-limiter",
+        "--only-binary", ":all:", "--no-compile", "--report", report)
+    (source,) = (item["download_info"]["url"] for item in json.loads(report.read_text())["install"] if item["requested"])
+    if not source.startswith("file:") or not source.endswith(f"/dist/{workspace.wheel.name}"):
+        raise Failure(f"pip takes {source} instead of the wheel in dist: somebody has published stint-limiter")
+    compare(scene, python, "main.py", *code(workspace.python_sources, PYTHON))
 
 
 def from_git(workspace: Workspace, scene: Scene) -> None:
     """This venv has only the dependencies that the package declares."""
-    workspace.venv(scene.directory / "venv", f"git+{workspace.sources.as_uri()}#subdirectory=client/python")
+    workspace.venv(scene.directory / "venv", f"stint-limiter @ git+{workspace.sources.as_uri()}#subdirectory=client/python")
     compare(scene, scene.directory / "venv/bin/python", "main.py", *code(workspace.python_sources, PYTHON))
 
 

@@ -5,7 +5,8 @@ from pathlib import Path
 
 from failover import ROOT, STINT, run
 
-from .install import Workspace
+from . import versions
+from .install import NPM_FLAGS, Workspace
 from .scene import PROGRAMS, Scene
 
 
@@ -33,13 +34,47 @@ def tests_alone(sources: Path, tests: str, scene: Scene) -> Path:
     return directory
 
 
-def pytest(workspace: Workspace, scene: Scene) -> None:
+def pytest_newest(workspace: Workspace, scene: Scene) -> str:
+    return run_pytest(workspace, scene, versions.read_pythons(workspace)[-1], versions.read_redis_py(workspace).newest)
+
+
+def pytest_oldest(workspace: Workspace, scene: Scene) -> str:
+    return run_pytest(workspace, scene, versions.read_pythons(workspace)[0], versions.read_redis_py(workspace).oldest)
+
+
+def run_pytest(workspace: Workspace, scene: Scene, python: str, redis: str) -> str:
+    interpreter, description = versions.find_python(python, scene.directory)
+    venv = scene.directory / "venv"
+    workspace.venv(venv, f"{workspace.wheel}[dev]", f"redis=={redis}.*", python=interpreter)
     directory = tests_alone(workspace.python_sources, "tests", scene)
     shutil.copy(workspace.python_sources / "pyproject.toml", directory)
-    run(directory, "env", f"STINT_BIN={STINT}", workspace.bin / "pytest")
+    run(directory, "env", f"STINT_BIN={STINT}", venv / "bin/pytest")
+    return f"redis-py {versions.check_redis_py(venv, redis)} on {description}"
 
 
-def node_test(workspace: Workspace, scene: Scene) -> None:
+def node_test_newest(workspace: Workspace, scene: Scene) -> str:
+    newest = versions.read_ioredis(workspace)[-1].newest
+    versions.check_ioredis(workspace.node_sources, newest)  # that of the lock file, whose types the package is built with
+    installed = versions.check_ioredis(workspace.node, newest)
+    run_node_test(workspace, scene)
+    return f"ioredis {installed}"
+
+
+def node_test_older(workspace: Workspace, scene: Scene) -> str:
+    """Runs the tests on both ends of each range, but for the newest version."""
+    *ends, newest = (end for bounds in versions.read_ioredis(workspace) for end in bounds)
+    tested = [versions.check_ioredis(workspace.node, newest)]
+    for end in ends:
+        if end in tested:
+            continue
+        with Scene(scene.directory) as inner:
+            run(inner.directory, "npm", "install", "--prefix", ".", *NPM_FLAGS, workspace.archive, f"ioredis@{end}")
+            tested.append(versions.check_ioredis(inner.directory, end))
+            run_node_test(workspace, inner)
+    return f"ioredis {', '.join(tested[1:])}"
+
+
+def run_node_test(workspace: Workspace, scene: Scene) -> None:
     directory = tests_alone(workspace.node_sources, "test", scene)
     shutil.copy(workspace.node_sources / "package.json", directory)
     run(directory, "npm", "pkg", "set", "name=tests")  # a package imports itself by its own name

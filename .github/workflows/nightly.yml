@@ -24,6 +24,18 @@ jobs:
       - uses: ./.github/actions/setup
       - run: make ${{ matrix.target }}
 
+  # .ci/run tests the Python and Node packages on the newest versions that they allow.
+  older-dependencies:
+    runs-on: ubuntu-24.04
+    timeout-minutes: 30
+    container: {image: "golang:1.26-bookworm", options: --init}
+    steps:
+      - uses: actions/checkout@v6
+        with: {fetch-depth: 0, persist-credentials: false}
+      - uses: ./.github/actions/setup
+      - run: apt-get install -y -q python3-venv
+      - run: .ci/packages pytest-oldest node-test-older
+
   # These two need namespaces and Docker, so they run outside a container.
   packages:
     runs-on: ubuntu-24.04

@@ -10,7 +10,7 @@ runs:
       shell: bash
     - uses: actions/setup-node@v6
       with: {node-version: 20}
-    # For Helm and Traefik, which Debian lacks.
+    # For Helm, Traefik and the oldest and newest Python, which Debian lacks.
     - uses: mamba-org/setup-micromamba@v3
       with: {init-shell: none}
     # Without Helm, make test-integration and make test-slow would not try the chart.
