@@ -26,7 +26,7 @@ SHARDS       ?=
 KUBE_CONTEXT ?=
 KUBE_BUILDER ?= $(if $(filter kind-%,$(KUBE_CONTEXT)),$(CURDIR)/.ci/kubernetes/kind-image.sh $(KUBE_CONTEXT:kind-%=%))
 
-.PHONY: help build run cluster test test-integration test-slow test-kubernetes overload compat compat-seeded check lint race test-compile race-compile fuzz bench bench-compare pgo soak diff interop browser gateways docs dist clean
+.PHONY: help build run cluster test test-integration test-slow test-kubernetes overload compat compat-seeded check lint race test-goflags test-compile race-compile integration-compile fuzz bench bench-compare pgo soak diff interop browser gateways docs dist clean
 
 help: ## List the targets
 	@awk -F ':.*## ' '/^[a-z-]+:.*## / { printf "make %-17s %s\n", $$1, $$2 }' $(MAKEFILE_LIST)
@@ -61,7 +61,7 @@ TEST_DRIVERS   := stint-dev/stint/bench stint-dev/stint/cmd/stint/e2e
 TEST_GOFLAGS    = $(shell go env GOFLAGS) -pgo=off $(call unoptimized,$(TEST_LIBRARIES))
 
 test test-compile: export GOFLAGS = $(TEST_GOFLAGS) $(call unoptimized,$(TEST_DRIVERS))
-test-integration test-slow test-kubernetes overload compat compat-seeded lint race race-compile fuzz diff docs: export GOFLAGS = $(TEST_GOFLAGS)
+test-integration test-slow test-kubernetes overload compat compat-seeded lint race race-compile integration-compile test-goflags fuzz diff docs: export GOFLAGS = $(TEST_GOFLAGS)
 
 # Property tests try the same inputs in every run, so that none fails by chance. make test-slow tries new ones.
 test test-integration race: export RAPID_SEED ?= 1
@@ -118,12 +118,19 @@ race: ## Run the untagged tests with the race detector, except for files tagged 
 	STINT_TEST_RACE=1 GORACE="suppressions='$(CURDIR)/cluster/testdata/race-suppressions.txt'" \
 	go test -vet=off -race -timeout 600s $(TESTFLAGS) $(RACE_PACKAGES)
 
-# .ci/run compiles for make test and make race while other steps wait.
+# .ci/run gives these flags to its scripts too, which would otherwise compile the large libraries again.
+test-goflags:
+	@echo "$$GOFLAGS"
+
+# .ci/run compiles for make test, make race and make test-integration while other steps wait.
 test-compile:
 	go list $(TOOLEXEC) -test -export ./... >/dev/null
 
 race-compile:
 	go list $(TOOLEXEC) -race -test -export $(RACE_PACKAGES) >/dev/null
+
+integration-compile:
+	COMPILE=only .ci/tier integration $(TOOLEXEC)
 
 # When the time is over in the middle of an execution, Go's fuzzer sometimes
 # calls that a failure of the target. It has found nothing then: no input is

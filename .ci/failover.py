@@ -18,6 +18,8 @@ from concurrent.futures import ThreadPoolExecutor
 from pathlib import Path
 from typing import IO
 
+from venvs import create_venv
+
 SCRIPT = Path(sys.argv[0]).resolve()
 ROOT = SCRIPT.parent.parent
 STINT, DOCUMENT = ROOT / "bin/stint", ROOT / "docs/reference/clients.md"
@@ -40,8 +42,7 @@ def run(directory: Path, *command: str | Path) -> None:
 
 def build_python(directory: Path, package: str, source: str) -> Command:
     (directory / "main.py").write_text(source)
-    run(directory, sys.executable, "-m", "venv", "venv")
-    run(directory, "venv/bin/pip", "install", "-q", "--no-compile", *package.split())
+    run(directory, *create_venv(directory / "venv"), "install", "-q", "--no-compile", *package.split())
     return ["venv/bin/python", "main.py"]
 
 
