@@ -95,7 +95,8 @@ class Play(contextlib.ExitStack):
     def call(self, line: str, step: Step) -> Caller:
         method, path = line.split()
         method, fields = METHODS.get(method, (method, {}))
-        optional = {"X-Api-Key": step.key, "X-Forwarded-For": step.forwarded or None, "Content-Length": len(step.content) or None}
+        length = len(step.content) if step.content and "Transfer-Encoding" not in step.headers else None
+        optional = {"X-Api-Key": step.key, "X-Forwarded-For": step.forwarded or None, "Content-Length": length}
         headers = {"Host": "localhost", "Connection": "close", **fields, **optional, **step.headers}
         head = "".join(f"{name}: {value}\r\n" for name, value in headers.items() if value is not None)
         if self.case.app.get("unix"):

@@ -52,6 +52,8 @@ def stream(request):
     except (stint.Denied, stint.InvalidRequest) as error:
         return reject(error)
     chunks = r.meter(model(settings.SPEC, r), cost=count_tokens, base=settings.SPEC["base"])
+    if request.GET.get("unread") == "fail":
+        raise RuntimeError("the handler has failed")
     if "unread" in request.GET:
         chunks.close()
         return HttpResponse()
@@ -64,6 +66,8 @@ async def async_stream(request):
     except (stint.Denied, stint.InvalidRequest) as error:
         return reject(error)
     chunks = r.meter(async_model(settings.SPEC, r), cost=count_tokens, base=settings.SPEC["base"])
+    if request.GET.get("unread") == "fail":
+        raise RuntimeError("the handler has failed")
     if "unread" in request.GET:
         await chunks.aclose()
         return HttpResponse()

@@ -21,6 +21,7 @@ await serve((spec, limiter) => {
   routes.all("/any", handle);
   routes.get("/stream", async (req, res) => {
     const chunks = await meter(spec, limiter, req.query, res);
+    if (req.query.unread === "fail") throw new Error("the handler has failed");
     if (req.query.unread) return chunks.return().then(() => res.end());
     await pipeline(req.query.plain ? Readable.from(chunks) : chunks, res);
   });

@@ -34,9 +34,11 @@ def build(spec, limiter):
         return Response(*work(spec))
 
     @app.get("/stream")
-    async def stream(id: str | None = None, unread: bool = False, sync: bool = False):
+    async def stream(id: str | None = None, unread: str = "", sync: bool = False):
         r = await limiter.open(*reserved(spec), id=id)
         chunks = r.meter((model if sync else async_model)(spec, r), cost=count_tokens, base=spec["base"])
+        if unread == "fail":
+            raise RuntimeError("the handler has failed")
         if unread:
             await chunks.aclose()
             return Response()

@@ -25,6 +25,7 @@ await serve(async (spec, limiter) => {
   app.all("/any", { preHandler }, handle);
   app.get("/stream", async (request, reply) => {
     const chunks = await meter(spec, limiter, request.query, reply.raw);
+    if (request.query.unread === "fail") throw new Error("the handler has failed");
     return request.query.unread ? chunks.return().then(() => "") : Readable.from(chunks);
   });
   app.get("/settle", (request) => limiter.settle("tokens", "acme", request.query.id, Number(request.query.cost)));

@@ -2,6 +2,7 @@ import stint
 from common import METHODS, count_tokens, model, options, reserved, serve_wsgi, work
 from flask import Blueprint, Flask, Response, jsonify, request
 from flask_cors import CORS
+from stint.flask import RateLimit
 from stint.wsgi import RateLimitMiddleware
 
 
@@ -14,8 +15,6 @@ def build(spec, limiter):
             app.wsgi_app = RateLimitMiddleware(app.wsgi_app, **options(layer, limiter))
     else:
         for i, layer in enumerate(spec["layers"]):
-            from stint.flask import RateLimit
-
             RateLimit(routes if i else app, **options(layer, limiter))
     if spec["cors"] == "inside":
         CORS(app, expose_headers=["X-Trace"])
@@ -32,6 +31,8 @@ def build(spec, limiter):
     def stream():
         r = limiter.open(*reserved(spec), id=request.args.get("id"))
         chunks = r.meter(model(spec, r), cost=count_tokens, base=spec["base"])
+        if request.args.get("unread") == "fail":
+            raise RuntimeError("the handler has failed")
         if "unread" in request.args:
             chunks.close()
             return ""

@@ -50,7 +50,7 @@ func main() {
 	}
 	for lines := bufio.NewScanner(os.Stdin); lines.Scan(); fmt.Println("done") {
 		if lines.Text() == "" {
-			must(current.Load().limits.Close())
+			_ = current.Load().limits.Close() // it logs what it could not settle
 			continue
 		}
 		a := new(app)
@@ -68,6 +68,7 @@ func must(err error) {
 
 func (a *app) build() {
 	options := client.Options{Addrs: []string{a.Stint}, Mode: client.Open, Timeout: time.Duration(a.Timeout * float64(time.Second))}
+	options.FlushTimeout = options.Timeout / 10
 	if slices.ContainsFunc(a.Layers, func(l layer) bool { return l.Fail == "closed" }) {
 		options.Mode = client.Closed
 	}
@@ -113,7 +114,9 @@ func (a *app) newMiddleware(l layer) func(http.Handler) http.Handler {
 	if l.Skip != "" {
 		options = append(options, httplimit.Skip(func(r *http.Request) bool { return r.URL.Path == l.Skip }))
 	}
-	if l.Also != "" {
+	if l.Also == "slots" {
+		options = append(options, httplimit.AndRunning(l.Also, address))
+	} else if l.Also != "" {
 		options = append(options, httplimit.And(l.Also, address))
 	}
 	return httplimit.New(a.limits, l.Policy, key, options...)
@@ -176,6 +179,9 @@ func (a *app) stream(w http.ResponseWriter, r *http.Request) {
 	tokens, final := &costs[len(costs)-1], false
 	*tokens = a.Base
 	defer func() { must(reservation.Settle(r.Context(), costs...)) }()
+	if r.FormValue("unread") == "fail" {
+		panic(http.ErrAbortHandler)
+	}
 	if r.FormValue("unread") != "" {
 		return
 	}
