@@ -65,8 +65,9 @@ class App:
         self.directory = scene.directory / str(self.port)
         self.directory.mkdir()
         command = prepare(self.target, python, scene, self.port)
+        environment = {**os.environ, "PYTHONDONTWRITEBYTECODE": ""}  # or each app compiles its framework anew, which takes seconds
         with (self.directory / "log").open("a") as log:
-            self.process = subprocess.Popen(command, cwd=self.directory, stdin=subprocess.PIPE, stdout=subprocess.PIPE, stderr=log, bufsize=0)
+            self.process = subprocess.Popen(command, cwd=self.directory, env=environment, stdin=subprocess.PIPE, stdout=subprocess.PIPE, stderr=log, bufsize=0)
         self.log = scene.enter_context((self.directory / "log").open())
         scene.enter_context(self.process)
         scene.callback(stop, self.process)
