@@ -10,10 +10,11 @@ import Fastify from "fastify";
 import { header } from "stint";
 import { header as expressHeader, rateLimit } from "stint/express";
 import { header as fastifyHeader, rateLimit as plugin, rateLimitHook } from "stint/fastify";
-import { isNetwork } from "../dist/address.js";
-import { Modes } from "../dist/modes.js";
 import { captureLog, newLimiter, startServer, turn, until } from "./helpers.mjs";
 import { decision, setUp, startNode } from "./scripted.mjs";
+
+const { isNetwork } = await import(new URL("address.js", import.meta.resolve("stint")));
+const { Modes } = await import(new URL("modes.js", import.meta.resolve("stint")));
 
 const PREFLIGHT = { origin: "https://page.example", "access-control-request-method": "GET" };
 const METHODS = "access-control-allow-methods";
