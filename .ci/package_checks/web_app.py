@@ -1,7 +1,7 @@
 """Starts the apps of .ci/clients/web, one for each target of the middleware table.
 
 An app listens on a port and on app.sock. For each line of JSON that it reads, it builds a new application with a new
-limiter; for an empty line, it closes that limiter. It prints "done" after each. It keeps no state for the test: each
+limiter; for an empty line, it lets its requests end and closes that limiter. It prints "done" after each. Each
 handler connects to the runner's backend, which thus counts the handlers, holds them, and plays the model of a stream.
 """
 

@@ -3,6 +3,7 @@
 import asyncio
 import json
 import logging
+import queue
 import socket
 import sys
 import threading
@@ -12,6 +13,7 @@ import stint
 
 logging.basicConfig(format="%(levelname)s %(name)s %(message)s")
 METHODS = ["GET", "POST", "OPTIONS"]
+REQUESTS = queue.Queue()  # a task for each request, so that a case ends after them
 
 
 def options(layer, limiter):
@@ -76,6 +78,7 @@ def follow_cases(build, close):
     def follow():
         for line in sys.stdin:
             try:
+                REQUESTS.join()
                 build(json.loads(line)) if line.strip() else close()
             except Exception:  # noqa: BLE001 (the runner shows it, and goes on to the next case)
                 traceback.print_exc()
@@ -89,6 +92,7 @@ def follow_cases(build, close):
 def serve_wsgi(build):
     """Returns the application for gunicorn."""
     from werkzeug.middleware.proxy_fix import ProxyFix
+    from werkzeug.wsgi import ClosingIterator
 
     app = limiter = None
 
@@ -99,8 +103,16 @@ def serve_wsgi(build):
         if spec["proxy"]:
             app = ProxyFix(app, x_for=1 if spec["proxy"] == "one" else 2)
 
+    def dispatch(environ, start_response):
+        REQUESTS.put(None)
+        try:
+            return ClosingIterator(app(environ, start_response), REQUESTS.task_done)
+        except Exception:
+            REQUESTS.task_done()
+            raise
+
     follow_cases(begin, lambda: limiter.close())
-    return lambda environ, start_response: app(environ, start_response)
+    return dispatch
 
 
 def serve_asgi(build):
@@ -118,7 +130,11 @@ def serve_asgi(build):
             app = ProxyHeadersMiddleware(app, "127.0.0.1" if spec["proxy"] == "one" and not spec["unix"] else "*")
 
     async def dispatch(scope, receive, send):
-        await app(scope, receive, send)
+        REQUESTS.put(None)
+        try:
+            await app(scope, receive, send)
+        finally:
+            REQUESTS.task_done()
 
     sockets = [socket.create_server(("127.0.0.1", int(sys.argv[1]))), socket.create_server("app.sock", family=socket.AF_UNIX)]
     follow_cases(begin, lambda: asyncio.run_coroutine_threadsafe(limiter.aclose(), loop).result())

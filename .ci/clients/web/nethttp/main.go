@@ -15,7 +15,7 @@ import (
 	"slices"
 	"strconv"
 	"strings"
-	"sync/atomic"
+	"sync"
 	"time"
 
 	"github.com/stint-dev/stint/client"
@@ -41,22 +41,28 @@ type app struct {
 
 func main() {
 	log.SetFlags(0)
-	var current atomic.Pointer[app]
-	dispatch := http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) { current.Load().handler.ServeHTTP(w, r) })
+	var current *app
+	var requests sync.RWMutex // each holds it for reading, so that a case ends after them
+	dispatch := http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+		requests.RLock()
+		defer requests.RUnlock()
+		current.handler.ServeHTTP(w, r)
+	})
 	for network, address := range map[string]string{"tcp": "127.0.0.1:" + os.Args[1], "unix": "app.sock"} {
 		listener, err := net.Listen(network, address)
 		must(err)
 		go func() { must(http.Serve(listener, dispatch)) }()
 	}
 	for lines := bufio.NewScanner(os.Stdin); lines.Scan(); fmt.Println("done") {
+		requests.Lock()
 		if lines.Text() == "" {
-			_ = current.Load().limits.Close() // it logs what it could not settle
-			continue
+			_ = current.limits.Close() // it logs what it could not settle
+		} else {
+			current = new(app)
+			must(json.Unmarshal(lines.Bytes(), current))
+			current.build()
 		}
-		a := new(app)
-		must(json.Unmarshal(lines.Bytes(), a))
-		a.build()
-		current.Store(a)
+		requests.Unlock()
 	}
 }
 
