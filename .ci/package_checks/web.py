@@ -1,6 +1,7 @@
 """Runs the cases of client/testdata/middleware.toml, which says what their fields mean, against one app and a real server."""
 
 import contextlib
+import itertools
 import re
 import socket
 import time
@@ -61,6 +62,7 @@ class Case:
     steps: list[dict[str, Any]]
     app: dict[str, Any] = field(default_factory=dict)
     warns: list[str] = field(default_factory=list)
+    may_not_warn: list[str] = field(default_factory=list)
     cure: dict[str, str] = field(default_factory=dict)
     errors: bool = False
     unless: list[str] = field(default_factory=list)
@@ -91,12 +93,14 @@ class Play(contextlib.ExitStack):
         self.callback(self.relay.cut)
         self.started: tuple[Caller, socket.socket] | None = None  # with its handler's connection to the backend
         self.tokens = 0  # that the backend has sent to it
+        self.numbers = itertools.count(1)
 
     def call(self, line: str, step: Step) -> Caller:
         method, path = line.split()
         method, fields = METHODS.get(method, (method, {}))
         length = len(step.content) if step.content and "Transfer-Encoding" not in step.headers else None
-        optional = {"X-Api-Key": step.key, "X-Forwarded-For": step.forwarded or None, "Content-Length": length}
+        forwarded = step.forwarded.format(n=next(self.numbers))
+        optional = {"X-Api-Key": step.key, "X-Forwarded-For": forwarded or None, "Content-Length": length}
         headers = {"Host": "localhost", "Connection": "close", **fields, **optional, **step.headers}
         head = "".join(f"{name}: {value}\r\n" for name, value in headers.items() if value is not None)
         if self.case.app.get("unix"):
@@ -215,7 +219,8 @@ def check_log(case: Case, app: App, log: str, phrases: list[str]) -> None:
     lines = log.splitlines()
     for phrase in {*phrases, *case.warns}:
         found = [line for line in lines if phrase in line]
-        if len(found) != case.warns.count(phrase):
+        excused = not found and app.name in case.may_not_warn
+        if len(found) != case.warns.count(phrase) and not excused:
             raise Failure(f"{len(found)} lines of the log have {phrase!r}, want {case.warns.count(phrase)}")
         for line in found:
             if not line.startswith(app.target.warning) or case.cure.get(app.name, "") not in line:

@@ -6,6 +6,8 @@ import { createInterface } from "node:readline";
 import { finished } from "node:stream";
 import * as stint from "stint";
 
+export const CORS_FIELDS = { "Access-Control-Allow-Origin": "*", "Access-Control-Allow-Methods": "GET" };
+
 /** The middleware's options for a layer of the table. */
 export function options(layer, limiter) {
   const limit = { policy: layer.policy_from ? (req) => req.headers[layer.policy_from.toLowerCase()] : layer.policy, cost: layer.cost };

@@ -13,6 +13,7 @@ import stint
 
 logging.basicConfig(format="%(levelname)s %(name)s %(message)s")
 METHODS = ["GET", "POST", "OPTIONS"]
+CORS_FIELDS = {"Access-Control-Allow-Origin": "*", "Access-Control-Allow-Methods": "GET"}
 REQUESTS = queue.Queue()  # a task for each request, so that a case ends after them
 
 

@@ -7,6 +7,7 @@ import stint
 import stint.asgi
 import stint.wsgi
 from common import (
+    CORS_FIELDS,
     async_model,
     count_tokens,
     model,
@@ -21,6 +22,7 @@ from django.core.handlers.asgi import ASGIHandler
 from django.core.handlers.wsgi import WSGIHandler
 from django.http import HttpResponse, JsonResponse, StreamingHttpResponse
 from django.urls import path
+from django.utils.deprecation import MiddlewareMixin
 from django.views import View
 
 ASGI = __name__ == "__main__"
@@ -38,6 +40,13 @@ def handle(request):
 class Index(View):
     def get(self, request):
         return handle(request)
+
+
+class CorsFields(MiddlewareMixin):
+    def process_response(self, request, response):
+        for name, value in CORS_FIELDS.items():
+            response[name] = value
+        return response
 
 
 def reject(error):
@@ -95,7 +104,9 @@ def build(spec, limiter):
     settings.SPEC, settings.LIMITER, settings.MIDDLEWARE = spec, limiter, []
     if spec["layers"]:
         settings.MIDDLEWARE, settings.STINT = ["stint.django.RateLimitMiddleware"], options(spec["layers"][-1], limiter)
-    if spec["cors"]:
+    if spec["cors"] == "fields":
+        settings.MIDDLEWARE.append(f"{__name__}.CorsFields")
+    elif spec["cors"]:
         settings.MIDDLEWARE.insert(0 if spec["cors"] == "outside" else 1, "corsheaders.middleware.CorsMiddleware")
     app = ASGIHandler() if ASGI else WSGIHandler()
     for layer in reversed(spec["layers"][:-1]):

@@ -2,6 +2,7 @@ import contextlib
 
 import stint
 from common import (
+    CORS_FIELDS,
     METHODS,
     async_model,
     count_tokens,
@@ -17,12 +18,20 @@ from fastapi.responses import StreamingResponse
 from stint.asgi import RateLimitMiddleware
 
 
+async def add_cors_fields(request, call_next):
+    response = await call_next(request)
+    response.headers.update(CORS_FIELDS)
+    return response
+
+
 def build(spec, limiter):
     app = FastAPI()
     cors = {"allow_origins": ["*"], "allow_headers": ["X-Api-Key"], "expose_headers": ["X-Trace"]}
     # What is added last runs first.
     if spec["cors"] == "inside":
         app.add_middleware(CORSMiddleware, **cors)
+    if spec["cors"] == "fields":
+        app.middleware("http")(add_cors_fields)
     for layer in reversed(spec["layers"]):
         app.add_middleware(RateLimitMiddleware, **options(layer, limiter))
     if spec["cors"] == "outside":

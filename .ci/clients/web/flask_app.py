@@ -1,9 +1,23 @@
 import stint
-from common import METHODS, count_tokens, model, options, reserved, serve_wsgi, work
+from common import (
+    CORS_FIELDS,
+    METHODS,
+    count_tokens,
+    model,
+    options,
+    reserved,
+    serve_wsgi,
+    work,
+)
 from flask import Blueprint, Flask, Response, jsonify, request
 from flask_cors import CORS
 from stint.flask import RateLimit
 from stint.wsgi import RateLimitMiddleware
+
+
+def add_cors_fields(response):
+    response.headers.update(CORS_FIELDS)
+    return response
 
 
 def build(spec, limiter):
@@ -18,6 +32,8 @@ def build(spec, limiter):
             RateLimit(routes if i else app, **options(layer, limiter))
     if spec["cors"] == "inside":
         CORS(app, expose_headers=["X-Trace"])
+    if spec["cors"] == "fields":
+        app.after_request(add_cors_fields)
 
     @routes.get("/")
     def index():

@@ -97,6 +97,9 @@ func (a *app) build() {
 	if a.CORS == "outside" {
 		a.handler = allowOrigins(a.handler)
 	}
+	if a.CORS == "fields" {
+		a.handler = addCORSFields(a.handler)
+	}
 }
 
 func (a *app) newMiddleware(l layer) func(http.Handler) http.Handler {
@@ -126,6 +129,14 @@ func (a *app) newMiddleware(l layer) func(http.Handler) http.Handler {
 		options = append(options, httplimit.And(l.Also, address))
 	}
 	return httplimit.New(a.limits, l.Policy, key, options...)
+}
+
+func addCORSFields(next http.Handler) http.Handler {
+	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+		w.Header().Set("Access-Control-Allow-Origin", "*")
+		w.Header().Set("Access-Control-Allow-Methods", "GET")
+		next.ServeHTTP(w, r)
+	})
 }
 
 func allowOrigins(next http.Handler) http.Handler {
