@@ -67,6 +67,9 @@ func (u *UnknownPolicies) Describe(state *engine.Keyspace) string {
 		}
 	}
 	slices.Sort(names)
+	if len(names) == len(u.recent) {
+		return strings.Join(names, ", ") + " and perhaps others"
+	}
 	return strings.Join(names, ", ")
 }
 

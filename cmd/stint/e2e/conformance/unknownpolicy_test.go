@@ -88,7 +88,7 @@ func reportUntilCreated(t *testing.T, r *route) {
 			return strings.Contains(unknownPolicyProblem(r.node), "missed "+names+", so")
 		})
 	}
-	says("'p0', 'p1', 'p2', 'p3', 'p4'")
+	says("'p0', 'p1', 'p2', 'p3', 'p4' and perhaps others")
 	create(0, 5)
 	says("'p5', 'p6'")
 	began := time.Now()
