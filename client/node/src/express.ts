@@ -1,16 +1,26 @@
+import type { IncomingMessage, ServerResponse } from "node:http";
 import type { Request, RequestHandler } from "express";
 import { addFields } from "./fields.js";
+import { forgetCharges } from "./layers.js";
 import { type Exchange, type Framework, Gate, type MiddlewareOptions } from "./middleware.js";
-import { ALLOW_METHODS, type Evidence } from "./outcome.js";
+import { ALLOW_METHODS, type Evidence, hasPreflightFields, intercept } from "./outcome.js";
 import type { Cures } from "./warnings.js";
 
 export { header } from "./keys.js";
 export type RateLimitOptions = MiddlewareOptions<Request>;
 
+type PlainHandler = (req: IncomingMessage, res: ServerResponse, next: (error?: unknown) => void) => void;
+
+interface Router {
+  handle: (req: IncomingMessage, res: ServerResponse) => void;
+}
+
 /** Express's additions to a request, which one of plain `http` lacks. */
 interface Additions {
-  app?: { settings?: Record<string, unknown> };
-  route?: { methods?: Record<string, boolean> };
+  /** Express 4 has `_router`, and throws if `router` is read. */
+  app?: { settings?: Record<string, unknown>; _router?: unknown; router?: unknown };
+  route?: unknown;
+  params?: unknown;
   next?: unknown;
 }
 
@@ -18,23 +28,26 @@ const EXPRESS_CURES: Cures = {
   socket: 'call app.set("trust proxy", 1)',
   proxy: 'set "trust proxy" to the addresses or the number of your proxies, as in app.set("trust proxy", 1)',
   cors: "call app.use(cors()) before app.use(rateLimit(...))",
+  hiddenHandler: "a handler in the same route",
 };
 const SET_IP = "set req.ip before the limiter to the address that your own proxy has added to X-Forwarded-For";
-const PLAIN_CURES: Cures = { socket: SET_IP, proxy: SET_IP, cors: "add the CORS headers before you call the limiter" };
+const PLAIN_CURES: Cures = { socket: SET_IP, proxy: SET_IP, cors: "add the CORS headers and respond to OPTIONS before you call the limiter", hiddenHandler: "a handler behind it" };
 
 const EXPRESS: Framework<Request> = {
   cures: (req) => ((req as Additions).app ? EXPRESS_CURES : PLAIN_CURES),
   trustsEveryProxy: (req) => (req as Additions).app?.settings?.["trust proxy"] === true,
-  observe: observeRoutes,
+  observe: observeLayers,
 };
 
 /**
  * Returns middleware for Express 4 or 5, or for a request and response of plain `http`. The client's address is `req.ip`,
  * which follows the setting `trust proxy`, or else that of the socket.
  */
-export function rateLimit(options: RateLimitOptions): RequestHandler {
+export function rateLimit(options: RateLimitOptions): PlainHandler & RequestHandler {
   const gate = new Gate(options, EXPRESS);
-  return (req, res, next) => {
+  return (incoming: IncomingMessage, res: ServerResponse, next: (error?: unknown) => void) => {
+    const req = incoming as Request;
+    watchDispatches(req);
     const exchange = { request: req, incoming: req, response: res, reply: undefined, ip: req.ip ?? req.socket.remoteAddress };
     gate
       .decide(exchange)
@@ -51,31 +64,68 @@ export function rateLimit(options: RateLimitOptions): RequestHandler {
   };
 }
 
-/** Several limiters share one observer of `req.route`. */
+const watched = new WeakSet<Router>();
+/** The main routers of the apps in which a request has met a limiter, outermost first. */
+const visited = new WeakMap<IncomingMessage, Router[]>();
+
+/**
+ * A request that enters such an app again is a subrequest. Nothing on the request shows that: with the same URL twice,
+ * it looks like one that goes through several routers.
+ */
+function watchDispatches(req: Request): void {
+  const { app } = req as Additions;
+  const router = (app?._router ?? app?.router) as Router | undefined;
+  if (typeof router?.handle !== "function") return;
+  const routers = visited.get(req);
+  if (!routers) visited.set(req, [router]);
+  else if (!routers.includes(router)) routers.push(router);
+  if (watched.has(router)) return;
+  watched.add(router);
+  forgetOnReentry(router);
+}
+
+function forgetOnReentry(router: Router): void {
+  intercept(router, "handle", (req, res) => {
+    const routers = visited.get(req as IncomingMessage);
+    if (!routers?.includes(router)) return;
+    routers.length = routers.indexOf(router) + 1; // or an inner app would begin another subrequest
+    forgetCharges(res as ServerResponse);
+  });
+}
+
+/** Several limiters share one observer of a request. */
 const observed = new WeakMap<Request, Evidence>();
 
-/** A route is no proof of a handler, because `app.options("/", cors())` is one too. */
-function observeRoutes({ request, response }: Exchange<Request>): Evidence {
+/** A route is no proof of a handler, because `app.options("/", cors())` is one too. What counts is who sets the CORS fields. */
+function observeLayers({ request, response }: Exchange<Request>): Evidence {
   const known = observed.get(request);
   if (known) return known;
   const req = request as Additions;
-  let { route } = req;
-  // A route for all methods is entered although the CORS layer has had its turn.
-  const entersAfterCors = () => Boolean(route?.methods?._all ?? route?.methods?.trace) && response.hasHeader(ALLOW_METHODS);
-  let followsCors = entersAfterCors();
-  Object.defineProperty(req, "route", {
+  let inheritsCors = hasPreflightFields(response);
+  intercept(response, "setHeader", (name) => {
+    if (String(name).toLowerCase() === ALLOW_METHODS) inheritsCors = false;
+  });
+  // Express assigns `params` whenever it enters a route or a function of `use`.
+  let { params } = req;
+  Object.defineProperty(req, "params", {
     configurable: true,
     enumerable: true,
-    get: () => route,
-    set: (entered: Additions["route"]) => {
-      route = entered;
-      followsCors = entersAfterCors();
+    get: () => params,
+    set: (assigned: unknown) => {
+      params = assigned;
+      inheritsCors = hasPreflightFields(response);
     },
   });
   const evidence: Evidence = {
-    // Express removes `next` when its router is through. A 404 before that is a handler's, and so is one with another text.
-    isUnrouted: (body) => route === undefined && req.app !== undefined && req.next === undefined && body.includes("Cannot OPTIONS "),
-    followsCors: () => followsCors,
+    ranHandler: () => false,
+    isOwnResponse: ({ status, body, ended, hasAllow, repeatsAllow }) => {
+      if (repeatsAllow) return true;
+      // On plain `http`, these may come from any router. Express itself never sends them.
+      if (req.app === undefined) return status === 405 || (hasAllow && ended && body === "");
+      // Express removes `next` when its router is through. A 404 before that is a handler's, and so is one with another text.
+      return status === 404 && req.route === undefined && req.next === undefined && body.includes("Cannot OPTIONS ");
+    },
+    mayBeCorsLayer: () => !inheritsCors,
   };
   observed.set(request, evidence);
   return evidence;

@@ -1,6 +1,7 @@
 import type { FastifyInstance, FastifyReply, FastifyRequest, HookHandlerDoneFunction, RouteHandlerMethod } from "fastify";
 import { addFields } from "./fields.js";
 import { type Exchange, type Framework, Gate, type MiddlewareOptions, type Verdict } from "./middleware.js";
+import { type Evidence, hasPreflightFields, intercept } from "./outcome.js";
 import type { Cures } from "./warnings.js";
 
 export { header } from "./keys.js";
@@ -18,16 +19,17 @@ const CURES: Cures = {
   socket: "create the server with trustProxy: (address, hop) => hop === 0",
   proxy: 'set trustProxy to the addresses of your proxies, as in Fastify({ trustProxy: "10.0.0.0/8" })',
   cors: "register @fastify/cors before the limiter",
+  hiddenHandler: "a later hook",
 };
 
 const FASTIFY: Framework<FastifyRequest> = {
   cures: () => CURES,
   trustsEveryProxy: () => false, // Fastify does not show its option
-  observe: ({ request }) => {
-    const unrouted = request.is404 || isCorsRoute(request);
-    return { isUnrouted: () => unrouted, followsCors: () => false };
-  },
+  observe: observeHooks,
 };
+
+/** The requests of OPTIONS that have got as far as their route's handler. */
+const handled = new WeakSet<FastifyRequest>();
 
 /** Returns a hook for single routes. The client's address is `request.ip`, which follows the option `trustProxy`. */
 export function rateLimitHook(options: MiddlewareOptions<FastifyRequest>): Hook {
@@ -48,7 +50,7 @@ export function rateLimit(app: FastifyInstance, { hook = "onRequest", ...options
       const check = makeHook((exchange) => gate.decideBeforeHandler(exchange));
       app.addHook("preHandler", (request, reply, done) => (reachesHandler(request) ? check(request, reply, done) : done()));
     }
-    app.addHook("onRoute", (route) => void (route.handler = closing(route.handler)));
+    app.addHook("onRoute", (route) => void (route.handler = watchHandler(route.handler)));
     resolve();
   });
 }
@@ -75,6 +77,26 @@ function reachesHandler(request: FastifyRequest & { corsPreflightEnabled?: boole
   return request.corsPreflightEnabled !== false || corsIsOff;
 }
 
+function observeHooks(exchange: Exchange<FastifyRequest & { corsPreflightEnabled?: boolean }>): Evidence {
+  const { request } = exchange;
+  const reply = exchange.reply as FastifyReply;
+  const hasCorsRoute = isCorsRoute(request);
+  const isUnrouted = request.is404 || hasCorsRoute;
+  const inheritsCors = hasPreflightFields(reply);
+  // Fields that an onSend hook adds are on every response.
+  let sendsCors: boolean | undefined;
+  intercept(reply, "send", () => (sendsCors ??= hasPreflightFields(reply)));
+  return {
+    ranHandler: () => handled.has(request) && !hasCorsRoute,
+    isOwnResponse: ({ status, body, ended }) => {
+      if (status === 404) return isUnrouted && body.startsWith('{"message":"Route OPTIONS:');
+      // With preflightContinue, the route of @fastify/cors responds.
+      return hasCorsRoute && request.corsPreflightEnabled === true && status === 200 && ended && body === "";
+    },
+    mayBeCorsLayer: () => !inheritsCors && sendsCors !== false,
+  };
+}
+
 /** @fastify/cors adds a route `*`, so that its hook sees every preflight. */
 function isCorsRoute(request: FastifyRequest): boolean {
   const { method, url } = request.routeOptions;
@@ -82,10 +104,11 @@ function isCorsRoute(request: FastifyRequest): boolean {
   return "corsPreflightEnabled" in request && method === "OPTIONS" && (url === `${prefix}*` || url === `${prefix}/*`);
 }
 
-/** Fastify leaves the response open if an async handler returns nothing to a caller who has gone, and so its lease would stay. */
-function closing(handler: RouteHandlerMethod): RouteHandlerMethod {
+function watchHandler(handler: RouteHandlerMethod): RouteHandlerMethod {
   return function (request, reply) {
+    if (request.method === "OPTIONS") handled.add(request);
     const result: unknown = handler.call(this, request, reply);
+    // Fastify leaves the response open if an async handler returns nothing to a caller who has gone, and so its lease would stay.
     if (result instanceof Promise) {
       const close = (value: unknown) => value === undefined && (request.raw.aborted || request.socket.destroyed) && reply.raw.destroy();
       result.then(close, () => {}); // Fastify handles the error

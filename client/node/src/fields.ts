@@ -27,7 +27,7 @@ export interface Item {
 /** Adds the headers of a verdict. RateLimit fields are lists, to which each layer adds its policies. */
 export function addFields(target: Target, { allowed, headers, outdated }: Pick<Result, "allowed" | "headers"> & { outdated?: readonly Item[] }): void {
   const { incoming, response } = target;
-  const reply = target.reply ?? findLayer(incoming)?.reply;
+  const reply = target.reply ?? findLayer(target)?.reply;
   const source = reply ?? response;
   for (const name in headers) {
     const value = headers[name]!;

@@ -17,6 +17,8 @@ const SCHEMES = new Map(["Bearer", "ApiKey", "Api-Key", "AWS4-HMAC-SHA256", "DPo
 
 /** The address keys that `header` has made for a request, which are no mistake of the application. */
 const headerAddresses = new WeakMap<object, string[]>();
+/** The names of the headers by which the functions of `header` count, apart from those that name an address. */
+const keyHeaders = new WeakMap<object, string>();
 
 /**
  * Returns a key function that takes the value of a header, such as X-Api-Key. A request without it counts for the client's
@@ -30,7 +32,7 @@ export function header(name: string): (request: HasHeaders) => string | undefine
   const lower = name.toLowerCase();
   const namesAddress = NAMES_ADDRESS.test(lower) && !NAMES_DESTINATION.test(lower);
   const hasCredentials = lower.endsWith("authorization");
-  return (request) => {
+  const readKey = (request: HasHeaders) => {
     const value = decodeValue(readFirst(request, lower));
     if (namesAddress && parseAddress(value) !== undefined) {
       const key = addressKey(value);
@@ -41,6 +43,14 @@ export function header(name: string): (request: HasHeaders) => string | undefine
     if (value === "" || isNetwork(slash < 0 ? value : value.slice(0, slash))) return undefined;
     return spellScheme(value, hasCredentials);
   };
+  if (!namesAddress) keyHeaders.set(readKey, lower);
+  return readKey;
+}
+
+/** Reports whether a key function is one of `header`, and the request has its header. */
+export function hasKeyHeader({ headers }: HasHeaders, key: object | undefined): boolean {
+  const name = key && keyHeaders.get(key);
+  return name !== undefined && headers[name] !== undefined;
 }
 
 export function isHeaderAddress(request: object, key: string): boolean {

@@ -1,5 +1,5 @@
 // What the layers of middleware have charged one request, so that a counter that several of them check is charged once.
-import type { IncomingMessage } from "node:http";
+import type { IncomingMessage, ServerResponse } from "node:http";
 import type { Limits } from "./admission.js";
 import type { Item, Reply, Target } from "./fields.js";
 import { stripTier } from "./names.js";
@@ -14,20 +14,30 @@ export interface Layer {
   headers: Result["headers"];
   /** Fastify's reply, if this layer or an earlier one has set its headers there. */
   reply: Reply | undefined;
+  incoming: IncomingMessage;
+  /** The request has been dispatched again since, and pays anew. */
+  isSpent: boolean;
   earlier: Layer | undefined;
 }
 
-/** A property of the request would reach a subrequest that copies it or inherits from it. */
-const layers = new WeakMap<IncomingMessage, Layer>();
+/** A property would reach a subrequest that copies it or inherits from it. */
+const layers = new WeakMap<ServerResponse, Layer>();
 
-/** Returns the latest layer of a request. */
-export function findLayer(incoming: IncomingMessage): Layer | undefined {
-  return layers.get(incoming);
+/** Returns the latest layer of a request. A subrequest has a message or a response of its own. */
+export function findLayer({ incoming, response }: Target): Layer | undefined {
+  const layer = layers.get(response);
+  return layer?.incoming === incoming ? layer : undefined;
 }
 
-export function recordLayer({ incoming, reply }: Target, owner: object, totals: Limits, headers: Result["headers"]): void {
-  const earlier = layers.get(incoming);
-  layers.set(incoming, { owner, totals, headers, reply: reply ?? earlier?.reply, earlier });
+export function recordLayer(target: Target, owner: object, totals: Limits, headers: Result["headers"]): void {
+  const { incoming, response, reply } = target;
+  const earlier = findLayer(target);
+  layers.set(response, { owner, totals, headers, reply: reply ?? earlier?.reply, incoming, isSpent: false, earlier });
+}
+
+/** Makes a subrequest with the same message and response pay. The layers stay, so that it replaces their RateLimit items. */
+export function forgetCharges(response: ServerResponse): void {
+  for (let layer = layers.get(response); layer && !layer.isSpent; layer = layer.earlier) layer.isSpent = true;
 }
 
 /** Returns the limits that are still `due`, their `totals` after that check, and the items that it makes `outdated`. */
@@ -37,7 +47,7 @@ export function subtractCharges(latest: Layer, owner: object, limits: Limits): {
   const outdated: Item[] = [];
   for (const limit of limits) {
     const found = findCharge(latest, owner, limit);
-    const charge = found?.layer.totals[found.index];
+    const charge = found?.layer.isSpent ? undefined : found?.layer.totals[found.index];
     // Another tier has another limit, which may deny even at no cost.
     if (charge && charge.cost >= limit.cost && charge.policy === limit.policy) continue;
     const charged = charge?.cost ?? 0;

@@ -3,14 +3,14 @@ import { deriveKey, isNetwork, parseAddress } from "./address.js";
 import type { Admission, Admitter, Limits } from "./admission.js";
 import { checkMs, checkOptions, LeaseLost, MAX_KEY, StintError } from "./errors.js";
 import type { Item, Target } from "./fields.js";
-import { isHeaderAddress } from "./keys.js";
+import { hasKeyHeader, isHeaderAddress } from "./keys.js";
 import { findLayer, recordLayer, subtractCharges } from "./layers.js";
 import { Limiter, toLimits } from "./limiter.js";
 import { Log } from "./log.js";
 import { counterName, stripTier } from "./names.js";
-import type { Evidence } from "./outcome.js";
+import { type Evidence, watchOutcome } from "./outcome.js";
 import { isPreflight } from "./preflight.js";
-import { handled, onClosed } from "./response.js";
+import { handled, hasLostPeer, onClosed } from "./response.js";
 import type { Limit, Result } from "./result.js";
 import { MAX_TIMER_MS, sleep } from "./timers.js";
 import type { Cures } from "./warnings.js";
@@ -77,6 +77,7 @@ export interface Framework<Request> {
 type Checked = Partial<Admission> & Pick<Verdict, "outdated">;
 
 const HOLD_MS = 60_000;
+const HANDLER: Evidence = { ranHandler: () => true, isOwnResponse: () => false, mayBeCorsLayer: () => false };
 const PASS: Verdict = { allowed: true, status: 200, headers: {}, body: "" };
 const UNAVAILABLE: Verdict = {
   allowed: false,
@@ -125,15 +126,24 @@ export class Gate<Request extends object> {
    * @param reachesHandler the framework says that a handler will run, so that even a preflight is checked now.
    */
   async decide(exchange: Exchange<Request>, reachesHandler = false): Promise<Verdict> {
+    const { request, incoming } = exchange;
     const { skip } = this.#options;
-    if (skip && (await skip(exchange.request))) return PASS;
-    if (!reachesHandler && isPreflight(exchange.incoming)) return this.#decidePreflight(exchange);
+    if (skip && (await skip(request))) return PASS;
+    // Without its address, a caller who hangs up at once would escape its limit and its block.
+    if (exchange.ip === undefined && hasLostPeer(incoming)) return this.#deny(exchange, UNAVAILABLE);
+    // A browser sends no key with a preflight.
+    if (isPreflight(incoming) && !this.#limits.some(({ key }) => hasKeyHeader(incoming, key))) {
+      if (!reachesHandler) return this.#decidePreflight(exchange);
+      watchOutcome(exchange, [HANDLER], (fault) => this.#admitter.warnings.warnOfPreflights(fault, this.#framework.cures(request)));
+    }
     return this.#conclude(exchange, await this.#admit(exchange, false));
   }
 
   /** Checks a preflight that this gate has let pass unchecked, now that the framework is about to run its handler. */
   async decideBeforeHandler(exchange: Exchange<Request>): Promise<Verdict> {
-    const unchecked = this.#admitter.preflights.find(exchange.incoming)?.withdraw(this);
+    const preflight = this.#admitter.preflights.find(exchange.incoming);
+    preflight?.evidence.push(HANDLER);
+    const unchecked = preflight?.withdraw(this);
     return unchecked ? this.#conclude(exchange, await this.#admit(exchange, false)) : PASS;
   }
 
@@ -142,8 +152,8 @@ export class Gate<Request extends object> {
     const { request, incoming } = exchange;
     let preflight = preflights.find(incoming);
     if (!preflight) {
-      const onLateCors = () => warnings.warnOfLateCors(this.#framework.cures(request));
-      preflight = await preflights.begin(exchange, deriveKey(parseAddress(exchange.ip)), onLateCors);
+      const cures = this.#framework.cures(request);
+      preflight = await preflights.begin(exchange, deriveKey(parseAddress(exchange.ip)), (fault) => warnings.warnOfPreflights(fault, cures));
     }
     if (!preflight) return UNAVAILABLE; // the caller has gone
     preflight.evidence.push(this.#framework.observe(exchange));
@@ -227,7 +237,7 @@ export class Gate<Request extends object> {
       throw error;
     }
 
-    const earlier = findLayer(incoming);
+    const earlier = findLayer(exchange);
     const rest = earlier && subtractCharges(earlier, this.#admitter, limits);
     if (rest?.due.length === 0) return {};
     const admission = await this.#admitter.admit(rest?.due ?? limits, { address, fail: this.#options.fail, refundable });

@@ -31,7 +31,7 @@ export class Modes {
 }
 
 /** Makes a name the newest of a set, and drops the oldest beyond `most`. */
-export function addRecent(names: Set<string>, name: string, most: number): void {
+function addRecent(names: Set<string>, name: string, most: number): void {
   names.delete(name);
   names.add(name);
   if (names.size > most) names.delete(names.values().next().value!);

@@ -7,49 +7,81 @@ export const ALLOW_METHODS = "access-control-allow-methods";
 /** More of a body than any free response needs to be recognized. */
 const MAX_BODY = 1024;
 
-/** `late CORS` is free too, but the layer that has answered would not see a denial. */
-export type Outcome = "free" | "late CORS" | "handler";
+export type Outcome = "free" | "handler";
+/** Signs of a wrong setup: a CORS layer would not see a denial, or what looks like its response is charged. */
+export type CorsFault = "late CORS" | "charged CORS";
+
+/** A response, as far as it has been written. */
+export interface Written {
+  status: number;
+  body: string;
+  ended: boolean;
+  /** The status is 2xx, and the header Allow is there. */
+  hasAllow: boolean;
+  /** So it is, and the body lists the same methods. */
+  repeatsAllow: boolean;
+}
 
 /** What a framework shows about a preflight. */
 export interface Evidence {
-  /** Reports whether a 404, whose body begins so, is there because no route has matched. */
-  isUnrouted(body: string): boolean;
-  /** Reports whether a handler has run after the CORS layer, which has only added its headers. */
-  followsCors(): boolean;
+  /** Reports whether a handler is known to have run, which outranks the response. */
+  ranHandler(): boolean;
+  /** Reports whether the framework itself responds. */
+  isOwnResponse(written: Written): boolean;
+  /** Reports whether the layer that responds may have set the CORS fields. Those of another layer prove nothing. */
+  mayBeCorsLayer(): boolean;
 }
 
-/** Calls back once, as soon as the outcome is clear, and before the caller gets that part of the response. */
-export function watchOutcome({ incoming, response, reply }: Target, evidence: readonly Evidence[], callback: (outcome: Outcome) => void): void {
-  const hadCors = [ALLOW_METHODS, "access-control-allow-origin"].some((name) => (reply ?? response).getHeader(name) !== undefined);
-  let head: { status: number; headers: Map<string, unknown> } | undefined;
+interface Fields {
+  getHeader(name: string): unknown;
+}
+
+/** Reports whether a response has the fields with which a CORS layer answers a preflight. */
+export function hasPreflightFields(fields: Fields): boolean {
+  const varies = splitList(fields.getHeader("vary")).some((name) => name.toLowerCase() === "access-control-request-method");
+  return varies || fields.getHeader(ALLOW_METHODS) !== undefined;
+}
+
+function hasCorsFields(fields: Fields): boolean {
+  return fields.getHeader("access-control-allow-origin") !== undefined || fields.getHeader(ALLOW_METHODS) !== undefined;
+}
+
+/** Calls `onOutcome` once, as soon as the outcome is clear, and before the caller gets that part of the response. */
+export function watchOutcome(target: Target, evidence: readonly Evidence[], onFault: (fault: CorsFault) => void, onOutcome?: (outcome: Outcome) => void): void {
+  const { incoming, response, reply } = target;
+  const hadCors = hasCorsFields(reply ?? response);
+  let head: Map<string, unknown> | undefined;
+  // `getHeader` does not know the headers that are passed to `writeHead`.
+  const fields: Fields = { getHeader: (name) => head?.get(name) ?? response.getHeader(name) };
   let body = "";
-  let known = false;
-  const report = (outcome: Outcome) => {
-    if (known) return;
-    known = true;
-    callback(outcome);
+  let outcome: Outcome | undefined;
+  const report = (found: Outcome | undefined) => {
+    if (outcome || !found) return;
+    outcome = found;
+    if (outcome === "free" && !hadCors && hasPreflightFields(fields)) onFault("late CORS");
+    onOutcome?.(outcome);
   };
   const judge = (ended: boolean) => {
-    const status = head?.status ?? response.statusCode;
-    const read = (name: string) => splitList(head?.headers.get(name) ?? response.getHeader(name));
-    const hasCors = read(ALLOW_METHODS).length > 0 || read("vary").some((name) => name.toLowerCase() === "access-control-request-method");
-    const free = hasCors && !hadCors ? "late CORS" : "free";
-    if (status === 405 || (status === 404 && evidence.some((layer) => layer.isUnrouted(body)))) return report(free);
-    // The bodies that a free response may have, apart from none. `sendStatus(200)` writes the first.
-    const bodies = hasCors && !evidence.some((layer) => layer.followsCors()) ? ["OK"] : [];
-    if (status >= 200 && status < 300 && read("allow").length > 0) bodies.push(read("allow").join(","));
-    const text = body.replaceAll(", ", ",");
-    if (ended) report(bodies.some((allowed) => text === "" || text === allowed) ? free : "handler");
-    else if (!bodies.some((allowed) => allowed.startsWith(text))) report("handler");
+    const status = response.statusCode;
+    const succeeds = status >= 200 && status < 300;
+    const allow = succeeds ? splitList(fields.getHeader("allow")).join() : "";
+    const written = { status, body, ended, hasAllow: allow !== "", repeatsAllow: allow !== "" && allow === splitList(body).join() };
+    const isOverridden = incoming.method !== "OPTIONS";
+    report(isOverridden ? "handler" : findOutcome(written, hasPreflightFields(fields), evidence));
+    if (outcome === "handler" && ended && succeeds && isEmpty(body) && hasCorsFields(fields)) onFault("charged CORS");
   };
 
-  intercept(response, "writeHead", (status, ...rest) => {
-    head = { status: Number(status), headers: readHeaders(rest.findLast((argument) => typeof argument === "object")) };
-    if (!known) judge(false);
-  });
+  // No event tells of these calls. `writeHead` sends nothing yet.
+  const writeHead = response.writeHead.bind(response) as (...args: unknown[]) => ServerResponse;
+  response.writeHead = (...args: unknown[]) => {
+    const result = writeHead(...args);
+    head = readHeaders(args.findLast((argument) => typeof argument === "object"));
+    if (!outcome) judge(false);
+    return result;
+  };
   for (const method of ["write", "end"] as const) {
     intercept(response, method, (chunk) => {
-      if (known) return;
+      if (body.length >= MAX_BODY) return;
       if (typeof chunk === "string") body += chunk.slice(0, MAX_BODY);
       else if (chunk instanceof Uint8Array) body += Buffer.from(chunk.subarray(0, MAX_BODY)).toString("latin1");
       judge(method === "end");
@@ -58,12 +90,27 @@ export function watchOutcome({ incoming, response, reply }: Target, evidence: re
   onClosed(incoming, response, () => report("handler"));
 }
 
-/** No event tells of these calls, and `getHeader` does not know the headers that are passed to `writeHead`. */
-function intercept(response: ServerResponse, method: "writeHead" | "write" | "end", before: (...args: unknown[]) => void): void {
-  const original = response[method].bind(response) as (...args: unknown[]) => never;
-  response[method] = (...args: unknown[]) => {
+/** Returns nothing while the rest of the response could still make the preflight free. */
+function findOutcome(written: Written, isCors: boolean, evidence: readonly Evidence[]): Outcome | undefined {
+  const { status, body, ended, hasAllow } = written;
+  if (evidence.some((layer) => layer.ranHandler())) return "handler";
+  if (evidence.some((layer) => layer.isOwnResponse(written))) return "free";
+  if (ended) return isCors && isEmpty(body) && evidence.every((layer) => layer.mayBeCorsLayer()) ? "free" : "handler";
+  const mayBeFree = isCors || hasAllow || status === 404;
+  return mayBeFree && isEmpty(body) ? undefined : "handler";
+}
+
+/** Express's `sendStatus(200)` writes OK. */
+function isEmpty(body: string): boolean {
+  return body === "" || body === "OK";
+}
+
+/** Calls `before` with the arguments of each call of a method. */
+export function intercept<Method extends string>(object: Record<Method, (...args: never[]) => unknown>, method: Method, before: (...args: unknown[]) => void): void {
+  const original = object[method];
+  object[method] = function (this: unknown, ...args) {
     before(...args);
-    return original(...args);
+    return original.apply(this, args);
   };
 }
 

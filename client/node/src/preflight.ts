@@ -1,14 +1,17 @@
 // A CORS preflight is free unless it reaches a handler. Often only its response tells, so it passes unchecked and is
 // charged afterwards. Its address is then marked, and has its preflights checked first and refunded if they were free.
 import type { IncomingMessage } from "node:http";
+import { clock } from "./clock.js";
 import type { Target } from "./fields.js";
-import { addRecent } from "./modes.js";
-import { type Evidence, type Outcome, watchOutcome } from "./outcome.js";
+import { type CorsFault, type Evidence, type Outcome, watchOutcome } from "./outcome.js";
 import { isClosed } from "./response.js";
 import { sleep } from "./timers.js";
 
-const MAX_MARKS = 10_000;
-/** The longest wait for the outcome of an address's unchecked preflight. */
+/** Bounds marks and unchecked preflights together, and so the handlers that a caller with many addresses can run unchecked. */
+const MAX_MARKS = 16;
+/** For how long every address counts as marked after the last mark. */
+const ALL_MARKED_MS = 3_600_000;
+/** The longest wait for a turn to pass unchecked. */
 const WAIT_MS = 1000;
 
 /** Reports whether a request is one that a browser sends as a preflight, which has no body and no credentials. */
@@ -16,15 +19,19 @@ export function isPreflight(incoming: IncomingMessage & { stream?: { endAfterHea
   if (incoming.method !== "OPTIONS") return false;
   const { headers } = incoming;
   const hasBody = Number(headers["content-length"] ?? 0) !== 0 || headers["transfer-encoding"] !== undefined || incoming.stream?.endAfterHeaders === false;
-  const hasCredentials = headers.authorization !== undefined || headers.cookie !== undefined;
+  const hasCredentials = headers.authorization !== undefined || Boolean(headers.cookie);
   return headers.origin !== undefined && headers["access-control-request-method"] !== undefined && !hasBody && !hasCredentials;
 }
 
 /** The preflights of one limiter. */
 export class Preflights {
-  /** The keys of the addresses whose preflights have reached a handler, from the least recently used on. */
+  /** The keys of the addresses whose preflights have reached a handler. */
   readonly #marks = new Set<string>();
-  /** For each address that has an unchecked preflight, those that wait for its outcome, in order of arrival. */
+  /** By the monotonic clock. */
+  #allMarkedUntil: number | undefined;
+  /** The addresses that have an unchecked preflight in flight. */
+  readonly #turns = new Set<string>();
+  /** For each address, the preflights that wait for a turn, in order of arrival. No queue is empty. */
   readonly #queues = new Map<string, Set<AbortController>>();
   readonly #running = new WeakMap<IncomingMessage, Preflight>();
 
@@ -34,7 +41,7 @@ export class Preflights {
   }
 
   /** Waits for the address's turn, and begins to watch the response. Returns nothing if the caller has gone by then. */
-  async begin(target: Target, address: string, onLateCors: () => void): Promise<Preflight | undefined> {
+  async begin(target: Target, address: string, warn: (fault: CorsFault | "all marked") => void): Promise<Preflight | undefined> {
     const { incoming, response } = target;
     let hasTurn = await this.#takeTurn(address);
     const endTurn = () => {
@@ -45,42 +52,71 @@ export class Preflights {
       endTurn();
       return undefined;
     }
-    const preflight = new Preflight(!hasTurn, endTurn, () => addRecent(this.#marks, address, MAX_MARKS));
+    const preflight = new Preflight(!hasTurn, endTurn, () => this.#mark(address, warn));
     this.#running.set(incoming, preflight);
-    watchOutcome(target, preflight.evidence, (outcome) => {
-      if (outcome === "late CORS") onLateCors();
-      preflight.end(outcome);
-    });
+    watchOutcome(target, preflight.evidence, warn, (outcome) => preflight.end(outcome));
     return preflight;
   }
 
   /** Reports whether the preflight may pass unchecked. One at a time does, so a flood runs one handler beyond its limit at most. */
   async #takeTurn(address: string): Promise<boolean> {
-    if (this.#marks.has(address)) {
-      addRecent(this.#marks, address, MAX_MARKS);
-      return false;
-    }
-    const queue = this.#queues.get(address);
-    if (!queue) {
-      this.#queues.set(address, new Set());
+    if (this.#isMarked(address)) return false;
+    if (this.#hasRoom() && !this.#turns.has(address)) {
+      this.#turns.add(address);
       return true;
     }
     const waiter = new AbortController();
-    queue.add(waiter);
+    this.#queues.set(address, (this.#queues.get(address) ?? new Set<AbortController>()).add(waiter));
     await sleep(WAIT_MS, waiter.signal).catch(() => {});
-    queue.delete(waiter);
+    this.#dequeue(address, waiter);
     return waiter.signal.reason === true;
   }
 
-  #passTurn(address: string): void {
-    const queue = this.#queues.get(address)!;
-    const marked = this.#marks.has(address);
-    for (const waiter of queue) {
-      queue.delete(waiter);
-      waiter.abort(!marked);
-      if (!marked) return;
+  #passTurn(ended: string): void {
+    this.#turns.delete(ended);
+    for (const [address, queue] of this.#queues) {
+      if (!this.#hasRoom()) return;
+      if (this.#turns.has(address)) continue;
+      const [waiter] = queue;
+      this.#turns.add(address);
+      // The address goes to the back, so that its flood does not starve the others.
+      this.#queues.delete(address);
+      this.#queues.set(address, queue);
+      this.#dequeue(address, waiter!);
+      waiter!.abort(true);
     }
-    this.#queues.delete(address);
+  }
+
+  #dequeue(address: string, waiter: AbortController): void {
+    const queue = this.#queues.get(address);
+    queue?.delete(waiter);
+    if (queue?.size === 0) this.#queues.delete(address);
+  }
+
+  #hasRoom(): boolean {
+    return this.#marks.size + this.#turns.size < MAX_MARKS;
+  }
+
+  #isMarked(address: string): boolean {
+    if (this.#allMarkedUntil !== undefined && clock.readMonotonic() >= this.#allMarkedUntil) {
+      this.#allMarkedUntil = undefined;
+      this.#marks.clear();
+    }
+    return this.#allMarkedUntil !== undefined || this.#marks.has(address);
+  }
+
+  #mark(address: string, warn: (fault: "all marked") => void): void {
+    if (this.#isMarked(address)) return;
+    this.#marks.add(address);
+    const marksAll = this.#marks.size === MAX_MARKS;
+    if (marksAll) {
+      this.#allMarkedUntil = clock.readMonotonic() + ALL_MARKED_MS;
+      warn("all marked");
+    }
+    for (const marked of marksAll ? [...this.#queues.keys()] : [address]) {
+      this.#queues.get(marked)?.forEach((waiter) => waiter.abort(false));
+      this.#queues.delete(marked);
+    }
   }
 }
 

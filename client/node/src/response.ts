@@ -6,6 +6,11 @@ export function isClosed({ socket }: IncomingMessage, response: ServerResponse):
   return response.writableEnded || response.destroyed || socket.destroyed;
 }
 
+/** Reports whether a socket has lost its peer's address to a hang-up. After a reset it still has its own, which a Unix socket never has. */
+export function hasLostPeer({ socket }: IncomingMessage): boolean {
+  return socket.remoteAddress === undefined && (socket.destroyed || socket.localAddress !== undefined);
+}
+
 /** Calls back once, when `isClosed` becomes true. */
 export function onClosed(incoming: IncomingMessage, response: ServerResponse, callback: () => void): void {
   if (isClosed(incoming, response)) return callback();

@@ -231,10 +231,8 @@ export class Transport {
       this.#retry(call, this.#outage ?? new Unavailable(reply.message), true);
     } else if (reply instanceof Error && isOutage(reply.message)) {
       this.#undecided(link, call, reply.message);
-    } else if (reply instanceof Error && mayRejectOptions(call, reply.message)) {
-      // With one option, 0.4 replies with its syntax error, and 0.5 with NOPERM again.
-      if (reply.message.startsWith("NOPERM")) call.options!.length = 2;
-      else link.tooOldUntil = call.sentMonotonic + TOO_OLD_MS;
+    } else if (reply instanceof Error && rejectsOptions(call, reply.message)) {
+      link.tooOldUntil = call.sentMonotonic + TOO_OLD_MS;
       this.#requeue(call);
     } else if (isFallback(reply)) {
       call.fallback ??= reply[1];
@@ -453,10 +451,9 @@ function isFatal(error: StintError | undefined): boolean {
   return error !== undefined && !(error instanceof Unavailable);
 }
 
-/** Without an ID before them, the ACL of 0.4 takes two options for another limit, which the user may not check. */
-function mayRejectOptions(call: Call, reply: string): boolean {
+/** Reports whether a reply is the syntax error of 0.4, which comes before any check of permissions. */
+function rejectsOptions(call: Call, reply: string): boolean {
   if (!call.options || call.optionsLeftOut) return false;
-  if (reply.startsWith("NOPERM")) return call.id === undefined && call.options.length > 2;
   return reply.startsWith("ERR syntax error: want CHECK") && !reply.includes("UNLESSBLOCKED");
 }
 

@@ -1,6 +1,7 @@
 import type { IncomingMessage } from "node:http";
 import { isInternal, parseAddress } from "./address.js";
 import { Log } from "./log.js";
+import type { CorsFault } from "./outcome.js";
 
 /** What to do in one framework. Each is a sentence without its full stop. */
 export interface Cures {
@@ -8,11 +9,15 @@ export interface Cures {
   socket: string;
   /** For a proxy with an address. */
   proxy: string;
+  /** Puts a CORS layer before the limiter. */
   cors: string;
+  /** What is taken for a CORS layer that has passed a preflight on to it. */
+  hiddenHandler: string;
 }
 
 type AddressFault = "no address" | "proxy's address" | "chosen address";
-type Kind = AddressFault | "address key" | "late CORS" | "old server";
+type PreflightFault = CorsFault | "all marked";
+type Kind = AddressFault | PreflightFault | "address key" | "old server";
 
 /** Logs each sign of a wrong setup once. No line has a key or other text of the caller. */
 export class Warnings {
@@ -26,24 +31,26 @@ export class Warnings {
   /** Returns a sign that the client's address is wrong, unless it has been logged. */
   findAddressFault(incoming: IncomingMessage, address: string | undefined, trustsEveryProxy: boolean): AddressFault | undefined {
     if (trustsEveryProxy && !this.has("chosen address")) return "chosen address";
-    // A socket loses its address when the caller hangs up.
-    if (address === undefined) return this.has("no address") || incoming.socket.destroyed ? undefined : "no address";
+    if (address === undefined) return this.has("no address") ? undefined : "no address";
     const { "x-forwarded-for": forwardedFor, forwarded, "x-real-ip": realIp } = incoming.headers;
     if (forwardedFor === undefined && forwarded === undefined && realIp === undefined) return undefined;
-    if (!this.has("proxy's address") && isInternal(address)) {
-      const listed = [...parseList(forwardedFor), ...parseList(realIp), ...parseForwarded(forwarded)];
-      if (!listed.includes(address)) return "proxy's address";
-    }
-    if (this.has("chosen address")) return undefined;
     const hops = forwardedFor === address ? [address] : parseList(forwardedFor);
-    return isChosen(address, hops, incoming.socket.remoteAddress) ? "chosen address" : undefined;
+    const at = hops.lastIndexOf(address);
+    if (!this.has("proxy's address") && isInternal(address)) {
+      const isListed = at >= 0 || [...parseList(realIp), ...parseForwarded(forwarded)].includes(address);
+      const trustsTooFew = at > 0 && hops.slice(0, at).some(isPublic);
+      if (!isListed || trustsTooFew) return "proxy's address";
+    }
+    if (this.has("chosen address") || at < 0) return undefined;
+    const passedPublicHop = hops.slice(at + 1).some(isPublic);
+    return passedPublicHop && parseAddress(incoming.socket.remoteAddress) !== address ? "chosen address" : undefined;
   }
 
   warnOfAddress(fault: AddressFault, address: string | undefined, cures: Cures): void {
     const messages = {
       "no address": `a request has no client address, so all such callers share the key 0.0.0.0, and no block of an address applies. For a proxy at a Unix socket, ${cures.socket}. Otherwise check what your proxy puts in X-Forwarded-For`,
       "proxy's address": `the client address ${address} looks like a proxy's, so all callers behind it share its limits and blocks. To count each of them, ${cures.proxy}`,
-      "chosen address": `the client address may be chosen by the caller, who can then escape a limit or use up another's. Unless every trusted hop in X-Forwarded-For is a proxy of yours, ${cures.proxy}`,
+      "chosen address": `the client address may be chosen by the caller, if a hop of X-Forwarded-For is trusted that is no proxy of yours. The caller could then escape a limit or use up another's. Ignore this if the addresses after the client's are those of your own proxies or CDN. Otherwise ${cures.proxy}`,
     };
     this.#warn(fault, messages[fault]);
   }
@@ -52,8 +59,14 @@ export class Warnings {
     this.#warn("address key", `a key is an address, and shares the limit of the client that has it. To count the client's address, return nothing from the key function. To count by a header, use header("X-Api-Key") of this package`);
   }
 
-  warnOfLateCors(cures: Cures): void {
-    this.#warn("late CORS", `a CORS layer runs after the limiter, so a browser cannot read a 429. To fix the order, ${cures.cors}`);
+  warnOfPreflights(fault: PreflightFault, { cors, hiddenHandler }: Cures): void {
+    const cure = `Answer preflights in a CORS layer before the limiter: ${cors}`;
+    const messages = {
+      "late CORS": `a CORS layer runs after the limiter, so a browser cannot read a 429. If that layer passes preflights on, ${hiddenHandler} is not charged when it replies without a body. To fix the order, ${cors}`,
+      "charged CORS": `preflights are charged, because what responds to them cannot be told from a handler. ${cure}`,
+      "all marked": `the preflights of many addresses have reached a handler, so for an hour all preflights are checked first, and a caller whose limit is spent gets 429 for them. ${cure}`,
+    };
+    this.#warn(fault, messages[fault]);
   }
 
   warnOfOldServer(): void {
@@ -67,12 +80,8 @@ export class Warnings {
   }
 }
 
-/** Reports whether an address comes from X-Forwarded-For although a public host has passed it on. */
-function isChosen(address: string, hops: (string | undefined)[], remoteAddress: string | undefined): boolean {
-  const at = hops.lastIndexOf(address);
-  if (at < 0) return false;
-  const peer = parseAddress(remoteAddress);
-  return peer !== address && [...hops.slice(at + 1), peer].some((hop) => hop !== undefined && !isInternal(hop));
+function isPublic(hop: string | undefined): boolean {
+  return hop !== undefined && !isInternal(hop);
 }
 
 function parseList(value: string | string[] | undefined): (string | undefined)[] {

@@ -114,18 +114,18 @@ test("the package and the server take the same random keys for addresses", async
   });
 });
 
-test("the address is judged by the socket's peer, by trust proxy, and not after a hang-up", async (t) => {
+test("the address is judged by the hops around it and by trust proxy", async (t) => {
   const log = captureLog(t);
   const forwarded = { ip: "203.0.113.7", headers: { "x-forwarded-for": "203.0.113.7" } };
   for (const [request, want] of [
-    [{ ...forwarded, peer: "198.51.100.1" }, /may be chosen by the caller/],
-    [{ ...forwarded, peer: "::ffff:100.64.0.1" }, /^$/],
-    [{ ...forwarded, peer: "203.0.113.7" }, /^$/],
+    [{ ...forwarded, peer: "198.51.100.1" }, /^$/],
+    [{ ...forwarded, headers: { "x-forwarded-for": "203.0.113.7, 198.51.100.1" } }, /may be chosen by the caller, if.*Ignore this if/],
+    [{ ...forwarded, headers: { "x-forwarded-for": "203.0.113.7, 100.64.0.1" } }, /^$/],
+    [{ peer: "203.0.113.7", headers: { "x-forwarded-for": "203.0.113.7, 198.51.100.1" } }, /^$/],
     [{ app: express().set("trust proxy", true) }, /may be chosen by the caller.*trust proxy/],
     [{ peer: "fd00::1", headers: { forwarded: 'for="[FD00:0::1]:80"' } }, /^$/],
     [{ peer: "fd00::1", headers: { forwarded: "for=203.0.113.7" } }, /looks like a proxy's/],
     [{ ip: "secret" }, /^(?!.*secret).*has no client address/],
-    [{ socket: new net.Socket().destroy() }, /^$/],
   ]) {
     await call(rateLimit({ limiter: newLimiter(t, server.url), policy: "api", cost: 0 }), request);
     assert.match(log.splice(0).join(), want);
@@ -134,6 +134,26 @@ test("the address is judged by the socket's peer, by trust proxy, and not after 
   await call(rateLimit({ limiter: newLimiter(t, server.url), policy: "api", key }), { headers: { "x-real-ip": "203.0.113.9" } });
   assert.deepEqual([await server.used("api:203.0.113.9"), log], [1, []]);
 });
+
+for (const [name, hangUp] of Object.entries({
+  "has closed": async (client, socket) => Promise.all([once(socket, "close"), client.destroy()]),
+  "has been reset, which Node has not seen yet": (client) => void client.resetAndDestroy(),
+})) {
+  test(`a caller whose connection ${name} runs no handler and causes no warning`, async (t) => {
+    const log = captureLog(t);
+    const limiter = newLimiter(t, server.url);
+    const limited = rateLimit({ limiter, policy: "api" });
+    const httpServer = http.createServer();
+    await once(httpServer.listen(0, "127.0.0.1"), "listening");
+    t.after(() => httpServer.close());
+    const client = net.connect(httpServer.address().port, "127.0.0.1");
+    client.write("GET / HTTP/1.1\r\nHost: a\r\n\r\n");
+    const [req, res] = await once(httpServer, "request");
+    await hangUp(client, req.socket);
+    const ending = await new Promise((resolve) => limited(req, Object.assign(res, { end: () => resolve("dropped") }), () => resolve("handler")));
+    assert.deepEqual([ending, await usedAtLast(limiter, "api:0.0.0.0"), log], ["dropped", 0, []]);
+  });
+}
 
 const TOO_OLD = new Error("ERR syntax error: want CHECK policy key cost [policy key cost ...] [ID id [TTL period]] [MAXWAIT period]");
 const hasOptions = (command) => command.includes("UNLESSBLOCKED") || command.includes("WITH");
@@ -160,19 +180,6 @@ test("a check that is resent to a 0.4 node loses its options, for a minute or un
   assert.deepEqual(await send(), [`7000ms ${options}`]);
   assert.equal(log.length, 1);
   assert.match(log[0], /blocks of addresses need 0\.5/);
-});
-
-test("NOPERM from the ACL of 0.4 for the options is no error, but a real one is, and keeps them on", async (t) => {
-  const NOPERM = new Error("NOPERM No permissions to access a key");
-  const node = await startNode(t, (command) => (command.length === 8 ? NOPERM : replyAsOld(command)));
-  captureLog(t);
-  const makeMiddleware = () => rateLimit({ limiter: newLimiter(t, node.url, { requestIds: false }), policy: "api", key: () => "k" });
-  assert.equal((await call(makeMiddleware())).statusCode, 200);
-  node.reply = () => NOPERM;
-  node.commands.length = 0;
-  const limited = makeMiddleware();
-  assert.deepEqual([(await call(limited)).statusCode, (await call(limited)).statusCode], [503, 503]);
-  assert.deepEqual(node.commands.map((command) => command.length), [8, 6, 8, 6]);
 });
 
 test("a closed policy is remembered through replies that do not tell its mode, by all layers", async (t) => {
@@ -214,9 +221,32 @@ test("a subrequest pays for itself, and so does a layer with another limiter", a
   const pass = (middleware, request) => new Promise((resolve) => middleware(request, new http.ServerResponse(req), resolve));
   await pass(limited, Object.create(req));
   await pass(limited, { ...req, headers: {} });
-  await pass(rateLimit({ limiter: newLimiter(t, server.url), policy: "api" }), req);
+  await pass(limited, req);
   assert.equal(await server.used("api:192.0.2.1"), 4);
+  const res = await call(limited, { peer: "192.0.2.2" });
+  await new Promise((resolve) => rateLimit({ limiter: newLimiter(t, server.url), policy: "api" })(res.req, res, resolve));
+  assert.equal(await server.used("api:192.0.2.2"), 2);
 });
+
+for (const [name, dispatch] of [
+  ["the app", (app) => app],
+  ["its router", (app) => app.router],
+  ["a mounted app", (_, inner) => inner],
+]) {
+  test(`a batch that passes its own request and response to ${name} pays for each, but once for all routers`, async (t) => {
+    await server.send("POLICY SET api 9 1/h");
+    const limited = rateLimit({ limiter: newLimiter(t, server.url), policy: "api" });
+    const inner = express().use(limited, express.Router().use(limited), express.Router().use(limited));
+    const app = express().use(limited, inner);
+    app.get("/batch", async (req, res) => {
+      for (let i = 0; i < 3; i++) await new Promise((done) => dispatch(app, inner).handle(Object.assign(req, { url: "/item" }), res, done));
+      res.end();
+    });
+    const { headers } = await (await serve(t, app)).get("/batch");
+    assert.equal(await server.used("api:127.0.0.1"), 4);
+    assert.match(headers.ratelimit, /^"api";r=5;t=\d+$/);
+  });
+}
 
 test("a later layer replaces only the RateLimit item of its own counter", async (t) => {
   const [limiter, policy] = [newLimiter(t, server.url), "token-bucket:9:1/s"];
@@ -245,27 +275,38 @@ for (const order of ["before", "after"]) {
 
 const answerCors = (_, res) => res.set(METHODS, "GET").sendStatus(204);
 const addCors = (_, res, next) => next(void res.set(METHODS, "GET"));
-for (const [name, addRoutes, charged] of [
-  ["a route that is a CORS layer", (app) => app.options("/", answerCors), 0],
-  ["a CORS layer for all methods that sends OK", (app) => app.all("/", (_, res) => res.set(METHODS, "GET").sendStatus(200)), 0],
-  ["a CORS layer that leaves the response to Express", (app) => app.use(addCors).get("/", assert.fail), 0],
-  ["a CORS layer that calls writeHead", (app) => app.use((_, res) => res.writeHead(204, ["Vary", "Origin, Access-Control-Request-Method"]).end()), 0],
-  ["a route that rejects the method", (app) => app.all("/", (_, res) => res.sendStatus(405)), 0],
-  ["the automatic response of a router", (app) => app.use(express.Router().get("/", assert.fail).post("/", assert.fail)), 0],
-  ["a silent handler after a CORS layer", (app) => app.use(addCors).all("/", (_, res) => res.end()), 1],
-  ["a handler with CORS headers and a body", (app) => app.use(addCors, (_, res) => res.send("data")), 1],
-  ["a handler with Allow and a body", (app) => app.use((_, res) => res.set("Allow", "GET").send("GET it")), 1],
-  ["a handler of app.use with 404", (app) => app.use((_, res) => res.status(404).send("Cannot OPTIONS /")), 1],
-  ["a handler of app.use that fails with 404", (app) => app.use((_, __, next) => next({ status: 404 })), 1],
-  ["a route that passes it on to Express's 404", (app) => app.all("/", (_, __, next) => next()), 1],
+const beSilent = (_, res) => res.sendStatus(204);
+const override = (req, _, next) => next(void (req.method = "DELETE"));
+const [LATE, CHARGED] = [/^stint: a CORS layer runs after.*same route[^\n]*$/, /^stint: preflights are charged[^\n]*$/];
+for (const [name, addRoutes, charged, warning = /^$/] of [
+  ["a route that is a CORS layer", (app, limited) => app.use(limited).options("/", answerCors), 0, LATE],
+  ["such a route after earlier CORS fields", (app, limited) => app.use(addCors, limited).options("/", answerCors), 0],
+  ["a CORS layer for all methods that sends OK", (app, limited) => app.use(limited).all("/", (_, res) => res.set(METHODS, "GET").sendStatus(200)), 0, LATE],
+  ["a CORS layer that leaves the response to Express", (app, limited) => app.use(limited, addCors).get("/", assert.fail), 0, LATE],
+  ["an earlier one that does", (app, limited) => app.use(addCors, limited).get("/", assert.fail), 0],
+  ["a CORS layer that calls writeHead", (app, limited) => app.use(limited, (_, res) => res.writeHead(204, ["Vary", "Origin, Access-Control-Request-Method"]).end()), 0, LATE],
+  ["the automatic response of a router", (app, limited) => app.use(limited, express.Router().get("/", assert.fail).post("/", assert.fail)), 0],
+  ["a route that rejects the method", (app, limited) => app.use(limited).all("/", (_, res) => res.sendStatus(405)), 1],
+  ["a silent route after a CORS layer", (app, limited) => app.use(limited, addCors).all("/", beSilent), 1, CHARGED],
+  ["a silent handler of app.use after a CORS layer", (app, limited) => app.use(limited, addCors, beSilent), 1, CHARGED],
+  ["a handler of app.use that sends OK after earlier CORS fields", (app, limited) => app.use(addCors, limited, (_, res) => res.sendStatus(200)), 1, CHARGED],
+  ["a silent handler in the limiter's route", (app, limited) => app.all("/", addCors, limited, beSilent), 1, CHARGED],
+  ["an override of its method", (app, limited) => app.use(limited, override).delete("/", answerCors), 1, CHARGED],
+  ["a handler with CORS headers and a body", (app, limited) => app.use(limited, addCors, (_, res) => res.send("data")), 1],
+  ["a handler with Allow and a body", (app, limited) => app.use(limited, (_, res) => res.set("Allow", "GET").send("GET it")), 1],
+  ["a silent handler with Allow", (app, limited) => app.use(limited, (_, res) => res.set("Allow", "GET").end()), 1],
+  ["a handler of app.use with 404", (app, limited) => app.use(limited, (_, res) => res.status(404).send("Cannot OPTIONS /")), 1],
+  ["a handler of app.use that fails with 404", (app, limited) => app.use(limited, (_, __, next) => next({ status: 404 })), 1],
+  ["a route that passes it on to Express's 404", (app, limited) => app.use(limited).all("/", (_, __, next) => next()), 1],
 ]) {
   test(`in Express, a preflight that meets ${name} costs ${charged}`, async (t) => {
-    captureLog(t);
+    const log = captureLog(t);
     const limiter = newLimiter(t, server.url);
-    const app = express().set("env", "test").use(rateLimit({ limiter, policy: "api" }));
-    addRoutes(app);
+    const app = express().set("env", "test");
+    addRoutes(app, rateLimit({ limiter, policy: "api" }));
     await (await serve(t, app)).preflight();
     assert.equal(await usedAtLast(limiter), charged);
+    assert.match(log.join("\n"), warning);
   });
 }
 
@@ -309,18 +350,29 @@ test("preflights wait in turn for the unchecked one, and are checked first after
   assert.deepEqual([passed.length, node.commands.length], [3, 1]);
 });
 
-test("the least recently used of 10,000 marks goes", async (t) => {
-  const { preflights } = newLimiter(t, server.url).admitter;
-  const ignore = () => {};
-  const socket = { on: ignore };
-  const begin = (address) => preflights.begin({ incoming: { socket }, response: { on: () => socket, getHeader: ignore, writeHead: ignore, write: ignore, end: ignore } }, address);
-  for (let i = 0; i <= 10_000; i++) {
-    if (i === 10_000) await begin("0");
-    const preflight = await begin(String(i));
-    preflight.defer({}, ignore);
-    preflight.end("handler");
-  }
-  assert.deepEqual([(await begin("0")).isCheckedFirst, (await begin("1")).isCheckedFirst, (await begin("2")).isCheckedFirst], [true, false, true]);
+test("marks and unchecked preflights are 16 at most, and the 16th mark stands for every address for an hour", async (t) => {
+  const log = captureLog(t);
+  const node = await startNode(t);
+  const { limiter, pass } = setUp(t, [node]);
+  const limited = rateLimit({ limiter, policy: "api" });
+  const passed = [];
+  const send = (n) => void callPreflight(limited, `192.0.2.${n}`).then((res) => passed.push(res));
+  const count = async () => (await pass(100), [passed.length, node.commands.length]);
+  for (let n = 0; n < 19; n++) send(n);
+  assert.deepEqual(await count(), [16, 0]);
+  passed[0].writeHead(405);
+  assert.deepEqual(await count(), [17, 0]);
+  for (const res of passed.slice(1, 16)) res.writeHead(200);
+  assert.deepEqual([await count(), log], [[17, 15], []]);
+  passed[16].writeHead(200);
+  assert.deepEqual(await count(), [19, 18]);
+  assert.match(log.join(), /preflights are checked first/);
+  t.mock.timers.setTime(Date.now() + 3_599_000);
+  send(99);
+  assert.deepEqual(await count(), [20, 19]);
+  t.mock.timers.setTime(Date.now() + 1000);
+  send(1);
+  assert.deepEqual(await count(), [21, 19]);
 });
 
 for (const [name, addLimit] of Object.entries({
@@ -345,3 +397,33 @@ test("in Fastify, a preflight that a hook or a handler for unknown routes serves
   const { preflight } = await serve(t, (await app.ready()).routing);
   assert.deepEqual([(await preflight("/login")).status, (await preflight("/")).status, (await preflight("/")).status], [401, 200, 429]);
 });
+
+/** What @fastify/cors does to an app before its hook runs. */
+function addCorsRoute(app) {
+  return app.decorateRequest("corsPreflightEnabled", false).options("*", (request, reply) => (request.corsPreflightEnabled ? reply.send() : reply.callNotFound()));
+}
+const passOn = (request, reply, done) => {
+  request.corsPreflightEnabled = true;
+  reply.header(METHODS, "GET");
+  done();
+};
+const sendNothing = (_, reply) => void reply.code(204).send();
+for (const [name, addRoutes, charged, warning = /^$/] of [
+  ["the 404 for a refused origin", (app) => addCorsRoute(app), 0],
+  ["the route of a CORS layer that passes it on", (app) => addCorsRoute(app).addHook("onRequest", passOn), 0, /CORS layer runs after/],
+  ["a handler with 405 for a refused origin", (app) => addCorsRoute(app).all("/", (_, reply) => void reply.code(405).send()), 1],
+  ["a handler with CORS fields for a refused origin", (app) => addCorsRoute(app).all("/", (_, reply) => void reply.header(METHODS, "GET").send()), 1, CHARGED],
+  ["a silent handler after a CORS layer", (app) => addCorsRoute(app).addHook("onRequest", passOn).all("/", sendNothing), 1, CHARGED],
+  ["a hook with 404", (app) => app.addHook("onRequest", (_, reply) => void reply.code(404).send("no such key")), 1],
+  ["a silent hook whose fields come from onSend", (app) => app.addHook("onRequest", sendNothing).addHook("onSend", async (_, reply) => void reply.header(METHODS, "GET")), 1, CHARGED],
+]) {
+  test(`in Fastify, a preflight that meets ${name} costs ${charged}`, async (t) => {
+    const log = captureLog(t);
+    const limiter = newLimiter(t, server.url);
+    const app = Fastify();
+    await app.register(plugin, { limiter, policy: "api" });
+    await (await serve(t, (await addRoutes(app).ready()).routing)).preflight();
+    assert.equal(await usedAtLast(limiter), charged);
+    assert.match(log.join("\n"), warning);
+  });
+}
