@@ -94,6 +94,7 @@ func (g *Group) notApplied(t *ticket, leader route, why store.Reason) {
 	case c == store.CauseUnknownCommand && t.markedFor != "":
 		if t.undo() {
 			t.olderNode = t.markedFor
+			g.warnOfOlderLeader(t.olderNode)
 			sendAgain(g, t)
 		}
 	case t.alone, t.atomic, c != store.CauseUnknownCommand:

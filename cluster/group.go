@@ -157,7 +157,9 @@ type Group struct {
 	changes    chan struct{}          // see Changes
 	deadlines  deadlines
 	denials    *staleDenials // nil: the option is off
-	slowRead   chan struct{} // holds a value while a slow read runs
+
+	warnedOfOlderLeader atomic.Bool
+	slowRead            chan struct{} // holds a value while a slow read runs
 
 	// Time.
 	clock  atomic.Pointer[leaderClock] // of the last leadership

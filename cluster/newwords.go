@@ -39,4 +39,12 @@ func adaptBatch(cfg *Config, t *ticket, node string) (_ *store.Batch, payload []
 	return older, nil
 }
 
+// warnOfOlderLeader logs once that a leader gets checks without their new words.
+func (g *Group) warnOfOlderLeader(node string) {
+	warned := g.warnedOfOlderLeader.Swap(true)
+	if !warned {
+		g.log.Warn("checks are decided without UNLESSBLOCKED, because blocks of addresses need stint 0.5: upgrade the leader", "leader", node)
+	}
+}
+
 func cutNewWordsMark(payload []byte) []byte { return bytes.TrimPrefix(payload, []byte(newWordsMark)) }
