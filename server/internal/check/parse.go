@@ -218,7 +218,7 @@ func HasCheckForm(args [][]byte) bool {
 // limit, or if other words follow.
 func (c *Check) cutCheckOptions(words [][]byte) (limits [][]byte, ok bool) {
 	rest := words
-	for len(rest) >= 3 && !beginsCheckOptions(rest) {
+	for len(rest) >= 3 && (isPlainLimit(rest) || !beginsCheckOptions(rest)) {
 		rest = rest[3:]
 	}
 	limits = words[:len(words)-len(rest)]
@@ -241,14 +241,18 @@ func (c *Check) cutCheckOptions(words [][]byte) (limits [][]byte, ok bool) {
 	return limits, len(rest) == 0 && len(limits) > 0
 }
 
+// isPlainLimit is inlined, and spares most checks the call of beginsCheckOptions.
+func isPlainLimit(words [][]byte) bool {
+	return len(words[0]) != len("ID") && len(words[2]) > 0 && !isLetter(words[2][0])
+}
+
 // beginsCheckOptions tells the options of CHECK from a limit. No policy can be named ID. One named like another
 // option has its cost where an option has the next option.
 func beginsCheckOptions(words [][]byte) bool {
 	if isWord(words[0], "ID") {
 		return true
 	}
-	mayBeOption := len(words[2]) > 0 && isLetter(words[2][0]) // a cost is none, so most checks compare no names
-	return mayBeOption && isCheckOption(words[0]) && (isWord(words[2], "ID") || isCheckOption(words[2]))
+	return isCheckOption(words[0]) && (isWord(words[2], "ID") || isCheckOption(words[2]))
 }
 
 func isCheckOption(word []byte) bool { return isTailOption(word) || isWord(word, "WITH") }
