@@ -13,6 +13,7 @@ import (
 
 	"github.com/redis/go-redis/v9"
 
+	"github.com/stint-dev/stint/client/borrow"
 	"github.com/stint-dev/stint/client/internal/admit"
 	"github.com/stint-dev/stint/engine/slot"
 	"github.com/stint-dev/stint/engine/store"
@@ -35,7 +36,7 @@ func init() {
 // counting; release, unless it is nil, must then be called when the handler ends.
 func (c *Client) admit(ctx context.Context, limits []admit.Limit) (all Result, each []Result, release func(), err error) {
 	var asked time.Time
-	if c.cleared != nil {
+	if c.loans != nil {
 		asked = time.Now()
 	}
 	if c.direct != nil || len(c.nodes) == 0 {
@@ -44,15 +45,9 @@ func (c *Client) admit(ctx context.Context, limits []admit.Limit) (all Result, e
 		all, each, release, err = c.admitRemote(ctx, limits)
 	}
 	all.Allowed = all.Allowed || c.passesDespite(err)
-	for i := range each {
-		l := &limits[i]
-		if l.Address == "" || each[i].remembered {
-			continue
-		}
-		q := question{policy: l.Policy, key: l.Key, address: l.Address}
-		c.noteAddress(ctx, &q, &each[i])
-		if c.cleared != nil && !each[i].Local {
-			c.cleared.note(&q, asked, &each[i])
+	for i := 0; c.loans != nil && i < len(each); i++ {
+		if l := &limits[i]; l.Address != "" && !each[i].Local {
+			c.loans.Clear(&borrow.Key{Policy: l.Policy, From: l.Address}, asked, each[i].Reason)
 		}
 	}
 	return all, each, release, err
@@ -125,6 +120,9 @@ func (c *Client) admitRemote(ctx context.Context, limits []admit.Limit) (all Res
 	asked, o := time.Now(), outcome{}
 	if each == nil {
 		o = c.sendAdmission(ctx, command, requests, id)
+		for i := range requests {
+			requests[i].q.byCHECK = o.byCHECK
+		}
 		if o.rows == nil && o.err == nil { // the reply of LIMIT
 			requests[0].q.asked = asked
 			all, err = c.result(&requests[0].q, o.reply, nil)
@@ -166,7 +164,7 @@ func (c *Client) sendAdmission(ctx context.Context, command string, requests []R
 		// The request may be charged already. At no cost, it still learns whether a limit fails closed.
 		probe := c.sendCHECK(ctx, withID(withTTL(withoutCost(requests), ttl), rand.Text()))
 		if probe.err == nil && probe.denied() {
-			o.reply, o.rows, o.err = probe.reply, probe.rows, nil
+			o.reply, o.rows, o.byCHECK, o.err = probe.reply, probe.rows, true, nil
 		}
 		return o
 	}
@@ -244,7 +242,7 @@ func (o *outcome) decodeCHECK() error {
 	if status != http.StatusOK {
 		allowed, firstDenied = 0, slices.IndexFunc(o.rows, rowDenies)
 	}
-	o.reply = []any{allowed, int64(firstDenied), fields[3], o.rows}
+	o.reply, o.byCHECK = []any{allowed, int64(firstDenied), fields[3], o.rows}, true
 	if body, _ := fields[2].(string); status == http.StatusServiceUnavailable {
 		var problem struct{ Code string }
 		_ = json.Unmarshal([]byte(body), &problem) // the denial stands, whatever its body

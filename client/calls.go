@@ -68,7 +68,7 @@ func (c *Client) result(q *question, reply any, err error) (Result, error) {
 	}
 	c.notePolicy(q.policy)
 	r, err := q.read(reply, 0)
-	c.noteKey(q, &r)
+	c.noteReply(q, &r)
 	return c.counts.decided(r, err)
 }
 
@@ -242,7 +242,7 @@ func (c *Client) results(requests []Request, asked time.Time, reply any, err err
 		_, _ = c.counts.decided(all, nil)
 	}
 	for i := range each {
-		c.noteKey(&requests[i].q, &each[i])
+		c.noteReply(&requests[i].q, &each[i])
 	}
 	return all, each, err
 }

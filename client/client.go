@@ -173,7 +173,6 @@ type Client struct {
 	counts  counts
 	local   *local           // nil but in mode Local
 	loans   *borrow.Borrower // nil without Options.Borrow
-	cleared *clearances      // likewise
 
 	retry         time.Duration
 	noIDsUntil    atomic.Int64 // the server is taken to be too old for IDs until then, ns since epoch
@@ -187,7 +186,6 @@ type Client struct {
 	flushTimeout time.Duration
 
 	denials share.Denials
-	traced  share.Denials // the keys and addresses that traceBlock has asked about lately
 	tiers   tierWords
 
 	middleware atomic.Value // see admit.Shared
@@ -263,7 +261,7 @@ func open(o Options, dial dialFunc) (*Client, error) {
 	c.failedAt, c.epoch = make([]atomic.Int64, len(c.nodes)), time.Now().Add(-time.Hour) // so that 0 is long ago
 	c.oldNodes.rejections = make([]atomic.Pointer[rejection], len(c.nodes))
 	if o.Borrow && (len(c.nodes) > 0 || c.direct != nil) {
-		c.loans, c.cleared = borrow.New(c.sendLoans), newClearances()
+		c.loans = borrow.New(c.sendLoans)
 	}
 	return c, nil
 }

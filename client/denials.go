@@ -10,45 +10,42 @@ import (
 
 // note remembers a block or a ban in the server's result for a key, or its end.
 func (c *Client) note(policy, key string, mode limit.Mode, r *Result) {
-	if policy == "" || mode == limit.Force || (c.denials.Empty() && r.Reason != "blocked" && r.Reason != "banned") {
+	if policy != "" && mode != limit.Force && c.mayChangeDenials(r) {
+		c.noteDenial(policy, key, "", r)
+	}
+}
+
+// noteReply is note for a question, which may have an address.
+func (c *Client) noteReply(q *question, r *Result) {
+	if q.policy == "" || q.mode == limit.Force || !c.mayChangeDenials(r) {
 		return
 	}
-	var room [128]byte
-	stored := engine.NamedKey(room[:0], []byte(policy), []byte(key))
-	noteIn(&c.denials, share.Caller{Key: stored}, r)
-}
-
-// noteKey is note for a question. It leaves a block that may be the address's to noteAddress.
-func (c *Client) noteKey(q *question, r *Result) {
-	if q.address == "" || r.Reason != "blocked" {
-		c.note(q.policy, q.key, q.mode, r)
+	if q.byCHECK && q.address != "" && r.Reason == "blocked" {
+		return // or a blocked address could take down any key for an outage
 	}
+	c.noteDenial(q.policy, q.key, q.address, r)
 }
 
-func noteIn(denials *share.Denials, who share.Caller, r *Result) {
-	waitMs := r.RetryAfter.Milliseconds()
+func (c *Client) mayChangeDenials(r *Result) bool {
+	return !c.denials.Empty() || r.Reason == "blocked" || r.Reason == "banned"
+}
+
+func (c *Client) noteDenial(policy, key, address string, r *Result) {
+	reason, waitMs := r.Reason, r.RetryAfter.Milliseconds()
+	if r.byAddress {
+		reason = reasonAddress
+	}
 	if r.RetryAfter == Never {
 		waitMs = -1
 	}
-	denials.Note(time.Now().UnixNano(), who, r.Reason, r.Limit, waitMs)
-}
-
-// isBlocked reports whether the client remembers a block of a key or an address.
-func (c *Client) isBlocked(policy, key string) bool {
-	_, blocked := c.findBlock(policy, key)
-	return blocked
-}
-
-func (c *Client) findBlock(policy, key string) (engine.Decision, bool) {
 	var room [128]byte
 	stored := engine.NamedKey(room[:0], []byte(policy), []byte(key))
-	d, ok := c.denials.Find(time.Now().UnixNano(), share.Caller{Key: stored})
-	return d, ok && d.Reason == engine.ReasonBlocked
+	c.denials.Note(time.Now().UnixNano(), share.Caller{Key: stored, UnlessBlocked: parseAddress(address)}, reason, r.Limit, waitMs)
 }
 
 // forgetBlock drops a block that this client has ended, or it would come back in an outage. A ban stays.
 func (c *Client) forgetBlock(policy, key string) {
-	if c.isBlocked(policy, key) {
+	if r, ok := c.denied(&question{policy: policy, key: key}); ok && r.Reason == "blocked" {
 		c.note(policy, key, limit.Consume, &Result{Reason: "ok"})
 	}
 }
@@ -59,12 +56,9 @@ func (c *Client) denied(q *question) (Result, bool) {
 	if q.policy == "" || q.mode == limit.Force {
 		return Result{}, false
 	}
-	d, ok := c.denials.Find(time.Now().UnixNano(), q.pair())
-	if !ok && q.address != "" {
-		d, ok = c.findBlock(q.policy, q.address)
-	}
+	d, ok := c.denials.Find(time.Now().UnixNano(), share.Caller{Key: q.name(), UnlessBlocked: parseAddress(q.address)})
 	r := q.result(0, d.Limit, 0, d.WaitMs, d.ResetMs)
-	r.Reason, r.remembered = d.Reason.String(), true
+	r.Reason = d.Reason.String()
 	return r, ok
 }
 

@@ -121,7 +121,7 @@ func (c *Client) askDirect(ctx context.Context, command string, asked *question,
 	}
 	c.notePolicy(q.policy)
 	r, err := q.scan(x.reply)
-	c.noteKey(q, &r)
+	c.noteReply(q, &r)
 	return c.counts.decided(r, err)
 }
 

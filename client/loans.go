@@ -13,9 +13,6 @@ import (
 	"github.com/stint-dev/stint/engine/limit"
 )
 
-// anyAddress is the FROM of a loan that the server grants only while no address has an override under the policy.
-const anyAddress = "*"
-
 // onlyCost returns the cost of a call, and whether no other option has an effect.
 func onlyCost(options []Option) (cost int64, ok bool) {
 	if len(options) == 0 {
@@ -51,7 +48,7 @@ func (r *Result) fromLoan(q *borrow.Request) {
 		r.Reason = q.Reason.String()
 	}
 	r.taken, r.asked, r.lender = r.Granted, q.At, q.Policy
-	r.anyAddress = q.From == anyAddress
+	r.onlyBlocks = q.OnlyBlocks
 }
 
 // refundToLoan is Refund for tokens that are not reported yet. After false nothing has happened.
@@ -61,9 +58,7 @@ func (c *Client) refundToLoan(key string, q *question) (r Result, ok bool) {
 		return r, false
 	}
 	back := borrow.Request{Key: borrow.Key{Policy: q.origin.lender, Key: key}, Cost: min(q.cost, q.of.Units), At: q.origin.asked}
-	if q.origin.anyAddress {
-		back.From = anyAddress
-	}
+	back.OnlyBlocks = q.origin.onlyBlocks
 	if ok = c.loans.Refund(&back); ok {
 		r.set(&back.Result, 0, limit.Consume)
 		r.Local = true
@@ -75,14 +70,18 @@ func (c *Client) refundToLoan(key string, q *question) (r Result, ok bool) {
 func (c *Client) limitAllByLoans(ctx context.Context, requests []Request) (Result, []Result) {
 	var few [4]borrow.Request
 	all := few[:0]
+	checksAddress := addressOf(requests) != "" && (c.direct != nil || !c.isOldNode(int(c.at.Load())%len(c.nodes)))
 	for i := range requests {
 		q := &requests[i].q
 		if !q.plain() {
 			return Result{}, nil
 		}
 		all = append(all, borrow.Request{Key: borrow.Key{Policy: q.policy, Key: q.key}, Cost: q.cost})
+		if checksAddress && q.address != "" {
+			all[i].From, all[i].OnlyBlocks = q.address, true
+		}
 	}
-	if ctx.Err() != nil || !c.takeUnlessBlocked(requests, all) {
+	if ctx.Err() != nil || !c.loans.TakeAll(all) {
 		return Result{}, nil
 	}
 	first := slices.IndexFunc(all, func(q borrow.Request) bool { return q.Allowed == 0 })
@@ -99,25 +98,6 @@ func (c *Client) limitAllByLoans(ctx context.Context, requests []Request) (Resul
 	whole := together(each, first < 0, first, wait)
 	whole.Local = true
 	return whole, each
-}
-
-// takeUnlessBlocked decides all from loans, unless the address of their requests may be blocked.
-func (c *Client) takeUnlessBlocked(requests []Request, all []borrow.Request) bool {
-	if addressOf(requests) == "" || (c.direct == nil && c.isOldNode(int(c.at.Load())%len(c.nodes))) {
-		return c.loans.TakeAll(all)
-	}
-	for i := range all {
-		if requests[i].q.address != "" {
-			all[i].From = anyAddress
-		}
-	}
-	if c.loans.TakeAll(all) {
-		return true
-	}
-	for i := range all {
-		all[i].From = ""
-	}
-	return c.cleared.cover(requests) && c.loans.TakeAll(all)
 }
 
 // sendLoans is the borrow.Send of the client. Its commands are no calls for Stats or the breaker, and no mode answers them.

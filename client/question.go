@@ -103,6 +103,7 @@ type question struct {
 	cost     int64
 	mode     limit.Mode
 	randomID bool   // the client has made id
+	byCHECK  bool   // the reply is of CHECK, which does not say whether the key or the address is blocked
 	isLease  bool   // the middleware knows that id names a lease
 	id       string // of the request or the lease; may be empty
 	terms

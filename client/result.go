@@ -43,8 +43,8 @@ type Result struct {
 	// are estimates then. It is false if a failure mode applied, even the mode Local.
 	Local bool
 
-	anyAddress bool // of a Local one: its loan is that for all addresses
-	remembered bool // it is a block or a ban from the client's memory, and no reply
+	onlyBlocks bool // of a Local one: its loan is that for requests with an address
+	byAddress  bool // of a blocked one: the address is blocked, and the key is not
 
 	// For Of: how many units the server took, and when the request was about to be sent.
 	taken  int64
@@ -107,6 +107,9 @@ func (q *question) decision(n *[5]int64, reason, lease string) Result {
 		reason = "ok"
 	}
 	r := q.result(n[0], n[1], n[2], n[3], n[4])
+	if reason == reasonAddress {
+		reason, r.byAddress = "blocked", true
+	}
 	r.fromServer(q.asked, q.mode, reason, lease)
 	return r
 }

@@ -45,7 +45,8 @@ type outcome struct {
 	asked   time.Time // before the first attempt
 	expiry  lifetime  // of their receipts
 	rows    []any     // of a reply of LIMITALL or CHECK
-	partial bool      // some limits may be charged in spite of the error
+	byCHECK bool
+	partial bool // some limits may be charged in spite of the error
 }
 
 // retryUntilDecided makes attempts until one gets a decision, ctx ends, or window has passed. The first has all of Timeout.

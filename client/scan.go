@@ -91,7 +91,7 @@ func (q *question) scan(reply []byte) (Result, error) {
 	return q.decision(&n, reason, lease), nil
 }
 
-var reasons = []string{"ok", "quota", "exempt", "reduced", "banned", "blocked", "shadow", "repeat"}
+var reasons = []string{"ok", "quota", "exempt", "reduced", "banned", "blocked", "shadow", "repeat", reasonAddress}
 
 func reasonOf(text []byte) string {
 	for _, known := range reasons {

@@ -4,15 +4,21 @@ import (
 	"context"
 	"errors"
 	"log/slog"
+	"net/netip"
 	"slices"
 	"sync/atomic"
 	"time"
 
 	"github.com/redis/go-redis/v9"
+
+	callers "github.com/stint-dev/stint/engine/caller"
 )
 
 // probeUnlessBlocked is for how long checks go without UNLESSBLOCKED to a node that has rejected it.
 const probeUnlessBlocked = time.Minute
+
+// reasonAddress is the reason of LIMIT and LIMITALL if only the address is blocked. A Result says blocked.
+const reasonAddress = "address"
 
 // unlessBlocked is the option's word among the arguments of a command. Its type tells it from a key with that text.
 type unlessBlocked struct{}
@@ -28,6 +34,12 @@ func appendAddress(args []any, address string) []any {
 		return args
 	}
 	return append(args, unlessBlocked{}, address)
+}
+
+// parseAddress returns the zero value for "".
+func parseAddress(address string) netip.Prefix {
+	a, _ := callers.ParseAddress(address)
+	return netip.PrefixFrom(a, a.BitLen())
 }
 
 // addressOf returns the address of the first request that has one, or "".
@@ -102,5 +114,5 @@ func (c *Client) send(ctx context.Context, node int, args []any) attempt {
 // the option, and a TTL before it, for one more limit.
 func mayRejectAddress(err error) bool {
 	return err != nil && repliedWith(err, "ERR invalid option 'UNLESSBLOCKED'", "ERR wrong number of arguments for 'limit",
-		"ERR unknown policy 'TTL'", "ERR syntax error: want CHECK")
+		"ERR unknown policy 'TTL'", "ERR invalid cost 'UNLESSBLOCKED'", "ERR syntax error: want CHECK")
 }

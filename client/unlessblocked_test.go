@@ -135,16 +135,38 @@ func TestOnlyTheOptionMakesANodeOld(t *testing.T) {
 	})
 }
 
-func TestABlockThatCannotBeTracedHoldsForItsKeyAndAddressTogether(t *testing.T) {
-	blocked := []any{0, 5, 0, -1, -1, "blocked"}
-	bubble(t, Options{Mode: Open}, inTurn(blocked, noQuorum), func(t *testing.T, _ *fake, c *Client) {
-		for i, step := range []struct{ key, address, want string }{
-			{"k", "192.0.2.1", "blocked"}, {"k", "192.0.2.1", "blocked"}, {"k", "192.0.2.2", "open"}, {"j", "192.0.2.1", "open"},
-		} {
-			all, _, _, _ := c.admit(t.Context(), []admit.Limit{{Policy: "p", Key: step.key, Cost: 1, Address: step.address}})
-			if all.Reason != step.want {
-				t.Errorf("request %d: %+v", i, all)
-			}
+func TestAnOldSidecarInAnOutageGetsTheCheckWithoutItsAddress(t *testing.T) {
+	ok := limitRow(1, "open")
+	answer := inTurn(failure("ERR invalid cost 'UNLESSBLOCKED': want a whole number"), []any{1, -1, 0, []any{ok, ok}})
+	bubble(t, Options{}, answer, func(t *testing.T, _ *fake, c *Client) {
+		if all, _, _, err := c.admit(t.Context(), twoFromAddress); err != nil || !all.Allowed {
+			t.Errorf("admit = %+v, %v", all, err)
 		}
 	})
+}
+
+func TestTheReplySaysWhoseBlockToRemember(t *testing.T) {
+	denial := func(reason string) []any { return []any{0, 5, 0, -1, -1, reason} }
+	const address, other = "192.0.2.1", "192.0.2.2"
+	for name, c := range map[string]struct {
+		replies []any
+		want    string // of the check, and in an outage: of the key from elsewhere, of another key from the address
+	}{
+		"the key":     {[]any{denial("blocked")}, "blocked blocked open"},
+		"the address": {[]any{denial("address")}, "blocked open blocked"},
+		"CHECK":       {[]any{full, checkReply(403, "", limitRow(0, "blocked"))}, "blocked open open"},
+	} {
+		t.Run(name, func(t *testing.T) {
+			bubble(t, Options{Mode: Open}, inTurn(append(c.replies, noQuorum)...), func(t *testing.T, _ *fake, client *Client) {
+				var reasons []string
+				for _, who := range [][2]string{{"k", address}, {"k", other}, {"j", address}} {
+					all, _, _, _ := client.admit(t.Context(), []admit.Limit{{Policy: "p", Key: who[0], Cost: 1, Address: who[1]}})
+					reasons = append(reasons, all.Reason)
+				}
+				if got := strings.Join(reasons, " "); got != c.want {
+					t.Errorf("%s, want %s", got, c.want)
+				}
+			})
+		})
+	}
 }

@@ -10,28 +10,33 @@ import (
 	"github.com/stint-dev/stint/engine/policy"
 )
 
-// applyingWithBlock is applying, with the block of the address p.UnlessBlocked on top of the key's layers. No other
-// override of that address applies: it may be a proxy's, whose exemption would turn the limit off for everybody.
-func (tx *Tx) applyingWithBlock(p *Policy, key []byte, decide bool) (s layers.Stack, under []byte) {
+// AddressBlockedUntil returns the end of the block of the address p.UnlessBlocked, unix ns, or 0. key is any key of p.
+func (tx *Tx) AddressBlockedUntil(p *Policy, key []byte) int64 {
+	return tx.addressBlockedUntil(p, key, false)
+}
+
+// addressBlockedUntil ignores all other overrides of the address: it may be a proxy's, whose exemption would turn the limit
+// off for everybody. It must be called before applying, because the key must be the last one that was found.
+func (tx *Tx) addressBlockedUntil(p *Policy, key []byte, decide bool) int64 {
 	if !p.UnlessBlocked.IsValid() || p.Overrides == 0 {
-		return tx.applying(p, key, decide)
+		return 0
 	}
-	// The address comes first, because the key must be the last one that was found.
-	room, name := tx.scratch(), key[:bytes.IndexByte(key, ':')+1]
-	ofAddress, network, _ := tx.stackOfNetworks(p, name, p.UnlessBlocked, nil, decide)
-	until := ofAddress.BlockedUntil()
-	room.blocker = append(room.blocker[:0], network...)
-	s, under = tx.applying(p, key, decide)
-	if until <= tx.now {
-		return s, under
+	s, _, _ := tx.stackOfNetworks(p, key[:bytes.IndexByte(key, ':')+1], p.UnlessBlocked, nil, decide)
+	return s.BlockedUntil()
+}
+
+// denyBlockedAddress answers a request from a blocked address, whose key has the layers s and no block. A ban of the key
+// comes first, so that a sidecar or a client learns of it for an outage.
+func (tx *Tx) denyBlockedAddress(d *Decision, p *Policy, key []byte, s *layers.Stack, until int64) {
+	*d = blockedUntil(until, p.Admits(), tx.now)
+	d.ByAddress = true
+	if p.Ban.After == 0 || s.Effect(p.Kind, p.Limit).Exempt {
+		return
 	}
-	room.blocked = room.blocked[:0]
-	if s.HasRule() {
-		room.blocked = append(room.blocked, s.Layers...)
+	tx.b.find(tx, key, true)
+	if v := &tx.v; v.Ban > 0 {
+		*d = Decision{Result: bannedUntil(v.Ban, v.Expiry(), p.Admits(), tx.now), Reason: ReasonBanned}
 	}
-	room.blocked = append(room.blocked, Override{Rule: policy.Block, Until: until})
-	s.Layers = room.blocked
-	return s, room.blocker
 }
 
 // countAddressBlock counts the stored overrides of addresses and networks that have a block, as countAddressOverride counts

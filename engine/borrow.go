@@ -35,7 +35,7 @@ type Borrowing struct {
 	// AnyCaller says that the tokens are for requests from several addresses. None are lent then while the policy
 	// has an override of an address or a network, which would not apply to them.
 	AnyCaller bool
-	// AnyUnblocked is AnyCaller for requests that have their address in Policy.UnlessBlocked, so only blocks matter.
+	// AnyUnblocked says that the tokens are for requests with Policy.UnlessBlocked, so Grant.AddressBlocks is wanted.
 	AnyUnblocked bool
 }
 
@@ -46,6 +46,9 @@ type Grant struct {
 	Total     int64 // tokens granted since the id began
 	Lost      bool  // the totals are not those of a loan that the key has, and Total is 0
 	HorizonMs int64 // when to report again; 0: nothing is lent, so use Limit
+
+	// AddressBlocks says that the policy may have a blocked address or network. It is set only for AnyUnblocked.
+	AddressBlocks bool
 }
 
 // Borrow takes a borrower's report, and lends it tokens of a token bucket. They count against the capacity in every
@@ -73,7 +76,8 @@ func (tx *Tx) borrow(p *Policy, key []byte, q *Borrowing) (g Grant, err error) {
 	lends := !p.Shadow && p.Horizon != policy.NoLoans
 	if (q.AnyCaller || q.AnyUnblocked) && p.Usual != nil {
 		n, _ := tx.ks.addressOverridesOf(key)
-		lends = lends && n.blocks.Load() == 0 && (!q.AnyCaller || n.all.Load() == 0)
+		lends = lends && (!q.AnyCaller || n.all.Load() == 0)
+		g.AddressBlocks = q.AnyUnblocked && n.blocks.Load() > 0
 	}
 	overruled := false // g.Decision is that of an override or a ban
 	if p.Usual != nil {

@@ -45,7 +45,7 @@ func (ks *Keyspace) addressOverridesOf(key []byte) (_ *addressCounts, rest []byt
 // itself, or that of an address or a network. under is nil if there is none. A block lasts as long as those directly
 // beneath it.
 func (tx *Tx) Applying(p *Policy, key []byte) (o Override, under []byte) {
-	s, under := tx.applyingWithBlock(p, key, false)
+	s, under := tx.applying(p, key, false)
 	if under == nil {
 		return o, nil
 	}

@@ -156,9 +156,10 @@ func (tx *Tx) Holding(p *Policy, key []byte) *Policy {
 	if p.Usual == nil {
 		return p
 	}
-	s, under := tx.applyingWithBlock(p, key, false)
+	addressUntil := tx.addressBlockedUntil(p, key, false)
+	s, under := tx.applying(p, key, false)
 	by := *p.Usual
-	decides := under != nil && s.Top().Rule.Decides()
+	decides := addressUntil > tx.now || (under != nil && s.Top().Rule.Decides())
 	if decides {
 		by = *p // a decision under it must still find the override
 	}
@@ -186,23 +187,21 @@ func applyStack(p *Policy, s *layers.Stack) (exempt bool) {
 // override answers a request if an override of its key decides it; then decided is true. Otherwise it
 // returns the policy to use, which is valid until the next call.
 func (tx *Tx) override(d *Decision, p *Policy, key []byte, cost int64, m limit.Mode) (by *Policy, decided bool) {
-	var s layers.Stack
-	var under []byte
+	var addressUntil int64
 	if p.UnlessBlocked.IsValid() && m != limit.Force {
-		s, under = tx.applyingWithBlock(p, key, true)
-	} else {
-		s, under = tx.applying(p, key, true)
+		addressUntil = tx.addressBlockedUntil(p, key, true)
+	}
+	s, under := tx.applying(p, key, true)
+	if addressUntil > tx.now && s.BlockedUntil() == 0 {
+		tx.denyBlockedAddress(d, p, key, &s, addressUntil)
+		return p, true
 	}
 	if under == nil {
 		return p.Usual, false
 	}
 	until := s.BlockedUntil()
 	if until > 0 && m != limit.Force { // a forced cost has already occurred
-		d.Result, d.Reason = limit.Result{Limit: p.Admits(), WaitMs: -1, ResetMs: -1}, ReasonBlocked
-		if until < Forever {
-			d.WaitMs = millis(until - tx.now)
-			d.ResetMs = d.WaitMs
-		}
+		*d = blockedUntil(until, p.Admits(), tx.now)
 		return p, true
 	}
 	by = &tx.scratch().policy
@@ -216,6 +215,15 @@ func (tx *Tx) override(d *Decision, p *Policy, key []byte, cost int64, m limit.M
 		d.Allowed = cost
 	}
 	return p, true
+}
+
+// blockedUntil is the decision at now under a block that ends at until, both in unix ns.
+func blockedUntil(until, most, now int64) Decision {
+	waitMs := int64(-1)
+	if until < Forever {
+		waitMs = millis(until - now)
+	}
+	return Decision{Result: limit.Result{Limit: most, WaitMs: waitMs, ResetMs: waitMs}, Reason: ReasonBlocked}
 }
 
 // countOverride counts a decision by an override on the last key that was found, and finishes it.

@@ -219,7 +219,7 @@ func (tx *Tx) putReceipt(name *receipt.Name, r *receipt.Receipt) {
 // decision, which denies it.
 func (tx *Tx) answerFromReceipt(r *Request, m limit.Mode) (bool, error) {
 	p := r.Policy
-	if !r.mayHaveReceipt() || (p.Usual != nil && r.Reason == ReasonBlocked && !p.Shadow) {
+	if !r.mayHaveReceipt() || (p.Usual != nil && (r.Reason == ReasonBlocked || r.Reason == ReasonBanned) && !p.Shadow) {
 		return false, nil
 	}
 	was, ok := tx.findReceipt(&r.receipt)

@@ -34,10 +34,8 @@ type scratch struct {
 	policies []Policy // those that overrides or grants have changed, by the index of their request
 	network  []byte   // the key of the network's override that applies
 	lookup   []byte   // that of one which may
-	blocker  []byte   // that of the one for the address of UnlessBlocked
 
 	found, applied []Override // memory for the layers of one record, and of all that apply to a request
-	blocked        []Override // the same with the block of UnlessBlocked
 
 	one  [1]Request   // of Decide and Settle
 	name receipt.Name // of a receipt to evict

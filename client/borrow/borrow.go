@@ -29,10 +29,11 @@ type Key struct {
 	Counter     string // the key of a rule with this inline limit; usually empty
 
 	// From is the caller's address, or empty. All addresses share one loan, unless the policy has overrides of
-	// addresses or networks. With "*", a request is decided from that shared loan or not at all.
+	// addresses or networks.
 	From string
 
-	// OnlyBlocks says that From is the address of UNLESSBLOCKED. Then only blocks keep addresses from sharing a loan.
+	// OnlyBlocks says that From is the address of UNLESSBLOCKED. Then all addresses always share one loan, but while the
+	// policy has a blocked address, each needs a clearance: see Borrower.Clear.
 	OnlyBlocks bool
 }
 
@@ -52,12 +53,14 @@ type Stats struct {
 	Keys, Tokens     int64 // loans that it holds now, and what is left of them
 }
 
-// Borrower finds the hot keys among those that it is asked for, and keeps a loan for each. It takes about 0.3 MiB, and
+// Borrower finds the hot keys among those that it is asked for, and keeps a loan for each. It takes about 0.4 MiB, and
 // 0.6 KiB and the key for each of up to 10,000 hot keys. Any number of goroutines may use it.
 type Borrower struct {
 	send  Send
 	epoch time.Time
 	table table
+
+	clearances clearances
 
 	wake     chan struct{}
 	stop     chan struct{}
@@ -97,6 +100,9 @@ func (b *Borrower) Take(r *Request) bool {
 		if b.table.heat(hash, now) {
 			b.add(r.Key, from, hash, now)
 		}
+		return false
+	}
+	if b.lacksClearance(l, &r.Key, now) {
 		return false
 	}
 	l.mu.Lock()
@@ -153,7 +159,7 @@ func (b *Borrower) TakeAll(all []Request) bool {
 	for i := range all {
 		l, _, hash := b.table.find(&all[i].Key)
 		of[i], hashes, whole = l, hashes+hash, whole && l != nil
-		if all[i].Cost < 1 || all[i].Cost > maxTotal {
+		if all[i].Cost < 1 || all[i].Cost > maxTotal || (l != nil && b.lacksClearance(l, &all[i].Key, now)) {
 			return false
 		}
 		if j := slices.IndexFunc(shares, func(s share) bool { return s.loan == l }); j >= 0 {

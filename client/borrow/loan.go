@@ -24,6 +24,7 @@ type loan struct {
 	lending  atomic.Bool  // a loan is open or about to be, so requests need not count in seen
 	seen     atomic.Int64 // requests while it was not
 	declined atomic.Bool  // the server lends nothing for it
+	guarded  atomic.Bool  // an address needs a clearance to use it
 
 	mu sync.Mutex
 	account

@@ -76,7 +76,7 @@ func (l *loan) plan(now, rtt int64, closing bool) (o order, words []string, gone
 		l.lending.Store(true)
 	case closing || now-l.warmAt >= forgetIdle:
 		return o, nil, true
-	case l.horizon == 0 && now >= l.probeAt:
+	case (l.horizon == 0 || l.guarded.Load()) && now >= l.probeAt:
 		return o, l.command(probeID, 0), false
 	default:
 		l.watch(now)
@@ -122,6 +122,7 @@ func (l *loan) watch(now int64) {
 type grant struct {
 	total, limit, free, waitMs, resetMs, horizonMs int64
 	reason                                         string
+	addressBlocks                                  bool
 }
 
 // maxMs keeps the times of a reply within an int64 of ns: 146 years.
@@ -142,6 +143,7 @@ func readGrant(reply any) (g grant, ok bool) {
 			return g, false
 		}
 	}
+	g.addressBlocks = len(list) > 7 && list[7] == int64(1) // a release before 0.5 has no such field, and checks no address
 	return g, g.total >= 0 && g.total <= maxTotal && g.limit > 0 && g.limit <= maxTotal && g.horizonMs >= 0 && g.horizonMs*3 <= engine.MaxLoanTTL/ms
 }
 
@@ -201,6 +203,7 @@ func (l *loan) take(g *grant, now int64) {
 		return now + min(wait, maxMs)*ms
 	}
 	l.terms = terms{limit: g.limit, free: g.free, horizon: g.horizonMs * ms, retryAt: at(g.waitMs), resetAt: at(g.resetMs)}
+	l.guarded.Store(g.addressBlocks && reasonOf(g.reason) < policy.ReasonBanned) // the key's block or ban holds for any address
 	l.perToken = min(max(g.resetMs, 0), maxMs) * ms / max(g.limit-min(g.free, g.limit), g.limit/10, 1)
 }
 

@@ -34,9 +34,9 @@ func (t *table) init() { t.seed = maphash.MakeSeed() }
 // find returns the loan for a request, or nil, and the From and the hash that it has or would have.
 func (t *table) find(k *Key) (l *loan, from string, hash uint64) {
 	hash = maphash.String(t.seed, k.Key) ^ bits.RotateLeft64(maphash.String(t.seed, k.Policy), 21)
-	if k.From != "" {
+	if k.From != "" || k.OnlyBlocks {
 		l = t.lookUp(k, anyCaller, hash)
-		if l == nil || !l.declined.Load() || k.From == anyCaller {
+		if l == nil || !l.declined.Load() || k.OnlyBlocks {
 			return l, anyCaller, hash
 		}
 		hash ^= bits.RotateLeft64(maphash.String(t.seed, k.From), 42)

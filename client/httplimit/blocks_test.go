@@ -52,18 +52,18 @@ func (u *upgraded) want(when, want string, requests ...*http.Request) {
 
 func TestABlockIsRememberedForWhomItWasSet(t *testing.T) {
 	everyWay(t, false, func(_ *testing.T, u *upgraded, _ *client.Client) {
-		const good, bad, both, pardoned, brief = "192.0.2.1", "198.51.100.7", "198.51.100.8", "203.0.113.1", "203.0.113.2"
+		const good, bad, pardoned, brief = "192.0.2.1", "198.51.100.7", "203.0.113.1", "203.0.113.2"
 		u.do("OVERRIDE|SET|p|198.51.100.0/24|BLOCK")
 		u.do("OVERRIDE|SET|p|" + pardoned + "|BLOCK")
 		u.do("OVERRIDE|SET|p|" + brief + "|BLOCK|FOR|1m")
 		u.do("OVERRIDE|SET|p|mallory|BLOCK")
-		u.want("online", "ynnnnn", keyed(good, "alice"), keyed(bad, "alice"), keyed(good, "mallory"), keyed(both, "mallory"),
+		u.want("online", "ynnnn", keyed(good, "alice"), keyed(bad, "alice"), keyed(bad, "mallory"),
 			keyed(pardoned, "bob"), keyed(brief, "bob"))
 		u.do("OVERRIDE|DEL|p|" + pardoned)
 		u.want("after the block", "y", keyed(pardoned, "carol"))
 
 		_ = u.server.Shutdown(context.Background())
-		u.want("blocked addresses", "nnnnn", keyed(bad, "alice"), keyed(bad, "new"), keyed(bad, ""), keyed(both, "new"), keyed(brief, "new"))
+		u.want("blocked addresses", "nnnn", keyed(bad, "alice"), keyed(bad, "new"), keyed(bad, ""), keyed(brief, "new"))
 		u.want("a blocked key", "nn", keyed(good, "mallory"), keyed("192.0.2.2", "mallory"))
 		u.want("bystanders", "yyy", keyed(good, "alice"), keyed(good, "bob"), keyed(pardoned, "bob"))
 		time.Sleep(time.Minute)
@@ -83,6 +83,7 @@ func TestLoansServeNoBlockedAddress(t *testing.T) {
 			return passed, int(c.Stats().Loans.Allowed - before)
 		}
 		many := func(i int) string { return fmt.Sprint("203.0.113.", i) }
+		u.do("OVERRIDE|SET|p|10.1.1.1|OPEN") // only blocks of addresses matter
 		load(many)
 		if passed, lent := load(many); passed != 200 || lent < 180 {
 			t.Errorf("of many addresses, %d have passed, %d by a loan", passed, lent)

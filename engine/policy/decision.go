@@ -44,6 +44,9 @@ func (r Reason) Refuses() bool { return r > ReasonExempt && r != ReasonRepeat }
 type Decision struct {
 	limit.Result
 	Reason Reason
+
+	// ByAddress says of ReasonBlocked that the address of UnlessBlocked is blocked, and the key is not.
+	ByAddress bool
 }
 
 // Title is the policy's name, or its algorithm if it has none.

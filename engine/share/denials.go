@@ -1,29 +1,41 @@
 package share
 
 import (
+	"bytes"
 	"hash/maphash"
 	"math"
-	"math/bits"
 	"net/netip"
 	"sync"
 	"sync/atomic"
 
 	"github.com/stint-dev/stint/engine"
 	"github.com/stint-dev/stint/engine/limit"
+	"github.com/stint-dev/stint/engine/policy"
 )
 
 // Denials remembers the blocks and bans that a server has replied, for a sidecar or a client, which has no copy of
 // the server's state. Its failure modes then uphold them. The zero value is empty. Any goroutine may use it.
 type Denials struct {
-	count atomic.Int32 // len(all); while it is 0, replies need no lookup
+	count atomic.Int32 // of all entries; while it is 0, replies need no lookup
 
-	mu   sync.RWMutex
-	all  map[uint64]denial // by a hash of the Caller, so that long keys cost no more
-	last int64             // when all have ended, unix ns
+	mu     sync.RWMutex
+	tables [numTables]map[uint64]denial // by a hash, so that long keys cost no more
+	last   int64                        // when all have ended, unix ns
 }
 
-// maxDenials bounds the memory at about 1 MiB. Beyond it, a new denial replaces a random one.
+// One blocked network has any number of addresses. Each kind of entry has its own table, so that they evict no other kind.
+const (
+	ofKeys        = iota
+	ofAddressKeys // keys that are an address or a network, and the blocks of keys together with their From
+	ofAddresses   // addresses that are blocked with any key
+	numTables
+)
+
+// maxDenials bounds each table at about 1 MiB. Beyond it, a new denial replaces a random one.
 const maxDenials = 1 << 14
+
+// reasonAddress is the reason in a reply if only the address of UnlessBlocked is blocked.
+const reasonAddress = "address"
 
 // Caller is whom a denial is about.
 type Caller struct {
@@ -45,19 +57,52 @@ const forever = math.MaxInt64
 
 var seed = maphash.MakeSeed()
 
-// ids returns the hash of the caller from any address, and from this one.
-func (c *Caller) ids() (anywhere, here uint64) {
-	anywhere = maphash.Bytes(seed, c.Key) + uint64(c.DB)
-	return anywhere, anywhere ^ hashAddress(c.From) ^ bits.RotateLeft64(hashAddress(c.UnlessBlocked), 1)
+// entryID is the place of a denial. The zero value is that of none.
+type entryID struct {
+	table int
+	hash  uint64
 }
 
-// hashAddress returns 0 if there is none.
-func hashAddress(n netip.Prefix) uint64 {
-	if !n.IsValid() {
-		return 0
+// entryIDs are the places of all that may deny a caller, in their order of precedence.
+type entryIDs [5]entryID
+
+const (
+	keyFromHere = iota // the same as keyAnywhere without From
+	keyAnywhere
+	keyAsAddress // if the key is an address or a network
+	theAddress   // of UnlessBlocked
+	itsSubnet    // the /64 around that, which is known only if it was blocked as a key
+)
+
+func (c *Caller) locateEntries() (ids entryIDs) {
+	name, key, _ := bytes.Cut(c.Key, []byte(":"))
+	locateAddress := func(n netip.Prefix) entryID {
+		return entryID{ofAddresses, maphash.Bytes(seed, name) + uint64(c.DB) + hashNetwork(n)}
 	}
-	address := n.Addr().As16()
-	return maphash.Bytes(seed, address[:])
+	ids[keyAnywhere] = entryID{ofKeys, maphash.Bytes(seed, c.Key) + uint64(c.DB)}
+	network, isAddress := policy.ParseNetwork(key)
+	if isAddress {
+		ids[keyAnywhere].table = ofAddressKeys
+	}
+	ids[keyFromHere] = ids[keyAnywhere]
+	if c.From.IsValid() {
+		ids[keyFromHere] = entryID{ofAddressKeys, ids[keyAnywhere].hash ^ hashNetwork(c.From)}
+	} else if isAddress {
+		ids[keyAsAddress] = locateAddress(network)
+	}
+	if c.UnlessBlocked.IsValid() {
+		ids[theAddress] = locateAddress(c.UnlessBlocked)
+	}
+	if c.UnlessBlocked.Bits() > 64 {
+		ids[itsSubnet] = locateAddress(netip.PrefixFrom(c.UnlessBlocked.Addr(), 64).Masked())
+	}
+	return ids
+}
+
+func hashNetwork(n netip.Prefix) uint64 {
+	var text [17]byte
+	*(*[16]byte)(text[:]), text[16] = n.Addr().As16(), byte(n.Bits())
+	return maphash.Bytes(seed, text[:])
 }
 
 // Empty reports whether Note can be left out for a reply that is no block or ban.
@@ -66,70 +111,99 @@ func (d *Denials) Empty() bool { return d.count.Load() == 0 }
 // Note takes the reason, limit and wait of the server's reply to a caller at now, unix ns. The request must not have
 // had FORCE, which passes blocks and bans. Reasons of failure modes and shadows say nothing of the caller.
 func (d *Denials) Note(now int64, c Caller, reason string, most, waitMs int64) {
-	anywhere, here := c.ids()
+	ids := c.locateEntries()
 	until := int64(forever)
 	if waitMs >= 0 && waitMs < (forever-now)/1e6 {
 		until = now + waitMs*1e6
 	}
-	switch reason {
-	case engine.ReasonBlocked.String(): // perhaps for its address, which others with this key do not have
-		d.add(here, denial{engine.ReasonBlocked, most, until})
+	switch block := (denial{engine.ReasonBlocked, most, until}); reason {
+	case engine.ReasonBlocked.String(): // perhaps for its From, which others with this key do not have
+		d.add(ids[keyFromHere], block)
+		d.add(ids[keyAsAddress], block)
+	case reasonAddress:
+		if !d.get(ids[itsSubnet]).resembles(block) {
+			d.add(ids[theAddress], block)
+		}
 	case engine.ReasonBanned.String():
 		if waitMs >= 0 { // otherwise the cost exceeds the limit, and the reply does not say when the ban ends
-			d.add(anywhere, denial{engine.ReasonBanned, most, until})
+			d.add(ids[keyAnywhere], denial{engine.ReasonBanned, most, until})
 		}
 	case engine.ReasonOK.String(), engine.ReasonExempt.String(), engine.ReasonQuota.String(), engine.ReasonReduced.String():
-		d.remove(now, anywhere, here)
+		// The address stays blocked as a key, because a node before 0.5 may have decided without UnlessBlocked.
+		d.remove(now, &ids)
 	}
 }
 
-func (d *Denials) add(id uint64, n denial) {
+// resembles reports whether two denials have the same reason, and end within a second of each other.
+func (n denial) resembles(other denial) bool {
+	return n.reason == other.reason && max(n.until-other.until, other.until-n.until) < 1e9
+}
+
+func (d *Denials) get(id entryID) denial {
 	d.mu.RLock()
-	old := d.all[id]
-	d.mu.RUnlock()
-	if old.reason == n.reason && max(old.until-n.until, n.until-old.until) < 1e9 {
+	defer d.mu.RUnlock()
+	return d.tables[id.table][id.hash]
+}
+
+func (d *Denials) add(id entryID, n denial) {
+	if id == (entryID{}) || d.get(id).resembles(n) {
 		return // a flood of one blocked caller must not hold the lock against all others
 	}
 	d.mu.Lock()
 	defer d.mu.Unlock()
-	if d.all == nil {
-		d.all = make(map[uint64]denial)
+	if d.tables[id.table] == nil {
+		d.tables[id.table] = make(map[uint64]denial)
 	}
-	if _, known := d.all[id]; !known && len(d.all) >= maxDenials {
-		for other := range d.all {
-			delete(d.all, other)
+	table := d.tables[id.table]
+	if _, known := table[id.hash]; !known && len(table) >= maxDenials {
+		for other := range table {
+			delete(table, other)
 			break
 		}
 	}
-	d.all[id], d.last = n, max(d.last, n.until)
-	d.count.Store(int32(len(d.all)))
+	table[id.hash], d.last = n, max(d.last, n.until)
+	d.count.Store(d.countEntries())
 }
 
-func (d *Denials) remove(now int64, anywhere, here uint64) {
+func (d *Denials) remove(now int64, ids *entryIDs) {
 	d.mu.RLock()
-	stale := d.all[anywhere].until > 0 || d.all[here].until > 0 || d.last <= now
+	stale := d.last <= now
+	for _, id := range ids {
+		stale = stale || (id.hash != 0 && d.tables[id.table][id.hash].until > 0)
+	}
 	d.mu.RUnlock()
 	if !stale {
 		return
 	}
 	d.mu.Lock()
 	defer d.mu.Unlock()
-	delete(d.all, anywhere)
-	delete(d.all, here)
-	if d.last <= now || len(d.all) == 0 {
-		d.all, d.last = nil, 0
+	for _, id := range ids {
+		delete(d.tables[id.table], id.hash)
 	}
-	d.count.Store(int32(len(d.all)))
+	if d.last <= now || d.countEntries() == 0 {
+		clear(d.tables[:])
+		d.last = 0
+	}
+	d.count.Store(d.countEntries())
 }
 
-// Find returns the denial of a caller that still holds at now, unix ns.
+func (d *Denials) countEntries() (n int32) {
+	for _, table := range d.tables {
+		n += int32(len(table))
+	}
+	return n
+}
+
+// Find returns the denial of a caller that still holds at now, unix ns. That of its key comes first.
 func (d *Denials) Find(now int64, c Caller) (engine.Decision, bool) {
-	anywhere, here := c.ids()
+	ids := c.locateEntries()
 	d.mu.RLock()
 	defer d.mu.RUnlock()
-	for _, id := range [...]uint64{here, anywhere} {
-		if n := d.all[id]; n.until > now {
-			return Denial(n.reason, n.limit, now, n.until), true
+	for i, id := range ids {
+		if n := d.tables[id.table][id.hash]; n.until > now {
+			found := Denial(n.reason, n.limit, now, n.until)
+			found.ByAddress = i >= theAddress
+			return found, true
 		}
 	}
 	return engine.Decision{}, false

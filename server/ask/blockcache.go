@@ -1,12 +1,9 @@
 package ask
 
 import (
-	"bytes"
 	"slices"
 
-	"github.com/stint-dev/stint/engine"
 	"github.com/stint-dev/stint/engine/limit"
-	"github.com/stint-dev/stint/engine/policy"
 	"github.com/stint-dev/stint/engine/share"
 	"github.com/stint-dev/stint/engine/store"
 	"github.com/stint-dev/stint/server/command"
@@ -44,7 +41,6 @@ func (c blockCache) cacheBlocks(b *Batch, now func() int64) {
 	}
 }
 
-// cacheRows notes a block for the key together with the request's address, because the reply does not say which is blocked.
 func (c blockCache) cacheRows(now int64, cmd check.Command, r *store.Request, rows []check.Row) {
 	parsed := check.Parse(cmd, r.Args)
 	defer parsed.Free()
@@ -58,17 +54,12 @@ func (c blockCache) cacheRows(now int64, cmd check.Command, r *store.Request, ro
 	}
 }
 
-// findCachedDenial returns the block or ban that an upstream has replied for a request under p.
-func findCachedDenial(denials *share.Denials, now int64, db uint8, p *engine.Policy, key []byte) (engine.Decision, bool) {
-	d, ok := denials.Find(now, share.Caller{DB: db, Key: key, From: p.From, UnlessBlocked: p.UnlessBlocked})
-	if ok || !p.UnlessBlocked.IsValid() {
-		return d, ok
+// hideAddressReasons changes the reason address to blocked, and reports whether it has changed a row.
+func hideAddressReasons(rows []check.Row) (changed bool) {
+	for i := range rows {
+		if rows[i].Reason == check.ReasonAddress {
+			rows[i].Reason, changed = check.ReasonBlocked, true
+		}
 	}
-	// If the address was blocked when it was the key, it is blocked with any key.
-	name := slices.Clone(key[:bytes.IndexByte(key, ':')+1])
-	d, ok = denials.Find(now, share.Caller{DB: db, Key: policy.AppendNetwork(name, p.UnlessBlocked)})
-	if !ok || d.Reason != engine.ReasonBlocked {
-		return engine.Decision{}, false
-	}
-	return d, true
+	return changed
 }

@@ -165,6 +165,9 @@ func (c *checkBatch) renderCheck(w *resp.Writer, i int, replies []byte) (rest []
 	changed := note == noteResent && hideOwnRepeats(rows)
 	d := &c.decision
 	d.Allowed, d.Wait = check.FirstDenied(rows) < 0, check.Duration(check.WaitMs(rows))
+	if !d.Allowed {
+		changed = hideAddressReasons(rows) // hideOwnRepeats changes no denial
+	}
 	d.Limits = slices.Grow(d.Limits[:0], len(rows))[:len(rows)]
 	c.describer.begin(c.asker, c.requests[i].DB, parsed.Limits)
 	for n := range rows {

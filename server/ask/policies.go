@@ -149,14 +149,17 @@ func (l policyLookup) decideByOverride(now int64, db uint8, p *engine.Policy, ke
 	tx := l.state.Begin(now)
 	defer tx.End()
 	tx.Select(db)
+	addressUntil := tx.AddressBlockedUntil(p, key)
 	switch o, under := tx.Applying(p, key); {
 	case under != nil && o.Rule == policy.Open:
-		return exemptDecision(p, cost, m), true
+		if addressUntil == 0 {
+			return exemptDecision(p, cost, m), true
+		}
 	case m == limit.Force || p.Shadow:
 	case under != nil && o.Rule == policy.Block:
 		d, ok = share.Denial(engine.ReasonBlocked, p.Admits(), tx.Now(), o.Until), true
 	case l.blocks != nil:
-		d, ok = findCachedDenial(l.blocks, tx.Now(), db, p, key)
+		d, ok = l.blocks.Find(tx.Now(), share.Caller{DB: db, Key: key, From: p.From, UnlessBlocked: p.UnlessBlocked})
 		if ok && p.HasTiers() { // it may have been seen under another one
 			d.Limit = p.Admits()
 		}
@@ -164,6 +167,10 @@ func (l policyLookup) decideByOverride(now int64, db uint8, p *engine.Policy, ke
 		if i, _ := tx.Inspect(tx.CounterFor(p, key)); i.BanMs > 0 {
 			d, ok = engine.Decision{Result: limit.Result{Limit: p.Admits(), WaitMs: i.BanMs, ResetMs: i.ResetMs}, Reason: engine.ReasonBanned}, true
 		}
+	}
+	if !ok && addressUntil > 0 && !p.Shadow {
+		d, ok = share.Denial(engine.ReasonBlocked, p.Admits(), tx.Now(), addressUntil), true
+		d.ByAddress = true
 	}
 	if ok {
 		p.Finish(&d, cost, m)

@@ -120,6 +120,7 @@ func (q *query) readRows(replies *check.Reader, cmd check.Command, count int) ([
 		q.leftReceipts = q.leftReceipts || cause.partlyCharged
 		return nil, cause
 	}
+	hideAddressReasons(rows)
 	return rows, nil
 }
 

@@ -27,6 +27,14 @@ func (c *Ctx) withBlockable(p *engine.Policy, parsed *check.Check) *engine.Polic
 	return own
 }
 
+// blameAddress changes the reason of a row to address if it is blocked for the address of UNLESSBLOCKED alone. That includes
+// an invalid key, which blockedAddress has replaced.
+func blameAddress(row *check.Row, l *check.Limit, d *engine.Decision) {
+	if row.Reason == check.ReasonBlocked && (d.ByAddress || (len(l.Address) == 0 && !validNamedKey(l.Policy, l.Key))) {
+		row.Reason = check.ReasonAddress
+	}
+}
+
 // blockedAddress returns the key of the address of FROM or UNLESSBLOCKED if a block denies that, or else nil. It stands in
 // for an invalid key, whose error would let a blocked client pass a caller that fails open. word names the policy.
 func (c *Ctx) blockedAddress(p *engine.Policy, word []byte, m limit.Mode) []byte {

@@ -1,8 +1,6 @@
 package command
 
 import (
-	"net/netip"
-
 	"github.com/stint-dev/stint/engine"
 	"github.com/stint-dev/stint/engine/limit"
 	"github.com/stint-dev/stint/engine/policy"
@@ -12,9 +10,9 @@ import (
 var borrowCommands = []Command{{
 	Name: "borrow", Group: "limits", Since: "0.3.0", Arity: -5,
 	Flags: Write | DenyOOM | Fast, FirstKey: 2, LastKey: 2, Step: 1,
-	Syntax:  "policy key id want [USED n] [BACK n] [ALLOWED n] [REFUSED n] [BANNED n] [TTL period] [FROM address] [COUNTER name] [UNLESSBLOCKED address]",
+	Syntax:  "policy key id want [USED n] [BACK n] [ALLOWED n] [REFUSED n] [BANNED n] [TTL period] [FROM address] [COUNTER name] [UNLESSBLOCKED *]",
 	Summary: "Lends tokens of a token bucket, for a client that decides a hot key itself",
-	Reply:   "total limit free wait_ms reset_ms reason horizon_ms",
+	Reply:   "total limit free wait_ms reset_ms reason horizon_ms address_blocks",
 	Run:     borrow,
 }}
 
@@ -62,13 +60,22 @@ func borrow(c *Ctx) {
 		c.W.Error(ErrEngine(err))
 		return
 	}
-	c.W.Ints5And(2, g.Total, g.Limit, g.Remaining, g.WaitMs, g.ResetMs)
+	more := 2
+	if q.AnyUnblocked {
+		more++
+	}
+	c.W.Ints5And(more, g.Total, g.Limit, g.Remaining, g.WaitMs, g.ResetMs)
 	if g.Lost {
 		c.W.Simple("lost")
 	} else {
 		c.W.Simple(g.Reason.String())
 	}
 	c.W.Int(g.HorizonMs)
+	if g.AddressBlocks {
+		c.W.Int(1)
+	} else if q.AnyUnblocked {
+		c.W.Int(0)
+	}
 }
 
 // lender returns the policy of BORROW, or replies an error. One that a revision has dropped takes its loans back and
@@ -121,6 +128,9 @@ func (c *Ctx) borrowing(values *borrowValues) engine.Borrowing {
 	q.Used, q.Back, q.Refused, q.Banned = total(borrowUsed, 0), total(borrowBack, 0), total(borrowRefused, 0), total(borrowBanned, 0)
 	q.Allowed, q.AnyCaller = total(borrowAllowed, q.Used), string(values[borrowFrom]) == anyCaller
 	q.AnyUnblocked = string(values[borrowUnlessBlocked]) == anyCaller
+	if word := values[borrowUnlessBlocked]; word != nil && !q.AnyUnblocked {
+		c.refuse("address", word, "*, because one loan serves all addresses")
+	}
 	if ttl := values[borrowTTL]; ttl != nil {
 		q.TTL = c.period("TTL", ttl)
 		if q.TTL > engine.MaxLoanTTL {
@@ -130,11 +140,11 @@ func (c *Ctx) borrowing(values *borrowValues) engine.Borrowing {
 	return q
 }
 
-// borrowedFrom returns the policy and the key after COUNTER, FROM and UNLESSBLOCKED, which mean what they do in ENFORCE.
-// Ask refused before using them.
+// borrowedFrom returns the policy and the key after COUNTER and FROM, which mean what they do in ENFORCE. Ask refused
+// before using them.
 func (c *Ctx) borrowedFrom(p *engine.Policy, key []byte, values *borrowValues) (*engine.Policy, []byte) {
-	counter, from, blockable := values[borrowCounter], values[borrowFrom], values[borrowUnlessBlocked]
-	if c.wrong || (counter == nil && from == nil && blockable == nil) {
+	counter, from := values[borrowCounter], values[borrowFrom]
+	if c.wrong || (counter == nil && from == nil) {
 		return p, key
 	}
 	own := &c.names().from
@@ -151,17 +161,15 @@ func (c *Ctx) borrowedFrom(p *engine.Policy, key []byte, values *borrowValues) (
 		}
 		*own, key = l.own, l.Key
 	}
-	own.From, own.UnlessBlocked = c.borrowerAddress(from), c.borrowerAddress(blockable)
-	return own, c.Tx.CounterFor(own, key)
-}
-
-// borrowerAddress reads the value of FROM or UNLESSBLOCKED, which is zero if it names no one address.
-func (c *Ctx) borrowerAddress(word []byte) netip.Prefix {
-	address, ok := policy.ParseNetwork(word)
-	if !ok && word != nil && string(word) != anyCaller {
-		c.refuse("address", word, "one like 203.0.113.9 or 2001:db8::1, or *")
+	if from != nil && string(from) != anyCaller {
+		var ok bool
+		own.From, ok = policy.ParseNetwork(from)
+		if !ok {
+			c.refuse("address", from, "one like 203.0.113.9 or 2001:db8::1, or *")
+		}
+		key = c.Tx.CounterFor(own, key)
 	}
-	return address
+	return own, key
 }
 
 // inspectLoans replies the three fields of INSPECT for a bucket with loans.

@@ -45,6 +45,9 @@ func runEnforce(c *Ctx) {
 		}
 		undecided = undecided || l.failed.text != ""
 		names.rows[i] = check.Row{Result: l.Result, Reason: c.reasonFor(l.Policy, l.Reason, l.failed.mode), Error: l.failed.text}
+		if parsed.UnlessBlocked != nil {
+			blameAddress(&names.rows[i], &parsed.Limits[i], &l.Decision)
+		}
 	}
 	if undecided {
 		c.countUnrecorded(parsed, names.rows)

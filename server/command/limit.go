@@ -55,6 +55,9 @@ func runLimit(c *Ctx) {
 		r.Decision = c.answerBy(failedBy, p, r.Key, r.Cost, parsed.Mode)
 	}
 	row := check.Row{Result: r.Result, Reason: c.reasonFor(p, r.Reason, failedBy), HasLease: hasLeaseField(p, r.ID)}
+	if parsed.UnlessBlocked != nil {
+		blameAddress(&row, l, &r.Decision)
+	}
 	if row.HasLease && parsed.Mode != limit.Peek {
 		row.Lease = grantedLease(&r)
 	}

@@ -39,6 +39,9 @@ func runLimitAll(c *Ctx) {
 			row.Lease = grantedLease(r)
 		}
 	}
+	for i := 0; denied >= 0 && parsed.UnlessBlocked != nil && i < len(names.rows); i++ {
+		blameAddress(&names.rows[i], &parsed.Limits[i], &all[requestOf[i]].Decision)
+	}
 	if failed != nil {
 		c.countUnrecorded(parsed, names.rows)
 	}

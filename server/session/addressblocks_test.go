@@ -57,30 +57,35 @@ func TestUnlessBlockedAppliesOnlyBlocks(t *testing.T) {
 	for _, policyWords := range []string{"2 1/d", "sliding-log 2 1d", "calendar-window 2 month HISTORY 2", "2 1/d BAN 3 1h 1h"} {
 		for _, form := range []string{"LIMIT", "LIMITALL", "CHECK"} {
 			t.Run(form+" "+policyWords, func(t *testing.T) {
-				blocked := form + " p alice 1 UNLESSBLOCKED 10.1.2.3 → blocked"
+				address := "address"
+				if form == "CHECK" {
+					address = "blocked"
+				}
+				blocked := form + " p alice 1 UNLESSBLOCKED 10.1.2.3 → " + address
 				runSteps(t, deciding(t),
 					"POLICY SET p "+policyWords,
 					form+" p early 1 UNLESSBLOCKED 10.1.2.3 → ok",
 					"OVERRIDE SET p 10.0.0.0/8 BLOCK", "OVERRIDE SET p 10.9.0.0/16 OPEN",
 					"OVERRIDE SET p 2001:db8::7 BLOCK", "OVERRIDE SET p 192.0.2.0/24 x10", "OVERRIDE SET p vip OPEN", "OVERRIDE SET p big x2",
 					blocked, blocked, blocked, blocked, // they neither charge nor ban the key
-					form+" p alice 1 UNLESSBLOCKED ::ffff:10.1.2.3 → blocked",
-					form+" p 2001:db8::/64 1 UNLESSBLOCKED 2001:db8::7 → blocked",
+					form+" p alice 1 UNLESSBLOCKED ::ffff:10.1.2.3 → "+address,
+					form+" p 2001:db8::/64 1 UNLESSBLOCKED 2001:db8::7 → "+address,
 					form+" p 2001:db8::/64 1 UNLESSBLOCKED 2001:db8::8 → ok",
 					form+" p alice 1 UNLESSBLOCKED 10.9.0.1 → ok", // the longest prefix lifts the block, and exempts nobody
 					form+" p alice 1 UNLESSBLOCKED 192.0.2.1 → ok",
 					form+" p alice 1 UNLESSBLOCKED 192.0.2.1 → quota",
-					form+" p vip 1 UNLESSBLOCKED 10.1.2.3 → blocked",
+					form+" p vip 1 UNLESSBLOCKED 10.1.2.3 → "+address,
 					form+" p vip 1 UNLESSBLOCKED 192.0.2.1 → exempt",
-					form+" p 10.9.0.1 1 UNLESSBLOCKED 10.1.2.3 → blocked",
+					form+" p 10.9.0.1 1 UNLESSBLOCKED 10.1.2.3 → "+address,
 					form+" p 10.1.2.3 1 UNLESSBLOCKED 10.9.0.1 → blocked",
-					form+" p big 4 UNLESSBLOCKED 10.1.2.3 → blocked",
+					form+" p 10.1.2.4 1 UNLESSBLOCKED 10.1.2.3 → blocked",
+					form+" p big 4 UNLESSBLOCKED 10.1.2.3 → "+address,
 					form+" p big 4 UNLESSBLOCKED 192.0.2.1 → ok",
-					form+" p "+strings.Repeat("k", 5000)+" 1 UNLESSBLOCKED 10.1.2.3 → blocked",
+					form+" p "+strings.Repeat("k", 5000)+" 1 UNLESSBLOCKED 10.1.2.3 → "+address,
 					form+" p "+strings.Repeat("k", 5000)+" 1 UNLESSBLOCKED 192.0.2.1 → ERR invalid key",
-					form+" p bob 1 ID a TTL 1m MAXWAIT 1s UNLESSBLOCKED 10.1.2.3 → blocked",
+					form+" p bob 1 ID a TTL 1m MAXWAIT 1s UNLESSBLOCKED 10.1.2.3 → "+address,
 					form+" p bob 1 ID a TTL 1m MAXWAIT 1s UNLESSBLOCKED 192.0.2.1 → ok",
-					form+" p bob 1 ID a UNLESSBLOCKED 10.1.2.3 → blocked",
+					form+" p bob 1 ID a UNLESSBLOCKED 10.1.2.3 → "+address,
 					form+" p bob 1 ID a UNLESSBLOCKED 192.0.2.1 → repeat",
 					form+" token-bucket:5:1/s bob 1 UNLESSBLOCKED 10.1.2.3 → ok",
 					form+" p bob 1 UNLESSBLOCKED nowhere → ERR invalid address 'nowhere'",
@@ -102,17 +107,27 @@ func TestUnlessBlockedWithOtherFeatures(t *testing.T) {
 		"CHECK other a 1 plan@pro a 1 trial a 1 jobs a 1 ID x"+blocked+" → ok blocked shadow blocked",
 		"CHECK other a 1 plan@pro a 9 jobs a 1 ID y UNLESSBLOCKED ::1 → ok ok ok",
 		"LIMIT plan b SHADOW"+blocked+" → shadow",
-		"LIMIT plan b PEEK"+blocked+" → blocked",
-		"LIMIT plan b FROM 192.0.2.1"+blocked+" → blocked",
+		"LIMIT plan b PEEK"+blocked+" → address",
+		"LIMIT plan b FROM 192.0.2.1"+blocked+" → address",
 		"LIMIT plan b FROM 192.0.2.1 UNLESSBLOCKED ::1 → exempt",
 		"LIMIT plan vip FORCE"+blocked+" → exempt",
 		"LIMIT plan b UNLESSBLOCKED → ERR UNLESSBLOCKED must be followed by an address",
 	)
 	for key, wait := range map[string]string{"b": ":3600000\r\n", "bad": ":7200000\r\n"} {
 		if got, _ := send(s, "LIMIT plan "+key+blocked); !strings.Contains(got, wait) {
-			t.Errorf("%s must wait for the later end of its own block and the address's: %q", key, got)
+			t.Errorf("%s must wait for the end of its own block, or else of the address's: %q", key, got)
 		}
 	}
+}
+
+func TestABanOfTheKeyComesBeforeABlockOfTheAddress(t *testing.T) {
+	const blocked = " UNLESSBLOCKED 10.1.2.3"
+	runSteps(t, deciding(t),
+		"POLICY SET p 1 1/d BAN 1 1h 1h", "OVERRIDE SET p 10.1.2.3 BLOCK",
+		"LIMIT p k ID a → ok", "LIMIT p k → banned",
+		"LIMIT p k"+blocked+" → banned", "LIMIT p k ID a"+blocked+" → banned", "LIMITALL p k 1 ID a p j 1"+blocked+" → banned address",
+		"OVERRIDE SET p k OPEN", "LIMIT p k"+blocked+" → address",
+	)
 }
 
 func TestABlockedAddressIsDeniedWithFullMemory(t *testing.T) {
@@ -155,17 +170,17 @@ func TestPoliciesAndKeysMayBeNamedLikeTheOptions(t *testing.T) {
 		"CHECK WITH MODES 1 UNLESSBLOCKED UNLESSBLOCKED 1 WITH MODES UNLESSBLOCKED 10.1.2.3 → ok blocked mode=error mode=error",
 		"CHECK WITH a 1 ID UNLESSBLOCKED WITH MODES → ok mode=error",
 		"LIMITALL api a 0 UNLESSBLOCKED ::1 1 WITH UNLESSBLOCKED 1 → ok ok ok",
-		"LIMITALL api a 0 UNLESSBLOCKED a 1 ID UNLESSBLOCKED UNLESSBLOCKED 10.1.2.3 → ok blocked",
-		"LIMIT UNLESSBLOCKED UNLESSBLOCKED ID UNLESSBLOCKED UNLESSBLOCKED 10.1.2.3 → blocked",
+		"LIMITALL api a 0 UNLESSBLOCKED a 1 ID UNLESSBLOCKED UNLESSBLOCKED 10.1.2.3 → ok address",
+		"LIMIT UNLESSBLOCKED UNLESSBLOCKED ID UNLESSBLOCKED UNLESSBLOCKED 10.1.2.3 → address",
 	)
 }
 
-func TestALoanForAllUnblockedAddressesNeedsAPolicyWithoutBlocksOfAddresses(t *testing.T) {
+func TestALoanSaysWhetherItsPolicyHasABlockedAddress(t *testing.T) {
 	s := deciding(t)
 	runSteps(t, s, "POLICY SET p 1000 1000/s")
 	for _, step := range []struct {
 		command string
-		lends   bool
+		isFree  bool
 	}{
 		{"OVERRIDE SET p alice BLOCK", true},
 		{"OVERRIDE SET p 10.0.0.0/8 OPEN", true},
@@ -178,8 +193,8 @@ func TestALoanForAllUnblockedAddressesNeedsAPolicyWithoutBlocksOfAddresses(t *te
 		{"OVERRIDE DEL p ::2", true},
 	} {
 		runSteps(t, s, step.command)
-		if got, _ := send(s, "BORROW p k - 0 UNLESSBLOCKED *"); got[0] != '*' || strings.HasSuffix(got, ":0\r\n") == step.lends {
-			t.Errorf("after %s: %q, want a horizon: %t", step.command, got, step.lends)
+		if got, _ := send(s, "BORROW p k - 0 UNLESSBLOCKED *"); !strings.HasPrefix(got, "*8") || strings.HasSuffix(got, ":100\r\n:0\r\n") != step.isFree {
+			t.Errorf("after %s: %q, want no blocked address: %t", step.command, got, step.isFree)
 		}
 	}
 }

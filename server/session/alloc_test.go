@@ -95,9 +95,9 @@ func TestUnlessBlockedAndWithModesAllocateNothing(t *testing.T) {
 	runSteps(t, s, "OVERRIDE SET api 10.0.0.0/8 BLOCK", "OVERRIDE SET api 2001:db8::7 BLOCK", "OVERRIDE SET api big x2")
 	for _, limits := range []string{"CHECK api k 0", "CHECK api j 0 ttl k 0 token-bucket:5:1/s k 0", "LIMITALL api k 0 api big 0", "LIMIT api k 0"} {
 		for address, blocked := range map[string]bool{"10.1.2.3": true, "2001:db8::7": true, "192.0.2.1": false, "2001:db8::8": false} {
-			line := limits + " UNLESSBLOCKED " + address
+			line, reason := limits+" UNLESSBLOCKED "+address, "+address"
 			if strings.HasPrefix(line, "CHECK") {
-				line += " WITH MODES"
+				line, reason = line+" WITH MODES", "+blocked"
 			}
 			args := words(line)
 			n := testing.AllocsPerRun(20, func() {
@@ -105,7 +105,7 @@ func TestUnlessBlockedAndWithModesAllocateNothing(t *testing.T) {
 				s.Command(args, true)
 				out, _, _ = s.Flush(out[:0], false)
 			})
-			if n != 0 || out[0] != '*' || bytes.Contains(out, []byte("+blocked")) != blocked {
+			if n != 0 || out[0] != '*' || bytes.Contains(out, []byte(reason)) != blocked {
 				t.Errorf("%s: %v allocations for %q", line, n, out)
 			}
 		}

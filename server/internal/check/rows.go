@@ -22,6 +22,10 @@ const (
 	ReasonShadow  Reason = "shadow"
 	ReasonRepeat  Reason = "repeat"
 
+	// ReasonAddress stands for ReasonBlocked if only the address of UNLESSBLOCKED is blocked, so that sidecars and clients
+	// know whom to deny in an outage. CHECK and HTTP do not show it.
+	ReasonAddress Reason = "address"
+
 	ReasonOpen   Reason = "open"
 	ReasonClosed Reason = "closed"
 	ReasonLocal  Reason = "local"
@@ -30,7 +34,7 @@ const (
 
 var reasons = [...]Reason{
 	ReasonOK, ReasonQuota, ReasonReduced, ReasonBanned, ReasonExempt, ReasonBlocked, ReasonShadow, ReasonRepeat,
-	ReasonOpen, ReasonClosed, ReasonLocal, ReasonError,
+	ReasonOpen, ReasonClosed, ReasonLocal, ReasonError, ReasonAddress,
 }
 
 // reasonOf allocates only for a word that this release does not know.
@@ -51,8 +55,10 @@ func (r Reason) IsFailureMode() bool {
 	return r == ReasonOpen || r == ReasonClosed || r == ReasonLocal || r == ReasonError
 }
 
-// IsBlockOrBan reports whether the key is denied whatever its counter says.
-func (r Reason) IsBlockOrBan() bool { return r == ReasonBlocked || r == ReasonBanned }
+// IsBlockOrBan reports whether the request is denied whatever its counter says.
+func (r Reason) IsBlockOrBan() bool {
+	return r == ReasonBlocked || r == ReasonBanned || r == ReasonAddress
+}
 
 // Row is the result of one limit.
 type Row struct {

@@ -5,15 +5,18 @@ import (
 	"bytes"
 	"context"
 	"strconv"
+	"time"
 	"unsafe"
 
 	"github.com/stint-dev/stint/client/borrow"
+	"github.com/stint-dev/stint/engine/store"
 	"github.com/stint-dev/stint/server/command"
+	"github.com/stint-dev/stint/server/internal/check"
 	"github.com/stint-dev/stint/server/resp"
 )
 
-// take decides the limits of one request from loans: all of them, or none. The borrower lets all addresses share a
-// loan only while the upstream confirms that no override could tell them apart.
+// take decides the limits of one request from loans: all of them, or none. The borrower lets addresses share a
+// loan only while the upstream confirms that no override tells them apart.
 func (s *Store) take(w *work, all []command.Spending) (taken bool) {
 	requests := w.requests[:0]
 	for i := range all {
@@ -30,8 +33,36 @@ func (s *Store) take(w *work, all []command.Spending) (taken bool) {
 	for i := range all {
 		all[i].Decision = requests[i].Decision
 	}
+	for i := 0; !taken && i < len(requests); i++ {
+		if requests[i].OnlyBlocks {
+			w.addresses = append(w.addresses, askedAddress{key: requests[i].Key, gap: len(w.gaps), row: i})
+		}
+	}
 	clear(requests)
 	return taken
+}
+
+// askedAddress is a limit with UNLESSBLOCKED that no loan has decided.
+type askedAddress struct {
+	key      borrow.Key // shares the memory of the request
+	gap, row int
+}
+
+// clearAddresses lets the addresses that the upstream has found not blocked use loans. The batch was sent after asked.
+func (s *Store) clearAddresses(w *work, b *store.Batch, asked time.Time) {
+	var room [4]check.Row
+	var rows []check.Row
+	for i := range w.addresses {
+		a := &w.addresses[i]
+		if i == 0 || a.gap != w.addresses[i-1].gap {
+			g := &w.gaps[a.gap]
+			reader := check.NewReader(g.call.reply(g.last))
+			rows, _ = reader.Rows(check.CommandNamed(s.table.All[b.Requests[g.request].Cmd].Name), room[:0]) // none after an error
+		}
+		if a.row < len(rows) {
+			s.borrower.Clear(&a.key, asked, string(rows[a.row].Reason))
+		}
+	}
 }
 
 // view returns bytes as a string without a copy. The borrower copies what it keeps.

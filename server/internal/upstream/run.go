@@ -1,6 +1,7 @@
 package upstream
 
 import (
+	"slices"
 	"strings"
 	"time"
 
@@ -25,8 +26,9 @@ type work struct {
 	gaps  []gap
 	local []byte // a copy of the replies that were made here
 
-	spend    func(r *store.Request, out []byte) (reply []byte, answered bool)
-	requests []borrow.Request // of take
+	spend     func(r *store.Request, out []byte) (reply []byte, answered bool)
+	requests  []borrow.Request // of take
+	addresses []askedAddress   // in the order of gaps
 }
 
 // gap is a request that is forwarded.
@@ -68,13 +70,16 @@ func (s *Store) Run(b *store.Batch) bool {
 		b.Outcome = store.NotApplied
 		b.SetReason(whyLacksEnforce)
 	default:
+		asked := time.Now()
 		s.failover(w, b, s.exchange(w.call, head.DB, head.Proto))
+		s.clearAddresses(w, b, asked)
 		s.fill(w, b, start)
 	}
 	if cap(w.call.commands)+cap(w.call.replies)+cap(w.local) <= maxKept {
 		w.call.reset()
 		clear(w.gaps)
-		w.gaps = w.gaps[:0]
+		clear(w.addresses)
+		w.gaps, w.addresses = w.gaps[:0], w.addresses[:0]
 		s.works.Put(w)
 	}
 	return true
@@ -82,7 +87,7 @@ func (s *Store) Run(b *store.Batch) bool {
 
 // place answers request i, or adds it to the call. The batch's replies begin at start.
 func (s *Store) place(w *work, b *store.Batch, i, start int) {
-	r, first := &b.Requests[i], w.call.count
+	r, first, addresses := &b.Requests[i], w.call.count, len(w.addresses)
 	var answered bool
 	b.Out, answered = w.spend(r, b.Out)
 	if answered {
@@ -93,6 +98,7 @@ func (s *Store) place(w *work, b *store.Batch, i, start int) {
 		refusal = s.encode(w.call, r)
 	}
 	if refusal != "" {
+		w.addresses = slices.Delete(w.addresses, addresses, len(w.addresses)) // it gets no gap
 		before := len(b.Out)
 		b.Out = appendError(b.Out, refusal)
 		s.failed(r.Cmd, b.Out[before:])

@@ -44,6 +44,9 @@ func TestABlockedAddressIsDeniedOnEveryShard(t *testing.T) {
 		during(5 * time.Second)
 		wantVerdict(t, follower, "CHECK p "+here+" 1"+fromBlocked, "denied blocked")
 		wantVerdict(t, follower, "CHECK p "+here+" 1"+fromElsewhere, "allowed open")
+		if got := replyOf(follower, "LIMIT p "+here+fromBlocked); !strings.HasSuffix(got, " address]") {
+			t.Errorf("the reason in an outage: %s", got)
+		}
 		if got := replyOf(follower, "CHECK p a 1 q a 1 unknown a 1 WITH MODES"); !strings.HasSuffix(got, "[open closed <nil>]]") {
 			t.Errorf("the modes in an outage: %s", got)
 		}
@@ -65,38 +68,41 @@ func startSidecar(b *testbed) (server, sidecar *node) {
 func TestASidecarBorrowsForChecksWithAnAddress(t *testing.T) {
 	simulate(t, func(t *testing.T, b *testbed) {
 		server, sidecar := startSidecar(b)
-		// heat sends checks for 3 s, and wants the last to be decided from a loan.
-		heat := func(why, want string, address func(i int) string) {
+		// heat sends checks for 3 s, and returns how many of those in the last second were forwarded.
+		heat := func(why string, address func(i int) string) int64 {
 			t.Helper()
-			const checks, last = 60, 5
+			const checks, last = 120, 40
 			var before int64
 			for i := range checks {
 				if i == checks-last {
 					before = sidecar.Info("INFO").Int("sidecar_forwarded")
 				}
-				during(50 * time.Millisecond)
-				if got := verdictOf(sidecar, "CHECK p hot 1 WITH MODES"+address(i)); got != want {
-					t.Fatalf("%s: check %d is %s, want %s", why, i, got, want)
+				during(time.Second / last)
+				if got := verdictOf(sidecar, "CHECK p hot 1 WITH MODES"+address(i)); got != "allowed ok" {
+					t.Fatalf("%s: check %d is %s", why, i, got)
 				}
 			}
-			if forwarded := sidecar.Info("INFO").Int("sidecar_forwarded") - before; forwarded > 0 {
-				t.Errorf("%s: %d of the last %d checks were forwarded", why, forwarded, last)
-			}
+			return sidecar.Info("INFO").Int("sidecar_forwarded") - before
 		}
+		many := func(i int) string { return fmt.Sprint(" UNLESSBLOCKED 192.0.2.", i) }
 		server.Must("OVERRIDE", "SET", "p", "192.0.2.0/24", "OPEN")
-		heat("no address is blocked", "allowed ok", func(i int) string { return fmt.Sprint(" UNLESSBLOCKED 192.0.2.", i) })
+		if forwarded := heat("no address is blocked", many); forwarded > 0 {
+			t.Errorf("%d checks were forwarded although no address is blocked", forwarded)
+		}
 
 		server.Must("OVERRIDE", "SET", "p", "10.0.0.0/8", "BLOCK")
-		for range 20 { // the key stays hot until its loan is renewed
-			during(50 * time.Millisecond)
-			wantVerdict(t, sidecar, "CHECK p hot 1"+fromElsewhere, "allowed ok")
+		const addresses = 6 // each is too cold for a loan of its own
+		forwarded := heat("another address is blocked", func(i int) string { return many(i % addresses) })
+		if forwarded < addresses/2 || forwarded > 3*addresses { // up to twice in a second, or more often after a collision
+			t.Errorf("%d checks of %d addresses were forwarded in a second", forwarded, addresses)
 		}
-		heat("another address is blocked", "allowed ok", func(int) string { return fromElsewhere })
-		heat("the address is blocked", "denied blocked", func(int) string { return fromBlocked })
+		for range 2 {
+			wantVerdict(t, sidecar, "CHECK p hot 1"+fromBlocked, "denied blocked")
+		}
 	})
 }
 
-func TestASidecarRemembersABlockWithItsAddress(t *testing.T) {
+func TestASidecarRemembersWhetherTheKeyOrTheAddressIsBlocked(t *testing.T) {
 	simulate(t, func(t *testing.T, b *testbed) {
 		server, sidecar := startSidecar(b)
 		server.Must("OVERRIDE", "SET", "p", "10.0.0.0/8", "BLOCK")
@@ -105,6 +111,8 @@ func TestASidecarRemembersABlockWithItsAddress(t *testing.T) {
 		wantVerdict(t, sidecar, "CHECK p b 1"+fromElsewhere, "allowed ok")
 		wantVerdict(t, sidecar, "CHECK p b 1", "allowed ok")
 		wantVerdict(t, sidecar, "CHECK p 10.9.9.9 1", "denied blocked")
+		server.Must("OVERRIDE", "SET", "p", "bad", "BLOCK")
+		wantVerdict(t, sidecar, "CHECK p bad 1"+fromBlocked, "denied blocked")
 		server.Kill()
 		during(time.Second)
 		wantVerdict(t, sidecar, "CHECK p a 1"+fromBlocked, "denied blocked")
@@ -112,5 +120,10 @@ func TestASidecarRemembersABlockWithItsAddress(t *testing.T) {
 		wantVerdict(t, sidecar, "CHECK p a 1", "allowed open")
 		wantVerdict(t, sidecar, "CHECK p b 1"+fromBlocked, "denied blocked")
 		wantVerdict(t, sidecar, "CHECK p new 1 UNLESSBLOCKED 10.9.9.9", "denied blocked")
+		wantVerdict(t, sidecar, "CHECK p bad 1"+fromElsewhere, "denied blocked")
+		wantVerdict(t, sidecar, "CHECK p bad 1", "denied blocked")
+		if got := replyOf(sidecar, "LIMIT p new"+fromBlocked); !strings.HasSuffix(got, " address]") {
+			t.Errorf("a new key from the blocked address: %s", got)
+		}
 	})
 }
