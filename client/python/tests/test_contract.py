@@ -15,7 +15,8 @@ import stint
 from stint import asgi, wsgi
 from stint._asyncio import LoopDriver
 from stint._memory import MAX_UNDECIDED, Memory
-from stint._preflight import MAX_MARKS, PATIENCE, Turns
+from stint._preflight import is_preflight
+from stint._turns import ALL_MARKED_FOR, MAX_MARKS, PATIENCE, Turns
 
 USED = "api:192.0.2.1"
 PREFLIGHT = {
@@ -121,13 +122,68 @@ async def test_preflights_take_turns() -> None:
 
 
 @pytest.mark.virtual
-async def test_the_least_recently_used_mark_goes() -> None:
-    turns, driver = Turns(), stint.AsyncLimiter("unused")._driver()
-    for i in range(MAX_MARKS):
+async def test_marks_and_turns_share_a_bound() -> None:
+    loop, turns, driver = asyncio.get_running_loop(), Turns(), stint.AsyncLimiter("unused")._driver()
+    for i in range(MAX_MARKS - 1):
         turns.mark(str(i))
-    assert not await turns.take("0", driver)
-    turns.mark("new")
-    assert [await turns.take(address, driver) for address in ("0", "1", "2")] == [False, True, False]
+    assert await turns.take("a", driver)
+    second, third = (asyncio.create_task(turns.take(address, driver)) for address in "bc")
+    await asyncio.sleep(0)
+    turns.release("a")
+    assert await second and not third.done()
+    turns.mark("b")
+    assert not await third and loop.time() == 0
+
+
+async def test_the_last_mark_holds_for_all_addresses_for_an_hour(monkeypatch: pytest.MonkeyPatch) -> None:
+    turns, driver = Turns(), stint.AsyncLimiter("unused")._driver()
+    monkeypatch.setattr("stint._turns.clock", lambda: 0)
+    assert [turns.mark(str(i)) for i in range(MAX_MARKS)] == [False] * (MAX_MARKS - 1) + [True]
+    monkeypatch.setattr("stint._turns.clock", lambda: ALL_MARKED_FOR - 1)
+    assert not turns.mark("late") and not await turns.take("new", driver)
+    monkeypatch.setattr("stint._turns.clock", lambda: ALL_MARKED_FOR)
+    assert await turns.take("new", driver) and await turns.take("0", driver)
+
+
+CORS = [(b"access-control-allow-methods", b"GET")]
+
+
+@pytest.mark.parametrize(
+    ("shown", "status", "fields", "body", "used"),
+    [
+        ({"router": 1}, 404, [], b"Not Found", 0),
+        ({"router": 1}, 307, [], b"", 0),
+        ({"router": 1}, 404, [], b"an error handler's page", 1),
+        ({}, 400, CORS, b"Disallowed CORS origin", 0),
+        ({}, 401, CORS, b"", 1),
+        ({"method": "POST"}, 204, CORS, b"", 1),
+        ({"router": 1, "endpoint": object}, 204, CORS, b"", 1),
+        ({"router": 1, "endpoint": object}, 405, [], b"", 0),
+    ],
+)
+async def test_the_scope_and_the_response_judge_a_preflight(
+    shown: dict[str, Any], status: int, fields: Any, body: bytes, used: int, server: Server
+) -> None:
+    async def app(scope: Any, receive: Any, send: Any) -> None:
+        scope.update(shown)
+        await send({"type": "http.response.start", "status": status, "headers": fields})
+        await send({"type": "http.response.body", "body": body})
+
+    async with stint.AsyncLimiter(server.url) as limiter:
+        await messages(asgi.RateLimitMiddleware(app, limiter, "api"), preflight_scope())
+    assert server.used(USED) == used
+
+
+def test_a_key_that_browsers_send_leaves_a_preflight_free() -> None:
+    stint.header("Origin")
+    assert is_preflight(wsgi.Request(PREFLIGHT))
+
+
+async def test_a_denial_has_no_capitals_in_http_3(server: Server) -> None:
+    scope = scope_of() | {"http_version": "3", "headers": [(b"origin", b"o")]}
+    async with stint.AsyncLimiter(server.url) as limiter:
+        start, _ = await messages(asgi.RateLimitMiddleware(respond, limiter, "absent", fail="closed"), scope)
+    assert dict(start["headers"])[b"access-control-expose-headers"] == b"Retry-After"
 
 
 def learn(memory: Memory, policy: bytes, mode: bytes | None, reason: bytes = b"ok") -> None:

@@ -84,16 +84,17 @@ def test_a_wrong_header_name_fails_at_the_start() -> None:
     [
         ({"REMOTE_ADDR": "100.64.0.1", "HTTP_X_REAL_IP": "203.0.113.1"}, "looks like a proxy's"),
         ({"REMOTE_ADDR": "fd00::1", "HTTP_FORWARDED": 'by=x;For="[FD00::1]:80", for=unknown'}, None),
-        ({"REMOTE_ADDR": "::ffff:10.0.0.1", "HTTP_X_FORWARDED_FOR": "8.8.8.8, 10.0.0.1:80, 10.0.0.2"}, None),
+        ({"REMOTE_ADDR": "::ffff:10.0.0.1", "HTTP_X_FORWARDED_FOR": "8.8.8.8, 10.0.0.1:80, 10.0.0.2"}, "a proxy's"),
         ({"REMOTE_ADDR": "203.0.113.1", "HTTP_X_FORWARDED_FOR": "8.8.8.8"}, None),
         ({"REMOTE_ADDR": "203.0.113.1", "HTTP_X_FORWARDED_FOR": "203.0.113.1, 8.8.8.8, 203.0.113.1"}, None),
+        ({"REMOTE_ADDR": "203.0.113.1", "HTTP_X_FORWARDED_FOR": "203.0.113.1, 8.8.8.8"}, "because 8.8.8.8 follows"),
         (
             {
                 "REMOTE_ADDR": "203.0.113.1",
                 "HTTP_X_FORWARDED_FOR": "203.0.113.1",
                 "werkzeug.proxy_fix.orig": {"REMOTE_ADDR": "8.8.8.8"},
             },
-            "may be chosen by the caller",
+            None,
         ),
         ({"REMOTE_ADDR": "unknown"}, "has no client address"),
     ],
@@ -103,3 +104,8 @@ def test_address_warnings(environ: dict[str, Any], warning: str | None, caplog: 
     for _ in range(2):
         warnings.inspect_address(wsgi.Request(environ))
     assert [str(warning) in message for message in caplog.messages] == [True] * (warning is not None)
+
+
+def test_the_test_client_of_starlette_gets_no_warning(caplog: pytest.LogCaptureFixture) -> None:
+    Warnings().inspect_address(asgi.Request({"path": "/", "client": ("testclient", 50000), "headers": []}))
+    assert caplog.messages == []

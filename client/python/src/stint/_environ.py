@@ -1,4 +1,4 @@
-"""What the adapters that block share: the request of an environ, the wait for a turn, and a body that holds a lease."""
+"""What the adapters that block share: what an environ shows, the wait for a turn, and a body that holds a lease."""
 
 import time
 import weakref
@@ -9,6 +9,7 @@ from typing import Any
 from ._address import parse_address
 from ._driver import run
 from ._http import Visit
+from ._preflight import Routing
 from ._request import Forwarding, Request
 from ._result import Headers
 
@@ -41,16 +42,6 @@ class EnvironRequest(Request):
         get = self.environ.get
         fields = get("HTTP_X_FORWARDED_FOR", ""), get("HTTP_FORWARDED", ""), get("HTTP_X_REAL_IP", "")
         return Forwarding(*fields) if any(fields) else None
-
-    def _find_socket_peer(self) -> str:
-        if original := self.environ.get("werkzeug.proxy_fix.orig"):
-            return original.get("REMOTE_ADDR") or ""
-        connection = self.environ.get("gunicorn.socket")
-        try:
-            peer = connection.getpeername() if connection else None
-        except OSError:  # the caller has gone
-            return ""
-        return peer[0] if isinstance(peer, tuple) else ""
 
 
 def format_status(status: int) -> str:
@@ -92,7 +83,12 @@ class HeldBody:
             run(self._visit.end())
 
 
-def reaches_no_view(flask_request: Any) -> bool:
-    """Whether Flask answers an OPTIONS request by itself."""
-    is_automatic = getattr(getattr(flask_request, "url_rule", None), "provide_automatic_options", False)
-    return is_automatic or getattr(flask_request, "routing_exception", None) is not None
+def read_routing(environ: dict[str, Any], status: int) -> Routing:
+    """Flask's request is in the environ until the application returns."""
+    request = environ.get("werkzeug.request")
+    rule, error = getattr(request, "url_rule", None), getattr(request, "routing_exception", None)
+    return Routing(
+        has_handler=environ["REQUEST_METHOD"] != "OPTIONS" or getattr(request, "method", "OPTIONS") != "OPTIONS",
+        has_view=rule is not None and not getattr(rule, "provide_automatic_options", False),
+        own_bodies=[error.get_response(environ).get_data()] if error is not None and error.code == status else (),
+    )

@@ -18,9 +18,10 @@ from ._log import ErrorLog
 from ._memory import find_memory
 from ._names import counter_name
 from ._nodes import Command
-from ._preflight import Turns, is_preflight
+from ._preflight import Answer, is_preflight
 from ._request import Request
 from ._result import Result
+from ._turns import Turns
 
 RequestLimits = Sequence[tuple[str, RequestKey] | tuple[str, RequestKey, int]]
 
@@ -145,22 +146,23 @@ class Visit:
             self.result = await self._check(refundable=True)
         self.pending = self.result.allowed
 
-    def pass_free(self, has_cors: bool = False) -> None:
-        """Notes that a preflight reaches no handler. If the framework says so beforehand, it replaces begin."""
-        self._record.free = True
-        if has_cors:
-            self.gate.memory.warnings.note_inner_cors(self.request)
+    async def conclude(self, answer: Answer | None, adds_to_denials: bool = False) -> None:
+        """Takes the response to a pending preflight, if it has one. An inner layer has seen more, so its word counts.
 
-    async def conclude(self, free: bool, has_cors: bool = False) -> None:
-        """Takes what the response to a pending preflight tells. An inner layer has seen more, so its word counts."""
+        `adds_to_denials` says that the source of its CORS fields adds them to a denial too.
+        """
         self.pending = False
         if self._record.free is None:
-            self._record.free = free
+            self._record.free = answer is not None and bool(answer.is_free)
+        warnings = self.gate.memory.warnings
         try:
             if self._record.free:
-                self.pass_free(has_cors)
+                if answer is not None and answer.has_cors and not adds_to_denials:
+                    warnings.note_inner_cors(self.request)
                 await self._refund()
             else:
+                if answer is not None and answer.is_meant_for_browser:
+                    warnings.note_charged_preflight(self.request)
                 await self._charge_afterwards()
         finally:
             if self._turns is not None:
@@ -186,7 +188,7 @@ class Visit:
     async def end(self) -> None:
         """May be called again. A preflight that has not shown to be free by now has reached a handler."""
         if self.pending:
-            await self.conclude(free=False)
+            await self.conclude(None)
         hold = self._take_hold()
         if hold is not None:
             try:
@@ -243,7 +245,9 @@ class Visit:
                 await self.gate.report(error, self.request, "a preflight may stay charged")
 
     async def _charge_afterwards(self) -> None:
-        self.gate.memory.find_turns().mark(self.request.address)
+        marks_all = self.gate.memory.find_turns().mark(self.request.address)
+        if marks_all:
+            self.gate.memory.warnings.note_all_marked(self.request)
         if not self._checked:
             try:
                 await self._check(refundable=False)

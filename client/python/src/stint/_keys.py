@@ -19,6 +19,11 @@ SPACES = "\t\n\v\f\r \x85\xa0\u1680\u2028\u2029\u202f\u205f\u3000" + "".join(map
 # These spellings are part of stored keys, so the list must not change.
 SCHEMES = ("Bearer", "ApiKey", "Api-Key", "AWS4-HMAC-SHA256", "DPoP", "JWT", "NTLM", "OAuth")
 
+# The fields that `header` takes keys from, and that no preflight has. They are kept for the whole process, because
+# middleware cannot see which of them an application's function calls.
+KEY_HEADERS: set[str] = set()
+
+_IN_PREFLIGHTS = re.compile(r"host|origin|referer|user-agent|accept(-.*)?|sec-.*")
 _SCHEME_BY_FOLDED = {scheme.casefold(): scheme for scheme in SCHEMES}
 _FIELD_NAME = re.compile(r"[-!#$%&'*+.^_`|~0-9A-Za-z]+")
 _CREDENTIALS = re.compile(r"([^ \t]+)[ \t]+(.*)", re.DOTALL)
@@ -47,6 +52,8 @@ def header(name: str) -> Callable[[Request], str | None]:
     name = name.lower()
     names_address = bool(_ADDRESS_NAME.search(name)) and _DESTINATIONS.isdisjoint(re.split("[-_.]", name))
     has_scheme = name.endswith("authorization")
+    if not names_address and not _IN_PREFLIGHTS.fullmatch(name):
+        KEY_HEADERS.add(name)
 
     def read_key(request: Request) -> str | None:
         value = request._get_header(name) or ""

@@ -5,8 +5,8 @@ from weakref import WeakKeyDictionary
 
 from ._calls import Entry
 from ._names import strip_tier
-from ._preflight import Turns
 from ._result import FAILURE_MODES, REASON, Result
+from ._turns import Turns
 from ._warnings import Warnings
 
 # A node that cannot decide may give a mode to a name that is no policy. One that it has decided exists, so the server

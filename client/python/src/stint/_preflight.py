@@ -1,30 +1,11 @@
 """CORS preflights. A browser sends them by itself and without credentials, so they are free unless a handler runs."""
 
-import asyncio
-import contextlib
-import functools
-import itertools
-import threading
-from collections import OrderedDict
-from collections.abc import Callable, Iterable
+from collections.abc import Iterable, Sequence
+from typing import NamedTuple
 
-from ._asyncio import LoopDriver
-from ._driver import Driver
+from ._keys import KEY_HEADERS
 from ._layers import Field
 from ._request import Request
-
-MAX_MARKS = 10_000
-PATIENCE = 1.0  # seconds for which a preflight waits for its turn
-
-# All that Starlette's CORS layer puts into a body.
-STARLETTE_TEXTS = (
-    b"OK",
-    *(
-        b"Disallowed CORS " + b", ".join(failures)
-        for count in range(1, 5)
-        for failures in itertools.combinations((b"origin", b"method", b"headers", b"private-network"), count)
-    ),
-)
 
 
 def is_preflight(request: Request) -> bool:
@@ -32,95 +13,49 @@ def is_preflight(request: Request) -> bool:
         return False
     headers = request.headers
     has_body = headers.get("content-length", "").strip("0 ") or "transfer-encoding" in headers
-    has_credentials = "authorization" in headers or "cookie" in headers
+    has_key = any(request._get_header(name) is not None for name in tuple(KEY_HEADERS))
+    has_credentials = has_key or "authorization" in headers or headers.get("cookie")
     return "origin" in headers and "access-control-request-method" in headers and not has_body and not has_credentials
 
 
-class Answer:
-    """The head of the response to a preflight. `texts` are the bodies that a CORS layer may send."""
+class Routing(NamedTuple):
+    """What a framework shows of the way that a preflight has taken."""
 
-    def __init__(self, status: int, fields: Iterable[Field], texts: Iterable[bytes] = ()) -> None:
-        self.status = status
+    has_handler: bool = False  # its method was overridden, or its route is no CORS layer
+    has_view: bool = False  # a view may have run, and a hook may have added the CORS fields afterwards
+    own_bodies: Sequence[bytes] = ()  # those of the framework's own response with this status, such as its 404
+    cors_bodies: Sequence[bytes] = ()  # those of its CORS layer's response with this status, if they are not empty
+
+
+class Answer:
+    """The response to a preflight. It is free only if it is the framework's own or a CORS layer's."""
+
+    def __init__(self, status: int, fields: Iterable[Field], routing: Routing) -> None:
         self.has_cors = False
-        self._bodies: list[bytes] = []  # those with which it is free
+        self._is_ok = 200 <= status < 300
+        self._is_empty = status == 204
+        self._bodies = list(routing.own_bodies)  # those with which it is free
         for name, value in fields:
             name = name.lower()
             varies = name == "vary" and "access-control-request-method" in value.lower()
-            if varies or name == "access-control-allow-methods":
-                self._bodies += [b"", *texts]
-            if name == "allow" and 200 <= status < 300:
+            if (varies or name == "access-control-allow-methods") and not routing.has_view:
+                self._bodies += [b"", *routing.cors_bodies] if self._is_ok else routing.cors_bodies
+            if name == "allow" and self._is_ok:
                 self._bodies += [b"", value.encode("latin-1", "replace")]
             self.has_cors = self.has_cors or varies or name.startswith("access-control-allow-")
+            self._is_empty = self._is_empty or (name, value) == ("content-length", "0")
+        self.is_free: bool | None = None  # until the body tells
+        if routing.has_handler or status == 405:
+            self.is_free = not routing.has_handler
 
-    def is_free(self, body: bytes, complete: bool) -> bool | None:
-        """Returns None if more of the body must tell."""
-        if self.status == 405:
-            return True
-        if complete:
-            return body in self._bodies
-        return None if any(free.startswith(body) for free in self._bodies) else False
+    def read_body(self, body: bytes, complete: bool) -> None:
+        """Takes all of the body that has come so far."""
+        self._is_empty = self._is_empty or (complete and not body)
+        if self.is_free is None and complete:
+            self.is_free = body in self._bodies
+        elif self.is_free is None and not any(free.startswith(body) for free in self._bodies):
+            self.is_free = False
 
-
-class _Waiter:
-    def __init__(self, driver: Driver) -> None:
-        self.has_turn = False
-        self.event = driver.event()
-        self.wake: Callable[[], object] = self.event.set
-        if isinstance(driver, LoopDriver):  # the turn may come from another thread
-            self.wake = functools.partial(asyncio.get_running_loop().call_soon_threadsafe, self.event.set)
-
-
-class Turns:
-    """Lets an address have one unchecked preflight at a time, until one has reached a handler.
-
-    So a flood runs the handler at most once beyond the limit, and the parallel preflights of a browser stay free.
-    """
-
-    def __init__(self) -> None:
-        self._lock = threading.Lock()
-        self._marks: OrderedDict[str, None] = OrderedDict()  # the least recently used first
-        self._lines: dict[str, OrderedDict[_Waiter, None]] = {}  # of the addresses whose turn is taken
-
-    async def take(self, address: str, driver: Driver) -> bool:
-        """Returns whether the preflight may go unchecked. Then `release` must follow."""
-        waiter = _Waiter(driver)
-        with self._lock:
-            if address in self._marks:
-                self._marks.move_to_end(address)
-                return False
-            line = self._lines.get(address)
-            if line is None:
-                self._lines[address] = OrderedDict()
-                return True
-            line[waiter] = None
-        try:
-            await waiter.event.wait(PATIENCE)
-        except BaseException:
-            if self._leave_line(line, waiter):
-                self.release(address)
-            raise
-        return self._leave_line(line, waiter)
-
-    def release(self, address: str) -> None:
-        with self._lock:
-            line = self._lines[address]
-            if line and address not in self._marks:
-                woken = [line.popitem(last=False)[0]]
-                woken[0].has_turn = True
-            else:
-                woken = list(self._lines.pop(address))
-        for waiter in woken:
-            with contextlib.suppress(RuntimeError):  # its event loop is closed
-                waiter.wake()
-
-    def mark(self, address: str) -> None:
-        with self._lock:
-            self._marks[address] = None
-            self._marks.move_to_end(address)
-            if len(self._marks) > MAX_MARKS:
-                self._marks.popitem(last=False)
-
-    def _leave_line(self, line: OrderedDict[_Waiter, None], waiter: _Waiter) -> bool:
-        with self._lock:
-            line.pop(waiter, None)
-            return waiter.has_turn
+    @property
+    def is_meant_for_browser(self) -> bool:
+        return self._is_ok and self._is_empty and self.has_cors

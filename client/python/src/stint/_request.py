@@ -14,6 +14,7 @@ class Cures(NamedTuple):
     proxy: str
     chosen: str
     cors: str
+    preflights: str
 
 
 class Forwarding(NamedTuple):
@@ -50,6 +51,6 @@ class Request(ABC):
     def _find_forwarding(self) -> Forwarding | None:
         return None
 
-    def _find_socket_peer(self) -> str:
-        """Returns "" unless the framework has kept the address that it has replaced."""
-        return ""
+    def _is_from_test_client(self) -> bool:
+        """Whether it has no address only because a test has made it."""
+        return False

@@ -1,6 +1,8 @@
 """Rate limiting for FastAPI, Starlette and any other ASGI application."""
 
 import asyncio
+import inspect
+import itertools
 from collections.abc import Awaitable, Callable, Mapping, MutableMapping
 from typing import Any, Literal, TypeVar
 
@@ -10,7 +12,7 @@ from ._errors import StintError
 from ._keys import RequestKey
 from ._layers import Field
 from ._limiter import AsyncLimiter
-from ._preflight import STARLETTE_TEXTS, Answer
+from ._preflight import Answer, Routing
 from ._request import Cures, Forwarding
 from ._result import Headers
 
@@ -26,15 +28,28 @@ _FORWARDING = {b"x-forwarded-for": 0, b"forwarded": 1, b"x-real-ip": 2}  # with 
 _STARTS = ("http.response.start", "websocket.accept", "websocket.http.response.start")
 _LIFESPAN_ENDS = ("lifespan.shutdown.complete", "lifespan.shutdown.failed")
 
+# By status, Starlette's and FastAPI's bodies if no route matches (307 adds or removes a slash), and their CORS layer's.
+_NO_MATCH_BODIES = {307: [b""], 404: [b"Not Found", b'{"detail":"Not Found"}']}
+_CORS_BODIES = {
+    200: [b"OK"],
+    400: [
+        b"Disallowed CORS " + b", ".join(failures)
+        for count in range(1, 5)
+        for failures in itertools.combinations((b"origin", b"method", b"headers", b"private-network"), count)
+    ],
+}
+
 
 class Request(_request.Request):
     """An HTTP request or a WebSocket handshake. `scope` has what outer middleware has added, such as "user"."""
 
     _cures = Cures(
         no_address="Have your proxy replace X-Forwarded-For, and run uvicorn with --forwarded-allow-ips='*'",
-        proxy="Have your proxy set X-Forwarded-For, and name the proxy in uvicorn's --forwarded-allow-ips",
+        proxy="Have your proxy set X-Forwarded-For, and name all your proxies in uvicorn's --forwarded-allow-ips",
         chosen="Name only your own proxies in uvicorn's --forwarded-allow-ips, or have them replace X-Forwarded-For",
-        cors="Add CORSMiddleware after RateLimitMiddleware, so that it runs first. In Django, use stint.django",
+        cors="Except in Starlette and FastAPI, a handler to which it passes a preflight is not charged if it replies "
+        "without a body. Add CORSMiddleware after RateLimitMiddleware, so that it runs first, or use stint.django",
+        preflights="Answer preflights before the limiter: add CORSMiddleware after RateLimitMiddleware",
     )
 
     def __init__(self, scope: _Message) -> None:
@@ -66,6 +81,9 @@ class Request(_request.Request):
                 fields, place = fields or ["", "", ""], _FORWARDING[name]
                 fields[place] += ("," if fields[place] else "") + value.decode("latin-1")
         return Forwarding(*fields) if fields else None
+
+    def _is_from_test_client(self) -> bool:
+        return (self.scope.get("client") or ("",))[0] == "testclient"  # Starlette's
 
 
 _Function = Callable[[Request], _T | Awaitable[_T]]
@@ -133,9 +151,7 @@ class RateLimitMiddleware:
             await visit.begin()
             result = visit.result
             if not result.allowed:
-                return await _deny(
-                    scope, receive, send, result.status, _encode(visit.list_denial_fields()), result._body
-                )
+                return await _deny(scope, receive, send, result.status, _list_denial_fields(visit, scope), result._body)
             if result.delay:
                 await driver.sleep(result.delay)
             send_on = _hold_preflight(visit, scope, send_with_fields) if visit.pending else send_with_fields
@@ -173,11 +189,16 @@ class RateLimitMiddleware:
                 await send_after_flush({"type": event + ".complete"})
 
 
-def _encode(fields: list[Field]) -> _Fields:
-    # Starlette's CORS layer replaces an EXPOSE whose name is in lowercase with its own list. Servers take any case.
+def _encode(fields: list[Field], keeps_case: str = "") -> _Fields:
     return [
-        ((name if name == _http.EXPOSE else name.lower()).encode(), value.encode("latin-1")) for name, value in fields
+        ((name if name == keeps_case else name.lower()).encode(), value.encode("latin-1")) for name, value in fields
     ]
+
+
+def _list_denial_fields(visit: _http.Visit, scope: _Message) -> _Fields:
+    # Starlette's CORS layer replaces an EXPOSE whose name is in lowercase with its own list. uvicorn, hypercorn, daphne
+    # and granian take any case, but hypercorn passes it on to HTTP/3, which forbids capitals.
+    return _encode(visit.list_denial_fields(), "" if scope.get("http_version") == "3" else _http.EXPOSE)
 
 
 def _decode(fields: _Fields) -> list[Field]:
@@ -209,27 +230,30 @@ def _hold_preflight(visit: _http.Visit, scope: _Message, send: _Send) -> _Send:
         if not visit.pending or not (held or message["type"] == "http.response.start"):
             return await send(message)
         held.append(message if held else {**message, "headers": list(message.get("headers", ()))})
-        answer = Answer(held[0]["status"], _decode(held[0]["headers"]), STARLETTE_TEXTS)
-        free = _ask_router(scope, answer.status)
-        if free is None and message["type"] in ("http.response.start", "http.response.body"):
+        status = held[0]["status"]
+        answer = Answer(status, _decode(held[0]["headers"]), _read_routing(scope, status))
+        if message["type"] in ("http.response.start", "http.response.body"):
             complete = len(held) > 1 and not message.get("more_body")
-            free = answer.is_free(b"".join(part.get("body", b"") for part in held), complete)
-            if free is None:
+            answer.read_body(b"".join(part.get("body", b"") for part in held), complete)
+            if answer.is_free is None:
                 return
-        await _shield(visit, visit.conclude(bool(free), answer.has_cors))
+        await _shield(visit, visit.conclude(answer))
         for part in held:
             await send(part)
 
     return hold_message
 
 
-def _ask_router(scope: _Message, status: int) -> bool | None:
-    """Returns whether a preflight is free, if Starlette's router has left that in the scope."""
+def _read_routing(scope: _Message, status: int) -> Routing:
+    """Reads what Starlette's router has left in the scope."""
     route, endpoint = scope.get("route"), scope.get("endpoint")
-    if "OPTIONS" in (getattr(route, "methods", None) or ()):
-        return False
     has_no_match = "router" in scope and (endpoint is None or hasattr(endpoint, "routes"))  # or a mounted application
-    return True if has_no_match and status in (307, 404) else None  # 307 adds or removes a slash
+    return Routing(
+        has_handler=scope["method"] != "OPTIONS" or "OPTIONS" in (getattr(route, "methods", None) or ()),
+        has_view=inspect.isfunction(endpoint) or inspect.isclass(endpoint),
+        own_bodies=_NO_MATCH_BODIES.get(status, ()) if has_no_match else (),
+        cors_bodies=_CORS_BODIES.get(status, ()),
+    )
 
 
 async def _deny(scope: _Message, receive: _Receive, send: _Send, status: int, fields: _Fields, body: bytes) -> None:

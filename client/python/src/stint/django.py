@@ -16,14 +16,14 @@ from asgiref.sync import async_to_sync, iscoroutinefunction, markcoroutinefuncti
 from django.conf import settings
 from django.core.exceptions import ImproperlyConfigured
 from django.http import HttpResponse
-from django.views import View
+from django.urls import is_valid_path
 
 from ._driver import run
 from ._environ import EnvironRequest, HeldBody, wait_for_delay
 from ._http import EXPOSE, Gate, Visit
 from ._layers import LISTS
 from ._limiter import AsyncLimiter, Limiter
-from ._preflight import Answer, is_preflight
+from ._preflight import Answer, Routing
 from ._request import Cures
 
 __all__ = ["RateLimitMiddleware", "Request"]
@@ -34,9 +34,8 @@ _PROXY_FIX = (
     "Have your proxy set X-Forwarded-For. Under WSGI, wrap the application in Werkzeug's ProxyFix; "
     "under uvicorn, name the proxy in --forwarded-allow-ips"
 )
-
-# An attribute of Django's request: the visit of a preflight, which waits for process_view.
-_PREFLIGHT = "_stint_preflight"
+_CORS_FIRST = "Put corsheaders.middleware.CorsMiddleware before stint.django.RateLimitMiddleware in MIDDLEWARE"
+_NOT_FOUND = b"The requested resource was not found on this server."  # in Django's own page
 
 
 class Request(EnvironRequest):
@@ -44,9 +43,10 @@ class Request(EnvironRequest):
 
     _cures = Cures(
         no_address=_PROXY_FIX,
-        proxy=_PROXY_FIX,
+        proxy=f"{_PROXY_FIX}. Trust all your proxies, and not only the last",
         chosen="Trust only your own proxies, in x_for of ProxyFix or in uvicorn's --forwarded-allow-ips",
-        cors="Put corsheaders.middleware.CorsMiddleware before stint.django.RateLimitMiddleware in MIDDLEWARE",
+        cors=_CORS_FIRST,
+        preflights=f"Answer preflights before the limiter. {_CORS_FIRST}",
     )
 
     def __init__(self, request: Any) -> None:
@@ -54,11 +54,6 @@ class Request(EnvironRequest):
         self.django = request
         self.path = request.path_info
         self._store = getattr(request, "scope", request.META)
-
-    def _find_socket_peer(self) -> str:
-        # An ASGI server may have replaced the client already, so it tells only if middleware has replaced it again.
-        peer = (self._store.get("client") or ("",))[0]
-        return peer if peer and peer != self.environ.get("REMOTE_ADDR") else super()._find_socket_peer()
 
 
 class RateLimitMiddleware:
@@ -74,8 +69,6 @@ class RateLimitMiddleware:
         self.get_response = get_response
         self._limiter, self._gate = _read_setting()
         self._is_async = iscoroutinefunction(get_response)
-        # Django would give a plain process_view a thread for every request.
-        self.process_view = self._process_view_async if self._is_async else self._process_view
         if self._is_async:
             markcoroutinefunction(self)
 
@@ -113,26 +106,9 @@ class RateLimitMiddleware:
 
     def _enter(self, request: Any, visits: list[Visit]) -> None:
         visit = run(self._gate.enter(self._limiter._driver(), Request(request)))
-        if visit is None:
-            return
-        visits.append(visit)
-        if is_preflight(visit.request):
-            vars(request)[_PREFLIGHT] = visit
-        else:
+        if visit is not None:
+            visits.append(visit)
             run(visit.begin())
-
-    def _process_view(self, request: Any, view: Any, args: object, kwargs: object) -> Any:
-        if _PREFLIGHT not in vars(request) or _has_automatic_options(view):
-            return None
-        visit = vars(request).pop(_PREFLIGHT)
-        run(visit.begin())
-        wait_for_delay(visit)
-        return _make_denial(visit)
-
-    async def _process_view_async(self, request: Any, view: Any, args: object, kwargs: object) -> Any:
-        if _PREFLIGHT not in vars(request):
-            return None
-        return await sync_to_async(self._process_view)(request, view, args, kwargs)
 
 
 def _read_setting() -> tuple[Limiter, Gate]:
@@ -164,12 +140,6 @@ def _make_blocking(limiter: AsyncLimiter) -> Limiter:
     return blocking
 
 
-def _has_automatic_options(view: Any) -> bool:
-    """Whether OPTIONS goes to View.options. A function, or a class with its own dispatch, takes any method."""
-    view_class: Any = getattr(view, "view_class", None)
-    return view_class is not None and view_class.options is View.options and view_class.dispatch is View.dispatch
-
-
 class _Denial(HttpResponse):  # type: ignore[misc, unused-ignore]
     """Keeps its exposed fields when django-cors-headers sets those of CORS_EXPOSE_HEADERS."""
 
@@ -189,14 +159,24 @@ def _make_denial(visit: Visit) -> Any:
     return response
 
 
+def _read_routing(request: Any, response: Any) -> Routing:
+    has_view = request.resolver_match is not None
+    status, body = response.status_code, b"" if response.streaming else response.content
+    if status == 404 or status == 301:  # 301 appends a slash
+        is_plain = _NOT_FOUND in body if status == 404 else not body
+        is_own = is_plain and not is_valid_path(request.path_info, getattr(request, "urlconf", None))
+    else:  # django-cors-headers answers an origin that it does not allow without any CORS field
+        is_own = status == 200 and not body and not has_view and getattr(request, "_cors_enabled", False)
+    return Routing(has_handler=request.method != "OPTIONS", has_view=has_view, own_bodies=[body] if is_own else ())
+
+
 def _finish_response(visit: Visit, request: Any, response: Any) -> Any:
     """Blocks only if the visit is pending or has a hold."""
     if visit.pending:
-        answer = Answer(response.status_code, response.items())
-        free = answer.is_free(b"" if response.streaming else response.content, not response.streaming)
-        run(visit.conclude(bool(free), answer.has_cors))
-    elif vars(request).pop(_PREFLIGHT, None) is not None:  # it has reached no view that takes it
-        visit.pass_free(Answer(response.status_code, response.items()).has_cors)
+        answer = Answer(response.status_code, response.items(), _read_routing(request, response))
+        if not response.streaming:
+            answer.read_body(response.content, complete=True)
+        run(visit.conclude(answer))
     if visit.result.allowed:
         for name, value in visit.list_fields(response.items()):
             is_list = name.lower() in LISTS and name in response

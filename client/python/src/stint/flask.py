@@ -10,7 +10,7 @@ import flask
 
 from . import _http
 from ._driver import run
-from ._environ import EnvironRequest, HeldBody, format_status, reaches_no_view, wait_for_delay
+from ._environ import EnvironRequest, HeldBody, format_status, read_routing, wait_for_delay
 from ._errors import StintError
 from ._keys import RequestKey
 from ._limiter import Limiter
@@ -30,9 +30,10 @@ class Request(EnvironRequest):
 
     _cures = Cures(
         no_address=_PROXY_FIX,
-        proxy=_PROXY_FIX,
+        proxy=f"{_PROXY_FIX}. x_for is the number of your proxies",
         chosen="Set x_for of ProxyFix to the number of your proxies, and let nobody else reach the application",
         cors="Use CORS(app) of flask-cors, which adds to the denials of stint.flask, in place of a view's decorator",
+        preflights="Let CORS(app) of flask-cors answer preflights: take OPTIONS out of the methods of your routes",
     )
 
 
@@ -85,19 +86,21 @@ class RateLimit:
         visit = run(self._gate.enter(self._limiter._driver(), Request(request.environ)))
         if visit is None:
             return None
-        if is_preflight(visit.request) and reaches_no_view(request):
-            visit.pass_free()
-            return None
         visits.append(visit)
-        run(visit.begin())
-        result = visit.result
-        if not result.allowed:
-            status = format_status(result.status)
-            return flask.current_app.response_class(result._body, status, visit.list_denial_fields())
-        wait_for_delay(visit)
-        if visit.pending:
-            flask.after_this_request(lambda response: _judge_preflight(visit, response))
-        return None
+        is_automatic = is_preflight(visit.request) and _has_automatic_options(request)
+        try:
+            run(visit.begin())
+        except Exception:  # of the application's function, which may expect what no preflight has
+            if not is_automatic:
+                raise
+        else:
+            if visit.result.allowed:
+                wait_for_delay(visit)
+                return None
+        if is_automatic:  # of a marked address. Flask's answer is safe without the hooks that would have followed.
+            return flask.current_app.make_default_options_response()
+        status = format_status(visit.result.status)
+        return flask.current_app.response_class(visit.result._body, status, visit.list_denial_fields())
 
 
 def _get_request() -> Any:
@@ -105,13 +108,21 @@ def _get_request() -> Any:
     return proxy._get_current_object()
 
 
-def _judge_preflight(visit: _http.Visit, response: Any) -> Any:
-    """Runs before the after_request functions, so it does not take the work of flask-cors for the view's."""
-    if visit.pending:
-        answer = Answer(response.status_code, response.headers)
-        free = answer.is_free(response.get_data() if response.is_sequence else b"", response.is_sequence)
-        run(visit.conclude(bool(free), answer.has_cors and not _has_cors_extension()))
-    return response
+def _has_automatic_options(request: Any) -> bool:
+    """Whether Flask answers OPTIONS in place of the view, or the decorator of flask-cors does."""
+    view = flask.current_app.view_functions.get(request.endpoint)
+    has_decorator = "OPTIONS" in getattr(view, "required_methods", ())
+    return has_decorator or getattr(request.url_rule, "provide_automatic_options", False)
+
+
+def _judge_preflight(visit: _http.Visit, response: Any) -> None:
+    routing = read_routing(_get_request().environ, response.status_code)
+    answer = Answer(response.status_code, response.headers, routing)
+    # The response of an HTTPException is an iterator, whose length is known.
+    is_short = response.is_sequence or (routing.own_bodies and response.content_length == len(routing.own_bodies[0]))
+    if is_short:
+        answer.read_body(response.get_data(), complete=True)
+    run(visit.conclude(answer, adds_to_denials=not routing.has_view or _has_cors_extension()))
 
 
 def _has_cors_extension() -> bool:
@@ -124,11 +135,13 @@ def _finish_response(app: object, response: Any, **_: object) -> None:
     visits = vars(_get_request()).get(_VISITS)
     while visits:
         visit = visits[-1]
+        if visit.pending:
+            _judge_preflight(visit, response)
         if visit.result.allowed:
             response.headers.extend(visit.list_fields(response.headers))
         if visit.hold is not None and response.is_streamed:
             response.response = HeldBody(response.response, visit)
-        elif visit.hold is not None or visit.pending:
+        elif visit.hold is not None:
             run(visit.end())
         visits.pop()
 

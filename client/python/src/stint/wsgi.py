@@ -5,7 +5,7 @@ from typing import Any, Literal
 
 from . import _http
 from ._driver import run
-from ._environ import EnvironRequest, HeldBody, format_status, reaches_no_view, wait_for_delay
+from ._environ import EnvironRequest, HeldBody, format_status, read_routing, wait_for_delay
 from ._errors import StintError
 from ._keys import RequestKey
 from ._layers import Field
@@ -23,9 +23,11 @@ class Request(EnvironRequest):
 
     _cures = Cures(
         no_address=_PROXY_FIX,
-        proxy=_PROXY_FIX,
+        proxy=f"{_PROXY_FIX}. x_for is the number of your proxies",
         chosen="Set x_for of ProxyFix to the number of your proxies, and let nobody else reach the application",
-        cors="Use stint.flask or stint.django, or put the CORS layer around the middleware",
+        cors="Except in Flask, a handler to which it passes a preflight is not charged if it replies without a body. "
+        "Use stint.flask or stint.django, or put the CORS layer around the middleware",
+        preflights="Answer preflights in a CORS layer around the middleware, or in Flask take OPTIONS out of the route",
     )
 
 
@@ -84,33 +86,32 @@ class RateLimitMiddleware:
         self, visit: _http.Visit, environ: dict[str, Any], start_response: Callable[..., Any]
     ) -> Iterable[bytes]:
         """Holds the response back until it has told whether a handler has run."""
-        head: tuple[str, list[Field]] | None = None
+        head: tuple[str, list[Field]] = "", []
+        answer: Answer | None = None
         chunks: list[bytes] = []
-        free: bool | None = None
 
         def hold_head(status: str, headers: list[Field], exc_info: Any = None) -> Any:
-            nonlocal head, free
+            nonlocal head, answer
             if not visit.pending:
                 return start_response(status, headers, exc_info)
-            head = status, headers
-            free = reaches_no_view(environ.get("werkzeug.request")) or None  # Flask removes it when it returns
+            head, code = (status, headers), int(status[:3])
+            answer = Answer(code, headers, read_routing(environ, code))
             return chunks.append
 
         body = self.app(environ, hold_head)
         try:
             rest, complete = iter(body), False
             while True:
-                if head is not None:
-                    answer = Answer(int(head[0][:3]), head[1])
-                    free = free or answer.is_free(b"".join(chunks), complete)
-                    if free is not None:
+                if answer is not None:
+                    answer.read_body(b"".join(chunks), complete)
+                    if answer.is_free is not None:
                         break
                 if complete:
                     raise RuntimeError("the application has not called start_response")
                 chunk = next(rest, None)
                 complete = chunk is None
                 chunks += [chunk] if chunk else []
-            run(visit.conclude(free, answer.has_cors))
+            run(visit.conclude(answer))
             start_response(*head)
         except BaseException:
             HeldBody(body, visit).close()
