@@ -10,29 +10,53 @@ import (
 	"github.com/stint-dev/stint/engine/caller"
 )
 
-// source is where a key of this package finds the client's address.
-type source struct {
-	header  string // a field like X-Real-Ip, or else
-	proxies []netip.Prefix
+// inputs is what the keys of this package read from a request.
+type inputs struct {
+	proxies       []netip.Prefix // of the first Address or Network that has any
+	addressFields []string       // of Header, with names like X-Real-Ip
+	keyFields     []string       // of Header, with other names, in canonical form
 }
 
-// clientAddress is where a request comes from.
-type clientAddress struct {
-	addr   netip.Addr // not valid for a Unix socket
-	header string     // the field like X-Real-Ip that has named it, or ""
-}
-
-// locate returns the client's address by the first source that has one for the request, and otherwise the peer's.
-func locate(r *http.Request, sources []source) clientAddress {
-	for _, s := range sources {
-		if s.header == "" {
-			return clientAddress{addr: behindProxies(r, s.proxies)}
-		}
-		if a, ok := caller.ParseAddress(strings.TrimSpace(r.Header.Get(s.header))); ok {
-			return clientAddress{a, s.header}
-		}
+func (in inputs) plus(other inputs) inputs {
+	if len(in.proxies) == 0 {
+		in.proxies = other.proxies
 	}
-	return clientAddress{addr: behindProxies(r, nil)}
+	return inputs{in.proxies, slices.Concat(in.addressFields, other.addressFields), slices.Concat(in.keyFields, other.keyFields)}
+}
+
+// clientAddress is where a request comes from. It is for blocks, marks and warnings, and never makes a key.
+type clientAddress struct {
+	addr      netip.Addr // not valid for a Unix socket
+	peer      netip.Addr
+	untrusted string // a field like X-Real-Ip in which a public peer has named an address, or ""
+}
+
+// locate returns the client's address: by the proxies if there are any, else by a field like X-Real-Ip from a peer that
+// is not public, and otherwise the peer's.
+func (in *inputs) locate(r *http.Request) clientAddress {
+	peer := behindProxies(r, nil)
+	from := clientAddress{addr: peer, peer: peer}
+	if len(in.proxies) > 0 {
+		from.addr = behindProxies(r, in.proxies)
+	}
+	for _, name := range in.addressFields {
+		named, ok := caller.ParseAddress(strings.TrimSpace(r.Header.Get(name)))
+		if !ok {
+			continue
+		}
+		if !isProxy(peer, in.proxies) && !isInternal(peer) {
+			from.untrusted = name
+		} else if len(in.proxies) == 0 {
+			from.addr = named
+		}
+		break
+	}
+	return from
+}
+
+// isProxy reports whether an address is one of the proxies, or stands for a Unix socket.
+func isProxy(a netip.Addr, proxies []netip.Prefix) bool {
+	return !a.IsValid() || slices.ContainsFunc(proxies, func(p netip.Prefix) bool { return p.Contains(a) })
 }
 
 // behindProxies returns the last address on the request's way that is not a proxy's. It is not valid if there is none.
@@ -41,11 +65,8 @@ func behindProxies(r *http.Request, proxies []netip.Prefix) netip.Addr {
 	if len(proxies) == 0 {
 		return client
 	}
-	isProxy := func(a netip.Addr) bool {
-		return !a.IsValid() || slices.ContainsFunc(proxies, func(p netip.Prefix) bool { return p.Contains(a) })
-	}
 	hops := strings.Join(r.Header["X-Forwarded-For"], ",")
-	for isProxy(client) {
+	for isProxy(client, proxies) {
 		comma := strings.LastIndexByte(hops, ',')
 		hop, ok := caller.ParseAddress(strings.TrimSpace(hops[comma+1:]))
 		if !ok {

@@ -17,6 +17,7 @@ import (
 // part is what a request takes from one limit in one layer.
 type part struct {
 	*limit
+	visit   *visit
 	id      string // its key
 	address string // the client's, or "" if there is none or it is the key
 	cost    int64
@@ -37,10 +38,9 @@ func (p *part) name() string { return p.base + ":" + p.id }
 // passage is the way of one request through one layer.
 type passage struct {
 	*middleware
-	r         *http.Request
-	from      clientAddress
-	visit     *visit
-	outermost bool
+	r     *http.Request
+	from  clientAddress
+	visit *visit
 
 	// After check:
 	parts   []part
@@ -53,10 +53,9 @@ func (m *middleware) serve(w http.ResponseWriter, r *http.Request, next http.Han
 		next.ServeHTTP(w, r)
 		return
 	}
-	p := passage{middleware: m, r: r, from: locate(r, m.sources)}
-	p.visit, p.outermost = visitOf(r)
+	p := passage{middleware: m, r: r, from: m.inputs.locate(r), visit: beginVisit(r, m)}
 	m.shared.warnings.checkAddress(r, p.from)
-	if isPreflight(r) {
+	if isPreflight(r, m.inputs.keyFields) {
 		servePreflight(w, p, next)
 		return
 	}
@@ -108,17 +107,20 @@ func (p *passage) makeParts(ctx context.Context) []part {
 		cost = p.cost(p.r)
 	}
 	parts := p.visit.room[:0]
-	if !p.outermost || len(p.limits) > cap(parts) {
+	if len(p.limits) > cap(parts) {
 		parts = make([]part, 0, len(p.limits))
 	}
 	address := formatAddress(p.from.addr, p.r)
 	for i := range p.limits {
 		l := &p.limits[i]
-		s := l.key.from(p.r, p.from.addr)
+		s := l.key.of(p.r)
 		if s.custom {
 			p.shared.warnings.checkKey(p.r, s.key, l.base)
 		}
-		added := part{limit: l, id: p.former.choose(ctx, l.base, s), cost: cost}
+		if s.ofPeer {
+			p.shared.warnings.checkFallback(p.r, p.from, l.base)
+		}
+		added := part{limit: l, visit: p.visit, id: p.former.choose(ctx, l.base, s), cost: cost}
 		if added.id != address {
 			added.address = address
 		}
@@ -199,16 +201,13 @@ func delay(ctx context.Context, d time.Duration) bool {
 
 // run runs the handler, and gives back what the request has taken if its status says so.
 func (p *passage) run(w http.ResponseWriter, next http.Handler) {
-	r := p.r
-	if p.outermost {
-		r = p.visit.attach(r)
-		defer p.visit.copyBack(p.r)
-	}
-	if p.refund == nil {
-		next.ServeHTTP(w, r)
-		return
-	}
-	p.refundByStatus(httpsnoop.CaptureMetrics(next, w, r).Code)
+	p.visit.passOn(p.r, p.r.Pattern, func(r *http.Request) {
+		if p.refund == nil {
+			next.ServeHTTP(w, r)
+			return
+		}
+		p.refundByStatus(httpsnoop.CaptureMetrics(next, w, r).Code)
+	})
 }
 
 // refundByStatus applies the option Refund.

@@ -41,29 +41,34 @@
 //
 // # The client's address
 //
-// The client's address is that of the first [Address], [Network] or [Header] with a name like X-Real-Ip among the keys of
-// a middleware, also within [Key.Or] and [Combine]. Without one it is RemoteAddr. So name your proxies even if you count
-// by something else:
+// A request without a key counts for the address of its peer. So behind proxies, name them even if you count by
+// something else:
 //
 //	key := httplimit.Header("X-Api-Key").Or(httplimit.Address("10.0.0.0/8"))
 //
-// A request without a key counts for that address. If the address or its network is blocked under a policy, the request
-// is denied whatever its key. No other override of the address applies to a key. That needs stint 0.5: an older server
-// gets the check without the address.
+// If the client's address or its network is blocked under a policy, the request is denied whatever its key. No other
+// override of the address applies to a key. That needs stint 0.5: an older server gets the check without the address.
+//
+// That address comes from the first [Address] or [Network] with proxies among the keys of a middleware, also within
+// [Key.Or] and [Combine]. Without one it comes from a [Header] with a name like X-Real-Ip, unless the peer has a public
+// address, and otherwise from RemoteAddr.
 //
 // Each of these signs of a wrong setup is logged by log/slog once for a client, with its cure: a request has no
 // address, the address looks like a proxy's, a public peer names the address in a header, a key function of yours
-// returns an address, or a CORS layer runs after the limiter.
+// returns an address, a CORS layer runs after the limiter, or preflights reach handlers.
 //
 // # Layers
 //
-// A request that meets the same client, policy and key in several layers is charged once, at the highest cost, and takes
+// A request that meets the same client, policy and key in nested layers is charged once, at the highest cost, and takes
 // one lease. Under another tier it is checked again, but pays only the difference. Its response has one RateLimit item
 // for each policy, the latest.
 //
-// Layers know a request by its context and its Header map. A subrequest with another context, or one made by
-// [http.Request.Clone], pays for itself. The handler gets a shallow copy of the request, whose Pattern and parsed forms
-// are copied back when it returns.
+// Layers know a request by its context, its Header map and its RequestURI. A subrequest that differs in one of them pays
+// for itself. A handler that passes on its own request, or a shallow copy, pays again for each further time that it
+// enters a layer with the same policies.
+//
+// The handler gets a shallow copy of the request. If that has changed when the handler ends, it is copied back, so that
+// outer code sees its Pattern, path values, forms and context.
 //
 // # Browsers
 //
@@ -73,15 +78,19 @@
 //
 // A preflight that gets to the middleware is free if a CORS layer or a router answers it. But a handler may take any
 // method, so one that reaches a handler is charged afterwards. Later preflights from that address are checked first, and
-// refunded if they turn out to be free. An address has one unchecked preflight at a time, for which its others wait
-// up to a second.
+// refunded if they turn out to be free. After 16 such addresses, that holds for all addresses for an hour. An address
+// has one unchecked preflight at a time, for which its others wait up to a second. A request that has a body,
+// credentials or the field of a [Header] key is no preflight.
+//
+// A layer that sets CORS fields and passes a preflight on has not answered it. If that layer is inside the limiter, the
+// middleware sees this only if a ServeMux then routes the same request, or a further ServeHTTP call uses the
+// ResponseWriter. Otherwise a handler that replies without a body is not charged, and a warning says so.
 //
 // # Keys of earlier releases
 //
-// Earlier releases stored "bearer t" or a NAT64 network as a key of its own, and counted a request without a key for
-// its proxy. Such a key stays in use while it has a block or another override, or has one caller's usage and today's key
-// has none. For such a request, the middleware looks both keys up with INSPECT, once a second at most. If it cannot, it
-// uses the earlier key.
+// Earlier releases stored "bearer t" or a NAT64 network as a key of its own. Such a key stays in use while it has a block
+// or another override, or has usage and today's key has none. For a request with such a spelling, the middleware
+// looks both keys up with INSPECT, once a second at most. If it cannot, it uses the earlier key.
 //
 // # Without a decision
 //

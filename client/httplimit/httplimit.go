@@ -77,7 +77,7 @@ type middleware struct {
 	client  *client.Client
 	shared  *shared
 	limits  []limit
-	sources []source // of the client's address, in the order of the keys
+	inputs  inputs // of all keys
 	former  formerKeys
 	cost    func(*http.Request) int64
 	skip    func(*http.Request) bool
@@ -90,19 +90,21 @@ type middleware struct {
 // shared is what all middleware of one client has in common.
 type shared struct {
 	warnings warnings
-	marks    marks
+	marks    *marks
 }
 
 func sharedBy(c *client.Client) *shared {
 	place := admit.Shared(c)
-	place.CompareAndSwap(nil, new(shared))
+	if place.Load() == nil {
+		place.CompareAndSwap(nil, &shared{marks: newMarks()})
+	}
 	return place.Load().(*shared)
 }
 
 func (m *middleware) addLimit(policy string, key Key, running bool) {
 	k, base := key.unwrap(), withoutTier(policy)
 	m.limits = append(m.limits, limit{owner: m, policy: policy, base: base, key: k.speller, running: running, inline: parseInline(base)})
-	m.sources = append(m.sources, k.sources...)
+	m.inputs = m.inputs.plus(k.inputs)
 }
 
 // New makes a middleware that lets a request pass if the policy allows it, and otherwise says when to

@@ -13,7 +13,7 @@ import (
 )
 
 // Key says whose a request is. Requests with equal keys share a limit. A request whose key is "" counts for
-// the client's address, which the package comment defines.
+// the address of its peer, as with Address(). Behind a proxy, add Or(Address(proxies...)).
 //
 // Any function will do, such as one that takes the user from the request's context. With one that always
 // returns the same text, all requests share one limit.
@@ -30,9 +30,9 @@ type Key func(*http.Request) string
 // the check of the value, or limit addresses too, with And.
 func Header(name string) Key {
 	namesAddress := caller.NamesAddress(name)
-	var sources []source
+	in := inputs{keyFields: []string{http.CanonicalHeaderKey(name)}}
 	if namesAddress {
-		sources = []source{{header: name}}
+		in = inputs{addressFields: []string{name}}
 	}
 	return speller(func(r *http.Request) spelling {
 		value := strings.TrimSpace(r.Header.Get(name))
@@ -47,7 +47,7 @@ func Header(name string) Key {
 			s.key = string(key)
 		}
 		return s
-	}).asKey(sources...)
+	}).asKey(in)
 }
 
 // Cookie takes the value of a cookie, which a caller can make up just as that of a header field.
@@ -77,7 +77,7 @@ func notAddress(value string) string {
 // can send it. Address panics if one of them is not an address or range.
 func Address(proxies ...string) Key {
 	trusted := parseProxies(proxies)
-	return speller(func(r *http.Request) spelling { return addressSpelling(behindProxies(r, trusted), r) }).asKey(source{proxies: trusted})
+	return speller(func(r *http.Request) spelling { return addressSpelling(behindProxies(r, trusted), r) }).asKey(inputs{proxies: trusted})
 }
 
 // addressSpelling returns the keys of Address. Earlier releases counted every IPv6 address by its /64.
@@ -102,7 +102,7 @@ func Network(ipv4, ipv6 int, proxies ...string) Key {
 	trusted, prefix := parseProxies(proxies), caller.Prefix{IPv4: ipv4, IPv6: ipv6}
 	return speller(func(r *http.Request) spelling {
 		return unchanged(string(prefix.Append(nil, orUnspecified(behindProxies(r, trusted)))))
-	}).asKey(source{proxies: trusted})
+	}).asKey(inputs{proxies: trusted})
 }
 
 // Or is k, or the other key for requests whose k is "".
@@ -114,21 +114,22 @@ func (k Key) Or(other Key) Key {
 			s = s.or(second.speller(r))
 		}
 		return s
-	}).asKey(slices.Concat(first.sources, second.sources)...)
+	}).asKey(first.inputs.plus(second.inputs))
 }
 
 // Combine makes one key of several: requests share a limit if all of their keys are equal. An empty one stands
 // for the address of the peer, which may be a proxy: give it Or(Address(proxies...)) to count the client's.
 func Combine(keys ...Key) Key {
 	parts := make([]speller, len(keys))
-	var sources []source
+	var in inputs
 	for i, k := range keys {
 		part := k.unwrap()
-		parts[i], sources = part.speller, append(sources, part.sources...)
+		parts[i], in = part.speller, in.plus(part.inputs)
 	}
+	namesClient := len(in.proxies) > 0 || len(in.addressFields) > 0
 	return speller(func(r *http.Request) spelling {
 		var key, former []byte // former stays nil while it is the same
-		shared := false
+		shared, ofPeer := false, false
 		for _, part := range parts {
 			s := part.of(r)
 			if former != nil {
@@ -137,12 +138,15 @@ func Combine(keys ...Key) Key {
 				former = appendPart(slices.Clone(key), s.former)
 			}
 			key, shared = appendPart(key, s.key), shared || s.shared
+			ofPeer = ofPeer || (s.ofPeer && !namesClient)
 		}
-		if former == nil {
-			return unchanged(string(key))
+		s := spelling{key: string(key), shared: shared, ofPeer: ofPeer}
+		s.former = s.key
+		if former != nil {
+			s.former = string(former)
 		}
-		return spelling{key: string(key), former: string(former), shared: shared}
-	}).asKey(sources...)
+		return s
+	}).asKey(in)
 }
 
 // appendPart writes a part's length too, so that "a" and "bc" are not "ab" and "c".

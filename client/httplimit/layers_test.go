@@ -7,7 +7,10 @@ import (
 	"net/http/httptest"
 	"slices"
 	"strings"
+	"sync"
 	"testing"
+	"testing/synctest"
+	"time"
 
 	"github.com/stint-dev/stint/client"
 )
@@ -43,12 +46,106 @@ func TestRefundsInLayers(t *testing.T) {
 	}
 }
 
+// subrequest is what a batch handler makes of its request.
+func subrequest(r *http.Request) *http.Request {
+	sub, _ := http.NewRequestWithContext(r.Context(), "GET", "/work", nil)
+	sub.Header, sub.RemoteAddr = r.Header, r.RemoteAddr
+	return sub
+}
+
+func TestABatchPaysForItsSubrequests(t *testing.T) {
+	shallowCopy := func(r *http.Request) *http.Request {
+		sub := *r
+		sub.URL = subrequest(r).URL
+		return &sub
+	}
+	for name, c := range map[string]struct {
+		outer  string
+		derive func(*http.Request) *http.Request
+		want   int
+	}{
+		"new requests":                   {"exact", subrequest, 9},
+		"new requests, an inner limit":   {"token-bucket:99:1/h", subrequest, 10},
+		"shallow copies":                 {"exact", shallowCopy, 10},
+		"shallow copies, an inner limit": {"token-bucket:99:1/h", shallowCopy, 10},
+	} {
+		t.Run(name, func(t *testing.T) {
+			synctest.Test(t, func(t *testing.T) {
+				limits, mux := alone(t), http.NewServeMux()
+				root := New(limits, c.outer, sameKey)(mux)
+				runs := make(chan struct{}, 30)
+				mux.Handle("/work", New(limits, "exact", sameKey)(http.HandlerFunc(func(http.ResponseWriter, *http.Request) {
+					runs <- struct{}{}
+					time.Sleep(time.Second) // so that they overlap
+				})))
+				mux.HandleFunc("/batch", func(_ http.ResponseWriter, r *http.Request) {
+					var all sync.WaitGroup
+					for range cap(runs) {
+						all.Go(func() { root.ServeHTTP(discard{}, c.derive(r)) })
+					}
+					all.Wait()
+				})
+				send(root, "/batch")
+				if len(runs) != c.want {
+					t.Errorf("%d have run, want %d", len(runs), c.want)
+				}
+			})
+		})
+	}
+}
+
+func TestLayersSideBySideEachPayAndKeepTheirCharge(t *testing.T) {
+	c := alone(t)
+	first := New(c, "exact", sameKey, costing(3))(respond(http.StatusOK))
+	second := New(c, "exact", sameKey, costing(3), And("ten", sameKey))(respond(http.StatusOK))
+	send(New(c, "exact", sameKey, Refund(func(int) bool { return true }))(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+		first.ServeHTTP(w, r)
+		second.ServeHTTP(w, r)
+	})), "/")
+	wantCharged(t, c, 1+2+2)
+}
+
+func TestOuterCodeSeesPathValuesAndANewContext(t *testing.T) {
+	type userKey struct{}
+	c, mux := alone(t), http.NewServeMux()
+	mux.HandleFunc("/users/{id}", func(_ http.ResponseWriter, r *http.Request) {
+		*r = *r.WithContext(context.WithValue(r.Context(), userKey{}, "alice"))
+	})
+	mux.HandleFunc("/panic/{id}", func(http.ResponseWriter, *http.Request) { panic(http.ErrAbortHandler) })
+	limited := New(c, "exact", sameKey)
+	h, r := limited(limited(mux)), httptest.NewRequest("GET", "/users/7", nil)
+	for range 3 {
+		h.ServeHTTP(discard{}, r)
+	}
+	if r.PathValue("id") != "7" || r.Context().Value(userKey{}) != "alice" {
+		t.Errorf("the ID is %q, and the context %v", r.PathValue("id"), r.Context())
+	}
+	wantCharged(t, c, 3) // although the request has kept the context of the first time
+
+	r = httptest.NewRequestWithContext(t.Context(), "GET", "/panic/8", nil)
+	defer func() {
+		if recover() == nil || r.PathValue("id") != "8" || r.Context() != t.Context() {
+			t.Errorf("after a panic, the ID is %q, and the context %v", r.PathValue("id"), r.Context())
+		}
+	}()
+	h.ServeHTTP(discard{}, r)
+}
+
+func TestAnUnchangedRequestIsNotWritten(t *testing.T) {
+	r := httptest.NewRequest("GET", "/", nil)
+	New(alone(t), "exact", sameKey)(http.HandlerFunc(func(http.ResponseWriter, *http.Request) { r.Host = "changed" })).ServeHTTP(discard{}, r)
+	if r.Host != "changed" {
+		t.Errorf("the host is %q again", r.Host)
+	}
+}
+
 func TestOnlyTheSameRequestIsChargedOnce(t *testing.T) {
 	for name, c := range map[string]struct {
 		derive func(*http.Request) *http.Request
 		want   int64
 	}{
-		"another context value": {func(r *http.Request) *http.Request { return r.WithContext(context.WithoutCancel(r.Context())) }, 1},
+		"another context value": {func(r *http.Request) *http.Request { return r.WithContext(context.WithoutCancel(r.Context())) }, 3},
+		"another URI":           {subrequest, 4},
 		"another context":       {func(r *http.Request) *http.Request { return r.WithContext(context.Background()) }, 4},
 		"another header":        {func(r *http.Request) *http.Request { return r.Clone(r.Context()) }, 4},
 	} {
@@ -84,7 +181,7 @@ func TestALeaseInLayers(t *testing.T) {
 			running("running")(held).ServeHTTP(w, r)
 		})
 		wantStatus(t, send(New(c, "exact", sameKey)(inTurn), "/"), http.StatusOK)
-		wantCharged(t, c, 2)
+		wantCharged(t, c, 3) // the second turn pays for itself
 	})
 }
 

@@ -1,7 +1,6 @@
 package httplimit
 
 import (
-	"container/list"
 	"context"
 	"net/netip"
 	"sync"
@@ -9,77 +8,100 @@ import (
 )
 
 const (
-	maxMarks = 10_000
-	// maxTurnWait is for how long a preflight waits for the outcome of another from its address.
+	// maxMarks bounds the marks and the unchecked preflights together, and so the handlers that a caller with many
+	// addresses can run beyond its limit.
+	maxMarks = 16
+	// allMarkedFor is for how long every address counts as marked after the last mark.
+	allMarkedFor = time.Hour
+	// maxTurnWait is for how long a preflight waits for the outcome of others.
 	maxTurnWait = time.Second
 )
 
 // marks decides which preflights may run unchecked: one at a time for each address, until one of them reaches a handler
-// and so marks the address. The zero value is ready.
+// and so marks the address.
 type marks struct {
-	mu     sync.Mutex
-	marked map[netip.Prefix]*list.Element
-	recent list.List // of the marked addresses, the least recently used last
-	turns  map[netip.Prefix]*turn
+	slots chan struct{} // holds a value for each mark and each unchecked preflight
+
+	mu        sync.Mutex
+	marked    map[netip.Prefix]bool
+	turns     map[netip.Prefix]*turn
+	allMarked chan struct{} // is closed by the last mark
+	clearAt   time.Time     // after the last mark
 }
 
-// turn is the right to run an unchecked preflight. It exists while a request has it or waits for it.
+func newMarks() *marks {
+	return &marks{
+		slots: make(chan struct{}, maxMarks), allMarked: make(chan struct{}),
+		marked: make(map[netip.Prefix]bool), turns: make(map[netip.Prefix]*turn),
+	}
+}
+
+// turn is an address's right to run an unchecked preflight. It exists while a request has it or waits for it.
 type turn struct {
-	taken  chan struct{} // holds a value while a request has it; waiters get it in order
-	holder *visit
-	users  int
+	taken   chan struct{} // holds a value while a request has it; waiters get it in order
+	holder  *visit
+	hasSlot bool // the holder has one of marks.slots, which has not gone to a mark
+	users   int
 }
 
 // awaitTurn reports whether a preflight may run unchecked. If so, it must call end once its outcome is clear.
 func (m *marks) awaitTurn(ctx context.Context, address netip.Prefix, v *visit) (end func(), ok bool) {
-	t, nested := m.join(address, v)
+	t, allMarked, nested := m.join(address, v)
 	if t == nil {
 		return func() {}, nested
 	}
-	if !t.take(ctx, v.turnDeadline()) {
+	deadline := v.turnDeadline()
+	if !acquire(ctx, t.taken, deadline, allMarked) {
 		m.leave(address, t)
 		return nil, false
 	}
 	end = func() {
-		m.mu.Lock()
-		t.holder = nil
-		m.mu.Unlock()
-		<-t.taken
+		m.vacate(t)
 		m.leave(address, t)
 	}
-	m.mu.Lock()
-	t.holder = v
-	marked := m.touch(address)
-	m.mu.Unlock()
-	if marked {
-		end()
-		return nil, false
+	if !m.isMarked(address) && acquire(ctx, m.slots, deadline, allMarked) && m.occupy(address, t, v) {
+		v.stopWaiting()
+		return end, true
 	}
-	return end, true
+	end()
+	return nil, false
 }
 
-// join returns the turn to wait for, or nil if the address is marked or an outer layer of the request has the turn.
-func (m *marks) join(address netip.Prefix, v *visit) (t *turn, nested bool) {
+// join returns the turn to wait for, or nil if the address is marked or an outer layer has the turn.
+func (m *marks) join(address netip.Prefix, v *visit) (t *turn, allMarked <-chan struct{}, nested bool) {
 	m.mu.Lock()
 	defer m.mu.Unlock()
-	if m.touch(address) {
-		return nil, false
+	if m.isMarkedLocked(address) {
+		return nil, nil, false
 	}
 	t = m.turns[address]
 	if t == nil {
-		if m.turns == nil {
-			m.turns = make(map[netip.Prefix]*turn)
-		}
 		t = &turn{taken: make(chan struct{}, 1)}
 		m.turns[address] = t
 	}
-	for ; v != nil; v = v.parent {
-		if v == t.holder {
-			return nil, true
-		}
+	if v.isWithin(t.holder) {
+		return nil, nil, true
 	}
 	t.users++
-	return t, false
+	return t, m.allMarked, false
+}
+
+// occupy notes that a request has the turn and a slot, and reports whether its address is still unmarked.
+func (m *marks) occupy(address netip.Prefix, t *turn, v *visit) bool {
+	m.mu.Lock()
+	defer m.mu.Unlock()
+	t.holder, t.hasSlot = v, true
+	return !m.isMarkedLocked(address)
+}
+
+func (m *marks) vacate(t *turn) {
+	m.mu.Lock()
+	defer m.mu.Unlock()
+	if t.hasSlot {
+		<-m.slots
+	}
+	t.holder, t.hasSlot = nil, false
+	<-t.taken
 }
 
 func (m *marks) leave(address netip.Prefix, t *turn) {
@@ -91,53 +113,85 @@ func (m *marks) leave(address netip.Prefix, t *turn) {
 	}
 }
 
-func (t *turn) take(ctx context.Context, deadline time.Time) bool {
+func tryAcquire(semaphore chan<- struct{}) bool {
 	select {
-	case t.taken <- struct{}{}: // even after the deadline
+	case semaphore <- struct{}{}:
 		return true
 	default:
+		return false
+	}
+}
+
+// acquire waits for room in a semaphore. It takes what is free even after the deadline.
+func acquire(ctx context.Context, semaphore chan<- struct{}, deadline time.Time, abort <-chan struct{}) bool {
+	if tryAcquire(semaphore) {
+		return true
 	}
 	timer := time.NewTimer(time.Until(deadline))
 	defer timer.Stop()
 	select {
-	case t.taken <- struct{}{}:
+	case semaphore <- struct{}{}:
 		return true
 	case <-timer.C:
+	case <-abort:
 	case <-ctx.Done():
 	}
 	return false
 }
 
 // turnDeadline is the same for all layers of a request.
-func (v *visit) turnDeadline() time.Time {
-	v.mu.Lock()
-	defer v.mu.Unlock()
-	if v.waitUntil.IsZero() {
-		v.waitUntil = time.Now().Add(maxTurnWait)
+func (l *ledger) turnDeadline() time.Time {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	if l.waitUntil.IsZero() {
+		l.waitUntil = time.Now().Add(maxTurnWait)
 	}
-	return v.waitUntil
+	return l.waitUntil
 }
 
-// touch reports whether an address is marked, and counts that as a use. The caller holds mu.
-func (m *marks) touch(address netip.Prefix) bool {
-	e, marked := m.marked[address]
-	if marked {
-		m.recent.MoveToFront(e)
-	}
-	return marked
+// stopWaiting keeps an inner layer that finds another address from waiting for the slot of its own request.
+func (l *ledger) stopWaiting() {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	l.waitUntil = time.Now()
 }
 
-func (m *marks) mark(address netip.Prefix) {
+func (m *marks) isMarked(address netip.Prefix) bool {
 	m.mu.Lock()
 	defer m.mu.Unlock()
-	if m.touch(address) {
-		return
+	return m.isMarkedLocked(address)
+}
+
+// isMarkedLocked also clears the marks when their time is over.
+func (m *marks) isMarkedLocked(address netip.Prefix) bool {
+	if len(m.marked) == maxMarks && !time.Now().Before(m.clearAt) {
+		clear(m.marked)
+		m.allMarked = make(chan struct{})
+		for range maxMarks {
+			<-m.slots
+		}
 	}
-	if m.marked == nil {
-		m.marked = make(map[netip.Prefix]*list.Element)
+	return len(m.marked) == maxMarks || m.marked[address]
+}
+
+// mark marks an address, and reports whether that was the last mark. The mark takes the slot of the address's unchecked
+// preflight, or a free one. If there is neither, the preflight was checked first, and the mark is left to a later one.
+func (m *marks) mark(address netip.Prefix) (last bool) {
+	m.mu.Lock()
+	defer m.mu.Unlock()
+	if m.isMarkedLocked(address) {
+		return false
 	}
-	if len(m.marked) == maxMarks {
-		delete(m.marked, m.recent.Remove(m.recent.Back()).(netip.Prefix))
+	if t := m.turns[address]; t != nil && t.hasSlot {
+		t.hasSlot = false
+	} else if !tryAcquire(m.slots) {
+		return false
 	}
-	m.marked[address] = m.recent.PushFront(address)
+	m.marked[address] = true
+	if len(m.marked) < maxMarks {
+		return false
+	}
+	m.clearAt = time.Now().Add(allMarkedFor)
+	close(m.allMarked)
+	return true
 }

@@ -29,16 +29,19 @@ type outcome struct {
 	hideFields bool   // a free preflight is to lose the rate limit fields that it has got
 
 	reachedHandler bool
-	status         int // 0 until the header is written
+	status         int  // 0 until the header is written
+	looksLikeCORS  bool // the response is 2xx, has CORS fields and is empty so far
 
-	r       *http.Request
-	header  http.Header
-	pattern string // of r, as last seen
-	noRoute bool
+	original *http.Request // as the layer has got it
+	r        *http.Request // as it has passed it on
+	header   http.Header
+	pattern  string // of r, as last seen
+	noRoute  bool
+	at       position // of the latest use of the ResponseWriter
 
 	// A layer that has set its fields and passed the request on has not answered it.
 	outer  signs // what was set further out
-	passed signs // that, and what was set before the latest route was chosen
+	passed signs // that, and what was set before the request was last routed or passed on
 
 	own  signs  // what the one who has answered has set
 	body string // so far, while it repeats Allow
@@ -57,7 +60,8 @@ func (o *outcome) serve(w http.ResponseWriter, r *http.Request, next http.Handle
 	}()
 	next.ServeHTTP(httpsnoop.Wrap(w, o.hooks()), r)
 	returned = true
-	if o.status == 0 && r.Context().Err() != nil { // a handler may have given up before it wrote anything
+	gaveUp := o.status == 0 && r.Context().Err() != nil // as a handler may before it has written anything
+	if gaveUp || r.Method != http.MethodOptions {
 		o.reachHandler()
 	}
 	o.noteStatus(http.StatusOK)
@@ -70,7 +74,7 @@ func (o *outcome) hooks() httpsnoop.Hooks {
 	return httpsnoop.Hooks{
 		Header: func(next httpsnoop.HeaderFunc) httpsnoop.HeaderFunc {
 			return func() http.Header {
-				o.noteRoute()
+				o.noteUse()
 				return next()
 			}
 		},
@@ -110,10 +114,21 @@ func (o *outcome) Write(b []byte) (int, error) {
 	return len(b), nil
 }
 
-// noteRoute looks whether a ServeMux has routed the request since the last use of the ResponseWriter.
-func (o *outcome) noteRoute() {
-	if o.r.Pattern != o.pattern {
-		o.pattern, o.noRoute, o.passed = o.r.Pattern, o.r.Pattern == "", signsOf(o.header)
+// noteUse looks whether the request has been routed or passed on since the last use of the ResponseWriter.
+func (o *outcome) noteUse() {
+	if o.status != 0 {
+		return
+	}
+	at, routed := currentPosition(), o.r.Pattern != o.pattern
+	if routed || at.depth > o.at.depth {
+		o.passed = signsOf(o.header)
+	}
+	o.at = at
+	if routed {
+		o.pattern, o.noRoute = o.r.Pattern, o.r.Pattern == ""
+		if o.original.Pattern != o.pattern { // an outer layer judges the same response, and cannot wait for the copy back
+			o.original.Pattern = o.pattern
+		}
 	}
 }
 
@@ -122,14 +137,16 @@ func (o *outcome) noteStatus(status int) {
 	if o.status != 0 || informational {
 		return
 	}
-	o.noteRoute()
+	o.noteUse()
 	o.status, o.own = status, signsOf(o.header)
-	if !strings.HasPrefix(o.pattern, "OPTIONS ") { // such a route is there to answer with the fields of others
-		o.own.cors = o.own.cors && !o.passed.cors
-		o.own.allow = o.own.allow && !o.passed.allow
+	o.looksLikeCORS = status/100 == 2 && (o.own.cors || o.header["Access-Control-Allow-Origin"] != nil)
+	others := o.passed
+	if strings.HasPrefix(o.pattern, "OPTIONS ") { // such a route is there to answer for the layers inside the limiter
+		others = o.outer
 	}
-	o.own.allow = o.own.allow && status/100 == 2
-	if !o.rejectedByRouter() && !o.own.cors && !o.own.allow {
+	o.own.cors = o.own.cors && !others.cors
+	o.own.allow = o.own.allow && !others.allow && status/100 == 2
+	if !o.answeredByRouter() && !o.own.cors && !o.own.allow {
 		o.reachHandler()
 	}
 	if o.hideFields && !o.reachedHandler {
@@ -141,7 +158,8 @@ func (o *outcome) noteStatus(status int) {
 
 func (o *outcome) noteBody(b []byte) {
 	o.noteStatus(http.StatusOK)
-	if len(b) == 0 || o.reachedHandler || o.rejectedByRouter() {
+	o.looksLikeCORS = o.looksLikeCORS && len(b) == 0
+	if len(b) == 0 || o.reachedHandler || o.answeredByRouter() {
 		return
 	}
 	if !o.own.allow || len(o.body)+len(b) > len(o.allowed())+len("\r\n") {
@@ -153,12 +171,14 @@ func (o *outcome) noteBody(b []byte) {
 
 func (o *outcome) allowed() string { return strings.Join(o.header["Allow"], ", ") }
 
-func (o *outcome) rejectedByRouter() bool {
-	return o.status == http.StatusMethodNotAllowed || (o.status == http.StatusNotFound && o.noRoute)
+// answeredByRouter reports whether the response is a router's own. Other routers than ServeMux show that only by a 405.
+func (o *outcome) answeredByRouter() bool {
+	inRoute := o.pattern != "" && o.pattern != unrouted
+	return o.at.byMux || (o.status == http.StatusMethodNotAllowed && !inRoute) || (o.status == http.StatusNotFound && o.noRoute)
 }
 
 // byInnerCORS reports whether a CORS layer inside the middleware has answered.
-func (o *outcome) byInnerCORS() bool { return !o.reachedHandler && o.own.cors && !o.outer.cors }
+func (o *outcome) byInnerCORS() bool { return !o.reachedHandler && o.own.cors }
 
 func (o *outcome) reachHandler() {
 	if !o.reachedHandler {

@@ -1,20 +1,27 @@
 package httplimit
 
 import (
+	"cmp"
 	"context"
 	"net/http"
 	"reflect"
+	"slices"
 	"sync"
 
 	"github.com/stint-dev/stint/engine/caller"
 )
 
 // isPreflight reports whether a request has the form of a browser's CORS preflight, which carries neither data nor
-// credentials.
-func isPreflight(r *http.Request) bool {
+// credentials, such as the fields that are the middleware's keys.
+func isPreflight(r *http.Request, keyFields []string) bool {
 	h := r.Header
-	return r.Method == http.MethodOptions && h.Get("Origin") != "" && h.Get("Access-Control-Request-Method") != "" &&
-		r.ContentLength == 0 && len(r.TransferEncoding) == 0 && h["Authorization"] == nil && h["Cookie"] == nil
+	if r.Method != http.MethodOptions || h.Get("Origin") == "" || h.Get("Access-Control-Request-Method") == "" {
+		return false
+	}
+	hasBody := r.ContentLength != 0 || len(r.TransferEncoding) > 0
+	hasCookie := slices.ContainsFunc(h["Cookie"], func(line string) bool { return line != "" })
+	hasKey := slices.ContainsFunc(keyFields, func(name string) bool { return h[name] != nil })
+	return !hasBody && !hasCookie && !hasKey && h["Authorization"] == nil
 }
 
 // servePreflight charges a preflight only if it reaches a handler. It takes the passage by value, so that those of
@@ -30,15 +37,21 @@ func servePreflight(w http.ResponseWriter, p passage, next http.Handler) {
 		return
 	}
 	address := caller.Prefix{}.Of(orUnspecified(p.from.addr))
+	mark := func() {
+		last := p.shared.marks.mark(address)
+		if last {
+			p.shared.warnings.warn(p.r, allMarked)
+		}
+	}
 	endTurn, unchecked := p.shared.marks.awaitTurn(p.r.Context(), address, p.visit)
 	if !unchecked {
-		p.checkPreflightFirst(w, next, func() { p.shared.marks.mark(address) })
+		p.checkPreflightFirst(w, next, mark)
 		return
 	}
 	endTurn = sync.OnceFunc(endTurn)
 	defer endTurn()
 	p.chargePreflightAfterwards(w, next, func() {
-		p.shared.marks.mark(address)
+		mark()
 		endTurn()
 	})
 }
@@ -95,16 +108,12 @@ func (p *passage) chargePreflightAfterwards(w http.ResponseWriter, next http.Han
 
 // watch runs a preflight, and fills in its outcome.
 func (p *passage) watch(o *outcome, w http.ResponseWriter, next http.Handler) {
-	r := p.r
-	if p.outermost {
-		r = p.visit.attach(r)
-		defer p.visit.copyBack(p.r)
-		if r.Pattern == "" {
-			r.Pattern = unrouted
-		}
-	}
-	o.serve(w, r, next)
+	o.original = p.r
+	p.visit.passOn(p.r, cmp.Or(p.r.Pattern, unrouted), func(r *http.Request) { o.serve(w, r, next) })
 	if o.byInnerCORS() {
 		p.shared.warnings.warn(p.r, corsInside)
+	}
+	if o.reachedHandler && o.looksLikeCORS {
+		p.shared.warnings.warn(p.r, preflightsCharged)
 	}
 }

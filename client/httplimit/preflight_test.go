@@ -2,16 +2,18 @@ package httplimit
 
 import (
 	"context"
+	"fmt"
 	"io"
 	"net/http"
 	"net/http/httptest"
-	"net/netip"
 	"strings"
 	"sync"
 	"sync/atomic"
 	"testing"
 	"testing/synctest"
 	"time"
+
+	"github.com/stint-dev/stint/client"
 )
 
 func preflight(h http.Handler, path string) *httptest.ResponseRecorder {
@@ -37,6 +39,22 @@ func allowing(next http.Handler) http.Handler {
 	return setting("Access-Control-Allow-Methods", "POST", next)
 }
 
+// answering is a handler that sets a header field and replies itself.
+func answering(name, value string, status int, body string) http.HandlerFunc {
+	return func(w http.ResponseWriter, _ *http.Request) {
+		w.Header().Set(name, value)
+		w.WriteHeader(status)
+		_, _ = io.WriteString(w, body)
+	}
+}
+
+// preflightFrom returns a preflight from the nth of many networks.
+func preflightFrom(n int, fields ...string) *http.Request {
+	r := from(fmt.Sprintf("[2001:db8:0:%x::1]:80", n), append(fields, "Origin", "https://page.example", "Access-Control-Request-Method", "POST")...)
+	r.Method = http.MethodOptions
+	return r
+}
+
 func writing(body string) http.Handler {
 	return http.HandlerFunc(func(w http.ResponseWriter, _ *http.Request) { _, _ = io.WriteString(w, body) })
 }
@@ -56,46 +74,84 @@ type cors struct {
 func TestWhichPreflightsAreFree(t *testing.T) {
 	empty := respond(http.StatusNoContent)
 	other := func(next http.Handler) http.Handler { return setting("X-Trace", "1", next) }
-	const free, byCORS, charged = "free", "free with a warning", "charged"
+	copying := func(next http.Handler) http.Handler {
+		return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) { next.ServeHTTP(w, r.WithContext(r.Context())) })
+	}
+	overriding := func(next http.Handler) http.Handler {
+		return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+			r.Method = http.MethodPost
+			next.ServeHTTP(w, r)
+		})
+	}
+	silent := http.HandlerFunc(func(http.ResponseWriter, *http.Request) {})
+	corsLayer := answering("Access-Control-Allow-Methods", "POST", 204, "")
+	type result struct {
+		charged                int64
+		corsInside, forHandler bool // the warnings
+	}
+	free, byCORS, charged, chargedCORS := result{}, result{0, true, false}, result{1, false, false}, result{1, false, true}
 	for name, c := range map[string]struct {
 		inside http.Handler
-		want   string
+		want   result
 	}{
 		"no route":                       {routing("/b", empty), free},
 		"no route behind a layer":        {other(routing("/b", empty)), free},
 		"no route in an inner mux":       {routing("/", routing("/b", empty)), free},
 		"another method":                 {other(routing("POST /a", empty)), free},
-		"a route's 404":                  {routing("/a", http.NotFoundHandler()), charged},
+		"another router's 405":           {respond(http.StatusMethodNotAllowed), free},
+		"a mux's redirect":               {other(routing("/a/", empty)), free},
+		"a route's redirect":             {routing("/a", other(http.RedirectHandler("/b", http.StatusFound))), charged},
+		"a route's 404":                  {routing("/a", respond(http.StatusNotFound)), charged},
+		"no route, in a copy":            {routing("/", copying(routing("/b", empty))), free},
+		"another method, in a copy":      {routing("/", copying(routing("POST /a", empty))), free},
+		"a route's 405":                  {routing("/a", respond(http.StatusMethodNotAllowed)), charged},
 		"a 404 without a mux":            {http.NotFoundHandler(), charged},
-		"Allow":                          {setting("Allow", "GET, POST", empty), free},
-		"Allow in the body too":          {setting("Allow", "GET, POST", writing("GET, POST\n")), free},
-		"Allow and another body":         {setting("Allow", "GET, POST", writing("42")), charged},
-		"Allow and an error":             {setting("Allow", "GET", respond(http.StatusForbidden)), charged},
-		"a CORS layer for one route":     {routing("/a", allowing(empty)), byCORS},
-		"a CORS layer that rejects":      {setting("Vary", "Origin, access-control-request-method", empty), byCORS},
-		"a CORS layer without methods":   {routing("/a", setting("Access-Control-Allow-Headers", "X-Api-Key", empty)), byCORS},
-		"a layer that passes it on":      {allowing(routing("/a", empty)), charged},
+		"Allow":                          {other(answering("Allow", "GET, POST", 204, "")), free},
+		"Allow in the body too":          {answering("Allow", "GET, POST", 200, "GET, POST\n"), free},
+		"Allow and another body":         {answering("Allow", "GET, POST", 200, "42"), charged},
+		"Allow and an error":             {answering("Allow", "GET", 403, ""), charged},
+		"Allow of a layer":               {setting("Allow", "GET", empty), charged},
+		"an overridden method":           {overriding(answering("Allow", "GET", 204, "")), charged},
+		"a CORS layer for one route":     {routing("/a", other(corsLayer)), byCORS},
+		"a CORS layer that rejects":      {answering("Vary", "Origin, access-control-request-method", 204, ""), byCORS},
+		"a CORS layer without methods":   {routing("/a", answering("Access-Control-Allow-Headers", "X-Api-Key", 204, "")), byCORS},
+		"a layer that passes it on":      {allowing(empty), chargedCORS},
+		"on within a route":              {routing("/a", allowing(empty)), chargedCORS},
+		"on to a mux":                    {allowing(routing("/a", silent)), chargedCORS},
+		"on to a mux, in a copy":         {allowing(copying(routing("/a", empty))), chargedCORS},
+		"on without a trace":             {allowing(silent), byCORS},
 		"on to a route for preflights":   {allowing(routing("OPTIONS /", empty)), byCORS},
 		"a handler with CORS and a body": {allowing(writing("42")), charged},
-		"a handler that allows origins":  {setting("Access-Control-Allow-Origin", "*", empty), charged},
+		"a handler that allows origins":  {answering("Access-Control-Allow-Origin", "*", 204, ""), chargedCORS},
 		"gorilla":                        {&cors{Handler: respond(http.StatusOK)}, byCORS},
 		"gorilla with IgnoreOptions":     {&cors{Handler: respond(http.StatusOK), ignoreOptions: true}, charged},
 	} {
-		t.Run(name, func(t *testing.T) {
-			limits := alone(t)
-			preflight(New(limits, "exact", sameKey)(c.inside), "/a")
-			wantCharged(t, limits, map[string]int64{charged: 1}[c.want])
-			if warned := sharedBy(limits).warnings[corsInside].Load(); warned != (c.want == byCORS) {
-				t.Errorf("warned: %v", warned)
+		for layers := 1; layers <= 3; layers += 2 {
+			if name == "gorilla" && layers > 1 { // only the layer next to it knows it
+				continue
 			}
-		})
+			t.Run(fmt.Sprint(name, "/", layers), func(t *testing.T) {
+				limits, h := alone(t), c.inside
+				for range layers {
+					h = New(limits, "exact", sameKey)(h)
+				}
+				preflight(h, "/a")
+				wantCharged(t, limits, c.want.charged)
+				warned := &sharedBy(limits).warnings
+				if got := (result{c.want.charged, warned[corsInside].Load(), warned[preflightsCharged].Load()}); got != c.want {
+					t.Errorf("got %+v, want %+v", got, c.want)
+				}
+			})
+		}
 	}
 }
 
 func TestTheFieldsOfAnOuterLayerMakeNoPreflightFree(t *testing.T) {
-	c := alone(t)
-	preflight(allowing(New(c, "exact", sameKey)(respond(http.StatusNoContent))), "/")
-	wantCharged(t, c, 1)
+	for _, h := range []http.Handler{respond(http.StatusNoContent), routing("OPTIONS /", respond(http.StatusNoContent))} {
+		c := alone(t)
+		preflight(allowing(New(c, "exact", sameKey)(h)), "/")
+		wantCharged(t, c, 1)
+	}
 }
 
 func TestHangingUpMakesNoPreflightFree(t *testing.T) {
@@ -150,18 +206,57 @@ func TestAPreflightWaitsForASecondAtMostAndNeverForItself(t *testing.T) {
 	})
 }
 
-func TestTheLeastRecentlyUsedMarkGoes(t *testing.T) {
-	var m marks
-	address := func(i int) netip.Prefix {
-		return netip.PrefixFrom(netip.AddrFrom4([4]byte{10, 0, byte(i >> 8), byte(i)}), 32)
-	}
-	for i := range maxMarks + 1 {
-		m.mark(address(i))
-		m.touch(address(0))
-	}
-	if len(m.marked) != maxMarks || !m.touch(address(0)) || m.touch(address(1)) {
-		t.Errorf("%d marks; the first: %v, the second: %v", len(m.marked), m.touch(address(0)), m.touch(address(1)))
-	}
+func TestManyAddressesGetFewPreflightsPastABlock(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		u := upgrade(t, "")
+		u.do("OVERRIDE|SET|p|mallory|BLOCK")
+		u.do("OVERRIDE|SET|p|2001:db8::/32|BLOCK")
+		var runs atomic.Int32
+		h := New(newClient(t, client.Options{Direct: u.server}), "p", Header("x-api-key").Or(Address()))(http.HandlerFunc(func(http.ResponseWriter, *http.Request) {
+			runs.Add(1)
+			time.Sleep(time.Millisecond)
+		}))
+		flood := func(when string, want int32, fields ...string) {
+			began := time.Now()
+			var all sync.WaitGroup
+			for i := range 100 {
+				all.Go(func() { h.ServeHTTP(discard{}, preflightFrom(i, fields...)) })
+			}
+			all.Wait()
+			if got := runs.Swap(0); got != want || time.Since(began) >= maxTurnWait {
+				t.Errorf("%s: %d have run in %v, want %d", when, got, time.Since(began), want)
+			}
+		}
+		flood("with a key", 0, "X-Api-Key", "mallory")
+		flood("without a key", maxMarks, "Cookie", "")
+		time.Sleep(allMarkedFor - time.Second)
+		flood("within the hour", 0)
+		time.Sleep(time.Second)
+		flood("after the hour", maxMarks)
+		if got := strings.Count(u.log.String(), "preflights are checked first"); got != 1 {
+			t.Errorf("the log has %s", &u.log)
+		}
+	})
+}
+
+func TestFreePreflightsOfManyAddressesWaitForEachOther(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		c := alone(t)
+		h := New(c, "exact", sameKey, Observe(func(*http.Request, *Decision, error) { t.Error("one is checked") }))(
+			http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+				time.Sleep(time.Millisecond)
+				w.WriteHeader(http.StatusMethodNotAllowed)
+			}))
+		began := time.Now()
+		var all sync.WaitGroup
+		for i := range 3 * maxMarks {
+			all.Go(func() { h.ServeHTTP(discard{}, preflightFrom(i)) })
+		}
+		all.Wait()
+		if m := sharedBy(c).marks; time.Since(began) != 3*time.Millisecond || len(m.slots)+len(m.turns) != 0 {
+			t.Errorf("they take %v, and leave %d slots and %d turns", time.Since(began), len(m.slots), len(m.turns))
+		}
+	})
 }
 
 func TestAPreflightKeepsTheInterfacesOfItsResponseWriter(t *testing.T) {

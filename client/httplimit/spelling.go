@@ -6,7 +6,6 @@ import (
 	"encoding/hex"
 	"log/slog"
 	"net/http"
-	"net/netip"
 	"reflect"
 	"sync/atomic"
 )
@@ -16,6 +15,7 @@ type spelling struct {
 	key, former string
 	shared      bool // former was also the key of other callers, as behind NAT64, so its usage is not this caller's
 	custom      bool // key is from a function of the application
+	ofPeer      bool // key is the peer's address, because the request has none
 }
 
 func unchanged(key string) spelling { return spelling{key: key, former: key} }
@@ -24,12 +24,12 @@ func unchanged(key string) spelling { return spelling{key: key, former: key} }
 type speller func(*http.Request) spelling
 
 // asKey wraps a speller in the released type Key, which has no room for a second result.
-func (s speller) asKey(sources ...source) Key { return (&wrapped{speller: s, sources: sources}).former }
+func (s speller) asKey(in inputs) Key { return (&wrapped{speller: s, inputs: in}).former }
 
 type wrapped struct {
 	speller
-	sources []source
-	warned  atomic.Bool // not a sync.Once, behind which all requests would wait for a stalled log
+	inputs inputs
+	warned atomic.Bool // not a sync.Once, behind which all requests would wait for a stalled log
 }
 
 // unwrapKey is the key of the context with which Key.unwrap asks for what is wrapped.
@@ -69,14 +69,13 @@ func (k Key) unwrap() (w *wrapped) {
 // longest is the longest key that is sent as it is, in bytes.
 const longest = 256
 
-// of is from for a request whose client is its peer.
-func (s speller) of(r *http.Request) spelling { return s.from(r, behindProxies(r, nil)) }
-
-// from returns the keys under which a client's request counts, which are neither empty nor long.
-func (s speller) from(r *http.Request, client netip.Addr) spelling {
+// of returns the keys under which the request counts, which are neither empty nor long.
+func (s speller) of(r *http.Request) spelling {
 	got := s(r)
 	if got.key == "" || got.former == "" {
-		got = got.or(fallbackSpelling(r, client))
+		fallback := addressSpelling(behindProxies(r, nil), r)
+		fallback.ofPeer = true
+		got = got.or(fallback)
 	}
 	if got.key == got.former {
 		got.key = shorten(got.key)
@@ -87,20 +86,10 @@ func (s speller) from(r *http.Request, client netip.Addr) spelling {
 	return got
 }
 
-// fallbackSpelling returns the keys of a request that has none. Earlier releases took the peer's address even where
-// another key of the middleware knew it for a proxy's.
-func fallbackSpelling(r *http.Request, client netip.Addr) spelling {
-	s := addressSpelling(client, r)
-	if peer := behindProxies(r, nil); peer != client {
-		s.former, s.shared = addressSpelling(peer, r).former, true
-	}
-	return s
-}
-
 // or fills in the empty keys of s.
 func (s spelling) or(other spelling) spelling {
 	if s.key == "" {
-		s.key, s.shared, s.custom = other.key, other.shared, other.custom
+		s.key, s.shared, s.custom, s.ofPeer = other.key, other.shared, other.custom, other.ofPeer
 	}
 	if s.former == "" {
 		s.former = other.former

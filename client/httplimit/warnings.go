@@ -17,23 +17,33 @@ type warning uint8
 const (
 	noAddress warning = iota
 	proxyAddress
+	proxyIsKey
 	chosenAddress
 	keyIsAddress
 	corsInside
+	preflightsCharged
+	allMarked
 	preflightNotRefunded
 )
+
+const corsCure = "answer preflights in a CORS layer before the limiter, as in cors(limited(handler))"
 
 var warningTexts = [...]string{
 	noAddress: "stint: a request has no client address, as on a Unix socket, so all such callers share one limit and cannot be blocked: " +
 		`have the proxy send X-Forwarded-For, and give the middleware the key httplimit.Address("127.0.0.1"), alone or in Or`,
 	proxyAddress: "stint: the client address looks like a proxy's, so all callers behind it share one limit and cannot be blocked: " +
-		`name the proxies in a key of the middleware, as in httplimit.Header("X-Api-Key").Or(httplimit.Address("10.0.0.0/8"))`,
-	chosenAddress: "stint: the client address may be chosen by the caller, because a public peer has sent it in a header: " +
-		"accept connections only from your proxy, or use httplimit.Address with the proxy's addresses",
+		`name all your proxies in a key of the middleware, as in httplimit.Header("X-Api-Key").Or(httplimit.Address("10.0.0.0/8"))`,
+	proxyIsKey: "stint: a request without a key counts for its peer's address, which looks like a proxy's, so all such callers share one limit: " +
+		`add .Or(httplimit.Address("10.0.0.0/8")) to the key of this policy, with the addresses of your proxies`,
+	chosenAddress: "stint: a public peer has sent the client address in a header, so it may be chosen by the caller, and blocks apply to it only as a key: " +
+		"use httplimit.Address with the addresses of your proxies. If this peer is your own proxy and nobody else can connect, you can ignore this",
 	keyIsAddress: "stint: a key is an address, so a caller who chooses the key can use up another's limit or get its overrides: " +
 		`return "" from your key function for the client's address, or use httplimit.Header or httplimit.Address`,
-	corsInside: "stint: a CORS layer runs after the limiter, so it cannot add to a 429 and a browser hides that from the page: " +
-		"wrap the limiter in the CORS layer, as in cors(limited(handler))",
+	corsInside: "stint: a CORS layer runs after the limiter, so it cannot add to a 429 and a browser hides that from the page. " +
+		"If it passes preflights on, a handler that replies to them without a body may not be charged: " + corsCure,
+	preflightsCharged: "stint: preflights are charged, because they reach a handler although it replies only with CORS fields: " + corsCure,
+	allMarked: "stint: preflights from many addresses have reached a handler, so for an hour all preflights are checked first, " +
+		"and those of a caller without a limit left are denied: " + corsCure,
 	preflightNotRefunded: "stint: a preflight that reached no handler stays charged, because its refund has failed: " +
 		"allow the user REFUND, or wrap the limiter in the CORS layer",
 }
@@ -54,13 +64,18 @@ func (w *warnings) checkAddress(r *http.Request, from clientAddress) {
 		w.warn(r, noAddress)
 		return
 	}
-	if !w[proxyAddress].Load() && isInternal(from.addr) && forwardsOthers(r.Header, from.addr) {
+	if !w[proxyAddress].Load() && isInternal(from.addr) && (forwardsOthers(r.Header, from.addr) || followsPublicHop(r.Header, from.addr)) {
 		w.warn(r, proxyAddress, "address", from.addr)
 	}
-	if from.header != "" && !w[chosenAddress].Load() {
-		if peer, ok := caller.ParseAddress(r.RemoteAddr); ok && !isInternal(peer) {
-			w.warn(r, chosenAddress, "header", from.header, "peer", peer)
-		}
+	if from.untrusted != "" && !w[chosenAddress].Load() {
+		w.warn(r, chosenAddress, "header", from.untrusted, "peer", from.peer)
+	}
+}
+
+// checkFallback warns if a request without a key counts for a peer that another key knows to be a proxy.
+func (w *warnings) checkFallback(r *http.Request, from clientAddress, policyName string) {
+	if from.addr != from.peer && !w[proxyIsKey].Load() {
+		w.warn(r, proxyIsKey, "policy", policyName)
 	}
 }
 
@@ -95,6 +110,21 @@ func forwardsOthers(h http.Header, a netip.Addr) bool {
 		}
 	}
 	return forwarded
+}
+
+// followsPublicHop reports whether X-Forwarded-For lists a public address before a, as it does if too few proxies are trusted.
+func followsPublicHop(h http.Header, a netip.Addr) bool {
+	public := false
+	for _, line := range h["X-Forwarded-For"] {
+		for word := range strings.FieldsFuncSeq(line, separatesHops) {
+			hop, ok := caller.ParseAddress(word)
+			if public && hop == a {
+				return true
+			}
+			public = public || (ok && !isInternal(hop))
+		}
+	}
+	return false
 }
 
 func separatesHops(c rune) bool { return strings.ContainsRune(",;=\" \t", c) }

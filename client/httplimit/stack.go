@@ -1,0 +1,42 @@
+package httplimit
+
+import (
+	"runtime"
+	"strings"
+)
+
+// position is where in the chain of handlers a goroutine is. Only its stack shows that a layer has passed a request on,
+// because net/http gives the next handler the same request and ResponseWriter.
+type position struct {
+	depth int  // the number of ServeHTTP calls under way
+	byMux bool // a ServeMux is answering by itself, with 404, 405 or a redirect
+}
+
+func currentPosition() (p position) {
+	callers := make([]uintptr, 64)
+	n := runtime.Callers(0, callers)
+	for n == len(callers) {
+		callers = make([]uintptr, 4*n)
+		n = runtime.Callers(0, callers)
+	}
+	frames, callee := runtime.CallersFrames(callers[:n]), ""
+	for more := true; more; {
+		var frame runtime.Frame
+		frame, more = frames.Next()
+		if strings.HasSuffix(frame.Function, ".ServeHTTP") {
+			p.depth++
+		}
+		if frame.Function == "net/http.(*ServeMux).ServeHTTP" && isMuxAnswer(callee) {
+			p.byMux = true
+		}
+		if frame.Function != "net/http.HandlerFunc.ServeHTTP" {
+			callee = frame.Function
+		}
+	}
+	return p
+}
+
+func isMuxAnswer(function string) bool {
+	return function == "net/http.NotFound" || function == "net/http.(*redirectHandler).ServeHTTP" ||
+		strings.HasPrefix(function, "net/http.(*ServeMux).findHandler.")
+}
