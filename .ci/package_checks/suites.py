@@ -30,6 +30,7 @@ def tests_alone(sources: Path, tests: str, scene: Scene) -> Path:
     """Copies the tests and the shared cases, but not the code, so that only the installed package can be imported."""
     directory = scene.directory / sources.name
     shutil.copytree(sources / tests, directory / tests)
+    shutil.copy(sources / "README.md", directory)  # the tests run its recipes
     shutil.copytree(sources.parent / "testdata", scene.directory / "testdata")
     return directory
 

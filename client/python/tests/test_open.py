@@ -1,12 +1,15 @@
 """Open reservations and their streams, on a real server. What a framework shows is in the middleware table."""
 
 import asyncio
+import contextlib
 import gc
 import os
 import subprocess
 import sys
 import threading
+import warnings
 from collections.abc import AsyncIterator, Callable, Iterator
+from pathlib import Path
 from types import SimpleNamespace
 from typing import Any
 
@@ -14,7 +17,7 @@ import pytest
 from harness import Proxy, Server
 
 import stint
-from stint import _account, _meter
+from stint import _meter, _reader
 
 LIMITS = [("api", "a"), ("one", "a"), ("tokens", "a", 500)]
 
@@ -177,46 +180,163 @@ async def test_a_task_for_each_chunk_ends_nothing(server: Server, model_class: A
     assert bill(server) == (1, 0, 6)
 
 
-async def test_a_stalled_worker_thread_of_a_cancelled_scope_is_billed(
+async def test_a_cancelled_task_that_has_only_made_a_stream_ends_nothing(server: Server, model_class: Any) -> None:
+    async def hand_over() -> None:
+        stream = (await limiter.open(LIMITS)).meter(model_class(1, 2), cost=int)
+        queue.put_nowait(aiter(stream) if model_class is AsyncModel else iter(stream))
+        await asyncio.Event().wait()
+
+    queue: asyncio.Queue[Any] = asyncio.Queue()
+    async with stint.AsyncLimiter(server.url) as limiter:
+        handler = asyncio.create_task(hand_over())
+        stream = await queue.get()
+        handler.cancel()
+        await asyncio.wait([handler])
+        assert [await take(stream) for _ in range(3)] == [1, 2, None]
+    assert bill(server) == (1, 0, 3)
+
+
+async def test_a_cancelled_scope_ends_a_threads_stream_only_after_a_second_without_a_read(
     server: Server, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     def model() -> Iterator[int]:
         try:
-            yield 30
-            stalled.set()
-            release.wait()
-            yield 20
+            while True:
+                verdicts.extend(stream._reader.poll(now) for now in (0.0, 100.0))
+                yield 30
         finally:
             closed.set()
 
-    stalled, release, closed = threading.Event(), threading.Event(), threading.Event()
-    request = SimpleNamespace(cancel_called=False)
-    scope = SimpleNamespace(cancel_called=False, shield=False, _parent_scope=request)
+    verdicts: list[bool] = []
+    closed = threading.Event()
+    scope = SimpleNamespace(cancel_called=False, shield=False, _parent_scope=SimpleNamespace(cancel_called=True))
     anyio = SimpleNamespace(threadlocals=SimpleNamespace(current_cancel_scope=scope))
     monkeypatch.setitem(sys.modules, "anyio._core._eventloop", anyio)
-    monkeypatch.setattr(_account, "POLL", 0.001)
     with stint.Limiter(server.url) as limiter:
-        reader = asyncio.create_task(asyncio.to_thread(list, limiter.open(LIMITS).meter(model(), cost=int)))
-        try:
-            await until(stalled.is_set)
-            request.cancel_called = True
-            await until(lambda: bill(server) == (1, 0, 30))
-        finally:
-            release.set()
+        stream = limiter.open(LIMITS).meter(model(), cost=int)
+        start_polling, polls = stream._account.start_polling, list[Any]()
+        monkeypatch.setattr(stream._account, "start_polling", polls.append)
+        for now in (100.0, 200.0):
+            await asyncio.to_thread(next, stream)
+            verdicts.extend(stream._reader.poll(now + pause) for pause in (0.0, _reader.IDLE * 0.9))
+        assert verdicts == [False] * 8
+        start_polling(lambda _: polls[0](200.0 + _reader.IDLE))
+        advance(limiter, 1)
+        await until(lambda: bill(server) == (1, 0, 60))
         with pytest.raises(stint.StintError, match="was cancelled"):
-            await reader
-    assert closed.is_set() and bill(server) == (1, 0, 30)
+            next(stream)
+    assert closed.is_set()
 
 
-async def test_an_unread_stream_is_found_in_a_cycle_and_one_that_is_kept_goes_on(server: Server) -> None:
+@pytest.mark.parametrize("end", ["break", "cancel"])
+async def test_a_block_ends_a_stream_that_is_kept(server: Server, model_class: Any, end: str) -> None:
+    async with stint.AsyncLimiter(server.url) as limiter:
+        model = model_class(30, 20)
+        with contextlib.suppress(asyncio.CancelledError):
+            async with (await limiter.open(LIMITS)).meter(model, cost=int) as stream:
+                await take(stream)
+                if end == "cancel":
+                    raise asyncio.CancelledError
+            assert bill(server) == (1, 0, 30)
+        await until(lambda: bill(server) == (1, 0, 30))
+        assert model.closed == 1
+
+
+def test_a_sync_block_ends_a_stream_that_is_kept(server: Server) -> None:
+    model = SyncModel(30, 20)
     with stint.Limiter(server.url) as limiter:
-        kept = limiter.open("tokens", "b", 500).meter([5], cost=int)
-        cycle: list[Any] = [limiter.open(LIMITS).meter([5], cost=int, base=7)]
-        cycle.append(cycle)
-        del cycle
-        advance(limiter, _account.UNREAD)
-        await until(lambda: bill(server) == (1, 0, 7))
-        assert (list(kept), server.used("tokens:b")) == ([5], 5)
+        with limiter.open(LIMITS).meter(model, cost=int) as stream:
+            next(stream)
+        assert (bill(server), model.closed) == ((1, 0, 30), 1)
+
+
+async def call(outcome: Any, gate: asyncio.Event | None = None) -> Any:
+    """Like the call of a provider's library that returns its stream."""
+    if gate is not None:
+        await gate.wait()
+    if isinstance(outcome, Exception):
+        raise outcome
+    return outcome
+
+
+@pytest.mark.parametrize("wrap", [lambda job: job, asyncio.ensure_future], ids=["coroutine", "task"])
+async def test_an_awaitable_is_metered_and_costs_the_base_if_it_fails(server: Server, wrap: Any) -> None:
+    async def meter(outcome: Any) -> list[int]:
+        return [chunk async for chunk in (await limiter.open(LIMITS)).meter(wrap(call(outcome)), cost=int, base=7)]
+
+    async with stint.AsyncLimiter(server.url) as limiter:
+        model, blocking = AsyncModel(30), SyncModel(30)
+        assert (await meter(model), bill(server)) == ([30], (1, 0, 37))
+        with pytest.raises(OSError, match="429"):
+            await meter(OSError("429"))
+        with pytest.raises(stint.InvalidRequest, match="type SyncModel: want an async"):
+            await meter(blocking)
+        assert (bill(server), model.closed, blocking.closed) == ((3, 0, 51), 1, 1)
+
+
+@pytest.mark.parametrize("end", ["unread", "cycle", "running task", "done task", "closed", "cancelled"])
+async def test_a_stream_that_ends_before_its_source_is_read_costs_the_base(
+    server: Server, end: str, caplog: pytest.LogCaptureFixture
+) -> None:
+    model, gate = AsyncModel(30), asyncio.Event()
+    async with stint.AsyncLimiter(server.url) as limiter:
+        r = await limiter.open(LIMITS)
+        with warnings.catch_warnings(record=True) as caught:
+            warnings.simplefilter("always")
+            job: Any = call(model, None if end == "done task" else gate)
+            kept: list[Any] = [r.meter(asyncio.create_task(job) if "task" in end else job, cost=int, base=7)]
+            del job
+            read = asyncio.create_task(take(kept[0])) if end in ("closed", "cancelled") else None
+            await asyncio.sleep(0)
+            if end == "cycle":
+                kept.append(kept)
+                del kept
+                gc.collect(0)
+            elif end == "cancelled" and read is not None:
+                read.cancel()
+            else:
+                await kept.pop().aclose()
+            await until(lambda: bill(server) == (1, 0, 7))
+            gate.set()
+            if end == "closed" and read is not None:
+                assert await read is None
+    assert (model.closed, caught, caplog.messages) == (end in ("done task", "closed"), [], [])
+
+
+async def test_a_figure_after_the_stream_is_reported(server: Server, caplog: pytest.LogCaptureFixture) -> None:
+    records: list[stint.Unsettled] = []
+    async with stint.AsyncLimiter(server.url, on_unsettled=records.append) as limiter:
+        r = await limiter.open(LIMITS)
+        assert list(r.meter([30], cost=int)) == [30]
+        for cost in (30, 77, 77):
+            await r.settle(tokens=cost)
+    assert [(each.key, each.reason, each.cost, each.charged) for each in records] == [("tokens:a", "expired", 77, 30)]
+    assert (bill(server), caplog.text.count("call settle inside the source")) == ((1, 0, 30), 1)
+
+
+class Completion(AsyncModel):
+    async def __aenter__(self) -> None:
+        pass
+
+    async def __aexit__(self, *_: object) -> None:
+        await self.close()
+
+
+@pytest.mark.parametrize("fails", [False, True])
+async def test_the_recipe_of_the_readme_leaves_no_gap(server: Server, fails: bool) -> None:
+    text = SimpleNamespace(usage=None, choices=[SimpleNamespace(delta=SimpleNamespace(content="abc"))])
+    model = Completion(text, SimpleNamespace(usage=SimpleNamespace(total_tokens=70), choices=[]))
+    completions = SimpleNamespace(create=lambda **_: call(OSError("429") if fails else model))
+    readme = (Path(__file__).parent.parent / "README.md").read_text()
+    recipe = readme.partition("### Streams")[2].partition("```python")[2].partition("```")[0]
+    async with stint.AsyncLimiter(server.url) as limiter:
+        scope: dict[str, Any] = {"limiter": limiter, "MODEL": "m", "count_tokens": len, "WebSocket": None}
+        scope["app"] = SimpleNamespace(post=lambda _: lambda route: route, websocket=lambda _: lambda route: route)
+        scope |= {"openai": SimpleNamespace(chat=SimpleNamespace(completions=completions)), "StreamingResponse": aiter}
+        exec(recipe, scope)
+        with pytest.raises(OSError, match="429") if fails else contextlib.nullcontext():
+            assert [chunk async for chunk in await scope["complete"]("hello")] == ["abc"]
+        assert server.used("tokens:acme") == (5 if fails else 70)
 
 
 async def test_a_finalizer_takes_none_of_our_locks(server: Server) -> None:
@@ -267,8 +387,29 @@ async def test_one_that_is_dropped_keeps_its_estimate_and_ends_its_lease(
         for _ in range(2):
             assert await limiter.settle("tokens@pro", "a", known, 70) == (id != "unknown")
     assert server.used("tokens:a") == (500 if id == "unknown" else 70)
-    warnings = [caplog.text.count(text) for text in ("was dropped", "is unknown under 'tokens'")]
-    assert warnings == ([1, 2] if id == "unknown" else [0, 0])
+    assert caplog.text.count("is unknown under 'tokens'") == (2 if id == "unknown" else 0)
+    (warning,) = [record for record in caplog.records if "was dropped" in record.message]
+    assert warning.levelname == "WARNING" and "'tokens'" in warning.message
+    assert id == "unknown" or repr(known) in warning.message
+
+
+async def test_those_that_reach_their_ttl_unused_share_a_warning(
+    server: Server, caplog: pytest.LogCaptureFixture
+) -> None:
+    with stint.Limiter(server.url) as limiter:
+        kept = [limiter.open("tokens", "a", 500, id=id) for id in "xy"]
+        advance(limiter, 596)
+        await until(lambda: caplog.messages)
+        kept[0].settle(70)
+    assert (caplog.text.count("or left open"), server.used("tokens:a")) == (1, 570)
+
+
+def test_settle_by_id_at_another_cost_says_so(server: Server) -> None:
+    server.send("LIMIT", "tokens", "a", 500, "ID", "x")
+    with stint.Limiter(server.url) as limiter:
+        assert limiter.settle("tokens", "a", "x", 70)
+        with pytest.raises(stint.InvalidRequest, match=r"^the ID 'x' under 'tokens' is already settled .* than 71"):
+            limiter.settle("tokens", "a", "x", 71)
 
 
 async def test_a_stream_is_settled_before_its_ttl_and_the_rest_is_reported(server: Server) -> None:

@@ -16,14 +16,12 @@ from typing import Any
 
 from ._calls import MAX_COST
 from ._errors import InvalidRequest, LeaseLost
-from ._log import log
 from ._reserve import FIRST_ATTEMPT, Bill, Item, State, replace_costs
 from ._threads import ThreadDriver
 
 # In seconds:
 TTL_MARGIN = 5.0  # before its receipts expire, a stream is settled; that leaves time for a failover
 POLL = 0.25  # between two calls of the function of start_polling
-UNREAD = 1.0  # without a reader, after which a stream may have been dropped
 
 
 def running_loop() -> asyncio.AbstractEventLoop | None:
@@ -81,10 +79,10 @@ class Account:
         self._sent: dict[bytes, int] = {}  # the cost that each counter was settled at
         self._warned = False
         self._leases = bill.leases
-        self._poll: Callable[[], None] | None = None
+        self._poll: Callable[[float], None] | None = None
 
         # Timers, by the clock:
-        self._end_at = self._poll_at = self._renew_at = self._unread_at = math.inf
+        self._end_at = self._poll_at = self._renew_at = math.inf
         self._flush_at = _find_deadline(bill)
         if self._leases:
             self._renew_every = min(lease.ttl for lease in self._leases) / 3
@@ -107,16 +105,6 @@ class Account:
             if self.metered or self._final is not None:
                 raise InvalidRequest("the reservation has a stream or has ended: open one for each stream")
             self.metered, self.count = True, base
-        self._unread_at = self._keeper.clock() + UNREAD
-        self._keeper.reschedule(self)
-
-    def note_read(self) -> None:
-        self._unread_at = math.inf
-
-    def expect_reader(self) -> None:
-        self._unread_at = self._keeper.clock() + UNREAD
-        if self._unread_at < self.due and not self.is_inert:
-            self._keeper.reschedule(self)
 
     def settle(self, costs: tuple[int, ...], by_policy: dict[str, int]) -> Attempt:
         self._reject_fork("settle")
@@ -124,13 +112,21 @@ class Account:
             return Attempt()
         if self._keeper.clock() >= self._end_at:  # whether or not the keeper has come to it
             self.end()
+        is_late = False
         with self._keeper.lock:
             if self._final is None:
                 self._figures = replace_costs(self.bill.entries, self._figures, costs, by_policy)
                 if self.metered:
                     return Attempt()
-            elif replace_costs(self.bill.entries, self._final, costs, by_policy) != self._final:
-                raise InvalidRequest(f"the reservation has ended at the costs {self._final}, which are final")
+            else:
+                ended_at, final = self._final, replace_costs(self.bill.entries, self._final, costs, by_policy)
+                if final != ended_at and not self.metered:
+                    raise InvalidRequest(f"the reservation has ended at the costs {ended_at}, which are final")
+                self._final, is_late = final, final != ended_at
+        if is_late:  # an error would break a response that is complete
+            cure = "call settle inside the source, before it ends"
+            self._warn("late", f"got the costs {final} after its stream had ended at {ended_at}: {cure}")
+            self._send()
         return self.end()
 
     def cancel(self) -> Attempt:
@@ -164,8 +160,8 @@ class Account:
             attempt._block()
         return attempt
 
-    def start_polling(self, poll: Callable[[], None]) -> None:
-        """Has the keeper call a function until the end. It must not block, nor keep the stream alive."""
+    def start_polling(self, poll: Callable[[float], None]) -> None:
+        """Has the keeper call a function with the time until the end. It must not block, nor keep the stream alive."""
         if self._poll is None and not self.is_inert:
             self._poll, self._poll_at = poll, self._keeper.clock() + POLL
             self._keeper.reschedule(self)
@@ -183,16 +179,13 @@ class Account:
         if now >= self._end_at:
             self.end()
         if self._final is not None:
-            self._end_at = self._flush_at = self._poll_at = self._renew_at = self._unread_at = math.inf
-        if now >= self._unread_at:
-            self._unread_at = math.inf
-            self._keeper.request_collection()
+            self._end_at = self._flush_at = self._poll_at = self._renew_at = math.inf
         if now >= self._flush_at:
             self._flush_at = self._renew_at = math.inf
             self.flush()
         if now >= self._poll_at and self._poll is not None:
             self._poll_at = now + POLL
-            self._poll()
+            self._poll(now)
         if now < self._renew_at:
             return []
         if self.bill.lost:
@@ -206,7 +199,7 @@ class Account:
             self._renew_at = min(self._renew_at, self._keeper.clock() + self._renew_every / 4)
 
     def update_due(self) -> None:
-        self.due = min(self._end_at, self._flush_at, self._poll_at, self._renew_at, self._unread_at)
+        self.due = min(self._end_at, self._flush_at, self._poll_at, self._renew_at)
 
     def _costs(self) -> list[int]:
         if self.metered:
@@ -233,7 +226,7 @@ class Account:
                     late.append(settlement)
                 self._sent[settlement.name] = settlement.cost
         backlog = self.bill.driver.backlog
-        if unused and not self.id_known:
+        if unused:
             self._warn_of_drop()
         if fresh:
             self.attempt = Attempt(backlog.hand_over(fresh))
@@ -243,9 +236,14 @@ class Account:
     def _warn_of_drop(self) -> None:
         if not self._warned:
             self._warned = True
-            policies = ", ".join(repr(policy.decode()) for policy, _, _ in self.bill.entries)
-            what = f"a reservation under {policies} was dropped or left open, so its estimate stays charged"
-            log(f"{what}: end each with meter, settle or cancel, also after an exception", logging.WARNING)
+            cure = "call the model inside the source of meter, or settle or cancel, also after an error or a hang-up"
+            self._warn("dropped", f"was dropped or left open, so its estimate stays charged: {cure}")
+
+    def _warn(self, kind: str, what: str) -> None:
+        policies = ", ".join(repr(policy.decode()) for policy, _, _ in self.bill.entries)
+        id = self.bill.id.decode(errors="replace")
+        line = f"the reservation under {policies} with the ID {id!r} {what}"
+        self._keeper.log.write_line(kind, line, logging.WARNING)
 
     def _reject_fork(self, call: str) -> None:
         if self.bill.driver.forked():

@@ -93,9 +93,15 @@ async def settle(driver: Driver, policy: str, key: Key, id: str, cost: int) -> b
     name, request = counter_name(named, encode("key", key)), encode_id(id)
     call = Call((b"SETTLE", name, request, units("cost", cost)), len(name + request), resend_window(SETTLED_TTL))
     call.doubt = "the cost may have been settled: repeat the call"
-    if await ask(driver, call):
-        return True
     under = strip_tier(named).decode(errors="replace")
+    try:
+        if await ask(driver, call):
+            return True
+    except InvalidRequest as error:
+        if "settled at another cost" not in str(error):
+            raise
+        what = f"the ID {id!r} under {under!r} is already settled at another cost than {cost}"
+        raise InvalidRequest(f"{what}, and that is final: correct the invoice if it is wrong") from None
     causes = "its ttl is over, it was settled over 30 s ago, or the policy, key or id is wrong"
     log(f"the cost {cost} is not settled, because the ID {id!r} is unknown under {under!r}: {causes}", logging.WARNING)
     return False

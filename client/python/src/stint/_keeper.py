@@ -4,16 +4,15 @@ An open reservation outlives its handler, and perhaps its thread or event loop. 
 connection of its own, settles streams before their receipts expire, and finishes what a finalizer must not do itself.
 """
 
-import gc
 import math
 import os
 import threading
-import time
 from collections import deque
 from collections.abc import Callable, Container
 from typing import TYPE_CHECKING, Any
 
 from ._errors import StintError, Unavailable
+from ._log import ErrorLog
 from ._nodes import Command, Node
 from ._pipeline import Pipeline
 from ._worker import Worker
@@ -22,7 +21,6 @@ if TYPE_CHECKING:
     from ._account import Account
 
 PIPELINE = 128  # renewals in one write
-COLLECT_SHARE = 0.01  # of the time, at most, goes to the garbage collections that we start
 
 # In seconds:
 MIN_SCAN = 0.05  # between two passes over all accounts
@@ -32,6 +30,7 @@ LINGER = 10.0  # without accounts, after which the thread ends; also its longest
 class Keeper:
     def __init__(self, nodes: list[Node], clock: Callable[[], float]) -> None:
         self.clock = clock
+        self.log = ErrorLog(clock)
         # For all accounts, so that there is no order of locks to break. The garbage collector may enter it again.
         self.lock = threading.RLock()
         self._pid = os.getpid()
@@ -41,9 +40,6 @@ class Keeper:
         self._changed: deque[Account] = deque()
         self._scan_at = math.inf
         self._linger_until = -math.inf
-        self._collector = Worker(self._collect)  # the application's finalizers may block
-        self._wants_collection = False
-        self._collect_at = -math.inf
 
     def add(self, account: "Account") -> None:
         self._accounts.add(account)
@@ -57,11 +53,6 @@ class Keeper:
         """Is safe in a finalizer: it waits for nothing, and the thread is running as long as there is an account."""
         self._changed.append(account)
         self._worker.wake()
-
-    def request_collection(self) -> None:
-        """Is the last resort for a stream that nobody reads. It may be kept for later, or be in a reference cycle."""
-        self._wants_collection = True
-        self._collector.wake()
 
     def has_ending(self) -> bool:
         """Whether a stream has ended and is not settled yet, as while its source is being closed."""
@@ -91,18 +82,6 @@ class Keeper:
             self._pipeline.close()
             return None
         return min(max(self._scan_at - self.clock(), 0.0), LINGER)
-
-    def _collect(self) -> float | None:
-        if not self._wants_collection:
-            return None
-        pause = self._collect_at - self.clock()
-        if pause > 0:
-            return pause
-        self._wants_collection = False
-        began = time.thread_time()
-        gc.collect()
-        self._collect_at = self.clock() + (time.thread_time() - began) / COLLECT_SHARE
-        return None
 
     def _tend(self, accounts: list["Account"], now: float) -> None:
         renewals = [(account, lease) for account in accounts for lease in account.run_timers(now)]

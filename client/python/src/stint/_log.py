@@ -16,15 +16,18 @@ class ErrorLog:
 
     def __init__(self, now: Callable[[], float]) -> None:
         self._now = now
-        self._kinds: dict[tuple[type, str], tuple[float, int]] = {}  # the time of the next line, and errors left out
+        self._kinds: dict[object, tuple[float, int]] = {}  # the time of the next line, and errors left out
 
     def write(self, error: Exception, effect: str) -> None:
+        self.write_line((type(error), effect), f"{effect}: {type(error).__name__}: {error}", logging.ERROR)
+
+    def write_line(self, kind: object, line: str, level: int) -> None:
         # Without a lock, which a fork could copy while it is held. A race costs a line or a count.
-        kind, now = (type(error), effect), self._now()
+        now = self._now()
         due, left_out = self._kinds.get(kind, (now, 0))
         if now < due:
             self._kinds[kind] = due, left_out + 1
             return
         self._kinds[kind] = now + LOG_INTERVAL, 0
         more = f" ({left_out} more since the last line)" if left_out else ""
-        log(f"{effect}: {type(error).__name__}: {error}{more}")
+        log(line + more, level)

@@ -1,5 +1,6 @@
 """Reservations that outlive their handler, as that of a streamed response must."""
 
+import inspect
 import weakref
 from collections.abc import AsyncIterable, Awaitable, Callable, Iterable
 from typing import Any, TypeVar, overload
@@ -11,8 +12,10 @@ from ._errors import InvalidRequest
 from ._meter import AsyncMeter, Meter
 from ._reserve import Bill, decide
 from ._result import Result
+from ._source import PendingSource
 
 T = TypeVar("T")
+AsyncSource = AsyncIterable[T] | Awaitable[AsyncIterable[T]]
 
 
 class OpenReservation:
@@ -39,18 +42,18 @@ class OpenReservation:
         return self._account.bill.lost
 
     @overload
-    def meter(self, iterable: AsyncIterable[T], cost: Callable[[T], int], base: int = 0) -> AsyncMeter[T]: ...
+    def meter(self, iterable: AsyncSource[T], cost: Callable[[T], int], base: int = 0) -> AsyncMeter[T]: ...
 
     @overload
     def meter(self, iterable: Iterable[T], cost: Callable[[T], int], base: int = 0) -> Meter[T]: ...
 
     def meter(
-        self, iterable: AsyncIterable[T] | Iterable[T], cost: Callable[[T], int], base: int = 0
+        self, iterable: AsyncSource[T] | Iterable[T], cost: Callable[[T], int], base: int = 0
     ) -> AsyncMeter[T] | Meter[T]:
         """Returns an iterator that passes the chunks on. A source that is both sync and async is async in a loop.
 
         When it ends for any reason, the source is closed and the reservation is settled at `base` plus the `cost` of
-        each chunk that has come from the source.
+        each chunk that has come from the source. An awaitable of an async source is awaited by the first read.
         """
         base = units("base", base)
         if not callable(cost):
@@ -60,20 +63,25 @@ class OpenReservation:
             chunks = aiter(iterable)
             self._account.begin_stream(base)
             stream = AsyncMeter(self._account, iterable, chunks, cost)
+        elif inspect.isawaitable(iterable):  # a Future is iterable too
+            self._account.begin_stream(base)
+            pending = PendingSource(iterable)
+            stream = AsyncMeter(self._account, pending, pending, cost)
         elif isinstance(iterable, Iterable):
             iterator = iter(iterable)
             self._account.begin_stream(base)
             stream = Meter(self._account, iterable, iterator, cost)
         else:
-            raise InvalidRequest(f"the stream is of type {type(iterable).__name__}: want a sync or async iterable")
+            want = "a sync or async iterable, or an awaitable of an async one"
+            raise InvalidRequest(f"the stream is of type {type(iterable).__name__}: want {want}")
         self._stream = weakref.ref(stream)
         return stream
 
     def settle(self, /, *costs: int, **by_policy: int) -> Awaitable[None]:
         """Ends the reservation at these costs: one for each limit, or some by the name of their policy.
 
-        While a stream is under way, it only records them, and they replace its count when it ends. It need not be
-        awaited; that only waits for the first attempt to settle.
+        While a stream is under way, it only records them, and they replace its count when it ends. After that they
+        go to on_unsettled. It need not be awaited; that only waits for the first attempt to settle.
         """
         return self._account.block_for(self._account.settle(costs, by_policy))
 
