@@ -20,8 +20,6 @@ export interface Terms {
   ttlMs: number;
   /** The costs of work that fails. A limit for which that is 1 counts attempts, and not chunks. */
   onFailure: readonly number[];
-  /** Whether the application has the ID, with which another process may settle. */
-  idKnown: boolean;
 }
 
 /** The accounts of a limiter that have not ended. */
@@ -77,6 +75,7 @@ export class Account {
   #figures: (number | undefined)[] = [];
   /** The costs that have been settled or reported. */
   #billed?: readonly number[];
+  #warnedOfDrop = false;
   #ending = Promise.resolve();
   #stopListening?: () => void;
   /** The signal that has ended the stream, until the reader has been told. */
@@ -103,11 +102,6 @@ export class Account {
   /** Has `leave` called if the application drops the reservation. */
   watchReservation(reservation: object): void {
     droppedReservations.register(reservation, this, this);
-  }
-
-  shareId(): string {
-    this.#terms.idKnown = true;
-    return this.#receipts.id;
   }
 
   checkUnmetered(): void {
@@ -159,7 +153,12 @@ export class Account {
       this.#figures = figures.map((figure, i) => figure ?? this.#figures[i]);
       return Promise.resolve();
     } else if (figures.some((figure, i) => figure !== undefined && figure !== this.#billed![i])) {
-      throw new InvalidRequest(`the reservation has ended at a cost of ${this.#billed!.join(", ")}, not ${JSON.stringify(costs)}: settle once, and before its stream ends`);
+      const billed = this.#billed!;
+      if (!this.#source) throw new InvalidRequest(`the reservation has ended at a cost of ${billed.join(", ")}, not ${JSON.stringify(costs)}: settle once`);
+      // An error would break a response that is complete.
+      const late = billed.map((cost, i) => figures[i] ?? cost);
+      this.#warn("late", `got a cost of ${late.join(", ")} after its stream had ended at ${billed.join(", ")}: call settle inside the source, before it ends`);
+      void this.#bill(late);
     }
     return this.#ending;
   }
@@ -186,9 +185,7 @@ export class Account {
     this.#markEnded();
     this.#billed = this.#receipts.estimates;
     this.#ending = this.#receipts.leaveOpen();
-    if (this.#terms.idKnown) return;
-    const policies = this.#receipts.policies.map((policy) => JSON.stringify(policy)).join(", ");
-    this.#accounts.log.write(`a reservation under ${policies} was dropped, so its estimate stays charged: end each with meter, settle or cancel`);
+    this.#warnOfDrop();
   }
 
   logSourceError(error: unknown): void {
@@ -202,6 +199,19 @@ export class Account {
     if (this.#state !== "open") return this.settleEarly(why);
     void this.#receipts.endLeases();
     this.#receipts.loseLeases(why);
+    this.#warnOfDrop();
+  }
+
+  #warnOfDrop(): void {
+    if (this.#warnedOfDrop) return;
+    this.#warnedOfDrop = true;
+    const cure = "call the model inside the source of meter, or settle or cancel, also after an error or a hang-up";
+    this.#warn("dropped", `was dropped or left open, so its estimate stays charged: ${cure}`);
+  }
+
+  #warn(kind: string, what: string): void {
+    const policies = this.#receipts.policies.map((policy) => JSON.stringify(policy)).join(", ");
+    this.#accounts.log.error(kind, `the reservation under ${policies} with the ID ${JSON.stringify(this.#receipts.id)} ${what}`);
   }
 
   #sumUp(): number[] {

@@ -189,7 +189,7 @@ export class Limiter {
       await receipts.end();
       throw error;
     }
-    return new Handle(this.#accounts, receipts, { ttlMs, onFailure, idKnown: id !== undefined }, result, signal);
+    return new Handle(this.#accounts, receipts, { ttlMs, onFailure }, result, signal);
   }
 
   /**
@@ -199,7 +199,11 @@ export class Limiter {
   async settle(policy: string, key: string, id: string, cost: number): Promise<boolean> {
     this.#checkOpen();
     const name = counterName(checkName("policy", policy), checkName("key", key));
-    const reply = await this.#transport.send(new Call("settle", [name, checkId(id), String(checkCost(cost))], SETTLED_MS));
+    const reply = await this.#transport.send(new Call("settle", [name, checkId(id), String(checkCost(cost))], SETTLED_MS)).catch((error: unknown) => {
+      if (!(error instanceof InvalidRequest && error.message.includes("settled at another cost"))) throw error;
+      const what = `the ID ${JSON.stringify(id)} under ${JSON.stringify(policy)} is already settled at another cost than ${cost}`;
+      throw new InvalidRequest(`${what}, and that is final: correct the invoice if it is wrong`);
+    });
     if (Number(reply) === 1) return true;
     const what = `key ${JSON.stringify(name)}, ID ${JSON.stringify(id)}, cost ${cost}`;
     this.#log.write(`not settled, because the server does not know the ID: ${what}. Check the policy and the key, or raise ttlMs`);

@@ -113,7 +113,7 @@ export class AsyncChunks<T> implements AsyncMeter<T> {
     } catch (error) {
       if (!account.stopped.aborted) throw error;
     }
-    // A source that is closed fails in its own words, which is no news. A figure that comes too late is.
+    // A source that is closed fails in its own words, which is no news. An invalid figure for `settle` is.
     read.catch((late: unknown) => late instanceof InvalidRequest && account.logSourceError(late));
     if (!account.cancelled) return DONE;
     // A source may cancel because it is failing, and its error must still reach the reader.

@@ -3,7 +3,7 @@ import { checkOptions } from "./errors.js";
 import { AsyncChunks, type AsyncMeter, type Meter, SyncChunks } from "./meter.js";
 import { checkCost, type Costs, type Receipts } from "./reservation.js";
 import type { Result } from "./result.js";
-import { AsyncSource, SyncSource } from "./source.js";
+import { type AsyncInput, AsyncSource, checkIterable, isAsyncInput, SyncSource } from "./source.js";
 
 export interface MeterOptions {
   /** What the stream costs before its first chunk, such as the tokens of the prompt. By default 0. */
@@ -18,15 +18,16 @@ export interface OpenReservation {
   /** Aborted with LeaseLost if a lease among the limits is lost. */
   readonly signal: AbortSignal;
   /**
-   * Passes the chunks of a source on, such as a generator, a Node stream or a web stream. When that ends for any reason, the
-   * source is closed, and each limit that has a cost is settled at `base` plus the `cost` of each chunk that has come.
+   * Passes the chunks of a source on, such as a generator, a Node stream or a web stream, or of a promise of one. When that ends for any
+   * reason, the source is closed, and each limit that has a cost is settled at `base` plus the `cost` of each chunk that has come.
    */
-  meter<T>(source: AsyncIterable<T>, cost: (chunk: T) => number, options?: MeterOptions): AsyncMeter<T>;
+  meter<T>(source: AsyncInput<T>, cost: (chunk: T) => number, options?: MeterOptions): AsyncMeter<T>;
   meter<T>(source: Iterable<T>, cost: (chunk: T) => number, options?: MeterOptions): Meter<T>;
-  meter<T>(source: AsyncIterable<T> | Iterable<T>, cost: (chunk: T) => number, options?: MeterOptions): AsyncMeter<T> | Meter<T>;
+  meter<T>(source: AsyncInput<T> | Iterable<T>, cost: (chunk: T) => number, options?: MeterOptions): AsyncMeter<T> | Meter<T>;
   /**
    * Ends the reservation at these costs. While a stream is under way, it only records them, and they replace its count when it
-   * ends. Wrong costs throw at once. The promise waits for the first attempt to settle, never rejects, and need not be awaited.
+   * ends. After that they go to `onUnsettled`. Wrong costs throw at once.
+   * The promise waits for the first attempt to settle, never rejects, and need not be awaited.
    */
   settle(costs: Costs): Promise<void>;
   /** Ends the reservation and its stream at no cost, but a limit without a cost counts the attempt. The promise is as that of `settle`. */
@@ -35,24 +36,22 @@ export interface OpenReservation {
 
 /** What the application holds. Its account outlives it. */
 export class Handle implements OpenReservation {
+  readonly id: string;
   readonly signal: AbortSignal;
   readonly #account: Account;
   readonly #abort?: AbortSignal;
 
   constructor(accounts: Accounts, receipts: Receipts, terms: Terms, readonly result: Result, abort?: AbortSignal) {
+    this.id = receipts.id;
     this.signal = receipts.signal;
     this.#abort = abort;
     this.#account = new Account(accounts, receipts, terms);
     this.#account.watchReservation(this);
   }
 
-  get id(): string {
-    return this.#account.shareId();
-  }
-
-  meter<T>(source: AsyncIterable<T>, cost: (chunk: T) => number, options?: MeterOptions): AsyncMeter<T>;
+  meter<T>(source: AsyncInput<T>, cost: (chunk: T) => number, options?: MeterOptions): AsyncMeter<T>;
   meter<T>(source: Iterable<T>, cost: (chunk: T) => number, options?: MeterOptions): Meter<T>;
-  meter<T>(iterable: AsyncIterable<T> | Iterable<T>, cost: (chunk: T) => number, options: MeterOptions = {}): AsyncMeter<T> | Meter<T> {
+  meter<T>(iterable: AsyncInput<T> | Iterable<T>, cost: (chunk: T) => number, options: MeterOptions = {}): AsyncMeter<T> | Meter<T> {
     checkOptions(options, ["base"]);
     const { base = 0 } = options;
     checkCost(base);
@@ -60,7 +59,7 @@ export class Handle implements OpenReservation {
     const account = this.#account;
     account.checkUnmetered();
     const onError = account.logSourceError.bind(account);
-    const source = isAsyncIterable(iterable) ? new AsyncSource(iterable, onError) : new SyncSource(checkIterable(iterable), onError);
+    const source = isAsyncInput(iterable) ? new AsyncSource(iterable, onError) : new SyncSource(checkIterable(iterable), onError);
     const meter = source instanceof AsyncSource ? new AsyncChunks(account, source, cost) : new SyncChunks(account, source, cost);
     account.beginStream(meter, source, base, this.#abort);
     return meter;
@@ -73,14 +72,4 @@ export class Handle implements OpenReservation {
   cancel(): Promise<void> {
     return this.#account.cancel();
   }
-}
-
-function isAsyncIterable<T>(source: AsyncIterable<T> | Iterable<T>): source is AsyncIterable<T> {
-  return typeof (source as Partial<AsyncIterable<T>> | undefined)?.[Symbol.asyncIterator] === "function";
-}
-
-function checkIterable<T>(source: Iterable<T>): Iterable<T> {
-  if (typeof (source as Partial<Iterable<T>> | undefined)?.[Symbol.iterator] === "function") return source;
-  const what = source instanceof Promise ? "a promise: await it first" : `of type ${typeof source}`;
-  throw new TypeError(`the source must be a sync or async iterable, not ${what}`);
 }

@@ -12,6 +12,9 @@ const CLOSE_BUSY_MS = 100;
 /** Gets the errors that come after the end of a stream, when no reader is left to throw them to. */
 type OnError = (error: unknown) => void;
 
+/** An async source, or a promise of any source. */
+export type AsyncInput<T> = AsyncIterable<T> | PromiseLike<AsyncIterable<T> | Iterable<T>>;
+
 export interface Source {
   /** Never throws or rejects. It returns a promise if the cleanup takes time. */
   close(): Promise<void> | void;
@@ -55,8 +58,8 @@ export class AsyncSource<T> implements Source {
   #reads = 0;
   #closing?: Promise<void>;
 
-  constructor(iterable: AsyncIterable<T>, onError: OnError) {
-    this.#iterator = openIterator(iterable);
+  constructor(input: AsyncInput<T>, onError: OnError) {
+    this.#iterator = isAsyncIterable(input) ? openIterator(input) : openPromise(input, onError);
     this.#onError = onError;
   }
 
@@ -81,12 +84,69 @@ export class AsyncSource<T> implements Source {
   }
 }
 
+export function isAsyncInput<T>(source: AsyncInput<T> | Iterable<T>): source is AsyncInput<T> {
+  return isAsyncIterable(source) || typeof (source as Partial<PromiseLike<T>> | undefined)?.then === "function";
+}
+
+function isAsyncIterable<T>(source: AsyncInput<T> | Iterable<T>): source is AsyncIterable<T> {
+  return typeof (source as Partial<AsyncIterable<T>> | undefined)?.[Symbol.asyncIterator] === "function";
+}
+
+export function checkIterable<T>(source: Iterable<T>): Iterable<T> {
+  if (typeof (source as Partial<Iterable<T>> | undefined)?.[Symbol.iterator] === "function") return source;
+  throw new TypeError(`the source must be a sync or async iterable, or a promise of one, not of type ${typeof source}`);
+}
+
+/** The end does not wait for a source that has not arrived. That is closed when it does. */
+function openPromise<T>(promise: PromiseLike<AsyncIterable<T> | Iterable<T>>, onError: OnError): AsyncIterator<T> {
+  let iterator: AsyncIterator<T> | Iterator<T> | undefined;
+  let closed = false;
+  const close = async () => void (await iterator?.return?.());
+  const arrival = Promise.resolve(promise).then((source) => {
+    iterator = isAsyncIterable(source) ? openIterator(source) : checkIterable(source)[Symbol.iterator]();
+    if (closed) close().catch(onError);
+    return iterator;
+  });
+  arrival.catch(() => {}); // a rejection before the first read would end the process; that read throws it
+  return {
+    async next() {
+      const opened = iterator ?? (await arrival);
+      return closed ? { done: true, value: undefined } : opened.next();
+    },
+    async return() {
+      closed = true;
+      await close();
+      return { done: true, value: undefined };
+    },
+  };
+}
+
 /** A stream's own iterator would not close it before the first read, nor during one. */
 function openIterator<T>(iterable: AsyncIterable<T>): AsyncIterator<T> {
   const { getReader, pipe, destroy } = iterable as Partial<Record<"getReader" | "pipe" | "destroy", unknown>>;
   if (typeof getReader === "function") return openWebStream(iterable as ReadableStream<T>);
   if (typeof pipe === "function" && typeof destroy === "function") return openNodeStream(iterable as Readable);
+  const { controller } = iterable as { controller?: Partial<AbortController> };
+  if (typeof controller?.abort === "function") return openSdkStream(iterable, controller as AbortController);
   return iterable[Symbol.asyncIterator]();
+}
+
+/** The streams of OpenAI's and Anthropic's SDKs have the controller of their request. */
+function openSdkStream<T>(stream: AsyncIterable<T>, controller: AbortController): AsyncIterator<T> {
+  const iterator = stream[Symbol.asyncIterator]();
+  let exhausted = false;
+  return {
+    async next() {
+      const step = await iterator.next();
+      exhausted = step.done === true;
+      return step;
+    },
+    async return() {
+      if (!exhausted) controller.abort();
+      await iterator.return?.();
+      return { done: true, value: undefined };
+    },
+  };
 }
 
 function openWebStream<T>(stream: ReadableStream<T>): AsyncIterator<T> {

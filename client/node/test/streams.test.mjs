@@ -83,7 +83,7 @@ test("an error of the source or of the cost ends the stream, which pays for what
 });
 
 test("the provider's figure replaces the sum of its limit, also from the source's cleanup", async (t) => {
-  const { limiter } = start(t);
+  const { limiter, records, log } = start(t);
   const r = await limiter.open([{ policy: "api", key: "acme", cost: 5 }, LIMITS[2]]);
   async function* model() {
     try {
@@ -97,18 +97,57 @@ test("the provider's figure replaces the sum of its limit, also from the source'
   for await (const chunk of r.meter(model(), length)) if (chunk) break;
   assert.deepEqual(await usedOfAll(), [3, 0, 70]);
   await Promise.all([r.settle([3, 70]), r.settle({ tokens: 70 }), r.cancel()]);
-  assert.throws(() => r.settle({ tokens: 71 }), /has ended at a cost of 3, 70/);
-  assert.deepEqual(await usedOfAll(), [3, 0, 70]);
+  assert.deepEqual(log, []);
+  await Promise.all([r.settle({ tokens: 71 }), r.settle({ tokens: 71 })]);
+  assert.deepEqual([await usedOfAll(), records], [[3, 0, 70], ["tokens:acme 71 70 expired"]]);
+  assert.match(log[0], /a cost of 3, 71 after its stream had ended at 3, 70: call settle inside the source/);
 });
 
-test("a figure that comes after a hang-up was billed is logged", async (t) => {
-  const { open, log } = start(t);
+test("a figure that comes after a hang-up was billed is reported", async (t) => {
+  const { open, records } = start(t);
   const [r, gate] = [await open(), new PassThrough()];
   const meter = r.meter((async function* () { await once(gate, "usage"); r.settle(70); yield ""; })(), length, { base: 9 });
   assert.deepEqual((await Promise.all([meter.next(), meter.return()])).map(({ done }) => done), [true, true]);
   gate.emit("usage");
-  await until(() => log.length > 0);
-  assert.match(log[0], /has ended at a cost of 9, not 70/);
+  await until(() => records.length > 0);
+  assert.deepEqual(records, ["tokens:acme 70 9 expired"]);
+});
+
+test("a promise of a source is metered, and costs the base if it fails", async (t) => {
+  const { open, log } = start(t);
+  const meter = async (make) => (await open()).meter(make(), length, { base: 10 });
+  for (const source of [yieldAll("abc"), ["abc"]]) assert.deepEqual(await Readable.from(await meter(async () => source)).toArray(), ["abc"]);
+  const [read, unread] = [await meter(() => Promise.reject(new Error("429"))), await meter(() => Promise.reject(new Error("429")))];
+  await turn();
+  await assert.rejects(read.next(), /429/);
+  await unread.return();
+  await assert.rejects((await meter(async () => 7)).next(), TypeError);
+  assert.deepEqual([await used(), log], [56, []]);
+});
+
+/** Like the stream of OpenAI's SDK, whose iterator cannot abort the request before its first chunk or while it waits. */
+const makeSdkStream = (chunks) => ({ controller: new AbortController(), [Symbol.asyncIterator]: () => chunks });
+
+test("a source that arrives after the end is closed, and its failure is no news", async (t) => {
+  const { open, log } = start(t);
+  for (const reads of [false, true]) {
+    const [gate, source] = [new PassThrough(), makeSdkStream({ next: assert.fail })];
+    for (const arrive of [() => source, () => assert.fail("aborted")]) {
+      const meter = (await open()).meter(once(gate, "go").then(arrive), length, { base: 1 });
+      await Promise.all([reads && meter.next(), meter.return()]);
+    }
+    gate.emit("go");
+    await until(() => source.controller.signal.aborted);
+  }
+  assert.deepEqual([await used(), log], [4, []]);
+});
+
+test("the request of an SDK's stream is aborted, unless it is exhausted", async (t) => {
+  const { open } = start(t);
+  const sources = [stall(), stall(), yieldAll()].map(makeSdkStream);
+  const [unread, waiting, exhausted] = await Promise.all(sources.map(async (source) => (await open()).meter(source, length)));
+  await Promise.all([unread.return(), waiting.next(), waiting.return(), exhausted.next()]);
+  assert.deepEqual(sources.map(({ controller }) => controller.signal.aborted), [true, true, false]);
 });
 
 test("settle and cancel take effect without being awaited", async (t) => {
@@ -119,6 +158,7 @@ test("settle and cancel take effect without being awaited", async (t) => {
   r.cancel();
   await until(async () => String(await usedOfAll()) === "2,0,70");
   assert.throws(() => r.meter([], length), /has ended/);
+  assert.throws(() => r.settle({ tokens: 71 }), /has ended at a cost of 1, 1, 0/);
   assert.deepEqual(log, []);
 });
 
@@ -236,9 +276,8 @@ for (const [name, consume] of Object.entries(CONSUMERS)) {
         return r.meter(moment === "between" ? stall("abc", "de") : stall(), length, { base: 10 });
       });
     };
-    const app = Fastify().get("/:moment", (request, reply) => handle(reply.raw, request.params.moment));
-    await app.ready();
-    const web = http.createServer(name.startsWith("Fastify") ? app.routing : (req, res) => handle(res, req.url.slice(1)).catch(() => {}));
+    const app = name.startsWith("Fastify") && (await Fastify().get("/:moment", (request, reply) => handle(reply.raw, request.params.moment)).ready());
+    const web = http.createServer(app ? app.routing : (req, res) => handle(res, req.url.slice(1)).catch(() => {}));
     await once(web.listen(0, "127.0.0.1"), "listening");
     t.after(() => web.close());
 
@@ -262,15 +301,20 @@ for (const [i, name] of ["Express", "Fastify"].entries()) {
   test(`the README's recipe for ${name} denies, streams, and takes a hang-up for no error`, async (t) => {
     const { limiter, log } = start(t);
     const [errors, calls] = [[], []];
-    async function* stream(prompt, { signal }) {
-      calls.push(signal);
-      yield "abc";
+    async function* stream(prompt, signal) {
+      yield { choices: [{ delta: { content: "abc" } }] };
       if (prompt === "dies") throw new Error("died");
       if (prompt === "stalls") await once(new PassThrough(), "never", { signal });
+      yield { choices: [], usage: { total_tokens: 7 } };
+    }
+    async function create({ messages: [{ content }] }, { signal }) {
+      calls.push(signal);
+      if (content === "busy") throw new Error("429");
+      return stream(content, signal);
     }
     const authenticate = (req) => (req.user = { tenant: "acme" });
     const app = name === "Express" ? express().use(express.json(), (req, _, next) => (authenticate(req), next())) : Fastify().addHook("onRequest", async (req) => void authenticate(req));
-    const scope = { app, limiter, finished, Readable, pipeline, Denied, model: { stream }, countTokens: length };
+    const scope = { app, limiter, finished, Readable, pipeline, Denied, openai: { chat: { completions: { create } } }, MODEL: "m", countTokens: length };
     new Function(...Object.keys(scope), common + routes[i])(...Object.values(scope));
     // eslint-disable-next-line @typescript-eslint/no-unused-vars -- Express knows an error handler by its four parameters
     if (name === "Express") app.use((error, req, res, next) => errors.push(error.message));
@@ -283,16 +327,18 @@ for (const [i, name] of ["Express", "Fastify"].entries()) {
       return once(http.request(options).end(JSON.stringify({ prompt })), "response").then(([response]) => response);
     };
 
-    assert.deepEqual([(await (await post("ends")).toArray()).join(""), await used()], ["abc", 7]);
+    assert.deepEqual([(await (await post("end")).toArray()).join(""), await used()], ["abc", 7]);
     (await post("stalls")).destroy();
     await until(async () => (await used()) === 16);
     await limiter.peek("tokens", "acme"); // the handler has ended by its reply
     assert.deepEqual([calls[1].aborted, errors], [true, []]);
     await assert.rejects(post("dies").then((response) => response.toArray()));
     assert.deepEqual([await used(), errors], [23, name === "Express" ? ["died"] : []]); // Fastify only logs once it has sent the headers
+    await post("busy").then((response) => response.resume(), () => {}); // pipeline resets the connection
+    await until(async () => calls.length === 4 && (await used()) === 27);
     await limiter.limit("tokens", "acme", 5000);
     const denial = (await post("ends")).resume();
-    assert.deepEqual([denial.statusCode, "retry-after" in denial.headers, calls.length, log], [429, true, 3, []]);
+    assert.deepEqual([denial.statusCode, "retry-after" in denial.headers, calls.length, log], [429, true, 4, []]);
   });
 }
 
@@ -312,25 +358,19 @@ test("a meter that is dropped is settled, although its source holds the reservat
   assert.deepEqual([closed, await usedOfAll(), log], [true, [1, 0, 13], []]);
 });
 
-test("a reservation that is dropped keeps its estimate, and warns unless another process can settle it", async (t) => {
+test("a reservation that is dropped keeps its estimate, and warns although another process can settle it", async (t) => {
   const { limiter, open, log } = start(t);
   const meter = (await open()).meter(["abc"], length);
-  const released = () => until(async () => (collectGarbage(), await server.used("jobs:acme")) === 0);
   await limiter.open(LIMITS, { id: "given" });
-  await released();
-  const { id } = await limiter.open(LIMITS);
-  await released();
-  assert.deepEqual(log, []);
-  await limiter.open(LIMITS);
-  await released();
-  assert.match(log.join("\n"), /^stint: a reservation under "api", "jobs", "tokens" was dropped.*cancel$/);
-  assert.deepEqual([await limiter.settle("tokens", "acme", "given", 7), await limiter.settle("tokens@pro", "acme", id, 20)], [true, true]);
+  await until(async () => (collectGarbage(), await server.used("jobs:acme")) === 0);
+  assert.match(log.join("\n"), /^stint: the reservation under "api", "jobs", "tokens" with the ID "given" was dropped.*cancel.*$/);
+  assert.deepEqual([await used(), await limiter.settle("tokens@pro", "acme", "given", 7)], [1000, true]);
   assert.deepEqual([...meter], ["abc"]);
-  await until(async () => (await used()) === 530);
+  await until(async () => (await used()) === 10);
 });
 
 test("a stream is settled before its TTL, and its rest is reported", async (t) => {
-  const { limiter, records } = start(t);
+  const { limiter, records, log } = start(t);
   await server.send("POLICY SET jobs concurrency 2 1h");
   t.mock.timers.enable({ apis: ["setTimeout"] });
   const [r, unmetered] = [await limiter.open(LIMITS, { ttlMs: 60_000 }), await limiter.open(LIMITS, { ttlMs: 60_000 })];
@@ -341,6 +381,7 @@ test("a stream is settled before its TTL, and its rest is reported", async (t) =
   assert.deepEqual(await usedOfAll(), [2, 2, 1000]);
   t.mock.timers.tick(15_000);
   await until(async () => String(await usedOfAll()) === "2,0,503");
+  assert.match(log.join("\n"), new RegExp(`^[^\n]*"${unmetered.id}" was dropped or left open[^\n]*$`));
   for (const { signal } of [r, unmetered]) assert.ok(signal.reason instanceof LeaseLost);
   assert.deepEqual(await Readable.from(meter).toArray(), ["de"]);
   await unmetered.settle({ tokens: 20 });
@@ -410,7 +451,7 @@ test("settle by ID is safe to repeat, and tells of an unknown ID and of an outag
   const { limiter, log } = start(t);
   await server.send("LIMIT tokens acme 500 ID a TTL 1m");
   assert.deepEqual([await limiter.settle("tokens", "acme", "a", 70), await limiter.settle("tokens", "acme", "a", 70), await used()], [true, true, 70]);
-  await assert.rejects(limiter.settle("tokens", "acme", "a", 71), InvalidRequest);
+  await assert.rejects(limiter.settle("tokens", "acme", "a", 71), { name: "InvalidRequest", message: /^the ID "a" under "tokens" is already settled at another cost than 71/ });
   assert.equal(await limiter.settle("tokens", "acme", "b", 70), false);
   assert.match(log.join("\n"), /^stint: not settled.*key "tokens:acme", ID "b", cost 70.*$/);
   const node = await startNode(t, () => DOWN);
@@ -423,7 +464,7 @@ test("wrong arguments are errors that leave the reservation open", async (t) => 
   for (const options of [{ ttl: 5 }, { ttlMs: 0 }, () => {}]) await assert.rejects(open(options), TypeError);
   await assert.rejects(limiter.settle("tokens", "acme", "a"), InvalidRequest);
   const r = await open();
-  for (const args of [[Promise.resolve([]), length], [null, length], [[], 1], [[], length, 5], [[], length, { bas: 5 }]]) assert.throws(() => r.meter(...args), TypeError);
+  for (const args of [[null, length], [[], 1], [[], length, 5], [[], length, { bas: 5 }]]) assert.throws(() => r.meter(...args), TypeError);
   assert.throws(() => r.meter([], length, { base: -1 }), InvalidRequest);
   for (const costs of [undefined, -1, [1, 2], { token: 1 }]) assert.throws(() => r.settle(costs), InvalidRequest);
   const meter = r.meter(yieldAll(), length, { base: 7 });
