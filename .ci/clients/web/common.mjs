@@ -30,6 +30,13 @@ async function* model(spec, reservation) {
   }
 }
 
+/** Like an SDK's call, it returns the stream when the backend has begun to respond. */
+async function callModel(spec, reservation) {
+  const chunks = model(spec, reservation);
+  await chunks.next();
+  return chunks;
+}
+
 /** Returns a handler's status and body. */
 export async function work(spec) {
   for await (const line of model(spec)) return { status: parseInt(line), body: line.slice(4, -1) };
@@ -42,7 +49,7 @@ export async function meter(spec, limiter, query, res) {
   const settings = { id: query.id, signal: query.plain ? undefined : closed.signal };
   const limits = spec.reserve.map(([policy, key, cost]) => ({ policy, key, cost }));
   const r = await (limits.length === 1 ? limiter.open(...spec.reserve[0], settings) : limiter.open(limits, settings));
-  return r.meter(model(spec, r), (chunk) => chunk.split("#").length - 1, { base: spec.base });
+  return r.meter((query.awaited ? callModel : model)(spec, r), (chunk) => chunk.split("#").length - 1, { base: spec.base });
 }
 
 /** The response to an error of a handler. */

@@ -67,6 +67,13 @@ async def async_model(spec, reservation=None):
         writer.close()
 
 
+async def call_model(spec, reservation):
+    """Like an SDK's call, it returns the stream when the backend has begun to respond."""
+    chunks = async_model(spec, reservation)
+    await anext(chunks)
+    return chunks
+
+
 def work(spec):
     """Returns a handler's body and status."""
     status, _, body = "".join(model(spec)).strip().partition(" ")

@@ -9,6 +9,7 @@ import stint.wsgi
 from common import (
     CORS_FIELDS,
     async_model,
+    call_model,
     count_tokens,
     model,
     options,
@@ -74,7 +75,8 @@ async def async_stream(request):
         r = await settings.LIMITER.open(*reserved(settings.SPEC), id=request.GET.get("id"))
     except (stint.Denied, stint.InvalidRequest) as error:
         return reject(error)
-    chunks = r.meter(async_model(settings.SPEC, r), cost=count_tokens, base=settings.SPEC["base"])
+    source = call_model if "awaited" in request.GET else async_model
+    chunks = r.meter(source(settings.SPEC, r), cost=count_tokens, base=settings.SPEC["base"])
     if request.GET.get("unread") == "fail":
         raise RuntimeError("the handler has failed")
     if "unread" in request.GET:

@@ -5,6 +5,7 @@ from common import (
     CORS_FIELDS,
     METHODS,
     async_model,
+    call_model,
     count_tokens,
     model,
     options,
@@ -43,9 +44,10 @@ def build(spec, limiter):
         return Response(*work(spec))
 
     @app.get("/stream")
-    async def stream(id: str | None = None, unread: str = "", sync: bool = False):
+    async def stream(id: str | None = None, unread: str = "", sync: bool = False, awaited: bool = False):
         r = await limiter.open(*reserved(spec), id=id)
-        chunks = r.meter((model if sync else async_model)(spec, r), cost=count_tokens, base=spec["base"])
+        source = call_model if awaited else async_model
+        chunks = r.meter((model if sync else source)(spec, r), cost=count_tokens, base=spec["base"])
         if unread == "fail":
             raise RuntimeError("the handler has failed")
         if unread:
@@ -58,8 +60,9 @@ def build(spec, limiter):
         r = await limiter.open(*reserved(spec))
         await socket.accept()
         with contextlib.suppress(WebSocketDisconnect):
-            async for chunk in r.meter(async_model(spec, r), cost=count_tokens, base=spec["base"]):
-                await socket.send_text(chunk)
+            async with r.meter(async_model(spec, r), cost=count_tokens, base=spec["base"]) as chunks:
+                async for chunk in chunks:
+                    await socket.send_text(chunk)
 
     @app.get("/settle")
     async def settle(id: str, cost: int):
