@@ -41,7 +41,8 @@ func upgrade(t *testing.T, users string) *upgraded {
 	if err != nil {
 		t.Fatal(err)
 	}
-	u.admin = redis.NewClient(&redis.Options{Dialer: u.server.Dial})
+	// go-redis resolves a host name even with a Dialer, and the resolver cannot be shared among synctest bubbles.
+	u.admin = redis.NewClient(&redis.Options{Addr: "127.0.0.1:0", Dialer: u.server.Dial})
 	t.Cleanup(func() {
 		_ = u.admin.Close()
 		_ = u.server.Shutdown(context.Background())

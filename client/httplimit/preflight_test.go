@@ -219,7 +219,7 @@ func TestManyAddressesGetFewPreflightsPastABlock(t *testing.T) {
 		flood := func(when string, want int32, fields ...string) {
 			began := time.Now()
 			var all sync.WaitGroup
-			for i := range 100 {
+			for i := range 2 * maxMarks {
 				all.Go(func() { h.ServeHTTP(discard{}, preflightFrom(i, fields...)) })
 			}
 			all.Wait()
