@@ -12,8 +12,6 @@ import (
 	"testing"
 	"testing/synctest"
 	"time"
-
-	"github.com/stint-dev/stint/client"
 )
 
 func preflight(h http.Handler, path string) *httptest.ResponseRecorder {
@@ -206,13 +204,11 @@ func TestAPreflightWaitsForASecondAtMostAndNeverForItself(t *testing.T) {
 	})
 }
 
-func TestManyAddressesGetFewPreflightsPastABlock(t *testing.T) {
+func TestManyAddressesGetFewPreflightsPastASpentLimit(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		u := upgrade(t, "")
-		u.do("OVERRIDE|SET|p|mallory|BLOCK")
-		u.do("OVERRIDE|SET|p|2001:db8::/32|BLOCK")
+		c := alone(t)
 		var runs atomic.Int32
-		h := New(newClient(t, client.Options{Direct: u.server}), "p", Header("x-api-key").Or(Address()))(http.HandlerFunc(func(http.ResponseWriter, *http.Request) {
+		h := New(c, "credits", Header("x-api-key").Or(Address()))(http.HandlerFunc(func(http.ResponseWriter, *http.Request) {
 			runs.Add(1)
 			time.Sleep(time.Millisecond)
 		}))
@@ -233,8 +229,8 @@ func TestManyAddressesGetFewPreflightsPastABlock(t *testing.T) {
 		flood("within the hour", 0)
 		time.Sleep(time.Second)
 		flood("after the hour", maxMarks)
-		if got := strings.Count(u.log.String(), "preflights are checked first"); got != 1 {
-			t.Errorf("the log has %s", &u.log)
+		if !sharedBy(c).warnings[allMarked].Load() {
+			t.Error("there is no warning")
 		}
 	})
 }
