@@ -33,6 +33,8 @@ func Header(name string) Key {
 	in := inputs{keyFields: []string{http.CanonicalHeaderKey(name)}}
 	if namesAddress {
 		in = inputs{addressFields: []string{name}}
+	} else if isSentInPreflights(name) {
+		in = inputs{}
 	}
 	return speller(func(r *http.Request) spelling {
 		value := strings.TrimSpace(r.Header.Get(name))

@@ -6,6 +6,7 @@ import (
 	"net/http"
 	"reflect"
 	"slices"
+	"strings"
 	"sync"
 
 	"github.com/stint-dev/stint/engine/caller"
@@ -22,6 +23,13 @@ func isPreflight(r *http.Request, keyFields []string) bool {
 	hasCookie := slices.ContainsFunc(h["Cookie"], func(line string) bool { return line != "" })
 	hasKey := slices.ContainsFunc(keyFields, func(name string) bool { return h[name] != nil })
 	return !hasBody && !hasCookie && !hasKey && h["Authorization"] == nil
+}
+
+// isSentInPreflights reports whether a browser adds a header field by itself, and so also to a preflight.
+func isSentInPreflights(name string) bool {
+	name = strings.ToLower(name)
+	return slices.Contains([]string{"origin", "referer", "user-agent", "accept"}, name) ||
+		strings.HasPrefix(name, "accept-") || strings.HasPrefix(name, "sec-")
 }
 
 // servePreflight charges a preflight only if it reaches a handler. It takes the passage by value, so that those of

@@ -159,6 +159,18 @@ func TestHangingUpMakesNoPreflightFree(t *testing.T) {
 	wantCharged(t, c, 1)
 }
 
+func TestAKeyThatBrowsersSendLeavesPreflightsFree(t *testing.T) {
+	for name, charged := range map[string]bool{"Origin": false, "user-agent": false, "X-Api-Key": true} {
+		checked := false
+		observe := Observe(func(*http.Request, *Decision, error) { checked = true })
+		h := New(alone(t), "exact", Header(name), observe)(http.NewServeMux())
+		h.ServeHTTP(httptest.NewRecorder(), preflightFrom(1, name, "value"))
+		if checked != charged {
+			t.Errorf("keyed by %s, a preflight is checked: %v", name, checked)
+		}
+	}
+}
+
 func TestAPreflightReleasesItsLease(t *testing.T) {
 	c := alone(t)
 	h := New(c, "running", sameKey)(respond(http.StatusOK))

@@ -12,12 +12,14 @@ export interface HasHeaders {
 
 const NAMES_ADDRESS = /^ip$|([-_]ip|clientip|-ipv6|remote[-_]addr(ess)?|client-addr(ess)?|forwarded[-_]for|external-address)$/;
 const NAMES_DESTINATION = /(^|[-_.])(destination|dest|dst|target|server|upstream|backend|local)($|[-_.])/;
+/** A browser adds these by itself, and so also to a preflight. */
+const IN_PREFLIGHTS = /^(host|origin|referer|user-agent|accept(-.*)?|sec-.*)$/;
 /** The spellings are part of stored keys, so the list must not change. */
 const SCHEMES = new Map(["Bearer", "ApiKey", "Api-Key", "AWS4-HMAC-SHA256", "DPoP", "JWT", "NTLM", "OAuth"].map((scheme) => [scheme.toLowerCase(), scheme]));
 
 /** The address keys that `header` has made for a request, which are no mistake of the application. */
 const headerAddresses = new WeakMap<object, string[]>();
-/** The names of the headers by which the functions of `header` count, apart from those that name an address. */
+/** The names of the headers by which the functions of `header` count, apart from those that a real preflight has too. */
 const keyHeaders = new WeakMap<object, string>();
 
 /**
@@ -43,7 +45,7 @@ export function header(name: string): (request: HasHeaders) => string | undefine
     if (value === "" || isNetwork(slash < 0 ? value : value.slice(0, slash))) return undefined;
     return spellScheme(value, hasCredentials);
   };
-  if (!namesAddress) keyHeaders.set(readKey, lower);
+  if (!namesAddress && !IN_PREFLIGHTS.test(lower)) keyHeaders.set(readKey, lower);
   return readKey;
 }
 

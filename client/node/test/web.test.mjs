@@ -324,6 +324,13 @@ test("a preflight is charged while its handler still streams, and a key function
   assert.match(log[0], /is not charged.*oops/);
 });
 
+test("a key that browsers send leaves preflights free", async (t) => {
+  const limited = rateLimit({ limiter: newLimiter(t, server.url), policy: "api", key: header("Origin") });
+  const { get, preflight } = await serve(t, express().use(limited).get("/", (_, res) => res.end()));
+  assert.equal((await preflight()).status, 200);
+  assert.match((await get("/", { origin: PREFLIGHT.origin })).headers.ratelimit, /r=3/);
+});
+
 test("a marked address gets a free preflight back, also without request IDs and with a lease", async (t) => {
   const log = captureLog(t);
   const limiter = newLimiter(t, server.url, { requestIds: false });
