@@ -44,7 +44,7 @@ func TestABlockedAddressIsDeniedOnEveryShard(t *testing.T) {
 		during(5 * time.Second)
 		wantVerdict(t, follower, "CHECK p "+here+" 1"+fromBlocked, "denied blocked")
 		wantVerdict(t, follower, "CHECK p "+here+" 1"+fromElsewhere, "allowed open")
-		if got := replyOf(follower, "LIMIT p "+here+fromBlocked); !strings.HasSuffix(got, " address]") {
+		if got := replyOf(follower, "LIMIT p %s%s", here, fromBlocked); !strings.HasSuffix(got, " address]") {
 			t.Errorf("the reason in an outage: %s", got)
 		}
 		if got := replyOf(follower, "CHECK p a 1 q a 1 unknown a 1 WITH MODES"); !strings.HasSuffix(got, "[open closed <nil>]]") {
