@@ -26,7 +26,7 @@ SHARDS       ?=
 KUBE_CONTEXT ?=
 KUBE_BUILDER ?= $(if $(filter kind-%,$(KUBE_CONTEXT)),$(CURDIR)/.ci/kubernetes/kind-image.sh $(KUBE_CONTEXT:kind-%=%))
 
-.PHONY: help build run cluster test test-integration test-slow test-kubernetes overload compat compat-seeded check lint race test-goflags test-compile race-compile integration-compile fuzz bench bench-compare pgo soak diff interop browser gateways docs dist clean
+.PHONY: help build run cluster test test-integration test-slow test-kubernetes overload compat compat-seeded check lint race test-goflags test-compile race-compile integration-compile fuzz bench bench-clients bench-compare pgo soak diff interop browser gateways docs dist clean
 
 help: ## List the targets
 	@awk -F ':.*## ' '/^[a-z-]+:.*## / { printf "make %-17s %s\n", $$1, $$2 }' $(MAKEFILE_LIST)
@@ -160,6 +160,9 @@ gateways: ## Run five gateways with the files of docs/gateways, and the Helm cha
 
 bench: ## Compare with Redis by redis-benchmark and rewrite docs/benchmarks.md, about 45 minutes; ARGS='-only failover' for one table; the page says what it needs
 	go run ./bench $(ARGS)
+
+bench-clients: ## Compare the Python and Node packages with limiter libraries on Redis, about 2 minutes; it changes no page
+	bench/clients $(ARGS)
 
 bench-compare: ## Measure the server here beside that of another commit, by time and by instructions; needs valgrind: REF=main
 	go run ./bench -ref $(REF) $(ARGS)
