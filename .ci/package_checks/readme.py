@@ -56,7 +56,7 @@ def from_wheel(workspace: Workspace, scene: Scene) -> None:
 
 def from_git(workspace: Workspace, scene: Scene) -> None:
     """This venv has only the dependencies that the package declares."""
-    workspace.venv(scene.directory / "venv", f"stint-limiter @ git+{workspace.sources.as_uri()}#subdirectory=client/python")
+    workspace.venv(scene.directory / "venv", f"stint-limiter @ git+file://localhost{workspace.sources}#subdirectory=client/python")
     compare(scene, scene.directory / "venv/bin/python", "main.py", *code(workspace.python_sources, PYTHON))
 
 

@@ -206,7 +206,7 @@ export class Account {
     if (this.#warnedOfDrop) return;
     this.#warnedOfDrop = true;
     const cure = "call the model inside the source of meter, or settle or cancel, also after an error or a hang-up";
-    this.#warn("dropped", `was dropped or left open, so its estimate stays charged: ${cure}`);
+    this.#warn("dropped", `was dropped or left open, so unless its ID is settled, its estimate stays charged: ${cure}`);
   }
 
   #warn(kind: string, what: string): void {

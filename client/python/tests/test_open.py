@@ -331,7 +331,8 @@ async def test_the_recipe_of_the_readme_leaves_no_gap(server: Server, fails: boo
     recipe = readme.partition("### Streams")[2].partition("```python")[2].partition("```")[0]
     async with stint.AsyncLimiter(server.url) as limiter:
         scope: dict[str, Any] = {"limiter": limiter, "MODEL": "m", "count_tokens": len, "WebSocket": None}
-        scope["app"] = SimpleNamespace(post=lambda _: lambda route: route, websocket=lambda _: lambda route: route)
+        decorators = dict.fromkeys(["post", "websocket", "exception_handler"], lambda _: lambda route: route)
+        scope |= {"app": SimpleNamespace(**decorators), "stint": stint}
         scope |= {"openai": SimpleNamespace(chat=SimpleNamespace(completions=completions)), "StreamingResponse": aiter}
         exec(recipe, scope)
         with pytest.raises(OSError, match="429") if fails else contextlib.nullcontext():

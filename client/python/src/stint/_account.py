@@ -237,7 +237,8 @@ class Account:
         if not self._warned:
             self._warned = True
             cure = "call the model inside the source of meter, or settle or cancel, also after an error or a hang-up"
-            self._warn("dropped", f"was dropped or left open, so its estimate stays charged: {cure}")
+            effect = "unless its ID is settled, its estimate stays charged"
+            self._warn("dropped", f"was dropped or left open, so {effect}: {cure}")
 
     def _warn(self, kind: str, what: str) -> None:
         policies = ", ".join(repr(policy.decode()) for policy, _, _ in self.bill.entries)

@@ -31,6 +31,12 @@ var languages = map[string]language{
 	"Node":   {"client/node", []string{"package.json", "package-lock.json", "tsconfig.json"}, ".mjs", installNode, prepareNode},
 }
 
+// formerDefaults let requests pass under a policy with FAIL closed, which was a wrong result. The value still works.
+var formerDefaults = []string{
+	"stint.asgi.RateLimitMiddleware.__init__(fail is 'open' by default)",
+	"stint.wsgi.RateLimitMiddleware.__init__(fail is 'open' by default)",
+}
+
 // TestPackages runs each language's program with the release's package and the current one, each against both servers,
 // and allows no exported name to be lost. The release's own pair shows that the program needs nothing newer.
 func TestPackages(t *testing.T) {
@@ -57,7 +63,7 @@ func TestPackages(t *testing.T) {
 						n.stop()
 					}
 				}
-				noneLost(t, "names of the "+name+" package", names[old], names[current])
+				noneLost(t, "names of the "+name+" package", without(names[old], formerDefaults), names[current])
 			})
 		}
 	})
@@ -140,7 +146,9 @@ func installPython(dir string) error {
 		}
 		python = filepath.Join(dir, "venv", "bin", "python")
 	}
-	args := []string{"-m", "pip", "install", "--quiet", "--disable-pip-version-check", "--target", "lib"}
+	args := []string{"-m", "pip", "install", "--quiet", "--disable-pip-version-check", "--no-compile", "--target", "lib"}
+	// The script names imports every module, and two of them import their framework.
+	args = append(args, matches(`"((?:django|flask)==[^"]+)"`, string(manifest))...)
 	_, err = tool(dir, nil, python, append(args, matches(`"([^"]+)"`, list)...)...)
 	return err
 }

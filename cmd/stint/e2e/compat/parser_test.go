@@ -70,6 +70,9 @@ func randomCheck(random *rand.Rand) string {
 // madeLeaseID matches the random IDs that a server makes.
 var madeLeaseID = regexp.MustCompile(`[A-Z2-7]{26}`)
 
+// withoutNewOptions takes the options that the release lacks out of the usage in a syntax error.
+var withoutNewOptions = strings.NewReplacer(" [UNLESSBLOCKED address]", "", " [WITH MODES]", "")
+
 // TestRandomChecks sends the same seeded commands to this tree and to the newest release, which has a parser of its own
 // for each of them. Every reply must have the same bytes: decisions, headers, problem documents and errors.
 func TestRandomChecks(t *testing.T) {
@@ -86,7 +89,7 @@ func TestRandomChecks(t *testing.T) {
 		}
 		pipeline, proto := strings.Join(commands, "; PING; "), 2+round%2
 		want := strings.Split(madeLeaseID.ReplaceAllString(old.pipeline(proto, pipeline), "id"), "+PONG\r\n")
-		got := strings.Split(madeLeaseID.ReplaceAllString(tree.pipeline(proto, pipeline), "id"), "+PONG\r\n")
+		got := strings.Split(madeLeaseID.ReplaceAllString(withoutNewOptions.Replace(tree.pipeline(proto, pipeline)), "id"), "+PONG\r\n")
 		if len(got) != len(commands) || len(want) != len(commands) {
 			t.Fatalf("round %d: %d and %d replies to %d commands", round, len(got), len(want), len(commands))
 		}
