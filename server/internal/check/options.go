@@ -194,9 +194,11 @@ func (o *Options) CutTerms(rest, args [][]byte, known Option) ([][]byte, *Syntax
 func (o *Options) cutAddresses(words [][]byte) ([][]byte, *SyntaxError) {
 	for i := 0; i < len(words); {
 		opt, address := OptFrom, &o.Address
+		// A second FROM, or one without an address, stays and gets the error that releases have replied.
+		isFrom := isWord(words[i], "FROM") && o.Given&OptFrom == 0 && i+1 < len(words)
 		if IsUnlessBlocked(words[i]) {
 			opt, address = OptUnlessBlocked, &o.UnlessBlocked
-		} else if !isWord(words[i], "FROM") {
+		} else if !isFrom {
 			i++
 			continue
 		}

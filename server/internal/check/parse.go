@@ -133,7 +133,8 @@ func (c *Check) addLimitWithID(words [][]byte) {
 // limit has its cost where an option has the next option.
 func isTail(words [][]byte) bool {
 	n := len(words)
-	if n != 2 && n != 4 && n != 6 {
+	allThree := n == 6 && slices.ContainsFunc(words, IsUnlessBlocked)
+	if n != 2 && n != 4 && !allThree {
 		return false
 	}
 	return isTailOption(words[0]) && isTailOption(words[min(2, n-2)]) && isTailOption(words[n-2])
