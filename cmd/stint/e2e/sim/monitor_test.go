@@ -80,7 +80,7 @@ func (m *monitor) lacks(n *harness.Node, r *request) string {
 		return "" // a fault may have held the response back, and the node shows only the last second
 	case !has("stint_fail_mode_active"):
 		return "has no gauge that says that the mode is active"
-	case !slices.ContainsFunc(health.Judge(health.Info(info)), func(p health.Problem) bool { return p.Bad }):
+	case !slices.ContainsFunc(health.Judge(health.Info(info)), func(p health.Problem) bool { return p.Bad && p.Name != "unknown_policy" }):
 		return "has a status that does not say that limits are failing"
 	}
 	return ""

@@ -229,7 +229,9 @@ func (s *system) unhealthy(n *harness.Node) string {
 	for _, p := range problems(n) {
 		gone := p.Name == "shard_removed" && slices.Contains(s.moving, "REMOVE")
 		stepped := p.Name == "clock" && s.plan.stepsClocks()
-		if !gone && !stepped {
+		// A rule may come before its policy, and the report outlasts recovery. The invariant orphaned judges each such miss.
+		missed := p.Name == "unknown_policy" && s.plan.piecemeal
+		if !gone && !stepped && !missed {
 			return fmt.Sprintf("%s reports: %v", n.Name, p)
 		}
 	}
