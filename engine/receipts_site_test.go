@@ -25,7 +25,10 @@ var siteWays = []string{"direct", "atomic", "replicated"}
 const midnight = t0 - t0%dayNs
 
 func newSite(t *testing.T, way string, maxMemory int64) *site {
-	options := Options{Shards: 4, Track: true, MaxMemory: maxMemory}
+	return newSiteWith(t, way, Options{Shards: 4, Track: true, MaxMemory: maxMemory})
+}
+
+func newSiteWith(t *testing.T, way string, options Options) *site {
 	s := &site{t: t, way: way, now: midnight}
 	s.use(newKeyspace(t, options), newKeyspace(t, options))
 	return s
