@@ -19,6 +19,8 @@ type ShardMap struct {
 	Shards []Shard // sorted by ID
 	*SlotOwners
 	Rebalancing bool // there is a plan, and some slots are not yet where it wants them
+	// LacksCatalog is set from when this shard gets its ID until it has copied the first shard's policies and rules.
+	LacksCatalog bool
 }
 
 // SlotOwners says which shard has each slot.

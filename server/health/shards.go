@@ -59,7 +59,7 @@ func (i Info) ShardOf() func(key string) int {
 func (j *judge) shards() {
 	switch {
 	case j.Info["shard_awaited"] == "1":
-		j.bad("shard_awaited", "This cluster waits to become a shard", "it decides nothing until stint shards add, run against an existing shard, has added it")
+		j.bad("shard_awaited", "This cluster waits to become a shard", "it decides nothing until stint shards add, run against an existing shard, has added it and it has copied the policies from shard 1")
 	case j.Info["shard_removed"] == "1":
 		j.bad("shard_removed", "The shard of this node has been removed", "point its clients at the other shards, and stop its nodes")
 		return

@@ -40,16 +40,23 @@ func (s *Server) Shards() *store.ShardMap {
 	return s.Router.Shards()
 }
 
-// Awaited reports whether this node is meant to be part of a shard, and its cluster has not been added yet.
-func (s *Server) Awaited() bool { return s.AwaitShard && s.Shards() == nil }
+// Awaited reports whether this node is meant to be part of a shard, and its cluster has not been added yet. That ends
+// only with the copy of the catalog, since the node would otherwise enforce its own rules and policies.
+func (s *Server) Awaited() bool {
+	if !s.AwaitShard {
+		return false
+	}
+	m := s.Shards()
+	return m == nil || m.LacksCatalog
+}
 
 // shards writes the fields that only a node of a shard has. It asks no other node.
 func (w *infoWriter) shards(s *Server) {
+	if s.Awaited() {
+		w.line("shard_awaited", true)
+	}
 	m := s.Shards()
 	if m == nil {
-		if s.Awaited() {
-			w.line("shard_awaited", true)
-		}
 		return
 	}
 	var ids []string

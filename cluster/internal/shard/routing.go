@@ -79,6 +79,7 @@ func (p *peers) publish(reported bool) {
 		m.SlotOwners = p.current.Load().SlotOwners
 	}
 	m.Rebalancing = s.Catalog.Plan != nil
+	m.LacksCatalog = s.Catalog.Version == 0
 	has, planned := p.has, map[int]int{}
 	for _, r := range s.Catalog.Plan {
 		planned[int(r.Owner)] += int(r.Last-r.First) + 1

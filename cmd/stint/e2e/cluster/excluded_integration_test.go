@@ -21,6 +21,7 @@ import (
 	healthpb "google.golang.org/grpc/health/grpc_health_v1"
 
 	"github.com/stint-dev/stint/cmd/stint/e2e/internal/harness"
+	"github.com/stint-dev/stint/cmd/stint/e2e/testnet"
 	"github.com/stint-dev/stint/server/embedded"
 	"github.com/stint-dev/stint/server/health"
 )
@@ -210,5 +211,30 @@ func TestAClusterThatWaitsToBecomeAShardServesNoClients(t *testing.T) {
 		g.Start()
 		g.AwaitServing()
 		checkExcluded(t, c, g[0], "stint shards add")
+	})
+}
+
+// Its own policies and rules may differ from those of the first shard, and would limit nothing there.
+func TestAnAddedShardServesNoClientsUntilItHasThePolicies(t *testing.T) {
+	harness.Simulate(t, func(t *testing.T, c *harness.Cluster) {
+		first, added := c.AddGroup("a", 1), c.AddGroup("b", 1)
+		n := added[0]
+		n.Config.Fail, n.Config.Raft.AwaitShard, n.Config.ClusterAddr = embedded.FailOpen, true, c.Addr()
+		for _, g := range []harness.Group{first, added} {
+			g.Start()
+			g.AwaitServing()
+		}
+		first[0].Must("POLICY", "SET", "api", "fixed-window", "1", "1d")
+
+		c.SetFault(n.Name, first[0].Name, testnet.Fault{Hold: true, RequestsOnly: true})
+		first.AddShard(added)
+		c.Eventually("it has its ID", func() bool { return n.Info("INFO")["shard_id"] == "2" })
+		checkExcluded(t, c, n, "stint shards add")
+
+		c.Heal()
+		c.Eventually("it is ready", func() bool { return adminStatus(n, "/readyz") == 200 })
+		if _, err := n.Do("LIMIT", "api", "alice"); err != nil {
+			t.Errorf("once it is ready: %v", err)
+		}
 	})
 }
