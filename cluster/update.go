@@ -21,7 +21,7 @@ func (g *Group) Update(ctx context.Context, f func(*engine.Tx)) error {
 		case store.Decided:
 			done <- nil
 		case store.NotApplied:
-			done <- fmt.Errorf("it was not applied: %s", b.Why)
+			done <- notAppliedError(b.Reason())
 		default:
 			done <- fmt.Errorf("the outcome is unknown: %s", b.Why)
 		}
@@ -34,4 +34,13 @@ func (g *Group) Update(ctx context.Context, f func(*engine.Tx)) error {
 	case <-ctx.Done():
 		return ctx.Err()
 	}
+}
+
+// notAppliedError returns ErrNotLeader if the leadership has moved while the update waited, so that the caller
+// knows that nothing was written and can go to the new leader.
+func notAppliedError(why store.Reason) error {
+	if why.Cause == store.CauseNotLeader || why.Cause == store.CauseDeposed {
+		return store.ErrNotLeader
+	}
+	return fmt.Errorf("it was not applied: %s", why)
 }
