@@ -14,7 +14,7 @@ import (
 // TestWhatTakesLongGoesOnElsewhere sends pipelines to an event loop, which tries scripts and
 // transactions and gives up those that take long. Everything is run once, in order.
 func TestWhatTakesLongGoesOnElsewhere(t *testing.T) {
-	s := start(t, func(c *Config) { c.EventLoops = 1 })
+	s := start(t, nil)
 	const (
 		long    = `EVAL "for i = 1, 10000 do redis.call('INCR', KEYS[1]) end return redis.call('INCR', KEYS[1])" 1 `
 		short   = `EVAL "return redis.call('INCR', KEYS[1])" 1 `

@@ -25,10 +25,15 @@ func TestMain(m *testing.M) {
 	goleak.VerifyTestMain(m)
 }
 
-// start runs a server on loopback until the test ends.
+// start runs a server with two event loops on loopback until the test ends.
 func start(t *testing.T, change func(*Config)) *Server {
 	t.Helper()
-	s := newServer(t, change)
+	s := newServer(t, func(c *Config) {
+		c.EventLoops = 2
+		if change != nil {
+			change(c)
+		}
+	})
 	if err := s.Listen(t.Context()); err != nil {
 		t.Fatal(err)
 	}

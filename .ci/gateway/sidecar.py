@@ -42,7 +42,8 @@ def check_hot(caller, port):
 def test(stack, folder, report):
     api, port = start_api(stack), free_port()
     (folder / "upstream").mkdir()
-    upstream = start(stack, [ROOT / "bin/stint", "--addr", f"127.0.0.1:{port}", "--durability", "none", "--debug-clock", CLOCK], port, folder / "upstream")
+    upstream = start(stack, [ROOT / "bin/stint", "--addr", f"127.0.0.1:{port}", "--durability", "none", "--event-loops", "2", "--debug-clock", CLOCK],
+                     port, folder / "upstream")
     call(port, "POLICY", "SET", "hot", str(BURST), f"{BURST}/10s")
     (folder / "hot.yaml").write_text(HOT)
 

@@ -32,7 +32,7 @@ class Scene(contextlib.ExitStack):
 
     def stint(self, *options: str) -> int:
         port = free_port()
-        self.serve(port, STINT, "--addr", f"127.0.0.1:{port}", "--dir", f"stint-{port}", "--log-level", "warn", *options)
+        self.serve(port, STINT, "--addr", f"127.0.0.1:{port}", "--dir", f"stint-{port}", "--event-loops", "2", "--log-level", "warn", *options)
         return port
 
     def redis(self, program: str = "redis-server") -> int:

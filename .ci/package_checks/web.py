@@ -261,7 +261,7 @@ def run_case(case: Case, table: dict[str, Any], app: App, server: Server, relay_
 def start_server(scene: Scene, stint: Path) -> Server:
     """Its clock stands still, so no quota renews and no lease expires."""
     port = free_port()
-    scene.serve(port, stint, "--addr", f"127.0.0.1:{port}", "--durability", "none", "--log-level", "error",
+    scene.serve(port, stint, "--addr", f"127.0.0.1:{port}", "--durability", "none", "--event-loops", "2", "--log-level", "error",
                 "--enable-debug-command", "--debug-clock", "1893501000000000000")
     return scene.enter_context(Server(port))
 

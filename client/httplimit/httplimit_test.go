@@ -53,7 +53,7 @@ func serve(t *testing.T) string {
 	}
 	s, err := server.New(server.Config{
 		Keyspace: ks, Addrs: []string{"127.0.0.1:0"}, MaxClients: 100, MaxOutput: 1 << 20, MaxArgument: 1 << 20,
-		Log: slog.New(slog.DiscardHandler), Durability: "none", Interval: time.Second,
+		Log: slog.New(slog.DiscardHandler), Durability: "none", Interval: time.Second, EventLoops: 2,
 	})
 	if err != nil {
 		t.Fatal(err)

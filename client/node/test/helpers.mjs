@@ -23,7 +23,7 @@ export const FROZEN = ["--enable-debug-command", "--debug-clock", "1893501000000
 
 /** Starts a server. `send` runs a command on a plain connection. */
 export async function startServer(args = FROZEN, redisOptions = {}) {
-  const child = spawn(BINARY, ["--addr", "127.0.0.1:0", "--durability", "none", ...args], { stdio: ["ignore", "ignore", "pipe"] });
+  const child = spawn(BINARY, ["--addr", "127.0.0.1:0", "--durability", "none", "--event-loops", "2", ...args], { stdio: ["ignore", "ignore", "pipe"] });
   const ports = [];
   await new Promise((resolve, reject) => {
     let log = "";

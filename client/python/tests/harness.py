@@ -29,7 +29,7 @@ def reserved_port() -> Iterator[int]:
 
 @contextlib.contextmanager
 def serve(directory: Path, addresses: list[str], *options: str) -> Iterator[None]:
-    command = [BINARY, "--dir", str(directory / "state"), "--durability", "none", *options]
+    command = [BINARY, "--dir", str(directory / "state"), "--durability", "none", "--event-loops", "2", *options]
     command += [word for address in addresses for word in ("--addr", address)]
     with subprocess.Popen(command, stderr=subprocess.PIPE, text=True) as process:
         assert process.stderr is not None

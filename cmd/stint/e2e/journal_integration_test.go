@@ -39,7 +39,10 @@ func tallies() []*tally {
 	}
 }
 
-// run sends requests until the server is gone. It calls begun once, after the first reply.
+// roundsToLoop is how many round trips a connection needs until an event loop has served it.
+const roundsToLoop = 5
+
+// run sends requests until the server is gone. It calls begun once, when the connection has reached an event loop.
 func (y *tally) run(addr string, begun func()) {
 	begun = sync.OnceFunc(begun)
 	defer begun()
@@ -52,7 +55,8 @@ func (y *tally) run(addr string, begun func()) {
 	for _, line := range y.request {
 		request = append(request, command(strings.Fields(line)...)...)
 	}
-	for in := bufio.NewReader(c); ; begun() {
+	in := bufio.NewReader(c)
+	for round := 1; ; round++ {
 		y.sent++
 		_, _ = c.Write(request) // the read fails too
 		for range y.request {
@@ -61,6 +65,9 @@ func (y *tally) run(addr string, begun func()) {
 			}
 		}
 		y.acked++
+		if round == roundsToLoop {
+			begun()
+		}
 	}
 }
 

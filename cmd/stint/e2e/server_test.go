@@ -34,7 +34,7 @@ type Server struct {
 }
 
 // start runs the server with args and returns when it listens. Without --addr
-// the system picks a port, and without --dir it gets a temporary directory.
+// the system picks a port, and without --dir it gets a temporary directory. It has two event loops.
 func start(t *testing.T, args ...string) *Server {
 	t.Helper()
 	s := launch(t, args...)
@@ -58,16 +58,13 @@ func launch(t *testing.T, args ...string) *Server {
 // launchBy is launch through a wrapper such as env, which gets the server's command line as further arguments.
 func launchBy(t *testing.T, wrapper []string, args ...string) *Server {
 	t.Helper()
-	has := func(flag string) bool {
-		return slices.ContainsFunc(args, func(a string) bool { return a == flag || strings.HasPrefix(a, flag+"=") })
-	}
-	if !has("--dir") {
+	if !harness.HasFlag(args, "--dir") {
 		args = append([]string{"--dir", t.TempDir()}, args...)
 	}
-	if !has("--addr") {
+	if !harness.HasFlag(args, "--addr") {
 		args = append([]string{"--addr", "127.0.0.1:0"}, args...)
 	}
-	line := slices.Concat(wrapper, []string{harness.Binary(t)}, args)
+	line := slices.Concat(wrapper, []string{harness.Binary(t)}, harness.WithEventLoops(args...))
 	return &Server{t: t, Process: harness.Launch(t, harness.Command{Program: line[0], Args: line[1:]})}
 }
 

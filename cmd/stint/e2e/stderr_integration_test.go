@@ -54,7 +54,7 @@ func TestAServerOutlivesItsStandardError(t *testing.T) {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()
 			addr, dir := testnet.Addr(t), t.TempDir()
-			command := harness.Command{Args: []string{"--addr", addr, "--dir", dir}, Stderr: open(t)}
+			command := harness.Command{Args: harness.WithEventLoops("--addr", addr, "--dir", dir), Stderr: open(t)}
 			s := &Server{t: t, Process: harness.Launch(t, command), Addr: addr}
 			testnet.Eventually(t, "the server listens", func() bool {
 				c, err := net.Dial("tcp", addr)

@@ -64,7 +64,8 @@ func (n *node) start(b *build) *node {
 			args = append(args, "--rules", "testdata/rules.yaml", "--envoy-rules", "testdata/envoy.yaml")
 		}
 	}
-	n.build, n.processes = b, append(n.processes, harness.Launch(n.t, b.command(append(args, n.flags...)...)))
+	args = harness.WithEventLoops(append(args, n.flags...)...)
+	n.build, n.processes = b, append(n.processes, harness.Launch(n.t, b.command(args...)))
 	testnet.Eventually(n.t, n.String()+" answers", func() bool {
 		if !n.process().Running() {
 			n.t.Fatalf("%s has exited", n)

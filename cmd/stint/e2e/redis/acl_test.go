@@ -11,7 +11,6 @@ import (
 	"strings"
 	"testing"
 
-	"github.com/stint-dev/stint/cmd/stint/e2e/internal/harness"
 	"github.com/stint-dev/stint/server/introspect"
 )
 
@@ -39,7 +38,7 @@ func TestSameRightsAsRedis(t *testing.T) {
 	}
 	write("")
 	start(t, "redis-server", "--port", "0", "--unixsocket", dir+"/redis.sock", "--save", "", "--dir", dir, "--aclfile", path)
-	start(t, harness.Binary(t), "--addr", "unix:"+dir+"/stint.sock", "--durability", "none", "--aclfile", path, "--log-level", "error")
+	startStint(t, "--addr", "unix:"+dir+"/stint.sock", "--durability", "none", "--aclfile", path, "--log-level", "error")
 	redis, stint := dial(t, dir+"/redis.sock"), dial(t, dir+"/stint.sock")
 	old := strings.Contains(redis.do("INFO", "server"), "redis_version:7.0.")
 	both := func(rules string, words ...string) {

@@ -45,7 +45,7 @@ func sameAsRedis(t *testing.T, length time.Duration) {
 	if *strict {
 		durability = "strict"
 	}
-	start(t, harness.Binary(t), "--addr", "unix:"+dir+"/stint.sock", "--durability", durability, "--dir", dir+"/state")
+	startStint(t, "--addr", "unix:"+dir+"/stint.sock", "--durability", durability, "--dir", dir+"/state")
 	redis, stint := dial(t, dir+"/redis.sock"), dial(t, dir+"/stint.sock")
 
 	began, commands, differ := time.Now(), 0, 0
@@ -94,6 +94,10 @@ func about(sent []string, words []string) (list []string) {
 	}
 	slices.Reverse(list)
 	return list
+}
+
+func startStint(t *testing.T, args ...string) {
+	start(t, harness.Binary(t), harness.WithEventLoops(args...)...)
 }
 
 func start(t *testing.T, program string, args ...string) {

@@ -10,14 +10,13 @@ import (
 	"strings"
 	"testing"
 
-	"github.com/stint-dev/stint/cmd/stint/e2e/internal/harness"
 	"github.com/stint-dev/stint/cmd/stint/e2e/testnet"
 )
 
 // A real Sentinel monitors a stint, so both describe the same master.
 func TestSameAsSentinel(t *testing.T) {
 	dir, master := t.TempDir(), testnet.Addr(t)
-	start(t, harness.Binary(t), "--addr", master, "--addr", "unix:"+dir+"/stint.sock", "--durability", "none")
+	startStint(t, "--addr", master, "--addr", "unix:"+dir+"/stint.sock", "--durability", "none")
 	port := func(addr string) string { return strings.TrimPrefix(addr, "127.0.0.1:") }
 	conf := fmt.Sprintf("bind 127.0.0.1\nport %s\nunixsocket %s/redis.sock\nsentinel monitor mymaster 127.0.0.1 %s 1\n", port(testnet.Addr(t)), dir, port(master))
 	if err := os.WriteFile(dir+"/sentinel.conf", []byte(conf), 0o600); err != nil {

@@ -5,6 +5,7 @@ package harness
 import (
 	"fmt"
 	"reflect"
+	"slices"
 	"strings"
 
 	"github.com/stint-dev/stint/server/embedded"
@@ -18,6 +19,20 @@ func (n *Node) Flags() []string {
 		cfg.Durability = embedded.DurabilityNone // the command has a default directory
 	}
 	return append(flagsOf(reflect.ValueOf(cfg)), n.Args...)
+}
+
+// WithEventLoops adds two event loops to the arguments of a server, unless they choose a number or are a sidecar's.
+// On two cores the default is one loop, which would hide every race between loops.
+func WithEventLoops(args ...string) []string {
+	if HasFlag(args, "--event-loops") || HasFlag(args, "--upstream") {
+		return args
+	}
+	return slices.Concat([]string{"--event-loops=2"}, args)
+}
+
+// HasFlag reports whether args have a flag, with its value as the next argument or after an equals sign.
+func HasFlag(args []string, flag string) bool {
+	return slices.ContainsFunc(args, func(a string) bool { return a == flag || strings.HasPrefix(a, flag+"=") })
 }
 
 func flagsOf(options reflect.Value) (flags []string) {

@@ -98,7 +98,7 @@ func (p *processes) start(n *Node) (instance, error) {
 	})
 
 	i := process{Launch(p.t, Command{
-		Program: n.Program, Args: n.Flags(), Env: append(slices.Clip(env), "NOTIFY_SOCKET="+socket), Output: n,
+		Program: n.Program, Args: WithEventLoops(n.Flags()...), Env: append(slices.Clip(env), "NOTIFY_SOCKET="+socket), Output: n,
 	})}
 	select {
 	case <-ready:
