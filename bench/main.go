@@ -33,7 +33,7 @@ func main() {
 		case "helper":
 			command, args = helper, args[1:]
 		case "profile":
-			command, args = profile, args[1:]
+			command, args = writePGO, args[1:]
 		}
 	}
 	err := command(ctx, args)

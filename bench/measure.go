@@ -96,35 +96,43 @@ func (r *run) measureSubject(ctx context.Context, t *table, s subject, on *serve
 }
 
 func (r *run) measureJob(ctx context.Context, t *table, row string, on *server, j job) error {
-	before, cpuBefore, err := on.usage()
+	j.round = t.round
+	o, cpu, err := r.runJob(ctx, on, j)
 	if err != nil {
 		return err
 	}
-	var o outcome
+	t.add(row, rateColumn, o.rate)
+	t.add(row, p50Column, o.p50)
+	t.add(row, p99Column, o.p99)
+	t.add(row, cpuColumn, cpu)
+	return nil
+}
+
+// runJob sends a job and verifies its work. cpu is the time of all nodes for a request, in µs.
+func (r *run) runJob(ctx context.Context, on *server, j job) (o outcome, cpu float64, err error) {
+	before, cpuBefore, err := on.usage()
+	if err != nil {
+		return o, 0, err
+	}
 	if j.counter == "" {
-		j.round = t.round
 		o, err = j.runBuiltIn(ctx, on.addr())
 	} else {
 		o, err = j.runTool(ctx, r.peer.benchmark, on.addr())
 	}
 	if err != nil {
-		return err
+		return o, 0, err
 	}
 	after, cpuAfter, err := on.usage()
 	if err != nil {
-		return err
+		return o, 0, err
 	}
 	if err := j.verify(before, after, o.requests); err != nil {
-		return err
+		return o, 0, err
 	}
 	if cpuAfter <= cpuBefore {
-		return errors.New("the server's INFO reports no CPU time")
+		return o, 0, errors.New("the server's INFO reports no CPU time")
 	}
-	t.add(row, rateColumn, o.rate)
-	t.add(row, p50Column, o.p50)
-	t.add(row, p99Column, o.p99)
-	t.add(row, cpuColumn, (cpuAfter-cpuBefore)/float64(o.requests))
-	return nil
+	return o, (cpuAfter - cpuBefore) / float64(o.requests), nil
 }
 
 // commandLine is args as typed in a shell, with the program on PATH.

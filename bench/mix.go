@@ -5,10 +5,8 @@ import (
 	"errors"
 	"flag"
 	"fmt"
-	"io"
 	"log"
 	"math/rand/v2"
-	"net/http"
 	"os"
 	"path/filepath"
 	"sync"
@@ -70,9 +68,9 @@ var usual = []mixed{
 	{2, 4, 100_000, "WINDOW f:# 100 10s 1"},
 }
 
-// profile writes the CPU profile of a server under the usual load and HTTP checks, by which Go
+// writePGO writes the CPU profile of a server under the usual load and HTTP checks, by which Go
 // compiles a release.
-func profile(ctx context.Context, args []string) error {
+func writePGO(ctx context.Context, args []string) error {
 	f := flag.NewFlagSet("bench profile", flag.ContinueOnError)
 	duration := f.Duration("d", 20*time.Second, "duration of the load, in whole seconds")
 	file := f.String("o", "cmd/stint/default.pgo", "`file` for the profile")
@@ -121,21 +119,4 @@ func profile(ctx context.Context, args []string) error {
 		return err
 	}
 	return os.WriteFile(*file, text, 0o644)
-}
-
-func fetch(ctx context.Context, url string) ([]byte, error) {
-	request, err := http.NewRequestWithContext(ctx, http.MethodGet, url, nil)
-	if err != nil {
-		return nil, err
-	}
-	reply, err := http.DefaultClient.Do(request)
-	if err != nil {
-		return nil, err
-	}
-	defer reply.Body.Close()
-	body, err := io.ReadAll(reply.Body)
-	if reply.StatusCode != http.StatusOK {
-		err = errors.Join(err, fmt.Errorf("%s: %s", url, reply.Status))
-	}
-	return body, err
 }

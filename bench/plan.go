@@ -82,6 +82,8 @@ func (r *run) againstPeer(p program) []part {
 			subject{name: r.peer.name + " everysec, Lua bucket", side: r.peer.side("everysec", 1), request: luaBucket}),
 		r.neighbours(p),
 		r.cluster(p),
+		r.clusterCost(current, r.baseline),
+		r.ceiling(p),
 		r.delays(cloud),
 		cloud,
 		r.denials(p),
@@ -136,6 +138,15 @@ func (r *run) durability(p program) part {
 	depths := []int{1, 16}
 	// Longer runs, so that each includes the work that is done once a second.
 	part := r.requests("durability", 5, manyKeys, 3*r.duration, pipelines(depths...), subjects)
+	for _, depth := range depths {
+		for _, s := range subjects {
+			if s.versus != "" {
+				row := rowName(s.name, depth)
+				part.ratios = append(part.ratios,
+					ratio{at: cell{row, rateColumn + ", " + r.ratio}, of: cell{rowName(s.versus, depth), rateColumn}, to: cell{row, rateColumn}})
+			}
+		}
+	}
 	slowdown := r.report.table("slowdown")
 	slowdown.values = part.values
 	for _, depth := range depths {

@@ -18,10 +18,10 @@ const published, pageName = "docs", "benchmarks.md"
 
 var (
 	// partNames each have a marked part of the page, as have "setup" and the companions.
-	partNames = []string{"results", "durability", "crash", "neighbours", "cluster", "cloud", "denials", "failover", "commands", "limiters", "zset", "memory", "check",
+	partNames = []string{"results", "durability", "crash", "neighbours", "cluster", clusterCostTable, ceilingTable, "cloud", "denials", "failover", "commands", "limiters", "zset", "memory", "check",
 		"flood", "shards", "limitall", "move", "receipts", checkCostTable, historyTable, "import", "receipt-memory", "export", "embedded", "loan", "hot-key", "borrowers", "gateways", "clients"}
 	// standaloneNames need no peer, and state their own setup.
-	standaloneNames = []string{checkCostTable, historyTable}
+	standaloneNames = []string{checkCostTable, historyTable, clusterCostTable, ceilingTable}
 	// extraNames are measured on request, when their code has changed.
 	extraNames = []string{"journal", "stale", "users", "idle", "apply"}
 	// commitNames exist only with -ref.
@@ -191,6 +191,7 @@ func (r *run) describe() {
 			r.report.table(name).setup = setup + ", and " + baselineName + " (" + baselineCommit + "), built alike\n"
 		}
 	}
+	r.report.table(ceilingTable).setup = setup + "\n" // it has no baseline
 	if r.wantsPeer() {
 		peer := r.peer.name + " " + r.peer.version
 		tool, _, _ := strings.Cut(said(r.peer.benchmark, "--version"), " (")

@@ -8,6 +8,7 @@ import (
 	"os"
 	"path/filepath"
 	"regexp"
+	"slices"
 	"strings"
 	"testing"
 )
@@ -65,7 +66,7 @@ func TestPublishRewritesTheMarkedPartsAndTheCharts(t *testing.T) {
 	}
 	page := read(t, pageName)
 	for _, want := range []string{"- an abacus", "| Redis INCR -P 16 | 500 | 2.00 | 0.50 |", "| stint three nodes -P 1 | 4.00 | 4.00 |",
-		"| Redis Lua bucket -c 1 -P 1 | 500 | 2.00 | 2.00 |", "| 32 (max 32) |",
+		"| Redis Lua bucket -c 1 -P 1 | 500 | 2.00 | 2.00 |", "| 32 (max 32) |", "| Redis always, Lua bucket -P 1 | 500 | 2.00 | 0.50 | 2.00 |",
 		"| floor -P 16 | 2k | 0.50 | – | 0.25 |", "| cloud, Redis Lua bucket at 3k/s | 500 | 2.00 | – | 0.50 | – |", "| loopback, Redis Lua bucket -P 1 | 500 | 2.00 | – | – | 2.00 |"} {
 		if !strings.Contains(strings.Join(strings.Fields(page), " "), want) {
 			t.Errorf("the page lacks %q", want)
@@ -159,7 +160,7 @@ func TestAPartRewritesOnlyItself(t *testing.T) {
 			}
 			old := strings.Split(read(t, pageName), "<!-- ")
 			r.report.only = r.tables
-			if fits := r.report.fitsPage(); fits != (name == checkCostTable || name == historyTable) {
+			if fits := r.report.fitsPage(); fits != slices.Contains(standaloneNames, name) {
 				t.Errorf("published from another machine: %v", fits)
 			}
 			if err := r.report.publish(published); err != nil {

@@ -89,12 +89,17 @@ const (
 	requestID  = " ID request-id% " + receiptTTL
 )
 
+var (
+	packagesCheck = pair{name: "CHECK", stint: request{command: "CHECK p1 u:# 1" + requestID, denial: http.StatusTooManyRequests, decisions: 1}}
+	throttleCheck = pair{name: "THROTTLE", stint: request{command: throttle.command, decisions: 1}}
+)
+
 // checks are what the packages send, and THROTTLE as the cheapest check. The warm-up empties the buckets of "single".
 var checks = []pair{
-	{name: "CHECK", stint: request{command: "CHECK p1 u:# 1" + requestID, denial: http.StatusTooManyRequests, decisions: 1}},
+	packagesCheck,
 	{name: "CHECK denied", stint: request{command: "CHECK single u:# 1" + requestID, denial: http.StatusTooManyRequests, decisions: 1, refused: true}},
 	{name: "CHECK of 2", stint: request{command: "CHECK p1 u:# 1 monthly u:# 1" + requestID, denial: http.StatusTooManyRequests, decisions: 2}},
-	{name: "THROTTLE", stint: request{command: throttle.command, decisions: 1}},
+	throttleCheck,
 }
 
 // libraries are what limiter libraries for Redis send: a script for each family of

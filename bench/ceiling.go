@@ -1,0 +1,85 @@
+package main
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"sync"
+	"time"
+
+	"github.com/google/pprof/profile"
+
+	"github.com/stint-dev/stint/bench/internal/load"
+)
+
+const (
+	ceilingTable = "ceiling"
+
+	leaderColumn  = "leader CPU, µs"
+	serialColumn  = "of that in series, µs"
+	ceilingColumn = "ceiling, requests/s"
+	coresColumn   = "cores at the ceiling"
+)
+
+// serialStages are what a leader does for an entry, one after another. It has one entry in flight, so more cores
+// shorten none of them. Raft's own goroutines are left out: they work once an entry, or beside the write of the log.
+var serialStages = []string{
+	module + "cluster.(*proposer).",                  // runs the requests, and later counts and answers them
+	module + "cluster.(*deferredLog).",               // writes and syncs the entry
+	module + "cluster/internal/state.(*State).Apply", // applies it
+}
+
+// ceiling measures which part of a leader's work runs in series, and derives what a shard could do with more cores.
+func (r *run) ceiling(p program) part {
+	part := part{table: r.report.table(ceilingTable), rounds: 3}
+	// Both shapes have as many requests in flight, so their entries can be equally large.
+	for _, shape := range []shape{{conns: 16 * conns, depth: 1}, {conns: conns, depth: 16}} {
+		for _, q := range clusterChecks {
+			// Go samples 100 times a second. With less than 3 seconds, the shortest stage could get no sample.
+			j := job{request: q.stint, shape: shape, keys: manyKeys, duration: max(3*time.Second, 15*r.duration)}
+			row := shape.row(q.name)
+			if !r.wants(part.name, row) {
+				continue
+			}
+			part.steps = append(part.steps, step{name: row, measure: func(ctx context.Context) error {
+				return r.with(ctx, p.side("strict", 3).withPprof(), func(on *server) error { return r.measureCeiling(ctx, part.table, row, on, j) })
+			}})
+		}
+	}
+	return part
+}
+
+func (r *run) measureCeiling(ctx context.Context, t *table, row string, on *server, j job) error {
+	if _, err := load.Run(ctx, load.Config{Addr: on.addr(), Command: j.command, Conns: 8, Pipeline: 256, Keys: j.keys}); err != nil {
+		return fmt.Errorf("create the keys: %w", err)
+	}
+	var samples *profile.Profile
+	var errProfile error
+	var profiling sync.WaitGroup
+	profiling.Go(func() { samples, errProfile = on.nodes[0].profileCPU(ctx, j.duration) })
+	leader := &server{side: on.side, nodes: on.nodes[:1]}
+	o, cpu, err := r.runJob(ctx, leader, j)
+	profiling.Wait()
+	if err := errors.Join(err, errProfile); err != nil {
+		return err
+	}
+	// The profile gives only the share. Its total is less exact than the CPU time of INFO, and of a slightly different period.
+	share, err := findSerialShare(samples)
+	if err != nil {
+		return err
+	}
+	t.add(row, rateColumn, o.rate)
+	t.add(row, leaderColumn, cpu)
+	t.add(row, serialColumn, cpu*share)
+	t.add(row, ceilingColumn, 1e6/(cpu*share))
+	t.add(row, coresColumn, 1/share)
+	return nil
+}
+
+// findSerialShare returns the part of a leader's CPU time that is in serialStages.
+func findSerialShare(p *profile.Profile) (float64, error) {
+	if err := requireSamples(p, serialStages...); err != nil {
+		return 0, err
+	}
+	return float64(countSamples(p, serialStages...)) / float64(countAllSamples(p)), nil
+}
