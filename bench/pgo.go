@@ -1,0 +1,197 @@
+package main
+
+import (
+	"bytes"
+	"cmp"
+	"context"
+	"errors"
+	"flag"
+	"fmt"
+	"log"
+	"os"
+	"path/filepath"
+	"slices"
+	"sync"
+	"time"
+
+	"github.com/google/pprof/profile"
+)
+
+// pgoFile is the profile by which Go compiles a release.
+const pgoFile = "cmd/stint/default.pgo"
+
+// pgoPaths are the hot paths that the profile must have samples in.
+var pgoPaths = slices.Concat(serialStages, []string{
+	module + "engine.(*Tx).Throttle",
+	module + "server/command.runLimit",
+	module + "server/ask.(*Asker).AskChecks",
+	module + "engine/data.", // sorted sets
+	module + "engine.(*Keyspace).Apply",
+	module + "cluster.(*Group).forwardToLeader",
+})
+
+// usual is what a server mostly does: single commands, pipelines, the checks of the packages, and a little
+// of each other kind of limiter. The first two are what redis-benchmark sends for
+// the published results.
+var usual = []mixed{
+	{conns, 1, manyKeys, throttle.command},
+	{conns, 16, manyKeys, throttle.command},
+	{25, 1, 100_000, "THROTTLE b:# 10 20 1"},
+	{25, 16, 1_000_000, "THROTTLE b:# 100 100/m"},
+	{4, 64, 100_000, "THROTTLE b:# 10 20 1"},
+	{4, 16, 100_000, "THROTTLE r:# 1000 1000/m 1 ID req-% TTL 1s"},
+	{10, 16, 100_000, "CHECK p1 u:# 1" + requestID},
+	{5, 16, 1_000, "CHECK single u:# 1" + requestID},
+	{5, 16, 100_000, "CHECK p1 u:# 1 monthly u:# 1" + requestID},
+	{4, 16, 100_000, "LIMIT p1 u:#"},
+	{2, 4, 100_000, "CL.THROTTLE c:# 14 30 60"},
+	{2, 4, 100_000, "WINDOW s:# 100 10s 1 SLIDING"},
+	{2, 4, 100_000, "WINDOW f:# 100 10s 1"},
+}
+
+// toLeader and toFollower are the load of a cluster. Most clients know the leader, and the others are forwarded to it.
+var (
+	toLeader = []mixed{
+		{conns, 1, manyKeys, throttle.command},
+		{25, 16, manyKeys, throttle.command},
+		{10, 16, 100_000, "LIMIT p1 u:#"},
+		{10, 16, 100_000, "CHECK p1 u:# 1" + requestID},
+		{5, 16, 1_000, "CHECK single u:# 1" + requestID},
+	}
+	toFollower = []mixed{
+		{25, 1, manyKeys, throttle.command},
+		{5, 16, manyKeys, throttle.command},
+		{5, 16, 100_000, "CHECK p1 u:# 1" + requestID},
+	}
+)
+
+// pgoRun records the parts of the profile, one after another.
+type pgoRun struct {
+	program
+	dir string
+}
+
+// writePGO writes the merged CPU profiles of a single node, and of a leader and a follower.
+func writePGO(ctx context.Context, args []string) error {
+	f := flag.NewFlagSet("bench profile", flag.ContinueOnError)
+	duration := f.Duration("d", 50*time.Second, "duration of all loads together")
+	file := f.String("o", pgoFile, "`file` for the profile")
+	if err := parse(f, args); err != nil {
+		return err
+	}
+	dir, err := os.MkdirTemp(cmp.Or(os.Getenv("TMPDIR"), "/var/tmp"), "stint-bench-") // on a disk, so that a sync takes time
+	if err != nil {
+		return err
+	}
+	defer os.RemoveAll(dir)
+	p, err := build(ctx, dir, "")
+	if err != nil {
+		return err
+	}
+	r := pgoRun{p, dir}
+	var parts []*profile.Profile
+	// Go inlines the calls that make up most of the samples. So the usual load gets most of the time, or the
+	// others would push THROTTLE's calls out.
+	for _, phase := range []struct {
+		name    string
+		percent time.Duration
+		record  func(context.Context, time.Duration) ([]*profile.Profile, error)
+	}{
+		{"a single node", 64, r.profileSingleNode},
+		{"sliding logs", 12, r.profileSlidingLogs},
+		{"three nodes", 24, r.profileCluster},
+	} {
+		log.Printf("profile %s", phase.name)
+		recorded, err := phase.record(ctx, *duration*phase.percent/100)
+		if err != nil {
+			return fmt.Errorf("%s: %w", phase.name, err)
+		}
+		parts = append(parts, recorded...)
+	}
+	merged, err := profile.Merge(parts)
+	if err != nil {
+		return err
+	}
+	if err := requireSamples(merged, pgoPaths...); err != nil {
+		return err
+	}
+	var data bytes.Buffer
+	if err := merged.Write(&data); err != nil {
+		return err
+	}
+	return os.WriteFile(*file, data.Bytes(), 0o644)
+}
+
+// profileSingleNode records the usual load and HTTP checks.
+func (r pgoRun) profileSingleNode(ctx context.Context, d time.Duration) ([]*profile.Profile, error) {
+	rules := filepath.Join(r.dir, "rules.yaml")
+	if err := os.WriteFile(rules, []byte(httpRules), 0o600); err != nil {
+		return nil, err
+	}
+	s, err := start(ctx, r.dir, r.side("interval", 1, "--rules", rules).withHTTP().withPprof())
+	if err != nil {
+		return nil, err
+	}
+	defer s.kill()
+	return profileUnder(ctx, d, s.nodes, sendMix(s.nodes[0], usual), func(context.Context) error {
+		_, err := callGateway(ctx, s.nodes[0].option("--http-addr"), d/4, true) // most of the profile stays with the Redis protocol
+		return err
+	})
+}
+
+// profileSlidingLogs records the ways to keep a sliding log in a sorted set, at both sizes of the benchmark.
+func (r pgoRun) profileSlidingLogs(ctx context.Context, d time.Duration) ([]*profile.Profile, error) {
+	s, err := start(ctx, r.dir, r.side("interval", 1).withPprof())
+	if err != nil {
+		return nil, err
+	}
+	defer s.kill()
+	var loads []func(context.Context) error
+	for i, way := range slidingLogs {
+		for _, members := range []int{smallSet, largeSet} {
+			loads = append(loads, func(context.Context) error {
+				_, err := measureSet(s, way.commands, members+i, d) // the size names the key
+				return err
+			})
+		}
+	}
+	return profileUnder(ctx, d, s.nodes, loads...)
+}
+
+// profileCluster records a leader and a follower that has clients too.
+func (r pgoRun) profileCluster(ctx context.Context, d time.Duration) ([]*profile.Profile, error) {
+	s, err := start(ctx, r.dir, r.side("strict", 3).withPprof())
+	if err != nil {
+		return nil, err
+	}
+	defer s.kill()
+	return profileUnder(ctx, d, s.nodes[:2], sendMix(s.nodes[0], toLeader), sendMix(s.nodes[1], toFollower))
+}
+
+// sendMix is a load for profileUnder.
+func sendMix(to *process, mix []mixed) func(context.Context) error {
+	return func(ctx context.Context) error {
+		if n := send(ctx, to.addr, mix); n > 0 {
+			return fmt.Errorf("%d errors under load: no profile is stored", n)
+		}
+		return nil
+	}
+}
+
+// profileUnder records the profiles of some nodes while loads run. Their context ends with the profiles.
+func profileUnder(ctx context.Context, d time.Duration, nodes []*process, loads ...func(context.Context) error) ([]*profile.Profile, error) {
+	loaded, stop := context.WithCancel(ctx)
+	var loading, profiling sync.WaitGroup
+	loadErrors := make([]error, len(loads))
+	for i, run := range loads {
+		loading.Go(func() { loadErrors[i] = run(loaded) })
+	}
+	profiles, profileErrors := make([]*profile.Profile, len(nodes)), make([]error, len(nodes))
+	for i, node := range nodes {
+		profiling.Go(func() { profiles[i], profileErrors[i] = node.profileCPU(ctx, d) })
+	}
+	profiling.Wait()
+	stop()
+	loading.Wait()
+	return profiles, errors.Join(slices.Concat(profileErrors, loadErrors)...)
+}
