@@ -1,4 +1,4 @@
-// Package boltfile reads a bbolt database without trusting it.
+// Package boltfile reads a bbolt database without trusting it, and writes a new one without garbage.
 //
 // bbolt maps its file into memory and trusts the pages. A damaged page makes it panic, read past the end of
 // the file (which kills the process), or loop forever. But a server with a damaged state file must say so in
@@ -40,6 +40,8 @@ const (
 	flagLeaf   = 0x02
 	flagMeta   = 0x04
 	flagFree   = 0x10
+
+	flagBucket = 0x01 // of a leaf element
 
 	noFreelist = ^uint64(0) // in place of a page number: free pages are not listed
 	longList   = 0xFFFF     // in place of a count: the first number of the list is the count

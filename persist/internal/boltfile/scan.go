@@ -204,7 +204,7 @@ func (s *scan) leaves(p page, depth int) error {
 		switch {
 		case s.bucket != nil && flags == 0:
 			err = s.visit(s.bucket, s.last, v)
-		case s.bucket == nil && flags == 1:
+		case s.bucket == nil && flags == flagBucket:
 			err = s.inside(p, v, depth)
 		default:
 			err = fmt.Errorf("%w: %s: an element of type %d is out of place", ErrDamaged, p.name, flags)
