@@ -46,9 +46,8 @@
 // away.
 //
 // The Flusher's goroutine does all I/O on the state file. Its mutex guards only the statistics and the callers that
-// wait for a save, and is never held during I/O or a call of the engine. Each snapshot has a goroutine, which Close or
-// Cancel ends. Both pause between chunks, but run at normal priority: the flusher takes locks that decisions need, so
-// at a lower priority it would delay them on a busy host.
+// wait for a save, and is never held during I/O or a call of the engine. It pauses between chunks, but runs at normal
+// priority: it takes locks that decisions need, so at a lower priority it would delay them on a busy host.
 //
 // # The journal
 //
@@ -86,6 +85,12 @@
 // Telling corruption within the last append from a torn write would take a second sync for each append.
 //
 // A conversion between the two stores writes and verifies a copy, and then renames the copy's raft.db over the old one.
-// The next start deletes the remains of the other log. A snapshot's writer is throttled, because the log shares the
-// disk.
+// The next start deletes the remains of the other log.
+//
+// # Snapshots
+//
+// A snapshot shares the disk and the processors with commits. So it is synced after each MiB, its writer pauses between
+// chunks, and an old one is freed in steps after it has lost its name; see largefile.go. The pauses depend only on the
+// size, never on the load, so a snapshot ends in time for the log to be cut. The file is a bbolt database, but bbolt
+// does not write it, because that would leave as much garbage as the snapshot is large.
 package persist

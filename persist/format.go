@@ -281,8 +281,11 @@ func (p chunkPlace) String() string {
 
 func chunkKey(index uint64) []byte { return binary.BigEndian.AppendUint64(nil, index) }
 
+// chunkKeySize is the length of a chunkKey in bytes.
+const chunkKeySize = 8
+
 func parseChunkKey(b []byte) (uint64, error) {
-	if len(b) != 8 {
+	if len(b) != chunkKeySize {
 		return 0, fmt.Errorf("a key of %d bytes", len(b))
 	}
 	return binary.BigEndian.Uint64(b), nil

@@ -132,7 +132,7 @@ func TestSnapshotsInAnyOrder(t *testing.T) {
 func TestADiskThatFailsLeavesNoSnapshot(t *testing.T) {
 	t.Parallel()
 	full := &os.PathError{Op: "write", Path: "x", Err: syscall.ENOSPC}
-	content := randomBytes(9, 3*snapshotBatch)
+	content := randomBytes(9, 2*syncBytes)
 	failed := 0
 	for at := 1; ; at++ {
 		n := 0
@@ -143,9 +143,9 @@ func TestADiskThatFailsLeavesNoSnapshot(t *testing.T) {
 			}
 			return nil
 		}
-		o := SnapshotOptions{every: snapshotBatch, commit: func(do func() error) error { return errors.Join(step(), do()) }}
+		o := SnapshotOptions{write: func(do func() error) error { return errors.Join(step(), do()) }}
 		if at%2 == 0 { // nothing is done, or all of it and then it fails
-			o.commit = func(do func() error) error {
+			o.write = func(do func() error) error {
 				if err := step(); err != nil {
 					return err
 				}

@@ -33,8 +33,5 @@ func TestCollectionsAreForcedOnlyOnRequest(t *testing.T) {
 			must(t, err)
 			must(t, r.Close())
 		})
-		forces("a snapshot", func() {
-			writeSnapshot(t, newSnapshots(t, t.TempDir(), SnapshotOptions{ForceGC: force}), 1, 2*leastGarbage)
-		})
 	}
 }

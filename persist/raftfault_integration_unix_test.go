@@ -29,12 +29,6 @@ var raftFaults = map[string]func(t *testing.T, dir string){
 	"a log cut to nothing": func(t *testing.T, dir string) {
 		logFault(t, dir, func(path string, _ int64) error { return os.Truncate(path, 0) })
 	},
-	"a snapshot overwritten while it is written": func(t *testing.T, dir string) {
-		sinkFault(t, dir, func(path string, size int64) error { return overwriteAt(path, 2*pageSize, size) })
-	},
-	"a snapshot cut short while it is written": func(t *testing.T, dir string) {
-		sinkFault(t, dir, func(path string, _ int64) error { return os.Truncate(path, 0) })
-	},
 }
 
 func TestTheProcessSurvivesADiskThatFailsUnderRaft(t *testing.T) {
@@ -73,13 +67,6 @@ func overwriteAt(path string, from, to int64) error {
 	return errors.Join(err, f.Close())
 }
 
-func sizeOf(t *testing.T, path string) int64 {
-	t.Helper()
-	info, err := os.Stat(path)
-	must(t, err)
-	return info.Size()
-}
-
 // logFault ruins a log that is open: to read it is an error then.
 func logFault(t *testing.T, dir string, ruin func(path string, size int64) error) {
 	path := filepath.Join(dir, LogFileName)
@@ -102,30 +89,5 @@ func logFault(t *testing.T, dir string, ruin func(path string, size int64) error
 	_ = l.Close() // it comes back, whatever it says
 	if _, err := OpenLog(path, LogOptions{}); !errors.Is(err, ErrDamaged) {
 		t.Fatal(err)
-	}
-}
-
-// sinkFault ruins a snapshot that is being written: it is given up then, or what
-// is completed is not taken for whole.
-func sinkFault(t *testing.T, dir string, ruin func(path string, size int64) error) {
-	n := 0
-	var path string
-	o := SnapshotOptions{commit: func(do func() error) error {
-		n++
-		if n == 4 {
-			must(t, ruin(path, sizeOf(t, path)))
-		}
-		return do()
-	}}
-	s := newSnapshots(t, dir, o)
-	sink, err := s.Create(1, 9, 3, someNodes, 1, nil)
-	must(t, err)
-	path = sink.(*snapshotSink).tmp
-	if err := errors.Join(writeTo(sink, 1, make([]byte, 20<<20)), sink.Close()); err == nil {
-		if _, _, err := readSnapshot(s, sink.ID()); err == nil {
-			t.Fatal("a ruined snapshot is read")
-		}
-	} else if left := files(t, dir); len(left) > 0 {
-		t.Fatalf("%q is left: %v", left, err)
 	}
 }

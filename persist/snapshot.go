@@ -25,12 +25,13 @@ type SnapshotOptions struct {
 	Retain int          // how many are kept; 0: 2
 	Logger *slog.Logger // for snapshots that cannot be used; nil: none
 
-	ForceGC bool // as in Options
+	// Deprecated: It has no effect, because a snapshot makes no garbage.
+	ForceGC bool
 
 	// For tests.
-	commit func(func() error) error // around every transaction
-	disk   *durable                 // instead of the system's
-	every  int                      // instead of snapshotSync
+	write    func(func() error) error    // around the write of every chunk, and of the head
+	truncate func(*os.File, int64) error // instead of the system's
+	disk     *durable                    // instead of the system's
 }
 
 // Snapshots is a raft.SnapshotStore: a folder with a file for each snapshot. Any goroutine may call its
@@ -43,6 +44,8 @@ type Snapshots struct {
 	told  sync.Map      // names of damaged ones that were logged
 	least atomic.Uint64 // index of the oldest one that may be used; see Check
 	reaps atomic.Uint64 // rises before old ones are removed
+
+	readers readerCounts
 }
 
 var _ raft.SnapshotStore = (*Snapshots)(nil)
@@ -56,11 +59,11 @@ func OpenSnapshots(dir string, o SnapshotOptions) (*Snapshots, error) {
 	if o.Logger == nil {
 		o.Logger = slog.New(slog.DiscardHandler)
 	}
-	if o.commit == nil {
-		o.commit = func(f func() error) error { return f() }
+	if o.write == nil {
+		o.write = func(f func() error) error { return f() }
 	}
-	if o.every == 0 {
-		o.every = snapshotSync
+	if o.truncate == nil {
+		o.truncate = (*os.File).Truncate
 	}
 	if o.disk == nil {
 		d := onDisk
@@ -92,7 +95,7 @@ func (s *Snapshots) path(n snapshotName) string {
 	return filepath.Join(s.dir, n.String()+snapshotSuffix)
 }
 
-// Create begins a snapshot, which exists once its sink was closed without an error. The sink has a goroutine,
+// Create begins a snapshot, which exists once its sink was closed without an error. The sink has an open file,
 // so Close or Cancel must be called.
 func (s *Snapshots) Create(version raft.SnapshotVersion, index, term uint64, configuration raft.Configuration, configurationIndex uint64, _ raft.Transport) (raft.SnapshotSink, error) {
 	k, err := newSnapshotSink(s, snapshotHead{
@@ -121,9 +124,21 @@ func (s *Snapshots) names() ([]snapshotName, error) {
 	return list, nil
 }
 
+// open opens a snapshot, which stays whole until it is closed.
+func (s *Snapshots) open(n snapshotName) (*snapshotReader, error) {
+	release := s.readers.add(s.path(n))
+	r, err := openSnapshot(s.path(n), n)
+	if err != nil {
+		release()
+		return nil, err
+	}
+	r.release = release
+	return r, nil
+}
+
 // head is the head of a snapshot, or nil if it cannot be read. That is logged once.
 func (s *Snapshots) head(n snapshotName) *snapshotHead {
-	r, err := openSnapshot(s.path(n), n)
+	r, err := s.open(n)
 	if err == nil {
 		_ = r.Close() // it was only read, so nothing is lost
 		return r.head
@@ -169,7 +184,7 @@ func (s *Snapshots) Open(id string) (*raft.SnapshotMeta, io.ReadCloser, error) {
 	if err != nil {
 		return nil, nil, fmt.Errorf("open the snapshot %.80q: %w", id, err)
 	}
-	r, err := openSnapshot(s.path(n), n)
+	r, err := s.open(n)
 	if err != nil {
 		return nil, nil, err
 	}
@@ -225,7 +240,7 @@ func (s *Snapshots) reap(stored snapshotName) {
 			}
 		} else if n == stored {
 			continue
-		} else if err := os.Remove(s.path(n)); err != nil && !errors.Is(err, fs.ErrNotExist) {
+		} else if err := s.remove(s.path(n)); err != nil {
 			s.o.Logger.Warn("an old snapshot could not be removed", "error", err)
 		}
 	}

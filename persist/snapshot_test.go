@@ -10,9 +10,7 @@ import (
 	"path/filepath"
 	"slices"
 	"strings"
-	"sync/atomic"
 	"testing"
-	"testing/synctest"
 
 	"github.com/hashicorp/raft"
 )
@@ -122,8 +120,15 @@ func files(t tester, dir string) (names []string) {
 	return names
 }
 
+func sizeOf(t *testing.T, path string) int64 {
+	t.Helper()
+	info, err := os.Stat(path)
+	must(t, err)
+	return info.Size()
+}
+
 func TestASnapshotIsReadAsItWasWritten(t *testing.T) {
-	for _, size := range []int{0, 1, snapshotChunk - 1, snapshotChunk, snapshotChunk + 1, snapshotBatch, snapshotSync + snapshotBatch + 5} {
+	for _, size := range []int{0, 1, snapshotChunk - 1, snapshotChunk, snapshotChunk + 1, syncBytes, 3*syncBytes + 5} {
 		s := newSnapshots(t, filepath.Join(t.TempDir(), "[a]", SnapshotDir), SnapshotOptions{})
 		writeSnapshot(t, s, 7, size)
 		s = newSnapshots(t, s.dir, SnapshotOptions{}) // a restart
@@ -145,11 +150,11 @@ func crashImage(t *testing.T, dir string) string {
 }
 
 // TestACrashAtAnyStepLeavesWholeSnapshots looks at the folder before and after
-// every transaction, sync and rename: there is the snapshot of before, or both,
+// every write, sync and rename: there is the snapshot of before, or both,
 // and a file gets its name after all of it was synced.
 func TestACrashAtAnyStepLeavesWholeSnapshots(t *testing.T) {
 	t.Parallel()
-	const size = 2*snapshotBatch + 1000
+	const size = 2*syncBytes + 1000
 	dir := t.TempDir()
 	writeSnapshot(t, newSnapshots(t, dir, SnapshotOptions{}), 5, 10_000)
 	var steps []string
@@ -178,7 +183,7 @@ func TestACrashAtAnyStepLeavesWholeSnapshots(t *testing.T) {
 		},
 		syncFolder: func(dir string) error { look("folder"); return onDisk.syncFolder(dir) },
 	}
-	o := SnapshotOptions{disk: disk, every: snapshotBatch, commit: func(do func() error) error {
+	o := SnapshotOptions{disk: disk, write: func(do func() error) error {
 		err := do()
 		look("write")
 		return err
@@ -197,36 +202,47 @@ func TestACrashAtAnyStepLeavesWholeSnapshots(t *testing.T) {
 		}
 	}
 	if syncs != 3 {
-		t.Errorf("%d syncs of %d bytes, want one each %d and one at the end", syncs, size, snapshotBatch)
+		t.Errorf("%d syncs of %d bytes, want one each %d and one at the end", syncs, size, syncBytes)
 	}
 }
 
-// TestWritesEndWhenTheDiskHasFailed: who writes gigabytes to a sink that is
-// broken learns of it before the end, also who waits for the disk meanwhile.
+// Whoever writes gigabytes to a broken sink learns of it before the end. A later sync would succeed, although the system
+// has dropped the data.
 func TestWritesEndWhenTheDiskHasFailed(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
-		gate := make(chan struct{})
-		o := SnapshotOptions{commit: func(func() error) error { <-gate; return errDisk }}
-		s := newSnapshots(t, t.TempDir(), o)
-		sink, err := s.Create(1, 9, 3, someNodes, 1, nil)
-		must(t, err)
-		done := make(chan error, 1)
-		go func() {
-			var err error
-			for n := 0; err == nil && n < 100_000; n++ {
-				_, err = sink.Write(make([]byte, 32<<10))
-			}
-			done <- err
-		}()
-		synctest.Wait() // a whole transaction waits for the disk
-		close(gate)
-		if err := <-done; !errors.Is(err, errDisk) || !errors.Is(sink.Close(), errDisk) {
-			t.Error(err)
+	failure := errDisk
+	disk := &durable{place: os.Rename, syncFolder: onDisk.syncFolder, sync: func(*os.File) error {
+		err := failure
+		failure = nil
+		return err
+	}}
+	s := newSnapshots(t, t.TempDir(), SnapshotOptions{disk: disk})
+	sink, err := s.Create(1, 9, 3, someNodes, 1, nil)
+	must(t, err)
+	for range 2 {
+		if _, err := sink.Write(make([]byte, 2*syncBytes)); !errors.Is(err, errDisk) {
+			t.Errorf("Write: %v", err)
 		}
-		if left := files(t, s.dir); len(left) > 0 {
-			t.Errorf("%q is left", left)
-		}
-	})
+	}
+	if err := sink.Close(); !errors.Is(err, errDisk) {
+		t.Errorf("Close: %v", err)
+	}
+	if left := files(t, s.dir); len(left) > 0 {
+		t.Errorf("%q is left", left)
+	}
+}
+
+func TestASnapshotThatWasCutShortMeanwhileGetsNoName(t *testing.T) {
+	s := newSnapshots(t, t.TempDir(), SnapshotOptions{})
+	sink, err := s.Create(1, 9, 3, someNodes, 1, nil)
+	must(t, err)
+	must(t, writeTo(sink, 1, make([]byte, snapshotChunk+1)))
+	must(t, os.Truncate(sink.(*snapshotSink).tmp, 0))
+	if err := sink.Close(); !errors.Is(err, ErrDamaged) {
+		t.Errorf("Close: %v", err)
+	}
+	if left := files(t, s.dir); len(left) > 0 {
+		t.Errorf("%q is left", left)
+	}
 }
 
 // TestAChunkOfAnotherSnapshotIsNoticed puts a chunk of the same place and length
@@ -335,38 +351,6 @@ func FuzzSnapshotHead(f *testing.F) {
 		if h, err := parseSnapshotHead(b); err == nil && !bytes.Equal(h.append(nil), b) {
 			t.Fatalf("%x is read as %+v", b, h)
 		}
-	})
-}
-
-// TestASnapshotTakesLittleMemory: a sink holds some chunks and no more, however
-// slow the disk is.
-func TestASnapshotTakesLittleMemory(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
-		gate := make(chan struct{})
-		o := SnapshotOptions{commit: func(do func() error) error { <-gate; return do() }}
-		s := newSnapshots(t, t.TempDir(), o)
-		sink, err := s.Create(1, 9, 3, someNodes, 1, nil)
-		must(t, err)
-		var written atomic.Int64
-		done := make(chan error, 1)
-		go func() {
-			block := make([]byte, snapshotChunk)
-			for range 200 {
-				if _, err := sink.Write(block); err != nil {
-					done <- err
-					return
-				}
-				written.Add(1)
-			}
-			done <- nil
-		}()
-		synctest.Wait() // both goroutines wait for the disk
-		if n := written.Load(); n != snapshotBatch/snapshotChunk {
-			t.Errorf("%d chunks are held while the disk does nothing, want %d", n, snapshotBatch/snapshotChunk)
-		}
-		close(gate)
-		must(t, <-done)
-		must(t, sink.Close())
 	})
 }
 

@@ -13,8 +13,8 @@ import (
 //	index (8 bytes, big endian)    a chunk, from index 0 on
 //	"meta"                         the snapshotHead: the last key in the order
 //
-// Keys are added in order and never change, so pages are full and follow one another. The head is written
-// last, and without it the file does not count.
+// Keys are added in order and never change, so boltfile.Builder can write the pages one after another. Chunks may have
+// any size. The head is written last, and without it the file does not count.
 const (
 	snapshotBucket = "snapshot"
 	snapshotMeta   = "meta"

@@ -16,6 +16,8 @@ type snapshotReader struct {
 	head   *snapshotHead
 	values []boltfile.Value // of the chunks
 
+	release func() // called by Close; may be nil
+
 	next int    // chunk to be read
 	buf  []byte // the current chunk
 	rest []byte // the part of it that Read has not returned yet
@@ -112,4 +114,9 @@ func (r *snapshotReader) chunk() (err error) {
 }
 
 // Close closes the file.
-func (r *snapshotReader) Close() error { return r.file.Close() }
+func (r *snapshotReader) Close() error {
+	if r.release != nil {
+		defer r.release()
+	}
+	return r.file.Close()
+}

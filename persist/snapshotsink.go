@@ -4,186 +4,160 @@ import (
 	"errors"
 	"fmt"
 	"hash/crc32"
-	"io"
 	"io/fs"
 	"os"
 	"time"
 
-	bolt "go.etcd.io/bbolt"
+	"github.com/stint-dev/stint/persist/internal/boltfile"
 )
 
-const (
-	// snapshotChunk is how many bytes a chunk has, except the last. bbolt writes the last four chunks of a
-	// transaction again in the next one, so they should be small.
-	snapshotChunk = 64 << 10
-	// snapshotBatch is how many bytes one transaction writes. bbolt holds them twice meanwhile, so this
-	// limits the memory.
-	snapshotBatch = batchBytes
-	// snapshotSync is how many bytes are written between two syncs. With a single sync at the end, Raft's log
-	// would have to wait for all of it, because it syncs the same disk with each entry.
-	snapshotSync = 16 << 20
-)
+// snapshotChunk is how many bytes a chunk has, except the last. With its header and its key, it fills whole pages.
+const snapshotChunk = chunkBytes - boltfile.LeafOverhead - chunkKeySize - snapshotChunkHeader
 
-// errCancelled ends the writer of a cancelled snapshot.
+// errCancelled is the result of a cancelled snapshot.
 var errCancelled = errors.New("cancelled")
 
-// snapshotSink is a snapshot that is being written. One goroutine calls its methods. They pass the bytes to a
-// second goroutine, which newSnapshotSink starts and Close or Cancel ends.
+// snapshotSink is a snapshot that is being written, by Raft on this node or as it arrives from the leader. One goroutine
+// calls its methods.
+//
+// Commits go on meanwhile, and must not wait for it. So it syncs in small steps, pauses between chunks, and makes no
+// garbage that a collection would have to remove.
 type snapshotSink struct {
 	s         *Snapshots
 	path, tmp string
-	pipe      *io.PipeWriter
-	closed    bool  // by Close or Cancel
-	result    error // of Close
+	head      snapshotHead
+	file      *os.File
+	builder   *boltfile.Builder
+	chunk     []byte    // room for the header, and the payload so far
+	resumed   time.Time // when the last pause ended
 
-	done chan struct{} // the goroutine has ended; until then it owns the fields below
-	head snapshotHead  // its name never changes
-	err  error
-	database
+	ended  bool  // by Close, Cancel or a failed Write
+	result error // of Close
 }
 
 func newSnapshotSink(s *Snapshots, head snapshotHead) (*snapshotSink, error) {
 	if err := head.fits(); err != nil {
 		return nil, err
 	}
-	r, w := io.Pipe()
-	k := &snapshotSink{s: s, path: s.path(head.name), tmp: s.path(head.name) + newSuffix, pipe: w, done: make(chan struct{}), head: head}
-	// Nobody reads the file before it is complete and synced.
-	if err := k.open(k.tmp, os.O_CREATE|os.O_EXCL, bolt.Options{NoSync: true, NoGrowSync: true}, nil); err != nil {
-		_ = os.Remove(k.tmp)
+	path := s.path(head.name)
+	file, err := os.OpenFile(path+newSuffix, os.O_WRONLY|os.O_CREATE|os.O_EXCL, 0o600)
+	if err != nil {
 		return nil, err
 	}
-	go func() {
-		defer close(k.done)
-		k.err = k.write(r)
-		if k.err != nil {
-			k.abandon()
-			_ = os.Remove(k.tmp) // if this fails, the next start tries again
-			k.err = fmt.Errorf("write the snapshot %s: %w", k.path, k.err)
-		}
-		_ = r.CloseWithError(k.err)
-	}()
-	return k, nil
+	return &snapshotSink{
+		s: s, path: path, tmp: file.Name(), head: head, file: file,
+		builder: boltfile.NewBuilder(&syncingFile{file: file, sync: s.o.disk.sync}),
+		chunk:   make([]byte, snapshotChunkHeader, snapshotChunkHeader+snapshotChunk),
+		resumed: time.Now(),
+	}, nil
 }
 
 // ID is the ID of the snapshot.
 func (k *snapshotSink) ID() string { return k.head.name.String() }
 
-// Write adds to the snapshot. After an error, which may come from an earlier Write, the snapshot cannot be
-// completed.
-func (k *snapshotSink) Write(b []byte) (int, error) {
-	if k.closed {
-		return 0, fmt.Errorf("write to the snapshot %s: %w", k.path, fs.ErrClosed)
+// Write adds to the snapshot. After an error, nothing of the snapshot is left.
+func (k *snapshotSink) Write(b []byte) (n int, err error) {
+	if k.ended {
+		return 0, errors.Join(fmt.Errorf("write to the snapshot %s: %w", k.path, fs.ErrClosed), k.result)
 	}
-	return k.pipe.Write(b)
+	for n < len(b) {
+		copied := copy(k.chunk[len(k.chunk):cap(k.chunk)], b[n:])
+		k.chunk = k.chunk[:len(k.chunk)+copied]
+		n += copied
+		if len(k.chunk) < cap(k.chunk) {
+			break
+		}
+		// The caller has spent this time to produce the chunk. The wait for the disk does not count, so that a slow
+		// disk is not made slower.
+		pause(time.Since(k.resumed))
+		if err := k.writeChunk(); err != nil {
+			return n, k.abort(err)
+		}
+		k.resumed = time.Now()
+	}
+	return n, nil
+}
+
+func (k *snapshotSink) writeChunk() error {
+	chunk, index := k.chunk, k.head.chunks
+	k.chunk = chunk[:snapshotChunkHeader]
+	payload := chunk[snapshotChunkHeader:]
+	k.head.sum = crc32.Update(k.head.sum, castagnoli, payload)
+	k.head.size += int64(len(payload))
+	k.head.chunks++
+	sealSnapshotChunk(chunk, k.head.name.random, index)
+	return k.s.o.write(func() error { return k.builder.Add(chunkKey(index), chunk) })
 }
 
 // Close completes the snapshot. If it returns nil, the snapshot survives a crash of the machine, and older
 // ones may be deleted. Otherwise nothing of it is left. Later calls return the same.
 func (k *snapshotSink) Close() error {
-	if !k.closed {
-		k.closed = true
-		k.result = k.complete()
+	if k.ended {
+		return k.result
 	}
-	return k.result
-}
-
-func (k *snapshotSink) complete() error {
-	_ = k.pipe.Close()
-	<-k.done
-	if k.err != nil {
-		return k.err
+	if err := k.finishFile(); err != nil {
+		return k.abort(err)
 	}
-	disk := k.s.o.disk
-	err := disk.place(k.tmp, k.path)
-	if err == nil {
-		err = disk.syncFolder(k.s.dir)
+	if err := k.nameFile(); err != nil {
+		return k.abort(err)
 	}
-	if err != nil {
-		for _, path := range []string{k.tmp, k.path} {
-			if e := os.Remove(path); e != nil && !errors.Is(e, fs.ErrNotExist) {
-				err = errors.Join(err, e)
-			}
-		}
-		return fmt.Errorf("name the snapshot %s: %w", k.path, err)
-	}
+	k.ended = true
 	k.s.reap(k.head.name)
 	return nil
 }
 
+// finishFile writes the last chunk and the head, and syncs and closes the file.
+func (k *snapshotSink) finishFile() error {
+	if len(k.chunk) > snapshotChunkHeader {
+		if err := k.writeChunk(); err != nil {
+			return err
+		}
+	}
+	err := k.s.o.write(func() error {
+		if err := k.builder.Add([]byte(snapshotMeta), k.head.append(nil)); err != nil {
+			return err
+		}
+		return k.builder.Finish(snapshotBucket)
+	})
+	if err != nil {
+		return err
+	}
+	if err := k.s.o.disk.sync(k.file); err != nil {
+		return err
+	}
+	return k.file.Close()
+}
+
+// nameFile gives the file its name, if its structure is whole: Raft deletes the log that the snapshot replaces.
+func (k *snapshotSink) nameFile() error {
+	r, err := openSnapshot(k.tmp, k.head.name)
+	if err != nil {
+		return fmt.Errorf("it does not read as it was written: %w", err)
+	}
+	_ = r.Close() // it was only read
+	if err := k.s.o.disk.place(k.tmp, k.path); err != nil {
+		return err
+	}
+	return k.s.o.disk.syncFolder(k.s.dir)
+}
+
 // Cancel deletes the unfinished snapshot. After Close it does nothing.
 func (k *snapshotSink) Cancel() error {
-	if !k.closed {
-		k.closed = true
-		k.result = fmt.Errorf("the snapshot %s: %w", k.path, errCancelled)
-		_ = k.pipe.CloseWithError(errCancelled)
-		<-k.done
+	if !k.ended {
+		_ = k.abort(errCancelled) // for Close
 	}
 	return nil
 }
 
-// write copies from to the file, one transaction for each snapshotBatch bytes. The last one also writes the
-// head.
-func (k *snapshotSink) write(from io.Reader) error {
-	var bufs [snapshotBatch / snapshotChunk][]byte
-	litter := garbage{force: k.s.o.ForceGC}
-	since := 0 // bytes since the last sync
-	for more := true; more; {
-		first, size, n := k.head.chunks, 0, 0
-		for more && n < len(bufs) {
-			if bufs[n] == nil {
-				bufs[n] = make([]byte, snapshotChunkHeader+snapshotChunk)
-			}
-			b := bufs[n][:snapshotChunkHeader+snapshotChunk]
-			got, err := io.ReadFull(from, b[snapshotChunkHeader:])
-			more = err == nil
-			if !more && err != io.EOF && err != io.ErrUnexpectedEOF {
-				return err
-			}
-			if got == 0 {
-				break
-			}
-			b = b[:snapshotChunkHeader+got]
-			k.head.sum = crc32.Update(k.head.sum, castagnoli, b[snapshotChunkHeader:])
-			k.head.size += int64(got)
-			sealSnapshotChunk(b, k.head.name.random, k.head.chunks)
-			k.head.chunks++
-			bufs[n] = b
-			size += len(b)
-			n++
+// abort deletes the snapshot, and returns the error that Close returns from now on.
+func (k *snapshotSink) abort(cause error) error {
+	_ = k.file.Close() // it may be closed already
+	for _, path := range []string{k.tmp, k.path} {
+		if err := k.s.remove(path); err != nil {
+			cause = errors.Join(cause, err)
 		}
-		begin := time.Now()
-		err := k.s.o.commit(func() error {
-			return k.update(func(tx *bolt.Tx) error {
-				bucket, err := tx.CreateBucketIfNotExists([]byte(snapshotBucket))
-				if err != nil {
-					return err
-				}
-				bucket.FillPercent = 1 // keys are only added at the end
-				for i, b := range bufs[:n] {
-					if err := bucket.Put(chunkKey(first+uint64(i)), b); err != nil {
-						return err
-					}
-				}
-				if more {
-					return nil
-				}
-				return bucket.Put([]byte(snapshotMeta), k.head.append(nil))
-			})
-		})
-		if err != nil {
-			return err
-		}
-		since += size
-		if since >= k.s.o.every || !more {
-			if err := k.s.o.disk.sync(k.file); err != nil {
-				return err
-			}
-			since = 0
-		}
-		litter.add(int64(size))
-		pause(time.Since(begin))
 	}
-	litter.giveBack()
-	return k.shut()
+	k.ended = true
+	k.result = fmt.Errorf("write the snapshot %s: %w", k.path, cause)
+	return k.result
 }

@@ -1,0 +1,58 @@
+package persist
+
+import (
+	"errors"
+	"io/fs"
+	"sync"
+)
+
+// remove deletes a file of the folder, which may be missing. A large one is freed step by step, unless it is still read.
+func (s *Snapshots) remove(path string) error {
+	orphan, size, err := unlinkFile(path)
+	if errors.Is(err, fs.ErrNotExist) {
+		return nil
+	}
+	if orphan == nil {
+		return err
+	}
+	defer orphan.Close()
+	// Readers are counted before they open the file, so none can come after this check.
+	if s.readers.has(path) {
+		return nil
+	}
+	// Without the sync, a power loss could bring the name back with a part of the file.
+	if s.o.disk.syncFolder(s.dir) == nil {
+		shrinkFile(orphan, size, s.o.truncate)
+	}
+	return nil
+}
+
+// readerCounts counts the readers of each file.
+type readerCounts struct {
+	mu     sync.Mutex
+	byPath map[string]int
+}
+
+// add counts a reader until release is called, which may happen more than once.
+func (c *readerCounts) add(path string) (release func()) {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	if c.byPath == nil {
+		c.byPath = map[string]int{}
+	}
+	c.byPath[path]++
+	return sync.OnceFunc(func() {
+		c.mu.Lock()
+		defer c.mu.Unlock()
+		c.byPath[path]--
+		if c.byPath[path] == 0 {
+			delete(c.byPath, path)
+		}
+	})
+}
+
+func (c *readerCounts) has(path string) bool {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	return c.byPath[path] > 0
+}
