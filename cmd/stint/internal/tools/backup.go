@@ -176,6 +176,7 @@ func download(server *endpoint, dest string) (none copied, err error) {
 	}
 	defer os.Remove(out.Name())
 	defer out.Close()
+	syncing := persist.NewSyncingWriter(out) // the server's log may be on this disk
 	size := int64(0)
 	for {
 		part, err := q.doPart("RAFT", "BACKUP", "READ")
@@ -185,7 +186,7 @@ func download(server *endpoint, dest string) (none copied, err error) {
 		if err != nil {
 			return none, fmt.Errorf("read the backup from %s: %w", server, err)
 		}
-		if _, err := io.WriteString(out, part); err != nil {
+		if _, err := io.WriteString(syncing, part); err != nil {
 			return none, fmt.Errorf("write the backup: %w", err)
 		}
 		size += int64(len(part))
