@@ -11,6 +11,7 @@ import (
 	"github.com/stint-dev/stint/engine/internal/codec"
 	"github.com/stint-dev/stint/engine/internal/deniallog"
 	"github.com/stint-dev/stint/engine/internal/limitconflict"
+	"github.com/stint-dev/stint/engine/internal/spin"
 	"github.com/stint-dev/stint/engine/internal/strikes"
 	"github.com/stint-dev/stint/engine/internal/table"
 	"github.com/stint-dev/stint/engine/internal/topk"
@@ -80,7 +81,11 @@ type Keyspace struct {
 	editing  sync.Mutex                 // held while the policies are replaced
 	drained  *policy.Set                // the policies at the last cut; under all shard locks
 
-	latest    atomic.Int64                       // latest time of any decision, unix ns
+	// Each batch writes latest, and each decision reads its neighbours.
+	_      cacheLinePad
+	latest atomic.Int64 // latest time of any decision, unix ns
+	_      cacheLinePad
+
 	ahead     atomic.Int64                       // see SetAhead, ns
 	forgotten atomic.Int64                       // units that FORCE requested beyond the limit of a key
 	undecided [policy.FailLocal + 1]atomic.Int64 // see CountUndecided
@@ -109,9 +114,12 @@ type Keyspace struct {
 	addressOverrides [4096]addressCounts // see countAddressOverride
 }
 
+// cacheLinePad keeps a word that all processors write out of the cache lines that they only read.
+type cacheLinePad [56]byte
+
 // shard is a part of the keys with its lock. Several locks are taken in the order of the slice.
 type shard struct {
-	mu sync.Mutex
+	mu spin.Mutex
 
 	// How many decisions allowed and refused, without those under policies. See limit.Counts. They are counted
 	// here because the lock is held anyway.
@@ -129,7 +137,7 @@ type shard struct {
 	refusals  deniallog.Memory
 	overdraft stripeOverdraft
 
-	_ [56]byte // separates the locks of neighbours in the cache
+	_ cacheLinePad // separates the locks of neighbours in the cache
 }
 
 // New makes an empty keyspace. The error wraps ErrOptions.
