@@ -51,9 +51,10 @@
 //
 // # The journal
 //
-// Records are encoded and checksummed concurrently, and one mutex covers the copy into the file. Blocks are reused
-// after a flush, and the file shrinks when the load falls. Without Options.Journal, the journal that a crash has left
-// is still replayed.
+// Records are encoded and checksummed concurrently, and one mutex covers the copy into the file. Its waiters hold stripes
+// of the keyspace, so they spin before they sleep, and the file is resized outside it: a goroutine adds the next block
+// while the last one fills. Blocks are reused after a flush, and the file shrinks when the load falls. Without
+// Options.Journal, the journal that a crash has left is still replayed.
 //
 // The journal stops if the disk is full or fails, if it reaches its limit, or if its file is deleted or truncated.
 // Decisions go on. A flush is then tried every second, and its success starts a new journal. If flushes fail for lack

@@ -2,11 +2,11 @@ package journal
 
 import (
 	"errors"
-	"fmt"
 	"hash/crc32"
 	"math"
 	"math/rand/v2"
 	"os"
+	"runtime"
 	"runtime/debug"
 	"slices"
 	"sync"
@@ -37,17 +37,24 @@ type Options struct {
 // Writer writes one stream. Its first failure stops it for good, because a record is of no use without the ones
 // before it. Any goroutine may call Append, Err and Size; the other methods belong to one.
 type Writer struct {
-	o    Options
-	file *os.File
-	err  atomic.Pointer[error]
-	size atomic.Int64
+	o     Options
+	file  *os.File
+	polls int // maxPolls, or 0 with one processor
+	err   atomic.Pointer[error]
+	size  atomic.Int64
+
+	// resizing is held while the size of the file changes. It is taken after mu, and may be kept for longer.
+	resizing sync.Mutex
+	spare    *block // the last of the file, which is no slot yet; nil: none
+
+	_ [64]byte // each append reads what is above, and writes what is below
 
 	// mu is held while a record is copied. Without it, a crash could leave a gap before an acknowledged record.
 	mu      sync.Mutex
 	end     Position
-	current block
 	at      int    // in current; BlockSize: the next byte needs a new block
 	due     uint64 // offset at which Options.Due is signalled
+	current block
 	slots   []slot // the blocks of the file
 	head    [blockHeader]byte
 }
@@ -59,7 +66,12 @@ type slot struct {
 
 const free = math.MaxUint64
 
-var zeros [BlockSize]byte
+// invalidate clears the header, so that Read ignores the block.
+func (s *slot) invalidate() error { return s.write(0, zeros[:blockHeader]) }
+
+// maxPolls is how often a waiter reads the mutex before it sleeps, which takes some 50 µs. A sleep costs an event loop
+// more than that, and sync.Mutex does not even spin for as long as a page fault may take.
+const maxPolls = 1 << 16
 
 // Create starts a new stream in a new file.
 func Create(path string, o Options) (*Writer, error) {
@@ -68,7 +80,10 @@ func Create(path string, o Options) (*Writer, error) {
 		return nil, err
 	}
 	w := &Writer{o: o, file: f, end: Position{Stream: rand.Uint64() | 1}, at: BlockSize, due: o.DueAfter}
-	if err := w.grow(); err != nil {
+	if min(runtime.NumCPU(), runtime.GOMAXPROCS(0)) > 1 {
+		w.polls = maxPolls
+	}
+	if err := w.addSlot(); err != nil {
 		w.Close()
 		_ = os.Remove(path)
 		return nil, err
@@ -103,6 +118,11 @@ func (w *Writer) Size() int64 { return w.size.Load() }
 // lock and a deferred unlock surround every access to a block, and turn its SIGBUS into errFault.
 func (w *Writer) lock() (panicked bool) {
 	panicked = debug.SetPanicOnFault(true)
+	for range w.polls {
+		if w.mu.TryLock() { // it only reads a held mutex, and fails while a sleeper is starving
+			return panicked
+		}
+	}
 	w.mu.Lock()
 	return panicked
 }
@@ -166,13 +186,20 @@ func (w *Writer) firstFree() int {
 func (w *Writer) nextBlock() error {
 	i := w.firstFree()
 	if i < 0 {
-		if err := w.grow(); err != nil {
+		if err := w.addSlot(); err != nil {
 			return err
 		}
 		i = len(w.slots) - 1
 	}
 	w.current, w.at = w.slots[i].block, blockHeader
-	return w.assign(i, w.end.Offset/blockData)
+	number := w.end.Offset / blockData
+	if err := w.assign(i, number); err != nil {
+		return err
+	}
+	if number > 0 && w.firstFree() < 0 { // an idle server needs no second block
+		w.growAhead()
+	}
+	return nil
 }
 
 // assign makes a slot the stream's block of that number.
@@ -180,38 +207,6 @@ func (w *Writer) assign(i int, number uint64) error {
 	w.slots[i].number = number
 	header{version, w.o.Level, w.end.Stream, number}.put(w.head[:])
 	return w.slots[i].write(0, w.head[:])
-}
-
-// grow adds a free slot. It writes zeros, so that a full disk is an error now and not a fault later.
-func (w *Writer) grow() error {
-	size := w.Size()
-	if size+BlockSize > w.o.MaxSize {
-		return ErrLimit
-	}
-	if _, err := w.stat(); err != nil {
-		return err
-	}
-	if _, err := w.file.WriteAt(zeros[:], size); err != nil {
-		_ = w.file.Truncate(size)
-		return fmt.Errorf("%w: %w", ErrGrow, err)
-	}
-	b, err := openBlock(w.file, size)
-	if err != nil {
-		return err
-	}
-	w.slots = append(w.slots, slot{b, free})
-	w.size.Add(BlockSize)
-	return nil
-}
-
-// stat fails if the file was truncated. It precedes every resize, which would hide that.
-func (w *Writer) stat() (os.FileInfo, error) {
-	size := w.Size()
-	info, err := w.file.Stat()
-	if err == nil && info.Size() < size {
-		err = errGone
-	}
-	return info, err
 }
 
 // Check stops the Writer if a restart would not find its file whole, and returns Err.
@@ -245,59 +240,33 @@ func (w *Writer) Release(p Position) {
 	}
 }
 
+// freeBefore returns how many blocks were in use. It locks for each, because writing to one may take a page fault.
 func (w *Writer) freeBefore(p Position) (used int) {
-	defer w.unlock(w.lock())
-	for i := range w.slots {
-		s := &w.slots[i]
-		if s.number != free {
+	for i := range int(w.Size() / BlockSize) {
+		if w.freeSlotBefore(i, p) {
 			used++
-		}
-		if s.number < p.Offset/blockData && p.Stream == w.end.Stream {
-			s.number = free
-			w.stop(s.write(0, zeros[:blockHeader]))
 		}
 	}
 	return used
 }
 
-// dropLast shortens a file of more than keep blocks by one, so that appends wait no longer than that takes.
-func (w *Writer) dropLast(keep int) (dropped bool) {
+func (w *Writer) freeSlotBefore(i int, p Position) (wasUsed bool) {
 	defer w.unlock(w.lock())
-	n, to := len(w.slots)-1, w.firstFree()
-	if n < keep || to < 0 {
+	if i >= len(w.slots) || w.slots[i].number == free {
 		return false
 	}
-	_, err := w.stat()
-	last := w.slots[n]
-	if err == nil && last.number != free {
-		// A crash from here on finds the block once or twice.
-		if err = w.slots[to].copyData(last.block); err == nil {
-			err = w.assign(to, last.number)
-		}
-		if last.number == w.end.Offset/blockData {
-			w.current = w.slots[to].block
-		}
+	if s := &w.slots[i]; s.number < p.Offset/blockData && p.Stream == w.end.Stream {
+		s.number = free
+		w.stop(s.invalidate())
 	}
-	if err == nil {
-		last.close()
-		w.slots = w.slots[:n]
-		err = w.file.Truncate(w.size.Add(-BlockSize))
-	}
-	w.stop(err)
-	return err == nil
-}
-
-// Discard gives the disk space of a stopped Writer back. Its records are lost.
-func (w *Writer) Discard() {
-	if w.Err() != nil && w.file.Truncate(0) == nil {
-		w.size.Store(0)
-	}
+	return true
 }
 
 // Close stops the Writer and leaves the file.
 func (w *Writer) Close() {
 	w.stop(os.ErrClosed)
 	w.mu.Lock()
+	w.finishGrowth()
 	slots := w.slots
 	w.slots = nil
 	w.mu.Unlock()

@@ -1,0 +1,6 @@
+package journal
+
+import "golang.org/x/sys/unix"
+
+// populate takes the page faults of a new block now, so that no append has to. Before Linux 5.14 it does nothing.
+func (b block) populate() { _ = unix.Madvise(b, unix.MADV_POPULATE_WRITE) }

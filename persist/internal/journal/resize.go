@@ -1,0 +1,153 @@
+package journal
+
+import (
+	"fmt"
+	"os"
+)
+
+// The system calls that resize the file take hundreds of microseconds, or much longer on a busy disk. Whoever waits for
+// Writer.mu holds stripes of the keyspace, so these calls run under Writer.resizing instead. An append waits for them
+// only if it has used up all blocks.
+
+var zeros [BlockSize]byte
+
+// growAhead starts to make the spare block, unless the file is being resized. The caller holds mu. A failure is left to
+// addSlot, because the block may never be needed.
+func (w *Writer) growAhead() {
+	if !w.resizing.TryLock() {
+		return
+	}
+	go func() {
+		defer w.resizing.Unlock()
+		_ = w.makeSpare()
+	}()
+}
+
+// addSlot adds a free slot, which is usually the spare block. The caller holds mu.
+func (w *Writer) addSlot() error {
+	w.resizing.Lock()
+	defer w.resizing.Unlock()
+	err := w.makeSpare()
+	w.adoptSpare()
+	return err
+}
+
+// makeSpare adds a block to the file, unless there is a spare one. It writes zeros, so that a full disk is an error now
+// and not a fault later. The caller holds resizing.
+func (w *Writer) makeSpare() error {
+	if w.spare != nil {
+		return nil
+	}
+	size := w.Size()
+	if size+BlockSize > w.o.MaxSize {
+		return ErrLimit
+	}
+	if _, err := w.stat(); err != nil {
+		return err
+	}
+	if _, err := w.file.WriteAt(zeros[:], size); err != nil {
+		_ = w.file.Truncate(size)
+		return fmt.Errorf("%w: %w", ErrGrow, err)
+	}
+	b, err := openBlock(w.file, size)
+	if err != nil {
+		return err
+	}
+	b.populate()
+	w.spare = &b
+	w.size.Add(BlockSize)
+	return nil
+}
+
+// adoptSpare makes the spare block, if any, a free slot. The caller holds both locks.
+func (w *Writer) adoptSpare() {
+	if w.spare != nil {
+		w.slots = append(w.slots, slot{*w.spare, free})
+		w.spare = nil
+	}
+}
+
+// finishGrowth waits until every block of the file is a slot. That lasts for as long as the caller holds mu.
+func (w *Writer) finishGrowth() {
+	w.resizing.Lock()
+	defer w.resizing.Unlock()
+	w.adoptSpare()
+}
+
+// stat fails if the file was truncated. It precedes every resize, which would hide that.
+func (w *Writer) stat() (os.FileInfo, error) {
+	size := w.Size()
+	info, err := w.file.Stat()
+	if err == nil && info.Size() < size {
+		err = errGone
+	}
+	return info, err
+}
+
+// dropLast shortens a file of more than keep blocks by one.
+func (w *Writer) dropLast(keep int) (dropped bool) {
+	last, ok := w.detachLast(keep)
+	if !ok {
+		return false
+	}
+	err := w.truncateLast(last)
+	if err != nil {
+		w.mu.Lock() // so that no append is skipped before Options.Stopped has returned
+		defer w.mu.Unlock()
+		w.stop(err)
+	}
+	return err == nil
+}
+
+// truncateLast cuts the block of detachLast off the file, and releases resizing.
+func (w *Writer) truncateLast(last slot) error {
+	defer w.resizing.Unlock()
+	last.close()
+	if _, err := w.stat(); err != nil {
+		return err
+	}
+	return w.file.Truncate(w.size.Add(-BlockSize))
+}
+
+// detachLast removes the last slot, if there are more than keep, and moves its records to a free one. If ok is true, the
+// caller holds resizing and must call truncateLast.
+func (w *Writer) detachLast(keep int) (last slot, ok bool) {
+	defer w.unlock(w.lock())
+	to := w.firstFree()
+	if w.Size() <= int64(keep)*BlockSize || to < 0 {
+		return last, false
+	}
+	w.finishGrowth()
+	n := len(w.slots) - 1
+	last = w.slots[n]
+	if last.number != free {
+		// A crash from here on finds the block once or twice. The two differ as soon as there is another append, so the
+		// old one loses its header before that.
+		err := w.slots[to].copyData(last.block)
+		if err == nil {
+			err = w.assign(to, last.number)
+		}
+		if err == nil {
+			err = last.invalidate()
+		}
+		if err != nil {
+			w.stop(err)
+			return last, false
+		}
+		if last.number == w.end.Offset/blockData {
+			w.current = w.slots[to].block
+		}
+	}
+	w.slots = w.slots[:n]
+	w.resizing.Lock()
+	return last, true
+}
+
+// Discard gives the disk space of a stopped Writer back. Its records are lost.
+func (w *Writer) Discard() {
+	w.resizing.Lock()
+	defer w.resizing.Unlock()
+	if w.Err() != nil && w.file.Truncate(0) == nil {
+		w.size.Store(0)
+	}
+}
