@@ -137,7 +137,7 @@ func (m metrics) failed(all []ask.ModeCount, state *engine.Keyspace) {
 func (m metrics) commands(s *introspect.Server) {
 	m.gauge("build_info", "Always 1. The label has the version of stint.", 1, "version", s.Version)
 	m.counter("log_lines_dropped_total", "Log lines that were lost, because the log was not read in time or could not be written.", s.Audit.DroppedLines())
-	m.counter("commands_total", "Commands, including those that replied with an error.", s.Counters.Commands.Load())
+	m.counter("commands_total", "Commands, including those that replied with an error.", s.TotalCommands())
 	m.counter("auth_failures_total", "Failed logins. They come from an outdated password or a brute-force attempt.", s.Counters.AuthFailures.Load())
 	for _, why := range []acl.Reason{acl.NoCommand, acl.NoKey, acl.NoChannel} {
 		m.counter("acl_denied_total", "Commands that a user had no permission for. The reason is command, key or channel.", s.Users.Log.Count(why), "reason", why.String())

@@ -133,10 +133,12 @@ func (s *Server) configSet(c *command.ConnCtx) {
 }
 
 func (s *Server) resetStat(c *command.ConnCtx) {
+	s.TotalCommands() // empties the lanes
 	s.Counters.Commands.Store(0)
 	s.Counters.AuthFailures.Store(0)
 	s.Users.Log.ResetCounts()
 	s.errors.reset()
+	s.gatherUsage()
 	for i := range s.usage {
 		s.usage[i].reset()
 	}

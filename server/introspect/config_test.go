@@ -2,6 +2,7 @@ package introspect
 
 import (
 	"errors"
+	"maps"
 	"strings"
 	"testing"
 
@@ -72,11 +73,13 @@ func TestResetStat(t *testing.T) {
 	reset := false
 	s.ResetTraffic = func() { reset = true }
 	s.Counters.Commands.Store(1)
+	s.AddCommands(1)
+	s.Observe(newConn(s), requests(t, "EXISTS a"), 0, 1)
 	s.Counters.AuthFailures.Store(1)
 	if got := call(t, s, newConn(s), "CONFIG", "RESETSTAT"); got != "+OK\r\n" || !reset {
 		t.Errorf("%q, traffic reset: %v", got, reset)
 	}
-	if n := s.Counters.Commands.Load() + s.Counters.AuthFailures.Load(); n != 0 {
+	if n := s.TotalCommands() + s.Counters.AuthFailures.Load(); n != 0 || maps.Collect(s.Usage())["exists"] != nil {
 		t.Error("counters are left")
 	}
 }

@@ -270,7 +270,7 @@ func lastSeconds(p store.SaveStatus) int64 {
 func infoStats(w *infoWriter, s *Server) {
 	t := s.Traffic()
 	w.line("total_connections_received", t.Accepted)
-	w.line("total_commands_processed", s.Counters.Commands.Load())
+	w.line("total_commands_processed", s.TotalCommands())
 	w.line("instantaneous_ops_per_sec", s.perSecond.Load())
 	w.line("total_net_input_bytes", t.BytesIn)
 	w.line("total_net_output_bytes", t.BytesOut)

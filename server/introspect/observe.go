@@ -24,13 +24,13 @@ func Ticks() int64 { return int64(time.Since(epoch)) }
 // Observe records that the store decided the requests of c, at least one, between start and end (Ticks).
 func (s *Server) Observe(c *command.Conn, requests []store.Request, start, end int64) {
 	took := end - start
-	share := took / int64(len(requests))
+	share, lane := took/int64(len(requests)), s.lanes.pick()
 	for i := 0; i < len(requests); {
 		// Neighbours with the same name are counted together, because a pipeline usually repeats one command.
 		cmd, from := requests[i].Cmd, i
 		for i++; i < len(requests) && requests[i].Cmd == cmd; i++ {
 		}
-		s.usage[cmd].add(int64(i-from), share)
+		lane.usageOf(cmd).add(int64(i-from), share)
 	}
 	if s.isSlow(took) {
 		s.noteSlow(c, requests[0].Cmd, requests[0].Args, len(requests), took)
@@ -125,7 +125,7 @@ func (s *Server) NoteEvent(event string, took time.Duration) {
 // Sample computes for INFO how many commands a second ran since the last call, and records the last flush as
 // an event if it is new. One goroutine calls it once a second.
 func (s *Server) Sample() {
-	at, commands := Ticks(), s.Counters.Commands.Load()
+	at, commands := Ticks(), s.TotalCommands()
 	if took := at - s.sampled.at; s.sampled.at != 0 && took > 0 {
 		s.perSecond.Store(max(0, int64(float64(commands-s.sampled.commands)*1e9/float64(took))))
 	}

@@ -120,7 +120,8 @@ type Server struct {
 	clients clients
 	backups sync.Map // by the ID of the connection that reads one: io.ReadCloser
 	uploads sync.Map // by the ID of the connection that sends a backup: upload
-	usage   []Usage  // by the command's index
+	usage   []Usage  // by the command's index; see gatherUsage
+	lanes   lanes
 	errors  errorKinds
 
 	perSecond atomic.Int64                          // commands a second
@@ -129,7 +130,7 @@ type Server struct {
 
 // Counters count what sessions do.
 type Counters struct {
-	Commands     atomic.Int64 // commands run, errors included
+	Commands     atomic.Int64 // commands run, errors included, as of the last second or call of TotalCommands
 	AuthFailures atomic.Int64 // wrong passwords
 }
 
@@ -191,6 +192,9 @@ func (s *Server) Init() {
 	s.Asker.Table, s.Asker.Failed = s.Commands, s.Failed
 	s.Asker.Took = func(d time.Duration) { s.HTTP.add(1, int64(d)) }
 	s.usage = make([]Usage, len(s.Commands.All))
+	for i := range s.lanes.all {
+		s.lanes.all[i].usage = make([]atomic.Pointer[Usage], len(s.usage))
+	}
 	s.Slowlog.From.Store(-1)
 }
 

@@ -19,6 +19,7 @@ type Usage struct {
 // Usage returns each command that was called or refused, by its name.
 func (s *Server) Usage() iter.Seq2[string, *Usage] {
 	return func(yield func(string, *Usage) bool) {
+		s.gatherUsage()
 		for i := range s.usage {
 			if u := &s.usage[i]; u.Calls()+u.Rejected.Load() > 0 && !yield(s.Commands.All[i].FullName(), u) {
 				return
@@ -95,6 +96,7 @@ type Times [timeBuckets]int64
 
 // DecisionTimes returns those of all decisions since the start, by commands and over HTTP.
 func (s *Server) DecisionTimes() (t Times) {
+	s.gatherUsage()
 	for i := range s.usage {
 		if s.Commands.All[i].Policies != nil {
 			t.add(&s.usage[i])

@@ -1,6 +1,7 @@
 package introspect
 
 import (
+	"maps"
 	"sync"
 	"testing"
 
@@ -57,14 +58,20 @@ func TestCountsOfManyConnectionsAddUp(t *testing.T) {
 		wg.Go(func() {
 			conn := s.NewConn(id, "", "")
 			r := requests(t, "EXISTS a", "EXISTS b")
-			for range 100 {
+			for i := range int64(100) {
 				s.Observe(&conn, r, 0, 2000)
-				_ = s.usage[r[0].Cmd].Calls()
+				s.AddCommands(len(r))
+				if i == 50 {
+					s.gatherUsage()
+				}
+				if total := s.TotalCommands(); total < 2*(i+1) {
+					t.Errorf("%d commands in all, after %d of one connection", total, 2*(i+1))
+				}
 			}
 		})
 	}
 	wg.Wait()
-	if got := &s.usage[requests(t, "EXISTS a")[0].Cmd]; got.Calls() != 20_000 || got.Time.Load() != 20_000_000 {
-		t.Errorf("%d calls in %d ns", got.Calls(), got.Time.Load())
+	if got := maps.Collect(s.Usage())["exists"]; got.Calls() != 20_000 || got.Time.Load() != 20_000_000 || s.TotalCommands() != 20_000 {
+		t.Errorf("%d calls in %d ns, and %d commands", got.Calls(), got.Time.Load(), s.TotalCommands())
 	}
 }

@@ -36,7 +36,7 @@ func TestRepliesOfAPipelineComeInPieces(t *testing.T) {
 		if len(out) > resp.FlushBytes+len(text)+20 {
 			t.Fatalf("a piece of %d bytes", len(out))
 		}
-		if ran := server.Counters.Commands.Load(); (calls == 0 && ran != 4) || (more && len(f.batches) == n) {
+		if ran := server.TotalCommands(); (calls == 0 && ran != 4) || (more && len(f.batches) == n) {
 			t.Fatalf("%d commands and %d batches are run after %d pieces", ran, len(f.batches), calls+1)
 		}
 	}
@@ -46,7 +46,7 @@ func TestRepliesOfAPipelineComeInPieces(t *testing.T) {
 	if calls != 6 { // two texts each, and what follows the last
 		t.Errorf("%d pieces, want 6", calls)
 	}
-	if ran := server.Counters.Commands.Load(); ran != 3*n {
+	if ran := server.TotalCommands(); ran != 3*n {
 		t.Errorf("%d commands counted, want %d", ran, 3*n)
 	}
 	if reply, _ := send(s, "PING"); reply != "+PONG\r\n" {

@@ -306,7 +306,7 @@ func (s *Session) run(w *work, out []byte) ([]byte, error) {
 		return out, errRevoked
 	}
 	first := w.next
-	defer func() { s.server.Counters.Commands.Add(int64(w.next - first)) }()
+	defer func() { s.server.AddCommands(w.next - first) }()
 	for w.next < len(w.items) {
 		item, before, n := &w.items[w.next], len(out), 1
 		items, denial := s.permitted(w)

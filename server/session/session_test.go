@@ -157,7 +157,7 @@ func TestEmptyCommandIsNothing(t *testing.T) {
 	if out, end := flush(s, nil); len(out) != 0 || end {
 		t.Errorf("got %q, %v", out, end)
 	}
-	if n := server.Counters.Commands.Load(); n != 0 {
+	if n := server.TotalCommands(); n != 0 {
 		t.Errorf("counted %d commands", n)
 	}
 }
@@ -282,7 +282,7 @@ func TestSlowCommandIsABatchOfItsOwn(t *testing.T) {
 func TestCommandsAreCounted(t *testing.T) {
 	s, _, server := newSession("")
 	send(s, "EXISTS a", "EXISTS b", "PING", "NOPE", "EXISTS")
-	if n := server.Counters.Commands.Load(); n != 5 {
+	if n := server.TotalCommands(); n != 5 {
 		t.Errorf("counted %d, want 5", n)
 	}
 }

@@ -101,7 +101,7 @@ func (s *Caller) exec(dst []byte, args [][]byte) (reply []byte) {
 		}
 	}()
 	c := s.spare.Get().(*call)
-	s.info.Counters.Commands.Add(1)
+	s.info.AddCommands(1)
 	cmd, refusal := c.find.Find(args)
 	if cmd != nil {
 		refusal = s.oversized(args)

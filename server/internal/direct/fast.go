@@ -133,7 +133,7 @@ func (s *Caller) count(c *call, m *meter, begun time.Time) bool {
 		m.took = time.Since(begun)
 	}
 	m.calls++
-	s.info.Counters.Commands.Add(1)
+	s.info.AddCommands(1)
 	s.info.Observe(&host, m.request[:], 0, int64(m.took))
 	return !s.local.sealed.Load()
 }
