@@ -86,8 +86,9 @@
 // The cost of a write follows the change, not the size of the value. A value is large above 1 KiB, 256 log entries or
 // 64 leases.
 //
-//   - A list, set, hash or sorted set is a copy-on-write B+ tree of 1 KiB pages, and a transaction copies the paths
-//     that it changes.
+//   - A list, set, hash or sorted set is a copy-on-write B+ tree of 1 KiB pages. A transaction keeps up to 16 small
+//     changes beside the tree and reads through them; only a longer one copies the paths that it changes. A sorted set
+//     of more than 128 members has a second tree, by member.
 //   - A sliding log is a ring. A refund moves all newer entries.
 //   - Leases are one block. A decision scans 1 byte and moves up to 2 bytes for each lease.
 //   - Loans are one sorted slice of up to 4,096 entries of 80 bytes, which a transaction copies and a checkpoint writes

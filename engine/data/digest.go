@@ -21,7 +21,8 @@ func (o *Object) Digest() (digest uint64, large bool) {
 		return 0, false
 	case o.typ == String:
 		digest = o.large.textDigest
-	case o.large.rows.node != nil:
+	case o.large.Len() > 0:
+		o.large.applyPending()
 		digest = o.large.rows.shape.digest(o.large.rows.node)
 	}
 	return statehash.Words(digest, int64(o.typ), int64(o.large.Len()), o.until), true
@@ -32,15 +33,47 @@ func (s shape) digest(p *node) (sum uint64) {
 	if sum != 0 {
 		return sum &^ known
 	}
-	for b := p.b; len(b) > 0; {
-		size := s.skip(b, 1)
-		sum, b = mulAdd(sum, radix, statehash.Bytes(b[:size])>>3), b[size:]
-	}
+	sum = s.extendDigest(0, p.b)
 	for _, c := range p.children {
 		sum = mulAdd(sum, power(c.n), s.digest(c.node))
 	}
 	p.digest.Store(sum | known)
 	return sum
+}
+
+// extendDigest returns the digest of rows with the digest sum, followed by those in b.
+func (s shape) extendDigest(sum uint64, b []byte) uint64 {
+	for len(b) > 0 {
+		size := s.skip(b, 1)
+		sum, b = mulAdd(sum, radix, statehash.Bytes(b[:size])>>3), b[size:]
+	}
+	return sum
+}
+
+// digestAfter returns what the root will cache after a change, or 0. A log loses its first rows and gains new last
+// ones, and the digest follows that without hashing both pages again. It does not follow rows into a new page: the
+// nodes below the root stay unknown, and too many of them would stall the change that needs their digests.
+func (r *rows) digestAfter(c *change) (cached uint64) {
+	if r.node == nil || r.digest.Load() == 0 {
+		return 0
+	}
+	sum := r.digest.Load() &^ known
+	if c.rank == r.n {
+		last, _ := r.page(r.n)
+		if c.times > 1 || len(last.b)+len(c.b) > pageBytes {
+			return 0
+		}
+		return r.shape.extendDigest(sum, c.b) | known
+	}
+	if c.rank > 0 || c.n > 0 {
+		return 0
+	}
+	first, _ := r.page(0)
+	if c.remove > first.n || len(first.b) > pageBytes {
+		return 0
+	}
+	removed := r.shape.extendDigest(0, first.b[:r.shape.skip(first.b, c.remove)])
+	return mulAdd(prime-removed, power(r.n-c.remove), sum) | known
 }
 
 // mulAdd is (a·b + c) mod prime, for numbers up to prime.

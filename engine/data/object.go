@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"math"
 	"slices"
+	"sync"
 
 	"github.com/stint-dev/stint/engine/limit"
 )
@@ -14,6 +15,10 @@ import (
 type Object struct {
 	until int64 // unix ns; Forever
 	typ   Type  // 0: it is new
+
+	isCopy   bool // CopyTo has made it
+	diverged bool // it is a copy with pages or a text that the committed Object does not have
+
 	small []byte
 	large *Value // nil: it is small
 }
@@ -142,7 +147,8 @@ func (o *Object) Bytes() int {
 }
 
 // pagedBytes is about the memory of an Object whose n bytes of rows lie in pages: these are not
-// full, and the index of a sorted set has all rows again.
+// full, and the index of a sorted set has all rows again. It is counted even for a set that has
+// none, so that the result depends on the content alone.
 func pagedBytes(t Type, n int) int {
 	switch t {
 	case String:
@@ -196,12 +202,22 @@ func (o *Object) Change(c *limit.Change) (ended int) {
 		until, _, _ := uvarint(b)
 		o.until = int64(until)
 	case changeRows:
-		o.large.Apply(b)
+		o.large.changeRows(b)
 	case changeText:
 		offset, part, _ := uvarint(b)
 		o.large.writeText(int(offset), part)
 	}
+	if o.isCopy && o.large != nil && !o.large.borrowed {
+		o.diverged = true
+	}
 	return 0
+}
+
+// changeRows is Apply for the value of an Object. That of a copy records small changes, so that they stay pending.
+func (v *Value) changeRows(changes []byte) {
+	v.Record = v.borrowed && len(changes) <= maxPendingBytes
+	v.Apply(changes)
+	v.limitPending() // or each command that opens it would make them again
 }
 
 func (o *Object) set(until int64, typ Type, b []byte) {
@@ -220,10 +236,9 @@ func (o *Object) set(until int64, typ Type, b []byte) {
 		o.large.writeText(0, b)
 		return
 	}
-	var v Value
-	v.Open(typ, b)
-	v.rows.single, v.rows.spare = nil, nil
-	o.large = &v
+	o.large = &Value{Type: typ}
+	o.large.rows.fill(shapes[typ], b)
+	o.large.buildIndex()
 }
 
 // CanChange checks a change that comes from outside.
@@ -257,14 +272,32 @@ func (o *Object) CanChange(c *limit.Change) error {
 	return fmt.Errorf("%w: an unknown change", ErrDamaged)
 }
 
+// spareValues are those of copies that are no longer used. A field for one would make every Object larger.
+var spareValues = sync.Pool{New: func() any { return new(Value) }}
+
 // CopyTo makes dst a copy.
 func (o *Object) CopyTo(dst limit.Object) {
 	d := dst.(*Object)
+	if v := d.large; v != nil {
+		v.pending.reset()
+		*v = Value{Changes: v.Changes[:0], pending: v.pending}
+		spareValues.Put(v)
+	}
 	d.until, d.typ, d.small, d.large = o.until, o.typ, append(d.small[:0], o.small...), nil
+	d.isCopy, d.diverged = true, o.diverged
 	if o.large != nil {
-		d.large = new(Value)
+		d.large = spareValues.Get().(*Value)
+		d.large.Record = true
 		d.large.borrow(o.large)
 	}
+}
+
+// CopyBytes is about the memory that a copy keeps in use, besides that of the committed Object.
+func (o *Object) CopyBytes() int {
+	if o.large == nil || o.diverged {
+		return o.Bytes()
+	}
+	return objectBytes + valueBytes
 }
 
 // Share is for limit.Value's. Both share the pages until this one changes them.
@@ -285,7 +318,8 @@ func (o *Object) Share() (limit.Object, bool) {
 // shared until v changes them.
 func (v *Value) borrow(from *Value) {
 	v.Type, v.text, v.textDigest = from.Type, from.text, from.textDigest
-	v.Changes, v.later, v.borrowed, v.paged = v.Changes[:0], later{}, true, true
+	v.Changes, v.borrowed, v.paged = v.Changes[:0], true, true
+	v.pending.copyFrom(&from.pending)
 	v.rows.borrow(&from.rows)
 	v.index.borrow(&from.index)
 }

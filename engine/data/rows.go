@@ -29,6 +29,8 @@ const (
 	byScore
 )
 
+const scoreBytes = 8
+
 // Row is one row of a value. Its texts are valid until the value changes.
 type Row struct {
 	Score       float64 // of a sorted set
@@ -39,7 +41,7 @@ type Row struct {
 func (s shape) next(b []byte, r *Row) (rest []byte) {
 	if s.score {
 		r.Score = scoreOf(b)
-		b = b[8:]
+		b = b[scoreBytes:]
 	}
 	r.Text, b = text(b)
 	if s.value {
@@ -71,12 +73,57 @@ func (s shape) compare(a, b *Row) int {
 	return bytes.Compare(a.Text, b.Text)
 }
 
-func text(b []byte) (s, rest []byte) {
-	if n := int(b[0]); n < 0x80 { // most
-		return b[1 : 1+n], b[1+n:]
+// compareAt is compare for the row at an offset of b.
+func (s shape) compareAt(b []byte, at int, want *Row) int {
+	if s.order == byScore {
+		if score := scoreOf(b[at:]); score < want.Score {
+			return -1
+		} else if score > want.Score {
+			return 1
+		}
 	}
-	n, w := binary.Uvarint(b)
-	return b[w : w+int(n)], b[w+int(n):]
+	if s.score {
+		at += scoreBytes
+	}
+	from, to := textAt(b, at)
+	return bytes.Compare(b[from:to], want.Text)
+}
+
+// searchStride is how many rows search skips between comparisons, which cost several times as much as skipping.
+const searchStride = 8
+
+// search returns the offset of the first row of b that is not before want, how many rows are, and whether it is
+// equal.
+func (s shape) search(b []byte, want *Row) (at, before int, equal bool) {
+	for {
+		ahead, n := s.skipUpTo(b, at, searchStride)
+		if ahead == len(b) || s.compareAt(b, ahead, want) > 0 {
+			break
+		}
+		at, before = ahead, before+n
+	}
+	for ; at < len(b); before++ {
+		if c := s.compareAt(b, at, want); c >= 0 {
+			return at, before, c == 0
+		}
+		at, _ = s.skipUpTo(b, at, 1)
+	}
+	return at, before, false
+}
+
+// textAt returns the bounds of the text whose length is at an offset of b.
+func textAt(b []byte, at int) (from, to int) {
+	size := int(b[at])
+	for shift := uint(7); b[at] >= 0x80; shift += 7 { // with binary.Uvarint, this function would not be inlined
+		at++
+		size += (int(b[at]) - 1) << shift // the 1 takes off the continuation bit of the byte before
+	}
+	return at + 1, at + 1 + size
+}
+
+func text(b []byte) (s, rest []byte) {
+	from, to := textAt(b, 0)
+	return b[from:to], b[to:]
 }
 
 func appendText(b, s []byte) []byte {
@@ -91,27 +138,30 @@ func appendScore(b []byte, f float64) []byte {
 
 // skip is how many bytes the first n rows of b have.
 func (s shape) skip(b []byte, n int) int {
-	rest := b
-	for range n {
-		if s.score {
-			rest = rest[8:]
-		}
-		_, rest = text(rest)
+	end, _ := s.skipUpTo(b, 0, n)
+	return end
+}
+
+// skipUpTo skips most rows from an offset of b on, or all that are left. It returns the offset after them.
+func (s shape) skipUpTo(b []byte, at, most int) (end, n int) {
+	head := 0
+	if s.score {
+		head = scoreBytes
+	}
+	for ; n < most && at < len(b); n++ {
+		_, at = textAt(b, at+head)
 		if s.value {
-			_, rest = text(rest)
+			_, at = textAt(b, at)
 		}
 	}
-	return len(b) - len(rest)
+	return at, n
 }
 
 var errRows = errors.New("rows that nothing can have written")
 
 // count is how many rows b is.
 func (s shape) count(b []byte) (n int) {
-	var row Row
-	for ; len(b) > 0; n++ {
-		b = s.next(b, &row)
-	}
+	_, n = s.skipUpTo(b, 0, len(b))
 	return n
 }
 

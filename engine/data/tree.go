@@ -13,7 +13,6 @@ type rows struct {
 	tree         // without a node if there are no rows
 	size  int    // of all pages, in bytes
 	era   uint64 // of the nodes that this one alone has
-	shown Row    // to callbacks; on a stack it would be allocated
 
 	// Reused by open, so that small values need no allocation. single is never below another node.
 	single *node
@@ -57,14 +56,20 @@ func (r *rows) open(s shape, b []byte) {
 		r.single, r.spare = new(node), make([]byte, 0, pageBytes)
 	}
 	*r.single = node{}
-	r.shape, r.tree, r.size, r.shown = s, tree{}, len(b), Row{}
+	r.shape, r.tree, r.size = s, tree{}, len(b)
 	switch {
 	case len(b) > pageBytes:
-		r.setRoot(r.split(b, true))
+		r.fill(s, b)
 	case len(b) > 0:
 		r.single.b = b
 		r.tree = tree{r.single, s.count(b)}
 	}
+}
+
+// fill makes r a copy of the rows in b, which must not be empty.
+func (r *rows) fill(s shape, b []byte) {
+	r.shape, r.size = s, len(b)
+	r.setRoot(r.split(b, true))
 }
 
 // borrow makes r equal to rows that do not change while it is used.
@@ -81,9 +86,6 @@ func (r *rows) share() (c rows) {
 	r.era = 0
 	return c
 }
-
-// branched reports whether there are several pages.
-func (r *rows) branched() bool { return r.node != nil && r.children != nil }
 
 // child returns the child with the row of a rank, or the last one for t.n, and the rank within it.
 func (t tree) child(rank int) (i, within int) {
@@ -138,34 +140,41 @@ func (r *rows) find(want *Row) (s spot, found bool) {
 	if r.node == nil {
 		return s, false
 	}
-	var row Row
+	page, rank := r.pageFor(want)
+	at, before, found := r.shape.search(page, want)
+	return spot{page, at, rank + before}, found
+}
+
+// pageFor returns the last page that begins at or before want, or the first, and how many rows are before it.
+func (r *rows) pageFor(want *Row) (page []byte, rank int) {
+	if r.shape.order == byScore && r.children != nil { // a log is searched at its ends
+		if last, _ := r.page(r.n - 1); r.shape.compareAt(last.b, 0, want) <= 0 {
+			return last.b, r.n - last.n
+		}
+		first, _ := r.page(0)
+		if second, _ := r.page(first.n); r.shape.compareAt(second.b, 0, want) > 0 {
+			return first.b, 0
+		}
+	}
 	p := r.node
 	for p.children != nil {
 		low, high := 0, len(p.children)-1
-		for low < high { // the last child that begins at or before want, or the first
+		for low < high {
 			middle := (low + high + 1) / 2
 			first := p.children[middle].node
 			for first.children != nil {
 				first = first.children[0].node
 			}
-			r.shape.next(first.b, &row)
-			if r.shape.compare(&row, want) <= 0 {
+			if r.shape.compareAt(first.b, 0, want) <= 0 {
 				low = middle
 			} else {
 				high = middle - 1
 			}
 		}
-		s.rank += total(p.children[:low])
+		rank += total(p.children[:low])
 		p = p.children[low].node
 	}
-	for s.page = p.b; s.at < len(p.b); s.rank++ {
-		rest := r.shape.next(p.b[s.at:], &row)
-		if c := r.shape.compare(&row, want); c >= 0 {
-			return s, c == 0
-		}
-		s.at = len(p.b) - len(rest)
-	}
-	return s, false
+	return p.b, rank
 }
 
 func total(trees []tree) (n int) {
@@ -173,20 +182,6 @@ func total(trees []tree) (n int) {
 		n += t.n
 	}
 	return n
-}
-
-// sizeAt is how many bytes the n rows after a spot have.
-func (r *rows) sizeAt(s spot, n int) (size int) {
-	for {
-		p, within := r.page(s.rank)
-		if within == 0 {
-			s.at = 0 // it may have been the end of the page before
-		}
-		if n <= p.n-within {
-			return size + r.shape.skip(p.b[s.at:], n)
-		}
-		size, n, s.rank = size+len(p.b)-s.at, n-(p.n-within), s.rank+p.n-within
-	}
 }
 
 // mine returns the era of new nodes.
@@ -290,6 +285,7 @@ func (r *rows) split(b []byte, full bool) (pages []tree) {
 	if !full {
 		enough = len(b)/(len(b)/pageBytes+1) + 1
 	}
+	pages = make([]tree, 0, len(b)/enough+1)
 	for len(b) > 0 {
 		end, n := 0, 0
 		for ; end < min(len(b), enough); n++ {
@@ -378,30 +374,4 @@ func (r *rows) merge(parent *node, i int) {
 	r.own(t, len(next.b))
 	t.b, t.children, t.n = append(t.b, next.b...), append(t.children, next.children...), t.n+next.n
 	parent.children = slices.Delete(parent.children, i+1, i+2)
-}
-
-// each shows count rows from a rank on.
-func (r *rows) each(rank, count int, f func(*Row)) {
-	for end := rank + min(count, r.n-rank); rank < end; {
-		s := r.seek(rank)
-		for rest := s.page[s.at:]; len(rest) > 0 && rank < end; rank++ {
-			rest = r.shape.next(rest, &r.shown)
-			f(&r.shown)
-		}
-	}
-}
-
-// eachBack shows count rows from a rank back to the front.
-func (r *rows) eachBack(rank, count int, f func(*Row)) {
-	var starts [pageBytes]uint16
-	for end := rank - min(count, rank+1); rank > end; {
-		p, i := r.page(rank)
-		for j := range i {
-			starts[j+1] = starts[j] + uint16(r.shape.skip(p.b[starts[j]:], 1))
-		}
-		for ; i >= 0 && rank > end; i, rank = i-1, rank-1 {
-			r.shape.next(p.b[starts[i]:], &r.shown)
-			f(&r.shown)
-		}
-	}
 }

@@ -58,3 +58,11 @@ func TestDeepTrees(t *testing.T) {
 		}
 	}
 }
+
+func TestManyTransactions(t *testing.T) {
+	for _, typ := range []Type{List, Set, SortedSet, Hash} {
+		for members, rounds := range map[int]int{25: 500, 110: 500, 3000: 50} {
+			t.Run(fmt.Sprint(typ, members), func(t *testing.T) { checkTransactions(t, typ, members, rounds) })
+		}
+	}
+}

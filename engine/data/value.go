@@ -47,45 +47,25 @@ type Value struct {
 	Type  Type
 	text  []byte // of a string
 	rows  rows
-	index rows // by member; only for a sorted set with several pages
+	index rows // by member; only for a large sorted set
 	row   []byte
+	shown Row // to callbacks; on a stack it would be allocated
 
 	textDigest uint64 // of the long string of an Object
 
 	paged    bool // it was opened from an Object with pages
-	borrowed bool // it still has the Object's rows, unchanged; or it shares a long string
-	later    later
+	borrowed bool // it still has the Object's pages, unchanged; or it shares a long string
+	pending  pending
 
 	Record  bool   // append each change to Changes
 	Runs    bool   // write equal elements once: see RunsLevel
 	Changes []byte // see Apply
 }
 
-// later describes changes of a value with pages that were recorded, but not made yet. They are made when somebody
-// reads the rows again. Most commands do not, so they copy no page.
-type later struct {
-	waits   bool
-	changes int // where they begin in Changes
-	n, size int // how many rows and bytes they will add
-}
-
-// applyDeferredChanges makes the changes that wait in later.
-func (v *Value) applyDeferredChanges() {
-	if !v.later.waits {
-		return
-	}
-	changes := v.Changes[v.later.changes:]
-	v.later = later{}
-	for len(changes) > 0 {
-		c, rest, _ := splitChange(changes)
-		v.change(v.rows.seek(c.rank), c.remove, v.rows.shape.count(c.b), c.b, c.times)
-		changes = rest
-	}
-}
-
 // Open makes v the value that Append has written as b, or an empty one if b is empty. v uses b until it is changed.
 func (v *Value) Open(t Type, b []byte) {
-	v.Type, v.Changes, v.later = t, v.Changes[:0], later{}
+	v.Type, v.Changes, v.shown = t, v.Changes[:0], Row{}
+	v.pending.reset()
 	if v.paged || v.index.node != nil {
 		v.rows.tree, v.rows.size, v.index, v.paged, v.borrowed = tree{}, 0, rows{}, false, false
 	}
@@ -95,9 +75,7 @@ func (v *Value) Open(t Type, b []byte) {
 	}
 	v.text = nil
 	v.rows.open(shapes[t], b)
-	if v.rows.branched() {
-		v.reindex()
-	}
+	v.buildIndex()
 }
 
 // Check reports whether b is a valid value of type t. Errors wrap ErrDamaged.
@@ -120,11 +98,19 @@ func Check(t Type, b []byte) error {
 
 // Append appends the value in the form that Open reads. Equal values have equal bytes.
 func (v *Value) Append(dst []byte) []byte {
-	v.applyDeferredChanges()
 	if v.Type == String {
 		return append(dst, v.text...)
 	}
-	v.rows.pages(func(b []byte) { dst = append(dst, b...) })
+	v.limitPending()
+	if len(v.pending.changes) == 0 {
+		v.rows.pages(func(b []byte) { dst = append(dst, b...) })
+		return dst
+	}
+	for rank, end := 0, v.Len(); rank < end; {
+		b, n := v.readRows(rank, end-rank)
+		dst = append(dst, b...)
+		rank += n
+	}
 	return dst
 }
 
@@ -133,13 +119,13 @@ func (v *Value) Size() int {
 	if v.Type == String {
 		return len(v.text)
 	}
-	return v.rows.size + v.later.size
+	return v.rows.size + v.pending.size
 }
 
 // Copy returns a copy, which stays valid when v's bytes do not. Large values are cheap to copy, because both share the
 // pages until one of them changes.
 func (v *Value) Copy() *Value {
-	v.applyDeferredChanges()
+	v.applyPending()
 	if v.Type == String {
 		return &Value{Type: String, text: slices.Clone(v.text)}
 	}
@@ -152,7 +138,7 @@ func (v *Value) Len() int {
 	if v.Type == String {
 		return len(v.text)
 	}
-	return v.rows.n + v.later.n
+	return v.rows.n + v.pending.n
 }
 
 // Text returns the bytes of a string. They are valid until it changes.
@@ -163,73 +149,43 @@ func (v *Value) SetText(s []byte) { v.text = s }
 
 // Each calls f with count rows, beginning at a rank. With back, it goes towards the front.
 func (v *Value) Each(rank, count int, back bool, f func(*Row)) {
-	v.applyDeferredChanges()
+	v.limitPending()
 	switch {
-	case v.Type == String || rank < 0 || rank >= v.rows.n || count <= 0:
+	case v.Type == String || rank < 0 || rank >= v.Len() || count <= 0:
 	case back:
-		v.rows.eachBack(rank, count, f)
+		v.eachBack(rank, count, f)
 	default:
-		v.rows.each(rank, count, f)
+		v.each(rank, count, f)
 	}
 }
 
 // At returns the row at a rank.
 func (v *Value) At(rank int) (row Row) {
-	v.applyDeferredChanges()
-	s := v.rows.seek(rank)
-	v.rows.shape.next(s.page[s.at:], &row)
+	v.limitPending()
+	b, _ := v.readRows(rank, 1)
+	v.rows.shape.next(b, &row)
 	return row
 }
 
 // Pick calls f with the rows at some ranks, which must ascend.
 func (v *Value) Pick(ranks []int, f func(*Row)) {
-	v.applyDeferredChanges()
+	v.limitPending()
 	for _, rank := range ranks {
-		v.rows.each(rank, 1, f)
+		v.each(rank, 1, f)
 	}
 }
 
 // Get finds a member or a field. It is not for lists.
 func (v *Value) Get(text []byte) (row Row, ok bool) {
-	v.applyDeferredChanges()
-	row.Text = text
-	if r := v.byText(); r != nil {
-		s, found := r.find(&row)
-		if !found {
-			return Row{}, false
-		}
-		r.shape.next(s.page[s.at:], &row)
-		return row, true
+	v.limitPending()
+	if v.Type == SortedSet {
+		return v.findMember(text)
 	}
-	if _, ok = v.scan(text, &row); !ok {
-		return Row{}, false
+	s, found := v.find(&Row{Text: text})
+	if found {
+		v.rows.shape.next(s.page[s.at:], &row)
 	}
-	return row, true
-}
-
-// byText returns the rows in the order of their texts, or nil if they are not stored like that.
-func (v *Value) byText() *rows {
-	if v.Type != SortedSet {
-		return &v.rows
-	}
-	if v.rows.branched() {
-		return &v.index
-	}
-	return nil
-}
-
-// scan searches a sorted set that has only one page.
-func (v *Value) scan(text []byte, row *Row) (rank int, ok bool) {
-	if v.rows.n == 0 {
-		return 0, false
-	}
-	for rest := v.rows.b; len(rest) > 0; rank++ {
-		rest = v.rows.shape.next(rest, row)
-		if string(row.Text) == string(text) {
-			return rank, true
-		}
-	}
-	return 0, false
+	return row, found
 }
 
 // Rank returns how many rows are before the one with this text. It is not for lists.
@@ -238,64 +194,46 @@ func (v *Value) Rank(text []byte) (rank int, ok bool) {
 	if !ok {
 		return 0, false
 	}
-	s, _ := v.rows.find(&row)
+	s, _ := v.find(&row)
 	return s.rank, true
 }
 
 // Below returns how many rows of a sorted set have a lower score. With equal, an equal score counts too.
 func (v *Value) Below(score float64, equal bool) int {
-	v.applyDeferredChanges()
+	v.limitPending()
+	if !equal && math.IsInf(score, -1) {
+		return 0
+	}
 	if equal {
 		if math.IsInf(score, 1) {
-			return v.rows.n
+			return v.Len()
 		}
 		score = math.Nextafter(score, math.Inf(1))
 	}
-	s, _ := v.rows.find(&Row{Score: score})
+	s, _ := v.find(&Row{Score: score})
 	return s.rank
 }
 
 // BelowText is Below for texts. All scores of the sorted set must be equal.
 func (v *Value) BelowText(text []byte, equal bool) int {
-	v.applyDeferredChanges()
-	if v.rows.n == 0 {
+	v.limitPending()
+	if v.Len() == 0 {
 		return 0
 	}
 	if equal {
 		text = append(slices.Clip(text), 0) // the next possible text
 	}
-	s, _ := v.rows.find(&Row{Score: v.At(0).Score, Text: text})
+	s, _ := v.find(&Row{Score: v.At(0).Score, Text: text})
 	return s.rank
 }
 
 // Put adds a row to a set, hash or sorted set, or changes the row that has the same text.
 func (v *Value) Put(row *Row) (added bool) {
-	v.applyDeferredChanges()
-	var was Row
+	v.limitPending()
 	if v.Type == SortedSet {
-		was, added = v.Get(row.Text)
-		if added {
-			if was.Score == row.Score {
-				return false
-			}
-			s, _ := v.rows.find(&was)
-			to, _ := v.rows.find(row)
-			v.splice(s, 1, 0, nil)
-			if v.later.waits {
-				if to.rank > s.rank {
-					to.rank--
-				}
-				v.row = v.rows.shape.append(v.row[:0], row)
-				v.note(to.rank, 0, v.row, 1)
-				v.later.n, v.later.size = v.later.n+1, v.later.size+len(v.row)
-				return false
-			}
-		}
-		s, _ := v.rows.find(row)
-		v.insert(s, 0, row)
-		return !added
+		return v.putMember(row)
 	}
-	s, found := v.rows.find(row)
+	s, found := v.find(row)
 	if found && v.Type == Set {
 		return false
 	}
@@ -307,10 +245,24 @@ func (v *Value) Put(row *Row) (added bool) {
 	return !found
 }
 
+func (v *Value) putMember(row *Row) (added bool) {
+	was, found := v.findMember(row.Text)
+	if found && was.Score == row.Score {
+		return false
+	}
+	if found {
+		s, _ := v.find(&was)
+		v.splice(s, change{remove: 1, times: 1})
+	}
+	s, _ := v.find(row)
+	v.insert(s, 0, row)
+	return !found
+}
+
 // Insert adds an element to a list before the one at a rank. Len is the rank of the end.
 func (v *Value) Insert(rank int, text []byte) {
-	v.applyDeferredChanges()
-	v.insert(v.rows.seek(rank), 0, &Row{Text: text})
+	v.limitPending()
+	v.insert(v.seek(rank), 0, &Row{Text: text})
 }
 
 // Push adds elements one by one to the front or the end of a list.
@@ -318,15 +270,15 @@ func (v *Value) Push(left bool, texts ...[]byte) {
 	if len(texts) == 0 {
 		return // splitChange would read an empty change as a run
 	}
-	v.applyDeferredChanges()
+	v.limitPending()
 	var s spot
 	if !left {
-		s = v.rows.seek(v.rows.n)
+		s = v.seek(v.Len())
 	}
 	v.row = v.row[:0]
 	if v.Runs && len(texts) > 1 && isRun(texts) {
 		v.row = appendText(v.row, texts[0])
-		v.spliceTimes(s, 0, 1, v.row, len(texts))
+		v.splice(s, change{b: v.row, n: 1, times: len(texts)})
 		return
 	}
 	for i, text := range texts {
@@ -335,7 +287,7 @@ func (v *Value) Push(left bool, texts ...[]byte) {
 		}
 		v.row = appendText(v.row, text)
 	}
-	v.splice(s, 0, len(texts), v.row)
+	v.splice(s, change{b: v.row, n: len(texts), times: 1})
 }
 
 // isRun reports whether all texts are equal. That is common, because limiters push the same time once for each unit.
@@ -350,31 +302,31 @@ func isRun(texts [][]byte) bool {
 
 // Replace changes an element of a list.
 func (v *Value) Replace(rank int, text []byte) {
-	v.applyDeferredChanges()
-	v.insert(v.rows.seek(rank), 1, &Row{Text: text})
+	v.limitPending()
+	v.insert(v.seek(rank), 1, &Row{Text: text})
 }
 
 // Remove removes n rows, beginning at a rank.
 func (v *Value) Remove(rank, n int) {
-	v.applyDeferredChanges()
+	v.limitPending()
 	if n > 0 {
-		v.splice(v.rows.seek(rank), n, 0, nil)
+		v.splice(v.seek(rank), change{remove: n, times: 1})
 	}
 }
 
 // RemoveAll removes the rows at some ranks, which must ascend. If they are more than an eighth, it writes the
 // remaining rows again, which is faster.
 func (v *Value) RemoveAll(ranks []int) {
-	v.applyDeferredChanges()
-	if len(ranks) <= v.rows.n/8 {
+	v.limitPending()
+	if len(ranks) <= v.Len()/8 {
 		for _, rank := range slices.Backward(ranks) {
 			v.Remove(rank, 1)
 		}
 		return
 	}
 	var rest []byte
-	left, rank := v.rows.n-len(ranks), 0
-	v.Each(0, v.rows.n, false, func(row *Row) {
+	left, rank := v.Len()-len(ranks), 0
+	v.Each(0, v.Len(), false, func(row *Row) {
 		if len(ranks) > 0 && ranks[0] == rank {
 			ranks = ranks[1:]
 		} else {
@@ -382,74 +334,47 @@ func (v *Value) RemoveAll(ranks []int) {
 		}
 		rank++
 	})
-	v.splice(spot{}, v.rows.n, left, rest)
+	v.splice(spot{}, change{remove: v.Len(), b: rest, n: left, times: 1})
 }
 
 // insert replaces some rows with one.
 func (v *Value) insert(s spot, remove int, row *Row) {
 	v.row = v.rows.shape.append(v.row[:0], row)
-	v.splice(s, remove, 1, v.row)
+	v.splice(s, change{remove: remove, b: v.row, n: 1, times: 1})
 }
 
-// splice makes every change of rows: at a spot, it replaces some rows with n others, which are encoded as b.
-func (v *Value) splice(s spot, remove, n int, b []byte) { v.spliceTimes(s, remove, n, b, 1) }
-
-// spliceTimes is splice, but inserts the rows several times. Then it cannot remove any.
-func (v *Value) spliceTimes(s spot, remove, n int, b []byte, times int) {
-	begin := len(v.Changes)
-	v.note(s.rank, remove, b, times)
-	if v.borrowed && v.Record {
-		v.later = later{true, begin, n*times - remove, len(b) * times}
-		if remove > 0 {
-			v.later.size -= v.rows.sizeAt(s, remove)
-		}
-		return
+// splice makes every change of rows. The spot gives the change its rank.
+func (v *Value) splice(s spot, c change) {
+	c.rank = s.rank
+	v.note(c)
+	if v.defersChanges() {
+		v.deferChange(c)
+	} else {
+		v.change(s, c)
 	}
-	v.change(s, remove, n, b, times)
 }
 
-func (v *Value) change(s spot, remove, n int, b []byte, times int) {
+// change changes the pages. No change may be pending.
+func (v *Value) change(s spot, c change) {
 	v.borrowed = false
-	indexed := v.index.node != nil
-	if remove > 0 {
-		if indexed {
-			v.rows.each(s.rank, remove, func(row *Row) {
-				if s, found := v.index.find(row); found {
-					v.index.remove(s, 1)
-				}
-			})
-		}
-		v.rows.remove(s, remove)
-		if n > 0 {
+	digest := v.rows.digestAfter(&c)
+	if c.remove > 0 {
+		v.removeFromIndex(s.rank, c.remove)
+		v.rows.remove(s, c.remove)
+		if c.n > 0 {
 			s = v.rows.seek(s.rank)
 		}
 	}
-	if n > 0 {
-		v.rows.insert(s, n, b, times)
-		if indexed {
-			v.addToIndex(b)
+	if c.n > 0 {
+		v.rows.insert(s, c.n, c.b, c.times)
+		if v.index.node != nil {
+			v.addToIndex(c.b)
+		} else {
+			v.buildIndex()
 		}
 	}
-	if v.Type == SortedSet && indexed != v.rows.branched() {
-		v.reindex()
-	}
-}
-
-// reindex creates the index if the value needs one, and otherwise removes it.
-func (v *Value) reindex() {
-	v.index = rows{shape: shape{score: true, order: byText}}
-	if v.Type == SortedSet && v.rows.branched() {
-		v.rows.pages(v.addToIndex)
-	}
-}
-
-func (v *Value) addToIndex(b []byte) {
-	var row Row
-	for len(b) > 0 {
-		rest := v.rows.shape.next(b, &row)
-		s, _ := v.index.find(&row)
-		v.index.insert(s, 1, b[:len(b)-len(rest)], 1)
-		b = rest
+	if digest != 0 && v.rows.node != nil {
+		v.rows.digest.Store(digest)
 	}
 }
 
@@ -462,31 +387,32 @@ const maxRun = 64 << 20
 // note appends a change: the rank, how many rows to remove, the length of the new rows (all uvarints), and the new
 // rows. If it would remove and add nothing, it is a run: the number of equal rows follows, then the length and the
 // bytes of one.
-func (v *Value) note(rank, remove int, b []byte, times int) {
+func (v *Value) note(c change) {
 	if !v.Record {
 		return
 	}
-	v.Changes = binary.AppendUvarint(v.Changes, uint64(rank))
-	v.Changes = binary.AppendUvarint(v.Changes, uint64(remove))
-	if times > 1 {
-		v.Changes = binary.AppendUvarint(append(v.Changes, 0), uint64(times))
+	v.Changes = binary.AppendUvarint(v.Changes, uint64(c.rank))
+	v.Changes = binary.AppendUvarint(v.Changes, uint64(c.remove))
+	if c.times > 1 {
+		v.Changes = binary.AppendUvarint(append(v.Changes, 0), uint64(c.times))
 	}
-	v.Changes = appendText(v.Changes, b)
+	v.Changes = appendText(v.Changes, c.b)
 }
 
 // Apply makes the changes that an equal value has recorded.
 func (v *Value) Apply(changes []byte) {
 	for len(changes) > 0 {
 		c, rest, _ := splitChange(changes)
-		v.spliceTimes(v.rows.seek(c.rank), c.remove, v.rows.shape.count(c.b), c.b, c.times)
+		c.n = v.rows.shape.count(c.b)
+		v.limitPending()
+		v.splice(v.seek(c.rank), c)
 		changes = rest
 	}
 }
 
 // CanApply reports whether Apply can make the changes. Errors wrap ErrDamaged.
 func (v *Value) CanApply(changes []byte) error {
-	v.applyDeferredChanges()
-	have := v.rows.n
+	have := v.Len()
 	for len(changes) > 0 {
 		c, rest, ok := splitChange(changes)
 		if !ok {
@@ -508,14 +434,15 @@ func (v *Value) CanApply(changes []byte) error {
 	return nil
 }
 
-// change is a change as note has written it.
+// change replaces some rows with others.
 type change struct {
 	rank, remove int
-	b            []byte
-	times        int
+	b            []byte // the new rows
+	n            int    // how many rows b is
+	times        int    // how often they are inserted. Above 1 it is a run, which removes nothing
 }
 
-// splitChange splits off the first change.
+// splitChange splits off the first change that note has written. It does not count the new rows.
 func splitChange(changes []byte) (c change, rest []byte, ok bool) {
 	var numbers [3]uint64
 	for i := range numbers {

@@ -51,9 +51,11 @@ func (m *model) check(t rapid.TB, v *Value) {
 	if v.Len() != len(m.rows) {
 		t.Fatalf("%d rows, want %d", v.Len(), len(m.rows))
 	}
-	v.applyDeferredChanges()
 	checkTree(t, &v.rows)
 	checkTree(t, &v.index)
+	if v.index.node != nil && v.index.n != v.rows.n {
+		t.Fatalf("the index has %d of %d rows", v.index.n, v.rows.n)
+	}
 	i := 0
 	v.Each(0, len(m.rows), false, func(r *Row) {
 		if !same(*r, m.rows[i]) {

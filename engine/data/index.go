@@ -1,0 +1,102 @@
+package data
+
+// A sorted set is in the order of its scores. A large one has all rows again in an index, in the order of its
+// members. In a smaller one, a scan for a member costs less than keeping the index up to date. The two bounds differ,
+// so that a set whose size hovers around one does not build its index again and again.
+const (
+	indexAbove    = 128 // members
+	keepIndexFrom = 96
+)
+
+// findMember returns the row of a member of a sorted set.
+func (v *Value) findMember(text []byte) (row Row, ok bool) {
+	b := v.latestRow(text)
+	if b == nil {
+		return Row{}, false
+	}
+	v.rows.shape.next(b, &row)
+	if len(v.pending.changes) == 0 {
+		return row, true
+	}
+	if _, stays := v.find(&row); !stays {
+		return Row{}, false
+	}
+	return row, true
+}
+
+// latestRow returns bytes that begin with the row that a member got last, or nil. A pending change may have removed
+// that row.
+func (v *Value) latestRow(text []byte) []byte {
+	for i := len(v.pending.changes) - 1; i >= 0; i-- {
+		if b := scanPage(v.pending.changes[i].b, text); b != nil {
+			return b
+		}
+	}
+	if v.index.node == nil {
+		return scanTree(v.rows.node, text)
+	}
+	if s, found := v.index.find(&Row{Text: text}); found {
+		return s.page[s.at:]
+	}
+	return nil
+}
+
+func scanTree(p *node, text []byte) []byte {
+	if p == nil {
+		return nil
+	}
+	for _, c := range p.children {
+		if b := scanTree(c.node, text); b != nil {
+			return b
+		}
+	}
+	return scanPage(p.b, text)
+}
+
+// scanPage returns the rows of a sorted set from that of a member on, or nil.
+func scanPage(b, want []byte) []byte {
+	last := len(want) - 1
+	for at := 0; at < len(b); {
+		from, to := textAt(b, at+scoreBytes)
+		// Members that are timestamps differ only at their end.
+		if to-from == len(want) && (last < 0 || b[to-1] == want[last]) && string(b[from:to]) == string(want) {
+			return b[at:]
+		}
+		at = to
+	}
+	return nil
+}
+
+// buildIndex builds the index of a value that has none, if it needs one.
+func (v *Value) buildIndex() {
+	if v.Type == SortedSet && v.rows.n > indexAbove {
+		v.index = rows{shape: shape{score: true, order: byText}}
+		v.rows.pages(v.addToIndex)
+	}
+}
+
+func (v *Value) addToIndex(b []byte) {
+	var row Row
+	for len(b) > 0 {
+		rest := v.rows.shape.next(b, &row)
+		s, _ := v.index.find(&row)
+		v.index.insert(s, 1, b[:len(b)-len(rest)], 1)
+		b = rest
+	}
+}
+
+// removeFromIndex must precede the removal of n rows, from a rank on.
+func (v *Value) removeFromIndex(rank, n int) {
+	if v.index.node == nil {
+		return
+	}
+	if v.rows.n-n < keepIndexFrom {
+		v.index = rows{}
+		return
+	}
+	v.each(rank, n, func(row *Row) {
+		if s, found := v.index.find(row); found {
+			v.index.remove(s, 1)
+		}
+	})
+}
