@@ -293,7 +293,10 @@ func (o *Overlay) changeObject(tx *Tx, key []byte, k limit.Kind, p limit.Params,
 	} else {
 		if c.Whole {
 			o.size -= len(h.done)
-			h.done, h.changes = nil, 0 // a Savepoint may need the old bytes
+			h.done, h.changes = h.done[:0], 0
+			if o.at < o.save.held {
+				h.done = nil // a Savepoint may need the old bytes
+			}
 		}
 		if n := len(o.spare); h.done == nil && n > 0 {
 			h.done, o.spare = o.spare[n-1], o.spare[:n-1]
