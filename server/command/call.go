@@ -1,6 +1,7 @@
 package command
 
 import (
+	"bytes"
 	"encoding/binary"
 	"strconv"
 
@@ -69,12 +70,18 @@ func watch(c *Ctx) {
 		return
 	}
 	c.W.Array(len(c.Args) - 1)
+	var digits [markDigits]byte
 	for _, key := range c.Args[1:] {
-		c.W.BulkString(mark(c.Tx, key))
+		c.W.Bulk(appendMark(digits[:0], c.Tx, key))
 	}
 }
 
-func mark(tx *engine.Tx, key []byte) string { return strconv.FormatUint(tx.Mark(key), 16) }
+// markDigits is the length of the longest mark.
+const markDigits = 16
+
+func appendMark(dst []byte, tx *engine.Tx, key []byte) []byte {
+	return strconv.AppendUint(dst, tx.Mark(key), 16)
+}
 
 // Transaction builds the arguments of EXEC. A session first adds the watched keys, then the queued commands.
 // After a Reset it can be used again.
@@ -179,10 +186,11 @@ func exec(c *Ctx) {
 		rest = rest[n:]
 		return words
 	}
+	var digits [markDigits]byte
 	for len(rest) > 0 && rest[0][0] == 'w' {
 		w := take(3)
 		c.Tx.Select(w[0][1])
-		if mark(c.Tx, w[1]) != string(w[2]) {
+		if !bytes.Equal(appendMark(digits[:0], c.Tx, w[1]), w[2]) {
 			c.Tx.Select(c.DB)
 			c.W.NullArray()
 			return

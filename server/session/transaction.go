@@ -18,12 +18,12 @@ type transaction struct {
 	broken  bool   // a command was refused since then, so EXEC runs nothing
 	moved   string // the redirect of its first command, which the others get too
 	queue   []store.Request
-	words   [][]byte // of the queue
+	words   [][]byte // of the queue and of what is watched
 	text    []byte   // of the words
 	bytes   int      // of the queue and of what is watched
 	watched []watched
 	exec    command.Transaction
-	request [1]store.Request // EXEC
+	request [1]store.Request // WATCH or EXEC
 }
 
 // spare has finished transactions, whose memory is reused.
@@ -37,13 +37,14 @@ func (s *Session) endTransaction() {
 		return
 	}
 	t.release()
-	if cap(t.queue) > maxSpare/16 || len(t.watched) > maxSpare/16 || cap(t.text) > maxSpare || cap(t.words) > maxSpare/16 {
+	if cap(t.queue) > maxSpare/16 || cap(t.watched) > maxSpare/16 || cap(t.text) > maxSpare || cap(t.words) > maxSpare/16 {
 		return
 	}
 	clear(t.queue)
 	clear(t.words)
+	clear(t.watched)
 	t.exec.Reset()
-	*t = transaction{queue: t.queue[:0], words: t.words[:0], text: t.text[:0], exec: t.exec}
+	*t = transaction{queue: t.queue[:0], words: t.words[:0], text: t.text[:0], watched: t.watched[:0], exec: t.exec}
 	spare.Put(t)
 }
 
@@ -137,14 +138,15 @@ func (t *transaction) copyWords(args [][]byte) [][]byte {
 
 // watch asks the store what the keys contain, and keeps that for EXEC.
 func (s *Session) watch(w *work, item *store.Request, out []byte) []byte {
-	before := len(out)
+	t, before := s.tx, len(out)
 	r := resp.Writer{B: out}
-	if refusal := s.tx.hold(sizeOf(item.Args[1:], 128)); refusal != "" {
+	if refusal := t.hold(sizeOf(item.Args[1:], 128)); refusal != "" {
 		r.Error(refusal)
 		return r.B
 	}
 	item.DB, item.Proto = s.conn.DB, s.conn.Proto
-	out, _ = s.runBatch(w, []store.Request{*item}, out)
+	t.request[0] = *item
+	out, _ = s.runBatch(w, t.request[:], out)
 	reply := out[before:]
 	if len(reply) == 0 || reply[0] != '*' {
 		return out // an error
@@ -154,7 +156,8 @@ func (s *Session) watch(w *work, item *store.Request, out []byte) []byte {
 		_, rest, _ = bytes.Cut(rest, []byte("\r\n"))
 		var mark []byte
 		mark, rest, _ = bytes.Cut(rest, []byte("\r\n"))
-		s.tx.watched = append(s.tx.watched, watched{s.conn.DB, bytes.Clone(key), bytes.Clone(mark)})
+		kept := t.copyWords([][]byte{key, mark})
+		t.watched = append(t.watched, watched{s.conn.DB, kept[0], kept[1]})
 	}
 	r.B = out[:before]
 	r.OK()

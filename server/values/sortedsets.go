@@ -87,6 +87,10 @@ options:
 	if !ok {
 		return
 	}
+	if !nx && !xx && !gt && !lt && !ch && !incr {
+		addMembers(c, v, rest)
+		return
+	}
 	added, changed := int64(0), int64(0)
 	score, done := 0.0, false // of INCR
 	for i := 0; i < len(rest); i += 2 {
@@ -126,6 +130,20 @@ options:
 	case ch:
 		c.W.Int(changed)
 	default:
+		c.W.Int(added)
+	}
+}
+
+// addMembers is ZADD without options, which need not look each member up before it is put. The scores are valid.
+func addMembers(c *command.Ctx, v *data.Value, pairs [][]byte) {
+	added := int64(0)
+	for i := 0; i < len(pairs); i += 2 {
+		score, _ := float(pairs[i])
+		if v.Put(&data.Row{Score: score, Text: pairs[i+1]}) {
+			added++
+		}
+	}
+	if len(v.Changes) == 0 || save(c, c.Args[1], v) {
 		c.W.Int(added)
 	}
 }
@@ -203,9 +221,9 @@ const (
 // zrangeOf is a range of members: two bounds of the same kind.
 type zrangeOf struct {
 	by          by
-	first, last int64   // positions
-	min, max    float64 // scores
-	low, high   []byte  // names
+	first, last int64 // positions
+	scores      [2]float64
+	names       [2][]byte
 	open        [2]bool // the bound itself is excluded
 	end         [2]int  // of a name, −1: before all, 1: after all
 }
@@ -221,17 +239,14 @@ func bounds(c *command.Ctx, by by, min, max []byte) (r zrangeOf, ok bool) {
 		}
 		return r, ok
 	case byScore:
-		for i, b := range []struct {
-			arg []byte
-			to  *float64
-		}{{min, &r.min}, {max, &r.max}} {
-			if len(b.arg) > 0 && b.arg[0] == '(' {
-				r.open[i], b.arg = true, b.arg[1:]
+		for i, arg := range [...][]byte{min, max} {
+			if len(arg) > 0 && arg[0] == '(' {
+				r.open[i], arg = true, arg[1:]
 			}
-			if len(b.arg) == 0 {
+			if len(arg) == 0 {
 				continue // 0, as strtod has it
 			}
-			*b.to, ok = float(b.arg)
+			r.scores[i], ok = float(arg)
 			if !ok {
 				c.W.Error("ERR min or max is not a float")
 				return r, false
@@ -239,17 +254,14 @@ func bounds(c *command.Ctx, by by, min, max []byte) (r zrangeOf, ok bool) {
 		}
 		return r, true
 	}
-	for i, b := range []struct {
-		arg []byte
-		to  *[]byte
-	}{{min, &r.low}, {max, &r.high}} {
+	for i, arg := range [...][]byte{min, max} {
 		switch {
-		case string(b.arg) == "-":
+		case string(arg) == "-":
 			r.end[i] = -1
-		case string(b.arg) == "+":
+		case string(arg) == "+":
 			r.end[i] = 1
-		case len(b.arg) > 0 && (b.arg[0] == '(' || b.arg[0] == '['):
-			r.open[i], *b.to = b.arg[0] == '(', b.arg[1:]
+		case len(arg) > 0 && (arg[0] == '(' || arg[0] == '['):
+			r.open[i], r.names[i] = arg[0] == '(', arg[1:]
 		default:
 			c.W.Error("ERR min or max not valid string range item")
 			return r, false
@@ -265,22 +277,22 @@ func (r *zrangeOf) in(v *data.Value) (from, n int) {
 	case byPlace:
 		return span(r.first, r.last, v.Len())
 	case byScore:
-		from, to = v.Below(r.min, r.open[0]), v.Below(r.max, !r.open[1])
+		from, to = v.Below(r.scores[0], r.open[0]), v.Below(r.scores[1], !r.open[1])
 	default:
-		from, to = r.name(v, 0, r.low), r.name(v, 1, r.high)
+		from, to = r.name(v, 0), r.name(v, 1)
 	}
 	return from, max(to-from, 0)
 }
 
 // name returns how many members are before a bound.
-func (r *zrangeOf) name(v *data.Value, i int, text []byte) int {
+func (r *zrangeOf) name(v *data.Value, i int) int {
 	switch r.end[i] {
 	case -1:
 		return 0
 	case 1:
 		return v.Len()
 	}
-	return v.BelowText(text, r.open[i] == (i == 0))
+	return v.BelowText(r.names[i], r.open[i] == (i == 0))
 }
 
 func zcount(c *command.Ctx, by by) {
