@@ -181,7 +181,7 @@ func (r *run) wantsPeer() bool { return r.ref == "" && !r.report.onlyStandalone(
 
 // wantsBaseline tells whether a row is to be compared with the baseline release.
 func (r *run) wantsBaseline() bool {
-	return r.ref == "" && (r.wantsCounts() || r.wantsHistoryBaseline() || r.wantsClusterCost())
+	return r.ref == "" && (r.wantsCounts() || r.wantsHistoryBaseline() || r.wantsClusterCost() || r.wantsSnapshotBaseline())
 }
 
 // wantsCounts tells whether instructions are to be counted. That needs valgrind.

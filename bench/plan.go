@@ -104,6 +104,7 @@ func (r *run) againstPeer(p program) []part {
 		r.receipts(p),
 		r.checkCost(current, r.baseline),
 		r.history(p, r.baseline),
+		r.snapshot(p, r.baseline),
 		r.imports(p),
 		r.goBenchmark("receipt-memory", 1, "./engine", "Receipts", map[string]string{"bytes/receipt": "bytes a receipt", "log-bytes/op": "Raft log bytes a request"}),
 		r.goBenchmark("export", 1, "./cmd/stint/e2e/cluster", "UsageExport", map[string]string{"ns/op": "seconds", "peak-MiB": "peak resident set, MiB"}),

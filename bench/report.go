@@ -19,9 +19,9 @@ const published, pageName = "docs", "benchmarks.md"
 var (
 	// partNames each have a marked part of the page, as have "setup" and the companions.
 	partNames = []string{"results", "durability", "crash", "neighbours", "cluster", clusterCostTable, ceilingTable, "cloud", "denials", "failover", "commands", "limiters", "zset", "memory", "check",
-		"flood", "shards", "limitall", "move", "receipts", checkCostTable, historyTable, "import", "receipt-memory", "export", "embedded", "loan", "hot-key", "borrowers", "gateways", "clients"}
+		"flood", "shards", "limitall", "move", "receipts", checkCostTable, historyTable, snapshotTable, "import", "receipt-memory", "export", "embedded", "loan", "hot-key", "borrowers", "gateways", "clients"}
 	// standaloneNames need no peer, and state their own setup.
-	standaloneNames = []string{checkCostTable, historyTable, clusterCostTable, ceilingTable}
+	standaloneNames = []string{checkCostTable, historyTable, snapshotTable, clusterCostTable, ceilingTable}
 	// extraNames are measured on request, when their code has changed.
 	extraNames = []string{"journal", "stale", "users", "idle", "apply"}
 	// commitNames exist only with -ref.

@@ -45,6 +45,10 @@ type Config struct {
 	// from when it was due. Before that, each connection sends one that is not counted.
 	Rate float64
 	Seed uint64 // with a Rate, equal seeds give equal times and keys
+
+	// During, if not nil, is an event whose effect an open loop measures. It is called when the schedule begins, and no
+	// request is due after it has returned. The run fails if it does, or if it outlasts the Duration.
+	During func() error
 }
 
 // Result is what a run measured.
@@ -77,6 +81,7 @@ var (
 	errTooLong  = errors.New("the server sent a reply longer than 64 KiB")
 	errClosed   = errors.New("the server closed the connection")
 	errTimeout  = errors.New("the server has not answered for 10 seconds")
+	errOutlast  = errors.New("the measured event has outlasted the load")
 )
 
 // Run makes a run. If ctx ends first, it returns what was measured until then,

@@ -2,6 +2,7 @@ package load
 
 import (
 	"context"
+	"errors"
 	"fmt"
 	"math/rand/v2"
 	"slices"
@@ -40,6 +41,10 @@ func (g *generator) openLoop(ctx context.Context, start time.Time) error {
 	idle := slices.Clone(g.conns) // a stack, so that no more connections are in use than are needed
 	var armed time.Time
 	for {
+		select {
+		case g.end = <-g.eventEnd:
+		default:
+		}
 		for next.due.Before(g.end) && len(idle) > 0 {
 			if wait := time.Until(next.due); wait > 0 {
 				if !next.due.Equal(armed) {
@@ -70,6 +75,24 @@ func (g *generator) openLoop(ctx context.Context, start time.Time) error {
 			return err
 		}
 	}
+}
+
+// openLoopDuring is an open loop that ends with Config.During.
+func (g *generator) openLoopDuring(ctx context.Context, start time.Time) error {
+	latest := g.end
+	g.eventEnd = make(chan time.Time, 1)
+	result := make(chan error)
+	go func() {
+		err := g.During()
+		end := time.Now()
+		if end.After(latest) {
+			end, err = latest, errors.Join(err, errOutlast)
+		}
+		g.eventEnd <- end
+		result <- err
+	}()
+	err := g.openLoop(ctx, start)
+	return errors.Join(err, <-result)
 }
 
 // greet sends a pipeline on each connection and forgets what it measured, so that the

@@ -1,6 +1,7 @@
 package load
 
 import (
+	"errors"
 	"maps"
 	"math"
 	"math/rand/v2"
@@ -93,6 +94,33 @@ func TestSlowReplyDoesNotHoldBackTheSchedule(t *testing.T) {
 	})
 	if _, err := Run(t.Context(), openConfig(s)); err != nil {
 		t.Fatal(err)
+	}
+}
+
+func TestLoadEndsWithItsEvent(t *testing.T) {
+	var seen atomic.Int64
+	enough := make(chan struct{})
+	c := openConfig(serve(t, func(string) string {
+		if seen.Add(1) == 20 {
+			close(enough)
+		}
+		return ":1\r\n"
+	}))
+	c.Duration = time.Hour
+	for _, want := range []error{nil, errClosed} {
+		c.During = func() error {
+			<-enough
+			return want
+		}
+		r, err := Run(t.Context(), c)
+		if !errors.Is(err, want) || (want == nil && int(r.Requests) < 20-c.Conns) {
+			t.Errorf("%d requests, %v, want %v", r.Requests, err, want)
+		}
+	}
+	c.Duration = 1
+	c.During = func() error { return nil }
+	if _, err := Run(t.Context(), c); !errors.Is(err, errOutlast) {
+		t.Errorf("an event that is longer than the load: %v", err)
 	}
 }
 

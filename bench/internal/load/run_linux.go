@@ -26,6 +26,8 @@ type generator struct {
 	heard   time.Time // last from the server
 	events  [128]syscall.EpollEvent
 	result  Result
+
+	eventEnd chan time.Time // when Config.During has returned
 }
 
 // edge is EPOLLET, which package syscall has as a negative number.
@@ -70,6 +72,9 @@ func run(ctx context.Context, c Config) (*Result, error) {
 			return &g.result, err
 		}
 		loop = g.openLoop
+		if c.During != nil {
+			loop = g.openLoopDuring
+		}
 	}
 	start := time.Now()
 	g.end = start.Add(c.Duration)

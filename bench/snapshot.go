@@ -1,0 +1,107 @@
+package main
+
+import (
+	"context"
+	"fmt"
+	"slices"
+	"time"
+
+	"github.com/stint-dev/stint/bench/internal/load"
+)
+
+const (
+	snapshotTable = "snapshot"
+	// snapshotRate is in requests a second. Near saturation, the backlog would hide the stalls.
+	snapshotRate = 3000
+
+	snapshotRow         = "stint"
+	snapshotBaselineRow = baselineName
+)
+
+// snapshot compares how long requests wait during a leader's snapshot in two programs.
+func (r *run) snapshot(p, old program) part {
+	part := r.each(snapshotTable, 7, measureSnapshot,
+		subject{name: snapshotRow, side: p.side("strict", 3), request: throttle},
+		subject{name: snapshotBaselineRow, side: old.side("strict", 3), request: throttle})
+	for _, c := range [][2]string{{"p50", p50Column}, {"p99", p99Column}} {
+		label, column := c[0]+", "+snapshotRow+" ÷ "+baselineName, c[1]
+		part.ratios = append(part.ratios, ratio{at: cell{snapshotBaselineRow, label}, of: cell{snapshotRow, column}, to: cell{snapshotBaselineRow, column}})
+	}
+	return part
+}
+
+// wantsSnapshotBaseline tells whether the table's row of the baseline release is to be measured.
+func (r *run) wantsSnapshotBaseline() bool { return r.wants(snapshotTable, snapshotBaselineRow) }
+
+func measureSnapshot(ctx context.Context, r *run, t *table, s subject) error {
+	keys := 2 * r.fills[0] // 2 million in a standard run
+	on, err := r.keep(ctx, s, func(on *server) error { return on.fillForSnapshots(ctx, s.command, keys) })
+	if err != nil {
+		return err
+	}
+	c := load.Config{Addr: on.addr(), Command: s.command, Conns: conns, Pipeline: 1, Keys: keys, Rate: snapshotRate, Seed: uint64(t.round), Duration: 2 * r.flushCycle()}
+	want, err := on.countSnapshots()
+	if err != nil {
+		return err
+	}
+	without, err := load.Run(ctx, c)
+	if err != nil {
+		return err
+	}
+	var took time.Duration
+	c.Duration = time.Minute
+	c.During = func() error {
+		begin := time.Now()
+		_, err := on.nodes[0].ask("RAFT", "SNAPSHOT")
+		took = time.Since(begin)
+		return err
+	}
+	during, err := load.Run(ctx, c)
+	if err != nil {
+		return err
+	}
+	want[0]++
+	got, err := on.countSnapshots()
+	switch {
+	case err != nil:
+		return err
+	case !slices.Equal(got, want):
+		return fmt.Errorf("the nodes have taken %v snapshots instead of %v", got, want)
+	case !on.leads(on.nodes[0]):
+		return fmt.Errorf("the node at %s no longer leads", on.addr())
+	case during.Requests == 0 || during.Refused+without.Refused > 0:
+		return fmt.Errorf("%d requests were due during the snapshot, and %d were denied", during.Requests, during.Refused+without.Refused)
+	}
+	t.add(s.name, "snapshot, s", took.Seconds())
+	t.add(s.name, p50Column, 1000*during.Latency(50).Seconds())
+	t.add(s.name, p99Column, 1000*during.Latency(99).Seconds())
+	t.add(s.name, "longest, ms", 1000*during.Latency(100).Seconds())
+	t.add(s.name, "p99 without, ms", 1000*without.Latency(99).Seconds())
+	return nil
+}
+
+// fillForSnapshots creates the keys. Then each node takes two snapshots, which leave its log too short to cause another,
+// and give each measured one a file of full size to delete.
+func (s *server) fillForSnapshots(ctx context.Context, command string, keys int64) error {
+	if _, err := load.Run(ctx, load.Config{Addr: s.addr(), Command: command, Conns: 4, Pipeline: 2000, Keys: keys}); err != nil {
+		return fmt.Errorf("create the keys: %w", err)
+	}
+	for _, p := range slices.Repeat(s.nodes, 2) {
+		if _, err := p.ask("RAFT", "SNAPSHOT"); err != nil {
+			return fmt.Errorf("RAFT SNAPSHOT: %w", err)
+		}
+	}
+	return s.nodes[0].holds(keys)
+}
+
+// countSnapshots returns how many snapshots each node has taken, the leader first.
+func (s *server) countSnapshots() (counts []int64, err error) {
+	for _, p := range s.nodes {
+		info, err := p.info()
+		if err != nil {
+			return nil, fmt.Errorf("INFO: %w", err)
+		}
+		counts = append(counts, counterOf(info, "raft_snapshots_taken"))
+	}
+	return counts, nil
+}
