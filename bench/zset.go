@@ -28,15 +28,24 @@ var slidingLogs = []struct{ name, commands string }{
 
 func setColumn(members int) string { return "CPU at " + number(float64(members)) + " members, µs" }
 
-// zset plans the comparison of small and large sorted sets.
-func (r *run) zset(rounds int, servers ...subject) part {
+// zset plans the comparison of small and large sorted sets, and of two servers. They take turns, so that each ratio
+// is of two measurements in a row.
+func (r *run) zset(rounds int, server, other subject) part {
 	var subjects []subject
+	var ratios []ratio
 	for _, way := range slidingLogs {
-		for _, s := range servers {
-			subjects = append(subjects, subject{name: way.name + ", " + s.name, side: s.side, request: request{command: way.commands}})
+		row, otherRow := way.name+", "+server.name, way.name+", "+other.name
+		subjects = append(subjects,
+			subject{name: row, side: server.side, request: request{command: way.commands}},
+			subject{name: otherRow, side: other.side, request: request{command: way.commands}})
+		for _, members := range []int{smallSet, largeSet} {
+			column := r.ratio + " at " + number(float64(members))
+			ratios = append(ratios, ratio{at: cell{otherRow, column}, of: cell{row, setColumn(members)}, to: cell{otherRow, setColumn(members)}})
 		}
 	}
-	return r.each("zset", rounds, measureSets, subjects...)
+	p := r.each("zset", rounds, measureSets, subjects...)
+	p.ratios = append(p.ratios, ratios...)
+	return p
 }
 
 func measureSets(ctx context.Context, r *run, t *table, s subject) error {
