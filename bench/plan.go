@@ -81,6 +81,8 @@ func (r *run) againstPeer(p program) []part {
 			subject{name: stintNoJournal, side: p.side("interval", 1, "--journal", "off"), request: throttle},
 			subject{name: r.peer.name + " everysec, Lua bucket", side: r.peer.side("everysec", 1), request: luaBucket}),
 		r.neighbours(p),
+		r.loops(p),
+		r.threads(),
 		r.cluster(p),
 		r.clusterCost(current, r.baseline),
 		r.ceiling(p),

@@ -18,7 +18,7 @@ const published, pageName = "docs", "benchmarks.md"
 
 var (
 	// partNames each have a marked part of the page, as have "setup" and the companions.
-	partNames = []string{"results", "durability", "crash", "neighbours", "cluster", clusterCostTable, ceilingTable, "cloud", "denials", "failover", "commands", "limiters", "zset", "memory", "check",
+	partNames = []string{"results", "durability", "crash", "neighbours", loopsTable, threadsTable, "cluster", clusterCostTable, ceilingTable, "cloud", "denials", "failover", "commands", "limiters", "zset", "memory", "check",
 		"flood", "shards", "limitall", "move", "receipts", checkCostTable, historyTable, snapshotTable, "import", "receipt-memory", "export", "embedded", "loan", "hot-key", "borrowers", "gateways", "clients"}
 	// standaloneNames need no peer, and state their own setup.
 	standaloneNames = []string{checkCostTable, historyTable, snapshotTable, clusterCostTable, ceilingTable}
