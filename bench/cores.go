@@ -71,7 +71,8 @@ func (r *run) threads() part {
 	return p
 }
 
-// withServerSlack precedes a command that is to have the timer slack of cmd/stint, which delays Go's scheduler.
+// withServerSlack precedes a command that is to have the raised timer slack of cmd/stint, which delays Go's scheduler. A
+// server with several loops lowers it again for most threads, so it can only do better.
 var withServerSlack = []string{"sh", "-c", `echo 1000000 >/proc/self/timerslack_ns && exec "$@"`, "sh"}
 
 // measureThreads runs a case of BenchmarkThreads in several processes at once, and returns the sum of their requests a

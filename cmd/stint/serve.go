@@ -78,7 +78,12 @@ func (p *runner) serve(c *serveOptions, restart <-chan struct{}) (code int, err 
 		CheckClients:  func(n int) error { return enoughFiles(openFiles(), n, sockets(&c.Config)) },
 		SecondLimiter: p.secondLimiter,
 	}
-	defer roomForLoops(c.Standalone.EventLoops)()
+	loops := c.Standalone.EventLoops
+	defer roomForLoops(loops)()
+	decidesOnLoops := c.Raft.Addr == "" && !c.has(embedded.DurabilityStrict)
+	if decidesOnLoops && loops > 1 {
+		lowerTimerSlack(runtime.GOMAXPROCS(0) + loops) // a loop in epoll_wait has a thread, but no processor
+	}
 	memory := newMemoryBudget(p.Process, memcap.Find(), c.defaultMemory, log)
 	if memory != nil {
 		c.Standalone.Loaded = memory.loaded

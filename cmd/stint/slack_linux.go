@@ -6,6 +6,7 @@ import (
 	"path/filepath"
 	"runtime"
 	"strings"
+	"sync"
 	"syscall"
 
 	"golang.org/x/sys/unix"
@@ -15,7 +16,7 @@ import (
 const (
 	kernelSlack = 50_000 // the default; any other was chosen by an operator, or by setTimerSlack
 	// serverSlack stretches the 20 µs sleeps of Go's sysmon thread, which otherwise take a third of the CPU time of a
-	// lightly loaded cluster.
+	// lightly loaded cluster, and up to a tenth of a single node's. bench/cores.go repeats it.
 	serverSlack = 1_000_000
 )
 
@@ -50,6 +51,38 @@ func setTimerSlack(wanted func() bool) {
 	_ = syscall.Exec(path, os.Args, os.Environ())
 	_ = unix.Prctl(unix.PR_SET_TIMERSLACK, kernelSlack, 0, 0, 0)
 	_ = syscall.Setrlimit(syscall.RLIMIT_NOFILE, &files) // Exec has undone the runtime's raise
+}
+
+// lowerTimerSlack gives the threads that run goroutines the kernel's slack again, and leaves serverSlack to sysmon. Go's
+// scheduler sleeps for 3 µs before it takes over a goroutine that was just woken. With serverSlack, an event loop that has
+// slept on a lock therefore stays idle for up to 1 ms more, which costs two busy loops a twentieth of their throughput.
+//
+// A thread may change only its own slack, so this visits as many as the server will use. One that is missed, or that the
+// runtime starts later, may have serverSlack.
+func lowerTimerSlack(threads int) {
+	if timerSlack() != serverSlack {
+		return
+	}
+	const passes = 4 // a pass starts further threads, to schedule its goroutines
+	for range passes {
+		lowerSlackOfIdleThreads(threads)
+	}
+}
+
+// lowerSlackOfIdleThreads occupies so many threads at once. The scheduler takes the idle ones first.
+func lowerSlackOfIdleThreads(threads int) {
+	var lowered, running sync.WaitGroup
+	lowered.Add(threads)
+	for range threads {
+		running.Go(func() {
+			runtime.LockOSThread()
+			defer runtime.UnlockOSThread()
+			_ = unix.Prctl(unix.PR_SET_TIMERSLACK, kernelSlack, 0, 0, 0)
+			lowered.Done()
+			lowered.Wait()
+		})
+	}
+	running.Wait()
 }
 
 // timerSlack is that of the calling thread in ns, or -1.

@@ -4,8 +4,10 @@ package e2e
 
 import (
 	"fmt"
+	"maps"
 	"os"
 	"path/filepath"
+	"slices"
 	"strconv"
 	"strings"
 	"testing"
@@ -28,7 +30,7 @@ func slackShell(ns int, script string) []string {
 	return []string{"bash", "-c", fmt.Sprintf("echo %d >/proc/self/timerslack_ns; %s", ns, script), "bash"}
 }
 
-func TestEveryThreadOfAServerHasTheTimerSlack(t *testing.T) {
+func TestEveryThreadOfAServerWithOneLoopHasTheTimerSlack(t *testing.T) {
 	t.Parallel()
 	for name, c := range map[string]struct {
 		script       string
@@ -41,25 +43,56 @@ func TestEveryThreadOfAServerHasTheTimerSlack(t *testing.T) {
 		"argv[0] is another":    {`exec -a false "$@"`, 50_000, 50_000},
 	} {
 		t.Run(name, func(t *testing.T) {
-			s := launchBy(t, slackShell(c.before, c.script))
-			s.awaitListening()
-			spend(s.Dial(), "key", 10, 7)
-			threads, err := os.ReadDir(fmt.Sprint("/proc/", s.Pid(), "/task"))
-			if err != nil || len(threads) < 3 {
-				t.Fatalf("%d threads (%v), want the first, sysmon and more", len(threads), err)
-			}
-			for _, thread := range threads {
-				slack, err := os.ReadFile("/proc/" + thread.Name() + "/timerslack_ns")
-				if os.IsPermission(err) {
-					t.Log("reading the slack of another process takes CAP_SYS_NICE: not tried")
-					return
-				}
-				if got := strings.TrimSpace(string(slack)); got != strconv.Itoa(c.want) {
-					t.Errorf("thread %s has a slack of %s ns (%v), want %d", thread.Name(), got, err, c.want)
-				}
+			slacks, readable := threadsBySlack(t, launchBy(t, slackShell(c.before, c.script), "--event-loops", "1"))
+			if readable && (len(slacks) != 1 || slacks[c.want] == 0) {
+				t.Errorf("threads by their slack in ns: %v, want only %d", slacks, c.want)
 			}
 		})
 	}
+}
+
+func TestSeveralEventLoopsLowerTheTimerSlack(t *testing.T) {
+	t.Parallel()
+	for name, c := range map[string]struct {
+		durability string
+		before     int
+		want       []int
+	}{
+		"a single node":         {"interval", 50_000, []int{50_000, 1_000_000}},
+		"the operator's choice": {"interval", 20_000, []int{20_000}},
+		"a Raft log":            {"strict", 50_000, []int{1_000_000}},
+	} {
+		t.Run(name, func(t *testing.T) {
+			s := launchBy(t, slackShell(c.before, `exec "$@"`), "--event-loops", "2", "--durability", c.durability)
+			slacks, readable := threadsBySlack(t, s)
+			t.Log(slacks)
+			if readable && !slices.Equal(slices.Sorted(maps.Keys(slacks)), c.want) {
+				t.Errorf("threads by their slack in ns: %v, want %v", slacks, c.want)
+			}
+		})
+	}
+}
+
+// threadsBySlack lets a server decide, and counts its threads by their timer slack in ns.
+func threadsBySlack(t *testing.T, s *Server) (slacks map[int]int, readable bool) {
+	t.Helper()
+	s.awaitListening()
+	spend(s.Dial(), "key", 10, 7)
+	threads, err := os.ReadDir(fmt.Sprint("/proc/", s.Pid(), "/task"))
+	if err != nil || len(threads) < 3 {
+		t.Fatalf("%d threads (%v), want the first, sysmon and more", len(threads), err)
+	}
+	slacks = map[int]int{}
+	for _, thread := range threads {
+		text, err := os.ReadFile("/proc/" + thread.Name() + "/timerslack_ns")
+		if os.IsPermission(err) {
+			t.Log("reading the slack of another process takes CAP_SYS_NICE: not tried")
+			return nil, false
+		}
+		slack, _ := strconv.Atoi(strings.TrimSpace(string(text))) // 0 after an error, which no test wants
+		slacks[slack]++
+	}
+	return slacks, true
 }
 
 // TestTheTimerSlackChangesNothingElse compares a server that executes itself again with one that does not.
