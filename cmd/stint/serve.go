@@ -82,7 +82,7 @@ func (p *runner) serve(c *serveOptions, restart <-chan struct{}) (code int, err 
 	defer roomForLoops(loops)()
 	decidesOnLoops := c.Raft.Addr == "" && !c.has(embedded.DurabilityStrict)
 	if decidesOnLoops && loops > 1 {
-		lowerTimerSlack(runtime.GOMAXPROCS(0) + loops) // a loop in epoll_wait has a thread, but no processor
+		lowerTimerSlack(loops)
 	}
 	memory := newMemoryBudget(p.Process, memcap.Find(), c.defaultMemory, log)
 	if memory != nil {

@@ -8,6 +8,7 @@ import (
 	"strings"
 	"sync"
 	"syscall"
+	"unsafe"
 
 	"golang.org/x/sys/unix"
 )
@@ -57,31 +58,36 @@ func setTimerSlack(wanted func() bool) {
 // scheduler sleeps for 3 µs before it takes over a goroutine that was just woken. With serverSlack, an event loop that has
 // slept on a lock therefore stays idle for up to 1 ms more, which costs two busy loops a twentieth of their throughput.
 //
-// A thread may change only its own slack, so this visits as many as the server will use. One that is missed, or that the
-// runtime starts later, may have serverSlack.
-func lowerTimerSlack(threads int) {
+// A thread may change only its own slack, so this occupies as many threads at once as the server will use: one for each
+// loop and each processor. The scheduler takes the idle ones first. One that it starts later may have serverSlack.
+func lowerTimerSlack(loops int) {
 	if timerSlack() != serverSlack {
 		return
 	}
-	const passes = 4 // a pass starts further threads, to schedule its goroutines
-	for range passes {
-		lowerSlackOfIdleThreads(threads)
-	}
-}
-
-// lowerSlackOfIdleThreads occupies so many threads at once. The scheduler takes the idle ones first.
-func lowerSlackOfIdleThreads(threads int) {
-	var lowered, running sync.WaitGroup
-	lowered.Add(threads)
-	for range threads {
+	lower := func() { _ = unix.Prctl(unix.PR_SET_TIMERSLACK, kernelSlack, 0, 0, 0) }
+	var parked, sleeping, running sync.WaitGroup
+	release := make(chan struct{})
+	parked.Add(loops)
+	for range loops {
 		running.Go(func() {
 			runtime.LockOSThread()
 			defer runtime.UnlockOSThread()
-			_ = unix.Prctl(unix.PR_SET_TIMERSLACK, kernelSlack, 0, 0, 0)
-			lowered.Done()
-			lowered.Wait()
+			lower()
+			parked.Done()
+			<-release
 		})
 	}
+	parked.Wait()
+	// A goroutine that parks hands its processor to yet another thread. These keep theirs, in a raw system call.
+	for range runtime.GOMAXPROCS(0) {
+		sleeping.Go(func() {
+			lower()
+			long := unix.NsecToTimespec(5 * serverSlack) // enough for the others to start
+			_, _, _ = unix.RawSyscall(unix.SYS_NANOSLEEP, uintptr(unsafe.Pointer(&long)), 0, 0)
+		})
+	}
+	sleeping.Wait()
+	close(release)
 	running.Wait()
 }
 

@@ -65,7 +65,6 @@ func TestSeveralEventLoopsLowerTheTimerSlack(t *testing.T) {
 		t.Run(name, func(t *testing.T) {
 			s := launchBy(t, slackShell(c.before, `exec "$@"`), "--event-loops", "2", "--durability", c.durability)
 			slacks, readable := threadsBySlack(t, s)
-			t.Log(slacks)
 			if readable && !slices.Equal(slices.Sorted(maps.Keys(slacks)), c.want) {
 				t.Errorf("threads by their slack in ns: %v, want %v", slacks, c.want)
 			}
