@@ -163,6 +163,24 @@ func (g *Group) Run(b *store.Batch) bool {
 	return false
 }
 
+// Enqueue is Run for one of several batches that have arrived together. It does not wake the proposer, which would begin
+// an entry with the first of them. StartCommit must follow the last.
+func (g *Group) Enqueue(b *store.Batch) bool {
+	if g.denials.answer(b, 0) {
+		return true
+	}
+	g.enqueue(g.newTicket(b))
+	return false
+}
+
+// StartCommit wakes the proposer for the batches of Enqueue. It reports whether their entry begins now, and no later
+// batch could be answered before that is committed. The caller then loses nothing by waiting for it.
+func (g *Group) StartCommit() (exclusive bool) {
+	leads, idle := g.term.Load() != 0, !g.progress.inRound()
+	g.wakeProposer()
+	return leads && idle && g.denials == nil
+}
+
 func (g *Group) newTicket(b *store.Batch) *ticket {
 	t := &ticket{batch: b, arrived: time.Now(), before: len(b.Out), slow: g.isSlow(b), atomic: b.Atomic, scripted: hasAtomic(b), size: len(b.Requests)}
 	if t.scripted {
@@ -178,6 +196,13 @@ func (g *Group) isSlow(b *store.Batch) bool {
 
 // enter decides a ticket here, sends it to the leader, or keeps it until there is a leader.
 func (g *Group) enter(t *ticket) {
+	if g.enqueue(t) {
+		g.wakeProposer()
+	}
+}
+
+// enqueue is enter without waking the proposer. It reports whether the ticket waits on this node.
+func (g *Group) enqueue(t *ticket) (waits bool) {
 	_, excluded := g.Excluded()
 	g.mu.Lock()
 	r, refused := g.route, noReason
@@ -203,14 +228,13 @@ func (g *Group) enter(t *ticket) {
 	g.mu.Unlock()
 	if refused != noReason {
 		g.completeTicket(t, queued, store.NotApplied, refused)
-		return
+		return false
 	}
 	g.deadlines.add(t)
 	if r.peer != "" {
 		g.forwardToLeader(t, r)
-	} else {
-		g.wakeProposer()
 	}
+	return r.peer == ""
 }
 
 func (g *Group) wakeProposer() { signal(g.work) }

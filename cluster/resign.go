@@ -30,6 +30,8 @@ type progress struct {
 func (p *progress) beginRound() { p.rounds.Add(1) }
 func (p *progress) endRound()   { p.rounds.Add(1) }
 
+func (p *progress) inRound() bool { return p.rounds.Load()%2 == 1 }
+
 // isHeldUp reports whether the proposer is still in the round that an earlier look saw. Commands have time limits of
 // their own, and an import rightly occupies Raft's main loop.
 func isHeldUp(g *Group, round, earlier uint64) bool {
