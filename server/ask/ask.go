@@ -43,6 +43,9 @@ type Asker struct {
 
 	// The rest is for a cluster or a sidecar, which cannot always decide.
 
+	// Enqueue, if not nil, is Store.Run for Submit, and never waits. It cannot route, so it is not used once Sharded.
+	Enqueue func(*store.Batch) bool
+	Sharded func() bool
 	// Partial says that Store may decide a part of a batch, as a sidecar's or a router's does. Such a batch is Decided and has a
 	// Why, and the other requests have the error CLUSTERDOWN or INDETERMINATE among its replies.
 	Partial bool

@@ -2,6 +2,7 @@ package ask
 
 import (
 	"slices"
+	"time"
 
 	"github.com/stint-dev/stint/engine/policy"
 	"github.com/stint-dev/stint/engine/store"
@@ -26,9 +27,13 @@ type Batch struct {
 	// applied then comes in an array, after the text of the CLUSTERDOWN error.
 	Fallback bool
 
-	done  chan struct{}
-	start int // of its replies in Out
+	done     chan struct{}
+	waiting  bool      // Submit has not waited for done
+	answered func()    // see Submit; nil: not submitted
+	sent     time.Time // before the first attempt, if requests may be sent again
+	start    int       // of its replies in Out
 
+	checks    *checkBatch         // nil: it has no CHECK
 	fromCheck []bool              // which requests are the LIMITALL of a CHECK; empty: none
 	notes     map[int]failureNote // by request; nil outside outages
 }
@@ -45,7 +50,13 @@ const (
 // NewBatch makes an empty batch.
 func NewBatch() *Batch {
 	b := &Batch{done: make(chan struct{}, 1)}
-	b.Done = func(*store.Batch) { b.done <- struct{}{} }
+	b.Done = func(*store.Batch) {
+		answered := b.answered // the batch may be reused as soon as done has a value
+		b.done <- struct{}{}
+		if answered != nil {
+			answered()
+		}
+	}
 	return b
 }
 

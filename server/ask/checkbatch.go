@@ -20,16 +20,25 @@ var checkName, limitAllName = []byte("CHECK"), []byte("LIMITALL")
 // AskChecks is Ask for a batch that may have CHECK commands, which must have the form of one. Each is decided as a
 // LIMITALL in the same batch, so a pipeline shares one commit.
 func (a *Asker) AskChecks(b *Batch) store.Outcome {
+	a.rewriteChecks(b)
+	return a.Ask(b)
+}
+
+// rewriteChecks replaces each CHECK of a batch by its LIMITALL, until Await has rendered the replies.
+func (a *Asker) rewriteChecks(b *Batch) {
 	c := checkBatches.Get().(*checkBatch)
-	c.asker, c.batch = a, b
-	sent, start := b.Requests, len(b.Out)
-	c.encodeChecks(sent)
-	if n := c.endBeforeSettlement(); n < len(sent) {
+	c.asker, c.batch, c.sent = a, b, b.Requests
+	c.encodeChecks(c.sent)
+	if n := c.endBeforeSettlement(); n < len(c.sent) {
 		c.requests, b.Continued = c.requests[:n], true
 	}
-	b.Requests, b.fromCheck = c.requests, c.fromCheck
-	outcome := a.Ask(b)
-	b.Requests, b.fromCheck = sent[:len(b.Requests)], nil
+	b.Requests, b.fromCheck, b.checks = c.requests, c.fromCheck, c
+}
+
+// finish gives the batch its own requests back, with the replies for the client. It takes and returns the outcome for Ask.
+func (c *checkBatch) finish(outcome store.Outcome) store.Outcome {
+	b, start := c.batch, c.batch.start
+	b.Requests, b.fromCheck, b.checks = c.sent[:len(b.Requests)], nil, nil
 	c.renderReplies(start)
 	if c.charged && outcome == store.NotApplied {
 		c.retractClusterDown(start)
@@ -45,6 +54,7 @@ type checkBatch struct {
 	batch *Batch
 
 	// By request.
+	sent      []store.Request // by the client
 	requests  []store.Request // as the store gets them
 	fromCheck []bool
 	checks    []check.Check
@@ -77,7 +87,7 @@ func (c *checkBatch) free() {
 	}
 	clear(c.requests)
 	c.encoder.Reset()
-	c.batch, c.charged = nil, false
+	c.batch, c.sent, c.charged = nil, nil, false
 	checkBatches.Put(c)
 }
 

@@ -19,20 +19,38 @@ import (
 //   - NotApplied: some replies are the error CLUSTERDOWN. Nothing was applied, so all may be sent again.
 //   - Unknown: some replies are the error INDETERMINATE. Only requests with IDs may be sent again.
 func (a *Asker) Ask(b *Batch) store.Outcome {
-	d := dispatcher{a, b}
-	// A sidecar resends for itself. Here, all of its callers would wait for one of them.
-	if a.Timeout == 0 || b.Unrelated {
-		d.submit("")
-		return d.completeReplies()
-	}
-	sent := time.Now()
-	d.submit("")
-	partial := b.Outcome == store.Decided && b.Why != ""
-	if b.Outcome == store.Unknown || partial {
-		a.resender().resendUnknown(b, sent)
-	}
-	return d.completeReplies()
+	a.noteSending(b)
+	dispatcher{a, b}.submit("")
+	return a.Await(b)
 }
+
+// noteSending reads the clock for the resender.
+func (a *Asker) noteSending(b *Batch) {
+	if a.resends(b) {
+		b.sent = time.Now()
+	}
+}
+
+// Await is the second half of Ask, and follows Submit too. It waits for the store's answer, if that is still due.
+func (a *Asker) Await(b *Batch) store.Outcome {
+	if b.waiting {
+		<-b.done
+	}
+	b.waiting, b.answered = false, nil
+	partial := b.Outcome == store.Decided && b.Why != ""
+	if (b.Outcome == store.Unknown || partial) && a.resends(b) {
+		a.resender().resendUnknown(b, b.sent)
+	}
+	outcome := dispatcher{a, b}.completeReplies()
+	if b.checks != nil {
+		return b.checks.finish(outcome)
+	}
+	return outcome
+}
+
+// resends reports whether requests with IDs are sent again after a failover. A sidecar resends for itself. Here, all of its
+// callers would wait for one of them.
+func (a *Asker) resends(b *Batch) bool { return a.Timeout != 0 && !b.Unrelated }
 
 // dispatcher passes one batch to the store, and answers the requests that the store has not decided.
 type dispatcher struct {
@@ -42,6 +60,13 @@ type dispatcher struct {
 
 // submit passes the batch to the store and waits for it. With a rejection, the batch is not applied, for that reason.
 func (d dispatcher) submit(rejection string) {
+	if d.prepare(rejection) && !d.asker.Store.Run(&d.batch.Batch) {
+		<-d.batch.done
+	}
+}
+
+// prepare readies the batch for the store, and reports whether it may go there.
+func (d dispatcher) prepare(rejection string) bool {
 	b := d.batch
 	b.Outcome, b.Why, b.start, b.Batch.Modes, b.notes = store.Decided, "", len(b.Out), b.Modes, nil
 	if d.asker.Partial {
@@ -50,9 +75,9 @@ func (d dispatcher) submit(rejection string) {
 	if why := cmp.Or(d.asker.Exclusion(), rejection); why != "" {
 		b.Outcome = store.NotApplied
 		b.SetReason(store.CauseOther.Reason(why))
-	} else if !d.asker.Store.Run(&b.Batch) {
-		<-b.done
+		return false
 	}
+	return true
 }
 
 // completeReplies gives each request of a submitted batch a reply, and returns the outcome for Ask.

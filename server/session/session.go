@@ -134,6 +134,10 @@ type work struct {
 	batch *ask.Batch
 	ctx   command.ConnCtx
 
+	began     int64  // when batch was passed to the store, in Ticks
+	submitted bool   // that was done by Submit, and the batch is not finished
+	replies   []byte // memory for its replies
+
 	shared sharedBatch
 
 	checked    int // items before this one are permitted
@@ -193,11 +197,10 @@ func (s *Session) Closed() {
 	}
 	s.server.Leave(s.client)
 	s.endTransaction()
-	if s.work != nil {
+	if s.work != nil && !s.work.submitted { // otherwise the store may still use it
 		s.work.free()
-		s.work = nil
 	}
-	s.end = errClosed
+	s.work, s.end = nil, errClosed
 }
 
 // Command adds one command to the pipeline: the name and its arguments, which must not change until all is
@@ -302,7 +305,7 @@ func (s *Session) Flush(out []byte, cut bool) (reply []byte, more bool, end erro
 
 // run decides commands in order until there are enough replies, but at least one command.
 func (s *Session) run(w *work, out []byte) ([]byte, error) {
-	if !s.follow() {
+	if !w.submitted && !s.follow() {
 		return out, errRevoked
 	}
 	first := w.next
@@ -315,6 +318,8 @@ func (s *Session) run(w *work, out []byte) ([]byte, error) {
 			items, moved = s.redirect(w, items)
 		}
 		switch {
+		case w.submitted:
+			out, n = s.awaitSubmitted(w, out)
 		case s.pipe.down != "" && !s.is(item, "quit"):
 			// Some clients send a pipeline again after such a first reply, so nothing of it may run.
 			out = appendError(out, s.pipe.down)
@@ -433,11 +438,6 @@ func (s *Session) batch(items []store.Request, brief bool) int {
 
 // runBatch passes the requests to the store. It returns how many of them are answered.
 func (s *Session) runBatch(w *work, requests []store.Request, out []byte) ([]byte, int) {
-	b := w.batch
-	b.Requests, b.Out, b.Applied, b.OwnShard = requests, out, s.pipe.applied, s.port != nil
-	b.Fallback = s.conn.Fallback
-	b.Unrelated, b.Continued = s.conn.Name == upstream.ClientName, s.pipe.cut || w.next+len(requests) < len(w.items)
-	b.Atomic = len(requests) == 1 && s.command(requests[0].Cmd).Flags&command.Atomic != 0
 	var audited []audit.Line
 	if w.audits {
 		audited = s.auditLines(requests)
@@ -447,13 +447,30 @@ func (s *Session) runBatch(w *work, requests []store.Request, out []byte) ([]byt
 		w.late, w.stale = true, true
 		return out, 0
 	}
-	s.client.Begin(requests[len(requests)-1].Cmd, start)
+	s.beginBatch(w, requests, out, start)
 	var outcome store.Outcome
 	if w.checks {
-		outcome = s.server.Asker.AskChecks(b)
+		outcome = s.server.Asker.AskChecks(w.batch)
 	} else {
-		outcome = s.server.Asker.Ask(b)
+		outcome = s.server.Asker.Ask(w.batch)
 	}
+	return s.endBatch(w, outcome, audited, len(out))
+}
+
+// beginBatch fills w.batch. Its replies are appended to out. now is in Ticks.
+func (s *Session) beginBatch(w *work, requests []store.Request, out []byte, now int64) {
+	b := w.batch
+	b.Requests, b.Out, b.Applied, b.OwnShard = requests, out, s.pipe.applied, s.port != nil
+	b.Fallback = s.conn.Fallback
+	b.Unrelated, b.Continued = s.conn.Name == upstream.ClientName, s.pipe.cut || w.next+len(requests) < len(w.items)
+	b.Atomic = len(requests) == 1 && s.command(requests[0].Cmd).Flags&command.Atomic != 0
+	w.began = now
+	s.client.Begin(requests[len(requests)-1].Cmd, now)
+}
+
+// endBatch records the outcome of w.batch, whose replies begin at from. It returns what runBatch does.
+func (s *Session) endBatch(w *work, outcome store.Outcome, audited []audit.Line, from int) ([]byte, int) {
+	b := w.batch
 	if outcome == store.NotApplied {
 		s.pipe.down = command.ErrDown(b.Why)
 	}
@@ -462,9 +479,9 @@ func (s *Session) runBatch(w *work, requests []store.Request, out []byte) ([]byt
 		return b.Out, 0
 	}
 	s.pipe.applied = b.Applied
-	s.auditBatch(audited, b.Out[len(out):])
-	s.server.Observe(&s.conn, b.Requests, start, introspect.Ticks())
-	s.server.Replied(&s.conn, &b.Batch, len(out))
+	s.auditBatch(audited, b.Out[from:])
+	s.server.Observe(&s.conn, b.Requests, w.began, introspect.Ticks())
+	s.server.Replied(&s.conn, &b.Batch, from)
 	return b.Out, len(b.Requests)
 }
 
