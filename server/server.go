@@ -53,11 +53,11 @@ type Config struct {
 	Backup func() (io.ReadCloser, error)
 
 	// Cluster decides, and answers RAFT. If it is nil, this server decides alone, in the memory of this
-	// process. With a Cluster, EventLoops must be 0, because batches are not decided at once.
+	// process.
 	Cluster Cluster
 	Fail    policy.FailMode // how to answer when no decision can be made
 	// Upstream decides instead if this server is a sidecar; Keyspace then has only its policies. The caller starts it
-	// after New and closes it after Shutdown. EventLoops must be 0 here too.
+	// after New and closes it after Shutdown. With it, EventLoops must be 0.
 	Upstream *upstream.Store
 	// Messages sends what clients publish. With a Cluster, scripts publish to it too, and it receives the
 	// messages of other nodes. Without one, it is nil.
@@ -148,10 +148,16 @@ type Server struct {
 	stopped bool // Shutdown was called; stop is closed
 }
 
+// commitQueue is a Cluster that event loops can use. *cluster.Group documents the methods.
+type commitQueue interface {
+	Enqueue(*store.Batch) bool
+	StartCommit() (exclusive bool)
+}
+
 // New makes a server that does not listen yet.
 func New(cfg Config) (*Server, error) {
-	if (cfg.Cluster != nil || cfg.Upstream != nil) && cfg.EventLoops != 0 {
-		return nil, errors.New("server: event loops need decisions at once, which a cluster cannot make, nor a sidecar")
+	if cfg.Upstream != nil && cfg.EventLoops != 0 {
+		return nil, errors.New("server: an event loop cannot wait for the upstream of a sidecar")
 	}
 	if cfg.Keyspace == nil || cfg.Log == nil || (len(cfg.Addrs) == 0 && cfg.Listener == nil) {
 		return nil, errors.New("server: Keyspace, Log and Addrs are required")
@@ -223,15 +229,19 @@ func New(cfg Config) (*Server, error) {
 	})
 	asker.Fields = answer.RateLimit
 	asker.Store, asker.State, asker.Mode = decides, cfg.Keyspace, cmp.Or(cfg.Fail, policy.FailError)
+	var startCommit func() bool
 	if cfg.Cluster != nil {
 		s.info.Cluster = cfg.Cluster
 		s.info.Messages.SetTell(cfg.Cluster.Tell)
 		asker.Store = cfg.Cluster
+		if g, ok := cfg.Cluster.(commitQueue); ok {
+			asker.Enqueue, startCommit = g.Enqueue, g.StartCommit
+		}
 		others := func() int { return 0 }
 		if g, ok := cfg.Cluster.(router.Group); ok {
 			r := &router.Router{Group: g, Table: s.info.Commands, Asker: asker}
 			s.info.Router, asker.Store, asker.Partial, asker.Troubled, others = r, r, true, r.Troubled, r.OtherVoters
-			asker.Timeout = g.DecisionTimeout()
+			asker.Timeout, asker.Sharded = g.DecisionTimeout(), func() bool { return g.Shards() != nil }
 		}
 		asker.Nodes = func() int {
 			status := cfg.Cluster.Status()
@@ -301,6 +311,7 @@ func New(cfg Config) (*Server, error) {
 		Loops:       cfg.EventLoops,
 		Turns:       max(runtime.GOMAXPROCS(0)-1, 1),
 		FlushWaits:  cfg.Cluster != nil || cfg.Upstream != nil,
+		StartCommit: startCommit,
 		IdleTimeout: cfg.IdleTimeout,
 		Log:         cfg.Log,
 	})

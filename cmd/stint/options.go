@@ -20,7 +20,7 @@ type serveOptions struct {
 
 	embedded.Config
 
-	EventLoops string `help:"Event loops that serve connections, 0 to 256. auto: one for every two CPUs. 0: each connection has its own goroutine, as always over TLS and on systems other than Linux." default:"auto" placeholder:"auto|N" group:"Network"`
+	EventLoops string `help:"Event loops that serve connections, 0 to 256. auto: one for every two CPUs. 0: each connection has its own goroutine, as always over TLS, with shards and on systems other than Linux." default:"auto" placeholder:"auto|N" group:"Network"`
 
 	defaultMemory bool // --max-memory was not given, which differs from 0 under a memory cap
 }
@@ -83,13 +83,21 @@ func (c *serveOptions) Validate() error {
 // flushes and for connections that have to wait.
 func (c *serveOptions) eventLoops() int {
 	switch {
-	case c.Raft.Addr != "" || c.has(embedded.DurabilityStrict) || c.sidecar():
+	case c.sidecar():
 		return 0
 	case c.EventLoops == "auto":
 		return max(1, runtime.GOMAXPROCS(0)/2)
 	}
 	n, _ := strconv.Atoi(c.EventLoops) // Validate has read it
 	return n
+}
+
+// blockingLoops is the number of event loops that wait in the kernel. With Raft, they wait in Go's scheduler.
+func (c *serveOptions) blockingLoops() int {
+	if c.Raft.Addr != "" || c.has(embedded.DurabilityStrict) {
+		return 0
+	}
+	return c.eventLoops()
 }
 
 func (c *serveOptions) sidecar() bool { return len(c.Upstream.Addrs) > 0 }

@@ -78,10 +78,9 @@ func (p *runner) serve(c *serveOptions, restart <-chan struct{}) (code int, err 
 		CheckClients:  func(n int) error { return enoughFiles(openFiles(), n, sockets(&c.Config)) },
 		SecondLimiter: p.secondLimiter,
 	}
-	loops := c.Standalone.EventLoops
+	loops := c.blockingLoops()
 	defer roomForLoops(loops)()
-	decidesOnLoops := c.Raft.Addr == "" && !c.has(embedded.DurabilityStrict)
-	if decidesOnLoops && loops > 1 {
+	if loops > 1 {
 		lowerTimerSlack(loops)
 	}
 	memory := newMemoryBudget(p.Process, memcap.Find(), c.defaultMemory, log)

@@ -147,7 +147,7 @@ const (
 // garbage collections to keep its peak memory low, and messages name flags and SIGHUP instead of fields and Reload.
 type Standalone struct {
 	Version    string         // for HELLO and INFO
-	EventLoops int            // that serve plain connections on Linux, unless durability is strict; add them to GOMAXPROCS
+	EventLoops int            // that serve plain connections on Linux; unless durability is strict, add them to GOMAXPROCS
 	LogFormat  string         // for CONFIG GET
 	LogLevel   *slog.LevelVar // of Config.Logger, for CONFIG SET loglevel
 

@@ -38,6 +38,9 @@ type conn struct {
 
 	servedAt int64 // loop.served when an event loop last read from it
 
+	slot      *slot     // has its batch on an event loop; nil: none
+	collected collected // by an event loop, and not flushed
+
 	guard resp.Guard
 	buf   []byte // input; its length is its capacity
 	r, w  int    // buf[r:w] has arrived and is not passed on yet
@@ -50,6 +53,13 @@ type conn struct {
 	bytesIn, bytesOut, commands atomic.Uint64
 
 	silence
+}
+
+// collected describes commands that the session has got.
+type collected struct {
+	count int
+	cut   bool  // see Session.Flush
+	fault error // what follows them is no command
 }
 
 // serve is the goroutine of the connection. It starts a new one, or takes it over from an event loop.
@@ -81,6 +91,8 @@ func (c *conn) drive() (move bool) {
 	switch {
 	case c.last:
 		c.farewell()
+		return false
+	case c.collected != collected{} && c.finishCollected():
 		return false
 	case (c.w > 0 || len(c.out) > 0) && c.round():
 		return false
@@ -181,6 +193,22 @@ func (c *conn) round() (end bool) {
 	}
 }
 
+// finishCollected decides the batch that an event loop has left. It reports whether the connection must be closed.
+func (c *conn) finishCollected() (end bool) {
+	left := c.collected
+	c.collected = collected{}
+	c.s.flushing.Add(1)
+	defer c.s.flushing.Add(-1)
+	if left.count > 0 && !c.decide(left.cut) {
+		return true
+	}
+	if left.fault != nil {
+		c.faulty(left.fault)
+		c.farewell()
+	}
+	return left.fault != nil
+}
+
 // batch decides the next commands of the input, when it is this connection's turn. more says that others may follow,
 // and fault that what follows is no command. Without ok, the connection must be closed.
 func (c *conn) batch() (more, ok bool, fault error) {
@@ -202,13 +230,13 @@ func (c *conn) batch() (more, ok bool, fault error) {
 	c.r += used
 	// If the buffer is full, there may be more. And a client never sends a part of a command alone.
 	cut := c.r < c.w || c.w == len(c.buf)
-	return next == others, count == 0 || c.decide(count, cut), fault
+	c.commands.Add(uint64(count))
+	return next == others, count == 0 || c.decide(cut), fault
 }
 
-// decide passes a batch of count commands to the session, and writes the replies whenever there are enough.
+// decide flushes the commands that the session has got, and writes the replies whenever there are enough.
 // It returns false if the connection must be closed.
-func (c *conn) decide(count int, cut bool) bool {
-	c.commands.Add(uint64(count))
+func (c *conn) decide(cut bool) bool {
 	for {
 		out, more, end := c.sess.Flush(c.out, cut)
 		c.out = out

@@ -36,6 +36,9 @@ func (c *conn) mayMove() bool {
 	if c.s.o.Loops == 0 || c.listens || c.w-c.r > bufSmall || len(c.out) > 0 || !c.sess.Authenticated() {
 		return false
 	}
+	if c.s.o.FlushWaits && !c.maySubmit() {
+		return false
+	}
 	sock, plain := c.nc.(*socket)
 	if !plain {
 		return false // TLS would need its own handling
@@ -118,6 +121,7 @@ func (l *loop) end(c *conn, err error) {
 
 // remove removes a connection from the loop and returns the file descriptor, which the caller closes.
 func (l *loop) remove(c *conn) (fd int) {
+	l.detachSlot(c)
 	c.at.Lock()
 	fd, c.fd = c.fd, 0
 	c.at.Unlock()
@@ -139,37 +143,50 @@ func (l *loop) releaseAll() {
 
 // ready reads and serves what a client has sent. A panic ends its connection.
 func (l *loop) ready(c *conn) {
-	defer func() {
-		if v := recover(); v != nil {
-			// Something may still use the buffers of the connection. The replies to the others, in l.out, are
-			// intact.
-			l.in, l.args = make([]byte, len(l.in)), nil
-			c.panicked("handling a connection panicked, it is closed", v)
-			if c.fd != 0 {
-				l.end(c, nil)
-			}
-		}
-	}()
-	// The new input continues the stored part of a command.
-	kept := copy(l.in, c.buf)
-	n, err := rawsock.Recv(c.fd, l.in[kept:])
+	defer l.closeOnPanic(c)
+	in, n := l.receive(c, l.in)
+	if n == 0 {
+		return
+	}
+	// The loop has served at most this much while the input waited.
+	ahead := l.served - max(c.servedAt, l.caughtUp)
+	if n > lightBytes && ahead > crowdBytes && l.s.turns.size > 0 {
+		l.release(c, in, nil, false)
+		return
+	}
+	l.served += int64(n)
+	c.servedAt = l.served
+	l.serveInput(c, in)
+}
+
+// receive puts the stored part of a command into room, followed by n new bytes. If there are none, the connection may
+// have ended.
+func (l *loop) receive(c *conn, room []byte) (in []byte, n int) {
+	kept := copy(room, c.buf)
+	n, err := rawsock.Recv(c.fd, room[kept:])
 	switch {
 	case n > 0:
 		c.heard = l.now
 		c.bytesIn.Add(uint64(n))
-		// The loop has served at most this much while the input waited.
-		ahead := l.served - max(c.servedAt, l.caughtUp)
-		if n > lightBytes && ahead > crowdBytes && l.s.turns.size > 0 {
-			l.release(c, l.in[:kept+n], nil, false)
-			return
-		}
-		l.served += int64(n)
-		c.servedAt = l.served
-		l.serveInput(c, l.in[:kept+n])
 	case err == nil:
 		l.end(c, nil) // the client has closed its side
 	case !errors.Is(err, unix.EAGAIN) && !errors.Is(err, unix.EINTR):
 		l.end(c, os.NewSyscallError("read", err))
+	}
+	return room[:kept+n], n
+}
+
+// closeOnPanic must be deferred. It ends the connection that was being served.
+func (l *loop) closeOnPanic(c *conn) {
+	v := recover()
+	if v == nil {
+		return
+	}
+	// Something may still use the buffers of the connection. The replies to the others, in l.out, are intact.
+	l.in, l.args = make([]byte, len(l.in)), nil
+	c.panicked("handling a connection panicked, it is closed", v)
+	if c.fd != 0 {
+		l.end(c, nil)
 	}
 }
 
@@ -310,7 +327,7 @@ func (l *loop) release(c *conn, rest, out []byte, last bool) {
 		rest = c.buf
 	}
 	size := bufSmall
-	for size <= len(rest) {
+	for size < len(rest) { // a full buffer tells the goroutine that more may follow
 		size *= 2
 	}
 	buf := make([]byte, size)
@@ -333,7 +350,7 @@ func (l *loop) release(c *conn, rest, out []byte, last bool) {
 	_ = unix.EpollCtl(l.epoll, unix.EPOLL_CTL_DEL, fd, nil)
 	_ = file.Close()
 	c.at.Lock()
-	c.nc = &socket{Conn: nc, writeTimeout: l.s.writeTimeout}
+	c.nc = l.s.newSocket(nc)
 	dead := c.dead
 	c.at.Unlock()
 	if dead {
@@ -352,7 +369,7 @@ func (l *loop) look(now time.Time, from int) {
 	idle := time.Duration(l.s.idleTimeout.Load())
 	until := min(from+lookAt, len(l.conns))
 	for _, c := range l.conns[min(from, until):until] {
-		if c == nil {
+		if c == nil || c.slot != nil {
 			continue
 		}
 		silent := now.Sub(c.heard) - lookEvery // it may have sent something that much later

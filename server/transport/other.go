@@ -7,6 +7,8 @@ import "net"
 // There are no event loops on this system: a goroutine serves each connection.
 type loops struct{ s *Server }
 
+type slot struct{}
+
 func (*loops) stop()          {}
 func (*loops) adopt(*conn)    {}
 func (*loops) drain()         {}

@@ -13,7 +13,6 @@ import (
 
 	"github.com/stint-dev/stint/server/internal/disconnect"
 	"github.com/stint-dev/stint/server/internal/memlimit"
-	"github.com/stint-dev/stint/server/internal/rawsock"
 	"github.com/stint-dev/stint/server/resp"
 )
 
@@ -158,10 +157,7 @@ func (s *Server) closeListeners() {
 // queue.
 func (s *Server) welcome(nc net.Conn, l net.Listener) {
 	if _, ok := nc.(*tls.Conn); !ok {
-		if s.o.Loops == 0 { // it stays with its goroutine
-			nc = rawsock.Conn(nc)
-		}
-		nc = &socket{Conn: nc, writeTimeout: s.writeTimeout}
+		nc = s.newSocket(nc)
 	}
 	refusal, cause := "", disconnect.ProtectedMode
 	if s.o.Admit != nil {

@@ -6,6 +6,8 @@ import (
 	"net"
 	"os"
 	"time"
+
+	"github.com/stint-dev/stint/server/internal/rawsock"
 )
 
 // socket is a client's connection, below TLS if there is any. It limits writes: each piece of 64 KiB, or the
@@ -22,6 +24,14 @@ const (
 	writePiece = 64 << 10
 	lastLook   = 10 * time.Millisecond // for what a socket takes at once
 )
+
+// newSocket wraps a plain connection.
+func (s *Server) newSocket(nc net.Conn) *socket {
+	if s.o.Loops == 0 || s.o.FlushWaits { // it may stay with its goroutine
+		nc = rawsock.Conn(nc)
+	}
+	return &socket{Conn: nc, writeTimeout: s.writeTimeout}
+}
 
 // socketOf returns the socket below nc, which the server has accepted.
 func socketOf(nc net.Conn) (s *socket, ok bool) {

@@ -7,6 +7,7 @@ import (
 	"fmt"
 	"io"
 	"net"
+	"slices"
 	"strconv"
 	"strings"
 	"sync"
@@ -26,11 +27,13 @@ var ways = []way{
 	{name: "a goroutine a connection"},
 	{name: "an event loop from the first byte", loops: 1, stay: 0},
 	{name: "two event loops, and back to them soon", loops: 2, stay: 2},
+	{name: "two event loops that submit batches", loops: 2, stay: 1, submits: true},
 }
 
 type way struct {
 	name        string
 	loops, stay int
+	submits     bool
 }
 
 // present is the way of this run.
@@ -67,11 +70,8 @@ type toy struct {
 }
 
 func (s *toy) Command(args [][]byte, wait bool) bool {
-	switch strings.ToUpper(string(args[0])) {
-	case "WAIT", "BIG", "OVER":
-		if !wait {
-			return false
-		}
+	if !wait && isSlow(args[0]) {
+		return false
 	}
 	s.pending = append(s.pending, args)
 	return true
@@ -118,6 +118,22 @@ func (s *toy) Flush(out []byte, _ bool) ([]byte, bool, error) {
 	return w.B, false, nil
 }
 
+func (s *toy) CanSubmit() bool { return s.open }
+
+// Submit takes everything, and answers on another goroutine.
+func (s *toy) Submit(_ bool, answered func()) bool {
+	go answered()
+	return true
+}
+
+func (s *toy) Concluded() bool {
+	return !slices.ContainsFunc(s.pending, func(args [][]byte) bool { return isSlow(args[0]) }) && len(s.pending) < 100
+}
+
+func isSlow(name []byte) bool {
+	return slices.Contains([]string{"WAIT", "BIG", "OVER"}, strings.ToUpper(string(name)))
+}
+
 // over is the end for a reply that is too large.
 type over struct{}
 
@@ -141,6 +157,9 @@ func newServer(t testing.TB, o Options) *Server {
 		o.NewSession = func(info ConnInfo) Session { return &toy{info: info, open: true} }
 	}
 	o.Loops = present.loops
+	if present.submits && o.StartCommit == nil && o.Turns == 0 { // toys have no fair queue that could replace turns
+		o.FlushWaits, o.StartCommit = true, func() bool { return true }
+	}
 	s := New(o)
 	if present.loops > 0 {
 		s.stay, s.back = present.stay, present.stay

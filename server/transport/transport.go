@@ -9,7 +9,8 @@
 //
 // server.go accepts connections. conn.go serves each on a goroutine, on every system and for every
 // net.Listener. On Linux, loop_linux.go serves plain connections on a few event loops, as long as they need
-// not wait. turns.go keeps a flood from delaying other clients.
+// not wait; submit_linux.go does that where they wait for commits. turns.go keeps a
+// flood from delaying other clients.
 //
 // The package holds no lock while it calls a Session or blocks.
 package transport
@@ -60,6 +61,20 @@ type Session interface {
 	Closed()
 }
 
+// Submitter is a Session that an event loop can serve although its Flush waits.
+type Submitter interface {
+	// CanSubmit reports whether Submit is worth trying.
+	CanSubmit() bool
+
+	// Submit begins the next Flush, which must get the same cut, and returns without waiting. If it returns true,
+	// answered is called once, on any goroutine and perhaps before Submit returns. If not, it has done nothing.
+	// Flush or Closed may be called at any time after it.
+	Submit(cut bool, answered func()) bool
+
+	// Concluded is called after answered. It reports whether one call of Flush will finish the batch, without waiting.
+	Concluded() bool
+}
+
 // ConnInfo is what a Session may know of its connection.
 type ConnInfo struct {
 	ID     uint64 // 1 for the first connection, never reused
@@ -88,7 +103,7 @@ type Options struct {
 
 	// Loops is how many event loops serve plain connections that need not wait. With 0, and on systems other
 	// than Linux, each connection has a goroutine. Sessions must decide at once what they accept without
-	// wait.
+	// wait. With FlushWaits, loops serve only those that are Submitters.
 	Loops int
 
 	// Turns is how many goroutines may work on deep pipelines at a time; the others wait in a fair queue. It should be
@@ -96,6 +111,9 @@ type Options struct {
 	Turns int
 	// FlushWaits says that Flush waits in a fair queue of its own, as for a commit. A turn then ends before it.
 	FlushWaits bool
+	// StartCommit is called by an event loop after it has submitted the batches of all ready connections. It returns true
+	// if no later batch could be decided before these. It is required if sessions can submit.
+	StartCommit func() (exclusive bool)
 
 	MaxClients  int           // open connections at a time; 0: 10,000; below 0: no limit
 	IdleTimeout time.Duration // a connection that is silent for longer is closed; 0: never
