@@ -91,7 +91,7 @@
 // # Snapshots
 //
 // A snapshot shares the disk and the processors with commits. So it is synced after each MiB, its writer pauses between
-// chunks, and an old one is freed in steps after it has lost its name; see largefile.go. The pauses depend only on the
-// size, never on the load, so a snapshot ends in time for the log to be cut. The file is a bbolt database, but bbolt
+// chunks, and an old one is freed in steps after it has lost its name; see largefile.go. A pause lasts at most 2 ms
+// for a chunk, so a snapshot ends in time for the log to be cut. The file is a bbolt database, but bbolt
 // does not write it, because that would leave as much garbage as the snapshot is large.
 package persist

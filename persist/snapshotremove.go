@@ -21,7 +21,7 @@ func (s *Snapshots) remove(path string) error {
 		return nil
 	}
 	// Without the sync, a power loss could bring the name back with a part of the file.
-	if s.o.disk.syncFolder(s.dir) == nil {
+	if s.o.disk.syncFolder(s.dir) == nil && !isOpenElsewhere(orphan) {
 		shrinkFile(orphan, size, s.o.truncate)
 	}
 	return nil

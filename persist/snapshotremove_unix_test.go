@@ -12,8 +12,8 @@ import (
 
 const largeSnapshot = 2*freeBytes + 1000
 
+// It runs alone, because a process that another test starts has all files open for a moment.
 func TestAnOldSnapshotIsFreedInSteps(t *testing.T) {
-	t.Parallel()
 	var path string
 	var left int64
 	s := newSnapshots(t, t.TempDir(), SnapshotOptions{Retain: 1, truncate: func(f *os.File, size int64) error {
