@@ -28,6 +28,9 @@ func enoughFiles(most uint64, clients, listeners int) error {
 	return fmt.Errorf("the system lets this process open %d files only, sure to be enough for %d clients: raise the limit (ulimit -n, LimitNOFILE= of systemd) or try with %d", most, fit, fit)
 }
 
+// loopFiles is how many open files event loops need beyond reservedFiles, which has room for two of them.
+func loopFiles(loops int) int { return 3 * max(loops-2, 0) }
+
 // sockets is how many open files the server needs besides those of --max-clients: one for each listener, and the
 // connections of HTTP and gRPC.
 func sockets(c *embedded.Config) int {

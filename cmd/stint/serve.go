@@ -75,7 +75,7 @@ func (p *runner) serve(c *serveOptions, restart <-chan struct{}) (code int, err 
 	log, manager := p.log, p.manager
 	c.Logger, c.Standalone = log, &embedded.Standalone{
 		Version: buildVersion(), EventLoops: c.eventLoops(), LogFormat: c.LogFormat, LogLevel: p.level,
-		CheckClients:  func(n int) error { return enoughFiles(openFiles(), n, sockets(&c.Config)) },
+		CheckClients:  func(n int) error { return enoughFiles(openFiles(), n, sockets(&c.Config)+loopFiles(c.eventLoops())) },
 		SecondLimiter: p.secondLimiter,
 	}
 	loops := c.blockingLoops()

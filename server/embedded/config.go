@@ -14,7 +14,7 @@ import (
 type Config struct {
 	// Network. Without Addrs there is no Redis port.
 	Addrs       []string      `name:"addr" cmd:"127.0.0.1:6390" help:"Address to listen on: host:port, tls:host:port or unix:/path. Repeat it for several." placeholder:"ADDR" group:"Network"`
-	MaxClients  int           `name:"max-clients" default:"10000" help:"Maximum number of connections. The open file limit (ulimit -n) must allow 32 more, and one for each --addr." placeholder:"N" group:"Network"`
+	MaxClients  int           `name:"max-clients" default:"10000" help:"Maximum number of connections. The open file limit (ulimit -n) must allow 32 more, one for each --addr, and three for each event loop beyond two." placeholder:"N" group:"Network"`
 	IdleTimeout time.Duration `name:"idle-timeout" default:"0" help:"Close connections that are idle for this long. 0: never." placeholder:"DURATION" group:"Network"`
 	MaxArgument int           `name:"max-argument" default:"4MiB" help:"Maximum size of a command's argument. A client that sends a larger one is disconnected. A cluster writes at most 4MiB at a time." placeholder:"SIZE" group:"Network"`
 	MaxOutput   int           `name:"max-output" default:"64MiB" help:"Maximum size of a reply. A client that requests a larger one is disconnected." placeholder:"SIZE" group:"Network"`

@@ -64,20 +64,17 @@ type collected struct {
 
 // serve is the goroutine of the connection. It starts a new one, or takes it over from an event loop.
 func (c *conn) serve() {
-	move := false
+	moved := false
 	defer func() {
-		if !move {
+		if !moved {
 			c.leave(recover())
 		}
 	}()
-	move = c.drive()
-	if move {
-		c.s.loops.adopt(c)
-	}
+	moved = c.drive()
 }
 
-// drive serves the connection until its end, or until an event loop may have it, and reports which.
-func (c *conn) drive() (move bool) {
+// drive serves the connection until its end, or until an event loop has taken it, and reports which.
+func (c *conn) drive() (moved bool) {
 	if c.sess == nil {
 		if !c.secure() {
 			return false
@@ -112,7 +109,11 @@ func (c *conn) drive() (move bool) {
 			c.closeGently()
 			return false
 		case c.rounds <= 0 && c.mayMove():
-			return true
+			moved = c.s.loops.adopt(c)
+			if moved {
+				return true
+			}
+			continue
 		case c.w == len(c.buf) && !c.grow():
 			c.farewell()
 			return false

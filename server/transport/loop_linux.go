@@ -3,7 +3,6 @@ package transport
 import (
 	"cmp"
 	"errors"
-	"net"
 	"os"
 	"slices"
 	"syscall"
@@ -47,9 +46,14 @@ func (c *conn) mayMove() bool {
 	return ok && c.s.failure.Load() == nil && !c.s.turns.crowded() && c.s.loops.start()
 }
 
-// adopt moves a connection from its goroutine, which calls it, to a loop. If that fails, the connection has
-// ended.
-func (ls *loops) adopt(c *conn) {
+// adopt moves a connection from its goroutine, which calls it, to a loop. If that fails, the connection stays as it is for
+// a long while.
+func (ls *loops) adopt(c *conn) bool {
+	fd, err := descriptor(c.nc.(*socket).Conn.(syscall.Conn))
+	if err != nil {
+		c.rounds = stayMost
+		return false
+	}
 	c.args, c.out = nil, nil
 	c.w -= c.r
 	if c.w == 0 {
@@ -58,14 +62,6 @@ func (ls *loops) adopt(c *conn) {
 		c.buf = append(make([]byte, 0, bufSmall), c.buf[c.r:c.r+c.w]...)
 	}
 	c.r = 0
-	fd, err := descriptor(c.nc.(*socket).Conn.(syscall.Conn))
-	if err != nil {
-		if !errors.Is(err, net.ErrClosed) {
-			c.report(disconnect.Descriptors, "error", err)
-		}
-		c.leave(nil)
-		return
-	}
 	c.at.Lock()
 	_ = c.nc.Close()
 	c.nc = nil
@@ -73,21 +69,7 @@ func (ls *loops) adopt(c *conn) {
 	l := slices.MinFunc(ls.all, func(a, b *loop) int { return cmp.Compare(a.load.Load(), b.load.Load()) })
 	l.load.Add(1)
 	l.post(func() { l.take(c, fd) })
-}
-
-// descriptor returns a file descriptor for the socket that stays open when the connection is closed. It is
-// above 0.
-func descriptor(sc syscall.Conn) (fd int, err error) {
-	raw, err := sc.SyscallConn()
-	if err != nil {
-		return 0, err
-	}
-	var fault error
-	err = raw.Control(func(own uintptr) { fd, fault = unix.FcntlInt(own, unix.F_DUPFD_CLOEXEC, 1) })
-	if err == nil {
-		err = os.NewSyscallError("fcntl", fault)
-	}
-	return fd, err
+	return true
 }
 
 // take starts serving a connection.
@@ -335,20 +317,9 @@ func (l *loop) release(c *conn, rest, out []byte, last bool) {
 	c.buf, c.out, c.last = buf, append([]byte(nil), out...), last
 
 	fd := l.remove(c)
-	file := os.NewFile(uintptr(fd), "connection")
-	nc, err := net.FileConn(file) // a duplicate
-	if err != nil {
-		// No file descriptor is free. The client gets the replies that fit into its socket.
-		c.report(disconnect.Descriptors, "error", err)
-		n, _ := unix.Write(fd, c.out)
-		c.bytesOut.Add(uint64(max(n, 0)))
-		_ = file.Close()
-		c.leave(nil)
-		return
-	}
 	// Otherwise the loop would watch it for as long as the socket exists.
 	_ = unix.EpollCtl(l.epoll, unix.EPOLL_CTL_DEL, fd, nil)
-	_ = file.Close()
+	nc := connOf(fd, c.info)
 	c.at.Lock()
 	c.nc = l.s.newSocket(nc)
 	dead := c.dead

@@ -9,11 +9,11 @@ type loops struct{ s *Server }
 
 type slot struct{}
 
-func (*loops) stop()          {}
-func (*loops) adopt(*conn)    {}
-func (*loops) drain()         {}
-func (c *conn) mayMove() bool { return false }
-func hangUp(int)              {}
+func (*loops) stop()            {}
+func (*loops) adopt(*conn) bool { return false }
+func (*loops) drain()           {}
+func (c *conn) mayMove() bool   { return false }
+func hangUp(int)                {}
 
 const stayFirst, stayLeast = 0, 0
 
