@@ -22,7 +22,7 @@ func (s *Session) CanSubmit() bool {
 // cases, with the same cut.
 func (s *Session) Submit(cut bool, answered func()) bool {
 	w := s.work
-	if w == nil || !s.CanSubmit() || !s.follow() || !s.isOneBatch(w) {
+	if w == nil || !s.follow() || !s.CanSubmit() || !s.isOneBatch(w) {
 		return false
 	}
 	start := introspect.Ticks()
