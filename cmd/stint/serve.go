@@ -80,7 +80,7 @@ func (p *runner) serve(c *serveOptions, restart <-chan struct{}) (code int, err 
 	}
 	loops := c.blockingLoops()
 	defer roomForLoops(loops)()
-	if loops > 1 {
+	if loops > 1 && restart == nil { // a cluster's node wants the raised slack, and threads would keep the lowered one
 		lowerTimerSlack(loops)
 	}
 	memory := newMemoryBudget(p.Process, memcap.Find(), c.defaultMemory, log)
