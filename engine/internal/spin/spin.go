@@ -87,7 +87,7 @@ func (m *Mutex) spin() (locked bool) {
 		if poll == briefPolls && runtime.GOMAXPROCS(0) == 1 {
 			return false
 		}
-		delay(uint64(poll))
+		_ = delay(uint64(poll))
 	}
 	return false
 }
