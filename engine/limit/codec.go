@@ -133,9 +133,9 @@ func appendInt(dst []byte, x int64) []byte {
 	if n >= 1<<56 {
 		return append(binary.LittleEndian.AppendUint64(dst, groups|more), byte(n>>56))
 	}
-	unused := bits.LeadingZeros64(groups) / 8
-	dst = binary.LittleEndian.AppendUint64(dst, groups|more>>(8*unused+8))
-	return dst[:len(dst)-unused]
+	unusedBits := bits.LeadingZeros64(groups) & 56 // whole bytes; the mask also saves the shift a range check
+	dst = binary.LittleEndian.AppendUint64(dst, groups|more>>8>>unusedBits)
+	return dst[:len(dst)-unusedBits/8]
 }
 
 // DecodeValue reads a value that AppendValue wrote and returns the bytes after

@@ -138,16 +138,27 @@ func (s *segment) full() bool { return s.count >= s.lines/blockLines*blockFull }
 // full reports whether a search continues after this line.
 func (l *line) full() bool { return l[lineWords-1] != 0 }
 
-// same is 1 if an entry has the hash f, else 0.
-func same(e uint64, f uint32) uint32 {
-	return uint32((uint64(uint32(e>>32)^f) - 1) >> 63)
+// shiftInMatch shifts m left, and sets its lowest bit if the top half of x is all ones. That takes two instructions: an
+// addition, and one with its carry.
+func shiftInMatch(m, x uint64) uint64 {
+	_, carry := bits.Add64(x, 1<<32, 0)
+	m, _ = bits.Add64(m, m, carry)
+	return m
 }
 
 // match returns a bit for each entry with the hash f. If f is 0, it may also set the bits of empty entries,
 // which are 0.
 func (l *line) match(f uint32) uint32 {
-	return same(l[0], f) | same(l[1], f)<<1 | same(l[2], f)<<2 | same(l[3], f)<<3 |
-		same(l[4], f)<<4 | same(l[5], f)<<5 | same(l[6], f)<<6 | same(l[7], f)<<7
+	inverse := uint64(^f) << 32 // turns an equal hash into all ones
+	m := shiftInMatch(0, l[7]^inverse)
+	m = shiftInMatch(m, l[6]^inverse)
+	m = shiftInMatch(m, l[5]^inverse)
+	m = shiftInMatch(m, l[4]^inverse)
+	m = shiftInMatch(m, l[3]^inverse)
+	m = shiftInMatch(m, l[2]^inverse)
+	m = shiftInMatch(m, l[1]^inverse)
+	m = shiftInMatch(m, l[0]^inverse)
+	return uint32(m)
 }
 
 // push adds an entry at the end of a line that is not full.

@@ -164,3 +164,21 @@ func TestIndexLoad(t *testing.T) {
 		}
 	}
 }
+
+// The hashes differ by one bit and the refs are the extremes, where a carry between the halves of an entry would show.
+func TestMatchFindsExactlyTheEqualHashesOfALine(t *testing.T) {
+	for _, hash := range []uint32{0, 1, 1 << 31, 0x9e3779b1, 1<<32 - 1} {
+		for _, ref := range []Ref{1, 1<<32 - 1} {
+			for want := range uint32(1 << lineWords) {
+				var l line
+				for i := range uint32(lineWords) {
+					differs := ^want >> i & 1
+					l[i] = entry(hash^differs<<((want+i)%32), ref)
+				}
+				if got := l.match(hash); got != want {
+					t.Fatalf("hash %#x in %#x: got %08b, want %08b", hash, l, got, want)
+				}
+			}
+		}
+	}
+}

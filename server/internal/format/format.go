@@ -25,9 +25,9 @@ func AppendInt(dst []byte, n int64) []byte {
 // AppendDigits appends n, 1 to 99,999,999, in decimal. It does not branch on the number of digits.
 func AppendDigits(dst []byte, n uint64) []byte {
 	digits := eightDigits(n)
-	zeros := bits.TrailingZeros64(digits) / 8
-	dst = binary.LittleEndian.AppendUint64(dst, (digits|zeroDigits)>>(8*zeros))
-	return dst[:len(dst)-zeros]
+	zeroBits := bits.TrailingZeros64(digits) & 56 // whole bytes; the mask also saves the shift a range check
+	dst = binary.LittleEndian.AppendUint64(dst, (digits|zeroDigits)>>zeroBits)
+	return dst[:len(dst)-zeroBits/8]
 }
 
 // zeroDigits is "00000000".
@@ -36,7 +36,8 @@ const zeroDigits = 0x30303030_30303030
 // eightDigits returns the value of each decimal digit of n, the first in the lowest byte. It divides all lanes of a word
 // at once (SWAR).
 func eightDigits(n uint64) uint64 {
-	fours := n/1e4 | n%1e4<<32
+	high := n * 109951163 >> 40 // n / 10,000
+	fours := high | (n-1e4*high)<<32
 	hundreds := fours * 10486 >> 20 & 0x0000007f_0000007f // each lane / 100
 	twos := hundreds | (fours-100*hundreds)<<16
 	tens := twos * 103 >> 10 & 0x000f_000f_000f_000f // each lane / 10
