@@ -44,7 +44,7 @@ func (r *run) loops(p program) part {
 // threads compares two threads with one, by BenchmarkThreads of package embedded, which needs no sockets. Two processes
 // share nothing but the machine, so they show how much there is to gain.
 func (r *run) threads() part {
-	p := part{table: r.report.table(threadsTable), rounds: 3}
+	p := part{table: r.report.table(threadsTable), rounds: 7}
 	for _, load := range []struct{ row, name string }{
 		{"THROTTLE -P 1", "THROTTLE"}, {"THROTTLE -P 16", "pipeline"}, {"CHECK -P 32", "CHECK"}, {"one hot key -P 1", "hot"},
 	} {
