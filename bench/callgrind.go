@@ -21,6 +21,8 @@ const (
 	// callgrindOutput and vgdbPrefix are in the server's directory.
 	callgrindOutput = "callgrind.out"
 	vgdbPrefix      = "--vgdb-prefix=./vgdb"
+
+	stoppedClock = "1893501000000000000" // Unix ns
 )
 
 // callgrindCommand precedes a server's command line. Callgrind cannot follow the signals with which Go preempts
@@ -40,16 +42,16 @@ func findValgrind() error {
 
 // underCallgrind returns the subject, which must be a single node, as its instructions are counted.
 //
-// Callgrind slows the server about 50 times, but not its clock. Flushes and the expiry of receipts would therefore
-// weigh that much more per request, and more still on a busy machine. So both are put off until after the count.
+// Callgrind slows the server about 50 times, but not its clock. Work that follows the clock would therefore weigh that
+// much more per request, and more still on a slow machine. So flushes are put off, and the clock of decisions is stopped:
+// nothing expires, and the tracker of hot keys samples requests, as it does at full speed.
 func (s subject) underCallgrind() subject {
 	native := s.args
-	var flags []string
+	flags := []string{"--debug-clock", stoppedClock}
 	if s.persists {
-		flags = []string{"--interval", "1h"}
+		flags = append(flags, "--interval", "1h")
 	}
 	s.args = func(i int, addrs []string) []string { return slices.Concat(callgrindCommand, native(i, addrs), flags) }
-	s.command = strings.Replace(s.command, receiptTTL, "TTL 600000ms", 1)
 	return s
 }
 

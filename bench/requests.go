@@ -82,12 +82,9 @@ var commands = []pair{
 	{name: "CL.THROTTLE", stint: request{command: "CL.THROTTLE c:# 1000000 1 3600", refused: true}},
 }
 
-// receiptTTL and requestID are what the Python and Node.js packages add to a check, with a timeout of one second.
+// requestID is what the Python and Node.js packages add to a check, with a timeout of one second.
 // The ID has 22 bytes, as theirs have.
-const (
-	receiptTTL = "TTL 3000ms"
-	requestID  = " ID request-id% " + receiptTTL
-)
+const requestID = " ID request-id% TTL 3000ms"
 
 var (
 	packagesCheck = pair{name: "CHECK", stint: request{command: "CHECK p1 u:# 1" + requestID, denial: http.StatusTooManyRequests, decisions: 1}}
