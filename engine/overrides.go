@@ -134,16 +134,11 @@ func (tx *Tx) findStack(p *Policy, key []byte, decide bool) (s layers.Stack, not
 			return s, nil
 		}
 		record.Open(&room.value)
-		var o Override
 		var ok bool
-		note, ok = o.Decode(room.value.Text(), &p.Policy)
+		note, ok = s.Decode(room.value.Text(), tx.v.Expiry(), &p.Policy, room.found)
 		if !ok {
 			return s, nil
 		}
-		if o.Day == 0 {
-			o.Until = tx.v.Expiry()
-		}
-		s = layers.Of(o, room.found)
 	}
 	room.found = s.Layers
 	s.Prune(&p.Policy, tx.now)

@@ -14,7 +14,11 @@ import (
 // keys of rules. An address is the network of its full length. Host bits and zones are dropped, and IPv4
 // mapped into IPv6 is IPv4.
 func ParseNetwork(text []byte) (n netip.Prefix, ok bool) {
-	text, length, isNetwork := bytes.Cut(bytes.TrimPrefix(text, []byte("ip=")), []byte("/"))
+	text = bytes.TrimPrefix(text, []byte("ip="))
+	if !beginsLikeAddress(text) {
+		return n, false
+	}
+	text, length, isNetwork := bytes.Cut(text, []byte("/"))
 	if len(text) > 2 && text[0] == '[' && text[len(text)-1] == ']' {
 		text = text[1 : len(text)-1]
 	}
@@ -39,6 +43,22 @@ func ParseNetwork(text []byte) (n netip.Prefix, ok bool) {
 	return n, n.IsValid()
 }
 
+// beginsLikeAddress reports whether text has only the characters of an address before its zone or prefix length. Each key of
+// a policy with overrides is parsed, and most fail here within a few bytes.
+func beginsLikeAddress(text []byte) bool {
+	for _, c := range text {
+		switch {
+		case c == '/' || c == '%':
+			return true
+		case !isHexDigit(c) && c != '.' && c != ':' && c != '[' && c != ']':
+			return false
+		}
+	}
+	return true
+}
+
+func isHexDigit(c byte) bool { return c-'0' <= 9 || c|0x20-'a' <= 5 }
+
 // likeAddress spares ordinary keys the error of netip.ParseAddr, which allocates.
 func likeAddress(text []byte) bool {
 	dots, colons := 0, 0
@@ -48,7 +68,7 @@ func likeAddress(text []byte) bool {
 			dots++
 		case c == ':':
 			colons++
-		case c-'0' > 9 && c|0x20-'a' > 5:
+		case !isHexDigit(c):
 			return false
 		}
 	}

@@ -42,14 +42,22 @@ type Stack struct {
 	Zone *calendar.Zone
 }
 
-// Of returns the stack of one override, in the memory of room.
-func Of(o policy.Override, room []policy.Override) Stack {
-	var s Stack
-	if o.Day != 0 {
-		s.Day, s.Zone, o.Day, o.Zone = o.Day, o.Zone, 0, nil
+// Decode reads a record of one override into s, in the memory of room, and returns its note. expiry is that of the record.
+// It decodes in place, because copying an override costs a blocked request as much as reading it.
+func (s *Stack) Decode(record []byte, expiry int64, p *policy.Policy, room []policy.Override) (note []byte, ok bool) {
+	one := append(room[:0], policy.Override{})
+	o := &one[0]
+	note, ok = o.Decode(record, p)
+	if !ok {
+		return nil, false
 	}
-	s.Layers = append(room[:0], o)
-	return s
+	s.Layers, s.Day, s.Zone = one, o.Day, nil
+	if o.Day == 0 {
+		o.Until = expiry
+	} else {
+		s.Zone, o.Day, o.Zone = o.Zone, 0, nil
+	}
+	return note, true
 }
 
 // Clone returns a stack that can be changed while s stays as it is.
@@ -129,10 +137,14 @@ func (s *Stack) BlockedUntil() (until int64) {
 func (s *Stack) Prune(p *policy.Policy, now int64) {
 	n := 0
 	for i := range s.Layers {
-		if o := &s.Layers[i]; o.Until > now && o.Suits(p) {
-			s.Layers[n] = *o
-			n++
+		o := &s.Layers[i]
+		if o.Until <= now || !o.Suits(p) {
+			continue
 		}
+		if n < i {
+			s.Layers[n] = *o
+		}
+		n++
 	}
 	s.Layers = s.Layers[:n]
 }
