@@ -32,6 +32,9 @@ func losingGrants(before, after *policy.Set) (all []*policy.Named) {
 
 // forgottenWithGrants returns the retired policies of before that may have grants, and that after lacks.
 func forgottenWithGrants(before, after *policy.Set) (all []*policy.Named) {
+	if !hasRetired(before) {
+		return nil // Differences would sort and encode each new policy for nothing
+	}
 	after.Differences(before, func(op uint8, name []byte) {
 		if op == policy.DropPolicy && revision.MayHaveGrants(before.Retired(name)) {
 			all = append(all, before.Retired(name))
@@ -39,6 +42,8 @@ func forgottenWithGrants(before, after *policy.Set) (all []*policy.Named) {
 	})
 	return all
 }
+
+func hasRetired(set *policy.Set) bool { return set.RetiredSince(0) > 0 }
 
 // describeGrants returns a text like "its 3 grants", or "" if the policy has none.
 func (c *Controller) describeGrants(ctx context.Context, name string) string {

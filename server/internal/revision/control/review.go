@@ -101,7 +101,10 @@ func (c *Controller) reviewFiles(before, after *edit, d *revision.Draft, parsed 
 		p.warnOfDocument(revision.Policies, next)
 		var from, to configdiff.Config
 		from.Policies, to.Policies = p.policies(before.State, before.set)
-		p.Changes, _ = configdiff.Compare(from, to, nil) // only a budget makes it fail
+		onlyNewNames := len(from.Policies) == 0 && !hasRetired(before.set) // as at a first start: none needs a warning
+		if !onlyNewNames {
+			p.Changes, _ = configdiff.Compare(from, to, nil) // only a budget makes it fail
+		}
 	}
 	for _, k := range revision.RuleKinds {
 		next := c.o.Rules.InUse(k)
