@@ -92,6 +92,7 @@ func TestUnknownVariablesAreWarnedOf(t *testing.T) {
 	t.Parallel()
 	s := launchBy(t, []string{"env", "STINT_DIRR=x", "STINT_KEYS=true", "STINT_SERVICE_HOST=x"}, "--durability", "none")
 	s.awaitListening()
+	s.Stop() // completes the log
 	if strings.Count(s.Log(), "looks like an option but is none") != 1 || !strings.Contains(s.Log(), "name=STINT_DIRR") {
 		t.Errorf("want a warning of STINT_DIRR alone:\n%s", s.Log())
 	}

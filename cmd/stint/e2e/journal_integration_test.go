@@ -154,9 +154,7 @@ func TestACrashIsReportedByEveryReader(t *testing.T) {
 		t.Fatal(err)
 	}
 	copies(lost)
-	if log := strict(t, dir).Log(); !strings.Contains(log, lost) {
-		t.Errorf("the import:\n%s", log)
-	}
+	strict(t, dir).AwaitLog(lost)
 }
 
 func TestAStoppedJournalIsReported(t *testing.T) {

@@ -57,7 +57,7 @@ func get(t *testing.T, url, host string) (code int, body string) {
 func TestProfilesAreServedToThisMachine(t *testing.T) {
 	t.Parallel()
 	s := start(t, "--pprof-addr", "127.0.0.1:0")
-	m := serving.FindStringSubmatch(s.Log())
+	m := serving.FindStringSubmatch(s.AwaitLog(`msg="serving profiles"`))
 	if m == nil {
 		t.Fatalf("the log names no address:\n%s", s.Log())
 	}

@@ -241,9 +241,7 @@ func TestTheBannerSaysWhatMatters(t *testing.T) {
 	s.Stop()
 	s = start(t, "--dir", dir, "--interval", "700ms")
 	for _, want := range []string{"addr=" + s.Addr, "durability=interval", "interval=700ms", "dir=" + dir, "keys=42", "protected_mode=yes", "version="} {
-		if !strings.Contains(s.Log(), want) {
-			t.Errorf("the log does not say %s:\n%s", want, s.Log())
-		}
+		s.AwaitLog(want)
 	}
 }
 

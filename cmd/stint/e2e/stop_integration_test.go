@@ -54,9 +54,7 @@ func TestWarnings(t *testing.T) {
 	s := launch(t, "--debug-clock", "1", "--addr", "0.0.0.0:0", "--protected-mode", "no")
 	s.AwaitLog("msg=listening")
 	for _, want := range []string{"for tests", "everyone who can reach this address"} {
-		if !strings.Contains(s.Log(), want) {
-			t.Errorf("no word of %q in\n%s", want, s.Log())
-		}
+		s.AwaitLog(want)
 	}
 }
 

@@ -176,9 +176,7 @@ func TestACertificateIsAsGoodAsAPasswordForProtectedMode(t *testing.T) {
 		t.Errorf("a warning that is not so:\n%s", s.Log())
 	}
 	s, _ = run("--protected-mode", "no")
-	if !strings.Contains(s.Log(), "everyone who can reach") {
-		t.Errorf("no warning although everybody is let in:\n%s", s.Log())
-	}
+	s.AwaitLog("everyone who can reach")
 }
 
 func TestAClientOverTheLimitIsToldOverTLS(t *testing.T) {
@@ -248,6 +246,7 @@ func TestACertificateThatEndsIsAWarning(t *testing.T) {
 		cert, key := a.Issue("server", time.Now().Add(until), "stint.test")
 		s := start(t, "--addr", "127.0.0.1:0", "--addr", "tls:127.0.0.1:0", "--tls-cert", cert, "--tls-key", key)
 		s.TLSAddr()
+		s.Stop() // completes the log
 		if got := strings.Count(s.Log(), "level=WARN msg=\"the TLS certificate"); (got == 1) != (want != "") || !strings.Contains(s.Log(), want) {
 			t.Errorf("ends in %v: %d warnings, want %q:\n%s", until, got, want, s.Log())
 		}

@@ -111,9 +111,10 @@ func TestAPoliciesFileWaitsForTheLastNode(t *testing.T) {
 	c.must("RAFT", "TRANSFER", c.nodes[0].Name)
 	c.Eventually("the first node leads", func() bool { return c.nodes.Leader() == c.nodes[0] })
 	c.ready()
-	if _, err := c.nodes[0].Do(ask...); err == nil || !strings.Contains(c.nodes[0].Log(), "as soon as all nodes run this version") {
-		t.Errorf("with an old node: %v, and the log\n%s", err, c.nodes[0].LogTail())
+	if _, err := c.nodes[0].Do(ask...); err == nil {
+		t.Errorf("the policy is in force beside an old node:\n%s", c.nodes[0].LogTail())
 	}
+	c.nodes[0].AwaitLog("as soon as all nodes run this version")
 	old := c.nodes[2]
 	old.Stop()
 	old.Env = nil

@@ -211,9 +211,7 @@ func firstGrantInATransaction(t *testing.T, d *deployment) {
 			t.Errorf("GRANT in MULTI: %v, %v, want %d", got, err, want)
 		}
 	}
-	if line := `via=multi action="GRANT credit {c}first 5 ID order" result=ok`; !strings.Contains(d.entry.Log(), line) {
-		t.Errorf("the log lacks %s", line)
-	}
+	d.entry.AwaitLog(`via=multi action="GRANT credit {c}first 5 ID order" result=ok`)
 }
 
 func settleUnderATier(t *testing.T, r *route) {

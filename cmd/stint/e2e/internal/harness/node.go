@@ -139,7 +139,8 @@ func (n *Node) Write(b []byte) (int, error) {
 	return n.log.Write(b)
 }
 
-// Log returns what the node has logged in all its runs.
+// Log returns what the node has logged in all its runs. The log of a process arrives through a pipe and can lag
+// behind its replies, so expect a line with AwaitLog.
 func (n *Node) Log() string {
 	if _, ok := n.current().(*simulated); ok {
 		time.Sleep(time.Nanosecond) // virtual time moves only once the server's queue of lines is written, or stalled
@@ -147,6 +148,12 @@ func (n *Node) Log() string {
 	n.mu.Lock()
 	defer n.mu.Unlock()
 	return n.log.String()
+}
+
+// AwaitLog waits until the node has logged text.
+func (n *Node) AwaitLog(text string) {
+	n.cluster.T.Helper()
+	n.cluster.Eventually(n.Name+" logs "+text, func() bool { return strings.Contains(n.Log(), text) })
 }
 
 // LogTail returns the end of Log.
