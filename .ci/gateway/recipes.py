@@ -8,6 +8,8 @@ from typing import NamedTuple
 from .checks import BALANCER, Caller
 from .servers import FILES, ROOT, Failure, eventually, free_port, start
 
+PAGES = ("docs/guides/gateways.md", "docs/reference/gateways.md")
+
 
 class Gateway(NamedTuple):
     file: str
@@ -46,10 +48,10 @@ def replace(text, old, new):
 
 
 def documented(pattern, indent=0):
-    """The lines that the guide tells to add to a file."""
-    found = re.search(pattern, (ROOT / "docs/guides/gateways.md").read_text(), flags=re.DOTALL)
+    """The lines that the guide or its recipes tell to add to a file."""
+    found = re.search(pattern, "".join((ROOT / page).read_text() for page in PAGES), flags=re.DOTALL)
     if not found:
-        raise Failure(f"docs/guides/gateways.md lacks {pattern!r}")
+        raise Failure(f"{' and '.join(PAGES)} lack {pattern!r}")
     return textwrap.indent(found[1], " " * indent)
 
 

@@ -1,4 +1,4 @@
-# stint --grpc-addr 127.0.0.1:6382 --envoy-rules envoy-limits.yaml
+# Start stint with --grpc-addr 127.0.0.1:6382, and run: stint apply envoy-limits.yaml
 # A request is allowed only if every limit that matches it allows it.
 domain: api
 descriptors:

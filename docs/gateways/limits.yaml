@@ -1,4 +1,4 @@
-# stint --http-addr 127.0.0.1:6380 --rules limits.yaml
+# stint apply limits.yaml
 # A request is allowed only if every rule that matches it allows it.
 rules:
 - name: key

@@ -68,7 +68,7 @@ func TestGatewaysDocumentIsCurrent(t *testing.T) {
 		rows = append(rows, []string{code(label), names.ReplaceAllString(text, "`$0`")})
 	}
 	slices.SortFunc(rows, slices.Compare)
-	checkDocument(t, "docs/guides/gateways.md", map[string]string{"causes": table(t, "cause|warning", rows)})
+	checkDocument(t, "docs/reference/gateways.md", map[string]string{"causes": table(t, "cause|warning", rows)})
 }
 
 // endpoints returns a row for each path.
