@@ -221,7 +221,8 @@ func TestDocumentedRevisions(t *testing.T) {
 		}
 		return path
 	}
-	first := write("policies:\n  api:\n    token-bucket: {capacity: 20, rate: 100/m}\n  login:\n    fixed-window: {limit: 5, period: 1m}\n")
+	first := write("policies:\n  api:\n    token-bucket: {capacity: 20, rate: 100/m}\n" +
+		"    tiers: {free: {}, pro: {capacity: 200, rate: 1000/m}}\n  login:\n    fixed-window: {limit: 5, period: 1m}\n")
 	n.says(0, "", "apply", first, "--author", "ci")
 	write(regexp.MustCompile("# policies.yaml[^`]*").FindString(document(t, page)))
 	n.transcript(page, dir, 3)

@@ -66,7 +66,7 @@ func TestDocumentedLogLinesAreLogged(t *testing.T) {
 			t.Fatal(err)
 		}
 	}
-	lines := regexp.MustCompile("(?m)^\\| (ERROR|WARN|INFO) `([^`]+)` \\|").FindAllStringSubmatch(document(t, "docs/operate/on-call.md"), -1)
+	lines := regexp.MustCompile("(?m)^\\| (ERROR|WARN|INFO) `([^`]+)` \\|").FindAllStringSubmatch(document(t, "docs/reference/logs.md"), -1)
 	if len(lines) < 12 {
 		t.Errorf("%d lines are in the table, want at least 12", len(lines))
 	}
