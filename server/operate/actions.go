@@ -109,7 +109,7 @@ func (k *look) offerReset() {
 		return
 	default:
 		if k.Algorithm == "concurrency" {
-			reset.Effect = "Frees all places, also those of jobs that still run."
+			reset.Effect = "Releases all leases, including those of jobs that are still running."
 		}
 		if k.Allowed || len(k.Counters) > 1 {
 			reset.Command += " --reset"

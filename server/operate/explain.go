@@ -79,7 +79,7 @@ func (k *look) explain() {
 	case "banned":
 		k.explainBan(say)
 	case "shadow":
-		say("Policy %s only watches: it would deny now, and lets everybody pass.", k.Policy)
+		say("Policy %s is in shadow mode: it would deny this key now, but allows every request.", k.Policy)
 	case "quota", "reduced":
 		k.explainQuota(say)
 	case "ok":
@@ -104,10 +104,10 @@ func (k *look) explain() {
 			say("A request that costs more than the whole limit was denied: it can never pass.")
 		}
 	default: // open, closed, local
-		say("The server cannot decide now, and treats everybody alike.")
+		say("The server cannot decide now, so the failure mode applies.")
 	}
 	if !k.Allowed && len(k.runs) > 0 && k.runs[0].reason == "shadow" {
-		say("Its last request above the limit passed in shadow mode; any outside that mode is denied.")
+		say("Its last request above the limit passed in shadow mode. Requests that are not in shadow mode are denied.")
 	}
 	if k.Lent > 0 && !k.onLoan {
 		say("%s.", k.lentText(""))
@@ -136,7 +136,7 @@ func (k *look) explainOverride(say func(string, ...any), whom string) {
 		say("An operator has given %s a limit of its own.", whom)
 		if !k.Allowed && k.UntilMs == x.UntilMs && x.UntilMs > 0 {
 			left, _ := layersAfter(k.override, k.override.number("override_ms"))
-			say("That ends first; then %s.", k.describeUncovered(left))
+			say("That override ends before its limit refills. Then %s.", k.describeUncovered(left))
 		} else if !k.Allowed && x.UntilMs > 0 && (k.UntilMs == 0 || k.UntilMs > x.UntilMs) {
 			say("That ends in %s, but the key is denied beyond that.", Span(x.UntilMs-k.TimeMs))
 		}
@@ -238,7 +238,7 @@ func (k *look) explainQuota(say func(string, ...any)) {
 			say("%s come back %s.", number(count), per(ms))
 		}
 	case "fixed-window":
-		say("%s for %s %s used. Then the count begins anew.", all, period(ms), are)
+		say("%s for %s %s used. Then the count resets.", all, period(ms), are)
 	case "calendar-window":
 		when := "anew"
 		if k.spec.billingDay() > 0 {
@@ -246,10 +246,10 @@ func (k *look) explainQuota(say func(string, ...any)) {
 		}
 		say("%s for this %s %s used. The next %[2]s begins %[4]s.", all, k.spec.second, are, when)
 	case "sliding-window":
-		say("%s for %s %s used. They come back little by little.", all, period(ms), are)
+		say("%s for %s %s used. They come back gradually.", all, period(ms), are)
 	case "sliding-log":
 		say("%s %s used. Each comes back %s after it was taken.", all, are, period(ms))
 	case "concurrency":
-		say("%s taken. One is free when a job ends, or when its lease runs out.", places)
+		say("%s taken. One becomes free when a job ends or its lease expires.", places)
 	}
 }

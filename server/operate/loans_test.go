@@ -36,7 +36,7 @@ func TestWhyWithLoans(t *testing.T) {
 		{set + lend + "LIMIT p k 1000 FORCE; LIMIT p k 50 FORCE", "p:k", 600, 6510,
 			"It has used 50 more than its limit of 1,000 because the limit was lowered, or a cost was charged after its request. 600 tokens are on loan to one borrower."},
 		{set + lend + "BORROW p k a 0 BACK 600", "p:k", 0, 0, "Nothing is used: all 1,000 are left."},
-		{set + lend + "POLICY SET p fixed-window 5 1m", "p:k", 0, 60_000, "All 5 for a minute are used. Then the count begins anew."},
+		{set + lend + "POLICY SET p fixed-window 5 1m", "p:k", 0, 60_000, "All 5 for a minute are used. Then the count resets."},
 		{set + lend + "POLICY SET p fixed-window 1000 1m", "p:k", 0, 0, "400 of 1,000 are left."},
 		{"BORROW token-bucket:100:1/s k a 100 TTL 1m", "token-bucket:100:1/s:k", 100, 61_000,
 			"100 of its 100 tokens are on loan to one borrower." + how + "To leave more for other callers, raise the limit, or use a policy with BORROW no."},

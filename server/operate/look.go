@@ -182,7 +182,7 @@ func (k *look) value(ctx context.Context, s Server, ttl int64) error {
 	default:
 		what = "a " + k.Type + " that a program keeps here as in Redis. It has " + number(n) + " elements"
 	}
-	k.Allowed, k.Why = true, "This is "+what+"; which limit it belongs to, only that program knows."
+	k.Allowed, k.Why = true, "This is "+what+". stint does not know which limit it belongs to."
 	if ttl >= 0 {
 		k.UntilMs = k.TimeMs + ttl
 		k.Why += " It expires in " + Span(ttl) + "."
@@ -190,7 +190,7 @@ func (k *look) value(ctx context.Context, s Server, ttl int64) error {
 		k.Why += " It does not expire."
 	}
 	k.Actions = []Action{{
-		ID: "reset", Label: "Delete", Effect: "Deletes the value, so that the program begins to count anew.",
+		ID: "reset", Label: "Delete", Effect: "Deletes the value, so that the application starts counting from zero.",
 		Command: "stint unblock " + shell(k.key), do: k.resetStep,
 	}}
 	return nil

@@ -85,7 +85,7 @@ func (k *look) warnOfReach() {
 	case isAddress && len(blind) > 0:
 		k.warn("The descriptors %s carry no address. An override applies to them only if Envoy sends remote_address in the same request.", blind)
 	case !isAddress && len(composite) > 0:
-		k.warn("An override of %s does not apply to keys of several values (%s): give such a key whole.", caller, composite)
+		k.warn("An override of %s does not apply to keys of several values (%s): give the whole key for those.", caller, composite)
 	}
 	if k.blocked && k.Reason == "shadow" {
 		k.warn("%s is in shadow mode, so the block denies nobody.", k.Policy)

@@ -42,7 +42,7 @@ func TestWhyAndTopKnowShadowMode(t *testing.T) {
 		{"call LIMIT @trial header:K=acme 2", 0, "shadow", ""},
 		{"top", 0, "Nobody was denied in the last minutes. Over the limit but allowed in shadow mode, a minute:", "Denied most"},
 		{"top --json", 0, `"shadow": true`, ""},
-		{"why api:acme", 1, "passed in shadow mode; any outside that mode is denied.", "Denials since"},
+		{"why api:acme", 1, "passed in shadow mode. Requests that are not in shadow mode are denied.", "Denials since"},
 		{"why cme", 1, "denied now: 1.", ""},
 		{"why cme", 1, "; its last request above the limit passed in shadow mode", ""},
 		{"call LIMIT api acme", 3, "quota", ""},
