@@ -27,7 +27,7 @@ func (m metrics) keys(s *introspect.Server) {
 	m.gauge("memory_limit_bytes", "The value of --max-memory, or 0 for no limit.", k.MaxMemory)
 	m.gauge("memory_forecast_bytes", "Estimated memory of today's keys once all periods of HISTORY are stored.", k.Memory+k.HistoryGrowth)
 	m.counter("forgotten_units_total", "Units that FORCE could not charge, because a key cannot owe that much. Above 0, a caller sends impossible costs.", k.Forgotten)
-	m.counter("disputed_requests_total", "Requests with a shorter window than other callers of their key keep sending.", k.Disputed)
+	m.counter("disputed_requests_total", "Requests whose limit has a shorter window than the one that other callers keep sending for the same key.", k.Disputed)
 	m.counter("leases_expired_total", "Leases that expired because nobody released or renewed them.", k.Ended)
 	m.receipts(&k.Receipts)
 	const decisions = "Decisions of this node. The result is allowed, refused (denied by the limit), banned, reduced (denied only by SCALE) or shadow (allowed only by shadow mode). " +
@@ -62,7 +62,7 @@ func (m metrics) receipts(r *engine.ReceiptStats) {
 		"If the receipt has expired, the estimate stays charged, so raise its TTL."
 	m.counter("settles_total", settles, r.Settled, "result", "settled")
 	m.counter("settles_total", settles, r.Unknown, "result", "unknown")
-	const evicted = "Receipts that were evicted early because their memory was full. Those in the state settled go first, then open ones without a history, then those that expire soonest."
+	const evicted = "Receipts that were evicted early because their memory was full. Settled receipts are evicted first, and those of policies with a history last."
 	m.counter("receipts_evicted_total", evicted, r.EvictedOpen, "state", "open")
 	m.counter("receipts_evicted_total", evicted, r.EvictedSettled, "state", "settled")
 }
@@ -109,7 +109,7 @@ func (m metrics) policies(s *introspect.Server) {
 		m.counter("check_errors_total", "Checks that got an error, which a caller that fails open has not limited. "+
 			"The cause is invalid, invalid_key, unknown_policy, unknown_command, wrong_type, cross_slot, memory, script, no_auth, denied or unavailable. The log warns once a minute for each cause, with the field check_error.", n, "cause", cause)
 	}
-	m.counter("unknown_tiers_total", "Times that this node has decided under a tier that the policy lacks, and so by the policy's own limit. The log names both.", s.Asker.UnknownTiers.Count())
+	m.counter("unknown_tiers_total", "Decisions of this node for checks that named a tier which the policy lacks. They got the policy's own limit. The log names the policy and the tier.", s.Asker.UnknownTiers.Count())
 	for cause, n := range s.Asker.Wiring.All() {
 		m.counter("gateway_errors_total", "Requests that show a misconfigured gateway, by cause. The log names the fix.", n, "cause", cause)
 	}

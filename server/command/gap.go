@@ -15,7 +15,7 @@ var gapCommands = []Command{{
 	Summary: "Manages the gaps in the recorded usage, which make exports fail",
 	Sub: []Command{{
 		Name: "list", Arity: 2, Flags: ReadOnly | Slow,
-		Summary: "Shows the times of which usage may be missing, and why",
+		Summary: "Lists the gaps in the recorded usage, with their causes",
 		Run:     gapList,
 	}, {
 		Name: "accept", Arity: -3, Flags: Write,

@@ -110,7 +110,7 @@ paths:
     - {name: cost, in: query, schema: &units {type: integer, format: int64, minimum: 0, maximum: 9007199254740991},
       description: The units to charge. The default is 1.}
     - {name: lease, in: query, schema: {type: string, minLength: 1, maxLength: 128},
-      description: "The name of the lease under a concurrency policy. The lease lasts for its TTL, or until you settle it."}
+      description: "The name of the lease, which a concurrency policy requires. The lease lasts for its TTL, or until you settle it."}
     get: &limit
       operationId: limitByGet
       summary: Check one limit
@@ -306,14 +306,14 @@ components:
           type: [string, "null"]
           enum: [consume, peek, force, at_most, null]
           description: >-
-            The default is `consume`. `peek` charges nothing, `force` charges even beyond the limit, and `at_most` grants as much of
-            the cost of a single check as there is. Leaky buckets and concurrency policies have neither `force` nor `at_most`.
+            `consume` (the default) charges an allowed request. `peek` charges nothing. `force` charges even beyond the limit.
+            `at_most` grants as much of the cost as remains, and takes a single check. Leaky buckets and concurrency policies support neither `force` nor `at_most`.
 
-            `peek` and `force` decide each limit by itself, so in an outage `force` may charge only some. Give it an `id`, and send it again
+            `peek` and `force` decide each limit separately, so in an outage `force` may charge only some of the limits. Give the request an `id`, and resend it
             until the response has no `code`.
 
-            `force` validates all limits before it charges any, so a 400 or 409 charges nothing. Only a concurrent request with the same ID,
-            a policy edit, or a conflict among blocked or banned keys can leave a partial charge.
+            `force` validates all limits before it charges any, so a 400 or 409 normally charges nothing. A partial charge can remain only after a concurrent
+            request with the same ID, a policy edit, or a conflict among blocked or banned keys.
         max_wait:
           type: [string, "null"]
           examples: [500ms, "0"]
@@ -324,8 +324,8 @@ components:
           maxItems: 64
           items: {$ref: "#/components/schemas/Check"}
           description: >-
-            From 1 to 64 limits. A body that repeats this member is rejected, unless it is a check without other members.
-            Then all lists apply, so that a caller who fails open after an error stays limited.
+            From 1 to 64 limits. A body with more than one `checks` member is rejected. The exception is a request to `/v1/check` that has no other members:
+            stint then checks all the lists, because an error would leave a caller that fails open unlimited.
     Check:
       type: object
       required: [policy, key]
@@ -335,8 +335,8 @@ components:
         key:
           <<: *text
           description: >-
-            Who is limited, in valid UTF-8. Only a check whose body has no member but `checks` accepts other bytes and lone surrogates.
-            It reads them as U+FFFD, so such keys share a limit.
+            Who is limited, in valid UTF-8. Invalid bytes and lone surrogates are accepted only by `/v1/check`, and only if `checks` is the body's only member.
+            They are read as U+FFFD, so keys that differ only in them share a limit.
         cost:
           <<: *units
           type: [integer, "null"]
@@ -426,13 +426,13 @@ components:
       type: object
       required: [period, start_ms, end_ms, used, limit, remaining, exempt]
       properties:
-        period: {type: string, description: "The start of the period, in the time zone of the policy. It is lifetime for a lifetime quota."}
+        period: {type: string, description: "The start of the period, in the time zone of the policy. It is `lifetime` for a lifetime quota."}
         start_ms: {<<: *int, description: Its start as a Unix time.}
         end_ms: {<<: *int, description: Its end as a Unix time. It is -1 for a lifetime quota.}
         used: {<<: *int, description: The units that were charged.}
         limit: {<<: *int, description: The quota.}
         remaining: {<<: *int, description: The units that are left.}
-        exempt: {<<: *int, description: The part of `used` that an override has let pass.}
+        exempt: {<<: *int, description: The part of `used` that passed under an `OPEN` override.}
 
     EnvoyRequest:
       type: object

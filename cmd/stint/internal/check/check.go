@@ -56,7 +56,10 @@ type checkCommand struct {
 
 // Help implements the long help.
 func (*checkCommand) Help() string {
-	return `It needs no server. Exit codes: 0 all is well, 1 an error, a warning, or a request that matches no rule, 2 wrong usage.
+	return `It needs no server.
+
+Exit codes: 0 all is well, 1 an error, a warning, or a request that matches no rule,
+2 wrong usage.
 
 Examples:
   stint check stint.yaml

@@ -38,8 +38,11 @@ type Changing struct {
 
 // Help stands in --help below the first line.
 func (*applyCommand) Help() string {
-	return "The files replace the documents of their kinds, and the other kinds stay. --addr is any node of any shard. The change is made only " +
-		"against the revision whose difference is shown, and the command returns when every node that can be reached enforces it." + `
+	return "A configuration has three kinds of documents: policies, rules and Envoy rules. Each kind that you give is replaced, and the others " +
+		"stay as they are. --addr is any node of any shard." + `
+
+The command shows the difference to the current revision, and fails if somebody else changes
+that revision meanwhile. It returns when every reachable node enforces the new one.
 
 Exit code 0: done, or there is nothing to do. 1: not done. 2: the options are wrong.
 

@@ -38,9 +38,10 @@ Examples:
 
 // Help stands in --help below the first line.
 func (*callCommand) Help() string {
-	return "It names the numbers of a reply, and says in a sentence what to do when a limit denies the request. " +
-		"Exit code 0: the server replied. 1: it replied an error, or there was no reply. 2: the options are wrong. " +
-		"3: a limit denied the request, so that `stint call LIMIT api alice && work` works only if the limit allows it.\n" + callExamples
+	return "It prints the name of each field of the reply, and says what to do when a limit denies the request.\n\n" +
+		"Exit code 0: the server replied. 1: it replied an error, or there was no reply. 2: the options\n" +
+		"are wrong. 3: a limit denied the request, so that `stint call LIMIT api alice && work` runs work\n" +
+		"only if the limit allows it.\n" + callExamples
 }
 
 // run sends the command and shows the reply. The error is for people; code is

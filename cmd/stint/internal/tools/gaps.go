@@ -25,7 +25,7 @@ type gapsCommand struct {
 // Help stands in --help below the first line.
 func (*gapsCommand) Help() string {
 	return "A restore, a flush, a recovery, a lost shard or a crash of the host leaves a gap, and stint usage fails for the periods that it overlaps. " +
-		"Accept a gap once you have decided how to bill that time. That holds for all later exports, and cannot be undone." + `
+		"Accept a gap once you have decided how to bill that time. Accepting it applies to all later exports, and cannot be undone." + `
 
 Exit code 0: done. 1: not done. 2: the options are wrong.
 

@@ -24,9 +24,12 @@ type grantCommand struct {
 
 // Help stands in --help below the first line.
 func (*grantCommand) Help() string {
-	return "It adds to the key's limit until its period ends, on top of any tier or override, and leaves its usage. Under a lifetime quota it adds to the balance. " +
-		"After an error, run it again with the same ID. KEY is the counter exactly as you give it, without a tier. " +
-		"For a caller that a rule counts, give the rule's key, which stint why shows.\n" + changeCodes + `
+	return "It adds to the key's limit until its period ends, on top of any tier or override, and does not change its usage. Under a lifetime " +
+		"quota it adds to the balance. After an error, run it again with the same ID." + `
+
+KEY must be the full name of the counter, without a tier. If a gateway rule counts the caller,
+give the key that the rule uses, which stint why shows.
+` + changeCodes + `
 Examples:
   stint grant quota:acme 5000 --id order-7
   stint grant quota:acme -5000 --id refund-7

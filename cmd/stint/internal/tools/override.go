@@ -17,12 +17,12 @@ const keyHelp = `
 KEY can be NAME:CALLER. NAME is a policy, a rule with an inline limit or an
 Envoy domain; write @login for a rule if a policy is named login too. CALLER is
 a key, an address, a network, or a value that rules count by, like an API key.
-A tier in the name, as in quota@pro:acme, is left out.
+A tier in the name, as in quota@pro:acme, is ignored.
 `
 
 // unblockCommand is `stint unblock KEY`.
 type unblockCommand struct {
-	Reset bool `help:"Also forget the usage of a key that is blocked, or within its limit."`
+	Reset bool `help:"Reset the usage even if the key is blocked, or is within its limit."`
 
 	Name string `arg:"" name:"key" example:"api:acme" help:"A key, address or network: api:acme, api:198.51.100.0/24, or acme if only one policy knows it."`
 
@@ -31,8 +31,11 @@ type unblockCommand struct {
 
 // Help stands in --help below the first line.
 func (*unblockCommand) Help() string {
-	return "It ends the key's blocks and bans, and leaves its other overrides. A key that was blocked keeps its usage. " +
-		"Of any other key that has nothing left, it forgets the usage and says how much, except under a lifetime quota: use stint grant there.\nIt fails for an address whose network stays blocked.\n" + keyHelp + changeCodes
+	return "It ends the key's blocks and bans, and leaves its other overrides. It fails for an address whose network stays blocked." + `
+
+If the key has used up its limit and is not blocked, the command also resets its usage, and
+prints how much that was. A lifetime quota is never reset: top it up with stint grant.
+` + keyHelp + changeCodes
 }
 
 func (c *unblockCommand) run(o *operation) (int, error) {
@@ -89,9 +92,9 @@ type overrideCommand struct {
 	For   string `help:"End the override by itself after this time: 12h, 7d. Default: --end ends it." placeholder:"PERIOD"`
 	Until string `help:"End it at this time instead: 2030-02-01, or '2030-02-01 09:00', in your time zone." placeholder:"TIME"`
 	Note  string `help:"Why, for whoever looks at the key next." placeholder:"TEXT"`
-	End   bool   `help:"End the override that applies: what it covered applies again. A billing day ends last, with another --end."`
+	End   bool   `help:"End the override that applies now, so that the one beneath it applies again. A billing day is removed only when no other override is left."`
 
-	KeepBlock bool `help:"Make the change beneath a block of the key. Otherwise a whole limit or open lifts the block, and --end ends it."`
+	KeepBlock bool `help:"Keep the key blocked, and change the limit beneath the block. Without this option, an absolute limit, open or --end lifts the block."`
 
 	Name  string   `arg:"" optional:"" name:"key" help:"A key, address or network: api:acme, api:198.51.100.0/24, or acme if only one policy knows it."`
 	Limit []string `arg:"" optional:"" name:"limit…" help:"A limit as in the policy: 200 1000/m. x10 and +500 raise what the key would otherwise get, open lets every request pass, day 15 is a billing day."`
@@ -101,8 +104,16 @@ type overrideCommand struct {
 
 // Help stands in --help below the first line.
 func (*overrideCommand) Help() string {
-	return "It gives one key of a policy another limit. With --for or --until, what it covers applies again afterwards, even a longer temporary limit. A whole limit without an end replaces all " +
-		"other overrides. x10 and +500 apply on top of what the key has, and never lower a limit or lift a block. To add to a quota once, use stint grant. Without a LIMIT it lists the overrides, all or those of keys that contain KEY.\n" + keyHelp + changeCodes + `
+	return "It gives one key of a policy another limit. Without a LIMIT, it lists the overrides: all of them, or those of keys that contain " +
+		"KEY." + `
+
+With --for or --until the override is temporary. When it ends, the key's earlier overrides apply
+again, including a temporary one that lasts longer. Without an end, an absolute limit such as
+200 1000/m replaces all other overrides.
+
+The raises x10 and +500 apply on top of the key's current limit, and never lower a limit or lift
+a block. To add to a quota once, use stint grant.
+` + keyHelp + changeCodes + `
 Examples:
   stint override acme 200 1000/m --for 12h --note "launch day"
   stint override acme x10 --for 12h

@@ -15,7 +15,7 @@ import (
 // resizeCommand is `stint resize`.
 type resizeCommand struct {
 	Members string   `help:"The new members file." placeholder:"FILE"`
-	Join    []string `help:"Raft addresses of nodes that may be about to leave. If no cluster responds, the command fails unless these are given and their names are unknown." placeholder:"ADDR,…"`
+	Join    []string `help:"Raft addresses of nodes that may be about to leave. If no cluster responds, the command succeeds only if these are given and none of their host names resolves." placeholder:"ADDR,…"`
 
 	RaftTLSCert string `name:"raft-tls-cert" help:"PEM file of a node's certificate for the Raft port." placeholder:"FILE"`
 	RaftTLSKey  string `name:"raft-tls-key" help:"PEM file of the private key of --raft-tls-cert." placeholder:"FILE"`
@@ -27,10 +27,14 @@ type resizeCommand struct {
 
 // Help stands in --help below the first line.
 func (*resizeCommand) Help() string {
-	return "Run it before you stop several nodes for good. It demotes the members that the file omits, so that the quorum no longer depends on them, " +
-		"and promotes listed ones that are demoted. Demoted nodes serve clients until they stop. It connects to the Raft ports. " +
-		"It changes nothing if the file omits a member and lists an address of no known node, as after a misspelling. " +
-		"Exit code 0: the omitted nodes may stop. 1: they must not."
+	return "Run it before you stop several nodes for good. It demotes the members that the file omits, so that the quorum no longer depends on " +
+		"them, and promotes any demoted member that the file lists. Demoted nodes serve clients until they stop. It connects to the Raft " +
+		"ports." + `
+
+If the file omits a member and also lists an unknown address, the command assumes a typo and
+changes nothing.
+
+Exit code 0: the omitted nodes may stop. 1: they must not.`
 }
 
 // Validate checks what a type cannot.

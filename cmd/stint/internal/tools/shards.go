@@ -19,7 +19,7 @@ import (
 
 // shardsCommand is `stint shards ACTION`.
 type shardsCommand struct {
-	Force bool `help:"With add: although scripts or transactions have lately used keys of several slots, which will fail, or the new cluster has fewer voters or other users."`
+	Force bool `help:"With add: proceed even if the new cluster has fewer voters or other users, or if recent scripts or transactions have used keys of several slots. Those will fail afterwards."`
 	Stop  bool `help:"With rebalance: end a rebalance or a removal. Slots that have moved stay where they are."`
 	Lost  bool `help:"With remove: give up a shard that is gone for good. Its counters, usage histories, bans and overrides are lost, and its slots start empty."`
 
@@ -35,7 +35,7 @@ type shardsCommand struct {
 func (*shardsCommand) Help() string {
 	return "A shard is a cluster that has a share of the keys. --addr is any node of any shard. add logs in to the new cluster with the same " +
 		"user, password and TLS options, and moves nothing. rebalance and remove show their progress and return when they are done. " +
-		"If they are interrupted the slots go on moving, and the same command shows the rest." + `
+		"If they are interrupted the slots keep moving, and running the same command again shows the progress." + `
 
 Exit code 0: done. 1: not done, or list has found a problem. 2: the options are wrong.
 

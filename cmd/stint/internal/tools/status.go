@@ -31,11 +31,20 @@ type statusCommand struct {
 
 // Help stands in --help below the first line.
 func (*statusCommand) Help() string {
-	return "Exit code 0: healthy. 1: it responds and has a problem: flushes fail or are far behind, more than " +
-		"90 % of memory or clients are used, the clock was set back, there is a second limiter, the TLS certificate or a node's Raft certificate ends within 14 days, a shard is down or behind, " +
-		"a rebalance stalls, this node's shard was removed, a rule lacks its policy, a node's file is invalid, its files or users have differed for 5 minutes, " +
-		"usage has a gap, a file has dropped a history, histories will outgrow the memory, Envoy reports costs that are not charged, or it " +
-		"replies with an error. 2: it does not respond, or the options are wrong."
+	return "Exit code 0: healthy. 1: the server responds and has a problem. 2: it does not respond, or the options are wrong." + `
+
+Problems of the node: flushes fail or are far behind, more than 90 % of memory or clients are
+used, the clock was set back, the TLS certificate or a node's Raft certificate expires within 14
+days, or the server replies with an error.
+
+Problems of the cluster: there is a second limiter, a shard is down or behind, a rebalance
+stalls, or this node's shard was removed.
+
+Problems of the configuration: a rule lacks its policy, a node's file is invalid, or a node's
+files or users have differed from the others' for 5 minutes.
+
+Problems of billing: usage has a gap, a file has dropped a history, histories will outgrow the
+memory, or Envoy reports costs that are not charged.`
 }
 
 // Validate checks what a type cannot.

@@ -34,8 +34,12 @@ type usageCommand struct {
 
 // Help stands in --help below the first line.
 func (*usageCommand) Help() string {
-	return "It writes a row for each key with usage, from all shards and in no particular order. A lifetime quota has one period, without an end. Progress goes to standard error. " +
-		"Exit code 0: the output has each key exactly once, and overlaps no gap that is not accepted (see stint gaps). 1: it is incomplete, so discard it. 2: the options are wrong.\n" + `
+	return "It writes a row for each key with usage, from all shards and in no particular order. A lifetime quota has one period, without an " +
+		"end. Progress goes to standard error." + `
+
+Exit code 0: the output has each key exactly once, and every gap in its period has been accepted
+(see stint gaps). 1: it is incomplete, so discard it. 2: the options are wrong.
+
 Examples:
   stint usage plan --over 80%                              who is near the quota?
   stint usage plan --period 2026-11 --ended --csv > u.csv  November, for invoices

@@ -34,10 +34,13 @@ type whyCommand struct {
 
 // Help stands in --help below the first line.
 func (*whyCommand) Help() string {
-	return "It says whether a key is denied now, why and until when, which tier, overrides and grants it has, in which minutes it was denied, and by which commands you can " +
-		"change that. If several keys contain KEY, it lists them, the recently denied first. " +
-		"Exit code 0: the key passes now, as does an unused key of a policy, and one whose policy is in shadow mode. 1: it is denied, or one of several is. " +
-		"2: the key is unknown, the server or a shard does not respond, the server does not remember the time of --at, or the options are wrong.\n" + keyHelp + `
+	return "It says whether a key is denied now, why and until when. It also shows the key's tier, overrides and grants, the minutes in which " +
+		"it was denied, and the commands that would let it pass. If several keys contain KEY, it lists them, the recently denied first." + `
+
+Exit code 0: the key is allowed now, which includes an unused key and a key in shadow mode. 1:
+the key is denied, or one of several matching keys is. 2: the key is unknown, the server or a
+shard does not respond, the server does not remember the time of --at, or the options are wrong.
+` + keyHelp + `
 Examples:
   stint why acme                 a customer reports errors with status 429
   stint why acme --at 01:40      was the customer denied last night?
