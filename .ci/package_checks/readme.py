@@ -26,7 +26,7 @@ def code(sources: Path, language: str, heading: str = "") -> tuple[str, str]:
 def connect(scene: Scene, program: str) -> str:
     """Starts the server that the READMEs assume, with a clock that stands still, and gives the program its port."""
     port = scene.stint("--enable-debug-command", "--debug-clock", "1893501000000000000")
-    scene.call(port, "POLICY", "SET", "api", "20", "100/m")
+    scene.call(port, "POLICY", "SET", "api", "20", "100/m", "TIER", "free", "TIER", "pro", "200", "1000/m")
     program, count = re.subn(r"\b6390\b", str(port), program)
     if not count:
         raise Failure("the program does not name port 6390")
